@@ -14,7 +14,7 @@ import (
 )
 
 // releases are the versions that Upgrade runs beside this one: commits or tags, separated by spaces.
-const releases = "c182d331062c"
+const releases = "c182d331062c e4841e22bb9a"
 
 // Upgrade runs a test in which processes of a released version and of this one work side by side on the same Redis and
 // database, as during an upgrade. The test runs twice for each release. In an upgrade, first is the released version; in
@@ -22,6 +22,7 @@ const releases = "c182d331062c"
 func Upgrade(t *testing.T, test func(t *testing.T, first, second Version)) {
 	for _, release := range strings.Fields(releases) {
 		t.Run(release, func(t *testing.T) {
+			t.Parallel()
 			old, current := released(t, release), Version("")
 			t.Run("upgraded", func(t *testing.T) { t.Parallel(); test(t, old, current) })
 			t.Run("downgraded", func(t *testing.T) { t.Parallel(); test(t, current, old) })
@@ -54,8 +55,9 @@ func released(t *testing.T, commit string) Version {
 		t.Fatalf("tar: %v: %s", err, out)
 	}
 	binary := filepath.Join(dir, "lockkeeper-"+commit)
-	// With -trimpath, the next run finds most packages in Go's cache, although its folder has another name.
-	if out, err := in(dir, "go", "build", "-trimpath", "-buildvcs=false", "-o", binary, "./cmd/lockkeeper"); err != nil {
+	// With -trimpath and without cgo, as in make build, most packages come from Go's cache, although the folder is new.
+	// Linking is faster without symbols.
+	if out, err := in(dir, "go", "build", "-trimpath", "-buildvcs=false", "-ldflags=-s -w", "-o", binary, "./cmd/lockkeeper"); err != nil {
 		t.Fatalf("go build: %v: %s", err, out)
 	}
 	return Version(binary)
