@@ -57,12 +57,12 @@ func TestNarrowColumns(t *testing.T) {
 func TestLosses(t *testing.T) {
 	m := flush.Mapping{Keys: "l:{id}", Table: "lossy", Key: []flush.Column{{Name: "id", Type: flush.Int64}}}
 	for name, typ := range map[string]flush.Type{"at": "timestamp(s)", "day": flush.Timestamp, "price": flush.Decimal(12, 4), "ranking": flush.Float64,
-		"whole": flush.Decimal(10, 0), "exact": flush.Decimal(9, 2), "half": flush.Float64, "late": flush.Timestamp, "lengthy": flush.Decimal(18, 2), "short": flush.Decimal(5, 2), "born": flush.Text, "logged": flush.Text} {
+		"whole": flush.Decimal(10, 0), "exact": flush.Decimal(9, 2), "half": flush.Float64, "late": flush.Timestamp, "lengthy": flush.Decimal(18, 2), "short": flush.Decimal(5, 2), "born": flush.Text, "tax": flush.Text, "logged": flush.Text} {
 		m.Columns = append(m.Columns, flush.Column{Name: name, Type: typ})
 	}
 	slices.SortFunc(m.Columns, func(a, b flush.Column) int { return cmp.Compare(a.Name, b.Name) })
 	onDatabases(t, func(t *testing.T, w *world) {
-		at, price, want := "DATETIME", "DECIMAL(10,2)", []string{`"at" of the table "lossy" is `, "write date in the mapping", "keeps 6 digits", "keeps the day only", "keeps 15 digits", "write timestamp in the mapping", "no room for more than 2 digits", "rounds numbers to 0 digits"}
+		at, price, want := "DATETIME", "DECIMAL(10,2)", []string{`"at" of the table "lossy" is `, "write date in the mapping", "keeps 6 digits", "keeps the day only", "keeps 15 digits", "write timestamp in the mapping", "no room for more than 2 digits", "rounds numbers to 0 digits", "no room for more than 3 digits"}
 		switch w.place.Kind {
 		case sqlfence.Postgres:
 			storetest.Exec(t, w.db, "CREATE DOMAIN cents AS DECIMAL(10,2)")
@@ -71,7 +71,7 @@ func TestLosses(t *testing.T) {
 			want = nil
 		}
 		storetest.Exec(t, w.db, "CREATE TABLE lossy (id BIGINT PRIMARY KEY, at "+at+", day TIMESTAMP(6), price "+price+`, ranking INTEGER, whole BIGINT, exact DECIMAL(10,2),
-			half FLOAT(20), late DATE, lengthy DOUBLE PRECISION, short FLOAT(20), born DATE, logged TIMESTAMP(6) NULL, lockkeeper_version BIGINT NOT NULL)`)
+			half FLOAT(20), late DATE, lengthy DOUBLE PRECISION, short FLOAT(20), born DATE, tax DECIMAL(8,3), logged TIMESTAMP(6) NULL, lockkeeper_version BIGINT NOT NULL)`)
 		list, err := w.sink.Losses(t.Context())
 		if err != nil || len(list) != len(want) {
 			t.Fatalf("%q, %v; want %q", list, err, want)

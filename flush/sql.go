@@ -1,6 +1,7 @@
 package flush
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
 	"errors"
@@ -141,7 +142,11 @@ func (s *SQL) migrate(ctx context.Context) error {
 func (s *SQL) create(ctx context.Context, r *route) error {
 	var err error
 	for range 10 {
-		if _, err = s.db.ExecContext(ctx, s.tables.CreateTable(r.table)); err == nil || s.Class(err) == Transient {
+		err = s.tables.WithSettings(ctx, s.db, func(q dialect.Queryer) error {
+			_, err := q.ExecContext(ctx, s.tables.CreateTable(r.table))
+			return err
+		})
+		if err == nil || s.Class(err) == Transient {
 			return err
 		}
 		if s.tables.Probe(ctx, s.db, r.table) == nil {
@@ -204,9 +209,19 @@ func (s *SQL) CheckTables(ctx context.Context) error {
 // values without an error: a DATETIME without a fraction, or a DECIMAL with fewer digits after the
 // point. In a key, such a column may give different keys the same row.
 func (s *SQL) Losses(ctx context.Context) ([]string, error) {
+	return s.collectWarnings(ctx, s.tables.Losses)
+}
+
+// SideEffects returns sentences about what the flush does to the database beyond the mapped columns. Above
+// all, it makes and deletes whole rows, also in a table that has other columns or cascades its deletes.
+func (s *SQL) SideEffects(ctx context.Context) ([]string, error) {
+	return s.collectWarnings(ctx, s.tables.SideEffects)
+}
+
+func (s *SQL) collectWarnings(ctx context.Context, ofTable func(context.Context, dialect.Queryer, *dialect.Table) ([]string, error)) ([]string, error) {
 	var all []string
 	for _, r := range s.routes {
-		list, err := s.tables.Losses(ctx, s.db, r.table)
+		list, err := ofTable(ctx, s.db, r.table)
 		if err != nil {
 			return nil, fmt.Errorf("flush: %w", err)
 		}
@@ -246,9 +261,6 @@ func (s *SQL) Claim(ctx context.Context, job string, holder sqlfence.Holder) (Te
 	if err := s.guarded(); err != nil {
 		return nil, err
 	}
-	if err := s.tables.LearnMode(ctx, s.db); err != nil {
-		return nil, err
-	}
 	claim, err := s.fence.Claim(ctx, resource(job), holder)
 	if err != nil {
 		return nil, s.explain(ctx, err)
@@ -284,37 +296,49 @@ type term struct {
 // the transaction.
 const epochShift = 40
 
-// Write implements Term.
+// Write implements Term. If the database skips the change of a batch's only key, Write commits before it
+// reports that: what a trigger has done instead, such as marking the row as deleted, must not be undone.
 func (t *term) Write(ctx context.Context, number int64, rows []Row) error {
 	if err := t.sink.guarded(); err != nil {
 		return err
 	}
-	version := t.Epoch()<<epochShift | number
+	var skipped error
 	err := t.Claim.Write(ctx, func(ctx context.Context, tx *sql.Tx) error {
-		for len(rows) > 0 {
-			n := slices.IndexFunc(rows, func(r Row) bool { return r.route != rows[0].route })
-			if n < 0 {
-				n = len(rows)
-			}
-			if err := t.sink.apply(ctx, tx, rows[:n], version); err != nil {
-				return &TableError{rows[0].Mapping.Table, err}
-			}
-			rows = rows[n:]
+		err := t.sink.applyBatch(ctx, tx, rows, t.Epoch()<<epochShift|number)
+		if len(rows) == 1 && errors.Is(err, dialect.ErrSkipped) {
+			skipped, err = err, nil
 		}
-		return nil
+		return err
 	})
 	if err == nil {
-		err = t.sink.guarded()
+		err = cmp.Or(t.sink.guarded(), skipped)
 	}
 	return t.sink.explain(ctx, err)
 }
 
-// apply writes rows of one mapping, which are sorted by their keys. Elements that a set, list or
-// sorted set no longer has are the rows of its key that do not get this version.
+// applyBatch writes rows, mapping by mapping.
+func (s *SQL) applyBatch(ctx context.Context, tx *sql.Tx, rows []Row, version int64) error {
+	if err := s.tables.ApplySettings(ctx, tx); err != nil {
+		return err
+	}
+	for len(rows) > 0 {
+		n := slices.IndexFunc(rows, func(r Row) bool { return r.route != rows[0].route })
+		if n < 0 {
+			n = len(rows)
+		}
+		if err := s.apply(ctx, tx, rows[:n], version); err != nil {
+			return &TableError{rows[0].Mapping.Table, err}
+		}
+		rows = rows[n:]
+	}
+	return nil
+}
+
+// apply writes rows of one mapping, which are sorted by their keys.
 func (s *SQL) apply(ctx context.Context, tx *sql.Tx, rows []Row, version int64) error {
 	r := rows[0].route
 	set := make([][]any, 0, len(rows))
-	var parents [][]any
+	var replaced, deleted [][]any
 	for i := range rows {
 		row := &rows[i]
 		switch {
@@ -325,21 +349,17 @@ func (s *SQL) apply(ctx context.Context, tx *sql.Tx, rows []Row, version int64) 
 				set = append(set, slices.Concat(row.Key, child))
 			}
 		}
-		if row.Delete || r.element != nil && r.source() != Streams {
-			parents = append(parents, row.Key)
+		if row.Delete {
+			deleted = append(deleted, row.Key)
+		} else if r.element != nil && r.source() != Streams {
+			replaced = append(replaced, row.Key)
 		}
 	}
-	if len(set) > 0 {
-		if err := s.tables.Upsert(ctx, tx, r.table, set, version); err != nil {
-			return err
-		}
+	if err := s.tables.Upsert(ctx, tx, r.table, set, replaced, version); err != nil {
+		return err
 	}
-	if len(parents) == 0 {
-		return nil
-	}
-	except := version
 	if r.element == nil {
-		except = 0 // deleted rows were not set in this transaction
+		version = 0 // deleted rows were not set in this transaction
 	}
-	return s.tables.Remove(ctx, tx, r.table, parents, except)
+	return s.tables.Remove(ctx, tx, r.table, deleted, version)
 }

@@ -26,6 +26,12 @@ func mysqlParams(kind sqlfence.Dialect, l limits) map[string]string {
 		"innodb_lock_wait_timeout": seconds(l.lock),
 		"sql_mode":                 strict,
 		"time_zone":                "'+00:00'",
+		// The server can ignore the character set of the handshake, and init_connect can change it.
+		"character_set_client":  "utf8mb4",
+		"character_set_results": "utf8mb4",
+		"collation_connection":  "utf8mb4_bin",
+		"sql_select_limit":      "18446744073709551615",
+		"autocommit":            "1",
 	}
 	if kind == sqlfence.MySQL {
 		params["transaction_isolation"] = "'READ-COMMITTED'"

@@ -47,6 +47,7 @@ func (d Database) postgresConfig() (*pgx.ConnConfig, error) {
 		return nil, fmt.Errorf("database %s: %w", d, err) // pgx leaves the password out
 	}
 	cfg.RuntimeParams["application_name"] = "lockkeeper"
+	cfg.RuntimeParams["client_encoding"] = "UTF8" // poolers accept this one
 	// Without this, a replica would refuse only the first write.
 	cfg.ValidateConnect = pgconn.ValidateConnectTargetSessionAttrsReadWrite
 	if s.pooler {

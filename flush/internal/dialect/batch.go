@@ -8,6 +8,9 @@ import (
 // cut calls f with groups of the items, in order. A group has at most most items and at most
 // bytes bytes, or a single item that is larger.
 func cut(items [][]any, most, bytes int, f func(group [][]any) error) error {
+	if len(items) == 0 {
+		return nil
+	}
 	start, total := 0, 0
 	for i, item := range items {
 		n := size(item)
@@ -20,6 +23,19 @@ func cut(items [][]any, most, bytes int, f func(group [][]any) error) error {
 		total += n
 	}
 	return f(items[start:])
+}
+
+// sumGroups is cut for statements that write. It adds up their counts of rows.
+func sumGroups(items [][]any, most, bytes int, exec func(group [][]any) (sql.Result, error)) (count int64, err error) {
+	err = cut(items, most, bytes, func(group [][]any) error {
+		result, err := exec(group)
+		if err == nil {
+			n, _ := result.RowsAffected() // without a count, the rows are read back
+			count += n
+		}
+		return err
+	})
+	return count, err
 }
 
 // size returns about how many bytes the values take in a message.
@@ -55,8 +71,11 @@ type job struct {
 // prepare it again. A statement prepared on the *sql.DB could live longer, but needs a second
 // connection from the pool while the transaction holds one. run also prepares the statement for
 // a single item that is too large. Otherwise a driver could put the item into the text, which
-// could grow beyond the limit of the server.
-func (j *job) run(ctx context.Context, tx *sql.Tx, items [][]any) error {
+// could grow beyond the limit of the server. It returns the database's count of rows.
+func (j *job) run(ctx context.Context, tx *sql.Tx, items [][]any) (count int64, err error) {
+	if len(items) == 0 {
+		return 0, nil
+	}
 	var prepared *sql.Stmt
 	defer func() {
 		if prepared != nil {
@@ -64,7 +83,7 @@ func (j *job) run(ctx context.Context, tx *sql.Tx, items [][]any) error {
 		}
 	}()
 	args := make([]any, 0, min(len(items), j.most)*(len(items[0])+1)+len(j.tail))
-	return cut(items, j.most, j.bytes, func(group [][]any) (err error) {
+	return sumGroups(items, j.most, j.bytes, func(group [][]any) (_ sql.Result, err error) {
 		args = args[:0]
 		for _, item := range group {
 			args = j.arrange(args, item)
@@ -74,25 +93,22 @@ func (j *job) run(ctx context.Context, tx *sql.Tx, items [][]any) error {
 		case len(group) == j.most && len(items) >= 2*j.most:
 			if prepared == nil {
 				if prepared, err = tx.PrepareContext(ctx, j.text(j.most)); err != nil {
-					return err
+					return nil, err
 				}
 			}
-			_, err = prepared.ExecContext(ctx, args...)
-			return err
+			return prepared.ExecContext(ctx, args...)
 		case len(group) == 1 && size(group[0]) > j.bytes:
 			return execPrepared(ctx, tx, j.text(1), args)
 		}
-		_, err = tx.ExecContext(ctx, j.text(len(group)), args...)
-		return err
+		return tx.ExecContext(ctx, j.text(len(group)), args...)
 	})
 }
 
-func execPrepared(ctx context.Context, tx *sql.Tx, text string, args []any) error {
+func execPrepared(ctx context.Context, tx *sql.Tx, text string, args []any) (sql.Result, error) {
 	prepared, err := tx.PrepareContext(ctx, text)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	defer func() { _ = prepared.Close() }()
-	_, err = prepared.ExecContext(ctx, args...)
-	return err
+	return prepared.ExecContext(ctx, args...)
 }

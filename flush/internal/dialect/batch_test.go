@@ -25,7 +25,7 @@ func TestGroups(t *testing.T) {
 			for i := range n {
 				rows = append(rows, []any{int64(i), "a", "b", nil, "d", long[:i%7*100_000], "f"})
 			}
-			said, err := r.inTx(t, func(tx *sql.Tx) error { return r.db.Upsert(t.Context(), tx, tab, rows, 5) })
+			said, err := r.inTx(t, func(tx *sql.Tx) error { return r.db.Upsert(t.Context(), tx, tab, rows, nil, 5) })
 			check(t, err)
 			next := int64(0)
 			open := 0
@@ -71,7 +71,7 @@ func TestPrepared(t *testing.T) {
 			rows = append(rows, []any{int64(i), "a", "b", "c", "d", "e", "f"})
 		}
 		upsert := func(n int) string {
-			said, err := r.inTx(t, func(tx *sql.Tx) error { return r.db.Upsert(t.Context(), tx, tab, rows[:n], 5) })
+			said, err := r.inTx(t, func(tx *sql.Tx) error { return r.db.Upsert(t.Context(), tx, tab, rows[:n], nil, 5) })
 			check(t, err)
 			return hows(said)
 		}
@@ -97,7 +97,7 @@ func TestLargeValue(t *testing.T) {
 		tab := table(t, "t", 1, 1, "k int64", "a text")
 		large := strings.Repeat("'", 12<<20)
 		rows := [][]any{{int64(1), "x"}, {int64(2), large}, {int64(3), "y"}}
-		said, err := r.inTx(t, func(tx *sql.Tx) error { return r.db.Upsert(t.Context(), tx, tab, rows, 5) })
+		said, err := r.inTx(t, func(tx *sql.Tx) error { return r.db.Upsert(t.Context(), tx, tab, rows, nil, 5) })
 		check(t, err)
 		same(t, d.String(), hows(said), "exec prepare run close exec")
 		if len(said[2].args) != 3 || said[2].args[1] != large {
@@ -115,7 +115,7 @@ func TestArraysAreCut(t *testing.T) {
 	for i := range 20 {
 		rows = append(rows, []any{int64(i), large})
 	}
-	said, err := r.inTx(t, func(tx *sql.Tx) error { return r.db.Upsert(t.Context(), tx, tab, rows, 5) })
+	said, err := r.inTx(t, func(tx *sql.Tx) error { return r.db.Upsert(t.Context(), tx, tab, rows, nil, 5) })
 	check(t, err)
 	sent := 0
 	for _, c := range said {
@@ -161,7 +161,7 @@ func TestFailure(t *testing.T) {
 		for i := range 1000 {
 			rows = append(rows, []any{int64(i), "a"})
 		}
-		said, err := r.inTx(t, func(tx *sql.Tx) error { return r.db.Upsert(t.Context(), tx, tab, rows, 5) })
+		said, err := r.inTx(t, func(tx *sql.Tx) error { return r.db.Upsert(t.Context(), tx, tab, rows, nil, 5) })
 		failed(t, d, err, r.fail)
 		if runs := strings.Count(hows(said), "run") + strings.Count(hows(said), "exec"); runs > 1 {
 			t.Errorf("%s: %s after the first error", d, hows(said))

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"net"
+	"reflect"
 	"slices"
 	"strings"
 )
@@ -38,7 +39,7 @@ func (c Class) String() string {
 // Classify says what an error of a transaction means. code returns the error's SQLSTATE, MySQL
 // number or SQLite primary code as text, or "" if it has none.
 func (db *DB) Classify(err error, code func(error) string) Class {
-	if errors.Is(err, errValue) {
+	if errors.Is(err, errValue) || errors.Is(err, ErrSkipped) || lacksCharacter(err) {
 		return BadRow
 	}
 	c := code(err)
@@ -71,8 +72,12 @@ func classifyCodeless(err error) Class {
 }
 
 // classify uses the class of a SQLSTATE, and the whole SQLSTATE where that differs.
-func (postgres) classify(_ error, state string) Class {
+func (postgres) classify(err error, state string) Class {
 	switch state {
+	case "42501": // insufficient_privilege
+		if deniesRow(err) {
+			return BadRow
+		}
 	case "42P05", // duplicate_prepared_statement, behind a pooler
 		"XX001", "XX002": // data_corrupted, index_corrupted
 		return Transient
@@ -102,6 +107,32 @@ func (postgres) classify(_ error, state string) Class {
 		return Transient
 	}
 	return Unclear // such as internal_error, with which hstore refuses a text, or a code that a trigger invents
+}
+
+// deniesRow tells the refusal of one row, by a policy or a trigger, from a missing right. Both have the same
+// code, and the message may be in any language. But pgx and lib/pq also name the server's routine.
+func deniesRow(err error) bool {
+	for e := err; e != nil; e = errors.Unwrap(e) {
+		if v := reflect.Indirect(reflect.ValueOf(e)); v.Kind() == reflect.Struct {
+			if routine := v.FieldByName("Routine").String(); routine == "ExecWithCheckOptions" || routine == "exec_stmt_raise" {
+				return true
+			}
+		}
+	}
+	return strings.Contains(err.Error(), "violates row-level security")
+}
+
+// Parts of the errors of MySQL and MariaDB about an argument that a column's character set can't hold. In a
+// condition, that is a conflict with the collation of the argument, which they call COERCIBLE.
+var unconvertibleText = []string{",COERCIBLE)", "Error 1271 ", "Error 3854 ", "Error 3988 "}
+
+// lacksCharacter reports whether the database has refused a text that its encoding can't hold.
+func lacksCharacter(err error) bool {
+	var state interface{ SQLState() string }
+	if errors.As(err, &state) {
+		return state.SQLState() == "22P05" // untranslatable_character
+	}
+	return err != nil && slices.ContainsFunc(unconvertibleText, func(mark string) bool { return strings.Contains(err.Error(), mark) })
 }
 
 func (mysql) classify(err error, number string) Class {

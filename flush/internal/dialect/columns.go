@@ -3,7 +3,9 @@ package dialect
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
+	"time"
 	"unicode/utf8"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
@@ -37,43 +39,112 @@ type fit struct {
 
 	rounding exactNumber // the column's type, if it would round values of the mapping's type
 
-	max  int // how many characters a text can have; the server cuts off more spaces without an error
-	size int // how many characters or bytes a key of fixed length has; the server fills up shorter ones
+	max   int  // how many characters a text can have; the server cuts off more spaces without an error
+	size  int  // how many bytes a key of fixed length has; the server fills up shorter ones
+	trims bool // the column is a key of the type CHAR, which has no spaces at its end
 
 	text bool   // PostgreSQL: values are sent as texts
-	read bool   // PostgreSQL: values are read as texts, because a driver would change them
+	read bool   // values are read as texts, because a driver would change them
 	cast string // PostgreSQL: the type to which values are cast
 	has  string // PostgreSQL: SQL for whether that type has the key v, if it may lack it
 	utc  bool   // PostgreSQL: the column has no time zone
 
-	form   form     // MySQL: the form in which values are sent or read
-	labels []string // MySQL: the labels of an ENUM or SET
-	set    bool     // MySQL: the column is a SET
-	number bool     // MySQL: the column is a number, and any text would be 0
+	form    form     // MySQL: the form in which values are sent or read
+	labels  []string // MySQL: the labels of an ENUM or SET
+	set     bool     // MySQL: the column is a SET
+	byPlace bool     // MySQL: a number is the place of a label, or the bits of a SET
+	zoned   bool     // MySQL: the column is a TIMESTAMP, which follows the session's time zone
+	number  bool     // MySQL: the column is a number, and any text would be 0
 }
 
-// known returns the table's plan, with the types of the database's columns. It asks the database
-// once, and again after an error, because the table may have been changed.
+// maxPlanAge is how long a new trigger or column can go unnoticed.
+const maxPlanAge = 10 * time.Second
+
+// known returns the table's plan, with what the database says about the table. It asks again after an error
+// and after maxPlanAge, because the table may have been changed.
 func (db *DB) known(ctx context.Context, q Queryer, t *Table) (*plan, error) {
 	p, err := db.plan(t)
-	if err != nil || p.known {
-		return p, err
+	if err == nil && time.Since(p.learned) > maxPlanAge {
+		p, _, err = db.look(ctx, q, t)
 	}
-	columns, err := db.server.columns(ctx, q, p)
-	if err != nil {
-		return nil, fmt.Errorf("look at the table %q: %w", t.Name, err)
-	}
-	if len(columns) == 0 { // there is no table, and the statement will fail with the database's own error
-		return p, nil
-	}
-	return db.learn(t, columns), nil
+	return p, err
 }
 
-// learn replaces the table's plan by one for these columns.
-func (db *DB) learn(t *Table, columns []foundColumn) *plan {
-	p := newPlan(t, db.server)
-	p.known = true
-	f := found{columns: columns}
+// withPlan calls f with the known plan and the settings. An error names the action and the table.
+func (db *DB) withPlan(ctx context.Context, q Queryer, t *Table, action string, f func(q Queryer, p *plan) error) error {
+	p, err := db.known(ctx, q, t)
+	if err != nil {
+		return err
+	}
+	if err := db.WithSettings(ctx, q, func(q Queryer) error { return f(q, p) }); err != nil {
+		db.forget(t)
+		return fmt.Errorf("%s the table %q: %w", action, t.Name, err)
+	}
+	return nil
+}
+
+// look asks the database about the table as it is now, and renews its plan.
+func (db *DB) look(ctx context.Context, q Queryer, t *Table) (*plan, *found, error) {
+	p, err := db.plan(t)
+	if err != nil {
+		return nil, nil, err
+	}
+	f := &found{}
+	err = db.WithSettings(ctx, q, func(q Queryer) (err error) {
+		if s, is := db.server.(mysql); is {
+			if f.session, err = s.readSession(ctx, q); err != nil {
+				return err
+			}
+		}
+		if f.columns, err = db.server.columns(ctx, q, p); err == nil && len(f.columns) > 0 {
+			f.traits, err = db.readTraits(ctx, q, p)
+		}
+		return err
+	})
+	if err != nil {
+		return nil, nil, fmt.Errorf("look at the table %q: %w", t.Name, err)
+	}
+	return db.learn(t, f), f, nil
+}
+
+// learn replaces the table's plan by one for what was found.
+func (db *DB) learn(t *Table, f *found) *plan {
+	p := db.fitPlan(t, f, t.Columns)
+	if len(f.columns) > 0 { // without a table, statements fail with the database's own error
+		p.learned = time.Now()
+	}
+	p.onlyKeys = db.fitPlan(t, f, nil)
+	p.withVersion = db.fitPlan(t, f, append(slices.Clip(t.Columns), Column{Name: VersionColumn, Type: value.Type{Kind: value.Int64}}))
+	var ids []Column
+	for _, c := range db.unmapped(p, f) {
+		if slices.Contains(f.traits[idColumn], c.name) && CheckName("column", c.name) == nil {
+			kind := value.Text // every other type can be read and sent as a text
+			if c.base == "bytea" {
+				kind = value.Bytes
+			}
+			ids = append(ids, Column{Name: c.name, Type: value.Type{Kind: kind}})
+		}
+	}
+	if len(ids) > 0 {
+		p.onlyIDs, p.withIDs = db.fitPlan(t, f, ids), db.fitPlan(t, f, slices.Concat(t.Columns, ids))
+	}
+	triggers := strings.Join(f.traits[updateTrigger], ";")
+	for i, c := range t.Columns {
+		if restoresColumn(triggers, c.Name) {
+			p.restored = append(p.restored, len(t.Key)+i)
+		}
+	}
+	p.mayKeepRows = len(p.restored) > 0 || wholeOldRow.MatchString(triggers)
+	db.mu.Lock()
+	defer db.mu.Unlock()
+	db.plans[t] = p
+	return p
+}
+
+// fitPlan is newPlan with the types of the database's columns.
+func (db *DB) fitPlan(t *Table, f *found, columns []Column) *plan {
+	p := newPlan(t, db.server, columns)
+	p.session = f.session
 	for i, c := range p.columns {
 		if has := f.column(db.server, c.Name); has != nil {
 			p.fits[i], _ = db.server.fit(c.Type, has, i < len(t.Key))
@@ -81,9 +152,6 @@ func (db *DB) learn(t *Table, columns []foundColumn) *plan {
 			p.identity = p.identity || has.identity
 		}
 	}
-	db.mu.Lock()
-	defer db.mu.Unlock()
-	db.plans[t] = p
 	return p
 }
 
@@ -99,6 +167,9 @@ func (p *plan) checkValues(rows [][]any) error {
 	if err := p.checkLengths(rows); err != nil {
 		return err
 	}
+	if err := p.checkLabels(rows); err != nil {
+		return err
+	}
 	return p.checkPlaces(rows)
 }
 
@@ -107,22 +178,19 @@ func (p *plan) checkValues(rows [][]any) error {
 func (p *plan) checkLengths(rows [][]any) error {
 	for i := range p.columns {
 		f, name := p.fits[i], p.columns[i].Name
-		if f.max <= 0 && f.size <= 0 {
+		if f.max <= 0 && f.size <= 0 && !f.trims {
 			continue
 		}
 		for _, row := range rows {
 			if i >= len(row) { // the row has only the first values of a key
 				continue
 			}
-			switch key := row[i].(type) {
-			case string:
-				if strings.HasSuffix(key, " ") && (f.size > 0 || utf8.RuneCountInString(key) > f.max) {
-					return fmt.Errorf("%w: %s ends in a space, which the column %q does not keep", errValue, value.Show(key), name)
-				}
-			case []byte:
-				if f.size > 0 && len(key) < f.size {
-					return fmt.Errorf("%w: %s is shorter than the %d bytes of the column %q, which fills it up", errValue, value.Show(key), f.size, name)
-				}
+			text := value.Spell(row[i])
+			if strings.HasSuffix(text, " ") && (f.trims || (f.max > 0 && utf8.RuneCountInString(text) > f.max)) {
+				return fmt.Errorf("%w: %s ends in a space, which the column %q does not keep", errValue, value.Show(row[i]), name)
+			}
+			if key, is := row[i].([]byte); is && len(key) < f.size {
+				return fmt.Errorf("%w: %s is shorter than the %d bytes of the column %q, which fills it up", errValue, value.Show(key), f.size, name)
 			}
 		}
 	}
@@ -150,17 +218,17 @@ func (db *DB) unfit(p *plan, f *found, width int) []error {
 			errs = append(errs, fmt.Errorf("the column %q of the table %q is computed by the database, and can't be written: take it out of the mapping",
 				has.name, p.table.Name))
 		case has.identity && !inKey:
-			errs = append(errs, fmt.Errorf("the column %q of the table %q is GENERATED ALWAYS AS IDENTITY, and can't be changed in a row: take it out of the mapping, or ALTER TABLE %s ALTER COLUMN %s SET GENERATED BY DEFAULT",
-				has.name, p.table.Name, p.name, db.server.quote(has.name)))
+			errs = append(errs, fmt.Errorf("the column %q of the table %q is GENERATED ALWAYS AS IDENTITY, and can't be changed in a row: take it out of the mapping",
+				has.name, p.table.Name))
 		case instead != "":
 			errs = append(errs, fmt.Errorf("the column %q of the table %q is of the type %s, which does not take the mapping's type %s: write %s in the mapping",
 				has.name, p.table.Name, has.typ, c.Type, instead))
 		case inKey:
-			vague, isWritten := db.server.vague(p, c.Type, has)
+			vague, change, isWritten := db.server.vague(p, c.Type, has)
 			if vague == "" {
 				continue
 			}
-			err := fmt.Errorf("the key column %q of the table %q %s", has.name, p.table.Name, vague)
+			err := fmt.Errorf("the key column %q of the table %q %s: %s", has.name, p.table.Name, vague, keyRemedy(len(db.unmapped(p, f)) > 0, change))
 			if isWritten {
 				err = vagueKey{err}
 			}
@@ -168,6 +236,15 @@ func (db *DB) unfit(p *plan, f *found, width int) []error {
 		}
 	}
 	return errs
+}
+
+// keyRemedy returns the remedy for a key column that takes different keys as equal. The application may
+// rely on that, for example to keep Ann and ann from being two users.
+func keyRemedy(isShared bool, change string) string {
+	if isShared {
+		return ownTable
+	}
+	return ownTable + ", or if only the flush writes to this one: " + change
 }
 
 // isNumber reports whether values of the kind are numbers.

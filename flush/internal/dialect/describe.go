@@ -12,7 +12,7 @@ func (db *DB) Describe(t *Table) string {
 	case postgres:
 		set, remove = s.upsertText(p), s.removeText(p, t.Parent, several)
 	case mysql:
-		set, remove = s.upsertText(p, 1), s.removeText(p, t.Parent, 1, several)
+		set, remove = s.upsertText(p, "INSERT", 1), s.removeText(p, t.Parent, 1, several)
 	case sqlite:
 		set, remove = s.upsertText(p, 1), s.removeText(p, t.Parent, 1, several)
 	}

@@ -5,9 +5,7 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
-	"slices"
 	"sync"
-	"sync/atomic"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 	"github.com/lockkeeper/lockkeeper/sqlfence"
@@ -35,9 +33,10 @@ type Column struct {
 	NotNull bool
 }
 
-// A Queryer is a *sql.DB, a *sql.Tx or a *sql.Conn.
+// A Queryer is a *sql.DB, or a *sql.Tx after ApplySettings.
 type Queryer interface {
 	QueryContext(ctx context.Context, query string, args ...any) (*sql.Rows, error)
+	ExecContext(ctx context.Context, query string, args ...any) (sql.Result, error)
 }
 
 // A DB writes to and reads from one kind of database. It is safe for concurrent use.
@@ -55,18 +54,22 @@ type server interface {
 	tableEnd() string // the end of CREATE TABLE, from the parenthesis that closes the columns
 	check(t *Table) error
 
-	upsert(ctx context.Context, tx *sql.Tx, p *plan, rows [][]any, version int64) error
-	remove(ctx context.Context, tx *sql.Tx, p *plan, parents [][]any, except int64) error
-	read(ctx context.Context, q Queryer, p *plan, parents [][]any, take func(*sql.Rows) error) error
+	// count is how many rows the database reports; MySQL counts an updated row twice. Rows with the version
+	// except are left out, unless it is 0.
+	upsert(ctx context.Context, tx *sql.Tx, p *plan, rows [][]any, version int64) (count int64, err error)
+	remove(ctx context.Context, tx *sql.Tx, p *plan, parents [][]any, except int64) (count int64, err error)
+	read(ctx context.Context, q Queryer, p *plan, parents [][]any, except int64, take func(*sql.Rows) error) error
 	keys(ctx context.Context, q Queryer, p *plan, after []any, limit int) (*sql.Rows, error)
 
 	same(ctx context.Context, q Queryer, p *plan, i int, want [][]any) ([]bool, error) // whether the i-th column has the wanted values
 
 	columns(ctx context.Context, q Queryer, p *plan) ([]foundColumn, error)
+	traits(p *plan) (query string, args []any)   // for rows of a trait and its text
+	cascades(p *plan) (query string, args []any) // for the tables that lose rows with this one
 	fit(t value.Type, c *foundColumn, inKey bool) (f fit, instead string)
-	// vague returns why a column can take different keys as equal, with the remedy, or "". isWritten says
-	// that all versions write to such a column.
-	vague(p *plan, t value.Type, c *foundColumn) (why string, isWritten bool)
+	// vague returns why a column can take different keys as equal, or "", and how to change the column.
+	// isWritten says that all versions write to such a column.
+	vague(p *plan, t value.Type, c *foundColumn) (why, change string, isWritten bool)
 	inspect(ctx context.Context, q Queryer, p *plan, f *found) error // finds indexes, and what else is wrong
 	sameName(a, b string) bool                                       // of columns
 	classify(err error, code string) Class
@@ -81,81 +84,21 @@ func New(d sqlfence.Dialect) (*DB, error) {
 	case sqlfence.Postgres:
 		db.server = postgres{}
 	case sqlfence.MySQL:
-		db.server = mysql{loose: new(atomic.Bool)}
+		db.server = mysql{}
 	case sqlfence.MariaDB:
-		db.server = mysql{mariadb: true, loose: new(atomic.Bool)}
+		db.server = mysql{mariadb: true}
 	default:
 		return nil, fmt.Errorf("flush: unknown database %s", d)
 	}
 	return db, nil
 }
 
-// Upsert sets rows. Each has its key values, then its column values, as Convert returns
-// them, and nil for NULL. Rows are sorted and distinct by key. Upsert sets exactly these
-// columns and the version. Other columns of existing rows stay, also after an error, if the
-// transaction is then rolled back.
-//
-// Upsert ignores the version of existing rows: the fence in the same transaction has to
-// keep out older holders.
-func (db *DB) Upsert(ctx context.Context, tx *sql.Tx, t *Table, rows [][]any, version int64) error {
-	p, err := db.plan(t)
-	if err != nil {
-		return err
-	}
-	for _, row := range rows {
-		if len(row) != len(p.columns) {
-			return fmt.Errorf("flush: table %q: a row of %d values, not %d", t.Name, len(row), len(p.columns))
-		}
-	}
-	if len(rows) == 0 {
-		return nil
-	}
-	if p, err = db.known(ctx, tx, t); err != nil {
-		return err
-	}
-	if err = p.checkValues(rows); err == nil {
-		err = db.server.upsert(ctx, tx, p, rows, version)
-	}
-	if err != nil {
-		db.forget(t)
-		return fmt.Errorf("set rows of the table %q: %w", t.Name, err)
-	}
-	return nil
-}
-
-// Remove deletes the rows whose first key columns are one of parents, and whose
-// version is not except; with 0 it deletes all of them. The parents are sorted and
-// distinct, and have the same length.
-func (db *DB) Remove(ctx context.Context, tx *sql.Tx, t *Table, parents [][]any, except int64) error {
-	p, err := db.plan(t)
-	if err != nil {
-		return err
-	}
-	if err := p.checkParents(parents); err != nil || len(parents) == 0 {
-		return err
-	}
-	if p, err = db.known(ctx, tx, t); err != nil {
-		return err
-	}
-	if p.checkValues(parents) != nil { // such a key has no row, and must not delete the row of another key
-		parents = slices.DeleteFunc(slices.Clone(parents), func(key []any) bool { return p.checkValues([][]any{key}) != nil })
-		if len(parents) == 0 {
-			return nil
-		}
-	}
-	if err := db.server.remove(ctx, tx, p, parents, except); err != nil {
-		db.forget(t)
-		return fmt.Errorf("delete rows of the table %q: %w", t.Name, err)
-	}
-	return nil
-}
-
 // checkParents checks that parents fit the key.
-func (p *plan) checkParents(parents [][]any) error {
+func (t *Table) checkParents(parents [][]any) error {
 	for _, parent := range parents {
-		if len(parent) == 0 || len(parent) > len(p.table.Key) || len(parent) != len(parents[0]) {
+		if len(parent) == 0 || len(parent) > len(t.Key) || len(parent) != len(parents[0]) {
 			return fmt.Errorf("flush: table %q: a key of %d values beside one of %d, for %d key columns",
-				p.table.Name, len(parent), len(parents[0]), len(p.table.Key))
+				t.Name, len(parent), len(parents[0]), len(t.Key))
 		}
 	}
 	return nil

@@ -7,9 +7,8 @@
 //
 // The package uses database/sql and imports no driver. Its arguments are strings, int64,
 // uint64, float64, bool and []byte, which every driver accepts, and its SQL casts them
-// where a driver or a database would have to guess. Writing does not depend on the
-// settings of a session. Reading does: on PostgreSQL, DateStyle must be ISO if the
-// driver reads texts (simple protocol); go-sql-driver/mysql must not have parseTime,
-// which changes days that do not exist. A driver may put up to 4 MiB of arguments into the
-// text of a statement, where they can double; larger values go into prepared statements.
+// where a driver or a database would have to guess. The settings of a session that would
+// change a value are overridden, or refused with the cause. A driver may put up to 4 MiB of
+// arguments into the text of a statement, where they can double; larger values go into prepared
+// statements.
 package dialect

@@ -16,11 +16,10 @@ import (
 // and the reason. It returns "" if neither the types of the columns nor the error show it. A reason without
 // a column is about the whole row.
 func (db *DB) Explain(ctx context.Context, q Queryer, t *Table, rows [][]any, refusal error, code func(error) string) (column, why string) {
-	p, err := db.plan(t)
-	if err != nil {
+	if errors.Is(refusal, ErrSkipped) {
 		return "", ""
 	}
-	f, err := db.look(ctx, q, p)
+	p, f, err := db.look(ctx, q, t)
 	if err != nil {
 		return "", "" // report the database's error for the row instead
 	}
@@ -43,7 +42,7 @@ func (db *DB) Explain(ctx context.Context, q Queryer, t *Table, rows [][]any, re
 		return "", s.explainOtherKey(ctx, q, p)
 	}
 	has, i := f.named(p, refusal, code(refusal))
-	lacksCharacter := code(refusal) == "1366" || code(refusal) == "3988"
+	isCharacter := code(refusal) == "1366" || code(refusal) == "3988"
 	if code(refusal) == "3988" {
 		has, i = f.unconvertible(p, rows, refusal)
 	}
@@ -54,7 +53,7 @@ func (db *DB) Explain(ctx context.Context, q Queryer, t *Table, rows [][]any, re
 	if len(rows) == 1 && i < len(rows[0]) {
 		shown = value.Show(rows[0][i])
 	}
-	if set := characterSet(has); set != "utf8mb4" && lacksCharacter {
+	if set := characterSet(has); set != "utf8mb4" && isCharacter {
 		return p.columns[i].Name, fmt.Sprintf("%s has a character that %s lacks: give the column the character set utf8mb4", shown, set)
 	}
 	return p.columns[i].Name, fmt.Sprintf("%s does not fit into %s: correct it", shown, has.typ)
@@ -83,13 +82,7 @@ func (s mysql) explainOtherKey(ctx context.Context, q Queryer, p *plan) string {
 	for i, index := range f.unique {
 		names[i] = fmt.Sprintf("%q on (%s)", index.name, list(index.columns))
 	}
-	return "the row of another key has the same values in the unique index " + strings.Join(names, " or ") + ": correct one of them, or drop the index"
-}
-
-// look returns the table's columns as they are now.
-func (db *DB) look(ctx context.Context, q Queryer, p *plan) (*found, error) {
-	columns, err := db.server.columns(ctx, q, p)
-	return &found{columns: columns}, err
+	return "the row of another key has the same values in the unique index " + strings.Join(names, " or ") + ": correct one of them"
 }
 
 // misfit returns why a column can't hold a value, or "".

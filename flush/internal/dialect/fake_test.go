@@ -23,6 +23,9 @@ type fake struct {
 	fail   error                                 // of each statement
 }
 
+// allWritten is a count of rows that gives no reason to read them back.
+const allWritten = driver.RowsAffected(1 << 20)
+
 type call struct {
 	how  string // "exec", "prepare", "run" for a prepared statement, "close", "query"
 	text string
@@ -54,11 +57,17 @@ func (f *fake) Prepare(text string) (driver.Stmt, error) {
 }
 
 func (f *fake) ExecContext(_ context.Context, text string, args []driver.NamedValue) (driver.Result, error) {
+	if strings.Contains(text, "set_config") {
+		return driver.RowsAffected(1), nil
+	}
 	f.note("exec", text, args)
-	return driver.RowsAffected(0), f.fail
+	return allWritten, f.fail
 }
 
 func (f *fake) QueryContext(_ context.Context, text string, named []driver.NamedValue) (driver.Rows, error) {
+	if strings.Contains(text, " AS trait") || strings.Contains(text, "@@sql_mode") {
+		return &fakeRows{}, f.fail
+	}
 	if slices.ContainsFunc([]string{"pg_attribute a JOIN pg_class", "information_schema.COLUMNS", "pragma_table_xinfo"}, func(s string) bool { return strings.Contains(text, s) }) {
 		if f.fail != nil {
 			return nil, f.fail
@@ -91,7 +100,7 @@ func (s *fakeStatement) Exec([]driver.Value) (driver.Result, error) { panic("not
 func (s *fakeStatement) Query([]driver.Value) (driver.Rows, error)  { panic("not called") }
 func (s *fakeStatement) ExecContext(_ context.Context, args []driver.NamedValue) (driver.Result, error) {
 	s.fake.note("run", s.text, args)
-	return driver.RowsAffected(0), s.fake.fail
+	return allWritten, s.fake.fail
 }
 
 type fakeRows struct{ rows [][]any }

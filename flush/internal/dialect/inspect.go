@@ -45,10 +45,10 @@ func keyKind(p *plan, s server, name string) value.Kind {
 func (s mysql) inspect(ctx context.Context, q Queryer, p *plan, f *found) error {
 	err := query(ctx, q, f.scanIndexed, `SELECT INDEX_NAME, concat(coalesce(COLUMN_NAME, 'an expression'), coalesce(concat('(', SUB_PART, ')'), '')), INDEX_NAME = 'PRIMARY'
 FROM information_schema.STATISTICS WHERE TABLE_SCHEMA = coalesce(?, DATABASE()) AND TABLE_NAME = ? AND NON_UNIQUE = 0
-ORDER BY INDEX_NAME, SEQ_IN_INDEX`, p.place()...)
+ORDER BY INDEX_NAME, SEQ_IN_INDEX`+allRows, p.place()...)
 	for _, index := range f.unique {
-		f.others = append(f.others, fmt.Errorf("the table %q has the unique index %q on (%s) besides its primary key: an upsert finds the row that has the same values there, whatever its key, and the new key is parked; DROP INDEX %s ON %s",
-			p.table.Name, index.name, strings.Join(index.columns, ", "), s.quote(index.name), p.name))
+		f.others = append(f.others, fmt.Errorf("the table %q has the unique index %q on (%s) besides its primary key: an upsert finds the row that has the same values there, whatever its key, and the new key is parked; %s",
+			p.table.Name, index.name, strings.Join(index.columns, ", "), ownTable))
 	}
 	if err != nil {
 		return err
@@ -97,13 +97,13 @@ FROM pragma_table_xinfo(?1)`, p.table.Name)
 func (sqlite) fit(value.Type, *foundColumn, bool) (fit, string) { return fit{}, "" }
 
 // vague finds the types of floats, which round large numbers. inspectIndexes checks collations.
-func (sqlite) vague(_ *plan, t value.Type, c *foundColumn) (why string, isWritten bool) {
+func (sqlite) vague(_ *plan, t value.Type, c *foundColumn) (why, change string, isWritten bool) {
 	typ := strings.ToUpper(c.typ)
 	isFloat := slices.ContainsFunc([]string{"REAL", "FLOA", "DOUB"}, func(part string) bool { return strings.Contains(typ, part) })
 	if t.Kind == value.Int64 && isFloat && numeric(typ) && !strings.Contains(typ, "INT") {
-		return "is of the type " + c.typ + ", for which keys that differ can be equal: it must be INTEGER", true
+		return "is of the type " + c.typ + ", for which keys that differ can be equal", "it must be INTEGER", true
 	}
-	return "", false
+	return "", "", false
 }
 
 func (s sqlite) inspect(ctx context.Context, q Queryer, p *plan, f *found) error {
@@ -119,7 +119,7 @@ func (s sqlite) inspect(ctx context.Context, q Queryer, p *plan, f *found) error
 		if has == nil || !numeric(has.typ) || !changesAsNumber(c.Type) {
 			continue
 		}
-		f.others = append(f.others, fmt.Errorf("the column %q of the table %q is %s, which would make numbers of %s: it must be TEXT",
+		f.others = append(f.others, fmt.Errorf("the column %q of the table %q is %s, which would make numbers of %s: write a type for numbers of up to 15 digits in the mapping, or map another column, which must be TEXT",
 			c.Name, p.table.Name, has.typ, c.Type))
 	}
 	return s.inspectIndexes(ctx, q, p, f)
@@ -134,8 +134,8 @@ func (s sqlite) inspectIndexes(ctx context.Context, q Queryer, p *plan, f *found
 			return err
 		}
 		if keyKind(p, s, column) == value.Text && !strings.EqualFold(collation, "BINARY") {
-			vague[index] = fmt.Errorf("the key column %q of the table %q has the collation %s in its index, for which keys that differ can be equal: it must be BINARY",
-				column, p.table.Name, collation)
+			vague[index] = fmt.Errorf("the key column %q of the table %q has the collation %s in its index, for which keys that differ can be equal: %s",
+				column, p.table.Name, collation, ownTable)
 		}
 		if origin == "pk" {
 			primary = index

@@ -110,7 +110,7 @@ func TestKeptIsBounded(t *testing.T) {
 			t.Fatalf("%d plans", len(db.plans))
 		}
 	}
-	p := newPlan(&Table{Name: "t"}, mysql{})
+	p := newPlan(&Table{Name: "t"}, mysql{}, nil)
 	for i := range 3 * mostTexts {
 		k := textKey{what: "x", rows: i}
 		for range 2 {

@@ -12,13 +12,9 @@ import (
 // Losses returns sentences about the columns that keep less of a value without an error, or read it in
 // another way, and about the key columns that can take different keys as equal.
 func (db *DB) Losses(ctx context.Context, q Queryer, t *Table) ([]string, error) {
-	p, err := db.plan(t)
+	p, f, err := db.look(ctx, q, t)
 	if err != nil {
 		return nil, err
-	}
-	f, err := db.look(ctx, q, p)
-	if err != nil {
-		return nil, fmt.Errorf("look at the table %q: %w", t.Name, err)
 	}
 	var list []string
 	for i, c := range p.columns {
@@ -27,7 +23,7 @@ func (db *DB) Losses(ctx context.Context, q Queryer, t *Table) ([]string, error)
 			continue
 		}
 		typ := cmp.Or(has.full, has.typ)
-		whats := []string{db.loses(c.Type, typ)}
+		whats := []string{db.loses(c.Type, typ, db.rounding(c.Type, has))}
 		if i >= len(t.Key) {
 			whats = append(whats, db.misreads(c.Type, typ))
 		}
@@ -45,7 +41,7 @@ func (db *DB) Losses(ctx context.Context, q Queryer, t *Table) ([]string, error)
 	return list, nil
 }
 
-func (db *DB) loses(t value.Type, typ string) string {
+func (db *DB) loses(t value.Type, typ string, rounding exactNumber) string {
 	if _, is := db.server.(sqlite); is {
 		return ""
 	}
@@ -59,7 +55,9 @@ func (db *DB) loses(t value.Type, typ string) string {
 		return fmt.Sprintf("cuts or rounds seconds to %d digits after the point: give it 6 digits", max(size, 0))
 	case t.Kind == value.Float64 && number.precision > 0:
 		return fmt.Sprintf("rounds numbers to %d digits after the point: give it more, or write its type in the mapping", number.scale)
-	case t.Kind == value.Decimal && number.precision > 0 && t.Scale > number.scale:
+	case rounding.inJSON:
+		return "keeps about 15 digits of a number that is no 64-bit integer: a key with more is parked"
+	case rounding.precision > 0:
 		return fmt.Sprintf("has no room for more than %d digits after the point: a key with more is parked; %s", number.scale, number.remedy())
 	case digits > 0 && mostDigits(t) > digits:
 		return fmt.Sprintf("keeps %d digits of a number: give it a type with more", digits)
@@ -148,7 +146,7 @@ func (n exactNumber) rounded(v any) string {
 		return value.RoundedInJSON(text)
 	}
 	for part := range strings.FieldsFuncSeq(text, func(r rune) bool { return strings.ContainsRune(`{,}" `, r) }) {
-		if value.HasMorePlaces(part, n.scale) {
+		if value.LosesDigits(part, n.scale) {
 			return part
 		}
 	}
@@ -162,7 +160,7 @@ func (n exactNumber) misfit(v any, typ string) string {
 	case number == "":
 		return ""
 	case n.inJSON:
-		return fmt.Sprintf("%s has more digits than %s keeps: write the number as a text in quotes, or change the column to LONGTEXT", value.Show(number), typ)
+		return fmt.Sprintf("%s has more digits than %s keeps: write the number as a text in quotes", value.Show(number), typ)
 	}
 	return fmt.Sprintf("%s has more digits after the point than %s keeps: %s", value.Show(number), typ, n.remedy())
 }

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"sync/atomic"
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
@@ -15,7 +14,6 @@ import (
 // mysql is MySQL or MariaDB, with InnoDB. It writes with statements of many rows.
 type mysql struct {
 	mariadb bool
-	loose   *atomic.Bool // sessions change values that do not fit, see LearnMode
 }
 
 func (mysql) quote(name string) string { return "`" + name + "`" }
@@ -107,7 +105,7 @@ func (mysql) argument(v any) any {
 
 func (s mysql) arrange(p *plan, args []any, item []any) []any {
 	for i, v := range item {
-		if p.fits[i].form != 0 {
+		if p.fits[i].form != 0 || p.fits[i].byPlace {
 			v = p.fits[i].argument(v)
 		}
 		args = append(args, s.argument(v))
@@ -115,14 +113,11 @@ func (s mysql) arrange(p *plan, args []any, item []any) []any {
 	return args
 }
 
-func (s mysql) upsert(ctx context.Context, tx *sql.Tx, p *plan, rows [][]any, version int64) error {
-	if err := p.checkLabels(rows); err != nil {
-		return err
-	}
+func (s mysql) upsert(ctx context.Context, tx *sql.Tx, p *plan, rows [][]any, version int64) (count int64, err error) {
 	stamp := any(version)
 	return (&job{
 		text: func(rows int) string {
-			return p.text(textKey{what: "upsert", rows: rows, flag: s.loose.Load()}, func() string { return s.upsertText(p, rows) })
+			return p.text(textKey{what: "upsert", rows: rows}, func() string { return s.upsertText(p, "INSERT", rows) })
 		},
 		arrange: func(args []any, row []any) []any { return append(s.arrange(p, args, row), stamp) },
 		most:    max(1, mostPlaceholders/p.width),
@@ -130,7 +125,7 @@ func (s mysql) upsert(ctx context.Context, tx *sql.Tx, p *plan, rows [][]any, ve
 	}).run(ctx, tx, rows)
 }
 
-func (s mysql) upsertText(p *plan, rows int) string {
+func (s mysql) upsertText(p *plan, verb string, rows int) string {
 	version := s.quote(VersionColumn)
 	set, alias := func(name string) string { return "VALUES(" + name + ")" }, ""
 	if !s.mariadb {
@@ -141,7 +136,7 @@ func (s mysql) upsertText(p *plan, rows int) string {
 	for i, name := range p.key(len(same)) {
 		same[i] = p.name + "." + name + " = " + set(name)
 	}
-	return s.insert() + p.name + " (" + list(p.names) + ", " + version + ") VALUES " +
+	return s.beginStatement(p, verb) + "INTO " + p.name + " (" + list(p.names) + ", " + version + ") VALUES " +
 		repeated("("+repeated("?", p.width)+")", rows) + alias +
 		" ON DUPLICATE KEY UPDATE " + p.assignments(version, func(name string) string {
 		if name == version {
@@ -160,7 +155,7 @@ func hitOtherKey(err error, code string) bool {
 	return code == "1366" && strings.Contains(err.Error(), "'"+otherKey+"'") && strings.Contains(err.Error(), VersionColumn)
 }
 
-func (s mysql) remove(ctx context.Context, tx *sql.Tx, p *plan, parents [][]any, except int64) error {
+func (s mysql) remove(ctx context.Context, tx *sql.Tx, p *plan, parents [][]any, except int64) (count int64, err error) {
 	width := len(parents[0])
 	j := &job{
 		text: func(n int) string {
@@ -169,9 +164,7 @@ func (s mysql) remove(ctx context.Context, tx *sql.Tx, p *plan, parents [][]any,
 		arrange: func(args []any, parent []any) []any { return s.arrange(p, args, parent) },
 		most:    mostParents,
 		bytes:   mostPacket,
-	}
-	if except != 0 {
-		j.tail = []any{except}
+		tail:    appendVersion(nil, except),
 	}
 	return j.run(ctx, tx, parents)
 }
@@ -181,34 +174,20 @@ func (s mysql) remove(ctx context.Context, tx *sql.Tx, p *plan, parents [][]any,
 const mostParents = 100
 
 func (s mysql) removeText(p *plan, width, parents int, except bool) string {
-	text := "DELETE FROM " + p.name + " WHERE " + s.where(p, width, parents)
-	if except {
-		text += " AND " + s.quote(VersionColumn) + " <> ?"
-	}
-	return text
+	return s.beginStatement(p, "DELETE") + "FROM " + p.name + " WHERE " + p.matchParents(width, parents) + p.exceptVersion(s, except, "?")
 }
 
-// where writes the alternatives out, because MariaDB does not use the index for rows in
-// parentheses, as in (a, b) IN (...).
-func (s mysql) where(p *plan, width, parents int) string {
-	if width == 1 {
-		return p.names[0] + " IN (" + repeated("?", parents) + ")"
-	}
-	one := "(" + strings.Join(p.key(width), " = ? AND ") + " = ?)"
-	return "(" + strings.Repeat(one+" OR ", parents-1) + one + ")"
-}
-
-func (s mysql) read(ctx context.Context, q Queryer, p *plan, parents [][]any, take func(*sql.Rows) error) error {
+func (s mysql) read(ctx context.Context, q Queryer, p *plan, parents [][]any, except int64, take func(*sql.Rows) error) error {
 	width := len(parents[0])
 	return cut(parents, mostParents, mostPacket, func(parents [][]any) error {
-		text := p.text(textKey{what: "read", width: width, rows: len(parents)}, func() string {
-			return "SELECT " + list(s.selected(p)) + " FROM " + p.name + " WHERE " + s.where(p, width, len(parents))
+		text := p.text(textKey{what: "read", width: width, rows: len(parents), flag: except != 0}, func() string {
+			return s.beginStatement(p, "SELECT") + list(s.selected(p)) + " FROM " + p.name + " WHERE " + p.matchParents(width, len(parents)) + p.exceptVersion(s, except != 0, "?")
 		})
 		var args []any
 		for _, parent := range parents {
 			args = s.arrange(p, args, parent)
 		}
-		return query(ctx, q, take, text, args...)
+		return query(ctx, q, take, text, appendVersion(args, except)...)
 	})
 }
 
@@ -216,8 +195,11 @@ func (s mysql) read(ctx context.Context, q Queryer, p *plan, parents [][]any, ta
 func (mysql) selected(p *plan) []string {
 	names := slices.Clone(p.names)
 	for i := range names {
-		if p.fits[i].form == asNumber {
+		switch f, kind := &p.fits[i], p.columns[i].Type.Kind; {
+		case f.form == asNumber, f.byPlace && isNumber(kind):
 			names[i] += " + 0"
+		case f.read, p.session.narrowTexts && (kind == value.Text || kind == value.JSON):
+			names[i] = "CAST(CONVERT(" + names[i] + " USING utf8mb4) AS BINARY)"
 		}
 	}
 	return names
@@ -237,11 +219,13 @@ func (s mysql) keys(ctx context.Context, q Queryer, p *plan, after []any, limit 
 func (s mysql) keysText(p *plan, after int) string {
 	key := slices.Clone(p.key(p.table.Parent))
 	for i := range key {
-		if p.fits[i].form == asLabel {
+		if p.fits[i].byPlace {
+			key[i] += " + 0"
+		} else if p.fits[i].form == asLabel {
 			key[i] = "CONCAT(" + key[i] + ")"
 		}
 	}
-	text := "SELECT DISTINCT " + list(key) + " FROM " + p.name
+	text := s.beginStatement(p, "SELECT") + "DISTINCT " + list(key) + " FROM " + p.name
 	for i := range after {
 		word := " OR "
 		if i == 0 {

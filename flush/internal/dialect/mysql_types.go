@@ -18,7 +18,7 @@ type form int
 const (
 	asLabel  form = iota + 1 // a label of an ENUM or SET, which would take a number for a place in its list
 	asBytes                  // a UUID as 16 bytes
-	asNumber                 // a BIT or FLOAT as a number, when it is read
+	asNumber                 // a BIT, SET or FLOAT as a number, when it is read
 	asText                   // a number as a text: JSON needs one, and a text key would be compared with rounded numbers, without its index
 )
 
@@ -34,7 +34,7 @@ func (mysql) columns(ctx context.Context, q Queryer, p *plan) ([]foundColumn, er
   IS_NULLABLE = 'NO' AND EXTRA NOT LIKE '%auto_increment%' AND coalesce(GENERATION_EXPRESSION, '') = '',
   coalesce(GENERATION_EXPRESSION, '') <> '',
   EXISTS (SELECT 1 FROM information_schema.VIEWS WHERE TABLE_SCHEMA = coalesce(?, DATABASE()) AND TABLE_NAME = ?), COLUMN_DEFAULT IS NOT NULL
-FROM information_schema.COLUMNS WHERE TABLE_SCHEMA = coalesce(?, DATABASE()) AND TABLE_NAME = ? ORDER BY ORDINAL_POSITION`, append(p.place(), p.place()...)...)
+FROM information_schema.COLUMNS WHERE TABLE_SCHEMA = coalesce(?, DATABASE()) AND TABLE_NAME = ? ORDER BY ORDINAL_POSITION`+allRows, append(p.place(), p.place()...)...)
 	return columns, err
 }
 
@@ -46,20 +46,25 @@ func (s mysql) fit(t value.Type, c *foundColumn, inKey bool) (f fit, instead str
 		f.max = size
 	}
 	if inKey {
-		if base == "char" || base == "binary" {
+		f.trims = base == "char"
+		if base == "binary" {
 			f.size = max(size, 1)
 		}
 		if isNumber(t.Kind) && (base == "char" || base == "varchar") {
 			f.form = asText
 		}
 	}
-	f.set = base == "set"
+	// Among labels that are numbers, a place would be taken for a label. In a text key, the place and
+	// its label would be two keys with one row.
+	f.byPlace = (base == "enum" || base == "set") && !slices.ContainsFunc(labels(c.typ), isNumeral) && (!inKey || isNumber(t.Kind))
+	f.set, f.zoned = base == "set", base == "timestamp"
+	f.read = f.zoned || base == "datetime" || base == "date"
 	f.same, f.number = s.comparison(t, typ, s.quote(c.name))
 	return f, instead
 }
 
 // vague finds the types that have several spellings of a value: the YEAR 26 is 2026.
-func (s mysql) vague(p *plan, t value.Type, c *foundColumn) (why string, isWritten bool) {
+func (s mysql) vague(p *plan, t value.Type, c *foundColumn) (why, change string, isWritten bool) {
 	base, _, _ := declared(strings.ToLower(c.typ))
 	isText := t.Kind == value.Text || t.Kind == value.Bytes
 	alter := "ALTER TABLE " + p.name + " MODIFY " + s.quote(c.name) + " "
@@ -72,12 +77,12 @@ func (s mysql) vague(p *plan, t value.Type, c *foundColumn) (why string, isWritt
 	}
 	switch {
 	case vague:
-		return fmt.Sprintf("is of the type %s, for which keys that differ can be equal: %s%s NOT NULL", c.typ, alter, s.columnType(t, true)), exact(c.collate)
+		return fmt.Sprintf("is of the type %s, for which keys that differ can be equal", c.typ), alter + s.columnType(t, true) + " NOT NULL", exact(c.collate)
 	case isText && !exact(c.collate):
-		return fmt.Sprintf("has the collation %s, for which keys that differ in case or in spaces at the end can be equal: %s%s CHARACTER SET utf8mb4 COLLATE %s NOT NULL",
-			c.collate, alter, c.typ, s.binary()), false
+		return fmt.Sprintf("has the collation %s, for which keys that differ in case or in spaces at the end can be equal", c.collate),
+			alter + c.typ + " CHARACTER SET utf8mb4 COLLATE " + s.binary() + " NOT NULL", false
 	}
-	return "", false
+	return "", "", false
 }
 
 // comparison returns SQL for whether a column has the value of an argument, and whether the column is a
@@ -131,6 +136,8 @@ func (mysql) conversion(t value.Type, c *foundColumn, base string) (f fit, inste
 		switch {
 		case t.Kind == value.Text, isNumber(t.Kind):
 			return fit{form: asLabel, labels: labels(c.typ)}, ""
+		case t.Kind == value.Bool && base == "set" && !isNumeral(labels(c.typ)[0]): // true is its first label
+			return fit{form: asNumber}, ""
 		case t.Kind == value.Bool:
 			return fit{}, "text"
 		}
@@ -185,12 +192,12 @@ func labels(typ string) []string {
 	return found
 }
 
-// checkLabels refuses digits that are no label of an ENUM or SET, because the server would take them for a
-// place in its list. In a key it refuses spaces at the end, which the server ignores. The server refuses
-// other wrong texts by itself.
+// checkLabels refuses digits that are no label of an ENUM or SET, unless they are meant as a place in its
+// list, as the server takes them. In a key it refuses spaces at the end, which the server ignores. The server
+// refuses other wrong texts by itself.
 func (p *plan) checkLabels(rows [][]any) error {
 	for i, f := range p.fits {
-		if f.form != asLabel {
+		if f.form != asLabel || i >= len(rows[0]) {
 			continue
 		}
 		for _, row := range rows {
@@ -209,6 +216,11 @@ func (p *plan) checkLabels(rows [][]any) error {
 func (f *fit) argument(v any) any {
 	if _, is := v.(Unreadable); is || v == nil {
 		return v
+	}
+	if f.byPlace {
+		if place, err := (value.Type{Kind: value.Uint64}).Convert(value.Spell(v), value.Rules{}); err == nil {
+			return place
+		}
 	}
 	switch f.form {
 	case asText:

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"time"
 )
 
 // A plan is a table, with everything that is computed only once for it.
@@ -14,9 +15,17 @@ type plan struct {
 	names   []string // of columns
 	width   int      // of a row: columns and the version
 
-	known    bool  // the database was asked about the columns
+	learned  time.Time // when the database was asked about the table
+	session  mysqlSession
 	fits     []fit // of columns
 	identity bool  // PostgreSQL numbers one of the columns, see foundColumn
+
+	mayKeepRows bool  // a trigger can keep old values in a row that the database counts as written
+	restored    []int // the columns that a trigger sets from their old values
+
+	// Plans for other columns of the same table. All begin with the key. The last two are nil unless
+	// an unmapped column takes ids.
+	onlyKeys, withVersion, onlyIDs, withIDs *plan
 
 	mu    sync.Mutex
 	texts map[textKey]string
@@ -47,16 +56,17 @@ func (db *DB) plan(t *Table) (*plan, error) {
 	if len(db.plans) >= mostPlans {
 		clear(db.plans)
 	}
-	p := newPlan(t, db.server)
+	p := newPlan(t, db.server, t.Columns)
 	db.plans[t] = p
 	return p, nil
 }
 
-func newPlan(t *Table, s server) *plan {
+// newPlan returns a plan for the key of the table and these columns.
+func newPlan(t *Table, s server, columns []Column) *plan {
 	p := &plan{
 		table:   t,
 		name:    s.quote(t.Name),
-		columns: slices.Concat(t.Key, t.Columns),
+		columns: slices.Concat(t.Key, columns),
 		texts:   make(map[textKey]string),
 	}
 	if schema, name, found := strings.Cut(t.Name, "."); found {
@@ -67,7 +77,6 @@ func newPlan(t *Table, s server) *plan {
 	}
 	p.width = len(p.columns) + 1
 	p.fits = make([]fit, len(p.columns))
-	_, p.known = s.(sqlite) // SQLite's columns take every value
 	return p
 }
 
@@ -97,14 +106,40 @@ func (p *plan) text(k textKey, write func() string) string {
 // key returns the names of the first key columns.
 func (p *plan) key(width int) []string { return p.names[:width] }
 
-// assignments returns what an upsert sets: "name = " and the result of set, for each column.
+// assignments returns what an upsert sets: "name = " and the result of set, for each mapped column.
 func (p *plan) assignments(version string, set func(name string) string) string {
 	var b strings.Builder
-	for _, name := range p.names[len(p.table.Key):] {
+	for _, name := range p.names[len(p.table.Key):][:len(p.table.Columns)] {
 		b.WriteString(name + " = " + set(name) + ", ")
 	}
 	b.WriteString(version + " = " + set(version))
 	return b.String()
+}
+
+// matchParents returns the condition for so many parents. It writes the alternatives out, because MariaDB
+// and SQLite do not use the index for rows in parentheses, as in (a, b) IN (...).
+func (p *plan) matchParents(width, parents int) string {
+	if width == 1 {
+		return p.names[0] + " IN (" + repeated("?", parents) + ")"
+	}
+	one := "(" + strings.Join(p.key(width), " = ? AND ") + " = ?)"
+	return "(" + strings.Repeat(one+" OR ", parents-1) + one + ")"
+}
+
+// exceptVersion returns the condition that leaves out the rows of a version, or "" if except is false.
+func (p *plan) exceptVersion(s server, except bool, parameter string) string {
+	if !except {
+		return ""
+	}
+	return " AND " + p.name + "." + s.quote(VersionColumn) + " <> " + parameter
+}
+
+// appendVersion appends the argument of exceptVersion, unless the version is 0.
+func appendVersion(args []any, version int64) []any {
+	if version == 0 {
+		return args
+	}
+	return append(args, version)
 }
 
 // list joins names.

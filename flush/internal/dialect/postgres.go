@@ -125,31 +125,26 @@ func (f *fit) convert(expression string) string {
 	return expression
 }
 
-func (s postgres) upsert(ctx context.Context, tx *sql.Tx, p *plan, rows [][]any, version int64) error {
+func (s postgres) upsert(ctx context.Context, tx *sql.Tx, p *plan, rows [][]any, version int64) (count int64, err error) {
 	text := p.text(textKey{what: "upsert"}, func() string { return s.upsertText(p) })
-	return cut(rows, len(rows), mostArrays, func(rows [][]any) error {
+	return sumGroups(rows, len(rows), mostArrays, func(rows [][]any) (sql.Result, error) {
 		args, err := arrays(p.columns, rows)
 		if err != nil {
-			return err
+			return nil, err
 		}
-		_, err = tx.ExecContext(ctx, text, append(args, version)...)
-		return err
+		return tx.ExecContext(ctx, text, append(args, version)...)
 	})
 }
 
-func (s postgres) remove(ctx context.Context, tx *sql.Tx, p *plan, parents [][]any, except int64) error {
+func (s postgres) remove(ctx context.Context, tx *sql.Tx, p *plan, parents [][]any, except int64) (count int64, err error) {
 	width := len(parents[0])
 	text := p.text(textKey{what: "remove", width: width, flag: except != 0}, func() string { return s.removeText(p, width, except != 0) })
-	return cut(parents, len(parents), mostArrays, func(parents [][]any) error {
+	return sumGroups(parents, len(parents), mostArrays, func(parents [][]any) (sql.Result, error) {
 		args, err := arrays(p.columns[:width], parents)
 		if err != nil {
-			return err
+			return nil, err
 		}
-		if except != 0 {
-			args = append(args, except)
-		}
-		_, err = tx.ExecContext(ctx, text, args...)
-		return err
+		return tx.ExecContext(ctx, text, appendVersion(args, except)...)
 	})
 }
 
@@ -160,11 +155,11 @@ func (s postgres) removeText(p *plan, width int, except bool) string {
 	if width > 1 {
 		text += " USING " + s.unnest(p, width)
 	}
-	text += " WHERE " + s.equal(p, width)
-	if except {
-		text += " AND " + p.name + "." + s.quote(VersionColumn) + " <> $" + strconv.Itoa(width+1) + "::bigint"
-	}
-	return text
+	return text + s.where(p, width, except)
+}
+
+func (s postgres) where(p *plan, width int, except bool) string {
+	return " WHERE " + s.equal(p, width) + p.exceptVersion(s, except, "$"+strconv.Itoa(width+1)+"::bigint")
 }
 
 func (s postgres) equal(p *plan, width int) string {
@@ -178,24 +173,24 @@ func (s postgres) equal(p *plan, width int) string {
 	return strings.Join(terms, " AND ")
 }
 
-func (s postgres) read(ctx context.Context, q Queryer, p *plan, parents [][]any, take func(*sql.Rows) error) error {
+func (s postgres) read(ctx context.Context, q Queryer, p *plan, parents [][]any, except int64, take func(*sql.Rows) error) error {
 	width := len(parents[0])
-	text := p.text(textKey{what: "read", width: width}, func() string { return s.readText(p, width) })
+	text := p.text(textKey{what: "read", width: width, flag: except != 0}, func() string { return s.readText(p, width, except != 0) })
 	return cut(parents, len(parents), mostArrays, func(parents [][]any) error {
 		args, err := arrays(p.columns[:width], parents)
 		if err != nil {
 			return err
 		}
-		return query(ctx, q, take, text, args...)
+		return query(ctx, q, take, text, appendVersion(args, except)...)
 	})
 }
 
-func (s postgres) readText(p *plan, width int) string {
+func (s postgres) readText(p *plan, width int, except bool) string {
 	text := "SELECT " + list(s.selected(p, len(p.columns))) + " FROM " + p.name
 	if width > 1 {
 		text += ", " + s.unnest(p, width)
 	}
-	return text + " WHERE " + s.equal(p, width)
+	return text + s.where(p, width, except)
 }
 
 func (s postgres) keys(ctx context.Context, q Queryer, p *plan, after []any, limit int) (*sql.Rows, error) {

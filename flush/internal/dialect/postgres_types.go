@@ -51,7 +51,7 @@ func (s postgres) fit(t value.Type, c *foundColumn, inKey bool) (f fit, instead 
 	case c.base == "character varying":
 		_, f.max, _ = declared(c.full)
 	case inKey && c.base == "bpchar": // char(n)
-		f.size = 1
+		f.trims = true
 	}
 	typ := c.base
 	for _, rounds := range []string{"numeric", "time", "interval"} {
@@ -130,7 +130,7 @@ func (postgres) conversion(t value.Type, c *foundColumn, inKey bool) (f fit, ins
 
 // vague finds the types that have several spellings of a value, or ignore a part of it. It lists the
 // few types that do not.
-func (s postgres) vague(p *plan, t value.Type, c *foundColumn) (why string, isWritten bool) {
+func (s postgres) vague(p *plan, t value.Type, c *foundColumn) (why, change string, isWritten bool) {
 	column := s.quote(c.name)
 	alter := "ALTER TABLE " + p.name + " ALTER COLUMN " + column + " TYPE "
 	isText := t.Kind == value.Text
@@ -141,11 +141,11 @@ func (s postgres) vague(p *plan, t value.Type, c *foundColumn) (why string, isWr
 		if c.base == "inet" { // as a text, an address has /32 at its end
 			alter += " USING abbrev(" + column + ")"
 		}
-		return fmt.Sprintf("is of the type %s, for which keys that differ can be equal: %s", c.typ, alter), !isText || c.category == "S"
+		return fmt.Sprintf("is of the type %s, for which keys that differ can be equal", c.typ), alter, !isText || c.category == "S"
 	case isText && c.collate != "":
-		return fmt.Sprintf(`has the collation %q, for which texts that differ can be equal: %s%s COLLATE "C"`, c.collate, alter, c.typ), false
+		return fmt.Sprintf(`has the collation %q, for which texts that differ can be equal`, c.collate), alter + c.typ + ` COLLATE "C"`, false
 	}
-	return "", false
+	return "", "", false
 }
 
 // naturalType returns the type that a mapping should have for a column.

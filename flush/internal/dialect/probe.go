@@ -12,10 +12,12 @@ import (
 // found has the database's answers about a table.
 type found struct {
 	columns []foundColumn // none if there is no such table
-	primary []string      // the columns of the primary key, in its order
-	unique  []foundIndex  // the other unique indexes
-	vague   []error       // why an index can take different keys as equal
-	others  []error       // other problems
+	traits  map[trait][]string
+	session mysqlSession
+	primary []string     // the columns of the primary key, in its order
+	unique  []foundIndex // the other unique indexes
+	vague   []error      // why an index can take different keys as equal
+	others  []error      // other problems
 }
 
 type foundIndex struct {
@@ -29,14 +31,15 @@ type foundIndex struct {
 // ignores case, spaces or the spelling. On MySQL and MariaDB, a second unique index is also a reason,
 // because an upsert reacts to any of them.
 func (db *DB) Probe(ctx context.Context, q Queryer, t *Table) error {
-	p, err := db.plan(t)
+	p, f, err := db.look(ctx, q, t)
 	if err != nil {
 		return err
 	}
-	f := &found{}
-	if f.columns, err = db.server.columns(ctx, q, p); err != nil {
-		return fmt.Errorf("look at the table %q: %w", t.Name, err)
-	}
+	return db.WithSettings(ctx, q, func(q Queryer) error { return db.probeFound(ctx, q, p, f) })
+}
+
+func (db *DB) probeFound(ctx context.Context, q Queryer, p *plan, f *found) error {
+	t := p.table
 	if len(f.columns) == 0 {
 		if other := alike(ctx, db.server, q, p); other != "" {
 			return fmt.Errorf("there is no table %q, but %q: names differ in capital letters; write it like that in the mapping", t.Name, other)
@@ -55,21 +58,17 @@ func (db *DB) Probe(ctx context.Context, q Queryer, t *Table) error {
 	if err := errors.Join(errs...); err != nil {
 		return err
 	}
-	return db.try(ctx, q, db.learn(t, f.columns))
+	return db.try(ctx, q, p)
 }
 
 // ProbeKeys returns why the table can't tell all keys apart: different keys would have one row, whose key
 // may be read in another spelling than on Redis.
 func (db *DB) ProbeKeys(ctx context.Context, q Queryer, t *Table) error {
-	p, err := db.plan(t)
+	p, f, err := db.look(ctx, q, t)
 	if err != nil {
 		return err
 	}
-	f := &found{}
-	if f.columns, err = db.server.columns(ctx, q, p); err == nil {
-		err = db.server.inspect(ctx, q, p, f)
-	}
-	if err != nil {
+	if err := db.server.inspect(ctx, q, p, f); err != nil {
 		return fmt.Errorf("look at the table %q: %w", t.Name, err)
 	}
 	return errors.Join(slices.Concat(db.unfit(p, f, len(t.Key)), f.vague)...)
@@ -90,27 +89,22 @@ func (db *DB) try(ctx context.Context, q Queryer, p *plan) error {
 // ProbeWrite returns the database's error if it would refuse every row of this user: a right is
 // missing, or the table has rules. It asks for the plan of the statement, and writes nothing.
 func (db *DB) ProbeWrite(ctx context.Context, q Queryer, t *Table) error {
-	p, err := db.known(ctx, q, t)
-	if err != nil {
-		return err
-	}
-	text, args := "", make([]any, p.width)
-	switch s := db.server.(type) {
-	case postgres:
-		text = s.upsertText(p)
-		for i := range p.columns {
-			args[i] = "{}"
+	return db.withPlan(ctx, q, t, "write to", func(q Queryer, p *plan) error {
+		text, args := "", make([]any, p.width)
+		switch s := db.server.(type) {
+		case postgres:
+			text = "EXPLAIN " + s.upsertText(p)
+			for i := range p.columns {
+				args[i] = "{}"
+			}
+			args[p.width-1] = int64(0)
+		case mysql:
+			text = s.upsertText(p, "EXPLAIN INSERT", 1)
+		default:
+			return nil
 		}
-		args[p.width-1] = int64(0)
-	case mysql:
-		text = s.upsertText(p, 1)
-	default:
-		return nil
-	}
-	if err := query(ctx, q, func(*sql.Rows) error { return nil }, "EXPLAIN "+text, args...); err != nil {
-		return fmt.Errorf("write to the table %q: %w", t.Name, err)
-	}
-	return nil
+		return query(ctx, q, func(*sql.Rows) error { return nil }, text, args...)
+	})
 }
 
 // missing returns an error for each column that the table lacks.
@@ -159,11 +153,10 @@ func (db *DB) checkVersion(p *plan, f *found) error {
 // unset returns an error for each column that every new row has to set, but that is not mapped.
 func (db *DB) unset(p *plan, f *found) []error {
 	var errs []error
-	for _, c := range f.columns {
-		mapped := slices.ContainsFunc(p.columns, func(m Column) bool { return db.server.sameName(m.Name, c.name) })
-		if c.notNull && !c.filled && !mapped && !db.server.sameName(c.name, VersionColumn) {
-			errs = append(errs, fmt.Errorf("the column %q of the table %q is NOT NULL, has no default and is not mapped: no new row could be written; give it a default, or map it",
-				c.name, p.table.Name))
+	for _, c := range db.unmapped(p, f) {
+		if c.notNull && !c.filled {
+			errs = append(errs, fmt.Errorf("the column %q of the table %q is NOT NULL, has no default and is not mapped: the flush makes and deletes whole rows, and could write none; map the column if Redis has its value, or %s",
+				c.name, p.table.Name, ownTable))
 		}
 	}
 	return errs
@@ -191,8 +184,8 @@ func (db *DB) checkIndexes(t *Table, f *found) error {
 	if len(f.primary) > 0 {
 		has = "the primary key (" + strings.Join(f.primary, ", ") + ")"
 	}
-	return fmt.Errorf("the table %q has %s, and the mapping has the key (%s): they must be the same, in the same order",
-		t.Name, has, strings.Join(key, ", "))
+	return fmt.Errorf("the table %q has %s, and the mapping has the key (%s): they must be the same, in the same order; change the key of the mapping, or %s",
+		t.Name, has, strings.Join(key, ", "), ownTable)
 }
 
 // column returns the column with this name, or nil.

@@ -89,14 +89,14 @@ func TestProbe(t *testing.T) {
 			c.indexes = append(c.indexes, []any{"u", "extra", int64(0)}, []any{"u", "V", int64(0)})
 		}, `the unique index "u" on (extra, V)`},
 		{"part of a column", []sqlfence.Dialect{sqlfence.MariaDB}, func(c *catalog) { c.indexes[0][1] = "a(10)" }, "primary key (a(10), B)"},
-		{"PAD SPACE", []sqlfence.Dialect{sqlfence.MariaDB}, func(c *catalog) { c.columns[0][2] = "utf8mb4_bin" },
+		{"PAD SPACE", []sqlfence.Dialect{sqlfence.MariaDB}, func(c *catalog) { c.columns[0][2], c.columns = "utf8mb4_bin", c.columns[:4] },
 			"ALTER TABLE `t` MODIFY `a` varchar(64) CHARACTER SET utf8mb4 COLLATE utf8mb4_nopad_bin NOT NULL"},
-		{"PAD SPACE", []sqlfence.Dialect{sqlfence.MySQL}, func(c *catalog) { c.columns[0][2] = "utf8mb4_bin" }, "COLLATE utf8mb4_0900_bin NOT NULL"},
+		{"PAD SPACE", []sqlfence.Dialect{sqlfence.MySQL}, func(c *catalog) { c.columns[0][2], c.columns = "utf8mb4_bin", c.columns[:4] }, "COLLATE utf8mb4_0900_bin NOT NULL"},
 		{"ignores case", []sqlfence.Dialect{sqlfence.MySQL}, func(c *catalog) { c.columns[0][2] = "utf8mb4_0900_ai_ci" }, "utf8mb4_0900_ai_ci"},
 		{"ignores marks", []sqlfence.Dialect{sqlfence.MySQL}, func(c *catalog) { c.columns[0][2] = "utf8mb4_0900_as_cs" }, "utf8mb4_0900_as_cs"},
 		{"bytes", []sqlfence.Dialect{sqlfence.MySQL, sqlfence.MariaDB}, func(c *catalog) { c.columns[0][2] = "" }, ""},
 		{"MyISAM", []sqlfence.Dialect{sqlfence.MariaDB}, func(c *catalog) { c.engine = "MyISAM" }, "ALTER TABLE `t` ENGINE=InnoDB"},
-		{"ignores case", []sqlfence.Dialect{sqlfence.Postgres}, func(c *catalog) { c.columns[0][2] = "nocase" }, `COLLATE "C"`},
+		{"ignores case", []sqlfence.Dialect{sqlfence.Postgres}, func(c *catalog) { c.columns[0][2], c.columns = "nocase", c.columns[:4] }, `COLLATE "C"`},
 		{"a number as a text", []sqlfence.Dialect{sqlfence.Postgres}, func(c *catalog) { c.columns[0][8], c.columns[0][9] = "integer", "N" }, "write int64 in the mapping"},
 		{"ignores case", []sqlfence.Dialect{sqlfence.SQLite}, func(c *catalog) { c.indexes[1][2] = "NOCASE" }, "collation NOCASE"},
 		{"a unique index that ignores case", []sqlfence.Dialect{sqlfence.SQLite}, func(c *catalog) {

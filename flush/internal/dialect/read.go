@@ -31,21 +31,54 @@ var ErrTooLarge = errors.New("the rows are too large to be read together")
 // same length. If the rows of several parents have more than most bytes, the error matches
 // ErrTooLarge, and the connection is given up.
 func (db *DB) Read(ctx context.Context, q Queryer, t *Table, parents [][]any, most int) ([][]any, error) {
-	p, err := db.plan(t)
+	if err := t.checkParents(parents); err != nil || len(parents) == 0 {
+		return nil, err
+	}
+	var out [][]any
+	err := db.withPlan(ctx, q, t, "read", func(q Queryer, p *plan) (err error) {
+		out, err = db.readRows(ctx, q, p, parents, 0, most)
+		return err
+	})
+	if lacksCharacter(err) {
+		out, err = db.readHalves(ctx, q, t, parents, most, err)
+	}
 	if err != nil {
 		return nil, err
 	}
-	if err := p.checkParents(parents); err != nil || len(parents) == 0 {
+	key := len(t.Key)
+	slices.SortStableFunc(out, func(a, b []any) int { return slices.CompareFunc(a[:key], b[:key], value.Compare) })
+	return out, nil
+}
+
+// readHalves reads around the parents with a character that the database lacks. They have no rows.
+func (db *DB) readHalves(ctx context.Context, q Queryer, t *Table, parents [][]any, most int, refusal error) ([][]any, error) {
+	if len(parents) == 1 {
+		err := db.withPlan(ctx, q, t, "read", func(q Queryer, p *plan) error {
+			_, err := db.readRows(ctx, q, p.onlyKeys, parents, 0, most)
+			return err
+		})
+		if lacksCharacter(err) {
+			return nil, nil
+		}
+		return nil, refusal // the character is in a stored value
+	}
+	first, err := db.Read(ctx, q, t, parents[:len(parents)/2], most)
+	if err != nil {
 		return nil, err
 	}
-	if p, err = db.known(ctx, q, t); err != nil {
-		return nil, err
+	second, err := db.Read(ctx, q, t, parents[len(parents)/2:], most)
+	return append(first, second...), err
+}
+
+// readRows is Read for the columns of a plan, in any order, and without the rows of the version except.
+func (db *DB) readRows(ctx context.Context, q Queryer, p *plan, parents [][]any, except int64, most int) (out [][]any, err error) {
+	if len(parents) == 0 {
+		return nil, nil
 	}
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
-	var out [][]any
-	err = db.server.read(ctx, q, p, parents, func(rows *sql.Rows) error {
-		row, err := scan(rows, p.columns, len(t.Key))
+	err = db.server.read(ctx, q, p, parents, except, func(rows *sql.Rows) error {
+		row, err := scan(rows, p.columns, len(p.table.Key))
 		out = append(out, row)
 		if most -= size(row); most < 0 && len(parents) > 1 {
 			stop() // otherwise the driver would read the rest, only to discard it
@@ -53,16 +86,7 @@ func (db *DB) Read(ctx context.Context, q Queryer, t *Table, parents [][]any, mo
 		}
 		return err
 	})
-	if errors.Is(err, ErrTooLarge) {
-		return nil, err
-	}
-	if err != nil {
-		db.forget(t)
-		return nil, fmt.Errorf("read the table %q: %w", t.Name, err)
-	}
-	key := len(t.Key)
-	slices.SortStableFunc(out, func(a, b []any) int { return slices.CompareFunc(a[:key], b[:key], value.Compare) })
-	return out, nil
+	return out, err
 }
 
 // Keys returns up to limit parents: the distinct first t.Parent key values of the rows, after
@@ -70,34 +94,25 @@ func (db *DB) Read(ctx context.Context, q Queryer, t *Table, parents [][]any, mo
 // may differ from value.Compare. To walk through the table, pass the last one as the next
 // after.
 func (db *DB) Keys(ctx context.Context, q Queryer, t *Table, after []any, limit int) ([][]any, error) {
-	_, err := db.plan(t)
 	switch {
-	case err != nil:
-		return nil, err
 	case len(after) != 0 && len(after) != t.Parent:
 		return nil, fmt.Errorf("flush: table %q: keys after %d values, not %d", t.Name, len(after), t.Parent)
 	case limit < 1:
 		return nil, errors.New("flush: a limit below 1")
 	}
-	p, err := db.known(ctx, q, t)
-	if err != nil {
-		return nil, err
-	}
-	rows, err := db.server.keys(ctx, q, p, after, limit)
-	if err != nil {
-		db.forget(t)
-		return nil, fmt.Errorf("read the keys of the table %q: %w", t.Name, err)
-	}
 	var out [][]any
-	err = each(rows, func(rows *sql.Rows) error {
-		row, err := scan(rows, p.columns[:t.Parent], t.Parent)
-		out = append(out, row)
-		return err
+	err := db.withPlan(ctx, q, t, "read the keys of", func(q Queryer, p *plan) error {
+		rows, err := db.server.keys(ctx, q, p, after, limit)
+		if err != nil {
+			return err
+		}
+		return each(rows, func(rows *sql.Rows) error {
+			row, err := scan(rows, p.columns[:t.Parent], t.Parent)
+			out = append(out, row)
+			return err
+		})
 	})
-	if err != nil {
-		return nil, fmt.Errorf("read the keys of the table %q: %w", t.Name, err)
-	}
-	return out, nil
+	return out, err
 }
 
 // query calls take for each row.

@@ -18,23 +18,24 @@ import (
 // not enough: for a bad value, some types return that of a broken statement or of a server error.
 func (db *DB) Refused(ctx context.Context, q Queryer, t *Table, rows [][]any, code func(error) string) (column, why string) {
 	s, is := db.server.(postgres)
-	p, err := db.plan(t)
-	if !is || err != nil {
+	if !is {
 		return "", ""
 	}
-	f, err := db.look(ctx, q, p)
+	p, f, err := db.look(ctx, q, t)
 	if err != nil || len(f.columns) == 0 {
 		return "", "" // report the database's error for the rows instead
 	}
-	p = db.learn(t, f.columns)
 	for i, c := range p.columns {
 		has := f.column(s, c.Name)
 		if has == nil {
 			continue
 		}
+		convert := func(values [][]any) error {
+			return db.WithSettings(ctx, q, func(q Queryer) error { return s.convert(ctx, q, p, i, has, values) })
+		}
 		refuses := func(values [][]any) bool {
-			err := s.convert(ctx, q, p, i, has, values)
-			return err != nil && db.Classify(err, code) != Transient && s.convert(ctx, q, p, i, has, nil) == nil
+			err := convert(values)
+			return err != nil && db.Classify(err, code) != Transient && convert(nil) == nil
 		}
 		var values [][]any
 		for _, row := range rows {
@@ -52,6 +53,9 @@ func (db *DB) Refused(ctx context.Context, q Queryer, t *Table, rows [][]any, co
 			} else {
 				values = values[half:]
 			}
+		}
+		if lacksCharacter(convert(values)) {
+			return c.Name, value.Show(values[0][0]) + " has a character that the encoding of the database lacks: correct it, or use a database in UTF8"
 		}
 		return c.Name, fmt.Sprintf("the type %s does not take %s: %s", has.typ, value.Show(values[0][0]), s.remedy(ctx, q, has))
 	}

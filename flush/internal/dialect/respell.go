@@ -12,7 +12,7 @@ import (
 )
 
 // Respells reports whether a column of the table may spell a value in another way than Redis, as TIME
-// has 09:30:00 for 09:30. This is known after rows were read.
+// has 09:30:00 for 09:30. It reports true while the columns are not known.
 func (db *DB) Respells(t *Table) bool {
 	p, err := db.plan(t)
 	if err != nil {
@@ -23,7 +23,7 @@ func (db *DB) Respells(t *Table) bool {
 			return true
 		}
 	}
-	return false
+	return p.learned.IsZero()
 }
 
 // Respell replaces a value that was read by the wanted one if the database says that its column only
@@ -57,7 +57,14 @@ func (db *DB) respell(ctx context.Context, q Queryer, p *plan, i int, want, have
 	if n == 0 || ctx.Err() != nil {
 		return ctx.Err()
 	}
-	same, err := db.server.same(ctx, q, p, i, want)
+	var same []bool
+	err := db.WithSettings(ctx, q, func(q Queryer) (err error) {
+		same, err = db.server.same(ctx, q, p, i, want)
+		return err
+	})
+	if _, inTx := q.(*sql.Tx); err != nil && inTx {
+		return err // it may have ended the transaction
+	}
 	if err != nil && n == 1 {
 		return query(ctx, q, func(*sql.Rows) error { return nil }, "SELECT 1") // fails if the value was not the cause
 	}
@@ -107,7 +114,7 @@ func (s postgres) same(ctx context.Context, q Queryer, p *plan, i int, want [][]
 // same compares with the rows of the table, by their whole key.
 func (s mysql) same(ctx context.Context, q Queryer, p *plan, i int, want [][]any) ([]bool, error) {
 	f := &p.fits[i]
-	one := "(SELECT " + f.same + " FROM " + p.name + " WHERE " + s.where(p, len(p.table.Key), 1) + ")"
+	one := "(SELECT " + f.same + " FROM " + p.name + " WHERE " + p.matchParents(len(p.table.Key), 1) + ")"
 	same := make([]bool, 0, len(want))
 	err := cut(want, mostParents, mostPacket, func(want [][]any) error {
 		var args []any
@@ -128,7 +135,7 @@ func (s mysql) same(ctx context.Context, q Queryer, p *plan, i int, want [][]any
 				same = append(same, is.Bool)
 			}
 			return err
-		}, "SELECT "+repeated(one, len(want)), args...)
+		}, s.beginStatement(p, "SELECT")+repeated(one, len(want)), args...)
 	})
 	return same, err
 }

@@ -2,6 +2,7 @@ package dialect_test
 
 import (
 	"database/sql"
+	"slices"
 	"testing"
 	"time"
 
@@ -144,9 +145,9 @@ func TestStatements(t *testing.T) {
 	for d, want := range map[sqlfence.Dialect][]call{
 		sqlfence.SQLite: {
 			{"exec", `INSERT INTO "t" ("k", "n", "u", "at", "ok", "raw", "d", "lockkeeper_version") VALUES (?, ?, ?, ?, ?, ?, ?, ?), (?, ?, ?, ?, ?, ?, ?, ?) ON CONFLICT ("k", "n") DO UPDATE SET "u" = excluded."u", "at" = excluded."at", "ok" = excluded."ok", "raw" = excluded."raw", "d" = excluded."d", "lockkeeper_version" = excluded."lockkeeper_version"`, lite},
-			{"exec", `DELETE FROM "t" WHERE ("k", "n") IN (VALUES (?, ?), (?, ?)) AND "t"."lockkeeper_version" <> ?`, []any{"a", int64(1), "b", int64(2), int64(9)}},
+			{"exec", `DELETE FROM "t" WHERE (("k" = ? AND "n" = ?) OR ("k" = ? AND "n" = ?)) AND "t"."lockkeeper_version" <> ?`, []any{"a", int64(1), "b", int64(2), int64(9)}},
 			{"exec", `DELETE FROM "t" WHERE "k" IN (?, ?)`, []any{"a", "b"}},
-			{"query", `SELECT "t"."k", "t"."n", "t"."u", "t"."at", "t"."ok", "t"."raw", "t"."d" FROM "t" WHERE ("k", "n") IN (VALUES (?, ?), (?, ?))`, []any{"a", int64(1), "b", int64(2)}},
+			{"query", `SELECT "t"."k", "t"."n", "t"."u", "t"."at", "t"."ok", "t"."raw", "t"."d" FROM "t" WHERE (("k" = ? AND "n" = ?) OR ("k" = ? AND "n" = ?))`, []any{"a", int64(1), "b", int64(2)}},
 			{"query", `SELECT "t"."k", "t"."n", "t"."u", "t"."at", "t"."ok", "t"."raw", "t"."d" FROM "t" WHERE "k" IN (?, ?)`, []any{"a", "b"}},
 			{"query", `SELECT DISTINCT "k", "n" FROM "t" ORDER BY "k", "n" LIMIT ?`, []any{7}},
 			{"query", `SELECT DISTINCT "k", "n" FROM "t" WHERE ("k", "n") > (?, ?) ORDER BY "k", "n" LIMIT ?`, []any{"a", int64(1), 7}},
@@ -165,7 +166,7 @@ ON CONFLICT ("k", "n") DO UPDATE SET "u" = EXCLUDED."u", "at" = EXCLUDED."at", "
 		},
 		sqlfence.MariaDB: {
 			{"exec", "INSERT INTO ~t~ (~k~, ~n~, ~u~, ~at~, ~ok~, ~raw~, ~d~, ~lockkeeper_version~) VALUES (?, ?, ?, ?, ?, ?, ?, ?), (?, ?, ?, ?, ?, ?, ?, ?) ON DUPLICATE KEY UPDATE ~u~ = VALUES(~u~), ~at~ = VALUES(~at~), ~ok~ = VALUES(~ok~), ~raw~ = VALUES(~raw~), ~d~ = VALUES(~d~), ~lockkeeper_version~ = IF(~t~.~k~ = VALUES(~k~) AND ~t~.~n~ = VALUES(~n~), VALUES(~lockkeeper_version~), 'the row of another key')", my},
-			{"exec", "DELETE FROM ~t~ WHERE ((~k~ = ? AND ~n~ = ?) OR (~k~ = ? AND ~n~ = ?)) AND ~lockkeeper_version~ <> ?", []any{"a", int64(1), "b", int64(2), int64(9)}},
+			{"exec", "DELETE FROM ~t~ WHERE ((~k~ = ? AND ~n~ = ?) OR (~k~ = ? AND ~n~ = ?)) AND ~t~.~lockkeeper_version~ <> ?", []any{"a", int64(1), "b", int64(2), int64(9)}},
 			{"exec", "DELETE FROM ~t~ WHERE ~k~ IN (?, ?)", []any{"a", "b"}},
 			{"query", "SELECT ~k~, ~n~, ~u~, ~at~, ~ok~, ~raw~, ~d~ FROM ~t~ WHERE ((~k~ = ? AND ~n~ = ?) OR (~k~ = ? AND ~n~ = ?))", []any{"a", int64(1), "b", int64(2)}},
 			{"query", "SELECT ~k~, ~n~, ~u~, ~at~, ~ok~, ~raw~, ~d~ FROM ~t~ WHERE ~k~ IN (?, ?)", []any{"a", "b"}},
@@ -179,7 +180,7 @@ ON CONFLICT ("k", "n") DO UPDATE SET "u" = EXCLUDED."u", "at" = EXCLUDED."at", "
 		r := newRig(t, d)
 		tab := table(t, "t", 2, 2, "k text", "n int64", "u uint64", "at timestamp", "ok bool", "raw bytes", "d decimal(12,2)")
 		got, err := r.inTx(t, func(tx *sql.Tx) error {
-			check(t, r.db.Upsert(t.Context(), tx, tab, rows, 9))
+			check(t, r.db.Upsert(t.Context(), tx, tab, rows, nil, 9))
 			check(t, r.db.Remove(t.Context(), tx, tab, parents, 9))
 			check(t, r.db.Remove(t.Context(), tx, tab, short, 0))
 			_, err := r.db.Read(t.Context(), tx, tab, parents, 1<<20)
@@ -192,9 +193,10 @@ ON CONFLICT ("k", "n") DO UPDATE SET "u" = EXCLUDED."u", "at" = EXCLUDED."at", "
 			return err
 		})
 		check(t, err)
-		if len(got) != 7 {
+		if len(got) != 8 {
 			t.Fatalf("%s: %d statements: %v", d, len(got), got)
 		}
+		got = slices.Delete(got, 3, 4) // it looks for rows that the delete has left
 		for i, w := range want {
 			same(t, d.String()+" how", got[i].how, w.how)
 			same(t, d.String()+" text", got[i].text, backticks(w.text))
@@ -209,7 +211,7 @@ func TestNothing(t *testing.T) {
 		r := newRig(t, d)
 		tab := table(t, "t", 1, 1, "k text", "v text")
 		said, err := r.inTx(t, func(tx *sql.Tx) error {
-			check(t, r.db.Upsert(t.Context(), tx, tab, nil, 1))
+			check(t, r.db.Upsert(t.Context(), tx, tab, nil, nil, 1))
 			check(t, r.db.Remove(t.Context(), tx, tab, nil, 1))
 			rows, err := r.db.Read(t.Context(), tx, tab, nil, 1<<20)
 			if rows != nil {
@@ -220,7 +222,7 @@ func TestNothing(t *testing.T) {
 		check(t, err)
 		said2, _ := r.inTx(t, func(tx *sql.Tx) error {
 			for what, err := range map[string]error{
-				"short row":   r.db.Upsert(t.Context(), tx, tab, [][]any{{"a", "b"}, {"a"}}, 1),
+				"short row":   r.db.Upsert(t.Context(), tx, tab, [][]any{{"a", "b"}, {"a"}}, nil, 1),
 				"long parent": r.db.Remove(t.Context(), tx, tab, [][]any{{"a", "b"}}, 1),
 				"no parent":   r.db.Remove(t.Context(), tx, tab, [][]any{{}}, 1),
 				"mixed":       r.db.Remove(t.Context(), tx, tab, [][]any{{"a"}, {"a", "b"}}, 1),
@@ -250,7 +252,7 @@ func TestDescribe(t *testing.T) {
 			r := newRig(t, d)
 			tab := table(t, "t", 2, parent, "k text", "m text", "v text")
 			said, err := r.inTx(t, func(tx *sql.Tx) error {
-				check(t, r.db.Upsert(t.Context(), tx, tab, [][]any{{"a", "b", "c"}}, 9))
+				check(t, r.db.Upsert(t.Context(), tx, tab, [][]any{{"a", "b", "c"}}, nil, 9))
 				return r.db.Remove(t.Context(), tx, tab, [][]any{[]any{"a", "b"}[:parent]}, int64(2-parent)*9)
 			})
 			check(t, err)

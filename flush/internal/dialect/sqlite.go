@@ -78,7 +78,7 @@ func (s sqlite) arrange(args []any, item []any) []any {
 	return args
 }
 
-func (s sqlite) upsert(ctx context.Context, tx *sql.Tx, p *plan, rows [][]any, version int64) error {
+func (s sqlite) upsert(ctx context.Context, tx *sql.Tx, p *plan, rows [][]any, version int64) (count int64, err error) {
 	stamp := any(version)
 	return (&job{
 		text: func(rows int) string {
@@ -98,7 +98,7 @@ func (s sqlite) upsertText(p *plan, rows int) string {
 		p.assignments(version, func(name string) string { return "excluded." + name })
 }
 
-func (s sqlite) remove(ctx context.Context, tx *sql.Tx, p *plan, parents [][]any, except int64) error {
+func (s sqlite) remove(ctx context.Context, tx *sql.Tx, p *plan, parents [][]any, except int64) (count int64, err error) {
 	width := len(parents[0])
 	j := &job{
 		text: func(n int) string {
@@ -107,39 +107,26 @@ func (s sqlite) remove(ctx context.Context, tx *sql.Tx, p *plan, parents [][]any
 		arrange: s.arrange,
 		most:    mostParents,
 		bytes:   mostBytes,
-	}
-	if except != 0 {
-		j.tail = []any{except}
+		tail:    appendVersion(nil, except),
 	}
 	return j.run(ctx, tx, parents)
 }
 
 func (s sqlite) removeText(p *plan, width, parents int, except bool) string {
-	text := "DELETE FROM " + p.name + " WHERE " + s.where(p, width, parents)
-	if except {
-		text += " AND " + p.name + "." + s.quote(VersionColumn) + " <> ?"
-	}
-	return text
+	return "DELETE FROM " + p.name + " WHERE " + p.matchParents(width, parents) + p.exceptVersion(s, except, "?")
 }
 
-func (sqlite) where(p *plan, width, parents int) string {
-	if width == 1 {
-		return p.names[0] + " IN (" + repeated("?", parents) + ")"
-	}
-	return "(" + list(p.key(width)) + ") IN (VALUES " + repeated("("+repeated("?", width)+")", parents) + ")"
-}
-
-func (s sqlite) read(ctx context.Context, q Queryer, p *plan, parents [][]any, take func(*sql.Rows) error) error {
+func (s sqlite) read(ctx context.Context, q Queryer, p *plan, parents [][]any, except int64, take func(*sql.Rows) error) error {
 	width := len(parents[0])
 	return cut(parents, mostParents, mostBytes, func(parents [][]any) error {
-		text := p.text(textKey{what: "read", width: width, rows: len(parents)}, func() string {
-			return "SELECT " + s.qualified(p) + " FROM " + p.name + " WHERE " + s.where(p, width, len(parents))
+		text := p.text(textKey{what: "read", width: width, rows: len(parents), flag: except != 0}, func() string {
+			return "SELECT " + s.qualified(p) + " FROM " + p.name + " WHERE " + p.matchParents(width, len(parents)) + p.exceptVersion(s, except != 0, "?")
 		})
 		var args []any
 		for _, parent := range parents {
 			args = s.arrange(args, parent)
 		}
-		return query(ctx, q, take, text, args...)
+		return query(ctx, q, take, text, appendVersion(args, except)...)
 	})
 }
 

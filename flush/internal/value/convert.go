@@ -24,7 +24,8 @@ type Rules struct {
 //   - Decimal: a string with the digits before the point without leading zeros, and
 //     exactly Scale digits after it; without the point if Scale is 0, and never "-0".
 //     It is read from an optional sign, digits with an optional point, and an optional
-//     exponent. At most 1000 bytes, with an exponent between -1000 and 1000.
+//     exponent. At most 1000 bytes, with an exponent between -1000 and 1000. The noise of
+//     a float, as in 19.990000000000002, is rounded away.
 //   - Float64: the float64 nearest to a number in the same notation. Numbers that are too
 //     large, or so small that they would become 0, are refused. There is no -0.
 //   - Bool: a bool.
@@ -56,7 +57,10 @@ func (t Type) convert(s string, r Rules) (any, error) {
 	case Uint64:
 		return toUint64(s)
 	case Decimal:
-		return t.toDecimal(s, r.Round)
+		if r.Round {
+			return t.toDecimal(s, roundAll)
+		}
+		return t.toDecimal(s, roundNoise)
 	case Float64:
 		return toFloat64(s)
 	case Bool:

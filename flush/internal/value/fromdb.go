@@ -62,6 +62,8 @@ func (t Type) fromText(s string) (any, error) {
 		return s, nil
 	case Timestamp:
 		return toMoment(s)
+	case Decimal:
+		return t.toDecimal(s, roundNothing)
 	}
 	return t.Convert(s, Rules{})
 }
@@ -124,7 +126,7 @@ func (t Type) fromFloat(f float64) (any, error) {
 		short := strconv.FormatFloat(f, 'e', -1, 64)
 		var buf [40]byte
 		if n, err := parseNumber(short, buf[:0]); err == nil && len(n.digits) <= 15 {
-			return t.toDecimal(short, false)
+			return t.toDecimal(short, roundNothing)
 		}
 	}
 	return nil, errForeign(t, f)

@@ -1,6 +1,7 @@
 package value
 
 import (
+	"bytes"
 	"fmt"
 	"math"
 	"strconv"
@@ -127,15 +128,43 @@ func parseExponent(s string) (int, error) {
 	return sign * n, nil
 }
 
-// HasMorePlaces reports whether a text is a decimal number with more digits after its point than so many.
-// Zeros at the end don't count. As in PostgreSQL, -3 is for whole thousands.
-func HasMorePlaces(s string, than int) bool {
+// LosesDigits reports whether a text is a decimal number with more than scale digits after its point. Zeros
+// at the end and the noise of a float don't count. As in PostgreSQL, -3 is for whole thousands.
+func LosesDigits(s string, scale int) bool {
 	var buf [80]byte
 	n, err := parseNumber(s, buf[:0])
-	return err == nil && len(n.digits) > 0 && len(n.digits)-n.point > than
+	return err == nil && len(n.digits) > 0 && len(n.digits)-n.point > scale && !n.endsInNoise(scale)
 }
 
-func (t Type) toDecimal(s string, round bool) (any, error) {
+// endsInNoise reports whether the digits beyond scale are the error of a computation with floats, as in
+// 19.990000000000002 or 99.9999999999986. Such a number is as long as a printed float, and has only zeros or
+// only nines from the scale until about where the precision of a float ends.
+func (n *number) endsInNoise(scale int) bool {
+	const exact, printed = 15, 17 // digits of a float64; INCRBYFLOAT prints 17 after the point
+	kept := n.point + scale
+	if len(n.digits) < exact || min(len(n.digits), len(n.digits)-n.point) > printed || kept > exact {
+		return false
+	}
+	run := -kept // of zeros before the first digit
+	if kept >= 0 {
+		rest := n.digits[kept:]
+		run = len(rest) - min(len(bytes.TrimLeft(rest, "0")), len(bytes.TrimLeft(rest, "9")))
+	}
+	clean := max(n.point, 0) + scale + run
+	// Sums and differences have larger errors, so a long run may end earlier.
+	return (run >= 2 && clean > exact) || (run >= 4 && clean == exact) || (run >= 6 && clean >= exact-3)
+}
+
+// A rounding says which digits beyond its scale a Decimal may lose.
+type rounding int
+
+const (
+	roundNothing rounding = iota
+	roundNoise
+	roundAll
+)
+
+func (t Type) toDecimal(s string, round rounding) (any, error) {
 	if !t.decimalFits() {
 		return nil, errInvalid(t)
 	}
@@ -145,7 +174,7 @@ func (t Type) toDecimal(s string, round bool) (any, error) {
 		return nil, err
 	}
 	if len(n.digits)-n.point > t.Scale {
-		if !round {
+		if round == roundNothing || (round == roundNoise && !n.endsInNoise(t.Scale)) {
 			return nil, fmt.Errorf("%s has more than %s after the point", quote(s), digitCount(t.Scale))
 		}
 		n.round(t.Scale)

@@ -119,9 +119,12 @@ func TestDecimalRandom(t *testing.T) {
 		whole, _, _ := strings.Cut(strings.TrimPrefix(want, "-"), ".")
 		fits := len(strings.TrimLeft(whole, "0")) <= typ.Precision-typ.Scale
 		exact := nearest.Cmp(value) == 0
+		size, _ := value.Float64()
+		lost, _ := new(big.Rat).Sub(value, nearest).Float64()
+		noise := !LosesDigits(s, typ.Scale) && math.Abs(lost) <= 1e-11*max(1, math.Abs(size))
 		for _, round := range []bool{false, true} {
 			got, err := typ.Convert(s, Rules{Round: round})
-			switch expect := fits && (exact || round); {
+			switch expect := fits && (exact || round || noise); {
 			case expect != (err == nil):
 				t.Fatalf("%v of %q, round %v: %v, %v; want %q", typ, s, round, got, err, want)
 			case expect && got != want:
@@ -152,6 +155,19 @@ func TestFloat64(t *testing.T) {
 	for _, s := range []string{"", "1e309", "-1e309", "2e-324", "1e-1000", "Inf", "nan", "0x1p4", "1_0", ".", "+", "1e", "1f", "1e5000"} {
 		if got, err := (Type{Kind: Float64}).Convert(s, Rules{Round: true}); err == nil {
 			t.Errorf("%q: %v", s, got)
+		}
+	}
+}
+
+func TestNoiseOfFloats(t *testing.T) {
+	for text, loses := range map[string]bool{
+		"19.990000000000002": false, "-19.979999999999997": false, "99.9999999999986": false, "0.010000000000005116": false,
+		"5.551115123125783e-17": false, "1234567890.1200001": false, "1000.09999999999999998": false, "0.009999999999999998": false,
+		"19.991": true, "19.9900001": true, "1e-17": true, "0.3333333333333333": true, "19.995000000000001": true,
+		"1234567890123.451": true, "123456789.120001": true, "1.000000000000000001": true, "1234567890123456789.120000001": true,
+	} {
+		if LosesDigits(text, 2) != loses {
+			t.Errorf("%s loses digits: %v", text, !loses)
 		}
 	}
 }

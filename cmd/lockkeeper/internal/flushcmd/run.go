@@ -163,11 +163,12 @@ func warnOfTables(ctx context.Context, a *cli.App, j *flushfile.Definition, s *f
 	warnOfLosses(ctx, a, j, s)
 }
 
-// warnOfLosses logs columns that would change values without an error.
+// warnOfLosses logs columns that would change values without an error, and what the flush does to other data.
 func warnOfLosses(ctx context.Context, a *cli.App, j *flushfile.Definition, s *flushfile.Sink) {
 	losses, _ := s.Losses(ctx) // a table that can't be looked at has been reported
-	for _, loss := range losses {
-		a.Log.Warn(loss, "job", j.Job)
+	effects, _ := s.SideEffects(ctx)
+	for _, warning := range append(effects, losses...) {
+		a.Log.Warn(warning, "job", j.Job)
 	}
 }
 

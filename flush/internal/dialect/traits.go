@@ -1,0 +1,139 @@
+package dialect
+
+import (
+	"context"
+	"database/sql"
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+)
+
+// A trait is something that a table does besides storing what it is sent.
+type trait string
+
+// The traits, as the catalog queries name them. Each comes with a text.
+const (
+	idColumn      trait = "id"      // the name of a column whose default takes a number of a sequence
+	closedID      trait = "closed"  // the name of such a column that this user may not read or insert
+	updateTrigger trait = "update"  // the source of a trigger that can change an update
+	idTrigger     trait = "nextval" // the name of a trigger that takes a number before an insert
+	rowPolicy     trait = "policy"  // no text: policies limit the rows of this user
+)
+
+// traits takes a default that calls a volatile function of the application for one that takes a number.
+func (postgres) traits(p *plan) (string, []any) {
+	return `SELECT CASE WHEN has_column_privilege(a.attrelid, a.attnum, 'SELECT') AND has_column_privilege(a.attrelid, a.attnum, 'INSERT')
+  THEN 'id' ELSE 'closed' END AS trait, a.attname::text
+FROM pg_attribute a JOIN pg_type t ON t.oid = a.atttypid LEFT JOIN pg_attrdef d ON d.adrelid = a.attrelid AND d.adnum = a.attnum
+WHERE a.attrelid = to_regclass($1::text) AND a.attgenerated = '' AND (a.attidentity <> '' OR coalesce(pg_get_expr(d.adbin, d.adrelid), t.typdefault) LIKE '%nextval(%'
+  OR EXISTS (SELECT FROM pg_depend n JOIN pg_proc f ON f.oid = n.refobjid
+    WHERE n.classid = 'pg_attrdef'::regclass AND n.objid = d.oid AND n.refclassid = 'pg_proc'::regclass AND f.provolatile = 'v' AND f.probin IS NULL))
+UNION SELECT k.trait, k.text FROM pg_trigger g JOIN pg_proc f ON f.oid = g.tgfoid,
+  LATERAL (VALUES ('update', f.prosrc, g.tgtype & 19 = 19), -- BEFORE UPDATE, FOR EACH ROW
+    ('nextval', g.tgname::text, g.tgtype & 7 = 7 AND f.prosrc ILIKE '%nextval%')) AS k(trait, text, holds) -- BEFORE INSERT
+WHERE k.holds AND g.tgenabled <> 'D' AND g.tgrelid IN (SELECT to_regclass($1::text) UNION SELECT relid FROM pg_partition_tree(to_regclass($1::text)))
+UNION SELECT 'policy', '' WHERE row_security_active(to_regclass($1::text)) ORDER BY 1, 2`, []any{p.name}
+}
+
+// traits finds the source of triggers only if the user has the right TRIGGER.
+func (mysql) traits(p *plan) (string, []any) {
+	return `SELECT IF(PRIVILEGES LIKE '%select%insert%', 'id', 'closed') AS trait, CAST(COLUMN_NAME AS CHAR) FROM information_schema.COLUMNS
+WHERE TABLE_SCHEMA = coalesce(?, DATABASE()) AND TABLE_NAME = ? AND (EXTRA LIKE '%auto_increment%' OR COLUMN_DEFAULT LIKE '%nextval(%')
+UNION ALL SELECT 'update', CAST(coalesce(ACTION_STATEMENT, '') AS CHAR) FROM information_schema.TRIGGERS
+WHERE EVENT_OBJECT_SCHEMA = coalesce(?, DATABASE()) AND EVENT_OBJECT_TABLE = ? AND EVENT_MANIPULATION = 'UPDATE' AND ACTION_TIMING = 'BEFORE'` + allRows,
+		append(p.place(), p.place()...)
+}
+
+// allRows overrides the sql_select_limit of a session in a query of MySQL's catalog.
+const allRows = " LIMIT 1000000"
+
+func (sqlite) traits(p *plan) (string, []any) {
+	return `SELECT 'id' AS trait, c.name FROM sqlite_schema AS s, pragma_table_info(?1) AS c
+WHERE s.type = 'table' AND lower(s.name) = lower(?1) AND s.sql LIKE '%AUTOINCREMENT%' AND c.pk = 1 AND upper(c.type) = 'INTEGER'
+UNION ALL SELECT 'update', sql FROM sqlite_schema WHERE type = 'trigger' AND lower(tbl_name) = lower(?1)`, []any{p.table.Name}
+}
+
+func (postgres) cascades(p *plan) (string, []any) {
+	return `SELECT DISTINCT conrelid::regclass::text FROM pg_constraint WHERE confrelid = to_regclass($1::text) AND confdeltype = 'c' AND conparentid = 0 ORDER BY 1`, []any{p.name}
+}
+
+func (mysql) cascades(p *plan) (string, []any) {
+	return `SELECT DISTINCT TABLE_NAME FROM information_schema.REFERENTIAL_CONSTRAINTS
+WHERE CONSTRAINT_SCHEMA = coalesce(?, DATABASE()) AND REFERENCED_TABLE_NAME = ? AND DELETE_RULE = 'CASCADE' ORDER BY 1`, p.place()
+}
+
+func (sqlite) cascades(p *plan) (string, []any) {
+	return `SELECT DISTINCT s.name FROM sqlite_schema AS s, pragma_foreign_key_list(s.name) AS k
+WHERE s.type = 'table' AND lower(k."table") = lower(?) AND k.on_delete = 'CASCADE' ORDER BY 1`, []any{p.table.Name}
+}
+
+func (db *DB) readTraits(ctx context.Context, q Queryer, p *plan) (map[trait][]string, error) {
+	traits := make(map[trait][]string)
+	text, args := db.server.traits(p)
+	return traits, query(ctx, q, func(rows *sql.Rows) error {
+		var name trait
+		var text string
+		err := rows.Scan(&name, &text)
+		traits[name] = append(traits[name], text)
+		return err
+	}, text, args...)
+}
+
+// wholeOldRow matches the source of a trigger that uses the old row as a whole, as RETURN OLD does.
+var wholeOldRow = regexp.MustCompile(`(?i)\bOLD[^.\w]`)
+
+// restoresColumn reports whether the source of a trigger sets a column from its old value. The rows can't show
+// that: a value also stays as it was if a trigger only tidies it up, for example to small letters.
+func restoresColumn(source, column string) bool {
+	name := "[\"`]?" + regexp.QuoteMeta(column)
+	return source != "" && regexp.MustCompile(`(?i)(\b(SET|THEN|ELSE|BEGIN)\b|[;,\n])\s*(NEW\.)?`+name+"[\"`]?"+`\s*:?=[^;]*\bOLD\.`+name+`(\W|$)`).MatchString(source)
+}
+
+// ownTable is the remedy for a table whose rules do not suit a mapping. The application may depend on them.
+const ownTable = "give the mapping a table of its own"
+
+// unmapped returns the columns that hold data of others: neither the mapping sets them, nor are they computed.
+func (db *DB) unmapped(p *plan, f *found) []foundColumn {
+	return slices.DeleteFunc(slices.Clone(f.columns), func(c foundColumn) bool {
+		return c.computed || db.server.sameName(c.name, VersionColumn) ||
+			slices.ContainsFunc(p.columns, func(m Column) bool { return db.server.sameName(m.Name, c.name) })
+	})
+}
+
+// SideEffects returns sentences about what writing to the table does beyond its mapped columns.
+func (db *DB) SideEffects(ctx context.Context, q Queryer, t *Table) ([]string, error) {
+	p, f, err := db.look(ctx, q, t)
+	if err != nil {
+		return nil, err
+	}
+	var effects, others []string
+	add := func(format string, args ...any) { effects = append(effects, fmt.Sprintf(format, args...)) }
+	for _, c := range db.unmapped(p, f) {
+		others = append(others, c.name)
+		if slices.Contains(f.traits[closedID], c.name) {
+			add("each update of the table %q uses up a number of the column %q: give this user SELECT and INSERT on that column", t.Name, c.name)
+		}
+	}
+	if len(others) > 0 {
+		add("the table %q has columns that are not mapped (%s), but the flush makes and deletes whole rows: a new key or element inserts a row without their values, and a deleted one deletes its row with them; if the application owns these rows, %s",
+			t.Name, list(others), ownTable)
+	}
+	for _, name := range f.traits[idTrigger] {
+		add("the trigger %q of the table %q also runs before updates, and can use up numbers of a sequence: call nextval in the default of a column instead", name, t.Name)
+	}
+	if slices.Contains(f.traits[updateTrigger], "") {
+		add("the table %q has a trigger that this user may not read: if it puts old values back, only flush verify shows that", t.Name)
+	}
+	if len(f.traits[rowPolicy]) > 0 {
+		add("the table %q has row policies: a key whose row they refuse is parked, and a row that they hide from SELECT stays unnoticed when its key is deleted", t.Name)
+	}
+	text, args := db.server.cascades(p)
+	err = query(ctx, q, func(rows *sql.Rows) error {
+		var child string
+		err := rows.Scan(&child)
+		add("when the flush deletes a row of the table %q, ON DELETE CASCADE also deletes rows of the table %q", t.Name, strings.ReplaceAll(child, `"`, ""))
+		return err
+	}, text, args...)
+	return effects, err
+}

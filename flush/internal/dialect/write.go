@@ -1,0 +1,253 @@
+package dialect
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+	"math"
+	"reflect"
+	"slices"
+	"strconv"
+
+	"github.com/lockkeeper/lockkeeper/flush/internal/value"
+)
+
+// ErrSkipped means that the database has reported success, but the table does not have the change. The
+// transaction can still be committed.
+var ErrSkipped = errors.New("a trigger, a rule or a row policy has skipped the change without an error")
+
+// Upsert sets rows. Each has its key values, then its column values, as Convert returns
+// them, and nil for NULL. Rows are sorted and distinct by key. Upsert sets exactly these
+// columns and the version. It then deletes all other rows of the parents in replaced.
+//
+// Upsert ignores the version of existing rows: the fence in the same transaction has to
+// keep out older holders.
+func (db *DB) Upsert(ctx context.Context, tx *sql.Tx, t *Table, rows, replaced [][]any, version int64) error {
+	for _, row := range rows {
+		if width := len(t.Key) + len(t.Columns); len(row) != width {
+			return fmt.Errorf("flush: table %q: a row of %d values, not %d", t.Name, len(row), width)
+		}
+	}
+	if len(rows) == 0 {
+		return db.Remove(ctx, tx, t, replaced, version)
+	}
+	return db.withPlan(ctx, tx, t, "set rows of", func(_ Queryer, p *plan) error {
+		if err := p.checkValues(rows); err != nil {
+			return err
+		}
+		return (&writer{db, tx, p, version}).replaceRows(ctx, rows, replaced)
+	})
+}
+
+// Remove deletes the rows whose first key columns are one of parents, and whose version is not
+// except; with 0 it deletes all of them. The parents are sorted and distinct, and have the same length.
+func (db *DB) Remove(ctx context.Context, tx *sql.Tx, t *Table, parents [][]any, except int64) error {
+	if err := t.checkParents(parents); err != nil || len(parents) == 0 {
+		return err
+	}
+	return db.withPlan(ctx, tx, t, "delete rows of", func(_ Queryer, p *plan) error {
+		// A key that its column would change has no row, and must not delete the row of another key.
+		parents := slices.DeleteFunc(slices.Clone(parents), func(key []any) bool { return p.checkValues([][]any{key}) != nil })
+		maxRows := len(parents)
+		if maxRows > 0 && len(parents[0]) < len(t.Key) {
+			maxRows = math.MaxInt
+		}
+		return (&writer{db, tx, p, except}).deleteRows(ctx, parents, maxRows)
+	})
+}
+
+// A writer changes one table in a transaction, and checks that the database has made the changes.
+type writer struct {
+	db      *DB
+	tx      *sql.Tx
+	plan    *plan
+	version int64 // of the rows that the transaction sets, or 0
+}
+
+// replaceRows sets rows, and deletes the other rows of the parents in replaced. A row that the upsert has
+// left untouched may still be wanted, because a trigger can skip rows that do not change.
+func (w *writer) replaceRows(ctx context.Context, rows, replaced [][]any) (err error) {
+	p := w.plan
+	var before [][]any
+	if len(p.restored) > 0 {
+		if before, err = w.findRows(ctx, p.withVersion, rows); err != nil {
+			return err
+		}
+	}
+	count, err := w.upsertKeepingIDs(ctx, rows)
+	if err != nil {
+		return err
+	}
+	untouched, err := w.readUntouched(ctx, replaced)
+	if err != nil {
+		return err
+	}
+	gone, allCounted := p.withoutKeysOf(untouched, rows), count >= int64(len(rows))
+	if !allCounted || p.mayKeepRows || len(gone) < len(untouched) {
+		kept, err := w.confirmRows(ctx, rows, before, allCounted)
+		if err != nil {
+			return err
+		}
+		gone = p.withoutKeysOf(untouched, kept)
+	}
+	if len(gone) == len(untouched) { // naming the parents deletes the same rows, and is faster
+		return w.deleteRows(ctx, replaced, len(gone))
+	}
+	return w.deleteRows(ctx, gone, len(gone))
+}
+
+// upsertKeepingIDs sets rows, and returns the database's count of them. An upsert computes the defaults of a
+// row before it finds that the row exists. So existing rows are sent with the ids that they have.
+func (w *writer) upsertKeepingIDs(ctx context.Context, rows [][]any) (int64, error) {
+	p := w.plan
+	if p.withIDs == nil {
+		return w.db.server.upsert(ctx, w.tx, p, rows, w.version)
+	}
+	ids, err := w.findRows(ctx, p.onlyIDs, rows)
+	if err != nil {
+		return 0, err
+	}
+	var existing, added [][]any
+	for i, row := range rows {
+		if ids[i] == nil {
+			added = append(added, row)
+		} else {
+			existing = append(existing, slices.Concat(row, ids[i][len(p.table.Key):]))
+		}
+	}
+	updated, err := w.db.server.upsert(ctx, w.tx, p.withIDs, existing, w.version)
+	if err != nil {
+		return 0, err
+	}
+	inserted, err := w.db.server.upsert(ctx, w.tx, p, added, w.version)
+	return updated + inserted, err
+}
+
+// confirmRows reads rows back, and returns them as the table has them if the database has skipped them
+// because they were right already. A trigger may change or move a row that it lets through, but must not put
+// back a value of before.
+func (w *writer) confirmRows(ctx context.Context, rows, before [][]any, allCounted bool) (kept [][]any, err error) {
+	p := w.plan
+	after, err := w.findRows(ctx, p.withVersion, rows)
+	if err != nil {
+		return nil, err
+	}
+	var want, have [][]any
+	for n, row := range rows {
+		switch {
+		case after[n] == nil && !allCounted:
+			return nil, fmt.Errorf("%w: the row %s is missing", ErrSkipped, p.showKey(row))
+		case after[n] == nil:
+		case !w.hasVersion(after[n]):
+			want, have, kept = append(want, row), append(have, after[n]), append(kept, after[n])
+		case before != nil && before[n] != nil:
+			stored := slices.Clone(row)
+			for _, i := range p.restored {
+				if reflect.DeepEqual(before[n][i], after[n][i]) {
+					stored[i] = after[n][i]
+				}
+			}
+			want, have = append(want, row), append(have, stored)
+		}
+	}
+	if err := w.db.Respell(ctx, w.tx, p.table, want, have); err != nil {
+		return nil, err
+	}
+	for n, row := range want {
+		for i := len(p.table.Key); i < len(row); i++ {
+			if !value.Equal(row[i], have[n][i]) {
+				return nil, fmt.Errorf("%w: the column %q of the row %s still has %s instead of %s",
+					ErrSkipped, p.columns[i].Name, p.showKey(row), value.Show(have[n][i]), value.Show(row[i]))
+			}
+		}
+	}
+	return kept, nil
+}
+
+// hasVersion reports whether this transaction has written a row that was read with plan.withVersion.
+func (w *writer) hasVersion(row []any) bool { return value.Equal(row[len(row)-1], w.version) }
+
+// deleteRows deletes the rows whose keys begin with one of parents, except those that the writer has set.
+// There are at most maxRows of them.
+func (w *writer) deleteRows(ctx context.Context, parents [][]any, maxRows int) error {
+	if maxRows == 0 {
+		return nil
+	}
+	count, err := w.db.server.remove(ctx, w.tx, w.plan, parents, w.version)
+	if err != nil || count >= int64(maxRows) {
+		return err
+	}
+	left, err := w.readUntouched(ctx, parents)
+	if err == nil && len(left) > 0 {
+		return fmt.Errorf("%w: the row %s was not deleted", ErrSkipped, w.plan.showKey(left[0]))
+	}
+	return err
+}
+
+// readUntouched returns the keys of those rows of parents that the writer has not set.
+func (w *writer) readUntouched(ctx context.Context, parents [][]any) ([][]any, error) {
+	return w.db.readRows(ctx, w.tx, w.plan.onlyKeys, parents, w.version, math.MaxInt)
+}
+
+// findRows returns for each of rows the table's row with its key, in the columns of p, or nil.
+func (w *writer) findRows(ctx context.Context, p *plan, rows [][]any) ([][]any, error) {
+	keys, places := make([][]any, len(rows)), make(map[string]int, len(rows))
+	for i, row := range rows {
+		keys[i], places[p.encodeKey(row)] = row[:len(p.table.Key)], i
+	}
+	stored, err := w.db.readRows(ctx, w.tx, p, keys, 0, math.MaxInt)
+	if err != nil {
+		return nil, err
+	}
+	found := make([][]any, len(rows))
+	for _, row := range stored {
+		i, isKnown := places[p.encodeKey(row)]
+		if !isKnown && len(rows) > 1 { // the column spells a key in its own way, and only the database knows which
+			first, err := w.findRows(ctx, p, rows[:len(rows)/2])
+			if err != nil {
+				return nil, err
+			}
+			second, err := w.findRows(ctx, p, rows[len(rows)/2:])
+			return append(first, second...), err
+		}
+		if found[i] == nil || w.hasVersion(row) { // child tables can have several rows of one key
+			found[i] = row
+		}
+	}
+	return found, nil
+}
+
+// withoutKeysOf returns the rows whose keys are not those of others.
+func (p *plan) withoutKeysOf(rows, others [][]any) [][]any {
+	if len(rows) == 0 {
+		return nil
+	}
+	keys := make(map[string]bool, len(others))
+	for _, row := range others {
+		keys[p.encodeKey(row)] = true
+	}
+	return slices.DeleteFunc(slices.Clone(rows), func(row []any) bool { return keys[p.encodeKey(row)] })
+}
+
+// encodeKey returns a text that only rows with the same key have.
+func (p *plan) encodeKey(row []any) string {
+	b := make([]byte, 0, 64)
+	for _, v := range row[:len(p.table.Key)] {
+		text := value.Spell(v)
+		if u, is := v.(Unreadable); is {
+			text = fmt.Sprint(u.raw)
+		}
+		b = append(append(strconv.AppendInt(b, int64(len(text)), 10), ':'), text...)
+	}
+	return string(b)
+}
+
+// showKey returns the key of a row for people.
+func (p *plan) showKey(row []any) string {
+	parts := make([]string, len(p.table.Key))
+	for i := range parts {
+		parts[i] = value.Show(row[i])
+	}
+	return "(" + list(parts) + ")"
+}

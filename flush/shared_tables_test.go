@@ -1,0 +1,183 @@
+package flush_test
+
+import (
+	"fmt"
+	"net/url"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/lockkeeper/lockkeeper/flush"
+	"github.com/lockkeeper/lockkeeper/internal/storetest"
+	"github.com/lockkeeper/lockkeeper/sqlfence"
+)
+
+const (
+	ladderColumns = "id BIGINT, who VARCHAR(20), score DECIMAL(8,2), lockkeeper_version BIGINT NOT NULL DEFAULT 0"
+	ladderTable   = "CREATE TABLE ladder (" + ladderColumns + ", PRIMARY KEY (id, who))"
+	allOfLadder   = "SELECT id, who, round(score) FROM ladder ORDER BY id, who"
+)
+
+// newLadder runs statements, and maps the sorted sets ladder:{id} to the table that they have made.
+func newLadder(t *testing.T, place string, statements ...string) *world {
+	t.Helper()
+	w := newWorldOn(t, storetest.NewPlace(t, place), embeddedRedis(t), flush.Mapping{Keys: "ladder:{id}", Source: flush.SortedSets, Table: "ladder",
+		Key:     []flush.Column{{Name: "id", Type: flush.Int64}},
+		Columns: []flush.Column{{Name: "who", Field: "member", Type: flush.Text}, {Name: "score", Type: flush.Float64}}})
+	w.execAll(statements...)
+	return w
+}
+
+func (w *world) execAll(statements ...string) {
+	w.t.Helper()
+	for _, statement := range statements {
+		if statement != "" {
+			storetest.Exec(w.t, w.db, statement)
+		}
+	}
+}
+
+// ladderTrigger returns a BEFORE trigger of PostgreSQL. If it returns NULL, the row is skipped without an error
+// (https://postgresql.org/message-id/45DE9FCD.6030306%40archonet.com).
+func ladderTrigger(event, body string) string {
+	return "CREATE FUNCTION f() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN " + body + "; RETURN coalesce(NEW, OLD); END $$;" +
+		"CREATE TRIGGER g BEFORE " + event + " ON ladder FOR EACH ROW EXECUTE FUNCTION f()"
+}
+
+// TestHarmlessTriggers: a trigger that skips unchanged rows, tidies values or routes rows costs no row and parks no key.
+func TestHarmlessTriggers(t *testing.T) {
+	const (
+		skip    = "IF NEW.score = OLD.score THEN RETURN NULL; END IF"
+		restore = "CREATE TRIGGER g BEFORE UPDATE ON ladder FOR EACH ROW IF NEW.score = OLD.score THEN SET NEW.lockkeeper_version = OLD.lockkeeper_version; END IF"
+		child   = "CREATE TABLE child () INHERITS (ladder);"
+	)
+	for _, c := range []struct{ what, place, trigger string }{
+		{"skips", "PostgreSQL", ladderTrigger("UPDATE", skip)},
+		{"skips another spelling", "PostgreSQL", "CREATE EXTENSION citext; ALTER TABLE ladder ALTER who TYPE citext; INSERT INTO ladder VALUES (1, 'B', 2);" + ladderTrigger("UPDATE", skip)},
+		{"returns the old row", "PostgreSQL", ladderTrigger("UPDATE", "IF NEW.score = OLD.score THEN RETURN OLD; END IF")},
+		{"tidies", "PostgreSQL", ladderTrigger("INSERT OR UPDATE", "NEW.score = round(NEW.score); NEW.who = upper(NEW.who)")},
+		{"routes", "PostgreSQL", child + ladderTrigger("INSERT", "INSERT INTO child VALUES (NEW.*); RETURN NULL")},
+		{"skips", "SQLite", "CREATE TRIGGER g BEFORE UPDATE ON ladder WHEN NEW.score = OLD.score BEGIN SELECT RAISE(IGNORE); END"},
+		{"a row without an element", "SQLite", "INSERT INTO ladder VALUES (1, NULL, 1, 0)"},
+		{"skips", "MariaDB", restore},
+		{"skips", "MySQL", restore},
+		{"tidies", "MariaDB", "CREATE TRIGGER g BEFORE UPDATE ON ladder FOR EACH ROW IF NEW.score <> OLD.score THEN SET NEW.score = round(NEW.score); END IF"},
+	} {
+		t.Run(c.place+" "+c.what, func(t *testing.T) {
+			w := newLadder(t, c.place, ladderTable, c.trigger)
+			w.change("ladder:1", "ZADD", "1", "a", "2.123", "b", "3", "c")
+			w.pass()
+			w.change("ladder:1", "ZADD", "9.1", "a", "4", "d")
+			w.pass()
+			w.change("ladder:1", "ZREM", "c")
+			w.pass()
+			w.rows("SELECT lower(who), round(score) FROM ladder ORDER BY 1", "a 9;b 2;d 4")
+			w.status(0, 0)
+		})
+	}
+}
+
+// TestSkippedChanges: a change that the database skips without an error parks its key, and no other.
+func TestSkippedChanges(t *testing.T) {
+	const restore = "CREATE TRIGGER g BEFORE UPDATE ON ladder FOR EACH ROW IF OLD.id = 1 THEN SET NEW.score = OLD.score; END IF"
+	ignore := func(event, row string) string {
+		return "CREATE TRIGGER g BEFORE " + event + " ON ladder WHEN " + row + ".id = 1 BEGIN SELECT RAISE(IGNORE); END"
+	}
+	const kept, missing, left = `has 1 instead of 5`, "is missing", "was not deleted"
+	for _, c := range []struct{ place, trigger, command, reason, rows string }{
+		{"PostgreSQL", ladderTrigger("UPDATE", "IF OLD.id = 1 THEN RETURN NULL; END IF"), "ZADD 5 a", kept, "1 a 1;1 b 2;2 a 5;2 b 2"},
+		{"PostgreSQL", ladderTrigger("UPDATE", "IF OLD.id = 1 THEN RETURN OLD; END IF"), "ZADD 5 a", kept, "1 a 1;1 b 2;2 a 5;2 b 2"},
+		{"PostgreSQL", ladderTrigger("UPDATE", "IF OLD.id = 1 THEN NEW.score := OLD.score; END IF"), "ZADD 5 a", kept, "1 a 1;1 b 2;2 a 5;2 b 2"},
+		{"PostgreSQL", ladderTrigger("INSERT", "IF NEW.id = 1 THEN RETURN NULL; END IF"), "ZADD 3 c", missing, "1 a 1;1 b 2;2 a 1;2 b 2;2 c 3"},
+		{"PostgreSQL", ladderTrigger("DELETE", "IF OLD.id = 1 THEN RETURN NULL; END IF"), "ZREM a", left, "1 a 1;1 b 2;2 b 2"},
+		{"PostgreSQL", "CREATE RULE r AS ON DELETE TO ladder WHERE OLD.id = 1 DO INSTEAD UPDATE ladder SET score = 0 WHERE id = 1", "DEL", left, "1 a 0;1 b 0"},
+		{"SQLite", ignore("UPDATE", "OLD"), "ZADD 5 a", kept, "1 a 1;1 b 2;2 a 5;2 b 2"},
+		{"SQLite", ignore("INSERT", "NEW"), "ZADD 3 c", missing, "1 a 1;1 b 2;2 a 1;2 b 2;2 c 3"},
+		{"SQLite", ignore("DELETE", "OLD"), "DEL", left, "1 a 1;1 b 2"},
+		{"MariaDB", restore, "ZADD 5 a", kept, "1 a 1;1 b 2;2 a 5;2 b 2"},
+		{"MySQL", restore, "ZADD 5 a", kept, "1 a 1;1 b 2;2 a 5;2 b 2"},
+	} {
+		t.Run(c.place+" "+c.command, func(t *testing.T) {
+			w := newLadder(t, c.place, ladderTable, "INSERT INTO ladder VALUES (1, 'a', 1, 0), (1, 'b', 2, 0), (2, 'a', 1, 0), (2, 'b', 2, 0)", c.trigger)
+			for _, key := range []string{"ladder:1", "ladder:2"} {
+				w.do("ZADD", key, 1, "a", 2, "b")
+				if words := strings.Fields(c.command); c.command == "DEL" {
+					w.remove(key)
+				} else {
+					w.change(key, words[0], words[1:]...)
+				}
+			}
+			w.pass()
+			w.rows(allOfLadder, c.rows)
+			w.status(0, 1)
+			w.parked("ladder:1", c.reason)
+		})
+	}
+}
+
+// TestRowPolicies: PostgreSQL reports a row that a policy refuses with the same code as a missing right.
+func TestRowPolicies(t *testing.T) {
+	w := newLadder(t, "PostgreSQL", ladderTable, "INSERT INTO ladder VALUES (3, 'a', 200, 0), (4, 'a', 1, 0)")
+	u, _ := url.Parse(w.place.URL)
+	role := "tenant_" + u.Path[1:]
+	w.execAll("CREATE ROLE "+role+" LOGIN", "GRANT ALL ON ladder, lockkeeper_fence TO "+role, "ALTER TABLE ladder ENABLE ROW LEVEL SECURITY",
+		"CREATE POLICY low ON ladder USING (score < 100)", "CREATE POLICY keep ON ladder AS RESTRICTIVE FOR DELETE USING (id <> 4)")
+	u.User = url.User(role)
+	w.sink = w.newSink(storetest.Place{Kind: sqlfence.Postgres, URL: u.String()}.Open(t))
+	w.change("ladder:1", "ZADD", "1", "a")
+	w.change("ladder:2", "ZADD", "200", "a")
+	w.change("ladder:3", "ZADD", "1", "a")
+	w.remove("ladder:4")
+	w.pass()
+	w.rows(allOfLadder, "1 a 1;3 a 200;4 a 1")
+	w.parked("ladder:2", "row-level security")
+	w.parked("ladder:3", "row-level security")
+	w.parked("ladder:4", "was not deleted")
+
+	w.execAll("REVOKE UPDATE ON ladder FROM " + role)
+	w.change("ladder:1", "ZADD", "2", "a")
+	if stats := w.pass(); stats.Parked != 0 || w.do("EXISTS", w.keys().Held("ladder")) != int64(1) {
+		t.Errorf("without a right, the mapping is not paused: %+v", stats)
+	}
+}
+
+// TestUpdatesUseNoIDs: an upsert takes an id before it finds that its row exists
+// (https://codehunter.cc/a/php/mysql-insert-on-duplicate-update-adds-one-to-the-autoincrement).
+func TestUpdatesUseNoIDs(t *testing.T) {
+	for _, c := range []struct{ place, before, column string }{
+		{"PostgreSQL", "", "serial PRIMARY KEY"},
+		{"PostgreSQL behind a pooler", "", "int GENERATED ALWAYS AS IDENTITY"},
+		{"PostgreSQL", "CREATE SEQUENCE s; CREATE DOMAIN ticket AS text DEFAULT nextval('s')", "ticket"},
+		{"PostgreSQL", "CREATE SEQUENCE s; CREATE FUNCTION draw() RETURNS bigint LANGUAGE sql AS $$ SELECT nextval('s') $$", "bigint DEFAULT draw()"},
+		{"MariaDB", "", "INT AUTO_INCREMENT PRIMARY KEY"},
+		{"MariaDB", "CREATE SEQUENCE s", "INT DEFAULT NEXT VALUE FOR s"},
+		{"MySQL", "", "INT AUTO_INCREMENT, KEY (n)"},
+		{"SQLite", "", "INTEGER PRIMARY KEY AUTOINCREMENT"},
+	} {
+		t.Run(c.place+" "+c.column, func(t *testing.T) {
+			w := newLadder(t, c.place, c.before, "CREATE TABLE ladder ("+ladderColumns+", n "+c.column+", UNIQUE (id, who))")
+			for i, member := range []string{"a", "b", "a", "c", "b"} {
+				w.change("ladder:1", "ZADD", fmt.Sprint(i), member)
+				w.pass()
+			}
+			w.execAll("INSERT INTO ladder (id, who, score) VALUES (2, 'own', 0)")
+			w.rows("SELECT n, who, round(score) FROM ladder ORDER BY n", "1 a 2;2 b 4;3 c 3;4 own 0")
+		})
+	}
+}
+
+// TestSharedTableWarnings: the checks say that whole rows are made and deleted, and leave the table's rules alone.
+func TestSharedTableWarnings(t *testing.T) {
+	onDatabases(t, func(t *testing.T, w *world) {
+		w.execAll("CREATE TABLE account (id VARCHAR(20) PRIMARY KEY, v BIGINT, password TEXT NOT NULL, email VARCHAR(50) UNIQUE"+version,
+			"CREATE TABLE post (author VARCHAR(20), FOREIGN KEY (author) REFERENCES account (id) ON DELETE CASCADE)")
+		effects, err := w.sink.SideEffects(t.Context())
+		if err != nil || len(effects) != 2 || !strings.Contains(effects[0], "(password, email), but the flush makes and deletes whole rows") || !strings.Contains(effects[1], `"post"`) {
+			t.Errorf("%q, %v", effects, err)
+		}
+		err = w.sink.CheckTables(t.Context())
+		if err == nil || regexp.MustCompile(`(?i)a default|drop|alter`).MatchString(err.Error()) {
+			t.Error(err)
+		}
+	}, oldMapping("account", flush.Text, "v", flush.Int64), players())
+}
