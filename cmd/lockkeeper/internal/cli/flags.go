@@ -1,11 +1,8 @@
 package cli
 
 import (
-	"errors"
-
 	"github.com/spf13/cobra"
 
-	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/config"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/textfile"
 )
 
@@ -37,18 +34,15 @@ func (a *App) ReadFile(c *cobra.Command, what string) (name string, text []byte,
 	return name, text, err
 }
 
-// ReadNamed returns the text of the file that a flag names; - is standard input.
+// ReadNamed returns the text of the file that a flag names; - is standard input. The parser of the text
+// checks its encoding.
 func (a *App) ReadNamed(flag, name string) (text []byte, err error) {
 	if name == "-" {
 		text, err = textfile.Read(a.Stdin, textfile.MaxBytes)
 	} else {
-		text, err = textfile.ReadFile(name, textfile.MaxBytes)
+		text, err = textfile.ReadAnyEncoding(name)
 	}
-	var place *textfile.Error
-	switch {
-	case errors.As(err, &place):
-		return nil, &config.Errors{File: name, List: []config.Error{*place}}
-	case err != nil:
+	if err != nil {
 		return nil, Usagef("%s %s: %w", flag, name, err)
 	}
 	return text, nil

@@ -133,7 +133,7 @@ func (f *redisFlags) setTLS(t *target) error {
 	config.MinVersion = tls.VersionTLS12
 	config.ServerName = cmp.Or(f.certName, config.ServerName)
 	if f.caFile != "" {
-		text, err := textfile.ReadPEM(f.caFile)
+		text, err := textfile.ReadAnyEncoding(f.caFile)
 		if err != nil {
 			return Usagef("--%s %s: %w", caFlag, f.caFile, err)
 		}
@@ -163,13 +163,13 @@ func (f *redisFlags) clientCertificate(*tls.CertificateRequestInfo) (*tls.Certif
 // ReadCertificate reads a certificate and its key from the files that two flags name. Without a key file,
 // the first file has both.
 func ReadCertificate(certFlag, certFile, keyFlag, keyFile string) (*tls.Certificate, error) {
-	certificate, err := textfile.ReadPEM(certFile)
+	certificate, err := textfile.ReadAnyEncoding(certFile)
 	if err != nil {
 		return nil, fmt.Errorf("--%s %s: %w", certFlag, certFile, err)
 	}
 	key := certificate
 	if keyFile != "" {
-		if key, err = textfile.ReadPEM(keyFile); err != nil {
+		if key, err = textfile.ReadAnyEncoding(keyFile); err != nil {
 			return nil, fmt.Errorf("--%s %s: %w", keyFlag, keyFile, err)
 		}
 	}

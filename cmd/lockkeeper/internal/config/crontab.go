@@ -14,6 +14,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/textfile"
 	"github.com/lockkeeper/lockkeeper/schedule"
 )
 
@@ -28,6 +29,9 @@ type Crontab struct {
 // ParseCrontab reads a crontab as crontab(5) describes it, and touches nothing else. Each command becomes a
 // job. The error is an *Errors.
 func ParseCrontab(text []byte, filename string, o Crontab) (*Schedule, error) {
+	if e := textfile.CheckEncoding(text); e != nil {
+		return nil, &Errors{File: filename, List: []Error{*e}}
+	}
 	s := &Schedule{File: filename, Name: o.Name, TTL: lockkeeper.DefaultTTL, History: DefaultHistory, Crontab: &o}
 	r := &crontabReader{reader: reader{file: filename}, Crontab: o, schedule: s, names: make(map[string]int)}
 	for i, line := range strings.Split(string(text), "\n") {

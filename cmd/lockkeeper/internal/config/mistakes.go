@@ -2,11 +2,9 @@ package config
 
 import (
 	"errors"
-	"fmt"
 	"regexp"
 	"slices"
 	"strings"
-	"unicode"
 	"unicode/utf8"
 
 	"go.yaml.in/yaml/v4"
@@ -87,13 +85,15 @@ func (r *reader) misfit(at *node, format string, args ...any) {
 }
 
 // syntax records an error of the parser.
-func (r *reader) syntax(err error) {
+func (r *reader) syntax(err error, strict *transcript) {
 	var e *yaml.LoadError
 	if !errors.As(err, &e) {
 		r.failAt(1, 1, "this is not YAML")
 		return
 	}
 	place, context := e.Mark, e.ContextMark
+	place.Line, place.Column = strict.findOrigin(place.Line, place.Column)
+	context.Line, context.Column = strict.findOrigin(context.Line, context.Column)
 	if context.Line == 0 || strings.HasPrefix(e.ContextMsg, "while parsing a block") { // that may begin far above
 		context = place
 	}
@@ -119,27 +119,24 @@ func (r *reader) syntax(err error) {
 	r.failAt(max(place.Line, 1), max(place.Column, 1), message)
 }
 
-// checkCharacters records the first character that YAML does not allow, or takes for the end of a line
-// where editors show none.
-func (r *reader) checkCharacters() bool {
-	for i, line := range r.lines {
-		at := strings.IndexFunc(line, func(c rune) bool {
-			return unicode.IsControl(c) && c != '\t' || c == '\u2028' || c == '\u2029'
-		})
-		if at >= 0 {
-			c, _ := utf8.DecodeRuneInString(line[at:])
-			r.failAt(i+1, utf8.RuneCountInString(line[:at])+1,
-				fmt.Sprintf("the control character %U; delete it, or write \\u%04X in double quotes", c, c))
-			return false
-		}
-	}
-	return true
-}
-
 // checkSpelling records values without quotes that begin with a curly quote, or begin or end with a
-// no-break space. YAML takes these for letters of the value.
+// no-break space. YAML takes these for letters of the value, which may be meant in free text: arguments, variables,
+// defaults and nulls.
 func (r *reader) checkSpelling(n *node) {
-	for _, part := range n.Content {
+	for i, part := range n.Content {
+		if n.Kind == yaml.MappingNode && i%2 == 1 {
+			switch key := n.Content[i-1].Value; {
+			case key == "default" || key == "nulls":
+				continue
+			case key == "env" && part.Kind == yaml.MappingNode:
+				for pair := range slices.Chunk(part.Content, 2) {
+					r.checkSpelling(pair[0])
+				}
+				continue
+			case (key == "run" || key == "on_failure") && part.Kind == yaml.SequenceNode && len(part.Content) > 0:
+				part = part.Content[0]
+			}
+		}
 		r.checkSpelling(part)
 	}
 	if n.Kind != yaml.ScalarNode || n.Style != 0 {

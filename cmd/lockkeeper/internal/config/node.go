@@ -1,10 +1,6 @@
 package config
 
-import (
-	"regexp"
-
-	"go.yaml.in/yaml/v4"
-)
+import "go.yaml.in/yaml/v4"
 
 // A node is a place in the syntax tree of a file. It is nil where the file has nothing.
 type node = yaml.Node
@@ -25,9 +21,6 @@ const (
 	isOtherScalar form = "a value of an unknown kind"
 )
 
-// textLikeNumber fits names that files may have without quotes, such as 08 and 12e4.
-var textLikeNumber = regexp.MustCompile(`^0\d+$|^\d+[eE]\d+$`)
-
 // formOf says how a node is written.
 func formOf(n *node) form {
 	switch {
@@ -47,12 +40,7 @@ func formOf(n *node) form {
 	switch n.Tag {
 	case "!!null":
 		return isNothing
-	case "!!int":
-		return isNumber
-	case "!!float":
-		if textLikeNumber.MatchString(n.Value) {
-			return isText
-		}
+	case "!!int", "!!float":
 		return isNumber
 	case "!!bool":
 		return isBoolean

@@ -1,14 +1,18 @@
 package config
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"io"
+	"regexp"
 	"slices"
 	"strings"
 
 	"go.yaml.in/yaml/v4"
 	"go.yaml.in/yaml/v4/plugin/loaderlimits"
+
+	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/textfile"
 )
 
 // maxEntries is how many jobs or mappings a file can have.
@@ -32,11 +36,14 @@ func (r *reader) parse(text []byte) *node {
 		return nil
 	}
 	r.lines = strings.Split(string(text), "\n")
-	if !r.checkCharacters() {
+	strict := rewriteAsStrict(string(text))
+	if e := textfile.CheckEncoding(strict.text); e != nil { // comments may have any encoding
+		line, column := strict.findOrigin(e.Line, e.Column)
+		r.failAt(line, column, e.Message)
 		return nil
 	}
 	// Keys that are there twice are found later, with everything else.
-	loader, err := yaml.NewLoader(strings.NewReader(hidePercents(text)), yaml.WithUniqueKeys(false),
+	loader, err := yaml.NewLoader(bytes.NewReader(strict.text), yaml.WithUniqueKeys(false),
 		yaml.WithPlugin(loaderlimits.New(loaderlimits.DepthFunc(checkLevels))))
 	var body *node
 	for err == nil {
@@ -44,6 +51,7 @@ func (r *reader) parse(text []byte) *node {
 		if err = loader.Load(&document); err != nil || len(document.Content) == 0 {
 			continue
 		}
+		strict.restoreTree(&document)
 		switch root := document.Content[0]; {
 		case formOf(root) == isNothing:
 		case body != nil:
@@ -54,32 +62,15 @@ func (r *reader) parse(text []byte) *node {
 		}
 	}
 	if !errors.Is(err, io.EOF) {
-		r.syntax(err)
+		r.syntax(err, strict)
 		return nil
 	}
 	if body == nil {
 		r.fail(nil, "the file is empty")
 		return nil
 	}
-	showPercents(body)
 	r.checkSpelling(body)
 	return body
-}
-
-// percent stands for % in the parser, which refuses a value that begins with %, as in FORMAT: %Y. Lines
-// that begin with it are for the parser.
-const percent = "\U0010FFFD"
-
-func hidePercents(text []byte) string {
-	hidden := strings.ReplaceAll("\n"+string(text), "%", percent)
-	return strings.ReplaceAll(hidden, "\n"+percent, "\n%")[1:]
-}
-
-func showPercents(n *node) {
-	n.Value = strings.ReplaceAll(n.Value, percent, "%")
-	for _, part := range n.Content {
-		showPercents(part)
-	}
 }
 
 func checkLevels(levels int, _ *yaml.DepthContext) error {
@@ -182,6 +173,9 @@ func suggestion(name string, known []string) string {
 	return "; known here: " + strings.Join(known, ", ")
 }
 
+// usualNumber fits the numbers that are refused where text belongs. Others, such as 08 and 12e4, are names.
+var usualNumber = regexp.MustCompile(`^-?(0|[1-9]\d{0,17})(\.\d+)?$`)
+
 // text returns a string value.
 func (r *reader) text(e entry) (string, bool) {
 	switch f := formOf(e.value); f {
@@ -191,6 +185,9 @@ func (r *reader) text(e entry) (string, bool) {
 		}
 		r.fail(e.value, "%s: it is empty", e.name)
 	case isNumber, isBoolean:
+		if f == isNumber && !usualNumber.MatchString(e.value.Value) {
+			return e.value.Value, true
+		}
 		r.fail(e.value, "%s: %s, where text belongs; put it in quotes: %q", e.name, f, e.value.Value)
 	default:
 		hint := ""

@@ -25,25 +25,26 @@ func (e *Error) Error() string {
 	return fmt.Sprintf("line %d, column %d: %s", e.Line, e.Column, e.Message)
 }
 
-// Read returns the text of a file as UTF-8, with a line feed at the end of each line. The file has at
-// most maxBytes. The error is an *Error if the file has another encoding.
+// Read returns the text of a file, with a line feed at the end of each line. The file has at most
+// maxBytes. UTF-16 becomes UTF-8, and other encodings stay as they are: see CheckEncoding.
 func Read(r io.Reader, maxBytes int64) ([]byte, error) {
 	data, err := readAll(r, maxBytes)
-	if err != nil {
-		return nil, err
-	}
-	text := lineFeeds(decode(data))
+	return lineFeeds(decode(data)), err
+}
+
+// CheckEncoding returns the first place where a text is not UTF-8, or nil.
+func CheckEncoding(text []byte) *Error {
 	for i := 0; i < len(text); {
 		c, size := utf8.DecodeRune(text[i:])
 		switch {
 		case c == 0:
-			return nil, errorAt(text, i, "a zero byte, which no text has")
+			return errorAt(text, i, "a zero byte, which no text has")
 		case c == utf8.RuneError && size == 1:
-			return nil, errorAt(text, i, fmt.Sprintf("the byte 0x%X is not UTF-8", text[i]))
+			return errorAt(text, i, fmt.Sprintf("the byte 0x%X is not UTF-8", text[i]))
 		}
 		i += size
 	}
-	return text, nil
+	return nil
 }
 
 // errorAt returns the error about the byte at i.
@@ -53,17 +54,22 @@ func errorAt(text []byte, i int, message string) *Error {
 	return &Error{bytes.Count(before, []byte("\n")) + 1, utf8.RuneCount(line) + 1, message + "; save the file as UTF-8"}
 }
 
-// ReadFile reads a file as Read does.
+// ReadFile reads a file as Read does. The error is an *Error if the file is neither UTF-8 nor UTF-16.
 func ReadFile(name string, maxBytes int64) ([]byte, error) {
-	return open(name, func(f *os.File) ([]byte, error) { return Read(f, maxBytes) })
+	text, err := open(name, func(f *os.File) ([]byte, error) { return Read(f, maxBytes) })
+	if err != nil {
+		return nil, err
+	}
+	if e := CheckEncoding(text); e != nil {
+		return nil, e
+	}
+	return text, nil
 }
 
-// ReadPEM reads certificates and keys. The text between them may have any encoding.
-func ReadPEM(name string) ([]byte, error) {
-	return open(name, func(f *os.File) ([]byte, error) {
-		data, err := readAll(f, MaxBytes)
-		return lineFeeds(decode(data)), err
-	})
+// ReadAnyEncoding reads a file of which parts may have any encoding, such as comments or the text between
+// certificates.
+func ReadAnyEncoding(name string) ([]byte, error) {
+	return open(name, func(f *os.File) ([]byte, error) { return Read(f, MaxBytes) })
 }
 
 // ReadPassword reads a file that has only a password.

@@ -25,7 +25,7 @@ func TestPEMWithOtherText(t *testing.T) {
 	if err := os.WriteFile(file, []byte("\uFEFF# Autorit\xE9\r\n-----BEGIN"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if text, err := ReadPEM(file); err != nil || string(text) != "# Autorit\xE9\n-----BEGIN" {
+	if text, err := ReadAnyEncoding(file); err != nil || string(text) != "# Autorit\xE9\n-----BEGIN" {
 		t.Errorf("%q, %v", text, err)
 	}
 }
@@ -67,7 +67,7 @@ func FuzzRead(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, data []byte) {
 		text, err := Read(bytes.NewReader(data), MaxBytes)
-		if err != nil {
+		if err != nil || CheckEncoding(text) != nil {
 			return
 		}
 		if again, err := Read(bytes.NewReader(text), MaxBytes); err != nil || bytes.ContainsAny(text, "\r\x00") || len(again) > len(text) {

@@ -1,0 +1,275 @@
+package config
+
+import (
+	"bytes"
+	"encoding/json"
+	"regexp"
+	"slices"
+	"strings"
+)
+
+// A rewriter turns a file into the strict YAML that the parser wants, in one pass. Files may have forms that the
+// parser refuses although their meaning is clear, such as [tar, -cf, -] and {id:int64}. What the parser reads
+// keeps its meaning, and mistakes are left for the parser to find.
+type rewriter struct {
+	transcript
+	brackets   []byte // the [ and { that are open
+	previous   byte   // the last of - ? : , [ { if nothing has followed it yet, or 0
+	indent     int    // the column of the last key or dash outside brackets
+	lastColumn int    // where the last text began, which may turn out to be a key
+}
+
+var (
+	gapToken    = regexp.MustCompile(`^(?:[ \t\n]|#.*)+`)
+	markerToken = regexp.MustCompile(`^(?:%.*|(?:---|\.\.\.)(?:[ \t\n]|$))`)
+	anchorToken = regexp.MustCompile(`^[&*!][^\s,\[\]{}]*`)
+	headerToken = regexp.MustCompile(`^[|>][-+\d]*[ \t]*`)
+	quotedToken = regexp.MustCompile(`^(?s:"(?:[^"\\]|\\.)*"?|'(?:[^']|'')*'?)`)
+
+	// surrogatePair fits a character above U+FFFF as JSON escapes it.
+	surrogatePair = regexp.MustCompile(`^\\u[dD][89abAB][[:xdigit:]]{2}\\u[dD][c-fC-F][[:xdigit:]]{2}`)
+)
+
+// rewriteAsStrict returns the text for the parser.
+func rewriteAsStrict(text string) *transcript {
+	w := &rewriter{transcript: newTranscript(text)}
+	for w.rewriteGap(); w.rest != "" && len(w.brackets) <= maxLevels; w.rewriteGap() {
+		w.rewriteToken()
+	}
+	w.keep(len(w.rest))
+	return &w.transcript
+}
+
+// rewriteGap takes the white space and the comments before a token. It leaves out the text of comments.
+func (w *rewriter) rewriteGap() {
+	gap := gapToken.FindString(w.rest)
+	lastLine := strings.LastIndexByte(gap, '\n') + 1
+	spaces := countSpaces(gap[lastLine:])
+	isBelowItsKey := lastLine > 0 && w.previous != 0 && spaces+1 == w.indent && spaces == len(gap[lastLine:])
+	separatesTexts := w.previous == 0 && strings.Contains(gap, "#") && !endsItem(w.rest[len(gap):])
+	switch {
+	case gap == "":
+	case len(w.brackets) > 0 && !separatesTexts, isBelowItsKey && w.beginsWithValue(w.rest[len(gap):]):
+		w.replace(len(gap), " ") // so its indentation does not matter
+	default:
+		for line := range strings.Lines(gap) {
+			blanks, comment, hasComment := strings.Cut(strings.TrimSuffix(line, "\n"), "#")
+			switch {
+			case w.from.column > 1 && (blanks == "" || strings.Contains(blanks, "\t")):
+				w.replace(len(blanks), " ")
+			case w.from.column == 1 && w.previous != 0 && countSpaces(blanks) >= w.indent:
+				w.replace(len(blanks), strings.ReplaceAll(blanks, "\t", ""))
+			default:
+				w.keep(len(blanks))
+			}
+			if hasComment {
+				w.replace(1+len(comment), "#")
+			}
+			w.keep(strings.Count(line, "\n"))
+		}
+	}
+}
+
+// beginsWithValue reports whether a line has neither a key nor an item of a list.
+func (w *rewriter) beginsWithValue(s string) bool {
+	if s == "" || (w.indent == 1 && markerToken.MatchString(s)) || (strings.Contains("-?", s[:1]) && isBlankAt(s, 1)) {
+		return false
+	}
+	end := len(quotedToken.FindString(s))
+	if end == 0 {
+		end = w.measurePlain(s)
+	}
+	return s[0] == '[' || s[0] == '{' || !strings.HasPrefix(strings.TrimLeft(s[end:], " \t"), ":")
+}
+
+// rewriteToken takes one sign of YAML, or one text.
+func (w *rewriter) rewriteToken() {
+	c, sign := w.rest[0], byte(0)
+	switch {
+	case w.from.column == 1 && markerToken.MatchString(w.rest):
+		w.keep(len(strings.TrimSpace(markerToken.FindString(w.rest))))
+		w.indent = 0
+	case c == '[' || c == '{':
+		w.brackets, sign = append(w.brackets, c), c
+		w.keep(1)
+	case w.closesBracket(c):
+		w.brackets = w.brackets[:len(w.brackets)-1]
+		w.keep(1)
+	case w.beginsWithSeparator():
+		w.rewriteSeparator()
+		sign = c
+	case c == '&' || c == '*' || c == '!':
+		w.keep(len(anchorToken.FindString(w.rest)))
+		sign = w.previous
+	case (c == '|' || c == '>') && len(w.brackets) == 0:
+		w.rewriteLines()
+	case c == '"' || c == '\'':
+		w.rewriteQuoted()
+	default:
+		w.rewritePlain()
+	}
+	w.previous = sign
+}
+
+// closesBracket reports whether c is ] or }, and a bracket of its kind is open. Otherwise they are letters.
+func (w *rewriter) closesBracket(c byte) bool {
+	return (c == ']' && slices.Contains(w.brackets, '[')) || (c == '}' && slices.Contains(w.brackets, '{'))
+}
+
+// isInBraces reports whether the innermost bracket is {.
+func (w *rewriter) isInBraces() bool { return bytes.HasSuffix(w.brackets, []byte("{")) }
+
+// beginsWithSeparator reports whether the rest begins with one of - ? : , that is not a part of a text.
+func (w *rewriter) beginsWithSeparator() bool {
+	switch w.rest[0] {
+	case ',':
+		return len(w.brackets) > 0
+	case '-':
+		return isBlankAt(w.rest, 1) && (len(w.brackets) == 0 || !endsItem(w.rest[1:]))
+	case '?':
+		isValue := w.previous != 0 && (w.rest == "?" || w.rest[1] == '\n') && !continuesAt(w.rest[1:], w.column())
+		if len(w.brackets) > 0 {
+			isValue = endsItem(w.rest[1:])
+		}
+		return isBlankAt(w.rest, 1) && !isValue
+	case ':':
+		if len(w.brackets) > 0 {
+			return w.previous == 0
+		}
+		return isBlankAt(w.rest, 1)
+	}
+	return false
+}
+
+// rewriteSeparator takes one of - ? : , and notes the indentation that it sets.
+func (w *rewriter) rewriteSeparator() {
+	c := w.rest[0]
+	switch {
+	case c == ',' && w.previous == '{':
+		w.replace(1, "")
+		return
+	case len(w.brackets) > 0:
+	case c == ':':
+		w.indent = min(w.lastColumn, w.column())
+	default:
+		w.indent = w.column()
+	}
+	w.keep(1)
+	if !isBlankAt(w.rest, 0) {
+		w.replace(0, " ")
+	}
+}
+
+// rewriteLines takes | or >, and the lines below it.
+func (w *rewriter) rewriteLines() {
+	header := headerToken.FindString(w.rest)
+	w.keep(len(header))
+	if strings.HasPrefix(w.rest, "#") {
+		comment, _, _ := strings.Cut(w.rest, "\n")
+		w.replace(len(comment), "")
+	}
+	least, isKnown := w.indent, strings.ContainsAny(header, "123456789")
+	for strings.HasPrefix(w.rest, "\n") {
+		w.keep(1)
+		line, _, _ := strings.Cut(w.rest, "\n")
+		switch spaces := countSpaces(line); {
+		case spaces == len(line) && !isKnown, spaces < least && strings.Trim(line, " \t") == "":
+			w.replace(len(line), "")
+			continue
+		case spaces < least:
+			return
+		case !isKnown:
+			least, isKnown = spaces, true
+		}
+		w.keep(len(line))
+	}
+}
+
+// rewriteQuoted takes a text in quotes.
+func (w *rewriter) rewriteQuoted() {
+	w.lastColumn = w.column()
+	hasEscapes := w.rest[0] == '"'
+	for after := len(w.rest) - len(quotedToken.FindString(w.rest)); len(w.rest) > after; {
+		if hasEscapes && w.rest[0] == '\\' {
+			var character string
+			if pair := surrogatePair.FindString(w.rest); pair != "" && json.Unmarshal([]byte(`"`+pair+`"`), &character) == nil {
+				w.replace(len(pair), character)
+				continue
+			}
+			w.keep(1)
+		}
+		w.keep(1)
+	}
+}
+
+// rewritePlain takes a text without quotes, and hides what the parser would take for signs.
+func (w *rewriter) rewritePlain() {
+	w.lastColumn = w.column()
+	size := w.measurePlain(w.rest)
+	if w.isInBraces() && (w.previous == '{' || w.previous == ',') {
+		size = measureKey(w.rest, size)
+	}
+	text := strings.TrimRight(w.rest[:size], " \t\n")
+	for i, c := range text {
+		if strings.ContainsRune(":]}", c) || (i == 0 && strings.ContainsRune(",%?", c)) || text == "-" {
+			w.replace(1, hideCharacter(c))
+		} else {
+			w.keep(1)
+		}
+	}
+}
+
+// measurePlain returns the length of the text without quotes that s begins with.
+func (w *rewriter) measurePlain(s string) int {
+	mayHaveColons := w.isInBraces() && w.previous == ':'
+	for i := 1; i < len(s); i++ {
+		switch c := s[i]; {
+		case c == '#' && isBlankAt(s, i-1), c == ':' && isBlankAt(s, i+1) && !mayHaveColons:
+			return i
+		case len(w.brackets) > 0 && (c == ',' || c == '[' || c == '{' || w.closesBracket(c)):
+			return i
+		case c == '\n':
+			if len(w.brackets) == 0 && !continuesAt(s[i:], max(w.indent, 1)) {
+				return i
+			}
+			next := strings.TrimLeft(s[i:], " \t\n")
+			i = len(s) - len(next) - 1
+			// A colon in a later line shows a missing comma or a wrong indentation, unless the line continues
+			// a command with options, such as -H "Accept: text/csv".
+			isOption := strings.HasPrefix(next, "-") && !isBlankAt(next, 1)
+			mayHaveColons = len(w.brackets) == 0 && isOption
+		}
+	}
+	return len(s)
+}
+
+// continuesAt reports whether the next line that is not empty is indented by at least that many spaces.
+func continuesAt(s string, indent int) bool {
+	gap := s[:len(s)-len(strings.TrimLeft(s, " \t\n"))]
+	return gap != s && countSpaces(gap[strings.LastIndexByte(gap, '\n')+1:]) >= indent
+}
+
+// measureKey returns the length of the key in braces that s[:size] begins with. The key ends at its first colon,
+// as in {id:int64}, unless a value follows a later one, as in {user:name: text}.
+func measureKey(s string, size int) int {
+	colon := strings.IndexByte(s[1:size], ':') + 1
+	if colon == 0 || strings.HasPrefix(s[colon:], "://") {
+		return size
+	}
+	if strings.HasPrefix(s[size:], ":") && !endsItem(s[size+1:]) && s[colon+1] != '"' && s[colon+1] != '\'' {
+		return size
+	}
+	return colon
+}
+
+// endsItem reports whether a comma or a closing bracket comes next.
+func endsItem(s string) bool {
+	s = strings.TrimLeft(s, " \t\n")
+	return s != "" && strings.Contains(",]}", s[:1])
+}
+
+func isBlankAt(s string, i int) bool {
+	return i >= len(s) || s[i] == ' ' || s[i] == '\t' || s[i] == '\n'
+}
+
+func countSpaces(line string) int { return len(line) - len(strings.TrimLeft(line, " ")) }
