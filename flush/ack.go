@@ -2,9 +2,11 @@ package flush
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 
+	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
 	"github.com/lockkeeper/lockkeeper/internal/script"
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
@@ -13,6 +15,7 @@ import (
 type receipt struct {
 	stats   Stats
 	parks   bool
+	digests map[*route][]ledger.Digest // stored before the notices are sent
 	notices []notice
 	err     error // of the notice that failed; the later ones were not sent
 }
@@ -31,9 +34,38 @@ type notice struct {
 func (s *Session) receipt(w *writing) *receipt {
 	r := &receipt{stats: w.stats()}
 	s.putAside(w, r)
+	r.digests = w.settledDigests()
 	s.acknowledge(w, r)
 	s.advance(w, r)
 	return r
+}
+
+// settledDigests returns the digests of the keys whose marks are to be removed.
+func (w *writing) settledDigests() map[*route][]ledger.Digest {
+	held := make(map[string]bool)
+	for _, marks := range w.holds {
+		for _, m := range marks {
+			held[m.key] = true
+		}
+	}
+	for r, digests := range w.digests {
+		w.digests[r] = slices.DeleteFunc(digests, func(d ledger.Digest) bool { return held[d.Key] })
+	}
+	return w.digests
+}
+
+// confirmAgain repeats the receipts with digests that Redis has not answered. Their requests may still
+// arrive. If a key were written again before that, under the same version, it would get the digest of the
+// older value.
+func (s *Session) confirmAgain(ctx context.Context, total *Stats) error {
+	receipts := s.unconfirmed
+	s.unconfirmed = nil
+	var errs []error
+	for _, r := range receipts {
+		r.err = nil
+		errs = append(errs, s.confirm(ctx, r, total))
+	}
+	return errors.Join(errs...)
 }
 
 // confirm tells Redis about a written batch, and counts it. nil means no batch.
@@ -44,7 +76,15 @@ func (s *Session) confirm(ctx context.Context, r *receipt, total *Stats) error {
 
 // tell tells Redis about a written batch. It may run in another goroutine than the session's.
 func (s *Session) tell(ctx context.Context, r *receipt) {
-	for i := 0; r != nil && r.err == nil && i < len(r.notices); i++ {
+	if r == nil {
+		return
+	}
+	for _, route := range s.engine.routes {
+		if r.err == nil {
+			r.err = s.engine.ledger.RecordWritten(ctx, s.term.Epoch(), route.Table, r.digests[route])
+		}
+	}
+	for i := 0; r.err == nil && i < len(r.notices); i++ {
 		r.err = s.send(ctx, &r.notices[i], &r.stats)
 	}
 }
@@ -56,6 +96,9 @@ func (s *Session) confirmed(r *receipt, total *Stats) error {
 	}
 	if r.err != nil {
 		s.parksLate = s.parksLate || r.parks
+		if r.digests != nil {
+			s.unconfirmed = append(s.unconfirmed, r)
+		}
 		return r.err
 	}
 	total.Add(r.stats)

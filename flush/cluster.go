@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 
 	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/flush/internal/source"
 	"github.com/lockkeeper/lockkeeper/internal/core"
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
@@ -51,6 +52,9 @@ type layout struct {
 	slot    uint16 // of the job's own keys
 	outside string // a data key in another slot; "" if the mappings have none
 	refusal error  // why the mappings can't be used on a cluster, or nil
+
+	tagOf       func(slot uint16) string // see source.SlotTags
+	noWitnesses atomic.Bool              // the user of Redis may not write them
 }
 
 const (
@@ -60,7 +64,7 @@ const (
 )
 
 func newLayout(k Keys, routes []*route) *layout {
-	l := &layout{slot: core.Slot(k.Dirty)}
+	l := &layout{slot: core.Slot(k.Dirty), tagOf: source.SlotTags(k.prefix)}
 	var errs []error
 	for _, r := range routes {
 		if key := r.pattern.outside(l.slot); key != "" {
@@ -77,6 +81,14 @@ func (l *layout) isRemote(key string) bool {
 	return l.state.Load() == layoutCluster && core.Slot(key) != l.slot
 }
 
+// hasRemoteKeys reports whether a mapping can have remote keys.
+func (l *layout) hasRemoteKeys() bool { return l.state.Load() == layoutCluster && l.outside != "" }
+
+// keyInSlot returns the name of a key of the job that is in the given slot.
+func (e *Engine) keyInSlot(slot uint16, suffix string) string {
+	return e.layout.tagOf(slot) + ":flush:" + e.cfg.Job + ":" + suffix
+}
+
 // alike returns how many of the first keys are remote, or how many are not.
 func (l *layout) alike(keys []string) (n int, remote bool) {
 	if l.state.Load() != layoutCluster {
@@ -90,37 +102,59 @@ func (l *layout) alike(keys []string) (n int, remote bool) {
 	return n, remote
 }
 
-// locate finds out whether Redis is a cluster, before any other request. It returns an error
-// if the mappings can't be used there.
+// hasOneAddress reports whether the client knows only one server. There may be slots behind it all the same, as
+// with Redis Enterprise.
+func (e *Engine) hasOneAddress() bool {
+	one, ok := e.conn.(lockkeeper.OneServer)
+	return ok && one.OneServer()
+}
+
+// checkCluster refuses mappings that a cluster can't flush, before anything is written.
+func (e *Engine) checkCluster(ctx context.Context) error {
+	if e.hasOneAddress() {
+		return nil
+	}
+	return e.locate(ctx)
+}
+
+// locate finds out whether Redis has hash slots. It has to be called before a request with data keys. It
+// returns an error if the mappings can't be used on a cluster.
 func (e *Engine) locate(ctx context.Context) error {
 	l := e.layout
-	switch l.state.Load() {
-	case layoutSingle:
-		return nil
-	case layoutCluster:
-		return l.refusal
+	if l.state.Load() == layoutUnknown {
+		state, err := e.probeSlots(ctx)
+		if err != nil {
+			return err
+		}
+		l.state.Store(state)
 	}
-	if one, ok := e.conn.(lockkeeper.OneServer); ok && one.OneServer() {
-		l.state.Store(layoutSingle)
-		return nil
-	}
-	if l.outside == "" {
-		l.state.Store(layoutCluster)
+	if l.state.Load() == layoutSingle || e.hasOneAddress() {
 		return nil
 	}
-	_, err := markedScript.Run(ctx, e.conn, &e.dialect, append(e.markedKeys(), l.outside), nil)
-	switch {
-	case err == nil:
-		l.state.Store(layoutSingle)
-		return nil
-	case !inSeveralSlots(err):
-		return fmt.Errorf("flush: job %q: Redis: %w", e.cfg.Job, err)
-	}
-	if _, err := e.clusterConn(); err != nil {
-		return err
-	}
-	l.state.Store(layoutCluster)
 	return l.refusal
+}
+
+// probeSlots asks Redis for keys of two slots at once.
+func (e *Engine) probeSlots(ctx context.Context) (state int32, err error) {
+	if e.layout.outside == "" && !e.hasOneAddress() {
+		return layoutCluster, nil
+	}
+	// The user may lack the right to a key that was made up, so there are two candidates.
+	for _, key := range []string{e.layout.outside, e.keys.prefix + "flush"} {
+		if key == "" {
+			continue
+		}
+		switch err = source.TryTogether(ctx, e.runScript, e.keys.Dirty, key); {
+		case err == nil:
+			return layoutSingle, nil
+		case inSeveralSlots(err):
+			_, err := e.clusterConn()
+			return layoutCluster, err
+		case !e.hasOneAddress() || !script.Denied(err.Error()):
+			return layoutUnknown, err
+		}
+	}
+	return layoutSingle, nil // as the client says; if it is wrong, reads fail with CROSSSLOT
 }
 
 // inSeveralSlots reports whether a request was refused because its keys are in several slots: by
@@ -128,7 +162,7 @@ func (e *Engine) locate(ctx context.Context) error {
 func inSeveralSlots(err error) bool {
 	var reply *lockkeeper.ReplyError
 	if errors.As(err, &reply) {
-		return reply.Code == "CROSSSLOT"
+		return strings.Contains(reply.Message, "CROSSSLOT") // Redis Enterprise puts ERR before it
 	}
 	var panicked *script.PanicError
 	return errors.As(err, &panicked) && strings.Contains(fmt.Sprint(panicked.Value), "key slots")
@@ -152,7 +186,7 @@ func (e *Engine) clusterConn() (clusterConn, error) {
 const mostRemote = 32
 
 // eachRemote sends a request for each key, and returns the answers in the same order.
-func eachRemote[T any](keys []string, ask func(key string) (T, error)) ([]T, error) {
+func eachRemote[K, T any](keys []K, ask func(key K) (T, error)) ([]T, error) {
 	answers, errs := make([]T, len(keys)), make([]error, len(keys))
 	for first := 0; first < len(keys); first += mostRemote {
 		var requests sync.WaitGroup
@@ -165,6 +199,36 @@ func eachRemote[T any](keys []string, ask func(key string) (T, error)) ([]T, err
 			if err != nil {
 				return nil, err
 			}
+		}
+	}
+	return answers, nil
+}
+
+// askBySlot calls ask for items that one request may have: once for all whose keys are not remote, and once
+// for each remote one. ask returns an answer for each item, and so does askBySlot.
+func askBySlot[K, T any](l *layout, items []K, keyOf func(K) string, ask func(items []K) ([]T, error)) ([]T, error) {
+	var local, remote []K
+	for _, item := range items {
+		if l.isRemote(keyOf(item)) {
+			remote = append(remote, item)
+		} else {
+			local = append(local, item)
+		}
+	}
+	ofLocal, err := ask(local)
+	if err != nil || remote == nil {
+		return ofLocal, err
+	}
+	ofRemote, err := eachRemote(remote, func(item K) ([]T, error) { return ask([]K{item}) })
+	if err != nil {
+		return nil, err
+	}
+	answers := make([]T, len(items))
+	for i, item := range items {
+		if l.isRemote(keyOf(item)) {
+			answers[i], ofRemote = ofRemote[0][0], ofRemote[1:]
+		} else {
+			answers[i], ofLocal = ofLocal[0], ofLocal[1:]
 		}
 	}
 	return answers, nil
@@ -213,3 +277,17 @@ func (e *Engine) areThere(ctx context.Context, keys []string) ([]string, error) 
 		return formatInt(number(reply)), nil
 	})
 }
+
+// remoteSlots returns the slots of the items whose keys are remote, each once.
+func remoteSlots[K any](l *layout, items []K, keyOf func(K) string) []uint16 {
+	var slots []uint16
+	for _, item := range items {
+		if key := keyOf(item); l.isRemote(key) {
+			slots = append(slots, core.Slot(key))
+		}
+	}
+	slices.Sort(slots)
+	return slices.Compact(slots)
+}
+
+func keyItself(key string) string { return key }

@@ -37,6 +37,7 @@ func TestCluster(t *testing.T) {
 		"scanned keys":                  scannedOnCluster,
 		"refused mappings and keys":     refusedOnCluster,
 		"many values":                   manyOnCluster,
+		"an emptied primary":            emptiedOnCluster,
 		"one walk":                      walkedOnCluster,
 		"a client that checks the keys": checkedByClient,
 	} {

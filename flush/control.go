@@ -9,6 +9,9 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
+	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
 
 // ErrPaused means that an operator has paused the job.
@@ -18,15 +21,11 @@ var ErrPaused = errors.New("flush: the job is paused")
 // process can reach the database and this one can't.
 var ErrSteppedDown = errors.New("flush: asked to step down")
 
-// control has the fields of the hash Keys.Control: requests of operators, and paused
-// mappings.
-type control map[string]string
-
-// The fields of control.
+// The fields of the hash Keys.Control for requests of operators.
 const (
-	fieldPause    = "pause"     // a Pause of the whole job; "pause:TABLE" is that of a mapping
-	fieldNow      = "now"       // any text: a new one asks for a pass at once
-	fieldStepDown = "step-down" // the epoch that should end
+	fieldPause    = ledger.FieldPause // a Pause of the whole job; "pause:TABLE" is that of a mapping
+	fieldNow      = "now"             // any text: a new one asks for a pass at once
+	fieldStepDown = "step-down"       // the epoch that should end
 )
 
 // A Pause says that a job, or the mapping of a table, is paused.
@@ -44,31 +43,26 @@ type Pause struct {
 	Retries bool `json:"retries,omitempty"`
 }
 
-func parseControl(reply any) control {
-	list, _ := reply.([]any)
-	c := make(control, len(list)/2)
-	for i := 0; i+1 < len(list); i += 2 {
-		name, _ := list[i].(string)
-		c[name], _ = list[i+1].(string)
-	}
-	return c
-}
+// errLoadClaimed ends a term whose claim a load has taken. The process stands for election again at once.
+var errLoadClaimed = fmt.Errorf("a load has claimed the job: %w", sqlfence.ErrFenced)
 
-// stops returns why the term with this epoch must stop, or nil.
-func (c control) stops(epoch int64) error {
-	if c[fieldStepDown] == formatInt(epoch) {
+// stopOf returns why an operator wants the term with this epoch to stop, or nil.
+func stopOf(c ledger.Control, epoch int64) error {
+	switch {
+	case c.Fields[fieldStepDown] == formatInt(epoch):
 		return ErrSteppedDown
-	}
-	if c[fieldPause] != "" {
+	case c.LoadEpoch() > epoch:
+		return errLoadClaimed
+	case c.IsPaused():
 		return ErrPaused
 	}
 	return nil
 }
 
 // pausedTables returns the tables of the mappings that are paused.
-func (c control) pausedTables() map[string]bool {
+func pausedTables(c ledger.Control) map[string]bool {
 	var tables map[string]bool
-	for field := range c {
+	for field := range c.Fields {
 		if table, ok := strings.CutPrefix(field, fieldPause+":"); ok {
 			if tables == nil {
 				tables = make(map[string]bool)
@@ -79,12 +73,12 @@ func (c control) pausedTables() map[string]bool {
 	return tables
 }
 
-// pauses returns all pauses, that of the job first.
-func (c control) pauses() []Pause {
+// pausesOf returns all pauses, that of the job first.
+func pausesOf(c ledger.Control) []Pause {
 	var list []Pause
-	for field, text := range c {
+	for field, text := range c.Fields {
 		table, isTable := strings.CutPrefix(field, fieldPause+":")
-		if !isTable && field != fieldPause {
+		if !isTable && (field != fieldPause || !c.IsPaused()) {
 			continue
 		}
 		p := Pause{}
@@ -108,12 +102,6 @@ func pauseField(table string) string {
 	return fieldPause + ":" + table
 }
 
-// setControl sets fields; the value "" removes a field.
-func (e *Engine) setControl(ctx context.Context, fieldsAndValues ...string) error {
-	_, err := e.eval(ctx, controlScript, []string{e.keys.Control}, fieldsAndValues...)
-	return err
-}
-
 // Pause pauses the job, or one mapping, until Resume. The active process stays active, and
 // notices the pause within a second. Marks are kept.
 func (e *Engine) Pause(ctx context.Context, p Pause) error {
@@ -128,18 +116,24 @@ func (e *Engine) Pause(ctx context.Context, p Pause) error {
 	if err != nil {
 		return err
 	}
-	return e.setControl(ctx, pauseField(p.Table), string(text))
+	return e.ledger.SetControl(ctx, pauseField(p.Table), string(text))
 }
 
 // Resume ends the pause of the job (""), or of one table's mapping. It changes nothing if
-// there is no pause.
+// there is no pause. The table may also be a paused one that no mapping has any more. Resume does not
+// end a hold, see ErrEmptied.
 func (e *Engine) Resume(ctx context.Context, table string) error {
-	if _, err := e.routesOf(table); err != nil {
-		return err
+	if table == "" {
+		return e.ledger.ResumeJob(ctx)
+	}
+	if _, unknown := e.routesOf(table); unknown != nil {
+		if c, err := e.ledger.ReadControl(ctx); err != nil || !pausedTables(c)[table] {
+			return cmp.Or(err, unknown)
+		}
 	}
 	// Only the worker brings back the marks that it has put aside. If this process did it, the
 	// worker could put more aside afterwards.
-	return e.setControl(ctx, pauseField(table), "")
+	return e.ledger.SetControl(ctx, pauseField(table), "")
 }
 
 // unhold brings back all marks of a sorted set into which they were put aside.
@@ -154,12 +148,12 @@ func (e *Engine) unhold(ctx context.Context, where string) error {
 
 // Now asks the active process for a pass at once. It is for jobs with long intervals.
 func (e *Engine) Now(ctx context.Context) error {
-	return e.setControl(ctx, fieldNow, formatInt(time.Now().UnixNano()))
+	return e.ledger.SetControl(ctx, fieldNow, formatInt(time.Now().UnixNano()))
 }
 
 // StepDown asks the active process with this epoch to hand over to a standby.
 func (e *Engine) StepDown(ctx context.Context, epoch int64) error {
-	return e.setControl(ctx, fieldStepDown, formatInt(epoch))
+	return e.ledger.SetControl(ctx, fieldStepDown, formatInt(epoch))
 }
 
 func errNoTable(table string) error { return fmt.Errorf("flush: no mapping has the table %q", table) }

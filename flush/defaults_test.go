@@ -49,6 +49,7 @@ func TestPostgresDefaults(t *testing.T) {
 	for how, db := range map[string]*sql.DB{"direct": p.Open(t), "pooler": storetest.Place{Kind: p.Kind, URL: p.URL + "&pooler=true"}.Open(t), "own": openOwn(t, "pgx", p.URL)} {
 		t.Run(how, func(t *testing.T) {
 			w := newWorldOn(t, p, embeddedRedis(t), m)
+			w.acceptEmpty() // another Redis may have flushed into this database
 			w.sink, w.db = w.newSink(db), openOwn(t, "pgx", p.URL+"&client_encoding=UTF8")
 			w.execAll("DROP TABLE IF EXISTS old", "CREATE TABLE old (id text PRIMARY KEY, größe text, at timestamptz, day timestamptz, span interval, f float8, raw bytea, absent text"+version)
 			w.set("a:Köln", "v", `ü\`, "at", "1970-01-01T00:00:05Z", "day", "1970-01-02", "span", "-1 2:00:00", "f", "0.30000000000000004")
@@ -76,6 +77,7 @@ func TestMySQLDefaults(t *testing.T) {
 			"sql_mode='ANSI,PAD_CHAR_TO_FULL_LENGTH'", "sql_mode='NO_BACKSLASH_ESCAPES'&interpolateParams=true"} {
 			t.Run(options, func(t *testing.T) {
 				w := newWorldOn(t, p, embeddedRedis(t), m)
+				w.acceptEmpty() // another Redis may have flushed into this database
 				w.sink = w.newSink(openOwn(t, "mysql", source+options))
 				w.execAll("DROP TABLE IF EXISTS old", "CREATE TABLE old (id CHAR(5) CHARACTER SET latin1 PRIMARY KEY, v TEXT CHARACTER SET utf8mb4, at TIMESTAMP NULL, n INT AUTO_INCREMENT, KEY (n)"+version)
 				for _, key := range []string{"a:ö", "a:b", "a:日"} {
@@ -89,6 +91,7 @@ func TestMySQLDefaults(t *testing.T) {
 			})
 		}
 		w := newWorldOn(t, p, embeddedRedis(t), m)
+		w.acceptEmpty() // another Redis may have flushed into this database
 		w.sink = w.newSink(openOwn(t, "mysql", source+"charset=latin1"))
 		w.set("a:b", "v", "ü")
 		_, err := w.session().Pass(t.Context())

@@ -41,6 +41,9 @@
 // mapping is paused, and its marks are kept, if its table can't be written to or too many of
 // its keys would be parked.
 //
+// If Redis loses the job's data, the application's next writes would replace good rows. So the job
+// holds ([ErrEmptied]) until [Engine.Load] has filled Redis from the rows, or [Engine.AcceptEmpty] is called.
+//
 // Engine also has the methods for operators: Status, Plan, Pause and Resume, Now, StepDown,
 // Verify, Resync, and those for parked keys. docs/FLUSH.md is the manual for operators.
 //

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
 	"github.com/lockkeeper/lockkeeper/internal/script"
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
@@ -44,6 +45,10 @@ type Config struct {
 	// the process refuses to work, because its URL may be wrong. The new database lacks the
 	// rows of the old one until Engine.Resync.
 	AdoptDatabase bool
+
+	// AcceptEmpty lets the job go on by itself when Redis has lost its data, so that the keys that the
+	// application writes afterwards replace their rows. Without it, the job holds: see ErrEmptied.
+	AcceptEmpty bool
 
 	// Label is the name of this process in the status; "" means the host name and the
 	// process ID.
@@ -117,6 +122,7 @@ type Engine struct {
 	keys    Keys
 	routes  []*route
 	layout  *layout
+	ledger  *ledger.Ledger
 	dialect script.Dialect
 	self    self
 
@@ -144,24 +150,34 @@ func New(conn lockkeeper.Conn, sink Sink, cfg Config) (*Engine, error) {
 	if len(cfg.Mappings) == 0 {
 		errs = append(errs, errors.New("flush: no mappings"))
 	}
-	e := &Engine{conn: conn, sink: sink, cfg: cfg, keys: KeysOf(cfg.Prefix, cfg.Job)}
-	e.self.kick = make(chan struct{}, 1)
+	var routes []*route
 	for i := range cfg.Mappings {
 		r, err := newRoute(&cfg.Mappings[i], i)
 		errs = append(errs, err)
-		e.routes = append(e.routes, r)
+		routes = append(routes, r)
 	}
 	errs = append(errs, checkTables(cfg.Mappings))
 	if err := errors.Join(errs...); err != nil {
 		return nil, err
 	}
 	if s, ok := sink.(interface{ fits([]*route) error }); ok { // a *SQL, or a type that embeds one
-		if err := s.fits(e.routes); err != nil {
+		if err := s.fits(routes); err != nil {
 			return nil, err
 		}
 	}
-	e.layout = newLayout(e.keys, e.routes)
-	return e, nil
+	return newEngine(conn, sink, cfg, routes), nil
+}
+
+func newEngine(conn lockkeeper.Conn, sink Sink, cfg Config, routes []*route) *Engine {
+	k := KeysOf(cfg.Prefix, cfg.Job)
+	e := &Engine{conn: conn, sink: sink, cfg: cfg, keys: k, routes: routes, layout: newLayout(k, routes)}
+	e.self.kick = make(chan struct{}, 1)
+	e.ledger = &ledger.Ledger{Eval: e.eval, Keys: ledger.Keys{
+		Dirty: k.Dirty, Versions: k.Versions, Clock: k.Clock, Changed: k.Changed, Deleted: k.Deleted, Parked: k.Parked,
+		Waiting: k.Waiting, Epoch: k.Epoch, Control: k.Control, Digests: k.Digests, Held: k.Held,
+		Witness: func(slot uint16) string { return e.keyInSlot(slot, "lk-witness") },
+	}}
+	return e
 }
 
 // MaxBatch is the largest Config.Batch. A Lua script can pass on only so many arguments.
@@ -225,6 +241,9 @@ type Session struct {
 	again   bool                     // the next pass is due at once
 	failed  bool                     // the last pass failed
 
+	unconfirmed []*receipt // with digests, and without an answer of Redis, see confirmAgain
+	probed      uint16     // the slot whose witness was probed last
+
 	parksLate bool // an acknowledgement that parks keys got no answer, and may still run after their entries are written
 }
 
@@ -242,28 +261,16 @@ func (e *Engine) Begin(ctx context.Context, holder sqlfence.Holder) (*Session, e
 	if e.observes {
 		return nil, errObserver
 	}
-	if err := e.claimDatabase(ctx); err != nil {
-		return nil, err
-	}
-	term, err := e.sink.Claim(ctx, e.cfg.Job, holder)
+	c, err := e.bindDatabase(ctx, e.sink)
 	if err != nil {
 		return nil, err
 	}
-	for {
-		epoch := term.Epoch()
-		stands, err := e.install(ctx, epoch)
-		if err != nil {
-			return nil, err
-		}
-		if stands == 0 {
-			break
-		}
-		// Redis has an epoch that is not smaller: the database was restored from a backup, or
-		// is new.
-		e.cfg.Logger.Warn("the database's epoch is behind; raised", "job", e.cfg.Job, "database", epoch, "redis", stands)
-		if err := term.RaiseEpoch(ctx, stands); err != nil {
-			return nil, err
-		}
+	term, err := e.claim(ctx, e.sink, holder)
+	if err != nil {
+		return nil, err
+	}
+	if err := e.adoptMappings(ctx, c); err != nil {
+		return nil, err
 	}
 	e.cfg.Logger.Info("term began", "job", e.cfg.Job, "epoch", term.Epoch())
 	if e.cfg.Trace.Began != nil {
@@ -274,6 +281,30 @@ func (e *Engine) Begin(ctx context.Context, holder sqlfence.Holder) (*Session, e
 	number := rand.Int64N(1 << (epochShift - 1))
 	return &Session{engine: e, term: term, number: number, tries: make(map[string]int), warned: make(map[*column]bool), freed: time.Now(),
 		retryAt: make(map[string]time.Time), retryIn: make(map[string]time.Duration)}, nil
+}
+
+// claim claims the job in the database, and installs the epoch of the claim on Redis.
+func (e *Engine) claim(ctx context.Context, sink Sink, holder sqlfence.Holder) (Term, error) {
+	term, err := sink.Claim(ctx, e.cfg.Job, holder)
+	if err != nil {
+		return nil, err
+	}
+	for {
+		epoch := term.Epoch()
+		stands, err := e.install(ctx, epoch)
+		if err != nil {
+			return nil, err
+		}
+		if stands == 0 {
+			return term, nil
+		}
+		// Redis has an epoch that is not smaller: the database was restored from a backup, or
+		// is new.
+		e.cfg.Logger.Warn("the database's epoch is behind; raised", "job", e.cfg.Job, "database", epoch, "redis", stands)
+		if err := term.RaiseEpoch(ctx, stands); err != nil {
+			return nil, err
+		}
+	}
 }
 
 // Epoch returns the session's epoch.
@@ -298,8 +329,8 @@ func (e *Engine) install(ctx context.Context, epoch int64) (int64, error) {
 
 // Pass flushes until no key is dirty, and returns what it did. It stops at the first error.
 // An error that matches sqlfence.ErrFenced or ErrSteppedDown ends the session, and the
-// caller should release the lease. ErrPaused means that an operator has paused the job.
-// Keys that were not flushed stay marked.
+// caller should release the lease. An error that matches ErrPaused means that an operator has paused
+// the job, that a load runs, or that the job holds (ErrEmptied). Keys that were not flushed stay marked.
 func (s *Session) Pass(ctx context.Context) (Stats, error) { return s.pass(ctx, ctx) }
 
 // pass is Pass, but also ends between two batches when ctx ends.
@@ -319,7 +350,10 @@ func (s *Session) batches(ctx, work context.Context) (Stats, error) {
 	var total Stats
 	var written *receipt // of the batch before
 	var stops error
-	b, err := s.engine.load(work, nil)
+	if err := s.confirmAgain(work, &total); err != nil {
+		return total, err
+	}
+	b, err := s.readBatch(work, nil)
 	if err == nil {
 		err = s.settle(work, b.page)
 	}
@@ -327,12 +361,12 @@ func (s *Session) batches(ctx, work context.Context) (Stats, error) {
 		if len(b.marks) == 0 && written != nil {
 			// Marks may have moved up since this batch was read: look again after the acknowledgement.
 			if err = s.confirm(work, written, &total); err == nil {
-				b, err = s.engine.load(work, nil)
+				b, err = s.readBatch(work, nil)
 			}
 			written = nil
 			continue
 		}
-		if stops = b.control.stops(s.term.Epoch()); stops != nil || len(b.marks) == 0 {
+		if stops = b.stops; stops != nil || len(b.marks) == 0 {
 			break
 		}
 		ahead := s.readAhead(work, written, b)

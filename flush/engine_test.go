@@ -103,6 +103,7 @@ func TestMissing(t *testing.T) {
 			m := players()
 			m.Missing = tt.missing
 			w := newWorldOn(t, p, rdb, m)
+			w.acceptEmpty()
 			w.set("player:1", "name", "Ann")
 			w.pass()
 			w.set("player:1", "name", "Amy")

@@ -2,6 +2,7 @@ package flush_test
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
@@ -223,6 +224,13 @@ func TestExistingColumns(t *testing.T) {
 			}
 		}
 		w.compareOld(list)
+		var loadable []flush.Mapping // a float has lost the digits of a decimal
+		for i, c := range list {
+			if !strings.HasPrefix(string(c.typ), "decimal") || !slices.Contains([]string{"real", "double precision", "FLOAT"}, c.declared) {
+				loadable = append(loadable, mappings[i])
+			}
+		}
+		w.withMappings(loadable...).loadAndFlushAgain()
 	})
 }
 

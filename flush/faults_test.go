@@ -266,6 +266,9 @@ func TestRedisLostEverything(t *testing.T) {
 			t.Fatal(err)
 		}
 		w.set("player:2", "name", "Bob")
+		w.wantHold(s)
+		w.rows(allPlayers, "1 Ann -")
+		w.acceptEmpty()
 		_, err := s.Pass(t.Context())
 		wantStale(t, err, "Redis has epoch")
 		w.pass()

@@ -14,27 +14,24 @@ import (
 var luaFiles embed.FS
 
 var (
-	markScript     = loadScript("mark")
-	pageScript     = loadScript("page")
-	intakeScript   = loadScript("intake")
-	readScript     = loadScript("read")
-	entriesScript  = loadScript("entries")
-	ackScript      = loadScript("ack")
-	advanceScript  = loadScript("advance")
-	rewindScript   = loadScript("rewind")
-	holdScript     = loadScript("hold")
-	unholdScript   = loadScript("unhold")
-	touchScript    = loadScript("touch")
-	digestScript   = loadScript("digest")
-	walkScript     = loadScript("walk")
-	fieldsScript   = loadScript("fields")
-	pickScript     = loadScript("pick")
-	markedScript   = loadScript("marked")
-	controlScript  = loadScript("control")
-	memberScript   = loadScript("member")
-	databaseScript = loadScript("database")
-	epochScript    = loadScript("epoch")
-	statusScript   = loadScript("status")
+	markScript    = loadScript("mark")
+	pageScript    = loadScript("page")
+	intakeScript  = loadScript("intake")
+	readScript    = loadScript("read")
+	entriesScript = loadScript("entries")
+	ackScript     = loadScript("ack")
+	advanceScript = loadScript("advance")
+	rewindScript  = loadScript("rewind")
+	holdScript    = loadScript("hold")
+	unholdScript  = loadScript("unhold")
+	touchScript   = loadScript("touch")
+	walkScript    = loadScript("walk")
+	fieldsScript  = loadScript("fields")
+	pickScript    = loadScript("pick")
+	markedScript  = loadScript("marked")
+	memberScript  = loadScript("member")
+	epochScript   = loadScript("epoch")
+	statusScript  = loadScript("status")
 )
 
 // loadScript reads an embedded file; it can't fail for the names above.
@@ -69,8 +66,7 @@ type Keys struct {
 // Held returns the sorted set for the marks of a paused mapping.
 func (k Keys) Held(table string) string { return k.base + "held:" + table }
 
-// Digests returns the hash with the digests that the last scan made of a mapping's keys,
-// see Mapping.Scan.
+// Digests returns the hash with the digests of a mapping's keys, see Mapping.Scan.
 func (k Keys) Digests(table string) string { return k.base + "digests:" + table }
 
 // KeysOf returns the keys of a job under a prefix. "" means lockkeeper.DefaultPrefix, and

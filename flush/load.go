@@ -1,354 +1,284 @@
 package flush
 
 import (
-	"cmp"
 	"context"
+	"crypto/rand"
+	"errors"
 	"fmt"
 	"slices"
-	"strings"
+	"time"
+
+	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
+	"github.com/lockkeeper/lockkeeper/internal/core"
+	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
-// load reads a batch: first marks, and then their values. A value that is newer than its
-// mark is harmless, because its key has a newer mark. The keys of the batch before, which
-// is being written, are left out.
-func (e *Engine) load(ctx context.Context, before *batch) (*batch, error) {
-	var busy []mark
-	if before != nil {
-		busy = before.marks
-	}
-	p, err := e.pageAll(ctx, len(busy))
-	if err != nil {
-		return nil, err
-	}
-	full := len(p.marks) == e.cfg.Batch
-	b := &batch{page: p}
-	p.marks = without(p.marks, busy)
-	if err := e.collect(ctx, b); err != nil {
-		return nil, err
-	}
-	order(b.rows)
-	// Marks can have moved up meanwhile, so a batch that was read ahead may not be the last one.
-	b.full = full || b.later > 0 || before != nil
-	return b, nil
+// A Prefer says which side counts for Engine.Load if a key exists and differs from its rows.
+type Prefer string
+
+// The sides. With the zero value, Load only reports such keys.
+const (
+	PreferDatabase Prefer = "database" // the key gets the values of its rows
+	PreferRedis    Prefer = "redis"    // the key is marked, so that its rows get its values
+)
+
+// LoadOptions say what Engine.Load does.
+type LoadOptions struct {
+	// Table is the table of the one mapping to load; "" means all.
+	Table string
+
+	// Prefer decides about keys that exist and differ, and about keys whose deletion is recorded and not flushed.
+	Prefer Prefer
+
+	// Expire is the TTL of the keys that Load writes. With 0, new keys have none, and replaced keys keep theirs.
+	Expire time.Duration
+
+	// DryRun counts what would be done, and writes neither to Redis nor to the database.
+	DryRun bool
+
+	// Progress, which may be nil, is called from time to time.
+	Progress func(Progress)
 }
 
-// without removes the marks whose keys are among others. It reuses the slice.
-func without(marks, others []mark) []mark {
-	if len(marks) == 0 || len(others) == 0 {
-		return marks
-	}
-	busy := make(map[string]bool, len(others))
-	for _, m := range others {
-		busy[m.key] = true
-	}
-	rest := marks[:0]
-	for _, m := range marks {
-		if !busy[m.key] {
-			rest = append(rest, m)
-		}
-	}
-	return rest
+// A LoadResult says what Engine.Load did, or in a dry run what it would do.
+type LoadResult struct {
+	Tables    []Loaded `json:"tables"`
+	HoldEnded bool     `json:"hold_ended"`         // the job held, and goes on now
+	Unloaded  []string `json:"unloaded,omitempty"` // the tables for which the job still holds
 }
 
-// A reading reads the next batch while one is written. The batch is nil if there is no next one.
-type reading struct {
-	done  chan struct{}
-	batch *batch
-	err   error
+// Loaded is the result for one mapping. All numbers but Rows count keys.
+type Loaded struct {
+	Table      string `json:"table"`
+	Rows       int    `json:"rows"`       // that were read
+	Created    int    `json:"created"`    // were missing
+	Same       int    `json:"same"`       // exist, and have the values of their rows
+	Differ     int    `json:"differ"`     // differ from their rows, and need LoadOptions.Prefer
+	Replaced   int    `json:"replaced"`   // differed, and have the values of their rows now
+	Kept       int    `json:"kept"`       // differ, and are flushed: Redis is preferred, or their primary has lost nothing
+	Skipped    int    `json:"skipped"`    // their rows have only NULL, or a primary key that no key of the mapping can have
+	Unloadable int    `json:"unloadable"` // no value would give their rows, so they were left alone
+
+	Refusal     string       `json:"refusal,omitempty"`     // why no key of the mapping can be loaded
+	Differences []Difference `json:"differences,omitempty"` // some of the keys that differ or can't be loaded
 }
 
-// readAhead first acknowledges the batch that was written before, and then reads the next one.
-// If the acknowledgement fails, it reads nothing.
-func (s *Session) readAhead(ctx context.Context, written *receipt, writing *batch) *reading {
-	r := &reading{done: make(chan struct{})}
-	go func() {
-		defer close(r.done)
-		s.tell(ctx, written)
-		if writing.full && (written == nil || written.err == nil) {
-			r.batch, r.err = s.engine.load(ctx, writing)
-		}
-	}()
-	return r
-}
+// IsComplete reports whether nothing is left to decide about the mapping.
+func (l *Loaded) IsComplete() bool { return l.Differ == 0 && l.Unloadable == 0 && l.Refusal == "" }
 
-func (r *reading) wait() (*batch, error) {
-	<-r.done
-	return r.batch, r.err
-}
-
-// A page is the result of one look at the marks.
-type page struct {
-	read    string  // server time in microseconds
-	intake  int64   // keys that wait for a version
-	parked  int64   // keys that are parked
-	aside   []int64 // how many marks are put aside, in the order of Engine.aside
-	control control
-	marks   []mark
-}
-
-// aside returns the sorted sets of marks that are put aside: those whose rows wait for
-// others, and those of each mapping that is or was paused.
-func (e *Engine) aside() []string {
-	sets := []string{e.keys.Waiting}
-	for _, r := range e.routes {
-		sets = append(sets, e.keys.Held(r.Table))
+// Check returns why the options do not fit a job with these mappings, or nil.
+func (o *LoadOptions) Check(mappings []Mapping) error {
+	if o.Prefer != "" && o.Prefer != PreferDatabase && o.Prefer != PreferRedis {
+		return fmt.Errorf("flush: a load can prefer %q or %q, not %q", PreferDatabase, PreferRedis, o.Prefer)
 	}
-	return sets
-}
-
-// page reads the marks of the keys that have been dirty for longest, without the first
-// skip of them.
-func (e *Engine) page(ctx context.Context, skip int) (*page, error) {
-	return e.pageOf(ctx, e.keys.Dirty, skip)
-}
-
-// pageOf is page for any sorted set of marks.
-func (e *Engine) pageOf(ctx context.Context, marks string, skip int) (*page, error) {
-	k := e.keys
-	keys := append([]string{marks, k.Versions, k.Changed, k.Deleted, k.Parked, k.Control}, e.aside()...)
-	reply, err := e.eval(ctx, pageScript, keys, formatInt(int64(skip)), formatInt(int64(e.cfg.Batch)))
-	if err != nil {
-		return nil, err
+	if o.Expire != 0 && o.Expire < time.Millisecond {
+		return fmt.Errorf("flush: loaded keys can't expire after %s: the shortest TTL is 1ms", o.Expire)
 	}
-	v, ok := reply.([]any)
-	if !ok || len(v) != 7 {
-		return nil, unexpected(reply)
-	}
-	aside, _ := v[3].([]any)
-	names, _ := v[5].([]any)
-	versions, _ := v[6].([]any)
-	if len(names) != len(versions) || len(aside) != 1+len(e.routes) {
-		return nil, unexpected(reply)
-	}
-	p := &page{intake: number(v[1]), parked: number(v[2]), control: parseControl(v[4])}
-	p.read, _ = v[0].(string)
-	for _, n := range aside {
-		p.aside = append(p.aside, number(n))
-	}
-	p.marks = make([]mark, 0, len(names))
-	for i := range names {
-		key, _ := names[i].(string)
-		version, _ := versions[i].(string)
-		p.marks = append(p.marks, mark{key, version})
-	}
-	return p, nil
-}
-
-// mostIntake is how many keys of each set get versions in one request.
-const mostIntake = 1000
-
-// pageAll reads a page. Before that, it gives versions to keys that an application has put
-// into a set in its own transaction.
-func (e *Engine) pageAll(ctx context.Context, skip int) (*page, error) {
-	p, err := e.page(ctx, skip)
-	if err != nil || p.intake == 0 {
-		return p, err
-	}
-	k := e.keys
-	keys := []string{k.Dirty, k.Versions, k.Clock, k.Changed, k.Deleted}
-	if _, err := e.eval(ctx, intakeScript, keys, formatInt(mostIntake)); err != nil {
-		return nil, err
-	}
-	return e.page(ctx, skip)
-}
-
-// mostBytes limits the values of a batch, and so its memory.
-const mostBytes = 8 << 20
-
-// A pending is a changed key whose value has to be read.
-type pending struct {
-	mark
-	key []any
-}
-
-// collect reads the values of the marked keys and makes rows of them. If there are too many
-// bytes, it leaves some marks to the next batch.
-func (e *Engine) collect(ctx context.Context, b *batch) error {
-	paused := b.control.pausedTables()
-	reads := make([][]pending, len(e.routes))
-	for _, m := range b.marks {
-		r, parts := e.route(m.key)
-		if r == nil {
-			b.parks = append(b.parks, parked{mark: m, Parked: Parked{Reason: "no mapping fits this key"}})
-			continue
-		}
-		if paused[r.Table] {
-			b.hold(e.keys.Held(r.Table), m)
-			continue
-		}
-		key, bad := r.keyOf(m, parts)
+	for i := range mappings {
+		m := &mappings[i]
 		switch {
-		case bad != nil:
-			b.parks = append(b.parks, *bad)
-		case m.isDelete():
-			r.remove(m, key, b)
-		default:
-			if reads[r.rank] == nil {
-				reads[r.rank] = make([]pending, 0, len(b.marks))
-			}
-			reads[r.rank] = append(reads[r.rank], pending{m, key})
+		case m.source() == Streams && m.Table == o.Table:
+			return fmt.Errorf("flush: the table %s has entries of streams, which need no load: new entries replace no row", m.Table)
+		case m.source() != Streams && o.Expire > 0 && m.ScanDeletes > 0 && (o.Table == "" || o.Table == m.Table):
+			return fmt.Errorf("flush: the scan would delete the rows of the table %s when the loaded keys expire: load this table without a TTL", m.Table)
 		}
 	}
-	left := mostBytes
-	var late []mark
-	for i, keys := range reads {
-		unread, err := e.read(ctx, e.routes[i], keys, b, &left)
-		if err != nil {
-			return err
-		}
-		for _, p := range unread {
-			late = append(late, p.mark)
-		}
-	}
-	b.later += len(late)
-	b.marks = without(b.marks, late)
 	return nil
 }
 
-// route returns the first mapping that matches a key, with the key's parts, or nil.
-// Lockkeeper's own keys match only a pattern that begins with their prefix.
-func (e *Engine) route(key string) (*route, []string) {
-	own := ""
-	if strings.HasPrefix(strings.TrimPrefix(key, "{"), e.keys.prefix) {
-		own = key[:strings.Index(key, e.keys.prefix)+len(e.keys.prefix)]
+// A loader is one call of Engine.Load.
+type loader struct {
+	engine *Engine
+	sink   *SQL
+	o      LoadOptions
+
+	lease     *ledger.LoadLease // nil in a dry run
+	holds     bool              // Redis has lost the job's data
+	loaded    []string          // the tables that earlier loads have completed since then
+	witnesses []ledger.Witness  // by slot, while a job with remote keys holds
+}
+
+// Load fills Redis from the rows of the database. It creates the keys that are missing, so that flushing them
+// changes no row. Keys that exist and differ are only reported, unless o.Prefer says which side counts. Streams
+// are left out. When all mappings are complete, in one call or in several, a hold ends; see ErrEmptied.
+//
+// Workers may run: they write nothing until Load returns, or for 30 seconds after its process has died. Load can
+// be repeated. It can't restore TTLs, fields that no column takes, or the spelling of values.
+func (e *Engine) Load(ctx context.Context, s *SQL, o LoadOptions) (result LoadResult, err error) {
+	if e.observes {
+		return result, errObserver
 	}
-	for _, r := range e.routes {
-		if !strings.HasPrefix(r.pattern.literals[0], own) {
+	routes, err := e.routesOf(o.Table)
+	if err = errors.Join(err, s.fits(e.routes), o.Check(e.cfg.Mappings)); err != nil {
+		return result, err
+	}
+	l := &loader{engine: e, sink: s, o: o}
+	defer l.releaseWorkers(ctx)
+	if err := l.begin(ctx); err != nil {
+		return result, err
+	}
+	result.Tables = []Loaded{}
+	for _, r := range routes {
+		if r.source() == Streams {
 			continue
 		}
-		if parts, ok := r.pattern.match(key); ok {
-			return r, parts
+		loaded, err := l.loadTable(ctx, r)
+		result.Tables = append(result.Tables, loaded)
+		if err != nil {
+			return result, err
 		}
 	}
-	return nil, nil
+	err = l.finish(ctx, &result)
+	return result, err
 }
 
-// read reads the values of one mapping's keys and adds them to the batch, until there are
-// too many bytes. It returns the unread keys.
-func (e *Engine) read(ctx context.Context, r *route, keys []pending, b *batch, left *int) ([]pending, error) {
-	if len(keys) == 0 || *left <= 0 {
-		return keys, nil
+// begin finds out what Redis has lost. Unless this is a dry run, it keeps the workers from writing.
+func (l *loader) begin(ctx context.Context) error {
+	e := l.engine
+	if err := e.locate(ctx); err != nil {
+		return err
 	}
-	names := make([]string, len(keys))
-	for i := range keys {
-		names[i] = keys[i].mark.key
-	}
-	values, err := e.values(ctx, r, names, *left)
+	claimed, err := e.wasClaimed(ctx, l.sink)
 	if err != nil {
-		return nil, err
+		return err
 	}
-	b.rows = slices.Grow(b.rows, len(values))
-	for i, v := range values {
-		*left -= size(v)
-		r.take(keys[i], v, b)
+	readControl := l.stopWorkers
+	if l.o.DryRun {
+		readControl = e.ledger.ReadControl
 	}
-	if len(values) < len(keys) {
-		*left = 0
+	c, err := readControl(ctx)
+	if err != nil {
+		return err
 	}
-	return keys[len(values):], nil
+	l.holds, l.loaded = c.IsOnHold() || c.IsLost(claimed), c.LoadedTables()
+	if !e.layout.hasRemoteKeys() || (!l.holds && !c.HasWitnesses()) {
+		return nil
+	}
+	return l.findLostSlots(ctx, c)
 }
 
-// take makes a row of one key's value, or parks or skips the key.
-func (r *route) take(p pending, reply any, b *batch) {
-	values, ok := reply.([]any)
-	if !ok {
-		if kind, isOther := reply.(string); isOther {
-			b.parks = append(b.parks, r.park(p.mark, "", "the key is a %s, not a %s", kind, r.kind))
-			return
+// stopWorkers takes the lease of a load, which later terms respect, and then claims the job, so that the database
+// refuses a batch of an earlier term that is still on its way.
+func (l *loader) stopWorkers(ctx context.Context) (c ledger.Control, err error) {
+	e := l.engine
+	if c, err = e.bindDatabase(ctx, l.sink); err != nil {
+		return c, err
+	}
+	if l.lease, err = e.ledger.BeginLoad(ctx); err != nil {
+		return c, err
+	}
+	term, err := e.claim(ctx, l.sink, &loadHolder{fence: 1, owner: "load " + rand.Text()})
+	if err != nil {
+		return c, err
+	}
+	return l.lease.RecordEpoch(ctx, term.Epoch())
+}
+
+// releaseWorkers lets the workers go on, also after ctx has ended. If it fails, the lease expires.
+func (l *loader) releaseWorkers(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), evalMost)
+	defer cancel()
+	if l.lease != nil && l.lease.Release(ctx) == nil {
+		_ = l.engine.Now(ctx) // it only shortens the interval
+	}
+}
+
+// A loadHolder claims a job with the next fence that the database accepts. It needs no lock, because it
+// writes no row.
+type loadHolder struct {
+	fence lockkeeper.Fence
+	owner string
+}
+
+func (h *loadHolder) Fence() lockkeeper.Fence { return h.fence }
+func (h *loadHolder) Owner() string           { return h.owner }
+
+func (h *loadHolder) RaiseFence(_ context.Context, seen lockkeeper.Fence) error {
+	h.fence = seen + 1
+	return nil
+}
+
+// findLostSlots reads the witnesses of a cluster. It sets the missing ones to "lost", so that the end of the load
+// notices a second loss.
+func (l *loader) findLostSlots(ctx context.Context, c ledger.Control) error {
+	e := l.engine
+	witnesses, err := e.readWitnesses(ctx, allSlots())
+	if err != nil && script.Denied(err.Error()) && !c.HasWitnesses() {
+		return nil // the workers may not write witnesses either, so every slot counts as lost
+	}
+	isNewLoss := slices.Contains(witnesses, ledger.WitnessMissing)
+	if isNewLoss {
+		l.holds, l.loaded = true, nil
+	}
+	if l.holds {
+		l.witnesses = witnesses
+	}
+	if !isNewLoss || l.o.DryRun {
+		return err
+	}
+	if _, err := e.ledger.HoldForWitness(ctx, c); err != nil {
+		return err
+	}
+	l.witnesses, err = e.swapWitnesses(ctx, ledger.WitnessLost, ledger.WitnessMissing)
+	return err
+}
+
+// preferenceFor returns the side that counts for a key. If only other primaries were emptied, the key is
+// newer than its rows.
+func (l *loader) preferenceFor(key string) Prefer {
+	if l.witnesses != nil && l.witnesses[core.Slot(key)] == ledger.WitnessKept {
+		return PreferRedis
+	}
+	return l.o.Prefer
+}
+
+// finish records the complete tables, and ends the hold if no other table is left.
+func (l *loader) finish(ctx context.Context, result *LoadResult) error {
+	for i := range result.Tables {
+		if t := &result.Tables[i]; t.IsComplete() && !slices.Contains(l.loaded, t.Table) {
+			l.loaded = append(l.loaded, t.Table)
 		}
-		r.missing(p, b)
-		return
 	}
-	if r.source() == Streams {
-		r.takeEntries(p, values, b)
-		return
+	for _, r := range l.engine.routes {
+		if l.holds && r.source() != Streams && !slices.Contains(l.loaded, r.Table) {
+			result.Unloaded = append(result.Unloaded, r.Table)
+		}
 	}
-	row, err := r.row(p, values)
-	if err != nil {
-		b.parks = append(b.parks, r.park(p.mark, err.column, "%s", err.reason))
-		return
-	}
-	b.rows = append(b.rows, row)
-}
-
-// missing handles a changed key that no longer exists.
-func (r *route) missing(p pending, b *batch) {
+	ends := l.holds && result.Unloaded == nil
+	var err error
 	switch {
-	case r.source() == Streams || r.Missing == Delete:
-		r.remove(p.mark, p.key, b)
-	case r.Missing == Park:
-		b.parks = append(b.parks, r.park(p.mark, "", "the key is gone, and its deletion was not recorded"))
+	case l.o.DryRun:
+	case ends:
+		err = l.endHold(ctx)
+	case l.holds:
+		err = l.lease.RecordLoaded(ctx, l.loaded)
 	default:
-		b.skips = append(b.skips, p.mark)
+		err = l.lease.Renew(ctx)
 	}
+	result.HoldEnded = ends && err == nil
+	return err
 }
 
-// remove deletes the rows of a key. The rows of a stream stay, and only its cursor is
-// removed.
-func (r *route) remove(m mark, key []any, b *batch) {
-	if r.source() == Streams {
-		b.tails = append(b.tails, tail{mark: m, route: r})
-		return
+func (l *loader) endHold(ctx context.Context) error {
+	if err := l.lease.Renew(ctx); err != nil {
+		return err
 	}
-	b.rows = append(b.rows, Row{Mapping: r.Mapping, Key: key, Delete: true, route: r, mark: m})
-}
-
-func (r *route) park(m mark, column, format string, args ...any) parked {
-	return parked{mark: m, route: r, Parked: Parked{Table: r.Table, Column: column, Reason: fmt.Sprintf(format, args...)}}
-}
-
-// A batch is what one step of a pass has read: rows to write, and marks to park, to put
-// aside, or to remove without writing.
-type batch struct {
-	*page
-	full  bool // there are probably more marks
-	rows  []Row
-	parks []parked
-	skips []mark            // missing keys whose rows are kept
-	tails []tail            // of streams
-	holds map[string][]mark // marks to put aside, by the sorted set for them
-	later int               // keys whose value, or the rest of it, is left to the next batch
-}
-
-// A tail is the part of a stream that a batch has read. Each entry is a Row of its own, and
-// all have the same mark.
-type tail struct {
-	mark
-	route  *route
-	before string // ID of the last entry that was in the database before; "" if there was none
-	last   string // ID of the last entry that was read
-	more   bool   // there are probably more entries
-}
-
-// A mark is a changed key, and its version with U or D, as it was read. The version is ""
-// for a key that was marked without one, which counts as a new value.
-type mark struct{ key, version string }
-
-func (m mark) isDelete() bool {
-	return m.version != "" && m.version[len(m.version)-1:] == opDelete
-}
-
-// hold puts a mark aside.
-func (b *batch) hold(where string, m mark) {
-	if b.holds == nil {
-		b.holds = make(map[string][]mark)
+	if l.witnesses != nil {
+		before, err := l.engine.swapWitnesses(ctx, ledger.WitnessKept, ledger.WitnessLost)
+		if err != nil {
+			return err
+		}
+		if slices.Contains(before, ledger.WitnessMissing) {
+			return ErrLoadCutShort
+		}
+		if err := l.engine.ledger.RecordWitnesses(ctx); err != nil {
+			return err
+		}
 	}
-	b.holds[where] = append(b.holds[where], m)
+	return l.lease.EndHold(ctx)
 }
 
-// order sorts rows by mapping and primary key, so that all transactions take locks in the
-// same order. No primary key occurs twice, because a key has only one spelling, see
-// route.keyOf.
-func order(rows []Row) {
-	slices.SortFunc(rows, func(a, b Row) int {
-		return cmp.Or(cmp.Compare(a.route.rank, b.route.rank), compareKeys(a.Key, b.Key), compareEntries(a, b))
-	})
-}
-
-// compareEntries orders the entries of one stream as the stream does.
-func compareEntries(a, b Row) int {
-	if a.entry == "" || b.entry == "" {
-		return 0
-	}
-	return compareIDs(a.entry, b.entry)
-}
+// ErrLoadCutShort means that Engine.Load has to be repeated: Redis has lost data again, another load or
+// Engine.AcceptEmpty has taken its place, or it has stalled for so long that the workers went on.
+var ErrLoadCutShort = ledger.ErrLoadLost

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/sha1"
+	"embed"
 	"encoding/hex"
 	"fmt"
 	"maps"
@@ -14,6 +15,8 @@ import (
 	"strings"
 
 	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
+	"github.com/lockkeeper/lockkeeper/flush/internal/source"
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
@@ -318,12 +321,23 @@ func bit(b bool) int64 {
 // A model is a script in Go.
 type model func(r *fakeRedis, keys, args []string) (any, error)
 
-// models are all scripts, by their names.
+// models are the scripts of a worker on one server, by their names.
 var models = map[string]model{
-	"ack": ackModel, "advance": advanceModel, "control": controlModel, "database": databaseModel, "digest": digestModel, "entries": entriesModel,
+	"ack": ackModel, "advance": advanceModel, "control": controlModel, "digest": digestModel, "entries": entriesModel,
 	"epoch": epochModel, "fields": fieldsModel, "hold": holdModel, "intake": intakeModel, "mark": markModel,
 	"marked": markedModel, "member": memberModel, "page": pageModel, "pick": pickModel, "read": readModel, "rewind": rewindModel,
 	"status": statusModel, "touch": touchModel, "unhold": unholdModel, "walk": walkModel,
+	"others": othersModel, "slots": slotsModel, "written": writtenModel,
+}
+
+// anyScriptText returns a script of this package, or of its internal ones.
+func anyScriptText(name string) string {
+	for _, files := range []embed.FS{ledger.Lua, source.Lua} {
+		if _, err := files.ReadFile("lua/" + name + ".lua"); err == nil {
+			return script.Text(files, name)
+		}
+	}
+	return scriptText(name)
 }
 
 // A scripted is a script as a client sends it.
@@ -337,7 +351,7 @@ var scriptsBySHA = func() map[string]*scripted {
 	all := make(map[string]*scripted)
 	for name, run := range models {
 		c := &capture{}
-		_, _ = script.New(scriptText(name)).Run(context.Background(), c, new(script.Dialect), nil, nil) // only to get the source
+		_, _ = script.New(anyScriptText(name)).Run(context.Background(), c, new(script.Dialect), nil, nil) // only to get the source
 		sum := sha1.Sum([]byte(c.source))
 		all[hex.EncodeToString(sum[:])] = &scripted{name, c.source, run}
 	}
@@ -456,7 +470,7 @@ func pageModel(r *fakeRedis, keys, args []string) (any, error) {
 		}
 	}
 	intake := r.keys[keys[2]].size() + r.keys[keys[3]].size()
-	return []any{r.us(), intake, r.keys[keys[4]].size(), aside, r.pairs(keys[5]), names, versions}, nil
+	return []any{r.us(), intake, r.keys[keys[4]].size(), aside, r.pairs(keys[5]), names, versions, r.keys[keys[1]].size() - r.keys[keys[0]].size()}, nil
 }
 
 func textOrNil(text string, there bool) any {
@@ -766,9 +780,11 @@ func touchModel(r *fakeRedis, keys, args []string) (any, error) {
 		if op == "d" && there {
 			op = "u"
 		}
-		_, versioned := r.hget(versions, key)
+		mark, versioned := r.hget(versions, key)
 		_, isDirty := r.zscore(dirty, key)
-		if fits && !versioned && !isDirty {
+		if versioned {
+			r.zaddNX(dirty, number64(strings.TrimRight(mark, "UD")), key)
+		} else if fits && !isDirty {
 			version := newVersion(r.now, &last)
 			r.version(versions, key, version, strings.ToUpper(op))
 			r.zaddNX(dirty, number64(version), key)
@@ -792,38 +808,85 @@ func touchModel(r *fakeRedis, keys, args []string) (any, error) {
 	return marked, nil
 }
 
+// remark is the function of remark.lua. It returns 1.
+func (r *fakeRedis) remark(keys []string, key, mark string) int64 {
+	last := r.lastVersion(keys[2])
+	version := newVersion(r.now, &last)
+	r.version(keys[1], key, version, strings.TrimLeft(cmp.Or(mark, opUpdate), "0123456789"))
+	r.zaddNX(keys[0], number64(version), key)
+	r.setString(keys[2], version)
+	return 1
+}
+
+// Mistakes in the keeping of digests.
+const (
+	digestOfScanOnly flaw = "only a scan stores digests"
+	scanTrustsMark   flaw = "a scan relies on a mark whose value is being written"
+)
+
 func digestModel(r *fakeRedis, keys, args []string) (any, error) {
-	dirty, versions, clock, digests := keys[0], keys[1], keys[2], keys[3]
-	last, marked := r.lastVersion(clock), int64(0)
+	digests, marked := keys[3], int64(0)
 	for pair := range slices.Chunk(args, 2) {
-		key, now := pair[0], pair[1]
-		if now == "" {
+		key, seen := pair[0], pair[1]
+		stored, isStored := r.hget(digests, key)
+		mark, isMarked := r.hget(keys[1], key)
+		same, gone := strings.TrimPrefix(stored, "?") == seen, seen == ledger.SumGone
+		switch {
+		case seen == "" || (gone && !isMarked && (same || !isStored)):
 			r.hdel(digests, key)
 			continue
+		case gone && !(same && strings.HasSuffix(mark, opDelete)):
+			marked += r.remark(keys, key, opDelete)
+		case !same:
+			marked += r.remark(keys, key, mark)
 		}
-		if before, _ := r.hget(digests, key); before == now {
-			continue
+		if isMarked && r.flaw != scanTrustsMark {
+			seen = "?" + seen
 		}
-		r.hset(digests, key, now)
-		if _, isMarked := r.hget(versions, key); !isMarked || r.markedDeleted(versions, key) && r.exists(key) {
-			version := newVersion(r.now, &last)
-			r.version(versions, key, version, opUpdate)
-			r.zaddNX(dirty, number64(version), key)
-		}
-		marked++
-	}
-	if marked > 0 {
-		r.setString(clock, strconv.FormatInt(last, 10))
+		r.hset(digests, key, seen)
 	}
 	return marked, nil
 }
 
-func databaseModel(r *fakeRedis, keys, args []string) (any, error) {
-	if known, there := r.hget(keys[0], "database"); there && args[1] != "1" {
-		return known, nil
+func writtenModel(r *fakeRedis, keys, args []string) (any, error) {
+	digests, marked := keys[3], int64(0)
+	if (args[0] != "0" && r.fenced(keys[4], args[0]) != nil) || r.flaw == digestOfScanOnly {
+		return marked, nil
 	}
-	r.hset(keys[0], "database", args[0])
-	return args[0], nil
+	for one := range slices.Chunk(args[1:], 3) {
+		key, written := one[0], one[2]
+		stored, isStored := r.hget(digests, key)
+		switch mark, _ := r.hget(keys[1], key); {
+		case mark != one[1]:
+		case strings.HasPrefix(stored, "?") && stored != "?"+written:
+			marked += r.remark(keys, key, mark)
+			r.hset(digests, key, ledger.SumKept)
+		case written == ledger.SumGone:
+			r.hdel(digests, key)
+		case isStored || written != ledger.SumKept:
+			r.hset(digests, key, written)
+		}
+	}
+	return marked, nil
+}
+
+func slotsModel(*fakeRedis, []string, []string) (any, error) { return int64(1), nil }
+
+// othersModel is right for small hashes.
+func othersModel(r *fakeRedis, keys, args []string) (any, error) {
+	out := make([]any, len(keys))
+	for i, key := range keys {
+		all, others := r.pairs(key), []any{}
+		for pair := range slices.Chunk(all, 2) {
+			if !slices.Contains(args[1:], pair[0].(string)) {
+				others = append(others, pair[0], "")
+			}
+		}
+		if out[i] = others; len(others) == len(all) {
+			out[i] = all
+		}
+	}
+	return out, nil
 }
 
 func epochModel(r *fakeRedis, keys, args []string) (any, error) {
@@ -850,10 +913,15 @@ func rewindModel(r *fakeRedis, keys, args []string) (any, error) {
 }
 
 func controlModel(r *fakeRedis, keys, args []string) (any, error) {
-	for i := 0; i+1 < len(args); i += 2 {
+	first, fits := 1+int(number(args[0])), true
+	for pair := range slices.Chunk(args[1:first], 2) {
+		now, _ := r.hget(keys[0], pair[0])
+		fits = fits && now == pair[1]
+	}
+	for i := first; fits && i < len(args); i += 2 {
 		r.setOrDrop(keys[0], args[i], args[i+1])
 	}
-	return r.keys[keys[0]].size(), nil
+	return []any{bit(fits), r.us(), r.pairs(keys[0])}, nil
 }
 
 func pickModel(r *fakeRedis, keys, args []string) (any, error) {
@@ -937,11 +1005,11 @@ func statusModel(r *fakeRedis, keys, _ []string) (any, error) {
 		return score(o.zset[o.ranked()[0]])
 	}
 	aside := []any{}
-	for _, key := range keys[7:] {
+	for _, key := range keys[8:] {
 		aside = append(aside, r.keys[key].size(), oldest(key))
 	}
 	return []any{
 		r.us(), r.keys[keys[0]].size(), oldest(keys[0]), r.keys[keys[1]].size(), textOrNil(r.get(keys[2])),
-		r.keys[keys[3]].size() + r.keys[keys[4]].size(), r.pairs(keys[5]), r.pairs(keys[6]), aside,
+		r.keys[keys[3]].size() + r.keys[keys[4]].size(), r.pairs(keys[5]), r.pairs(keys[6]), aside, r.keys[keys[7]].size(),
 	}, nil
 }

@@ -7,7 +7,7 @@ import (
 )
 
 // NewObserver makes an engine for a process that looks at a job, or controls it, and has neither its
-// mappings nor its database. Status, Now, Pause, Resume, StepDown and the methods for parked keys work. It
+// mappings nor its database. Status, Now, Pause, Resume, AcceptEmpty, StepDown and the methods for parked keys work. It
 // knows only the given tables: Status tells of changes that were put aside for these, and these can be paused.
 func NewObserver(conn lockkeeper.Conn, prefix, job string, tables ...string) (*Engine, error) {
 	if conn == nil {
@@ -16,9 +16,8 @@ func NewObserver(conn lockkeeper.Conn, prefix, job string, tables ...string) (*E
 	if err := checkJob(job); err != nil {
 		return nil, err
 	}
-	e := &Engine{conn: conn, observes: true, cfg: Config{Job: job, Prefix: prefix}.withDefaults(), keys: KeysOf(prefix, job)}
-	e.self.kick = make(chan struct{}, 1)
-	e.layout = newLayout(e.keys, nil)
+	e := newEngine(conn, nil, Config{Job: job, Prefix: prefix}.withDefaults(), nil)
+	e.observes = true
 	for _, table := range tables {
 		e.routes = append(e.routes, &route{Mapping: &Mapping{Table: table}})
 	}

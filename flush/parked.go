@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
 // A Parked is a key that is not flushed, and the reason.
@@ -99,7 +101,19 @@ func (p *Parked) Name() string { return parkedName(p.Key, p.Entry) }
 // EachParked calls f for every parked key, in no order, until f returns false. It may miss a
 // key that is parked meanwhile, and may pass a key twice.
 func (e *Engine) EachParked(ctx context.Context, f func(Parked) bool) error {
-	return e.eachField(ctx, e.keys.Parked, func(name, raw string) bool { return f(parseParked(name, raw)) })
+	enough := errors.New("f wants no more keys")
+	err := e.eachFields(ctx, e.keys.Parked, func(names, values []string) error {
+		for i := range names {
+			if !f(parseParked(names[i], values[i])) {
+				return enough
+			}
+		}
+		return nil
+	})
+	if errors.Is(err, enough) {
+		return nil
+	}
+	return err
 }
 
 // GetParked returns the parked keys with these names. It leaves out those that are not parked.
@@ -194,8 +208,8 @@ func (e *Engine) DropParked(ctx context.Context, list ...Parked) (int, error) {
 // chunkSize is how many keys go into one request.
 const chunkSize = 500
 
-// eachField calls f for every field of a hash, until f returns false.
-func (e *Engine) eachField(ctx context.Context, hash string, f func(name, value string) bool) error {
+// eachFields calls f with all fields of a hash, about chunkSize at a time, until f returns an error.
+func (e *Engine) eachFields(ctx context.Context, hash string, f func(names, values []string) error) error {
 	cursor := "0"
 	for {
 		reply, err := e.eval(ctx, fieldsScript, []string{hash}, cursor, formatInt(chunkSize))
@@ -206,13 +220,12 @@ func (e *Engine) eachField(ctx context.Context, hash string, f func(name, value 
 		if !ok || len(v) != 2 {
 			return unexpected(reply)
 		}
-		list, _ := v[1].([]any)
-		for i := 0; i+1 < len(list); i += 2 {
-			name, _ := list[i].(string)
-			value, _ := list[i+1].(string)
-			if !f(name, value) {
-				return nil
-			}
+		var names, values []string
+		for list := script.Texts(v[1]); len(list) >= 2; list = list[2:] {
+			names, values = append(names, list[0]), append(values, list[1])
+		}
+		if err := f(names, values); err != nil {
+			return err
 		}
 		if cursor = fmt.Sprint(v[0]); cursor == "0" {
 			return nil
@@ -227,6 +240,9 @@ func (e *Engine) touchAll(ctx context.Context, table string, names []string, op 
 
 // touch marks keys again. The table is that of the digests; "" means none.
 func (e *Engine) touch(ctx context.Context, table string, names, ops []string) (marked int, err error) {
+	if err := e.locate(ctx); err != nil {
+		return 0, err
+	}
 	for len(names) > 0 {
 		n, remote := e.layout.alike(names)
 		keys, args := []string{e.keys.Dirty, e.keys.Versions, e.keys.Clock, e.keys.Digests(table)}, ops[:n]

@@ -395,6 +395,7 @@ func TestTooManyParked(t *testing.T) {
 			if err := w.rdb.FlushAll(t.Context()).Err(); err != nil {
 				t.Fatal(err)
 			}
+			w.acceptEmpty()
 		}
 		// With MaxParked 1, all keys may be parked.
 		fill(300, "points", "x")

@@ -124,8 +124,8 @@ func (p *planner) set(ctx context.Context, set string, held *TablePlan, total in
 		if err != nil {
 			return err
 		}
-		paused := page.control.pausedTables()
-		page.control = nil // show also the changes that a pause holds back
+		paused := pausedTables(page.control)
+		page.control.Fields = nil // show also the changes that a pause holds back
 		if p.o.Keys > 0 {
 			page.marks = page.marks[:min(len(page.marks), p.o.Keys-p.plan.Keys)]
 		}

@@ -195,6 +195,7 @@ func simulate(t *testing.T, p storetest.Place, rdb *redis.Client, runs int, plan
 		w := newWorldOn(t, p, rdb)
 		storetest.Exec(t, w.db, "DELETE FROM player")
 		storetest.Exec(t, w.db, "DELETE FROM lockkeeper_fence")
+		w.session() // binds the database, whose identity the tapped sink hides
 		s := &simulation{
 			world: w,
 			dice:  rand.New(rand.NewPCG(uint64(seed), 7)),

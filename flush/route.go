@@ -1,6 +1,7 @@
 package flush
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"maps"
@@ -10,6 +11,7 @@ import (
 	"sync/atomic"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
+	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
@@ -23,6 +25,7 @@ type route struct {
 	places  []int   // for each column of the key, the index of its part
 	element *column // the column that tells the rows of a key apart; nil if a key has one row
 	columns []column
+	sources []string // the fields that the columns take
 	table   *dialect.Table
 
 	keysOnly *dialect.Table // the same table without the columns after the key
@@ -58,7 +61,7 @@ func newRoute(m *Mapping, rank int) (*route, error) {
 			r.table.Key = append(r.table.Key, dialect.Column{Name: c.Name, Type: c.kind, NotNull: true})
 			continue
 		}
-		r.columns = append(r.columns, c)
+		r.columns, r.sources = append(r.columns, c), append(r.sources, c.source)
 		r.table.Columns = append(r.table.Columns, dialect.Column{Name: c.Name, Type: c.kind, NotNull: c.Required})
 	}
 	r.keysOnly = &dialect.Table{Name: m.Table, Key: r.table.Key, Parent: r.table.Parent}
@@ -104,11 +107,7 @@ func (r *route) fields() []string {
 	if r.source() != Hashes {
 		return []string{formatInt(int64(r.limit()))}
 	}
-	fields := make([]string, len(r.columns))
-	for i := range r.columns {
-		fields[i] = r.columns[i].source
-	}
-	return fields
+	return r.sources
 }
 
 // keyOf converts the parts of a key to the primary key. It refuses a part that has another
@@ -162,6 +161,11 @@ func (r *route) row(p pending, reply []any) (Row, *badValue) {
 			text, there := reply[i].(string)
 			return text, there
 		})
+		if len(p.others) > 0 {
+			err = cmp.Or(r.checkSpelling(func(i int) bool { return reply[i] != nil }, func(field string, noneFound bool) error {
+				return rows.CheckMissingField(field, p.others, noneFound)
+			}), err)
+		}
 	case Strings:
 		text, _ := reply[0].(string)
 		row.Values, err = r.cells(func(int) (string, bool) { return text, true })
@@ -172,6 +176,24 @@ func (r *route) row(p pending, reply []any) (Row, *badValue) {
 		row.Children, err = r.elements(reply)
 	}
 	return row, err
+}
+
+// checkSpelling calls check for the field of each column that has no value, and returns the first complaint.
+// noneFound says that no column has one, apart from a column for the whole JSON.
+func (r *route) checkSpelling(isThere func(column int) bool, check func(field string, noneFound bool) error) *badValue {
+	noneFound := true
+	for i, field := range r.sources {
+		noneFound = noneFound && (field == "." || !isThere(i))
+	}
+	for i, field := range r.sources {
+		if isThere(i) {
+			continue
+		}
+		if err := check(field, noneFound); err != nil {
+			return bad(&r.columns[i], err)
+		}
+	}
+	return nil
 }
 
 // cells converts the values of all columns.
@@ -256,36 +278,27 @@ func (r *route) document(text string) ([]any, *badValue) {
 	if _, err := whole.Convert(text, value.Rules{}); err != nil {
 		return nil, &badValue{"", err.Error()}
 	}
+	found := make([]json.RawMessage, len(r.columns))
+	for i, path := range r.sources {
+		if raw, rest := rows.Lookup(json.RawMessage(text), path); rest == "" {
+			found[i] = raw
+		}
+	}
+	if err := r.checkSpelling(func(i int) bool { return found[i] != nil }, func(path string, noneFound bool) error {
+		return rows.CheckMissingPath(text, path, r.sources, noneFound)
+	}); err != nil {
+		return nil, err
+	}
 	values := make([]any, len(r.columns))
 	for i := range r.columns {
 		c := &r.columns[i]
-		raw, there := lookup(json.RawMessage(text), c.source)
-		v, err := c.fromJSON(raw, there)
+		v, err := c.fromJSON(found[i], found[i] != nil)
 		if err != nil {
 			return nil, bad(c, err)
 		}
 		values[i] = v
 	}
 	return values, nil
-}
-
-// lookup follows a path through objects.
-func lookup(raw json.RawMessage, path string) (json.RawMessage, bool) {
-	if path == "." {
-		return raw, true
-	}
-	for name := range strings.SplitSeq(path, ".") {
-		var object map[string]json.RawMessage
-		if json.Unmarshal(raw, &object) != nil { // not an object
-			return nil, false
-		}
-		next, there := object[name]
-		if !there {
-			return nil, false
-		}
-		raw = next
-	}
-	return raw, true
 }
 
 // fromJSON converts a value from a valid JSON text.

@@ -146,11 +146,11 @@ func (e *Engine) Lead(ctx context.Context, lease *lockkeeper.Lease) error {
 	}
 	e.self.lead(session.Epoch())
 	defer e.self.lead(0)
-	scanning := e.scanBeside(ctx)
+	stopScans := e.startScans(ctx)
 	spare := make([]byte, spareBytes)
 	err = session.run(ctx, work)
 	runtime.KeepAlive(spare)
-	scanning.stop()
+	stopScans()
 	if e.cfg.Trace.Ended != nil {
 		e.cfg.Trace.Ended(err)
 	}
@@ -159,7 +159,7 @@ func (e *Engine) Lead(ctx context.Context, lease *lockkeeper.Lease) error {
 	switch {
 	case isRefusal(err):
 		level = slog.LevelError // it will fail again, until an operator mends it
-	case !asked:
+	case !asked && !errors.Is(err, errLoadClaimed):
 		level = slog.LevelWarn
 	}
 	e.cfg.Logger.Log(ctx, level, "term ended", "job", e.cfg.Job, "epoch", session.term.Epoch(), "error", err)
@@ -195,11 +195,13 @@ func (s *Session) run(ctx, work context.Context) error {
 	e := s.engine
 	var troubled time.Time // when the current row of failures began
 	var logged string      // its last cause in the log
+	var holds bool
 	for failures := 0; ; {
 		pause := e.cfg.Interval
 		began := time.Now()
 		_, err := s.pass(ctx, work)
 		e.self.passed(err)
+		holds = e.logHold(holds, err)
 		switch {
 		case err == nil || errors.Is(err, ErrPaused):
 			if failures > 0 {
@@ -240,6 +242,12 @@ func (s *Session) run(ctx, work context.Context) error {
 // back marks that were put aside.
 func (s *Session) settle(ctx context.Context, p *page) error {
 	e := s.engine
+	if p.stranded > 0 {
+		if err := e.recoverMarks(ctx); err != nil {
+			return err
+		}
+		s.again = true
+	}
 	if p.aside[0] > 0 && time.Since(s.freed) >= waitingRest {
 		if err := e.unhold(ctx, e.keys.Waiting); err != nil {
 			return err
@@ -247,7 +255,7 @@ func (s *Session) settle(ctx context.Context, p *page) error {
 		s.freed, s.again = time.Now(), true
 	}
 	s.paused = make(map[string]bool)
-	for _, pause := range p.control.pauses() {
+	for _, pause := range pausesOf(p.control) {
 		s.paused[pause.Table] = true
 		at, known := s.retryAt[pause.Table]
 		switch {
@@ -320,11 +328,15 @@ func rest(ctx context.Context, d time.Duration) error { return script.Sleep(ctx,
 
 // eval runs a script. Its errors name the job.
 func (e *Engine) eval(ctx context.Context, s *script.Script, keys []string, args ...string) (any, error) {
-	ctx, cancel := context.WithTimeout(ctx, evalMost)
-	defer cancel()
-	if err := e.locate(ctx); err != nil {
+	if err := e.checkCluster(ctx); err != nil {
 		return nil, err
 	}
+	return e.runScript(ctx, s, keys, args...)
+}
+
+func (e *Engine) runScript(ctx context.Context, s *script.Script, keys []string, args ...string) (any, error) {
+	ctx, cancel := context.WithTimeout(ctx, evalMost)
+	defer cancel()
 	reply, err := s.Run(ctx, e.conn, &e.dialect, keys, args)
 	if err != nil {
 		return nil, fmt.Errorf("flush: job %q: Redis: %w", e.cfg.Job, err)

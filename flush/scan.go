@@ -4,12 +4,14 @@ import (
 	"context"
 	"crypto/sha1"
 	"encoding/hex"
-	"errors"
 	"fmt"
-	"io"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
+
+	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
+	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
 // A ScanResult is the result of one scan of all keys of a mapping, see Mapping.Scan.
@@ -25,102 +27,38 @@ type ScanResult struct {
 	Trouble string        `json:"trouble,omitempty"`
 }
 
-// A scanner scans keys beside the passes of a term.
-type scanner struct {
-	cancel context.CancelFunc
-	done   chan struct{}
-}
-
-// scanBeside starts the scans of the mappings. The first scan of each begins at once, because
-// the process that was active before may have missed one.
-func (e *Engine) scanBeside(ctx context.Context) *scanner {
-	ctx, cancel := context.WithCancel(ctx)
-	s := &scanner{cancel: cancel, done: make(chan struct{})}
-	go func() {
-		defer close(s.done)
-		next := make(map[*route]time.Time)
-		for ctx.Err() == nil {
-			var due []*route
-			for _, r := range e.routes {
-				if r.Scan > 0 && !time.Now().Before(next[r]) {
-					due = append(due, r)
-				}
-			}
-			e.scanDue(ctx, due)
-			soonest := time.Now().Add(time.Minute)
-			for _, r := range due {
-				next[r] = time.Now().Add(r.Scan)
-			}
-			for _, at := range next {
-				if at.Before(soonest) {
-					soonest = at
-				}
-			}
-			_ = rest(ctx, time.Until(soonest)) // the loop checks ctx
-		}
-	}()
-	return s
-}
-
-func (s *scanner) stop() {
-	s.cancel()
-	<-s.done
-}
-
-// scanDue scans the keys of mappings, and reports the results.
-func (e *Engine) scanDue(ctx context.Context, due []*route) {
-	if len(due) == 0 {
-		return
-	}
-	results, errs := e.scanAll(ctx, due)
-	if ctx.Err() != nil {
-		return
-	}
-	for i, r := range due {
-		result, err := results[i], errs[i]
-		if err != nil {
-			result.Trouble = err.Error()
-			e.cfg.Logger.Warn("scan failed; the next one tries again", "job", e.cfg.Job, "table", r.Table, "error", err)
-		}
-		if result.Refused {
-			e.cfg.Logger.Error("scan: too many keys have disappeared, so no row is deleted", "job", e.cfg.Job, "table", r.Table,
-				"gone", result.Gone, "of", result.Keys+result.Gone, "most", r.ScanDeletes)
-		}
-		e.self.change(func(m *Member) {
-			m.Scans = slices.DeleteFunc(slices.Clone(m.Scans), func(s ScanResult) bool { return s.Table == r.Table })
-			m.Scans = append(m.Scans, result)
-		})
-	}
-}
-
-// Scan compares all keys of one table's mapping with their digests from the last scan, and marks
-// those that differ, see Mapping.Scan. The active process also does it on schedule.
+// Scan compares all keys of one table's mapping with their digests, and marks those that differ, see
+// Mapping.Scan. The active process also does it on schedule. While the job holds or is loaded, the error
+// matches ErrPaused.
 func (e *Engine) Scan(ctx context.Context, table string) (ScanResult, error) {
 	routes, err := e.routesOf(table)
 	if err != nil || table == "" {
 		return ScanResult{Table: table}, errNoTable(table)
 	}
-	results, errs := e.scanAll(ctx, routes)
+	results, errs := e.scanAll(ctx, routes, e.settleGone)
 	return results[0], errs[0]
 }
 
 // scanAll is Scan for several mappings in one walk. An error of one mapping, such as a missing
-// right, does not hold up the others.
-func (e *Engine) scanAll(ctx context.Context, routes []*route) ([]ScanResult, []error) {
+// right, does not hold up the others. settle deals with the keys that have disappeared.
+func (e *Engine) scanAll(ctx context.Context, routes []*route, settle goneHandler) ([]ScanResult, []error) {
 	began := time.Now()
 	results, errs := make([]ScanResult, len(routes)), make([]error, len(routes))
-	failed := e.walk(ctx, routes, func(r *route, keys []string, _ float64) error {
-		if i := slices.Index(routes, r); errs[i] == nil {
-			errs[i] = e.scanKeys(ctx, r, keys, &results[i])
-		}
-		return ctx.Err()
-	})
+	failed := e.prepareScan(ctx, routes)
+	if failed == nil {
+		failed = e.walk(ctx, routes, func(r *route, keys []string, _ float64) error {
+			if i := slices.Index(routes, r); errs[i] == nil {
+				errs[i] = e.scanKeys(ctx, r, keys, &results[i])
+			}
+			return ctx.Err()
+		})
+	}
 	for i, r := range routes {
 		if errs[i] == nil {
 			errs[i] = failed
 		}
 		if errs[i] == nil {
-			errs[i] = e.scanGone(ctx, r, &results[i])
+			errs[i] = e.scanGone(ctx, r, settle, &results[i])
 		}
 		results[i].Table = r.Table
 		results[i].At, results[i].Took = time.Now().UTC().Truncate(time.Millisecond), time.Since(began).Round(time.Millisecond)
@@ -128,9 +66,20 @@ func (e *Engine) scanAll(ctx context.Context, routes []*route) ([]ScanResult, []
 	return results, errs
 }
 
-// scanKeys compares keys with their digests from the last scan, and marks those that differ.
+// prepareScan returns an error if the job holds. Otherwise it tells the workers which tables have digests.
+func (e *Engine) prepareScan(ctx context.Context, routes []*route) error {
+	c, err := e.checkIntact(ctx, nil)
+	for _, r := range routes {
+		if err == nil && !c.HasDigests(r.Table) {
+			err = e.ledger.AnnounceDigests(ctx, r.Table)
+		}
+	}
+	return err
+}
+
+// scanKeys compares keys with their digests, and marks those that differ.
 func (e *Engine) scanKeys(ctx context.Context, r *route, keys []string, result *ScanResult) error {
-	var digests []string
+	var digests []ledger.Digest
 	for len(keys) > 0 {
 		values, err := e.readSome(ctx, e.someValues, r, keys, scriptBytes)
 		if err != nil {
@@ -138,26 +87,15 @@ func (e *Engine) scanKeys(ctx context.Context, r *route, keys []string, result *
 		}
 		for i, v := range values {
 			if v != nil {
-				digests = append(digests, keys[i], r.digest(v))
+				digests = append(digests, ledger.Digest{Key: keys[i], Sum: r.digest(v)})
 			}
 		}
 		keys = keys[len(values):]
 	}
-	result.Keys += len(digests) / 2
-	changed, err := e.noteDigests(ctx, r, digests)
+	result.Keys += len(digests)
+	changed, err := e.ledger.RecordScanned(ctx, r.Table, digests)
 	result.Changed += changed
 	return err
-}
-
-// noteDigests stores digests, each after its key, and marks the keys that had another one. The
-// digest of a missing key is "".
-func (e *Engine) noteDigests(ctx context.Context, r *route, digests []string) (changed int, err error) {
-	if len(digests) == 0 {
-		return 0, nil
-	}
-	k := e.keys
-	reply, err := e.eval(ctx, digestScript, []string{k.Dirty, k.Versions, k.Clock, k.Digests(r.Table)}, digests...)
-	return int(number(reply)), err
 }
 
 // digest returns the digest of a value. Redis stores it, so a new way to compute it would flush
@@ -189,57 +127,71 @@ func (r *route) digest(value any) string {
 
 // sumOf returns the digest of a list of values. Unless score is nil, it converts every second one.
 func sumOf(list []any, score func(text string) string) string {
-	sum := sha1.New()
+	text := make([]byte, 0, 256)
 	for i, v := range list {
 		if v == nil {
-			io.WriteString(sum, "-")
+			text = append(text, '-')
 			continue
 		}
-		text := fmt.Sprint(v)
+		one := value.Spell(v)
 		if score != nil && i%2 == 1 {
-			text = score(text)
+			one = score(one)
 		}
-		fmt.Fprintf(sum, "%d:%s", len(text), text)
+		text = append(append(strconv.AppendInt(text, int64(len(one)), 10), ':'), one...)
 	}
-	return hex.EncodeToString(sum.Sum(nil))[:20]
+	sum := sha1.Sum(text)
+	return hex.EncodeToString(sum[:10])
 }
 
-// scanGone finds the keys that have disappeared since the last scan. It marks them as deleted if the
-// mapping allows it, and if there are not too many.
-func (e *Engine) scanGone(ctx context.Context, r *route, result *ScanResult) error {
-	known := 0
-	gone, err := e.goneKeys(ctx, r, &known)
+// goneKeys are the keys of a mapping that have a digest, and should have none.
+type goneKeys struct {
+	known    int      // how many keys the mapping had before
+	fresh    []string // have disappeared since the last scan
+	deleting []string // an earlier scan has marked them as deleted
+	foreign  []string // belong to another mapping or to none, since the mappings were edited
+}
+
+// A goneHandler deals with the keys that a scan has found missing.
+type goneHandler func(ctx context.Context, r *route, gone goneKeys, result *ScanResult) error
+
+// scanGone finds the keys that have disappeared since the last scan, and passes them to settle, unless
+// there are too many or Redis has lost them.
+func (e *Engine) scanGone(ctx context.Context, r *route, settle goneHandler, result *ScanResult) error {
+	gone, err := e.findGone(ctx, r)
 	if err != nil {
 		return err
 	}
-	result.Gone = len(gone)
-	if r.ScanDeletes > 0 && float64(len(gone)) > r.ScanDeletes*float64(known) {
+	if _, err := e.checkIntact(ctx, remoteSlots(e.layout, gone.fresh, keyItself)); err != nil {
+		return err
+	}
+	result.Gone = len(gone.fresh)
+	if r.ScanDeletes > 0 && float64(result.Gone) > r.ScanDeletes*float64(gone.known) {
 		result.Refused = true
 		return nil
 	}
-	if sink, ok := e.sink.(deleteChecker); ok && r.ScanDeletes > 0 && len(gone) > 0 {
+	return settle(ctx, r, gone, result)
+}
+
+// settleGone marks missing keys as deleted if the mapping allows it. Otherwise it forgets them.
+func (e *Engine) settleGone(ctx context.Context, r *route, gone goneKeys, result *ScanResult) (err error) {
+	sum := ledger.SumForget
+	if r.ScanDeletes > 0 {
+		sum = ledger.SumGone
+	}
+	if sink, ok := e.sink.(deleteChecker); ok && r.ScanDeletes > 0 && len(gone.fresh) > 0 {
 		if err := sink.checkDeletes(ctx, r); err != nil {
 			return err
 		}
 	}
-	for chunk := range slices.Chunk(gone, chunkSize) {
-		if r.ScanDeletes == 0 {
-			var digests []string
-			for _, key := range chunk {
-				digests = append(digests, key, "")
-			}
-			if _, err := e.noteDigests(ctx, r, digests); err != nil {
-				return err
-			}
-			continue
-		}
-		n, err := e.touchAll(ctx, r.Table, chunk, "D")
-		result.Deleted += n
-		if err != nil {
-			return err
-		}
+	var digests []ledger.Digest
+	for _, key := range slices.Concat(gone.fresh, gone.deleting) {
+		digests = append(digests, ledger.Digest{Key: key, Sum: sum})
 	}
-	return nil
+	for _, key := range gone.foreign {
+		digests = append(digests, ledger.Digest{Key: key, Sum: ledger.SumForget})
+	}
+	result.Deleted, err = e.ledger.RecordScanned(ctx, r.Table, digests)
+	return err
 }
 
 // A deleteChecker is a Sink that knows whether two keys can have the same row.
@@ -247,30 +199,34 @@ type deleteChecker interface {
 	checkDeletes(ctx context.Context, r *route) error
 }
 
-// goneKeys returns the keys that have a digest and no longer exist.
-func (e *Engine) goneKeys(ctx context.Context, r *route, known *int) ([]string, error) {
+// findGone looks at all keys that have a digest.
+func (e *Engine) findGone(ctx context.Context, r *route) (goneKeys, error) {
+	var gone goneKeys
 	seen := make(map[string]bool) // HSCAN can return a field twice
-	var names, gone []string
-	look := func() error {
+	err := e.eachFields(ctx, e.keys.Digests(r.Table), func(fields, values []string) error {
+		var names, digests []string
+		for i, name := range fields {
+			if owner, _ := e.route(name); owner != r {
+				gone.foreign = append(gone.foreign, name)
+				continue
+			}
+			names, digests = append(names, name), append(digests, values[i])
+		}
 		states, err := e.states(ctx, names)
-		for i := range states {
-			if !states[i].there && !seen[names[i]] {
-				seen[names[i]] = true
-				gone = append(gone, names[i])
+		for i, state := range states {
+			switch {
+			case state.there:
+				gone.known++
+			case ledger.IsGone(digests[i]):
+				gone.deleting = append(gone.deleting, names[i])
+			case !seen[names[i]]:
+				gone.known++
+				gone.fresh, seen[names[i]] = append(gone.fresh, names[i]), true
 			}
 		}
-		names = names[:0]
 		return err
-	}
-	var failed error
-	err := e.eachField(ctx, e.keys.Digests(r.Table), func(name, _ string) bool {
-		*known++
-		if names = append(names, name); len(names) == chunkSize {
-			failed = look()
-		}
-		return failed == nil
 	})
-	return gone, errors.Join(err, failed, look())
+	return gone, err
 }
 
 // A Resync says what Engine.Resync did.

@@ -118,9 +118,11 @@ func (d *duel) follow(name string, keys []string, reply any, state map[string]*o
 		if len(list) > 0 {
 			d.fake.now = number(list[0])
 		}
+	case "control":
+		d.fake.now = number(list[1])
 	case "mark":
 		d.fake.now = clock
-	case "intake", "touch", "digest":
+	case "intake", "touch", "digest", "written":
 		d.fake.now = clock - d.newVersions(state) + 1
 	}
 	d.fake.pop = func(set string, members []string, n int) []string {
@@ -316,7 +318,7 @@ func (d *duel) otherArguments(name string) (keys, args []string) {
 	case "digest":
 		for _, key := range d.someKeys() {
 			now, _ := d.fake.hget(k.Digests("a"), key)
-			args = append(args, key, []string{"", now, "one", "another"}[d.choose(4)])
+			args = append(args, key, []string{"", strings.TrimPrefix(now, "?"), "one", "another", "gone"}[d.choose(5)])
 		}
 		return []string{k.Dirty, k.Versions, k.Clock, k.Digests("a")}, args
 	case "epoch":
@@ -326,9 +328,17 @@ func (d *duel) otherArguments(name string) (keys, args []string) {
 		return []string{k.Epoch}, []string{d.epoch()}
 	case "control":
 		field := "f" + fmt.Sprint(d.choose(3))
-		return []string{k.Control}, []string{field, []string{"", "on", "off"}[d.choose(3)], "now", fmt.Sprint(d.choose(2))}
-	case "database":
-		return []string{k.Control}, []string{"db" + fmt.Sprint(d.choose(2)), []string{"", "1"}[d.choose(2)]}
+		values := []string{"", "on", "off"}
+		args = [][]string{{"0"}, {"2", "f0", values[d.choose(3)]}}[d.choose(2)]
+		return []string{k.Control}, append(args, field, values[d.choose(3)], "now", fmt.Sprint(d.choose(2)))
+	case "written":
+		args = []string{[]string{"0", d.epoch()}[d.choose(2)]}
+		for _, key := range d.someKeys() {
+			args = append(args, key, d.version(key), []string{"one", "another", "gone", "kept"}[d.choose(4)])
+		}
+		return []string{k.Dirty, k.Versions, k.Clock, k.Digests("a"), k.Epoch}, args
+	case "others", "slots":
+		return d.someKeys(), []string{"10000", "f1", "f2"}
 	case "pick":
 		if d.choose(2) == 0 {
 			return []string{k.Parked}, append([]string{"get"}, d.someKeys()...)
@@ -355,7 +365,7 @@ func (d *duel) otherArguments(name string) (keys, args []string) {
 	case "member":
 		return []string{k.Members}, []string{"m" + fmt.Sprint(d.choose(3)), []string{"", "{}", `{"x":1}`}[d.choose(3)], []string{"-1", "60000000"}[d.choose(2)]}
 	case "status":
-		return append([]string{k.Dirty, k.Parked, k.Epoch, k.Changed, k.Deleted, k.Control, k.Members}, d.aside()...), nil
+		return append([]string{k.Dirty, k.Parked, k.Epoch, k.Changed, k.Deleted, k.Control, k.Members, k.Versions}, d.aside()...), nil
 	}
 	panic("no arguments for " + name)
 }
@@ -452,12 +462,18 @@ func canonical(name string, args []string, reply any) string {
 	}
 	out := slices.Clone(list)
 	switch {
-	case name == "page" && len(out) == 7:
+	case name == "page" && len(out) == 8:
 		out[4] = sortedPairs(out[4])
-	case name == "status" && len(out) == 9:
+	case name == "status" && len(out) == 10:
 		out[6], out[7] = sortedPairs(out[6]), sortedPairs(out[7])
 	case (name == "fields" || name == "member") && len(out) == 2:
 		out[1] = sortedPairs(out[1])
+	case name == "control":
+		out[2] = sortedPairs(out[2])
+	case name == "others":
+		for i := range out {
+			out[i] = sortedPairs(out[i])
+		}
 	case name == "walk" && len(out) == 3:
 		out[2] = sortedTexts(out[2])
 	case name == "read" && args[0] == "set":
@@ -560,7 +576,7 @@ func (d *duel) fight(n int) string {
 func allScripts() map[string]*script.Script {
 	all := make(map[string]*script.Script)
 	for name := range models {
-		all[name] = script.New(scriptText(name))
+		all[name] = script.New(anyScriptText(name))
 	}
 	return all
 }
@@ -633,9 +649,9 @@ func TestModelsFindPlants(t *testing.T) {
 		{"hold", "(redis.call('HGET', KEYS[3], ARGV[i]) or '') == ARGV[i + 1]", "true"},
 		{"hold", "'NX', since", "since"},
 		{"unhold", "redis.call('ZADD', KEYS[1], marks[i + 1], marks[i])", "redis.call('ZADD', KEYS[1], 1, marks[i])"},
-		{"intake", "mark(deleted[i], gone(deleted[i], true) and 'D' or 'U')", "mark(deleted[i], 'D')"},
+		{"intake", "mark(deleted[i], operation(deleted[i], true))", "mark(deleted[i], 'D')"},
 		{"intake", "redis.call('SREM', KEYS[4], deleted[i])", ""},
-		{"intake", "string.sub(redis.call('HGET', KEYS[2], key) or '', -1) == 'D'", "false"},
+		{"intake", "string.find(redis.call('HGET', KEYS[2], key) or '', 'D')", "false"},
 		{"mark", "'NX', version, key", "version, key"},
 		{"mark", "redis.call('SET', KEYS[4], version)", ""},
 		{"mark", "if deleted and", "if ARGV[1] == 'D' and"},
@@ -652,13 +668,16 @@ func TestModelsFindPlants(t *testing.T) {
 		{"read", "left = left - 16 - #last[2][i]", ""},
 		{"entries", "return 0", "return 1"},
 		{"entries", "math.min(steps, 2 * step)", "steps"},
-		{"digest", "redis.call('HSET', KEYS[4], key, now)", ""},
+		{"digest", "redis.call('HSET', KEYS[4], key, digest)", ""},
 		{"digest", "redis.call('HDEL', KEYS[4], key)", ""},
 		{"digest", "string.sub(mark, -1) == 'D'", "false"},
-		{"digest", "redis.pcall('EXISTS', key) ~= 0", "true"},
+		{"digest", "mark and '?' .. seen or seen", "seen"},
+		{"written", "(mark or '') == ARGV[i + 1]", "true"},
+		{"written", "stored ~= '?' .. written", "false"},
+		{"written", "redis.call('GET', KEYS[5]) ~= ARGV[1]", "false"},
 		{"epoch", ">= tonumber", "> tonumber"},
 		{"epoch", "math.huge", "0"},
-		{"database", "ARGV[2] ~= '1'", "true"},
+		{"control", "fits and #ARGV or 0", "#ARGV"},
 		{"control", "redis.call('HDEL', KEYS[1], ARGV[i])", ""},
 		{"pick", "redis.call('HGET', KEYS[1], ARGV[i]) == ARGV[i + 1]", "true"},
 		{"marked", "or redis.call('ZSCORE', KEYS[1], key)", ""},
@@ -668,7 +687,7 @@ func TestModelsFindPlants(t *testing.T) {
 		{"status", "return redis.call('ZRANGE', key, 0, 0", "return redis.call('ZRANGE', key, -1, -1"},
 		{"walk", "'MATCH', ARGV[2]", "'MATCH', '*'"},
 	} {
-		text := scriptText(plant.name)
+		text := anyScriptText(plant.name)
 		if !strings.Contains(text, plant.old) {
 			t.Errorf("%s.lua does not have %q any more", plant.name, plant.old)
 			continue

@@ -47,11 +47,26 @@ const (
 )
 
 // simSink is one worker's connection to the database.
-type simSink struct{ slot *slot }
+type simSink struct {
+	world *world
+	slot  *slot
+}
 
 var _ Sink = simSink{}
 
 func (s simSink) Check(context.Context) error { return nil }
+
+func (s simSink) Identity(context.Context) (string, error) { return "sim", nil }
+
+// forgetsClaim is what a worker knows without the claim in the database.
+const forgetsClaim flaw = "the database does not tell that the job was claimed before"
+
+func (s simSink) Current(context.Context, string) (sqlfence.Row, error) {
+	if s.world.flaw == forgetsClaim {
+		return sqlfence.Row{}, nil
+	}
+	return sqlfence.Row{Epoch: s.world.db.epoch}, nil
+}
 
 func (s simSink) Class(err error) Class {
 	var refused *refusal
@@ -130,9 +145,6 @@ func (t *simTerm) Write(_ context.Context, number int64, rows []Row) error {
 	changes := make([]change, len(rows))
 	for i := range rows {
 		changes[i] = change{rows[i], t.slot.reads[rows[i].mark.key]}
-		if rows[i].mark.isDelete() {
-			changes[i].state = w.marks[rows[i].mark.key+" "+rows[i].mark.version]
-		}
 	}
 	inOrder := slices.IsSortedFunc(rows, func(a, b Row) int {
 		return cmp.Or(cmp.Compare(a.route.rank, b.route.rank), cmp.Compare(a.Key[0].(int64), b.Key[0].(int64)))
@@ -244,7 +256,7 @@ func (db *simDB) apply(version int64, changes []change) (map[string]simRow, erro
 	rows := maps.Clone(db.rows)
 	for i := range changes {
 		row := &changes[i].row
-		if db.broken[row.Mapping.Table] {
+		if db.broken[row.Mapping.Table] || row.Mapping.Table == wrongTable {
 			return nil, &TableError{row.Mapping.Table, &refusal{BadSchema, "no such column"}}
 		}
 		if err := db.applyRow(rows, row, version); err != nil {

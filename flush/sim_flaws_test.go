@@ -8,7 +8,7 @@ func TestSimulationFindsFlaws(t *testing.T) {
 	t.Parallel()
 	for _, f := range []flaw{
 		popBeforeWrite, ackWithoutCompare, noFence, fenceBefore, replyBeforeCommit, perKeyCounter,
-		holdWithoutCompare, advanceBeforeCommit, intakeNotAtomic, markNotAtomic,
+		holdWithoutCompare, advanceBeforeCommit, intakeNotAtomic, markNotAtomic, digestOfScanOnly, scanTrustsMark, forgetsClaim,
 	} {
 		t.Run(string(f), func(t *testing.T) {
 			w := simulate(t, 1, 10_000, f, make(census))

@@ -16,6 +16,7 @@ func bubbles(t *testing.T, n int, run func(w *world)) {
 	for seed := range uint64(n) {
 		synctest.Test(t, func(t *testing.T) {
 			w := newWorld(first+seed, "")
+			w.scans, w.edits, w.empties = false, false, false
 			run(w)
 			for _, s := range append(w.slots, w.operator) {
 				w.crash(s)

@@ -37,18 +37,26 @@ func newWorld(seed uint64, f flaw) *world {
 		}
 	}
 	batch := 1 + w.rng.IntN(4)
-	w.admin = w.newEngine(nil, 0)
+	w.admin = w.newEngine(nil, 0, simMappings)
 	w.operator = &slot{world: w, name: "operator"}
-	w.operator.engine = w.newEngine(w.operator, batch)
+	w.operator.engine = w.newEngine(w.operator, batch, simMappings)
 	for i := range 3 {
 		s := &slot{world: w, name: fmt.Sprint("worker-", i)}
-		s.engine = w.newEngine(s, batch)
+		s.engine = w.newEngine(s, batch, simMappings)
 		w.slots = append(w.slots, s)
 	}
 	w.lossy = w.rng.IntN(5) == 0
 	chosen := w.rng.Perm(len(simMappings))[:1+w.rng.IntN(3)]
 	if w.retries = !w.lossy && w.rng.IntN(6) == 0; w.retries {
 		chosen = []int{4} // entries of streams wait and are parked one by one
+	}
+	switch w.rng.IntN(6) {
+	case 0:
+		w.scans, w.retries, chosen = true, false, []int{2}
+	case 1:
+		w.edits = true
+	case 2:
+		w.empties = true
 	}
 	keys := 2
 	if w.lossy {
@@ -67,12 +75,12 @@ func newWorld(seed uint64, f flaw) *world {
 	return w
 }
 
-func (w *world) newEngine(s *slot, batch int) *Engine {
-	cfg := Config{Job: "sim", Mappings: simMappings, Batch: batch, Interval: 100 * time.Millisecond, MaxParked: 1, Label: "sim"}
+func (w *world) newEngine(s *slot, batch int, mappings []Mapping) *Engine {
+	cfg := Config{Job: "sim", Mappings: mappings, Batch: batch, Interval: 100 * time.Millisecond, MaxParked: 1, Label: "sim"}
 	if s != nil {
 		cfg.Logger = slog.New(simLog{s})
 	}
-	e, err := New(&simConn{w, s}, simSink{s}, cfg)
+	e, err := New(&simConn{w, s}, simSink{w, s}, cfg)
 	if err != nil {
 		panic(err) // the test's own mappings are valid
 	}
@@ -86,6 +94,8 @@ func (w *world) addTruth(m *Mapping, id int) {
 	}
 	t := &truth{key: key, mapping: m, states: []state{{absent: true}}}
 	switch n := w.rng.IntN(8); {
+	case w.scans:
+		t.unmarked = true
 	case n < 3:
 		t.bySets = true
 	case n == 3 && m.Missing != Park: // with two ways to mark, the test can't know whether a missing key was deleted
@@ -101,8 +111,11 @@ func (w *world) addTruth(m *Mapping, id int) {
 // flushed.
 func (w *world) run() {
 	w.elect(w.slots[0])
-	steps := 20 + w.rng.IntN(60)
-	if w.lossy {
+	for w.rng.IntN(4) > 0 || (w.seed%4 > 0 && w.redis.keys[w.keys.Control].size() < 2) { // mostly, faults begin after the start
+		w.goOn()
+	}
+	steps := 30 + w.rng.IntN(90)
+	if w.lossy || w.edits || w.empties {
 		steps *= 2
 	}
 	for range steps {
@@ -128,6 +141,10 @@ func (w *world) act() {
 		n = 99 // let one term work for some time
 	}
 	switch {
+	case w.scans && n < 5:
+		_, _ = w.admin.Scan(context.Background(), "text")
+	case w.empties && n < 2:
+		w.emptyOrAccept()
 	case n < 22:
 		w.produce(w.truths[w.rng.IntN(len(w.truths))])
 	case n < 26:
@@ -275,7 +292,7 @@ func (w *world) elsewhere() {
 		w.note("-", "broken tables", fmt.Sprint(w.db.broken, " refuses ", !w.db.takes))
 	case 3:
 		if w.db.locked == nil && w.rng.IntN(3) == 0 {
-			w.db.epoch = max(0, w.db.epoch-2)
+			w.db.epoch = max(min(1, w.db.epoch), w.db.epoch-2)
 			w.note("-", "the database counts from a backup on", w.db.epoch)
 			break
 		}
@@ -350,6 +367,9 @@ func (w *world) drop() {
 func (w *world) produce(t *truth) {
 	w.counter++
 	n := strconv.Itoa(w.counter)
+	if w.scans {
+		n = strconv.Itoa(w.rng.IntN(2)) // a like, and an unlike
+	}
 	switch w.rng.IntN(16) {
 	case 0:
 		n = "x"
@@ -450,7 +470,12 @@ func (w *world) drain() {
 	w.note("-", "THE END OF FAULTS", nil)
 	clear(w.db.broken)
 	w.resumeAll()
-	scanned := false
+	w.mendFile()
+	w.acceptLoss()
+	// One scan is enough, whatever the workers are doing.
+	if _, err := w.admin.Scan(context.Background(), "text"); err != nil {
+		w.fail("the last scan: %v", err)
+	}
 	for range 5000 {
 		ready := w.ready()
 		switch {
@@ -466,9 +491,6 @@ func (w *world) drain() {
 			w.electAnother()
 		case len(w.late) > 0:
 			w.runLate()
-		case w.idle() && !scanned:
-			_, _ = w.admin.Scan(context.Background(), "text")
-			scanned = true
 		case w.idle():
 			w.checkEnd()
 			return
@@ -510,15 +532,10 @@ func (w *world) led() bool {
 	return false
 }
 
-// idle reports whether all work is done.
+// idle reports whether the status says that all work is done.
 func (w *world) idle() bool {
-	k := w.keys
-	for _, key := range append([]string{k.Dirty, k.Changed, k.Deleted}, w.admin.aside()...) {
-		if w.redis.keys[key].size() > 0 {
-			return false
-		}
-	}
-	return !w.isPaused() && !w.operator.running
+	s, err := w.admin.Status(context.Background())
+	return err == nil && s.Dirty == 0 && s.Pauses == nil && s.Emptied == nil && !w.operator.running
 }
 
 // A census counts the events of many schedules.
@@ -529,6 +546,7 @@ var counted = []string{
 	"claims", "commits", "write is fenced", "logs: key parked", "logs: mapping paused; its changes are kept", "hold", "ack", "advance",
 	"crashes", "stops for a while", "Redis restarts", "rewind", "time passes", "the database counts from a backup on",
 	"logs: the database's epoch is behind; raised", "the clock of Redis goes back",
+	"written", "Redis is emptied", "the file is edited",
 }
 
 func (c census) add(w *world) {
@@ -572,18 +590,6 @@ func fromEnv(name string, otherwise int) int {
 		return n
 	}
 	return otherwise
-}
-
-// TestSimulationAgain repeats schedules that have failed in long runs.
-func TestSimulationAgain(t *testing.T) {
-	t.Parallel()
-	for _, seed := range []uint64{
-		712184236, // an entry that was written stayed parked: the acknowledgement that parked it ran late
-	} {
-		if w := simulate(t, seed, 1, "", make(census)); w != nil {
-			t.Errorf("%s", w)
-		}
-	}
 }
 
 // TestSimulation runs as many schedules as LOCKKEEPER_SIM_SCHEDULES says, from the seed

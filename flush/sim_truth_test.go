@@ -52,6 +52,7 @@ type truth struct {
 	states    []state // in the first one the key does not exist
 	committed int     // the state that the database has; 0 also before the first commit
 	dropped   int     // how many states there were when an operator dropped the parked key
+	lostFrom  int     // the first state after Redis was emptied
 	entries   []*entryTruth
 }
 
@@ -164,6 +165,9 @@ func textOfSet(o *object) string {
 func (w *world) checkRow(c *change) {
 	key := c.row.mark.key
 	t := w.byKey[key]
+	if w.emptied && c.state >= t.lostFrom {
+		w.fail("HARMED: %s is written from an emptied Redis, and no operator has accepted that", key)
+	}
 	if c.row.entry != "" {
 		w.checkEntry(t, c.row.entry)
 		return
@@ -304,13 +308,10 @@ func (w *world) checkParkedEntry(s *slot, t *truth, id string) {
 }
 
 func (w *world) checkParked(s *slot, t *truth, version, why string) {
-	if s.lateNow {
+	if r, _ := s.engine.route(t.key); s.lateNow || r == nil {
 		return
 	}
 	of := &t.states[s.reads[t.key]]
-	if strings.HasSuffix(version, opDelete) {
-		of = &t.states[w.marks[t.key+" "+version]]
-	}
 	// A key that is in the set of deleted keys by now is parked for a moment. A deleted key that an operator
 	// has retried is parked again.
 	missing := of.absent && (!of.recorded || of.idle || t.bySets || w.touched[t.key+" "+version]) && t.mapping.Missing == Park
@@ -322,7 +323,7 @@ func (w *world) checkParked(s *slot, t *truth, version, why string) {
 // checkEnd compares everything after all work is done.
 func (w *world) checkEnd() {
 	k := w.keys
-	for _, key := range append([]string{k.Dirty, k.Versions, k.Changed, k.Deleted}, w.admin.aside()...) {
+	for _, key := range append([]string{k.Dirty, k.Versions, k.Changed, k.Deleted, k.Held(wrongTable)}, w.admin.aside()...) {
 		if o := w.redis.keys[key]; o.size() > 0 {
 			w.fail("at the end %s has %v%v%v", key, o.hash, o.set, o.zset)
 		}

@@ -13,6 +13,7 @@ import (
 	"testing/synctest"
 
 	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
 
@@ -55,6 +56,10 @@ type world struct {
 	ticks    int
 	retries  bool // operators mostly retry parked keys
 	lossy    bool // few keys, and many requests are lost, or come late
+	scans    bool // no key is marked, values return, and the operator scans all the time
+	edits    bool // workers start with edited mappings
+	empties  bool // Redis is emptied from time to time
+	emptied  bool // and the operator has not decided yet
 	failure  string
 	finished bool // there are no more faults
 }
@@ -213,6 +218,7 @@ func (c *simConn) call(s *scripted, keys, args []string, run func() (any, error)
 // writers are the scripts that can do harm if they run late.
 var writers = map[string]bool{
 	"ack": true, "advance": true, "hold": true, "unhold": true, "control": true, "intake": true, "touch": true, "epoch": true,
+	"digest": true, "written": true,
 }
 
 // execute runs a script, and checks its effects.
@@ -247,8 +253,9 @@ func (w *world) execute(s *slot, name string, keys, args []string, run func() (a
 				w.fail("%s has a mark without a version, and nobody makes such", names[i])
 			}
 			mark := names[i].(string) + " " + version
-			c := parseControl(reply.([]any)[4])
-			may := c["pause"] == "" && c["step-down"] != formatInt(s.epoch) && c["pause:"+w.byKey[names[i].(string)].mapping.Table] == ""
+			c := ledger.ParseControl(nil, reply.([]any)[4]).Fields
+			route, _ := s.engine.route(names[i].(string))
+			may := c["pause"] == "" && c["step-down"] != formatInt(s.epoch) && route != nil && c["pause:"+route.Table] == ""
 			// If the mark was read before, its key may be in the batch that is being written.
 			if _, before := s.paged[mark]; !before || args[0] == "0" || may {
 				s.paged[mark] = may
@@ -312,7 +319,7 @@ func (w *world) snapshot() shot {
 	if o := w.redis.keys[w.keys.Cursors]; o != nil {
 		s.cursors = maps.Clone(o.hash)
 	}
-	for _, set := range w.admin.aside() {
+	for _, set := range append(w.admin.aside(), w.keys.Held(wrongTable)) {
 		if o := w.redis.keys[set]; o != nil {
 			s.aside[set] = maps.Clone(o.zset)
 		}
@@ -383,6 +390,9 @@ var _ sqlfence.Holder = simHolder{}
 // elect starts a term in a slot that has none. The terms of other slots go on, because these processes
 // do not know about it yet.
 func (w *world) elect(s *slot) {
+	if w.edits {
+		s.engine = w.newEngine(s, s.engine.cfg.Batch, w.editedMappings())
+	}
 	w.fences++
 	s.fence = w.fences
 	w.note(s.name, "elected", s.fence)

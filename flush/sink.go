@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
 
@@ -98,36 +99,35 @@ func errorCode(s Sink, err error) string {
 // this process is wrong, or the database is new. See Config.AdoptDatabase.
 var ErrOtherDatabase = errors.New("flush: this is another database than the one that the job was flushed into")
 
-const fieldDatabase = "database" // of control: the identity of the database
-
 // An identifier is a Sink that can tell its database from others.
 type identifier interface {
 	Identity(ctx context.Context) (string, error)
 }
 
-// claimDatabase makes sure that the job has one database. Processes with the same mappings
-// and different databases would write in turns, and each database would lack changes.
-func (e *Engine) claimDatabase(ctx context.Context) error {
-	sink, ok := e.sink.(identifier)
+// bindDatabase makes sure that the job has one database. Processes with the same mappings
+// and different databases would write in turns, and each database would lack changes. It begins
+// a hold if the database knows the job and Redis does not.
+func (e *Engine) bindDatabase(ctx context.Context, sink Sink) (ledger.Control, error) {
+	database, ok := sink.(identifier)
 	if !ok {
-		return nil
+		return e.ledger.ReadControl(ctx)
 	}
-	ours, err := sink.Identity(ctx)
+	ours, err := database.Identity(ctx)
 	if err != nil {
-		return err
+		return ledger.Control{}, err
 	}
-	adopt := ""
-	if e.cfg.AdoptDatabase {
-		adopt = "1"
-	}
-	known, err := e.eval(ctx, databaseScript, []string{e.keys.Control}, ours, adopt)
+	claimed, err := e.wasClaimed(ctx, sink)
 	if err != nil {
-		return err
+		return ledger.Control{}, err
 	}
-	return sameDatabase(known, ours)
+	c, err := e.ledger.BindDatabase(ctx, ours, claimed, e.cfg.AdoptDatabase)
+	if err != nil {
+		return c, err
+	}
+	return c, sameDatabase(c.Database(), ours)
 }
 
-// checkDatabase is claimDatabase for a standby. It writes nothing.
+// checkDatabase checks for a standby that the job has no other database. It writes nothing.
 func (e *Engine) checkDatabase(ctx context.Context) error {
 	sink, ok := e.sink.(identifier)
 	if !ok || e.cfg.AdoptDatabase {
@@ -137,19 +137,15 @@ func (e *Engine) checkDatabase(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	reply, err := e.eval(ctx, pickScript, []string{e.keys.Control}, "get", fieldDatabase)
+	c, err := e.ledger.ReadControl(ctx)
 	if err != nil {
 		return nil // without Redis, no process is elected either
 	}
-	known, ok := reply.([]any)
-	if !ok || len(known) != 1 || known[0] == nil {
-		return nil
-	}
-	return sameDatabase(known[0], ours)
+	return sameDatabase(c.Database(), ours)
 }
 
-func sameDatabase(known any, ours string) error {
-	if known == ours {
+func sameDatabase(known, ours string) error {
+	if known == ours || known == "" {
 		return nil
 	}
 	return fmt.Errorf("%w: that was %v, this is %s", ErrOtherDatabase, known, ours)

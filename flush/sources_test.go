@@ -412,6 +412,7 @@ func TestScan(t *testing.T) {
 		if err := w.rdb.FlushAll(t.Context()).Err(); err != nil {
 			t.Fatal(err)
 		}
+		w.acceptEmpty()
 		for _, m := range w.cfg.Mappings {
 			scan(m.Table, flush.ScanResult{})
 		}

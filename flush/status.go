@@ -13,6 +13,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
 
@@ -29,6 +30,12 @@ type Status struct {
 	Members  []Member      // the processes, the active one first
 	Config   string        // of this engine's mappings, as in Member; to an observer, that of the newest process
 	StepDown int64         // the epoch that was last asked to end
+
+	Stranded int      // of the dirty keys, those that were put aside for a table that this engine does not have
+	Emptied  *Emptied // nil unless the job holds because Redis has lost its data
+	Loading  bool     // a load keeps the workers from writing
+
+	scanRequest int64
 }
 
 // A Held says how many changes of a mapping are put aside, because it is or was paused.
@@ -41,13 +48,13 @@ type Held struct {
 // Status reads the state of the job, in one round trip. Any process may call it.
 func (e *Engine) Status(ctx context.Context) (Status, error) {
 	k := e.keys
-	keys := append([]string{k.Dirty, k.Parked, k.Epoch, k.Changed, k.Deleted, k.Control, k.Members}, e.aside()...)
+	keys := append([]string{k.Dirty, k.Parked, k.Epoch, k.Changed, k.Deleted, k.Control, k.Members, k.Versions}, e.aside()...)
 	reply, err := e.eval(ctx, statusScript, keys)
 	if err != nil {
 		return Status{}, err
 	}
 	v, ok := reply.([]any)
-	if !ok || len(v) != 9 {
+	if !ok || len(v) != 10 {
 		return Status{}, unexpected(reply)
 	}
 	now := number(v[0])
@@ -57,17 +64,21 @@ func (e *Engine) Status(ctx context.Context) (Status, error) {
 		}
 		return 0
 	}
-	c := parseControl(v[6])
+	c := ledger.ParseControl(v[0], v[6])
 	s := Status{
 		Dirty:    int(number(v[1]) + number(v[5])),
 		Oldest:   age(v[2]),
 		Unaged:   int(number(v[5])),
 		Parked:   int(number(v[3])),
 		Epoch:    number(v[4]),
-		Pauses:   c.pauses(),
+		Pauses:   pausesOf(c),
 		Members:  parseMembers(v[7], now),
 		Config:   e.configHash(),
-		StepDown: number(c[fieldStepDown]),
+		StepDown: number(c.Fields[fieldStepDown]),
+		Emptied:  emptiedOf(c),
+		Loading:  c.IsLoading(),
+
+		scanRequest: c.ScanRequest(),
 	}
 	if e.observes && len(s.Members) > 0 {
 		s.Config = slices.MaxFunc(s.Members, func(a, b Member) int { return a.Started.Compare(b.Started) }).Config
@@ -87,6 +98,8 @@ func (e *Engine) Status(ctx context.Context) (Status, error) {
 			s.Held = append(s.Held, Held{e.routes[i/2-1].Table, n, oldest})
 		}
 	}
+	s.Stranded = max(0, int(number(v[9]))-(s.Dirty-s.Unaged))
+	s.Dirty += s.Stranded
 	return s, nil
 }
 
@@ -119,6 +132,12 @@ type Member struct {
 	Refused  int           `json:"refused"`            // its writes and acknowledgements that came after a newer claim
 	Scans    []ScanResult  `json:"scans,omitempty"`    // the last scan of each mapping
 	Age      time.Duration `json:"-"`                  // of this report
+
+	// ScanDelays has the table of each mapping with a scan, and how long a successful scan of it has been due.
+	ScanDelays map[string]time.Duration `json:"scan_delays,omitempty"`
+
+	// ScanRequest is the number of the last request for a scan that Scans answers, see Engine.AwaitScans.
+	ScanRequest int64 `json:"scan_request,omitempty"`
 }
 
 // self has the state of an engine's own process, and the last reports of the others.
@@ -127,7 +146,8 @@ type self struct {
 	me      Member
 	refused bool // Redis refused a request of the last term
 	others  []Member
-	kick    chan struct{} // asks for a report at once
+	scanDue map[string]time.Time // by table; empty for a standby
+	kick    chan struct{}        // asks for a report at once
 }
 
 func (s *self) change(f func(m *Member)) {
@@ -141,7 +161,14 @@ func (s *self) change(f func(m *Member)) {
 }
 
 // lead notes that a term began, or with 0 that it is over.
-func (s *self) lead(epoch int64) { s.change(func(m *Member) { m.Epoch = epoch }) }
+func (s *self) lead(epoch int64) {
+	s.change(func(m *Member) {
+		m.Epoch, s.scanDue = epoch, make(map[string]time.Time)
+		if epoch != 0 { // the scans of an earlier term are no evidence for this one
+			m.Scans, m.ScanRequest = nil, 0
+		}
+	})
+}
 
 // stored adds the counts of a batch.
 func (s *self) stored(stats Stats) {
@@ -159,7 +186,7 @@ func (s *self) passed(err error) {
 	case err == nil:
 		s.me.LastPass = time.Now().UTC().Truncate(time.Millisecond)
 		return
-	case errors.Is(err, ErrPaused): // the status shows the pause already
+	case errors.Is(err, ErrPaused), errors.Is(err, errLoadClaimed): // the status shows these already
 		return
 	}
 	s.me.Trouble, s.refused = err.Error(), isRefusal(err)
@@ -184,7 +211,7 @@ func (s *self) standbyIsReady() bool {
 func (e *Engine) check(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, checkEvery)
 	defer cancel()
-	err := e.locate(ctx)
+	err := e.checkCluster(ctx)
 	if err == nil {
 		err = e.sink.Check(ctx)
 	}
@@ -240,6 +267,13 @@ func (e *Engine) reportAlways(ctx context.Context) (stop func()) {
 func (e *Engine) report(ctx context.Context, leaves bool) error {
 	e.self.mu.Lock()
 	me := e.self.me
+	me.ScanDelays = make(map[string]time.Duration)
+	for _, r := range e.scannedRoutes() {
+		me.ScanDelays[r.Table] = 0
+	}
+	for table, due := range e.self.scanDue {
+		me.ScanDelays[table] = max(0, time.Since(due))
+	}
 	e.self.mu.Unlock()
 	text := ""
 	if !leaves {
@@ -290,8 +324,10 @@ func parseMembers(reply any, nowMicros int64) []Member {
 func isFenced(err error) bool { return errors.Is(err, sqlfence.ErrFenced) }
 
 // configHash returns the same text for engines with the same mappings.
-func (e *Engine) configHash() string {
-	text, err := json.Marshal(e.cfg.Mappings)
+func (e *Engine) configHash() string { return hashOf(e.cfg.Mappings...) }
+
+func hashOf(mappings ...Mapping) string {
+	text, err := json.Marshal(mappings)
 	if err != nil {
 		return "" // a mapping can always be encoded
 	}

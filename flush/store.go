@@ -14,7 +14,7 @@ import (
 // store writes a batch. After the commit, confirm removes its marks.
 func (s *Session) store(ctx context.Context, b *batch) (*receipt, error) {
 	e := s.engine
-	for table := range b.control.pausedTables() {
+	for table := range pausedTables(b.control) {
 		s.paused[table] = true // besides those that this pass has paused since the batch was read
 	}
 	if err := s.count(ctx, b); err != nil {

@@ -6,10 +6,13 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"slices"
 	"strconv"
 	"strings"
 
 	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
+	"github.com/lockkeeper/lockkeeper/flush/internal/source"
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
@@ -25,6 +28,9 @@ const (
 // values returns the values of keys in the form of the scripts: of the first key, and of
 // the next ones until they have most bytes.
 func (e *Engine) values(ctx context.Context, r *route, keys []string, most int) ([]any, error) {
+	if err := e.locate(ctx); err != nil {
+		return nil, err
+	}
 	read := e.someValues
 	if r.source() == Streams {
 		read = e.someEntries
@@ -42,6 +48,27 @@ func (e *Engine) values(ctx context.Context, r *route, keys []string, most int) 
 		values = append(values, some...)
 	}
 	return values, nil
+}
+
+// readOtherFields reads the other fields of the hashes that lack a mapped one.
+func (e *Engine) readOtherFields(ctx context.Context, r *route, keys []pending, values []any) error {
+	if r.source() != Hashes {
+		return nil
+	}
+	var names []string
+	var sparse []*pending
+	for i, v := range values {
+		if fields, _ := v.([]any); slices.Contains(fields, nil) {
+			names, sparse = append(names, keys[i].mark.key), append(sparse, &keys[i])
+		}
+	}
+	others, err := askBySlot(e.layout, names, keyItself, func(names []string) ([][]string, error) {
+		return source.OtherFields(ctx, e.eval, names, r.sources)
+	})
+	for i := range others {
+		sparse[i].others = others[i]
+	}
+	return err
 }
 
 // someValues reads the values of the first keys with one request.
@@ -292,7 +319,7 @@ func (r *route) takeEntries(p pending, reply []any, b *batch) {
 		list, _ := pair[1].([]any)
 		t.last = id
 		child, err := r.child(func(name string) (string, bool) { return entryField(id, list, name) })
-		if err != nil {
+		if err = cmp.Or(r.checkEntrySpelling(id, list), err); err != nil {
 			park := r.park(p.mark, err.column, "%s", err.reason)
 			park.Entry = id
 			b.parks = append(b.parks, park)
@@ -304,6 +331,23 @@ func (r *route) takeEntries(p pending, reply []any, b *batch) {
 		b.later++
 	}
 	b.tails = append(b.tails, t)
+}
+
+// checkEntrySpelling is checkSpelling for an entry of a stream.
+func (r *route) checkEntrySpelling(id string, list []any) *badValue {
+	isThere := func(i int) bool {
+		_, there := entryField(id, list, r.sources[i])
+		return there
+	}
+	return r.checkSpelling(isThere, func(field string, noneFound bool) error {
+		var others []string
+		for pair := range slices.Chunk(script.Texts(list), 2) {
+			if len(pair) == 2 && !slices.Contains(r.sources, pair[0]) {
+				others = append(others, pair...)
+			}
+		}
+		return rows.CheckMissingField(field, others, noneFound)
+	})
 }
 
 // entryField returns a field of an entry: the first one, if several have this name.

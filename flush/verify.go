@@ -216,11 +216,16 @@ func (v *verifier) tellUnreadable(ctx context.Context) error {
 	keys := make([]string, len(v.unreadable))
 	for i, p := range v.unreadable {
 		keys[i] = p.mark.key
-		v.note(Difference{Key: keys[i], Table: v.route.Table, Column: p.Column, Redis: "no value for a row: " + p.Reason, Database: "not compared"})
+		v.note(p.difference())
 	}
 	v.found.Unreadable += len(keys)
 	v.unreadable = nil
 	return v.repair(ctx, keys)
+}
+
+// difference describes a key whose value can't become a row.
+func (p *parked) difference() Difference {
+	return Difference{Key: p.mark.key, Table: p.Table, Column: p.Column, Redis: "no value for a row: " + p.Reason, Database: "not compared"}
 }
 
 // note keeps some of the differences.
@@ -278,7 +283,7 @@ func (v *verifier) comparable(keys []string, states []keyState) []pending {
 			v.unreadable = append(v.unreadable, *bad)
 			continue
 		}
-		reads = append(reads, pending{mark{key: key}, id})
+		reads = append(reads, pending{mark: mark{key: key}, key: id})
 	}
 	return reads
 }

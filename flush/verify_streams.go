@@ -25,7 +25,7 @@ func (v *verifier) compareStream(ctx context.Context, key string) error {
 	var list []Difference
 	for range looks {
 		var err error
-		if first, list, err = v.readStream(ctx, pending{mark{key: key}, id}); err != nil {
+		if first, list, err = v.readStream(ctx, pending{mark: mark{key: key}, key: id}); err != nil {
 			return err
 		}
 		if first == "" {

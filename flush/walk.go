@@ -35,18 +35,11 @@ type walker struct {
 // walk goes through all keys once, and calls f with the keys of some mappings: up to chunkSize keys of
 // one mapping at a time. It may pass a key twice. It misses no key that exists during the whole walk.
 func (e *Engine) walk(ctx context.Context, routes []*route, f func(r *route, keys []string, share float64) error) error {
-	if err := e.locate(ctx); err != nil {
-		return err
-	}
 	w := &walker{engine: e, routes: routes, found: make(map[*route][]string, len(routes)), f: f}
 	for _, r := range routes {
 		w.found[r] = nil
 	}
-	read := w.server
-	if e.layout.state.Load() == layoutCluster {
-		read = w.cluster
-	}
-	if err := read(ctx, globOf(routes)); err != nil {
+	if err := w.eachKey(ctx, globOf(routes), w.take); err != nil {
 		return err
 	}
 	return w.rest()
@@ -105,7 +98,18 @@ func (w *walker) rest() error {
 	return nil
 }
 
-func (w *walker) server(ctx context.Context, glob string) error {
+// eachKey calls take with all keys that match a pattern.
+func (w *walker) eachKey(ctx context.Context, glob string, take func(key string) error) error {
+	if err := w.engine.locate(ctx); err != nil {
+		return err
+	}
+	if w.engine.layout.state.Load() == layoutCluster {
+		return w.cluster(ctx, glob, take)
+	}
+	return w.server(ctx, glob, take)
+}
+
+func (w *walker) server(ctx context.Context, glob string, take func(key string) error) error {
 	for cursor, slots := "0", 0; ; {
 		reply, err := w.engine.eval(ctx, walkScript, nil, cursor, glob, formatInt(walkSlots))
 		if err != nil {
@@ -124,7 +128,7 @@ func (w *walker) server(ctx context.Context, glob string) error {
 		keys, _ := v[2].([]any)
 		for _, k := range keys {
 			key, _ := k.(string)
-			if err := w.take(key); err != nil {
+			if err := take(key); err != nil {
 				return err
 			}
 		}
@@ -135,7 +139,7 @@ func (w *walker) server(ctx context.Context, glob string) error {
 }
 
 // cluster goes through the keys of all primaries. It can't tell how much is left.
-func (w *walker) cluster(ctx context.Context, glob string) error {
+func (w *walker) cluster(ctx context.Context, glob string, take func(key string) error) error {
 	conn, err := w.engine.clusterConn()
 	if err != nil {
 		return err
@@ -145,7 +149,7 @@ func (w *walker) cluster(ctx context.Context, glob string) error {
 		if err != nil {
 			return fmt.Errorf("flush: job %q: Redis: %w", w.engine.cfg.Job, err)
 		}
-		if err := w.take(key); err != nil {
+		if err := take(key); err != nil {
 			return err
 		}
 	}

@@ -14,21 +14,24 @@ local function mark(key, op)
   redis.call('HSET', KEYS[2], key, version .. op)
   redis.call('ZADD', KEYS[1], 'NX', version, key)
 end
--- gone reports whether a key was deleted, and is not just missing. For a key on another server of a cluster, EXISTS
--- returns an error, and the key counts as existing.
-local function gone(key, said)
-  return redis.pcall('EXISTS', key) == 0
-    and (said or string.sub(redis.call('HGET', KEYS[2], key) or '', -1) == 'D')
+-- operation returns D for a key that was deleted, and is not just missing. Some servers refuse to look at a key that is not
+-- in KEYS. Then DU leaves it to the worker to find out whether the key exists; released versions read that as U.
+local function operation(key, said)
+  if not said and not string.find(redis.call('HGET', KEYS[2], key) or '', 'D') then
+    return 'U'
+  end
+  local exists = redis.pcall('EXISTS', key)
+  return (exists == 1 and 'U') or (exists == 0 and 'D') or 'DU'
 end
 local deleted = redis.call('SPOP', KEYS[5], ARGV[1])
 for i = 1, #deleted do
   redis.call('SREM', KEYS[4], deleted[i])
-  mark(deleted[i], gone(deleted[i], true) and 'D' or 'U')
+  mark(deleted[i], operation(deleted[i], true))
 end
 local changed = redis.call('SPOP', KEYS[4], ARGV[1])
 for i = 1, #changed do
   local said = redis.call('SREM', KEYS[5], changed[i]) == 1
-  mark(changed[i], gone(changed[i], said) and 'D' or 'U')
+  mark(changed[i], operation(changed[i], said))
 end
 if #deleted + #changed > 0 then
   redis.call('SET', KEYS[3], string.format('%.0f', last))

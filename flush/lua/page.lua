@@ -3,7 +3,8 @@
 -- KEYS:    1 dirty  2 versions  3 changed  4 deleted  5 parked  6 control  7.. where marks are put aside
 -- ARGV:    1 how many of the first keys to leave out, because they are being written  2 how many to return
 -- Returns: {us, members of changed and deleted, of parked, {members of each of 7..}, {control field, value, ...},
---          {key, ...}, {version or nil, ...}}; a version is nil for a key that was marked without one
+--          {key, ...}, {version or nil, ...}, how many more keys have a version than 1 has}; a version is nil for a key that
+--          was marked without one
 local t = redis.call('TIME')
 local aside = {}
 for i = 7, #KEYS do
@@ -21,5 +22,6 @@ return {
   aside,
   redis.call('HGETALL', KEYS[6]),
   keys,
-  versions
+  versions,
+  redis.call('HLEN', KEYS[2]) - redis.call('ZCARD', KEYS[1])
 }

@@ -68,7 +68,7 @@ for i = 1, #KEYS do
   local ok, value = pcall(readers[kind], KEYS[i])
   if not ok then
     value = redis.call('TYPE', KEYS[i])['ok']
-    if value == kind then
+    if value == kind or value == 'none' then
       return redis.error_reply('ERR the key ' .. KEYS[i] .. ' could not be read as a ' .. kind)
     end
   elseif type(value) == 'table' then

@@ -5,7 +5,8 @@
 --          as deleted if it does not exist. For keys on other servers of a cluster, instead of data keys: each key, 1 if it
 --          exists or 0, and then the same
 -- Returns: how many were marked
--- Keeps:   an existing mark stays as it is, so a recorded delete does not become a new value.
+-- Keeps:   an existing mark keeps its version, so a recorded delete does not become a new value. It is in dirty afterwards,
+--          wherever it was put aside.
 local t = redis.call('TIME')
 local us = tonumber(t[1]) * 1000000 + tonumber(t[2])
 local last = tonumber(redis.call('GET', KEYS[3]) or 0) or 0
@@ -15,7 +16,10 @@ local function touch(key, there, op)
   if op == 'd' and there then
     op = 'u'
   end
-  if fits and redis.call('HEXISTS', KEYS[2], key) == 0 and not redis.call('ZSCORE', KEYS[1], key) then
+  local mark = redis.call('HGET', KEYS[2], key)
+  if mark then
+    redis.call('ZADD', KEYS[1], 'NX', string.match(mark, '^%d+') or 0, key)
+  elseif fits and not redis.call('ZSCORE', KEYS[1], key) then
     last = math.max(us, last + 1)
     local version = string.format('%.0f', last)
     redis.call('HSET', KEYS[2], key, version .. string.upper(op))

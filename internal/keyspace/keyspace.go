@@ -14,7 +14,7 @@ var besides = []struct {
 	{regexp.MustCompile(`:lk-fence$`), "string"},
 	{regexp.MustCompile(`:lk-line$`), "zset"},
 	{regexp.MustCompile(`:lk-places$`), "hash"},
-	{regexp.MustCompile(`:lk-server$`), "string"},
+	{regexp.MustCompile(`:lk-(server|witness)$`), "string"},
 	{regexp.MustCompile(`actions\}?:lk-actions$`), "zset"},
 	{regexp.MustCompile(`^flush:\{[^{}]+\}:(dirty|waiting|held:.*)$`), "zset"},
 	{regexp.MustCompile(`^flush:\{[^{}]+\}:(versions|parked|cursors|digests:.*|control|members)$`), "hash"},

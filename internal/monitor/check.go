@@ -61,13 +61,13 @@ func (s *Schedule) verdict(concerns func(State) bool) Verdict {
 // DefaultMaxAge is how long a change may wait before a check fails, unless the caller says otherwise.
 const DefaultMaxAge = time.Minute
 
-// Check reports whether a job is well. It fails if a change waits for longer than maxAge, or if a
+// Check reports whether a job is well. It fails if a change or a scan waits for longer than maxAge, or if a
 // person has to do something. Until then, a paused job is well.
 func (s *Flush) Check(maxAge time.Duration) Verdict {
 	if i := slices.IndexFunc(s.States, func(state State) bool { return state.Fails }); i >= 0 {
 		return Verdict{false, s.States[i].Line()}
 	}
-	if s.oldest() > maxAge {
+	if _, overdue := s.overdueScan(); max(s.oldest(), overdue) > maxAge {
 		return Verdict{false, fmt.Sprintf("%s; the limit is %s", s.States[0].Line(), text.Duration(maxAge))}
 	}
 	return Verdict{true, s.States[0].Line()}

@@ -31,6 +31,10 @@ type Flush struct {
 	Rates         *Rates         `json:"rates,omitempty"` // missing at the first look
 	At            time.Time      `json:"at"`              // by the clock of the reader's machine
 
+	Stranded int            `json:"stranded,omitempty"` // dirty keys that were put aside for a table that no mapping has
+	Emptied  *flush.Emptied `json:"emptied,omitempty"`  // the job holds, because Redis has lost its data
+	Loading  bool           `json:"loading,omitempty"`  // flush load keeps the workers from writing
+
 	of     Origin
 	inLine int // processes that wait for the lock
 }
@@ -73,6 +77,8 @@ type FlushProcess struct {
 	Total         flush.Stats        `json:"total"`        // the sum of its passes
 	Refused       int                `json:"refused"`
 	Scans         []flush.ScanResult `json:"scans,omitempty"`
+
+	scanDelays map[string]time.Duration // see flush.Member
 }
 
 // The roles of a process.
@@ -100,6 +106,9 @@ func NewFlush(of Origin, job string, s flush.Status, lock lockkeeper.State, now 
 		Pauses:        []FlushPause{},
 		Processes:     []FlushProcess{},
 		At:            now.UTC().Truncate(time.Millisecond),
+		Stranded:      s.Stranded,
+		Emptied:       s.Emptied,
+		Loading:       s.Loading,
 		of:            of,
 	}
 	for _, h := range s.Held {
@@ -149,6 +158,7 @@ func newFlushProcess(m *flush.Member, s *flush.Status) FlushProcess {
 		Total:         m.Total,
 		Refused:       m.Refused,
 		Scans:         m.Scans,
+		scanDelays:    m.ScanDelays,
 	}
 	switch {
 	case m.Age > SilentAfter:

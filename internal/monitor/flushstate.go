@@ -3,6 +3,8 @@ package monitor
 import (
 	"cmp"
 	"fmt"
+	"maps"
+	"slices"
 	"strings"
 	"time"
 
@@ -13,6 +15,8 @@ import (
 
 // The states that only a flush has, the most urgent first.
 const (
+	StateEmptied     = "REDIS EMPTIED"
+	StateLoading     = "LOADING"
 	StatePaused      = "PAUSED"
 	StateDatabase    = "WAITING FOR DATABASE"
 	StateRedis       = "WAITING FOR REDIS"
@@ -20,8 +24,11 @@ const (
 	StateInactive    = "NO ACTIVE PROCESS"
 	StateMapping     = "MAPPING PAUSED"
 	StateScan        = "SCAN REFUSED"
+	StateScanFailed  = "SCAN FAILED"
+	StateStranded    = "STRANDED KEYS"
 	StateParked      = "PARKED KEYS"
 	StateBehind      = "CATCHING UP"
+	StateScanning    = "SCANNING"
 	StateNotReady    = "STANDBY NOT READY"
 	StateUnreachable = "NO ANSWER FROM REDIS" // with --watch only
 )
@@ -33,7 +40,8 @@ const behindAfter = 5 * time.Second
 func (s *Flush) Judge() {
 	s.States = nil
 	for _, check := range []func() *State{
-		s.isForeign, s.isPaused, s.isInactive, s.isTroubled, s.hasPausedMapping, s.hasRefusedScan, s.hasParked, s.isBehind, s.hasOtherConfig, s.hasUnreadyStandby,
+		s.isEmptied, s.isLoading, s.isForeign, s.isPaused, s.isInactive, s.isTroubled, s.hasPausedMapping, s.hasRefusedScan,
+		s.hasFailedScan, s.hasStranded, s.hasParked, s.isBehind, s.awaitsScan, s.awaitsReport, s.hasOtherConfig, s.hasUnreadyStandby,
 	} {
 		if state := check(); state != nil {
 			s.States = append(s.States, *state)
@@ -51,7 +59,12 @@ func (s *Flush) progress() string {
 	if s.Dirty > 0 {
 		return fmt.Sprintf("flushing; the oldest change waits for %s", s.Age())
 	}
-	if w := s.Worker(); w != nil && w.Total.Keys == 0 {
+	w := s.Worker()
+	if w != nil && len(w.Scans) > 0 {
+		oldest := slices.MinFunc(w.Scans, func(a, b flush.ScanResult) int { return a.At.Compare(b.At) })
+		return fmt.Sprintf("everything is flushed, as of the scan %s ago", text.Duration(max(0, s.At.Sub(oldest.At))))
+	}
+	if w != nil && w.Total.Keys == 0 {
 		return fmt.Sprintf("nothing waits, and %s has reported no flushed key yet (for keys that existed before: %s)", w.Label, s.of.Command("resync"))
 	}
 	return "everything is flushed"
@@ -69,6 +82,38 @@ func (s *Flush) Age() string {
 }
 
 func (s *Flush) oldest() time.Duration { return text.FromSeconds(s.OldestSeconds) }
+
+func (s *Flush) isEmptied() *State {
+	if s.Emptied == nil {
+		return nil
+	}
+	what := fmt.Sprintf("Redis has lost the job's data (noticed at %s), and the job changes no row until you decide", s.Emptied.Since.Format(time.RFC3339))
+	if loaded := s.Emptied.Loaded; len(loaded) > 0 {
+		what += "; loaded so far: " + strings.Join(loaded, ", ")
+	}
+	return newFailure(StateEmptied, what, WaysOutOfHold(s.of.Command))
+}
+
+// WaysOutOfHold names the two commands that end the hold of a job whose data Redis has lost.
+func WaysOutOfHold(command func(verb string) string) string {
+	return fmt.Sprintf("fill Redis from the rows: %s; or let new keys replace their rows: %s", command("load"), command("resume --accept-empty"))
+}
+
+func (s *Flush) isLoading() *State {
+	if !s.Loading {
+		return nil
+	}
+	return newState(StateLoading, "flush load fills Redis from the rows, and the workers wait for it; "+s.waiting(), "")
+}
+
+// awaitsReport returns a state if the holder of the lock has given no evidence of its work. The processes of a
+// program with its own loop report nothing, but they claim an epoch.
+func (s *Flush) awaitsReport() *State {
+	if s.Active == nil || s.Worker() != nil || len(s.States) > 0 || (len(s.Processes) == 0 && s.Epoch > 0) {
+		return nil
+	}
+	return newState(StateInactive, fmt.Sprintf("%s has the lock, but has not reported that it works; %s", s.Active.Label, s.waiting()), "")
+}
 
 func (s *Flush) isForeign() *State {
 	if s.Active == nil || !s.Active.Foreign {
@@ -186,6 +231,59 @@ func (s *Flush) hasRefusedScan() *State {
 		}
 	}
 	return nil
+}
+
+func (s *Flush) hasFailedScan() *State {
+	w := s.Worker()
+	if w == nil {
+		return nil
+	}
+	for _, scan := range w.Scans {
+		if scan.Trouble != "" {
+			_, do := trouble(scan.Trouble)
+			return newFailure(StateScanFailed, fmt.Sprintf("changes of the table %s may not arrive; %s says: %s", scan.Table, w.Label, text.Line(scan.Trouble)), do)
+		}
+	}
+	return nil
+}
+
+// overdueScan returns the table that lacks a recent scan for longest, and for how long, or "". A scan may
+// take twice as long as the one before.
+func (s *Flush) overdueScan() (table string, overdue time.Duration) {
+	w := s.Worker()
+	if w == nil || s.Emptied != nil || s.Loading {
+		return "", 0
+	}
+	for _, name := range slices.Sorted(maps.Keys(w.scanDelays)) {
+		delay := w.scanDelays[name]
+		if i := slices.IndexFunc(w.Scans, func(scan flush.ScanResult) bool { return scan.Table == name }); i >= 0 {
+			if delay <= 2*w.Scans[i].Took+behindAfter || w.Scans[i].Trouble != "" {
+				continue
+			}
+		}
+		if table == "" || delay > overdue {
+			table, overdue = name, delay
+		}
+	}
+	return table, overdue
+}
+
+func (s *Flush) awaitsScan() *State {
+	table, overdue := s.overdueScan()
+	if table == "" {
+		return nil
+	}
+	return newState(StateScanning, fmt.Sprintf("the scan of the table %s has been due for %s, and has not ended yet", table, text.Duration(overdue)), "")
+}
+
+// hasStranded returns a state for marks that no mapping of the reader's file would flush. A reader without a
+// file learns of a table only some time after its marks were put aside.
+func (s *Flush) hasStranded() *State {
+	if s.Stranded == 0 || s.of.file == "" {
+		return nil
+	}
+	return newFailure(StateStranded, text.Count(s.Stranded, "key was", "keys were")+" put aside for a table that the file does not have",
+		"an active process of this version with this file brings them back")
 }
 
 func (s *Flush) hasParked() *State {

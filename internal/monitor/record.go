@@ -205,7 +205,7 @@ func (r *record) takeStates(o *Overview, isFirst bool) {
 	}
 	for _, f := range o.Flushes {
 		state := f.States[0]
-		if state.Name == StateBehind {
+		if state.Name == StateBehind || state.Name == StateScanning {
 			state = State{Name: StateOK}
 		}
 		take(subject{"flush", f.Job, ""}, state.Name, f.happened(state))

@@ -3,6 +3,7 @@ package operate
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -30,6 +31,9 @@ func (f *Flush) Now(ctx context.Context) (string, error) {
 	if err != nil {
 		return "", err
 	}
+	if s.Emptied != nil {
+		return "", f.HoldError()
+	}
 	if p := PauseOf(s, ""); p != nil {
 		return "", refuse("%s is paused %s: nothing is flushed until %s", f.Job, monitor.PausedBy(p.By, p.Since, time.Since(p.Since)), f.Command("resume"))
 	}
@@ -40,6 +44,27 @@ func (f *Flush) Now(ctx context.Context) (string, error) {
 		return "", f.explain(err)
 	}
 	return fmt.Sprintf("%s is asked for a pass; %s", nameOf(lock), text.Count(s.Dirty, "key waits", "keys wait")), nil
+}
+
+// HoldError returns the refusal for a job that holds, with the ways to end the hold.
+func (f *Flush) HoldError() error {
+	return refuse("Redis has lost the data of %s, and the job changes no row until you decide; %s", f.Job, monitor.WaysOutOfHold(f.Command))
+}
+
+// AcceptEmpty ends the hold of a job whose data Redis has lost, and the pause of the job.
+func (f *Flush) AcceptEmpty(ctx context.Context) (string, error) {
+	s, _, err := f.Look(ctx)
+	if err != nil {
+		return "", err
+	}
+	if err := errors.Join(f.Engine.AcceptEmpty(ctx), f.Engine.Resume(ctx, ""), f.Engine.Now(ctx)); err != nil {
+		return "", f.explain(err)
+	}
+	said := f.Job + " goes on with what Redis has now: keys that the application writes replace their rows"
+	if s.Emptied == nil {
+		said += "; no process had reported a loss"
+	}
+	return said, nil
 }
 
 // PauseOf returns the pause of the job, or of the mapping of a table, or nil.
@@ -96,6 +121,9 @@ func (f *Flush) Resume(ctx context.Context, table string) (string, error) {
 	}
 	if err := f.Engine.Resume(ctx, table); err != nil {
 		return "", f.explain(err)
+	}
+	if s.Emptied != nil {
+		return "", refuse("%s has no pause now, but %s", f.part(table), f.HoldError())
 	}
 	said := f.part(table) + " goes on"
 	if PauseOf(s, table) == nil {

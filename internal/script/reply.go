@@ -34,6 +34,26 @@ func Number(reply any) int64 {
 	return 0
 }
 
+// Bools reads a list of n numbers that are 1 or 0. It returns false for a reply of another length.
+func Bools(reply any, n int) ([]bool, bool) {
+	list, _ := reply.([]any)
+	bools := make([]bool, len(list))
+	for i := range list {
+		bools[i] = Number(list[i]) == 1
+	}
+	return bools, len(list) == n
+}
+
+// Texts reads a list of texts. Any other element is "".
+func Texts(reply any) []string {
+	list, _ := reply.([]any)
+	texts := make([]string, len(list))
+	for i := range list {
+		texts[i], _ = list[i].(string)
+	}
+	return texts
+}
+
 // ValueMark begins the value of every lock that Lockkeeper holds: its name and version.
 const ValueMark = "lk1:"
 

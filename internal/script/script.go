@@ -15,6 +15,9 @@ type Runner interface {
 	Eval(ctx context.Context, src string, keys, args []string) (any, error)
 }
 
+// An Eval runs a script on a connection that the caller has chosen.
+type Eval func(ctx context.Context, s *Script, keys []string, args ...string) (any, error)
+
 // An ErrorLine is an error of the server, as one line that begins with its code.
 type ErrorLine interface {
 	error

@@ -30,6 +30,19 @@ groups:
         annotations:
           summary: The oldest change of {{ $labels.name }} waits for {{ $value | humanizeDuration }}
           description: "See what keeps it: lockkeeper flush status -f FILE"
+      - alert: LockkeeperRedisEmptied
+        expr: lockkeeper_flush_emptied == 1
+        labels: {severity: critical}
+        annotations:
+          summary: Redis has lost the data of {{ $labels.name }}, and the job changes no row until you decide
+          description: "Fill Redis from the rows: lockkeeper flush load -f FILE. Or let new keys replace their rows: lockkeeper flush resume --accept-empty -f FILE"
+      - alert: LockkeeperScanFailing
+        expr: lockkeeper_flush_scan_failing == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: A scan of {{ $labels.name }} fails, so changes may not reach the database
+          description: "See the reason: lockkeeper flush status -f FILE"
       - alert: LockkeeperKeysParked
         expr: lockkeeper_flush_parked_keys > 0
         labels: {severity: warning}

@@ -43,11 +43,12 @@ type fit struct {
 	size  int  // how many bytes a key of fixed length has; the server fills up shorter ones
 	trims bool // the column is a key of the type CHAR, which has no spaces at its end
 
-	text bool   // PostgreSQL: values are sent as texts
-	read bool   // values are read as texts, because a driver would change them
-	cast string // PostgreSQL: the type to which values are cast
-	has  string // PostgreSQL: SQL for whether that type has the key v, if it may lack it
-	utc  bool   // PostgreSQL: the column has no time zone
+	text  bool   // PostgreSQL: values are sent as texts
+	read  bool   // values are read as texts, because a driver would change them
+	cast  string // PostgreSQL: the type to which values are cast
+	has   string // PostgreSQL: SQL for whether that type has the key v, if it may lack it
+	utc   bool   // PostgreSQL: the column has no time zone
+	money bool   // PostgreSQL: a number is read from a column of the type money, without the currency
 
 	form    form     // MySQL: the form in which values are sent or read
 	labels  []string // MySQL: the labels of an ENUM or SET

@@ -225,17 +225,20 @@ func (s mysql) keysText(p *plan, after int) string {
 			key[i] = "CONCAT(" + key[i] + ")"
 		}
 	}
-	text := s.beginStatement(p, "SELECT") + "DISTINCT " + list(key) + " FROM " + p.name
+	text := s.beginStatement(p, "SELECT") + "DISTINCT " + list(key) + " FROM " + p.name + p.whereKeyed()
 	for i := range after {
 		word := " OR "
 		if i == 0 {
-			word = " WHERE "
+			word = " AND ("
 		}
 		text += word + "("
 		for _, same := range key[:i] {
 			text += same + " = ? AND "
 		}
 		text += key[i] + " > ?)"
+	}
+	if after > 0 {
+		text += ")"
 	}
 	return text + " ORDER BY " + list(key) + " LIMIT ?"
 }

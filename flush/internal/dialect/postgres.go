@@ -210,13 +210,13 @@ func (s postgres) keys(ctx context.Context, q Queryer, p *plan, after []any, lim
 func (s postgres) keysText(p *plan, after int) string {
 	parent := p.table.Parent
 	key := p.name + "." + strings.Join(p.key(parent), ", "+p.name+".")
-	text := "SELECT " + list(s.selected(p, parent)) + " FROM " + p.name
+	text := "SELECT " + list(s.selected(p, parent)) + " FROM " + p.name + p.whereKeyed()
 	if after > 0 {
 		values := make([]string, after)
 		for i := range values {
 			values[i] = p.fits[i].convert(s.param(p, i))
 		}
-		text += " WHERE (" + key + ") > (" + list(values) + ")"
+		text += " AND (" + key + ") > (" + list(values) + ")"
 	}
 	return text + " GROUP BY " + key + " ORDER BY " + key + " LIMIT $" + strconv.Itoa(after+1) + "::bigint"
 }
@@ -226,6 +226,9 @@ func (postgres) selected(p *plan, width int) []string {
 	columns := make([]string, width)
 	for i := range columns {
 		columns[i] = p.name + "." + p.names[i]
+		if p.fits[i].money {
+			columns[i] += "::numeric"
+		}
 		if p.fits[i].read {
 			columns[i] += "::text"
 		}

@@ -47,6 +47,7 @@ func alike(ctx context.Context, s server, q Queryer, p *plan) (name string) {
 
 func (s postgres) fit(t value.Type, c *foundColumn, inKey bool) (f fit, instead string) {
 	f, instead = s.conversion(t, c, inKey)
+	f.money = c.base == "money" && isNumber(t.Kind)
 	switch {
 	case c.base == "character varying":
 		_, f.max, _ = declared(c.full)

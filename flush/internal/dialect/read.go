@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
@@ -113,6 +114,12 @@ func (db *DB) Keys(ctx context.Context, q Queryer, t *Table, after []any, limit 
 		})
 	})
 	return out, err
+}
+
+// whereKeyed leaves out rows with NULL in the key, which a unique index allows. No key of Redis has such a row, and
+// no comparison would find the rows after it.
+func (p *plan) whereKeyed() string {
+	return " WHERE " + strings.Join(p.key(p.table.Parent), " IS NOT NULL AND ") + " IS NOT NULL"
 }
 
 // query calls take for each row.

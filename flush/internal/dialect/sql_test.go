@@ -149,8 +149,8 @@ func TestStatements(t *testing.T) {
 			{"exec", `DELETE FROM "t" WHERE "k" IN (?, ?)`, []any{"a", "b"}},
 			{"query", `SELECT "t"."k", "t"."n", "t"."u", "t"."at", "t"."ok", "t"."raw", "t"."d" FROM "t" WHERE (("k" = ? AND "n" = ?) OR ("k" = ? AND "n" = ?))`, []any{"a", int64(1), "b", int64(2)}},
 			{"query", `SELECT "t"."k", "t"."n", "t"."u", "t"."at", "t"."ok", "t"."raw", "t"."d" FROM "t" WHERE "k" IN (?, ?)`, []any{"a", "b"}},
-			{"query", `SELECT DISTINCT "k", "n" FROM "t" ORDER BY "k", "n" LIMIT ?`, []any{7}},
-			{"query", `SELECT DISTINCT "k", "n" FROM "t" WHERE ("k", "n") > (?, ?) ORDER BY "k", "n" LIMIT ?`, []any{"a", int64(1), 7}},
+			{"query", `SELECT DISTINCT "k", "n" FROM "t" WHERE "k" IS NOT NULL AND "n" IS NOT NULL ORDER BY "k", "n" LIMIT ?`, []any{7}},
+			{"query", `SELECT DISTINCT "k", "n" FROM "t" WHERE "k" IS NOT NULL AND "n" IS NOT NULL AND ("k", "n") > (?, ?) ORDER BY "k", "n" LIMIT ?`, []any{"a", int64(1), 7}},
 		},
 		sqlfence.Postgres: {
 			{"exec", `INSERT INTO "t" ("k", "n", "u", "at", "ok", "raw", "d", "lockkeeper_version")
@@ -161,8 +161,8 @@ ON CONFLICT ("k", "n") DO UPDATE SET "u" = EXCLUDED."u", "at" = EXCLUDED."at", "
 			{"exec", `DELETE FROM "t" WHERE "t"."k" = ANY ($1::text[])`, []any{`{"a","b"}`}},
 			{"query", `SELECT "t"."k", "t"."n", "t"."u", "t"."at", "t"."ok", "t"."raw", "t"."d" FROM "t", unnest($1::text[], $2::bigint[]) AS u("k", "n") WHERE "t"."k" = u."k" AND "t"."n" = u."n"`, []any{`{"a","b"}`, `{1,2}`}},
 			{"query", `SELECT "t"."k", "t"."n", "t"."u", "t"."at", "t"."ok", "t"."raw", "t"."d" FROM "t" WHERE "t"."k" = ANY ($1::text[])`, []any{`{"a","b"}`}},
-			{"query", `SELECT "t"."k", "t"."n" FROM "t" GROUP BY "t"."k", "t"."n" ORDER BY "t"."k", "t"."n" LIMIT $1::bigint`, []any{7}},
-			{"query", `SELECT "t"."k", "t"."n" FROM "t" WHERE ("t"."k", "t"."n") > ($1::text, $2::bigint) GROUP BY "t"."k", "t"."n" ORDER BY "t"."k", "t"."n" LIMIT $3::bigint`, []any{"a", "1", 7}},
+			{"query", `SELECT "t"."k", "t"."n" FROM "t" WHERE "k" IS NOT NULL AND "n" IS NOT NULL GROUP BY "t"."k", "t"."n" ORDER BY "t"."k", "t"."n" LIMIT $1::bigint`, []any{7}},
+			{"query", `SELECT "t"."k", "t"."n" FROM "t" WHERE "k" IS NOT NULL AND "n" IS NOT NULL AND ("t"."k", "t"."n") > ($1::text, $2::bigint) GROUP BY "t"."k", "t"."n" ORDER BY "t"."k", "t"."n" LIMIT $3::bigint`, []any{"a", "1", 7}},
 		},
 		sqlfence.MariaDB: {
 			{"exec", "INSERT INTO ~t~ (~k~, ~n~, ~u~, ~at~, ~ok~, ~raw~, ~d~, ~lockkeeper_version~) VALUES (?, ?, ?, ?, ?, ?, ?, ?), (?, ?, ?, ?, ?, ?, ?, ?) ON DUPLICATE KEY UPDATE ~u~ = VALUES(~u~), ~at~ = VALUES(~at~), ~ok~ = VALUES(~ok~), ~raw~ = VALUES(~raw~), ~d~ = VALUES(~d~), ~lockkeeper_version~ = IF(~t~.~k~ = VALUES(~k~) AND ~t~.~n~ = VALUES(~n~), VALUES(~lockkeeper_version~), 'the row of another key')", my},
@@ -170,8 +170,8 @@ ON CONFLICT ("k", "n") DO UPDATE SET "u" = EXCLUDED."u", "at" = EXCLUDED."at", "
 			{"exec", "DELETE FROM ~t~ WHERE ~k~ IN (?, ?)", []any{"a", "b"}},
 			{"query", "SELECT ~k~, ~n~, ~u~, ~at~, ~ok~, ~raw~, ~d~ FROM ~t~ WHERE ((~k~ = ? AND ~n~ = ?) OR (~k~ = ? AND ~n~ = ?))", []any{"a", int64(1), "b", int64(2)}},
 			{"query", "SELECT ~k~, ~n~, ~u~, ~at~, ~ok~, ~raw~, ~d~ FROM ~t~ WHERE ~k~ IN (?, ?)", []any{"a", "b"}},
-			{"query", "SELECT DISTINCT ~k~, ~n~ FROM ~t~ ORDER BY ~k~, ~n~ LIMIT ?", []any{7}},
-			{"query", "SELECT DISTINCT ~k~, ~n~ FROM ~t~ WHERE (~k~ > ?) OR (~k~ = ? AND ~n~ > ?) ORDER BY ~k~, ~n~ LIMIT ?", []any{"a", "a", int64(1), 7}},
+			{"query", "SELECT DISTINCT ~k~, ~n~ FROM ~t~ WHERE ~k~ IS NOT NULL AND ~n~ IS NOT NULL ORDER BY ~k~, ~n~ LIMIT ?", []any{7}},
+			{"query", "SELECT DISTINCT ~k~, ~n~ FROM ~t~ WHERE ~k~ IS NOT NULL AND ~n~ IS NOT NULL AND ((~k~ > ?) OR (~k~ = ? AND ~n~ > ?)) ORDER BY ~k~, ~n~ LIMIT ?", []any{"a", "a", int64(1), 7}},
 		},
 		sqlfence.MySQL: {
 			{"exec", "INSERT INTO ~t~ (~k~, ~n~, ~u~, ~at~, ~ok~, ~raw~, ~d~, ~lockkeeper_version~) VALUES (?, ?, ?, ?, ?, ?, ?, ?), (?, ?, ?, ?, ?, ?, ?, ?) AS lockkeeper_new ON DUPLICATE KEY UPDATE ~u~ = lockkeeper_new.~u~, ~at~ = lockkeeper_new.~at~, ~ok~ = lockkeeper_new.~ok~, ~raw~ = lockkeeper_new.~raw~, ~d~ = lockkeeper_new.~d~, ~lockkeeper_version~ = IF(~t~.~k~ = lockkeeper_new.~k~ AND ~t~.~n~ = lockkeeper_new.~n~, lockkeeper_new.~lockkeeper_version~, 'the row of another key')", my},

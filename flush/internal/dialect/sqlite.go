@@ -141,9 +141,9 @@ func (s sqlite) keys(ctx context.Context, q Queryer, p *plan, after []any, limit
 
 func (sqlite) keysText(p *plan, after int) string {
 	key := list(p.key(p.table.Parent))
-	text := "SELECT DISTINCT " + key + " FROM " + p.name
+	text := "SELECT DISTINCT " + key + " FROM " + p.name + p.whereKeyed()
 	if after > 0 {
-		text += " WHERE (" + key + ") > (" + repeated("?", after) + ")"
+		text += " AND (" + key + ") > (" + repeated("?", after) + ")"
 	}
 	return text + " ORDER BY " + key + " LIMIT ?"
 }

@@ -16,7 +16,7 @@ import (
 //   - a whole number that the database holds as a float, below 2 to the power of 53;
 //   - a decimal with another number of digits after the point, if it is the same number;
 //     a decimal that the database holds as a float, if it has at most 15 digits;
-//   - a timestamp without a zone as UTC, and a time.Time;
+//   - a timestamp without a zone as UTC, a day as its midnight, and a time.Time;
 //   - a UUID as 16 bytes.
 //
 // An error says that the database holds a value that Convert never returns for this type. Text
@@ -61,6 +61,9 @@ func (t Type) fromText(s string) (any, error) {
 	case Text:
 		return s, nil
 	case Timestamp:
+		if len(s) == len(time.DateOnly) {
+			s += "T00:00"
+		}
 		return toMoment(s)
 	case Decimal:
 		return t.toDecimal(s, roundNothing)
@@ -118,7 +121,7 @@ func (t Type) fromFloat(f float64) (any, error) {
 	switch t.Kind {
 	case Float64:
 		return f + 0, nil
-	case Int64, Uint64:
+	case Int64, Uint64, Bool:
 		if math.Abs(f) < 1<<53 {
 			return t.fromText(strconv.FormatFloat(f, 'f', -1, 64))
 		}

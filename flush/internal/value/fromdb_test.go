@@ -82,7 +82,8 @@ func TestFromDB(t *testing.T) {
 		{"bool", []byte{0}, false},
 		{"bool", []byte{2}, refused},
 		{"bool", "true", true},
-		{"bool", 1.0, refused},
+		{"bool", 1.0, true}, // MySQL returns the bits of a SET as a float
+		{"bool", 0.5, refused},
 		{"timestamp", at, at},
 		{"timestamp(ns)", at, at},
 		{"timestamp", at.In(east), at},

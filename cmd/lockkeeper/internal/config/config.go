@@ -31,15 +31,16 @@ type File struct {
 	TTL      time.Duration
 	Batch    int
 
-	// MaxParked is that of flush.Config.
-	MaxParked float64
+	// MaxParked and AcceptEmpty are those of flush.Config.
+	MaxParked   float64
+	AcceptEmpty bool
 
 	Mappings []flush.Mapping
 }
 
 // Flush returns the file as the config of an engine.
 func (f *File) Flush() flush.Config {
-	return flush.Config{Job: f.Job, Mappings: f.Mappings, Batch: f.Batch, Interval: f.Interval, MaxParked: f.MaxParked}
+	return flush.Config{Job: f.Job, Mappings: f.Mappings, Batch: f.Batch, Interval: f.Interval, MaxParked: f.MaxParked, AcceptEmpty: f.AcceptEmpty}
 }
 
 // Lines with which the outermost parts of files begin.
@@ -88,7 +89,7 @@ func Parse(text []byte, filename string, checks ...Check) (*File, error) {
 
 // document reads the outermost level.
 func (r *reader) document(f *File, root *node) {
-	o := r.object(root, "the file", "job", "database", "interval", "batch", "ttl", "max_parked", "mappings")
+	o := r.object(root, "the file", "job", "database", "interval", "batch", "ttl", "max_parked", "accept_empty", "mappings")
 	for name, e := range o {
 		switch name {
 		case "job":
@@ -107,6 +108,8 @@ func (r *reader) document(f *File, root *node) {
 			f.Batch = r.integer(e, 1, flush.MaxBatch)
 		case "max_parked":
 			f.MaxParked = r.share(e, leastParked)
+		case "accept_empty":
+			f.AcceptEmpty = r.boolean(e)
 		case "mappings":
 			r.mappings(f, e)
 		}

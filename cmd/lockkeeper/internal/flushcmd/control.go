@@ -73,24 +73,38 @@ func (c *console) pause(ctx context.Context, p flush.Pause) error {
 
 func resumeCommand(a *cli.App) *cobra.Command {
 	var table string
+	var acceptEmpty bool
 	c := &cobra.Command{
 		Use:   "resume -f FILE",
 		Short: "Go on after a pause",
 		Long: `End the pause of the job, or with --table that of one mapping, also if another user has
-paused it. A mapping that Lockkeeper has paused by itself is tried again.`,
+paused it. A mapping that Lockkeeper has paused by itself is tried again.
+
+If Redis has lost the job's data, the job holds, and resume alone exits with 1. flush load
+fills Redis from the rows. --accept-empty goes on without that: a counter that starts again
+at 1 then replaces the value in its row.`,
 		Example: `  lockkeeper flush resume -f players.yaml
   lockkeeper flush resume -f players.yaml --table player`,
 		RunE: func(c *cobra.Command, _ []string) error {
-			return onConsole(a, c, func(ctx context.Context, c *console) error { return c.resume(ctx, table) })
+			return onConsole(a, c, func(ctx context.Context, c *console) error { return c.resume(ctx, table, acceptEmpty) })
 		},
 	}
 	addTableFlag(c, &table, "resume only the mapping of this `table`")
+	c.Flags().BoolVar(&acceptEmpty, "accept-empty", false, "go on although Redis has lost the job's data, and let new keys replace their rows")
 	return c
 }
 
-func (c *console) resume(ctx context.Context, table string) error {
-	if err := c.CheckTable(table); err != nil {
-		return err
+func (c *console) resume(ctx context.Context, table string, acceptEmpty bool) error {
+	switch {
+	case acceptEmpty && table != "":
+		return cli.Usagef("--accept-empty is for the whole job: first load the tables that you need with %s, then leave out --table", c.Command("load --table TABLE"))
+	case acceptEmpty:
+		return c.say(c.operated().AcceptEmpty(ctx))
+	}
+	if unknown := c.CheckTable(table); unknown != nil { // a table can be paused, and then removed from the file
+		if s, _, err := c.status(ctx); err != nil || operate.PauseOf(s, table) == nil {
+			return unknown
+		}
 	}
 	return c.say(c.operated().Resume(ctx, table))
 }

@@ -2,7 +2,9 @@ package flushcmd
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -19,11 +21,12 @@ func drainCommand(a *cli.App) *cobra.Command {
 		Use:   "drain -f FILE",
 		Short: "Wait until every change is flushed",
 		Long: `Wait until no key waits to be flushed, and show the progress. The active process does the
-work, and makes no pauses meanwhile. Keys that are parked do not count: they can't be
-flushed.
+work, and makes no pauses meanwhile. Mappings with a scan are scanned first, so that all
+changes before the drain count. Keys that are parked do not count: they can't be flushed.
 
 Exits with 0 when nothing waits, with 75 when that takes longer than --timeout, and with
-1 at once if waiting is of no use: the job or a mapping is paused, or no process is active.`,
+1 at once if waiting is of no use: the job or a mapping is paused, Redis has lost the job's
+data, a scan fails, or no process is active.`,
 		Example: `  lockkeeper flush drain -f players.yaml
   lockkeeper flush drain -f players.yaml --timeout 1m`,
 		RunE: func(c *cobra.Command, _ []string) error {
@@ -43,6 +46,8 @@ type drainer struct {
 	oldest time.Duration
 	active time.Time // when a process was last seen to be active
 	asked  time.Time // when the active process was last asked for a pass
+
+	scanned bool // the scans have marked all earlier changes
 }
 
 func (c *console) drain(ctx context.Context, timeout time.Duration) error {
@@ -58,6 +63,9 @@ func (c *console) drain(ctx context.Context, timeout time.Duration) error {
 	parked, err := d.run(waiting)
 	d.bar.End()
 	left := fmt.Sprintf("%s, the oldest for %s", cli.Count(d.dirty, "key waits", "keys wait"), cli.FormatDuration(d.oldest))
+	if !d.scanned {
+		left = "the scan has not ended"
+	}
 	switch {
 	case ctx.Err() != nil:
 		return fmt.Errorf("interrupted: %s", left)
@@ -82,7 +90,15 @@ func (d *drainer) run(ctx context.Context) (parked int, err error) {
 			return 0, err
 		}
 		d.dirty, d.oldest, d.most = s.Dirty, s.Oldest, max(d.most, s.Dirty)
-		if s.Dirty == 0 {
+		switch {
+		case s.Emptied != nil && !d.AcceptEmpty:
+			return 0, fmt.Errorf("it can't be drained: %w", d.operated().HoldError())
+		case !d.scanned:
+			if err := d.awaitScans(ctx); err != nil {
+				return 0, err
+			}
+			continue
+		case s.Dirty == 0:
 			return s.Parked, nil
 		}
 		if err := d.hopeless(s, lock); err != nil {
@@ -98,6 +114,20 @@ func (d *drainer) run(ctx context.Context) (parked int, err error) {
 		if err := cli.Sleep(ctx, cli.PollInterval); err != nil {
 			return 0, err
 		}
+	}
+}
+
+// awaitScans waits for a scan of each mapping that has one. If a hold or a load prevents that, the caller
+// looks at the status again.
+func (d *drainer) awaitScans(ctx context.Context) error {
+	switch err := d.engine.AwaitScans(ctx); {
+	case errors.Is(err, flush.ErrPaused):
+		return cli.Sleep(ctx, cli.PollInterval)
+	case errors.Is(err, flush.ErrScanFailed):
+		return fmt.Errorf("it can't be drained: %s; see %s", cli.PlainLine(strings.TrimPrefix(err.Error(), "flush: ")), d.Command("status"))
+	default:
+		d.scanned, d.active = err == nil, time.Now()
+		return d.explain(err)
 	}
 }
 

@@ -24,7 +24,7 @@ func Command(a *cli.App) *cobra.Command {
 	for _, sub := range []*cobra.Command{
 		runCommand(a), checkCommand(a), migrateCommand(a), planCommand(a),
 		statusCommand(a), nowCommand(a), pauseCommand(a), resumeCommand(a),
-		drainCommand(a), stepDownCommand(a), verifyCommand(a), resyncCommand(a),
+		drainCommand(a), stepDownCommand(a), verifyCommand(a), resyncCommand(a), loadCommand(a),
 	} {
 		sub.Args = cli.NoArgs
 		cli.AddFileFlag(sub, "flush")
@@ -75,6 +75,7 @@ A file says which keys become which rows; this is players.yaml:
   Databases: sqlite:PATH, postgres://USER@HOST/DATABASE, mysql:// and mariadb:// likewise.
   Other settings of a file: interval: 1s, batch: 500, ttl: 10s, and max_parked: 5%. If a
   larger share of a mapping's keys than that can't be written, the mapping is paused.
+  With accept_empty: true the job goes on when Redis has lost its data; see flush load.
   Of a mapping:
     source   hash, string, json, set, list, zset or stream: what the keys are
     missing  keep, park or delete: the row of a key that disappeared without a recorded delete

@@ -27,17 +27,19 @@ func statusCommand(a *cli.App) *cobra.Command {
 is not flushed, how many keys wait or are parked, the pauses, the active process, and the
 processes that could take over. It asks Redis, and not the database.
 
-The first line begins with the most urgent state: OK, CATCHING UP, STANDBY NOT READY,
-CONFIGURATION DIFFERS, PARKED KEYS, SCAN REFUSED, MAPPING PAUSED, OTHER DATABASE, WAITING FOR
-DATABASE, WAITING FOR REDIS, NO ACTIVE PROCESS, HELD BY ANOTHER PROGRAM or PAUSED. The lines
-after it begin with "also", and have the others.
+The first line begins with the most urgent state: OK, SCANNING, CATCHING UP, STANDBY NOT READY,
+CONFIGURATION DIFFERS, PARKED KEYS, STRANDED KEYS, SCAN FAILED, SCAN REFUSED, MAPPING PAUSED,
+OTHER DATABASE, WAITING FOR DATABASE, WAITING FOR REDIS, NO ACTIVE PROCESS, HELD BY ANOTHER
+PROGRAM, PAUSED, LOADING or REDIS EMPTIED. The lines after it begin with "also", and have the
+others.
 
 --watch shows it again and again until Ctrl-C, with rates: every second in place on a
 terminal, every two seconds one below the other elsewhere.
 
---check prints only the line that matters most, and exits with 1 if a change waits for longer
-than --max-age, or if a person has to do something: no process is there, the database or Redis
-does not answer, a mapping is paused, a scan was refused, or keys are parked.`,
+--check prints only the line that matters most, and exits with 1 if a change or a scan waits
+for longer than --max-age, or if a person has to do something: no process is there, the database
+or Redis does not answer, Redis has lost the job's data, a mapping is paused, a scan has failed
+or was refused, or keys are parked.`,
 		Example: `  lockkeeper flush status -f players.yaml
   lockkeeper flush status -f players.yaml --watch
   lockkeeper flush status -f players.yaml --check --max-age 5m

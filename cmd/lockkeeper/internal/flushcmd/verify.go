@@ -28,7 +28,8 @@ func verifyCommand(a *cli.App) *cobra.Command {
 		Short: "Compare keys with their rows, and repair what differs",
 		Long: `Compare every key with its row, field by field, and look for rows whose key is not there;
 or with --sample only so many keys of each mapping, chosen at random. It can be done while
-the job works: a key that has changed and is not flushed yet is no difference.
+the job works: a marked key that is not flushed yet is no difference. With a scan, run
+flush drain first: a change that no scan has seen yet is a difference.
 
 --repair marks the keys that differ, for the active process to flush them. Rows without a
 key are left alone, since the key may have expired; --deletes 5% has them deleted, unless
@@ -93,12 +94,7 @@ func (c *console) verify(ctx context.Context, f *verifyFlags) error {
 	}
 	defer s.Close()
 	bar := c.NewGauge("verify", "compared", f.json)
-	sum, done := 0, make(map[string]int) // each table counts for itself
-	f.Progress = func(p flush.Progress) {
-		sum += p.Done - done[p.Table]
-		done[p.Table] = p.Done
-		bar.Report(sum, p.Share, p.Table)
-	}
+	f.Progress = progressOfTables(bar)
 	found, err := c.engine.Verify(ctx, s.SQL, f.VerifyOptions)
 	bar.End()
 	if err != nil {
@@ -123,16 +119,21 @@ func (c *console) verify(ctx context.Context, f *verifyFlags) error {
 	return err
 }
 
-// openReady opens the database of a verb that only reads, and wants its tables to be
-// there.
-func (c *console) openReady(ctx context.Context) (*flushfile.Sink, error) {
+// openExisting opens the database, and never makes a file.
+func (c *console) openExisting(ctx context.Context) (*flushfile.Sink, error) {
 	if err := c.NeedDatabase(); err != nil {
 		return nil, err
 	}
 	if err := c.CheckFile(); err != nil {
 		return nil, err
 	}
-	s, err := c.Open(ctx)
+	return c.Open(ctx)
+}
+
+// openReady opens the database of a verb that only reads, and wants its tables to be
+// there.
+func (c *console) openReady(ctx context.Context) (*flushfile.Sink, error) {
+	s, err := c.openExisting(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -171,15 +172,29 @@ func verifiedSoFar(found []flush.Verified) string {
 		cli.Count(sum.Keys, "key", "keys"), cli.Count(sum.Rows, "row", "rows"), sum.Differ, sum.Orphans, sum.Repaired)
 }
 
+func differenceLine(d flush.Difference) string {
+	at := d.Table
+	if d.Column != "" {
+		at += "." + cli.PlainLine(d.Column)
+	}
+	return fmt.Sprintf("%s  %s  Redis: %s  database: %s", cli.QuoteName(d.Key), at, cli.PlainLine(d.Redis), cli.PlainLine(d.Database))
+}
+
+// progressOfTables returns a function that shows the sum of the progress of all tables.
+func progressOfTables(bar *cli.Gauge) func(flush.Progress) {
+	sum, done := 0, make(map[string]int) // each table counts for itself
+	return func(p flush.Progress) {
+		sum += p.Done - done[p.Table]
+		done[p.Table] = p.Done
+		bar.Report(sum, p.Share, p.Table)
+	}
+}
+
 func printVerified(a *cli.App, f *verifyFlags, found []flush.Verified, left int) error {
 	var lines []string
 	for i := range found {
 		for _, d := range found[i].Differences {
-			at := d.Table
-			if d.Column != "" {
-				at += "." + cli.PlainLine(d.Column)
-			}
-			lines = append(lines, fmt.Sprintf("%s  %s  Redis: %s  database: %s", cli.QuoteName(d.Key), at, cli.PlainLine(d.Redis), cli.PlainLine(d.Database)))
+			lines = append(lines, differenceLine(d))
 		}
 		if shown := len(found[i].Differences); shown >= f.Differences && shown < found[i].Differ+found[i].Orphans {
 			lines = append(lines, fmt.Sprintf("and more of the table %s; --differences says how many are shown", found[i].Table))

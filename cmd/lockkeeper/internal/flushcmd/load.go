@@ -1,0 +1,162 @@
+package flushcmd
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"strconv"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
+	"github.com/lockkeeper/lockkeeper/flush"
+)
+
+func loadCommand(a *cli.App) *cobra.Command {
+	var o flush.LoadOptions
+	var asJSON bool
+	c := &cobra.Command{
+		Use:   "load -f FILE",
+		Short: "Fill Redis from the rows, after it has lost its data",
+		Long: `Create the keys that Redis lacks from the rows of the database. If Redis has lost the job's
+data, the job holds; it goes on when all its tables are loaded. The workers may run: they wait
+for the load. The load changes no row, and you can interrupt and repeat it.
+
+A key that exists and differs from its rows is reported, and needs --prefer:
+  database  the key gets the values of its rows, and loses what the application has written
+  redis     the key stays, and is flushed: a counter that began again at 1 replaces its row
+While the application runs, look with --dry-run first, and load once with --prefer: a second
+load also finds the keys that the application has changed since the first.
+
+Streams are left out. The rows do not have TTLs, unmapped fields, or the spelling of values.
+
+Exits with 0 if the tables are loaded, and with 1 if keys differ or can't be loaded.`,
+		Example: `  lockkeeper flush load -f players.yaml --dry-run
+  lockkeeper flush load -f players.yaml --prefer database
+  lockkeeper flush load -f players.yaml --table player --expire 24h --json`,
+		RunE: func(c *cobra.Command, _ []string) error {
+			return onConsole(a, c, func(ctx context.Context, c *console) error { return c.load(ctx, o, asJSON) })
+		},
+	}
+	addTableFlag(c, &o.Table, "load only the mapping of this `table`")
+	c.Flags().StringVar((*string)(&o.Prefer), "prefer", "", "the `side` that counts if a key differs from its rows: database or redis")
+	c.Flags().DurationVar(&o.Expire, "expire", 0, "give the loaded keys this TTL")
+	c.Flags().BoolVar(&o.DryRun, "dry-run", false, "show what would be done, and write nothing")
+	cli.AddJSONFlag(c, &asJSON)
+	return c
+}
+
+func (c *console) load(ctx context.Context, o flush.LoadOptions, asJSON bool) error {
+	if err := c.CheckTable(o.Table); err != nil {
+		return err
+	}
+	if err := o.Check(c.Mappings); err != nil {
+		return cli.Usagef("%s", strings.TrimPrefix(err.Error(), "flush: "))
+	}
+	s, err := c.openExisting(ctx)
+	if err != nil {
+		return err
+	}
+	defer s.Close()
+	if err := s.Check(ctx); err != nil {
+		return c.explain(err)
+	}
+	bar := c.NewGauge("load", "rows", asJSON)
+	o.Progress = progressOfTables(bar)
+	result, err := c.engine.Load(ctx, s.SQL, o)
+	bar.End()
+	sum := sumOfLoaded(result.Tables)
+	if errors.Is(err, flush.ErrLoadCutShort) {
+		return err
+	}
+	if err != nil {
+		return c.stopped(ctx, err, fmt.Sprintf("the load had read %s by then; you can repeat it", cli.Count(sum.Rows, "row", "rows")))
+	}
+	if asJSON {
+		err = cli.PrintJSON(c.Stdout, struct {
+			OK     bool `json:"ok"`
+			DryRun bool `json:"dry_run"`
+			flush.LoadResult
+		}{sum.IsComplete(), o.DryRun, result})
+	} else {
+		err = cli.PrintLines(c.Stdout, append(loadedLines(result.Tables), c.loadVerdict(result, o.DryRun)))
+	}
+	return cmp.Or(err, c.undecided(sum, result))
+}
+
+// sumOfLoaded adds up the numbers that the messages of a load need.
+func sumOfLoaded(tables []flush.Loaded) *flush.Loaded {
+	var sum flush.Loaded
+	for i := range tables {
+		t := &tables[i]
+		sum.Rows += t.Rows
+		sum.Created += t.Created
+		sum.Replaced += t.Replaced
+		sum.Differ += t.Differ
+		sum.Unloadable += t.Unloadable
+		sum.Refusal = cmp.Or(sum.Refusal, t.Refusal)
+	}
+	return &sum
+}
+
+func loadedLines(tables []flush.Loaded) []string {
+	var lines []string
+	for i := range tables {
+		t := &tables[i]
+		for _, d := range t.Differences {
+			lines = append(lines, differenceLine(d))
+		}
+		if more := t.Differ + t.Unloadable - len(t.Differences); more > 0 {
+			lines = append(lines, fmt.Sprintf("and %d more of the table %s", more, t.Table))
+		}
+		if t.Refusal != "" {
+			lines = append(lines, fmt.Sprintf("%s can't be loaded, because %s", t.Table, t.Refusal))
+		}
+	}
+	if lines != nil {
+		lines = append(lines, "")
+	}
+	return append(lines, cli.TableLines(func(row func(cells ...string)) {
+		row("TABLE", "ROWS", "CREATED", "SAME", "DIFFER", "REPLACED", "KEPT", "SKIPPED", "UNLOADABLE")
+		for i := range tables {
+			t := &tables[i]
+			cells := []string{t.Table}
+			for _, n := range []int{t.Rows, t.Created, t.Same, t.Differ, t.Replaced, t.Kept, t.Skipped, t.Unloadable} {
+				cells = append(cells, strconv.Itoa(n))
+			}
+			row(cells...)
+		}
+	})[1:]...)
+}
+
+func (c *console) loadVerdict(result flush.LoadResult, dryRun bool) string {
+	verdict, ends, holds := "the load has written %s", "; the hold of %s has ended", "; %s holds until these tables are loaded: %s"
+	if dryRun {
+		verdict, ends = "this was a dry run: a load would write %s", ", and end the hold of %s"
+	}
+	sum := sumOfLoaded(result.Tables)
+	verdict = fmt.Sprintf(verdict, cli.Count(sum.Created+sum.Replaced, "key", "keys"))
+	if result.HoldEnded {
+		verdict += fmt.Sprintf(ends, c.Job)
+	} else if result.Unloaded != nil {
+		verdict += fmt.Sprintf(holds, c.Job, strings.Join(result.Unloaded, ", "))
+	}
+	return verdict
+}
+
+// undecided returns what the operator still has to decide, or nil.
+func (c *console) undecided(sum *flush.Loaded, result flush.LoadResult) error {
+	switch {
+	case sum.Differ > 0:
+		return fmt.Errorf("%s: keep the rows with %s, or the keys with --prefer redis",
+			cli.Count(sum.Differ, "key differs from its rows", "keys differ from their rows"), c.Command("load --prefer database"))
+	case sum.IsComplete():
+		return nil
+	case result.Unloaded == nil:
+		return errors.New("some keys can't be loaded, see above: correct their rows or the mapping, or create them in another way")
+	}
+	return fmt.Errorf("some keys can't be loaded, see above: correct their rows or the mapping and load again, "+
+		"or create them in another way and then run %s", c.Command("resume --accept-empty"))
+}

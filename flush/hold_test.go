@@ -1,0 +1,128 @@
+package flush_test
+
+import (
+	"errors"
+	"fmt"
+	"testing"
+
+	"github.com/lockkeeper/lockkeeper/flush"
+	"github.com/lockkeeper/lockkeeper/internal/redistest"
+)
+
+func (w *world) acceptEmpty() {
+	w.t.Helper()
+	if err := w.engine(w.conn, nil).AcceptEmpty(w.t.Context()); err != nil {
+		w.t.Fatal(err)
+	}
+}
+
+// wantHold checks that a pass refuses to write, and that the status says why.
+func (w *world) wantHold(s *flush.Session) {
+	w.t.Helper()
+	if _, err := s.Pass(w.t.Context()); !errors.Is(err, flush.ErrEmptied) || !errors.Is(err, flush.ErrPaused) {
+		w.t.Fatalf("the pass returned %v, want ErrEmptied", err)
+	}
+	if status, err := w.engine(w.conn, nil).Status(w.t.Context()); err != nil || status.Emptied == nil || status.Pauses != nil {
+		w.t.Fatalf("the status is %+v, %v; want a hold and no pause", status, err)
+	}
+}
+
+// flushedAnn returns a world whose only row is "1 Ann 1000", and the term that has written it.
+func flushedAnn(t *testing.T, mappings ...flush.Mapping) (*world, *flush.Session) {
+	t.Helper()
+	w := newWorld(t, realRedis(t), mappings...)
+	s := w.session()
+	w.set("player:1", "name", "Ann", "points", "1000")
+	w.passOf(s)
+	return w, s
+}
+
+// emptyAndGoOn empties Redis, and writes as an application that knows nothing of that.
+func (w *world) emptyAndGoOn() {
+	w.do("FLUSHALL")
+	w.change("player:1", "HINCRBY", "points", "1")
+}
+
+func TestHoldOutlastsTermsAndResume(t *testing.T) {
+	t.Parallel()
+	w, _ := flushedAnn(t)
+	w.emptyAndGoOn()
+	w.wantHold(w.session())
+	if err := w.engine(w.conn, nil).Pause(t.Context(), flush.Pause{Reason: "a look"}); err != nil {
+		t.Fatal(err)
+	}
+	w.resume("")
+	s := w.session()
+	w.wantHold(s)
+	if w.do("HGET", w.keys().Control, "pause") == nil {
+		t.Error("a worker of a released version would find no pause")
+	}
+	w.rows(allPlayers, "1 Ann 1000")
+
+	w.acceptEmpty()
+	w.passOf(s)
+	w.rows(allPlayers, "1 - 1")
+	w.emptyAndGoOn() // the decision was for one loss only
+	w.wantHold(s)
+}
+
+func TestHoldWhenRedisIsEmptiedDuringABatch(t *testing.T) {
+	t.Parallel()
+	w, _ := flushedAnn(t)
+	w.set("player:1", "points", "1001")
+	conn := w.tap()
+	conn.before = func(s step, _ []string) error {
+		if s == read {
+			w.emptyAndGoOn()
+		}
+		return nil
+	}
+	w.wantHold(w.begin(w.engine(conn, nil)))
+	w.rows(allPlayers, "1 Ann 1000")
+}
+
+func TestAcceptEmptyInTheConfig(t *testing.T) {
+	t.Parallel()
+	w, _ := flushedAnn(t)
+	w.emptyAndGoOn()
+	w.cfg.AcceptEmpty = true
+	w.pass()
+	w.rows(allPlayers, "1 - 1")
+}
+
+// emptiedOnCluster empties a primary without the job's own keys, and then the one with them.
+func emptiedOnCluster(t *testing.T, c *cluster) {
+	w := newWorld(t, c.rdb, scannedPlayers())
+	for i := range 30 {
+		w.do("HSET", fmt.Sprint("player:", i), "name", "Ann", "points", 1000)
+	}
+	s := w.session()
+	w.scanAndPass(s)
+	const totals = "SELECT count(name), sum(score) FROM player"
+	sum, own := 30_000, c.node(w.keys().Dirty)
+	for _, emptied := range []int{(own + 1) % 3, own} {
+		c.nodes[emptied].Do(t, "FLUSHALL")
+		kept := 0
+		for i := range 30 {
+			key := fmt.Sprint("player:", i)
+			w.do("HINCRBY", key, "points", 1)
+			w.do("SADD", w.keys().Changed, key)
+			if c.node(key) != emptied {
+				kept++
+			}
+		}
+		w.wantHold(s)
+		w.rows(totals, fmt.Sprint("30 ", sum))
+
+		// The other primaries have newer values than the rows.
+		w.wantLoad(flush.LoadOptions{Prefer: flush.PreferDatabase}, true, flush.Loaded{Rows: 30, Replaced: 30 - kept, Kept: kept})
+		s, sum = w.session(), sum+kept
+		w.scanAndPass(s)
+		w.rows(totals, fmt.Sprint("30 ", sum))
+	}
+	c.nodes[(own+2)%3].Do(t, "FLUSHALL")
+	redistest.Until(t, "an idle job notices the loss", func() bool {
+		_, err := s.Pass(t.Context())
+		return errors.Is(err, flush.ErrEmptied)
+	})
+}

@@ -1,0 +1,73 @@
+package ledger
+
+import (
+	"context"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/lockkeeper/lockkeeper/internal/script"
+)
+
+// While a key has no mark, its digest describes the value that was last written or parked. A scan that
+// changes a digest marks the key, and a worker stores the digest of what it wrote before it removes a mark.
+
+// A Digest stands for the value of a key.
+type Digest struct {
+	Key     string
+	Sum     string // a hash of the value, or one of the constants below
+	Version string // for RecordWritten: the version of the mark that was read
+}
+
+// The sums of keys that do not exist.
+const (
+	SumForget = ""     // from a scan: the key needs no digest
+	SumGone   = "gone" // the rows are deleted, or have to be
+	SumKept   = "kept" // from a worker: the rows stay, with whatever value they have
+)
+
+// IsGone reports whether a stored digest says that a scan has already asked to delete the key's rows.
+func IsGone(stored string) bool { return strings.TrimPrefix(stored, "?") == SumGone }
+
+// HasDigests reports whether the keys of a table were ever scanned.
+func (c Control) HasDigests(table string) bool { return c.Fields[fieldDigests+table] != "" }
+
+// AnnounceDigests tells the workers to keep the digests of a table right, even if their mapping has no scan.
+func (l *Ledger) AnnounceDigests(ctx context.Context, table string) error {
+	return l.SetControl(ctx, fieldDigests+table, "1")
+}
+
+// RecordScanned compares what a scan has seen with the stored digests, and marks the keys that differ.
+func (l *Ledger) RecordScanned(ctx context.Context, table string, seen []Digest) (marked int, err error) {
+	for chunk := range slices.Chunk(seen, maxKeys) {
+		args := make([]string, 0, 2*len(chunk))
+		for _, d := range chunk {
+			args = append(args, d.Key, d.Sum)
+		}
+		reply, err := l.Eval(ctx, digestScript, l.digestKeys(table), args...)
+		if err != nil {
+			return marked, err
+		}
+		marked += int(script.Number(reply))
+	}
+	return marked, nil
+}
+
+// RecordWritten stores the digests of values that the database has. It does nothing if Redis has another
+// epoch. A load passes the epoch 0, which always fits.
+func (l *Ledger) RecordWritten(ctx context.Context, epoch int64, table string, written []Digest) error {
+	for chunk := range slices.Chunk(written, maxKeys) {
+		args := append(make([]string, 0, 1+3*len(chunk)), strconv.FormatInt(epoch, 10))
+		for _, d := range chunk {
+			args = append(args, d.Key, d.Version, d.Sum)
+		}
+		if _, err := l.Eval(ctx, writtenScript, append(l.digestKeys(table), l.Keys.Epoch), args...); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (l *Ledger) digestKeys(table string) []string {
+	return []string{l.Keys.Dirty, l.Keys.Versions, l.Keys.Clock, l.Keys.Digests(table)}
+}

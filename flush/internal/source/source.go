@@ -1,0 +1,54 @@
+package source
+
+import (
+	"context"
+	"embed"
+	"fmt"
+	"strconv"
+
+	"github.com/lockkeeper/lockkeeper/internal/script"
+)
+
+// Lua has the scripts of the package.
+//
+//go:embed lua/*.lua
+var Lua embed.FS
+
+var (
+	othersScript  = script.New(script.Text(Lua, "others"))
+	restoreScript = script.New(script.Text(Lua, "restore"))
+	slotsScript   = script.New(script.Text(Lua, "slots"))
+	stageScript   = script.New(script.Text(Lua, "stage"))
+)
+
+// OtherFields returns, for each hash, fields that are not among the mapped ones: name, value, name, value.
+// The values are empty unless a small hash has no mapped field at all. On a cluster, all keys must be in one slot.
+func OtherFields(ctx context.Context, eval script.Eval, keys, mapped []string) ([][]string, error) {
+	others := make([][]string, 0, len(keys))
+	for len(others) < len(keys) {
+		rest := keys[len(others):min(len(others)+maxKeys, len(keys))]
+		reply, err := eval(ctx, othersScript, rest, append([]string{strconv.Itoa(maxBytes)}, mapped...)...)
+		if err != nil {
+			return nil, err
+		}
+		hashes, _ := reply.([]any)
+		if len(hashes) == 0 || len(hashes) > len(rest) {
+			return nil, unexpected(reply)
+		}
+		for _, hash := range hashes {
+			others = append(others, script.Texts(hash))
+		}
+	}
+	return others, nil
+}
+
+// Redis answers no other client while a script runs, so these limit one request.
+const (
+	maxKeys  = 500
+	maxArgs  = 5000 // an even number, which keeps scores with their members
+	maxBytes = 128 << 10
+)
+
+func unexpected(reply any) error {
+	return fmt.Errorf("flush: unexpected reply from Redis: %v (%T)", reply, reply)
+}

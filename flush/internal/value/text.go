@@ -1,0 +1,33 @@
+package value
+
+import (
+	"math"
+	"math/big"
+	"strconv"
+	"strings"
+	"time"
+)
+
+// Text returns a text from which Convert makes this value again. It returns "" for NULL, and for a value
+// that Convert never returns.
+func (t Type) Text(v any) string {
+	switch v := v.(type) {
+	case bool:
+		if v {
+			return "1"
+		}
+		return "0"
+	case float64:
+		if size := math.Abs(v); size >= 1e-6 && size < 1e21 { // INCRBY takes no exponent
+			return strconv.FormatFloat(v, 'f', -1, 64)
+		}
+	case time.Time:
+		if t.Unit == RFC3339 {
+			return v.UTC().Format(time.RFC3339Nano)
+		}
+		units := big.NewRat(v.UnixMicro(), 1e6)
+		units.Mul(units, big.NewRat(int64(math.Pow10(3*int(t.Unit-Seconds))), 1))
+		return strings.TrimSuffix(strings.TrimRight(units.FloatString(6), "0"), ".")
+	}
+	return Spell(v)
+}
