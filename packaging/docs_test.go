@@ -43,7 +43,9 @@ var first = []string{"CGO_ENABLED=0 go install", "CREATE ROLE"}
 
 // before has the commands that a reader has run before a block.
 var before = map[string]string{
-	"git clone ":               "export MAKEFLAGS=n", // make test runs this test: here, make only prints its commands
+	// A copy of the source without git. Without cgo, Go has compiled most packages already.
+	"go run ./cmd/":            "git clone --quiet https://github.com/lockkeeper/lockkeeper && cd lockkeeper && rm -rf .git && export CGO_ENABLED=0",
+	"make test":                "export MAKEFLAGS=n", // make test runs this test: here, make only prints its commands
 	"go get ":                  "cd $PAGE && go mod init example.com/jobs",
 	"lockkeeper doctor ":       "redis-cli CONFIG SET appendonly yes && lockkeeper flush migrate -f players.yaml", // otherwise doctor reports these problems
 	"lockkeeper run nightly":   "lockkeeper flush migrate -f players.yaml",
@@ -63,10 +65,10 @@ var services = map[string]string{
 
 // prints has the output of other commands that have worked, if the page does not show it.
 var prints = map[string]string{
-	"$(go env GOPATH)/bin/lockkeeper demo": "nothing was lost",
-	"make test":                            "go test",
-	"psql -h ":                             "Ann",
-	"go run .":                             "this process has the lock, with fence ",
+	"go run ./cmd/lockkeeper demo": "nothing was lost",
+	"make test":                    "go test",
+	"psql -h ":                     "Ann",
+	"go run .":                     "this process has the lock, with fence ",
 }
 
 // used are the keys of the tables that have fitted a text.

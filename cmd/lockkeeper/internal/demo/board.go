@@ -34,6 +34,7 @@ type board struct {
 	refused  int
 	takeover []Takeover
 	news     []string
+	emptied  bool // Redis was emptied; the terms that this and the load end are no takeovers or stale writes
 }
 
 // A role is the state of one worker.
@@ -92,9 +93,15 @@ func (b *board) wait(ctx context.Context, most time.Duration, cond func() bool) 
 func (b *board) take(r report) {
 	b.change(func() {
 		w := b.workers[r.worker.name]
+		if b.emptied && (r.Kind == refused || r.Kind == endedTerm) {
+			return
+		}
 		switch r.Kind {
 		case standsBy:
 			w.set("standing by", r)
+			if b.active == r.worker.name {
+				b.active = ""
+			}
 		case active:
 			b.begin(w, r)
 		case wrote:
@@ -124,7 +131,7 @@ func (b *board) begin(w *role, r report) {
 		gap := r.at.Sub(o.at)
 		b.takeover = append(b.takeover, Takeover{o.cause, o.from, r.worker.name, r.Epoch, millis(gap)})
 		b.say(r.at, "%s took over from %s after %.2f s (epoch %d)", r.worker.name, o.from, gap.Seconds(), r.Epoch)
-	} else {
+	} else if !b.emptied {
 		b.say(r.at, "%s is active (epoch %d)", r.worker.name, r.Epoch)
 	}
 	b.active, b.outage = r.worker.name, nil

@@ -29,8 +29,9 @@ not know that it has lost its lock: it tries to write, and the database refuses.
 the writer stops, and the demo compares every key with its row.
 
 Without --redis, the demo uses an embedded Redis, and ignores the environment variables for
-Redis. Without --db, the database is a temporary file. The demo touches only its own keys, and
-deletes them at the end.
+Redis. It ends by emptying that Redis: the job holds, a load fills Redis from the rows, and the
+demo compares once more. On a real Redis, it touches only its own keys, and deletes them at the
+end. Without --db, the database is a temporary file.
 
 Exits with 0 only if every key equals its row, there was a takeover, and a stale write was
 refused.`,

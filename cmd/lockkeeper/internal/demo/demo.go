@@ -36,6 +36,7 @@ type stage struct {
 	embedded *embedded
 	server   *cli.Server
 	db       *sql.DB
+	sink     *flush.SQL
 	engine   *flush.Engine
 	locks    *lockkeeper.Client
 }
@@ -141,17 +142,16 @@ func (s *stage) connectDB(ctx context.Context) error {
 	}
 	s.db = db
 	mappings := []flush.Mapping{s.mapping}
-	sink, err := flush.NewSQL(db, dialect, mappings)
-	if err != nil {
+	if s.sink, err = flush.NewSQL(db, dialect, mappings); err != nil {
 		return err
 	}
-	if err := sink.Migrate(ctx); err != nil {
+	if err := s.sink.Migrate(ctx); err != nil {
 		return err
 	}
 	if err := s.wantEmpty(ctx); err != nil {
 		return err
 	}
-	if s.engine, err = flush.New(s.server.Conn, sink, flush.Config{Prefix: s.app.KeyPrefix(), Job: s.job, Mappings: mappings}); err != nil {
+	if s.engine, err = flush.New(s.server.Conn, s.sink, flush.Config{Prefix: s.app.KeyPrefix(), Job: s.job, Mappings: mappings}); err != nil {
 		return err
 	}
 	s.locks, err = lockkeeper.New(s.server.Conn, lockkeeper.Config{Prefix: s.app.KeyPrefix(), TTL: s.options.TTL})
@@ -201,8 +201,8 @@ type show struct {
 }
 
 // run runs all parts until the time is up and the faults have had their effects. Then it flushes the
-// remaining changes, and compares. If the show ends early, the summary has only the reason: without the
-// remaining changes, a comparison would prove nothing.
+// remaining changes, and compares. An embedded Redis is then emptied and loaded. If the show ends early, the
+// summary has only the reason: without the remaining changes, a comparison would prove nothing.
 func (s *show) run(ctx context.Context) (*Summary, error) {
 	events := make(chan struct{})
 	go func() { // until fleet.stop closes the events
@@ -224,23 +224,27 @@ func (s *show) run(ctx context.Context) (*Summary, error) {
 	if halted(ctx) == nil {
 		sum.fail(s.drain(ctx, sum))
 	}
+	var c *Comparison
+	var err error
+	if halted(ctx) == nil {
+		c, err = compare(ctx, s.server.Redis, s.db, s.job, &s.mapping)
+		sum.fail(err)
+	}
+	if s.embedded != nil && sum.Failures == nil && c != nil && c.Rows > 0 {
+		sum.Reloaded, err = s.emptyAndLoad(ctx)
+		sum.fail(err)
+	}
 
 	stopping, cancel := context.WithTimeout(context.WithoutCancel(ctx), 15*time.Second)
 	defer cancel()
 	sum.fail(s.fleet.stop(stopping))
 	<-events
 
-	var c *Comparison
-	if halted(ctx) == nil {
-		var err error
-		c, err = compare(ctx, s.server.Redis, s.db, s.job, &s.mapping)
-		sum.fail(err)
-	}
 	reason := halted(ctx)
 	stopWatching()
 	parts.Wait()
 	if reason != nil {
-		sum.Failures, c = []string{reason.Error()}, nil
+		sum.Failures, sum.Reloaded, c = []string{reason.Error()}, nil, nil
 	}
 	s.leave(ctx, sum, reason)
 	sum.finish(s, c, reason != nil)
@@ -291,25 +295,35 @@ func (s *show) perform(ctx context.Context) error {
 
 // drain waits until the workers have flushed all changes.
 func (s *show) drain(ctx context.Context, sum *Summary) error {
+	start := time.Now()
+	status, err := s.awaitStatus(ctx, "flush the last changes", isDrained)
+	if err == nil {
+		sum.drained, sum.DrainMS, sum.Parked = true, millis(time.Since(start)), status.Parked
+	}
+	return err
+}
+
+func isDrained(status flush.Status) bool { return status.Dirty == 0 }
+
+// awaitStatus waits until the status of the job shows that the workers have done a task.
+func (s *show) awaitStatus(ctx context.Context, task string, isDone func(flush.Status) bool) (flush.Status, error) {
 	const most = time.Minute
-	start, dirty := time.Now(), -1
 	ctx, cancel := context.WithTimeout(ctx, most)
 	defer cancel()
+	dirty := -1
 	for {
 		status, err := s.engine.Status(ctx)
 		if err == nil {
 			dirty = status.Dirty
 		}
-		if err == nil && status.Dirty == 0 {
-			sum.drained, sum.DrainMS, sum.Parked = true, millis(time.Since(start)), status.Parked
-			return nil
-		}
 		switch {
+		case err == nil && isDone(status):
+			return status, nil
 		case ctx.Err() == nil:
 		case dirty < 0:
-			return fmt.Errorf("the number of unflushed keys is unknown, since Redis has not reported it for %s: %w", most, err)
+			return status, fmt.Errorf("the number of unflushed keys is unknown, since Redis has not reported it for %s: %w", most, err)
 		default:
-			return fmt.Errorf("%d keys were not flushed %s after the last write", dirty, most)
+			return status, fmt.Errorf("the workers did not %s within %s; %d keys wait", task, most, dirty)
 		}
 		pause(ctx, 20*time.Millisecond)
 	}

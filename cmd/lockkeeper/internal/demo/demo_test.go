@@ -101,6 +101,15 @@ func checkFaults(t *testing.T, s *demo.Summary, screen string) {
 	if s.Flushed.Upserts == 0 || s.Written.Sets == 0 || s.Written.Deletes == 0 {
 		t.Errorf("written %+v, flushed %+v", s.Written, s.Flushed)
 	}
+	isEmbedded := s.Redis == "embedded"
+	if r := s.Reloaded; (r != nil) != isEmbedded || (isEmbedded && (r.Loaded != s.Compared.Keys || r.Compared.Fields != s.Compared.Fields)) {
+		t.Errorf("Redis %s: compared %+v, reloaded %+v", s.Redis, s.Compared, r)
+	}
+	for _, word := range []string{"EMPTIED", "HOLDS", "LOADED"} {
+		if strings.Contains(screen, word) != isEmbedded {
+			t.Errorf("the screen has to say %s with the embedded Redis, and only then:\n%s", word, screen)
+		}
+	}
 	for _, want := range []string{"KILLED", "REFUSED", "took over from", "can't notice that it loses the lock"} {
 		if !strings.Contains(screen, want) {
 			t.Errorf("the screen never said %q:\n%s", want, screen)

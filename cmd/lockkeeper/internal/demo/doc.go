@@ -2,7 +2,8 @@
 // One of several worker processes is active, and brings the changes into an SQLite database. The demo
 // kills the active worker. It stops the next one between reading a batch and writing it, for longer than
 // the TTL. When that worker continues, it can't notice that it has lost the lock, and the database has to
-// refuse its write. At the end, the demo compares every key with its row.
+// refuse its write. At the end, the demo compares every key with its row. If Redis is the embedded one, the
+// demo then empties it, waits for the hold, loads it from the rows, and compares once more.
 //
 //	summary, err := demo.Run(ctx, app, demo.Options{Seconds: 20, Workers: 3, Rate: 200, TTL: 2 * time.Second})
 //

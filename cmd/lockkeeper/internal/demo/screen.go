@@ -196,11 +196,12 @@ func (s *screen) paint(line string) string {
 	color := ""
 	switch {
 	case !s.show.options.Color:
-	case strings.Contains(line, "REFUSED"), strings.Contains(line, "DOES NOT ANSWER"), strings.Contains(line, "KILLED"), strings.Contains(line, " killed  "):
+	case strings.Contains(line, "REFUSED"), strings.Contains(line, "DOES NOT ANSWER"), strings.Contains(line, "KILLED"),
+		strings.Contains(line, "EMPTIED"), strings.Contains(line, " killed  "):
 		color = "\x1b[31m"
-	case strings.Contains(line, " active "), strings.Contains(line, "took over"):
+	case strings.Contains(line, " active "), strings.Contains(line, "took over"), strings.Contains(line, "LOADED"):
 		color = "\x1b[32m"
-	case strings.Contains(line, "stopped"):
+	case strings.Contains(line, "stopped"), strings.Contains(line, "HOLDS"):
 		color = "\x1b[33m"
 	}
 	if color == "" {

@@ -25,6 +25,7 @@ type Summary struct {
 	Parked   int         `json:"parked"`
 	DrainMS  float64     `json:"drain_ms"`
 	Compared Comparison  `json:"compared"`
+	Reloaded *Reload     `json:"reloaded,omitempty"` // only with the embedded Redis
 
 	Takeovers []Takeover `json:"takeovers"`
 	Refused   int        `json:"refused_stale_writes"`
@@ -74,6 +75,9 @@ func (s *Summary) finish(show *show, c *Comparison, ended bool) {
 		lost := show.data.restore && c.Keys != len(show.data.records)
 		s.failf(lost, "%d of %d records of the input are there at the end", c.Keys, len(show.data.records))
 	}
+	if r := s.Reloaded; r != nil {
+		s.failf(r.Compared.Differences > 0, "%d differences between Redis and the database after the load", r.Compared.Differences)
+	}
 	s.failf(s.Parked > 0, "%d keys could not be flushed and are parked", s.Parked)
 	s.failf(len(s.Takeovers) == 0, "there was no takeover")
 	s.failf(s.Refused == 0, "no stale write was refused")
@@ -96,13 +100,14 @@ func (s *Summary) Print(w io.Writer) {
 	}
 	p("refused     stale writes: %d, by the fence in the database", s.Refused)
 	if s.compared {
-		p("compared    %d keys with %d rows, %d fields: %d differences",
-			s.Compared.Keys, s.Compared.Rows, s.Compared.Fields, s.Compared.Differences)
+		s.Compared.print(w)
 	} else {
 		p("compared    nothing: not compared")
 	}
-	for _, e := range s.Compared.Examples {
-		p("            %s", e)
+	if r := s.Reloaded; r != nil {
+		p("emptied     Redis lost all its keys: the job held, and no row changed")
+		p("loaded      %d keys from the rows", r.Loaded)
+		r.Compared.print(w)
 	}
 	if s.OK {
 		p("OK          nothing was lost, and nothing stale was written")
@@ -112,5 +117,12 @@ func (s *Summary) Print(w io.Writer) {
 	}
 	for _, k := range s.kept {
 		p("left        %s", k)
+	}
+}
+
+func (c *Comparison) print(w io.Writer) {
+	fmt.Fprintf(w, "compared    %d keys with %d rows, %d fields: %d differences\n", c.Keys, c.Rows, c.Fields, c.Differences)
+	for _, e := range c.Examples {
+		fmt.Fprintf(w, "            %s\n", e)
 	}
 }

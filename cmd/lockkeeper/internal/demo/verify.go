@@ -125,8 +125,11 @@ func asText(t flush.Type, value any) string {
 	return fmt.Sprint(value)
 }
 
-// canonical returns the text of Redis in the form of asText: 3.0 becomes 3.
+// canonical returns the text of Redis in the form of asText: 3.0 becomes 3, and the 1 of a loaded bool becomes true.
 func canonical(t flush.Type, text string) string {
+	if t == flush.Bool && (text == "0" || text == "1") {
+		return strconv.FormatBool(text == "1")
+	}
 	if t != flush.Float64 {
 		return text
 	}

@@ -1,0 +1,70 @@
+package demo
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/lockkeeper/lockkeeper/flush"
+)
+
+// A Reload is the result of emptying the embedded Redis, and filling it from the rows.
+type Reload struct {
+	Loaded   int        `json:"loaded"` // keys
+	Compared Comparison `json:"compared"`
+}
+
+// emptyAndLoad empties the embedded Redis while the workers run, loads it, and compares once more. It returns an
+// error if a row has changed meanwhile. The table must have a row.
+func (s *show) emptyAndLoad(ctx context.Context) (*Reload, error) {
+	before, err := readRows(ctx, s.db, &s.mapping)
+	if err != nil {
+		return nil, err
+	}
+	if err := s.causeHold(ctx, slices.Min(slices.Collect(maps.Keys(before)))); err != nil {
+		return nil, err
+	}
+	result, err := s.engine.Load(ctx, s.sink, flush.LoadOptions{Prefer: flush.PreferDatabase})
+	if err != nil {
+		return nil, fmt.Errorf("load Redis: %w", err)
+	}
+	if !result.HoldEnded {
+		return nil, fmt.Errorf("the load has not ended the hold: %+v", result.Tables[0])
+	}
+	loaded := result.Tables[0].Created + result.Tables[0].Replaced
+	s.board.tell("%d keys are LOADED from the rows, and the job goes on", loaded)
+	if _, err := s.awaitStatus(ctx, "flush the changes after the load", isDrained); err != nil {
+		return nil, err
+	}
+	after, err := readRows(ctx, s.db, &s.mapping)
+	if err != nil {
+		return nil, err
+	}
+	if !maps.EqualFunc(before, after, maps.Equal) {
+		return nil, errors.New("rows have changed after Redis was emptied")
+	}
+	c, err := compare(ctx, s.server.Redis, s.db, s.job, &s.mapping)
+	if err != nil {
+		return nil, err
+	}
+	return &Reload{loaded, *c}, nil
+}
+
+// causeHold empties the embedded Redis, writes one field of a record, and waits until the job holds. Without the
+// hold, the other columns of the record's row would become NULL.
+func (s *show) causeHold(ctx context.Context, id string) error {
+	s.board.change(func() { s.board.emptied = true })
+	s.embedded.server.FlushAll() // this is no command on a connection, so it can't reach a real server
+	s.board.tell("Redis is EMPTIED, and the writer makes a key with only one field")
+	column := s.data.columns[0]
+	if err := s.writer.producer.Set(ctx, dataKey(s.job, id), column.Name, change(column.Type, "new", 1)); err != nil {
+		return fmt.Errorf("write to the emptied Redis: %w", err)
+	}
+	_, err := s.awaitStatus(ctx, "notice that Redis was emptied", func(status flush.Status) bool { return status.Emptied != nil })
+	if err == nil {
+		s.board.tell("the job HOLDS: it has noticed the loss, and changes no row")
+	}
+	return err
+}
