@@ -191,6 +191,9 @@ func (p *FlushProcess) Is() string {
 	return "stands by, NOT READY"
 }
 
+// AwaitsLoad reports whether the workers write nothing, because the job holds or a load runs.
+func (s *Flush) AwaitsLoad() bool { return s.Emptied != nil || s.Loading }
+
 // IsPaused reports whether the whole job is paused.
 func (s *Flush) IsPaused() bool {
 	return slices.ContainsFunc(s.Pauses, func(p FlushPause) bool { return p.Table == "" })

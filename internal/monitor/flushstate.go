@@ -218,10 +218,11 @@ func (s *Flush) hasPausedMapping() *State {
 	return newFailure(StateMapping, strings.Join(list, "; "), cmp.Or(resume, compare))
 }
 
-// hasRefusedScan returns a state if a scan has found that too many keys have gone.
+// hasRefusedScan returns a state if a scan has found that too many keys have gone. During a hold or a load, its
+// remedy would delete the only copy of the data.
 func (s *Flush) hasRefusedScan() *State {
 	w := s.Worker()
-	if w == nil {
+	if w == nil || s.AwaitsLoad() {
 		return nil
 	}
 	for _, scan := range w.Scans {
@@ -251,7 +252,7 @@ func (s *Flush) hasFailedScan() *State {
 // take twice as long as the one before.
 func (s *Flush) overdueScan() (table string, overdue time.Duration) {
 	w := s.Worker()
-	if w == nil || s.Emptied != nil || s.Loading {
+	if w == nil || s.AwaitsLoad() {
 		return "", 0
 	}
 	for _, name := range slices.Sorted(maps.Keys(w.scanDelays)) {
@@ -294,7 +295,7 @@ func (s *Flush) hasParked() *State {
 }
 
 func (s *Flush) isBehind() *State {
-	if s.oldest() <= s.of.interval+behindAfter || s.Active == nil {
+	if s.oldest() <= s.of.interval+behindAfter || s.Active == nil || s.AwaitsLoad() {
 		return nil
 	}
 	behind := s.waiting()

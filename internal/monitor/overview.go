@@ -154,7 +154,7 @@ func (c *Collector) Overview(ctx context.Context) *Overview {
 		o.take("schedule", s.Schedule, s.States)
 	}
 	for _, f := range o.Flushes {
-		o.take("flush", f.Job, f.States)
+		o.take("flush", f.Job, f.overviewStates())
 	}
 	o.judge()
 	o.Changes = c.record.take(o)
@@ -194,6 +194,23 @@ func SilenceReason(err error) string {
 		err = silent.Err
 	}
 	return text.Line(err.Error())
+}
+
+// overviewStates returns the states of a job for an Overview. A scan needs attention only if it is overdue by
+// more than DefaultMaxAge, and then it fails the check.
+func (s *Flush) overviewStates() []State {
+	_, overdue := s.overdueScan()
+	var states []State
+	for _, state := range s.States {
+		if state.Name == StateScanning {
+			if overdue <= DefaultMaxAge {
+				continue
+			}
+			state.Fails = true
+		}
+		states = append(states, state)
+	}
+	return states
 }
 
 // take adds the states of a schedule or a flush that need attention.

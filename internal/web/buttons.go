@@ -24,7 +24,7 @@ func (p *page) Buttons() (list []button) {
 		return append(list, button{"Run now", path + "trigger", false}, pauseButton(path, d.Job.Paused != nil))
 	case *flushPage:
 		path := "api/v1/flush/" + url.PathEscape(d.Flush.Job) + "/"
-		if !d.Flush.IsPaused() {
+		if !d.Flush.IsPaused() && !d.Flush.AwaitsLoad() {
 			list = append(list, button{"Flush now", path + "now", false})
 		}
 		list = append(list, pauseButton(path, d.Flush.IsPaused()))

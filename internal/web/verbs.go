@@ -18,7 +18,7 @@ import (
 // hints adapts messages to the page. Its users have buttons, but no file of the schedule or the flush.
 func hints(of monitor.Origin) operate.Hints {
 	return operate.Hints{Command: func(verb string) string {
-		if strings.HasPrefix(verb, "resume") {
+		if strings.HasPrefix(verb, "resume") && verb != "resume --accept-empty" { // no button ends a hold
 			return "it is resumed"
 		}
 		return of.Command(verb)

@@ -11,6 +11,8 @@ tests:
       - {series: 'lockkeeper_flush_oldest_change_seconds{name="players"}', values: 0+15x80}
       - {series: 'lockkeeper_flush_paused{name="players"}', values: 1x80}
       - {series: 'lockkeeper_flush_parked_keys{name="players"}', values: 0x80}
+      - {series: 'lockkeeper_flush_emptied{name="players"}', values: 0x80}
+      - {series: 'lockkeeper_flush_scan_failing{name="players"}', values: 0x80}
       - {series: 'lockkeeper_flush_active{name="players"}', values: 1x80}
       - {series: 'lockkeeper_flush_ready_standbys{name="players"}', values: 1x80}
       - {series: 'lockkeeper_leases_lost_total{instance="web-1:7576"}', values: 0x20 1x60}
@@ -27,6 +29,8 @@ tests:
       - {series: 'lockkeeper_flush_oldest_change_seconds{name="players"}', values: 0+15x80}
       - {series: 'lockkeeper_flush_paused{name="players"}', values: 0x80}
       - {series: 'lockkeeper_flush_parked_keys{name="players"}', values: 3x80}
+      - {series: 'lockkeeper_flush_emptied{name="players"}', values: 1x80}
+      - {series: 'lockkeeper_flush_scan_failing{name="orders"}', values: 1x80}
       - {series: 'lockkeeper_flush_active{name="players"}', values: 0x80}
       - {series: 'lockkeeper_flush_active{name="orders"}', values: 1x80}
       - {series: 'lockkeeper_flush_ready_standbys{name="orders"}', values: 0x80}
@@ -39,6 +43,16 @@ tests:
             exp_annotations:
               summary: The job report of nightly has failed, or has not succeeded for two of its intervals
               description: "See what it said: lockkeeper schedule history -f FILE report"
+      - alertname: LockkeeperRedisEmptied
+        eval_time: 0s # at once
+        exp_alerts:
+          - exp_labels: {severity: critical, name: players}
+            exp_annotations:
+              summary: Redis has lost the data of players, and the job changes no row until you decide
+              description: "Fill Redis from the rows: lockkeeper flush load -f FILE. Or let new keys replace their rows: lockkeeper flush resume --accept-empty -f FILE"
+      - alertname: LockkeeperScanFailing
+        eval_time: 45s # the next scan may succeed
+        exp_alerts: []
       - alertname: LockkeeperFlushStopped
         eval_time: 15s # a takeover
         exp_alerts: []
@@ -50,6 +64,8 @@ tests:
           - {labels: '{alertname="LockkeeperScheduleStopped"}', value: 1}
           - {labels: '{alertname="LockkeeperJobNotSucceeding"}', value: 1}
           - {labels: '{alertname="LockkeeperChangesWait"}', value: 1}
+          - {labels: '{alertname="LockkeeperRedisEmptied"}', value: 1}
+          - {labels: '{alertname="LockkeeperScanFailing"}', value: 1}
           - {labels: '{alertname="LockkeeperKeysParked"}', value: 1}
           - {labels: '{alertname="LockkeeperFlushStopped"}', value: 1}
           - {labels: '{alertname="LockkeeperNoStandby"}', value: 1}

@@ -1,0 +1,54 @@
+package monitor
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/flush"
+)
+
+func TestStatesOfScansAndHolds(t *testing.T) {
+	done := []flush.ScanResult{{Table: "player", Took: time.Minute}}
+	failed := []flush.ScanResult{{Table: "player", Trouble: "no answer"}}
+	refused := []flush.ScanResult{{Table: "player", Gone: 9, Refused: true}}
+	for name, c := range map[string]struct {
+		status flush.Status
+		scans  []flush.ScanResult
+		due    time.Duration
+		file   string
+		want   string // the only state
+		fails  bool
+	}{
+		"a recent scan":                      {scans: done, want: StateOK},
+		"a scan that is as slow as the last": {scans: done, due: 90 * time.Second, want: StateOK},
+		"the first scan":                     {due: time.Second, want: StateScanning},
+		"an overdue first scan":              {due: 2 * time.Minute, want: StateScanning, fails: true},
+		"an overdue later scan":              {scans: done, due: time.Hour, want: StateScanning, fails: true},
+		"a failed scan":                      {scans: failed, due: time.Hour, want: StateScanFailed, fails: true},
+		"a refused scan":                     {scans: refused, want: StateScan, fails: true},
+		"stranded keys":                      {status: flush.Status{Dirty: 2, Stranded: 2}, scans: done, file: "players.yaml", want: StateStranded, fails: true},
+		"stranded keys without a file":       {status: flush.Status{Dirty: 2, Stranded: 2}, scans: done, want: StateOK},
+		"a load":                             {status: flush.Status{Loading: true}, scans: refused, due: time.Hour, want: StateLoading},
+		"a hold neither advises deletes nor catches up": {
+			status: flush.Status{Emptied: &flush.Emptied{}, Dirty: 1, Oldest: time.Hour}, scans: refused, due: time.Hour, want: StateEmptied, fails: true,
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			c.status.Epoch = 1
+			c.status.Members = []flush.Member{{Epoch: 1, Ready: true, Scans: c.scans, ScanDelays: map[string]time.Duration{"player": c.due}}}
+			f := NewFlush(FlushFile(c.file, time.Second), "players", c.status, lockkeeper.State{Held: true}, time.Now())
+			if len(f.States) != 1 || f.State != c.want {
+				t.Errorf("the states are %q, want only %s", StateLines(f.States), c.want)
+			}
+			o := Overview{Redis: Redis{Answers: true}}
+			o.take("flush", f.Job, f.overviewStates())
+			o.judge()
+			verdicts := []Verdict{f.Check(DefaultMaxAge), o.Check()}
+			if slices.ContainsFunc(verdicts, func(v Verdict) bool { return v.OK == c.fails }) {
+				t.Errorf("the job and the overview say %+v, want OK %t", verdicts, !c.fails)
+			}
+		})
+	}
+}
