@@ -297,7 +297,7 @@ mappings:
 	verb("check", "player")
 	verb("migrate", "is ready")
 	runs := d.start("flush", "run", "-f", file)
-	runs.Says("started")
+	runs.Says("term began")
 	app := clitest.Producer(t, d.client, "")
 	set := func(key, points string) {
 		t.Helper()

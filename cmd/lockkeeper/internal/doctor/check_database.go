@@ -19,6 +19,9 @@ func checkDatabase(f *Facts) []Finding {
 	case d.Other != "":
 		return bad(Serious, "the job was flushed into another database before, "+d.Other,
 			"no worker writes to this one: its URL may be wrong", "correct the database in the file; or, if this is the job's new database, run flush run --adopt-database once, and then flush resync")
+	case d.DataLost:
+		return bad(Serious, "the job was flushed into this database, but Redis has lost its data", "the job holds: it changes no row until you decide",
+			"if --redis and --prefix are right, fill Redis from the rows; or let new keys replace their rows, with flush resume --accept-empty", d.Load)
 	}
 	if d.Version == "" {
 		return fine("%s answers", d.Name)

@@ -173,7 +173,7 @@ func printReport(a *cli.App, r *Report, asJSON bool) error {
 func lookAtDatabase(ctx context.Context, a *cli.App, j *flushfile.Definition, s *cli.Server) *Database {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
-	d := &Database{Name: j.Target.String(), Migrate: j.Command("migrate"), Network: j.Target.NetworkFileSystem()}
+	d := &Database{Name: j.Target.String(), Migrate: j.Command("migrate"), Load: j.Command("load"), Network: j.Target.NetworkFileSystem()}
 	if d.Open = j.CheckFile(); d.Open != nil {
 		return d
 	}
@@ -187,6 +187,7 @@ func lookAtDatabase(ctx context.Context, a *cli.App, j *flushfile.Definition, s 
 	if d.Fence = sink.SQL.Check(ctx); d.Fence == nil {
 		d.Tables = sink.CheckMappings(ctx)
 		d.Other = otherDatabase(ctx, a, j, s, sink)
+		d.DataLost, _ = j.IsDataLost(ctx, s.Conn, a.KeyPrefix(), sink) // the check "rights" reports a missing right
 	}
 	return d
 }

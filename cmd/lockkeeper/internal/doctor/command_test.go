@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
@@ -176,6 +177,14 @@ func TestDoctorOfADatabase(t *testing.T) {
 	r := diagnose(t, cli.ExitOK, args...)
 	wantWell(t, r)
 	wantFinding(t, r, "database", doctor.OK, "SQLite 3.")
+	worker := clitest.Start(t, nil, s.Args("run")...)
+	worker.Says("term began")
+	worker.Signal(syscall.SIGTERM)
+	s.Server.Do(t, "FLUSHALL")
+	wantFinding(t, diagnose(t, cli.ExitFailed, args...), "database", doctor.Serious, "lockkeeper flush load -f ")
+	s.Flush("load").Want(t, cli.ExitOK, "", "")
+	s.Server.Do(t, "SADD", "{lockkeeper:7}:flush:players:lk-load:ID", "the member of a key that a load builds")
+	wantWell(t, diagnose(t, cli.ExitOK, args...))
 	s.Server.Do(t, "HSET", "lockkeeper:flush:{players}:control", "database", "ANOTHER")
 	wantFinding(t, diagnose(t, cli.ExitFailed, args...), "database", doctor.Serious, "ANOTHER")
 	s.Exec("DROP TABLE tag")

@@ -131,4 +131,6 @@ type Database struct {
 	Network     string // the network file system that has the SQLite file, or ""
 	IdleForever bool   // the database never ends an idle transaction
 	Migrate     string // the command that makes the tables
+	DataLost    bool   // Redis has lost the job's data
+	Load        string // the command that fills Redis from the rows
 }

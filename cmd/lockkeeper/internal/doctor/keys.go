@@ -86,9 +86,13 @@ func (p *Patient) keys(ctx context.Context, f *Facts) error {
 	return w.orphans(ctx, p.Node)
 }
 
-// look reads the type, value and TTL of Lockkeeper's keys among these.
+// look reads the type, value and TTL of Lockkeeper's keys among these. It leaves out the witnesses of a flush:
+// each slot has one, and reading them one by one would use up the time for the other keys. It also leaves out
+// the keys that a load builds, which can have any type.
 func (w *walk) look(ctx context.Context, conn lockkeeper.Conn, keys []string) error {
-	own := slices.DeleteFunc(keys, func(key string) bool { return !w.owns(key) })
+	own := slices.DeleteFunc(keys, func(key string) bool {
+		return !w.owns(key) || strings.HasSuffix(key, ":lk-witness") || strings.Contains(key, ":lk-load:")
+	})
 	for some := range w.portions(own) {
 		reply, err := conn.Eval(ctx, lookScript, some, nil)
 		if err != nil {

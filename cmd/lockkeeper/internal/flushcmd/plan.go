@@ -57,6 +57,11 @@ func (c *console) plan(ctx context.Context, o flush.PlanOptions, asJSON bool) er
 		return err
 	}
 	defer done()
+	if isLost, err := c.isDataLost(ctx, s); err != nil {
+		return err
+	} else if isLost {
+		fmt.Fprintf(c.Stderr, "lockkeeper: %s\nlockkeeper: this plan has only marked keys; %s compares all rows\n", c.operated().HoldError(), c.Command("load --dry-run"))
+	}
 	bar := c.NewGauge("plan", "keys", asJSON)
 	o.Progress = func(p flush.Progress) { bar.Report(p.Done, p.Share, p.Table) }
 	p, err := c.engine.Plan(ctx, s.SQL, o)

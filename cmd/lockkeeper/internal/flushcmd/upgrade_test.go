@@ -1,6 +1,7 @@
 package flushcmd
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"strconv"
@@ -26,7 +27,39 @@ const mixedMappings = `mappings:
   - {keys: "log:{id}", source: stream, table: log, create: true, key: {id: int64}, columns: {entry: {type: text, field: id}, n: int64}}
 `
 
-func TestUpgradeFlush(t *testing.T) { clitest.Upgrade(t, testMixedFlush) }
+func TestUpgradeFlush(t *testing.T) {
+	clitest.Upgrade(t, func(t *testing.T, first, second clitest.Version) {
+		t.Run("takeovers", func(t *testing.T) { testMixedFlush(t, first, second) })
+		t.Run("hold", func(t *testing.T) { testMixedHold(t, first, cmp.Or(first, second)) })
+	})
+}
+
+// testMixedHold: a job holds without a new migrate, whichever version began it, and a released worker respects that.
+func testMixedHold(t *testing.T, first, released clitest.Version) {
+	s := clitest.NewStage(t, "")
+	first.Program(t, s.Args("migrate")...).Want(t, cli.ExitOK, "is ready", "")
+	s.App = clitest.NewApplication(t, s.Redis, "", s.Database)
+	p := first.Start(t, s.Args("run")...)
+	flushPlayers(s)
+	p.Signal(syscall.SIGTERM)
+	emptyRedis(s)
+	p = works(s)
+	p.Says(holdLog)
+	p.Signal(syscall.SIGTERM)
+
+	p = released.Start(t, s.Args("run")...)
+	p.Says("term began")
+	s.Flush("resume").Want(t, cli.ExitFailed, "", waysOut(s))
+	released.Program(t, s.Args("status")...).Want(t, cli.ExitOK, "Redis has lost the job's data; run flush load", "")
+	s.Flush("step-down").Want(t, cli.ExitOK, "has stepped down", "") // so the worker has looked at the job
+	wantPlayers(s, goodPlayers)
+	p.Signal(syscall.SIGTERM)
+
+	s.Flush("load", "--prefer=database").Want(t, cli.ExitOK, "the hold of players has ended", "")
+	released.Start(t, s.Args("run")...)
+	do(s, "player:1", "HINCRBY", "points", "1")
+	awaitPlayers(s, "Ann 1001,Bob 5")
+}
 
 // testMixedFlush: processes of both versions take over from each other while keys of all kinds change.
 func testMixedFlush(t *testing.T, first, second clitest.Version) {

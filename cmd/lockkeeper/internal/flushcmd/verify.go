@@ -35,6 +35,8 @@ flush drain first: a change that no scan has seen yet is a difference.
 key are left alone, since the key may have expired; --deletes 5% has them deleted, unless
 they are more than that share of the rows.
 
+If Redis has lost the job's data, verify exits with 1, and refuses --repair: see flush load.
+
 Exits with 0 if everything is the same, or after --repair if all that differed is marked;
 with 1 if there are differences. Keys that are parked or wait to be flushed are counted,
 and are no differences. Ctrl-C ends it and says how far it came.`,
@@ -93,6 +95,13 @@ func (c *console) verify(ctx context.Context, f *verifyFlags) error {
 		return err
 	}
 	defer s.Close()
+	isLost, err := c.isDataLost(ctx, s)
+	if err != nil {
+		return err
+	}
+	if isLost && f.Repair {
+		return fmt.Errorf("nothing is repaired, because the rows may be the only copy: %w", c.operated().HoldError())
+	}
 	bar := c.NewGauge("verify", "compared", f.json)
 	f.Progress = progressOfTables(bar)
 	found, err := c.engine.Verify(ctx, s.SQL, f.VerifyOptions)
@@ -104,19 +113,28 @@ func (c *console) verify(ctx context.Context, f *verifyFlags) error {
 	for i := range c.Mappings {
 		f.streams[c.Mappings[i].Table] = c.Mappings[i].Source == flush.Streams
 	}
-	left := f.left(found)
+	isSame := f.left(found) == 0 && !isLost // a sample of an empty Redis has no differences
 	if f.json {
 		err = cli.PrintJSON(c.Stdout, struct {
 			OK     bool             `json:"ok"`
 			Tables []flush.Verified `json:"tables"`
-		}{left == 0, found})
+		}{isSame, found})
 	} else {
-		err = printVerified(c.App, f, found, left)
+		err = printVerified(c.App, f, found, isSame)
 	}
-	if err == nil && left > 0 {
-		err = errDiffers
+	switch {
+	case err != nil || isSame:
+		return err
+	case isLost:
+		return c.operated().HoldError()
 	}
-	return err
+	return errDiffers
+}
+
+// isDataLost reports whether the job holds, or will hold when a worker starts.
+func (c *console) isDataLost(ctx context.Context, s *flushfile.Sink) (bool, error) {
+	isLost, err := c.IsDataLost(ctx, c.Server.Conn, c.KeyPrefix(), s)
+	return isLost, c.Server.Explain(err)
 }
 
 // openExisting opens the database, and never makes a file.
@@ -190,7 +208,7 @@ func progressOfTables(bar *cli.Gauge) func(flush.Progress) {
 	}
 }
 
-func printVerified(a *cli.App, f *verifyFlags, found []flush.Verified, left int) error {
+func printVerified(a *cli.App, f *verifyFlags, found []flush.Verified, isSame bool) error {
 	var lines []string
 	for i := range found {
 		for _, d := range found[i].Differences {
@@ -222,7 +240,7 @@ func printVerified(a *cli.App, f *verifyFlags, found []flush.Verified, left int)
 			lines = append(lines, fmt.Sprintf("table %s: %d of %d rows are without a key, and that is more than %s: none was deleted", v.Table, v.Orphans, v.Rows, percent(f.Deletes)))
 		}
 	}
-	if left == 0 {
+	if isSame {
 		lines = append(lines, f.verdict(found))
 	}
 	return cli.PrintLines(a.Stdout, lines)

@@ -1,0 +1,194 @@
+package flushcmd
+
+import (
+	"encoding/json"
+	"maps"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
+	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
+	"github.com/lockkeeper/lockkeeper/internal/redistest"
+)
+
+const (
+	holdLog         = "the job changes no row until flush load"
+	playersQuery    = "SELECT coalesce(name, 'NULL') || ' ' || score FROM player ORDER BY id"
+	goodPlayers     = "Ann 1000,Bob 5"
+	replacedPlayers = "NULL 1,Bob 5" // if the key of emptyRedis is flushed
+)
+
+// flushPlayers writes a set and two players, and waits for their rows.
+func flushPlayers(s *clitest.Stage) {
+	s.T.Helper()
+	do(s, "tags:1", "SADD", "red", "blue")
+	do(s, "player:1", "HSET", "name", "Ann", "points", "1000")
+	do(s, "player:2", "HSET", "name", "Bob", "points", "5")
+	awaitPlayers(s, goodPlayers)
+}
+
+// emptyRedis empties Redis, and lets the application go on.
+func emptyRedis(s *clitest.Stage) {
+	s.T.Helper()
+	s.Server.Do(s.T, "FLUSHALL")
+	do(s, "player:1", "HINCRBY", "points", "1")
+}
+
+// newEmptiedStage returns a job without a worker whose data Redis has lost.
+func newEmptiedStage(t *testing.T, settings string) *clitest.Stage {
+	t.Helper()
+	s := clitest.NewStage(t, settings).Migrated()
+	p := works(s)
+	flushPlayers(s)
+	p.Signal(syscall.SIGTERM)
+	emptyRedis(s)
+	return s
+}
+
+func wantPlayers(s *clitest.Stage, want string) {
+	s.T.Helper()
+	if got := rows(s.T, s.App.DB, playersQuery); got != want {
+		s.T.Errorf("the players are %s, want %s", got, want)
+	}
+}
+
+func awaitPlayers(s *clitest.Stage, want string) {
+	s.T.Helper()
+	redistest.Until(s.T, "the players are "+want, func() bool { return rows(s.T, s.App.DB, playersQuery) == want })
+}
+
+func wantReply(s *clitest.Stage, want any, command ...string) {
+	s.T.Helper()
+	if got := s.Server.Do(s.T, command...); got != want {
+		s.T.Errorf("%q answers %v, want %v", command, got, want)
+	}
+}
+
+func waysOut(s *clitest.Stage) string {
+	return "lockkeeper flush load -f " + s.File + "; or let new keys replace their rows: lockkeeper flush resume --accept-empty -f " + s.File
+}
+
+// TestHold: every command names the ways out of a hold, and none but these ends it or marks a delete.
+func TestHold(t *testing.T) {
+	t.Parallel()
+	s := newEmptiedStage(t, "")
+	wantWarnings := func() {
+		s.Flush("plan").Want(t, cli.ExitOK, "1000 -> 1", waysOut(s))
+		s.Flush("verify").Want(t, cli.ExitFailed, "player:2", waysOut(s))
+		s.Flush("verify", "--sample=5", "--json").Want(t, cli.ExitFailed, `"ok": false`, waysOut(s))
+		s.Flush("verify", "--repair", "--deletes=100%").Want(t, cli.ExitFailed, "", "nothing is repaired")
+	}
+	wantWarnings() // no worker has noticed the loss yet
+	works(s).Says(holdLog)
+	wantWarnings()
+	for _, command := range []string{"now", "drain", "resume"} {
+		s.Flush(command).Want(t, cli.ExitFailed, "", waysOut(s))
+	}
+	s.Flush("resume", "--accept-empty", "--table=tag").Want(t, cli.ExitUsage, "", "is for the whole job")
+	s.Flush("status").Want(t, cli.ExitOK, "REDIS EMPTIED: ", "")
+	s.Flush("status", "--check").Want(t, cli.ExitFailed, waysOut(s), "")
+	if status := statusOf(s); status.Emptied == nil || len(status.Pauses) > 0 {
+		t.Errorf("emptied %v, pauses %v", status.Emptied, status.Pauses)
+	}
+	wantPlayers(s, goodPlayers)
+
+	s.Flush("resume", "--accept-empty").Want(t, cli.ExitOK, "players goes on with what Redis has now", "")
+	s.Flush("drain").Want(t, cli.ExitOK, "is drained", "")
+	wantPlayers(s, replacedPlayers)
+}
+
+func TestAcceptEmptyInTheFile(t *testing.T) {
+	t.Parallel()
+	s := newEmptiedStage(t, "interval: 10ms\naccept_empty: true\n")
+	works(s).Says("it is set to accept that")
+	awaitPlayers(s, replacedPlayers)
+	s.Flush("status", "--check").Want(t, cli.ExitOK, "", "")
+}
+
+func TestAcceptEmptyBeforeAWorkerStarts(t *testing.T) {
+	t.Parallel()
+	s := newEmptiedStage(t, "")
+	s.Flush("resume", "--accept-empty").Want(t, cli.ExitOK, "no process had reported a loss", "")
+	s.Flush("verify", "--repair", "--ignore-orphans").Want(t, cli.ExitOK, "", "")
+	works(s)
+	awaitPlayers(s, replacedPlayers)
+}
+
+func TestLoad(t *testing.T) {
+	t.Parallel()
+	s := newEmptiedStage(t, "")
+	before := contents(s)
+	for flag, want := range map[string]string{"--prefer=both": `not "both"`, "--expire=-1s": "the shortest TTL", "--table=none": "none"} {
+		s.Flush("load", flag).Want(t, cli.ExitUsage, "", want)
+	}
+	s.Flush("load", "--dry-run", "--prefer=database").Want(t, cli.ExitOK, "would write 3 keys, and end the hold of players", "")
+	if !maps.Equal(before, contents(s)) {
+		t.Error("a dry run or a refused load has changed Redis")
+	}
+
+	works(s).Says(holdLog)
+	s.Flush("load", "--table=tag", "--expire=1h").Want(t, cli.ExitOK, "holds until these tables are loaded: player\n", "")
+	wantReply(s, int64(2), "SCARD", "tags:1")
+	wantReply(s, int64(0), "EXISTS", "player:2")
+	if ttl := s.Redis.TTL(t.Context(), "tags:1").Val(); ttl <= 0 || ttl > time.Hour {
+		t.Errorf("the TTL is %s", ttl)
+	}
+	s.Flush("load").Want(t, cli.ExitFailed, "player:1  player.", "1 key differs from its rows")
+	wantReply(s, "1", "HGET", "player:1", "points")
+	wantReply(s, "Bob", "HGET", "player:2", "name")
+	wantReply(s, int64(-1), "TTL", "player:2")
+	s.Flush("status", "--check").Want(t, cli.ExitFailed, "loaded so far: tag", "")
+
+	s.Flush("load", "--prefer=database").Want(t, cli.ExitOK, "has written 1 key; the hold of players has ended", "")
+	s.Flush("drain").Want(t, cli.ExitOK, "is drained", "")
+	wantPlayers(s, goodPlayers)
+	s.Flush("load").Want(t, cli.ExitOK, "has written 0 keys\n", "")
+	do(s, "player:1", "HINCRBY", "points", "1")
+	awaitPlayers(s, "Ann 1001,Bob 5")
+}
+
+func TestLoadPrintsJSON(t *testing.T) {
+	t.Parallel()
+	s := newEmptiedStage(t, "")
+	type counts struct{ Rows, Created, Differ, Kept int }
+	type result struct {
+		OK        bool
+		DryRun    bool `json:"dry_run"`
+		HoldEnded bool `json:"hold_ended"`
+		Tables    [2]counts
+	}
+	wantResult := func(flag string, code int, want result) {
+		r := s.Flush("load", "--json", flag)
+		var got result
+		if err := json.Unmarshal([]byte(r.Stdout), &got); err != nil || r.Code != code || got != want {
+			t.Errorf("%s: %v in %+v, want exit code %d and %+v", flag, err, r, code, want)
+		}
+	}
+	tags := counts{Rows: 2, Created: 1}
+	wantResult("--dry-run", cli.ExitFailed, result{DryRun: true, Tables: [2]counts{{Rows: 2, Created: 1, Differ: 1}, tags}})
+	wantResult("--prefer=redis", cli.ExitOK, result{OK: true, HoldEnded: true, Tables: [2]counts{{Rows: 2, Created: 1, Kept: 1}, tags}})
+	works(s)
+	awaitPlayers(s, replacedPlayers)
+	s.Server.Kill()
+	s.Flush("load").Want(t, cli.ExitUnavailable, "", "you can repeat it")
+}
+
+// TestDrainScans: a drain covers changes without a mark, or says that it can't.
+func TestDrainScans(t *testing.T) {
+	t.Parallel()
+	s := clitest.NewStage(t, "").Migrated()
+	s.File = clitest.WriteFile(t, "scans.yaml", strings.Replace(clitest.ReadFile(t, s.File), "    key:", "    scan: {every: 1h}\n    key:", 1))
+	works(s)
+	until(s, "the first scan has ended", func(j *jobStatus) bool { return j.Worker() != nil && len(j.Worker().Scans) > 0 })
+	fill(s, 2)
+	s.Flush("drain").Want(t, cli.ExitOK, "is drained", "")
+	wantPlayers(s, "n1 1,n2 1")
+	s.Flush("verify").Want(t, cli.ExitOK, "Redis and the database are the same", "")
+	s.Flush("status", "--check").Want(t, cli.ExitOK, "as of the scan", "")
+
+	s.Server.Do(t, "ACL", "SETUSER", "default", "-scan")
+	s.Flush("drain").Want(t, cli.ExitFailed, "", "a scan has failed: table player")
+	s.Flush("status", "--check").Want(t, cli.ExitFailed, "SCAN FAILED: changes of the table player may not arrive", "")
+}
