@@ -176,6 +176,8 @@ func TestDocuments(t *testing.T) {
 	for _, page := range append([]string{"README.md"}, pages...) {
 		t.Run(filepath.Base(page), func(t *testing.T) {
 			r := newReader(t, m, u, files, page)
+			// Each page begins with an empty Redis. A job that the database remembers would hold.
+			r.must("psql -h 127.0.0.1 -U lockkeeper game -c 'DROP TABLE IF EXISTS lockkeeper_fence, player'")
 			for _, b := range blocks[page] {
 				if !slices.ContainsFunc(first, func(key string) bool { return strings.HasPrefix(b.text, key) }) {
 					r.try(b)
