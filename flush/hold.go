@@ -42,6 +42,17 @@ func (e *Engine) AcceptEmpty(ctx context.Context) error {
 	return err
 }
 
+// IsEmptied reports whether the job holds, or will hold as soon as a worker notices that Redis has lost its data.
+// It writes nothing. With Config.AcceptEmpty, no job holds.
+func (e *Engine) IsEmptied(ctx context.Context, s *SQL) (bool, error) {
+	if e.cfg.AcceptEmpty {
+		return false, nil
+	}
+	l := &loader{engine: e, sink: s, o: LoadOptions{DryRun: true}}
+	err := l.begin(ctx)
+	return l.holds, err
+}
+
 // A claimKeeper is a Sink that remembers a job when Redis has forgotten it.
 type claimKeeper interface {
 	identifier
@@ -55,6 +66,9 @@ func (e *Engine) wasClaimed(ctx context.Context, sink Sink) (bool, error) {
 		return false, nil
 	}
 	claim, err := keeper.Current(ctx, e.cfg.Job)
+	if errors.Is(err, sqlfence.ErrNoTable) {
+		return false, nil
+	}
 	return claim.Epoch > 0, err
 }
 

@@ -47,6 +47,9 @@ func TestHoldOutlastsTermsAndResume(t *testing.T) {
 	t.Parallel()
 	w, _ := flushedAnn(t)
 	w.emptyAndGoOn()
+	if _, err := w.engine(w.conn, nil).Verify(t.Context(), w.sink, flush.VerifyOptions{Repair: true, Deletes: 1}); !errors.Is(err, flush.ErrEmptied) {
+		t.Errorf("a repair before a worker has noticed the loss: %v", err)
+	}
 	w.wantHold(w.session())
 	if err := w.engine(w.conn, nil).Pause(t.Context(), flush.Pause{Reason: "a look"}); err != nil {
 		t.Fatal(err)

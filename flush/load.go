@@ -139,10 +139,6 @@ func (l *loader) begin(ctx context.Context) error {
 	if err := e.locate(ctx); err != nil {
 		return err
 	}
-	claimed, err := e.wasClaimed(ctx, l.sink)
-	if err != nil {
-		return err
-	}
 	readControl := l.stopWorkers
 	if l.o.DryRun {
 		readControl = e.ledger.ReadControl
@@ -150,6 +146,12 @@ func (l *loader) begin(ctx context.Context) error {
 	c, err := readControl(ctx)
 	if err != nil {
 		return err
+	}
+	claimed := false
+	if c.Database() == "" { // only then does the claim matter, and a user who only reads may lack the right to it
+		if claimed, err = e.wasClaimed(ctx, l.sink); err != nil {
+			return err
+		}
 	}
 	l.holds, l.loaded = c.IsOnHold() || c.IsLost(claimed), c.LoadedTables()
 	if !e.layout.hasRemoteKeys() || (!l.holds && !c.HasWitnesses()) {

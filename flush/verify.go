@@ -20,7 +20,8 @@ type VerifyOptions struct {
 	// all keys, and also looks for rows without a key.
 	Sample int
 
-	// Repair marks the keys that differ, so that the active process flushes them again.
+	// Repair marks the keys that differ, so that the active process flushes them again. If Redis has
+	// lost the job's data, Verify refuses that with ErrEmptied.
 	Repair bool
 
 	// Deletes is, with Repair, the largest share of a table's rows, from 0 to 1, that may
@@ -94,13 +95,8 @@ func (e *Engine) Verify(ctx context.Context, s *SQL, o VerifyOptions) ([]Verifie
 		o.Differences = 20
 	}
 	o.Differences = max(0, o.Differences)
-	for _, r := range routes {
-		if o.Deletes == 0 {
-			break
-		}
-		if err := s.checkDeletes(ctx, r); err != nil {
-			return nil, err
-		}
+	if err := e.checkRepair(ctx, s, routes, &o); err != nil {
+		return nil, err
 	}
 	all := make([]Verified, len(routes))
 	vs := make(map[*route]*verifier, len(routes))
@@ -123,6 +119,23 @@ func (e *Engine) Verify(ctx context.Context, s *SQL, o VerifyOptions) ([]Verifie
 		err = vs[r].finish(ctx, func(share float64) { vs[r].progress((1 + (float64(i)+share)/float64(len(routes))) / 2) })
 	}
 	return all, err
+}
+
+// checkRepair refuses a repair that could destroy good rows.
+func (e *Engine) checkRepair(ctx context.Context, s *SQL, routes []*route, o *VerifyOptions) error {
+	if !o.Repair {
+		return nil
+	}
+	emptied, err := e.IsEmptied(ctx, s)
+	if emptied {
+		return ErrEmptied
+	}
+	for _, r := range routes {
+		if err == nil && o.Deletes > 0 {
+			err = s.checkDeletes(ctx, r)
+		}
+	}
+	return err
 }
 
 // checkDeletes refuses deletes if two keys can have the same row.

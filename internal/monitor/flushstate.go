@@ -168,7 +168,7 @@ func (s *Flush) isInactive() *State {
 	}
 	text := s.waiting()
 	if s.Epoch == 0 {
-		text += ", and no process of this job was ever active here (are --redis and --prefix right?)"
+		text += ", and no process of this job was ever active here (are --redis and --prefix right?), or Redis has lost its data"
 	}
 	return newFailure(StateInactive, text, "start one: "+s.of.Command("run"))
 }

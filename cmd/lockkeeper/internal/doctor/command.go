@@ -187,7 +187,11 @@ func lookAtDatabase(ctx context.Context, a *cli.App, j *flushfile.Definition, s 
 	if d.Fence = sink.SQL.Check(ctx); d.Fence == nil {
 		d.Tables = sink.CheckMappings(ctx)
 		d.Other = otherDatabase(ctx, a, j, s, sink)
-		d.DataLost, _ = j.IsDataLost(ctx, s.Conn, a.KeyPrefix(), sink) // the check "rights" reports a missing right
+		cfg := j.Flush()
+		cfg.Prefix = a.KeyPrefix()
+		if engine, err := flush.New(s.Conn, sink, cfg); err == nil {
+			d.DataLost, _ = engine.IsEmptied(ctx, sink.SQL) // the check "rights" reports a missing right
+		}
 	}
 	return d
 }

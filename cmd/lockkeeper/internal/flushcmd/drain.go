@@ -91,7 +91,7 @@ func (d *drainer) run(ctx context.Context) (parked int, err error) {
 		}
 		d.dirty, d.oldest, d.most = s.Dirty, s.Oldest, max(d.most, s.Dirty)
 		switch {
-		case s.Emptied != nil && !d.AcceptEmpty:
+		case s.Emptied != nil && !d.AcceptEmpty, s.Epoch == 0 && d.isLossUnnoticed(ctx):
 			return 0, fmt.Errorf("it can't be drained: %w", d.operated().HoldError())
 		case !d.scanned:
 			if err := d.awaitScans(ctx); err != nil {
@@ -115,6 +115,18 @@ func (d *drainer) run(ctx context.Context) (parked int, err error) {
 			return 0, err
 		}
 	}
+}
+
+// isLossUnnoticed asks the database whether it knows a job that Redis does not know. A drain does not need the
+// database otherwise, so it goes on if it can't ask.
+func (d *drainer) isLossUnnoticed(ctx context.Context) bool {
+	s, err := d.openExisting(ctx)
+	if err != nil {
+		return false
+	}
+	defer s.Close()
+	isLost, _ := d.isDataLost(ctx, s)
+	return isLost
 }
 
 // awaitScans waits for a scan of each mapping that has one. If a hold or a load prevents that, the caller

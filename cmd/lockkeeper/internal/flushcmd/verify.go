@@ -133,8 +133,8 @@ func (c *console) verify(ctx context.Context, f *verifyFlags) error {
 
 // isDataLost reports whether the job holds, or will hold when a worker starts.
 func (c *console) isDataLost(ctx context.Context, s *flushfile.Sink) (bool, error) {
-	isLost, err := c.IsDataLost(ctx, c.Server.Conn, c.KeyPrefix(), s)
-	return isLost, c.Server.Explain(err)
+	isLost, err := c.engine.IsEmptied(ctx, s.SQL)
+	return isLost, c.explain(err)
 }
 
 // openExisting opens the database, and never makes a file.

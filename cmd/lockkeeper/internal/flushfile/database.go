@@ -9,7 +9,6 @@ import (
 	"os"
 	"strings"
 
-	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/internal/store"
@@ -95,25 +94,4 @@ func (j *Definition) CheckFile() error {
 		return nil
 	}
 	return cli.Unavailable(fmt.Errorf("database %s: there is no such file; %s makes it", j.Target, j.Command("migrate")))
-}
-
-// lossScript reads the fields of a job's hash control that tell of a loss, see docs/PROTOCOL.md.
-const lossScript = `
-local function has(field) return redis.call('HGET', KEYS[1], field) end
-if has('emptied') then return 'holds' end
-if has('database') or has('accepted') then return 'intact' end
-return 'unknown'`
-
-// IsDataLost reports whether the job holds because Redis has lost its data, or will hold when a worker starts.
-// It writes nothing, and its errors are those of Redis.
-func (j *Definition) IsDataLost(ctx context.Context, conn lockkeeper.Conn, prefix string, s *Sink) (bool, error) {
-	if j.AcceptEmpty {
-		return false, nil
-	}
-	state, err := conn.Eval(ctx, lossScript, []string{flush.KeysOf(prefix, j.Job).Control}, nil)
-	if state != "unknown" {
-		return state == "holds", err
-	}
-	claim, err := s.Current(ctx, j.Job) // it fails before the first migrate
-	return err == nil && claim.Epoch > 0, nil
 }
