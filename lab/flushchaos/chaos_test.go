@@ -29,7 +29,7 @@ func TestMain(m *testing.M) {
 func long(t *testing.T) {
 	t.Helper()
 	if testing.Short() {
-		t.Skip("it takes half a minute")
+		t.Skip("it takes about a minute for each database")
 	}
 	if !rig.Supported {
 		t.Skip("optional: the chaos needs Linux")
@@ -39,13 +39,13 @@ func long(t *testing.T) {
 	}
 }
 
-// Five seconds on each database. make chaos-flush runs it for longer.
+// All episodes and five seconds of random faults on each database. make chaos-flush runs the faults for longer.
 func TestChaos(t *testing.T) {
 	long(t)
 	for name := range kinds {
 		t.Run(name, func(t *testing.T) {
 			var out strings.Builder
-			err := chaos(t.Context(), &out, options{duration: 5 * time.Second, db: name, keep: t.TempDir(), writers: 6, workers: 3})
+			err := chaos(t.Context(), &out, options{duration: 5 * time.Second, episodes: regexp.MustCompile(""), db: name, keep: t.TempDir(), writers: 6, workers: 3})
 			t.Log(out.String())
 			if errors.Is(err, sqltest.ErrNotInstalled) && os.Getenv("CI") != "true" {
 				t.Skip("optional: ", err)

@@ -75,7 +75,7 @@ func (p *picture) read(ctx context.Context, rdb *redis.Client, key, table, id st
 			return "", err
 		}
 		return p.hash(key, rowName(table, id), fields), nil
-	case 's':
+	case 's', 'c':
 		text, err := rdb.Get(ctx, key).Result()
 		if err != nil && strings.HasPrefix(err.Error(), "WRONGTYPE") {
 			return "no string", nil
@@ -200,6 +200,7 @@ var selects = []struct {
 	{"chaos_list", 3, "owner, id, position, value"},
 	{"chaos_zset", 2, "id, member, score"},
 	{"chaos_stream", 2, "id, entry, n, text"},
+	{counterTable, 1, "id, likes"},
 }
 
 // expressions make each database return values in this program's text form.

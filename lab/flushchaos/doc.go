@@ -1,7 +1,7 @@
 // Command flushchaos runs a flush under faults with real servers, and checks that no change was
 // lost and no stale value was written. From the root of the repository:
 //
-//	go run ./lab/flushchaos [-duration 3m] [-db sqlite,postgres,mariadb] [-seed N] [-keep DIR] [-plant BUG]
+//	go run ./lab/flushchaos [-duration 3m] [-db sqlite,postgres,mariadb] [-episodes RE] [-seed N] [-keep DIR] [-plant BUG]
 //
 // Writers write hashes, strings, JSON, sets, lists, sorted sets and streams at full speed. Most use
 // flush.Producer; one marks its keys itself. They move on to new keys all the time, so that
@@ -12,6 +12,17 @@
 // lease. They are stopped between reading and writing, or between the commit and the
 // acknowledgement, and continue when another worker is active. Then they must be refused.
 // Writers also plant values that can't be flushed, and leave some of them so.
+//
+// Before these random faults come episodes, during which the writers write too:
+//
+//	likes      counters without marks change, and return to values that a scan has seen
+//	emptied-*  Redis is emptied, and the job must change no row; the hold ends with a load that may be
+//	           killed and repeated (prefer-database, prefer-redis), or without one (accept)
+//	edit-*     the workers restart with a wrong file (table, pattern, order, removed), and then
+//	           with the right one
+//
+// After each episode the writers are quiet, and the job is drained. Its status must become OK, and
+// then the rows, read with plain SQL, must equal what the writers wrote.
 //
 // At the end the faults stop. When no key is dirty any more, the program compares each key with
 // its rows, field by field, and the parked keys with the planted ones. With -plant the workers

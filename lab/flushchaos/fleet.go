@@ -23,6 +23,7 @@ type fleet struct {
 	redis string // the server's address, for the proxies
 	db    *database.Database
 	plant string
+	edit  edit // for the workers that start next
 	slots []*slot
 	host  rig.Host
 	logs  []string
@@ -63,7 +64,7 @@ func (f *fleet) start(workers int) error {
 			s.url = strings.Replace(f.db.URL, f.db.Server.Addr(), s.db.Addr(), 1)
 		}
 		f.slots = append(f.slots, s)
-		if err := f.fill(s, i > 0); err != nil {
+		if err := f.fill(s, false); err != nil {
 			return err
 		}
 	}
@@ -89,7 +90,7 @@ func (f *fleet) fill(s *slot, deaf bool) error {
 	f.mu.Lock()
 	s.child, s.deaf, s.said = child, deaf, said
 	f.mu.Unlock()
-	child.Tell(assignment{Name: name, Redis: s.redis.Addr(), Kind: f.db.Kind, URL: s.url, Deaf: deaf, Plant: f.plant})
+	child.Tell(assignment{Name: name, Redis: s.redis.Addr(), Kind: f.db.Kind, URL: s.url, Deaf: deaf, Plant: f.plant, Edit: f.edit})
 	go func() { // ends with the child
 		for line := range child.Heard {
 			var e event
@@ -205,8 +206,8 @@ func (f *fleet) heal() {
 // endWithin is how long a worker may take to end.
 const endWithin = 20 * time.Second
 
-// end makes all workers end. It returns those that were too late, and the crashes in all logs.
-func (f *fleet) end() (wrong []string) {
+// endWorkers makes all workers end, and returns those that were too late.
+func (f *fleet) endWorkers() (wrong []string) {
 	for _, s := range f.slots {
 		s.child.End()
 	}
@@ -217,6 +218,12 @@ func (f *fleet) end() (wrong []string) {
 			wrong = append(wrong, fmt.Sprintf("worker %d did not end within %s", s.index+1, endWithin))
 		}
 	}
+	return wrong
+}
+
+// end ends the workers and the proxies. It returns the workers that were too late, and the crashes in all logs.
+func (f *fleet) end() []string {
+	wrong := f.endWorkers()
 	f.destroy()
 	for _, path := range f.logs {
 		text, err := os.ReadFile(path)

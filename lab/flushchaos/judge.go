@@ -24,39 +24,59 @@ func (v *verdict) wrong(format string, args ...any) {
 	v.violations = append(v.violations, fmt.Sprintf(format, args...))
 }
 
-// judge compares Redis, the database and the ledgers when no key is dirty any more.
-func (r *run) judge(ctx context.Context) (*verdict, error) {
-	v := &verdict{}
+// asError returns errViolated if there is a violation.
+func (v *verdict) asError() error {
+	if len(v.violations) > 0 {
+		return errViolated
+	}
+	return nil
+}
+
+// compareRows compares the rows with Redis, and Redis with the ledgers. It returns the data on Redis.
+func (r *run) compareRows(ctx context.Context) (*picture, error) {
+	all, err := stored(ctx, r.db.Kind, r.sql)
+	if err != nil {
+		return nil, err
+	}
 	p, err := look(ctx, r.rdb)
 	if err != nil {
 		return nil, err
 	}
-	all, err := stored(ctx, r.db.Kind, r.sql)
+	v := &r.verdict
+	v.keys, v.rows, v.gone, v.leftovers = len(p.good)+len(p.bad), len(all), 0, 0
+	deleted := make(map[string]bool)
+	for _, w := range r.choir.writers {
+		maps.Copy(deleted, w.deleted)
+		v.ledger(w, p)
+	}
+	v.compare(p, all, deleted)
+	return p, nil
+}
+
+// judge checks the rows, the parked keys and the refusals when no key is dirty any more.
+func (r *run) judge(ctx context.Context) error {
+	p, err := r.compareRows(ctx)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	var parked []string
 	if err := r.engine.EachParked(ctx, func(p flush.Parked) bool {
 		parked = append(parked, p.Name())
 		return true
 	}); err != nil {
-		return nil, err
+		return err
 	}
-	v.keys, v.rows = len(p.good)+len(p.bad), len(all)
-	planted, deleted := make(map[string]bool), make(map[string]bool)
+	v, planted := &r.verdict, make(map[string]bool)
 	for _, w := range r.choir.writers {
 		maps.Copy(planted, w.planted)
-		maps.Copy(deleted, w.deleted)
-		v.ledger(w, p)
 	}
 	v.planted = len(planted)
-	v.compare(p, all, deleted)
 	v.parked(parked, planted, p)
 	if r.fleet.heard.refusedDB == 0 || r.fleet.heard.refusedAck == 0 {
 		v.wrong("refused: no stale write was refused by the database (%d), or no stale acknowledgement by Redis (%d)",
 			r.fleet.heard.refusedDB, r.fleet.heard.refusedAck)
 	}
-	return v, r.verify(ctx, v)
+	return r.verify(ctx, v)
 }
 
 // ledger checks that each key of a writer has the value of its last write. If Redis itself had lost

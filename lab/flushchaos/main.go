@@ -10,6 +10,7 @@ import (
 	"os"
 	"os/signal"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -27,6 +28,7 @@ type options struct {
 	seed     uint64
 	keep     string
 	plant    string
+	episodes *regexp.Regexp // matches the names of those to play; nil plays none
 	writers  int
 	workers  int
 	verbose  bool
@@ -43,8 +45,9 @@ func main() {
 		}
 		return
 	}
-	var o options
-	flag.DurationVar(&o.duration, "duration", 3*time.Minute, "how long to run on each database")
+	o := options{episodes: new(regexp.Regexp)}
+	flag.DurationVar(&o.duration, "duration", 3*time.Minute, "how long the random faults last on each database")
+	flag.TextVar(o.episodes, "episodes", regexp.MustCompile("likes|emptied|edit"), "play the episodes whose names match this regular expression")
 	flag.StringVar(&o.db, "db", "sqlite,postgres,mariadb", "the databases")
 	flag.Uint64Var(&o.seed, "seed", 0, "decides the writes and the faults, but not their timing; 0 means a random seed")
 	flag.StringVar(&o.keep, "keep", "", "keep the logs in this folder")
@@ -94,14 +97,13 @@ func chaos(ctx context.Context, w io.Writer, o options) error {
 		if !known {
 			return fmt.Errorf("unknown database %q: use sqlite, postgres or mariadb", name)
 		}
-		r := &run{options: o, out: w, dir: filepath.Join(dir, name), faults: make(map[string]int)}
+		r := &run{options: o, out: w, dir: filepath.Join(dir, name), faults: make(map[string]int), rng: rand.New(rand.NewPCG(o.seed, 2000))}
 		fmt.Fprintf(w, "chaos on %s for %s with seed %d\n", kind, o.duration, o.seed)
-		v, err := r.run(ctx, kind)
-		if err != nil {
+		if err := r.run(ctx, kind); err != nil && !errors.Is(err, errViolated) {
 			return fmt.Errorf("%s: %w (the logs are in %s)", kind, err, r.dir)
 		}
-		r.print(w, v)
-		violations += len(v.violations)
+		r.print(w, &r.verdict)
+		violations += len(r.verdict.violations)
 	}
 	if violations > 0 {
 		fmt.Fprintf(w, "the logs are in %s\n", dir)

@@ -53,6 +53,11 @@ var ofConnections = []fault{
 		_, err := n.redis.Do(ctx, "SCRIPT", "FLUSH")
 		return err
 	}},
+	// Deaf workers do not scan, and the others then scan at the same time as this process.
+	{"counters scanned by an operator", func(n *nemesis, ctx context.Context) error {
+		_, err := n.engine.Scan(ctx, counterTable)
+		return err
+	}},
 	// One table only, because marking all keys again would repair earlier losses.
 	{"keys of a table marked again", func(n *nemesis, ctx context.Context) error {
 		_, err := n.engine.Resync(ctx, "chaos_string", nil)

@@ -13,7 +13,7 @@ type operation struct {
 	command string
 	args    []string
 
-	// For the ledger, which covers hashes, strings and JSON texts.
+	// For the ledger, which covers hashes, strings, JSON texts and counters.
 	n       int64 // the number in the value after the write
 	deletes bool
 	silent  bool // the write does not change the number
@@ -31,7 +31,7 @@ var (
 type source struct {
 	writer int
 	rng    *rand.Rand
-	plain  bool // hashes, strings and JSON only
+	plain  bool // hashes, strings, JSON and counters only
 	next   int64
 	steps  int
 }
@@ -44,19 +44,25 @@ const hot, window, writesPerStep = 5, 60, 30
 // batches without streams.
 const streamsFor, streamsEvery = 800, 2400
 
+// idsPerWriter is the size of the range of numbers that a writer has for its keys.
+const idsPerWriter = 1_000_000
+
 // id chooses the number of a key.
 func (s *source) id() int64 {
 	i := s.rng.IntN(hot)
 	if s.rng.Float64() > 0.05 {
 		i = hot + s.steps/writesPerStep + s.rng.IntN(window)
 	}
-	return int64(s.writer)*1_000_000 + int64(i)
+	return int64(s.writer)*idsPerWriter + int64(i)
 }
 
 // operation returns the next operation.
 func (s *source) operation() operation {
 	s.steps++
 	s.next++
+	if s.rng.IntN(10) == 0 {
+		return s.likeOrUnlike()
+	}
 	id := strconv.FormatInt(s.id(), 10)
 	p := s.rng.Float64()
 	if s.plain {
@@ -77,6 +83,12 @@ func (s *source) operation() operation {
 		return s.zset("z:" + id)
 	}
 	return s.stream("x:" + id)
+}
+
+// likeOrUnlike gives one of a few counters one of two values, so that it often returns to a value that a scan has seen.
+func (s *source) likeOrUnlike() operation {
+	id, likes := s.writer*idsPerWriter+s.steps/writesPerStep/10+s.rng.IntN(20), 1+s.rng.Int64N(2)
+	return operation{key: fmt.Sprint("c:", id), command: "SET", n: likes, args: []string{fmt.Sprint(likes)}}
 }
 
 func (s *source) owner() string { return fmt.Sprint("w", s.writer) }
@@ -187,7 +199,7 @@ const firstPlant = 900_000
 // be repeated.
 func (s *source) plants(round int) (list []operation) {
 	key := func(prefix string) string {
-		return fmt.Sprint(prefix, s.writer*1_000_000+firstPlant+100*round+len(list))
+		return fmt.Sprint(prefix, s.writer*idsPerWriter+firstPlant+100*round+len(list))
 	}
 	plant := func(key, command string, args ...string) {
 		list = append(list, operation{key: key, command: command, args: args, bad: true})

@@ -13,6 +13,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/adapters/goredisconn"
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/lab/rig"
@@ -31,7 +32,9 @@ type run struct {
 	db     *database.Database
 	sql    *sql.DB
 	sink   *flush.SQL
-	engine *flush.Engine // for an operator's requests
+	engine *flush.Engine      // for an operator's requests
+	locks  *lockkeeper.Client // for the status
+	rng    *rand.Rand         // for the episodes
 	fleet  *fleet
 	choir  *choir
 
@@ -39,52 +42,52 @@ type run struct {
 	faults  map[string]int
 	drained time.Duration
 
-	accepted []string // stale writes and acknowledgements that were not refused
+	verdict verdict
 }
 
-// run starts the servers, the workers and the writers, makes the faults, waits until no key is dirty,
-// and returns the verdict.
-func (r *run) run(ctx context.Context, kind sqlfence.Dialect) (v *verdict, err error) {
+// run starts the servers, the workers and the writers, plays the episodes, makes the faults, waits until no key
+// is dirty, and fills the verdict. If a violation ends it early, the error matches errViolated.
+func (r *run) run(ctx context.Context, kind sqlfence.Dialect) (err error) {
 	if err := os.MkdirAll(r.dir, 0o700); err != nil {
-		return nil, err
+		return err
 	}
 	// Redis answers only after a write is on the disk, so marks and values survive a kill together.
 	if r.redis, err = rig.StartRedis(rig.Redis{Dir: r.dir, Args: []string{"--appendonly", "yes", "--appendfsync", "always"}}); err != nil {
-		return nil, err
+		return err
 	}
 	defer func() { r.redis.Kill() }()
 	if r.db, err = database.Start(ctx, kind, r.dir); err != nil {
-		return nil, err
+		return err
 	}
 	defer func() { err = errors.Join(err, r.db.Close()) }()
 	if err := r.open(ctx); err != nil {
-		return nil, err
+		return err
 	}
-	defer func() { _ = errors.Join(r.rdb.Close(), r.sql.Close()) }() // all requests have ended
+	defer func() { _ = errors.Join(r.locks.Close(ctx), r.rdb.Close(), r.sql.Close()) }() // all requests have ended
 	r.fleet = &fleet{dir: r.dir, redis: r.redis.Addr(), db: r.db, plant: r.plant}
 	defer r.fleet.destroy()
 	if err := r.fleet.start(r.workers); err != nil {
-		return nil, err
+		return err
 	}
 	if r.choir, err = newChoir(r.redis.Addr(), r.writers, r.seed); err != nil {
-		return nil, err
+		return err
 	}
-	if err := r.storm(ctx); err != nil {
-		return nil, err
+	defer r.choir.closeClients()
+	if err = r.playEpisodes(ctx); err == nil {
+		err = r.storm(ctx)
 	}
-	undrained := r.drain(ctx)
-	wrong := r.fleet.end()
-	if v, err = r.judge(ctx); err != nil {
-		return nil, err
+	if err == nil {
+		if err := r.drain(ctx); err != nil {
+			r.verdict.wrong("not drained: %v", err)
+		}
 	}
-	if undrained != nil {
-		v.violations = append([]string{"not drained: " + undrained.Error()}, v.violations...)
+	for _, text := range r.fleet.end() {
+		r.verdict.wrong("worker: %s", text)
 	}
-	v.violations = append(v.violations, r.accepted...)
-	for _, text := range wrong {
-		v.wrong("worker: %s", text)
+	if err != nil {
+		return err
 	}
-	return v, nil
+	return r.judge(ctx)
 }
 
 // open connects this process to the servers, and creates the tables.
@@ -100,14 +103,22 @@ func (r *run) open(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
+	if r.locks, err = lockkeeper.New(goredisconn.New(r.rdb), lockkeeper.Config{}); err != nil {
+		return err
+	}
 	return migrate(ctx, r.db.Kind, r.sql, r.sink)
 }
 
-// storm runs the writers and the faults for the duration of the run.
+// storm runs the writers and the faults for the duration of the run. It begins with all workers but one deaf.
 func (r *run) storm(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	r.choir.start(ctx)
+	for _, s := range r.fleet.slots[1:] {
+		if err := r.fleet.replace(s, true); err != nil {
+			return err
+		}
+	}
+	r.choir.start(ctx, writeAndPlant)
 	faulty, calm := context.WithCancel(ctx)
 	defer calm()
 	sorts := [][]fault{ofProcesses, ofConnections}
@@ -132,7 +143,7 @@ func (r *run) storm(ctx context.Context) error {
 		err = errors.Join(err, <-ends)
 	}
 	for _, n := range nemeses {
-		r.accepted = append(r.accepted, n.accepted...)
+		r.verdict.violations = append(r.verdict.violations, n.accepted...)
 	}
 	r.fleet.heal()
 	return err
@@ -168,11 +179,14 @@ func (r *run) wait(ctx context.Context, ends chan error) error {
 // row, a worker pauses for up to half a minute.
 const drainWithin = 2 * time.Minute
 
-// drain waits until no key is dirty any more. If that takes too long, the error describes the rest.
+// drain waits for a scan, and then until no key is dirty any more. If that takes too long, the error describes the rest.
 func (r *run) drain(ctx context.Context) error {
 	start := time.Now()
 	ctx, cancel := context.WithTimeout(ctx, drainWithin)
 	defer cancel()
+	if err := r.engine.AwaitScans(ctx); err != nil {
+		return err
+	}
 	for {
 		s, err := r.engine.Status(ctx)
 		if err == nil && s.Dirty == 0 {

@@ -24,7 +24,7 @@ const (
 var plants = []string{plantPopFirst, plantAnyVersion, plantNoFence, plantParkAll, plantNoDeletes}
 
 // watched is the worker's sink. It can freeze between the commit and the acknowledgement, and can have
-// a bug.
+// a bug. It has the methods Identity and Current of flush.SQL, without which a job would not hold.
 type watched struct {
 	*flush.SQL
 	w *worker

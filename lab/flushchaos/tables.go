@@ -5,6 +5,7 @@ import (
 	"database/sql"
 	"fmt"
 	"strings"
+	"time"
 
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/sqlfence"
@@ -16,7 +17,13 @@ const job = "chaos"
 // setLimit is the largest number of members that a set may have.
 const setLimit = 50
 
-// mappings returns one mapping for each source.
+// The counters are never marked, so only scans find their changes.
+const (
+	counterTable = "chaos_counter"
+	scanEvery    = time.Second
+)
+
+// mappings returns one mapping for each source, one with a scan, and one that makes their order matter.
 func mappings() []flush.Mapping {
 	id := []flush.Column{{Name: "id", Type: flush.Int64}}
 	two := []flush.Column{{Name: "owner", Type: flush.Text}, {Name: "id", Type: flush.Int64}}
@@ -43,13 +50,18 @@ func mappings() []flush.Mapping {
 		{Keys: "x:{id}", Table: "chaos_stream", Source: flush.Streams, Create: true, Key: id, Columns: []flush.Column{
 			{Name: "entry", Type: flush.Text, Field: "id"}, {Name: "n", Type: flush.Int64}, {Name: "text", Type: flush.Text},
 		}},
+		{Keys: "c:{id}", Table: counterTable, Source: flush.Strings, Scan: scanEvery, Create: true, Key: id,
+			Columns: []flush.Column{{Name: "likes", Type: flush.Int64}}},
+		// In the last place it gets no key. In the first, it takes the sets and lists of one writer, and parks them.
+		{Keys: "{shard}:w1:{id}", Table: "chaos_overlap", Create: true, Key: []flush.Column{{Name: "shard", Type: flush.Int64}, id[0]},
+			Columns: []flush.Column{{Name: "n", Type: flush.Int64}}},
 	}
 }
 
 // prefixes has the tables by the prefixes of their keys.
 var prefixes = map[string]string{
 	"h:": "chaos_hash", "s:": "chaos_string", "j:": "chaos_json", "e:": "chaos_set",
-	"l:": "chaos_list", "z:": "chaos_zset", "x:": "chaos_stream",
+	"l:": "chaos_list", "z:": "chaos_zset", "x:": "chaos_stream", "c:": counterTable,
 }
 
 // migrate creates the tables. chaos_hash refuses negative points.

@@ -29,6 +29,9 @@ const asWorker = "LOCKKEEPER_FLUSHCHAOS_WORKER"
 // ttl is the TTL of the workers' lock.
 const ttl = time.Second
 
+// passEvery is the pause of a worker that has nothing to flush.
+const passEvery = 50 * time.Millisecond
+
 // An assignment is the first line of a worker's input. Each line after it is a command.
 type assignment struct {
 	Name  string           `json:"name"`
@@ -37,6 +40,8 @@ type assignment struct {
 	URL   string           `json:"url"`
 	Deaf  bool             `json:"deaf"`  // while it is frozen, it does not notice the loss of its lease
 	Plant string           `json:"plant"` // the bug, or ""
+	Edit  edit             `json:"edit"`
+	Load  flush.Prefer     `json:"load"` // if it is set, the process loads Redis instead of flushing
 }
 
 // Commands to a deaf worker.
@@ -52,6 +57,7 @@ type event struct {
 	Kind  string      `json:"kind"`
 	Epoch int64       `json:"epoch,omitempty"`
 	Stats flush.Stats `json:"stats,omitzero"`
+	Table string      `json:"table,omitempty"`
 	Error string      `json:"error,omitempty"`
 }
 
@@ -64,6 +70,7 @@ const (
 	refusedDB  = "refused"     // the database has refused a stale write
 	refusedAck = "refused ack" // Redis has refused a stale acknowledgement
 	ended      = "ended"       // the worker's term is over
+	loading    = "loading"     // a load has written some keys of a table
 )
 
 type worker struct {
@@ -169,7 +176,7 @@ func (w *worker) run(ctx context.Context) error {
 	w.rdb = redis.NewClient(&redis.Options{Addr: w.Redis})
 	defer func() { _ = w.rdb.Close() }() // all requests have ended
 	conn := goredisconn.New(w.rdb)
-	sink, err := flush.NewSQL(db, w.Kind, mappings())
+	sink, err := flush.NewSQL(db, w.Kind, w.Edit.editedMappings())
 	if err != nil {
 		return err
 	}
@@ -177,6 +184,9 @@ func (w *worker) run(ctx context.Context) error {
 	w.engine, err = flush.New(conn, &watched{sink, w}, w.config())
 	if err != nil {
 		return err
+	}
+	if w.Load != "" {
+		return w.loadUntilKilled(ctx, sink)
 	}
 	locks, err := lockkeeper.New(conn, lockkeeper.Config{TTL: ttl, Label: w.Name, Logger: w.log})
 	if err != nil {
@@ -198,7 +208,7 @@ func (w *worker) run(ctx context.Context) error {
 
 func (w *worker) config() flush.Config {
 	return flush.Config{
-		Job: job, Mappings: mappings(), Batch: 100, Interval: 50 * time.Millisecond, MaxParked: 1, Label: w.Name, Logger: w.log,
+		Job: job, Mappings: w.Edit.editedMappings(), Batch: 100, Interval: passEvery, MaxParked: 1, Label: w.Name, Logger: w.log,
 		Trace: flush.Trace{
 			Began: func(epoch int64) { w.tell(event{Kind: began, Epoch: epoch}) },
 			Read:  func(int) { w.reported.open++; w.freeze(freezeWrite) },
@@ -249,7 +259,7 @@ func (w *worker) leadDeaf(ctx context.Context, lease *lockkeeper.Lease) error {
 	for ctx.Err() == nil || w.isFrozen() {
 		w.reported.open, w.reported.first = 0, 0
 		if _, err = session.Pass(work); err == nil {
-			_ = pause(ctx, 50*time.Millisecond) // the loop checks ctx
+			_ = pause(ctx, passEvery) // the loop checks ctx
 			continue
 		}
 		if errors.Is(err, sqlfence.ErrFenced) {

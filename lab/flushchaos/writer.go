@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"strings"
 	"sync"
 	"time"
 
@@ -20,10 +21,11 @@ import (
 type account struct {
 	certain int64
 	maybe   []int64
+	losable bool // the last confirmed write was one of writeLosable
 }
 
 func (a *account) allows(n int64) bool {
-	if n == a.certain {
+	if n == a.certain || a.losable {
 		return true
 	}
 	for _, m := range a.maybe {
@@ -34,15 +36,27 @@ func (a *account) allows(n int64) bool {
 	return false
 }
 
+// A writeMode says what the writers do from a start to the next finish.
+type writeMode int
+
+const (
+	writeAll      writeMode = iota // they write keys of all kinds
+	writeLikes                     // they write only counters
+	writeLosable                   // as writeAll, but an emptied Redis or a load may undo the writes
+	writeAndPlant                  // as writeAll, and they plant bad values that stay
+)
+
 // A writer writes its own keys, one at a time.
 type writer struct {
 	source
 	rdb      *redis.Client
 	producer *flush.Producer
 	keys     flush.Keys
+	mode     writeMode
 
 	// The ledger.
 	accounts map[string]*account
+	written  map[string]bool // keys that were written since Redis was last emptied
 	deleted  map[string]bool // streams that may have been deleted
 	broken   map[string]bool // keys whose value, perhaps, can't be a row
 	planted  map[string]bool // keys whose bad value stays
@@ -60,14 +74,17 @@ func newWriter(redisAddr string, number int, seed uint64) (*writer, error) {
 		source: source{writer: number, rng: rand.New(rand.NewPCG(seed, uint64(number))), plain: number == 0},
 		rdb:    rdb, producer: producer, keys: flush.KeysOf("", job),
 		accounts: make(map[string]*account), deleted: make(map[string]bool),
-		broken: make(map[string]bool), planted: make(map[string]bool),
+		broken: make(map[string]bool), planted: make(map[string]bool), written: make(map[string]bool),
 	}, nil
 }
 
-// run writes at full speed until stop is closed. It plants the first bad values in the middle and the
-// rest at the end. Then it mends all other bad values.
+// run writes at full speed until stop is closed. With writeAndPlant, it plants the first bad values in the
+// middle and the rest at the end. Then it mends all other bad values.
 func (w *writer) run(ctx context.Context, middle, stop <-chan struct{}) error {
-	defer func() { _ = w.rdb.Close() }() // all requests have ended
+	next := w.operation
+	if w.mode == writeLikes {
+		next = w.likeOrUnlike
+	}
 	for plants := 0; ; {
 		select {
 		case <-ctx.Done():
@@ -88,8 +105,7 @@ func (w *writer) run(ctx context.Context, middle, stop <-chan struct{}) error {
 			}
 		default:
 		}
-		o := w.operation()
-		if w.write(ctx, o) != nil {
+		if w.write(ctx, next()) != nil {
 			pause(ctx, 20*time.Millisecond)
 		}
 	}
@@ -108,8 +124,11 @@ func (w *writer) write(ctx context.Context, o operation) error {
 	return err
 }
 
-// send sends the write. The plain writer marks the key itself, in a transaction.
+// send sends the write. The plain writer marks the key itself, in a transaction. No writer marks a counter.
 func (w *writer) send(ctx context.Context, o operation) error {
+	if o.key[0] == 'c' {
+		return w.rdb.Set(ctx, o.key, o.args[0], 0).Err()
+	}
 	if !w.plain {
 		_, err := w.producer.Do(ctx, o.key, o.command, o.args...)
 		return err
@@ -135,6 +154,7 @@ func (w *writer) send(ctx context.Context, o operation) error {
 
 // enter enters a write into the ledger.
 func (w *writer) enter(o operation, confirmed bool) {
+	w.written[o.key] = true
 	if confirmed {
 		w.confirmed++
 	} else {
@@ -152,7 +172,7 @@ func (w *writer) enter(o operation, confirmed bool) {
 	case confirmed && !o.silent:
 		delete(w.broken, o.key)
 	}
-	if o.silent || o.key[0] != 'h' && o.key[0] != 's' && o.key[0] != 'j' || w.planted[o.key] {
+	if o.silent || !strings.Contains("hsjc", o.key[:1]) || w.planted[o.key] {
 		return
 	}
 	a := w.accounts[o.key]
@@ -165,10 +185,20 @@ func (w *writer) enter(o operation, confirmed bool) {
 		n = 0
 	}
 	if confirmed {
-		a.certain = n
+		a.certain, a.losable = n, w.mode == writeLosable
 	} else {
 		a.maybe = append(a.maybe, n)
 	}
+}
+
+// enterLoss enters into the ledger that Redis was emptied. No load brings the streams back.
+func (w *writer) enterLoss() {
+	for key := range w.written {
+		if key[0] == 'x' {
+			w.deleted[key] = true
+		}
+	}
+	clear(w.written)
 }
 
 // insist repeats a write until it is confirmed.
@@ -183,6 +213,9 @@ func (w *writer) insist(ctx context.Context, o operation) error {
 
 // plant writes values that can't be flushed. Some of the keys get a good row first.
 func (w *writer) plant(ctx context.Context, round int) error {
+	if w.mode != writeAndPlant {
+		return nil
+	}
 	for i, o := range w.plants(round) {
 		w.planted[o.key] = true
 		if i%2 == 0 && o.command == "HSET" {
@@ -229,7 +262,7 @@ type choir struct {
 }
 
 func newChoir(redisAddr string, n int, seed uint64) (*choir, error) {
-	c := &choir{middle: make(chan struct{}), stop: make(chan struct{}), errs: make([]error, n)}
+	c := &choir{middle: make(chan struct{}), errs: make([]error, n)}
 	for i := range n {
 		w, err := newWriter(redisAddr, i, seed)
 		if err != nil {
@@ -240,8 +273,10 @@ func newChoir(redisAddr string, n int, seed uint64) (*choir, error) {
 	return c, nil
 }
 
-func (c *choir) start(ctx context.Context) {
+func (c *choir) start(ctx context.Context, mode writeMode) {
+	c.stop = make(chan struct{})
 	for i, w := range c.writers {
+		w.mode = mode
 		c.running.Go(func() { c.errs[i] = w.run(ctx, c.middle, c.stop) })
 	}
 }
@@ -251,6 +286,12 @@ func (c *choir) finish() error {
 	close(c.stop)
 	c.running.Wait()
 	return errors.Join(c.errs...)
+}
+
+func (c *choir) closeClients() {
+	for _, w := range c.writers {
+		_ = w.rdb.Close() // all requests have ended
+	}
 }
 
 // pause waits, or returns ctx's error.
