@@ -50,7 +50,8 @@ func park(n int) []string {
 }
 
 func flushCases(l *limits) []benchCase {
-	return slices.Concat(batchCases(l), ackCases(l), chunkCases(l), jobCases(), singleCases(l), manyCases(l), streamCases(l))
+	return slices.Concat(batchCases(l), ackCases(l), chunkCases(l), jobCases(), singleCases(l), manyCases(l), streamCases(l),
+		ledgerCases(l), inspectCases(l), restoreCases(l))
 }
 
 // batchCases returns the cases for the marks of one batch.
@@ -93,14 +94,13 @@ func chunkCases(l *limits) []benchCase {
 	names, keys := perKey(nil, chunk), count(chunk)+" keys"
 	data := func(n int) [][]string { return [][]string{perKey([]string{"MSET"}, n, "x")} }
 	parked := [][]string{park(1 << 12)}
-	digests := perKey([]string{"HSET", k.Digests("player")}, chunk, "0123456789abcdef0123")
+	digests := perKey([]string{"HSET", k.Digests("player")}, chunk, digest)
 	digestKeys := []string{k.Dirty, k.Versions, k.Clock, k.Digests("player")}
 	return []benchCase{
 		{script: "flush/lua/unhold.lua", what: keys, fill: [][]string{dirty(k.Waiting, 10*chunk)}, keys: []string{k.Dirty, k.Waiting},
 			args: []string{strconv.Itoa(chunk)}, want: strconv.Itoa(9 * chunk)},
 		{script: "flush/lua/touch.lua", what: keys + " that have gone", fill: [][]string{digests}, keys: slices.Concat(digestKeys, names),
 			args: slices.Repeat([]string{"D"}, chunk), want: strconv.Itoa(chunk)},
-		{script: "flush/lua/digest.lua", what: keys + " that have changed", keys: digestKeys, args: digests[2:], want: strconv.Itoa(chunk)},
 		{script: "flush/lua/marked.lua", what: keys, fill: data(chunk),
 			keys: append([]string{k.Dirty, k.Versions, k.Parked, k.Changed, k.Deleted}, names...), want: "[1 1"},
 		{script: "flush/lua/rewind.lua", what: count(chunk) + " streams", fill: [][]string{perKey([]string{"HSET", k.Cursors}, chunk, "1796078002000-1")},
@@ -129,12 +129,10 @@ func jobCases() []benchCase {
 		{script: "flush/lua/mark.lua", what: "SET of 1 MiB", keys: k.Mark("greeting"), args: []string{"U", "SET", mebibyte}, want: "OK", plain: value},
 		{script: "flush/lua/mark.lua", what: "GETDEL of 1 MiB", fill: value, keys: k.Mark("greeting"), args: []string{"D", "GETDEL"}, want: "xxx",
 			plain: [][]string{{"GETDEL", "greeting"}}},
-		{script: "flush/lua/control.lua", what: "the pause of a mapping", keys: []string{k.Control}, args: []string{"pause:player", why}, want: "1"},
-		{script: "flush/lua/database.lua", what: "one database", keys: []string{k.Control}, args: []string{"identity", "0"}, want: "identity"},
 		{script: "flush/lua/epoch.lua", what: "one epoch", keys: []string{k.Epoch}, args: []string{"7"}, want: "1"},
 		{script: "flush/lua/member.lua", what: many, fill: [][]string{members}, keys: []string{k.Members},
 			args: []string{"me", string(says), "60000000"}, want: "[1", plain: plain},
 		{script: "flush/lua/status.lua", what: many, fill: append(marks(1), members),
-			keys: append([]string{k.Dirty, k.Parked, k.Epoch, k.Changed, k.Deleted, k.Control, k.Members}, aside()...), want: "[1", plain: plain},
+			keys: append([]string{k.Dirty, k.Parked, k.Epoch, k.Changed, k.Deleted, k.Control, k.Members, k.Versions}, aside()...), want: "[1", plain: plain},
 	}
 }

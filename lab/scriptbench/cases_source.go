@@ -1,0 +1,52 @@
+package main
+
+import (
+	"slices"
+	"strconv"
+)
+
+const sourceDir = "flush/internal/source"
+
+// numberedPairs returns n fields with their values, which can also be scores with their members.
+func numberedPairs(n int) []string {
+	return gather(nil, n, func(i int) []string { return []string{strconv.Itoa(i) + ".1", "value_" + strconv.Itoa(i)} })
+}
+
+// createKeys returns the commands that create n data keys with the same elements.
+func createKeys(command string, n int, elements []string) [][]string {
+	return commands(n, func(i int) []string { return append([]string{command, dataKey(i)}, elements...) })
+}
+
+// inspectCases returns the cases that look at keys without reading mapped values.
+func inspectCases(l *limits) []benchCase {
+	chunk, args := l.of(sourceDir, "maxKeys"), []string{strconv.Itoa(l.of(sourceDir, "maxBytes")), "name"}
+	othersCase := func(hashes, fields int) benchCase {
+		return benchCase{script: sourceDir + "/lua/others.lua", what: count(hashes) + " hashes with " + count(fields) + " fields that are not mapped",
+			fill: createKeys("HSET", hashes, numberedPairs(fields)), keys: perKey(nil, hashes), args: args, want: "[["}
+	}
+	return []benchCase{
+		othersCase(chunk, 10), othersCase(8, 1000), othersCase(8, 4000),
+		{script: sourceDir + "/lua/slots.lua", what: "2 keys", keys: perKey(nil, 2), want: "1"},
+	}
+}
+
+// restoreCases returns the cases in which a load replaces keys and gives them a TTL.
+func restoreCases(l *limits) []benchCase {
+	chunk, maxArgs, limit := l.of(sourceDir, "maxKeys"), l.of(sourceDir, "maxArgs"), l.of("flush", "defaultLimit")
+	restoreCase := func(what, command string, n int, elements []string, fields ...string) benchCase {
+		each := append([]string{strconv.Itoa(len(elements))}, elements...)
+		return benchCase{script: sourceDir + "/lua/restore.lua", what: what, fill: createKeys(command, n, elements), keys: perKey(nil, n), want: "[1",
+			args: slices.Concat([]string{command, "60000", "true", strconv.Itoa(len(fields))}, fields, slices.Repeat(each, n))}
+	}
+	const compact = 128 // Redis keeps a sorted set up to this size as a list, which it searches for each new member
+	small, members := maxArgs/(1+2*compact), numberedPairs(limit)
+	return []benchCase{
+		restoreCase(count(chunk)+" hashes of 4 fields", "HSET", chunk, numberedPairs(4), "0.1", "1.1", "2.1", "3.1"),
+		restoreCase("a string of 1 MiB", "SET", 1, []string{mebibyte}),
+		restoreCase("a set of "+count(maxArgs)+" members", "SADD", 1, members[:maxArgs]),
+		restoreCase(count(small)+" sorted sets of "+count(compact)+" members", "ZADD", small, numberedPairs(compact)),
+		{script: sourceDir + "/lua/stage.lua", what: "the last " + count(maxArgs/2) + " members of a sorted set that replaces one of " + count(limit),
+			fill: append(createKeys("ZADD", 1, members), append([]string{"ZADD", "staging"}, members[maxArgs:]...)), keys: []string{dataKey(0), "staging"},
+			args: append([]string{"ZADD", "60000", "true", "last"}, members[:maxArgs]...), want: "1"},
+	}
+}
