@@ -35,7 +35,7 @@ func TestSmall(t *testing.T) {
 				t.Skip("it starts a database server")
 			}
 			var out strings.Builder
-			o := options{only: "speed,memory,produce", db: name, rows: 1200, rounds: 1, batch: 500, silent: true}
+			o := options{only: "speed,load,memory,produce", db: name, rows: 1200, rounds: 1, batch: 500, silent: true}
 			err := run(t.Context(), &out, o)
 			if errors.Is(err, sqltest.ErrNotInstalled) && os.Getenv("CI") != "true" {
 				t.Skip("optional: ", err)
@@ -50,6 +50,7 @@ func TestSmall(t *testing.T) {
 				`\| ` + kind.String() + ` \| bulk \| [1-9][0-9,]+ \|`,
 				`\| ` + kind.String() + ` \| 1,200 \| [1-9][0-9]* \|`, // the worker's peak
 				`\| 1,200 \| [1-9][0-9]* \| -?[0-9.]+ \|`,             // Redis's memory
+				`\| ` + kind.String() + ` \| (met|MISSED) \|`,         // the load
 				`\| mark script, pipelined \| [1-9][0-9,]+ \|`,
 			} {
 				if !regexp.MustCompile(want).MatchString(out.String()) {

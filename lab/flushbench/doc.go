@@ -7,6 +7,8 @@
 //
 //	speed    rows per second and CPU per row until no key is dirty, on each database,
 //	         beside the same rows written to the database directly
+//	load     the time and the memory to fill an emptied Redis from 1,000,000 rows,
+//	         beside the time of their flush
 //	memory   the worker's peak, from few dirty keys to many, and Redis's memory per dirty
 //	         key, also when keys are written many times during an outage
 //	produce  the cost of a write with a mark and without

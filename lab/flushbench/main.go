@@ -43,7 +43,7 @@ func main() {
 	}
 	var o options
 	flag.BoolVar(&o.quick, "quick", false, "fewer rows and rounds")
-	flag.StringVar(&o.only, "only", "speed,memory,produce", "the parts to run")
+	flag.StringVar(&o.only, "only", "speed,load,memory,produce", "the parts to run")
 	flag.StringVar(&o.db, "db", "sqlite,postgres,mariadb", "the databases")
 	flag.IntVar(&o.rows, "rows", 0, "rows per measurement of speed; 0 means 200,000, or 50,000 with -quick; below 10,000, the other parts use as few")
 	flag.IntVar(&o.rounds, "rounds", 0, "rounds; 0 means 5, or 3 with -quick")
@@ -111,12 +111,14 @@ func (b *bench) parts(ctx context.Context, databases []sqlfence.Dialect) error {
 		switch part {
 		case "speed":
 			err = b.speeds(ctx, databases)
+		case "load":
+			err = b.measureLoads(ctx, databases)
 		case "memory":
 			err = errors.Join(b.marks(ctx), b.peaks(ctx, databases))
 		case "produce":
 			err = b.produce(ctx)
 		default:
-			err = fmt.Errorf("unknown part %q: use speed, memory or produce", part)
+			err = fmt.Errorf("unknown part %q: use speed, load, memory or produce", part)
 		}
 		if err != nil {
 			return err

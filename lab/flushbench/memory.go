@@ -53,17 +53,8 @@ func (b *bench) peaksOn(ctx context.Context, kind sqlfence.Dialect) (err error) 
 	defer func() { err = errors.Join(err, db.Close()) }()
 	for _, n := range b.sizes() {
 		b.say("%s, memory with %s dirty keys", kind, thousands(float64(n)))
-		if err := empty(ctx, db); err != nil {
-			return err
-		}
-		if err := fillMarked(ctx, b.rdb, n, 0); err != nil {
-			return err
-		}
-		c, err := b.runWorker(db, order{Do: doFlush, Kind: kind, URL: db.URL, Redis: b.redis.Addr(), Rows: n, Batch: b.batch})
+		c, err := b.flushNewRows(ctx, db, n)
 		if err != nil {
-			return err
-		}
-		if err := b.flushedAll(ctx, db, n); err != nil {
 			return err
 		}
 		fmt.Fprintf(b.out, "| %s | %s | %.0f | %s |\n", kind, thousands(float64(n)), float64(c.Peak)/(1<<20), thousands(c.perSecond()))
@@ -71,7 +62,20 @@ func (b *bench) peaksOn(ctx context.Context, kind sqlfence.Dialect) (err error) 
 	return nil
 }
 
-// start starts a database. It empties Redis first, which remembers the job's previous database.
+// flushNewRows measures the flush of n marked keys into an empty table.
+func (b *bench) flushNewRows(ctx context.Context, db *database.Database, n int) (cell, error) {
+	if err := errors.Join(empty(ctx, db), fillMarked(ctx, b.rdb, n, 0)); err != nil {
+		return cell{}, err
+	}
+	c, err := b.runWorker(db, order{Do: doFlush, Kind: db.Kind, URL: db.URL, Redis: b.redis.Addr(), Rows: n, Batch: b.batch})
+	if err != nil {
+		return c, err
+	}
+	return c, b.flushedAll(ctx, db, n)
+}
+
+// start starts a database. It empties Redis first, which remembers the job's previous database. The job does
+// not hold, because the new database has no claim of it.
 func (b *bench) start(ctx context.Context, kind sqlfence.Dialect) (*database.Database, error) {
 	if err := b.rdb.FlushAll(ctx).Err(); err != nil {
 		return nil, err

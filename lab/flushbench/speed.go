@@ -38,6 +38,8 @@ type cell struct {
 
 func (c cell) perSecond() float64 { return float64(c.Rows) / c.Took.Seconds() }
 
+func (c cell) totalCPU() time.Duration { return c.CPU + c.redis + c.database }
+
 func (c cell) perRow(d time.Duration) float64 {
 	return float64(d.Nanoseconds()) / 1000 / float64(c.Rows)
 }
@@ -124,7 +126,7 @@ func (b *bench) runWorker(db *database.Database, o order) (cell, error) {
 		return c, err
 	}
 	c.redis, c.database = b.redis.CPU()-redis, db.CPU()-database
-	ours := c.redis + c.database + c.CPU + rig.OwnCPU() - own
+	ours := c.totalCPU() + rig.OwnCPU() - own
 	c.others = float64(rig.Busy()-busy-ours) / float64(c.Took) / float64(runtime.NumCPU())
 	if c.Error != "" {
 		return c, errors.New(c.Error)

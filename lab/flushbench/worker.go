@@ -28,6 +28,7 @@ const asWorker = "LOCKKEEPER_FLUSHBENCH_WORKER"
 // The tasks of a worker.
 const (
 	doFlush = "flush" // flush until no key is dirty
+	doLoad  = "load"  // fill an emptied Redis from the rows
 	doRows  = "rows"  // write the same rows one by one, each in its own transaction
 	doBulk  = "bulk"  // write the same rows in the fastest way of the database
 )
@@ -98,6 +99,8 @@ func (w *worker) run(ctx context.Context) error {
 	switch w.Do {
 	case doFlush:
 		return w.flush(ctx, db)
+	case doLoad:
+		return w.loadRows(ctx, db)
 	case doRows:
 		return w.rowByRow(ctx, db)
 	case doBulk:
