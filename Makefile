@@ -62,7 +62,7 @@ test-plain-%:
 test-short: deps ## the tests without the long ones, and no lint
 	@$(call each,go test -race -short ./...)
 
-test-lab: deps ## all tests of lab, with a short run of each long suite, 6 minutes
+test-lab: deps ## all tests of lab, with a short run of each long suite, about 10 minutes
 	cd lab && go test -count=1 -timeout 30m ./...
 
 test-install: ## install from a copy of this repository, and run the examples in the README and docs/; part of make test

@@ -140,7 +140,7 @@ func (e *Engine) pageOf(ctx context.Context, marks string, skip int) (*page, err
 	for i := range names {
 		key, _ := names[i].(string)
 		version, _ := versions[i].(string)
-		p.marks = append(p.marks, mark{key, version})
+		p.marks = append(p.marks, mark{key: key, version: version})
 	}
 	return p, nil
 }
@@ -176,6 +176,9 @@ type pending struct {
 // collect reads the values of the marked keys and makes rows of them. If there are too many
 // bytes, it leaves some marks to the next batch.
 func (e *Engine) collect(ctx context.Context, b *batch) error {
+	if err := e.inheritParkedDeletes(ctx, b.page); err != nil {
+		return err
+	}
 	paused := pausedTables(b.control)
 	reads := make([][]pending, len(e.routes))
 	for _, m := range b.marks {
@@ -358,10 +361,33 @@ type tail struct {
 
 // A mark is a changed key, and its version with U or D, as it was read. The version is ""
 // for a key that was marked without one, which counts as a new value.
-type mark struct{ key, version string }
+type mark struct {
+	key, version    string
+	hasParkedDelete bool // an earlier delete of the key is parked
+}
 
 // isDelete reports whether the mark records a delete, with D or with DU of intake.lua.
-func (m mark) isDelete() bool { return strings.Contains(m.version, opDelete) }
+func (m mark) isDelete() bool { return m.hasParkedDelete || strings.Contains(m.version, opDelete) }
+
+// inheritParkedDeletes keeps the deletes of parked keys, which the scripts that mark can't see.
+func (e *Engine) inheritParkedDeletes(ctx context.Context, p *page) error {
+	if p.parked == 0 {
+		return nil
+	}
+	names := make([]string, len(p.marks))
+	for i, m := range p.marks {
+		names[i] = m.key
+	}
+	found, err := e.GetParked(ctx, names...)
+	deleted := make(map[string]bool, len(found))
+	for i := range found {
+		deleted[found[i].Name()] = strings.HasSuffix(found[i].Version, opDelete)
+	}
+	for i := range p.marks {
+		p.marks[i].hasParkedDelete = deleted[p.marks[i].key]
+	}
+	return err
+}
 
 // hold puts a mark aside.
 func (b *batch) hold(where string, m mark) {

@@ -289,5 +289,3 @@ func remoteSlots[K any](l *layout, items []K, keyOf func(K) string) []uint16 {
 	slices.Sort(slots)
 	return slices.Compact(slots)
 }
-
-func keyItself(key string) string { return key }

@@ -47,6 +47,12 @@ func (l *loader) loadTable(ctx context.Context, r *route) (Loaded, error) {
 	t := &tableLoader{loader: l, route: r, encoder: encoder, result: Loaded{Table: r.Table}, restorer: &source.Restorer{
 		Eval: l.engine.eval, Kind: r.kind, Fields: r.sources, TTL: l.o.Expire,
 		StagingKey: func(key string) string { return l.engine.keyInSlot(core.Slot(key), "lk-load:"+rand.Text()) },
+		DeleteRecords: func(key string) []string {
+			if l.engine.layout.isRemote(key) {
+				return nil
+			}
+			return []string{l.engine.keys.Versions, l.engine.keys.Deleted}
+		},
 	}}
 	err = l.sink.eachPage(ctx, r, func(page [][]any) error {
 		err := t.loadKeys(ctx, t.encodePage(page))

@@ -214,6 +214,23 @@ func TestLoadCanBeRepeated(t *testing.T) {
 	}
 }
 
+func TestLoadLeavesAKeyThatIsDeletedMeanwhile(t *testing.T) {
+	t.Parallel()
+	w, _ := flushedAnn(t)
+	conn := w.tap()
+	conn.before = func(_ step, args []string) error {
+		if slices.Contains(args, "HSET") {
+			w.remove("player:1")
+		}
+		return nil
+	}
+	if _, err := w.engine(conn, nil).Load(t.Context(), w.sink, flush.LoadOptions{Prefer: flush.PreferRedis}); err != nil {
+		t.Fatal(err)
+	}
+	w.pass()
+	w.rows(allPlayers, "")
+}
+
 func TestLoadNoticesASecondLoss(t *testing.T) {
 	t.Parallel()
 	w, _ := flushedAnn(t)

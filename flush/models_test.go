@@ -878,7 +878,7 @@ func othersModel(r *fakeRedis, keys, args []string) (any, error) {
 	for i, key := range keys {
 		all, others := r.pairs(key), []any{}
 		for pair := range slices.Chunk(all, 2) {
-			if !slices.Contains(args[1:], pair[0].(string)) {
+			if int64(len(all)/2) > number(args[1+i]) && !slices.Contains(args[1+len(keys):], pair[0].(string)) {
 				others = append(others, pair[0], "")
 			}
 		}

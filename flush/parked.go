@@ -67,6 +67,9 @@ func (p *parked) json() string {
 		Entry   string `json:"entry,omitempty"`
 		Version string `json:"version"`
 	}{p.Table, p.Column, p.Reason, p.Code, p.Entry, p.mark.version}
+	if p.hasParkedDelete {
+		kept.Version = strings.TrimRight(kept.Version, opDelete+opUpdate) + opDelete
+	}
 	text, err := json.Marshal(kept)
 	if err != nil {
 		return `{"reason":"unknown"}` // strings can always be encoded

@@ -161,7 +161,7 @@ func (e *Engine) scanGone(ctx context.Context, r *route, settle goneHandler, res
 	if err != nil {
 		return err
 	}
-	if _, err := e.checkIntact(ctx, remoteSlots(e.layout, gone.fresh, keyItself)); err != nil {
+	if _, err := e.checkIntact(ctx, remoteSlots(e.layout, gone.fresh, func(key string) string { return key })); err != nil {
 		return err
 	}
 	result.Gone = len(gone.fresh)

@@ -338,7 +338,8 @@ func (d *duel) otherArguments(name string) (keys, args []string) {
 		}
 		return []string{k.Dirty, k.Versions, k.Clock, k.Digests("a"), k.Epoch}, args
 	case "others", "slots":
-		return d.someKeys(), []string{"10000", "f1", "f2"}
+		keys = d.someKeys()
+		return keys, slices.Concat([]string{"10000"}, slices.Repeat([]string{fmt.Sprint(d.choose(3))}, len(keys)), []string{"f1", "f2"})
 	case "pick":
 		if d.choose(2) == 0 {
 			return []string{k.Parked}, append([]string{"get"}, d.someKeys()...)

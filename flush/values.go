@@ -55,20 +55,31 @@ func (e *Engine) readOtherFields(ctx context.Context, r *route, keys []pending, 
 	if r.source() != Hashes {
 		return nil
 	}
-	var names []string
+	var hashes []source.SparseHash
 	var sparse []*pending
 	for i, v := range values {
 		if fields, _ := v.([]any); slices.Contains(fields, nil) {
-			names, sparse = append(names, keys[i].mark.key), append(sparse, &keys[i])
+			hashes, sparse = append(hashes, source.SparseHash{Key: keys[i].mark.key, Found: r.countFound(fields)}), append(sparse, &keys[i])
 		}
 	}
-	others, err := askBySlot(e.layout, names, keyItself, func(names []string) ([][]string, error) {
-		return source.OtherFields(ctx, e.eval, names, r.sources)
+	others, err := askBySlot(e.layout, hashes, func(h source.SparseHash) string { return h.Key }, func(hashes []source.SparseHash) ([][]string, error) {
+		return source.OtherFields(ctx, e.eval, hashes, r.sources)
 	})
 	for i := range others {
 		sparse[i].others = others[i]
 	}
 	return err
+}
+
+// countFound returns how many mapped fields a hash has. Several columns can take one field.
+func (r *route) countFound(fields []any) int {
+	found := 0
+	for i := range fields {
+		if fields[i] != nil && !slices.Contains(r.sources[:i], r.sources[i]) {
+			found++
+		}
+	}
+	return found
 }
 
 // someValues reads the values of the first keys with one request.

@@ -1,5 +1,5 @@
 -- pick: read fields of a hash, or remove those that have not changed since they were read.
--- flags:
+-- flags:   allow-oom
 -- KEYS:    1 hash
 -- ARGV:    1 'get' or 'drop'  2.. fields; for drop each with the value that was read
 -- Returns: get: a value or nil for each; drop: how many were removed

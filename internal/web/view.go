@@ -75,9 +75,9 @@ func linkOf(s monitor.State) string {
 }
 
 // doOf returns the remedy for a state. It leaves out remedies such as "see ...", since the page
-// shows that already.
+// shows that already, and those that the link of the state leads to. Only a hold always names its remedies.
 func doOf(s monitor.State) string {
-	if strings.HasPrefix(s.Do, "see ") {
+	if strings.HasPrefix(s.Do, "see ") || (linkOf(s) != "" && s.Name != monitor.StateEmptied) {
 		return ""
 	}
 	return s.Do

@@ -19,10 +19,10 @@ func createKeys(command string, n int, elements []string) [][]string {
 
 // inspectCases returns the cases that look at keys without reading mapped values.
 func inspectCases(l *limits) []benchCase {
-	chunk, args := l.of(sourceDir, "maxKeys"), []string{strconv.Itoa(l.of(sourceDir, "maxBytes")), "name"}
+	chunk, args := l.of(sourceDir, "maxKeys"), []string{strconv.Itoa(l.of(sourceDir, "maxBytes"))}
 	othersCase := func(hashes, fields int) benchCase {
 		return benchCase{script: sourceDir + "/lua/others.lua", what: count(hashes) + " hashes with " + count(fields) + " fields that are not mapped",
-			fill: createKeys("HSET", hashes, numberedPairs(fields)), keys: perKey(nil, hashes), args: args, want: "[["}
+			fill: createKeys("HSET", hashes, numberedPairs(fields)), keys: perKey(nil, hashes), args: slices.Concat(args, slices.Repeat([]string{"0"}, hashes), []string{"name"}), want: "[["}
 	}
 	return []benchCase{
 		othersCase(chunk, 10), othersCase(8, 1000), othersCase(8, 4000),
@@ -36,17 +36,17 @@ func restoreCases(l *limits) []benchCase {
 	restoreCase := func(what, command string, n int, elements []string, fields ...string) benchCase {
 		each := append([]string{strconv.Itoa(len(elements))}, elements...)
 		return benchCase{script: sourceDir + "/lua/restore.lua", what: what, fill: createKeys(command, n, elements), keys: perKey(nil, n), want: "[1",
-			args: slices.Concat([]string{command, "60000", "true", strconv.Itoa(len(fields))}, fields, slices.Repeat(each, n))}
+			args: slices.Concat([]string{command, "60000", "replace", strconv.Itoa(len(fields))}, fields, slices.Repeat(each, n))}
 	}
 	const compact = 128 // Redis keeps a sorted set up to this size as a list, which it searches for each new member
-	small, members := maxArgs/(1+2*compact), numberedPairs(limit)
+	hashes, small, members := min(chunk, maxArgs/9), maxArgs/(1+2*compact), numberedPairs(limit)
 	return []benchCase{
-		restoreCase(count(chunk)+" hashes of 4 fields", "HSET", chunk, numberedPairs(4), "0.1", "1.1", "2.1", "3.1"),
+		restoreCase(count(hashes)+" hashes of 4 fields", "HSET", hashes, numberedPairs(4), "0.1", "1.1", "2.1", "3.1"),
 		restoreCase("a string of 1 MiB", "SET", 1, []string{mebibyte}),
 		restoreCase("a set of "+count(maxArgs)+" members", "SADD", 1, members[:maxArgs]),
 		restoreCase(count(small)+" sorted sets of "+count(compact)+" members", "ZADD", small, numberedPairs(compact)),
 		{script: sourceDir + "/lua/stage.lua", what: "the last " + count(maxArgs/2) + " members of a sorted set that replaces one of " + count(limit),
 			fill: append(createKeys("ZADD", 1, members), append([]string{"ZADD", "staging"}, members[maxArgs:]...)), keys: []string{dataKey(0), "staging"},
-			args: append([]string{"ZADD", "60000", "true", "last"}, members[:maxArgs]...), want: "1"},
+			args: append([]string{"ZADD", "60000", "replace", "last"}, members[:maxArgs]...), want: "1"},
 	}
 }

@@ -2,6 +2,7 @@ package source
 
 import (
 	"context"
+	"slices"
 	"strconv"
 	"time"
 
@@ -23,6 +24,10 @@ type Restorer struct {
 
 	// StagingKey returns an unused name in the slot of a key. A large key is built under that name.
 	StagingKey func(key string) string
+
+	// DeleteRecords returns the job's keys versions and deleted, or nil if no script can use them together with
+	// this key. With them, a key that the application has just deleted is not created again.
+	DeleteRecords func(key string) []string
 }
 
 var createCommands = map[string]string{"hash": "HSET", "string": "SET", "set": "SADD", "list": "RPUSH", "zset": "ZADD"}
@@ -63,14 +68,20 @@ func fittingArgs(args []string) int {
 	return len(args)
 }
 
-// commonArgs returns the first arguments of both scripts.
-func (r *Restorer) commonArgs(replace bool) []string {
-	return []string{createCommands[r.Kind], strconv.FormatInt(r.TTL.Milliseconds(), 10), strconv.FormatBool(replace)}
+// run runs one of the two scripts, which begin with the same arguments.
+func (r *Restorer) run(ctx context.Context, s *script.Script, replace bool, keys, args []string) (any, error) {
+	mode := "create"
+	if replace {
+		mode = "replace"
+	} else if records := r.DeleteRecords(keys[0]); records != nil {
+		mode, keys = "guard", slices.Concat(keys, records)
+	}
+	return r.Eval(ctx, s, keys, append([]string{createCommands[r.Kind], strconv.FormatInt(r.TTL.Milliseconds(), 10), mode}, args...)...)
 }
 
 // restoreSmall restores as many of the first keys as fit into one request.
 func (r *Restorer) restoreSmall(ctx context.Context, keys []Key, replace bool) ([]bool, error) {
-	args := append(append(r.commonArgs(replace), strconv.Itoa(len(r.Fields))), r.Fields...)
+	args := append([]string{strconv.Itoa(len(r.Fields))}, r.Fields...)
 	var names []string
 	bytes := 0
 	for _, key := range keys[:min(len(keys), maxKeys)] {
@@ -83,7 +94,7 @@ func (r *Restorer) restoreSmall(ctx context.Context, keys []Key, replace bool) (
 			bytes += len(arg)
 		}
 	}
-	reply, err := r.Eval(ctx, restoreScript, names, args...)
+	reply, err := r.run(ctx, restoreScript, replace, names, args)
 	written, ok := script.Bools(reply, len(names))
 	if err == nil && !ok {
 		err = unexpected(reply)
@@ -100,7 +111,7 @@ func (r *Restorer) restoreLarge(ctx context.Context, keys []Key, replace bool) (
 		if n == len(rest) {
 			step = "last"
 		}
-		reply, err := r.Eval(ctx, stageScript, names, append(append(r.commonArgs(replace), step), rest[:n]...)...)
+		reply, err := r.run(ctx, stageScript, replace, names, append([]string{step}, rest[:n]...))
 		if err != nil || script.Number(reply) == 0 {
 			return []bool{false}, err
 		}

@@ -21,13 +21,23 @@ var (
 	stageScript   = script.New(script.Text(Lua, "stage"))
 )
 
+// A SparseHash is a hash that lacks a mapped field.
+type SparseHash struct {
+	Key   string
+	Found int // how many different mapped fields it has
+}
+
 // OtherFields returns, for each hash, fields that are not among the mapped ones: name, value, name, value.
 // The values are empty unless a small hash has no mapped field at all. On a cluster, all keys must be in one slot.
-func OtherFields(ctx context.Context, eval script.Eval, keys, mapped []string) ([][]string, error) {
+func OtherFields(ctx context.Context, eval script.Eval, keys []SparseHash, mapped []string) ([][]string, error) {
 	others := make([][]string, 0, len(keys))
 	for len(others) < len(keys) {
 		rest := keys[len(others):min(len(others)+maxKeys, len(keys))]
-		reply, err := eval(ctx, othersScript, rest, append([]string{strconv.Itoa(maxBytes)}, mapped...)...)
+		names, args := make([]string, len(rest)), []string{strconv.Itoa(maxBytes)}
+		for i, hash := range rest {
+			names[i], args = hash.Key, append(args, strconv.Itoa(hash.Found))
+		}
+		reply, err := eval(ctx, othersScript, names, append(args, mapped...)...)
 		if err != nil {
 			return nil, err
 		}
@@ -45,7 +55,7 @@ func OtherFields(ctx context.Context, eval script.Eval, keys, mapped []string) (
 // Redis answers no other client while a script runs, so these limit one request.
 const (
 	maxKeys  = 500
-	maxArgs  = 5000 // an even number, which keeps scores with their members
+	maxArgs  = 2000 // an even number, which keeps scores with their members
 	maxBytes = 128 << 10
 )
 

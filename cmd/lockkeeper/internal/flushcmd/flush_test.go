@@ -183,7 +183,7 @@ func TestFlushStatus(t *testing.T) {
 		return r
 	}
 	run := "lockkeeper flush run -f " + players
-	if got, want := status().Stdout, "NO ACTIVE PROCESS: nothing waits, and no process of this job was ever active here (are --redis and --prefix right?); start one: "+run+"\n\noldest  nothing waits\njob     players\n"+
+	if got, want := status().Stdout, "NO ACTIVE PROCESS: nothing waits, and no process of this job was ever active here (are --redis and --prefix right?), or Redis has lost its data; start one: "+run+"\n\noldest  nothing waits\njob     players\n"+
 		"dirty   0 keys wait\nparked  0 keys can't be flushed\nepoch   none: no process has worked yet\nactive  none\n"; got != want {
 		t.Errorf("got:\n%s\nwant:\n%s", got, want)
 	}
@@ -204,7 +204,7 @@ func TestFlushStatus(t *testing.T) {
   "states": [
     {
       "name": "NO ACTIVE PROCESS",
-      "text": "nothing waits, and no process of this job was ever active here (are --redis and --prefix right?)",
+      "text": "nothing waits, and no process of this job was ever active here (are --redis and --prefix right?), or Redis has lost its data",
       "do": "start one: ` + run + `"
     }
   ],

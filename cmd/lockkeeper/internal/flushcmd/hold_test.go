@@ -76,6 +76,7 @@ func TestHold(t *testing.T) {
 	s := newEmptiedStage(t, "")
 	wantWarnings := func() {
 		s.Flush("plan").Want(t, cli.ExitOK, "1000 -> 1", waysOut(s))
+		s.Flush("drain").Want(t, cli.ExitFailed, "", waysOut(s))
 		s.Flush("verify").Want(t, cli.ExitFailed, "player:2", waysOut(s))
 		s.Flush("verify", "--sample=5", "--json").Want(t, cli.ExitFailed, `"ok": false`, waysOut(s))
 		s.Flush("verify", "--repair", "--deletes=100%").Want(t, cli.ExitFailed, "", "nothing is repaired")

@@ -1,11 +1,12 @@
 -- others: the fields of hashes that no column takes. A mapped field may be among them in another spelling.
 -- flags:   no-writes
 -- KEYS:    hashes
--- ARGV:    1 how many bytes to read: after these, no key is read  2.. the mapped fields
+-- ARGV:    1 how many bytes to read: after these, no key is read  2.. for each key how many mapped fields it has, and then
+--          the mapped fields
 -- Returns: for the first key, and for the next ones until there are enough bytes: {field, value, ...}, of about 1,000 fields at
 --          most. A value is '', or its first 4 KiB if the hash has up to 10 fields and none of them is mapped.
 local left, mapped, hkeys = tonumber(ARGV[1]), {}, true
-for i = 2, #ARGV do
+for i = 2 + #KEYS, #ARGV do
   mapped[ARGV[i]] = true
 end
 
@@ -31,9 +32,12 @@ for i, key in ipairs(KEYS) do
   if left <= 0 then
     break
   end
-  local size = redis.call('TYPE', key)['ok'] == 'hash' and redis.call('HLEN', key) or 0
+  local isHash, size = pcall(redis.call, 'HLEN', key)
+  if not isHash then -- the key has another type by now, or the error comes again
+    size = redis.call('TYPE', key)['ok'] == 'hash' and redis.call('HLEN', key) or 0
+  end
   local others = {}
-  for _, name in ipairs(size > 0 and names(key, size) or {}) do
+  for _, name in ipairs(size > tonumber(ARGV[1 + i]) and names(key, size) or {}) do
     left = left - 16 - #name
     if not mapped[name] then
       others[#others + 1] = name

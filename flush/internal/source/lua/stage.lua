@@ -1,12 +1,13 @@
 -- stage: add elements to a large key that is built under another name. The last step gives the key its own name.
 -- flags:
 -- KEYS:    1 data key  2 staging key
--- ARGV:    1 the command that adds elements  2 TTL in ms, or 0  3 'true' replaces a key that exists  4 'first', 'next' or
+-- ARGV:    1 the command that adds elements  2 TTL in ms, or 0  3 the mode, see writable.lua  4 'first', 'next' or
 --          'last'  5.. the command's arguments
--- Returns: 1, or 0 if the data key exists
+-- Returns: 1, or 0 if the mode leaves the data key out
 -- Keeps:   the data key appears whole or not at all. The staging key of a killed load expires after a minute.
+-- include: writable.lua
 local ttl, left = ARGV[2], redis.call('PTTL', KEYS[1])
-if left ~= -2 and ARGV[3] ~= 'true' then
+if not isWritable(KEYS[1], left ~= -2) then
   redis.call('DEL', KEYS[2])
   return 0
 end
