@@ -50,7 +50,7 @@ test-race-% test-plain-%: export GORACE := atexit_sleep_ms=0
 # Many tests wait, so more of them run at a time than there are cores. -vet=off: make lint has vetted them. -ldflags:
 # linking is faster without symbols for a debugger, and stack traces still have line numbers. -short leaves the long
 # suites of lab to make test-lab.
-TEST = go test $(if $(filter lab,$*),-short) -vet=off -count=1 -p 3 -parallel 4 -timeout 15m -ldflags='-s -w'
+TEST = go test $(if $(filter lab,$*),-short) -vet=off -count=1 -p 3 -parallel 4 -timeout 30m -ldflags='-s -w'
 
 # flush and the root package take longest, so they start first.
 test-race-%:

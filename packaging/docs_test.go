@@ -74,12 +74,12 @@ var prints = map[string]string{
 // used are the keys of the tables that have fitted a text.
 type used map[string]bool
 
-// find returns the entry of a table for a text.
+// find returns the entry of a table for a text: that of the longest key that fits.
 func (u used) find(table map[string]string, text string) (entry string, found bool) {
-	for key, entry := range table {
+	for _, key := range slices.Backward(slices.Sorted(maps.Keys(table))) {
 		if strings.HasPrefix(text, key) {
 			u[key] = true
-			return entry, true
+			return table[key], true
 		}
 	}
 	return "", false

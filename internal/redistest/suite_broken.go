@@ -65,7 +65,11 @@ func (s *suite) deadlineWhileConnecting(t *testing.T) {
 
 	var wg sync.WaitGroup
 	defer wg.Wait()
-	wg.Go(func() { _, _ = conn.Eval(ctx, `return 1`, nil, nil) })
+	wg.Go(func() {
+		if _, err := conn.Eval(ctx, `return 1`, nil, nil); err != nil && !inHole() {
+			_, _ = conn.Eval(ctx, `return 1`, nil, nil) // on a busy machine, the short call ends before it finds that
+		}
+	})
 	Until(t, "the long call connects", inHole)
 	for range 5 {
 		overrun(t, conn, 50*time.Millisecond)
