@@ -20,11 +20,7 @@ type rewriter struct {
 }
 
 var (
-	gapToken    = regexp.MustCompile(`^(?:[ \t\n]|#.*)+`)
-	markerToken = regexp.MustCompile(`^(?:%.*|(?:---|\.\.\.)(?:[ \t\n]|$))`)
-	anchorToken = regexp.MustCompile(`^[&*!][^\s,\[\]{}]*`)
 	headerToken = regexp.MustCompile(`^[|>][-+\d]*[ \t]*`)
-	quotedToken = regexp.MustCompile(`^(?s:"(?:[^"\\]|\\.)*"?|'(?:[^']|'')*'?)`)
 
 	// surrogatePair fits a character above U+FFFF as JSON escapes it.
 	surrogatePair = regexp.MustCompile(`^\\u[dD][89abAB][[:xdigit:]]{2}\\u[dD][c-fC-F][[:xdigit:]]{2}`)
@@ -42,7 +38,7 @@ func rewriteAsStrict(text string) *transcript {
 
 // rewriteGap takes the white space and the comments before a token. It leaves out the text of comments.
 func (w *rewriter) rewriteGap() {
-	gap := gapToken.FindString(w.rest)
+	gap := w.rest[:gapLength(w.rest)]
 	lastLine := strings.LastIndexByte(gap, '\n') + 1
 	spaces := countSpaces(gap[lastLine:])
 	isBelowItsKey := lastLine > 0 && w.previous != 0 && spaces+1 == w.indent && spaces == len(gap[lastLine:])
@@ -72,10 +68,10 @@ func (w *rewriter) rewriteGap() {
 
 // beginsWithValue reports whether a line has neither a key nor an item of a list.
 func (w *rewriter) beginsWithValue(s string) bool {
-	if s == "" || (w.indent == 1 && markerToken.MatchString(s)) || (strings.Contains("-?", s[:1]) && isBlankAt(s, 1)) {
+	if s == "" || (w.indent == 1 && markerLength(s) > 0) || (strings.Contains("-?", s[:1]) && isBlankAt(s, 1)) {
 		return false
 	}
-	end := len(quotedToken.FindString(s))
+	end := quotedLength(s)
 	if end == 0 {
 		end = w.measurePlain(s)
 	}
@@ -86,8 +82,8 @@ func (w *rewriter) beginsWithValue(s string) bool {
 func (w *rewriter) rewriteToken() {
 	c, sign := w.rest[0], byte(0)
 	switch {
-	case w.from.column == 1 && markerToken.MatchString(w.rest):
-		w.keep(len(strings.TrimSpace(markerToken.FindString(w.rest))))
+	case w.from.column == 1 && markerLength(w.rest) > 0:
+		w.keep(markerLength(w.rest))
 		w.indent = 0
 	case c == '[' || c == '{':
 		w.brackets, sign = append(w.brackets, c), c
@@ -99,7 +95,7 @@ func (w *rewriter) rewriteToken() {
 		w.rewriteSeparator()
 		sign = c
 	case c == '&' || c == '*' || c == '!':
-		w.keep(len(anchorToken.FindString(w.rest)))
+		w.keep(lengthBefore(w.rest, " \t\n\f\r,[]{}"))
 		sign = w.previous
 	case (c == '|' || c == '>') && len(w.brackets) == 0:
 		w.rewriteLines()
@@ -189,7 +185,7 @@ func (w *rewriter) rewriteLines() {
 func (w *rewriter) rewriteQuoted() {
 	w.lastColumn = w.column()
 	hasEscapes := w.rest[0] == '"'
-	for after := len(w.rest) - len(quotedToken.FindString(w.rest)); len(w.rest) > after; {
+	for after := len(w.rest) - quotedLength(w.rest); len(w.rest) > after; {
 		if hasEscapes && w.rest[0] == '\\' {
 			var character string
 			if pair := surrogatePair.FindString(w.rest); pair != "" && json.Unmarshal([]byte(`"`+pair+`"`), &character) == nil {
