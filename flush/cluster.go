@@ -55,6 +55,7 @@ type layout struct {
 
 	tagOf       func(slot uint16) string // see source.SlotTags
 	noWitnesses atomic.Bool              // the user of Redis may not write them
+	planting    chan struct{}            // full while a goroutine writes them
 }
 
 const (
@@ -64,7 +65,7 @@ const (
 )
 
 func newLayout(k Keys, routes []*route) *layout {
-	l := &layout{slot: core.Slot(k.Dirty), tagOf: source.SlotTags(k.prefix)}
+	l := &layout{slot: core.Slot(k.Dirty), tagOf: source.SlotTags(k.prefix), planting: make(chan struct{}, 1)}
 	var errs []error
 	for _, r := range routes {
 		if key := r.pattern.outside(l.slot); key != "" {

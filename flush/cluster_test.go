@@ -38,6 +38,7 @@ func TestCluster(t *testing.T) {
 		"refused mappings and keys":     refusedOnCluster,
 		"many values":                   manyOnCluster,
 		"an emptied primary":            emptiedOnCluster,
+		"emptied at the start":          emptiedWhilePlanting,
 		"one walk":                      walkedOnCluster,
 		"a client that checks the keys": checkedByClient,
 	} {

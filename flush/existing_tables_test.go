@@ -263,6 +263,9 @@ func TestKeysOfOneRow(t *testing.T) {
 			}
 			w.wantNoScanDeletes(table, c.ids[0], c.want)
 			refused := w.sink.CheckTables(t.Context())
+			if c.typ == flush.Bytes && strings.Contains(fmt.Sprint(refused), "table "+table+" ") {
+				t.Errorf("a bytes key, which the first release accepts, is refused: %v", refused)
+			}
 			warned, lerr := w.sink.Losses(t.Context())
 			if told := fmt.Sprint(refused, warned); lerr != nil || !strings.Contains(told, errors.Unwrap(err).Error()) {
 				t.Errorf("%s as %s: check: got %s, %v, want %v", c.declared, c.typ, told, lerr, err)

@@ -8,8 +8,6 @@ import (
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
-	"github.com/lockkeeper/lockkeeper/flush/internal/source"
-	"github.com/lockkeeper/lockkeeper/internal/script"
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
 
@@ -48,9 +46,21 @@ func (e *Engine) IsEmptied(ctx context.Context, s *SQL) (bool, error) {
 	if e.cfg.AcceptEmpty {
 		return false, nil
 	}
-	l := &loader{engine: e, sink: s, o: LoadOptions{DryRun: true}}
-	err := l.begin(ctx)
-	return l.holds, err
+	c, err := e.ledger.ReadControl(ctx)
+	switch {
+	case err != nil || c.IsOnHold():
+		return c.IsOnHold(), err
+	case c.Database() == "":
+		claimed, err := e.wasClaimed(ctx, s)
+		return c.IsLost(claimed), err
+	case !c.HasWitnesses():
+		return false, nil
+	}
+	if err := e.locate(ctx); err != nil || !e.layout.hasRemoteKeys() {
+		return false, err
+	}
+	witnesses, err := e.readWitnesses(ctx, spreadSlots(0, firstWitnesses))
+	return slices.Contains(witnesses, ledger.WitnessMissing), err
 }
 
 // A claimKeeper is a Sink that remembers a job when Redis has forgotten it.
@@ -80,9 +90,6 @@ func (s *Session) collectIntact(ctx context.Context, b *batch) error {
 	if err != nil {
 		return err
 	}
-	if err := e.plantWitnesses(ctx, c); err != nil {
-		return err
-	}
 	if len(b.marks) == 0 {
 		return s.probeWitnesses(ctx, c)
 	}
@@ -103,7 +110,8 @@ func (e *Engine) checkIntact(ctx context.Context, slots []uint16) (ledger.Contro
 }
 
 // noticeLoss begins a hold if Redis has lost the job's own keys, or the keys of one of the slots. It returns the
-// hash control as it is afterwards, and an error that matches ErrPaused if the job holds or is loaded.
+// hash control as it is afterwards, and an error that matches ErrPaused if the job holds or is loaded. It plants
+// the witnesses if there are none, so no batch and no scan goes on without them.
 func (e *Engine) noticeLoss(ctx context.Context, c ledger.Control, slots []uint16) (ledger.Control, error) {
 	var err error
 	switch {
@@ -121,9 +129,16 @@ func (e *Engine) noticeLoss(ctx context.Context, c ledger.Control, slots []uint1
 		return c, errLoading
 	case c.IsOnHold():
 		e.cfg.Logger.Warn("Redis has lost the job's data; the job goes on, because it is set to accept that", "job", e.cfg.Job)
-		return e.ledger.AcceptLoss(ctx)
+		if c, err = e.ledger.AcceptLoss(ctx); err != nil {
+			return c, err
+		}
 	}
-	return c, nil
+	if _, ok := e.sink.(claimKeeper); ok {
+		if c, err = e.plantWitnesses(ctx, c); err == nil && c.IsOnHold() {
+			err = ErrEmptied
+		}
+	}
+	return c, err
 }
 
 func (e *Engine) holdIfClaimed(ctx context.Context, c ledger.Control) (ledger.Control, error) {
@@ -132,76 +147,8 @@ func (e *Engine) holdIfClaimed(ctx context.Context, c ledger.Control) (ledger.Co
 	if claimed, err := e.wasClaimed(ctx, e.sink); err != nil || !claimed {
 		return c, err
 	}
+	defer e.self.change(func(*Member) {}) // the report of this process is lost too, and a load looks for it
 	return e.bindDatabase(ctx, e.sink)
-}
-
-func (e *Engine) holdIfWitnessIsLost(ctx context.Context, c ledger.Control, slots []uint16) (ledger.Control, error) {
-	witnesses, err := e.readWitnesses(ctx, slots)
-	if err != nil || !slices.ContainsFunc(witnesses, func(w ledger.Witness) bool { return w != ledger.WitnessKept }) {
-		return c, err
-	}
-	return e.ledger.HoldForWitness(ctx, c)
-}
-
-func (e *Engine) readWitnesses(ctx context.Context, slots []uint16) ([]ledger.Witness, error) {
-	return eachRemote(slots, func(slot uint16) (ledger.Witness, error) { return e.ledger.ReadWitness(ctx, slot) })
-}
-
-// swapWitnesses is Ledger.SwapWitness for all slots.
-func (e *Engine) swapWitnesses(ctx context.Context, to ledger.Witness, from ...ledger.Witness) ([]ledger.Witness, error) {
-	return eachRemote(allSlots(), func(slot uint16) (ledger.Witness, error) { return e.ledger.SwapWitness(ctx, slot, to, from...) })
-}
-
-func allSlots() []uint16 {
-	slots := make([]uint16, source.Slots)
-	for i := range slots {
-		slots[i] = uint16(i)
-	}
-	return slots
-}
-
-// plantWitnesses gives each slot a witness, if the job has remote keys and no witnesses yet.
-func (e *Engine) plantWitnesses(ctx context.Context, c ledger.Control) error {
-	if _, ok := e.sink.(claimKeeper); !ok || c.HasWitnesses() || e.layout.noWitnesses.Load() {
-		return nil
-	}
-	if err := e.locate(ctx); err != nil || !e.layout.hasRemoteKeys() {
-		return err
-	}
-	_, err := e.swapWitnesses(ctx, ledger.WitnessKept, ledger.WitnessMissing, ledger.WitnessLost)
-	switch {
-	case err == nil:
-		return e.ledger.RecordWitnesses(ctx)
-	case !script.Denied(err.Error()):
-		return err
-	}
-	e.layout.noWitnesses.Store(true)
-	e.cfg.Logger.Warn("the job can't notice it if a single primary is emptied: give the user of Redis the right to the keys *:lk-witness",
-		"job", e.cfg.Job, "error", err)
-	return nil
-}
-
-// probeStride is the golden section of all slots, and odd. So a few steps reach each primary, and in the end
-// they reach each slot.
-const probeStride = 10125
-
-// probeWitnesses looks at a few witnesses, so that an idle job reports an emptied primary too. A primary that
-// does not answer is left to the scans and batches that need it.
-func (s *Session) probeWitnesses(ctx context.Context, c ledger.Control) error {
-	if !c.HasWitnesses() || s.engine.locate(ctx) != nil || !s.engine.layout.hasRemoteKeys() {
-		return nil
-	}
-	slots := make([]uint16, 5)
-	for i := range slots {
-		s.probed = (s.probed + probeStride) % source.Slots
-		slots[i] = s.probed
-	}
-	ctx, cancel := context.WithTimeout(ctx, controlRest)
-	defer cancel()
-	if _, err := s.engine.noticeLoss(ctx, c, slots); errors.Is(err, ErrPaused) {
-		return err
-	}
-	return nil
 }
 
 // logHold logs the beginning and the end of a hold. It returns whether the job holds after a pass with this error.

@@ -1,9 +1,13 @@
 package flush_test
 
 import (
+	"context"
 	"errors"
 	"fmt"
+	"sync/atomic"
 	"testing"
+
+	"github.com/lockkeeper/lockkeeper/adapters/goredisconn"
 
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/internal/redistest"
@@ -124,8 +128,36 @@ func emptiedOnCluster(t *testing.T, c *cluster) {
 		w.rows(totals, fmt.Sprint("30 ", sum))
 	}
 	c.nodes[(own+2)%3].Do(t, "FLUSHALL")
+	if emptied, err := w.engine(w.conn, nil).IsEmptied(t.Context(), w.sink); !emptied {
+		t.Errorf("IsEmptied has not noticed the loss: %v", err)
+	}
 	redistest.Until(t, "an idle job notices the loss", func() bool {
 		_, err := s.Pass(t.Context())
 		return errors.Is(err, flush.ErrEmptied)
 	})
+	w.acceptEmpty()
+	w.want(w.scanAndPass(s), flush.Stats{}) // lost keys are no deleted keys
+}
+
+// emptiedWhilePlanting empties a primary while a load, before the job's first term, writes the witnesses.
+func emptiedWhilePlanting(t *testing.T, c *cluster) {
+	w := newWorld(t, c.rdb, scannedPlayers())
+	conn := &emptier{Conn: goredisconn.New(c.rdb), empty: func() { c.nodes[(c.node(w.keys().Dirty)+1)%3].Do(t, "FLUSHALL") }}
+	if result, err := w.engine(conn, nil).Load(t.Context(), w.sink, flush.LoadOptions{}); err != nil || !result.HoldEnded {
+		t.Errorf("the load has not noticed the loss: %+v, %v", result, err)
+	}
+}
+
+// An emptier calls empty before its 1,000th request.
+type emptier struct {
+	*goredisconn.Conn
+	requests atomic.Int64
+	empty    func()
+}
+
+func (c *emptier) EvalSha(ctx context.Context, sha string, keys, args []string) (any, error) {
+	if c.requests.Add(1) == 1000 {
+		c.empty()
+	}
+	return c.Conn.EvalSha(ctx, sha, keys, args)
 }

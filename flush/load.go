@@ -1,6 +1,7 @@
 package flush
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -118,6 +119,9 @@ func (e *Engine) Load(ctx context.Context, s *SQL, o LoadOptions) (result LoadRe
 	if err := l.begin(ctx); err != nil {
 		return result, err
 	}
+	if err := l.checkWorkers(ctx); err != nil {
+		return result, err
+	}
 	result.Tables = []Loaded{}
 	for _, r := range routes {
 		if r.source() == Streams {
@@ -147,11 +151,9 @@ func (l *loader) begin(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	claimed := false
-	if c.Database() == "" { // only then does the claim matter, and a user who only reads may lack the right to it
-		if claimed, err = e.wasClaimed(ctx, l.sink); err != nil {
-			return err
-		}
+	claimed, err := e.wasClaimed(ctx, l.sink)
+	if err != nil {
+		return err
 	}
 	l.holds, l.loaded = c.IsOnHold() || c.IsLost(claimed), c.LoadedTables()
 	if !e.layout.hasRemoteKeys() || (!l.holds && !c.HasWitnesses()) {
@@ -167,6 +169,9 @@ func (l *loader) stopWorkers(ctx context.Context) (c ledger.Control, err error) 
 	if c, err = e.bindDatabase(ctx, l.sink); err != nil {
 		return c, err
 	}
+	if c, err = e.plantWitnesses(ctx, c); err != nil { // a job can be loaded before its first term
+		return c, err
+	}
 	if l.lease, err = e.ledger.BeginLoad(ctx); err != nil {
 		return c, err
 	}
@@ -175,6 +180,23 @@ func (l *loader) stopWorkers(ctx context.Context) (c ledger.Control, err error) 
 		return c, err
 	}
 	return l.lease.RecordEpoch(ctx, term.Epoch())
+}
+
+// ErrOtherMappings means that Engine.Load would end a hold for workers whose keys it may not load.
+var ErrOtherMappings = errors.New("flush: a worker has other mappings than the load")
+
+// checkWorkers refuses to load a job that holds while a process with other mappings runs it.
+func (l *loader) checkWorkers(ctx context.Context) error {
+	if !l.holds {
+		return nil
+	}
+	s, err := l.engine.Status(ctx)
+	for _, m := range s.Members {
+		if m.Config != s.Config && m.Age < memberLife {
+			return fmt.Errorf("%w: load with the mappings of %s, or stop that process first", ErrOtherMappings, m.Label)
+		}
+	}
+	return err
 }
 
 // releaseWorkers lets the workers go on, also after ctx has ended. If it fails, the lease expires.
@@ -205,7 +227,7 @@ func (h *loadHolder) RaiseFence(_ context.Context, seen lockkeeper.Fence) error 
 // notices a second loss.
 func (l *loader) findLostSlots(ctx context.Context, c ledger.Control) error {
 	e := l.engine
-	witnesses, err := e.readWitnesses(ctx, allSlots())
+	witnesses, err := askAllSlots(func(slot uint16) (ledger.Witness, error) { return e.ledger.ReadWitness(ctx, slot) })
 	if err != nil && script.Denied(err.Error()) && !c.HasWitnesses() {
 		return nil // the workers may not write witnesses either, so every slot counts as lost
 	}
@@ -222,7 +244,7 @@ func (l *loader) findLostSlots(ctx context.Context, c ledger.Control) error {
 	if _, err := e.ledger.HoldForWitness(ctx, c); err != nil {
 		return err
 	}
-	l.witnesses, err = e.swapWitnesses(ctx, ledger.WitnessLost, ledger.WitnessMissing)
+	l.witnesses, err = e.createWitnesses(ctx)
 	return err
 }
 
@@ -263,19 +285,12 @@ func (l *loader) finish(ctx context.Context, result *LoadResult) error {
 }
 
 func (l *loader) endHold(ctx context.Context) error {
-	if err := l.lease.Renew(ctx); err != nil {
+	if err := cmp.Or(l.lease.Renew(ctx), l.checkWorkers(ctx)); err != nil {
 		return err
 	}
 	if l.witnesses != nil {
-		before, err := l.engine.swapWitnesses(ctx, ledger.WitnessKept, ledger.WitnessLost)
-		if err != nil {
-			return err
-		}
-		if slices.Contains(before, ledger.WitnessMissing) {
-			return ErrLoadCutShort
-		}
-		if err := l.engine.ledger.RecordWitnesses(ctx); err != nil {
-			return err
+		if intact, err := l.engine.confirmWitnesses(ctx); err != nil || !intact {
+			return cmp.Or(err, ErrLoadCutShort)
 		}
 	}
 	return l.lease.EndHold(ctx)

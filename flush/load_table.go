@@ -118,7 +118,8 @@ func (t *tableLoader) encodePage(page [][]any) []*loadKey {
 		page = page[n:]
 		if slices.ContainsFunc(id, isUnreadable) { // the database may take it for the same as a readable one
 			t.result.Unloadable++
-			t.note(Difference{Key: fmt.Sprint(id), Table: r.Table, Redis: "not loaded", Database: "the primary key does not fit the types in the mapping"})
+			t.note(Difference{Key: r.Keys, Table: r.Table, Redis: "not loaded",
+				Database: fmt.Sprintf("the primary key %v does not have the types of the mapping, or their spelling: map it as text", id)})
 		} else if !t.leadsToRows(key) {
 			t.result.Skipped++
 		} else if err := t.encode(key); err != nil {
@@ -148,7 +149,8 @@ func (t *tableLoader) encode(key *loadKey) *badValue {
 	for i, row := range key.rows {
 		cells[i] = row[len(r.key):]
 		if column := slices.IndexFunc(cells[i], isUnreadable); column >= 0 {
-			return &badValue{r.columnName(column), fmt.Sprintf("%v does not fit the type in the mapping", cells[i][column])}
+			return &badValue{r.columnName(column), fmt.Sprintf("the type in the mapping has no value %s: correct the row, or give the mapping the type of the column",
+				cells[i][column].(dialect.Unreadable).Text)}
 		}
 	}
 	var err error

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/flush"
+	"github.com/lockkeeper/lockkeeper/internal/redistest"
 	"github.com/lockkeeper/lockkeeper/internal/storetest"
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
@@ -280,4 +281,26 @@ func TestLoadOfRowsWithNullInTheKey(t *testing.T) {
 			t.Errorf("%d of 30 keys are loaded", len(keys))
 		}
 	}, m)
+}
+
+func TestLoadRefusesOtherMappingsThanTheWorkers(t *testing.T) {
+	t.Parallel()
+	w, _ := flushedAnn(t, sources()...)
+	w.emptyAndGoOn()
+	w.runWorker("a", w.sink, nil)
+	redistest.Until(t, "the worker reports", func() bool { return w.do("HLEN", w.keys().Members) == int64(1) })
+	fewer := w.withMappings(sources()[1:]...)
+	if _, err := fewer.engine(w.conn, nil).Load(t.Context(), fewer.sink, flush.LoadOptions{}); !errors.Is(err, flush.ErrOtherMappings) {
+		t.Errorf("the load returned %v", err)
+	}
+	w.wantReply("1", "HEXISTS", w.keys().Control, "emptied")
+}
+
+func TestLoadOfAScoreWithTooManyDigits(t *testing.T) {
+	t.Parallel()
+	board := sources()[7]
+	board.Columns[0].Type = flush.Decimal(22, 2)
+	w := newWorld(t, embeddedRedis(t), board)
+	w.execAll("INSERT INTO board VALUES (1, 1, '12345678901234567.89', 0), (2, 1, '0.10', 0)")
+	w.wantLoad(flush.LoadOptions{}, false, flush.Loaded{Rows: 2, Created: 1, Unloadable: 1})
 }

@@ -68,7 +68,7 @@ func TestLosses(t *testing.T) {
 			storetest.Exec(t, w.db, "CREATE DOMAIN cents AS DECIMAL(10,2)")
 			at, price = "TIMESTAMP(0)", "cents"
 		case sqlfence.SQLite:
-			want = nil
+			want = slices.Repeat([]string{"gets times as texts"}, 2)
 		}
 		storetest.Exec(t, w.db, "CREATE TABLE lossy (id BIGINT PRIMARY KEY, at "+at+", day TIMESTAMP(6), price "+price+`, ranking INTEGER, whole BIGINT, exact DECIMAL(10,2),
 			half FLOAT(20), late DATE, lengthy DOUBLE PRECISION, short FLOAT(20), born DATE, tax DECIMAL(8,3), logged TIMESTAMP(6) NULL, lockkeeper_version BIGINT NOT NULL)`)
@@ -93,5 +93,14 @@ func TestLongRefusal(t *testing.T) {
 	w.want(w.pass(), flush.Stats{Keys: 1, Parked: 1})
 	if p := w.onePark("player:1"); !strings.Contains(p.Reason, "no éé") || len(p.Reason) > 600 || !utf8.ValidString(p.Reason) {
 		t.Errorf("%d bytes: %.700q", len(p.Reason), p.Reason)
+	}
+}
+
+func TestLossesOfSpellingOnSQLite(t *testing.T) {
+	w := newWorld(t, embeddedRedis(t), oldMapping("old", flush.UUID, "v", flush.Timestamp))
+	w.execAll("CREATE TABLE old (id char(32) PRIMARY KEY, v DATETIME" + version)
+	losses, err := w.sink.Losses(t.Context())
+	if err != nil || len(losses) != 2 || !strings.Contains(losses[0], "with dashes") || !strings.Contains(losses[1], "gets times as texts") {
+		t.Errorf("the losses are %q, %v", losses, err)
 	}
 }

@@ -17,7 +17,7 @@ func TestFieldsInAnotherSpellingAreParked(t *testing.T) {
 		w.do("DEL", "player:1")
 		w.set("player:1", `"name"`, `"Ann"`, `"points"`, "31")
 		w.set("player:2", "name", "Bob", "Points", "1")
-		w.set("player:3", "data", `{"name":"Cid"}`)
+		w.set("player:3", "points", "1", "data", `{"name":"Cid"}`)
 		w.set("player:4", "nickname", "D", "last_name", "E")
 		w.change("document:1", "SET", `["com.example.Account",{"balance":1}]`)
 		w.change("events:1", "XADD", "1-1", `"what"`, `"came"`)

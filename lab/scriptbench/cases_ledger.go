@@ -22,7 +22,7 @@ func ledgerCases(l *limits) []benchCase {
 			fill: [][]string{append([]string{"HSET", k.Control}, pauses...)},
 			args: slices.Concat([]string{strconv.Itoa(len(pauses))}, pauses, []string{"pause", why}), want: "[1"},
 		{script: ledgerDir + "/lua/witness.lua", what: "one witness", keys: []string{"lk-witness"}, fill: [][]string{{"SET", "lk-witness", "lost"}},
-			args: []string{"kept", "", "lost"}, want: "lost"},
+			args: []string{"kept", "lost"}, want: "lost"},
 		{script: ledgerDir + "/lua/digest.lua", what: keys + " that are new", keys: digestKeys[:4], args: perKey(nil, chunk, digest), want: all},
 		{script: ledgerDir + "/lua/digest.lua", what: keys + " that are marked and have changed again", fill: scanned, keys: digestKeys[:4],
 			args: perKey(nil, chunk, digest), want: all},

@@ -42,10 +42,10 @@ func (db *DB) Losses(ctx context.Context, q Queryer, t *Table) ([]string, error)
 }
 
 func (db *DB) loses(t value.Type, typ string, rounding exactNumber) string {
-	if _, is := db.server.(sqlite); is {
-		return ""
-	}
 	base, size, _ := declared(typ)
+	if _, is := db.server.(sqlite); is {
+		return respelledOnSQLite(t, strings.ToLower(base), size)
+	}
 	digits, number := floatDigits[base], numberOf(typ)
 	_, whole := db.server.(postgres) // on PostgreSQL, a time without a length has 6 digits after the point
 	switch {
@@ -61,6 +61,19 @@ func (db *DB) loses(t value.Type, typ string, rounding exactNumber) string {
 		return fmt.Sprintf("has no room for more than %d digits after the point: a key with more is parked; %s", number.scale, number.remedy())
 	case digits > 0 && mostDigits(t) > digits:
 		return fmt.Sprintf("keeps %d digits of a number: give it a type with more", digits)
+	}
+	return ""
+}
+
+// respelledOnSQLite finds columns in which an application probably has another spelling than the flush writes. SQLite
+// has no types for times and UUIDs (https://www.sqlite.org/datatype3.html), so it compares the texts.
+func respelledOnSQLite(t value.Type, base string, size int) string {
+	const remedy = ": if the application writes them in another way, map the column as text"
+	switch {
+	case t.Kind == value.Timestamp && (base == "datetime" || base == "timestamp"):
+		return "gets times as texts such as 2006-01-02T15:04:05.000000Z" + remedy
+	case t.Kind == value.UUID && size == 32:
+		return "gets UUIDs with dashes" + remedy
 	}
 	return ""
 }

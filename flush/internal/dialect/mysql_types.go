@@ -80,7 +80,7 @@ func (s mysql) vague(p *plan, t value.Type, c *foundColumn) (why, change string,
 		return fmt.Sprintf("is of the type %s, for which keys that differ can be equal", c.typ), alter + s.columnType(t, true) + " NOT NULL", exact(c.collate)
 	case isText && !exact(c.collate):
 		return fmt.Sprintf("has the collation %s, for which keys that differ in case or in spaces at the end can be equal", c.collate),
-			alter + c.typ + " CHARACTER SET utf8mb4 COLLATE " + s.binary() + " NOT NULL", false
+			alter + c.typ + " CHARACTER SET utf8mb4 COLLATE " + s.binary() + " NOT NULL", t.Kind == value.Bytes // the first release accepts it
 	}
 	return "", "", false
 }

@@ -104,21 +104,21 @@ type Witness string
 // The states of a witness.
 const (
 	WitnessMissing Witness = ""
-	WitnessLost    Witness = "lost" // a load has found it missing, and has not ended the hold yet
+	WitnessLost    Witness = "lost" // it was missing, and the slot does not count as intact yet
 	WitnessKept    Witness = "kept"
 )
 
 // ReadWitness returns the witness of a slot.
 func (l *Ledger) ReadWitness(ctx context.Context, slot uint16) (Witness, error) {
-	return l.SwapWitness(ctx, slot, WitnessMissing)
+	return l.runWitness(ctx, slot)
 }
 
-// SwapWitness sets the witness of a slot if it has one of the states in from. It returns the state before.
-func (l *Ledger) SwapWitness(ctx context.Context, slot uint16, to Witness, from ...Witness) (Witness, error) {
-	args := []string{string(to)}
-	for _, state := range from {
-		args = append(args, string(state))
-	}
+// SwapWitness sets the witness of a slot if it has the state from. It returns the state before.
+func (l *Ledger) SwapWitness(ctx context.Context, slot uint16, to, from Witness) (Witness, error) {
+	return l.runWitness(ctx, slot, string(to), string(from))
+}
+
+func (l *Ledger) runWitness(ctx context.Context, slot uint16, args ...string) (Witness, error) {
 	reply, err := l.Eval(ctx, witnessScript, []string{l.Keys.Witness(slot)}, args...)
 	state, ok := reply.(string)
 	if err == nil && !ok {

@@ -2,8 +2,10 @@ package rows
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"math"
+	"math/big"
 	"slices"
 	"strconv"
 
@@ -60,6 +62,9 @@ func (e *Encoder) Encode(rows [][]any) (Value, error) {
 		if isAllNull(rows[0]) {
 			return Value{}, nil
 		}
+		if rows[0][e.payload] == nil && e.columns[e.payload].Null == nil {
+			return Value{}, errors.New("the column with the whole value is NULL, but other columns are not")
+		}
 		text := e.text(rows[0], e.payload)
 		return Value{[]string{text}, []any{text}}, nil
 	case "zset":
@@ -110,9 +115,9 @@ func (e *Encoder) encodeSortedSet(rows [][]any) (Value, error) {
 	}
 	elements := make([]element, len(rows))
 	for i, row := range rows {
-		score, err := strconv.ParseFloat(e.text(row, e.payload), 64)
-		if err != nil || math.IsNaN(score) {
-			return Value{}, fmt.Errorf("the member %s has %s, which is no score", value.Show(row[0]), value.Show(row[e.payload]))
+		score, isExact := parseScore(e.text(row, e.payload))
+		if !isExact {
+			return Value{}, fmt.Errorf("the member %s has %s, which no score of Redis can hold", value.Show(row[0]), value.Show(row[e.payload]))
 		}
 		elements[i] = element{e.text(row, 0), score}
 	}
@@ -123,4 +128,18 @@ func (e *Encoder) encodeSortedSet(rows [][]any) (Value, error) {
 		v.Args, v.Reply = append(v.Args, score, el.member), append(v.Reply, el.member, score)
 	}
 	return v, nil
+}
+
+// parseScore returns a number as a float, and whether the text of that float is the same number.
+func parseScore(text string) (score float64, isExact bool) {
+	score, err := strconv.ParseFloat(text, 64)
+	if err != nil || math.IsNaN(score) {
+		return 0, false
+	}
+	if math.IsInf(score, 0) || text == strconv.FormatFloat(score, 'g', 17, 64) { // as Redis before 7.2 writes it
+		return score, true
+	}
+	number, isNumber := new(big.Rat).SetString(text)
+	shortest, _ := new(big.Rat).SetString(strconv.FormatFloat(score, 'g', -1, 64))
+	return score, isNumber && number.Cmp(shortest) == 0
 }

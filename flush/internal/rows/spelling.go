@@ -16,6 +16,10 @@ import (
 // A missing field becomes NULL. That destroys a value if the application has only written the field in
 // another way, so such a key is parked. If a key has none of the mapped fields, weaker hints count too.
 
+// envelopes are the usual names of a field that wraps the other fields of the same object. The script others
+// of package source returns their values.
+var envelopes = []string{"attributes", "data", "fields", "payload"}
+
 // CheckMissingField returns an error if a hash or an entry of a stream has a missing field in another
 // spelling or wrapping. others are its fields that are not mapped: name, value, name, value. noneFound says
 // that it has no mapped field at all.
@@ -25,7 +29,7 @@ func CheckMissingField(field string, others []string, noneFound bool) error {
 		if isRespelled(field, name, noneFound) {
 			return fmt.Errorf("it is missing, but there is a field %s: name that field in the mapping, or change how the application writes it", value.Show(name))
 		}
-		if noneFound && hasMember(pair[1], field) {
+		if (noneFound || slices.Contains(envelopes, name)) && hasMember(pair[1], field) {
 			return fmt.Errorf("it is missing, but the field %s has it inside %s: map that field to a json column, or change how the application writes it",
 				value.Show(name), value.Show(pair[1]))
 		}
@@ -40,14 +44,15 @@ func CheckMissingPath(document, path string, mapped []string, noneFound bool) er
 	parent := strings.TrimSuffix(path, rest)
 	name, _, _ := strings.Cut(rest, ".")
 	var object map[string]json.RawMessage
-	isObject := json.Unmarshal(raw, &object) == nil
+	isObject, inEnvelope := json.Unmarshal(raw, &object) == nil, false
 	for _, other := range slices.Sorted(maps.Keys(object)) {
 		isMapped := other != rest && slices.ContainsFunc(mapped, func(p string) bool { return strings.HasPrefix(p+".", parent+other+".") })
 		if !isMapped && (other == rest || isRespelled(name, other, noneFound)) {
 			return fmt.Errorf("it is missing, but the JSON has a member %s: correct the path in the mapping, or change how the application writes it", value.Show(other))
 		}
+		inEnvelope = inEnvelope || (!isMapped && slices.Contains(envelopes, other) && hasMember(string(object[other]), name))
 	}
-	if (noneFound || !isObject) && hasMember(string(raw), name) {
+	if inEnvelope || ((noneFound || !isObject) && hasMember(string(raw), name)) {
 		return fmt.Errorf("it is missing, but the JSON has it wrapped in %s: correct the path in the mapping, or change how the application writes it", value.Show(string(raw)))
 	}
 	return nil
@@ -84,8 +89,8 @@ func isRespelled(field, name string, weak bool) bool {
 	if last := len(name) - 1; isWrapped && name[last] >= utf8.RuneSelf && hasWord(fold(name[:last]+string(name[last]&0x7f)), field) {
 		return true // Kryo ends a text by setting the highest bit of its last byte
 	}
-	if !isWrapped && !weak {
-		return fold(name) == field
+	if isSame := fold(name) == field || fold(strings.ReplaceAll(name, ".", "_")) == field; isSame || (!isWrapped && !weak) {
+		return isSame
 	}
 	return hasWord(fold(name), field) || hasWord(fold(strings.ReplaceAll(name, "\x00", "")), field) // the second one is for UTF-16
 }

@@ -28,7 +28,7 @@ type SparseHash struct {
 }
 
 // OtherFields returns, for each hash, fields that are not among the mapped ones: name, value, name, value.
-// The values are empty unless a small hash has no mapped field at all. On a cluster, all keys must be in one slot.
+// Only fields that may wrap the mapped ones have their values. On a cluster, all keys must be in one slot.
 func OtherFields(ctx context.Context, eval script.Eval, keys []SparseHash, mapped []string) ([][]string, error) {
 	others := make([][]string, 0, len(keys))
 	for len(others) < len(keys) {

@@ -26,7 +26,8 @@ changes before the drain count. Keys that are parked do not count: they can't be
 
 Exits with 0 when nothing waits, with 75 when that takes longer than --timeout, and with
 1 at once if waiting is of no use: the job or a mapping is paused, Redis has lost the job's
-data, a scan fails, or no process is active.`,
+data, a scan fails, or no process is active. It waits for a mapping that is tried again by
+itself, such as one whose table is missing.`,
 		Example: `  lockkeeper flush drain -f players.yaml
   lockkeeper flush drain -f players.yaml --timeout 1m`,
 		RunE: func(c *cobra.Command, _ []string) error {

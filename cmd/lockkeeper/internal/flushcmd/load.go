@@ -31,6 +31,8 @@ While the application runs, look with --dry-run first, and load once with --pref
 load also finds the keys that the application has changed since the first.
 
 Streams are left out. The rows do not have TTLs, unmapped fields, or the spelling of values.
+KEPT counts keys that differ and are flushed. SKIPPED counts rows that need no key: they have
+only NULL, or no key of the pattern leads to them.
 
 Exits with 0 if the tables are loaded, and with 1 if keys differ or can't be loaded.`,
 		Example: `  lockkeeper flush load -f players.yaml --dry-run
@@ -68,7 +70,7 @@ func (c *console) load(ctx context.Context, o flush.LoadOptions, asJSON bool) er
 	result, err := c.engine.Load(ctx, s.SQL, o)
 	bar.End()
 	sum := sumOfLoaded(result.Tables)
-	if errors.Is(err, flush.ErrLoadCutShort) {
+	if errors.Is(err, flush.ErrLoadCutShort) || errors.Is(err, flush.ErrOtherMappings) {
 		return err
 	}
 	if err != nil {

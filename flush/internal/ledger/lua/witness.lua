@@ -1,12 +1,10 @@
--- witness: read the key that shows whether a slot of a cluster has kept its data, and set it if it has certain values.
+-- witness: read the key that shows whether a slot of a cluster has kept its data, and set it if it has a certain value.
 -- flags:   allow-oom
 -- KEYS:    1 witness
--- ARGV:    1 the new value  2.. the values that it replaces; '' stands for a missing key
+-- ARGV:    none to read it, or 1 the new value  2 the value that it replaces; '' stands for a missing key
 -- Returns: the value before, or ''
 local before = redis.call('GET', KEYS[1]) or ''
-for i = 2, #ARGV do
-  if before == ARGV[i] then
-    redis.call('SET', KEYS[1], ARGV[1])
-  end
+if before == ARGV[2] then
+  redis.call('SET', KEYS[1], ARGV[1])
 end
 return before

@@ -4,7 +4,8 @@
 -- ARGV:    1 how many bytes to read: after these, no key is read  2.. for each key how many mapped fields it has, and then
 --          the mapped fields
 -- Returns: for the first key, and for the next ones until there are enough bytes: {field, value, ...}, of about 1,000 fields at
---          most. A value is '', or its first 4 KiB if the hash has up to 10 fields and none of them is mapped.
+--          most. A value is '', or its first 4 KiB for an envelope, or if the hash has up to 10 fields and none is mapped.
+local envelopes = {attributes = true, data = true, fields = true, payload = true} -- as in package rows
 local left, mapped, hkeys = tonumber(ARGV[1]), {}, true
 for i = 2 + #KEYS, #ARGV do
   mapped[ARGV[i]] = true
@@ -44,10 +45,12 @@ for i, key in ipairs(KEYS) do
       others[#others + 1] = ''
     end
   end
-  for j = 1, (size <= 10 and #others == 2 * size) and #others or 0, 2 do
-    local value = redis.call('HGET', key, others[j])
-    left = left - #value
-    others[j + 1] = string.sub(value, 1, 4096)
+  for j = 1, #others, 2 do
+    if envelopes[others[j]] or (size <= 10 and #others == 2 * size) then
+      local value = redis.call('HGET', key, others[j])
+      left = left - #value
+      others[j + 1] = string.sub(value, 1, 4096)
+    end
   end
   out[i] = others
 end
