@@ -231,6 +231,9 @@ func (s *shell) serve(statement, works string, times int) {
 			if _, err := os.Stat(service.file + ".status"); err == nil {
 				s.t.Fatalf("%s\nhas ended:\n%s", statement, output(service.file))
 			}
+			if output(service.file) == "" { // it may not handle signals yet
+				return false
+			}
 			working = working || strings.Contains(output(service.file), works)
 		}
 		return working
