@@ -34,20 +34,15 @@ type notice struct {
 func (s *Session) receipt(w *writing) *receipt {
 	r := &receipt{stats: w.stats()}
 	s.putAside(w, r)
-	r.digests = w.settledDigests()
-	s.acknowledge(w, r)
+	held := w.heldKeys()
+	r.digests = w.settledDigests(held)
+	s.acknowledge(w, r, held)
 	s.advance(w, r)
 	return r
 }
 
 // settledDigests returns the digests of the keys whose marks are to be removed.
-func (w *writing) settledDigests() map[*route][]ledger.Digest {
-	held := make(map[string]bool)
-	for _, marks := range w.holds {
-		for _, m := range marks {
-			held[m.key] = true
-		}
-	}
+func (w *writing) settledDigests(held map[string]bool) map[*route][]ledger.Digest {
 	for r, digests := range w.digests {
 		w.digests[r] = slices.DeleteFunc(digests, func(d ledger.Digest) bool { return held[d.Key] })
 	}
@@ -135,7 +130,7 @@ func (s *Session) putAside(w *writing, r *receipt) {
 
 // acknowledge removes the marks of a written batch, unless they have changed since they
 // were read.
-func (s *Session) acknowledge(w *writing, r *receipt) {
+func (s *Session) acknowledge(w *writing, r *receipt, held map[string]bool) {
 	e := s.engine
 	args := make([]string, 0, 3*len(w.marks))
 	for i := range w.written {
@@ -151,7 +146,7 @@ func (s *Session) acknowledge(w *writing, r *receipt) {
 		args = append(args, m.key, m.version, "")
 	}
 	for i := range w.tails {
-		if t := &w.tails[i]; !t.more && !w.isHeld(t.mark) {
+		if t := &w.tails[i]; !t.more && !held[t.mark.key] {
 			args = append(args, t.mark.key, t.mark.version, "")
 		}
 	}
@@ -169,16 +164,15 @@ func (s *Session) acknowledge(w *writing, r *receipt) {
 	r.notices = append(r.notices, notice{ackScript, keys, []string{w.read}, args, 3})
 }
 
-// isHeld reports whether a mark is put aside.
-func (b *batch) isHeld(m mark) bool {
+// heldKeys returns the keys whose marks are put aside.
+func (b *batch) heldKeys() map[string]bool {
+	held := make(map[string]bool)
 	for _, marks := range b.holds {
-		for i := range marks {
-			if marks[i].key == m.key {
-				return true
-			}
+		for _, m := range marks {
+			held[m.key] = true
 		}
 	}
-	return false
+	return held
 }
 
 // advance records the last entry of each stream that is in the database, after the marks were
