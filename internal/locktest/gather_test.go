@@ -1,0 +1,391 @@
+package locktest_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/internal/redistest"
+)
+
+// A gate is a Conn to one server that holds requests back while it is shut.
+type gate struct {
+	lockkeeper.Conn
+	mu   sync.Mutex
+	open chan struct{} // closed while the gate is open
+	only string        // it holds back only requests for this lock; "" is all
+	sent []sentRequest
+}
+
+// A sentRequest is a request as the Conn received it.
+type sentRequest struct {
+	locks int
+	value any // of the caller's context
+}
+
+type valueKey struct{}
+
+var closed = make(chan struct{})
+
+func init() { close(closed) }
+
+func newGate(conn lockkeeper.Conn) *gate {
+	return &gate{Conn: conn, open: closed}
+}
+
+func (g *gate) OneServer() bool { return true }
+
+func (g *gate) EvalSha(ctx context.Context, sha string, keys, args []string) (any, error) {
+	g.mu.Lock()
+	open := g.open
+	if !strings.Contains(keys[0], g.only) {
+		open = closed
+	}
+	g.sent = append(g.sent, sentRequest{len(keys) / 4, ctx.Value(valueKey{})})
+	g.mu.Unlock()
+	select {
+	case <-open:
+		return g.Conn.EvalSha(ctx, sha, keys, args)
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
+}
+
+func (g *gate) shut() {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.open, g.sent = make(chan struct{}), nil
+}
+
+// unlock lets everything pass, and returns the requests that had been sent before.
+func (g *gate) unlock() []sentRequest {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	close(g.open)
+	return g.sent
+}
+
+func (g *gate) requests() []sentRequest {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.sent
+}
+
+// A taker takes locks in goroutines.
+type taker struct {
+	t     *testing.T
+	locks *lockkeeper.Client
+	calls sync.WaitGroup
+}
+
+func (k *taker) try(name string, then func(*lockkeeper.Lease, error)) {
+	k.calls.Go(func() { then(k.locks.Mutex(name).Try(context.WithValue(k.t.Context(), valueKey{}, name))) })
+}
+
+func (k *taker) must(lease *lockkeeper.Lease, err error) {
+	if err != nil || lease.Err() != nil {
+		k.t.Errorf("got %v, %v", lease, err)
+	}
+}
+
+// shutGate returns a client of a server that grants everything, behind a gate that is shut.
+func shutGate(t *testing.T) (*gate, *taker) {
+	t.Helper()
+	g := newGate(yes{})
+	k := &taker{t: t, locks: newClient(t, g, lockkeeper.Config{})}
+	k.must(k.locks.Mutex("first").Try(t.Context())) // teaches the client the server's time
+	g.shut()
+	return g, k
+}
+
+// fill sends requests until one has to wait for others.
+func (k *taker) fill(g *gate) {
+	for n := 0; ; n++ {
+		k.try(fmt.Sprint("filler:", n), k.must)
+		synctest.Wait()
+		if len(g.requests()) <= n {
+			return
+		}
+	}
+}
+
+// yes is a server that grants and releases everything. Its clock is that of the bubble.
+type yes struct{ lockkeeper.Conn }
+
+func (yes) EvalSha(_ context.Context, _ string, keys, args []string) (any, error) {
+	n := len(keys) / 4
+	var reply any = int64(1)
+	if n == 1 && len(args) >= 4 || n > 1 && len(args) == 4+n {
+		reply = strconv.FormatInt(time.Now().UnixMicro(), 10)
+	}
+	if n == 1 {
+		return reply, nil
+	}
+	replies := make([]any, n)
+	for i := range replies {
+		replies[i] = reply
+	}
+	return replies, nil
+}
+
+// Requests that have waited for others travel in one request, which has no caller's context values. A
+// request for one lock has those of its caller.
+func TestGatheredRequestHasNoCallersValues(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g, k := shutGate(t)
+		k.fill(g)
+		for i := range 9 {
+			k.try(fmt.Sprint("orders:", i), k.must)
+		}
+		synctest.Wait()
+		apart := g.unlock()
+		k.calls.Wait()
+		for i, r := range apart {
+			if want := fmt.Sprint("filler:", i); r.locks != 1 || r.value != want {
+				t.Errorf("request %d has %d locks and the value %v, want 1 and %s", i, r.locks, r.value, want)
+			}
+		}
+		if all := g.requests(); len(all) != len(apart)+1 || all[len(apart)] != (sentRequest{10, nil}) {
+			t.Errorf("%d requests apart, and then %+v; want one for 10 locks, without a value", len(apart), all[len(apart):])
+		}
+	})
+}
+
+// While Redis hangs, a call that waits for the answers to others gives up as soon as a call whose own
+// request was sent. The lock can be taken when Redis is back.
+func TestGatheredRequestWhileRedisHangs(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g, k := shutGate(t)
+		took := func(call func()) time.Duration {
+			start := time.Now()
+			call()
+			return time.Since(start)
+		}
+		late := func(_ *lockkeeper.Lease, err error) {
+			if !errors.Is(err, lockkeeper.ErrUnavailable) || errors.Is(err, context.DeadlineExceeded) {
+				t.Errorf("got %v, want ErrUnavailable, and not the error of a context", err)
+			}
+		}
+		alone := took(func() { late(k.locks.Mutex("alone").Try(t.Context())) })
+		for i := range 20 {
+			k.try(fmt.Sprint("orders:", i), late)
+			time.Sleep(alone / 50)
+		}
+		if waited := took(func() { late(k.locks.Mutex("last").Try(t.Context())) }); waited > alone+ms { // the client's clock is that of the machine
+			t.Errorf("it took %s to give up beside others, and %s alone", waited, alone)
+		}
+		ctx, cancel := context.WithTimeout(t.Context(), alone/10)
+		defer cancel()
+		waited := took(func() {
+			if _, err := k.locks.Mutex("short").Acquire(ctx); !errors.Is(err, context.DeadlineExceeded) {
+				t.Errorf("got %v, want the error of its context", err)
+			}
+		})
+		if waited > alone/10+ms {
+			t.Errorf("the call has waited for %s with a context of %s", waited, alone/10)
+		}
+		k.calls.Wait()
+		g.unlock()
+		k.must(k.locks.Mutex("last").Acquire(t.Context()))
+	})
+}
+
+// Some requests get no answer because their connections are dead, while Redis answers all others. The
+// requests that wait for them are sent alone after a tenth of a second.
+func TestGatheredRequestBesideDeadConnections(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g, k := shutGate(t)
+		g.only = "filler"
+		for i := range 20 {
+			k.try(fmt.Sprint("filler:", i), func(*lockkeeper.Lease, error) {})
+		}
+		synctest.Wait()
+		start := time.Now()
+		k.must(k.locks.Mutex("orders").Try(t.Context()))
+		if waited := time.Since(start); waited > 101*ms {
+			t.Errorf("the call has waited for %s", waited)
+		}
+		g.unlock()
+		k.calls.Wait()
+	})
+}
+
+// Closing a client while Redis hangs ends all of its goroutines.
+func TestCloseWhileRequestsAreGathered(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		_, k := shutGate(t)
+		for i := range 20 {
+			k.try(fmt.Sprint("orders:", i), func(_ *lockkeeper.Lease, err error) {
+				if err == nil {
+					t.Error("the call has got a lock")
+				}
+			})
+		}
+		synctest.Wait()
+		ctx, cancel := context.WithCancel(t.Context())
+		cancel()
+		if err := k.locks.Close(ctx); !errors.Is(err, context.Canceled) {
+			t.Errorf("got %v", err)
+		}
+		k.calls.Wait()
+	})
+}
+
+// Requests that wait for others get the same answers as if each had been sent alone: a held lock names
+// its holder, two calls for one lock do not both get it, and a waiter gets a place in the line.
+func TestGatheredRequestsOfBusyLocks(t *testing.T) {
+	t.Parallel()
+	s := startReal(t)
+	other := newClient(t, s.conn, lockkeeper.Config{Label: "other"})
+	held, err := other.Mutex("held").Acquire(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	awaited, err := other.Mutex("awaited").Acquire(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	g := newGate(s.conn)
+	k := &taker{t: t, locks: newClient(t, g, lockkeeper.Config{})}
+	k.must(k.locks.Mutex("first").Acquire(t.Context()))
+
+	g.shut()
+	for i := range 30 { // more than can be sent separately
+		k.try(fmt.Sprint("filler:", i), k.must)
+	}
+	var got atomic.Int32
+	for range 2 {
+		k.try("twice", func(_ *lockkeeper.Lease, err error) {
+			if err == nil {
+				got.Add(1)
+			} else if !errors.Is(err, lockkeeper.ErrHeld) {
+				t.Error(err)
+			}
+		})
+	}
+	k.try("held", func(_ *lockkeeper.Lease, err error) {
+		var e *lockkeeper.HeldError
+		if !errors.As(err, &e) || e.Holder.Label != "other" || e.Holder.Fence != held.Fence() {
+			t.Errorf("got %v, want the holder", err)
+		}
+	})
+	k.calls.Go(func() { k.must(k.locks.Mutex("awaited").Acquire(t.Context())) })
+	time.Sleep(50 * ms) // so that most of them wait together; the replies are the same if not
+	g.unlock()
+	redistest.Until(t, "it stands in line", func() bool {
+		q, err := other.Queue(t.Context(), "awaited", 1)
+		return err == nil && q.Length == 1
+	})
+	if err := awaited.Release(t.Context()); err != nil {
+		t.Error(err)
+	}
+	k.calls.Wait()
+	if got.Load() != 1 {
+		t.Errorf("%d calls have got the same lock", got.Load())
+	}
+}
+
+// Many goroutines of two clients take many locks, and some locks that all of them want. No lock has two
+// holders, and its fences grow.
+func TestGatheredRequestsExclude(t *testing.T) {
+	t.Parallel()
+	s := startReal(t)
+	const names, goroutines, cycles = 120, 80, 25
+	var inside [names]atomic.Int32
+	var fences [names]atomic.Uint64
+	g := newGate(s.conn)
+	var wg sync.WaitGroup
+	for client := range 2 {
+		c := newClient(t, g, lockkeeper.Config{})
+		for g := range goroutines {
+			wg.Go(func() {
+				for i := range cycles {
+					n := (g + i*(client+1)) % names
+					if g%8 == 0 {
+						n = i % 3
+					}
+					lock := c.Mutex(fmt.Sprint("name:", n))
+					take := lock.Acquire
+					if i%3 == 0 {
+						take = lock.Try
+					}
+					lease, err := take(t.Context())
+					if errors.Is(err, lockkeeper.ErrHeld) {
+						continue
+					}
+					if err != nil {
+						t.Error(err)
+						return
+					}
+					fence := uint64(lease.Fence())
+					if inside[n].Add(1) != 1 || fences[n].Swap(fence) >= fence {
+						t.Errorf("lock %d has two holders, or a fence that did not grow: %d", n, fence)
+					}
+					inside[n].Add(-1)
+					if err := lease.Release(t.Context()); err != nil {
+						t.Error(err)
+					}
+				}
+			})
+		}
+	}
+	wg.Wait()
+	if !slices.ContainsFunc(g.requests(), func(r sentRequest) bool { return r.locks > 1 }) {
+		t.Error("no requests have travelled together")
+	}
+}
+
+// A sharded server behind one address refuses the keys of several slots.
+type sharded struct {
+	lockkeeper.Conn
+	refused atomic.Int64
+}
+
+func (*sharded) OneServer() bool { return true }
+
+func (s *sharded) EvalSha(ctx context.Context, sha string, keys, args []string) (any, error) {
+	if len(keys) > 4 {
+		s.refused.Add(1)
+		return nil, lockkeeper.NewReplyError("CROSSSLOT Keys in request don't hash to the same slot")
+	}
+	return s.Conn.EvalSha(ctx, sha, keys, args)
+}
+
+// On a cluster behind one address, the first refusal is the last: from then on, each lock has its own request.
+func TestGatheredRequestsOnACluster(t *testing.T) {
+	t.Parallel()
+	s := &sharded{Conn: startReal(t).conn}
+	c := newClient(t, s, lockkeeper.Config{})
+	round := func() {
+		var wg sync.WaitGroup
+		for g := range 60 {
+			wg.Go(func() {
+				for range 3 {
+					lease, err := c.Mutex(fmt.Sprint("name:", g)).Acquire(t.Context())
+					if err == nil {
+						err = lease.Release(t.Context())
+					}
+					if err != nil {
+						t.Error(err)
+					}
+				}
+			})
+		}
+		wg.Wait()
+	}
+	round()
+	first := s.refused.Load()
+	round()
+	if again := s.refused.Load() - first; first == 0 || again != 0 {
+		t.Errorf("%d requests were refused, and then %d more", first, again)
+	}
+}
