@@ -15,6 +15,9 @@ import (
 // that all take writes. A node can be paused, but not restarted.
 func StartGalera(tb testing.TB, nodes int) []*Server {
 	tb.Helper()
+	if testing.Short() {
+		tb.Skip("make test-all runs the tests on Galera")
+	}
 	cluster, err := runGalera(tb.Context(), nodes)
 	if err != nil {
 		giveUp(tb, MariaDB, err)

@@ -157,10 +157,18 @@ func (s *Server) prepare(ctx context.Context) error {
 	return nil
 }
 
-// Installed reports whether the programs of this kind are on this machine.
+// Installed reports whether tests can use this kind: its programs are on this machine, and -short does not leave it out.
 func Installed(kind Kind) bool {
 	_, err := find(kind)
-	return err == nil
+	return err == nil && (kind != MySQL || !testing.Short())
+}
+
+// skipIfShort skips a test on MySQL under -short.
+func skipIfShort(tb testing.TB, kind Kind) {
+	tb.Helper()
+	if kind == MySQL && testing.Short() {
+		tb.Skip("make test-all runs the tests on MySQL")
+	}
 }
 
 func find(kind Kind) (engine, error) {
@@ -179,6 +187,7 @@ func find(kind Kind) (engine, error) {
 // test has failed, the end of the server's log is printed.
 func Start(tb testing.TB, kind Kind, opts ...Option) *Server {
 	tb.Helper()
+	skipIfShort(tb, kind)
 	s, err := Run(tb.Context(), kind, opts...)
 	if err != nil {
 		giveUp(tb, kind, err)
@@ -203,7 +212,7 @@ func closeAfter(tb testing.TB, s *Server) {
 func giveUp(tb testing.TB, kind Kind, err error) {
 	tb.Helper()
 	if errors.Is(err, ErrNotInstalled) && (kind == MySQL || os.Getenv("CI") != "true") {
-		tb.Skip("optional: ", err)
+		tb.Skip(err)
 	}
 	tb.Fatal(err)
 }

@@ -26,6 +26,7 @@ func runShared(kind Kind) (*Server, error) {
 // it. It can't be killed or stopped, and ends with the process.
 func Shared(tb testing.TB, kind Kind) *Server {
 	tb.Helper()
+	skipIfShort(tb, kind)
 	start, ok := shared[kind]
 	if !ok {
 		tb.Fatalf("sqltest: unknown %s", kind)

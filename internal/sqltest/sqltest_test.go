@@ -39,6 +39,7 @@ func each(t *testing.T, f func(t *testing.T, kind Kind)) {
 	for _, kind := range []Kind{Postgres, MariaDB, MySQL} {
 		t.Run(kind.String(), func(t *testing.T) {
 			t.Parallel()
+			skipIfShort(t, kind)
 			f(t, kind)
 		})
 	}
