@@ -15,7 +15,7 @@ const clusterSlots = 16384
 
 // StartCluster starts a Redis Cluster with some primaries, which share the slots evenly, and some
 // nodes without slots, which may become replicas. It returns the nodes in this order, once each
-// of them reports that the cluster is up.
+// of them reports that the cluster is up. Redis lets no node say so in its first two seconds.
 func StartCluster(tb testing.TB, primaries, others int, opts ...Option) []*Server {
 	tb.Helper()
 	// A node that gets no processor must not count as failed, unless opts say so.
@@ -61,8 +61,10 @@ type Cluster struct {
 }
 
 // StartFailoverCluster starts the six nodes, and returns when the replicas have all data.
+// With -short it skips the test.
 func StartFailoverCluster(tb testing.TB, opts ...Option) *Cluster {
 	tb.Helper()
+	skipFailoverIfShort(tb)
 	opts = append([]Option{Args("--cluster-node-timeout", "1000", "--cluster-replica-validity-factor", "0")}, opts...)
 	c := &Cluster{StartCluster(tb, 3, 3, append(opts, replicates)...), tb}
 	for i, primary := range c.Servers[:3] {

@@ -29,15 +29,15 @@ import (
 const patience = 60 * time.Second
 
 // Until waits until cond holds, and ends the test when it does not within a
-// minute. It asks again every millisecond; what names the condition in the
-// failure. Call it from the test's own goroutine.
+// minute. It asks again after a millisecond, and less often the longer it waits; what
+// names the condition in the failure. Call it from the test's own goroutine.
 func Until(tb testing.TB, what string, cond func() bool) {
 	tb.Helper()
-	deadline := time.Now().Add(patience)
-	for !cond() {
-		if time.Now().After(deadline) {
+	for start := time.Now(); !cond(); {
+		waited := time.Since(start)
+		if waited > patience {
 			tb.Fatalf("redistest: %s: not after %s", what, patience)
 		}
-		time.Sleep(time.Millisecond)
+		time.Sleep(time.Millisecond + min(waited/20, 20*time.Millisecond))
 	}
 }

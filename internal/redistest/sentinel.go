@@ -27,8 +27,10 @@ type Sentinel struct {
 
 // StartSentinel starts the six processes with the same options, a password and TLS included. It
 // returns when the replicas have all data, and the Sentinels know each other and the replicas.
+// With -short it skips the test.
 func StartSentinel(tb testing.TB, opts ...Option) *Sentinel {
 	tb.Helper()
+	skipFailoverIfShort(tb)
 	s := &Sentinel{Name: SentinelName, tb: tb}
 	for i := range 3 {
 		s.Servers = append(s.Servers, Start(tb, append(slices.Clip(opts), replicates)...))
@@ -42,6 +44,14 @@ func StartSentinel(tb testing.TB, opts ...Option) *Sentinel {
 	s.hurry()
 	s.settle()
 	return s
+}
+
+// skipFailoverIfShort skips only tests: the lab's programs have a TB of their own, and no flag -short.
+func skipFailoverIfShort(tb testing.TB) {
+	tb.Helper()
+	if _, isTest := tb.(*testing.T); isTest && testing.Short() {
+		tb.Skip("make test-all runs the failovers")
+	}
 }
 
 // StartReplicated starts a primary, and a replica that has all data. No other process watches
