@@ -111,3 +111,29 @@ func (r Result) Want(t *testing.T, code int, inStdout, inStderr string) {
 		t.Errorf("exit code %d, want %d\nstdout, want %q:\n%s\nstderr, want %q:\n%s", r.Code, code, inStdout, r.Stdout, inStderr, r.Stderr)
 	}
 }
+
+// SkipIfShort leaves a test to make test-all. what names the test's kind, such as "the upgrades".
+func SkipIfShort(t *testing.T, what string) {
+	t.Helper()
+	if testing.Short() {
+		t.Skip("make test-all runs " + what)
+	}
+}
+
+// NeedProgram returns the path of a program. Without it the test is skipped, or fails if CI=true.
+func NeedProgram(t *testing.T, name string) string {
+	t.Helper()
+	path, err := exec.LookPath(name)
+	if err != nil {
+		skipOutsideCI(t, err.Error())
+	}
+	return path
+}
+
+func skipOutsideCI(t *testing.T, reason string) {
+	t.Helper()
+	if os.Getenv("CI") == "true" {
+		t.Fatal(reason)
+	}
+	t.Skip(reason)
+}

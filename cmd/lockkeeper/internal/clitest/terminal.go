@@ -3,7 +3,6 @@ package clitest
 import (
 	"bytes"
 	"os"
-	"os/exec"
 	"strings"
 	"sync"
 	"testing"
@@ -25,17 +24,15 @@ type Terminal struct {
 // NewTerminal opens a terminal. In its shell, $run stands for lockkeeper run.
 func NewTerminal(t *testing.T, server *redistest.Server) *Terminal {
 	t.Helper()
-	bash, err := exec.LookPath("bash")
-	if err != nil {
-		t.Skip("optional: bash is not installed")
-	}
+	bash := NeedProgram(t, "bash")
 	shell := Command(t, []string{"LOCKKEEPER_REDIS=" + server.URL(), "PS1=ready> ", "TERM=dumb", "HISTFILE="})
 	shell.Env = append(shell.Env, "run="+shell.Path+" run")
 	shell.Path, shell.Args = bash, []string{"bash", "--norc", "--noprofile", "--noediting", "-i"}
-	w := &Terminal{t: t}
-	if w.file, err = pty.Start(shell); err != nil {
+	file, err := pty.Start(shell)
+	if err != nil {
 		t.Fatal(err)
 	}
+	w := &Terminal{t: t, file: file}
 	var reader sync.WaitGroup
 	reader.Go(func() {
 		buffer := make([]byte, 4096)

@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
+	"github.com/lockkeeper/lockkeeper/internal/redistest"
 )
 
 // releases are the versions that Upgrade runs beside this one: commits or tags, separated by spaces.
@@ -20,6 +21,8 @@ const releases = "c182d331062c e4841e22bb9a"
 // database, as during an upgrade. The test runs twice for each release. In an upgrade, first is the released version; in
 // a downgrade, it is this one.
 func Upgrade(t *testing.T, test func(t *testing.T, first, second Version)) {
+	SkipIfShort(t, "the upgrades")
+	redistest.Program(t) // without Redis, building the releases would be in vain
 	for _, release := range strings.Fields(releases) {
 		t.Run(release, func(t *testing.T) {
 			t.Parallel()
@@ -45,11 +48,7 @@ func released(t *testing.T, commit string) Version {
 	}
 	const fromTheRoot = `cd "$(git rev-parse --show-toplevel)" && git archive --output "$0" "$1"`
 	if out, err := in(".", "sh", "-c", fromTheRoot, archive, commit); err != nil {
-		why := fmt.Sprintf("the release %s is not in the history of this folder: git archive: %v: %s", commit, err, bytes.TrimSpace(out))
-		if os.Getenv("CI") == "true" {
-			t.Fatal(why)
-		}
-		t.Skip("optional: " + why)
+		skipOutsideCI(t, fmt.Sprintf("the release %s is not in the history of this folder: git archive: %v: %s", commit, err, bytes.TrimSpace(out)))
 	}
 	if out, err := in(dir, "tar", "-xf", archive); err != nil {
 		t.Fatalf("tar: %v: %s", err, out)

@@ -2,7 +2,6 @@ package servecmd
 
 import (
 	"encoding/json"
-	"io"
 	"net/http"
 	"net/url"
 	"path/filepath"
@@ -11,111 +10,14 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/lockkeeper/lockkeeper"
-	"github.com/lockkeeper/lockkeeper/adapters/goredisconn"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
 	"github.com/lockkeeper/lockkeeper/internal/monitor"
 	"github.com/lockkeeper/lockkeeper/internal/redistest"
 )
 
-// The users of the tests: ann may act, and bob may only look. Ann's hash has the lowest cost, so that tests are quick.
-const (
-	annPassword = "correct horse"
-	bobToken    = "bobs-token-of-24-characters"
-	usersText   = "ann $2a$04$rX7SotDVCVDAToniVfUwYuGsbBeIr14otC5UAi8rF9s5f4Tmc39K6 act\nbob " + bobToken + " look\n"
-)
-
-// A page is a running server, with the login of one user.
-type page struct {
-	t         *testing.T
-	process   *clitest.Process
-	url       string
-	authorize func(*http.Request)
-}
-
-// serve starts a server, and returns its page without a login.
-func serve(t *testing.T, redis string, args ...string) *page {
-	t.Helper()
-	p := clitest.Start(t, nil, append([]string{"serve", "--listen", "127.0.0.1:0", "--redis", redis}, args...)...)
-	p.Says("serve: started")
-	return &page{t, p, regexp.MustCompile(`url=(\S+)`).FindStringSubmatch(p.Stderr())[1], func(*http.Request) {}}
-}
-
-func (p *page) as(authorize func(*http.Request)) *page {
-	return &page{p.t, p.process, p.url, authorize}
-}
-
-func ann(r *http.Request) { r.SetBasicAuth("ann", annPassword) }
-func bob(r *http.Request) { r.Header.Set("Authorization", "Bearer "+bobToken) }
-
-// ask sends a request and returns the answer.
-func (p *page) ask(method, path string, form url.Values, change func(*http.Request)) (status int, body string) {
-	p.t.Helper()
-	r, err := http.NewRequestWithContext(clitest.Context(p.t), method, p.url+path, strings.NewReader(form.Encode()))
-	if err != nil {
-		p.t.Fatal(err)
-	}
-	if form != nil {
-		r.Header.Set("Content-Type", "application/x-www-form-urlencoded")
-	}
-	p.authorize(r)
-	if change != nil {
-		change(r)
-	}
-	answer, err := http.DefaultClient.Do(r)
-	if err != nil {
-		p.t.Fatal(err)
-	}
-	defer func() { _ = answer.Body.Close() }()
-	text, err := io.ReadAll(answer.Body)
-	if err != nil {
-		p.t.Fatal(err)
-	}
-	return answer.StatusCode, string(text)
-}
-
-// wants posts an action, and checks the status and the text of the answer.
-func (p *page) wants(status int, said, path string, form url.Values) {
-	p.t.Helper()
-	got, body := p.ask(http.MethodPost, "/api/v1/"+path, form, nil)
-	var result struct {
-		OK   bool
-		Text string
-	}
-	if err := json.Unmarshal([]byte(body), &result); err != nil {
-		p.t.Fatalf("%s: %d %q: %v", path, got, body, err)
-	}
-	if got != status || result.OK != (status == http.StatusOK) || !strings.Contains(result.Text, said) {
-		p.t.Errorf("%s: %d %+v, want %d %q", path, got, result, status, said)
-	}
-}
-
-// A fleet is a Redis server with a schedule. A run of its job report ends when the file done exists.
-type fleet struct {
-	server *redistest.Server
-	locks  *lockkeeper.Client
-	users  string // path of the file with the users
-	done   string // path
-}
-
-const jobState = "lockkeeper:schedule:{nightly/report}:state"
-
-func newFleet(t *testing.T, server *redistest.Server) *fleet {
-	t.Helper()
-	locks, err := lockkeeper.New(goredisconn.New(clitest.Redis(t, server)), lockkeeper.Config{Label: "web-2/77"})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = locks.Close(clitest.Context(t)) })
-	done := filepath.Join(t.TempDir(), "done")
-	file := clitest.WriteFile(t, "nightly.yaml", "schedule: nightly\njobs:\n  - {name: report, every: 24h, shell: 'until [ -e "+done+" ]; do sleep 0.02; done'}\n")
-	clitest.Start(t, nil, "schedule", "run", "-f", file, "--redis", server.URL())
-	redistest.Until(t, "the schedule is there", func() bool {
-		return server.Do(t, "EXISTS", jobState, "lockkeeper:schedule:{nightly}:members") == int64(2)
-	})
-	return &fleet{server, locks, clitest.WriteFile(t, "users.txt", usersText), done}
-}
+func ann(r *http.Request) { r.SetBasicAuth("ann", clitest.AnnPassword) }
+func bob(r *http.Request) { r.Header.Set("Authorization", "Bearer "+clitest.BobToken) }
 
 // documentedRights returns the rights in docs/PROTOCOL.md of a server that only reads, and those that actions need
 // in addition to the rights of a lock client.
@@ -133,7 +35,7 @@ func documentedRights(t *testing.T) (reads, acts []string) {
 // Every action does the same as the command of its name, answers with the result, and is recorded.
 func TestActions(t *testing.T) {
 	s := clitest.NewStage(t, "").Migrated()
-	f := newFleet(t, s.Server)
+	f := clitest.NewFleet(t, s.Server)
 	s.App.SetPoints(1, 5)
 	if err := s.App.Set(clitest.Context(t), "player:2", "points", "many"); err != nil {
 		t.Fatal(err)
@@ -143,23 +45,23 @@ func TestActions(t *testing.T) {
 	}
 	redistest.Until(t, "two processes flush", func() bool { return s.Server.Do(t, "HLEN", "lockkeeper:flush:{players}:members") == int64(2) })
 	s.Flush("drain")
-	lease, err := f.locks.Mutex("orders:7").Try(clitest.Context(t))
+	lease, err := f.Locks.Mutex("orders:7").Try(clitest.Context(t))
 	if err != nil {
 		t.Fatal(err)
 	}
 	fence := lease.Fence().String()
 
 	reads, acts := documentedRights(t)
-	readOnly := serve(t, clitest.AsUser(t, s.Server, reads...))
+	readOnly := clitest.Serve(t, clitest.AsUser(t, s.Server, reads...))
 	for _, path := range []string{"/", "/schedules/nightly/report", "/flush/players", "/locks", "/locks/orders:7", "/api/v1/actions", "/metrics"} {
-		if status, body := readOnly.ask(http.MethodGet, path, nil, nil); status != http.StatusOK || strings.Contains(body, "the ACL user lacks") || strings.Contains(body, "<button>Run now") {
+		if status, body := readOnly.Ask(http.MethodGet, path, nil, nil); status != http.StatusOK || strings.Contains(body, "the ACL user lacks") || strings.Contains(body, "<button>Run now") {
 			t.Errorf("%s without the right to write: %d %s", path, status, body)
 		}
 	}
-	_ = readOnly.process.Cmd.Process.Kill()
+	_ = readOnly.Process.Cmd.Process.Kill()
 	commands := slices.DeleteFunc(reads, func(right string) bool { return right[0] != '+' })
 
-	page := serve(t, clitest.AsUser(t, s.Server, slices.Concat(clitest.LeastRights(t), commands, acts)...), "--users", f.users).as(ann)
+	page := clitest.Serve(t, clitest.AsUser(t, s.Server, slices.Concat(clitest.LeastRights(t), commands, acts)...), "--users", f.Users).As(ann)
 	const job, players, orders = "schedules/nightly/jobs/report/", "flush/players/", "locks/orders:7/break"
 	why := url.Values{"reason": {"a <test>"}}
 	for _, step := range []struct {
@@ -193,10 +95,10 @@ func TestActions(t *testing.T) {
 		{400, "the limit is 1000", orders, url.Values{"reason": {strings.Repeat("a", 1001)}}},
 		{400, "write a link to a page of this server", orders, url.Values{"back": {"//example.com"}}},
 	} {
-		page.wants(step.status, step.said, step.path, step.form)
+		page.Wants(step.status, step.said, step.path, step.form)
 	}
 
-	_, body := page.as(bob).ask(http.MethodGet, "/api/v1/actions?limit=2", nil, nil)
+	_, body := page.As(bob).Ask(http.MethodGet, "/api/v1/actions?limit=2", nil, nil)
 	var list []monitor.Action
 	if err := json.Unmarshal([]byte(body), &list); err != nil || len(list) != 2 {
 		t.Fatalf("%v: %s", err, body)
@@ -204,20 +106,20 @@ func TestActions(t *testing.T) {
 	if a := list[1]; a.User != "ann" || a.Action != "break" || a.Target != "orders:7" || a.Reason != "it hangs" || !a.OK || !strings.HasPrefix(a.Result, "orders:7 is taken from") || a.At.IsZero() {
 		t.Errorf("%+v", a)
 	}
-	page.process.Said(t, `msg="serve: action" user=ann action="schedule pause" target=nightly/report reason="a <test>" ok=true`)
+	page.Process.Said(t, `msg="serve: action" user=ann action="schedule pause" target=nightly/report reason="a <test>" ok=true`)
 }
 
 // A request without the right to act changes nothing, and neither does a request from another site.
 func TestOnlyUsersAct(t *testing.T) {
-	f := newFleet(t, redistest.Start(t))
-	state := func() any { return f.server.Do(t, "HGET", jobState, "trigger") }
+	f := clitest.NewFleet(t, redistest.Start(t))
+	state := func() any { return f.Server.Do(t, "HGET", clitest.JobState, "trigger") }
 	const trigger = "schedules/nightly/jobs/report/trigger"
 
-	open := serve(t, f.server.URL())
-	open.wants(http.StatusForbidden, "--users FILE", trigger, nil)
-	page := serve(t, f.server.URL(), "--users", f.users)
-	page.as(bob).wants(http.StatusForbidden, "bob may look, and not act", trigger, nil)
-	if status, _ := page.ask(http.MethodPost, "/api/v1/"+trigger, nil, nil); status != http.StatusUnauthorized {
+	open := clitest.Serve(t, f.Server.URL())
+	open.Wants(http.StatusForbidden, "--users FILE", trigger, nil)
+	page := clitest.Serve(t, f.Server.URL(), "--users", f.Users)
+	page.As(bob).Wants(http.StatusForbidden, "bob may look, and not act", trigger, nil)
+	if status, _ := page.Ask(http.MethodPost, "/api/v1/"+trigger, nil, nil); status != http.StatusUnauthorized {
 		t.Errorf("without a user: %d", status)
 	}
 
@@ -229,16 +131,16 @@ func TestOnlyUsersAct(t *testing.T) {
 		"the same from an older browser": {http.StatusForbidden, func(r *http.Request) { r.Header.Set("Origin", "http://evil.example") }},
 		"another name of the server":     {http.StatusMisdirectedRequest, func(r *http.Request) { r.Host = "evil.example" }},
 	} {
-		if status, body := page.as(ann).ask(http.MethodPost, "/api/v1/"+trigger, nil, of.change); status != of.status {
+		if status, body := page.As(ann).Ask(http.MethodPost, "/api/v1/"+trigger, nil, of.change); status != of.status {
 			t.Errorf("%s: %d %s", name, status, body)
 		}
 	}
 	if got := state(); got != nil {
 		t.Errorf("the job is asked to run: %v", got)
 	}
-	page.as(ann).wants(http.StatusOK, "asked to run", trigger, nil)
+	page.As(ann).Wants(http.StatusOK, "asked to run", trigger, nil)
 
 	// The port is no number, so that the command ends even if it does not check the address.
-	clitest.Run(t, "serve", "--listen", "0.0.0.0:none", "--redis", f.server.URL()).
+	clitest.Run(t, "serve", "--listen", "0.0.0.0:none", "--redis", f.Server.URL()).
 		Want(t, cli.ExitUsage, "", "lockkeeper serve user NAME >> users.txt\n  lockkeeper serve --listen 0.0.0.0:none --users users.txt\n")
 }

@@ -1,4 +1,4 @@
-package servecmd
+package browsertest
 
 import (
 	"context"
@@ -54,7 +54,7 @@ jobs:
 	for range 2 {
 		clitest.Start(t, nil, "schedule", "run", "-f", file, "--redis", server.URL())
 	}
-	redistest.Until(t, "the schedule is there", func() bool { return server.Do(t, "EXISTS", jobState) == int64(1) })
+	redistest.Until(t, "the schedule is there", func() bool { return server.Do(t, "EXISTS", clitest.JobState) == int64(1) })
 	clitest.Run(t, "schedule", "trigger", "-f", file, "--redis", server.URL(), "report", "--wait")
 	demo := clitest.Start(t, nil, "demo", "--serve", "--json", "--seconds", "120", "--redis", server.URL())
 	demo.Says("Web page: ")

@@ -1,4 +1,4 @@
-package servecmd
+package browsertest
 
 import (
 	"context"
@@ -7,7 +7,6 @@ import (
 	"net/http/httptest"
 	"net/url"
 	"os"
-	"os/exec"
 	"strings"
 	"testing"
 	"time"
@@ -29,15 +28,9 @@ const (
 // browse starts a browser with an empty profile, and opens a tab.
 func browse(t *testing.T) context.Context {
 	t.Helper()
-	path, err := exec.LookPath("chromium")
-	if err != nil {
-		if os.Getenv("CI") == "true" {
-			t.Fatal(err)
-		}
-		t.Skip(err)
-	}
+	clitest.SkipIfShort(t, "the browser")
 	options := []chromedp.ExecAllocatorOption{
-		chromedp.ExecPath(path),
+		chromedp.ExecPath(clitest.NeedProgram(t, "chromium")),
 		chromedp.UserDataDir(t.TempDir()),
 		chromedp.StartTimeout(time.Minute),
 		chromedp.Flag("host-resolver-rules", fmt.Sprintf("MAP %s 127.0.0.1, MAP %s 127.0.0.1, MAP * ~NOTFOUND, EXCLUDE 127.0.0.1", ownSite, foreignSite)),
@@ -68,19 +61,13 @@ func sees(t *testing.T, tab context.Context, text string) {
 }
 
 // The logins of the users, for a URL.
-var annLogin, bobLogin = url.UserPassword("ann", annPassword), url.UserPassword("bob", bobToken)
+var annLogin, bobLogin = url.UserPassword("ann", clitest.AnnPassword), url.UserPassword("bob", clitest.BobToken)
 
 // address returns a link to a server under another name, with ann's password.
-func (p *page) address(host, path string) string { return p.addressFor(annLogin, host, path) }
+func address(p *clitest.Page, host, path string) string { return addressFor(p, annLogin, host, path) }
 
-func (p *page) addressFor(login *url.Userinfo, host, path string) string {
-	u, err := url.Parse(p.url)
-	if err != nil {
-		p.t.Fatal(err)
-	}
-	u.Host = host + ":" + u.Port()
-	u.User = login
-	return u.String() + path
+func addressFor(p *clitest.Page, login *url.Userinfo, host, path string) string {
+	return strings.Replace(p.URL, "127.0.0.1", login.String()+"@"+host, 1) + path
 }
 
 // press clicks the button with a text.
@@ -92,14 +79,14 @@ func press(t *testing.T, tab context.Context, text string) {
 // "Run now" starts one run, and the page shows that it is running and then its result. A second click during the run
 // starts no other one. A user who may only look has no such button.
 func TestRunInBrowser(t *testing.T) {
-	f := newFleet(t, redistest.Start(t))
-	page := serve(t, f.server.URL(), "--users", f.users, "--host", ownSite)
 	tab := browse(t)
+	f := clitest.NewFleet(t, redistest.Start(t))
+	page := clitest.Serve(t, f.Server.URL(), "--users", f.Users, "--host", ownSite)
 	const job = "/schedules/nightly/report"
-	do(t, tab, chromedp.Navigate(page.addressFor(bobLogin, ownSite, job)))
+	do(t, tab, chromedp.Navigate(addressFor(page, bobLogin, ownSite, job)))
 	sees(t, tab, "every 24h")
 	is(t, tab, "bob has no button", `!document.querySelector(".buttons, [method=post]")`)
-	do(t, tab, chromedp.Navigate(page.address(ownSite, job)))
+	do(t, tab, chromedp.Navigate(address(page, ownSite, job)))
 	redistest.Until(t, "the tab key reaches the button", func() bool {
 		do(t, tab, chromedp.KeyEvent(kb.Tab))
 		focused, _ := chromedp.Run(tab, chromedp.Evaluate[string](`document.activeElement.innerText`))
@@ -110,33 +97,33 @@ func TestRunInBrowser(t *testing.T) {
 	sees(t, tab, "runs for")
 	press(t, tab, "Run now")
 	sees(t, tab, "report is running already")
-	if err := os.WriteFile(f.done, nil, 0o600); err != nil {
+	if err := os.WriteFile(f.Done, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
 	sees(t, tab, "\ntriggered") // below its time, in the list of runs
-	if n := f.server.Do(t, "LLEN", strings.Replace(jobState, ":state", ":runs", 1)); n != int64(1) {
+	if n := f.Server.Do(t, "LLEN", strings.Replace(clitest.JobState, ":state", ":runs", 1)); n != int64(1) {
 		t.Errorf("%v runs", n)
 	}
 }
 
 // "Break" first shows the holder and its fence. If another hold has begun since then, nothing is broken.
 func TestBreakInBrowser(t *testing.T) {
-	f := newFleet(t, redistest.Start(t))
+	tab := browse(t)
+	f := clitest.NewFleet(t, redistest.Start(t))
 	take := func() string {
-		lease, err := f.locks.Mutex("orders:7").Try(clitest.Context(t))
+		lease, err := f.Locks.Mutex("orders:7").Try(clitest.Context(t))
 		if err != nil {
 			t.Fatal(err)
 		}
 		return lease.Fence().String()
 	}
 	first := take()
-	page := serve(t, f.server.URL(), "--users", f.users, "--host", ownSite)
-	tab := browse(t)
-	do(t, tab, chromedp.Navigate(page.address(ownSite, "/locks/orders:7")))
+	page := clitest.Serve(t, f.Server.URL(), "--users", f.Users, "--host", ownSite)
+	do(t, tab, chromedp.Navigate(address(page, ownSite, "/locks/orders:7")))
 	press(t, tab, "Break...")
 	sees(t, tab, "web-2/77 (fence "+first+") has it")
 
-	f.server.Do(t, "DEL", "lockkeeper:orders:7")
+	f.Server.Do(t, "DEL", "lockkeeper:orders:7")
 	second := take()
 	do(t, tab, chromedp.SendKeys(chromedp.CSS("#reason"), "it hangs"))
 	press(t, tab, "Break the lock")
@@ -146,27 +133,27 @@ func TestBreakInBrowser(t *testing.T) {
 	sees(t, tab, "web-2/77 (fence "+second+") has it")
 	press(t, tab, "Break the lock")
 	sees(t, tab, "no process waits for it, so it is free")
-	if n := f.server.Do(t, "EXISTS", "lockkeeper:orders:7"); n != int64(0) {
+	if n := f.Server.Do(t, "EXISTS", "lockkeeper:orders:7"); n != int64(0) {
 		t.Error("the lock is still held")
 	}
 }
 
 // A form of another site changes nothing, although the browser sends ann's password with it.
 func TestForeignFormInBrowser(t *testing.T) {
-	f := newFleet(t, redistest.Start(t))
-	page := serve(t, f.server.URL(), "--users", f.users, "--host", ownSite)
+	tab := browse(t)
+	f := clitest.NewFleet(t, redistest.Start(t))
+	page := clitest.Serve(t, f.Server.URL(), "--users", f.Users, "--host", ownSite)
 	foreign := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Type", "text/html")
-		fmt.Fprintf(w, `<form method="post" action="%s"><button id="go">Win</button></form>`, page.address(ownSite, "/api/v1/schedules/nightly/jobs/report/trigger"))
+		fmt.Fprintf(w, `<form method="post" action="%s"><button id="go">Win</button></form>`, address(page, ownSite, "/api/v1/schedules/nightly/jobs/report/trigger"))
 	}))
 	defer foreign.Close()
-	tab := browse(t)
-	do(t, tab, chromedp.Navigate(page.address(ownSite, "/api/v1/schedules")), // ann is logged in
+	do(t, tab, chromedp.Navigate(address(page, ownSite, "/api/v1/schedules")), // ann is logged in
 		chromedp.Navigate(strings.Replace(foreign.URL, "127.0.0.1", foreignSite, 1)), chromedp.Click(chromedp.CSS("#go")))
 	sees(t, tab, "cross-origin request")
-	if got := f.server.Do(t, "HGET", jobState, "trigger"); got != nil {
+	if got := f.Server.Do(t, "HGET", clitest.JobState, "trigger"); got != nil {
 		t.Errorf("the job is asked to run: %v", got)
 	}
-	do(t, tab, chromedp.Navigate(page.address(foreignSite, "/api/v1/status")))
+	do(t, tab, chromedp.Navigate(address(page, foreignSite, "/api/v1/status")))
 	sees(t, tab, "this name is not known here")
 }

@@ -1,4 +1,4 @@
-package servecmd
+package browsertest
 
 import (
 	"context"
@@ -31,7 +31,7 @@ func newStage(t *testing.T) (stage *clitest.Stage, flushes []*clitest.Process) {
 		flushes = append(flushes, clitest.Start(t, nil, s.Args("run")...))
 	}
 	redistest.Until(t, "the schedule is there", func() bool {
-		return s.Server.Do(t, "EXISTS", jobState, "lockkeeper:schedule:{nightly}:members") == int64(2)
+		return s.Server.Do(t, "EXISTS", clitest.JobState, "lockkeeper:schedule:{nightly}:members") == int64(2)
 	})
 	clitest.Run(t, "schedule", "trigger", "-f", file, "--redis", s.Server.URL(), "report", "--wait")
 	redistest.Until(t, "two processes flush", func() bool { return s.Server.Do(t, "HLEN", "lockkeeper:flush:{players}:members") == int64(2) })
@@ -83,9 +83,9 @@ const readable = `(() => {
 // The page needs only Redis, and works without JavaScript. Its first line says what is wrong. It works on a phone, with
 // the keyboard and without colours. It shows the output of commands as text, and a new active process without a reload.
 func TestPageInBrowser(t *testing.T) {
-	s, flushes := newStage(t)
-	server := serve(t, s.Server.URL())
 	tab := browse(t)
+	s, flushes := newStage(t)
+	server := clitest.Serve(t, s.Server.URL())
 	var mu sync.Mutex
 	var messages []string
 	console := chromedp.Console(tab)
@@ -111,7 +111,7 @@ func TestPageInBrowser(t *testing.T) {
 	}
 	for _, off := range []bool{true, false} {
 		scripts(off)
-		do(t, tab, chromedp.Navigate(server.url+"/?refresh=0.001")) // the page offers no such interval
+		do(t, tab, chromedp.Navigate(server.URL+"/?refresh=0.001")) // the page offers no such interval
 		seesOverview(t, tab)
 		before := clock()
 		redistest.Until(t, "the page is brought up to date", func() bool { now := clock(); return now != "" && now != before })
@@ -119,7 +119,7 @@ func TestPageInBrowser(t *testing.T) {
 
 	pages := []string{"/", "/schedules/nightly", "/flush/players", "/locks", "/locks/flush:%7Bplayers%7D", "/schedules/nightly/report"}
 	for _, path := range pages {
-		do(t, tab, chromedp.EmulateViewport(375, 700), chromedp.Navigate(server.url+path))
+		do(t, tab, chromedp.EmulateViewport(375, 700), chromedp.Navigate(server.URL+path))
 		for what, script := range map[string]string{
 			"fits into 375 px":                 `document.documentElement.scrollWidth <= 375`,
 			"has readable colours":             readable,
@@ -142,7 +142,7 @@ func TestPageInBrowser(t *testing.T) {
 	is(t, tab, "the colours are readable in the dark", `getComputedStyle(document.body).backgroundColor !== "rgb(252, 252, 253)" && `+readable)
 	is(t, tab, "the output of the failed run is text", `document.querySelector("pre").innerText.includes("`+strings.ReplaceAll(hostile, "script>", `scr"+"ipt>`)+`")`)
 
-	do(t, tab, chromedp.Navigate(server.url))
+	do(t, tab, chromedp.Navigate(server.URL))
 	active := func() string {
 		label, _ := chromedp.Run(tab, chromedp.Evaluate[string](`document.querySelector("#flushes td").firstChild.data`))
 		return label
@@ -165,20 +165,20 @@ func TestPageInBrowser(t *testing.T) {
 
 // While Redis does not answer, the page shows the last known state in grey, and then goes on by itself.
 func TestOutageInBrowser(t *testing.T) {
-	f := newFleet(t, redistest.Start(t))
-	server := serve(t, f.server.URL())
 	tab := browse(t)
-	do(t, tab, chromedp.Navigate(server.url))
+	f := clitest.NewFleet(t, redistest.Start(t))
+	server := clitest.Serve(t, f.Server.URL())
+	do(t, tab, chromedp.Navigate(server.URL))
 	sees(t, tab, "every 24h")
-	f.server.Pause()
+	f.Server.Pause()
 	is(t, tab, "the page is grey", `document.body.className === "old" && getComputedStyle(document.querySelector("main")).filter === "grayscale(1)"`)
 	sees(t, tab, "NO ANSWER FROM REDIS since ")
 	sees(t, tab, "every 24h")
 	for path, want := range map[string]int{"/healthz": http.StatusOK, "/readyz": http.StatusServiceUnavailable} {
-		if got, body := server.ask(http.MethodGet, path, nil, nil); got != want {
+		if got, body := server.Ask(http.MethodGet, path, nil, nil); got != want {
 			t.Errorf("%s: %d %s", path, got, body)
 		}
 	}
-	f.server.Resume()
+	f.Server.Resume()
 	is(t, tab, "the page goes on", `document.body.className === ""`)
 }

@@ -1,0 +1,16 @@
+package browsertest
+
+import (
+	"testing"
+
+	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
+	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
+	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/demo"
+	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/flushcmd"
+	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/schedulecmd"
+	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/servecmd"
+)
+
+func TestMain(m *testing.M) {
+	clitest.Main(m, cli.Section{Commands: []cli.Command{servecmd.Command, schedulecmd.Command, flushcmd.Command, demo.Command, demo.WorkerCommand}})
+}
