@@ -9,6 +9,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/child"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/config"
 	"github.com/lockkeeper/lockkeeper/internal/store"
+	"github.com/lockkeeper/lockkeeper/internal/text"
 )
 
 // The exit codes of every command. Those from 64 on are from sysexits.h, except 76. A command that runs
@@ -123,7 +124,7 @@ func (a *App) finish(err error) int {
 	case inJSON:
 		a.Log.Error(strings.TrimPrefix(err.Error(), "lockkeeper: "), "exit_code", ExitCode(err))
 	case errors.As(err, &file): // each line begins with its place, which editors can jump to
-		fmt.Fprintf(a.Logs, "lockkeeper: %s; nothing was touched\n%s\n", Count(len(file.List)+file.More, "error", "errors"), plainText(file.Error()))
+		fmt.Fprintf(a.Logs, "lockkeeper: %s; nothing was touched\n%s\n", text.Count(len(file.List)+file.More, "error", "errors"), plainText(file.Error()))
 	default:
 		fmt.Fprintf(a.Logs, "lockkeeper: %s\n", plainText(strings.TrimPrefix(err.Error(), "lockkeeper: ")))
 	}

@@ -5,6 +5,8 @@ import (
 	"io"
 	"strings"
 	"time"
+
+	"github.com/lockkeeper/lockkeeper/internal/text"
 )
 
 const (
@@ -68,12 +70,12 @@ func (g *Gauge) line(done int, share float64, note string, took time.Duration) s
 		}
 		parts = append(parts, fmt.Sprintf("%3.0f%%", 100*share))
 	}
-	parts = append(parts, Thousands(done)+" "+g.unit)
+	parts = append(parts, text.Thousands(done)+" "+g.unit)
 	if took > 0 {
-		parts = append(parts, Thousands(int(float64(done)/took.Seconds()))+"/s")
+		parts = append(parts, text.Thousands(int(float64(done)/took.Seconds()))+"/s")
 	}
 	if share > 0 && share < 1 {
-		parts = append(parts, FormatDuration(time.Duration(float64(took)*(1-share)/share))+" left")
+		parts = append(parts, text.Duration(time.Duration(float64(took)*(1-share)/share))+" left")
 	}
 	if note != "" {
 		parts = append(parts, note)

@@ -4,6 +4,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/lockkeeper/lockkeeper/internal/text"
 )
 
 // newTestGauge returns a gauge whose clock moves only by pass.
@@ -79,7 +81,7 @@ func TestScreenCuts(t *testing.T) {
 
 func TestGrouped(t *testing.T) {
 	for n, want := range map[int]string{0: "0", 999: "999", 1000: "1,000", 1234567: "1,234,567", -1234: "-1,234", -999: "-999"} {
-		if got := Thousands(n); got != want {
+		if got := text.Thousands(n); got != want {
 			t.Errorf("%d: %s, want %s", n, got, want)
 		}
 	}
@@ -90,7 +92,7 @@ func TestShort(t *testing.T) {
 		0: "0.0s", 49 * time.Millisecond: "0.0s", 800 * time.Millisecond: "0.8s", 9940 * time.Millisecond: "9.9s",
 		12600 * time.Millisecond: "13s", 3*time.Hour + 4*time.Minute + 5*time.Second: "3h4m5s", 76 * time.Hour: "3d4h",
 	} {
-		if got := FormatDuration(d); got != want {
+		if got := text.Duration(d); got != want {
 			t.Errorf("%s: %s, want %s", d, got, want)
 		}
 	}

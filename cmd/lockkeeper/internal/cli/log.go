@@ -8,6 +8,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/lockkeeper/lockkeeper/internal/text"
 )
 
 // PlainLog returns the log of a command that people type. Its lines look like the command's errors,
@@ -64,7 +66,7 @@ func (h *plainHandler) Handle(_ context.Context, r slog.Record) error {
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	_, err := fmt.Fprintln(h.w, PlainLine(line))
+	_, err := fmt.Fprintln(h.w, text.Line(line))
 	return err
 }
 

@@ -10,6 +10,8 @@ import (
 	"strings"
 
 	"github.com/redis/go-redis/v9"
+
+	"github.com/lockkeeper/lockkeeper/internal/text"
 )
 
 // A Topology is an arrangement of Redis servers.
@@ -200,8 +202,8 @@ func takePrimary(u *url.URL) string {
 }
 
 // parseOptions reads the URL of one server.
-func parseOptions(topology Topology, text string) (*redis.Options, error) {
-	options, err := redis.ParseURL(text)
+func parseOptions(topology Topology, rawURL string) (*redis.Options, error) {
+	options, err := redis.ParseURL(rawURL)
 	if err == nil {
 		return options, nil
 	}
@@ -209,12 +211,12 @@ func parseOptions(topology Topology, text string) (*redis.Options, error) {
 		return nil, Usagef("the option %s in the URL of Redis is no %s", value[1], value[2])
 	}
 	_, names, unknown := strings.Cut(err.Error(), "unexpected option: ")
-	_, query, _ := strings.Cut(text, "?")
+	_, query, _ := strings.Cut(rawURL, "?")
 	switch {
 	case unknown && (strings.Contains(query, "@") || strings.Contains(query, "%40")): // the ? may be in a password
 		return nil, Usagef("the URL of Redis has an unknown option after the ?")
 	case unknown:
-		return nil, Usagef("the URL of Redis has an unknown option after the ?: %s", PlainLine(names))
+		return nil, Usagef("the URL of Redis has an unknown option after the ?: %s", text.Line(names))
 	}
 	return nil, unreadable(topology)
 }

@@ -9,6 +9,8 @@ import (
 	"strings"
 
 	"github.com/redis/go-redis/v9"
+
+	"github.com/lockkeeper/lockkeeper/internal/text"
 )
 
 // Sentinels returns the addresses of the Sentinels in the URL, and their name for the primary. Without
@@ -91,7 +93,7 @@ func (s *Server) askForPrimary(address string) (wrong error, answered bool) {
 	var reply redis.Error
 	switch {
 	case errors.Is(err, redis.Nil):
-		what := fmt.Sprintf("the Sentinel at %s knows no primary named %s", address, QuoteName(s.primary))
+		what := fmt.Sprintf("the Sentinel at %s knows no primary named %s", address, text.QuoteName(s.primary))
 		if len(known) > 0 {
 			what += "; it knows " + strings.Join(known, ", ")
 		}
@@ -153,7 +155,7 @@ func primariesIn(info string) (names []string) {
 	for line := range strings.Lines(info) { // master0:name=mymaster,status=ok,...
 		if _, fields, ok := strings.Cut(line, ":name="); ok {
 			name, _, _ := strings.Cut(fields, ",")
-			names = append(names, PlainLine(name))
+			names = append(names, text.Line(name))
 		}
 	}
 	return names

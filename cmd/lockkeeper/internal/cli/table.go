@@ -6,6 +6,8 @@ import (
 	"unicode"
 
 	"golang.org/x/text/width"
+
+	"github.com/lockkeeper/lockkeeper/internal/text"
 )
 
 // TableLines returns an empty line and the lines of a table.
@@ -22,7 +24,7 @@ type Table struct{ widths []int }
 func (t *Table) Lines(rows [][]string) []string {
 	for _, cells := range rows {
 		for i := range cells {
-			cells[i] = PlainLine(cells[i])
+			cells[i] = text.Line(cells[i])
 		}
 	}
 	if t.widths == nil {

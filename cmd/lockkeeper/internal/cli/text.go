@@ -18,25 +18,10 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/text"
 )
 
-// Commands write names, numbers and times as the rest of the module does.
-var (
-	PlainLine      = text.Line
-	JSONName       = text.JSONName
-	QuoteName      = text.QuoteName
-	ShellWord      = text.ShellWord
-	Count          = text.Count
-	OrDash         = text.OrDash
-	Thousands      = text.Thousands
-	FormatDuration = text.Duration
-	FormatMoment   = text.Moment
-	Seconds        = text.Seconds
-	FromSeconds    = text.FromSeconds
-)
-
 // Indent returns the output of a command as indented lines.
 func Indent(output string) (lines []string) {
 	for line := range strings.Lines(output) {
-		lines = append(lines, "    "+PlainLine(strings.TrimRight(line, "\n")))
+		lines = append(lines, "    "+text.Line(strings.TrimRight(line, "\n")))
 	}
 	return lines
 }
@@ -113,11 +98,11 @@ func FormatTime(t time.Time) string {
 	return t.UTC().Format(time.RFC3339)
 }
 
-// plainText does the same as PlainLine for several lines.
-func plainText(text string) string {
-	lines := strings.Split(text, "\n")
+// plainText does the same as text.Line for several lines.
+func plainText(output string) string {
+	lines := strings.Split(output, "\n")
 	for i := range lines {
-		lines[i] = PlainLine(lines[i])
+		lines[i] = text.Line(lines[i])
 	}
 	return strings.Join(lines, "\n")
 }
@@ -136,7 +121,7 @@ func (a *App) CommandLine(words ...string) string {
 func ShellLine(words []string) string {
 	quoted := make([]string, len(words))
 	for i, word := range words {
-		quoted[i] = ShellWord(word)
+		quoted[i] = text.ShellWord(word)
 	}
 	return strings.Join(quoted, " ")
 }

@@ -8,13 +8,15 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/lockkeeper/lockkeeper/internal/text"
 )
 
 func TestSeconds(t *testing.T) {
 	for d, want := range map[time.Duration]string{
 		1518999999: "1.519", 1519 * time.Millisecond: "1.519", 0: "0", 400 * time.Microsecond: "0", -1: "-1", -time.Millisecond: "-1",
 	} {
-		if got := fmt.Sprint(Seconds(d)); got != want {
+		if got := fmt.Sprint(text.Seconds(d)); got != want {
 			t.Errorf("%d ns: %s, want %s", d, got, want)
 		}
 	}
@@ -38,15 +40,15 @@ func (e early) Deadline() (time.Time, bool) { return e.deadline, true }
 
 // Control characters become escapes, and all other text stays as it is.
 func TestPlainLine(t *testing.T) {
-	for text, want := range map[string]string{
+	for line, want := range map[string]string{
 		"größe 夜 👩\u200d💻 C:\\x '\"":   "größe 夜 👩\u200d💻 C:\\x '\"",
 		"a\nb\tc\u2028d\u00a0e":        "a b c d e",
 		"\x1b[2J\x00\x7f\u009b":        `\x1b[2J\x00\x7f\u009b`,
 		"a\u202eb\u2066c\u200fd\u061c": `a\u202eb\u2066c\u200fd\u061c`,
 		"a\xffb\xef\ufffd":             `a\xffb\xef` + "\ufffd",
 	} {
-		if got := PlainLine(text); got != want || PlainLine(got) != want {
-			t.Errorf("%q becomes %q, want %q", text, got, want)
+		if got := text.Line(line); got != want || text.Line(got) != want {
+			t.Errorf("%q becomes %q, want %q", line, got, want)
 		}
 	}
 }
@@ -56,7 +58,7 @@ func TestShellWord(t *testing.T) {
 		"orders:7": "orders:7", "": "''", "a b": "'a b'", "it's": `'it'\''s'`, "{user:7}:cart": "'{user:7}:cart'", "größe": "'größe'",
 		"a\nb'\"\\": `$'a\nb\'"\\'`,
 	} {
-		if got := ShellWord(word); got != want {
+		if got := text.ShellWord(word); got != want {
 			t.Errorf("%q becomes %s, want %s", word, got, want)
 		}
 	}

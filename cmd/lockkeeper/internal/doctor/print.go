@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
+	"github.com/lockkeeper/lockkeeper/internal/text"
 )
 
 // labels is the width of the first column.
@@ -113,21 +113,21 @@ func (p *printer) paint(l Level, label string) string {
 }
 
 // line adds a line without wrapping it.
-func (p *printer) line(label, text string) {
-	if text = cli.PlainLine(text); text != "" {
-		text = fmt.Sprintf("%-*s", labels, label) + text
+func (p *printer) line(label, value string) {
+	if value = text.Line(value); value != "" {
+		value = fmt.Sprintf("%-*s", labels, label) + value
 	}
-	p.text.WriteString(text + "\n")
+	p.text.WriteString(value + "\n")
 }
 
 // wrap adds a text, wrapped at the width. A text without a label begins at the margin.
-func (p *printer) wrap(label, text string) {
+func (p *printer) wrap(label, value string) {
 	indent := labels
 	if label == "" {
 		indent = 0
 	}
 	room := p.width - indent
-	for rest := cli.PlainLine(text); rest != ""; {
+	for rest := text.Line(value); rest != ""; {
 		part := rest
 		if len([]rune(part)) > room {
 			part = cut(part, room)

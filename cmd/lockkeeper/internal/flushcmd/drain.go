@@ -13,6 +13,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/internal/operate"
+	"github.com/lockkeeper/lockkeeper/internal/text"
 )
 
 func drainCommand(a *cli.App) *cobra.Command {
@@ -63,7 +64,7 @@ func (c *console) drain(ctx context.Context, timeout time.Duration) error {
 	defer cancel()
 	parked, err := d.run(waiting)
 	d.bar.End()
-	left := fmt.Sprintf("%s, the oldest for %s", cli.Count(d.dirty, "key waits", "keys wait"), cli.FormatDuration(d.oldest))
+	left := fmt.Sprintf("%s, the oldest for %s", text.Count(d.dirty, "key waits", "keys wait"), text.Duration(d.oldest))
 	if !d.scanned {
 		left = "the scan has not ended"
 	}
@@ -75,11 +76,11 @@ func (c *console) drain(ctx context.Context, timeout time.Duration) error {
 	case err != nil:
 		return err
 	}
-	text := c.Job + " is drained: nothing waits"
+	message := c.Job + " is drained: nothing waits"
 	if parked > 0 {
-		text += fmt.Sprintf("; %s: %s", cli.Count(parked, "key is parked", "keys are parked"), c.Command("parked ls"))
+		message += fmt.Sprintf("; %s: %s", text.Count(parked, "key is parked", "keys are parked"), c.Command("parked ls"))
 	}
-	_, err = fmt.Fprintln(c.Stdout, text)
+	_, err = fmt.Fprintln(c.Stdout, message)
 	return err
 }
 
@@ -137,7 +138,7 @@ func (d *drainer) awaitScans(ctx context.Context) error {
 	case errors.Is(err, flush.ErrPaused):
 		return cli.Sleep(ctx, cli.PollInterval)
 	case errors.Is(err, flush.ErrScanFailed):
-		return fmt.Errorf("it can't be drained: %s; see %s", cli.PlainLine(strings.TrimPrefix(err.Error(), "flush: ")), d.Command("status"))
+		return fmt.Errorf("it can't be drained: %s; see %s", text.Line(strings.TrimPrefix(err.Error(), "flush: ")), d.Command("status"))
 	default:
 		d.scanned, d.active = err == nil, time.Now()
 		return d.explain(err)
@@ -150,15 +151,15 @@ const standbyMost = 8 * time.Second
 
 // hopeless returns the reason why keys will wait until an operator acts, or nil.
 func (d *drainer) hopeless(s flush.Status, lock lockkeeper.State) error {
-	left := cli.Count(s.Dirty, "key waits", "keys wait")
+	left := text.Count(s.Dirty, "key waits", "keys wait")
 	if p := operate.PauseOf(s, ""); p != nil {
 		return fmt.Errorf("it can't be drained: %s is paused by %s (%s), and %s; go on with %s",
-			d.Job, cli.PlainLine(p.By), cli.PlainLine(p.Reason), left, d.Command("resume"))
+			d.Job, text.Line(p.By), text.Line(p.Reason), left, d.Command("resume"))
 	}
 	for _, h := range s.Held {
 		if p := operate.PauseOf(s, h.Table); p != nil && !p.Retries {
 			return fmt.Errorf("it can't be drained: the table %s is paused by %s (%s), and %s of it wait; go on with %s",
-				h.Table, cli.PlainLine(p.By), cli.PlainLine(p.Reason), cli.Count(h.Keys, "key", "keys"), d.Command("resume --table "+h.Table))
+				h.Table, text.Line(p.By), text.Line(p.Reason), text.Count(h.Keys, "key", "keys"), d.Command("resume --table "+h.Table))
 		}
 	}
 	if lock.Held && !lock.Holder.Foreign {
@@ -184,7 +185,7 @@ func drainNote(s flush.Status) string {
 	for _, h := range s.Held {
 		held += h.Keys
 	}
-	note := "oldest " + cli.FormatDuration(s.Oldest)
+	note := "oldest " + text.Duration(s.Oldest)
 	if s.Waiting > 0 {
 		note += fmt.Sprintf(", %d wait for rows that they refer to", s.Waiting)
 	}

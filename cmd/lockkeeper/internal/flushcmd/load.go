@@ -12,6 +12,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/flush"
+	"github.com/lockkeeper/lockkeeper/internal/text"
 )
 
 func loadCommand(a *cli.App) *cobra.Command {
@@ -74,7 +75,7 @@ func (c *console) load(ctx context.Context, o flush.LoadOptions, asJSON bool) er
 		return err
 	}
 	if err != nil {
-		return c.stopped(ctx, err, fmt.Sprintf("the load had read %s by then; you can repeat it", cli.Count(sum.Rows, "row", "rows")))
+		return c.stopped(ctx, err, fmt.Sprintf("the load had read %s by then; you can repeat it", text.Count(sum.Rows, "row", "rows")))
 	}
 	if asJSON {
 		err = cli.PrintJSON(c.Stdout, struct {
@@ -139,7 +140,7 @@ func (c *console) loadVerdict(result flush.LoadResult, dryRun bool) string {
 		verdict, ends = "this was a dry run: a load would write %s", ", and end the hold of %s"
 	}
 	sum := sumOfLoaded(result.Tables)
-	verdict = fmt.Sprintf(verdict, cli.Count(sum.Created+sum.Replaced, "key", "keys"))
+	verdict = fmt.Sprintf(verdict, text.Count(sum.Created+sum.Replaced, "key", "keys"))
 	if result.HoldEnded {
 		verdict += fmt.Sprintf(ends, c.Job)
 	} else if result.Unloaded != nil {
@@ -153,7 +154,7 @@ func (c *console) undecided(sum *flush.Loaded, result flush.LoadResult) error {
 	switch {
 	case sum.Differ > 0:
 		return fmt.Errorf("%s: keep the rows with %s, or the keys with --prefer redis",
-			cli.Count(sum.Differ, "key differs from its rows", "keys differ from their rows"), c.Command("load --prefer database"))
+			text.Count(sum.Differ, "key differs from its rows", "keys differ from their rows"), c.Command("load --prefer database"))
 	case sum.IsComplete():
 		return nil
 	case result.Unloaded == nil:

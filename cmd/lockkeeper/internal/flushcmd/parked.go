@@ -11,6 +11,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/internal/operate"
+	"github.com/lockkeeper/lockkeeper/internal/text"
 )
 
 func parkedCommand(a *cli.App) *cobra.Command {
@@ -41,7 +42,7 @@ type shownParked struct {
 	flush.Parked
 }
 
-func newShownParked(p *flush.Parked) shownParked { return shownParked{cli.QuoteName(p.Name()), *p} }
+func newShownParked(p *flush.Parked) shownParked { return shownParked{text.QuoteName(p.Name()), *p} }
 
 func parkedListCommand(a *cli.App) *cobra.Command {
 	var table string
@@ -98,11 +99,11 @@ func (c *console) listParked(ctx context.Context, table string, limit int, asJSO
 			p := &shown[i]
 			name := cli.CutMiddle(p.Name, 80) // a longer one would make the table too wide
 			isCut = isCut || name != p.Name
-			row(name, cli.OrDash(cli.PlainLine(p.Table)), cli.OrDash(cli.PlainLine(p.Column)), cli.OrDash(cli.PlainLine(p.Code)), strconv.Itoa(p.Attempts), cli.FormatTime(p.Last), cli.PlainLine(p.Reason))
+			row(name, text.OrDash(text.Line(p.Table)), text.OrDash(text.Line(p.Column)), text.OrDash(text.Line(p.Code)), strconv.Itoa(p.Attempts), cli.FormatTime(p.Last), text.Line(p.Reason))
 		}
 	})[1:]
 	if left := total - len(shown); left > 0 {
-		lines = append(lines, fmt.Sprintf("and %s; --limit 0 lists all", cli.Count(left, "more", "more")))
+		lines = append(lines, fmt.Sprintf("and %s; --limit 0 lists all", text.Count(left, "more", "more")))
 	}
 	if isCut {
 		lines = append(lines, "--json shows long names in full")
@@ -157,8 +158,8 @@ func (c *console) showParked(ctx context.Context, names []string, asJSON bool) e
 			fmt.Fprintln(c.Stdout)
 		}
 		_, err = fmt.Fprintf(c.Stdout, "name      %s\nkey       %s\nentry     %s\ntable     %s\ncolumn    %s\nreason    %s\ncode      %s\nversion   %s\nattempts  %d\nfirst     %s\nlast      %s\n",
-			p.Name, cli.QuoteName(p.Key), cli.OrDash(cli.PlainLine(p.Entry)), cli.OrDash(cli.PlainLine(p.Table)), cli.OrDash(cli.PlainLine(p.Column)), cli.PlainLine(p.Reason),
-			cli.OrDash(cli.PlainLine(p.Code)), cli.OrDash(cli.PlainLine(p.Version)), p.Attempts, cli.FormatTime(p.First), cli.FormatTime(p.Last))
+			p.Name, text.QuoteName(p.Key), text.OrDash(text.Line(p.Entry)), text.OrDash(text.Line(p.Table)), text.OrDash(text.Line(p.Column)), text.Line(p.Reason),
+			text.OrDash(text.Line(p.Code)), text.OrDash(text.Line(p.Version)), p.Attempts, cli.FormatTime(p.First), cli.FormatTime(p.Last))
 	}
 	return err
 }
@@ -177,7 +178,7 @@ func (c *console) parkedOf(ctx context.Context, names []string) ([]flush.Parked,
 			return nil, c.explain(err)
 		}
 		if len(found) == 0 {
-			return nil, fmt.Errorf("%s is not parked; perhaps it is flushed meanwhile: %s", cli.QuoteName(name), c.Command("parked ls"))
+			return nil, fmt.Errorf("%s is not parked; perhaps it is flushed meanwhile: %s", text.QuoteName(name), c.Command("parked ls"))
 		}
 		list = append(list, found...)
 	}
@@ -275,7 +276,7 @@ func (c *console) inChunks(ctx context.Context, what string, list []flush.Parked
 		n, err := do(ctx, chunk...)
 		done += n
 		if err != nil {
-			return done, c.stopped(ctx, err, fmt.Sprintf("%d of %s are done", seen, cli.Count(len(list), "key", "keys")))
+			return done, c.stopped(ctx, err, fmt.Sprintf("%d of %s are done", seen, text.Count(len(list), "key", "keys")))
 		}
 		seen += len(chunk)
 		bar.Report(seen, float64(seen)/float64(len(list)), "")
@@ -313,7 +314,7 @@ func (c *console) dropParked(ctx context.Context, ch *choice, yes bool) error {
 		return err
 	}
 	if len(list) > 0 && !yes {
-		question := fmt.Sprintf("Drop %s of %s? Their rows stay as they are.", cli.Count(len(list), "parked key", "parked keys"), c.Job)
+		question := fmt.Sprintf("Drop %s of %s? Their rows stay as they are.", text.Count(len(list), "parked key", "parked keys"), c.Job)
 		if err := c.Confirm(ctx, question, "--yes"); err != nil {
 			return err
 		}
@@ -322,10 +323,10 @@ func (c *console) dropParked(ctx context.Context, ch *choice, yes bool) error {
 	if err != nil {
 		return err
 	}
-	text := cli.Count(n, "key is dropped", "keys are dropped")
+	message := text.Count(n, "key is dropped", "keys are dropped")
 	if kept := len(list) - n; kept > 0 {
-		text += fmt.Sprintf("; %s, since it was parked again or flushed meanwhile", cli.Count(kept, "is kept", "are kept"))
+		message += fmt.Sprintf("; %s, since it was parked again or flushed meanwhile", text.Count(kept, "is kept", "are kept"))
 	}
-	_, err = fmt.Fprintln(c.Stdout, text)
+	_, err = fmt.Fprintln(c.Stdout, message)
 	return err
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
+	"github.com/lockkeeper/lockkeeper/internal/text"
 )
 
 // parkedJSON is what flush parked ls --json prints.
@@ -121,7 +122,7 @@ func TestShownName(t *testing.T) {
 	for name, want := range map[string]string{
 		"player:7": "player:7", "": `""`, "a b": `"a b"`, "a\nb": `"a\nb"`, `a"b`: `"a\"b"`, `a\b`: `"a\\b"`, "\xff": `"\xff"`, "ключ": "ключ", "\u202e": `"\u202e"`,
 	} {
-		got := cli.QuoteName(name)
+		got := text.QuoteName(name)
 		if got != want {
 			t.Errorf("%q: %s, want %s", name, got, want)
 		}

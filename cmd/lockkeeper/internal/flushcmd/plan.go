@@ -13,6 +13,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/flushfile"
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/internal/store"
+	"github.com/lockkeeper/lockkeeper/internal/text"
 )
 
 func planCommand(a *cli.App) *cobra.Command {
@@ -69,7 +70,7 @@ func (c *console) plan(ctx context.Context, o flush.PlanOptions, asJSON bool) er
 	if err != nil {
 		far := "nothing was written"
 		if p != nil {
-			far = fmt.Sprintf("%s were looked at, and nothing was written", cli.Count(p.Keys, "key", "keys"))
+			far = fmt.Sprintf("%s were looked at, and nothing was written", text.Count(p.Keys, "key", "keys"))
 		}
 		return c.stopped(ctx, err, far)
 	}
@@ -107,13 +108,13 @@ func (c *console) openToRead(ctx context.Context) (s *flushfile.Sink, done func(
 
 // planLines shows a plan to people. besides is how many keys wait that were not looked at.
 func planLines(c *console, p *flush.Plan, besides int) []string {
-	lines := []string{fmt.Sprintf("%s of %s -> %s; nothing is written by this", cli.Count(p.Keys, "key that waits", "keys that wait"), c.Job, c.Target)}
+	lines := []string{fmt.Sprintf("%s of %s -> %s; nothing is written by this", text.Count(p.Keys, "key that waits", "keys that wait"), c.Job, c.Target)}
 	if besides > 0 {
-		lines = append(lines, cli.Count(besides, "more key waits", "more keys wait")+": beyond --keys, put aside, or without a version until the next pass")
+		lines = append(lines, text.Count(besides, "more key waits", "more keys wait")+": beyond --keys, put aside, or without a version until the next pass")
 	}
 	lines = append(lines, "")
 	for _, pause := range p.Pauses {
-		lines = append(lines, fmt.Sprintf("%s is paused by %s: %s", c.Part(pause.Table), cli.PlainLine(pause.By), cli.PlainLine(pause.Reason)))
+		lines = append(lines, fmt.Sprintf("%s is paused by %s: %s", c.Part(pause.Table), text.Line(pause.By), text.Line(pause.Reason)))
 	}
 	lines = append(lines, cli.TableLines(func(row func(cells ...string)) {
 		row("TABLE", "INSERT", "UPDATE", "DELETE", "SAME", "GONE", "PARK", "PAUSED")
@@ -123,7 +124,7 @@ func planLines(c *console, p *flush.Plan, besides int) []string {
 		}
 	})[1:]...)
 	if p.Unmapped > 0 {
-		lines = append(lines, cli.Count(p.Unmapped, "key fits no mapping, and would be parked", "keys fit no mapping, and would be parked"))
+		lines = append(lines, text.Count(p.Unmapped, "key fits no mapping, and would be parked", "keys fit no mapping, and would be parked"))
 	}
 	for i := range p.Tables {
 		lines = append(lines, tablePlanLines(&p.Tables[i])...)
@@ -136,7 +137,7 @@ func planLines(c *console, p *flush.Plan, besides int) []string {
 			if k.Column != "" {
 				at = k.Table + "." + k.Column + ": "
 			}
-			lines = append(lines, fmt.Sprintf("  %s  %s", cli.QuoteName(k.Name()), cli.PlainLine(at+k.Reason)))
+			lines = append(lines, fmt.Sprintf("  %s  %s", text.QuoteName(k.Name()), text.Line(at+k.Reason)))
 		}
 	}
 	return lines
@@ -149,13 +150,13 @@ func tablePlanLines(t *flush.TablePlan) []string {
 		lines = append(lines, "  it is not there; flush migrate would make it:")
 		lines = append(lines, indented(t.DDL)...)
 	case t.Problem != "":
-		lines = append(lines, "  PROBLEM: "+cli.PlainLine(t.Problem))
+		lines = append(lines, "  PROBLEM: "+text.Line(t.Problem))
 	}
 	for i := range t.Changes {
 		ch := &t.Changes[i]
-		lines = append(lines, fmt.Sprintf("  %s %s", ch.Do, cli.QuoteName(ch.Key)))
+		lines = append(lines, fmt.Sprintf("  %s %s", ch.Do, text.QuoteName(ch.Key)))
 		for _, col := range ch.Columns {
-			lines = append(lines, "    "+cli.PlainLine(changeText(ch.Do, col)))
+			lines = append(lines, "    "+text.Line(changeText(ch.Do, col)))
 		}
 	}
 	if left := t.Insert + t.Update + t.Delete - len(t.Changes); left > 0 {

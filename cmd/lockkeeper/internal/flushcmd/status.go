@@ -15,6 +15,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/flushfile"
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/internal/monitor"
+	"github.com/lockkeeper/lockkeeper/internal/text"
 )
 
 func statusCommand(a *cli.App) *cobra.Command {
@@ -97,7 +98,7 @@ func (s *jobStatus) lines(now time.Time) []string {
 	lines = append(lines, "",
 		"oldest  "+oldest,
 		"job     "+s.Job,
-		"dirty   "+cli.Count(s.Dirty, "key waits", "keys wait"))
+		"dirty   "+text.Count(s.Dirty, "key waits", "keys wait"))
 	if s.Unaged > 0 {
 		lines = append(lines, fmt.Sprintf("        %d that the application put into a set, how long ago is not known", s.Unaged))
 	}
@@ -105,14 +106,14 @@ func (s *jobStatus) lines(now time.Time) []string {
 		lines = append(lines, fmt.Sprintf("        %d for rows that they refer to", s.Waiting))
 	}
 	for _, h := range s.Held {
-		lines = append(lines, fmt.Sprintf("        %d of the table %s, which is or was paused; the oldest for %s", h.Keys, h.Table, cli.FormatDuration(cli.FromSeconds(h.OldestSeconds))))
+		lines = append(lines, fmt.Sprintf("        %d of the table %s, which is or was paused; the oldest for %s", h.Keys, h.Table, text.Duration(text.FromSeconds(h.OldestSeconds))))
 	}
 	if r := s.Rates; r != nil {
 		lines = append(lines, "rates   "+r.String())
 	}
-	lines = append(lines, "parked  "+cli.Count(s.Parked, "key can't be flushed", "keys can't be flushed"))
+	lines = append(lines, "parked  "+text.Count(s.Parked, "key can't be flushed", "keys can't be flushed"))
 	if s.Refused > 0 {
-		lines = append(lines, "refused "+cli.Count(s.Refused, "write that came too late", "writes that came too late"))
+		lines = append(lines, "refused "+text.Count(s.Refused, "write that came too late", "writes that came too late"))
 	}
 	epoch := "none: no process has worked yet"
 	if s.Epoch > 0 {
@@ -130,12 +131,12 @@ func leaderLine(l *monitor.FlushLeader, now time.Time) string {
 	}
 	line := l.Label
 	if !l.Since.IsZero() {
-		line += ", for " + cli.FormatDuration(max(0, now.Sub(l.Since)))
+		line += ", for " + text.Duration(max(0, now.Sub(l.Since)))
 	}
 	if l.LeaseSeconds < 0 {
 		return line + ", without a TTL"
 	}
-	return line + fmt.Sprintf("; %s left unless renewed", cli.FormatDuration(cli.FromSeconds(l.LeaseSeconds)))
+	return line + fmt.Sprintf("; %s left unless renewed", text.Duration(text.FromSeconds(l.LeaseSeconds)))
 }
 
 func (s *jobStatus) processLines(now time.Time) []string {
@@ -148,9 +149,9 @@ func (s *jobStatus) processLines(now time.Time) []string {
 			p := &s.Processes[i]
 			last := "-"
 			if !p.LastPass.IsZero() {
-				last = cli.FormatDuration(max(0, now.Sub(p.LastPass))) + " ago"
+				last = text.Duration(max(0, now.Sub(p.LastPass))) + " ago"
 			}
-			row(p.Label, p.Is(), last, cli.Count(p.Total.Upserts+p.Total.Deletes, "row", "rows"), s.says(p))
+			row(p.Label, p.Is(), last, text.Count(p.Total.Upserts+p.Total.Deletes, "row", "rows"), s.says(p))
 		}
 	})
 }
@@ -162,12 +163,12 @@ func (s *jobStatus) says(p *monitor.FlushProcess) string {
 		parts = append(parts, "other mappings than the file's")
 	}
 	if p.Refused > 0 {
-		parts = append(parts, cli.Count(p.Refused, "write came too late", "writes came too late"))
+		parts = append(parts, text.Count(p.Refused, "write came too late", "writes came too late"))
 	}
 	if p.Total.Missing > 0 {
-		parts = append(parts, cli.Count(p.Total.Missing, "changed key had gone, and its row was kept", "changed keys had gone, and their rows were kept"))
+		parts = append(parts, text.Count(p.Total.Missing, "changed key had gone, and its row was kept", "changed keys had gone, and their rows were kept"))
 	}
-	trouble := cli.PlainLine(p.Trouble)
+	trouble := text.Line(p.Trouble)
 	switch {
 	case trouble == "":
 	case slices.ContainsFunc(s.States, func(state monitor.State) bool { return strings.Contains(state.Text, trouble) }):
@@ -188,7 +189,7 @@ func (s *jobStatus) pauseLines() []string {
 	return cli.TableLines(func(row func(cells ...string)) {
 		row("PAUSED", "SINCE", "BY", "REASON")
 		for _, p := range s.Pauses {
-			what, since, by := "the job", "-", cli.PlainLine(p.By)
+			what, since, by := "the job", "-", text.Line(p.By)
 			if p.Table != "" {
 				what = "table " + p.Table
 			}
@@ -198,7 +199,7 @@ func (s *jobStatus) pauseLines() []string {
 			if p.Auto {
 				by += ", automatically"
 			}
-			row(what, since, by, cli.PlainLine(p.Reason))
+			row(what, since, by, text.Line(p.Reason))
 		}
 	})
 }
@@ -214,11 +215,11 @@ func (s *jobStatus) scanLines(now time.Time) []string {
 			says := "-"
 			switch {
 			case scan.Trouble != "":
-				says = cli.PlainLine(scan.Trouble)
+				says = text.Line(scan.Trouble)
 			case scan.Refused:
 				says = "too many have gone: no row is deleted"
 			}
-			row(scan.Table, cli.FormatDuration(max(0, now.Sub(scan.At)))+" ago", strconv.Itoa(scan.Keys), strconv.Itoa(scan.Changed),
+			row(scan.Table, text.Duration(max(0, now.Sub(scan.At)))+" ago", strconv.Itoa(scan.Keys), strconv.Itoa(scan.Changed),
 				strconv.Itoa(scan.Gone), strconv.Itoa(scan.Deleted), says)
 		}
 	})

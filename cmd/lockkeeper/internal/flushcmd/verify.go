@@ -12,6 +12,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/config"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/flushfile"
 	"github.com/lockkeeper/lockkeeper/flush"
+	"github.com/lockkeeper/lockkeeper/internal/text"
 )
 
 type verifyFlags struct {
@@ -187,15 +188,15 @@ func verifiedSoFar(found []flush.Verified) string {
 		sum.Repaired += found[i].Repaired
 	}
 	return fmt.Sprintf("%s and %s were compared by then: %d differ, %d rows are without a key, %d are marked",
-		cli.Count(sum.Keys, "key", "keys"), cli.Count(sum.Rows, "row", "rows"), sum.Differ, sum.Orphans, sum.Repaired)
+		text.Count(sum.Keys, "key", "keys"), text.Count(sum.Rows, "row", "rows"), sum.Differ, sum.Orphans, sum.Repaired)
 }
 
 func differenceLine(d flush.Difference) string {
 	at := d.Table
 	if d.Column != "" {
-		at += "." + cli.PlainLine(d.Column)
+		at += "." + text.Line(d.Column)
 	}
-	return fmt.Sprintf("%s  %s  Redis: %s  database: %s", cli.QuoteName(d.Key), at, cli.PlainLine(d.Redis), cli.PlainLine(d.Database))
+	return fmt.Sprintf("%s  %s  Redis: %s  database: %s", text.QuoteName(d.Key), at, text.Line(d.Redis), text.Line(d.Database))
 }
 
 // progressOfTables returns a function that shows the sum of the progress of all tables.
@@ -258,7 +259,7 @@ func (f *verifyFlags) verdict(found []flush.Verified) string {
 		return "all that differed is marked, and flushed again"
 	case parked+pending > 0:
 		return fmt.Sprintf("all that was compared is the same; not compared: %s, %s",
-			cli.Count(parked, "key that is parked", "keys that are parked"), cli.Count(pending, "key that waits to be flushed", "keys that wait to be flushed"))
+			text.Count(parked, "key that is parked", "keys that are parked"), text.Count(pending, "key that waits to be flushed", "keys that wait to be flushed"))
 	case f.Sample > 0:
 		return "the sample is the same in Redis and the database"
 	}
@@ -296,16 +297,16 @@ func (c *console) resync(ctx context.Context, table string, asJSON bool) error {
 	done, err := c.engine.Resync(ctx, table, func(p flush.Progress) { bar.Report(p.Done, p.Share, p.Table) })
 	bar.End()
 	if err != nil {
-		far := fmt.Sprintf("%s were found by then; %d are marked, and stay so", cli.Count(done.Keys, "key", "keys"), done.Marked)
+		far := fmt.Sprintf("%s were found by then; %d are marked, and stay so", text.Count(done.Keys, "key", "keys"), done.Marked)
 		return c.stopped(ctx, err, far)
 	}
 	if asJSON {
 		return cli.PrintJSON(c.Stdout, done)
 	}
-	text := fmt.Sprintf("%s of %s: %d marked", cli.Count(done.Keys, "key", "keys"), c.Part(table), done.Marked)
+	message := fmt.Sprintf("%s of %s: %d marked", text.Count(done.Keys, "key", "keys"), c.Part(table), done.Marked)
 	if before := done.Keys - done.Marked; before > 0 {
-		text += fmt.Sprintf(", and %d were marked before", before)
+		message += fmt.Sprintf(", and %d were marked before", before)
 	}
-	_, err = fmt.Fprintf(c.Stdout, "%s; see %s\n", text, c.Command("drain"))
+	_, err = fmt.Fprintf(c.Stdout, "%s; see %s\n", message, c.Command("drain"))
 	return err
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/internal/operate"
+	"github.com/lockkeeper/lockkeeper/internal/text"
 )
 
 func breakCommand(a *cli.App) *cobra.Command {
@@ -64,7 +65,7 @@ func (c *console) refused(ctx context.Context, r *operate.Refusal, fence lockkee
 	switch {
 	case !q.Held:
 		if meant := c.meantLock(ctx, q); meant != "" {
-			return fmt.Errorf("%s is free, but ls prints another lock like that, which is held: %s", cli.QuoteName(q.Name), c.CommandLine("break", meant))
+			return fmt.Errorf("%s is free, but ls prints another lock like that, which is held: %s", text.QuoteName(q.Name), c.CommandLine("break", meant))
 		}
 		return r
 	case q.Holder.Foreign:
@@ -81,7 +82,7 @@ func (c *console) refused(ctx context.Context, r *operate.Refusal, fence lockkee
 func (c *console) foreignHolder(r *operate.Refusal) error {
 	left := "has no TTL, and stays until it is deleted"
 	if r.Lock.Left >= 0 {
-		left = "ends by itself in " + cli.FormatDuration(r.Lock.Left)
+		left = "ends by itself in " + text.Duration(r.Lock.Left)
 	}
 	key := c.Prefix + r.Lock.Name
 	return fmt.Errorf("%w, which %s. Find out which program it is: %s; if the key is not needed: %s",

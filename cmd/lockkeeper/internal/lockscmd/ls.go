@@ -12,6 +12,7 @@ import (
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/internal/monitor"
+	"github.com/lockkeeper/lockkeeper/internal/text"
 )
 
 func lsCommand(a *cli.App) *cobra.Command {
@@ -129,15 +130,15 @@ func (t *lockTable) lines(locks []lockkeeper.Queue) []string {
 func lockCells(q *lockkeeper.Queue) []string {
 	fence, held, left, waiting := "-", "-", "no TTL", "-"
 	if !q.Holder.Foreign {
-		fence, held = q.Holder.Fence.String(), cli.FormatDuration(monitor.HeldFor(q))
+		fence, held = q.Holder.Fence.String(), text.Duration(monitor.HeldFor(q))
 	}
 	if q.Left >= 0 {
-		left = cli.FormatDuration(q.Left)
+		left = text.Duration(q.Left)
 	}
 	if q.Length > 0 {
 		waiting = strconv.Itoa(q.Length)
 	}
-	return []string{cli.QuoteName(q.Name), monitor.HolderName(q.Holder), fence, held, left, waiting}
+	return []string{text.QuoteName(q.Name), monitor.HolderName(q.Holder), fence, held, left, waiting}
 }
 
 // A lockFit makes a table of locks as narrow as the terminal. It first leaves out the fence, which show

@@ -10,6 +10,7 @@ import (
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/internal/monitor"
+	"github.com/lockkeeper/lockkeeper/internal/text"
 )
 
 func showCommand(a *cli.App) *cobra.Command {
@@ -74,7 +75,7 @@ func (c *console) show(ctx context.Context, name string, limit int, asJSON bool)
 
 // queueLines describes one lock for people.
 func queueLines(q *lockkeeper.Queue) []string {
-	lines := []string{"name     " + cli.QuoteName(q.Name)}
+	lines := []string{"name     " + text.QuoteName(q.Name)}
 	switch h := q.Holder; {
 	case !q.Held:
 		lines = append(lines, "holder   none: the lock is free")
@@ -83,17 +84,17 @@ func queueLines(q *lockkeeper.Queue) []string {
 	default:
 		lines = append(lines,
 			"holder   "+monitor.HolderName(h),
-			"since    "+cli.FormatTime(h.Since)+", for "+cli.FormatDuration(monitor.HeldFor(q)),
+			"since    "+cli.FormatTime(h.Since)+", for "+text.Duration(monitor.HeldFor(q)),
 			"fence    "+h.Fence.String(),
-			"owner    "+cli.PlainLine(h.Owner))
+			"owner    "+text.Line(h.Owner))
 	}
 	switch {
 	case q.Held && q.Left < 0:
 		lines = append(lines, "left     for ever: it has no TTL")
 	case q.Held:
-		lines = append(lines, "left     "+cli.FormatDuration(q.Left)+", unless it is renewed")
+		lines = append(lines, "left     "+text.Duration(q.Left)+", unless it is renewed")
 	}
-	lines = append(lines, "waiting  "+cli.Count(q.Length, "process", "processes"))
+	lines = append(lines, "waiting  "+text.Count(q.Length, "process", "processes"))
 	if len(q.Waiters) == 0 {
 		return lines
 	}
@@ -104,7 +105,7 @@ func queueLines(q *lockkeeper.Queue) []string {
 			if w.Left == 0 {
 				says = "silent: it is passed over unless it asks again"
 			}
-			row(strconv.Itoa(i+1), cli.OrDash(cli.PlainLine(w.Label)), cli.FormatDuration(monitor.WaitsFor(q, w)), says)
+			row(strconv.Itoa(i+1), text.OrDash(text.Line(w.Label)), text.Duration(monitor.WaitsFor(q, w)), says)
 		}
 	})...)
 	if more := q.Length - len(q.Waiters); more > 0 {

@@ -14,6 +14,7 @@ import (
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/internal/monitor"
+	"github.com/lockkeeper/lockkeeper/internal/text"
 )
 
 func watchCommand(a *cli.App) *cobra.Command {
@@ -218,18 +219,18 @@ func (w *lockWatch) lines() []string {
 
 func (w *lockWatch) headline() []string {
 	if !w.changes.Silent.IsZero() {
-		lines := []string{w.screen.Paint(cli.Red, cli.PlainLine(w.why.Error()))}
+		lines := []string{w.screen.Paint(cli.Red, text.Line(w.why.Error()))}
 		if w.seen.IsZero() {
 			return lines
 		}
-		return append(lines, "This is how it was "+cli.FormatDuration(w.now().Sub(w.seen))+" ago:")
+		return append(lines, "This is how it was "+text.Duration(w.now().Sub(w.seen))+" ago:")
 	}
 	waiting := 0
 	for i := range w.locks {
 		waiting += w.locks[i].Length
 	}
-	return []string{fmt.Sprintf("%s held, %s, on Redis at %s", cli.Count(len(w.locks), "lock is", "locks are"),
-		cli.Count(waiting, "process waits", "processes wait"), w.Server.Address)}
+	return []string{fmt.Sprintf("%s held, %s, on Redis at %s", text.Count(len(w.locks), "lock is", "locks are"),
+		text.Count(waiting, "process waits", "processes wait"), w.Server.Address)}
 }
 
 // newsLines returns an empty line and the latest changes, if there is room for any.
@@ -239,7 +240,7 @@ func (w *lockWatch) newsLines(most int) []string {
 	}
 	lines := []string{""}
 	for _, e := range w.news[max(0, len(w.news)-most):] {
-		line := fmt.Sprintf("%8s ago  %s", cli.FormatDuration(w.now().Sub(e.At)), e.Line(monitor.HolderName))
+		line := fmt.Sprintf("%8s ago  %s", text.Duration(w.now().Sub(e.At)), e.Line(monitor.HolderName))
 		if e.Event == monitor.EventLost {
 			line = w.screen.Paint(cli.Red, line)
 		}

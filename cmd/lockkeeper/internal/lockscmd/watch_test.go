@@ -15,6 +15,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
 	"github.com/lockkeeper/lockkeeper/internal/monitor"
+	"github.com/lockkeeper/lockkeeper/internal/text"
 )
 
 // TestLockLedger: the events between two looks at a lock.
@@ -245,7 +246,7 @@ func TestWatchSilence(t *testing.T) {
 		lines.Next(tt.want)
 		tt.end()
 		var e monitor.Event
-		if err := json.Unmarshal([]byte(lines.Next(`"event":"answers"`)), &e); err != nil || cli.FromSeconds(e.Silence) < tt.least {
+		if err := json.Unmarshal([]byte(lines.Next(`"event":"answers"`)), &e); err != nil || text.FromSeconds(e.Silence) < tt.least {
 			t.Errorf("%s: %v, %+v", tt.name, err, e)
 		}
 		interrupted(t, cmd, lines)

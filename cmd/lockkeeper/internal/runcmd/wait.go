@@ -13,6 +13,7 @@ import (
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/child"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
+	"github.com/lockkeeper/lockkeeper/internal/text"
 )
 
 // While run waits, it names the holder of the lock: at once, after holderEvery, and then every
@@ -167,7 +168,7 @@ func (w *lockWait) look() {
 	w.told, w.holder = time.Now(), lock.Holder
 	since := ""
 	if !first {
-		since = " since " + cli.FormatDuration(waited)
+		since = " since " + text.Duration(waited)
 	}
 	w.log.Info(fmt.Sprintf("waiting for %q%s, %s", w.name, since, w.heldBy(lock.Holder, lock.Left)))
 }
@@ -183,5 +184,5 @@ func (r *lockedRun) heldBy(holder lockkeeper.Holder, left time.Duration) string 
 	if left < 0 {
 		return fmt.Sprintf("held by %s, without a TTL: until the key %s is deleted", holder, r.locks.Prefix()+r.name)
 	}
-	return fmt.Sprintf("held by %s, %s left unless renewed", holder, cli.FormatDuration(left))
+	return fmt.Sprintf("held by %s, %s left unless renewed", holder, text.Duration(left))
 }

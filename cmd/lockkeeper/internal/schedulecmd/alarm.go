@@ -14,6 +14,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/child"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/config"
+	"github.com/lockkeeper/lockkeeper/internal/text"
 	"github.com/lockkeeper/lockkeeper/schedule"
 )
 
@@ -97,7 +98,7 @@ func (c *crew) runOnFailure(ctx context.Context, job *config.Command, env []stri
 	case err != nil:
 		return err
 	case ctx.Err() != nil:
-		return fmt.Errorf("it took too long, and was ended after %s", cli.FormatDuration(time.Since(began)))
+		return fmt.Errorf("it took too long, and was ended after %s", text.Duration(time.Since(began)))
 	case code != 0:
 		return fmt.Errorf("exit code %d", code)
 	}

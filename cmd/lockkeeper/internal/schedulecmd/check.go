@@ -9,6 +9,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/config"
+	"github.com/lockkeeper/lockkeeper/internal/text"
 	"github.com/lockkeeper/lockkeeper/schedule"
 )
 
@@ -31,19 +32,19 @@ is not touched. Errors come all at once, as FILE:LINE:COLUMN: MESSAGE, with exit
 
 // describe shows what a schedule does from now on.
 func (t timetable) describe(now time.Time) []string {
-	lines := []string{fmt.Sprintf("schedule %s: locks with a TTL of %s, %s of each job kept", t.Name, t.TTL, cli.Count(t.History, "run", "runs"))}
+	lines := []string{fmt.Sprintf("schedule %s: locks with a TTL of %s, %s of each job kept", t.Name, t.TTL, text.Count(t.History, "run", "runs"))}
 	for _, note := range t.Notes {
-		lines = append(lines, "note: "+cli.PlainLine(note))
+		lines = append(lines, "note: "+text.Line(note))
 	}
 	for i := range t.Jobs {
 		j := &t.Jobs[i]
 		lines = append(lines, "", fmt.Sprintf("%s: %s", j.Name, j.When))
 		for _, line := range cli.TableLines(func(row func(cells ...string)) {
 			row("next", t.nextTicks(j, now))
-			row("runs", cli.PlainLine(cli.ShellLine(j.Args)))
+			row("runs", text.Line(cli.ShellLine(j.Args)))
 			row("where", kindOf(j))
 			if j.Stdin != "" {
-				row("input", cli.ShellWord(j.Stdin))
+				row("input", text.ShellWord(j.Stdin))
 			}
 			if j.User != "" {
 				row("as", j.User)
@@ -55,7 +56,7 @@ func (t timetable) describe(now time.Time) []string {
 				row("retries", fmt.Sprintf("up to %d after a failure, each after %s", j.Retries, j.RetryPause))
 			}
 			if j.OnFailure != nil {
-				row("on failure", cli.PlainLine(cli.ShellLine(j.OnFailure)))
+				row("on failure", text.Line(cli.ShellLine(j.OnFailure)))
 			}
 			if j.Ping != nil { // the rest of it is a secret
 				row("pings", j.Ping.Scheme+"://"+j.Ping.Host)
@@ -71,7 +72,7 @@ func (t timetable) describe(now time.Time) []string {
 func (t timetable) nextTicks(j *config.Command, now time.Time) string {
 	var list []string
 	for at := j.When.Next(now); !at.IsZero() && len(list) < 3; at = j.When.Next(at) {
-		list = append(list, cli.FormatMoment(at.In(t.zone(j.Name)), now))
+		list = append(list, text.Moment(at.In(t.zone(j.Name)), now))
 	}
 	return strings.Join(list, ", ")
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/config"
 	"github.com/lockkeeper/lockkeeper/internal/monitor"
 	"github.com/lockkeeper/lockkeeper/internal/operate"
+	"github.com/lockkeeper/lockkeeper/internal/text"
 	"github.com/lockkeeper/lockkeeper/schedule"
 )
 
@@ -142,10 +143,10 @@ func (c *console) trigger(ctx context.Context, job string, o triggerOptions) err
 	case err != nil:
 		return err
 	}
-	took := fmt.Sprintf("on %s after %s", run.Who, cli.FormatDuration(max(0, run.Ended.Sub(run.Started))))
+	took := fmt.Sprintf("on %s after %s", run.Who, text.Duration(max(0, run.Ended.Sub(run.Started))))
 	if run.Outcome != schedule.OK {
 		reason, output, _ := strings.Cut(run.Error, "\n")
-		result := fmt.Sprintf("%s has ended %s: %s: %s", job, took, run.Outcome, cli.PlainLine(reason))
+		result := fmt.Sprintf("%s has ended %s: %s: %s", job, took, run.Outcome, text.Line(reason))
 		return errors.New(strings.Join(append([]string{result}, cli.Indent(output)...), "\n"))
 	}
 	return c.Printf("%s has ended well %s\n", job, took)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/internal/monitor"
+	"github.com/lockkeeper/lockkeeper/internal/text"
 	"github.com/lockkeeper/lockkeeper/schedule"
 )
 
@@ -54,7 +55,7 @@ func forget(ctx context.Context, k *cli.Console, what string, yes bool) error {
 		return err
 	}
 	if !yes {
-		question := fmt.Sprintf("Forget %s? The history and the pauses of %s are deleted.", what, cli.Count(len(jobs), "job", "jobs"))
+		question := fmt.Sprintf("Forget %s? The history and the pauses of %s are deleted.", what, text.Count(len(jobs), "job", "jobs"))
 		if err := k.Confirm(ctx, question, "--yes"); err != nil {
 			return err
 		}

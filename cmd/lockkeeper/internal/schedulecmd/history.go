@@ -10,6 +10,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/config"
+	"github.com/lockkeeper/lockkeeper/internal/text"
 	"github.com/lockkeeper/lockkeeper/schedule"
 )
 
@@ -89,11 +90,11 @@ func (t timetable) historyLines(job string, runs []schedule.Run, now time.Time) 
 		row("FOR", "BEGAN", "TOOK", "ENDED", "ON", "FENCE")
 		for i := range runs {
 			r := &runs[i]
-			scheduled := cli.FormatMoment(r.Scheduled.In(t.zone(job)), now)
+			scheduled := text.Moment(r.Scheduled.In(t.zone(job)), now)
 			if r.Triggered {
 				scheduled = "triggered " + scheduled
 			}
-			row(scheduled, late(r.Started.Sub(r.Scheduled)), cli.FormatDuration(max(0, r.Ended.Sub(r.Started))), string(r.Outcome), r.Who, r.Fence.String())
+			row(scheduled, late(r.Started.Sub(r.Scheduled)), text.Duration(max(0, r.Ended.Sub(r.Started))), string(r.Outcome), r.Who, r.Fence.String())
 		}
 	})
 	lines := []string{table[1]}
@@ -106,7 +107,7 @@ func (t timetable) historyLines(job string, runs []schedule.Run, now time.Time) 
 // late describes how long after its time a run began.
 func late(d time.Duration) string {
 	if d < 0 { // the clock of its machine was ahead
-		return cli.FormatDuration(-d) + " early"
+		return text.Duration(-d) + " early"
 	}
-	return fmt.Sprintf("%s late", cli.FormatDuration(d))
+	return fmt.Sprintf("%s late", text.Duration(d))
 }

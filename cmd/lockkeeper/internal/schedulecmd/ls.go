@@ -12,6 +12,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/config"
 	"github.com/lockkeeper/lockkeeper/internal/monitor"
+	"github.com/lockkeeper/lockkeeper/internal/text"
 	"github.com/lockkeeper/lockkeeper/schedule"
 )
 
@@ -94,7 +95,7 @@ func (s *status) lines() []string {
 		row("PROCESS", "FOR", "CLOCK", "SAYS")
 		for i := range s.Processes {
 			p := &s.Processes[i]
-			row(p.Label, cli.FormatDuration(s.Since(p.Since)), p.Clock(), says(p))
+			row(p.Label, text.Duration(s.Since(p.Since)), p.Clock(), says(p))
 		}
 	})...)
 }

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
+	"github.com/lockkeeper/lockkeeper/internal/text"
 )
 
 const (
@@ -91,11 +92,11 @@ func (s *jobStream) show(line []byte) {
 	if s.onTerminal { // a terminal obeys control characters
 		cells := strings.Split(string(line), "\t")
 		for i := range cells {
-			cells[i] = cli.PlainLine(cells[i])
+			cells[i] = text.Line(cells[i])
 		}
 		line = []byte(strings.Join(cells, "\t"))
 	}
-	_, _ = fmt.Fprintf(s.to, "%s | %s\n", cli.PlainLine(s.job), line)
+	_, _ = fmt.Fprintf(s.to, "%s | %s\n", text.Line(s.job), line)
 }
 
 // close prints the rest, which has no line break.

@@ -10,6 +10,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/config"
 	"github.com/lockkeeper/lockkeeper/internal/monitor"
+	"github.com/lockkeeper/lockkeeper/internal/text"
 	"github.com/lockkeeper/lockkeeper/schedule"
 )
 
@@ -86,7 +87,7 @@ func (t timetable) origin() monitor.Origin {
 	if t.Crontab == nil {
 		return origin
 	}
-	flags := "--" + crontabFlag + " " + cli.ShellWord(t.File) + " --" + crontabNameFlag + " " + cli.ShellWord(t.Name)
+	flags := "--" + crontabFlag + " " + text.ShellWord(t.File) + " --" + crontabNameFlag + " " + text.ShellWord(t.Name)
 	if t.Crontab.HasUsers {
 		flags += " --" + crontabUsersFlag
 	}

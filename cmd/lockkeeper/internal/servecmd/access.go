@@ -14,6 +14,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/users"
+	"github.com/lockkeeper/lockkeeper/internal/text"
 )
 
 // An access has the flags about users and TLS.
@@ -84,7 +85,7 @@ func (s *access) checkListen(log *slog.Logger, address string) error {
 		return nil
 	case s.gate == nil:
 		return cli.Usagef("--listen %s: other machines could reach this address, and look without a password. Make a user, and name the file:\n"+
-			"  lockkeeper serve user NAME >> users.txt\n  lockkeeper serve --listen %s --users users.txt", cli.QuoteArg(address), cli.ShellWord(address))
+			"  lockkeeper serve user NAME >> users.txt\n  lockkeeper serve --listen %s --users users.txt", cli.QuoteArg(address), text.ShellWord(address))
 	case s.certFile == "" && s.usersFile != "":
 		log.Warn("serve: passwords and tokens are sent without encryption; use --"+certFlag+", or a proxy with TLS", "listen", address)
 	}

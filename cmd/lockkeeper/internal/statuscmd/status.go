@@ -8,6 +8,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/internal/monitor"
+	"github.com/lockkeeper/lockkeeper/internal/text"
 )
 
 // Command returns the command status.
@@ -67,7 +68,7 @@ func states(ctx context.Context, c *monitor.Collector, o *monitor.Overview) (lin
 			lines = append(lines, cli.Indent(printed(o, state))...)
 		case monitor.StateParked:
 			for _, key := range c.Parked(ctx, state.Of, mostParked).Value {
-				lines = append(lines, cli.Indent(cli.QuoteName(key.Key)+": "+key.Reason)...)
+				lines = append(lines, cli.Indent(text.QuoteName(key.Key)+": "+key.Reason)...)
 			}
 		}
 	}
@@ -97,7 +98,7 @@ func tables(o *monitor.Overview) (lines []string) {
 	}
 	locks := "no lock is held"
 	if o.Locks.Held > 0 {
-		locks = cli.Count(o.Locks.Held, "lock is held", "locks are held") + ", with those of jobs; see lockkeeper ls"
+		locks = text.Count(o.Locks.Held, "lock is held", "locks are held") + ", with those of jobs; see lockkeeper ls"
 	}
 	return append(lines, "", locks)
 }
@@ -124,7 +125,7 @@ func flushCells(f *monitor.Flush) []string {
 		oldest = f.Age()
 	}
 	if f.Parked > 0 {
-		parked = cli.Count(f.Parked, "key", "keys")
+		parked = text.Count(f.Parked, "key", "keys")
 	}
-	return []string{f.Job, active, cli.Thousands(f.Standbys()), oldest, parked}
+	return []string{f.Job, active, text.Thousands(f.Standbys()), oldest, parked}
 }
