@@ -2,8 +2,8 @@
 // free ports of the loopback interface, with everything they keep in one temporary
 // folder. A database service that runs on the machine is left alone.
 //
-// Each takes a second or two to start. So the tests of a process share one server of each kind, and each
-// test has its own database on it:
+// A server starts from a copy of an empty data folder, which is kept in lockkeeper-tests in the user's folder for
+// caches. The tests of a process share one server of each kind, and each test has its own database on it:
 //
 //	func TestSomething(t *testing.T) {
 //		url := sqltest.Shared(t, sqltest.Postgres).NewDatabase(t)
@@ -31,7 +31,7 @@
 //     else the newest /usr/lib/postgresql/*/bin.
 //   - MariaDB: LOCKKEEPER_MARIADBD, else mariadbd or mysqld in PATH or /usr/sbin;
 //     mariadb-install-db and mariadb beside it or in PATH.
-//   - MySQL: LOCKKEEPER_MYSQLD, else where make deps puts it; mysql beside it.
+//   - MySQL: LOCKKEEPER_MYSQLD, else where make deps-all puts it; mysql beside it.
 //   - Galera: libgalera_smm.so, where the packages of Linux distributions have it.
 //
 // Without them a test is skipped. With CI=true it fails, so that a run there is never green without

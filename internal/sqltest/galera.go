@@ -47,7 +47,7 @@ func findGalera() (string, error) {
 	const where = "/usr/lib*/galera*/libgalera_smm.so"
 	found, err := filepath.Glob(where)
 	if err != nil || len(found) == 0 {
-		return "", fmt.Errorf("%w: Galera (%s)", errors.Join(ErrNotInstalled, err), where)
+		return "", fmt.Errorf("%w: Galera (%s), which make deps-all installs", errors.Join(ErrNotInstalled, err), where)
 	}
 	return found[len(found)-1], nil
 }
@@ -55,7 +55,9 @@ func findGalera() (string, error) {
 // runNodes starts the nodes of one cluster. One that fails ends the others, which would
 // wait for it.
 func runNodes(ctx context.Context, library string, nodes int) ([]*Server, error) {
-	members, err := newMembers(library, nodes)
+	var ports reservations
+	defer ports.release() // the nodes listen there by then
+	members, err := newMembers(library, nodes, &ports)
 	if err != nil {
 		return nil, err
 	}
@@ -93,12 +95,12 @@ func runNodes(ctx context.Context, library string, nodes int) ([]*Server, error)
 // the same state (grastate.dat) and know each other (gvwstate.dat), so that they go on
 // together when all are there, and none has to copy the data of another. See pc.recovery
 // in the manual: https://mariadb.com/docs/reference/mdb/wsrep_provider_options/pc.recovery/
-func newMembers(library string, nodes int) ([]Option, error) {
+func newMembers(library string, nodes int, ports *reservations) ([]Option, error) {
 	const state = "# GALERA saved state\nversion: 2.1\nuuid: 11111111-1111-11f0-8000-000000000000\nseqno: 0\nsafe_to_bootstrap: 0\n"
 	id := func(i int) string { return fmt.Sprintf("22222222-2222-11f0-8000-%012d", i+1) }
 	addresses, view := make([]string, nodes), "#vwbeg\nview_id: 3 "+id(0)+" 1\nbootstrap: 0\n"
 	for i := range nodes {
-		port, err := freePort()
+		port, err := ports.reserve()
 		if err != nil {
 			return nil, err
 		}

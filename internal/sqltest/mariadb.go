@@ -6,25 +6,26 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
 )
 
 type mariadb struct {
-	server, install, shell string // programs
-	logSize                string // the argument for the size of InnoDB's log
+	server, install, shell string   // programs
+	fast                   []string // the arguments of fastArgs that only this kind of server knows
 }
 
 func findMariaDB() (engine, error) {
-	m := &mariadb{server: os.Getenv("LOCKKEEPER_MARIADBD"), logSize: "--innodb-log-file-size=32M"}
+	m := &mariadb{server: os.Getenv("LOCKKEEPER_MARIADBD"), fast: []string{"--innodb-log-file-size=32M", "--debug-no-sync"}}
 	if m.server == "" {
 		m.server = program("", "mariadbd", "mysqld")
 	}
 	m.install = program(filepath.Dir(m.server), "mariadb-install-db", "mysql_install_db")
 	m.shell = program(filepath.Dir(m.server), "mariadb", "mysql")
 	if _, err := exec.LookPath(m.server); err != nil || m.install == "" || m.shell == "" {
-		return nil, fmt.Errorf("%w: MariaDB (LOCKKEEPER_MARIADBD, or mariadbd in PATH; mariadb-install-db; mariadb)", ErrNotInstalled)
+		return nil, fmt.Errorf("%w: MariaDB (LOCKKEEPER_MARIADBD, or mariadbd in PATH; mariadb-install-db; mariadb), which make deps installs", ErrNotInstalled)
 	}
 	return m, nil
 }
@@ -58,18 +59,21 @@ func asRoot() []string {
 	return nil
 }
 
-func (m *mariadb) prepare(ctx context.Context, s *Server) error {
-	install := m.run(ctx, m.install, append(asRoot(), "--datadir="+s.data(), "--tmpdir="+s.folder.path,
-		"--auth-root-authentication-method=normal", "--skip-test-db", "--skip-name-resolve")...)
-	install.Dir = s.folder.path
-	if out, err := install.CombinedOutput(); err != nil {
-		return fmt.Errorf("mariadb-install-db: %w: %s", err, out)
-	}
-	return m.writeInitFile(s)
+// fastArgs keep a server from waiting for the disk. A commit still goes to the kernel, so it survives the process.
+func (m *mariadb) fastArgs() []string {
+	return append([]string{"--innodb-flush-log-at-trx-commit=2", "--innodb-flush-method=nosync", "--innodb-doublewrite=0"}, m.fast...)
 }
 
-// writeInitFile writes the statements that the server runs at each start.
-func (m *mariadb) writeInitFile(s *Server) error {
+func (m *mariadb) prepare(ctx context.Context, s *Server) error {
+	return m.prepareWith(ctx, s, m.install, "--auth-root-authentication-method=normal", "--skip-test-db", "--skip-name-resolve")
+}
+
+// prepareWith makes the data with a program, and writes the statements that the server runs at each start.
+func (m *mariadb) prepareWith(ctx context.Context, s *Server, program string, args ...string) error {
+	args = append(args, "--datadir="+s.data(), "--tmpdir="+s.folder.path)
+	if err := s.initData(m.run(ctx, program, slices.Concat(args, asRoot(), m.fastArgs())...)); err != nil {
+		return err
+	}
 	user := fmt.Sprintf("'%s'@'127.0.0.1'", admin)
 	return os.WriteFile(m.initFile(s), []byte(fmt.Sprintf("CREATE USER IF NOT EXISTS %s IDENTIFIED BY '%s';\n"+
 		"GRANT ALL ON *.* TO %s WITH GRANT OPTION;\n", user, admin, user)), 0o600)
@@ -92,8 +96,7 @@ func (m *mariadb) command(s *Server) *exec.Cmd {
 		"--max-connections=200",
 	)
 	if !s.durable {
-		// 2: a commit goes to the kernel, so that it survives the process.
-		cmd.Args = append(cmd.Args, "--innodb-flush-log-at-trx-commit=2", "--innodb-doublewrite=0", m.logSize)
+		cmd.Args = append(cmd.Args, m.fastArgs()...)
 	}
 	if s.tls {
 		cmd.Args = append(cmd.Args, "--ssl-cert="+s.CertFile(), "--ssl-key="+s.keyFile())

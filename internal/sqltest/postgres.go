@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"os/exec"
 	"os/user"
@@ -37,7 +38,7 @@ func findPostgres() (engine, error) {
 		}
 	}
 	if p.bin == "" {
-		return nil, fmt.Errorf("%w: PostgreSQL (initdb in the folder LOCKKEEPER_POSTGRES_BIN or in PATH)", ErrNotInstalled)
+		return nil, fmt.Errorf("%w: PostgreSQL (initdb in the folder LOCKKEEPER_POSTGRES_BIN or in PATH), which make deps installs", ErrNotInstalled)
 	}
 	if os.Getuid() != 0 {
 		return p, nil
@@ -89,29 +90,28 @@ func (p *postgres) run(ctx context.Context, program string, args ...string) *exe
 	return cmd
 }
 
-// give makes the server the owner of a file.
-func (p *postgres) give(path string) error {
+// giveFolder makes the server the owner of a folder and all in it.
+func (p *postgres) giveFolder(folder string) error {
 	if p.as == nil {
 		return nil
 	}
-	return os.Chown(path, int(p.as.Uid), int(p.as.Gid))
+	return filepath.WalkDir(folder, func(path string, _ fs.DirEntry, err error) error {
+		return errors.Join(err, os.Lchown(path, int(p.as.Uid), int(p.as.Gid)))
+	})
 }
 
 func (p *postgres) prepare(ctx context.Context, s *Server) error {
-	if err := p.give(s.folder.path); err != nil {
+	if err := p.giveFolder(s.folder.path); err != nil {
 		return err
-	}
-	if s.tls {
-		if err := errors.Join(p.give(s.CertFile()), p.give(s.keyFile())); err != nil {
-			return err
-		}
 	}
 	// With --no-sync the files may not be on the disk yet. That matters only if the power fails.
 	initdb := p.run(ctx, "initdb", "--pgdata", s.data(), "--username", admin, "--auth", "trust",
 		"--encoding", "UTF8", "--locale", "C", "--no-sync", "--no-instructions")
-	initdb.Dir = s.folder.path
-	if out, err := initdb.CombinedOutput(); err != nil {
-		return fmt.Errorf("initdb: %w: %s", err, out)
+	if err := s.initData(initdb); err != nil {
+		return err
+	}
+	if err := errors.Join(os.Chmod(s.data(), 0o700), p.giveFolder(s.data())); err != nil {
+		return err
 	}
 	hba := filepath.Join(s.data(), "pg_hba.conf")
 	text, err := os.ReadFile(hba)
@@ -132,7 +132,8 @@ func (p *postgres) command(s *Server) *exec.Cmd {
 		"log_timezone=UTC",
 	}
 	if !s.durable {
-		settings = append(settings, "fsync=off", "full_page_writes=off")
+		// With the minimal level, CREATE DATABASE does not write the whole database to the log.
+		settings = append(settings, "fsync=off", "full_page_writes=off", "wal_level=minimal", "max_wal_senders=0", "wal_init_zero=off")
 	}
 	if s.tls {
 		settings = append(settings, "ssl=on", "ssl_cert_file="+s.CertFile(), "ssl_key_file="+s.keyFile())

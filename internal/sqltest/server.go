@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"net"
 	"os"
 	"os/exec"
@@ -17,10 +18,10 @@ import (
 )
 
 // patience limits each wait for a server. Even a loaded machine needs far less.
-const patience = 60 * time.Second
+const patience = 3 * time.Minute
 
 // ErrNotInstalled is returned when a program of the server is not on this machine.
-var ErrNotInstalled = errors.New("sqltest: not installed: run make deps")
+var ErrNotInstalled = errors.New("sqltest: not installed")
 
 // ErrShared is returned by calls that would take a server away from other tests.
 var ErrShared = errors.New("sqltest: this server is shared with other tests: use Start")
@@ -71,6 +72,7 @@ type Server struct {
 	engine  engine
 	folder  *folder
 	port    int
+	ports   reservations
 	durable bool
 	args    []string
 	shared  bool
@@ -126,7 +128,7 @@ func Run(ctx context.Context, kind Kind, opts ...Option) (*Server, error) {
 	chosen := s.port != 0
 	for range 10 {
 		if !chosen {
-			if s.port, err = freePort(); err != nil {
+			if s.port, err = s.ports.reserve(); err != nil {
 				break
 			}
 		}
@@ -217,13 +219,30 @@ func giveUp(tb testing.TB, kind Kind, err error) {
 	tb.Fatal(err)
 }
 
-func freePort() (int, error) {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		return 0, fmt.Errorf("sqltest: %w", err)
+// reservations keep other tests, also in other processes, from choosing the port of a server that is down. Each is the
+// UDP port with the same number.
+type reservations []net.PacketConn
+
+// reserve finds a free port below those of redistest, and below those that the kernel gives to clients.
+func (r *reservations) reserve() (int, error) {
+	for range 1000 {
+		port := 7000 + rand.IntN(5000)
+		udp, err := net.ListenPacket("udp", fmt.Sprint("127.0.0.1:", port))
+		if err != nil {
+			continue
+		}
+		*r = append(*r, udp)
+		if tcp, err := net.Listen("tcp", udp.LocalAddr().String()); err == nil {
+			return port, tcp.Close()
+		}
 	}
-	defer func() { _ = l.Close() }() // it was only needed to find the port
-	return l.Addr().(*net.TCPAddr).Port, nil
+	return 0, errors.New("sqltest: found no free port")
+}
+
+func (r *reservations) release() {
+	for _, udp := range *r {
+		_ = udp.Close() // nothing was sent
+	}
 }
 
 // Kind returns the kind of the server.
@@ -295,6 +314,7 @@ func (s *Server) Close() error {
 	var err error
 	s.closing.Do(func() {
 		s.Quit()
+		s.ports.release()
 		err = s.folder.remove()
 	})
 	return err

@@ -36,10 +36,12 @@ func TestMain(m *testing.M) {
 }
 
 func each(t *testing.T, f func(t *testing.T, kind Kind)) {
+	if testing.Short() {
+		t.Skip("make test-all checks how servers start and end")
+	}
 	for _, kind := range []Kind{Postgres, MariaDB, MySQL} {
 		t.Run(kind.String(), func(t *testing.T) {
 			t.Parallel()
-			skipIfShort(t, kind)
 			f(t, kind)
 		})
 	}
@@ -206,12 +208,12 @@ func TestCloseLeavesNothing(t *testing.T) {
 			if err != nil {
 				giveUp(t, kind, err)
 			}
-			segment := segment(s)
+			segment, pid := segment(s), s.process.Pid
 			before(s)
 			if err := errors.Join(s.Close(), s.Close()); err != nil {
 				t.Error(err)
 			}
-			if !gone(s.folder.path)() || s.accepts() {
+			if !gone(s.folder.path)() || alive(pid) {
 				t.Errorf("%s: left behind", name)
 			}
 			if kind == Postgres && segment == "" || segment != "" && hasSegment(segment) {
@@ -305,6 +307,24 @@ func TestGalera(t *testing.T) {
 		// With wsrep_sync_wait a statement waits for earlier commits at any node. This one fails unless
 		// every earlier node has added its row.
 		mustExec(t, s, "", fmt.Sprintf("SET wsrep_sync_wait = 7; INSERT INTO t1.t VALUES (CASE WHEN (SELECT count(*) FROM t1.t) = %d THEN %[1]d END)", i))
+	}
+}
+
+// TestTemplate: a command runs once, and again only if it has changed or the cache is unusable.
+func TestTemplate(t *testing.T) {
+	if _, err := exec.LookPath("sh"); err != nil {
+		giveUp(t, 0, errors.Join(ErrNotInstalled, err))
+	}
+	cache := t.TempDir()
+	for i, tt := range []struct{ cache, arg, madeBy string }{{cache, "a", "0"}, {cache, "a", "0"}, {cache, "b", "2"}, {"", "a", "3"}} {
+		t.Setenv("HOME", tt.cache)
+		t.Setenv("XDG_CACHE_HOME", tt.cache)
+		t.Setenv("RUN", strconv.Itoa(i))
+		s := &Server{folder: &folder{path: t.TempDir()}}
+		err := s.initData(exec.Command("sh", "-c", `mkdir -p "$0/$RUN"`, s.data(), tt.arg))
+		if made, _ := os.ReadDir(s.data()); err != nil || len(made) != 1 || made[0].Name() != tt.madeBy {
+			t.Errorf("run %d has the data of %v, want those of run %s: %v", i, made, tt.madeBy, err)
+		}
 	}
 }
 
