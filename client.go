@@ -6,8 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"os"
-	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -102,11 +100,7 @@ func (cfg Config) withDefaults() (Config, error) {
 		cfg.TTL = DefaultTTL
 	}
 	if cfg.Label == "" {
-		host, err := os.Hostname()
-		if err != nil {
-			host = "unknown-host"
-		}
-		cfg.Label = host + "/" + strconv.Itoa(os.Getpid())
+		cfg.Label = script.DefaultLabel()
 	}
 	if cfg.Logger == nil {
 		cfg.Logger = slog.New(slog.DiscardHandler)
@@ -129,7 +123,7 @@ func (cfg Config) withDefaults() (Config, error) {
 	if err := checkLabel(cfg.Label); err != nil {
 		return cfg, err
 	}
-	if cfg.Margin < 0 || cfg.Margin >= cfg.TTL/3 {
+	if cfg.Margin < 0 || !core.MarginFits(cfg.Margin, cfg.TTL) {
 		return cfg, invalidf("margin %s: it must be at least 0 and below a third of the TTL (%s)", cfg.Margin, cfg.TTL)
 	}
 	return cfg, checkPause(cfg.FailoverPause, cfg.TTL)
@@ -146,8 +140,8 @@ func checkTTL(ttl time.Duration) error {
 }
 
 func checkLabel(label string) error {
-	if len(label) > 256 {
-		return invalidf("label of %d bytes: at most 256", len(label))
+	if len(label) > core.MaxLabelBytes {
+		return invalidf("label of %d bytes: at most %d", len(label), core.MaxLabelBytes)
 	}
 	if strings.ContainsFunc(label, unicode.IsControl) {
 		return invalidf("label %q: it is printed, and can't have control characters", label)
@@ -157,10 +151,10 @@ func checkLabel(label string) error {
 
 // margin returns the margin to use with a TTL.
 func (cfg *Config) margin(ttl time.Duration) time.Duration {
-	if cfg.Margin > 0 && cfg.Margin < ttl/3 {
+	if cfg.Margin > 0 && core.MarginFits(cfg.Margin, ttl) {
 		return cfg.Margin
 	}
-	return max(ttl/10, 2*time.Millisecond)
+	return core.DefaultMargin(ttl)
 }
 
 // A Client holds locks on one Redis server or cluster. It is safe for concurrent use, and a process

@@ -162,7 +162,7 @@ func (c *Client) pages(ctx context.Context, match string) iter.Seq2[[]string, er
 				yield(nil, unavailable("list", match, err))
 				return
 			}
-			if isDerived(key) || strings.HasSuffix(key, pauseSuffix) || !seen.add(key) {
+			if core.IsDerived(key) || strings.HasSuffix(key, pauseSuffix) || !seen.add(key) {
 				continue
 			}
 			if page = append(page, key); len(page) == 100 {
@@ -176,11 +176,6 @@ func (c *Client) pages(ctx context.Context, match string) iter.Seq2[[]string, er
 			yield(page, nil)
 		}
 	}
-}
-
-// isDerived reports whether a key is the fence counter, the line or the places of a lock.
-func isDerived(key string) bool {
-	return strings.HasSuffix(key, fenceSuffix) || strings.HasSuffix(key, lineSuffix) || strings.HasSuffix(key, placeSuffix)
 }
 
 // Break takes a lock away from its holder, if the hold still has this fence: an operator
@@ -344,7 +339,7 @@ func (c *Client) queues(ctx context.Context, locks []string, most int) ([]Queue,
 	}
 	keys := make([]string, 0, 3*len(locks))
 	for _, key := range locks {
-		all := derive(key)
+		all := core.LockKeys(key)
 		keys = append(keys, all[0], all[2], all[3])
 	}
 	reply, err := c.run(ctx, lineScript, c.boundOf(ctx), keys, []string{strconv.Itoa(most)})

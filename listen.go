@@ -147,7 +147,7 @@ func cutOwner(s string) (owner, rest string, ok bool) {
 // lockOfKey describes a lock by its key alone.
 func (c *Client) lockOfKey(key string) *Lock {
 	l := &Lock{c: c, name: key, kind: core.Kind{Terms: core.Terms{TTL: c.cfg.TTL}}}
-	l.keys = derive(key)
+	l.keys = core.LockKeys(key)
 	return l
 }
 

@@ -109,14 +109,6 @@ func (c *Client) Mutex(name string, opts ...Option) *Lock {
 	return l
 }
 
-// Suffixes of the keys that derive from a lock's key. They are reserved, so that
-// no lock's key can be another's counter.
-const (
-	fenceSuffix = ":lk-fence"
-	lineSuffix  = ":lk-line"
-	placeSuffix = ":lk-places"
-)
-
 // keysOf returns the keys of a name, all in one cluster slot: the lock, its fence
 // counter, its line, and the places there.
 func keysOf(prefix, name string) (keys [4]string, err error) {
@@ -126,30 +118,20 @@ func keysOf(prefix, name string) (keys [4]string, err error) {
 		return keys, invalidf("empty name")
 	case len(key) > maxNameBytes:
 		return keys, invalidf("name of %d bytes with its prefix: at most %d", len(key), maxNameBytes)
-	case isDerived(key):
-		return keys, invalidf("name %q: names that end in %s, %s or %s are reserved", name, fenceSuffix, lineSuffix, placeSuffix)
+	case core.IsDerived(key):
+		return keys, invalidf("name %q: names that end in %s, %s or %s are reserved", name, core.FenceSuffix, core.LineSuffix, core.PlacesSuffix)
 	case strings.ContainsAny(key, "{}") && core.HashTag(key) == "":
 		return keys, invalidf("name %q: braces must form a hash tag, as in \"{user:7}:cart\"", name)
 	case isTag(key):
 		return keys, invalidf("name %q: a key that is a hash tag and nothing else would share its line with the key %q", name, key[1:len(key)-1])
 	}
-	return derive(key), nil
+	return core.LockKeys(key), nil
 }
 
 // isTag reports whether the key is a hash tag and nothing else. Its derived keys would be those of the
 // name between the braces. A prefix without braces rules that out.
 func isTag(key string) bool {
 	return key[0] == '{' && strings.IndexByte(key, '}') == len(key)-1
-}
-
-// derive returns a lock's key and the keys that derive from it, all in one slot. A key without a hash
-// tag becomes the tag of the others. With a tag, a suffix does not change the slot.
-func derive(key string) [4]string {
-	tag := key
-	if core.HashTag(key) == "" {
-		tag = "{" + key + "}"
-	}
-	return [4]string{key, tag + fenceSuffix, tag + lineSuffix, tag + placeSuffix}
 }
 
 // Try takes the lock if it is free, in one round trip, and does not wait. If the lock is held, the

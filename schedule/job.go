@@ -14,6 +14,7 @@ import (
 	"unicode"
 
 	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/internal/core"
 )
 
 // CatchUp says what happens to missed ticks: no process lived or could reach Redis, the job was still
@@ -204,9 +205,6 @@ type When interface {
 	String() string
 }
 
-// leastEvery is the shortest interval of Every.
-const leastEvery = 100 * time.Millisecond
-
 type every time.Duration
 
 // Every runs a job at all multiples of d since 1970-01-01 00:00:00 UTC, no matter when its processes
@@ -227,8 +225,8 @@ func (e every) String() string { return "every " + time.Duration(e).String() }
 func (e every) check() error {
 	d := time.Duration(e)
 	switch {
-	case d < leastEvery:
-		return fmt.Errorf("every %s: it must be at least %s", d, leastEvery)
+	case d < core.MinEvery:
+		return fmt.Errorf("every %s: it must be at least %s", d, core.MinEvery)
 	case d%time.Millisecond != 0:
 		return fmt.Errorf("every %s: ticks are in whole milliseconds", d)
 	}

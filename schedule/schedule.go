@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"os"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -14,6 +13,7 @@ import (
 	"unicode"
 
 	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/internal/core"
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
@@ -44,11 +44,10 @@ type Config struct {
 
 func (c Config) withDefaults() Config {
 	if c.Label == "" {
-		host, _ := os.Hostname() // "" is no reason to fail
-		c.Label = fmt.Sprintf("%s/%d", host, os.Getpid())
+		c.Label = script.DefaultLabel()
 	}
 	if c.Runs == 0 {
-		c.Runs = 100
+		c.Runs = core.DefaultRuns
 	}
 	if c.Now == nil {
 		c.Now = time.Now
@@ -64,8 +63,8 @@ const MaxRuns = 10_000
 
 func (c *Config) check() error {
 	errs := []error{checkName("schedule: name", c.Name, "{}/")}
-	if len(c.Label) > 256 || strings.ContainsFunc(c.Label, unicode.IsControl) {
-		errs = append(errs, fmt.Errorf("schedule: label %q: at most 256 bytes, without control characters", c.Label))
+	if len(c.Label) > core.MaxLabelBytes || strings.ContainsFunc(c.Label, unicode.IsControl) {
+		errs = append(errs, fmt.Errorf("schedule: label %q: at most %d bytes, without control characters", c.Label, core.MaxLabelBytes))
 	}
 	if c.Runs < 1 || c.Runs > MaxRuns {
 		errs = append(errs, fmt.Errorf("schedule: %d runs in the history: 1 to %d", c.Runs, MaxRuns))

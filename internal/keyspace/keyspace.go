@@ -3,6 +3,8 @@ package keyspace
 import (
 	"regexp"
 	"strings"
+
+	"github.com/lockkeeper/lockkeeper/internal/core"
 )
 
 // besides are the names of all keys that are not locks, without their prefix, and the type of
@@ -11,9 +13,9 @@ var besides = []struct {
 	name *regexp.Regexp
 	kind string
 }{
-	{regexp.MustCompile(`:lk-fence$`), "string"},
-	{regexp.MustCompile(`:lk-line$`), "zset"},
-	{regexp.MustCompile(`:lk-places$`), "hash"},
+	{regexp.MustCompile(core.FenceSuffix + "$"), "string"},
+	{regexp.MustCompile(core.LineSuffix + "$"), "zset"},
+	{regexp.MustCompile(core.PlacesSuffix + "$"), "hash"},
 	{regexp.MustCompile(`:lk-(server|witness)$`), "string"},
 	{regexp.MustCompile(`actions\}?:lk-actions$`), "zset"},
 	{regexp.MustCompile(`^flush:\{[^{}]+\}:(dirty|waiting|held:.*)$`), "zset"},

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/internal/core"
 	"github.com/lockkeeper/lockkeeper/internal/keyspace"
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
@@ -59,13 +60,13 @@ func readIndex(ctx context.Context, locks *lockkeeper.Client) (*index, error) {
 }
 
 func (x *index) add(prefix, key string) {
-	if name, ok := strings.CutSuffix(key, ":lk-line"); ok {
+	if name, ok := strings.CutSuffix(key, core.LineSuffix); ok {
 		if name, ok = lockOf(prefix, name); ok && len(x.waiting) < maxNamed {
 			x.waiting = append(x.waiting, name)
 		}
 		return
 	}
-	if name, ok := strings.CutSuffix(key, ":lk-fence"); ok {
+	if name, ok := strings.CutSuffix(key, core.FenceSuffix); ok {
 		// Without a prefix, any key could be a lock. A lock that was held in the last hour has a
 		// fence key.
 		if name, ok = lockOf(prefix, name); ok && prefix == "" && len(x.locks) < maxNamed {

@@ -7,6 +7,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/lockkeeper/lockkeeper/internal/core"
 )
 
 // A Finder notices that the server has gone, from the requests of a Redis client, and makes the
@@ -154,5 +156,7 @@ func (f *Finder) find() <-chan struct{} {
 }
 
 // InTime reports whether a client keeps its leases if it finds the new primary within this time. The
-// last renewal may have been a third of the TTL ago, and a tenth is the usual margin.
-func InTime(finds, ttl time.Duration) bool { return finds <= ttl-ttl/3-ttl/10 }
+// last renewal may have been a whole interval ago.
+func InTime(finds, ttl time.Duration) bool {
+	return finds <= ttl-core.RenewInterval(ttl)-core.DefaultMargin(ttl)
+}

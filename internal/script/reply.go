@@ -2,6 +2,7 @@ package script
 
 import (
 	"embed"
+	"os"
 	"regexp"
 	"strconv"
 	"strings"
@@ -66,6 +67,15 @@ type Value struct {
 	Fence int64
 	Since int64 // in us, by the server's clock
 	Label string
+}
+
+// DefaultLabel returns the label of a process that has chosen none: host/pid.
+func DefaultLabel() string {
+	host, err := os.Hostname()
+	if err != nil {
+		host = "unknown-host"
+	}
+	return host + "/" + strconv.Itoa(os.Getpid())
 }
 
 // ParseValue reads the value of a lock. It returns false for the value of another program.

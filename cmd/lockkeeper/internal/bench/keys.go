@@ -3,9 +3,9 @@ package bench
 import (
 	"context"
 	"fmt"
-	"strings"
 
 	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/internal/core"
 )
 
 // Scripts for the keys of locks, see docs/PROTOCOL.md. A release deletes the lock's own key, but the fence
@@ -88,9 +88,6 @@ func (b *bench) onKeys(ctx context.Context, conn lockkeeper.Conn, script string,
 
 // keysOf returns all keys that a lock can have: its own, the fence counter, and two for its line.
 func keysOf(key string) []string {
-	base := key
-	if _, rest, found := strings.Cut(key, "{"); !found || strings.IndexByte(rest, '}') <= 0 {
-		base = "{" + key + "}"
-	}
-	return []string{key, base + ":lk-fence", base + ":lk-line", base + ":lk-places"}
+	keys := core.LockKeys(key)
+	return keys[:]
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/internal/core"
 	"github.com/lockkeeper/lockkeeper/schedule"
 )
 
@@ -19,7 +20,7 @@ func (r *reader) when(c *Command, n *node, o map[string]entry) {
 		return
 	}
 	if !isCron {
-		if d := r.duration(e, leastTime); d > 0 {
+		if d := r.duration(e, core.MinEvery); d > 0 {
 			c.When = schedule.Every(d)
 		}
 		return

@@ -9,19 +9,20 @@ import (
 	_ "time/tzdata" // a container may have no time zones
 
 	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/internal/core"
 	"github.com/lockkeeper/lockkeeper/schedule"
 )
 
 // Defaults and limits of the file of a schedule.
 const (
-	DefaultHistory = 100
+	DefaultHistory = core.DefaultRuns
 	DefaultGrace   = 10 * time.Second
 
 	DefaultRetryPause = time.Minute
 	maxRetries        = 100
 
-	leastRunTTL = time.Second            // it takes time to end a command
-	leastTime   = 100 * time.Millisecond // between two ticks, and of what is counted for a run
+	MinCommandTTL = time.Second            // it takes time to end a command
+	leastTime     = 100 * time.Millisecond // of what is counted for a run
 )
 
 // A Schedule is the content of a schedule's file.
@@ -105,7 +106,7 @@ func (r *reader) schedule(s *Schedule, root *node) {
 				}
 			}
 		case "ttl":
-			s.TTL = r.duration(e, leastRunTTL)
+			s.TTL = r.duration(e, MinCommandTTL)
 		case "history":
 			s.History = r.integer(e, 1, schedule.MaxRuns)
 		case "jobs":

@@ -5,6 +5,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/lockkeeper/lockkeeper/internal/core"
 )
 
 func checkClock(f *Facts) []Finding {
@@ -29,7 +31,7 @@ func checkClock(f *Facts) []Finding {
 	}
 	for _, r := range f.Replicas {
 		to := r.Clock.against(c)
-		if !to.Known || to.sure().Abs() <= f.TTL/10 {
+		if !to.Known || to.sure().Abs() <= core.DefaultMargin(f.TTL) {
 			continue
 		}
 		why := "after a failover to it, locks expire early, while their holders still work"
@@ -64,9 +66,9 @@ func checkLatency(f *Facts) []Finding {
 		fix, commands = "give locks a longer TTL, or move closer to Redis: the network takes most of the time", nil
 	}
 	switch {
-	case l.Median >= f.TTL/4:
+	case l.Median >= core.RenewTimeout(f.TTL):
 		return bad(Serious, what, "no renewal is answered in time: every lock is lost", fix, commands...)
-	case l.Median >= f.TTL/20 || l.Most >= f.TTL/4:
+	case l.Median >= f.TTL/20 || l.Most >= core.RenewTimeout(f.TTL):
 		return bad(Warning, what, "a renewal fails if its answer takes longer than a quarter of the TTL; after a few failures, the lock is lost", fix, commands...)
 	}
 	return fine("%s", what)
@@ -79,7 +81,7 @@ const longStall = 100 * time.Millisecond
 func checkStalls(f *Facts) []Finding {
 	const why = "meanwhile, Redis answers no other client, and no lock is renewed"
 	level := func(took time.Duration) Level {
-		if took >= f.TTL/4 {
+		if took >= core.RenewTimeout(f.TTL) {
 			return Warning
 		}
 		return Note
@@ -118,9 +120,9 @@ func checkConnections(f *Facts) []Finding {
 			"CLIENT LIST", fmt.Sprint("CONFIG SET maxclients ", most*2))...)
 	}
 	idle, hasTimeout := f.setting("timeout")
-	if hasTimeout && idle > 0 && time.Duration(idle)*time.Second <= f.TTL/3 {
+	if hasTimeout && idle > 0 && time.Duration(idle)*time.Second <= core.RenewInterval(f.TTL) {
 		findings = append(findings, bad(Warning, fmt.Sprintf("Redis closes a connection after %d s without a request (timeout)", idle),
-			fmt.Sprintf("a lock is renewed every %s, and needs a new connection each time", short(f.TTL/3)), "", "CONFIG SET timeout 0")...)
+			fmt.Sprintf("a lock is renewed every %s, and needs a new connection each time", short(core.RenewInterval(f.TTL))), "", "CONFIG SET timeout 0")...)
 	}
 	if f.Advice != "" {
 		findings = append(findings, bad(Warning, "the client waits too long for a server that has become silent", "it finds the next server only after its locks have expired", f.Advice)...)

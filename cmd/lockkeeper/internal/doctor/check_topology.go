@@ -15,6 +15,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/adapters/goredisconn"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
+	"github.com/lockkeeper/lockkeeper/internal/core"
 )
 
 // A SentinelView is the answer of one Sentinel about the primary.
@@ -146,7 +147,7 @@ func failoverTakes(notices float64, timeout time.Duration) time.Duration {
 
 // renewalTime returns how long a renewal can take before lockkeeper run gives up the lock. The previous
 // renewal was a third of the TTL earlier, and the last third is for ending the command.
-func (f *Facts) renewalTime() time.Duration { return f.TTL / 3 }
+func (f *Facts) renewalTime() time.Duration { return core.RenewInterval(f.TTL) }
 
 // isSlow reports whether leases can end before a failover is over.
 func (f *Facts) isSlow(notices float64, timeout time.Duration) bool {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/flush"
+	"github.com/lockkeeper/lockkeeper/internal/core"
 	"github.com/lockkeeper/lockkeeper/internal/keyspace"
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
@@ -126,7 +127,7 @@ func (w *walk) judge(key, kind, value string, ttl int64) {
 		if kind != want && (kind != "other" || want == "string") {
 			w.found.WrongType.add(key)
 		}
-		if strings.HasSuffix(key, ":lk-fence") {
+		if strings.HasSuffix(key, core.FenceSuffix) {
 			w.found.Counters.add(key)
 			w.fence(value)
 		}

@@ -9,14 +9,12 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/child"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
+	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/config"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/metrics"
 )
 
-// The shortest times that flags accept.
-const (
-	shortestRun  = time.Second // the TTL: it takes time to end a command
-	shortestWait = 100 * time.Millisecond
-)
+// shortestWait is the shortest wait that flags accept.
+const shortestWait = 100 * time.Millisecond
 
 // lockedFlags are the flags of run.
 type lockedFlags struct {
@@ -136,8 +134,8 @@ func (f *lockedFlags) check() error {
 	switch {
 	case f.wait > 0 && f.wait < shortestWait:
 		return cli.Usagef("--wait %s: 0, or at least %s, so that Redis has the time to answer", f.wait, shortestWait)
-	case f.ttl < shortestRun:
-		return cli.Usagef("--ttl %s: at least %s, since it takes time to end a command", f.ttl, shortestRun)
+	case f.ttl < config.MinCommandTTL:
+		return cli.Usagef("--ttl %s: at least %s, since it takes time to end a command", f.ttl, config.MinCommandTTL)
 	case f.onLost != onLostTerminate && f.onLost != onLostIgnore:
 		return cli.Usagef("--on-lost %q: %s or %s", f.onLost, onLostTerminate, onLostIgnore)
 	case f.onLost == onLostTerminate && f.grace > f.ttl/gracePart:

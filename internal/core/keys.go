@@ -1,0 +1,54 @@
+package core
+
+import "strings"
+
+// Suffixes of the keys that derive from a lock's key. They are reserved, so that
+// no lock's key can be another's counter.
+const (
+	FenceSuffix  = ":lk-fence"
+	LineSuffix   = ":lk-line"
+	PlacesSuffix = ":lk-places"
+)
+
+// LockKeys returns a lock's key and the keys that derive from it, all in one slot. A key without a hash
+// tag becomes the tag of the others. With a tag, a suffix does not change the slot.
+func LockKeys(key string) [4]string {
+	tag := key
+	if HashTag(key) == "" {
+		tag = "{" + key + "}"
+	}
+	return [4]string{key, tag + FenceSuffix, tag + LineSuffix, tag + PlacesSuffix}
+}
+
+// IsDerived reports whether a key is the fence counter, the line or the places of a lock.
+func IsDerived(key string) bool {
+	return strings.HasSuffix(key, FenceSuffix) || strings.HasSuffix(key, LineSuffix) || strings.HasSuffix(key, PlacesSuffix)
+}
+
+// HashTag returns the part of a key that decides its slot in a Redis Cluster: the text between the
+// first { and the first } after it. "" means that the whole key does.
+func HashTag(key string) string {
+	_, rest, _ := strings.Cut(key, "{")
+	tag, _, closed := strings.Cut(rest, "}")
+	if !closed {
+		return ""
+	}
+	return tag
+}
+
+// Slot returns the hash slot of a key in a Redis Cluster, where the keys of one request
+// must have the same: the CRC16 (XMODEM) of the key or its hash tag, modulo 16384.
+func Slot(key string) uint16 {
+	if tag := HashTag(key); tag != "" {
+		key = tag
+	}
+	var crc uint16
+	for i := range len(key) {
+		crc ^= uint16(key[i]) << 8
+		for range 8 {
+			carry := crc >> 15
+			crc = crc<<1 ^ carry*0x1021
+		}
+	}
+	return crc % 16384
+}

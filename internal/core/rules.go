@@ -1,0 +1,22 @@
+package core
+
+import "time"
+
+// Defaults and limits that several packages need, and that are not part of the public API.
+const (
+	MaxLabelBytes = 256                    // of the label of a process
+	DefaultRuns   = 100                    // in the history of a job
+	MinEvery      = 100 * time.Millisecond // between two ticks of a job
+)
+
+// RenewInterval returns the longest time from a grant or a renewal to the next renewal.
+func RenewInterval(ttl time.Duration) time.Duration { return ttl / 3 }
+
+// RenewTimeout returns the longest wait for the answer to a renewal.
+func RenewTimeout(ttl time.Duration) time.Duration { return ttl / 4 }
+
+// DefaultMargin returns the margin of a lease whose client has chosen none.
+func DefaultMargin(ttl time.Duration) time.Duration { return max(ttl/10, 2*time.Millisecond) }
+
+// MarginFits reports whether a margin leaves a renewal more than one interval in which to succeed.
+func MarginFits(margin, ttl time.Duration) bool { return margin < RenewInterval(ttl) }
