@@ -277,7 +277,7 @@ func (q *question) send(ctx context.Context, waits bool) response {
 			args[5], n = strconv.FormatInt(q.Since, 10), 6
 		}
 	}
-	reply, err := l.c.acquires.run(ctx, q.Bound, l.c.grants.keys(&l.keys), args[:n])
+	reply, err := l.scripts.acquire.run(ctx, q.Bound, l.scriptKeys(), args[:n])
 	return response{reply, err}
 }
 

@@ -167,7 +167,6 @@ type Client struct {
 	clock   *clock
 	dialect script.Dialect
 	layout  layout
-	grants  grants
 	id      string // each owner begins with it, and the name of the client's channel ends with it
 
 	// server is the server's time in microseconds at the origin of our clock, or up to a round trip
@@ -179,7 +178,8 @@ type Client struct {
 	flights sync.WaitGroup // goroutines of this client
 	ended   chan struct{}  // closed when everything has ended
 
-	acquires, releases gatherer
+	mutexScripts lockScripts
+	pauseKeys    pauseKeys
 
 	late atomic.Uint64 // wake-ups of the keeper that were late
 
@@ -227,7 +227,7 @@ func New(conn Conn, cfg Config) (*Client, error) {
 		undos:  make(map[string]*undoing),
 		giving: make(map[string]struct{}),
 	}
-	c.gatherRequests()
+	c.prepareScripts()
 	return c, nil
 }
 

@@ -95,7 +95,7 @@ func (e *Election) Observe(ctx context.Context) iter.Seq2[Holder, error] {
 				}
 			}
 			c := e.lock.c
-			if c.sleep(ctx, c.clock.now().Add(observeEvery)) != nil {
+			if c.clock.sleep(ctx, c.clock.now().Add(observeEvery)) != nil {
 				return
 			}
 		}

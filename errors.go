@@ -1,6 +1,7 @@
 package lockkeeper
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"strconv"
@@ -178,3 +179,51 @@ func (f Fence) Valid() bool { return f != 0 }
 
 // String returns the decimal digits.
 func (f Fence) String() string { return strconv.FormatUint(uint64(f), 10) }
+
+func unexpected(reply any) error {
+	return fmt.Errorf("unexpected reply %v (%T)", reply, reply)
+}
+
+// ended returns why a context ended: its error, and the cause if that is another one.
+func ended(ctx context.Context) error {
+	err, cause := ctx.Err(), context.Cause(ctx)
+	if err == nil && cause != nil { // it ended in between
+		err = ctx.Err()
+	}
+	if err == nil || errors.Is(cause, err) {
+		return cause
+	}
+	return fmt.Errorf("%w: %w", err, cause)
+}
+
+// A notStartedError means that a context had ended before anything was sent. It says nothing about Redis.
+type notStartedError struct{ err error }
+
+func (e *notStartedError) Error() string { return e.err.Error() + ", before anything was sent" }
+func (e *notStartedError) Unwrap() error { return e.err }
+
+// notStarted returns an error if the context has ended, so that nothing needs to be sent.
+func notStarted(ctx context.Context) error {
+	if err := ended(ctx); err != nil {
+		return &notStartedError{err}
+	}
+	return nil
+}
+
+// unavailable adds the operation and the name to an error. It returns nil for nil.
+func unavailable(op, name string, err error) error {
+	var unsent *notStartedError
+	switch {
+	case err == nil, errors.Is(err, ErrClosed):
+		return err
+	case errors.As(err, &unsent):
+		return fmt.Errorf("lockkeeper: %s %q: %w", op, name, err)
+	}
+	return &UnavailableError{Op: op, Name: name, Err: err}
+}
+
+// noEffect reports whether err proves that the script wrote nothing.
+func noEffect(err error) bool {
+	var reply *ReplyError
+	return errors.As(err, &reply) && core.NoEffect(reply.Code, reply.Message)
+}

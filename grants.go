@@ -1,6 +1,7 @@
 package lockkeeper
 
 import (
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -10,16 +11,11 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
-// grants has the scripts that can give a lock to a client, and the data that they need for a
-// Config.FailoverPause.
-type grants struct {
-	*grantScripts
-
-	pause     time.Duration // 0: none, and the rest is not used
-	prefix    string
-	oneServer bool
-	mu        sync.Mutex
-	byslot    map[uint16]string // the key of lua/pause.lua in each slot
+// lockScripts are the scripts of one kind of lock. Each Lock points to its own, so the code that
+// acquires and releases needs to know no kinds.
+type lockScripts struct {
+	acquire, release gatherer
+	raise, breaks    *script.Script
 }
 
 // grantScripts are the scripts that write locks and fence counters. Their text contains the settings,
@@ -46,39 +42,83 @@ func loadGrantScripts(fenceTTL, pause time.Duration) *grantScripts {
 	}
 }
 
-// pauseSuffix ends the keys of lua/pause.lua.
-const pauseSuffix = ":lk-server"
-
-func newGrants(cfg *Config, oneServer bool) grants {
+// prepareScripts sets up the scripts for the client's settings.
+func (c *Client) prepareScripts() {
+	conn, ok := c.conn.(OneServer)
+	oneServer := ok && conn.OneServer()
+	c.pauseKeys = pauseKeys{enabled: c.cfg.FailoverPause != 0, prefix: c.cfg.Prefix, oneServer: oneServer, bySlot: make(map[uint16]string)}
 	scripts := defaultScripts
-	if cfg.FenceTTL != DefaultFenceTTL || cfg.FailoverPause != 0 {
-		scripts = loadGrantScripts(cfg.FenceTTL, cfg.FailoverPause)
+	if c.cfg.FenceTTL != DefaultFenceTTL || c.cfg.FailoverPause != 0 {
+		scripts = loadGrantScripts(c.cfg.FenceTTL, c.cfg.FailoverPause)
 	}
-	return grants{
-		grantScripts: scripts,
-		pause:        cfg.FailoverPause, prefix: cfg.Prefix, oneServer: oneServer, byslot: make(map[uint16]string),
+	c.mutexScripts.raise, c.mutexScripts.breaks = scripts.raise, scripts.breaks
+	enabled := oneServer && c.cfg.FailoverPause == 0
+	c.mutexScripts.acquire = gatherer{
+		c: c, enabled: enabled, one: scripts.acquire, many: scripts.acquires,
+		isCommon: func(args []string) bool { return args[3] != "0" && len(args) < 6 },
+		fits:     func(a, b []string) bool { return slices.Equal(a[1:3], b[1:3]) && slices.Equal(a[4:], b[4:]) },
+		pack:     packAcquires,
+	}
+	c.mutexScripts.release = gatherer{
+		c: c, enabled: enabled, one: scripts.release, many: scripts.releases,
+		isCommon: func(args []string) bool { return len(args) == 2 && args[1] == "" },
+		fits:     func(_, _ []string) bool { return true },
+		pack:     packReleases,
 	}
 }
 
-// keys returns the keys of a lock as the scripts take them.
-func (g *grants) keys(of *[4]string) []string {
-	if g.pause == 0 {
-		return of[:]
+func packAcquires(requests []*gathered) []string {
+	first := requests[0].args // owner, TTL, label, not after, and a place for a caller that waits
+	args := append(make([]string, 0, 4+len(requests)), first[1], first[2], first[3], "")
+	if len(first) > 4 {
+		args[3] = first[4]
+	}
+	for _, r := range requests {
+		args[2] = min(args[2], r.args[3]) // the earliest: microseconds have 16 digits until the year 2286
+		args = append(args, r.args[0])
+	}
+	return args
+}
+
+func packReleases(requests []*gathered) []string {
+	args := make([]string, len(requests))
+	for i, r := range requests {
+		args[i] = r.args[0]
+	}
+	return args
+}
+
+// pauseSuffix ends the keys of lua/pause.lua.
+const pauseSuffix = ":lk-server"
+
+// pauseKeys finds the keys that lua/pause.lua needs for a Config.FailoverPause, one in each slot.
+type pauseKeys struct {
+	enabled   bool
+	prefix    string
+	oneServer bool
+	mu        sync.Mutex
+	bySlot    map[uint16]string
+}
+
+// appendTo returns the keys of a lock, followed by the pause's key if there is a pause.
+func (p *pauseKeys) appendTo(keys []string) []string {
+	if !p.enabled {
+		return keys
 	}
 	var slot uint16
-	if !g.oneServer {
-		slot = core.Slot(of[0])
+	if !p.oneServer {
+		slot = core.Slot(keys[0])
 	}
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	key := g.byslot[slot]
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	key := p.bySlot[slot]
 	for i := 0; key == ""; i++ {
-		if tag := g.prefix + strconv.Itoa(i); g.oneServer || core.Slot(tag) == slot {
+		if tag := p.prefix + strconv.Itoa(i); p.oneServer || core.Slot(tag) == slot {
 			key = "{" + tag + "}" + pauseSuffix
-			g.byslot[slot] = key
+			p.bySlot[slot] = key
 		}
 	}
-	return append(of[:len(of):len(of)], key)
+	return append(slices.Clip(keys), key)
 }
 
 // checkPause returns an error for an invalid FailoverPause.

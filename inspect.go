@@ -198,7 +198,7 @@ func (c *Client) Break(ctx context.Context, name string, fence Fence) error {
 	if err := notStarted(ctx); err != nil {
 		return unavailable("break", name, err)
 	}
-	reply, err := c.run(ctx, c.grants.breaks, c.boundOf(ctx), c.grants.keys(&keys), []string{fence.String()})
+	reply, err := c.run(ctx, c.mutexScripts.breaks, c.boundOf(ctx), c.pauseKeys.appendTo(keys[:]), []string{fence.String()})
 	if err != nil {
 		return unavailable("break", name, err)
 	}

@@ -262,3 +262,65 @@ func joinLoss(err, lost error) error {
 	}
 	return errors.Join(err, lost)
 }
+
+// endTaken ends the lease: before its release, the server said that the owner does not have the lock.
+func (l *Lease) endTaken() error {
+	c := l.lock.c
+	now := c.clock.now()
+	c.mu.Lock()
+	end := c.keeper.Taken(&l.hold.core.Lease)
+	c.mu.Unlock()
+	if end != core.Withdrawn { // released meanwhile
+		l.hold.lose(end, now)
+	}
+	return l.Err()
+}
+
+// maxRaise is the largest fence that RaiseFence accepts. The scripts' numbers are floats, exact up to
+// 2^53, and the counter must stay below that.
+const maxRaise = Fence(1 << 52)
+
+// RaiseFence gives the lease a fence above seen, in one round trip. Use it if a store has seen a larger
+// fence, because the counter on the server was lost or rolled back. Later holds get larger ones still.
+// If the lease does not have the lock any more, the error matches ErrLost. A seen above 2^52 is no
+// fence of Lockkeeper and is refused.
+func (l *Lease) RaiseFence(ctx context.Context, seen Fence) error {
+	if !seen.Valid() {
+		return invalidf("fence 0 is no fence")
+	}
+	if seen > maxRaise {
+		return invalidf("fence %s: no fence is above %s", seen, maxRaise)
+	}
+	if err := l.Err(); err != nil {
+		return err
+	}
+	const op = "raise the fence of"
+	if err := notStarted(ctx); err != nil {
+		return unavailable(op, l.lock.name, err)
+	}
+	c := l.lock.c
+	c.mu.Lock()
+	bound := l.hold.core.Lease.Bound(c.clock.now())
+	c.mu.Unlock()
+	keys := []string{l.lock.keys[0], l.lock.keys[1]}
+	reply, err := c.run(ctx, l.lock.scripts.raise, min(bound, c.deadlineOf(ctx)), keys, []string{l.hold.core.Owner, seen.String()})
+	if err != nil {
+		return unavailable(op, l.lock.name, err)
+	}
+	fence := number(reply)
+	switch {
+	case reply == int64(0):
+		return l.endTaken()
+	case fence <= 0 || Fence(fence) <= seen:
+		return unavailable(op, l.lock.name, unexpected(reply))
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if l.err != nil { // it was given back meanwhile
+		l.hold.core.Raise(uint64(fence), false)
+		return l.err
+	}
+	l.hold.core.Raise(uint64(fence), true)
+	l.fence.Store(l.hold.core.Fence())
+	return nil
+}

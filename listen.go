@@ -1,9 +1,7 @@
 package lockkeeper
 
 import (
-	"context"
 	"errors"
-	"fmt"
 	"strings"
 	"time"
 
@@ -51,7 +49,7 @@ func (c *Client) runListener() {
 		if errors.As(err, &refused) && core.Classify(refused.Code, refused.Message) == core.Refused {
 			pause = listenRefused
 		}
-		if c.sleep(c.ctx, c.clock.now().Add(pause)) != nil {
+		if c.clock.sleep(c.ctx, c.clock.now().Add(pause)) != nil {
 			return
 		}
 		pause = min(2*pause, listenMost)
@@ -142,23 +140,4 @@ func cutOwner(s string) (owner, rest string, ok bool) {
 	}
 	i += len(script.ValueMark) + 1
 	return s[:i], s[i:], true
-}
-
-// lockOfKey describes a lock by its key alone.
-func (c *Client) lockOfKey(key string) *Lock {
-	l := &Lock{c: c, name: key, kind: core.Kind{Terms: core.Terms{TTL: c.cfg.TTL}}}
-	l.keys = core.LockKeys(key)
-	return l
-}
-
-// ended returns why a context ended: its error, and the cause if that is another one.
-func ended(ctx context.Context) error {
-	err, cause := ctx.Err(), context.Cause(ctx)
-	if err == nil && cause != nil { // it ended in between
-		err = ctx.Err()
-	}
-	if err == nil || errors.Is(cause, err) {
-		return cause
-	}
-	return fmt.Errorf("%w: %w", err, cause)
 }

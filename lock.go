@@ -17,6 +17,7 @@ type Lock struct {
 	c       *Client
 	name    string
 	keys    [4]string // lock, fence counter, line, places
+	scripts *lockScripts
 	kind    core.Kind
 	ttl     string // kind.Terms.TTL in ms, as the scripts take it
 	label   string
@@ -92,10 +93,11 @@ func (l *Lock) fail(err error) {
 // ErrInvalid at the first use, before anything is sent.
 func (c *Client) Mutex(name string, opts ...Option) *Lock {
 	l := &Lock{
-		c:     c,
-		name:  name,
-		kind:  core.Kind{Terms: core.Terms{TTL: c.cfg.TTL, Margin: c.cfg.margin(c.cfg.TTL)}},
-		label: c.cfg.Label,
+		c:       c,
+		name:    name,
+		scripts: &c.mutexScripts,
+		kind:    core.Kind{Terms: core.Terms{TTL: c.cfg.TTL, Margin: c.cfg.margin(c.cfg.TTL)}},
+		label:   c.cfg.Label,
 	}
 	l.keys, l.err = keysOf(c.cfg.Prefix, name)
 	for _, o := range opts {
@@ -108,6 +110,14 @@ func (c *Client) Mutex(name string, opts ...Option) *Lock {
 	l.describePlaces()
 	return l
 }
+
+// lockOfKey describes a lock by its key alone.
+func (c *Client) lockOfKey(key string) *Lock {
+	return &Lock{c: c, name: key, keys: core.LockKeys(key), scripts: &c.mutexScripts, kind: core.Kind{Terms: core.Terms{TTL: c.cfg.TTL}}}
+}
+
+// scriptKeys returns the lock's keys as its scripts take them.
+func (l *Lock) scriptKeys() []string { return l.c.pauseKeys.appendTo(l.keys[:]) }
 
 // keysOf returns the keys of a name, all in one cluster slot: the lock, its fence
 // counter, its line, and the places there.

@@ -115,7 +115,7 @@ func (h *hold) giveBack(ctx context.Context, l *Lease, now core.Instant, q *ques
 			}
 			step = machine.Failed(c.clock.now(), noEffect(err))
 		case core.Sleep:
-			_ = c.sleep(context.Background(), step.Until) // bounded by the belief
+			_ = c.clock.sleep(context.Background(), step.Until) // bounded by the belief
 			step = machine.Resume(c.clock.now())
 		case core.Freed:
 			return nil
@@ -143,7 +143,7 @@ func (h *hold) send(ctx context.Context, q *question, bound core.Instant, first 
 			args[7], n = strconv.FormatInt(q.Since, 10), 8
 		}
 	}
-	reply, err := c.releases.run(ctx, bound, c.grants.keys(&h.lock.keys), args[:n])
+	reply, err := h.lock.scripts.release.run(ctx, bound, h.lock.scriptKeys(), args[:n])
 	now := c.clock.now()
 	var r core.Reply
 	var held *HeldError
@@ -203,68 +203,6 @@ func (l *Lease) markTaken() error {
 	c.mu.Unlock()
 	l.traceLoss(err)
 	return err
-}
-
-// endTaken ends the lease: before its release, the server said that the owner does not have the lock.
-func (l *Lease) endTaken() error {
-	c := l.lock.c
-	now := c.clock.now()
-	c.mu.Lock()
-	end := c.keeper.Taken(&l.hold.core.Lease)
-	c.mu.Unlock()
-	if end != core.Withdrawn { // released meanwhile
-		l.hold.lose(end, now)
-	}
-	return l.Err()
-}
-
-// maxRaise is the largest fence that RaiseFence accepts. The scripts' numbers are floats, exact up to
-// 2^53, and the counter must stay below that.
-const maxRaise = Fence(1 << 52)
-
-// RaiseFence gives the lease a fence above seen, in one round trip. Use it if a store has seen a larger
-// fence, because the counter on the server was lost or rolled back. Later holds get larger ones still.
-// If the lease does not have the lock any more, the error matches ErrLost. A seen above 2^52 is no
-// fence of Lockkeeper and is refused.
-func (l *Lease) RaiseFence(ctx context.Context, seen Fence) error {
-	if !seen.Valid() {
-		return invalidf("fence 0 is no fence")
-	}
-	if seen > maxRaise {
-		return invalidf("fence %s: no fence is above %s", seen, maxRaise)
-	}
-	if err := l.Err(); err != nil {
-		return err
-	}
-	const op = "raise the fence of"
-	if err := notStarted(ctx); err != nil {
-		return unavailable(op, l.lock.name, err)
-	}
-	c := l.lock.c
-	c.mu.Lock()
-	bound := l.hold.core.Lease.Bound(c.clock.now())
-	c.mu.Unlock()
-	keys := []string{l.lock.keys[0], l.lock.keys[1]}
-	reply, err := c.run(ctx, c.grants.raise, min(bound, c.deadlineOf(ctx)), keys, []string{l.hold.core.Owner, seen.String()})
-	if err != nil {
-		return unavailable(op, l.lock.name, err)
-	}
-	fence := number(reply)
-	switch {
-	case reply == int64(0):
-		return l.endTaken()
-	case fence <= 0 || Fence(fence) <= seen:
-		return unavailable(op, l.lock.name, unexpected(reply))
-	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if l.err != nil { // it was given back meanwhile
-		l.hold.core.Raise(uint64(fence), false)
-		return l.err
-	}
-	l.hold.core.Raise(uint64(fence), true)
-	l.fence.Store(l.hold.core.Fence())
-	return nil
 }
 
 // An undoing is an undo in progress.
@@ -373,7 +311,7 @@ func (c *Client) undoOnce(u *undoing, bound core.Instant) core.GiveBack {
 // giveUp gives up whatever an owner has: the lock or a place in the line. If it was
 // not the lock, it returns the server's time.
 func (l *Lock) giveUp(ctx context.Context, owner, used string, bound core.Instant) (deleted bool, server int64, err error) {
-	reply, err := l.c.run(ctx, l.c.grants.release, bound, l.c.grants.keys(&l.keys), []string{owner, used})
+	reply, err := l.c.run(ctx, l.scripts.release.one, bound, l.scriptKeys(), []string{owner, used})
 	if err != nil {
 		return false, 0, err
 	}
@@ -399,16 +337,4 @@ func digits(fence uint64) string {
 		return ""
 	}
 	return Fence(fence).String()
-}
-
-// sleep waits until i, or returns the context's error.
-func (c *Client) sleep(ctx context.Context, i core.Instant) error {
-	timer := time.NewTimer(c.clock.until(i))
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return nil
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	}
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"embed"
 	"errors"
-	"fmt"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -131,39 +130,3 @@ func (c *Client) serverTime(i core.Instant) int64 {
 
 // number reads an integer of a reply; 0 is never a valid one here.
 func number(reply any) int64 { return script.Number(reply) }
-
-func unexpected(reply any) error {
-	return fmt.Errorf("unexpected reply %v (%T)", reply, reply)
-}
-
-// A notStartedError means that a context had ended before anything was sent. It says nothing about Redis.
-type notStartedError struct{ err error }
-
-func (e *notStartedError) Error() string { return e.err.Error() + ", before anything was sent" }
-func (e *notStartedError) Unwrap() error { return e.err }
-
-// notStarted returns an error if the context has ended, so that nothing needs to be sent.
-func notStarted(ctx context.Context) error {
-	if err := ended(ctx); err != nil {
-		return &notStartedError{err}
-	}
-	return nil
-}
-
-// unavailable adds the operation and the name to an error. It returns nil for nil.
-func unavailable(op, name string, err error) error {
-	var unsent *notStartedError
-	switch {
-	case err == nil, errors.Is(err, ErrClosed):
-		return err
-	case errors.As(err, &unsent):
-		return fmt.Errorf("lockkeeper: %s %q: %w", op, name, err)
-	}
-	return &UnavailableError{Op: op, Name: name, Err: err}
-}
-
-// noEffect reports whether err proves that the script wrote nothing.
-func noEffect(err error) bool {
-	var reply *ReplyError
-	return errors.As(err, &reply) && core.NoEffect(reply.Code, reply.Message)
-}
