@@ -3,6 +3,8 @@ package bench
 import (
 	"math"
 	"time"
+
+	"github.com/lockkeeper/lockkeeper/internal/core"
 )
 
 // A Result has the values of a run. Its JSON is part of the program's interface. A value that was not
@@ -76,7 +78,7 @@ type Renewals struct {
 }
 
 // renewEvery is the number of seconds between two renewals of a lease with a TTL of 10 s.
-const renewEvery = 10.0 / 3
+var renewEvery = core.RenewInterval(10 * time.Second).Seconds()
 
 // newTiming returns the Timing of a tally, or nil if no operation was counted.
 func newTiming(t *tally, clients []*client, workers int, cost Cost) *Timing {
