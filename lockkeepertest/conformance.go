@@ -78,11 +78,16 @@ func connCases() []conformanceCase {
 	}
 }
 
-func eval(t *testing.T, f Fixture, name string, keys, args []string) (any, error) {
+const (
+	statusScript = "return redis.status_reply('FINE')"
+	echoScript   = "return {KEYS[1], ARGV[1], ARGV[2]}"
+)
+
+func eval(t *testing.T, f Fixture, src string, keys, args []string) (any, error) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 	defer cancel()
-	return f.Conn.Eval(ctx, probe(name), keys, args)
+	return f.Conn.Eval(ctx, src, keys, args)
 }
 
 func wantReply(t *testing.T, got any, err error, want any) {
@@ -108,16 +113,16 @@ func unknownScript(t *testing.T, f Fixture) {
 }
 
 func replyTypes(t *testing.T, f Fixture) {
-	reply, err := eval(t, f, "types", nil, nil)
+	reply, err := eval(t, f, "return {1, 'a', false, {'b', 9007199254740991}}", nil, nil)
 	wantReply(t, reply, err, []any{int64(1), "a", nil, []any{"b", int64(1<<53 - 1)}})
-	reply, err = eval(t, f, "nothing", nil, nil)
+	reply, err = eval(t, f, "return false", nil, nil)
 	wantReply(t, reply, err, nil)
-	reply, err = eval(t, f, "status", nil, nil)
+	reply, err = eval(t, f, statusScript, nil, nil)
 	wantReply(t, reply, err, "FINE")
 }
 
 func errorReply(t *testing.T, f Fixture) {
-	_, err := eval(t, f, "error", nil, nil)
+	_, err := eval(t, f, "return redis.error_reply('OOPS it went wrong')", nil, nil)
 	wantCode(t, err, "OOPS")
 	if err != nil && !strings.Contains(err.Error(), "it went wrong") {
 		t.Errorf("the server's words are lost: %v", err)
@@ -126,7 +131,7 @@ func errorReply(t *testing.T, f Fixture) {
 
 func argumentsAreBytes(t *testing.T, f Fixture) {
 	key, a, b := "k\x00\r\n {}", "\xff\xfe\x00 '\"", ""
-	reply, err := eval(t, f, "echo", []string{key}, []string{a, b})
+	reply, err := eval(t, f, echoScript, []string{key}, []string{a, b})
 	wantReply(t, reply, err, []any{key, a, b})
 }
 
@@ -154,7 +159,7 @@ func concurrentCalls(t *testing.T, f Fixture) {
 		wg.Go(func() {
 			for j := range 10 {
 				key := fmt.Sprint("k", i, "-", j)
-				reply, err := eval(t, f, "echo", []string{key}, []string{"a", "b"})
+				reply, err := eval(t, f, echoScript, []string{key}, []string{"a", "b"})
 				wantReply(t, reply, err, []any{key, "a", "b"})
 			}
 		})
@@ -163,14 +168,14 @@ func concurrentCalls(t *testing.T, f Fixture) {
 }
 
 func deadlineEndsCall(t *testing.T, f Fixture) {
-	if _, err := eval(t, f, "status", nil, nil); err != nil { // connect first
+	if _, err := eval(t, f, statusScript, nil, nil); err != nil { // connect first
 		t.Fatal(err)
 	}
 	f.Swallow()
 	ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 	defer cancel()
 	start := time.Now()
-	_, err := f.Conn.Eval(ctx, probe("status"), nil, nil)
+	_, err := f.Conn.Eval(ctx, statusScript, nil, nil)
 	if took := time.Since(start); took > time.Second {
 		t.Errorf("the call took %s with a deadline of 100 ms", took)
 	}
@@ -182,7 +187,7 @@ func deadlineEndsCall(t *testing.T, f Fixture) {
 func endedContext(t *testing.T, f Fixture) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	if _, err := f.Conn.Eval(ctx, probe("status"), nil, nil); !errors.Is(err, context.Canceled) {
+	if _, err := f.Conn.Eval(ctx, statusScript, nil, nil); !errors.Is(err, context.Canceled) {
 		t.Errorf("Eval: got error %v; want context.Canceled", err)
 	}
 	if err := f.Conn.Listen(ctx, "c", func() {}, func(string) {}); !errors.Is(err, context.Canceled) {
@@ -215,7 +220,7 @@ func listenDelivers(t *testing.T, f Fixture) {
 	messages, _, cancel := listening(t, f)
 	defer cancel()
 	for i := range 50 {
-		if _, err := eval(t, f, "publish", []string{"channel"}, []string{fmt.Sprint("m", i)}); err != nil {
+		if _, err := eval(t, f, "return redis.call('PUBLISH', KEYS[1], ARGV[1])", []string{"channel"}, []string{fmt.Sprint("m", i)}); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -2,8 +2,9 @@
 // connect it to a Redis client.
 //
 // [Memory] is a Conn in the test's own process, without a server or a port. It works inside a
-// testing/synctest bubble, where TTLs and renewals take no time at all. It knows only Lockkeeper's
-// scripts. A hook can lose replies, hang or fail.
+// testing/synctest bubble, where TTLs and renewals take no time at all. It runs Lockkeeper's real Lua
+// scripts, so it serves locks, schedules, gocronlock, and the producers and engines of a flush. A hook can
+// lose replies, hang or fail.
 //
 //	func TestReportRunsOnce(t *testing.T) {
 //		synctest.Test(t, func(t *testing.T) {
@@ -12,6 +13,9 @@
 //			// ...
 //		})
 //	}
+//
+// Memory knows the common commands that change a string, hash, set, list, sorted set or stream. If a
+// producer sends another command, the error names it. Config.FailoverPause causes no delay on a Memory.
 //
 // [Conformance] is the suite that every Conn has to pass.
 package lockkeepertest

@@ -1,25 +1,23 @@
 package lockkeepertest
 
 import (
+	"cmp"
 	"context"
-	"crypto/sha1"
-	"encoding/hex"
 	"errors"
 	"iter"
 	"maps"
-	"path"
-	"regexp"
-	"sort"
+	"slices"
 	"strings"
 	"sync"
 	"time"
 
 	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/internal/memredis"
 )
 
 // A Call is one request, as a hook gets it.
 type Call struct {
-	Script string // acquire, release, renew, raise, break, state or line; "" when the server does not know it yet
+	Script string // such as acquire, release, renew, raise, break, state or line; "" when the server does not know it yet
 	Keys   []string
 	Args   []string
 }
@@ -34,9 +32,8 @@ type Hook func(ctx context.Context, call Call, run func() (any, error)) (any, er
 type Memory struct {
 	mu       sync.Mutex
 	hook     Hook
-	keys     map[string]*entry
-	scripts  map[string]known // by SHA-1
-	fenceTTL time.Duration    // of the script that runs
+	server   *memredis.Server
+	scripts  map[string]*memredis.Script // those that Eval has run, by SHA-1
 	subs     map[*subscription]struct{}
 	requests int
 	skew     time.Duration
@@ -49,12 +46,13 @@ var (
 
 // NewMemory returns an empty server.
 func NewMemory() *Memory {
-	return &Memory{
-		keys:    make(map[string]*entry),
-		scripts: make(map[string]known),
-		subs:    make(map[*subscription]struct{}),
-	}
+	m := &Memory{scripts: make(map[string]*memredis.Script), subs: make(map[*subscription]struct{})}
+	m.server = memredis.New(m.now)
+	m.server.Publish, m.server.Subscribers = m.publish, m.countSubscribers
+	return m
 }
+
+func (m *Memory) now() time.Time { return time.Now().Add(m.skew) }
 
 // InProcess tells the client that this server is suspended together with it.
 func (m *Memory) InProcess() bool { return true }
@@ -85,7 +83,7 @@ func (m *Memory) StepClock(d time.Duration) {
 func (m *Memory) Flush() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	clear(m.keys)
+	m.server.DeleteAll()
 	clear(m.scripts)
 }
 
@@ -93,17 +91,17 @@ func (m *Memory) Flush() {
 func (m *Memory) Set(key, value string, ttl time.Duration) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.set(key, value, ttl)
+	m.server.SetString(key, value, ttl)
 }
 
 // SetNX is like Set, but writes only a key that does not exist. It reports whether it has written.
 func (m *Memory) SetNX(key, value string, ttl time.Duration) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.get(key) != nil {
+	if m.server.Peek(key).Kind != memredis.None {
 		return false
 	}
-	m.set(key, value, ttl)
+	m.server.SetString(key, value, ttl)
 	return true
 }
 
@@ -111,96 +109,66 @@ func (m *Memory) SetNX(key, value string, ttl time.Duration) bool {
 func (m *Memory) Get(key string) (value string, ok bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	e := m.get(key)
-	if e == nil {
-		return "", false
-	}
-	return e.value, true
+	v := m.server.Peek(key)
+	return v.Text, v.Kind != memredis.None
 }
 
 // Line returns the owners that wait in a line, in their order.
 func (m *Memory) Line(key string) []string {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.members(key)
+	return slices.Clone(m.server.Peek(key).Members)
 }
 
 // Places returns the stored places of the owners in a line. key is the one of the places.
 func (m *Memory) Places(key string) map[string]string {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if e := m.get(key); e != nil {
-		return maps.Clone(e.fields)
-	}
-	return nil
+	return maps.Clone(m.server.Peek(key).Fields)
 }
 
 // TTL returns how long a key lives; negative if it has no TTL or does not exist.
 func (m *Memory) TTL(key string) time.Duration {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	e := m.get(key)
-	if e == nil || e.expires.IsZero() {
+	expires := m.server.Peek(key).Expires
+	if expires.IsZero() {
 		return -1
 	}
-	return e.expires.Sub(m.now())
+	return expires.Sub(m.now())
 }
 
 // Del deletes a key.
 func (m *Memory) Del(key string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	delete(m.keys, key)
+	m.server.Delete(key)
 }
 
 // Keys returns all keys, sorted.
 func (m *Memory) Keys() []string {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	var keys []string
-	for key := range m.keys {
-		if m.get(key) != nil {
-			keys = append(keys, key)
-		}
+	return m.server.Keys()
+}
+
+// run runs a script. A client with a FailoverPause would wait on every new or emptied server. So while its
+// script runs, the key of lua/pause.lua says that this server is known and its pause is over.
+func (m *Memory) run(s *memredis.Script, keys, args []string) (any, error) {
+	if len(keys) == 5 && strings.HasSuffix(keys[4], ":lk-server") && strings.HasSuffix(keys[3], ":lk-places") {
+		m.server.SetString(keys[4], memredis.ID+":"+memredis.ID+":0", 0)
+		defer m.server.Delete(keys[4])
 	}
-	sort.Strings(keys)
-	return keys
+	return m.server.Run(s, keys, args)
 }
 
-var (
-	scriptName = regexp.MustCompile(`(?m)^-- ([a-z-]+): `)
-	fenceTTL   = regexp.MustCompile(`\bttl, ahead = '(\d+)'`) // in lua/keep.lua
-)
-
-// A known script is one that Eval has run.
-type known struct {
-	name     string
-	fenceTTL time.Duration
-}
-
-func (m *Memory) run(s known, keys, args []string) (any, error) {
-	m.fenceTTL = s.fenceTTL
-	return modelOf(s.name)(m, keys, args)
-}
-
-// Eval runs a script of Lockkeeper, or one of the suite's probes.
+// Eval runs a Lua script. A test can also use it to read and write keys that are not strings.
 func (m *Memory) Eval(ctx context.Context, src string, keys, args []string) (any, error) {
-	name := src
-	if match := scriptName.FindStringSubmatch(src); match != nil {
-		name = match[1]
-	}
-	if modelOf(name) == nil {
-		return nil, lockkeeper.NewReplyError("ERR lockkeepertest knows only the scripts of Lockkeeper")
-	}
-	s := known{name: name}
-	if match := fenceTTL.FindStringSubmatch(src); match != nil {
-		s.fenceTTL = millis(match[1])
-	}
-	sum := sha1.Sum([]byte(src))
-	return m.send(ctx, Call{name, keys, args}, func() (any, error) {
+	s := memredis.Compile(src)
+	return m.send(ctx, Call{cmp.Or(s.Name, src), keys, args}, func() (any, error) {
 		m.mu.Lock()
 		defer m.mu.Unlock()
-		m.scripts[hex.EncodeToString(sum[:])] = s
+		m.scripts[s.SHA] = s
 		return m.run(s, keys, args)
 	})
 }
@@ -208,7 +176,10 @@ func (m *Memory) Eval(ctx context.Context, src string, keys, args []string) (any
 // EvalSha runs a script that Eval has run before.
 func (m *Memory) EvalSha(ctx context.Context, sha string, keys, args []string) (any, error) {
 	m.mu.Lock()
-	name := m.scripts[sha].name
+	name := ""
+	if s := m.scripts[sha]; s != nil {
+		name = s.Name
+	}
 	m.mu.Unlock()
 	return m.send(ctx, Call{name, keys, args}, func() (any, error) {
 		m.mu.Lock()
@@ -316,6 +287,15 @@ func (m *Memory) publish(channel, payload string) {
 	}
 }
 
+func (m *Memory) countSubscribers(channel string) (n int) {
+	for s := range m.subs {
+		if s.channel == channel {
+			n++
+		}
+	}
+	return n
+}
+
 // Scan yields the keys that match a glob pattern.
 func (m *Memory) Scan(ctx context.Context, match string) iter.Seq2[string, error] {
 	return func(yield func(string, error) bool) {
@@ -324,9 +304,7 @@ func (m *Memory) Scan(ctx context.Context, match string) iter.Seq2[string, error
 				yield("", err)
 				return
 			}
-			// Redis lets * match a slash, path.Match does not.
-			unslashed := strings.ReplaceAll(key, "/", "\x00")
-			ok, err := path.Match(strings.ReplaceAll(match, "/", "\x00"), unslashed)
+			ok, err := memredis.Match(match, key)
 			if err != nil {
 				yield("", err)
 				return

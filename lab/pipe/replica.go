@@ -2,49 +2,44 @@ package pipe
 
 import (
 	"context"
-	"fmt"
 	"strconv"
-	"strings"
 	"time"
+
+	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
-// A replica is another server's copy of the locks, without the last writes.
+// A replica is another server's copy of the keys, without the last writes.
 type replica struct {
-	at    time.Time
-	texts map[string]text  // locks and fence counters
-	lines map[string][]any // by lock, in the form of the reply of lua/line.lua
+	at   time.Time
+	keys []any // the reply of dumpScript
 }
 
-// A text is the value of a string key, with its TTL.
-type text struct {
-	value string
-	ttl   time.Duration
-}
+// dumpScript returns for each key its TTL in ms and the command that creates it.
+const dumpScript = `
+local out = {}
+for i, key in ipairs(redis.call('SCAN', 0)[2]) do
+  local kind, ttl = redis.call('TYPE', key).ok, tostring(redis.call('PTTL', key))
+  if kind == 'string' then
+    out[i] = {ttl, 'SET', key, redis.call('GET', key)}
+  elseif kind == 'hash' then
+    out[i] = {ttl, 'HSET', key, unpack(redis.call('HGETALL', key))}
+  else
+    out[i] = {ttl, 'ZADD', key}
+    for _, word in ipairs(redis.call('ZRANGE', key, 0, -1, 'WITHSCORES')) do
+      table.insert(out[i], 4, word) -- reversed, so that each score comes before its member
+    end
+  end
+end
+return out`
 
-// keysOf returns the keys of a lock, in the order in which its scripts take them.
-func keysOf(lock string) []string {
-	return []string{lock, "{" + lock + "}:lk-fence", "{" + lock + "}:lk-line", "{" + lock + "}:lk-places"}
-}
+// restoreScript creates a key. It takes the age of the copy in ms, and one item of dumpScript.
+const restoreScript = `redis.call(unpack(ARGV, 3)) redis.call('PEXPIRE', ARGV[4], ARGV[2] - ARGV[1])`
 
 // copy returns a replica with the server's current data.
 func (s *server) copy() replica {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	r := replica{at: time.Now(), texts: make(map[string]text), lines: make(map[string][]any)}
-	for i := range s.w.locks {
-		keys := keysOf(fmt.Sprintf("%sl%d", prefix, i))
-		for _, key := range keys[:2] {
-			if value, ok := s.memory.Get(key); ok {
-				r.texts[key] = text{value, s.memory.TTL(key)}
-			}
-		}
-		reply, err := s.memory.Eval(context.Background(), "-- line: ", []string{keys[0], keys[2], keys[3]}, []string{"1000"})
-		if err != nil {
-			panic(err) // the memory has no reason to refuse
-		}
-		r.lines[keys[0]] = reply.([]any)[1].([]any)[3:]
-	}
-	return r
+	return replica{time.Now(), s.mustEval(dumpScript).([]any)}
 }
 
 // takeOver replaces the server's data with that of a replica.
@@ -53,35 +48,16 @@ func (s *server) takeOver(r replica) {
 	defer s.mu.Unlock()
 	clear(s.known)
 	s.memory.Flush()
-	ago := time.Since(r.at)
-	for lock, line := range r.lines {
-		s.memory.Set(lock, "somebody", time.Minute) // so that all waiters join the line
-		for ; len(line) > 0; line = line[3:] {
-			s.waits(lock, line[0].(string), line[1].(string), line[2])
-		}
-		s.memory.Del(lock)
-	}
-	for key, t := range r.texts {
-		if t.ttl > ago {
-			s.memory.Set(key, t.value, t.ttl-ago)
-		}
+	age := strconv.FormatInt(time.Since(r.at).Milliseconds(), 10)
+	for _, key := range r.keys {
+		s.mustEval(restoreScript, append([]string{age}, script.Texts(key)...)...)
 	}
 }
 
-// waits gives an owner a place in the line of a held lock.
-func (s *server) waits(lock, owner, since string, place any) {
-	kept, ok := place.(string) // DEADLINE:GRANT:LENGTH:WAKE and LABEL; see docs/PROTOCOL.md
-	if !ok {
-		return
-	}
-	part := strings.SplitN(kept, ":", 4)
-	length, err := strconv.Atoi(part[2])
+func (s *server) mustEval(source string, args ...string) any {
+	reply, err := s.memory.Eval(context.Background(), source, nil, args)
 	if err != nil {
-		panic(err) // the model has written it
+		panic(err) // the memory has no reason to refuse
 	}
-	wake, label := part[3][:length], part[3][length:]
-	asks := fmt.Sprintf("4750:%s:0:%d:%s", part[1], min(length, 1), wake)
-	if _, err := s.memory.Eval(context.Background(), "-- acquire: ", keysOf(lock), []string{"lk1:" + owner + ":", "1000", label, "", asks, since}); err != nil {
-		panic(err)
-	}
+	return reply
 }
