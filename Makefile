@@ -1,4 +1,4 @@
-# A fresh clone needs only Go, GNU make and bash. make deps installs the other programs that the tests need.
+# A fresh clone needs only Go, GNU make and bash. Each target installs the other programs that it needs.
 
 SHELL    := bash
 FUZZTIME ?= 10s
@@ -18,16 +18,22 @@ lab = go build -C lab $(2) -o ../bin/$(1) ./$(1) && bin/$(1) $(ARGS)
 # Compiling all packages takes minutes for each set of flags. So everything that does not need the race detector has
 # the flags of make build. With -trimpath, a new clone uses what another one has compiled.
 export GOFLAGS += -trimpath
-vet lint test-plain-%: export CGO_ENABLED := 0
+vet lint test test-install test-plain-%: export CGO_ENABLED := 0
 
 .DEFAULT_GOAL := help
-.PHONY: help deps vet lint test test-short test-lab test-install build dist cross demo screenshots bench bench-peers bench-flush bench-scripts soak chaos-flush histories fuzz tidy tidy-check clean
+.PHONY: help deps deps-race deps-all vet lint test test-all test-short test-lab test-install build dist cross demo screenshots bench bench-peers bench-flush bench-scripts soak chaos-flush histories fuzz tidy tidy-check clean
 
 help: ## show this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-14s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
-deps: ## install missing programs for the tests (servers of Redis, PostgreSQL, MariaDB and MySQL, a C compiler and others)
-	@scripts/deps.sh
+deps: ## install what make test needs: the servers of Redis, PostgreSQL and MariaDB
+	@scripts/deps.sh servers
+
+deps-race:
+	@scripts/deps.sh servers compiler
+
+deps-all: ## install what make test-all needs: also MySQL, a C compiler, a browser and others
+	@scripts/deps.sh servers compiler others
 
 vet: ## go vet in every module
 	@$(call each,go vet ./...)
@@ -36,36 +42,53 @@ lint: vet ## gofmt, go vet and staticcheck in every module
 	@files=$$(gofmt -l .) || exit 1; if [ -n "$$files" ]; then printf 'not formatted, run gofmt -w on:\n%s\n' "$$files"; exit 1; fi
 	@staticcheck=$$(go -C lab tool -n staticcheck) && $(call each,$$staticcheck ./...)
 
-test: deps lint ## lint, then the tests of all modules without the long suites, most of them under the race detector
-	@go list -race -export ./... >/dev/null # compiles all packages once, and not for each module at the same time
-	@$(MAKE) --no-print-directory --keep-going --jobs $(MODULES:%=test-race-%) test-plain-. test-plain-lab
+# $(call gotest,MODULE) is go test with a line for each package, then the output of the failed tests, and the counts.
+# go tool would ignore -trimpath, and compile the standard library once more for gotestsum.
+#
+# Many tests wait, so more of them run at a time than two cores suggest. -vet=off: make lint vets them. -ldflags:
+# linking is faster without symbols for a debugger, and stack traces still have line numbers.
+gotest = CGO_ENABLED=0 go run -C lab gotest.tools/gotestsum --format-hide-empty-pkg --hide-summary=$(if $(SKIPPED),none,skipped) \
+	--post-run-command '../scripts/counts.sh $@' --raw-command -- \
+	env CGO_ENABLED=$(CGO_ENABLED) go test -C ../$(1) -json -vet=off -count=1 -p 4 -parallel 4 -timeout 30m -ldflags='-s -w'
 
-# make test runs the packages of PLAIN without the race detector, in a fraction of the CPU time: they have no
-# goroutines, or their tests mostly start programs. It runs the packages of BOTH with and without the race detector.
-PLAIN := /internal/core$$|/flush/internal/|/packaging|/lab/(oracle|bench|flushbench|scriptbench)$$
-BOTH  := /lab/pipe$$
+# The packages that take longest start first.
+PACKAGES := ./flush ./internal/locktest ./schedule ./...
 
+test: deps ## the lock, the schedule, the flush and the commands on real servers; SKIPPED=1 lists the skipped tests
+	@$(call gotest,.) -short $$(go list -e $(PACKAGES) | grep -Ev '/packaging|/browsertest$$')
+
+test-short: test
+
+test-all: deps-all lint ## lint, race detector, browser, packages, MySQL, Galera, failovers, upgrades, docs and the short tests of lab
+	@$(MAKE) --no-print-directory --keep-going --jobs 2 test-race-root test-plain-root test-plain-lab test-race-lab
+
+# make test-all runs the packages of PLAIN without the race detector, in a fraction of the CPU time: they have no
+# goroutines, or their tests mostly start programs. lab/pipe runs both ways. -short leaves the long suites of lab to
+# make test-lab.
+PLAIN := /internal/(core|repotest|dialect|rows|value)$$|/packaging|/lab/(oracle|bench|flushbench|scriptbench)$$
+
+# SQLite is C that was translated to Go. The race detector makes it many times slower, and does not see its memory.
+RACE := -race -gcflags='modernc.org/...=-race=false'
+test-race-%: export CGO_ENABLED := 1
 # By default, the race detector delays the end of each process by a second.
-test-race-% test-plain-%: export GORACE := atexit_sleep_ms=0
-# Many tests wait, so more of them run at a time than there are cores. -vet=off: make lint has vetted them. -ldflags:
-# linking is faster without symbols for a debugger, and stack traces still have line numbers. -short leaves the long
-# suites of lab to make test-lab.
-TEST = go test $(if $(filter lab,$*),-short) -vet=off -count=1 -p 3 -parallel 4 -timeout 30m -ldflags='-s -w'
+test-race-%: export GORACE := atexit_sleep_ms=0
 
-# flush and the root package take longest, so they start first.
-test-race-%:
-	@cd $* && $(TEST) -race $$(go list $(if $(filter .,$*),./flush .) ./... | grep -Ev '$(PLAIN)')
+test-race-root:
+	@$(call gotest,.) $(RACE) $$(go list -e $(PACKAGES) | grep -Ev '$(PLAIN)')
 
-test-plain-%:
-	@cd $* && $(TEST) $$(go list ./... | grep -E '$(PLAIN)|$(BOTH)')
+test-plain-root:
+	@$(call gotest,.) $$(go list -e ./... | grep -E '$(PLAIN)')
 
-test-short: deps ## the tests without the long ones, and no lint
-	@$(call each,go test -race -short ./...)
+test-race-lab:
+	@$(call gotest,lab) -short $(RACE) $$(go list -C lab -e ./... | grep -Ev '$(PLAIN)')
 
-test-lab: deps ## all tests of lab, with a short run of each long suite, about 10 minutes
+test-plain-lab:
+	@$(call gotest,lab) -short ./pipe $$(go list -C lab -e ./... | grep -E '$(PLAIN)')
+
+test-lab: deps-race ## all tests of lab, with a short run of each long suite, about 10 minutes
 	cd lab && go test -count=1 -timeout 30m ./...
 
-test-install: ## install from a copy of this repository, and run the examples in the README and docs/; part of make test
+test-install: deps-all ## install from a copy of this repository, and run the examples in the README and docs/; part of make test-all
 	@go test -count=1 ./packaging
 
 build: ## build bin/lockkeeper
@@ -80,9 +103,9 @@ cross: ## check that the binary and the adapters compile for macOS and Windows
 demo: ## run lockkeeper demo: three workers flush Redis to SQLite, and one of them is killed
 	@go run ./cmd/lockkeeper demo
 
-screenshots: deps ## dist/screenshots/: pictures of the web page with the demo's data; docs/page.png is the one for the README
+screenshots: deps-all ## dist/screenshots/: pictures of the web page with the demo's data; docs/page.png is the one for the README
 	@mkdir -p dist/screenshots
-	@SCREENSHOTS=$(CURDIR)/dist/screenshots go test -count=1 -run '^TestScreenshots$$' ./cmd/lockkeeper/internal/servecmd
+	@SCREENSHOTS=$(CURDIR)/dist/screenshots go test -count=1 -run '^TestScreenshots$$' ./cmd/lockkeeper/internal/browsertest
 	@cp dist/screenshots/overview.png docs/page.png
 
 bench: deps ## benchmarks of a free lock, compared with the raw commands of the same client
@@ -97,7 +120,7 @@ bench-flush: deps ## flushes from Redis into each database: speed, memory, cost 
 bench-scripts: deps ## how long each Lua script blocks Redis at its limits, two minutes; ARGS='-only RE -runs N'
 	@$(call lab,scriptbench)
 
-soak: deps ## ten minutes of faults on real processes, under the race detector; ARGS='-duration 1h -topology sentinel' (or cluster)
+soak: deps-race ## ten minutes of faults on real processes, under the race detector; ARGS='-duration 1h -topology sentinel' (or cluster)
 	@$(call lab,soak,-race)
 
 chaos-flush: deps ## three minutes of faults on the flush with each database; ARGS='-duration 1h -db postgres -seed N'

@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
+# Usage: deps.sh [GROUP...]
 # Checks that this machine has the programs that the tests run, and installs the missing ones with apt-get, if that
-# needs no password.
+# needs no password. The groups are servers, which is the default and enough for make test, compiler and others.
 #
 #   LOCKKEEPER_REDIS_SERVER=/path/to/redis-server   use this server
 #   LOCKKEEPER_POSTGRES_BIN=/path/to/bin            use the PostgreSQL of this folder
@@ -9,13 +10,19 @@
 set -euo pipefail
 
 # Probe | Debian package | reason. The probe is the name of a command, or a function below.
-needs='
+servers='
 redis_server    | redis-server    | the tests start real Redis servers
 postgres        | postgresql      | the tests start real PostgreSQL servers
 mariadb         | mariadb-server  | the tests start real MariaDB servers
-galera          | galera-4        | the tests start a cluster of MariaDB servers
+ps              | procps          | the tests find the processes of these servers
+'
+compiler='
 gcc             | gcc             | go test -race; make soak compiles a clock that it can change
 c_headers       | libc6-dev       | go test -race
+'
+others='
+galera          | galera-4        | the tests start a cluster of MariaDB servers
+git             | git             | the tests build earlier releases, and install from a clone
 man             | man-db          | the tests read the manual in the deb
 bash_completion | bash-completion | the tests complete a command with the deb
 systemd-analyze | systemd         | the tests check the systemd units
@@ -24,6 +31,7 @@ buildah         | buildah         | the tests build the image
 promtool        | prometheus      | the tests check the alerts and their rules
 chromium        | chromium        | the tests open the web page in a browser
 ip              | iproute2        | the tests run the examples of the docs in a network of their own
+sqlite3         | sqlite3         | the tests run the SQLite commands of the docs
 python_redis    | python3-redis   | the tests run the Python examples of the docs
 '
 
@@ -95,7 +103,7 @@ missing() {
 }
 
 # install PACKAGES [SUDO...] runs apt-get. Where no service can start, as in most containers, Debian's packages install
-# without an error.
+# without an error. With --no-remove, apt-get stops where MariaDB would replace an installed MySQL.
 install() {
 	local packages=$1
 	shift
@@ -105,13 +113,13 @@ install() {
 	# $packages has to become several arguments.
 	# shellcheck disable=SC2086
 	"$@" env DEBIAN_FRONTEND=noninteractive \
-		apt-get install -y -q --no-install-recommends $packages
+		apt-get install -y -q --no-remove --no-install-recommends $packages
 }
 
 # install_mysql installs MySQL where internal/sqltest looks for it, without root. Debian has no package of
 # it, so it comes from conda-forge. It is optional: its tests are skipped without it.
 install_mysql() {
-	local cache=${XDG_CACHE_HOME:-${HOME:+$HOME/.cache}} folder new said as_root=()
+	local cache=${XDG_CACHE_HOME:-${HOME:+$HOME/.cache}} folder new said
 	folder=$cache/lockkeeper-tests/mysql
 	if [[ -n ${LOCKKEEPER_MYSQLD:-} || -d $folder ]]; then
 		return
@@ -123,15 +131,12 @@ install_mysql() {
 		return
 	fi
 	echo "deps: installing MySQL with micromamba in $folder"
-	[[ $(id -u) != 0 ]] || as_root=(--user=root)
 	# The folder gets its name when it is complete, so several of these scripts can run at a time.
 	new=$folder.$$
 	if ! said=$(
 		{
 			mkdir -p "$new" &&
 				timeout 300 micromamba create -y -q -p "$new" --override-channels -c conda-forge mysql-server=9.6 mysql-client=9.6 &&
-				timeout 120 "$new/bin/mysqld" --no-defaults "${as_root[@]}" --initialize-insecure \
-					--innodb-redo-log-capacity=32M --datadir="$new/empty-data" &&
 				{ [[ -d $folder ]] || mv -T "$new" "$folder"; }
 		} 2>&1
 	); then
@@ -141,7 +146,7 @@ install_mysql() {
 }
 
 main() {
-	local name
+	local name group needs=
 	if [[ -n ${LOCKKEEPER_REDIS_SERVER:-} ]] && ! have redis_server; then
 		echo "deps: LOCKKEEPER_REDIS_SERVER=$LOCKKEEPER_REDIS_SERVER can't be run" >&2
 		exit 1
@@ -156,7 +161,14 @@ main() {
 			exit 1
 		fi
 	done
-	install_mysql
+	for group in "${@:-servers}"; do
+		case $group in
+		servers) needs+=$servers ;;
+		compiler) needs+=$compiler ;;
+		others) needs+=$others && install_mysql ;;
+		*) echo "deps: unknown group $group" >&2 && exit 2 ;;
+		esac
+	done
 
 	local lines packages
 	lines=$(missing)
@@ -196,4 +208,4 @@ main() {
 	echo "deps: nothing is missing any more"
 }
 
-main
+main "$@"

@@ -117,7 +117,7 @@ func soak(ctx context.Context, w io.Writer, o options) (*summary, error) {
 	if path, err := compiler(); err != nil {
 		return nil, err
 	} else if path == "" {
-		fmt.Fprintln(w, "the server's clock is not stepped: there is no C compiler (make deps brings one)")
+		fmt.Fprintln(w, "the server's clock is not stepped: there is no C compiler (make deps-all brings one)")
 	}
 	sum := newSummary()
 	for began, i := time.Now(), 0; o.goesOn(time.Since(began), i, sum); i++ {

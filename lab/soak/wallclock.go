@@ -32,7 +32,7 @@ type wallClock struct {
 func compiler() (string, error) {
 	path, err := exec.LookPath("gcc")
 	if err != nil && os.Getenv("CI") == "true" {
-		return "", fmt.Errorf("a C compiler is needed to step the server's clock: run make deps (%w)", err)
+		return "", fmt.Errorf("a C compiler is needed to step the server's clock: run make deps-all (%w)", err)
 	}
 	return path, nil
 }
