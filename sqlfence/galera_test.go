@@ -26,7 +26,7 @@ func TestGalera(t *testing.T) {
 		if err := s.Exec(t.Context(), "", "CREATE DATABASE IF NOT EXISTS t1"); err != nil {
 			t.Fatal(err)
 		}
-		nodes = append(nodes, storetest.Place{Kind: sqlfence.MariaDB, URL: s.URL("t1")})
+		nodes = append(nodes, storetest.Place{Kind: sqlfence.MariaDB, URL: s.URL("t1"), Patient: true})
 	}
 	t.Run("first use", func(t *testing.T) { firstUseAtNodes(t, nodes) })
 	t.Run("no lost update", func(t *testing.T) { noLostUpdateAtNodes(t, nodes) })
@@ -69,7 +69,7 @@ func noLostUpdateAtNodes(t *testing.T, nodes []storetest.Place) {
 		s := node.Fences(t, db)
 		wg.Go(func() {
 			for accepted.Load() < 500 {
-				n, err := claimFirst(context.Background(), db, s, badHold())
+				n, err := claimFirst(context.Background(), db, s, badHold(), pauseRandomly)
 				accepted.Add(int64(n))
 				if err != nil && !errors.Is(err, sqlfence.ErrFenced) && store.ErrorCode(err) != "1213" {
 					t.Error(err)

@@ -17,7 +17,6 @@ import (
 	"time"
 
 	"github.com/lockkeeper/lockkeeper"
-	"github.com/lockkeeper/lockkeeper/internal/store"
 	"github.com/lockkeeper/lockkeeper/internal/storetest"
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
@@ -41,11 +40,11 @@ func setCounter(ctx context.Context, tx *sql.Tx, n int) error {
 }
 
 // A counting adds one to the counter, once or a few times, by reading and writing it. It returns how
-// many of its additions succeeded.
-type counting func(ctx context.Context, db *sql.DB, s *sqlfence.Store, h *storetest.Holder) (int, error)
+// many of its additions succeeded. It calls pause at the worst moments.
+type counting func(ctx context.Context, db *sql.DB, s *sqlfence.Store, h *storetest.Holder, pause func()) (int, error)
 
 // claimFirst is the right way.
-func claimFirst(ctx context.Context, db *sql.DB, s *sqlfence.Store, h *storetest.Holder) (done int, err error) {
+func claimFirst(ctx context.Context, db *sql.DB, s *sqlfence.Store, h *storetest.Holder, pause func()) (done int, err error) {
 	c, err := s.Claim(ctx, "r", h)
 	if err != nil {
 		return 0, err
@@ -67,7 +66,7 @@ func claimFirst(ctx context.Context, db *sql.DB, s *sqlfence.Store, h *storetest
 }
 
 // claimLate reads before it claims.
-func claimLate(ctx context.Context, db *sql.DB, s *sqlfence.Store, h *storetest.Holder) (int, error) {
+func claimLate(ctx context.Context, db *sql.DB, s *sqlfence.Store, h *storetest.Holder, pause func()) (int, error) {
 	n, err := readCounter(ctx, db)
 	if err != nil {
 		return 0, err
@@ -82,7 +81,7 @@ func claimLate(ctx context.Context, db *sql.DB, s *sqlfence.Store, h *storetest.
 }
 
 // unchecked claims and never checks.
-func unchecked(ctx context.Context, db *sql.DB, s *sqlfence.Store, h *storetest.Holder) (int, error) {
+func unchecked(ctx context.Context, db *sql.DB, s *sqlfence.Store, h *storetest.Holder, pause func()) (int, error) {
 	if _, err := s.Claim(ctx, "r", h); err != nil {
 		return 0, err
 	}
@@ -95,10 +94,9 @@ func unchecked(ctx context.Context, db *sql.DB, s *sqlfence.Store, h *storetest.
 	return oneIf(err), err
 }
 
-// comparing follows the common advice: at each write, compare the fence with the largest seen. Its
-// fences are perfect: they only grow.
-func comparing(ctx context.Context, db *sql.DB, s *sqlfence.Store, _ *storetest.Holder) (int, error) {
-	fence := growing.Add(1)
+// comparing follows the common advice: at each write, compare the fence with the largest seen.
+func comparing(ctx context.Context, db *sql.DB, s *sqlfence.Store, h *storetest.Holder, pause func()) (int, error) {
+	fence := h.Fence()
 	n, err := readCounter(ctx, db)
 	if err != nil {
 		return 0, err
@@ -111,8 +109,6 @@ func comparing(ctx context.Context, db *sql.DB, s *sqlfence.Store, _ *storetest.
 	changed, err := res.RowsAffected()
 	return int(changed), err
 }
-
-var growing atomic.Int64
 
 func oneIf(err error) int {
 	if err != nil {
@@ -133,7 +129,7 @@ func newCounter(t *testing.T, p storetest.Place) *sql.DB {
 
 // race lets workers count, each with its own connections. It returns how many additions succeeded and
 // were refused, and the value of the counter.
-func race(t *testing.T, p storetest.Place, add counting) (succeeded, refused, counter int) {
+func race(t *testing.T, p storetest.Place) (succeeded, refused, counter int) {
 	t.Helper()
 	db := newCounter(t, p)
 	var good, bad atomic.Int64
@@ -143,7 +139,7 @@ func race(t *testing.T, p storetest.Place, add counting) (succeeded, refused, co
 		s := p.Fences(t, own)
 		wg.Go(func() {
 			for range 25 {
-				n, err := add(context.Background(), own, s, badHold())
+				n, err := claimFirst(context.Background(), own, s, badHold(), pauseRandomly)
 				good.Add(int64(n))
 				switch {
 				case errors.Is(err, sqlfence.ErrFenced):
@@ -158,12 +154,13 @@ func race(t *testing.T, p storetest.Place, add counting) (succeeded, refused, co
 	return int(good.Load()), int(bad.Load()), storetest.One[int](t, db, "SELECT n FROM counter")
 }
 
-func TestNoLostUpdate(t *testing.T) { // not parallel: other tests must not hold up its writers
-	storetest.On(t, append(storetest.Variants, storetest.Kinds...), noLostUpdate)
+func TestNoLostUpdate(t *testing.T) {
+	t.Parallel()
+	on(t, append(storetest.Variants, storetest.Kinds...), noLostUpdate)
 }
 
 func noLostUpdate(t *testing.T, p storetest.Place) {
-	succeeded, refused, counter := race(t, p, claimFirst)
+	succeeded, refused, counter := race(t, p)
 	t.Logf("%d succeeded, %d refused", succeeded, refused)
 	if counter != succeeded {
 		t.Errorf("%d additions succeeded, and the counter says %d", succeeded, counter)
@@ -173,29 +170,35 @@ func noLostUpdate(t *testing.T, p storetest.Place) {
 	}
 }
 
-// TestLostUpdateIsSeen uses wrong ways to count, which lose updates: the test above must be able to fail.
-func TestLostUpdateIsSeen(t *testing.T) { // not parallel: other tests must not hold up its writers
-	for name, add := range map[string]counting{"read before the claim": claimLate, "no check": unchecked, "compare at the write": comparing} {
-		storetest.On(t, storetest.Kinds, func(t *testing.T, p storetest.Place) {
-			t.Log(name)
-			for range 10 { // on a busy machine the workers may come one after the other
-				succeeded, _, counter := race(t, p, add)
-				t.Logf("%d succeeded, the counter says %d", succeeded, counter)
-				if counter < succeeded {
-					return
+// TestLostUpdateIsSeen lets another worker count during a pause. The wrong ways to count then lose an update, so
+// the test above is able to fail.
+func TestLostUpdateIsSeen(t *testing.T) {
+	t.Parallel()
+	on(t, storetest.Kinds, func(t *testing.T, p storetest.Place) {
+		db := newCounter(t, p)
+		s := p.Fences(t, db)
+		for name, add := range map[string]counting{"read before the claim": claimLate, "no check": unchecked, "compare at the write": comparing} {
+			storetest.Exec(t, db, "UPDATE counter SET n = 0")
+			succeeded := 0
+			count := func(fence lockkeeper.Fence, pause func()) {
+				n, err := add(t.Context(), db, s, storetest.NewHolder(fence), pause)
+				if succeeded += n; err != nil {
+					t.Errorf("%s: %v", name, err)
 				}
-				storetest.Exec(t, p.Open(t), "DROP TABLE counter")
 			}
-			t.Error("no update was lost")
-		})
-	}
+			count(2, func() { count(1, func() {}) })
+			if counter := storetest.One[int](t, db, "SELECT n FROM counter"); succeeded != 2 || counter != 1 {
+				t.Errorf("%s: %d additions succeeded, and the counter says %d; want 2 and 1", name, succeeded, counter)
+			}
+		}
+	})
 }
 
 // TestStaleWorker runs the most important case step by step: the old worker has read, the new one
 // claims, and the old one wants to write.
 func TestStaleWorker(t *testing.T) {
 	t.Parallel()
-	storetest.On(t, append(storetest.Variants, storetest.Kinds...), func(t *testing.T, p storetest.Place) {
+	on(t, append(storetest.Variants, storetest.Kinds...), func(t *testing.T, p storetest.Place) {
 		db, s := p.Ledger(t)
 		for _, fence := range []lockkeeper.Fence{11, 10, 3} { // of the new worker; the old one has 10
 			storetest.Exec(t, db, "DELETE FROM lockkeeper_fence")
@@ -213,7 +216,7 @@ func TestStaleWorker(t *testing.T) {
 // countInProcess is the main function of TestProcesses' processes.
 func countInProcess(url string) error {
 	ctx := context.Background()
-	db, dialect, err := store.Open(ctx, url)
+	db, dialect, err := storetest.OpenPatiently(ctx, url)
 	if err != nil {
 		return err
 	}
@@ -224,7 +227,7 @@ func countInProcess(url string) error {
 	}
 	total := 0
 	for range 25 {
-		n, err := claimFirst(ctx, db, s, badHold())
+		n, err := claimFirst(ctx, db, s, badHold(), pauseRandomly)
 		total += n
 		if err != nil && !errors.Is(err, sqlfence.ErrFenced) {
 			return err
@@ -236,7 +239,7 @@ func countInProcess(url string) error {
 
 func TestProcesses(t *testing.T) {
 	t.Parallel()
-	storetest.On(t, storetest.Kinds, func(t *testing.T, p storetest.Place) {
+	on(t, storetest.Kinds, func(t *testing.T, p storetest.Place) {
 		db := newCounter(t, p)
 		var total atomic.Int64
 		var wg sync.WaitGroup
@@ -261,8 +264,8 @@ func TestProcesses(t *testing.T) {
 	})
 }
 
-// pause stands for a stopped process, a slow network or a garbage collection: some time at a bad moment.
-func pause() {
+// pauseRandomly stands for a stopped process, a slow network or a garbage collection: some time at a bad moment.
+func pauseRandomly() {
 	if rand.IntN(2) == 0 {
 		time.Sleep(time.Duration(rand.IntN(4000)) * time.Microsecond)
 	}

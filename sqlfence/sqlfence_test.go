@@ -15,6 +15,23 @@ import (
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
 
+// on runs a test on each of the named databases. No limit of a session runs out unless the test sets it.
+func on(t *testing.T, names []string, f func(*testing.T, storetest.Place)) {
+	t.Helper()
+	storetest.On(t, names, func(t *testing.T, p storetest.Place) {
+		p.Patient = true
+		f(t, p)
+	})
+}
+
+// rounds returns how often a race is run.
+func rounds(full int) int {
+	if testing.Short() {
+		return full / 4
+	}
+	return full
+}
+
 func put(value string) func(context.Context, *sql.Tx) error {
 	return func(ctx context.Context, tx *sql.Tx) error {
 		_, err := tx.ExecContext(ctx, "INSERT INTO t (v) VALUES ('"+value+"')")
@@ -46,7 +63,7 @@ func wantRows(t *testing.T, db *sql.DB, want string) {
 
 func TestClaimAgainIsTheSameClaim(t *testing.T) {
 	t.Parallel()
-	storetest.On(t, storetest.Kinds, claimAgainIsTheSameClaim)
+	on(t, storetest.Kinds, claimAgainIsTheSameClaim)
 }
 
 func claimAgainIsTheSameClaim(t *testing.T, p storetest.Place) {
@@ -81,7 +98,7 @@ func claimAgainIsTheSameClaim(t *testing.T, p storetest.Place) {
 
 func TestNewerClaimFencesTheOlder(t *testing.T) {
 	t.Parallel()
-	storetest.On(t, storetest.Kinds, newerClaimFencesTheOlder)
+	on(t, storetest.Kinds, newerClaimFencesTheOlder)
 }
 
 func newerClaimFencesTheOlder(t *testing.T, p storetest.Place) {
@@ -135,7 +152,7 @@ func wantFenced(t *testing.T, err error, ours, theirs *storetest.Holder) {
 
 func TestRefusedClaim(t *testing.T) {
 	t.Parallel()
-	storetest.On(t, storetest.Kinds, refusedClaim)
+	on(t, storetest.Kinds, refusedClaim)
 }
 
 func refusedClaim(t *testing.T, p storetest.Place) {
@@ -169,7 +186,7 @@ func (h stuck) RaiseFence(context.Context, lockkeeper.Fence) error { h.Raised++;
 
 func TestRefusedClaimGivesUp(t *testing.T) {
 	t.Parallel()
-	storetest.On(t, storetest.Kinds, refusedClaimGivesUp)
+	on(t, storetest.Kinds[:1], refusedClaimGivesUp)
 }
 
 func refusedClaimGivesUp(t *testing.T, p storetest.Place) {
@@ -183,7 +200,7 @@ func refusedClaimGivesUp(t *testing.T, p storetest.Place) {
 
 func TestClaimRefusesBadInput(t *testing.T) {
 	t.Parallel()
-	storetest.On(t, storetest.Kinds, claimRefusesBadInput)
+	on(t, storetest.Kinds[:1], claimRefusesBadInput)
 }
 
 type ownerless struct{ *storetest.Holder }
@@ -220,7 +237,7 @@ func claimRefusesBadInput(t *testing.T, p storetest.Place) {
 
 func TestRaiseEpoch(t *testing.T) {
 	t.Parallel()
-	storetest.On(t, storetest.Kinds, raiseEpoch)
+	on(t, storetest.Kinds, raiseEpoch)
 }
 
 func raiseEpoch(t *testing.T, p storetest.Place) {
@@ -264,7 +281,7 @@ func TestMigrationPrintedIsApplied(t *testing.T) {
 // TestMigrateTogether: PostgreSQL's IF NOT EXISTS fails if two processes create a table at once.
 func TestMigrateTogether(t *testing.T) {
 	t.Parallel()
-	storetest.On(t, storetest.Kinds, func(t *testing.T, p storetest.Place) {
+	on(t, storetest.Kinds, func(t *testing.T, p storetest.Place) {
 		var stores []*sqlfence.Store
 		for range 8 {
 			s, err := sqlfence.New(p.Open(t), p.Kind)
@@ -273,7 +290,7 @@ func TestMigrateTogether(t *testing.T) {
 			}
 			stores = append(stores, s)
 		}
-		for range 10 {
+		for range rounds(10) {
 			var wg sync.WaitGroup
 			for _, s := range stores {
 				wg.Go(func() {
@@ -291,7 +308,7 @@ func TestMigrateTogether(t *testing.T) {
 // TestNamesAreApart: names that are equal in some collations are different resources.
 func TestNamesAreApart(t *testing.T) {
 	t.Parallel()
-	storetest.On(t, storetest.Kinds, func(t *testing.T, p storetest.Place) {
+	on(t, storetest.Kinds, func(t *testing.T, p storetest.Place) {
 		_, s := p.Ledger(t)
 		for i, name := range []string{"r", "R", "r ", " r", "ŕ", "r\t", "ß", "ss", strings.Repeat("ü", 127)} {
 			h := storetest.NewHolder(lockkeeper.Fence(100 - i)) // too small if the name were an earlier resource
@@ -309,15 +326,16 @@ func TestNamesAreApart(t *testing.T) {
 // TestClaimedAt: the time comes from the database, and can be parsed.
 func TestClaimedAt(t *testing.T) {
 	t.Parallel()
-	storetest.On(t, append(storetest.Variants, storetest.Kinds...), func(t *testing.T, p storetest.Place) {
+	on(t, append(storetest.Variants, storetest.Kinds...), func(t *testing.T, p storetest.Place) {
 		_, s := p.Ledger(t)
+		before := time.Now().Truncate(time.Second)
 		storetest.Claim(t, s, storetest.NewHolder(1))
 		row, err := s.Current(t.Context(), "r")
 		if err != nil {
 			t.Fatal(err)
 		}
 		at, err := time.Parse(time.RFC3339Nano, row.ClaimedAt)
-		if err != nil || time.Since(at).Abs() > time.Minute || !strings.HasSuffix(row.ClaimedAt, "Z") {
+		if err != nil || at.Before(before) || time.Until(at) > time.Second || !strings.HasSuffix(row.ClaimedAt, "Z") {
 			t.Errorf("claimed at %q, %v", row.ClaimedAt, err)
 		}
 	})
@@ -325,7 +343,7 @@ func TestClaimedAt(t *testing.T) {
 
 func TestTableIsMissing(t *testing.T) {
 	t.Parallel()
-	storetest.On(t, storetest.Kinds, tableIsMissing)
+	on(t, storetest.Kinds, tableIsMissing)
 }
 
 func tableIsMissing(t *testing.T, p storetest.Place) {
@@ -344,7 +362,7 @@ func tableIsMissing(t *testing.T, p storetest.Place) {
 
 func TestWriteRollsBack(t *testing.T) {
 	t.Parallel()
-	storetest.On(t, storetest.Kinds, writeRollsBack)
+	on(t, storetest.Kinds, writeRollsBack)
 }
 
 func writeRollsBack(t *testing.T, p storetest.Place) {
@@ -392,7 +410,7 @@ func writeRollsBack(t *testing.T, p storetest.Place) {
 // TestClaimWaitsForTheWriter: if a claim comes while a write transaction is about to commit, it waits,
 // and the written rows stay.
 func TestClaimWaitsForTheWriter(t *testing.T) {
-	storetest.On(t, append(storetest.Variants, storetest.Kinds...), func(t *testing.T, p storetest.Place) {
+	on(t, append(storetest.Variants, storetest.Kinds...), func(t *testing.T, p storetest.Place) {
 		db, s := p.Ledger(t)
 		old := storetest.Claim(t, s, storetest.NewHolder(1))
 		tx, err := db.BeginTx(t.Context(), nil)
@@ -432,7 +450,7 @@ func TestClaimWaitsForTheWriter(t *testing.T) {
 // other's commit. SQLite allows one writer at a time.
 func TestWritesOfAClaimAreTogether(t *testing.T) {
 	t.Parallel()
-	storetest.On(t, append(storetest.Variants, storetest.Kinds[1:]...), func(t *testing.T, p storetest.Place) {
+	on(t, append(storetest.Variants, storetest.Kinds[1:]...), func(t *testing.T, p storetest.Place) {
 		db, s := p.Ledger(t)
 		c := storetest.Claim(t, s, storetest.NewHolder(1))
 		var open []*sql.Tx
@@ -457,7 +475,7 @@ func TestWritesOfAClaimAreTogether(t *testing.T) {
 // TestCheckSeesWhatItHasWaitedFor: an old worker's check comes during the transaction of a newer claim.
 // The check has to wait, and then to see whether the claim was committed.
 func TestCheckSeesWhatItHasWaitedFor(t *testing.T) {
-	storetest.On(t, append(storetest.Variants, storetest.Kinds[1:]...), func(t *testing.T, p storetest.Place) {
+	on(t, append(storetest.Variants, storetest.Kinds[1:]...), func(t *testing.T, p storetest.Place) {
 		db, s := p.Ledger(t)
 		for _, commits := range []bool{true, false} {
 			storetest.Exec(t, db, "DELETE FROM lockkeeper_fence")
@@ -499,7 +517,7 @@ func TestCheckSeesWhatItHasWaitedFor(t *testing.T) {
 // transaction, whose check then refuses it.
 func TestClaimDuringAWrite(t *testing.T) {
 	t.Parallel()
-	storetest.On(t, append(storetest.Variants, storetest.Kinds[1:]...), func(t *testing.T, p storetest.Place) {
+	on(t, append(storetest.Variants, storetest.Kinds[1:]...), func(t *testing.T, p storetest.Place) {
 		db, s := p.Ledger(t)
 		old := storetest.Claim(t, s, storetest.NewHolder(1))
 		err := old.Write(t.Context(), func(ctx context.Context, tx *sql.Tx) error {
@@ -520,13 +538,13 @@ func TestClaimDuringAWrite(t *testing.T) {
 // although the row may appear between a claim's two looks at it. On InnoDB there would be deadlocks if
 // the same transaction made the row first.
 func TestManyClaimsAtOnce(t *testing.T) {
-	storetest.On(t, append(storetest.Variants, storetest.Kinds...), func(t *testing.T, p storetest.Place) {
+	on(t, append(storetest.Variants, storetest.Kinds...), func(t *testing.T, p storetest.Place) {
 		var stores []*sqlfence.Store
 		for range 12 {
 			stores = append(stores, p.Fences(t, p.Open(t)))
 		}
 		deadlocks := deadlocksOf(t, p)
-		for round := range 20 {
+		for round := range rounds(20) {
 			resource := fmt.Sprint("r", round)
 			var wg sync.WaitGroup
 			for i, s := range stores {

@@ -22,22 +22,14 @@ import (
 // Settings of the process that will be stopped.
 const (
 	stopChecked = "STORE_TEST_STOP_CHECKED" // it is stopped between the check and the commit
-	stopIdle    = "STORE_TEST_STOP_IDLE"    // how long its sessions may be idle in a transaction
+	stopIdle    = "STORE_TEST_STOP_IDLE"    // the server ends its session when that is idle
 )
 
 // stopInProcess claims, writes, and waits for a line of input before it commits; meanwhile it is
 // stopped. It prints the result of its transaction.
 func stopInProcess(url string) error {
 	ctx := context.Background()
-	d, err := store.Parse(url)
-	if err != nil {
-		return err
-	}
-	idle, err := time.ParseDuration(os.Getenv(stopIdle))
-	if err != nil {
-		return err
-	}
-	db, kind, err := d.WithLimits(idle, 5*time.Second).Open(ctx)
+	db, kind, err := storetest.OpenPatiently(ctx, url)
 	if err != nil {
 		return err
 	}
@@ -50,17 +42,28 @@ func stopInProcess(url string) error {
 	if err != nil {
 		return err
 	}
-	wait := func() error {
-		fmt.Println("ready")
-		_, err := bufio.NewReader(os.Stdin).ReadString('\n')
-		return err
-	}
 	checked := os.Getenv(stopChecked) != ""
 	tx, err := db.BeginTx(ctx, nil)
 	if err != nil {
 		return err
 	}
 	if _, err := tx.ExecContext(ctx, "UPDATE counter SET n = 100"); err != nil {
+		return err
+	}
+	wait := func() error {
+		// The limit is short only from here on, so that it can't run out earlier. TestServerSettings checks that the
+		// product sets the same variables.
+		if os.Getenv(stopIdle) != "" {
+			if _, err := tx.ExecContext(ctx, map[sqlfence.Dialect]string{
+				sqlfence.Postgres: "SET idle_in_transaction_session_timeout = '1s'",
+				sqlfence.MariaDB:  "SET idle_transaction_timeout = 1",
+				sqlfence.MySQL:    "SET wait_timeout = 1",
+			}[kind]); err != nil {
+				return err
+			}
+		}
+		fmt.Println("ready")
+		_, err := bufio.NewReader(os.Stdin).ReadString('\n')
 		return err
 	}
 	if !checked {
@@ -137,13 +140,13 @@ func add(ctx context.Context, c *sqlfence.Claim) error {
 // session, and the next worker claims and writes.
 func TestStoppedWorker(t *testing.T) {
 	t.Parallel()
-	storetest.On(t, storetest.Kinds[1:], func(t *testing.T, p storetest.Place) {
+	on(t, storetest.Kinds[1:], func(t *testing.T, p storetest.Place) {
 		for name, checked := range map[string]string{"before its check": "", "after its check": "1"} {
 			t.Run(name, func(t *testing.T) {
 				db := newCounter(t, p)
 				defer storetest.Exec(t, db, "DROP TABLE counter")
 				storetest.Exec(t, db, "DELETE FROM lockkeeper_fence")
-				old := startStopped(t, p, stopIdle+"=1s", stopChecked+"="+checked)
+				old := startStopped(t, p, stopIdle+"=1", stopChecked+"="+checked)
 
 				c := storetest.Claim(t, p.Fences(t, p.Open(t)), storetest.NewHolder(2))
 				if err := add(t.Context(), c); err != nil {
@@ -162,34 +165,42 @@ func TestStoppedWorker(t *testing.T) {
 	})
 }
 
+// impatientStore returns a store that waits one second for a lock.
+func impatientStore(t *testing.T, p storetest.Place) *sqlfence.Store {
+	t.Helper()
+	d, err := store.Parse(p.URL)
+	if err != nil {
+		t.Fatal(err)
+	}
+	impatient, kind, err := d.WithLimits(time.Hour, time.Second).Open(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = impatient.Close() })
+	s, err := sqlfence.New(impatient, kind)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return s
+}
+
 // TestStoppedWorkerWithoutLimits: without the limits of a session, a stopped worker keeps the next one
 // from writing, for as long as it is stopped.
 func TestStoppedWorkerWithoutLimits(t *testing.T) {
 	t.Parallel()
-	storetest.On(t, storetest.Kinds[1:], func(t *testing.T, p storetest.Place) {
+	on(t, storetest.Kinds[1:], func(t *testing.T, p storetest.Place) {
 		db := newCounter(t, p)
-		old := startStopped(t, p, stopIdle+"=1h", stopChecked+"=")
-		d, err := store.Parse(p.URL)
-		if err != nil {
-			t.Fatal(err)
-		}
-		impatient, kind, err := d.WithLimits(time.Hour, time.Second).Open(t.Context())
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer func() { _ = impatient.Close() }()
-		s, err := sqlfence.New(impatient, kind)
-		if err != nil {
-			t.Fatal(err)
-		}
+		old := startStopped(t, p)
+		s := impatientStore(t, p)
 		c := storetest.Claim(t, s, storetest.NewHolder(2)) // the stopped worker has not locked the fence's row
-		want := map[sqlfence.Dialect]string{sqlfence.Postgres: "55P03", sqlfence.MariaDB: "1205", sqlfence.MySQL: "1205"}[kind]
+		want := map[sqlfence.Dialect]string{sqlfence.Postgres: "55P03", sqlfence.MariaDB: "1205", sqlfence.MySQL: "1205"}[p.Kind]
 		if err := add(t.Context(), c); store.ErrorCode(err) != want {
 			t.Errorf("the next worker's write: %v; want %s", err, want)
 		}
 		if result := old.finish(t); !strings.Contains(result, "fenced") {
 			t.Errorf("the old worker: %s", result)
 		}
+		storetest.Exec(t, db, "UPDATE counter SET n = n") // waits until the server has rolled the old worker back
 		if err := add(t.Context(), c); err != nil || storetest.One[int](t, db, "SELECT n FROM counter") != 1 {
 			t.Errorf("after that: %v", err)
 		}
@@ -200,7 +211,7 @@ func TestStoppedWorkerWithoutLimits(t *testing.T) {
 // again until its context ends.
 func TestClaimOutlastsLockTimeouts(t *testing.T) {
 	t.Parallel()
-	storetest.On(t, storetest.Kinds[1:], func(t *testing.T, p storetest.Place) {
+	on(t, storetest.Kinds[1:], func(t *testing.T, p storetest.Place) {
 		db, s := p.Ledger(t)
 		storetest.Claim(t, s, storetest.NewHolder(1))
 		tx, err := db.BeginTx(t.Context(), nil)
@@ -211,19 +222,7 @@ func TestClaimOutlastsLockTimeouts(t *testing.T) {
 		if _, err := tx.ExecContext(t.Context(), "UPDATE lockkeeper_fence SET epoch = epoch"); err != nil {
 			t.Fatal(err)
 		}
-		d, err := store.Parse(p.URL)
-		if err != nil {
-			t.Fatal(err)
-		}
-		impatient, kind, err := d.WithLimits(time.Minute, time.Second).Open(t.Context())
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer func() { _ = impatient.Close() }()
-		waiting, err := sqlfence.New(impatient, kind)
-		if err != nil {
-			t.Fatal(err)
-		}
+		waiting := impatientStore(t, p)
 		claimed := make(chan error, 1)
 		go func() {
 			_, err := waiting.Claim(context.Background(), "r", storetest.NewHolder(2))

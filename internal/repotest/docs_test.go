@@ -88,14 +88,14 @@ func squeeze(code string) string {
 	return strings.Join(lines, "\n")
 }
 
-// uncompiled returns the Go blocks of a document that no test file contains. TestDocuments runs the
+// uncompiled returns the Go blocks of a document that no squeezed test file contains. TestDocuments runs the
 // whole programs.
 func uncompiled(document string, files map[string]string) []string {
 	var out []string
 	for _, match := range goBlock.FindAllStringSubmatch(document, -1) {
 		block, found := squeeze(match[1]), strings.HasPrefix(match[1], "package main\n")
 		for _, text := range files {
-			found = found || strings.Contains(squeeze(text), block)
+			found = found || strings.Contains(text, block)
 		}
 		if !found {
 			out = append(out, match[1])
@@ -107,6 +107,9 @@ func uncompiled(document string, files map[string]string) []string {
 // Tests compile and run the code in the documents.
 func TestCodeInDocumentsIsCompiled(t *testing.T) {
 	files := readAll(t, isTestFile)
+	for path, text := range files {
+		files[path] = squeeze(text)
+	}
 	for path, text := range readAll(t, func(name string) bool { return strings.HasSuffix(name, ".md") }) {
 		for _, block := range uncompiled(text, files) {
 			t.Errorf("%s has code that no test file contains:\n%s", path, block)

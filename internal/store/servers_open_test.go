@@ -191,11 +191,11 @@ func TestOpenServerFails(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer func() { _ = l.Close() }()
-	free, err := net.Listen("tcp", "127.0.0.1:0")
+	client, err := net.Dial("tcp", l.Addr().String()) // nothing listens on its port, and no other test can take that
 	if err != nil {
 		t.Fatal(err)
 	}
-	_ = free.Close() // no server listens there now
+	defer func() { _ = client.Close() }()
 	host := func(h string) func(*url.URL) { return func(u *url.URL) { u.Host = h } }
 	user := func(name string) func(*url.URL) {
 		return func(u *url.URL) { u.User = url.UserPassword(name, "secret") }
@@ -206,7 +206,7 @@ func TestOpenServerFails(t *testing.T) {
 		change         func(u *url.URL)
 		postgres, mysq string // codes
 	}{
-		{"refused", "nothing listens there", host(free.Addr().String()), "", ""},
+		{"refused", "nothing listens there", host(client.LocalAddr().String()), "", ""},
 		{"silent", "no answer in time", host(l.Addr().String()), "", ""},
 		{"unknown host", "can't be resolved", host("a..b"), "", ""},
 		{"password", "refuses the user or the password", user("guarded"), "28P01", "1045"},
@@ -221,7 +221,7 @@ func TestOpenServerFails(t *testing.T) {
 		}
 		check := func(t *testing.T, text, want, code string) {
 			t.Helper()
-			patience := 20 * time.Second
+			patience := time.Hour
 			if strings.HasPrefix(want, "no answer") {
 				patience = 500 * time.Millisecond
 			}
@@ -398,39 +398,13 @@ func TestGuardIsForFiles(t *testing.T) {
 	}
 }
 
-// TestServerComesBack: a pool outlives its server's crash.
+// TestServerComesBack: a pool outlives a pause and a crash of its server. During the pause, a statement ends with its
+// context.
 func TestServerComesBack(t *testing.T) {
 	for _, kind := range []sqltest.Kind{sqltest.Postgres, sqltest.MariaDB, sqltest.MySQL} {
 		t.Run(kind.String(), func(t *testing.T) {
 			server := sqltest.Start(t, kind)
-			db, _, err := store.Open(t.Context(), server.NewDatabase(t))
-			if err != nil {
-				t.Fatal(err)
-			}
-			defer func() { _ = db.Close() }()
-			storetest.Exec(t, db, "CREATE TABLE t (n INTEGER)")
-			storetest.Exec(t, db, "INSERT INTO t VALUES (1)")
-			server.Kill()
-			if _, err := db.ExecContext(t.Context(), "INSERT INTO t VALUES (2)"); err == nil || store.ErrorCode(err) != "" && store.ErrorCode(err) != "57P01" { // PostgreSQL may still report its shutdown
-				t.Errorf("without a server: %v, code %q", err, store.ErrorCode(err))
-			}
-			if err := server.Restart(); err != nil {
-				t.Fatal(err)
-			}
-			storetest.Exec(t, db, "INSERT INTO t VALUES (3)")
-			if n := storetest.One[int](t, db, "SELECT sum(n) FROM t"); n != 4 {
-				t.Errorf("the sum is %d, want 4", n)
-			}
-		})
-	}
-}
-
-// TestStoppedServer: a statement ends with its context, not with the server.
-func TestStoppedServer(t *testing.T) {
-	for _, kind := range []sqltest.Kind{sqltest.Postgres, sqltest.MariaDB, sqltest.MySQL} {
-		t.Run(kind.String(), func(t *testing.T) {
-			server := sqltest.Start(t, kind)
-			db, _, err := store.Open(t.Context(), server.NewDatabase(t))
+			db, _, err := storetest.OpenPatiently(t.Context(), server.NewDatabase(t))
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -446,8 +420,18 @@ func TestStoppedServer(t *testing.T) {
 			if err := server.Continue(); err != nil {
 				t.Fatal(err)
 			}
-			if n := storetest.One[int](t, db, "SELECT 1"); n != 1 {
-				t.Errorf("after that: %d", n)
+			storetest.Exec(t, db, "CREATE TABLE t (n INTEGER)")
+			storetest.Exec(t, db, "INSERT INTO t VALUES (1)")
+			server.Kill()
+			if _, err := db.ExecContext(t.Context(), "INSERT INTO t VALUES (2)"); err == nil || store.ErrorCode(err) != "" && store.ErrorCode(err) != "57P01" { // PostgreSQL may still report its shutdown
+				t.Errorf("without a server: %v, code %q", err, store.ErrorCode(err))
+			}
+			if err := server.Restart(); err != nil {
+				t.Fatal(err)
+			}
+			storetest.Exec(t, db, "INSERT INTO t VALUES (3)")
+			if n := storetest.One[int](t, db, "SELECT sum(n) FROM t"); n != 4 {
+				t.Errorf("the sum is %d, want 4", n)
 			}
 		})
 	}

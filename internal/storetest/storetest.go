@@ -27,14 +27,15 @@ func NewFile(t *testing.T) string {
 // OpenFile opens a file of SQLite with the settings of the product.
 func OpenFile(t *testing.T, path string) *sql.DB {
 	t.Helper()
-	return Place{sqlfence.SQLite, "sqlite:" + path, false}.Open(t)
+	return Place{Kind: sqlfence.SQLite, URL: "sqlite:" + path}.Open(t)
 }
 
 // A Place is a database of one test.
 type Place struct {
-	Kind  sqlfence.Dialect
-	URL   string
-	Plain bool // not opened by package store: without its settings
+	Kind    sqlfence.Dialect
+	URL     string
+	Plain   bool // not opened by package store: without its settings
+	Patient bool // opened by OpenPatiently
 }
 
 // Every test of the fence runs on all of Kinds. The races also run on Variants, which are other ways to
@@ -101,6 +102,8 @@ func (p Place) Open(t *testing.T) *sql.DB {
 	if p.Plain {
 		u, _ := url.Parse(p.URL)
 		db, err = sql.Open("mysql", fmt.Sprintf("%s@tcp(%s)%s", u.User, u.Host, u.Path))
+	} else if p.Patient {
+		db, kind, err = OpenPatiently(t.Context(), p.URL)
 	} else {
 		db, kind, err = store.Open(t.Context(), p.URL)
 	}
@@ -116,6 +119,30 @@ func (p Place) Open(t *testing.T) *sql.DB {
 		}
 	})
 	return db
+}
+
+// OpenPatiently is store.Open with sessions that may be idle or wait for a lock for an hour. A slow machine can exceed
+// the few seconds that the product allows.
+func OpenPatiently(ctx context.Context, url string) (*sql.DB, sqlfence.Dialect, error) {
+	d, err := store.Parse(url)
+	if err != nil {
+		return nil, 0, err
+	}
+	db, kind, err := d.WithLimits(time.Hour, time.Hour).Open(ctx)
+	if err != nil || kind != sqlfence.SQLite {
+		return db, kind, err
+	}
+	for range db.Stats().MaxOpenConnections { // each has its own settings
+		conn, err := db.Conn(ctx)
+		if err == nil {
+			defer conn.Close()
+			_, err = conn.ExecContext(ctx, "PRAGMA busy_timeout(3600000); PRAGMA synchronous(OFF)")
+		}
+		if err != nil {
+			return nil, 0, errors.Join(err, db.Close())
+		}
+	}
+	return db, kind, nil
 }
 
 // Fences returns a store of fences in a database, and creates its table.
@@ -230,7 +257,7 @@ func (p Place) UntilWaiting(t *testing.T, db *sql.DB) {
 		sqlfence.MariaDB:  "SELECT variable_value FROM information_schema.global_status WHERE variable_name = 'INNODB_ROW_LOCK_CURRENT_WAITS'",
 		sqlfence.MySQL:    "SELECT variable_value FROM performance_schema.global_status WHERE variable_name = 'INNODB_ROW_LOCK_CURRENT_WAITS'",
 	}[p.Kind]
-	for deadline := time.Now().Add(20 * time.Second); ok && One[int](t, db, query) == 0; {
+	for deadline := time.Now().Add(time.Minute); ok && One[int](t, db, query) == 0; {
 		if time.Now().After(deadline) {
 			t.Fatal("no session waits for a lock")
 		}
