@@ -45,7 +45,7 @@ func TestProgram(t *testing.T) {
 	if err := supported(); err != nil {
 		t.Skipf("optional: %v", err)
 	}
-	redistest.Start(t) // skips or fails the test if there is no redis-server
+	redistest.Program(t) // skips or fails the test if there is no redis-server
 	oneOfEach := []string{"raw-goredis", "raw-rueidis", "redsync-rueidis", "redislock-tuned", "rueidislock", "lockkeeper-rueidis", "lockkeeper-goredis"}
 	for _, part := range []struct {
 		run     string
@@ -110,6 +110,7 @@ func TestViolationsAreSeen(t *testing.T) {
 	if err != nil {
 		t.Skipf("optional: %v", err)
 	}
+	protected.enter(9, 9) // this holder stays inside
 	c := newClock()
 	var all []*contender
 	for i := range int64(8) {
@@ -121,7 +122,7 @@ func TestViolationsAreSeen(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		return r.Violations > 0 // two holds overlap for less than a microsecond, so one run may miss it
+		return r.Violations > 0 // unless the window has passed before the first entry
 	})
 	same, err := mapGuard(path)
 	if err != nil || same.count != protected.count || same.count == 0 {
@@ -157,6 +158,7 @@ func TestWireCommands(t *testing.T) {
 			server := redistest.Start(t)
 			commands := monitor(t, server.Addr())
 			useContended(t, sys, server.Addr())
+			useRenewed(t, sys, server.Addr())
 			server.Do(t, "ECHO", "the end")
 			seen := map[string]bool{}
 			for command := range commands {
@@ -181,19 +183,18 @@ func TestWireCommands(t *testing.T) {
 	}
 }
 
-// useContended lets two clients of a system compete for a lock, and holds it until after a
-// renewal. Errors of other libraries on a slow machine are only logged: the test needs just
-// the commands that they send.
+// useContended lets two clients of a system compete for a lock. Errors of other libraries, which have
+// timeouts of their own, are only logged: the test needs just the commands that they send.
 func useContended(t *testing.T, sys system, addr string) {
 	complain := t.Errorf
 	if sys.kind != ours {
 		complain = t.Logf
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	var mutexes []mutex
 	for range 2 {
-		s, err := sys.open(addr, renewedTTL)
+		s, err := sys.open(addr, time.Hour)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -214,9 +215,8 @@ func useContended(t *testing.T, sys system, addr string) {
 		if err := r.renew(ctx); err != nil {
 			complain("renew: %v", err)
 		}
-	} else if sys.kind != rawLoop {
-		time.Sleep(renewedTTL * 2 / 3) // the library renews by itself
 	}
+	time.Sleep(50 * time.Millisecond) // the second client usually sends its commands for waiting by then
 	if err := mutexes[0].unlock(ctx); err != nil {
 		complain("unlock: %v", err)
 	}
@@ -227,8 +227,22 @@ func useContended(t *testing.T, sys system, addr string) {
 	}
 }
 
-// renewedTTL is short, so that a renewal comes soon.
-const renewedTTL = 900 * time.Millisecond
+// useRenewed holds a lock until a library has renewed it by itself. A slow machine may lose the lock, and
+// then has fewer commands to check.
+func useRenewed(t *testing.T, sys system, addr string) {
+	const ttl = 900 * time.Millisecond
+	s, err := sys.open(addr, ttl)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer s.close()
+	m := s.mutex("renewed")
+	if err = m.try(t.Context()); err == nil {
+		time.Sleep(ttl * 2 / 3)
+		err = m.unlock(t.Context())
+	}
+	t.Log("a hold with a renewal: ", err)
+}
 
 // monitor returns the commands that the server executes: "sent" by a client or "called" by a
 // script, and the name in lower case.

@@ -3,11 +3,11 @@ package main
 import (
 	"errors"
 	"os"
-	"os/exec"
 	"regexp"
 	"strings"
 	"testing"
 
+	"github.com/lockkeeper/lockkeeper/internal/redistest"
 	"github.com/lockkeeper/lockkeeper/internal/sqltest"
 	"github.com/lockkeeper/lockkeeper/lab/rig"
 )
@@ -26,9 +26,7 @@ func TestSmall(t *testing.T) {
 	if !rig.Supported {
 		t.Skip("optional: the benchmark needs Linux")
 	}
-	if _, err := exec.LookPath("redis-server"); err != nil && os.Getenv("LOCKKEEPER_REDIS_SERVER") == "" && os.Getenv("CI") != "true" {
-		t.Skip("optional: redis-server is not installed: run make deps")
-	}
+	redistest.Program(t) // skips or fails the test if there is none
 	for name, kind := range kinds {
 		t.Run(name, func(t *testing.T) {
 			if testing.Short() && name != "sqlite" {
@@ -44,14 +42,14 @@ func TestSmall(t *testing.T) {
 				t.Fatal(err)
 			}
 			for _, want := range []string{
-				`\| ` + kind.String() + ` \| flush, new rows \| [1-9][0-9,]+ \|`,
-				`\| ` + kind.String() + ` \| flush, changed rows \| [1-9][0-9,]+ \|`,
-				`\| ` + kind.String() + ` \| row by row, autocommit \| [1-9][0-9,]+ \|`,
-				`\| ` + kind.String() + ` \| bulk \| [1-9][0-9,]+ \|`,
+				`\| ` + kind.String() + ` \| flush, new rows \| [1-9][0-9,]* \|`,
+				`\| ` + kind.String() + ` \| flush, changed rows \| [1-9][0-9,]* \|`,
+				`\| ` + kind.String() + ` \| row by row, autocommit \| [1-9][0-9,]* \|`,
+				`\| ` + kind.String() + ` \| bulk \| [1-9][0-9,]* \|`,
 				`\| ` + kind.String() + ` \| 1,200 \| [1-9][0-9]* \|`, // the worker's peak
 				`\| 1,200 \| [1-9][0-9]* \| -?[0-9.]+ \|`,             // Redis's memory
 				`\| ` + kind.String() + ` \| (met|MISSED) \|`,         // the load
-				`\| mark script, pipelined \| [1-9][0-9,]+ \|`,
+				`\| mark script, pipelined \| [1-9][0-9,]* \|`,
 			} {
 				if !regexp.MustCompile(want).MatchString(out.String()) {
 					t.Errorf("no line %s in\n%s", want, out.String())

@@ -3,7 +3,6 @@ package main
 import (
 	"errors"
 	"os"
-	"os/exec"
 	"regexp"
 	"strings"
 	"testing"
@@ -11,6 +10,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/lockkeeper/lockkeeper/internal/redistest"
 	"github.com/lockkeeper/lockkeeper/internal/sqltest"
 	"github.com/lockkeeper/lockkeeper/lab/rig"
 )
@@ -34,9 +34,7 @@ func long(t *testing.T) {
 	if !rig.Supported {
 		t.Skip("optional: the chaos needs Linux")
 	}
-	if _, err := exec.LookPath("redis-server"); err != nil && os.Getenv("LOCKKEEPER_REDIS_SERVER") == "" && os.Getenv("CI") != "true" {
-		t.Skip("optional: redis-server is not installed: run make deps")
-	}
+	redistest.Program(t) // skips or fails the test if there is none
 }
 
 // All episodes and five seconds of random faults on each database. make chaos-flush runs the faults for longer.

@@ -13,9 +13,9 @@ import (
 
 // watchRoles writes down the times in which there may be one primary too many: a replaced server
 // that does not know of its successor yet, and still answers from its old data. Such a time
-// begins with the promotion of the successor. A silent server counts as what it was before.
-// watchRoles returns when ctx ends.
-func (r *round) watchRoles(ctx context.Context) {
+// begins with the promotion of the successor. A server that is silent for the timeout counts as
+// what it was before. watchRoles returns when ctx ends.
+func (r *round) watchRoles(ctx context.Context, timeout time.Duration) {
 	most, since := len(*r.group.primaries.Load()), int64(0)
 	primaries := make(map[*redistest.Server]bool)
 	before := make(map[*redistest.Server]int64) // the last time at which each server was no primary
@@ -29,7 +29,7 @@ func (r *round) watchRoles(ctx context.Context) {
 	for ; ctx.Err() == nil; pause(ctx, 20*time.Millisecond) {
 		for _, s := range r.group.servers {
 			at := monotonic()
-			switch isPrimary, known := r.group.isPrimary(ctx, s); {
+			switch isPrimary, known := r.group.isPrimary(ctx, s, timeout); {
 			case !known:
 			case isPrimary:
 				if !primaries[s] && since == 0 {
@@ -49,8 +49,8 @@ func (r *round) watchRoles(ctx context.Context) {
 
 // isPrimary asks a server for its role. The role is unknown if there is no answer. A server that
 // is not running is no primary.
-func (g *group) isPrimary(ctx context.Context, s *redistest.Server) (isPrimary, known bool) {
-	ctx, cancel := context.WithTimeout(ctx, 100*time.Millisecond)
+func (g *group) isPrimary(ctx context.Context, s *redistest.Server, timeout time.Duration) (isPrimary, known bool) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	reply, err := g.conns[s].Do(ctx, "ROLE")
 	role, _ := reply.([]any)

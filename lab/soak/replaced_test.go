@@ -6,6 +6,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/lockkeeper/lockkeeper/internal/redistest"
 )
@@ -59,7 +60,7 @@ func TestWatchRoles(t *testing.T) {
 	g.primaries.Store(&[]*redistest.Server{old})
 	var watch sync.WaitGroup
 	ctx, stop := context.WithCancel(t.Context())
-	watch.Go(func() { (&round{journal: j, group: g}).watchRoles(ctx) })
+	watch.Go(func() { (&round{journal: j, group: g}).watchRoles(ctx, time.Hour) })
 	defer watch.Wait()
 	defer stop()
 	ends := func(n int) event {

@@ -108,7 +108,7 @@ func (r *round) run(ctx context.Context) (err error) {
 	if r.group != nil {
 		watching, stop := context.WithCancel(ctx)
 		var watch sync.WaitGroup
-		watch.Go(func() { r.watchRoles(watching) })
+		watch.Go(func() { r.watchRoles(watching, 100*time.Millisecond) })
 		defer watch.Wait()
 		defer stop()
 	}
