@@ -45,8 +45,8 @@ var first = []string{"CGO_ENABLED=0 go install", "CREATE ROLE"}
 var before = map[string]string{
 	// A copy of the source without git. Without cgo, Go has compiled most packages already.
 	"go run ./cmd/":            "git clone --quiet https://github.com/lockkeeper/lockkeeper && cd lockkeeper && rm -rf .git && export CGO_ENABLED=0",
-	"make test":                "export MAKEFLAGS=n", // make test runs this test: here, make only prints its commands
-	"go get ":                  "cd $PAGE && go mod init example.com/jobs",
+	"make test":                "export MAKEFLAGS=n", // .ci/run runs it: here, make only prints its commands
+	"go get ":                  "cd $PAGE && go mod init example.com/jobs && export CGO_ENABLED=0",
 	"lockkeeper doctor ":       "redis-cli CONFIG SET appendonly yes && lockkeeper flush migrate -f players.yaml", // otherwise doctor reports these problems
 	"lockkeeper run nightly":   "lockkeeper flush migrate -f players.yaml",
 	"make build":               "git clone --quiet https://github.com/lockkeeper/lockkeeper && cp *.yaml *.env lockkeeper && cd lockkeeper && export ARGS='-platforms linux/amd64'",
@@ -135,9 +135,9 @@ type reader struct {
 // TestDocuments runs every command and program of README.md and docs/*.md unchanged, and compares the
 // output with the page.
 func TestDocuments(t *testing.T) {
-	if testing.Short() {
-		t.Skip("optional: installs the program and runs all that the documents show")
-	}
+	need(t, inClone, "hash make redis-cli psql sqlite3 systemd-analyze", "/usr/bin/python3 -c 'import redis'")
+	// The machine of the test has no network, so the modules for the program and for make dist are downloaded first.
+	(&user{t: t, dir: ".."}).run("go list -deps ./cmd/lockkeeper && go list -C packaging/tools -deps tool")
 	_, page, _ := strings.Cut(flag.Lookup("test.run").Value.String(), "/")
 	if onOwnMachine(t, "^TestDocuments$/"+page) {
 		return
@@ -251,10 +251,6 @@ func (r *reader) try(b block) {
 	case b.language == "go":
 		r.goProgram(text)
 	case b.language == "python":
-		if _, code := r.do("/usr/bin/python3 -c 'import redis'"); code != 0 && os.Getenv("CI") != "true" {
-			r.Log("not run, because redis-py is not installed: run make deps")
-			return
-		}
 		r.write("page.py", "import os, redis\nr = redis.from_url(os.environ['LOCKKEEPER_REDIS'])\n"+text)
 		r.must("/usr/bin/python3 page.py && lockkeeper flush drain -f players.yaml")
 	case b.language == "yaml":

@@ -11,6 +11,26 @@ import (
 	"testing"
 )
 
+// need skips a test under -short. It also skips it if one of these commands fails, except in CI.
+func need(t *testing.T, commands ...string) {
+	t.Helper()
+	if testing.Short() {
+		t.Skip("make test-all installs the program and runs the commands of the documents")
+	}
+	for _, command := range commands {
+		if out, err := exec.Command("bash", "-c", command).CombinedOutput(); err != nil {
+			giveUp := t.Skipf
+			if os.Getenv("CI") == "true" {
+				giveUp = t.Fatalf
+			}
+			giveUp("this test needs a clone and make deps-all: %s: %v %s", command, err, out)
+		}
+	}
+}
+
+// inClone fails without git or a repository.
+const inClone = "git cat-file -e HEAD:packaging/nfpm.yaml"
+
 // A user has their own home, and finds this checkout at the address in the README.
 type user struct {
 	t   *testing.T
@@ -22,6 +42,7 @@ type user struct {
 // that for the address on GitHub: https://git-scm.com/docs/git-config, url.<base>.insteadOf.
 func newUser(t *testing.T) *user {
 	t.Helper()
+	need(t, inClone)
 	dir := t.TempDir()
 	published, index := filepath.Join(dir, "github", "lockkeeper.git"), filepath.Join(dir, "index")
 	env := append(os.Environ(), "GIT_INDEX_FILE="+index,
@@ -64,14 +85,14 @@ func TestRootPackageNeedsNothingElse(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(u.dir, "main.go"), []byte(program), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	u.env = append(u.env, "GOPROXY=off", "GOMODCACHE="+filepath.Join(u.dir, "modules"), "GOFLAGS=-modcacherw")
+	u.env = append(u.env, "GOPROXY=off", "GOMODCACHE="+filepath.Join(u.dir, "modules"), "GOFLAGS=-modcacherw -trimpath", "CGO_ENABLED=0")
 	u.run("go mod init example.com/empty && go get github.com/lockkeeper/lockkeeper@main && go build .")
 }
 
 // The former path of an adapter can be fetched by itself, and names the new path.
 func TestFormerPath(t *testing.T) {
 	u := newUser(t)
-	out := u.run("go mod init example.com/empty && go get github.com/lockkeeper/lockkeeper/goredisconn@main && go build github.com/lockkeeper/lockkeeper/goredisconn")
+	out := u.run("go mod init example.com/empty && go get github.com/lockkeeper/lockkeeper/goredisconn@main && CGO_ENABLED=0 go build github.com/lockkeeper/lockkeeper/goredisconn")
 	if !strings.Contains(out, "is deprecated: use github.com/lockkeeper/lockkeeper/adapters/goredisconn") {
 		t.Errorf("got\n%s", out)
 	}

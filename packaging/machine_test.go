@@ -48,6 +48,8 @@ func onOwnMachine(t *testing.T, pattern string) bool {
 	out, err := cmd.CombinedOutput()
 	if t.Logf("%s", out); err != nil {
 		t.Error(err)
+	} else if strings.Contains(string(out), "\n--- SKIP") {
+		t.SkipNow()
 	}
 	return true
 }

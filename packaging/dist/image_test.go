@@ -8,7 +8,7 @@ import (
 
 // checkImage builds the image without a network, and runs the demo in it.
 func checkImage(t *testing.T, dist string) {
-	need(t, "buildah")
+	need(t, "hash buildah")
 	storage := t.TempDir()
 	buildah := func(args ...string) string {
 		t.Helper()
@@ -26,6 +26,7 @@ func checkImage(t *testing.T, dist string) {
 }
 
 func TestRootCertificates(t *testing.T) {
+	need(t)
 	t.Chdir("../..")
 	text, err := rootCertificates(t.Context())
 	if err != nil || !x509.NewCertPool().AppendCertsFromPEM(text) {

@@ -48,6 +48,7 @@ func untar(t *testing.T, data []byte) (names []string, binary string) {
 
 // Two runs for one commit make the same bytes, and the binary works.
 func TestRelease(t *testing.T) {
+	need(t, inClone)
 	t.Chdir("../..")
 	host := runtime.GOOS + "/" + runtime.GOARCH
 	if runtime.GOOS == "windows" {

@@ -11,15 +11,25 @@ import (
 	"time"
 )
 
-// need skips a test if a program is missing, except in CI.
-func need(t *testing.T, programs ...string) {
+// need skips a test under -short. It also skips it if one of these commands fails, except in CI.
+func need(t *testing.T, commands ...string) {
 	t.Helper()
-	for _, program := range programs {
-		if _, err := exec.LookPath(program); err != nil && os.Getenv("CI") != "true" {
-			t.Skip("optional: ", err, ": run make deps")
+	if testing.Short() {
+		t.Skip("make test-all builds and checks the packages")
+	}
+	for _, command := range commands {
+		if out, err := exec.Command("bash", "-c", command).CombinedOutput(); err != nil {
+			giveUp := t.Skipf
+			if os.Getenv("CI") == "true" {
+				giveUp = t.Fatalf
+			}
+			giveUp("this test needs a clone and make deps-all: %s: %v %s", command, err, out)
 		}
 	}
 }
+
+// inClone fails without git or a repository.
+const inClone = "git cat-file -e HEAD:packaging/nfpm.yaml"
 
 // run runs a program and returns its output.
 func run(t *testing.T, env []string, name string, args ...string) string {
@@ -33,9 +43,7 @@ func run(t *testing.T, env []string, name string, args ...string) string {
 
 // The packages and the image of the real program work.
 func TestPackages(t *testing.T) {
-	if testing.Short() {
-		t.Skip("optional: builds the program")
-	}
+	need(t, inClone)
 	if runtime.GOOS != "linux" || os.Getuid() != 0 {
 		t.Skip("optional: packages are installed on Linux, by root")
 	}
@@ -60,7 +68,7 @@ func only(t *testing.T, folder, pattern string) string {
 
 // checkDeb installs a deb below a folder, uses its files, and removes it. The machine stays unchanged.
 func checkDeb(t *testing.T, deb string) {
-	need(t, "dpkg", "man", "bash", "systemd-analyze")
+	need(t, "hash dpkg man systemd-analyze", "ls /usr/share/bash-completion/bash_completion")
 	root := t.TempDir()
 	if err := os.MkdirAll(filepath.Join(root, "var/lib/dpkg"), 0o755); err != nil {
 		t.Fatal(err)
@@ -137,7 +145,7 @@ func checkUnits(t *testing.T, root string) {
 // The program reads such files like EnvironmentFile=: see man systemd.exec and man environment.d.
 func TestPasswordsForSystemd(t *testing.T) {
 	const generator = "/usr/lib/systemd/user-environment-generators/30-systemd-environment-d-generator"
-	need(t, generator)
+	need(t, "ls "+generator)
 	page, err := os.ReadFile("../../docs/INSTALL.md")
 	if err != nil {
 		t.Fatal(err)
@@ -163,7 +171,7 @@ func TestPasswordsForSystemd(t *testing.T) {
 }
 
 func checkRPM(t *testing.T, rpm string) {
-	need(t, "rpm")
+	need(t, "hash rpm")
 	files := run(t, nil, "rpm", "--query", "--list", "--package", rpm) + "\n"
 	for _, want := range []string{
 		"/usr/bin/lockkeeper", "/usr/lib/systemd/system/lockkeeper-flush@.service", "/usr/share/man/man1/lockkeeper.1.gz", "/usr/share/lockkeeper/mark.lua",
@@ -188,7 +196,7 @@ func TestPackageVersion(t *testing.T) {
 	if versions[0] != "0~20261221200301.gfedcba987654" || versions[3] != "0.1.0~rc.2+1.gfedcba987654" {
 		t.Errorf("%q", versions)
 	}
-	need(t, "dpkg", "rpm")
+	need(t, "hash dpkg rpm")
 	for i, newer := range versions[1:] {
 		older := versions[i]
 		if err := exec.Command("dpkg", "--compare-versions", older, "lt", newer).Run(); err != nil {
