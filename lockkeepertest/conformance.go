@@ -57,6 +57,26 @@ func Conformance(t *testing.T, open func(t *testing.T) Fixture) {
 	}
 }
 
+// hangLimit ends the wait for something that would never happen.
+const hangLimit = time.Minute
+
+// wantPromptEnd checks that a call returns with the error of its context, and does not wait for a timeout of the
+// Redis client. It counts short sleeps instead of reading the clock, so that a stalled process uses up only one.
+func wantPromptEnd(t *testing.T, result <-chan error, want error) {
+	t.Helper()
+	for range 150 {
+		select {
+		case err := <-result:
+			if !errors.Is(err, want) {
+				t.Errorf("got error %v; want one that matches %v", err, want)
+			}
+			return
+		case <-time.After(10 * time.Millisecond):
+		}
+	}
+	t.Error("the call did not return when its context ended")
+}
+
 type conformanceCase struct {
 	name string
 	run  func(t *testing.T, f Fixture)
@@ -85,7 +105,7 @@ const (
 
 func eval(t *testing.T, f Fixture, src string, keys, args []string) (any, error) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), hangLimit)
 	defer cancel()
 	return f.Conn.Eval(ctx, src, keys, args)
 }
@@ -106,7 +126,7 @@ func wantCode(t *testing.T, err error, code string) {
 }
 
 func unknownScript(t *testing.T, f Fixture) {
-	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), hangLimit)
 	defer cancel()
 	_, err := f.Conn.EvalSha(ctx, strings.Repeat("0", 40), []string{"k"}, []string{"v"})
 	wantCode(t, err, "NOSCRIPT")
@@ -141,7 +161,7 @@ func command(t *testing.T, f Fixture) {
 	if !ok {
 		return
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), hangLimit)
 	defer cancel()
 	key, value := "k\x00\r\n {}", "\xff\xfe\x00 '\""
 	f.Set(key, value, 0)
@@ -174,14 +194,12 @@ func deadlineEndsCall(t *testing.T, f Fixture) {
 	f.Swallow()
 	ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 	defer cancel()
-	start := time.Now()
-	_, err := f.Conn.Eval(ctx, statusScript, nil, nil)
-	if took := time.Since(start); took > time.Second {
-		t.Errorf("the call took %s with a deadline of 100 ms", took)
-	}
-	if !errors.Is(err, context.DeadlineExceeded) {
-		t.Errorf("got error %v; want one that matches context.DeadlineExceeded", err)
-	}
+	result := make(chan error, 1)
+	go func() {
+		_, err := f.Conn.Eval(ctx, statusScript, nil, nil)
+		result <- err
+	}()
+	wantPromptEnd(t, result, context.DeadlineExceeded)
 }
 
 func endedContext(t *testing.T, f Fixture) {
@@ -209,9 +227,9 @@ func listening(t *testing.T, f Fixture) (messages chan string, result chan error
 	case err := <-result:
 		cancel()
 		t.Fatalf("Listen ended before it was ready: %v", err)
-	case <-time.After(5 * time.Second):
+	case <-time.After(hangLimit):
 		cancel()
-		t.Fatal("Listen is not ready after 5 s")
+		t.Fatal("Listen did not get ready")
 	}
 	return messages, result, cancel
 }
@@ -230,7 +248,7 @@ func listenDelivers(t *testing.T, f Fixture) {
 			if got != fmt.Sprint("m", i) {
 				t.Fatalf("message %d is %q", i, got)
 			}
-		case <-time.After(5 * time.Second):
+		case <-time.After(hangLimit):
 			t.Fatalf("message %d did not come", i)
 		}
 	}
@@ -238,19 +256,8 @@ func listenDelivers(t *testing.T, f Fixture) {
 
 func listenReturnsOnCancel(t *testing.T, f Fixture) {
 	_, result, cancel := listening(t, f)
-	start := time.Now()
 	cancel()
-	select {
-	case err := <-result:
-		if !errors.Is(err, context.Canceled) {
-			t.Errorf("got error %v; want context.Canceled", err)
-		}
-		if took := time.Since(start); took > time.Second {
-			t.Errorf("Listen returned %s after its context ended", took)
-		}
-	case <-time.After(10 * time.Second):
-		t.Fatal("Listen did not return")
-	}
+	wantPromptEnd(t, result, context.Canceled)
 }
 
 func listenReturnsWhenCut(t *testing.T, f Fixture) {
@@ -262,7 +269,7 @@ func listenReturnsWhenCut(t *testing.T, f Fixture) {
 		if err == nil {
 			t.Error("Listen returned nil after its connection broke")
 		}
-	case <-time.After(10 * time.Second):
+	case <-time.After(hangLimit):
 		t.Fatal("Listen did not notice that its connection broke")
 	}
 }

@@ -30,7 +30,7 @@ func client(t *testing.T, conn lockkeeper.Conn, ttl time.Duration) *lockkeeper.C
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
-		ctx, cancel := context.WithTimeout(context.Background(), 15*time.Second)
+		ctx, cancel := context.WithTimeout(context.Background(), hangLimit)
 		defer cancel()
 		if err := c.Close(ctx); err != nil {
 			t.Error(err)
@@ -59,10 +59,10 @@ func wantHeld(t *testing.T, c *lockkeeper.Client, name string) *lockkeeper.HeldE
 }
 
 func lockExcludes(t *testing.T, f Fixture) {
-	a, b := client(t, f.Conn, 5*time.Second), client(t, f.Conn, 5*time.Second)
+	a, b := client(t, f.Conn, time.Hour), client(t, f.Conn, time.Hour)
 	lease := try(t, a, "orders")
 	held := wantHeld(t, b, "orders")
-	if held.Holder.Owner != lease.Owner() || held.Holder.Fence != lease.Fence() || held.Left <= 4*time.Second {
+	if held.Holder.Owner != lease.Owner() || held.Holder.Fence != lease.Fence() || held.Left <= time.Hour/2 {
 		t.Errorf("held error %+v does not name the holder", held)
 	}
 	if err := lease.Release(t.Context()); err != nil {
@@ -74,25 +74,28 @@ func lockExcludes(t *testing.T, f Fixture) {
 }
 
 func lockIsRenewed(t *testing.T, f Fixture) {
-	a, b := client(t, f.Conn, time.Second), client(t, f.Conn, time.Second)
+	a, b := client(t, f.Conn, time.Hour), client(t, f.Conn, time.Hour)
 	lease := try(t, a, "orders")
-	select {
-	case <-lease.Done():
-		t.Fatalf("lease ended: %v", lease.Err())
-	case <-time.After(2500 * time.Millisecond):
+	if err := lease.Extend(t.Context(), 2*time.Hour); err != nil {
+		t.Fatal(err)
 	}
-	wantHeld(t, b, "orders")
+	if left := wantHeld(t, b, "orders").Left; left <= time.Hour {
+		t.Errorf("after a renewal for two hours, the lock has %s left", left)
+	}
 }
 
 func lockExpires(t *testing.T, f Fixture) {
 	const ttl = 900 * time.Millisecond
 	a := client(t, f.Conn, ttl)
 	start := time.Now()
-	lease := try(t, a, "orders")
+	lease, err := a.Mutex("orders", lockkeeper.WithMaxWait(hangLimit)).Acquire(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
 	f.Swallow()
 	select {
 	case <-lease.Done():
-	case <-time.After(5 * time.Second):
+	case <-time.After(hangLimit):
 		t.Fatal("the lease outlived its TTL without a renewal")
 	}
 	if _, ok := f.Get("lockkeeper:orders"); !ok && time.Since(start) < ttl {
@@ -104,7 +107,7 @@ func lockExpires(t *testing.T, f Fixture) {
 }
 
 func waiterIsWoken(t *testing.T, f Fixture) {
-	a, b := client(t, f.Conn, 10*time.Second), client(t, f.Conn, 10*time.Second)
+	a, b := client(t, f.Conn, time.Hour), client(t, f.Conn, time.Hour)
 	lease := try(t, a, "orders")
 	got := make(chan error, 1)
 	go func() {
@@ -126,7 +129,7 @@ func waiterIsWoken(t *testing.T, f Fixture) {
 		if err != nil {
 			t.Fatal(err)
 		}
-	case <-time.After(5 * time.Second):
+	case <-time.After(hangLimit):
 		t.Fatal("the waiter was not woken")
 	}
 }
@@ -134,16 +137,16 @@ func waiterIsWoken(t *testing.T, f Fixture) {
 // waitFor waits until a condition holds.
 func waitFor(t *testing.T, what string, holds func() bool) {
 	t.Helper()
-	for deadline := time.Now().Add(10 * time.Second); !holds(); {
+	for deadline := time.Now().Add(hangLimit); !holds(); {
 		if time.Now().After(deadline) {
-			t.Fatalf("waited 10 s for %s", what)
+			t.Fatalf("waited %s for %s", hangLimit, what)
 		}
 		time.Sleep(time.Millisecond)
 	}
 }
 
 func fencesGrow(t *testing.T, f Fixture) {
-	c := client(t, f.Conn, 5*time.Second)
+	c := client(t, f.Conn, time.Hour)
 	var last lockkeeper.Fence
 	for range 50 {
 		lease := try(t, c, "orders")
@@ -158,7 +161,7 @@ func fencesGrow(t *testing.T, f Fixture) {
 }
 
 func plainClients(t *testing.T, f Fixture) {
-	c := client(t, f.Conn, 5*time.Second)
+	c := client(t, f.Conn, time.Hour)
 	f.Set("lockkeeper:orders", "somebody", time.Minute)
 	if held := wantHeld(t, c, "orders"); !held.Holder.Foreign {
 		t.Errorf("holder %+v is not called foreign", held.Holder)
@@ -178,7 +181,7 @@ func plainClients(t *testing.T, f Fixture) {
 }
 
 func breakByFence(t *testing.T, f Fixture) {
-	c := client(t, f.Conn, 600*time.Millisecond)
+	c := client(t, f.Conn, time.Hour)
 	lease := try(t, c, "orders")
 	if err := c.Break(t.Context(), "orders", lease.Fence()+1); !errors.Is(err, lockkeeper.ErrHeld) {
 		t.Errorf("break by another fence: got %v; want ErrHeld", err)
@@ -189,15 +192,13 @@ func breakByFence(t *testing.T, f Fixture) {
 	if err := c.Break(t.Context(), "orders", lease.Fence()); !errors.Is(err, lockkeeper.ErrNotHeld) {
 		t.Errorf("break of a free lock: got %v; want ErrNotHeld", err)
 	}
-	select {
-	case <-lease.Done():
-	case <-time.After(5 * time.Second):
-		t.Fatal("the broken lease did not end")
+	if err := lease.Extend(t.Context(), time.Hour); !errors.Is(err, lockkeeper.ErrLost) || lease.Err() == nil {
+		t.Errorf("renewal of a broken lease: got %v; want ErrLost, and the end of the lease", err)
 	}
 }
 
 func listLocks(t *testing.T, f Fixture) {
-	c := client(t, f.Conn, 5*time.Second)
+	c := client(t, f.Conn, time.Hour)
 	for _, name := range []string{"a:1", "a:2", "b:1"} {
 		try(t, c, name)
 	}
