@@ -15,11 +15,12 @@ import (
 
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/internal/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/script"
 	"github.com/lockkeeper/lockkeeper/lockkeepertest"
 )
 
-// Every script runs on a real server and as the model of lockkeepertest. Replies, keys and wake-ups
-// must agree, except for the time that passes between the two.
+// Every script runs on a real server and on lockkeepertest's model of Redis. Replies, keys and wake-ups
+// must agree, except for the time that passes between the two, and each script must keep the rules.
 
 // A pair is a real server and a model in the same state.
 type pair struct {
@@ -83,6 +84,7 @@ func newPair(t *testing.T, w *twin) *pair {
 func (p *pair) run(script string, keys []string, args [2][]string) {
 	p.t.Helper()
 	p.log = append(p.log, fmt.Sprint(script, " ", keys, " ", args[0]))
+	defer p.checkRules(script, keys, args[1], p.readKeys(keys))
 	var replies [2]any
 	for i, conn := range []lockkeeper.Conn{p.real, p.model} {
 		reply, err := eval(p.t.Context(), conn, script, keys, args[i])
@@ -101,6 +103,65 @@ func (p *pair) run(script string, keys []string, args [2][]string) {
 	}
 	if !alike(replies[0], replies[1]) {
 		p.fail("the server answers %#v, the model %#v", replies[0], replies[1])
+	}
+}
+
+// A keyState is a key of the model at one moment.
+type keyState struct {
+	exists bool
+	value  string
+	ttl    time.Duration
+}
+
+func (p *pair) readKeys(keys []string) []keyState {
+	states := make([]keyState, len(keys))
+	for i, key := range keys {
+		value, exists := p.model.Get(key)
+		states[i] = keyState{exists, value, p.model.TTL(key)}
+	}
+	return states
+}
+
+// checkRules checks what a script has done to its keys. The first is the lock, and the second its counter.
+func (p *pair) checkRules(name string, keys, args []string, before []keyState) {
+	p.t.Helper()
+	after := p.readKeys(keys)
+	for i, key := range keys {
+		if after[i].exists && after[i].ttl < 0 && (!before[i].exists || before[i].ttl >= 0) {
+			p.fail("%s has no TTL", key)
+		}
+	}
+	old, _ := script.ParseValue(before[0].value)
+	mayChange := !before[0].exists && name == "acquire"
+	switch name {
+	case "release", "raise":
+		mayChange = strings.HasPrefix(before[0].value, args[0])
+	case "break":
+		mayChange = fmt.Sprint(old.Fence) == args[0]
+	}
+	if !mayChange && (after[0].exists != before[0].exists || after[0].value != before[0].value || after[0].ttl < before[0].ttl-lag) {
+		p.fail("the lock was %v, and is %v", before[0], after[0])
+	}
+	granted, ours := script.ParseValue(after[0].value)
+	if !ours || after[0].value == before[0].value {
+		return
+	}
+	used := script.Number(before[1].value)
+	if name == "release" { // it frees the fences that were reserved
+		used = max(old.Fence, script.Number(args[1]))
+	}
+	if (granted.Fence <= used && used < 9e15) || granted.Fence > script.Number(after[1].value) {
+		p.fail("the fence is %d after %d, and the counter is %s", granted.Fence, used, after[1].value)
+	}
+}
+
+// wantHolder checks who has the lock of lineKeys, and how many wait for it.
+func (p *pair) wantHolder(owner string, waiters int) {
+	p.t.Helper()
+	value, _ := p.model.Get(lineKeys[0])
+	holder, _ := script.ParseValue(value)
+	if line, places := len(p.model.Line(lineKeys[2])), len(p.model.Places(lineKeys[3])); holder.Owner != owner || line != waiters || places != waiters {
+		p.t.Errorf("%q has the lock, with %d in line and %d places; want %q and %d", holder.Owner, line, places, owner, waiters)
 	}
 }
 
@@ -372,7 +433,11 @@ func (p *pair) noString(lock string) {
 func TestScriptsMatchTheModel(t *testing.T) {
 	t.Parallel()
 	w := newTwin(t)
-	for seed := range uint64(40) { // make fuzz plays more
+	seeds := uint64(40) // make fuzz plays more
+	if testing.Short() {
+		seeds = 10
+	}
+	for seed := range seeds {
 		r := rand.New(rand.NewPCG(seed, 7))
 		moves := make([]byte, 250)
 		for i := range moves {
@@ -391,6 +456,11 @@ func TestLongLinesMatchTheModel(t *testing.T) {
 		p := newPair(t, w)
 		p.line(dead)
 		p.run("release", lineKeys, both("lk1:h.1:", ""))
+		if dead < 1024 {
+			p.wantHolder("a.1", 0)
+		} else {
+			p.wantHolder("", 1)
+		}
 		p.compare()
 		p.compareWakeUps()
 	}
@@ -400,6 +470,7 @@ func TestLongLinesMatchTheModel(t *testing.T) {
 		p.line(dead)
 		p.do(func(m *lockkeepertest.Memory) { m.Del(lineKeys[0]) }, "DEL", lineKeys[0])
 		p.run("acquire", lineKeys, both("lk1:a.1:", "100000", "label", "0", places[0]))
+		p.wantHolder("a.1", dead-1024)
 		p.compare()
 		p.compareWakeUps()
 	}
