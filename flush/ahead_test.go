@@ -8,22 +8,23 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"github.com/lockkeeper/lockkeeper/lockkeepertest"
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
 
-// A tapConn calls a function before each acknowledgement. If it fails, the acknowledgement is not sent.
-type tapConn struct {
-	*modelConn
-	ack func() error
-}
-
-func (c *tapConn) EvalSha(ctx context.Context, sha string, keys, args []string) (any, error) {
-	if len(keys) > 4 && keys[3] == KeysOf("", "job").Parked {
-		if err := c.ack(); err != nil {
-			return nil, err
+// tapAcks returns a server that calls a function before each acknowledgement. If it fails, the
+// acknowledgement is not sent.
+func tapAcks(tap func() error) *lockkeepertest.Memory {
+	memory := lockkeepertest.NewMemory()
+	memory.SetHook(func(_ context.Context, call lockkeepertest.Call, run func() (any, error)) (any, error) {
+		if call.Script == "ack" {
+			if err := tap(); err != nil {
+				return nil, err
+			}
 		}
-	}
-	return c.modelConn.EvalSha(ctx, sha, keys, args)
+		return run()
+	})
+	return memory
 }
 
 // A tapSink calls a function with the keys of each batch.
@@ -44,13 +45,13 @@ func (s *tapSink) Claim(context.Context, string, sqlfence.Holder) (Term, error) 
 func (t *tapTerm) Write(ctx context.Context, _ int64, rows []Row) error {
 	var keys []string
 	for i := range rows {
-		keys = append(keys, rows[i].mark.key)
+		keys = append(keys, rows[i].simKey())
 	}
 	return t.sink.write(ctx, keys)
 }
 
 // sessionOfThree returns a session with three changed keys, each in a batch of its own.
-func sessionOfThree(t *testing.T, conn *tapConn, sink *tapSink) *Session {
+func sessionOfThree(t *testing.T, conn *lockkeepertest.Memory, sink *tapSink) *Session {
 	t.Helper()
 	players, err := NewProducer(conn, "", "job")
 	if err != nil {
@@ -81,7 +82,7 @@ func TestAcknowledgedBesideTheNext(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		acks := make(chan struct{}, 3)
 		var writes atomic.Int64
-		conn := &tapConn{&modelConn{redis: newFakeRedis()}, func() error { acks <- struct{}{}; return nil }}
+		conn := tapAcks(func() error { acks <- struct{}{}; return nil })
 		sink := &tapSink{write: func(ctx context.Context, _ []string) error {
 			if writes.Add(1) == 1 {
 				return nil
@@ -107,12 +108,12 @@ func TestAckFailsBesideTheNext(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		broken := errors.New("connection reset by test")
 		acks := 0 // one is on its way at a time
-		conn := &tapConn{&modelConn{redis: newFakeRedis()}, func() error {
+		conn := tapAcks(func() error {
 			if acks++; acks == 1 {
 				return broken
 			}
 			return nil
-		}}
+		})
 		var written []string
 		sink := &tapSink{write: func(_ context.Context, keys []string) error {
 			written = append(written, keys...)

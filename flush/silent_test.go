@@ -7,7 +7,6 @@ import (
 	"io"
 	"log/slog"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -18,44 +17,9 @@ import (
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
 
-// A modelConn is a Conn to the models of the scripts, with the clock of the synctest bubble.
-type modelConn struct {
-	mu    sync.Mutex
-	redis *fakeRedis
-	down  error // the answer to all requests, if it is not nil
-}
-
-func (c *modelConn) fail(err error) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.down = err
-}
-
-func (c *modelConn) EvalSha(ctx context.Context, sha string, keys, args []string) (any, error) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.down != nil {
-		return nil, c.down
-	}
-	c.redis.now = time.Now().UnixMicro()
-	return c.redis.evalSha(sha, keys, args)
-}
-
-func (c *modelConn) Eval(ctx context.Context, source string, keys, args []string) (any, error) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.down != nil {
-		return nil, c.down
-	}
-	c.redis.now = time.Now().UnixMicro()
-	return c.redis.eval(source, keys, args)
-}
-
-func (c *modelConn) OneServer() bool { return true }
-
-func (c *modelConn) Listen(ctx context.Context, _ string, _ func(), _ func(string)) error {
-	<-ctx.Done()
-	return ctx.Err()
+// failWith returns a hook that answers all requests with an error.
+func failWith(err error) lockkeepertest.Hook {
+	return func(context.Context, lockkeepertest.Call, func() (any, error)) (any, error) { return nil, err }
 }
 
 // A lonelySink is a database that accepts batches, or does not answer until the call is given up.
@@ -131,7 +95,7 @@ func runLonely(t *testing.T, conn lockkeeper.Conn, memory *lockkeepertest.Memory
 func TestSilentDatabase(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		conn, memory := &modelConn{redis: newFakeRedis()}, lockkeepertest.NewMemory()
+		conn, memory := lockkeepertest.NewMemory(), lockkeepertest.NewMemory()
 		players, err := NewProducer(conn, "", "job")
 		if err != nil {
 			t.Fatal(err)
@@ -144,7 +108,7 @@ func TestSilentDatabase(t *testing.T) {
 		stopSilent := runLonely(t, conn, memory, silent, nil)
 		time.Sleep(time.Second) // in the bubble's time
 		stopGood := runLonely(t, conn, memory, good, nil)
-		time.Sleep(writeMost + 5*time.Second)
+		time.Sleep(simMaxWrite + 5*time.Second)
 		if silent.calls.Load() != 1 || good.wrote.Load() != 1 {
 			t.Errorf("%d writes that were not answered, %d rows written by the other; want 1 and 1", silent.calls.Load(), good.wrote.Load())
 		}
@@ -157,7 +121,7 @@ func TestSilentDatabase(t *testing.T) {
 func TestSilentDatabaseAndASignal(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		conn, memory := &modelConn{redis: newFakeRedis()}, lockkeepertest.NewMemory()
+		conn, memory := lockkeepertest.NewMemory(), lockkeepertest.NewMemory()
 		players, err := NewProducer(conn, "", "job")
 		if err != nil {
 			t.Fatal(err)
@@ -170,8 +134,8 @@ func TestSilentDatabaseAndASignal(t *testing.T) {
 		time.Sleep(time.Second)
 		began := time.Now()
 		stop()
-		if took := time.Since(began); silent.calls.Load() != 1 || took < finishMost || took > finishMost+time.Second {
-			t.Errorf("it ended after %s, with %d writes; want %s and 1", took, silent.calls.Load(), finishMost)
+		if took := time.Since(began); silent.calls.Load() != 1 || took < simMaxFinish || took > simMaxFinish+time.Second {
+			t.Errorf("it ended after %s, with %d writes; want %s and 1", took, silent.calls.Load(), simMaxFinish)
 		}
 	})
 }
@@ -180,19 +144,19 @@ func TestSilentDatabaseAndASignal(t *testing.T) {
 func TestOutageLog(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		conn, log := &modelConn{redis: newFakeRedis()}, new(bytes.Buffer)
+		conn, log := lockkeepertest.NewMemory(), new(bytes.Buffer)
 		sink := &lonelySink{epochs: new(atomic.Int64)}
 		sink.down.Store(true)
 		stop := runLonely(t, conn, lockkeepertest.NewMemory(), sink, slog.New(slog.NewTextHandler(log, nil)))
 		time.Sleep(time.Minute)
 		sink.down.Store(false)
 		time.Sleep(time.Minute)
-		conn.fail(io.EOF)
+		conn.SetHook(failWith(io.EOF))
 		time.Sleep(10 * time.Second)
-		conn.fail(context.DeadlineExceeded)
+		conn.SetHook(failWith(context.DeadlineExceeded))
 		time.Sleep(30 * time.Second) // the longest pause between two passes
-		conn.fail(nil)
-		time.Sleep(2 * controlRest) // and no such pause
+		conn.SetHook(nil)
+		time.Sleep(2 * simControlRest) // and no such pause
 		stop()
 		for text, want := range map[string]int{
 			"not ready to become active; trying again": 1, "\"ready to become active": 1,

@@ -144,10 +144,10 @@ func (t *simTerm) Write(_ context.Context, number int64, rows []Row) error {
 	w, db := t.slot.world, t.slot.world.db
 	changes := make([]change, len(rows))
 	for i := range rows {
-		changes[i] = change{rows[i], t.slot.reads[rows[i].mark.key]}
+		changes[i] = change{rows[i], t.slot.reads[rows[i].simKey()]}
 	}
 	inOrder := slices.IsSortedFunc(rows, func(a, b Row) int {
-		return cmp.Or(cmp.Compare(a.route.rank, b.route.rank), cmp.Compare(a.Key[0].(int64), b.Key[0].(int64)))
+		return cmp.Or(cmp.Compare(a.simRank(), b.simRank()), cmp.Compare(a.Key[0].(int64), b.Key[0].(int64)))
 	})
 	r := &request{slot: t.slot, what: "write", args: namesOf(rows)}
 	r.undo = func() {
@@ -163,11 +163,11 @@ func (t *simTerm) Write(_ context.Context, number int64, rows []Row) error {
 				w.fail("the rows of %s are in no order: %v", t.slot.name, r.args)
 			}
 			for i := range rows {
-				if !t.slot.paged[rows[i].mark.key+" "+rows[i].mark.version] {
+				if !t.slot.paged[rows[i].simKey()+" "+rows[i].simVersion()] {
 					w.fail("%s writes what it has read in a pause: %s", t.slot.name, r.args[i])
 				}
 			}
-			_, r.err = db.apply(t.epoch<<epochShift|number, changes)
+			_, r.err = db.apply(t.epoch<<32|number, changes)
 			w.note(t.slot.name, "write, first step", fmt.Sprint(r.args, " error ", r.err))
 			if r.err != nil {
 				w.countRefusal(t.slot, rows, r.err)
@@ -223,7 +223,7 @@ func (t *simTerm) lateCommit(number int64, changes []change) *request {
 func namesOf(rows []Row) []string {
 	names := make([]string, len(rows))
 	for i := range rows {
-		names[i] = rows[i].name() + "@" + rows[i].mark.version
+		names[i] = rows[i].simName() + "@" + rows[i].simVersion()
 		if rows[i].Delete {
 			names[i] += " delete"
 		}
@@ -240,7 +240,7 @@ func (t *simTerm) commit(number int64, changes []change) {
 	}
 	broken, takes := w.db.broken, w.db.takes
 	w.db.broken, w.db.takes = nil, true // a change of a table has to wait for the transaction
-	rows, err := w.db.apply(t.epoch<<epochShift|number, changes)
+	rows, err := w.db.apply(t.epoch<<32|number, changes)
 	w.db.broken, w.db.takes = broken, takes
 	if err != nil {
 		return // only with a planted mistake: another worker has written meanwhile
@@ -267,7 +267,7 @@ func (db *simDB) apply(version int64, changes []change) (map[string]simRow, erro
 }
 
 func (db *simDB) applyRow(rows map[string]simRow, row *Row, version int64) error {
-	key := row.mark.key
+	key := row.simKey()
 	switch {
 	case row.Delete:
 		for _, other := range rows {
@@ -277,13 +277,13 @@ func (db *simDB) applyRow(rows map[string]simRow, row *Row, version int64) error
 		}
 		delete(rows, key)
 		return nil
-	case row.entry != "":
-		key += "|" + row.entry
+	case row.simEntry() != "":
+		key += "|" + row.simEntry()
 	case row.Values == nil:
 		return db.applyKids(rows, row, version)
 	}
 	values := row.Values
-	if row.entry != "" {
+	if row.simEntry() != "" {
 		values = row.Children[0][1:]
 	}
 	next := simRow{text: fmt.Sprint(values)}
@@ -303,7 +303,7 @@ func (db *simDB) applyRow(rows map[string]simRow, row *Row, version int64) error
 // applyKids replaces the rows of a set: it deletes those that do not get the version.
 func (db *simDB) applyKids(rows map[string]simRow, row *Row, version int64) error {
 	kids := make(map[string]int64)
-	maps.Copy(kids, rows[row.mark.key].kids)
+	maps.Copy(kids, rows[row.simKey()].kids)
 	for _, child := range row.Children {
 		if child[0] == any(int64(refusedValue)) && !db.takes {
 			return &refusal{BadRow, "a check refuses it"}
@@ -311,7 +311,7 @@ func (db *simDB) applyKids(rows map[string]simRow, row *Row, version int64) erro
 		kids[fmt.Sprint(child[0])] = version
 	}
 	maps.DeleteFunc(kids, func(_ string, v int64) bool { return v != version })
-	rows[row.mark.key] = simRow{text: textOfKids(kids), kids: kids}
+	rows[row.simKey()] = simRow{text: textOfKids(kids), kids: kids}
 	return nil
 }
 
@@ -322,6 +322,6 @@ func textOfKids(kids map[string]int64) string {
 func (w *world) countRefusal(s *slot, rows []Row, err error) {
 	var refused *refusal
 	if errors.As(err, &refused) && refused.class == BadReference && len(rows) == 1 {
-		s.refusals[rows[0].name()]++
+		s.refusals[rows[0].simName()]++
 	}
 }

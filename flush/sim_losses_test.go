@@ -17,7 +17,7 @@ func (w *world) emptyOrAccept() {
 		return
 	}
 	w.note("-", "Redis is emptied", nil)
-	clear(w.redis.keys)
+	w.redis.DeleteAll()
 	for _, t := range w.truths {
 		if !w.emptied {
 			t.lostFrom = len(t.states)

@@ -12,6 +12,9 @@ import (
 // bubbles runs one schedule for each of n seeds.
 func bubbles(t *testing.T, n int, run func(w *world)) {
 	t.Helper()
+	if testing.Short() {
+		n /= 5
+	}
 	first := uint64(fromEnv("LOCKKEEPER_SIM_SEED", 1))
 	for seed := range uint64(n) {
 		synctest.Test(t, func(t *testing.T) {
@@ -76,16 +79,17 @@ func TestSimulationOfLongStream(t *testing.T) {
 		w.addTruth(&simMappings[4], 1)
 		w.addTruth(&simMappings[0], 1)
 		w.truths[0].bySets, w.truths[0].mixed = false, false
-		for range mostEntries + w.rng.IntN(2*mostEntries) {
+		for range simMaxEntries + w.rng.IntN(2*simMaxEntries) {
 			w.counter++
 			value := fmt.Sprint(w.counter)
 			if w.rng.IntN(500) == 0 {
 				value = "x"
 			}
-			_, _ = w.redis.command("XADD", "log:1", w.nextID(), "n", value)
+			w.command("XADD", "log:1", w.nextID(), "n", value)
 			w.newState("log:1", false)
 		}
-		w.write(w.truths[0], "XADD", fmt.Sprintf("%d-5", w.counter), "n", "1")
+		w.counter++
+		w.write(w.truths[0], "XADD", w.nextID(), "n", "1")
 		w.run()
 	})
 }
@@ -101,8 +105,8 @@ func TestSimulationOfWrongMapping(t *testing.T) {
 			w.addTruth(m, id+1)
 		}
 		for _, s := range append(w.slots, w.operator) {
-			s.engine.cfg.MaxParked = 0.05
-			s.engine.cfg.Batch = 1 + w.rng.IntN(60)
+			s.cfg.MaxParked, s.cfg.Batch = 0.05, 1+w.rng.IntN(60)
+			s.engine = w.newEngine(s, s.cfg)
 		}
 		bad := []string{"x", fmt.Sprint(refusedValue), "no parent"}[w.rng.IntN(3)]
 		for _, tr := range w.truths {
@@ -113,7 +117,7 @@ func TestSimulationOfWrongMapping(t *testing.T) {
 		for range 300 {
 			w.goOn()
 		}
-		if n := w.redis.keys[w.keys.Parked].size(); n > fewParked && w.failure == "" {
+		if n := w.redis.Peek(w.keys.Parked).Len(); n > simFewParked && w.failure == "" {
 			w.fail("%d of %d keys are parked", n, len(w.truths))
 		}
 		for _, tr := range w.truths {
@@ -136,10 +140,10 @@ func (w *world) writeBad(t *truth, value string) {
 		value = "x"
 	}
 	switch {
-	case t.mapping.source() == Hashes && value == "7":
+	case t.mapping.Source == Hashes && value == "7":
 		w.write(t, "DEL")
 		w.write(t, "HSET", "n", value)
-	case t.mapping.source() == Hashes:
+	case t.mapping.Source == Hashes:
 		w.write(t, "HSET", append([]string{"n", value}, parent...)...)
 	case t.mapping.Source == Sets:
 		w.write(t, "DEL")

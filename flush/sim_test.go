@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
-	"maps"
 	"math/rand/v2"
 	"os"
 	"slices"
@@ -16,6 +15,7 @@ import (
 	"time"
 
 	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/internal/memredis"
 )
 
 // simStart is the time at which the simulated Redis starts, in microseconds.
@@ -26,23 +26,24 @@ const simStart = 1_700_000_000_000_000
 func newWorld(seed uint64, f flaw) *world {
 	w := &world{
 		rng: rand.New(rand.NewPCG(seed, 1)), seed: seed, flaw: f,
-		redis: newFakeRedis(), keys: KeysOf("", "sim"),
+		now: simStart, loaded: make(map[string]bool), keys: KeysOf("", "sim"),
 		db:    &simDB{rows: make(map[string]simRow), broken: make(map[string]bool)},
 		byKey: make(map[string]*truth), marks: make(map[string]int), done: make(map[string]bool), touched: make(map[string]bool),
 	}
-	w.redis.now, w.redis.flaw = simStart, f
+	w.redis = memredis.New(func() time.Time { return time.UnixMicro(w.now) })
 	if w.rng.IntN(2) == 0 {
-		for sha := range scriptsBySHA {
-			w.redis.loaded[sha] = true
+		for sha := range sourcesBySHA() {
+			w.loaded[sha] = true
 		}
 	}
-	batch := 1 + w.rng.IntN(4)
-	w.admin = w.newEngine(nil, 0, simMappings)
-	w.operator = &slot{world: w, name: "operator"}
-	w.operator.engine = w.newEngine(w.operator, batch, simMappings)
+	cfg := Config{Job: "sim", Mappings: simMappings, Interval: 100 * time.Millisecond, MaxParked: 1, Label: "sim"}
+	w.admin = w.newEngine(nil, cfg)
+	cfg.Batch = 1 + w.rng.IntN(4)
+	w.operator = &slot{world: w, name: "operator", cfg: cfg}
+	w.operator.engine = w.newEngine(w.operator, cfg)
 	for i := range 3 {
-		s := &slot{world: w, name: fmt.Sprint("worker-", i)}
-		s.engine = w.newEngine(s, batch, simMappings)
+		s := &slot{world: w, name: fmt.Sprint("worker-", i), cfg: cfg}
+		s.engine = w.newEngine(s, cfg)
 		w.slots = append(w.slots, s)
 	}
 	w.lossy = w.rng.IntN(5) == 0
@@ -75,8 +76,7 @@ func newWorld(seed uint64, f flaw) *world {
 	return w
 }
 
-func (w *world) newEngine(s *slot, batch int, mappings []Mapping) *Engine {
-	cfg := Config{Job: "sim", Mappings: mappings, Batch: batch, Interval: 100 * time.Millisecond, MaxParked: 1, Label: "sim"}
+func (w *world) newEngine(s *slot, cfg Config) *Engine {
 	if s != nil {
 		cfg.Logger = slog.New(simLog{s})
 	}
@@ -111,7 +111,7 @@ func (w *world) addTruth(m *Mapping, id int) {
 // flushed.
 func (w *world) run() {
 	w.elect(w.slots[0])
-	for w.rng.IntN(4) > 0 || (w.seed%4 > 0 && w.redis.keys[w.keys.Control].size() < 2) { // mostly, faults begin after the start
+	for w.rng.IntN(4) > 0 || (w.seed%4 > 0 && w.redis.Peek(w.keys.Control).Len() < 2) { // mostly, faults begin after the start
 		w.goOn()
 	}
 	steps := 30 + w.rng.IntN(90)
@@ -234,7 +234,7 @@ func (w *world) sleep(d time.Duration) {
 	w.note("-", "time passes", d)
 	time.Sleep(d)
 	synctest.Wait()
-	w.redis.now += d.Microseconds()
+	w.now += d.Microseconds()
 }
 
 func (w *world) runLate() {
@@ -282,7 +282,7 @@ func (w *world) elsewhere() {
 				w.cut(r, errCut)
 			}
 		}
-		clear(w.redis.loaded)
+		clear(w.loaded)
 	case 1, 2:
 		if w.rng.IntN(3) == 0 {
 			w.db.takes = !w.db.takes
@@ -296,7 +296,7 @@ func (w *world) elsewhere() {
 			w.note("-", "the database counts from a backup on", w.db.epoch)
 			break
 		}
-		w.redis.now -= w.rng.Int64N(3_000_000)
+		w.now -= w.rng.Int64N(3_000_000)
 		w.note("-", "the clock of Redis goes back", nil)
 	default:
 		w.operate(table)
@@ -355,7 +355,7 @@ func (w *world) drop() {
 		return
 	}
 	t := w.byKey[p.Key]
-	if _, marked := w.redis.hget(w.keys.Versions, p.Key); p.Entry == "" && !marked {
+	if _, marked := w.redis.Peek(w.keys.Versions).Fields[p.Key]; p.Entry == "" && !marked {
 		t.dropped = len(t.states)
 	}
 	for _, e := range t.entries {
@@ -385,15 +385,15 @@ func (w *world) produce(t *truth) {
 		}
 	}
 	parent := [...]string{"1", "1", "2", "9"}[w.rng.IntN(4)]
-	switch o := w.redis.keys[t.key]; {
+	switch o := w.redis.Peek(t.key); {
 	case w.rng.IntN(12) == 0 && t.mapping.Source != Streams: // a command that may remove the last field or element, or change nothing
-		switch t.mapping.source() {
+		switch t.mapping.Source {
 		case Hashes:
 			w.write(t, "HDEL", [...]string{"n", "name", "parent"}[w.rng.IntN(3)])
 		case Sets:
 			w.write(t, "SREM", w.anyMember(o))
 		default:
-			w.write(t, "EXPIRE", "1000")
+			w.write(t, "EXPIRE", "100000000") // longer than any schedule
 		}
 	case t.mapping.Table == "parent":
 		w.write(t, "HSET", "name", "a"+n, "n", n)
@@ -401,7 +401,7 @@ func (w *world) produce(t *truth) {
 		w.write(t, "HSET", "n", n, "parent", parent)
 	case t.mapping.Source == Strings:
 		w.write(t, "SET", n)
-	case t.mapping.Source == Sets && o.size() > 1 && w.rng.IntN(2) == 0:
+	case t.mapping.Source == Sets && o.Len() > 1 && w.rng.IntN(2) == 0:
 		w.write(t, "SREM", w.anyMember(o))
 	case t.mapping.Source == Sets:
 		w.write(t, "SADD", n)
@@ -412,12 +412,11 @@ func (w *world) produce(t *truth) {
 	}
 }
 
-func (w *world) anyMember(o *object) string {
-	if o == nil {
+func (w *world) anyMember(o memredis.Value) string {
+	if o.Len() == 0 {
 		return "1"
 	}
-	members := slices.Sorted(maps.Keys(o.set))
-	return members[w.rng.IntN(len(members))]
+	return o.Members[w.rng.IntN(o.Len())]
 }
 
 // nextID returns the ID of an entry; three in a row have the same time.
@@ -425,11 +424,11 @@ func (w *world) nextID() string { return fmt.Sprintf("%d-%d", w.counter/3, w.cou
 
 // expire removes a key without a mark.
 func (w *world) expire(t *truth) {
-	if !w.redis.exists(t.key) {
+	if w.redis.Peek(t.key).Kind == memredis.None {
 		return
 	}
 	w.note("producer", "expires "+t.key, nil)
-	delete(w.redis.keys, t.key)
+	w.redis.Delete(t.key)
 	w.newState(t.key, false)
 }
 
@@ -440,27 +439,27 @@ const markNotAtomic flaw = "a write and its mark are two steps"
 func (w *world) write(t *truth, command string, args ...string) {
 	switch {
 	case w.flaw == markNotAtomic && w.rng.IntN(4) == 0:
-		_, _ = w.redis.command(command, t.key, args...)
+		w.command(command, t.key, args...)
 		w.newState(t.key, command == "DEL")
 		w.note("producer", "writes and ends before the mark: "+command+" "+t.key, args)
 		return
 	case t.unmarked:
 		w.note("producer", "without a mark: "+command+" "+t.key, args)
-		_, _ = w.redis.command(command, t.key, args...)
+		w.command(command, t.key, args...)
 		w.newState(t.key, false)
 		return
 	case !t.bySets || t.mixed && w.rng.IntN(2) == 0:
-		p := &Producer{conn: &simConn{w, nil}, keys: w.keys}
+		p, _ := NewProducer(&simConn{w, nil}, "", "sim")
 		_, _ = p.Do(context.Background(), t.key, command, args...)
 		return
 	}
 	w.note("producer", "MULTI "+command+" "+t.key, args)
-	_, _ = w.redis.command(command, t.key, args...)
+	w.command(command, t.key, args...)
 	set := w.keys.Changed
 	if command == "DEL" {
 		set = w.keys.Deleted
 	}
-	_, _ = w.redis.command("SADD", set, t.key)
+	w.command("SADD", set, t.key)
 	w.newState(t.key, command == "DEL")
 }
 
@@ -495,10 +494,10 @@ func (w *world) drain() {
 			w.checkEnd()
 			return
 		case w.isPaused():
-			w.sleep(pausedRest + 5*tick)
+			w.sleep(simPausedRest + 5*tick)
 			w.resumeAll() // an operator's late command may have paused it again
 		default:
-			w.sleep(waitingRest + tick)
+			w.sleep(simWaitingRest + tick)
 		}
 	}
 	w.fail("it does not come to an end")
@@ -512,11 +511,9 @@ func (w *world) resumeAll() {
 
 // isPaused reports whether there is a pause that the worker does not end by itself.
 func (w *world) isPaused() bool {
-	if o := w.redis.keys[w.keys.Control]; o != nil {
-		for field := range o.hash {
-			if strings.HasPrefix(field, fieldPause) {
-				return true
-			}
+	for field := range w.redis.Peek(w.keys.Control).Fields {
+		if strings.HasPrefix(field, "pause") {
+			return true
 		}
 	}
 	return false

@@ -2,11 +2,12 @@ package flush
 
 import (
 	"fmt"
-	"maps"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/lockkeeper/lockkeeper/internal/memredis"
 )
 
 // This file has what the simulator knows about each key, and the checks that use it.
@@ -14,11 +15,11 @@ import (
 // The mappings of the simulated job.
 var simMappings = []Mapping{
 	{
-		Keys: "parent:{id}", Table: "parent", Key: []Column{{Name: "id", Type: Int64}}, Missing: Park,
+		Keys: "parent:{id}", Table: "parent", Key: []Column{{Name: "id", Type: Int64}}, Missing: Park, Source: Hashes,
 		Columns: []Column{{Name: "name", Type: Text}, {Name: "n", Type: Int64}},
 	},
 	{
-		Keys: "child:{id}", Table: "child", Key: []Column{{Name: "id", Type: Int64}},
+		Keys: "child:{id}", Table: "child", Key: []Column{{Name: "id", Type: Int64}}, Source: Hashes,
 		Columns: []Column{{Name: "n", Type: Int64}, {Name: "parent", Type: Int64}},
 	},
 	{
@@ -83,35 +84,35 @@ type entryTruth struct {
 // newState notes the state of a key after a write.
 func (w *world) newState(key string, recorded bool) {
 	t := w.byKey[key]
-	o := w.redis.keys[key]
-	s := state{absent: o == nil}
+	o := w.redis.Peek(key)
+	s := state{absent: o.Kind == memredis.None}
 	switch {
-	case o == nil:
+	case s.absent:
 		// A marked command that removes the last field or element of a key deletes it.
 		before := t.states[len(t.states)-1]
 		s.recorded = recorded || before.recorded
 		s.idle = before.absent && !recorded
-		_, s.scanned = w.redis.hget(w.keys.Digests(t.mapping.Table), key)
+		_, s.scanned = w.redis.Peek(w.keys.Digests(t.mapping.Table)).Fields[key]
 		for _, e := range t.entries {
 			e.gone = true
 		}
-	case o.kind != shapes[t.mapping.source()].kind:
+	case o.Kind != memredis.Kind(t.mapping.Source):
 		s.bad = true
-	case o.kind == "hash":
-		s = stateOf(t.mapping, o.hash)
-	case o.kind == "string":
-		s.text = "[" + o.text + "]"
-		s.bad, s.refused = judge(o.text)
-	case o.kind == "set":
+	case o.Kind == "hash":
+		s = stateOf(t.mapping, o.Fields)
+	case o.Kind == "string":
+		s.text = "[" + o.Text + "]"
+		s.bad, s.refused = judge(o.Text)
+	case o.Kind == "set":
 		s = stateOfSet(o)
-	case o.kind == "stream":
-		last := o.stream[len(o.stream)-1]
+	case o.Kind == "stream":
+		last := o.Entries[len(o.Entries)-1]
 		fields := make(map[string]string)
-		for pair := range slices.Chunk(last.fields, 2) {
+		for pair := range slices.Chunk(last.Pairs, 2) {
 			fields[pair[0]] = pair[1]
 		}
 		of := stateOf(t.mapping, fields)
-		t.entries = append(t.entries, &entryTruth{id: last.id, state: of, from: len(t.states)})
+		t.entries = append(t.entries, &entryTruth{id: last.ID.String(), state: of, from: len(t.states)})
 	}
 	t.states = append(t.states, s)
 }
@@ -147,9 +148,9 @@ func judge(text string) (isBad, refused bool) {
 	return err != nil, n == refusedValue
 }
 
-func stateOfSet(o *object) state {
-	s := state{text: textOfSet(o), bad: len(o.set) > 3}
-	for m := range o.set {
+func stateOfSet(o memredis.Value) state {
+	s := state{text: strings.Join(o.Members, " "), bad: o.Len() > 3}
+	for _, m := range o.Members {
 		isBad, refused := judge(m)
 		s.bad = s.bad || isBad
 		s.refused = s.refused || refused
@@ -157,29 +158,35 @@ func stateOfSet(o *object) state {
 	return s
 }
 
-func textOfSet(o *object) string {
-	return strings.Join(slices.Sorted(maps.Keys(o.set)), " ")
+// simEntryName returns the name under which an entry of a stream is parked.
+func simEntryName(key, id string) string { return key + " entry " + id }
+
+// entryOrder returns a number that grows with the IDs of nextID. A cursor may have a larger sequence number.
+func entryOrder(id string) uint64 {
+	var ms, sequence uint64
+	_, _ = fmt.Sscanf(id, "%d-%d", &ms, &sequence)
+	return 4*ms + min(sequence, 3)
 }
 
 // checkRow checks a row that has just been committed.
 func (w *world) checkRow(c *change) {
-	key := c.row.mark.key
+	key := c.row.simKey()
 	t := w.byKey[key]
 	if w.emptied && c.state >= t.lostFrom {
 		w.fail("HARMED: %s is written from an emptied Redis, and no operator has accepted that", key)
 	}
-	if c.row.entry != "" {
-		w.checkEntry(t, c.row.entry)
+	if c.row.simEntry() != "" {
+		w.checkEntry(t, c.row.simEntry())
 		return
 	}
 	if c.state < t.committed {
 		w.fail("%s went back: state %d is written over %d", key, c.state, t.committed)
 	}
 	t.committed = c.state
-	w.done[key+" "+c.row.mark.version] = true
+	w.done[key+" "+c.row.simVersion()] = true
 	s := &t.states[c.state]
 	switch {
-	case c.row.Delete && !c.row.mark.isDelete() && t.mapping.Missing != Delete:
+	case c.row.Delete && !strings.HasSuffix(c.row.simVersion(), "D") && t.mapping.Missing != Delete:
 		w.fail("%s is deleted, and nobody said so", key)
 	case c.row.Delete != s.absent:
 		w.fail("%s: delete is %v, and state %d is %+v", key, c.row.Delete, c.state, *s)
@@ -205,28 +212,24 @@ func (w *world) checkEntry(t *truth, id string) {
 
 // isParked reports whether a key or an entry is parked now.
 func (w *world) isParked(name string) bool {
-	_, there := w.redis.hget(w.keys.Parked, name)
+	_, there := w.redis.Peek(w.keys.Parked).Fields[name]
 	return there
 }
 
 // safe reports whether an entry is in the database or parked, or need not be.
 func (w *world) safe(t *truth, e *entryTruth) bool {
-	return e.committed || e.gone || e.wasDropped || w.isParked(parkedName(t.key, e.id))
+	return e.committed || e.gone || e.wasDropped || w.isParked(simEntryName(t.key, e.id))
 }
 
 // checkCursors checks that no cursor has moved over an entry that is not safe.
 func (w *world) checkCursors(before shot, by string) {
-	o := w.redis.keys[w.keys.Cursors]
-	if o == nil {
-		return
-	}
-	for key, cursor := range o.hash {
+	for key, cursor := range w.redis.Peek(w.keys.Cursors).Fields {
 		if before.cursors[key] == cursor {
 			continue
 		}
 		t := w.byKey[key]
 		for _, e := range t.entries {
-			if compareIDs(e.id, cursor) <= 0 && !w.safe(t, e) {
+			if !w.safe(t, e) && entryOrder(e.id) <= entryOrder(cursor) {
 				w.fail("%s has moved the cursor of %s to %s, over entry %s", by, key, cursor, e.id)
 			}
 		}
@@ -235,15 +238,14 @@ func (w *world) checkCursors(before shot, by string) {
 
 // checkHold checks that only marks were put aside that the worker has read.
 func (w *world) checkHold(s *slot, before shot, set string) {
-	o := w.redis.keys[set]
-	if o == nil || s.lateNow {
+	if s.lateNow {
 		return
 	}
-	for key := range o.zset {
-		if _, was := before.aside[set][key]; was {
+	for key := range w.redis.Peek(set).Scores {
+		if _, was := before.aside[key]; was {
 			continue
 		}
-		version, _ := w.redis.hget(w.keys.Versions, key)
+		version := w.redis.Peek(w.keys.Versions).Fields[key]
 		if _, read := s.paged[key+" "+version]; !read {
 			w.fail("%s has put the mark %s of %s aside, which it has not read", s.name, version, key)
 		}
@@ -270,7 +272,7 @@ func (w *world) checkAck(s *slot, before shot, args []string, reply any) {
 			w.fail("%s has acknowledged %s, which nobody wrote", s.name, name)
 		case why != "":
 			w.checkParked(s, t, version, why)
-		case t.mapping.source() == Streams:
+		case t.mapping.Source == Streams:
 			for _, e := range t.entries {
 				if from, known := w.marks[key+" "+version]; known && e.from <= from && !w.safe(t, e) {
 					w.fail("%s has acknowledged %s of %s, and entry %s is not written", s.name, version, key, e.id)
@@ -287,7 +289,7 @@ func (w *world) checkTaken(s *slot, t *truth, version string) {
 	if version == "" || w.done[t.key+" "+version] {
 		return
 	}
-	missing := t.mapping.Missing == "" && !strings.HasSuffix(version, opDelete)
+	missing := t.mapping.Missing == "" && !strings.HasSuffix(version, "D")
 	if missing && (t.states[s.reads[t.key]].absent || s.lateNow) {
 		return
 	}
@@ -301,21 +303,21 @@ func (w *world) checkParkedEntry(s *slot, t *truth, id string) {
 		}
 		w.ticks++
 		e.parkedAt = w.ticks
-		if !e.bad && !e.refused && !s.lateNow && (e.parent == "" || s.refusals[parkedName(t.key, id)] < patience) {
+		if !e.bad && !e.refused && !s.lateNow && (e.parent == "" || s.refusals[simEntryName(t.key, id)] < simPatience) {
 			w.fail("%s has parked entry %s of %s without a reason", s.name, id, t.key)
 		}
 	}
 }
 
 func (w *world) checkParked(s *slot, t *truth, version, why string) {
-	if r, _ := s.engine.route(t.key); s.lateNow || r == nil {
+	if s.lateNow || s.tableOf(t.key) == "" {
 		return
 	}
 	of := &t.states[s.reads[t.key]]
 	// A key that is in the set of deleted keys by now is parked for a moment. A deleted key that an operator
 	// has retried is parked again.
 	missing := of.absent && (!of.recorded || of.idle || t.bySets || w.touched[t.key+" "+version]) && t.mapping.Missing == Park
-	if !of.bad && !of.refused && !missing && s.refusals[t.key] < patience {
+	if !of.bad && !of.refused && !missing && s.refusals[t.key] < simPatience {
 		w.fail("%s has parked %s without a reason: %s", s.name, t.key, why)
 	}
 }
@@ -323,13 +325,13 @@ func (w *world) checkParked(s *slot, t *truth, version, why string) {
 // checkEnd compares everything after all work is done.
 func (w *world) checkEnd() {
 	k := w.keys
-	for _, key := range append([]string{k.Dirty, k.Versions, k.Changed, k.Deleted, k.Held(wrongTable)}, w.admin.aside()...) {
-		if o := w.redis.keys[key]; o.size() > 0 {
-			w.fail("at the end %s has %v%v%v", key, o.hash, o.set, o.zset)
+	for _, key := range w.redis.Keys() {
+		if slices.Contains([]string{k.Dirty, k.Versions, k.Changed, k.Deleted, k.Waiting}, key) || strings.HasPrefix(key, k.Held("")) {
+			w.fail("at the end %s has %v", key, w.redis.Peek(key))
 		}
 	}
 	for _, t := range w.truths {
-		if t.mapping.source() == Streams {
+		if t.mapping.Source == Streams {
 			w.checkEntries(t)
 			continue
 		}
@@ -339,7 +341,7 @@ func (w *world) checkEnd() {
 
 func (w *world) checkEntries(t *truth) {
 	for _, e := range t.entries {
-		name := parkedName(t.key, e.id)
+		name := simEntryName(t.key, e.id)
 		row, there := w.db.rows[t.key+"|"+e.id]
 		switch {
 		case !w.safe(t, e):

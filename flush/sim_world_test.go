@@ -13,11 +13,11 @@ import (
 	"testing/synctest"
 
 	"github.com/lockkeeper/lockkeeper"
-	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
+	"github.com/lockkeeper/lockkeeper/internal/memredis"
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
 
-// The simulator runs the engine's own code, with its sessions, passes and pauses, on a Redis and a
+// The simulator runs the engine's own code and scripts, with its sessions, passes and pauses, on a Redis and a
 // database in memory. Each call of a worker to them is a request, which waits until the scheduler lets it
 // take its next step. Only the scheduler changes the world. Between any two steps it may let another
 // worker go on, write as a producer, lose a request or its reply, run it late, end a worker for good,
@@ -28,11 +28,14 @@ type world struct {
 	rng   *rand.Rand
 	seed  uint64
 	flaw  flaw
-	redis *fakeRedis
+	redis *memredis.Server
 	db    *simDB
 	keys  Keys
 	slots []*slot
 	admin *Engine // its requests run at once
+
+	now    int64           // the time of Redis, in microseconds
+	loaded map[string]bool // the scripts that Redis knows, by SHA-1
 
 	lateEpoch bool   // a late request has installed an epoch, which ends a term
 	early     string // which term has ended without a reason
@@ -101,6 +104,7 @@ func (w *world) String() string {
 type slot struct {
 	world    *world
 	name     string
+	cfg      Config
 	engine   *Engine
 	running  bool
 	crashed  bool
@@ -113,6 +117,16 @@ type slot struct {
 	paged    map[string]bool // key and version that was read: whether no pause or step-down forbids the write
 	refusals map[string]int  // name of a row: how often it was refused because of a reference
 	lateNow  bool            // the current request is late, and its worker may know more by now
+}
+
+// tableOf returns the table to which this process writes a key, or "" if none of its mappings fits.
+func (s *slot) tableOf(key string) string {
+	for _, m := range s.cfg.Mappings {
+		if strings.HasPrefix(key, strings.TrimSuffix(m.Keys, "{id}")) {
+			return m.Table
+		}
+	}
+	return ""
 }
 
 // A request is one call of a worker, and its progress.
@@ -178,41 +192,53 @@ type simConn struct {
 }
 
 func (c *simConn) EvalSha(_ context.Context, sha string, keys, args []string) (any, error) {
-	s := scriptsBySHA[sha]
-	if s == nil {
-		return nil, lockkeeper.NewReplyError("ERR the simulator has no script " + sha)
-	}
-	return c.call(s, keys, args, func() (any, error) { return c.world.redis.evalSha(sha, keys, args) })
+	return c.call(sourcesBySHA()[sha], false, keys, args)
 }
 
 func (c *simConn) Eval(_ context.Context, source string, keys, args []string) (any, error) {
-	for _, s := range scriptsBySHA {
-		if s.source == source {
-			return c.call(s, keys, args, func() (any, error) { return c.world.redis.eval(source, keys, args) })
-		}
-	}
-	return nil, lockkeeper.NewReplyError("ERR the simulator has no such script")
+	return c.call(source, true, keys, args)
 }
 
 func (c *simConn) OneServer() bool { return true }
 
 func (c *simConn) Listen(context.Context, string, func(), func(string)) error { return errCut }
 
-func (c *simConn) call(s *scripted, keys, args []string, run func() (any, error)) (any, error) {
-	w := c.world
-	if c.slot == nil {
-		return w.execute(nil, s.name, keys, args, run)
+func (c *simConn) call(source string, loads bool, keys, args []string) (any, error) {
+	w, s := c.world, memredis.Compile(source)
+	run := func() (any, error) {
+		if !loads && !w.loaded[s.SHA] {
+			return nil, lockkeeper.NewReplyError("NOSCRIPT No matching script. Please use EVAL.")
+		}
+		w.loaded[s.SHA] = true
+		reply, err := w.redis.Run(memredis.Compile(w.flaw.plantIn(s.Name, source)), keys, args)
+		if err != nil || s.Name == "" {
+			w.fail("%s %q: %v", brokenScript, s.Name, err)
+		}
+		return reply, err
 	}
-	r := &request{slot: c.slot, what: s.name, keys: keys, args: args, writes: writers[s.name]}
+	if c.slot == nil {
+		return w.execute(nil, s.Name, keys, args, run)
+	}
+	r := &request{slot: c.slot, what: s.Name, keys: keys, args: args, writes: writers[s.Name]}
 	r.steps = []func() bool{
 		func() bool {
-			r.reply, r.err = w.execute(c.slot, s.name, keys, args, run)
+			r.reply, r.err = w.execute(c.slot, s.Name, keys, args, run)
 			return false
 		},
 		func() bool { return true },
 	}
 	w.submit(r)
 	return r.reply, r.err
+}
+
+// brokenScript begins the failure of a schedule in which a script could not run.
+const brokenScript = "Redis refuses the script"
+
+// command runs a plain command.
+func (w *world) command(name, key string, args ...string) {
+	if _, err := w.redis.Do(append([]string{name, key}, args...)...); err != nil {
+		panic(err) // the simulator's own commands are valid
+	}
 }
 
 // writers are the scripts that can do harm if they run late.
@@ -223,9 +249,11 @@ var writers = map[string]bool{
 
 // execute runs a script, and checks its effects.
 func (w *world) execute(s *slot, name string, keys, args []string, run func() (any, error)) (any, error) {
-	r := w.redis
-	r.now += w.rng.Int64N(3)
+	w.now += w.rng.Int64N(3)
 	before := w.snapshot()
+	if name == "hold" {
+		before.aside = maps.Clone(w.redis.Peek(keys[3]).Scores)
+	}
 	if s != nil && name == "intake" && w.flaw == intakeNotAtomic {
 		return w.intakeInTwo(s, keys)
 	}
@@ -239,7 +267,7 @@ func (w *world) execute(s *slot, name string, keys, args []string, run func() (a
 		return reply, err
 	}
 	if name == "mark" {
-		w.newState(keys[0], args[0] == opDelete)
+		w.newState(keys[0], args[0] == "D")
 	}
 	for _, mark := range w.newMarks(before) {
 		w.touched[mark] = name == "touch"
@@ -253,9 +281,8 @@ func (w *world) execute(s *slot, name string, keys, args []string, run func() (a
 				w.fail("%s has a mark without a version, and nobody makes such", names[i])
 			}
 			mark := names[i].(string) + " " + version
-			c := ledger.ParseControl(nil, reply.([]any)[4]).Fields
-			route, _ := s.engine.route(names[i].(string))
-			may := c["pause"] == "" && c["step-down"] != formatInt(s.epoch) && route != nil && c["pause:"+route.Table] == ""
+			c, table := w.redis.Peek(w.keys.Control).Fields, s.tableOf(names[i].(string))
+			may := c["pause"] == "" && c["step-down"] != fmt.Sprint(s.epoch) && table != "" && c["pause:"+table] == ""
 			// If the mark was read before, its key may be in the batch that is being written.
 			if _, before := s.paged[mark]; !before || args[0] == "0" || may {
 				s.paged[mark] = may
@@ -308,34 +335,18 @@ func (d detail) String() string {
 type shot struct {
 	versions map[string]string
 	cursors  map[string]string
-	aside    map[string]map[string]float64
+	aside    map[string]float64 // only for hold: the set that it adds to
 }
 
 func (w *world) snapshot() shot {
-	s := shot{aside: make(map[string]map[string]float64)}
-	if o := w.redis.keys[w.keys.Versions]; o != nil {
-		s.versions = maps.Clone(o.hash)
-	}
-	if o := w.redis.keys[w.keys.Cursors]; o != nil {
-		s.cursors = maps.Clone(o.hash)
-	}
-	for _, set := range append(w.admin.aside(), w.keys.Held(wrongTable)) {
-		if o := w.redis.keys[set]; o != nil {
-			s.aside[set] = maps.Clone(o.zset)
-		}
-	}
-	return s
+	return shot{versions: maps.Clone(w.redis.Peek(w.keys.Versions).Fields), cursors: maps.Clone(w.redis.Peek(w.keys.Cursors).Fields)}
 }
 
 // newMarks notes the state of the key for each new version, and returns the new
 // marks.
 func (w *world) newMarks(before shot) []string {
-	o := w.redis.keys[w.keys.Versions]
-	if o == nil {
-		return nil
-	}
 	var marks []string
-	for key, version := range o.hash {
+	for key, version := range w.redis.Peek(w.keys.Versions).Fields {
 		if mark := key + " " + version; before.versions[key] != version {
 			w.marks[mark] = len(w.byKey[key].states) - 1
 			delete(w.done, mark)
@@ -351,7 +362,8 @@ const intakeNotAtomic flaw = "the intake takes keys out and marks them in two st
 func (w *world) intakeInTwo(s *slot, keys []string) (any, error) {
 	popped := map[string][]string{}
 	for _, set := range keys[3:] {
-		popped[set] = w.redis.spop(set, 1000)
+		popped[set] = w.redis.Peek(set).Members
+		w.redis.Delete(set)
 	}
 	w.note(s.name, "intake, first half", popped)
 	later := &request{slot: s, what: "intake, second half"}
@@ -361,11 +373,11 @@ func (w *world) intakeInTwo(s *slot, keys []string) (any, error) {
 		}
 		for set, members := range popped {
 			for _, m := range members {
-				_, _ = w.redis.command("SADD", set, m)
+				w.command("SADD", set, m)
 			}
 		}
 		before := w.snapshot()
-		_, _ = intakeModel(w.redis, keys, []string{"1000"})
+		_, _ = w.redis.Run(memredis.Compile(luaSources()["intake"]), keys, []string{"1000"})
 		w.newMarks(before)
 		return true
 	}}
@@ -391,7 +403,8 @@ var _ sqlfence.Holder = simHolder{}
 // do not know about it yet.
 func (w *world) elect(s *slot) {
 	if w.edits {
-		s.engine = w.newEngine(s, s.engine.cfg.Batch, w.editedMappings())
+		s.cfg.Mappings = w.editedMappings()
+		s.engine = w.newEngine(s, s.cfg)
 	}
 	w.fences++
 	s.fence = w.fences
@@ -399,7 +412,7 @@ func (w *world) elect(s *slot) {
 	w.start(s, func(ctx, work context.Context) error {
 		session, err := s.engine.Begin(work, simHolder{s, s.fence})
 		if err == nil {
-			err = session.run(ctx, work)
+			err = simRun(session, ctx, work)
 		}
 		return err
 	})
