@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -12,7 +13,6 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/lockkeeper/lockkeeper"
-	"github.com/lockkeeper/lockkeeper/adapters/goredisconn"
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/internal/core"
 	"github.com/lockkeeper/lockkeeper/internal/redistest"
@@ -26,7 +26,7 @@ func TestCluster(t *testing.T) {
 	for i, node := range c.nodes {
 		addrs[i] = node.Addr()
 	}
-	c.rdb = redis.NewClusterClient(&redis.ClusterOptions{Addrs: addrs, ContextTimeoutEnabled: true})
+	c.rdb = redis.NewClusterClient(&redis.ClusterOptions{Addrs: addrs, ContextTimeoutEnabled: true, ReadTimeout: watchdog, DialTimeout: watchdog})
 	defer func() {
 		if err := c.rdb.Close(); err != nil {
 			t.Error(err)
@@ -78,20 +78,14 @@ func markedOnCluster(t *testing.T, c *cluster) {
 
 	// The application marks in its own transactions.
 	k := w.keys()
-	for _, write := range []func(tx redis.Pipeliner){
-		func(tx redis.Pipeliner) {
-			tx.HSet(t.Context(), taggedKey+"1", "points", 11)
-			tx.SAdd(t.Context(), k.Changed, taggedKey+"1")
-		},
-		func(tx redis.Pipeliner) {
-			tx.Del(t.Context(), taggedKey+"2")
-			tx.SAdd(t.Context(), k.Deleted, taggedKey+"2")
-		},
-	} {
-		if _, err := c.rdb.TxPipelined(t.Context(), func(tx redis.Pipeliner) error { write(tx); return nil }); err != nil {
-			t.Fatal(err)
-		}
-	}
+	w.pipeline(func(tx redis.Pipeliner) {
+		tx.HSet(t.Context(), taggedKey+"1", "points", 11)
+		tx.SAdd(t.Context(), k.Changed, taggedKey+"1")
+	})
+	w.pipeline(func(tx redis.Pipeliner) {
+		tx.Del(t.Context(), taggedKey+"2")
+		tx.SAdd(t.Context(), k.Deleted, taggedKey+"2")
+	})
 	w.remove(taggedKey + "3")
 	w.want(w.passOf(s), flush.Stats{Keys: 3, Upserts: 1, Deletes: 2})
 	w.rows(allPlayers, "0 n 0;1 n 11;4 n 4")
@@ -116,7 +110,8 @@ func scannedOnCluster(t *testing.T, c *cluster) {
 		ms[i].Scan, ms[i].ScanDeletes = time.Hour, 1
 	}
 	w := newWorld(t, c.rdb, ms...)
-	s, e := w.session(), w.engine(w.conn, nil)
+	e := w.engine(w.conn, nil)
+	s := w.begin(e)
 	const keys = 40
 	for i := range keys {
 		key := "player:" + strconv.Itoa(i)
@@ -180,7 +175,7 @@ func (c *cluster) move(t *testing.T, key string, f func()) {
 	ids := []string{from.Do(t, "CLUSTER", "MYID").(string), to.Do(t, "CLUSTER", "MYID").(string)}
 	to.Do(t, "CLUSTER", "SETSLOT", slot, "IMPORTING", ids[0])
 	from.Do(t, "CLUSTER", "SETSLOT", slot, "MIGRATING", ids[1])
-	migrate := []string{"MIGRATE", "127.0.0.1", strconv.Itoa(to.Port()), "", "0", "5000", "KEYS"}
+	migrate := []string{"MIGRATE", "127.0.0.1", strconv.Itoa(to.Port()), "", "0", fmt.Sprint(watchdog.Milliseconds()), "KEYS"}
 	for _, k := range from.Do(t, "CLUSTER", "GETKEYSINSLOT", slot, "100").([]any) {
 		migrate = append(migrate, k.(string))
 	}
@@ -207,12 +202,7 @@ func refusedOnCluster(t *testing.T, c *cluster) {
 		}
 	}
 	remedy := []string{`"player:{id}"`, `"{{players}}:player:{id}"`, "scan"}
-	locks, err := lockkeeper.New(w.conn, lockkeeper.Config{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer func() { _ = locks.Close(context.Background()) }() // the client holds no lock
-	refused("run", w.engine(w.conn, nil).Run(t.Context(), locks), remedy...)
+	refused("run", w.engine(w.conn, nil).Run(t.Context(), w.newLocks(lockkeeper.Config{})), remedy...)
 	for what, do := range map[string]func(e *flush.Engine) error{
 		"status": func(e *flush.Engine) error { _, err := e.Status(t.Context()); return err },
 		"resync": func(e *flush.Engine) error { _, err := e.Resync(t.Context(), "", nil); return err },
@@ -234,11 +224,11 @@ func refusedOnCluster(t *testing.T, c *cluster) {
 	m := players()
 	m.Scan = time.Minute
 	bare := struct{ lockkeeper.Conn }{w.conn}
-	_, err = w.engine(bare, func(cfg *flush.Config) { cfg.Mappings = []flush.Mapping{m} }).Status(t.Context())
+	_, err := w.engine(bare, func(cfg *flush.Config) { cfg.Mappings = []flush.Mapping{m} }).Status(t.Context())
 	refused("a Conn with scripts only", err, "Scanner")
 }
 
-// manyOnCluster: more values than fit into a batch, some of them large.
+// manyOnCluster: more values than fit into a batch, some of them large. The user has no right to the witnesses.
 func manyOnCluster(t *testing.T, c *cluster) {
 	m := players()
 	m.Scan = time.Hour
@@ -254,11 +244,16 @@ func manyOnCluster(t *testing.T, c *cluster) {
 	if _, err := pipe.Exec(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	e := w.engine(w.conn, nil)
+	e := w.engine(checkingConn{w.conn, func(keys []string) error {
+		if len(keys) == 1 && strings.HasSuffix(keys[0], ":lk-witness") {
+			return lockkeeper.NewReplyError("NOPERM no permissions to access a key")
+		}
+		return nil
+	}}, nil)
 	if found, err := e.Scan(t.Context(), "player"); err != nil || found.Changed != 300 {
 		t.Fatalf("%+v, %v", found, err)
 	}
-	w.want(w.allPasses(w.session()), flush.Stats{Keys: 300, Upserts: 300})
+	w.want(w.allPasses(w.begin(e)), flush.Stats{Keys: 300, Upserts: 300})
 	w.rows("SELECT count(*), sum(score), sum(length(name)) FROM player", fmt.Sprintf("300 %d %d", 300*299/2, 30*200_000+270*10))
 }
 
@@ -291,22 +286,29 @@ func walkedOnCluster(t *testing.T, c *cluster) {
 	}
 }
 
-// A panicking Conn checks the keys of a request like rueidis: builder.go and cmds.go of v1.0.79,
-// https://github.com/redis/rueidis/blob/v1.0.79/internal/cmds/cmds.go
-type panicking struct{ *goredisconn.Conn }
-
-func (c panicking) EvalSha(ctx context.Context, sha string, keys, args []string) (any, error) {
-	for _, key := range keys {
-		if core.Slot(key) != core.Slot(keys[0]) {
-			panic("multi key command with different key slots are not allowed")
-		}
-	}
-	return c.Conn.EvalSha(ctx, sha, keys, args)
+// A checkingConn shows the keys of each request to check, which can refuse it. Unlike a tap, it works on a cluster.
+type checkingConn struct {
+	patientConn
+	check func(keys []string) error
 }
 
+func (c checkingConn) EvalSha(ctx context.Context, sha string, keys, args []string) (any, error) {
+	if err := c.check(keys); err != nil {
+		return nil, err
+	}
+	return c.patientConn.EvalSha(ctx, sha, keys, args)
+}
+
+// checkedByClient checks the keys of a request like rueidis: builder.go and cmds.go of v1.0.79,
+// https://github.com/redis/rueidis/blob/v1.0.79/internal/cmds/cmds.go
 func checkedByClient(t *testing.T, c *cluster) {
 	w := newWorld(t, c.rdb)
-	conn := panicking{goredisconn.New(c.rdb)}
+	conn := checkingConn{w.conn, func(keys []string) error {
+		if slices.ContainsFunc(keys, func(key string) bool { return core.Slot(key) != core.Slot(keys[0]) }) {
+			panic("multi key command with different key slots are not allowed")
+		}
+		return nil
+	}}
 	if _, err := w.engine(conn, nil).Status(t.Context()); !errors.Is(err, flush.ErrCluster) {
 		t.Errorf("%v; want ErrCluster", err)
 	}

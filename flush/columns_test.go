@@ -123,7 +123,7 @@ func (h *hostile) key() string {
 // up the others.
 func TestHostileValues(t *testing.T) {
 	t.Parallel()
-	list := readHostile(t)
+	list := slices.DeleteFunc(readHostile(t), func(h hostile) bool { return testing.Short() && len(h.value) > 1<<20 })
 	var mappings []flush.Mapping
 	good := 0
 	for i := range list {
@@ -136,9 +136,8 @@ func TestHostileValues(t *testing.T) {
 	}
 	storetest.On(t, append(slices.Clone(storetest.Kinds), storetest.Variants[0]), func(t *testing.T, p storetest.Place) {
 		w := newWorldOn(t, p, realRedis(t), mappings...)
-		w.limited(p.URL, time.Minute, time.Minute) // a busy machine needs seconds to encode the largest value
 		w.cfg.MaxParked = 1
-		_, err := w.rdb.Pipelined(t.Context(), func(p redis.Pipeliner) error {
+		w.pipeline(func(p redis.Pipeliner) {
 			for i := range list {
 				h := &list[i]
 				key := h.key()
@@ -152,13 +151,9 @@ func TestHostileValues(t *testing.T) {
 				}
 				p.SAdd(t.Context(), w.keys().Changed, key)
 			}
-			return nil
 		})
-		if err != nil {
-			t.Fatal(err)
-		}
 		s := w.session()
-		w.want(w.patientPass(s), flush.Stats{Keys: len(list), Upserts: good, Parked: len(list) - good})
+		w.want(w.passOf(s), flush.Stats{Keys: len(list), Upserts: good, Parked: len(list) - good})
 		w.status(0, len(list)-good)
 		w.compareHostile(list)
 
@@ -286,19 +281,17 @@ func plain(t *testing.T, typ string, v any) string {
 
 // TestTooLarge: a value that is larger than a packet of the server parks only its own key.
 func TestTooLarge(t *testing.T) {
+	skipIfShort(t, "the tests with many megabytes")
 	t.Parallel()
-	storetest.On(t, []string{"MariaDB", "MySQL"}, tooLarge)
+	onPlaces(t, []string{"MariaDB", "MySQL"}, tooLarge, hostileMapping("bytes"))
 }
 
-func tooLarge(t *testing.T, place storetest.Place) {
-	w := newWorldOn(t, place, realRedis(t), hostileMapping("bytes"))
-	for i := range 5 {
-		w.set(fmt.Sprintf("bytes=%d", i), "v", "x")
-	}
-	w.set("bytes=2", "v", strings.Repeat("\x00", 17<<20))
+func tooLarge(t *testing.T, w *world) {
+	w.set("bytes=0", "v", "x")
+	w.set("bytes=2", "v", strings.Repeat("x", 17<<20))
 	s := w.session()
-	w.want(w.patientPass(s), flush.Stats{Keys: 5, Upserts: 4, Parked: 1})
-	w.rows("SELECT k FROM v_bytes ORDER BY k", "0;1;3;4")
+	w.want(w.passOf(s), flush.Stats{Keys: 2, Upserts: 1, Parked: 1})
+	w.rows("SELECT k FROM v_bytes ORDER BY k", "0")
 	if p := w.onePark("bytes=2"); !strings.Contains(p.Reason, "max_allowed_packet") || len(p.Reason) > 1000 {
 		t.Errorf("%.2000q", p.Reason)
 	}

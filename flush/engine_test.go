@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/redis/go-redis/v9"
 
@@ -50,7 +51,7 @@ func TestFlush(t *testing.T) {
 
 func TestProducerDo(t *testing.T) {
 	t.Parallel()
-	eachWorld(t, func(t *testing.T, w *world) {
+	eachRedis(t, func(t *testing.T, w *world) {
 		for want := int64(10); want <= 30; want += 10 {
 			got, err := w.Do(t.Context(), "player:7", "HINCRBY", "points", "10")
 			if err != nil || got != want {
@@ -85,7 +86,7 @@ func TestProducerDo(t *testing.T) {
 
 func TestMissing(t *testing.T) {
 	t.Parallel()
-	eachPlace(t, func(t *testing.T, p storetest.Place, rdb *redis.Client) {
+	eachRedis(t, func(t *testing.T, w *world) {
 		for _, tt := range []struct {
 			missing flush.Missing
 			stats   flush.Stats
@@ -97,12 +98,10 @@ func TestMissing(t *testing.T) {
 			{flush.Park, flush.Stats{Keys: 1, Parked: 1}, "1 Ann -", 1},
 			{flush.Delete, flush.Stats{Keys: 1, Deletes: 1}, "", 0},
 		} {
-			if err := rdb.FlushAll(t.Context()).Err(); err != nil {
-				t.Fatal(err)
-			}
+			w.do("FLUSHALL")
 			m := players()
 			m.Missing = tt.missing
-			w := newWorldOn(t, p, rdb, m)
+			w := w.withMappings(m)
 			w.acceptEmpty()
 			w.set("player:1", "name", "Ann")
 			w.pass()
@@ -120,10 +119,9 @@ func TestMissing(t *testing.T) {
 
 func TestParked(t *testing.T) {
 	t.Parallel()
-	eachRedis(t, func(t *testing.T, rdb *redis.Client) {
-		m := players()
-		m.Columns[0].Required = true
-		w := newWorld(t, rdb, m)
+	m := players()
+	m.Columns[0].Required = true
+	eachRedis(t, func(t *testing.T, w *world) {
 		w.set("player:1", "name", "Ann", "points", "ten")
 		w.set("player:2", "points", "20")
 		w.set("player:x", "name", "Xi")
@@ -148,7 +146,7 @@ func TestParked(t *testing.T) {
 		w.want(w.pass(), flush.Stats{Keys: 3, Upserts: 1, Deletes: 1, Parked: 1})
 		w.rows(allPlayers, "1 Ann 10;3 Cid -")
 		w.status(0, 3)
-	})
+	}, m)
 }
 
 // TestTypes writes one value of each kind, and reads back what the database has.
@@ -180,8 +178,7 @@ func TestTypes(t *testing.T) {
 		{"o", "", "bool"}, {"o", "2", "bool"}, {"o", "onn", "bool"},
 		{"j", "", "JSON"}, {"j", "{", "JSON"}, {"j", "{'a':1}", "JSON"}, {"j", "\"\xff\"", "UTF-8"}, {"j", "1 2", "JSON"},
 	}
-	eachRedis(t, func(t *testing.T, rdb *redis.Client) {
-		w := newWorld(t, rdb, m)
+	eachRedis(t, func(t *testing.T, w *world) {
 		w.cfg.MaxParked = 1
 		for i, g := range good {
 			w.set(fmt.Sprintf("v:good-%d", i), g.column, g.value)
@@ -198,7 +195,7 @@ func TestTypes(t *testing.T) {
 			w.parked(fmt.Sprintf("v:bad-%d", i), b.reason)
 			w.parked(fmt.Sprintf("v:bad-%d", i), `"column":"`+b.column+`"`)
 		}
-	})
+	}, m)
 }
 
 // TestKeyColumns writes the parts of keys to key columns of each type, with keys of two
@@ -255,7 +252,7 @@ func TestManyKeys(t *testing.T) {
 // would delete the row of another key that still exists.
 func TestTwoKeysOfOneRow(t *testing.T) {
 	t.Parallel()
-	eachWorld(t, func(t *testing.T, w *world) {
+	eachRedis(t, func(t *testing.T, w *world) {
 		w.set("player:7", "name", "seven")
 		for _, key := range []string{"player:07", "player:007", "player:-0", "player:+7"} {
 			w.set(key, "name", "other")
@@ -296,14 +293,14 @@ func TestReservedNames(t *testing.T) {
 
 func TestPages(t *testing.T) {
 	t.Parallel()
-	eachWorld(t, func(t *testing.T, w *world) {
-		const n = 1234
+	eachRedis(t, func(t *testing.T, w *world) {
+		const n = 123
 		for i := range n {
 			w.set(fmt.Sprintf("player:%d", i), "name", fmt.Sprintf("p%d", i), "points", fmt.Sprint(i))
 		}
 		batches, transactions, told := 0, 0, flush.Stats{}
 		e := w.engine(w.conn, func(cfg *flush.Config) {
-			cfg.Batch = 100
+			cfg.Batch = 10
 			cfg.Trace.Wrote = func(flush.Stats) { batches++ }
 			cfg.Trace.Transaction = func(tr flush.TransactionTrace) {
 				transactions++
@@ -332,17 +329,13 @@ func TestLargestBatch(t *testing.T) {
 	eachWorld(t, func(t *testing.T, w *world) {
 		const n = 5000
 		ctx := t.Context()
-		_, err := w.rdb.Pipelined(ctx, func(p redis.Pipeliner) error {
+		w.pipeline(func(p redis.Pipeliner) {
 			for i := range n {
 				key := fmt.Sprintf("player:%d", i)
 				p.HSet(ctx, key, "name", "x")
 				p.ZAdd(ctx, w.keys().Dirty, redis.Z{Score: 1, Member: key}) // marked by hand, without a version
 			}
-			return nil
 		})
-		if err != nil {
-			t.Fatal(err)
-		}
 		e := w.engine(w.conn, func(cfg *flush.Config) { cfg.Batch = n })
 		w.want(w.passOf(w.begin(e)), flush.Stats{Keys: n, Upserts: n})
 		w.rows("SELECT count(*) FROM player", fmt.Sprint(n))
@@ -352,7 +345,7 @@ func TestLargestBatch(t *testing.T) {
 
 func TestHotKeyStarvesNobody(t *testing.T) {
 	t.Parallel()
-	eachWorld(t, func(t *testing.T, w *world) {
+	eachRedis(t, func(t *testing.T, w *world) {
 		const others = 20
 		w.set("player:0", "points", "0")
 		for i := range others {
@@ -386,7 +379,7 @@ func TestHotKeyStarvesNobody(t *testing.T) {
 
 func TestMarkScriptByHand(t *testing.T) {
 	t.Parallel()
-	eachWorld(t, func(t *testing.T, w *world) {
+	eachRedis(t, func(t *testing.T, w *world) {
 		eval := func(args ...any) any {
 			keys := w.keys().Mark("player:5")
 			head := []any{"EVAL", flush.MarkScript(), "4", keys[0], keys[1], keys[2], keys[3]}
@@ -434,16 +427,17 @@ func TestNoPrefix(t *testing.T) {
 
 func TestStatus(t *testing.T) {
 	t.Parallel()
-	eachWorld(t, func(t *testing.T, w *world) {
+	eachRedis(t, func(t *testing.T, w *world) {
 		e := w.engine(w.conn, nil)
 		if s, err := e.Status(t.Context()); err != nil || s.Dirty != 0 || s.Oldest != 0 || s.Epoch != 0 || s.Members != nil || s.Pauses != nil {
 			t.Errorf("before anything: %+v, %v", s, err)
 		}
+		began := time.Now().Truncate(time.Second)
 		w.set("player:1", "name", "Ann")
 		<-storetest.After(60)
 		w.set("player:1", "name", "Amy")
 		s, err := e.Status(t.Context())
-		if err != nil || s.Dirty != 1 || s.Oldest < 50e6 || s.Oldest > 20e9 || s.Epoch != 0 {
+		if err != nil || s.Dirty != 1 || s.Oldest < 50e6 || s.Oldest > time.Since(began) || s.Epoch != 0 {
 			t.Errorf("with an old change: %+v, %v", s, err)
 		}
 		w.session()

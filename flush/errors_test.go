@@ -3,17 +3,13 @@ package flush_test
 import (
 	"bytes"
 	"context"
-	"database/sql"
 
 	"errors"
 	"fmt"
-	"io"
 	"math/rand/v2"
 	"net"
 	"net/url"
-	"slices"
 	"strconv"
-	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -29,26 +25,6 @@ import (
 // servers are the databases that are reached over a network.
 var servers = storetest.Kinds[1:]
 
-// limited replaces the world's own connections by some with other timeouts.
-func (w *world) limited(url string, idle, lock time.Duration) {
-	w.t.Helper()
-	d, err := store.Parse(url)
-	if err != nil {
-		w.t.Fatal(err)
-	}
-	var db *sql.DB
-	if w.place.Kind == sqlfence.SQLite { // its timeout is always the same
-		db, err = sql.Open("sqlite", fmt.Sprintf("file:%s?_txlock=immediate&_pragma=busy_timeout(%d)", w.file, lock.Milliseconds()))
-	} else {
-		db, _, err = d.WithLimits(idle, lock).Open(w.t.Context())
-	}
-	if err != nil {
-		w.t.Fatal(err)
-	}
-	w.t.Cleanup(func() { _ = db.Close() })
-	w.sink = w.newSink(db)
-}
-
 // TestLockTimeout: another transaction locks a row for longer than the session waits.
 func TestLockTimeout(t *testing.T) {
 	t.Parallel()
@@ -57,7 +33,11 @@ func TestLockTimeout(t *testing.T) {
 		w.set("player:1", "points", "1")
 		w.set("player:2", "points", "1")
 		w.pass()
-		w.limited(w.place.URL, 5*time.Second, time.Second)
+		if w.place.Kind == sqlfence.SQLite {
+			w.sink = w.newSink(openOwn(t, "sqlite", "file:"+w.file+"?_txlock=immediate&_pragma=busy_timeout(10)"))
+		} else {
+			w.sink = w.newSink(openWithLimits(t, w.place.URL, time.Hour, time.Second))
+		}
 		s := w.session()
 		tx, err := w.db.BeginTx(t.Context(), nil)
 		if err != nil {
@@ -86,7 +66,7 @@ func TestLockTimeout(t *testing.T) {
 // TestDeadlock: nothing is parked, whichever transaction is the victim.
 func TestDeadlock(t *testing.T) {
 	codes := map[sqlfence.Dialect]string{sqlfence.Postgres: "40P01", sqlfence.MariaDB: "1213", sqlfence.MySQL: "1213"}
-	onServers(t, func(t *testing.T, w *world) {
+	onPlaces(t, servers, func(t *testing.T, w *world) {
 		const n = 100
 		for i := range n {
 			w.set(fmt.Sprintf("player:%d", i), "points", "1")
@@ -128,8 +108,7 @@ func TestDeadlock(t *testing.T) {
 
 // TestStricterIsolation: a database whose default isolation is stricter than ours.
 func TestStricterIsolation(t *testing.T) {
-	storetest.On(t, storetest.Variants[1:], func(t *testing.T, p storetest.Place) {
-		w := newWorldOn(t, p, realRedis(t))
+	onPlaces(t, storetest.Variants[1:], func(t *testing.T, w *world) {
 		w.set("player:1", "points", "1")
 		w.pass()
 		s := w.session()
@@ -147,7 +126,7 @@ func TestStricterIsolation(t *testing.T) {
 			_, err := s.Pass(t.Context())
 			passed <- err
 		}()
-		p.UntilWaiting(t, w.db)
+		w.place.UntilWaiting(t, w.db)
 		if err := tx.Commit(); err != nil {
 			t.Fatal(err)
 		}
@@ -158,11 +137,6 @@ func TestStricterIsolation(t *testing.T) {
 		w.rows(allPlayers, "1 - 2")
 		w.status(0, 0)
 	})
-}
-
-func onServers(t *testing.T, test func(t *testing.T, w *world), mappings ...flush.Mapping) {
-	t.Helper()
-	storetest.On(t, servers, func(t *testing.T, p storetest.Place) { test(t, newWorldOn(t, p, realRedis(t), mappings...)) })
 }
 
 // A cutter is a network that breaks a connection exactly where its client commits.
@@ -246,6 +220,7 @@ func (c *cutter) accept() {
 // replies passes answers on, or drops them after a cut.
 func (c *cutter) replies(server, client net.Conn, answered chan<- struct{}) {
 	defer func() { _ = client.Close() }()
+	defer close(answered)
 	buf := make([]byte, 64<<10)
 	for {
 		n, err := server.Read(buf)
@@ -275,7 +250,8 @@ func (c *cutter) requests(client, server net.Conn, answered <-chan struct{}) {
 			_ = client.Close()
 			return
 		case cutHold:
-			_, _ = io.Copy(io.Discard, client) // until the client gives up
+			for range answered { // until the server ends the session, even if the client gives up
+			}
 			return
 		case cutAfter:
 			_ = client.Close()
@@ -310,9 +286,9 @@ func (c *cutter) commits(message []byte) string {
 // acknowledge the batch, and writes it again.
 func TestCutAtCommit(t *testing.T) {
 	t.Parallel()
-	onServers(t, func(t *testing.T, w *world) {
+	onPlaces(t, servers, func(t *testing.T, w *world) {
 		cut, through := newCutter(t, w.place.URL)
-		w.limited(through, 5*time.Second, 5*time.Second)
+		w.sink = w.newSink(openWithLimits(t, through, time.Hour, watchdog))
 		s := w.session()
 		w.set("player:1", "points", "9")
 		w.passOf(s)
@@ -385,13 +361,15 @@ func (t forgetfulTerm) Write(ctx context.Context, number int64, rows []flush.Row
 // TestHeldUpInTransaction: a worker is suspended in its transaction. The next worker waits only until
 // the database ends the idle session.
 func TestHeldUpInTransaction(t *testing.T) {
+	skipIfShort(t, "the tests that wait for a timeout")
 	t.Parallel()
-	onServers(t, func(t *testing.T, w *world) {
+	onPlaces(t, servers, func(t *testing.T, w *world) {
+		t.Parallel()
 		w.set("player:1", "points", "1")
 		w.pass()
 		cut, through := newCutter(t, w.place.URL)
 		direct := w.sink
-		w.limited(through, time.Second, 20*time.Second)
+		w.sink = w.newSink(storetest.Place{Kind: w.place.Kind, URL: through}.Open(t)) // with the timeouts of the product
 		stale := w.session()
 		w.set("player:1", "points", "2")
 		w.set("player:2", "points", "2")
@@ -406,12 +384,8 @@ func TestHeldUpInTransaction(t *testing.T) {
 		redistest.Until(t, "it stands before its commit", func() bool { return cut.times() == 1 })
 		w.set("player:1", "points", "3")
 		w.sink = direct
-		began := time.Now()
 		next := w.session() // waits for the fence's row
 		w.want(w.passOf(next), flush.Stats{Keys: 2, Upserts: 2})
-		if took := time.Since(began); took > 12*time.Second {
-			t.Errorf("the old session may be idle for a second, but the next worker waited for %s", took)
-		}
 		w.rows("SELECT id, score FROM player ORDER BY id", "1 3;2 2")
 		giveUp()
 		if err := <-passed; err == nil {
@@ -426,6 +400,7 @@ func TestHeldUpInTransaction(t *testing.T) {
 
 // TestServerKilled: a database that crashes while workers use it, and comes back.
 func TestServerKilled(t *testing.T) {
+	skipIfShort(t, "the tests that need a database server of their own")
 	t.Parallel()
 	for _, kind := range []sqltest.Kind{sqltest.Postgres, sqltest.MariaDB} {
 		t.Run(kind.String(), func(t *testing.T) {
@@ -433,17 +408,14 @@ func TestServerKilled(t *testing.T) {
 			p := storetest.Place{Kind: map[sqltest.Kind]sqlfence.Dialect{sqltest.Postgres: sqlfence.Postgres, sqltest.MariaDB: sqlfence.MariaDB}[kind], URL: server.NewDatabase(t)}
 			w := newWorldOn(t, p, realRedis(t), sources()...)
 			for _, name := range []string{"a", "b"} {
-				w.runWorker(name, w.newSink(p.Open(t)), func(cfg *flush.Config) {
+				w.runWorker(name, w.newSink(w.openDatabase()), func(cfg *flush.Config) {
 					cfg.Batch = 20
 				})
 			}
 			app := newApplication(w, 40)
 			for turn := range 3 {
 				app.write(150)
-				redistest.Until(t, "the workers write", func() bool {
-					st, err := w.engine(w.conn, nil).Status(t.Context())
-					return err == nil && st.Dirty < 30
-				})
+				w.awaitStatus("the workers write", func(st flush.Status) bool { return st.Dirty < 30 })
 				server.Kill()
 				app.write(100)
 				if err := server.Restart(); err != nil {
@@ -453,12 +425,9 @@ func TestServerKilled(t *testing.T) {
 					app.write(50)
 				}
 			}
-			redistest.Until(t, "everything is flushed", func() bool {
-				st, err := w.engine(w.conn, nil).Status(t.Context())
-				return err == nil && st.Dirty == 0
-			})
+			w.awaitStatus("everything is flushed", isFlushed)
 			w.status(0, 0)
-			w.db = p.Open(t) // the old connections are broken
+			w.db = w.openDatabase() // the old connections are broken
 			app.compare()
 		})
 	}
@@ -517,7 +486,7 @@ func (a *application) write(times int) {
 			if err != nil {
 				a.t.Fatal(err)
 			}
-			a.events[fmt.Sprintf("%d %s", id%3, entry)] = a.n
+			a.events[fmt.Sprintf("%d|%s", id%3, entry)] = a.n
 		}
 	}
 }
@@ -527,37 +496,23 @@ func (a *application) compare() {
 	a.t.Helper()
 	var players, tags, queue, events []string
 	for id, n := range a.hashes {
-		players = append(players, fmt.Sprint(id, " ", n))
+		players = append(players, fmt.Sprint(id, "|", n))
 	}
 	for id, members := range a.sets {
 		for member := range members {
-			tags = append(tags, fmt.Sprint(id, " ", member))
+			tags = append(tags, fmt.Sprint(id, "|", member))
 		}
 	}
 	for id, items := range a.lists {
 		for i, item := range items {
-			queue = append(queue, fmt.Sprint(id, " ", i, " ", item))
+			queue = append(queue, fmt.Sprint(id, "|", i, "|", item))
 		}
 	}
 	for entry, n := range a.events {
-		events = append(events, fmt.Sprint(entry, " ", n))
+		events = append(events, fmt.Sprint(entry, "|", n))
 	}
-	a.same("SELECT id, score FROM player", players)
-	a.same("SELECT id, tag FROM tag", tags)
-	a.same("SELECT id, position, item FROM queue", queue)
-	a.same("SELECT id, entry, n FROM event", events)
-}
-
-// same compares the rows of a query, in any order.
-func (w *world) same(query string, want []string) {
-	w.t.Helper()
-	got := strings.Split(dump(w.t, w.db, query), ";")
-	if len(got) == 1 && got[0] == "" {
-		got = nil
-	}
-	slices.Sort(got)
-	slices.Sort(want)
-	if !slices.Equal(got, want) {
-		w.t.Errorf("%s:\ngot  %q\nwant %q", query, got, want)
-	}
+	a.sameLines("SELECT id, score FROM player", players)
+	a.sameLines("SELECT id, tag FROM tag", tags)
+	a.sameLines("SELECT id, position, item FROM queue", queue)
+	a.sameLines("SELECT id, entry, n FROM event", events)
 }

@@ -24,6 +24,7 @@ func oldMapping(table string, key flush.Type, column string, typ flush.Type) flu
 
 // TestExistingTables: rows are written to, changed in and deleted from tables of other programs.
 func TestExistingTables(t *testing.T) {
+	t.Parallel()
 	for _, c := range []struct {
 		what, place string
 		tables      string // statements
@@ -63,7 +64,7 @@ func TestExistingTables(t *testing.T) {
 		{"a schema and quoted names", "PostgreSQL", `CREATE SCHEMA "Shop"; CREATE TABLE "Shop"."Order items" (id BIGINT PRIMARY KEY, "größte-Zahl" text` + version +
 			`; CREATE VIEW old AS SELECT id, "größte-Zahl" AS v FROM "Shop"."Order items"`,
 			oldMapping("Shop.Order items", flush.Int64, "größte-Zahl", flush.Text), [2]string{"7", "8"}},
-		{"another database and quoted names", "MariaDB", "CREATE DATABASE `Shop`; CREATE TABLE `Shop`.`Order items` (id BIGINT PRIMARY KEY, `größte-Zahl` text" + version +
+		{"another database and quoted names", "MariaDB", "DROP DATABASE IF EXISTS `Shop`; CREATE DATABASE `Shop`; CREATE TABLE `Shop`.`Order items` (id BIGINT PRIMARY KEY, `größte-Zahl` text" + version +
 			"; CREATE VIEW old AS SELECT id, `größte-Zahl` AS v FROM `Shop`.`Order items`",
 			oldMapping("Shop.Order items", flush.Int64, "größte-Zahl", flush.Text), [2]string{"7", "8"}},
 		{"computed beside", "MySQL", "CREATE TABLE old (id INT PRIMARY KEY AUTO_INCREMENT, v VARCHAR(9), n INT AS (length(v)) STORED, m INT AS (length(v)) VIRTUAL" + version,
@@ -74,7 +75,7 @@ func TestExistingTables(t *testing.T) {
 			oldMapping("old", flush.UUID, "v", flush.Text), [2]string{"a0eebc99-9c0b-4ef8-bb6d-6bb9bd380a11", "00000000-0000-0000-0000-000000000001"}},
 		{"ENUM as key", "MySQL", "CREATE TABLE old (id ENUM('2', '1') COLLATE utf8mb4_0900_bin PRIMARY KEY, v TEXT" + version,
 			oldMapping("old", flush.Text, "v", flush.Text), [2]string{"1", "2"}},
-		{"another database and quoted names", "MySQL", "CREATE DATABASE `Shop`; CREATE TABLE `Shop`.`Order items` (id BIGINT PRIMARY KEY, `größte-Zahl` text" + version +
+		{"another database and quoted names", "MySQL", "DROP DATABASE IF EXISTS `Shop`; CREATE DATABASE `Shop`; CREATE TABLE `Shop`.`Order items` (id BIGINT PRIMARY KEY, `größte-Zahl` text" + version +
 			"; CREATE VIEW old AS SELECT id, `größte-Zahl` AS v FROM `Shop`.`Order items`",
 			oldMapping("Shop.Order items", flush.Int64, "größte-Zahl", flush.Text), [2]string{"7", "8"}},
 		{"invisible columns, defaults that are expressions, and other indexes", "MySQL", "CREATE TABLE old (id BIGINT, v VARCHAR(9) INVISIBLE, n BIGINT NOT NULL DEFAULT (uuid_short()), PRIMARY KEY (id DESC), KEY (v DESC), KEY ((upper(v)))" + version,
@@ -147,6 +148,7 @@ func (w *world) wantIndex(id string) {
 
 // TestTableDoesNotFit: the check names a column that can never be written, with the remedy.
 func TestTableDoesNotFit(t *testing.T) {
+	t.Parallel()
 	for _, c := range []struct{ place, tables, column, want string }{
 		{"PostgreSQL", "CREATE TABLE old (id BIGINT PRIMARY KEY, v inet" + version, "v int64", `the column "v" of the table "old" is of the type inet, which does not take the mapping's type int64: write text in the mapping`},
 		{"PostgreSQL", "CREATE TABLE old (id BIGINT PRIMARY KEY, v timestamptz" + version, "v int64", "write timestamp in the mapping"},
@@ -198,6 +200,7 @@ func TestTableDoesNotFit(t *testing.T) {
 // TestKeysOfOneRow: a key column can have one row for different keys. The check names it with a remedy. It is
 // still written, but no row of an existing key is deleted. After the remedy each key has its row.
 func TestKeysOfOneRow(t *testing.T) {
+	t.Parallel()
 	type column struct {
 		declared string
 		typ      flush.Type
@@ -306,6 +309,7 @@ func (w *world) wantNoScanDeletes(table, id, want string) {
 // TestKeysBeyondColumn: a key that its column can't have parks alone. Verify still works, and so does the
 // delete of the key.
 func TestKeysBeyondColumn(t *testing.T) {
+	t.Parallel()
 	for _, c := range []struct {
 		place, tables string
 		typ           flush.Type

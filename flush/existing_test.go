@@ -175,6 +175,7 @@ CREATE DOMAIN positive AS integer CHECK (VALUE > 0); CREATE DOMAIN short AS varc
 // TestExistingColumns: values are written to columns of the database's own types, and compared with them. A
 // value that a column refuses parks only its own key.
 func TestExistingColumns(t *testing.T) {
+	t.Parallel()
 	columns := map[string][]oldColumn{"PostgreSQL": oldPostgres, "PostgreSQL behind a pooler": oldPostgres, "MariaDB": oldMariaDB, "MySQL": oldMySQL, "SQLite": oldSQLite}
 	storetest.On(t, append([]string{"PostgreSQL behind a pooler"}, storetest.Kinds...), func(t *testing.T, p storetest.Place) {
 		_, name, _ := strings.Cut(t.Name(), "/")
@@ -185,7 +186,7 @@ func TestExistingColumns(t *testing.T) {
 			}
 		}
 		var mappings []flush.Mapping
-		list := columns[strings.ReplaceAll(name, "_", " ")]
+		list := sampleIfShort(columns[strings.ReplaceAll(name, "_", " ")])
 		for i, c := range list {
 			declared := strings.ReplaceAll(c.declared, "%d", fmt.Sprint(i))
 			storetest.Exec(t, db, fmt.Sprintf("CREATE TABLE old%d (id BIGINT NOT NULL PRIMARY KEY, v%d %s, lockkeeper_version BIGINT NOT NULL DEFAULT 0)", i, i, declared))
@@ -278,8 +279,7 @@ func TestExistingElements(t *testing.T) {
 	ms[0].Columns = append(ms[0].Columns, flush.Column{Name: "place", Field: "position", Type: flush.Int64})
 	ms[1].Keys, ms[1].Source = "entry:{id}", flush.Streams
 	ms[1].Columns = append(ms[1].Columns, flush.Column{Name: "place", Field: "id", Type: flush.Text})
-	storetest.On(t, servers, func(t *testing.T, p storetest.Place) {
-		w := newWorldOn(t, p, realRedis(t), ms...)
+	onPlaces(t, servers, func(t *testing.T, w *world) {
 		storetest.Exec(t, w.db, "CREATE TABLE item (id BIGINT, place BIGINT, price DECIMAL(9,2), PRIMARY KEY (id, place)"+version)
 		storetest.Exec(t, w.db, "CREATE TABLE entry (id BIGINT, place VARCHAR(50), price DECIMAL(9,2), PRIMARY KEY (id, place)"+version)
 		for _, id := range []string{"1", "2"} {
@@ -293,5 +293,5 @@ func TestExistingElements(t *testing.T) {
 			storetest.Exec(t, w.db, "UPDATE "+m.Table+" SET price = 2.01 WHERE id = 2 AND price = 2")
 		}
 		w.wantVerified(w.verify(flush.VerifyOptions{}), map[string]flush.Verified{"item": {Keys: 2, Rows: 2, Same: 1, Differ: 1}, "entry": {Keys: 2, Same: 1, Differ: 1}})
-	})
+	}, ms...)
 }

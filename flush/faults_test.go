@@ -6,8 +6,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/redis/go-redis/v9"
-
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/internal/storetest"
 	"github.com/lockkeeper/lockkeeper/sqlfence"
@@ -15,9 +13,8 @@ import (
 
 func TestChangedDuringThePass(t *testing.T) {
 	t.Parallel()
-	eachPlace(t, func(t *testing.T, p storetest.Place, rdb *redis.Client) {
+	eachRedis(t, func(t *testing.T, w *world) {
 		for _, at := range []step{page, read, ack} { // before it
-			w := newWorldOn(t, p, rdb)
 			tap := w.tap()
 			s := w.begin(w.engine(tap, nil))
 			w.set("player:1", "name", "warm up")
@@ -49,10 +46,9 @@ func TestChangedDuringThePass(t *testing.T) {
 // TestDeletedDuringThePass: a key is deleted, or deleted and created again, between the steps.
 func TestDeletedDuringThePass(t *testing.T) {
 	t.Parallel()
-	eachPlace(t, func(t *testing.T, p storetest.Place, rdb *redis.Client) {
+	eachRedis(t, func(t *testing.T, w *world) {
 		for _, at := range []step{page, read, ack} {
 			for _, reborn := range []bool{false, true} {
-				w := newWorldOn(t, p, rdb)
 				tap := w.tap()
 				s := w.begin(w.engine(tap, nil))
 				w.set("player:1", "name", "warm up")
@@ -90,9 +86,8 @@ func TestDeletedDuringThePass(t *testing.T) {
 func TestAckLost(t *testing.T) {
 	t.Parallel()
 	broken := errors.New("connection reset by test")
-	eachPlace(t, func(t *testing.T, p storetest.Place, rdb *redis.Client) {
+	eachRedis(t, func(t *testing.T, w *world) {
 		for _, arrived := range []bool{false, true} {
-			w := newWorldOn(t, p, rdb)
 			tap := w.tap()
 			e := w.engine(tap, nil)
 			s := w.begin(e)
@@ -153,9 +148,8 @@ func wantStale(t *testing.T, err error, by string) {
 // TestStaleSession: another worker takes over at each step of a pass.
 func TestStaleSession(t *testing.T) {
 	t.Parallel()
-	eachPlace(t, func(t *testing.T, p storetest.Place, rdb *redis.Client) {
+	eachWorld(t, func(t *testing.T, w *world) {
 		for _, at := range []step{page, read, ack} {
-			w := newWorldOn(t, p, rdb)
 			tap := w.tap()
 			stale := w.begin(w.engine(tap, nil))
 			w.set("player:1", "name", "warm up")
@@ -222,8 +216,7 @@ func TestResurrection(t *testing.T) {
 
 func TestRestoredDatabase(t *testing.T) {
 	t.Parallel()
-	eachRedis(t, func(t *testing.T, rdb *redis.Client) {
-		w := newWorld(t, rdb)
+	eachRedis(t, func(t *testing.T, w *world) {
 		w.set("player:1", "name", "Ann")
 		w.pass()
 		backup := w.file + ".backup"
@@ -262,9 +255,7 @@ func TestRedisLostEverything(t *testing.T) {
 		s := w.session()
 		w.set("player:1", "name", "Ann")
 		w.passOf(s)
-		if err := w.rdb.FlushAll(t.Context()).Err(); err != nil {
-			t.Fatal(err)
-		}
+		w.do("FLUSHALL")
 		w.set("player:2", "name", "Bob")
 		w.wantHold(s)
 		w.rows(allPlayers, "1 Ann -")
@@ -411,27 +402,4 @@ func TestFenceTableLost(t *testing.T) {
 		w.want(w.pass(), flush.Stats{Keys: 2, Upserts: 1, Deletes: 1})
 		w.rows(allPlayers, "1 Amy -")
 	})
-}
-
-// TestRefusedRow: a row that only the database refuses is found and parked, and the others are
-// written.
-func TestRefusedRow(t *testing.T) {
-	t.Parallel()
-	m := players()
-	m.Create = false
-	onDatabases(t, func(t *testing.T, w *world) {
-		storetest.Exec(t, w.db, `CREATE TABLE player (id BIGINT PRIMARY KEY, name VARCHAR(100), score BIGINT CHECK (score < 100), lockkeeper_version BIGINT)`)
-		w.set("player:1", "points", "1")
-		w.set("player:2", "points", "200")
-		w.set("player:3", "points", "3")
-		s := w.session()
-		w.want(w.passOf(s), flush.Stats{Keys: 3, Upserts: 2, Parked: 1})
-		w.rows(allPlayers, "1 - 1;3 - 3")
-		w.status(0, 1)
-		w.parked("player:2", "the database refuses it")
-		w.set("player:2", "points", "20")
-		w.want(w.passOf(s), flush.Stats{Keys: 1, Upserts: 1})
-		w.rows(allPlayers, "1 - 1;2 - 20;3 - 3")
-		w.status(0, 0)
-	}, m)
 }

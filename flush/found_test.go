@@ -9,10 +9,7 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/redis/go-redis/v9"
-
 	"github.com/lockkeeper/lockkeeper/flush"
-	"github.com/lockkeeper/lockkeeper/internal/redistest"
 	"github.com/lockkeeper/lockkeeper/internal/storetest"
 )
 
@@ -21,36 +18,34 @@ func TestAutoIncrementZero(t *testing.T) {
 	t.Parallel()
 	m := players()
 	m.Create = false
-	storetest.On(t, []string{"MariaDB", "MySQL"}, func(t *testing.T, p storetest.Place) {
-		w := newWorldOn(t, p, realRedis(t), m)
+	onPlaces(t, []string{"MariaDB", "MySQL"}, func(t *testing.T, w *world) {
 		storetest.Exec(t, w.db, `CREATE TABLE player (id BIGINT PRIMARY KEY AUTO_INCREMENT, name LONGTEXT, score BIGINT, lockkeeper_version BIGINT NOT NULL DEFAULT 0)`)
 		for _, name := range []string{"Ann", "Amy"} {
 			w.set("player:0", "name", name)
 			w.want(w.pass(), flush.Stats{Keys: 1, Upserts: 1})
 		}
 		w.rows(allPlayers, "0 Amy -")
-	})
+	}, m)
 }
 
 // TestWriteThatEmptiesAKey: Redis deletes a set with its last member, and the flush deletes
 // its rows.
 func TestWriteThatEmptiesAKey(t *testing.T) {
 	t.Parallel()
-	eachRedis(t, func(t *testing.T, rdb *redis.Client) {
-		w := newWorld(t, rdb, everySource()...)
-		w.run("player:1:set", "SADD", "a", "b")
-		w.run("player:1:hash", "HSET", "name", "Ann")
+	eachRedis(t, func(t *testing.T, w *world) {
+		w.change("player:1:set", "SADD", "a", "b")
+		w.change("player:1:hash", "HSET", "name", "Ann")
 		w.pass()
 		w.rows("SELECT count(*) FROM player_set", "2")
-		w.run("player:1:set", "SREM", "a")
+		w.change("player:1:set", "SREM", "a")
 		w.pass()
 		w.rows("SELECT member FROM player_set", "b")
-		w.run("player:1:set", "SREM", "b")
-		w.run("player:1:hash", "HDEL", "name")
+		w.change("player:1:set", "SREM", "b")
+		w.change("player:1:hash", "HDEL", "name")
 		w.want(w.pass(), flush.Stats{Keys: 2, Deletes: 2})
 		w.rows("SELECT count(*) FROM player_set", "0")
 		w.rows("SELECT count(*) FROM player_hash", "0")
-	})
+	}, everySource()...)
 }
 
 // TestRecordedDeleteStays: a command that changes nothing does not turn a recorded delete into a new
@@ -59,7 +54,7 @@ func TestRecordedDeleteStays(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t, realRedis(t))
 	for name, after := range map[string]func(){
-		"a command without effect": func() { w.run("player:1", "EXPIRE", "100") },
+		"a command without effect": func() { w.change("player:1", "EXPIRE", "100") },
 		"a set of the application": func() { w.do("SADD", w.keys().Changed, "player:1") },
 	} {
 		w.set("player:1", "name", "Ann")
@@ -107,23 +102,17 @@ func TestMigrateAtOnce(t *testing.T) {
 		var all sync.WaitGroup
 		for range 8 {
 			all.Go(func() {
-				if err := w.newSink(w.place.Open(t)).Migrate(t.Context()); err != nil {
+				if err := w.newSink(w.openDatabase()).Migrate(t.Context()); err != nil {
 					t.Error(err)
 				}
 			})
-			w.exec("DROP TABLE IF EXISTS player")
+			_, _ = w.db.Exec("DROP TABLE IF EXISTS player") // another process may create it at the same time
 		}
 		all.Wait()
 		if err := errors.Join(w.sink.Migrate(t.Context()), w.sink.CheckTables(t.Context())); err != nil {
 			t.Error(err)
 		}
 	})
-}
-
-func (w *world) exec(statement string) {
-	w.t.Helper()
-	// Another process may create the table at the same time.
-	_, _ = w.db.ExecContext(w.t.Context(), statement)
 }
 
 // TestOtherDatabase: a process with another database than the job's does not work, unless
@@ -140,9 +129,8 @@ func TestOtherDatabase(t *testing.T) {
 	}
 	// It does not stand for election either.
 	wrong := other.runWorker("wrong", other.sink, nil)
-	redistest.Until(t, "it says why", func() bool {
-		s, err := w.engine(w.conn, nil).Status(t.Context())
-		return err == nil && len(s.Members) == 1 && strings.Contains(s.Members[0].Trouble, flush.ErrOtherDatabase.Error())
+	w.awaitStatus("it says why", func(s flush.Status) bool {
+		return len(s.Members) == 1 && strings.Contains(s.Members[0].Trouble, flush.ErrOtherDatabase.Error())
 	})
 	if wrong.terms.Load() > 0 {
 		t.Error("it was elected")
@@ -247,20 +235,12 @@ func TestStepDownEndsATerm(t *testing.T) {
 	w.want(w.pass(), flush.Stats{Keys: 1, Upserts: 1})
 }
 
-// run writes through the producer.
-func (w *world) run(key, command string, args ...string) {
-	w.t.Helper()
-	if _, err := w.Do(w.t.Context(), key, command, args...); err != nil {
-		w.t.Fatal(err)
-	}
-}
-
 // TestResyncOfAStream writes all of its entries again.
 func TestResyncOfAStream(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t, realRedis(t), everySource()...)
 	for range 3 {
-		w.run("player:1:stream", "XADD", "*", "f", "v")
+		w.change("player:1:stream", "XADD", "*", "f", "v")
 	}
 	w.pass()
 	storetest.Exec(t, w.db, "DELETE FROM player_stream")

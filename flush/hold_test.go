@@ -1,13 +1,10 @@
 package flush_test
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"sync/atomic"
 	"testing"
-
-	"github.com/lockkeeper/lockkeeper/adapters/goredisconn"
 
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/internal/redistest"
@@ -99,6 +96,7 @@ func TestAcceptEmptyInTheConfig(t *testing.T) {
 
 // emptiedOnCluster empties a primary without the job's own keys, and then the one with them.
 func emptiedOnCluster(t *testing.T, c *cluster) {
+	skipIfShort(t, "the other tests that write a witness to each slot")
 	w := newWorld(t, c.rdb, scannedPlayers())
 	for i := range 30 {
 		w.do("HSET", fmt.Sprint("player:", i), "name", "Ann", "points", 1000)
@@ -141,23 +139,16 @@ func emptiedOnCluster(t *testing.T, c *cluster) {
 
 // emptiedWhilePlanting empties a primary while a load, before the job's first term, writes the witnesses.
 func emptiedWhilePlanting(t *testing.T, c *cluster) {
+	skipIfShort(t, "the other tests that write a witness to each slot")
 	w := newWorld(t, c.rdb, scannedPlayers())
-	conn := &emptier{Conn: goredisconn.New(c.rdb), empty: func() { c.nodes[(c.node(w.keys().Dirty)+1)%3].Do(t, "FLUSHALL") }}
+	var requests atomic.Int64
+	conn := checkingConn{w.conn, func([]string) error {
+		if requests.Add(1) == 1000 {
+			c.nodes[(c.node(w.keys().Dirty)+1)%3].Do(t, "FLUSHALL")
+		}
+		return nil
+	}}
 	if result, err := w.engine(conn, nil).Load(t.Context(), w.sink, flush.LoadOptions{}); err != nil || !result.HoldEnded {
 		t.Errorf("the load has not noticed the loss: %+v, %v", result, err)
 	}
-}
-
-// An emptier calls empty before its 1,000th request.
-type emptier struct {
-	*goredisconn.Conn
-	requests atomic.Int64
-	empty    func()
-}
-
-func (c *emptier) EvalSha(ctx context.Context, sha string, keys, args []string) (any, error) {
-	if c.requests.Add(1) == 1000 {
-		c.empty()
-	}
-	return c.Conn.EvalSha(ctx, sha, keys, args)
 }

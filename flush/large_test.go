@@ -92,7 +92,7 @@ func TestLargeValues(t *testing.T) {
 	w := newWorld(t, realRedis(t), ms...)
 	long, pad := strings.Repeat("x", size), strings.Repeat("-", 100)
 	keys := []string{"player:", "greeting:", "document:", "tags:", "queue:", "board:", "events:"}
-	_, err := w.rdb.Pipelined(t.Context(), func(p redis.Pipeliner) error {
+	w.pipeline(func(p redis.Pipeliner) {
 		for _, id := range []string{"1", "2", "3"} {
 			p.HSet(t.Context(), "player:"+id, "name", long, "points", id)
 			p.Set(t.Context(), "greeting:"+id, long, 0)
@@ -109,11 +109,7 @@ func TestLargeValues(t *testing.T) {
 				p.SAdd(t.Context(), w.keys().Changed, key+id)
 			}
 		}
-		return nil
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
 
 	scripts := &meter{Conn: w.conn, t: t, rdb: w.rdb.(*redis.Client)}
 	commands := commandMeter{&meter{Conn: w.conn, t: t, rdb: w.rdb.(*redis.Client)}}

@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/flush"
-	"github.com/lockkeeper/lockkeeper/internal/redistest"
 	"github.com/lockkeeper/lockkeeper/internal/storetest"
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
@@ -191,23 +190,27 @@ func TestLoadCanBeRepeated(t *testing.T) {
 	item := strings.Repeat("x", 70<<10)
 	w.change("queue:1", "RPUSH", "a"+item, "b"+item, "c"+item, "d"+item, "e")
 	w.pass()
+	conn := w.tap()
+	killed, next := w.engine(conn, nil), w.engine(w.conn, nil)
 	for cut, failed := 0, true; failed; cut++ {
 		w.emptyAndGoOn()
-		conn, requests := w.tap(), 0
+		requests := 0
 		conn.before = func(step, []string) error {
 			if requests++; requests > cut {
 				return errors.New("killed")
 			}
 			return nil
 		}
-		_, err := w.engine(conn, nil).Load(t.Context(), w.sink, flush.LoadOptions{Prefer: flush.PreferDatabase})
+		_, err := killed.Load(t.Context(), w.sink, flush.LoadOptions{Prefer: flush.PreferDatabase})
 		if n := w.do("LLEN", "queue:1"); n != int64(0) && n != int64(5) {
 			t.Fatalf("after %d requests, the list has %d of 5 elements", cut, n)
 		}
 		if failed = err != nil; failed {
 			w.wantHold(w.session())
 		}
-		w.load(flush.LoadOptions{Prefer: flush.PreferDatabase})
+		if _, err := next.Load(t.Context(), w.sink, flush.LoadOptions{Prefer: flush.PreferDatabase}); err != nil {
+			t.Fatal(err)
+		}
 		w.want(w.pass(), flush.Stats{})
 		w.wantReply("1000", "HGET", "player:1", "points")
 		w.wantReply("[e]", "LRANGE", "queue:1", 4, -1)
@@ -288,7 +291,7 @@ func TestLoadRefusesOtherMappingsThanTheWorkers(t *testing.T) {
 	w, _ := flushedAnn(t, sources()...)
 	w.emptyAndGoOn()
 	w.runWorker("a", w.sink, nil)
-	redistest.Until(t, "the worker reports", func() bool { return w.do("HLEN", w.keys().Members) == int64(1) })
+	w.awaitStatus("the worker reports, and holds", func(s flush.Status) bool { return len(s.Members) == 1 && s.Emptied != nil })
 	fewer := w.withMappings(sources()[1:]...)
 	if _, err := fewer.engine(w.conn, nil).Load(t.Context(), fewer.sink, flush.LoadOptions{}); !errors.Is(err, flush.ErrOtherMappings) {
 		t.Errorf("the load returned %v", err)

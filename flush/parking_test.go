@@ -8,8 +8,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/redis/go-redis/v9"
-
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/internal/redistest"
 	"github.com/lockkeeper/lockkeeper/internal/storetest"
@@ -77,14 +75,14 @@ func TestRefusedRows(t *testing.T) {
 		w.set("player:99", "name", strings.Repeat("x", 11))
 		w.set("player:150", "level", "40000")
 		w.set("player:151", "points", "x") // refused before the database sees it
-		s := w.session()
+		s, began := w.session(), time.Now().Truncate(time.Second)
 		w.want(w.passOf(s), flush.Stats{Keys: 200, Upserts: 195, Parked: 5})
 		w.rows("SELECT count(*), count(DISTINCT id), sum(score) FROM player", fmt.Sprintf("195 195 %d", 200*199/2-17-18-99-150-151))
 		w.status(0, 5)
 		for key, code := range codes[w.place.Kind] {
 			p := w.onePark(key)
 			if p.Key != key || p.Table != "player" || p.Code != code || p.Attempts != 1 || !strings.HasPrefix(p.Reason, "the database refuses it: ") ||
-				p.First != p.Last || time.Since(p.First) > time.Minute {
+				p.First != p.Last || p.First.Before(began) {
 				t.Errorf("%+v; want the code %s", p, code)
 			}
 		}
@@ -258,54 +256,29 @@ func (w *world) resume(table string) {
 	}
 }
 
+// endWaiting brings back the marks that wait for another attempt, as a pass does once a second.
+func (w *world) endWaiting() {
+	w.t.Helper()
+	for _, mark := range w.rdb.ZPopMin(w.t.Context(), w.keys().Waiting, 100).Val() {
+		w.do("ZADD", w.keys().Dirty, mark.Score, mark.Member)
+	}
+}
+
 // drain passes until nothing is left to flush.
 func (w *world) drain(s *flush.Session) {
 	w.t.Helper()
 	redistest.Until(w.t, "everything is flushed", func() bool {
+		w.endWaiting()
 		w.passOf(s)
-		st, err := w.engine(w.conn, nil).Status(w.t.Context())
-		if err != nil {
-			w.t.Fatal(err)
-		}
-		return st.Dirty == 0
+		return isFlushed(w.readStatus())
 	})
 	w.status(0, len(w.allParked()))
-}
-
-// TestRunPausedTable: an operator only has to repair the table, and a running worker does the rest. The test
-// takes five seconds, on all databases at the same time.
-func TestRunPausedTable(t *testing.T) {
-	t.Parallel()
-	var worlds []*world
-	for _, kind := range storetest.Installed() {
-		w := newWorldOn(t, storetest.NewPlace(t, kind), realRedis(t), players(), sources()[6])
-		worlds = append(worlds, w)
-		storetest.Exec(t, w.db, "ALTER TABLE queue RENAME COLUMN item TO away")
-		w.runWorker(kind, w.sink, nil)
-		w.change("queue:1", "RPUSH", "b")
-		w.set("player:1", "name", "Ann")
-	}
-	for _, w := range worlds {
-		w.eventually(allPlayers, "1 Ann -")
-		redistest.Until(t, "the mapping is paused", func() bool {
-			st, err := w.engine(w.conn, nil).Status(t.Context())
-			return err == nil && len(st.Pauses) == 1 && len(st.Held) == 1
-		})
-		storetest.Exec(t, w.db, "ALTER TABLE queue RENAME COLUMN away TO item")
-	}
-	for _, w := range worlds {
-		w.eventually("SELECT id, position, item FROM queue", "1 0 b")
-		redistest.Until(t, "the pause is over", func() bool {
-			st, err := w.engine(w.conn, nil).Status(t.Context())
-			return err == nil && len(st.Pauses) == 0 && st.Dirty == 0
-		})
-	}
 }
 
 // TestPauseByHand: an operator pauses a mapping, and then the job.
 func TestPauseByHand(t *testing.T) {
 	t.Parallel()
-	eachWorld(t, func(t *testing.T, w *world) {
+	eachRedis(t, func(t *testing.T, w *world) {
 		e, s := w.engine(w.conn, nil), w.session()
 		pause := func(table string) {
 			t.Helper()
@@ -313,6 +286,7 @@ func TestPauseByHand(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
+		began := time.Now().Truncate(time.Second)
 		pause("player")
 		w.set("player:1", "name", "Ann")
 		w.change("queue:1", "RPUSH", "a")
@@ -323,7 +297,7 @@ func TestPauseByHand(t *testing.T) {
 		w.status(1, 0)
 		w.want(w.passOf(s), flush.Stats{})
 		st, err := e.Status(t.Context())
-		if err != nil || len(st.Pauses) != 1 || st.Pauses[0].Auto || st.Pauses[0].Reason != "a test" || st.Pauses[0].By != "me" || time.Since(st.Pauses[0].Since) > time.Minute {
+		if err != nil || len(st.Pauses) != 1 || st.Pauses[0].Auto || st.Pauses[0].Reason != "a test" || st.Pauses[0].By != "me" || st.Pauses[0].Since.Before(began) {
 			t.Errorf("%+v, %v", st.Pauses, err)
 		}
 		w.set("player:2", "name", "Bob") // a change during the pause
@@ -359,52 +333,49 @@ func TestPauseByHand(t *testing.T) {
 // TestTooManyParked: many bad rows show that the mapping is wrong.
 func TestTooManyParked(t *testing.T) {
 	t.Parallel()
-	onDatabases(t, func(t *testing.T, w *world) {
-		storetest.Exec(t, w.db, strictTable)
-		fill := func(bad int, field, value string) {
-			for i := range 300 {
-				w.set(fmt.Sprintf("player:%d", i), "name", "n", "points", "1", "level", "1")
-				if i%(300/bad) == 0 {
-					w.set(fmt.Sprintf("player:%d", i), field, value)
-				}
+	w := newWorld(t, realRedis(t), strictPlayers())
+	storetest.Exec(t, w.db, strictTable)
+	fill := func(bad int, field, value string) {
+		for i := range 300 {
+			w.set(fmt.Sprintf("player:%d", i), "name", "n", "points", "1", "level", "1")
+			if i%(300/bad) == 0 {
+				w.set(fmt.Sprintf("player:%d", i), field, value)
 			}
 		}
-		for what, f := range map[string]struct{ field, value string }{
-			"the types refuse it": {"points", "x"}, "the database refuses it": {"points", "1000"},
-		} {
-			s := w.session()
-			fill(20, f.field, f.value) // a fifteenth of the keys, and a pass may always park 20
-			w.want(w.passOf(s), flush.Stats{Keys: 300, Upserts: 280, Parked: 20})
-			fill(60, f.field, f.value)
-			w.passOf(s)
-			st, err := w.engine(w.conn, nil).Status(t.Context())
-			if err != nil || len(st.Pauses) != 1 || !st.Pauses[0].Auto || st.Pauses[0].Retries || !strings.Contains(st.Pauses[0].Reason, "keys can't be written, such as \"player:") || !strings.Contains(st.Pauses[0].Reason, "is the mapping right?") {
-				t.Errorf("%s: %+v, %v", what, st.Pauses, err)
-			}
-			if st.Dirty == 0 || st.Parked > 20 {
-				t.Errorf("%s: %d dirty, %d parked", what, st.Dirty, st.Parked)
-			}
-			w.want(w.passOf(s), flush.Stats{})
+	}
+	for what, f := range map[string]struct{ field, value string }{
+		"the types refuse it": {"points", "x"}, "the database refuses it": {"points", "1000"},
+	} {
+		s := w.session()
+		fill(20, f.field, f.value) // a fifteenth of the keys, and a pass may always park 20
+		w.want(w.passOf(s), flush.Stats{Keys: 300, Upserts: 280, Parked: 20})
+		fill(60, f.field, f.value)
+		w.passOf(s)
+		st, err := w.engine(w.conn, nil).Status(t.Context())
+		if err != nil || len(st.Pauses) != 1 || !st.Pauses[0].Auto || st.Pauses[0].Retries || !strings.Contains(st.Pauses[0].Reason, "keys can't be written, such as \"player:") || !strings.Contains(st.Pauses[0].Reason, "is the mapping right?") {
+			t.Errorf("%s: %+v, %v", what, st.Pauses, err)
+		}
+		if st.Dirty == 0 || st.Parked > 20 {
+			t.Errorf("%s: %d dirty, %d parked", what, st.Dirty, st.Parked)
+		}
+		w.want(w.passOf(s), flush.Stats{})
 
-			fill(300, f.field, "7") // repaired
-			w.resume("player")
-			w.drain(s)
-			w.status(0, 0)
-			w.rows("SELECT count(*), min(score), max(score) FROM player", "300 7 7")
-			storetest.Exec(t, w.db, "DELETE FROM player")
-			if err := w.rdb.FlushAll(t.Context()).Err(); err != nil {
-				t.Fatal(err)
-			}
-			w.acceptEmpty()
-		}
-		// With MaxParked 1, all keys may be parked.
-		fill(300, "points", "x")
-		s := w.begin(w.engine(w.conn, func(cfg *flush.Config) { cfg.MaxParked = 1 }))
-		w.want(w.passOf(s), flush.Stats{Keys: 300, Parked: 300})
-		w.status(0, 300)
-		w.retry(w.allParked()...)
-		w.status(300, 300)
-	}, strictPlayers())
+		fill(300, f.field, "7") // repaired
+		w.resume("player")
+		w.drain(s)
+		w.status(0, 0)
+		w.rows("SELECT count(*), min(score), max(score) FROM player", "300 7 7")
+		storetest.Exec(t, w.db, "DELETE FROM player")
+		w.do("FLUSHALL")
+		w.acceptEmpty()
+	}
+	// With MaxParked 1, all keys may be parked.
+	fill(300, "points", "x")
+	s := w.begin(w.engine(w.conn, func(cfg *flush.Config) { cfg.MaxParked = 1 }))
+	w.want(w.passOf(s), flush.Stats{Keys: 300, Parked: 300})
+	w.status(0, 300)
+	w.retry(w.allParked()...)
+	w.status(300, 300)
 }
 
 // family has a mapping of children before the mapping of their parents.
@@ -437,29 +408,20 @@ func familyWorld(t *testing.T, p storetest.Place, deferred string) *world {
 	return w
 }
 
-// families are all databases, and some that check references only at the commit.
-func families(t *testing.T) map[string]*world {
+// onFamilies runs a test on all databases, and on some that check references only at the commit.
+func onFamilies(t *testing.T, test func(t *testing.T, w *world)) {
 	t.Helper()
-	all := make(map[string]*world)
-	for _, kind := range storetest.Installed() {
-		all[kind] = familyWorld(t, storetest.NewPlace(t, kind), "")
-	}
-	for _, kind := range storetest.Kinds[:2] {
-		all[kind+", deferred"] = familyWorld(t, storetest.NewPlace(t, kind), "DEFERRABLE INITIALLY DEFERRED")
-	}
-	return all
+	storetest.On(t, storetest.Kinds, func(t *testing.T, p storetest.Place) { test(t, familyWorld(t, p, "")) })
+	t.Run("deferred", func(t *testing.T) {
+		storetest.On(t, storetest.Kinds[:2], func(t *testing.T, p storetest.Place) { test(t, familyWorld(t, p, "DEFERRABLE INITIALLY DEFERRED")) })
+	})
 }
 
 // TestForeignKeys: a row that refers to a later row waits for it, and does not hold up other
 // rows.
 func TestForeignKeys(t *testing.T) {
 	t.Parallel()
-	for name, w := range families(t) {
-		t.Run(name, func(t *testing.T) {
-			w.t = t
-			foreignKeys(t, w)
-		})
-	}
+	onFamilies(t, foreignKeys)
 }
 
 func foreignKeys(t *testing.T, w *world) {
@@ -497,48 +459,49 @@ func foreignKeys(t *testing.T, w *world) {
 	w.rows(allPlayers, "1 Ann -")
 }
 
-// TestParentNeverComes: ten attempts, all but the first two a second apart, on all databases at the same time.
+// TestAttemptsAreASecondApart: the passes themselves bring back a row that waits, but not at once.
+func TestAttemptsAreASecondApart(t *testing.T) {
+	t.Parallel()
+	w := familyWorld(t, storetest.NewPlace(t, "SQLite"), "")
+	w.set("child:9", "parent", "9")
+	began := time.Now()
+	s := w.session()
+	for range 3 {
+		w.await("the row is tried", func() bool { return w.passOf(s).Held > 0 })
+	}
+	if took := time.Since(began); took < 2*time.Second {
+		t.Errorf("three attempts took only %s", took)
+	}
+}
+
+// TestParentNeverComes: a row is parked at its tenth attempt.
 func TestParentNeverComes(t *testing.T) {
 	t.Parallel()
-	all := families(t)
-	sessions := make(map[string]*flush.Session)
-	began := time.Now()
-	for name, w := range all {
-		sessions[name] = w.session()
+	onFamilies(t, func(t *testing.T, w *world) {
+		s := w.session()
 		w.set("player:1", "name", "Ann")
-		w.passOf(sessions[name])
+		w.passOf(s)
 		w.set("child:9", "parent", "9")
 		w.change("log:1", "XADD", "3-0", "parent", "9")
 		w.change("log:1", "XADD", "3-1", "parent", "1")
-	}
-	redistest.Until(t, "they are parked", func() bool {
-		left := 0
-		for name, w := range all {
-			w.passOf(sessions[name])
-			st, err := w.engine(w.conn, nil).Status(t.Context())
-			if err != nil {
-				t.Fatal(err)
-			}
-			left += st.Dirty
-			if st.Parked > 0 && time.Since(began) < 8*time.Second {
-				t.Fatalf("%s: parked after %s", name, time.Since(began))
-			}
+		for range 10 {
+			w.status(2, 0)
+			w.endWaiting()
+			w.passOf(s)
 		}
-		return left == 0
-	})
-	for name, w := range all {
+		w.status(0, 2)
 		list := w.allParked()
 		code := map[sqlfence.Dialect]string{sqlfence.SQLite: "19", sqlfence.Postgres: "23503", sqlfence.MariaDB: "1452", sqlfence.MySQL: "1452"}[w.place.Kind]
 		if len(list) != 2 || list[0].Name() != "child:9" || list[1].Name() != "log:1 entry 3-0" || list[0].Code != code || list[1].Code != code {
-			t.Fatalf("%s: parked: %+v", name, list)
+			t.Fatalf("parked: %+v", list)
 		}
 		w.rows("SELECT entry FROM log", "3-1")
 		w.set("player:9", "name", "Ida")
 		w.retry(list...)
-		w.drain(sessions[name])
+		w.drain(s)
 		w.status(0, 0)
 		w.tables(map[string]string{"id, parent FROM child": "9 9", "entry FROM log ORDER BY entry": "3-0;3-1"})
-	}
+	})
 }
 
 // TestUnclearRefusal: the database refuses a row with a code that does not blame the row. The row does not hold
@@ -640,8 +603,7 @@ func TestBadEntries(t *testing.T) {
 // TestNoMapping: keys that match no mapping.
 func TestNoMapping(t *testing.T) {
 	t.Parallel()
-	eachPlace(t, func(t *testing.T, p storetest.Place, rdb *redis.Client) {
-		w := newWorldOn(t, p, rdb)
+	eachRedis(t, func(t *testing.T, w *world) {
 		for i := range 50 {
 			w.set(fmt.Sprintf("other:%d", i), "a", "b")
 		}

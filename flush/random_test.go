@@ -185,14 +185,11 @@ func (s *simulation) diverged() (n int) {
 
 // simulate runs many simulations, and counts those that went wrong. With a planted mistake it stops at
 // the first of these.
-func simulate(t *testing.T, p storetest.Place, rdb *redis.Client, runs int, plant func(*simulation)) (diverged, wentBack int) {
+func simulate(t *testing.T, w *world, runs int, plant func(*simulation)) (diverged, wentBack int) {
 	t.Helper()
 	refused := 0
 	for seed := range runs {
-		if err := rdb.FlushAll(t.Context()).Err(); err != nil {
-			t.Fatal(err)
-		}
-		w := newWorldOn(t, p, rdb)
+		w.do("FLUSHALL")
 		storetest.Exec(t, w.db, "DELETE FROM player")
 		storetest.Exec(t, w.db, "DELETE FROM lockkeeper_fence")
 		w.session() // binds the database, whose identity the tapped sink hides
@@ -218,15 +215,12 @@ func simulate(t *testing.T, p storetest.Place, rdb *redis.Client, runs int, plan
 			}
 		}
 		refused += s.refused
-		if err := s.db.Close(); err != nil {
-			t.Fatal(err)
-		}
 		if s.plantAck && diverged > 0 || s.plantSink != nil && wentBack > 0 {
 			break
 		}
 	}
 	t.Logf("of at most %d runs %d diverged, in %d a row went back; %d passes were refused", runs, diverged, wentBack, refused)
-	if refused == 0 {
+	if plant == nil && refused == 0 {
 		t.Error("no stale worker was refused: the simulation does not test the fence")
 	}
 	return diverged, wentBack
@@ -234,30 +228,30 @@ func simulate(t *testing.T, p storetest.Place, rdb *redis.Client, runs int, plan
 
 func TestSimulation(t *testing.T) {
 	t.Parallel()
-	runs := 20
-	if testing.Short() {
-		runs = 15
-	}
-	eachPlace(t, func(t *testing.T, p storetest.Place, rdb *redis.Client) {
-		n := runs
-		if !strings.HasSuffix(t.Name(), "/SQLite") { // the others are slower
-			n = max(6, n/4)
+	eachWorld(t, func(t *testing.T, w *world) {
+		runs := 4
+		if testing.Short() {
+			runs = 2
 		}
-		simulate(t, p, rdb, n, nil)
+		if strings.HasSuffix(t.Name(), "/redis") { // the others are slower
+			runs *= 3
+		}
+		simulate(t, w, runs, nil)
 	})
 }
 
 // TestSimulationSeesPlants removes one protection at a time.
 func TestSimulationSeesPlants(t *testing.T) {
+	skipIfShort(t, "the planted mistakes")
 	t.Parallel()
 	t.Run("acknowledge without comparing", func(t *testing.T) {
-		diverged, _ := simulate(t, storetest.NewPlace(t, "SQLite"), realRedis(t), 100, func(s *simulation) { s.plantAck = true })
+		diverged, _ := simulate(t, newWorld(t, realRedis(t)), 1000, func(s *simulation) { s.plantAck = true })
 		if diverged == 0 {
 			t.Error("nothing diverged")
 		}
 	})
 	t.Run("write without a fence", func(t *testing.T) {
-		_, wentBack := simulate(t, storetest.NewPlace(t, "SQLite"), realRedis(t), 100, func(s *simulation) {
+		_, wentBack := simulate(t, newWorld(t, realRedis(t)), 1000, func(s *simulation) {
 			s.plantSink = func(w *world) flush.Sink { return &unfenced{Sink: w.sink} }
 		})
 		if wentBack == 0 {

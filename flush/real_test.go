@@ -5,6 +5,7 @@ import (
 	"bytes"
 	"context"
 	"fmt"
+	"os"
 	osexec "os/exec"
 	"slices"
 	"strconv"
@@ -13,7 +14,6 @@ import (
 	"testing"
 
 	"github.com/lockkeeper/lockkeeper/flush"
-	"github.com/lockkeeper/lockkeeper/internal/redistest"
 )
 
 // somePackages is how many packages of the list are used, and filedPackages of how many also the files.
@@ -34,7 +34,10 @@ type debian struct {
 func debianPackages(t *testing.T) []*debian {
 	t.Helper()
 	if _, err := osexec.LookPath("dpkg-query"); err != nil {
-		t.Skip("optional: no dpkg-query, which lists the packages of Debian")
+		if os.Getenv("CI") == "true" {
+			t.Fatal(err)
+		}
+		t.Skip("no dpkg-query, which lists the packages of Debian")
 	}
 	const end = "\x1e"
 	out, err := osexec.Command("dpkg-query", "-W", "-f", "${binary:Package}\x1f${Version}\x1f${Architecture}\x1f${Section}\x1f${Installed-Size}\x1f"+
@@ -97,9 +100,9 @@ func debianMappings() []flush.Mapping {
 // and delete at the same time.
 func TestRealInput(t *testing.T) {
 	t.Parallel()
-	list := debianPackages(t)
+	list := sampleIfShort(debianPackages(t))
 	onDatabases(t, func(t *testing.T, w *world) {
-		w.runWorker("a", w.newSink(w.place.Open(t)), func(cfg *flush.Config) { cfg.Batch = 200 })
+		w.runWorker("a", w.newSink(w.openDatabase()), func(cfg *flush.Config) { cfg.Batch = 200 })
 		const writers = 4
 		var all sync.WaitGroup
 		for writer := range writers {
@@ -114,10 +117,7 @@ func TestRealInput(t *testing.T) {
 			})
 		}
 		all.Wait()
-		redistest.Until(t, "everything is flushed", func() bool {
-			st, err := w.engine(w.conn, nil).Status(t.Context())
-			return err == nil && st.Dirty == 0
-		})
+		w.awaitStatus("everything is flushed", isFlushed)
 		w.status(0, 0)
 		w.compareDebian(list)
 	}, debianMappings()...)

@@ -1,13 +1,10 @@
 package flush_test
 
 import (
-	"context"
 	"errors"
 	"os"
 	"strings"
 	"testing"
-
-	"github.com/redis/go-redis/v9"
 
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/flush"
@@ -89,31 +86,22 @@ func TestEpochsNeverMeet(t *testing.T) {
 	}
 }
 
-// A refusing is a Conn whose user lacks the right to read.
-type refusing struct{ lockkeeper.Conn }
-
-func (r refusing) EvalSha(ctx context.Context, sha string, keys, args []string) (any, error) {
-	if len(keys) > 5 && strings.HasSuffix(keys[4], ":parked") { // the page of marks
-		return nil, lockkeeper.NewReplyError("NOPERM this user has no permissions to run the 'zrange' command")
-	}
-	return r.Conn.EvalSha(ctx, sha, keys, args)
-}
-
 // A worker that Redis refuses gives up the job, so that another one can take it.
 func TestRefusedWorkerGivesUp(t *testing.T) {
 	t.Parallel()
-	eachRedis(t, func(t *testing.T, rdb *redis.Client) {
-		w := newWorld(t, rdb)
-		locks, err := lockkeeper.New(w.conn, lockkeeper.Config{})
+	eachRedis(t, func(t *testing.T, w *world) {
+		lease, err := w.newLocks(lockkeeper.Config{}).Mutex("x").Try(t.Context())
 		if err != nil {
 			t.Fatal(err)
 		}
-		t.Cleanup(func() { _ = locks.Close(context.Background()) })
-		lease, err := locks.Mutex("x").Try(t.Context())
-		if err != nil {
-			t.Fatal(err)
+		conn := w.tap()
+		conn.before = func(s step, _ []string) error {
+			if s == page {
+				return lockkeeper.NewReplyError("NOPERM this user has no permissions to run the 'zrange' command")
+			}
+			return nil
 		}
-		err = w.engine(refusing{w.conn}, nil).Lead(t.Context(), lease)
+		err = w.engine(conn, nil).Lead(t.Context(), lease)
 		var reply *lockkeeper.ReplyError
 		if !errors.As(err, &reply) || reply.Code != "NOPERM" {
 			t.Errorf("got %v; want the refusal", err)
@@ -124,15 +112,14 @@ func TestRefusedWorkerGivesUp(t *testing.T) {
 // A mark with another operation than U or D is refused, and nothing is written.
 func TestMarkOperation(t *testing.T) {
 	t.Parallel()
-	eachRedis(t, func(t *testing.T, rdb *redis.Client) {
-		w := newWorld(t, rdb)
+	eachRedis(t, func(t *testing.T, w *world) {
 		for _, op := range []string{"", "d", "X"} {
-			err := rdb.Eval(t.Context(), flush.MarkScript(), w.keys().Mark("player:1"), op, "HSET", "name", "x").Err()
+			err := w.rdb.Eval(t.Context(), flush.MarkScript(), w.keys().Mark("player:1"), op, "HSET", "name", "x").Err()
 			if err == nil || !strings.Contains(err.Error(), "U or D") {
 				t.Errorf("%q: got %v", op, err)
 			}
 		}
-		if n := rdb.DBSize(t.Context()).Val(); n != 0 {
+		if n := w.rdb.DBSize(t.Context()).Val(); n != 0 {
 			t.Errorf("%d keys are there", n)
 		}
 	})

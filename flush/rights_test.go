@@ -103,7 +103,7 @@ func (w *world) useAs(rights []string) error {
 			w.t.Fatal(err)
 		}
 	}
-	return w.use(w.engine(goredisconn.New(rdb), nil))
+	return w.use(w.engine(patientConn{goredisconn.New(rdb)}, nil))
 }
 
 func (w *world) use(e *flush.Engine) error {

@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"log/slog"
 	"strings"
 	"sync"
@@ -13,46 +14,62 @@ import (
 	"testing"
 	"time"
 
-	"github.com/redis/go-redis/v9"
-
 	"github.com/lockkeeper/lockkeeper"
-	"github.com/lockkeeper/lockkeeper/adapters/goredisconn"
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/internal/redistest"
 	"github.com/lockkeeper/lockkeeper/internal/storetest"
 )
 
-// workerTTL is longer than a busy machine suspends a process.
-const workerTTL = 3 * time.Second
-
 // A worker is one process of a job, simulated in this process: a lock client and a running
 // engine.
 type worker struct {
-	t      *testing.T
-	name   string
-	locks  *lockkeeper.Client
-	began  atomic.Int64 // the epoch of its last term
-	terms  atomic.Int64
-	cancel context.CancelFunc
-	ended  chan error
+	t        *testing.T
+	name     string
+	locks    *lockkeeper.Client
+	began    atomic.Int64 // the epoch of its last term
+	terms    atomic.Int64
+	isActive atomic.Bool
+	said     sayings
+	cancel   context.CancelFunc
+	ended    chan error
+}
+
+// newLocks returns a lock client whose leases outlast the test, unless the world has a TTL.
+func (w *world) newLocks(cfg lockkeeper.Config) *lockkeeper.Client {
+	w.t.Helper()
+	cfg.TTL = cmp.Or(w.ttl, time.Hour)
+	locks, err := lockkeeper.New(w.conn, cfg)
+	if err != nil {
+		w.t.Fatal(err)
+	}
+	w.t.Cleanup(func() {
+		if err := locks.Close(context.Background()); err != nil {
+			w.t.Error(err)
+		}
+	})
+	return locks
+}
+
+func (wk *worker) awaitLog(text string) {
+	wk.t.Helper()
+	redistest.Until(wk.t, wk.name+" logs "+text, func() bool { return wk.said.contains(text) })
 }
 
 // runWorker starts a worker on a sink.
 func (w *world) runWorker(name string, sink flush.Sink, change func(*flush.Config)) *worker {
 	w.t.Helper()
-	log := slog.New(slog.NewTextHandler(w.t.Output(), nil)).With("worker", name)
-	locks, err := lockkeeper.New(w.conn, lockkeeper.Config{TTL: cmp.Or(w.ttl, workerTTL), Label: name, Logger: log})
-	if err != nil {
-		w.t.Fatal(err)
-	}
-	wk := &worker{t: w.t, name: name, locks: locks, ended: make(chan error, 1)}
+	wk := &worker{t: w.t, name: name, ended: make(chan error, 1)}
+	log := slog.New(slog.NewTextHandler(io.MultiWriter(w.t.Output(), &wk.said), nil)).With("worker", name)
+	wk.locks = w.newLocks(lockkeeper.Config{Label: name, Logger: log})
 	cfg := w.cfg
-	cfg.Interval = 5 * time.Millisecond
+	cfg.Interval = 20 * time.Millisecond
 	cfg.Logger = log
 	cfg.Trace.Began = func(epoch int64) {
+		wk.isActive.Store(true)
 		wk.began.Store(epoch)
 		wk.terms.Add(1)
 	}
+	cfg.Trace.Ended = func(error) { wk.isActive.Store(false) }
 	if change != nil {
 		change(&cfg)
 	}
@@ -62,13 +79,8 @@ func (w *world) runWorker(name string, sink flush.Sink, change func(*flush.Confi
 	}
 	var ctx context.Context
 	ctx, wk.cancel = context.WithCancel(context.Background())
-	go func() { wk.ended <- engine.Run(ctx, locks) }()
-	w.t.Cleanup(func() {
-		wk.stop()
-		if err := locks.Close(context.Background()); err != nil {
-			w.t.Error(err)
-		}
-	})
+	go func() { wk.ended <- engine.Run(ctx, wk.locks) }()
+	w.t.Cleanup(wk.stop)
 	return wk
 }
 
@@ -81,7 +93,7 @@ func (wk *worker) stop() {
 		if open && !errors.Is(err, context.Canceled) {
 			wk.t.Errorf("%s ended with %v", wk.name, err)
 		}
-	case <-time.After(time.Minute):
+	case <-time.After(watchdog):
 		wk.t.Fatalf("%s does not end", wk.name)
 	}
 	select {
@@ -118,7 +130,7 @@ func (w *world) holder(locks *lockkeeper.Client) string {
 
 func (w *world) eventually(query, want string) {
 	w.t.Helper()
-	redistest.Until(w.t, query+" = "+want, func() bool { return dump(w.t, w.db, query) == want })
+	w.await(query+" = "+want, func() bool { return dump(w.t, w.db, query) == want })
 }
 
 const sumOfScores = "SELECT count(*), coalesce(sum(score), 0) FROM player"
@@ -126,10 +138,9 @@ const sumOfScores = "SELECT count(*), coalesce(sum(score), 0) FROM player"
 func TestRunActiveAndStandby(t *testing.T) {
 	t.Parallel()
 	onDatabases(t, func(t *testing.T, w *world) {
-		w.ttl = time.Minute
 		a := w.runWorker("a", w.sink, nil)
 		redistest.Until(t, "a is active", func() bool { return a.began.Load() > 0 })
-		b := w.runWorker("b", w.newSink(w.place.Open(t)), nil)
+		b := w.runWorker("b", w.newSink(w.openDatabase()), nil)
 		for i := range 50 {
 			w.set(fmt.Sprintf("player:%d", i), "points", "1")
 		}
@@ -139,11 +150,7 @@ func TestRunActiveAndStandby(t *testing.T) {
 		}
 
 		a.stop()
-		stopped := time.Now()
-		redistest.Until(t, "b is active", func() bool { return b.began.Load() > 0 })
-		if d := time.Since(stopped); d > w.ttl/2 {
-			t.Errorf("b took over %s after a had stopped, and did not notice it", d)
-		}
+		redistest.Until(t, "b is active, long before a's lease would end", func() bool { return b.began.Load() > 0 })
 		if a.began.Load() != 1 || b.began.Load() != 2 {
 			t.Errorf("epochs %d and %d", a.began.Load(), b.began.Load())
 		}
@@ -183,7 +190,7 @@ func TestRunDatabaseNotReady(t *testing.T) {
 		w.set("player:1", "points", "1")
 		storetest.Exec(t, w.db, "ALTER TABLE lockkeeper_fence RENAME TO away")
 		blind := w.runWorker("blind", w.sink, nil)
-		<-storetest.After(300)
+		blind.awaitLog("not ready to become active")
 		if h := w.holder(blind.locks); h != "" || blind.terms.Load() != 0 {
 			t.Errorf("%q holds the lock without a database", h)
 		}
@@ -193,19 +200,23 @@ func TestRunDatabaseNotReady(t *testing.T) {
 	})
 }
 
-// TestRunDatabaseBreaks: a schema that changes during a term loses no change. See also
-// TestRunPausedTable, on all databases.
+// TestRunDatabaseBreaks: a schema that changes during a term loses no change. An operator only has to
+// repair the table. TestSchemaPause has the errors of all databases.
 func TestRunDatabaseBreaks(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, realRedis(t))
+	w := newWorld(t, realRedis(t), players(), titles())
 	a := w.runWorker("a", w.sink, nil)
 	redistest.Until(t, "a is active", func() bool { return a.began.Load() > 0 })
 	storetest.Exec(t, w.db, "ALTER TABLE player RENAME TO away")
 	w.set("player:1", "points", "1")
-	<-storetest.After(300)
-	w.status(1, 0)
+	w.change("title:1", "SET", "goes on")
+	w.eventually("SELECT text FROM title", "goes on")
+	w.awaitStatus("the mapping is paused", func(s flush.Status) bool {
+		return len(s.Pauses) == 1 && len(s.Held) == 1 && s.Dirty == 1 && s.Parked == 0
+	})
 	storetest.Exec(t, w.db, "ALTER TABLE away RENAME TO player")
 	w.eventually(allPlayers, "1 - 1")
+	w.awaitStatus("the pause is over", func(s flush.Status) bool { return len(s.Pauses) == 0 && s.Dirty == 0 })
 }
 
 // TestRunClaimFails: a worker that can't claim the job reports it, and lets the others try.
@@ -213,9 +224,8 @@ func TestRunClaimFails(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t, realRedis(t))
 	w.do("SET", w.keys().Epoch, "no number")
-	var said sayings
-	a := w.runWorker("a", w.sink, func(cfg *flush.Config) { cfg.Logger = slog.New(slog.NewTextHandler(&said, nil)) })
-	redistest.Until(t, "a says what is wrong", func() bool { return said.contains(w.keys().Epoch) })
+	a := w.runWorker("a", w.sink, nil)
+	a.awaitLog(w.keys().Epoch)
 	w.do("DEL", w.keys().Epoch)
 	w.set("player:1", "points", "1")
 	w.eventually(allPlayers, "1 - 1")
@@ -223,12 +233,14 @@ func TestRunClaimFails(t *testing.T) {
 }
 
 func TestRunRedisComesAndGoes(t *testing.T) {
+	skipIfShort(t, "the tests that wait for a timeout")
 	t.Parallel()
 	server := redistest.Start(t, redistest.Args("--appendonly", "yes", "--appendfsync", "always"))
 	w := newWorld(t, client(t, server.Addr()))
 	server.Kill()
-	a := w.runWorker("a", w.sink, nil) // waits
-	<-storetest.After(100)
+	w.ttl = 3 * time.Second // it may run out at any time
+	a := w.runWorker("a", w.sink, nil)
+	a.awaitLog("connection refused")
 	server.Restart()
 	redistest.Until(t, "a is active", func() bool { return a.began.Load() > 0 })
 	w.set("player:1", "points", "1")
@@ -240,7 +252,7 @@ func TestRunRedisComesAndGoes(t *testing.T) {
 	w.eventually(allPlayers, "1 - 1;2 - 2;3 - 3")
 
 	server.Kill()
-	<-time.After(workerTTL + 100*time.Millisecond) // the lease is lost
+	redistest.Until(t, "the lease is lost", func() bool { return !a.isActive.Load() })
 	server.Restart()
 	until(t, func() error { return w.Set(t.Context(), "player:1", "points", "4") })
 	w.eventually(allPlayers, "1 - 4;2 - 2;3 - 3")
@@ -256,44 +268,32 @@ func until(t *testing.T, f func() error) {
 // worker takes over and writes first.
 func TestRunBroken(t *testing.T) {
 	t.Parallel()
-	onDatabases(t, func(t *testing.T, w *world) {
-		w.set("player:1", "points", "1")
-		a, reading, goOn := w.runHeldUp("a")
-		<-reading
-		b := w.runWorker("b", w.newSink(w.place.Open(t)), nil)
-		until(t, func() error {
-			s, err := b.locks.Inspect(t.Context(), flush.LockName(job))
-			if err != nil {
-				return err
-			}
-			return b.locks.Break(t.Context(), flush.LockName(job), s.Holder.Fence)
-		})
-		w.set("player:1", "points", "2")
-		w.eventually(allPlayers, "1 - 2")
-		goOn()
-		<-storetest.After(200)
-		w.rows(allPlayers, "1 - 2")
-		if a.terms.Load() != 1 || b.began.Load() != 2 {
-			t.Errorf("a had %d terms, b's epoch is %d", a.terms.Load(), b.began.Load())
-		}
-		b.stop()
-		redistest.Until(t, "a is active again", func() bool { return a.terms.Load() == 2 })
-	})
+	w := newWorld(t, realRedis(t))
+	w.set("player:1", "points", "1")
+	a, reading, goOn := w.runHeldUp("a")
+	<-reading
+	b := w.runWorker("b", w.newSink(w.openDatabase()), nil)
+	s, err := b.locks.Inspect(t.Context(), flush.LockName(job))
+	if err := errors.Join(err, b.locks.Break(t.Context(), flush.LockName(job), s.Holder.Fence)); err != nil {
+		t.Fatal(err)
+	}
+	w.set("player:1", "points", "2")
+	w.eventually(allPlayers, "1 - 2")
+	goOn()
+	a.awaitLog("term ended")
+	w.rows(allPlayers, "1 - 2")
+	if a.terms.Load() != 1 || b.began.Load() != 2 {
+		t.Errorf("a had %d terms, b's epoch is %d", a.terms.Load(), b.began.Load())
+	}
+	b.stop()
+	redistest.Until(t, "a is active again", func() bool { return a.terms.Load() == 2 })
 }
 
 func TestRunRefused(t *testing.T) {
 	t.Parallel()
 	server := redistest.Start(t, redistest.Args("--requirepass", "secret"))
-	w := newWorld(t, realRedis(t))
-	rdb := redis.NewClient(&redis.Options{Addr: server.Addr()})
-	defer func() { _ = rdb.Close() }()
-	w.conn = goredisconn.New(rdb)
-	locks, err := lockkeeper.New(w.conn, lockkeeper.Config{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer func() { _ = locks.Close(context.Background()) }()
-	err = w.engine(w.conn, nil).Run(t.Context(), locks)
+	w := newWorld(t, client(t, server.Addr()))
+	err := w.engine(w.conn, nil).Run(t.Context(), w.newLocks(lockkeeper.Config{}))
 	var reply *lockkeeper.ReplyError
 	// Redis 7 returns another error than NOAUTH if a request has many arguments.
 	if !errors.As(err, &reply) || reply.Code != "NOAUTH" && !strings.Contains(reply.Message, "unauthenticated") {

@@ -93,10 +93,7 @@ func TestAwaitScans(t *testing.T) {
 	await(flush.ErrScanFailed)
 
 	w.runWorker("a", w.sink, nil)
-	redistest.Until(t, "the worker has scanned", func() bool {
-		s, err := e.Status(t.Context())
-		return err == nil && len(s.Members) == 1 && len(s.Members[0].Scans) == 1 && s.Dirty == 0
-	})
+	w.awaitStatus("the worker has scanned", func(s flush.Status) bool { return len(s.Members) == 1 && len(s.Members[0].Scans) == 1 && s.Dirty == 0 })
 	w.do("RENAME", "player:2", "player:3")
 	await(nil)
 	w.eventually(allPlayers, "3 Bob -")
@@ -106,6 +103,7 @@ func TestAwaitScans(t *testing.T) {
 
 // A cluster of one node refuses keys of several slots, as a proxy with the Enterprise policy does.
 func TestOneAddressWithSlots(t *testing.T) {
+	skipIfShort(t, "the other tests that write a witness to each slot")
 	t.Parallel()
 	w := newWorld(t, client(t, redistest.StartCluster(t, 1, 0)[0].Addr()), scannedPlayers())
 	for i := range 10 {

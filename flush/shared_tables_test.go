@@ -46,6 +46,7 @@ func ladderTrigger(event, body string) string {
 
 // TestHarmlessTriggers: a trigger that skips unchanged rows, tidies values or routes rows costs no row and parks no key.
 func TestHarmlessTriggers(t *testing.T) {
+	t.Parallel()
 	const (
 		skip    = "IF NEW.score = OLD.score THEN RETURN NULL; END IF"
 		restore = "CREATE TRIGGER g BEFORE UPDATE ON ladder FOR EACH ROW IF NEW.score = OLD.score THEN SET NEW.lockkeeper_version = OLD.lockkeeper_version; END IF"
@@ -79,6 +80,7 @@ func TestHarmlessTriggers(t *testing.T) {
 
 // TestSkippedChanges: a change that the database skips without an error parks its key, and no other.
 func TestSkippedChanges(t *testing.T) {
+	t.Parallel()
 	const restore = "CREATE TRIGGER g BEFORE UPDATE ON ladder FOR EACH ROW IF OLD.id = 1 THEN SET NEW.score = OLD.score; END IF"
 	ignore := func(event, row string) string {
 		return "CREATE TRIGGER g BEFORE " + event + " ON ladder WHEN " + row + ".id = 1 BEGIN SELECT RAISE(IGNORE); END"
@@ -144,6 +146,7 @@ func TestRowPolicies(t *testing.T) {
 // TestUpdatesUseNoIDs: an upsert takes an id before it finds that its row exists
 // (https://codehunter.cc/a/php/mysql-insert-on-duplicate-update-adds-one-to-the-autoincrement).
 func TestUpdatesUseNoIDs(t *testing.T) {
+	t.Parallel()
 	for _, c := range []struct{ place, before, column string }{
 		{"PostgreSQL", "", "serial PRIMARY KEY"},
 		{"PostgreSQL behind a pooler", "", "int GENERATED ALWAYS AS IDENTITY"},

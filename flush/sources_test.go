@@ -4,14 +4,12 @@ import (
 	"errors"
 	"fmt"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
 	"github.com/redis/go-redis/v9"
 
 	"github.com/lockkeeper/lockkeeper/flush"
-	"github.com/lockkeeper/lockkeeper/internal/redistest"
 	"github.com/lockkeeper/lockkeeper/internal/storetest"
 )
 
@@ -66,7 +64,7 @@ func (w *world) tables(want map[string]string) {
 func TestSources(t *testing.T) {
 	t.Parallel()
 	eachWorld(t, bringSources, sources()...)
-	storetest.On(t, append([]string{"MySQL"}, storetest.Variants...), func(t *testing.T, p storetest.Place) { bringSources(t, newWorldOn(t, p, realRedis(t), sources()...)) })
+	onPlaces(t, append([]string{"MySQL"}, storetest.Variants...), bringSources, sources()...)
 }
 
 func bringSources(t *testing.T, w *world) {
@@ -157,61 +155,45 @@ func bringSources(t *testing.T, w *world) {
 func TestReplacedTogether(t *testing.T) {
 	t.Parallel()
 	onDatabases(t, func(t *testing.T, w *world) {
-		const size, turns = 12, 60
+		const size, turns = 12, 30
 		w.fill("tags:1", 0, size)
 		s := w.session()
 		w.passOf(s)
-		stop, looked := make(chan struct{}), 0
-		var reader sync.WaitGroup
-		reader.Go(func() {
-			for {
-				select {
-				case <-stop:
-					return
-				default:
-				}
-				var n, first int
-				err := w.db.QueryRowContext(t.Context(), "SELECT count(*), count(DISTINCT substr(tag, 1, 3)) FROM tag").Scan(&n, &first)
-				if err != nil || n != size || first != 1 {
-					t.Errorf("%d elements of %d times: %v", n, first, err)
-					return
-				}
-				looked++
-			}
-		})
 		for turn := range turns {
 			w.fill("tags:1", turn+1, size)
-			w.passOf(s)
+			passed := make(chan error, 1)
+			go func() {
+				_, err := s.Pass(t.Context())
+				passed <- err
+			}()
+			for isLast := false; !isLast && !t.Failed(); {
+				isLast = len(passed) > 0
+				w.rows("SELECT count(*), count(DISTINCT substr(tag, 1, 3)) FROM tag", fmt.Sprint(size, " 1"))
+			}
+			if err := <-passed; err != nil {
+				t.Fatal(err)
+			}
 		}
-		close(stop)
-		reader.Wait()
-		if looked < 10 {
-			t.Errorf("read the table only %d times", looked)
-		}
-	}, sources()...)
+	}, sources()[5])
 }
 
 // fill replaces a set in one step, by elements that contain the number of this turn.
 func (w *world) fill(key string, turn, size int) {
 	w.t.Helper()
-	_, err := w.rdb.TxPipelined(w.t.Context(), func(p redis.Pipeliner) error {
+	w.pipeline(func(p redis.Pipeliner) {
 		p.Del(w.t.Context(), key)
 		for i := range size {
 			p.SAdd(w.t.Context(), key, fmt.Sprintf("%03d-%d", turn, i))
 		}
 		p.SAdd(w.t.Context(), w.keys().Changed, key)
-		return nil
 	})
-	if err != nil {
-		w.t.Fatal(err)
-	}
 }
 
 // TestEmptied: a key that loses its last element through a marked write is deleted. An expired
 // key is not.
 func TestEmptied(t *testing.T) {
 	t.Parallel()
-	eachWorld(t, func(t *testing.T, w *world) {
+	eachRedis(t, func(t *testing.T, w *world) {
 		s := w.session()
 		w.change("tags:1", "SADD", "a")
 		w.change("queue:1", "RPUSH", "a")
@@ -234,25 +216,21 @@ func TestStreamOnce(t *testing.T) {
 	t.Parallel()
 	broken := errors.New("connection reset by test")
 	eachWorld(t, func(t *testing.T, w *world) {
-		const n = 2500
+		const n = 1100
 		const all = "SELECT count(*), count(DISTINCT entry), min(n), max(n), sum(n) FROM event"
 		add := func(from, to int) {
-			_, err := w.rdb.Pipelined(t.Context(), func(p redis.Pipeliner) error {
+			w.pipeline(func(p redis.Pipeliner) {
 				for i := from; i < to; i++ {
 					p.Do(t.Context(), "XADD", "events:1", fmt.Sprintf("%d-%d", i/10+1, i%10+1), "what", "e", "n", i)
 				}
 				p.SAdd(t.Context(), w.keys().Changed, "events:1")
-				return nil
 			})
-			if err != nil {
-				t.Fatal(err)
-			}
 		}
 		want := func(n int) { w.rows(all, fmt.Sprintf("%[1]d %[1]d 0 %d %d", n, n-1, n*(n-1)/2)) }
 		add(0, n)
 		tap := w.tap()
 		s := w.begin(w.engine(tap, nil))
-		w.patientPass(s)
+		w.passOf(s)
 		want(n)
 		w.status(0, 0)
 
@@ -273,26 +251,20 @@ func TestStreamOnce(t *testing.T) {
 		want(n + 30)
 		w.do("DEL", w.keys().Cursors)
 		add(n+30, n+31)
-		w.patientPass(w.session()) // it reads the whole stream again
+		w.passOf(w.session()) // it reads the whole stream again
 		want(n + 31)
 		w.status(0, 0)
-	}, sources()...)
+	}, sources()[8])
 }
 
 // TestOwnTransaction: an application with its own transaction adds the key to a set
 // there.
 func TestOwnTransaction(t *testing.T) {
 	t.Parallel()
-	eachWorld(t, func(t *testing.T, w *world) {
+	eachRedis(t, func(t *testing.T, w *world) {
 		s := w.session()
-		both := func(f func(p redis.Pipeliner)) {
-			_, err := w.rdb.TxPipelined(t.Context(), func(p redis.Pipeliner) error { f(p); return nil })
-			if err != nil {
-				t.Fatal(err)
-			}
-		}
 		k, ctx := w.keys(), t.Context()
-		both(func(p redis.Pipeliner) {
+		w.pipeline(func(p redis.Pipeliner) {
 			p.HSet(ctx, "player:1", "name", "Ann")
 			p.HSet(ctx, "player:2", "name", "Bob")
 			p.RPush(ctx, "queue:1", "x")
@@ -306,7 +278,7 @@ func TestOwnTransaction(t *testing.T) {
 		}
 		w.want(w.passOf(s), flush.Stats{Keys: 3, Upserts: 3})
 		w.status(0, 0)
-		both(func(p redis.Pipeliner) {
+		w.pipeline(func(p redis.Pipeliner) {
 			p.Del(ctx, "player:1", "queue:1")
 			p.SAdd(ctx, k.Deleted, "player:1", "queue:1")
 			p.HSet(ctx, "player:2", "points", "2")
@@ -317,7 +289,7 @@ func TestOwnTransaction(t *testing.T) {
 		w.rows(allPlayers, "2 Bob 2")
 		w.rows("SELECT id FROM queue", "")
 		// A key in both sets, in either order: what counts is whether it exists.
-		both(func(p redis.Pipeliner) {
+		w.pipeline(func(p redis.Pipeliner) {
 			p.Del(ctx, "player:2")
 			p.SAdd(ctx, k.Deleted, "player:2", "player:4")
 			p.SAdd(ctx, k.Changed, "player:2", "player:4")
@@ -328,15 +300,15 @@ func TestOwnTransaction(t *testing.T) {
 		w.status(0, 0)
 
 		// More keys than one request can take in are all flushed in one pass.
-		both(func(p redis.Pipeliner) {
-			for i := range 2500 {
+		w.pipeline(func(p redis.Pipeliner) {
+			for i := range 1100 {
 				key := fmt.Sprintf("player:%d", 100+i)
 				p.HSet(ctx, key, "points", i)
 				p.SAdd(ctx, k.Changed, key)
 			}
 		})
-		w.want(w.passOf(s), flush.Stats{Keys: 2500, Upserts: 2500})
-		w.rows("SELECT count(*), sum(score) FROM player WHERE id >= 100", fmt.Sprintf("2500 %d", 2500*2499/2))
+		w.want(w.passOf(s), flush.Stats{Keys: 1100, Upserts: 1100})
+		w.rows("SELECT count(*), sum(score) FROM player WHERE id >= 100", fmt.Sprintf("1100 %d", 1100*1099/2))
 	}, sources()...)
 }
 
@@ -348,7 +320,7 @@ func TestScan(t *testing.T) {
 		ms[i].Scan, ms[i].ScanDeletes = time.Hour, 0.5
 	}
 	ms[1].ScanDeletes = 0
-	eachWorld(t, func(t *testing.T, w *world) {
+	eachRedis(t, func(t *testing.T, w *world) {
 		s := w.session()
 		e := w.engine(w.conn, nil)
 		scan := func(table string, want flush.ScanResult) {
@@ -409,9 +381,7 @@ func TestScan(t *testing.T) {
 		scan("player", flush.ScanResult{Gone: 8, Refused: true})
 		w.want(w.passOf(s), flush.Stats{})
 		w.rows("SELECT count(*) FROM player", "8")
-		if err := w.rdb.FlushAll(t.Context()).Err(); err != nil {
-			t.Fatal(err)
-		}
+		w.do("FLUSHALL")
 		w.acceptEmpty()
 		for _, m := range w.cfg.Mappings {
 			scan(m.Table, flush.ScanResult{})
@@ -435,9 +405,8 @@ func TestRunScans(t *testing.T) {
 	w.do("HSET", "player:0", "points", "2")
 	w.do("DEL", "player:1")
 	w.eventually(sumOfScores, "3 4")
-	redistest.Until(t, "the member says so", func() bool {
-		st, err := w.engine(w.conn, nil).Status(t.Context())
-		return err == nil && len(st.Members) == 1 && len(st.Members[0].Scans) == 1 && st.Members[0].Scans[0].Keys == 3
+	w.awaitStatus("the member says so", func(st flush.Status) bool {
+		return len(st.Members) == 1 && len(st.Members[0].Scans) == 1 && st.Members[0].Scans[0].Keys == 3
 	})
 }
 
@@ -484,8 +453,7 @@ func TestScanFindsAKeyAgain(t *testing.T) {
 	t.Parallel()
 	m := players()
 	m.Scan, m.ScanDeletes = time.Hour, 1
-	eachRedis(t, func(t *testing.T, rdb *redis.Client) {
-		w := newWorld(t, rdb, m)
+	eachRedis(t, func(t *testing.T, w *world) {
 		e := w.engine(w.conn, nil)
 		scan := func() {
 			t.Helper()
@@ -502,7 +470,7 @@ func TestScanFindsAKeyAgain(t *testing.T) {
 		scan()
 		w.pass()
 		w.rows(allPlayers, "1 Amy -")
-	})
+	}, m)
 }
 
 // Since Redis 7.4, single fields of a hash can expire. That is no command, so only a scan

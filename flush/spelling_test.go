@@ -3,15 +3,12 @@ package flush_test
 import (
 	"testing"
 
-	"github.com/redis/go-redis/v9"
-
 	"github.com/lockkeeper/lockkeeper/flush"
 )
 
 func TestFieldsInAnotherSpellingAreParked(t *testing.T) {
 	t.Parallel()
-	eachRedis(t, func(t *testing.T, rdb *redis.Client) {
-		w := newWorld(t, rdb, sources()...)
+	eachRedis(t, func(t *testing.T, w *world) {
 		w.set("player:1", "name", "Ann", "points", "30")
 		w.pass()
 		w.do("DEL", "player:1")
@@ -28,7 +25,7 @@ func TestFieldsInAnotherSpellingAreParked(t *testing.T) {
 		} {
 			w.parked(key, found)
 		}
-	})
+	}, sources()...)
 	t.Run("without the right to HKEYS", func(t *testing.T) {
 		w, s := flushedAnn(t)
 		w.do("ACL", "SETUSER", "default", "-hkeys")

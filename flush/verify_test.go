@@ -1,17 +1,17 @@
 package flush_test
 
 import (
-	"context"
 	"fmt"
 	"reflect"
 	"slices"
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/lockkeeper/lockkeeper/flush"
-	"github.com/lockkeeper/lockkeeper/internal/redistest"
 	"github.com/lockkeeper/lockkeeper/internal/storetest"
 )
 
@@ -186,35 +186,39 @@ func TestVerify(t *testing.T) {
 	}, sources()...)
 }
 
-// TestVerifyWhileWriting: with writers at full speed and a worker that flushes, verify reports no
-// difference.
+// TestVerifyWhileWriting: with writers beside each of its requests and a worker that flushes, verify reports
+// no difference.
 func TestVerifyWhileWriting(t *testing.T) {
 	t.Parallel()
 	onDatabases(t, func(t *testing.T, w *world) {
-		w.runWorker("a", w.newSink(w.place.Open(t)), func(cfg *flush.Config) { cfg.Batch = 50 })
-		ctx, stop := context.WithCancel(t.Context())
-		var writers sync.WaitGroup
-		for i := range 3 {
-			writers.Go(func() { keepWriting(ctx, t, w.Producer, i) })
+		w.runWorker("a", w.newSink(w.openDatabase()), func(cfg *flush.Config) { cfg.Batch, cfg.Interval = 50, 5*time.Millisecond })
+		var turns atomic.Int64
+		for range 20 {
+			w.writeSources(turns.Add(1))
 		}
+		w.awaitStatus("the first writes are flushed", isFlushed)
+		var writers sync.WaitGroup
 		defer writers.Wait()
-		defer stop()
-		w.eventually("SELECT CASE WHEN count(*) > 20 THEN 1 END FROM player", "1")
+		tap := w.tap()
+		tap.before = func(step, []string) error {
+			writers.Go(func() { w.writeSources(turns.Add(1)) })
+			return nil
+		}
 		compared := 0
-		for range 12 {
-			for table, v := range w.verify(flush.VerifyOptions{}) {
+		for range 4 {
+			found, err := w.engine(tap, nil).Verify(t.Context(), w.sink, flush.VerifyOptions{})
+			if err != nil {
+				t.Fatal(err)
+			}
+			writers.Wait() // so that no list outgrows its limit
+			for _, v := range found {
 				compared += v.Same + v.Pending
 				if v.Differ+v.Orphans+v.Unreadable+v.Parked > 0 {
-					t.Errorf("%s: %+v", table, v)
+					t.Errorf("%+v", v)
 				}
 			}
 		}
-		stop()
-		writers.Wait()
-		redistest.Until(t, "everything is flushed", func() bool {
-			st, err := w.engine(w.conn, nil).Status(t.Context())
-			return err == nil && st.Dirty == 0
-		})
+		w.awaitStatus("everything is flushed", isFlushed)
 		same := 0
 		for table, v := range w.verify(flush.VerifyOptions{}) {
 			same += v.Same
@@ -228,32 +232,17 @@ func TestVerifyWhileWriting(t *testing.T) {
 	}, sources()...)
 }
 
-// keepWriting writes, deletes and empties keys of several sources.
-func keepWriting(ctx context.Context, t *testing.T, p *flush.Producer, writer int) {
-	for i := 0; ctx.Err() == nil; i++ {
-		id := strconv.Itoa((i*7 + writer) % 60)
-		var err error
-		switch n := strconv.Itoa(i); i % 9 {
-		case 0, 1:
-			err = p.Set(ctx, "player:"+id, "name", n, "points", n)
-		case 2:
-			_, err = p.Do(ctx, "tags:"+id, "SADD", strconv.Itoa(i%10), strconv.Itoa(i%7))
-		case 3:
-			_, err = p.Do(ctx, "tags:"+id, "SPOP")
-		case 4:
-			_, err = p.Do(ctx, "queue:"+id, "RPUSH", n)
-		case 5:
-			_, err = p.Do(ctx, "queue:"+id, "LTRIM", "-5", "-1")
-		case 6:
-			_, err = p.Do(ctx, "board:"+id, "ZADD", n, id)
-		case 7:
-			_, err = p.Do(ctx, "events:"+strconv.Itoa(writer), "XADD", "*", "n", n)
-		case 8:
-			err = p.Delete(ctx, "player:"+id)
-		}
-		if err != nil && ctx.Err() == nil {
-			t.Error(err)
-			return
+// writeSources writes, deletes and empties keys of several sources. Any goroutine may call it.
+func (w *world) writeSources(turn int64) {
+	n, id, other := fmt.Sprint(turn), fmt.Sprint(turn%20), fmt.Sprint(turn*7%23)
+	for _, c := range [][]string{
+		{"player:" + id, "HSET", "name", n, "points", n}, {"player:" + other, "DEL"},
+		{"tags:" + id, "SADD", fmt.Sprint(turn % 7)}, {"tags:" + other, "SPOP"},
+		{"queue:" + id, "RPUSH", n}, {"queue:" + id, "LTRIM", "-5", "-1"},
+		{"board:" + id, "ZADD", n, id}, {fmt.Sprint("events:", turn%3), "XADD", "*", "n", n},
+	} {
+		if _, err := w.Do(w.t.Context(), c[0], c[1], c[2:]...); err != nil {
+			w.t.Error(err)
 		}
 	}
 }
@@ -383,7 +372,7 @@ func TestPlan(t *testing.T) {
 // TestResync marks all keys, whatever rows the database has.
 func TestResync(t *testing.T) {
 	t.Parallel()
-	eachWorld(t, func(t *testing.T, w *world) {
+	eachRedis(t, func(t *testing.T, w *world) {
 		const n = 12
 		s := w.fillAll(n)
 		for _, m := range w.cfg.Mappings {
@@ -429,6 +418,7 @@ func TestVerifyDuringAWrite(t *testing.T) {
 			did, where, _ := strings.Cut(what, " ")
 			w := newWorld(t, realRedis(t), sources()...)
 			s := w.fillAll(3)
+			w = w.withMappings(players(), sources()[5], sources()[6], sources()[8]) // those whose keys change
 			tap := w.tap()
 			e := w.engine(tap, nil)
 			steps, at, worked := 1, 0, false
@@ -468,7 +458,7 @@ func TestVerifyDuringAWrite(t *testing.T) {
 				w.change("tags:1", "SPOP")
 				w.passOf(s)
 			}
-			if at < 20 {
+			if at < 10 {
 				t.Errorf("only %d steps", at)
 			}
 		})

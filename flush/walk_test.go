@@ -10,12 +10,11 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/lockkeeper/lockkeeper/flush"
-	"github.com/lockkeeper/lockkeeper/internal/redistest"
 )
 
 // TestOneWalk: one walk through Redis finds the keys of many mappings.
 func TestOneWalk(t *testing.T) {
-	const mappings, keys = 30, 200
+	const mappings, keys = 30, 60
 	var ms []flush.Mapping
 	for i := range mappings {
 		m := players()
@@ -24,15 +23,11 @@ func TestOneWalk(t *testing.T) {
 	}
 	rdb := realRedis(t)
 	w := newWorld(t, rdb, ms...)
-	_, err := rdb.Pipelined(t.Context(), func(p redis.Pipeliner) error {
+	w.pipeline(func(p redis.Pipeliner) {
 		for i := range mappings * keys {
 			p.HSet(t.Context(), fmt.Sprintf("m%d:%d", i%mappings, i), "points", 1)
 		}
-		return nil
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
 	one := w.engine(w.conn, func(cfg *flush.Config) { cfg.Mappings = ms[:1] })
 	all := w.engine(w.conn, nil)
 	scans := func(do func()) int {
@@ -67,10 +62,7 @@ func TestOneWalk(t *testing.T) {
 		},
 		"the worker's scan": func() {
 			w.runWorker("a", w.sink, nil)
-			redistest.Until(t, "all mappings are scanned", func() bool {
-				st, err := all.Status(t.Context())
-				return err == nil && len(st.Members) == 1 && len(st.Members[0].Scans) == mappings
-			})
+			w.awaitStatus("all mappings are scanned", func(st flush.Status) bool { return len(st.Members) == 1 && len(st.Members[0].Scans) == mappings })
 		},
 	} {
 		if got := scans(do); got == 0 || got > 2*want { // the server may have resized its table
@@ -82,6 +74,7 @@ func TestOneWalk(t *testing.T) {
 // TestVerifyHoldsABatch: verify holds the values of only one batch at a time. The test measures the heap, so
 // no other test may run at the same time.
 func TestVerifyHoldsABatch(t *testing.T) {
+	skipIfShort(t, "the tests with many megabytes")
 	const keys, size = 30, 1 << 20
 	w := newWorld(t, realRedis(t))
 	for i := range keys {

@@ -21,31 +21,87 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/storetest"
 )
 
-// eachWorld runs a test on SQLite, PostgreSQL and MariaDB with a real Redis, and also on SQLite with the
-// embedded one. These tests are about Redis and the engine, where MySQL would only repeat MariaDB.
+// eachWorld is for tests in which both Redis and the database matter. MySQL would only repeat MariaDB in them.
 func eachWorld(t *testing.T, test func(t *testing.T, w *world), mappings ...flush.Mapping) {
 	t.Helper()
-	eachPlace(t, func(t *testing.T, p storetest.Place, rdb *redis.Client) { test(t, newWorldOn(t, p, rdb, mappings...)) })
+	eachRedis(t, test, mappings...)
+	onPlaces(t, []string{"PostgreSQL", "MariaDB"}, test, mappings...)
 }
 
-// eachPlace is eachWorld for tests that make several worlds, or none.
-func eachPlace(t *testing.T, test func(t *testing.T, p storetest.Place, rdb *redis.Client)) {
+// eachRedis runs a test on SQLite, with a real Redis and with the embedded one.
+func eachRedis(t *testing.T, test func(t *testing.T, w *world), mappings ...flush.Mapping) {
 	t.Helper()
-	storetest.On(t, storetest.Kinds[:3], func(t *testing.T, p storetest.Place) { test(t, p, realRedis(t)) })
-	t.Run("SQLite and miniredis", func(t *testing.T) { test(t, storetest.NewPlace(t, "SQLite"), embeddedRedis(t)) })
+	t.Run("redis", func(t *testing.T) { test(t, newWorld(t, realRedis(t), mappings...)) })
+	t.Run("miniredis", func(t *testing.T) { test(t, newWorld(t, embeddedRedis(t), mappings...)) })
 }
 
-// onDatabases runs a test on all databases with a real Redis, for tests of the databases.
+// onDatabases runs a test on all databases with a real Redis.
 func onDatabases(t *testing.T, test func(t *testing.T, w *world), mappings ...flush.Mapping) {
 	t.Helper()
-	storetest.On(t, storetest.Kinds, func(t *testing.T, p storetest.Place) { test(t, newWorldOn(t, p, realRedis(t), mappings...)) })
+	onPlaces(t, storetest.Kinds, test, mappings...)
 }
 
-// eachRedis runs a test on a real server and on the embedded one.
-func eachRedis(t *testing.T, test func(t *testing.T, rdb *redis.Client)) {
+// onPlaces runs a test on the named databases with a real Redis.
+func onPlaces(t *testing.T, names []string, test func(t *testing.T, w *world), mappings ...flush.Mapping) {
 	t.Helper()
-	t.Run("redis", func(t *testing.T) { test(t, realRedis(t)) })
-	t.Run("miniredis", func(t *testing.T) { test(t, embeddedRedis(t)) })
+	storetest.On(t, names, func(t *testing.T, p storetest.Place) { test(t, newWorldOn(t, p, realRedis(t), mappings...)) })
+}
+
+func skipIfShort(t *testing.T, what string) {
+	t.Helper()
+	if testing.Short() {
+		t.Skip("make test-all runs ", what)
+	}
+}
+
+// sampleIfShort returns every fifth case under -short, and otherwise all.
+func sampleIfShort[T any](cases []T) (sample []T) {
+	for i, c := range cases {
+		if i%5 == 0 || !testing.Short() {
+			sample = append(sample, c)
+		}
+	}
+	return sample
+}
+
+// watchdog is the timeout of what never hangs in a test that passes.
+const watchdog = time.Minute
+
+// A patientConn ignores the deadlines of requests, so that a slow machine does not look like a silent Redis.
+type patientConn struct{ *goredisconn.Conn }
+
+func withoutDeadline(ctx context.Context) context.Context {
+	if errors.Is(ctx.Err(), context.Canceled) {
+		return ctx
+	}
+	return context.WithoutCancel(ctx)
+}
+
+func (c patientConn) EvalSha(ctx context.Context, sha string, keys, args []string) (any, error) {
+	return c.Conn.EvalSha(withoutDeadline(ctx), sha, keys, args)
+}
+
+func (c patientConn) Eval(ctx context.Context, src string, keys, args []string) (any, error) {
+	return c.Conn.Eval(withoutDeadline(ctx), src, keys, args)
+}
+
+func (c patientConn) Command(ctx context.Context, name, key string, args ...string) (any, error) {
+	return c.Conn.Command(withoutDeadline(ctx), name, key, args...)
+}
+
+// openWithLimits opens a database with other timeouts for idle transactions and for locks. SQLite ignores them.
+func openWithLimits(t *testing.T, url string, idle, lock time.Duration) *sql.DB {
+	t.Helper()
+	d, err := store.Parse(url)
+	if err != nil {
+		t.Fatal(err)
+	}
+	db, _, err := d.WithLimits(idle, lock).Open(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = db.Close() })
+	return db
 }
 
 func realRedis(t *testing.T) *redis.Client {
@@ -60,7 +116,7 @@ func embeddedRedis(t *testing.T) *redis.Client {
 
 func client(t *testing.T, addr string) *redis.Client {
 	t.Helper()
-	rdb := redis.NewClient(&redis.Options{Addr: addr, ContextTimeoutEnabled: true, ReadTimeout: time.Minute, WriteTimeout: time.Minute}) // long timeouts for a busy machine
+	rdb := redis.NewClient(&redis.Options{Addr: addr, ContextTimeoutEnabled: true, ReadTimeout: watchdog, DialTimeout: watchdog})
 	t.Cleanup(func() {
 		if err := rdb.Close(); err != nil {
 			t.Error(err)
@@ -89,13 +145,13 @@ func players() flush.Mapping {
 type world struct {
 	t     *testing.T
 	rdb   redis.UniversalClient
-	conn  lockkeeper.Conn
+	conn  patientConn
 	place storetest.Place
 	db    *sql.DB
 	file  string // of SQLite
 	sink  *flush.SQL
 	cfg   flush.Config
-	ttl   time.Duration // of the workers; 0 means workerTTL
+	ttl   time.Duration // of the workers; 0 means an hour
 	*flush.Producer
 
 	fence *atomic.Int64 // of the last hold
@@ -112,8 +168,8 @@ func newWorldOn(t *testing.T, p storetest.Place, rdb redis.UniversalClient, mapp
 	if len(mappings) == 0 {
 		mappings = []flush.Mapping{players()}
 	}
-	w := &world{t: t, rdb: rdb, conn: goredisconn.New(rdb), place: p, file: strings.TrimPrefix(p.URL, "sqlite:"), fence: new(atomic.Int64)}
-	w.db = p.Open(t)
+	w := &world{t: t, rdb: rdb, conn: patientConn{goredisconn.New(rdb)}, place: p, file: strings.TrimPrefix(p.URL, "sqlite:"), fence: new(atomic.Int64)}
+	w.db = w.openDatabase()
 	w.cfg = flush.Config{Job: job, Mappings: mappings}
 	w.sink = w.newSink(w.db)
 	if err := w.sink.Migrate(t.Context()); err != nil {
@@ -124,6 +180,15 @@ func newWorldOn(t *testing.T, p storetest.Place, rdb redis.UniversalClient, mapp
 		t.Fatal(err)
 	}
 	return w
+}
+
+// openDatabase returns new connections, which a server does not end because the test is slow.
+func (w *world) openDatabase() *sql.DB {
+	w.t.Helper()
+	if w.place.Plain {
+		return w.place.Open(w.t)
+	}
+	return openWithLimits(w.t, w.place.URL, time.Hour, watchdog)
 }
 
 func (w *world) newSink(db *sql.DB) *flush.SQL {
@@ -180,21 +245,6 @@ func (w *world) passOf(s *flush.Session) flush.Stats {
 		w.t.Fatal(err)
 	}
 	return stats
-}
-
-// patientPass passes until there is no error, because a very large value can take longer on a busy machine
-// than a worker waits for Redis.
-func (w *world) patientPass(s *flush.Session) flush.Stats {
-	w.t.Helper()
-	var total flush.Stats
-	redistest.Until(w.t, "a pass has no error", func() bool {
-		stats, err := s.Pass(w.t.Context())
-		if total.Add(stats); err != nil {
-			w.t.Log(err)
-		}
-		return err == nil
-	})
-	return total
 }
 
 // allPasses passes until a pass finds no key, because a pass that reads many bytes leaves some keys.
@@ -310,13 +360,44 @@ func word(v any, typ string) string {
 
 const allPlayers = "SELECT id, name, score FROM player ORDER BY id"
 
-// status compares how many keys are dirty and parked.
-func (w *world) status(dirty, parked int) {
+func (w *world) readStatus() flush.Status {
 	w.t.Helper()
 	s, err := w.engine(w.conn, nil).Status(w.t.Context())
 	if err != nil {
 		w.t.Fatal(err)
 	}
+	return s
+}
+
+// awaitStatus waits until running workers have brought the job into a state.
+func (w *world) awaitStatus(what string, isReached func(s flush.Status) bool) {
+	w.t.Helper()
+	w.await(what, func() bool { return isReached(w.readStatus()) })
+}
+
+func isFlushed(s flush.Status) bool { return s.Dirty == 0 }
+
+// await is redistest.Until for a condition that is too costly to ask every millisecond.
+func (w *world) await(what string, isReached func() bool) {
+	w.t.Helper()
+	redistest.Until(w.t, what, func() bool {
+		time.Sleep(20 * time.Millisecond)
+		return isReached()
+	})
+}
+
+// pipeline sends many commands in one transaction.
+func (w *world) pipeline(queue func(p redis.Pipeliner)) {
+	w.t.Helper()
+	if _, err := w.rdb.TxPipelined(w.t.Context(), func(p redis.Pipeliner) error { queue(p); return nil }); err != nil {
+		w.t.Fatal(err)
+	}
+}
+
+// status compares how many keys are dirty and parked.
+func (w *world) status(dirty, parked int) {
+	w.t.Helper()
+	s := w.readStatus()
 	if s.Dirty != dirty || s.Parked != parked {
 		w.t.Errorf("%d dirty and %d parked, want %d and %d", s.Dirty, s.Parked, dirty, parked)
 	}
