@@ -4,6 +4,7 @@ package adapters_test
 import (
 	"context"
 	"errors"
+	"flag"
 	"fmt"
 	"slices"
 	"strings"
@@ -80,17 +81,22 @@ func newRueidis(t *testing.T, option rueidis.ClientOption) lockkeeper.Conn {
 	return rueidisconn.New(client)
 }
 
-// The limits after every single failure, with a TTL of 10 s.
+// timed turns the tests into a measurement for an idle machine.
+var timed = flag.Bool("timed", false, "use the default TTL, and fail if a client needs longer for a failover than docs/SERVERS.md says")
+
+// ttl returns the TTL of all locks. Without -timed it does not run out.
+func ttl() time.Duration {
+	if *timed {
+		return lockkeeper.DefaultTTL
+	}
+	return time.Hour
+}
+
 const (
-	ttl       = 10 * time.Second
-	firstLock = 5 * time.Second
+	firstLock = 5 * time.Second         // after a failure, with -timed
+	limit     = time.Minute             // ends calls that hang
+	tryLimit  = 2900 * time.Millisecond // Try asks no more after this time
 )
-
-// limit ends calls that hang after a failure.
-const limit = 30 * time.Second
-
-// slack is the extra time for a machine that runs many tests at once.
-const slack = 3 * time.Second
 
 // processes are three clients, as if in three processes, before and after a failure.
 type processes struct {
@@ -112,7 +118,7 @@ func start(t *testing.T, name string, open func() lockkeeper.Conn) *processes {
 	p := &processes{name: tag + name, served: make(chan int, 4)}
 	for i := range p.locks {
 		var err error
-		if p.locks[i], err = lockkeeper.New(open(), lockkeeper.Config{TTL: ttl}); err != nil {
+		if p.locks[i], err = lockkeeper.New(open(), lockkeeper.Config{TTL: ttl()}); err != nil {
 			t.Fatal(err)
 		}
 		t.Cleanup(func() {
@@ -135,7 +141,7 @@ func start(t *testing.T, name string, open func() lockkeeper.Conn) *processes {
 				p.served <- i
 				return nil
 			})
-			if err != nil {
+			if err != nil && !errors.Is(err, lockkeeper.ErrLost) { // a hand-off has a short TTL
 				p.served <- -1
 			}
 		})
@@ -182,6 +188,7 @@ func (p *processes) handOff(ctx context.Context) (time.Duration, error) {
 			if ctx.Err() != nil {
 				return 0, ctx.Err()
 			}
+			time.Sleep(time.Millisecond)
 		}
 		time.Sleep(50 * time.Millisecond) // for the new subscription, the first time
 		released := time.Now()
@@ -210,13 +217,14 @@ func (p *processes) check(ctx context.Context, failed time.Time, hears func(clie
 		lease, err = free.Acquire(ctx) // a primary that was being demoted had granted the lock, see SERVERS.md
 	}
 	first := time.Since(failed)
-	if err != nil || first > firstLock+slack {
+	if err != nil || (*timed && first > firstLock) {
 		problems = append(problems, fmt.Sprintf("no lock for %s: %v", first, err))
 	}
 	kept := "kept"
-	err = p.held.Extend(ctx, ttl)
-	for errors.Is(err, lockkeeper.ErrUnavailable) && p.held.Err() == nil { // an old connection
-		err = p.held.Extend(ctx, ttl)
+	for err = lockkeeper.ErrUnavailable; errors.Is(err, lockkeeper.ErrUnavailable) && p.held.Err() == nil; {
+		attempt, cancel := context.WithTimeout(ctx, 2*time.Second) // an old connection may be silent
+		err = p.held.Extend(attempt, ttl())
+		cancel()
 	}
 	if err != nil {
 		kept = "lost"
@@ -236,7 +244,7 @@ func (p *processes) check(ctx context.Context, failed time.Time, hears func(clie
 	}
 	p.wait.Wait()
 	after, err := p.handOff(ctx)
-	if err != nil || after > 20*p.before+400*time.Millisecond {
+	if err != nil || (*timed && after > 20*p.before+400*time.Millisecond) {
 		problems = append(problems, fmt.Sprintf("a hand-off takes %s, and took %s before: %v", after, p.before, err))
 	}
 	result := fmt.Sprintf("%-10s first lock %.1f s, lease %s, line %.1f s, hand-off %s, before %s",
@@ -281,14 +289,6 @@ type failure struct {
 // survive starts processes with every adapter, lets fail break something, and checks that all of them go on.
 func survive(t *testing.T, open func(adapter) lockkeeper.Conn, fail func(), hears func(client string) bool) {
 	t.Helper()
-	if err := outcome(t, open, fail, hears); err != nil {
-		t.Error(err)
-	}
-}
-
-// outcome returns the error that survive reports.
-func outcome(t *testing.T, open func(adapter) lockkeeper.Conn, fail func(), hears func(client string) bool) error {
-	t.Helper()
 	var all []*processes
 	for _, a := range adapters {
 		all = append(all, start(t, a.name, func() lockkeeper.Conn { return open(a) }))
@@ -296,16 +296,16 @@ func outcome(t *testing.T, open func(adapter) lockkeeper.Conn, fail func(), hear
 	fail()
 	failed := time.Now()
 	var checks sync.WaitGroup
-	problems := make([]error, len(all))
-	for i, p := range all {
+	for _, p := range all {
 		checks.Go(func() {
-			var line string
-			line, problems[i] = p.check(t.Context(), failed, hears)
+			line, err := p.check(t.Context(), failed, hears)
 			t.Log(t.Name(), line)
+			if err != nil {
+				t.Error(err)
+			}
 		})
 	}
 	checks.Wait()
-	return errors.Join(problems...)
 }
 
 // Often each machine has a server and a Sentinel. So the primary falls silent together with the
@@ -355,21 +355,9 @@ func TestClusterFailover(t *testing.T) {
 		}},
 	} {
 		t.Run(failure.name, func(t *testing.T) {
-			for attempt := 1; ; attempt++ {
-				c.Heal()
-				idle := openIdle(t, open)
-				before := c.Epoch()
-				err := outcome(t, open, func() { c.Heal(); failure.fail() }, func(string) bool { return true }) // the replicas have all locks
-				if err != nil && c.Epoch() > before+1 && attempt < 3 {
-					t.Logf("again: the machine was so slow that the nodes have replaced others too: %v", err)
-					continue
-				}
-				if err != nil {
-					t.Error(err)
-				}
-				idle.try(t)
-				return
-			}
+			idle := openIdle(t, open)
+			survive(t, open, func() { c.Heal(); failure.fail() }, func(string) bool { return true }) // the replicas have all locks
+			idle.try(t)
 		})
 		c.Heal()
 	}
@@ -391,7 +379,7 @@ func openIdle(t *testing.T, open func(adapter) lockkeeper.Conn) idleClients {
 }
 
 // try sends the next requests, two at a time, after the primary was replaced. Try does not wait, but has to find the
-// new one.
+// new one. It may only give up when its time is over; then Acquire has to find it.
 func (idle idleClients) try(t *testing.T) {
 	t.Helper()
 	for name, conn := range idle {
@@ -403,7 +391,12 @@ func (idle idleClients) try(t *testing.T) {
 		var both sync.WaitGroup
 		for _, lock := range []string{"one", "two"} {
 			both.Go(func() {
-				if _, err := locks.Mutex(tag + name + lock).Try(t.Context()); err != nil {
+				mutex := locks.Mutex(tag+name+lock, lockkeeper.WithMaxWait(limit))
+				_, err := mutex.Try(t.Context())
+				if err != nil && !*timed && time.Since(began) >= tryLimit {
+					_, err = mutex.Acquire(t.Context())
+				}
+				if err != nil {
 					t.Errorf("%s: Try after %s: %v", name, time.Since(began), err)
 				}
 			})
@@ -423,6 +416,7 @@ func (idle idleClients) try(t *testing.T) {
 // One address leads to the primary: new connections go to the current one, and old ones stay where they are.
 func TestOneAddressFailover(t *testing.T) {
 	t.Parallel()
+	redistest.SkipFailoverIfShort(t)
 	for _, failure := range []struct {
 		name string
 		fail func(old *redistest.Server)
@@ -438,6 +432,8 @@ func TestOneAddressFailover(t *testing.T) {
 			open := func(a adapter) lockkeeper.Conn { return a.single(t, proxy.Addr()) }
 			idle := openIdle(t, open)
 			survive(t, open, func() {
+				old.Do(t, "SET", "last write", "1")
+				redistest.Until(t, "the replica has all locks", func() bool { return next.Do(t, "GET", "last write") == "1" })
 				failure.fail(old)
 				next.Replace(old)
 				proxy.Redirect(next.Addr())

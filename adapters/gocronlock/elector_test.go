@@ -11,6 +11,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/internal/redistest"
+	"github.com/lockkeeper/lockkeeper/lockkeepertest"
 )
 
 // A candidate is a process with one job, which counts its runs.
@@ -38,64 +39,64 @@ func newCandidate(t *testing.T, locks *lockkeeper.Client) *candidate {
 
 // One scheduler runs all jobs. After its end, the other one does.
 func TestElector(t *testing.T) {
-	t.Parallel()
-	server := startRedis(t)
-	first := newCandidate(t, newClient(t, server))
-	redistest.Until(t, "the first runs", func() bool { return first.runs.Load() > 0 })
-	second := newCandidate(t, newClient(t, server))
-	redistest.Until(t, "the second stands by", func() bool {
-		return errors.Is(second.elector.IsLeader(t.Context()), lockkeeper.ErrNotHeld)
+	inMemory(t, func(t *testing.T, server *lockkeepertest.Memory) {
+		first := newCandidate(t, newClient(t, server))
+		redistest.Until(t, "the first runs", func() bool { return first.runs.Load() > 0 })
+		second := newCandidate(t, newClient(t, server))
+		redistest.Until(t, "the second stands by", func() bool {
+			return errors.Is(second.elector.IsLeader(t.Context()), lockkeeper.ErrNotHeld)
+		})
+		before := first.runs.Load()
+		redistest.Until(t, "the first goes on", func() bool { return first.runs.Load() > before+10 })
+		if n := second.runs.Load(); n != 0 {
+			t.Errorf("the second has run %d times beside the first", n)
+		}
+		if err := first.scheduler.Shutdown(); err != nil {
+			t.Error(err)
+		}
+		first.elector.Close()
+		redistest.Until(t, "the second runs", func() bool { return second.runs.Load() > 0 })
+		if err := first.elector.IsLeader(t.Context()); err == nil {
+			t.Error("the first is elected after Close")
+		}
 	})
-	before := first.runs.Load()
-	redistest.Until(t, "the first goes on", func() bool { return first.runs.Load() > before+10 })
-	if n := second.runs.Load(); n != 0 {
-		t.Errorf("the second has run %d times beside the first", n)
-	}
-	if err := first.scheduler.Shutdown(); err != nil {
-		t.Error(err)
-	}
-	first.elector.Close()
-	redistest.Until(t, "the second runs", func() bool { return second.runs.Load() > 0 })
-	if err := first.elector.IsLeader(t.Context()); err == nil {
-		t.Error("the first is elected after Close")
-	}
 }
 
 // A job that is due at once waits for the election, and is not left out.
 func TestFirstTickWaitsForTheElection(t *testing.T) {
-	t.Parallel()
-	elector := NewElector(newClient(t, startRedis(t)), "jobs")
-	defer elector.Close()
-	elector.mu.Lock()
-	elector.began = time.Now().Add(time.Hour) // however slow this machine is
-	elector.mu.Unlock()
-	if err := elector.IsLeader(t.Context()); err != nil {
-		t.Error(err)
-	}
+	inMemory(t, func(t *testing.T, server *lockkeepertest.Memory) {
+		elector := NewElector(newClient(t, server), "jobs")
+		defer elector.Close()
+		if err := elector.IsLeader(t.Context()); err != nil {
+			t.Error(err)
+		}
+	})
 }
 
 // An elector that can't be elected returns the reason, and ends.
 func TestElectorThatCannotWork(t *testing.T) {
-	t.Parallel()
-	elector := NewElector(newClient(t, startRedis(t)), "")
-	defer elector.Close()
-	if err := elector.IsLeader(t.Context()); !errors.Is(err, lockkeeper.ErrInvalid) {
-		t.Error(err)
-	}
+	inMemory(t, func(t *testing.T, server *lockkeepertest.Memory) {
+		elector := NewElector(newClient(t, server), "")
+		defer elector.Close()
+		if err := elector.IsLeader(t.Context()); !errors.Is(err, lockkeeper.ErrInvalid) {
+			t.Error(err)
+		}
+	})
 }
 
 // Closing a client ends its electors.
 func TestElectorOfAClosedClient(t *testing.T) {
-	t.Parallel()
-	locks := newClient(t, startRedis(t))
-	elector := NewElector(locks, "jobs")
-	defer elector.Close()
-	redistest.Until(t, "it is elected", func() bool { return elector.IsLeader(t.Context()) == nil })
-	if err := locks.Close(t.Context()); err != nil {
-		t.Error(err)
-	}
-	<-elector.done
-	if err := elector.IsLeader(t.Context()); !errors.Is(err, lockkeeper.ErrClosed) {
-		t.Error(err)
-	}
+	inMemory(t, func(t *testing.T, server *lockkeepertest.Memory) {
+		locks := newClient(t, server)
+		elector := NewElector(locks, "jobs")
+		defer elector.Close()
+		redistest.Until(t, "it is elected", func() bool { return elector.IsLeader(t.Context()) == nil })
+		if err := locks.Close(t.Context()); err != nil {
+			t.Error(err)
+		}
+		<-elector.done
+		if err := elector.IsLeader(t.Context()); !errors.Is(err, lockkeeper.ErrClosed) {
+			t.Error(err)
+		}
+	})
 }

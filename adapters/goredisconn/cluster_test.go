@@ -11,8 +11,9 @@ import (
 
 func TestLocksOnACluster(t *testing.T) {
 	t.Parallel()
-	redistest.ClusterSuite(t, func(t *testing.T, addr string) lockkeeper.Conn {
-		rdb := redis.NewClusterClient(&redis.ClusterOptions{Addrs: []string{addr}})
+	redistest.ClusterSuite(t, func(t *testing.T, to redistest.Target) lockkeeper.Conn {
+		// A wait for the pool would take a timer that go-redis shares with tests outside the bubble.
+		rdb := redis.NewClusterClient(&redis.ClusterOptions{Addrs: []string{to.Addr}, Dialer: to.Bridge.Dial, PoolSize: 100})
 		t.Cleanup(func() { _ = rdb.Close() })
 		return New(rdb)
 	})

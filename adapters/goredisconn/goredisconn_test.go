@@ -8,6 +8,7 @@ import (
 	"slices"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -15,6 +16,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/internal/redistest"
+	"github.com/lockkeeper/lockkeeper/lockkeepertest"
 )
 
 func TestMain(m *testing.M) {
@@ -22,8 +24,12 @@ func TestMain(m *testing.M) {
 	m.Run()
 }
 
+// options returns options with timeouts that never run out.
 func options(to redistest.Target) *redis.Options {
-	return &redis.Options{Addr: to.Addr, Username: to.User, Password: to.Password, DB: to.DB, TLSConfig: to.TLS}
+	return &redis.Options{
+		Addr: to.Addr, Username: to.User, Password: to.Password, DB: to.DB, TLSConfig: to.TLS,
+		DialTimeout: time.Hour, ReadTimeout: time.Hour, PoolTimeout: time.Hour,
+	}
 }
 
 func connect(t testing.TB, opts *redis.Options) *redis.Client {
@@ -37,8 +43,33 @@ func connect(t testing.TB, opts *redis.Options) *redis.Client {
 	return rdb
 }
 
+// newUnpinged returns a Conn whose subscriptions never end because a ping is late.
+func newUnpinged(rdb redis.UniversalClient) *Conn {
+	conn := New(rdb)
+	conn.ping = time.Hour
+	return conn
+}
+
+func open(t *testing.T, to redistest.Target) lockkeeper.Conn {
+	return newUnpinged(connect(t, options(to)))
+}
+
+// TestConformance runs the suite that every adapter has to pass, including those of other projects.
+func TestConformance(t *testing.T) {
+	t.Parallel()
+	lockkeepertest.Conformance(t, func(t *testing.T) lockkeepertest.Fixture {
+		return lockkeepertest.Fixture(redistest.StartFixture(t, open))
+	})
+}
+
+func TestReplicas(t *testing.T) {
+	t.Parallel()
+	redistest.ReplicaSuite(t, open)
+}
+
 // The same suite checks every way in which New makes a call end in time.
 func TestSuite(t *testing.T) {
+	t.Parallel()
 	for name, adjust := range map[string]func(*redis.Options){
 		"default":               func(*redis.Options) {},
 		"RESP2":                 func(o *redis.Options) { o.Protocol = 2 },
@@ -51,12 +82,12 @@ func TestSuite(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			if testing.Short() && name != "default" {
-				t.Skip("the default is enough")
+				t.Skip("make test-all runs the other options")
 			}
 			redistest.Suite(t, func(t *testing.T, to redistest.Target) lockkeeper.Conn {
 				opts := options(to)
 				adjust(opts)
-				return New(connect(t, opts))
+				return newUnpinged(connect(t, opts))
 			})
 		})
 	}
@@ -68,25 +99,26 @@ type opaque struct{ redis.UniversalClient }
 func TestSuiteUnknownClient(t *testing.T) {
 	t.Parallel()
 	if testing.Short() {
-		t.Skip("TestSuite is enough")
+		t.Skip("make test-all runs the other clients")
 	}
 	redistest.Suite(t, func(t *testing.T, to redistest.Target) lockkeeper.Conn {
-		return New(opaque{connect(t, options(to))})
+		return newUnpinged(opaque{connect(t, options(to))})
 	})
 }
 
 func TestSuiteRing(t *testing.T) {
 	t.Parallel()
 	if testing.Short() {
-		t.Skip("TestSuite is enough")
+		t.Skip("make test-all runs the other clients")
 	}
 	redistest.Suite(t, func(t *testing.T, to redistest.Target) lockkeeper.Conn {
 		ring := redis.NewRing(&redis.RingOptions{
 			Addrs:    map[string]string{"one": to.Addr},
 			Username: to.User, Password: to.Password, DB: to.DB, TLSConfig: to.TLS,
+			DialTimeout: time.Hour, ReadTimeout: time.Hour,
 		})
 		t.Cleanup(func() { _ = ring.Close() })
-		return New(ring)
+		return newUnpinged(ring)
 	})
 }
 
@@ -124,7 +156,7 @@ func (r *recorder) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.Pro
 func TestHooks(t *testing.T) {
 	t.Parallel()
 	var seen recorder
-	rdb := connect(t, &redis.Options{Addr: redistest.Start(t).Addr(), Protocol: 2, DisableIdentity: true})
+	rdb := connect(t, &redis.Options{Addr: redistest.Start(t).Addr(), ReadTimeout: time.Hour, Protocol: 2, DisableIdentity: true})
 	rdb.AddHook(&seen)
 	conn := New(rdb)
 	if _, err := conn.Eval(t.Context(), `return 1`, []string{"key"}, []string{"a token"}); err != nil {
@@ -153,45 +185,46 @@ func TestHooks(t *testing.T) {
 // New must not change how the client works for its other users.
 func TestClientStaysAsItIs(t *testing.T) {
 	t.Parallel()
-	server := redistest.Start(t)
-	opts := &redis.Options{Addr: server.Addr(), ReadTimeout: 300 * time.Millisecond, MaxRetries: -1}
-	rdb := connect(t, opts)
-	before := *rdb.Options()
-	conn := New(rdb)
-	after := *rdb.Options()
-	if before.ContextTimeoutEnabled != after.ContextTimeoutEnabled || before.MaxRetries != after.MaxRetries ||
-		before.ReadTimeout != after.ReadTimeout || before.WriteTimeout != after.WriteTimeout {
-		t.Errorf("New has changed the options from %+v to %+v", before, after)
-	}
-	server.Pause()
-	ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
-	defer cancel()
-	if _, err := conn.Eval(ctx, `return 1`, nil, nil); !errors.Is(err, context.DeadlineExceeded) {
-		t.Errorf("Eval: %v", err)
-	}
-	ctx, cancel = context.WithTimeout(t.Context(), 50*time.Millisecond)
-	defer cancel()
-	start := time.Now()
-	if err := rdb.Ping(ctx).Err(); err == nil || time.Since(start) < 200*time.Millisecond {
-		t.Errorf("PING of the client itself: %v after %s, want its own timeout", err, time.Since(start))
-	}
+	server, bridge := redistest.Start(t), new(redistest.Bridge)
+	synctest.Test(t, func(t *testing.T) {
+		opts := &redis.Options{Addr: server.Addr(), ReadTimeout: 300 * time.Millisecond, MaxRetries: -1, Dialer: bridge.Dial}
+		rdb := connect(t, opts)
+		before := *rdb.Options()
+		conn := New(rdb)
+		after := *rdb.Options()
+		if before.ContextTimeoutEnabled != after.ContextTimeoutEnabled || before.MaxRetries != after.MaxRetries ||
+			before.ReadTimeout != after.ReadTimeout || before.WriteTimeout != after.WriteTimeout {
+			t.Errorf("New has changed the options from %+v to %+v", before, after)
+		}
+		bridge.Swallow(server.Addr())
+		ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
+		defer cancel()
+		if _, err := conn.Eval(ctx, `return 1`, nil, nil); !errors.Is(err, context.DeadlineExceeded) {
+			t.Errorf("Eval: %v", err)
+		}
+		ctx, cancel = context.WithTimeout(t.Context(), 50*time.Millisecond)
+		defer cancel()
+		start := time.Now()
+		if err := rdb.Ping(ctx).Err(); err == nil || time.Since(start) < 200*time.Millisecond {
+			t.Errorf("PING of the client itself: %v after %s, want its own timeout", err, time.Since(start))
+		}
 
-	// The client's read timeout also applies to requests of the Conn.
-	start = time.Now()
-	_, err := conn.Eval(t.Context(), `return 1`, nil, nil)
-	if took := time.Since(start); err == nil || took < 250*time.Millisecond || took > 3*time.Second {
-		t.Errorf("Eval without a deadline: %v after %s, want the client's timeout", err, took)
-	}
-	if errors.Is(err, context.DeadlineExceeded) {
-		t.Errorf("Eval without a deadline: %v", err)
-	}
-	server.Resume()
+		// The client's read timeout also applies to requests of the Conn.
+		start = time.Now()
+		_, err := conn.Eval(t.Context(), `return 1`, nil, nil)
+		if took := time.Since(start); err == nil || took != opts.ReadTimeout {
+			t.Errorf("Eval without a deadline: %v after %s, want the client's timeout", err, took)
+		}
+		if errors.Is(err, context.DeadlineExceeded) {
+			t.Errorf("Eval without a deadline: %v", err)
+		}
+	})
 }
 
 // go-redis still answers its own users after a Conn has used the same pool for requests with short deadlines.
 func TestSharedPool(t *testing.T) {
 	t.Parallel()
-	rdb := connect(t, &redis.Options{Addr: redistest.Start(t).Addr(), PoolSize: 2})
+	rdb := connect(t, &redis.Options{Addr: redistest.Start(t).Addr(), PoolSize: 2, ReadTimeout: time.Hour})
 	conn := New(rdb)
 	var wg sync.WaitGroup
 	for range 4 {
@@ -213,49 +246,14 @@ func TestSharedPool(t *testing.T) {
 	wg.Wait()
 }
 
-func TestListenSilentHole(t *testing.T) {
+func TestTiming(t *testing.T) {
 	t.Parallel()
-	server := redistest.Start(t)
 	for name, protocol := range map[string]int{"RESP2": 2, "RESP3": 3} {
 		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			proxy := redistest.NewProxy(t, server.Addr())
-			conn := New(connect(t, &redis.Options{Addr: proxy.Addr(), Protocol: protocol}))
-			conn.ping = 600 * time.Millisecond // connecting may take twice as long
-			var once sync.Once
-			start := time.Now()
-			err := conn.Listen(t.Context(), name, func() {
-				// Answered pings keep the subscription alive for longer than the limit.
-				time.AfterFunc(1500*time.Millisecond, func() { once.Do(proxy.SwallowReplies) })
-			}, func(string) {})
-			if took := time.Since(start); err == nil || took < 1500*time.Millisecond || took > 5*time.Second {
-				t.Errorf("Listen ended with %v after %s", err, took)
-			}
+			redistest.TimingSuite(t, func(t *testing.T, to redistest.Target) lockkeeper.Conn {
+				return New(connect(t, &redis.Options{Addr: to.Addr, Protocol: protocol, Dialer: to.Bridge.Dial}))
+			})
 		})
-	}
-}
-
-// A message is handled for longer than the silence that ends a subscription.
-func TestListenSlowMessage(t *testing.T) {
-	t.Parallel()
-	server := redistest.Start(t)
-	conn := New(connect(t, &redis.Options{Addr: server.Addr()}))
-	conn.ping = 150 * time.Millisecond
-	ctx, cancel := context.WithCancel(t.Context())
-	defer cancel()
-	var got []string
-	err := conn.Listen(ctx, "news", func() {
-		server.Do(t, "PUBLISH", "news", "one")
-		server.Do(t, "PUBLISH", "news", "two")
-	}, func(m string) {
-		got = append(got, m)
-		time.Sleep(400 * time.Millisecond)
-		if len(got) == 2 {
-			cancel()
-		}
-	})
-	if !errors.Is(err, context.Canceled) || !slices.Equal(got, []string{"one", "two"}) {
-		t.Errorf("got %v, %v", got, err)
 	}
 }
 
@@ -264,7 +262,7 @@ func TestRESP3Replies(t *testing.T) {
 	t.Parallel()
 	server := redistest.Start(t)
 	for _, protocol := range []int{2, 3} {
-		conn := New(connect(t, &redis.Options{Addr: server.Addr(), Protocol: protocol}))
+		conn := New(connect(t, &redis.Options{Addr: server.Addr(), ReadTimeout: time.Hour, Protocol: protocol}))
 		for script, want := range map[string]any{
 			`redis.setresp(3); return true`:                         int64(1),
 			`redis.setresp(3); return {double = 0.5}`:               "0.5",
@@ -302,9 +300,9 @@ func TestDialTimeoutIsNotTheContext(t *testing.T) {
 func TestCluster(t *testing.T) {
 	t.Parallel()
 	server := redistest.StartCluster(t, 1, 0)[0]
-	rdb := redis.NewClusterClient(&redis.ClusterOptions{Addrs: []string{server.Addr()}})
+	rdb := redis.NewClusterClient(&redis.ClusterOptions{Addrs: []string{server.Addr()}, ReadTimeout: time.Hour})
 	t.Cleanup(func() { _ = rdb.Close() })
-	conn := New(rdb)
+	conn := newUnpinged(rdb)
 	if _, err := conn.Eval(t.Context(), `return redis.call('SET', KEYS[1], ARGV[1])`, []string{"key"}, []string{"1"}); err != nil {
 		t.Fatal(err)
 	}

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"go.opentelemetry.io/otel/attribute"
@@ -92,47 +93,51 @@ func (b *backend) measured(t *testing.T) map[string]int64 {
 }
 
 func TestSpans(t *testing.T) {
-	b, server := newBackend(), lockkeepertest.NewMemory()
-	locks := newLocks(t, server, b.newTrace())
-	ctx, parent := b.tracers.Tracer("test").Start(t.Context(), "parent")
-	lease, err := locks.Mutex("orders\xff").Acquire(ctx)
-	if err != nil {
-		t.Fatal(err)
-	}
-	time.Sleep(time.Millisecond) // so that the release begins later
-	fence := lease.Fence().String()
-	if err := lease.Release(ctx); err != nil {
-		t.Fatal(err)
-	}
-	spans := b.wantSpans(t,
-		"lockkeeper.acquire lockkeeper.lock.fence="+fence+",lockkeeper.lock.name=orders\uFFFD Unset",
-		"lockkeeper.release lockkeeper.lock.fence="+fence+",lockkeeper.lock.name=orders\uFFFD Unset")
-	for _, s := range spans {
-		if s.Parent.SpanID() != parent.SpanContext().SpanID() || s.EndTime.Before(s.StartTime) {
-			t.Errorf("%s is from %s to %s, and its parent is %s", s.Name, s.StartTime, s.EndTime, s.Parent.SpanID())
+	synctest.Test(t, func(t *testing.T) {
+		b, server := newBackend(), lockkeepertest.NewMemory()
+		locks := newLocks(t, server, b.newTrace())
+		ctx, parent := b.tracers.Tracer("test").Start(t.Context(), "parent")
+		lease, err := locks.Mutex("orders\xff").Acquire(ctx)
+		if err != nil {
+			t.Fatal(err)
 		}
-	}
-	if len(spans) == 2 && !spans[1].StartTime.After(spans[0].EndTime) {
-		t.Error("the release begins before the lock was there")
-	}
+		time.Sleep(time.Millisecond) // so that the release begins later
+		fence := lease.Fence().String()
+		if err := lease.Release(ctx); err != nil {
+			t.Fatal(err)
+		}
+		spans := b.wantSpans(t,
+			"lockkeeper.acquire lockkeeper.lock.fence="+fence+",lockkeeper.lock.name=orders\uFFFD Unset",
+			"lockkeeper.release lockkeeper.lock.fence="+fence+",lockkeeper.lock.name=orders\uFFFD Unset")
+		for _, s := range spans {
+			if s.Parent.SpanID() != parent.SpanContext().SpanID() || s.EndTime.Before(s.StartTime) {
+				t.Errorf("%s is from %s to %s, and its parent is %s", s.Name, s.StartTime, s.EndTime, s.Parent.SpanID())
+			}
+		}
+		if len(spans) == 2 && !spans[1].StartTime.After(spans[0].EndTime) {
+			t.Error("the release begins before the lock was there")
+		}
+	})
 }
 
 func TestSpansOfFailures(t *testing.T) {
-	b, server := newBackend(), lockkeepertest.NewMemory()
-	locks := newLocks(t, server, b.newTrace())
-	server.Set(lockkeeper.DefaultPrefix+"orders", "another", 0)
-	if _, err := locks.Mutex("orders").Try(t.Context()); !errors.Is(err, lockkeeper.ErrHeld) {
-		t.Fatal(err)
-	}
-	if _, err := locks.Mutex("orders", lockkeeper.WithMaxWait(200*time.Millisecond)).Acquire(t.Context()); err == nil {
-		t.Fatal("a lock that is held was obtained")
-	}
-	spans := b.wantSpans(t,
-		"lockkeeper.acquire error.type=held,lockkeeper.lock.name=orders Unset",
-		"lockkeeper.acquire error.type=held,lockkeeper.lock.name=orders Error")
-	if len(spans) == 2 && (spans[1].Status.Code != codes.Error || spans[1].Status.Description == "") {
-		t.Errorf("the status is %+v", spans[1].Status)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		b, server := newBackend(), lockkeepertest.NewMemory()
+		locks := newLocks(t, server, b.newTrace())
+		server.Set(lockkeeper.DefaultPrefix+"orders", "another", 0)
+		if _, err := locks.Mutex("orders").Try(t.Context()); !errors.Is(err, lockkeeper.ErrHeld) {
+			t.Fatal(err)
+		}
+		if _, err := locks.Mutex("orders", lockkeeper.WithMaxWait(200*time.Millisecond)).Acquire(t.Context()); err == nil {
+			t.Fatal("a lock that is held was obtained")
+		}
+		spans := b.wantSpans(t,
+			"lockkeeper.acquire error.type=held,lockkeeper.lock.name=orders Unset",
+			"lockkeeper.acquire error.type=held,lockkeeper.lock.name=orders Error")
+		if len(spans) == 2 && (spans[1].Status.Code != codes.Error || spans[1].Status.Description == "") {
+			t.Errorf("the status is %+v", spans[1].Status)
+		}
+	})
 }
 
 func TestMetrics(t *testing.T) {
@@ -145,42 +150,44 @@ func TestMetrics(t *testing.T) {
 		"with names":    {[]otellockkeeper.Option{kind}, "lockkeeper.lock.name=order"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			b, server := newBackend(), lockkeepertest.NewMemory()
-			trace := b.newTrace(tt.opts...)
-			trace.Late(time.Second)
-			locks := newLocks(t, server, trace)
-			var leases []*lockkeeper.Lease
-			for i := range 3 {
-				lease, err := locks.Mutex(fmt.Sprint("order", i)).Try(t.Context())
-				if err != nil {
+			synctest.Test(t, func(t *testing.T) {
+				b, server := newBackend(), lockkeepertest.NewMemory()
+				trace := b.newTrace(tt.opts...)
+				trace.Late(time.Second)
+				locks := newLocks(t, server, trace)
+				var leases []*lockkeeper.Lease
+				for i := range 3 {
+					lease, err := locks.Mutex(fmt.Sprint("order", i)).Try(t.Context())
+					if err != nil {
+						t.Fatal(err)
+					}
+					leases = append(leases, lease)
+				}
+				if err := leases[0].Extend(t.Context(), time.Minute); err != nil {
 					t.Fatal(err)
 				}
-				leases = append(leases, lease)
-			}
-			if err := leases[0].Extend(t.Context(), time.Minute); err != nil {
-				t.Fatal(err)
-			}
-			server.Set(lockkeeper.DefaultPrefix+"order1", "another", 0)
-			if err := leases[1].Release(t.Context()); !errors.Is(err, lockkeeper.ErrLost) {
-				t.Fatal(err)
-			}
-			if _, err := locks.Mutex("order1").Try(t.Context()); !errors.Is(err, lockkeeper.ErrHeld) {
-				t.Fatal(err)
-			}
-			got := b.measured(t)
-			held := strings.TrimSuffix("error.type=held,"+tt.kind, ",")
-			for metric, want := range map[string]int64{
-				"lockkeeper.acquire.duration{" + tt.kind + "}": 3,
-				"lockkeeper.acquire.duration{" + held + "}":    1,
-				"lockkeeper.renewal.duration{}":                1,
-				"lockkeeper.wakeup.delay{}":                    1,
-				"lockkeeper.lease.count{" + tt.kind + "}":      2,
-				"lockkeeper.lease.losses{" + tt.kind + "}":     1,
-			} {
-				if got[metric] != want {
-					t.Errorf("%s is %d, want %d; all: %v", metric, got[metric], want, got)
+				server.Set(lockkeeper.DefaultPrefix+"order1", "another", 0)
+				if err := leases[1].Release(t.Context()); !errors.Is(err, lockkeeper.ErrLost) {
+					t.Fatal(err)
 				}
-			}
+				if _, err := locks.Mutex("order1").Try(t.Context()); !errors.Is(err, lockkeeper.ErrHeld) {
+					t.Fatal(err)
+				}
+				got := b.measured(t)
+				held := strings.TrimSuffix("error.type=held,"+tt.kind, ",")
+				for metric, want := range map[string]int64{
+					"lockkeeper.acquire.duration{" + tt.kind + "}": 3,
+					"lockkeeper.acquire.duration{" + held + "}":    1,
+					"lockkeeper.renewal.duration{}":                1,
+					"lockkeeper.wakeup.delay{}":                    1,
+					"lockkeeper.lease.count{" + tt.kind + "}":      2,
+					"lockkeeper.lease.losses{" + tt.kind + "}":     1,
+				} {
+					if got[metric] != want {
+						t.Errorf("%s is %d, want %d; all: %v", metric, got[metric], want, got)
+					}
+				}
+			})
 		})
 	}
 }

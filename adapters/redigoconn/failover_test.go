@@ -4,10 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math"
 	"slices"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/gomodule/redigo/redis"
@@ -21,6 +21,7 @@ type service struct {
 	t         *testing.T
 	old, next *redistest.Server
 	addr      atomic.Value // where new connections go
+	options   []redis.DialOption
 }
 
 func startService(t *testing.T) *service {
@@ -47,7 +48,9 @@ func (s *service) promote() {
 	s.addr.Store(s.next.Addr())
 }
 
-func (s *service) dial() (redis.Conn, error) { return redis.Dial("tcp", s.addr.Load().(string)) }
+func (s *service) dial() (redis.Conn, error) {
+	return redis.Dial("tcp", s.addr.Load().(string), s.options...)
+}
 
 // pool returns a pool with idle connections, like that of an application.
 func (s *service) pool(idle int, lifetime time.Duration) *redis.Pool {
@@ -113,26 +116,29 @@ func TestAnswersOfReplicas(t *testing.T) {
 func TestSubscriptionMoves(t *testing.T) {
 	t.Parallel()
 	s := startService(t)
-	conn := New(s.pool(2, 0))
-	conn.ping = 3 * time.Second // a busy machine may need that long to answer a ping
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-	defer cancel()
-	err := conn.Listen(ctx, "news", func() {
-		redistest.Until(t, "the subscription is seen", func() bool { return s.old.Commands(t)["pubsub|numsub"] > 0 })
-		s.promote()
-		follow(t, s.old, s.next)
-		_, _ = conn.Eval(ctx, `return redis.call('SET', KEYS[1], 1)`, []string{"key"}, nil)
-	}, func(string) {})
-	if !errors.Is(err, errMoved) {
-		t.Errorf("Listen ended with %v", err)
-	}
-	if err := conn.Listen(ctx, "news", func() {
-		if n := s.next.Do(t, "PUBLISH", "news", "hello"); n != int64(1) {
-			t.Errorf("the new server has %v subscribers, want 1", n)
+	s.options = []redis.DialOption{redis.DialContextFunc(new(redistest.Bridge).Dial)}
+	synctest.Test(t, func(t *testing.T) {
+		conn := New(s.pool(2, 0))
+		defer conn.pool.Close()
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		err := conn.Listen(ctx, "news", func() {
+			synctest.Wait() // until the old server has counted the subscription
+			s.promote()
+			s.next.Replace(s.old)
+			_, _ = conn.Eval(ctx, `return redis.call('SET', KEYS[1], 1)`, []string{"key"}, nil)
+		}, func(string) {})
+		if !errors.Is(err, errMoved) {
+			t.Errorf("Listen ended with %v", err)
 		}
-	}, func(string) { cancel() }); !errors.Is(err, context.Canceled) {
-		t.Errorf("Listen: %v", err)
-	}
+		if err := conn.Listen(ctx, "news", func() {
+			if n := s.next.Do(t, "PUBLISH", "news", "hello"); n != int64(1) {
+				t.Errorf("the new server has %v subscribers, want 1", n)
+			}
+		}, func(string) { cancel() }); !errors.Is(err, context.Canceled) {
+			t.Errorf("Listen: %v", err)
+		}
+	})
 }
 
 // Some services never count a subscription. It must not move because of that.
@@ -147,6 +153,7 @@ func TestUncountedSubscriptionStays(t *testing.T) {
 // The different ways to lose the server behind an address.
 func TestFailoverBehindOneAddress(t *testing.T) {
 	t.Parallel()
+	redistest.SkipFailoverIfShort(t)
 	for name, c := range map[string]struct {
 		lifetime time.Duration
 		lose     func(s *service)
@@ -168,7 +175,7 @@ func TestFailoverBehindOneAddress(t *testing.T) {
 	}
 }
 
-// survives checks that locks survive a failover: a free lock can be taken soon, a lease is kept, and a
+// survives checks that locks survive a failover: a free lock can be taken, a lease is kept, and a
 // process that waited before gets the lock. The first of the servers is the primary.
 func survives(t *testing.T, servers []*redistest.Server, pool func() *redis.Pool, lose func(), primary func() *redistest.Server) {
 	t.Helper()
@@ -176,11 +183,11 @@ func survives(t *testing.T, servers []*redistest.Server, pool func() *redis.Pool
 	defer cancel()
 	var locks [2]*lockkeeper.Client
 	for i := range locks {
-		client, err := lockkeeper.New(New(pool()), lockkeeper.Config{})
+		client, err := lockkeeper.New(New(pool()), lockkeeper.Config{TTL: time.Hour})
 		if err != nil {
 			t.Fatal(err)
 		}
-		defer func() { _ = client.Close(context.WithoutCancel(ctx)) }()
+		defer func() { _ = client.Close(ctx) }()
 		locks[i] = client
 	}
 	held, err := locks[0].Mutex("held").Acquire(ctx)
@@ -189,10 +196,7 @@ func survives(t *testing.T, servers []*redistest.Server, pool func() *redis.Pool
 	}
 	waited := make(chan error, 1)
 	go func() {
-		lease, err := locks[1].Mutex("held").Acquire(ctx)
-		if err == nil {
-			err = lease.Release(ctx)
-		}
+		_, err := locks[1].Mutex("held").Acquire(ctx)
 		waited <- err
 	}()
 	redistest.Until(t, "the waiter is in the line and subscribed, and the replicas have all of it", func() bool {
@@ -211,7 +215,7 @@ func survives(t *testing.T, servers []*redistest.Server, pool func() *redis.Pool
 		t.Fatalf("no lock after the failover: %v", err)
 	}
 	t.Logf("a free lock after %s", time.Since(start).Round(time.Millisecond))
-	if err := free.Release(ctx); err != nil {
+	if err := free.Release(ctx); err != nil && !errors.Is(err, lockkeeper.ErrLost) { // the old primary may have granted it
 		t.Error(err)
 	}
 	next := primary()
@@ -220,15 +224,12 @@ func survives(t *testing.T, servers []*redistest.Server, pool func() *redis.Pool
 		return len(channels) > 0
 	})
 	t.Logf("a subscription after %s", time.Since(start).Round(time.Millisecond))
-	last := int64(math.MaxInt64)
-	redistest.Until(t, "the lease is renewed", func() bool {
-		left, ok := next.Try("PTTL", lockkeeper.DefaultPrefix+"held").(int64) // Sentinel sometimes breaks connections
-		if !ok {
-			return false
-		}
-		renewed := left > last
-		last = left
-		return renewed
+	redistest.Until(t, "the lease is renewed at the new server", func() bool {
+		attempt, cancel := context.WithTimeout(ctx, time.Second) // an old connection may be silent
+		defer cancel()
+		_ = held.Extend(attempt, 2*time.Hour)
+		left, _ := next.Try("PTTL", lockkeeper.DefaultPrefix+"held").(int64) // Sentinel sometimes breaks connections
+		return left > time.Hour.Milliseconds()
 	})
 	released := time.Now()
 	if err := held.Release(ctx); err != nil {

@@ -4,22 +4,27 @@ import (
 	"context"
 	"errors"
 	"net"
-	"slices"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/gomodule/redigo/redis"
 
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/internal/redistest"
+	"github.com/lockkeeper/lockkeeper/lockkeepertest"
 )
 
 func options(to redistest.Target) []redis.DialOption {
-	return []redis.DialOption{
+	opts := []redis.DialOption{
 		redis.DialUsername(to.User), redis.DialPassword(to.Password), redis.DialDatabase(to.DB),
 		redis.DialUseTLS(to.TLS != nil), redis.DialTLSConfig(to.TLS),
 	}
+	if to.Bridge != nil {
+		opts = append(opts, redis.DialContextFunc(to.Bridge.Dial))
+	}
+	return opts
 }
 
 // connect returns a pool whose Dial ignores the context, as in most programs.
@@ -37,8 +42,31 @@ func connect(t testing.TB, to redistest.Target) *redis.Pool {
 	return pool
 }
 
+// newUnpinged returns a Conn whose subscriptions never end because a ping is late.
+func newUnpinged(pool *redis.Pool) *Conn {
+	conn := New(pool)
+	conn.ping = time.Hour
+	return conn
+}
+
+func open(t *testing.T, to redistest.Target) lockkeeper.Conn { return newUnpinged(connect(t, to)) }
+
+// TestConformance runs the suite that every adapter has to pass, including those of other projects.
+func TestConformance(t *testing.T) {
+	t.Parallel()
+	lockkeepertest.Conformance(t, func(t *testing.T) lockkeepertest.Fixture {
+		return lockkeepertest.Fixture(redistest.StartFixture(t, open))
+	})
+}
+
+func TestReplicas(t *testing.T) {
+	t.Parallel()
+	redistest.ReplicaSuite(t, open)
+}
+
 // The same suite checks the different ways to set up a pool.
 func TestSuite(t *testing.T) {
+	t.Parallel()
 	for name, adjust := range map[string]func(*redis.Pool, redistest.Target){
 		"default": func(*redis.Pool, redistest.Target) {},
 		"DialContext, nothing idle": func(p *redis.Pool, to redistest.Target) {
@@ -61,12 +89,12 @@ func TestSuite(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			if testing.Short() && name != "default" {
-				t.Skip("the default is enough")
+				t.Skip("make test-all runs the other options")
 			}
 			redistest.Suite(t, func(t *testing.T, to redistest.Target) lockkeeper.Conn {
 				pool := connect(t, to)
 				adjust(pool, to)
-				return New(pool)
+				return newUnpinged(pool)
 			})
 		})
 	}
@@ -99,28 +127,28 @@ func TestSharedPool(t *testing.T) {
 		})
 	}
 	wg.Wait()
-	if n := pool.ActiveCount() - pool.IdleCount(); n != 0 {
-		t.Errorf("%d connections were not given back", n)
-	}
+	redistest.Until(t, "all connections are given back", func() bool { return pool.ActiveCount() == pool.IdleCount() })
 }
 
 // If a call ends while the pool is still dialing, the pool gets the connection.
 func TestLeftDialIsGivenBack(t *testing.T) {
 	t.Parallel()
 	server := redistest.Start(t)
-	dial := make(chan struct{})
-	pool := &redis.Pool{MaxIdle: 1, Dial: func() (redis.Conn, error) {
-		<-dial
-		return redis.Dial("tcp", server.Addr())
-	}}
-	defer pool.Close()
-	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Millisecond)
-	defer cancel()
-	if _, err := New(pool).Eval(ctx, `return 1`, nil, nil); !errors.Is(err, context.DeadlineExceeded) {
-		t.Errorf("Eval: %v", err)
-	}
-	close(dial)
-	redistest.Until(t, "the pool has the connection", func() bool { return pool.IdleCount() == 1 })
+	synctest.Test(t, func(t *testing.T) {
+		dial := make(chan struct{})
+		pool := &redis.Pool{MaxIdle: 1, Dial: func() (redis.Conn, error) {
+			<-dial
+			return redis.Dial("tcp", server.Addr(), redis.DialContextFunc(new(redistest.Bridge).Dial))
+		}}
+		defer pool.Close()
+		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Millisecond)
+		defer cancel()
+		if _, err := New(pool).Eval(ctx, `return 1`, nil, nil); !errors.Is(err, context.DeadlineExceeded) {
+			t.Errorf("Eval: %v", err)
+		}
+		close(dial)
+		redistest.Until(t, "the pool has the connection", func() bool { return pool.IdleCount() == 1 })
+	})
 }
 
 // A request that is too large for the operating system's buffer also ends with its context, although
@@ -142,63 +170,26 @@ func TestLargeRequestEnds(t *testing.T) {
 	}
 }
 
-func TestListenSilentHole(t *testing.T) {
+func TestTiming(t *testing.T) {
 	t.Parallel()
-	proxy := redistest.NewProxy(t, redistest.Start(t).Addr())
-	conn := New(connect(t, redistest.Target{Addr: proxy.Addr()}))
-	conn.ping = 1500 * time.Millisecond // a busy machine may be silent for a while
-	const alive = 3500 * time.Millisecond
-	start := time.Now()
-	err := conn.Listen(t.Context(), "news", func() {
-		// Answered pings keep the subscription alive for longer than the limit.
-		time.AfterFunc(alive, proxy.SwallowReplies)
-	}, func(string) {})
-	if took := time.Since(start); err == nil || took < alive || took > 4*alive {
-		t.Errorf("Listen ended with %v after %s", err, took)
-	}
-	if errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled) {
-		t.Errorf("Listen ended with %v, which is not its context's", err)
-	}
-}
-
-// A message is handled for longer than the silence that ends a subscription.
-func TestListenSlowMessage(t *testing.T) {
-	t.Parallel()
-	server := redistest.Start(t)
-	conn := New(connect(t, redistest.Target{Addr: server.Addr()}))
-	conn.ping = 150 * time.Millisecond
-	ctx, cancel := context.WithCancel(t.Context())
-	defer cancel()
-	var got []string
-	err := conn.Listen(ctx, "news", func() {
-		server.Do(t, "PUBLISH", "news", "one")
-		server.Do(t, "PUBLISH", "news", "two")
-	}, func(m string) {
-		got = append(got, m)
-		time.Sleep(400 * time.Millisecond)
-		if len(got) == 2 {
-			cancel()
-		}
-	})
-	if !errors.Is(err, context.Canceled) || !slices.Equal(got, []string{"one", "two"}) {
-		t.Errorf("got %v, %v", got, err)
-	}
+	redistest.TimingSuite(t, func(t *testing.T, to redistest.Target) lockkeeper.Conn { return New(connect(t, to)) })
 }
 
 // The rights in docs/PROTOCOL.md do not include PING: its refusal is an answer as well.
 func TestListenWithoutPing(t *testing.T) {
 	t.Parallel()
 	server := redistest.Start(t, redistest.Args("--user", "locks", "on", ">pw", "~*", "&*", "-@all", "+subscribe", "+pubsub|numsub"))
-	conn := New(connect(t, redistest.Target{Addr: server.Addr(), User: "locks", Password: "pw"}))
-	conn.ping = 3 * time.Second // a busy machine may need that long to answer a ping
-	ctx, cancel := context.WithCancel(t.Context())
-	defer cancel()
-	late := time.AfterFunc(time.Hour, func() { server.Do(t, "PUBLISH", "news", "late") })
-	defer late.Stop()
-	err := conn.Listen(ctx, "news", func() { late.Reset(2*conn.ping + time.Second) }, func(string) { cancel() })
-	if !errors.Is(err, context.Canceled) {
-		t.Errorf("Listen: %v", err)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		conn := New(connect(t, redistest.Target{Addr: server.Addr(), User: "locks", Password: "pw", Bridge: new(redistest.Bridge)}))
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		late := time.AfterFunc(time.Hour, func() { server.Do(t, "PUBLISH", "news", "late") })
+		defer late.Stop()
+		err := conn.Listen(ctx, "news", func() { late.Reset(2*conn.ping + time.Second) }, func(string) { cancel() })
+		if !errors.Is(err, context.Canceled) {
+			t.Errorf("Listen: %v", err)
+		}
+	})
 }
 
 // If the application's own limit ends a dial, that is not the end of the caller's context.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"net"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/gomodule/redigo/redis"
@@ -14,9 +15,6 @@ import (
 // The different ways to lose the primary, once together with a Sentinel.
 func TestSentinelFailover(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("TestFailoverBehindOneAddress is enough")
-	}
 	s := redistest.StartSentinel(t, redistest.Args("--requirepass", "secret"), redistest.TLS())
 	option := []redis.DialOption{
 		redis.DialPassword("secret"), redis.DialUseTLS(true), redis.DialTLSConfig(s.Servers[0].TLSConfig()),
@@ -70,10 +68,10 @@ func TestPrimaryAddr(t *testing.T) {
 	_, err := PrimaryAddr(ctx, "main", nil)
 	wantText(t, err, "no address of a Sentinel is given")
 
-	server := redistest.Start(t)
-	_, err = PrimaryAddr(ctx, "main", []string{server.Addr(), "127.0.0.1:1"})
+	server, down := redistest.Start(t), redistest.StartKilled(t)
+	_, err = PrimaryAddr(ctx, "main", []string{server.Addr(), down.Addr()})
 	wantText(t, err, "unknown command") // it is no Sentinel
-	wantText(t, err, "127.0.0.1:1")
+	wantText(t, err, down.Addr())
 
 	server.Pause()
 	defer server.Resume()
@@ -98,44 +96,27 @@ func TestPrimaryAddrOfMost(t *testing.T) {
 		"unknown to the rest": {[]string{"*-1\r\n", right, "*-1\r\n"}, "127.0.0.1:1"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			var sentinels []string
-			for _, answer := range c.answers {
-				sentinels = append(sentinels, answering(t, answer))
-			}
-			ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
-			defer cancel()
-			if got, err := PrimaryAddr(ctx, "main", sentinels); got != c.want || err != nil {
-				t.Errorf("got %q, %v; want %q", got, err, c.want)
-			}
+			synctest.Test(t, func(t *testing.T) {
+				if got, err := PrimaryAddr(t.Context(), "main", c.answers, answering(t)); got != c.want || err != nil {
+					t.Errorf("got %q, %v; want %q", got, err, c.want)
+				}
+			})
 		})
 	}
-	_, err := PrimaryAddr(t.Context(), "main", []string{answering(t, "*-1\r\n")})
+	_, err := PrimaryAddr(t.Context(), "main", []string{"*-1\r\n"}, answering(t))
 	wantText(t, err, `knows no primary with the name "main"`)
 }
 
-// answering returns the address of a server that gives every connection the same answer.
-func answering(t *testing.T, answer string) string {
-	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	ended := make(chan struct{})
-	go func() {
-		defer close(ended)
-		for {
-			conn, err := l.Accept()
-			if err != nil {
-				return
-			}
-			defer conn.Close()
-			_, _ = conn.Write([]byte(answer))
-		}
-	}()
-	t.Cleanup(func() {
-		_ = l.Close()
-		<-ended
+// answering connects to Sentinels in memory. The address of each is the answer that it gives.
+func answering(t *testing.T) redis.DialOption {
+	return redis.DialContextFunc(func(_ context.Context, _, answer string) (net.Conn, error) {
+		client, server := net.Pipe()
+		go func() {
+			defer server.Close()
+			_, _ = server.Read(make([]byte, 1024)) // the question
+			_, _ = server.Write([]byte(answer))
+			<-t.Context().Done()
+		}()
+		return client, nil
 	})
-	return l.Addr().String()
 }

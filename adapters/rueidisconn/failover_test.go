@@ -1,6 +1,7 @@
 package rueidisconn
 
 import (
+	"strconv"
 	"testing"
 
 	"github.com/redis/rueidis"
@@ -19,7 +20,7 @@ func TestOwnConnectionEndsWithTheClient(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s.Do(t, "REPLICAOF", "127.0.0.1", "1") // no server is there
+	s.Do(t, "REPLICAOF", "127.0.0.1", strconv.Itoa(redistest.StartKilled(t).Port()))
 	if lease, err := locks.Mutex("orders").Try(t.Context()); err == nil {
 		t.Fatalf("a replica has granted %v", lease)
 	}

@@ -2,10 +2,11 @@ package rueidisconn
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
+	"net"
 	"reflect"
 	"slices"
-	"sync"
 	"testing"
 	"time"
 
@@ -13,15 +14,19 @@ import (
 
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/internal/redistest"
+	"github.com/lockkeeper/lockkeeper/lockkeepertest"
 )
 
+// options returns options with timeouts that never run out.
 func options(to redistest.Target) rueidis.ClientOption {
 	return rueidis.ClientOption{
-		InitAddress: []string{to.Addr},
-		Username:    to.User,
-		Password:    to.Password,
-		SelectDB:    to.DB,
-		TLSConfig:   to.TLS,
+		InitAddress:      []string{to.Addr},
+		Username:         to.User,
+		Password:         to.Password,
+		SelectDB:         to.DB,
+		TLSConfig:        to.TLS,
+		Dialer:           net.Dialer{Timeout: time.Hour},
+		ConnWriteTimeout: time.Hour,
 	}
 }
 
@@ -35,8 +40,33 @@ func connect(t testing.TB, opts rueidis.ClientOption) rueidis.Client {
 	return client
 }
 
+// newUnpinged returns a Conn whose subscriptions never end because a ping is late.
+func newUnpinged(client rueidis.Client) *Conn {
+	conn := New(client)
+	conn.ping = time.Hour
+	return conn
+}
+
+func open(t *testing.T, to redistest.Target) lockkeeper.Conn {
+	return newUnpinged(connect(t, options(to)))
+}
+
+// TestConformance runs the suite that every adapter has to pass, including those of other projects.
+func TestConformance(t *testing.T) {
+	t.Parallel()
+	lockkeepertest.Conformance(t, func(t *testing.T) lockkeepertest.Fixture {
+		return lockkeepertest.Fixture(redistest.StartFixture(t, open))
+	})
+}
+
+func TestReplicas(t *testing.T) {
+	t.Parallel()
+	redistest.ReplicaSuite(t, open)
+}
+
 // The same suite checks the different ways in which rueidis sends a request.
 func TestSuite(t *testing.T) {
+	t.Parallel()
 	for name, adjust := range map[string]func(*rueidis.ClientOption){
 		"default":           func(*rueidis.ClientOption) {},
 		"RESP2":             func(o *rueidis.ClientOption) { o.AlwaysRESP2, o.DisableCache = true, true },
@@ -47,58 +77,34 @@ func TestSuite(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			if testing.Short() && name != "default" {
-				t.Skip("the default is enough")
+				t.Skip("make test-all runs the other options")
 			}
 			redistest.Suite(t, func(t *testing.T, to redistest.Target) lockkeeper.Conn {
 				opts := options(to)
 				adjust(&opts)
-				return New(connect(t, opts))
+				return newUnpinged(connect(t, opts))
 			})
 		})
 	}
 }
 
-func TestListenSilentHole(t *testing.T) {
-	t.Parallel()
-	proxy := redistest.NewProxy(t, redistest.Start(t).Addr())
-	conn := New(connect(t, options(redistest.Target{Addr: proxy.Addr()})))
-	conn.ping = 600 * time.Millisecond // connecting may take twice as long
-	var once sync.Once
-	start := time.Now()
-	err := conn.Listen(t.Context(), "news", func() {
-		// Answered pings keep the subscription alive for longer than the limit.
-		time.AfterFunc(1500*time.Millisecond, func() { once.Do(proxy.SwallowReplies) })
-	}, func(string) {})
-	if took := time.Since(start); err == nil || took < 1500*time.Millisecond || took > 5*time.Second {
-		t.Errorf("Listen ended with %v after %s", err, took)
-	}
-	if errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled) {
-		t.Errorf("Listen ended with %v, which is not its context's", err)
-	}
+func openBridged(t *testing.T, to redistest.Target) lockkeeper.Conn {
+	return New(connect(t, rueidis.ClientOption{
+		InitAddress: []string{to.Addr},
+		DialCtxFn: func(ctx context.Context, addr string, _ *net.Dialer, _ *tls.Config) (net.Conn, error) {
+			return to.Bridge.Dial(ctx, "tcp", addr)
+		},
+	}))
 }
 
-// A message is handled for longer than a ping may take.
-func TestListenSlowMessage(t *testing.T) {
+func TestTiming(t *testing.T) {
 	t.Parallel()
-	server := redistest.Start(t)
-	conn := New(connect(t, options(redistest.Target{Addr: server.Addr()})))
-	conn.ping = 150 * time.Millisecond
-	ctx, cancel := context.WithCancel(t.Context())
-	defer cancel()
-	var got []string
-	err := conn.Listen(ctx, "news", func() {
-		server.Do(t, "PUBLISH", "news", "one")
-		server.Do(t, "PUBLISH", "news", "two")
-	}, func(m string) {
-		got = append(got, m)
-		time.Sleep(400 * time.Millisecond)
-		if len(got) == 2 {
-			cancel()
-		}
-	})
-	if !errors.Is(err, context.Canceled) || !slices.Equal(got, []string{"one", "two"}) {
-		t.Errorf("got %v, %v", got, err)
-	}
+	redistest.TimingSuite(t, openBridged)
+}
+
+func TestLocksOnACluster(t *testing.T) {
+	t.Parallel()
+	redistest.ClusterSuite(t, openBridged)
 }
 
 // Many subscriptions must not use up the client's limit for dedicated connections.
@@ -108,7 +114,7 @@ func TestListenGivesBack(t *testing.T) {
 	opts.BlockingPoolSize = 1
 	conn := New(connect(t, opts))
 	for range 5 {
-		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		if err := conn.Listen(ctx, "news", cancel, func(string) {}); !errors.Is(err, context.Canceled) {
 			t.Fatalf("Listen: %v", err)
 		}

@@ -64,7 +64,7 @@ type Cluster struct {
 // With -short it skips the test.
 func StartFailoverCluster(tb testing.TB, opts ...Option) *Cluster {
 	tb.Helper()
-	skipFailoverIfShort(tb)
+	SkipFailoverIfShort(tb)
 	opts = append([]Option{Args("--cluster-node-timeout", "1000", "--cluster-replica-validity-factor", "0")}, opts...)
 	c := &Cluster{StartCluster(tb, 3, 3, append(opts, replicates)...), tb}
 	for i, primary := range c.Servers[:3] {
@@ -97,20 +97,6 @@ func (c *Cluster) Primary(key string) *Server {
 		return primary.isPrimary()
 	})
 	return primary
-}
-
-// Epoch returns a number that grows with every failover and every slot that moves.
-func (c *Cluster) Epoch() int {
-	c.tb.Helper()
-	epoch := 0
-	for _, node := range running(c.Servers) {
-		info, _ := node.Try("CLUSTER", "INFO").(string)
-		_, rest, _ := strings.Cut(info, "cluster_current_epoch:")
-		digits, _, _ := strings.Cut(rest, "\r")
-		n, _ := strconv.Atoi(digits)
-		epoch = max(epoch, n)
-	}
-	return epoch
 }
 
 // ownerOf returns the port of the node that has a slot, in the view of s.

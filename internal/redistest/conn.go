@@ -33,6 +33,7 @@ type Conn struct {
 	TLS      *tls.Config
 
 	addr     string
+	bridge   *Bridge       // nil for a plain socket
 	ping     time.Duration // pingEvery, but in tests
 	requests atomic.Int64
 
@@ -72,6 +73,9 @@ func (c *Conn) Requests() int64 { return c.requests.Load() }
 
 // OneServer implements lockkeeper.OneServer.
 func (c *Conn) OneServer() bool { return true }
+
+// InProcess tells a client behind a Bridge to use no other clock than that of its bubble.
+func (c *Conn) InProcess() bool { return c.bridge != nil }
 
 // EvalSha implements lockkeeper.Conn.
 func (c *Conn) EvalSha(ctx context.Context, sha string, keys, args []string) (any, error) {
@@ -182,7 +186,11 @@ func (c *Conn) put(w *wire, sound bool) {
 
 // dial makes a connection that is ready for use.
 func (c *Conn) dial(ctx context.Context) (*wire, error) {
-	conn, err := (&net.Dialer{}).DialContext(ctx, "tcp", c.addr)
+	dial := new(net.Dialer).DialContext
+	if c.bridge != nil {
+		dial = c.bridge.Dial
+	}
+	conn, err := dial(ctx, "tcp", c.addr)
 	if err != nil {
 		return nil, err
 	}

@@ -23,8 +23,10 @@ func TestConnSuite(t *testing.T) {
 	Suite(t, func(t *testing.T, to Target) lockkeeper.Conn {
 		c := connTo(t, to.Addr)
 		c.User, c.Password, c.DB, c.TLS = to.User, to.Password, to.DB, to.TLS
+		c.ping = time.Hour
 		return c
 	})
+	TimingSuite(t, func(t *testing.T, to Target) lockkeeper.Conn { return to.Bridge.Conn(t, to.Addr) })
 }
 
 func TestConnServerErrors(t *testing.T) {
@@ -73,22 +75,16 @@ func TestConnContext(t *testing.T) {
 	s.Pause()
 	defer s.Resume()
 
-	// The first call takes the idle connection, the second has to dial.
-	for range 2 {
-		ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
-		start := time.Now()
-		_, err := c.Do(ctx, "PING")
-		cancel()
-		if d := time.Since(start); !errors.Is(err, context.DeadlineExceeded) || d < 50*time.Millisecond || d > soon {
-			t.Errorf("deadline: %v after %s", err, d)
-		}
-	}
 	ctx, cancel := context.WithCancel(t.Context())
-	time.AfterFunc(50*time.Millisecond, cancel)
-	start := time.Now()
+	go func() {
+		for c.Requests() < 2 {
+			time.Sleep(time.Millisecond)
+		}
+		cancel()
+	}()
 	_, err := c.Do(ctx, "PING")
-	if d := time.Since(start); !errors.Is(err, context.Canceled) || d > soon {
-		t.Errorf("cancel: %v after %s", err, d)
+	if !errors.Is(err, context.Canceled) {
+		t.Errorf("cancel: %v", err)
 	}
 	if _, err := c.Do(ctx, "PING"); !errors.Is(err, context.Canceled) {
 		t.Errorf("a call with a context that is over: %v", err)
@@ -117,54 +113,5 @@ func TestConnConcurrentUseAndClose(t *testing.T) {
 	c.Close() // does nothing
 	if _, err := c.Do(t.Context(), "PING"); !errors.Is(err, errClosed) {
 		t.Errorf("after Close: %v", err)
-	}
-}
-
-func TestConnListen(t *testing.T) {
-	t.Parallel()
-	s := Start(t)
-	c := connTo(t, s.Addr())
-	c.ping = 100 * time.Millisecond
-	l := listenTo(t, c, "news")
-	<-l.ready
-	for i := range 5 {
-		time.Sleep(120 * time.Millisecond) // longer than ping
-		want := fmt.Sprint("message ", i)
-		if n := s.Do(t, "PUBLISH", "news", want); n != int64(1) {
-			t.Fatalf("%v subscribers, want 1", n)
-		}
-		if got := <-l.messages; got != want {
-			t.Errorf("got %q, want %q", got, want)
-		}
-	}
-	start := time.Now()
-	l.cancel()
-	if err := <-l.err; !errors.Is(err, context.Canceled) || time.Since(start) > soon {
-		t.Errorf("Listen ended with %v after %s", err, time.Since(start))
-	}
-	Until(t, "the connection is closed", func() bool {
-		return s.Do(t, "PUBLISH", "news", "x") == int64(0)
-	})
-}
-
-func TestConnListenBroken(t *testing.T) {
-	t.Parallel()
-	s := Start(t)
-	p := NewProxy(t, s.Addr())
-	c := connTo(t, p.Addr())
-	c.ping = 200 * time.Millisecond
-	for name, fail := range map[string]func(){
-		"killed": s.Kill, "cut": p.CutAll, "swallowed": p.Swallow, "replies swallowed": p.SwallowReplies,
-	} {
-		t.Run(name, func(t *testing.T) {
-			s.Restart()
-			p.Heal()
-			l := listenTo(t, c, "news")
-			<-l.ready
-			fail()
-			if err := <-l.err; err == nil || errors.Is(err, context.Canceled) {
-				t.Errorf("Listen ended with %v", err)
-			}
-		})
 	}
 }

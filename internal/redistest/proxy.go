@@ -1,6 +1,7 @@
 package redistest
 
 import (
+	"bytes"
 	"errors"
 	"net"
 	"sync"
@@ -200,11 +201,15 @@ func (p *Proxy) serve(client net.Conn, target string) {
 	p.wg.Go(l.connect)
 }
 
-// state returns what holds now for one direction of a link.
+// state returns what holds now for one direction of a link. It marks a loss at once, so that Heal
+// can't miss it.
 func (p *Proxy) state(l *link, direction int) (lose bool, delay time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.losesLocked(l, direction), p.delay
+	if lose = p.losesLocked(l, direction); lose {
+		l.markLossy()
+	}
+	return lose, p.delay
 }
 
 func (p *Proxy) losesLocked(l *link, direction int) bool {
@@ -273,15 +278,12 @@ func (l *link) read(direction int, chunks chan<- chunk) {
 		defer close(chunks)
 	}
 	from := l.ends[direction]
+	buf := make([]byte, 32<<10)
 	for {
-		buf := make([]byte, 32<<10)
 		n, err := from.Read(buf)
 		lose, delay := l.proxy.state(l, direction)
-		switch {
-		case lose || chunks == nil:
-			l.markLossy()
-		case n > 0 || err != nil:
-			l.deliver(chunks, chunk{buf[:n], time.Now().Add(delay)})
+		if !lose && chunks != nil && (n > 0 || err != nil) {
+			l.deliver(chunks, chunk{bytes.Clone(buf[:n]), time.Now().Add(delay)})
 		}
 		if err != nil {
 			return
@@ -303,7 +305,6 @@ func (l *link) write(direction int, chunks <-chan chunk) {
 	for c := range chunks {
 		l.wait(c.due)
 		if lose, _ := l.proxy.state(l, direction); lose {
-			l.markLossy()
 			continue
 		}
 		if len(c.data) == 0 {

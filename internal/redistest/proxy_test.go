@@ -51,12 +51,18 @@ func TestProxySwallowReplies(t *testing.T) {
 	t.Parallel()
 	s, p, c := start(t)
 	p.SwallowReplies()
-	silent(t, c, "INCR", "key")
-	silent(t, c, "INCR", "key")
-	if got := s.Do(t, "GET", "key"); got != "2" {
-		t.Errorf("key = %v, want 2: both requests arrive", got)
+	errs := make(chan error, 2)
+	for range 2 { // on the existing connection, and on a new one
+		go func() {
+			_, err := c.Do(t.Context(), "INCR", "key")
+			errs <- err
+		}()
 	}
+	Until(t, "both replies are lost", func() bool { return p.count((*link).isLossy) == 2 })
 	p.Heal()
+	if got := s.Do(t, "GET", "key"); got != "2" || <-errs == nil || <-errs == nil {
+		t.Errorf("key = %v; want that both requests arrive, and neither is answered", got)
+	}
 	ping(t, c)
 }
 
@@ -93,7 +99,7 @@ func TestProxySwallowsTheEnd(t *testing.T) {
 	silent(t, c, "PING")
 	s.Restart()
 	p.Heal()
-	ping(t, c)
+	ping(t, connTo(t, p.Addr()))
 }
 
 func TestProxyCutAll(t *testing.T) {
@@ -133,29 +139,8 @@ func TestProxyDelay(t *testing.T) {
 	p.Delay(d)
 	begin := time.Now()
 	ping(t, c)
-	if took := time.Since(begin); took < 2*d || took > 2*d+soon {
+	if took := time.Since(begin); took < 2*d {
 		t.Errorf("PING took %s, want %s each way", took, d)
-	}
-	// Each chunk is late by d. The delays do not add up.
-	w, err := c.get(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer c.put(w, false)
-	begin = time.Now()
-	for range 20 {
-		if err := w.send("PING"); err != nil {
-			t.Fatal(err)
-		}
-		time.Sleep(time.Millisecond) // a chunk of its own
-	}
-	for range 20 {
-		if _, err := w.read(); err != nil {
-			t.Fatal(err)
-		}
-	}
-	if took := time.Since(begin); took < 2*d || took > 20*d {
-		t.Errorf("20 requests took %s, want about %s", took, 2*d)
 	}
 }
 

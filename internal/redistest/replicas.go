@@ -5,6 +5,7 @@ import (
 	"errors"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/lockkeeper/lockkeeper"
 )
@@ -13,7 +14,8 @@ import (
 // replicas that have the writes of its own connection: https://redis.io/docs/latest/commands/wait
 func ReplicaSuite(t *testing.T, open func(t *testing.T, to Target) lockkeeper.Conn) {
 	primary, replica := StartReplicated(t)
-	locks, err := lockkeeper.New(open(t, Target{Addr: primary.Addr()}), lockkeeper.Config{})
+	conn := &fixedWait{open(t, Target{Addr: primary.Addr()}), patience}
+	locks, err := lockkeeper.New(conn, lockkeeper.Config{TTL: time.Hour})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -26,7 +28,8 @@ func ReplicaSuite(t *testing.T, open func(t *testing.T, to Target) lockkeeper.Co
 	if value, _ := replica.Do(t, "GET", "lockkeeper:both").(string); !strings.Contains(value, lease.Owner()) {
 		t.Errorf("the lock was taken while the replica had %q", value)
 	}
-	tooFewReplicas(t, primary, locks.Mutex("three", lockkeeper.WithReplicas(2)), "1 of 2 replicas")
+	conn.timeout = 50 * time.Millisecond
+	tooFewReplicas(t, primary, locks.Mutex("three", lockkeeper.WithReplicas(2)), " of 2 replicas")
 	replica.Pause()
 	tooFewReplicas(t, primary, locks.Mutex("stalled", lockkeeper.WithReplicas(1)), "0 of 1 replicas")
 	replica.Resume()
@@ -38,13 +41,21 @@ func ReplicaSuite(t *testing.T, open func(t *testing.T, to Target) lockkeeper.Co
 // tooFewReplicas checks that the lock is refused with the reason, and is free afterwards.
 func tooFewReplicas(t *testing.T, primary *Server, lock *lockkeeper.Lock, reason string) {
 	t.Helper()
-	for what, acquire := range map[string]func(context.Context) (*lockkeeper.Lease, error){"Try": lock.Try, "Acquire": lock.Acquire} {
-		lease, err := acquire(t.Context())
-		if lease != nil || !errors.Is(err, lockkeeper.ErrUnavailable) || !strings.Contains(err.Error(), reason) {
-			t.Errorf("%s: %v, %v; want %q", what, lease, err, reason)
-		}
-		if n := len(primary.Do(t, "KEYS", "lockkeeper:*").([]any)); n != 1 {
-			t.Errorf("%s: after the refusal there are %d locks, want the one of before", what, n)
-		}
+	lease, err := lock.Acquire(t.Context())
+	if lease != nil || !errors.Is(err, lockkeeper.ErrUnavailable) || !strings.Contains(err.Error(), reason) {
+		t.Errorf("got %v, %v; want %q", lease, err, reason)
 	}
+	Until(t, "only the lock of before is left", func() bool { return len(primary.Do(t, "KEYS", "lockkeeper:*").([]any)) == 1 })
+}
+
+// A fixedWait waits for replicas as long as the test says, whatever the client asks for.
+type fixedWait struct {
+	lockkeeper.Conn
+	timeout time.Duration
+}
+
+func (c *fixedWait) EvalWait(ctx context.Context, src string, keys, args []string, replicas int, _ time.Duration) (any, int, error) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 2*patience)
+	defer cancel()
+	return c.Conn.(lockkeeper.ReplicaWaiter).EvalWait(ctx, src, keys, args, replicas, c.timeout)
 }

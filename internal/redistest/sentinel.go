@@ -30,7 +30,7 @@ type Sentinel struct {
 // With -short it skips the test.
 func StartSentinel(tb testing.TB, opts ...Option) *Sentinel {
 	tb.Helper()
-	skipFailoverIfShort(tb)
+	SkipFailoverIfShort(tb)
 	s := &Sentinel{Name: SentinelName, tb: tb}
 	for i := range 3 {
 		s.Servers = append(s.Servers, Start(tb, append(slices.Clip(opts), replicates)...))
@@ -46,8 +46,8 @@ func StartSentinel(tb testing.TB, opts ...Option) *Sentinel {
 	return s
 }
 
-// skipFailoverIfShort skips only tests: the lab's programs have a TB of their own, and no flag -short.
-func skipFailoverIfShort(tb testing.TB) {
+// SkipFailoverIfShort skips a test with -short. The lab's programs have a TB of their own, and no flag -short.
+func SkipFailoverIfShort(tb testing.TB) {
 	tb.Helper()
 	if _, isTest := tb.(*testing.T); isTest && testing.Short() {
 		tb.Skip("make test-all runs the failovers")

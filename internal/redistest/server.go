@@ -123,6 +123,14 @@ func Start(tb testing.TB, opts ...Option) *Server {
 	return nil
 }
 
+// StartKilled returns a server that is down: its address belongs to the test, and refuses connections.
+func StartKilled(tb testing.TB) *Server {
+	tb.Helper()
+	s := Start(tb)
+	s.Kill()
+	return s
+}
+
 func (s *Server) findPassword() {
 	for i, arg := range s.args[:max(0, len(s.args)-1)] {
 		if arg == "--requirepass" {

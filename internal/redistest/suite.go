@@ -21,12 +21,14 @@ type Target struct {
 	Password string // empty means none
 	DB       int
 	TLS      *tls.Config // nil means none
+	Bridge   *Bridge     // only TimingSuite and ClusterSuite have one
 }
 
 // Suite checks that the client that open returns keeps the promises of lockkeeper.Conn and
 // lockkeeper.Scanner, on a real server and on a broken network, and that it connects in every way
-// that a Target asks for. open makes a client with the default options, and closes it in
-// t.Cleanup. If it can't connect, it fails the test, or leaves that to the first call.
+// that a Target asks for. open makes a client, and closes it in t.Cleanup. If it can't connect,
+// it fails the test, or leaves that to the first call. The client's own timeouts are an hour, so
+// that a call without an answer can only end with its context.
 func Suite(t *testing.T, open func(t *testing.T, to Target) lockkeeper.Conn) {
 	for name, run := range map[string]func(*suite, *testing.T){
 		"replies":                            (*suite).replies,
@@ -51,13 +53,40 @@ func Suite(t *testing.T, open func(t *testing.T, to Target) lockkeeper.Conn) {
 	}
 }
 
+// A Fixture converts to a lockkeepertest.Fixture, whose package would bring a Lua interpreter into
+// every test that starts a server.
+type Fixture struct {
+	Conn         lockkeeper.Conn
+	Cut, Swallow func()
+	Set          func(key, value string, ttl time.Duration)
+	Get          func(key string) (value string, ok bool)
+	Del          func(key string)
+}
+
+// StartFixture starts a server, and connects to it through a proxy.
+func StartFixture(t *testing.T, open func(t *testing.T, to Target) lockkeeper.Conn) Fixture {
+	server := Start(t)
+	proxy := NewProxy(t, server.Addr())
+	return Fixture{
+		Conn: open(t, Target{Addr: proxy.Addr()}), Cut: proxy.CutAll, Swallow: proxy.Swallow,
+		Set: func(key, value string, ttl time.Duration) {
+			command := []string{"SET", key, value}
+			if ttl > 0 {
+				command = append(command, "PX", fmt.Sprint(ttl.Milliseconds()))
+			}
+			server.Do(t, command...)
+		},
+		Get: func(key string) (string, bool) {
+			value, ok := server.Do(t, "GET", key).(string)
+			return value, ok
+		},
+		Del: func(key string) { server.Do(t, "DEL", key) },
+	}
+}
+
 type suite struct {
 	open func(t *testing.T, to Target) lockkeeper.Conn
 }
-
-// soon is how long a call that must end at once may take, on a machine that runs many tests under
-// the race detector.
-const soon = 2 * time.Second
 
 // proxied returns a server, a proxy in front of it, and a Conn through the proxy. The Conn has
 // already made the connections that it uses for one call at a time. It may choose among several

@@ -3,6 +3,7 @@ package redistest
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -12,34 +13,52 @@ import (
 )
 
 // ClusterSuite checks that clients keep their locks and hand them over on a Redis Cluster. open
-// gets the address of one node, and returns a Conn that finds the others by itself. It closes the
-// Conn in t.Cleanup.
-func ClusterSuite(t *testing.T, open func(t *testing.T, addr string) lockkeeper.Conn) {
-	for name, run := range map[string]func(*testing.T, *cluster){
-		"leases in several slots": leasesInSlots,
-		"hand-over":               handOverInCluster,
-		"a primary that hangs":    hangingPrimary,
-		"failover":                failover,
-	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			run(t, &cluster{StartCluster(t, 3, 1), open})
-		})
+// gets one node, and returns a Conn that finds the others by itself, all through the Target's
+// Bridge. It closes the Conn in t.Cleanup.
+func ClusterSuite(t *testing.T, open func(t *testing.T, to Target) lockkeeper.Conn) {
+	nodes := StartCluster(t, 3, 1, replicates)
+	run := func(name string, test func(*testing.T, *cluster)) {
+		overBridge(t, name, func(t *testing.T, bridge *Bridge) { test(t, &cluster{nodes, bridge, open}) })
 	}
+	run("leases in several slots", leasesInSlots)
+	run("hand-over", handOverInCluster)
+	run("a primary that hangs", hangingPrimary)
+	run("failover", failover) // last, because it changes the cluster
 }
 
 // A cluster has three primaries, and a node without slots.
 type cluster struct {
-	nodes []*Server
-	open  func(t *testing.T, addr string) lockkeeper.Conn
+	nodes  []*Server
+	bridge *Bridge
+	open   func(t *testing.T, to Target) lockkeeper.Conn
 }
 
-// clusterTTL is long enough for a machine that is busy for a second or more.
-const clusterTTL = 3 * time.Second
+const clusterTTL = time.Minute
+
+// A bridgedConn tells its client to use no other clock than that of the bubble.
+type bridgedConn struct {
+	lockkeeper.Conn
+	lockkeeper.Scanner
+}
+
+func (bridgedConn) InProcess() bool   { return true }
+func (c bridgedConn) OneServer() bool { return c.Conn.(lockkeeper.OneServer).OneServer() }
+
+// await waits in real time, while the bubble's clock stands still.
+func (c *cluster) await(t *testing.T, what string, cond func() bool) {
+	t.Helper()
+	for tries := patience / (50 * time.Millisecond); !cond(); tries-- {
+		if tries == 0 {
+			t.Fatalf("%s: not after %s", what, patience)
+		}
+		c.nodes[1].Do(t, "BLPOP", lockkeeper.DefaultPrefix+c.nameOn(1, -1), "0.05") // the key does not exist
+	}
+}
 
 func (c *cluster) client(t *testing.T, node int) *lockkeeper.Client {
 	t.Helper()
-	locks, err := lockkeeper.New(c.open(t, c.nodes[node].Addr()), lockkeeper.Config{TTL: clusterTTL})
+	conn := c.open(t, Target{Addr: c.nodes[node].Addr(), Bridge: c.bridge})
+	locks, err := lockkeeper.New(bridgedConn{conn, conn.(lockkeeper.Scanner)}, lockkeeper.Config{TTL: clusterTTL})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -141,8 +160,7 @@ func hangingPrimary(t *testing.T, c *cluster) {
 	for i := range 6 {
 		kept = append(kept, acquired(t, locks, c.nameOn(i%2, i)))
 	}
-	c.nodes[2].Pause()
-	defer c.nodes[2].Resume()
+	c.bridge.Swallow(c.nodes[2].Addr())
 	time.Sleep(clusterTTL * 3 / 2)
 	for _, lease := range kept {
 		if err := lease.Err(); err != nil {
@@ -156,9 +174,10 @@ func hangingPrimary(t *testing.T, c *cluster) {
 
 // When a replica with all data takes over, clients find it, and keep their leases.
 func failover(t *testing.T, c *cluster) {
+	SkipFailoverIfShort(t)
 	primary, replica := c.nodes[0], c.nodes[3]
 	replica.Do(t, "CLUSTER", "REPLICATE", primary.Do(t, "CLUSTER", "MYID").(string))
-	Until(t, "the replica follows", func() bool {
+	c.await(t, "the replica follows", func() bool {
 		return strings.Contains(replica.Do(t, "INFO", "replication").(string), "master_link_status:up")
 	})
 	locks := c.client(t, 1)
@@ -166,9 +185,10 @@ func failover(t *testing.T, c *cluster) {
 	for i := range 6 {
 		leases = append(leases, acquired(t, locks, c.nameOn(i%2, i)))
 	}
-	replica.Do(t, "CLUSTER", "FAILOVER")
-	Until(t, "the replica is the primary", func() bool {
-		return replica.Do(t, "ROLE").([]any)[0] == "master" && primary.Do(t, "ROLE").([]any)[0] == "slave"
+	c.await(t, "the replica has all keys", func() bool { return replica.Do(t, "DBSIZE") == primary.Do(t, "DBSIZE") })
+	replica.Do(t, "CLUSTER", "FAILOVER", "TAKEOVER") // needs no election, which could time out
+	c.await(t, "the replica is the primary", func() bool {
+		return !slices.ContainsFunc(c.nodes, func(node *Server) bool { return node.ownerOf(0) != int64(replica.port) })
 	})
 	time.Sleep(clusterTTL * 3 / 2)
 	for _, lease := range leases {
