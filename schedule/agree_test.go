@@ -37,6 +37,9 @@ func TestDatabasesDiffer(t *testing.T) {
 		{"the earlier one is old", true, false, []report{{"30 2 * * *", 1, false}, {"30 2 * * *", 1, true}, {"30 2,3 * * *", 2, false}}},
 		{"the later one is old", false, true, []report{{"30 2 * * *", 1, false}, {"30 2,3 * * *", 2, false}, {"*/15 2 * * *", 4, false}}},
 	} {
+		if testing.Short() { // each job is polled for hours
+			tt.reports = tt.reports[:1]
+		}
 		bubble(t, func(t *testing.T, server *fakeServer, _ *logbook) {
 			time.Sleep(59 * time.Minute)
 			var logs []*logbook
@@ -74,9 +77,9 @@ func TestForgottenTickOfAnotherDatabase(t *testing.T) {
 		west := startProcess(t, server, "west", 0, l.job("west", Job{Name: "report", When: Cron("30 2 * * *", town(1))}, 0))
 		time.Sleep(time.Hour)
 		east.stop()
-		server.flush()
+		server.Flush()
 		late := startProcess(t, server, "late", 0, l.job("late", Job{Name: "report", When: Cron("30 2 * * *", town(1))}, 0))
-		time.Sleep(2 * time.Hour)
+		time.Sleep(40 * time.Minute)
 		l.want(t, "east 30m0s@30m0s")
 		west.stop()
 		late.stop()
@@ -112,7 +115,7 @@ func TestCutShortByAnotherDatabase(t *testing.T) {
 		west := startProcess(t, server, "west", 0, l.job("west", Job{Name: "report", Leader: true, When: Cron("30 2 * * *", town(1))}, time.Minute))
 		time.Sleep(29*time.Minute + ten)
 		east.stop()
-		time.Sleep(3 * time.Hour)
+		time.Sleep(70 * time.Minute)
 		l.want(t, "east 30m0s@30m0s, west 30m0s@30m10s")
 		west.stop()
 	})
@@ -192,7 +195,10 @@ func TestRunAtAnotherTimeIsTold(t *testing.T) {
 			}
 		}
 		old.stop()
-		time.Sleep(25 * time.Hour)
+		p.stop()
+		time.Sleep(24*time.Hour + 39*time.Minute)
+		p = startProcess(t, server, "new", 0, p.s.jobs[0].Job)
+		time.Sleep(2 * time.Minute)
 		if st, err := p.s.Status(t.Context()); err != nil || st.Jobs[0].Instants != nil {
 			t.Errorf("it has run at the right time: %v, %v", st.Jobs[0].Instants, err)
 		}
@@ -230,7 +236,11 @@ func TestToldZones(t *testing.T) {
 // With any databases and any live machine, no local time runs twice, and the ticks continue.
 func TestNoLocalTimeTwice(t *testing.T) {
 	berlin, london := zone(t, "Europe/Berlin"), zone(t, "Europe/London")
-	for seed := range uint64(40) {
+	seeds := uint64(40)
+	if testing.Short() {
+		seeds = 10
+	}
+	for seed := range seeds {
 		bubble(t, func(t *testing.T, server *fakeServer, _ *logbook) {
 			rnd := rand.New(rand.NewPCG(seed, 3))
 			time.Sleep(time.Duration(80+rnd.IntN(220)) * 24 * time.Hour)

@@ -26,7 +26,6 @@ func start(ctx context.Context, locks *lockkeeper.Client, berlin *time.Location)
 }
 
 func Example() {
-	// This server knows no scripts but those of locks: Run waits for one that does.
 	locks, err := lockkeeper.New(lockkeepertest.NewMemory(), lockkeeper.Config{})
 	if err != nil {
 		fmt.Println(err)

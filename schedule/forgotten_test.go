@@ -36,7 +36,7 @@ func TestRedisForgets(t *testing.T) {
 			}
 
 			// Redis loses a finished tick, and a new process joins first.
-			server.flush()
+			server.Flush()
 			all = append(all, start("d", 0))
 			if got := ran(117 * time.Second); got != "" {
 				t.Errorf("leader %t: what was done is forgotten: %s", leader, got)
@@ -51,7 +51,7 @@ func TestRedisForgets(t *testing.T) {
 			if got := ran(began); strings.Count(got, "x 2m0s@") != 1 || strings.Contains(got, ",") {
 				t.Errorf("leader %t: the second: %s", leader, got)
 			}
-			server.flush()
+			server.Flush()
 			got, want := ran(175*time.Second), 0
 			if leader {
 				want = 1
@@ -61,7 +61,7 @@ func TestRedisForgets(t *testing.T) {
 			}
 
 			// A tick comes while Redis is down.
-			server.flush()
+			server.Flush()
 			down.Store(int64(210 * time.Second))
 			if got := ran(235 * time.Second); strings.Count(got, " 3m0s@3m") != 1 || strings.Contains(got, ",") {
 				t.Errorf("leader %t: a tick came meanwhile: %s", leader, got)

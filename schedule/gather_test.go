@@ -7,23 +7,39 @@ import (
 	"slices"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/internal/redistest"
 )
 
-// manyJobs returns a scheduler on a slow network.
+// A slowConn delays requests, so that others have to wait for them.
+type slowConn struct{ *redistest.Conn }
+
+func (c slowConn) EvalSha(ctx context.Context, sha string, keys, args []string) (any, error) {
+	time.Sleep(10 * time.Millisecond)
+	return c.Conn.EvalSha(ctx, sha, keys, args)
+}
+
+// onServer runs a test in a bubble whose clock begins at the real time, like that of the server.
+func onServer(t *testing.T, server *redistest.Server, test func(*testing.T, *redistest.Server)) {
+	now := time.Now()
+	synctest.Test(t, func(t *testing.T) {
+		time.Sleep(time.Until(now))
+		test(t, server)
+	})
+}
+
+// manyJobs returns a scheduler on a slow network, for a bubble.
 func manyJobs(t *testing.T, server *redistest.Server, n int, run func(context.Context, Tick) error) (*Scheduler, *redistest.Conn) {
 	t.Helper()
-	proxy := redistest.NewProxy(t, server.Addr())
-	proxy.Delay(5 * time.Millisecond)
-	conn := redistest.NewConn(proxy.Addr())
-	locks, err := lockkeeper.New(conn, lockkeeper.Config{})
+	conn := new(redistest.Bridge).Conn(t, server.Addr())
+	locks, err := lockkeeper.New(slowConn{conn}, lockkeeper.Config{TTL: time.Hour})
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _ = locks.Close(context.Background()); conn.Close() })
+	t.Cleanup(func() { _ = locks.Close(context.Background()) })
 	jobs := make([]Job, n)
 	for i := range jobs {
 		jobs[i] = Job{Name: fmt.Sprint("job", i), When: Every(24 * time.Hour), Run: run}
@@ -40,104 +56,111 @@ func (s *Scheduler) joinAll(ctx context.Context) error {
 }
 
 func TestManyJobsNeedFewRequests(t *testing.T) {
-	const n = 2000
-	s, conn := manyJobs(t, redistest.Start(t), n, func(context.Context, Tick) error { return nil })
-	ctx := t.Context()
-	s.isListening.Store(true)
-	for _, c := range []struct {
-		what string
-		do   func() error
-		most int64 // the first few requests go alone, and the first batches are small
-	}{
-		{"a process that begins", func() error { return s.joinAll(ctx) }, n/maxTogether + 20},
-		{"the status", func() error {
-			st, err := s.Status(ctx)
-			if err == nil && (len(st.Jobs) != n || st.Jobs[n-1].Name != s.jobs[n-1].Name || st.Jobs[n-1].Next.IsZero()) {
-				err = fmt.Errorf("%d jobs, the last is %+v", len(st.Jobs), st.Jobs[n-1])
+	onServer(t, redistest.Start(t), func(t *testing.T, server *redistest.Server) {
+		const n = 2000
+		s, conn := manyJobs(t, server, n, func(context.Context, Tick) error { return nil })
+		ctx := t.Context()
+		s.isListening.Store(true)
+		for _, c := range []struct {
+			what string
+			do   func() error
+			most int64 // the first few requests go alone, and the first batches are small
+		}{
+			{"a process that begins", func() error { return s.joinAll(ctx) }, n/maxTogether + 20},
+			{"the status", func() error {
+				st, err := s.Status(ctx)
+				if err == nil && (len(st.Jobs) != n || st.Jobs[n-1].Name != s.jobs[n-1].Name || st.Jobs[n-1].Next.IsZero()) {
+					err = fmt.Errorf("%d jobs, the last is %+v", len(st.Jobs), st.Jobs[n-1])
+				}
+				return err
+			}, n/maxTogether + 20},
+			{"a look at some", func() error { return s.refresh(ctx, nil, false) }, maxRefreshed/maxTogether + 15},
+			{"a look at all", func() error { return s.refresh(ctx, nil, true) }, n/maxTogether + 20},
+		} {
+			before := conn.Requests()
+			if err := c.do(); err != nil {
+				t.Errorf("%s: %v", c.what, err)
 			}
-			return err
-		}, n/maxTogether + 20},
-		{"a look at some", func() error { return s.refresh(ctx, nil, false) }, maxRefreshed/maxTogether + 15},
-		{"a look at all", func() error { return s.refresh(ctx, nil, true) }, n/maxTogether + 20},
-	} {
-		before := conn.Requests()
-		if err := c.do(); err != nil {
-			t.Errorf("%s: %v", c.what, err)
+			if got := conn.Requests() - before; got > c.most {
+				t.Errorf("%s takes %d requests for %d jobs, not %d at most", c.what, got, n, c.most)
+			}
 		}
-		if got := conn.Requests() - before; got > c.most {
-			t.Errorf("%s takes %d requests for %d jobs, not %d at most", c.what, got, n, c.most)
-		}
-	}
+	})
 }
 
 // All jobs have a tick that is due when their process starts.
 func TestManyJobsRunAtOnce(t *testing.T) {
-	const n = 150
-	var ran atomic.Int64
-	server := redistest.Start(t)
-	s, conn := manyJobs(t, server, n, func(context.Context, Tick) error { ran.Add(1); return nil })
-	if err := s.joinAll(t.Context()); err != nil {
-		t.Fatal(err)
-	}
-	for _, r := range s.jobs {
-		server.Do(t, "HSET", r.keys.state, "last", "1")
-		server.Do(t, "HDEL", r.keys.state, "new")
-	}
-	lease, err := s.jobs[0].lock.Try(t.Context()) // locks travel together once the client knows the server's time
-	if err != nil || lease.Release(t.Context()) != nil {
-		t.Fatal(err)
-	}
-	before := conn.Requests()
-	ctx, cancel := context.WithCancel(t.Context())
-	done := make(chan error, 1)
-	go func() { done <- s.Run(ctx) }()
-	redistest.Until(t, "all jobs have run, and wait", func() bool {
-		return ran.Load() == n && !slices.ContainsFunc(s.jobs, func(r *runner) bool { return r.awaited.Load() == nil })
+	onServer(t, redistest.Start(t), func(t *testing.T, server *redistest.Server) {
+		const n = 150
+		var ran atomic.Int64
+		s, conn := manyJobs(t, server, n, func(context.Context, Tick) error { ran.Add(1); return nil })
+		if err := s.joinAll(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		for _, r := range s.jobs {
+			server.Do(t, "HSET", r.keys.state, "last", "1")
+			server.Do(t, "HDEL", r.keys.state, "new")
+		}
+		lease, err := s.jobs[0].lock.Try(t.Context()) // locks travel together once the client knows the server's time
+		if err != nil || lease.Release(t.Context()) != nil {
+			t.Fatal(err)
+		}
+		before := conn.Requests()
+		ctx, cancel := context.WithCancel(t.Context())
+		done := make(chan error, 1)
+		go func() { done <- s.Run(ctx) }()
+		redistest.Until(t, "all jobs have run, and wait", func() bool {
+			return ran.Load() == n && !slices.ContainsFunc(s.jobs, func(r *runner) bool { return r.awaited.Load() == nil })
+		})
+		got := conn.Requests() - before
+		cancel()
+		if err := <-done; !errors.Is(err, context.Canceled) {
+			t.Error(err)
+		}
+		if got > 2*n {
+			t.Errorf("%d runs took %d requests, and each run has seven steps", n, got)
+		}
 	})
-	got := conn.Requests() - before
-	cancel()
-	if err := <-done; !errors.Is(err, context.Canceled) {
-		t.Error(err)
-	}
-	if got > 4*n { // on a busy machine, many requests for locks go alone
-		t.Errorf("%d runs took %d requests, and each run has seven steps", n, got)
-	}
 }
 
 // The jobs are in different hash slots. A client that takes a cluster for one server learns that from the
 // first error.
 func TestManyJobsOnACluster(t *testing.T) {
-	const n = 100
-	s, conn := manyJobs(t, redistest.StartCluster(t, 1, 0)[0], n, func(context.Context, Tick) error { return nil })
-	if err := s.joinAll(t.Context()); err != nil || !s.asksAlone.Load() {
-		t.Fatalf("%v; each job has its own request: %t", err, s.asksAlone.Load())
-	}
-	before := conn.Requests()
-	st, err := s.Status(t.Context())
-	if err != nil || len(st.Jobs) != n || st.Jobs[n-1].Next.IsZero() {
-		t.Errorf("%+v, %v", st, err)
-	}
-	if got := conn.Requests() - before; got < n {
-		t.Errorf("%d requests", got)
-	}
+	t.Parallel()
+	onServer(t, redistest.StartCluster(t, 1, 0)[0], func(t *testing.T, server *redistest.Server) {
+		const n = 100
+		s, conn := manyJobs(t, server, n, func(context.Context, Tick) error { return nil })
+		if err := s.joinAll(t.Context()); err != nil || !s.asksAlone.Load() {
+			t.Fatalf("%v; each job has its own request: %t", err, s.asksAlone.Load())
+		}
+		before := conn.Requests()
+		st, err := s.Status(t.Context())
+		if err != nil || len(st.Jobs) != n || st.Jobs[n-1].Next.IsZero() {
+			t.Errorf("%+v, %v", st, err)
+		}
+		if got := conn.Requests() - before; got < n {
+			t.Errorf("%d requests", got)
+		}
+	})
 }
 
 // A job whose keys have another type fails alone.
 func TestBrokenJobAmongMany(t *testing.T) {
-	server := redistest.Start(t)
-	s, _ := manyJobs(t, server, 50, func(context.Context, Tick) error { return nil })
-	broken := s.jobs[20]
-	server.Do(t, "SET", broken.keys.state, "x")
-	var failed atomic.Int64
-	_ = s.forEach(s.jobs, func(_ int, r *runner) error {
-		if _, err := s.join(t.Context(), r); (err != nil) != (r == broken) {
-			t.Errorf("%s: %v", r.Name, err)
-		} else if err != nil {
-			failed.Add(1)
+	onServer(t, redistest.Start(t), func(t *testing.T, server *redistest.Server) {
+		s, _ := manyJobs(t, server, 50, func(context.Context, Tick) error { return nil })
+		broken := s.jobs[20]
+		server.Do(t, "SET", broken.keys.state, "x")
+		var failed atomic.Int64
+		_ = s.forEach(s.jobs, func(_ int, r *runner) error {
+			if _, err := s.join(t.Context(), r); (err != nil) != (r == broken) {
+				t.Errorf("%s: %v", r.Name, err)
+			} else if err != nil {
+				failed.Add(1)
+			}
+			return nil
+		})
+		if failed.Load() != 1 {
+			t.Error("the broken job is fine")
 		}
-		return nil
 	})
-	if failed.Load() != 1 {
-		t.Error("the broken job is fine")
-	}
 }

@@ -419,9 +419,7 @@ func TestMembersComeBack(t *testing.T) {
 		}
 		a.start()
 		time.Sleep(time.Second)
-		server.mu.Lock()
-		server.redis.hdel(membersKey(a.locks.Prefix(), testSchedule), a.s.id)
-		server.mu.Unlock()
+		server.do(t, "HDEL", membersKey(a.locks.Prefix(), testSchedule), a.s.id)
 		(<-cuts)()
 		time.Sleep(time.Second)
 		if st, err := a.s.Status(t.Context()); err != nil || len(st.Members) != 1 {
@@ -564,7 +562,7 @@ func TestClaim(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		server.locks.Del(r.keys.lock)
+		server.Del(r.keys.lock)
 		if ok, err := r.claim(t.Context(), lease, &work{kind: tick, number: 40}); ok || !errors.Is(err, lockkeeper.ErrLost) {
 			t.Errorf("without the lock: %t, %v", ok, err)
 		}
@@ -748,7 +746,7 @@ func TestTwoInOneProcess(t *testing.T) {
 // New returns all mistakes at once, before it sends anything.
 func TestNewChecks(t *testing.T) {
 	server := newFakeServer()
-	locks, err := lockkeeper.New(&fakeConn{server: server}, lockkeeper.Config{})
+	locks, err := lockkeeper.New(server, lockkeeper.Config{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -799,7 +797,7 @@ func TestNewChecks(t *testing.T) {
 	if _, err := s.History(t.Context(), "report", 0); err == nil {
 		t.Error("a history of no runs is accepted")
 	}
-	if n := server.locks.Requests(); n != 0 {
+	if n := server.Requests(); n != 0 {
 		t.Errorf("%d requests", n)
 	}
 }
@@ -860,10 +858,10 @@ func TestLongHistory(t *testing.T) {
 		defer func() { _ = p.locks.Close(t.Context()) }()
 		const kept = 2*mostRead + 100
 		key := p.s.jobs[0].keys.runs
-		server.redis.ttl[key] = time.Now().Add(time.Hour)
 		for i := range kept {
-			server.redis.lists[key] = append(server.redis.lists[key], fmt.Sprintf("%d tick 1000 5 6 ok a", kept-i))
+			server.do(t, "LPUSH", key, fmt.Sprintf("%d tick 1000 5 6 ok a", i+1))
 		}
+		server.do(t, "PEXPIRE", key, "60000")
 		for _, n := range []int{1, mostRead, mostRead + 1, kept, 10 * kept} {
 			runs, err := p.s.History(t.Context(), "report", n)
 			if err != nil || len(runs) != min(n, kept) {

@@ -1,339 +1,190 @@
 package schedule
 
 import (
-	"context"
 	"fmt"
-	"math/rand/v2"
-	"reflect"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/lockkeeper/lockkeeper/internal/redistest"
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
-// A duel runs the same random calls on a real server and on the models. After each call, the replies and
-// the stored data must be the same.
-type duel struct {
-	rnd     *rand.Rand
-	conn    *redistest.Conn
-	dialect script.Dialect
-	scripts map[string]*script.Script
-	fake    *fakeRedis
-	marks   bool   // the jobs have a time zone
-	forgets bool   // the job is forgotten now and then, in place of a pause
-	owner   string // the owner of the lock; "" if it is free
-	keys    keys
-	lines   []string
+// usualArgs has the arguments of each script, which a scriptCase changes by their numbers in ARGV.
+var usualArgs = map[string][]string{
+	"join":    {"hourly", "0", "100000", "0", "100000", ""},
+	"claim":   {"a.1", "7", "tick", "20", "guarded", "0", "10000", "me", "2", "100000", "3", "", ""},
+	"finish":  {"7", "tick", "20", "ok", "", "1", "2", "100000", "", ""},
+	"control": {"resume", "{}", "channel", "job", "100000"},
+	"look":    {"1", "0"},
+	"member":  {"x", "{}", "100000"},
 }
 
-// duels is the number of duels; every other one has a job with a time zone.
-const duels = 150
+type argv = map[int]string
 
-const duelMembers = "lockkeeper:schedule:{duel}:members"
-
-func newDuel(t testing.TB, conn *redistest.Conn, scripts map[string]*script.Script, seed uint64) *duel {
-	t.Helper()
-	if _, err := conn.Do(t.Context(), "FLUSHALL"); err != nil {
-		t.Fatal(err)
-	}
-	d := &duel{rnd: rand.New(rand.NewPCG(seed, 6)), marks: seed%2 == 1, forgets: seed%8 == 7, conn: conn, scripts: scripts, fake: newFakeRedis(), keys: keysOf("lockkeeper:", "duel", "job")}
-	d.fake.lock = func(string) (string, bool) { return d.lockValue(), d.owner != "" }
-	return d
+// A scriptCase is one call of a script. before and after have the fields of its hash in alphabetical order,
+// and then the entries of the history, each behind a ">". MS and US are the present, and MS+2h is two hours
+// later. The owner a.1 has the lock, unless before has a field "lock" with another value.
+type scriptCase struct {
+	what   string
+	before string
+	args   argv
+	reply  string // its beginning
+	after  string
 }
 
-func (d *duel) lockValue() string {
-	if d.owner == "plain" {
-		return d.owner
-	}
-	return "lk1:" + d.owner + ":7:8:somebody"
+const (
+	unchanged   = "unchanged"
+	tickRuns    = "run=7 tick 20 US me,started=MS"
+	triggerRuns = "run=7 trigger 20 US me,started=MS"
+	tickEnded   = ">7 tick 20 5 US ok me"
+)
+
+var scriptCases = map[string][]scriptCase{
+	"join": {
+		{"a new job", "", nil, "[US [", "last=MS,new=MS,since=MS,when=hourly"},
+		{"another When", "last=10,when=daily", nil, "[US [last 10 when daily]]", unchanged},
+		{"a new When", "last=10,when=daily", argv{2: "1"}, "", "last=MS,since=MS,when=hourly"},
+		{"a new When keeps a later tick", "last=MS+2h,when=daily", argv{2: "1"}, "", "last=MS+2h,since=MS,when=hourly"},
+		{"a mark for the last tick", "last=10,when=hourly", argv{6: "11 10 3"}, "", "last=11,local=11 10 3,when=hourly"},
+		{"a mark for an earlier tick", "last=20,when=hourly", argv{6: "11 10 3"}, "", unchanged},
+		{"another When takes the mark back", "last=MS+2h,local=MS+2h MS+1h 3", nil, "", "last=MS+1h"},
+		{"but no further than to now", "last=MS+2h,local=MS+2h 10 3", nil, "", "last=MS"},
+		{"and not that of an earlier tick", "last=MS+2h,local=11 10 3", nil, "", "last=MS+2h"},
+		{"a lost job", "", argv{4: "10"}, "", "back=MS,last=10,when=hourly"},
+		{"a lost job that seemed new", "last=MS,new=MS", argv{4: "10"}, "", "back=MS,last=10"},
+		{"and has run since", "last=MS+1h,new=MS", argv{4: "10"}, "", "back=MS,last=MS+1h"},
+		{"a later tick of a new job", "last=MS,new=MS", argv{4: "MS+1h"}, "", "last=MS+1h,new=MS"},
+		{"a later tick of a lost job", "back=MS,last=10", argv{4: "20"}, "", "back=MS,last=20"},
+		{"an earlier one", "back=MS,last=20", argv{4: "10"}, "", unchanged},
+		{"a report long after the loss", "back=5,last=10", argv{4: "20"}, "", unchanged},
+	},
+	"claim": {
+		{"a guarded tick", "last=10", nil, "[run US]", "last=20," + tickRuns},
+		{"a leader's tick", "last=10", argv{5: "leader"}, "[run US]", "last=10," + tickRuns},
+		{"a tick with a mark", "", argv{12: "21 20 3"}, "[run US]", "last=21,local=21 20 3," + tickRuns},
+		{"a later turn of the owner", "", argv{1: "a.1.3"}, "[run US]", "last=20," + tickRuns},
+		{"another owner", "", argv{1: "a.10"}, "[lost]", unchanged},
+		{"a foreign holder", "lock=plain", nil, "[lost]", ""},
+		{"the same request again", "last=20,run=7 tick 20 5 me", nil, "[run 5]", unchanged},
+		{"a tick that is done", "last=20", nil, "[done]", unchanged},
+		{"a pause", "pause={}", nil, "[paused]", unchanged},
+		{"a trigger in a pause", "pause={},trigger=20 {}", argv{3: "trigger"}, "[run US]", "pause={}," + triggerRuns},
+		{"a replaced trigger", "trigger=200 {}", argv{3: "trigger"}, "[done]", unchanged},
+		{"a tick ahead of the server", "", argv{4: "MS+2h"}, "[early 2h]", unchanged},
+		{"a job that rests", "started=MS", argv{6: "7200000"}, "[early 2h]", unchanged},
+		{"a clock that went back", "started=MS+1h", argv{6: "7200000"}, "[run US]", "last=20," + tickRuns},
+		{"an unfinished run", "run=6 tick 20 5 it,>b,>a", argv{5: "leader"}, "[run US]", "lost=1," + tickRuns + ",>6 tick 20 5 US lost it,>b"},
+		{"the third in a row", "lost=2,run=6 tick 20 5 it", argv{5: "leader"}, "[done]", "last=20,>6 tick 20 5 US lost it"},
+		{"the retry of a tick", "ended=6 tick 20 ,last=30,retry=6 9,started=MS", argv{6: "7200000", 13: "6"}, "[run US]", "ended=6 tick 20 ,last=30," + tickRuns},
+		{"the retry of a trigger", "ended=6 trigger 20 ,trigger=30 {}", argv{3: "trigger", 13: "6"}, "[run US]", "ended=6 trigger 20 ," + triggerRuns + ",trigger=30 {}"},
+	},
+	"finish": {
+		{"a tick", "lost=1,retry=6 9,run=7 tick 20 5 me,>b,>a", nil, "1", "ended=7 tick 20 ,last=20," + tickEnded + ",>b"},
+		{"a tick with a mark", "run=7 tick 20 5 me", argv{9: "21 20 3"}, "1", "ended=7 tick 20 ,last=21,local=21 20 3," + tickEnded},
+		{"a tick before the last", "last=30,run=7 tick 20 5 me", nil, "1", "ended=7 tick 20 ,last=30," + tickEnded},
+		{"a trigger", "run=7 trigger 20 5 me", argv{2: "trigger"}, "1", "ended=7 trigger 20 ,>7 trigger 20 5 US ok me"},
+		{"a failure", "run=7 tick 20 5 me", argv{4: "failed", 5: "no disk", 6: "0", 10: "7200000"}, "1", "ended=7 tick 20 ,retry=7 MS+2h,>7 tick 20 5 US failed me\nno disk"},
+		{"the same request again", "ended=7 tick 20 ", nil, "1", unchanged},
+		{"another run has begun", "run=8 tick 20 5 it", nil, "0", unchanged},
+	},
+	"control": {
+		{"pause", "", argv{1: "pause"}, "US", "pause={}"},
+		{"resume", "last=10,pause={}", nil, "US", "last=MS,since=MS"},
+		{"resume keeps a later tick", "last=MS+1h,pause={}", nil, "US", "last=MS+1h,since=MS"},
+		{"resume without a pause", "last=10", nil, "US", unchanged},
+		{"trigger", "trigger=5 {}", argv{1: "trigger"}, "US", "trigger=US {}"},
+		{"forget", "last=10,>a", argv{1: "forget"}, "US", ""},
+	},
+	"look": {
+		{"the last success", "last=2,>8 tick 2 5 6 lost it,>7 tick 1 3 4 ok me", nil, "[US lk1:a.1:7:8: [last 2] [8 tick 2 5 6 lost it] 7 tick 1 3 4 ok me -1]", unchanged},
+		{"a page of runs", ">d,>c,>b,>a", argv{1: "2", 2: "1"}, "[US lk1:a.1:7:8: [] [c b] <nil> -2]", unchanged},
+	},
+	"member": {
+		{"a new process beside a dead one", "z=1 {}", nil, "[US [x US {}] 0]", "x=US {}"},
+		{"a process leaves", "x=1 {}", argv{2: ""}, "[US [] 1]", ""},
+		{"a reader", "z=1 {}", argv{1: ""}, "[US [] 0]", unchanged},
+	},
 }
 
-func (d *duel) pick(list ...string) string { return list[d.rnd.IntN(len(list))] }
-
-// arguments returns random keys and arguments for a script. Most ticks are long ago or far away, so that
-// the time of a call does not matter. The tick of "now" is the server's time, and no rest or lead depends
-// on it.
-func (d *duel) arguments(name string) (keys, args []string) {
-	k := d.keys
-	kind := d.pick("tick", "tick", "trigger")
-	number := d.pick("1000", "2000", "3000", "9000000000000")
-	if asked, _, _ := strings.Cut(d.fake.hashes[k.state]["trigger"], " "); kind == "trigger" && asked != "" && d.rnd.IntN(4) > 0 {
-		number = asked
-	}
-	fence := d.pick("7", "7", "8")
-	mark := ""
-	if d.marks && d.rnd.IntN(3) > 0 {
-		mark = d.pick(number[:len(number)-1]+"1 ", number[:len(number)-1]+"1 ", "9000000000002 ") + number + " 3"
-	}
-	failed := ""
-	if part := strings.Fields(d.fake.hashes[k.state]["ended"]); name == "claim" && len(part) > 2 && d.rnd.IntN(4) == 0 {
-		failed, kind, number, fence = part[0], part[1], part[2], "9"
-	}
-	switch name {
-	case "join":
-		return []string{k.state, k.runs}, []string{d.pick("every 1h", "every 2h"), d.pick("0", "1"), "100000", d.pick("0", "0", "1000", "2500", "9000000000000"), d.pick("0", "1000000"), mark}
-	case "claim":
-		return []string{k.lock, k.state, k.runs}, []string{d.pick("a.1", "a.1", "a.1.3", "a.10", "b.1"), fence, kind, number, d.pick("leader", "guarded"),
-			d.pick("0", "0", "1000000"), d.pick("10000", "9000000000000"), "host/1 and more", "3", "100000", "3", mark, failed}
-	case "finish":
-		if part := strings.Fields(d.fake.hashes[k.state]["run"]); len(part) > 2 && d.rnd.IntN(3) > 0 {
-			fence, kind, number = part[0], part[1], part[2]
-		}
-		return []string{k.state, k.runs}, []string{fence, kind, number, d.pick("ok", "failed"), d.pick("", "it went\nwrong"), d.pick("0", "1"), "3", "100000", mark, d.pick("", "", "60000")}
-	case "control":
-		verb := d.pick("pause", "resume", "resume", "trigger")
-		if d.forgets && verb == "pause" {
-			verb = "forget"
-		}
-		return []string{k.state, k.runs}, []string{verb, `{"by":"ann"}`, "channel", "job", "100000"}
-	case "look":
-		return []string{k.lock, k.state, k.runs}, []string{d.pick("1", "2", "100"), d.pick("0", "0", "1")}
-	}
-	return []string{duelMembers}, []string{d.pick("", "x", "y"), d.pick("", "{}"), "1000000"}
-}
-
-// step makes one call, and returns the difference, or "".
-func (d *duel) step(ctx context.Context) string {
-	if d.rnd.IntN(5) == 0 {
-		d.setLock(ctx)
-	}
-	if d.rnd.IntN(12) == 0 && len(d.fake.hashes[d.keys.state]) > 0 {
-		field, value := d.pick("last", "started"), "1000"
-		_, _ = d.conn.Do(ctx, "HSET", d.keys.state, field, value)
-		d.fake.hset(d.keys.state, field, value)
-		d.lines = append(d.lines, "HSET "+field+" "+value)
-	}
-	if d.rnd.IntN(12) == 0 { // the report of a process that died long ago
-		_, _ = d.conn.Do(ctx, "HSET", duelMembers, "z", "1 {}")
-		d.fake.hset(duelMembers, "z", "1 {}")
-	}
-	name := d.pick("join", "claim", "claim", "claim", "finish", "finish", "control", "look", "member")
-	keys, args := d.arguments(name)
-	reply, err := d.run(ctx, name, keys, args)
-	if err != nil {
-		return err.Error()
-	}
-	hash, runs, members := d.read(ctx)
-	d.fake.now = d.timeOf(name, args, reply, runs)
-	mine := models[name](d.fake, keys, args)
-	d.lines = append(d.lines, fmt.Sprintf("%s %q -> %v", name, args, reply))
-	if a, b := canonical(name, reply), canonical(name, mine); !reflect.DeepEqual(a, b) {
-		return fmt.Sprintf("the reply is %v, the model's %v", a, b)
-	}
-	for _, c := range []struct{ what, real, fake any }{
-		{"state", hash, d.fake.pairs(d.keys.state)}, {"members", members, d.fake.pairs(duelMembers)}, {"runs", runs, d.fake.lists[d.keys.runs]},
-	} {
-		if fmt.Sprint(c.real) != fmt.Sprint(c.fake) {
-			return fmt.Sprintf("%s is %v, the model's %v", c.what, c.real, c.fake)
-		}
-	}
-	for key := range d.fake.ttl { // the keys that the script has written
-		if ttl, _ := d.conn.Do(ctx, "PTTL", key); ttl == int64(-1) {
-			return key + " has no TTL"
-		}
-	}
-	return ""
-}
-
-// run runs a script, sometimes in its form for several jobs.
-func (d *duel) run(ctx context.Context, name string, keys, args []string) (any, error) {
-	many := plurals[name]
-	if d.scripts[many] == nil || d.rnd.IntN(3) > 0 {
-		return d.scripts[name].Run(ctx, d.conn, &d.dialect, keys, args)
-	}
-	reply, err := d.scripts[many].Run(ctx, d.conn, &d.dialect, keys, append([]string{strconv.Itoa(len(keys)), strconv.Itoa(len(args))}, args...))
-	if list, ok := reply.([]any); ok && len(list) == 1 {
-		return list[0], err
-	}
-	return nil, fmt.Errorf("%s: %v, %w", many, reply, err)
-}
-
-func (d *duel) setLock(ctx context.Context) {
-	d.owner = d.pick("a.1", "a.1", "a.1", "", "plain")
-	if d.owner == "" {
-		_, _ = d.conn.Do(ctx, "DEL", d.keys.lock)
-	} else {
-		_, _ = d.conn.Do(ctx, "SET", d.keys.lock, d.lockValue())
-	}
-	d.lines = append(d.lines, "lock "+d.owner)
-}
-
-// timeOf returns the server's time of a call, in us, if the call's result depends on it.
-func (d *duel) timeOf(name string, args []string, reply any, runs []string) int64 {
-	list, _ := reply.([]any)
-	switch name {
-	case "join", "look", "member":
-		return number(list[0])
-	case "control":
-		return number(reply)
-	case "claim":
-		if list[0] == "run" {
-			return number(list[1])
-		}
-		if list[0] == "early" {
-			at := number(d.fake.hashes[d.keys.state]["started"]) + number(args[5])
-			if args[2] == "tick" {
-				at = max(at, number(args[3])-number(args[6]))
+// Each script does on a real server what its head says, also in its form for several jobs.
+func TestScripts(t *testing.T) {
+	t.Parallel()
+	server := redistest.Start(t)
+	for name, cases := range scriptCases {
+		for _, form := range strings.Fields(name + " " + plurals[name]) {
+			for _, c := range cases {
+				if c.after == unchanged {
+					c.after = c.before
+				}
+				if reply, after := c.run(t, server, name, form); !strings.HasPrefix(reply, c.reply) || after != c.after {
+					t.Errorf("%s, %s:\ngot  %s and %q\nwant %s and %q", form, c.what, reply, after, c.reply, c.after)
+				}
 			}
-			return (at - number(list[1])) * 1000
-		}
-	}
-	if len(runs) > 0 {
-		return number(strings.Fields(runs[0])[4])
-	}
-	return 0
-}
-
-// read returns all data that the server has of the job.
-func (d *duel) read(ctx context.Context) (hash []any, runs []string, members []any) {
-	v, _ := d.conn.Do(ctx, "HGETALL", d.keys.state)
-	m, _ := d.conn.Do(ctx, "HGETALL", duelMembers)
-	l, _ := d.conn.Do(ctx, "LRANGE", d.keys.runs, "0", "-1")
-	for _, run := range l.([]any) {
-		runs = append(runs, run.(string))
-	}
-	return sortedPairs(v), runs, sortedPairs(m)
-}
-
-func sortedPairs(v any) []any {
-	list, _ := v.([]any)
-	var pairs [][2]any
-	for i := 0; i+1 < len(list); i += 2 {
-		pairs = append(pairs, [2]any{list[i], list[i+1]})
-	}
-	slices.SortFunc(pairs, func(a, b [2]any) int { return strings.Compare(a[0].(string), b[0].(string)) })
-	sorted := []any{}
-	for _, p := range pairs {
-		sorted = append(sorted, p[0], p[1])
-	}
-	return sorted
-}
-
-// canonical sorts the hash in a reply.
-func canonical(name string, reply any) any {
-	list, ok := reply.([]any)
-	if ok && (name == "join" || name == "member") {
-		return append([]any{list[0], sortedPairs(list[1])}, list[2:]...)
-	}
-	if ok && name == "look" {
-		return []any{list[0], list[1], sortedPairs(list[2]), list[3], list[4]} // without the TTL of the state
-	}
-	return reply
-}
-
-func (d *duel) fight(ctx context.Context, n int) string {
-	for range n {
-		if diff := d.step(ctx); diff != "" {
-			return diff + "\n" + strings.Join(d.lines[max(0, len(d.lines)-12):], "\n")
-		}
-	}
-	return ""
-}
-
-func allScripts() map[string]*script.Script {
-	all := make(map[string]*script.Script)
-	for name := range models {
-		all[name] = loadScript(name)
-	}
-	return all
-}
-
-func serverConn(tb testing.TB) *redistest.Conn {
-	conn := redistest.NewConn(redistest.Start(tb).Addr())
-	tb.Cleanup(conn.Close)
-	return conn
-}
-
-func TestModels(t *testing.T) {
-	conn, scripts := serverConn(t), allScripts()
-	files, err := luaFiles.ReadDir("lua")
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, f := range files {
-		if name := strings.TrimSuffix(f.Name(), ".lua"); models[name] == nil && strings.Contains(scriptText(name), "-- flags:") {
-			t.Errorf("%s has no model", f.Name())
-		}
-	}
-	for seed := range uint64(duels) {
-		if diff := newDuel(t, conn, scripts, seed).fight(t.Context(), 60); diff != "" {
-			t.Fatalf("seed %d: %s", seed, diff)
 		}
 	}
 }
 
-// TestModels must notice each of these changes of a script.
-func TestModelsFindPlants(t *testing.T) {
-	conn := serverConn(t)
-	for _, plant := range []struct{ name, old, with string }{
-		{"join", "ARGV[2] == '1' and", ""},
-		{"join", "redis.call('HGET', KEYS[1], 'last') == tick", "true"},
-		{"join", "isOther and redis.call('HGET', KEYS[1], 'local')", "redis.call('HGET', KEYS[1], 'local')"},
-		{"join", "tonumber(found) == last and", ""},
-		{"join", "math.max(tonumber(tick), tonumber(ms))", "tonumber(ms)"},
-		{"claim", "string.match(ARGV[12], '^%d+') or ARGV[4]", "ARGV[4]"},
-		{"finish", "string.match(ARGV[9], '^%d+') or ARGV[3]", "ARGV[3]"},
-		{"join", "or last < tonumber(ms)", "or true"},
-		{"join", "known > 0 and not last", "false"},
-		{"join", "known < new and", ""},
-		{"join", "last == new", "true"},
-		{"join", "known > (last or known)", "known > 0"},
-		{"join", "(new or back) and", "back and"},
-		{"claim", "held ~= ARGV[1] and", "true and"},
-		{"claim", "string.sub(ARGV[1], 1, #held + 1) ~= held .. '.'", "string.sub(ARGV[1], 1, #held) ~= held"},
-		{"claim", "if not held or", "if"},
-		{"claim", "if run and string.sub(run, 1, #id) == id then", "if false then"},
-		{"claim", ">= tonumber(ARGV[4]) then", "> tonumber(ARGV[4]) then"},
-		{"claim", "redis.call('HEXISTS', KEYS[2], 'pause') == 1", "false"},
-		{"claim", "redis.call('HDEL', KEYS[2], 'trigger')", ""},
-		{"claim", "elseif ARGV[5] == 'guarded' and not isRetry then", "elseif not isRetry then"},
-		{"claim", "tonumber(ARGV[4]) - tonumber(ARGV[7]) - ms", "0"},
-		{"claim", "started + tonumber(ARGV[6]) - ms", "0"},
-		{"claim", "redis.call('LPUSH', KEYS[3], head .. ' ' .. us .. ' lost ' .. who)", ""},
-		{"claim", "ARGV[9] - 1", "ARGV[9]"},
-		{"claim", ">= tonumber(ARGV[11])", "> tonumber(ARGV[11])"},
-		{"claim", "redis.call('HDEL', KEYS[2], 'retry')", ""},
-		{"claim", "if isTick and not isRetry then", "if isTick then"},
-		{"claim", "elseif not isRetry then", "else"},
-		{"claim", "early > 0 and not isRetry", "early > 0"},
-		{"claim", "if not isTick and not isRetry then", "if not isTick then"},
-		{"claim", "ARGV[5] == 'guarded' and not isRetry", "ARGV[5] == 'guarded'"},
-		{"finish", "'lost', 'retry'", "'lost'"},
-		{"finish", "+ ARGV[10])", ")"},
-		{"finish", "redis.call('HGET', KEYS[1], 'ended') == id and 1 or 0", "0"},
-		{"finish", "ARGV[6] == '1' and", ""},
-		{"finish", "'run', 'lost'", "'run'"},
-		{"finish", "ARGV[2] == 'tick' and", ""},
-		{"control", "redis.call('HDEL', KEYS[1], 'pause') == 1", "redis.call('HDEL', KEYS[1], 'pause') >= 0"},
-		{"control", "us .. ' ' .. ARGV[2]", "ARGV[2]"},
-		{"control", "'DEL', KEYS[1], KEYS[2]", "'DEL', KEYS[1]"},
-		{"look", "ARGV[1] - 1", "ARGV[1]"},
-		{"look", "ARGV[2], ", "0, "},
-		{"look", "ok ')", "')"},
-		{"join", ", 'since', ms", ""},
-		{"member", "> tonumber(ARGV[3]) * 1000", "< 0"},
-	} {
-		text := scriptText(plant.name)
-		if !strings.Contains(text, plant.old) {
-			t.Errorf("%s.lua does not have %q any more", plant.name, plant.old)
-			continue
-		}
-		scripts := allScripts()
-		for _, many := range plurals { // the scripts for several jobs contain the unchanged text
-			delete(scripts, many)
-		}
-		scripts[plant.name] = script.New(strings.Replace(text, plant.old, plant.with, 1))
-		found := false
-		for seed := uint64(0); seed < 8*duels && !found; seed++ {
-			found = newDuel(t, conn, scripts, seed).fight(t.Context(), 60) != ""
-		}
-		if !found {
-			t.Errorf("%s.lua with %q in the place of %q: nobody notices", plant.name, plant.with, plant.old)
+// run sets a case up, and returns the reply and the data after the call.
+func (c scriptCase) run(t *testing.T, server *redistest.Server, name, form string) (reply, after string) {
+	in := func(d time.Duration) string { return fmt.Sprint(time.Now().Add(d).UnixMilli()) }
+	times := strings.NewReplacer("MS+2h", in(2*time.Hour), "MS+1h", in(time.Hour), "MS", in(0))
+	server.Do(t, "DEL", "state", "runs")
+	server.Do(t, "SET", "lock", "lk1:a.1:7:8:")
+	for item := range strings.SplitSeq(times.Replace(c.before), ",") {
+		switch field, value, isField := strings.Cut(item, "="); {
+		case field == "lock":
+			server.Do(t, "SET", "lock", value)
+		case isField:
+			server.Do(t, "HSET", "state", field, value)
+		case item != "":
+			server.Do(t, "RPUSH", "runs", item[1:])
 		}
 	}
+	keys, args := []string{"state", "runs"}, slices.Clone(usualArgs[name])
+	if name == "claim" || name == "look" {
+		keys = slices.Insert(keys, 0, "lock")
+	}
+	for i, arg := range c.args {
+		args[i-1] = times.Replace(arg)
+	}
+	if form != name {
+		args = slices.Insert(args, 0, strconv.Itoa(len(keys)), strconv.Itoa(len(args)))
+	}
+	got := server.Do(t, slices.Concat([]string{"EVAL", loadScript(form).Source(), strconv.Itoa(len(keys))}, keys, args)...)
+	if form != name {
+		got = got.([]any)[0]
+	}
+	var items []string
+	for pair := range slices.Chunk(script.Texts(server.Do(t, "HGETALL", "state")), 2) {
+		items = append(items, pair[0]+"="+pair[1])
+	}
+	slices.Sort(items)
+	for _, run := range script.Texts(server.Do(t, "LRANGE", "runs", "0", "-1")) {
+		items = append(items, ">"+run)
+	}
+	if (c.before == "" && server.Do(t, "TTL", "state") == int64(-1)) || (!strings.Contains(c.before, ">") && server.Do(t, "TTL", "runs") == int64(-1)) {
+		t.Errorf("%s, %s: a new key has no TTL", form, c.what)
+	}
+	return nameTimes(fmt.Sprint(got)), nameTimes(strings.Join(items, ","))
+}
+
+// nameTimes writes the times and durations in a text as a scriptCase does, rounded to hours.
+func nameTimes(text string) string {
+	return regexp.MustCompile(`\d{7,}`).ReplaceAllStringFunc(text, func(digits string) string {
+		n := number(digits)
+		base, d := "", time.Duration(n)*time.Millisecond
+		switch len(digits) {
+		case 13:
+			base, d = "MS+", time.Until(time.UnixMilli(n))
+		case 16:
+			base, d = "US+", time.Until(time.UnixMicro(n))
+		}
+		return strings.TrimSuffix(fmt.Sprintf("%s%dh", base, d.Round(time.Hour)/time.Hour), "+0h")
+	})
 }
 
 // All keys of a job are in one cluster slot.
