@@ -66,7 +66,7 @@ func ExampleLock_Try() {
 	// release: <nil>
 }
 
-// If the context ends the wait, the error names the holder of the lock.
+// Acquire waits until the lock is free. If the context ends first, the error names the holder.
 func ExampleLock_Acquire() {
 	server := lockkeepertest.NewMemory()
 	locks, err := lockkeeper.New(server, lockkeeper.Config{})
@@ -75,14 +75,19 @@ func ExampleLock_Acquire() {
 		return
 	}
 	defer locks.Close(context.Background())
-	server.Set("lockkeeper:orders", "a plain client", time.Hour)
+	server.Set("lockkeeper:orders", "a plain client", 50*time.Millisecond)
 
-	ctx, cancel := context.WithTimeout(context.Background(), 200*time.Millisecond)
+	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
-	_, err = locks.Mutex("orders").Acquire(ctx)
-	fmt.Println(errors.Is(err, lockkeeper.ErrHeld), errors.Is(err, context.DeadlineExceeded), errors.Is(err, lockkeeper.ErrUnavailable))
+	lease, err := locks.Mutex("orders").Acquire(ctx)
+	if err != nil { // it matches ctx's error, and ErrHeld or ErrUnavailable
+		fmt.Println(err)
+		return
+	}
+	defer lease.Release(ctx)
+	fmt.Println("holding", lease.Name())
 	// Output:
-	// true true false
+	// holding orders
 }
 
 func ExampleElection_Run() {

@@ -30,23 +30,24 @@ var leastRights = []string{
 const connectRights = "+ping"
 
 func TestLeastRightsAreEnough(t *testing.T) {
-	t.Parallel()
-	denied, err := useWith(t, append([]string{connectRights}, leastRights...))
-	if err != nil || len(denied) > 0 {
-		t.Errorf("%v; denied: %v", err, denied)
-	}
+	withRedis(t, func(t *testing.T, s *real) {
+		denied, err := s.useWith(t, append([]string{connectRights}, leastRights...))
+		if err != nil || len(denied) > 0 {
+			t.Errorf("%v; denied: %v", err, denied)
+		}
+	})
 }
 
 func TestEachRightIsNeeded(t *testing.T) {
 	t.Parallel()
+	server := redistest.Start(t)
 	for i, right := range leastRights {
 		if right[0] != '+' && right[0] != '~' && right[0] != '&' {
 			continue
 		}
-		t.Run(right, func(t *testing.T) {
-			t.Parallel()
+		runOnEmptied(t, right, server, func(t *testing.T, s *real) {
 			rest := slices.Delete(slices.Clone(leastRights), i, i+1)
-			denied, _ := useWith(t, append([]string{connectRights}, rest...))
+			denied, _ := s.useWith(t, append([]string{connectRights}, rest...))
 			if right[0] == '+' {
 				if !slices.Contains(denied, "command "+right[1:]) {
 					t.Errorf("everything works without it; denied: %v", denied)
@@ -59,20 +60,17 @@ func TestEachRightIsNeeded(t *testing.T) {
 }
 
 // useWith uses every feature of a client as a user with these rights. It returns the server's denials.
-func useWith(t *testing.T, rights []string) (denied []string, err error) {
+func (r *real) useWith(t *testing.T, rights []string) (denied []string, err error) {
 	t.Helper()
-	s := startReal(t)
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 	defer cancel()
-	conns := []*redistest.Conn{s.user(t, rights...), redistest.NewConn(s.Addr())}
-	conns[1].User, conns[1].Password = "locks", "pw"
-	t.Cleanup(conns[1].Close)
-	s.Do(t, "ACL", "LOG", "RESET")
+	conn := r.user(t, rights...)
+	r.Do(t, "ACL", "LOG", "RESET")
 	var log logBuffer
-	cfg := lockkeeper.Config{TTL: time.Second, Logger: slog.New(slog.NewTextHandler(&log, nil))}
-	a, b := newClient(t, conns[0], cfg), newClient(t, conns[1], cfg)
+	cfg := lockkeeper.Config{TTL: time.Minute, Logger: slog.New(slog.NewTextHandler(&log, nil))}
+	a, b := newClient(t, conn, cfg), newClient(t, conn, cfg)
 	for _, use := range []func(context.Context, *lockkeeper.Client, *lockkeeper.Client) error{
-		useLock, useLine, useTools, useAbandonedWait, s.useDeadWaiter,
+		useLock, useLine, useTools, useAbandonedWait, r.useDeadWaiter,
 	} {
 		err = errors.Join(err, use(ctx, a, b))
 	}
@@ -81,7 +79,7 @@ func useWith(t *testing.T, rights []string) (denied []string, err error) {
 	if text := log.String(); text != "" {
 		err = errors.Join(err, errors.New(text))
 	}
-	for _, entry := range s.Do(t, "ACL", "LOG").([]any) {
+	for _, entry := range r.Do(t, "ACL", "LOG").([]any) {
 		fields := entry.([]any)
 		var reason, object string
 		for i := 0; i+1 < len(fields); i += 2 {
@@ -107,7 +105,7 @@ func useLock(ctx context.Context, a, b *lockkeeper.Client) error {
 	if !errors.Is(err, lockkeeper.ErrHeld) {
 		return fmt.Errorf("try of a held lock: %w", err)
 	}
-	return errors.Join(lease.Extend(ctx, 2*time.Second), lease.RaiseFence(ctx, lease.Fence()), lease.Release(ctx))
+	return errors.Join(lease.Extend(ctx, 2*time.Minute), lease.RaiseFence(ctx, lease.Fence()), lease.Release(ctx))
 }
 
 // useLine makes b wait for a's release.
@@ -123,7 +121,7 @@ func useLine(ctx context.Context, a, b *lockkeeper.Client) error {
 		}
 		return err
 	})
-	time.Sleep(300 * ms) // b is in the line by then, or at its next try; either will do
+	time.Sleep(300 * ms) // b is in the line by then
 	return errors.Join(lease.Release(ctx), <-result)
 }
 
@@ -177,13 +175,12 @@ func (r *real) useDeadWaiter(ctx context.Context, a, _ *lockkeeper.Client) error
 // held, and a held one is not called lost.
 func TestMissingRightIsNoWrongAnswer(t *testing.T) {
 	t.Parallel()
+	server := redistest.Start(t)
 	for _, right := range leastRights {
 		if right[0] != '+' {
 			continue
 		}
-		t.Run(right, func(t *testing.T) {
-			t.Parallel()
-			s := startReal(t)
+		runOnEmptied(t, right, server, func(t *testing.T, s *real) {
 			all := newClient(t, s.conn, lockkeeper.Config{TTL: time.Minute})
 			conn := s.user(t, "+@all")
 			c := newClient(t, conn, lockkeeper.Config{TTL: time.Minute})
@@ -221,13 +218,12 @@ func TestMissingRightIsNoWrongAnswer(t *testing.T) {
 // Whatever right is missing, every key that is left has a TTL.
 func TestMissingRightLeavesNoKeyForEver(t *testing.T) {
 	t.Parallel()
+	server := redistest.Start(t)
 	for _, right := range leastRights {
 		if right[0] != '+' || right == "+pexpire" { // without PEXPIRE no key can get one
 			continue
 		}
-		t.Run(right, func(t *testing.T) {
-			t.Parallel()
-			s := startReal(t)
+		runOnEmptied(t, right, server, func(t *testing.T, s *real) {
 			mustTry(t, newClient(t, s.conn, lockkeeper.Config{TTL: time.Minute}).Mutex("orders"))
 			// The waiter dies: its connection sends no more requests.
 			rights := slices.DeleteFunc(slices.Clone(leastRights), func(r string) bool { return r == right })
@@ -246,19 +242,21 @@ func TestMissingRightLeavesNoKeyForEver(t *testing.T) {
 // Without the right to read the line, a release can't hand the lock on, and its error says so.
 func TestMissingRightIsSaid(t *testing.T) {
 	t.Parallel()
+	server := redistest.Start(t)
 	for _, right := range []string{"zrange", "hget"} {
-		s := startReal(t)
-		conn := s.user(t, "+@all", "-"+right)
-		lease := mustTry(t, newClient(t, conn, lockkeeper.Config{TTL: time.Minute}).Mutex("orders"))
-		result := waits(t.Context(), newClient(t, s.conn, lockkeeper.Config{}).Mutex("orders"))
-		redistest.Until(t, "somebody waits", func() bool { return s.exists(t, lineKey) })
-		err := lease.Release(t.Context())
-		wantErr(t, err, lockkeeper.ErrUnavailable)
-		if err == nil || !strings.Contains(err.Error(), "lacks a right") {
-			t.Errorf("without %s: %v", right, err)
-		}
-		s.Do(t, "DEL", ordersKey)
-		mustRelease(t, soon(t, "the waiter", result).lease)
+		runOnEmptied(t, right, server, func(t *testing.T, s *real) {
+			conn := s.user(t, "+@all", "-"+right)
+			lease := mustTry(t, newClient(t, conn, lockkeeper.Config{TTL: time.Minute}).Mutex("orders"))
+			result := waits(t.Context(), newClient(t, s.conn, lockkeeper.Config{}).Mutex("orders"))
+			redistest.Until(t, "somebody waits", func() bool { return s.exists(t, lineKey) })
+			err := lease.Release(t.Context())
+			wantErr(t, err, lockkeeper.ErrUnavailable)
+			if err == nil || !strings.Contains(err.Error(), "lacks a right") {
+				t.Errorf("without %s: %v", right, err)
+			}
+			s.Do(t, "DEL", ordersKey)
+			mustRelease(t, soon(t, "the waiter", result).lease)
+		})
 	}
 }
 
@@ -266,15 +264,14 @@ func TestMissingRightIsSaid(t *testing.T) {
 // the counter does not go back.
 func TestMissingRightTakesNoFenceBack(t *testing.T) {
 	t.Parallel()
+	server := redistest.Start(t)
 	const place = "100:4000:0:0:"
 	acquire := []string{"lk1:w.1:", "10000", "", "0", place}
 	for _, right := range leastRights {
 		if right[0] != '+' {
 			continue
 		}
-		t.Run(right, func(t *testing.T) {
-			t.Parallel()
-			s := startReal(t)
+		runOnEmptied(t, right, server, func(t *testing.T, s *real) {
 			conn := s.user(t, "+@all")
 			eval := func(script string, args []string) {
 				_, _ = eval(t.Context(), conn, script, ordersKeys, args) // refused or not

@@ -381,43 +381,46 @@ func TestCloseJoinsGoroutines(t *testing.T) {
 
 // Close runs beside all other calls, for the race detector.
 func TestCloseBesideEverything(t *testing.T) {
-	t.Parallel()
-	for round := range 50 {
-		s := newServer()
-		ttl := 10 * time.Second
-		if round%2 == 0 {
-			ttl = 20 * ms // with renewals and losses
-		}
-		c := newClient(t, s.wire(), lockkeeper.Config{TTL: ttl})
-		results := make([]<-chan error, 0, 20)
-		for i := range 20 {
-			lock := c.Mutex(fmt.Sprint(i % 3))
-			results = append(results, goes(func() error {
-				for range 100 {
-					ctx, cancel := context.WithTimeout(t.Context(), 3*ms)
-					err := lock.Do(ctx, func(context.Context, *lockkeeper.Lease) error { return nil })
-					cancel()
-					if err == lockkeeper.ErrClosed {
-						return nil
+	bubble(t, func(t *testing.T) {
+		for round := range 50 {
+			s := newServer()
+			ttl := 10 * time.Second
+			if round%2 == 0 {
+				ttl = 20 * ms // with renewals and losses
+			}
+			w := s.wire()
+			w.breaks(slow(0, ms))
+			c := newClient(t, w, lockkeeper.Config{TTL: ttl})
+			results := make([]<-chan error, 0, 20)
+			for i := range 20 {
+				lock := c.Mutex(fmt.Sprint(i % 3))
+				results = append(results, goes(func() error {
+					for range 100 {
+						ctx, cancel := context.WithTimeout(t.Context(), 8*ms)
+						err := lock.Do(ctx, func(context.Context, *lockkeeper.Lease) error { return nil })
+						cancel()
+						if err == lockkeeper.ErrClosed {
+							return nil
+						}
 					}
+					return nil
+				}))
+			}
+			time.Sleep(time.Duration(round) * ms) // at the same instant as replies and deadlines
+			closes(t, c)
+			for _, result := range results {
+				soon(t, "a caller", result)
+			}
+			if ttl == 20*ms {
+				time.Sleep(ttl) // locks that were lost expire
+			}
+			for _, key := range s.Keys() {
+				if !strings.HasSuffix(key, ":lk-fence") {
+					t.Errorf("key %q is left", key)
 				}
-				return nil
-			}))
-		}
-		time.Sleep(time.Duration(round) * 100 * time.Microsecond)
-		closes(t, c)
-		for _, result := range results {
-			soon(t, "a caller", result)
-		}
-		if ttl == 20*ms {
-			time.Sleep(ttl) // locks that were lost on a slow machine expire
-		}
-		for _, key := range s.Keys() {
-			if !strings.HasSuffix(key, ":lk-fence") {
-				t.Errorf("key %q is left", key)
 			}
 		}
-	}
+	})
 }
 
 // A second Close waits for the work that outlived the first one.

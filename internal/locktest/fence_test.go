@@ -19,7 +19,7 @@ func TestFencesGrow(t *testing.T) {
 	var last lockkeeper.Fence
 	hold := func(what string) {
 		t.Helper()
-		lease := mustAcquire(t, lock) // Try could meet the end of an old connection
+		lease := mustAcquire(t, lock)
 		if lease.Fence() <= last {
 			t.Errorf("%s: fence %s after %s", what, lease.Fence(), last)
 		}
@@ -38,8 +38,9 @@ func TestFencesGrow(t *testing.T) {
 		hold("counter " + broken)
 		hold("after counter " + broken)
 	}
-	s.Restart() // empty
-	hold("server restarted")
+	s.Do(t, "FLUSHALL")
+	s.Do(t, "SCRIPT", "FLUSH")
+	hold("server as after a restart")
 
 	// A counter ahead of the clock, as after a step back of the clock.
 	last = lockkeeper.Fence(time.Now().Add(24 * time.Hour).UnixMicro())
@@ -54,30 +55,30 @@ func TestFencesGrow(t *testing.T) {
 
 // Every key has a TTL, whatever a client has done.
 func TestNoKeyWithoutATTL(t *testing.T) {
-	t.Parallel()
-	s := startReal(t)
-	c := newClient(t, s.conn, lockkeeper.Config{TTL: time.Minute})
-	lease := mustTry(t, c.Mutex("orders"))
-	result := waits(t.Context(), newClient(t, connTo(t, s.Addr()), lockkeeper.Config{}).Mutex("orders"))
-	for !s.exists(t, lineKey) {
-		time.Sleep(ms)
-	}
-	if err := lease.RaiseFence(t.Context(), lease.Fence()); err != nil {
-		t.Fatal(err)
-	}
-	keys := s.Do(t, "KEYS", "*").([]any)
-	for _, key := range keys {
-		if ttl := s.Do(t, "TTL", key.(string)).(int64); ttl < 0 {
-			t.Errorf("key %s has TTL %d", key, ttl)
+	withRedis(t, func(t *testing.T, s *real) {
+		c := newClient(t, s.conn, lockkeeper.Config{TTL: time.Minute})
+		lease := mustTry(t, c.Mutex("orders"))
+		result := waits(t.Context(), newClient(t, s.conn, lockkeeper.Config{}).Mutex("orders"))
+		for !s.exists(t, lineKey) {
+			time.Sleep(ms)
 		}
-	}
-	if len(keys) != 4 {
-		t.Errorf("keys %v, want the lock, its counter, its line and the places there", keys)
-	}
-	mustRelease(t, lease)
-	if got := soon(t, "the waiter", result); got.err != nil {
-		t.Error(got.err)
-	}
+		if err := lease.RaiseFence(t.Context(), lease.Fence()); err != nil {
+			t.Fatal(err)
+		}
+		keys := s.Do(t, "KEYS", "*").([]any)
+		for _, key := range keys {
+			if ttl := s.Do(t, "TTL", key.(string)).(int64); ttl < 0 {
+				t.Errorf("key %s has TTL %d", key, ttl)
+			}
+		}
+		if len(keys) != 4 {
+			t.Errorf("keys %v, want the lock, its counter, its line and the places there", keys)
+		}
+		mustRelease(t, lease)
+		if got := soon(t, "the waiter", result); got.err != nil {
+			t.Error(got.err)
+		}
+	})
 }
 
 // The counter expires some time after the last hold. Fences still grow, even if the server's clock was

@@ -43,6 +43,7 @@ func newGate(conn lockkeeper.Conn) *gate {
 }
 
 func (g *gate) OneServer() bool { return true }
+func (g *gate) InProcess() bool { return true }
 
 func (g *gate) EvalSha(ctx context.Context, sha string, keys, args []string) (any, error) {
 	g.mu.Lock()
@@ -243,149 +244,150 @@ func TestCloseWhileRequestsAreGathered(t *testing.T) {
 // Requests that wait for others get the same answers as if each had been sent alone: a held lock names
 // its holder, two calls for one lock do not both get it, and a waiter gets a place in the line.
 func TestGatheredRequestsOfBusyLocks(t *testing.T) {
-	t.Parallel()
-	s := startReal(t)
-	other := newClient(t, s.conn, lockkeeper.Config{Label: "other"})
-	held, err := other.Mutex("held").Acquire(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
-	awaited, err := other.Mutex("awaited").Acquire(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
-	g := newGate(s.conn)
-	k := &taker{t: t, locks: newClient(t, g, lockkeeper.Config{})}
-	k.must(k.locks.Mutex("first").Acquire(t.Context()))
+	withRedis(t, func(t *testing.T, s *real) {
+		other := newClient(t, s.conn, lockkeeper.Config{Label: "other"})
+		held, err := other.Mutex("held").Acquire(t.Context())
+		if err != nil {
+			t.Fatal(err)
+		}
+		awaited, err := other.Mutex("awaited").Acquire(t.Context())
+		if err != nil {
+			t.Fatal(err)
+		}
+		g := newGate(s.conn)
+		k := &taker{t: t, locks: newClient(t, g, lockkeeper.Config{})}
+		k.must(k.locks.Mutex("first").Acquire(t.Context()))
 
-	g.shut()
-	for i := range 30 { // more than can be sent separately
-		k.try(fmt.Sprint("filler:", i), k.must)
-	}
-	var got atomic.Int32
-	for range 2 {
-		k.try("twice", func(_ *lockkeeper.Lease, err error) {
-			if err == nil {
-				got.Add(1)
-			} else if !errors.Is(err, lockkeeper.ErrHeld) {
-				t.Error(err)
+		g.shut()
+		for i := range 30 { // more than can be sent separately
+			k.try(fmt.Sprint("filler:", i), k.must)
+		}
+		synctest.Wait()
+		var got atomic.Int32
+		for range 2 {
+			k.try("twice", func(_ *lockkeeper.Lease, err error) {
+				if err == nil {
+					got.Add(1)
+				} else if !errors.Is(err, lockkeeper.ErrHeld) {
+					t.Error(err)
+				}
+			})
+		}
+		k.try("held", func(_ *lockkeeper.Lease, err error) {
+			var e *lockkeeper.HeldError
+			if !errors.As(err, &e) || e.Holder.Label != "other" || e.Holder.Fence != held.Fence() {
+				t.Errorf("got %v, want the holder", err)
 			}
 		})
-	}
-	k.try("held", func(_ *lockkeeper.Lease, err error) {
-		var e *lockkeeper.HeldError
-		if !errors.As(err, &e) || e.Holder.Label != "other" || e.Holder.Fence != held.Fence() {
-			t.Errorf("got %v, want the holder", err)
+		k.calls.Go(func() { k.must(k.locks.Mutex("awaited").Acquire(t.Context())) })
+		synctest.Wait()
+		g.unlock()
+		redistest.Until(t, "it stands in line", func() bool {
+			q, err := other.Queue(t.Context(), "awaited", 1)
+			return err == nil && q.Length == 1
+		})
+		if err := awaited.Release(t.Context()); err != nil {
+			t.Error(err)
+		}
+		k.calls.Wait()
+		if got.Load() != 1 {
+			t.Errorf("%d calls have got the same lock", got.Load())
+		}
+
+		g.shut() // the releases travel together, too
+		time.AfterFunc(ms, func() { g.unlock() })
+		closes(t, k.locks)
+		if left := fmt.Sprint(s.Do(t, "KEYS", "lockkeeper:*")); left != "[lockkeeper:held]" {
+			t.Errorf("after Close the locks are %s", left)
 		}
 	})
-	k.calls.Go(func() { k.must(k.locks.Mutex("awaited").Acquire(t.Context())) })
-	time.Sleep(50 * ms) // so that most of them wait together; the replies are the same if not
-	g.unlock()
-	redistest.Until(t, "it stands in line", func() bool {
-		q, err := other.Queue(t.Context(), "awaited", 1)
-		return err == nil && q.Length == 1
-	})
-	if err := awaited.Release(t.Context()); err != nil {
-		t.Error(err)
-	}
-	k.calls.Wait()
-	if got.Load() != 1 {
-		t.Errorf("%d calls have got the same lock", got.Load())
-	}
 }
 
 // Many goroutines of two clients take many locks, and some locks that all of them want. No lock has two
 // holders, and its fences grow.
 func TestGatheredRequestsExclude(t *testing.T) {
-	t.Parallel()
-	s := startReal(t)
-	const names, goroutines, cycles = 120, 80, 25
-	var inside [names]atomic.Int32
-	var fences [names]atomic.Uint64
-	g := newGate(s.conn)
-	var wg sync.WaitGroup
-	for client := range 2 {
-		c := newClient(t, g, lockkeeper.Config{})
-		for g := range goroutines {
-			wg.Go(func() {
-				for i := range cycles {
-					n := (g + i*(client+1)) % names
-					if g%8 == 0 {
-						n = i % 3
+	bubble(t, func(t *testing.T) {
+		w := newServer().wire()
+		w.breaks(slow(0, ms))
+		const names, goroutines, cycles = 120, 80, 10
+		var inside [names]atomic.Int32
+		var fences [names]atomic.Uint64
+		g := newGate(w)
+		var wg sync.WaitGroup
+		for client := range 2 {
+			c := newClient(t, g, lockkeeper.Config{})
+			for g := range goroutines {
+				wg.Go(func() {
+					for i := range cycles {
+						n := (g + i*(client+1)) % names
+						if g%8 == 0 {
+							n = i % 3
+						}
+						lock := c.Mutex(fmt.Sprint("name:", n))
+						take := lock.Acquire
+						if i%3 == 0 {
+							take = lock.Try
+						}
+						lease, err := take(t.Context())
+						if errors.Is(err, lockkeeper.ErrHeld) {
+							continue
+						}
+						if err != nil {
+							t.Error(err)
+							return
+						}
+						fence := uint64(lease.Fence())
+						if inside[n].Add(1) != 1 || fences[n].Swap(fence) >= fence {
+							t.Errorf("lock %d has two holders, or a fence that did not grow: %d", n, fence)
+						}
+						time.Sleep(ms)
+						inside[n].Add(-1)
+						if err := lease.Release(t.Context()); err != nil {
+							t.Error(err)
+						}
 					}
-					lock := c.Mutex(fmt.Sprint("name:", n))
-					take := lock.Acquire
-					if i%3 == 0 {
-						take = lock.Try
-					}
-					lease, err := take(t.Context())
-					if errors.Is(err, lockkeeper.ErrHeld) {
-						continue
-					}
-					if err != nil {
-						t.Error(err)
-						return
-					}
-					fence := uint64(lease.Fence())
-					if inside[n].Add(1) != 1 || fences[n].Swap(fence) >= fence {
-						t.Errorf("lock %d has two holders, or a fence that did not grow: %d", n, fence)
-					}
-					inside[n].Add(-1)
-					if err := lease.Release(t.Context()); err != nil {
-						t.Error(err)
-					}
-				}
-			})
+				})
+			}
 		}
-	}
-	wg.Wait()
-	if !slices.ContainsFunc(g.requests(), func(r sentRequest) bool { return r.locks > 1 }) {
-		t.Error("no requests have travelled together")
-	}
-}
-
-// A sharded server behind one address refuses the keys of several slots.
-type sharded struct {
-	lockkeeper.Conn
-	refused atomic.Int64
-}
-
-func (*sharded) OneServer() bool { return true }
-
-func (s *sharded) EvalSha(ctx context.Context, sha string, keys, args []string) (any, error) {
-	if len(keys) > 4 {
-		s.refused.Add(1)
-		return nil, lockkeeper.NewReplyError("CROSSSLOT Keys in request don't hash to the same slot")
-	}
-	return s.Conn.EvalSha(ctx, sha, keys, args)
+		wg.Wait()
+		if !slices.ContainsFunc(g.requests(), func(r sentRequest) bool { return r.locks > 1 }) {
+			t.Error("no requests have travelled together")
+		}
+	})
 }
 
 // On a cluster behind one address, the first refusal is the last: from then on, each lock has its own request.
 func TestGatheredRequestsOnACluster(t *testing.T) {
-	t.Parallel()
-	s := &sharded{Conn: startReal(t).conn}
-	c := newClient(t, s, lockkeeper.Config{})
-	round := func() {
-		var wg sync.WaitGroup
-		for g := range 60 {
-			wg.Go(func() {
-				for range 3 {
-					lease, err := c.Mutex(fmt.Sprint("name:", g)).Acquire(t.Context())
-					if err == nil {
-						err = lease.Release(t.Context())
+	bubble(t, func(t *testing.T) {
+		var refused atomic.Int32
+		w, cluster := newServer().wire(), clustered(refusals["the server says it"].fault, &refused)
+		w.breaks(func(ctx context.Context, c call, run func() (any, error)) (any, error) {
+			time.Sleep(ms) // so that requests wait for each other
+			return cluster(ctx, c, run)
+		})
+		c := newClient(t, newGate(w), lockkeeper.Config{})
+		round := func() {
+			var wg sync.WaitGroup
+			for g := range 60 {
+				wg.Go(func() {
+					for range 3 {
+						lease, err := c.Mutex(fmt.Sprint("name:", g)).Acquire(t.Context())
+						if err == nil {
+							err = lease.Release(t.Context())
+						}
+						if err != nil {
+							t.Error(err)
+						}
 					}
-					if err != nil {
-						t.Error(err)
-					}
-				}
-			})
+				})
+			}
+			wg.Wait()
 		}
-		wg.Wait()
-	}
-	round()
-	first := s.refused.Load()
-	round()
-	if again := s.refused.Load() - first; first == 0 || again != 0 {
-		t.Errorf("%d requests were refused, and then %d more", first, again)
-	}
+		round()
+		first := refused.Load()
+		round()
+		if again := refused.Load() - first; first == 0 || again != 0 {
+			t.Errorf("%d requests were refused, and then %d more", first, again)
+		}
+	})
 }

@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/lockkeeper/lockkeeper"
@@ -19,6 +20,7 @@ import (
 func (r *real) listed(t *testing.T, n int64) {
 	t.Helper()
 	redistest.Until(t, fmt.Sprint(n, " are in the line, and listen"), func() bool {
+		synctest.Wait()
 		if r.Do(t, "ZCARD", lineKey) != n {
 			return false
 		}
@@ -34,53 +36,52 @@ func (r *real) listed(t *testing.T, n int64) {
 // process is a client with a connection of its own.
 func (r *real) process(t *testing.T, cfg lockkeeper.Config) *lockkeeper.Lock {
 	t.Helper()
-	return newClient(t, connTo(t, r.Addr()), cfg).Mutex("orders")
+	return newClient(t, bridgeTo(t, r.Server), cfg).Mutex("orders")
 }
 
 // A release hands the lock over even if the memory is full.
 func TestHandOffOutOfMemory(t *testing.T) {
-	t.Parallel()
-	s := startReal(t)
-	lease := mustTry(t, s.process(t, lockkeeper.Config{}))
-	first := waits(t.Context(), s.process(t, lockkeeper.Config{}))
-	s.listed(t, 1)
-	second := waits(t.Context(), s.process(t, lockkeeper.Config{}))
-	s.listed(t, 2)
-	s.Do(t, "CONFIG", "SET", "maxmemory-policy", "noeviction")
-	s.Do(t, "CONFIG", "SET", "maxmemory", "1mb")
-	start := time.Now()
-	mustRelease(t, lease)
-	o := soon(t, "the first", first)
-	o.wantWithin(t, start, time.Second)
-	start = time.Now()
-	mustRelease(t, o.lease)
-	last := soon(t, "the second", second)
-	last.wantWithin(t, start, time.Second)
-	if last.lease.Fence() <= o.lease.Fence() || o.lease.Fence() <= lease.Fence() {
-		t.Error("fences do not grow")
-	}
-	mustRelease(t, last.lease)
-	s.Do(t, "CONFIG", "SET", "maxmemory", "0")
-	if s.exists(t, ordersKey) || s.exists(t, lineKey) {
-		t.Error("a key is left")
-	}
+	withRedis(t, func(t *testing.T, s *real) {
+		lease := mustTry(t, s.process(t, lockkeeper.Config{}))
+		first := waits(t.Context(), s.process(t, lockkeeper.Config{}))
+		s.listed(t, 1)
+		second := waits(t.Context(), s.process(t, lockkeeper.Config{}))
+		s.listed(t, 2)
+		s.Do(t, "CONFIG", "SET", "maxmemory-policy", "noeviction")
+		s.Do(t, "CONFIG", "SET", "maxmemory", "1")
+		start := time.Now()
+		mustRelease(t, lease)
+		o := soon(t, "the first", first)
+		o.wantWithin(t, start, redistest.MessageDelay)
+		start = time.Now()
+		mustRelease(t, o.lease)
+		last := soon(t, "the second", second)
+		last.wantWithin(t, start, redistest.MessageDelay)
+		if last.lease.Fence() <= o.lease.Fence() || o.lease.Fence() <= lease.Fence() {
+			t.Error("fences do not grow")
+		}
+		mustRelease(t, last.lease)
+		s.Do(t, "CONFIG", "SET", "maxmemory", "0")
+		if s.exists(t, ordersKey) || s.exists(t, lineKey) {
+			t.Error("a key is left")
+		}
+	})
 }
 
 // A replica refuses every script that could hand over, and changes nothing.
 func TestHandOffReplica(t *testing.T) {
 	t.Parallel()
-	s := startReal(t)
-	lease := mustTry(t, s.process(t, lockkeeper.Config{TTL: time.Minute}))
-	waits(t.Context(), s.process(t, lockkeeper.Config{TTL: time.Minute}))
-	s.listed(t, 1)
-	replica := startReal(t, redistest.Args("--repl-diskless-sync-delay", "0"))
-	replica.Do(t, "REPLICAOF", "127.0.0.1", strconv.Itoa(s.Port()))
+	primary, follower := redistest.StartReplicated(t)
+	replica := &real{follower, connTo(t, follower.Addr())}
+	const mine, value = "lk1:h.1:", "lk1:h.1:5:5:holder"
+	primary.Do(t, "SET", ordersKey, value)
+	if _, err := eval(t.Context(), connTo(t, primary.Addr()), "acquire", ordersKeys, []string{"lk1:w.1:", "10000", "w", "0", "60000:4000:0:0:"}); err != nil {
+		t.Fatal(err)
+	}
 	redistest.Until(t, "the replica has the line", func() bool { return replica.exists(t, lineKey) })
-	value := replica.Do(t, "GET", ordersKey).(string)
-	mine := strings.Join(strings.SplitAfterN(value, ":", 3)[:2], "")
 	for script, args := range map[string][]string{
 		"acquire": {"lk1:x.1:", "10000", "x", "0", "4000:4000:0:1:" + wakeOfAll},
-		"release": {mine, ""}, "renew": {mine, "100000"}, "break": {lease.Fence().String()},
+		"release": {mine, ""}, "renew": {mine, "100000"}, "break": {"5"},
 	} {
 		keys := ordersKeys
 		if script == "renew" {
@@ -100,56 +101,50 @@ func TestHandOffReplica(t *testing.T) {
 // The key of a dead holder expires on a real server. The line gets the lock at once, in order, and Try
 // does not barge.
 func TestHandOffRealExpiry(t *testing.T) {
-	t.Parallel()
-	s := startReal(t)
-	s.Do(t, "SET", ordersKey, "lk1:dead.1:5:5:dead", "PX", "3000")
-	expires := time.Now().Add(3 * time.Second)
-	first := waits(t.Context(), s.process(t, lockkeeper.Config{}))
-	s.listed(t, 1)
-	second := waits(t.Context(), s.process(t, lockkeeper.Config{}))
-	s.listed(t, 2)
-	barger := s.process(t, lockkeeper.Config{})
-	for len(first) == 0 {
-		if lease, err := barger.Try(t.Context()); err == nil {
-			t.Fatalf("Try had the lock with fence %s", lease.Fence())
-		}
-	}
-	o := soon(t, "the first", first)
-	o.wantWithin(t, expires, 200*ms)
-	if o.at.Before(expires.Add(-50 * ms)) {
-		t.Error("the waiter had the lock before the key expired")
-	}
-	start := time.Now()
-	mustRelease(t, o.lease)
-	last := soon(t, "the second", second)
-	last.wantWithin(t, start, 200*ms)
-	mustRelease(t, last.lease)
+	withRedis(t, func(t *testing.T, s *real) {
+		s.Do(t, "SET", ordersKey, "lk1:dead.1:5:5:dead")
+		first := waits(t.Context(), s.process(t, lockkeeper.Config{}))
+		s.listed(t, 1)
+		second := waits(t.Context(), s.process(t, lockkeeper.Config{}))
+		s.listed(t, 2)
+		s.Do(t, "PEXPIRE", ordersKey, "1")
+		s.Do(t, "DEBUG", "SLEEP", "0.003")
+		start := time.Now()
+		wantHeld(t, s.process(t, lockkeeper.Config{}))
+		o := soon(t, "the first", first)
+		o.wantWithin(t, start, redistest.MessageDelay)
+		start = time.Now()
+		mustRelease(t, o.lease)
+		last := soon(t, "the second", second)
+		last.wantWithin(t, start, redistest.MessageDelay)
+		mustRelease(t, last.lease)
+	})
 }
 
 // The server kills subscriptions again and again, and hand-offs go on.
 func TestHandOffKilledSubscriptions(t *testing.T) {
-	t.Parallel()
-	s := startReal(t)
-	lease := mustTry(t, s.process(t, lockkeeper.Config{}))
-	for i := range 5 {
-		next := waits(t.Context(), s.process(t, lockkeeper.Config{}))
-		s.listed(t, 1)
-		if i%2 == 0 {
-			s.Do(t, "CLIENT", "KILL", "TYPE", "pubsub")
+	withRedis(t, func(t *testing.T, s *real) {
+		lease := mustTry(t, s.process(t, lockkeeper.Config{}))
+		for i := range 5 {
+			next := waits(t.Context(), s.process(t, lockkeeper.Config{}))
+			s.listed(t, 1)
+			if i%2 == 0 {
+				s.Do(t, "CLIENT", "KILL", "TYPE", "pubsub")
+			}
+			start := time.Now()
+			mustRelease(t, lease)
+			if i%2 == 1 {
+				s.Do(t, "CLIENT", "KILL", "TYPE", "pubsub")
+			}
+			o := soon(t, "the next", next)
+			o.wantWithin(t, start, poll+200*ms)
+			if o.lease.Fence() <= lease.Fence() {
+				t.Error("the fence does not grow")
+			}
+			lease = o.lease
 		}
-		start := time.Now()
 		mustRelease(t, lease)
-		if i%2 == 1 {
-			s.Do(t, "CLIENT", "KILL", "TYPE", "pubsub")
-		}
-		o := soon(t, "the next", next)
-		o.wantWithin(t, start, poll+200*ms)
-		if o.lease.Fence() <= lease.Fence() {
-			t.Error("the fence does not grow")
-		}
-		lease = o.lease
-	}
-	mustRelease(t, lease)
+	})
 }
 
 // A split connection subscribes through another connection than that of its requests.
@@ -165,43 +160,42 @@ func (s *split) Listen(ctx context.Context, channel string, ready func(), messag
 // A half-open subscription: the server sends, and the client receives nothing. The client's poll finds
 // the hand-off before its TTL ends.
 func TestHandOffHalfOpenSubscription(t *testing.T) {
-	t.Parallel()
-	s := startReal(t)
-	proxy := redistest.NewProxy(t, s.Addr())
-	conn := &split{connTo(t, s.Addr()), connTo(t, proxy.Addr())}
-	lease := mustTry(t, s.process(t, lockkeeper.Config{}))
-	next := waits(t.Context(), newClient(t, conn, lockkeeper.Config{}).Mutex("orders"))
-	s.listed(t, 1)
-	proxy.Swallow()
-	start := time.Now()
-	mustRelease(t, lease)
-	o := soon(t, "the next", next)
-	o.wantWithin(t, start, poll+200*ms)
-	mustRelease(t, o.lease)
-	proxy.Heal()
+	withRedis(t, func(t *testing.T, s *real) {
+		bridge := new(redistest.Bridge)
+		conn := &split{s.conn, bridge.Conn(t, s.Addr())}
+		lease := mustTry(t, s.process(t, lockkeeper.Config{}))
+		next := waits(t.Context(), newClient(t, conn, lockkeeper.Config{}).Mutex("orders"))
+		s.listed(t, 1)
+		bridge.Swallow(s.Addr())
+		start := time.Now()
+		mustRelease(t, lease)
+		o := soon(t, "the next", next)
+		o.wantWithin(t, start, poll+200*ms)
+		mustRelease(t, o.lease)
+	})
 }
 
 // Without the right to publish, no waiter gets a message, and every waiter is served.
 func TestHandOffNoRightToPublish(t *testing.T) {
-	t.Parallel()
-	s := startReal(t)
-	lock := func() *lockkeeper.Lock {
-		return newClient(t, s.user(t, "+@all", "-publish"), lockkeeper.Config{}).Mutex("orders")
-	}
-	lease := mustTry(t, lock())
-	for range 3 {
-		next := waits(t.Context(), lock())
-		s.listed(t, 1)
-		start := time.Now()
-		mustRelease(t, lease)
-		if !s.exists(t, ordersKey) {
-			t.Error("a live waiter was passed over")
+	withRedis(t, func(t *testing.T, s *real) {
+		lock := func() *lockkeeper.Lock {
+			return newClient(t, s.user(t, "+@all", "-publish"), lockkeeper.Config{}).Mutex("orders")
 		}
-		o := soon(t, "the next", next)
-		o.wantWithin(t, start, poll+200*ms)
-		lease = o.lease
-	}
-	mustRelease(t, lease)
+		lease := mustTry(t, lock())
+		for range 3 {
+			next := waits(t.Context(), lock())
+			s.listed(t, 1)
+			start := time.Now()
+			mustRelease(t, lease)
+			if !s.exists(t, ordersKey) {
+				t.Error("a live waiter was passed over")
+			}
+			o := soon(t, "the next", next)
+			o.wantWithin(t, start, poll+200*ms)
+			lease = o.lease
+		}
+		mustRelease(t, lease)
+	})
 }
 
 // cluster starts two connected servers; the first has all slots.

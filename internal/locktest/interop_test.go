@@ -14,38 +14,39 @@ import (
 
 // Plain clients and Lockkeeper exclude each other.
 func TestPlainClientsExcludeAndAreExcluded(t *testing.T) {
-	t.Parallel()
-	s := startReal(t)
-	c := newClient(t, s.conn, lockkeeper.Config{Prefix: lockkeeper.NoPrefix, TTL: time.Second})
-	lock := c.Mutex("orders")
+	withRedis(t, func(t *testing.T, s *real) {
+		c := newClient(t, s.conn, lockkeeper.Config{Prefix: lockkeeper.NoPrefix, TTL: time.Minute})
+		lock := c.Mutex("orders")
 
-	if got := s.Do(t, "SET", "orders", "theirs", "NX", "PX", "600"); got != "OK" {
-		t.Fatalf("SET: %v", got)
-	}
-	held := wantHeld(t, lock)
-	if !held.Holder.Foreign || held.Left <= 0 || held.Left > 600*ms {
-		t.Errorf("held error %+v", held)
-	}
-	lease := mustAcquire(t, lock) // after the foreign value has expired
-	if got := s.Do(t, "SET", "orders", "theirs", "NX", "PX", "60000"); got != nil {
-		t.Errorf("SET NX beside a lease: %v", got)
-	}
-	time.Sleep(1500 * ms) // the lease is renewed meanwhile
-	if got := s.Do(t, "SET", "orders", "theirs", "NX", "PX", "60000"); got != nil {
-		t.Errorf("SET NX beside a renewed lease: %v", got)
-	}
-	mustRelease(t, lease)
-	if got := s.Do(t, "SET", "orders", "theirs", "NX", "PX", "60000"); got != "OK" {
-		t.Errorf("SET NX after the release: %v", got)
-	}
-	result := waits(t.Context(), lock)
-	redistest.Until(t, "the waiter is in the line", func() bool { return s.Do(t, "EXISTS", "{orders}:lk-line") == int64(1) })
-	s.Do(t, "DEL", "orders") // by its holder, without a wake-up
-	got := soon(t, "the waiter", result)
-	if got.err != nil {
-		t.Fatal(got.err)
-	}
-	mustRelease(t, got.lease)
+		if got := s.Do(t, "SET", "orders", "theirs", "NX", "PX", "60000"); got != "OK" {
+			t.Fatalf("SET: %v", got)
+		}
+		held := wantHeld(t, lock)
+		if !held.Holder.Foreign || held.Left <= 0 || held.Left > time.Minute {
+			t.Errorf("held error %+v", held)
+		}
+		s.Do(t, "PEXPIRE", "orders", "1")
+		lease := mustAcquire(t, lock) // after the foreign value has expired
+		if got := s.Do(t, "SET", "orders", "theirs", "NX", "PX", "60000"); got != nil {
+			t.Errorf("SET NX beside a lease: %v", got)
+		}
+		time.Sleep(30 * time.Second) // the lease is renewed meanwhile
+		if got := s.Do(t, "SET", "orders", "theirs", "NX", "PX", "60000"); got != nil {
+			t.Errorf("SET NX beside a renewed lease: %v", got)
+		}
+		mustRelease(t, lease)
+		if got := s.Do(t, "SET", "orders", "theirs", "NX", "PX", "60000"); got != "OK" {
+			t.Errorf("SET NX after the release: %v", got)
+		}
+		result := waits(t.Context(), lock)
+		redistest.Until(t, "the waiter is in the line", func() bool { return s.Do(t, "EXISTS", "{orders}:lk-line") == int64(1) })
+		s.Do(t, "DEL", "orders") // by its holder, without a wake-up
+		got := soon(t, "the waiter", result)
+		if got.err != nil {
+			t.Fatal(got.err)
+		}
+		mustRelease(t, got.lease)
+	})
 }
 
 // foreign has many kinds of keys that Lockkeeper did not write.
@@ -74,10 +75,9 @@ var foreign = map[string][]string{
 // No call deletes, renews or changes a foreign key. The exception is Break with the fence that the key shows.
 func TestForeignValuesAreLeftAlone(t *testing.T) {
 	t.Parallel()
-	s := startReal(t)
+	server := redistest.Start(t)
 	for name, command := range foreign {
-		t.Run(name, func(t *testing.T) {
-			s.Do(t, "FLUSHALL")
+		runOnEmptied(t, name, server, func(t *testing.T, s *real) {
 			c := newClient(t, s.conn, lockkeeper.Config{TTL: time.Second})
 			lock := c.Mutex("orders")
 			lease := mustTry(t, lock) // and lose it to the foreign value
@@ -141,48 +141,48 @@ func useAgainst(t *testing.T, c *lockkeeper.Client, lease *lockkeeper.Lease) fun
 
 // Break with the fence that a foreign value seems to have does not delete it either.
 func TestBreakLeavesForeignValuesAlone(t *testing.T) {
-	t.Parallel()
-	s := startReal(t)
-	c := newClient(t, s.conn, lockkeeper.Config{})
-	for name, command := range foreign {
-		s.Do(t, "DEL", ordersKey)
-		s.Do(t, command...)
-		err := c.Break(t.Context(), "orders", 5)
-		if name == "ours, by shape" {
-			if err != nil || s.exists(t, ordersKey) {
-				t.Errorf("%s: %v", name, err)
+	withRedis(t, func(t *testing.T, s *real) {
+		c := newClient(t, s.conn, lockkeeper.Config{})
+		for name, command := range foreign {
+			s.Do(t, "DEL", ordersKey)
+			s.Do(t, command...)
+			err := c.Break(t.Context(), "orders", 5)
+			if name == "ours, by shape" {
+				if err != nil || s.exists(t, ordersKey) {
+					t.Errorf("%s: %v", name, err)
+				}
+				continue
 			}
-			continue
+			var held *lockkeeper.HeldError
+			if !errors.As(err, &held) || !held.Holder.Foreign || !s.exists(t, ordersKey) {
+				t.Errorf("%s: %v, %+v", name, err, held)
+			}
 		}
-		var held *lockkeeper.HeldError
-		if !errors.As(err, &held) || !held.Holder.Foreign || !s.exists(t, ordersKey) {
-			t.Errorf("%s: %v, %+v", name, err, held)
-		}
-	}
+	})
 }
 
 // List includes locks of plain clients, but no counters or lines.
 func TestListOnARealServer(t *testing.T) {
-	t.Parallel()
-	s := startReal(t)
-	c := newClient(t, s.conn, lockkeeper.Config{})
-	for i := range 250 {
-		mustTry(t, c.Mutex(fmt.Sprint("job:", i)))
-	}
-	s.Do(t, "SET", "lockkeeper:job:plain", "x", "PX", "60000")
-	s.Do(t, "SET", "job:other prefix", "x")
-	mustTry(t, c.Mutex("else"))
-	found := make(map[string]lockkeeper.State)
-	for state, err := range c.List(t.Context(), "job:*") {
-		if err != nil {
-			t.Fatal(err)
+	withRedis(t, func(t *testing.T, s *real) {
+		c := newClient(t, s.conn, lockkeeper.Config{TTL: time.Hour})
+		for i := range 250 {
+			mustTry(t, c.Mutex(fmt.Sprint("job:", i)))
 		}
-		if _, twice := found[state.Name]; twice || !state.Held {
-			t.Errorf("a lock is listed twice, or not held: %+v", state)
+		s.Do(t, "SET", "lockkeeper:job:plain", "x", "PX", "60000")
+		s.Do(t, "SET", "job:other prefix", "x")
+		mustTry(t, c.Mutex("else"))
+		found := make(map[string]lockkeeper.State)
+		for state, err := range c.List(t.Context(), "job:*") {
+			if err != nil {
+				t.Fatal(err)
+			}
+			if _, twice := found[state.Name]; twice || !state.Held {
+				t.Errorf("a lock is listed twice, or not held: %+v", state)
+			}
+			found[state.Name] = state
 		}
-		found[state.Name] = state
-	}
-	if len(found) != 251 || !found["job:plain"].Holder.Foreign || found["job:17"].Holder.Foreign {
-		t.Errorf("%d are listed: %+v", len(found), found["job:plain"])
-	}
+		if len(found) != 251 || !found["job:plain"].Holder.Foreign || found["job:17"].Holder.Foreign {
+			t.Errorf("%d are listed: %+v", len(found), found["job:plain"])
+		}
+	})
 }

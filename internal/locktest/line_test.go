@@ -3,7 +3,6 @@ package locktest_test
 import (
 	"context"
 	"fmt"
-	"strconv"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -225,44 +224,34 @@ func TestQueueNewcomerIsNotAlone(t *testing.T) {
 // A waiter with a subscription elsewhere gets the message, and must not be passed over.
 func TestHandOffSubscriptionAtAnotherNode(t *testing.T) {
 	t.Parallel()
-	a, b := cluster(t)
-	lease := mustTry(t, a.process(t, lockkeeper.Config{}))
-	conn := &split{connTo(t, a.Addr()), connTo(t, b.Addr())}
-	first := waits(t.Context(), newClient(t, conn, lockkeeper.Config{}).Mutex("orders"))
-	a.listed(t, 1)
-	second := waits(t.Context(), a.process(t, lockkeeper.Config{}))
-	a.listed(t, 2)
-	mustRelease(t, lease)
-	time.Sleep(300 * ms)
-	if len(first) > 0 && len(second) > 0 {
-		one, other := <-first, <-second
-		t.Fatalf("two processes hold the lock: %v with fence %s, and %v with fence %s",
-			one.lease.Err(), one.lease.Fence(), other.lease.Err(), other.lease.Fence())
-	}
-	if len(first) == 0 {
-		t.Error("the first was passed over")
+	nodes := redistest.StartCluster(t, 1, 1)
+	if first, second := handOffToSplit(t, nodes[0], nodes[1]); !first || second {
+		t.Errorf("the first has the lock: %t, the second: %t", first, second)
 	}
 }
 
-// A client that subscribes at a replica gets the message, but PUBLISH at the primary does not count it.
-// It must not be passed over.
+// A client that subscribes at a replica would get the message, but PUBLISH at the primary does not count it.
+// It must not get a message if it is passed over.
 func TestHandOffSubscriptionAtAReplica(t *testing.T) {
 	t.Parallel()
-	s := startReal(t)
-	replica := startReal(t, redistest.Args("--repl-diskless-sync-delay", "0"))
-	replica.Do(t, "REPLICAOF", "127.0.0.1", strconv.Itoa(s.Port()))
-	lease := mustTry(t, s.process(t, lockkeeper.Config{}))
-	redistest.Until(t, "the replica follows", func() bool { return replica.exists(t, ordersKey) })
-	conn := &split{connTo(t, s.Addr()), connTo(t, replica.Addr())}
-	first := waits(t.Context(), newClient(t, conn, lockkeeper.Config{}).Mutex("orders"))
-	s.listed(t, 1)
-	second := waits(t.Context(), s.process(t, lockkeeper.Config{}))
-	s.listed(t, 2)
-	mustRelease(t, lease)
-	time.Sleep(300 * ms)
-	if len(first) > 0 && len(second) > 0 {
-		one, other := <-first, <-second
-		t.Fatalf("two processes hold the lock: %v with fence %s, and %v with fence %s",
-			one.lease.Err(), one.lease.Fence(), other.lease.Err(), other.lease.Fence())
+	primary, replica := redistest.StartReplicated(t)
+	if first, second := handOffToSplit(t, primary, replica); first == second {
+		t.Errorf("the first has the lock: %t, the second: %t", first, second)
 	}
+}
+
+// handOffToSplit releases a lock with two waiters, of which the first subscribes at another server.
+// It reports which of them get the lock.
+func handOffToSplit(t *testing.T, server, other *redistest.Server) (first, second bool) {
+	onServer(t, server, func(t *testing.T, s *real) {
+		lease := mustTry(t, s.process(t, lockkeeper.Config{}))
+		one := waits(t.Context(), newClient(t, &split{s.conn, bridgeTo(t, other)}, lockkeeper.Config{}).Mutex("orders"))
+		s.listed(t, 1)
+		two := waits(t.Context(), s.process(t, lockkeeper.Config{}))
+		s.listed(t, 2)
+		mustRelease(t, lease)
+		settled(poll)
+		first, second = len(one) > 0, len(two) > 0
+	})
+	return first, second
 }

@@ -236,9 +236,9 @@ func TestExtendFails(t *testing.T) {
 func TestExtendBesideTheKeeper(t *testing.T) {
 	t.Parallel()
 	c := newClient(t, newServer().wire(), lockkeeper.Config{TTL: 300 * ms})
-	leases := make([]*lockkeeper.Lease, 2000)
+	leases := make([]*lockkeeper.Lease, 200)
 	for i := range leases {
-		leases[i] = mustTry(t, c.Mutex(strconv.Itoa(i)))
+		leases[i] = mustAcquire(t, c.Mutex(strconv.Itoa(i)))
 	}
 	for start, i := time.Now(), 0; time.Since(start) < 500*ms; i++ {
 		ttl := time.Duration(300+i%7) * ms

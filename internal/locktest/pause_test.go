@@ -3,6 +3,7 @@ package locktest_test
 import (
 	"context"
 	"errors"
+	"fmt"
 	"strconv"
 	"strings"
 	"testing"
@@ -13,104 +14,86 @@ import (
 	"github.com/lockkeeper/lockkeeper/lockkeepertest"
 )
 
-const pause = 2 * time.Second
+const pause = time.Hour
 
 // pausing makes a client with a FailoverPause.
-func pausing(t *testing.T, s *redistest.Server) *lockkeeper.Client {
+func (r *real) pausing(t *testing.T) *lockkeeper.Client {
 	t.Helper()
-	return newClient(t, connTo(t, s.Addr()), lockkeeper.Config{FailoverPause: pause, TTL: pause})
+	return newClient(t, r.conn, lockkeeper.Config{FailoverPause: pause})
 }
 
-// wantPaused checks that a free lock is refused because of the pause.
-func wantPaused(t *testing.T, c *lockkeeper.Client, name string) {
+// wantPaused checks that a free lock is refused because of a pause that has just begun.
+func wantPaused(t *testing.T, lock *lockkeeper.Lock) {
 	t.Helper()
-	lease, err := c.Mutex(name).Try(t.Context())
-	var held *lockkeeper.HeldError
-	if lease != nil || !errors.Is(err, lockkeeper.ErrHeld) || !errors.As(err, &held) || !held.Paused || held.Left <= 0 || held.Left > pause {
-		t.Fatalf("%s: %v, %v; want a pause", name, lease, err)
+	if held := wantHeld(t, lock); !held.Paused || held.Left < pause/2 || held.Left > pause {
+		t.Fatalf("got %v, want a pause", held)
 	}
 }
 
-// afterPause takes a free lock, and checks that this takes the pause, plus the time that a busy machine needs.
-func afterPause(t *testing.T, c *lockkeeper.Client, name string) *lockkeeper.Lease {
+// endPause moves the end of the pause to the past, and returns the lease of the waiter.
+func (r *real) endPause(t *testing.T, waiter <-chan outcome) *lockkeeper.Lease {
 	t.Helper()
-	lease, err := c.Mutex(name).Acquire(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
-	return lease
+	settled(poll)
+	none(t, "the waiter", waiter)
+	const key = "{lockkeeper:0}:lk-server"
+	part := strings.Split(r.Do(t, "GET", key).(string), ":")
+	until, _ := strconv.ParseInt(part[2], 10, 64)
+	r.Do(t, "SET", key, fmt.Sprintf("%s:%s:%d", part[0], part[1], until-pause.Microseconds()))
+	settled(poll)
+	return must(t, "the waiter", waiter)
+}
+
+// passPause checks that a server pauses, and grants locks afterwards.
+func passPause(t *testing.T, s *real) {
+	lock := s.pausing(t).Mutex("orders")
+	wantPaused(t, lock)
+	mustRelease(t, s.endPause(t, waits(t.Context(), lock)))
 }
 
 func TestPauseAfterAPromotion(t *testing.T) {
 	t.Parallel()
 	primary := redistest.Start(t, redistest.Args("--repl-diskless-sync-delay", "0"))
-	c := pausing(t, primary)
-	wantPaused(t, c, "first") // earlier locks of this server are unknown
-	lease := afterPause(t, c, "held")
+	onServer(t, primary, passPause) // earlier locks of this server are unknown
 
 	// A server gets a new id with its first replica. That starts no pause.
 	replica := redistest.Start(t, redistest.Args("--replicaof", "127.0.0.1", strconv.Itoa(primary.Port())))
-	redistest.Until(t, "the replica has the lock", func() bool {
-		return strings.Contains(replica.Do(t, "INFO", "replication").(string), "master_link_status:up") &&
-			replica.Do(t, "EXISTS", "lockkeeper:held") == int64(1)
-	})
-	second, err := c.Mutex("second").Try(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := second.Release(t.Context()); err != nil {
-		t.Error(err)
-	}
+	redistest.Until(t, "the replica follows", func() bool { return replica.Try("EXISTS", countKey) == int64(1) })
+	onServer(t, primary, func(t *testing.T, s *real) { mustTry(t, s.pausing(t).Mutex("orders")) })
 
+	primary.Do(t, "SET", "lockkeeper:held", "lk1:h.1:5:5:holder")
+	redistest.Until(t, "the replica has the lock", func() bool { return replica.Try("EXISTS", "lockkeeper:held") == int64(1) })
 	replica.Do(t, "REPLICAOF", "NO", "ONE")
-	after := pausing(t, replica)
-	wantPaused(t, after, "second")
-	var held *lockkeeper.HeldError
-	if _, err := after.Mutex("held").Try(t.Context()); !errors.As(err, &held) || held.Paused || held.Holder.Owner != lease.Owner() {
-		t.Errorf("a lock that is held: %v", err)
-	}
-	afterPause(t, after, "second")
+	onServer(t, replica, func(t *testing.T, s *real) {
+		if held := wantHeld(t, s.pausing(t).Mutex("held")); held.Paused || held.Holder.Owner != "h.1" {
+			t.Errorf("a lock that is held: %v", held)
+		}
+		passPause(t, s)
+	})
 }
 
 func TestPauseAfterAnEmptyRestart(t *testing.T) {
 	t.Parallel()
 	server := redistest.Start(t)
-	c := pausing(t, server)
-	afterPause(t, c, "first")
+	onServer(t, server, passPause)
 	server.Restart()
-	wantPaused(t, c, "second")
-	afterPause(t, c, "second")
+	onServer(t, server, passPause)
 }
 
-// A release does not hand over during the pause. The waiters keep their order.
+// No lock is handed over during the pause.
 func TestPauseAfterFlushAll(t *testing.T) {
-	t.Parallel()
-	server := redistest.Start(t)
-	holder, waiter := pausing(t, server), pausing(t, server)
-	afterPause(t, holder, "x")
-	server.Do(t, "FLUSHALL")
-	wantPaused(t, holder, "job")
-
-	// A lock that survived the failover, taken by a client without a pause.
-	lease, err := newClient(t, connTo(t, server.Addr()), lockkeeper.Config{TTL: time.Minute}).Mutex("job").Try(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
-	taken := make(chan error, 1)
-	go func() {
-		_, err := waiter.Mutex("job").Acquire(t.Context())
-		taken <- err
-	}()
-	redistest.Until(t, "it waits in the line", func() bool { return server.Do(t, "ZCARD", "{lockkeeper:job}:lk-line") == int64(1) })
-	if err := holder.Break(t.Context(), "job", lease.Fence()); err != nil {
-		t.Fatal(err)
-	}
-	if server.Do(t, "EXISTS", "lockkeeper:job") != int64(0) {
-		t.Error("the lock was handed over during the pause")
-	}
-	if err := <-taken; err != nil {
-		t.Error(err)
-	}
+	withRedis(t, func(t *testing.T, s *real) {
+		passPause(t, s)
+		s.Do(t, "FLUSHALL")
+		lock := s.pausing(t).Mutex("orders")
+		wantPaused(t, lock)
+		s.Do(t, "SET", ordersKey, "lk1:h.1:5:5:holder") // a lock that has survived the failover
+		waiter := waits(t.Context(), lock)
+		s.listed(t, 1)
+		if err := s.pausing(t).Break(t.Context(), "orders", 5); err != nil || s.exists(t, ordersKey) {
+			t.Errorf("the lock was handed over during the pause, or not broken: %v", err)
+		}
+		s.endPause(t, waiter)
+	})
 }
 
 // On a cluster, each slot has its own key for the pause.
@@ -125,14 +108,14 @@ func TestPauseOnACluster(t *testing.T) {
 	c := newClient(t, m, lockkeeper.Config{FailoverPause: time.Minute})
 	for _, name := range []string{"a", "b", "{user:7}:cart"} {
 		requests := m.Requests()
-		if err := afterPause(t, c, name).Release(t.Context()); err != nil || m.Requests() == requests {
+		if err := mustAcquire(t, c.Mutex(name)).Release(t.Context()); err != nil || m.Requests() == requests {
 			t.Error(name, err)
 		}
 	}
 }
 
 func TestPauseThatIsTooShort(t *testing.T) {
-	_, err := lockkeeper.New(redistest.NewConn("127.0.0.1:1"), lockkeeper.Config{FailoverPause: time.Second})
+	_, err := lockkeeper.New(lockkeepertest.NewMemory(), lockkeeper.Config{FailoverPause: time.Second})
 	if !errors.Is(err, lockkeeper.ErrInvalid) || !strings.Contains(err.Error(), "at least the TTL (10s)") {
 		t.Error(err)
 	}

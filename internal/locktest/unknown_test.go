@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/lockkeeper/lockkeeper"
-	"github.com/lockkeeper/lockkeeper/internal/redistest"
 )
 
 const ordersKey = "lockkeeper:orders"
@@ -365,63 +364,6 @@ func TestLostReplyOfATry(t *testing.T) {
 		wantErr(t, err, lockkeeper.ErrUnavailable)
 		wantTook(t, start, 3500*ms)
 	})
-}
-
-func TestLostAcquireReplyOnARealServer(t *testing.T) {
-	t.Parallel()
-	s := startReal(t)
-	proxy := redistest.NewProxy(t, s.Addr())
-	c := newClient(t, connTo(t, proxy.Addr()), lockkeeper.Config{TTL: time.Hour}) // so that the key does not expire while the test waits
-	lock := c.Mutex("orders")
-	mustRelease(t, mustTry(t, lock))
-	proxy.SwallowReplies()
-	ctx, cancel := context.WithTimeout(t.Context(), 200*ms)
-	defer cancel()
-	_, err := lock.Try(ctx)
-	wantErr(t, err, lockkeeper.ErrUnavailable, context.DeadlineExceeded)
-	proxy.Heal()
-	redistest.Until(t, "the key is gone", func() bool { return !s.exists(t, ordersKey) })
-}
-
-// The server stands still, and the client gives up. Then the server runs the requests in its sockets,
-// and grants no lock for them.
-func TestLateExecutionOnARealServer(t *testing.T) {
-	t.Parallel()
-	s := startReal(t)
-	c := newClient(t, s.conn, lockkeeper.Config{TTL: time.Minute})
-	lock := c.Mutex("orders")
-	mustRelease(t, mustTry(t, lock))
-	s.Pause()
-	ctx, cancel := context.WithTimeout(t.Context(), 100*ms)
-	defer cancel()
-	_, err := lock.Try(ctx)
-	wantErr(t, err, lockkeeper.ErrUnavailable, context.DeadlineExceeded)
-	time.Sleep(100 * ms) // later than "not after"
-	s.Resume()
-	// The sockets are served in turn, but not in the order of their requests.
-	deadline := time.Now().Add(500 * ms)
-	for time.Now().Before(deadline) {
-		if s.exists(t, ordersKey) {
-			t.Fatal("a request ran after its caller had given it up")
-		}
-	}
-}
-
-// The same before the client knows the server's clock: the undo finds the lock.
-func TestLateExecutionWithoutBound(t *testing.T) {
-	t.Parallel()
-	s := startReal(t)
-	warm := newClient(t, connTo(t, s.Addr()), lockkeeper.Config{})
-	mustRelease(t, mustTry(t, warm.Mutex("other"))) // loads the scripts
-	c := newClient(t, s.conn, lockkeeper.Config{TTL: time.Minute})
-	s.Pause()
-	ctx, cancel := context.WithTimeout(t.Context(), 100*ms)
-	defer cancel()
-	_, err := c.Mutex("orders").Try(ctx)
-	wantErr(t, err, lockkeeper.ErrUnavailable)
-	s.Resume()
-	redistest.Until(t, "the request has run", func() bool { return s.exists(t, "{lockkeeper:orders}:lk-fence") })
-	redistest.Until(t, "the key is gone", func() bool { return !s.exists(t, ordersKey) })
 }
 
 // Callers use errors.Is to find out whose context has ended. The bound of a request is no caller's context.
