@@ -6,7 +6,6 @@ import (
 	"log/slog"
 	"os"
 	"os/user"
-	"slices"
 	"strings"
 	"time"
 
@@ -216,7 +215,8 @@ func (a *App) setUp(c *cobra.Command, _ []string) error {
 // SetUpCompletion does the work of setUp for a shell that completes a word.
 func (a *App) SetUpCompletion(c *cobra.Command) error {
 	err := a.setUp(c, nil)
-	a.redis.urls = slices.Compact(a.redis.urls) // cobra reads the flags twice when it completes
+	// When cobra completes, it reads the flags twice, and only after the environment was read.
+	a.redis.urls = a.redis.urls[max(0, len(a.redis.urls)-1):]
 	return err
 }
 
