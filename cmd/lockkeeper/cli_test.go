@@ -15,8 +15,8 @@ import (
 // password.
 func TestHelpDoesNotShowTheEnvironment(t *testing.T) {
 	t.Parallel()
-	env := []string{"LOCKKEEPER_REDIS=redis://:secret@127.0.0.1:1", "LOCKKEEPER_REDIS_PASSWORD=secret"}
-	for _, args := range [][]string{{"--help"}, {"flush", "run", "--help"}, {"help"}, {"flush", "--redis", "redis://:secret@127.0.0.1:1"}} {
+	env := []string{"LOCKKEEPER_REDIS=redis://:secret@" + clitest.ClosedAddr(), "LOCKKEEPER_REDIS_PASSWORD=secret"}
+	for _, args := range [][]string{{"--help"}, {"flush", "run", "--help"}, {"help"}, {"flush", "--redis", "redis://:secret@" + clitest.ClosedAddr()}} {
 		r := clitest.RunIn(t, env, args...)
 		if r.Code != cli.ExitOK || strings.Contains(r.Stdout+r.Stderr, "secret") {
 			t.Errorf("%q: %+v", args, r)
@@ -161,8 +161,8 @@ func TestErrorsInJSON(t *testing.T) {
 func TestUnreachable(t *testing.T) {
 	t.Parallel()
 	players, database := clitest.PlayersFile(t)
-	r := clitest.Run(t, "flush", "status", "-f", players, "--redis", "redis://u:secret@127.0.0.1:1/3")
-	r.Want(t, cli.ExitUnavailable, "", "lockkeeper: no answer from Redis at 127.0.0.1:1/3: dial tcp 127.0.0.1:1: connect: connection refused; is it running, and is --redis right?\n")
+	r := clitest.Run(t, "flush", "status", "-f", players, "--redis", "redis://u:secret@"+clitest.ClosedAddr()+"/3")
+	r.Want(t, cli.ExitUnavailable, "", "lockkeeper: no answer from Redis at "+clitest.ClosedAddr()+"/3: dial tcp "+clitest.ClosedAddr()+": connect: connection refused; is it running, and is --redis right?\n")
 	if strings.Contains(r.Stderr, "secret") || strings.Count(r.Stderr, "\n") != 1 {
 		t.Errorf("%q", r.Stderr)
 	}

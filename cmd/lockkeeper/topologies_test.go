@@ -81,17 +81,22 @@ func TestTopologies(t *testing.T) {
 		clitest.Run(t, "ls", "--redis", "redis://"+c.Addrs()[0]).Want(t, cli.ExitOK, "", "only a part of the keys")
 		var killed *redistest.Server
 		var log *clitest.Process
+		setNodeTimeout := func(ms string) {
+			for _, node := range c.Servers {
+				if node != killed {
+					node.Do(t, "CONFIG", "SET", "cluster-node-timeout", ms)
+				}
+			}
+		}
+		setNodeTimeout("60000")
 		d.fail = func() {
 			log = d.busySchedule()
 			killed = c.Primary("lockkeeper:report")
 			killed.Kill()
+			setNodeTimeout("1000")
 		}
 		d.calm = func() {
-			for _, node := range c.Servers {
-				if node != killed {
-					node.Do(t, "CONFIG", "SET", "cluster-node-timeout", "60000")
-				}
-			}
+			setNodeTimeout("60000")
 			// A failover lasts longer than the node timeout, while the other nodes answer.
 			log.Says("Redis answers again")
 			_, after, _ := strings.Cut(log.Stderr(), " after=")
@@ -157,7 +162,7 @@ func (d *deployment) busySchedule() *clitest.Process {
 
 func (d *deployment) everyCommand() {
 	done := filepath.Join(d.t.TempDir(), "done")
-	held := d.start("run", "report", "--", "sh", "-c", "until [ -e "+done+" ]; do sleep 0.05; done")
+	held := d.start("run", "report", "--", "sh", "-c", "until [ -e "+done+" ]; do sleep 0.1; done")
 	d.locks()
 	next := d.start("run", "report", "--", "true")
 	next.Says("waiting for")
@@ -193,7 +198,7 @@ func (d *deployment) everyCommand() {
 // demo starts the demo, which goes on while other commands run, and looks at its page.
 func (d *deployment) demo() *clitest.Process {
 	d.t.Helper()
-	demo := d.start("demo", "--seconds", "8", "--serve", "--json") // with --json, the log has the progress
+	demo := d.start("demo", "--seconds", "8", "--rate", "50", "--serve", "--json") // with --json, the log has the progress
 	demo.Says("Web page: ")
 	redistest.Until(d.t, "the page shows a worker", func() bool { return strings.Contains(d.read(demo.Stderr()), "worker-") })
 	return demo
@@ -236,7 +241,7 @@ func (d *deployment) locks() {
 	lines := clitest.ReadLines(t, watch.StdoutPipe)
 	watching := clitest.StartCommand(t, watch)
 	lines.Next("report")
-	stuck := d.start("run", "stuck", "--ttl", "2s", "--", "sleep", "600")
+	stuck := d.start("run", "stuck", "--ttl", "10s", "--", "sleep", "600")
 	lines.Next("stuck")
 	var locks []struct {
 		Holder struct{ Fence string }
@@ -275,9 +280,7 @@ func (d *deployment) schedule() {
 		return strings.Contains(d.run("schedule", "history", "-f", file, "report").Stdout, "ok")
 	})
 	d.run("schedule", "ls", "-f", file).Want(t, cli.ExitOK, "report", "")
-	if code := runs.Signal(syscall.SIGTERM); code != cli.ExitOK {
-		t.Errorf("the schedule ended with %d", code)
-	}
+	runs.Stop()
 }
 
 func (d *deployment) flush() {
@@ -325,9 +328,7 @@ mappings:
 		return d.run("flush", "drain", "--timeout", "1m", "-f", file).Code == cli.ExitOK
 	})
 	verb("verify", "")
-	if code := runs.Signal(syscall.SIGTERM); code != cli.ExitOK {
-		t.Errorf("the flush ended with %d", code)
-	}
+	runs.Stop()
 	var points int
 	if err := clitest.OpenDatabase(t, database).QueryRow("SELECT sum(points) FROM player").Scan(&points); err != nil || points != 240 {
 		t.Errorf("the database has %d points: %v", points, err)

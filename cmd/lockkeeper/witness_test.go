@@ -12,9 +12,10 @@ import (
 
 // TestWitnessesAreNoLocks: a flush has a key in each slot of a cluster. No command takes it for a lock or a job.
 func TestWitnessesAreNoLocks(t *testing.T) {
+	clitest.SkipIfShort(t, "the flush on a cluster")
 	t.Parallel()
 	nodes := redistest.StartCluster(t, 3, 0)
-	env := []string{"LOCKKEEPER_REDIS=redis-cluster://" + nodes[0].Addr()}
+	env := []string{"LOCKKEEPER_REDIS=" + clitest.ClusterURL(nodes[0])}
 	file := clitest.WriteFile(t, "visits.yaml", "job: visits\ndatabase: sqlite:"+filepath.Join(t.TempDir(), "visits.db")+`
 mappings: [{keys: "visit:{id}", scan: {every: 1h}, table: visit, create: true, key: {id: int64}, columns: {n: int64}}]
 `)

@@ -19,7 +19,7 @@ func TestWrongTopology(t *testing.T) {
 			continue // this node has its slot
 		}
 		r.Want(t, cli.ExitUnavailable, "", "; it is a node of a cluster: use --redis redis-cluster://"+node.Addr())
-		clitest.Run(t, "run", name, "--redis", "redis-cluster://"+node.Addr(), "--", "true").Want(t, cli.ExitOK, "", "")
+		clitest.Run(t, "run", name, "--redis", clitest.ClusterURL(node), "--", "true").Want(t, cli.ExitOK, "", "")
 		clitest.Run(t, "run", name, "--redis", "redis-cluster://"+alone.Addr(), "--", "true").
 			Want(t, cli.ExitUnavailable, "", "; it is no cluster: use --redis redis://"+alone.Addr())
 		alone.Kill()

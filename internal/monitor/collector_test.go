@@ -4,11 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math"
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -21,16 +22,43 @@ import (
 	"github.com/lockkeeper/lockkeeper/schedule"
 )
 
-// newLocks makes a lock client for a server.
+// A switchedConn is a connection whose Redis can be made silent. It also works in a synctest bubble, where the clock
+// stands still during a request.
+type switchedConn struct {
+	*goredisconn.Conn
+	isSilent atomic.Bool
+}
+
+func (c *switchedConn) EvalSha(ctx context.Context, sha string, keys, args []string) (any, error) {
+	if c.isSilent.Load() {
+		<-ctx.Done()
+		return nil, ctx.Err()
+	}
+	return c.Conn.EvalSha(ctx, sha, keys, args)
+}
+
+// Listen hears nothing, since waiting for a message would stop that clock for ever.
+func (c *switchedConn) Listen(ctx context.Context, _ string, _ func(), _ func(string)) error {
+	<-ctx.Done()
+	return ctx.Err()
+}
+
+func (c *switchedConn) InProcess() bool { return true } // so leases go by Go's clock alone
+
+// newLocks makes a lock client for a server, on a switchedConn.
 func newLocks(t *testing.T, server *redistest.Server, prefix string) *lockkeeper.Client {
 	t.Helper()
-	rdb := redis.NewClient(&redis.Options{Addr: server.Addr(), MaxRetries: -1, ReadTimeout: 500 * time.Millisecond, DialTimeout: 500 * time.Millisecond})
-	locks, err := lockkeeper.New(goredisconn.New(rdb), lockkeeper.Config{Prefix: prefix})
+	rdb := redis.NewClient(&redis.Options{Addr: server.Addr(), MaxRetries: -1, ReadTimeout: time.Minute})
+	locks, err := lockkeeper.New(&switchedConn{Conn: goredisconn.New(rdb)}, lockkeeper.Config{Prefix: prefix, TTL: time.Hour})
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = locks.Close(context.Background()); _ = rdb.Close() })
 	return locks
+}
+
+func setSilent(locks *lockkeeper.Client, isSilent bool) {
+	locks.Conn().(*switchedConn).isSilent.Store(isSilent)
 }
 
 func newCollector(t *testing.T, locks *lockkeeper.Client) *monitor.Collector {
@@ -82,8 +110,9 @@ func TestOverview(t *testing.T) {
 			redistest.Until(t, "both jobs have run", func() bool {
 				c := monitor.NewCollector(locks)
 				defer c.Close()
+				c.Wait(time.Hour)
 				o = c.Overview(t.Context())
-				return len(o.Schedules) == 1 && len(o.Schedules[0].Jobs) == 2 && o.Schedules[0].Jobs[0].Latest != nil && o.Schedules[0].Jobs[1].Succeeded != nil
+				return len(o.Schedules) == 1 && len(o.Schedules[0].Processes) == 1 && len(o.Schedules[0].Jobs) == 2 && o.Schedules[0].Jobs[0].Latest != nil && o.Schedules[0].Jobs[1].Succeeded != nil
 			})
 			if s := o.Schedules[0]; s.Schedule != "nightly" || s.State != monitor.StateFailed || s.CheckJob("a/b").OK || !s.CheckJob("good").OK || s.Check().OK || s.Jobs[0].Next.IsZero() {
 				t.Errorf("the schedule: %+v", s)
@@ -109,6 +138,7 @@ func TestJobsThatNoProcessCanRun(t *testing.T) {
 	report.Able = func() error { return errors.New("no such file") }
 	runs(t, locks, "nightly", job("sync", nil), report)
 	c := newCollector(t, locks)
+	c.Wait(time.Hour)
 	var o *monitor.Overview
 	redistest.Until(t, "the process has reported both jobs", func() bool {
 		o = c.Overview(t.Context())
@@ -137,18 +167,17 @@ func requests(t *testing.T, server *redistest.Server) (n int64) {
 func TestManyLocks(t *testing.T) {
 	t.Parallel()
 	server := redistest.Start(t)
-	locks := newLocks(t, server, "")
-	server.Do(t, "HSET", "lockkeeper:schedule:{nightly/report}:state", "when", "every 1h0m0s", "new", "1") // no process runs it, so none sends requests
-	server.Do(t, "PEXPIRE", "lockkeeper:schedule:{nightly/report}:state", "7776000000")
-	var counts []int64
-	for _, n := range []int{200, 20_000} {
-		server.Do(t, "EVAL", `for i = 1, ARGV[1] do
+	synctest.Test(t, func(t *testing.T) {
+		locks := newLocks(t, server, "")
+		server.Do(t, "HSET", "lockkeeper:schedule:{nightly/report}:state", "when", "every 1h0m0s", "new", "1") // no process runs it, so none sends requests
+		server.Do(t, "PEXPIRE", "lockkeeper:schedule:{nightly/report}:state", "7776000000")
+		var counts []int64
+		for _, n := range []int{200, 20_000} {
+			server.Do(t, "EVAL", `for i = 1, ARGV[1] do
 			redis.call('SET', 'lockkeeper:l' .. i, 'lk1:a.b:7:1:web', 'PX', 600000)
 			redis.call('SET', '{lockkeeper:l' .. i .. '}:lk-fence', '7')
 		end`, "0", fmt.Sprint(n))
-		newCollector(t, locks).Overview(t.Context()) // the server knows the scripts from then on
-		least := int64(math.MaxInt64)
-		for range 5 { // the process of the schedule has requests of its own now and then
+			newCollector(t, locks).Overview(t.Context()) // the server knows the scripts from then on
 			c := newCollector(t, locks)
 			before := requests(t, server)
 			var readers sync.WaitGroup
@@ -160,13 +189,12 @@ func TestManyLocks(t *testing.T) {
 				})
 			}
 			readers.Wait()
-			least = min(least, requests(t, server)-before)
+			counts = append(counts, requests(t, server)-before)
 		}
-		counts = append(counts, least)
-	}
-	if t.Logf("%d requests", counts); counts[1] > 2*counts[0] || counts[0] > 12 {
-		t.Errorf("%d requests for 200 and for 20,000 locks", counts)
-	}
+		if t.Logf("%d requests", counts); counts[1] > 2*counts[0] || counts[0] > 12 {
+			t.Errorf("%d requests for 200 and for 20,000 locks", counts)
+		}
+	})
 }
 
 // TestOutage: while Redis is away, the collector returns the last known state with its age. Then it recovers
@@ -174,46 +202,48 @@ func TestManyLocks(t *testing.T) {
 func TestOutage(t *testing.T) {
 	t.Parallel()
 	server := redistest.Start(t)
-	locks := newLocks(t, server, "")
-	if _, err := locks.Mutex("orders").Try(t.Context()); err != nil {
-		t.Fatal(err)
-	}
-	c := newCollector(t, locks)
-	ctx, cancel := context.WithCancel(t.Context())
-	defer cancel()
-	events := make(chan monitor.Event, 100)
-	go func() {
-		_ = c.Events(ctx, func(list []monitor.Event) error {
-			for _, e := range list {
-				events <- e
-			}
-			return nil
-		})
-	}()
-	if e := <-events; e.Event != monitor.EventHeld || e.Name != "orders" {
-		t.Errorf("the first event is %+v", e)
-	}
-	if o := c.Overview(t.Context()); !o.Redis.Answers || o.Locks.Held != 1 {
-		t.Fatalf("%+v", o)
-	}
-	server.Pause()
-	redistest.Until(t, "it says that Redis is silent", func() bool { return !c.Overview(t.Context()).Redis.Answers })
-	o := c.Overview(t.Context())
-	if o.State != monitor.StateUnreachable || o.Locks.Held != 1 || o.Redis.SilentSince.IsZero() || !o.Redis.Seen.Before(o.Redis.SilentSince) {
-		t.Errorf("%+v", o)
-	}
-	if e := <-events; e.Event != monitor.EventNoAnswer {
-		t.Errorf("after the silence: %+v", e)
-	}
-	server.Resume()
-	redistest.Until(t, "it says that Redis answers", func() bool { return c.Overview(t.Context()).Redis.Answers })
-	if e := <-events; e.Event != monitor.EventAnswers {
-		t.Errorf("after the end of the silence: %+v", e)
-	}
-	c.Close()
-	if r := c.Flush(t.Context(), "players"); r.Err == nil {
-		t.Errorf("after Close: %+v", r)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		locks := newLocks(t, server, "")
+		if _, err := locks.Mutex("orders").Try(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		c := newCollector(t, locks)
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		events := make(chan monitor.Event, 100)
+		go func() {
+			_ = c.Events(ctx, func(list []monitor.Event) error {
+				for _, e := range list {
+					events <- e
+				}
+				return nil
+			})
+		}()
+		if e := <-events; e.Event != monitor.EventHeld || e.Name != "orders" {
+			t.Errorf("the first event is %+v", e)
+		}
+		if o := c.Overview(t.Context()); !o.Redis.Answers || o.Locks.Held != 1 {
+			t.Fatalf("%+v", o)
+		}
+		setSilent(locks, true)
+		redistest.Until(t, "it says that Redis is silent", func() bool { return !c.Overview(t.Context()).Redis.Answers })
+		o := c.Overview(t.Context())
+		if o.State != monitor.StateUnreachable || o.Locks.Held != 1 || o.Redis.SilentSince.IsZero() || !o.Redis.Seen.Before(o.Redis.SilentSince) {
+			t.Errorf("%+v", o)
+		}
+		if e := <-events; e.Event != monitor.EventNoAnswer {
+			t.Errorf("after the silence: %+v", e)
+		}
+		setSilent(locks, false)
+		redistest.Until(t, "it says that Redis answers", func() bool { return c.Overview(t.Context()).Redis.Answers })
+		if e := <-events; e.Event != monitor.EventAnswers {
+			t.Errorf("after the end of the silence: %+v", e)
+		}
+		c.Close()
+		if r := c.Flush(t.Context(), "players"); r.Err == nil {
+			t.Errorf("after Close: %+v", r)
+		}
+	})
 }
 
 // TestProcessesAfterOutage: when Redis is back, a schedule has no process only if none reports for some
@@ -221,24 +251,26 @@ func TestOutage(t *testing.T) {
 func TestProcessesAfterOutage(t *testing.T) {
 	t.Parallel()
 	server := redistest.Start(t)
-	locks := newLocks(t, server, "")
-	server.Do(t, "HSET", "lockkeeper:schedule:{nightly/report}:state", "when", "every 100ms", "new", "1")
-	server.Do(t, "PEXPIRE", "lockkeeper:schedule:{nightly/report}:state", "7776000000")
-	c := newCollector(t, locks)
-	if r := c.Schedule(t.Context(), "nightly"); r.Err != nil || r.Value.State != monitor.StateNoProcess {
-		t.Errorf("without an outage: %+v", r)
-	}
-	server.Pause()
-	redistest.Until(t, "the schedule can't be read", func() bool { return c.Schedule(t.Context(), "nightly").Err != nil })
-	redistest.Until(t, "Redis is silent", func() bool { return c.Ping(t.Context()).Err != nil })
-	server.Resume()
-	redistest.Until(t, "Redis answers", func() bool { return c.Ping(t.Context()).Err == nil })
-	if r := c.Schedule(t.Context(), "nightly"); r.Err == nil {
-		t.Errorf("at once after the outage: %+v", r.Value)
-	}
-	runs(t, locks, "nightly", job("report", nil))
-	redistest.Until(t, "the process has reported", func() bool {
-		r := c.Schedule(t.Context(), "nightly")
-		return r.Err == nil && len(r.Value.Processes) == 1
+	synctest.Test(t, func(t *testing.T) {
+		locks := newLocks(t, server, "")
+		server.Do(t, "HSET", "lockkeeper:schedule:{nightly/report}:state", "when", "every 100ms", "new", "1")
+		server.Do(t, "PEXPIRE", "lockkeeper:schedule:{nightly/report}:state", "7776000000")
+		c := newCollector(t, locks)
+		if r := c.Schedule(t.Context(), "nightly"); r.Err != nil || r.Value.State != monitor.StateNoProcess {
+			t.Errorf("without an outage: %+v", r)
+		}
+		setSilent(locks, true)
+		redistest.Until(t, "the schedule can't be read", func() bool { return c.Schedule(t.Context(), "nightly").Err != nil })
+		redistest.Until(t, "Redis is silent", func() bool { return c.Ping(t.Context()).Err != nil })
+		setSilent(locks, false)
+		redistest.Until(t, "Redis answers", func() bool { return c.Ping(t.Context()).Err == nil })
+		if r := c.Schedule(t.Context(), "nightly"); r.Err == nil {
+			t.Errorf("at once after the outage: %+v", r.Value)
+		}
+		runs(t, locks, "nightly", job("report", nil))
+		redistest.Until(t, "the process has reported", func() bool {
+			r := c.Schedule(t.Context(), "nightly")
+			return r.Err == nil && len(r.Value.Processes) == 1
+		})
 	})
 }

@@ -32,13 +32,14 @@ type site struct {
 func newSite(t *testing.T, change func(*web.Config)) *site {
 	t.Helper()
 	s := &site{t: t, redis: redistest.Start(t)}
-	rdb := redis.NewClient(&redis.Options{Addr: s.redis.Addr(), MaxRetries: -1, DialTimeout: time.Second})
+	rdb := redis.NewClient(&redis.Options{Addr: s.redis.Addr(), MaxRetries: -1, DialerRetries: 1})
 	var err error
 	if s.locks, err = lockkeeper.New(goredisconn.New(rdb), lockkeeper.Config{Label: "web-1"}); err != nil {
 		t.Fatal(err)
 	}
 	c := monitor.NewCollector(s.locks)
-	t.Cleanup(func() { c.Close(); _ = s.locks.Close(context.Background()); _ = rdb.Close() })
+	c.Wait(time.Hour)
+	t.Cleanup(func() { c.Close(); _ = s.locks.Close(t.Context()); _ = rdb.Close() })
 	cfg := web.Config{Collector: c, Hosts: []string{"locks.example.com"}}
 	if change != nil {
 		change(&cfg)

@@ -29,6 +29,9 @@ type Options struct {
 
 	Tell func(text string)                                  // gets an announcement before the first step; may be nil
 	Step func(number, of int, name string, d time.Duration) // called at the beginning of each step; may be nil
+
+	// inProcessDelay is added to each hand-off in one process, which would take no time by the fake clock of a test.
+	inProcessDelay time.Duration
 }
 
 // Errors of Run.

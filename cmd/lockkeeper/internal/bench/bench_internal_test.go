@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/lockkeeper/lockkeeper"
@@ -125,46 +126,48 @@ func TestWatchFor(t *testing.T) {
 }
 
 func TestCrew(t *testing.T) {
-	each := func(ctx context.Context, log *samples) error {
-		for log.goesOn() {
-			began := time.Now()
-			time.Sleep(time.Millisecond)
-			log.add(began, time.Now())
+	synctest.Test(t, func(t *testing.T) {
+		each := func(ctx context.Context, log *samples) error {
+			for log.goesOn() {
+				began := time.Now()
+				time.Sleep(time.Millisecond)
+				log.add(began, time.Now())
+			}
+			return ctx.Err()
 		}
-		return ctx.Err()
-	}
-	got, err := crew(t.Context(), 100*time.Millisecond, []worker{each, each})
-	if err != nil || got.early || got.took.n == 0 || int64(got.all) <= got.took.n || got.elapsed != 95*time.Millisecond {
-		t.Errorf("early %t, %d of %d counted, in %s: %v", got.early, got.took.n, got.all, got.elapsed, err)
-	}
+		got, err := crew(t.Context(), 100*time.Millisecond, []worker{each, each})
+		if err != nil || got.early || got.took.n == 0 || int64(got.all) <= got.took.n || got.elapsed != 95*time.Millisecond {
+			t.Errorf("early %t, %d of %d counted, in %s: %v", got.early, got.took.n, got.all, got.elapsed, err)
+		}
 
-	stuck := func(ctx context.Context, _ *samples) error { <-ctx.Done(); return nil }
-	if got, err := crew(t.Context(), 10*time.Millisecond, []worker{stuck}); err != nil || got.took.n != 0 {
-		t.Errorf("an endless wait is not cut short: %v", err)
-	}
+		stuck := func(ctx context.Context, _ *samples) error { <-ctx.Done(); return nil }
+		if got, err := crew(t.Context(), 10*time.Millisecond, []worker{stuck}); err != nil || got.took.n != 0 {
+			t.Errorf("an endless wait is not cut short: %v", err)
+		}
 
-	broken := errors.New("broken")
-	got, err = crew(t.Context(), time.Minute, []worker{each, stuck, func(context.Context, *samples) error { return broken }})
-	if !errors.Is(err, broken) || !got.early {
-		t.Errorf("one fails: %v", err)
-	}
+		broken := errors.New("broken")
+		got, err = crew(t.Context(), time.Minute, []worker{each, stuck, func(context.Context, *samples) error { return broken }})
+		if !errors.Is(err, broken) || !got.early {
+			t.Errorf("one fails: %v", err)
+		}
 
-	ctx, cancel := context.WithCancel(t.Context())
-	time.AfterFunc(20*time.Millisecond, cancel)
-	if got, err := crew(ctx, time.Minute, []worker{each}); !errors.Is(err, context.Canceled) || !got.early {
-		t.Errorf("interrupted: %v", err)
-	}
+		ctx, cancel := context.WithCancel(t.Context())
+		time.AfterFunc(20*time.Millisecond, cancel)
+		if got, err := crew(ctx, time.Minute, []worker{each}); !errors.Is(err, context.Canceled) || !got.early {
+			t.Errorf("interrupted: %v", err)
+		}
 
-	lost := &troubleError{broken}
-	spoilt, spoil := context.WithCancelCause(t.Context())
-	spoil(lost)
-	begun := time.Now()
-	if _, err := crew(spoilt, time.Minute, []worker{stuck}); !errors.Is(err, lost) {
-		t.Errorf("trouble: %v", err)
-	}
-	if took := time.Since(begun); took >= grace {
-		t.Errorf("it waited %s for a server in trouble", took)
-	}
+		lost := &troubleError{broken}
+		spoilt, spoil := context.WithCancelCause(t.Context())
+		spoil(lost)
+		begun := time.Now()
+		if _, err := crew(spoilt, time.Minute, []worker{stuck}); !errors.Is(err, lost) {
+			t.Errorf("trouble: %v", err)
+		}
+		if took := time.Since(begun); took >= grace {
+			t.Errorf("it waited %s for a server in trouble", took)
+		}
+	})
 }
 
 func TestTrouble(t *testing.T) {

@@ -26,7 +26,10 @@ type benchFlags struct {
 }
 
 // Command returns the command bench.
-func Command(a *cli.App) *cobra.Command {
+func Command(a *cli.App) *cobra.Command { return newCommand(a, Run) }
+
+// newCommand returns the command with a function in the place of Run.
+func newCommand(a *cli.App, run func(context.Context, Options) (*Result, error)) *cobra.Command {
 	var f benchFlags
 	c := &cobra.Command{
 		Use:   "bench",
@@ -61,7 +64,7 @@ with clients on several machines.`,
 				}
 				f.duration = quickDuration
 			}
-			return runCommand(c.Context(), a, &f)
+			return runCommand(c.Context(), a, &f, run)
 		},
 	}
 	flags := c.Flags()
@@ -74,14 +77,14 @@ with clients on several machines.`,
 	return c
 }
 
-func runCommand(ctx context.Context, a *cli.App, f *benchFlags) error {
+func runCommand(ctx context.Context, a *cli.App, f *benchFlags, run func(context.Context, Options) (*Result, error)) error {
 	first, err := a.Connect() // finds errors in the flags
 	if err != nil {
 		return err
 	}
 	defer first.Close()
 	progress := newProgress(a)
-	result, err := Run(ctx, Options{
+	result, err := run(ctx, Options{
 		Open:       a.Connect,
 		Address:    first.Address,
 		Prefix:     a.KeyPrefix(),

@@ -1,19 +1,20 @@
-package bench_test
+package bench
 
 import (
-	"bytes"
 	"encoding/json"
 	"maps"
+	"net"
+	"os"
 	"regexp"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
 
 	"github.com/redis/go-redis/v9"
 
-	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/bench"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
 	"github.com/lockkeeper/lockkeeper/internal/redistest"
@@ -28,47 +29,23 @@ func wantNoKeys(t *testing.T, rdb *redis.Client) {
 	}
 }
 
-// near returns a URL that adds a round trip of 2 ms. So the benchmark mostly waits, and leaves the CPU to
-// the other tests.
-func near(t *testing.T, server *redistest.Server, url string) string {
+func parseResult(t *testing.T, r clitest.Result) (result Result) {
 	t.Helper()
-	proxy := redistest.NewProxy(t, server.Addr())
-	proxy.Delay(time.Millisecond)
-	return strings.Replace(url, server.Addr(), proxy.Addr(), 1)
+	if err := json.Unmarshal([]byte(r.Stdout), &result); err != nil {
+		t.Fatalf("%v: %+v", err, r)
+	}
+	return result
 }
 
-// measured runs a benchmark of two seconds, and longer ones while the machine is too busy for some step.
-func measured(t *testing.T, args ...string) (r clitest.Result, measures bench.Result) {
-	t.Helper()
-	for d := 2 * time.Second; d <= time.Minute; d *= 2 {
-		r = clitest.Run(t, append([]string{"bench", "--duration", d.String(), "--json"}, args...)...)
-		r.Want(t, cli.ExitOK, "", "")
-		if !strings.Contains(r.Stdout, "no operation ended within") {
-			break
-		}
-		time.Sleep(2 * time.Second) // otherwise the next run would have a note about the load of this one
-	}
-	if err := json.Unmarshal([]byte(r.Stdout), &measures); err != nil {
-		t.Fatal(err)
-	}
-	return r, measures
-}
+// fullTTL is the shortest duration with which renewed leases have the same TTL as the others.
+const fullTTL = "--duration=40s"
 
-func TestBenchQuick(t *testing.T) {
-	t.Parallel()
+func TestBenchText(t *testing.T) {
 	server := redistest.Start(t)
-	url := near(t, server, server.URL())
-	begun := time.Now()
-	r := clitest.Run(t, "bench", "--redis", url, "--quick", "--goroutines", "8")
-	for i := 0; i < 5 && strings.Contains(r.Stdout, "no operation ended within"); i++ { // the machine was too busy
-		r = clitest.Run(t, "bench", "--redis", url, "--quick", "--goroutines", "8")
-	}
-	r.Want(t, cli.ExitOK, "Redis ", "lockkeeper bench: about 10 s on Redis at "+strings.TrimPrefix(url, "redis://")+", with up to 8 requests at a time")
-	if took := time.Since(begun); took < 8*time.Second {
-		t.Errorf("it took only %s", took)
-	}
+	r := simulation{server: server}.run(t, fullTTL)
+	r.Want(t, cli.ExitOK, "Redis ", "lockkeeper bench: about 40 s on Redis at "+server.Addr()+", with up to 4 requests at a time")
 	for _, row := range []string{
-		`round trip +\S+ [um]?s +\S+ [um]?s +\S+ [um]?s +[\d,]+`, `free lock, 1 goroutine +\S+ [um]?s `, `free lock, 8 goroutines +\S+ [um]?s `,
+		`round trip +\S+ [um]?s +\S+ [um]?s +\S+ [um]?s +[\d,]+`, `free lock, 1 goroutine +\S+ [um]?s `, `free lock, 4 goroutines +\S+ [um]?s `,
 		`hand-off, 4 clients +\S+ [um]?s `, `hand-off in one process +\S+ [um]?s `, `a batch of \d+ renewals? +\S+ [um]?s `,
 		`round trip +about \S+ [um]?s to Redis and back`, `free lock +about \S+ [um]?s to take a lock`, `many at a time +about [\d,]+ a second`,
 		`hand-off +about \S+ [um]?s from one client's release`, `in one process +about \S+ [um]?s from one goroutine's release`,
@@ -124,8 +101,9 @@ func TestBenchJSON(t *testing.T) {
 	t.Parallel()
 	server := redistest.Start(t)
 	rights := clitest.LeastRights(t)
-	url := near(t, server, clitest.AsUser(t, server, rights...))
-	r, result := measured(t, "--redis", url, "--goroutines", "8", "--leases", "20")
+	url := clitest.AsUser(t, server, rights...)
+	r := simulation{server: server, url: url}.run(t, fullTTL, "--goroutines=8", "--json")
+	result := parseResult(t, r)
 	wantNoneRefused(t, server, rights)
 	r.Want(t, cli.ExitOK, "", "with up to 8 requests at a time")
 	var all any
@@ -138,7 +116,7 @@ func TestBenchJSON(t *testing.T) {
 	}
 	wantFields(t, "renewals", top["renewals"], renewalFields)
 
-	for name, timing := range map[string]*bench.Timing{
+	for name, timing := range map[string]*Timing{
 		"round_trip": result.RoundTrip, "free_lock": result.FreeLock, "free_lock_parallel": result.FreeLockParallel,
 		"hand_off": result.HandOff, "hand_off_in_process": result.HandOffInProcess,
 	} {
@@ -148,6 +126,9 @@ func TestBenchJSON(t *testing.T) {
 	}
 	if got := [...]int{result.FreeLock.Goroutines, result.FreeLockParallel.Goroutines, result.HandOff.Clients, result.HandOffInProcess.Goroutines}; got != [...]int{1, 8, 4, 8} {
 		t.Errorf("goroutines and clients: %d", got)
+	}
+	if result.RoundTrip.Max != micros(scriptTakes) || result.FreeLock.Max != micros(2*scriptTakes) || result.Seconds < 40 {
+		t.Errorf("each script takes %s, and the result is %s", scriptTakes, r.Stdout)
 	}
 	if got := result.RoundTrip.Requests; got != 1 || result.FreeLock.ServerCPU == nil {
 		t.Errorf("a round trip is %g requests, and what a free lock costs the server is %v", got, result.FreeLock.ServerCPU)
@@ -192,9 +173,10 @@ func TestBenchUsage(t *testing.T) {
 }
 
 func TestBenchUnreachable(t *testing.T) {
+	t.Parallel()
 	for _, args := range [][]string{nil, {"--json"}} {
-		r := clitest.Run(t, append([]string{"bench", "--redis", "redis://u:secret@127.0.0.1:1/3"}, args...)...)
-		r.Want(t, cli.ExitUnavailable, "", "lockkeeper: no answer from Redis at 127.0.0.1:1/3: dial tcp 127.0.0.1:1: connect: connection refused; is it running, and is --redis right?\n")
+		r := clitest.Run(t, append([]string{"bench", "--redis", "redis://u:secret@" + clitest.ClosedAddr() + "/3"}, args...)...)
+		r.Want(t, cli.ExitUnavailable, "", "lockkeeper: no answer from Redis at "+clitest.ClosedAddr()+"/3: dial tcp "+clitest.ClosedAddr()+": connect: connection refused; is it running, and is --redis right?\n")
 		if r.Stdout != "" || strings.Contains(r.Stderr, "secret") || strings.Count(r.Stderr, "\n") != 1 {
 			t.Errorf("%q, %q", r.Stdout, r.Stderr)
 		}
@@ -208,7 +190,8 @@ func TestBenchUnreachable(t *testing.T) {
 // The smallest script works on a replica too, but locks don't.
 func TestBenchReplica(t *testing.T) {
 	server := redistest.Start(t)
-	server.Do(t, "REPLICAOF", "127.0.0.1", "1")
+	host, port, _ := net.SplitHostPort(clitest.ClosedAddr())
+	server.Do(t, "REPLICAOF", host, port)
 	r := clitest.Run(t, "bench", "--redis", server.URL())
 	r.Want(t, cli.ExitUnavailable, "", "this is a replica: connect to the primary")
 	if r.Stdout != "" || strings.Count(r.Stderr, "\n") != 1 {
@@ -219,140 +202,89 @@ func TestBenchReplica(t *testing.T) {
 // TestBenchInterrupted interrupts the benchmark in each of its steps. The result says that it is incomplete,
 // and no key is left.
 func TestBenchInterrupted(t *testing.T) {
-	signals := []syscall.Signal{syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP}
-	for i, kind := range []string{"free", "free-7", "hand-off", "in-process", "held-9"} {
-		t.Run(kind, func(t *testing.T) {
-			t.Parallel()
-			benchInterrupted(t, i, kind, signals[i%len(signals)])
-		})
-	}
-}
-
-// benchInterrupted interrupts the benchmark in step i, which has locks of this kind.
-func benchInterrupted(t *testing.T, i int, kind string, sig syscall.Signal) {
 	server := redistest.Start(t)
-	rdb := clitest.Redis(t, server)
-	// Each step is long enough to be interrupted on a busy machine.
-	cmd := clitest.Command(t, nil, "bench", "--redis", near(t, server, server.URL()), "--duration", "15s", "--goroutines", "8", "--leases", "20", "--json")
-	var stdout, stderr bytes.Buffer
-	cmd.Stdout, cmd.Stderr = &stdout, &stderr
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = cmd.Process.Kill() }) // unless it has ended
-	redistest.Until(t, "the step "+kind+" runs", func() bool {
-		keys, err := rdb.Keys(clitest.Context(t), "*lockkeeper:bench:*:"+kind+"}:lk-fence").Result()
-		return err == nil && len(keys) == 1
-	})
-	if err := cmd.Process.Signal(sig); err != nil {
-		t.Fatal(err)
-	}
-	_ = cmd.Wait() // its state says how it ended
-	r := clitest.Result{Code: cmd.ProcessState.ExitCode(), Stdout: stdout.String(), Stderr: stderr.String()}
-	r.Want(t, cli.ExitFailed, "", "lockkeeper: interrupted before the end: what was measured is not complete\n")
-	var got bench.Result
-	if err := json.Unmarshal(stdout.Bytes(), &got); err != nil {
-		t.Fatal(err)
-	}
-	if got.Complete || got.Error != "interrupted" || got.RoundTrip == nil || !got.RoundTrip.Complete {
-		t.Errorf("%s", stdout.String())
-	}
-	for _, timing := range []*bench.Timing{got.FreeLock, got.FreeLockParallel, got.HandOff, got.HandOffInProcess}[i:] {
-		if timing != nil && timing.Complete {
-			t.Errorf("a step that was not ended says that it is complete: %s", stdout.String())
+	for i, kind := range []string{"free", "free-3", "hand-off", "in-process", "held-9"} {
+		var scripts atomic.Int64
+		r := simulation{server: server, onScript: func(request string, interrupt func()) error {
+			if strings.Contains(request, ":"+kind+" ") && scripts.Add(1) == []int64{20, 20, 40, 2, 2}[i] {
+				interrupt()
+			}
+			return nil
+		}}.run(t, "--quick", "--json")
+		r.Want(t, cli.ExitFailed, "", "about 10 s on Redis")
+		r.Want(t, cli.ExitFailed, "", "lockkeeper: interrupted before the end: what was measured is not complete\n")
+		got := parseResult(t, r)
+		if got.Complete || got.Error != "interrupted" || got.RoundTrip == nil || !got.RoundTrip.Complete {
+			t.Errorf("%s: %s", kind, r.Stdout)
 		}
+		for step, timing := range []*Timing{got.FreeLock, got.FreeLockParallel, got.HandOff, got.HandOffInProcess} {
+			if (timing != nil && timing.Complete) != (step < i) {
+				t.Errorf("%s: only the steps before it are complete, but: %s", kind, r.Stdout)
+			}
+		}
+		wantNoKeys(t, clitest.Redis(t, server))
 	}
-	wantNoKeys(t, rdb)
 }
 
-// TestBenchKilled: the keys of a killed benchmark expire.
-func TestBenchKilled(t *testing.T) {
-	t.Parallel()
+// TestBenchAsAProcess: the benchmark also runs by the real clock, and a signal ends it.
+func TestBenchAsAProcess(t *testing.T) {
 	server := redistest.Start(t)
-	rdb := clitest.Redis(t, server)
-	p := clitest.Start(t, nil, "bench", "--redis", near(t, server, server.URL()), "--duration", "8s", "--leases", "20")
-	redistest.Until(t, "leases are held, and the counters of their fences expire soon", func() bool {
-		keys, err := rdb.Keys(clitest.Context(t), "*:held-*}:lk-fence").Result()
-		return err == nil && len(keys) > 0 && !slices.ContainsFunc(keys, func(key string) bool {
-			left, err := rdb.PTTL(clitest.Context(t), key).Result()
-			return err != nil || left > time.Minute
-		})
-	})
-	if code := p.Signal(syscall.SIGKILL); code != -1 {
+	p := clitest.Start(t, nil, "bench", "--redis", server.URL(), "--duration=10m")
+	redistest.Until(t, "it measures", func() bool { return server.Commands(t)["evalsha"] > 100 })
+	if code := p.Signal(syscall.SIGINT); code != cli.ExitFailed {
 		t.Errorf("exit code %d", code)
 	}
-	keys, err := rdb.Keys(clitest.Context(t), "*").Result()
-	if err != nil || len(keys) == 0 {
-		t.Fatalf("%d keys, %v", len(keys), err)
-	}
-	for _, key := range keys {
-		if left, err := rdb.PTTL(clitest.Context(t), key).Result(); err != nil || left > time.Minute || left == -1 {
-			t.Errorf("%s lives for %s, %v", key, left, err)
-		}
-	}
+	p.Said(t, "interrupted before the end")
+	wantNoKeys(t, clitest.Redis(t, server))
 }
 
 // TestBenchLosesRedis: Redis ends while it measures.
 func TestBenchLosesRedis(t *testing.T) {
-	t.Parallel()
 	server := redistest.Start(t)
-	rdb := clitest.Redis(t, server)
-	cmd := clitest.Command(t, nil, "bench", "--redis", server.URL(), "--duration", "4s")
-	var stdout, stderr bytes.Buffer
-	cmd.Stdout, cmd.Stderr = &stdout, &stderr
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = cmd.Process.Kill() }) // unless it has ended
-	redistest.Until(t, "it hands off", func() bool {
-		keys, err := rdb.Keys(clitest.Context(t), "*:hand-off}:lk-fence").Result()
-		return err == nil && len(keys) == 1
-	})
-	server.Kill()
-	_ = cmd.Wait() // its state says how it ended
-	r := clitest.Result{Code: cmd.ProcessState.ExitCode(), Stdout: stdout.String(), Stderr: stderr.String()}
-	r.Want(t, cli.ExitUnavailable, "free lock, 64 goroutines", "no answer from Redis at "+server.Addr())
+	r := simulation{server: server, onScript: func(request string, _ func()) error {
+		if strings.Contains(request, ":hand-off") {
+			return syscall.ECONNREFUSED
+		}
+		return nil
+	}}.run(t, "--quick")
+	r.Want(t, cli.ExitUnavailable, "free lock, 4 goroutines", "no answer from Redis at "+server.Addr())
 	r.Want(t, cli.ExitUnavailable, "NOT COMPLETE", "is it running, and is --redis right?")
 	r.Want(t, cli.ExitUnavailable, "keys could not be deleted: lockkeeper:bench:", "")
 }
 
-// TestBenchStall: the run goes on after a stall of Redis in which all leases are lost.
+// TestBenchStall: the run goes on after a stall of Redis in which all leases are lost. If it were killed then, its keys
+// would expire within a minute.
 func TestBenchStall(t *testing.T) {
 	server := redistest.Start(t)
-	rdb := clitest.Redis(t, server)
-	cmd := clitest.Command(t, nil, "bench", "--redis", server.URL(), "--duration", "6s", "--leases", "20")
-	var stdout, stderr bytes.Buffer
-	cmd.Stdout, cmd.Stderr = &stdout, &stderr
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = cmd.Process.Kill() }) // unless it has ended
-	redistest.Until(t, "it holds leases", func() bool {
-		keys, err := rdb.Keys(clitest.Context(t), "*:held-*}:lk-fence").Result()
-		return err == nil && len(keys) == 20
-	})
-	server.Pause()
-	time.Sleep(2 * time.Second) // longer than the TTL in so short a run
-	server.Resume()
-	_ = cmd.Wait() // its state says how it ended
-	r := clitest.Result{Code: cmd.ProcessState.ExitCode(), Stdout: stdout.String(), Stderr: stderr.String()}
+	var heldSince atomic.Int64
+	r := simulation{server: server, onScript: func(request string, _ func()) error {
+		if strings.Contains(request, expireFences) {
+			heldSince.Store(time.Now().Unix())
+			return nil
+		}
+		if time.Since(time.Unix(heldSince.Load(), 0)) > 2*ttl-time.Second {
+			return nil
+		}
+		const lasting = `for _, key in ipairs(redis.call('KEYS', '*')) do
+			local left = redis.call('PTTL', key)
+			if left == -1 or left > 60000 then return key end
+		end return 'none'`
+		if key := server.Try("EVAL", lasting, "0"); key != "none" {
+			t.Errorf("%v lives for more than a minute", key)
+		}
+		return os.ErrDeadlineExceeded
+	}}.run(t, fullTTL, "--goroutines=1")
 	r.Want(t, cli.ExitOK, "20 leases were lost: Redis did not answer for longer than their TTL", "")
-	wantNoKeys(t, rdb)
+	wantNoKeys(t, clitest.Redis(t, server))
 }
 
 // TestBenchFarAway: with a long round trip, the benchmark holds fewer leases, so that it can renew them.
 func TestBenchFarAway(t *testing.T) {
-	t.Parallel()
 	server := redistest.Start(t)
-	proxy := redistest.NewProxy(t, server.Addr())
-	proxy.Delay(10 * time.Millisecond)
-	r := clitest.Run(t, "bench", "--redis", "redis://"+proxy.Addr(), "--duration", "5s", "--json")
-	r.Want(t, cli.ExitOK, "", "")
-	var got bench.Result
-	if err := json.Unmarshal([]byte(r.Stdout), &got); err != nil {
-		t.Fatal(err)
-	}
-	if n := got.Renewals; !got.Complete || got.RoundTrip.P50 < 20000 || n == nil || n.Leases >= 2000 || n.Lost == n.Leases || len(got.Notes) == 0 {
+	far := simulation{server: server, onScript: func(string, func()) error { time.Sleep(4 * scriptTakes); return nil }}
+	r := far.run(t, fullTTL, "--goroutines=16", "--leases=2000", "--json")
+	r.Want(t, cli.ExitOK, "leases for the renewals, and not 2,000", "")
+	if n := parseResult(t, r).Renewals; n == nil || n.Leases >= 2000 || n.Lost == n.Leases {
 		t.Errorf("%s", r.Stdout)
 	}
 	wantNoKeys(t, clitest.Redis(t, server))

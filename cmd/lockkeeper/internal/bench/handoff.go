@@ -14,6 +14,8 @@ const handOffClients = 4
 
 // A baton records the last release of the lock.
 type baton struct {
+	delay time.Duration // before each release
+
 	mu    sync.Mutex
 	by    int           // the worker
 	at    time.Time     // zero before the first release
@@ -61,7 +63,7 @@ func (b *bench) handOffInProcess(ctx context.Context, d time.Duration) error {
 	return b.with(ctx, 1, ttl, func(clients []*client) (err error) {
 		lock := clients[0].locks.Mutex(b.use("in-process"))
 		var workers []worker
-		var shared baton
+		shared := baton{delay: b.o.inProcessDelay}
 		for i := range b.o.Goroutines {
 			workers = append(workers, passOn(lock, &shared, i, false))
 		}
@@ -83,6 +85,7 @@ func passOn(lock *lockkeeper.Lock, shared *baton, number int, standBack bool) wo
 				log.add(given, time.Now())
 			}
 			taken := shared.give(number)
+			time.Sleep(shared.delay)
 			if err := lease.Release(ctx); err != nil {
 				return err
 			}

@@ -1,4 +1,4 @@
-package bench_test
+package bench
 
 import (
 	"fmt"
@@ -40,7 +40,7 @@ func TestBenchWithoutInfo(t *testing.T) {
 	t.Parallel()
 	server := redistest.Start(t)
 	rights := slices.DeleteFunc(clitest.LeastRights(t), func(r string) bool { return r == "+info" })
-	_, result := measured(t, "--redis", near(t, server, clitest.AsUser(t, server, rights...)), "--goroutines", "4", "--leases", "20")
+	result := parseResult(t, simulation{server: server, url: clitest.AsUser(t, server, rights...)}.run(t, fullTTL, "--goroutines=1", "--json"))
 	wantNoneRefused(t, server, rights)
 	wantNoKeys(t, clitest.Redis(t, server))
 	if len(result.Notes) != 2 || !strings.Contains(result.Notes[0], "lacks +info: a waiter that has died") ||
@@ -63,15 +63,7 @@ func TestBenchNamesMissingRights(t *testing.T) {
 		if len(rest) != len(rights)-1 {
 			t.Fatalf("%s is no right that docs/PROTOCOL.md lists", right)
 		}
-		url := clitest.AsUser(t, server, rest...)
-		if slices.Contains([]string{"+publish", "+subscribe", "&lockkeeper:wake:*"}, right) { // locks work without these
-			url = near(t, server, url)
-		}
-		r := clitest.Run(t, "bench", "--redis", url, "--duration", "2s", "--goroutines", "8")
-		for i := 0; right == "+zadd" && strings.Contains(r.Stderr, " 2 s on Redis ") && i < 5; i++ {
-			// On a busy machine, the first lock can be free again before another client waits for it.
-			r = clitest.Run(t, "bench", "--redis", url, "--duration", "2s", "--goroutines", "8")
-		}
+		r := simulation{server: server, url: clitest.AsUser(t, server, rest...)}.run(t, "--duration=2s")
 		switch right {
 		case "+publish", "+subscribe", "&lockkeeper:wake:*":
 			r.Want(t, cli.ExitOK, "note            the user of Redis lacks "+right+": waiters get no message", "")
@@ -133,11 +125,12 @@ func TestBenchPrefix(t *testing.T) {
 				rights = append(rights, right)
 			}
 		}
-		r := clitest.Run(t, "bench", "--redis", near(t, server, clitest.AsUser(t, server, rights...)), "--duration", "2s", "--prefix", prefix, "--json")
+		r := simulation{server: server, url: clitest.AsUser(t, server, rights...)}.run(t, "--duration=2s", "--prefix", prefix, "--json")
 		r.Want(t, cli.ExitOK, fmt.Sprintf(`"key_pattern": "%sbench:`, prefix), "the keys are "+prefix+"bench:")
-		if strings.Contains(r.Stdout, "lacks") || strings.Contains(r.Stdout, "null,\n  \"notes\"") {
+		if strings.Contains(r.Stdout, "lacks") {
 			t.Errorf("%q: %s", prefix, r.Stdout)
 		}
+		wantNoneRefused(t, server, rights)
 		keys, err := rdb.Keys(clitest.Context(t), "*").Result()
 		if err != nil || !slices.Equal(keys, []string{mine}) {
 			t.Errorf("%q: the keys are %.5q, %v", prefix, keys, err)

@@ -16,9 +16,11 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/child"
+	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
 	"github.com/lockkeeper/lockkeeper/internal/redistest"
 )
 
@@ -27,6 +29,14 @@ const patient = time.Minute
 
 func shell(script string, out io.Writer) *child.Command {
 	return &child.Command{Args: []string{"sh", "-c", script}, Stdout: out, Stderr: out, Grace: patient}
+}
+
+func needOnLinux(t *testing.T, program string) {
+	t.Helper()
+	if runtime.GOOS != "linux" {
+		t.Skip("optional: needs Linux")
+	}
+	clitest.NeedProgram(t, program)
 }
 
 // marked is a command by whose environment its kin is known.
@@ -211,9 +221,7 @@ func TestLeftBehind(t *testing.T) {
 
 // TestOtherGroups: a process with its own group, as timeout makes one, ends like all others.
 func TestOtherGroups(t *testing.T) {
-	if _, err := exec.LookPath("timeout"); err != nil || runtime.GOOS != "linux" {
-		t.Skip("optional: needs Linux and timeout")
-	}
+	needOnLinux(t, "timeout")
 	const stubborn = `trap "" TERM; echo $$ >%s; while :; do sleep 1; done`
 	for name, script := range map[string]string{
 		"its parents live":  "timeout 600 sh -c '" + stubborn + "'; echo never",
@@ -246,11 +254,8 @@ func TestOtherGroups(t *testing.T) {
 
 // TestUnmarked: a guard that has no mark to go by kills the group only, not the session.
 func TestUnmarked(t *testing.T) {
-	for _, program := range []string{"pgrep", "timeout"} {
-		if _, err := exec.LookPath(program); err != nil {
-			t.Skip("optional: needs " + program)
-		}
-	}
+	needOnLinux(t, "pgrep")
+	needOnLinux(t, "timeout")
 	self, err := os.Executable()
 	if err != nil {
 		t.Fatal(err)
@@ -275,12 +280,14 @@ func TestUnmarked(t *testing.T) {
 	_ = syscall.Kill(bystander, syscall.SIGKILL)
 }
 
-// TestLinger: a process that ends by itself gets no signal.
+// TestLinger: a process that ends by itself gets no signal. The fake clock stands still while output is awaited.
 func TestLinger(t *testing.T) {
-	var out bytes.Buffer
-	if code, err := shell("(while kill -0 $$; do :; done 2>/dev/null; echo the last line) & exit 5", &out).Run(t.Context()); code != 5 || err != nil || out.String() != "the last line\n" {
-		t.Errorf("code %d, %v, %q", code, err, out.String())
-	}
+	synctest.Test(t, func(t *testing.T) {
+		var out bytes.Buffer
+		if code, err := shell("(while kill -0 $$; do :; done 2>/dev/null; echo the last line) & exit 5", &out).Run(t.Context()); code != 5 || err != nil || out.String() != "the last line\n" {
+			t.Errorf("code %d, %v, %q", code, err, out.String())
+		}
+	})
 }
 
 func TestSignals(t *testing.T) {
@@ -301,9 +308,7 @@ func TestSignals(t *testing.T) {
 
 // TestOrphans: a process that has left the group lives on, and is waited for in the end.
 func TestOrphans(t *testing.T) {
-	if _, err := exec.LookPath("setsid"); err != nil || runtime.GOOS != "linux" {
-		t.Skip("optional: needs Linux and setsid")
-	}
+	needOnLinux(t, "setsid")
 	path, pid := ready(t)
 	left, _ := ready(t)
 	done, _ := ready(t)

@@ -5,6 +5,7 @@ import (
 	"flag"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
@@ -64,9 +65,18 @@ mappings:
 // Redis returns a client of a test server.
 func Redis(t *testing.T, s *redistest.Server) *redis.Client {
 	t.Helper()
-	rdb := redis.NewClient(&redis.Options{Addr: s.Addr()})
+	rdb := redis.NewClient(&redis.Options{Addr: s.Addr(), ReadTimeout: time.Minute})
 	t.Cleanup(func() { _ = rdb.Close() })
 	return rdb
+}
+
+// ClusterURL returns the URL of a cluster without failovers, whose clients need not give up on a slow node.
+func ClusterURL(nodes ...*redistest.Server) string {
+	var addrs []string
+	for _, node := range nodes {
+		addrs = append(addrs, node.Addr())
+	}
+	return "redis-cluster://" + strings.Join(addrs, ",") + "?read_timeout=1m&write_timeout=1m"
 }
 
 // Context returns a context for requests to a test server. It ends after 3 minutes, so that a

@@ -5,8 +5,7 @@ import (
 	"io"
 	"strings"
 	"testing"
-
-	"github.com/lockkeeper/lockkeeper/internal/redistest"
+	"time"
 )
 
 // A LineReader reads the output of a process.
@@ -35,20 +34,19 @@ func ReadLines(t *testing.T, pipe func() (io.ReadCloser, error)) *LineReader {
 // Next reads lines until one has the text, and returns that line.
 func (r *LineReader) Next(text string) string {
 	r.t.Helper()
-	found := ""
-	redistest.Until(r.t, "it prints "+text, func() bool {
+	for watchdog := time.After(time.Minute); ; {
 		select {
 		case line, open := <-r.lines:
 			if !open {
 				r.t.Fatalf("it has ended, and did not print %q", text)
 			}
-			found = line
-			return strings.Contains(line, text)
-		default:
-			return false
+			if strings.Contains(line, text) {
+				return line
+			}
+		case <-watchdog:
+			r.t.Fatalf("it does not print %q", text)
 		}
-	})
-	return found
+	}
 }
 
 // Rest reads the remaining output, until the process closes it.

@@ -68,13 +68,11 @@ func (p *Process) Stderr() string {
 func (p *Process) Says(text string) {
 	p.T.Helper()
 	redistest.Until(p.T, "the process says "+text, func() bool {
-		select {
-		case <-p.Exited:
-			p.T.Fatalf("it has ended, and does not say %q", text)
-		default:
-		}
-		return strings.Contains(p.Stderr(), text)
+		return p.hasExited() || strings.Contains(p.Stderr(), text)
 	})
+	if !strings.Contains(p.Stderr(), text) {
+		p.T.Fatalf("it has ended, and does not say %q", text)
+	}
 }
 
 // Said checks that the process has logged a text by now.
@@ -88,22 +86,38 @@ func (p *Process) Said(t *testing.T, text string) {
 // Signal sends a signal, waits for the process to end, and returns its exit code.
 func (p *Process) Signal(sig syscall.Signal) int {
 	p.T.Helper()
+	p.Send(sig)
+	return p.ExitCode()
+}
+
+// Send sends a signal, and does not wait for its effect.
+func (p *Process) Send(sig syscall.Signal) {
+	p.T.Helper()
 	if err := p.Cmd.Process.Signal(sig); err != nil {
 		p.T.Fatal(err)
 	}
-	return p.ExitCode()
+}
+
+// Stop sends SIGTERM, and checks that the process ends with the exit code 0.
+func (p *Process) Stop() {
+	p.T.Helper()
+	if code := p.Signal(syscall.SIGTERM); code != 0 {
+		p.T.Errorf("exit code %d after SIGTERM", code)
+	}
 }
 
 // ExitCode waits for the process to end and returns its exit code.
 func (p *Process) ExitCode() int {
 	p.T.Helper()
-	redistest.Until(p.T, "the process ends", func() bool {
-		select {
-		case <-p.Exited:
-			return true
-		default:
-			return false
-		}
-	})
+	redistest.Until(p.T, "the process ends", p.hasExited)
 	return p.Cmd.ProcessState.ExitCode()
+}
+
+func (p *Process) hasExited() bool {
+	select {
+	case <-p.Exited:
+		return true
+	default:
+		return false
+	}
 }

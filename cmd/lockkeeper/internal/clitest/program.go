@@ -4,10 +4,13 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"fmt"
 	"os"
 	"os/exec"
 	"slices"
 	"strings"
+	"sync"
+	"syscall"
 	"testing"
 	"time"
 
@@ -54,7 +57,7 @@ type Result struct {
 }
 
 // Command prepares a run of the program. env has lines NAME=VALUE. The program inherits the variables of the test,
-// except those of lockkeeper.
+// except those of lockkeeper. Its default Redis is one that refuses connections, and not that of this machine.
 func Command(t *testing.T, env []string, args ...string) *exec.Cmd {
 	t.Helper()
 	self, err := os.Executable()
@@ -68,7 +71,7 @@ func Command(t *testing.T, env []string, args ...string) *exec.Cmd {
 		}
 	}
 	// By default, the race detector delays the end of every process by a second.
-	cmd.Env = append(append(cmd.Env, AsProgram+"=1", "GORACE=atexit_sleep_ms=0"), env...)
+	cmd.Env = append(append(cmd.Env, AsProgram+"=1", "GORACE=atexit_sleep_ms=0", "LOCKKEEPER_REDIS=redis://"+ClosedAddr()), env...)
 	return cmd
 }
 
@@ -95,12 +98,18 @@ func Run(t *testing.T, args ...string) Result {
 // than a process. The commands run and demo need a process, because they start others and handle signals.
 func RunIn(t *testing.T, env []string, args ...string) Result {
 	t.Helper()
-	cmd := Command(t, env, args...)
 	if slices.Contains(args, "run") || slices.Contains(args, "demo") {
-		return Finish(t, cmd)
+		return Finish(t, Command(t, env, args...))
 	}
+	return Call(t.Context(), t, env, args...)
+}
+
+// Call calls the program as a function. The end of ctx has the effect of Ctrl-C.
+func Call(ctx context.Context, t *testing.T, env []string, args ...string) Result {
+	t.Helper()
+	cmd := Command(t, env, args...)
 	var stdout, stderr bytes.Buffer
-	code := tested.Run(context.Background(), cmd.Args[1:], strings.NewReader(""), &stdout, &stderr, cmd.Env)
+	code := tested.Run(ctx, cmd.Args[1:], strings.NewReader(""), &stdout, &stderr, cmd.Env)
 	return Result{code, stdout.String(), stderr.String()}
 }
 
@@ -137,3 +146,17 @@ func skipOutsideCI(t *testing.T, reason string) {
 	}
 	t.Skip(reason)
 }
+
+// ClosedAddr returns an address that refuses connections. This process keeps the port, so no other one can listen there.
+var ClosedAddr = sync.OnceValue(func() string {
+	fd, err := syscall.Socket(syscall.AF_INET, syscall.SOCK_STREAM, 0)
+	if err == nil {
+		syscall.CloseOnExec(fd)
+		err = syscall.Bind(fd, &syscall.SockaddrInet4{Addr: [4]byte{127, 0, 0, 1}})
+	}
+	addr, nameErr := syscall.Getsockname(fd)
+	if err := errors.Join(err, nameErr); err != nil {
+		panic(err)
+	}
+	return fmt.Sprint("127.0.0.1:", addr.(*syscall.SockaddrInet4).Port)
+})

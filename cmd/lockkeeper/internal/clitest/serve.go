@@ -89,7 +89,7 @@ func NewFleet(t *testing.T, server *redistest.Server) *Fleet {
 	}
 	t.Cleanup(func() { _ = locks.Close(Context(t)) })
 	done := filepath.Join(t.TempDir(), "done")
-	file := WriteFile(t, "nightly.yaml", "schedule: nightly\njobs:\n  - {name: report, every: 24h, shell: 'until [ -e "+done+" ]; do sleep 0.02; done'}\n")
+	file := WriteFile(t, "nightly.yaml", "schedule: nightly\njobs:\n  - {name: report, every: 24h, shell: 'until [ -e "+done+" ]; do sleep 0.1; done'}\n")
 	Start(t, nil, "schedule", "run", "-f", file, "--redis", server.URL())
 	redistest.Until(t, "the schedule is there", func() bool {
 		return server.Do(t, "EXISTS", JobState, "lockkeeper:schedule:{nightly}:members") == int64(2)

@@ -55,9 +55,9 @@ func released(t *testing.T, commit string) Version {
 	}
 	binary := filepath.Join(dir, "lockkeeper-"+commit)
 	// With -trimpath and without cgo, as in make build, most packages come from Go's cache, although the folder is new.
-	// Linking is faster without symbols.
-	if out, err := in(dir, "go", "build", "-trimpath", "-buildvcs=false", "-ldflags=-s -w", "-o", binary, "./cmd/lockkeeper"); err != nil {
-		t.Fatalf("go build: %v: %s", err, out)
+	// Unlike go build, go run also keeps the linked program there. Here it copies the program instead of running it.
+	if out, err := in(dir, "go", "run", "-trimpath", "-buildvcs=false", "-exec=cp", "./cmd/lockkeeper", binary); err != nil {
+		t.Fatalf("go run: %v: %s", err, out)
 	}
 	return Version(binary)
 }

@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/alicebob/miniredis/v2"
@@ -199,23 +200,25 @@ func TestBoardMeasuresGaps(t *testing.T) {
 }
 
 func TestPulse(t *testing.T) {
-	answers := []error{nil, errors.New("gone"), nil, errors.New("gone")}
-	asked := 0
-	p := newPulse(func(context.Context) error {
-		err := answers[min(asked, len(answers)-1)]
-		asked++
-		return err
+	synctest.Test(t, func(t *testing.T) {
+		answers := []error{nil, errors.New("gone"), nil, errors.New("gone")}
+		asked := 0
+		p := newPulse(func(context.Context) error {
+			err := answers[min(asked, len(answers)-1)]
+			asked++
+			return err
+		})
+		p.most = 500 * time.Millisecond
+		ended := false
+		p.run(t.Context(), func() { ended = true })
+		if silent, err := p.silence(); !ended || asked < 5 || silent < p.most || err == nil {
+			t.Errorf("ended %t after %d requests, silent for %s: %v", ended, asked, silent, err)
+		}
+		p.heard(nil)
+		if silent, err := p.silence(); silent != 0 || err != nil {
+			t.Errorf("it answers again: %s, %v", silent, err)
+		}
 	})
-	p.most = 500 * time.Millisecond
-	ended := false
-	p.run(t.Context(), func() { ended = true })
-	if silent, err := p.silence(); !ended || asked < 5 || silent < p.most || err == nil {
-		t.Errorf("ended %t after %d requests, silent for %s: %v", ended, asked, silent, err)
-	}
-	p.heard(nil)
-	if silent, err := p.silence(); silent != 0 || err != nil {
-		t.Errorf("it answers again: %s, %v", silent, err)
-	}
 }
 
 func TestWhatIsNotKnownIsNotShown(t *testing.T) {

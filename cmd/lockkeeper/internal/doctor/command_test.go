@@ -224,7 +224,7 @@ func TestDoctorOfASchedule(t *testing.T) {
 
 func TestDoctorUnreachable(t *testing.T) {
 	t.Parallel()
-	clitest.Run(t, "doctor", "--redis", "redis://127.0.0.1:1").Want(t, cli.ExitUnavailable, "", "lockkeeper: no answer from Redis at 127.0.0.1:1: ")
+	clitest.Run(t, "doctor").Want(t, cli.ExitUnavailable, "", "lockkeeper: no answer from Redis at "+clitest.ClosedAddr()+": ")
 	server := redistest.Start(t, redistest.Args("--requirepass", "secret"))
 	clitest.Run(t, "doctor", "--redis", server.URL()).Want(t, cli.ExitUnavailable, "", "NOAUTH")
 	clitest.Run(t, "doctor", "--redis", server.URL(), "--ttl", "0").Want(t, cli.ExitUsage, "", "--ttl 0s: it has to be more than 0")

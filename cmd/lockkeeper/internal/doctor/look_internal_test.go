@@ -7,6 +7,7 @@ import (
 	"net"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -20,33 +21,35 @@ import (
 // TestCompare: the true difference is within the bounds, however long the requests take.
 func TestCompare(t *testing.T) {
 	t.Parallel()
-	for _, ahead := range []time.Duration{0, 3 * time.Second, -time.Hour} {
-		for _, slow := range []struct{ before, after time.Duration }{{0, 0}, {time.Millisecond, 0}, {0, time.Millisecond}} {
-			c, took := compare(t.Context(), 20, func(context.Context) (time.Time, error) {
-				time.Sleep(slow.before)
-				defer time.Sleep(slow.after)
-				return time.Now().Add(ahead).Truncate(time.Microsecond), nil
+	synctest.Test(t, func(t *testing.T) {
+		for _, ahead := range []time.Duration{0, 3 * time.Second, -time.Hour} {
+			for _, slow := range []struct{ before, after time.Duration }{{0, 0}, {time.Millisecond, 0}, {0, time.Millisecond}} {
+				c, took := compare(t.Context(), 20, func(context.Context) (time.Time, error) {
+					time.Sleep(slow.before)
+					defer time.Sleep(slow.after)
+					return time.Now().Add(ahead).Truncate(time.Microsecond), nil
+				})
+				if off := (c.Ahead - ahead).Abs(); !c.Known || off > c.Error+time.Microsecond || c.Stepped != 0 || len(took) == 0 {
+					t.Errorf("%s ahead: %+v after %d answers", ahead, c, len(took))
+				}
+			}
+		}
+		for _, step := range []time.Duration{time.Hour, -time.Hour} {
+			asked := 0
+			c, _ := compare(t.Context(), 20, func(context.Context) (time.Time, error) {
+				if asked++; asked < 3 {
+					return time.Now(), nil
+				}
+				return time.Now().Add(step), nil
 			})
-			if off := (c.Ahead - ahead).Abs(); !c.Known || off > c.Error+time.Microsecond || c.Stepped != 0 || len(took) == 0 {
-				t.Errorf("%s ahead: %+v after %d answers", ahead, c, len(took))
+			if c.Stepped < time.Hour-time.Minute || c.Stepped > time.Hour {
+				t.Errorf("after a step of %s: %+v", step, c)
 			}
 		}
-	}
-	for _, step := range []time.Duration{time.Hour, -time.Hour} {
-		asked := 0
-		c, _ := compare(t.Context(), 20, func(context.Context) (time.Time, error) {
-			if asked++; asked < 3 {
-				return time.Now(), nil
-			}
-			return time.Now().Add(step), nil
-		})
-		if c.Stepped < time.Hour-time.Minute || c.Stepped > time.Hour {
-			t.Errorf("after a step of %s: %+v", step, c)
+		if c, took := compare(t.Context(), 20, func(context.Context) (time.Time, error) { return time.Time{}, errors.New("no") }); c.Known || took != nil {
+			t.Errorf("without an answer: %+v", c)
 		}
-	}
-	if c, took := compare(t.Context(), 20, func(context.Context) (time.Time, error) { return time.Time{}, errors.New("no") }); c.Known || took != nil {
-		t.Errorf("without an answer: %+v", c)
-	}
+	})
 }
 
 func TestSure(t *testing.T) {
@@ -84,6 +87,9 @@ func TestLook(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	synctest.Test(t, func(t *testing.T) { // once more, on a clock by which the replica can't be too slow
+		_ = (&Patient{Server: &redis.Options{Password: "pw"}}).replicas(t.Context(), f)
+	})
 	if len(f.Replicas) != 1 || f.Replicas[0].Address != replica.Addr() || f.Replicas[0].State != "online" || !f.Replicas[0].Clock.Known {
 		t.Errorf("replicas: %+v", f.Replicas)
 	}

@@ -70,7 +70,7 @@ func TestMigrate(t *testing.T) {
 	clitest.Run(t, "flush", "check", "-f", players, "--tables").Want(t, cli.ExitFailed, "", "flush: table player does not fit its mapping")
 
 	none := clitest.WriteFile(t, "none.yaml", "job: j\nmappings: [{keys: 'k:{k}', table: t, key: {k: text}, columns: {v: text}}]\n")
-	for _, args := range [][]string{{"migrate"}, {"migrate", "--print"}, {"run"}, {"plan", "--redis", "redis://127.0.0.1:1"}, {"verify", "--redis", "redis://127.0.0.1:1"}} {
+	for _, args := range [][]string{{"migrate"}, {"migrate", "--print"}, {"run"}, {"plan"}, {"verify"}} {
 		clitest.Run(t, append([]string{"flush", "-f", none}[:1], append(args, "-f", none)...)...).
 			Want(t, cli.ExitUsage, "", `no database: write it into `+none+` as "database: sqlite:PATH", or set LOCKKEEPER_DATABASE`)
 	}

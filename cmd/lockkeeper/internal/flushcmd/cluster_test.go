@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"path/filepath"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 
@@ -22,9 +21,10 @@ import (
 // TestFlushOnACluster: the commands work with keys that can be marked or are scanned, and refuse
 // others before they touch anything.
 func TestFlushOnACluster(t *testing.T) {
+	clitest.SkipIfShort(t, "the flush on a cluster")
 	t.Parallel()
 	nodes := redistest.StartCluster(t, 3, 0)
-	env := []string{"LOCKKEEPER_REDIS=redis-cluster://" + nodes[0].Addr() + "," + nodes[1].Addr()}
+	env := []string{"LOCKKEEPER_REDIS=" + clitest.ClusterURL(nodes[:2]...)}
 
 	players, database := clitest.PlayersFile(t)
 	for _, command := range []string{"check", "run --migrate", "status", "resync", "verify", "parked ls"} {
@@ -107,12 +107,13 @@ mappings:
 		t.Errorf("a scan with rueidis: %+v, %v", found, err)
 	}
 
+	clitest.RunIn(t, env, "flush", "drain", "-f", file).Want(t, cli.ExitOK, "players is drained", "")
 	clitest.RunIn(t, env, "flush", "resync", "-f", file).Want(t, cli.ExitOK, "19 keys of players: 19 marked", "")
 	clitest.RunIn(t, env, "flush", "drain", "-f", file).Want(t, cli.ExitOK, "players is drained", "")
 	clitest.RunIn(t, env, "flush", "verify", "-f", file).Want(t, cli.ExitOK, "Redis and the database are the same", "")
-	clitest.RunIn(t, env, "flush", "status", "-f", file).Want(t, cli.ExitOK, "everything is flushed", "")
+	redistest.Until(t, "the worker has reported its keys", func() bool {
+		return strings.Contains(clitest.RunIn(t, env, "flush", "status", "-f", file).Stdout, "everything is flushed")
+	})
 	clitest.RunIn(t, env, "flush", "parked", "ls", "-f", file).Want(t, cli.ExitOK, "", "")
-	if code := p.Signal(syscall.SIGTERM); code != cli.ExitOK {
-		t.Errorf("exit code %d", code)
-	}
+	p.Stop()
 }

@@ -74,8 +74,8 @@ func TestVerbsWithoutRedis(t *testing.T) {
 func TestPauseAndResume(t *testing.T) {
 	t.Parallel()
 	s := clitest.NewStage(t, "").Migrated()
-	works(s)
 	s.Flush("pause", "--reason", "a\nmigration", "--by", "ana").Want(t, cli.ExitOK, "players is paused; its changes are kept until lockkeeper flush resume -f "+s.File+"\n", "")
+	works(s) // only now, since a pause does not end a pass that has begun
 	s.App.SetPoints(1, 1)
 	status := statusOf(s)
 	if status.State != monitor.StatePaused || len(status.Pauses) != 1 || status.Pauses[0].By != "ana" || status.Pauses[0].Reason != "a\nmigration" {
@@ -112,7 +112,7 @@ func TestNow(t *testing.T) {
 	s := clitest.NewStage(t, "interval: 1h\n").Migrated()
 	s.Flush("now").Want(t, cli.ExitFailed, "", "no process of players is active; the next one begins with a pass anyway; start one: lockkeeper flush run -f "+s.File+"\n")
 	p := works(s)
-	until(s, "the first pass is over", func(j *jobStatus) bool { w := j.Worker(); return w != nil && !w.LastPass.IsZero() })
+	awaitFirstPass(s)
 	s.App.SetPoints(1, 7)
 	s.Flush("now").Want(t, cli.ExitOK, fmt.Sprintf("/%d is asked for a pass; 1 key waits\n", p.Cmd.Process.Pid), "")
 	total(s.App, 1, 7)
@@ -125,22 +125,26 @@ func TestStepDown(t *testing.T) {
 	t.Parallel()
 	s := clitest.NewStage(t, "").Migrated()
 	s.Flush("step-down").Want(t, cli.ExitFailed, "", "no process of players is active, so none can step down")
-	a := works(s)
-	until(s, "it says that it works", func(j *jobStatus) bool { return j.Worker() != nil })
-	s.Flush("step-down").Want(t, cli.ExitOK, fmt.Sprintf("/%d has stepped down; no process is active, and no other one stands by\n", a.Cmd.Process.Pid), "")
-	redistest.Until(t, "it is active again", func() bool { return strings.Contains(a.Stderr(), "epoch=2") })
-
-	b := runs(s)
-	until(s, "the other one is ready", func(j *jobStatus) bool { return len(j.Processes) == 2 && j.Processes[1].Ready })
-	s.Flush("step-down").Want(t, cli.ExitOK, fmt.Sprintf("/%d is active (epoch 3)\n", b.Cmd.Process.Pid), "")
-	if !strings.Contains(b.Stderr(), "term began") {
-		t.Error("the other one does not say that it began")
+	awaitEpoch := func(epoch int64, processes int) {
+		t.Helper()
+		until(s, fmt.Sprint("all are ready in the epoch ", epoch), func(j *jobStatus) bool {
+			w := j.Worker()
+			return w != nil && w.Epoch == epoch && len(j.Processes) == processes && j.Processes[processes-1].Ready
+		})
 	}
-	until(s, "the other one is seen to work", func(j *jobStatus) bool { w := j.Worker(); return w != nil && w.Epoch == 3 })
-	s.Flush("step-down", "--wait=false").Want(t, cli.ExitOK, "is asked to step down (epoch 3)\n", "")
-	until(s, "the first one works again", func(j *jobStatus) bool { w := j.Worker(); return w != nil && w.Epoch == 4 })
-	a.Signal(syscall.SIGTERM)
-	b.Signal(syscall.SIGTERM)
+	a, b := works(s), runs(s)
+	awaitEpoch(1, 2)
+	s.Flush("step-down").Want(t, cli.ExitOK, fmt.Sprintf("/%d is active (epoch 2)\n", b.Cmd.Process.Pid), "")
+	b.Says("term began")
+	a.Stop() // it would leave the job to others for some seconds
+	c := runs(s)
+	awaitEpoch(2, 2)
+	s.Flush("step-down", "--wait=false").Want(t, cli.ExitOK, "is asked to step down (epoch 2)\n", "")
+	c.Says("term began")
+	b.Stop()
+	awaitEpoch(3, 1)
+	s.Flush("step-down").Want(t, cli.ExitOK, fmt.Sprintf("/%d has stepped down; no process is active, and no other one stands by\n", c.Cmd.Process.Pid), "")
+	c.Stop()
 
 	if err := s.Redis.Set(clitest.Context(t), lockKey, "foo", 0).Err(); err != nil {
 		t.Fatal(err)
@@ -154,45 +158,53 @@ func TestStepDown(t *testing.T) {
 // TestTimeouts: the active process is stopped, and does nothing in time.
 func TestTimeouts(t *testing.T) {
 	t.Parallel()
-	s := clitest.NewStage(t, "").Migrated()
+	s := clitest.NewStage(t, endlessTTL).Migrated()
 	p := works(s)
-	if err := p.Cmd.Process.Signal(syscall.SIGSTOP); err != nil {
+	p.Send(syscall.SIGSTOP)
+	if _, err := syscall.Wait4(p.Cmd.Process.Pid, nil, syscall.WUNTRACED, nil); err != nil { // until it has stopped
 		t.Fatal(err)
 	}
 	s.App.SetPoints(1, 1)
 	s.Flush("step-down", "--timeout", "300ms").Want(t, cli.ExitTimeout, "", "has not stepped down within 300ms, and may still do so: see lockkeeper flush status")
-	s.Flush("drain", "--timeout", "300ms").Want(t, cli.ExitTimeout, "", "not drained within 300ms: 1 key waits, the oldest for ")
-	if err := p.Cmd.Process.Signal(syscall.SIGCONT); err != nil {
-		t.Fatal(err)
-	}
+	s.Flush("drain", "--timeout", "300ms").Want(t, cli.ExitTimeout, "", "not drained within 300ms: ")
+	p.Send(syscall.SIGCONT)
 	s.Flush("drain", "--timeout", "1m").Want(t, cli.ExitOK, "players is drained: nothing waits\n", "")
+	p.Says("epoch=2") // it has stepped down after all, and has no standby
 }
 
 func TestDrain(t *testing.T) {
 	t.Parallel()
-	s := clitest.NewStage(t, "interval: 10ms\nttl: 1500ms\n").Migrated()
+	s := clitest.NewStage(t, endlessTTL).Migrated()
 	s.Flush("drain").Want(t, cli.ExitOK, "players is drained: nothing waits\n", "")
 	s.App.SetPoints(1, 1)
 	s.Flush("drain").Want(t, cli.ExitFailed, "", "it can't be drained: no process is active, and 1 key waits; start one with lockkeeper flush run -f "+s.File+", or see ")
 
 	p := works(s)
-	fill(s, 3000)
-	s.Flush("resync").Want(t, cli.ExitOK, "3000 keys of players: ", "")
+	fill(s, 1200)
+	s.Flush("resync").Want(t, cli.ExitOK, "1200 keys of players: ", "")
 	do(s, "player:x", "HSET", "points", "1")
 	s.Flush("drain").Want(t, cli.ExitOK, "players is drained: nothing waits; 1 key is parked: lockkeeper flush parked ls -f "+s.File+"\n", "")
-	total(s.App, 3000, 3000)
+	total(s.App, 1200, 1200)
 
 	// A process that has died is waited for as long as its TTL.
+	awaitFirstPass(s)
 	p.Signal(syscall.SIGKILL)
+	expireLock(s)
+	for id, report := range s.Redis.HGetAll(t.Context(), lockKey+":members").Val() { // or it would count as a standby for a while
+		s.Server.Do(t, "HSET", lockKey+":members", id, strings.Replace(report, `"ready":true`, `"ready":false`, 1))
+	}
+	impatient := *s
+	impatient.File = clitest.WriteFile(t, "short.yaml", strings.Replace(clitest.ReadFile(t, s.File), "ttl: 1h", "ttl: 1s", 1))
 	s.App.SetPoints(1, 2)
 	began := time.Now()
-	s.Flush("drain").Want(t, cli.ExitFailed, "", "no process is active, and 1 key waits")
+	impatient.Flush("drain").Want(t, cli.ExitFailed, "", "no process is active, and 1 key waits")
 	if d := time.Since(began); d < time.Second {
-		t.Errorf("it gave up after %s; the TTL is 1.5 s", d)
+		t.Errorf("it gave up after %s; the TTL is 1 s", d)
 	}
 
 	// One that is active and can't work is no reason to give up.
 	q := works(s)
+	total(s.App, 1200, 1201)
 	s.Exec("ALTER TABLE player RENAME TO elsewhere")
 	s.App.SetPoints(1, 3)
 	q.Says("mapping paused")

@@ -3,7 +3,6 @@ package flushcmd
 import (
 	"encoding/json"
 	"fmt"
-	"os"
 	"path/filepath"
 	"strings"
 	"syscall"
@@ -66,94 +65,63 @@ func TestFlushRun(t *testing.T) {
 	}
 }
 
-// shortTTL gives a file of playersFile a TTL that a test can wait for.
-func shortTTL(t *testing.T, players string) {
-	t.Helper()
-	if err := os.WriteFile(players, []byte(clitest.ReadFile(t, players)+"ttl: 1500ms\n"), 0o600); err != nil {
-		t.Fatal(err)
-	}
-}
+// endlessTTL is the settings of a job whose lock expires only by expireLock.
+const endlessTTL = "interval: 10ms\nttl: 1h\n"
+
+// expireLock does what the end of the lock's TTL does.
+func expireLock(s *clitest.Stage) { s.Server.Do(s.T, "DEL", lockKey) }
 
 // TestFlushKilled: the active process dies by SIGKILL; the other one takes over when
 // its TTL has ended, and loses nothing.
 func TestFlushKilled(t *testing.T) {
 	t.Parallel()
-	server := redistest.Start(t)
-	players, database := clitest.PlayersFile(t)
-	shortTTL(t, players)
-	clitest.Run(t, "flush", "migrate", "-f", players).Want(t, cli.ExitOK, "", "")
-	app := clitest.NewApplication(t, clitest.Redis(t, server), "", database)
-	env := []string{"LOCKKEEPER_REDIS=" + server.URL()}
-	a := clitest.Start(t, env, "flush", "run", "-f", players)
-	a.Says("term began")
-	b := clitest.Start(t, env, "flush", "run", "-f", players)
-	b.Says("started; stands by")
+	s := clitest.NewStage(t, endlessTTL).Migrated()
+	a, b := works(s), runs(s)
 	for id := range 50 {
-		app.SetPoints(id, 1)
+		s.App.SetPoints(id, 1)
 	}
-	total(app, 50, 50)
+	total(s.App, 50, 50)
 	for id := range 50 {
-		app.SetPoints(id, 2) // on its way, some of it
+		s.App.SetPoints(id, 2) // on its way, some of it
 	}
-	if code := a.Signal(syscall.SIGKILL); code != -1 {
-		t.Errorf("exit code %d", code)
-	}
-	killed := time.Now()
+	a.Signal(syscall.SIGKILL)
 	for id := range 60 {
-		app.SetPoints(id, 3)
+		s.App.SetPoints(id, 3)
 	}
-	total(app, 60, 180)
-	if d := time.Since(killed); d > lockkeeper.DefaultTTL {
-		t.Errorf("taken over after %s, the TTL is 1.5 s", d)
+	if left := s.Redis.PTTL(t.Context(), lockKey).Val(); left <= lockkeeper.DefaultTTL || left > time.Hour {
+		t.Errorf("the lock has %s left, and the file's TTL is an hour", left)
 	}
-	if !strings.Contains(b.Stderr(), "term began") || !strings.Contains(b.Stderr(), "epoch=2") {
-		t.Error("the other process does not say that it took over")
-	}
-	if code := b.Signal(syscall.SIGTERM); code != cli.ExitOK {
-		t.Errorf("exit code %d", code)
-	}
+	expireLock(s)
+	total(s.App, 60, 180)
+	b.Says("epoch=2")
+	b.Stop()
 }
 
-// TestFlushHandover: a clean stop hands over at once.
+// TestFlushHandover: after a clean stop, the next process does not wait for the TTL.
 func TestFlushHandover(t *testing.T) {
 	t.Parallel()
-	server := redistest.Start(t)
-	players, _ := clitest.PlayersFile(t)
-	env := []string{"LOCKKEEPER_REDIS=" + server.URL()}
-	a := clitest.Start(t, env, "flush", "run", "-f", players, "--migrate")
-	a.Says("term began")
-	b := clitest.Start(t, env, "flush", "run", "-f", players)
-	redistest.Until(t, "it is in line", func() bool { return server.Do(t, "ZCARD", lockKey+":lk-line") == int64(1) })
-	a.Signal(syscall.SIGTERM)
-	stopped := time.Now()
+	s := clitest.NewStage(t, endlessTTL).Migrated()
+	a, b := works(s), runs(s)
+	redistest.Until(t, "it is in line", func() bool { return s.Server.Do(t, "ZCARD", lockKey+":lk-line") == int64(1) })
+	a.Stop()
 	b.Says("term began")
-	if d := time.Since(stopped); d > lockkeeper.DefaultTTL/2 { // more than half of it was left
-		t.Errorf("taken over after %s", d)
-	}
 }
 
 func TestFlushRunWaitsForRedis(t *testing.T) {
 	t.Parallel()
-	server := redistest.Start(t)
-	players, database := clitest.PlayersFile(t)
-	shortTTL(t, players) // for as long it tries to release its lock
-	app := clitest.NewApplication(t, clitest.Redis(t, server), "", database)
-	server.Kill()
-	p := clitest.Start(t, nil, "flush", "run", "-f", players, "--migrate", "--redis", server.URL())
-	p.Says("Redis gives no usable answer; waiting for it")
-	server.Restart()
-	p.Says("term began")
+	s := clitest.NewStage(t, "interval: 50ms\nttl: 1500ms\n").Migrated() // at its end, it tries for a TTL to release its lock
+	s.Server.Kill()
+	p := runs(s)
+	const outage = "Redis gives no usable answer"
+	p.Says(outage + "; waiting for it")
+	s.Server.Restart()
 	p.Says("Redis answers again")
-	app.SetPoints(1, 1)
-	total(app, 1, 1)
-	if n := strings.Count(p.Stderr(), "Redis gives no usable answer"); n > 2 {
-		t.Errorf("it said %d times that there is no answer", n)
-	}
-	server.Kill()
-	redistest.Until(t, "it says so again", func() bool { return strings.Count(p.Stderr(), "Redis gives no usable answer") > 1 })
-	if code := p.Signal(syscall.SIGTERM); code != cli.ExitOK {
-		t.Errorf("exit code %d without Redis", code)
-	}
+	s.App.SetPoints(1, 1)
+	total(s.App, 1, 1)
+	told := strings.Count(p.Stderr(), outage)
+	s.Server.Kill()
+	redistest.Until(t, "it says so again", func() bool { return strings.Count(p.Stderr(), outage) > told })
+	p.Stop()
 }
 
 func TestFlushRunWithoutMigration(t *testing.T) {
@@ -214,8 +182,9 @@ func TestFlushStatus(t *testing.T) {
 		t.Errorf("got:\n%s\nwant:\n%s", printed, want)
 	}
 	app.SetPoints(1, 1)
-	status().Want(t, cli.ExitOK, "NO ACTIVE PROCESS: 1 key waits, the oldest for 0.", "")
+	status().Want(t, cli.ExitOK, "NO ACTIVE PROCESS: 1 key waits, the oldest for ", "")
 
+	started := time.Now().Truncate(time.Second)
 	p := clitest.Start(t, nil, "flush", "run", "-f", players, "--redis", server.URL(), "--migrate")
 	p.Says("term began")
 	total(app, 1, 1)
@@ -232,7 +201,7 @@ func TestFlushStatus(t *testing.T) {
 		t.Fatalf("%+v", s)
 	}
 	if l := s.Active; !strings.HasSuffix(l.Label, fmt.Sprintf("/%d", p.Cmd.Process.Pid)) || l.Fence == "" ||
-		time.Since(l.Since) > time.Minute || l.LeaseSeconds <= 0 || l.LeaseSeconds > lockkeeper.DefaultTTL.Seconds() {
+		l.Since.Before(started) || l.LeaseSeconds <= 0 || l.LeaseSeconds > lockkeeper.DefaultTTL.Seconds() {
 		t.Errorf("%+v", l)
 	}
 	status().Want(t, cli.ExitOK, "active  "+s.Active.Label+", for ", "")
@@ -419,36 +388,25 @@ func TestNoRights(t *testing.T) {
 // when another has taken over. It stands by then, and ends in good order.
 func TestFlushStopped(t *testing.T) {
 	t.Parallel()
-	server := redistest.Start(t)
-	players, database := clitest.PlayersFile(t)
-	shortTTL(t, players)
-	app := clitest.NewApplication(t, clitest.Redis(t, server), "", database)
-	env := []string{"LOCKKEEPER_REDIS=" + server.URL()}
-	a := clitest.Start(t, env, "flush", "run", "-f", players, "--migrate")
-	a.Says("term began")
-	b := clitest.Start(t, env, "flush", "run", "-f", players)
-	b.Says("started; stands by")
-	if err := a.Cmd.Process.Signal(syscall.SIGSTOP); err != nil { // it has nothing to do, so no transaction is open
-		t.Fatal(err)
-	}
-	app.SetPoints(1, 1)
+	s := clitest.NewStage(t, "").Migrated()
+	a, b := works(s), runs(s)
+	awaitFirstPass(s) // now it has nothing to do, so no transaction is open
+	a.Send(syscall.SIGSTOP)
+	expireLock(s)
 	b.Says("term began")
-	total(app, 1, 1)
-	if err := a.Cmd.Process.Signal(syscall.SIGCONT); err != nil {
-		t.Fatal(err)
-	}
+	s.App.SetPoints(1, 1)
+	total(s.App, 1, 1)
+	a.Send(syscall.SIGCONT)
 	a.Says("stands by again")
-	app.SetPoints(1, 2)
-	total(app, 1, 2)
+	s.App.SetPoints(1, 2)
+	total(s.App, 1, 2)
 	if n := strings.Count(a.Stderr(), "term began"); n != 1 {
 		t.Errorf("it had %d terms", n)
 	}
-	b.Signal(syscall.SIGTERM)
-	app.SetPoints(1, 3)
-	total(app, 1, 3)
-	if code := a.Signal(syscall.SIGTERM); code != cli.ExitOK {
-		t.Errorf("exit code %d", code)
-	}
+	b.Stop()
+	s.App.SetPoints(1, 3)
+	total(s.App, 1, 3)
+	a.Stop()
 }
 
 // TestScript: an application in another language gets the script from the binary.

@@ -14,6 +14,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/redistest"
 	"github.com/lockkeeper/lockkeeper/internal/sqltest"
 	"github.com/lockkeeper/lockkeeper/internal/store"
+	"github.com/lockkeeper/lockkeeper/internal/storetest"
 )
 
 // TestEviction: a Redis that may throw changes away is not worked with, unless it is
@@ -90,21 +91,18 @@ func TestInfoNotAllowed(t *testing.T) {
 func TestRunTellsWhatIsLeft(t *testing.T) {
 	t.Parallel()
 	s := clitest.NewStage(t, "batch: 10\n").Migrated()
-	const n = 20_000
+	const n = 2000
 	fill(s, n)
+	s.Flush("pause", "--table=tag", "--reason=one key is left on the fastest machine").Want(t, cli.ExitOK, "", "")
+	do(s, "tags:1", "SADD", "a")
 	s.Flush("resync").Want(t, cli.ExitOK, "", "")
 	p := works(s)
 	redistest.Until(t, "some rows are there", func() bool { return rows(t, s.App.DB, "SELECT count(*) FROM player") != "0" })
-	if code := p.Signal(syscall.SIGTERM); code != cli.ExitOK {
-		t.Errorf("exit code %d", code)
-	}
+	p.Stop()
 	dirty := statusOf(s).Dirty
-	if dirty == 0 {
-		t.Skip("optional: the machine is so fast that nothing was left")
-	}
 	p.Said(t, fmt.Sprintf("msg=stopped job=players dirty=%d oldest=", dirty))
-	if got := rows(t, s.App.DB, "SELECT count(*) FROM player"); got != fmt.Sprint(n-dirty) {
-		t.Errorf("%s rows are written, and %d of %d keys are left", got, dirty, n)
+	if got := rows(t, s.App.DB, "SELECT count(*) FROM player"); got != fmt.Sprint(n+1-dirty) {
+		t.Errorf("%s rows are written, and %d of %d keys are left", got, dirty, n+1)
 	}
 	s.Server.Kill()
 	q := runs(s)
@@ -136,9 +134,7 @@ func TestRunStoppedWhileItConnects(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if code := p.Signal(syscall.SIGTERM); code != cli.ExitOK {
-		t.Errorf("exit code %d", code)
-	}
+	p.Stop()
 }
 
 // TestTableDoesNotFit is told at the start, and what goes on does.
@@ -160,9 +156,7 @@ func TestColumnThatRounds(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = db.Close() })
-	if _, err := db.Exec("CREATE TABLE visit (id BIGINT PRIMARY KEY, at DATETIME, lockkeeper_version BIGINT NOT NULL)"); err != nil {
-		t.Fatal(err)
-	}
+	storetest.Exec(t, db, "CREATE TABLE visit (id BIGINT PRIMARY KEY, at DATETIME, lockkeeper_version BIGINT NOT NULL)")
 	file := clitest.WriteFile(t, "visits.yaml", "job: visits\nmappings: [{keys: 'visit:{id}', table: visit, key: {id: int64}, columns: {at: timestamp(s)}}]\n")
 	clitest.RunIn(t, []string{"LOCKKEEPER_DATABASE=" + target}, "flush", "migrate", "-f", file).
 		Want(t, cli.ExitOK, " is ready for the job visits\n", "rounds seconds to 0 digits after the point")
@@ -170,10 +164,8 @@ func TestColumnThatRounds(t *testing.T) {
 
 // TestMigrateWhatIsRefused: a read-only server is not ready. A user that may only make the tables is
 // warned, since another one may write to them.
-func TestMigrateWhatIsRefused(t *testing.T) {
-	t.Parallel()
-	server := sqltest.Start(t, sqltest.MariaDB)
-	u, err := url.Parse(server.NewDatabase(t))
+func TestMigrateWhatIsRefused(t *testing.T) { // not parallel: it makes the shared server read-only
+	u, err := url.Parse(sqltest.Shared(t, sqltest.MariaDB).NewDatabase(t))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -182,20 +174,19 @@ func TestMigrateWhatIsRefused(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer func() { _ = admin.Close() }()
+	defer storetest.Exec(t, admin, "SET GLOBAL read_only = 0")
 	u.User = url.UserPassword("worker", "pw")
 	file, _ := clitest.PlayersFile(t)
 	for _, c := range []struct {
 		statement, out, err string
 		code                int
 	}{
-		{"CREATE USER worker IDENTIFIED BY 'pw'", "", "", -1},
+		{"CREATE OR REPLACE USER worker IDENTIFIED BY 'pw'", "", "", -1},
 		{"GRANT CREATE, SELECT, INSERT ON " + u.Path[1:] + ".* TO worker", " is ready for the job players\n", "has its user SELECT, INSERT and UPDATE on lockkeeper_fence?", cli.ExitOK},
 		{"GRANT UPDATE, DELETE ON " + u.Path[1:] + ".* TO worker", " is ready for the job players\n", "", cli.ExitOK},
 		{"SET GLOBAL read_only = 1", "", "the database is read-only here: name the primary, not a replica", cli.ExitFailed},
 	} {
-		if _, err := admin.Exec(c.statement); err != nil {
-			t.Fatal(err)
-		}
+		storetest.Exec(t, admin, c.statement)
 		if c.code >= 0 {
 			clitest.RunIn(t, []string{"LOCKKEEPER_DATABASE=" + u.String()}, "flush", "migrate", "-f", file).Want(t, c.code, c.out, c.err)
 		}
@@ -235,18 +226,14 @@ func TestServers(t *testing.T) {
 			p.Says("term began")
 			flush("drain", "--timeout", "1m").Want(t, cli.ExitOK, "is drained", "")
 			flush("verify").Want(t, cli.ExitOK, "are the same\n", "")
-			if _, err := db.Exec("UPDATE player SET name = 'zz' WHERE id = 7"); err != nil {
-				t.Fatal(err)
-			}
+			storetest.Exec(t, db, "UPDATE player SET name = 'zz' WHERE id = 7")
 			flush("verify").Want(t, cli.ExitFailed, `player:7  player.name  Redis: "n7"  database: "zz"`, "differ")
 			flush("verify", "--repair").Want(t, cli.ExitOK, "all that differed is marked", "")
 			flush("drain", "--timeout", "1m").Want(t, cli.ExitOK, "", "")
 			if name := rows(t, db, "SELECT name FROM player WHERE id = 7"); name != "n7" {
 				t.Errorf("the name is %q", name)
 			}
-			if _, err := db.Exec("ALTER TABLE player ADD CONSTRAINT few CHECK (score < 1000)"); err != nil {
-				t.Fatal(err)
-			}
+			storetest.Exec(t, db, "ALTER TABLE player ADD CONSTRAINT few CHECK (score < 1000)")
 			s.App = &clitest.Application{Producer: clitest.Producer(t, s.Redis, ""), T: t, Redis: s.Redis, DB: db}
 			s.App.SetPoints(7, 5000)
 			flush("drain", "--timeout", "1m").Want(t, cli.ExitOK, "1 key is parked", "")

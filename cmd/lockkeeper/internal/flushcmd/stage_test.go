@@ -48,6 +48,11 @@ func until(s *clitest.Stage, what string, cond func(*jobStatus) bool) {
 	redistest.Until(s.T, what, func() bool { return cond(statusOf(s)) })
 }
 
+func awaitFirstPass(s *clitest.Stage) {
+	s.T.Helper()
+	until(s, "the first pass is over", func(j *jobStatus) bool { w := j.Worker(); return w != nil && !w.LastPass.IsZero() })
+}
+
 // do runs a command that marks what it changes.
 func do(s *clitest.Stage, key, command string, args ...string) {
 	s.T.Helper()

@@ -28,6 +28,7 @@ const mixedMappings = `mappings:
 `
 
 func TestUpgradeFlush(t *testing.T) {
+	t.Parallel()
 	clitest.Upgrade(t, func(t *testing.T, first, second clitest.Version) {
 		t.Run("takeovers", func(t *testing.T) { testMixedFlush(t, first, second) })
 		t.Run("hold", func(t *testing.T) { testMixedHold(t, first, cmp.Or(first, second)) })
@@ -64,7 +65,7 @@ func testMixedHold(t *testing.T, first, released clitest.Version) {
 // testMixedFlush: processes of both versions take over from each other while keys of all kinds change.
 func testMixedFlush(t *testing.T, first, second clitest.Version) {
 	s := clitest.NewStage(t, "")
-	s.File = clitest.WriteFile(t, "players.yaml", "job: players\ninterval: 10ms\nttl: 3s\ndatabase: sqlite:"+s.Database+"\n"+mixedMappings)
+	s.File = clitest.WriteFile(t, "players.yaml", "job: players\n"+endlessTTL+"database: sqlite:"+s.Database+"\n"+mixedMappings)
 	first.Program(t, s.Args("migrate")...).Want(t, cli.ExitOK, "is ready", "")
 	written := writes(t, clitest.Producer(t, s.Redis, ""))
 	runs := func(v clitest.Version) *clitest.Process {
@@ -80,11 +81,10 @@ func testMixedFlush(t *testing.T, first, second clitest.Version) {
 	a.Says("term began")
 	b := runs(second)
 	a.Signal(syscall.SIGKILL)
+	expireLock(s)
 	b.Says("term began")
 	c := runs(first)
-	if code := b.Signal(syscall.SIGTERM); code != cli.ExitOK {
-		t.Errorf("exit code %d", code)
-	}
+	b.Stop()
 	c.Says("term began")
 	d := runs(second)
 	for _, v := range []clitest.Version{first, second} {
@@ -98,13 +98,13 @@ func testMixedFlush(t *testing.T, first, second clitest.Version) {
 			return strings.HasSuffix(roles["active"], fmt.Sprint("/", c.Cmd.Process.Pid)) && strings.HasSuffix(roles["standby"], fmt.Sprint("/", d.Cmd.Process.Pid))
 		})
 	}
-	second.Program(t, s.Args("step-down")...).Want(t, cli.ExitOK, fmt.Sprintf("/%d is active (epoch ", d.Cmd.Process.Pid), "")
 	first.Program(t, s.Args("pause", "--reason=upgrade")...).Want(t, cli.ExitOK, "players is paused", "")
+	second.Program(t, s.Args("step-down")...).Want(t, cli.ExitOK, fmt.Sprintf("/%d is active (epoch ", d.Cmd.Process.Pid), "")
 	entries := written()
 	second.Program(t, s.Args("now")...).Want(t, cli.ExitFailed, "", "players is paused by ")
 	app := clitest.NewApplication(t, s.Redis, "", s.Database)
 	app.SetPoints(1000, 1)
-	time.Sleep(200 * time.Millisecond) // it would be flushed by now
+	time.Sleep(200 * time.Millisecond) // time for a worker that ignores the pause; a right one needs none
 	if got := rows(t, app.DB, "SELECT id FROM player WHERE id = 1000"); got != "" {
 		t.Error("a key is flushed during a pause")
 	}
@@ -163,9 +163,9 @@ func writes(t *testing.T, p *flush.Producer) (end func() int) {
 			case <-stop:
 				failed <- nil
 				return
-			case <-time.After(time.Millisecond):
+			case <-time.After(10 * time.Millisecond):
 			}
-			id := strconv.Itoa(n % 50)
+			id := strconv.Itoa(n % 10)
 			err = round(id, strconv.Itoa(n))
 			if n%7 == 0 {
 				err = errors.Join(err, p.Delete(ctx, "player:"+id), p.Delete(ctx, "tags:"+id))

@@ -1,21 +1,25 @@
 package flushcmd
 
 import (
+	"bytes"
+	"context"
 	"encoding/json"
+	"io"
 	"maps"
+	"net"
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"syscall"
 	"testing"
-	"time"
 
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/config"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/flushfile"
 	"github.com/lockkeeper/lockkeeper/flush"
-	"github.com/lockkeeper/lockkeeper/internal/redistest"
 )
 
 func TestVerify(t *testing.T) {
@@ -26,7 +30,7 @@ func TestVerify(t *testing.T) {
 		t.Error("verify has made the database")
 	}
 	s.Migrated()
-	works(s)
+	p := works(s)
 	fill(s, 40)
 	do(s, "tags:1", "SADD", "a", "b")
 	s.Flush("resync").Want(t, cli.ExitOK, "", "")
@@ -49,9 +53,9 @@ func TestVerify(t *testing.T) {
 	s.Flush("verify", "--differences", "1").Want(t, cli.ExitFailed, "and more of the table player; --differences says how many are shown\n", "")
 	s.Flush("verify", "--ignore-orphans").Want(t, cli.ExitFailed, "", "differ")
 
-	s.Flush("pause", "--reason", "the repaired row must not be there before the rows are counted").Want(t, cli.ExitOK, "", "")
+	p.Stop() // the repaired row must not be there before the rows are counted
 	s.Flush("verify", "--repair", "--deletes", "1%").Want(t, cli.ExitFailed, "table player: 1 of 40 rows are without a key, and that is more than 1%: none was deleted\n", "")
-	s.Flush("resume").Want(t, cli.ExitOK, "", "")
+	works(s)
 	s.Flush("drain").Want(t, cli.ExitOK, "", "")
 	s.Flush("verify", "--ignore-orphans").Want(t, cli.ExitOK, "Redis and the database are the same\n", "")
 	s.Flush("verify").Want(t, cli.ExitFailed, "", "differ")
@@ -94,28 +98,59 @@ func TestResync(t *testing.T) {
 func TestInterrupted(t *testing.T) {
 	t.Parallel()
 	s := clitest.NewStage(t, "").Migrated()
-	fill(s, 40_000)
-	proxy := redistest.NewProxy(t, s.Server.Addr())
-	proxy.Delay(5 * time.Millisecond)
+	const keys = 10_000
+	fill(s, keys)
 	for _, tt := range []struct{ verb, want string }{
 		{"resync", " keys were found by then; "},
 		{"plan", " keys were looked at, and nothing was written\n"}, // of those that resync has marked
 		{"verify", " rows were compared by then: 0 differ"},
 	} {
-		s.Server.ResetStats(t)
-		p := clitest.Start(t, nil, "flush", tt.verb, "-f", s.File, "--redis", "redis://"+proxy.Addr())
-		redistest.Until(t, "it is at work", func() bool { return s.Server.Commands(t)["evalsha"] > 10 })
-		code := p.Signal(syscall.SIGTERM)
-		if code != cli.ExitFailed || !strings.HasPrefix(p.Stderr(), "lockkeeper: interrupted: ") || !strings.Contains(p.Stderr(), tt.want) {
-			t.Errorf("%s: exit code %d, %q", tt.verb, code, p.Stderr())
-		}
-		if strings.Contains(p.Stderr(), "interrupted: 0 ") {
-			t.Errorf("%s has done nothing: %q", tt.verb, p.Stderr())
+		ctx, interrupt := context.WithCancel(t.Context())
+		r := clitest.Call(ctx, t, nil, "flush", tt.verb, "-f", s.File, "--redis", relayScripts(s, 10, interrupt))
+		r.Want(t, cli.ExitFailed, "", tt.want)
+		if !strings.HasPrefix(r.Stderr, "lockkeeper: interrupted: ") || strings.Contains(r.Stderr, "interrupted: 0 ") {
+			t.Errorf("%s has done nothing: %q", tt.verb, r.Stderr)
 		}
 	}
-	if dirty := statusOf(s).Dirty; dirty == 0 || dirty == 40_000 {
+	if dirty := statusOf(s).Dirty; dirty == 0 || dirty == keys {
 		t.Errorf("resync has marked %d keys", dirty)
 	}
+}
+
+// relayScripts returns another URL of the stage's Redis, which passes n scripts on, and calls interrupt before the next.
+func relayScripts(s *clitest.Stage, n int64, interrupt func()) (url string) {
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		s.T.Fatal(err)
+	}
+	var relays sync.WaitGroup
+	s.T.Cleanup(func() { _ = listener.Close(); relays.Wait() })
+	counter := &scriptCounter{limit: n, exceeded: interrupt}
+	relays.Go(func() {
+		for client, err := listener.Accept(); err == nil; client, err = listener.Accept() {
+			server, err := net.Dial("tcp", s.Server.Addr())
+			if err != nil {
+				s.T.Error(err)
+				return
+			}
+			relays.Go(func() { _, _ = io.Copy(io.MultiWriter(counter, server), client); _ = server.Close() })
+			relays.Go(func() { _, _ = io.Copy(client, server); _ = client.Close() })
+		}
+	})
+	return "redis://" + listener.Addr().String()
+}
+
+type scriptCounter struct {
+	seen     atomic.Int64
+	limit    int64
+	exceeded func()
+}
+
+func (c *scriptCounter) Write(requests []byte) (int, error) {
+	if c.seen.Add(int64(bytes.Count(requests, []byte("evalsha")))) > c.limit {
+		c.exceeded()
+	}
+	return len(requests), nil
 }
 
 func TestPlan(t *testing.T) {

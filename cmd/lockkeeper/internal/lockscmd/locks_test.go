@@ -161,19 +161,22 @@ func TestLs(t *testing.T) {
 	s.program("ls", "x*").Want(t, cli.ExitOK, `no lock is held that matches "x*"`, "")
 }
 
-// TestLsManyLocks: 100,000 locks are listed, each once, and without KEYS.
+// TestLsManyLocks: more locks than are sorted at a time are listed, each once, and without KEYS.
 func TestLsManyLocks(t *testing.T) {
+	clitest.SkipIfShort(t, "the tests with many keys")
 	t.Parallel()
 	s := newLockStage(t)
+	const locks = maxRun + 5000
 	const fill = `for i = ARGV[1], ARGV[1] + 4999 do redis.call('SET', 'lockkeeper:' .. i, 'lk1:c.' .. i .. ':' .. i .. ':5:web-1/1', 'PX', 600000) end`
-	for i := 1; i < 100_000; i += 5000 { // a script that runs for long on a busy machine would make the server refuse
+	for i := 1; i < locks; i += 5000 { // a script that runs for long on a busy machine would make the server refuse
 		if err := s.rdb.Eval(clitest.Context(t), fill, nil, i).Err(); err != nil && err != redis.Nil {
 			t.Fatal(err)
 		}
 	}
 	s.server.ResetStats(t)
 	names := s.names()
-	if !slices.IsSorted(names) || len(slices.Compact(names)) != 100_000 {
+	forAll := s.server.Commands(t)["evalsha"]
+	if !slices.IsSorted(names) || len(slices.Compact(names)) != locks {
 		t.Errorf("%d locks, or not in order", len(names))
 	}
 	if n := s.server.Commands(t)["keys"]; n > 0 {
@@ -188,7 +191,7 @@ func TestLsManyLocks(t *testing.T) {
 			t.Fatalf("%q does not fit below %q", line, lines[0])
 		}
 	}
-	if len(lines) != 1+100_000 {
+	if len(lines) != 1+locks {
 		t.Errorf("%d lines", len(lines))
 	}
 	s.server.ResetStats(t)
@@ -202,7 +205,7 @@ func TestLsManyLocks(t *testing.T) {
 	}
 	_ = out.Close() // as head does
 	_ = cmd.Wait()
-	if n := s.server.Commands(t)["evalsha"]; n > 500 {
+	if n := s.server.Commands(t)["evalsha"]; n > forAll/2 {
 		t.Errorf("%d requests for the first lines", n)
 	}
 	if names := s.program("ls", "--sort", "name").Stdout; !slices.IsSorted(strings.Fields(firstCells(names))) {
@@ -224,7 +227,7 @@ func firstCells(table string) string {
 func TestLsLargeValues(t *testing.T) {
 	s := newLockStage(t)
 	s.takes("web-2/77", "report")
-	for i := range 20 {
+	for i := range 3 {
 		s.set(fmt.Sprint("page", i), strings.Repeat("x", 1<<20), 0)
 	}
 	s.server.Do(t, "ACL", "SETUSER", "few", "on", ">pw", "~*", "+@all", "-getrange")
@@ -283,7 +286,7 @@ func TestShow(t *testing.T) {
 		t.Errorf("%+v", q)
 	}
 	s.program("show", "report", "--limit", "1").Want(t, cli.ExitOK, "1     web-3/9", "")
-	clitest.Run(t, "__complete", "show", "--redis", s.server.URL(), "re").Want(t, cli.ExitOK, "report\n:4\n", "") // what the shell asks for at the tab key
+	clitest.Run(t, "__complete", "show", "--redis", s.server.URL(), "re").Want(t, cli.ExitOK, "report\n:4\n", "") // the tab key; --redis wins over the LOCKKEEPER_REDIS of clitest
 	clitest.Run(t, "__complete", "break", "--redis", s.server.URL(), "x").Want(t, cli.ExitOK, ":4\n", "")
 	s.program("show", "report", "--limit", "1").Want(t, cli.ExitOK, "and 1 more;", "")
 	free := s.program("show", "nothing")
@@ -295,7 +298,7 @@ func TestShow(t *testing.T) {
 			t.Errorf("%s: %+v", name, r)
 		}
 	}
-	clitest.Run(t, "show", "report", "--check", "--redis", "redis://127.0.0.1:1").Want(t, cli.ExitUnavailable, "", "connection refused")
+	clitest.Run(t, "show", "report", "--check").Want(t, cli.ExitUnavailable, "", "connection refused")
 }
 
 func TestBreak(t *testing.T) {
@@ -363,7 +366,7 @@ func TestLocksUsage(t *testing.T) {
 		{[]string{"break", "a", "--fence", "0"}, `a fence of "0": it is a number, which lockkeeper show NAME tells`},
 		{[]string{"break", "a", "--fence", ""}, `a fence of ""`},
 	} {
-		r := clitest.Run(t, append(tt.args, "--redis", "redis://127.0.0.1:1")...)
+		r := clitest.Run(t, tt.args...)
 		r.Want(t, cli.ExitUsage, "", tt.want)
 	}
 }
@@ -373,8 +376,8 @@ func TestLocksWithoutRedis(t *testing.T) {
 	t.Parallel()
 	verbs := [][]string{{"ls"}, {"ls", "a"}, {"show", "a"}, {"break", "a", "--fence", "5"}}
 	for _, args := range verbs {
-		clitest.Run(t, append(args, "--redis", "redis://127.0.0.1:1")...).
-			Want(t, cli.ExitUnavailable, "", "lockkeeper: no answer from Redis at 127.0.0.1:1: dial tcp 127.0.0.1:1: connect: connection refused; is it running, and is --redis right?\n")
+		clitest.Run(t, args...).
+			Want(t, cli.ExitUnavailable, "", "lockkeeper: no answer from Redis at "+clitest.ClosedAddr()+": dial tcp "+clitest.ClosedAddr()+": connect: connection refused; is it running, and is --redis right?\n")
 	}
 	s := newLockStage(t)
 	url := strings.Replace(s.server.URL(), "redis://", "redis://few:pw@", 1)

@@ -2,6 +2,7 @@ package lockscmd
 
 import (
 	"fmt"
+	"regexp"
 	"strconv"
 	"strings"
 	"syscall"
@@ -23,7 +24,7 @@ func testMixedLocks(t *testing.T, first, second clitest.Version) {
 	// wants starts a process that holds the lock until it is ended, and waits until it has this place in the line.
 	wants := func(v clitest.Version, name string, place int) *clitest.Process {
 		t.Helper()
-		p := v.Start(t, "run", redis, "--ttl=6s", name, "--", "sh", "-c", "echo HOLDS $LOCKKEEPER_FENCE. >&2; exec sleep 600")
+		p := v.Start(t, "run", redis, "--ttl=10s", name, "--", "sh", "-c", "echo HOLDS $LOCKKEEPER_FENCE. >&2; exec sleep 600")
 		if place == 0 {
 			p.Says("HOLDS ")
 		}
@@ -31,21 +32,30 @@ func testMixedLocks(t *testing.T, first, second clitest.Version) {
 		return p
 	}
 
-	// A process that waits is told at once that it has the lock. If it did not understand that, it would find out when it
-	// asks, 0.6 s later or more. A busy machine is quick enough at one of many tries.
-	const soon = 400 * time.Millisecond
-	took := time.Hour
-	for tries := 0; took > soon && tries < 30; tries++ {
-		p, q := wants(first, "told", 0), wants(second, "told", 1)
-		time.Sleep(200 * time.Millisecond) // the waiter asks once more when its subscription begins
-		ended := time.Now()
+	// A process that waits is told that it has the lock. Each version understands its own message, so the other one
+	// has to send the same.
+	messages := clitest.Redis(t, server).PSubscribe(t.Context(), "*")
+	defer messages.Close()
+	if _, err := messages.Receive(clitest.Context(t)); err != nil {
+		t.Fatal(err)
+	}
+	messageOf := func(holder clitest.Version) string {
+		p, q := wants(holder, "told", 0), wants(second, "told", 1)
 		p.Signal(syscall.SIGTERM)
 		q.Says("HOLDS ")
-		took = time.Since(ended)
 		q.Signal(syscall.SIGTERM)
+		for {
+			m, err := messages.ReceiveTimeout(t.Context(), time.Minute)
+			if err != nil {
+				t.Fatal(err)
+			}
+			if text := fmt.Sprint(m); strings.Contains(text, " g:") { // a grant
+				return regexp.MustCompile(`[A-Z0-9]{10,}|\b\d+`).ReplaceAllString(text, "X") // without tokens and numbers
+			}
+		}
 	}
-	if took > soon {
-		t.Errorf("the next process has the lock after %s, at the last of many tries", took)
+	if got, want := messageOf(first), messageOf(second); got != want {
+		t.Errorf("the waiter gets %s from the other version, and %s from its own", got, want)
 	}
 
 	var line, broken []*clitest.Process

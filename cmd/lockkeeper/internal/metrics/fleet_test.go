@@ -1,7 +1,6 @@
 package metrics_test
 
 import (
-	"context"
 	"encoding/json"
 	"fmt"
 	"log/slog"
@@ -14,12 +13,14 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/redis/go-redis/v9"
 
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/adapters/goredisconn"
+	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/metrics"
 	"github.com/lockkeeper/lockkeeper/internal/monitor"
 	"github.com/lockkeeper/lockkeeper/internal/redistest"
@@ -28,7 +29,8 @@ import (
 // promtool runs Prometheus's own checks. It is in Debian's package prometheus.
 func promtool(t *testing.T, stdin string, args ...string) {
 	t.Helper()
-	cmd := exec.CommandContext(t.Context(), "promtool", args...)
+	clitest.SkipIfShort(t, "promtool")
+	cmd := exec.CommandContext(t.Context(), clitest.NeedProgram(t, "promtool"), args...)
 	cmd.Dir, cmd.Stdin = "../../../../packaging/prometheus", strings.NewReader(stdin)
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Errorf("promtool %s: %v\n%s", strings.Join(args, " "), err, out)
@@ -106,13 +108,14 @@ func TestQueriesUseMetricsThatExist(t *testing.T) {
 func TestFleet(t *testing.T) {
 	t.Parallel()
 	server := redistest.Start(t)
-	rdb := redis.NewClient(&redis.Options{Addr: server.Addr(), MaxRetries: -1})
+	rdb := redis.NewClient(&redis.Options{Addr: server.Addr(), MaxRetries: -1, DialerRetries: 1})
 	locks, err := lockkeeper.New(goredisconn.New(rdb), lockkeeper.Config{})
 	if err != nil {
 		t.Fatal(err)
 	}
 	c := monitor.NewCollector(locks)
-	defer func() { c.Close(); _ = locks.Close(context.Background()); _ = rdb.Close() }()
+	c.Wait(time.Hour)
+	t.Cleanup(func() { c.Close(); _ = locks.Close(t.Context()); _ = rdb.Close() })
 	if _, err := locks.Mutex("orders").Try(t.Context()); err != nil {
 		t.Fatal(err)
 	}
@@ -128,7 +131,7 @@ func TestFleet(t *testing.T) {
 		return w.Body.String()
 	}
 	text := get()
-	promtool(t, text, "check", "metrics")
+	t.Run("promtool", func(t *testing.T) { promtool(t, text, "check", "metrics") })
 	for _, want := range []string{
 		"lockkeeper_redis_up 1", "lockkeeper_locks_held 1", `lockkeeper_lock_waiting{name="orders"} 0`,
 		`lockkeeper_schedule_processes{schedule="nightly"} 0`,

@@ -15,11 +15,11 @@ import (
 func TestRunMetrics(t *testing.T) {
 	t.Parallel()
 	server := redistest.Start(t)
-	const untilHUP = "trap 'exit 3' HUP; echo ready >&2; while :; do sleep 0.01; done"
+	const untilHUP = "trap 'exit 3' HUP; echo ready >&2; while :; do sleep 0.1; done"
 	args := func(more ...string) []string {
-		return slices.Concat([]string{"run", "--redis", server.URL(), "--ttl", "2s"}, clitest.WithMetrics, more)
+		return slices.Concat([]string{"run", "--redis", server.URL(), "--ttl", "10s", "--on-lost", "ignore"}, clitest.WithMetrics, more)
 	}
-	first := clitest.Start(t, nil, args("--on-lost", "ignore", "x\xff", "--", "sh", "-c", untilHUP)...)
+	first := clitest.Start(t, nil, args("x\xff", "--", "sh", "-c", untilHUP)...)
 	first.Says("ready")
 	first.Measures(`lockkeeper_leader{name="\"x\\xff\""} 1`, "lockkeeper_leases 1", "lockkeeper_leases_lost_total 0", "lockkeeper_wait_seconds_count 1",
 		`lockkeeper_renewals_total{result="failed"} 0`)

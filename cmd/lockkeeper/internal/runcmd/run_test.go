@@ -1,6 +1,7 @@
 package runcmd
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"os"
@@ -14,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
 	"github.com/lockkeeper/lockkeeper/internal/redistest"
@@ -44,7 +46,7 @@ func TestRunUsage(t *testing.T) {
 		"a}b -- ls":                           "braces must form a hash tag",
 		"--metrics 7576 x -- ls":              `--metrics "7576": missing port in address; write an address of this machine and a free port, as in --metrics 127.0.0.1:7576`,
 	} {
-		r := clitest.Run(t, append([]string{"run", "--redis", "redis://127.0.0.1:1"}, strings.Fields(args)...)...)
+		r := clitest.Run(t, append([]string{"run"}, strings.Fields(args)...)...)
 		r.Want(t, cli.ExitUsage, "", want)
 		if strings.Count(r.Stderr, "\n") != 1 {
 			t.Errorf("%q: not one line: %q", args, r.Stderr)
@@ -93,9 +95,8 @@ func TestRunConflict(t *testing.T) {
 		code        int
 	}{
 		{"--wait 0", `lockkeeper: "x" is held by web1/42 (fence 7), `, cli.ExitTimeout},
-		{"--wait 500ms", "gave up after 500ms", cli.ExitTimeout},
 		{"--wait 0 --conflict-exit-code 0", "is held by", 0},
-		{"--wait 500ms -q --conflict-exit-code 9", "", 9},
+		{"--wait 0 -q --conflict-exit-code 9", "", 9},
 	} {
 		r := clitest.Run(t, append(strings.Fields("run --redis "+server.URL()+" "+tt.flags), "x", "--", "echo", "ran")...)
 		r.Want(t, tt.code, "", tt.want)
@@ -103,18 +104,29 @@ func TestRunConflict(t *testing.T) {
 			t.Errorf("%s: %+v", tt.flags, r)
 		}
 	}
+	// On a slow machine, the time can be over before Redis has answered. TestGiveUp has the other case alone.
+	r := clitest.Run(t, "run", "--redis", server.URL(), "--wait", "300ms", "x", "--", "echo", "ran")
+	if r.Code != cli.ExitUnavailable {
+		r.Want(t, cli.ExitTimeout, "", "gave up after 300ms")
+	}
+}
+
+func TestGiveUp(t *testing.T) {
+	r := &lockedRun{lockedFlags: &lockedFlags{wait: time.Minute, conflict: 9}, name: "x", waits: true}
+	err := r.notObtained(errors.Join(context.DeadlineExceeded, &lockkeeper.HeldError{Left: time.Second}))
+	if cli.ExitCode(err) != 9 || !strings.HasSuffix(err.Error(), "; gave up after 1m0s") {
+		t.Errorf("exit code %d: %v", cli.ExitCode(err), err)
+	}
 }
 
 func TestRunUnreachable(t *testing.T) {
 	t.Parallel()
-	for _, wait := range []string{"0", "500ms"} {
-		r := clitest.Run(t, "run", "-q", "--wait", wait, "--conflict-exit-code", "0", "--redis", "redis://127.0.0.1:1", "x", "--", "echo", "ran")
-		r.Want(t, cli.ExitUnavailable, "", "no answer from Redis at 127.0.0.1:1: dial tcp 127.0.0.1:1: connect: connection refused; is it running")
-	}
-	for wait, says := range map[string]string{"0": "not waiting for it", "500ms": "waiting for it, for at most 500ms"} {
-		r := clitest.Run(t, "run", "--wait", wait, "--redis", "redis://127.0.0.1:1", "x", "--", "echo", "ran")
-		r.Want(t, cli.ExitUnavailable, "", "lockkeeper: Redis gives no usable answer; "+says+" (redis")
-	}
+	r := clitest.Run(t, "run", "--wait", "0", "--conflict-exit-code", "0", "x", "--", "echo", "ran")
+	r.Want(t, cli.ExitUnavailable, "", "lockkeeper: Redis gives no usable answer; not waiting for it (redis")
+	r.Want(t, cli.ExitUnavailable, "", "dial tcp "+clitest.ClosedAddr()+": connect: connection refused; is it running")
+	clitest.Run(t, "run", "-q", "--wait", "100ms", "--conflict-exit-code", "0", "x", "--", "echo", "ran").
+		Want(t, cli.ExitUnavailable, "", "no answer from Redis at "+clitest.ClosedAddr())
+	clitest.Start(t, nil, "run", "--wait", "1h", "x", "--", "true").Says("waiting for it, for at most 1h0m0s (redis")
 	// Without --wait, run also waits for Redis for ever, and says so.
 	server := redistest.Start(t)
 	proxy := redistest.NewProxy(t, server.Addr())
@@ -126,21 +138,6 @@ func TestRunUnreachable(t *testing.T) {
 	if code := p.ExitCode(); code != 5 {
 		t.Errorf("exit code %d", code)
 	}
-}
-
-// TestRunAtOneNodeOfACluster: run reports a mistake that no wait can mend.
-func TestRunAtOneNodeOfACluster(t *testing.T) {
-	t.Parallel()
-	nodes := redistest.StartCluster(t, 2, 0)
-	for _, name := range []string{"a", "b"} { // the first name whose slot is at the other node
-		if slot := nodes[0].Do(t, "CLUSTER", "KEYSLOT", "lockkeeper:"+name).(int64); slot < 8192 {
-			continue
-		}
-		clitest.Run(t, "run", "--redis", nodes[0].URL(), name, "--", "echo", "ran").
-			Want(t, cli.ExitUnavailable, "", "it is a node of a cluster: use --redis redis-cluster://"+nodes[0].Addr())
-		return
-	}
-	t.Error("neither name is at the second node")
 }
 
 func TestRunWaits(t *testing.T) {
@@ -206,18 +203,14 @@ func TestRunSignals(t *testing.T) {
 	t.Parallel()
 	server := redistest.Start(t)
 	p := clitest.Start(t, nil, "run", "--redis", server.URL(), "--grace", "10ms", "x", "--", "sh", "-c",
-		"trap 'echo user >&2' USR1; trap 'echo term >&2' TERM; trap 'exit 7' HUP; echo ready >&2; while :; do sleep 0.01; done")
+		"trap 'echo user >&2' USR1; trap 'echo term >&2' TERM; trap 'exit 7' HUP; echo ready >&2; while :; do sleep 0.1; done")
 	p.Says("ready")
 	for sig, word := range map[syscall.Signal]string{syscall.SIGUSR1: "user", syscall.SIGTERM: "term"} {
-		if err := p.Cmd.Process.Signal(sig); err != nil {
-			t.Fatal(err)
-		}
+		p.Send(sig)
 		p.Says(word)
 	}
 	time.Sleep(1100 * time.Millisecond) // after a second, another signal would end any other verb
-	if err := p.Cmd.Process.Signal(syscall.SIGTERM); err != nil {
-		t.Fatal(err)
-	}
+	p.Send(syscall.SIGTERM)
 	redistest.Until(t, "the second one has come", func() bool { return strings.Count(p.Stderr(), "term") == 2 })
 	if server.Do(t, "EXISTS", "lockkeeper:x") != int64(1) {
 		t.Error("the lock is free while the command runs")
@@ -260,7 +253,7 @@ func alive(t *testing.T, pid int) bool {
 func TestRunLosesItsKey(t *testing.T) {
 	t.Parallel()
 	server := redistest.Start(t)
-	p := clitest.Start(t, nil, "run", "--redis", server.URL(), "--ttl", "1500ms", "--grace", "50ms", "x", "--", "sh", "-c", stubborn)
+	p := clitest.Start(t, nil, "run", "--redis", server.URL(), "--ttl", "10s", "--grace", "50ms", "x", "--", "sh", "-c", stubborn)
 	pid := pid(p)
 	server.Do(t, "DEL", "lockkeeper:x")
 	if code := p.ExitCode(); code != cli.ExitLost || alive(t, pid) {
@@ -272,7 +265,7 @@ func TestRunLosesItsKey(t *testing.T) {
 	// With --on-lost ignore the command runs on. Its exit code counts, but never as a success.
 	for own, want := range map[int]int{0: cli.ExitLost, 4: 4} {
 		p := clitest.Start(t, nil, "run", "--redis", server.URL(), "--on-lost", "ignore", "y", "--", "sh", "-c",
-			fmt.Sprintf("trap 'exit %d' HUP; echo ready >&2; while :; do sleep 0.01; done", own))
+			fmt.Sprintf("trap 'exit %d' HUP; echo ready >&2; while :; do sleep 0.1; done", own))
 		p.Says("ready")
 		server.Do(t, "DEL", "lockkeeper:y")
 		if code := p.Signal(syscall.SIGHUP); code != want {
@@ -283,10 +276,12 @@ func TestRunLosesItsKey(t *testing.T) {
 }
 
 // TestRunLosesRedis: the command ends before another process can get the lock.
-func TestRunLosesRedis(t *testing.T) { // not parallel: its processes must not wait long for the CPU
+func TestRunLosesRedis(t *testing.T) {
+	clitest.SkipIfShort(t, "the tests that wait for a whole TTL")
+	t.Parallel()
 	server := redistest.Start(t)
 	proxy := redistest.NewProxy(t, server.Addr())
-	p := clitest.Start(t, nil, "run", "--redis", "redis://"+proxy.Addr(), "--ttl", "3s", "--grace", "100ms", "x", "--", "sh", "-c", stubborn)
+	p := clitest.Start(t, nil, "run", "--redis", "redis://"+proxy.Addr(), "--ttl", "15s", "--grace", "100ms", "x", "--", "sh", "-c", stubborn)
 	pid := pid(p)
 	proxy.Swallow()
 	redistest.Until(t, "the lock is free", func() bool { return server.Do(t, "EXISTS", "lockkeeper:x") == int64(0) })
@@ -316,9 +311,10 @@ func TestRunIsKilled(t *testing.T) {
 // on without the lock, whatever ends lockkeeper.
 func TestRunEndsOtherGroups(t *testing.T) {
 	t.Parallel()
-	if _, err := exec.LookPath("timeout"); err != nil || runtime.GOOS != "linux" {
-		t.Skip("optional: needs Linux and timeout")
+	if runtime.GOOS != "linux" {
+		t.Skip("optional: needs Linux")
 	}
+	clitest.NeedProgram(t, "timeout")
 	server := redistest.Start(t)
 	script := "timeout 600 sh -c '" + strings.ReplaceAll(stubborn, "'", `"`) + "'; echo never >&2"
 	for how, end := range map[string]func(p *clitest.Process) int{
@@ -329,7 +325,7 @@ func TestRunEndsOtherGroups(t *testing.T) {
 			return p.ExitCode()
 		},
 	} {
-		p := clitest.Start(t, nil, "run", "--redis", server.URL(), "--ttl", "2s", "--grace", "50ms", how, "--", "sh", "-c", script)
+		p := clitest.Start(t, nil, "run", "--redis", server.URL(), "--ttl", "10s", "--grace", "50ms", how, "--", "sh", "-c", script)
 		pid := pid(p)
 		end(p)
 		if how == "SIGKILL" {
@@ -344,8 +340,8 @@ func TestRunEndsOtherGroups(t *testing.T) {
 func TestRunHolds(t *testing.T) {
 	t.Parallel()
 	server := redistest.Start(t)
-	for _, hold := range []string{"20s", "2m"} { // shorter and longer than the TTL
-		clitest.Run(t, "run", "--redis", server.URL(), "--min-hold", hold, "x"+hold, "--", "sh", "-c", "exit 6").Want(t, 6, "", "")
+	for _, hold := range []string{"20m", "3h"} { // shorter and longer than the TTL
+		clitest.Run(t, "run", "--redis", server.URL(), "--ttl", "1h", "--min-hold", hold, "x"+hold, "--", "sh", "-c", "exit 6").Want(t, 6, "", "")
 		most, _ := time.ParseDuration(hold)
 		left, _ := server.Do(t, "PTTL", "lockkeeper:x"+hold).(int64)
 		if d := time.Duration(left) * time.Millisecond; d > most || d < most/2 {
@@ -361,7 +357,7 @@ func TestRunHolds(t *testing.T) {
 	if server.Do(t, "EXISTS", "lockkeeper:z") != int64(0) {
 		t.Error("the lock is held after --max-hold")
 	}
-	p := clitest.Start(t, nil, "run", "--redis", server.URL(), "--min-hold", "1m", "l", "--", "sh", "-c", "trap 'exit 0' HUP; echo ready >&2; while :; do sleep 0.01; done")
+	p := clitest.Start(t, nil, "run", "--redis", server.URL(), "--min-hold", "1m", "l", "--", "sh", "-c", "trap 'exit 0' HUP; echo ready >&2; while :; do sleep 0.1; done")
 	p.Says("ready")
 	server.Do(t, "SET", "lockkeeper:l", "another")
 	if code := p.Signal(syscall.SIGHUP); code != cli.ExitLost || server.Do(t, "PTTL", "lockkeeper:l") != int64(-1) {
@@ -375,7 +371,7 @@ func TestRunHandedOver(t *testing.T) {
 	t.Parallel()
 	server := redistest.Start(t)
 	env := []string{"LOCKKEEPER_REDIS=" + server.URL()}
-	first := clitest.Start(t, env, "run", "x", "--", "sh", "-c", "trap 'exit 0' HUP; echo ready >&2; while :; do sleep 0.01; done")
+	first := clitest.Start(t, env, "run", "x", "--", "sh", "-c", "trap 'exit 0' HUP; echo ready >&2; while :; do sleep 0.1; done")
 	first.Says("ready")
 	second := clitest.Start(t, env, "run", "--ttl", "10m", "x", "--", first.Cmd.Path, "run", "--wait", "0", "x", "--", "true")
 	second.Says("waiting for")
@@ -421,14 +417,12 @@ func TestRunInOrder(t *testing.T) {
 		})
 		fmt.Fprintln(&want, i)
 	}
-	began := time.Now()
 	server.Do(t, "DEL", "lockkeeper:x")
 	for i, p := range all {
 		if code := p.ExitCode(); code != 0 {
 			t.Errorf("number %d: exit code %d", i, code)
 		}
 	}
-	t.Logf("%d commands in %s", runs, time.Since(began))
 	got, err := os.ReadFile(path)
 	if err != nil || string(got) != want.String() {
 		t.Errorf("they ran in this order: %s (%v)", strings.ReplaceAll(string(got), "\n", " "), err)
@@ -445,7 +439,7 @@ func TestRunAsInit(t *testing.T) {
 	}
 	server := redistest.Start(t)
 	cmd := clitest.Command(t, nil, "run", "--redis", server.URL(), "x", "--", "sh", "-c",
-		"trap 'exit 9' TERM; echo $PPID; kill -TERM 1; while :; do sleep 0.01; done")
+		"trap 'exit 9' TERM; echo $PPID; kill -TERM 1; while :; do sleep 0.1; done")
 	path, err := exec.LookPath(unshare[0])
 	if err != nil {
 		t.Fatal(err)

@@ -85,10 +85,11 @@ func TestRunInTheBackground(t *testing.T) {
 // TestRunStoppedForTooLong: a command whose lock was lost while it was stopped does nothing
 // more.
 func TestRunStoppedForTooLong(t *testing.T) {
+	clitest.SkipIfShort(t, "the tests that wait for a whole TTL")
 	t.Parallel()
 	server := redistest.Start(t)
 	w := clitest.NewTerminal(t, server)
-	w.Type("$run --ttl 1s x -- sh -c 'trap \"echo I go on\" TERM CONT; echo begun; while :; do :; done'; echo code=$?\n")
+	w.Type("$run --ttl 10s x -- sh -c 'trap \"echo I go on\" TERM CONT; echo begun; while :; do :; done'; echo code=$?\n")
 	w.See("begun\r\n")
 	w.Type(clitest.CtrlZ)
 	w.See("Stopped")

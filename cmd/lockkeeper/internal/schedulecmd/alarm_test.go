@@ -10,8 +10,8 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
@@ -104,9 +104,7 @@ func TestScheduleFailure(t *testing.T) {
 	// What a stop cuts short has failed, and the process ends when all have heard of it.
 	f.schedule("trigger slow").Want(t, cli.ExitOK, "", "")
 	f.writes("slow")
-	if code := p.Signal(syscall.SIGTERM); code != cli.ExitOK {
-		t.Errorf("exit code %d", code)
-	}
+	p.Stop()
 	f.writes(": nightly/slow stopped 1 143 (the process that ran it was stopped: ended with exit code 143) ")
 	if got := service.of(t, "secret-3", 2); got[0] != "POST /secret-3/start" || !strings.HasPrefix(got[1], "POST /secret-3/fail: the process that ran it was stopped") {
 		t.Errorf("got %q", got)
@@ -132,14 +130,14 @@ func TestScheduleShowsRetry(t *testing.T) {
 	r.Want(t, cli.ExitOK, " runs it again in ", "")
 	r.Want(t, cli.ExitOK, " failed ", "")
 	f.schedule("pause broken", "--reason", "a new disk").Want(t, cli.ExitOK, "", "")
-	f.schedule("trigger broken", "--wait", "--timeout", "1s").Want(t, cli.ExitTimeout, "", "") // which has a pause of its own
+	f.schedule("trigger broken", "--wait", "--timeout", "300ms").Want(t, cli.ExitTimeout, "", "") // which has a pause of its own
 	f.writes("tried\ntried\ntried")
 }
 
 func TestPing(t *testing.T) { // not parallel: it changes the environment
 	const secret = "secret-uuid"
-	t.Setenv("HTTPS_PROXY", "http://127.0.0.1:9") // nothing is sent there
-	if proxy, err := pinger.Proxy(&http.Request{URL: &url.URL{Scheme: "https", Host: "ping.example"}}); err != nil || proxy == nil || proxy.Host != "127.0.0.1:9" {
+	t.Setenv("HTTPS_PROXY", "http://"+clitest.ClosedAddr()) // nothing is sent there
+	if proxy, err := pinger.Proxy(&http.Request{URL: &url.URL{Scheme: "https", Host: "ping.example"}}); err != nil || proxy == nil || proxy.Host != clitest.ClosedAddr() {
 		t.Errorf("the proxy is %v, %v", proxy, err)
 	}
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -160,8 +158,6 @@ func TestPing(t *testing.T) { // not parallel: it changes the environment
 		}
 	}))
 	defer server.Close()
-	gone := httptest.NewServer(nil)
-	gone.Close()
 	for _, tt := range []struct {
 		base, path string
 		again      bool
@@ -172,7 +168,7 @@ func TestPing(t *testing.T) { // not parallel: it changes the environment
 		{server.URL, "busy", true, "the service answers 503 Service Unavailable"},
 		{server.URL, "moved", false, "the service sends it on to https://new.example; write the address that is right into the file"},
 		{server.URL, "silent", true, "no answer within 5s"},
-		{gone.URL, "", true, "refused"},
+		{"http://" + clitest.ClosedAddr(), "", true, "refused"},
 	} {
 		to, err := url.Parse(tt.base + "/" + secret + "/" + tt.path)
 		if err != nil {
@@ -193,18 +189,20 @@ func TestPing(t *testing.T) { // not parallel: it changes the environment
 // Others hear of one job after the other, in order, of the latest only if it is too much, and not for ever.
 func TestOutbox(t *testing.T) {
 	t.Parallel()
-	o, begun, goOn := newOutbox(), make(chan struct{}), make(chan struct{})
-	var mu sync.Mutex
-	var done []int
-	o.add("a", func(context.Context) { close(begun); <-goOn })
-	<-begun
-	for i := range mostWaiting + 2 {
-		o.add("a", func(context.Context) { mu.Lock(); defer mu.Unlock(); done = append(done, i) })
-	}
-	o.add("b", func(context.Context) { close(goOn) })
-	o.add("b", func(ctx context.Context) { <-ctx.Done() })
-	o.close(10 * time.Millisecond)
-	if len(done) != mostWaiting || done[0] != 2 || !slices.IsSorted(done) {
-		t.Errorf("got %v", done)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		o, begun, goOn := newOutbox(), make(chan struct{}), make(chan struct{})
+		var mu sync.Mutex
+		var done []int
+		o.add("a", func(context.Context) { close(begun); <-goOn })
+		<-begun
+		for i := range mostWaiting + 2 {
+			o.add("a", func(context.Context) { mu.Lock(); defer mu.Unlock(); done = append(done, i) })
+		}
+		o.add("b", func(context.Context) { close(goOn) })
+		o.add("b", func(ctx context.Context) { <-ctx.Done() })
+		o.close(10 * time.Millisecond)
+		if len(done) != mostWaiting || done[0] != 2 || !slices.IsSorted(done) {
+			t.Errorf("got %v", done)
+		}
+	})
 }

@@ -5,7 +5,6 @@ import (
 	"os/user"
 	"path/filepath"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 	"unicode/utf16"
@@ -19,6 +18,7 @@ import (
 // All commands take a crontab, and its lines run as under cron.
 func TestScheduleCrontab(t *testing.T) {
 	t.Parallel()
+	clitest.NeedProgram(t, "/bin/bash")
 	server, home := redistest.Start(t), t.TempDir()
 	file := clitest.WriteFile(t, "ann.cron", `MAILTO=ann
 CRON_TZ=Europe/Berlin
@@ -55,9 +55,7 @@ WHO="$USER "
 	run("pause "+job, "--reason", "x").Want(t, cli.ExitOK, "is paused until lockkeeper schedule resume "+job+" --crontab ", "")
 	run("resume "+job).Want(t, cli.ExitOK, " goes on\n", "")
 	clitest.Run(t, "__complete", "schedule", "trigger", "--crontab", file, "").Want(t, cli.ExitOK, job+"\n", "")
-	if code := p.Signal(syscall.SIGTERM); code != cli.ExitOK {
-		t.Errorf("exit code %d", code)
-	}
+	p.Stop()
 }
 
 func TestCrontabUsage(t *testing.T) {
@@ -113,13 +111,13 @@ func TestCrontabOfOtherUser(t *testing.T) {
 	if _, err := atHome(&config.Command{IsCron: true, User: "no such user"}); err == nil {
 		t.Error("a user who is not there can run commands")
 	}
-	here, err := atHome(job)
 	if os.Getuid() != 0 {
-		if err == nil || !strings.Contains(err.Error(), "only root can change that") {
+		if _, err := atHome(&config.Command{IsCron: true, User: "root"}); err == nil || !strings.Contains(err.Error(), "only root can change that") {
 			t.Error(err)
 		}
 		return
 	}
+	here, err := atHome(job)
 	if err != nil || here.Account == nil || here.Dir == "" || job.Account != nil {
 		t.Fatalf("%+v, %v", here, err)
 	}

@@ -19,7 +19,7 @@ func TestForget(t *testing.T) {
 	t.Parallel()
 	server, nodes := redistest.Start(t), redistest.StartCluster(t, 2, 0)
 	t.Run("server", func(t *testing.T) { testForget(t, server.URL(), server) })
-	t.Run("cluster", func(t *testing.T) { testForget(t, "redis-cluster://"+nodes[0].Addr()+","+nodes[1].Addr(), nodes...) })
+	t.Run("cluster", func(t *testing.T) { testForget(t, clitest.ClusterURL(nodes...), nodes...) })
 }
 
 // A reader without a file learns of schedule forget.

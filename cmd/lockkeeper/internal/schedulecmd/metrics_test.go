@@ -17,6 +17,7 @@ func TestMetrics(t *testing.T) {
 	p := clitest.Start(t, nil, f.args("run", clitest.WithMetrics...)...)
 	const runs = `lockkeeper_schedule_runs_total{name="shared",outcome="%s",schedule="nightly"} %d`
 	p.Measures(`lockkeeper_leader{name="schedule:{nightly/led}"} 1`, "lockkeeper_leases 1", fmt.Sprintf(runs, "ok", 0))
+	f.sees(p)
 	clitest.Run(t, f.args("trigger", "shared", "--wait")...)
 	p.Measures(fmt.Sprintf(runs, "ok", 1), fmt.Sprintf(runs, "failed", 0))
 	if code, text := p.Get("/check/schedule/nightly/shared"); code != http.StatusOK {

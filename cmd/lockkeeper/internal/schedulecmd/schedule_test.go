@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"math"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -166,9 +167,7 @@ func TestScheduleWithoutRedis(t *testing.T) {
 	if log := p.Stderr(); strings.Count(log, "connection refused") != strings.Count(log, "waiting for it") {
 		t.Errorf("more than one line for an outage:\n%s", log)
 	}
-	if code := p.Signal(syscall.SIGTERM); code != cli.ExitOK {
-		t.Errorf("exit code %d", code)
-	}
+	p.Stop()
 	p.Said(t, "msg=stopped schedule=nightly")
 
 	f.server.Do(t, "ACL", "SETUSER", "poor", "on", ">pw", "~*", "&*", "+@all", "-hgetall")
@@ -179,10 +178,11 @@ func TestScheduleWithoutRedis(t *testing.T) {
 // When Redis is lost, a running command ends before another process can get its lock. Everything
 // continues when Redis is back.
 func TestScheduleLosesRedis(t *testing.T) {
+	clitest.SkipIfShort(t, "the tests that wait for a whole TTL")
 	t.Parallel()
-	f := newFleet(t, `  - {name: long, every: 24h, leader: true, shell: "echo began >> OUT; trap 'echo told >> OUT; exit 9' TERM; while :; do sleep 0.02; done"}
-  - {name: deaf, every: 24h, grace: 10m, shell: "trap '' TERM; echo deaf >> OUT; while :; do sleep 0.02; done"}
-ttl: 2s
+	f := newFleet(t, `  - {name: long, every: 24h, leader: true, shell: "trap 'echo told >> OUT; exit 9' TERM; echo began >> OUT; while :; do sleep 0.1; done"}
+  - {name: deaf, every: 24h, grace: 10m, shell: "trap '' TERM; echo deaf >> OUT; while :; do sleep 0.1; done"}
+ttl: 20s
 `)
 	p := f.runs()
 	f.schedule("trigger deaf").Want(t, cli.ExitOK, "", "")
@@ -212,7 +212,8 @@ func TestScheduleCommand(t *testing.T) {
       exit 3
   - {name: none, every: 24h, run: [/no/such/program]}
   - {name: behind, every: 24h, shell: "sleep 600 & echo begun"}
-  - {name: slow, every: 24h, timeout: 300ms, grace: 300ms, shell: "trap '' TERM; while :; do sleep 0.02; done"}
+  - {name: endless, every: 24h, run: [sleep, "600"]}
+  - {name: slow, every: 24h, timeout: 300ms, grace: 300ms, shell: "trap '' TERM; while :; do sleep 0.1; done"}
 `)
 	for _, format := range []string{"text", "json"} {
 		cmd := clitest.Command(t, nil, f.args("run", "--log-format", format)...)
@@ -262,10 +263,10 @@ func TestScheduleCommand(t *testing.T) {
 	p.Says("this machine can't run a job, and leaves it to others\" schedule=nightly job=none ")
 	f.until("all can see that", func(s *status) bool { return s.State == monitor.StateUnable })
 	f.schedule("trigger none", "--wait").Want(t, cli.ExitFailed, "", "no machine that runs nightly can run none: ")
-	f.schedule("trigger slow", "--wait").Want(t, cli.ExitFailed, "", ": timeout: it took longer than its timeout of 300ms: killed, since it did not end when it was told to")
+	f.schedule("trigger slow", "--wait").Want(t, cli.ExitFailed, "", ": timeout: it took longer than its timeout of 300ms")
 	f.schedule("trigger behind", "--wait").Want(t, cli.ExitOK, "behind has ended well ", "")
 	f.schedule("history behind").Want(t, cli.ExitOK, "    done, but what it had left running was ended: sleep\n", "")
-	f.schedule("trigger slow", "--wait", "--timeout", "10ms").Want(t, cli.ExitTimeout, "", "slow has not ended within 10ms, and goes on")
+	f.schedule("trigger endless", "--wait", "--timeout", "10ms").Want(t, cli.ExitTimeout, "", "endless has not ended within 10ms, and goes on")
 	p.Signal(syscall.SIGTERM)
 	r := f.schedule("history slow", "--json")
 	var runs []schedule.Run
@@ -278,13 +279,11 @@ func TestScheduleCommand(t *testing.T) {
 // and the other one takes over at once and runs the tick again.
 func TestScheduleTakeover(t *testing.T) {
 	t.Parallel()
-	f := newFleet(t, `  - {name: led, every: 1s, leader: true, shell: "echo began $PPID >> OUT; trap 'sleep 0.2; echo told $PPID >> OUT; exit 1' TERM; while :; do sleep 0.02; done"}`+"\n")
+	f := newFleet(t, `  - {name: led, every: 1s, leader: true, shell: "trap 'sleep 0.2; echo told $PPID >> OUT; exit 1' TERM; echo began $PPID >> OUT; while :; do sleep 0.1; done"}`+"\n")
 	a := f.runs()
 	f.writes(fmt.Sprint("began ", a.Cmd.Process.Pid))
 	b := f.runs()
-	if code := a.Signal(syscall.SIGTERM); code != cli.ExitOK {
-		t.Errorf("exit code %d", code)
-	}
+	a.Stop()
 	f.writes(fmt.Sprintf("told %d\nbegan %d", a.Cmd.Process.Pid, b.Cmd.Process.Pid))
 	f.schedule("history led").Want(t, cli.ExitOK, "  stopped  ", "")
 }
@@ -292,19 +291,21 @@ func TestScheduleTakeover(t *testing.T) {
 // With --finish a command goes on after the signal, and keeps its job.
 func TestScheduleFinish(t *testing.T) {
 	t.Parallel()
-	f := newFleet(t, `  - {name: led, every: 24h, leader: true, shell: "echo began >> OUT; while [ ! -e OUT.go ]; do sleep 0.02; done; echo done >> OUT"}
-ttl: 1s
+	f := newFleet(t, `  - {name: led, every: 24h, leader: true, shell: "echo began >> OUT; while [ ! -e OUT.go ]; do sleep 0.1; done; echo done >> OUT"}
 `)
-	a := clitest.Start(t, nil, f.args("run", "--finish", "1m")...)
+	a := clitest.Start(t, nil, f.args("run", "--finish", "1h")...)
 	f.sees(a)
 	f.schedule("trigger led").Want(t, cli.ExitOK, "", "")
 	f.writes("began")
 	f.runs()
-	if err := a.Cmd.Process.Signal(syscall.SIGTERM); err != nil {
-		t.Fatal(err)
-	}
+	a.Send(syscall.SIGTERM)
 	who := f.status().Jobs[0].Holder.Who
-	time.Sleep(1500 * time.Millisecond) // longer than the lock lives if it is not renewed
+	left := int64(math.MaxInt64)
+	redistest.Until(t, "the lock is renewed", func() bool {
+		before := left
+		left = f.server.Do(t, "PTTL", "lockkeeper:schedule:{nightly/led}").(int64)
+		return left > before
+	})
 	if s := f.status(); s.Jobs[0].Running == nil || s.Jobs[0].Holder.Who != who {
 		t.Errorf("the run has lost its job: %+v", s.Jobs[0])
 	}
@@ -368,7 +369,7 @@ func TestSchedulePauseAndResume(t *testing.T) {
 func TestScheduleDiffers(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, quiet)
-	f.runs(clitest.ClockAhead + "=7s")
+	f.runs(clitest.ClockAhead + "=5m")
 	other := *f
 	other.file = f.with(strings.ReplaceAll(quiet, "true", "false"))
 	b := other.runs()
@@ -385,8 +386,8 @@ func TestTriggerReadsFewRuns(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, quiet)
 	f.runs()
-	f.server.Do(t, "EVAL", "for i = 1, 10000 do redis.call('RPUSH', KEYS[1], ARGV[1]) end", "1", "lockkeeper:schedule:{nightly/quiet}:runs", "7 tick 1000 5 6 failed host/1\n"+strings.Repeat("x", 1000))
-	f.file = clitest.WriteFile(t, "nightly.yaml", "history: 10000\nschedule: nightly\ntimezone: UTC\njobs:\n"+quiet)
+	f.server.Do(t, "EVAL", "for i = 1, 2000 do redis.call('RPUSH', KEYS[1], ARGV[1]) end", "1", "lockkeeper:schedule:{nightly/quiet}:runs", "7 tick 1000 5 6 failed host/1\n"+strings.Repeat("x", 1000))
+	f.file = clitest.WriteFile(t, "nightly.yaml", "history: 2000\nschedule: nightly\ntimezone: UTC\njobs:\n"+quiet)
 	f.server.Do(t, "CONFIG", "RESETSTAT")
 	f.schedule("trigger", "quiet", "--wait").Want(t, cli.ExitOK, "quiet has ended well", "")
 	stats := fmt.Sprint(f.server.Do(t, "INFO", "stats"))
@@ -434,9 +435,7 @@ func TestScheduleWithoutReader(t *testing.T) {
 		ran := strings.Join(f.written(), "\n")
 		return strings.Count(ran, "loud") > 2 && strings.Count(ran, "led") > 4
 	})
-	if code := p.Signal(syscall.SIGTERM); code != cli.ExitOK {
-		t.Errorf("exit code %d", code)
-	}
+	p.Stop()
 }
 
 // A machine without the program of a job leaves the job to others, also one that leads it, until

@@ -5,7 +5,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 
@@ -31,7 +30,7 @@ func testMixedSchedule(t *testing.T, first, second clitest.Version) {
 	// The job with a time zone has run before, so that the first process finds a tick that is due.
 	f.server.Do(t, "HSET", "lockkeeper:schedule:{nightly/zoned}:state", "when", "cron * * * * * Europe/Berlin",
 		"last", strconv.FormatInt(time.Now().Add(-10*time.Minute).UnixMilli(), 10))
-	a := first.Start(t, f.args("run")...)
+	a := first.Start(t, f.args("run", "--finish=1h")...) // a leader's run that is cut short would be repeated
 	f.writes("schedule:{nightly/zoned} ")
 	f.sees(a)
 	f.sees(second.Start(t, f.args("run")...))
@@ -45,9 +44,7 @@ func testMixedSchedule(t *testing.T, first, second clitest.Version) {
 		other.Program(t, f.args("resume quiet")...).Want(t, cli.ExitOK, "quiet goes on", "")
 	}
 	shared := f.runsAll(every, from)
-	if code := a.Signal(syscall.SIGTERM); code != cli.ExitOK {
-		t.Errorf("exit code %d", code)
-	}
+	a.Stop()
 	last := f.runsAll(every, shared)
 
 	for _, j := range f.status().Jobs {

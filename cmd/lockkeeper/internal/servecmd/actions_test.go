@@ -34,6 +34,7 @@ func documentedRights(t *testing.T) (reads, acts []string) {
 
 // Every action does the same as the command of its name, answers with the result, and is recorded.
 func TestActions(t *testing.T) {
+	t.Parallel()
 	s := clitest.NewStage(t, "").Migrated()
 	f := clitest.NewFleet(t, s.Server)
 	s.App.SetPoints(1, 5)
@@ -106,11 +107,12 @@ func TestActions(t *testing.T) {
 	if a := list[1]; a.User != "ann" || a.Action != "break" || a.Target != "orders:7" || a.Reason != "it hangs" || !a.OK || !strings.HasPrefix(a.Result, "orders:7 is taken from") || a.At.IsZero() {
 		t.Errorf("%+v", a)
 	}
-	page.Process.Said(t, `msg="serve: action" user=ann action="schedule pause" target=nightly/report reason="a <test>" ok=true`)
+	page.Process.Says(`msg="serve: action" user=ann action="schedule pause" target=nightly/report reason="a <test>" ok=true`)
 }
 
 // A request without the right to act changes nothing, and neither does a request from another site.
 func TestOnlyUsersAct(t *testing.T) {
+	t.Parallel()
 	f := clitest.NewFleet(t, redistest.Start(t))
 	state := func() any { return f.Server.Do(t, "HGET", clitest.JobState, "trigger") }
 	const trigger = "schedules/nightly/jobs/report/trigger"

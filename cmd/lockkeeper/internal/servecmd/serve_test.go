@@ -1,7 +1,6 @@
 package servecmd
 
 import (
-	"io"
 	"net/http"
 	"os"
 	"regexp"
@@ -19,33 +18,13 @@ func TestServe(t *testing.T) {
 	t.Parallel()
 	server := redistest.Start(t)
 	server.Kill()
-	p := clitest.Start(t, nil, "serve", "--redis", server.URL(), "--listen", "127.0.0.1:0", "--host", "locks.example.com")
-	p.Says("serve: started")
-	url := regexp.MustCompile(`http://\S+`).FindString(p.Stderr())
-	get := func(path string) (int, string) {
-		response, err := http.Get(url + path)
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer func() { _ = response.Body.Close() }()
-		body, err := io.ReadAll(response.Body)
-		if err != nil {
-			t.Fatal(err)
-		}
-		return response.StatusCode, string(body)
-	}
-	if health, _ := get("/healthz"); health != http.StatusOK {
-		t.Errorf("without Redis: %d", health)
-	}
-	if ready, why := get("/readyz"); ready != http.StatusServiceUnavailable || !strings.Contains(why, "connection refused") {
-		t.Errorf("without Redis: %d %s", ready, why)
-	}
+	p := clitest.Serve(t, server.URL(), "--host", "locks.example.com")
+	p.AwaitAnswer("/healthz", http.StatusOK, "OK")
+	p.AwaitAnswer("/readyz", http.StatusServiceUnavailable, "connection refused")
 	server.Restart()
-	redistest.Until(t, "it is ready", func() bool { ready, _ := get("/readyz"); return ready == http.StatusOK })
-	if code, text := get("/metrics"); code != http.StatusOK || !strings.Contains(text, "lockkeeper_redis_up 1") {
-		t.Errorf("%d %s", code, text)
-	}
-	if code := p.Signal(syscall.SIGINT); code != cli.ExitOK {
+	p.AwaitAnswer("/readyz", http.StatusOK, "OK")
+	p.AwaitAnswer("/metrics", http.StatusOK, "lockkeeper_redis_up 1")
+	if code := p.Process.Signal(syscall.SIGINT); code != cli.ExitOK {
 		t.Errorf("after Ctrl-C: exit code %d", code)
 	}
 }

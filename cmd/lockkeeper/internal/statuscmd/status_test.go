@@ -37,6 +37,7 @@ func TestStatus(t *testing.T) {
 		return s.Server.Do(t, "EXISTS", "lockkeeper:schedule:{nightly}:members") == int64(1) && strings.Contains(flushes, `"epoch":1`)
 	})
 	clitest.Run(t, "schedule", "trigger", "-f", file, "--redis", s.Server.URL(), "report", "--wait")
+	redistest.Until(t, "the job's lock is free", func() bool { return s.Server.Do(t, "EXISTS", "lockkeeper:schedule:{nightly/report}") == int64(0) })
 
 	want := regexp.MustCompile(`^RUN FAILED: nightly/report: failed \S+ ago on \S+: exit code 3; see lockkeeper schedule history nightly/report
     No space left

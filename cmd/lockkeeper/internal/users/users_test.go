@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"golang.org/x/crypto/bcrypt"
@@ -160,34 +161,36 @@ func TestAuthenticate(t *testing.T) {
 // After wrong passwords for a name from an address, only this name at this address has to wait, and not if the user
 // is logged in.
 func TestWrongPasswords(t *testing.T) {
-	g := newGated(t, "ann "+hashOf(t, "right")+" act\nbob "+hashOf(t, "right")+" act\n", &Gate{})
-	if w := g.from("192.0.2.1", basic("ann", "right")); w.Code != 200 {
-		t.Fatal(w.Code)
-	}
-	var codes []int
-	for range freeTries + 1 {
-		codes = append(codes, g.from("192.0.2.1", basic("ann", "wrong")).Code)
-	}
-	if fmt.Sprint(codes) != "[401 401 401 429]" {
-		t.Error(codes)
-	}
-	for address, name := range map[string]string{"192.0.2.1": "bob", "192.0.2.2": "ann"} {
-		if w := g.from(address, basic(name, "right")); w.Code != 200 {
-			t.Errorf("%s from %s: %d", name, address, w.Code)
+	synctest.Test(t, func(t *testing.T) {
+		g := newGated(t, "ann "+hashOf(t, "right")+" act\nbob "+hashOf(t, "right")+" act\n", &Gate{})
+		if w := g.from("192.0.2.1", basic("ann", "right")); w.Code != 200 {
+			t.Fatal(w.Code)
 		}
-	}
-	if w := g.from("192.0.2.1", basic("ann", "right")); w.Code != 200 {
-		t.Errorf("logged in: %d", w.Code)
-	}
-	clear(g.logins)
-	w := g.from("192.0.2.1", basic("ann", "right"))
-	if w.Code != 429 || w.Header().Get("Retry-After") != "1" {
-		t.Errorf("%d %v", w.Code, w.Header())
-	}
-	g.failures["192.0.2.1 ann"].until = time.Now()
-	if w := g.from("192.0.2.1", basic("ann", "right")); w.Code != 200 || g.failures["192.0.2.1 ann"] != nil {
-		t.Errorf("afterwards: %d", w.Code)
-	}
+		var codes []int
+		for range freeTries + 1 {
+			codes = append(codes, g.from("192.0.2.1", basic("ann", "wrong")).Code)
+		}
+		if fmt.Sprint(codes) != "[401 401 401 429]" {
+			t.Error(codes)
+		}
+		for address, name := range map[string]string{"192.0.2.1": "bob", "192.0.2.2": "ann"} {
+			if w := g.from(address, basic(name, "right")); w.Code != 200 {
+				t.Errorf("%s from %s: %d", name, address, w.Code)
+			}
+		}
+		if w := g.from("192.0.2.1", basic("ann", "right")); w.Code != 200 {
+			t.Errorf("logged in: %d", w.Code)
+		}
+		clear(g.logins)
+		w := g.from("192.0.2.1", basic("ann", "right"))
+		if w.Code != 429 || w.Header().Get("Retry-After") != "1" {
+			t.Errorf("%d %v", w.Code, w.Header())
+		}
+		time.Sleep(time.Second)
+		if w := g.from("192.0.2.1", basic("ann", "right")); w.Code != 200 || g.failures["192.0.2.1 ann"] != nil {
+			t.Errorf("afterwards: %d", w.Code)
+		}
+	})
 }
 
 // A changed file replaces the users within a second. If it has an error or is gone, they stay, and the log says so once.
