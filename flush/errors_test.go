@@ -3,6 +3,7 @@ package flush_test
 import (
 	"bytes"
 	"context"
+	"database/sql"
 
 	"errors"
 	"fmt"
@@ -25,6 +26,23 @@ import (
 // servers are the databases that are reached over a network.
 var servers = storetest.Kinds[1:]
 
+func (w *world) openWithShortLockTimeout() *sql.DB {
+	w.t.Helper()
+	if w.place.Kind == sqlfence.SQLite {
+		return openOwn(w.t, "sqlite", "file:"+w.file+"?_txlock=immediate&_pragma=busy_timeout(10)")
+	}
+	d, err := store.Parse(w.place.URL)
+	if err != nil {
+		w.t.Fatal(err)
+	}
+	db, _, err := d.WithLimits(time.Hour, time.Second).Open(w.t.Context())
+	if err != nil {
+		w.t.Fatal(err)
+	}
+	w.t.Cleanup(func() { _ = db.Close() })
+	return db
+}
+
 // TestLockTimeout: another transaction locks a row for longer than the session waits.
 func TestLockTimeout(t *testing.T) {
 	t.Parallel()
@@ -33,11 +51,7 @@ func TestLockTimeout(t *testing.T) {
 		w.set("player:1", "points", "1")
 		w.set("player:2", "points", "1")
 		w.pass()
-		if w.place.Kind == sqlfence.SQLite {
-			w.sink = w.newSink(openOwn(t, "sqlite", "file:"+w.file+"?_txlock=immediate&_pragma=busy_timeout(10)"))
-		} else {
-			w.sink = w.newSink(openWithLimits(t, w.place.URL, time.Hour, time.Second))
-		}
+		w.sink = w.newSink(w.openWithShortLockTimeout())
 		s := w.session()
 		tx, err := w.db.BeginTx(t.Context(), nil)
 		if err != nil {
@@ -288,7 +302,7 @@ func TestCutAtCommit(t *testing.T) {
 	t.Parallel()
 	onPlaces(t, servers, func(t *testing.T, w *world) {
 		cut, through := newCutter(t, w.place.URL)
-		w.sink = w.newSink(openWithLimits(t, through, time.Hour, watchdog))
+		w.sink = w.newSink(storetest.Place{Kind: w.place.Kind, URL: through, Patient: true}.Open(t))
 		s := w.session()
 		w.set("player:1", "points", "9")
 		w.passOf(s)
@@ -408,7 +422,7 @@ func TestServerKilled(t *testing.T) {
 			p := storetest.Place{Kind: map[sqltest.Kind]sqlfence.Dialect{sqltest.Postgres: sqlfence.Postgres, sqltest.MariaDB: sqlfence.MariaDB}[kind], URL: server.NewDatabase(t)}
 			w := newWorldOn(t, p, realRedis(t), sources()...)
 			for _, name := range []string{"a", "b"} {
-				w.runWorker(name, w.newSink(w.openDatabase()), func(cfg *flush.Config) {
+				w.runWorker(name, w.newSink(w.place.Open(t)), func(cfg *flush.Config) {
 					cfg.Batch = 20
 				})
 			}
@@ -427,7 +441,7 @@ func TestServerKilled(t *testing.T) {
 			}
 			w.awaitStatus("everything is flushed", isFlushed)
 			w.status(0, 0)
-			w.db = w.openDatabase() // the old connections are broken
+			w.db = w.place.Open(t) // the old connections are broken
 			app.compare()
 		})
 	}

@@ -93,11 +93,8 @@ func TestExistingTables(t *testing.T) {
 	} {
 		t.Run(c.what, func(t *testing.T) {
 			storetest.On(t, []string{c.place}, func(t *testing.T, p storetest.Place) {
-				db := p.Open(t)
-				for statement := range strings.SplitSeq(c.tables, "; ") {
-					storetest.Exec(t, db, statement)
-				}
 				w := newWorldOn(t, p, embeddedRedis(t), c.mapping)
+				w.execAll(strings.Split(c.tables, "; ")...)
 				if err := errors.Join(w.sink.CheckTables(t.Context()), w.sink.CheckWrites(t.Context())); err != nil {
 					t.Error(err)
 				}
@@ -335,12 +332,8 @@ func TestKeysBeyondColumn(t *testing.T) {
 		{"MySQL", "CREATE TABLE old (id CHAR(3) COLLATE utf8mb4_0900_bin PRIMARY KEY, v text" + version, flush.Text, "ab", "ab "},
 	} {
 		t.Run(c.place+" "+c.bad, func(t *testing.T) {
-			p := storetest.NewPlace(t, c.place)
-			db := p.Open(t)
-			for statement := range strings.SplitSeq(c.tables, "; ") {
-				storetest.Exec(t, db, statement)
-			}
-			w := newWorldOn(t, p, embeddedRedis(t), oldMapping("old", c.typ, "v", flush.Text))
+			w := newWorldOn(t, storetest.NewPlace(t, c.place), embeddedRedis(t), oldMapping("old", c.typ, "v", flush.Text))
+			w.execAll(strings.Split(c.tables, "; ")...)
 			w.set("a:"+c.good, "v", "x")
 			w.set("a:"+c.bad, "v", "x")
 			w.want(w.pass(), flush.Stats{Keys: 2, Upserts: 1, Parked: 1})

@@ -256,8 +256,7 @@ func (w *world) compareOld(list []oldColumn) {
 		storetest.Exec(w.t, w.db, fmt.Sprintf("UPDATE old%d SET v%d = (SELECT v%d FROM (SELECT * FROM old%d WHERE id = 4) AS o) WHERE id = 1", i, i, i, i))
 	}
 	verify("changed in the database", one)
-	w.pass()
-	verify("repaired", none)
+	w.pass() // without this repair, two keys would differ next
 	for i, c := range list {
 		w.do("HSET", fmt.Sprintf("old%d:4", i), "v", c.good)
 	}

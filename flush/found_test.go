@@ -102,7 +102,7 @@ func TestMigrateAtOnce(t *testing.T) {
 		var all sync.WaitGroup
 		for range 8 {
 			all.Go(func() {
-				if err := w.newSink(w.openDatabase()).Migrate(t.Context()); err != nil {
+				if err := w.newSink(w.place.Open(t)).Migrate(t.Context()); err != nil {
 					t.Error(err)
 				}
 			})

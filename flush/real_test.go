@@ -102,7 +102,7 @@ func TestRealInput(t *testing.T) {
 	t.Parallel()
 	list := sampleIfShort(debianPackages(t))
 	onDatabases(t, func(t *testing.T, w *world) {
-		w.runWorker("a", w.newSink(w.openDatabase()), func(cfg *flush.Config) { cfg.Batch = 200 })
+		w.runWorker("a", w.newSink(w.place.Open(t)), func(cfg *flush.Config) { cfg.Batch = 200 })
 		const writers = 4
 		var all sync.WaitGroup
 		for writer := range writers {

@@ -140,7 +140,7 @@ func TestRunActiveAndStandby(t *testing.T) {
 	onDatabases(t, func(t *testing.T, w *world) {
 		a := w.runWorker("a", w.sink, nil)
 		redistest.Until(t, "a is active", func() bool { return a.began.Load() > 0 })
-		b := w.runWorker("b", w.newSink(w.openDatabase()), nil)
+		b := w.runWorker("b", w.newSink(w.place.Open(t)), nil)
 		for i := range 50 {
 			w.set(fmt.Sprintf("player:%d", i), "points", "1")
 		}
@@ -272,7 +272,7 @@ func TestRunBroken(t *testing.T) {
 	w.set("player:1", "points", "1")
 	a, reading, goOn := w.runHeldUp("a")
 	<-reading
-	b := w.runWorker("b", w.newSink(w.openDatabase()), nil)
+	b := w.runWorker("b", w.newSink(w.place.Open(t)), nil)
 	s, err := b.locks.Inspect(t.Context(), flush.LockName(job))
 	if err := errors.Join(err, b.locks.Break(t.Context(), flush.LockName(job), s.Holder.Fence)); err != nil {
 		t.Fatal(err)

@@ -191,7 +191,7 @@ func TestVerify(t *testing.T) {
 func TestVerifyWhileWriting(t *testing.T) {
 	t.Parallel()
 	onDatabases(t, func(t *testing.T, w *world) {
-		w.runWorker("a", w.newSink(w.openDatabase()), func(cfg *flush.Config) { cfg.Batch, cfg.Interval = 50, 5*time.Millisecond })
+		w.runWorker("a", w.newSink(w.place.Open(t)), func(cfg *flush.Config) { cfg.Batch, cfg.Interval = 50, 5*time.Millisecond })
 		var turns atomic.Int64
 		for range 20 {
 			w.writeSources(turns.Add(1))

@@ -89,21 +89,6 @@ func (c patientConn) Command(ctx context.Context, name, key string, args ...stri
 	return c.Conn.Command(withoutDeadline(ctx), name, key, args...)
 }
 
-// openWithLimits opens a database with other timeouts for idle transactions and for locks. SQLite ignores them.
-func openWithLimits(t *testing.T, url string, idle, lock time.Duration) *sql.DB {
-	t.Helper()
-	d, err := store.Parse(url)
-	if err != nil {
-		t.Fatal(err)
-	}
-	db, _, err := d.WithLimits(idle, lock).Open(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = db.Close() })
-	return db
-}
-
 func realRedis(t *testing.T) *redis.Client {
 	t.Helper()
 	return client(t, redistest.Start(t).Addr())
@@ -168,8 +153,9 @@ func newWorldOn(t *testing.T, p storetest.Place, rdb redis.UniversalClient, mapp
 	if len(mappings) == 0 {
 		mappings = []flush.Mapping{players()}
 	}
+	p.Patient = true
 	w := &world{t: t, rdb: rdb, conn: patientConn{goredisconn.New(rdb)}, place: p, file: strings.TrimPrefix(p.URL, "sqlite:"), fence: new(atomic.Int64)}
-	w.db = w.openDatabase()
+	w.db = w.place.Open(t)
 	w.cfg = flush.Config{Job: job, Mappings: mappings}
 	w.sink = w.newSink(w.db)
 	if err := w.sink.Migrate(t.Context()); err != nil {
@@ -180,15 +166,6 @@ func newWorldOn(t *testing.T, p storetest.Place, rdb redis.UniversalClient, mapp
 		t.Fatal(err)
 	}
 	return w
-}
-
-// openDatabase returns new connections, which a server does not end because the test is slow.
-func (w *world) openDatabase() *sql.DB {
-	w.t.Helper()
-	if w.place.Plain {
-		return w.place.Open(w.t)
-	}
-	return openWithLimits(w.t, w.place.URL, time.Hour, watchdog)
 }
 
 func (w *world) newSink(db *sql.DB) *flush.SQL {
