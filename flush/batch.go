@@ -1,415 +1,186 @@
 package flush
 
 import (
-	"cmp"
-	"context"
-	"errors"
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
+	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 )
 
-// readBatch reads a batch: first marks, and then their values. A value that is newer than its
-// mark is harmless, because its key has a newer mark. The keys of the batch before, which
-// is being written, are left out.
-func (s *Session) readBatch(ctx context.Context, before *batch) (*batch, error) {
-	e := s.engine
-	var busy []mark
-	if before != nil {
-		busy = before.marks
-	}
-	p, err := e.pageAll(ctx, len(busy))
-	if err != nil {
-		return nil, err
-	}
-	full := len(p.marks) == e.cfg.Batch
-	b := &batch{page: p}
-	p.marks = without(p.marks, busy)
-	if b.stops = stopOf(p.control, s.term.Epoch()); b.stops == nil {
-		err = s.collectIntact(ctx, b)
-	}
-	if errors.Is(err, ErrPaused) {
-		b.stops = err
-	} else if err != nil {
-		return nil, err
-	}
-	order(b.rows)
-	// Marks can have moved up meanwhile, so a batch that was read ahead may not be the last one.
-	b.full = full || b.later > 0 || before != nil
-	return b, nil
+// maxBatchBytes limits the values of a batch, and so its memory.
+const maxBatchBytes = 8 << 20
+
+// A batch is a page of marks, and what becomes of each: it gets rows, or is parked, put aside, or removed without
+// a write. Its methods do no I/O.
+type batch struct {
+	ledger.Page
+	stop    error // why the batch must not be written, or nil
+	hasNext bool  // there are probably more marks
+	isCut   bool  // some values, or the rest of a stream, are left to the next batch
+
+	rows     []Row
+	parks    []parking
+	skips    []ledger.Mark              // of missing keys whose rows are kept
+	tails    []tail                     // of streams
+	deferred map[string][]ledger.Mark   // marks to put aside, by the sorted set for them
+	digests  map[string][]ledger.Digest // of the values that were read, by table
+
+	written []Row             // those of rows that the database has committed
+	waiting map[string]string // keys whose rows wait for other rows; for a stream, with the first entry that waits
 }
 
-// without removes the marks whose keys are among others. It reuses the slice.
-func without(marks, others []mark) []mark {
-	if len(marks) == 0 || len(others) == 0 {
-		return marks
-	}
-	busy := make(map[string]bool, len(others))
-	for _, m := range others {
-		busy[m.key] = true
-	}
-	rest := marks[:0]
-	for _, m := range marks {
-		if !busy[m.key] {
-			rest = append(rest, m)
-		}
-	}
-	return rest
+func newBatch(page ledger.Page) *batch {
+	return &batch{Page: page, deferred: make(map[string][]ledger.Mark), digests: make(map[string][]ledger.Digest), waiting: make(map[string]string)}
 }
 
-// A reading reads the next batch while one is written. The batch is nil if there is no next one.
-type reading struct {
-	done  chan struct{}
-	batch *batch
-	err   error
+// A routedKey is a marked key with the primary key that its name gives.
+type routedKey struct {
+	ledger.Mark
+	primaryKey []any
 }
 
-// readAhead first acknowledges the batch that was written before, and then reads the next one.
-// If the acknowledgement fails, it reads nothing.
-func (s *Session) readAhead(ctx context.Context, written *receipt, writing *batch) *reading {
-	r := &reading{done: make(chan struct{})}
-	go func() {
-		defer close(r.done)
-		s.tell(ctx, written)
-		if writing.full && (written == nil || written.err == nil) {
-			r.batch, r.err = s.readBatch(ctx, writing)
-		}
-	}()
-	return r
-}
-
-func (r *reading) wait() (*batch, error) {
-	<-r.done
-	return r.batch, r.err
-}
-
-// A page is the result of one look at the marks.
-type page struct {
-	read     string  // server time in microseconds
-	intake   int64   // keys that wait for a version
-	parked   int64   // keys that are parked
-	aside    []int64 // how many marks are put aside, in the order of Engine.aside
-	stranded int64   // at least so many marks are in none of the sets that this engine knows
-	control  ledger.Control
-	marks    []mark
-}
-
-// aside returns the sorted sets of marks that are put aside: those whose rows wait for
-// others, and those of each mapping that is or was paused.
-func (e *Engine) aside() []string {
-	sets := []string{e.keys.Waiting}
-	for _, r := range e.routes {
-		sets = append(sets, e.keys.Held(r.Table))
-	}
-	return sets
-}
-
-// page reads the marks of the keys that have been dirty for longest, without the first
-// skip of them.
-func (e *Engine) page(ctx context.Context, skip int) (*page, error) {
-	return e.pageOf(ctx, e.keys.Dirty, skip)
-}
-
-// pageOf is page for any sorted set of marks.
-func (e *Engine) pageOf(ctx context.Context, marks string, skip int) (*page, error) {
-	k := e.keys
-	keys := append([]string{marks, k.Versions, k.Changed, k.Deleted, k.Parked, k.Control}, e.aside()...)
-	reply, err := e.eval(ctx, pageScript, keys, formatInt(int64(skip)), formatInt(int64(e.cfg.Batch)))
-	if err != nil {
-		return nil, err
-	}
-	v, ok := reply.([]any)
-	if !ok || len(v) != 8 {
-		return nil, unexpected(reply)
-	}
-	aside, _ := v[3].([]any)
-	names, _ := v[5].([]any)
-	versions, _ := v[6].([]any)
-	if len(names) != len(versions) || len(aside) != 1+len(e.routes) {
-		return nil, unexpected(reply)
-	}
-	p := &page{intake: number(v[1]), parked: number(v[2]), stranded: number(v[7]), control: ledger.ParseControl(v[0], v[4])}
-	p.read, _ = v[0].(string)
-	for _, n := range aside {
-		p.aside = append(p.aside, number(n))
-		p.stranded -= number(n)
-	}
-	p.marks = make([]mark, 0, len(names))
-	for i := range names {
-		key, _ := names[i].(string)
-		version, _ := versions[i].(string)
-		p.marks = append(p.marks, mark{key: key, version: version})
-	}
-	return p, nil
-}
-
-// mostIntake is how many keys of each set get versions in one request.
-const mostIntake = 1000
-
-// pageAll reads a page. Before that, it gives versions to keys that an application has put
-// into a set in its own transaction.
-func (e *Engine) pageAll(ctx context.Context, skip int) (*page, error) {
-	p, err := e.page(ctx, skip)
-	if err != nil || p.intake == 0 {
-		return p, err
-	}
-	k := e.keys
-	keys := []string{k.Dirty, k.Versions, k.Clock, k.Changed, k.Deleted}
-	if _, err := e.eval(ctx, intakeScript, keys, formatInt(mostIntake)); err != nil {
-		return nil, err
-	}
-	return e.page(ctx, skip)
-}
-
-// mostBytes limits the values of a batch, and so its memory.
-const mostBytes = 8 << 20
-
-// A pending is a changed key whose value has to be read.
-type pending struct {
-	mark
-	key    []any
-	others []string // of a hash that lacks a mapped field: its other fields, see source.OtherFields
-}
-
-// collect reads the values of the marked keys and makes rows of them. If there are too many
-// bytes, it leaves some marks to the next batch.
-func (e *Engine) collect(ctx context.Context, b *batch) error {
-	if err := e.inheritParkedDeletes(ctx, b.page); err != nil {
-		return err
-	}
-	paused := pausedTables(b.control)
-	reads := make([][]pending, len(e.routes))
-	for _, m := range b.marks {
-		r, parts := e.route(m.key)
-		if r == nil {
-			b.parks = append(b.parks, parked{mark: m, Parked: Parked{Reason: "no mapping fits this key"}})
-			continue
-		}
-		if paused[r.Table] {
-			b.hold(e.keys.Held(r.Table), m)
-			continue
-		}
-		key, bad := r.keyOf(m, parts)
-		if bad != nil {
-			b.parks = append(b.parks, *bad)
-			continue
-		}
-		if reads[r.rank] == nil {
-			reads[r.rank] = make([]pending, 0, len(b.marks))
-		}
-		reads[r.rank] = append(reads[r.rank], pending{mark: m, key: key}) // a deleted key too: it may exist again
-	}
-	left := mostBytes
-	var late []mark
-	for i, keys := range reads {
-		unread, err := e.read(ctx, e.routes[i], keys, b, &left)
-		if err != nil {
-			return err
-		}
-		for _, p := range unread {
-			late = append(late, p.mark)
-		}
-	}
-	b.later += len(late)
-	b.marks = without(b.marks, late)
-	return nil
-}
-
-// route returns the first mapping that matches a key, with the key's parts, or nil.
-// Lockkeeper's own keys match only a pattern that begins with their prefix.
-func (e *Engine) route(key string) (*route, []string) {
-	own := ""
-	if strings.HasPrefix(strings.TrimPrefix(key, "{"), e.keys.prefix) {
-		own = key[:strings.Index(key, e.keys.prefix)+len(e.keys.prefix)]
-	}
-	for _, r := range e.routes {
-		if !strings.HasPrefix(r.pattern.literals[0], own) {
-			continue
-		}
-		if parts, ok := r.pattern.match(key); ok {
-			return r, parts
-		}
-	}
-	return nil, nil
-}
-
-// read reads the values of one mapping's keys and adds them to the batch, until there are
-// too many bytes. It returns the unread keys.
-func (e *Engine) read(ctx context.Context, r *route, keys []pending, b *batch, left *int) ([]pending, error) {
-	if len(keys) == 0 || *left <= 0 {
-		return keys, nil
-	}
+func keyNames(keys []routedKey) []string {
 	names := make([]string, len(keys))
 	for i := range keys {
-		names[i] = keys[i].mark.key
+		names[i] = keys[i].Key
 	}
-	values, err := e.values(ctx, r, names, *left)
-	if err != nil {
-		return nil, err
-	}
-	if err := e.readOtherFields(ctx, r, keys, values); err != nil {
-		return nil, err
-	}
-	hasDigests := r.source() != Streams && (r.Scan > 0 || b.control.HasDigests(r.Table))
-	b.rows = slices.Grow(b.rows, len(values))
-	for i, v := range values {
-		*left -= size(v)
-		r.take(keys[i], v, b)
-		if hasDigests {
-			b.addDigest(r, keys[i].mark, v)
-		}
-	}
-	if len(values) < len(keys) {
-		*left = 0
-	}
-	return keys[len(values):], nil
+	return names
 }
 
-// take makes a row of one key's value, or parks or skips the key.
-func (r *route) take(p pending, reply any, b *batch) {
-	values, ok := reply.([]any)
-	if !ok {
-		if kind, isOther := reply.(string); isOther {
-			b.parks = append(b.parks, r.park(p.mark, "", "the key is a %s, not a %s", kind, r.kind))
-			return
-		}
-		r.missing(p, b)
-		return
-	}
-	if r.source() == Streams {
-		r.takeEntries(p, values, b)
-		return
-	}
-	row, err := r.row(p, values)
-	if err != nil {
-		b.parks = append(b.parks, r.park(p.mark, err.column, "%s", err.reason))
-		return
-	}
-	b.rows = append(b.rows, row)
+// A parking is a key, or an entry of a stream, that is to be parked.
+type parking struct {
+	mark ledger.Mark
+	ledger.Cause
 }
 
-// missing handles a changed key that no longer exists.
-func (r *route) missing(p pending, b *batch) {
-	switch {
-	case r.source() == Streams || r.deletesMissing(p.mark):
-		r.remove(p.mark, p.key, b)
-	case r.Missing == Park:
-		b.parks = append(b.parks, r.park(p.mark, "", "the key is gone, and its deletion was not recorded"))
-	default:
-		b.skips = append(b.skips, p.mark)
-	}
+func newParking(table string, m ledger.Mark, entry string, bad *rows.BadValue) parking {
+	return parking{m, ledger.Cause{Table: table, Column: bad.Column, Reason: bad.Reason, Entry: entry, Version: m.Version}}
 }
 
-// deletesMissing reports whether the rows of a marked key are deleted if the key does not exist.
-func (r *route) deletesMissing(m mark) bool { return m.isDelete() || r.Missing == Delete }
+func (p *parking) name() string { return ledger.ParkedName(p.mark.Key, p.Entry) }
 
-// remove deletes the rows of a key. The rows of a stream stay, and only its cursor is
-// removed.
-func (r *route) remove(m mark, key []any, b *batch) {
-	if r.source() == Streams {
-		b.tails = append(b.tails, tail{mark: m, route: r})
-		return
+// describe returns the key and the reason as text.
+func (p *parking) describe() string {
+	column := ""
+	if p.Column != "" {
+		column = " (column " + p.Column + ")"
 	}
-	b.rows = append(b.rows, Row{Mapping: r.Mapping, Key: key, Delete: true, route: r, mark: m})
-}
-
-func (r *route) park(m mark, column, format string, args ...any) parked {
-	return parked{mark: m, route: r, Parked: Parked{Table: r.Table, Column: column, Reason: fmt.Sprintf(format, args...)}}
-}
-
-// A batch is what one step of a pass has read: rows to write, and marks to park, to put
-// aside, or to remove without writing.
-type batch struct {
-	*page
-	full  bool // there are probably more marks
-	rows  []Row
-	parks []parked
-	skips []mark            // missing keys whose rows are kept
-	tails []tail            // of streams
-	holds map[string][]mark // marks to put aside, by the sorted set for them
-	later int               // keys whose value, or the rest of it, is left to the next batch
-
-	digests map[*route][]ledger.Digest // of the values that were read
-	stops   error                      // why the batch must not be written, or nil
-}
-
-// addDigest notes the digest of a value, which is nil for a missing key.
-func (b *batch) addDigest(r *route, m mark, value any) {
-	d := ledger.Digest{Key: m.key, Version: m.version, Sum: ledger.SumKept}
-	if value != nil {
-		d.Sum = r.digest(value)
-	} else if r.deletesMissing(m) {
-		d.Sum = ledger.SumGone
-	}
-	if b.digests == nil {
-		b.digests = make(map[*route][]ledger.Digest)
-	}
-	b.digests[r] = append(b.digests[r], d)
+	return fmt.Sprintf("%q%s: %s", p.name(), column, p.Reason)
 }
 
 // A tail is the part of a stream that a batch has read. Each entry is a Row of its own, and
 // all have the same mark.
 type tail struct {
-	mark
-	route  *route
-	before string // ID of the last entry that was in the database before; "" if there was none
-	last   string // ID of the last entry that was read
-	more   bool   // there are probably more entries
+	mark    ledger.Mark
+	table   string
+	before  string // ID of the last entry that was in the database before; "" if there was none
+	last    string // ID of the last entry that was read; "" if the stream is gone
+	hasMore bool   // there are probably more entries
 }
 
-// A mark is a changed key, and its version with U or D, as it was read. The version is ""
-// for a key that was marked without one, which counts as a new value.
-type mark struct {
-	key, version    string
-	hasParkedDelete bool // an earlier delete of the key is parked
+// routeMarks returns the keys to read, by the rank of their routes. Deleted keys are among them, because they may
+// exist again. It parks the keys that can have no row, and puts those of paused mappings aside.
+func (b *batch) routeMarks(all routes, k *Keys) [][]routedKey {
+	routed := make([][]routedKey, len(all))
+	pauses := b.Control.Pauses()
+	for _, m := range b.Marks {
+		r, parts := all.match(m.Key)
+		if r == nil {
+			b.parks = append(b.parks, newParking("", m, "", &rows.BadValue{Reason: "no mapping fits this key"}))
+		} else if _, paused := pauses[r.Table]; paused {
+			b.deferMark(k.Held(r.Table), m)
+		} else if key, ok := b.routeKey(r, m, parts); ok {
+			if routed[r.rank] == nil {
+				routed[r.rank] = make([]routedKey, 0, len(b.Marks))
+			}
+			routed[r.rank] = append(routed[r.rank], key)
+		}
+	}
+	return routed
 }
 
-// isDelete reports whether the mark records a delete, with D or with DU of intake.lua.
-func (m mark) isDelete() bool { return m.hasParkedDelete || strings.Contains(m.version, opDelete) }
-
-// inheritParkedDeletes keeps the deletes of parked keys, which the scripts that mark can't see.
-func (e *Engine) inheritParkedDeletes(ctx context.Context, p *page) error {
-	if p.parked == 0 {
-		return nil
+// routeKey converts the parts of a key's name, or parks the key.
+func (b *batch) routeKey(r *route, m ledger.Mark, parts []string) (key routedKey, ok bool) {
+	primaryKey, bad := r.mapper.PrimaryKey(parts)
+	if bad != nil {
+		b.parks = append(b.parks, newParking(r.Table, m, "", bad))
 	}
-	names := make([]string, len(p.marks))
-	for i, m := range p.marks {
-		names[i] = m.key
-	}
-	found, err := e.GetParked(ctx, names...)
-	deleted := make(map[string]bool, len(found))
-	for i := range found {
-		deleted[found[i].Name()] = strings.HasSuffix(found[i].Version, opDelete)
-	}
-	for i := range p.marks {
-		p.marks[i].hasParkedDelete = deleted[p.marks[i].key]
-	}
-	return err
+	return routedKey{m, primaryKey}, bad == nil
 }
 
-// hold puts a mark aside.
-func (b *batch) hold(where string, m mark) {
-	if b.holds == nil {
-		b.holds = make(map[string][]mark)
+// addValues makes rows of the values of the first keys. It leaves the other keys to the next batch.
+func (b *batch) addValues(r *route, keys []routedKey, values []rows.Value) {
+	hasDigests := r.source() != Streams && (r.Scan > 0 || b.Control.HasDigests(r.Table))
+	b.rows = slices.Grow(b.rows, len(values))
+	for i := range values {
+		b.addValue(r, keys[i], &values[i])
+		if hasDigests {
+			b.addDigest(r, keys[i].Mark, &values[i])
+		}
 	}
-	b.holds[where] = append(b.holds[where], m)
+	if unread := keys[len(values):]; len(unread) > 0 {
+		b.isCut = true
+		b.DropMarks(keyNames(unread))
+	}
 }
 
-// order sorts rows by mapping and primary key, so that all transactions take locks in the
-// same order. No primary key occurs twice, because a key has only one spelling, see
-// route.keyOf.
-func order(rows []Row) {
-	slices.SortFunc(rows, func(a, b Row) int {
-		return cmp.Or(cmp.Compare(a.route.rank, b.route.rank), compareKeys(a.Key, b.Key), compareEntries(a, b))
-	})
+// addValue decides what becomes of one key.
+func (b *batch) addValue(r *route, key routedKey, v *rows.Value) {
+	row := Row{Mapping: r.Mapping, Key: key.primaryKey, route: r, mark: key.Mark}
+	switch {
+	case v.Tail != nil:
+		for i := range v.Tail.Entries {
+			child, bad := r.mapper.EntryRow(&v.Tail.Entries[i])
+			row.Children, row.entry = [][]any{child}, v.Tail.Entries[i].ID
+			b.addOrPark(&row, bad) // a bad entry does not hold up the next ones
+		}
+		b.tails = append(b.tails, tail{key.Mark, r.Table, v.Tail.After, v.Tail.LastID(), v.Tail.HasMore})
+		b.isCut = b.isCut || v.Tail.HasMore
+	case v.Exists():
+		var bad *rows.BadValue
+		row.Values, row.Children, bad = r.mapper.Rows(v)
+		b.addOrPark(&row, bad)
+	case r.source() == Streams: // its rows stay, and only its cursor is removed
+		b.tails = append(b.tails, tail{mark: key.Mark, table: r.Table})
+	case r.deletesMissing(key.Mark):
+		row.Delete = true
+		b.rows = append(b.rows, row)
+	case r.Missing == Park:
+		b.addOrPark(&row, &rows.BadValue{Reason: "the key is gone, and its deletion was not recorded"})
+	default:
+		b.skips = append(b.skips, key.Mark)
+	}
 }
 
-// compareEntries orders the entries of one stream as the stream does.
-func compareEntries(a, b Row) int {
-	if a.entry == "" || b.entry == "" {
-		return 0
+func (b *batch) addOrPark(row *Row, bad *rows.BadValue) {
+	if bad == nil {
+		b.rows = append(b.rows, *row)
+	} else {
+		b.parks = append(b.parks, newParking(row.route.Table, row.mark, row.entry, bad))
 	}
-	return compareIDs(a.entry, b.entry)
+}
+
+func (b *batch) addDigest(r *route, m ledger.Mark, v *rows.Value) {
+	d := ledger.Digest{Key: m.Key, Version: m.Version, Sum: ledger.SumKept}
+	if v.Exists() {
+		d.Sum = r.mapper.Digest(v)
+	} else if r.deletesMissing(m) {
+		d.Sum = ledger.SumGone
+	}
+	b.digests[r.Table] = append(b.digests[r.Table], d)
+}
+
+// deferMark puts a mark aside into a sorted set.
+func (b *batch) deferMark(set string, m ledger.Mark) { b.deferred[set] = append(b.deferred[set], m) }
+
+// deferRow puts the mark of a row aside, so that the row is tried again later.
+func (b *batch) deferRow(set string, row *Row) {
+	first, waits := b.waiting[row.mark.Key]
+	if !waits {
+		b.deferMark(set, row.mark)
+	}
+	if !waits || (row.entry != "" && rows.CompareIDs(row.entry, first) < 0) {
+		b.waiting[row.mark.Key] = row.entry
+	}
 }

@@ -1,11 +1,11 @@
 package flush
 
 import (
-	"errors"
 	"fmt"
 	"slices"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
+	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
@@ -125,41 +125,15 @@ func (c *Column) plainKey() bool {
 	return c.Default == nil && c.Nulls == nil && (c.Empty == "" || c.Empty == EmptyValue) && !c.Round && !c.Replace
 }
 
-// A column is a Column with its parsed type.
-type column struct {
-	*Column
-	source string
-	kind   value.Type
-	rules  value.Rules
-}
-
-func newColumn(c *Column, source string) (column, error) {
-	kind, err := value.Parse(string(c.Type))
-	return column{c, source, kind, value.Rules{Round: c.Round, Replace: c.Replace}}, err
-}
-
-// convert returns the value of a field, or why the text is not valid.
-func (c *column) convert(text string) (any, error) {
-	switch {
-	case slices.Contains(c.Nulls, text), text == "" && c.Empty == EmptyNull:
-		return c.null("it is NULL")
-	case text == "" && c.Empty == EmptyPark:
-		return nil, errors.New("it is empty: write a value, or remove empty: park")
+// parse returns a column that has passed its check in the form of package rows.
+func (c *Column) parse(field string) rows.Column {
+	parsed := rows.Column{
+		Name: c.Name, Field: field, Rules: value.Rules{Round: c.Round, Replace: c.Replace},
+		Required: c.Required, Default: c.Default, Nulls: c.Nulls, ParksEmpty: c.Empty == EmptyPark,
 	}
-	return c.kind.Convert(text, c.rules)
-}
-
-// absent returns the value for a missing field.
-func (c *column) absent() (any, error) {
-	if c.Default != nil {
-		return c.kind.Convert(*c.Default, c.rules)
+	parsed.Type, _ = value.Parse(string(c.Type))
+	if c.Empty == EmptyNull {
+		parsed.Nulls = append(slices.Clip(c.Nulls), "")
 	}
-	return c.null("it is missing")
-}
-
-func (c *column) null(why string) (any, error) {
-	if c.Required {
-		return nil, errors.New(why + ", and required: write a value, or remove required")
-	}
-	return nil, nil
+	return parsed
 }

@@ -4,28 +4,10 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
-	"errors"
-	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
-	"github.com/lockkeeper/lockkeeper/sqlfence"
-)
-
-// ErrPaused means that an operator has paused the job.
-var ErrPaused = errors.New("flush: the job is paused")
-
-// ErrSteppedDown means that the term was asked to end, by StepDown, or because another
-// process can reach the database and this one can't.
-var ErrSteppedDown = errors.New("flush: asked to step down")
-
-// The fields of the hash Keys.Control for requests of operators.
-const (
-	fieldPause    = ledger.FieldPause // a Pause of the whole job; "pause:TABLE" is that of a mapping
-	fieldNow      = "now"             // any text: a new one asks for a pass at once
-	fieldStepDown = "step-down"       // the epoch that should end
 )
 
 // A Pause says that a job, or the mapping of a table, is paused.
@@ -43,69 +25,25 @@ type Pause struct {
 	Retries bool `json:"retries,omitempty"`
 }
 
-// errLoadClaimed ends a term whose claim a load has taken. The process stands for election again at once.
-var errLoadClaimed = fmt.Errorf("a load has claimed the job: %w", sqlfence.ErrFenced)
-
-// stopOf returns why an operator wants the term with this epoch to stop, or nil.
-func stopOf(c ledger.Control, epoch int64) error {
-	switch {
-	case c.Fields[fieldStepDown] == formatInt(epoch):
-		return ErrSteppedDown
-	case c.LoadEpoch() > epoch:
-		return errLoadClaimed
-	case c.IsPaused():
-		return ErrPaused
-	}
-	return nil
-}
-
-// pausedTables returns the tables of the mappings that are paused.
-func pausedTables(c ledger.Control) map[string]bool {
-	var tables map[string]bool
-	for field := range c.Fields {
-		if table, ok := strings.CutPrefix(field, fieldPause+":"); ok {
-			if tables == nil {
-				tables = make(map[string]bool)
-			}
-			tables[table] = true
-		}
-	}
-	return tables
-}
-
 // pausesOf returns all pauses, that of the job first.
 func pausesOf(c ledger.Control) []Pause {
 	var list []Pause
-	for field, text := range c.Fields {
-		table, isTable := strings.CutPrefix(field, fieldPause+":")
-		if !isTable && (field != fieldPause || !c.IsPaused()) {
-			continue
-		}
-		p := Pause{}
+	for table, text := range c.Pauses() {
+		var p Pause
 		if json.Unmarshal([]byte(text), &p) != nil {
 			p.Reason = text // an operator has set it by hand
 		}
 		p.Table = table
-		if !isTable {
-			p.Table = ""
-		}
 		list = append(list, p)
 	}
 	slices.SortFunc(list, func(a, b Pause) int { return cmp.Compare(a.Table, b.Table) })
 	return list
 }
 
-func pauseField(table string) string {
-	if table == "" {
-		return fieldPause
-	}
-	return fieldPause + ":" + table
-}
-
 // Pause pauses the job, or one mapping, until Resume. The active process stays active, and
 // notices the pause within a second. Marks are kept.
 func (e *Engine) Pause(ctx context.Context, p Pause) error {
-	if _, err := e.routesOf(p.Table); err != nil {
+	if _, err := e.routes.ofTable(p.Table); err != nil {
 		return err
 	}
 	if p.Since.IsZero() {
@@ -116,7 +54,7 @@ func (e *Engine) Pause(ctx context.Context, p Pause) error {
 	if err != nil {
 		return err
 	}
-	return e.ledger.SetControl(ctx, pauseField(p.Table), string(text))
+	return e.ledger.Pause(ctx, p.Table, string(text))
 }
 
 // Resume ends the pause of the job (""), or of one table's mapping. It changes nothing if
@@ -126,34 +64,63 @@ func (e *Engine) Resume(ctx context.Context, table string) error {
 	if table == "" {
 		return e.ledger.ResumeJob(ctx)
 	}
-	if _, unknown := e.routesOf(table); unknown != nil {
-		if c, err := e.ledger.ReadControl(ctx); err != nil || !pausedTables(c)[table] {
+	if _, unknown := e.routes.ofTable(table); unknown != nil {
+		if c, err := e.ledger.ReadControl(ctx); err != nil || !c.IsTablePaused(table) {
 			return cmp.Or(err, unknown)
 		}
 	}
-	// Only the worker brings back the marks that it has put aside. If this process did it, the
-	// worker could put more aside afterwards.
-	return e.ledger.SetControl(ctx, pauseField(table), "")
-}
-
-// unhold brings back all marks of a sorted set into which they were put aside.
-func (e *Engine) unhold(ctx context.Context, where string) error {
-	for {
-		reply, err := e.eval(ctx, unholdScript, []string{e.keys.Dirty, where}, formatInt(chunkSize))
-		if err != nil || number(reply) == 0 {
-			return err
-		}
-	}
+	return e.ledger.ResumeTable(ctx, table)
 }
 
 // Now asks the active process for a pass at once. It is for jobs with long intervals.
 func (e *Engine) Now(ctx context.Context) error {
-	return e.ledger.SetControl(ctx, fieldNow, formatInt(time.Now().UnixNano()))
+	return e.ledger.RequestPass(ctx)
 }
 
 // StepDown asks the active process with this epoch to hand over to a standby.
 func (e *Engine) StepDown(ctx context.Context, epoch int64) error {
-	return e.ledger.SetControl(ctx, fieldStepDown, formatInt(epoch))
+	return e.ledger.RequestStepDown(ctx, epoch)
 }
 
-func errNoTable(table string) error { return fmt.Errorf("flush: no mapping has the table %q", table) }
+// AcceptEmpty ends the hold of a job whose data Redis has lost, also before a worker has noticed the loss. From
+// now on, the keys that the application writes replace their rows. A load that runs ends with an error.
+func (e *Engine) AcceptEmpty(ctx context.Context) error {
+	_, err := e.ledger.AcceptLoss(ctx)
+	return err
+}
+
+// A Resync says what Engine.Resync did.
+type Resync struct {
+	Keys   int `json:"keys"`   // that the walk has found
+	Marked int `json:"marked"` // that had no mark before
+}
+
+// Resync marks all keys of one table's mapping, or with "" of all mappings, so that they are
+// flushed again, and streams from their first entry on. Rows without a key stay as they are.
+// progress, which may be nil, is called from time to time.
+func (e *Engine) Resync(ctx context.Context, table string, progress func(Progress)) (Resync, error) {
+	var total Resync
+	routes, err := e.routes.ofTable(table)
+	if err != nil {
+		return total, err
+	}
+	err = e.walkKeys(ctx, routes, func(i int, keys []string, share float64) error {
+		var starts []ledger.Position
+		if routes[i].source() == Streams {
+			for _, key := range keys {
+				starts = append(starts, ledger.Position{Stream: key})
+			}
+		}
+		if err := e.ledger.RewindStreams(ctx, starts...); err != nil {
+			return err
+		}
+		n, err := e.ledger.MarkChanged(ctx, keys)
+		total.Keys += len(keys)
+		total.Marked += n
+		if progress != nil {
+			progress(Progress{Table: routes[i].Table, Done: total.Keys, Share: share})
+		}
+		return err
+	})
+	return total, err
+}

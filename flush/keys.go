@@ -2,47 +2,15 @@ package flush
 
 import (
 	"cmp"
-	"embed"
 	"fmt"
 	"strings"
 
 	"github.com/lockkeeper/lockkeeper"
-	"github.com/lockkeeper/lockkeeper/internal/script"
+	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
+	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
+	"github.com/lockkeeper/lockkeeper/flush/internal/source"
+	"github.com/lockkeeper/lockkeeper/internal/core"
 )
-
-//go:embed lua/*.lua
-var luaFiles embed.FS
-
-var (
-	markScript    = loadScript("mark")
-	pageScript    = loadScript("page")
-	intakeScript  = loadScript("intake")
-	readScript    = loadScript("read")
-	entriesScript = loadScript("entries")
-	ackScript     = loadScript("ack")
-	advanceScript = loadScript("advance")
-	rewindScript  = loadScript("rewind")
-	holdScript    = loadScript("hold")
-	unholdScript  = loadScript("unhold")
-	touchScript   = loadScript("touch")
-	walkScript    = loadScript("walk")
-	fieldsScript  = loadScript("fields")
-	pickScript    = loadScript("pick")
-	markedScript  = loadScript("marked")
-	memberScript  = loadScript("member")
-	epochScript   = loadScript("epoch")
-	statusScript  = loadScript("status")
-)
-
-// loadScript reads an embedded file; it can't fail for the names above.
-func loadScript(name string) *script.Script { return script.New(scriptText(name)) }
-
-func scriptText(name string) string { return script.Text(luaFiles, name) }
-
-// MarkScript returns the source of the script that writes and marks in one step, for
-// producers in any language. Call it with EVAL and the four keys of Keys.Mark. Its header
-// describes the arguments; docs/FLUSH.md has examples.
-func MarkScript() string { return scriptText("mark") }
 
 // Keys are the keys of one job on Redis. They have no TTL, because an expired mark would
 // be a lost change.
@@ -99,6 +67,26 @@ func KeysOf(prefix, job string) Keys {
 // Mark returns the keys that the mark script needs to change a data key.
 func (k Keys) Mark(key string) []string {
 	return []string{key, k.Dirty, k.Versions, k.Clock}
+}
+
+// CheckCluster returns nil if the job can flush the mapping on a Redis Cluster: its keys have the
+// hash tag of the job's own keys, or the mapping has a Scan. Otherwise the error matches ErrCluster
+// and says what to do.
+func (k Keys) CheckCluster(m *Mapping) error {
+	p, err := rows.ParsePattern(m.Keys)
+	if err != nil || m.Scan > 0 || source.KeyOutsideSlot(p, k.Dirty) == "" {
+		return err
+	}
+	tag := core.HashTag(k.Dirty)
+	return fmt.Errorf("%w: mapping of %q: a change can only be marked if the key has the hash tag {%s}. "+
+		"Rename the keys to fit %q, or give the mapping a scan", ErrCluster, m.Keys, tag, "{{"+tag+"}}:"+m.Keys)
+}
+
+func (k Keys) forLedger() ledger.Keys {
+	return ledger.Keys{
+		Dirty: k.Dirty, Versions: k.Versions, Clock: k.Clock, Changed: k.Changed, Deleted: k.Deleted, Epoch: k.Epoch, Parked: k.Parked,
+		Waiting: k.Waiting, Cursors: k.Cursors, Control: k.Control, Members: k.Members, Digests: k.Digests, Held: k.Held,
+	}
 }
 
 // checkJob refuses names that do not fit into Redis keys and the database's table of claims.

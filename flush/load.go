@@ -11,7 +11,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
-	"github.com/lockkeeper/lockkeeper/internal/core"
+	"github.com/lockkeeper/lockkeeper/flush/internal/source"
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
@@ -97,7 +97,7 @@ type loader struct {
 	lease     *ledger.LoadLease // nil in a dry run
 	holds     bool              // Redis has lost the job's data
 	loaded    []string          // the tables that earlier loads have completed since then
-	witnesses []ledger.Witness  // by slot, while a job with remote keys holds
+	witnesses ledger.Witnesses  // while a job with remote keys holds
 }
 
 // Load fills Redis from the rows of the database. It creates the keys that are missing, so that flushing them
@@ -107,11 +107,11 @@ type loader struct {
 // Workers may run: they write nothing until Load returns, or for 30 seconds after its process has died. Load can
 // be repeated. It can't restore TTLs, fields that no column takes, or the spelling of values.
 func (e *Engine) Load(ctx context.Context, s *SQL, o LoadOptions) (result LoadResult, err error) {
-	if e.observes {
+	if e.sink == nil {
 		return result, errObserver
 	}
-	routes, err := e.routesOf(o.Table)
-	if err = errors.Join(err, s.fits(e.routes), o.Check(e.cfg.Mappings)); err != nil {
+	routes, err := e.routes.ofTable(o.Table)
+	if err = errors.Join(err, s.checkRoutes(e.routes), o.Check(e.cfg.Mappings)); err != nil {
 		return result, err
 	}
 	l := &loader{engine: e, sink: s, o: o}
@@ -140,7 +140,8 @@ func (e *Engine) Load(ctx context.Context, s *SQL, o LoadOptions) (result LoadRe
 // begin finds out what Redis has lost. Unless this is a dry run, it keeps the workers from writing.
 func (l *loader) begin(ctx context.Context) error {
 	e := l.engine
-	if err := e.locate(ctx); err != nil {
+	hasRemoteKeys, err := e.redis.HasRemoteKeys(ctx)
+	if err != nil {
 		return err
 	}
 	readControl := l.stopWorkers
@@ -151,12 +152,12 @@ func (l *loader) begin(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	claimed, err := e.wasClaimed(ctx, l.sink)
+	claimed, err := e.guard.wasClaimed(ctx, l.sink)
 	if err != nil {
 		return err
 	}
 	l.holds, l.loaded = c.IsOnHold() || c.IsLost(claimed), c.LoadedTables()
-	if !e.layout.hasRemoteKeys() || (!l.holds && !c.HasWitnesses()) {
+	if !hasRemoteKeys || (!l.holds && !c.HasWitnesses()) {
 		return nil
 	}
 	return l.findLostSlots(ctx, c)
@@ -166,16 +167,16 @@ func (l *loader) begin(ctx context.Context) error {
 // refuses a batch of an earlier term that is still on its way.
 func (l *loader) stopWorkers(ctx context.Context) (c ledger.Control, err error) {
 	e := l.engine
-	if c, err = e.bindDatabase(ctx, l.sink); err != nil {
+	if c, err = e.guard.bindDatabase(ctx, l.sink); err != nil {
 		return c, err
 	}
-	if c, err = e.plantWitnesses(ctx, c); err != nil { // a job can be loaded before its first term
+	if c, err = e.ledger.PlantWitnesses(ctx, c, e.log); err != nil { // a job can be loaded before its first term
 		return c, err
 	}
 	if l.lease, err = e.ledger.BeginLoad(ctx); err != nil {
 		return c, err
 	}
-	term, err := e.claim(ctx, l.sink, &loadHolder{fence: 1, owner: "load " + rand.Text()})
+	term, err := e.claimJob(ctx, l.sink, &loadHolder{fence: 1, owner: "load " + rand.Text()})
 	if err != nil {
 		return c, err
 	}
@@ -192,7 +193,7 @@ func (l *loader) checkWorkers(ctx context.Context) error {
 	}
 	s, err := l.engine.Status(ctx)
 	for _, m := range s.Members {
-		if m.Config != s.Config && m.Age < memberLife {
+		if m.Config != s.Config && m.Age < MemberTimeout {
 			return fmt.Errorf("%w: load with the mappings of %s, or stop that process first", ErrOtherMappings, m.Label)
 		}
 	}
@@ -201,7 +202,7 @@ func (l *loader) checkWorkers(ctx context.Context) error {
 
 // releaseWorkers lets the workers go on, also after ctx has ended. If it fails, the lease expires.
 func (l *loader) releaseWorkers(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), evalMost)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), source.RequestTimeout)
 	defer cancel()
 	if l.lease != nil && l.lease.Release(ctx) == nil {
 		_ = l.engine.Now(ctx) // it only shortens the interval
@@ -227,11 +228,11 @@ func (h *loadHolder) RaiseFence(_ context.Context, seen lockkeeper.Fence) error 
 // notices a second loss.
 func (l *loader) findLostSlots(ctx context.Context, c ledger.Control) error {
 	e := l.engine
-	witnesses, err := askAllSlots(func(slot uint16) (ledger.Witness, error) { return e.ledger.ReadWitness(ctx, slot) })
+	witnesses, err := e.ledger.ReadWitnesses(ctx)
 	if err != nil && script.Denied(err.Error()) && !c.HasWitnesses() {
 		return nil // the workers may not write witnesses either, so every slot counts as lost
 	}
-	isNewLoss := slices.Contains(witnesses, ledger.WitnessMissing)
+	isNewLoss := witnesses.HasMissing()
 	if isNewLoss {
 		l.holds, l.loaded = true, nil
 	}
@@ -244,14 +245,14 @@ func (l *loader) findLostSlots(ctx context.Context, c ledger.Control) error {
 	if _, err := e.ledger.HoldForWitness(ctx, c); err != nil {
 		return err
 	}
-	l.witnesses, err = e.createWitnesses(ctx)
+	l.witnesses, err = e.ledger.CreateWitnesses(ctx)
 	return err
 }
 
 // preferenceFor returns the side that counts for a key. If only other primaries were emptied, the key is
 // newer than its rows.
 func (l *loader) preferenceFor(key string) Prefer {
-	if l.witnesses != nil && l.witnesses[core.Slot(key)] == ledger.WitnessKept {
+	if l.witnesses.IsKept(key) {
 		return PreferRedis
 	}
 	return l.o.Prefer
@@ -289,7 +290,7 @@ func (l *loader) endHold(ctx context.Context) error {
 		return err
 	}
 	if l.witnesses != nil {
-		if intact, err := l.engine.confirmWitnesses(ctx); err != nil || !intact {
+		if intact, err := l.engine.ledger.ConfirmWitnesses(ctx); err != nil || !intact {
 			return cmp.Or(err, ErrLoadCutShort)
 		}
 	}

@@ -2,8 +2,6 @@ package flush
 
 import (
 	"context"
-	"crypto/rand"
-	"errors"
 	"fmt"
 	"slices"
 
@@ -11,7 +9,6 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
-	"github.com/lockkeeper/lockkeeper/internal/core"
 )
 
 const (
@@ -34,27 +31,21 @@ type tableLoader struct {
 
 // A loadKey is a key with the value that its rows stand for.
 type loadKey struct {
-	pending
-	rows  [][]any // with the primary key
-	value rows.Value
+	routedKey
+	rows      [][]any // with the primary key
+	value     rows.Value
+	isDeleted bool // its deletion is recorded, and not flushed
 }
 
 func (l *loader) loadTable(ctx context.Context, r *route) (Loaded, error) {
-	encoder, err := r.newEncoder()
+	encoder, err := rows.NewEncoder(r.mapper)
 	if err != nil {
 		return Loaded{Table: r.Table, Refusal: err.Error()}, nil
 	}
 	t := &tableLoader{loader: l, route: r, encoder: encoder, result: Loaded{Table: r.Table}, restorer: &source.Restorer{
-		Eval: l.engine.eval, Kind: r.kind, Fields: r.sources, TTL: l.o.Expire,
-		StagingKey: func(key string) string { return l.engine.keyInSlot(core.Slot(key), "lk-load:"+rand.Text()) },
-		DeleteRecords: func(key string) []string {
-			if l.engine.layout.isRemote(key) {
-				return nil
-			}
-			return []string{l.engine.keys.Versions, l.engine.keys.Deleted}
-		},
+		Redis: l.engine.redis, Mapper: r.mapper, TTL: l.o.Expire, DeleteRecords: []string{l.engine.keys.Versions, l.engine.keys.Deleted},
 	}}
-	err = l.sink.eachPage(ctx, r, func(page [][]any) error {
+	err = l.sink.eachPage(ctx, r, maxLoadKeys, maxLoadBytes, func(page [][]any) error {
 		err := t.loadKeys(ctx, t.encodePage(page))
 		if l.o.Progress != nil {
 			l.o.Progress(Progress{Table: r.Table, Done: t.result.Rows, Share: -1})
@@ -64,57 +55,17 @@ func (l *loader) loadTable(ctx context.Context, r *route) (Loaded, error) {
 	return t.result, err
 }
 
-func (r *route) newEncoder() (*rows.Encoder, error) {
-	columns := r.columns
-	if r.element != nil {
-		columns = slices.Concat([]column{*r.element}, columns)
-	}
-	encoded := make([]rows.Column, len(columns))
-	for i, c := range columns {
-		encoded[i] = rows.Column{Field: c.source, Type: c.kind, HasDefault: c.Default != nil}
-		if len(c.Nulls) > 0 {
-			encoded[i].Null = &c.Nulls[0]
-		} else if c.Empty == EmptyNull {
-			encoded[i].Null = new(string)
-		}
-	}
-	return rows.NewEncoder(string(r.source()), encoded)
-}
-
-// eachPage calls f with all rows of a mapping's table, some keys at a time. The rows are sorted by primary key.
-func (s *SQL) eachPage(ctx context.Context, r *route, f func(page [][]any) error) error {
-	var after []any
-	for limit := 16; ; {
-		keys, err := s.tables.Keys(ctx, s.db, r.table, after, limit)
-		if err != nil || len(keys) == 0 {
-			return err
-		}
-		page, err := s.tables.Read(ctx, s.db, r.table, keys, maxLoadBytes)
-		if errors.Is(err, dialect.ErrTooLarge) {
-			limit = max(1, len(keys)/4)
-			continue
-		}
-		if err != nil {
-			return err
-		}
-		if err := f(page); err != nil {
-			return err
-		}
-		after, limit = keys[len(keys)-1], min(maxLoadKeys, limit+1+limit/16) // a page that is too large costs a connection
-	}
-}
-
 // encodePage returns the keys for a page of rows. It counts those that it leaves out.
 func (t *tableLoader) encodePage(page [][]any) []*loadKey {
 	r := t.route
 	t.result.Rows += len(page)
 	var keys []*loadKey
 	for len(page) > 0 {
-		id, n := page[0][:len(r.key)], 1
-		for n < len(page) && compareKeys(id, page[n]) == 0 {
+		id, n := page[0][:len(r.Key)], 1
+		for n < len(page) && rows.CompareKeys(id, page[n]) == 0 {
 			n++
 		}
-		key := &loadKey{pending: pending{mark: mark{key: r.nameOf(id)}, key: id}, rows: page[:n]}
+		key := &loadKey{routedKey: routedKey{ledger.Mark{Key: r.mapper.KeyName(id)}, id}, rows: page[:n]}
 		page = page[n:]
 		if slices.ContainsFunc(id, isUnreadable) { // the database may take it for the same as a readable one
 			t.result.Unloadable++
@@ -124,7 +75,7 @@ func (t *tableLoader) encodePage(page [][]any) []*loadKey {
 			t.result.Skipped++
 		} else if err := t.encode(key); err != nil {
 			t.result.Unloadable++
-			t.note(Difference{Key: key.mark.key, Table: r.Table, Column: err.column, Redis: "not loaded", Database: err.reason})
+			t.note(Difference{Key: key.Key, Table: r.Table, Column: err.Column, Redis: "not loaded", Database: err.Reason})
 		} else {
 			keys = append(keys, key)
 		}
@@ -134,40 +85,26 @@ func (t *tableLoader) encodePage(page [][]any) []*loadKey {
 
 // leadsToRows reports whether a worker would write a key of this name to the key's rows.
 func (t *tableLoader) leadsToRows(key *loadKey) bool {
-	r, parts := t.engine.route(key.mark.key)
+	r, parts := t.engine.routes.match(key.Key)
 	if r != t.route {
 		return false
 	}
-	id, bad := r.keyOf(key.mark, parts)
-	return bad == nil && compareKeys(id, key.key) == 0
+	id, bad := r.mapper.PrimaryKey(parts)
+	return bad == nil && rows.CompareKeys(id, key.primaryKey) == 0
 }
 
 // encode sets the value of a key, and checks that flushing it would change no row.
-func (t *tableLoader) encode(key *loadKey) *badValue {
-	r := t.route
-	cells := make([][]any, len(key.rows))
-	for i, row := range key.rows {
-		cells[i] = row[len(r.key):]
-		if column := slices.IndexFunc(cells[i], isUnreadable); column >= 0 {
-			return &badValue{r.columnName(column), fmt.Sprintf("the type in the mapping has no value %s: correct the row, or give the mapping the type of the column",
-				cells[i][column].(dialect.Unreadable).Text)}
+func (t *tableLoader) encode(key *loadKey) (bad *rows.BadValue) {
+	for _, row := range key.rows {
+		for i, cell := range row[len(key.primaryKey):] {
+			if unreadable, is := cell.(dialect.Unreadable); is {
+				return &rows.BadValue{Column: t.route.mapper.ColumnAt(i).Name,
+					Reason: "the type in the mapping has no value " + unreadable.Text + ": correct the row, or give the mapping the type of the column"}
+			}
 		}
 	}
-	var err error
-	if key.value, err = t.encoder.Encode(cells); err != nil {
-		return &badValue{"", err.Error()}
-	}
-	if key.value.Reply == nil {
-		return nil
-	}
-	row, bad := r.row(key.pending, key.value.Reply)
-	if bad != nil {
-		return bad
-	}
-	if changes := r.compareRow(&row, key.rows); len(changes) > 0 {
-		return &badValue{changes[0].Column, fmt.Sprintf("a flush of the loaded key would change %s to %s", changes[0].Database, changes[0].Redis)}
-	}
-	return nil
+	key.value, bad = t.encoder.Encode(key.rows)
+	return bad
 }
 
 func (t *tableLoader) note(d Difference) {
@@ -192,10 +129,8 @@ func (t *tableLoader) loadKeys(ctx context.Context, keys []*loadKey) error {
 	}
 	var create, compare []*loadKey
 	for i, key := range keys {
-		if deleted[i] {
-			key.version = opDelete
-		}
-		if deleted[i] || key.value.Args == nil || t.o.DryRun {
+		key.isDeleted = deleted[i]
+		if deleted[i] || !key.value.Exists() || t.o.DryRun {
 			compare = append(compare, key)
 		} else {
 			create = append(create, key)
@@ -216,7 +151,7 @@ func (t *tableLoader) loadKeys(ctx context.Context, keys []*loadKey) error {
 func namesOfKeys(keys []*loadKey) []string {
 	names := make([]string, len(keys))
 	for i, key := range keys {
-		names[i] = key.mark.key
+		names[i] = key.Key
 	}
 	return names
 }
@@ -226,11 +161,9 @@ func namesOfKeys(keys []*loadKey) []string {
 func (t *tableLoader) restore(ctx context.Context, keys []*loadKey, replace bool) (existing []*loadKey, err error) {
 	values := make([]source.Key, len(keys))
 	for i, key := range keys {
-		values[i] = source.Key{Name: key.mark.key, Args: key.value.Args}
+		values[i] = t.restorer.NewKey(key.Key, &key.value)
 	}
-	written, err := askBySlot(t.engine.layout, values, func(key source.Key) string { return key.Name }, func(keys []source.Key) ([]bool, error) {
-		return t.restorer.Restore(ctx, keys, replace)
-	})
+	written, err := t.restorer.Restore(ctx, values, replace)
 	if err != nil {
 		return nil, err
 	}
@@ -238,8 +171,8 @@ func (t *tableLoader) restore(ctx context.Context, keys []*loadKey, replace bool
 	for i, key := range keys {
 		if !written[i] {
 			existing = append(existing, key)
-		} else if t.route.Scan > 0 && key.value.Reply != nil {
-			digests = append(digests, ledger.Digest{Key: key.mark.key, Sum: t.route.digest(key.value.Reply)})
+		} else if t.route.Scan > 0 && key.value.Exists() {
+			digests = append(digests, ledger.Digest{Key: key.Key, Sum: t.route.mapper.Digest(&key.value)})
 		}
 	}
 	return existing, t.engine.ledger.RecordWritten(ctx, 0, t.route.Table, digests)
@@ -250,35 +183,35 @@ func (t *tableLoader) compare(ctx context.Context, keys []*loadKey) (map[string]
 	r := t.route
 	differences := make(map[string]Difference)
 	for len(keys) > 0 {
-		values, err := t.engine.values(ctx, r, namesOfKeys(keys), maxLoadBytes)
+		values, err := t.engine.readers[r.rank].ReadValues(ctx, namesOfKeys(keys), maxLoadBytes)
 		if err != nil {
 			return nil, err
 		}
 		b := &batch{}
 		var have [][][]any // the rows of the database for each of b.rows
-		for i, value := range values {
+		for i := range values {
 			switch key := keys[i]; {
-			case value != nil:
-				if r.take(key.pending, value, b); len(b.rows) > len(have) {
+			case values[i].Exists():
+				if b.addValue(r, key.routedKey, &values[i]); len(b.rows) > len(have) {
 					have = append(have, key.rows)
 				}
-			case key.value.Args == nil && !key.isDelete():
+			case !key.value.Exists() && !key.isDeleted:
 				t.result.Skipped++
-			case t.o.DryRun && !key.isDelete():
+			case t.o.DryRun && !key.isDeleted:
 				t.result.Created++
 			default:
-				differences[key.mark.key] = Difference{Key: key.mark.key, Table: r.Table, Redis: "deleted", Database: "a row"}
+				differences[key.Key] = Difference{Key: key.Key, Table: r.Table, Redis: "deleted", Database: "a row"}
 			}
 		}
 		keys = keys[len(values):]
 		for _, p := range b.parks {
-			differences[p.mark.key] = p.difference()
+			differences[p.mark.Key] = p.difference()
 		}
 		if err := t.sink.respell(ctx, r, r.table, b.rows, have); err != nil {
 			return nil, err
 		}
 		for i := range b.rows {
-			if list := r.compareRow(&b.rows[i], have[i]); len(list) > 0 {
+			if list := b.rows[i].compare(have[i]); len(list) > 0 {
 				differences[list[0].Key] = list[0]
 			} else {
 				t.result.Same++
@@ -294,10 +227,10 @@ func (t *tableLoader) resolve(ctx context.Context, keys []*loadKey, differences 
 	var marks []string
 	var valueless []ledger.Digest // a scan must not take these keys for deleted ones
 	for _, key := range keys {
-		name := key.mark.key
+		name := key.Key
 		d, differs := differences[name]
 		if !differs {
-			if key.value.Args == nil && t.holds && t.route.ScanDeletes > 0 {
+			if !key.value.Exists() && t.holds && t.route.ScanDeletes > 0 {
 				valueless = append(valueless, ledger.Digest{Key: name, Sum: ledger.SumForget})
 			}
 			continue
@@ -327,6 +260,6 @@ func (t *tableLoader) resolve(ctx context.Context, keys []*loadKey, differences 
 	if _, err := t.restore(ctx, replace, true); err != nil {
 		return err
 	}
-	_, err := t.engine.touchAll(ctx, t.route.Table, marks, opUpdate)
+	_, err := t.engine.ledger.MarkChanged(ctx, marks)
 	return err
 }

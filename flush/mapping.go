@@ -1,14 +1,17 @@
 package flush
 
 import (
+	"crypto/sha256"
+	"encoding/hex"
+	"encoding/json"
 	"errors"
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
+	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
@@ -76,24 +79,6 @@ const (
 	Streams    Source = "stream" // each entry is a row that stays: columns take "id" and fields
 )
 
-// A shape describes a source.
-type shape struct {
-	kind    string   // the type on Redis
-	read    []string // the command that reads a whole value, and its arguments after the key
-	element string   // the field that completes the primary key; "" if a key has one row
-	fields  []string // the fields that columns can take; nil means any
-}
-
-var shapes = map[Source]shape{
-	Hashes:     {kind: "hash", read: []string{"HMGET"}},
-	Strings:    {kind: "string", read: []string{"GET"}, fields: []string{"value"}},
-	Documents:  {kind: "string", read: []string{"GET"}},
-	Sets:       {kind: "set", read: []string{"SMEMBERS"}, element: "member", fields: []string{"member"}},
-	Lists:      {kind: "list", read: []string{"LRANGE", "0", "-1"}, element: "position", fields: []string{"position", "value"}},
-	SortedSets: {kind: "zset", read: []string{"ZRANGE", "0", "-1", "WITHSCORES"}, element: "member", fields: []string{"member", "score"}},
-	Streams:    {kind: "stream", element: "id"},
-}
-
 // source returns the mapping's source, and Hashes for the zero value.
 func (m *Mapping) source() Source {
 	if m.Source == "" {
@@ -102,17 +87,13 @@ func (m *Mapping) source() Source {
 	return m.Source
 }
 
-func (m *Mapping) limit() int {
-	if m.Limit == 0 {
-		return defaultLimit
-	}
-	return m.Limit
-}
-
 const defaultLimit = 10_000
 
 // MaxLimit is the largest Mapping.Limit.
 const MaxLimit = 1_000_000
+
+// MinScan is the shortest Mapping.Scan.
+const MinScan = time.Second
 
 // A Missing says what to do with a changed key that no longer exists.
 type Missing string
@@ -131,10 +112,10 @@ const VersionColumn = dialect.VersionColumn
 // Check returns everything that is wrong with the mapping, joined, or nil.
 func (m *Mapping) Check() error {
 	errs := []error{dialect.CheckTableName(m.Table)}
-	p, err := parsePattern(m.Keys)
+	p, err := rows.ParsePattern(m.Keys)
 	errs = append(errs, err)
 	if err == nil {
-		errs = append(errs, m.checkKey(p.parts)...)
+		errs = append(errs, m.checkKey(p.Parts)...)
 	}
 	errs = append(errs, m.checkColumns()...)
 	switch m.Missing {
@@ -153,12 +134,12 @@ func (m *Mapping) Check() error {
 // it comes after m. Covers recognizes simple cases only: the same pattern with other names
 // of parts, or with {id*} for {id}.
 func (m *Mapping) Covers(other *Mapping) bool {
-	a, err := parsePattern(m.Keys)
+	a, err := rows.ParsePattern(m.Keys)
 	if err != nil {
 		return false
 	}
-	b, err := parsePattern(other.Keys)
-	return err == nil && a.covers(b)
+	b, err := rows.ParsePattern(other.Keys)
+	return err == nil && a.Covers(b)
 }
 
 func (m *Mapping) checkNumbers() []error {
@@ -166,8 +147,8 @@ func (m *Mapping) checkNumbers() []error {
 	if m.Limit < 0 || m.Limit > MaxLimit {
 		errs = append(errs, fmt.Errorf("limit of %d elements: it must be 1 to %d", m.Limit, MaxLimit))
 	}
-	if m.Scan < 0 || m.Scan > 0 && m.Scan < time.Second {
-		errs = append(errs, fmt.Errorf("scan every %s: it must be at least 1s", m.Scan))
+	if m.Scan != 0 && m.Scan < MinScan {
+		errs = append(errs, fmt.Errorf("scan every %s: it must be at least %s", m.Scan, MinScan))
 	}
 	if !(m.ScanDeletes >= 0 && m.ScanDeletes <= 1) {
 		errs = append(errs, fmt.Errorf("scan deletes a share of %v: it must be 0 to 1", m.ScanDeletes))
@@ -195,7 +176,7 @@ func (m *Mapping) checkColumns() []error {
 		}
 		names[strings.ToLower(c.Name)] = true
 	}
-	shape, known := shapes[m.source()]
+	shape, known := rows.ShapeOf(string(m.source()))
 	if !known {
 		return append(errs, fmt.Errorf("unknown source %q: hash, string, json, set, list, zset or stream", m.Source))
 	}
@@ -203,10 +184,10 @@ func (m *Mapping) checkColumns() []error {
 	for i := range m.Columns {
 		c := &m.Columns[i]
 		field := m.field(c)
-		if shape.fields != nil && !slices.Contains(shape.fields, field) {
-			errs = append(errs, fmt.Errorf("column %q: a %s has no %q: %s", c.Name, m.source(), field, strings.Join(shape.fields, " or ")))
+		if shape.KnownFields != nil && !slices.Contains(shape.KnownFields, field) {
+			errs = append(errs, fmt.Errorf("column %q: a %s has no %q: %s", c.Name, m.source(), field, strings.Join(shape.KnownFields, " or ")))
 		}
-		if shape.element != "" && field == shape.element {
+		if shape.ElementField != "" && field == shape.ElementField {
 			elements++
 			errs = append(errs, checkKeyColumn(c)...)
 			if want := elementTypes[m.source()]; want != "" && c.Type != want {
@@ -214,8 +195,8 @@ func (m *Mapping) checkColumns() []error {
 			}
 		}
 	}
-	if shape.element != "" && elements != 1 && len(m.Columns) > 0 {
-		errs = append(errs, fmt.Errorf("columns: exactly one takes the field %q of a %s: it tells the rows of a key apart", shape.element, m.source()))
+	if shape.ElementField != "" && elements != 1 && len(m.Columns) > 0 {
+		errs = append(errs, fmt.Errorf("columns: exactly one takes the field %q of a %s: it tells the rows of a key apart", shape.ElementField, m.source()))
 	}
 	return errs
 }
@@ -273,134 +254,12 @@ func checkKeyColumn(c *Column) []error {
 	return errs
 }
 
-var plainName = regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9_]{0,62}$`)
-
-// A pattern is a parsed Mapping.Keys: literal, part, literal, part, ..., literal.
-type pattern struct {
-	literals []string // one more than parts
-	parts    []string
-	colons   []bool // whether the part takes colons
-}
-
-func parsePattern(text string) (*pattern, error) {
-	p := &pattern{}
-	seen := make(map[string]bool)
-	rest := text
-	for {
-		literal, after, found := cutPart(rest)
-		if strings.HasPrefix(after, "}") {
-			return nil, fmt.Errorf("key pattern %q: a } without its {; }} stands for a brace in the key", text)
-		}
-		p.literals = append(p.literals, literal)
-		if !found {
-			break
-		}
-		name, tail, closed := strings.Cut(after[1:], "}")
-		name, colons := strings.CutSuffix(name, "*")
-		switch {
-		case !closed:
-			return nil, fmt.Errorf("key pattern %q: a { without its }", text)
-		case !plainName.MatchString(name):
-			return nil, fmt.Errorf("key pattern %q: part {%s}: a name has only letters, digits and underscores", text, name)
-		case seen[name]:
-			return nil, fmt.Errorf("key pattern %q: part {%s} is there twice", text, name)
-		case len(p.parts) > 0 && literal == "":
-			return nil, fmt.Errorf("key pattern %q: nothing between two parts", text)
-		}
-		seen[name] = true
-		p.parts = append(p.parts, name)
-		p.colons = append(p.colons, colons)
-		rest = tail
+// hashMappings returns the same text for the same mappings. Redis stores it.
+func hashMappings(mappings ...Mapping) string {
+	text, err := json.Marshal(mappings)
+	if err != nil {
+		return "" // a mapping can always be encoded
 	}
-	if len(p.parts) == 0 {
-		return nil, fmt.Errorf("key pattern %q: it needs a part, such as {id}", text)
-	}
-	return p, nil
-}
-
-// cutPart cuts a pattern before the first brace that is not doubled. In the literal text before
-// it, a doubled brace becomes one.
-func cutPart(text string) (literal, rest string, found bool) {
-	var b strings.Builder
-	for {
-		i := strings.IndexAny(text, "{}")
-		if i < 0 {
-			return b.String() + text, "", false
-		}
-		b.WriteString(text[:i])
-		if i+1 == len(text) || text[i+1] != text[i] {
-			return b.String(), text[i:], true
-		}
-		b.WriteByte(text[i])
-		text = text[i+2:]
-	}
-}
-
-// match returns the parts of a key, or false if the pattern does not fit.
-func (p *pattern) match(key string) ([]string, bool) {
-	rest, ok := strings.CutPrefix(key, p.literals[0])
-	if !ok {
-		return nil, false
-	}
-	parts := make([]string, len(p.parts))
-	for i := range p.parts {
-		literal := p.literals[i+1]
-		end := len(rest)
-		switch {
-		case i+1 < len(p.parts):
-			end = strings.Index(rest, literal)
-		case !strings.HasSuffix(rest, literal):
-			return nil, false
-		default:
-			end -= len(literal)
-		}
-		if end <= 0 || !p.colons[i] && strings.Contains(rest[:end], ":") {
-			return nil, false
-		}
-		parts[i] = rest[:end]
-		rest = rest[end+len(literal):]
-	}
-	return parts, true
-}
-
-// covers reports whether p matches every key that other matches. It recognizes the simple
-// cases of Mapping.Covers.
-func (p *pattern) covers(other *pattern) bool {
-	if !slices.Equal(p.literals, other.literals) {
-		return false
-	}
-	for i := range p.colons {
-		if other.colons[i] && !p.colons[i] {
-			return false
-		}
-	}
-	return true
-}
-
-// key returns the key that has these parts.
-func (p *pattern) key(parts []string) string {
-	var b strings.Builder
-	for i, part := range parts {
-		b.WriteString(p.literals[i])
-		b.WriteString(part)
-	}
-	b.WriteString(p.literals[len(parts)])
-	return b.String()
-}
-
-// glob returns the pattern for SCAN. It matches more keys than p does.
-func (p *pattern) glob() string {
-	var b strings.Builder
-	for i, literal := range p.literals {
-		if i > 0 {
-			b.WriteByte('*')
-		}
-		for _, c := range []byte(literal) {
-			if strings.IndexByte(`*?[]\\^-`, c) >= 0 {
-				b.WriteByte('\\')
-			}
-			b.WriteByte(c)
-		}
-	}
-	return b.String()
+	sum := sha256.Sum256(text)
+	return hex.EncodeToString(sum[:6])
 }

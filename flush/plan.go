@@ -5,6 +5,7 @@ import (
 	"errors"
 	"slices"
 
+	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
@@ -57,11 +58,11 @@ type ColumnChange struct {
 
 // A planner makes a Plan.
 type planner struct {
-	*Engine
+	engine *Engine
 	sink   *SQL
 	o      PlanOptions
 	plan   *Plan
-	tables map[*route]*TablePlan
+	tables map[string]*TablePlan
 }
 
 // Plan says what a pass would do, and writes nothing, neither to Redis nor to the
@@ -74,13 +75,13 @@ func (e *Engine) Plan(ctx context.Context, s *SQL, o PlanOptions) (*Plan, error)
 	if o.Changes == 0 {
 		o.Changes = 10
 	}
-	if err := s.fits(e.routes); err != nil {
+	if err := s.checkRoutes(e.routes); err != nil {
 		return nil, err
 	}
-	p := &planner{Engine: e, sink: s, o: o, plan: &Plan{Tables: make([]TablePlan, len(e.routes))}, tables: make(map[*route]*TablePlan)}
+	p := &planner{engine: e, sink: s, o: o, plan: &Plan{Tables: make([]TablePlan, len(e.routes))}, tables: make(map[string]*TablePlan)}
 	for i, r := range e.routes {
 		t := &p.plan.Tables[i]
-		p.tables[r] = t
+		p.tables[r.Table] = t
 		t.Table = r.Table
 		s.describe(ctx, r, t)
 	}
@@ -99,42 +100,45 @@ func (s *SQL) describe(ctx context.Context, r *route, t *TablePlan) {
 }
 
 func (p *planner) run(ctx context.Context) error {
-	status, err := p.Status(ctx)
+	status, err := p.engine.Status(ctx)
 	if err != nil {
 		return err
 	}
 	p.plan.Pauses = status.Pauses
-	for i, set := range append([]string{p.keys.Dirty}, p.aside()...) {
-		var held *TablePlan
-		if i > 1 {
-			held = p.tables[p.routes[i-2]]
+	k := &p.engine.keys
+	for _, set := range []string{k.Dirty, k.Waiting} {
+		if err := p.planSet(ctx, set, nil, status.Dirty); err != nil {
+			return err
 		}
-		if err := p.set(ctx, set, held, status.Dirty); err != nil {
+	}
+	for _, r := range p.engine.routes {
+		if err := p.planSet(ctx, k.Held(r.Table), p.tables[r.Table], status.Dirty); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// set plans the marks of one sorted set. held is the table of marks that are put aside
+// planSet plans the marks of one sorted set. held is the table of marks that are put aside
 // because their mapping is paused, or nil.
-func (p *planner) set(ctx context.Context, set string, held *TablePlan, total int) error {
+func (p *planner) planSet(ctx context.Context, set string, held *TablePlan, total int) error {
 	for skip := 0; ; {
-		page, err := p.pageOf(ctx, set, skip)
-		if err != nil {
+		page, err := p.engine.ledger.ReadPage(ctx, set, skip, p.engine.cfg.Batch)
+		if p.o.Keys > 0 {
+			page.Marks = page.Marks[:min(len(page.Marks), p.o.Keys-p.plan.Keys)]
+		}
+		if err != nil || len(page.Marks) == 0 {
 			return err
 		}
-		paused := pausedTables(page.control)
-		page.control.Fields = nil // show also the changes that a pause holds back
-		if p.o.Keys > 0 {
-			page.marks = page.marks[:min(len(page.marks), p.o.Keys-p.plan.Keys)]
+		skip += len(page.Marks)
+		for _, m := range page.Marks { // count those that are, or would be, put aside
+			if held != nil {
+				held.Held++
+			} else if r, _ := p.engine.routes.match(m.Key); r != nil && page.Control.IsTablePaused(r.Table) {
+				p.tables[r.Table].Held++
+			}
 		}
-		if len(page.marks) == 0 {
-			return nil
-		}
-		skip += len(page.marks)
-		p.countHeld(page.marks, paused, held)
-		if err := p.look(ctx, page); err != nil {
+		if err := p.planPage(ctx, page); err != nil {
 			return err
 		}
 		if p.o.Progress != nil {
@@ -143,37 +147,19 @@ func (p *planner) set(ctx context.Context, set string, held *TablePlan, total in
 	}
 }
 
-// countHeld counts the marks that are, or would be, put aside.
-func (p *planner) countHeld(marks []mark, paused map[string]bool, held *TablePlan) {
-	if held != nil {
-		held.Held += len(marks)
-		return
-	}
-	if len(paused) == 0 {
-		return
-	}
-	for _, m := range marks {
-		if r, _ := p.route(m.key); r != nil && paused[r.Table] {
-			p.tables[r].Held++
-		}
-	}
-}
-
-// look plans one page of marks.
-func (p *planner) look(ctx context.Context, pg *page) error {
-	for len(pg.marks) > 0 {
-		marks := slices.Clone(pg.marks)
-		b := &batch{page: pg}
-		if err := p.collect(ctx, b); err != nil {
+func (p *planner) planPage(ctx context.Context, page ledger.Page) error {
+	for len(page.Marks) > 0 {
+		// Without the hash control, the batch also has the changes that a pause holds back.
+		b := newBatch(ledger.Page{Marks: slices.Clone(page.Marks), HasParked: page.HasParked})
+		if err := p.engine.fillBatch(ctx, b); err != nil {
 			return err
 		}
-		done := b.marks
-		p.plan.Keys += len(done)
+		p.plan.Keys += len(b.Marks)
 		p.countOthers(b)
-		if err := p.rows(ctx, b.rows); err != nil {
+		if err := p.planRows(ctx, b.rows); err != nil {
 			return err
 		}
-		pg.marks = without(marks, done)
+		page.DropMarks(b.Keys())
 	}
 	return nil
 }
@@ -181,51 +167,40 @@ func (p *planner) look(ctx context.Context, pg *page) error {
 // countOthers counts the keys without a row to write.
 func (p *planner) countOthers(b *batch) {
 	for _, park := range b.parks {
-		if park.route == nil {
+		if park.Table == "" {
 			p.plan.Unmapped++
 		} else {
-			p.tables[park.route].Park++
+			p.tables[park.Table].Park++
 		}
 		if len(p.plan.Parked) < p.o.Changes {
-			park.Parked.Key, park.Parked.Version = park.mark.key, park.mark.version
-			p.plan.Parked = append(p.plan.Parked, park.Parked)
+			p.plan.Parked = append(p.plan.Parked, newParked(ledger.Parked{Key: park.mark.Key, Cause: park.Cause}))
 		}
 	}
 	for _, m := range b.skips {
-		if r, _ := p.route(m.key); r != nil {
-			p.tables[r].Missing++
+		if r, _ := p.engine.routes.match(m.Key); r != nil {
+			p.tables[r.Table].Missing++
 		}
 	}
 }
 
-// rows compares rows with those of the database.
-func (p *planner) rows(ctx context.Context, rows []Row) error {
-	order(rows)
-	for len(rows) > 0 {
-		r := rows[0].route
-		n := slices.IndexFunc(rows, func(row Row) bool { return row.route != r })
-		if n < 0 {
-			n = len(rows)
-		}
-		t := p.tables[r]
-		if t.Problem == "" && r.source() != Streams {
-			err := p.sink.eachRead(ctx, r, r.table, rows[:n], func(row *Row, have [][]any) { p.change(t, row, have) })
-			if err != nil {
-				return err
+// planRows compares rows with those of the database.
+func (p *planner) planRows(ctx context.Context, rows []Row) error {
+	for r, rows := range byRoute(rows) {
+		t := p.tables[r.Table]
+		if t.Problem != "" || r.source() == Streams { // entries are new
+			for i := range rows {
+				p.planChange(t, &rows[i], nil)
 			}
-		} else { // entries are new
-			for i := range rows[:n] {
-				p.change(t, &rows[i], nil)
-			}
+		} else if err := p.sink.eachRead(ctx, r, r.table, rows, func(row *Row, have [][]any) { p.planChange(t, row, have) }); err != nil {
+			return err
 		}
-		rows = rows[n:]
 	}
 	return nil
 }
 
-// change counts what a pass would do with one key.
-func (p *planner) change(t *TablePlan, row *Row, have [][]any) {
-	c := Change{Key: row.mark.key, Do: "update"}
+// planChange counts what a pass would do with one key.
+func (p *planner) planChange(t *TablePlan, row *Row, have [][]any) {
+	c := Change{Key: row.mark.Key, Do: "update"}
 	r := row.route
 	switch {
 	case row.Delete && len(have) == 0:
@@ -235,7 +210,7 @@ func (p *planner) change(t *TablePlan, row *Row, have [][]any) {
 		t.Delete++
 		c.Do = "delete"
 	default:
-		differences := r.compareRow(row, have)
+		differences := row.compare(have)
 		if len(differences) == 0 {
 			t.Same++
 			return
@@ -260,10 +235,10 @@ func (p *planner) change(t *TablePlan, row *Row, have [][]any) {
 func (r *route) inserted(row *Row) []ColumnChange {
 	var list []ColumnChange
 	for i, v := range row.Values {
-		list = append(list, ColumnChange{Column: r.columnName(i), New: value.Show(v)})
+		list = append(list, ColumnChange{Column: r.mapper.Columns[i].Name, New: value.Show(v)})
 	}
 	for _, child := range row.Children[:min(len(row.Children), 10)] {
-		list = append(list, ColumnChange{Column: r.columnName(0), New: value.Show(child[0])})
+		list = append(list, ColumnChange{Column: r.mapper.Element.Name, New: value.Show(child[0])})
 	}
 	return list
 }

@@ -2,22 +2,34 @@ package flush
 
 import (
 	"context"
+	_ "embed"
 	"errors"
 	"fmt"
 	"slices"
 	"strings"
 
 	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
+	"github.com/lockkeeper/lockkeeper/flush/internal/source"
 	"github.com/lockkeeper/lockkeeper/internal/core"
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
+//go:embed lua/mark.lua
+var markSource string
+
+var markScript = script.New(markSource)
+
+// MarkScript returns the source of the script that writes and marks in one step, for
+// producers in any language. Call it with EVAL and the four keys of Keys.Mark. Its header
+// describes the arguments; docs/FLUSH.md has examples.
+func MarkScript() string { return markSource }
+
 // A Producer changes keys on Redis and marks them, in one atomic step and one
 // round trip. It is safe for concurrent use.
 type Producer struct {
-	conn    lockkeeper.Conn
-	keys    Keys
-	dialect script.Dialect
+	keys   Keys
+	marker ledger.Marker
 }
 
 // NewProducer makes a producer for a job. The prefix must be that of the engine; ""
@@ -29,7 +41,7 @@ func NewProducer(conn lockkeeper.Conn, prefix, job string) (*Producer, error) {
 	if err := checkJob(job); err != nil {
 		return nil, err
 	}
-	return &Producer{conn: conn, keys: KeysOf(prefix, job)}, nil
+	return &Producer{marker: ledger.Marker{Conn: conn, Script: markScript}, keys: KeysOf(prefix, job)}, nil
 }
 
 // Set sets fields of the hash at key, given as field, value, field, value, and keeps
@@ -62,17 +74,11 @@ func (p *Producer) Do(ctx context.Context, key, command string, args ...string) 
 	if err := checkCommand(command, args); err != nil {
 		return nil, err
 	}
-	op := opUpdate
-	switch strings.ToUpper(command) {
-	case "DEL", "UNLINK", "GETDEL":
-		op = opDelete
-	}
-	argv := append([]string{op, command}, args...)
-	reply, err := markScript.Run(ctx, p.conn, &p.dialect, p.keys.Mark(key), argv)
+	reply, err := p.marker.RunCommand(ctx, p.keys.Mark(key), command, args)
 	switch {
 	case err == nil:
 		return reply, nil
-	case inSeveralSlots(err):
+	case source.IsCrossSlot(err):
 		tag := core.HashTag(p.keys.Dirty)
 		return nil, fmt.Errorf("%w: %s %q: a producer can only change keys with the hash tag {%s}, such as %q. "+
 			"Rename the key, or write it without the producer and give its mapping a scan", ErrCluster, command, key, tag, "{"+tag+"}:"+key)
@@ -97,9 +103,3 @@ func checkCommand(command string, args []string) error {
 	}
 	return nil
 }
-
-// The operations that a mark can record.
-const (
-	opUpdate = "U"
-	opDelete = "D"
-)

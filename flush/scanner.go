@@ -12,33 +12,23 @@ import (
 // A scanner runs the scans of a term beside its passes: on schedule, and when an operator asks for them.
 type scanner struct {
 	engine   *Engine
-	routes   []*route
+	routes   routes
 	next     map[*route]time.Time
 	failures map[*route]int // in a row
 	answered int64          // the last request for a scan
 }
 
-// scannedRoutes returns the routes of the mappings with a Scan.
-func (e *Engine) scannedRoutes() []*route {
-	return slices.DeleteFunc(slices.Clone(e.routes), func(r *route) bool { return r.Scan == 0 })
-}
-
 // startScans starts the scans of the mappings. The first scan of each begins at once, because
 // the process that was active before may have missed one. stop waits until they have ended.
-func (e *Engine) startScans(ctx context.Context) (stop func()) {
+func startScans(ctx context.Context, e *Engine) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
-	s := &scanner{engine: e, routes: e.scannedRoutes(), next: make(map[*route]time.Time), failures: make(map[*route]int)}
-	e.self.change(func(*Member) {
-		for _, r := range s.routes {
-			e.self.scanDue[r.Table] = time.Now()
-		}
-	})
+	s := &scanner{engine: e, routes: e.routes.scanned(), next: make(map[*route]time.Time), failures: make(map[*route]int)}
 	var scans sync.WaitGroup
 	scans.Go(func() {
 		for len(s.routes) > 0 && ctx.Err() == nil {
 			s.scanDue(ctx)
 			soonest := slices.MinFunc(s.routes, func(a, b *route) int { return s.next[a].Compare(s.next[b]) })
-			_ = rest(ctx, min(controlRest, time.Until(s.next[soonest]))) // the loop checks ctx
+			_ = sleep(ctx, min(controlInterval, time.Until(s.next[soonest]))) // the loop checks ctx
 		}
 	})
 	return func() {
@@ -57,21 +47,21 @@ func (s *scanner) scanDue(ctx context.Context) {
 	if len(due) == 0 {
 		return
 	}
-	results, errs := e.scanAll(ctx, due, e.settleGone)
+	scans := e.scanRoutes(ctx, due, true)
 	if ctx.Err() != nil {
 		return
 	}
-	if errors.Is(errors.Join(errs...), ErrPaused) { // all mappings are scanned as soon as the hold or the load ends
+	if errors.Is(joinScanErrors(scans), ErrPaused) { // all mappings are scanned as soon as the hold or the load ends
 		for _, r := range s.routes {
-			s.next[r] = time.Now().Add(controlRest)
+			s.next[r] = time.Now().Add(controlInterval)
 		}
 		return
 	}
-	for i, r := range due {
-		s.reportScan(r, results[i], errs[i])
+	for _, scan := range scans {
+		s.reportScan(scan.route, scan.result, scan.err)
 	}
 	s.answered = request
-	e.self.change(func(m *Member) { m.ScanRequest = request })
+	e.self.update(func(m *Member) { m.ScanRequest = request })
 }
 
 // reportScan logs and reports the result of a scan, and plans the next one.
@@ -81,26 +71,17 @@ func (s *scanner) reportScan(r *route, result ScanResult, err error) {
 		s.failures[r] = 0
 	} else {
 		result.Trouble = err.Error()
-		e.cfg.Logger.Warn("scan failed; the next one tries again", "job", e.cfg.Job, "table", r.Table, "error", err)
-		pause = min(pause, max(controlRest, result.Took)<<min(s.failures[r], 6))
+		e.log.Warn("scan failed; the next one tries again", "table", r.Table, "error", err)
+		pause = min(pause, max(controlInterval, result.Took)<<min(s.failures[r], 6))
 		s.failures[r]++
 	}
 	if result.Refused {
-		e.cfg.Logger.Error("scan: too many keys have disappeared, so no row is deleted", "job", e.cfg.Job, "table", r.Table,
+		e.log.Error("scan: too many keys have disappeared, so no row is deleted", "table", r.Table,
 			"gone", result.Gone, "of", result.Keys+result.Gone, "most", r.ScanDeletes)
 	}
 	s.next[r] = time.Now().Add(pause)
-	e.self.change(func(m *Member) {
-		m.Scans = slices.DeleteFunc(slices.Clone(m.Scans), func(s ScanResult) bool { return s.Table == r.Table })
-		m.Scans = append(m.Scans, result)
-		if err == nil {
-			e.self.scanDue[r.Table] = s.next[r]
-		}
-	})
+	e.self.recordScan(result, s.next[r])
 }
-
-// ErrScanFailed means that a scan for Engine.AwaitScans could not mark all changes.
-var ErrScanFailed = errors.New("flush: a scan has failed")
 
 // scanPoll is how often AwaitScans looks for the answer.
 const scanPoll = 100 * time.Millisecond
@@ -110,19 +91,13 @@ const scanPoll = 100 * time.Millisecond
 // scans by itself, but marks no deletes. While the job holds, it returns ErrEmptied.
 func (e *Engine) AwaitScans(ctx context.Context) error {
 	scanned, err := e.awaitWorkerScans(ctx)
-	left := slices.DeleteFunc(e.scannedRoutes(), func(r *route) bool {
+	left := slices.DeleteFunc(e.routes.scanned(), func(r *route) bool {
 		return slices.ContainsFunc(scanned, func(s ScanResult) bool { return s.Table == r.Table })
 	})
 	if err != nil || len(left) == 0 {
 		return err
 	}
-	_, errs := e.scanAll(ctx, left, func(_ context.Context, r *route, gone goneKeys, _ *ScanResult) error {
-		if r.ScanDeletes == 0 || len(gone.fresh) == 0 {
-			return nil
-		}
-		return fmt.Errorf("%w: keys of the table %s have disappeared, and only the next scan of an active process deletes their rows", ErrScanFailed, r.Table)
-	})
-	return errors.Join(errs...)
+	return joinScanErrors(e.scanRoutes(ctx, left, false))
 }
 
 // awaitWorkerScans asks the active process for scans, and returns their results. It returns none if no process
@@ -142,7 +117,7 @@ func (e *Engine) awaitWorkerScans(ctx context.Context) ([]ScanResult, error) {
 		switch {
 		case s.Emptied != nil && !e.cfg.AcceptEmpty:
 			return nil, ErrEmptied
-		case len(worker.ScanDelays) == 0 || time.Since(lastActive) > memberLife:
+		case len(worker.ScanDelays) == 0 || time.Since(lastActive) > MemberTimeout:
 			return nil, nil
 		case isActive && request != 0 && worker.ScanRequest >= request:
 			return worker.Scans, firstFailure(worker.Scans)
@@ -151,7 +126,7 @@ func (e *Engine) awaitWorkerScans(ctx context.Context) ([]ScanResult, error) {
 				return nil, err
 			}
 		}
-		if err := rest(ctx, scanPoll); err != nil {
+		if err := sleep(ctx, scanPoll); err != nil {
 			return nil, err
 		}
 	}
@@ -161,7 +136,7 @@ func (e *Engine) awaitWorkerScans(ctx context.Context) ([]ScanResult, error) {
 func (s *Status) nextWorker() (next Member, isActive bool) {
 	for _, m := range s.Members {
 		switch {
-		case m.Age >= memberLife:
+		case m.Age >= MemberTimeout:
 		case m.Epoch > 0 && m.Epoch >= s.Epoch:
 			return m, true
 		case m.Trouble == "":

@@ -108,7 +108,7 @@ func TestSilentDatabase(t *testing.T) {
 		stopSilent := runLonely(t, conn, memory, silent, nil)
 		time.Sleep(time.Second) // in the bubble's time
 		stopGood := runLonely(t, conn, memory, good, nil)
-		time.Sleep(simMaxWrite + 5*time.Second)
+		time.Sleep(writeTimeout + 5*time.Second)
 		if silent.calls.Load() != 1 || good.wrote.Load() != 1 {
 			t.Errorf("%d writes that were not answered, %d rows written by the other; want 1 and 1", silent.calls.Load(), good.wrote.Load())
 		}
@@ -134,8 +134,8 @@ func TestSilentDatabaseAndASignal(t *testing.T) {
 		time.Sleep(time.Second)
 		began := time.Now()
 		stop()
-		if took := time.Since(began); silent.calls.Load() != 1 || took < simMaxFinish || took > simMaxFinish+time.Second {
-			t.Errorf("it ended after %s, with %d writes; want %s and 1", took, silent.calls.Load(), simMaxFinish)
+		if took := time.Since(began); silent.calls.Load() != 1 || took < finishTimeout || took > finishTimeout+time.Second {
+			t.Errorf("it ended after %s, with %d writes; want %s and 1", took, silent.calls.Load(), finishTimeout)
 		}
 	})
 }
@@ -156,7 +156,7 @@ func TestOutageLog(t *testing.T) {
 		conn.SetHook(failWith(context.DeadlineExceeded))
 		time.Sleep(30 * time.Second) // the longest pause between two passes
 		conn.SetHook(nil)
-		time.Sleep(2 * simControlRest) // and no such pause
+		time.Sleep(2 * controlInterval) // and no such pause
 		stop()
 		for text, want := range map[string]int{
 			"not ready to become active; trying again": 1, "\"ready to become active": 1,

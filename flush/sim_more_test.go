@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"testing"
 	"testing/synctest"
+
+	"github.com/lockkeeper/lockkeeper/flush/internal/source"
 )
 
 // Schedules with other settings than those of TestSimulation.
@@ -79,7 +81,7 @@ func TestSimulationOfLongStream(t *testing.T) {
 		w.addTruth(&simMappings[4], 1)
 		w.addTruth(&simMappings[0], 1)
 		w.truths[0].bySets, w.truths[0].mixed = false, false
-		for range simMaxEntries + w.rng.IntN(2*simMaxEntries) {
+		for range source.MaxEntries + w.rng.IntN(2*source.MaxEntries) {
 			w.counter++
 			value := fmt.Sprint(w.counter)
 			if w.rng.IntN(500) == 0 {
@@ -117,7 +119,7 @@ func TestSimulationOfWrongMapping(t *testing.T) {
 		for range 300 {
 			w.goOn()
 		}
-		if n := w.redis.Peek(w.keys.Parked).Len(); n > simFewParked && w.failure == "" {
+		if n := w.redis.Peek(w.keys.Parked).Len(); n > fewParked && w.failure == "" {
 			w.fail("%d of %d keys are parked", n, len(w.truths))
 		}
 		for _, tr := range w.truths {

@@ -494,10 +494,10 @@ func (w *world) drain() {
 			w.checkEnd()
 			return
 		case w.isPaused():
-			w.sleep(simPausedRest + 5*tick)
+			w.sleep(minPausedDelay + 5*tick)
 			w.resumeAll() // an operator's late command may have paused it again
 		default:
-			w.sleep(simWaitingRest + tick)
+			w.sleep(waitingDelay + tick)
 		}
 	}
 	w.fail("it does not come to an end")

@@ -412,7 +412,7 @@ func (w *world) elect(s *slot) {
 	w.start(s, func(ctx, work context.Context) error {
 		session, err := s.engine.Begin(work, simHolder{s, s.fence})
 		if err == nil {
-			err = simRun(session, ctx, work)
+			err = session.run(ctx, work)
 		}
 		return err
 	})

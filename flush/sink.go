@@ -1,11 +1,14 @@
 package flush
 
 import (
+	"cmp"
 	"context"
-	"errors"
 	"fmt"
+	"iter"
+	"slices"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
+	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
 
@@ -37,6 +40,10 @@ type Term interface {
 	// number orders the batches of a term.
 	Write(ctx context.Context, number int64, rows []Row) error
 }
+
+// epochShift is the position of the epoch in a row's version. The bits below it are the number of
+// the transaction.
+const epochShift = 40
 
 // A Class says what an error of the database means for the rows of a batch.
 type Class int
@@ -78,12 +85,50 @@ type Row struct {
 	Children [][]any
 
 	route *route
-	mark  mark   // as it was read
-	entry string // ID of the stream's entry
+	mark  ledger.Mark // as it was read
+	entry string      // ID of the stream's entry
 }
 
 // name returns the name of the row among parked keys.
-func (r *Row) name() string { return parkedName(r.mark.key, r.entry) }
+func (r *Row) name() string { return ledger.ParkedName(r.mark.Key, r.entry) }
+
+// cells returns the rows of the table for a key, without the columns that its name gives.
+func (r *Row) cells() [][]any {
+	if r.Values != nil {
+		return [][]any{r.Values}
+	}
+	return r.Children
+}
+
+// sortRows sorts rows by mapping and primary key, so that all transactions take locks in the same order. Only
+// entries of a stream have the same Key, because a key has only one spelling. They keep the order of their stream.
+func sortRows(list []Row) {
+	slices.SortFunc(list, func(a, b Row) int {
+		if a.route != b.route {
+			return cmp.Compare(a.route.rank, b.route.rank)
+		}
+		if order := rows.CompareKeys(a.Key, b.Key); order != 0 || a.entry == "" {
+			return order
+		}
+		return rows.CompareIDs(a.entry, b.entry)
+	})
+}
+
+// byRoute yields sorted rows, those of one mapping at a time.
+func byRoute(list []Row) iter.Seq2[*route, []Row] {
+	return func(yield func(*route, []Row) bool) {
+		for len(list) > 0 {
+			r, n := list[0].route, 1
+			for n < len(list) && list[n].route == r {
+				n++
+			}
+			if !yield(r, list[:n]) {
+				return
+			}
+			list = list[n:]
+		}
+	}
+}
 
 // A coder is a Sink that returns the database's own code of an error.
 type coder interface{ Code(err error) string }
@@ -95,58 +140,24 @@ func errorCode(s Sink, err error) string {
 	return ""
 }
 
-// ErrOtherDatabase means that the job was flushed into another database before: the URL of
-// this process is wrong, or the database is new. See Config.AdoptDatabase.
-var ErrOtherDatabase = errors.New("flush: this is another database than the one that the job was flushed into")
-
 // An identifier is a Sink that can tell its database from others.
 type identifier interface {
 	Identity(ctx context.Context) (string, error)
 }
 
-// bindDatabase makes sure that the job has one database. Processes with the same mappings
-// and different databases would write in turns, and each database would lack changes. It begins
-// a hold if the database knows the job and Redis does not.
-func (e *Engine) bindDatabase(ctx context.Context, sink Sink) (ledger.Control, error) {
-	database, ok := sink.(identifier)
-	if !ok {
-		return e.ledger.ReadControl(ctx)
-	}
-	ours, err := database.Identity(ctx)
-	if err != nil {
-		return ledger.Control{}, err
-	}
-	claimed, err := e.wasClaimed(ctx, sink)
-	if err != nil {
-		return ledger.Control{}, err
-	}
-	c, err := e.ledger.BindDatabase(ctx, ours, claimed, e.cfg.AdoptDatabase)
-	if err != nil {
-		return c, err
-	}
-	return c, sameDatabase(c.Database(), ours)
+// A claimKeeper is a Sink that remembers a job when Redis has forgotten it.
+type claimKeeper interface {
+	identifier
+	Current(ctx context.Context, job string) (sqlfence.Row, error)
 }
 
-// checkDatabase checks for a standby that the job has no other database. It writes nothing.
-func (e *Engine) checkDatabase(ctx context.Context) error {
-	sink, ok := e.sink.(identifier)
-	if !ok || e.cfg.AdoptDatabase {
-		return nil
-	}
-	ours, err := sink.Identity(ctx)
-	if err != nil {
-		return err
-	}
-	c, err := e.ledger.ReadControl(ctx)
-	if err != nil {
-		return nil // without Redis, no process is elected either
-	}
-	return sameDatabase(c.Database(), ours)
+// A deleteChecker is a Sink that knows whether two keys can have the same row.
+type deleteChecker interface {
+	checkDeletes(ctx context.Context, r *route) error
 }
 
-func sameDatabase(known, ours string) error {
-	if known == ours || known == "" {
-		return nil
-	}
-	return fmt.Errorf("%w: that was %v, this is %s", ErrOtherDatabase, known, ours)
+// A badValueFinder is a Sink that can find the value of a row that its database has refused.
+type badValueFinder interface {
+	findBadValue(ctx context.Context, row *Row, refusal error) *rows.BadValue
+	hasBadValue(ctx context.Context, rows []Row, table string) bool
 }

@@ -1,12 +1,12 @@
 package flush
 
 import (
-	"cmp"
 	"context"
 	"database/sql"
 	"errors"
 	"fmt"
 	"slices"
+	"strconv"
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
@@ -19,12 +19,10 @@ type SQL struct {
 	fence  *sqlfence.Store
 	tables *dialect.DB
 	kind   sqlfence.Dialect
-	routes []*route
+	routes routes
 	guard  func() error
 	code   func(error) string
 }
-
-var _ Sink = (*SQL)(nil)
 
 // NewSQL makes a sink for the tables of mappings. An engine that writes to it may have these
 // mappings, or some of them, in any order. The caller closes the database, and opens it as the
@@ -41,12 +39,12 @@ func NewSQL(db *sql.DB, d sqlfence.Dialect, mappings []Mapping) (*SQL, error) {
 	s := &SQL{db: db, fence: fence, tables: tables, kind: d, code: ErrorCode}
 	var errs []error
 	for i := range mappings {
-		r, err := newRoute(&mappings[i], i)
+		err := mappings[i].Check()
 		if err == nil {
-			err = tables.Check(r.table)
+			r := newRoute(&mappings[i], i)
+			s.routes, err = append(s.routes, r), tables.Check(r.table)
 		}
 		errs = append(errs, err)
-		s.routes = append(s.routes, r)
 	}
 	if err := errors.Join(errs...); err != nil {
 		return nil, err
@@ -54,11 +52,11 @@ func NewSQL(db *sql.DB, d sqlfence.Dialect, mappings []Mapping) (*SQL, error) {
 	return s, nil
 }
 
-// fits returns an error unless the sink has every mapping of an engine, in any order. The sink
+// checkRoutes returns an error unless the sink has every mapping of an engine, in any order. The sink
 // has checked only its own mappings, and creates only their tables.
-func (s *SQL) fits(routes []*route) error {
+func (s *SQL) checkRoutes(ofEngine routes) error {
 	var errs []error
-	for _, r := range routes {
+	for _, r := range ofEngine {
 		i := slices.IndexFunc(s.routes, func(own *route) bool { return own.Table == r.Table })
 		if i < 0 {
 			errs = append(errs, fmt.Errorf("flush: mapping of %q: NewSQL was given no mapping into the table %s: give both the same mappings", r.Keys, r.Table))
@@ -99,7 +97,7 @@ func ErrorCode(err error) string {
 	}
 	var code interface{ Code() int }
 	if errors.As(err, &code) {
-		return formatInt(int64(code.Code() & 0xff))
+		return strconv.Itoa(code.Code() & 0xff)
 	}
 	return ""
 }
@@ -155,7 +153,7 @@ func (s *SQL) create(ctx context.Context, r *route) error {
 		if s.code(err) == "42501" {
 			return err
 		}
-		if err := rest(ctx, 20*time.Millisecond); err != nil {
+		if err := sleep(ctx, 20*time.Millisecond); err != nil {
 			return err
 		}
 	}
@@ -256,18 +254,6 @@ func (s *SQL) Current(ctx context.Context, job string) (sqlfence.Row, error) {
 // resource returns the name of a job's row in the fence's table.
 func resource(job string) string { return "flush:" + job }
 
-// Claim implements Sink.
-func (s *SQL) Claim(ctx context.Context, job string, holder sqlfence.Holder) (Term, error) {
-	if err := s.guarded(); err != nil {
-		return nil, err
-	}
-	claim, err := s.fence.Claim(ctx, resource(job), holder)
-	if err != nil {
-		return nil, s.explain(ctx, err)
-	}
-	return &term{Claim: claim, sink: s}, nil
-}
-
 // Class implements Sink.
 func (s *SQL) Class(err error) Class {
 	switch s.tables.Classify(err, s.code) {
@@ -285,81 +271,3 @@ func (s *SQL) Class(err error) Class {
 
 // Code returns the database's own code of an error, or "".
 func (s *SQL) Code(err error) string { return s.code(err) }
-
-// term is the Term of a SQL sink.
-type term struct {
-	*sqlfence.Claim
-	sink *SQL
-}
-
-// epochShift is the position of the epoch in a row's version. The bits below it are the number of
-// the transaction.
-const epochShift = 40
-
-// Write implements Term. If the database skips the change of a batch's only key, Write commits before it
-// reports that: what a trigger has done instead, such as marking the row as deleted, must not be undone.
-func (t *term) Write(ctx context.Context, number int64, rows []Row) error {
-	if err := t.sink.guarded(); err != nil {
-		return err
-	}
-	var skipped error
-	err := t.Claim.Write(ctx, func(ctx context.Context, tx *sql.Tx) error {
-		err := t.sink.applyBatch(ctx, tx, rows, t.Epoch()<<epochShift|number)
-		if len(rows) == 1 && errors.Is(err, dialect.ErrSkipped) {
-			skipped, err = err, nil
-		}
-		return err
-	})
-	if err == nil {
-		err = cmp.Or(t.sink.guarded(), skipped)
-	}
-	return t.sink.explain(ctx, err)
-}
-
-// applyBatch writes rows, mapping by mapping.
-func (s *SQL) applyBatch(ctx context.Context, tx *sql.Tx, rows []Row, version int64) error {
-	if err := s.tables.ApplySettings(ctx, tx); err != nil {
-		return err
-	}
-	for len(rows) > 0 {
-		n := slices.IndexFunc(rows, func(r Row) bool { return r.route != rows[0].route })
-		if n < 0 {
-			n = len(rows)
-		}
-		if err := s.apply(ctx, tx, rows[:n], version); err != nil {
-			return &TableError{rows[0].Mapping.Table, err}
-		}
-		rows = rows[n:]
-	}
-	return nil
-}
-
-// apply writes rows of one mapping, which are sorted by their keys.
-func (s *SQL) apply(ctx context.Context, tx *sql.Tx, rows []Row, version int64) error {
-	r := rows[0].route
-	set := make([][]any, 0, len(rows))
-	var replaced, deleted [][]any
-	for i := range rows {
-		row := &rows[i]
-		switch {
-		case row.Values != nil:
-			set = append(set, slices.Concat(row.Key, row.Values))
-		default:
-			for _, child := range row.Children {
-				set = append(set, slices.Concat(row.Key, child))
-			}
-		}
-		if row.Delete {
-			deleted = append(deleted, row.Key)
-		} else if r.element != nil && r.source() != Streams {
-			replaced = append(replaced, row.Key)
-		}
-	}
-	if err := s.tables.Upsert(ctx, tx, r.table, set, replaced, version); err != nil {
-		return err
-	}
-	if r.element == nil {
-		version = 0 // deleted rows were not set in this transaction
-	}
-	return s.tables.Remove(ctx, tx, r.table, deleted, version)
-}

@@ -2,19 +2,8 @@ package flush
 
 import (
 	"context"
-	"crypto/rand"
-	"crypto/sha256"
-	"encoding/hex"
-	"encoding/json"
-	"errors"
 	"slices"
-	"sort"
-	"strings"
-	"sync"
 	"time"
-
-	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
-	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
 
 // A Status is the state of a job on Redis.
@@ -45,292 +34,69 @@ type Held struct {
 	Oldest time.Duration
 }
 
+// Emptied describes the hold of a job whose data Redis has lost, see ErrEmptied.
+type Emptied struct {
+	Since  time.Time `json:"since"`            // when a process noticed the loss, by the clock of Redis
+	Loaded []string  `json:"loaded,omitempty"` // the tables that were loaded since
+}
+
 // Status reads the state of the job, in one round trip. Any process may call it.
 func (e *Engine) Status(ctx context.Context) (Status, error) {
-	k := e.keys
-	keys := append([]string{k.Dirty, k.Parked, k.Epoch, k.Changed, k.Deleted, k.Control, k.Members, k.Versions}, e.aside()...)
-	reply, err := e.eval(ctx, statusScript, keys)
+	stored, err := e.ledger.ReadStatus(ctx)
 	if err != nil {
 		return Status{}, err
 	}
-	v, ok := reply.([]any)
-	if !ok || len(v) != 10 {
-		return Status{}, unexpected(reply)
-	}
-	now := number(v[0])
-	age := func(since any) time.Duration {
-		if at := number(since); at > 0 {
-			return max(0, time.Duration(now-at)*time.Microsecond)
-		}
-		return 0
-	}
-	c := ledger.ParseControl(v[0], v[6])
+	c := stored.Control
 	s := Status{
-		Dirty:    int(number(v[1]) + number(v[5])),
-		Oldest:   age(v[2]),
-		Unaged:   int(number(v[5])),
-		Parked:   int(number(v[3])),
-		Epoch:    number(v[4]),
-		Pauses:   pausesOf(c),
-		Members:  parseMembers(v[7], now),
-		Config:   e.configHash(),
-		StepDown: number(c.Fields[fieldStepDown]),
-		Emptied:  emptiedOf(c),
-		Loading:  c.IsLoading(),
+		Oldest:  max(stored.Dirty.Oldest, stored.Waiting.Oldest),
+		Unaged:  stored.Intake,
+		Waiting: stored.Waiting.Keys,
+		Parked:  stored.Parked,
+		Epoch:   stored.Epoch,
+		Pauses:  pausesOf(c),
+		Members: parseMembers(stored.Reports),
+		Config:  hashMappings(e.cfg.Mappings...),
+		Loading: c.IsLoading(),
 
 		scanRequest: c.ScanRequest(),
 	}
-	if e.observes && len(s.Members) > 0 {
+	s.StepDown, _ = c.StepDown()
+	if c.IsOnHold() {
+		s.Emptied = &Emptied{c.HoldSince(), c.LoadedTables()}
+	}
+	if e.sink == nil && len(s.Members) > 0 {
 		s.Config = slices.MaxFunc(s.Members, func(a, b Member) int { return a.Started.Compare(b.Started) }).Config
 	}
-	aside, _ := v[8].([]any)
-	if len(aside) != 2*(1+len(e.routes)) {
-		return Status{}, unexpected(reply)
-	}
-	for i := 0; i < len(aside); i += 2 {
-		n, oldest := int(number(aside[i])), age(aside[i+1])
-		s.Dirty += n
-		s.Oldest = max(s.Oldest, oldest)
-		switch {
-		case i == 0:
-			s.Waiting = n
-		case n > 0:
-			s.Held = append(s.Held, Held{e.routes[i/2-1].Table, n, oldest})
+	marks := stored.Dirty.Keys + s.Waiting
+	for i, held := range stored.Held {
+		if held.Keys > 0 {
+			s.Held = append(s.Held, Held{e.routes[i].Table, held.Keys, held.Oldest})
+			marks, s.Oldest = marks+held.Keys, max(s.Oldest, held.Oldest)
 		}
 	}
-	s.Stranded = max(0, int(number(v[9]))-(s.Dirty-s.Unaged))
-	s.Dirty += s.Stranded
+	s.Stranded = max(0, stored.Versions-marks)
+	s.Dirty = marks + s.Unaged + s.Stranded
 	return s, nil
 }
 
-const (
-	// reportEvery is how often a process reports its state.
-	reportEvery = 2 * time.Second
-
-	// memberLife is how long a process that reports nothing counts as running.
-	memberLife = 10 * time.Second
-
-	// checkEvery is how often a standby checks that it could work.
-	checkEvery = 5 * time.Second
-
-	// giveWay is how long an active process fails before it steps down for a standby that
-	// can reach the database.
-	giveWay = 30 * time.Second
-)
-
-// A Member is a process that runs a job, as reported by itself.
-type Member struct {
-	ID       string        `json:"id"`
-	Label    string        `json:"label"`
-	Epoch    int64         `json:"epoch"`              // of its term; 0 for a standby
-	Ready    bool          `json:"ready"`              // it can reach the database
-	Trouble  string        `json:"trouble,omitempty"`  // the last error; "" if there is none
-	Config   string        `json:"config"`             // the same for processes whose mappings are the same
-	Started  time.Time     `json:"started"`            // when Run began, by the clock of the process
-	LastPass time.Time     `json:"last_pass,omitzero"` // the last one that succeeded
-	Total    Stats         `json:"total"`              // all that it has flushed
-	Refused  int           `json:"refused"`            // its writes and acknowledgements that came after a newer claim
-	Scans    []ScanResult  `json:"scans,omitempty"`    // the last scan of each mapping
-	Age      time.Duration `json:"-"`                  // of this report
-
-	// ScanDelays has the table of each mapping with a scan, and how long a successful scan of it has been due.
-	ScanDelays map[string]time.Duration `json:"scan_delays,omitempty"`
-
-	// ScanRequest is the number of the last request for a scan that Scans answers, see Engine.AwaitScans.
-	ScanRequest int64 `json:"scan_request,omitempty"`
-}
-
-// self has the state of an engine's own process, and the last reports of the others.
-type self struct {
-	mu      sync.Mutex
-	me      Member
-	refused bool // Redis refused a request of the last term
-	others  []Member
-	scanDue map[string]time.Time // by table; empty for a standby
-	kick    chan struct{}        // asks for a report at once
-}
-
-func (s *self) change(f func(m *Member)) {
-	s.mu.Lock()
-	f(&s.me)
-	s.mu.Unlock()
-	select {
-	case s.kick <- struct{}{}:
-	default: // a report is due already, or Run has not begun
+// IsEmptied reports whether the job holds, or will hold as soon as a worker notices that Redis has lost its data.
+// It writes nothing. With Config.AcceptEmpty, no job holds.
+func (e *Engine) IsEmptied(ctx context.Context, s *SQL) (bool, error) {
+	if e.cfg.AcceptEmpty {
+		return false, nil
 	}
-}
-
-// lead notes that a term began, or with 0 that it is over.
-func (s *self) lead(epoch int64) {
-	s.change(func(m *Member) {
-		m.Epoch, s.scanDue = epoch, make(map[string]time.Time)
-		if epoch != 0 { // the scans of an earlier term are no evidence for this one
-			m.Scans, m.ScanRequest = nil, 0
-		}
-	})
-}
-
-// stored adds the counts of a batch.
-func (s *self) stored(stats Stats) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.me.Total.Add(stats)
-}
-
-// passed notes the outcome of a pass.
-func (s *self) passed(err error) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.me.Trouble, s.refused = "", false
+	c, err := e.ledger.ReadControl(ctx)
 	switch {
-	case err == nil:
-		s.me.LastPass = time.Now().UTC().Truncate(time.Millisecond)
-		return
-	case errors.Is(err, ErrPaused), errors.Is(err, errLoadClaimed): // the status shows these already
-		return
+	case err != nil || c.IsOnHold():
+		return c.IsOnHold(), err
+	case c.Database() == "":
+		claimed, err := e.guard.wasClaimed(ctx, s)
+		return c.IsLost(claimed), err
+	case !c.HasWitnesses():
+		return false, nil
 	}
-	s.me.Trouble, s.refused = err.Error(), isRefusal(err)
-	if isFenced(err) {
-		s.me.Refused++
+	if remote, err := e.redis.HasRemoteKeys(ctx); !remote {
+		return false, err
 	}
-}
-
-// standbyIsReady reports whether a standby says that it could work.
-func (s *self) standbyIsReady() bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	for _, m := range s.others {
-		if m.ID != s.me.ID && m.Ready && m.Epoch == 0 && m.Age < memberLife {
-			return true
-		}
-	}
-	return false
-}
-
-// check checks whether this process could work with its Redis and its database.
-func (e *Engine) check(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, checkEvery)
-	defer cancel()
-	err := e.checkCluster(ctx)
-	if err == nil {
-		err = e.sink.Check(ctx)
-	}
-	if err == nil {
-		err = e.checkDatabase(ctx)
-	}
-	e.self.mu.Lock()
-	defer e.self.mu.Unlock()
-	e.self.me.Ready = err == nil
-	switch {
-	case e.self.me.Epoch != 0:
-	case err != nil:
-		e.self.me.Trouble, e.self.refused = err.Error(), false
-	case !e.self.refused: // a refusal by Redis is reported until a pass succeeds
-		e.self.me.Trouble = ""
-	}
-	return err
-}
-
-// reportAlways reports the state of this process until stop is called.
-func (e *Engine) reportAlways(ctx context.Context) (stop func()) {
-	ctx, cancel := context.WithCancel(ctx)
-	done := make(chan struct{})
-	e.self.mu.Lock()
-	e.self.me = Member{
-		ID:      rand.Text()[:12],
-		Label:   e.cfg.Label,
-		Config:  e.configHash(),
-		Started: time.Now().UTC().Truncate(time.Second),
-	}
-	e.self.mu.Unlock()
-	go func() {
-		defer close(done)
-		for ctx.Err() == nil {
-			_ = e.report(ctx, false) // the next report has the same news
-			select {
-			case <-ctx.Done():
-			case <-e.self.kick:
-			case <-time.After(reportEvery):
-			}
-		}
-	}()
-	return func() {
-		cancel()
-		<-done
-		leave, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
-		defer cancel()
-		_ = e.report(leave, true) // if it fails, the others forget this process by its age
-	}
-}
-
-// report writes the state of this process to Redis, and reads that of the others.
-func (e *Engine) report(ctx context.Context, leaves bool) error {
-	e.self.mu.Lock()
-	me := e.self.me
-	me.ScanDelays = make(map[string]time.Duration)
-	for _, r := range e.scannedRoutes() {
-		me.ScanDelays[r.Table] = 0
-	}
-	for table, due := range e.self.scanDue {
-		me.ScanDelays[table] = max(0, time.Since(due))
-	}
-	e.self.mu.Unlock()
-	text := ""
-	if !leaves {
-		encoded, err := json.Marshal(me)
-		if err != nil {
-			return err
-		}
-		text = string(encoded)
-	}
-	reply, err := e.eval(ctx, memberScript, []string{e.keys.Members}, me.ID, text, formatInt(6*memberLife.Microseconds()))
-	if err != nil {
-		return err
-	}
-	v, ok := reply.([]any)
-	if !ok || len(v) != 2 {
-		return unexpected(reply)
-	}
-	e.self.mu.Lock()
-	defer e.self.mu.Unlock()
-	e.self.others = parseMembers(v[1], number(v[0]))
-	return nil
-}
-
-// parseMembers parses the hash of members. It leaves out fields that it can't parse.
-func parseMembers(reply any, nowMicros int64) []Member {
-	list, _ := reply.([]any)
-	var members []Member
-	for i := 0; i+1 < len(list); i += 2 {
-		text, _ := list[i+1].(string)
-		said, how, _ := strings.Cut(text, " ")
-		m := Member{}
-		if json.Unmarshal([]byte(how), &m) != nil {
-			continue
-		}
-		m.Age = max(0, time.Duration(nowMicros-number(said))*time.Microsecond)
-		members = append(members, m)
-	}
-	sort.Slice(members, func(i, j int) bool {
-		a, b := members[i], members[j]
-		if (a.Epoch > 0) != (b.Epoch > 0) {
-			return a.Epoch > 0 // the active one comes first
-		}
-		return a.Label < b.Label || a.Label == b.Label && a.ID < b.ID
-	})
-	return members
-}
-
-func isFenced(err error) bool { return errors.Is(err, sqlfence.ErrFenced) }
-
-// configHash returns the same text for engines with the same mappings.
-func (e *Engine) configHash() string { return hashOf(e.cfg.Mappings...) }
-
-func hashOf(mappings ...Mapping) string {
-	text, err := json.Marshal(mappings)
-	if err != nil {
-		return "" // a mapping can always be encoded
-	}
-	sum := sha256.Sum256(text)
-	return hex.EncodeToString(sum[:6])
+	return e.ledger.HasEmptiedPrimary(ctx)
 }

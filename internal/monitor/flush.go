@@ -89,9 +89,6 @@ const (
 	RoleSilent  = "silent" // the process no longer reports anything
 )
 
-// SilentAfter is the age of the last report from which on a process counts as silent.
-const SilentAfter = 10 * time.Second
-
 // NewFlush returns the state of a job, with the states that apply.
 func NewFlush(of Origin, job string, s flush.Status, lock lockkeeper.State, now time.Time) *Flush {
 	status := &Flush{
@@ -161,7 +158,7 @@ func newFlushProcess(m *flush.Member, s *flush.Status) FlushProcess {
 		scanDelays:    m.ScanDelays,
 	}
 	switch {
-	case m.Age > SilentAfter:
+	case m.Age > flush.MemberTimeout:
 		p.Role = RoleSilent
 	case m.Epoch > 0 && m.Epoch < s.Epoch:
 		p.Role = RoleFormer

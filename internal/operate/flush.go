@@ -191,7 +191,7 @@ func (d *StepDown) Wait(ctx context.Context, interval time.Duration) (string, er
 // HasStandby reports whether a process with another label could become active.
 func HasStandby(s flush.Status, label string) bool {
 	return slices.ContainsFunc(s.Members, func(m flush.Member) bool {
-		return m.Label != label && m.Ready && m.Age < monitor.SilentAfter
+		return m.Label != label && m.Ready && m.Age < flush.MemberTimeout
 	})
 }
 

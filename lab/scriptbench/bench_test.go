@@ -27,8 +27,8 @@ func TestEveryScriptHasACase(t *testing.T) {
 		}
 	}
 	l := limits{files: os.DirFS(root)}
-	if n := l.of("flush", "scriptBytes"); n < 1<<10 || l.err != nil {
-		t.Errorf("scriptBytes is %d, %v", n, l.err)
+	if n := l.of(sourceDir, "maxScriptBytes"); n < 1<<10 || l.err != nil {
+		t.Errorf("maxScriptBytes is %d, %v", n, l.err)
 	}
 	if l.of("flush", "noSuchLimit"); l.err == nil {
 		t.Error("an unknown limit was accepted")

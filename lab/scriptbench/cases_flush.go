@@ -56,17 +56,17 @@ func flushCases(l *limits) []benchCase {
 
 // batchCases returns the cases for the marks of one batch.
 func batchCases(l *limits) []benchCase {
-	batch, intake, marked, k := l.of("flush", "MaxBatch"), l.of("flush", "mostIntake"), l.of("flush", "mostMarks"), &flushKeys
+	batch, intake, marked, k := l.of("flush", "MaxBatch"), l.of(ledgerDir, "maxIntakeKeys"), l.of(ledgerDir, "maxAckMarks"), &flushKeys
 	return []benchCase{
-		{script: "flush/lua/page.lua", what: count(batch) + " keys behind as many that are being written", fill: marks(2 * batch),
+		{script: ledgerDir + "/lua/page.lua", what: count(batch) + " keys behind as many that are being written", fill: marks(2 * batch),
 			keys: append([]string{k.Dirty, k.Versions, k.Changed, k.Deleted, k.Parked, k.Control}, aside()...),
 			args: []string{strconv.Itoa(batch), strconv.Itoa(batch)}, want: "[1"},
-		{script: "flush/lua/intake.lua", what: count(intake) + " changed and as many deleted keys",
+		{script: ledgerDir + "/lua/intake.lua", what: count(intake) + " changed and as many deleted keys",
 			fill: [][]string{perKey([]string{"SADD", k.Deleted}, intake), append([]string{"SADD", k.Changed}, perKey(nil, 2*intake)[intake:]...)},
 			keys: []string{k.Dirty, k.Versions, k.Clock, k.Changed, k.Deleted}, args: []string{strconv.Itoa(intake)}, want: strconv.Itoa(2 * intake)},
-		{script: "flush/lua/hold.lua", what: count(marked) + " keys", fill: marks(batch), keys: []string{k.Epoch, k.Dirty, k.Versions, k.Waiting},
+		{script: ledgerDir + "/lua/hold.lua", what: count(marked) + " keys", fill: marks(batch), keys: []string{k.Epoch, k.Dirty, k.Versions, k.Waiting},
 			args: perKey([]string{"7"}, marked, version), want: strconv.Itoa(marked)},
-		{script: "flush/lua/advance.lua", what: count(marked) + " streams", fill: marks(1), keys: []string{k.Epoch, k.Cursors},
+		{script: ledgerDir + "/lua/advance.lua", what: count(marked) + " streams", fill: marks(1), keys: []string{k.Epoch, k.Cursors},
 			args: perKey([]string{"7"}, marked, "", "1796078002000-1"), want: "1"},
 	}
 }
@@ -75,9 +75,9 @@ func batchCases(l *limits) []benchCase {
 // names the entries of streams. These take longest beside 512 dirty keys, because Redis stores a hash of up
 // to 512 fields as a list.
 func ackCases(l *limits) []benchCase {
-	marked, k := l.of("flush", "mostMarks"), &flushKeys
+	marked, k := l.of(ledgerDir, "maxAckMarks"), &flushKeys
 	ack := func(what string, dirty int, args []string, want string) benchCase {
-		return benchCase{script: "flush/lua/ack.lua", what: what, fill: append(marks(dirty), park(1)),
+		return benchCase{script: ledgerDir + "/lua/ack.lua", what: what, fill: append(marks(dirty), park(1)),
 			keys: append([]string{k.Epoch, k.Dirty, k.Versions, k.Parked}, aside()...), args: append([]string{"7", micros}, args...), want: want}
 	}
 	names := gather(nil, marked, func(i int) []string { return []string{fmt.Sprint("events:1 entry 1796078002000-", i), "", ""} })
@@ -90,26 +90,26 @@ func ackCases(l *limits) []benchCase {
 
 // chunkCases returns the cases that handle a part of many keys.
 func chunkCases(l *limits) []benchCase {
-	chunk, slots, k := l.of("flush", "chunkSize"), l.of("flush", "walkSlots"), &flushKeys
+	chunk, slots, k := l.of(sourceDir, "MaxKeys"), l.of(sourceDir, "walkSlots"), &flushKeys
 	names, keys := perKey(nil, chunk), count(chunk)+" keys"
 	data := func(n int) [][]string { return [][]string{perKey([]string{"MSET"}, n, "x")} }
 	parked := [][]string{park(1 << 12)}
 	digests := perKey([]string{"HSET", k.Digests("player")}, chunk, digest)
 	digestKeys := []string{k.Dirty, k.Versions, k.Clock, k.Digests("player")}
 	return []benchCase{
-		{script: "flush/lua/unhold.lua", what: keys, fill: [][]string{dirty(k.Waiting, 10*chunk)}, keys: []string{k.Dirty, k.Waiting},
+		{script: ledgerDir + "/lua/unhold.lua", what: keys, fill: [][]string{dirty(k.Waiting, 10*chunk)}, keys: []string{k.Dirty, k.Waiting},
 			args: []string{strconv.Itoa(chunk)}, want: strconv.Itoa(9 * chunk)},
-		{script: "flush/lua/touch.lua", what: keys + " that have gone", fill: [][]string{digests}, keys: slices.Concat(digestKeys, names),
+		{script: ledgerDir + "/lua/touch.lua", what: keys + " that have gone", fill: [][]string{digests}, keys: slices.Concat(digestKeys, names),
 			args: slices.Repeat([]string{"D"}, chunk), want: strconv.Itoa(chunk)},
-		{script: "flush/lua/marked.lua", what: keys, fill: data(chunk),
+		{script: ledgerDir + "/lua/marked.lua", what: keys, fill: data(chunk),
 			keys: append([]string{k.Dirty, k.Versions, k.Parked, k.Changed, k.Deleted}, names...), want: "[1 1"},
-		{script: "flush/lua/rewind.lua", what: count(chunk) + " streams", fill: [][]string{perKey([]string{"HSET", k.Cursors}, chunk, "1796078002000-1")},
+		{script: ledgerDir + "/lua/rewind.lua", what: count(chunk) + " streams", fill: [][]string{perKey([]string{"HSET", k.Cursors}, chunk, "1796078002000-1")},
 			keys: []string{k.Cursors}, args: perKey(nil, chunk, "0-0"), want: strconv.Itoa(chunk)},
-		{script: "flush/lua/fields.lua", what: count(chunk) + " slots of a full table of parked keys", fill: parked,
+		{script: ledgerDir + "/lua/fields.lua", what: count(chunk) + " slots of a full table of parked keys", fill: parked,
 			keys: []string{k.Parked}, args: []string{"0", strconv.Itoa(chunk)}, want: "["},
-		{script: "flush/lua/pick.lua", what: count(chunk) + " parked keys to forget", fill: parked,
+		{script: ledgerDir + "/lua/pick.lua", what: count(chunk) + " parked keys to forget", fill: parked,
 			keys: []string{k.Parked}, args: append([]string{"drop"}, park(chunk)[2:]...), want: strconv.Itoa(chunk)},
-		{script: "flush/lua/walk.lua", what: count(slots) + " slots of a full table of keys", fill: data(1 << 14),
+		{script: sourceDir + "/lua/walk.lua", what: count(slots) + " slots of a full table of keys", fill: data(1 << 14),
 			args: []string{"0", "player:*", strconv.Itoa(slots)}, want: "["},
 	}
 }
@@ -129,10 +129,10 @@ func jobCases() []benchCase {
 		{script: "flush/lua/mark.lua", what: "SET of 1 MiB", keys: k.Mark("greeting"), args: []string{"U", "SET", mebibyte}, want: "OK", plain: value},
 		{script: "flush/lua/mark.lua", what: "GETDEL of 1 MiB", fill: value, keys: k.Mark("greeting"), args: []string{"D", "GETDEL"}, want: "xxx",
 			plain: [][]string{{"GETDEL", "greeting"}}},
-		{script: "flush/lua/epoch.lua", what: "one epoch", keys: []string{k.Epoch}, args: []string{"7"}, want: "1"},
-		{script: "flush/lua/member.lua", what: many, fill: [][]string{members}, keys: []string{k.Members},
+		{script: ledgerDir + "/lua/epoch.lua", what: "one epoch", keys: []string{k.Epoch}, args: []string{"7"}, want: "1"},
+		{script: ledgerDir + "/lua/member.lua", what: many, fill: [][]string{members}, keys: []string{k.Members},
 			args: []string{"me", string(says), "60000000"}, want: "[1", plain: plain},
-		{script: "flush/lua/status.lua", what: many, fill: append(marks(1), members),
+		{script: ledgerDir + "/lua/status.lua", what: many, fill: append(marks(1), members),
 			keys: append([]string{k.Dirty, k.Parked, k.Epoch, k.Changed, k.Deleted, k.Control, k.Members, k.Versions}, aside()...), want: "[1", plain: plain},
 	}
 }

@@ -19,7 +19,7 @@ func createKeys(command string, n int, elements []string) [][]string {
 
 // inspectCases returns the cases that look at keys without reading mapped values.
 func inspectCases(l *limits) []benchCase {
-	chunk, args := l.of(sourceDir, "maxKeys"), []string{strconv.Itoa(l.of(sourceDir, "maxBytes"))}
+	chunk, args := l.of(sourceDir, "MaxKeys"), []string{strconv.Itoa(l.of(sourceDir, "maxScriptBytes"))}
 	othersCase := func(hashes, fields int) benchCase {
 		return benchCase{script: sourceDir + "/lua/others.lua", what: count(hashes) + " hashes with " + count(fields) + " fields that are not mapped",
 			fill: createKeys("HSET", hashes, numberedPairs(fields)), keys: perKey(nil, hashes), args: slices.Concat(args, slices.Repeat([]string{"0"}, hashes), []string{"name"}), want: "[["}
@@ -32,7 +32,7 @@ func inspectCases(l *limits) []benchCase {
 
 // restoreCases returns the cases in which a load replaces keys and gives them a TTL.
 func restoreCases(l *limits) []benchCase {
-	chunk, maxArgs, limit := l.of(sourceDir, "maxKeys"), l.of(sourceDir, "maxArgs"), l.of("flush", "defaultLimit")
+	chunk, maxArgs, limit := l.of(sourceDir, "MaxKeys"), l.of(sourceDir, "maxArgs"), l.of("flush", "defaultLimit")
 	restoreCase := func(what, command string, n int, elements []string, fields ...string) benchCase {
 		each := append([]string{strconv.Itoa(len(elements))}, elements...)
 		return benchCase{script: sourceDir + "/lua/restore.lua", what: what, fill: createKeys(command, n, elements), keys: perKey(nil, n), want: "[1",

@@ -8,16 +8,16 @@ import (
 
 // read returns a case that reads the values of len(plain) keys.
 func read(l *limits, what, kind string, fill, plain [][]string, fields ...string) benchCase {
-	args := []string{kind, strconv.Itoa(l.of("flush", "scriptBytes")), strconv.Itoa(l.of("flush", "fewElements"))}
+	args := []string{kind, strconv.Itoa(l.of(sourceDir, "maxScriptBytes")), strconv.Itoa(l.of(sourceDir, "maxScriptElements"))}
 	if fields == nil {
 		fields = []string{strconv.Itoa(l.of("flush", "defaultLimit"))}
 	}
-	return benchCase{script: "flush/lua/read.lua", what: what, fill: fill, keys: perKey(nil, len(plain)), args: append(args, fields...), want: "[", plain: plain}
+	return benchCase{script: sourceDir + "/lua/read.lua", what: what, fill: fill, keys: perKey(nil, len(plain)), args: append(args, fields...), want: "[", plain: plain}
 }
 
 // singleCases returns the cases that read one value.
 func singleCases(l *limits) []benchCase {
-	few, limit, key := l.of("flush", "fewElements"), l.of("flush", "defaultLimit"), dataKey(0)
+	few, limit, key := l.of(sourceDir, "maxScriptElements"), l.of("flush", "defaultLimit"), dataKey(0)
 	numbers := func(command string, n int, text string) [][]string {
 		return [][]string{gather([]string{command, key}, n, func(i int) []string { return []string{strconv.Itoa(i) + text} })}
 	}
@@ -39,7 +39,7 @@ func singleCases(l *limits) []benchCase {
 
 // manyCases returns the cases that read many small values.
 func manyCases(l *limits) []benchCase {
-	chunk := l.of("flush", "chunkSize")
+	chunk := l.of(sourceDir, "MaxKeys")
 	ofEach := func(before, after []string) [][]string {
 		return commands(chunk, func(i int) []string { return slices.Concat(before, []string{dataKey(i)}, after) })
 	}
@@ -54,10 +54,10 @@ func manyCases(l *limits) []benchCase {
 
 // streamCases returns the cases that read new entries of streams.
 func streamCases(l *limits) []benchCase {
-	chunk, each, key := l.of("flush", "chunkSize"), l.of("flush", "mostEntries"), dataKey(0)
-	args := []string{strconv.Itoa(each), strconv.Itoa(l.of("flush", "scriptBytes"))}
+	chunk, each, key := l.of(sourceDir, "MaxKeys"), l.of(sourceDir, "MaxEntries"), dataKey(0)
+	args := []string{strconv.Itoa(each), strconv.Itoa(l.of(sourceDir, "maxScriptBytes"))}
 	entries := func(what string, fill, plain [][]string) benchCase {
-		return benchCase{script: "flush/lua/entries.lua", what: what, fill: fill, keys: perKey([]string{flushKeys.Cursors}, len(plain)),
+		return benchCase{script: sourceDir + "/lua/entries.lua", what: what, fill: fill, keys: perKey([]string{flushKeys.Cursors}, len(plain)),
 			args: args, want: "[[", plain: plain}
 	}
 	add := func(key string, n int, text string) [][]string {

@@ -6,42 +6,51 @@ import (
 	"maps"
 	"slices"
 	"strconv"
+	"strings"
+	"time"
 
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
+var controlScript = loadScript("control")
+
 // The fields of the hash control.
 const (
-	FieldPause = "pause" // the pause of the whole job
-
-	fieldDatabase  = "database"   // the identity of the job's database
-	fieldHold      = "emptied"    // Redis has lost the job's data; the value has the form of a pause
-	fieldAccepted  = "accepted"   // an operator has accepted a loss before any worker noticed it
-	fieldWitnesses = "witnesses"  // a random text; every slot had its witness when it was set
-	fieldLoad      = "load"       // the ID of the current load, and the end of its lease
-	fieldLoadEpoch = "load-epoch" // the epoch that the last load has claimed
-	fieldLoaded    = "loaded"     // the tables that were loaded during this hold
-	fieldScan      = "scan"       // the number of the last request for a scan
-	fieldMappings  = "mappings"   // the Mappings of the last term
-	fieldDigests   = "digests:"   // with the name of a table: its keys have digests
+	fieldPause      = "pause"      // the pause of the whole job
+	fieldTablePause = "pause:"     // with the name of a table: the pause of its mapping
+	fieldNow        = "now"        // any text: a new one asks for a pass at once
+	fieldStepDown   = "step-down"  // the epoch that should end
+	fieldDatabase   = "database"   // the identity of the job's database
+	fieldHold       = "emptied"    // Redis has lost the job's data; the value has the form of a pause
+	fieldAccepted   = "accepted"   // an operator has accepted a loss before any worker noticed it
+	fieldWitnesses  = "witnesses"  // a random text; every slot had its witness when it was set
+	fieldLoad       = "load"       // the ID of the current load, and the end of its lease
+	fieldLoadEpoch  = "load-epoch" // the epoch that the last load has claimed
+	fieldLoaded     = "loaded"     // the tables that were loaded during this hold
+	fieldScan       = "scan"       // the number of the last request for a scan
+	fieldMappings   = "mappings"   // the Mappings of the last term
+	fieldDigests    = "digests:"   // with the name of a table: its keys have digests
 )
 
 // watched are the fields on which the decisions of update depend.
-var watched = []string{FieldPause, fieldDatabase, fieldHold, fieldAccepted, fieldWitnesses, fieldLoad, fieldLoaded, fieldScan}
+var watched = []string{fieldPause, fieldDatabase, fieldHold, fieldAccepted, fieldWitnesses, fieldLoad, fieldLoaded, fieldScan}
 
 // Control is the hash control at one moment.
 type Control struct {
-	Fields map[string]string
-	Now    int64 // the time of the server, in microseconds
+	fields map[string]string
+	now    int64 // the time of the server, in microseconds
 }
 
-// ParseControl reads the replies of TIME and HGETALL, as the scripts return them.
-func ParseControl(now, pairs any) Control {
+// ReadAt returns when the hash was read, by the server's clock.
+func (c Control) ReadAt() time.Time { return time.UnixMicro(c.now).UTC() }
+
+// parseControl reads the replies of TIME and HGETALL, as the scripts return them.
+func parseControl(now, pairs any) Control {
 	list, _ := pairs.([]any)
-	c := Control{Fields: make(map[string]string, len(list)/2), Now: script.Number(now)}
+	c := Control{fields: make(map[string]string, len(list)/2), now: script.Number(now)}
 	for i := 0; i+1 < len(list); i += 2 {
 		name, _ := list[i].(string)
-		c.Fields[name], _ = list[i+1].(string)
+		c.fields[name], _ = list[i+1].(string)
 	}
 	return c
 }
@@ -52,23 +61,19 @@ func (l *Ledger) ReadControl(ctx context.Context) (Control, error) {
 	return c, err
 }
 
-// SetControl sets fields. The value "" removes a field.
-func (l *Ledger) SetControl(ctx context.Context, fieldsAndValues ...string) error {
+// setControl sets fields. The value "" removes a field.
+func (l *Ledger) setControl(ctx context.Context, fieldsAndValues ...string) error {
 	_, _, err := l.swapFields(ctx, nil, fieldsAndValues)
 	return err
 }
 
 // swapFields sets fields if others have the expected values, and returns the hash as it is afterwards.
 func (l *Ledger) swapFields(ctx context.Context, expected, changes []string) (c Control, swapped bool, err error) {
-	reply, err := l.Eval(ctx, controlScript, []string{l.Keys.Control}, slices.Concat([]string{strconv.Itoa(len(expected))}, expected, changes)...)
+	v, err := l.redis.EvalList(ctx, controlScript, 3, []string{l.keys.Control}, slices.Concat([]string{strconv.Itoa(len(expected))}, expected, changes)...)
 	if err != nil {
 		return c, false, err
 	}
-	v, ok := reply.([]any)
-	if !ok || len(v) != 3 {
-		return c, false, unexpected(reply)
-	}
-	return ParseControl(v[1], v[2]), script.Number(v[0]) == 1, nil
+	return parseControl(v[1], v[2]), script.Number(v[0]) == 1, nil
 }
 
 // update lets edit change the fields, and stores the changes in one atomic step. It calls edit again if
@@ -76,35 +81,104 @@ func (l *Ledger) swapFields(ctx context.Context, expected, changes []string) (c 
 func (l *Ledger) update(ctx context.Context, edit func(Control) error) (Control, error) {
 	c, err := l.ReadControl(ctx)
 	for swapped := false; err == nil && !swapped; {
-		next := Control{maps.Clone(c.Fields), c.Now}
+		next := Control{maps.Clone(c.fields), c.now}
 		if err := edit(next); err != nil {
 			return c, err
 		}
 		var expected, changes []string
-		for _, field := range slices.Sorted(maps.Keys(next.Fields)) {
-			if next.Fields[field] != c.Fields[field] {
-				changes = append(changes, field, next.Fields[field])
+		for _, field := range slices.Sorted(maps.Keys(next.fields)) {
+			if next.fields[field] != c.fields[field] {
+				changes = append(changes, field, next.fields[field])
 			}
 		}
 		if changes == nil {
 			break
 		}
 		for _, field := range watched {
-			expected = append(expected, field, c.Fields[field])
+			expected = append(expected, field, c.fields[field])
 		}
 		c, swapped, err = l.swapFields(ctx, expected, changes)
 	}
 	return c, err
 }
 
+// IsPaused reports whether an operator has paused the whole job.
+func (c Control) IsPaused() bool {
+	return c.fields[fieldPause] != "" && c.fields[fieldPause] != c.fields[fieldHold]
+}
+
+// Pauses returns the text of each pause by its table. The pause of the whole job has the table "".
+func (c Control) Pauses() map[string]string {
+	pauses := make(map[string]string)
+	for field, text := range c.fields {
+		if table, ok := strings.CutPrefix(field, fieldTablePause); ok {
+			pauses[table] = text
+		}
+	}
+	if c.IsPaused() {
+		pauses[""] = c.fields[fieldPause]
+	}
+	return pauses
+}
+
+// IsTablePaused reports whether the mapping of a table has a pause of its own.
+func (c Control) IsTablePaused(table string) bool {
+	_, paused := c.fields[fieldTablePause+table]
+	return paused
+}
+
+// Pause stores the pause of a table's mapping, or with "" that of the whole job.
+func (l *Ledger) Pause(ctx context.Context, table, text string) error {
+	if table == "" {
+		return l.setControl(ctx, fieldPause, text)
+	}
+	return l.setControl(ctx, fieldTablePause+table, text)
+}
+
+// ResumeJob ends an operator's pause of the whole job. A hold stays.
+func (l *Ledger) ResumeJob(ctx context.Context) error {
+	_, err := l.update(ctx, func(c Control) error {
+		c.fields[fieldPause] = c.fields[fieldHold]
+		return nil
+	})
+	return err
+}
+
+// ResumeTable ends the pause of a table's mapping. It leaves it to the worker to bring back the marks: otherwise
+// the worker could put more aside afterwards.
+func (l *Ledger) ResumeTable(ctx context.Context, table string) error {
+	return l.setControl(ctx, fieldTablePause+table, "")
+}
+
+// RequestPass asks the active process for a pass at once.
+func (l *Ledger) RequestPass(ctx context.Context) error {
+	return l.setControl(ctx, fieldNow, strconv.FormatInt(time.Now().UnixNano(), 10))
+}
+
+// RequestStepDown asks the term with this epoch to end.
+func (l *Ledger) RequestStepDown(ctx context.Context, epoch int64) error {
+	return l.setControl(ctx, fieldStepDown, strconv.FormatInt(epoch, 10))
+}
+
+// StepDown returns the epoch that was last asked to end, and false if none was.
+func (c Control) StepDown() (epoch int64, requested bool) {
+	return script.Number(c.fields[fieldStepDown]), c.fields[fieldStepDown] != ""
+}
+
+// OperatorRequests returns a text that is never empty, and changes with each RequestPass and RequestStepDown.
+func (l *Ledger) OperatorRequests(ctx context.Context) (string, error) {
+	values, err := l.getFields(ctx, l.keys.Control, fieldNow, fieldStepDown)
+	return strings.Join(script.Texts(values), " "), err
+}
+
 // ScanRequest returns the number of the last request for a scan, or 0.
-func (c Control) ScanRequest() int64 { return script.Number(c.Fields[fieldScan]) }
+func (c Control) ScanRequest() int64 { return script.Number(c.fields[fieldScan]) }
 
 // RequestScan asks the active process for a scan, and returns the number of the request. Numbers
 // follow the server's clock, so they grow even if Redis loses the last one.
 func (l *Ledger) RequestScan(ctx context.Context) (int64, error) {
 	c, err := l.update(ctx, func(c Control) error {
-		c.Fields[fieldScan] = strconv.FormatInt(max(c.Now, c.ScanRequest()+1), 10)
+		c.fields[fieldScan] = strconv.FormatInt(max(c.now, c.ScanRequest()+1), 10)
 		return nil
 	})
 	return c.ScanRequest(), err
@@ -119,7 +193,7 @@ type Mappings struct {
 // Mappings returns the mappings of the last term, or the zero value if it has recorded none.
 func (c Control) Mappings() Mappings {
 	var m Mappings
-	_ = json.Unmarshal([]byte(c.Fields[fieldMappings]), &m) // an unreadable record counts as none
+	_ = json.Unmarshal([]byte(c.fields[fieldMappings]), &m) // an unreadable record counts as none
 	return m
 }
 
@@ -129,5 +203,5 @@ func (l *Ledger) RecordMappings(ctx context.Context, m Mappings) error {
 	if err != nil {
 		return err
 	}
-	return l.SetControl(ctx, fieldMappings, string(text))
+	return l.setControl(ctx, fieldMappings, string(text))
 }

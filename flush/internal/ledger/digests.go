@@ -6,7 +6,12 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/lockkeeper/lockkeeper/internal/script"
+	"github.com/lockkeeper/lockkeeper/flush/internal/source"
+)
+
+var (
+	digestScript  = loadScript("digest")
+	writtenScript = loadScript("written")
 )
 
 // While a key has no mark, its digest describes the value that was last written or parked. A scan that
@@ -30,25 +35,25 @@ const (
 func IsGone(stored string) bool { return strings.TrimPrefix(stored, "?") == SumGone }
 
 // HasDigests reports whether the keys of a table were ever scanned.
-func (c Control) HasDigests(table string) bool { return c.Fields[fieldDigests+table] != "" }
+func (c Control) HasDigests(table string) bool { return c.fields[fieldDigests+table] != "" }
 
 // AnnounceDigests tells the workers to keep the digests of a table right, even if their mapping has no scan.
 func (l *Ledger) AnnounceDigests(ctx context.Context, table string) error {
-	return l.SetControl(ctx, fieldDigests+table, "1")
+	return l.setControl(ctx, fieldDigests+table, "1")
 }
 
 // RecordScanned compares what a scan has seen with the stored digests, and marks the keys that differ.
 func (l *Ledger) RecordScanned(ctx context.Context, table string, seen []Digest) (marked int, err error) {
-	for chunk := range slices.Chunk(seen, maxKeys) {
+	for chunk := range slices.Chunk(seen, source.MaxKeys) {
 		args := make([]string, 0, 2*len(chunk))
 		for _, d := range chunk {
 			args = append(args, d.Key, d.Sum)
 		}
-		reply, err := l.Eval(ctx, digestScript, l.digestKeys(table), args...)
+		reply, err := l.redis.Eval(ctx, digestScript, l.digestKeys(table), args...)
 		if err != nil {
 			return marked, err
 		}
-		marked += int(script.Number(reply))
+		marked += parseCount(reply)
 	}
 	return marked, nil
 }
@@ -56,12 +61,12 @@ func (l *Ledger) RecordScanned(ctx context.Context, table string, seen []Digest)
 // RecordWritten stores the digests of values that the database has. It does nothing if Redis has another
 // epoch. A load passes the epoch 0, which always fits.
 func (l *Ledger) RecordWritten(ctx context.Context, epoch int64, table string, written []Digest) error {
-	for chunk := range slices.Chunk(written, maxKeys) {
+	for chunk := range slices.Chunk(written, source.MaxKeys) {
 		args := append(make([]string, 0, 1+3*len(chunk)), strconv.FormatInt(epoch, 10))
 		for _, d := range chunk {
 			args = append(args, d.Key, d.Version, d.Sum)
 		}
-		if _, err := l.Eval(ctx, writtenScript, append(l.digestKeys(table), l.Keys.Epoch), args...); err != nil {
+		if _, err := l.redis.Eval(ctx, writtenScript, append(l.digestKeys(table), l.keys.Epoch), args...); err != nil {
 			return err
 		}
 	}
@@ -69,5 +74,11 @@ func (l *Ledger) RecordWritten(ctx context.Context, epoch int64, table string, w
 }
 
 func (l *Ledger) digestKeys(table string) []string {
-	return []string{l.Keys.Dirty, l.Keys.Versions, l.Keys.Clock, l.Keys.Digests(table)}
+	return []string{l.keys.Dirty, l.keys.Versions, l.keys.Clock, l.keys.Digests(table)}
+}
+
+// EachDigest calls f with all keys of a table that have a digest, some at a time, until f returns an error. It may
+// pass a key twice.
+func (l *Ledger) EachDigest(ctx context.Context, table string, f func(keys, stored []string) error) error {
+	return l.scanHash(ctx, l.keys.Digests(table), f)
 }

@@ -4,67 +4,77 @@ import (
 	"context"
 	"embed"
 	"fmt"
-	"slices"
+	"strconv"
+	"sync/atomic"
 
+	"github.com/lockkeeper/lockkeeper/flush/internal/source"
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
-// Lua has the scripts of the package.
-//
 //go:embed lua/*.lua
-var Lua embed.FS
+var luaFiles embed.FS
+
+func loadScript(name string) *script.Script { return script.New(script.Text(luaFiles, name)) }
 
 var (
-	controlScript = script.New(script.Text(Lua, "control"))
-	deletesScript = script.New(script.Text(Lua, "deletes"))
-	digestScript  = script.New(script.Text(Lua, "digest"))
-	forgetScript  = script.New(script.Text(Lua, "forget"))
-	witnessScript = script.New(script.Text(Lua, "witness"))
-	writtenScript = script.New(script.Text(Lua, "written"))
+	fieldsScript = loadScript("fields")
+	pickScript   = loadScript("pick")
 )
+
+// Keys are the names of the job's keys. flush.Keys describes them.
+type Keys struct {
+	Dirty, Versions, Clock, Changed, Deleted, Epoch, Parked, Waiting, Cursors, Control, Members string
+
+	Digests, Held func(table string) string
+}
 
 // A Ledger reads and writes the records of one job. It is safe for concurrent use.
 type Ledger struct {
-	Eval script.Eval
-	Keys Keys
+	redis  *source.Redis
+	keys   Keys
+	tables []string
+
+	// deferredSets are the sorted sets of marks that are put aside: first those whose rows wait for other rows,
+	// and then for each table those from the times when its mapping was paused.
+	deferredSets []string
+
+	witnessesDenied atomic.Bool   // the user of Redis may not write the witnesses
+	planting        chan struct{} // full while a goroutine writes them
 }
 
-// Keys are the names of the job's keys that a Ledger uses.
-type Keys struct {
-	Dirty, Versions, Clock, Changed, Deleted, Parked, Waiting, Epoch, Control string
-
-	Digests, Held func(table string) string
-	Witness       func(slot uint16) string
-}
-
-// RecordedDeletes reports for each key whether its deletion is recorded and not yet flushed.
-func (l *Ledger) RecordedDeletes(ctx context.Context, keys []string) ([]bool, error) {
-	reply, err := l.Eval(ctx, deletesScript, []string{l.Keys.Versions, l.Keys.Deleted}, keys...)
-	if err != nil {
-		return nil, err
+// New returns the ledger of a job whose mappings have these tables. It sends nothing.
+func New(redis *source.Redis, keys Keys, tables []string) *Ledger {
+	l := &Ledger{redis: redis, keys: keys, tables: tables, deferredSets: []string{keys.Waiting}, planting: make(chan struct{}, 1)}
+	for _, table := range tables {
+		l.deferredSets = append(l.deferredSets, keys.Held(table))
 	}
-	deleted, ok := script.Bools(reply, len(keys))
-	if !ok {
-		return nil, unexpected(reply)
-	}
-	return deleted, nil
+	return l
 }
 
-// ForgetChanges removes the marks, digests and reasons for parking of keys of one table.
-func (l *Ledger) ForgetChanges(ctx context.Context, table string, keys []string) error {
-	k := &l.Keys
-	records := []string{k.Versions, k.Parked, k.Digests(table), k.Changed, k.Deleted, k.Dirty, k.Waiting, k.Held(table)}
-	for chunk := range slices.Chunk(keys, maxKeys) {
-		if _, err := l.Eval(ctx, forgetScript, records, chunk...); err != nil {
+// getFields returns the text of each of some fields of a hash, or nil for a missing one.
+func (l *Ledger) getFields(ctx context.Context, hash string, fields ...string) ([]any, error) {
+	return l.redis.EvalList(ctx, pickScript, len(fields), []string{hash}, append([]string{"get"}, fields...)...)
+}
+
+// scanHash calls f with all fields of a hash, about source.MaxKeys at a time, until f returns an error. It may pass
+// a field twice.
+func (l *Ledger) scanHash(ctx context.Context, hash string, f func(fields, values []string) error) error {
+	for cursor := "0"; ; {
+		v, err := l.redis.EvalList(ctx, fieldsScript, 2, []string{hash}, cursor, strconv.Itoa(source.MaxKeys))
+		if err != nil {
 			return err
 		}
+		var fields, values []string
+		for list := script.Texts(v[1]); len(list) >= 2; list = list[2:] {
+			fields, values = append(fields, list[0]), append(values, list[1])
+		}
+		if err := f(fields, values); err != nil {
+			return err
+		}
+		if cursor = fmt.Sprint(v[0]); cursor == "0" {
+			return nil
+		}
 	}
-	return nil
 }
 
-// maxKeys is how many keys go into one request that writes.
-const maxKeys = 500
-
-func unexpected(reply any) error {
-	return fmt.Errorf("flush: unexpected reply from Redis: %v (%T)", reply, reply)
-}
+func parseCount(reply any) int { return int(script.Number(reply)) }

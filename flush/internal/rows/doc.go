@@ -1,3 +1,3 @@
-// Package rows has the decisions between the value of a key and its rows: whether a missing field is there in
-// another spelling, and which value gives the rows that a table has. It does no I/O.
+// Package rows turns a key and its value into rows, or into the reason for parking the key. It also compares
+// such rows with those of a table, and turns the rows of a table back into a value. It does no I/O.
 package rows

@@ -12,97 +12,99 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
-// A Column is a column of a table after those that the name of a key gives.
-type Column struct {
-	Field string
-	Type  value.Type
-
-	Null       *string // a text that becomes NULL, if there is one
-	HasDefault bool    // a missing field does not become NULL
-}
-
-// A Value is the value of a key in two forms. The zero Value stands for rows that need no key, because they
-// have only NULL.
-type Value struct {
-	Args  []string // of the command that creates the key, after its name
-	Reply []any    // as a worker reads it
-}
-
 // An Encoder turns the rows of a key back into its value.
 type Encoder struct {
-	source  string
-	columns []Column
-	payload int // the column that has the value of a string or list, a score, or the whole JSON
+	mapper  *Mapper
+	payload int // the index for ColumnAt of the value of a string or list, a member of a set, a score, or the whole JSON
 }
 
 // payloadFields are the fields without which no key can be made, by source.
-var payloadFields = map[string]string{"string": "value", "json": ".", "list": "value", "zset": "score"}
+var payloadFields = map[string]string{String: "value", JSON: ".", List: "value", SortedSet: "score"}
 
-// NewEncoder returns an encoder for a source such as "hash", or an error if the columns lack a part of the
-// value. If a key has several rows, the first column tells them apart.
-func NewEncoder(source string, columns []Column) (*Encoder, error) {
-	field, needed := payloadFields[source]
-	payload := slices.IndexFunc(columns, func(c Column) bool { return c.Field == field && (source != "json" || c.Type.Kind == value.JSON) })
+// NewEncoder returns the encoder of a mapping, or an error if its columns lack a part of the value.
+func NewEncoder(m *Mapper) (*Encoder, error) {
+	field, needed := payloadFields[m.Source]
+	payload := slices.IndexFunc(m.Columns, func(c Column) bool { return c.Field == field && (m.Source != JSON || c.Type.Kind == value.JSON) })
 	switch {
-	case payload >= 0 || !needed:
-		return &Encoder{source, columns, payload}, nil
-	case source == "json":
+	case !needed:
+		payload = 0
+	case payload < 0 && m.Source == JSON:
 		return nil, fmt.Errorf("the table has only parts of the JSON: no json column takes the field %q", field)
+	case payload < 0:
+		return nil, fmt.Errorf("the table lacks a part of the keys: no column takes the field %q", field)
+	case m.Element != nil:
+		payload++
 	}
-	return nil, fmt.Errorf("the table lacks a part of the keys: no column takes the field %q", field)
+	return &Encoder{m, payload}, nil
 }
 
-// Encode returns the value for the rows of one key, which are sorted by their first column. The caller has
-// to check that the value gives these rows again: not every row has such a value.
-func (e *Encoder) Encode(rows [][]any) (Value, error) {
-	switch e.source {
-	case "hash":
-		return e.encodeHash(rows[0]), nil
-	case "string", "json":
-		if isAllNull(rows[0]) {
-			return Value{}, nil
-		}
-		if rows[0][e.payload] == nil && e.columns[e.payload].Null == nil {
-			return Value{}, errors.New("the column with the whole value is NULL, but other columns are not")
-		}
-		text := e.text(rows[0], e.payload)
-		return Value{[]string{text}, []any{text}}, nil
-	case "zset":
-		return e.encodeSortedSet(rows)
+// Encode returns the value for the table's rows of one key, which are sorted by their primary key. It refuses
+// rows that a flush of this value would change. A row that has only NULL needs no key, and gets the zero Value.
+func (e *Encoder) Encode(stored [][]any) (Value, *BadValue) {
+	m := e.mapper
+	rows := make([][]any, len(stored))
+	for i, row := range stored {
+		rows[i] = row[len(m.Key):]
 	}
-	v := Value{Reply: []any{int64(len(rows))}}
-	for _, row := range rows {
-		text := e.text(row, max(0, e.payload))
-		v.Args, v.Reply = append(v.Args, text), append(v.Reply, text)
+	if m.Element == nil && !slices.ContainsFunc(rows[0], func(cell any) bool { return cell != nil }) {
+		return Value{}, nil
+	}
+	v, err := e.encodeRows(rows)
+	if err != nil {
+		return v, &BadValue{"", err.Error()}
+	}
+	values, flushed, bad := m.Rows(&v)
+	if bad != nil {
+		return v, bad
+	}
+	if values != nil {
+		flushed = [][]any{values}
+	}
+	if changes := m.Compare(flushed, stored); len(changes) > 0 {
+		return v, &BadValue{changes[0].Column, fmt.Sprintf("a flush of the loaded key would change %s to %s", changes[0].Database, changes[0].Redis)}
 	}
 	return v, nil
 }
 
-func isAllNull(row []any) bool {
-	return !slices.ContainsFunc(row, func(v any) bool { return v != nil })
+func (e *Encoder) encodeRows(rows [][]any) (Value, error) {
+	v := Value{Type: e.mapper.Type}
+	switch v.Type {
+	case Hash:
+		return e.encodeHash(rows[0]), nil
+	case SortedSet:
+		return e.encodeSortedSet(rows)
+	case String:
+		if rows[0][e.payload] == nil && len(e.mapper.Columns[e.payload].Nulls) == 0 {
+			return v, errors.New("the column with the whole value is NULL, but other columns are not")
+		}
+	default:
+		v.Count = len(rows)
+	}
+	for _, row := range rows {
+		v.Texts = append(v.Texts, e.spellCell(row, e.payload))
+	}
+	return v, nil
 }
 
-func (e *Encoder) text(row []any, i int) string {
-	c := &e.columns[i]
-	if row[i] == nil && c.Null != nil {
-		return *c.Null
+func (e *Encoder) spellCell(row []any, i int) string {
+	c := e.mapper.ColumnAt(i)
+	if row[i] == nil && len(c.Nulls) > 0 {
+		return c.Nulls[0]
 	}
 	return c.Type.Text(row[i])
 }
 
 func (e *Encoder) encodeHash(row []any) Value {
-	if isAllNull(row) {
-		return Value{}
-	}
-	v := Value{make([]string, 0, 2*len(row)), make([]any, len(row))}
-	for i := range e.columns {
-		c := &e.columns[i]
-		switch first := slices.IndexFunc(e.columns[:i], func(other Column) bool { return other.Field == c.Field }); {
+	v := Value{Type: Hash, Texts: make([]string, len(row)), Missing: make([]bool, len(row))}
+	for i := range row {
+		c := &e.mapper.Columns[i]
+		switch first := slices.Index(e.mapper.Fields[:i], c.Field); {
 		case first >= 0:
-			v.Reply[i] = v.Reply[first]
-		case row[i] != nil || (c.HasDefault && c.Null != nil):
-			text := e.text(row, i)
-			v.Args, v.Reply[i] = append(v.Args, c.Field, text), text
+			v.Texts[i], v.Missing[i] = v.Texts[first], v.Missing[first]
+		case row[i] != nil || (c.Default != nil && len(c.Nulls) > 0):
+			v.Texts[i] = e.spellCell(row, i)
+		default:
+			v.Missing[i] = true
 		}
 	}
 	return v
@@ -115,17 +117,16 @@ func (e *Encoder) encodeSortedSet(rows [][]any) (Value, error) {
 	}
 	elements := make([]element, len(rows))
 	for i, row := range rows {
-		score, isExact := parseScore(e.text(row, e.payload))
+		score, isExact := parseScore(e.spellCell(row, e.payload))
 		if !isExact {
 			return Value{}, fmt.Errorf("the member %s has %s, which no score of Redis can hold", value.Show(row[0]), value.Show(row[e.payload]))
 		}
-		elements[i] = element{e.text(row, 0), score}
+		elements[i] = element{e.spellCell(row, 0), score}
 	}
 	slices.SortFunc(elements, func(a, b element) int { return cmp.Or(cmp.Compare(a.score, b.score), cmp.Compare(a.member, b.member)) })
-	v := Value{Reply: []any{int64(len(rows))}}
+	v := Value{Type: SortedSet, Count: len(rows)}
 	for _, el := range elements {
-		score := strconv.FormatFloat(el.score, 'g', 17, 64)
-		v.Args, v.Reply = append(v.Args, score, el.member), append(v.Reply, el.member, score)
+		v.Texts = append(v.Texts, el.member, strconv.FormatFloat(el.score, 'g', 17, 64))
 	}
 	return v, nil
 }

@@ -20,10 +20,10 @@ import (
 // of package source returns their values.
 var envelopes = []string{"attributes", "data", "fields", "payload"}
 
-// CheckMissingField returns an error if a hash or an entry of a stream has a missing field in another
+// checkMissingField returns an error if a hash or an entry of a stream has a missing field in another
 // spelling or wrapping. others are its fields that are not mapped: name, value, name, value. noneFound says
 // that it has no mapped field at all.
-func CheckMissingField(field string, others []string, noneFound bool) error {
+func checkMissingField(field string, others []string, noneFound bool) error {
 	for pair := range slices.Chunk(others, 2) {
 		name := pair[0]
 		if isRespelled(field, name, noneFound) {
@@ -37,10 +37,10 @@ func CheckMissingField(field string, others []string, noneFound bool) error {
 	return nil
 }
 
-// CheckMissingPath is CheckMissingField for a path that leads to no value in a valid JSON text. mapped are the
+// checkMissingPath is checkMissingField for a path that leads to no value in a valid JSON text. mapped are the
 // paths of all columns.
-func CheckMissingPath(document, path string, mapped []string, noneFound bool) error {
-	raw, rest := Lookup(json.RawMessage(document), path)
+func checkMissingPath(document, path string, mapped []string, noneFound bool) error {
+	raw, rest := followPath(json.RawMessage(document), path)
 	parent := strings.TrimSuffix(path, rest)
 	name, _, _ := strings.Cut(rest, ".")
 	var object map[string]json.RawMessage
@@ -58,9 +58,9 @@ func CheckMissingPath(document, path string, mapped []string, noneFound bool) er
 	return nil
 }
 
-// Lookup follows a path through objects. It returns the last value that it has reached, and the rest of the
+// followPath follows a path through objects. It returns the last value that it has reached, and the rest of the
 // path, which is "" if it has found the value.
-func Lookup(raw json.RawMessage, path string) (reached json.RawMessage, rest string) {
+func followPath(raw json.RawMessage, path string) (reached json.RawMessage, rest string) {
 	if path == "." {
 		return raw, ""
 	}

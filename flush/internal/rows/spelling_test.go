@@ -29,7 +29,7 @@ func TestCheckMissingField(t *testing.T) {
 		{"name", "", false, false},
 	} {
 		for noneFound, want := range map[bool]bool{false: tt.beside, true: tt.alone} {
-			if err := CheckMissingField(tt.field, []string{tt.other, ""}, noneFound); (err != nil) != want {
+			if err := checkMissingField(tt.field, []string{tt.other, ""}, noneFound); (err != nil) != want {
 				t.Errorf("%q for %q, no field found: %v: got %v", tt.other, tt.field, noneFound, err)
 			}
 		}
@@ -54,7 +54,7 @@ func TestCheckMissingPath(t *testing.T) {
 		{"mapped", `{"Mapped": 1}`, false, true},
 	} {
 		for noneFound, want := range map[bool]bool{false: tt.beside, true: tt.alone} {
-			if err := CheckMissingPath(tt.document, tt.path, []string{tt.path, "Mapped"}, noneFound); (err != nil) != want {
+			if err := checkMissingPath(tt.document, tt.path, []string{tt.path, "Mapped"}, noneFound); (err != nil) != want {
 				t.Errorf("%s in %s, no path found: %v: got %v", tt.path, tt.document, noneFound, err)
 			}
 		}

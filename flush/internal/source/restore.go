@@ -2,39 +2,73 @@ package source
 
 import (
 	"context"
+	"crypto/rand"
 	"slices"
 	"strconv"
 	"time"
 
+	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
+	"github.com/lockkeeper/lockkeeper/internal/core"
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
-// A Key is a key to restore.
-type Key struct {
-	Name string
-	Args []string // of the command that creates the key, after its name; without any, the key has no value
-}
+var (
+	restoreScript = loadScript("restore")
+	stageScript   = loadScript("stage")
+)
 
-// A Restorer creates keys of one type. Each key appears whole or not at all.
+var createCommands = map[string]string{rows.Hash: "HSET", rows.String: "SET", rows.Set: "SADD", rows.List: "RPUSH", rows.SortedSet: "ZADD"}
+
+// A Restorer creates the keys of one mapping. Each key appears whole or not at all. The fields of a hash that are
+// not mapped are never replaced.
 type Restorer struct {
-	Eval   script.Eval
-	Kind   string        // hash, string, set, list or zset
-	Fields []string      // the mapped fields of a hash; its other fields are never replaced
+	Redis  *Redis
+	Mapper *rows.Mapper
 	TTL    time.Duration // 0 sets none
 
-	// StagingKey returns an unused name in the slot of a key. A large key is built under that name.
-	StagingKey func(key string) string
-
-	// DeleteRecords returns the job's keys versions and deleted, or nil if no script can use them together with
-	// this key. With them, a key that the application has just deleted is not created again.
-	DeleteRecords func(key string) []string
+	// DeleteRecords are the job's keys versions and deleted. With them, a key that the application has just
+	// deleted is not created again, unless it is remote.
+	DeleteRecords []string
 }
 
-var createCommands = map[string]string{"hash": "HSET", "string": "SET", "set": "SADD", "list": "RPUSH", "zset": "ZADD"}
+// A Key is a key to restore.
+type Key struct {
+	name string
+	args []string // of the command that creates the key, after its name; without any, the key has no value
+}
+
+// NewKey prepares a key for Restore.
+func (r *Restorer) NewKey(name string, v *rows.Value) Key {
+	args := v.Texts
+	switch v.Type {
+	case rows.Hash:
+		args = make([]string, 0, 2*len(v.Texts))
+		for i, field := range r.Mapper.Fields {
+			if v.Has(i) && !slices.Contains(r.Mapper.Fields[:i], field) {
+				args = append(args, field, v.Texts[i])
+			}
+		}
+	case rows.SortedSet: // ZADD takes the score first
+		args = slices.Clone(args)
+		for pair := range slices.Chunk(args, 2) {
+			slices.Reverse(pair)
+		}
+	}
+	return Key{name, args}
+}
 
 // Restore creates the keys that do not exist, and with replace also replaces the others. It reports for each
-// key whether it has written it. On a cluster, all keys must be in one slot.
+// key whether it has written it.
 func (r *Restorer) Restore(ctx context.Context, keys []Key, replace bool) ([]bool, error) {
+	if err := r.Redis.detectLayout(ctx); err != nil {
+		return nil, err
+	}
+	return askBySlot(r.Redis, keys, func(key Key) string { return key.name }, func(keys []Key) ([]bool, error) {
+		return r.restoreInSlot(ctx, keys, replace)
+	})
+}
+
+func (r *Restorer) restoreInSlot(ctx context.Context, keys []Key, replace bool) ([]bool, error) {
 	written := make([]bool, 0, len(keys))
 	for len(written) < len(keys) {
 		rest := keys[len(written):]
@@ -53,14 +87,14 @@ func (r *Restorer) Restore(ctx context.Context, keys []Key, replace bool) ([]boo
 
 // isLarge reports whether a key has too many elements for one request.
 func (r *Restorer) isLarge(key Key) bool {
-	return r.Kind != "hash" && fittingArgs(key.Args) < len(key.Args)
+	return r.Mapper.Type != rows.Hash && fittingArgs(key.args) < len(key.args)
 }
 
 // fittingArgs returns how many of the first arguments go into one request. It never splits a pair.
 func fittingArgs(args []string) int {
 	bytes := 0
 	for i, arg := range args {
-		if i == maxArgs || (bytes > maxBytes && i%2 == 0) {
+		if i == maxArgs || (bytes > maxScriptBytes && i%2 == 0) {
 			return i
 		}
 		bytes += len(arg)
@@ -73,31 +107,31 @@ func (r *Restorer) run(ctx context.Context, s *script.Script, replace bool, keys
 	mode := "create"
 	if replace {
 		mode = "replace"
-	} else if records := r.DeleteRecords(keys[0]); records != nil {
-		mode, keys = "guard", slices.Concat(keys, records)
+	} else if !r.Redis.isRemote(keys[0]) {
+		mode, keys = "guard", slices.Concat(keys, r.DeleteRecords)
 	}
-	return r.Eval(ctx, s, keys, append([]string{createCommands[r.Kind], strconv.FormatInt(r.TTL.Milliseconds(), 10), mode}, args...)...)
+	return r.Redis.Eval(ctx, s, keys, append([]string{createCommands[r.Mapper.Type], strconv.FormatInt(r.TTL.Milliseconds(), 10), mode}, args...)...)
 }
 
 // restoreSmall restores as many of the first keys as fit into one request.
 func (r *Restorer) restoreSmall(ctx context.Context, keys []Key, replace bool) ([]bool, error) {
-	args := append([]string{strconv.Itoa(len(r.Fields))}, r.Fields...)
+	args := append([]string{strconv.Itoa(len(r.Mapper.Fields))}, r.Mapper.Fields...)
 	var names []string
 	bytes := 0
-	for _, key := range keys[:min(len(keys), maxKeys)] {
-		if names != nil && (len(args)+len(key.Args) > maxArgs || bytes > maxBytes || r.isLarge(key)) {
+	for _, key := range keys[:min(len(keys), MaxKeys)] {
+		if names != nil && (len(args)+len(key.args) > maxArgs || bytes > maxScriptBytes || r.isLarge(key)) {
 			break
 		}
-		names = append(names, key.Name)
-		args = append(append(args, strconv.Itoa(len(key.Args))), key.Args...)
-		for _, arg := range key.Args {
+		names = append(names, key.name)
+		args = append(append(args, strconv.Itoa(len(key.args))), key.args...)
+		for _, arg := range key.args {
 			bytes += len(arg)
 		}
 	}
 	reply, err := r.run(ctx, restoreScript, replace, names, args)
 	written, ok := script.Bools(reply, len(names))
 	if err == nil && !ok {
-		err = unexpected(reply)
+		err = UnexpectedReply(reply)
 	}
 	return written, err
 }
@@ -105,8 +139,8 @@ func (r *Restorer) restoreSmall(ctx context.Context, keys []Key, replace bool) (
 // restoreLarge builds the first key under another name, and then renames it.
 func (r *Restorer) restoreLarge(ctx context.Context, keys []Key, replace bool) ([]bool, error) {
 	key := keys[0]
-	names := []string{key.Name, r.StagingKey(key.Name)}
-	for step, rest := "first", key.Args; len(rest) > 0; step = "next" {
+	names := []string{key.name, r.Redis.KeyInSlot(core.Slot(key.name), "lk-load:"+rand.Text())}
+	for step, rest := "first", key.args; len(rest) > 0; step = "next" {
 		n := fittingArgs(rest)
 		if n == len(rest) {
 			step = "last"

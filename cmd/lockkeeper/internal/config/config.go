@@ -10,14 +10,9 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/store"
 )
 
-// Defaults and limits of a file.
+// The limits of a file.
 const (
-	DefaultInterval = time.Second
-	DefaultBatch    = 500
-	DefaultParked   = 0.05
-
 	leastInterval = time.Millisecond
-	leastScan     = time.Second
 	leastTTL      = 100 * time.Millisecond
 	leastParked   = 1e-6
 )
@@ -69,7 +64,7 @@ func Parse(text []byte, filename string, checks ...Check) (*File, error) {
 		r.fail(nil, "the file of a schedule, and not of a flush; see lockkeeper schedule --help")
 		return nil, r.err()
 	}
-	f := &File{Name: filename, Interval: DefaultInterval, TTL: lockkeeper.DefaultTTL, Batch: DefaultBatch, MaxParked: DefaultParked}
+	f := &File{Name: filename, Interval: flush.DefaultInterval, TTL: lockkeeper.DefaultTTL, Batch: flush.DefaultBatch, MaxParked: flush.DefaultMaxParked}
 	if root := r.parse(text); root != nil {
 		r.document(f, root)
 	}

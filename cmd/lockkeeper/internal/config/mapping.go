@@ -65,7 +65,7 @@ func (r *reader) scan(e entry, m *flush.Mapping) {
 	for name, e := range o {
 		switch name {
 		case "every":
-			m.Scan = r.duration(e, leastScan)
+			m.Scan = r.duration(e, flush.MinScan)
 		case "deletes":
 			m.ScanDeletes = r.share(e, 0)
 		}

@@ -1,4 +1,4 @@
-package flush
+package rows
 
 import "testing"
 
@@ -48,14 +48,10 @@ func TestShortScore(t *testing.T) {
 // TestSameScore: it is no difference if an earlier version has written a score as another text.
 func TestSameScore(t *testing.T) {
 	t.Parallel()
-	r, err := newRoute(&Mapping{Keys: "rank:{id}", Source: SortedSets, Table: "rank", Key: []Column{{Name: "id", Type: Int64}},
-		Columns: []Column{{Name: "score", Type: Text}, {Name: "member", Type: Text}}}, 0)
-	if err != nil {
-		t.Fatal(err)
-	}
-	want := &Row{Children: [][]any{{"a", "0.1"}}}
+	shape, _ := ShapeOf(SortedSet)
+	m := NewMapper(shape, &Pattern{Parts: []string{"id"}}, 1, []Column{{Field: "id"}}, []Column{{Field: "score"}, {Field: "member"}})
 	for text, differences := range map[string]int{"0.1": 0, "0.10000000000000001": 0, "0.2": 1, "": 1} {
-		if got := r.compareRow(want, [][]any{{int64(1), "a", text}}); len(got) != differences {
+		if got := m.Compare([][]any{{"a", "0.1"}}, [][]any{{int64(1), "a", text}}); len(got) != differences {
 			t.Errorf("%q: %+v", text, got)
 		}
 	}

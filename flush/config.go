@@ -1,0 +1,179 @@
+package flush
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"log/slog"
+	"os"
+	"strings"
+	"time"
+)
+
+// Config says what an Engine flushes and how.
+type Config struct {
+	// Job is the name of the job, and part of its keys, its election and its claim in the
+	// database. All processes of a job use the same name. 1 to 200 bytes, no braces or spaces.
+	Job string
+
+	// Prefix is the prefix of the keys on Redis. It must be that of the lock client; ""
+	// means lockkeeper.DefaultPrefix.
+	Prefix string
+
+	// Mappings say which keys become which rows; at least one.
+	Mappings []Mapping
+
+	// Batch is how many keys go into one transaction. 0 means DefaultBatch; at most MaxBatch.
+	Batch int
+
+	// Interval is the pause when nothing is left to flush. 0 means DefaultInterval.
+	Interval time.Duration
+
+	// MaxParked is the largest share of a mapping's keys, from 0 to 1, that one pass may park.
+	// If more keys than that can't be written, and more than 20, the mapping is paused instead.
+	// 0 means DefaultMaxParked. With 1, no mapping is paused for this reason.
+	MaxParked float64
+
+	// AdoptDatabase allows the job another database than before, such as a new one. Without it,
+	// the process refuses to work, because its URL may be wrong. The new database lacks the
+	// rows of the old one until Engine.Resync.
+	AdoptDatabase bool
+
+	// AcceptEmpty lets the job go on by itself when Redis has lost its data, so that the keys that the
+	// application writes afterwards replace their rows. Without it, the job holds: see ErrEmptied.
+	AcceptEmpty bool
+
+	// Label is the name of this process in the status; "" means the host name and the
+	// process ID.
+	Label string
+
+	// Logger gets messages about terms, parked keys and errors. nil logs nothing.
+	Logger *slog.Logger
+
+	// Trace is called at steps of the engine, in its goroutine.
+	Trace Trace
+}
+
+// The defaults of a Config.
+const (
+	DefaultBatch     = 500
+	DefaultInterval  = time.Second
+	DefaultMaxParked = 0.05
+)
+
+// MaxBatch is the largest Config.Batch. A Lua script can pass on only so many arguments.
+const MaxBatch = 5000
+
+func (c Config) withDefaults() Config {
+	c.Batch = cmp.Or(c.Batch, DefaultBatch)
+	c.Interval = cmp.Or(c.Interval, DefaultInterval)
+	c.MaxParked = cmp.Or(c.MaxParked, DefaultMaxParked)
+	if c.Label == "" {
+		host, _ := os.Hostname() // an unknown host name is no reason to fail
+		c.Label = fmt.Sprintf("%s/%d", host, os.Getpid())
+	}
+	if c.Logger == nil {
+		c.Logger = slog.New(slog.DiscardHandler)
+	}
+	return c
+}
+
+// check returns everything that is wrong with the config, joined, or nil.
+func (c *Config) check() error {
+	errs := []error{checkJob(c.Job)}
+	if c.Batch < 1 || c.Batch > MaxBatch {
+		errs = append(errs, fmt.Errorf("flush: batch of %d keys: it must be 1 to %d", c.Batch, MaxBatch))
+	}
+	if c.Interval < 0 {
+		errs = append(errs, fmt.Errorf("flush: interval %s: it can't be negative", c.Interval))
+	}
+	if !(c.MaxParked >= 0 && c.MaxParked <= 1) {
+		errs = append(errs, fmt.Errorf("flush: max parked %v: it is a share from 0 to 1", c.MaxParked))
+	}
+	if len(c.Mappings) == 0 {
+		errs = append(errs, errors.New("flush: no mappings"))
+	}
+	for i := range c.Mappings {
+		errs = append(errs, c.Mappings[i].Check())
+	}
+	return errors.Join(append(errs, checkTables(c.Mappings))...)
+}
+
+// checkTables refuses two mappings for one table, because chance would decide which of them
+// writes a row. It also refuses a mapping that would never get a key.
+func checkTables(mappings []Mapping) error {
+	var errs []error
+	used := make(map[string]string)
+	for i := range mappings {
+		m := &mappings[i]
+		table := strings.ToLower(m.Table)
+		if other, taken := used[table]; taken {
+			errs = append(errs, fmt.Errorf("flush: mapping of %q: the table %s is already that of %q", m.Keys, m.Table, other))
+		}
+		used[table] = m.Keys
+		for i := range mappings[:i] {
+			if mappings[i].Covers(m) {
+				errs = append(errs, fmt.Errorf("flush: mapping of %q: no key is left for it: all fit %q, which comes before it", m.Keys, mappings[i].Keys))
+			}
+		}
+	}
+	return errors.Join(errs...)
+}
+
+// A Trace is called at steps of an engine. Each function may be nil. The engine waits
+// until it returns.
+type Trace struct {
+	Began func(epoch int64)  // a term began: the job is claimed
+	Read  func(keys int)     // a batch was read and is about to be written
+	Wrote func(Stats)        // a batch was written and acknowledged
+	Ended func(reason error) // the term is over
+
+	Transaction func(TransactionTrace) // a transaction of the database has ended
+}
+
+// A TransactionTrace is a transaction that has ended. A batch is one, unless the database refuses a row.
+type TransactionTrace struct {
+	Took   time.Duration
+	Err    error            // if it is not nil, no row was written
+	Tables map[string]Stats // by table, with Upserts and Deletes alone
+}
+
+// Stats count the work of a batch or a pass.
+type Stats struct {
+	Keys    int `json:"keys"`    // marks that were read
+	Upserts int `json:"upserts"` // rows that were set
+	Deletes int `json:"deletes"` // rows that were deleted
+	Parked  int `json:"parked"`  // keys that can't be flushed
+	Held    int `json:"held"`    // keys that were put aside
+	Missing int `json:"missing"` // changed keys that no longer existed, and whose rows were kept
+	Changed int `json:"changed"` // keys that changed again during the write, and stay marked
+}
+
+// Add adds the counts of o.
+func (s *Stats) Add(o Stats) {
+	s.Keys += o.Keys
+	s.Upserts += o.Upserts
+	s.Deletes += o.Deletes
+	s.Parked += o.Parked
+	s.Held += o.Held
+	s.Missing += o.Missing
+	s.Changed += o.Changed
+}
+
+func (s *Stats) countRow(row *Row) {
+	switch {
+	case row.Delete:
+		s.Deletes++
+	case row.Values != nil:
+		s.Upserts++
+	default:
+		s.Upserts += len(row.Children)
+	}
+}
+
+// A Progress says how far a long operation is.
+type Progress struct {
+	Table string  // the table of the current mapping
+	Done  int     // keys that were looked at
+	Share float64 // of all the work, from 0 to 1, as an estimate; negative if unknown, as on a Redis Cluster
+}

@@ -1,0 +1,161 @@
+package ledger
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"strings"
+
+	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
+	"github.com/lockkeeper/lockkeeper/flush/internal/source"
+	"github.com/lockkeeper/lockkeeper/internal/script"
+)
+
+var (
+	touchScript   = loadScript("touch")
+	markedScript  = loadScript("marked")
+	deletesScript = loadScript("deletes")
+	forgetScript  = loadScript("forget")
+	rewindScript  = loadScript("rewind")
+)
+
+// The operations that a mark can record. In lower case, touch.lua marks a key whether it exists or not.
+const (
+	opUpdate = "U"
+	opDelete = "D"
+)
+
+// A Mark says that a key has changed.
+type Mark struct {
+	Key             string
+	Version         string // with U or D; "" for a key that was marked without a version, which counts as a new value
+	HasParkedDelete bool   // an earlier delete of the key is parked, see InheritParkedDeletes
+}
+
+// IsDelete reports whether the mark records a delete, with D or with DU of intake.lua.
+func (m Mark) IsDelete() bool { return m.HasParkedDelete || strings.Contains(m.Version, opDelete) }
+
+// A Marker changes keys of the application and marks them, in one step. It is safe for concurrent use.
+type Marker struct {
+	Conn    script.Runner
+	Script  *script.Script // mark.lua, which is in package flush because applications use it too
+	dialect script.Dialect
+}
+
+// RunCommand runs a write command, and returns its reply. keys are those of the script.
+func (m *Marker) RunCommand(ctx context.Context, keys []string, command string, args []string) (any, error) {
+	op := opUpdate
+	switch strings.ToUpper(command) {
+	case "DEL", "UNLINK", "GETDEL":
+		op = opDelete
+	}
+	return m.Script.Run(ctx, m.Conn, &m.dialect, keys, append([]string{op, command}, args...))
+}
+
+// MarkChanged marks those of the keys that exist, and returns how many had no mark.
+func (l *Ledger) MarkChanged(ctx context.Context, keys []string) (int, error) {
+	return l.markKeys(ctx, "", keys, slices.Repeat([]string{opUpdate}, len(keys)))
+}
+
+// MarkDeleted marks those keys of a table as deleted that do not exist, and returns how many had no mark.
+func (l *Ledger) MarkDeleted(ctx context.Context, table string, keys []string) (int, error) {
+	return l.markKeys(ctx, table, keys, slices.Repeat([]string{opDelete}, len(keys)))
+}
+
+// markKeys marks keys, each with an operation of touch.lua. Only opDelete needs the table, to remove the digest.
+func (l *Ledger) markKeys(ctx context.Context, table string, keys, ops []string) (marked int, err error) {
+	err = l.redis.EachRun(ctx, keys, func(run, exists []string) error {
+		keys, args := l.digestKeys(table), []string(nil)
+		if exists == nil {
+			keys, args = append(keys, run...), ops[:len(run)]
+		}
+		for i := range exists {
+			args = append(args, run[i], exists[i], ops[i])
+		}
+		reply, err := l.redis.Eval(ctx, touchScript, keys, args...)
+		marked, ops = marked+parseCount(reply), ops[len(run):]
+		return err
+	})
+	return marked, err
+}
+
+// A KeyState is what Redis knows about a key, besides its value.
+type KeyState struct {
+	Exists bool
+	Marked bool // it has changed, and is not flushed yet
+	Parked bool
+}
+
+// KeyStates returns the state of each key.
+func (l *Ledger) KeyStates(ctx context.Context, keys []string) ([]KeyState, error) {
+	k := &l.keys
+	states := make([]KeyState, 0, len(keys))
+	err := l.redis.EachRun(ctx, keys, func(run, exists []string) error {
+		keys, args := []string{k.Dirty, k.Versions, k.Parked, k.Changed, k.Deleted}, []string(nil)
+		if exists == nil {
+			keys = append(keys, run...)
+		}
+		for i := range exists {
+			args = append(args, run[i], exists[i])
+		}
+		replies, err := l.redis.EvalList(ctx, markedScript, len(run), keys, args...)
+		for _, reply := range replies {
+			bits := script.Number(reply)
+			states = append(states, KeyState{Exists: bits&1 != 0, Marked: bits&2 != 0, Parked: bits&4 != 0})
+		}
+		return err
+	})
+	return states, err
+}
+
+// RecordedDeletes reports for each key whether its deletion is recorded and not yet flushed.
+func (l *Ledger) RecordedDeletes(ctx context.Context, keys []string) ([]bool, error) {
+	reply, err := l.redis.Eval(ctx, deletesScript, []string{l.keys.Versions, l.keys.Deleted}, keys...)
+	if err != nil {
+		return nil, err
+	}
+	deleted, ok := script.Bools(reply, len(keys))
+	if !ok {
+		return nil, source.UnexpectedReply(reply)
+	}
+	return deleted, nil
+}
+
+// ForgetChanges removes the marks, digests and reasons for parking of keys of one table.
+func (l *Ledger) ForgetChanges(ctx context.Context, table string, keys []string) error {
+	k := &l.keys
+	records := []string{k.Versions, k.Parked, k.Digests(table), k.Changed, k.Deleted, k.Dirty, k.Waiting, k.Held(table)}
+	for chunk := range slices.Chunk(keys, source.MaxKeys) {
+		if _, err := l.redis.Eval(ctx, forgetScript, records, chunk...); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// Cursors returns the cursors of the job's streams.
+func (l *Ledger) Cursors() source.Cursors {
+	return source.Cursors{Hash: l.keys.Cursors, Read: func(ctx context.Context, stream string) (string, error) {
+		ids, err := l.getFields(ctx, l.keys.Cursors, stream)
+		if err != nil {
+			return "", err
+		}
+		return script.Texts(ids)[0], nil
+	}}
+}
+
+// A Position is an entry of a stream. The ID "" stands for the first entry.
+type Position struct{ Stream, ID string }
+
+// RewindStreams moves cursors back, so that the worker reads streams again from these entries on.
+func (l *Ledger) RewindStreams(ctx context.Context, from ...Position) error {
+	if len(from) == 0 {
+		return nil
+	}
+	args := make([]string, 0, 2*len(from))
+	for _, p := range from {
+		args = append(args, p.Stream, rows.IDBefore(cmp.Or(p.ID, "0-1")))
+	}
+	_, err := l.redis.Eval(ctx, rewindScript, []string{l.keys.Cursors}, args...)
+	return err
+}

@@ -1,0 +1,145 @@
+package ledger
+
+import (
+	"context"
+	"encoding/json"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/lockkeeper/lockkeeper/flush/internal/source"
+	"github.com/lockkeeper/lockkeeper/internal/script"
+)
+
+// A Cause says why a key, or an entry of a stream, is parked. Redis keeps it as JSON.
+type Cause struct {
+	Table   string `json:"table,omitempty"`
+	Column  string `json:"column,omitempty"`
+	Reason  string `json:"reason"`
+	Code    string `json:"code,omitempty"`
+	Entry   string `json:"entry,omitempty"`
+	Version string `json:"version"`
+}
+
+// A Parked is one field of the hash parked. flush.Parked describes its parts.
+type Parked struct {
+	Cause
+	Key         string
+	Attempts    int
+	First, Last time.Time
+	Stored      string // the whole value, as it is on Redis
+}
+
+// ParkedName returns the name of a parked key, or of a stream's parked entry with this ID. An
+// ID has no space, so the last word tells the two apart.
+func ParkedName(key, id string) string {
+	if id == "" {
+		return key
+	}
+	return key + " entry " + id
+}
+
+// parseParked parses the text that ack.lua has written: "times us-first us-last JSON".
+func parseParked(name, stored string) Parked {
+	p := Parked{Key: name, Stored: stored}
+	parts := strings.SplitN(stored, " ", 4)
+	text := stored
+	if len(parts) == 4 && !strings.HasPrefix(stored, "{") {
+		p.Attempts = parseCount(parts[0])
+		p.First = time.UnixMicro(script.Number(parts[1])).UTC()
+		p.Last = time.UnixMicro(script.Number(parts[2])).UTC()
+		text = parts[3]
+	}
+	if err := json.Unmarshal([]byte(text), &p.Cause); err != nil {
+		p.Reason = text // another program wrote the text
+	}
+	if p.Entry != "" {
+		p.Key = strings.TrimSuffix(name, ParkedName("", p.Entry))
+	}
+	return p
+}
+
+// EachParked calls f with all parked keys, some at a time, until f returns an error. It may pass a key twice.
+func (l *Ledger) EachParked(ctx context.Context, f func([]Parked) error) error {
+	return l.scanHash(ctx, l.keys.Parked, func(names, values []string) error {
+		list := make([]Parked, len(names))
+		for i := range names {
+			list[i] = parseParked(names[i], values[i])
+		}
+		return f(list)
+	})
+}
+
+// GetParked returns the parked keys with these names. It leaves out those that are not parked.
+func (l *Ledger) GetParked(ctx context.Context, names []string) ([]Parked, error) {
+	var found []Parked
+	for chunk := range slices.Chunk(names, source.MaxKeys) {
+		values, err := l.getFields(ctx, l.keys.Parked, chunk...)
+		if err != nil {
+			return nil, err
+		}
+		for i, v := range values {
+			if stored, ok := v.(string); ok {
+				found = append(found, parseParked(chunk[i], stored))
+			}
+		}
+	}
+	return found, nil
+}
+
+// RetryParked marks those of the names again that are still parked, as changed or deleted like before. It returns
+// how many had no mark.
+func (l *Ledger) RetryParked(ctx context.Context, names []string) (marked int, err error) {
+	for chunk := range slices.Chunk(names, source.MaxKeys) {
+		list, err := l.GetParked(ctx, chunk)
+		if err != nil {
+			return marked, err
+		}
+		keys, ops := make([]string, len(list)), make([]string, len(list))
+		var entries []Position
+		for i, p := range list {
+			keys[i], ops[i] = p.Key, strings.ToLower(opUpdate)
+			if (Mark{Version: p.Version}).IsDelete() {
+				ops[i] = strings.ToLower(opDelete)
+			}
+			if p.Entry != "" { // the worker also writes the later entries again, which changes nothing
+				entries = append(entries, Position{p.Key, p.Entry})
+			}
+		}
+		if err := l.RewindStreams(ctx, entries...); err != nil {
+			return marked, err
+		}
+		n, err := l.markKeys(ctx, "", keys, ops)
+		if marked += n; err != nil {
+			return marked, err
+		}
+	}
+	return marked, nil
+}
+
+// DropParked forgets up to source.MaxKeys parked keys, unless they were parked again since they were read. It
+// returns how many it has forgotten.
+func (l *Ledger) DropParked(ctx context.Context, list []Parked) (int, error) {
+	args := []string{"drop"}
+	for _, p := range list {
+		args = append(args, ParkedName(p.Key, p.Entry), p.Stored)
+	}
+	dropped, err := l.redis.Eval(ctx, pickScript, []string{l.keys.Parked}, args...)
+	return parseCount(dropped), err
+}
+
+// InheritParkedDeletes adds the deletes of parked keys to their marks, because the scripts that mark can't see them.
+func (l *Ledger) InheritParkedDeletes(ctx context.Context, p *Page) error {
+	if !p.HasParked {
+		return nil
+	}
+	found, err := l.GetParked(ctx, p.Keys())
+	deleted := make(map[string]bool, len(found))
+	for _, parked := range found {
+		deleted[ParkedName(parked.Key, parked.Entry)] = strings.HasSuffix(parked.Version, opDelete)
+	}
+	for i := range p.Marks {
+		p.Marks[i].HasParkedDelete = deleted[p.Marks[i].Key]
+	}
+	return err
+}

@@ -1,0 +1,183 @@
+package ledger
+
+import (
+	"context"
+	"crypto/rand"
+	"log/slog"
+	"slices"
+
+	"github.com/lockkeeper/lockkeeper/flush/internal/source"
+	"github.com/lockkeeper/lockkeeper/internal/core"
+	"github.com/lockkeeper/lockkeeper/internal/script"
+)
+
+// On a cluster, one primary can lose its data alone. A witness key in each slot shows that.
+
+var witnessScript = loadScript("witness")
+
+// The values of a witness.
+const (
+	witnessMissing = ""
+	witnessLost    = "lost" // it was missing, and the slot does not count as intact yet
+	witnessKept    = "kept"
+)
+
+// Witnesses are the values of all witnesses, by slot.
+type Witnesses []string
+
+// HasMissing reports whether a slot has lost its data since its witness was last written.
+func (w Witnesses) HasMissing() bool { return slices.Contains(w, witnessMissing) }
+
+// IsKept reports whether the slot of a key is known to have lost nothing.
+func (w Witnesses) IsKept(key string) bool { return len(w) > 0 && w[core.Slot(key)] == witnessKept }
+
+// SpreadSlots returns n slots that follow after one. The step is the golden section of all slots, and odd. So a few
+// steps reach each primary, and in the end they reach each slot.
+func SpreadSlots(after uint16, n int) []uint16 {
+	slots := make([]uint16, n)
+	for i := range slots {
+		after = (after + 10125) % source.Slots
+		slots[i] = after
+	}
+	return slots
+}
+
+// firstWitnesses is how many of the SpreadSlots reach each primary that has a range of 176 slots or more.
+const firstWitnesses = 256
+
+// askSlots returns the witnesses of slots. With two values in swap, it sets those that have the second to the first.
+func (l *Ledger) askSlots(ctx context.Context, slots []uint16, swap ...string) ([]string, error) {
+	return source.AskEach(slots, func(slot uint16) (string, error) {
+		reply, err := l.redis.Eval(ctx, witnessScript, []string{l.redis.KeyInSlot(slot, "lk-witness")}, swap...)
+		witness, ok := reply.(string)
+		if err == nil && !ok {
+			err = source.UnexpectedReply(reply)
+		}
+		return witness, err
+	})
+}
+
+// askAllSlots is askSlots for each slot, in the order of SpreadSlots.
+func (l *Ledger) askAllSlots(ctx context.Context, swap ...string) (Witnesses, error) {
+	slots := SpreadSlots(0, source.Slots)
+	answers, err := l.askSlots(ctx, slots, swap...)
+	bySlot := make(Witnesses, len(answers))
+	for i := range answers {
+		bySlot[slots[i]] = answers[i]
+	}
+	return bySlot, err
+}
+
+// ReadWitnesses returns all witnesses.
+func (l *Ledger) ReadWitnesses(ctx context.Context) (Witnesses, error) { return l.askAllSlots(ctx) }
+
+// CreateWitnesses sets the missing witnesses to "lost", and returns all as they were before.
+func (l *Ledger) CreateWitnesses(ctx context.Context) (Witnesses, error) {
+	return l.askAllSlots(ctx, witnessLost, witnessMissing)
+}
+
+// HasEmptiedPrimary reports whether one of the witnesses that were written first is missing.
+func (l *Ledger) HasEmptiedPrimary(ctx context.Context) (bool, error) {
+	found, err := l.askSlots(ctx, SpreadSlots(0, firstWitnesses))
+	return slices.Contains(found, witnessMissing), err
+}
+
+// ConfirmWitnesses sets the witnesses to "kept", unless Redis has lost one since CreateWitnesses began. It looks at
+// the oldest ones first, so that it confirms none that an emptied primary has got afterwards.
+func (l *Ledger) ConfirmWitnesses(ctx context.Context) (intact bool, err error) {
+	if emptied, err := l.HasEmptiedPrimary(ctx); err != nil || emptied {
+		return false, err
+	}
+	if found, err := l.askAllSlots(ctx, witnessKept, witnessLost); err != nil || found.HasMissing() {
+		return false, err
+	}
+	return true, l.setControl(ctx, fieldWitnesses, rand.Text())
+}
+
+// HasWitnesses reports whether every slot was given a witness.
+func (c Control) HasWitnesses() bool { return c.fields[fieldWitnesses] != "" }
+
+// HoldForWitness begins a hold because a witness was found missing after seen was read. It does nothing if
+// an operator has ended a hold since then.
+func (l *Ledger) HoldForWitness(ctx context.Context, seen Control) (Control, error) {
+	return l.update(ctx, func(c Control) error {
+		if c.fields[fieldWitnesses] == seen.fields[fieldWitnesses] {
+			c.beginHold()
+			c.fields[fieldLoaded] = ""
+		}
+		return nil
+	})
+}
+
+// HoldIfSlotIsLost calls HoldForWitness unless all of the slots are intact.
+func (l *Ledger) HoldIfSlotIsLost(ctx context.Context, seen Control, slots []uint16) (Control, error) {
+	found, err := l.askSlots(ctx, slots)
+	if err != nil || !slices.ContainsFunc(found, func(witness string) bool { return witness != witnessKept }) {
+		return seen, err
+	}
+	return l.HoldForWitness(ctx, seen)
+}
+
+// PlantWitnesses gives each slot a witness, if the job has remote keys and no witnesses yet. It begins a hold if
+// a primary is emptied meanwhile, and returns the hash control as it is afterwards.
+func (l *Ledger) PlantWitnesses(ctx context.Context, c Control, log *slog.Logger) (Control, error) {
+	isNeeded := func() bool {
+		return c.Database() != "" && !c.HasWitnesses() && !c.IsOnHold() && !l.witnessesDenied.Load()
+	}
+	if !isNeeded() {
+		return c, nil
+	}
+	remote, err := l.redis.HasRemoteKeys(ctx)
+	if !remote {
+		return c, err
+	}
+	select {
+	case l.planting <- struct{}{}:
+		defer func() { <-l.planting }()
+	case <-ctx.Done():
+		return c, context.Cause(ctx)
+	}
+	if c, err = l.ReadControl(ctx); err != nil || !isNeeded() { // the scanner and the passes both come here
+		return c, err
+	}
+	before, err := l.CreateWitnesses(ctx)
+	if err != nil && script.Denied(err.Error()) {
+		l.witnessesDenied.Store(true)
+		log.Warn("the job can't notice it if a single primary is emptied: give the user of Redis the right to the keys *:lk-witness", "error", err)
+		return c, nil
+	}
+	if err == nil && slices.Contains(before, witnessKept) {
+		err = l.forgetLostKeys(ctx, before)
+	}
+	if err != nil {
+		return c, err
+	}
+	switch intact, err := l.ConfirmWitnesses(ctx); {
+	case err != nil:
+		return c, err
+	case !intact:
+		return l.HoldForWitness(ctx, c)
+	}
+	return l.ReadControl(ctx)
+}
+
+// forgetLostKeys removes the digests of the keys in lost slots, after an operator has accepted the loss. Otherwise a
+// scan would take these keys for deleted ones.
+func (l *Ledger) forgetLostKeys(ctx context.Context, witnesses Witnesses) error {
+	for _, table := range l.tables {
+		err := l.EachDigest(ctx, table, func(keys, _ []string) error {
+			var lost []Digest
+			for _, key := range keys {
+				if !witnesses.IsKept(key) {
+					lost = append(lost, Digest{Key: key, Sum: SumForget})
+				}
+			}
+			_, err := l.RecordScanned(ctx, table, lost)
+			return err
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,260 @@
+package rows
+
+import (
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strconv"
+
+	"github.com/lockkeeper/lockkeeper/flush/internal/value"
+)
+
+// A Shape describes one of the sources of package flush.
+type Shape struct {
+	Source       string   // its name, such as "json"
+	Type         string   // the type of its keys on Redis
+	ElementField string   // the field that completes the primary key; "" if a key has one row
+	KnownFields  []string // the fields that columns can take; nil means any
+}
+
+// The names of the sources. All but JSON are also types on Redis.
+const (
+	Hash      = "hash"
+	String    = "string"
+	JSON      = "json"
+	Set       = "set"
+	List      = "list"
+	SortedSet = "zset"
+	Stream    = "stream"
+)
+
+var shapes = []Shape{
+	{Hash, Hash, "", nil},
+	{String, String, "", []string{"value"}},
+	{JSON, String, "", nil},
+	{Set, Set, "member", []string{"member"}},
+	{List, List, "position", []string{"position", "value"}},
+	{SortedSet, SortedSet, "member", []string{"member", "score"}},
+	{Stream, Stream, "id", nil},
+}
+
+// ShapeOf returns the shape of a source, or false if no source has this name.
+func ShapeOf(source string) (Shape, bool) {
+	for _, shape := range shapes {
+		if shape.Source == source {
+			return shape, true
+		}
+	}
+	return Shape{}, false
+}
+
+// IsCollection reports whether the keys are sets, lists or sorted sets, whose rows are replaced together.
+func (s *Shape) IsCollection() bool { return s.ElementField != "" && s.Source != Stream }
+
+// A Mapper makes the rows of one mapping. It is immutable.
+type Mapper struct {
+	Shape
+	Pattern *Pattern
+	Limit   int      // the largest number of elements of a collection
+	Key     []Column // the columns that the name of a key gives
+	Element *Column  // the column that tells the rows of a key apart; nil if a key has one row
+	Columns []Column // all other columns
+	Fields  []string // the field of each of Columns
+
+	partOf []int // for each column of Key, the index of its part in Pattern
+}
+
+// NewMapper returns the mapper for a mapping that has passed its checks.
+func NewMapper(shape Shape, pattern *Pattern, limit int, key, columns []Column) *Mapper {
+	m := &Mapper{Shape: shape, Pattern: pattern, Limit: limit, Key: key}
+	for i := range key {
+		m.partOf = append(m.partOf, slices.Index(pattern.Parts, key[i].Field))
+	}
+	for _, c := range columns {
+		if c.Field == shape.ElementField {
+			m.Element = &c
+		} else {
+			m.Columns, m.Fields = append(m.Columns, c), append(m.Fields, c.Field)
+		}
+	}
+	return m
+}
+
+// PrimaryKey converts the parts of a key's name. It refuses a part that has another usual spelling: player:7
+// and player:07 would be one row, and deleting one key would delete the row of the other.
+func (m *Mapper) PrimaryKey(parts []string) ([]any, *BadValue) {
+	key := make([]any, len(m.Key))
+	for i := range m.Key {
+		c := &m.Key[i]
+		v, err := c.Type.Key(parts[m.partOf[i]])
+		if err != nil {
+			return nil, &BadValue{c.Name, fmt.Sprintf("part {%s}: %s", c.Field, err)}
+		}
+		key[i] = v
+	}
+	return key, nil
+}
+
+// KeyName returns the name of the key that has this primary key.
+func (m *Mapper) KeyName(primaryKey []any) string {
+	parts := make([]string, len(primaryKey))
+	for i, v := range primaryKey {
+		parts[m.partOf[i]] = value.Spell(v)
+	}
+	return m.Pattern.Key(parts)
+}
+
+// Rows converts the value of a key that exists. It returns the values of Columns, or for a collection its children:
+// rows that begin with the value of Element, and are sorted by it. Entries of streams go to EntryRow instead.
+func (m *Mapper) Rows(v *Value) (values []any, children [][]any, bad *BadValue) {
+	switch {
+	case v.Type != m.Type:
+		bad = &BadValue{"", fmt.Sprintf("the key is a %s, not a %s", v.Type, m.Type)}
+	case m.Source == Hash:
+		values, bad = m.convertHash(v)
+	case m.Source == String:
+		values, bad = m.convertFields(nil, func(int) (string, bool) { return v.Texts[0], true })
+	case m.Source == JSON:
+		values, bad = m.convertDocument(v.Texts[0])
+	default:
+		children, bad = m.convertCollection(v)
+	}
+	return values, children, bad
+}
+
+// EntryRow converts an entry of a stream to a row that begins with its ID.
+func (m *Mapper) EntryRow(e *Entry) ([]any, *BadValue) {
+	exists := func(i int) bool {
+		_, exists := e.lookupField(m.Fields[i])
+		return exists
+	}
+	if bad := m.checkSpelling(exists, func(field string, noneFound bool) error {
+		var others []string
+		for pair := range slices.Chunk(e.Fields, 2) {
+			if len(pair) == 2 && !slices.Contains(m.Fields, pair[0]) {
+				others = append(others, pair...)
+			}
+		}
+		return checkMissingField(field, others, noneFound)
+	}); bad != nil {
+		return nil, bad
+	}
+	return m.convertElement(e.lookupField)
+}
+
+func (m *Mapper) convertHash(v *Value) ([]any, *BadValue) {
+	if len(v.OtherFields) > 0 {
+		if bad := m.checkSpelling(v.Has, func(field string, noneFound bool) error {
+			return checkMissingField(field, v.OtherFields, noneFound)
+		}); bad != nil {
+			return nil, bad
+		}
+	}
+	return m.convertFields(nil, func(i int) (string, bool) { return v.Texts[i], v.Has(i) })
+}
+
+// convertDocument reads the columns from a JSON text. Numbers keep their digits.
+func (m *Mapper) convertDocument(text string) ([]any, *BadValue) {
+	whole := value.Type{Kind: value.JSON}
+	if _, err := whole.Convert(text, value.Rules{}); err != nil {
+		return nil, &BadValue{"", err.Error()}
+	}
+	found := make([]json.RawMessage, len(m.Columns))
+	for i, path := range m.Fields {
+		if raw, rest := followPath(json.RawMessage(text), path); rest == "" {
+			found[i] = raw
+		}
+	}
+	if bad := m.checkSpelling(func(i int) bool { return found[i] != nil }, func(path string, noneFound bool) error {
+		return checkMissingPath(text, path, m.Fields, noneFound)
+	}); bad != nil {
+		return nil, bad
+	}
+	values := make([]any, len(m.Columns))
+	for i := range m.Columns {
+		v, err := m.Columns[i].convertJSON(found[i])
+		if err != nil {
+			return nil, m.Columns[i].Refuse(err)
+		}
+		values[i] = v
+	}
+	return values, nil
+}
+
+func (m *Mapper) convertCollection(v *Value) ([][]any, *BadValue) {
+	if v.Count > m.Limit {
+		return nil, &BadValue{"", fmt.Sprintf("it has %d elements, and the limit is %d", v.Count, m.Limit)}
+	}
+	width := 1
+	if m.Source == SortedSet {
+		width = 2
+	}
+	children := make([][]any, 0, v.Count)
+	for i := 0; i+width <= len(v.Texts); i += width {
+		child, bad := m.convertElement(func(field string) (string, bool) {
+			switch field {
+			case "position":
+				return strconv.Itoa(i), true
+			case "score":
+				return shortScore(v.Texts[i+1]), true
+			}
+			return v.Texts[i], true
+		})
+		if bad != nil {
+			return nil, bad
+		}
+		children = append(children, child)
+	}
+	slices.SortFunc(children, func(a, b []any) int { return value.Compare(a[0], b[0]) })
+	for i := 1; i < len(children); i++ {
+		if value.Compare(children[i-1][0], children[i][0]) == 0 {
+			return nil, &BadValue{m.Element.Name, fmt.Sprintf("%s is there twice", value.Show(children[i][0]))}
+		}
+	}
+	return children, nil
+}
+
+// convertElement converts the field that tells a row apart, and then the row's other fields.
+func (m *Mapper) convertElement(lookup func(field string) (text string, exists bool)) ([]any, *BadValue) {
+	text, _ := lookup(m.ElementField)
+	id, err := m.Element.Type.Key(text)
+	if err != nil {
+		return nil, m.Element.Refuse(err)
+	}
+	row, bad := m.convertFields([]any{id}, func(i int) (string, bool) { return lookup(m.Fields[i]) })
+	if bad != nil {
+		bad.Reason = fmt.Sprintf("%s %s: %s", m.ElementField, value.Show(id), bad.Reason)
+	}
+	return row, bad
+}
+
+// convertFields returns a new row with the values of head, and then those of Columns.
+func (m *Mapper) convertFields(head []any, fieldOf func(column int) (text string, exists bool)) ([]any, *BadValue) {
+	row := append(make([]any, 0, len(head)+len(m.Columns)), head...)
+	for i := range m.Columns {
+		v, err := m.Columns[i].convertField(fieldOf(i))
+		if err != nil {
+			return nil, m.Columns[i].Refuse(err)
+		}
+		row = append(row, v)
+	}
+	return row, nil
+}
+
+// checkSpelling calls check for the field of each column that has no value, and returns the first complaint.
+// noneFound says that no column has one, apart from a column for the whole JSON.
+func (m *Mapper) checkSpelling(exists func(column int) bool, check func(field string, noneFound bool) error) *BadValue {
+	noneFound := true
+	for i, field := range m.Fields {
+		noneFound = noneFound && (field == "." || !exists(i))
+	}
+	for i, field := range m.Fields {
+		if exists(i) {
+			continue
+		}
+		if err := check(field, noneFound); err != nil {
+			return m.Columns[i].Refuse(err)
+		}
+	}
+	return nil
+}

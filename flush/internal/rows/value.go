@@ -1,0 +1,145 @@
+package rows
+
+import (
+	"cmp"
+	"math"
+	"strconv"
+	"strings"
+)
+
+// A Value is what was read of one key. The zero Value stands for a key that does not exist.
+type Value struct {
+	Type string // as the command TYPE names it; if the mapping has another type, the other fields are empty
+
+	// Texts are the mapped fields of a hash, the text of a string, the elements of a set or list, or the members
+	// of a sorted set, each followed by its score. For the scan of a stream, they are its last ID and its length.
+	Texts   []string
+	Missing []bool // for each mapped field of a hash; nil means that none is missing
+	Count   int    // the number of elements, also of a key that has too many to read them
+
+	OtherFields []string // of a hash that lacks a mapped field: name, value, name, value
+	Tail        *Tail    // of a stream
+}
+
+// Exists reports whether Redis has the key.
+func (v *Value) Exists() bool { return v.Type != "" }
+
+// Has reports whether the i-th of Texts exists.
+func (v *Value) Has(i int) bool { return v.Missing == nil || !v.Missing[i] }
+
+// Size returns about how many bytes values take; the scripts count in the same way.
+func Size(values ...Value) int {
+	size := 0
+	for i := range values {
+		v := &values[i]
+		for n, text := range v.Texts {
+			if v.Has(n) {
+				size += TextSize(text)
+			}
+		}
+		if v.Tail != nil {
+			for _, e := range v.Tail.Entries {
+				size += TextSize(e.ID) + TextSize(e.Fields...)
+			}
+		}
+	}
+	return size
+}
+
+// TextSize is Size for texts.
+func TextSize(texts ...string) int {
+	size := 0
+	for _, text := range texts {
+		size += 16 + len(text)
+	}
+	return size
+}
+
+// A Tail has the entries of a stream that follow an ID.
+type Tail struct {
+	After   string // "" if the entries are the first ones
+	Entries []Entry
+	HasMore bool // more entries probably follow
+}
+
+// LastID returns the ID up to which the stream was read.
+func (t *Tail) LastID() string {
+	if len(t.Entries) == 0 {
+		return t.After
+	}
+	return t.Entries[len(t.Entries)-1].ID
+}
+
+// An Entry is one entry of a stream.
+type Entry struct {
+	ID     string
+	Fields []string // name, value, name, value
+}
+
+// lookupField returns a field of the entry: the first one, if several have this name.
+func (e *Entry) lookupField(name string) (text string, exists bool) {
+	if name == "id" {
+		return e.ID, true
+	}
+	for i := 0; i+1 < len(e.Fields); i += 2 {
+		if e.Fields[i] == name {
+			return e.Fields[i+1], true
+		}
+	}
+	return "", false
+}
+
+// CompareIDs compares two IDs of entries, such as 1526919030474-55.
+func CompareIDs(a, b string) int {
+	am, an := parseID(a)
+	bm, bn := parseID(b)
+	return cmp.Or(cmp.Compare(am, bm), cmp.Compare(an, bn))
+}
+
+func parseID(id string) (ms, n uint64) {
+	left, right, _ := strings.Cut(id, "-")
+	ms, _ = strconv.ParseUint(left, 10, 64) // the server made the ID, so it is valid
+	n, _ = strconv.ParseUint(right, 10, 64)
+	return ms, n
+}
+
+// IDBefore returns the ID directly before id.
+func IDBefore(id string) string {
+	ms, n := parseID(id)
+	switch {
+	case n > 0:
+		n--
+	case ms > 0:
+		ms, n = ms-1, 1<<64-1
+	}
+	return strconv.FormatUint(ms, 10) + "-" + strconv.FormatUint(n, 10)
+}
+
+// shortScore returns the shortest text for a score, such as 0.1. Redis before version 7.2
+// and some clients write 0.10000000000000001.
+func shortScore(text string) string {
+	score, err := strconv.ParseFloat(text, 64)
+	if err != nil {
+		return text
+	}
+	if math.IsInf(score, 0) { // "+Inf" in Go
+		return map[bool]string{true: "inf", false: "-inf"}[score > 0]
+	}
+	format := byte('f')
+	if strings.Contains(text, "e") {
+		format = 'e'
+	}
+	if short := strconv.FormatFloat(score, format, -1, 64); len(short) < len(text) {
+		return short
+	}
+	return text
+}
+
+// longScore writes a score as Redis before version 7.2 does.
+func longScore(text string) string {
+	score, err := strconv.ParseFloat(text, 64)
+	if err != nil || math.IsInf(score, 0) {
+		return shortScore(text)
+	}
+	return strconv.FormatFloat(score, 'g', 17, 64)
+}

@@ -1,0 +1,156 @@
+package source
+
+import (
+	"context"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+
+	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
+	"github.com/lockkeeper/lockkeeper/internal/core"
+	"github.com/lockkeeper/lockkeeper/internal/script"
+)
+
+// Slots is the number of hash slots of a Redis Cluster.
+const Slots = 16384
+
+// KeyOutsideSlot returns a key that matches the pattern and is in another slot than ownKey, or "" if there is none.
+func KeyOutsideSlot(p *rows.Pattern, ownKey string) string {
+	for _, part := range []string{"1", "2", "3"} { // one may be in the slot by chance
+		if key := p.Key(slices.Repeat([]string{part}, len(p.Parts))); core.Slot(key) != core.Slot(ownKey) {
+			return key
+		}
+	}
+	return ""
+}
+
+// KeyInSlot returns the name of a key of the job in the given slot. It begins with a tag such as {lockkeeper:4711},
+// with the smallest number that leads to the slot. The rights of a lock client cover keys with such a tag.
+func (r *Redis) KeyInSlot(slot uint16, suffix string) string {
+	prefix := strings.ReplaceAll(strings.ReplaceAll(r.job.Prefix, "{", ""), "}", "")
+	tag := func(n int32) string { return "{" + prefix + strconv.Itoa(int(n)) + "}" }
+	r.tagsOnce.Do(func() {
+		r.tagNumbers = make([]int32, Slots)
+		for n, found := int32(1), 0; found < Slots; n++ {
+			if slot := core.Slot(tag(n)); r.tagNumbers[slot] == 0 {
+				r.tagNumbers[slot] = n
+				found++
+			}
+		}
+	})
+	return tag(r.tagNumbers[slot]) + ":flush:" + r.job.Name + ":" + suffix
+}
+
+// HasRemoteKeys reports whether a mapping can have remote keys.
+func (r *Redis) HasRemoteKeys(ctx context.Context) (bool, error) {
+	err := r.detectLayout(ctx)
+	return err == nil && r.layout.Load() == layoutCluster && r.job.OutsideKey != "", err
+}
+
+func (r *Redis) isRemote(key string) bool {
+	return r.layout.Load() == layoutCluster && core.Slot(key) != r.ownSlot
+}
+
+// RemoteSlots returns the slots of the remote ones among keys that were read, each slot once.
+func (r *Redis) RemoteSlots(keys []string) []uint16 {
+	var slots []uint16
+	for _, key := range keys {
+		if r.isRemote(key) {
+			slots = append(slots, core.Slot(key))
+		}
+	}
+	slices.Sort(slots)
+	return slices.Compact(slots)
+}
+
+// firstRun returns as many of the first keys as are all remote, or all not remote.
+func (r *Redis) firstRun(keys []string) (run []string, remote bool) {
+	remote = r.isRemote(keys[0])
+	if n := slices.IndexFunc(keys, func(key string) bool { return r.isRemote(key) != remote }); n >= 0 {
+		keys = keys[:n]
+	}
+	return keys, remote
+}
+
+// EachRun splits keys for a script that also uses the job's own keys, and calls f for each part in turn. If exists
+// is nil, the script can use the keys. Otherwise they are remote, and exists has "1" or "0" for each.
+func (r *Redis) EachRun(ctx context.Context, keys []string, f func(keys, exists []string) error) error {
+	err := r.detectLayout(ctx)
+	for err == nil && len(keys) > 0 {
+		run, remote := r.firstRun(keys)
+		var exists []string
+		if remote {
+			if exists, err = r.askExistence(ctx, run); err != nil {
+				break
+			}
+		}
+		keys, err = keys[len(run):], f(run, exists)
+	}
+	return err
+}
+
+func (r *Redis) askExistence(ctx context.Context, keys []string) ([]string, error) {
+	conn, err := r.clusterConn()
+	if err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, RequestTimeout)
+	defer cancel()
+	return AskEach(keys, func(key string) (string, error) {
+		reply, err := r.runCommand(ctx, conn, "EXISTS", key)
+		return strconv.FormatInt(script.Number(reply), 10), err
+	})
+}
+
+// maxInFlight is how many remote keys are requested at the same time.
+const maxInFlight = 32
+
+// AskEach sends a request for each key, and returns the answers in the same order.
+func AskEach[K, T any](keys []K, ask func(key K) (T, error)) ([]T, error) {
+	answers, errs := make([]T, len(keys)), make([]error, len(keys))
+	for first := 0; first < len(keys); first += maxInFlight {
+		var requests sync.WaitGroup
+		last := min(first+maxInFlight, len(keys))
+		for i := first; i < last; i++ {
+			requests.Go(func() { answers[i], errs[i] = ask(keys[i]) })
+		}
+		requests.Wait()
+		for _, err := range errs[first:last] {
+			if err != nil {
+				return nil, err
+			}
+		}
+	}
+	return answers, nil
+}
+
+// askBySlot calls ask for items that one request may have: once for all whose keys are not remote, and once
+// for each remote one. ask returns an answer for each item, and so does askBySlot.
+func askBySlot[K, T any](r *Redis, items []K, keyOf func(K) string, ask func(items []K) ([]T, error)) ([]T, error) {
+	var local, remote []K
+	for _, item := range items {
+		if r.isRemote(keyOf(item)) {
+			remote = append(remote, item)
+		} else {
+			local = append(local, item)
+		}
+	}
+	ofLocal, err := ask(local)
+	if err != nil || remote == nil {
+		return ofLocal, err
+	}
+	ofRemote, err := AskEach(remote, func(item K) ([]T, error) { return ask([]K{item}) })
+	if err != nil {
+		return nil, err
+	}
+	answers := make([]T, len(items))
+	for i, item := range items {
+		if r.isRemote(keyOf(item)) {
+			answers[i], ofRemote = ofRemote[0][0], ofRemote[1:]
+		} else {
+			answers[i], ofLocal = ofLocal[0], ofLocal[1:]
+		}
+	}
+	return answers, nil
+}

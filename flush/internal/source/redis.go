@@ -1,0 +1,204 @@
+package source
+
+import (
+	"context"
+	"embed"
+	"errors"
+	"fmt"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/internal/core"
+	"github.com/lockkeeper/lockkeeper/internal/script"
+)
+
+//go:embed lua/*.lua
+var luaFiles embed.FS
+
+func loadScript(name string) *script.Script { return script.New(script.Text(luaFiles, name)) }
+
+// Redis answers no other client while a script runs, so these limit one request.
+const (
+	MaxKeys        = 500
+	maxArgs        = 2000      // an even number, which keeps scores with their members
+	maxScriptBytes = 128 << 10 // the last value may exceed it
+)
+
+// RequestTimeout is the timeout of one request to Redis.
+const RequestTimeout = 5 * time.Second
+
+// ErrCluster is flush.ErrCluster.
+var ErrCluster = errors.New("flush: not possible on a Redis Cluster")
+
+// A Job says where the keys of a job are.
+type Job struct {
+	Name       string
+	Prefix     string // of all keys of Lockkeeper
+	OwnKey     string // one of the job's own keys
+	OutsideKey string // a key of the application in another slot; "" if the mappings have none
+	Refusal    error  // why the mappings can't be used on a cluster, or nil
+}
+
+// Redis sends the requests of one job. Its errors name the job. It is safe for concurrent use.
+type Redis struct {
+	conn    lockkeeper.Conn
+	job     Job
+	ownSlot uint16
+	dialect script.Dialect
+	layout  atomic.Int32
+
+	tagsOnce   sync.Once
+	tagNumbers []int32 // by slot, see KeyInSlot
+}
+
+const (
+	layoutUnknown int32 = iota
+	layoutSingle
+	layoutCluster // or all keys are in one slot, so that a cluster makes no difference
+)
+
+// NewRedis returns the Redis of a job. It sends nothing.
+func NewRedis(conn lockkeeper.Conn, job Job) *Redis {
+	return &Redis{conn: conn, job: job, ownSlot: core.Slot(job.OwnKey)}
+}
+
+// Eval runs a script, unless CheckCluster refuses the job.
+func (r *Redis) Eval(ctx context.Context, s *script.Script, keys []string, args ...string) (any, error) {
+	if err := r.CheckCluster(ctx); err != nil {
+		return nil, err
+	}
+	return r.runScript(ctx, s, keys, args...)
+}
+
+// EvalList runs a script that returns a list of n values.
+func (r *Redis) EvalList(ctx context.Context, s *script.Script, n int, keys []string, args ...string) ([]any, error) {
+	list, err := r.evalUpTo(ctx, s, n, keys, args...)
+	if err == nil && len(list) != n {
+		return nil, UnexpectedReply(list)
+	}
+	return list, err
+}
+
+// evalUpTo runs a script that returns a list of 1 to n values.
+func (r *Redis) evalUpTo(ctx context.Context, s *script.Script, n int, keys []string, args ...string) ([]any, error) {
+	reply, err := r.Eval(ctx, s, keys, args...)
+	list, _ := reply.([]any)
+	if err == nil && (len(list) == 0 || len(list) > n) {
+		return nil, UnexpectedReply(reply)
+	}
+	return list, err
+}
+
+func (r *Redis) runScript(ctx context.Context, s *script.Script, keys []string, args ...string) (any, error) {
+	ctx, cancel := context.WithTimeout(ctx, RequestTimeout)
+	defer cancel()
+	reply, err := s.Run(ctx, r.conn, &r.dialect, keys, args)
+	if err != nil {
+		return nil, r.wrapError(err)
+	}
+	return reply, nil
+}
+
+// runCommand runs a plain command. The caller sets the timeout.
+func (r *Redis) runCommand(ctx context.Context, conn lockkeeper.Commander, name, key string, args ...string) (reply any, err error) {
+	if err := script.Catch(func() error {
+		reply, err = conn.Command(ctx, name, key, args...)
+		return err
+	}); err != nil {
+		return nil, r.wrapError(err)
+	}
+	return reply, nil
+}
+
+func (r *Redis) wrapError(err error) error {
+	return fmt.Errorf("flush: job %q: Redis: %w", r.job.Name, err)
+}
+
+// UnexpectedReply returns the error for a reply that no script of the flush gives.
+func UnexpectedReply(reply any) error {
+	return fmt.Errorf("flush: unexpected reply from Redis: %v (%T)", reply, reply)
+}
+
+// CheckCluster refuses mappings that a cluster can't flush, before anything is written.
+func (r *Redis) CheckCluster(ctx context.Context) error {
+	if r.hasOneAddress() {
+		return nil
+	}
+	return r.detectLayout(ctx)
+}
+
+// hasOneAddress reports whether the client knows only one server. There may be slots behind it all the same, as
+// with Redis Enterprise.
+func (r *Redis) hasOneAddress() bool {
+	one, ok := r.conn.(lockkeeper.OneServer)
+	return ok && one.OneServer()
+}
+
+// detectLayout finds out whether Redis has hash slots. It has to be called before a request with data keys. It
+// returns an error if the mappings can't be used on a cluster.
+func (r *Redis) detectLayout(ctx context.Context) error {
+	if r.layout.Load() == layoutUnknown {
+		layout, err := r.probeSlots(ctx)
+		if err != nil {
+			return err
+		}
+		r.layout.Store(layout)
+	}
+	if r.layout.Load() == layoutSingle || r.hasOneAddress() {
+		return nil
+	}
+	return r.job.Refusal
+}
+
+var slotsScript = loadScript("slots")
+
+// probeSlots asks Redis for keys of two slots at once.
+func (r *Redis) probeSlots(ctx context.Context) (layout int32, err error) {
+	if r.job.OutsideKey == "" && !r.hasOneAddress() {
+		return layoutCluster, nil
+	}
+	// The user may lack the right to a key that was made up, so there are two candidates.
+	for _, key := range []string{r.job.OutsideKey, r.job.Prefix + "flush"} {
+		if key == "" {
+			continue
+		}
+		switch _, err = r.runScript(ctx, slotsScript, []string{r.job.OwnKey, key}); {
+		case err == nil:
+			return layoutSingle, nil
+		case IsCrossSlot(err):
+			_, err := r.clusterConn()
+			return layoutCluster, err
+		case !r.hasOneAddress() || !script.Denied(err.Error()):
+			return layoutUnknown, err
+		}
+	}
+	return layoutSingle, nil // as the client says; if it is wrong, reads fail with CROSSSLOT
+}
+
+// IsCrossSlot reports whether a request was refused because its keys are in several slots: by
+// the server, or by rueidis and valkey-go, which panic.
+func IsCrossSlot(err error) bool {
+	var reply *lockkeeper.ReplyError
+	if errors.As(err, &reply) {
+		return strings.Contains(reply.Message, "CROSSSLOT") // Redis Enterprise puts ERR before it
+	}
+	var panicked *script.PanicError
+	return errors.As(err, &panicked) && strings.Contains(fmt.Sprint(panicked.Value), "key slots")
+}
+
+// A clusterConn has the optional interfaces of a Conn that a job needs on a cluster.
+type clusterConn interface {
+	lockkeeper.Scanner
+	lockkeeper.Commander
+}
+
+func (r *Redis) clusterConn() (clusterConn, error) {
+	conn, ok := r.conn.(clusterConn)
+	if !ok {
+		return nil, fmt.Errorf("%w: the Conn (%T) has to be a lockkeeper.Scanner and a lockkeeper.Commander", ErrCluster, r.conn)
+	}
+	return conn, nil
+}

@@ -1,0 +1,90 @@
+package source
+
+import (
+	"context"
+	"strconv"
+
+	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
+	"github.com/lockkeeper/lockkeeper/flush/internal/value"
+	"github.com/lockkeeper/lockkeeper/internal/script"
+)
+
+var entriesScript = loadScript("entries")
+
+// MaxEntries is how many entries of one stream a batch has at most. The next batch gets
+// the rest.
+const MaxEntries = 1000
+
+// Cursors are the IDs up to which the entries of streams are in the database.
+type Cursors struct {
+	Hash string                                                   // the job's key that has them
+	Read func(ctx context.Context, stream string) (string, error) // for a remote stream, whose script can't use Hash
+}
+
+// ReadTail reads as many entries of a stream after an ID as one request can; "" begins with the first entry. It
+// returns nil if the key is no stream.
+func (r *Redis) ReadTail(ctx context.Context, key, after string) (*rows.Tail, error) {
+	streams, err := r.readEntries(ctx, key, []string{key}, MaxEntries, maxScriptBytes, after)
+	if err != nil {
+		return nil, err
+	}
+	return streams[0].Tail, nil
+}
+
+// readTails reads the entries after the cursors of streams: as many as one request can, and of the last stream as
+// many as fit into maxBytes.
+func (r *Redis) readTails(ctx context.Context, cursors Cursors, keys []string, maxBytes int) ([]rows.Value, error) {
+	hash, after := cursors.Hash, []string(nil)
+	if r.isRemote(keys[0]) { // a remote key comes alone
+		cursor, err := cursors.Read(ctx, keys[0])
+		if err != nil {
+			return nil, err
+		}
+		hash, after = keys[0], []string{cursor}
+	}
+	streams, err := r.readEntries(ctx, hash, keys, MaxEntries, maxBytes, after...)
+	if err != nil {
+		return nil, err
+	}
+	last := len(streams) - 1
+	tail, left := streams[last].Tail, maxBytes-rows.Size(streams...)
+	for tail != nil && tail.HasMore && len(tail.Entries) < MaxEntries && left > 0 {
+		next, err := r.readEntries(ctx, hash, keys[last:last+1], MaxEntries-len(tail.Entries), left, tail.LastID())
+		if err != nil {
+			return nil, err
+		}
+		if next[0].Tail == nil { // the key is gone or has another type: the next batch finds that
+			break
+		}
+		tail.Entries, tail.HasMore = append(tail.Entries, next[0].Tail.Entries...), next[0].Tail.HasMore
+		left -= rows.Size(next...)
+	}
+	return streams, nil
+}
+
+// readEntries reads up to count entries of each stream with one request. With IDs in after, the script does not
+// read the hash of cursors, which can then be any key of the slot.
+func (r *Redis) readEntries(ctx context.Context, cursors string, keys []string, count, maxBytes int, after ...string) ([]rows.Value, error) {
+	args := append([]string{strconv.Itoa(count), strconv.Itoa(min(maxBytes, maxScriptBytes))}, after...)
+	replies, err := r.evalUpTo(ctx, entriesScript, len(keys), append([]string{cursors}, keys...), args...)
+	streams := make([]rows.Value, len(replies))
+	for i, reply := range replies {
+		list, isStream := reply.([]any)
+		if !isStream {
+			streams[i].Type, _ = reply.(string)
+			continue
+		}
+		if len(list) < 2 {
+			return nil, UnexpectedReply(list)
+		}
+		tail := &rows.Tail{After: value.Spell(list[0]), Entries: make([]rows.Entry, 0, len(list)-2)}
+		for _, entry := range list[2:] {
+			if pair, _ := entry.([]any); len(pair) == 2 {
+				tail.Entries = append(tail.Entries, rows.Entry{ID: value.Spell(pair[0]), Fields: script.Texts(pair[1])})
+			}
+		}
+		tail.HasMore = script.Number(list[1]) != 0 && len(tail.Entries) > 0
+		streams[i] = rows.Value{Type: rows.Stream, Tail: tail}
+	}
+	return streams, err
+}

@@ -1,0 +1,231 @@
+package flush
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"encoding/json"
+	"errors"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
+	"github.com/lockkeeper/lockkeeper/sqlfence"
+)
+
+// A Member is a process that runs a job, as reported by itself.
+type Member struct {
+	ID       string        `json:"id"`
+	Label    string        `json:"label"`
+	Epoch    int64         `json:"epoch"`              // of its term; 0 for a standby
+	Ready    bool          `json:"ready"`              // it can reach the database
+	Trouble  string        `json:"trouble,omitempty"`  // the last error; "" if there is none
+	Config   string        `json:"config"`             // the same for processes whose mappings are the same
+	Started  time.Time     `json:"started"`            // when Run began, by the clock of the process
+	LastPass time.Time     `json:"last_pass,omitzero"` // the last one that succeeded
+	Total    Stats         `json:"total"`              // all that it has flushed
+	Refused  int           `json:"refused"`            // its writes and acknowledgements that came after a newer claim
+	Scans    []ScanResult  `json:"scans,omitempty"`    // the last scan of each mapping
+	Age      time.Duration `json:"-"`                  // of this report
+
+	// ScanDelays has the table of each mapping with a scan, and how long a successful scan of it has been due.
+	ScanDelays map[string]time.Duration `json:"scan_delays,omitempty"`
+
+	// ScanRequest is the number of the last request for a scan that Scans answers, see Engine.AwaitScans.
+	ScanRequest int64 `json:"scan_request,omitempty"`
+}
+
+// MemberTimeout is the Member.Age from which on a process no longer counts as running.
+const MemberTimeout = 10 * time.Second
+
+// A ScanResult is the result of one scan of all keys of a mapping, see Mapping.Scan.
+type ScanResult struct {
+	Table   string        `json:"table"`
+	At      time.Time     `json:"at"` // when it ended, by the process's clock
+	Took    time.Duration `json:"took"`
+	Keys    int           `json:"keys"`              // that exist
+	Changed int           `json:"changed"`           // that the scan has marked
+	Gone    int           `json:"gone"`              // that have disappeared since the last scan
+	Deleted int           `json:"deleted"`           // of these, those whose rows are deleted
+	Refused bool          `json:"refused,omitempty"` // more have disappeared than one scan may delete, so it deletes none
+	Trouble string        `json:"trouble,omitempty"`
+}
+
+// parseMembers returns the processes, the active one first. It leaves out reports that it can't parse.
+func parseMembers(reports []ledger.Report) []Member {
+	var members []Member
+	for _, report := range reports {
+		m := Member{Age: report.Age}
+		if json.Unmarshal([]byte(report.Text), &m) == nil {
+			members = append(members, m)
+		}
+	}
+	slices.SortFunc(members, func(a, b Member) int {
+		return cmp.Or(cmp.Compare(min(b.Epoch, 1), min(a.Epoch, 1)), cmp.Compare(a.Label, b.Label), cmp.Compare(a.ID, b.ID))
+	})
+	return members
+}
+
+// A reporter tells the other processes of a job about this one, and keeps their last reports.
+type reporter struct {
+	ledger  *ledger.Ledger
+	scanned []string      // the tables of the mappings with a scan
+	changed chan struct{} // asks for a report at once
+
+	mu      sync.Mutex
+	me      Member
+	refused bool                 // Redis refused a request of the last term
+	scanDue map[string]time.Time // by table; empty for a standby
+	others  []Member
+}
+
+// startReports reports the state of this process until stop is called.
+func (r *reporter) startReports(ctx context.Context, label, config string) (stop func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	done := make(chan struct{})
+	r.mu.Lock()
+	r.me = Member{
+		ID:      rand.Text()[:12],
+		Label:   label,
+		Config:  config,
+		Started: time.Now().UTC().Truncate(time.Second),
+	}
+	r.mu.Unlock()
+	go func() {
+		defer close(done)
+		for ctx.Err() == nil {
+			_ = r.sendReport(ctx, false) // the next report has the same news
+			select {
+			case <-ctx.Done():
+			case <-r.changed:
+			case <-time.After(reportInterval):
+			}
+		}
+	}()
+	return func() {
+		cancel()
+		<-done
+		leave, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
+		defer cancel()
+		_ = r.sendReport(leave, true) // if it fails, the others forget this process by its age
+	}
+}
+
+// sendReport writes the state of this process to Redis, and reads that of the others.
+func (r *reporter) sendReport(ctx context.Context, leaves bool) error {
+	r.mu.Lock()
+	me := r.me
+	me.ScanDelays = make(map[string]time.Duration)
+	for _, table := range r.scanned {
+		me.ScanDelays[table] = 0
+	}
+	for table, due := range r.scanDue {
+		me.ScanDelays[table] = max(0, time.Since(due))
+	}
+	r.mu.Unlock()
+	text, err := json.Marshal(me)
+	if err != nil {
+		return err
+	}
+	if leaves {
+		text = nil
+	}
+	reports, err := r.ledger.ExchangeReports(ctx, me.ID, string(text), 6*MemberTimeout)
+	if err != nil {
+		return err
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.others = parseMembers(reports)
+	return nil
+}
+
+func (r *reporter) reportSoon() {
+	select {
+	case r.changed <- struct{}{}:
+	default: // a report is due already, or Run has not begun
+	}
+}
+
+// update changes the state of this process, and reports it at once.
+func (r *reporter) update(change func(me *Member)) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	change(&r.me)
+	r.reportSoon()
+}
+
+// setEpoch notes that a term began, or with 0 that it is over.
+func (r *reporter) setEpoch(epoch int64) {
+	r.update(func(me *Member) {
+		me.Epoch, r.scanDue = epoch, make(map[string]time.Time)
+		if epoch != 0 { // the scans of an earlier term are no evidence for this one
+			me.Scans, me.ScanRequest = nil, 0
+			for _, table := range r.scanned {
+				r.scanDue[table] = time.Now()
+			}
+		}
+	})
+}
+
+// recordScan notes the result of a scan. If it has succeeded, the next one is due at next.
+func (r *reporter) recordScan(result ScanResult, next time.Time) {
+	r.update(func(me *Member) {
+		me.Scans = append(slices.DeleteFunc(slices.Clone(me.Scans), func(s ScanResult) bool { return s.Table == result.Table }), result)
+		if result.Trouble == "" {
+			r.scanDue[result.Table] = next
+		}
+	})
+}
+
+// recordBatch adds the counts of a batch.
+func (r *reporter) recordBatch(stats Stats) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.me.Total.Add(stats)
+}
+
+// recordPass notes the outcome of a pass.
+func (r *reporter) recordPass(err error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.me.Trouble, r.refused = "", false
+	switch {
+	case err == nil:
+		r.me.LastPass = time.Now().UTC().Truncate(time.Millisecond)
+		return
+	case errors.Is(err, ErrPaused), errors.Is(err, errLoadClaimed): // the status shows these already
+		return
+	}
+	r.me.Trouble, r.refused = err.Error(), isRefusal(err)
+	if errors.Is(err, sqlfence.ErrFenced) {
+		r.me.Refused++
+	}
+}
+
+// recordCheck notes whether this process could work.
+func (r *reporter) recordCheck(err error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.me.Ready = err == nil
+	switch {
+	case r.me.Epoch != 0:
+	case err != nil:
+		r.me.Trouble, r.refused = err.Error(), false
+	case !r.refused: // a refusal by Redis is reported until a pass succeeds
+		r.me.Trouble = ""
+	}
+}
+
+// standbyIsReady reports whether a standby says that it could work.
+func (r *reporter) standbyIsReady() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, m := range r.others {
+		if m.ID != r.me.ID && m.Ready && m.Epoch == 0 && m.Age < MemberTimeout {
+			return true
+		}
+	}
+	return false
+}

@@ -1,0 +1,187 @@
+package flush
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"sync"
+	"time"
+
+	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
+	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
+)
+
+// A change takes five steps, and this file calls them in order:
+//
+//  1. notice: the ledger returns the oldest marks,
+//  2. read: the source reads the values of their keys,
+//  3. make rows: each value becomes rows, or a reason to park its key,
+//  4. write: the sink commits the rows, if the term is still valid,
+//  5. acknowledge: the ledger removes the marks that have not changed since step 1.
+
+// Pass flushes until no key is dirty, and returns what it did. It stops at the first error.
+// An error that matches sqlfence.ErrFenced or ErrSteppedDown ends the session, and the
+// caller should release the lease. An error that matches ErrPaused means that an operator has paused
+// the job, that a load runs, or that the job holds (ErrEmptied). Keys that were not flushed stay marked.
+func (s *Session) Pass(ctx context.Context) (Stats, error) { return s.pass(ctx, ctx) }
+
+// pass is Pass, but also ends between two batches when ctx ends.
+func (s *Session) pass(ctx, work context.Context) (Stats, error) {
+	s.passIsDue, s.total = false, Stats{}
+	if !s.passFailed { // a pass after a failed one meets the same keys, and continues its counts
+		clear(s.breaker.tallies)
+	}
+	err := s.repeatAcks(work)
+	if err == nil {
+		err = s.flushBatches(ctx, work)
+	}
+	s.passFailed = err != nil && !errors.Is(err, ErrPaused)
+	return s.total, err
+}
+
+// flushBatches is the loop of the flush. While the database writes one batch, Redis acknowledges the batch before,
+// and then reads the next one.
+func (s *Session) flushBatches(ctx, work context.Context) error {
+	b, err := s.readBatch(work, nil) // steps 1 to 3
+	if err == nil {
+		err = s.requeueMarks(work, &b.Page)
+	}
+	var previous *receipt // of the batch before b, until it is acknowledged
+	for err == nil && b != nil && ctx.Err() == nil {
+		if len(b.Marks) == 0 && previous != nil {
+			// Marks may have moved up since b was read: look again after the acknowledgement.
+			if err = s.ackBatch(work, previous); err == nil {
+				b, err = s.readBatch(work, nil)
+			}
+			previous = nil
+			continue
+		}
+		if len(b.Marks) == 0 || b.stop != nil {
+			return cmp.Or(s.ackBatch(work, previous), b.stop)
+		}
+
+		var next *batch
+		var ackErr, readErr error
+		var prefetch sync.WaitGroup
+		prefetch.Go(func() {
+			if ackErr = s.sendAck(work, previous); ackErr == nil && b.hasNext { // step 5
+				next, readErr = s.readBatch(work, b.Keys()) // steps 1 to 3
+			}
+		})
+		written, writeErr := s.writeBatch(work, b) // step 4
+		prefetch.Wait()
+
+		s.recordAck(previous, ackErr)
+		b, previous, err = next, written, errors.Join(writeErr, ackErr, readErr)
+	}
+	return errors.Join(err, s.ackBatch(work, previous)) // even if something else has failed
+}
+
+// readBatch reads marks, and then their values. A value that is newer than its mark is harmless, because its key
+// has a newer mark. It leaves out the keys that are being written.
+func (s *Session) readBatch(ctx context.Context, beingWritten []string) (*batch, error) {
+	e := s.engine
+	page, err := e.ledger.NextPage(ctx, len(beingWritten), e.cfg.Batch) // step 1
+	if err != nil {
+		return nil, err
+	}
+	b := newBatch(page)
+	b.DropMarks(beingWritten)
+	if b.stop = stopRequest(b.Control, s.Epoch()); b.stop != nil {
+		return b, nil
+	}
+
+	// Values count only if Redis had the job's data both before and after they were read.
+	control, err := e.guard.noticeLoss(ctx, b.Control, nil)
+	switch {
+	case err != nil:
+	case len(b.Marks) == 0:
+		err = e.guard.probeWitnesses(ctx, control)
+	default:
+		if err = e.fillBatch(ctx, b); err == nil { // steps 2 and 3
+			_, err = e.guard.checkIntact(ctx, b.Keys())
+		}
+	}
+	if errors.Is(err, ErrPaused) {
+		b.stop, err = err, nil
+	}
+	// Marks can have moved up meanwhile, so a batch that was read ahead may not be the last one.
+	b.hasNext = len(page.Marks) == e.cfg.Batch || b.isCut || len(beingWritten) > 0
+	return b, err
+}
+
+// fillBatch reads the values for the marks of a batch, until they have maxBatchBytes, and makes rows of them.
+func (e *Engine) fillBatch(ctx context.Context, b *batch) error {
+	if err := e.ledger.InheritParkedDeletes(ctx, &b.Page); err != nil {
+		return err
+	}
+	bytesLeft := maxBatchBytes
+	for rank, keys := range b.routeMarks(e.routes, &e.keys) {
+		if len(keys) == 0 {
+			continue
+		}
+		values, err := e.readers[rank].ReadForRows(ctx, keyNames(keys), bytesLeft) // step 2
+		if err != nil {
+			return err
+		}
+		bytesLeft -= rows.Size(values...)
+		b.addValues(e.routes[rank], keys, values) // step 3
+	}
+	sortRows(b.rows)
+	return nil
+}
+
+// writeBatch writes the rows of a batch, and returns what Redis has to be told about it.
+func (s *Session) writeBatch(ctx context.Context, b *batch) (*receipt, error) {
+	if err := s.breaker.countBatch(ctx, b); err != nil {
+		return nil, err
+	}
+	if traceRead := s.engine.cfg.Trace.Read; traceRead != nil {
+		traceRead(len(b.Marks))
+	}
+	if err := s.writeRows(ctx, b, b.rows); err != nil {
+		return nil, err
+	}
+	s.warnOfUnits(b.written)
+	s.passIsDue = s.passIsDue || b.isCut
+	return s.newReceipt(b), nil
+}
+
+// requeueMarks brings back the marks that were put aside and may be flushed now. The next pass takes them.
+func (s *Session) requeueMarks(ctx context.Context, p *ledger.Page) error {
+	e := s.engine
+	if p.HasStranded {
+		e.log.Info("bringing back marks that were put aside for a table that no mapping has")
+		if err := e.ledger.RequeueStranded(ctx); err != nil {
+			return err
+		}
+	}
+	resumed, err := s.breaker.beginPass(ctx, p.Control)
+	if err != nil {
+		return err
+	}
+	var sets []string
+	if p.HasWaiting && time.Since(s.requeuedAt) >= waitingDelay {
+		sets, s.requeuedAt = append(sets, e.keys.Waiting), time.Now()
+	}
+	for _, table := range p.HeldTables {
+		if !s.breaker.paused[table] {
+			sets = append(sets, e.keys.Held(table))
+		}
+	}
+	s.passIsDue = p.HasStranded || resumed || len(sets) > 0
+	return e.ledger.RequeueMarks(ctx, sets...)
+}
+
+// stopRequest returns why an operator wants the term with this epoch to stop, or nil.
+func stopRequest(c ledger.Control, epoch int64) error {
+	switch stepDown, requested := c.StepDown(); {
+	case requested && stepDown == epoch:
+		return ErrSteppedDown
+	case c.LoadEpoch() > epoch:
+		return errLoadClaimed
+	case c.IsPaused():
+		return ErrPaused
+	}
+	return nil
+}

@@ -1,0 +1,158 @@
+package flush
+
+import (
+	"context"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
+	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
+	"github.com/lockkeeper/lockkeeper/sqlfence"
+)
+
+// A Session is one term of an engine: from its claim until the next claim. Only one goroutine
+// may use it.
+type Session struct {
+	engine  *Engine
+	term    Term
+	number  int64 // of the last transaction
+	breaker *breaker
+
+	total      Stats     // of this pass
+	passIsDue  bool      // the next pass begins at once
+	passFailed bool      // the last pass has failed
+	requeuedAt time.Time // when waiting marks were last brought back
+
+	attempts map[string]int        // that have failed, by row; see maxAttempts
+	warned   map[*rows.Column]bool // columns whose values seem to be times in another unit, and were logged
+
+	unanswered []*receipt // with digests, and without an answer of Redis; see repeatAcks
+	parksLate  bool       // an acknowledgement that parks keys got no answer, and may still run after their entries are written
+}
+
+// A receipt is what Redis must still be told about a written batch.
+type receipt struct {
+	ledger.Ack
+	stats Stats
+	parks bool
+}
+
+// Begin claims the job before anything is read: first in the database, which counts the
+// epochs, and then on Redis, so that only this term can acknowledge.
+func (e *Engine) Begin(ctx context.Context, holder sqlfence.Holder) (*Session, error) {
+	if e.sink == nil {
+		return nil, errObserver
+	}
+	c, err := e.guard.bindDatabase(ctx, e.sink)
+	if err != nil {
+		return nil, err
+	}
+	term, err := e.claimJob(ctx, e.sink, holder)
+	if err != nil {
+		return nil, err
+	}
+	if err := e.adoptMappings(ctx, c); err != nil {
+		return nil, err
+	}
+	e.log.Info("term began", "epoch", term.Epoch())
+	if e.cfg.Trace.Began != nil {
+		e.cfg.Trace.Began(term.Epoch())
+	}
+	// The transactions of a term are numbered from a random start. Otherwise, after both the
+	// database and Redis have lost the epoch, row versions could repeat those of an older term.
+	number := rand.Int64N(1 << (epochShift - 1))
+	return &Session{
+		engine: e, term: term, number: number, breaker: newBreaker(e), requeuedAt: time.Now(),
+		attempts: make(map[string]int), warned: make(map[*rows.Column]bool),
+	}, nil
+}
+
+// claimJob claims the job in the database, and installs the epoch of the claim on Redis.
+func (e *Engine) claimJob(ctx context.Context, sink Sink, holder sqlfence.Holder) (Term, error) {
+	term, err := sink.Claim(ctx, e.cfg.Job, holder)
+	if err != nil {
+		return nil, err
+	}
+	for {
+		epoch := term.Epoch()
+		current, err := e.ledger.InstallEpoch(ctx, epoch)
+		if err != nil {
+			return nil, err
+		}
+		if current == 0 {
+			return term, nil
+		}
+		// Redis has an epoch that is not smaller: the database was restored from a backup, or
+		// is new.
+		e.log.Warn("the database's epoch is behind; raised", "database", epoch, "redis", current)
+		if err := term.RaiseEpoch(ctx, current); err != nil {
+			return nil, err
+		}
+	}
+}
+
+// Epoch returns the session's epoch.
+func (s *Session) Epoch() int64 { return s.term.Epoch() }
+
+// adoptMappings gives every mark a new chance if the mappings were edited since the last term: keys may
+// belong to another table now, and what could not be written may fit. c was read before the term began.
+func (e *Engine) adoptMappings(ctx context.Context, c ledger.Control) error {
+	before, now := c.Mappings(), ledger.Mappings{Config: hashMappings(e.cfg.Mappings...), Tables: make(map[string]string)}
+	if before.Config == now.Config {
+		return nil
+	}
+	for _, r := range e.routes {
+		now.Tables[r.Table] = hashMappings(Mapping{Keys: r.Keys, Source: r.source(), Key: r.Key, Columns: r.Columns})
+		if was := before.Tables[r.Table]; was != "" && was != now.Tables[r.Table] { // the same value gives other rows now
+			if err := e.markScanned(ctx, r); err != nil {
+				return err
+			}
+		}
+	}
+	edited := before.Config != "" // released versions record nothing, so only a changed table shows an edit
+	tables := slices.Sorted(maps.Keys(before.Tables))
+	for _, p := range pausesOf(c) {
+		tables = append(tables, p.Table)
+		if p.Table != "" && p.Auto && (edited || now.Tables[p.Table] == "") {
+			if err := e.ledger.ResumeTable(ctx, p.Table); err != nil {
+				return err
+			}
+		}
+	}
+	for _, table := range tables {
+		if err := e.ledger.RequeueMarks(ctx, e.keys.Held(table)); err != nil {
+			return err
+		}
+	}
+	if err := e.retryMoved(ctx, edited); err != nil {
+		return err
+	}
+	return e.ledger.RecordMappings(ctx, now)
+}
+
+// retryMoved marks the parked keys that belong to another table now, or with all, each one that a mapping fits.
+func (e *Engine) retryMoved(ctx context.Context, all bool) error {
+	return e.ledger.EachParked(ctx, func(list []ledger.Parked) error {
+		var names []string
+		for _, p := range list {
+			if r, _ := e.routes.match(p.Key); r != nil && (all || r.Table != p.Table) {
+				names = append(names, ledger.ParkedName(p.Key, p.Entry))
+			}
+		}
+		_, err := e.ledger.RetryParked(ctx, names)
+		return err
+	})
+}
+
+// markScanned marks the keys of a mapping that have a digest.
+func (e *Engine) markScanned(ctx context.Context, r *route) error {
+	return e.ledger.EachDigest(ctx, r.Table, func(keys, _ []string) error {
+		_, err := e.ledger.MarkChanged(ctx, slices.DeleteFunc(keys, func(key string) bool {
+			owner, _ := e.routes.match(key)
+			return owner != r
+		}))
+		return err
+	})
+}

@@ -1,0 +1,143 @@
+package flush
+
+import (
+	"cmp"
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
+	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
+	"github.com/lockkeeper/lockkeeper/sqlfence"
+)
+
+var _ Sink = (*SQL)(nil)
+
+// Claim implements Sink.
+func (s *SQL) Claim(ctx context.Context, job string, holder sqlfence.Holder) (Term, error) {
+	if err := s.guarded(); err != nil {
+		return nil, err
+	}
+	claim, err := s.fence.Claim(ctx, resource(job), holder)
+	if err != nil {
+		return nil, s.explain(ctx, err)
+	}
+	return &term{Claim: claim, sink: s}, nil
+}
+
+// term is the Term of a SQL sink.
+type term struct {
+	*sqlfence.Claim
+	sink *SQL
+}
+
+// Write implements Term. If the database skips the change of a batch's only key, Write commits before it
+// reports that: what a trigger has done instead, such as marking the row as deleted, must not be undone.
+func (t *term) Write(ctx context.Context, number int64, rows []Row) error {
+	if err := t.sink.guarded(); err != nil {
+		return err
+	}
+	var skipped error
+	err := t.Claim.Write(ctx, func(ctx context.Context, tx *sql.Tx) error {
+		err := t.sink.applyBatch(ctx, tx, rows, t.Epoch()<<epochShift|number)
+		if len(rows) == 1 && errors.Is(err, dialect.ErrSkipped) {
+			skipped, err = err, nil
+		}
+		return err
+	})
+	if err == nil {
+		err = cmp.Or(t.sink.guarded(), skipped)
+	}
+	return t.sink.explain(ctx, err)
+}
+
+// applyBatch writes rows, mapping by mapping.
+func (s *SQL) applyBatch(ctx context.Context, tx *sql.Tx, rows []Row, version int64) error {
+	if err := s.tables.ApplySettings(ctx, tx); err != nil {
+		return err
+	}
+	for r, rows := range byRoute(rows) {
+		if err := s.applyRows(ctx, tx, r, rows, version); err != nil {
+			return &TableError{r.Table, err}
+		}
+	}
+	return nil
+}
+
+// applyRows writes rows of one mapping, which are sorted by their keys.
+func (s *SQL) applyRows(ctx context.Context, tx *sql.Tx, r *route, rows []Row, version int64) error {
+	set := make([][]any, 0, len(rows))
+	var replaced, deleted [][]any
+	for i := range rows {
+		row := &rows[i]
+		for _, cells := range row.cells() {
+			set = append(set, slices.Concat(row.Key, cells))
+		}
+		if row.Delete {
+			deleted = append(deleted, row.Key)
+		} else if r.mapper.IsCollection() {
+			replaced = append(replaced, row.Key)
+		}
+	}
+	if err := s.tables.Upsert(ctx, tx, r.table, set, replaced, version); err != nil {
+		return err
+	}
+	if r.mapper.Element == nil {
+		version = 0 // deleted rows were not set in this transaction
+	}
+	return s.tables.Remove(ctx, tx, r.table, deleted, version)
+}
+
+// checkDeletes refuses deletes if two keys can have the same row.
+func (s *SQL) checkDeletes(ctx context.Context, r *route) error {
+	if err := s.tables.ProbeKeys(ctx, s.db, r.table); err != nil {
+		return fmt.Errorf("flush: no row of the table %s can be deleted safely: %w", r.Table, err)
+	}
+	return nil
+}
+
+// hasBadValue reports whether a column of the table does not accept a value of these rows.
+func (s *SQL) hasBadValue(ctx context.Context, rows []Row, table string) bool {
+	var of *route
+	var values [][]any
+	for i := range rows {
+		if r := rows[i].route; r.Table == table {
+			of, values = r, append(values, rows[i].tableRows()...)
+		}
+	}
+	if of == nil {
+		return false
+	}
+	column, _ := s.tables.Refused(ctx, s.db, of.table, values, s.code)
+	return column != ""
+}
+
+// findBadValue returns the value that its column can't hold, or nil if neither the column types
+// nor the error show it.
+func (s *SQL) findBadValue(ctx context.Context, row *Row, refusal error) *rows.BadValue {
+	r := row.route
+	name, why := s.tables.Explain(ctx, s.db, r.table, row.tableRows(), refusal, s.code)
+	if why == "" {
+		return nil
+	}
+	for i := range r.mapper.Columns {
+		if c := &r.mapper.Columns[i]; c.Name == name {
+			return c.Refuse(errors.New(why))
+		}
+	}
+	return &rows.BadValue{Column: name, Reason: why} // a column of the key, or the whole row
+}
+
+// tableRows returns the rows of the table for a key, or its key alone if it has none.
+func (r *Row) tableRows() [][]any {
+	var rows [][]any
+	for _, values := range r.Children {
+		rows = append(rows, slices.Concat(r.Key, values))
+	}
+	if len(rows) == 0 {
+		rows = append(rows, slices.Concat(r.Key, r.Values))
+	}
+	return rows
+}
