@@ -327,7 +327,7 @@ func TestSentinelFailover(t *testing.T) {
 		{"primary and Sentinel silent", func() { s.Sentinels[0].Pause(); s.Primary().Pause() }},
 		{"primary demoted", func() {
 			old := s.Primary()
-			s.Sentinels[1].Do(t, "SENTINEL", "FAILOVER", s.Name)
+			redistest.Until(t, "a failover begins", func() bool { return s.Sentinels[1].Try("SENTINEL", "FAILOVER", s.Name) != nil })
 			redistest.Until(t, "another is the primary", func() bool { return s.Primary() != old })
 		}},
 	} {

@@ -77,7 +77,7 @@ func TestSuite(t *testing.T) {
 		"deadlines forbidden":   func(o *redis.Options) { o.ReadTimeout, o.WriteTimeout = -2, -2 },
 		"no timeouts":           func(o *redis.Options) { o.ReadTimeout, o.WriteTimeout = -1, -1 },
 		"a pool of one":         func(o *redis.Options) { o.PoolSize = 1 },
-		"many explicit retries": func(o *redis.Options) { o.MaxRetries = 100 },
+		"many explicit retries": func(o *redis.Options) { o.MaxRetries, o.MinRetryBackoff, o.MaxRetryBackoff = 100, -1, -1 },
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

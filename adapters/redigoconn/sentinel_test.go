@@ -40,7 +40,7 @@ func TestSentinelFailover(t *testing.T) {
 			s.Sentinels[0].Pause()
 		}},
 		{"demoted", func(primary *redistest.Server) {
-			s.Sentinels[1].Do(t, "SENTINEL", "FAILOVER", s.Name)
+			redistest.Until(t, "a failover begins", func() bool { return s.Sentinels[1].Try("SENTINEL", "FAILOVER", s.Name) != nil })
 			redistest.Until(t, "another server is the primary", func() bool { return s.Primary() != primary })
 		}},
 	} {
