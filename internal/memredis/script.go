@@ -23,10 +23,10 @@ type Script struct {
 }
 
 // Simulations make thousands of servers, and compiling a script or starting an interpreter costs as much
-// as many requests. So all servers share both. Neither keeps anything of a request.
+// as many requests. So all servers share both.
 var (
-	compiled     sync.Map // *Script by source
-	interpreters = sync.Pool{New: func() any { return newInterpreter() }}
+	compiled sync.Map                      // *Script by source
+	idle     = make(chan *interpreter, 16) // a sync.Pool would drop every fourth one under the race detector
 )
 
 var scriptName = regexp.MustCompile(`(?m)^-- ([a-z-]+): `)
@@ -58,13 +58,9 @@ func (s *Server) Run(script *Script, keys, args []string) (any, error) {
 	if script.err != nil {
 		return nil, refusal("ERR Error compiling script: " + script.err.Error()).toError()
 	}
-	in := interpreters.Get().(*interpreter)
+	in := takeInterpreter()
+	defer in.putBack()
 	in.server, s.now = s, s.clock()
-	defer func() {
-		in.server = nil
-		in.SetTop(0)
-		interpreters.Put(in)
-	}()
 	in.G.Global.RawSetString("KEYS", toTable(in.LState, keys))
 	in.G.Global.RawSetString("ARGV", toTable(in.LState, args))
 	in.Push(in.NewFunctionFromProto(script.code))
@@ -81,6 +77,24 @@ func (s *Server) Run(script *Script, keys, args []string) (any, error) {
 type interpreter struct {
 	*lua.LState
 	server *Server
+}
+
+func takeInterpreter() *interpreter {
+	select {
+	case in := <-idle:
+		return in
+	default:
+		return newInterpreter()
+	}
+}
+
+func (in *interpreter) putBack() {
+	in.server = nil
+	in.SetTop(0)
+	select {
+	case idle <- in:
+	default:
+	}
 }
 
 // prelude completes the environment that Redis gives to scripts.
