@@ -162,7 +162,9 @@ func TestFlawsAreFound(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			for seed := range uint64(1000) {
 				p := newParams(source(seed, 1))
-				p.flaw, p.lossy = f, true // without broken assumptions, it takes hundreds of histories
+				// With broken assumptions and long work on one lock, about every tenth history loses an update.
+				p.flaw, p.lossy, p.faults = f, true, 40
+				p.locks, p.length = 1, 150*time.Millisecond
 				for _, v := range play(t, seed, p).Violations {
 					if v.Oracle == "O2" {
 						t.Logf("seed %d: %s", seed, v.Text)
