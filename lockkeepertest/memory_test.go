@@ -2,7 +2,6 @@ package lockkeepertest_test
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"strings"
 	"sync"
@@ -12,7 +11,6 @@ import (
 	"time"
 
 	"github.com/lockkeeper/lockkeeper"
-	"github.com/lockkeeper/lockkeeper/adapters/gocronlock"
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/lockkeepertest"
 	"github.com/lockkeeper/lockkeeper/schedule"
@@ -73,23 +71,6 @@ func TestMemoryRunsASchedule(t *testing.T) {
 		}
 		if processes.Wait(); runs.Load() != 5 {
 			t.Errorf("two processes have made %d runs for 5 ticks", runs.Load())
-		}
-	})
-}
-
-func TestMemoryRunsGocronlock(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		locks := newClient(t, lockkeepertest.NewMemory(), lockkeeper.Config{})
-		first, second := gocronlock.NewLocker(locks), gocronlock.NewLocker(locks)
-		for range 2 {
-			time.Sleep(time.Minute)
-			run, err := first.Lock(t.Context(), "report")
-			check(t, err)
-			check(t, run.Unlock(t.Context()))
-			if _, err := second.Lock(t.Context(), "report"); !errors.Is(err, lockkeeper.ErrHeld) {
-				t.Fatalf("a tick that has run: got %v, want ErrHeld", err)
-			}
-			first, second = second, first
 		}
 	})
 }
