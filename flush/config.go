@@ -5,9 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"os"
 	"strings"
 	"time"
+
+	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
 // Config says what an Engine flushes and how.
@@ -69,8 +70,7 @@ func (c Config) withDefaults() Config {
 	c.Interval = cmp.Or(c.Interval, DefaultInterval)
 	c.MaxParked = cmp.Or(c.MaxParked, DefaultMaxParked)
 	if c.Label == "" {
-		host, _ := os.Hostname() // an unknown host name is no reason to fail
-		c.Label = fmt.Sprintf("%s/%d", host, os.Getpid())
+		c.Label = script.DefaultLabel()
 	}
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)
