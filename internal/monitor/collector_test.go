@@ -67,7 +67,7 @@ func newCollector(t *testing.T, locks *lockkeeper.Client) *monitor.Collector {
 	return c
 }
 
-// runs runs a schedule until the test ends.
+// runs runs a schedule until the test ends, and triggers each job that can run.
 func runs(t *testing.T, locks *lockkeeper.Client, name string, jobs ...schedule.Job) {
 	t.Helper()
 	s, err := schedule.New(locks, schedule.Config{Name: name, Label: "web-1"}, jobs...)
@@ -78,10 +78,17 @@ func runs(t *testing.T, locks *lockkeeper.Client, name string, jobs ...schedule.
 	done := make(chan error)
 	go func() { done <- s.Run(ctx) }()
 	t.Cleanup(func() { cancel(); <-done })
+	for _, j := range jobs {
+		if j.Able == nil {
+			if _, err := s.Trigger(ctx, j.Name, schedule.Request{By: "ann"}); err != nil {
+				t.Fatal(err)
+			}
+		}
+	}
 }
 
 func job(name string, err error) schedule.Job {
-	return schedule.Job{Name: name, When: schedule.Every(100 * time.Millisecond), Run: func(context.Context, schedule.Tick) error { return err }}
+	return schedule.Job{Name: name, When: schedule.Every(24 * time.Hour), Run: func(context.Context, schedule.Tick) error { return err }}
 }
 
 // TestOverview: an overview finds everything that runs by its keys, under any prefix.
