@@ -26,15 +26,15 @@ type grantScripts struct {
 
 var defaultScripts = loadGrantScripts(DefaultFenceTTL, 0)
 
+// loadGrantScripts fills in the placeholders FENCE_TTL and PAUSE.
 func loadGrantScripts(fenceTTL, pause time.Duration) *grantScripts {
 	whole, part := script.Text(luaFiles, "pause"), "local paused\n"
 	if pause > 0 {
 		part = strings.Replace(whole, "PAUSE", strconv.FormatInt(pause.Microseconds(), 10), 1)
 	}
-	ms := func(d time.Duration) string { return "'" + strconv.FormatInt(d.Milliseconds(), 10) + "'" }
 	load := func(name string) *script.Script {
 		text := strings.Replace(script.Text(luaFiles, name), whole, part, 1)
-		return script.New(strings.ReplaceAll(text, ms(DefaultFenceTTL), ms(fenceTTL)))
+		return script.New(strings.ReplaceAll(text, "FENCE_TTL", strconv.FormatInt(fenceTTL.Milliseconds(), 10)))
 	}
 	return &grantScripts{
 		acquire: load("acquire"), acquires: load("acquires"), release: load("release"),

@@ -35,8 +35,8 @@ local free, last
 if not alone then
   free = not paused and redis.call('EXISTS', KEYS[1]) == 0
 elseif not paused and redis.call('SET', KEYS[1], mine .. us .. ':' .. us .. ':' .. ARGV[3], 'PX', ARGV[2], 'NX') then
-  -- A number in place of '3600000' would cost 2 us, because Lua formats it in each call.
-  last = redis.pcall('SET', KEYS[2], us, 'PX', '3600000', 'GET')
+  -- A number in place of 'FENCE_TTL' would cost 2 us, because Lua formats it in each call.
+  last = redis.pcall('SET', KEYS[2], us, 'PX', 'FENCE_TTL', 'GET')
   if not last or #last == #us and last < us then
     return us
   end
@@ -50,7 +50,7 @@ if last then -- the lock is ours, and the counter was not behind the clock
       return last
     end
     last = redis.call('GET', KEYS[2]) -- Redis 6.0 does not know SET with GET, and has written nothing
-    redis.call('SET', KEYS[2], us, 'PX', '3600000')
+    redis.call('SET', KEYS[2], us, 'PX', 'FENCE_TTL')
   end
   last = tonumber(last or 0) or 0
   if not (last >= tonumber(us) and last < 9e15) then -- not a fence of ours, or nan

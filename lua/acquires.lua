@@ -26,7 +26,7 @@ local replies = {}
 for i = 1, #ARGV - 4 do
   local k, owner, reply = 4 * i - 3, ARGV[4 + i], nil
   if free then
-    local last = redis.pcall('SET', KEYS[k + 1], us, 'PX', '3600000', 'GET')
+    local last = redis.pcall('SET', KEYS[k + 1], us, 'PX', 'FENCE_TTL', 'GET')
     if not last or type(last) == 'string' and #last == #us and last < us then
       reply = not redis.pcall('SET', KEYS[k], owner .. rest, 'PX', ttl).err and us
     elseif type(last) == 'string' then -- not behind the clock: acquire handles that

@@ -78,7 +78,7 @@ func readScripts(files fs.FS) (map[string]*script.Script, error) {
 				return texts[path.Join(path.Dir(name), include.FindStringSubmatch(line)[1])]
 			})
 		}
-		scripts[name] = script.New(text)
+		scripts[name] = script.New(strings.ReplaceAll(text, "FENCE_TTL", "60000")) // any Config.FenceTTL costs the same
 	}
 	return scripts, nil
 }
