@@ -129,7 +129,9 @@ type shell struct {
 }
 
 // Without a trap, bash would end together with a service that SIGINT ends, before it has written the exit code.
+// With the MAKEFLAGS of make --jobs, a make of the page would take the descriptors 3 and 4 for its job server.
 const shellLoop = `set -m
+unset MAKEFLAGS MFLAGS MAKELEVEL
 status=0
 while IFS= read -r file <&3; do
 	case $file in
