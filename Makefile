@@ -52,10 +52,11 @@ gotest = CGO_ENABLED=0 go run -C lab gotest.tools/gotestsum --format-hide-empty-
 	env CGO_ENABLED=$(CGO_ENABLED) go test -C ../$(1) -json -vet=off -count=1 -p 4 -parallel 4 -timeout 30m -ldflags='-s -w'
 
 # The packages that take longest start first.
-PACKAGES := ./flush ./internal/locktest ./schedule ./...
+ALL_PACKAGES := go list -e ./flush ./internal/locktest ./schedule ./...
+PACKAGES      = $$($(ALL_PACKAGES) | grep -Ev '/packaging|/browsertest$$')
 
 test: deps ## the lock, the schedule, the flush and the commands on real servers; SKIPPED=1 lists the skipped tests
-	@$(call gotest,.) -short $$(go list -e $(PACKAGES) | grep -Ev '/packaging|/browsertest$$')
+	@$(call gotest,.) -short $(PACKAGES)
 
 test-short: test
 
@@ -74,10 +75,10 @@ test-race-%: export CGO_ENABLED := 1
 test-race-%: export GORACE := atexit_sleep_ms=0
 
 test-race-root:
-	@$(call gotest,.) $(RACE) $$(go list -e $(PACKAGES) | grep -Ev '$(PLAIN)')
+	@$(call gotest,.) $(RACE) $$($(ALL_PACKAGES) | grep -Ev '$(PLAIN)')
 
 test-plain-root:
-	@$(call gotest,.) $$(go list -e ./... | grep -E '$(PLAIN)')
+	@$(call gotest,.) $$($(ALL_PACKAGES) | grep -E '$(PLAIN)')
 
 test-race-lab:
 	@$(call gotest,lab) -short $(RACE) $$(go list -C lab -e ./... | grep -Ev '$(PLAIN)')
