@@ -2,7 +2,7 @@
 // connect it to a Redis client.
 //
 // [Memory] is a Conn in the test's own process, without a server or a port. It works inside a
-// testing/synctest bubble, where TTLs and renewals take no time at all. It runs Lockkeeper's real Lua
+// testing/synctest bubble, where no test waits for a TTL or a renewal. It runs Lockkeeper's real Lua
 // scripts, so it serves locks, schedules, gocronlock, and the producers and engines of a flush. A hook can
 // lose replies, hang or fail.
 //
@@ -16,6 +16,9 @@
 //
 // Memory knows the common commands that change a string, hash, set, list, sorted set or stream. If a
 // producer sends another command, the error names it. Config.FailoverPause causes no delay on a Memory.
+//
+// Each request costs CPU time, and a scheduler sends about one per second. To test a nightly job, sleep in the
+// bubble until shortly before its tick, and start the scheduler then.
 //
 // [Conformance] is the suite that every Conn has to pass.
 package lockkeepertest

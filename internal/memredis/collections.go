@@ -150,6 +150,48 @@ func getRange(v *Value, args []string) any {
 	return pairs
 }
 
+func removeByRank(v *Value, args []string) any {
+	from, to := parseRange(args, v.Len())
+	return forEach((*Value).removeMember)(v, slices.Clone(v.Members[from:to]))
+}
+
+func removeByScore(v *Value, args []string) any {
+	parseBound := func(text string) (score float64, excluded bool) {
+		text, excluded = strings.CutPrefix(text, "(")
+		return parseFloat(text), excluded
+	}
+	low, lowExcluded := parseBound(args[0])
+	high, highExcluded := parseBound(args[1])
+	return forEach((*Value).removeMember)(v, slices.DeleteFunc(slices.Clone(v.Members), func(member string) bool {
+		score := v.Scores[member]
+		return score < low || score > high || (lowExcluded && score == low) || (highExcluded && score == high)
+	}))
+}
+
+func removeElements(v *Value, args []string) any {
+	count, removed := parseInt(args[0]), int64(0)
+	if count < 0 {
+		count = -count
+		slices.Reverse(v.Members)
+		defer func() { slices.Reverse(v.Members) }()
+	}
+	v.Members = slices.DeleteFunc(v.Members, func(element string) bool {
+		if element != args[1] || (count > 0 && removed == count) {
+			return false
+		}
+		removed++
+		return true
+	})
+	return removed
+}
+
+func setElement(v *Value, args []string) any {
+	from, to := parseRange([]string{args[0], args[0]}, v.Len())
+	require(from < to, "ERR index out of range")
+	v.Members[from] = args[1]
+	return statusOK
+}
+
 func popFirst(v *Value, args []string) any {
 	members, n := v.Members, min(1, v.Len())
 	if len(args) > 0 {
@@ -194,7 +236,7 @@ func parseID(text string, sequence uint64) EntryID {
 	for i, part := range strings.SplitN(text, "-", 2) {
 		var err error
 		id[i], err = strconv.ParseUint(part, 10, 64)
-		require(err == nil, "ERR Invalid stream ID specified as stream command argument")
+		require(err == nil, badSyntax)
 	}
 	return id
 }
@@ -239,7 +281,7 @@ func addEntry(s *Server, args []string) any {
 		}
 		keep, args = parseCount(args[1], keep), args[2:]
 	}
-	require(len(args) >= 3 && len(args)%2 == 1, badCount)
+	require(len(args) >= 3 && len(args)%2 == 1, badSyntax)
 	id := EntryID{uint64(s.now.UnixMilli()), 0}
 	if args[0] != "*" {
 		id = parseID(args[0], 0)

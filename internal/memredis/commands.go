@@ -23,21 +23,25 @@ var commands = map[string]struct {
 	"DBSIZE":  {0, 0, func(s *Server, _ []string) any { return len(s.liveKeys()) }},
 	"SCAN":    {1, 5, func(s *Server, a []string) any { return []any{"0", filterScan(s.liveKeys(), a)} }},
 
-	"EXISTS":  {1, many, countKeys},
-	"DEL":     {1, many, deleteKeys},
-	"UNLINK":  {1, many, deleteKeys},
-	"TYPE":    {1, 1, readKind},
-	"RENAME":  {2, 2, renameKey},
-	"EXPIRE":  {2, 2, expireIn(time.Second)},
-	"PEXPIRE": {2, 2, expireIn(time.Millisecond)},
-	"PERSIST": {1, 1, removeTTL},
-	"PTTL":    {1, 1, readTTL},
+	"EXISTS":   {1, many, countKeys},
+	"DEL":      {1, many, deleteKeys},
+	"UNLINK":   {1, many, deleteKeys},
+	"TYPE":     {1, 1, readKind},
+	"RENAME":   {2, 2, renameKey},
+	"EXPIRE":   {2, 3, expireIn(time.Second)},
+	"PEXPIRE":  {2, 3, expireIn(time.Millisecond)},
+	"EXPIREAT": {2, 3, func(s *Server, a []string) any { return s.setExpiry(a, time.Unix(parseInt(a[1]), 0)) }},
+	"PERSIST":  {1, 1, removeTTL},
+	"PTTL":     {1, 1, readTTL},
 
 	"GET":         {1, 1, getString},
 	"GETDEL":      {1, 1, func(s *Server, a []string) any { text := getString(s, a); s.Delete(a[0]); return text }},
 	"GETRANGE":    {3, 3, on(String, func(v *Value, a []string) any { i, j := parseRange(a, len(v.Text)); return v.Text[i:j] })},
 	"SET":         {2, many, setString},
 	"SETEX":       {3, 3, func(s *Server, a []string) any { return setString(s, []string{a[0], a[2], "EX", a[1]}) }},
+	"PSETEX":      {3, 3, func(s *Server, a []string) any { return setString(s, []string{a[0], a[2], "PX", a[1]}) }},
+	"GETSET":      {2, 2, func(s *Server, a []string) any { return setString(s, []string{a[0], a[1], "GET"}) }},
+	"APPEND":      {2, 2, appendString},
 	"SETNX":       {2, 2, func(s *Server, a []string) any { return setString(s, []string{a[0], a[1], "NX"}) != nil }},
 	"INCR":        {1, 1, func(s *Server, a []string) any { return s.addToString(a[0], addInt(1)) }},
 	"DECR":        {1, 1, func(s *Server, a []string) any { return s.addToString(a[0], addInt(-1)) }},
@@ -74,6 +78,11 @@ var commands = map[string]struct {
 	"ZINCRBY": {3, 3, on(SortedSet, addToScore)},
 	"ZREM":    {2, many, on(SortedSet, forEach((*Value).removeMember))},
 
+	"ZREMRANGEBYRANK":  {3, 3, on(SortedSet, removeByRank)},
+	"ZREMRANGEBYSCORE": {3, 3, on(SortedSet, removeByScore)},
+
+	"LREM":   {3, 3, on(List, removeElements)},
+	"LSET":   {3, 3, on(List, setElement)},
 	"LLEN":   {1, 1, on(List, countElements)},
 	"LRANGE": {3, 3, on(List, getRange)},
 	"LPUSH": {2, many, on(List, func(v *Value, a []string) any {
@@ -167,13 +176,19 @@ func (s *Server) parseExpiry(ttl string, unit time.Duration) time.Time {
 }
 
 func expireIn(unit time.Duration) func(*Server, []string) any {
-	return func(s *Server, args []string) any {
-		v, expires := s.find(args[0]), s.parseExpiry(args[1], unit)
-		if v != nil {
-			v.Expires = expires
-		}
-		return v != nil
+	return func(s *Server, args []string) any { return s.setExpiry(args, s.parseExpiry(args[1], unit)) }
+}
+
+// setExpiry takes the arguments of EXPIRE, and reports whether it has set the time.
+func (s *Server) setExpiry(args []string, expires time.Time) bool {
+	option := strings.ToUpper(strings.Join(args[2:], ""))
+	require(option == "" || option == "NX" || option == "XX", badSyntax)
+	v := s.find(args[0])
+	if v == nil || (option != "" && v.Expires.IsZero() != (option == "NX")) {
+		return false
 	}
+	v.Expires = expires
+	return true
 }
 
 func removeTTL(s *Server, args []string) any {
@@ -236,6 +251,13 @@ func setString(s *Server, args []string) any {
 	}
 	s.values[args[0]] = v
 	return ifWritten
+}
+
+func appendString(s *Server, args []string) any {
+	v := s.open(args[0], String)
+	v.Text += args[1]
+	s.values[args[0]] = v
+	return len(v.Text)
 }
 
 // An adder adds to a stored number. It returns the sum as it is stored, and as a reply.

@@ -34,18 +34,18 @@ func describe(reply any, err error) string {
 // forms are the commands of the comparison, by the kind of key that they are for. A word with | is
 // a choice, and so is one that choices has.
 var forms = []string{
-	`GET|GETDEL|INCR|DECR key; GETRANGE key 0|1|-2 0|5|-1; SET key text NX|XX|GET|KEEPTTL|nonsense; SET|SETNX key text
-	SET key text PX|EX ttl; SET key text PX 9000000 NX|GET; SETEX key ttl text; INCRBY|DECRBY key int; INCRBYFLOAT key 0.5|-2|x`,
+	`GET|GETDEL|INCR|DECR key; GETRANGE key 0|1|-2 0|5|-1; SET key text NX|XX|GET|KEEPTTL|nonsense; SET|SETNX|GETSET|APPEND key text
+	SET key text PX|EX ttl; SET key text PX 9000000 NX|GET; SETEX|PSETEX key ttl text; INCRBY|DECRBY key int; INCRBYFLOAT key 0.5|-2|x`,
 	`HSET|HMSET|HSETNX key name text; HSET key name text name text; HGET|HEXISTS|HDEL key name; HMGET|HDEL key name name
 	HLEN|HKEYS|HGETALL key; HSCAN key 0 COUNT 100; HSCAN key 0 MATCH a*|?; HINCRBY key name int; HINCRBYFLOAT key name 0.5|-2`,
 	`SADD|SADD|SREM key name name; SISMEMBER key name; SCARD|SMEMBERS key; SPOP key 0|100`,
 	`ZADD key score name score name; ZADD key NX|XX|GT|LT score name; ZINCRBY key score name; ZSCORE|ZRANK|ZREM key name
-	ZCARD key; ZRANGE key int int; ZRANGE key 0 -1 WITHSCORES`,
-	`LPUSH|RPUSH key name text name; LPOP|RPOP|LLEN key; LPOP|RPOP key 1|2; LRANGE|LTRIM key int int; LRANGE key 0 -1`,
+	ZCARD key; ZRANGE key int int; ZRANGE key 0 -1 WITHSCORES; ZREMRANGEBYRANK key int int; ZREMRANGEBYSCORE key -inf|0|(0 1|(1|+inf`,
+	`LPUSH|RPUSH key name text name; LPOP|RPOP|LLEN key; LPOP|RPOP key 1|2; LRANGE|LTRIM key int int; LRANGE key 0 -1; LREM|LSET key int name`,
 	`XADD key id name text; XADD key MAXLEN 0|2 id name text; XLEN key; XRANGE|XREVRANGE key bound bound
 	XRANGE key bound + COUNT 1|2; XREVRANGE key + bound COUNT 1|2`,
 	`EXISTS|DEL|UNLINK|RENAME key key; TYPE|PERSIST|PTTL|PTTL key; EXPIRE|PEXPIRE key ttl; DBSIZE|GET|NONSENSE
-	SCAN 0 MATCH *|k?|*[12]|k\1|*/* COUNT 1000; PUBLISH name text; PUBSUB NUMSUB name`,
+	SCAN 0 MATCH *|k?|*[12]|k\1|*/* COUNT 1000; PUBLISH name text; PUBSUB NUMSUB name; EXPIRE key ttl NX|XX; EXPIREAT key 1`,
 }
 
 var choices = map[string]string{
@@ -143,6 +143,7 @@ func TestTimeComesFromTheClock(t *testing.T) {
 	}{
 		{0, "TIME", "[5 42]"}, {0, "XADD log * a 1", "5000-0"}, {-time.Second, "XADD log * a 1", "5000-1"},
 		{0, "SET key 1 PX 10", "OK"}, {9 * time.Millisecond, "PTTL key", "1"}, {time.Millisecond, "SCAN 0", "[0 [log]]"},
+		{0, "EXPIREAT log 5", "1"}, {0, "PTTL log", "990"},
 	} {
 		now = now.Add(step.after)
 		if got, err := s.Do(strings.Fields(step.command)...); err != nil || fmt.Sprint(got) != step.want {
