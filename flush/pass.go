@@ -11,7 +11,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 )
 
-// A change takes five steps, and this file calls them in order:
+// A change takes five steps:
 //
 //  1. notice: the ledger returns the oldest marks,
 //  2. read: the source reads the values of their keys,
@@ -25,7 +25,8 @@ import (
 // the job, that a load runs, or that the job holds (ErrEmptied). Keys that were not flushed stay marked.
 func (s *Session) Pass(ctx context.Context) (Stats, error) { return s.pass(ctx, ctx) }
 
-// pass is Pass, but also ends between two batches when ctx ends.
+// pass is Pass with two contexts. When ctx ends, pass returns after the current batch. The requests use work,
+// which ends with the lease.
 func (s *Session) pass(ctx, work context.Context) (Stats, error) {
 	s.passIsDue, s.total = false, Stats{}
 	if !s.passFailed { // a pass after a failed one meets the same keys, and continues its counts
@@ -40,7 +41,10 @@ func (s *Session) pass(ctx, work context.Context) (Stats, error) {
 }
 
 // flushBatches is the loop of the flush. While the database writes one batch, Redis acknowledges the batch before,
-// and then reads the next one.
+// and then reads the next one:
+//
+//	database:          write 1   write 2         write 3
+//	Redis:     read 1  read 2    ack 1, read 3   ack 2, read 4
 func (s *Session) flushBatches(ctx, work context.Context) error {
 	b, err := s.readBatch(work, nil) // steps 1 to 3
 	if err == nil {
@@ -50,14 +54,14 @@ func (s *Session) flushBatches(ctx, work context.Context) error {
 	for err == nil && b != nil && ctx.Err() == nil {
 		if len(b.Marks) == 0 && previous != nil {
 			// Marks may have moved up since b was read: look again after the acknowledgement.
-			if err = s.ackBatch(work, previous); err == nil {
+			if err = s.ackBatch(work, previous); err == nil { // step 5
 				b, err = s.readBatch(work, nil)
 			}
 			previous = nil
 			continue
 		}
 		if len(b.Marks) == 0 || b.stop != nil {
-			return cmp.Or(s.ackBatch(work, previous), b.stop)
+			return cmp.Or(s.ackBatch(work, previous), b.stop) // step 5
 		}
 
 		var next *batch
@@ -74,7 +78,7 @@ func (s *Session) flushBatches(ctx, work context.Context) error {
 		s.recordAck(previous, ackErr)
 		b, previous, err = next, written, errors.Join(writeErr, ackErr, readErr)
 	}
-	return errors.Join(err, s.ackBatch(work, previous)) // even if something else has failed
+	return errors.Join(err, s.ackBatch(work, previous)) // step 5, even if something else has failed
 }
 
 // readBatch reads marks, and then their values. A value that is newer than its mark is harmless, because its key

@@ -430,7 +430,7 @@ func (p *pair) noString(lock string) {
 	p.run("acquire", keys, both("lk1:z:", "100000", "label", "0", places[0]))
 }
 
-func TestScriptsMatchTheModel(t *testing.T) {
+func TestScriptsAgreeInMemory(t *testing.T) {
 	t.Parallel()
 	w := newTwin(t)
 	seeds := uint64(40) // make fuzz plays more
@@ -449,7 +449,7 @@ func TestScriptsMatchTheModel(t *testing.T) {
 
 // A line is read in pieces, up to 1024 places. The live waiter stands just before and just after the
 // end of each piece.
-func TestLongLinesMatchTheModel(t *testing.T) {
+func TestLongLinesAgreeInMemory(t *testing.T) {
 	t.Parallel()
 	w := newTwin(t)
 	for _, dead := range []int{1, 2, 63, 64, 65, 1023, 1024} {
