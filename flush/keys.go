@@ -12,6 +12,10 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/core"
 )
 
+// LockName returns the name of a job's election. Its key shares the cluster slot of
+// the job's other keys.
+func LockName(job string) string { return core.FlushLockPrefix + job + "}" }
+
 // Keys are the keys of one job on Redis. They have no TTL, because an expired mark would
 // be a lost change.
 type Keys struct {
@@ -46,7 +50,7 @@ func KeysOf(prefix, job string) Keys {
 	case lockkeeper.NoPrefix:
 		prefix = ""
 	}
-	base := prefix + "flush:{" + job + "}:"
+	base := prefix + LockName(job) + ":"
 	return Keys{
 		Dirty:    base + "dirty",
 		Versions: base + "versions",

@@ -13,10 +13,6 @@ import (
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
 
-// LockName returns the name of a job's election. Its key shares the cluster slot of
-// the job's other keys.
-func LockName(job string) string { return "flush:{" + job + "}" }
-
 // Run stands by, and flushes whenever this process is elected, until ctx ends. Then it
 // finishes and acknowledges the current batch, and releases the lock. A process whose
 // database can't be reached or is not ready does not stand for election. Run returns

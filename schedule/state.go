@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/internal/core"
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
@@ -50,7 +51,9 @@ type keys struct {
 }
 
 // LockName returns the name of a job's lock.
-func LockName(schedule, job string) string { return "schedule:{" + schedule + "/" + job + "}" }
+func LockName(schedule, job string) string {
+	return core.ScheduleLockPrefix + schedule + "/" + job + "}"
+}
 
 func keysOf(prefix, schedule, job string) keys {
 	lock := prefix + LockName(schedule, job)
@@ -59,7 +62,7 @@ func keysOf(prefix, schedule, job string) keys {
 
 // membersKey returns the key of the hash with the reports of a schedule's processes.
 func membersKey(prefix, schedule string) string {
-	return prefix + "schedule:{" + schedule + "}:members"
+	return prefix + core.ScheduleLockPrefix + schedule + "}:members"
 }
 
 // channelOf returns the channel on which processes hear of an operator's request. The rights of a lock

@@ -10,6 +10,12 @@ const (
 	PlacesSuffix = ":lk-places"
 )
 
+// The names of the locks of flushes and schedules begin with these, and go on inside the hash tag.
+const (
+	FlushLockPrefix    = "flush:{"
+	ScheduleLockPrefix = "schedule:{"
+)
+
 // LockKeys returns a lock's key and the keys that derive from it, all in one slot. A key without a hash
 // tag becomes the tag of the others. With a tag, a suffix does not change the slot.
 func LockKeys(key string) [4]string {
@@ -36,8 +42,11 @@ func HashTag(key string) string {
 	return tag
 }
 
+// Slots is the number of hash slots of a Redis Cluster.
+const Slots = 16384
+
 // Slot returns the hash slot of a key in a Redis Cluster, where the keys of one request
-// must have the same: the CRC16 (XMODEM) of the key or its hash tag, modulo 16384.
+// must have the same: the CRC16 (XMODEM) of the key or its hash tag, modulo Slots.
 func Slot(key string) uint16 {
 	if tag := HashTag(key); tag != "" {
 		key = tag
@@ -50,5 +59,5 @@ func Slot(key string) uint16 {
 			crc = crc<<1 ^ carry*0x1021
 		}
 	}
-	return crc % 16384
+	return crc % Slots
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/internal/core"
 	"github.com/lockkeeper/lockkeeper/internal/keyspace"
 	"github.com/lockkeeper/lockkeeper/internal/text"
 )
@@ -50,7 +51,7 @@ func newLockHolder(q *lockkeeper.Queue) *LockHolder {
 func (l *Lock) IsOfJob() bool { return isOfJob(l.Name) }
 
 func isOfJob(lock string) bool {
-	return strings.HasPrefix(lock, "flush:{") || strings.HasPrefix(lock, "schedule:{")
+	return strings.HasPrefix(lock, core.FlushLockPrefix) || strings.HasPrefix(lock, core.ScheduleLockPrefix)
 }
 
 // HeldFor returns how long the holder has had the lock, by the clock of the server.

@@ -36,7 +36,7 @@ func (w Witnesses) IsKept(key string) bool { return len(w) > 0 && w[core.Slot(ke
 func SpreadSlots(after uint16, n int) []uint16 {
 	slots := make([]uint16, n)
 	for i := range slots {
-		after = (after + 10125) % source.Slots
+		after = (after + 10125) % core.Slots
 		slots[i] = after
 	}
 	return slots
@@ -59,7 +59,7 @@ func (l *Ledger) askSlots(ctx context.Context, slots []uint16, swap ...string) (
 
 // askAllSlots is askSlots for each slot, in the order of SpreadSlots.
 func (l *Ledger) askAllSlots(ctx context.Context, swap ...string) (Witnesses, error) {
-	slots := SpreadSlots(0, source.Slots)
+	slots := SpreadSlots(0, core.Slots)
 	answers, err := l.askSlots(ctx, slots, swap...)
 	bySlot := make(Witnesses, len(answers))
 	for i := range answers {

@@ -12,9 +12,6 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
-// Slots is the number of hash slots of a Redis Cluster.
-const Slots = 16384
-
 // KeyOutsideSlot returns a key that matches the pattern and is in another slot than ownKey, or "" if there is none.
 func KeyOutsideSlot(p *rows.Pattern, ownKey string) string {
 	for _, part := range []string{"1", "2", "3"} { // one may be in the slot by chance
@@ -31,8 +28,8 @@ func (r *Redis) KeyInSlot(slot uint16, suffix string) string {
 	prefix := strings.ReplaceAll(strings.ReplaceAll(r.job.Prefix, "{", ""), "}", "")
 	tag := func(n int32) string { return "{" + prefix + strconv.Itoa(int(n)) + "}" }
 	r.tagsOnce.Do(func() {
-		r.tagNumbers = make([]int32, Slots)
-		for n, found := int32(1), 0; found < Slots; n++ {
+		r.tagNumbers = make([]int32, core.Slots)
+		for n, found := int32(1), 0; found < core.Slots; n++ {
 			if slot := core.Slot(tag(n)); r.tagNumbers[slot] == 0 {
 				r.tagNumbers[slot] = n
 				found++

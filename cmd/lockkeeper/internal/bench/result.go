@@ -4,6 +4,7 @@ import (
 	"math"
 	"time"
 
+	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/internal/core"
 )
 
@@ -77,8 +78,8 @@ type Renewals struct {
 	LeasesServer     *float64 `json:"leases_per_server_core_at_ttl_10s"`
 }
 
-// renewEvery is the number of seconds between two renewals of a lease with a TTL of 10 s.
-var renewEvery = core.RenewInterval(10 * time.Second).Seconds()
+// renewEvery is the number of seconds between two renewals of a lease with the default TTL.
+var renewEvery = core.RenewInterval(lockkeeper.DefaultTTL).Seconds()
 
 // newTiming returns the Timing of a tally, or nil if no operation was counted.
 func newTiming(t *tally, clients []*client, workers int, cost Cost) *Timing {

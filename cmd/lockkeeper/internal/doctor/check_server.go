@@ -8,6 +8,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/rights"
+	"github.com/lockkeeper/lockkeeper/internal/core"
 )
 
 func checkSentinel(f *Facts) []Finding {
@@ -57,8 +58,8 @@ func checkCluster(f *Facts) []Finding {
 		return fine("no cluster")
 	}
 	broken := ""
-	if ok, known := f.Cluster.number("cluster_slots_ok"); known && (f.Cluster["cluster_state"] != "ok" || ok < 16384) {
-		broken = fmt.Sprintf("serves %d of its 16384 slots (state %s)", ok, f.Cluster["cluster_state"])
+	if ok, known := f.Cluster.number("cluster_slots_ok"); known && (f.Cluster["cluster_state"] != "ok" || ok < core.Slots) {
+		broken = fmt.Sprintf("serves %d of its %d slots (state %s)", ok, core.Slots, f.Cluster["cluster_state"])
 	}
 	ms, known := f.setting("cluster-node-timeout")
 	timeout := time.Duration(ms) * time.Millisecond
