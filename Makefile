@@ -61,24 +61,31 @@ test: deps ## the lock, the schedule, the flush and the commands on real servers
 test-short: test
 
 test-all: deps-all lint ## lint, race detector, browser, packages, MySQL, Galera, failovers, upgrades, docs and the short tests of lab
-	@$(MAKE) --no-print-directory --keep-going --jobs 2 test-race-root test-plain-root test-plain-lab test-race-lab
+	@$(MAKE) --no-print-directory --keep-going --jobs 2 test-race-root test-plain-root test-plain-bulk test-plain-lab test-race-lab
 
 # make test-all runs the packages of PLAIN without the race detector, in a fraction of the CPU time: they have no
 # goroutines, or their tests mostly start programs. lab/pipe runs both ways. -short leaves the long suites of lab to
 # make test-lab.
-PLAIN := /internal/(core|repotest|dialect|rows|value)$$|/packaging|/lab/(oracle|bench|flushbench|scriptbench)$$
+PLAIN := /internal/(core|memredis|repotest|dialect|rows|value)$$|/packaging|/lab/(oracle|bench|flushbench|scriptbench)$$
 
-# SQLite is C that was translated to Go. The race detector makes it many times slower, and does not see its memory.
-RACE := -race -gcflags='modernc.org/...=-race=false'
+# These tests go through much data, on paths that other tests take under the race detector. They run without it.
+BULK := Test(ExistingColumns|HostileValues|TooLarge|Simulation(FindsFlaws|SeesPlants)|DatabasesDiffer|NoLocalTimeTwice|LsManyLocks)
+
+# SQLite is C that was translated to Go, and checking its pointers is slow. -race=false for it would be faster still,
+# but then the detector reports races on data that a sync.Map protects.
+RACE := -race -gcflags='modernc.org/...=-d=checkptr=0'
 test-race-%: export CGO_ENABLED := 1
 # By default, the race detector delays the end of each process by a second.
 test-race-%: export GORACE := atexit_sleep_ms=0
 
 test-race-root:
-	@$(call gotest,.) $(RACE) $$($(ALL_PACKAGES) | grep -Ev '$(PLAIN)')
+	@$(call gotest,.) $(RACE) -skip '^$(BULK)$$' $$($(ALL_PACKAGES) | grep -Ev '$(PLAIN)')
 
 test-plain-root:
 	@$(call gotest,.) $$($(ALL_PACKAGES) | grep -E '$(PLAIN)')
+
+test-plain-bulk:
+	@$(call gotest,.) -run '^$(BULK)$$' $$(grep -rlE --include='*_test.go' --exclude-dir=lab '^func $(BULK)\b' . | xargs dirname)
 
 test-race-lab:
 	@$(call gotest,lab) -short $(RACE) $$(go list -C lab -e ./... | grep -Ev '$(PLAIN)')
