@@ -285,6 +285,22 @@ func (s *Server) lacksTLS() bool {
 	return err == nil && (reply[0] == '+' || reply[0] == '-') // a server with TLS sends an alert instead
 }
 
+// wantsCertificate reports whether a request has failed because the server wants a certificate of the client. With
+// TLS 1.3 the server says so after the client's handshake, and closes the connection. If the client's first write
+// comes later than that, it fails without the reason, so a second connection only reads.
+func (s *Server) wantsCertificate(err error) bool {
+	if failed, ok := errors.AsType[*net.OpError](err); ok && failed.Op == "write" && !failed.Timeout() {
+		conn, dialErr := dialer(s.server.TLSConfig)(context.Background(), "tcp", s.server.Addr)
+		if dialErr != nil {
+			return false
+		}
+		defer func() { _ = conn.Close() }() // an error of Close changes nothing
+		_ = conn.SetDeadline(time.Now().Add(serverTimeout))
+		_, err = conn.Read(make([]byte, 1))
+	}
+	return err != nil && strings.Contains(err.Error(), "certificate required")
+}
+
 // question suggests a reason for an error of the network. answered is whether one of several hosts in the
 // URL has answered since.
 func (s *Server) question(err error, answered bool) string {
@@ -295,7 +311,7 @@ func (s *Server) question(err error, answered bool) string {
 	switch {
 	case errors.As(err, &untrusted):
 		return "does this machine know its authority (--" + caFlag + "), and is that its name (--" + certNameFlag + ")?"
-	case withTLS && strings.Contains(err.Error(), "certificate required"):
+	case withTLS && s.wantsCertificate(err):
 		return "it wants a certificate of this client: --" + certFlag
 	case answered:
 		return "the primary does not answer; a failover may be under way"

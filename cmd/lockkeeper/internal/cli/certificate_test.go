@@ -1,0 +1,32 @@
+package cli
+
+import (
+	"crypto/tls"
+	"net"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/lockkeeper/lockkeeper/internal/redistest"
+)
+
+// A slow client writes after the server has refused it, and gets only a reset.
+func TestResetBecauseOfAMissingCertificate(t *testing.T) {
+	t.Parallel()
+	server := redistest.Start(t, redistest.TLS())
+	options, err := redis.ParseURL(server.URL())
+	if err != nil {
+		t.Fatal(err)
+	}
+	options.TLSConfig = &tls.Config{InsecureSkipVerify: true}
+	s := &Server{target: &target{server: options}}
+	for _, wantsOne := range []string{"no", "yes"} {
+		server.Do(t, "CONFIG", "SET", "tls-auth-clients", wantsOne)
+		hint := s.question(&net.OpError{Op: "write", Err: syscall.ECONNRESET}, false)
+		if strings.Contains(hint, certFlag) != (wantsOne == "yes") {
+			t.Errorf("with tls-auth-clients %s: %s", wantsOne, hint)
+		}
+	}
+}
