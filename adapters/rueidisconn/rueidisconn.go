@@ -39,7 +39,8 @@ var (
 //
 // A call returns at its context's deadline. In two places, rueidis may wait longer: for another call that is
 // connecting, and for room in a full queue. If no call was answered within the last second, that may happen. So
-// such calls run in a goroutine, which ends on its own within the client's timeouts.
+// such calls run in a goroutine, which ends on its own within the client's timeouts. Within a second after an
+// answer, and until a call has failed, a call can still wait for another one that connects, up to Dialer.Timeout.
 func New(client rueidis.Client) *Conn {
 	c := &Conn{client: client, start: time.Now(), ping: pingEvery}
 	setFinder(&c.finder, client)

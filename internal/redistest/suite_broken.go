@@ -58,6 +58,7 @@ func (s *suite) deadlineWhileConnecting(t *testing.T) {
 	inHole := func() bool { return proxy.count((*link).isLossy) > 0 }
 	proxy.Swallow()
 	proxy.CutAll()
+	overrun(t, conn, 10*time.Millisecond) // after a failed call, the adapter knows that connecting may take long
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	defer proxy.Heal()
