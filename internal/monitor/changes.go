@@ -86,7 +86,7 @@ func (w *Watch) Took(locks []lockkeeper.Queue, err error, asked, now time.Time) 
 		events = append(events, Event{At: now.UTC(), Event: EventAnswers, Silence: text.Seconds(now.Sub(w.Silent))})
 	}
 	w.Silent = time.Time{}
-	return append(events, w.ledger.Enter(locks, now, isBlind)...)
+	return append(events, w.ledger.Enter(locks, asked, now, isBlind)...)
 }
 
 // Now returns the events for a new subscriber: the locks that are held, and whether Redis is
@@ -96,7 +96,7 @@ func (w *Watch) Now(now time.Time) []Event {
 	for _, hold := range w.ledger.seen {
 		locks = append(locks, hold.lock)
 	}
-	events := (&Ledger{}).Enter(locks, now, false)
+	events := (&Ledger{}).Enter(locks, now, now, false)
 	if !w.Silent.IsZero() {
 		events = append(events, w.outage)
 	}
@@ -111,19 +111,19 @@ type Ledger struct {
 // A seenHold is the last known state of one hold.
 type seenHold struct {
 	lock lockkeeper.Queue
-	at   time.Time
+	at   time.Time     // when the look began: lock.Left may have been read as early as that
 	most time.Duration // the longest remaining TTL so far: with less than half of it left, a renewal is long overdue
 }
 
 // Enter compares the locks with those of the last look, and returns the changes, sorted by name. blind
 // means that Redis was silent in between, so it may have lost everything.
-func (l *Ledger) Enter(locks []lockkeeper.Queue, now time.Time, blind bool) []Event {
+func (l *Ledger) Enter(locks []lockkeeper.Queue, asked, now time.Time, blind bool) []Event {
 	var events []Event
 	first := l.seen == nil
 	seen := make(map[string]*seenHold, len(locks))
 	for i := range locks {
 		q := &locks[i]
-		hold := &seenHold{*q, now, q.Left}
+		hold := &seenHold{*q, asked, q.Left}
 		seen[q.Name] = hold
 		before := l.seen[q.Name]
 		switch {

@@ -108,7 +108,8 @@ func (w *lockWatch) run(ctx context.Context, every time.Duration) error {
 func (w *lockWatch) look(ctx context.Context) error {
 	var locks []lockkeeper.Queue
 	answered := make(chan error, 1)
-	w.asked = w.now()
+	began := w.now()
+	w.asked = began
 	go func() {
 		answered <- w.each(ctx, w.match, func(q lockkeeper.Queue) error { locks = append(locks, q); return nil })
 	}()
@@ -117,6 +118,9 @@ func (w *lockWatch) look(ctx context.Context) error {
 	for requests := requestsSent(w.Server); ; {
 		select {
 		case err := <-answered:
+			if err == nil {
+				w.asked = began // the TTLs count from here
+			}
 			return w.took(locks, err)
 		case <-tick.C:
 		}

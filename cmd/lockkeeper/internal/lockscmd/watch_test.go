@@ -54,7 +54,8 @@ func TestLockLedger(t *testing.T) {
 			if q.Held {
 				locks = append(locks, q)
 			}
-			events := l.Enter(locks, at.Add(time.Duration(i)*s), tt.blind && i == len(tt.looks)-1)
+			now := at.Add(time.Duration(i) * s)
+			events := l.Enter(locks, now, now, tt.blind && i == len(tt.looks)-1)
 			got = ""
 			for _, e := range events {
 				got += e.Event + ": " + e.Line(monitor.HolderLine)
@@ -66,6 +67,21 @@ func TestLockLedger(t *testing.T) {
 		if got != tt.want {
 			t.Errorf("%s: %q, want %q", tt.name, got, tt.want)
 		}
+	}
+}
+
+// A TTL has been running since Redis read it, also if the answer was slow.
+func TestLockExpiresAfterASlowLook(t *testing.T) {
+	t.Parallel()
+	at := func(ms int64) time.Time { return time.UnixMilli(ms) }
+	held := func(left time.Duration) []lockkeeper.Queue {
+		return []lockkeeper.Queue{{State: lockkeeper.State{Name: "a", Held: true, Left: left}}}
+	}
+	var w monitor.Watch
+	w.Took(held(9*time.Second), nil, at(0), at(1))
+	w.Took(held(time.Second), nil, at(8000), at(8100))
+	if events := w.Took(nil, nil, at(9010), at(9011)); len(events) != 1 || events[0].Event != monitor.EventLost {
+		t.Errorf("got %+v; want a lost lock", events)
 	}
 }
 
