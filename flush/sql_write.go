@@ -69,11 +69,16 @@ func (s *SQL) applyBatch(ctx context.Context, tx *sql.Tx, rows []Row, version in
 // applyRows writes rows of one mapping, which are sorted by their keys.
 func (s *SQL) applyRows(ctx context.Context, tx *sql.Tx, r *route, rows []Row, version int64) error {
 	set := make([][]any, 0, len(rows))
+	width := len(r.table.Key) + len(r.table.Columns)
+	var free []any // one allocation serves many rows
 	var replaced, deleted [][]any
 	for i := range rows {
 		row := &rows[i]
 		for _, cells := range row.cells() {
-			set = append(set, slices.Concat(row.Key, cells))
+			if len(free) == 0 {
+				free = make([]any, width*len(rows))
+			}
+			set, free = append(set, append(append(free[:0:width], row.Key...), cells...)), free[width:]
 		}
 		if row.Delete {
 			deleted = append(deleted, row.Key)

@@ -149,6 +149,7 @@ func (r *Reader) readByScript(ctx context.Context, keys []string, maxBytes, maxE
 	}
 	replies, err := r.Redis.evalUpTo(ctx, readScript, len(keys), keys, args...)
 	values = make([]rows.Value, len(replies))
+	var texts []string // one allocation serves all keys
 	for i, reply := range replies {
 		switch reply := reply.(type) {
 		case int64:
@@ -158,9 +159,13 @@ func (r *Reader) readByScript(ctx context.Context, keys []string, maxBytes, maxE
 		case []any:
 			if m.IsCollection() {
 				values[i] = rows.Value{Type: m.Type, Count: int(script.Number(reply[0])), Texts: script.Texts(reply[1:])}
-			} else {
-				values[i] = parseFields(m.Type, reply)
+				continue
 			}
+			n := len(reply)
+			if len(texts) < n {
+				texts = make([]string, n*(len(replies)-i))
+			}
+			values[i], texts = parseFields(m.Type, reply, texts[:n:n]), texts[n:]
 		}
 	}
 	return values, false, err
@@ -191,12 +196,12 @@ func (r *Reader) readByCommand(ctx context.Context, conn lockkeeper.Commander, k
 	case m.IsCollection():
 		return []rows.Value{parseElements(m.Type, list)}, nil
 	}
-	return []rows.Value{parseFields(m.Type, list)}, nil
+	return []rows.Value{parseFields(m.Type, list, make([]string, len(list)))}, nil
 }
 
-// parseFields parses a list of texts and numbers, in which nil is a missing field.
-func parseFields(keyType string, list []any) rows.Value {
-	v := rows.Value{Type: keyType, Texts: make([]string, len(list))}
+// parseFields parses a list of texts and numbers, in which nil is a missing field. It fills texts, which is as long.
+func parseFields(keyType string, list []any, texts []string) rows.Value {
+	v := rows.Value{Type: keyType, Texts: texts}
 	for i, item := range list {
 		if item == nil {
 			if v.Missing == nil {
