@@ -216,7 +216,7 @@ func (c *Collector) Flush(ctx context.Context, job string) Reading[*Flush] {
 		if err != nil {
 			return nil, err
 		}
-		if !lock.Held && s.Epoch == 0 && s.Dirty == 0 && len(s.Members) == 0 {
+		if !lock.Held && s.Epoch == 0 && s.Dirty == 0 && len(s.Members) == 0 && s.Emptied == nil {
 			return nil, notFoundError{fmt.Errorf("no process flushes a job %q on this Redis", job)}
 		}
 		f := NewFlush(FlushFile("", time.Minute), job, s, lock.State, time.Now())

@@ -7,6 +7,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
+	"github.com/lockkeeper/lockkeeper/flush"
 )
 
 // TestHoldIsShown: the checks, the metrics and the pages tell of a hold, and no button ends it.
@@ -17,6 +18,9 @@ func TestHoldIsShown(t *testing.T) {
 	worker.Says("term began")
 	s.Server.Do(t, "FLUSHALL")
 	worker.Says("Redis has lost the job's data")
+	worker.Stop()
+	keys := flush.KeysOf("", "players")
+	s.Server.Do(t, "DEL", keys.Members, keys.Epoch) // the hold is all that Redis knows of the job
 	clitest.Run(t, "status", "--check", "--redis", s.Server.URL()).Want(t, cli.ExitFailed, "REDIS EMPTIED: players: ", "")
 
 	p := clitest.Serve(t, s.Server.URL(), "--users", clitest.WriteFile(t, "users.txt", clitest.UsersText)).As(ann)
@@ -36,6 +40,7 @@ func TestHoldIsShown(t *testing.T) {
 	}
 	p.AwaitAnswer("/metrics", http.StatusOK, `lockkeeper_flush_emptied{name="players"} 1`)
 	p.AwaitAnswer("/metrics", http.StatusOK, `lockkeeper_flush_ok{name="players"} 0`)
+	clitest.Start(t, nil, s.Args("run")...).Says("term began")
 	s.Flush("load").Want(t, cli.ExitOK, "the hold of players has ended", "")
 	p.AwaitAnswer("/metrics", http.StatusOK, `lockkeeper_flush_emptied{name="players"} 0`)
 }
