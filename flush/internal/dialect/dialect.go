@@ -24,13 +24,29 @@ type Table struct {
 	// Parent is how many of the first Key columns come from the Redis key. Their rows are
 	// replaced together. It is len(Key) if a key has one row.
 	Parent int
+
+	Write     Write
+	KeepsRows bool // no row is ever deleted, and Parent is len(Key); with Insert, Key may be empty
+	IsTaken   bool // the values have left Redis, so each has to be written exactly once
 }
+
+// A Write is a flush.Write. The zero value is an upsert.
+type Write string
+
+// The other ways to write.
+const (
+	Update Write = "update"
+	Insert Write = "insert"
+)
 
 // A Column is a column and its type. Key columns are always NOT NULL.
 type Column struct {
 	Name    string
 	Type    value.Type
 	NotNull bool
+
+	Merge       value.Merge
+	MayBeAbsent bool // a row can have value.Absent for it
 }
 
 // A Queryer is a *sql.DB, or a *sql.Tx after ApplySettings.
