@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"iter"
 	"net"
+	"slices"
 	"strconv"
 	"sync"
 	"sync/atomic"
@@ -79,32 +80,46 @@ func (c *Conn) InProcess() bool { return c.bridge != nil }
 
 // EvalSha implements lockkeeper.Conn.
 func (c *Conn) EvalSha(ctx context.Context, sha string, keys, args []string) (any, error) {
-	return c.script(ctx, "EVALSHA", sha, keys, args)
+	return c.Do(ctx, scriptCommand("EVALSHA", sha, keys, args)...)
 }
 
 // Eval implements lockkeeper.Conn.
 func (c *Conn) Eval(ctx context.Context, src string, keys, args []string) (any, error) {
-	return c.script(ctx, "EVAL", src, keys, args)
+	return c.Do(ctx, scriptCommand("EVAL", src, keys, args)...)
 }
 
-func (c *Conn) script(ctx context.Context, verb, script string, keys, args []string) (any, error) {
-	cmd := make([]string, 0, 3+len(keys)+len(args))
-	cmd = append(cmd, verb, script, strconv.Itoa(len(keys)))
-	cmd = append(append(cmd, keys...), args...)
-	return c.Do(ctx, cmd...)
+// EvalWait implements lockkeeper.ReplicaWaiter.
+func (c *Conn) EvalWait(ctx context.Context, src string, keys, args []string, replicas int, timeout time.Duration) (reply any, have int, err error) {
+	count, err := c.useWire(ctx, func(w *wire) (_ any, err error) {
+		if reply, err = w.roundTrip(scriptCommand("EVAL", src, keys, args)); err != nil {
+			return nil, err
+		}
+		return w.roundTrip([]string{"WAIT", strconv.Itoa(replicas), strconv.FormatInt(timeout.Milliseconds(), 10)})
+	})
+	n, _ := count.(int64)
+	return reply, int(n), err
+}
+
+func scriptCommand(verb, script string, keys, args []string) []string {
+	return slices.Concat([]string{verb, script, strconv.Itoa(len(keys))}, keys, args)
 }
 
 // Do runs one command. Its reply is nil, int64, string or []any of these. An error of the server,
 // also inside an array, is a *lockkeeper.ReplyError. If ctx ends first, the error is ctx's, and
 // the command may or may not have run.
 func (c *Conn) Do(ctx context.Context, args ...string) (any, error) {
+	return c.useWire(ctx, func(w *wire) (any, error) { return w.roundTrip(args) })
+}
+
+// useWire makes one request on a connection of the pool.
+func (c *Conn) useWire(ctx context.Context, use func(*wire) (any, error)) (any, error) {
 	w, err := c.get(ctx)
 	if err != nil {
 		return nil, contextError(ctx, err)
 	}
 	stop := w.bind(ctx)
 	c.requests.Add(1)
-	reply, err := w.roundTrip(args)
+	reply, err := use(w)
 	// If ctx ended before stop was called, its deadline may still be set on the connection. So
 	// the connection can't be used again, even if the reply came in time.
 	_, isReply := replyCode(err)

@@ -6,6 +6,7 @@ import (
 	"encoding/hex"
 	"errors"
 	"strings"
+	"sync"
 	"sync/atomic"
 )
 
@@ -27,6 +28,8 @@ type ErrorLine interface {
 // A Script is one Lua script in its two forms. It is immutable.
 type Script struct {
 	shebang, plain form
+
+	withReplicas func() *Script // the same inside lua/replicas.lua
 }
 
 type form struct{ src, sha string }
@@ -50,7 +53,10 @@ func New(text string) *Script {
 	// Servers before 7 replicate scripts as text unless told otherwise, and
 	// refuse a write after TIME. Later ones ignore the call.
 	plain := "redis.replicate_commands()\n" + text
-	return &Script{shebang: newForm(header + "\n" + text), plain: newForm(plain)}
+	withReplicas := sync.OnceValue(func() *Script {
+		return New("local function body()\n" + text + "\nend\n" + Text(luaFiles, "replicas"))
+	})
+	return &Script{shebang: newForm(header + "\n" + text), plain: newForm(plain), withReplicas: withReplicas}
 }
 
 // A Dialect remembers which form the server behind a connection accepts. The zero value is ready, and

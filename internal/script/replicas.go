@@ -1,0 +1,213 @@
+package script
+
+import (
+	"context"
+	"embed"
+	"errors"
+	"fmt"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/lockkeeper/lockkeeper/internal/core"
+)
+
+//go:embed lua/*.lua
+var luaFiles embed.FS
+
+// With these errors of Replicas.Run, the script has run and its reply is valid.
+var (
+	// ErrCantWait means that the user lacks a right, or that the server or the Conn lacks a command.
+	ErrCantWait = errors.New("can't wait for replicas")
+
+	// ErrNotReplicated means that a failover can still lose the writes, or has lost them.
+	ErrNotReplicated = errors.New("a failover could lose the write")
+)
+
+// A Waiter is a connection that can send WAIT after a script.
+type Waiter interface {
+	EvalWait(ctx context.Context, src string, keys, args []string, replicas int, timeout time.Duration) (reply any, have int, err error)
+}
+
+const (
+	// maxWait is the timeout of WAIT. After it, Replicas asks which replica is late, every pollEvery.
+	maxWait   = 200 * time.Millisecond
+	pollEvery = 50 * time.Millisecond
+
+	// maxConfirm limits the wait for a replica that answers but stays behind.
+	maxConfirm = 10 * time.Second
+
+	// probeAfter is how long Replicas remembers that it can't wait: an operator may grant the right.
+	probeAfter = time.Minute
+)
+
+var probeScript = New("-- flags: allow-oom\nreturn 1")
+
+// Replicas runs scripts and waits until the replicas have their writes. It is safe for concurrent use.
+type Replicas struct {
+	conn    Runner
+	dialect Dialect
+
+	mu    sync.Mutex
+	plans map[uint16]waitPlan // by hash slot
+}
+
+// A waitPlan says how to send the next script to a server. WAIT needs its number before the script has
+// told how many replicas there are. A wrong number only costs time.
+type waitPlan struct {
+	replicas int
+	cant     error // why WAIT can't be sent
+	made     time.Time
+}
+
+// NewReplicas returns the Replicas of the servers behind conn. It sends nothing yet.
+func NewReplicas(conn Runner) *Replicas {
+	return &Replicas{conn: conn, plans: make(map[uint16]waitPlan)}
+}
+
+// Run runs a script once, and returns a nil error when every replica that could replace the server of
+// keys[0] has its writes, and so all earlier writes of that server. For a script that has written
+// nothing, that proves nothing. A silent replica holds Run up for 6 s at most.
+//
+// While the replicas stay the same, Run takes one round trip, and sends no WAIT if there are none. The
+// reply is also valid if the error matches ErrCantWait or ErrNotReplicated.
+func (r *Replicas) Run(ctx context.Context, s *Script, keys, args []string) (any, error) {
+	plan, err := r.planFor(ctx, keys[0])
+	if err != nil {
+		return nil, err
+	}
+	if plan.cant != nil {
+		reply, err := s.Run(ctx, r.conn, &r.dialect, keys, args)
+		if err != nil {
+			return nil, err
+		}
+		return reply, plan.cant
+	}
+	reply, primary, err := r.send(ctx, s, keys, args, plan.replicas)
+	if err == nil {
+		primary, err = r.confirm(ctx, keys[0], primary)
+	}
+	if err != nil || primary.Live() != plan.replicas {
+		r.forgetPlan(keys[0])
+	}
+	return reply, err
+}
+
+func (r *Replicas) slotOf(key string) uint16 {
+	if conn, ok := r.conn.(interface{ OneServer() bool }); ok && conn.OneServer() {
+		return 0
+	}
+	return core.Slot(key)
+}
+
+func (r *Replicas) forgetPlan(key string) {
+	slot := r.slotOf(key)
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	delete(r.plans, slot)
+}
+
+// planFor returns the plan for the server of a key, and asks the server if there is none.
+func (r *Replicas) planFor(ctx context.Context, key string) (waitPlan, error) {
+	slot := r.slotOf(key)
+	r.mu.Lock()
+	plan, known := r.plans[slot]
+	r.mu.Unlock()
+	if known && (plan.cant == nil || time.Since(plan.made) < probeAfter) {
+		return plan, nil
+	}
+	_, primary, err := r.send(ctx, probeScript, []string{key}, nil, 0)
+	if err == nil && primary.Live() > 0 {
+		err = r.tryWait(ctx, key)
+	}
+	if err != nil && !errors.Is(err, ErrCantWait) {
+		return plan, err
+	}
+	plan = waitPlan{replicas: primary.Live(), cant: err, made: time.Now()}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.plans[slot] = plan
+	return plan, nil
+}
+
+// tryWait finds out whether WAIT can be sent. A refusal after a real script would hide its reply.
+func (r *Replicas) tryWait(ctx context.Context, key string) (err error) {
+	defer catch(&err)
+	waiter, ok := r.conn.(Waiter)
+	if !ok {
+		return fmt.Errorf("%w: %T has no method EvalWait", ErrCantWait, r.conn)
+	}
+	_, _, err = waiter.EvalWait(ctx, probeScript.Source(), []string{key}, nil, 0, time.Millisecond)
+	switch answer := line(err); {
+	case answer == "":
+		return err
+	case Denied(answer):
+		return fmt.Errorf("%w: the Redis user needs the right +wait", ErrCantWait)
+	case core.Code(answer) == "ERR" && !wasNotRun(err):
+		return fmt.Errorf("%w: the server refuses WAIT: %s", ErrCantWait, answer)
+	}
+	return nil // the script meets the same trouble, or gets around it
+}
+
+func wasNotRun(err error) bool {
+	answer := line(err)
+	return answer != "" && core.NoEffect(core.Code(answer), answer)
+}
+
+// send runs a script inside lua/replicas.lua, followed by WAIT unless replicas is 0.
+func (r *Replicas) send(ctx context.Context, s *Script, keys, args []string, replicas int) (reply any, p core.Primary, err error) {
+	defer catch(&err)
+	s, have := s.withReplicas(), 0
+	if replicas > 0 {
+		reply, have, err = r.conn.(Waiter).EvalWait(ctx, s.Source(), keys, args, replicas, waitTimeout(ctx))
+	}
+	if replicas == 0 || wasNotRun(err) { // unlike EvalWait, this follows a slot that moves
+		reply, err = s.Run(ctx, r.conn, &r.dialect, keys, args)
+	}
+	if err != nil {
+		return nil, p, err
+	}
+	parts, _ := reply.([]any)
+	if len(parts) != 3 {
+		return nil, p, fmt.Errorf("unexpected reply %v", reply)
+	}
+	info, _ := parts[0].(string)
+	runID, told := parts[1].(string)
+	switch {
+	case told, strings.Contains(info, "section ("): // a server without this section has no replicas
+		return parts[2], core.ParsePrimary(runID, info).AfterWait(have), nil
+	case Denied(info):
+		return parts[2], p, fmt.Errorf("%w: the Redis user needs the right +info", ErrCantWait)
+	}
+	return parts[2], p, fmt.Errorf("%w: the server refuses INFO in a script: %s", ErrCantWait, info)
+}
+
+func waitTimeout(ctx context.Context) time.Duration {
+	if deadline, ok := ctx.Deadline(); ok {
+		return max(min(maxWait, time.Until(deadline)/4), time.Millisecond) // 0 would be no timeout
+	}
+	return maxWait
+}
+
+// confirm asks the server until no replica lacks the writes of the script that has returned written.
+func (r *Replicas) confirm(ctx context.Context, key string, written core.Primary) (core.Primary, error) {
+	now, began := written, time.Now()
+	for pause := time.Duration(0); ; pause = pollEvery {
+		lacking := now.Lacking()
+		if len(lacking) == 0 {
+			return now, nil
+		}
+		late := fmt.Errorf("%w: the replica %s does not have it", ErrNotReplicated, lacking[0])
+		if time.Since(began) > maxConfirm || Sleep(ctx, pause, nil) != nil {
+			return now, late
+		}
+		_, polled, err := r.send(ctx, probeScript, []string{key}, nil, 0)
+		if err != nil {
+			return now, fmt.Errorf("%w (%v)", late, err)
+		}
+		var same bool
+		if now, same = polled.After(written); !same {
+			return now, fmt.Errorf("%w: another server has taken over", ErrNotReplicated)
+		}
+	}
+}
