@@ -170,7 +170,6 @@ func TestTableDoesNotFit(t *testing.T) {
 		{"MySQL", "CREATE TABLE old (id BIGINT PRIMARY KEY, w INT, v INT AS (w + 1)" + version, "v int64", `the column "v" of the table "old" is computed`},
 		{"MySQL", "CREATE TABLE base (id BIGINT PRIMARY KEY, v text" + version + "; CREATE VIEW old AS SELECT * FROM base", "v text", "is a view"},
 		{"MySQL", "CREATE TABLE old (id BIGINT PRIMARY KEY, v text, w INT NOT NULL INVISIBLE" + version, "v text", `the column "w" of the table "old" is NOT NULL`},
-		{"MySQL", "CREATE TABLE old (id BIGINT PRIMARY KEY, v VARCHAR(9), UNIQUE KEY one ((upper(v)))" + version, "v text", `the unique index "one" on (an expression)`},
 		{"MySQL", "SET sql_generate_invisible_primary_key = 1; CREATE TABLE old (id BIGINT, v text" + version, "v text", `has the primary key (my_row_id), and the mapping has the key (id)`},
 		{"SQLite", "CREATE TABLE old (id INTEGER PRIMARY KEY, w INT, v INT AS (w + 1)" + version, "v int64", `the column "v" of the table "old" is computed`},
 		{"SQLite", "CREATE TABLE old (id INTEGER PRIMARY KEY, w INT, v INT AS (w + 1) STORED" + version, "v int64", `the column "v" of the table "old" is computed`},

@@ -305,7 +305,6 @@ func TestSinkCheck(t *testing.T) {
 			t.Error(err)
 		}
 		for _, tt := range []struct{ change, want string }{
-			{"ALTER TABLE player DROP COLUMN lockkeeper_version", "lockkeeper_version"},
 			{"ALTER TABLE player DROP COLUMN score", "score"},
 			{"DROP TABLE player", "player"},
 			{"DROP TABLE lockkeeper_fence", "apply the migration"},

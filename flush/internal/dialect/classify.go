@@ -3,9 +3,11 @@ package dialect
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net"
 	"reflect"
 	"slices"
+	"strconv"
 	"strings"
 )
 
@@ -39,7 +41,10 @@ func (c Class) String() string {
 // Classify says what an error of a transaction means. code returns the error's SQLSTATE, MySQL
 // number or SQLite primary code as text, or "" if it has none.
 func (db *DB) Classify(err error, code func(error) string) Class {
-	if errors.Is(err, errValue) || errors.Is(err, ErrSkipped) || lacksCharacter(err) {
+	if errors.As(err, &unfitTable{}) {
+		return BadSchema
+	}
+	if errors.Is(err, errValue) || errors.Is(err, errMerge) || errors.Is(err, errSeveralRows) || errors.Is(err, ErrSkipped) || lacksCharacter(err) {
 		return BadRow
 	}
 	c := code(err)
@@ -47,6 +52,25 @@ func (db *DB) Classify(err error, code func(error) string) Class {
 		return classifyCodeless(err)
 	}
 	return db.server.classify(err, c)
+}
+
+// guessCode returns the code of an error as the usual drivers report it, or "". It only saves a useless attempt.
+func guessCode(err error) string {
+	var state interface{ SQLState() string }
+	var coded interface{ Code() int }
+	switch {
+	case err == nil:
+		return ""
+	case errors.As(err, &state):
+		return state.SQLState()
+	case errors.As(err, &coded):
+		return strconv.Itoa(coded.Code() & 0xff)
+	}
+	var number int
+	if _, err := fmt.Sscanf(err.Error(), "Error %d", &number); err != nil {
+		return ""
+	}
+	return strconv.Itoa(number)
 }
 
 // Parts of errors that a driver returns because it can't send an argument. It would fail again,
@@ -77,6 +101,10 @@ func (postgres) classify(err error, state string) Class {
 	case "42501": // insufficient_privilege
 		if deniesRow(err) {
 			return BadRow
+		}
+	case "0A000": // feature_not_supported
+		if serverRoutine(err) == "RevalidateCachedQuery" { // a column has a new type, and the driver prepares the query again
+			return Transient
 		}
 	case "42P05", // duplicate_prepared_statement, behind a pooler
 		"XX001", "XX002": // data_corrupted, index_corrupted
@@ -112,14 +140,18 @@ func (postgres) classify(err error, state string) Class {
 // deniesRow tells the refusal of one row, by a policy or a trigger, from a missing right. Both have the same
 // code, and the message may be in any language. But pgx and lib/pq also name the server's routine.
 func deniesRow(err error) bool {
-	for e := err; e != nil; e = errors.Unwrap(e) {
-		if v := reflect.Indirect(reflect.ValueOf(e)); v.Kind() == reflect.Struct {
-			if routine := v.FieldByName("Routine").String(); routine == "ExecWithCheckOptions" || routine == "exec_stmt_raise" {
-				return true
-			}
+	routine := serverRoutine(err)
+	return routine == "ExecWithCheckOptions" || routine == "exec_stmt_raise" || strings.Contains(err.Error(), "violates row-level security")
+}
+
+// serverRoutine returns the routine of PostgreSQL that has reported an error, or "".
+func serverRoutine(err error) string {
+	for ; err != nil; err = errors.Unwrap(err) {
+		if v := reflect.Indirect(reflect.ValueOf(err)); v.Kind() == reflect.Struct && v.FieldByName("Routine").IsValid() {
+			return v.FieldByName("Routine").String()
 		}
 	}
-	return strings.Contains(err.Error(), "violates row-level security")
+	return ""
 }
 
 // Parts of the errors of MySQL and MariaDB about an argument that a column's character set can't hold. In a

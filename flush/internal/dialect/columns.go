@@ -39,6 +39,11 @@ type fit struct {
 
 	rounding exactNumber // the column's type, if it would round values of the mapping's type
 
+	hasDefault bool
+	collate    string        // as in foundColumn
+	tick       time.Duration // a key column rounds times to this, unless it is 0
+	isExact    bool          // floats are merged into a column of exact numbers
+
 	max   int  // how many characters a text can have; the server cuts off more spaces without an error
 	size  int  // how many bytes a key of fixed length has; the server fills up shorter ones
 	trims bool // the column is a key of the type CHAR, which has no spaces at its end
@@ -100,6 +105,9 @@ func (db *DB) look(ctx context.Context, q Queryer, t *Table) (*plan, *found, err
 		if f.columns, err = db.server.columns(ctx, q, p); err == nil && len(f.columns) > 0 {
 			f.traits, err = db.readTraits(ctx, q, p)
 		}
+		if err == nil && len(f.columns) > 0 && t.isApplied() {
+			err = db.inspectOnce(ctx, q, p, f)
+		}
 		return err
 	})
 	if err != nil {
@@ -115,7 +123,10 @@ func (db *DB) learn(t *Table, f *found) *plan {
 		p.learned = time.Now()
 	}
 	p.onlyKeys = db.fitPlan(t, f, nil)
-	p.withVersion = db.fitPlan(t, f, append(slices.Clip(t.Columns), Column{Name: VersionColumn, Type: value.Type{Kind: value.Int64}}))
+	p.withVersion = p
+	if p.isVersioned {
+		p.withVersion = db.fitPlan(t, f, append(slices.Clip(t.Columns), Column{Name: VersionColumn, Type: value.Type{Kind: value.Int64}}))
+	}
 	var ids []Column
 	for _, c := range db.unmapped(p, f) {
 		if slices.Contains(f.traits[idColumn], c.name) && CheckName("column", c.name) == nil {
@@ -135,7 +146,11 @@ func (db *DB) learn(t *Table, f *found) *plan {
 			p.restored = append(p.restored, len(t.Key)+i)
 		}
 	}
-	p.mayKeepRows = len(p.restored) > 0 || wholeOldRow.MatchString(triggers)
+	p.returnsOld = wholeOldRow.MatchString(triggers)
+	p.mayKeepRows = len(p.restored) > 0 || p.returnsOld
+	if t.isApplied() {
+		db.planApply(p, f)
+	}
 	db.mu.Lock()
 	defer db.mu.Unlock()
 	db.plans[t] = p
@@ -146,10 +161,15 @@ func (db *DB) learn(t *Table, f *found) *plan {
 func (db *DB) fitPlan(t *Table, f *found, columns []Column) *plan {
 	p := newPlan(t, db.server, columns)
 	p.session = f.session
+	if len(f.columns) > 0 {
+		p.isVersioned = f.column(db.server, VersionColumn) != nil
+	}
+	p.resolvesConflicts = len(f.traits[conflictClause]) > 0 && (t.isApplied() || !p.isVersioned)
 	for i, c := range p.columns {
 		if has := f.column(db.server, c.Name); has != nil {
 			p.fits[i], _ = db.server.fit(c.Type, has, i < len(t.Key))
 			p.fits[i].rounding = db.rounding(c.Type, has)
+			db.fitApplied(&p.fits[i], c, has, i < len(t.Key))
 			p.identity = p.identity || has.identity
 		}
 	}
@@ -169,6 +189,9 @@ func (p *plan) checkValues(rows [][]any) error {
 		return err
 	}
 	if err := p.checkLabels(rows); err != nil {
+		return err
+	}
+	if err := p.checkKeyTimes(rows); err != nil {
 		return err
 	}
 	return p.checkPlaces(rows)
@@ -218,13 +241,13 @@ func (db *DB) unfit(p *plan, f *found, width int) []error {
 		case has.computed:
 			errs = append(errs, fmt.Errorf("the column %q of the table %q is computed by the database, and can't be written: take it out of the mapping",
 				has.name, p.table.Name))
-		case has.identity && !inKey:
+		case has.identity && !inKey && p.table.Write != Insert:
 			errs = append(errs, fmt.Errorf("the column %q of the table %q is GENERATED ALWAYS AS IDENTITY, and can't be changed in a row: take it out of the mapping",
 				has.name, p.table.Name))
 		case instead != "":
 			errs = append(errs, fmt.Errorf("the column %q of the table %q is of the type %s, which does not take the mapping's type %s: write %s in the mapping",
 				has.name, p.table.Name, has.typ, c.Type, instead))
-		case inKey:
+		case inKey && !p.table.KeepsRows: // otherwise keys may share a row, which none of them deletes
 			vague, change, isWritten := db.server.vague(p, c.Type, has)
 			if vague == "" {
 				continue

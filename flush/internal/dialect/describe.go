@@ -1,20 +1,33 @@
 package dialect
 
-// Describe returns the statements that set and delete the rows of one key, as text for people.
+import "strings"
+
+// Describe returns the statements that write and delete the rows of one key, as text for people.
 func (db *DB) Describe(t *Table) string {
 	p, err := db.plan(t)
 	if err != nil {
 		return ""
 	}
-	several := t.Parent < len(t.Key)
-	var set, remove string
-	switch s := db.server.(type) {
-	case postgres:
-		set, remove = s.upsertText(p), s.removeText(p, t.Parent, several)
-	case mysql:
-		set, remove = s.upsertText(p, "INSERT", 1), s.removeText(p, t.Parent, 1, several)
-	case sqlite:
-		set, remove = s.upsertText(p, 1), s.removeText(p, t.Parent, 1, several)
+	return strings.Join(db.writeTexts(p), ";\n") + ";\n"
+}
+
+// writeTexts returns the statements that write the rows of one key, and last the one that deletes them.
+func (db *DB) writeTexts(p *plan) (texts []string) {
+	s, t := db.server, p.table
+	if t.isApplied() && t.Write != Insert && len(t.Columns) > 0 {
+		texts = append(texts, s.updateText(p, 1))
 	}
-	return set + ";\n" + remove + ";\n"
+	switch {
+	case !t.isApplied():
+		texts = append(texts, s.insertText(p, 1, changeRow))
+	case t.Write == Update:
+	case t.onlyInserts() && len(t.Key) > 0 && (p.mayProposeRows || p.learned.IsZero()):
+		texts = append(texts, s.insertText(p, 1, leaveRow))
+	default:
+		texts = append(texts, s.insertText(p, 1, refuseRow))
+	}
+	if !t.KeepsRows {
+		texts = append(texts, s.removeText(p, t.Parent, 1, p.isVersioned && t.Parent < len(t.Key)))
+	}
+	return texts
 }

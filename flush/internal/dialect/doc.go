@@ -3,7 +3,7 @@
 //
 // Writes happen in the caller's transaction, which ends with the check of the fence
 // (package sqlfence). So an upsert sets its rows without looking at their versions. The
-// package never repeats a write.
+// package repeats a write only after it has rolled it back to a savepoint.
 //
 // The package uses database/sql and imports no driver. Its arguments are strings, int64,
 // uint64, float64, bool and []byte, which every driver accepts, and its SQL casts them

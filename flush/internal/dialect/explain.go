@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"unicode/utf8"
@@ -16,23 +17,18 @@ import (
 // and the reason. It returns "" if neither the types of the columns nor the error show it. A reason without
 // a column is about the whole row.
 func (db *DB) Explain(ctx context.Context, q Queryer, t *Table, rows [][]any, refusal error, code func(error) string) (column, why string) {
-	if errors.Is(refusal, ErrSkipped) {
+	if errors.Is(refusal, ErrSkipped) || errors.Is(refusal, errMerge) || errors.Is(refusal, errSeveralRows) {
 		return "", ""
 	}
 	p, f, err := db.look(ctx, q, t)
 	if err != nil {
 		return "", "" // report the database's error for the row instead
 	}
-	for i, c := range p.columns {
-		has := f.column(db.server, c.Name)
-		for _, row := range rows {
-			if has == nil || i >= len(row) {
-				break
-			}
-			if why := cmp.Or(db.misfit(has, row[i]), db.rounding(c.Type, has).misfit(row[i], has.typ)); why != "" {
-				return c.Name, why
-			}
-		}
+	if column, why := db.findMisfit(p, f, rows); why != "" {
+		return column, why
+	}
+	if column, why := db.explainSum(p, f, rows, refusal, code(refusal)); why != "" {
+		return column, why
 	}
 	s, is := db.server.(mysql)
 	if !is {
@@ -59,6 +55,47 @@ func (db *DB) Explain(ctx context.Context, q Queryer, t *Table, rows [][]any, re
 	return p.columns[i].Name, fmt.Sprintf("%s does not fit into %s: correct it", shown, has.typ)
 }
 
+// findMisfit returns the first column whose declared type can't hold a value of the rows, and the reason.
+func (db *DB) findMisfit(p *plan, f *found, rows [][]any) (column, why string) {
+	for i, c := range p.columns {
+		has := f.column(db.server, c.Name)
+		for _, row := range rows {
+			if has == nil || i >= len(row) || isAbsent(row[i]) {
+				continue
+			}
+			if c.Merge != value.Add { // only the sum has to fit
+				why = db.misfit(has, row[i])
+			}
+			if why = cmp.Or(why, p.fits[i].rounding.misfit(row[i], has.typ)); why != "" {
+				return c.Name, why
+			}
+		}
+	}
+	return "", ""
+}
+
+// explainSum explains a number that is out of range in a row that adds. PostgreSQL does not name the column.
+func (db *DB) explainSum(p *plan, f *found, rows [][]any, refusal error, code string) (column, why string) {
+	if len(rows) != 1 || !slices.Contains([]string{"22003", "1264", "1690"}, code) || hitOtherKey(refusal, code) {
+		return "", ""
+	}
+	named, _ := f.named(p, refusal, code)
+	var sums []string
+	for i, v := range rows[0] {
+		c := p.columns[i]
+		if has := f.column(db.server, c.Name); c.Merge == value.Add && !isAbsent(v) && has != nil && (named == nil || named == has) {
+			column, sums = c.Name, append(sums, fmt.Sprintf("%q plus %s does not fit into %s", c.Name, value.Show(v), has.typ))
+		}
+	}
+	if len(sums) == 0 {
+		return "", ""
+	}
+	if len(sums) > 1 {
+		column = ""
+	}
+	return column, strings.Join(sums, ", or ") + ": correct the row, or give the column a larger type"
+}
+
 // characterSet returns the character set of a column of MySQL or MariaDB. Other types than texts have any
 // character.
 func characterSet(c *foundColumn) string {
@@ -75,7 +112,11 @@ func characterSet(c *foundColumn) string {
 // explainOtherKey names the unique indexes in which another row can have the same values.
 func (s mysql) explainOtherKey(ctx context.Context, q Queryer, p *plan) string {
 	f := &found{}
-	if s.inspect(ctx, q, p, f) != nil || len(f.unique) == 0 {
+	err := s.inspect(ctx, q, p, f)
+	f.unique = slices.DeleteFunc(f.unique, func(index foundIndex) bool {
+		return len(index.columns) == len(p.table.Key) && p.table.hasInKey(s, index.columns...)
+	})
+	if err != nil || len(f.unique) == 0 {
 		return "the row of another key has the same values in a unique index"
 	}
 	names := make([]string, len(f.unique))

@@ -10,6 +10,15 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
+// inspectOnce adds the table's indexes and other problems to f, unless it has them.
+func (db *DB) inspectOnce(ctx context.Context, q Queryer, p *plan, f *found) error {
+	if f.isInspected {
+		return nil
+	}
+	f.isInspected = true
+	return db.server.inspect(ctx, q, p, f)
+}
+
 // inspect reads the catalogs, which find a table along the search path.
 func (postgres) inspect(ctx context.Context, q Queryer, p *plan, f *found) error {
 	// ON CONFLICT can use only such an index.
@@ -46,10 +55,6 @@ func (s mysql) inspect(ctx context.Context, q Queryer, p *plan, f *found) error 
 	err := query(ctx, q, f.scanIndexed, `SELECT INDEX_NAME, concat(coalesce(COLUMN_NAME, 'an expression'), coalesce(concat('(', SUB_PART, ')'), '')), INDEX_NAME = 'PRIMARY'
 FROM information_schema.STATISTICS WHERE TABLE_SCHEMA = coalesce(?, DATABASE()) AND TABLE_NAME = ? AND NON_UNIQUE = 0
 ORDER BY INDEX_NAME, SEQ_IN_INDEX`+allRows, p.place()...)
-	for _, index := range f.unique {
-		f.others = append(f.others, fmt.Errorf("the table %q has the unique index %q on (%s) besides its primary key: an upsert finds the row that has the same values there, whatever its key, and the new key is parked; %s",
-			p.table.Name, index.name, strings.Join(index.columns, ", "), ownTable))
-	}
 	if err != nil {
 		return err
 	}
@@ -79,7 +84,7 @@ WHERE TABLE_SCHEMA = coalesce(?, DATABASE()) AND TABLE_NAME = ?`, p.place()...)
 }
 
 // columns reads a pragma as a table. It also returns the columns of a view, which have no place in a
-// key.
+// key. A primary key without an index is the rowid, which SQLite fills.
 func (sqlite) columns(ctx context.Context, q Queryer, p *plan) ([]foundColumn, error) {
 	var columns []foundColumn
 	err := query(ctx, q, func(rows *sql.Rows) error {
@@ -88,7 +93,8 @@ func (sqlite) columns(ctx context.Context, q Queryer, p *plan) ([]foundColumn, e
 		columns = append(columns, c)
 		return err
 	}, `SELECT name, type, "notnull" AND hidden = 0, hidden IN (2, 3), pk,
-  EXISTS (SELECT 1 FROM sqlite_schema AS s WHERE s.type = 'view' AND lower(s.name) = lower(?1)), dflt_value IS NOT NULL
+  EXISTS (SELECT 1 FROM sqlite_schema AS s WHERE s.type = 'view' AND lower(s.name) = lower(?1)),
+  upper(coalesce(dflt_value, 'NULL')) <> 'NULL' OR (pk = 1 AND NOT EXISTS (SELECT 1 FROM pragma_index_list(?1) WHERE origin = 'pk'))
 FROM pragma_table_xinfo(?1)`, p.table.Name)
 	return columns, err
 }
@@ -98,9 +104,7 @@ func (sqlite) fit(value.Type, *foundColumn, bool) (fit, string) { return fit{}, 
 
 // vague finds the types of floats, which round large numbers. inspectIndexes checks collations.
 func (sqlite) vague(_ *plan, t value.Type, c *foundColumn) (why, change string, isWritten bool) {
-	typ := strings.ToUpper(c.typ)
-	isFloat := slices.ContainsFunc([]string{"REAL", "FLOA", "DOUB"}, func(part string) bool { return strings.Contains(typ, part) })
-	if t.Kind == value.Int64 && isFloat && numeric(typ) && !strings.Contains(typ, "INT") {
+	if t.Kind == value.Int64 && hasRealAffinity(c.typ) {
 		return "is of the type " + c.typ + ", for which keys that differ can be equal", "it must be INTEGER", true
 	}
 	return "", "", false
@@ -128,6 +132,7 @@ func (s sqlite) inspect(ctx context.Context, q Queryer, p *plan, f *found) error
 func (s sqlite) inspectIndexes(ctx context.Context, q Queryer, p *plan, f *found) error {
 	vague := make(map[string]error) // why an index can take different keys as equal
 	primary := ""
+	collations := make(map[string][]string) // of the columns of each index
 	err := query(ctx, q, func(rows *sql.Rows) error {
 		var index, column, collation, origin string
 		if err := rows.Scan(&index, &column, &collation, &origin); err != nil {
@@ -137,6 +142,7 @@ func (s sqlite) inspectIndexes(ctx context.Context, q Queryer, p *plan, f *found
 			vague[index] = fmt.Errorf("the key column %q of the table %q has the collation %s in its index, for which keys that differ can be equal: %s",
 				column, p.table.Name, collation, ownTable)
 		}
+		collations[index] = append(collations[index], collation)
 		if origin == "pk" {
 			primary = index
 			return nil
@@ -147,6 +153,16 @@ func (s sqlite) inspectIndexes(ctx context.Context, q Queryer, p *plan, f *found
 WHERE l."unique" AND NOT l.partial AND x.key ORDER BY l.seq, x.seqno`, p.table.Name)
 	if err != nil {
 		return err
+	}
+	if p.table.KeepsRows { // keys may share a row, and are compared as their index compares them
+		for _, index := range slices.Concat(f.unique, []foundIndex{{primary, f.primary}}) {
+			for i, collation := range collations[index.name] {
+				if p.table.hasInKey(s, index.columns...) {
+					f.column(s, index.columns[i]).collate = collation
+				}
+			}
+		}
+		return nil
 	}
 	if vague[primary] != nil {
 		f.vague = append(f.vague, vague[primary])
@@ -181,4 +197,11 @@ func numeric(declared string) bool {
 		return false
 	}
 	return true
+}
+
+// hasRealAffinity reports whether SQLite makes floats of the numbers in a column of this declared type.
+func hasRealAffinity(declared string) bool {
+	typ := strings.ToUpper(declared)
+	isFloat := slices.ContainsFunc([]string{"REAL", "FLOA", "DOUB"}, func(part string) bool { return strings.Contains(typ, part) })
+	return isFloat && numeric(typ) && !strings.Contains(typ, "INT")
 }

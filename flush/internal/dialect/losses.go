@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"strings"
+	"time"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
@@ -23,7 +24,10 @@ func (db *DB) Losses(ctx context.Context, q Queryer, t *Table) ([]string, error)
 			continue
 		}
 		typ := cmp.Or(has.full, has.typ)
-		whats := []string{db.loses(c.Type, typ, db.rounding(c.Type, has))}
+		whats := []string{db.loses(c.Type, typ, p.fits[i].rounding)}
+		if tick := p.fits[i].tick; tick > time.Microsecond {
+			whats[0] = fmt.Sprintf("keeps times in steps of %s: a key with a time between them is parked", tick)
+		}
 		if i >= len(t.Key) {
 			whats = append(whats, db.misreads(c.Type, typ))
 		}
@@ -53,7 +57,7 @@ func (db *DB) loses(t value.Type, typ string, rounding exactNumber) string {
 		return "keeps the day only: give it a type with the time"
 	case (t.Kind == value.Timestamp || t.Kind == value.Text) && (base == "datetime" || base == "timestamp" || base == "time") && size < 6 && !(whole && size < 0):
 		return fmt.Sprintf("cuts or rounds seconds to %d digits after the point: give it 6 digits", max(size, 0))
-	case t.Kind == value.Float64 && number.precision > 0:
+	case t.Kind == value.Float64 && number.precision > 0 && rounding.precision == 0:
 		return fmt.Sprintf("rounds numbers to %d digits after the point: give it more, or write its type in the mapping", number.scale)
 	case rounding.inJSON:
 		return "keeps about 15 digits of a number that is no 64-bit integer: a key with more is parked"
@@ -151,10 +155,7 @@ func (n exactNumber) rounded(v any) string {
 	if n == (exactNumber{}) {
 		return ""
 	}
-	text, _ := v.(string)
-	if b, is := v.([]byte); is {
-		text = string(b)
-	}
+	text := value.Spell(v)
 	if n.inJSON {
 		return value.RoundedInJSON(text)
 	}

@@ -1,6 +1,7 @@
 package dialect
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
 	"fmt"
@@ -85,7 +86,7 @@ func (mysql) check(t *Table) error {
 			bytes += 8
 		}
 	}
-	if bytes > mostIndex {
+	if bytes > mostIndex && !t.KeepsRows { // such a table may have shorter columns, or no index
 		return fmt.Errorf("a key of up to %d bytes: an index holds %d, enough for three text columns", bytes, mostIndex)
 	}
 	return nil
@@ -113,45 +114,63 @@ func (s mysql) arrange(p *plan, args []any, item []any) []any {
 	return args
 }
 
-func (s mysql) upsert(ctx context.Context, tx *sql.Tx, p *plan, rows [][]any, version int64) (count int64, err error) {
-	stamp := any(version)
+func (s mysql) insert(ctx context.Context, tx *sql.Tx, p *plan, rows [][]any, version int64, existing onConflict) (count int64, err error) {
+	stamp := p.versionArgs(version)
+	most := max(1, mostPlaceholders/(len(p.columns)+1))
+	if p.table.isApplied() { // a usual batch is one statement
+		most *= 8
+	}
 	return (&job{
 		text: func(rows int) string {
-			return p.text(textKey{what: "upsert", rows: rows}, func() string { return s.upsertText(p, "INSERT", rows) })
+			return p.text(textKey{what: string(existing), rows: rows}, func() string { return s.insertText(p, rows, existing) })
 		},
-		arrange: func(args []any, row []any) []any { return append(s.arrange(p, args, row), stamp) },
-		most:    max(1, mostPlaceholders/p.width),
+		arrange: func(args []any, row []any) []any { return append(s.arrange(p, args, row), stamp...) },
+		most:    most,
 		bytes:   mostPacket,
 	}).run(ctx, tx, rows)
 }
 
-func (s mysql) upsertText(p *plan, verb string, rows int) string {
-	version := s.quote(VersionColumn)
-	set, alias := func(name string) string { return "VALUES(" + name + ")" }, ""
+func (s mysql) insertText(p *plan, rows int, existing onConflict) string {
+	text := s.beginStatement(p, "INSERT") + "INTO " + p.name + " (" + list(p.insertedNames(s)) + ") " + p.valuesText(s, rows)
+	if existing != changeRow {
+		return text
+	}
+	sent := func(name string) string { return "VALUES(" + name + ")" }
 	if !s.mariadb {
 		// MySQL has deprecated VALUES(), and MariaDB has no alias for rows.
-		set, alias = func(name string) string { return "lockkeeper_new." + name }, " AS lockkeeper_new"
+		sent = func(name string) string { return "lockkeeper_new." + name }
+		text += " AS lockkeeper_new"
 	}
-	same := make([]string, len(p.table.Key))
-	for i, name := range p.key(len(same)) {
-		same[i] = p.name + "." + name + " = " + set(name)
+	terms := make([]string, len(p.table.Key))
+	for i := range terms {
+		terms[i] = p.stored(i) + " = " + sent(p.names[i])
 	}
-	return s.beginStatement(p, verb) + "INTO " + p.name + " (" + list(p.names) + ", " + version + ") VALUES " +
-		repeated("("+repeated("?", p.width)+")", rows) + alias +
-		" ON DUPLICATE KEY UPDATE " + p.assignments(version, func(name string) string {
-		if name == version {
-			return "IF(" + strings.Join(same, " AND ") + ", " + set(name) + ", '" + otherKey + "')"
+	sameKey := strings.Join(terms, " AND ")
+	guarded := func(v string) string {
+		return "IF(" + largestNumber + " + ((" + sameKey + ") IS NOT TRUE), " + v + ", NULL)"
+	}
+	set := p.assignments(s, "IF("+sameKey+", "+sent(s.quote(VersionColumn))+", '"+otherKey+"')", func(i int) string {
+		merged := s.mergeText(p, i, sent(p.names[i]))
+		if !p.isVersioned && i == len(terms) {
+			return guarded(merged)
 		}
-		return set(name)
+		return merged
 	})
+	return text + " ON DUPLICATE KEY UPDATE " + cmp.Or(set, p.names[0]+" = "+guarded(p.stored(0)))
 }
+
+// largestNumber does the work of otherKey in a table without a version: the upsert adds 1 to it, which overflows.
+const largestNumber = "18446744073709551615"
 
 // otherKey is what an upsert writes to the version of a row that has another key, but the same values in a
 // second unique index. A number can't be this text, so the server refuses the statement.
 const otherKey = "the row of another key"
 
-// hitOtherKey reports whether an upsert was refused because of otherKey.
+// hitOtherKey reports whether an upsert was refused because of otherKey or largestNumber.
 func hitOtherKey(err error, code string) bool {
+	if code == "1690" {
+		return strings.Contains(err.Error(), largestNumber+" + ")
+	}
 	return code == "1366" && strings.Contains(err.Error(), "'"+otherKey+"'") && strings.Contains(err.Error(), VersionColumn)
 }
 

@@ -33,7 +33,8 @@ func (mysql) columns(ctx context.Context, q Queryer, p *plan) ([]foundColumn, er
 	}, `SELECT COLUMN_NAME, COLUMN_TYPE, coalesce(COLLATION_NAME, ''),
   IS_NULLABLE = 'NO' AND EXTRA NOT LIKE '%auto_increment%' AND coalesce(GENERATION_EXPRESSION, '') = '',
   coalesce(GENERATION_EXPRESSION, '') <> '',
-  EXISTS (SELECT 1 FROM information_schema.VIEWS WHERE TABLE_SCHEMA = coalesce(?, DATABASE()) AND TABLE_NAME = ?), COLUMN_DEFAULT IS NOT NULL
+  EXISTS (SELECT 1 FROM information_schema.VIEWS WHERE TABLE_SCHEMA = coalesce(?, DATABASE()) AND TABLE_NAME = ?),
+  COLUMN_DEFAULT IS NOT NULL AND (IS_NULLABLE = 'NO' OR COLUMN_DEFAULT <> 'NULL')
 FROM information_schema.COLUMNS WHERE TABLE_SCHEMA = coalesce(?, DATABASE()) AND TABLE_NAME = ? ORDER BY ORDINAL_POSITION`+allRows, append(p.place(), p.place()...)...)
 	return columns, err
 }

@@ -5,6 +5,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
 // A plan is a table, with everything that is computed only once for it.
@@ -13,13 +15,13 @@ type plan struct {
 	name    string   // quoted, like all names here
 	columns []Column // Key and Columns
 	names   []string // of columns
-	width   int      // of a row: columns and the version
 
-	learned  time.Time // when the database was asked about the table
-	session  mysqlSession
-	fits     []fit // of columns
-	identity bool  // PostgreSQL numbers one of the columns, see foundColumn
+	learned time.Time // when the database was asked about the table
+	fits    []fit     // of columns
+	tableFacts
+	applyPlan
 
+	returnsOld  bool  // a trigger uses the old row as a whole
 	mayKeepRows bool  // a trigger can keep old values in a row that the database counts as written
 	restored    []int // the columns that a trigger sets from their old values
 
@@ -29,6 +31,14 @@ type plan struct {
 
 	mu    sync.Mutex
 	texts map[textKey]string
+}
+
+// tableFacts change the text of statements.
+type tableFacts struct {
+	session           mysqlSession
+	isVersioned       bool // the table has VersionColumn
+	identity          bool // PostgreSQL numbers one of the columns, see foundColumn
+	resolvesConflicts bool // see conflictClause
 }
 
 // A textKey identifies an SQL text of a plan.
@@ -75,7 +85,7 @@ func newPlan(t *Table, s server, columns []Column) *plan {
 	for _, c := range p.columns {
 		p.names = append(p.names, s.quote(c.Name))
 	}
-	p.width = len(p.columns) + 1
+	p.isVersioned = !t.KeepsRows // a guess, until the database is asked
 	p.fits = make([]fit, len(p.columns))
 	return p
 }
@@ -106,14 +116,66 @@ func (p *plan) text(k textKey, write func() string) string {
 // key returns the names of the first key columns.
 func (p *plan) key(width int) []string { return p.names[:width] }
 
-// assignments returns what an upsert sets: "name = " and the result of set, for each mapped column.
-func (p *plan) assignments(version string, set func(name string) string) string {
-	var b strings.Builder
-	for _, name := range p.names[len(p.table.Key):][:len(p.table.Columns)] {
-		b.WriteString(name + " = " + set(name) + ", ")
+// stored returns the name of the i-th column, with its table.
+func (p *plan) stored(i int) string { return p.name + "." + p.names[i] }
+
+// insertedNames returns the columns of a new row.
+func (p *plan) insertedNames(s server) []string {
+	if p.isVersioned {
+		return append(slices.Clip(p.names), s.quote(VersionColumn))
 	}
-	b.WriteString(version + " = " + set(version))
-	return b.String()
+	return p.names
+}
+
+// valuesText returns a list of so many rows, with a parameter for each of insertedNames.
+func (p *plan) valuesText(s server, rows int) string {
+	return "VALUES " + repeated("("+repeated("?", len(p.insertedNames(s)))+")", rows)
+}
+
+// versionArgs returns the argument for the version, if the table has its column.
+func (p *plan) versionArgs(version int64) []any {
+	if p.isVersioned {
+		return []any{version}
+	}
+	return nil
+}
+
+// assignments returns what a statement sets: the result of set for each mapped column, and the version.
+func (p *plan) assignments(s server, version string, set func(i int) string) string {
+	var terms []string
+	key := len(p.table.Key)
+	for i := key; i < min(len(p.columns), key+len(p.table.Columns)); i++ {
+		terms = append(terms, p.names[i]+" = "+set(i))
+	}
+	if p.isVersioned {
+		terms = append(terms, s.quote(VersionColumn)+" = "+version)
+	}
+	return list(terms)
+}
+
+// mergeText returns the new value of the i-th column, for the expression of a value that was sent.
+func (p *plan) mergeText(i int, sent string) string {
+	stored, merge := p.stored(i), p.columns[i].Merge
+	if p.fits[i].money && merge != "" {
+		stored, sent = stored+"::numeric", sent+"::numeric"
+	}
+	switch merge {
+	case value.Add:
+		return "coalesce(" + stored + ", 0) + " + sent
+	case value.Max:
+		return "CASE WHEN " + stored + " >= " + sent + " THEN " + stored + " ELSE " + sent + " END"
+	}
+	return sent
+}
+
+// conflictText returns the ON CONFLICT of PostgreSQL and SQLite. excluded begins the names of the proposed row.
+func (p *plan) conflictText(s server, existing onConflict, excluded string) string {
+	text := "ON CONFLICT (" + list(p.key(len(p.table.Key))) + ") DO "
+	set := p.assignments(s, excluded+s.quote(VersionColumn), func(i int) string { return p.mergeText(i, excluded+p.names[i]) })
+	if existing == leaveRow || set == "" {
+		return text + "NOTHING"
+	}
+	return text + "UPDATE SET " + set
 }
 
 // matchParents returns the condition for so many parents. It writes the alternatives out, because MariaDB
@@ -147,5 +209,5 @@ func list(names []string) string { return strings.Join(names, ", ") }
 
 // repeated returns "item, item, ..., item".
 func repeated(item string, n int) string {
-	return strings.Repeat(item+", ", n-1) + item
+	return strings.TrimSuffix(strings.Repeat(item+", ", n), ", ")
 }

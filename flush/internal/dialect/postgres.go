@@ -64,10 +64,9 @@ func (postgres) check(*Table) error { return nil }
 // but both sides hold several copies.
 const mostArrays = 8 << 20
 
-// upsertText unnests the arrays in the SELECT list. In FROM, the server would store all rows
+// insertText unnests the arrays in the SELECT list. In FROM, the server would store all rows
 // before it inserts the first one.
-func (s postgres) upsertText(p *plan) string {
-	version := s.quote(VersionColumn)
+func (s postgres) insertText(p *plan, _ int, existing onConflict) string {
 	overriding := ""
 	if p.identity {
 		overriding = " OVERRIDING SYSTEM VALUE"
@@ -76,10 +75,17 @@ func (s postgres) upsertText(p *plan) string {
 	for i := range values {
 		values[i] = p.fits[i].convert("unnest(" + s.param(p, i) + "[])")
 	}
-	return "INSERT INTO " + p.name + " (" + list(p.names) + ", " + version + ")" + overriding + "\n" +
-		"SELECT " + list(values) + ", $" + strconv.Itoa(p.width) + "::bigint\n" +
-		"ON CONFLICT (" + list(p.key(len(p.table.Key))) + ") DO UPDATE SET " +
-		p.assignments(version, func(name string) string { return "EXCLUDED." + name })
+	if p.isVersioned {
+		values = append(values, "$"+strconv.Itoa(len(values)+1)+"::bigint")
+	}
+	if len(values) == 0 {
+		return "INSERT INTO " + p.name + " DEFAULT VALUES"
+	}
+	text := "INSERT INTO " + p.name + " (" + list(p.insertedNames(s)) + ")" + overriding + "\nSELECT " + list(values)
+	if existing == refuseRow {
+		return text
+	}
+	return text + "\n" + p.conflictText(s, existing, "EXCLUDED.")
 }
 
 // unnest makes rows of the arrays of the first columns.
@@ -125,20 +131,25 @@ func (f *fit) convert(expression string) string {
 	return expression
 }
 
-func (s postgres) upsert(ctx context.Context, tx *sql.Tx, p *plan, rows [][]any, version int64) (count int64, err error) {
-	text := p.text(textKey{what: "upsert"}, func() string { return s.upsertText(p) })
+func (s postgres) insert(ctx context.Context, tx *sql.Tx, p *plan, rows [][]any, version int64, existing onConflict) (count int64, err error) {
+	text := p.text(textKey{what: string(existing)}, func() string { return s.insertText(p, 0, existing) })
+	return s.sendRows(ctx, tx, p, text, rows, version)
+}
+
+// sendRows runs a statement that takes an array for each column, and the version.
+func (postgres) sendRows(ctx context.Context, tx *sql.Tx, p *plan, text string, rows [][]any, version int64) (count int64, err error) {
 	return sumGroups(rows, len(rows), mostArrays, func(rows [][]any) (sql.Result, error) {
 		args, err := arrays(p.columns, rows)
 		if err != nil {
 			return nil, err
 		}
-		return tx.ExecContext(ctx, text, append(args, version)...)
+		return tx.ExecContext(ctx, text, append(args, p.versionArgs(version)...)...)
 	})
 }
 
 func (s postgres) remove(ctx context.Context, tx *sql.Tx, p *plan, parents [][]any, except int64) (count int64, err error) {
 	width := len(parents[0])
-	text := p.text(textKey{what: "remove", width: width, flag: except != 0}, func() string { return s.removeText(p, width, except != 0) })
+	text := p.text(textKey{what: "remove", width: width, flag: except != 0}, func() string { return s.removeText(p, width, 0, except != 0) })
 	return sumGroups(parents, len(parents), mostArrays, func(parents [][]any) (sql.Result, error) {
 		args, err := arrays(p.columns[:width], parents)
 		if err != nil {
@@ -150,7 +161,7 @@ func (s postgres) remove(ctx context.Context, tx *sql.Tx, p *plan, parents [][]a
 
 // removeText uses = ANY for one column, so the planner never reads the whole table. It may do
 // that for a join with a table without statistics.
-func (s postgres) removeText(p *plan, width int, except bool) string {
+func (s postgres) removeText(p *plan, width, _ int, except bool) string {
 	text := "DELETE FROM " + p.name
 	if width > 1 {
 		text += " USING " + s.unnest(p, width)

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 )
 
@@ -18,6 +19,8 @@ type found struct {
 	unique  []foundIndex // the other unique indexes
 	vague   []error      // why an index can take different keys as equal
 	others  []error      // other problems
+
+	isInspected bool
 }
 
 type foundIndex struct {
@@ -27,9 +30,9 @@ type foundIndex struct {
 
 // Probe returns why rows can't be written to the table, and the remedy: the table or a column is
 // missing; a column that is not mapped has to be set; a column accepts no value, or none of the mapping's
-// type; the primary key is not exactly Key; or different keys would have one row, because a key column
-// ignores case, spaces or the spelling. On MySQL and MariaDB, a second unique index is also a reason,
-// because an upsert reacts to any of them.
+// type, or can't merge; or the table has no transactions. If rows are deleted, there are two more reasons: no
+// unique index has exactly the columns of Key; or different keys would have one row, because a key column
+// ignores case, spaces or the spelling.
 func (db *DB) Probe(ctx context.Context, q Queryer, t *Table) error {
 	p, f, err := db.look(ctx, q, t)
 	if err != nil {
@@ -49,11 +52,11 @@ func (db *DB) probeFound(ctx context.Context, q Queryer, p *plan, f *found) erro
 	if f.columns[0].view {
 		return fmt.Errorf("%q is a view, or a table of another server: name the table behind it in the mapping", t.Name)
 	}
-	if err := db.server.inspect(ctx, q, p, f); err != nil {
+	if err := db.inspectOnce(ctx, q, p, f); err != nil {
 		return fmt.Errorf("look at the table %q: %w", t.Name, err)
 	}
 	unfit := slices.DeleteFunc(db.unfit(p, f, len(p.columns)), isVagueKey) // Losses reports these
-	errs := slices.Concat(db.missing(p, f), unfit, f.vague, f.others, db.unset(p, f))
+	errs := slices.Concat(db.missing(p, f), unfit, f.vague, f.others, db.unset(p, f), db.checkApplied(p, f))
 	errs = append(errs, db.checkVersion(p, f), db.checkIndexes(t, f))
 	if err := errors.Join(errs...); err != nil {
 		return err
@@ -68,7 +71,7 @@ func (db *DB) ProbeKeys(ctx context.Context, q Queryer, t *Table) error {
 	if err != nil {
 		return err
 	}
-	if err := db.server.inspect(ctx, q, p, f); err != nil {
+	if err := db.inspectOnce(ctx, q, p, f); err != nil {
 		return fmt.Errorf("look at the table %q: %w", t.Name, err)
 	}
 	return errors.Join(slices.Concat(db.unfit(p, f, len(t.Key)), f.vague)...)
@@ -78,8 +81,14 @@ func (db *DB) ProbeKeys(ctx context.Context, q Queryer, t *Table) error {
 // reads no rows. Its result always has the same column, so no driver's cached plan becomes
 // invalid when the table changes.
 func (db *DB) try(ctx context.Context, q Queryer, p *plan) error {
-	rows, err := q.QueryContext(ctx, "SELECT count(*) FROM (SELECT "+list(p.names)+", "+db.server.quote(VersionColumn)+
-		" FROM "+p.name+" LIMIT 0) AS probe")
+	names := p.insertedNames(db.server)
+	if p.table.KeepsRows {
+		names = p.lookupPlan().names
+	}
+	if len(names) == 0 {
+		return nil
+	}
+	rows, err := q.QueryContext(ctx, "SELECT count(*) FROM (SELECT "+list(names)+" FROM "+p.name+" LIMIT 0) AS probe")
 	if err != nil {
 		return fmt.Errorf("read the table %q: %w", p.table.Name, err)
 	}
@@ -87,24 +96,67 @@ func (db *DB) try(ctx context.Context, q Queryer, p *plan) error {
 }
 
 // ProbeWrite returns the database's error if it would refuse every row of this user: a right is
-// missing, or the table has rules. It asks for the plan of the statement, and writes nothing.
+// missing, or the table has rules. It asks for the plans of the statements, and writes nothing.
 func (db *DB) ProbeWrite(ctx context.Context, q Queryer, t *Table) error {
+	_, f, err := db.look(ctx, q, t)
+	if err != nil {
+		return err
+	}
 	return db.withPlan(ctx, q, t, "write to", func(q Queryer, p *plan) error {
-		text, args := "", make([]any, p.width)
-		switch s := db.server.(type) {
-		case postgres:
-			text = "EXPLAIN " + s.upsertText(p)
-			for i := range p.columns {
-				args[i] = "{}"
-			}
-			args[p.width-1] = int64(0)
-		case mysql:
-			text = s.upsertText(p, "EXPLAIN INSERT", 1)
-		default:
-			return nil
+		texts := db.writeTexts(p)
+		if !t.isApplied() { // a mirror that never sees a delete needs no right for it
+			return db.explainText(ctx, q, texts[0])
 		}
-		return query(ctx, q, func(*sql.Rows) error { return nil }, text, args...)
+		if len(t.Key) > 0 {
+			texts = append(texts, db.server.lookUpText(p.lookupPlan(), 1, !t.onlyInserts()))
+		}
+		for _, text := range texts {
+			if err := db.explainText(ctx, q, text); err != nil {
+				return fmt.Errorf("%w (the mapping needs the rights %s)", err, list(t.neededRights()))
+			}
+		}
+		for _, c := range db.unmapped(p, f) {
+			if t.Write != Update && slices.Contains(f.traits[closedSequence], c.name) {
+				return unfitTable{fmt.Errorf("this user may not take numbers for the column %q: grant it USAGE on the column's sequence", c.name)}
+			}
+		}
+		return p.unfit
 	})
+}
+
+func (t *Table) neededRights() (rights []string) {
+	if len(t.Key) > 0 {
+		rights = append(rights, "SELECT")
+	}
+	if t.Write != Update {
+		rights = append(rights, "INSERT")
+	}
+	if !t.onlyInserts() {
+		rights = append(rights, "UPDATE")
+	}
+	if !t.KeepsRows {
+		rights = append(rights, "DELETE")
+	}
+	return rights
+}
+
+// explainText asks for the plan of a statement, with NULL for each parameter.
+func (db *DB) explainText(ctx context.Context, q Queryer, text string) error {
+	parameters := 0
+	switch db.server.(type) {
+	case postgres:
+		for strings.Contains(text, "$"+strconv.Itoa(parameters+1)+"::") {
+			parameters++
+		}
+	case mysql:
+		if strings.HasPrefix(text, "SET STATEMENT ") {
+			_, text, _ = strings.Cut(text, " FOR ")
+		}
+		parameters = strings.Count(text, "?")
+	default:
+		return nil
+	}
+	return query(ctx, q, func(*sql.Rows) error { return nil }, "EXPLAIN "+text, make([]any, parameters)...)
 }
 
 // missing returns an error for each column that the table lacks.
@@ -121,17 +173,10 @@ func (db *DB) missing(p *plan, f *found) []error {
 			errs = append(errs, fmt.Errorf("the table %q has no column %q, which is in the mapping's key", p.table.Name, c.Name))
 		default:
 			c.NotNull = false // the table may have rows
-			errs = append(errs, db.lacks(p, c.Name, db.definition(c, false)))
+			errs = append(errs, fmt.Errorf("the table %q has no column %q: ALTER TABLE %s ADD COLUMN %s", p.table.Name, c.Name, p.name, db.definition(c, false)))
 		}
 	}
-	if f.column(db.server, VersionColumn) == nil {
-		errs = append(errs, db.lacks(p, VersionColumn, db.versionDefinition()))
-	}
 	return errs
-}
-
-func (db *DB) lacks(p *plan, column, definition string) error {
-	return fmt.Errorf("the table %q has no column %q: ALTER TABLE %s ADD COLUMN %s", p.table.Name, column, p.name, definition)
 }
 
 // checkVersion checks that a version fits into its column: even the first one needs more than 32
@@ -154,37 +199,32 @@ func (db *DB) checkVersion(p *plan, f *found) error {
 func (db *DB) unset(p *plan, f *found) []error {
 	var errs []error
 	for _, c := range db.unmapped(p, f) {
-		if c.notNull && !c.filled {
-			errs = append(errs, fmt.Errorf("the column %q of the table %q is NOT NULL, has no default and is not mapped: the flush makes and deletes whole rows, and could write none; map the column if Redis has its value, or %s",
+		if c.notNull && !c.filled && p.table.Write != Update {
+			errs = append(errs, fmt.Errorf("the column %q of the table %q is NOT NULL, has no default and is not mapped: the flush could make no row; set write: update if the application makes the rows, map the column if Redis has its value, or %s",
 				c.name, p.table.Name, ownTable))
 		}
 	}
 	return errs
 }
 
-// checkIndexes checks that a unique index has exactly the key's columns, in the same order. In
-// another order, a walk through the table by key would sort all of it for each page.
-func (db *DB) checkIndexes(t *Table, f *found) error {
-	var key []string
+func (t *Table) keyNames() (names []string) {
 	for _, c := range t.Key {
-		key = append(key, c.Name)
+		names = append(names, c.Name)
 	}
-	if slices.EqualFunc(f.primary, key, db.server.sameName) {
+	return names
+}
+
+// checkIndexes checks that a table whose rows are deleted has a unique index with exactly the key's columns.
+func (db *DB) checkIndexes(t *Table, f *found) error {
+	key := t.keyNames()
+	if t.KeepsRows || len(f.keyIndex(db.server, t)) == len(key) {
 		return nil
-	}
-	// On other databases, an upsert names the columns of its index, which need not be the primary key.
-	if _, first := db.server.(mysql); !first {
-		for _, index := range f.unique {
-			if slices.EqualFunc(index.columns, key, db.server.sameName) {
-				return nil
-			}
-		}
 	}
 	has := "no primary key"
 	if len(f.primary) > 0 {
 		has = "the primary key (" + strings.Join(f.primary, ", ") + ")"
 	}
-	return fmt.Errorf("the table %q has %s, and the mapping has the key (%s): they must be the same, in the same order; change the key of the mapping, or %s",
+	return fmt.Errorf("the table %q has %s, and the mapping has the key (%s): the primary key or a unique index must have exactly these columns; change the key of the mapping, set write: update, or %s",
 		t.Name, has, strings.Join(key, ", "), ownTable)
 }
 

@@ -68,7 +68,7 @@ func TestProbe(t *testing.T) {
 	}{
 		{"good", []sqlfence.Dialect{sqlfence.SQLite, sqlfence.Postgres, sqlfence.MariaDB}, nothing, ""},
 		{"no table", all, func(c *catalog) { c.columns, c.indexes = nil, nil }, "it can be made with\nCREATE TABLE IF NOT EXISTS *t* ("},
-		{"no version", all, func(c *catalog) { c.columns = without(c.columns, "lockkeeper_version") }, "ALTER TABLE *t* ADD COLUMN *lockkeeper_version* "},
+		{"no version", all, func(c *catalog) { c.columns = without(c.columns, "lockkeeper_version") }, ""},
 		{"small version", []sqlfence.Dialect{sqlfence.Postgres, sqlfence.MariaDB, sqlfence.MySQL}, func(c *catalog) { c.columns[3][1] = "int" }, "type int, and has to be BIGINT"},
 		{"no key column", all, func(c *catalog) { c.columns = without(c.columns, "a") }, `no column "a", which is in the mapping's key`},
 		{"no column", all, func(c *catalog) { c.columns = without(without(c.columns, "v"), "V") }, "ALTER TABLE *t* ADD COLUMN *v* "},
@@ -76,7 +76,7 @@ func TestProbe(t *testing.T) {
 		{"required", []sqlfence.Dialect{sqlfence.MariaDB, sqlfence.MySQL}, func(c *catalog) { c.columns[4][3] = int64(1) }, `"extra" of the table "t" is NOT NULL`},
 		{"required", []sqlfence.Dialect{sqlfence.SQLite}, func(c *catalog) { c.columns[4][2] = true }, `"extra" of the table "t" is NOT NULL`},
 		{"no primary key", []sqlfence.Dialect{sqlfence.Postgres, sqlfence.MariaDB}, func(c *catalog) { c.indexes = nil }, "no primary key, and the mapping has the key (a, b)"},
-		{"another order", []sqlfence.Dialect{sqlfence.MariaDB}, func(c *catalog) { slices.Reverse(c.indexes) }, "primary key (B, a), and"},
+		{"another order", []sqlfence.Dialect{sqlfence.MariaDB}, func(c *catalog) { slices.Reverse(c.indexes) }, ""},
 		{"a longer key", []sqlfence.Dialect{sqlfence.MariaDB}, func(c *catalog) { c.indexes = append(c.indexes, []any{"PRIMARY", "extra", int64(1)}) }, "primary key (a, B, extra)"},
 		{"a shorter key", []sqlfence.Dialect{sqlfence.SQLite}, func(c *catalog) { c.columns[1][4] = int64(0) }, "primary key (a), and"},
 		{"another key and a unique index", []sqlfence.Dialect{sqlfence.Postgres}, func(c *catalog) {
@@ -84,10 +84,10 @@ func TestProbe(t *testing.T) {
 		}, ""},
 		{"another key and a unique index", []sqlfence.Dialect{sqlfence.MariaDB}, func(c *catalog) {
 			c.indexes = [][]any{{"PRIMARY", "extra", int64(1)}, {"u", "a", int64(0)}, {"u", "b", int64(0)}}
-		}, "primary key (extra), and"},
+		}, ""},
 		{"a second unique index", []sqlfence.Dialect{sqlfence.MariaDB, sqlfence.MySQL}, func(c *catalog) {
 			c.indexes = append(c.indexes, []any{"u", "extra", int64(0)}, []any{"u", "V", int64(0)})
-		}, `the unique index "u" on (extra, V)`},
+		}, ""},
 		{"part of a column", []sqlfence.Dialect{sqlfence.MariaDB}, func(c *catalog) { c.indexes[0][1] = "a(10)" }, "primary key (a(10), B)"},
 		{"PAD SPACE", []sqlfence.Dialect{sqlfence.MariaDB}, func(c *catalog) { c.columns[0][2], c.columns = "utf8mb4_bin", c.columns[:4] },
 			"ALTER TABLE `t` MODIFY `a` varchar(64) CHARACTER SET utf8mb4 COLLATE utf8mb4_nopad_bin NOT NULL"},

@@ -164,7 +164,7 @@ func readable(t value.Type, v any, inKey bool) any {
 	}
 	got, err := t.FromDB(v)
 	text, isText := raw.(string)
-	if isText && t.Kind == value.UUID && len(text) == 16 { // its bytes have one spelling
+	if t.Kind == value.Timestamp || t.Kind == value.Bool || (t.Kind == value.UUID && len(text) == 16) { // the key is not spelled as in Redis
 		isText = false
 	}
 	// If the database compares a key as a text, another spelling is another row, which would not

@@ -27,7 +27,7 @@ func (db *DB) Refused(ctx context.Context, q Queryer, t *Table, rows [][]any, co
 	}
 	for i, c := range p.columns {
 		has := f.column(s, c.Name)
-		if has == nil {
+		if has == nil || c.Merge == value.Add { // only the sum has to fit
 			continue
 		}
 		convert := func(values [][]any) error {
@@ -39,7 +39,7 @@ func (db *DB) Refused(ctx context.Context, q Queryer, t *Table, rows [][]any, co
 		}
 		var values [][]any
 		for _, row := range rows {
-			if i < len(row) && row[i] != nil {
+			if i < len(row) && row[i] != nil && !isAbsent(row[i]) {
 				values = append(values, row[i:i+1])
 			}
 		}
@@ -100,7 +100,7 @@ func (postgres) remedy(ctx context.Context, q Queryer, c *foundColumn) string {
 // language, but the name of the column comes last in quotes.
 func (f *found) named(p *plan, err error, code string) (column *foundColumn, i int) {
 	switch code {
-	case "1048", "1264", "1265", "1292", "1366", "1406", "3140":
+	case "1048", "1264", "1265", "1292", "1366", "1406", "1690", "3140":
 	default:
 		if !errors.Is(err, errValue) {
 			return nil, 0

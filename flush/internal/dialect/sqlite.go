@@ -78,24 +78,36 @@ func (s sqlite) arrange(args []any, item []any) []any {
 	return args
 }
 
-func (s sqlite) upsert(ctx context.Context, tx *sql.Tx, p *plan, rows [][]any, version int64) (count int64, err error) {
-	stamp := any(version)
+func (s sqlite) insert(ctx context.Context, tx *sql.Tx, p *plan, rows [][]any, version int64, existing onConflict) (count int64, err error) {
+	return s.sendRows(ctx, tx, p, rows, version, func(rows int) string {
+		return p.text(textKey{what: string(existing), rows: rows}, func() string { return s.insertText(p, rows, existing) })
+	})
+}
+
+// sendRows runs statements that have plan.valuesText.
+func (s sqlite) sendRows(ctx context.Context, tx *sql.Tx, p *plan, rows [][]any, version int64, text func(rows int) string) (count int64, err error) {
+	stamp := p.versionArgs(version)
 	return (&job{
-		text: func(rows int) string {
-			return p.text(textKey{what: "upsert", rows: rows}, func() string { return s.upsertText(p, rows) })
-		},
-		arrange: func(args []any, row []any) []any { return append(s.arrange(args, row), stamp) },
-		most:    max(1, mostBound/p.width),
+		text:    text,
+		arrange: func(args []any, row []any) []any { return append(s.arrange(args, row), stamp...) },
+		most:    max(1, mostBound/(len(p.columns)+1)),
 		bytes:   mostBytes,
 	}).run(ctx, tx, rows)
 }
 
-func (s sqlite) upsertText(p *plan, rows int) string {
-	version := s.quote(VersionColumn)
-	return "INSERT INTO " + p.name + " (" + list(p.names) + ", " + version + ") VALUES " +
-		repeated("("+repeated("?", p.width)+")", rows) +
-		" ON CONFLICT (" + list(p.key(len(p.table.Key))) + ") DO UPDATE SET " +
-		p.assignments(version, func(name string) string { return "excluded." + name })
+func (s sqlite) insertText(p *plan, rows int, existing onConflict) string {
+	text, names := s.beginStatement(p, "INSERT")+"INTO "+p.name, p.insertedNames(s)
+	if len(names) == 0 {
+		return text + " DEFAULT VALUES"
+	}
+	text += " (" + list(names) + ") " + p.valuesText(s, rows)
+	if existing != refuseRow {
+		text += " " + p.conflictText(s, existing, "excluded.")
+	}
+	if exact := s.exactMerges(p, func(i int) string { return "excluded." + p.names[i] }); existing == changeRow && len(exact) > 0 {
+		text += " WHERE " + strings.Join(exact, " AND ")
+	}
+	return text
 }
 
 func (s sqlite) remove(ctx context.Context, tx *sql.Tx, p *plan, parents [][]any, except int64) (count int64, err error) {

@@ -3,10 +3,8 @@ package dialect
 import (
 	"context"
 	"database/sql"
-	"fmt"
 	"regexp"
 	"slices"
-	"strings"
 )
 
 // A trait is something that a table does besides storing what it is sent.
@@ -14,11 +12,16 @@ type trait string
 
 // The traits, as the catalog queries name them. Each comes with a text.
 const (
-	idColumn      trait = "id"      // the name of a column whose default takes a number of a sequence
-	closedID      trait = "closed"  // the name of such a column that this user may not read or insert
-	updateTrigger trait = "update"  // the source of a trigger that can change an update
-	idTrigger     trait = "nextval" // the name of a trigger that takes a number before an insert
-	rowPolicy     trait = "policy"  // no text: policies limit the rows of this user
+	idColumn       trait = "id"       // the name of a column whose default takes a number of a sequence
+	closedID       trait = "closed"   // the name of such a column that this user may not read or insert
+	updateTrigger  trait = "update"   // the source of a trigger that can change an update
+	idTrigger      trait = "nextval"  // the name of a trigger that takes a number before an insert
+	rowPolicy      trait = "policy"   // no text: policies limit the rows of this user
+	otherTrigger   trait = "trigger"  // any text: another trigger or a rule can skip or change a write
+	childTables    trait = "children" // no text: other tables inherit from this one, but not its unique indexes
+	collation      trait = "collate"  // no text: a table of SQLite or one of its indexes names a collation
+	conflictClause trait = "conflict" // no text: a constraint of SQLite may have ON CONFLICT
+	closedSequence trait = "sequence" // the name of a column whose sequence this user may not use
 )
 
 // traits takes a default that calls a volatile function of the application for one that takes a number.
@@ -31,8 +34,14 @@ WHERE a.attrelid = to_regclass($1::text) AND a.attgenerated = '' AND (a.attident
     WHERE n.classid = 'pg_attrdef'::regclass AND n.objid = d.oid AND n.refclassid = 'pg_proc'::regclass AND f.provolatile = 'v' AND f.probin IS NULL))
 UNION SELECT k.trait, k.text FROM pg_trigger g JOIN pg_proc f ON f.oid = g.tgfoid,
   LATERAL (VALUES ('update', f.prosrc, g.tgtype & 19 = 19), -- BEFORE UPDATE, FOR EACH ROW
+    ('trigger', '', g.tgtype & 3 = 3), -- BEFORE, FOR EACH ROW
     ('nextval', g.tgname::text, g.tgtype & 7 = 7 AND f.prosrc ILIKE '%nextval%')) AS k(trait, text, holds) -- BEFORE INSERT
 WHERE k.holds AND g.tgenabled <> 'D' AND g.tgrelid IN (SELECT to_regclass($1::text) UNION SELECT relid FROM pg_partition_tree(to_regclass($1::text)))
+UNION SELECT 'trigger', '' FROM pg_rewrite WHERE ev_class = to_regclass($1::text)
+UNION SELECT 'children', '' FROM pg_class WHERE oid = to_regclass($1::text) AND relkind = 'r' AND relhassubclass
+UNION SELECT 'sequence', a.attname::text FROM pg_attrdef d JOIN pg_attribute a ON a.attrelid = d.adrelid AND a.attnum = d.adnum
+  JOIN pg_depend n ON n.classid = 'pg_attrdef'::regclass AND n.objid = d.oid AND n.refclassid = 'pg_class'::regclass JOIN pg_class s ON s.oid = n.refobjid
+WHERE d.adrelid = to_regclass($1::text) AND CASE WHEN s.relkind = 'S' THEN NOT has_sequence_privilege(s.oid, 'USAGE, UPDATE') END
 UNION SELECT 'policy', '' WHERE row_security_active(to_regclass($1::text)) ORDER BY 1, 2`, []any{p.name}
 }
 
@@ -40,8 +49,8 @@ UNION SELECT 'policy', '' WHERE row_security_active(to_regclass($1::text)) ORDER
 func (mysql) traits(p *plan) (string, []any) {
 	return `SELECT IF(PRIVILEGES LIKE '%select%insert%', 'id', 'closed') AS trait, CAST(COLUMN_NAME AS CHAR) FROM information_schema.COLUMNS
 WHERE TABLE_SCHEMA = coalesce(?, DATABASE()) AND TABLE_NAME = ? AND (EXTRA LIKE '%auto_increment%' OR COLUMN_DEFAULT LIKE '%nextval(%')
-UNION ALL SELECT 'update', CAST(coalesce(ACTION_STATEMENT, '') AS CHAR) FROM information_schema.TRIGGERS
-WHERE EVENT_OBJECT_SCHEMA = coalesce(?, DATABASE()) AND EVENT_OBJECT_TABLE = ? AND EVENT_MANIPULATION = 'UPDATE' AND ACTION_TIMING = 'BEFORE'` + allRows,
+UNION ALL SELECT IF(EVENT_MANIPULATION = 'UPDATE', 'update', 'trigger'), CAST(coalesce(ACTION_STATEMENT, '') AS CHAR) FROM information_schema.TRIGGERS
+WHERE EVENT_OBJECT_SCHEMA = coalesce(?, DATABASE()) AND EVENT_OBJECT_TABLE = ? AND EVENT_MANIPULATION <> 'DELETE' AND ACTION_TIMING = 'BEFORE'` + allRows,
 		append(p.place(), p.place()...)
 }
 
@@ -51,6 +60,8 @@ const allRows = " LIMIT 1000000"
 func (sqlite) traits(p *plan) (string, []any) {
 	return `SELECT 'id' AS trait, c.name FROM sqlite_schema AS s, pragma_table_info(?1) AS c
 WHERE s.type = 'table' AND lower(s.name) = lower(?1) AND s.sql LIKE '%AUTOINCREMENT%' AND c.pk = 1 AND upper(c.type) = 'INTEGER'
+UNION ALL SELECT 'collate', '' FROM sqlite_schema WHERE lower(tbl_name) = lower(?1) AND sql LIKE '%COLLATE%'
+UNION ALL SELECT 'conflict', '' FROM sqlite_schema WHERE type = 'table' AND lower(name) = lower(?1) AND upper(sql) GLOB '*ON*[^A-Z_]CONFLICT[^A-Z_]*'
 UNION ALL SELECT 'update', sql FROM sqlite_schema WHERE type = 'trigger' AND lower(tbl_name) = lower(?1)`, []any{p.table.Name}
 }
 
@@ -66,6 +77,21 @@ WHERE CONSTRAINT_SCHEMA = coalesce(?, DATABASE()) AND REFERENCED_TABLE_NAME = ? 
 func (sqlite) cascades(p *plan) (string, []any) {
 	return `SELECT DISTINCT s.name FROM sqlite_schema AS s, pragma_foreign_key_list(s.name) AS k
 WHERE s.type = 'table' AND lower(k."table") = lower(?) AND k.on_delete = 'CASCADE' ORDER BY 1`, []any{p.table.Name}
+}
+
+func (postgres) indexed(p *plan) (string, []any) {
+	return `SELECT a.attname::text FROM pg_index i JOIN pg_attribute a ON a.attrelid = i.indrelid AND a.attnum = i.indkey[0]
+WHERE i.indrelid = to_regclass($1::text) AND i.indisvalid AND i.indpred IS NULL`, []any{p.name}
+}
+
+func (mysql) indexed(p *plan) (string, []any) {
+	return `SELECT coalesce(COLUMN_NAME, '') FROM information_schema.STATISTICS
+WHERE TABLE_SCHEMA = coalesce(?, DATABASE()) AND TABLE_NAME = ? AND SEQ_IN_INDEX = 1 AND INDEX_TYPE = 'BTREE'` + allRows, p.place()
+}
+
+func (sqlite) indexed(p *plan) (string, []any) {
+	return `SELECT coalesce(x.name, '') FROM pragma_index_list(?1) AS l, pragma_index_info(l.name) AS x WHERE x.seqno = 0 AND NOT l.partial
+UNION SELECT name FROM pragma_table_info(?1) WHERE pk = 1`, []any{p.table.Name}
 }
 
 func (db *DB) readTraits(ctx context.Context, q Queryer, p *plan) (map[trait][]string, error) {
@@ -99,41 +125,4 @@ func (db *DB) unmapped(p *plan, f *found) []foundColumn {
 		return c.computed || db.server.sameName(c.name, VersionColumn) ||
 			slices.ContainsFunc(p.columns, func(m Column) bool { return db.server.sameName(m.Name, c.name) })
 	})
-}
-
-// SideEffects returns sentences about what writing to the table does beyond its mapped columns.
-func (db *DB) SideEffects(ctx context.Context, q Queryer, t *Table) ([]string, error) {
-	p, f, err := db.look(ctx, q, t)
-	if err != nil {
-		return nil, err
-	}
-	var effects, others []string
-	add := func(format string, args ...any) { effects = append(effects, fmt.Sprintf(format, args...)) }
-	for _, c := range db.unmapped(p, f) {
-		others = append(others, c.name)
-		if slices.Contains(f.traits[closedID], c.name) {
-			add("each update of the table %q uses up a number of the column %q: give this user SELECT and INSERT on that column", t.Name, c.name)
-		}
-	}
-	if len(others) > 0 {
-		add("the table %q has columns that are not mapped (%s), but the flush makes and deletes whole rows: a new key or element inserts a row without their values, and a deleted one deletes its row with them; if the application owns these rows, %s",
-			t.Name, list(others), ownTable)
-	}
-	for _, name := range f.traits[idTrigger] {
-		add("the trigger %q of the table %q also runs before updates, and can use up numbers of a sequence: call nextval in the default of a column instead", name, t.Name)
-	}
-	if slices.Contains(f.traits[updateTrigger], "") {
-		add("the table %q has a trigger that this user may not read: if it puts old values back, only flush verify shows that", t.Name)
-	}
-	if len(f.traits[rowPolicy]) > 0 {
-		add("the table %q has row policies: a key whose row they refuse is parked, and a row that they hide from SELECT stays unnoticed when its key is deleted", t.Name)
-	}
-	text, args := db.server.cascades(p)
-	err = query(ctx, q, func(rows *sql.Rows) error {
-		var child string
-		err := rows.Scan(&child)
-		add("when the flush deletes a row of the table %q, ON DELETE CASCADE also deletes rows of the table %q", t.Name, strings.ReplaceAll(child, `"`, ""))
-		return err
-	}, text, args...)
-	return effects, err
 }

@@ -1,6 +1,7 @@
 package dialect
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
 	"errors"
@@ -19,15 +20,13 @@ var ErrSkipped = errors.New("a trigger, a rule or a row policy has skipped the c
 
 // Upsert sets rows. Each has its key values, then its column values, as Convert returns
 // them, and nil for NULL. Rows are sorted and distinct by key. Upsert sets exactly these
-// columns and the version. It then deletes all other rows of the parents in replaced.
+// columns, and the version if the table has it. It deletes all other rows of the parents in replaced.
 //
 // Upsert ignores the version of existing rows: the fence in the same transaction has to
 // keep out older holders.
 func (db *DB) Upsert(ctx context.Context, tx *sql.Tx, t *Table, rows, replaced [][]any, version int64) error {
-	for _, row := range rows {
-		if width := len(t.Key) + len(t.Columns); len(row) != width {
-			return fmt.Errorf("flush: table %q: a row of %d values, not %d", t.Name, len(row), width)
-		}
+	if err := t.checkWidths(rows); err != nil {
+		return err
 	}
 	if len(rows) == 0 {
 		return db.Remove(ctx, tx, t, replaced, version)
@@ -36,12 +35,16 @@ func (db *DB) Upsert(ctx context.Context, tx *sql.Tx, t *Table, rows, replaced [
 		if err := p.checkValues(rows); err != nil {
 			return err
 		}
+		if !p.isVersioned {
+			return (&writer{db, tx, p, 0}).replaceUnversioned(ctx, rows, replaced)
+		}
 		return (&writer{db, tx, p, version}).replaceRows(ctx, rows, replaced)
 	})
 }
 
 // Remove deletes the rows whose first key columns are one of parents, and whose version is not
-// except; with 0 it deletes all of them. The parents are sorted and distinct, and have the same length.
+// except; with 0, or in a table without versions, it deletes all of them. The parents are sorted and
+// distinct, and have the same length.
 func (db *DB) Remove(ctx context.Context, tx *sql.Tx, t *Table, parents [][]any, except int64) error {
 	if err := t.checkParents(parents); err != nil || len(parents) == 0 {
 		return err
@@ -49,6 +52,9 @@ func (db *DB) Remove(ctx context.Context, tx *sql.Tx, t *Table, parents [][]any,
 	return db.withPlan(ctx, tx, t, "delete rows of", func(_ Queryer, p *plan) error {
 		// A key that its column would change has no row, and must not delete the row of another key.
 		parents := slices.DeleteFunc(slices.Clone(parents), func(key []any) bool { return p.checkValues([][]any{key}) != nil })
+		if !p.isVersioned {
+			except = 0
+		}
 		maxRows := len(parents)
 		if maxRows > 0 && len(parents[0]) < len(t.Key) {
 			maxRows = math.MaxInt
@@ -69,11 +75,9 @@ type writer struct {
 // left untouched may still be wanted, because a trigger can skip rows that do not change.
 func (w *writer) replaceRows(ctx context.Context, rows, replaced [][]any) (err error) {
 	p := w.plan
-	var before [][]any
-	if len(p.restored) > 0 {
-		if before, err = w.findRows(ctx, p.withVersion, rows); err != nil {
-			return err
-		}
+	before, err := w.readRestorable(ctx, rows)
+	if err != nil {
+		return err
 	}
 	count, err := w.upsertKeepingIDs(ctx, rows)
 	if err != nil {
@@ -97,12 +101,57 @@ func (w *writer) replaceRows(ctx context.Context, rows, replaced [][]any) (err e
 	return w.deleteRows(ctx, gone, len(gone))
 }
 
+// replaceUnversioned is replaceRows for a table without versions. It deletes first, because afterwards it could
+// not tell an old row from a new one whose key a trigger has tidied.
+func (w *writer) replaceUnversioned(ctx context.Context, rows, replaced [][]any) error {
+	p := w.plan
+	stored, err := w.readUntouched(ctx, replaced)
+	if err != nil {
+		return err
+	}
+	gone, added := p.withoutKeysOf(stored, rows), rows
+	if len(stored) > 0 {
+		added = p.withoutKeysOf(rows, stored)
+	}
+	if len(gone) > 0 { // a column may spell a key in its own way
+		respelled, err := w.findRows(ctx, p.onlyKeys, added)
+		if err != nil {
+			return err
+		}
+		gone = p.withoutKeysOf(gone, slices.DeleteFunc(respelled, func(row []any) bool { return row == nil }))
+	}
+	skipped := w.deleteRows(ctx, gone, len(gone))
+	if skipped != nil && !errors.Is(skipped, ErrSkipped) {
+		return skipped
+	}
+	if len(p.table.Columns) == 0 {
+		rows = added
+	}
+	before, err := w.readRestorable(ctx, rows)
+	if err != nil {
+		return err
+	}
+	count, err := w.upsertKeepingIDs(ctx, rows)
+	if allCounted := count >= int64(len(rows)) || w.db.countsOnlyChanges(); err == nil && (!allCounted || p.mayKeepRows) {
+		_, err = w.confirmRows(ctx, rows, before, allCounted)
+	}
+	return cmp.Or(err, skipped)
+}
+
+// readRestorable returns the table's rows with the keys of rows if a trigger can put their values back, or nil.
+func (w *writer) readRestorable(ctx context.Context, rows [][]any) ([][]any, error) {
+	if len(w.plan.restored) == 0 {
+		return nil, nil
+	}
+	return w.findRows(ctx, w.plan.withVersion, rows)
+}
+
 // upsertKeepingIDs sets rows, and returns the database's count of them. An upsert computes the defaults of a
 // row before it finds that the row exists. So existing rows are sent with the ids that they have.
 func (w *writer) upsertKeepingIDs(ctx context.Context, rows [][]any) (int64, error) {
 	p := w.plan
 	if p.withIDs == nil {
-		return w.db.server.upsert(ctx, w.tx, p, rows, w.version)
+		return w.db.server.insert(ctx, w.tx, p, rows, w.version, changeRow)
 	}
 	ids, err := w.findRows(ctx, p.onlyIDs, rows)
 	if err != nil {
@@ -116,11 +165,11 @@ func (w *writer) upsertKeepingIDs(ctx context.Context, rows [][]any) (int64, err
 			existing = append(existing, slices.Concat(row, ids[i][len(p.table.Key):]))
 		}
 	}
-	updated, err := w.db.server.upsert(ctx, w.tx, p.withIDs, existing, w.version)
+	updated, err := w.db.server.insert(ctx, w.tx, p.withIDs, existing, w.version, changeRow)
 	if err != nil {
 		return 0, err
 	}
-	inserted, err := w.db.server.upsert(ctx, w.tx, p, added, w.version)
+	inserted, err := w.db.server.insert(ctx, w.tx, p, added, w.version, changeRow)
 	return updated + inserted, err
 }
 
@@ -139,7 +188,7 @@ func (w *writer) confirmRows(ctx context.Context, rows, before [][]any, allCount
 		case after[n] == nil && !allCounted:
 			return nil, fmt.Errorf("%w: the row %s is missing", ErrSkipped, p.showKey(row))
 		case after[n] == nil:
-		case !w.hasVersion(after[n]):
+		case p.isVersioned && !w.hasVersion(after[n]), !p.isVersioned && (!allCounted || p.returnsOld):
 			want, have, kept = append(want, row), append(have, after[n]), append(kept, after[n])
 		case before != nil && before[n] != nil:
 			stored := slices.Clone(row)
@@ -151,18 +200,24 @@ func (w *writer) confirmRows(ctx context.Context, rows, before [][]any, allCount
 			want, have = append(want, row), append(have, stored)
 		}
 	}
+	return kept, w.confirmValues(ctx, want, have)
+}
+
+// confirmValues returns ErrSkipped unless the rows that the table has are the wanted ones, in any spelling.
+func (w *writer) confirmValues(ctx context.Context, want, have [][]any) error {
+	p := w.plan
 	if err := w.db.Respell(ctx, w.tx, p.table, want, have); err != nil {
-		return nil, err
+		return err
 	}
 	for n, row := range want {
 		for i := len(p.table.Key); i < len(row); i++ {
 			if !value.Equal(row[i], have[n][i]) {
-				return nil, fmt.Errorf("%w: the column %q of the row %s still has %s instead of %s",
+				return fmt.Errorf("%w: the column %q of the row %s still has %s instead of %s",
 					ErrSkipped, p.columns[i].Name, p.showKey(row), value.Show(have[n][i]), value.Show(row[i]))
 			}
 		}
 	}
-	return kept, nil
+	return nil
 }
 
 // hasVersion reports whether this transaction has written a row that was read with plan.withVersion.

@@ -1,0 +1,351 @@
+package dialect
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/lockkeeper/lockkeeper/flush/internal/value"
+)
+
+// Apply writes rows as the table's Write and the Merge of its columns say. A row has its key values, then
+// its column values, with nil for NULL and value.Absent for a column that stays as it is. The rows are in the
+// order of their arrival, and a key may repeat. Apply does not change them. With Update, it returns the
+// indexes of those for which the table has no row, in ascending order.
+//
+// After an error the caller has to roll back, unless it is ErrSkipped and the table lacks IsTaken.
+func (db *DB) Apply(ctx context.Context, tx *sql.Tx, t *Table, rows [][]any, version int64) (noRow []int, err error) {
+	if err := t.checkWidths(rows); err != nil || len(rows) == 0 {
+		return nil, err
+	}
+	err = db.withPlan(ctx, tx, t, "write to", func(_ Queryer, p *plan) error {
+		if p.unfit != nil {
+			return p.unfit
+		}
+		if err := p.checkValues(rows); err != nil {
+			return err
+		}
+		w := &writer{db, tx, p, version}
+		if len(t.Key) == 0 {
+			return w.appendRows(ctx, rows)
+		}
+		step := len(rows)
+		if len(p.vagueKeys) > 0 {
+			step = maxCompared
+		}
+		for start := 0; start < len(rows); start += step {
+			missing, err := w.applyRows(ctx, rows[start:min(start+step, len(rows))])
+			if err != nil {
+				return err
+			}
+			for _, i := range missing {
+				noRow = append(noRow, start+i)
+			}
+		}
+		return nil
+	})
+	if err != nil {
+		return nil, err
+	}
+	return noRow, nil
+}
+
+// The savepoint ends with the transaction. Releasing it would cost a round trip.
+const (
+	setSavepoint    = "SAVEPOINT lockkeeper_apply"
+	undoToSavepoint = "ROLLBACK TO " + setSavepoint
+)
+
+// appendRows inserts rows without a key.
+func (w *writer) appendRows(ctx context.Context, rows [][]any) error {
+	count, err := w.insertRows(ctx, rows, refuseRow)
+	if err == nil && count < int64(len(rows)) {
+		return fmt.Errorf("%w: the database has inserted %d of %d rows", ErrSkipped, count, len(rows))
+	}
+	return err
+}
+
+// applyRows first tries to write the rows without reading the table. If the answer does not prove that each
+// was written once, it undoes that, and looks the rows up.
+func (w *writer) applyRows(ctx context.Context, rows [][]any) (noRow []int, err error) {
+	changes, err := w.plan.combineRows(rows, rows)
+	if err != nil {
+		return nil, err
+	}
+	if _, err := w.tx.ExecContext(ctx, setSavepoint); err != nil {
+		return nil, err
+	}
+	if write := w.chooseShortcut(changes.rows); write != nil {
+		isDone, err := write(ctx, changes.rows)
+		if isDone && err == nil {
+			return nil, nil
+		}
+		if err := w.undoAttempt(ctx, err); err != nil {
+			return nil, err
+		}
+	}
+	if len(w.plan.vagueKeys) > 0 && len(changes.rows) > 1 {
+		keys, err := w.unifyKeys(ctx, rows)
+		if err != nil {
+			return nil, err
+		}
+		if changes, err = w.plan.combineRows(rows, keys); err != nil {
+			return nil, err
+		}
+	}
+	stored, err := w.lookUpAndWrite(ctx, changes.rows)
+	if err != nil || w.plan.table.Write != Update {
+		return nil, err
+	}
+	for i, place := range changes.places {
+		if stored[place] == nil {
+			noRow = append(noRow, i)
+		}
+	}
+	return noRow, nil
+}
+
+// undoAttempt rolls back to the savepoint. It returns the error of the attempt if another one can't succeed.
+func (w *writer) undoAttempt(ctx context.Context, failure error) error {
+	if code := guessCode(failure); code != "" {
+		if class := w.db.server.classify(failure, code); class == Transient || class == BadSchema {
+			return failure
+		}
+	}
+	_, err := w.tx.ExecContext(ctx, undoToSavepoint)
+	if err != nil && failure != nil {
+		return failure // it has ended the transaction
+	}
+	return err
+}
+
+// A shortcut writes rows with distinct keys without looking them up.
+type shortcut func(ctx context.Context, rows [][]any) (isDone bool, err error)
+
+// chooseShortcut returns the shortcut that is safe for the table and likely to succeed, or nil.
+func (w *writer) chooseShortcut(rows [][]any) shortcut {
+	p := w.plan
+	_, isMySQL := w.db.server.(mysql)
+	switch {
+	case p.needsLookup:
+	case p.table.onlyInserts():
+		if p.mayProposeRows && !(isMySQL && p.wasMixed.Load()) {
+			return w.tryInsert
+		}
+	case p.table.Write != Update && p.mayProposeRows && !p.upsertFailed.Load() && !p.hasAbsent(rows):
+		return w.tryUpsert
+	case !p.wasMixed.Load():
+		return w.tryUpdate
+	}
+	return nil
+}
+
+// tryInsert fails on MySQL and MariaDB if a row exists. They can leave it alone only with the right to update
+// it, or by ignoring other errors too.
+func (w *writer) tryInsert(ctx context.Context, rows [][]any) (bool, error) {
+	_, err := w.insertRows(ctx, rows, leaveRow)
+	return true, err
+}
+
+// tryUpsert fails if the table refuses a change as a new row, such as a negative delta, even if the row exists.
+func (w *writer) tryUpsert(ctx context.Context, rows [][]any) (bool, error) {
+	count, err := w.db.server.insert(ctx, w.tx, w.plan, rows, w.version, changeRow)
+	isDone := err == nil && (count == int64(len(rows)) || w.db.countsOnlyChanges())
+	w.plan.upsertFailed.Store(!isDone)
+	return isDone, err
+}
+
+// tryUpdate relies on the unique index: no key counts twice, so none is missing if the count is right.
+func (w *writer) tryUpdate(ctx context.Context, rows [][]any) (bool, error) {
+	count, _, err := w.updateRows(ctx, w.plan, rows)
+	return count == int64(len(rows)), err
+}
+
+// countsOnlyChanges reports whether the database's count leaves out rows that had their values already.
+func (db *DB) countsOnlyChanges() bool {
+	_, is := db.server.(mysql)
+	return is
+}
+
+// lookUpAndWrite locks the rows that exist, inserts the others, and updates the former. It returns what
+// lookUpRows has found. If the application inserts one of the rows in between, it starts again.
+func (w *writer) lookUpAndWrite(ctx context.Context, rows [][]any) (stored [][]any, err error) {
+	p := w.plan
+	var refusal error
+	for missedBefore := len(rows) + 1; ; {
+		if stored, err = w.lookUpRows(ctx, rows, !p.table.onlyInserts()); err != nil {
+			return nil, err
+		}
+		existing, before, missing := splitByStored(rows, stored)
+		if len(missing) >= missedBefore {
+			return nil, refusal
+		}
+		if p.table.Write == Update {
+			refusal = w.confirmMissing(ctx, missing)
+		} else {
+			refusal = w.insertMissing(ctx, missing)
+		}
+		switch {
+		case refusal == nil && p.table.onlyInserts():
+			p.wasMixed.Store(len(existing) > 0)
+			return stored, nil
+		case refusal == nil:
+			count, err := w.updateLocked(ctx, existing, before)
+			p.wasMixed.Store(count < int64(len(rows)))
+			return stored, err
+		case errors.Is(refusal, ErrSkipped) && p.table.Write != Update:
+			return nil, refusal
+		}
+		if err := w.undoAttempt(ctx, refusal); err != nil {
+			return nil, err
+		}
+		missedBefore = len(missing)
+	}
+}
+
+func splitByStored(rows, stored [][]any) (existing, before, missing [][]any) {
+	for i, row := range rows {
+		if stored[i] == nil {
+			missing = append(missing, row)
+		} else {
+			existing, before = append(existing, row), append(before, stored[i])
+		}
+	}
+	return existing, before, missing
+}
+
+// lookUpRows returns for each of rows the table's row with its key, or nil. The database compares the keys.
+func (w *writer) lookUpRows(ctx context.Context, rows [][]any, forUpdate bool) ([][]any, error) {
+	p, key := w.plan.lookupPlan(), len(w.plan.table.Key)
+	keys, stored := make([][]any, len(rows)), make([][]any, len(rows))
+	for i, row := range rows {
+		keys[i] = row[:key]
+	}
+	var start, place int
+	raw, into := make([]any, len(p.columns)), []any{&place}
+	for i := key; i < len(raw); i++ {
+		into = append(into, &raw[i])
+	}
+	err := cut(keys, w.db.server.maxMatched(p), mostPacket/2, func(keys [][]any) error {
+		defer func() { start += len(keys) }()
+		return w.db.server.lookUp(ctx, w.tx, p, keys, forUpdate, func(found *sql.Rows) error {
+			if err := found.Scan(into...); err != nil {
+				return err
+			}
+			if stored[start+place] != nil && forUpdate {
+				return fmt.Errorf("%w %s: delete all but one, and give the key a unique index", errSeveralRows, p.showKey(keys[place]))
+			}
+			row := append(make([]any, 0, len(raw)), keys[place]...)
+			for i := key; i < len(raw); i++ {
+				row = append(row, readable(p.columns[i].Type, raw[i], false))
+			}
+			stored[start+place] = row
+			return nil
+		})
+	})
+	return stored, err
+}
+
+// confirmMissing returns an error if one of the rows exists, but a policy has kept it from being locked.
+func (w *writer) confirmMissing(ctx context.Context, rows [][]any) error {
+	if !w.plan.hasPolicy {
+		return nil
+	}
+	stored, err := w.lookUpRows(ctx, rows, false)
+	if existing, _, _ := splitByStored(rows, stored); err == nil && len(existing) > 0 {
+		return fmt.Errorf("%w: this user may read the row %s, but not update it", ErrSkipped, w.plan.showKey(existing[0]))
+	}
+	return err
+}
+
+// insertMissing inserts rows. One that the database does not count may have been routed to a child table.
+func (w *writer) insertMissing(ctx context.Context, rows [][]any) error {
+	count, err := w.insertRows(ctx, rows, refuseRow)
+	if err != nil || count >= int64(len(rows)) {
+		return err
+	}
+	stored, err := w.lookUpRows(ctx, rows, false)
+	if _, _, missing := splitByStored(rows, stored); err == nil && len(missing) > 0 {
+		return fmt.Errorf("%w: the row %s is missing", ErrSkipped, w.plan.showKey(missing[0]))
+	}
+	return err
+}
+
+// insertRows returns the database's count of rows.
+func (w *writer) insertRows(ctx context.Context, rows [][]any, existing onConflict) (count int64, err error) {
+	for _, g := range w.plan.groupByColumns(w.plan.fillAbsent(rows)) {
+		n, err := w.db.server.insert(ctx, w.tx, g.plan, g.rows, w.version, existing)
+		if err != nil {
+			return 0, err
+		}
+		count += n
+	}
+	return count, nil
+}
+
+// updateRows returns the database's count of rows, and how many had a column to set.
+func (w *writer) updateRows(ctx context.Context, p *plan, rows [][]any) (count, sent int64, err error) {
+	for _, g := range p.groupByColumns(rows) {
+		if len(g.plan.columns) == len(p.table.Key) {
+			continue
+		}
+		n, err := w.db.server.update(ctx, w.tx, g.plan, g.rows, w.version)
+		if err != nil {
+			return 0, 0, err
+		}
+		count, sent = count+n, sent+int64(len(g.rows))
+	}
+	return count, sent, nil
+}
+
+// updateLocked updates rows that are locked with the values before, and returns the database's count.
+func (w *writer) updateLocked(ctx context.Context, rows, before [][]any) (count int64, err error) {
+	p, setting, values := w.plan, w.plan, rows
+	if p.withoutMerges != nil {
+		setting = p.withoutMerges
+		if values, err = p.mergeStored(rows, before); err != nil {
+			return 0, err
+		}
+	}
+	count, due, err := w.updateRows(ctx, setting, values)
+	if err != nil {
+		return 0, err
+	}
+	if w.db.countsOnlyChanges() && p.isUnique {
+		due = p.countMerging(rows, before)
+	}
+	if !p.mayKeepRows && (count == due || (count > due && p.isUnique)) {
+		return count, nil
+	}
+	return count, w.confirmUpdates(ctx, rows, before, p.returnsOld || (count < due && !w.db.countsOnlyChanges()))
+}
+
+// confirmUpdates reads rows back, and returns an error if a column that had to change is as before. A trigger
+// may tidy a value that is set, so such a column counts only if the trigger restores it or may skip whole rows.
+func (w *writer) confirmUpdates(ctx context.Context, rows, before [][]any, maySkipRows bool) error {
+	p := w.plan
+	after, err := w.lookUpRows(ctx, rows, true)
+	if err != nil {
+		return err
+	}
+	want, have := make([][]any, len(rows)), make([][]any, len(rows))
+	for n, row := range rows {
+		want[n], have[n] = slices.Clone(before[n]), before[n]
+		isSkipped := maySkipRows && slices.EqualFunc(before[n], after[n], isSameStored)
+		for i := len(p.table.Key); i < len(row); i++ {
+			c := &p.columns[i]
+			isKept := after[n] != nil && isSameStored(before[n][i], after[n][i]) && c.isChangedBy(before[n][i], row[i])
+			switch {
+			case isKept && c.Merge == value.Add:
+				return fmt.Errorf("%w: %s was not added to the column %q of the row %s", ErrSkipped, value.Show(row[i]), c.Name, p.showKey(row))
+			case isKept && (c.Merge == value.Max || isSkipped || slices.Contains(p.restored, i)):
+				want[n][i] = row[i]
+			default:
+				want[n][i], have[n][i] = nil, nil
+			}
+		}
+	}
+	return w.confirmValues(ctx, want, have)
+}

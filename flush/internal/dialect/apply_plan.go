@@ -1,0 +1,205 @@
+package dialect
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/lockkeeper/lockkeeper/flush/internal/value"
+)
+
+// An applyPlan says which ways to write are safe for Apply, and remembers which have failed.
+type applyPlan struct {
+	unfit          error // why no row may be written
+	isUnique       bool  // an index keeps a key from having several rows
+	hasPolicy      bool
+	vagueKeys      []int // the key columns that can take different values as equal
+	needsLookup    bool  // no shortcut is safe
+	mayProposeRows bool  // inserting a row that exists is noticed, takes no id and runs no trigger
+	withoutMerges  *plan // SQLite: sets the results of merges, which it can't compute exactly
+
+	wasMixed     atomic.Bool // the last batch was not all updates, or with Insert not all new rows
+	upsertFailed atomic.Bool
+}
+
+// isApplied reports whether the table is written with Apply.
+func (t *Table) isApplied() bool {
+	return t.KeepsRows || t.Write != "" || slices.ContainsFunc(t.Columns, func(c Column) bool { return c.Merge != "" || c.MayBeAbsent })
+}
+
+// onlyInserts reports whether Apply leaves existing rows alone.
+func (t *Table) onlyInserts() bool {
+	return t.Write == Insert || (t.Write != Update && len(t.Columns) == 0)
+}
+
+// lookupPlan returns the plan for the columns that Apply reads.
+func (p *plan) lookupPlan() *plan {
+	if p.table.onlyInserts() {
+		return p.onlyKeys
+	}
+	return p
+}
+
+// planApply fills in the plan's applyPlan.
+func (db *DB) planApply(p *plan, f *found) {
+	t := p.table
+	if err := errors.Join(append(db.checkApplied(p, f), f.others...)...); err != nil {
+		p.unfit = unfitTable{err}
+	}
+	index := f.keyIndex(db.server, t)
+	p.isUnique = index != nil && len(f.traits[childTables]) == 0
+	p.hasPolicy = len(f.traits[rowPolicy]) > 0
+	if t.IsTaken && slices.Contains(f.traits[updateTrigger], "") { // a trigger that can't be read may do anything
+		p.mayKeepRows, p.returnsOld = true, true
+	}
+	takesIDs := slices.ContainsFunc(db.unmapped(p, f), func(c foundColumn) bool {
+		return slices.Contains(f.traits[idColumn], c.name) || slices.Contains(f.traits[closedID], c.name)
+	})
+	hasTriggers := len(f.traits[updateTrigger])+len(f.traits[otherTrigger]) > 0
+	p.mayProposeRows = len(index) == len(t.Key) && !takesIDs && !hasTriggers && len(db.unset(p, f)) == 0
+	for i, c := range t.Key {
+		if has := f.column(db.server, c.Name); has != nil && db.isVague(p, f, c, has) {
+			p.vagueKeys = append(p.vagueKeys, i)
+		}
+	}
+	p.needsLookup = len(p.vagueKeys) > 0
+	switch db.server.(type) {
+	case mysql: // two spellings are both merged, or make the count too small; but the last value has to win
+		p.needsLookup = p.needsLookup && slices.ContainsFunc(t.Columns, func(c Column) bool { return c.Merge == "" })
+	case sqlite:
+		columns := slices.Clone(t.Columns)
+		for i, c := range columns {
+			p.needsLookup = p.needsLookup || (c.Merge != "" && c.Type.Kind != value.Int64 && c.Type.Kind != value.Float64)
+			columns[i].Merge = ""
+		}
+		p.withoutMerges = db.fitPlan(t, f, columns)
+		// The index does not know that a time has several spellings.
+		p.isUnique = p.isUnique && !slices.ContainsFunc(t.Key, func(c Column) bool { return c.Type.Kind == value.Timestamp })
+	}
+	p.needsLookup = p.needsLookup || !p.isUnique || p.mayKeepRows
+}
+
+// isVague reports whether a key column can take different values as equal.
+func (db *DB) isVague(p *plan, f *found, c Column, has *foundColumn) bool {
+	if _, is := db.server.(sqlite); is { // it does not tell the collation of a column
+		return c.Type.Kind == value.Text && len(f.traits[collation]) > 0
+	}
+	why, _, _ := db.server.vague(p, c.Type, has)
+	return why != ""
+}
+
+// keyIndex returns the columns of the longest unique index that has only columns of the key, or nil.
+func (f *found) keyIndex(s server, t *Table) (columns []string) {
+	for _, index := range slices.Concat([]foundIndex{{columns: f.primary}}, f.unique) {
+		if len(index.columns) > len(columns) && t.hasInKey(s, index.columns...) {
+			columns = index.columns
+		}
+	}
+	return columns
+}
+
+func (t *Table) hasInKey(s server, names ...string) bool {
+	return !slices.ContainsFunc(names, func(name string) bool {
+		return !slices.ContainsFunc(t.Key, func(c Column) bool { return s.sameName(c.Name, name) })
+	})
+}
+
+// checkApplied returns errors about the columns in which Apply could not merge exactly, or not tell keys apart.
+func (db *DB) checkApplied(p *plan, f *found) (errs []error) {
+	for i, c := range p.columns {
+		has, problem := f.column(db.server, c.Name), ""
+		switch {
+		case has == nil:
+		case i < len(p.table.Key) && p.table.isApplied():
+			problem = db.keyProblem(p, c, has)
+		case c.Merge != "":
+			problem = db.mergeProblem(c, has)
+		}
+		if problem != "" {
+			errs = append(errs, fmt.Errorf("the column %q of the table %q is of the type %s, %s", has.name, p.table.Name, has.typ, problem))
+		}
+	}
+	return errs
+}
+
+// keyProblem finds keys that the database would convert in a comparison: for MySQL, the text 7up is the number 7.
+func (db *DB) keyProblem(p *plan, c Column, has *foundColumn) string {
+	_, isPostgres := db.server.(postgres)
+	base, _, _ := declared(has.typ)
+	why, _, _ := db.server.vague(p, c.Type, has)
+	switch {
+	case why == "", c.Type.Kind == value.Text && (isPostgres || has.collate != ""):
+		return ""
+	case integerBits[base] > 0:
+		return "in which a text can find the row of another key: write int64 in the key of the mapping"
+	}
+	return fmt.Sprintf("in which a key of the type %s can find the row of another key: write the column's type in the mapping, or use sql", c.Type)
+}
+
+func (db *DB) mergeProblem(c Column, has *foundColumn) string {
+	typ := cmp.Or(has.full, has.typ)
+	base, _, _ := declared(typ)
+	isFloat := floatDigits[base] > 0
+	_, takesAll := db.server.(sqlite)
+	if takesAll {
+		isFloat = c.Type.Kind == value.Int64 && hasRealAffinity(typ)
+	}
+	switch {
+	case isFloat && c.Merge == value.Add && c.Type.Kind != value.Float64:
+		return "which would round the sums of merge: add; give it an exact type, or write float64 in the mapping"
+	case takesAll:
+	case isNumber(c.Type.Kind) && !isFloat && !isExactNumber(typ):
+		return fmt.Sprintf("but merge: %s needs a column of numbers: change its type, or use sql", c.Merge)
+	case !isNumber(c.Type.Kind) && base != "date" && base != "datetime" && base != "timestamp":
+		return fmt.Sprintf("but merge: %s needs a column of times or dates: change its type, or use sql", c.Merge)
+	}
+	return ""
+}
+
+func isExactNumber(typ string) bool {
+	base, _, _ := declared(typ)
+	return integerBits[base] > 0 || base == "numeric" || base == "decimal" || base == "money"
+}
+
+// fitApplied adds to the fit of a column what only Apply needs.
+func (db *DB) fitApplied(f *fit, c Column, has *foundColumn, inKey bool) {
+	f.hasDefault, f.collate = has.filled, has.collate
+	if _, is := db.server.(sqlite); is {
+		return
+	}
+	_, isPostgres := db.server.(postgres)
+	typ := cmp.Or(has.full, has.typ)
+	if c.Merge != "" && c.Type.Kind == value.Float64 && isExactNumber(typ) { // the stored number must not pass through a float
+		f.text, f.cast, f.isExact = true, "numeric", true
+		if c.Merge == value.Add {
+			f.rounding = numberOf(typ)
+		}
+	}
+	switch base, digits, _ := declared(typ); {
+	case !inKey || c.Type.Kind != value.Timestamp:
+	case base == "date":
+		f.tick = 24 * time.Hour
+	case (base == "datetime" || base == "timestamp") && (digits >= 0 || !isPostgres):
+		f.tick = time.Duration(math.Pow10(9 - max(digits, 0)))
+	}
+}
+
+// checkKeyTimes refuses times that their key column would round. Their rows would not be found again.
+func (p *plan) checkKeyTimes(rows [][]any) error {
+	for i, c := range p.table.Key {
+		tick := p.fits[i].tick
+		if tick == 0 {
+			continue
+		}
+		for _, row := range rows {
+			if at, is := row[i].(time.Time); is && !at.Truncate(tick).Equal(at) {
+				return fmt.Errorf("%w: the key column %q would round %s", errValue, c.Name, value.Show(at))
+			}
+		}
+	}
+	return nil
+}

@@ -1,0 +1,538 @@
+package dialect_test
+
+import (
+	"crypto/rand"
+	"database/sql"
+	"fmt"
+	"math"
+	"net/url"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
+	"github.com/lockkeeper/lockkeeper/flush/internal/value"
+	"github.com/lockkeeper/lockkeeper/internal/store"
+	"github.com/lockkeeper/lockkeeper/internal/storetest"
+	"github.com/lockkeeper/lockkeeper/sqlfence"
+)
+
+// An app is a real database with an application's table t.
+type app struct {
+	storetest.Place
+	t        *testing.T
+	admin, q *sql.DB // q is that of the flush
+	db       *dialect.DB
+	table    *dialect.Table
+}
+
+// onApps runs f on each database. The variants of MySQL and MariaDB send their arguments in prepared statements.
+func onApps(t *testing.T, f func(a *app)) {
+	places := storetest.Kinds
+	if !testing.Short() {
+		places = slices.Concat(places, []string{"PostgreSQL behind a pooler", "MariaDB with REPEATABLE READ", "MySQL with REPEATABLE READ"})
+	}
+	storetest.On(t, places, func(t *testing.T, p storetest.Place) {
+		p.Patient = true
+		db, err := dialect.New(p.Kind)
+		check(t, err)
+		q := p.Open(t)
+		f(&app{Place: p, t: t, admin: q, q: q, db: db})
+	})
+}
+
+func (a *app) choose(sqlite, postgres, mysql string) string {
+	return map[sqlfence.Dialect]string{sqlfence.SQLite: sqlite, sqlfence.Postgres: postgres, sqlfence.MySQL: mysql, sqlfence.MariaDB: mysql}[a.Kind]
+}
+
+func (a *app) exec(statements ...string) {
+	a.t.Helper()
+	for _, statement := range statements {
+		if statement != "" {
+			storetest.Exec(a.t, a.admin, statement)
+		}
+	}
+}
+
+// create makes the table anew. The words with @ are types that differ between the databases.
+func (a *app) create(columns string, then ...string) {
+	a.t.Helper()
+	a.exec("DROP TABLE IF EXISTS t", "CREATE TABLE t ("+strings.NewReplacer(
+		"@id", a.choose("integer NOT NULL PRIMARY KEY AUTOINCREMENT", "serial PRIMARY KEY", "INT AUTO_INCREMENT PRIMARY KEY"),
+		"@time", a.choose("datetime", "timestamp(0)", "DATETIME"),
+		"@exact", a.choose("TEXT", "numeric(30,2)", "DECIMAL(30,2)"),
+		"@uint", a.choose("TEXT", "numeric(20,0)", "BIGINT UNSIGNED"),
+	).Replace(columns)+")")
+	a.exec(then...)
+}
+
+// mapTable maps columns "name type", or "name type merge". The first key ones are the key.
+func (a *app) mapTable(write dialect.Write, key int, columns ...string) {
+	a.table = &dialect.Table{Name: "t", Parent: key, Write: write, KeepsRows: true, IsTaken: true}
+	for i, text := range columns {
+		words := strings.Split(text+" ", " ")
+		c := column(a.t, words[0], words[1])
+		if i < key {
+			a.table.Key = append(a.table.Key, c)
+		} else {
+			c.Merge, c.MayBeAbsent = value.Merge(words[2]), true
+			a.table.Columns = append(a.table.Columns, c)
+		}
+	}
+}
+
+// use is mapTable for a mapping that has to pass the checks.
+func (a *app) use(write dialect.Write, key int, columns ...string) {
+	a.t.Helper()
+	a.mapTable(write, key, columns...)
+	check(a.t, a.db.Probe(a.t.Context(), a.q, a.table))
+	check(a.t, a.db.ProbeWrite(a.t.Context(), a.q, a.table))
+}
+
+// parse reads rows such as "1 a;2 b", with - for NULL and _ for an absent value.
+func (a *app) parse(text string) (rows [][]any) {
+	columns := slices.Concat(a.table.Key, a.table.Columns)
+	for line := range strings.SplitSeq(text, ";") {
+		var row []any
+		for i, word := range strings.Fields(line) {
+			v, err := columns[i].Type.Convert(word, value.Rules{})
+			switch word {
+			case "-":
+				v = nil
+			case "_":
+				v = value.Absent{}
+			default:
+				check(a.t, err)
+			}
+			row = append(row, v)
+		}
+		rows = append(rows, row)
+	}
+	return rows
+}
+
+func (a *app) transact(f func(tx *sql.Tx) error) error {
+	tx, err := a.q.BeginTx(a.t.Context(), nil)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = tx.Rollback() }()
+	if err := a.db.ApplySettings(a.t.Context(), tx); err != nil {
+		return err
+	}
+	if err := f(tx); err != nil {
+		return err
+	}
+	return tx.Commit()
+}
+
+func (a *app) try(rows [][]any) (noRow []int, err error) {
+	err = a.transact(func(tx *sql.Tx) error {
+		noRow, err = a.db.Apply(a.t.Context(), tx, a.table, rows, 7)
+		return err
+	})
+	return noRow, err
+}
+
+func (a *app) apply(text string, wantNoRow ...int) {
+	a.t.Helper()
+	rows := a.parse(text)
+	noRow, err := a.try(rows)
+	check(a.t, err)
+	same(a.t, "without a row", noRow, wantNoRow)
+	same(a.t, "the rows afterwards", rows, a.parse(text))
+}
+
+// refuse wants a bad row, with the reason in the error or its explanation.
+func (a *app) refuse(text, reason string) {
+	a.t.Helper()
+	_, err := a.try(a.parse(text))
+	a.wantBadRow(text, err, reason)
+}
+
+func (a *app) wantBadRow(text string, err error, reason string) {
+	a.t.Helper()
+	if err == nil || a.db.Classify(err, store.ErrorCode) != dialect.BadRow {
+		a.t.Fatalf("%s is no bad row: %v", text, err)
+	}
+	_, why := a.db.Explain(a.t.Context(), a.q, a.table, a.parse(text), err, store.ErrorCode)
+	a.wantText(err.Error()+"; "+why, reason)
+}
+
+func (a *app) wantText(got any, part string) {
+	a.t.Helper()
+	if !strings.Contains(fmt.Sprint(got), part) {
+		a.t.Errorf("got %v, want %q", got, part)
+	}
+}
+
+// want compares columns of the table, ordered by the first, with rows as parse reads them.
+func (a *app) want(columns, want string) {
+	a.t.Helper()
+	rows, err := a.admin.Query("SELECT " + columns + " FROM t ORDER BY 1 -- " + rand.Text()) // pgx would reuse the plan for an earlier table
+	check(a.t, err)
+	defer rows.Close()
+	names, _ := rows.Columns()
+	var lines []string
+	for rows.Next() {
+		cells, into, words := make([]sql.NullString, len(names)), []any{}, []string{}
+		for i := range cells {
+			into = append(into, &cells[i])
+		}
+		check(a.t, rows.Scan(into...))
+		for _, c := range cells {
+			if at, err := time.Parse(time.DateTime, c.String); err == nil {
+				c.String = at.Format(time.RFC3339)
+			} else if !c.Valid {
+				c.String = "-"
+			}
+			words = append(words, strings.TrimSuffix(c.String, "T00:00:00Z"))
+		}
+		lines = append(lines, strings.Join(words, " "))
+	}
+	check(a.t, rows.Err())
+	same(a.t, columns, strings.Join(lines, ";"), want)
+}
+
+const upsert dialect.Write = ""
+
+func TestApply(t *testing.T) {
+	onApps(t, func(a *app) {
+		for name, f := range map[string]func(*app){
+			"update": updatesRows, "upsert": upsertsRows, "insert": insertsRows, "log": appendsRows, "merge": mergesExactly,
+			"range": keepsRange, "types": writesEveryType, "collation": joinsEqualKeys, "no index": worksWithoutIndex, "many": writesManyRows,
+			"skipped": noticesSkips, "race": racesWithApplication, "rights": needsFewRights, "unfit": refusesUnfit, "mirror": mirrorsWithoutVersion,
+		} {
+			a.t.Run(name, func(t *testing.T) {
+				own := *a
+				own.t, own.q = t, a.Open(t)
+				f(&own)
+			})
+		}
+	})
+}
+
+func updatesRows(a *app) {
+	a.create("id @id, title TEXT NOT NULL, n INT, s VARCHAR(9)", "INSERT INTO t VALUES (1, 'a', 10, 'x'), (2, 'b', NULL, 'y'), (3, 'c', 5, 'z')")
+	a.use(dialect.Update, 1, "id int64", "n int64 add", "s text")
+	a.apply("2 1 p;1 2 q;2 3 r;2 _ _")
+	a.apply("9 1 p;3 0 z;1 -1 -;9 1 _;99999999999 1 p;2 _ _;8 _ _", 0, 3, 4, 6)
+	a.want("*", "1 a 11 -;2 b 4 r;3 c 5 z")
+	if a.Kind == sqlfence.Postgres { // a wider counter must not pause the mapping
+		a.exec("ALTER TABLE t ALTER n TYPE numeric")
+		if _, err := a.try(a.parse("9 1 p")); err != nil {
+			same(a.t, err.Error(), a.db.Classify(err, store.ErrorCode), dialect.Transient)
+		}
+	}
+	a.exec("ALTER TABLE t ADD lockkeeper_version BIGINT")
+	a.use(dialect.Update, 1, "id int64", "n int64 max")
+	a.apply("1 12;1 3")
+	a.want("id, n, lockkeeper_version", "1 12 7;2 4 -;3 5 -")
+	effects, err := a.db.SideEffects(a.t.Context(), a.q, a.table)
+	same(a.t, "side effects", fmt.Sprint(effects, err), "[] <nil>")
+	a.mapTable(upsert, 1, "id int64", "n int64 add")
+	a.wantText(a.db.Probe(a.t.Context(), a.q, a.table), "write: update")
+}
+
+func upsertsRows(a *app) {
+	for _, id := range []string{"id INT", "id @id"} {
+		a.create(id + ", k INT, day DATE, n INT, m INT DEFAULT 5, mail VARCHAR(9) UNIQUE, UNIQUE (day, k)")
+		a.use(upsert, 2, "k int64", "day date", "n int64 add", "m int64 add", "mail text")
+		a.apply("1 2026-01-02 1 1 a")
+		a.apply("1 2026-01-02 1 1 a")
+		a.apply("2 2026-01-02 _ _ _;1 2026-01-02 _ 1 _")
+		a.apply("3 2026-01-02 1 1 c;1 2026-01-02 1 1 a")
+		a.refuse("4 2026-01-02 1 1 a", "mail")
+		a.want("k, n, m, mail", "1 3 4 a;2 0 5 -;3 1 1 c")
+	}
+	a.want("id", "1;2;3")
+}
+
+func insertsRows(a *app) {
+	for _, id := range []string{"id INT", "id @id"} {
+		a.create(id + ", k INT UNIQUE, mail VARCHAR(9) NOT NULL DEFAULT 'none' UNIQUE" + a.choose(" ON CONFLICT REPLACE", "", ""))
+		a.use(dialect.Insert, 1, "k int64", "mail text")
+		a.apply("1 a;1 b")
+		a.apply("2 b;1 c")
+		a.use(upsert, 1, "k int64")
+		a.apply("1;3;3")
+		a.use(dialect.Insert, 1, "k int64", "mail text")
+		a.refuse("4 a", "mail")
+		a.refuse("4 -", "NULL")
+		a.want("k, mail", "1 a;2 b;3 none")
+	}
+	a.want("id", "1;2;3")
+}
+
+func appendsRows(a *app) {
+	a.mapTable(dialect.Insert, 0, "id text")
+	a.exec("DROP TABLE IF EXISTS t", a.db.CreateTable(a.table))
+	a.use(dialect.Insert, 0, "id text")
+	a.apply("b;a;_;b")
+	a.want("*", "1 b 7;2 a 7;3 - 7;4 b 7")
+	a.create("id @id, s VARCHAR(9) DEFAULT 'd'")
+	a.use(dialect.Insert, 0, "s text")
+	a.apply("b;_;_;a;-")
+	a.want("*", "1 b;2 d;3 d;4 a;5 -")
+}
+
+func mergesExactly(a *app) {
+	a.create("k INT PRIMARY KEY, d @exact, u @uint, f DOUBLE PRECISION, top @exact, at @time, day DATE")
+	for _, write := range []dialect.Write{upsert, dialect.Update} {
+		a.exec("DELETE FROM t", "INSERT INTO t (k) VALUES (2)",
+			"INSERT INTO t VALUES (1, '12345678901234567890.01', '18446744073709551613', 0.5, '9.00', '2026-01-02 12:00:00', '2026-01-02')")
+		a.use(write, 1, "k int64", "d decimal(30,2) add", "u uint64 add", "f float64 add", "top decimal(30,2) max", "at timestamp max", "day date max")
+		a.apply("1 0.1 1 0.25 10 2026-01-02T11:00:00Z 2026-01-03;1 -0.02 1 1 9.5 2026-01-01T13:00:00Z 2026-01-01;2 -1 1 -1 -3 2026-01-02T11:00:00Z 2026-01-01")
+		a.refuse("1 0 1 0 0 2026-01-02T11:00:00Z 2026-01-01;1 0 18446744073709551615 _ _ _ _", "does not fit")
+		a.apply("1 _ _ _ _ 2026-01-02T11:30:00Z _")
+		if a.Kind != sqlfence.SQLite {
+			a.apply("1 _ _ _ _ 2026-01-02T12:00:00.2Z _") // the column rounds it, and no trigger is to blame
+		}
+		a.want("*", "1 12345678901234567890.09 18446744073709551615 1.75 10.00 2026-01-02T12:00:00Z 2026-01-03;2 -1.00 1 -1 -3.00 2026-01-02T11:00:00Z 2026-01-01")
+	}
+	a.create("at @time, ok BOOLEAN, n INT, PRIMARY KEY (at, ok)", "INSERT INTO t VALUES ('2026-01-02 12:00:00', true, 10)")
+	a.use(upsert, 2, "at timestamp", "ok bool", "n int64 add")
+	a.apply("2026-01-02T12:00:00Z 1 1;2026-01-02T12:00:00Z 0 2;2026-01-02T13:00:00Z 1 3")
+	a.use(dialect.Update, 2, "at timestamp", "ok bool", "n int64 add")
+	a.apply("2026-01-02T13:00:00Z 0 1;2026-01-02T13:00:00Z 1 1", 0)
+	a.want("n", "2;4;11")
+	read, err := a.db.Read(a.t.Context(), a.q, a.table, a.parse("2026-01-02T13:00:00Z 1"), math.MaxInt)
+	check(a.t, err)
+	same(a.t, "read", read, a.parse("2026-01-02T13:00:00Z 1 4"))
+	if a.Kind != sqlfence.SQLite {
+		a.refuse("2026-01-02T13:00:00.5Z 1 1", "would round")
+	}
+}
+
+func keepsRange(a *app) {
+	a.create("k INT PRIMARY KEY, big BIGINT, n " + a.choose("INT", "INT", "INT UNSIGNED") + " CHECK (n >= 0)")
+	for _, write := range []dialect.Write{upsert, dialect.Update} {
+		a.exec("DELETE FROM t", "INSERT INTO t VALUES (1, 9223372036854775805, 5)")
+		a.use(write, 1, "k int64", "big int64 add", "n int64 add")
+		a.apply("1 1 -2")
+		a.refuse("1 0 -4", "")
+		a.refuse("1 2 0", "does not fit into")
+		a.refuse("1 -9223372036854775807 0;1 -2 0", "does not fit into")
+		a.want("*", "1 9223372036854775806 3")
+		if a.Kind == sqlfence.SQLite {
+			a.exec("UPDATE t SET big = 'many'")
+			a.refuse("1 1 1", "many")
+			continue
+		}
+		a.use(write, 1, "k int64", "big float64 add")
+		a.apply("1 -3")
+		a.refuse("1 0.5", "would round")
+		a.want("big", "9223372036854775803")
+	}
+}
+
+func writesEveryType(a *app) {
+	columns := []string{"k bytes", "u uuid", "w uint64", "s text", "b bytes", "d decimal(30,2)", "f float64", "ok bool", "at timestamp", "j json", "big uint64"}
+	a.mapTable(upsert, 3, columns...)
+	a.exec("DROP TABLE IF EXISTS t", a.db.CreateTable(a.table))
+	const one, two = "\xff 0123456789abcdef0123456789abcdef 18446744073709551614", "\xff 0123456789abcdef0123456789abcdef 18446744073709551615"
+	a.apply(one + " - - - - - - - -;" + two + " - - - - - - - -")
+	a.use(dialect.Update, 3, columns...)
+	const rows = one + " 😀'\\ \xfe\x00 12345678901234567890.01 1e-300 1 2026-01-02T12:00:00.000001Z {\"a\":1} 18446744073709551615;" + two + " 007 a -1 0.1 0 - [] 1"
+	a.apply(rows)
+	a.apply(rows+";x"+one+" - - - - - - - -", 2)
+	read, err := a.db.Read(a.t.Context(), a.q, a.table, a.parse(one+";"+two), math.MaxInt)
+	check(a.t, err)
+	same(a.t, "read", read, a.parse(rows))
+}
+
+func joinsEqualKeys(a *app) {
+	a.exec(a.choose("", "CREATE EXTENSION citext; CREATE COLLATION nocase (provider = icu, locale = 'und-u-ks-level2', deterministic = false)", ""))
+	for _, key := range []string{
+		a.choose("TEXT COLLATE NOCASE", "citext", "VARCHAR(9) COLLATE utf8mb4_unicode_ci") + " UNIQUE",
+		a.choose("TEXT COLLATE NOCASE", "text COLLATE nocase", "VARCHAR(9) CHARACTER SET latin1"),
+		a.choose("TEXT, UNIQUE (k COLLATE NOCASE)", "varchar(9) COLLATE nocase UNIQUE", "VARCHAR(9) CHARACTER SET utf8mb3 UNIQUE"),
+	} {
+		a.create("n INT, s TEXT, k " + key)
+		a.use(upsert, 1, "k text", "n int64 add", "s text")
+		a.apply("foo 1 a;Foo 2 b;é? 1 c;foo 4 d;FOO 8 e")
+		for _, write := range []dialect.Write{upsert, dialect.Update} {
+			a.use(write, 1, "k text", "n int64 add")
+			a.apply("Foo 100;fOO 200")
+		}
+		a.apply("no 1;FOO 1000;NO 1", 0, 2)
+		if strings.Contains(key, "CHARACTER SET") {
+			a.refuse("é? 1;é😀 1", "")
+		}
+		a.want("*", "1 c é?;1615 e foo")
+	}
+}
+
+func worksWithoutIndex(a *app) {
+	a.create("n INT, k INT", "INSERT INTO t VALUES (10, 1), (20, 2), (30, 2)")
+	a.use(dialect.Update, 1, "k int64", "n int64 add")
+	a.refuse("2 1;3 1", "several rows have the key (2)")
+	a.use(upsert, 1, "k int64", "n int64 add")
+	a.apply("1 1;3 1")
+	a.want("*", "1 3;11 1;20 2;30 2")
+	for _, want := range []int{2, 1} {
+		effects, err := a.db.SideEffects(a.t.Context(), a.q, a.table)
+		check(a.t, err)
+		same(a.t, fmt.Sprint(effects), len(effects), want)
+		a.exec(fmt.Sprintf("CREATE INDEX by_k%d ON t (k, n)", want))
+	}
+}
+
+// writesManyRows needs several statements for each step.
+func writesManyRows(a *app) {
+	a.create("id @id, n INT, k VARCHAR(9) " + a.choose("COLLATE NOCASE", "", "COLLATE utf8mb4_general_ci") + " UNIQUE")
+	var rows []string
+	for i := range 1100 {
+		rows = append(rows, fmt.Sprint(i, i))
+	}
+	a.use(upsert, 1, "k text", "n int64 add")
+	a.apply(strings.Join(rows[1:1099], ";"))
+	a.use(dialect.Update, 1, "k text", "n int64 add")
+	a.apply(strings.Join(rows, ";"), 0, 1099)
+	a.want("count(CASE WHEN n = 2 * CAST(k AS DECIMAL) THEN 1 END)", "1098")
+}
+
+func noticesSkips(a *app) {
+	trigger := func(event, postgres string) {
+		a.exec(a.choose("CREATE TRIGGER g BEFORE "+event+" ON t WHEN NEW.k = 1 BEGIN SELECT RAISE(IGNORE); END",
+			"CREATE OR REPLACE FUNCTION f() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN IF NEW.k = 1 THEN "+postgres+"; END IF; RETURN NEW; END $$;"+
+				"CREATE TRIGGER g BEFORE "+event+" ON t FOR EACH ROW EXECUTE FUNCTION f()",
+			"CREATE TRIGGER g BEFORE UPDATE ON t FOR EACH ROW IF NEW.k = 1 THEN SET NEW.n = OLD.n; END IF"))
+	}
+	for _, skip := range []string{"RETURN NULL", "RETURN OLD", "NEW.n := OLD.n"} {
+		a.create("k INT PRIMARY KEY, n INT", "INSERT INTO t VALUES (1, 1), (2, 1)")
+		trigger("UPDATE", skip)
+		for _, c := range []struct{ merge, harmless string }{{"", "1 1"}, {"max", "1 0"}, {"add", "1 0"}} {
+			a.use(upsert, 1, "k int64", "n int64 "+c.merge)
+			a.refuse("1 5;2 5", "skipped")
+			a.apply(c.harmless + ";2 2")
+		}
+		a.want("*", "1 1;2 4")
+	}
+	if a.IsMySQL() {
+		return
+	}
+	a.create("k INT PRIMARY KEY")
+	trigger("INSERT", "RETURN NULL")
+	for key := range 2 {
+		a.use(dialect.Insert, key, "k int64")
+		a.refuse("1;2", "skipped")
+	}
+}
+
+// racesWithApplication commits a change of the application while Apply waits for its row.
+func racesWithApplication(a *app) {
+	if a.Kind == sqlfence.SQLite { // its writers do not overlap
+		return
+	}
+	a.create("id @id, k INT UNIQUE, n INT", "INSERT INTO t (k, n) VALUES (1, 0)")
+	for _, c := range []struct {
+		write        dialect.Write
+		change, want string
+		noRow        []int
+	}{
+		{upsert, "INSERT INTO t (k, n) VALUES (2, 10)", "1 1;2 11", nil},
+		{dialect.Update, "UPDATE t SET n = n + 100 WHERE k = 2", "1 2;2 112", nil},
+		{upsert, "DELETE FROM t WHERE k = 2", "1 3;2 1", nil},
+		{dialect.Update, "DELETE FROM t WHERE k = 2", "1 4", []int{1}},
+		{dialect.Insert, "INSERT INTO t (k, n) VALUES (2, 10)", "1 4;2 10", nil},
+	} {
+		a.use(c.write, 1, "k int64", "n int64 add")
+		tx, err := a.admin.BeginTx(a.t.Context(), nil)
+		check(a.t, err)
+		_, err = tx.Exec(c.change)
+		check(a.t, err)
+		rows, done := a.parse("1 1;2 1"), make(chan string, 1)
+		go func() { done <- fmt.Sprint(a.try(rows)) }()
+		a.UntilWaiting(a.t, a.admin)
+		check(a.t, tx.Commit())
+		same(a.t, c.change, <-done, fmt.Sprint(c.noRow, nil))
+		a.want("k, n", c.want)
+	}
+}
+
+func needsFewRights(a *app) {
+	if a.Kind == sqlfence.SQLite {
+		return
+	}
+	a.create("id @id, k INT UNIQUE, n INT", "INSERT INTO t (k, n) VALUES (1, 0)")
+	u, _ := url.Parse(a.URL)
+	user := "u" + u.Path[1:]
+	u.User = url.UserPassword(user, "pw")
+	a.exec("CREATE USER "+user+a.choose("", " PASSWORD 'pw'", " IDENTIFIED BY 'pw'"), "GRANT SELECT ON t TO "+user)
+	a.q = storetest.Place{Kind: a.Kind, URL: u.String(), Plain: a.Plain, Patient: true}.Open(a.t)
+	lacks := func(write dialect.Write, right string) {
+		a.t.Helper()
+		a.mapTable(write, 1, "k int64", "n int64 add")
+		err := a.db.ProbeWrite(a.t.Context(), a.q, a.table)
+		if a.wantText(err, right); err != nil {
+			same(a.t, right, a.db.Classify(err, store.ErrorCode), dialect.BadSchema)
+		}
+	}
+	lacks(dialect.Update, "UPDATE")
+	a.exec("GRANT UPDATE (n) ON t TO " + user)
+	lacks(upsert, "INSERT")
+	a.use(dialect.Update, 1, "k int64", "n int64 add")
+	a.apply("1 1;2 1", 1)
+	if a.Kind == sqlfence.Postgres {
+		a.exec("ALTER TABLE t ENABLE ROW LEVEL SECURITY", "CREATE POLICY reads ON t FOR SELECT USING (true)")
+		a.use(dialect.Update, 1, "k int64", "n int64 add")
+		a.refuse("1 1", "not update it")
+		a.exec("ALTER TABLE t DISABLE ROW LEVEL SECURITY")
+	}
+	a.exec("REVOKE UPDATE (n) ON t FROM "+user, "GRANT INSERT ON t TO "+user)
+	if a.Kind == sqlfence.Postgres {
+		lacks(dialect.Insert, "USAGE")
+		a.exec("GRANT USAGE ON t_id_seq TO " + user)
+	}
+	a.use(dialect.Insert, 1, "k int64", "n int64")
+	a.apply("1 5;2 5")
+	a.exec("REVOKE SELECT ON t FROM " + user)
+	lacks(dialect.Insert, "SELECT")
+	a.use(dialect.Insert, 0, "k int64")
+	a.apply("3")
+	a.want("k, n", "1 1;2 5;3 -")
+}
+
+func refusesUnfit(a *app) {
+	refuses := func(reason string, columns ...string) {
+		a.t.Helper()
+		a.mapTable(dialect.Update, 1, columns...)
+		a.wantText(a.db.Probe(a.t.Context(), a.q, a.table), reason)
+		if _, err := a.try(a.parse("1 1")); err == nil || a.db.Classify(err, store.ErrorCode) != dialect.BadSchema {
+			a.t.Errorf("%s: %v", reason, err)
+		}
+	}
+	a.create("k INT PRIMARY KEY, f REAL, s TEXT")
+	refuses("would round the sums", "k int64", "f int64 add")
+	if a.Kind != sqlfence.SQLite {
+		refuses("needs a column of numbers", "k int64", "s int64 max")
+	}
+	if a.IsMySQL() {
+		refuses("write int64", "k text", "s text")
+		a.exec("ALTER TABLE t ENGINE=MyISAM")
+		refuses("no transactions", "k int64", "s text")
+	}
+}
+
+func mirrorsWithoutVersion(a *app) {
+	replace := func(text string) error {
+		rows := a.parse(text)
+		return a.transact(func(tx *sql.Tx) error { return a.db.Upsert(a.t.Context(), tx, a.table, rows, [][]any{rows[0][:1]}, 7) })
+	}
+	a.create("id @id, k INT, m INT, flag " + a.choose("INT", "boolean", "BIT(1)") + ", mail VARCHAR(9) DEFAULT 'a' UNIQUE, UNIQUE (k, m)")
+	a.table = table(a.t, "t", 2, 1, "k int64", "m int64", "flag bool", "mail text")
+	check(a.t, a.db.Probe(a.t.Context(), a.q, a.table))
+	check(a.t, a.db.ProbeWrite(a.t.Context(), a.q, a.table))
+	for _, rows := range []string{"1 1 0 a;1 2 0 b", "2 1 0 c", "1 2 1 d;1 3 0 a", "1 2 1 d;1 3 0 a"} {
+		check(a.t, replace(rows))
+	}
+	a.wantBadRow("3 1 1 c", replace("3 1 1 c"), "mail")
+	a.want("id, k, m, CASE WHEN flag THEN 1 END, mail", "2 1 2 1 d;3 2 1 - c;4 1 3 - a")
+	a.table = table(a.t, "t", 2, 1, "k int64", "m int64")
+	a.wantBadRow("3 1", replace("3 1"), "mail")
+	check(a.t, replace("1 2;1 4"))
+	check(a.t, a.transact(func(tx *sql.Tx) error { return a.db.Remove(a.t.Context(), tx, a.table, a.parse("2"), 7) }))
+	a.want("m, k, mail", "2 1 d;4 1 a")
+}
