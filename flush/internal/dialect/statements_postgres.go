@@ -1,0 +1,240 @@
+package dialect
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+	"math"
+	"reflect"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/lockkeeper/lockkeeper/flush/internal/value"
+)
+
+// possibleCasts returns the casts that a parameter can have, the best first. PostgreSQL needs one type for each, and
+// no choice suits every statement: a date can be added to an integer but not to a bigint, for example.
+//
+// Without a cast, the server takes the type from the context, as for a literal in quotes. So a text fits an enum, and
+// a time stays in UTC for a column without a zone. Numbers always have one, or 1.5 * 2 would be read as integers.
+func possibleCasts(t value.Type) []string {
+	own := "::" + postgres{}.base(t)
+	switch t.Kind {
+	case value.Text:
+		return []string{"", own}
+	case value.Timestamp:
+		return []string{"", own, "::timestamp"}
+	case value.Int64, value.Uint64: // a numeric can't use an index on integers
+		return []string{"::bigint", "::integer", "::smallint", "::text"}
+	case value.Float64:
+		return []string{own, "::numeric", "::real"}
+	case value.Decimal:
+		return []string{own, own + "::money"}
+	case value.Bool:
+		return []string{own, own + "::integer"}
+	case value.JSON:
+		return []string{own, "::jsonb", "::text"}
+	case value.Date, value.UUID:
+		return []string{own, "::text"}
+	}
+	return []string{own}
+}
+
+// A castChoice has a cast for each parameter of a statement.
+type castChoice []string
+
+// withCasts returns the text for PostgreSQL. It pads the casts to a width.
+func (s *statement) withCasts(casts castChoice, width int) string {
+	n := 0
+	return s.rewrite(func(_ int, t token) string {
+		if t.kind != paramToken {
+			return t.text
+		}
+		n++
+		return fmt.Sprintf("($%d%-*s)", n, width, casts[n-1])
+	})
+}
+
+// bindPostgres finds casts with which the statement prepares. It begins with the last choice, if there is one,
+// because the server logs each failed attempt.
+func (s *Statements) bindPostgres(ctx context.Context, tx preparer, one *statement, last castChoice) (string, castChoice, error) {
+	search := castSearch{tx: tx, statement: one, seen: make(map[string]bool)}
+	for i, param := range one.params {
+		search.possible = append(search.possible, possibleCasts(s.params[param].Type))
+		search.casts = append(search.casts, search.possible[i][0])
+	}
+	copy(search.casts, last)
+	if _, err := tx.ExecContext(ctx, "SAVEPOINT lockkeeper_casts"); err != nil {
+		return "", nil, err
+	}
+	if err := search.try(ctx); err != nil {
+		return "", nil, err
+	}
+	_, err := tx.ExecContext(ctx, "RELEASE lockkeeper_casts")
+	return one.withCasts(search.casts, 0), search.casts, err
+}
+
+// A castSearch changes one cast at a time, and goes on from each change that leads to a new error about types.
+type castSearch struct {
+	tx        preparer
+	statement *statement
+	possible  [][]string
+	casts     castChoice
+	seen      map[string]bool // errors, with their positions
+}
+
+// try returns nil with the casts that it has found, or the error for those that it was called with.
+func (c *castSearch) try(ctx context.Context) error {
+	const castWidth = 20 // keeps the position of an error the same with any casts
+	refusal := tryPrepare(ctx, c.tx, c.statement.withCasts(c.casts, castWidth))
+	if !isAboutTypes(refusal) {
+		return refusal
+	}
+	if _, err := c.tx.ExecContext(ctx, "ROLLBACK TO lockkeeper_casts"); err != nil {
+		return err
+	}
+	identity := refusal.Error() + errorPosition(refusal)
+	if c.seen[identity] || len(c.seen) > 64+2*len(c.casts) {
+		return refusal
+	}
+	c.seen[identity] = true
+	for i, current := range c.casts {
+		for _, cast := range c.possible[i][slices.Index(c.possible[i], current)+1:] {
+			c.casts[i] = cast
+			if err := c.try(ctx); !isAboutTypes(err) {
+				return err
+			}
+		}
+		c.casts[i] = current
+	}
+	return refusal
+}
+
+func isAboutTypes(err error) bool {
+	switch stateOf(err) {
+	case "42P18", "42P08", // indeterminate_datatype, ambiguous_parameter
+		"42883", "42725", // undefined_function, ambiguous_function: also for operators
+		"42804", "42846": // datatype_mismatch, cannot_coerce
+		return true
+	}
+	return false
+}
+
+// stateOf returns the SQLSTATE of an error of PostgreSQL, or "".
+func stateOf(err error) string {
+	var state interface{ SQLState() string }
+	if errors.As(err, &state) {
+		return state.SQLState()
+	}
+	return ""
+}
+
+// errorPosition returns the place in the statement that an error of pgx or lib/pq points to.
+func errorPosition(err error) string {
+	for ; err != nil; err = errors.Unwrap(err) {
+		if v := reflect.Indirect(reflect.ValueOf(err)); v.Kind() == reflect.Struct && v.FieldByName("Position").IsValid() {
+			return fmt.Sprint(v.FieldByName("Position"))
+		}
+	}
+	return ""
+}
+
+// What a plan says about the default of a serial column, and about a write through postgres_fdw.
+var (
+	plannedSequence = regexp.MustCompile(`nextval\('((?:[^']|'')+)'::regclass\)`)
+	plannedRemote   = regexp.MustCompile(`Remote SQL: (INSERT|UPDATE|DELETE) `)
+)
+
+// probePostgres checks the rights for a statement that prepares. The server checks those on tables and functions when
+// it explains a statement, but those on sequences and procedures only when it runs one.
+func (s *statement) probePostgres(ctx context.Context, tx Queryer, text string) error {
+	if s.at(s.verb).is("CALL") {
+		name := s.qualifiedName(s.verb + 1).name
+		return query(ctx, tx, func(*sql.Rows) error {
+			return fmt.Errorf("the procedure %s %w by this user: GRANT EXECUTE ON PROCEDURE %[1]s", name, errUnusable)
+		}, "SELECT 1 FROM pg_proc WHERE lower(proname) = lower($1::text) HAVING NOT bool_or(has_function_privilege(oid, 'EXECUTE'))", name)
+	}
+	plan, err := s.explainPostgres(ctx, tx, text)
+	if err != nil {
+		return err
+	}
+	if plannedRemote.MatchString(plan) {
+		return fmt.Errorf("a table of another server %w, because it commits by itself: write to a table of this database", errUnusable)
+	}
+	for _, match := range plannedSequence.FindAllStringSubmatch(plan, -1) {
+		name := strings.ReplaceAll(match[1], "''", "'")
+		err := query(ctx, tx, func(*sql.Rows) error {
+			return fmt.Errorf("the sequence %s %w by this user: GRANT USAGE ON SEQUENCE %[1]s", name, errUnusable)
+		}, "SELECT 1 WHERE NOT has_sequence_privilege($1::text, 'USAGE, UPDATE')", name)
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// explainPostgres returns the plan for parameters that are NULL, or "" if a domain or a function refuses that.
+func (s *statement) explainPostgres(ctx context.Context, tx Queryer, text string) (plan string, err error) {
+	if _, err := tx.ExecContext(ctx, "SAVEPOINT lockkeeper_plan"); err != nil {
+		return "", err
+	}
+	err = query(ctx, tx, func(rows *sql.Rows) error {
+		var line string
+		err := rows.Scan(&line)
+		plan += line + "\n"
+		return err
+	}, "EXPLAIN (VERBOSE) "+text, make([]any, len(s.params))...)
+	if err != nil && (postgres{}).classify(err, stateOf(err)) == BadRow {
+		_, err = tx.ExecContext(ctx, "ROLLBACK TO lockkeeper_plan")
+	}
+	return plan, err
+}
+
+// runPostgres runs the statements in the database's own time zone, as the application's are. It leaves preparing
+// them to the driver, which knows whether a pooler allows that.
+func (s *Statements) runPostgres(ctx context.Context, tx *sql.Tx, b *binding, rows [][]any) error {
+	if _, err := tx.ExecContext(ctx, "SET LOCAL TimeZone TO DEFAULT"); err != nil {
+		return err
+	}
+	for _, row := range rows {
+		for i := range s.parsed {
+			if err := s.execPostgres(ctx, tx, b, i, row); err != nil {
+				return inStatement(i, err)
+			}
+		}
+	}
+	return s.db.ApplySettings(ctx, tx)
+}
+
+// execPostgres runs the i-th statement. It sends all values as texts, so the server judges them and not the driver.
+func (s *Statements) execPostgres(ctx context.Context, tx *sql.Tx, b *binding, i int, row []any) error {
+	one, text, casts := s.parsed[i], b.texts[i], b.casts[i]
+	args := make([]any, len(one.params))
+	for n, param := range one.params {
+		switch v := row[param].(type) {
+		case nil, string:
+			args[n] = row[param]
+		case time.Time: // with all digits, two of them are in order also as texts
+			args[n] = v.UTC().Format("2006-01-02 15:04:05.000000+00")
+		default:
+			spelled, err := appendBare(nil, s.params[param].Type.Kind, v)
+			if err != nil {
+				return err
+			}
+			args[n] = string(spelled)
+		}
+		if v, is := row[param].(uint64); is && v > math.MaxInt64 && casts[n] == "::bigint" {
+			casts = slices.Clone(casts)
+			casts[n] = "::numeric"
+			text = one.withCasts(casts, 0)
+		}
+	}
+	_, err := tx.ExecContext(ctx, text, args...)
+	if text != b.texts[i] && isAboutTypes(err) {
+		return fmt.Errorf("%w: a number is too large for a bigint: %w", errValue, err)
+	}
+	return err
+}
