@@ -4,7 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
+	"strconv"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
@@ -14,29 +16,12 @@ import (
 // newReceipt prepares the acknowledgement of a written batch. It sends nothing. Later changes of the
 // session do not affect the result, because the next batch is written meanwhile.
 func (s *Session) newReceipt(b *batch) *receipt {
-	r := &receipt{Ack: ledger.NewAck(&b.Page), stats: Stats{Keys: len(b.Marks), Missing: len(b.skips)}}
-	for i := range b.written {
-		row := &b.written[i]
-		r.stats.countRow(row)
-		switch {
-		case row.entry == "":
-			r.RemoveMark(row.mark)
-		case b.HasParked || s.parksLate: // the entry may have been parked before, and tried again
-			r.UnparkEntry(row.mark.Key, row.entry)
-		}
+	r := &receipt{
+		Ack: ledger.NewAck(&b.Page), stats: Stats{Keys: len(b.Marks), Missing: len(b.skips)},
+		pager: b.pager, takings: b.takings, broken: maps.Clone(s.broken),
 	}
-	for _, m := range b.skips {
-		r.RemoveMark(m)
-	}
-	for _, p := range b.parks {
-		if s.breaker.paused[p.Table] { // in the middle of the batch
-			b.deferMark(s.engine.keys.Held(p.Table), p.mark)
-			continue
-		}
-		r.Park(p.mark, p.Cause)
-		r.parks = true
-		s.engine.log.Warn("key parked", "key", p.name(), "column", p.Column, "reason", p.Reason)
-	}
+	s.noteWritten(r, b)
+	s.noteParked(r, b)
 
 	isDeferred := make(map[string]bool)
 	for _, marks := range b.deferred {
@@ -58,7 +43,63 @@ func (s *Session) newReceipt(b *batch) *receipt {
 			r.MoveCursor(t.mark.Key, t.before, settled)
 		}
 	}
+	for _, page := range b.pages {
+		if isDeferred[page.mark.Key] {
+			continue
+		}
+		if r.pages = append(r.pages, page); page.next == "" {
+			r.RemoveMark(page.mark)
+		}
+	}
 	return r
+}
+
+func (s *Session) noteWritten(r *receipt, b *batch) {
+	for i := range b.written {
+		row := &b.written[i]
+		r.stats.countRow(row)
+		switch {
+		case row.taken != nil:
+			continue
+		case row.entry == "":
+			r.RemoveMark(row.mark)
+		case b.HasParked || s.parksLate: // the entry may have been parked before, and tried again
+			r.UnparkEntry(row.mark.Key, row.entry)
+		}
+		if row.route.isPaged() {
+			r.pagedItems = append(r.pagedItems, row.item)
+		}
+	}
+	for _, m := range b.skips {
+		r.RemoveMark(m)
+	}
+	for _, route := range s.engine.routes {
+		for _, key := range b.marksToTake[route] {
+			r.RemoveMark(key.Mark)
+		}
+	}
+}
+
+func (s *Session) noteParked(r *receipt, b *batch) {
+	isParkedAgain := make(map[string]bool)
+	for i, p := range slices.Concat(b.parks, b.reports) {
+		if i < len(b.parks) && p.Kind != ledger.TakenEntry && s.breaker.paused[p.Table] { // in the middle of the batch
+			b.deferMark(s.engine.keys.Held(p.Table), p.mark)
+			continue
+		}
+		r.Park(p.mark, p.Cause)
+		if r.parks, isParkedAgain[p.Entry] = true, true; p.item != nil {
+			r.pagedItems = append(r.pagedItems, p.item)
+		}
+		if p.Reason != reasonWaits { // the pause is logged
+			s.engine.log.Warn("key parked", "key", p.name(), "column", p.Column, "reason", p.Reason)
+		}
+	}
+	for _, request := range b.requests {
+		if id := strconv.FormatInt(request.ID, 10); !isParkedAgain[id] {
+			r.UnparkEntry(request.Key, id)
+		}
+	}
 }
 
 // lastSettledEntry returns the ID up to which all entries of a stream are written or parked.
@@ -84,12 +125,23 @@ func (s *Session) sendAck(ctx context.Context, r *receipt) error {
 	if r == nil {
 		return nil
 	}
-	counts, err := s.engine.ledger.Acknowledge(ctx, s.Epoch(), &r.Ack)
+	counts, err := s.engine.acknowledge(ctx, s.Epoch(), &r.Ack)
 	r.stats.Add(Stats{Parked: counts.Parked, Changed: counts.Changed})
-	if _, fenced := errors.AsType[*ledger.EpochError](err); fenced {
-		return fmt.Errorf("%w: %w", sqlfence.ErrFenced, err)
+	if err != nil {
+		return err
 	}
-	return err
+	if r.pager.advance(r.pages, r.pagedItems); s.taker == nil {
+		return nil
+	}
+	return s.taker.ackTakings(ctx, r)
+}
+
+func (e *Engine) acknowledge(ctx context.Context, epoch int64, ack *ledger.Ack) (ledger.AckCounts, error) {
+	counts, err := e.ledger.Acknowledge(ctx, epoch, ack)
+	if _, fenced := errors.AsType[*ledger.EpochError](err); fenced {
+		err = fmt.Errorf("%w: %w", sqlfence.ErrFenced, err)
+	}
+	return counts, err
 }
 
 // recordAck notes the outcome of sendAck.
@@ -99,7 +151,7 @@ func (s *Session) recordAck(r *receipt, err error) {
 	case err != nil:
 		s.parksLate = s.parksLate || r.parks
 		if len(r.Digests) > 0 {
-			s.unanswered = append(s.unanswered, r)
+			s.unanswered = append(s.unanswered, &receipt{Ack: r.Ack, stats: r.stats, parks: r.parks, pager: r.pager})
 		}
 	default:
 		s.total.Add(r.stats)

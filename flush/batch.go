@@ -26,13 +26,25 @@ type batch struct {
 	deferred map[string][]ledger.Mark   // marks to put aside, by the sorted set for them
 	digests  map[string][]ledger.Digest // of the values that were read, by table
 
+	pager     *pager
+	pages     []keyPage
+	freeCells []any // one allocation serves many rows of items
+
+	marksToTake map[*route][]routedKey
+	takings
+
 	written []Row             // those of rows that the database has committed
 	waiting map[string]string // keys whose rows wait for other rows; for a stream, with the first entry that waits
 }
 
-func newBatch(page ledger.Page) *batch {
-	return &batch{Page: page, deferred: make(map[string][]ledger.Mark), digests: make(map[string][]ledger.Digest), waiting: make(map[string]string)}
+func newBatch(page ledger.Page, p *pager) *batch {
+	return &batch{
+		Page: page, pager: p, deferred: make(map[string][]ledger.Mark), digests: make(map[string][]ledger.Digest),
+		waiting: make(map[string]string), marksToTake: make(map[*route][]routedKey),
+	}
 }
+
+func (b *batch) isEmpty() bool { return len(b.Marks) == 0 && !b.isBusy }
 
 // A routedKey is a marked key with the primary key that its name gives.
 type routedKey struct {
@@ -52,10 +64,20 @@ func keyNames(keys []routedKey) []string {
 type parking struct {
 	mark ledger.Mark
 	ledger.Cause
+	item *rows.Item // of a key that is read in pages
 }
 
 func newParking(table string, m ledger.Mark, entry string, bad *rows.BadValue) parking {
-	return parking{m, ledger.Cause{Table: table, Column: bad.Column, Reason: bad.Reason, Entry: entry, Version: m.Version}}
+	return parking{mark: m, Cause: ledger.Cause{Table: table, Column: bad.Column, Reason: bad.Reason, Entry: entry, Version: m.Version}}
+}
+
+// parking returns the parking of a row whose value is still in its key.
+func (r *Row) parking(bad *rows.BadValue) parking {
+	p := newParking(r.route.name, r.mark, r.entry, bad)
+	if r.route.isPaged() && r.item != nil {
+		p.Kind, p.item = ledger.ItemEntry, r.item
+	}
+	return p
 }
 
 func (p *parking) name() string { return ledger.ParkedName(p.mark.Key, p.Entry) }
@@ -88,8 +110,8 @@ func (b *batch) routeMarks(all routes, k *Keys) [][]routedKey {
 		r, parts := all.match(m.Key)
 		if r == nil {
 			b.parks = append(b.parks, newParking("", m, "", &rows.BadValue{Reason: "no mapping fits this key"}))
-		} else if _, paused := pauses[r.Table]; paused {
-			b.deferMark(k.Held(r.Table), m)
+		} else if _, paused := pauses[r.name]; paused {
+			b.deferMark(k.Held(r.name), m)
 		} else if key, ok := b.routeKey(r, m, parts); ok {
 			if routed[r.rank] == nil {
 				routed[r.rank] = make([]routedKey, 0, len(b.Marks))
@@ -102,16 +124,19 @@ func (b *batch) routeMarks(all routes, k *Keys) [][]routedKey {
 
 // routeKey converts the parts of a key's name, or parks the key.
 func (b *batch) routeKey(r *route, m ledger.Mark, parts []string) (key routedKey, ok bool) {
+	if r.items != nil {
+		return routedKey{Mark: m}, true
+	}
 	primaryKey, bad := r.mapper.PrimaryKey(parts)
 	if bad != nil {
-		b.parks = append(b.parks, newParking(r.Table, m, "", bad))
+		b.parks = append(b.parks, newParking(r.name, m, "", bad))
 	}
 	return routedKey{m, primaryKey}, bad == nil
 }
 
 // addValues makes rows of the values of the first keys. It leaves the other keys to the next batch.
 func (b *batch) addValues(r *route, keys []routedKey, values []rows.Value) {
-	hasDigests := r.source() != Streams && (r.Scan > 0 || b.Control.HasDigests(r.Table))
+	hasDigests := r.hasDigests(b.Control)
 	b.rows = slices.Grow(b.rows, len(values))
 	for i := range values {
 		b.addValue(r, keys[i], &values[i])
@@ -119,7 +144,12 @@ func (b *batch) addValues(r *route, keys []routedKey, values []rows.Value) {
 			b.addDigest(r, keys[i].Mark, &values[i])
 		}
 	}
-	if unread := keys[len(values):]; len(unread) > 0 {
+	b.postpone(keys[len(values):])
+}
+
+// postpone leaves keys to the next batch.
+func (b *batch) postpone(unread []routedKey) {
+	if len(unread) > 0 {
 		b.isCut = true
 		b.DropMarks(keyNames(unread))
 	}
@@ -131,22 +161,28 @@ func (b *batch) addValue(r *route, key routedKey, v *rows.Value) {
 	switch {
 	case v.Tail != nil:
 		for i := range v.Tail.Entries {
+			if e := &v.Tail.Entries[i]; r.items != nil {
+				b.addItem(r, key.Mark, &rows.Item{Kind: rows.Stream, Key: key.Key, Name: e.ID, Fields: e.Fields}, e.ID)
+				continue
+			}
 			child, bad := r.mapper.EntryRow(&v.Tail.Entries[i])
 			row.Children, row.entry = [][]any{child}, v.Tail.Entries[i].ID
 			b.addOrPark(&row, bad) // a bad entry does not hold up the next ones
 		}
-		b.tails = append(b.tails, tail{key.Mark, r.Table, v.Tail.After, v.Tail.LastID(), v.Tail.HasMore})
+		b.tails = append(b.tails, tail{key.Mark, r.name, v.Tail.After, v.Tail.LastID(), v.Tail.HasMore})
 		b.isCut = b.isCut || v.Tail.HasMore
+	case r.items != nil && v.Type == r.mapper.Type:
+		b.addItem(r, key.Mark, r.items.ItemOf(key.Key, v), "")
 	case v.Exists():
 		var bad *rows.BadValue
 		row.Values, row.Children, bad = r.mapper.Rows(v)
 		b.addOrPark(&row, bad)
 	case r.source() == Streams: // its rows stay, and only its cursor is removed
-		b.tails = append(b.tails, tail{mark: key.Mark, table: r.Table})
+		b.tails = append(b.tails, tail{mark: key.Mark, table: r.name})
 	case r.deletesMissing(key.Mark):
 		row.Delete = true
 		b.rows = append(b.rows, row)
-	case r.Missing == Park:
+	case r.Missing == Park && !key.IsDelete():
 		b.addOrPark(&row, &rows.BadValue{Reason: "the key is gone, and its deletion was not recorded"})
 	default:
 		b.skips = append(b.skips, key.Mark)
@@ -157,7 +193,7 @@ func (b *batch) addOrPark(row *Row, bad *rows.BadValue) {
 	if bad == nil {
 		b.rows = append(b.rows, *row)
 	} else {
-		b.parks = append(b.parks, newParking(row.route.Table, row.mark, row.entry, bad))
+		b.parks = append(b.parks, row.parking(bad))
 	}
 }
 
@@ -168,7 +204,7 @@ func (b *batch) addDigest(r *route, m ledger.Mark, v *rows.Value) {
 	} else if r.deletesMissing(m) {
 		d.Sum = ledger.SumGone
 	}
-	b.digests[r.Table] = append(b.digests[r.Table], d)
+	b.digests[r.name] = append(b.digests[r.name], d)
 }
 
 // deferMark puts a mark aside into a sorted set.

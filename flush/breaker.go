@@ -3,6 +3,8 @@ package flush
 import (
 	"context"
 	"fmt"
+	"maps"
+	"slices"
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
@@ -65,6 +67,11 @@ func (br *breaker) notePauses(c ledger.Control) {
 // countBatch counts the keys of a batch before it is written, and those that are parked because of their values.
 func (br *breaker) countBatch(ctx context.Context, b *batch) error {
 	br.notePauses(b.Control)
+	for _, name := range slices.Sorted(maps.Keys(b.faults)) {
+		if err := br.pauseMapping(ctx, name, b.faults[name].Error(), true); err != nil {
+			return err
+		}
+	}
 	count := func(table string, keys int) {
 		if br.tallies[table] == nil {
 			br.tallies[table] = &tally{since: b.Control.ReadAt()}
@@ -72,7 +79,7 @@ func (br *breaker) countBatch(ctx context.Context, b *batch) error {
 		br.tallies[table].keys += keys
 	}
 	for r, rows := range byRoute(b.rows) {
-		count(r.Table, len(rows))
+		count(r.name, len(rows))
 	}
 	for i := range b.parks {
 		count(b.parks[i].Table, 1)

@@ -39,6 +39,7 @@ func TestCluster(t *testing.T) {
 		"many values":                   manyOnCluster,
 		"an emptied primary":            emptiedOnCluster,
 		"emptied at the start":          emptiedWhilePlanting,
+		"taken keys":                    func(t *testing.T, c *cluster) { takenByAWorker(t, c.rdb) },
 		"one walk":                      walkedOnCluster,
 		"a client that checks the keys": checkedByClient,
 	} {

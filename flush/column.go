@@ -1,6 +1,7 @@
 package flush
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -76,6 +77,12 @@ type Column struct {
 	// Replace puts U+FFFD in place of NUL and of bytes that are not UTF-8, in a Text.
 	// Without Replace, the row is parked. Bytes accept anything.
 	Replace bool
+
+	// Merge combines a new value with the stored one. With the zero value, the new one replaces it.
+	Merge Merge `json:",omitempty"`
+
+	// Absent says what a missing field does to the column. The zero value is Mapping.Absent.
+	Absent Absent `json:",omitempty"`
 }
 
 // An Empty says what to do with an empty text.
@@ -107,6 +114,7 @@ func (c *Column) check() []error {
 	default:
 		errs = append(errs, fmt.Errorf("column %q: unknown policy %q for empty texts: value, null or park", c.Name, c.Empty))
 	}
+	errs = append(errs, c.checkMerge(t), checkChoice("absent", c.Absent, AbsentNull, AbsentKeep))
 	if c.Default == nil {
 		return errs
 	}
@@ -119,6 +127,25 @@ func (c *Column) check() []error {
 	return errs
 }
 
+func (c *Column) checkMerge(t value.Type) error {
+	isNumber := slices.Contains([]value.Kind{value.Int64, value.Uint64, value.Float64, value.Decimal}, t.Kind)
+	switch {
+	case c.Merge == Add && !isNumber:
+		return fmt.Errorf("column %q: merge: add needs a number, not a %s", c.Name, c.Type)
+	case c.Merge == Max && !isNumber && t.Kind != value.Timestamp && t.Kind != value.Date:
+		return fmt.Errorf("column %q: merge: max needs a number, a timestamp or a date, not a %s", c.Name, c.Type)
+	}
+	return checkChoice("merge", c.Merge, Add, Max)
+}
+
+// checkChoice refuses a setting that is neither empty nor one of its choices.
+func checkChoice[T ~string](setting string, chosen T, choices ...T) error {
+	if chosen == "" || slices.Contains(choices, chosen) {
+		return nil
+	}
+	return fmt.Errorf("%s: %q is unknown: it must be one of %q", setting, chosen, choices)
+}
+
 // plainKey reports whether a column has none of the settings that make no sense in a
 // key.
 func (c *Column) plainKey() bool {
@@ -126,10 +153,11 @@ func (c *Column) plainKey() bool {
 }
 
 // parse returns a column that has passed its check in the form of package rows.
-func (c *Column) parse(field string) rows.Column {
+func (c *Column) parse(field string, absent Absent) rows.Column {
 	parsed := rows.Column{
 		Name: c.Name, Field: field, Rules: value.Rules{Round: c.Round, Replace: c.Replace},
 		Required: c.Required, Default: c.Default, Nulls: c.Nulls, ParksEmpty: c.Empty == EmptyPark,
+		KeepsAbsent: cmp.Or(c.Absent, absent) == AbsentKeep, IsMerged: c.Merge != "",
 	}
 	parsed.Type, _ = value.Parse(string(c.Type))
 	if c.Empty == EmptyNull {

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"strings"
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/internal/script"
@@ -96,28 +95,7 @@ func (c *Config) check() error {
 	for i := range c.Mappings {
 		errs = append(errs, c.Mappings[i].Check())
 	}
-	return errors.Join(append(errs, checkTables(c.Mappings))...)
-}
-
-// checkTables refuses two mappings for one table, because chance would decide which of them
-// writes a row. It also refuses a mapping that would never get a key.
-func checkTables(mappings []Mapping) error {
-	var errs []error
-	used := make(map[string]string)
-	for i := range mappings {
-		m := &mappings[i]
-		table := strings.ToLower(m.Table)
-		if other, taken := used[table]; taken {
-			errs = append(errs, fmt.Errorf("flush: mapping of %q: the table %s is already that of %q", m.Keys, m.Table, other))
-		}
-		used[table] = m.Keys
-		for i := range mappings[:i] {
-			if mappings[i].Covers(m) {
-				errs = append(errs, fmt.Errorf("flush: mapping of %q: no key is left for it: all fit %q, which comes before it", m.Keys, mappings[i].Keys))
-			}
-		}
-	}
-	return errors.Join(errs...)
+	return errors.Join(append(errs, CheckMappings(c.Mappings))...)
 }
 
 // A Trace is called at steps of an engine. Each function may be nil. The engine waits
@@ -135,7 +113,7 @@ type Trace struct {
 type TransactionTrace struct {
 	Took   time.Duration
 	Err    error            // if it is not nil, no row was written
-	Tables map[string]Stats // by table, with Upserts and Deletes alone
+	Tables map[string]Stats // by table, with Upserts, Deletes, Taken and Dropped alone
 }
 
 // Stats count the work of a batch or a pass.
@@ -147,6 +125,9 @@ type Stats struct {
 	Held    int `json:"held"`    // keys that were put aside
 	Missing int `json:"missing"` // changed keys that no longer existed, and whose rows were kept
 	Changed int `json:"changed"` // keys that changed again during the write, and stay marked
+
+	Taken   int `json:"taken,omitempty"`   // of Upserts, the entries that have left Redis
+	Dropped int `json:"dropped,omitempty"` // values without a row that NoRowDrop has forgotten
 }
 
 // Add adds the counts of o.
@@ -158,10 +139,18 @@ func (s *Stats) Add(o Stats) {
 	s.Held += o.Held
 	s.Missing += o.Missing
 	s.Changed += o.Changed
+	s.Taken += o.Taken
+	s.Dropped += o.Dropped
 }
 
 func (s *Stats) countRow(row *Row) {
 	switch {
+	case !row.isForTable():
+	case row.hasNoRow:
+		s.Dropped++
+	case row.taken != nil:
+		s.Upserts++
+		s.Taken++
 	case row.Delete:
 		s.Deletes++
 	case row.Values != nil:

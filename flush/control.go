@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"slices"
 	"time"
 
@@ -40,10 +41,11 @@ func pausesOf(c ledger.Control) []Pause {
 	return list
 }
 
-// Pause pauses the job, or one mapping, until Resume. The active process stays active, and
+// Pause pauses the job, or the mappings with a name or table, until Resume. The active process stays active, and
 // notices the pause within a second. Marks are kept.
 func (e *Engine) Pause(ctx context.Context, p Pause) error {
-	if _, err := e.routes.ofTable(p.Table); err != nil {
+	routes, err := e.routes.ofTable(p.Table)
+	if err != nil {
 		return err
 	}
 	if p.Since.IsZero() {
@@ -54,7 +56,13 @@ func (e *Engine) Pause(ctx context.Context, p Pause) error {
 	if err != nil {
 		return err
 	}
-	return e.ledger.Pause(ctx, p.Table, string(text))
+	if p.Table == "" {
+		return e.ledger.Pause(ctx, "", string(text))
+	}
+	for _, r := range routes {
+		err = errors.Join(err, e.ledger.Pause(ctx, r.name, string(text)))
+	}
+	return err
 }
 
 // Resume ends the pause of the job (""), or of one table's mapping. It changes nothing if
@@ -64,12 +72,17 @@ func (e *Engine) Resume(ctx context.Context, table string) error {
 	if table == "" {
 		return e.ledger.ResumeJob(ctx)
 	}
-	if _, unknown := e.routes.ofTable(table); unknown != nil {
+	routes, unknown := e.routes.ofTable(table)
+	if unknown != nil {
 		if c, err := e.ledger.ReadControl(ctx); err != nil || !c.IsTablePaused(table) {
 			return cmp.Or(err, unknown)
 		}
 	}
-	return e.ledger.ResumeTable(ctx, table)
+	var errs []error
+	for _, name := range slices.Compact(append(routes.tables(), table)) {
+		errs = append(errs, e.ledger.ResumeTable(ctx, name))
+	}
+	return errors.Join(errs...)
 }
 
 // Now asks the active process for a pass at once. It is for jobs with long intervals.
@@ -89,6 +102,10 @@ func (e *Engine) AcceptEmpty(ctx context.Context) error {
 	return err
 }
 
+// AcceptRestored lets a job take again after ErrRestored. Entries that are back in their keys are written once more,
+// and those that the database has lost stay lost. Entries that were on their way are parked.
+func (e *Engine) AcceptRestored(ctx context.Context) error { return e.ledger.AcceptRestored(ctx) }
+
 // A Resync says what Engine.Resync did.
 type Resync struct {
 	Keys   int `json:"keys"`   // that the walk has found
@@ -104,6 +121,11 @@ func (e *Engine) Resync(ctx context.Context, table string, progress func(Progres
 	if err != nil {
 		return total, err
 	}
+	if routes = routes.filter(func(r *route) bool { return !r.Take }).readers(); slices.ContainsFunc(routes, (*route).isPaged) {
+		if err := e.ledger.RequestRewrite(ctx); err != nil {
+			return total, err
+		}
+	}
 	err = e.walkKeys(ctx, routes, func(i int, keys []string, share float64) error {
 		var starts []ledger.Position
 		if routes[i].source() == Streams {
@@ -118,7 +140,7 @@ func (e *Engine) Resync(ctx context.Context, table string, progress func(Progres
 		total.Keys += len(keys)
 		total.Marked += n
 		if progress != nil {
-			progress(Progress{Table: routes[i].Table, Done: total.Keys, Share: share})
+			progress(Progress{Table: routes[i].name, Done: total.Keys, Share: share})
 		}
 		return err
 	})

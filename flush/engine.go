@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"slices"
 
@@ -39,11 +40,12 @@ func New(conn lockkeeper.Conn, sink Sink, cfg Config) (*Engine, error) {
 	if err := cfg.check(); err != nil {
 		return nil, err
 	}
-	var all routes
-	for i := range cfg.Mappings {
-		r := newRoute(&cfg.Mappings[i], i)
+	all := newRoutes(cfg.Mappings)
+	for _, r := range all {
 		r.ownPrefix = KeysOf(cfg.Prefix, cfg.Job).prefix
-		all = append(all, r)
+		if _, ok := sink.(entryKeeper); !ok && !r.isMirror {
+			return nil, fmt.Errorf("flush: mapping of %q: a %T can only mirror keys: use the sink of NewSQL, or embed it", r.Keys, sink)
+		}
 	}
 	if s, ok := sink.(interface{ checkRoutes(routes) error }); ok { // a *SQL, or a type that embeds one
 		if err := s.checkRoutes(all); err != nil {
@@ -65,36 +67,53 @@ func NewObserver(conn lockkeeper.Conn, prefix, job string, tables ...string) (*E
 	}
 	var all routes
 	for _, table := range tables {
-		all = append(all, &route{Mapping: &Mapping{Table: table}})
+		all = append(all, &route{Mapping: &Mapping{Table: table}, name: table})
 	}
 	return newEngine(conn, nil, Config{Job: job, Prefix: prefix}.withDefaults(), all), nil
 }
 
 func newEngine(conn lockkeeper.Conn, sink Sink, cfg Config, all routes) *Engine {
 	k := KeysOf(cfg.Prefix, cfg.Job)
-	job := source.Job{Name: cfg.Job, Prefix: k.prefix, OwnKey: k.Dirty}
+	job := source.Job{Name: cfg.Job, Prefix: k.prefix, OwnKey: k.Dirty, Log: cfg.Logger.With("job", cfg.Job)}
 	for _, r := range all[:len(cfg.Mappings)] { // the routes of an observer have no mappings
 		job.OutsideKey = cmp.Or(source.KeyOutsideSlot(r.mapper.Pattern, k.Dirty), job.OutsideKey)
 		job.Refusal = errors.Join(job.Refusal, k.CheckCluster(r.Mapping))
 	}
-	e := &Engine{cfg: cfg, log: cfg.Logger.With("job", cfg.Job), keys: k, routes: all, redis: source.NewRedis(conn, job), sink: sink}
+	e := &Engine{cfg: cfg, log: job.Log, keys: k, routes: all, redis: source.NewRedis(conn, job), sink: sink}
 	e.ledger = ledger.New(e.redis, k.forLedger(), all.tables())
 	for _, r := range all {
 		e.readers = append(e.readers, &source.Reader{Redis: e.redis, Mapper: r.mapper, Cursors: e.ledger.Cursors()})
 	}
 	e.self = &reporter{ledger: e.ledger, scanned: all.scanned().tables(), changed: make(chan struct{}, 1)}
-	e.guard = &guard{cfg: &e.cfg, log: e.log, redis: e.redis, ledger: e.ledger, sink: sink, self: e.self}
+	e.guard = &guard{cfg: &e.cfg, log: e.log, redis: e.redis, ledger: e.ledger, sink: sink, self: e.self, needsNewVersion: all.needNewVersion()}
 	return e
 }
 
 // walkKeys calls visit with all keys of some of the engine's mappings, as source.Redis.Walk describes.
 func (e *Engine) walkKeys(ctx context.Context, wanted routes, visit func(index int, keys []string, share float64) error) error {
-	patterns := make([]*rows.Pattern, len(wanted))
+	var patterns []*rows.Pattern
+	var walked routes
 	for i, r := range wanted {
-		patterns[i] = r.mapper.Pattern
+		p := r.mapper.Pattern
+		if !p.IsFixed() {
+			patterns, walked = append(patterns, p), append(walked, r)
+			continue
+		}
+		page, err := e.redis.ReadSize(ctx, r.mapper.Type, p.Key(nil))
+		if err == nil && page.Type != "" {
+			err = visit(i, []string{page.Key}, 0)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	if walked == nil {
+		return nil
 	}
 	return e.redis.Walk(ctx, patterns, func(key string) int {
 		r, _ := e.routes.match(key)
-		return slices.Index(wanted, r)
-	}, visit)
+		return slices.Index(walked, r)
+	}, func(i int, keys []string, share float64) error {
+		return visit(slices.Index(wanted, walked[i]), keys, share)
+	})
 }

@@ -19,6 +19,11 @@ var ErrPaused = errors.New("flush: the job is paused")
 // A Sink of your own gets this protection if it has the methods Identity and Current of SQL.
 var ErrEmptied = fmt.Errorf("%w, because Redis has lost its data", ErrPaused)
 
+// ErrRestored means that Redis or the database has gone back in time, for example to a backup. Redis may have entries
+// again that are written, or the database has lost some. So the job takes nothing until Engine.AcceptRestored, or
+// until both fit together again. Mappings without Take go on. The error matches ErrPaused.
+var ErrRestored = fmt.Errorf("%w, because Redis or the database has gone back in time", ErrPaused)
+
 var errLoading = fmt.Errorf("%w, because a load fills Redis", ErrPaused)
 
 // ErrSteppedDown means that the term was asked to end, by StepDown, or because another

@@ -22,6 +22,8 @@ type guard struct {
 	sink   Sink
 	self   *reporter
 
+	needsNewVersion bool // see routes.needNewVersion
+
 	probedSlot atomic.Uint32 // the slot whose witness was probed last
 }
 
@@ -45,7 +47,10 @@ func (g *guard) bindDatabase(ctx context.Context, sink Sink) (ledger.Control, er
 	if err != nil {
 		return c, err
 	}
-	return c, sameDatabase(c.Database(), ours)
+	if err := sameDatabase(c.Database(), ours); err != nil {
+		return c, err
+	}
+	return c, g.ledger.ExcludeOldVersions(ctx, c, g.needsNewVersion)
 }
 
 // checkDatabase checks for a standby that the job has no other database. It writes nothing.

@@ -74,11 +74,11 @@ func (k Keys) Mark(key string) []string {
 }
 
 // CheckCluster returns nil if the job can flush the mapping on a Redis Cluster: its keys have the
-// hash tag of the job's own keys, or the mapping has a Scan. Otherwise the error matches ErrCluster
+// hash tag of the job's own keys, or need no marks. Otherwise the error matches ErrCluster
 // and says what to do.
 func (k Keys) CheckCluster(m *Mapping) error {
 	p, err := rows.ParsePattern(m.Keys)
-	if err != nil || m.Scan > 0 || source.KeyOutsideSlot(p, k.Dirty) == "" {
+	if err != nil || m.Scan > 0 || m.Take || p.IsFixed() || source.KeyOutsideSlot(p, k.Dirty) == "" {
 		return err
 	}
 	tag := core.HashTag(k.Dirty)
@@ -90,6 +90,7 @@ func (k Keys) forLedger() ledger.Keys {
 	return ledger.Keys{
 		Dirty: k.Dirty, Versions: k.Versions, Clock: k.Clock, Changed: k.Changed, Deleted: k.Deleted, Epoch: k.Epoch, Parked: k.Parked,
 		Waiting: k.Waiting, Cursors: k.Cursors, Control: k.Control, Members: k.Members, Digests: k.Digests, Held: k.Held,
+		Parcels: k.base + "parcels", Requests: k.base + "requests",
 	}
 }
 

@@ -266,8 +266,8 @@ func (l *loader) finish(ctx context.Context, result *LoadResult) error {
 		}
 	}
 	for _, r := range l.engine.routes {
-		if l.holds && r.source() != Streams && !slices.Contains(l.loaded, r.Table) {
-			result.Unloaded = append(result.Unloaded, r.Table)
+		if l.holds && r.source() != Streams && !slices.Contains(l.loaded, r.name) {
+			result.Unloaded = append(result.Unloaded, r.name)
 		}
 	}
 	ends := l.holds && result.Unloaded == nil

@@ -40,15 +40,15 @@ type loadKey struct {
 func (l *loader) loadTable(ctx context.Context, r *route) (Loaded, error) {
 	encoder, err := rows.NewEncoder(r.mapper)
 	if err != nil {
-		return Loaded{Table: r.Table, Refusal: err.Error()}, nil
+		return Loaded{Table: r.name, Refusal: err.Error()}, nil
 	}
-	t := &tableLoader{loader: l, route: r, encoder: encoder, result: Loaded{Table: r.Table}, restorer: &source.Restorer{
+	t := &tableLoader{loader: l, route: r, encoder: encoder, result: Loaded{Table: r.name}, restorer: &source.Restorer{
 		Redis: l.engine.redis, Mapper: r.mapper, TTL: l.o.Expire, DeleteRecords: []string{l.engine.keys.Versions, l.engine.keys.Deleted},
 	}}
 	err = l.sink.eachPage(ctx, r, maxLoadKeys, maxLoadBytes, func(page [][]any) error {
 		err := t.loadKeys(ctx, t.encodePage(page))
 		if l.o.Progress != nil {
-			l.o.Progress(Progress{Table: r.Table, Done: t.result.Rows, Share: -1})
+			l.o.Progress(Progress{Table: r.name, Done: t.result.Rows, Share: -1})
 		}
 		return err
 	})
@@ -69,13 +69,13 @@ func (t *tableLoader) encodePage(page [][]any) []*loadKey {
 		page = page[n:]
 		if slices.ContainsFunc(id, isUnreadable) { // the database may take it for the same as a readable one
 			t.result.Unloadable++
-			t.note(Difference{Key: r.Keys, Table: r.Table, Redis: "not loaded",
+			t.note(Difference{Key: r.Keys, Table: r.name, Redis: "not loaded",
 				Database: fmt.Sprintf("the primary key %v does not have the types of the mapping, or their spelling: map it as text", id)})
 		} else if !t.leadsToRows(key) {
 			t.result.Skipped++
 		} else if err := t.encode(key); err != nil {
 			t.result.Unloadable++
-			t.note(Difference{Key: key.Key, Table: r.Table, Column: err.Column, Redis: "not loaded", Database: err.Reason})
+			t.note(Difference{Key: key.Key, Table: r.name, Column: err.Column, Redis: "not loaded", Database: err.Reason})
 		} else {
 			keys = append(keys, key)
 		}
@@ -175,7 +175,7 @@ func (t *tableLoader) restore(ctx context.Context, keys []*loadKey, replace bool
 			digests = append(digests, ledger.Digest{Key: key.Key, Sum: t.route.mapper.Digest(&key.value)})
 		}
 	}
-	return existing, t.engine.ledger.RecordWritten(ctx, 0, t.route.Table, digests)
+	return existing, t.engine.ledger.RecordWritten(ctx, 0, t.route.name, digests)
 }
 
 // compare reads keys, and returns one difference for each key whose flush would change its rows. It counts the others.
@@ -200,7 +200,7 @@ func (t *tableLoader) compare(ctx context.Context, keys []*loadKey) (map[string]
 			case t.o.DryRun && !key.isDeleted:
 				t.result.Created++
 			default:
-				differences[key.Key] = Difference{Key: key.Key, Table: r.Table, Redis: "deleted", Database: "a row"}
+				differences[key.Key] = Difference{Key: key.Key, Table: r.name, Redis: "deleted", Database: "a row"}
 			}
 		}
 		keys = keys[len(values):]
@@ -250,11 +250,11 @@ func (t *tableLoader) resolve(ctx context.Context, keys []*loadKey, differences 
 	if t.o.DryRun {
 		return nil
 	}
-	if _, err := t.engine.ledger.RecordScanned(ctx, t.route.Table, valueless); err != nil {
+	if _, err := t.engine.ledger.RecordScanned(ctx, t.route.name, valueless); err != nil {
 		return err
 	}
 	// The marks go first, so that a change that follows the replacement keeps its mark.
-	if err := t.engine.ledger.ForgetChanges(ctx, t.route.Table, namesOfKeys(replace)); err != nil {
+	if err := t.engine.ledger.ForgetChanges(ctx, t.route.name, namesOfKeys(replace)); err != nil {
 		return err
 	}
 	if _, err := t.restore(ctx, replace, true); err != nil {

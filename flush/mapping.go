@@ -1,18 +1,18 @@
 package flush
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"encoding/hex"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
-	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
 // A Mapping says which keys become rows of which table, and how.
@@ -20,9 +20,9 @@ type Mapping struct {
 	// Keys is the pattern of the keys: literal text with parts in braces, such as
 	// "player:{id}:stats:{day}". A part matches at least one byte, up to the first
 	// occurrence of the text that follows it. It matches no colon, so "player:{id}"
-	// leaves "player:7:stats" to another mapping; {id*} also matches colons. The parts
-	// are the row's primary key. The first mapping that matches a key gets it. Doubled braces
-	// match braces of the key: "player:{{players}}:{id}" matches player:{players}:7.
+	// leaves "player:7:stats" to another mapping; {id*} also matches colons. A pattern without
+	// parts names one key, which the worker polls at each Config.Interval. The first mapping that matches
+	// a key gets it. Doubled braces match braces of the key: "player:{{players}}:{id}" matches player:{players}:7.
 	Keys string
 
 	// Source is the type of the keys. The zero value is Hashes.
@@ -32,10 +32,13 @@ type Mapping struct {
 	// MariaDB a database: "shop.orders".
 	Table string
 
-	// Key has a column for each part of the pattern. Its type must have one spelling per
-	// value: Text, Bytes, Int64, Uint64, Date or UUID. An integer has no leading zeros, and
-	// a UUID is in lower case; a key with another spelling is parked. A column with an
-	// empty Field takes the part with the column's name.
+	// Key has the columns that find a row. A column with an empty Field takes the part with the column's name.
+	//
+	// If the columns take all parts of the pattern and nothing else, each key has rows of its own, which are
+	// deleted with it. Then their types must have one spelling per value: Text, Bytes, Int64, Uint64, Date or UUID.
+	// An integer has no leading zeros, and a UUID is in lower case; a key with another spelling is parked.
+	//
+	// Key may also leave parts out, or take fields of the value. Such a mapping never deletes a row.
 	Key []Column
 
 	// Columns are set from the value.
@@ -61,6 +64,59 @@ type Mapping struct {
 
 	// Create makes the table if it does not exist.
 	Create bool
+
+	// Name stands for the mapping wherever the engine takes or reports a table, see Names. A mapping with SQL or
+	// Func needs one.
+	Name string `json:",omitempty"`
+
+	// Each makes a row of every field, member or element. Such a mapping never deletes a row.
+	Each *Each `json:",omitempty"`
+
+	// Take removes from Redis what it writes, and writes it exactly once. It removes only keys and names that fit
+	// their patterns and types, and of a hash only the mapped fields. Such a mapping never deletes a row. It needs
+	// no marks: without a Scan, the worker looks for its keys at each Config.Interval, and less often in a large Redis.
+	Take bool `json:",omitempty"`
+
+	// Write says which rows may be changed. The zero value is Upsert.
+	Write Write `json:",omitempty"`
+
+	// NoRow says what Update does if a row does not exist. The zero value is NoRowPark.
+	NoRow NoRow `json:",omitempty"`
+
+	// Absent is the default of Column.Absent. The zero value is AbsentNull, but AbsentKeep for hashes whose fields
+	// are taken.
+	Absent Absent `json:",omitempty"`
+
+	// SQL has statements that run for each entry, in the fenced transaction, instead of the writes to a Table.
+	// :name is a bound parameter from Values or Key.
+	SQL []string `json:",omitempty"`
+
+	// Func takes the place of SQL.
+	Func WriteFunc `json:"-"`
+
+	// Values take the place of Columns for SQL and Func.
+	Values []Column `json:",omitempty"`
+
+	// Repeatable says that SQL or Func do no harm if they get an entry twice. Otherwise they need Take.
+	Repeatable bool `json:",omitempty"`
+}
+
+// Names returns the name of each mapping of a job: its Name, or else its Table. Mappings without a Name that share a
+// table are numbered, as in articles:1 and articles:2.
+func Names(mappings []Mapping) []string {
+	names, users := make([]string, len(mappings)), make(map[string]int)
+	for i := range mappings {
+		users[mappings[i].Table]++
+	}
+	numbers := make(map[string]int)
+	for i := range mappings {
+		m := &mappings[i]
+		if names[i] = cmp.Or(m.Name, m.Table); m.Name == "" && users[m.Table] > 1 {
+			numbers[m.Table]++
+			names[i] += ":" + strconv.Itoa(numbers[m.Table])
+		}
+	}
+	return names
 }
 
 // A Source is the type of keys on Redis. It decides how they become rows.
@@ -105,30 +161,9 @@ const (
 	Delete Missing = "delete" // delete the row
 )
 
-// VersionColumn is a column that every mapped table needs. It says which batch of which
-// epoch wrote the row last.
+// VersionColumn is a column that says which batch of which epoch wrote the row last. It is written if a
+// table has it.
 const VersionColumn = dialect.VersionColumn
-
-// Check returns everything that is wrong with the mapping, joined, or nil.
-func (m *Mapping) Check() error {
-	errs := []error{dialect.CheckTableName(m.Table)}
-	p, err := rows.ParsePattern(m.Keys)
-	errs = append(errs, err)
-	if err == nil {
-		errs = append(errs, m.checkKey(p.Parts)...)
-	}
-	errs = append(errs, m.checkColumns()...)
-	switch m.Missing {
-	case "", Keep, Park, Delete:
-	default:
-		errs = append(errs, fmt.Errorf("unknown policy %q for missing keys: keep, park or delete", m.Missing))
-	}
-	errs = append(errs, m.checkNumbers()...)
-	if err := errors.Join(errs...); err != nil {
-		return fmt.Errorf("flush: mapping of %q: %w", m.Keys, err)
-	}
-	return nil
-}
 
 // Covers reports whether m matches every key that other matches. Then other gets no key if
 // it comes after m. Covers recognizes simple cases only: the same pattern with other names
@@ -139,70 +174,134 @@ func (m *Mapping) Covers(other *Mapping) bool {
 		return false
 	}
 	b, err := rows.ParsePattern(other.Keys)
+	if m.sharesKeysWith(other) {
+		a, _ = rows.ParseItemPattern(m.Each.Name, false)
+		b, _ = rows.ParseItemPattern(other.Each.Name, false)
+		return a == nil || (b != nil && a.Covers(b))
+	}
 	return err == nil && a.Covers(b)
 }
 
-func (m *Mapping) checkNumbers() []error {
-	var errs []error
-	if m.Limit < 0 || m.Limit > MaxLimit {
-		errs = append(errs, fmt.Errorf("limit of %d elements: it must be 1 to %d", m.Limit, MaxLimit))
-	}
-	if m.Scan != 0 && m.Scan < MinScan {
-		errs = append(errs, fmt.Errorf("scan every %s: it must be at least %s", m.Scan, MinScan))
-	}
-	if !(m.ScanDeletes >= 0 && m.ScanDeletes <= 1) {
-		errs = append(errs, fmt.Errorf("scan deletes a share of %v: it must be 0 to 1", m.ScanDeletes))
-	}
-	if m.ScanDeletes > 0 && m.Scan == 0 {
-		errs = append(errs, errors.New("scan deletes need a scan"))
-	}
-	return errs
+// sharesKeysWith reports whether two mappings divide the fields or members of the same keys between them.
+func (m *Mapping) sharesKeysWith(other *Mapping) bool {
+	return m.Each != nil && other.Each != nil && m.Keys == other.Keys && m.source() == other.source() && m.source() != Lists && m.Take == other.Take
 }
 
-// checkColumns checks the names, types and fields of all columns.
-func (m *Mapping) checkColumns() []error {
-	var errs []error
-	if len(m.Columns) == 0 {
-		errs = append(errs, errors.New("no columns"))
+// isCustom reports whether the user's own code writes the entries.
+func (m *Mapping) isCustom() bool { return len(m.SQL) > 0 || m.Func != nil }
+
+// write returns Write with its default. A queue without a key can only be appended.
+func (m *Mapping) write() Write {
+	if m.Take && m.source() == Lists && len(m.Key) == 0 {
+		return cmp.Or(m.Write, Insert)
 	}
-	names := make(map[string]bool)
-	for _, c := range append(append([]Column(nil), m.Key...), m.Columns...) {
-		errs = append(errs, c.check()...)
-		if strings.EqualFold(c.Name, VersionColumn) {
-			errs = append(errs, fmt.Errorf("column %q is reserved: Lockkeeper adds it to every table", c.Name))
+	return cmp.Or(m.Write, Upsert)
+}
+
+// absent returns Absent with its default. A hash lacks the fields that were taken before.
+func (m *Mapping) absent() Absent {
+	if m.Take && m.source() == Hashes && m.Each == nil && !m.isCustom() {
+		return cmp.Or(m.Absent, AbsentKeep)
+	}
+	return m.Absent
+}
+
+// keepsValues reports whether a write can leave a stored value in a mapped column.
+func (m *Mapping) keepsValues() bool {
+	return slices.ContainsFunc(m.Columns, func(c Column) bool { return c.Merge != "" || cmp.Or(c.Absent, m.absent()) == AbsentKeep })
+}
+
+// ignoresOrder reports whether a value may be written after newer ones.
+func (m *Mapping) ignoresOrder() bool {
+	return !m.isCustom() && (m.write() == Insert || !slices.ContainsFunc(m.Columns, func(c Column) bool { return c.Merge == "" }))
+}
+
+// hasRowsPerKey reports whether the name of a key and the key of its rows follow from each other. Other mappings
+// make their rows of items.
+func (m *Mapping) hasRowsPerKey() bool {
+	p, err := rows.ParsePattern(m.Keys)
+	if err != nil || p.IsFixed() || m.Each != nil || m.Take || m.isCustom() {
+		return false
+	}
+	if shape, _ := rows.ShapeOf(string(m.source())); shape.ElementField != "" && (m.write() != Upsert || m.keepsValues()) {
+		return false
+	}
+	parts := make([]string, len(m.Key))
+	for i := range m.Key {
+		parts[i] = part(&m.Key[i])
+	}
+	slices.Sort(parts)
+	slices.Sort(p.Parts)
+	return slices.Equal(slices.Compact(parts), p.Parts)
+}
+
+// sharesRows reports whether another one of the mappings makes rows in the table of m.
+func (m *Mapping) sharesRows(mappings []Mapping) bool {
+	for i := range mappings {
+		if other := &mappings[i]; other != m && strings.EqualFold(other.Table, m.Table) && other.write() != Update {
+			return true
 		}
-		if names[strings.ToLower(c.Name)] {
-			errs = append(errs, fmt.Errorf("column %q is there twice", c.Name))
+	}
+	return false
+}
+
+// layout returns where the items of a mapping have their data.
+func (m *Mapping) layout() (rows.Layout, error) {
+	each := *cmp.Or(m.Each, &Each{})
+	l := rows.Layout{IsJSON: each.Value == EachJSON || m.source() == Documents, IsTaken: m.Take}
+	l.Shape, _ = rows.ShapeOf(string(m.source()))
+	l.IsEach = m.source() != Streams && (m.Each != nil || l.IsCollection())
+	if l.IsJSON {
+		each.Value = ""
+	}
+	var errs [3]error
+	l.Keys, errs[0] = rows.ParsePattern(m.Keys)
+	l.Name, errs[1] = rows.ParseItemPattern(each.Name, false)
+	l.Value, errs[2] = rows.ParseItemPattern(each.Value, true)
+	return l, errors.Join(errs[:]...)
+}
+
+// rowColumns returns the columns that find a row, and the others. Without Each, the column that takes the member,
+// position or ID of an element is the last one of the key.
+func (m *Mapping) rowColumns() (key, others []Column) {
+	shape, _ := rows.ShapeOf(string(m.source()))
+	key, others = slices.Clone(m.Key), slices.Clone(m.Values)
+	for _, c := range m.Columns {
+		if m.Each == nil && m.field(&c) == shape.ElementField {
+			key = append(key, c)
+		} else {
+			others = append(others, c)
 		}
-		names[strings.ToLower(c.Name)] = true
 	}
-	shape, known := rows.ShapeOf(string(m.source()))
-	if !known {
-		return append(errs, fmt.Errorf("unknown source %q: hash, string, json, set, list, zset or stream", m.Source))
+	return key, others
+}
+
+// keyMapper returns the mapper for a mapping whose keys have rows of their own.
+func (m *Mapping) keyMapper() *rows.Mapper {
+	var key, columns []rows.Column
+	for i := range m.Key {
+		key = append(key, m.Key[i].parse(part(&m.Key[i]), ""))
 	}
-	elements := 0
 	for i := range m.Columns {
-		c := &m.Columns[i]
-		field := m.field(c)
-		if shape.KnownFields != nil && !slices.Contains(shape.KnownFields, field) {
-			errs = append(errs, fmt.Errorf("column %q: a %s has no %q: %s", c.Name, m.source(), field, strings.Join(shape.KnownFields, " or ")))
-		}
-		if shape.ElementField != "" && field == shape.ElementField {
-			elements++
-			errs = append(errs, checkKeyColumn(c)...)
-			if want := elementTypes[m.source()]; want != "" && c.Type != want {
-				errs = append(errs, fmt.Errorf("column %q: the %s of a %s is of type %s", c.Name, field, m.source(), want))
-			}
-		}
+		columns = append(columns, m.Columns[i].parse(m.field(&m.Columns[i]), m.absent()))
 	}
-	if shape.ElementField != "" && elements != 1 && len(m.Columns) > 0 {
-		errs = append(errs, fmt.Errorf("columns: exactly one takes the field %q of a %s: it tells the rows of a key apart", shape.ElementField, m.source()))
-	}
-	return errs
+	l, _ := m.layout()
+	return rows.NewMapper(l.Shape, l.Keys, cmp.Or(m.Limit, defaultLimit), key, columns)
 }
 
-// elementTypes are the types of element columns, for sources that allow only one type.
-var elementTypes = map[Source]Type{Lists: Int64, Streams: Text}
+// itemMapper returns the mapper for a mapping that makes its rows of items.
+func (m *Mapping) itemMapper() (*rows.ItemMapper, error) {
+	l, err := m.layout()
+	if err != nil {
+		return nil, err
+	}
+	key, others := m.rowColumns()
+	var parsed []rows.Column
+	for _, c := range slices.Concat(key, others) {
+		parsed = append(parsed, c.parse(c.Field, m.absent()))
+	}
+	return rows.NewItemMapper(l, parsed[:len(key)], parsed[len(key):])
+}
 
 // field returns the field of the value that a column takes.
 func (m *Mapping) field(c *Column) string {
@@ -221,37 +320,6 @@ func part(c *Column) string {
 		return c.Field
 	}
 	return c.Name
-}
-
-// checkKey checks that each part of the pattern has a key column, and each key column a part.
-func (m *Mapping) checkKey(parts []string) []error {
-	var errs []error
-	used := make(map[string]bool)
-	for i := range m.Key {
-		c := &m.Key[i]
-		used[part(c)] = true
-		if !slices.Contains(parts, part(c)) {
-			errs = append(errs, fmt.Errorf("key column %q: the pattern has no part {%s}", c.Name, part(c)))
-		}
-		errs = append(errs, checkKeyColumn(c)...)
-	}
-	for _, p := range parts {
-		if !used[p] {
-			errs = append(errs, fmt.Errorf("part {%s} has no key column: two keys could become one row", p))
-		}
-	}
-	return errs
-}
-
-func checkKeyColumn(c *Column) []error {
-	var errs []error
-	if t, err := value.Parse(string(c.Type)); err == nil && !t.Kind.InKey() {
-		errs = append(errs, fmt.Errorf("key column %q: %s can be written in several ways; a key is text, bytes, int64, uint64, date or uuid", c.Name, c.Type))
-	}
-	if !c.plainKey() {
-		errs = append(errs, fmt.Errorf("key column %q: a key has no default, no nulls, no rounding and no replacing", c.Name))
-	}
-	return errs
 }
 
 // hashMappings returns the same text for the same mappings. Redis stores it.

@@ -109,7 +109,7 @@ func TestBracesInKeys(t *testing.T) {
 		"a:{id}}":   "a } without its {",
 		"a}:{id}":   "a } without its {",
 		"a:{{id}":   "a } without its {",
-		"a:{{id}}":  "it needs a part",
+		"a:{{id}}":  `no part or field "id"`,
 		"{{a}}{id":  "a { without its }",
 		"a:{b{{}id": "letters, digits and underscores",
 	} {

@@ -34,6 +34,16 @@ type Member struct {
 
 	// ScanRequest is the number of the last request for a scan that Scans answers, see Engine.AwaitScans.
 	ScanRequest int64 `json:"scan_request,omitempty"`
+
+	// Backlogs has one element for each mapping with Take, while the process is active.
+	Backlogs []Backlog `json:"backlogs,omitempty"`
+}
+
+// A Backlog is what a mapping with Take has found in Redis more than a second ago, and not yet written.
+type Backlog struct {
+	Table   string        `json:"table"`
+	Entries int           `json:"entries"` // the size of a fixed key; for a pattern, at least so many keys
+	Oldest  time.Duration `json:"oldest"`  // since the worker began to take them
 }
 
 // MemberTimeout is the Member.Age from which on a process no longer counts as running.
@@ -50,6 +60,11 @@ type ScanResult struct {
 	Deleted int           `json:"deleted"`           // of these, those whose rows are deleted
 	Refused bool          `json:"refused,omitempty"` // more have disappeared than one scan may delete, so it deletes none
 	Trouble string        `json:"trouble,omitempty"`
+
+	// Ignored counts the keys, fields and members that Take leaves in Redis, because they do not fit a pattern or a
+	// type. WhyIgnored is about the first of them.
+	Ignored    int    `json:"ignored,omitempty"`
+	WhyIgnored string `json:"why_ignored,omitempty"`
 }
 
 // parseMembers returns the processes, the active one first. It leaves out reports that it can't parse.
@@ -159,7 +174,7 @@ func (r *reporter) update(change func(me *Member)) {
 // setEpoch notes that a term began, or with 0 that it is over.
 func (r *reporter) setEpoch(epoch int64) {
 	r.update(func(me *Member) {
-		me.Epoch, r.scanDue = epoch, make(map[string]time.Time)
+		me.Epoch, me.Backlogs, r.scanDue = epoch, nil, make(map[string]time.Time)
 		if epoch != 0 { // the scans of an earlier term are no evidence for this one
 			me.Scans, me.ScanRequest = nil, 0
 			for _, table := range r.scanned {
@@ -177,6 +192,17 @@ func (r *reporter) recordScan(result ScanResult, next time.Time) {
 			r.scanDue[result.Table] = next
 		}
 	})
+}
+
+// recordBacklog notes the progress of a sweep. Its scan is not late meanwhile: the backlog tells of the delay.
+func (r *reporter) recordBacklog(backlog Backlog) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.me.Backlogs = append(slices.DeleteFunc(slices.Clone(r.me.Backlogs), func(b Backlog) bool { return b.Table == backlog.Table }), backlog)
+	slices.SortFunc(r.me.Backlogs, func(a, b Backlog) int { return cmp.Compare(a.Table, b.Table) })
+	if backlog.Entries > 0 {
+		r.scanDue[backlog.Table] = time.Now()
+	}
 }
 
 // recordBatch adds the counts of a batch.

@@ -17,20 +17,28 @@ type Parked struct {
 	Column  string `json:"column,omitempty"`
 	Reason  string `json:"reason"`
 	Code    string `json:"code,omitempty"`  // the database's code, if it refused the row
-	Entry   string `json:"entry,omitempty"` // ID of the parked entry of a stream; the other entries are flushed
+	Entry   string `json:"entry,omitempty"` // ID of the parked entry, field, member or element; the others of the key are flushed
 	Version string `json:"version"`         // of the change that could not be written
 
 	Attempts int       `json:"attempts"` // how many times it was parked
 	First    time.Time `json:"first"`    // when it was parked first, by the clock of Redis
 	Last     time.Time `json:"last"`
 
-	raw string // as it is on Redis
+	// Taken says that the entry has left Redis, and is kept in the table lockkeeper_parked. Field is the name of a
+	// taken field or member, and Value the beginning of the value.
+	Taken bool   `json:"taken,omitempty"`
+	Field string `json:"field,omitempty"`
+	Value string `json:"value,omitempty"`
+
+	kind string // see ledger.Cause
+	raw  string // as it is on Redis
 }
 
 func newParked(p ledger.Parked) Parked {
 	return Parked{
 		Key: p.Key, Table: p.Table, Column: p.Column, Reason: p.Reason, Code: p.Code, Entry: p.Entry, Version: p.Version,
 		Attempts: p.Attempts, First: p.First, Last: p.Last, raw: p.Stored,
+		Taken: p.Kind == ledger.TakenEntry, Field: p.Field, Value: p.Value, kind: p.Kind,
 	}
 }
 
@@ -78,7 +86,7 @@ func (e *Engine) RetryParked(ctx context.Context, list ...Parked) (int, error) {
 
 // DropParked forgets parked keys, and returns how many. Their rows stay as they are, and a
 // later change of a key is flushed like any other. A key that was parked again since it was
-// read stays parked.
+// read stays parked. The active process deletes a taken entry for good.
 func (e *Engine) DropParked(ctx context.Context, list ...Parked) (int, error) {
 	dropped := 0
 	for chunk := range slices.Chunk(list, source.MaxKeys) {
@@ -87,7 +95,7 @@ func (e *Engine) DropParked(ctx context.Context, list ...Parked) (int, error) {
 			if p.raw == "" {
 				return dropped, errors.New("flush: only what GetParked or EachParked returned can be dropped")
 			}
-			records = append(records, ledger.Parked{Key: p.Key, Cause: ledger.Cause{Entry: p.Entry}, Stored: p.raw})
+			records = append(records, ledger.Parked{Key: p.Key, Cause: ledger.Cause{Entry: p.Entry, Kind: p.kind}, Stored: p.raw})
 		}
 		n, err := e.ledger.DropParked(ctx, records)
 		if err != nil {

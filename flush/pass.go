@@ -18,12 +18,27 @@ import (
 //  3. make rows: each value becomes rows, or a reason to park its key,
 //  4. write: the sink commits the rows, if the term is still valid,
 //  5. acknowledge: the ledger removes the marks that have not changed since step 1.
+//
+// With Mapping.Take, a sweep notices the keys, the read moves their items into a parcel, and step 5 drops the parcel.
 
 // Pass flushes until no key is dirty, and returns what it did. It stops at the first error.
 // An error that matches sqlfence.ErrFenced or ErrSteppedDown ends the session, and the
 // caller should release the lease. An error that matches ErrPaused means that an operator has paused
 // the job, that a load runs, or that the job holds (ErrEmptied). Keys that were not flushed stay marked.
-func (s *Session) Pass(ctx context.Context) (Stats, error) { return s.pass(ctx, ctx) }
+//
+// Pass first looks for the keys of mappings that have Take or a fixed key, and no Scan.
+func (s *Session) Pass(ctx context.Context) (Stats, error) {
+	if polled := s.engine.routes.scanned().filter((*route).isPolled); len(polled) > 0 {
+		if err := joinScanErrors(s.engine.scanRoutes(ctx, polled, true)); err != nil {
+			return Stats{}, err
+		}
+	}
+	stats, err := s.pass(ctx, ctx)
+	if err == nil && s.taker != nil && !s.taker.heldAt.IsZero() {
+		err = ErrRestored
+	}
+	return stats, err
+}
 
 // pass is Pass with two contexts. When ctx ends, pass returns after the current batch. The requests use work,
 // which ends with the lease.
@@ -37,6 +52,9 @@ func (s *Session) pass(ctx, work context.Context) (Stats, error) {
 		err = s.flushBatches(ctx, work)
 	}
 	s.passFailed = err != nil && !errors.Is(err, ErrPaused)
+	if clear(s.broken); s.taker != nil {
+		s.taker.endPass(s.passFailed)
+	}
 	return s.total, err
 }
 
@@ -50,9 +68,9 @@ func (s *Session) flushBatches(ctx, work context.Context) error {
 	if err == nil {
 		err = s.requeueMarks(work, &b.Page)
 	}
-	var previous *receipt // of the batch before b, until it is acknowledged
-	for err == nil && b != nil && ctx.Err() == nil {
-		if len(b.Marks) == 0 && previous != nil {
+	var previous *receipt                                             // of the batch before b, until it is acknowledged
+	for err == nil && b != nil && (ctx.Err() == nil || b.items > 0) { // what is taken is also written
+		if b.isEmpty() && previous != nil {
 			// Marks may have moved up since b was read: look again after the acknowledgement.
 			if err = s.ackBatch(work, previous); err == nil { // step 5
 				b, err = s.readBatch(work, nil)
@@ -60,7 +78,7 @@ func (s *Session) flushBatches(ctx, work context.Context) error {
 			previous = nil
 			continue
 		}
-		if len(b.Marks) == 0 || b.stop != nil {
+		if b.isEmpty() || b.stop != nil {
 			return cmp.Or(s.ackBatch(work, previous), b.stop) // step 5
 		}
 
@@ -68,7 +86,7 @@ func (s *Session) flushBatches(ctx, work context.Context) error {
 		var ackErr, readErr error
 		var prefetch sync.WaitGroup
 		prefetch.Go(func() {
-			if ackErr = s.sendAck(work, previous); ackErr == nil && b.hasNext { // step 5
+			if ackErr = s.sendAck(work, previous); ackErr == nil && b.hasNext && ctx.Err() == nil { // step 5
 				next, readErr = s.readBatch(work, b.Keys()) // steps 1 to 3
 			}
 		})
@@ -85,11 +103,17 @@ func (s *Session) flushBatches(ctx, work context.Context) error {
 // has a newer mark. It leaves out the keys that are being written.
 func (s *Session) readBatch(ctx context.Context, beingWritten []string) (*batch, error) {
 	e := s.engine
+	if s.taker != nil {
+		s.taker.acceptTasks()
+	}
 	page, err := e.ledger.NextPage(ctx, len(beingWritten), e.cfg.Batch) // step 1
 	if err != nil {
 		return nil, err
 	}
-	b := newBatch(page)
+	if s.pager.rewrite != page.Control.LastRewrite() {
+		s.pager = newPager(page.Control)
+	}
+	b := newBatch(page, s.pager)
 	b.DropMarks(beingWritten)
 	if b.stop = stopRequest(b.Control, s.Epoch()); b.stop != nil {
 		return b, nil
@@ -106,11 +130,15 @@ func (s *Session) readBatch(ctx context.Context, beingWritten []string) (*batch,
 			_, err = e.guard.checkIntact(ctx, b.Keys())
 		}
 	}
+	if err == nil && s.taker != nil {
+		b.Control = control             // with AcceptEmpty, it may have a new generation
+		err = s.taker.fillBatch(ctx, b) // steps 2 and 3
+	}
 	if errors.Is(err, ErrPaused) {
 		b.stop, err = err, nil
 	}
 	// Marks can have moved up meanwhile, so a batch that was read ahead may not be the last one.
-	b.hasNext = len(page.Marks) == e.cfg.Batch || b.isCut || len(beingWritten) > 0
+	b.hasNext = len(page.Marks) == e.cfg.Batch || b.isCut || b.isBusy || len(beingWritten) > 0
 	return b, err
 }
 
@@ -121,17 +149,27 @@ func (e *Engine) fillBatch(ctx context.Context, b *batch) error {
 	}
 	bytesLeft := maxBatchBytes
 	for rank, keys := range b.routeMarks(e.routes, &e.keys) {
-		if len(keys) == 0 {
-			continue
+		switch r := e.routes[rank]; {
+		case len(keys) == 0:
+		case r.Take:
+			b.marksToTake[r] = keys
+		case r.isPaged():
+			if err := b.pager.readPages(ctx, e.redis, b, r, keys); err != nil { // steps 2 and 3
+				return err
+			}
+		default:
+			values, err := e.readers[rank].ReadForRows(ctx, keyNames(keys), bytesLeft) // step 2
+			if err != nil {
+				return err
+			}
+			bytesLeft -= rows.Size(values...)
+			first := len(b.rows)
+			b.addValues(r, keys, values) // step 3
+			if r.items == nil {
+				sortRows(b.rows[first:])
+			}
 		}
-		values, err := e.readers[rank].ReadForRows(ctx, keyNames(keys), bytesLeft) // step 2
-		if err != nil {
-			return err
-		}
-		bytesLeft -= rows.Size(values...)
-		b.addValues(e.routes[rank], keys, values) // step 3
 	}
-	sortRows(b.rows)
 	return nil
 }
 
@@ -144,6 +182,9 @@ func (s *Session) writeBatch(ctx context.Context, b *batch) (*receipt, error) {
 		traceRead(len(b.Marks))
 	}
 	if err := s.writeRows(ctx, b, b.rows); err != nil {
+		return nil, err
+	}
+	if err := s.sortOutParked(ctx, b); err != nil {
 		return nil, err
 	}
 	s.warnOfUnits(b.written)

@@ -81,8 +81,8 @@ func (e *Engine) Plan(ctx context.Context, s *SQL, o PlanOptions) (*Plan, error)
 	p := &planner{engine: e, sink: s, o: o, plan: &Plan{Tables: make([]TablePlan, len(e.routes))}, tables: make(map[string]*TablePlan)}
 	for i, r := range e.routes {
 		t := &p.plan.Tables[i]
-		p.tables[r.Table] = t
-		t.Table = r.Table
+		p.tables[r.name] = t
+		t.Table = r.name
 		s.describe(ctx, r, t)
 	}
 	return p.plan, p.run(ctx)
@@ -112,7 +112,7 @@ func (p *planner) run(ctx context.Context) error {
 		}
 	}
 	for _, r := range p.engine.routes {
-		if err := p.planSet(ctx, k.Held(r.Table), p.tables[r.Table], status.Dirty); err != nil {
+		if err := p.planSet(ctx, k.Held(r.name), p.tables[r.name], status.Dirty); err != nil {
 			return err
 		}
 	}
@@ -134,8 +134,8 @@ func (p *planner) planSet(ctx context.Context, set string, held *TablePlan, tota
 		for _, m := range page.Marks { // count those that are, or would be, put aside
 			if held != nil {
 				held.Held++
-			} else if r, _ := p.engine.routes.match(m.Key); r != nil && page.Control.IsTablePaused(r.Table) {
-				p.tables[r.Table].Held++
+			} else if r, _ := p.engine.routes.match(m.Key); r != nil && page.Control.IsTablePaused(r.name) {
+				p.tables[r.name].Held++
 			}
 		}
 		if err := p.planPage(ctx, page); err != nil {
@@ -150,7 +150,7 @@ func (p *planner) planSet(ctx context.Context, set string, held *TablePlan, tota
 func (p *planner) planPage(ctx context.Context, page ledger.Page) error {
 	for len(page.Marks) > 0 {
 		// Without the hash control, the batch also has the changes that a pause holds back.
-		b := newBatch(ledger.Page{Marks: slices.Clone(page.Marks), HasParked: page.HasParked})
+		b := newBatch(ledger.Page{Marks: slices.Clone(page.Marks), HasParked: page.HasParked}, newPager(page.Control))
 		if err := p.engine.fillBatch(ctx, b); err != nil {
 			return err
 		}
@@ -178,7 +178,7 @@ func (p *planner) countOthers(b *batch) {
 	}
 	for _, m := range b.skips {
 		if r, _ := p.engine.routes.match(m.Key); r != nil {
-			p.tables[r.Table].Missing++
+			p.tables[r.name].Missing++
 		}
 	}
 }
@@ -186,7 +186,7 @@ func (p *planner) countOthers(b *batch) {
 // planRows compares rows with those of the database.
 func (p *planner) planRows(ctx context.Context, rows []Row) error {
 	for r, rows := range byRoute(rows) {
-		t := p.tables[r.Table]
+		t := p.tables[r.name]
 		if t.Problem != "" || r.source() == Streams { // entries are new
 			for i := range rows {
 				p.planChange(t, &rows[i], nil)

@@ -1,7 +1,6 @@
 package flush
 
 import (
-	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -10,43 +9,87 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
+	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
 // A route is a mapping with its pattern, columns and table parsed.
 type route struct {
 	*Mapping
+	name      string // see Names
 	rank      int    // place in the order of the mappings
 	ownPrefix string // of Lockkeeper's own keys
 	mapper    *rows.Mapper
+	items     *rows.ItemMapper // nil if each key has rows of its own; otherwise mapper only says what to read
 	table     *dialect.Table
 	keysOnly  *dialect.Table // the same table without the columns after the key
+	isMirror  bool           // a write replaces or deletes the rows of a key
+
+	// family has the routes that share the keys, this one among them. The first one finds and reads the keys.
+	family routes
 }
 
-// newRoute parses a mapping that has passed its Check.
-func newRoute(m *Mapping, rank int) *route {
-	var key, columns []rows.Column
-	for i := range m.Key {
-		key = append(key, m.Key[i].parse(part(&m.Key[i])))
+// newRoutes parses mappings that have passed their Check.
+func newRoutes(mappings []Mapping) routes {
+	all := make(routes, len(mappings))
+	for i, name := range Names(mappings) {
+		all[i] = newRoute(&mappings[i], mappings[i].sharesRows(mappings))
+		all[i].name, all[i].rank = name, i
 	}
-	for i := range m.Columns {
-		columns = append(columns, m.Columns[i].parse(m.field(&m.Columns[i])))
+	for _, r := range all {
+		r.family = all.filter(func(other *route) bool { return other == r || other.sharesKeysWith(r.Mapping) })
 	}
-	shape, _ := rows.ShapeOf(string(m.source()))
-	pattern, _ := rows.ParsePattern(m.Keys)
-	mapper := rows.NewMapper(shape, pattern, cmp.Or(m.Limit, defaultLimit), key, columns)
+	return all
+}
 
-	table := &dialect.Table{Name: m.Table, Parent: len(key)}
-	if mapper.Element != nil {
-		key = append(key, *mapper.Element)
+func newRoute(m *Mapping, sharesRows bool) *route {
+	r := &route{Mapping: m, table: &dialect.Table{Name: m.Table, Parent: len(m.Key), IsTaken: m.Take}}
+	key, others := m.rowColumns()
+	if m.hasRowsPerKey() && (!sharesRows || len(key) == len(m.Key)) {
+		r.mapper = m.keyMapper()
+	} else {
+		r.items, _ = m.itemMapper()
+		r.mapper, r.table.Parent = r.items.Inside, len(key)
 	}
+	if m.write() != Upsert {
+		r.table.Write = dialect.Write(m.write())
+	}
+	r.table.KeepsRows = r.items != nil || sharesRows || m.write() != Upsert
+	r.isMirror = !r.table.KeepsRows && !m.keepsValues()
 	for _, c := range key {
-		table.Key = append(table.Key, dialect.Column{Name: c.Name, Type: c.Type, NotNull: true})
+		r.table.Key = append(r.table.Key, dialect.Column{Name: c.Name, Type: c.parse("", "").Type, NotNull: true})
 	}
-	for _, c := range mapper.Columns {
-		table.Columns = append(table.Columns, dialect.Column{Name: c.Name, Type: c.Type, NotNull: c.Required})
+	for _, c := range others {
+		p := c.parse("", m.absent())
+		r.table.Columns = append(r.table.Columns, dialect.Column{
+			Name: c.Name, Type: p.Type, NotNull: c.Required, Merge: value.Merge(c.Merge), MayBeAbsent: p.KeepsAbsent || p.IsMerged,
+		})
 	}
-	keysOnly := &dialect.Table{Name: m.Table, Key: table.Key, Parent: table.Parent}
-	return &route{Mapping: m, rank: rank, mapper: mapper, table: table, keysOnly: keysOnly}
+	keysOnly := *r.table
+	keysOnly.Columns, r.keysOnly = nil, &keysOnly
+	return r
+}
+
+// isPaged reports whether each field, member or element gives a row of its own.
+func (r *route) isPaged() bool { return r.items != nil && r.items.IsEach }
+
+// isPolled reports whether the worker looks for changes although the mapping has no Scan.
+func (r *route) isPolled() bool {
+	return r.items != nil && r.Scan == 0 && (r.Take || r.mapper.Pattern.IsFixed())
+}
+
+func (r *route) hasDigests(c ledger.Control) bool {
+	return r.source() != Streams && (r.Scan > 0 || r.isPolled() || c.HasDigests(r.name))
+}
+
+// takerOf returns the first route of the family that takes a field or member with this name. If none does, it
+// returns r and its reason.
+func (r *route) takerOf(name string) (*route, *rows.BadValue) {
+	for _, other := range r.family {
+		if other.items.CheckName(name) == nil {
+			return other, nil
+		}
+	}
+	return r, r.items.CheckName(name)
 }
 
 // match returns the parts of a key that fits the mapping's pattern. Lockkeeper's own keys fit only a pattern that
@@ -62,7 +105,9 @@ func (r *route) match(key string) (parts []string, fits bool) {
 }
 
 // deletesMissing reports whether the rows of a marked key are deleted if the key does not exist.
-func (r *route) deletesMissing(m ledger.Mark) bool { return m.IsDelete() || r.Missing == Delete }
+func (r *route) deletesMissing(m ledger.Mark) bool {
+	return !r.table.KeepsRows && (m.IsDelete() || r.Missing == Delete)
+}
 
 // differs describes a column that differs between r and the route of a sink, or returns "".
 func (r *route) differs(sink *route) string {
@@ -110,26 +155,47 @@ func (all routes) match(key string) (*route, []string) {
 	return nil, nil
 }
 
-// ofTable returns the route of a table, or with "" all routes.
-func (all routes) ofTable(table string) (routes, error) {
-	if table == "" {
-		return all, nil
-	}
-	if i := slices.IndexFunc(all, func(r *route) bool { return r.Table == table }); i >= 0 {
-		return routes{all[i]}, nil
-	}
-	return nil, errNoTable(table)
+func (all routes) filter(isWanted func(*route) bool) routes {
+	return slices.DeleteFunc(slices.Clone(all), func(r *route) bool { return !isWanted(r) })
 }
 
-// scanned returns the routes of the mappings with a Scan.
+// ofTable returns the routes with this name or table, or with "" all routes.
+func (all routes) ofTable(table string) (routes, error) {
+	found := all.filter(func(r *route) bool { return table == "" || r.name == table || r.Table == table })
+	if table != "" && len(found) == 0 {
+		return nil, errNoTable(table)
+	}
+	return found, nil
+}
+
+// readers returns the routes that find and read the keys of these.
+func (all routes) readers() (readers routes) {
+	for _, r := range all {
+		if !slices.Contains(readers, r.family[0]) {
+			readers = append(readers, r.family[0])
+		}
+	}
+	return readers
+}
+
+// scanned returns the routes whose keys the worker looks for.
 func (all routes) scanned() routes {
-	return slices.DeleteFunc(slices.Clone(all), func(r *route) bool { return r.Scan == 0 })
+	return all.filter(func(r *route) bool { return r.Scan > 0 || r.isPolled() }).readers()
+}
+
+func (all routes) takes() bool {
+	return slices.ContainsFunc(all, func(r *route) bool { return r.Take })
+}
+
+// needNewVersion reports whether a released version, with the mappings that it can have, could harm these tables.
+func (all routes) needNewVersion() bool {
+	return slices.ContainsFunc(all, func(r *route) bool { return !r.isMirror })
 }
 
 func (all routes) tables() []string {
 	tables := make([]string, len(all))
 	for i, r := range all {
-		tables[i] = r.Table
+		tables[i] = r.name
 	}
 	return tables
 }

@@ -128,7 +128,7 @@ func (e *Engine) Lead(ctx context.Context, lease *lockkeeper.Lease) error {
 	}
 	e.self.setEpoch(session.Epoch())
 	defer e.self.setEpoch(0)
-	stopScans := startScans(ctx, e)
+	stopScans := session.startScans(ctx)
 	spare := make([]byte, spareBytes)
 	err = session.run(ctx, work)
 	runtime.KeepAlive(spare)
@@ -226,7 +226,7 @@ func (s *Session) awaitPass(ctx context.Context, d time.Duration) error {
 	for end := time.Now().Add(d); ; {
 		left := time.Until(end)
 		if left <= controlInterval {
-			return sleep(ctx, max(0, left))
+			return script.Sleep(ctx, max(0, left), s.wake)
 		}
 		now, err := s.engine.ledger.OperatorRequests(ctx)
 		switch {
@@ -239,8 +239,12 @@ func (s *Session) awaitPass(ctx context.Context, d time.Duration) error {
 		case now != before:
 			return nil
 		}
-		if err := sleep(ctx, controlInterval); err != nil {
-			return err
+		select {
+		case <-s.wake:
+			return nil
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		case <-time.After(controlInterval):
 		}
 	}
 }

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
+	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
+	"github.com/lockkeeper/lockkeeper/flush/internal/source"
 )
 
 // Scan compares all keys of one table's mapping with their digests, and marks those that differ, see
@@ -19,8 +21,8 @@ func (e *Engine) Scan(ctx context.Context, table string) (ScanResult, error) {
 	if err != nil || table == "" {
 		return ScanResult{Table: table}, errNoTable(table)
 	}
-	scan := e.scanRoutes(ctx, routes, true)[0]
-	return scan.result, scan.err
+	scans := e.scanRoutes(ctx, routes.readers(), true)
+	return scans[0].result, joinScanErrors(scans)
 }
 
 // A tableScan is one scan of one mapping.
@@ -29,6 +31,11 @@ type tableScan struct {
 	route  *route
 	result ScanResult
 	err    error
+	waited time.Duration // of result.Took, for the database
+}
+
+func (s *tableScan) finish(began time.Time) {
+	s.result.At, s.result.Took = time.Now().UTC().Truncate(time.Millisecond), time.Since(began).Round(time.Millisecond)
 }
 
 // scanRoutes is Scan for several mappings in one walk. An error of one mapping, such as a missing
@@ -38,9 +45,9 @@ func (e *Engine) scanRoutes(ctx context.Context, wanted routes, marksDeletes boo
 	scans := make([]tableScan, len(wanted))
 	c, err := e.guard.checkIntact(ctx, nil)
 	for i, r := range wanted {
-		scans[i] = tableScan{engine: e, route: r, result: ScanResult{Table: r.Table}}
-		if err == nil && !c.HasDigests(r.Table) {
-			err = e.ledger.AnnounceDigests(ctx, r.Table)
+		scans[i] = tableScan{engine: e, route: r, result: ScanResult{Table: r.name}}
+		if err == nil && !r.Take && !c.HasDigests(r.name) {
+			err = e.ledger.AnnounceDigests(ctx, r.name)
 		}
 	}
 	if err == nil {
@@ -56,7 +63,7 @@ func (e *Engine) scanRoutes(ctx context.Context, wanted routes, marksDeletes boo
 		if s.err = cmp.Or(s.err, err); s.err == nil {
 			s.err = s.handleGone(ctx, marksDeletes)
 		}
-		s.result.At, s.result.Took = time.Now().UTC().Truncate(time.Millisecond), time.Since(began).Round(time.Millisecond)
+		s.finish(began)
 	}
 	return scans
 }
@@ -72,23 +79,60 @@ func joinScanErrors(scans []tableScan) error {
 // markChanged compares keys with their digests, and marks those that differ.
 func (s *tableScan) markChanged(ctx context.Context, keys []string) error {
 	e, r := s.engine, s.route
-	var digests []ledger.Digest
+	if r.Take {
+		changed, err := e.ledger.MarkChanged(ctx, keys)
+		s.result.Keys, s.result.Changed = s.result.Keys+len(keys), s.result.Changed+changed
+		return err
+	}
+	readDigests := s.digestValues
+	if r.isPaged() {
+		readDigests = s.digestPages
+	}
+	digests, err := readDigests(ctx, keys)
+	if err != nil {
+		return err
+	}
+	s.result.Keys += len(digests)
+	changed, err := e.ledger.RecordScanned(ctx, r.name, digests)
+	s.result.Changed += changed
+	return err
+}
+
+func (s *tableScan) digestValues(ctx context.Context, keys []string) (digests []ledger.Digest, err error) {
 	for len(keys) > 0 {
-		values, err := e.readers[r.rank].ReadForScan(ctx, keys)
+		values, err := s.engine.readers[s.route.rank].ReadForScan(ctx, keys)
 		if err != nil {
-			return err
+			return nil, err
 		}
 		for i := range values {
 			if v := &values[i]; v.Exists() {
-				digests = append(digests, ledger.Digest{Key: keys[i], Sum: r.mapper.Digest(v)})
+				digests = append(digests, ledger.Digest{Key: keys[i], Sum: s.route.mapper.Digest(v)})
 			}
 		}
 		keys = keys[len(values):]
 	}
-	s.result.Keys += len(digests)
-	changed, err := e.ledger.RecordScanned(ctx, r.Table, digests)
-	s.result.Changed += changed
-	return err
+	return digests, nil
+}
+
+func (s *tableScan) digestPages(ctx context.Context, keys []string) (digests []ledger.Digest, err error) {
+	mapper, sums := s.route.mapper, make(map[string]rows.ItemDigest)
+	slices.Sort(keys)
+	for unread := (source.ItemReader{Type: mapper.Type, Keys: slices.Compact(keys)}); len(unread.Keys) > 0; {
+		pages, err := unread.NextPages(ctx, s.engine.redis)
+		if err != nil {
+			return nil, err
+		}
+		for _, p := range pages {
+			switch sums[p.Key] = sums[p.Key].Add(p.Items); {
+			case p.Type == "" || p.Next != "":
+			case p.Type != mapper.Type:
+				digests = append(digests, ledger.Digest{Key: p.Key, Sum: mapper.Digest(&rows.Value{Type: p.Type})})
+			default:
+				digests = append(digests, ledger.Digest{Key: p.Key, Sum: sums[p.Key].String()})
+			}
+		}
+	}
+	return digests, nil
 }
 
 // goneKeys are the keys of a mapping that have a digest, and should have none.
@@ -121,7 +165,7 @@ func (s *tableScan) handleGone(ctx context.Context, marksDeletes bool) error {
 	case marksDeletes:
 		return s.recordGone(ctx, gone)
 	case deletes:
-		return fmt.Errorf("%w: keys of the table %s have disappeared, and only the next scan of an active process deletes their rows", ErrScanFailed, r.Table)
+		return fmt.Errorf("%w: keys of the table %s have disappeared, and only the next scan of an active process deletes their rows", ErrScanFailed, r.name)
 	}
 	return nil
 }
@@ -145,7 +189,7 @@ func (s *tableScan) recordGone(ctx context.Context, gone goneKeys) (err error) {
 	for _, key := range gone.foreign {
 		digests = append(digests, ledger.Digest{Key: key, Sum: ledger.SumForget})
 	}
-	s.result.Deleted, err = e.ledger.RecordScanned(ctx, r.Table, digests)
+	s.result.Deleted, err = e.ledger.RecordScanned(ctx, r.name, digests)
 	return err
 }
 
@@ -154,7 +198,7 @@ func (s *tableScan) findGone(ctx context.Context) (goneKeys, error) {
 	e, r := s.engine, s.route
 	var gone goneKeys
 	seen := make(map[string]bool) // HSCAN can return a field twice
-	err := e.ledger.EachDigest(ctx, r.Table, func(fields, values []string) error {
+	err := e.ledger.EachDigest(ctx, r.name, func(fields, values []string) error {
 		var names, digests []string
 		for i, name := range fields {
 			if owner, _ := e.routes.match(name); owner != r {

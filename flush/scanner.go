@@ -1,36 +1,60 @@
 package flush
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
+
+	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
 )
 
-// A scanner runs the scans of a term beside its passes: on schedule, and when an operator asks for them.
+// A scanner runs scans of a term beside its passes: on schedule, and when an operator asks for them.
 type scanner struct {
-	engine   *Engine
+	session  *Session
 	routes   routes
+	all      []*scanner // of the term
 	next     map[*route]time.Time
 	failures map[*route]int // in a row
-	answered int64          // the last request for a scan
+	answered atomic.Int64   // the last request for a scan
+	lastPass string         // the last request for a pass
 }
 
 // startScans starts the scans of the mappings. The first scan of each begins at once, because
 // the process that was active before may have missed one. stop waits until they have ended.
-func startScans(ctx context.Context, e *Engine) (stop func()) {
-	ctx, cancel := context.WithCancel(ctx)
-	s := &scanner{engine: e, routes: e.routes.scanned(), next: make(map[*route]time.Time), failures: make(map[*route]int)}
-	var scans sync.WaitGroup
-	scans.Go(func() {
-		for len(s.routes) > 0 && ctx.Err() == nil {
-			s.scanDue(ctx)
-			soonest := slices.MinFunc(s.routes, func(a, b *route) int { return s.next[a].Compare(s.next[b]) })
-			_ = sleep(ctx, min(controlInterval, time.Until(s.next[soonest]))) // the loop checks ctx
+//
+// Mappings share one walk, except for those with a fixed key, which need none, and those with Take, whose walk waits
+// for the database.
+func (s *Session) startScans(ctx context.Context) (stop func()) {
+	var all []*scanner
+	groups := make(map[*route]*scanner)
+	for _, r := range s.engine.routes.scanned() {
+		var group *route
+		if r.Take || r.isPolled() {
+			group = r
 		}
-	})
+		if groups[group] == nil {
+			groups[group] = &scanner{session: s, next: make(map[*route]time.Time), failures: make(map[*route]int)}
+			all = append(all, groups[group])
+		}
+		groups[group].routes = append(groups[group].routes, r)
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	var scans sync.WaitGroup
+	for _, sc := range all {
+		sc.all = all
+		scans.Go(func() {
+			for ctx.Err() == nil {
+				sc.scanDue(ctx)
+				soonest := slices.MinFunc(sc.routes, func(a, b *route) int { return sc.next[a].Compare(sc.next[b]) })
+				_ = sleep(ctx, min(controlInterval, time.Until(sc.next[soonest]))) // the loop checks ctx
+			}
+		})
+	}
 	return func() {
 		cancel()
 		scans.Wait()
@@ -39,15 +63,23 @@ func startScans(ctx context.Context, e *Engine) (stop func()) {
 
 // scanDue scans the mappings that are due, and reports the results.
 func (s *scanner) scanDue(ctx context.Context) {
-	e, request := s.engine, s.answered
+	e, request, wantsPass := s.session.engine, s.answered.Load(), false
 	if c, err := e.ledger.ReadControl(ctx); err == nil { // a scan that is due reports the error
-		request = c.ScanRequest()
+		request, wantsPass, s.lastPass = c.ScanRequest(), c.LastPassRequest() != s.lastPass, c.LastPassRequest()
 	}
-	due := slices.DeleteFunc(slices.Clone(s.routes), func(r *route) bool { return request == s.answered && time.Now().Before(s.next[r]) })
-	if len(due) == 0 {
+	isRequested := request != s.answered.Load()
+	due := s.routes.filter(func(r *route) bool {
+		return isRequested || (wantsPass && r.isPolled()) || !time.Now().Before(s.next[r])
+	})
+	var scans []tableScan
+	switch {
+	case len(due) == 0:
 		return
+	case due[0].Take:
+		scans = append(scans, s.session.sweepRoute(ctx, due[0], isRequested))
+	default:
+		scans = e.scanRoutes(ctx, due, true)
 	}
-	scans := e.scanRoutes(ctx, due, true)
 	if ctx.Err() != nil {
 		return
 	}
@@ -57,26 +89,41 @@ func (s *scanner) scanDue(ctx context.Context) {
 		}
 		return
 	}
-	for _, scan := range scans {
-		s.reportScan(scan.route, scan.result, scan.err)
+	for i := range scans {
+		s.reportScan(&scans[i])
 	}
-	s.answered = request
-	e.self.update(func(m *Member) { m.ScanRequest = request })
+	s.answered.Store(request)
+	e.self.update(func(m *Member) {
+		m.ScanRequest = request
+		for _, other := range s.all {
+			m.ScanRequest = min(m.ScanRequest, other.answered.Load())
+		}
+	})
 }
 
+// pollRest keeps the polls of a mapping to a tenth of the time, however large Redis or the key is.
+const pollRest = 9
+
 // reportScan logs and reports the result of a scan, and plans the next one.
-func (s *scanner) reportScan(r *route, result ScanResult, err error) {
-	e, pause := s.engine, r.Scan
+func (s *scanner) reportScan(scan *tableScan) {
+	e, r, result, err := scan.engine, scan.route, scan.result, scan.err
+	pause := r.Scan
+	if r.isPolled() {
+		pause = max(e.cfg.Interval, pollRest*(result.Took-scan.waited)-scan.waited)
+		if result.Changed > 0 {
+			s.session.wakeUp()
+		}
+	}
 	if err == nil {
 		s.failures[r] = 0
 	} else {
 		result.Trouble = err.Error()
-		e.log.Warn("scan failed; the next one tries again", "table", r.Table, "error", err)
+		e.log.Warn("scan failed; the next one tries again", "table", r.name, "error", err)
 		pause = min(pause, max(controlInterval, result.Took)<<min(s.failures[r], 6))
 		s.failures[r]++
 	}
 	if result.Refused {
-		e.log.Error("scan: too many keys have disappeared, so no row is deleted", "table", r.Table,
+		e.log.Error("scan: too many keys have disappeared, so no row is deleted", "table", r.name,
 			"gone", result.Gone, "of", result.Keys+result.Gone, "most", r.ScanDeletes)
 	}
 	s.next[r] = time.Now().Add(pause)
@@ -88,16 +135,55 @@ const scanPoll = 100 * time.Millisecond
 
 // AwaitScans returns when each mapping with a Scan has had a scan that began after the call. Then all earlier
 // changes are marked or flushed. It asks the active process for these scans. If no process takes such requests, it
-// scans by itself, but marks no deletes. While the job holds, it returns ErrEmptied.
+// scans by itself, but marks no deletes. While the job holds, it returns ErrEmptied or ErrRestored.
+//
+// Fixed keys and mappings with Take count too. For the latter, AwaitScans waits until the entries are written or parked.
 func (e *Engine) AwaitScans(ctx context.Context) error {
 	scanned, err := e.awaitWorkerScans(ctx)
 	left := slices.DeleteFunc(e.routes.scanned(), func(r *route) bool {
-		return slices.ContainsFunc(scanned, func(s ScanResult) bool { return s.Table == r.Table })
+		return slices.ContainsFunc(scanned, func(s ScanResult) bool { return s.Table == r.name })
 	})
 	if err != nil || len(left) == 0 {
 		return err
 	}
-	return joinScanErrors(e.scanRoutes(ctx, left, false))
+	if left.takes() {
+		if err := e.checkNothingToTake(ctx, left.filter(func(r *route) bool { return r.Take })); err != nil {
+			return err
+		}
+	}
+	return joinScanErrors(e.scanRoutes(ctx, left.filter(func(r *route) bool { return !r.Take }), false))
+}
+
+// checkNothingToTake returns an error if Redis has keys of mappings with Take, or parcels.
+func (e *Engine) checkNothingToTake(ctx context.Context, taken routes) error {
+	err := e.walkKeys(ctx, taken, func(_ int, keys []string, _ float64) error {
+		return fmt.Errorf("%w: no process is active that takes keys such as %q", ErrScanFailed, keys[0])
+	})
+	if err != nil {
+		return err
+	}
+	slots, err := e.parcelSlots(ctx, nil)
+	if err != nil {
+		return err
+	}
+	chains, err := e.ledger.ReadChains(ctx, slots)
+	if slices.ContainsFunc(chains, func(c ledger.Chain) bool { return len(c) > 1 }) {
+		return fmt.Errorf("%w: no process is active that writes the entries that are taken", ErrScanFailed)
+	}
+	return err
+}
+
+// checkTakes returns why sweeps will not end until an operator acts, or nil.
+func (e *Engine) checkTakes(s *Status) error {
+	if !s.Restored.IsZero() {
+		return ErrRestored
+	}
+	for _, p := range s.Pauses {
+		if paused, _ := e.routes.ofTable(p.Table); paused.takes() && !p.Retries {
+			return fmt.Errorf("%w: %s is paused by %s (%s)", ErrScanFailed, cmp.Or(p.Table, e.cfg.Job), p.By, p.Reason)
+		}
+	}
+	return nil
 }
 
 // awaitWorkerScans asks the active process for scans, and returns their results. It returns none if no process
@@ -117,6 +203,8 @@ func (e *Engine) awaitWorkerScans(ctx context.Context) ([]ScanResult, error) {
 		switch {
 		case s.Emptied != nil && !e.cfg.AcceptEmpty:
 			return nil, ErrEmptied
+		case e.checkTakes(&s) != nil:
+			return nil, e.checkTakes(&s)
 		case len(worker.ScanDelays) == 0 || time.Since(lastActive) > MemberTimeout:
 			return nil, nil
 		case isActive && request != 0 && worker.ScanRequest >= request:

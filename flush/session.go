@@ -2,11 +2,13 @@ package flush
 
 import (
 	"context"
+	"errors"
 	"maps"
 	"math/rand/v2"
 	"slices"
 	"time"
 
+	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 	"github.com/lockkeeper/lockkeeper/sqlfence"
@@ -19,14 +21,18 @@ type Session struct {
 	term    Term
 	number  int64 // of the last transaction
 	breaker *breaker
+	pager   *pager
+	taker   *taker        // nil if the job takes nothing
+	wake    chan struct{} // ends the pause between two passes
 
 	total      Stats     // of this pass
 	passIsDue  bool      // the next pass begins at once
 	passFailed bool      // the last pass has failed
 	requeuedAt time.Time // when waiting marks were last brought back
 
-	attempts map[string]int        // that have failed, by row; see maxAttempts
-	warned   map[*rows.Column]bool // columns whose values seem to be times in another unit, and were logged
+	broken   map[string]bool          // the mappings whose tables have refused all rows in this pass
+	attempts map[string]int           // that have failed, by row; see maxAttempts
+	warned   map[*dialect.Column]bool // columns whose values seem to be times in another unit, and were logged
 
 	unanswered []*receipt // with digests, and without an answer of Redis; see repeatAcks
 	parksLate  bool       // an acknowledgement that parks keys got no answer, and may still run after their entries are written
@@ -37,6 +43,13 @@ type receipt struct {
 	ledger.Ack
 	stats Stats
 	parks bool
+
+	pager      *pager
+	pages      []keyPage
+	pagedItems []*rows.Item // written or parked
+
+	takings
+	broken map[string]bool // see Session
 }
 
 // Begin claims the job before anything is read: first in the database, which counts the
@@ -63,10 +76,22 @@ func (e *Engine) Begin(ctx context.Context, holder sqlfence.Holder) (*Session, e
 	// The transactions of a term are numbered from a random start. Otherwise, after both the
 	// database and Redis have lost the epoch, row versions could repeat those of an older term.
 	number := rand.Int64N(1 << (epochShift - 1))
-	return &Session{
+	s := &Session{
 		engine: e, term: term, number: number, breaker: newBreaker(e), requeuedAt: time.Now(),
-		attempts: make(map[string]int), warned: make(map[*rows.Column]bool),
-	}, nil
+		attempts: make(map[string]int), warned: make(map[*dialect.Column]bool),
+		pager: newPager(c), wake: make(chan struct{}, 1), broken: make(map[string]bool),
+	}
+	if keeper, ok := e.sink.(entryKeeper); ok && (e.routes.takes() || c.HasTaken()) {
+		s.taker = newTaker(e, keeper, term.Epoch())
+	}
+	return s, nil
+}
+
+func (s *Session) wakeUp() {
+	select {
+	case s.wake <- struct{}{}:
+	default: // a pass is due already
+	}
 }
 
 // claimJob claims the job in the database, and installs the epoch of the claim on Redis.
@@ -104,9 +129,13 @@ func (e *Engine) adoptMappings(ctx context.Context, c ledger.Control) error {
 		return nil
 	}
 	for _, r := range e.routes {
-		now.Tables[r.Table] = hashMappings(Mapping{Keys: r.Keys, Source: r.source(), Key: r.Key, Columns: r.Columns})
-		if was := before.Tables[r.Table]; was != "" && was != now.Tables[r.Table] { // the same value gives other rows now
-			if err := e.markScanned(ctx, r); err != nil {
+		now.Tables[r.name] = hashMappings(Mapping{Keys: r.Keys, Source: r.source(), Key: r.Key, Columns: r.Columns,
+			Each: r.Each, Write: r.Write, Absent: r.Absent, SQL: r.SQL, Values: r.Values})
+		if r.Take {
+			now.Taken = append(now.Taken, r.Keys)
+		}
+		if was := before.Tables[r.name]; (was != "" || r != r.family[0]) && was != now.Tables[r.name] { // the same value gives other rows now
+			if err := e.markScanned(ctx, r.family[0]); err != nil {
 				return err
 			}
 		}
@@ -129,7 +158,23 @@ func (e *Engine) adoptMappings(ctx context.Context, c ledger.Control) error {
 	if err := e.retryMoved(ctx, edited); err != nil {
 		return err
 	}
+	if err := e.pauseFormerTakes(ctx, before.Taken); err != nil {
+		return err
+	}
 	return e.ledger.RecordMappings(ctx, now)
+}
+
+// pauseFormerTakes pauses the mappings that no longer take their keys. Such a key has only the last increments,
+// which would replace the total.
+func (e *Engine) pauseFormerTakes(ctx context.Context, taken []string) error {
+	var errs []error
+	for _, r := range e.routes {
+		if !r.Take && slices.ContainsFunc(taken, func(keys string) bool { return r.Covers(&Mapping{Keys: keys}) }) {
+			errs = append(errs, e.Pause(ctx, Pause{Table: r.name, By: e.cfg.Label, Auto: true,
+				Reason: "the last worker took these keys, so their values would replace the totals; add take: true, or resume if that is meant"}))
+		}
+	}
+	return errors.Join(errs...)
 }
 
 // retryMoved marks the parked keys that belong to another table now, or with all, each one that a mapping fits.
@@ -137,7 +182,7 @@ func (e *Engine) retryMoved(ctx context.Context, all bool) error {
 	return e.ledger.EachParked(ctx, func(list []ledger.Parked) error {
 		var names []string
 		for _, p := range list {
-			if r, _ := e.routes.match(p.Key); r != nil && (all || r.Table != p.Table) {
+			if r, _ := e.routes.match(p.Key); r != nil && (all || r.name != p.Table) && p.Reason != ledger.ReasonRestored {
 				names = append(names, ledger.ParkedName(p.Key, p.Entry))
 			}
 		}
@@ -148,7 +193,7 @@ func (e *Engine) retryMoved(ctx context.Context, all bool) error {
 
 // markScanned marks the keys of a mapping that have a digest.
 func (e *Engine) markScanned(ctx context.Context, r *route) error {
-	return e.ledger.EachDigest(ctx, r.Table, func(keys, _ []string) error {
+	return e.ledger.EachDigest(ctx, r.name, func(keys, _ []string) error {
 		_, err := e.ledger.MarkChanged(ctx, slices.DeleteFunc(keys, func(key string) bool {
 			owner, _ := e.routes.match(key)
 			return owner != r

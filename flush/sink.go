@@ -1,14 +1,15 @@
 package flush
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"iter"
 	"slices"
+	"strings"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
+	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
 
@@ -86,7 +87,28 @@ type Row struct {
 
 	route *route
 	mark  ledger.Mark // as it was read
-	entry string      // ID of the stream's entry
+	entry string      // ID of the stream's entry, or of the item
+
+	item     *rows.Item // nil for a key that has rows of its own
+	taken    *takenItem // nil if the value is still in its key
+	hasNoRow bool       // the last transaction has found no row to update
+}
+
+// wholeRow returns Key and then Values.
+func (r *Row) wholeRow() []any {
+	if r.item != nil {
+		return r.Key[:len(r.Key)+len(r.Values)] // see batch.itemRow
+	}
+	return slices.Concat(r.Key, r.Values)
+}
+
+// noRow returns the reason to park a row that Update has not found.
+func (r *Row) noRow() *rows.BadValue {
+	var key []string
+	for i, c := range r.route.table.Key {
+		key = append(key, c.Name+" = "+value.Show(r.Key[i]))
+	}
+	return &rows.BadValue{Reason: fmt.Sprintf("the table %s has no row with %s: make the row and retry, or set no_row: drop", r.route.Table, strings.Join(key, " and "))}
 }
 
 // name returns the name of the row among parked keys.
@@ -100,13 +122,10 @@ func (r *Row) cells() [][]any {
 	return r.Children
 }
 
-// sortRows sorts rows by mapping and primary key, so that all transactions take locks in the same order. Only
+// sortRows sorts the rows of a mirror by primary key, so that all transactions take locks in the same order. Only
 // entries of a stream have the same Key, because a key has only one spelling. They keep the order of their stream.
 func sortRows(list []Row) {
 	slices.SortFunc(list, func(a, b Row) int {
-		if a.route != b.route {
-			return cmp.Compare(a.route.rank, b.route.rank)
-		}
 		if order := rows.CompareKeys(a.Key, b.Key); order != 0 || a.entry == "" {
 			return order
 		}
@@ -114,7 +133,7 @@ func sortRows(list []Row) {
 	})
 }
 
-// byRoute yields sorted rows, those of one mapping at a time.
+// byRoute yields each run of rows that have the same mapping. A mirror has one run in a batch.
 func byRoute(list []Row) iter.Seq2[*route, []Row] {
 	return func(yield func(*route, []Row) bool) {
 		for len(list) > 0 {

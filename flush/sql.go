@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
+	"strings"
+	"sync"
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
@@ -22,6 +24,8 @@ type SQL struct {
 	routes routes
 	guard  func() error
 	code   func(error) string
+
+	statements sync.Map // see statementsOf
 }
 
 // NewSQL makes a sink for the tables of mappings. An engine that writes to it may have these
@@ -39,12 +43,18 @@ func NewSQL(db *sql.DB, d sqlfence.Dialect, mappings []Mapping) (*SQL, error) {
 	s := &SQL{db: db, fence: fence, tables: tables, kind: d, code: ErrorCode}
 	var errs []error
 	for i := range mappings {
-		err := mappings[i].Check()
-		if err == nil {
-			r := newRoute(&mappings[i], i)
-			s.routes, err = append(s.routes, r), tables.Check(r.table)
+		errs = append(errs, mappings[i].Check())
+	}
+	if errors.Join(errs...) == nil {
+		s.routes = newRoutes(mappings)
+	}
+	for _, r := range s.routes {
+		if !r.isCustom() {
+			errs = append(errs, tables.Check(r.table))
+		} else if r.Func == nil {
+			_, err := s.statementsOf(r)
+			errs = append(errs, err)
 		}
-		errs = append(errs, err)
 	}
 	if err := errors.Join(errs...); err != nil {
 		return nil, err
@@ -57,13 +67,12 @@ func NewSQL(db *sql.DB, d sqlfence.Dialect, mappings []Mapping) (*SQL, error) {
 func (s *SQL) checkRoutes(ofEngine routes) error {
 	var errs []error
 	for _, r := range ofEngine {
-		i := slices.IndexFunc(s.routes, func(own *route) bool { return own.Table == r.Table })
-		if i < 0 {
-			errs = append(errs, fmt.Errorf("flush: mapping of %q: NewSQL was given no mapping into the table %s: give both the same mappings", r.Keys, r.Table))
-			continue
-		}
-		if differs := r.differs(s.routes[i]); differs != "" {
-			errs = append(errs, fmt.Errorf("flush: mapping of %q: table %s: %s: give both the same mappings", r.Keys, r.Table, differs))
+		own := s.routes.filter(func(own *route) bool { return own.Table == r.Table })
+		switch {
+		case len(own) == 0 || (r.Take && !s.routes.takes()):
+			errs = append(errs, fmt.Errorf("flush: mapping of %q: NewSQL was given no mapping into the table %s: give both the same mappings", r.Keys, r.name))
+		case !slices.ContainsFunc(own, func(own *route) bool { return r.differs(own) == "" }):
+			errs = append(errs, fmt.Errorf("flush: mapping of %q: table %s: %s: give both the same mappings", r.Keys, r.name, r.differs(own[0])))
 		}
 	}
 	return errors.Join(errs...)
@@ -105,15 +114,37 @@ func ErrorCode(err error) string {
 // Migration returns the SQL that Migrate runs.
 func (s *SQL) Migration() string {
 	text := s.fence.Migration()
+	if s.routes.takes() {
+		text += strings.Join(s.tables.CreateTaken(), "")
+	}
 	for _, r := range s.routes {
-		if r.Create {
-			text += s.tables.CreateTable(r.table)
+		if ddl := s.createTable(r); r.Create && !strings.Contains(text, ddl) {
+			text += ddl
 		}
 	}
 	return text
 }
 
-// Migrate creates the fence's table, and the tables of the mappings with Create, if they do
+// createTable returns the statement for the table of a mapping, with the columns of all mappings that share it.
+func (s *SQL) createTable(r *route) string {
+	sharing := s.routes.filter(func(other *route) bool { return other.Table == r.Table && !other.isCustom() })
+	if len(sharing) < 2 {
+		return s.tables.CreateTable(r.table)
+	}
+	t := *r.table
+	t.Columns = nil
+	for _, other := range sharing {
+		for _, c := range other.table.Columns {
+			if !slices.ContainsFunc(slices.Concat(t.Key, t.Columns), func(known dialect.Column) bool { return strings.EqualFold(known.Name, c.Name) }) {
+				c.NotNull = false // another mapping may make the row
+				t.Columns = append(t.Columns, c)
+			}
+		}
+	}
+	return s.tables.CreateTable(&t)
+}
+
+// Migrate creates Lockkeeper's own tables, and the tables of the mappings with Create, if they do
 // not exist. It changes no existing table.
 func (s *SQL) Migrate(ctx context.Context) error { return s.explain(ctx, s.migrate(ctx)) }
 
@@ -124,30 +155,38 @@ func (s *SQL) migrate(ctx context.Context) error {
 			return err
 		}
 	}
+	if probe := func() error { return s.tables.ProbeTaken(ctx, s.db) }; s.routes.takes() && probe() != nil {
+		for _, ddl := range s.tables.CreateTaken() {
+			if err := s.create(ctx, ddl, probe); err != nil {
+				return fmt.Errorf("flush: create the tables for taken entries: %w", errors.Join(err, probe()))
+			}
+		}
+	}
 	for _, r := range s.routes {
-		if !r.Create || s.tables.Probe(ctx, s.db, r.table) == nil {
+		probe := func() error { return s.tables.Probe(ctx, s.db, r.table) }
+		if !r.Create || probe() == nil {
 			continue
 		}
-		if err := s.create(ctx, r); err != nil {
+		if err := s.create(ctx, s.createTable(r), probe); err != nil {
 			return fmt.Errorf("flush: create the table %s: %w", r.Table, err)
 		}
 	}
 	return nil
 }
 
-// create creates the table of a mapping. If several processes do this at the same time, all but
+// create creates a table. If several processes do this at the same time, all but
 // one can fail on PostgreSQL, in spite of IF NOT EXISTS.
-func (s *SQL) create(ctx context.Context, r *route) error {
+func (s *SQL) create(ctx context.Context, ddl string, probe func() error) error {
 	var err error
 	for range 10 {
 		err = s.tables.WithSettings(ctx, s.db, func(q dialect.Queryer) error {
-			_, err := q.ExecContext(ctx, s.tables.CreateTable(r.table))
+			_, err := q.ExecContext(ctx, ddl)
 			return err
 		})
 		if err == nil || s.Class(err) == Transient {
 			return err
 		}
-		if s.tables.Probe(ctx, s.db, r.table) == nil {
+		if probe() == nil {
 			return nil
 		}
 		if s.code(err) == "42501" {
@@ -171,13 +210,15 @@ func (s *SQL) explain(ctx context.Context, err error) error {
 	return err
 }
 
-// Check implements Sink: the database answers, has the fence's table, and lets this user write to it.
+// Check implements Sink: the database answers, has Lockkeeper's own tables, and lets this user write to them.
 func (s *SQL) Check(ctx context.Context) error {
 	_, err := s.fence.Current(ctx, "check")
 	if err == nil && s.kind != sqlfence.SQLite { // SQLite would wait for the lock of the active process
 		_, err = s.db.ExecContext(ctx, "UPDATE lockkeeper_fence SET epoch = epoch WHERE 1 = 0")
 	}
 	switch {
+	case err == nil && s.routes.takes():
+		return s.tables.ProbeTaken(ctx, s.db)
 	case err == nil:
 		return nil
 	case errors.Is(err, sqlfence.ErrNoTable):
@@ -192,11 +233,13 @@ func (s *SQL) Check(ctx context.Context) error {
 }
 
 // CheckTables returns why the tables of the mappings do not fit, joined, or nil: a table or a
-// column is missing, or the primary key is another one.
+// column is missing, the key has no index, or a statement does not prepare.
 func (s *SQL) CheckTables(ctx context.Context) error {
 	var errs []error
 	for _, r := range s.routes {
-		if err := s.tables.Probe(ctx, s.db, r.table); err != nil {
+		if err := s.probeTarget(ctx, r); err != nil && r.isCustom() {
+			errs = append(errs, fmt.Errorf("flush: mapping %s: %w", r.name, err))
+		} else if err != nil {
 			errs = append(errs, fmt.Errorf("flush: table %s does not fit its mapping: %w", r.Table, err))
 		}
 	}
@@ -218,7 +261,7 @@ func (s *SQL) SideEffects(ctx context.Context) ([]string, error) {
 
 func (s *SQL) collectWarnings(ctx context.Context, ofTable func(context.Context, dialect.Queryer, *dialect.Table) ([]string, error)) ([]string, error) {
 	var all []string
-	for _, r := range s.routes {
+	for _, r := range s.tableRoutes() {
 		list, err := ofTable(ctx, s.db, r.table)
 		if err != nil {
 			return nil, fmt.Errorf("flush: %w", err)
@@ -228,11 +271,15 @@ func (s *SQL) collectWarnings(ctx context.Context, ofTable func(context.Context,
 	return all, nil
 }
 
+func (s *SQL) tableRoutes() routes {
+	return s.routes.filter(func(r *route) bool { return !r.isCustom() })
+}
+
 // CheckWrites returns why the database would refuse all rows of a mapping although its table fits,
 // joined, or nil. A right may be missing, for example. CheckWrites writes nothing.
 func (s *SQL) CheckWrites(ctx context.Context) error {
 	var errs []error
-	for _, r := range s.routes {
+	for _, r := range s.tableRoutes() {
 		if err := s.tables.ProbeWrite(ctx, s.db, r.table); err != nil && s.Class(err) == BadSchema {
 			errs = append(errs, s.explain(ctx, fmt.Errorf("flush: %w", err)))
 		}
@@ -256,6 +303,12 @@ func resource(job string) string { return "flush:" + job }
 
 // Class implements Sink.
 func (s *SQL) Class(err error) Class {
+	if errors.Is(err, errOwnTables) {
+		return Transient
+	}
+	if errors.Is(err, errFuncRefuses) {
+		return BadRow
+	}
 	switch s.tables.Classify(err, s.code) {
 	case dialect.BadRow:
 		return BadRow

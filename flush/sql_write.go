@@ -24,28 +24,36 @@ func (s *SQL) Claim(ctx context.Context, job string, holder sqlfence.Holder) (Te
 	if err != nil {
 		return nil, s.explain(ctx, err)
 	}
-	return &term{Claim: claim, sink: s}, nil
+	return &term{Claim: claim, sink: s, job: job}, nil
 }
 
 // term is the Term of a SQL sink.
 type term struct {
 	*sqlfence.Claim
 	sink *SQL
+	job  string
 }
 
 // Write implements Term. If the database skips the change of a batch's only key, Write commits before it
-// reports that: what a trigger has done instead, such as marking the row as deleted, must not be undone.
+// reports that: what a trigger has done instead, such as marking the row as deleted, must not be undone. A taken
+// item is parked instead, so nothing of it may stay.
 func (t *term) Write(ctx context.Context, number int64, rows []Row) error {
 	if err := t.sink.guarded(); err != nil {
 		return err
 	}
 	var skipped error
 	err := t.Claim.Write(ctx, func(ctx context.Context, tx *sql.Tx) error {
+		if err := t.claimTaken(ctx, tx, rows); err != nil {
+			return err
+		}
 		err := t.sink.applyBatch(ctx, tx, rows, t.Epoch()<<epochShift|number)
-		if len(rows) == 1 && errors.Is(err, dialect.ErrSkipped) {
+		if len(rows) == 1 && rows[0].taken == nil && errors.Is(err, dialect.ErrSkipped) {
 			skipped, err = err, nil
 		}
-		return err
+		if err != nil {
+			return err
+		}
+		return ofOwnTables(t.sink.tables.ParkEntries(ctx, tx, t.job, parkedEntries(rows)))
 	})
 	if err == nil {
 		err = cmp.Or(t.sink.guarded(), skipped)
@@ -58,15 +66,22 @@ func (s *SQL) applyBatch(ctx context.Context, tx *sql.Tx, rows []Row, version in
 	if err := s.tables.ApplySettings(ctx, tx); err != nil {
 		return err
 	}
-	for r, rows := range byRoute(rows) {
-		if err := s.applyRows(ctx, tx, r, rows, version); err != nil {
-			return &TableError{r.Table, err}
+	var applied routes
+	for r, run := range byRoute(rows) {
+		var err error
+		if r.isMirror {
+			err = s.applyRows(ctx, tx, r, run, version)
+		} else if r != unmapped && !slices.Contains(applied, r) {
+			applied, err = append(applied, r), s.applyEntries(ctx, tx, r, rows, version)
+		}
+		if err != nil {
+			return &TableError{r.name, err}
 		}
 	}
 	return nil
 }
 
-// applyRows writes rows of one mapping, which are sorted by their keys.
+// applyRows writes rows of one mirror, which are sorted by their keys.
 func (s *SQL) applyRows(ctx context.Context, tx *sql.Tx, r *route, rows []Row, version int64) error {
 	set := make([][]any, 0, len(rows))
 	width := len(r.table.Key) + len(r.table.Columns)
@@ -98,7 +113,7 @@ func (s *SQL) applyRows(ctx context.Context, tx *sql.Tx, r *route, rows []Row, v
 // checkDeletes refuses deletes if two keys can have the same row.
 func (s *SQL) checkDeletes(ctx context.Context, r *route) error {
 	if err := s.tables.ProbeKeys(ctx, s.db, r.table); err != nil {
-		return fmt.Errorf("flush: no row of the table %s can be deleted safely: %w", r.Table, err)
+		return fmt.Errorf("flush: no row of the table %s can be deleted safely: %w", r.name, err)
 	}
 	return nil
 }
@@ -108,7 +123,7 @@ func (s *SQL) hasBadValue(ctx context.Context, rows []Row, table string) bool {
 	var of *route
 	var values [][]any
 	for i := range rows {
-		if r := rows[i].route; r.Table == table {
+		if r := rows[i].route; r.name == table && !r.isCustom() && rows[i].isForTable() {
 			of, values = r, append(values, rows[i].tableRows()...)
 		}
 	}
@@ -123,6 +138,9 @@ func (s *SQL) hasBadValue(ctx context.Context, rows []Row, table string) bool {
 // nor the error show it.
 func (s *SQL) findBadValue(ctx context.Context, row *Row, refusal error) *rows.BadValue {
 	r := row.route
+	if r.isCustom() {
+		return nil
+	}
 	name, why := s.tables.Explain(ctx, s.db, r.table, row.tableRows(), refusal, s.code)
 	if why == "" {
 		return nil

@@ -24,6 +24,9 @@ type Status struct {
 	Emptied  *Emptied // nil unless the job holds because Redis has lost its data
 	Loading  bool     // a load keeps the workers from writing
 
+	Backlogs []Backlog // of the mappings with Take, as the active process reports them; Oldest covers them, Dirty does not
+	Restored time.Time // since when the job takes nothing, see ErrRestored; zero if it does not hold
+
 	scanRequest int64
 }
 
@@ -70,9 +73,18 @@ func (e *Engine) Status(ctx context.Context) (Status, error) {
 	marks := stored.Dirty.Keys + s.Waiting
 	for i, held := range stored.Held {
 		if held.Keys > 0 {
-			s.Held = append(s.Held, Held{e.routes[i].Table, held.Keys, held.Oldest})
+			s.Held = append(s.Held, Held{e.routes[i].name, held.Keys, held.Oldest})
 			marks, s.Oldest = marks+held.Keys, max(s.Oldest, held.Oldest)
 		}
+	}
+	if worker, isActive := s.nextWorker(); isActive {
+		s.Backlogs = worker.Backlogs
+	}
+	for _, backlog := range s.Backlogs {
+		s.Oldest = max(s.Oldest, backlog.Oldest)
+	}
+	if at := c.RestoredAt(); at > 0 {
+		s.Restored = time.UnixMicro(at).UTC()
 	}
 	s.Stranded = max(0, stored.Versions-marks)
 	s.Dirty = marks + s.Unaged + s.Stranded

@@ -77,7 +77,7 @@ func (e *Engine) Verify(ctx context.Context, s *SQL, o VerifyOptions) ([]Verifie
 	all := make([]Verified, len(routes))
 	vs := make([]*verifier, len(routes))
 	for i, r := range routes {
-		all[i].Table = r.Table
+		all[i].Table = r.name
 		vs[i] = &verifier{engine: e, sink: s, route: r, o: o, found: &all[i]}
 	}
 	err = e.walkKeys(ctx, routes, func(i int, keys []string, share float64) error {
@@ -146,7 +146,7 @@ func (v *verifier) findOrphans(ctx context.Context, progress func(share float64)
 	for {
 		keys, err := v.sink.tables.Keys(ctx, v.sink.db, v.route.table, after, source.MaxKeys)
 		if err != nil {
-			return fmt.Errorf("flush: table %s: %w", v.route.Table, err)
+			return fmt.Errorf("flush: table %s: %w", v.route.name, err)
 		}
 		if len(keys) == 0 {
 			progress(1)
@@ -168,7 +168,7 @@ func (v *verifier) checkRows(ctx context.Context, keys [][]any) error {
 	for _, key := range keys {
 		if slices.ContainsFunc(key, isUnreadable) {
 			v.found.Orphans++ // no key can have this row
-			v.note(Difference{Key: fmt.Sprint(key), Table: v.route.Table, Redis: "no key", Database: "a row"})
+			v.note(Difference{Key: fmt.Sprint(key), Table: v.route.name, Redis: "no key", Database: "a row"})
 			continue
 		}
 		rows = append(rows, Row{Key: key, mark: ledger.Mark{Key: v.route.mapper.KeyName(key)}})
@@ -185,7 +185,7 @@ func (v *verifier) checkRows(ctx context.Context, keys [][]any) error {
 	for i := range rows {
 		name := rows[i].mark.Key
 		v.found.Orphans++
-		v.note(Difference{Key: name, Table: v.route.Table, Redis: "no key", Database: "a row"})
+		v.note(Difference{Key: name, Table: v.route.name, Redis: "no key", Database: "a row"})
 		if r, _ := v.engine.routes.match(name); r == v.route { // otherwise its delete would delete another row
 			v.gone = append(v.gone, name)
 		}
@@ -226,7 +226,7 @@ func (v *verifier) deleteOrphans(ctx context.Context) error {
 		return nil
 	}
 	for chunk := range slices.Chunk(v.gone, source.MaxKeys) {
-		n, err := v.engine.ledger.MarkDeleted(ctx, v.route.Table, chunk)
+		n, err := v.engine.ledger.MarkDeleted(ctx, v.route.name, chunk)
 		v.found.Deleted += n
 		if err != nil {
 			return err

@@ -23,7 +23,7 @@ type Difference struct {
 func (r *Row) compare(have [][]any) []Difference {
 	var list []Difference
 	for _, d := range r.route.mapper.Compare(r.cells(), have) {
-		list = append(list, Difference{Key: r.mark.Key, Table: r.route.Table, Column: d.Column, Redis: d.Redis, Database: d.Database})
+		list = append(list, Difference{Key: r.mark.Key, Table: r.route.name, Column: d.Column, Redis: d.Redis, Database: d.Database})
 	}
 	return list
 }
@@ -48,7 +48,7 @@ type verifier struct {
 
 func (v *verifier) progress(share float64) {
 	if v.o.Progress != nil {
-		v.o.Progress(Progress{Table: v.route.Table, Done: v.found.Keys + v.found.Rows, Share: share})
+		v.o.Progress(Progress{Table: v.route.name, Done: v.found.Keys + v.found.Rows, Share: share})
 	}
 }
 

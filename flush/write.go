@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 	"github.com/lockkeeper/lockkeeper/sqlfence"
@@ -48,6 +49,7 @@ func (s *Session) writeRows(ctx context.Context, b *batch, rows []Row) error {
 		if !errors.As(err, &at) {
 			return err
 		}
+		s.broken[at.Table] = true
 		if err := s.breaker.pauseMapping(ctx, at.Table, at.Err.Error(), true); err != nil {
 			return err
 		}
@@ -66,27 +68,34 @@ func (s *Session) runTransaction(ctx context.Context, rows []Row) error {
 	if trace := s.engine.cfg.Trace.Transaction; trace != nil {
 		t := TransactionTrace{Took: time.Since(began), Err: err, Tables: make(map[string]Stats)}
 		for i := range rows {
-			stats := t.Tables[rows[i].route.Table]
+			if !rows[i].isForTable() || (rows[i].hasNoRow && rows[i].route.NoRow != NoRowDrop) {
+				continue
+			}
+			stats := t.Tables[rows[i].route.name]
 			stats.countRow(&rows[i])
-			t.Tables[rows[i].route.Table] = stats
+			t.Tables[rows[i].route.name] = stats
 		}
 		trace(t)
 	}
 	return err
 }
 
-// deferPaused puts the marks of paused mappings aside, and returns the other rows.
+// deferPaused puts the marks of paused mappings aside, and returns the other rows. Items that are taken already
+// are written in spite of a pause, unless their table refuses all rows.
 func (s *Session) deferPaused(b *batch, rows []Row) []Row {
 	if len(s.breaker.paused) == 0 {
 		return rows
 	}
 	rest := rows[:0:0]
 	for i := range rows {
-		if !s.breaker.paused[rows[i].route.Table] {
+		if rows[i].taken != nil && s.broken[rows[i].route.name] {
+			rows[i].awaitMapping()
+		}
+		if rows[i].taken != nil || !s.breaker.paused[rows[i].route.name] {
 			rest = append(rest, rows[i])
 			continue
 		}
-		b.deferMark(s.engine.keys.Held(rows[i].route.Table), rows[i].mark)
+		b.deferMark(s.engine.keys.Held(rows[i].route.name), rows[i].mark)
 	}
 	return rest
 }
@@ -113,12 +122,16 @@ const maxAttempts = 10
 
 // handleRefusal handles a row that the database has refused.
 func (s *Session) handleRefusal(ctx context.Context, b *batch, row *Row, class Class, err error) error {
-	if class == Unclear && s.runTransaction(ctx, nil) != nil {
-		return err // the database refuses even an empty transaction
+	if !row.isForTable() || (class == Unclear && s.runTransaction(ctx, nil) != nil) {
+		return err // the database refuses even a transaction without the row
 	}
 	column, why := s.explainRefusal(ctx, row, class, err)
-	p := newParking(row.route.Table, row.mark, row.entry, &rows.BadValue{Column: column, Reason: "the database refuses it: " + why})
+	p := row.parking(&rows.BadValue{Column: column, Reason: "the database refuses it: " + why})
 	p.Code = errorCode(s.engine.sink, err)
+	if row.taken != nil {
+		row.taken.cause, row.taken.mayRepeat = &p.Cause, class != BadRow && row.route.ignoresOrder()
+		return s.writeRows(ctx, b, []Row{*row})
+	}
 	if class == BadReference || class == Unclear {
 		s.attempts[row.name()]++
 		if s.attempts[row.name()] < maxAttempts {
@@ -129,6 +142,39 @@ func (s *Session) handleRefusal(ctx context.Context, b *batch, row *Row, class C
 	}
 	b.parks = append(b.parks, p)
 	return s.breaker.countParked(ctx, &p)
+}
+
+// sortOutParked moves the committed rows that have not reached their tables to the parked ones.
+func (s *Session) sortOutParked(ctx context.Context, b *batch) (err error) {
+	b.written = slices.DeleteFunc(b.written, func(row Row) bool {
+		var p parking
+		counts := true
+		switch t := row.taken; {
+		case t != nil:
+			entry, isParked := row.parkedEntry()
+			if !isParked {
+				return false
+			}
+			again := t.nextRetry(&entry)
+			if again != nil {
+				b.retries = append(b.retries, again)
+			}
+			p, counts = parkingOf(&entry), t.retry == nil && !t.waits && row.route != unmapped && entry.Reason != ledger.ReasonRestored
+		case row.hasNoRow && row.route.NoRow != NoRowDrop:
+			p = row.parking(row.noRow())
+		default:
+			return false
+		}
+		switch b.parks = append(b.parks, p); {
+		case err != nil || !counts:
+		case row.taken != nil && row.taken.mayRepeat:
+			err = s.breaker.countWaiting(ctx, &p)
+		default:
+			err = s.breaker.countParked(ctx, &p)
+		}
+		return true
+	})
+	return err
 }
 
 // forgetAttempts forgets the failed attempts of rows that are written now.
@@ -184,7 +230,7 @@ func (s *Session) warnOfUnits(rows []Row) {
 			values = rows[i].Children[0][1:]
 		}
 		for n, v := range values {
-			c := &r.mapper.Columns[n]
+			c := &r.table.Columns[n]
 			at, is := v.(time.Time)
 			if !is || c.Type.Unit <= value.Seconds || s.warned[c] {
 				continue
@@ -192,7 +238,7 @@ func (s *Session) warnOfUnits(rows []Row) {
 			if meant := c.Type.MeantUnit(at, now); meant != value.RFC3339 {
 				s.warned[c] = true
 				s.engine.log.Warn("a time is stored as one of 1970; if the application counts in another unit, correct the type in the mapping and resync",
-					"table", r.Table, "column", c.Name, "key", rows[i].mark.Key, "type", c.Type.String(), "likely", "timestamp("+meant.String()+")")
+					"table", r.name, "column", c.Name, "key", rows[i].mark.Key, "type", c.Type.String(), "likely", "timestamp("+meant.String()+")")
 			}
 		}
 	}

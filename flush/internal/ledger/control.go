@@ -30,6 +30,11 @@ const (
 	fieldScan       = "scan"       // the number of the last request for a scan
 	fieldMappings   = "mappings"   // the Mappings of the last term
 	fieldDigests    = "digests:"   // with the name of a table: its keys have digests
+	fieldTakes      = "takes"      // the job may have parcels, or entries that are parked in the database
+	fieldRestored   = "restored"   // when a worker found that Redis or the database has gone back in time
+	fieldGeneration = "generation" // when an operator has last accepted that, or a loss
+	fieldRequests   = "requests"   // any text: a new one says that there are requests for parked entries
+	fieldRewrite    = "rewrite"    // any text: a new one makes the worker forget which items it has written
 )
 
 // watched are the fields on which the decisions of update depend.
@@ -155,6 +160,9 @@ func (l *Ledger) RequestPass(ctx context.Context) error {
 	return l.setControl(ctx, fieldNow, strconv.FormatInt(time.Now().UnixNano(), 10))
 }
 
+// LastPassRequest returns a text that changes with each RequestPass.
+func (c Control) LastPassRequest() string { return c.fields[fieldNow] }
+
 // RequestStepDown asks the term with this epoch to end.
 func (l *Ledger) RequestStepDown(ctx context.Context, epoch int64) error {
 	return l.setControl(ctx, fieldStepDown, strconv.FormatInt(epoch, 10))
@@ -188,6 +196,8 @@ func (l *Ledger) RequestScan(ctx context.Context) (int64, error) {
 type Mappings struct {
 	Config string            `json:"config"` // a hash of all mappings
 	Tables map[string]string `json:"tables"` // for each table, a hash of the settings that decide its rows
+
+	Taken []string `json:"taken,omitempty"` // the patterns of the keys that are taken
 }
 
 // Mappings returns the mappings of the last term, or the zero value if it has recorded none.

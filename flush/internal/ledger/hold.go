@@ -18,7 +18,27 @@ import (
 // job's data. That covers the slot of the job's own keys. Each other slot of a cluster has a witness key.
 
 // Database returns the identity of the job's database, or "".
-func (c Control) Database() string { return c.fields[fieldDatabase] }
+func (c Control) Database() string {
+	return strings.TrimSuffix(c.fields[fieldDatabase], needsNewVersion)
+}
+
+// With this text after the identity, released versions find another database than theirs, and don't stand for election.
+const needsNewVersion = " (the job has mappings that need a newer version of Lockkeeper)"
+
+// ExcludeOldVersions keeps the workers of released versions from the job, or admits them again. seen is a recent
+// state of the hash control.
+func (l *Ledger) ExcludeOldVersions(ctx context.Context, seen Control, excludes bool) error {
+	if seen.Database() == "" || strings.HasSuffix(seen.fields[fieldDatabase], needsNewVersion) == excludes {
+		return nil
+	}
+	_, err := l.update(ctx, func(c Control) error {
+		if c.fields[fieldDatabase] = c.Database(); excludes && c.Database() != "" {
+			c.fields[fieldDatabase] += needsNewVersion
+		}
+		return nil
+	})
+	return err
+}
 
 // IsLost reports whether Redis has lost the job's own keys, and no process has dealt with that yet. claimed
 // says whether the database has a claim of the job.
@@ -56,6 +76,9 @@ func (c Control) beginHold() {
 }
 
 func (c Control) endHold() {
+	if c.IsOnHold() || c.Database() == "" {
+		c.beginGeneration() // the parcels are lost too
+	}
 	if !c.IsPaused() {
 		c.fields[fieldPause] = ""
 	}

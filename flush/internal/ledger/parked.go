@@ -19,7 +19,20 @@ type Cause struct {
 	Code    string `json:"code,omitempty"`
 	Entry   string `json:"entry,omitempty"`
 	Version string `json:"version"`
+
+	Kind  string `json:"kind,omitempty"` // of an Entry; "" for one of a stream
+	Field string `json:"field,omitempty"`
+	Value string `json:"value,omitempty"`
 }
+
+// The kinds of entries, beside those of streams.
+const (
+	ItemEntry  = "item"  // a field, member or element that is still in its key
+	TakenEntry = "taken" // an item that is parked in the database
+)
+
+// ReasonRestored is the reason of a taken entry that only an operator may retry.
+const ReasonRestored = "it was on its way when Redis or the database went back in time, and may be written already: retry or drop it"
 
 // A Parked is one field of the hash parked. flush.Parked describes its parts.
 type Parked struct {
@@ -95,21 +108,11 @@ func (l *Ledger) RetryParked(ctx context.Context, names []string) (marked int, e
 		if err != nil {
 			return marked, err
 		}
-		keys, ops := make([]string, len(list)), make([]string, len(list))
-		var entries []Position
-		for i, p := range list {
-			keys[i], ops[i] = p.Key, strings.ToLower(opUpdate)
-			if (Mark{Version: p.Version}).IsDelete() {
-				ops[i] = strings.ToLower(opDelete)
-			}
-			if p.Entry != "" { // the worker also writes the later entries again, which changes nothing
-				entries = append(entries, Position{p.Key, p.Entry})
-			}
-		}
-		if err := l.RewindStreams(ctx, entries...); err != nil {
+		requested, err := l.storeRequests(ctx, actionRetry, list)
+		if marked += requested; err != nil {
 			return marked, err
 		}
-		n, err := l.markKeys(ctx, "", keys, ops)
+		n, err := l.markParked(ctx, slices.DeleteFunc(list, func(p Parked) bool { return p.Kind == TakenEntry }))
 		if marked += n; err != nil {
 			return marked, err
 		}
@@ -117,9 +120,34 @@ func (l *Ledger) RetryParked(ctx context.Context, names []string) (marked int, e
 	return marked, nil
 }
 
+func (l *Ledger) markParked(ctx context.Context, list []Parked) (int, error) {
+	keys, ops := make([]string, len(list)), make([]string, len(list))
+	var entries []Position
+	for i, p := range list {
+		keys[i], ops[i] = p.Key, strings.ToLower(opUpdate)
+		if (Mark{Version: p.Version}).IsDelete() {
+			ops[i] = strings.ToLower(opDelete)
+		}
+		if p.Entry != "" && p.Kind == "" { // the worker also writes the later entries again, which changes nothing
+			entries = append(entries, Position{p.Key, p.Entry})
+		}
+	}
+	err := l.RewindStreams(ctx, entries...)
+	if err == nil && slices.ContainsFunc(list, func(p Parked) bool { return p.Kind == ItemEntry }) {
+		err = l.RequestRewrite(ctx)
+	}
+	if err != nil {
+		return 0, err
+	}
+	return l.markKeys(ctx, "", keys, ops)
+}
+
 // DropParked forgets up to source.MaxKeys parked keys, unless they were parked again since they were read. It
 // returns how many it has forgotten.
 func (l *Ledger) DropParked(ctx context.Context, list []Parked) (int, error) {
+	if _, err := l.storeRequests(ctx, actionDrop, list); err != nil {
+		return 0, err
+	}
 	args := []string{"drop"}
 	for _, p := range list {
 		args = append(args, ParkedName(p.Key, p.Entry), p.Stored)

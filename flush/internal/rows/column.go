@@ -21,6 +21,9 @@ type Column struct {
 	Default    *string
 	Nulls      []string // texts that mean NULL
 	ParksEmpty bool
+
+	KeepsAbsent bool // a missing field gives value.Absent
+	IsMerged    bool // a missing field and NULL give value.Absent
 }
 
 // A BadValue says why a value can't become a row.
@@ -39,10 +42,12 @@ func (c *Column) convertField(text string, exists bool) (any, error) {
 	switch {
 	case !exists && c.Default != nil:
 		return c.Type.Convert(*c.Default, c.Rules)
+	case !exists && c.KeepsAbsent && !c.Required:
+		return value.Absent{}, nil
 	case !exists:
-		return nil, c.checkNull("it is missing")
+		return c.convertNull("it is missing")
 	case slices.Contains(c.Nulls, text):
-		return nil, c.checkNull("it is NULL")
+		return c.convertNull("it is NULL")
 	case text == "" && c.ParksEmpty:
 		return nil, errors.New("it is empty: write a value, or remove empty: park")
 	}
@@ -54,7 +59,7 @@ func (c *Column) convertJSON(raw json.RawMessage) (any, error) {
 	text := strings.TrimSpace(string(raw))
 	switch {
 	case text == "null":
-		return nil, c.checkNull("it is null")
+		return c.convertNull("it is null")
 	case raw == nil, c.Type.Kind == value.JSON:
 	case text[0] == '"':
 		var unquoted string
@@ -68,9 +73,12 @@ func (c *Column) convertJSON(raw json.RawMessage) (any, error) {
 	return c.convertField(text, raw != nil)
 }
 
-func (c *Column) checkNull(why string) error {
-	if c.Required {
-		return errors.New(why + ", and required: write a value, or remove required")
+func (c *Column) convertNull(why string) (any, error) {
+	switch {
+	case c.Required:
+		return nil, errors.New(why + ", and required: write a value, or remove required")
+	case c.IsMerged:
+		return value.Absent{}, nil
 	}
-	return nil
+	return nil, nil
 }

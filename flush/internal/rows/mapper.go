@@ -51,6 +51,11 @@ func ShapeOf(source string) (Shape, bool) {
 // IsCollection reports whether the keys are sets, lists or sorted sets, whose rows are replaced together.
 func (s *Shape) IsCollection() bool { return s.ElementField != "" && s.Source != Stream }
 
+// RefuseType returns the BadValue for a key of another type.
+func (s *Shape) RefuseType(found string) *BadValue {
+	return &BadValue{"", fmt.Sprintf("the key is a %s, not a %s", found, s.Type)}
+}
+
 // A Mapper makes the rows of one mapping. It is immutable.
 type Mapper struct {
 	Shape
@@ -109,7 +114,7 @@ func (m *Mapper) KeyName(primaryKey []any) string {
 func (m *Mapper) Rows(v *Value) (values []any, children [][]any, bad *BadValue) {
 	switch {
 	case v.Type != m.Type:
-		bad = &BadValue{"", fmt.Sprintf("the key is a %s, not a %s", v.Type, m.Type)}
+		bad = m.RefuseType(v.Type)
 	case m.Source == Hash:
 		values, bad = m.convertHash(v)
 	case m.Source == String:
@@ -124,22 +129,26 @@ func (m *Mapper) Rows(v *Value) (values []any, children [][]any, bad *BadValue) 
 
 // EntryRow converts an entry of a stream to a row that begins with its ID.
 func (m *Mapper) EntryRow(e *Entry) ([]any, *BadValue) {
-	exists := func(i int) bool {
-		_, exists := e.lookupField(m.Fields[i])
-		return exists
+	if bad := m.checkFields(e.Fields); bad != nil {
+		return nil, bad
 	}
-	if bad := m.checkSpelling(exists, func(field string, noneFound bool) error {
+	return m.convertElement(e.lookupField)
+}
+
+// checkFields is checkSpelling for a list of names and values.
+func (m *Mapper) checkFields(pairs []string) *BadValue {
+	return m.checkSpelling(func(i int) bool {
+		_, exists := lookupField(pairs, m.Fields[i])
+		return exists
+	}, func(field string, noneFound bool) error {
 		var others []string
-		for pair := range slices.Chunk(e.Fields, 2) {
+		for pair := range slices.Chunk(pairs, 2) {
 			if len(pair) == 2 && !slices.Contains(m.Fields, pair[0]) {
 				others = append(others, pair...)
 			}
 		}
 		return checkMissingField(field, others, noneFound)
-	}); bad != nil {
-		return nil, bad
-	}
-	return m.convertElement(e.lookupField)
+	})
 }
 
 func (m *Mapper) convertHash(v *Value) ([]any, *BadValue) {

@@ -1,6 +1,7 @@
 package rows
 
 import (
+	"errors"
 	"fmt"
 	"regexp"
 	"slices"
@@ -11,6 +12,7 @@ var plainName = regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9_]{0,62}$`)
 
 // A Pattern matches the names of keys: literal, part, literal, part, ..., literal.
 type Pattern struct {
+	Text     string   // as it was written
 	Literals []string // one more than Parts
 	Parts    []string // their names
 	colons   []bool   // whether the part takes colons
@@ -18,7 +20,7 @@ type Pattern struct {
 
 // ParsePattern parses a pattern as flush.Mapping.Keys describes it.
 func ParsePattern(text string) (*Pattern, error) {
-	p := &Pattern{}
+	p := &Pattern{Text: text}
 	seen := make(map[string]bool)
 	rest := text
 	for {
@@ -47,11 +49,29 @@ func ParsePattern(text string) (*Pattern, error) {
 		p.colons = append(p.colons, colons)
 		rest = tail
 	}
-	if len(p.Parts) == 0 {
-		return nil, fmt.Errorf("key pattern %q: it needs a part, such as {id}", text)
+	if text == "" {
+		return nil, errors.New(`key pattern "": it needs a name, or a part such as {id}`)
 	}
 	return p, nil
 }
+
+// ParseItemPattern parses flush.Each.Name, or with isValue flush.Each.Value. It returns nil for "".
+func ParseItemPattern(text string, isValue bool) (*Pattern, error) {
+	if text == "" {
+		return nil, nil
+	}
+	p, err := ParsePattern(text)
+	if err != nil {
+		return nil, errors.New("each: " + strings.TrimPrefix(err.Error(), "key "))
+	}
+	for i := range p.colons {
+		p.colons[i] = p.colons[i] || isValue || !strings.Contains(text, ":")
+	}
+	return p, nil
+}
+
+// IsFixed reports whether the pattern is the name of one key.
+func (p *Pattern) IsFixed() bool { return len(p.Parts) == 0 }
 
 // cutPart cuts a pattern before the first brace that is not doubled. In the literal text before
 // it, a doubled brace becomes one.
@@ -95,12 +115,16 @@ func (p *Pattern) Match(key string) ([]string, bool) {
 		parts[i] = rest[:end]
 		rest = rest[end+len(literal):]
 	}
-	return parts, true
+	return parts, rest == ""
 }
 
 // Covers reports whether p matches every key that other matches. It recognizes the simple
 // cases of flush.Mapping.Covers.
 func (p *Pattern) Covers(other *Pattern) bool {
+	if other.IsFixed() {
+		_, fits := p.Match(other.Literals[0])
+		return fits
+	}
 	if !slices.Equal(p.Literals, other.Literals) {
 		return false
 	}

@@ -76,14 +76,19 @@ type Entry struct {
 	Fields []string // name, value, name, value
 }
 
-// lookupField returns a field of the entry: the first one, if several have this name.
+// lookupField returns the ID or a field of the entry.
 func (e *Entry) lookupField(name string) (text string, exists bool) {
 	if name == "id" {
 		return e.ID, true
 	}
-	for i := 0; i+1 < len(e.Fields); i += 2 {
-		if e.Fields[i] == name {
-			return e.Fields[i+1], true
+	return lookupField(e.Fields, name)
+}
+
+// lookupField returns the first value with this name in a list of names and values.
+func lookupField(pairs []string, name string) (text string, exists bool) {
+	for i := 0; i+1 < len(pairs); i += 2 {
+		if pairs[i] == name {
+			return pairs[i+1], true
 		}
 	}
 	return "", false

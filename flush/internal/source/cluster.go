@@ -49,6 +49,17 @@ func (r *Redis) isRemote(key string) bool {
 	return r.layout.Load() == layoutCluster && core.Slot(key) != r.ownSlot
 }
 
+// OwnSlot stands for the slot of the job's own keys, and on one server for all keys.
+const OwnSlot = -1
+
+// SlotOf returns the slot of a remote key that was found or read, or OwnSlot.
+func (r *Redis) SlotOf(key string) int {
+	if r.isRemote(key) {
+		return int(core.Slot(key))
+	}
+	return OwnSlot
+}
+
 // RemoteSlots returns the slots of the remote ones among keys that were read, each slot once.
 func (r *Redis) RemoteSlots(keys []string) []uint16 {
 	var slots []uint16
@@ -100,15 +111,15 @@ func (r *Redis) askExistence(ctx context.Context, keys []string) ([]string, erro
 	})
 }
 
-// maxInFlight is how many remote keys are requested at the same time.
-const maxInFlight = 32
+// MaxInFlight is how many remote keys are requested at the same time.
+const MaxInFlight = 32
 
 // AskEach sends a request for each key, and returns the answers in the same order.
 func AskEach[K, T any](keys []K, ask func(key K) (T, error)) ([]T, error) {
 	answers, errs := make([]T, len(keys)), make([]error, len(keys))
-	for first := 0; first < len(keys); first += maxInFlight {
+	for first := 0; first < len(keys); first += MaxInFlight {
 		var requests sync.WaitGroup
-		last := min(first+maxInFlight, len(keys))
+		last := min(first+MaxInFlight, len(keys))
 		for i := first; i < last; i++ {
 			requests.Go(func() { answers[i], errs[i] = ask(keys[i]) })
 		}

@@ -68,7 +68,7 @@ func (r *Reader) ReadValues(ctx context.Context, keys []string, maxBytes int) ([
 
 // ReadForScan is ReadValues with one round of requests, for keys that Walk has found.
 func (r *Reader) ReadForScan(ctx context.Context, keys []string) ([]rows.Value, error) {
-	return r.readRound(ctx, keys, maxScriptBytes, r.readInSlot)
+	return r.readRound(ctx, keys, MaxScriptBytes, r.readInSlot)
 }
 
 // A readFunc reads the first of some keys that one request may have.
@@ -100,7 +100,7 @@ func (r *Reader) readRound(ctx context.Context, keys []string, maxBytes int, rea
 	if !remote {
 		return read(ctx, keys, maxBytes)
 	}
-	n := min(len(keys), maxInFlight)
+	n := min(len(keys), MaxInFlight)
 	if r.Mapper.Source != rows.Stream && !r.lastWasSmall.Load() { // many large values at once would need much memory
 		n = 1
 	}
@@ -141,7 +141,7 @@ func (r *Reader) readInSlot(ctx context.Context, keys []string, maxBytes int) ([
 // readByScript reads the first keys with one request. It stops before a key with more than maxElements elements.
 func (r *Reader) readByScript(ctx context.Context, keys []string, maxBytes, maxElements int) (values []rows.Value, nextIsLarge bool, err error) {
 	m := r.Mapper
-	args := []string{m.Type, strconv.Itoa(min(maxBytes, maxScriptBytes)), strconv.Itoa(maxElements)}
+	args := []string{m.Type, strconv.Itoa(min(maxBytes, MaxScriptBytes)), strconv.Itoa(maxElements)}
 	if m.Source == rows.Hash {
 		args = append(args, m.Fields...)
 	} else {
@@ -241,7 +241,7 @@ func (r *Reader) addOtherFields(ctx context.Context, keys []string, values []row
 	}
 	replies, err := askBySlot(r.Redis, sparse, func(i int) string { return keys[i] }, func(sparse []int) (replies []any, err error) {
 		for len(sparse) > 0 {
-			names, args := []string(nil), []string{strconv.Itoa(maxScriptBytes)}
+			names, args := []string(nil), []string{strconv.Itoa(MaxScriptBytes)}
 			for _, i := range sparse[:min(MaxKeys, len(sparse))] {
 				names, args = append(names, keys[i]), append(args, strconv.Itoa(r.countFields(&values[i])))
 			}

@@ -5,6 +5,7 @@ import (
 	"embed"
 	"errors"
 	"fmt"
+	"log/slog"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -24,7 +25,7 @@ func loadScript(name string) *script.Script { return script.New(script.Text(luaF
 const (
 	MaxKeys        = 500
 	maxArgs        = 2000      // an even number, which keeps scores with their members
-	maxScriptBytes = 128 << 10 // the last value may exceed it
+	MaxScriptBytes = 128 << 10 // the last value may exceed it
 )
 
 // RequestTimeout is the timeout of one request to Redis.
@@ -39,7 +40,8 @@ type Job struct {
 	Prefix     string // of all keys of Lockkeeper
 	OwnKey     string // one of the job's own keys
 	OutsideKey string // a key of the application in another slot; "" if the mappings have none
-	Refusal    error  // why the mappings can't be used on a cluster, or nil
+	Log        *slog.Logger
+	Refusal    error // why the mappings can't be used on a cluster, or nil
 }
 
 // Redis sends the requests of one job. Its errors name the job. It is safe for concurrent use.
@@ -49,6 +51,9 @@ type Redis struct {
 	ownSlot uint16
 	dialect script.Dialect
 	layout  atomic.Int32
+
+	replicas *script.Replicas
+	cantWait atomic.Pointer[error] // why the last EvalReplicated could not wait for replicas
 
 	tagsOnce   sync.Once
 	tagNumbers []int32 // by slot, see KeyInSlot
@@ -62,7 +67,7 @@ const (
 
 // NewRedis returns the Redis of a job. It sends nothing.
 func NewRedis(conn lockkeeper.Conn, job Job) *Redis {
-	return &Redis{conn: conn, job: job, ownSlot: core.Slot(job.OwnKey)}
+	return &Redis{conn: conn, job: job, ownSlot: core.Slot(job.OwnKey), replicas: script.NewReplicas(conn)}
 }
 
 // Eval runs a script, unless CheckCluster refuses the job.
@@ -71,6 +76,30 @@ func (r *Redis) Eval(ctx context.Context, s *script.Script, keys []string, args 
 		return nil, err
 	}
 	return r.runScript(ctx, s, keys, args...)
+}
+
+// EvalReplicated is Eval, and also waits until every replica that could take over has the script's writes.
+func (r *Redis) EvalReplicated(ctx context.Context, s *script.Script, keys []string, args ...string) (any, error) {
+	ctx, cancel := context.WithTimeout(ctx, 3*RequestTimeout)
+	defer cancel()
+	reply, err := r.replicas.Run(ctx, s, keys, args)
+	switch {
+	case err == nil:
+		r.cantWait.Store(nil)
+	case !errors.Is(err, script.ErrCantWait):
+		return nil, r.wrapError(err)
+	case r.cantWait.Swap(&err) == nil:
+		r.job.Log.Warn("a failover can bring back entries that are written; then the job holds", "error", err)
+	}
+	return reply, nil
+}
+
+// MissingWaitRight returns the right that the last EvalReplicated lacked to wait for replicas, or nil.
+func (r *Redis) MissingWaitRight() error {
+	if err := r.cantWait.Load(); err != nil && strings.Contains((*err).Error(), "+wait") {
+		return *err
+	}
+	return nil
 }
 
 // EvalList runs a script that returns a list of n values.

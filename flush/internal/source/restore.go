@@ -94,7 +94,7 @@ func (r *Restorer) isLarge(key Key) bool {
 func fittingArgs(args []string) int {
 	bytes := 0
 	for i, arg := range args {
-		if i == maxArgs || (bytes > maxScriptBytes && i%2 == 0) {
+		if i == maxArgs || (bytes > MaxScriptBytes && i%2 == 0) {
 			return i
 		}
 		bytes += len(arg)
@@ -119,7 +119,7 @@ func (r *Restorer) restoreSmall(ctx context.Context, keys []Key, replace bool) (
 	var names []string
 	bytes := 0
 	for _, key := range keys[:min(len(keys), MaxKeys)] {
-		if names != nil && (len(args)+len(key.args) > maxArgs || bytes > maxScriptBytes || r.isLarge(key)) {
+		if names != nil && (len(args)+len(key.args) > maxArgs || bytes > MaxScriptBytes || r.isLarge(key)) {
 			break
 		}
 		names = append(names, key.name)

@@ -24,7 +24,7 @@ type Cursors struct {
 // ReadTail reads as many entries of a stream after an ID as one request can; "" begins with the first entry. It
 // returns nil if the key is no stream.
 func (r *Redis) ReadTail(ctx context.Context, key, after string) (*rows.Tail, error) {
-	streams, err := r.readEntries(ctx, key, []string{key}, MaxEntries, maxScriptBytes, after)
+	streams, err := r.readEntries(ctx, key, []string{key}, MaxEntries, MaxScriptBytes, after)
 	if err != nil {
 		return nil, err
 	}
@@ -65,7 +65,7 @@ func (r *Redis) readTails(ctx context.Context, cursors Cursors, keys []string, m
 // readEntries reads up to count entries of each stream with one request. With IDs in after, the script does not
 // read the hash of cursors, which can then be any key of the slot.
 func (r *Redis) readEntries(ctx context.Context, cursors string, keys []string, count, maxBytes int, after ...string) ([]rows.Value, error) {
-	args := append([]string{strconv.Itoa(count), strconv.Itoa(min(maxBytes, maxScriptBytes))}, after...)
+	args := append([]string{strconv.Itoa(count), strconv.Itoa(min(maxBytes, MaxScriptBytes))}, after...)
 	replies, err := r.evalUpTo(ctx, entriesScript, len(keys), append([]string{cursors}, keys...), args...)
 	streams := make([]rows.Value, len(replies))
 	for i, reply := range replies {

@@ -1,0 +1,221 @@
+package ledger
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
+	"github.com/lockkeeper/lockkeeper/flush/internal/source"
+	"github.com/lockkeeper/lockkeeper/internal/script"
+)
+
+// A parcel has the items that one script has taken from keys of the application. It stays in their slot until the
+// database has them. The parcels of a slot form a chain, and the database records its position in that chain.
+
+var (
+	takeScript     = loadScript("take")
+	parcelsScript  = loadScript("parcels")
+	evictionScript = loadScript("eviction")
+)
+
+// A ParcelID is a generation, a dash and a random text. The generation is Control.Generation at the time of the take.
+type ParcelID string
+
+// NoParcel comes before the first parcel of a slot.
+const NoParcel ParcelID = "0"
+
+// Generation returns the first part of the ID.
+func (id ParcelID) Generation() int64 {
+	text, _, _ := strings.Cut(string(id), "-")
+	return script.Number(text)
+}
+
+// A Pick names a key to take from, and its fields or members if these are the items.
+type Pick struct {
+	Key   string
+	Names []string // different ones
+}
+
+// A Take is a request for a new parcel.
+type Take struct {
+	Slot       int
+	After      ParcelID // the newest parcel of the slot
+	Generation int64
+	Mapper     *rows.ItemMapper
+	Oldest     string // the end of a list
+	Picks      []Pick // of different keys in the slot
+	MaxItems   int
+}
+
+// Taken is the result of a Take.
+type Taken struct {
+	IsOutdated bool // After is not the newest parcel, so nothing was taken
+	ID         ParcelID
+	Items      []rows.Item // without any, there is no new parcel
+	Bytes      int
+	Done       int      // so many of the picks are finished
+	Left       int      // the names or elements that are left of the next pick; 0 if it was not begun
+	Misfits    []string // keys of another type, each followed by its type
+}
+
+func (l *Ledger) parcelsKey(slot int) string {
+	if slot == source.OwnSlot {
+		return l.keys.Parcels
+	}
+	return l.redis.KeyInSlot(uint16(slot), "lk-parcels")
+}
+
+// TakeParcel moves items into a new parcel, and returns when no failover can bring them back into their keys. After
+// an error, the parcel may exist.
+func (l *Ledger) TakeParcel(ctx context.Context, t *Take) (Taken, error) {
+	id := ParcelID(strconv.FormatInt(max(t.Generation, t.After.Generation()), 10) + "-" + rand.Text()[:16])
+	keys, kind := []string{l.parcelsKey(t.Slot)}, t.Mapper.Kind()
+	args := []string{string(t.After), string(id), kind, strconv.Itoa(t.MaxItems), strconv.Itoa(source.MaxScriptBytes)}
+	switch kind {
+	case rows.List:
+		args = append(args, t.Oldest)
+	case rows.Hash:
+		fields, finding := t.Mapper.TakenFields()
+		args = append(append(args, strconv.Itoa(finding)), fields...)
+	}
+	for _, p := range t.Picks {
+		if keys = append(keys, p.Key); len(p.Names) > 0 {
+			args = append(append(args, strconv.Itoa(len(p.Names))), p.Names...)
+		}
+	}
+	reply, err := l.redis.EvalReplicated(ctx, takeScript, keys, args...)
+	if err != nil || reply == nil {
+		return Taken{IsOutdated: err == nil}, err
+	}
+	v, _ := reply.([]any)
+	if len(v) != 4 {
+		return Taken{}, source.UnexpectedReply(reply)
+	}
+	parcel, _ := v[0].(string)
+	taken := Taken{ID: id, Bytes: len(parcel), Done: parseCount(v[1]), Left: parseCount(v[2]), Misfits: script.Texts(v[3])}
+	if parcel != "" {
+		taken.Items, err = parseParcel(parcel)
+	}
+	return taken, err
+}
+
+// parseParcel parses the text that take.lua has made.
+func parseParcel(parcel string) ([]rows.Item, error) {
+	head, body, _ := strings.Cut(parcel, "\n")
+	kind, sizes, _ := strings.Cut(head, " ")
+	count := strings.Count(sizes, " ")
+	items, texts, key := make([]rows.Item, 0, min(count, source.MaxKeys)), make([]string, 0, count), ""
+	for word := range strings.SplitSeq(sizes, " ") {
+		size, err := strconv.Atoi(word)
+		switch {
+		case err != nil || max(size, -1-size) > len(body):
+			return nil, fmt.Errorf("flush: a parcel on Redis is missing or damaged: %.40q", parcel)
+		case size < 0:
+			items = rows.AppendItems(items, kind, key, slices.Clip(texts))
+			key, body, texts = body[:-1-size], body[-1-size:], texts[len(texts):]
+		default:
+			texts, body = append(texts, body[:size]), body[size:]
+		}
+	}
+	return rows.AppendItems(items, kind, key, texts), nil
+}
+
+// A Chain has the last dropped parcel of a slot, and then those that Redis still has, from old to new.
+type Chain []ParcelID
+
+// Newest returns the last ID.
+func (c Chain) Newest() ParcelID { return c[len(c)-1] }
+
+func parseChain(reply any) (chain Chain) {
+	text, _ := reply.(string)
+	for id := range strings.SplitSeq(cmp.Or(text, string(NoParcel)), " ") {
+		chain = append(chain, ParcelID(id))
+	}
+	return chain
+}
+
+// ReadChains returns the chain of each slot. It writes nothing.
+func (l *Ledger) ReadChains(ctx context.Context, slots []int) ([]Chain, error) {
+	return source.AskEach(slots, func(slot int) (Chain, error) {
+		ids, err := l.getFields(ctx, l.parcelsKey(slot), "ids")
+		if err != nil {
+			return nil, err
+		}
+		return parseChain(ids[0]), nil
+	})
+}
+
+// ConfirmChain is DropParcels, and returns the chain when no failover can lose its parcels.
+func (l *Ledger) ConfirmChain(ctx context.Context, slot int, written ParcelID) (Chain, error) {
+	reply, err := l.redis.EvalReplicated(ctx, parcelsScript, []string{l.parcelsKey(slot)}, string(written))
+	return parseChain(reply), err
+}
+
+// DropParcels drops a parcel that the database has, and all before it.
+func (l *Ledger) DropParcels(ctx context.Context, slot int, written ParcelID) (Chain, error) {
+	reply, err := l.redis.Eval(ctx, parcelsScript, []string{l.parcelsKey(slot)}, string(written))
+	return parseChain(reply), err
+}
+
+// ReadParcel returns the items of a parcel.
+func (l *Ledger) ReadParcel(ctx context.Context, slot int, id ParcelID) ([]rows.Item, error) {
+	parcel, err := l.getFields(ctx, l.parcelsKey(slot), string(id))
+	if err != nil {
+		return nil, err
+	}
+	return parseParcel(script.Texts(parcel)[0])
+}
+
+// EvictsParcels returns the eviction policy of a slot's server if it can evict parcels, and otherwise "".
+func (l *Ledger) EvictsParcels(ctx context.Context, slot int) (string, error) {
+	reply, err := l.redis.Eval(ctx, evictionScript, []string{l.parcelsKey(slot)})
+	if policy, _ := reply.(string); strings.HasPrefix(policy, "allkeys-") {
+		return policy, nil
+	}
+	return "", err
+}
+
+// Generation returns a number that grows whenever an operator accepts that Redis or the database has lost data.
+func (c Control) Generation() int64 { return script.Number(c.fields[fieldGeneration]) }
+
+func (c Control) beginGeneration() {
+	c.fields[fieldGeneration], c.fields[fieldRestored] = strconv.FormatInt(max(c.now, c.Generation()+1), 10), ""
+}
+
+// AcceptRestored begins a new generation.
+func (l *Ledger) AcceptRestored(ctx context.Context) error {
+	_, err := l.update(ctx, func(c Control) error {
+		c.beginGeneration()
+		return nil
+	})
+	return err
+}
+
+// RestoredAt returns when a worker found that a chain lacks the database's position, in microseconds, or 0.
+func (c Control) RestoredAt() int64 { return script.Number(c.fields[fieldRestored]) }
+
+// RecordRestored sets or clears RestoredAt, unless a new generation has begun since seen was read.
+func (l *Ledger) RecordRestored(ctx context.Context, seen Control, isRestored bool) error {
+	since := ""
+	if isRestored {
+		since = cmp.Or(seen.fields[fieldRestored], strconv.FormatInt(seen.now, 10))
+	}
+	if since == seen.fields[fieldRestored] {
+		return nil
+	}
+	_, _, err := l.swapFields(ctx, []string{fieldGeneration, seen.fields[fieldGeneration]}, []string{fieldRestored, since})
+	return err
+}
+
+// HasTaken reports whether the job may have parcels, or entries that are parked in the database.
+func (c Control) HasTaken() bool { return c.fields[fieldTakes] != "" }
+
+// RecordTaking sets HasTaken.
+func (l *Ledger) RecordTaking(ctx context.Context, hasTaken bool) error {
+	return l.setControl(ctx, fieldTakes, map[bool]string{true: "1"}[hasTaken])
+}

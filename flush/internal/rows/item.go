@@ -1,0 +1,140 @@
+package rows
+
+import (
+	"cmp"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// Field is the kind of an Item that is one field of a hash. The other kinds have the names of the types on Redis.
+const Field = "field"
+
+// An Item is the piece of a key that gives one row: the whole value of a string or hash, one field of a hash, or
+// one element of another type. It says all that is needed to make the row, so it can outlive its key.
+type Item struct {
+	Kind   string
+	Key    string
+	Name   string   // of a field, or a member, a position in a list, the ID of a stream's entry
+	Value  string   // of a string, a field or an element of a list, or a score
+	Fields []string // of a hash or a stream's entry: name, value, name, value
+}
+
+// AppendItems appends the items of one key. texts are its values, its members, or pairs of a name and a value.
+func AppendItems(items []Item, kind, key string, texts []string) []Item {
+	for len(texts) > 0 {
+		it := Item{Kind: kind, Key: key}
+		switch {
+		case kind == Hash:
+			it.Fields, texts = texts, nil
+		case kind == Set:
+			it.Name, texts = texts[0], texts[1:]
+		case (kind == Field || kind == SortedSet) && len(texts) > 1:
+			it.Name, it.Value, texts = texts[0], texts[1], texts[2:]
+		default:
+			it.Value, texts = texts[0], texts[1:]
+		}
+		items = append(items, it)
+	}
+	return items
+}
+
+// Text returns Value, or Fields in quotes.
+func (it *Item) Text() string {
+	quoted := make([]string, len(it.Fields))
+	for i, field := range it.Fields {
+		quoted[i] = strconv.Quote(field)
+	}
+	return cmp.Or(strings.Join(quoted, " "), it.Value)
+}
+
+// SetText is the reverse of Text, for an item that has its Kind.
+func (it *Item) SetText(text string) {
+	if it.Kind != Hash {
+		it.Value = text
+		return
+	}
+	for rest := text; rest != ""; {
+		quoted, err := strconv.QuotedPrefix(rest)
+		if err != nil { // an operator has edited the text; the item is parked again as it is
+			it.Value, it.Fields = text, nil
+			return
+		}
+		field, _ := strconv.Unquote(quoted)
+		it.Fields, rest = append(it.Fields, field), strings.TrimLeft(rest[len(quoted):], " ")
+	}
+}
+
+// Hashes returns a hash of the item's key and name, and one that also covers its value. All processes get the same.
+func (it *Item) Hashes() (place, content uint64) {
+	place = hashText(hashText(14695981039346656037, it.Key), it.Name)
+	return place, hashText(place, it.Value)
+}
+
+// hashText continues an FNV-1a hash, and mixes its bits, so that sums of hashes differ too.
+func hashText(sum uint64, text string) uint64 {
+	for i := range len(text) {
+		sum = (sum ^ uint64(text[i])) * 1099511628211
+	}
+	for range 2 {
+		sum = (sum ^ sum>>32) * 0x9e3779b97f4a7c15
+	}
+	return sum ^ sum>>32
+}
+
+// An ItemDigest is the digest of a key that is read in pages. The order of the items makes no difference to it.
+type ItemDigest uint64
+
+// Add returns the digest with some more items.
+func (d ItemDigest) Add(items []Item) ItemDigest {
+	for i := range items {
+		_, content := items[i].Hashes()
+		d += ItemDigest(content)
+	}
+	return d
+}
+
+func (d ItemDigest) String() string { return strconv.FormatUint(uint64(d), 16) }
+
+// An ItemCache remembers the values that were last written for up to two million items, in 8 bytes each. An item
+// that it has forgotten is only written once more.
+type ItemCache struct {
+	buckets [][]uint64 // each element has the high bits of an item's place, and the low bits of its content
+}
+
+const (
+	cacheBuckets   = 1 << 16
+	maxBucketItems = 32
+	contentMask    = 1<<44 - 1
+)
+
+// HasChanged reports whether an item has to be written. If so, the cache forgets its old value, because the write
+// may succeed without an answer.
+func (c *ItemCache) HasChanged(it *Item) bool {
+	bucket, i, stamp := c.find(it)
+	if i >= 0 && (*bucket)[i] != stamp {
+		*bucket, i = slices.Delete(*bucket, i, i+1), -1
+	}
+	return i < 0
+}
+
+// Remember notes that an item is written or parked.
+func (c *ItemCache) Remember(it *Item) {
+	switch bucket, i, stamp := c.find(it); {
+	case i >= 0:
+		(*bucket)[i] = stamp
+	case len(*bucket) < maxBucketItems:
+		*bucket = append(*bucket, stamp)
+	default:
+		(*bucket)[stamp%maxBucketItems] = stamp
+	}
+}
+
+func (c *ItemCache) find(it *Item) (bucket *[]uint64, index int, stamp uint64) {
+	if c.buckets == nil {
+		c.buckets = make([][]uint64, cacheBuckets)
+	}
+	place, content := it.Hashes()
+	bucket, stamp = &c.buckets[place%cacheBuckets], place&^contentMask|content&contentMask
+	return bucket, slices.IndexFunc(*bucket, func(other uint64) bool { return (other^stamp)&^contentMask == 0 }), stamp
+}
