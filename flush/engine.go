@@ -43,9 +43,6 @@ func New(conn lockkeeper.Conn, sink Sink, cfg Config) (*Engine, error) {
 	all := newRoutes(cfg.Mappings)
 	for _, r := range all {
 		r.ownPrefix = KeysOf(cfg.Prefix, cfg.Job).prefix
-		if _, ok := sink.(entryKeeper); !ok && !r.isMirror {
-			return nil, fmt.Errorf("flush: mapping of %q: a %T can only mirror keys: use the sink of NewSQL, or embed it", r.Keys, sink)
-		}
 	}
 	if s, ok := sink.(interface{ checkRoutes(routes) error }); ok { // a *SQL, or a type that embeds one
 		if err := s.checkRoutes(all); err != nil {
@@ -87,6 +84,19 @@ func newEngine(conn lockkeeper.Conn, sink Sink, cfg Config, all routes) *Engine 
 	e.self = &reporter{ledger: e.ledger, scanned: all.scanned().tables(), changed: make(chan struct{}, 1)}
 	e.guard = &guard{cfg: &e.cfg, log: e.log, redis: e.redis, ledger: e.ledger, sink: sink, self: e.self, needsNewVersion: all.needNewVersion()}
 	return e
+}
+
+// checkSink returns why the engine can't have a term. It can still look at the job, and control it.
+func (e *Engine) checkSink() error {
+	if e.sink == nil {
+		return errObserver
+	}
+	for _, r := range e.routes {
+		if _, ok := e.sink.(entryKeeper); !ok && !r.isMirror {
+			return fmt.Errorf("flush: mapping of %q: a %T can only mirror keys: use the sink of NewSQL, or embed it", r.Keys, e.sink)
+		}
+	}
+	return nil
 }
 
 // walkKeys calls visit with all keys of some of the engine's mappings, as source.Redis.Walk describes.

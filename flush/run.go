@@ -18,8 +18,8 @@ import (
 // database can't be reached or is not ready does not stand for election. Run returns
 // ctx's error, or an error that waiting can't mend.
 func (e *Engine) Run(ctx context.Context, locks *lockkeeper.Client, opts ...lockkeeper.Option) error {
-	if e.sink == nil {
-		return errObserver
+	if err := e.checkSink(); err != nil {
+		return err
 	}
 	stop := e.self.startReports(ctx, e.cfg.Label, hashMappings(e.cfg.Mappings...))
 	defer stop()

@@ -55,8 +55,8 @@ type receipt struct {
 // Begin claims the job before anything is read: first in the database, which counts the
 // epochs, and then on Redis, so that only this term can acknowledge.
 func (e *Engine) Begin(ctx context.Context, holder sqlfence.Holder) (*Session, error) {
-	if e.sink == nil {
-		return nil, errObserver
+	if err := e.checkSink(); err != nil {
+		return nil, err
 	}
 	c, err := e.guard.bindDatabase(ctx, e.sink)
 	if err != nil {

@@ -74,16 +74,22 @@ func (j *Definition) Origin() monitor.Origin { return monitor.FlushFile(j.Name, 
 // Command returns a command of this program for people, about the same file.
 func (j *Definition) Command(verb string) string { return j.Origin().Command(verb) }
 
-// CheckTable returns an error if no mapping has the table; "" is all tables.
-func (j *Definition) CheckTable(table string) error {
-	var tables []string
-	for i := range j.Mappings {
-		if table == "" || j.Mappings[i].Table == table {
-			return nil
+// NamesOf returns the names of the mappings that have this name or table; "" is all mappings.
+func (j *Definition) NamesOf(table string) (names []string) {
+	for i, name := range flush.Names(j.Mappings) {
+		if table == "" || name == table || j.Mappings[i].Table == table {
+			names = append(names, name)
 		}
-		tables = append(tables, j.Mappings[i].Table)
 	}
-	return cli.Usagef("no mapping of %s has the table %q; there is %s", j.Name, table, strings.Join(tables, ", "))
+	return names
+}
+
+// CheckTable returns an error if no mapping has this name or table; "" is all mappings.
+func (j *Definition) CheckTable(table string) error {
+	if len(j.NamesOf(table)) > 0 {
+		return nil
+	}
+	return cli.Usagef("no mapping of %s has the table %q; there is %s", j.Name, table, strings.Join(j.NamesOf(""), ", "))
 }
 
 // Part names the job, or the mapping of a table.
