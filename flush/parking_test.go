@@ -154,7 +154,7 @@ func TestParkedAgain(t *testing.T) {
 }
 
 // TestDuplicate: a unique index besides the key has a value of another key already. Only the key that comes
-// later is parked. On MariaDB and MySQL the check of the tables refuses the index, but a worker only warns of it.
+// later is parked.
 func TestDuplicate(t *testing.T) {
 	t.Parallel()
 	onDatabases(t, func(t *testing.T, w *world) {
@@ -163,12 +163,7 @@ func TestDuplicate(t *testing.T) {
 			length = "(100)"
 		}
 		storetest.Exec(t, w.db, "CREATE UNIQUE INDEX one_name ON player (name"+length+")")
-		err := w.sink.CheckTables(t.Context())
-		if w.place.IsMySQL() {
-			if err == nil || !strings.Contains(err.Error(), "one_name") {
-				t.Errorf("the index is fine: %v", err)
-			}
-		} else if err != nil {
+		if err := w.sink.CheckTables(t.Context()); err != nil {
 			t.Error(err)
 		}
 		s := w.session()

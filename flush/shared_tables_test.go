@@ -44,6 +44,14 @@ func ladderTrigger(event, body string) string {
 		"CREATE TRIGGER g BEFORE " + event + " ON ladder FOR EACH ROW EXECUTE FUNCTION f()"
 }
 
+// withAndWithoutVersion runs f with "", and in a full run also with the statement that drops the ladder's version.
+func withAndWithoutVersion(t *testing.T, name string, f func(t *testing.T, alter string)) {
+	t.Run(name, func(t *testing.T) { f(t, "") })
+	if !testing.Short() {
+		t.Run(name+" without a version", func(t *testing.T) { f(t, "ALTER TABLE ladder DROP COLUMN lockkeeper_version") })
+	}
+}
+
 // TestHarmlessTriggers: a trigger that skips unchanged rows, tidies values or routes rows costs no row and parks no key.
 func TestHarmlessTriggers(t *testing.T) {
 	t.Parallel()
@@ -64,8 +72,11 @@ func TestHarmlessTriggers(t *testing.T) {
 		{"skips", "MySQL", restore},
 		{"tidies", "MariaDB", "CREATE TRIGGER g BEFORE UPDATE ON ladder FOR EACH ROW IF NEW.score <> OLD.score THEN SET NEW.score = round(NEW.score); END IF"},
 	} {
-		t.Run(c.place+" "+c.what, func(t *testing.T) {
-			w := newLadder(t, c.place, ladderTable, c.trigger)
+		withAndWithoutVersion(t, c.place+" "+c.what, func(t *testing.T, alter string) {
+			if alter != "" && (c.trigger == restore || c.what == "routes" || c.what == "a row without an element") { // only the version finds these rows
+				return
+			}
+			w := newLadder(t, c.place, ladderTable, c.trigger, alter)
 			w.change("ladder:1", "ZADD", "1", "a", "2.123", "b", "3", "c")
 			w.pass()
 			w.change("ladder:1", "ZADD", "9.1", "a", "4", "d")
@@ -99,8 +110,8 @@ func TestSkippedChanges(t *testing.T) {
 		{"MariaDB", restore, "ZADD 5 a", kept, "1 a 1;1 b 2;2 a 5;2 b 2"},
 		{"MySQL", restore, "ZADD 5 a", kept, "1 a 1;1 b 2;2 a 5;2 b 2"},
 	} {
-		t.Run(c.place+" "+c.command, func(t *testing.T) {
-			w := newLadder(t, c.place, ladderTable, "INSERT INTO ladder VALUES (1, 'a', 1, 0), (1, 'b', 2, 0), (2, 'a', 1, 0), (2, 'b', 2, 0)", c.trigger)
+		withAndWithoutVersion(t, c.place+" "+c.command, func(t *testing.T, alter string) {
+			w := newLadder(t, c.place, ladderTable, "INSERT INTO ladder VALUES (1, 'a', 1, 0), (1, 'b', 2, 0), (2, 'a', 1, 0), (2, 'b', 2, 0)", alter, c.trigger)
 			for _, key := range []string{"ladder:1", "ladder:2"} {
 				w.do("ZADD", key, 1, "a", 2, "b")
 				if words := strings.Fields(c.command); c.command == "DEL" {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"regexp"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -166,9 +167,10 @@ func isExactNumber(typ string) bool {
 }
 
 // fitApplied adds to the fit of a column what only Apply needs.
-func (db *DB) fitApplied(f *fit, c Column, has *foundColumn, inKey bool) {
+func (db *DB) fitApplied(t *Table, f *fit, c Column, has *foundColumn, inKey bool) {
 	f.hasDefault, f.collate = has.filled, has.collate
 	if _, is := db.server.(sqlite); is {
+		f.makesNumbers = t.checksNumerals(c) && numeric(has.typ)
 		return
 	}
 	_, isPostgres := db.server.(postgres)
@@ -203,3 +205,30 @@ func (p *plan) checkKeyTimes(rows [][]any) error {
 	}
 	return nil
 }
+
+// checksNumerals reports whether a column of SQLite may have an affinity to numbers although it gets texts, as one
+// of the type json or datetime has. Drivers read a text of the latter as a time, so verify could not compare it.
+func (t *Table) checksNumerals(c Column) bool {
+	return (t.KeepsRows && c.Type.Kind == value.JSON) || (t.IsTaken && c.Type.Kind == value.Text)
+}
+
+// checkNumerals refuses texts that SQLite would change by making numbers of them, such as 007.
+func (p *plan) checkNumerals(rows [][]any) error {
+	for i := range p.fits {
+		if !p.fits[i].makesNumbers {
+			continue
+		}
+		for _, row := range rows {
+			text := value.Spell(row[i])
+			if !numeral.MatchString(text) {
+				continue
+			}
+			if _, err := (value.Type{Kind: value.Int64}).Key(text); err != nil {
+				return fmt.Errorf("%w: the column %q would make a number of %s", errValue, p.columns[i].Name, value.Show(text))
+			}
+		}
+	}
+	return nil
+}
+
+var numeral = regexp.MustCompile(`^[[:space:]]*[-+]?(\d+\.?\d*|\.\d+)([eE][-+]?\d+)?[[:space:]]*$`)

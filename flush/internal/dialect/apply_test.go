@@ -233,6 +233,7 @@ func updatesRows(a *app) {
 	same(a.t, "side effects", fmt.Sprint(effects, err), "[] <nil>")
 	a.mapTable(upsert, 1, "id int64", "n int64 add")
 	a.wantText(a.db.Probe(a.t.Context(), a.q, a.table), "write: update")
+	a.wantText(fmt.Sprint(a.db.SideEffects(a.t.Context(), a.q, a.table)), "a row for each unknown id")
 }
 
 func upsertsRows(a *app) {
@@ -275,6 +276,13 @@ func appendsRows(a *app) {
 	a.use(dialect.Insert, 0, "s text")
 	a.apply("b;_;_;a;-")
 	a.want("*", "1 b;2 d;3 d;4 a;5 -")
+	if a.Kind == sqlfence.SQLite {
+		a.create("n INT, j json")
+		a.use(dialect.Insert, 0, "n text", "j json")
+		a.apply("7 [1.0]")
+		a.refuse("007 []", "would make a number")
+		a.want("*", "7 [1.0]")
+	}
 }
 
 func mergesExactly(a *app) {
@@ -493,6 +501,12 @@ func needsFewRights(a *app) {
 	a.use(dialect.Insert, 0, "k int64")
 	a.apply("3")
 	a.want("k, n", "1 1;2 5;3 -")
+	if a.IsMySQL() { // this user can't read the trigger
+		a.create("k INT PRIMARY KEY, n INT", "INSERT INTO t VALUES (1, 1), (2, 1)", "GRANT SELECT, UPDATE ON t TO "+user,
+			"CREATE TRIGGER g BEFORE UPDATE ON t FOR EACH ROW IF NEW.k = 1 THEN SET NEW.n = OLD.n; END IF")
+		a.use(upsert, 1, "k int64", "n int64 add")
+		a.refuse("1 1;2 1", "was not added")
+	}
 }
 
 func refusesUnfit(a *app) {

@@ -39,10 +39,11 @@ type fit struct {
 
 	rounding exactNumber // the column's type, if it would round values of the mapping's type
 
-	hasDefault bool
-	collate    string        // as in foundColumn
-	tick       time.Duration // a key column rounds times to this, unless it is 0
-	isExact    bool          // floats are merged into a column of exact numbers
+	makesNumbers bool // SQLite: the column makes a number of a text that looks like one
+	hasDefault   bool
+	collate      string        // as in foundColumn
+	tick         time.Duration // a key column rounds times to this, unless it is 0
+	isExact      bool          // floats are merged into a column of exact numbers
 
 	max   int  // how many characters a text can have; the server cuts off more spaces without an error
 	size  int  // how many bytes a key of fixed length has; the server fills up shorter ones
@@ -169,7 +170,7 @@ func (db *DB) fitPlan(t *Table, f *found, columns []Column) *plan {
 		if has := f.column(db.server, c.Name); has != nil {
 			p.fits[i], _ = db.server.fit(c.Type, has, i < len(t.Key))
 			p.fits[i].rounding = db.rounding(c.Type, has)
-			db.fitApplied(&p.fits[i], c, has, i < len(t.Key))
+			db.fitApplied(t, &p.fits[i], c, has, i < len(t.Key))
 			p.identity = p.identity || has.identity
 		}
 	}
@@ -192,6 +193,9 @@ func (p *plan) checkValues(rows [][]any) error {
 		return err
 	}
 	if err := p.checkKeyTimes(rows); err != nil {
+		return err
+	}
+	if err := p.checkNumerals(rows); err != nil {
 		return err
 	}
 	return p.checkPlaces(rows)

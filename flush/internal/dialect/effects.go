@@ -46,6 +46,9 @@ func (db *DB) warnOfTraits(effects *warnings, p *plan, f *found) {
 		effects.addf("the table %q has columns that are not mapped (%s), but the flush makes and deletes whole rows: a new key or element inserts a row without their values, and a deleted one deletes its row with them; if the application owns these rows, set write: update, or %s",
 			t.Name, list(others), ownTable)
 	}
+	if t.KeepsRows && t.Write != Update && slices.ContainsFunc(f.traits[idColumn], func(name string) bool { return t.hasInKey(db.server, name) }) {
+		effects.addf("the table %q numbers its rows by itself, but the flush makes a row for each unknown id: if the application owns these rows, set write: update", t.Name)
+	}
 	if !t.isApplied() {
 		for _, name := range f.traits[idTrigger] {
 			effects.addf("the trigger %q of the table %q also runs before updates, and can use up numbers of a sequence: call nextval in the default of a column instead", name, t.Name)

@@ -120,7 +120,7 @@ func (s sqlite) inspect(ctx context.Context, q Queryer, p *plan, f *found) error
 	f.primary = slices.DeleteFunc(f.primary, func(name string) bool { return name == "" })
 	for _, c := range p.columns {
 		has := f.column(s, c.Name)
-		if has == nil || !numeric(has.typ) || !changesAsNumber(c.Type) {
+		if has == nil || !numeric(has.typ) || !changesAsNumber(c.Type) || p.table.checksNumerals(c) {
 			continue
 		}
 		f.others = append(f.others, fmt.Errorf("the column %q of the table %q is %s, which would make numbers of %s: write a type for numbers of up to 15 digits in the mapping, or map another column, which must be TEXT",

@@ -120,6 +120,8 @@ func (w *writer) replaceUnversioned(ctx context.Context, rows, replaced [][]any)
 		}
 		gone = p.withoutKeysOf(gone, slices.DeleteFunc(respelled, func(row []any) bool { return row == nil }))
 	}
+	// A row with NULL in its key belongs to no element.
+	gone = slices.DeleteFunc(gone, func(key []any) bool { return slices.Contains(key, nil) })
 	skipped := w.deleteRows(ctx, gone, len(gone))
 	if skipped != nil && !errors.Is(skipped, ErrSkipped) {
 		return skipped
