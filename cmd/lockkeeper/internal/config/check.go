@@ -25,6 +25,7 @@ func (r *reader) checkColumn(p *placed, c flush.Column) {
 	trial := flush.Mapping{
 		Keys:    "{" + trialKey + "}",
 		Table:   "trial",
+		Take:    c.Merge != "",
 		Key:     []flush.Column{{Name: trialKey, Type: flush.Text}},
 		Columns: []flush.Column{c},
 	}

@@ -16,11 +16,7 @@ func (r *reader) columns(e entry, p *placed, known ...string) []flush.Column {
 		return nil
 	}
 	var columns []flush.Column
-	entries := r.entries(e.value, e.name)
-	if formOf(e.value) == isObject && len(e.value.Content) == 0 {
-		r.fail(e.value, "%s: no columns", e.name)
-	}
-	for _, c := range entries {
+	for _, c := range r.entries(e.value, e.name) {
 		column := flush.Column{Name: c.name}
 		details := map[string]entry{"": c}
 		switch f := formOf(c.value); f {
@@ -70,6 +66,10 @@ func (r *reader) longColumn(c entry, column *flush.Column, details map[string]en
 			column.Nulls = r.literals(e, `["null", "-"]`, true)
 		case "empty":
 			column.Empty = flush.Empty(r.word(e))
+		case "merge":
+			column.Merge = flush.Merge(r.word(e))
+		case "absent":
+			column.Absent = flush.Absent(r.word(e))
 		case "scale":
 			column.Round = r.choice(e, "error", "round") == "round"
 		case "invalid":

@@ -66,12 +66,9 @@ func (r *reader) err() error {
 func Similar(word string, known []string) string {
 	best, least := "", 3
 	for _, k := range known {
-		if d := distance(strings.ToLower(word), k); d < least {
+		if d := distance(strings.ToLower(word), k); d < least && 2*d < len(k) { // otherwise half of it is another word
 			best, least = k, d
 		}
-	}
-	if best == "" || 2*least >= len(best) { // half of it is another word
-		return ""
 	}
 	return best
 }

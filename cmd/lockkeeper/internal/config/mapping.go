@@ -1,62 +1,133 @@
 package config
 
 import (
-	"strings"
+	"slices"
 
 	"github.com/lockkeeper/lockkeeper/flush"
 )
 
+// The settings of a mapping, and those of its columns.
+var (
+	mappingSettings = []string{
+		"keys", "source", "each", "take", "table", "name", "write", "no_row", "absent", "create", "missing", "limit", "scan",
+		"key", "columns", "values", "sql", "repeatable",
+	}
+	keySettings    = []string{"type", "field", "default"}
+	valueSettings  = slices.Concat(keySettings, []string{"required", "nulls", "empty", "scale", "invalid"})
+	columnSettings = slices.Concat(valueSettings, []string{"merge", "absent"})
+)
+
 func (r *reader) mappings(f *File, e entry) {
-	tables := make(map[string]int)
 	for _, n := range r.list(e, "keys") {
-		f.Mappings = append(f.Mappings, r.mapping(n, tables))
+		f.Mappings = append(f.Mappings, r.mapping(n))
 	}
 }
 
-// mapping reads one mapping. tables has the tables of those before, with their lines.
-func (r *reader) mapping(n *node, tables map[string]int) (m flush.Mapping) {
-	known := []string{"keys", "source", "table", "create", "missing", "limit", "scan", "key", "columns"}
-	o := r.object(n, "a mapping", known...)
+func (r *reader) mapping(n *node) (m flush.Mapping) {
+	o := r.object(n, "a mapping", mappingSettings...)
 	r.keys = append(r.keys, o["keys"].value)
 	p := &placed{node: n, entries: o, details: make(map[string]map[string]entry)}
-	for _, name := range known { // in this order, since what is known of a column is that of the last with its name
-		e, given := o[name]
-		if !given {
-			continue
-		}
-		switch name {
-		case "keys":
-			m.Keys, _ = r.text(e)
-		case "source":
-			text, _ := r.text(e)
-			m.Source = flush.Source(text)
-		case "table":
-			m.Table, _ = r.text(e)
-		case "create":
-			m.Create = r.boolean(e)
-		case "missing":
-			text, _ := r.text(e)
-			m.Missing = flush.Missing(text)
-		case "limit":
-			m.Limit = r.integer(e, 1, flush.MaxLimit)
-		case "scan":
-			r.scan(e, &m)
-		case "key":
-			m.Key = r.columns(e, p, "type", "field")
-		case "columns":
-			m.Columns = r.columns(e, p, "type", "field", "required", "default", "nulls", "empty", "scale", "invalid")
+	for _, name := range mappingSettings { // in this order, since what is known of a column is that of the last with its name
+		if e, given := o[name]; given {
+			r.readSetting(e, p, &m)
 		}
 	}
 	if formOf(n) != isObject {
 		return m
 	}
-	r.need(n, o, "a mapping without %q", "keys", "table", "key", "columns")
-	r.checkMapping(p, &m)
-	if line, taken := tables[strings.ToLower(m.Table)]; taken && m.Table != "" {
-		r.fail(o["table"].value, "the table %s is already that of the mapping in line %d; each needs its own", m.Table, line)
+	r.need(n, o, "a mapping without %q", "keys")
+	if _, hasSQL := o["sql"]; !hasSQL {
+		r.need(n, o, "a mapping without %q", "table")
 	}
-	tables[strings.ToLower(m.Table)], _ = position(n)
+	r.checkMapping(p, &m)
 	return m
+}
+
+// readSetting reads one setting of a mapping. Package flush checks what it means.
+func (r *reader) readSetting(e entry, p *placed, m *flush.Mapping) {
+	switch e.name {
+	case "keys":
+		m.Keys, _ = r.text(e)
+	case "source":
+		m.Source = flush.Source(r.word(e))
+	case "each":
+		m.Each = r.readEach(e)
+	case "take":
+		m.Take = r.boolean(e)
+	case "table":
+		m.Table, _ = r.text(e)
+	case "name":
+		m.Name, _ = r.text(e)
+	case "write":
+		m.Write = flush.Write(r.word(e))
+	case "no_row":
+		m.NoRow = flush.NoRow(r.word(e))
+	case "absent":
+		m.Absent = flush.Absent(r.word(e))
+	case "create":
+		m.Create = r.boolean(e)
+	case "missing":
+		m.Missing = flush.Missing(r.word(e))
+	case "limit":
+		m.Limit = r.integer(e, 1, flush.MaxLimit)
+	case "scan":
+		r.scan(e, m)
+	case "key":
+		m.Key = r.columns(e, p, keySettings...)
+	case "columns":
+		m.Columns = r.columns(e, p, columnSettings...)
+	case "values":
+		m.Values = r.columns(e, p, valueSettings...)
+	case "sql":
+		m.SQL = r.readStatements(e)
+	case "repeatable":
+		m.Repeatable = r.boolean(e)
+	}
+}
+
+// readEach reads true, false, or the settings of each.
+func (r *reader) readEach(e entry) *flush.Each {
+	each := &flush.Each{}
+	switch f := formOf(e.value); f {
+	case isBoolean:
+		if !r.boolean(e) {
+			return nil
+		}
+	case isObject:
+		for name, e := range r.object(e.value, "each", "name", "value", "oldest") {
+			switch text, _ := r.text(e); name {
+			case "name":
+				each.Name = text
+			case "value":
+				each.Value = text
+			case "oldest":
+				each.Oldest = flush.End(text)
+			}
+		}
+	default:
+		r.fail(e.value, `each: %s, where true belongs, or settings such as {name: "{id}"} or {value: json}`, f)
+	}
+	return each
+}
+
+// readStatements reads one statement, or a list of them.
+func (r *reader) readStatements(e entry) []string {
+	nodes := []*node{e.value}
+	if formOf(e.value) == isList {
+		nodes = e.value.Content
+	}
+	if len(nodes) == 0 {
+		r.fail(e.value, "sql: it is empty")
+	}
+	var statements []string
+	for _, n := range nodes {
+		if f := formOf(n); f != isText && f != isLines {
+			r.fail(n, "sql: %s, where a statement belongs; if it is one, put it in quotes", f)
+			continue
+		}
+		statements = append(statements, n.Value)
+	}
+	return statements
 }
 
 // scan reads how often keys are compared, and how many rows that may delete.

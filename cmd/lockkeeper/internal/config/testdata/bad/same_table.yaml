@@ -6,5 +6,6 @@ mappings:
     columns: {name: text}
   - keys: "gamer:{id}"
     table: Player
+    missing: delete
     key: {id: int64}
     columns: {name: text}
