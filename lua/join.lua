@@ -1,4 +1,21 @@
 -- Part of acquire and release.
+
+-- sweep removes the expired ones among 128 places of the line, from a rank on, and returns how many those were.
+local function sweep(from, newcomer)
+  local dead, now = {}, tonumber(us)
+  for _, owner in ipairs(redis.call('ZRANGE', KEYS[3], from, from + 127)) do
+    local deadline = string.match(redis.call('HGET', KEYS[4], owner) or '', '^%d+')
+    if owner ~= newcomer and tonumber(deadline or 0) < now then
+      dead[#dead + 1] = owner
+    end
+  end
+  if dead[1] then
+    redis.call('ZREM', KEYS[3], unpack(dead))
+    redis.call('HDEL', KEYS[4], unpack(dead))
+  end
+  return #dead
+end
+
 -- join puts an owner in the line, or renews its place there. It returns how many are before it, and the length of the
 -- line if the place is new and the line has a limit. If the line is full, it returns nil and the length.
 --   place: 'LEASE:GRANT:LIMIT:HEARS:WAKE'
@@ -19,6 +36,12 @@ local function join(owner, place, label, since)
   redis.call('PEXPIRE', KEYS[3], '60000')
   if new and limit ~= '0' then
     line = redis.call('ZCARD', KEYS[3])
+    if line > tonumber(limit) then
+      line = line - sweep(0, owner)
+    end
+    if line > tonumber(limit) and line > 128 then -- all of a long line would take too long, so the clock picks a part
+      line = line - sweep(128 * (1 + tonumber(string.sub(us, -6)) % math.floor((line - 1) / 128)), owner)
+    end
     if line > tonumber(limit) then
       redis.call('ZREM', KEYS[3], owner)
       return nil, line - 1

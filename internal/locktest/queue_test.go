@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/internal/core"
+	"github.com/lockkeeper/lockkeeper/internal/redistest"
 )
 
 // A hand-off costs the releaser one request. The next holder sends none before it has the lock. Only
@@ -314,5 +316,34 @@ func TestQueueIsFair(t *testing.T) {
 				}
 			})
 		})
+	}
+}
+
+// Expired places make room in a full line, wherever they are, and living ones stay.
+func TestDeadWaitersLeaveAFullLine(t *testing.T) {
+	t.Parallel()
+	r := startReal(t)
+	for _, size := range []int{3, 300} {
+		keys := core.LockKeys(fmt.Sprint("line of ", size))
+		r.Do(t, "SET", keys[0], "held")
+		joins := func(owner string) bool {
+			reply, err := eval(t.Context(), r.conn, "acquire", keys[:], []string{"lk1:" + owner + ":", "1000", "", "0", fmt.Sprintf("3600000:1000:%d:0:", size)})
+			if err != nil {
+				t.Fatal(err)
+			}
+			return reply.([]any)[0] == "held"
+		}
+		for i := range size + 1 {
+			if joins(fmt.Sprint("w", i)) != (i < size) {
+				t.Fatalf("wrong answer to waiter %d of %d", i, size)
+			}
+		}
+		for _, dead := range []string{"w1", fmt.Sprint("w", size-1)} {
+			r.Do(t, "HSET", keys[3], dead, "1:1000:0:")
+			redistest.Until(t, "a newcomer gets the place", func() bool { return joins("after " + dead) })
+			if r.Do(t, "ZSCORE", keys[2], dead) != nil || r.Do(t, "ZCARD", keys[2]) != int64(size) || r.Do(t, "HLEN", keys[3]) != int64(size) {
+				t.Errorf("the line after %s has died: %v", dead, r.Do(t, "ZRANGE", keys[2], "0", "-1"))
+			}
+		}
 	}
 }
