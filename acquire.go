@@ -92,11 +92,22 @@ func (l *Lock) try(ctx context.Context, body bool) (*Lease, error) {
 	now := c.clock.about()
 	machine := core.NewTry(l.kind.Terms, now, c.deadlineOf(ctx))
 	owner := c.newOwner()
-	for {
+	var overdue *flight
+	for isFirst := true; ; isFirst = false {
 		q := question{lock: l, Question: core.Question{Owner: owner, Kind: l.kind, Sent: now, Bound: machine.Bound(now)}}
 		q.notAfter = c.serverTime(machine.Until())
 		machine.Asked(q.notAfter)
-		r := o.answer(&q, q.send(ctx, false))
+		q.Bound = c.link.stretchBound(now, q.Bound, machine.Until())
+		var got response
+		switch {
+		case isFirst:
+			got, overdue = c.sendPatiently(ctx, &q, false, machine.Until())
+		case overdue != nil:
+			got, overdue = c.sendBeside(ctx, &q, overdue)
+		default:
+			got = q.send(ctx, false)
+		}
+		r := o.answer(&q, got)
 		now = c.clock.now()
 		do, undo := machine.Replied(now, q.Sent, r)
 		if do == core.Ask && ended(ctx) == nil && !c.isClosed() {
@@ -167,15 +178,25 @@ func (l *Lock) await(ctx context.Context, body bool) (*Lease, error) {
 		}
 	}
 	a.waiter = core.Waiter{Call: a, Kind: l.kind}
-	if !ln.core.Join(now, &a.waiter).Ask {
+	move := ln.core.Join(now, &a.waiter)
+	if move.Ask && c.link.isSlow() { // the caller must be able to leave before the answer
+		a.ready = make(chan struct{}, 1)
+		ln.apply(now, move)
+		move.Ask = false
+	}
+	if !move.Ask {
 		c.listen()
 		c.mu.Unlock()
 		return a.wait(ctx, ln)
 	}
 	q := ln.question(now, true, c.deadlineOf(ctx))
 	c.mu.Unlock()
-	a.ask(ctx, ln, &q)
+	got, overdue := c.sendPatiently(ctx, &q, true, min(c.deadlineOf(ctx), q.LateBound()))
+	a.tellLine(ln, &q, got)
 	c.mu.Lock()
+	if overdue != nil {
+		c.start(func() { ln.awaitGrant(overdue) })
+	}
 	if a.lease != nil || a.err != nil {
 		c.mu.Unlock()
 		return a.lease, a.err
@@ -186,10 +207,10 @@ func (l *Lock) await(ctx context.Context, body bool) (*Lease, error) {
 	return a.wait(ctx, ln)
 }
 
-// ask sends a line's request and passes the answer to core.Line.
-func (a *call) ask(ctx context.Context, ln *line, q *question) {
+// tellLine passes the response to a line's request to core.Line.
+func (a *call) tellLine(ln *line, q *question, got response) {
 	c := a.lock.c
-	r := a.answer(q, q.send(ctx, true))
+	r := a.answer(q, got)
 	now := c.clock.now()
 	c.mu.Lock()
 	defer c.mu.Unlock()

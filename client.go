@@ -167,6 +167,7 @@ type Client struct {
 	clock   *clock
 	dialect script.Dialect
 	layout  layout
+	link    link
 	id      string // each owner begins with it, and the name of the client's channel ends with it
 
 	// server is the server's time in microseconds at the origin of our clock, or up to a round trip
@@ -227,6 +228,7 @@ func New(conn Conn, cfg Config) (*Client, error) {
 		undos:  make(map[string]*undoing),
 		giving: make(map[string]struct{}),
 	}
+	c.layout.survey = script.NewSurvey(conn, cfg.Prefix, script.Samples)
 	c.prepareScripts()
 	return c, nil
 }

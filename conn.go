@@ -51,9 +51,9 @@ type Commander interface {
 	Command(ctx context.Context, name, key string, args ...string) (any, error)
 }
 
-// OneServer is an optional interface of a Conn that can tell whether all keys are on one server. If
-// they are, requests that would wait for each other travel together. The context of such a request has
-// no values, since it belongs to no single caller.
+// OneServer is an optional interface of a Conn that can tell whether it sends all keys to one address. If it
+// does, and Lockkeeper has found no proxy that shards there, requests that would wait for each other travel
+// together. The context of such a request has no values, since it belongs to no single caller.
 type OneServer interface {
 	OneServer() bool
 }

@@ -27,7 +27,7 @@ type gatherer struct {
 	c       *Client
 	one     *script.Script // for one lock
 	many    *script.Script // the same for several locks
-	enabled bool           // the Conn says that all locks are on one server
+	enabled bool           // the Conn has one address for all locks
 
 	isCommon func(args []string) bool            // many can do the same as one with these arguments
 	fits     func(a, b []string) bool            // requests with these arguments may travel together
@@ -68,6 +68,11 @@ func (g *gatherer) run(ctx context.Context, bound core.Instant, keys, args []str
 		g.sent++
 		g.mu.Unlock()
 		defer g.answered()
+		return c.run(ctx, g.one, bound, keys, args)
+	}
+	if c.layout.survey.Known() != script.OnOneServer {
+		g.mu.Unlock()
+		c.startSurvey()
 		return c.run(ctx, g.one, bound, keys, args)
 	}
 	r, _ := g.idle.Get().(*gathered)

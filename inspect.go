@@ -101,7 +101,7 @@ func listed[T any](ctx context.Context, c *Client, match string, read func(page 
 				yield(none, err)
 				return
 			}
-			list, err := readPage(c, page, read)
+			list, err := readPage(ctx, c, page, read, held)
 			if err != nil {
 				yield(none, unavailable("list", page[0], err))
 				return
@@ -320,7 +320,8 @@ func (c *Client) QueuesOf(ctx context.Context, names ...string) ([]Queue, error)
 	}
 	var all []Queue
 	for page := range slices.Chunk(locks, 100) {
-		list, err := readPage(c, page, func(page []string) ([]Queue, error) { return c.queues(ctx, page, 0) })
+		read := func(page []string) ([]Queue, error) { return c.queues(ctx, page, 0) }
+		list, err := readPage(ctx, c, page, read, func(q *Queue) bool { return q.Held })
 		if err != nil {
 			return nil, unavailable("inspect", page[0], err)
 		}

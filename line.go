@@ -27,6 +27,9 @@ func (ln *line) question(now core.Instant, direct bool, until core.Instant) ques
 	c := ln.lock.c
 	first := ln.core.First().Call.(*call)
 	q := question{Question: ln.core.Question(now, direct), lock: first.lock, hears: c.listener.live}
+	if !direct {
+		q.Bound = c.link.stretchBound(now, q.Bound, q.Kind.Terms.Until(now))
+	}
 	q.Bound = min(q.Bound, until)
 	q.notAfter = c.serverTime(q.Bound)
 	ln.core.Asked(q.Bound, q.notAfter)
@@ -95,7 +98,21 @@ func (ln *line) apply(now core.Instant, m core.Move) {
 func (ln *line) sendQuestion(q *question) {
 	c := ln.lock.c
 	a := call{lock: q.lock}
-	a.ask(c.ctx, ln, q)
+	a.tellLine(ln, q, q.send(c.ctx, true))
+}
+
+// awaitGrant waits for a request that the line has given up. If it brings the lock before any later request is
+// answered, the line takes it. It needs no mutex.
+func (ln *line) awaitGrant(f *flight) {
+	<-f.ended
+	c, q := ln.lock.c, &f.question
+	r := new(call).answer(q, f.response)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	now := c.clock.now()
+	if move, taken := ln.core.RepliedLate(now, q.Question, r); taken {
+		ln.apply(now, move)
+	}
 }
 
 // deliver gives the line's hold to a call.

@@ -94,7 +94,8 @@ func (l *Lease) release(ctx context.Context) (passed bool, err error) {
 func (h *hold) giveBack(ctx context.Context, l *Lease, now core.Instant, q *question) error {
 	c := h.lock.c
 	defer h.undoUnanswered()
-	machine := core.NewRelease(h.core.Lease.Until())
+	until := h.core.Lease.Until()
+	machine := core.NewRelease(until)
 	step := machine.Start(now)
 	var last error
 	for first := true; ; first = false {
@@ -103,7 +104,7 @@ func (h *hold) giveBack(ctx context.Context, l *Lease, now core.Instant, q *ques
 			if !first {
 				q = nil
 			}
-			deleted, err := h.send(ctx, q, step.Until, first, l)
+			deleted, err := h.send(ctx, q, c.link.stretchBound(c.clock.about(), step.Until, until), first, l)
 			if err == nil {
 				step = machine.Done(deleted)
 				continue
@@ -294,6 +295,7 @@ func (c *Client) forget(u *undoing) {
 
 func (c *Client) undoOnce(u *undoing, bound core.Instant) core.GiveBack {
 	sent := c.clock.now()
+	bound = c.link.stretchBound(sent, bound, sent.Add(u.lock.kind.Terms.TTL))
 	deleted, server, err := u.lock.giveUp(c.ctx, u.owner, u.used, bound)
 	c.mu.Lock()
 	defer c.mu.Unlock()

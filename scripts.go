@@ -25,9 +25,11 @@ var (
 // values. Cancelling would do more harm than good: a sent request can't be taken back, and the Redis
 // client would give up its connection.
 func (c *Client) run(ctx context.Context, s *script.Script, bound core.Instant, keys, args []string) (any, error) {
-	r := &request{Context: ctx, deadline: c.clock.deadline(bound)}
+	r := &request{Context: ctx, deadline: c.clock.deadline(bound), isSecond: c.link.isDoubted.Load()}
 	defer r.free()
+	sent := c.clock.about()
 	reply, err := s.Run(r, c.conn, &c.dialect, keys, args)
+	c.link.noteReply(sent, c.clock.about(), err)
 	return reply, r.hideOwnEnd(err)
 }
 
@@ -37,6 +39,7 @@ func (c *Client) run(ctx context.Context, s *script.Script, bound core.Instant, 
 type request struct {
 	context.Context // the caller's, for its values
 	deadline        time.Time
+	isSecond        bool // see script.IsSecondTry
 
 	once  sync.Once
 	over  atomic.Bool // it has returned
@@ -45,6 +48,13 @@ type request struct {
 }
 
 func (r *request) Deadline() (time.Time, bool) { return r.deadline, true }
+
+func (r *request) Value(key any) any {
+	if _, ok := key.(script.SecondTryKey); ok {
+		return r.isSecond
+	}
+	return r.Context.Value(key)
+}
 
 func (r *request) Done() <-chan struct{} {
 	r.once.Do(func() {

@@ -22,6 +22,7 @@ c_headers       | libc6-dev       | go test -race
 '
 others='
 galera          | galera-4        | the tests start a cluster of MariaDB servers
+twemproxy       | nutcracker      | the tests put a proxy that shards in front of Redis
 git             | git             | the tests build earlier releases, and install from a clone
 man             | man-db          | the tests read the manual in the deb
 bash_completion | bash-completion | the tests complete a command with the deb
@@ -67,6 +68,10 @@ mariadb() {
 # galera looks in the same places as internal/sqltest.
 galera() {
 	compgen -G '/usr/lib*/galera*/libgalera_smm.so'
+}
+
+twemproxy() {
+	command -v nutcracker || command -v /usr/sbin/nutcracker
 }
 
 c_headers() {

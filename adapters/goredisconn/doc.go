@@ -26,6 +26,9 @@
 //
 //	rdb := redis.NewClusterClient(&redis.ClusterOptions{Addrs: []string{"node1:6379", "node2:6379"}})
 //
+// A redis.Ring works too. While one of its shards is down, requests for the keys of that shard fail, because
+// their locks would be free on any other. Don't change the shards with SetAddrs.
+//
 // # Failover
 //
 // When the server behind the address changes, or a cluster has a new primary, the Conn makes go-redis

@@ -2,6 +2,8 @@ package goredisconn
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"slices"
 	"time"
 
@@ -129,7 +131,7 @@ func (c *Conn) Eval(ctx context.Context, src string, keys, args []string) (any, 
 
 // script runs one script. verb is an any, because converting a constant to any costs nothing.
 func (c *Conn) script(ctx context.Context, verb any, script string, keys, args []string) (any, error) {
-	r := &request{script: script, leave: c.mayLeave()}
+	r := &request{script: script, leave: c.mayLeave() || c.isSecondTry(ctx)}
 	if r.leave {
 		args = slices.Clone(args) // go-redis may still read them after this call has returned
 	}
@@ -155,16 +157,53 @@ func (c *Conn) script(ctx context.Context, verb any, script string, keys, args [
 // go-redis may be connecting to one that never will.
 func (c *Conn) mayLeave() bool { return c.leave || c.finder.Look != nil && c.finder.Lost() }
 
+// isSecondTry reports whether go-redis may be connecting to a silent server, although no request has failed yet.
+func (c *Conn) isSecondTry(ctx context.Context) bool {
+	return c.finder.Look != nil && script.IsSecondTry(ctx)
+}
+
+// blamePool adds to the error of a request that ran out of time that its pool has no free connection, if that is so.
+func (c *Conn) blamePool(ctx context.Context, r *request, err error) error {
+	if !errors.Is(err, context.DeadlineExceeded) || r.key == 0 {
+		return err
+	}
+	client, _ := c.rdb.(*redis.Client)
+	key := r.Args()[r.key].(string)
+	switch rdb := c.rdb.(type) {
+	case *redis.Ring:
+		client, _ = rdb.GetShardClientForKey(key)
+	case *redis.ClusterClient:
+		spent, cancel := context.WithCancel(ctx) // go-redis must not ask for the slots now
+		cancel()
+		client, _ = rdb.MasterForKey(spent, key)
+	}
+	if client == nil {
+		return err
+	}
+	stats, size := client.PoolStats(), client.Options().PoolSize
+	if int(stats.TotalConns)-int(stats.IdleConns) < size {
+		return err
+	}
+	return fmt.Errorf("%w; all %d connections of the client's pool are in use: raise PoolSize, or give Lockkeeper a client of its own", err, size)
+}
+
 // do runs one request.
 func (c *Conn) do(ctx context.Context, r *request) (any, error) {
+	if err := c.checkShard(r); err != nil {
+		return nil, failure(ctx, err)
+	}
+	began := time.Now()
 	err := c.process(ctx, r)
+	if err == nil {
+		err = c.checkShard(r) // the ring may have changed its mind since
+	}
 	if err != nil && c.replaced(ctx, r, err) {
 		err = c.process(ctx, r)
 	}
 	if err != nil {
-		err = failure(ctx, err)
+		err = c.blamePool(ctx, r, failure(ctx, err))
 	}
-	c.finder.Note(err)
+	c.finder.NoteRequest(ctx, time.Since(began), err)
 	if err != nil {
 		return nil, err
 	}

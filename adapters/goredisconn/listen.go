@@ -28,6 +28,9 @@ func (c *Conn) Listen(ctx context.Context, channel string, ready func(), message
 	if err := ctx.Err(); err != nil {
 		return failure(ctx, err)
 	}
+	if ring, ok := c.rdb.(*redis.Ring); ok {
+		return c.listenToShards(ctx, ring, channel, ready, message)
+	}
 	found := c.finder.Found() // before connecting, because that may lead to the old server
 	// The subscription runs in a goroutine, because some calls of go-redis ignore the context: to
 	// connect, to close while connecting, and to receive.
@@ -111,11 +114,6 @@ func (c *Conn) receive(ctx context.Context, channel string, events chan<- any, f
 
 // subscribe connects and sends the subscription; the server's answer comes later.
 func (c *Conn) subscribe(ctx context.Context, channel string) (*redis.PubSub, error) {
-	if ring, ok := c.rdb.(*redis.Ring); ok {
-		// A ring needs the channel at once, to choose the shard. If it can't
-		// connect, Receive returns the error.
-		return ring.Subscribe(ctx, channel), nil
-	}
 	sub := c.rdb.Subscribe(ctx)
 	if err := sub.Subscribe(ctx, channel); err != nil {
 		_ = sub.Close() // it has no connection

@@ -2,6 +2,7 @@ package redigoconn
 
 import (
 	"context"
+	"fmt"
 	"time"
 
 	"github.com/gomodule/redigo/redis"
@@ -32,6 +33,15 @@ func (c *Conn) borrow(ctx context.Context) (redis.Conn, error) {
 		defer c.borrowing.Add(-1)
 		return c.get(ctx)
 	})
+}
+
+// blamePool adds to an error of borrow that the pool has no free connection, if that is so.
+func (c *Conn) blamePool(err error) error {
+	stats, size := c.pool.Stats(), c.pool.MaxActive
+	if size == 0 || stats.ActiveCount-stats.IdleCount < size {
+		return err
+	}
+	return fmt.Errorf("%w; all %d connections of the pool are in use: raise MaxActive, or give Lockkeeper a pool of its own", err, size)
 }
 
 func (c *Conn) isProven() bool {

@@ -86,15 +86,21 @@ func appendAll(list []any, values []string) []any {
 
 // do runs one command.
 func (c *Conn) do(ctx context.Context, command string, args []any) (any, error) {
+	isSecond := script.IsSecondTry(ctx)
+	if isSecond {
+		c.stale.Store(true)
+	}
 	conn, err := c.borrow(ctx)
 	if err != nil {
-		return nil, failure(ctx, err)
+		return nil, c.blamePool(failure(ctx, err))
 	}
 	sent := time.Since(c.start)
 	raw, err := ask(ctx, conn, command, args)
 	switch {
 	case conn.Err() != nil:
-		c.unanswered(err, time.Since(c.start)-sent)
+		if !isSecond {
+			c.unanswered(err, time.Since(c.start)-sent)
+		}
 		_ = conn.Close() // it is broken, and the pool notices
 	case isFromReplica(err):
 		c.stale.Store(true)

@@ -91,12 +91,23 @@ func (o *ownConn) do(ctx context.Context, cmd rueidis.Completed) rueidis.RedisRe
 		}
 		return result
 	}
+	return o.doOnNew(ctx, cmd)
+}
+
+// doOnNew runs a command on a new connection. If the server answers, all requests go there from now on. A former own
+// connection stays open a little longer, for the requests on it.
+func (o *ownConn) doOnNew(ctx context.Context, cmd rueidis.Completed) rueidis.RedisResult {
+	former := o.conn.Load()
 	fresh, _ := o.client.Dedicate()
 	result := fresh.Do(ctx, cmd)
-	if leadsNowhere(result) || !o.conn.CompareAndSwap(nil, &fresh) {
+	if leadsNowhere(result) || !o.conn.CompareAndSwap(former, &fresh) {
 		fresh.Close()
 		return result
 	}
+	if former != nil {
+		time.AfterFunc(ownIdle, (*former).Close)
+	}
+	o.wanted.Store(true)
 	time.AfterFunc(ownIdle, func() { o.closeIdle(&fresh) })
 	return result
 }

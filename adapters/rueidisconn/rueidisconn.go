@@ -38,9 +38,9 @@ var (
 // commands that are marked as read-only, which scripts are not.
 //
 // A call returns at its context's deadline. In two places, rueidis may wait longer: for another call that is
-// connecting, and for room in a full queue. If no call was answered within the last second, that may happen. So
-// such calls run in a goroutine, which ends on its own within the client's timeouts. Within a second after an
-// answer, and until a call has failed, a call can still wait for another one that connects, up to Dialer.Timeout.
+// connecting, and for room in a full queue. So a call runs in a goroutine, which ends on its own within the client's
+// timeouts, unless a call of the last 10 ms was answered. If the connection breaks within these 10 ms, a call can
+// still wait for another one that connects, up to Dialer.Timeout.
 func New(client rueidis.Client) *Conn {
 	c := &Conn{client: client, start: time.Now(), ping: pingEvery}
 	setFinder(&c.finder, client)
@@ -66,16 +66,16 @@ func (c *Conn) Eval(ctx context.Context, src string, keys, args []string) (any, 
 // How long an answer proves that the next call will not wait for a connection, and how often an answer
 // is recorded, so that concurrent calls don't all write it.
 const (
-	provenFor = int64(time.Second)
-	noteEvery = int64(100 * time.Millisecond)
+	provenFor = int64(10 * time.Millisecond)
+	noteEvery = int64(time.Millisecond)
 )
 
 // do runs one command.
 func (c *Conn) do(ctx context.Context, cmd rueidis.Completed) (any, error) {
 	began := time.Now()
 	value, err := c.send(ctx, cmd)
-	c.finder.Note(err)
-	if err != nil && c.own != nil {
+	c.finder.NoteRequest(ctx, time.Since(began), err)
+	if err != nil && c.own != nil && !script.IsSecondTry(ctx) {
 		c.own.note(err, time.Since(began))
 	}
 	return value, err
@@ -84,13 +84,16 @@ func (c *Conn) do(ctx context.Context, cmd rueidis.Completed) (any, error) {
 func (c *Conn) send(ctx context.Context, cmd rueidis.Completed) (any, error) {
 	ctx, stop := c.finder.Follow(ctx)
 	defer stop()
-	do := c.client.Do
-	if c.own != nil && c.own.wanted.Load() {
+	do, isSecond := c.client.Do, script.IsSecondTry(ctx)
+	switch {
+	case c.own != nil && isSecond:
+		do = c.own.doOnNew
+	case c.own != nil && c.own.wanted.Load():
 		do = c.own.do
 	}
 	began, answered := int64(time.Since(c.start)), c.answered.Load()
 	var result rueidis.RedisResult
-	if proven := answered > 0 && began-answered < provenFor; (proven || ctx.Done() == nil) && !c.finder.Lost() {
+	if proven := answered > 0 && began-answered < provenFor; (proven || ctx.Done() == nil) && !c.finder.Lost() && !isSecond {
 		result = do(ctx, cmd)
 	} else {
 		result = orLeave(ctx, cmd, do)

@@ -194,14 +194,18 @@ type Question struct {
 	Bound Instant // it is given up then
 }
 
+// LateBound returns until when a grant for a question is worth waiting for after Bound: half of the belief must be
+// left for a renewal over the same slow link.
+func (q Question) LateBound() Instant { return q.Sent.Add(min(requestMost, q.Kind.Terms.believed()/2)) }
+
 // Question returns the request for an Ask, to be sent now. At least one call must wait. direct means
 // that a caller sends it itself, and can't leave meanwhile. Call Asked after it.
 func (l *Line) Question(now Instant, direct bool) Question {
 	k := l.first.Kind
 	l.place.grant = min(l.place.grant, k.Terms.HandOff().TTL)
-	bound := min(requestMost, k.Terms.TTL-k.Terms.Margin)
+	bound := k.Terms.requestLimit()
 	if direct {
-		bound = min(bound, requestFirst)
+		bound = min(bound, RequestFirst)
 	}
 	return Question{
 		Owner: l.place.Owner, Kind: k, Since: l.place.Since, Sent: now, Bound: now.Add(bound),
@@ -227,6 +231,16 @@ func (l *Line) Replied(now Instant, q Question, r Reply) (Move, bool) {
 	if r.Answer != NoAnswer {
 		l.place.Loose.answered()
 	}
+	return l.replied(now, q, r), true
+}
+
+// RepliedLate handles the answer to a question for which Replied has got NoAnswer. It takes only a grant that can
+// still be believed, and only if the server has said nothing else about the place since.
+func (l *Line) RepliedLate(now Instant, q Question, r Reply) (m Move, taken bool) {
+	if r.Answer != Granted || l.place.Owner != q.Owner || l.place.there || now >= q.Kind.Terms.Until(q.Sent) {
+		return Move{}, false
+	}
+	l.place.Loose.answered()
 	return l.replied(now, q, r), true
 }
 

@@ -19,10 +19,13 @@ const (
 	// requestMost bounds one request. A grant that comes later than its own
 	// belief would be useless, so the TTL bounds it too.
 	requestMost = 3 * time.Second
-	// requestFirst bounds the first request of a wait. A caller that gives up has to wait for it, see
+	// RequestFirst bounds the first request of a wait. A caller that gives up has to wait for it, see
 	// Lock.Acquire.
-	requestFirst = 500 * time.Millisecond
+	RequestFirst = 500 * time.Millisecond
 )
+
+// requestLimit returns how long a request to acquire a lock may take.
+func (t Terms) requestLimit() time.Duration { return min(requestMost, t.believed()) }
 
 // A process that is far back in the line asks less often: half as often behind 64 others, and so
 // on, so that ten thousand waiters cost the server little. join.lua has the same

@@ -55,13 +55,13 @@ const (
 
 // NewTry describes an attempt that begins now, and ends at until at the latest.
 func NewTry(terms Terms, now, until Instant) Try {
-	return Try{terms: terms, until: min(until, now.Add(min(requestMost, terms.TTL-terms.Margin)))}
+	return Try{terms: terms, until: min(until, now.Add(terms.requestLimit()))}
 }
 
 // Bound returns when a request that is sent now is given up. Each one gets more time than the one before, because
 // the network may be slow, and leaves time for another.
 func (t *Try) Bound(now Instant) Instant {
-	bound := now.Add(time.Duration(1+t.loose.Count) * requestFirst)
+	bound := now.Add(time.Duration(1+t.loose.Count) * RequestFirst)
 	if t.until.Sub(bound) < tryLeast {
 		return t.until
 	}

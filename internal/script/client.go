@@ -30,6 +30,13 @@ func ContextError(ctx context.Context, adapter string, err error) error {
 	return fmt.Errorf("%s: %w: %w", adapter, cause, err)
 }
 
+// SecondTryKey is the key of the context value that IsSecondTry reads, a bool.
+type SecondTryKey struct{}
+
+// IsSecondTry reports whether a request is sent while an earlier one is overdue, whose connection may be dead or
+// slow. The adapter should use a new connection. If the request fails, that says nothing about the older ones.
+func IsSecondTry(ctx context.Context) bool { return ctx.Value(SecondTryKey{}) == true }
+
 // Unsent returns the error of connecting if a request has failed with that, and nil otherwise. Such a request
 // was never sent, so it is safe to repeat.
 func Unsent(err error) *net.OpError {

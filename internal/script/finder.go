@@ -22,6 +22,7 @@ type Finder struct {
 	Most int
 
 	lost atomic.Int64 // since when no request has been answered, in ns; 0 after an answer
+	took atomic.Int64 // how long the last answer took, in whole multiples of lookAfter
 
 	counted atomic.Bool // Elsewhere has seen a subscriber
 	unasked atomic.Bool // the server refuses the question of Elsewhere
@@ -38,10 +39,11 @@ const (
 	// least time between two looks.
 	lookAfter = 200 * time.Millisecond
 	// lostLimit is how long a request may take while no server is known to answer. It may be on its way
-	// to a dead server while the client has already found another. The limit grows to a part of the time
-	// without an answer, because connecting takes longer on a slow network.
+	// to a dead server while the client has already found another. Connecting takes longer on a slow network,
+	// so the limit grows to a part of the time without an answer, and to some times that of the last answer.
 	lostLimit = 700 * time.Millisecond
 	lostPart  = 3
+	lostTrips = 6
 )
 
 // Lost reports whether no request has been answered since the server has gone.
@@ -56,10 +58,22 @@ func (f *Finder) Follow(ctx context.Context) (limited context.Context, stop func
 	cancel := func() {}
 	if since := f.lost.Load(); since > 0 {
 		silence := time.Duration(time.Now().UnixNano() - since)
-		ctx, cancel = context.WithTimeout(ctx, max(lostLimit, silence/lostPart))
+		ctx, cancel = context.WithTimeout(ctx, max(lostLimit, silence/lostPart, lostTrips*time.Duration(f.took.Load())))
 	}
 	timer := time.AfterFunc(lookAfter, func() { f.find() })
 	return ctx, func() { timer.Stop(); cancel() }
+}
+
+// NoteRequest is Note for a request with this context, which has lasted for took.
+func (f *Finder) NoteRequest(ctx context.Context, took time.Duration, err error) {
+	if err != nil && line(err) == "" && IsSecondTry(ctx) {
+		f.find()
+		return
+	}
+	if rounded := int64(took.Truncate(lookAfter)); err == nil && rounded != f.took.Load() {
+		f.took.Store(rounded)
+	}
+	f.Note(err)
 }
 
 // Note records the outcome of a request.

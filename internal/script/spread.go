@@ -1,0 +1,163 @@
+package script
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	_ "embed"
+	"errors"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+//go:embed lua/identify.lua
+var identifySource string
+
+// A Spread says on how many servers some keys are. One address does not prove one server: a proxy such as
+// twemproxy runs a script on the server of its first key, without an error, wherever the other keys belong.
+type Spread int32
+
+const (
+	SpreadUnknown Spread = iota
+	OnOneServer
+	OnSeveralServers // and a script with keys of several servers is not refused
+	InSlots          // a script with keys of several slots is refused
+)
+
+const (
+	// Samples is how many keys FindSpread tries. They miss a server with a tenth of the keys once in 700,000 times.
+	Samples = 128
+
+	samplesAtATime = 8
+	sampleTimeout  = 5 * time.Second
+)
+
+// FindSpread finds out where the keys with a prefix are, by asking which server gets each of many random keys. It
+// returns SpreadUnknown without an error if the server does not let it find out. For a user who can neither
+// tell nor write, and so can do no harm, one address counts as one server.
+func FindSpread(ctx context.Context, r Runner, prefix string) (Spread, error) {
+	return NewSurvey(r, prefix, Samples).Find(ctx)
+}
+
+// sampleServers goes on where an interrupted search has ended, so that short contexts suffice on a slow link.
+func (s *Survey) sampleServers(ctx context.Context) (Spread, error) {
+	identify := func(key string) (name any, err error) {
+		defer catch(&err)
+		ctx, cancel := context.WithTimeout(ctx, sampleTimeout)
+		defer cancel()
+		return s.conn.Eval(ctx, identifySource, []string{key, s.nameKey}, []string{rand.Text()})
+	}
+	firstKey := s.prefix + rand.Text()
+	reply, err := identify(firstKey)
+	first, isNamed := reply.(string)
+	switch {
+	case strings.Contains(line(err), "CROSSSLOT"):
+		return InSlots, nil
+	case Denied(line(err)):
+		return SpreadUnknown, nil
+	case err != nil || !isNamed:
+		return SpreadUnknown, err
+	case first == "":
+		return OnOneServer, nil
+	case first != s.server:
+		s.server, s.agreed = first, 0
+	}
+	for ; s.agreed < s.samples; s.agreed += samplesAtATime {
+		var requests sync.WaitGroup
+		names, errs := make([]any, samplesAtATime), make([]error, samplesAtATime)
+		for i := range names {
+			requests.Go(func() { names[i], errs[i] = identify(s.prefix + rand.Text()) })
+		}
+		requests.Wait()
+		if err := cmp.Or(errs...); err != nil {
+			return SpreadUnknown, err
+		}
+		if !slices.ContainsFunc(names, func(name any) bool { return name != first }) {
+			continue
+		}
+		if again, err := identify(firstKey); again != first {
+			return SpreadUnknown, cmp.Or(err, errors.New("another server has taken over between two requests"))
+		}
+		return OnSeveralServers, nil
+	}
+	return OnOneServer, nil
+}
+
+// A Survey remembers the result of FindSpread. It is safe for concurrent use.
+type Survey struct {
+	conn    Runner
+	prefix  string
+	nameKey string // see identify.lua
+	samples int
+	spread  atomic.Int32
+
+	// For the search in progress: the name of the first server, and how many samples have reached it.
+	server string
+	agreed int
+
+	mu      sync.Mutex
+	running chan struct{} // closed at the end of the search in progress; nil without one
+	err     error         // of the last search
+	next    time.Time     // a search that found nothing out is not repeated before
+}
+
+// NewSurvey returns the survey of the keys with a prefix. It sends nothing.
+func NewSurvey(conn Runner, prefix string, samples int) *Survey {
+	s := &Survey{conn: conn, prefix: prefix, nameKey: prefix + rand.Text() + ":lk-server", samples: samples}
+	if in, ok := conn.(interface{ InProcess() bool }); ok && in.InProcess() { // see lockkeepertest
+		s.spread.Store(int32(OnOneServer))
+	}
+	return s
+}
+
+// Known returns what is known without a request.
+func (s *Survey) Known() Spread { return Spread(s.spread.Load()) }
+
+// NoteSeveral records that the caller has found keys on different servers.
+func (s *Survey) NoteSeveral() { s.spread.Store(int32(OnSeveralServers)) }
+
+// Find searches as FindSpread does, unless the result is known. Concurrent callers share one search.
+func (s *Survey) Find(ctx context.Context) (Spread, error) {
+	if known := s.Known(); known != SpreadUnknown {
+		return known, nil
+	}
+	s.mu.Lock()
+	running := s.running
+	searches := running == nil && s.Known() == SpreadUnknown && !time.Now().Before(s.next)
+	if searches {
+		s.running = make(chan struct{})
+	}
+	s.mu.Unlock()
+	if searches {
+		s.finishSearch(s.sampleServers(ctx))
+	} else if running != nil {
+		select {
+		case <-running:
+		case <-ctx.Done():
+			return SpreadUnknown, ctx.Err()
+		}
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.Known(), s.err
+}
+
+func (s *Survey) finishSearch(found Spread, err error) {
+	s.spread.CompareAndSwap(int32(SpreadUnknown), int32(found))
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	close(s.running)
+	s.running, s.err = nil, err
+	if err == nil {
+		s.next = time.Now().Add(time.Minute)
+	}
+}
+
+// IsSlotMoving reports whether a cluster has refused a request, without running it, because its slot is being moved
+// and one node does not have all of its keys. A request with a single key still works.
+func IsSlotMoving(err error) bool {
+	return err != nil && (strings.HasPrefix(line(err), "TRYAGAIN ") || strings.HasPrefix(line(err), "ASK "))
+}
