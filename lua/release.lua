@@ -57,7 +57,7 @@ end
 if not to then
   redis.call('DEL', KEYS[1]) -- first: after that, Redis 6.2 lets a script write although the memory is full
   if used ~= '' then
-    keep(KEYS[2], used, us)
+    keep(KEYS[2], tonumber(used), us)
   end
   return 1
 end
