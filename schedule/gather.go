@@ -119,7 +119,10 @@ func (g *gatherer) answered() {
 // send sends one request for a whole batch, passes the replies on to the other callers, and returns the
 // first one. No caller's context can end the request.
 func (g *gatherer) send(batch []*gathered) gatheredReply {
-	if len(batch) == 1 {
+	if len(batch) == 1 || !g.s.mayCombine(len(batch)) {
+		for _, r := range batch[1:] {
+			r.reply <- gatheredReply{err: errAlone}
+		}
 		return gatheredReply{err: errAlone}
 	}
 	first := batch[0]

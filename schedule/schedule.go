@@ -90,6 +90,7 @@ type Scheduler struct {
 
 	// asksAlone is true if the server does not take several jobs in one request, as on a cluster.
 	asksAlone atomic.Bool
+	shards    shards
 
 	observes bool // it has only the names of the jobs
 
@@ -125,6 +126,8 @@ func newScheduler(locks *lockkeeper.Client, cfg Config, jobs []Job, check func(J
 	s.looks = gatherer{s: s, one: lookScript, many: looksScript}
 	conn, ok := s.conn.(lockkeeper.OneServer)
 	s.asksAlone.Store(!ok || !conn.OneServer())
+	s.shards.ofAll = script.NewSurvey(s.conn, locks.Prefix(), script.Samples)
+	s.shards.ofTag = script.NewSurvey(s.conn, membersKey(locks.Prefix(), cfg.Name)+":", tagSamples)
 	for _, j := range jobs {
 		errs = append(errs, check(j))
 		if s.job(j.Name) != nil {

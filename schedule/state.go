@@ -112,6 +112,9 @@ type state struct {
 
 // join reads the state of a job, for a process that runs it. A last tick without a mark gets one.
 func (s *Scheduler) join(ctx context.Context, r *runner) (state, error) {
+	if err := s.checkTags(ctx); err != nil {
+		return state{}, err
+	}
 	st, err := s.joinWith(ctx, r, mark{})
 	if err == nil && st.unmarked {
 		st, err = s.joinWith(ctx, r, st.mark)

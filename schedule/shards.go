@@ -1,0 +1,48 @@
+package schedule
+
+import (
+	"context"
+	"fmt"
+	"sync/atomic"
+
+	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/internal/script"
+)
+
+// shards is what a scheduler knows about a proxy that may spread its keys over several servers.
+type shards struct {
+	ofAll  *script.Survey // all keys with the client's prefix
+	ofTag  *script.Survey // keys with one hash tag, as those of a job
+	missed atomic.Int64   // requests that went alone because ofAll was unknown
+}
+
+// tagSamples is few, because each process waits for them at its start.
+const tagSamples = 16
+
+// mayCombine reports whether the requests of n jobs may travel together. It finds that out only after as many
+// requests have gone alone as the search takes, so that a short look at a few jobs does not wait for it.
+func (s *Scheduler) mayCombine(n int) bool {
+	spread := s.shards.ofAll.Known()
+	if spread == script.SpreadUnknown && s.shards.missed.Add(int64(n)) >= script.Samples {
+		spread, _ = s.shards.ofAll.Find(context.Background()) // the jobs' own requests return the errors
+	}
+	if spread == script.OnSeveralServers || spread == script.InSlots {
+		s.asksAlone.Store(true)
+	}
+	return spread == script.OnOneServer
+}
+
+// checkTags returns an error if the keys of one job can be on different servers.
+func (s *Scheduler) checkTags(ctx context.Context) error {
+	if conn, ok := s.conn.(lockkeeper.OneServer); ok && !conn.OneServer() {
+		return nil // clients of clusters and rings go by hash tags
+	}
+	switch spread, err := s.shards.ofTag.Find(ctx); {
+	case err != nil:
+		return s.unavailable(err)
+	case spread == script.OnSeveralServers:
+		return fmt.Errorf("%w: schedule %q: a proxy spreads the keys of one job over several servers: let it go by hash tags "+
+			`(hash_tag: "{}" for twemproxy), or connect to one server`, lockkeeper.ErrInvalid, s.cfg.Name)
+	}
+	return nil
+}
