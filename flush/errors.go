@@ -35,6 +35,7 @@ var errLoadClaimed = fmt.Errorf("a load has claimed the job: %w", sqlfence.ErrFe
 
 // ErrCluster means that a job or a write needs keys of different hash slots in one step, which a
 // Redis Cluster refuses. Nothing was written.
+// It is also the error of a job whose keys a proxy or a ring spreads over several servers.
 var ErrCluster = source.ErrCluster
 
 // ErrOtherDatabase means that the job was flushed into another database before: the URL of

@@ -18,7 +18,9 @@ import (
 //go:embed lua/mark.lua
 var markSource string
 
-var markScript = script.New(markSource)
+// markScript is the published script with one change. While the slot moves, Redis refuses every command on a key
+// that the script has just deleted. That refusal must count as "the key is gone", or the delete has no mark.
+var markScript = script.New(strings.Replace(markSource, "redis.call('EXISTS', key) == 0", "redis.pcall('EXISTS', key) ~= 1", 1))
 
 // MarkScript returns the source of the script that writes and marks in one step, for
 // producers in any language. Call it with EVAL and the four keys of Keys.Mark. Its header
@@ -66,7 +68,8 @@ func (p *Producer) Delete(ctx context.Context, key string) error {
 // *lockkeeper.ReplyError, the command may have run; if it has, the key is marked.
 //
 // On a Redis Cluster the key needs the hash tag of the job, such as {players}:player:7. Otherwise
-// nothing is written, and the error matches ErrCluster.
+// nothing is written, and the error matches ErrCluster. While that slot moves to another node, Do may have to wait
+// for the end of the move: until ctx ends, or for a minute if ctx has no deadline.
 func (p *Producer) Do(ctx context.Context, key, command string, args ...string) (any, error) {
 	if key == "" || command == "" {
 		return nil, errors.New("flush: empty key or command")

@@ -66,6 +66,9 @@ func (e *Engine) checkReady(ctx context.Context) error {
 	if err == nil {
 		err = e.guard.checkDatabase(ctx)
 	}
+	if err == nil {
+		err = e.redis.CheckShards(ctx)
+	}
 	e.self.recordCheck(err)
 	return err
 }

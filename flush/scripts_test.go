@@ -45,6 +45,7 @@ var sourcesBySHA = sync.OnceValue(func() sourceRecorder {
 	for _, text := range luaSources() {
 		_, _ = script.New(text).Run(context.Background(), sources, new(script.Dialect), nil, nil)
 	}
+	_, _ = markScript.Run(context.Background(), sources, new(script.Dialect), nil, nil)
 	return sources
 })
 

@@ -200,6 +200,7 @@ func (c *simConn) Eval(_ context.Context, source string, keys, args []string) (a
 }
 
 func (c *simConn) OneServer() bool { return true }
+func (c *simConn) InProcess() bool { return true }
 
 func (c *simConn) Listen(context.Context, string, func(), func(string)) error { return errCut }
 

@@ -77,6 +77,9 @@ func withoutDeadline(ctx context.Context) context.Context {
 	return context.WithoutCancel(ctx)
 }
 
+// InProcess saves each engine of the tests the search for shards.
+func (patientConn) InProcess() bool { return true }
+
 func (c patientConn) EvalSha(ctx context.Context, sha string, keys, args []string) (any, error) {
 	return c.Conn.EvalSha(withoutDeadline(ctx), sha, keys, args)
 }

@@ -3,8 +3,10 @@ package ledger
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
@@ -42,14 +44,31 @@ type Marker struct {
 	dialect script.Dialect
 }
 
-// RunCommand runs a write command, and returns its reply. keys are those of the script.
+// maxMoveWait is how long a write without a deadline waits for the end of a slot's move.
+const maxMoveWait = time.Minute
+
+// RunCommand runs a write command, and returns its reply. keys are those of the script. It repeats a request
+// that Redis has not run because the slot moves.
 func (m *Marker) RunCommand(ctx context.Context, keys []string, command string, args []string) (any, error) {
 	op := opUpdate
 	switch strings.ToUpper(command) {
 	case "DEL", "UNLINK", "GETDEL":
 		op = opDelete
 	}
-	return m.Script.Run(ctx, m.Conn, &m.dialect, keys, append([]string{op, command}, args...))
+	args = append([]string{op, command}, args...)
+	for began := time.Now(); ; {
+		reply, err := m.Script.Run(ctx, m.Conn, &m.dialect, keys, args)
+		if !script.IsSlotMoving(err) {
+			return reply, err
+		}
+		waited := time.Since(began)
+		if _, hasDeadline := ctx.Deadline(); !hasDeadline && waited >= maxMoveWait {
+			return nil, err
+		}
+		if cause := script.Sleep(ctx, min(5*time.Millisecond+waited/4, 250*time.Millisecond), nil); cause != nil {
+			return nil, fmt.Errorf("%w: %w", cause, err)
+		}
+	}
 }
 
 // MarkChanged marks those of the keys that exist, and returns how many had no mark.

@@ -51,6 +51,7 @@ type Redis struct {
 	ownSlot uint16
 	dialect script.Dialect
 	layout  atomic.Int32
+	survey  *script.Survey
 
 	replicas *script.Replicas
 	cantWait atomic.Pointer[error] // why the last EvalReplicated could not wait for replicas
@@ -67,7 +68,16 @@ const (
 
 // NewRedis returns the Redis of a job. It sends nothing.
 func NewRedis(conn lockkeeper.Conn, job Job) *Redis {
-	return &Redis{conn: conn, job: job, ownSlot: core.Slot(job.OwnKey), replicas: script.NewReplicas(conn)}
+	prefix := job.Prefix // of keys that are spread as those of the job are
+	if job.OutsideKey == "" {
+		prefix = job.OwnKey + ":"
+	} else if core.HashTag(prefix) != "" {
+		prefix = job.OutsideKey + ":"
+	}
+	return &Redis{
+		conn: conn, job: job, ownSlot: core.Slot(job.OwnKey),
+		replicas: script.NewReplicas(conn), survey: script.NewSurvey(conn, prefix, script.Samples),
+	}
 }
 
 // Eval runs a script, unless CheckCluster refuses the job.
@@ -196,7 +206,7 @@ func (r *Redis) probeSlots(ctx context.Context) (layout int32, err error) {
 		}
 		switch _, err = r.runScript(ctx, slotsScript, []string{r.job.OwnKey, key}); {
 		case err == nil:
-			return layoutSingle, nil
+			return layoutSingle, r.refuseShards(ctx)
 		case IsCrossSlot(err):
 			_, err := r.clusterConn()
 			return layoutCluster, err
@@ -205,6 +215,28 @@ func (r *Redis) probeSlots(ctx context.Context) (layout int32, err error) {
 		}
 	}
 	return layoutSingle, nil // as the client says; if it is wrong, reads fail with CROSSSLOT
+}
+
+// CheckShards returns the refusal of refuseShards before the job has data keys to read: its marks may be on other
+// servers. It leaves other errors to the requests that follow.
+func (r *Redis) CheckShards(ctx context.Context) error {
+	if err := r.detectLayout(ctx); r.survey.Known() == script.OnSeveralServers {
+		return err
+	}
+	return nil
+}
+
+// refuseShards returns an error if a proxy or a ring spreads the keys of the job over several servers. Scripts
+// would take the keys of the other servers for deleted.
+func (r *Redis) refuseShards(ctx context.Context) error {
+	switch spread, err := r.survey.Find(ctx); {
+	case err != nil:
+		return r.wrapError(err)
+	case spread == script.OnSeveralServers:
+		return fmt.Errorf("%w, or on shards: a proxy or a ring spreads the keys of the job %q over several servers. Connect to one server, "+
+			"or give all keys the hash tag {%s} and let the proxy go by hash tags", ErrCluster, r.job.Name, core.HashTag(r.job.OwnKey))
+	}
+	return nil
 }
 
 // IsCrossSlot reports whether a request was refused because its keys are in several slots: by

@@ -1,0 +1,84 @@
+package flush_test
+
+import (
+	"context"
+	"errors"
+	"strconv"
+	"strings"
+	"testing"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/adapters/goredisconn"
+	"github.com/lockkeeper/lockkeeper/flush"
+	"github.com/lockkeeper/lockkeeper/internal/core"
+	"github.com/lockkeeper/lockkeeper/internal/redistest"
+)
+
+// A worker would take the keys of other shards for deleted. Keys with the hash tag of the job are on one shard.
+func TestJobOnShards(t *testing.T) {
+	t.Parallel()
+	a, b := redistest.Start(t), redistest.Start(t)
+	ring := redis.NewRing(&redis.RingOptions{Addrs: map[string]string{"a": a.Addr(), "b": b.Addr()}, ReadTimeout: watchdog, DialTimeout: watchdog})
+	defer ring.Close()
+	w := newWorld(t, ring, tagged())
+	w.set(taggedKey+"1", "name", "n", "points", "1")
+	w.want(w.passOf(w.session()), flush.Stats{Keys: 1, Upserts: 1})
+
+	wantRefused := func(t *testing.T, conn lockkeeper.Conn) {
+		a.Do(t, "FLUSHALL")
+		b.Do(t, "FLUSHALL")
+		w := newWorld(t, ring)
+		ctx, cancel := context.WithTimeout(t.Context(), watchdog)
+		defer cancel()
+		err := w.engine(conn, nil).Run(ctx, w.newLocks(lockkeeper.Config{}))
+		if !errors.Is(err, flush.ErrCluster) || !strings.Contains(err.Error(), "several servers") {
+			t.Errorf("Run returns %v", err)
+		}
+	}
+	wantRefused(t, goredisconn.New(ring))
+	t.Run("twemproxy", func(t *testing.T) {
+		conn := redistest.NewConn(redistest.StartTwemproxy(t, true, a, b))
+		defer conn.Close()
+		wantRefused(t, conn)
+	})
+}
+
+// While a slot moves, Redis refuses a script unless one node has all of its keys, and refuses a command in a script
+// on a key that the script has deleted. Writes and deletes get their marks all the same.
+func TestMarksWhileTheSlotMoves(t *testing.T) {
+	t.Parallel()
+	if testing.Short() {
+		t.Skip("make test-all moves a slot")
+	}
+	c := &cluster{nodes: redistest.StartCluster(t, 3, 0)}
+	c.rdb = redis.NewClusterClient(&redis.ClusterOptions{Addrs: []string{c.nodes[0].Addr()}, ReadTimeout: watchdog, DialTimeout: watchdog})
+	defer c.rdb.Close()
+	w := newWorld(t, c.rdb, tagged())
+	for i := range 3 {
+		w.set(taggedKey+strconv.Itoa(i), "name", "n", "points", "1")
+	}
+	s := w.session()
+	w.passOf(s)
+	w.set(taggedKey+"0", "points", "2") // now all keys of the script exist
+
+	slot := strconv.Itoa(int(core.Slot(taggedKey)))
+	from, to := c.nodes[c.node(taggedKey)], c.nodes[(c.node(taggedKey)+1)%3]
+	to.Do(t, "CLUSTER", "SETSLOT", slot, "IMPORTING", from.Do(t, "CLUSTER", "MYID").(string))
+	from.Do(t, "CLUSTER", "SETSLOT", slot, "MIGRATING", to.Do(t, "CLUSTER", "MYID").(string))
+	w.remove(taggedKey + "1")
+	written := make(chan error, 1)
+	go func() { written <- w.Set(t.Context(), taggedKey+"3", "name", "new", "points", "3") }()
+	c.move(t, taggedKey, func() {
+		w.remove(taggedKey + "2")
+		redistest.Until(t, "the new key is refused", func() bool {
+			return strings.Contains(from.Do(t, "INFO", "errorstats").(string)+to.Do(t, "INFO", "errorstats").(string), "TRYAGAIN")
+		})
+	})
+	if err := <-written; err != nil {
+		t.Fatal(err)
+	}
+	w.passOf(s)
+	w.rows(allPlayers, "0 n 2;3 new 3")
+}
