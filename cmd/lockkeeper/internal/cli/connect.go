@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"syscall"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -35,8 +36,10 @@ type Server struct {
 	Address string // for people, without a password
 
 	*target
-	flags            *redisFlags
-	sentinelPassword string
+	flags               *redisFlags
+	sentinelPassword    string
+	sentinelTimeout     time.Duration // for an answer of a Sentinel
+	sentinelDialTimeout time.Duration
 }
 
 // A Conn is a connection that gives its advice in terms of the URL of Redis.
@@ -96,12 +99,19 @@ func (a *App) Connect() (*Server, error) {
 	o.ContextTimeoutEnabled = true
 	o.MaxRetries = -1   // the caller decides about retries
 	o.DialerRetries = 1 // likewise
-	o.DialTimeout = oneServerTimeout
+	// Timeouts in the URL are for a slow network, where connecting takes several round trips.
+	s.sentinelTimeout = max(o.ReadTimeout, sentinelTimeout)
+	s.sentinelDialTimeout = max(o.DialTimeout, s.sentinelTimeout)
+	if o.DialTimeout <= 0 {
+		o.DialTimeout = max(3*o.ReadTimeout, serverTimeout)
+		if t.topology == OneServer {
+			o.DialTimeout = max(o.ReadTimeout, oneServerTimeout)
+		}
+	}
 	if o.ConnMaxIdleTime == 0 {
 		o.ConnMaxIdleTime = time.Minute // a firewall may drop idle connections, and each would cost a request
 	}
 	if t.topology != OneServer {
-		o.DialTimeout = serverTimeout
 		o.ReadTimeout = cmp.Or(o.ReadTimeout, serverTimeout)
 		o.WriteTimeout = cmp.Or(o.WriteTimeout, serverTimeout)
 	}
@@ -109,7 +119,7 @@ func (a *App) Connect() (*Server, error) {
 	case Cluster:
 		s.Redis = redis.NewClusterClient(s.several().Cluster())
 	case Sentinel:
-		s.Redis = newFailoverClient(s.several().Failover())
+		s.Redis = s.newFailoverClient(s.several().Failover())
 	default:
 		s.Redis = redis.NewClient(o)
 	}
@@ -132,19 +142,19 @@ func (s *Server) several() *redis.UniversalOptions {
 }
 
 // newFailoverClient makes a client that asks Sentinels for the primary.
-func newFailoverClient(o *redis.FailoverOptions) *redis.Client {
-	o.Dialer = dialer(o.TLSConfig)
+func (s *Server) newFailoverClient(o *redis.FailoverOptions) *redis.Client {
+	o.Dialer = s.dialer()
 	client := redis.NewFailoverClient(o)
 	// The client has one set of timeouts for servers and Sentinels. By now it has copied them for the
 	// servers; it reads them again for each connection to a Sentinel.
-	o.DialTimeout, o.ReadTimeout, o.WriteTimeout = sentinelTimeout, sentinelTimeout, sentinelTimeout
+	o.DialTimeout, o.ReadTimeout, o.WriteTimeout = s.sentinelDialTimeout, s.sentinelTimeout, s.sentinelTimeout
 	return client
 }
 
 // dialer returns the function that connects to a server or a Sentinel. A context with less time ends it
 // sooner.
-func dialer(config *tls.Config) func(ctx context.Context, network, address string) (net.Conn, error) {
-	plain := &net.Dialer{Timeout: serverTimeout}
+func (s *Server) dialer() func(ctx context.Context, network, address string) (net.Conn, error) {
+	plain, config := &net.Dialer{Timeout: max(s.sentinelDialTimeout, serverTimeout)}, s.server.TLSConfig
 	if config == nil {
 		return plain.DialContext
 	}
@@ -268,21 +278,26 @@ var errNoTLS = errors.New("the server does not speak TLS; write the URL with red
 // lacksTLS reports whether the URL asks for TLS, but the server answers a PING without it. A server
 // without TLS never answers a client that starts TLS.
 func (s *Server) lacksTLS() bool {
-	if s.server.TLSConfig == nil {
-		return false
-	}
-	conn, err := net.DialTimeout("tcp", s.server.Addr, serverTimeout)
+	return s.server.TLSConfig != nil && s.answersPlain("PING")
+}
+
+// refusesHello reports whether the address answers, but not to HELLO, with which go-redis begins each connection.
+func (s *Server) refusesHello() bool { return s.answersPlain("PING") && !s.answersPlain("HELLO") }
+
+// answersPlain reports whether a command gets any reply on a new connection without TLS.
+func (s *Server) answersPlain(command string) bool {
+	conn, err := net.DialTimeout(cmp.Or(s.server.Network, "tcp"), s.server.Addr, serverTimeout)
 	if err != nil {
 		return false
 	}
 	defer func() { _ = conn.Close() }() // an error of Close changes nothing
-	_ = conn.SetDeadline(time.Now().Add(serverTimeout))
-	if _, err := io.WriteString(conn, "PING\r\n"); err != nil {
+	_ = conn.SetDeadline(time.Now().Add(max(s.server.ReadTimeout, serverTimeout)))
+	if _, err := fmt.Fprintf(conn, "*1\r\n$%d\r\n%s\r\n", len(command), command); err != nil {
 		return false
 	}
 	reply := make([]byte, 1)
 	_, err = io.ReadFull(conn, reply)
-	return err == nil && (reply[0] == '+' || reply[0] == '-') // a server with TLS sends an alert instead
+	return err == nil && strings.Contains("+-*", string(reply)) // a server with TLS sends an alert instead
 }
 
 // wantsCertificate reports whether a request has failed because the server wants a certificate of the client. With
@@ -290,7 +305,7 @@ func (s *Server) lacksTLS() bool {
 // comes later than that, it fails without the reason, so a second connection only reads.
 func (s *Server) wantsCertificate(err error) bool {
 	if failed, ok := errors.AsType[*net.OpError](err); ok && failed.Op == "write" && !failed.Timeout() {
-		conn, dialErr := dialer(s.server.TLSConfig)(context.Background(), "tcp", s.server.Addr)
+		conn, dialErr := s.dialer()(context.Background(), "tcp", s.server.Addr)
 		if dialErr != nil {
 			return false
 		}
@@ -315,6 +330,8 @@ func (s *Server) question(err error, answered bool) string {
 		return "it wants a certificate of this client: --" + certFlag
 	case answered:
 		return "the primary does not answer; a failover may be under way"
+	case (errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET)) && !withTLS && s.refusesHello():
+		return "it answers PING but hangs up on HELLO, as a proxy such as twemproxy does: give --redis the address of a Redis server"
 	case errors.Is(err, io.EOF) && !withTLS:
 		return "has it just ended, or does it want TLS (rediss://)?"
 	case s.topology == Sentinel:

@@ -30,9 +30,9 @@ func (s *Server) AskSentinel(address string, ask func(*redis.SentinelClient) err
 // ask calls its function with a connection to a Sentinel, or to a server that may be one.
 func (s *Server) ask(address, user, password string, ask func(*redis.SentinelClient) error) error {
 	client := redis.NewSentinelClient(&redis.Options{
-		Addr: address, Username: user, Password: password, Dialer: dialer(s.server.TLSConfig),
+		Addr: address, Username: user, Password: password, Dialer: s.dialer(),
 		ContextTimeoutEnabled: true, MaxRetries: -1, DialerRetries: 1,
-		DialTimeout: sentinelTimeout, ReadTimeout: sentinelTimeout, WriteTimeout: sentinelTimeout,
+		DialTimeout: s.sentinelDialTimeout, ReadTimeout: s.sentinelTimeout, WriteTimeout: s.sentinelTimeout,
 	})
 	defer client.Close()
 	return ask(client)

@@ -52,6 +52,10 @@ func checkRole(f *Facts) []Finding {
 
 func checkCluster(f *Facts) []Finding {
 	switch {
+	case f.IsSharded:
+		return bad(Warning, "a proxy spreads the keys over several servers",
+			f.harm("a lock gets a second holder if the proxy gives its key to another server", "a flush refuses keys without the hash tag of its job"),
+			"let the proxy go by hash tags and keep failed servers in its pool, or use one server")
 	case f.Info["cluster_enabled"] == "":
 		return nil
 	case f.Info["cluster_enabled"] != "1":

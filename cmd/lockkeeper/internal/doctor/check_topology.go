@@ -35,7 +35,7 @@ func lookAtAll(ctx context.Context, s *cli.Server, p Patient) ([]*Facts, error) 
 	p.Address, p.Conn, p.Topology = s.Address, s.Conn, s.Topology()
 	asking, cancel := context.WithTimeout(ctx, askMost)
 	defer cancel()
-	if _, err := s.Conn.Eval(asking, "return 1", nil, nil); isHopeless(err) || err != nil && s.WrongURL() != nil {
+	if _, err := p.findScriptKeys(asking, s.Conn); isHopeless(err) || (err != nil && s.WrongURL() != nil) {
 		return nil, err
 	}
 	nodes, err := s.Primaries(asking)

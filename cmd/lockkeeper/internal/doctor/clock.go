@@ -12,7 +12,7 @@ import (
 func (p *Patient) latency(ctx context.Context, f *Facts) error {
 	var took []time.Duration
 	f.Clock, took = compare(ctx, 50, func(ctx context.Context) (time.Time, error) {
-		reply, err := p.Node.Eval(ctx, "return redis.call('TIME')", nil, nil)
+		reply, err := p.Node.Eval(ctx, "return redis.call('TIME')", p.scriptKeys, nil)
 		if err != nil {
 			return time.Time{}, err
 		}

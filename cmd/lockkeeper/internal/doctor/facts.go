@@ -20,6 +20,7 @@ type Facts struct {
 	User    string        // of Redis
 
 	Topology  cli.Topology
+	IsSharded bool           // a proxy spreads the keys over several servers
 	Sentinels []SentinelView // of the Sentinels in the URL
 	Primary   string         // the Sentinels' name for the primary
 

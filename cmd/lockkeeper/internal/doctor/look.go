@@ -32,6 +32,8 @@ type Patient struct {
 	TTL      time.Duration // of the locks
 	Use      rights.Use
 	Flush    bool
+
+	scriptKeys []string // see findScriptKeys
 }
 
 // Time limits. A healthy server needs only a fraction of them.
@@ -49,7 +51,7 @@ var settings = []string{
 	"tcp-keepalive", "client-output-buffer-limit", "lua-time-limit", "protected-mode", "bind", "maxclients", "cluster-node-timeout",
 }
 
-// Look reads all facts of a server once, and changes nothing there. It returns an error of the Conn if
+// Look reads all facts of a server once, and changes no data there. It returns an error of the Conn if
 // the server is silent, or refuses every request.
 func Look(ctx context.Context, p Patient) (*Facts, error) {
 	if p.Server == nil {
@@ -60,8 +62,8 @@ func Look(ctx context.Context, p Patient) (*Facts, error) {
 	}
 	f := &Facts{Address: p.Address, Server: p.Server.Addr, Topology: p.Topology, At: time.Now().UTC().Truncate(time.Second), TTL: p.TTL, Use: p.Use, Flush: p.Flush}
 	f.User = cmp.Or(p.Server.Username, "default")
-	if err := p.ask(ctx, func(ctx context.Context) error {
-		_, err := p.Node.Eval(ctx, "return 1", nil, nil)
+	if err := p.ask(ctx, func(ctx context.Context) (err error) {
+		p.scriptKeys, err = p.findScriptKeys(ctx, p.Node)
 		return err
 	}); isHopeless(err) {
 		return nil, err
@@ -79,7 +81,7 @@ func Look(ctx context.Context, p Patient) (*Facts, error) {
 	looking, cancel := context.WithTimeout(ctx, lookMost)
 	defer cancel()
 	for _, look := range []func(context.Context, *Facts) error{
-		p.network, p.config, p.cluster, p.latency, p.slowest, p.rights, p.keys, p.replicas,
+		p.network, p.config, p.cluster, p.latency, p.slowest, p.rights, p.keys, p.replicas, p.findShards,
 	} {
 		_ = p.ask(looking, func(ctx context.Context) error { return look(ctx, f) })
 		if ctx.Err() != nil {
@@ -87,6 +89,29 @@ func Look(ctx context.Context, p Patient) (*Facts, error) {
 		}
 	}
 	return f, nil
+}
+
+// findScriptKeys runs a script that uses no key, and returns the keys that it had to name: none, or one for proxies
+// and ElastiCache Serverless. None comes first, since a node of a cluster or a user's rights may refuse a key.
+func (p *Patient) findScriptKeys(ctx context.Context, conn lockkeeper.Conn) (keys []string, err error) {
+	if _, err = conn.Eval(ctx, "return 1", nil, nil); err == nil {
+		return nil, nil
+	}
+	keys = []string{p.Prefix + "doctor"}
+	if _, withKey := conn.Eval(ctx, "return 1", keys, nil); withKey != nil {
+		return nil, err
+	}
+	return keys, nil
+}
+
+// findShards finds out whether several servers are behind one address.
+func (p *Patient) findShards(ctx context.Context, f *Facts) error {
+	if p.Topology != cli.OneServer {
+		return nil
+	}
+	spread, err := script.FindSpread(ctx, p.Conn, p.Prefix)
+	f.IsSharded = spread == script.OnSeveralServers
+	return err
 }
 
 // ask limits the time of a request.

@@ -12,9 +12,12 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/adapters/goredisconn"
+	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/rights"
 	"github.com/lockkeeper/lockkeeper/flush"
+	"github.com/lockkeeper/lockkeeper/internal/core"
 	"github.com/lockkeeper/lockkeeper/internal/redistest"
 )
 
@@ -114,5 +117,38 @@ func TestDataKeys(t *testing.T) {
 		if got := dataKeys([]flush.Mapping{{Keys: keys}}); got[0] != want {
 			t.Errorf("%s: %s, want %s", keys, got[0], want)
 		}
+	}
+}
+
+// A keyedConn refuses scripts without keys, and sends the others to one of two servers. It ignores deadlines.
+type keyedConn struct {
+	lockkeeper.Conn
+	other lockkeeper.Conn
+}
+
+func (c keyedConn) Eval(_ context.Context, src string, keys, args []string) (any, error) {
+	switch {
+	case len(keys) == 0:
+		return nil, lockkeeper.NewReplyError("ERR Lua scripts without any input keys are not supported.")
+	case core.Slot(keys[0])%2 == 1:
+		return c.other.Eval(context.Background(), src, keys, args)
+	}
+	return c.Conn.Eval(context.Background(), src, keys, args)
+}
+
+func TestLookThroughAProxy(t *testing.T) {
+	t.Parallel()
+	rdb := redis.NewClient(&redis.Options{Addr: redistest.Start(t).Addr(), ReadTimeout: time.Minute})
+	defer rdb.Close()
+	other := redistest.NewConn(redistest.Start(t).Addr())
+	defer other.Close()
+	f, err := Look(t.Context(), Patient{
+		Redis: rdb, Conn: keyedConn{goredisconn.New(rdb), other}, Topology: cli.OneServer, Prefix: "lockkeeper:", Use: rights.Locks("lockkeeper:"),
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if r := f.Rights; !r.Known || r.Refusal != nil || len(r.Missing)+len(r.Gone) > 0 || !f.Clock.Known || !f.IsSharded {
+		t.Errorf("rights %+v, clock %+v, sharded %t", r, f.Clock, f.IsSharded)
 	}
 }

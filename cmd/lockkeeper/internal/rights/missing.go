@@ -50,7 +50,7 @@ type Lack struct {
 // and the channel for the trials. If there is an error, the lack may be incomplete.
 func Missing(ctx context.Context, conn lockkeeper.Conn, use Use, name string) (Lack, error) {
 	t := &trial{conn: conn, use: use, name: name}
-	if _, err := conn.Eval(ctx, "return 1", nil, nil); err != nil {
+	if _, err := conn.Eval(ctx, "return 1", []string{example(use.Keys[0], name)}, nil); err != nil && !isKeyRefused(err) {
 		if match := refusedCommand.FindStringSubmatch(err.Error()); match != nil { // not always eval: a new connection may begin with SELECT
 			t.noteError(strings.ToLower(match[1]), err)
 		}
@@ -65,7 +65,7 @@ func Missing(ctx context.Context, conn lockkeeper.Conn, use Use, name string) (L
 			return t.lack, err
 		}
 	}
-	_, err = conn.EvalSha(ctx, strings.Repeat("0", 40), nil, nil)
+	_, err = conn.EvalSha(ctx, strings.Repeat("0", 40), keys[:min(1, len(keys))], nil)
 	t.noteError("evalsha", err)
 	t.noteError("subscribe", t.listen(ctx))
 	return t.lack, refusal
@@ -186,6 +186,11 @@ func example(pattern, text string) string {
 		}
 	}
 	return b.String()
+}
+
+// isKeyRefused reports whether the user may run the command, but not on its key.
+func isKeyRefused(err error) bool {
+	return Refused(err) && strings.Contains(err.Error(), "permissions to access")
 }
 
 // Refused reports whether the server refused a request because the user lacks a right.
