@@ -110,7 +110,7 @@ func playScripts(ctx context.Context, conn lockkeeper.Conn, empty func()) error 
 			}
 			replies = append(replies, fmt.Sprint(reply))
 		}
-		got := serverTime.ReplaceAllString(strings.ReplaceAll(strings.Join(replies, "; "), version, "@"), "T")
+		got := serverTime.ReplaceAllString(strings.NewReplacer(version, "@", "\n", "|").Replace(strings.Join(replies, "; ")), "T")
 		if got != cmp.Or(want, got) {
 			failures = errors.Join(failures, fmt.Errorf("scripts.txt:%d: got %s, want %s", i+1, got, want))
 		}

@@ -3,6 +3,7 @@ package memredis
 import (
 	"cmp"
 	"fmt"
+	"hash/crc32"
 	"iter"
 	"maps"
 	"math"
@@ -143,11 +144,32 @@ func getRange(v *Value, args []string) any {
 		return v.Members[from:to]
 	}
 	require(strings.EqualFold(args[2], "WITHSCORES"), badSyntax)
-	var pairs []string
-	for _, member := range v.Members[from:to] {
+	return v.scorePairs(v.Members[from:to])
+}
+
+func (v *Value) scorePairs(members []string) (pairs []string) {
+	for _, member := range members {
 		pairs = append(pairs, member, formatFloat(v.Scores[member]))
 	}
 	return pairs
+}
+
+// scanElements makes HSCAN, SSCAN or ZSCAN. The cursor is the number of a page, and each name has its page for good.
+func scanElements(kind Kind) func(*Server, []string) any {
+	return func(s *Server, args []string) any {
+		v, page, pages := s.open(args[0], kind), parseInt(args[1]), int64(max(1, s.ScanPages))
+		names := slices.DeleteFunc(append(v.fieldNames(), v.Members...), func(name string) bool {
+			return int64(crc32.ChecksumIEEE([]byte(name)))%pages != page
+		})
+		args[1] = "0"
+		switch names = filterScan(names, args[1:]); kind {
+		case Hash:
+			names = v.fieldPairs(names)
+		case SortedSet:
+			names = v.scorePairs(names)
+		}
+		return []any{strconv.FormatInt((page+1)%pages, 10), names}
+	}
 }
 
 func removeByRank(v *Value, args []string) any {

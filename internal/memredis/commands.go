@@ -17,7 +17,7 @@ var commands = map[string]struct {
 	run              func(s *Server, args []string) any
 }{
 	"TIME":    {0, 0, readTime},
-	"INFO":    {0, many, readInfo},
+	"INFO":    {0, many, func(s *Server, _ []string) any { return s.Info() }},
 	"PUBLISH": {2, 2, func(s *Server, a []string) any { s.Publish(a[0], a[1]); return s.Subscribers(a[0]) }},
 	"PUBSUB":  {2, 2, countSubscribers},
 	"DBSIZE":  {0, 0, func(s *Server, _ []string) any { return len(s.liveKeys()) }},
@@ -55,7 +55,7 @@ var commands = map[string]struct {
 	"HLEN":         {1, 1, on(Hash, countElements)},
 	"HKEYS":        {1, 1, on(Hash, func(v *Value, _ []string) any { return v.fieldNames() })},
 	"HGETALL":      {1, 1, on(Hash, func(v *Value, _ []string) any { return v.fieldPairs(v.fieldNames()) })},
-	"HSCAN":        {2, 6, on(Hash, func(v *Value, a []string) any { return []any{"0", v.fieldPairs(filterScan(v.fieldNames(), a))} })},
+	"HSCAN":        {2, 6, scanElements(Hash)},
 	"HSET":         {3, many, on(Hash, setFields)},
 	"HMSET":        {3, many, on(Hash, func(v *Value, a []string) any { setFields(v, a); return statusOK })},
 	"HSETNX":       {3, 3, on(Hash, func(v *Value, a []string) any { return v.getField(a[0]) == nil && setFields(v, a) == 1 })},
@@ -66,6 +66,7 @@ var commands = map[string]struct {
 	"SCARD":     {1, 1, on(Set, countElements)},
 	"SMEMBERS":  {1, 1, on(Set, func(v *Value, _ []string) any { return v.Members })},
 	"SISMEMBER": {2, 2, on(Set, func(v *Value, a []string) any { _, found := v.findMember(a[0]); return found })},
+	"SSCAN":     {2, 6, scanElements(Set)},
 	"SADD":      {2, many, on(Set, forEach((*Value).addMember))},
 	"SREM":      {2, many, on(Set, forEach((*Value).removeMember))},
 	"SPOP":      {1, 2, on(Set, popFirst)},
@@ -74,6 +75,7 @@ var commands = map[string]struct {
 	"ZSCORE":  {2, 2, on(SortedSet, getScore)},
 	"ZRANK":   {2, 2, on(SortedSet, getRank)},
 	"ZRANGE":  {3, 4, on(SortedSet, getRange)},
+	"ZSCAN":   {2, 6, scanElements(SortedSet)},
 	"ZADD":    {3, many, on(SortedSet, setScores)},
 	"ZINCRBY": {3, 3, on(SortedSet, addToScore)},
 	"ZREM":    {2, many, on(SortedSet, forEach((*Value).removeMember))},
@@ -109,7 +111,7 @@ func readTime(s *Server, _ []string) any {
 	return []string{strconv.FormatInt(s.now.Unix(), 10), strconv.Itoa(s.now.Nanosecond() / 1000)}
 }
 
-func readInfo(*Server, []string) any {
+func defaultInfo() string {
 	return "run_id:" + ID + "\r\nmaster_replid:" + ID + "\r\nmaster_replid2:0000000000\r\ncluster_enabled:0\r\n"
 }
 

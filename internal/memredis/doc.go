@@ -6,7 +6,7 @@
 // Tests compare them with a real server. It differs from Redis 7.0 in these ways:
 //
 //   - Where Redis promises no order, replies are sorted, and SPOP takes the first members.
-//   - SCAN and HSCAN return everything in one page, and XADD trims exactly, also with ~.
+//   - Scans ignore COUNT (see Server.ScanPages), and XADD trims exactly, also with ~.
 //   - There are no users, hash slots or limits on memory, and the flags of a script have no effect.
 //   - Lua's tostring and .. write all digits of a number, where Redis rounds it to 14. So a script has to
 //     write large numbers with string.format('%.0f').

@@ -38,9 +38,9 @@ var forms = []string{
 	SET key text PX|EX ttl; SET key text PX 9000000 NX|GET; SETEX|PSETEX key ttl text; INCRBY|DECRBY key int; INCRBYFLOAT key 0.5|-2|x`,
 	`HSET|HMSET|HSETNX key name text; HSET key name text name text; HGET|HEXISTS|HDEL key name; HMGET|HDEL key name name
 	HLEN|HKEYS|HGETALL key; HSCAN key 0 COUNT 100; HSCAN key 0 MATCH a*|?; HINCRBY key name int; HINCRBYFLOAT key name 0.5|-2`,
-	`SADD|SADD|SREM key name name; SISMEMBER key name; SCARD|SMEMBERS key; SPOP key 0|100`,
+	`SADD|SADD|SREM key name name; SISMEMBER key name; SCARD|SMEMBERS key; SPOP key 0|100; SSCAN key 0 MATCH a*|*`,
 	`ZADD key score name score name; ZADD key NX|XX|GT|LT score name; ZINCRBY key score name; ZSCORE|ZRANK|ZREM key name
-	ZCARD key; ZRANGE key int int; ZRANGE key 0 -1 WITHSCORES; ZREMRANGEBYRANK key int int; ZREMRANGEBYSCORE key -inf|0|(0 1|(1|+inf`,
+	ZSCAN key 0 COUNT 100; ZCARD key; ZRANGE key int int; ZRANGE key 0 -1 WITHSCORES; ZREMRANGEBYRANK key int int; ZREMRANGEBYSCORE key -inf|0|(0 1|(1|+inf`,
 	`LPUSH|RPUSH key name text name; LPOP|RPOP|LLEN key; LPOP|RPOP key 1|2; LRANGE|LTRIM key int int; LRANGE key 0 -1; LREM|LSET key int name`,
 	`XADD key id name text; XADD key MAXLEN 0|2 id name text; XLEN key; XRANGE|XREVRANGE key bound bound
 	XRANGE key bound + COUNT 1|2; XREVRANGE key + bound COUNT 1|2`,
@@ -58,7 +58,7 @@ var choices = map[string]string{
 const callAndNormalize = `
 local name, reply = ARGV[1], redis.call(unpack(ARGV))
 if name == 'PTTL' and reply > 0 then return math.ceil(reply / 9000000) end
-if name == 'SCAN' or name == 'HSCAN' then reply = reply[2] end
+if string.find(name, 'SCAN') then reply = reply[2] end
 if name == 'HGETALL' or name == 'HSCAN' then
   for i = 2, #reply, 2 do reply[i] = reply[i - 1] .. '=' .. reply[i] end
 end
@@ -88,7 +88,7 @@ func TestCommandsMatchRedis(t *testing.T) {
 			history = append(history, words)
 			got, err := s.Run(Compile(callAndNormalize), nil, words)
 			want, wantErr := conn.Eval(t.Context(), callAndNormalize, nil, words)
-			if err == nil && wantErr == nil && slices.Contains(strings.Fields("SCAN HSCAN HGETALL HKEYS SMEMBERS SPOP"), words[0]) {
+			if err == nil && wantErr == nil && slices.Contains(strings.Fields("SCAN SSCAN HSCAN HGETALL HKEYS SMEMBERS SPOP"), words[0]) {
 				for _, reply := range []any{got, want} {
 					slices.SortFunc(reply.([]any)[0].([]any), func(a, b any) int { return strings.Compare(a.(string), b.(string)) })
 				}

@@ -21,6 +21,12 @@ type Server struct {
 	Publish     func(channel, payload string)
 	Subscribers func(channel string) int
 
+	// Info returns the reply to INFO, for any section. By default it is that of a server without replicas.
+	Info func() string
+
+	// ScanPages is how many requests HSCAN, SSCAN and ZSCAN need for a key. By default they need one.
+	ScanPages int
+
 	clock  func() time.Time
 	now    time.Time // time stands still during a request
 	values map[string]*Value
@@ -30,8 +36,20 @@ type Server struct {
 func New(clock func() time.Time) *Server {
 	return &Server{
 		Publish: func(string, string) {}, Subscribers: func(string) int { return 0 },
-		clock: clock, values: make(map[string]*Value),
+		Info: defaultInfo, clock: clock, values: make(map[string]*Value),
 	}
+}
+
+// Clone returns a server with the same settings and a copy of all keys, like a replica or a backup.
+func (s *Server) Clone() *Server {
+	clone := *s
+	clone.values = make(map[string]*Value, len(s.values))
+	for key, original := range s.values {
+		v := *original
+		v.Fields, v.Members, v.Scores, v.Entries = maps.Clone(v.Fields), slices.Clone(v.Members), maps.Clone(v.Scores), slices.Clone(v.Entries)
+		clone.values[key] = &v
+	}
+	return &clone
 }
 
 // A Kind is the type of a key, as TYPE names it.

@@ -27,7 +27,7 @@ func TestEveryScriptHasACase(t *testing.T) {
 		}
 	}
 	l := limits{files: os.DirFS(root)}
-	if n := l.of(sourceDir, "maxScriptBytes"); n < 1<<10 || l.err != nil {
+	if n := l.of(sourceDir, "MaxScriptBytes"); n < 1<<10 || l.err != nil {
 		t.Errorf("maxScriptBytes is %d, %v", n, l.err)
 	}
 	if l.of("flush", "noSuchLimit"); l.err == nil {

@@ -14,6 +14,7 @@ type benchCase struct {
 	script string     // its file, from the root of the repository
 	what   string     // describes the case
 	fill   [][]string // commands that make the server's data before each run
+	huge   bool       // the request also finds hugeHash, whose fields fill puts back
 	keys   []string
 	args   []string
 	want   string     // the start of the reply, as fmt prints it

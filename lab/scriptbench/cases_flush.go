@@ -51,7 +51,7 @@ func park(n int) []string {
 
 func flushCases(l *limits) []benchCase {
 	return slices.Concat(batchCases(l), ackCases(l), chunkCases(l), jobCases(), singleCases(l), manyCases(l), streamCases(l),
-		ledgerCases(l), inspectCases(l), restoreCases(l))
+		ledgerCases(l), inspectCases(l), restoreCases(l), itemCases(l), takeCases(l))
 }
 
 // batchCases returns the cases for the marks of one batch.

@@ -19,7 +19,7 @@ func createKeys(command string, n int, elements []string) [][]string {
 
 // inspectCases returns the cases that look at keys without reading mapped values.
 func inspectCases(l *limits) []benchCase {
-	chunk, args := l.of(sourceDir, "MaxKeys"), []string{strconv.Itoa(l.of(sourceDir, "maxScriptBytes"))}
+	chunk, args := l.of(sourceDir, "MaxKeys"), []string{strconv.Itoa(l.of(sourceDir, "MaxScriptBytes"))}
 	othersCase := func(hashes, fields int) benchCase {
 		return benchCase{script: sourceDir + "/lua/others.lua", what: count(hashes) + " hashes with " + count(fields) + " fields that are not mapped",
 			fill: createKeys("HSET", hashes, numberedPairs(fields)), keys: perKey(nil, hashes), args: slices.Concat(args, slices.Repeat([]string{"0"}, hashes), []string{"name"}), want: "[["}

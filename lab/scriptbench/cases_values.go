@@ -8,7 +8,7 @@ import (
 
 // read returns a case that reads the values of len(plain) keys.
 func read(l *limits, what, kind string, fill, plain [][]string, fields ...string) benchCase {
-	args := []string{kind, strconv.Itoa(l.of(sourceDir, "maxScriptBytes")), strconv.Itoa(l.of(sourceDir, "maxScriptElements"))}
+	args := []string{kind, strconv.Itoa(l.of(sourceDir, "MaxScriptBytes")), strconv.Itoa(l.of(sourceDir, "maxScriptElements"))}
 	if fields == nil {
 		fields = []string{strconv.Itoa(l.of("flush", "defaultLimit"))}
 	}
@@ -55,7 +55,7 @@ func manyCases(l *limits) []benchCase {
 // streamCases returns the cases that read new entries of streams.
 func streamCases(l *limits) []benchCase {
 	chunk, each, key := l.of(sourceDir, "MaxKeys"), l.of(sourceDir, "MaxEntries"), dataKey(0)
-	args := []string{strconv.Itoa(each), strconv.Itoa(l.of(sourceDir, "maxScriptBytes"))}
+	args := []string{strconv.Itoa(each), strconv.Itoa(l.of(sourceDir, "MaxScriptBytes"))}
 	entries := func(what string, fill, plain [][]string) benchCase {
 		return benchCase{script: sourceDir + "/lua/entries.lua", what: what, fill: fill, keys: perKey([]string{flushKeys.Cursors}, len(plain)),
 			args: args, want: "[[", plain: plain}

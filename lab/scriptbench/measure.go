@@ -63,15 +63,20 @@ func (r *result) measure(ctx context.Context, m *meter, s *script.Script, c *ben
 	return err
 }
 
-// deleteAll empties the server. Unlike FLUSHALL, it does not return memory to the system. To get that
+// deleteAll deletes all keys but one. Unlike FLUSHALL, it does not return memory to the system. To get that
 // memory again would cost more than most scripts.
-const deleteAll = "for _, key in ipairs(redis.call('KEYS', '*')) do redis.call('DEL', key) end return 1"
+const deleteAll = "for _, key in ipairs(redis.call('KEYS', '*')) do if key ~= ARGV[1] then redis.call('DEL', key) end end return 1"
 
 // cost returns the cost of a request when the server has only the data of the case. It sends the request
 // twice and measures the second one: at the first, the server compiles the script and gets memory.
 func (m *meter) cost(ctx context.Context, c *benchCase, request func() error) (cost time.Duration, err error) {
+	if c.huge && m.rdb.Exists(ctx, hugeHash).Val() == 0 {
+		if err := m.send(ctx, [][]string{{"EVAL", createHugeHash, "1", hugeHash}}); err != nil {
+			return 0, err
+		}
+	}
 	for range 2 {
-		if err := m.send(ctx, append([][]string{{"EVAL", deleteAll, "0"}}, c.fill...)); err != nil {
+		if err := m.send(ctx, append([][]string{{"EVAL", deleteAll, "0", hugeHash}}, c.fill...)); err != nil {
 			return 0, err
 		}
 		before, err := m.used()

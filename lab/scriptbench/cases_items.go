@@ -1,0 +1,72 @@
+package main
+
+import (
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// hugeHash has 1,000,000 fields. It takes seconds to make, so it stays on the server between the cases.
+const (
+	hugeHash       = "views"
+	createHugeHash = "for i = 1000000, 1999999 do redis.call('HSET', KEYS[1], 'player:' .. i, 1) end return 1"
+)
+
+// itemCases returns the cases that read a page of a key, and that take it.
+func itemCases(l *limits) (cases []benchCase) {
+	chunk := l.of(sourceDir, "MaxKeys")
+	limits, kibibyte := []string{strconv.Itoa(chunk), strconv.Itoa(l.of(sourceDir, "MaxScriptBytes"))}, strings.Repeat("x", 1<<10)
+	names := perKey([]string{strconv.Itoa(chunk)}, chunk)
+	elements := func(n int, text string) []string { return slices.Repeat([]string{text}, n) }
+	push := func(texts ...[]string) []string { return append([]string{"RPUSH", "key"}, slices.Concat(texts...)...) }
+	for _, c := range []struct {
+		what, keyType, kind string
+		fill, picks         []string
+	}{
+		{"a hash of 1,000,000 fields", "hash", "field", perKey([]string{"HSET", hugeHash}, chunk, "1"), names},
+		{"a hash with fields of 1 KiB", "hash", "field", perKey([]string{"HSET", "key"}, chunk, kibibyte), names},
+		{"a hash with fields of 1 MiB", "hash", "field", perKey([]string{"HSET", "key"}, 8, mebibyte), names},
+		{"a large set", "set", "set", perKey([]string{"SADD", "key"}, 10*chunk), names},
+		{"a large sorted set", "zset", "zset", dirty("key", 10*chunk), names},
+		{"a long list", "list", "list", push(perKey(nil, 10*chunk)), []string{"left"}},
+		{"a list with elements of 1 KiB", "list", "list", push(elements(chunk, kibibyte)), []string{"left"}},
+		{"a list with elements of 1 MiB", "list", "list", push(elements(8, mebibyte)), []string{"left"}},
+		{"a list with 4 elements of 1 MiB after 7 small ones", "list", "list", push(elements(7, "x"), elements(4, mebibyte)), []string{"left"}},
+	} {
+		key, fill := c.fill[1], [][]string{c.fill}
+		cases = append(cases,
+			benchCase{script: sourceDir + "/lua/items.lua", what: "a page of " + c.what, fill: fill, huge: key == hugeHash,
+				keys: []string{key}, args: slices.Concat([]string{c.keyType}, limits, []string{"0"}), want: "[[" + c.keyType + " "},
+			benchCase{script: ledgerDir + "/lua/take.lua", what: "a parcel from " + c.what, fill: fill, huge: key == hugeHash,
+				keys: []string{"parcels", key}, args: slices.Concat([]string{"0", "1", c.kind}, limits, c.picks), want: "[" + c.kind + " "})
+	}
+	return cases
+}
+
+// takeCases returns the cases with many keys, and those for parcels.
+func takeCases(l *limits) []benchCase {
+	chunk, bytes, parcels := l.of(sourceDir, "MaxKeys"), l.of(sourceDir, "MaxScriptBytes"), []string{"parcels"}
+	take := func(what, kind string, fill [][]string, args ...string) benchCase {
+		return benchCase{script: ledgerDir + "/lua/take.lua", what: what, fill: fill, keys: perKey(parcels, len(fill)),
+			args: append([]string{"0", "1", kind, strconv.Itoa(chunk), strconv.Itoa(bytes)}, args...), want: "[" + kind + " "}
+	}
+	numbers := func(n int) []string { return gather(nil, n, func(i int) []string { return []string{strconv.Itoa(i)} }) }
+	hashes := func(fields int) [][]string {
+		return createKeys("HSET", chunk, gather(nil, fields, func(i int) []string { return []string{strconv.Itoa(i), "1"} }))
+	}
+	steps := l.of("flush", "maxTakeSteps")
+	chain := gather([]string{"HSET", "parcels", "ids", strings.Join(numbers(steps+1), " ")}, steps,
+		func(i int) []string { return []string{strconv.Itoa(1 + i), strings.Repeat("x", bytes)} })
+	return []benchCase{
+		take(count(chunk)+" strings", "string", createKeys("SET", chunk, []string{"17"})),
+		take("a string of 1 MiB", "string", createKeys("SET", 2, []string{mebibyte})),
+		take(count(chunk)+" hashes of 3 fields", "hash", hashes(3), append([]string{"1"}, numbers(3)...)...),
+		take(count(chunk)+" hashes of 50 fields", "hash", hashes(50), append([]string{"1"}, numbers(50)...)...),
+		take(count(chunk)+" lists of one element", "list", createKeys("RPUSH", chunk, []string{"x"}), "left"),
+		{script: sourceDir + "/lua/items.lua", what: count(chunk) + " hashes of one field", fill: hashes(1), keys: perKey(nil, chunk),
+			args: append([]string{"hash", strconv.Itoa(chunk), strconv.Itoa(bytes)}, slices.Repeat([]string{"0"}, chunk)...), want: "[[hash 1"},
+		{script: ledgerDir + "/lua/parcels.lua", what: count(steps) + " full parcels", fill: [][]string{chain}, keys: parcels,
+			args: []string{strconv.Itoa(steps)}, want: strconv.Itoa(steps)},
+		{script: ledgerDir + "/lua/eviction.lua", what: "one server", keys: parcels},
+	}
+}
