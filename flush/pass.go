@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"slices"
 	"sync"
 	"time"
 
@@ -181,8 +182,11 @@ func (s *Session) writeBatch(ctx context.Context, b *batch) (*receipt, error) {
 	if traceRead := s.engine.cfg.Trace.Read; traceRead != nil {
 		traceRead(len(b.Marks))
 	}
-	if err := s.writeRows(ctx, b, b.rows); err != nil {
-		return nil, err
+	// Parcels that were left behind can have more items than a batch, and may have been too slow to write together.
+	for rows := range slices.Chunk(b.rows, len(b.rows)-b.items+s.engine.cfg.Batch) {
+		if err := s.writeRows(ctx, b, rows); err != nil {
+			return nil, err
+		}
 	}
 	if err := s.sortOutParked(ctx, b); err != nil {
 		return nil, err

@@ -148,6 +148,19 @@ func TestTakeSurvivesEachTransaction(t *testing.T) {
 	}, viewCounts(), logQueue())
 }
 
+// TestSmallerBatchSplitsAParcel: an operator can get past a parcel whose transaction takes too long.
+func TestSmallerBatchSplitsAParcel(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t, realRedis(t), logQueue())
+	w.do("RPUSH", "log", 1, 2, 3, 4, 5)
+	w.failAtGuard(w.session(), 1)
+	w.cfg.Batch = 2
+	w.failAtGuard(w.session(), 3)
+	w.rows(allLines, "1;2")
+	w.pass()
+	w.rows(allLines, "1;2;3;4;5")
+}
+
 const parcelsKey = "lockkeeper:flush:{players}:parcels"
 
 func TestTakeOfEachType(t *testing.T) {
