@@ -14,7 +14,8 @@ import (
 	"github.com/jackc/pgx/v5/stdlib"
 )
 
-// postgresParams are set on every connection, as sqlfence.Postgres needs them.
+// postgresParams are set on every connection, as sqlfence.Postgres needs them. The time zone stays the
+// database's own, which the user's statements expect. The flush sets UTC for its own writes.
 func postgresParams(l limits) map[string]string {
 	ms := func(d time.Duration) string { return strconv.FormatInt(d.Milliseconds(), 10) }
 	return map[string]string{
@@ -26,7 +27,6 @@ func postgresParams(l limits) map[string]string {
 		"tcp_keepalives_idle":     "5",
 		"tcp_keepalives_interval": "2",
 		"tcp_keepalives_count":    "3",
-		"timezone":                "UTC",
 	}
 }
 

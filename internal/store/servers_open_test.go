@@ -118,7 +118,6 @@ func TestServerSettings(t *testing.T) {
 		"current_setting('tcp_user_timeout')":                    "10000",
 		"current_setting('tcp_keepalives_idle')":                 "5",
 		"current_setting('application_name')":                    "lockkeeper",
-		"current_setting('timezone')":                            "UTC",
 		"current_setting('client_encoding')":                     "UTF8",
 		"current_database()":                                     "t",
 	}

@@ -29,9 +29,10 @@ import (
 //   - synchronous(FULL): a commit is on the disk when it is acknowledged. With NORMAL, a power loss
 //     could undo the last commits after their marks in Redis were deleted: these changes would be lost.
 //   - busy_timeout: how long to wait for another process's transaction.
+//   - temp_store(MEMORY): otherwise a savepoint copies each page that a batch changes into a temporary file.
 //   - _error_rc=1: errors without the text of an earlier one.
 const sqliteOptions = "_txlock=immediate&_error_rc=1&_pragma=busy_timeout(5000)&_pragma=journal_mode(WAL)" +
-	"&_pragma=synchronous(FULL)&_pragma=foreign_keys(1)"
+	"&_pragma=synchronous(FULL)&_pragma=foreign_keys(1)&_pragma=temp_store(MEMORY)"
 
 func sqliteFile(path string) (Database, error) {
 	if absolute, ok := strings.CutPrefix(path, "//"); ok {

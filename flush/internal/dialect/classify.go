@@ -47,9 +47,6 @@ func (db *DB) Classify(err error, code func(error) string) Class {
 	if errors.Is(err, errValue) || errors.Is(err, errMerge) || errors.Is(err, errSeveralRows) || errors.Is(err, ErrSkipped) || lacksCharacter(err) {
 		return BadRow
 	}
-	if errors.Is(err, errUnusable) {
-		return BadSchema
-	}
 	c := code(err)
 	if c == "" {
 		return classifyCodeless(err)

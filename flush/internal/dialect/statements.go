@@ -2,9 +2,8 @@ package dialect
 
 import (
 	"context"
+	"crypto/rand"
 	"database/sql"
-	"fmt"
-	"math"
 	"sync/atomic"
 	"time"
 
@@ -24,6 +23,7 @@ type binding struct {
 	learned time.Time
 	texts   []string
 	casts   []castChoice // PostgreSQL's, for each statement
+	block   string       // one statement of MySQL or MariaDB for blockRows rows, or ""
 }
 
 // ParseStatements reads statements in which :name stands for one of params. It sends nothing.
@@ -69,12 +69,16 @@ type preparer interface {
 }
 
 func tryPrepare(ctx context.Context, q preparer, text string) error {
-	prepared, err := q.PrepareContext(ctx, text)
+	prepared, err := q.PrepareContext(ctx, makeUnique(text))
 	if err != nil {
 		return err
 	}
 	return prepared.Close()
 }
+
+// makeUnique appends a random comment. pgx names a prepared statement by its text, and behind a pooler one that a
+// cancelled transaction has left in a session would be in the way of all later ones.
+func makeUnique(text string) string { return text + " /* " + rand.Text() + " */" }
 
 // bind makes a new binding, and keeps it. On PostgreSQL, q is a transaction.
 func (s *Statements) bind(ctx context.Context, q preparer) (_ *binding, err error) {
@@ -96,6 +100,11 @@ func (s *Statements) bind(ctx context.Context, q preparer) (_ *binding, err erro
 			return nil, inStatement(i, err)
 		}
 	}
+	if server, is := s.db.server.(mysql); is {
+		if b.block, err = s.bindBlock(ctx, q, server, b.texts); err != nil {
+			return nil, err
+		}
+	}
 	s.binding.Store(b)
 	return b, nil
 }
@@ -114,57 +123,4 @@ func (s *Statements) bindSQLite(one *statement) string {
 		}
 		return "?"
 	})
-}
-
-// Run runs all statements for the first row, then for the second, and so on. A row has a value for each of
-// the params, as Convert returns it, or nil for NULL.
-func (s *Statements) Run(ctx context.Context, tx *sql.Tx, rows [][]any) (err error) {
-	if len(rows) == 0 {
-		return nil
-	}
-	for _, row := range rows {
-		if len(row) != len(s.params) {
-			return fmt.Errorf("flush: sql: a row of %d values, not %d", len(row), len(s.params))
-		}
-	}
-	b := s.binding.Load()
-	if b == nil || time.Since(b.learned) > maxPlanAge {
-		if b, err = s.bind(ctx, tx); err != nil {
-			return err
-		}
-	}
-	switch server := s.db.server.(type) {
-	case mysql:
-		return s.runPrepared(ctx, tx, b, rows, server.argument)
-	case sqlite:
-		return s.runPrepared(ctx, tx, b, rows, server.argument)
-	}
-	return s.runPostgres(ctx, tx, b, rows)
-}
-
-func (s *Statements) runPrepared(ctx context.Context, tx *sql.Tx, b *binding, rows [][]any, argument func(any) any) (err error) {
-	prepared := make([]*sql.Stmt, len(b.texts))
-	for i, text := range b.texts {
-		if prepared[i], err = tx.PrepareContext(ctx, text); err != nil {
-			return inStatement(i, err)
-		}
-		defer func() { _ = prepared[i].Close() }() // the transaction's end closes it too
-	}
-	var args []any
-	for _, row := range rows {
-		for i, one := range s.parsed {
-			args = args[:0]
-			for _, param := range one.params {
-				v := row[param]
-				if n, is := v.(uint64); is && n <= math.MaxInt64 {
-					v = int64(n) // SQLite would get a text, and MySQL refuse a difference below zero
-				}
-				args = append(args, argument(v))
-			}
-			if _, err := prepared[i].ExecContext(ctx, args...); err != nil {
-				return inStatement(i, err)
-			}
-		}
-	}
-	return nil
 }

@@ -42,6 +42,35 @@ func (s *Statements) bindMySQL(ctx context.Context, q Queryer, server mysql, one
 	return text, nil
 }
 
+// bindBlock returns one statement that does the work of texts for blockRows rows, or "". MariaDB has compound
+// statements, which stop at the first error. MySQL has them only in stored programs.
+func (s *Statements) bindBlock(ctx context.Context, q Queryer, server mysql, texts []string) (string, error) {
+	if server.mariadb {
+		return "BEGIN NOT ATOMIC " + strings.Repeat(strings.Join(texts, "; ")+"; ", blockRows) + "END", nil
+	}
+	if len(s.parsed) == 1 {
+		if many := s.parsed[0].repeatValues(blockRows); many != nil {
+			return s.bindMySQL(ctx, q, server, many)
+		}
+	}
+	return "", nil
+}
+
+// repeatValues returns an INSERT with n times its row. It returns nil unless all parameters are in that row, and
+// nothing in the statement asks about earlier ones.
+func (s *statement) repeatValues(n int) *statement {
+	open := 1 + slices.IndexFunc(s.tokens, func(t token) bool { return t.depth == 0 && t.is("VALUES") })
+	if !s.at(0).is("INSERT") || !s.at(open).is("(") || s.has("SELECT", "TABLE", "SET", "VALUE", "@", "LAST_INSERT_ID", "ROW_COUNT") {
+		return nil
+	}
+	end := open + 2 + slices.IndexFunc(s.tokens[open+1:], func(t token) bool { return t.depth == 0 })
+	if s.at(end).is(",") || slices.ContainsFunc(s.tokens[end:], func(t token) bool { return t.kind == paramToken }) {
+		return nil
+	}
+	next := append([]token{{kind: signToken, text: ","}}, s.tokens[open:end]...)
+	return &statement{tokens: slices.Concat(s.tokens[:end], slices.Repeat(next, n-1), s.tokens[end:]), params: slices.Repeat(s.params, n)}
+}
+
 // chooseSettings returns what a statement needs and the session lacks: the strict mode, and the time zone in which
 // the application's own NOW() is. It refuses a statement that the session would misread.
 func (s *Statements) chooseSettings(ctx context.Context, q Queryer, one *statement, named []tableName) (settings []string, err error) {

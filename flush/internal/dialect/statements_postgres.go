@@ -5,12 +5,10 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
-	"math"
 	"reflect"
 	"regexp"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
@@ -46,15 +44,15 @@ func possibleCasts(t value.Type) []string {
 // A castChoice has a cast for each parameter of a statement.
 type castChoice []string
 
-// withCasts returns the text for PostgreSQL. It pads the casts to a width.
-func (s *statement) withCasts(casts castChoice, width int) string {
+// withCasts returns the text for PostgreSQL, in which a parameter is prefix and its number. It pads the casts to a width.
+func (s *statement) withCasts(prefix string, casts castChoice, width int) string {
 	n := 0
 	return s.rewrite(func(_ int, t token) string {
 		if t.kind != paramToken {
 			return t.text
 		}
 		n++
-		return fmt.Sprintf("($%d%-*s)", n, width, casts[n-1])
+		return fmt.Sprintf("(%s%d%-*s)", prefix, n, width, casts[n-1])
 	})
 }
 
@@ -74,7 +72,7 @@ func (s *Statements) bindPostgres(ctx context.Context, tx preparer, one *stateme
 		return "", nil, err
 	}
 	_, err := tx.ExecContext(ctx, "RELEASE lockkeeper_casts")
-	return one.withCasts(search.casts, 0), search.casts, err
+	return one.withCasts("$", search.casts, 0), search.casts, err
 }
 
 // A castSearch changes one cast at a time, and goes on from each change that leads to a new error about types.
@@ -86,10 +84,12 @@ type castSearch struct {
 	seen      map[string]bool // errors, with their positions
 }
 
+var namedParameter = regexp.MustCompile(`\B\$\d+`)
+
 // try returns nil with the casts that it has found, or the error for those that it was called with.
 func (c *castSearch) try(ctx context.Context) error {
 	const castWidth = 20 // keeps the position of an error the same with any casts
-	refusal := tryPrepare(ctx, c.tx, c.statement.withCasts(c.casts, castWidth))
+	refusal := tryPrepare(ctx, c.tx, c.statement.withCasts("$", c.casts, castWidth))
 	if !isAboutTypes(refusal) {
 		return refusal
 	}
@@ -101,7 +101,11 @@ func (c *castSearch) try(ctx context.Context) error {
 		return refusal
 	}
 	c.seen[identity] = true
+	named := namedParameter.FindString(refusal.Error())
 	for i, current := range c.casts {
+		if named != "" && named != fmt.Sprint("$", i+1) {
+			continue
+		}
 		for _, cast := range c.possible[i][slices.Index(c.possible[i], current)+1:] {
 			c.casts[i] = cast
 			if err := c.try(ctx); !isAboutTypes(err) {
@@ -114,22 +118,13 @@ func (c *castSearch) try(ctx context.Context) error {
 }
 
 func isAboutTypes(err error) bool {
-	switch stateOf(err) {
+	switch guessCode(err) {
 	case "42P18", "42P08", // indeterminate_datatype, ambiguous_parameter
 		"42883", "42725", // undefined_function, ambiguous_function: also for operators
 		"42804", "42846": // datatype_mismatch, cannot_coerce
 		return true
 	}
 	return false
-}
-
-// stateOf returns the SQLSTATE of an error of PostgreSQL, or "".
-func stateOf(err error) string {
-	var state interface{ SQLState() string }
-	if errors.As(err, &state) {
-		return state.SQLState()
-	}
-	return ""
 }
 
 // errorPosition returns the place in the statement that an error of pgx or lib/pq points to.
@@ -186,55 +181,9 @@ func (s *statement) explainPostgres(ctx context.Context, tx Queryer, text string
 		err := rows.Scan(&line)
 		plan += line + "\n"
 		return err
-	}, "EXPLAIN (VERBOSE) "+text, make([]any, len(s.params))...)
-	if err != nil && (postgres{}).classify(err, stateOf(err)) == BadRow {
+	}, makeUnique("EXPLAIN (VERBOSE) "+text), make([]any, len(s.params))...)
+	if err != nil && (postgres{}).classify(err, guessCode(err)) == BadRow {
 		_, err = tx.ExecContext(ctx, "ROLLBACK TO lockkeeper_plan")
 	}
 	return plan, err
-}
-
-// runPostgres runs the statements in the database's own time zone, as the application's are. It leaves preparing
-// them to the driver, which knows whether a pooler allows that.
-func (s *Statements) runPostgres(ctx context.Context, tx *sql.Tx, b *binding, rows [][]any) error {
-	if _, err := tx.ExecContext(ctx, "SET LOCAL TimeZone TO DEFAULT"); err != nil {
-		return err
-	}
-	for _, row := range rows {
-		for i := range s.parsed {
-			if err := s.execPostgres(ctx, tx, b, i, row); err != nil {
-				return inStatement(i, err)
-			}
-		}
-	}
-	return s.db.ApplySettings(ctx, tx)
-}
-
-// execPostgres runs the i-th statement. It sends all values as texts, so the server judges them and not the driver.
-func (s *Statements) execPostgres(ctx context.Context, tx *sql.Tx, b *binding, i int, row []any) error {
-	one, text, casts := s.parsed[i], b.texts[i], b.casts[i]
-	args := make([]any, len(one.params))
-	for n, param := range one.params {
-		switch v := row[param].(type) {
-		case nil, string:
-			args[n] = row[param]
-		case time.Time: // with all digits, two of them are in order also as texts
-			args[n] = v.UTC().Format("2006-01-02 15:04:05.000000+00")
-		default:
-			spelled, err := appendBare(nil, s.params[param].Type.Kind, v)
-			if err != nil {
-				return err
-			}
-			args[n] = string(spelled)
-		}
-		if v, is := row[param].(uint64); is && v > math.MaxInt64 && casts[n] == "::bigint" {
-			casts = slices.Clone(casts)
-			casts[n] = "::numeric"
-			text = one.withCasts(casts, 0)
-		}
-	}
-	_, err := tx.ExecContext(ctx, text, args...)
-	if text != b.texts[i] && isAboutTypes(err) {
-		return fmt.Errorf("%w: a number is too large for a bigint: %w", errValue, err)
-	}
-	return err
 }

@@ -16,8 +16,8 @@ import (
 // The transaction has to be rolled back.
 var ErrMoved = errors.New("another transaction has changed the record of what was taken from Redis")
 
-// errUnusable marks a refusal that this package makes in place of the database. It is a BadSchema.
-var errUnusable = errors.New("can't be used")
+// errUnusable marks a refusal that this package makes in place of the database.
+var errUnusable = unfitTable{errors.New("can't be used")}
 
 // maxListed limits the slots or ids in one statement.
 const maxListed = 100

@@ -1,0 +1,213 @@
+package dialect_test
+
+import (
+	"crypto/rand"
+	"database/sql"
+	"errors"
+	"fmt"
+	"maps"
+	"net/url"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
+	"github.com/lockkeeper/lockkeeper/internal/store"
+	"github.com/lockkeeper/lockkeeper/internal/storetest"
+	"github.com/lockkeeper/lockkeeper/sqlfence"
+)
+
+// A liveDB is a real database of one test.
+type liveDB struct {
+	*dialect.DB
+	t     *testing.T
+	place storetest.Place
+	pool  *sql.DB
+}
+
+func openLive(t *testing.T, p storetest.Place) *liveDB {
+	p.Patient = true
+	db, err := dialect.New(p.Kind)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return &liveDB{db, t, p, p.Open(t)}
+}
+
+// onLive runs a test on each kind of database, and without -short also with other settings of the drivers.
+func onLive(t *testing.T, f func(t *testing.T, db *liveDB)) {
+	names := storetest.Kinds
+	if !testing.Short() {
+		names = slices.Concat(names, []string{"PostgreSQL behind a pooler", "MariaDB with REPEATABLE READ", "MySQL with REPEATABLE READ"})
+	}
+	storetest.On(t, names, func(t *testing.T, p storetest.Place) { f(t, openLive(t, p)) })
+}
+
+func (db *liveDB) must(err error) {
+	db.t.Helper()
+	if err != nil {
+		db.t.Fatal(err)
+	}
+}
+
+func (db *liveDB) exec(texts ...string) {
+	db.t.Helper()
+	for _, text := range texts {
+		storetest.Exec(db.t, db.pool, text)
+	}
+}
+
+func (db *liveDB) expect(query, want string) {
+	db.t.Helper()
+	if got := storetest.One[sql.NullString](db.t, db.pool, query).String; got != want {
+		db.t.Errorf("%s returns %q, want %q", query, got, want)
+	}
+}
+
+func (db *liveDB) expectRefusal(err error, class dialect.Class, want string) {
+	db.t.Helper()
+	if err == nil || !strings.Contains(err.Error(), want) || db.Classify(err, store.ErrorCode) != class {
+		db.t.Errorf("got the error %v, want a %s with %q", err, class, want)
+	}
+}
+
+// commit runs f in a transaction like a worker's.
+func (db *liveDB) commit(f func(tx *sql.Tx) error) error {
+	tx, err := db.pool.BeginTx(db.t.Context(), nil)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = tx.Rollback() }()
+	if err := errors.Join(db.ApplySettings(db.t.Context(), tx), f(tx)); err != nil {
+		return err
+	}
+	return tx.Commit()
+}
+
+// asUser opens the database as a new user with these grants.
+func (db *liveDB) asUser(grants ...string) *liveDB {
+	name, password := "u"+strings.ToLower(rand.Text()), " PASSWORD 'pw'"
+	if db.place.IsMySQL() {
+		password = " IDENTIFIED BY 'pw'"
+	}
+	db.exec("CREATE USER " + name + password)
+	for _, grant := range grants {
+		db.exec("GRANT " + grant + " TO " + name)
+	}
+	u, err := url.Parse(db.place.URL)
+	db.must(err)
+	u.User = url.UserPassword(name, "pw")
+	return openLive(db.t, storetest.Place{Kind: db.place.Kind, URL: u.String()})
+}
+
+func (db *liveDB) move(job string, moves ...dialect.Move) error {
+	return db.commit(func(tx *sql.Tx) error { return db.MovePositions(db.t.Context(), tx, job, moves) })
+}
+
+func TestPositionsMoveOnlyFromWhereTheyAre(t *testing.T) {
+	onLive(t, func(t *testing.T, db *liveDB) {
+		db.exec(db.CreateTaken()...)
+		for _, job := range []string{"J", "j ", "j\x00", "1", "01", strings.Repeat("\xff", 200)} {
+			db.must(db.move(job, dialect.Move{Slot: -1, To: "other"}))
+		}
+		want := map[int]string{}
+		for _, slots := range []int{120, 250} {
+			var moves []dialect.Move
+			for slot := slots; slot >= -1; slot-- {
+				to := fmt.Sprintf("a%039d%040d", slots, slot)
+				moves, want[slot] = append(moves, dialect.Move{Slot: slot, From: want[slot], To: to}), to
+			}
+			db.must(db.move("j", moves...))
+		}
+		for slot, from := range map[int]string{1: "", 2: want[0], 3: strings.ToUpper(want[3]), 16383: "a"} {
+			err := db.move("j", dialect.Move{From: want[0], To: "x"}, dialect.Move{Slot: slot, From: from, To: "x"})
+			if !errors.Is(err, dialect.ErrMoved) {
+				t.Errorf("slot %d from %q: %v", slot, from, err)
+			}
+		}
+		if got, err := db.ReadPositions(t.Context(), db.pool, "j"); err != nil || !maps.Equal(got, want) {
+			t.Errorf("the positions are %v, %v", got, err)
+		}
+		db.expect("SELECT count(*) FROM lockkeeper_taken WHERE position = 'other'", "6")
+
+		for _, m := range []dialect.Move{{To: "a"}, {From: "a", To: "b"}} {
+			rival := make(chan error, 1)
+			db.must(db.commit(func(tx *sql.Tx) error {
+				db.must(db.MovePositions(t.Context(), tx, "race", []dialect.Move{m}))
+				db.must(db.ProbeTaken(t.Context(), db.pool)) // it must not wait for this transaction
+				go func() { rival <- db.move("race", m) }()
+				db.place.UntilWaiting(t, db.pool)
+				return nil
+			}))
+			if err := <-rival; !errors.Is(err, dialect.ErrMoved) {
+				t.Errorf("the second of two transactions with %v: %v", m, err)
+			}
+		}
+	})
+}
+
+func TestParkedEntriesComeBackWhole(t *testing.T) {
+	onLive(t, func(t *testing.T, db *liveDB) {
+		ctx, large := t.Context(), 200_000
+		if !testing.Short() && db.place.Kind == sqlfence.MariaDB {
+			large = 17 << 20 // beyond max_allowed_packet
+		}
+		db.exec(db.CreateTaken()...)
+		entries := []dialect.ParkedEntry{
+			{ID: 1, Mapping: "m", Kind: "hash", Key: "k", Name: "007", Value: "plain", Column: "c", Reason: "why 😀", Code: "22003", Waits: true},
+			{ID: 2, Key: "\xff\x00", Name: strings.Repeat("€", 50_000), Value: strings.Repeat("\x00'\\\xac?", large/5)},
+			{ID: 3, Value: strings.Repeat("é", 2000)},
+		}
+		ids := []int64{1, 2, 3, 4}
+		for id := range int64(120) {
+			entries, ids = append(entries, dialect.ParkedEntry{ID: 1<<40 + id}), append(ids, 1<<40+id)
+		}
+		db.must(db.commit(func(tx *sql.Tx) error {
+			return errors.Join(db.ParkEntries(ctx, tx, "j", entries), db.ParkEntries(ctx, tx, "J", entries[:1]))
+		}))
+		db.expect("SELECT value FROM lockkeeper_parked WHERE job = 'j' AND name = '007' AND parked_at > '2020-01-01'", "plain")
+		for _, c := range []struct{ maxBytes, done, found int }{{0, 1, 1}, {large, 1, 1}, {large + 151_000, 2, 2}, {1 << 30, 124, 123}} {
+			got, done, err := db.ReadParked(ctx, db.pool, "j", ids, c.maxBytes)
+			if err != nil || done != c.done || !slices.Equal(got, entries[:c.found]) {
+				t.Errorf("%+v: got %d entries for %d ids, %v", c, len(got), done, err)
+			}
+		}
+		entries[1].Value, entries[2].Value = entries[1].Value[:1025], entries[2].Value[:1025]
+		if got, err := db.ListParked(ctx, db.pool, "j", 1, 3); err != nil || !slices.Equal(got, entries[1:4]) {
+			t.Errorf("the list of %d entries differs: %v", len(got), err)
+		}
+		unpark := func(tx *sql.Tx) error { return db.UnparkEntries(ctx, tx, "j", ids) }
+		if err := db.commit(unpark); !errors.Is(err, dialect.ErrMoved) {
+			t.Errorf("with a missing entry: %v", err)
+		}
+		ids = slices.Delete(ids, 3, 4)
+		db.must(db.commit(unpark))
+		db.expect("SELECT count(*) FROM lockkeeper_parked", "1")
+	})
+}
+
+func TestProbeTakenNamesTheMend(t *testing.T) {
+	onLive(t, func(t *testing.T, db *liveDB) {
+		for _, create := range db.CreateTaken() {
+			db.expectRefusal(db.ProbeTaken(t.Context(), db.pool), dialect.BadSchema, create)
+			db.exec(create)
+		}
+		db.must(db.ProbeTaken(t.Context(), db.pool))
+		if db.place.Kind == sqlfence.SQLite {
+			return
+		}
+		grants := []string{"SELECT ON lockkeeper_taken", "INSERT ON lockkeeper_taken", "UPDATE ON lockkeeper_taken",
+			"SELECT ON lockkeeper_parked", "INSERT ON lockkeeper_parked", "DELETE ON lockkeeper_parked"}
+		db.must(db.ProbeTaken(t.Context(), db.asUser(grants...).pool))
+		for i, grant := range grants {
+			user := db.asUser(slices.Concat(grants[:i], grants[i+1:])...)
+			db.expectRefusal(db.ProbeTaken(t.Context(), user.pool), dialect.BadSchema, strings.Fields(grant)[2])
+		}
+		harm, mend := "SET UNLOGGED", "SET LOGGED"
+		if db.place.IsMySQL() {
+			harm, mend = "ENGINE=MyISAM", "ENGINE=InnoDB"
+		}
+		db.exec("ALTER TABLE lockkeeper_parked " + harm)
+		db.expectRefusal(db.ProbeTaken(t.Context(), db.pool), dialect.BadSchema, "ALTER TABLE lockkeeper_parked "+mend)
+	})
+}
