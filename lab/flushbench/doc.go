@@ -1,12 +1,15 @@
 // Command flushbench measures the cost of bringing rows from Redis into a database. It starts its
 // own servers. From the root of the repository:
 //
-//	go run ./lab/flushbench [-quick] [-only PARTS] [-rows N] [-rounds N] [-batch N] [-profile DIR]
+//	go run ./lab/flushbench [-quick] [-only PARTS] [-db LIST] [-layouts LIST] [-rows N] [-rounds N] [-batch N] [-profile DIR]
 //
 // The parts are:
 //
 //	speed    rows per second and CPU per row until no key is dirty, on each database,
 //	         beside the same rows written to the database directly
+//	take     entries per second for counters and a queue, into a table and with sql,
+//	         beside loops that do the same job without protection against crashes
+//	backlog  the worker's peak while it takes 1,000,000 and 10,000,000 entries
 //	load     the time and the memory to fill an emptied Redis from 1,000,000 rows,
 //	         beside the time of their flush
 //	memory   the worker's peak, from few dirty keys to many, and Redis's memory per dirty

@@ -24,6 +24,7 @@ type options struct {
 	quick   bool
 	only    string
 	db      string
+	layouts string
 	rows    int
 	rounds  int
 	batch   int
@@ -43,9 +44,10 @@ func main() {
 	}
 	var o options
 	flag.BoolVar(&o.quick, "quick", false, "fewer rows and rounds")
-	flag.StringVar(&o.only, "only", "speed,load,memory,produce", "the parts to run")
+	flag.StringVar(&o.only, "only", "speed,take,backlog,load,memory,produce", "the parts to run")
 	flag.StringVar(&o.db, "db", "sqlite,postgres,mariadb", "the databases")
-	flag.IntVar(&o.rows, "rows", 0, "rows per measurement of speed; 0 means 200,000, or 50,000 with -quick; below 10,000, the other parts use as few")
+	flag.StringVar(&o.layouts, "layouts", "hash,keys,queue", "what take and backlog empty: counters in one hash, a key for each counter, a queue")
+	flag.IntVar(&o.rows, "rows", 0, "rows per measurement of speed and take; 0 means 200,000, or 50,000 with -quick; below 10,000, the other parts use as few")
 	flag.IntVar(&o.rounds, "rounds", 0, "rounds; 0 means 5, or 3 with -quick")
 	flag.IntVar(&o.batch, "batch", 500, "keys per transaction")
 	flag.StringVar(&o.profile, "profile", "", "write CPU profiles of the workers into this folder")
@@ -111,6 +113,10 @@ func (b *bench) parts(ctx context.Context, databases []sqlfence.Dialect) error {
 		switch part {
 		case "speed":
 			err = b.speeds(ctx, databases)
+		case "take":
+			err = b.measureTakes(ctx, databases)
+		case "backlog":
+			err = b.measureBacklogs(ctx, databases)
 		case "load":
 			err = b.measureLoads(ctx, databases)
 		case "memory":
@@ -118,7 +124,7 @@ func (b *bench) parts(ctx context.Context, databases []sqlfence.Dialect) error {
 		case "produce":
 			err = b.produce(ctx)
 		default:
-			err = fmt.Errorf("unknown part %q: use speed, load, memory or produce", part)
+			err = fmt.Errorf("unknown part %q: use speed, take, backlog, load, memory or produce", part)
 		}
 		if err != nil {
 			return err

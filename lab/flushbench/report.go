@@ -57,7 +57,7 @@ func (r *report) speeds(w io.Writer) {
 		_, _, peak := median(cells, func(c cell) float64 { return float64(c.Peak) / (1 << 20) })
 		memory := fmt.Sprintf("%.0f", peak)
 		if !strings.HasPrefix(at.way, doFlush) {
-			memory = "–" // these workers hold all rows in memory from the start
+			memory = "–" // some of these workers hold all rows in memory from the start
 		}
 		fmt.Fprintf(w, "| %s | %s | %s | %s–%s | %.1f | %.1f | %.1f | %s |\n", at.kind, at.way, thousands(rate),
 			thousands(least), thousands(most), client, redis, database, memory)

@@ -31,6 +31,11 @@ const (
 	doLoad  = "load"  // fill an emptied Redis from the rows
 	doRows  = "rows"  // write the same rows one by one, each in its own transaction
 	doBulk  = "bulk"  // write the same rows in the fastest way of the database
+
+	doTake    = "take"    // flush a buffer into a table
+	doSQL     = "sql"     // flush it with a statement for each entry
+	doBatches = "batches" // empty it with a loop that writes many entries at a time
+	doSingles = "singles" // empty it with a loop that writes one entry at a time
 )
 
 // An order is the first line of a worker's input. The worker answers when it is ready, begins its
@@ -41,9 +46,10 @@ type order struct {
 	URL     string           `json:"url"`
 	Redis   string           `json:"redis"`
 	Rows    int              `json:"rows"`
+	Buffer  buffer           `json:"buffer"`
 	Edition int              `json:"edition"`
 	Batch   int              `json:"batch"`
-	Within  time.Duration    `json:"within"`  // doRows ends after this time, even if rows are left
+	Within  time.Duration    `json:"within"`  // doRows and doSingles end after this time, even if rows are left
 	Profile string           `json:"profile"` // the file for a CPU profile; "" for none
 }
 
@@ -98,7 +104,13 @@ func (w *worker) run(ctx context.Context) error {
 	defer func() { _ = db.Close() }() // committed rows stay
 	switch w.Do {
 	case doFlush:
-		return w.flush(ctx, db)
+		return w.flush(ctx, db, players())
+	case doTake, doSQL:
+		return w.flush(ctx, db, w.Buffer.mappings(w.Do == doSQL))
+	case doBatches:
+		return w.runLoop(ctx, db, w.Batch)
+	case doSingles:
+		return w.runLoop(ctx, db, 1)
 	case doLoad:
 		return w.loadRows(ctx, db)
 	case doRows:
@@ -150,14 +162,14 @@ func (w *worker) end(rows int) error {
 }
 
 // flush runs an engine as lockkeeper flush run does, with election and fence.
-func (w *worker) flush(ctx context.Context, db *sql.DB) error {
+func (w *worker) flush(ctx context.Context, db *sql.DB, mappings []flush.Mapping) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	rdb := redis.NewClient(&redis.Options{Addr: w.Redis})
 	defer func() { _ = rdb.Close() }() // all requests have ended
 	conn := goredisconn.New(rdb)
 	log := slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelWarn}))
-	sink, err := flush.NewSQL(db, w.Kind, players())
+	sink, err := flush.NewSQL(db, w.Kind, mappings)
 	if err != nil {
 		return err
 	}
@@ -165,9 +177,9 @@ func (w *worker) flush(ctx context.Context, db *sql.DB) error {
 	flushed := make(chan struct{})
 	rows := 0
 	engine, err := flush.New(conn, sink, flush.Config{
-		Job: job, Mappings: players(), Batch: w.Batch, Logger: log,
+		Job: job, Mappings: mappings, Batch: w.Batch, Logger: log,
 		Trace: flush.Trace{Wrote: func(s flush.Stats) {
-			if rows += s.Upserts; rows == w.Rows {
+			if rows += s.Upserts; s.Upserts > 0 && rows == w.Rows {
 				close(flushed)
 			}
 		}},
@@ -189,7 +201,7 @@ func (w *worker) flush(ctx context.Context, db *sql.DB) error {
 	go func() { ran <- engine.Run(ctx, locks) }()
 	select {
 	case <-flushed:
-		err = w.end(rows)
+		err = w.end(w.Rows)
 	case err = <-ran:
 		return err
 	}
