@@ -33,6 +33,18 @@ func (b *batch) addItem(r *route, m ledger.Mark, it *rows.Item, entry string) {
 // isSerialized reports whether a name that fits no pattern has to be reported: it may hide one that would fit.
 func isSerialized(name string) bool { return !utf8.ValidString(name) }
 
+// writerOf is takerOf for items that stay in Redis. It returns the route that writes or parks the item, or nil.
+func (r *route) writerOf(name string) *route {
+	n := slices.IndexFunc(r.family, func(r *route) bool { return r.items.MatchesName(name) })
+	if n < 0 && !isSerialized(name) {
+		return nil
+	}
+	return r.family[max(0, n)]
+}
+
+// entryName returns the name of an item among the parked ones of its key.
+func entryName(it *rows.Item) string { return cmp.Or(url.PathEscape(it.Name), "%") }
+
 // A pager reads marked keys whose items become rows, one page of each key for a batch. A key keeps its mark until its
 // last page is written. The pager leaves out the items that have not changed since it has last passed them on.
 type pager struct {
@@ -77,9 +89,8 @@ func (p *pager) readPages(ctx context.Context, redis *source.Redis, b *batch, r 
 func (p *pager) addPage(b *batch, r *route, m ledger.Mark, page *source.ItemPage) {
 	for i := range page.Items {
 		it := &page.Items[i]
-		n := slices.IndexFunc(r.family, func(r *route) bool { return r.items.MatchesName(it.Name) })
-		if (n >= 0 || isSerialized(it.Name)) && p.cache.HasChanged(it) {
-			b.addItem(r.family[max(0, n)], m, it, cmp.Or(url.PathEscape(it.Name), "%"))
+		if writer := r.writerOf(it.Name); writer != nil && p.cache.HasChanged(it) {
+			b.addItem(writer, m, it, entryName(it))
 		}
 	}
 	before := cmp.Or(p.last[m.Key], keyPage{mark: m})

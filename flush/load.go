@@ -26,7 +26,7 @@ const (
 
 // LoadOptions say what Engine.Load does.
 type LoadOptions struct {
-	// Table is the table of the one mapping to load; "" means all.
+	// Table is the name or table of the mappings to load; "" means all.
 	Table string
 
 	// Prefer decides about keys that exist and differ, and about keys whose deletion is recorded and not flushed.
@@ -47,9 +47,12 @@ type LoadResult struct {
 	Tables    []Loaded `json:"tables"`
 	HoldEnded bool     `json:"hold_ended"`         // the job held, and goes on now
 	Unloaded  []string `json:"unloaded,omitempty"` // the tables for which the job still holds
+
+	// LeftOut has the names of the mappings that need no load, with the reasons.
+	LeftOut map[string]string `json:"left_out,omitempty"`
 }
 
-// Loaded is the result for one mapping. All numbers but Rows count keys.
+// Loaded is the result for one mapping. All numbers but Rows count keys, or with Mapping.Each entries.
 type Loaded struct {
 	Table      string `json:"table"`
 	Rows       int    `json:"rows"`       // that were read
@@ -77,12 +80,18 @@ func (o *LoadOptions) Check(mappings []Mapping) error {
 		return fmt.Errorf("flush: loaded keys can't expire after %s: the shortest TTL is 1ms", o.Expire)
 	}
 	for i := range mappings {
-		m := &mappings[i]
-		switch {
-		case m.source() == Streams && m.Table == o.Table:
-			return fmt.Errorf("flush: the table %s has entries of streams, which need no load: new entries replace no row", m.Table)
-		case m.source() != Streams && o.Expire > 0 && m.ScanDeletes > 0 && (o.Table == "" || o.Table == m.Table):
-			return fmt.Errorf("flush: the scan would delete the rows of the table %s when the loaded keys expire: load this table without a TTL", m.Table)
+		if err := mappings[i].Check(); err != nil {
+			return err
+		}
+	}
+	chosen, _ := newRoutes(mappings).ofTable(o.Table) // Load reports an unknown table
+	loaded := chosen.filter(func(r *route) bool { return r.whyNoLoad() == "" })
+	if o.Table != "" && len(chosen) > 0 && len(loaded) == 0 {
+		return fmt.Errorf("flush: the entries of %s need no load: %s", o.Table, chosen[0].whyNoLoad())
+	}
+	for _, r := range loaded {
+		if o.Expire > 0 && r.ScanDeletes > 0 {
+			return fmt.Errorf("flush: the scan would delete the rows of the table %s when the loaded keys expire: load this table without a TTL", r.Table)
 		}
 	}
 	return nil
@@ -101,8 +110,9 @@ type loader struct {
 }
 
 // Load fills Redis from the rows of the database. It creates the keys that are missing, so that flushing them
-// changes no row. Keys that exist and differ are only reported, unless o.Prefer says which side counts. Streams
-// are left out. When all mappings are complete, in one call or in several, a hold ends; see ErrEmptied.
+// changes no row. Keys that exist and differ are only reported, unless o.Prefer says which side counts. Mappings
+// with Take or Insert, and streams, are left out. A mapping is refused if its keys do not follow from its rows.
+// When all mappings are complete, in one call or in several, a hold ends; see ErrEmptied.
 //
 // Workers may run: they write nothing until Load returns, or for 30 seconds after its process has died. Load can
 // be repeated. It can't restore TTLs, fields that no column takes, or the spelling of values.
@@ -122,9 +132,10 @@ func (e *Engine) Load(ctx context.Context, s *SQL, o LoadOptions) (result LoadRe
 	if err := l.checkWorkers(ctx); err != nil {
 		return result, err
 	}
-	result.Tables = []Loaded{}
+	result.Tables, result.LeftOut = []Loaded{}, make(map[string]string)
 	for _, r := range routes {
-		if r.source() == Streams {
+		if why := r.whyNoLoad(); why != "" {
+			result.LeftOut[r.name] = why
 			continue
 		}
 		loaded, err := l.loadTable(ctx, r)
@@ -266,7 +277,7 @@ func (l *loader) finish(ctx context.Context, result *LoadResult) error {
 		}
 	}
 	for _, r := range l.engine.routes {
-		if l.holds && r.source() != Streams && !slices.Contains(l.loaded, r.name) {
+		if l.holds && r.whyNoLoad() == "" && !slices.Contains(l.loaded, r.name) {
 			result.Unloaded = append(result.Unloaded, r.name)
 		}
 	}

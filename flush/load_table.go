@@ -38,21 +38,50 @@ type loadKey struct {
 }
 
 func (l *loader) loadTable(ctx context.Context, r *route) (Loaded, error) {
-	encoder, err := rows.NewEncoder(r.mapper)
-	if err != nil {
-		return Loaded{Table: r.name, Refusal: err.Error()}, nil
-	}
-	t := &tableLoader{loader: l, route: r, encoder: encoder, result: Loaded{Table: r.name}, restorer: &source.Restorer{
+	t := &tableLoader{loader: l, route: r, result: Loaded{Table: r.name}, restorer: &source.Restorer{
 		Redis: l.engine.redis, Mapper: r.mapper, TTL: l.o.Expire, DeleteRecords: []string{l.engine.keys.Versions, l.engine.keys.Deleted},
 	}}
-	err = l.sink.eachPage(ctx, r, maxLoadKeys, maxLoadBytes, func(page [][]any) error {
-		err := t.loadKeys(ctx, t.encodePage(page))
+	if err := t.findRefusal(ctx); err != nil || t.result.Refusal != "" {
+		return t.result, err
+	}
+	err := l.sink.eachPage(ctx, r, maxLoadKeys, maxLoadBytes, func(page [][]any) error {
+		err := l.renewLease(ctx)
+		if err == nil && r.items != nil {
+			err = t.loadItems(ctx, page)
+		} else if err == nil {
+			err = t.loadKeys(ctx, t.encodePage(page))
+		}
 		if l.o.Progress != nil {
 			l.o.Progress(Progress{Table: r.name, Done: t.result.Rows, Share: -1})
 		}
 		return err
 	})
 	return t.result, err
+}
+
+// findRefusal sets the refusal of a mapping whose keys do not follow from its rows.
+func (t *tableLoader) findRefusal(ctx context.Context) error {
+	r := t.route
+	if t.result.Refusal = t.engine.routes.whyNotSoleWriter(r, func(*route) bool { return false }); t.result.Refusal != "" {
+		return nil
+	}
+	var refusal error
+	if r.items == nil {
+		t.encoder, refusal = rows.NewEncoder(r.mapper)
+	} else if refusal = r.items.CheckEncoding(len(r.table.Key)); refusal == nil {
+		return t.checkNames(ctx)
+	}
+	if refusal != nil {
+		t.result.Refusal = refusal.Error()
+	}
+	return nil
+}
+
+func (l *loader) renewLease(ctx context.Context) error {
+	if l.o.DryRun {
+		return nil
+	}
+	return l.lease.Renew(ctx)
 }
 
 // encodePage returns the keys for a page of rows. It counts those that it leaves out.
@@ -115,11 +144,6 @@ func (t *tableLoader) note(d Difference) {
 
 // loadKeys creates the keys that are missing, and decides about the others.
 func (t *tableLoader) loadKeys(ctx context.Context, keys []*loadKey) error {
-	if !t.o.DryRun {
-		if err := t.lease.Renew(ctx); err != nil {
-			return err
-		}
-	}
 	if len(keys) == 0 {
 		return nil
 	}
@@ -178,7 +202,7 @@ func (t *tableLoader) restore(ctx context.Context, keys []*loadKey, replace bool
 	return existing, t.engine.ledger.RecordWritten(ctx, 0, t.route.name, digests)
 }
 
-// compare reads keys, and returns one difference for each key whose flush would change its rows. It counts the others.
+// compare reads keys, and returns one difference for each key that lacks the values of its rows. It counts the others.
 func (t *tableLoader) compare(ctx context.Context, keys []*loadKey) (map[string]Difference, error) {
 	r := t.route
 	differences := make(map[string]Difference)
@@ -211,7 +235,8 @@ func (t *tableLoader) compare(ctx context.Context, keys []*loadKey) (map[string]
 			return nil, err
 		}
 		for i := range b.rows {
-			if list := b.rows[i].compare(have[i]); len(list) > 0 {
+			// A counter below its row differs, even if merge: max keeps the row.
+			if list := b.rows[i].describe(r.mapper.Compare(b.rows[i].cells(), have[i])); len(list) > 0 {
 				differences[list[0].Key] = list[0]
 			} else {
 				t.result.Same++
@@ -235,16 +260,11 @@ func (t *tableLoader) resolve(ctx context.Context, keys []*loadKey, differences 
 			}
 			continue
 		}
-		switch t.preferenceFor(name) {
+		switch t.decide(d) {
 		case PreferDatabase:
-			t.result.Replaced++
 			replace = append(replace, key)
 		case PreferRedis:
-			t.result.Kept++
 			marks = append(marks, name)
-		default:
-			t.result.Differ++
-			t.note(d)
 		}
 	}
 	if t.o.DryRun {
@@ -262,4 +282,19 @@ func (t *tableLoader) resolve(ctx context.Context, keys []*loadKey, differences 
 	}
 	_, err := t.engine.ledger.MarkChanged(ctx, marks)
 	return err
+}
+
+// decide counts a key or entry that differs, and returns the side that counts for it.
+func (t *tableLoader) decide(d Difference) Prefer {
+	side := t.preferenceFor(d.Key)
+	switch side {
+	case PreferDatabase:
+		t.result.Replaced++
+	case PreferRedis:
+		t.result.Kept++
+	default:
+		t.result.Differ++
+		t.note(d)
+	}
+	return side
 }

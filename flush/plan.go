@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strings"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
@@ -11,7 +12,7 @@ import (
 
 // PlanOptions limit the work of Engine.Plan.
 type PlanOptions struct {
-	Keys     int            // most marks to look at; 0 means all
+	Keys     int            // most marks to look at, and most entries of each mapping; 0 means all
 	Changes  int            // how many changes of each table to return; 0 means 10
 	Progress func(Progress) // may be nil
 }
@@ -23,9 +24,10 @@ type Plan struct {
 	Parked   []Parked    `json:"parked,omitempty"` // some of the keys that would be parked
 	Unmapped int         `json:"unmapped"`         // keys that match no mapping, and would be parked
 	Pauses   []Pause     `json:"pauses,omitempty"`
+	Entries  int         `json:"entries,omitempty"` // keys, fields, members and elements that were looked at without a mark of their own
 }
 
-// A TablePlan is what a pass would do to a table.
+// A TablePlan is what a pass would do for a mapping. With Mapping.Each, its numbers count entries instead of keys.
 type TablePlan struct {
 	Table   string   `json:"table"`
 	Insert  int      `json:"insert"`  // keys that have no row
@@ -37,16 +39,33 @@ type TablePlan struct {
 	Held    int      `json:"held"`    // keys of all these that are put aside, because the mapping is paused
 	Changes []Change `json:"changes,omitempty"`
 
+	Run     int       `json:"run,omitempty"`      // entries that Mapping.SQL or Mapping.Func would get
+	NoRow   int       `json:"no_row,omitempty"`   // entries of Park and Drop for which Update finds no row
+	Drop    int       `json:"drop,omitempty"`     // entries that would be forgotten, see NoRowDrop
+	Take    int       `json:"take,omitempty"`     // entries that would leave Redis, also to be parked or dropped
+	Stay    int       `json:"stay,omitempty"`     // keys and names that do not fit the mapping, and are left alone
+	Staying []Staying `json:"staying,omitempty"`  // some of them
+	HasMore bool      `json:"has_more,omitempty"` // Redis has entries beyond PlanOptions.Keys
+
 	SQL     string `json:"sql"`               // the statements of a pass
 	DDL     string `json:"ddl,omitempty"`     // the statement that would create a missing table
 	Problem string `json:"problem,omitempty"` // why the table can't be written to
 }
 
-// A Change is what a pass would do with one key.
+// A Staying is a key, or one of its fields or members, that a mapping leaves alone.
+type Staying struct {
+	Key    string `json:"key"`
+	Entry  string `json:"entry,omitempty"`
+	Reason string `json:"reason"`
+}
+
+// A Change is what a pass would do with one key or entry.
 type Change struct {
 	Key     string         `json:"key"`
-	Do      string         `json:"do"` // insert, update or delete
+	Do      string         `json:"do"` // insert, update, delete, drop, or run for Mapping.SQL and Mapping.Func
 	Columns []ColumnChange `json:"columns,omitempty"`
+	Entry   string         `json:"entry,omitempty"` // the field, member or position
+	Row     string         `json:"row,omitempty"`   // the key of the row that an entry updates, such as id = 7
 }
 
 // A ColumnChange is a value before and after.
@@ -63,11 +82,18 @@ type planner struct {
 	o      PlanOptions
 	plan   *Plan
 	tables map[string]*TablePlan
+
+	seen         map[*route]int   // entries, by the first route of their family
+	planned      map[string][]any // see remember
+	plannedBytes int
 }
 
 // Plan says what a pass would do, and writes nothing, neither to Redis nor to the
 // database. It leaves out keys that an application has put into a set in its own
 // transaction, until a pass has given them versions.
+//
+// Plan finds fixed keys and those of mappings with Take by itself, and with a Scan all keys that are not simply
+// mirrored. It runs neither Mapping.SQL nor Mapping.Func.
 func (e *Engine) Plan(ctx context.Context, s *SQL, o PlanOptions) (*Plan, error) {
 	if o.Keys < 0 || o.Changes < 0 {
 		return nil, errors.New("flush: plan: a number of keys can't be negative")
@@ -79,24 +105,52 @@ func (e *Engine) Plan(ctx context.Context, s *SQL, o PlanOptions) (*Plan, error)
 		return nil, err
 	}
 	p := &planner{engine: e, sink: s, o: o, plan: &Plan{Tables: make([]TablePlan, len(e.routes))}, tables: make(map[string]*TablePlan)}
+	p.seen, p.planned = make(map[*route]int), make(map[string][]any)
 	for i, r := range e.routes {
 		t := &p.plan.Tables[i]
 		p.tables[r.name] = t
 		t.Table = r.name
 		s.describe(ctx, r, t)
+		if err := p.checkTake(ctx, r, t); err != nil {
+			return nil, err
+		}
 	}
 	return p.plan, p.run(ctx)
 }
 
 // describe adds the statements for a table, and why it can't be written to.
 func (s *SQL) describe(ctx context.Context, r *route, t *TablePlan) {
-	if err := s.tables.Probe(ctx, s.db, r.table); err != nil {
-		t.Problem = err.Error()
-		if r.Create {
-			t.DDL = s.tables.CreateTable(r.table)
-		}
+	err := s.probeTarget(ctx, r)
+	if err != nil && r.Create {
+		t.DDL = s.createTable(r)
 	}
-	t.SQL = s.tables.Describe(r.table) // Probe has read the columns
+	if err == nil && !r.isMirror {
+		err = s.checkWrites(ctx, r)
+	}
+	if err != nil {
+		t.Problem = err.Error()
+	}
+	for _, statement := range r.SQL {
+		t.SQL += strings.TrimRight(statement, "; \n") + ";\n"
+	}
+	if !r.isCustom() {
+		t.SQL = s.tables.Describe(r.table) // the probe has read the columns
+	}
+}
+
+// checkTake adds why a worker would take nothing, although the table fits.
+func (p *planner) checkTake(ctx context.Context, r *route, t *TablePlan) error {
+	if !r.Take || t.isBlocked() {
+		return nil
+	}
+	fault, err := p.engine.findEviction(ctx)
+	if _, missing := p.sink.readPositions(ctx, ""); fault == nil && missing == nil { // otherwise the migration is still to come
+		fault = p.sink.Check(ctx)
+	}
+	if fault != nil {
+		t.Problem = fault.Error()
+	}
+	return err
 }
 
 func (p *planner) run(ctx context.Context) error {
@@ -116,7 +170,7 @@ func (p *planner) run(ctx context.Context) error {
 			return err
 		}
 	}
-	return nil
+	return p.planWalked(ctx)
 }
 
 // planSet plans the marks of one sorted set. held is the table of marks that are put aside
@@ -131,6 +185,9 @@ func (p *planner) planSet(ctx context.Context, set string, held *TablePlan, tota
 			return err
 		}
 		skip += len(page.Marks)
+		if err := p.planMarkedEntries(ctx, &page); err != nil {
+			return err
+		}
 		for _, m := range page.Marks { // count those that are, or would be, put aside
 			if held != nil {
 				held.Held++
@@ -167,14 +224,7 @@ func (p *planner) planPage(ctx context.Context, page ledger.Page) error {
 // countOthers counts the keys without a row to write.
 func (p *planner) countOthers(b *batch) {
 	for _, park := range b.parks {
-		if park.Table == "" {
-			p.plan.Unmapped++
-		} else {
-			p.tables[park.Table].Park++
-		}
-		if len(p.plan.Parked) < p.o.Changes {
-			p.plan.Parked = append(p.plan.Parked, newParked(ledger.Parked{Key: park.mark.Key, Cause: park.Cause}))
-		}
+		p.countParking(park)
 	}
 	for _, m := range b.skips {
 		if r, _ := p.engine.routes.match(m.Key); r != nil {
@@ -183,11 +233,28 @@ func (p *planner) countOthers(b *batch) {
 	}
 }
 
+func (p *planner) countParking(park parking) {
+	if park.Kind == ledger.TakenEntry && !p.tables[park.Table].isBlocked() {
+		p.tables[park.Table].Take++
+	}
+	if park.Table == "" {
+		p.plan.Unmapped++
+	} else {
+		p.tables[park.Table].Park++
+	}
+	if len(p.plan.Parked) < p.o.Changes {
+		p.plan.Parked = append(p.plan.Parked, newParked(ledger.Parked{Key: park.mark.Key, Cause: park.Cause}))
+	}
+}
+
 // planRows compares rows with those of the database.
 func (p *planner) planRows(ctx context.Context, rows []Row) error {
 	for r, rows := range byRoute(rows) {
 		t := p.tables[r.name]
-		if t.Problem != "" || r.source() == Streams { // entries are new
+		if t.isBlocked() && !r.isMirror {
+			continue
+		}
+		if t.Problem != "" || r.isCustom() || len(r.table.Key) == 0 || (r.isMirror && r.source() == Streams) { // there is no row to read
 			for i := range rows {
 				p.planChange(t, &rows[i], nil)
 			}
@@ -203,6 +270,9 @@ func (p *planner) planChange(t *TablePlan, row *Row, have [][]any) {
 	c := Change{Key: row.mark.Key, Do: "update"}
 	r := row.route
 	switch {
+	case !r.isMirror && !row.Delete:
+		p.planEntry(t, row, have)
+		return
 	case row.Delete && len(have) == 0:
 		t.Same++
 		return

@@ -104,11 +104,15 @@ func (r *Row) wholeRow() []any {
 
 // noRow returns the reason to park a row that Update has not found.
 func (r *Row) noRow() *rows.BadValue {
+	return &rows.BadValue{Reason: fmt.Sprintf("the table %s has no row with %s: make the row and retry, or set no_row: drop", r.route.Table, r.describeKey())}
+}
+
+func (r *Row) describeKey() string {
 	var key []string
 	for i, c := range r.route.table.Key {
 		key = append(key, c.Name+" = "+value.Show(r.Key[i]))
 	}
-	return &rows.BadValue{Reason: fmt.Sprintf("the table %s has no row with %s: make the row and retry, or set no_row: drop", r.route.Table, strings.Join(key, " and "))}
+	return strings.Join(key, " and ")
 }
 
 // name returns the name of the row among parked keys.

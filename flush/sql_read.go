@@ -8,6 +8,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
+	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
 // eachRead calls f for each key with its rows in a table of the mapping. It holds the values of one
@@ -35,6 +36,9 @@ func (s *SQL) eachRead(ctx context.Context, r *route, t *dialect.Table, keys []R
 
 // readRows returns the rows of each key.
 func (s *SQL) readRows(ctx context.Context, r *route, t *dialect.Table, keys []Row) ([][][]any, error) {
+	if !r.isMirror && t == r.table {
+		return s.lookUpRows(ctx, r, keys)
+	}
 	parents := make([][]any, len(keys))
 	for i := range keys {
 		parents[i] = keys[i].Key
@@ -61,17 +65,46 @@ func (s *SQL) readRows(ctx context.Context, r *route, t *dialect.Table, keys []R
 	return found, s.respell(ctx, r, t, keys, found)
 }
 
+// lookUpRows is readRows for a mapping that is no mirror. As in a write, the database compares the keys.
+func (s *SQL) lookUpRows(ctx context.Context, r *route, list []Row) ([][][]any, error) {
+	keys, found := make([][]any, len(list)), make([][][]any, len(list))
+	for i := range list {
+		keys[i] = list[i].Key
+	}
+	stored, err := s.tables.LookUp(ctx, s.db, r.table, keys, 2*maxBatchBytes)
+	if err != nil {
+		return nil, fmt.Errorf("flush: table %s: %w", r.Table, err)
+	}
+	for i := range stored {
+		if stored[i] != nil {
+			found[i] = stored[i : i+1]
+		}
+	}
+	return found, s.respell(ctx, r, r.table, list, found)
+}
+
 // respell replaces values of the database by those of Redis, if the column's own type only
 // spells them in another way.
 func (s *SQL) respell(ctx context.Context, r *route, t *dialect.Table, keys []Row, found [][][]any) error {
-	if !s.tables.Respells(t) {
+	if t.Write == dialect.Insert || !s.tables.Respells(t) {
 		return nil
 	}
 	var want, have [][]any
 	for i := range keys {
-		r.mapper.EachPair(keys[i].cells(), found[i], func(row, stored []any) {
-			want, have = append(want, slices.Concat(keys[i].Key, row)), append(have, stored)
-		})
+		addPair := func(row, stored []any) {
+			row = slices.Concat(keys[i].Key, row)
+			for n, c := range t.Columns {
+				if cell := &row[len(t.Key)+n]; c.Merge == value.Add || *cell == (value.Absent{}) {
+					*cell = nil // the column does not get this value
+				}
+			}
+			want, have = append(want, row), append(have, stored)
+		}
+		if r.items == nil {
+			r.mapper.EachPair(keys[i].cells(), found[i], addPair)
+		} else if len(found[i]) > 0 {
+			addPair(keys[i].Values, found[i][0])
+		}
 	}
 	return s.tables.Respell(ctx, s.db, t, want, have)
 }

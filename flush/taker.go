@@ -179,6 +179,15 @@ func (e *Engine) findTakeFault(ctx context.Context, keeper entryKeeper, r *route
 			return fault, nil
 		}
 	}
+	if fault, err = e.findEviction(ctx); fault != nil || err != nil {
+		return fault, err
+	}
+	_, err = e.ledger.ConfirmChain(ctx, source.OwnSlot, "")
+	return e.redis.MissingWaitRight(), err
+}
+
+// findEviction is the part of findTakeFault that asks for the eviction policy. It writes nothing.
+func (e *Engine) findEviction(ctx context.Context) (fault, err error) {
 	slots, err := e.sampleSlots(ctx, 0)
 	if err != nil {
 		return nil, err
@@ -187,10 +196,7 @@ func (e *Engine) findTakeFault(ctx context.Context, keeper entryKeeper, r *route
 	if policy := cmp.Or(policies...); policy != "" {
 		return fmt.Errorf("with maxmemory-policy %s, Redis could evict entries that are taken and not yet written: set it to noeviction or to a volatile policy", policy), nil
 	}
-	if err == nil {
-		_, err = e.ledger.ConfirmChain(ctx, source.OwnSlot, "")
-	}
-	return e.redis.MissingWaitRight(), err
+	return nil, err
 }
 
 // maxTakeSteps is how many rounds of requests fill one batch.

@@ -13,7 +13,7 @@ import (
 
 // VerifyOptions say what Engine.Verify compares, and whether it repairs differences.
 type VerifyOptions struct {
-	// Table is the table of the one mapping to verify; "" means all.
+	// Table is the name or table of the mappings to verify; "" means all.
 	Table string
 
 	// Sample is how many keys of each mapping are compared, chosen at random. 0 compares
@@ -35,7 +35,7 @@ type VerifyOptions struct {
 	Progress func(Progress)
 }
 
-// Verified is the result for one mapping.
+// Verified is the result for one mapping. With Mapping.Each, it counts entries instead of keys, except in Repaired.
 type Verified struct {
 	Table      string `json:"table"`
 	Keys       int    `json:"keys"` // that were compared
@@ -51,11 +51,16 @@ type Verified struct {
 	TooMany    bool   `json:"too_many"`   // there are more orphans than may be deleted, so none is deleted
 
 	Differences []Difference `json:"differences,omitempty"` // some of them
+
+	Dropped     int    `json:"dropped,omitempty"`      // keys that have no row, which NoRowDrop allows
+	KeepsRows   bool   `json:"keeps_rows,omitempty"`   // the mapping deletes no rows, so rows without a key are not looked for
+	NotCompared string `json:"not_compared,omitempty"` // why Verify can't judge the mapping
 }
 
 // Verify compares keys with their rows, field by field, while both may change: a marked key is no
 // difference, and a key that seems to differ is read again. Of streams, it only checks that the
-// database has their entries.
+// database has their entries. A key differs if flushing it would change its row, so with Max the row may be larger.
+// Some mappings can't be judged, see Verified.NotCompared.
 func (e *Engine) Verify(ctx context.Context, s *SQL, o VerifyOptions) ([]Verified, error) {
 	routes, err := e.routes.ofTable(o.Table)
 	if err != nil {
@@ -75,26 +80,43 @@ func (e *Engine) Verify(ctx context.Context, s *SQL, o VerifyOptions) ([]Verifie
 		return nil, err
 	}
 	all := make([]Verified, len(routes))
-	vs := make([]*verifier, len(routes))
+	var vs []*verifier
 	for i, r := range routes {
-		all[i].Table = r.name
-		vs[i] = &verifier{engine: e, sink: s, route: r, o: o, found: &all[i]}
-	}
-	err = e.walkKeys(ctx, routes, func(i int, keys []string, share float64) error {
-		if o.Sample > 0 {
-			vs[i].sample(keys)
-			return nil
+		all[i] = Verified{Table: r.name, KeepsRows: r.table.KeepsRows, NotCompared: e.routes.whyNotComparable(r)}
+		if all[i].NotCompared == "" {
+			vs = append(vs, &verifier{engine: e, sink: s, route: r, o: o, found: &all[i]})
 		}
-		vs[i].progress(share / 2)
-		return vs[i].compare(ctx, keys)
+	}
+	return all, e.runVerifiers(ctx, vs)
+}
+
+// runVerifiers walks through the keys once for all mappings.
+func (e *Engine) runVerifiers(ctx context.Context, vs []*verifier) error {
+	var walked routes
+	for _, v := range vs {
+		walked = append(walked, v.route)
+	}
+	walked = walked.readers()
+	err := e.walkKeys(ctx, walked, func(i int, keys []string, share float64) (err error) {
+		for _, v := range vs {
+			switch {
+			case err != nil || v.route.family[0] != walked[i]:
+			case v.o.Sample > 0:
+				v.sample(keys)
+			default:
+				v.progress(share / 2)
+				err = v.compare(ctx, keys)
+			}
+		}
+		return err
 	})
-	for i := range routes {
+	for i, v := range vs {
 		if err != nil {
 			break
 		}
-		err = vs[i].finish(ctx, func(share float64) { vs[i].progress((1 + (float64(i)+share)/float64(len(routes))) / 2) })
+		err = v.finish(ctx, func(share float64) { v.progress((1 + (float64(i)+share)/float64(len(vs))) / 2) })
 	}
-	return all, err
+	return err
 }
 
 // checkRepair refuses a repair that could destroy good rows.
@@ -107,7 +129,7 @@ func (e *Engine) checkRepair(ctx context.Context, s *SQL, routes []*route, o *Ve
 		return ErrEmptied
 	}
 	for _, r := range routes {
-		if err == nil && o.Deletes > 0 {
+		if err == nil && o.Deletes > 0 && !r.table.KeepsRows {
 			err = s.checkDeletes(ctx, r)
 		}
 	}
@@ -132,9 +154,9 @@ func (v *verifier) finish(ctx context.Context, progress func(share float64)) err
 		if err := v.compare(ctx, chunk); err != nil {
 			return err
 		}
-		progress(float64(v.found.Keys) / float64(len(v.sampled)))
+		progress(min(1, float64(v.found.Keys)/float64(len(v.sampled))))
 	}
-	if v.o.Sample > 0 || v.route.source() == Streams { // trimmed entries of a stream stay in the database
+	if v.o.Sample > 0 || v.found.KeepsRows || v.route.source() == Streams { // trimmed entries of a stream stay in the database
 		return nil
 	}
 	return v.findOrphans(ctx, progress)

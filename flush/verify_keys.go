@@ -17,20 +17,28 @@ type Difference struct {
 	Column   string `json:"column,omitempty"` // "" means the whole row
 	Redis    string `json:"redis"`            // the value that the row should have, or "no key"
 	Database string `json:"database"`         // the value that the row has, or "no row"
+	Entry    string `json:"entry,omitempty"`  // the field, member or position, with Mapping.Each
 }
 
 // compare returns the differences between a key and its rows in the table.
 func (r *Row) compare(have [][]any) []Difference {
-	var list []Difference
-	for _, d := range r.route.mapper.Compare(r.cells(), have) {
-		list = append(list, Difference{Key: r.mark.Key, Table: r.route.name, Column: d.Column, Redis: d.Redis, Database: d.Database})
+	if !r.route.isMirror {
+		return r.describe(r.compareEntry(have))
+	}
+	return r.describe(r.route.mapper.Compare(r.cells(), have))
+}
+
+// describe adds the key and the table to differences of the row.
+func (r *Row) describe(differences []rows.Difference) (list []Difference) {
+	for _, d := range differences {
+		list = append(list, Difference{Key: r.mark.Key, Entry: r.itemName(), Table: r.route.name, Column: d.Column, Redis: d.Redis, Database: d.Database})
 	}
 	return list
 }
 
 // difference describes a key whose value can't become a row.
 func (p *parking) difference() Difference {
-	return Difference{Key: p.mark.Key, Table: p.Table, Column: p.Column, Redis: "no value for a row: " + p.Reason, Database: "not compared"}
+	return Difference{Key: p.mark.Key, Entry: p.Entry, Table: p.Table, Column: p.Column, Redis: "no value for a row: " + p.Reason, Database: "not compared"}
 }
 
 // A verifier verifies one mapping.
@@ -64,6 +72,9 @@ const maxComparisons = 3
 
 // compare compares keys with their rows.
 func (v *verifier) compare(ctx context.Context, keys []string) error {
+	if v.route.isPaged() {
+		return v.comparePages(ctx, keys)
+	}
 	v.found.Keys += len(keys)
 	if v.route.source() == Streams {
 		return v.compareStreams(ctx, keys)
@@ -136,10 +147,8 @@ func (v *verifier) compareOnce(ctx context.Context, names []string) (map[string]
 		}
 		keys = keys[len(values):]
 		if err := v.sink.eachRead(ctx, r, r.table, b.rows, func(want *Row, have [][]any) {
-			if list := want.compare(have); len(list) > 0 {
+			if list := v.compareRow(want, have); len(list) > 0 {
 				differ[want.mark.Key] = slices.Clone(list[:min(len(list), v.o.Differences)])
-			} else {
-				v.found.Same++
 			}
 		}); err != nil {
 			return nil, err
@@ -147,6 +156,19 @@ func (v *verifier) compareOnce(ctx context.Context, names []string) (map[string]
 		b.rows = nil
 	}
 	return differ, v.reportUnreadable(ctx, b.parks)
+}
+
+// compareRow returns the differences of a key or entry, and counts it if it has none.
+func (v *verifier) compareRow(want *Row, have [][]any) []Difference {
+	list := want.compare(have)
+	switch {
+	case len(list) > 0:
+	case len(have) == 0 && v.route.NoRow == NoRowDrop:
+		v.found.Dropped++
+	default:
+		v.found.Same++
+	}
+	return list
 }
 
 // reportUnreadable reports keys whose value can't become a row. If it marks them again, the worker

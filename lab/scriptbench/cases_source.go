@@ -39,9 +39,12 @@ func restoreCases(l *limits) []benchCase {
 			args: slices.Concat([]string{command, "60000", "replace", strconv.Itoa(len(fields))}, fields, slices.Repeat(each, n))}
 	}
 	const compact = 128 // Redis keeps a sorted set up to this size as a list, which it searches for each new member
+	refilled := l.of(sourceDir, "maxRefilled")
 	hashes, small, members := min(chunk, maxArgs/9), maxArgs/(1+2*compact), numberedPairs(limit)
 	return []benchCase{
 		restoreCase(count(hashes)+" hashes of 4 fields", "HSET", hashes, numberedPairs(4), "0.1", "1.1", "2.1", "3.1"),
+		{script: sourceDir + "/lua/refill.lua", what: count(refilled) + " new members of a sorted set", keys: slices.Repeat([]string{dataKey(0)}, refilled),
+			args: append([]string{"zset", "60000", "create"}, slices.Concat(members[1:2*refilled], members[:1])...), want: "[[]"},
 		restoreCase("a string of 1 MiB", "SET", 1, []string{mebibyte}),
 		restoreCase("a set of "+count(maxArgs)+" members", "SADD", 1, members[:maxArgs]),
 		restoreCase(count(small)+" sorted sets of "+count(compact)+" members", "ZADD", small, numberedPairs(compact)),

@@ -5,6 +5,7 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
@@ -218,7 +219,11 @@ func splitByStored(rows, stored [][]any) (existing, before, missing [][]any) {
 
 // lookUpRows returns for each of rows the table's row with its key, or nil. The database compares the keys.
 func (w *writer) lookUpRows(ctx context.Context, rows [][]any, forUpdate bool) ([][]any, error) {
-	p, key := w.plan.lookupPlan(), len(w.plan.table.Key)
+	return w.db.lookUpRows(ctx, w.tx, w.plan, rows, forUpdate, math.MaxInt)
+}
+
+func (db *DB) lookUpRows(ctx context.Context, q Queryer, whole *plan, rows [][]any, forUpdate bool, maxBytes int) ([][]any, error) {
+	p, key := whole.lookupPlan(), len(whole.table.Key)
 	keys, stored := make([][]any, len(rows)), make([][]any, len(rows))
 	for i, row := range rows {
 		keys[i] = row[:key]
@@ -228,9 +233,9 @@ func (w *writer) lookUpRows(ctx context.Context, rows [][]any, forUpdate bool) (
 	for i := key; i < len(raw); i++ {
 		into = append(into, &raw[i])
 	}
-	err := cut(keys, w.db.server.maxMatched(p), mostPacket/2, func(keys [][]any) error {
+	err := cut(keys, db.server.maxMatched(p), mostPacket/2, func(keys [][]any) error {
 		defer func() { start += len(keys) }()
-		return w.db.server.lookUp(ctx, w.tx, p, keys, forUpdate, func(found *sql.Rows) error {
+		return db.server.lookUp(ctx, q, p, keys, forUpdate, func(found *sql.Rows) error {
 			if err := found.Scan(into...); err != nil {
 				return err
 			}
@@ -242,6 +247,9 @@ func (w *writer) lookUpRows(ctx context.Context, rows [][]any, forUpdate bool) (
 				row = append(row, readable(p.columns[i].Type, raw[i], false))
 			}
 			stored[start+place] = row
+			if maxBytes -= size(row); maxBytes < 0 && len(rows) > 1 {
+				return ErrTooLarge
+			}
 			return nil
 		})
 	})

@@ -74,14 +74,14 @@ func (m *Mapper) Compare(want, have [][]any) []Difference {
 			continue
 		}
 		for i, cell := range stored[len(m.Key):] {
-			if value.Equal(row[i], cell) || m.isSameScore(i, row[i], cell) {
+			if value.Equal(nullIfAbsent(row[i]), cell) || m.isSameScore(i, row[i], cell) {
 				continue
 			}
 			column := m.ColumnAt(i).Name
 			if m.Element != nil {
 				column += " of " + m.describeRow(row)
 			}
-			list = append(list, Difference{column, value.Show(row[i]), value.Show(cell)})
+			list = append(list, Difference{column, value.Show(nullIfAbsent(row[i])), value.Show(cell)})
 		}
 	}
 	if m.Source == Stream { // trimmed entries stay in the table
@@ -91,6 +91,14 @@ func (m *Mapper) Compare(want, have [][]any) []Difference {
 		list = append(list, Difference{Redis: "no " + cmp.Or(m.ElementField, "key"), Database: m.describeRow(byID[id][len(m.Key):])})
 	}
 	return list
+}
+
+// nullIfAbsent makes a missing field differ from a stored value: the application would count it from 0.
+func nullIfAbsent(v any) any {
+	if v == (value.Absent{}) {
+		return nil
+	}
+	return v
 }
 
 // EachPair calls f with each wanted row that the table has, and the table's row. The arguments are those of Compare.

@@ -86,12 +86,14 @@ func (e *Encoder) encodeRows(rows [][]any) (Value, error) {
 	return v, nil
 }
 
-func (e *Encoder) spellCell(row []any, i int) string {
-	c := e.mapper.ColumnAt(i)
-	if row[i] == nil && len(c.Nulls) > 0 {
+func (e *Encoder) spellCell(row []any, i int) string { return e.mapper.ColumnAt(i).spell(row[i]) }
+
+// spell returns a text that gives this value of the column.
+func (c *Column) spell(v any) string {
+	if v == nil && len(c.Nulls) > 0 {
 		return c.Nulls[0]
 	}
-	return c.Type.Text(row[i])
+	return c.Type.Text(v)
 }
 
 func (e *Encoder) encodeHash(row []any) Value {

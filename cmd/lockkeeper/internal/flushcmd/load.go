@@ -5,6 +5,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -31,7 +33,10 @@ A key that exists and differs from its rows is reported, and needs --prefer:
 While the application runs, look with --dry-run first, and load once with --prefer: a second
 load also finds the keys that the application has changed since the first.
 
-Streams are left out. The rows do not have TTLs, unmapped fields, or the spelling of values.
+Mappings with take or write: insert, and streams, need no load and are left out. A mapping
+whose keys do not follow from its rows is refused, and the job goes on holding.
+
+The rows do not have TTLs, unmapped fields, or the spelling of values.
 KEPT counts keys that differ and are flushed. SKIPPED counts rows that need no key: they have
 only NULL, or no key of the pattern leads to them.
 
@@ -84,7 +89,7 @@ func (c *console) load(ctx context.Context, o flush.LoadOptions, asJSON bool) er
 			flush.LoadResult
 		}{sum.IsComplete(), o.DryRun, result})
 	} else {
-		err = cli.PrintLines(c.Stdout, append(loadedLines(result.Tables), c.loadVerdict(result, o.DryRun)))
+		err = cli.PrintLines(c.Stdout, append(loadedLines(result), c.loadVerdict(result, o.DryRun)))
 	}
 	return cmp.Or(err, c.undecided(sum, result))
 }
@@ -104,8 +109,15 @@ func sumOfLoaded(tables []flush.Loaded) *flush.Loaded {
 	return &sum
 }
 
-func loadedLines(tables []flush.Loaded) []string {
+func loadedLines(result flush.LoadResult) []string {
 	var lines []string
+	for _, name := range slices.Sorted(maps.Keys(result.LeftOut)) {
+		lines = append(lines, fmt.Sprintf("%s needs no load, because %s", name, result.LeftOut[name]))
+	}
+	tables := result.Tables
+	if len(tables) == 0 {
+		return lines
+	}
 	for i := range tables {
 		t := &tables[i]
 		for _, d := range t.Differences {

@@ -25,7 +25,11 @@ func planCommand(a *cli.App) *cobra.Command {
 		Long: `Show what a pass would do now with the keys that wait: how many rows it would insert,
 update and delete in each table, some of the changes with the old and the new values,
 keys that would be parked with their reasons, the SQL, and the statements that make
-tables which are not there. Nothing is written, neither to Redis nor to the database.`,
+tables which are not there. Nothing is written, neither to Redis nor to the database.
+
+A mapping with take or a fixed key needs neither marks nor a worker: the plan reads its keys,
+and says what would leave Redis and what would stay. It prepares your own statements and
+shows their values, but does not run them. It can't tell which rows the database will refuse.`,
 		Example: `  lockkeeper flush plan -f players.yaml
   lockkeeper flush plan -f players.yaml --keys 1000 --changes 3
   lockkeeper flush plan -f players.yaml --json | jq .tables`,
@@ -39,7 +43,7 @@ tables which are not there. Nothing is written, neither to Redis nor to the data
 			return onConsole(a, c, func(ctx context.Context, c *console) error { return c.plan(ctx, o, asJSON) })
 		},
 	}
-	c.Flags().IntVar(&o.Keys, "keys", 0, "look at so many keys at most; 0 is all that wait")
+	c.Flags().IntVar(&o.Keys, "keys", 0, "look at so many marked keys at most, and so many entries of each mapping; 0 is all")
 	c.Flags().IntVar(&o.Changes, "changes", 10, "how many changes of each table to show")
 	cli.AddJSONFlag(c, &asJSON)
 	return c
@@ -108,7 +112,13 @@ func (c *console) openToRead(ctx context.Context) (s *flushfile.Sink, done func(
 
 // planLines shows a plan to people. besides is how many keys wait that were not looked at.
 func planLines(c *console, p *flush.Plan, besides int) []string {
-	lines := []string{fmt.Sprintf("%s of %s -> %s; nothing is written by this", text.Count(p.Keys, "key that waits", "keys that wait"), c.Job, c.Target)}
+	seen := text.Count(p.Keys, "key that waits", "keys that wait")
+	if p.Entries > 0 && p.Keys == 0 {
+		seen = countEntries(p.Entries)
+	} else if p.Entries > 0 {
+		seen += " and " + countEntries(p.Entries)
+	}
+	lines := []string{fmt.Sprintf("%s of %s -> %s; nothing is written by this", seen, c.Job, c.Target)}
 	if besides > 0 {
 		lines = append(lines, text.Count(besides, "more key waits", "more keys wait")+": beyond --keys, put aside, or without a version until the next pass")
 	}
@@ -137,7 +147,7 @@ func planLines(c *console, p *flush.Plan, besides int) []string {
 			if k.Column != "" {
 				at = k.Table + "." + k.Column + ": "
 			}
-			lines = append(lines, fmt.Sprintf("  %s  %s", text.QuoteName(k.Name()), text.Line(at+k.Reason)))
+			lines = append(lines, fmt.Sprintf("  %s  %s", quoteEntry(k.Name(), k.Field), text.Line(at+k.Reason)))
 		}
 	}
 	return lines
@@ -152,18 +162,54 @@ func tablePlanLines(t *flush.TablePlan) []string {
 	case t.Problem != "":
 		lines = append(lines, "  PROBLEM: "+text.Line(t.Problem))
 	}
+	lines = append(lines, entryPlanLines(t)...)
 	for i := range t.Changes {
 		ch := &t.Changes[i]
-		lines = append(lines, fmt.Sprintf("  %s %s", ch.Do, text.QuoteName(ch.Key)))
+		line := fmt.Sprintf("  %s %s", ch.Do, quoteEntry(ch.Key, ch.Entry))
+		if ch.Row != "" {
+			line += " (" + text.Line(ch.Row) + ")"
+		}
+		lines = append(lines, line)
 		for _, col := range ch.Columns {
 			lines = append(lines, "    "+text.Line(changeText(ch.Do, col)))
 		}
 	}
-	if left := t.Insert + t.Update + t.Delete - len(t.Changes); left > 0 {
+	if left := t.Insert + t.Update + t.Delete + t.Drop + t.Run - len(t.Changes); left > 0 {
 		lines = append(lines, fmt.Sprintf("  and %d more", left))
 	}
 	lines = append(lines, "  the SQL:")
 	return append(lines, indented(t.SQL)...)
+}
+
+func countEntries(n int) string { return text.Count(n, "entry", "entries") }
+
+// quoteEntry names a key, or one of its fields, members or positions.
+func quoteEntry(key, entry string) string {
+	if entry == "" {
+		return text.QuoteName(key)
+	}
+	return text.QuoteName(key) + " " + text.QuoteName(entry)
+}
+
+// entryPlanLines says what would become of the entries of a mapping, beyond the changes of rows.
+func entryPlanLines(t *flush.TablePlan) (lines []string) {
+	if t.HasMore {
+		lines = append(lines, "  Redis has more entries than --keys, and the numbers leave them out")
+	}
+	add := func(n int, fate string) {
+		if n > 0 {
+			lines = append(lines, "  "+countEntries(n)+" "+fate)
+		}
+	}
+	add(t.Take, "would leave Redis")
+	add(t.Run, "would go to the statements below")
+	add(t.NoRow-t.Drop, "would find no row, and be parked")
+	add(t.Drop, "would find no row, and be dropped")
+	add(t.Stay, "would not fit the mapping, and stay in Redis:")
+	for _, s := range t.Staying {
+		lines = append(lines, "    "+quoteEntry(s.Key, s.Entry)+"  "+text.Line(s.Reason))
+	}
+	return lines
 }
 
 // changeText shows a value before and after.
@@ -172,7 +218,7 @@ func changeText(do string, c flush.ColumnChange) string {
 	if name == "" {
 		name = "row"
 	}
-	if do == "insert" {
+	if do != "update" {
 		return fmt.Sprintf("%s: %s", name, c.New)
 	}
 	return fmt.Sprintf("%s: %s -> %s", name, c.Old, c.New)

@@ -4,7 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -35,6 +37,10 @@ flush drain first: a change that no scan has seen yet is a difference.
 --repair marks the keys that differ, for the active process to flush them. Rows without a
 key are left alone, since the key may have expired; --deletes 5% has them deleted, unless
 they are more than that share of the rows.
+
+A mapping that never deletes rows, such as one with each or write: update, may have rows
+without a key. verify can't judge take, sql, or a column that several keys set. It names
+these mappings, and exits with 1 if there is no other.
 
 If Redis has lost the job's data, verify exits with 1, and refuses --repair: see flush load.
 
@@ -114,7 +120,8 @@ func (c *console) verify(ctx context.Context, f *verifyFlags) error {
 	for i := range c.Mappings {
 		f.streams[c.Mappings[i].Table] = c.Mappings[i].Source == flush.Streams
 	}
-	isSame := f.left(found) == 0 && !isLost // a sample of an empty Redis has no differences
+	isJudged := len(notCompared(found)) < len(found)
+	isSame := isJudged && f.left(found) == 0 && !isLost // a sample of an empty Redis has no differences
 	if f.json {
 		err = cli.PrintJSON(c.Stdout, struct {
 			OK     bool             `json:"ok"`
@@ -128,8 +135,20 @@ func (c *console) verify(ctx context.Context, f *verifyFlags) error {
 		return err
 	case isLost:
 		return c.operated().HoldError()
+	case !isJudged:
+		return fmt.Errorf("nothing was compared; %s shows what waits or is parked", c.Command("status"))
 	}
 	return errDiffers
+}
+
+// notCompared returns the names of the mappings that verify can't judge.
+func notCompared(found []flush.Verified) (names []string) {
+	for i := range found {
+		if found[i].NotCompared != "" {
+			names = append(names, found[i].Table)
+		}
+	}
+	return names
 }
 
 // isDataLost reports whether the job holds, or will hold when a worker starts.
@@ -196,7 +215,7 @@ func differenceLine(d flush.Difference) string {
 	if d.Column != "" {
 		at += "." + text.Line(d.Column)
 	}
-	return fmt.Sprintf("%s  %s  Redis: %s  database: %s", text.QuoteName(d.Key), at, text.Line(d.Redis), text.Line(d.Database))
+	return fmt.Sprintf("%s  %s  Redis: %s  database: %s", quoteEntry(d.Key, d.Entry), at, text.Line(d.Redis), text.Line(d.Database))
 }
 
 // progressOfTables returns a function that shows the sum of the progress of all tables.
@@ -230,14 +249,22 @@ func printVerified(a *cli.App, f *verifyFlags, found []flush.Verified, isSame bo
 			for _, n := range []int{v.Keys, v.Rows, v.Same, v.Differ, v.Orphans, v.Unreadable, v.Pending, v.Parked, v.Repaired, v.Deleted} {
 				cells = append(cells, strconv.Itoa(n))
 			}
-			if f.streams[v.Table] {
-				cells[2] = "-" // entries trimmed from a stream stay in its table
+			if f.streams[v.Table] || v.KeepsRows {
+				cells[2] = "-" // rows may outlast their entries
+			}
+			if v.NotCompared != "" {
+				copy(cells[1:], slices.Repeat([]string{"-"}, len(cells)))
 			}
 			row(cells...)
 		}
 	})[1:]...)
 	for i := range found {
-		if v := &found[i]; v.TooMany {
+		switch v := &found[i]; {
+		case v.NotCompared != "":
+			lines = append(lines, fmt.Sprintf("%s is NOT COMPARED: %s", v.Table, v.NotCompared))
+		case v.Dropped > 0:
+			lines = append(lines, fmt.Sprintf("table %s: %s no row, which no_row: drop allows", v.Table, text.Count(v.Dropped, "entry has", "entries have")))
+		case v.TooMany:
 			lines = append(lines, fmt.Sprintf("table %s: %d of %d rows are without a key, and that is more than %s: none was deleted", v.Table, v.Orphans, v.Rows, percent(f.Deletes)))
 		}
 	}
@@ -257,11 +284,15 @@ func (f *verifyFlags) verdict(found []flush.Verified) string {
 	switch {
 	case differ > 0:
 		return "all that differed is marked, and flushed again"
+	case notCompared(found) != nil:
+		return "all that was compared is the same; nothing is known about " + strings.Join(notCompared(found), ", ")
 	case parked+pending > 0:
 		return fmt.Sprintf("all that was compared is the same; not compared: %s, %s",
 			text.Count(parked, "key that is parked", "keys that are parked"), text.Count(pending, "key that waits to be flushed", "keys that wait to be flushed"))
 	case f.Sample > 0:
 		return "the sample is the same in Redis and the database"
+	case slices.ContainsFunc(found, func(v flush.Verified) bool { return v.KeepsRows }):
+		return "flushing all keys again would change no row"
 	}
 	return "Redis and the database are the same"
 }
@@ -275,6 +306,7 @@ func resyncCommand(a *cli.App) *cobra.Command {
 		Long: `Mark all keys of the mappings, so that the active process flushes them again: after a
 restore of the database, a new column, or at the first start with keys that are there
 already. Rows whose keys are not there stay as they are; flush verify finds them.
+Mappings with take are left out: what they have written is no longer in Redis.
 
 It walks through all keys of the Redis server, some at a time. Ctrl-C ends it; what is
 marked by then stays marked.`,
