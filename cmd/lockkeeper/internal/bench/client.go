@@ -62,5 +62,9 @@ func (c *client) giveBack(ctx context.Context) error {
 	c.meter.closing.Store(true)
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 2*closeWithin)
 	defer cancel()
-	return c.locks.Close(ctx)
+	err := c.locks.Close(ctx)
+	if key := c.meter.nameKey.Load(); key != nil && err == nil {
+		_, _ = c.Conn.Eval(ctx, deleteKeys, []string{*key}, nil) // otherwise it expires in a minute
+	}
+	return err
 }

@@ -3,6 +3,7 @@ package bench
 import (
 	"context"
 	"errors"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -20,6 +21,7 @@ type meter struct {
 	failed   atomic.Int64
 	since    atomic.Int64               // time of the first failure after the last success in ns, or 0
 	renewals atomic.Pointer[renewalLog] // set while the client sends only renewals
+	nameKey  atomic.Pointer[string]     // the key that the client's search for shards may have written
 }
 
 // patience is how long the server may be in trouble before the run ends. Shorter stalls belong to the
@@ -39,6 +41,10 @@ func (m *meter) EvalSha(ctx context.Context, sha string, keys, args []string) (a
 
 // Eval implements lockkeeper.Conn.
 func (m *meter) Eval(ctx context.Context, src string, keys, args []string) (any, error) {
+	if len(keys) == 2 && strings.HasSuffix(keys[1], ":lk-server") { // the search for shards runs once, and is not measured
+		m.nameKey.Store(&keys[1])
+		return m.Conn.Eval(ctx, src, keys, args)
+	}
 	return m.send(ctx, m.Conn.Eval, src, keys, args)
 }
 
