@@ -97,8 +97,9 @@ func (a *App) Connect() (*Server, error) {
 	}
 	o := t.server
 	o.ContextTimeoutEnabled = true
-	o.MaxRetries = -1   // the caller decides about retries
-	o.DialerRetries = 1 // likewise
+	o.DisableIdentity = true // saves each new connection a round trip
+	o.MaxRetries = -1        // the caller decides about retries
+	o.DialerRetries = 1      // likewise
 	// Timeouts in the URL are for a slow network, where connecting takes several round trips.
 	s.sentinelTimeout = max(o.ReadTimeout, sentinelTimeout)
 	s.sentinelDialTimeout = max(o.DialTimeout, s.sentinelTimeout)
@@ -133,7 +134,7 @@ func (s *Server) several() *redis.UniversalOptions {
 	return &redis.UniversalOptions{
 		Addrs: s.hosts, MasterName: s.primary, SentinelUsername: s.flags.sentinelUser, SentinelPassword: s.sentinelPassword,
 		Username: o.Username, Password: o.Password, DB: o.DB, TLSConfig: o.TLSConfig,
-		ClientName: o.ClientName, Protocol: o.Protocol,
+		ClientName: o.ClientName, Protocol: o.Protocol, DisableIdentity: o.DisableIdentity,
 		MaxRetries: o.MaxRetries, DialerRetries: o.DialerRetries, ContextTimeoutEnabled: o.ContextTimeoutEnabled,
 		DialTimeout: o.DialTimeout, ReadTimeout: o.ReadTimeout, WriteTimeout: o.WriteTimeout,
 		PoolSize: o.PoolSize, PoolFIFO: o.PoolFIFO, PoolTimeout: o.PoolTimeout, MaxIdleConns: o.MaxIdleConns, MaxActiveConns: o.MaxActiveConns,

@@ -31,7 +31,7 @@ func (s *Server) AskSentinel(address string, ask func(*redis.SentinelClient) err
 func (s *Server) ask(address, user, password string, ask func(*redis.SentinelClient) error) error {
 	client := redis.NewSentinelClient(&redis.Options{
 		Addr: address, Username: user, Password: password, Dialer: s.dialer(),
-		ContextTimeoutEnabled: true, MaxRetries: -1, DialerRetries: 1,
+		ContextTimeoutEnabled: true, MaxRetries: -1, DialerRetries: 1, DisableIdentity: true,
 		DialTimeout: s.sentinelDialTimeout, ReadTimeout: s.sentinelTimeout, WriteTimeout: s.sentinelTimeout,
 	})
 	defer client.Close()
