@@ -60,10 +60,10 @@ func (l *Lock) acquire(ctx context.Context, how manner) (*Lease, error) {
 	defer l.c.done()
 	trace := l.c.cfg.Trace
 	if trace == nil {
-		return l.obtain(ctx, how)
+		return l.obtainLease(ctx, how)
 	}
 	start := time.Now()
-	lease, err := l.obtain(ctx, how)
+	lease, err := l.obtainLease(ctx, how)
 	if lease != nil {
 		lease.traceGrant()
 	}
@@ -73,24 +73,27 @@ func (l *Lock) acquire(ctx context.Context, how manner) (*Lease, error) {
 	return lease, err
 }
 
-func (l *Lock) obtain(ctx context.Context, how manner) (lease *Lease, err error) {
+func (l *Lock) obtainLease(ctx context.Context, how manner) (*Lease, error) {
+	if l.needsReplicas() {
+		return l.obtainReplicated(ctx, how)
+	}
+	return l.obtain(ctx, how, core.Never)
+}
+
+// obtain gets the lock from the server. A call that does not wait ends at until at the latest.
+func (l *Lock) obtain(ctx context.Context, how manner, until core.Instant) (*Lease, error) {
 	if how.wait {
-		lease, err = l.await(ctx, how.body)
-	} else {
-		lease, err = l.try(ctx, how.body)
+		return l.await(ctx, how.body)
 	}
-	if err == nil && l.replicas > 0 {
-		return lease.replicated(ctx)
-	}
-	return lease, err
+	return l.try(ctx, how.body, min(until, l.c.deadlineOf(ctx)))
 }
 
 // try carries out the steps that core.Try decides.
-func (l *Lock) try(ctx context.Context, body bool) (*Lease, error) {
+func (l *Lock) try(ctx context.Context, body bool, until core.Instant) (*Lease, error) {
 	c := l.c
 	o := &opening{call: call{lock: l, body: body}}
 	now := c.clock.about()
-	machine := core.NewTry(l.kind.Terms, now, c.deadlineOf(ctx))
+	machine := core.NewTry(l.kind.Terms, now, until)
 	owner := c.newOwner()
 	var overdue *flight
 	for isFirst := true; ; isFirst = false {

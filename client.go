@@ -51,7 +51,8 @@ type Config struct {
 
 	// Margin is how long before the key can expire a lease counts as lost. It gives the work time to
 	// stop, and covers differences between clock rates. It must be below TTL/3. 0 is a tenth of the
-	// TTL, and at least 2 ms.
+	// TTL, and at least 2 ms; but a lock that is handed over then has at most 1 s until its first
+	// renewal, 0.1 s later, which saves the hand-off a round trip.
 	Margin time.Duration
 
 	// Label names this process to people, in errors and in Inspect. "" is
@@ -76,9 +77,22 @@ type Config struct {
 	// It must be at least the longest TTL, plus the time for which a former primary that is cut off can
 	// still renew locks. With Redis Cluster, that is the node timeout. With Sentinel, it is
 	// min-replicas-max-lag plus 2 s, and min-replicas-to-write must be at least 1. All clients of a
-	// lock need the pause. The first lock on a server waits for it too; on a cluster, the first in each
-	// hash slot. Each request costs the server about 0.1 ms more, and needs the right to INFO.
+	// lock need the pause. The first lock on a server waits for it too; on a cluster, the first on each
+	// primary. Each request costs the server about 0.1 ms more, and needs the right to INFO.
 	FailoverPause time.Duration
+
+	// Sentinel keeps a planned failover (SENTINEL FAILOVER) from giving a lock to two holders, and from
+	// starting a guarded tick twice. Set it whenever the Conn finds its server through Sentinels.
+	//
+	// A grant, a renewal and the claim of a tick then count only when every replica that the Sentinels
+	// could promote has them. That costs each hold a round trip, and one more request in the background.
+	// A silent replica holds up new grants until the Sentinels notice it, for 5 s at most. If a right is
+	// missing (docs/PROTOCOL.md), the client works without this protection, and Logger gets one warning.
+	Sentinel *Sentinel
+
+	// Replicas is how many replicas must have a lock, or the claim of a tick, before it counts: see
+	// WithReplicas. Unlike with that option, Acquire and Do go on waiting while there are too few.
+	Replicas int
 
 	// Trace has functions that the client calls, for metrics and tests. nil costs nothing.
 	Trace *Trace
@@ -181,6 +195,7 @@ type Client struct {
 
 	mutexScripts lockScripts
 	pauseKeys    pauseKeys
+	replicas     *script.Replicas
 
 	late atomic.Uint64 // wake-ups of the keeper that were late
 
@@ -208,6 +223,10 @@ func New(conn Conn, cfg Config) (*Client, error) {
 	if err != nil {
 		return nil, err
 	}
+	replicas, err := newReplicas(conn, cfg)
+	if err != nil {
+		return nil, err
+	}
 	if adviser, ok := conn.(TimeoutAdviser); ok {
 		if advice := adviser.TimeoutAdvice(cfg.TTL); advice != "" {
 			cfg.Logger.Warn("a failover can cost leases, because the Redis client waits too long", "ttl", cfg.TTL, "advice", advice)
@@ -229,6 +248,7 @@ func New(conn Conn, cfg Config) (*Client, error) {
 		giving: make(map[string]struct{}),
 	}
 	c.layout.survey = script.NewSurvey(conn, cfg.Prefix, script.Samples)
+	c.replicas = replicas
 	c.prepareScripts()
 	return c, nil
 }
@@ -267,6 +287,7 @@ func (c *Client) Close(ctx context.Context) error {
 		c.awaitIdle()
 		c.stop()
 		c.flights.Wait()
+		c.replicas.Close()
 		if conn, ok := c.conn.(interface{ CloseIdleConnections() }); ok {
 			conn.CloseIdleConnections()
 		}

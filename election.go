@@ -13,10 +13,11 @@ import (
 type Election struct{ lock *Lock }
 
 // Election describes an election among all processes that use the same name. Name and options follow
-// the rules of Mutex. WithMaxWait has no effect: Run stands by for as long as its context allows.
+// the rules of Mutex. WithMaxWait has no effect: Run stands by for as long as its context allows, also
+// while replicas are away or the line is full.
 func (c *Client) Election(name string, opts ...Option) *Election {
 	lock := c.Mutex(name, opts...)
-	lock.maxWait = 0
+	lock.maxWait, lock.failsOnTooFew = 0, false
 	return &Election{lock: lock}
 }
 
@@ -41,6 +42,9 @@ func (e *Election) Run(ctx context.Context, lead func(ctx context.Context, lease
 			term = lease
 			return lead(ctx, lease)
 		})
+		if c := e.lock.c; term == nil && errors.Is(err, ErrQueueFull) && c.clock.sleep(ctx, c.clock.now().Add(observeEvery)) == nil {
+			continue
+		}
 		if term == nil && ctx.Err() != nil {
 			return fmt.Errorf("lockkeeper: election %q: %w", e.lock.name, ended(ctx))
 		}
@@ -69,7 +73,7 @@ func (e *Election) state(ctx context.Context) (State, error) {
 	return e.lock.c.Inspect(ctx, e.lock.name)
 }
 
-// observeEvery is the time between two requests of Observe.
+// observeEvery is the time between two requests of Observe, and of Run while the line is full.
 const observeEvery = 500 * time.Millisecond
 
 // Observe yields the elected process, now and at every change, until ctx ends or the loop is left. The zero

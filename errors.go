@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/internal/core"
+	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
 // Errors to compare with [errors.Is]. Some come with details in a type of their own. If a context
@@ -152,6 +153,8 @@ var advice = map[string]string{
 // Advice returns the remedy for the error, or "" if none is known.
 func (e *ReplyError) Advice() string {
 	switch {
+	case e.Message == script.Replaced:
+		return ""
 	case e.Code != "ERR":
 	case strings.Contains(e.Message, "user executing the script can't"), strings.Contains(e.Message, "ACL failure in script"):
 		return advice["NOPERM"] // the texts for a command in a script, up to Redis 7.0 and from 7.2 on

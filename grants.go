@@ -1,6 +1,7 @@
 package lockkeeper
 
 import (
+	"fmt"
 	"slices"
 	"strconv"
 	"strings"
@@ -24,16 +25,23 @@ type grantScripts struct {
 	acquire, acquires, release, releases, raise, breaks *script.Script
 }
 
-var defaultScripts = loadGrantScripts(DefaultFenceTTL, 0)
+var defaultScripts = loadGrantScripts(DefaultFenceTTL, 0, "")
 
-// loadGrantScripts fills in the placeholders FENCE_TTL and PAUSE.
-func loadGrantScripts(fenceTTL, pause time.Duration) *grantScripts {
+// loadGrantScripts fills in the placeholders FENCE_TTL, PAUSE and KEY_HEAD.
+func loadGrantScripts(fenceTTL, pause time.Duration, keyHead string) *grantScripts {
 	whole, part := script.Text(luaFiles, "pause"), "local paused\n"
 	if pause > 0 {
-		part = strings.Replace(whole, "PAUSE", strconv.FormatInt(pause.Microseconds(), 10), 1)
+		var escaped []byte
+		for _, b := range []byte(keyHead) {
+			escaped = fmt.Appendf(escaped, `\%03d`, b)
+		}
+		part = strings.NewReplacer("PAUSE", strconv.FormatInt(pause.Microseconds(), 10), "KEY_HEAD", string(escaped)).Replace(whole)
 	}
 	load := func(name string) *script.Script {
 		text := strings.Replace(script.Text(luaFiles, name), whole, part, 1)
+		if pause > 0 {
+			text = script.WithFlag(text, "allow-cross-slot-keys")
+		}
 		return script.New(strings.ReplaceAll(text, "FENCE_TTL", strconv.FormatInt(fenceTTL.Milliseconds(), 10)))
 	}
 	return &grantScripts{
@@ -46,10 +54,10 @@ func loadGrantScripts(fenceTTL, pause time.Duration) *grantScripts {
 func (c *Client) prepareScripts() {
 	conn, ok := c.conn.(OneServer)
 	oneServer := ok && conn.OneServer()
-	c.pauseKeys = pauseKeys{enabled: c.cfg.FailoverPause != 0, prefix: c.cfg.Prefix, oneServer: oneServer, bySlot: make(map[uint16]string)}
+	c.pauseKeys = pauseKeys{enabled: c.cfg.FailoverPause != 0, head: pauseKeyHead(c.cfg.Prefix), oneServer: oneServer}
 	scripts := defaultScripts
 	if c.cfg.FenceTTL != DefaultFenceTTL || c.cfg.FailoverPause != 0 {
-		scripts = loadGrantScripts(c.cfg.FenceTTL, c.cfg.FailoverPause)
+		scripts = loadGrantScripts(c.cfg.FenceTTL, c.cfg.FailoverPause, c.pauseKeys.head)
 	}
 	c.mutexScripts.raise, c.mutexScripts.breaks = scripts.raise, scripts.breaks
 	enabled := oneServer && c.cfg.FailoverPause == 0
@@ -92,33 +100,55 @@ func packReleases(requests []*gathered) []string {
 const pauseSuffix = ":lk-server"
 
 // pauseKeys finds the keys that lua/pause.lua needs for a Config.FailoverPause, one in each slot.
+// Each has the lowest number that puts it there.
 type pauseKeys struct {
 	enabled   bool
-	prefix    string
+	head      string
 	oneServer bool
-	mu        sync.Mutex
-	bySlot    map[uint16]string
+
+	mu      sync.Mutex
+	numbers map[uint16]int // by slot
+	tried   int            // how many numbers have been tried
 }
+
+// pauseKeyHead returns the text before the number, which ends a hash tag. The key matches the patterns
+// that docs/PROTOCOL.md lists for the prefix.
+func pauseKeyHead(prefix string) string {
+	if strings.ContainsAny(prefix, "{}") {
+		return prefix + "{"
+	}
+	return "{" + prefix
+}
+
+func (p *pauseKeys) key(number int) string { return p.head + strconv.Itoa(number) + "}" + pauseSuffix }
 
 // appendTo returns the keys of a lock, followed by the pause's key if there is a pause.
 func (p *pauseKeys) appendTo(keys []string) []string {
 	if !p.enabled {
 		return keys
 	}
-	var slot uint16
-	if !p.oneServer {
-		slot = core.Slot(keys[0])
+	number := 0
+	if !p.oneServer && core.HashTag(p.head) == "" { // a tag in the prefix puts all keys in one slot
+		number = p.numberFor(core.Slot(keys[0]))
 	}
+	return append(slices.Clip(keys), p.key(number))
+}
+
+func (p *pauseKeys) numberFor(slot uint16) int {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	key := p.bySlot[slot]
-	for i := 0; key == ""; i++ {
-		if tag := p.prefix + strconv.Itoa(i); p.oneServer || core.Slot(tag) == slot {
-			key = "{" + tag + "}" + pauseSuffix
-			p.bySlot[slot] = key
+	if p.numbers == nil {
+		p.numbers = make(map[uint16]int)
+	}
+	for ; ; p.tried++ {
+		if number, found := p.numbers[slot]; found {
+			return number
+		}
+		hit := core.Slot(p.key(p.tried))
+		if _, found := p.numbers[hit]; !found {
+			p.numbers[hit] = p.tried
 		}
 	}
-	return append(slices.Clip(keys), key)
 }
 
 // checkPause returns an error for an invalid FailoverPause.

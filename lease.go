@@ -15,21 +15,19 @@ import (
 // A hold is a lock that this process has. The calls of the process take turns with it, each with a
 // Lease of its own. The client's mutex guards it.
 type hold struct {
-	core     *core.Hold
-	line     *line  // nil if the lock was taken outside a line
-	lock     *Lock  // whose key it is
-	ttl      string // the TTL that renewals ask for, in ms
-	turn     *Lease
-	replicas int   // how many replicas are known to have it
-	renewErr error // of the last renewal, if that failed
+	core      *core.Hold
+	line      *line  // nil if the lock was taken outside a line
+	lock      *Lock  // whose key it is
+	ttl       string // the TTL that renewals ask for, in ms
+	turn      *Lease
+	confirmed bool  // a call has waited for the replicas
+	replicas  int   // how many replicas are known to have it
+	renewErr  error // of the last renewal, if that failed
 }
 
 // start completes a hold that core has created.
 func (h *hold) start(ln *line, l *Lock) {
 	h.line, h.lock, h.ttl = ln, l, l.ttl
-	if ttl := h.core.Lease.Terms().TTL; ttl != l.kind.Terms.TTL { // requested by a call that has left
-		h.ttl = strconv.FormatInt(ttl.Milliseconds(), 10)
-	}
 	h.core.Lease.Holder = h
 }
 
@@ -40,14 +38,24 @@ func (c *Client) give(h *hold, a *call, now core.Instant) {
 	*l = Lease{lock: a.lock, hold: h, body: a.body, turn: h.core.Turns(), began: now}
 	l.fence.Store(h.core.Fence())
 	h.turn = l
+	longest := a.lock.maxHold
+	if a.lock.needsReplicas() {
+		longest = 0 // until they have the lock
+	}
 	if first {
-		h.core.Lease.Limit(now, a.lock.maxHold)
+		h.core.Lease.Limit(now, longest)
 		c.keep(&h.core.Lease, now)
 	} else {
-		c.keeper.Limit(&h.core.Lease, now, a.lock.maxHold)
+		c.limitTurn(h, now, longest)
 	}
 	a.lease = l
 	a.notify()
+}
+
+// limitTurn sets the longest time of the current turn; 0 is no limit. c.mu must be held.
+func (c *Client) limitTurn(h *hold, now core.Instant, longest time.Duration) {
+	c.keeper.Limit(&h.core.Lease, now, longest)
+	c.wakeKeeper(now)
 }
 
 // A Lease is one hold of a lock. The client renews it until it is released or

@@ -26,7 +26,9 @@ type Lock struct {
 	maxHold time.Duration
 	// replicas is how many replicas must have the lock before a lease counts.
 	replicas int
-	err      error // an invalid name or option; the first use returns it
+	// failsOnTooFew makes a waiting call return an error if they do not.
+	failsOnTooFew bool
+	err           error // an invalid name or option; the first use returns it
 }
 
 // An Option changes one lock.
@@ -66,8 +68,8 @@ func WithMaxWait(d time.Duration) Option {
 	})
 }
 
-// WithMaxHold limits each lease to d from its request on. Then the lease is lost, even if Redis works.
-// 0 is no limit.
+// WithMaxHold limits each lease to d from its grant on. Then the lease is lost, even if Redis works, and the
+// work has the margin to stop. 0 is no limit.
 func WithMaxHold(d time.Duration) Option {
 	return option(func(l *Lock) {
 		if d < 0 {
@@ -93,11 +95,12 @@ func (l *Lock) fail(err error) {
 // ErrInvalid at the first use, before anything is sent.
 func (c *Client) Mutex(name string, opts ...Option) *Lock {
 	l := &Lock{
-		c:       c,
-		name:    name,
-		scripts: &c.mutexScripts,
-		kind:    core.Kind{Terms: core.Terms{TTL: c.cfg.TTL, Margin: c.cfg.margin(c.cfg.TTL)}},
-		label:   c.cfg.Label,
+		c:        c,
+		name:     name,
+		scripts:  &c.mutexScripts,
+		kind:     core.Kind{Terms: core.Terms{TTL: c.cfg.TTL, Margin: c.cfg.margin(c.cfg.TTL)}},
+		label:    c.cfg.Label,
+		replicas: c.cfg.Replicas,
 	}
 	l.keys, l.err = keysOf(c.cfg.Prefix, name)
 	for _, o := range opts {
@@ -106,6 +109,7 @@ func (c *Client) Mutex(name string, opts ...Option) *Lock {
 		}
 	}
 	l.kind.Label = l.label
+	l.kind.WholeMargin = (c.cfg.Margin > 0 || l.maxHold > 0) && l.kind.Terms.HandOff().Margin < l.kind.Terms.Margin
 	l.ttl = strconv.FormatInt(l.kind.Terms.TTL.Milliseconds(), 10)
 	l.describePlaces()
 	return l

@@ -119,6 +119,7 @@ func (h *hold) giveBack(ctx context.Context, l *Lease, now core.Instant, q *ques
 			_ = c.clock.sleep(context.Background(), step.Until) // bounded by the belief
 			step = machine.Resume(c.clock.now())
 		case core.Freed:
+			h.releaseOnSuccessor()
 			return nil
 		case core.NotOur:
 			return l.markTaken()

@@ -2,83 +2,228 @@ package lockkeeper
 
 import (
 	"context"
-	"fmt"
+	"errors"
+	"net"
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/internal/core"
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
-// maxReplicaWait limits how long an acquire waits for replicas. Healthy ones have a write within milliseconds.
-const maxReplicaWait = time.Second
+// Sentinel tells a Client how to reach the Sentinels of its server, see Config.Sentinel.
+type Sentinel struct {
+	// Name is the Sentinels' name for the primary, such as "mymaster".
+	Name string
 
-// WithReplicas makes an acquire succeed only after n replicas of the server have the lock too. If they
-// do not have it within a second, or a quarter of the TTL, the lock is given back, and the error says
-// so and matches ErrUnavailable. It costs one more round trip for each hold.
+	// Addrs has host:port of the Sentinels. The client finds those that are missing here.
+	Addrs []string
+
+	// Username and Password are those of the Sentinels, if they want any.
+	Username, Password string
+
+	// Dial connects to a Sentinel. nil is plain TCP. For TLS, use the DialContext of a tls.Dialer.
+	Dial func(ctx context.Context, network, addr string) (net.Conn, error)
+}
+
+func (s *Sentinel) check() error {
+	if s.Name == "" || len(s.Addrs) == 0 {
+		return invalidf("Config.Sentinel: it needs the Name of the primary and the Addrs of the Sentinels")
+	}
+	for _, addr := range s.Addrs {
+		if _, _, err := net.SplitHostPort(addr); err != nil {
+			return invalidf("Config.Sentinel: each address must have the form host:port")
+		}
+	}
+	return nil
+}
+
+// WithReplicas makes an acquire succeed only after n replicas of the server have the lock too, instead
+// of Config.Replicas. If they do not have it within a second, or an eighth of the TTL, the lock is given
+// back, and the error says so and matches ErrUnavailable. An Election stands by until they are back. It
+// costs one more round trip for each hold, and needs the right to WAIT.
 //
 // This narrows the window in which a failover can lose a lock, and does not close it: the promoted server may
 // be one that does not have the lock, and later changes, such as renewals, are not waited for. Fences protect
-// the data in any case. If the server has only n replicas, every acquire fails while one is away.
+// the data in any case. If the server has only n replicas, every acquire fails while one is away. Behind
+// Sentinel, Config.Sentinel is the better choice.
 //
 // The Conn has to be a ReplicaWaiter, as those of the adapters are.
 func WithReplicas(n int) Option {
 	return option(func(l *Lock) {
-		if n < 0 {
-			l.fail(invalidf("%d replicas: the number can't be negative", n))
-		}
-		if _, ok := l.c.conn.(ReplicaWaiter); n > 0 && !ok {
-			l.fail(invalidf("WithReplicas: %T can't wait for replicas", l.c.conn))
-		}
-		l.replicas = n
+		l.fail(checkReplicas(l.c.conn, n))
+		l.replicas, l.failsOnTooFew = n, true
 	})
 }
 
-// replicated returns the lease once enough replicas have the lock. Otherwise it gives the
-// lock back.
-func (l *Lease) replicated(ctx context.Context) (*Lease, error) {
-	err := l.awaitReplicas(ctx)
-	if err == nil {
-		return l, nil
+func checkReplicas(conn Conn, n int) error {
+	if n < 0 {
+		return invalidf("%d replicas: the number can't be negative", n)
 	}
-	_ = l.Release(ctx) // if that fails, the TTL frees the lock; the first error says more
-	return nil, unavailable("acquire", l.lock.name, err)
-}
-
-// awaitReplicas renews the lock and waits until replicas have this write, and so all earlier ones. Once
-// is enough for all turns of a hold.
-func (l *Lease) awaitReplicas(ctx context.Context) error {
-	c, h, want := l.lock.c, l.hold, l.lock.replicas
-	now := c.clock.now()
-	c.mu.Lock()
-	enough := h.replicas >= want
-	bound := min(h.core.Lease.Bound(now), now.Add(2*maxReplicaWait), c.deadlineOf(ctx))
-	c.mu.Unlock()
-	if enough {
-		return nil
+	if _, ok := conn.(ReplicaWaiter); n > 0 && !ok {
+		return invalidf("%T can't wait for replicas: it needs the method EvalWait", conn)
 	}
-	timeout := max(bound.Sub(now)/2, time.Millisecond) // the rest is for the round trip; 0 would be no timeout
-	reply, have, err := c.evalWait(ctx, bound, renewScript, l.lock.keys[:1], []string{h.core.Owner, l.lock.ttl}, want, timeout)
-	switch {
-	case err != nil:
-		return err
-	case have < want:
-		return fmt.Errorf("%d of %d replicas have the lock after %s", have, want, timeout.Round(time.Millisecond))
-	case number(reply) != 1:
-		return l.endTaken()
-	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	h.replicas = max(h.replicas, have)
 	return nil
 }
 
-// evalWait is like run, and also waits for replicas.
-func (c *Client) evalWait(ctx context.Context, bound core.Instant, s *script.Script, keys, args []string, replicas int, timeout time.Duration) (reply any, have int, err error) {
+// newReplicas checks the settings about replicas, and returns what carries them out.
+func newReplicas(conn Conn, cfg Config) (*script.Replicas, error) {
+	err := checkReplicas(conn, cfg.Replicas)
+	if err == nil && cfg.Sentinel != nil {
+		err = errors.Join(cfg.Sentinel.check(), checkReplicas(conn, 1))
+	}
+	if err != nil {
+		return nil, err
+	}
+	return script.NewReplicasWith(conn, script.Policy{
+		AtLeast:  cfg.Replicas,
+		Sentinel: (*script.SentinelConfig)(cfg.Sentinel),
+		Warn:     func(err error) { cfg.Logger.Warn("a planned failover can give a lock to two holders", "error", err) },
+	}), nil
+}
+
+// Replicas is for the packages schedule and flush, whose own writes follow Config.Sentinel and
+// Config.Replicas too. Its result is internal, and not part of the stable API.
+func (c *Client) Replicas() *script.Replicas { return c.replicas }
+
+// needsReplicas reports whether a grant counts only once replicas have it.
+func (l *Lock) needsReplicas() bool { return l.replicas > 0 || l.c.cfg.Sentinel != nil }
+
+const (
+	// confirmRest is the pause of a waiting call after a grant that it had to give back.
+	confirmRest = 100 * time.Millisecond
+
+	// maxGiveBack is how long a call waits for the release of such a grant, which then goes on without it.
+	maxGiveBack = 100 * time.Millisecond
+)
+
+// obtainReplicated is obtain for a lock that needs replicas. It gives back each grant that they lack.
+func (l *Lock) obtainReplicated(ctx context.Context, how manner) (*Lease, error) {
+	c, until := l.c, l.c.deadlineOf(ctx)
+	if !how.wait {
+		until = min(until, c.clock.now().Add(core.MaxTry))
+	}
+	for warned := false; ; {
+		lease, err := l.obtain(ctx, how, until)
+		if err != nil {
+			return nil, err
+		}
+		if err = lease.confirm(ctx, until); err == nil {
+			return lease, nil
+		}
+		lease.abandon(ctx, until)
+		again := c.clock.now().Add(confirmRest)
+		switch {
+		case c.isClosed():
+			return nil, ErrClosed
+		case !how.wait && (!errors.Is(err, errGrantGone) || again >= until), l.endsWait(err):
+			return nil, l.failure(ended(ctx), nil, err)
+		case !warned && errors.Is(err, script.ErrNotReplicated):
+			warned = true
+			c.cfg.Logger.Warn("a lock waits for replicas", "name", l.name, "error", err)
+		}
+		if c.clock.sleep(ctx, again) != nil || ctx.Err() != nil {
+			return nil, l.failure(ended(ctx), nil, err)
+		}
+	}
+}
+
+// endsWait reports whether a waiting call returns an error of confirm, and does not ask again.
+func (l *Lock) endsWait(err error) bool {
+	if _, tooFew := errors.AsType[*script.TooFewError](err); tooFew {
+		return l.failsOnTooFew
+	}
+	r := troubled(err)
+	return r.Answer == core.Rejected || r.Panicked || errors.Is(err, script.ErrSentinelRefuses)
+}
+
+var errGrantGone = errors.New("the grant was lost before the replicas had it")
+
+// confirm waits until the replicas have the lock, once for all turns of a hold. Then the time of
+// WithMaxHold begins.
+func (l *Lease) confirm(ctx context.Context, until core.Instant) error {
+	c, h := l.lock.c, l.hold
+	c.mu.Lock()
+	known := h.confirmed && h.replicas >= l.lock.replicas
+	if c.cfg.Sentinel == nil {
+		until = min(until, h.core.Lease.Bound(c.clock.now()))
+	}
+	until = min(until, h.core.Lease.Until(), c.clock.now().Add(2*core.MaxTry))
+	c.mu.Unlock()
+	if !known {
+		if err := l.renewOnReplicas(ctx, until); err != nil {
+			return err
+		}
+	}
+	now := c.clock.now()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if lease := &h.core.Lease; lease.End() != core.NotEnded || now >= lease.Until() {
+		return errGrantGone
+	}
+	h.confirmed, h.replicas = true, max(h.replicas, l.lock.replicas)
+	c.limitTurn(h, now, l.lock.maxHold)
+	return nil
+}
+
+// renewOnReplicas renews the lock and waits until the replicas have this write, and so all earlier ones.
+func (l *Lease) renewOnReplicas(ctx context.Context, until core.Instant) error {
+	c := l.lock.c
+	ctx, cancel := l.Bind(ctx) // ends with Close
+	defer cancel()
+	need := script.Need{AtLeast: l.lock.replicas}
+	reply, err := c.ensure(ctx, need, renewScript, until, l.lock.keys[:1], []string{l.hold.core.Owner, l.lock.ttl})
+	if err == nil && number(reply) != 1 {
+		_ = l.endTaken() // the caller never gets this lease
+	}
+	if l.Err() != nil && !errors.Is(err, script.ErrNotReplicated) {
+		return errGrantGone
+	}
+	return err
+}
+
+// ensure is run with a wait for replicas. Unlike a single request, that also ends when ctx does.
+func (c *Client) ensure(ctx context.Context, need script.Need, s *script.Script, bound core.Instant, keys, args []string) (any, error) {
 	r := &request{Context: ctx, deadline: c.clock.deadline(bound)}
-	defer r.free()
-	err = script.Catch(func() error {
-		reply, have, err = c.conn.(ReplicaWaiter).EvalWait(r, s.Source(), keys, args, replicas, timeout)
-		return err
+	ctx, cancel := context.WithDeadline(ctx, r.deadline)
+	defer cancel()
+	reply, err := c.replicas.Ensure(ctx, need, s, keys, args)
+	return reply, r.hideOwnEnd(err)
+}
+
+// abandon gives back a lease that its call does not get.
+func (l *Lease) abandon(ctx context.Context, until core.Instant) {
+	c, released := l.lock.c, make(chan struct{})
+	c.follow(func() {
+		defer close(released)
+		_, _ = l.release(ctx) // if that fails, the TTL frees the lock
 	})
-	return reply, have, r.hideOwnEnd(err)
+	_ = script.Sleep(ctx, min(maxGiveBack, until.Sub(c.clock.now())), released)
+}
+
+// runUrgent is run for a renewal or a release. With Config.Sentinel, it counts only if a planned failover
+// keeps it: a former primary goes on renewing a lock that expires on the new one.
+func (c *Client) runUrgent(ctx context.Context, s *script.Script, bound core.Instant, keys, args []string) (any, error) {
+	if c.cfg.Sentinel == nil {
+		return c.run(ctx, s, bound, keys, args)
+	}
+	return c.ensure(ctx, script.Need{Urgent: true}, s, bound, keys, args)
+}
+
+// maxSwitch is the time in which a Sentinel notices that its promotion has worked, and a client follows.
+const maxSwitch = 2 * time.Second
+
+// releaseOnSuccessor repeats a release in the background, with Config.Sentinel. If the first one has gone
+// to a former primary, the new one would keep the lock for its whole TTL.
+func (h *hold) releaseOnSuccessor() {
+	c := h.lock.c
+	if c.cfg.Sentinel == nil {
+		return
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	args := []string{h.core.Owner, digits(h.core.Used())}
+	c.followLocked(func() {
+		// If this fails, the TTL frees the lock.
+		_, _ = c.runUrgent(c.ctx, h.lock.scripts.release.one, c.clock.now().Add(maxSwitch), h.lock.scriptKeys(), args)
+	})
 }

@@ -4,19 +4,47 @@
 --   granted, and the end of the pause in us
 -- A server has a new id for its data when it starts and when it is promoted, and FLUSHALL deletes the key. The id also
 -- changes when the first replica connects: then the process is the same, and knows no former data set.
+-- A cluster has such a key in each slot, with a number in its name. All slots of a node share one pause: that of the
+-- key with the lowest number on this node. No client can know which that is, so the script has the flag
+-- allow-cross-slot-keys, and looks for it. If the server refuses that, the slot gets a pause of its own.
 local paused
 do
-  local info, kept = redis.call('INFO', 'replication'), redis.call('GET', KEYS[#KEYS]) or ''
+  local info = redis.call('INFO', 'replication')
   local data = string.match(info, 'master_replid:(%x+)')
-  local process, known, till = string.match(kept, '^(%x+):(%x+):(%d+)$')
-  if known ~= data then
-    local now = string.match(redis.call('INFO', 'server'), 'run_id:(%x+)')
-    if process ~= now or not string.find(info, 'master_replid2:0000000000', 1, true) then
-      till = string.format('%.0f', tonumber(us) + PAUSE)
+
+  -- ends returns the end of the pause that a key has. If that is of other data, begin returns the new one.
+  local function ends(key, begin)
+    local process, known, till = string.match(redis.call('GET', key) or '', '^(%x+):(%x+):(%d+)$')
+    till = tonumber(till or 0)
+    if known ~= data then
+      local now = string.match(redis.call('INFO', 'server'), 'run_id:(%x+)')
+      if process ~= now or not string.find(info, 'master_replid2:0000000000', 1, true) then
+        till = math.max(till, begin())
+      end
+      redis.call('SET', key, now .. ':' .. data .. ':' .. string.format('%.0f', till))
     end
-    redis.call('SET', KEYS[#KEYS], now .. ':' .. data .. ':' .. till)
+    return till
   end
-  if tonumber(till) > tonumber(us) then
-    paused = math.ceil((tonumber(till) - tonumber(us)) / 1000)
+
+  local function fromNow()
+    return tonumber(us) + PAUSE
+  end
+
+  local function ofNode()
+    for i = 0, 1023 do
+      local key = 'KEY_HEAD' .. i .. '}:lk-server'
+      local found = redis.pcall('GET', key)
+      if type(found) ~= 'table' then
+        return ends(key, fromNow)
+      elseif not string.find(found.err, 'non local key', 1, true) then
+        break
+      end
+    end
+    return fromNow()
+  end
+
+  local left = ends(KEYS[#KEYS], ofNode) - tonumber(us)
+  if left > 0 then
+    paused = math.ceil(left / 1000)
   end
 end

@@ -28,6 +28,7 @@ const (
 // that has waited longest sends the next request, for all waiting callers.
 type gatherer struct {
 	s         *Scheduler
+	eval      script.Eval
 	one, many *script.Script // for one job, and for several
 
 	mu      sync.Mutex
@@ -80,7 +81,7 @@ func (g *gatherer) run(ctx context.Context, keys []string, args ...string) (any,
 
 // runAlone is run with a request for this job alone.
 func (g *gatherer) runAlone(ctx context.Context, keys []string, args ...string) (any, error) {
-	return g.s.eval(ctx, g.one, keys, args...)
+	return g.eval(ctx, g.one, keys, args...)
 }
 
 // await returns the reply of a request, or an error if ctx ends before it is sent.
@@ -131,7 +132,7 @@ func (g *gatherer) send(batch []*gathered) gatheredReply {
 	for _, r := range batch {
 		keys, args = append(keys, r.keys...), append(args, r.args...)
 	}
-	reply, err := g.s.eval(context.Background(), g.many, keys, args...)
+	reply, err := g.eval(context.Background(), g.many, keys, args...)
 	replies, _ := reply.([]any)
 	var refused *lockkeeper.ReplyError
 	if errors.As(err, &refused) && refused.Code == "CROSSSLOT" {

@@ -93,7 +93,7 @@ func (r *runner) run(ctx context.Context) error {
 			continue
 		case errors.Is(err, lockkeeper.ErrLost):
 			r.log("lock lost", err)
-		case errors.Is(err, lockkeeper.ErrUnavailable) && !isRefusal(err) && !errors.Is(err, errUntold):
+		case errors.Is(err, lockkeeper.ErrUnavailable) && !isRefusal(err) && !errors.Is(err, errUntold) && !errors.Is(err, script.ErrNotReplicated):
 			r.s.cfg.Logger.Debug("a job waits for Redis", "schedule", r.s.cfg.Name, "job", r.Name, "error", err)
 		default:
 			r.log("it can't go on here; trying again", err)

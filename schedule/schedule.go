@@ -120,10 +120,10 @@ func newScheduler(locks *lockkeeper.Client, cfg Config, jobs []Job, check func(J
 
 		byName: make(map[string]*runner, len(jobs)),
 	}
-	s.joins = gatherer{s: s, one: joinScript, many: joinsScript}
-	s.claims = gatherer{s: s, one: claimScript, many: claimsScript}
-	s.finishes = gatherer{s: s, one: finishScript, many: finishesScript}
-	s.looks = gatherer{s: s, one: lookScript, many: looksScript}
+	s.joins = gatherer{s: s, eval: s.eval, one: joinScript, many: joinsScript}
+	s.claims = gatherer{s: s, eval: s.evalFor(locks.Replicas().ForGrant()), one: claimScript, many: claimsScript}
+	s.finishes = gatherer{s: s, eval: s.evalFor(script.Need{Urgent: true}), one: finishScript, many: finishesScript}
+	s.looks = gatherer{s: s, eval: s.eval, one: lookScript, many: looksScript}
 	conn, ok := s.conn.(lockkeeper.OneServer)
 	s.asksAlone.Store(!ok || !conn.OneServer())
 	s.shards.ofAll = script.NewSurvey(s.conn, locks.Prefix(), script.Samples)

@@ -80,6 +80,19 @@ func (s *Scheduler) eval(ctx context.Context, lua *script.Script, keys []string,
 	return reply, nil
 }
 
+// evalFor returns an eval for writes that a failover must keep, as far as the lock client is set up for that.
+func (s *Scheduler) evalFor(need script.Need) script.Eval {
+	return func(ctx context.Context, lua *script.Script, keys []string, args ...string) (any, error) {
+		ctx, cancel := context.WithTimeout(ctx, evalMost)
+		defer cancel()
+		reply, err := s.locks.Replicas().Ensure(ctx, need, lua, keys, args)
+		if err != nil {
+			return nil, s.unavailable(err)
+		}
+		return reply, nil
+	}
+}
+
 func (s *Scheduler) unavailable(err error) error {
 	return unavailableError{fmt.Errorf("schedule: %q: Redis: %w", s.cfg.Name, err)}
 }

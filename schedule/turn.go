@@ -91,7 +91,6 @@ func (r *runner) claim(ctx context.Context, lease *lockkeeper.Lease, w *work) (b
 		reply, err := r.s.claims.run(ctx, []string{r.keys.lock, r.keys.state, r.keys.runs},
 			lease.Owner(), w.fence.String(), w.kind, strconv.FormatInt(w.number, 10), kind, millis(r.MinHold), millis(earlyMost),
 			r.s.cfg.Label, strconv.Itoa(r.s.cfg.Runs), millis(stateLife), strconv.Itoa(mostLost), w.mark.String(), fenceOrNone(w.failed))
-		var refused *lockkeeper.ReplyError
 		if err == nil {
 			v, ok := reply.([]any)
 			if !ok || len(v) == 0 {
@@ -105,7 +104,11 @@ func (r *runner) claim(ctx context.Context, lease *lockkeeper.Lease, w *work) (b
 			}
 			return v[0] == "run", nil
 		}
-		if errors.As(err, &refused) || failures+1 >= mostClaims || rest(ctx, script.Backoff(failures)) != nil {
+		if errors.Is(err, script.ErrNotReplicated) { // the server has the claim, so no other process would run the tick
+			failures = 1
+		}
+		_, answered := errors.AsType[*lockkeeper.ReplyError](err)
+		if isRefusal(err) || (answered && failures == 0) || failures+1 >= mostClaims || rest(ctx, script.Backoff(failures)) != nil {
 			return false, err
 		}
 	}

@@ -7,6 +7,9 @@ import "time"
 type Kind struct {
 	Terms Terms
 	Label string
+
+	// WholeMargin rules out the smaller margin of a hand-off: the process renews the lock before it relies on it.
+	WholeMargin bool
 }
 
 // A Place is an owner's place in the line on the server, from the owner's first request until it has
@@ -250,6 +253,10 @@ func (l *Line) replied(now Instant, q Question, r Reply) Move {
 	}
 	switch r.Answer {
 	case Granted:
+		if l.first != nil && l.first.Kind.Terms != q.Kind.Terms { // the TTL and the margin are of a call that has left
+			l.place.there = true
+			return l.ask()
+		}
 		if until := q.Kind.Terms.Until(q.Sent); now < until {
 			return l.deliver(now, q.Kind, NewLease(q.Kind.Terms, q.Kind.Terms, q.Sent), r.Grant)
 		}
@@ -335,6 +342,9 @@ func (l *Line) Granted(now Instant, owner string, g Grant) (Move, bool) {
 		return l.Resume(), true
 	}
 	kind := l.first.Kind
+	if kind.WholeMargin {
+		return l.Resume(), true
+	}
 	granted := Terms{TTL: l.place.grant, Margin: kind.Terms.HandOff().Margin}
 	lease := NewLease(kind.Terms, granted, l.place.proof)
 	old := g.Server < l.place.heldAt || g.Fence <= l.place.heldFence

@@ -53,6 +53,9 @@ const (
 	tryLeast = 100 * time.Millisecond
 )
 
+// MaxTry is how long an attempt lasts at most.
+const MaxTry = requestMost
+
 // NewTry describes an attempt that begins now, and ends at until at the latest.
 func NewTry(terms Terms, now, until Instant) Try {
 	return Try{terms: terms, until: min(until, now.Add(terms.requestLimit()))}

@@ -105,12 +105,46 @@ func TestPauseOnACluster(t *testing.T) {
 		}
 		return run()
 	})
-	c := newClient(t, m, lockkeeper.Config{FailoverPause: time.Minute})
-	for _, name := range []string{"a", "b", "{user:7}:cart"} {
-		requests := m.Requests()
-		if err := mustAcquire(t, c.Mutex(name)).Release(t.Context()); err != nil || m.Requests() == requests {
-			t.Error(name, err)
+	for _, prefix := range []string{"", lockkeeper.NoPrefix, "{shop}:", "it's}", "open{"} {
+		c := newClient(t, m, lockkeeper.Config{Prefix: prefix, FailoverPause: time.Minute})
+		for _, name := range []string{"{a}b", "{user:7}:cart"} {
+			requests := m.Requests()
+			if err := mustAcquire(t, c.Mutex(name)).Release(t.Context()); err != nil || m.Requests() == requests {
+				t.Error(prefix, name, err)
+			}
 		}
+	}
+}
+
+// A nodeConn leads to one node of a cluster.
+type nodeConn struct{ *redistest.Conn }
+
+func (nodeConn) OneServer() bool { return false }
+
+// A script may use other slots of its node: https://redis.io/docs/latest/develop/programmability/lua-api/#script_flags
+func TestSlotsOfANodeShareOnePause(t *testing.T) {
+	redistest.SkipFailoverIfShort(t)
+	t.Parallel()
+	for _, node := range redistest.StartCluster(t, 2, 0) {
+		onServer(t, node, func(t *testing.T, s *real) {
+			n := 0
+			newLock := func() *lockkeeper.Lock {
+				for n++; node.Try("EXISTS", fmt.Sprint("lockkeeper:order", n)) != int64(0); n++ {
+				}
+				return newClient(t, nodeConn{s.conn}, lockkeeper.Config{FailoverPause: pause}).Mutex(fmt.Sprint("order", n))
+			}
+			wantPaused(t, newLock())
+			wantPaused(t, newLock())
+			for _, key := range s.Do(t, "KEYS", "*:lk-server").([]any) {
+				value := s.Do(t, "GET", key.(string)).(string)
+				s.Do(t, "SET", key.(string), value[:strings.LastIndexByte(value, ':')]+":1")
+			}
+			for range 5 {
+				mustRelease(t, mustTry(t, newLock()))
+			}
+			s.Do(t, "FLUSHALL")
+			wantPaused(t, newLock())
+		})
 	}
 }
 

@@ -42,7 +42,7 @@ func StartSentinel(tb testing.TB, opts ...Option) *Sentinel {
 		s.Sentinels = append(s.Sentinels, Start(tb, append(slices.Clip(opts), watches(s.Servers[0]))...))
 	}
 	s.hurry()
-	s.settle()
+	s.Settle()
 	return s
 }
 
@@ -194,12 +194,12 @@ func (s *Sentinel) Heal() {
 		sentinel.revive()
 	}
 	s.hurry()
-	s.settle()
+	s.Settle()
 }
 
-// settle waits until the next failover is possible. On a busy machine the Sentinels may start one
+// Settle waits until the next failover is possible. On a busy machine the Sentinels may start one
 // meanwhile.
-func (s *Sentinel) settle() {
+func (s *Sentinel) Settle() {
 	s.tb.Helper()
 	written := make(progress)
 	Until(s.tb, "the replicas follow the primary, and the Sentinels know all others", func() bool {

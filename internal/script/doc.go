@@ -10,4 +10,6 @@
 // [Listen] and [Scan] return it as an error. The adapters of the clients share
 // [ContextError] and [ScanKeys]. Packages with scripts of their own share [Number] and [ParseValue],
 // which read replies, and [Backoff] and [Sleep], for the time until they ask again.
+//
+// [Replicas] runs a script and waits until a failover would keep its writes.
 package script

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/internal/core"
@@ -23,6 +24,8 @@ var (
 	// ErrNotReplicated means that a failover can still lose the writes, or has lost them.
 	ErrNotReplicated = errors.New("a failover could lose the write")
 )
+
+var errReplaced = fmt.Errorf("%w: another server is taking over", ErrNotReplicated)
 
 // A Waiter is a connection that can send WAIT after a script.
 type Waiter interface {
@@ -43,10 +46,24 @@ const (
 
 var probeScript = New("-- flags: allow-oom\nreturn 1")
 
+// leaveScript gives the answer that a former primary gives only some 10 s later. It makes the Redis client
+// ask for the new primary.
+var leaveScript = New("-- flags: allow-oom\nreturn {err = '" + Replaced + "'}")
+
+// Replaced is that answer.
+const Replaced = "READONLY The Sentinels are replacing this primary."
+
 // Replicas runs scripts and waits until the replicas have their writes. It is safe for concurrent use.
 type Replicas struct {
 	conn    Runner
 	dialect Dialect
+
+	// From the Policy.
+	sentinels *sentinels
+	atLeast   int
+	warn      func(error)
+
+	guessed atomic.Bool // see guessPlan
 
 	mu    sync.Mutex
 	plans map[uint16]waitPlan // by hash slot
@@ -61,6 +78,9 @@ type waitPlan struct {
 }
 
 // NewReplicas returns the Replicas of the servers behind conn. It sends nothing yet.
+//
+// Without the Sentinels, it takes a replica that they have just promoted for a dead one. So a caller that
+// has a lockkeeper.Client uses the Replicas of that.
 func NewReplicas(conn Runner) *Replicas {
 	return &Replicas{conn: conn, plans: make(map[uint16]waitPlan)}
 }
@@ -72,6 +92,10 @@ func NewReplicas(conn Runner) *Replicas {
 // While the replicas stay the same, Run takes one round trip, and sends no WAIT if there are none. The
 // reply is also valid if the error matches ErrCantWait or ErrNotReplicated.
 func (r *Replicas) Run(ctx context.Context, s *Script, keys, args []string) (any, error) {
+	return r.run(ctx, s, keys, args, false)
+}
+
+func (r *Replicas) run(ctx context.Context, s *Script, keys, args []string, urgent bool) (any, error) {
 	plan, err := r.planFor(ctx, keys[0])
 	if err != nil {
 		return nil, err
@@ -85,9 +109,15 @@ func (r *Replicas) Run(ctx context.Context, s *Script, keys, args []string) (any
 	}
 	reply, primary, err := r.send(ctx, s, keys, args, plan.replicas)
 	if err == nil {
-		primary, err = r.confirm(ctx, keys[0], primary)
+		primary, err = r.confirm(ctx, keys[0], primary, urgent)
 	}
-	if err != nil || primary.Live() != plan.replicas {
+	if errors.Is(err, errReplaced) {
+		_, _ = leaveScript.Run(ctx, r.conn, &r.dialect, keys[:1], nil) // it always fails
+	}
+	switch {
+	case errors.Is(err, ErrCantWait):
+		r.keepPlan(keys[0], waitPlan{cant: err, made: time.Now()})
+	case err != nil, primary.Live() != plan.replicas:
 		r.forgetPlan(keys[0])
 	}
 	return reply, err
@@ -98,6 +128,13 @@ func (r *Replicas) slotOf(key string) uint16 {
 		return 0
 	}
 	return core.Slot(key)
+}
+
+func (r *Replicas) keepPlan(key string, plan waitPlan) {
+	slot := r.slotOf(key)
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.plans[slot] = plan
 }
 
 func (r *Replicas) forgetPlan(key string) {
@@ -124,9 +161,7 @@ func (r *Replicas) planFor(ctx context.Context, key string) (waitPlan, error) {
 		return plan, err
 	}
 	plan = waitPlan{replicas: primary.Live(), cant: err, made: time.Now()}
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.plans[slot] = plan
+	r.keepPlan(key, plan)
 	return plan, nil
 }
 
@@ -159,7 +194,7 @@ func (r *Replicas) send(ctx context.Context, s *Script, keys, args []string, rep
 	defer catch(&err)
 	s, have := s.withReplicas(), 0
 	if replicas > 0 {
-		reply, have, err = r.conn.(Waiter).EvalWait(ctx, s.Source(), keys, args, replicas, waitTimeout(ctx))
+		reply, have, err = r.conn.(Waiter).EvalWait(ctx, s.Source(), keys, args, replicas, waitTimeout(ctx, maxWait, 4))
 	}
 	if replicas == 0 || wasNotRun(err) { // unlike EvalWait, this follows a slot that moves
 		reply, err = s.Run(ctx, r.conn, &r.dialect, keys, args)
@@ -182,20 +217,21 @@ func (r *Replicas) send(ctx context.Context, s *Script, keys, args []string, rep
 	return parts[2], p, fmt.Errorf("%w: the server refuses INFO in a script: %s", ErrCantWait, info)
 }
 
-func waitTimeout(ctx context.Context) time.Duration {
+// waitTimeout returns a timeout for WAIT: at most longest, and one of so many parts of the time that is left.
+func waitTimeout(ctx context.Context, longest time.Duration, parts int) time.Duration {
 	if deadline, ok := ctx.Deadline(); ok {
-		return max(min(maxWait, time.Until(deadline)/4), time.Millisecond) // 0 would be no timeout
+		return max(min(longest, time.Until(deadline)/time.Duration(parts)), time.Millisecond) // 0 would be no timeout
 	}
-	return maxWait
+	return longest
 }
 
 // confirm asks the server until no replica lacks the writes of the script that has returned written.
-func (r *Replicas) confirm(ctx context.Context, key string, written core.Primary) (core.Primary, error) {
+func (r *Replicas) confirm(ctx context.Context, key string, written core.Primary, urgent bool) (core.Primary, error) {
 	now, began := written, time.Now()
 	for pause := time.Duration(0); ; pause = pollEvery {
-		lacking := now.Lacking()
-		if len(lacking) == 0 {
-			return now, nil
+		lacking, err := r.findLacking(ctx, now, urgent)
+		if err != nil || len(lacking) == 0 {
+			return now, err
 		}
 		late := fmt.Errorf("%w: the replica %s does not have it", ErrNotReplicated, lacking[0])
 		if time.Since(began) > maxConfirm || Sleep(ctx, pause, nil) != nil {
@@ -207,7 +243,22 @@ func (r *Replicas) confirm(ctx context.Context, key string, written core.Primary
 		}
 		var same bool
 		if now, same = polled.After(written); !same {
-			return now, fmt.Errorf("%w: another server has taken over", ErrNotReplicated)
+			return now, errReplaced
 		}
 	}
+}
+
+// findLacking returns the replicas that still have to get a write.
+func (r *Replicas) findLacking(ctx context.Context, p core.Primary, urgent bool) ([]string, error) {
+	if r.sentinels == nil || r.sentinels.recent().AllHaveWrite(p) {
+		return p.Lacking(), nil
+	}
+	views, err := r.sentinels.ask(ctx)
+	switch {
+	case err != nil:
+		return nil, err
+	case views.Replace(p):
+		return nil, errReplaced
+	}
+	return views.Lacking(p, urgent), nil
 }

@@ -59,6 +59,13 @@ func New(text string) *Script {
 	return &Script{shebang: newForm(header + "\n" + text), plain: newForm(plain), withReplicas: withReplicas}
 }
 
+// WithFlag adds a flag to the line "-- flags:" of a script's text.
+func WithFlag(text, flag string) string {
+	head, rest, _ := strings.Cut(text, "-- flags:")
+	flags, body, _ := strings.Cut(rest, "\n")
+	return head + "-- flags: " + strings.Join(append(strings.Fields(flags), flag), ",") + "\n" + body
+}
+
 // A Dialect remembers which form the server behind a connection accepts. The zero value is ready, and
 // it is safe for concurrent use.
 type Dialect struct{ old atomic.Bool }

@@ -27,6 +27,7 @@ local ms = tonumber(string.sub(us, 1, -4))
 local run = redis.call('HGET', KEYS[2], 'run')
 local id = ARGV[2] .. ' ' .. ARGV[3] .. ' ' .. ARGV[4] .. ' '
 if run and string.sub(run, 1, #id) == id then
+  redis.call('PEXPIRE', KEYS[2], ARGV[10]) -- a write for WAIT to wait for
   return {'run', string.match(run, '^%d+', #id + 1)}
 end
 

@@ -10,7 +10,7 @@
 local id = ARGV[1] .. ' ' .. ARGV[2] .. ' ' .. ARGV[3] .. ' '
 local run = redis.call('HGET', KEYS[1], 'run') or ''
 if string.sub(run, 1, #id) ~= id then
-  return redis.call('HGET', KEYS[1], 'ended') == id and 1 or 0
+  return redis.call('HGET', KEYS[1], 'ended') == id and redis.call('PEXPIRE', KEYS[1], ARGV[8]) or 0 -- a write for WAIT
 end
 local t = redis.call('TIME')
 local head, who = string.match(run, '^(%d+ %a+ %d+ %d+) (.*)$')

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"reflect"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -53,7 +54,7 @@ type Redis struct {
 	layout  atomic.Int32
 	survey  *script.Survey
 
-	replicas *script.Replicas
+	replicas atomic.Pointer[script.Replicas]
 	cantWait atomic.Pointer[error] // why the last EvalReplicated could not wait for replicas
 
 	tagsOnce   sync.Once
@@ -74,9 +75,15 @@ func NewRedis(conn lockkeeper.Conn, job Job) *Redis {
 	} else if core.HashTag(prefix) != "" {
 		prefix = job.OutsideKey + ":"
 	}
-	return &Redis{
-		conn: conn, job: job, ownSlot: core.Slot(job.OwnKey),
-		replicas: script.NewReplicas(conn), survey: script.NewSurvey(conn, prefix, script.Samples),
+	r := &Redis{conn: conn, job: job, ownSlot: core.Slot(job.OwnKey), survey: script.NewSurvey(conn, prefix, script.Samples)}
+	r.replicas.Store(script.NewReplicas(conn))
+	return r
+}
+
+// UseSentinelsOf makes EvalReplicated follow the Config.Sentinel of a lock client that has the job's Conn.
+func (r *Redis) UseSentinelsOf(locks *lockkeeper.Client) {
+	if reflect.ValueOf(r.conn).Comparable() && r.conn == locks.Conn() {
+		r.replicas.Store(locks.Replicas())
 	}
 }
 
@@ -92,7 +99,7 @@ func (r *Redis) Eval(ctx context.Context, s *script.Script, keys []string, args 
 func (r *Redis) EvalReplicated(ctx context.Context, s *script.Script, keys []string, args ...string) (any, error) {
 	ctx, cancel := context.WithTimeout(ctx, 3*RequestTimeout)
 	defer cancel()
-	reply, err := r.replicas.Run(ctx, s, keys, args)
+	reply, err := r.replicas.Load().Run(ctx, s, keys, args)
 	switch {
 	case err == nil:
 		r.cantWait.Store(nil)

@@ -39,6 +39,7 @@ type App struct {
 	redis     redisFlags
 	RedisFlag bool // --redis is on the command line, and not from the environment
 	Prefix    string
+	Locks     LockFlags
 	logLevel  string
 	LogFormat string
 
@@ -80,6 +81,9 @@ Environment variables, which a flag overrides:
   ` + envSentinelPassword + `       the password of the Sentinels, if no file has it
   LOCKKEEPER_REDIS_SENTINEL_PASSWORD_FILE  --redis-sentinel-password-file
   ` + envPrefix + `                        what the keys of Lockkeeper begin with; it can be empty
+  LOCKKEEPER_REPLICAS                      --replicas
+  LOCKKEEPER_FAILOVER_PAUSE                --failover-pause
+  LOCKKEEPER_FENCE_TTL                     --fence-ttl
   ` + envLogLevel + `                     debug, info, warn or error
   ` + envLogFormat + `                    text or json
   ` + EnvDatabase + `                      the database of a flush, instead of the file's
@@ -142,6 +146,7 @@ func (a *App) addGlobalFlags(flags *pflag.FlagSet) {
 	flags.SortFlags = false
 	a.redis.add(flags)
 	flags.StringVar(&a.Prefix, "prefix", lockkeeper.DefaultPrefix, "`text` that Lockkeeper's keys begin with")
+	a.Locks.add(flags)
 	flags.StringVar(&a.logLevel, "log-level", "info", "least `level` to log: debug, info, warn, error")
 	flags.StringVar(&a.LogFormat, "log-format", "text", "`format` of the log on standard error: text, json")
 }

@@ -46,6 +46,7 @@ type Server struct {
 type Conn struct {
 	*goredisconn.Conn
 	readTimeout time.Duration
+	sentinel    *lockkeeper.Sentinel // nil unless the URL names Sentinels
 }
 
 // TimeoutAdvice implements lockkeeper.TimeoutAdviser.
@@ -87,7 +88,7 @@ func (a *App) OnCluster() bool {
 // Connect makes a client from the flags. It sends nothing.
 func (a *App) Connect() (*Server, error) {
 	t, err := a.target()
-	if err != nil {
+	if err = cmp.Or(err, a.Locks.check()); err != nil {
 		return nil, err
 	}
 	s := &Server{target: t, Address: t.String(), flags: &a.redis}
@@ -124,7 +125,7 @@ func (a *App) Connect() (*Server, error) {
 	default:
 		s.Redis = redis.NewClient(o)
 	}
-	s.Conn = &Conn{goredisconn.New(s.Redis), o.ReadTimeout}
+	s.Conn = &Conn{goredisconn.New(s.Redis), o.ReadTimeout, s.sentinelConfig()}
 	return s, nil
 }
 
@@ -236,7 +237,7 @@ func (s *Server) WarnOfPart(ctx context.Context, a *App) {
 
 // NewLocks makes a lock client on a connection to the server.
 func (a *App) NewLocks(conn lockkeeper.Conn, ttl time.Duration) (*lockkeeper.Client, error) {
-	return lockkeeper.New(conn, lockkeeper.Config{Prefix: a.KeyPrefix(), TTL: ttl, Logger: a.Log})
+	return lockkeeper.New(conn, a.LockConfig(conn, lockkeeper.Config{TTL: ttl, Logger: a.Log}))
 }
 
 // Explain returns an error that says in one sentence what Redis did, where it is, and how to fix it.

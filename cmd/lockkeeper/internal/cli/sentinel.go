@@ -10,6 +10,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/internal/text"
 )
 
@@ -20,6 +21,16 @@ func (s *Server) Sentinels() (addresses []string, primary string) {
 		return nil, ""
 	}
 	return s.hosts, s.primary
+}
+
+// sentinelConfig returns the setting of a lock client for the Sentinels in the URL, or nil.
+func (s *Server) sentinelConfig() *lockkeeper.Sentinel {
+	if s.topology != Sentinel {
+		return nil
+	}
+	return &lockkeeper.Sentinel{
+		Name: s.primary, Addrs: s.hosts, Username: s.flags.sentinelUser, Password: s.sentinelPassword, Dial: s.dialer(),
+	}
 }
 
 // AskSentinel calls ask with a connection to a Sentinel.

@@ -52,6 +52,9 @@ func (a *App) furnish(root *cobra.Command) {
 		for _, name := range rareFlags {
 			root.PersistentFlags().Lookup(name).Hidden = c.HasParent()
 		}
+		for _, name := range []string{ReplicasFlag, FailoverPauseFlag, FenceTTLFlag} { // shown for the commands that hold locks
+			root.PersistentFlags().Lookup(name).Hidden = c.HasParent() && c.Name() != "run"
+		}
 		return usage(c)
 	})
 	root.SetVersionTemplate("lockkeeper {{.Version}}\n")

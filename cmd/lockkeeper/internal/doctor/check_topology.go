@@ -15,7 +15,9 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/adapters/goredisconn"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
+	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/rights"
 	"github.com/lockkeeper/lockkeeper/internal/core"
+	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
 // A SentinelView is the answer of one Sentinel about the primary.
@@ -27,12 +29,17 @@ type SentinelView struct {
 	Quorum    int    // number of Sentinels that have to agree that the primary is gone
 	DownAfter time.Duration
 	NoQuorum  error // why there can be no failover now, or nil
+
+	HidesReplicas bool // the user lacks a right that lockkeeper.Config.Sentinel needs
 }
 
 // lookAtAll reads the facts of each primary, and asks the Sentinels. p has the settings that are the
 // same for all servers.
 func lookAtAll(ctx context.Context, s *cli.Server, p Patient) ([]*Facts, error) {
 	p.Address, p.Conn, p.Topology = s.Address, s.Conn, s.Topology()
+	if p.Topology == cli.Sentinel || p.Locks.Replicas > 0 {
+		p.Use = p.Use.And(rights.Use{Commands: []string{"wait"}})
+	}
 	asking, cancel := context.WithTimeout(ctx, askMost)
 	defer cancel()
 	if _, err := p.findScriptKeys(asking, s.Conn); isHopeless(err) || (err != nil && s.WrongURL() != nil) {
@@ -80,6 +87,11 @@ func askSentinels(ctx context.Context, s *cli.Server) (views []SentinelView) {
 		view := SentinelView{Address: address}
 		view.Err = s.AskSentinel(address, func(c *redis.SentinelClient) error {
 			state, err := c.Master(ctx, primary).Result()
+			refusal := err
+			if err == nil {
+				refusal = c.Replicas(ctx, primary).Err()
+			}
+			view.HidesReplicas = refusal != nil && script.Denied(refusal.Error())
 			if err != nil {
 				return err
 			}
@@ -114,7 +126,9 @@ func checkTopology(f *Facts) []Finding {
 	replicas := plural(int64(len(f.Replicas)), "replica", "replicas")
 	switch f.Topology {
 	case cli.Sentinel:
-		return bad(Note, fmt.Sprintf("Sentinel: a primary at %s with %s", cmp.Or(primaryOf(f.Sentinels), "an unknown address"), replicas), why, fix)
+		return bad(Note, fmt.Sprintf("Sentinel: a primary at %s with %s", cmp.Or(primaryOf(f.Sentinels), "an unknown address"), replicas),
+			"a planned failover keeps all locks, since this program, and others with Config.Sentinel, wait for the replicas. "+
+				"After a crash, a server that lacks a lock can still become the primary; then only the fence stops the first holder's writes", fix)
 	case cli.Cluster:
 		return bad(Note, "a cluster: each lock is on one of its primaries", why, fix)
 	}

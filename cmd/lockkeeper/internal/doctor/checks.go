@@ -27,6 +27,7 @@ var checks = []struct {
 	{"writes", checkWrites},
 	{"persistence", checkPersistence},
 	{"replicas", checkReplicas},
+	{"failover", checkFailover},
 	{"clock", checkClock},
 	{"latency", checkLatency},
 	{"stalls", checkStalls},

@@ -69,7 +69,7 @@ func run(a *cli.App, c *cobra.Command, f *doctorFlags) error {
 		return err
 	}
 	defer s.Close()
-	facts, err := lookAtAll(c.Context(), s, Patient{Prefix: a.Prefix, TTL: f.ttl, Use: use(a, s, j, f.schedule), Flush: j != nil})
+	facts, err := lookAtAll(c.Context(), s, Patient{Prefix: a.Prefix, TTL: f.ttl, Use: use(a, s, j, f.schedule), Flush: j != nil, Locks: a.Locks})
 	switch {
 	case c.Context().Err() != nil:
 		return errors.New("interrupted")

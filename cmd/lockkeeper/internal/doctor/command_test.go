@@ -101,7 +101,7 @@ func TestDoctorOfACluster(t *testing.T) {
 	server := redistest.Start(t, redistest.Args("--cluster-enabled", "yes"))
 	r := diagnose(t, cli.ExitFailed, "--redis", server.URL())
 	wantFinding(t, r, "cluster", doctor.Serious, "serves 0 of its 16384 slots (state fail)")
-	wantWell(t, r, "cluster", "persistence")
+	wantWell(t, r, "cluster", "persistence", "failover")
 }
 
 // TestDoctorOfRights: a user with the least rights lacks none, and the doctor says what it could not read.

@@ -34,5 +34,5 @@ func (c Counters) check() []Finding {
 		return nil
 	}
 	return bad(Note, "Redis has "+c.String(), "each lock name leaves one for an hour after its last use, and for 7 days after a lock of the first version",
-		"set Config.FenceTTL to some minutes, or use fewer names")
+		"set Config.FenceTTL to some minutes (--fence-ttl 5m), or use fewer names")
 }

@@ -24,6 +24,9 @@ type Facts struct {
 	Sentinels []SentinelView // of the Sentinels in the URL
 	Primary   string         // the Sentinels' name for the primary
 
+	Locks     cli.LockFlags
+	LacksWait bool // the user needs WAIT, and can't send it
+
 	Advice string // how to change the client's timeouts, so that locks survive a silent server
 
 	Network  Network

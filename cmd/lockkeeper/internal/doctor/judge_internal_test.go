@@ -37,6 +37,7 @@ func healthy() *Facts {
 		Clock:    Clock{Known: true, Ahead: 2 * time.Millisecond, Error: time.Millisecond},
 		Latency:  Latency{N: 50, Median: 200 * time.Microsecond, Most: 3 * time.Millisecond},
 		Rights:   Rights{Known: true},
+		Locks:    cli.LockFlags{FailoverPause: time.Minute},
 		Replicas: []Replica{{Address: "10.0.0.2:6379", State: "online", Clock: Clock{Known: true, Ahead: 4 * time.Millisecond, Error: time.Millisecond}}},
 		Keys:     Keys{Known: true, Seen: 7, Total: 7, Locks: 3},
 		Database: &Database{Name: "postgres://flusher@db:5432/game", Version: "PostgreSQL 15.8", Migrate: "lockkeeper flush migrate -f players.yaml"},
@@ -79,6 +80,12 @@ var sick = []struct {
 	{"role", Serious, "replica, of 10.0.0.1:6379", func(f *Facts) {
 		f.Info["role"], f.Info["master_host"], f.Info["master_port"] = "slave", "10.0.0.1", "6379"
 	}},
+	{"failover", Note, "--failover-pause 22s: no lock is granted for so long afterwards; --replicas 1", func(f *Facts) { f.Locks.FailoverPause = 0 }},
+	{"failover", Note, "--failover-pause 25s", func(f *Facts) { f.Topology, f.Locks.FailoverPause = cli.Cluster, f.TTL }},
+	{"failover", Warning, "ACL SETUSER locks +wait", func(f *Facts) { underSentinels(f); f.LacksWait = true }},
+	{"failover", Warning, "+sentinel|replicas", func(f *Facts) { underSentinels(f)[0].HidesReplicas = true }},
+	{"failover", Serious, "no lock can be taken", func(f *Facts) { f.LacksWait, f.Locks.Replicas = true, 1 }},
+	{"failover", Serious, "--replicas is 2, but the server has 1 replica", func(f *Facts) { f.Locks.Replicas = 2 }},
 	{"role", Serious, "both a primary", func(f *Facts) { f.Info["role"] = "active-replica" }},
 	{"cluster", Serious, "a node of a cluster", func(f *Facts) { f.Info["cluster_enabled"] = "1" }},
 	{"cluster", Serious, "serves 10000 of its 16384 slots (state fail)", func(f *Facts) {

@@ -32,6 +32,7 @@ type Patient struct {
 	TTL      time.Duration // of the locks
 	Use      rights.Use
 	Flush    bool
+	Locks    cli.LockFlags
 
 	scriptKeys []string // see findScriptKeys
 }
@@ -61,7 +62,7 @@ func Look(ctx context.Context, p Patient) (*Facts, error) {
 		p.Node = p.Conn
 	}
 	f := &Facts{Address: p.Address, Server: p.Server.Addr, Topology: p.Topology, At: time.Now().UTC().Truncate(time.Second), TTL: p.TTL, Use: p.Use, Flush: p.Flush}
-	f.User = cmp.Or(p.Server.Username, "default")
+	f.User, f.Locks = cmp.Or(p.Server.Username, "default"), p.Locks
 	if err := p.ask(ctx, func(ctx context.Context) (err error) {
 		p.scriptKeys, err = p.findScriptKeys(ctx, p.Node)
 		return err
@@ -81,7 +82,7 @@ func Look(ctx context.Context, p Patient) (*Facts, error) {
 	looking, cancel := context.WithTimeout(ctx, lookMost)
 	defer cancel()
 	for _, look := range []func(context.Context, *Facts) error{
-		p.network, p.config, p.cluster, p.latency, p.slowest, p.rights, p.keys, p.replicas, p.findShards,
+		p.network, p.config, p.cluster, p.latency, p.slowest, p.rights, p.tryWait, p.keys, p.replicas, p.findShards,
 	} {
 		_ = p.ask(looking, func(ctx context.Context) error { return look(ctx, f) })
 		if ctx.Err() != nil {

@@ -88,9 +88,9 @@ func runFlush(ctx context.Context, a *cli.App, j *flushfile.Definition, o runOpt
 		return err
 	}
 	defer s.Close()
-	locks, err := lockkeeper.New(conn, lockkeeper.Config{
-		Prefix: a.KeyPrefix(), TTL: j.TTL, Logger: a.Log, Trace: own.Trace(flush.LockName(j.Job)),
-	})
+	locks, err := lockkeeper.New(conn, a.LockConfig(conn, lockkeeper.Config{
+		TTL: j.TTL, Logger: a.Log, Trace: own.Trace(flush.LockName(j.Job)),
+	}))
 	if err != nil {
 		return err
 	}

@@ -58,7 +58,7 @@ func (r *lockedRun) run(ctx context.Context) error {
 	defer own.Close()
 	trace := cmp.Or(own.Trace(r.name), &lockkeeper.Trace{})
 	trace.Wait = r.begun
-	r.locks, err = lockkeeper.New(conn, lockkeeper.Config{Prefix: r.KeyPrefix(), TTL: r.ttl, Margin: r.margin(), Trace: trace})
+	r.locks, err = lockkeeper.New(conn, r.LockConfig(conn, lockkeeper.Config{TTL: r.ttl, Margin: r.margin(), Trace: trace, Logger: r.replicaLog()}))
 	if err != nil {
 		return err
 	}
@@ -204,7 +204,8 @@ func (r *lockedRun) giveBack(lease *lockkeeper.Lease) error {
 
 // keepScript sets the remaining TTL of a lock that no process renews any more. Unlike a renewal it can
 // shorten the TTL, since no process relies on the lease.
-const keepScript = `local value = redis.call('GET', KEYS[1])
+const keepScript = `-- flags: allow-oom
+local value = redis.call('GET', KEYS[1])
 if value and string.sub(value, 1, #ARGV[1]) == ARGV[1] then
   return redis.call('PEXPIRE', KEYS[1], ARGV[2])
 end
@@ -218,7 +219,7 @@ func (r *lockedRun) leave(lease *lockkeeper.Lease, left time.Duration) error {
 	defer cancel()
 	mine := script.ValueMark + lease.Owner() + ":"
 	ms := strconv.FormatInt(max(1, left.Milliseconds()), 10)
-	reply, err := r.server.Conn.Eval(ctx, keepScript, []string{r.locks.Prefix() + r.name}, []string{mine, ms})
+	reply, err := r.locks.Replicas().Ensure(ctx, script.Need{Urgent: true}, script.New(keepScript), []string{r.locks.Prefix() + r.name}, []string{mine, ms})
 	switch {
 	case err != nil:
 		r.log.Warn("the lock may be free before --min-hold: Redis does not answer", "redis", r.server.Address, "error", cli.NetworkError(err))
@@ -250,7 +251,9 @@ func (r *lockedRun) notObtained(err error) error {
 	switch {
 	case errors.As(err, &held) && r.quiet:
 		return cli.Exit(r.conflict, nil)
-	case errors.Is(err, lockkeeper.ErrQueueFull):
+	case errors.Is(err, script.ErrNotReplicated):
+		return cli.Unavailable(fmt.Errorf("%q was given back: %w", r.name, errors.Unwrap(err)))
+	case errors.Is(err, lockkeeper.ErrQueueFull), held != nil && held.Paused:
 		return cli.Exit(r.conflict, err)
 	case errors.As(err, &held):
 		text := fmt.Sprintf("%q is %s", r.name, r.heldBy(held.Holder, held.Left))
@@ -260,4 +263,21 @@ func (r *lockedRun) notObtained(err error) error {
 		return cli.Exit(r.conflict, errors.New(text))
 	}
 	return r.server.Explain(cli.NetworkError(err))
+}
+
+// replicaLog returns the log of the lock client. Of its messages, run prints those about replicas: it has
+// its own for the rest.
+func (r *lockedRun) replicaLog() *slog.Logger {
+	return slog.New(aboutReplicas{r.log.Handler()})
+}
+
+type aboutReplicas struct{ slog.Handler }
+
+func (h aboutReplicas) Handle(ctx context.Context, record slog.Record) error {
+	for attr := range record.Attrs {
+		if err, _ := attr.Value.Any().(error); errors.Is(err, script.ErrCantWait) || errors.Is(err, script.ErrNotReplicated) {
+			return h.Handler.Handle(ctx, record)
+		}
+	}
+	return nil
 }

@@ -56,7 +56,7 @@ func (w *lockWait) stop() os.Signal {
 	return w.signal
 }
 
-// acquire gets the lock with its full TTL.
+// acquire gets the lock.
 func (w *lockWait) acquire() (*lockkeeper.Lease, error) {
 	lock := w.locks.Mutex(w.name)
 	if !w.waits {
@@ -68,32 +68,7 @@ func (w *lockWait) acquire() (*lockkeeper.Lease, error) {
 		ctx, cancel = context.WithTimeout(ctx, w.wait)
 		defer cancel()
 	}
-	for {
-		lease, err := lock.Acquire(ctx)
-		if err != nil {
-			return nil, err
-		}
-		if w.confirm(lease) {
-			return lease, nil
-		}
-		_ = lease.Release(ctx) // the lease was lost
-	}
-}
-
-// confirm renews a lease before its use, and returns false if it was lost. A lock that is handed over
-// begins with a short TTL, too short to end a command in time.
-func (w *lockWait) confirm(lease *lockkeeper.Lease) bool {
-	for lease.Err() == nil {
-		err := lease.Extend(w.ctx, w.ttl)
-		if err == nil || w.ctx.Err() != nil {
-			return true
-		}
-		select {
-		case <-lease.Done():
-		case <-time.After(100 * time.Millisecond):
-		}
-	}
-	return false
+	return lock.Acquire(ctx)
 }
 
 // hear ends the wait when a signal comes that ends programs. Other signals are for the command, which

@@ -84,13 +84,12 @@ func runSchedule(ctx context.Context, a *cli.App, t timetable, o runOptions) err
 		return err
 	}
 	defer own.Close()
-	locks, err := lockkeeper.New(conn, lockkeeper.Config{
-		Prefix: a.KeyPrefix(),
+	locks, err := lockkeeper.New(conn, a.LockConfig(conn, lockkeeper.Config{
 		TTL:    t.TTL,
 		Margin: t.TTL * 3 / 10, // a third of it is for SIGKILL, and for clocks that run at different speeds
 		Logger: a.Log,
 		Trace:  own.Trace(t.leaderLocks()...),
-	})
+	}))
 	if err != nil {
 		return err
 	}

@@ -1,0 +1,57 @@
+package cli
+
+import (
+	"time"
+
+	"github.com/spf13/pflag"
+
+	"github.com/lockkeeper/lockkeeper"
+)
+
+// The flags for the settings that all clients of a lock should share.
+const (
+	ReplicasFlag      = "replicas"
+	FailoverPauseFlag = "failover-pause"
+	FenceTTLFlag      = "fence-ttl"
+)
+
+// LockFlags are the values of these flags.
+type LockFlags struct {
+	Replicas      int
+	FailoverPause time.Duration
+	FenceTTL      time.Duration
+}
+
+func (f *LockFlags) add(flags *pflag.FlagSet) {
+	flags.IntVar(&f.Replicas, ReplicasFlag, 0, "a lock or a tick counts only when this `number` of replicas have it")
+	flags.DurationVar(&f.FailoverPause, FailoverPauseFlag, 0, "after a failover or a restart of Redis, grant no lock for so long; at least the longest TTL")
+	flags.DurationVar(&f.FenceTTL, FenceTTLFlag, lockkeeper.DefaultFenceTTL, "how long Redis remembers the last fence of an unused lock")
+}
+
+// check refuses the values that are wrong with every TTL.
+func (f *LockFlags) check() error {
+	switch {
+	case f.Replicas < 0:
+		return Usagef("--%s %d: it can't be negative", ReplicasFlag, f.Replicas)
+	case f.FailoverPause < 0:
+		return Usagef("--%s %s: it can't be negative", FailoverPauseFlag, f.FailoverPause)
+	case f.FenceTTL != 0 && f.FenceTTL < time.Minute:
+		return Usagef("--%s %s: it must be at least 1m", FenceTTLFlag, f.FenceTTL)
+	}
+	return nil
+}
+
+// LockConfig completes the settings of a lock client from the flags and the URL of Redis.
+func (a *App) LockConfig(conn lockkeeper.Conn, cfg lockkeeper.Config) lockkeeper.Config {
+	cfg.Prefix = a.KeyPrefix()
+	cfg.Replicas, cfg.FailoverPause, cfg.FenceTTL = a.Locks.Replicas, a.Locks.FailoverPause, a.Locks.FenceTTL
+	if cfg.TTL == 0 && cfg.FailoverPause > 0 { // a TTL that the user has not chosen must not be in the way
+		cfg.TTL = min(lockkeeper.DefaultTTL, cfg.FailoverPause)
+	}
+	if conn, ok := conn.(interface{ sentinelConfig() *lockkeeper.Sentinel }); ok {
+		cfg.Sentinel = conn.sentinelConfig()
+	}
+	return cfg
+}
+
+func (c *Conn) sentinelConfig() *lockkeeper.Sentinel { return c.sentinel }

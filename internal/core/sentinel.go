@@ -1,0 +1,223 @@
+package core
+
+import (
+	"slices"
+	"strings"
+	"time"
+)
+
+// A Watched is what a Sentinel says of one server: the fields of SENTINEL MASTER, or of one item of
+// SENTINEL REPLICAS or SENTINELS.
+type Watched map[string]string
+
+func (w Watched) addr() string          { return w["ip"] + ":" + w["port"] }
+func (w Watched) number(f string) int64 { return parseInt(w[f]) }
+func (w Watched) time(f string) time.Duration {
+	return time.Duration(w.number(f)) * time.Millisecond
+}
+
+func (w Watched) hasFlag(flag string) bool {
+	return slices.Contains(strings.Split(w["flags"], ","), flag)
+}
+
+func (w Watched) isUp() bool {
+	return !w.hasFlag("s_down") && !w.hasFlag("disconnected") && w.time("last-ok-ping-reply") <= maxSilence
+}
+
+// CountUp returns how many of the servers answer the Sentinel.
+func CountUp(servers []Watched) (n int) {
+	for _, w := range servers {
+		if w.isUp() {
+			n++
+		}
+	}
+	return n
+}
+
+// isCandidate reports whether the Sentinel could promote a replica:
+// https://redis.io/docs/latest/operate/oss_and_stack/management/sentinel/#replica-selection-and-priority
+func (w Watched) isCandidate() bool {
+	return w.isUp() && w.number("slave-priority") != 0 && w.time("master-link-down-time") <= 10*w.time("down-after-milliseconds")
+}
+
+// A View is what one Sentinel says of a primary and its replicas.
+type View struct {
+	Primary  Watched
+	Replicas []Watched
+	Peers    []Watched // the other Sentinels
+
+	outdated bool
+}
+
+// chosen returns the primary, or the replica that this Sentinel is promoting. The Sentinel sets that
+// flag before it tells the replica, and keeps it for minutes if the promotion fails. So a replica that has
+// the write of p is not chosen yet.
+func (v View) chosen(p Primary) Watched {
+	for _, w := range v.Replicas {
+		if r, _ := p.find(w); w.hasFlag("promoted") && !r.HasWrite {
+			return w
+		}
+	}
+	return v.Primary
+}
+
+// Views are the answers of several Sentinels.
+type Views []View
+
+// latest leaves out the Sentinels that have not heard of the last failover yet.
+func (vs Views) latest() Views {
+	var epoch int64
+	for _, v := range vs {
+		epoch = max(epoch, v.Primary.number("config-epoch"))
+	}
+	return slices.DeleteFunc(slices.Clone(vs), func(v View) bool { return v.Primary.number("config-epoch") < epoch })
+}
+
+// Partial reports whether the answer of a working Sentinel is missing.
+func (vs Views) Partial() bool {
+	return slices.ContainsFunc(vs, func(v View) bool {
+		return v.outdated || CountUp(v.Peers) >= len(vs)
+	})
+}
+
+// Outdated returns the views for use at a later time, at which no Sentinel answers.
+func (vs Views) Outdated() Views {
+	vs = slices.Clone(vs)
+	for i := range vs {
+		vs[i].outdated = true
+	}
+	return vs
+}
+
+// Recall fills in the run id of a new primary from earlier views. A Sentinel forgets it at the end of a
+// failover, and asks for it up to 10 s later.
+func (vs Views) Recall(earlier Views) {
+	for _, e := range earlier {
+		for _, w := range append([]Watched{e.Primary}, e.Replicas...) {
+			for _, v := range vs {
+				if v.Primary["runid"] == "" && v.Primary.addr() == w.addr() {
+					v.Primary["runid"] = w["runid"]
+				}
+			}
+		}
+	}
+}
+
+// isNew reports whether a Sentinel is about to learn the run id of a replica. After a failover it asks them
+// at once, the former primary too.
+func (w Watched) isNew() bool { return w["runid"] == "" && w.time("last-ok-ping-reply") < time.Second }
+
+// Replace reports whether the Sentinels have put another server in the place of p, or may be doing so.
+// They know a server by its run id, since its address can be another for a client.
+func (vs Views) Replace(p Primary) bool {
+	named, unsure := false, false
+	for _, v := range vs.latest() {
+		switch w := v.chosen(p); {
+		case w["runid"] == p.RunID:
+			named = true
+		case w.hasFlag("s_down") && !w.hasFlag("promoted"): // this Sentinel may have missed a restart
+		case w["runid"] != "", slices.ContainsFunc(v.Replicas, func(r Watched) bool { return r["runid"] == p.RunID }):
+			return true
+		case slices.ContainsFunc(v.Replicas, Watched.isNew):
+			unsure = true
+		}
+	}
+	return unsure && !named
+}
+
+// AllHaveWrite reports whether the write is on every replica that p or a Sentinel knows, dead or alive.
+// Then none was promoted before it, so the views may be older than the write.
+func (vs Views) AllHaveWrite(p Primary) bool {
+	for _, v := range vs.latest() {
+		for _, w := range v.Replicas {
+			if r, _ := p.find(w); !r.HasWrite {
+				return false
+			}
+		}
+	}
+	return len(vs) > 0 && !vs.Replace(p) && len(p.Lacking()) == 0
+}
+
+func (p Primary) find(w Watched) (r Replica, connected bool) {
+	for _, one := range p.Replicas {
+		if one.Addr == w.addr() && (!connected || one.HasWrite) { // a dead connection may still be listed
+			r, connected = one, true
+		}
+	}
+	return r, connected
+}
+
+// Lacking returns the addresses of the replicas that could be promoted and are not known to have the
+// write. The views must be newer than the write.
+//
+// urgent is for a renewal, which can't wait until the Sentinels have given a replica up. It passes over
+// a replica that is still connected, and so not promoted, if it is silent or another one is as good.
+func (vs Views) Lacking(p Primary, urgent bool) (addrs []string) {
+	unknown := p
+	for _, v := range vs.latest() {
+		addrs = append(addrs, v.lacking(p, urgent, vs.Partial())...)
+		unknown = v.unknown(unknown)
+	}
+	return append(addrs, unknown.Lacking()...)
+}
+
+// unknown returns p with only those replicas whose addresses the Sentinel does not list.
+func (v View) unknown(p Primary) Primary {
+	p.Replicas = slices.DeleteFunc(slices.Clone(p.Replicas), func(r Replica) bool {
+		return slices.ContainsFunc(v.Replicas, func(w Watched) bool { return w.addr() == r.Addr })
+	})
+	return p
+}
+
+// lateAnswer is how long a Sentinel's ping must be unanswered for a renewal to take a replica for silent.
+const lateAnswer = 200 * time.Millisecond
+
+func (v View) lacking(p Primary, urgent, partial bool) (addrs []string) {
+	// With host names, a Sentinel can list a replica under another address than the primary does, or twice.
+	renamed, seen := len(v.unknown(p).Replicas), map[string]bool{p.RunID: true}
+	for _, w := range v.Replicas {
+		if _, connected := p.find(w); connected {
+			seen[w["runid"]] = true
+		}
+	}
+	for _, w := range v.Replicas {
+		r, connected := p.find(w)
+		switch {
+		case r.HasWrite, !w.isCandidate():
+		case connected && !r.Online: // it copies the data, which can take many minutes
+		case connected && urgent && (w.time("last-ping-sent") > lateAnswer || v.prefersAnother(p, w, -1)):
+		case connected && !r.isLive() && v.prefersAnother(p, w, max(r.Offset, w.number("slave-repl-offset"))):
+		case connected:
+			addrs = append(addrs, r.Addr)
+		case seen[w["runid"]], !v.misses(p, w, partial):
+		case renamed > 0:
+			renamed, seen[w["runid"]] = renamed-1, true
+		default:
+			addrs = append(addrs, w.addr())
+		}
+	}
+	return addrs
+}
+
+// misses reports whether a candidate that is not connected to the primary has to be waited for. If the
+// Sentinel thinks that it is connected, another Sentinel may just have promoted it. A server that has yet
+// to follow this primary does not count: the former primary needs 10 s and more for that. But the
+// Sentinel learns 10 s late that it has done so, and one whose answer is missing may have promoted it since.
+func (v View) misses(p Primary, w Watched, partial bool) bool {
+	switch {
+	case w["master-host"]+":"+w["master-port"] != v.chosen(p).addr():
+		return partial
+	case w["master-link-status"] == "ok":
+		return true
+	}
+	return w.time("master-link-down-time") > 0 && !v.prefersAnother(p, w, w.number("slave-repl-offset"))
+}
+
+// prefersAnother reports whether the Sentinel ranks a replica with the write above w, which stays at offset.
+func (v View) prefersAnother(p Primary, w Watched, offset int64) bool {
+	return slices.ContainsFunc(v.Replicas, func(other Watched) bool {
+		r, _ := p.find(other)
+		ahead := w.number("slave-priority") - other.number("slave-priority")
+		return r.HasWrite && other.isCandidate() && (ahead > 0 || (ahead == 0 && other.number("slave-repl-offset") > offset))
+	})
+}

@@ -1,0 +1,113 @@
+package script
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/lockkeeper/lockkeeper/internal/core"
+)
+
+// A Policy has the settings of a lock client about replicas.
+type Policy struct {
+	AtLeast  int             // lockkeeper.Config.Replicas
+	Sentinel *SentinelConfig // nil without Sentinels
+	Warn     func(error)     // gets the first ErrCantWait that Ensure meets
+}
+
+// NewReplicasWith is NewReplicas for a lock client. The caller has to call Close.
+func NewReplicasWith(conn Runner, p Policy) *Replicas {
+	r := NewReplicas(conn)
+	var warned sync.Once
+	r.atLeast, r.warn = p.AtLeast, func(err error) { warned.Do(func() { p.Warn(err) }) }
+	if p.Sentinel != nil {
+		r.sentinels = newSentinels(*p.Sentinel)
+	}
+	return r
+}
+
+// Close closes the connections to the Sentinels.
+func (r *Replicas) Close() {
+	if r.sentinels != nil {
+		r.sentinels.close()
+	}
+}
+
+// A Need says which replicas must have a write, besides those that the Sentinels could promote.
+type Need struct {
+	AtLeast int
+	Urgent  bool // see core.Views.Lacking
+}
+
+// ForGrant returns the client's need for a write after which work begins.
+func (r *Replicas) ForGrant() Need { return Need{AtLeast: r.atLeast} }
+
+// maxCountWait limits the wait for a number of replicas. Healthy ones have a write within milliseconds.
+const maxCountWait = time.Second
+
+// A TooFewError says that fewer replicas than Need.AtLeast have a write. It matches ErrNotReplicated.
+type TooFewError struct {
+	have, want int
+	waited     time.Duration
+}
+
+func (e *TooFewError) Error() string {
+	return fmt.Sprintf("%d of %d replicas have the lock after %s", e.have, e.want, e.waited.Round(time.Millisecond))
+}
+
+func (*TooFewError) Unwrap() error { return ErrNotReplicated }
+
+// Ensure runs a script, and returns when its writes are as safe as the Policy and the need demand.
+// Without any demand, that is one plain request. If the Sentinels replace the server, Ensure runs the
+// script on the new one too. So repeating the script must be harmless, and must write again.
+// ctx needs a deadline.
+func (r *Replicas) Ensure(ctx context.Context, need Need, s *Script, keys, args []string) (reply any, err error) {
+	switch {
+	case need.AtLeast > 0:
+		if reply, err = r.runCounted(ctx, need.AtLeast, s, keys, args); err != nil || r.sentinels == nil {
+			return reply, err
+		}
+	case r.sentinels == nil:
+		return s.Run(ctx, r.conn, &r.dialect, keys, args)
+	}
+	r.guessPlan(ctx, keys[0])
+	for began, replaced := time.Now(), false; ; {
+		reply, err = r.run(ctx, s, keys, args, need.Urgent)
+		if line(err) != "" && !wasNotRun(err) { // if the refusal was for WAIT, the new plan does without
+			reply, err = r.run(ctx, s, keys, args, need.Urgent)
+		}
+		replaced = replaced || errors.Is(err, errReplaced)
+		switch {
+		case errors.Is(err, ErrCantWait):
+			r.warn(err)
+			return reply, nil
+		case err == nil, !replaced, line(err) != "" && !wasNotRun(err):
+			return reply, err
+		case time.Since(began) > maxConfirm, Sleep(ctx, 2*pollEvery, nil) != nil:
+			return nil, errReplaced
+		}
+	}
+}
+
+// guessPlan takes the first plan from the Sentinels, which have to be asked anyway. That saves a process
+// which takes only one lock two round trips.
+func (r *Replicas) guessPlan(ctx context.Context, key string) {
+	if r.guessed.Swap(true) {
+		return
+	}
+	if views, err := r.sentinels.ask(ctx); err == nil {
+		r.keepPlan(key, waitPlan{replicas: core.CountUp(views[0].Replicas)})
+	}
+}
+
+func (r *Replicas) runCounted(ctx context.Context, want int, s *Script, keys, args []string) (reply any, err error) {
+	defer catch(&err)
+	timeout := waitTimeout(ctx, maxCountWait, 2)
+	reply, have, err := r.conn.(Waiter).EvalWait(ctx, s.Source(), keys, args, want, timeout)
+	if err == nil && have < want {
+		err = &TooFewError{have, want, timeout}
+	}
+	return reply, err
+}

@@ -1,0 +1,167 @@
+package script
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/lockkeeper/lockkeeper/internal/core"
+)
+
+// SentinelConfig has the fields of lockkeeper.Sentinel.
+type SentinelConfig struct {
+	Name               string
+	Addrs              []string
+	Username, Password string
+	Dial               func(ctx context.Context, network, addr string) (net.Conn, error)
+}
+
+const (
+	// viewLife is how long the Sentinels' list of replicas is taken for complete.
+	viewLife = time.Second
+
+	// After the first answer, the other Sentinels have stragglerWait more, and as long as that answer took.
+	// One that misses this is left out for silentRest, if the others take it for dead too.
+	stragglerWait = 150 * time.Millisecond
+	silentRest    = 3 * time.Second
+)
+
+// sentinels asks all Sentinels of a primary, because only the one that leads a failover knows of its start.
+type sentinels struct {
+	cfg  SentinelConfig
+	last atomic.Pointer[round]
+
+	turn  chan struct{} // has a value while one caller uses links
+	links []*sentinelLink
+}
+
+// A round has the answers to the questions that were sent at one time.
+type round struct {
+	began, ended time.Time
+	views        core.Views
+}
+
+func newSentinels(cfg SentinelConfig) *sentinels {
+	if cfg.Dial == nil {
+		cfg.Dial = new(net.Dialer).DialContext
+	}
+	s := &sentinels{cfg: cfg, turn: make(chan struct{}, 1)}
+	s.last.Store(new(round))
+	for _, addr := range cfg.Addrs {
+		s.addLink(addr)
+	}
+	return s
+}
+
+func (s *sentinels) addLink(addr string) {
+	if !slices.ContainsFunc(s.links, func(l *sentinelLink) bool { return l.addr == addr }) {
+		s.links = append(s.links, &sentinelLink{cfg: &s.cfg, addr: addr})
+	}
+}
+
+// discover adds the Sentinels that the configuration lacks, and reports whether there were any.
+func (s *sentinels) discover(views core.Views) bool {
+	known := len(s.links)
+	for _, v := range views {
+		for _, peer := range v.Peers {
+			if len(v.Peers) >= len(s.cfg.Addrs) {
+				s.addLink(net.JoinHostPort(peer["ip"], peer["port"]))
+			}
+		}
+	}
+	return len(s.links) > known
+}
+
+func (s *sentinels) close() {
+	s.turn <- struct{}{}
+	defer func() { <-s.turn }()
+	for _, l := range s.links {
+		l.close()
+	}
+}
+
+// recent returns the last answers unless they are too old.
+func (s *sentinels) recent() core.Views {
+	if last := s.last.Load(); time.Since(last.ended) < viewLife {
+		return last.views
+	}
+	return nil
+}
+
+// ask returns answers to questions that were sent after its call; callers that wait share one round. If
+// no Sentinel answers, the last answers stand: the work goes on while the same replicas follow.
+func (s *sentinels) ask(ctx context.Context) (core.Views, error) {
+	called := time.Now()
+	select {
+	case s.turn <- struct{}{}:
+		defer func() { <-s.turn }()
+	case <-ctx.Done():
+		return nil, fmt.Errorf("%w: no Sentinel has answered in time", ErrNotReplicated)
+	}
+	last := s.last.Load()
+	if last.began.After(called) {
+		return last.views, nil
+	}
+	limit := maxConfirm
+	if deadline, ok := ctx.Deadline(); ok && last.views != nil {
+		limit = min(limit, time.Until(deadline)/2)
+	}
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	began := time.Now()
+	views, err := s.askAll(ctx)
+	if s.discover(views) {
+		views, err = s.askAll(ctx)
+	}
+	switch {
+	case len(views) > 0:
+		views.Recall(last.views)
+		s.last.Store(&round{began, time.Now(), views})
+		return views, nil
+	case last.views != nil && !errors.Is(err, ErrCantWait):
+		return last.views.Outdated(), nil
+	}
+	return nil, err
+}
+
+// askAll asks the Sentinels side by side. The error is for the case that there is no view.
+func (s *sentinels) askAll(ctx context.Context) (views core.Views, err error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	links := slices.DeleteFunc(slices.Clone(s.links), func(l *sentinelLink) bool { return time.Since(l.failed) < silentRest })
+	answers, began := make([]sentinelAnswer, len(links)), time.Now()
+	hurry := sync.OnceValue(func() *time.Timer { return time.AfterFunc(stragglerWait+time.Since(began), cancel) })
+	var asking sync.WaitGroup
+	for i, l := range links {
+		asking.Go(func() {
+			if answers[i] = l.ask(ctx); answers[i].err == nil {
+				hurry()
+			}
+		})
+	}
+	asking.Wait()
+	hurry().Stop()
+	var refusal error
+	for i, a := range answers {
+		switch {
+		case a.err == nil:
+			views = append(views, a.view)
+			continue
+		case errors.Is(a.err, ErrCantWait), errors.Is(a.err, ErrSentinelRefuses):
+			refusal = a.err
+		}
+		links[i].failed, err = time.Now(), fmt.Errorf("%w: no Sentinel answers: %v", ErrNotReplicated, a.err)
+	}
+	if len(views) == 0 || views.Partial() {
+		for _, l := range s.links {
+			l.failed = time.Time{}
+		}
+	}
+	return views, cmp.Or(refusal, err)
+}

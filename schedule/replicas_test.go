@@ -1,0 +1,52 @@
+package schedule
+
+import (
+	"context"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/lockkeepertest"
+)
+
+// lateClaims is a server whose replica gets the locks, but no claim before a certain time.
+type lateClaims struct {
+	*lockkeepertest.Memory
+	back time.Time
+}
+
+func (s lateClaims) EvalWait(ctx context.Context, src string, keys, args []string, replicas int, _ time.Duration) (any, int, error) {
+	if strings.Contains(src, "-- claim:") && time.Now().Before(s.back) {
+		replicas = 0
+	}
+	reply, err := s.Eval(ctx, src, keys, args)
+	return reply, replicas, err
+}
+
+func TestTickBeginsWhenTheReplicasHaveItsClaim(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		time.Sleep(30 * time.Second)
+		server := lateClaims{lockkeepertest.NewMemory(), time.Now().Add(50 * time.Second)}
+		locks, err := lockkeeper.New(server, lockkeeper.Config{Replicas: 1})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer locks.Close(context.Background())
+		var began []time.Time
+		s, err := New(locks, Config{Name: "s"}, Job{Name: "pay", When: Every(time.Minute), Run: func(context.Context, Tick) error {
+			began = append(began, time.Now())
+			return nil
+		}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		_ = s.Run(ctx)
+		if len(began) != 1 || began[0].Before(server.back) {
+			t.Errorf("the replica had the claim at %s, and the tick began at %s", server.back, began)
+		}
+	})
+}
