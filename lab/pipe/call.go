@@ -3,6 +3,7 @@ package pipe
 import (
 	"context"
 	"errors"
+	"fmt"
 	"time"
 
 	"github.com/lockkeeper/lockkeeper"
@@ -19,6 +20,7 @@ const (
 
 // A call is one call of a worker for a lock.
 type call struct {
+	callOptions
 	k    *worker
 	p    *process
 	id   int64
@@ -68,6 +70,9 @@ func (c *call) waited(served bool) {
 // fail records the error of a call that got no lock, and the errors that it was allowed to get.
 func (c *call) fail(ctx context.Context, err error) {
 	w := c.k.w
+	if late := time.Duration(w.now() - c.deadline(ctx)); late > 22*time.Millisecond { // rueidisconn waits 20 ms for its client
+		w.odd(c.p.name, c.lock, fmt.Sprintf("returns %s after its deadline: %v", late, err))
+	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	c.waited(false)
@@ -88,16 +93,26 @@ func (c *call) allowed(ctx context.Context) (all []string) {
 	if p.closing {
 		all = append(all, "closed")
 	}
+	over := ctx.Err() != nil || now >= c.deadline(ctx)
+	mayLackReplica := c.countsReplicas() && w.awayFrom <= now && c.from <= w.awayTo
+	switch {
+	case c.how == byRun:
+	case over && (c.countsReplicas() || w.sentinel), mayLackReplica && (c.withReplicas || c.how == byTry):
+		all = append(all, "unavailable")
+	}
+	if w.maxQueue > 0 && (c.how == byAcquire || c.how == byDo) {
+		all = append(all, "full")
+	}
 	if c.how == byTry {
 		switch {
 		case c.told == toldHeld:
 			all = append(all, "held")
-		case w.harmed(p.name, c.from, now), isOver(ctx):
+		case w.harmed(p.name, c.from, now), over:
 			all = append(all, "unavailable")
 		}
 		return all
 	}
-	if !isOver(ctx) { // only a lasting error ends such a wait
+	if !over { // only a lasting error ends such a wait
 		if p.on(c.lock).refused >= c.from {
 			all = append(all, "unavailable")
 		}
@@ -119,12 +134,6 @@ func (c *call) allowed(ctx context.Context) (all []string) {
 		all = append(all, "held", "unavailable", "ended")
 	}
 	return all
-}
-
-// isOver reports whether a context has ended, or ends at this instant.
-func isOver(ctx context.Context) bool {
-	deadline, ok := ctx.Deadline()
-	return ctx.Err() != nil || ok && !time.Now().Before(deadline)
 }
 
 // saidBy returns the oracle's word for an error, or the text of an unknown error.

@@ -7,6 +7,8 @@
 // calls, and the faults and their times. The package records what the clients believed, did and
 // were told. Package oracle judges the record.
 //
+// Half of the histories also draw the options of their clients and calls, and check their promises.
+//
 // A bubble fakes the time, but not the scheduling of goroutines. So a seed repeats the faults and
 // the work, but not the order of goroutines within an instant. A failing seed may need several
 // runs to fail again.

@@ -61,6 +61,9 @@ var ofProcesses = []kind{
 // outOfModel are the kinds that break an assumption of GUARANTEES.md.
 var outOfModel = []kind{emptied, flushed, evicted, failover, setForward, hurried}
 
+// ofPause are those of them after which a FailoverPause still allows only one holder.
+var ofPause = []kind{emptied, flushed, failover}
+
 // isGlobal reports whether a kind concerns all processes.
 func (k kind) isGlobal() bool {
 	return slices.Contains(outOfModel, k) || slices.Contains([]kind{slow, stopped, restarted, noScripts, setBack}, k)
@@ -124,6 +127,9 @@ func plan(p params, rng *rand.Rand) (faults []fault) {
 		}
 		if p.lossy && rng.IntN(4) == 0 {
 			f.Kind = pick(rng, outOfModel)
+			if p.pause > 0 {
+				f.Kind = pick(rng, ofPause)
+			}
 		}
 		f.fill(p, rng)
 		faults = append(faults, f)

@@ -19,6 +19,8 @@ type hold struct {
 	lost  bool        // the lease was lost before its release
 	until oracle.Time // the lease's deadline when the work ended
 
+	extended bool
+
 	watch func() // stops watching for the end of the lease
 }
 
@@ -29,6 +31,7 @@ const mostWork = 2 * time.Second
 // hold does some work under a lease.
 func (k *worker) hold(c *call, lease *lockkeeper.Lease) *hold {
 	h := k.w.takes(c, lease)
+	c.checkGrant(h)
 	ttl := min(k.w.ttlOf(c.lock), mostWork)
 	until := time.Now().Add(k.length(ttl))
 	for time.Now().Before(until) || k.rng.IntN(2) == 0 {
@@ -38,7 +41,12 @@ func (k *worker) hold(c *call, lease *lockkeeper.Lease) *hold {
 		switch n := k.rng.IntN(100); {
 		case n < 20:
 			k.store(c, h, ttl)
+		case n < 22 && k.w.pause > 0: // a lease that is renewed so rarely would outlast the pause
+			if lease.Extend(context.Background(), 9*k.w.pause) == nil {
+				k.until(h, 2*k.w.pause)
+			}
 		case n < 25:
+			h.extended = true
 			_ = lease.Extend(context.WithValue(context.Background(), callKey{}, nil), ttl*time.Duration(50+k.rng.IntN(150))/100/time.Millisecond*time.Millisecond)
 		case n < 35 && ttl < time.Second:
 			k.until(h, time.Until(lease.Deadline())) // to the very end of the lease, unless it is renewed
@@ -214,6 +222,8 @@ const soon = 100 * time.Millisecond
 
 // gaveBack records the result of a release, and the results that were allowed.
 func (w *world) gaveBack(c *call, h *hold, err error) {
+	c.checkMaxHold(h)
+	c.countPairs(h)
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.given++

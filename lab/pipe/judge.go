@@ -32,8 +32,10 @@ func (p Played) Judge() Result {
 		// If the server has lost data and its clock was set back, an old message looks new.
 		all = append(all, oracle.Discipline(holds, w.history.steps)...)
 	}
-	if !r.Lossy {
+	if !r.Lossy || (w.pause > 0 && w.server.back == 0) {
 		all = append(all, overlaps...)
+	}
+	if !r.Lossy {
 		all = append(all, oracle.Fences(holds)...)
 		all = append(all, oracle.Losses(holds)...)
 		all = append(all, oracle.Answers(w.history.answers)...)

@@ -8,6 +8,7 @@ import (
 // params describe a history. All of them come from its seed, because some mistakes show only on a fast
 // network, and others only on a slow one.
 type params struct {
+	settings
 	clients    int
 	workers    int // goroutines per client
 	locks      int

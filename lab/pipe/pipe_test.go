@@ -57,11 +57,13 @@ func play(t *testing.T, seed uint64, p params) (r Result) {
 type total struct {
 	histories, lossy, broken, operations, requests, holds, taken, writes, checked, violations int
 	faults                                                                                    map[kind]int
+	pairs                                                                                     map[[2]string]bool
 }
 
 func (a *total) add(r Result) {
 	a.histories++
-	if r.Lossy {
+	maps.Copy(a.pairs, r.world.pairs)
+	if r.Lossy && r.world.pause == 0 {
 		a.lossy++
 	}
 	if r.Broken && r.Lossy {
@@ -81,14 +83,22 @@ func (a *total) add(r Result) {
 
 // campaign plays histories, two at a time.
 func campaign(t *testing.T, first, n uint64) total {
-	sum := total{faults: make(map[kind]int)}
+	sum := total{faults: make(map[kind]int), pairs: make(map[[2]string]bool)}
 	var mu sync.Mutex
 	var next, failed atomic.Uint64
 	var lanes sync.WaitGroup
 	for range 2 {
 		lanes.Go(func() {
 			for i := next.Add(1); i <= n && failed.Load() < 5; i = next.Add(1) {
-				r := play(t, first+i-1, newParams(source(first+i-1, 1)))
+				seed := first + i - 1
+				p := newParams(source(seed, 1))
+				if seed%4 >= 2 {
+					p.drawOptions(source(seed, 6))
+				}
+				r := play(t, seed, p)
+				if r.world == nil { // play has reported a panic
+					return
+				}
 				mu.Lock()
 				sum.add(r)
 				mu.Unlock()
@@ -123,6 +133,13 @@ func TestHistories(t *testing.T) {
 	for _, k := range slices.Concat(ofRequests, ofProcesses, outOfModel) {
 		if sum.faults[k] < sum.histories/20 {
 			t.Errorf("%q has happened only %d times in %d histories", k, sum.faults[k], sum.histories)
+		}
+	}
+	for i, a := range features[:len(features)-3] {
+		for _, b := range features[i+1:] {
+			if !sum.pairs[[2]string{a, b}] && sum.histories >= 500 {
+				t.Errorf("no hold has combined %s with %s", a, b)
+			}
 		}
 	}
 	if sum.taken == 0 {

@@ -112,9 +112,7 @@ func (s *slot) replace() {
 	}
 	p.link = w.server.link(p.name, source(w.seed, 4, uint64(s.index), uint64(s.count)))
 	conn := p.connect(w.rueidis[s.index])
-	client, err := lockkeeper.New(&tap{conn: conn, p: p}, lockkeeper.Config{
-		Prefix: prefix, Margin: p.margin, Label: p.name,
-	})
+	client, err := lockkeeper.New(&tap{conn: conn, p: p}, p.config())
 	if err != nil {
 		panic(err) // all configurations here are valid
 	}

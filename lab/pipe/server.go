@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/lockkeeper/lockkeeper/internal/memredis"
 	"github.com/lockkeeper/lockkeeper/lockkeepertest"
 )
 
@@ -32,6 +33,9 @@ type server struct {
 func newServer(w *world) *server {
 	s := &server{w: w, memory: lockkeepertest.NewMemory(), known: make(map[string]bool), until: make(map[kind]time.Time), rate: w.drift}
 	s.ctx, s.stop = context.WithCancel(context.Background())
+	if w.pause > 0 { // the first pause of the server is over
+		s.memory.Set("{"+prefix+"0}:lk-server", memredis.ID+":"+memredis.ID+":0", 0)
+	}
 	return s
 }
 
@@ -168,6 +172,9 @@ func (s *server) run(verb string, args []string) any {
 	defer s.mu.Unlock()
 	if verb == "EVALSHA" && !s.known[script] {
 		return errorLine("NOSCRIPT No matching script. Please use EVAL.")
+	}
+	if len(keys) == 5 && !isLock(keys[4]) {
+		keys[4] += ":kept" // a Memory never pauses for the key's real name
 	}
 	var reply any
 	var err error

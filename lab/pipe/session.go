@@ -291,9 +291,9 @@ func kindOfScript(args []string) string {
 // returns "" for a script that changes no hold.
 func scriptOf(keys, args []string) string {
 	switch {
-	case len(keys) == 4 && !isLock(keys[1]) && len(args) >= 4 && len(args) <= 6:
+	case len(keys) >= 4 && !isLock(keys[1]) && len(args) >= 4 && len(args) <= 6:
 		return "acquire"
-	case len(keys) == 4 && !isLock(keys[1]) && (len(args) == 2 || len(args) == 7 || len(args) == 8):
+	case len(keys) >= 4 && !isLock(keys[1]) && (len(args) == 2 || len(args) == 7 || len(args) == 8):
 		return "release"
 	case len(keys) > 0 && len(args) == 2*len(keys) && (len(keys) == 1 || isLock(keys[1])):
 		return "renew"

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/internal/memredis"
 	"github.com/lockkeeper/lockkeeper/lab/oracle"
 )
 
@@ -55,7 +56,11 @@ func (t *tap) script(ctx context.Context, short bool, keys, args []string, run f
 	q := w.asks(t.p, ctx, kind, keys, args)
 	q.short = short
 	reply, err := run()
-	w.answered(q, reply, err)
+	own := reply
+	if list, _ := reply.([]any); len(list) == 3 && list[1] == memredis.ID { // inside replicas.lua
+		own = list[2]
+	}
+	w.answered(q, own, err)
 	return reply, err
 }
 
@@ -167,7 +172,7 @@ func (w *world) repliedTo(q *query, o *owner, reply any, err error, unsure bool,
 		op.Kind, op.Outcome, op.Return = oracle.Renew, oracle.Unknown, oracle.Never
 		w.did(q, op)
 	case err != nil, word == "late":
-	case word == "held" || word == "full":
+	case word == "held" || word == "full" || word == "paused":
 		told = toldHeld
 		value, _ := list[1].(string)
 		op.Kind, op.Outcome = oracle.Acquire, oracle.No

@@ -66,9 +66,10 @@ func (k *worker) call() {
 	if w.halves && k.rng.IntN(10) == 0 {
 		ttl = (ttl / 2).Truncate(time.Millisecond)
 	}
-	lock := p.client.Mutex(name, lockkeeper.WithTTL(ttl))
+	options := k.drawOptions(c, ttl)
+	lock := p.client.Mutex(name, options...)
 	if how == byDo || how == byRun {
-		k.body(ctx, c, lock, p.client.Election(name, lockkeeper.WithTTL(ttl)))
+		k.body(ctx, c, lock, p.client.Election(name, options...))
 		return
 	}
 	ask := lock.Acquire

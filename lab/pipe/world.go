@@ -28,6 +28,7 @@ type world struct {
 	ran     map[running][]oracle.Time
 	truths  map[string]*truth
 	happens map[kind]int
+	pairs   map[[2]string]bool // of features that a hold has combined
 	harms   []harm
 	failed  oracle.Time // when a request of a go-redis client last failed without an answer
 	calls   int64
@@ -75,7 +76,9 @@ const prefix = "lockkeeper:"
 // healWithin returns how long a call may still wait after the end of all faults. A client notices a silent
 // subscription after 6 s and replaces it within 2 s. A lock that was handed to a dead process lasts 4 s, or
 // as long as the process has extended it.
-func (w *world) healWithin() time.Duration { return 11*time.Second + max(4*time.Second, w.longest()) }
+func (w *world) healWithin() time.Duration {
+	return 11*time.Second + max(4*time.Second, w.longest()) + w.pause
+}
 
 // longest returns how long a key may live without a renewal.
 func (w *world) longest() time.Duration {
@@ -135,6 +138,7 @@ func newWorld(seed uint64, p params) *world {
 	w := &world{
 		seed: seed, params: p, zero: time.Now().Add(-time.Second), table: newTable(p.flaw),
 		owners: make(map[string]*owner), ran: make(map[running][]oracle.Time), truths: make(map[string]*truth), happens: make(map[kind]int),
+		pairs: make(map[[2]string]bool),
 	}
 	w.plan = plan(w.params, source(seed, 2))
 	w.server = newServer(w)

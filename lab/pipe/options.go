@@ -1,0 +1,193 @@
+package pipe
+
+import (
+	"bufio"
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"net"
+	"slices"
+	"time"
+
+	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/lab/oracle"
+)
+
+// settings are the options that all clients of a history share. The zero value has none.
+type settings struct {
+	ofCalls  bool          // each call draws options of its own
+	pause    time.Duration // Config.FailoverPause
+	fenceTTL time.Duration
+	maxQueue int
+	replicas int
+	sentinel bool
+
+	awayFrom, awayTo oracle.Time // the replica acknowledges nothing in this time
+}
+
+// drawOptions gives a history random options. Each is drawn by itself, so that every pair meets.
+func (p *params) drawOptions(rng *rand.Rand) {
+	sometimes := func() bool { return rng.IntN(3) == 0 }
+	p.ofCalls, p.sentinel = true, sometimes()
+	if sometimes() && p.drift == 0 { // a hand-off has a smaller margin than these
+		p.ttls[0] = pick(rng, []time.Duration{6, 12}) * time.Second
+		for i := range p.margins {
+			p.margins[i] = pick(rng, []time.Duration{0, 1500 * time.Millisecond})
+		}
+	}
+	if sometimes() {
+		p.pause, p.lossy = slices.Max(p.ttls), rng.IntN(2) == 0
+	}
+	if sometimes() {
+		p.fenceTTL = time.Minute
+	}
+	if sometimes() {
+		p.maxQueue = 1 + rng.IntN(3)
+	}
+	if sometimes() {
+		p.replicas = 1
+	}
+	if sometimes() {
+		from := upTo(rng, p.until)
+		p.awayFrom, p.awayTo = oracle.Time(time.Second+from), oracle.Time(time.Second+min(p.until, from+upTo(rng, p.until)))
+	}
+}
+
+// config returns the settings of a process.
+func (p *process) config() lockkeeper.Config {
+	w := p.w
+	cfg := lockkeeper.Config{Prefix: prefix, Margin: p.margin, Label: p.name, FenceTTL: w.fenceTTL, MaxQueue: w.maxQueue}
+	if w.pause > 3*p.margin {
+		cfg.TTL, cfg.FailoverPause = w.pause, w.pause
+	} else if w.pause > 0 { // the margin fits no TTL of this history
+		cfg.TTL, cfg.FailoverPause, cfg.Margin = w.pause, w.pause, 0
+	}
+	cfg.Replicas = w.replicas
+	if w.sentinel {
+		cfg.Sentinel = &lockkeeper.Sentinel{Name: "pipe", Addrs: []string{address}, Dial: w.server.dialSentinel}
+	}
+	return cfg
+}
+
+// dialSentinel connects to a Sentinel that knows no replica, and so makes no failover.
+func (s *server) dialSentinel(context.Context, string, string) (net.Conn, error) {
+	client, sentinel := net.Pipe()
+	s.sessions.Go(func() {
+		for in := bufio.NewReader(sentinel); ; {
+			if _, err := readCommand(in); err != nil {
+				return
+			}
+			_, _ = sentinel.Write([]byte("*0\r\n")) // the next read fails too
+		}
+	})
+	return client, nil
+}
+
+// callOptions are the options of one call.
+type callOptions struct {
+	ttl, maxHold, maxWait time.Duration
+	withReplicas          bool
+}
+
+// drawOptions chooses the options of a call.
+func (k *worker) drawOptions(c *call, ttl time.Duration) []lockkeeper.Option {
+	sometimes := func() bool { return k.w.ofCalls && k.rng.IntN(4) == 0 }
+	if c.ttl = ttl; sometimes() {
+		c.maxHold = upTo(k.rng, pick(k.rng, []time.Duration{k.w.length, ttl}))
+	}
+	if sometimes() {
+		c.maxWait = upTo(k.rng, 500*time.Millisecond)
+	}
+	options := []lockkeeper.Option{lockkeeper.WithTTL(ttl), lockkeeper.WithMaxHold(c.maxHold), lockkeeper.WithMaxWait(c.maxWait)}
+	if c.withReplicas = sometimes(); c.withReplicas {
+		options = append(options, lockkeeper.WithReplicas(1))
+	}
+	return options
+}
+
+func (c *call) countsReplicas() bool { return c.withReplicas || c.k.w.replicas > 0 }
+
+// EvalWait implements lockkeeper.ReplicaWaiter, with one replica that is sometimes away.
+func (t *tap) EvalWait(ctx context.Context, src string, keys, args []string, _ int, timeout time.Duration) (any, int, error) {
+	w := t.p.w
+	reply, err := t.Eval(ctx, src, keys, args)
+	if err != nil {
+		return nil, 0, err
+	}
+	if now := w.now(); w.awayFrom <= now && now < w.awayTo {
+		if err := sleep(ctx, min(timeout, time.Duration(w.awayTo-now))); err != nil || w.now() < w.awayTo {
+			return reply, 0, err
+		}
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.owner(t.p, keys[0], args[0]).replicated = true
+	return reply, 1, nil
+}
+
+// checkGrant checks the promises of a call's options when it has got its lease.
+func (c *call) checkGrant(h *hold) {
+	w := c.k.w
+	margin := marginOf(c.p.margin, c.ttl)
+	if c.p.margin == 0 && c.maxHold == 0 {
+		margin = min(margin, time.Second) // see Config.Margin
+	}
+	lasts := time.Until(h.lease.Deadline())
+	left := w.server.memory.TTL(c.lock) - lasts
+	if left < margin-w.slack() && !w.lossy && h.lease.Err() == nil {
+		w.odd(c.p.name, c.lock, fmt.Sprintf("has %s left of a margin of %s", left, margin))
+	}
+	w.mu.Lock()
+	replicated := h.owner.replicated
+	w.mu.Unlock()
+	if c.countsReplicas() && !replicated {
+		w.odd(c.p.name, c.lock, "has a lock that no replica has")
+	}
+}
+
+// checkMaxHold checks the length of a hold that has ended.
+func (c *call) checkMaxHold(h *hold) {
+	if held := time.Duration(h.To - h.From); c.maxHold > 0 && held > c.maxHold {
+		c.k.w.odd(c.p.name, c.lock, fmt.Sprintf("has held for %s, with WithMaxHold(%s)", held, c.maxHold))
+	}
+}
+
+// deadline returns when a call has to end.
+func (c *call) deadline(ctx context.Context) oracle.Time {
+	end := oracle.Never
+	if at, ok := ctx.Deadline(); ok {
+		end = oracle.Time(at.Sub(c.k.w.zero))
+	}
+	switch {
+	case c.how == byTry:
+		return min(end, c.from+oracle.Time(3*time.Second))
+	case c.how != byRun && c.maxWait > 0:
+		return min(end, c.from+oracle.Time(c.maxWait))
+	}
+	return end
+}
+
+// features are the options, and the ways in which a call can get a lock. A hold has one of the last three.
+var features = []string{
+	"FailoverPause", "FenceTTL", "MaxQueue", "Replicas", "Sentinel", "Margin", "WithReplicas", "WithMaxHold", "WithMaxWait", "Extend", "Election",
+	"free", "handed off", "passed",
+}
+
+// countPairs records which features a hold has combined.
+func (c *call) countPairs(h *hold) {
+	w := c.k.w
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	passed, queued := h.lease.Owner() != h.Owner, h.owner.place != nil
+	has := []bool{
+		w.pause > 0, w.fenceTTL > 0, w.maxQueue > 0, w.replicas > 0, w.sentinel, c.p.margin > 0, c.withReplicas, c.maxHold > 0, c.maxWait > 0, h.extended, c.how == byRun,
+		!passed && !queued, !passed && queued, passed,
+	}
+	for i := range has {
+		for j := range i {
+			if has[i] && has[j] {
+				w.pairs[[2]string{features[j], features[i]}] = true
+			}
+		}
+	}
+}
