@@ -3,6 +3,7 @@
 //
 //	go run ./lab/soak [-duration 10m] [-seed N] [-keep DIR] [-workers N] [-loops N] [-overtakes N]
 //	go run ./lab/soak -topology sentinel|cluster [-pause] [-failovers N] [...]
+//	go run ./lab/soak -planned bin/lockkeeper -failovers N [-keep DIR]
 //	go run ./lab/soak -check DIR
 //
 // It starts a redis-server of its own, which keeps its data over a restart, and worker processes
@@ -19,6 +20,9 @@
 // lock. Such a case is counted, and is no violation, if the servers' files show that the failover
 // has lost writes to that lock, or if a replaced primary answered before it knew of its
 // successor. With -pause, two holders are a violation even then.
+//
+// With -planned, a binary runs commands and guarded ticks instead, while an operator sends SENTINEL
+// FAILOVER. No two commands under one lock may overlap, and no tick may begin twice.
 //
 // After each round the oracles of package oracle, and those in liveness.go, judge its history. If
 // one finds a violation, soak prints the events before it, keeps the folder with the history, and
@@ -54,6 +58,7 @@ type options struct {
 	topology  string
 	pause     bool
 	failovers int
+	planned   string
 }
 
 func main() {
@@ -76,6 +81,7 @@ func main() {
 	flag.StringVar(&o.topology, "topology", onOneServer, onOneServer+", "+onSentinel+" or "+onCluster)
 	flag.BoolVar(&o.pause, "pause", false, "use Config.FailoverPause, and allow no two holders after a failover")
 	flag.IntVar(&o.failovers, "failovers", 0, "end after so many failovers, and not after the duration")
+	flag.StringVar(&o.planned, "planned", "", "make planned failovers under run and schedule of this `binary`")
 	flag.Parse()
 
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
@@ -102,6 +108,9 @@ func soak(ctx context.Context, w io.Writer, o options) (*summary, error) {
 	}
 	if !rig.Supported {
 		return nil, errors.New("this needs Linux: one clock for all processes, and children that die with their parent")
+	}
+	if o.planned != "" {
+		return nil, soakPlanned(ctx, w, o)
 	}
 	if err := o.complete(); err != nil {
 		return nil, err
