@@ -1,6 +1,12 @@
 // Package flush writes changes in Redis to a SQL database. No marked change is lost, and
 // a superseded worker writes nothing.
 //
+// A [Mapping] can mirror keys, or work on the application's own keys and tables: it updates or appends rows
+// ([Write]), makes a row of every field, member or element ([Each]), adds to a column ([Merge]), or runs your own
+// statements or a [WriteFunc]. With Take, it removes counters and entries of queues from Redis, and writes each
+// exactly once. If Redis or the database is restored from older data, it stops ([ErrRestored]).
+//
+// The engine finds the keys to take, and keys with a fixed name, by itself. Other changes have to be marked.
 // A producer writes through [Producer], or in any language through the script that
 // [MarkScript] returns. The write and the mark "this key has changed" are one atomic step,
 // and each change gets its own version. An application with transactions of its own adds
@@ -13,7 +19,7 @@
 // recorded deletes in one transaction, whose last statement checks the claim. After the
 // commit it removes the marks whose version is still the one that it read. A crash at any
 // point leaves marks, and the next worker continues with them. Writing a row again is
-// harmless, because a batch sets values and adds nothing. While one batch is written, the
+// harmless, because a marked key only sets values. While one batch is written, the
 // next one is read.
 //
 // A missing key may have expired or been evicted. So only a recorded delete deletes a row,
@@ -48,6 +54,6 @@
 // Verify, Resync, and those for parked keys. docs/FLUSH.md is the manual for operators.
 //
 // On a Redis Cluster, a key can be marked only if it has the hash tag of the job, such as
-// player:{players}:7. Other keys need a Mapping.Scan. The package uses database/sql and imports
-// no driver.
+// player:{players}:7. Other keys need Scan, Take or a fixed name. The package uses database/sql and
+// imports no driver.
 package flush

@@ -48,12 +48,11 @@ var before = map[string]string{
 	"make test":                "export MAKEFLAGS=n", // .ci/run runs it: here, make only prints its commands
 	"go get ":                  "cd $PAGE && go mod init example.com/jobs && export CGO_ENABLED=0",
 	"lockkeeper doctor ":       "redis-cli CONFIG SET appendonly yes && lockkeeper flush migrate -f players.yaml", // otherwise doctor reports these problems
-	"lockkeeper run nightly":   "lockkeeper flush migrate -f players.yaml",
+	"lockkeeper run nightly":   "sqlite3 blog.db 'CREATE TABLE articles (id INTEGER PRIMARY KEY, views INTEGER)' && lockkeeper flush migrate -f views.yaml",
 	"make build":               "git clone --quiet https://github.com/lockkeeper/lockkeeper && cp *.yaml *.env lockkeeper && cd lockkeeper && export ARGS='-platforms linux/amd64'",
 	"sudo cp packaging":        "cd $PAGE/lockkeeper",
 	"lockkeeper schedule ls":   "lockkeeper schedule trigger -f nightly.yaml report --wait", // last night
 	"mark = r.register_script": "lockkeeper flush script >mark.lua",
-	"ALTER TABLE player":       "psql -h 127.0.0.1 -U lockkeeper postgres -c 'CREATE TABLE player (id bigint PRIMARY KEY)'",
 }
 
 // services are commands that run until a signal, and their output when they work.
@@ -67,6 +66,7 @@ var services = map[string]string{
 var prints = map[string]string{
 	"go run ./cmd/lockkeeper demo": "nothing was lost",
 	"make test":                    "go test",
+	"sqlite3 blog.db 'SELECT":      "1003",
 	"psql -h ":                     "Ann",
 	"go run .":                     "this process has the lock, with fence ",
 }
@@ -387,7 +387,7 @@ func shows(output, page string) bool {
 		output, page = c.pattern.ReplaceAllString(output, c.word), c.pattern.ReplaceAllString(page, c.word)
 	}
 	for line := range strings.Lines(page) {
-		_, after, found := strings.Cut("\n"+output, "\n"+strings.TrimSpace(line))
+		_, after, found := strings.Cut("\n"+output, "\n"+strings.TrimRight(line, " \n"))
 		if !found {
 			return false
 		}

@@ -71,6 +71,13 @@ A file says which keys become which rows; this is players.yaml:
       columns:
         name: text
         score: {type: int64, field: points, required: true}
+    - keys: "views:{id}"        # INCR views:7 is added to the row of player 7, exactly once
+      source: string
+      take: true                # what is written leaves Redis
+      table: player_views
+      create: true
+      key: {id: int64}
+      columns: {views: {type: int64, merge: add}}
 
   Databases: sqlite:PATH, postgres://USER@HOST/DATABASE, mysql:// and mariadb:// likewise.
   Other settings of a file: interval: 1s, batch: 500, ttl: 10s, and max_parked: 5%. If a
@@ -78,12 +85,20 @@ A file says which keys become which rows; this is players.yaml:
   With accept_empty: true the job goes on when Redis has lost its data; see flush load.
   Of a mapping:
     source   hash, string, json, set, list, zset or stream: what the keys are
+    each     a row for every field, member or element: {name: "{user}::{post}"}, {value: json}
+    write    upsert, update (never makes or deletes a row) or insert (never changes one)
+    no_row   park or drop: a value for which update finds no row
+    sql      your own statements instead of a table, with a name, and :parameters from values
+    quoted   true: a JSON serializer has written the texts, as in Spring and Redisson
     missing  keep, park or delete: the row of a key that disappeared without a recorded delete
     limit    elements of a set, list or sorted set; 10000
     scan     {every: 1m, deletes: 5%}: compare all keys, for what changes without a mark
   The types: text, bytes, int64, uint64, decimal(p,s), float64, bool, timestamp (RFC 3339),
   timestamp(s), (ms), (us) and (ns), date, uuid, json.
   Of a column, besides type, field and required:
+    merge    add or max: how the value and that of the column become one
+    absent   null or keep: the column of a field that is not there
+    zone     the zone of a timestamp that names none, such as Asia/Shanghai
     default  the value of a field that is not there; otherwise NULL
     nulls    a list of texts that mean NULL
     empty    value, null or park: what an empty text is
@@ -93,5 +108,6 @@ A file says which keys become which rows; this is players.yaml:
 All processes of a job must reach the same database. An SQLite file is for the processes
 of one machine: do not put it on a network drive.
 
-The application marks each change in the same step in which it makes it: through the Go
+The worker finds keys with take, a fixed name or a scan by itself. For other keys, the
+application marks each change in the same step in which it makes it: through the Go
 package flush, or in any other language with the script that flush script prints.`
