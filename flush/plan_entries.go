@@ -85,7 +85,7 @@ func (t *TablePlan) isBlocked() bool {
 // planEntry counts what a pass would do with a row of a mapping that is no mirror.
 func (p *planner) planEntry(t *TablePlan, row *Row, have [][]any) {
 	r, cells := row.route, row.wholeRow()
-	id := fmt.Sprintf("%d %q", r.rank, row.Key)
+	id := fmt.Sprintf("%d %#v", r.rank, row.Key)
 	stored := p.planned[id]
 	if stored == nil && len(have) > 0 {
 		stored = have[0]

@@ -244,3 +244,12 @@ func TestLoadOfEveryKindOfEntry(t *testing.T) {
 		}
 	}, mapping("board", flush.SortedSets, &flush.Each{Name: "p{id}"}), mapping("visits", flush.Strings, nil), mapping("state", flush.Hashes, &flush.Each{Name: "{id}", Value: "n={n}"}))
 }
+
+func TestPlanMakesEachRowOnce(t *testing.T) {
+	t.Parallel()
+	m := viewKeys()
+	m.Write, m.Create = "", true
+	w := newWorld(t, embeddedRedis(t), m)
+	w.do("MSET", "views:mon:5000001", 1, "views:tue:5000001", 1, "views:mon:5000002", 1)
+	w.wantPlan(flush.PlanOptions{}, flush.TablePlan{Insert: 2, Update: 1, Take: 3})
+}

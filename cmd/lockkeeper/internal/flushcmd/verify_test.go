@@ -242,3 +242,23 @@ func TestCommandsInMessages(t *testing.T) {
 		}
 	}
 }
+
+func TestPlanVerifyAndLoadOfTake(t *testing.T) {
+	t.Parallel()
+	s := clitest.NewStage(t, "").Migrated()
+	s.Exec("INSERT INTO player VALUES (7, 'Ann', 1000, 0)")
+	s.File = clitest.WriteFile(t, "take.yaml", "job: players\ndatabase: sqlite:"+s.Database+`
+mappings:
+  - {name: points, keys: points, each: {name: "{id}"}, take: true, table: player, write: update, key: {id: int64}, columns: {score: {type: int64, merge: add}}}
+  - {name: names, keys: names, each: {name: "{id}"}, table: player, write: update, key: {id: int64}, columns: {name: {type: text, field: value}}}
+`)
+	s.Server.Do(t, "HSET", "points", "7", "3", "8", "1", "total", "4")
+	plan := s.Flush("plan")
+	for _, want := range []string{"2 entries would leave Redis\n", "1 entry would find no row", "stay in Redis:\n    points total ", "(id = 7)\n    score: 1000 -> 1003\n"} {
+		plan.Want(t, cli.ExitOK, want, "")
+	}
+	s.Flush("migrate").Want(t, cli.ExitOK, "is ready", "")
+	s.Flush("load").Want(t, cli.ExitOK, "points needs no load", "")
+	s.Flush("verify").Want(t, cli.ExitOK, "nothing is known about points\n", "")
+	s.Flush("verify", "--table", "points", "--json").Want(t, cli.ExitFailed, `"not_compared"`, "nothing was compared")
+}
