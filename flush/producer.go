@@ -18,9 +18,7 @@ import (
 //go:embed lua/mark.lua
 var markSource string
 
-// markScript is the published script with one change. While the slot moves, Redis refuses every command on a key
-// that the script has just deleted. That refusal must count as "the key is gone", or the delete has no mark.
-var markScript = script.New(strings.Replace(markSource, "redis.call('EXISTS', key) == 0", "redis.pcall('EXISTS', key) ~= 1", 1))
+var markScript = script.New(markSource)
 
 // MarkScript returns the source of the script that writes and marks in one step, for
 // producers in any language. Call it with EVAL and the four keys of Keys.Mark. Its header
