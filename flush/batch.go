@@ -76,6 +76,7 @@ func (r *Row) parking(bad *rows.BadValue) parking {
 	p := newParking(r.route.name, r.mark, r.entry, bad)
 	if r.route.isPaged() && r.item != nil {
 		p.Kind, p.item = ledger.ItemEntry, r.item
+		p.Field, p.Value = shownText(r.item.Name), shownText(r.item.Value)
 	}
 	return p
 }

@@ -43,7 +43,7 @@ type Member struct {
 type Backlog struct {
 	Table   string        `json:"table"`
 	Entries int           `json:"entries"` // the size of a fixed key; for a pattern, at least so many keys
-	Oldest  time.Duration `json:"oldest"`  // since the worker began to take them
+	Oldest  time.Duration `json:"oldest"`  // about how long they have waited, since the worker first saw them
 }
 
 // MemberTimeout is the Member.Age from which on a process no longer counts as running.
@@ -65,6 +65,10 @@ type ScanResult struct {
 	// type. WhyIgnored is about the first of them.
 	Ignored    int    `json:"ignored,omitempty"`
 	WhyIgnored string `json:"why_ignored,omitempty"`
+
+	// NothingFits says that the keys exist, but that none of their names fits Each, or that Take has never found
+	// anything to take in them. Most likely the mapping is wrong.
+	NothingFits bool `json:"nothing_fits,omitempty"`
 }
 
 // parseMembers returns the processes, the active one first. It leaves out reports that it can't parse.
@@ -203,6 +207,18 @@ func (r *reporter) recordBacklog(backlog Backlog) {
 	if backlog.Entries > 0 {
 		r.scanDue[backlog.Table] = time.Now()
 	}
+}
+
+// backlogOf returns the last backlog of a mapping in this term.
+func (r *reporter) backlogOf(name string) Backlog {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, backlog := range r.me.Backlogs {
+		if backlog.Table == name {
+			return backlog
+		}
+	}
+	return Backlog{}
 }
 
 // recordBatch adds the counts of a batch.

@@ -25,10 +25,13 @@ type Parked struct {
 	Last     time.Time `json:"last"`
 
 	// Taken says that the entry has left Redis, and is kept in the table lockkeeper_parked. Field is the name of a
-	// taken field or member, and Value the beginning of the value.
+	// field or member, and Value the beginning of the value. Both are quoted as in Go if they are not UTF-8.
 	Taken bool   `json:"taken,omitempty"`
 	Field string `json:"field,omitempty"`
 	Value string `json:"value,omitempty"`
+
+	// MayBeWritten says that the entry was on its way at a restore, see ErrRestored. A retry could write it twice.
+	MayBeWritten bool `json:"may_be_written,omitempty"`
 
 	kind string // see ledger.Cause
 	raw  string // as it is on Redis
@@ -38,7 +41,7 @@ func newParked(p ledger.Parked) Parked {
 	return Parked{
 		Key: p.Key, Table: p.Table, Column: p.Column, Reason: p.Reason, Code: p.Code, Entry: p.Entry, Version: p.Version,
 		Attempts: p.Attempts, First: p.First, Last: p.Last, raw: p.Stored,
-		Taken: p.Kind == ledger.TakenEntry, Field: p.Field, Value: p.Value, kind: p.Kind,
+		Taken: p.Kind == ledger.TakenEntry, Field: p.Field, Value: p.Value, kind: p.Kind, MayBeWritten: p.Reason == ledger.ReasonRestored,
 	}
 }
 

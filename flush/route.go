@@ -1,6 +1,7 @@
 package flush
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -186,6 +187,11 @@ func (all routes) scanned() routes {
 func (all routes) takes() bool {
 	return slices.ContainsFunc(all, func(r *route) bool { return r.Take })
 }
+
+func (all routes) polls() bool { return all.takes() || slices.ContainsFunc(all, (*route).isPolled) }
+
+// patterns returns the patterns of the keys and of the names in them.
+func (r *route) patterns() string { return r.Keys + " " + cmp.Or(r.Each, &Each{}).Name }
 
 // needNewVersion reports whether a released version, with the mappings that it can have, could harm these tables.
 func (all routes) needNewVersion() bool {

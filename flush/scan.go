@@ -32,6 +32,7 @@ type tableScan struct {
 	result ScanResult
 	err    error
 	waited time.Duration // of result.Took, for the database
+	hasFit bool          // a name in one of the keys fits Each
 }
 
 func (s *tableScan) finish(began time.Time) {
@@ -123,6 +124,7 @@ func (s *tableScan) digestPages(ctx context.Context, keys []string) (digests []l
 			return nil, err
 		}
 		for _, p := range pages {
+			s.noteNames(p.Items)
 			switch sums[p.Key] = sums[p.Key].Add(p.Items); {
 			case p.Type == "" || p.Next != "":
 			case p.Type != mapper.Type:
@@ -133,6 +135,15 @@ func (s *tableScan) digestPages(ctx context.Context, keys []string) (digests []l
 		}
 	}
 	return digests, nil
+}
+
+// noteNames finds out whether any of the scanned fields or members is written or parked.
+func (s *tableScan) noteNames(items []rows.Item) {
+	for i := 0; i < len(items) && !s.hasFit; i++ {
+		name := items[i].Name
+		s.hasFit = isSerialized(name) || slices.ContainsFunc(s.route.family, func(r *route) bool { return r.items.MatchesName(name) })
+		s.result.NothingFits = !s.hasFit
+	}
 }
 
 // goneKeys are the keys of a mapping that have a digest, and should have none.

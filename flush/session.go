@@ -124,7 +124,7 @@ func (s *Session) Epoch() int64 { return s.term.Epoch() }
 // adoptMappings gives every mark a new chance if the mappings were edited since the last term: keys may
 // belong to another table now, and what could not be written may fit. c was read before the term began.
 func (e *Engine) adoptMappings(ctx context.Context, c ledger.Control) error {
-	before, now := c.Mappings(), ledger.Mappings{Config: hashMappings(e.cfg.Mappings...), Tables: make(map[string]string)}
+	before, now := c.Mappings(), ledger.Mappings{Config: hashMappings(e.cfg.Mappings...), Tables: make(map[string]string), Polls: e.routes.polls()}
 	if before.Config == now.Config {
 		return nil
 	}

@@ -24,6 +24,7 @@ type Status struct {
 	Emptied  *Emptied // nil unless the job holds because Redis has lost its data
 	Loading  bool     // a load keeps the workers from writing
 
+	Polls    bool      // the job has mappings with Take or a fixed key, whose changes only the active process sees
 	Backlogs []Backlog // of the mappings with Take, as the active process reports them; Oldest covers them, Dirty does not
 	Restored time.Time // since when the job takes nothing, see ErrRestored; zero if it does not hold
 
@@ -60,6 +61,7 @@ func (e *Engine) Status(ctx context.Context) (Status, error) {
 		Members: parseMembers(stored.Reports),
 		Config:  hashMappings(e.cfg.Mappings...),
 		Loading: c.IsLoading(),
+		Polls:   e.routes.polls() || c.Mappings().Polls,
 
 		scanRequest: c.ScanRequest(),
 	}

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"context"
 	"time"
+
+	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
 )
 
 // A sweep is the scan of a mapping with Take by the active process. It passes the keys that it finds to the taker,
@@ -14,6 +16,7 @@ type sweep struct {
 	tasks   []*takeTask // that have not ended
 	began   time.Time
 	shownAt time.Time
+	found   int // see takeTask
 }
 
 // maxSweepTasks is how far a sweep gets ahead of the taker.
@@ -32,7 +35,12 @@ func (s *Session) sweepRoute(ctx context.Context, r *route, isRequested bool) ta
 		task.checksChains = true
 		err = cmp.Or(w.submit(ctx, task), w.awaitTasks(ctx, 0))
 	}
-	e.self.recordBacklog(Backlog{Table: r.name})
+	if err == nil && w.result.Keys > 0 && w.found == 0 {
+		var c ledger.Control
+		c, err = e.ledger.ReadControl(ctx)
+		w.result.NothingFits = err == nil && !c.HasFit(r.name, r.patterns())
+	}
+	e.self.recordBacklog(w.lastBacklog(ctx))
 	w.err = err
 	w.finish(w.began)
 	return w.tableScan
@@ -53,7 +61,7 @@ func (w *sweep) awaitTasks(ctx context.Context, n int) error {
 		task := w.tasks[0]
 		select {
 		case <-task.done:
-			w.tasks = w.tasks[1:]
+			w.tasks, w.found = w.tasks[1:], w.found+task.found
 			w.result.Ignored, w.result.WhyIgnored = w.result.Ignored+task.ignored, cmp.Or(w.result.WhyIgnored, task.whyIgnored)
 		case <-time.After(controlInterval):
 		case <-ctx.Done():
@@ -69,14 +77,32 @@ func (w *sweep) showBacklog(ctx context.Context) {
 		return
 	}
 	w.shownAt = time.Now()
-	r := w.route
-	backlog := Backlog{Table: r.name, Oldest: time.Since(w.began)}
+	self, name := w.engine.self, w.route.name
+	keys := 0
 	for _, task := range w.tasks {
-		backlog.Entries += task.keys
+		keys += task.keys
 	}
-	if p := r.mapper.Pattern; p.IsFixed() && r.items.IsEach {
-		page, _ := w.engine.redis.ReadSize(ctx, r.mapper.Type, p.Key(nil)) // the passes report trouble with Redis
-		backlog.Entries = max(backlog.Entries, page.Size)
+	backlog := Backlog{Table: name, Entries: max(keys, w.countEntries(ctx)), Oldest: max(time.Since(w.began), self.backlogOf(name).Oldest)}
+	self.recordBacklog(backlog)
+}
+
+// lastBacklog returns what a sweep leaves to the next one. A key that has filled up again during a long sweep is
+// still behind: otherwise a queue that grows would look well whenever a sweep begins.
+func (w *sweep) lastBacklog(ctx context.Context) Backlog {
+	if time.Since(w.began) >= controlInterval {
+		if left := w.countEntries(ctx) - w.result.Ignored; 2*left > max(w.found, w.engine.cfg.Batch) {
+			return Backlog{Table: w.route.name, Entries: left, Oldest: time.Since(w.began)}
+		}
 	}
-	w.engine.self.recordBacklog(backlog)
+	return Backlog{Table: w.route.name}
+}
+
+// countEntries returns the number of entries in a fixed key, and 0 for other mappings.
+func (w *sweep) countEntries(ctx context.Context) int {
+	r := w.route
+	if !r.mapper.Pattern.IsFixed() || !r.items.IsEach {
+		return 0
+	}
+	page, _ := w.engine.redis.ReadSize(ctx, r.mapper.Type, r.mapper.Pattern.Key(nil)) // the passes report trouble with Redis
+	return page.Size
 }

@@ -23,6 +23,7 @@ type takeTask struct {
 	misfits   []parking      // keys that have to be reported
 	isInBatch bool           // a batch in flight has its last items
 
+	found      int    // items that were taken, and keys that were reported
 	ignored    int    // keys and names that do not fit, and stay in Redis
 	whyIgnored string // about the first of them
 }
@@ -55,6 +56,7 @@ func (task *takeTask) ignore(key string, bad *rows.BadValue) {
 }
 
 func (task *takeTask) report(key string, bad *rows.BadValue) {
+	task.found++
 	task.misfits = append(task.misfits, newParking(task.route.name, ledger.Mark{Key: key}, "", bad))
 }
 
@@ -109,7 +111,7 @@ func (task *takeTask) nextTakes(slotOf func(key string) int, maxItems int) (take
 func (task *takeTask) advance(takes []*ledger.Take, results []ledger.Taken) {
 	var rest []ledger.Pick
 	for i, taken := range results {
-		task.picks = task.picks[len(takes[i].Picks):]
+		task.picks, task.found = task.picks[len(takes[i].Picks):], task.found+len(taken.Items)
 		for pair := range slices.Chunk(taken.Misfits, 2) {
 			task.report(pair[0], task.route.mapper.RefuseType(pair[1]))
 		}

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"unicode/utf8"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
@@ -111,17 +112,26 @@ func (r *Row) parkedEntry() (dialect.ParkedEntry, bool) {
 // maxShownBytes is how much of a parked entry's name and value the copy on Redis has.
 const maxShownBytes = 1024
 
+// shownText returns the beginning of a name or value. It quotes bytes that JSON would replace.
+func shownText(text string) string {
+	more := ""
+	if end := maxShownBytes; len(text) > end {
+		for end > maxShownBytes-utf8.UTFMax && !utf8.RuneStart(text[end]) {
+			end--
+		}
+		text, more = text[:end], "..."
+	}
+	if !utf8.ValidString(text) {
+		text = strconv.Quote(text)
+	}
+	return text + more
+}
+
 // parkingOf returns the copy of a parked entry that Redis gets.
 func parkingOf(e *dialect.ParkedEntry) parking {
-	shorten := func(text string) string {
-		if len(text) > maxShownBytes {
-			return text[:maxShownBytes] + "..."
-		}
-		return text
-	}
 	return parking{mark: ledger.Mark{Key: e.Key}, Cause: ledger.Cause{
 		Table: e.Mapping, Column: e.Column, Reason: e.Reason, Code: e.Code, Entry: strconv.FormatInt(e.ID, 10),
-		Kind: ledger.TakenEntry, Field: shorten(e.Name), Value: shorten(e.Value),
+		Kind: ledger.TakenEntry, Field: shownText(e.Name), Value: shownText(e.Value),
 	}}
 }
 

@@ -248,6 +248,9 @@ func (t *taker) stepTask(ctx context.Context, b *batch, task *takeTask) error {
 		}
 	}
 	task.misfits = nil
+	if r := task.route; err == nil && task.found > 0 && !b.Control.HasFit(r.name, r.patterns()) {
+		_ = t.engine.ledger.RecordFit(ctx, r.name, r.patterns()) // only the status needs it, and the next step tries again
+	}
 	return err
 }
 

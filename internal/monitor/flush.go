@@ -35,6 +35,10 @@ type Flush struct {
 	Emptied  *flush.Emptied `json:"emptied,omitempty"`  // the job holds, because Redis has lost its data
 	Loading  bool           `json:"loading,omitempty"`  // flush load keeps the workers from writing
 
+	Polls    bool           `json:"polls,omitempty"`    // the job has mappings with take or a fixed key, whose changes are not in dirty
+	Backlogs []FlushBacklog `json:"backlogs,omitempty"` // of the mappings with take; missing without an active process
+	Restored time.Time      `json:"restored,omitzero"`  // since when the job takes nothing, because Redis or the database has gone back in time
+
 	of     Origin
 	inLine int // processes that wait for the lock
 }
@@ -106,7 +110,12 @@ func NewFlush(of Origin, job string, s flush.Status, lock lockkeeper.State, now 
 		Stranded:      s.Stranded,
 		Emptied:       s.Emptied,
 		Loading:       s.Loading,
+		Polls:         s.Polls,
+		Restored:      s.Restored,
 		of:            of,
+	}
+	for _, b := range s.Backlogs {
+		status.Backlogs = append(status.Backlogs, FlushBacklog{b.Table, b.Entries, text.Seconds(b.Oldest)})
 	}
 	for _, h := range s.Held {
 		status.Held = append(status.Held, FlushHeld{h.Table, h.Keys, text.Seconds(h.Oldest)})

@@ -17,6 +17,7 @@ import (
 const (
 	StateEmptied     = "REDIS EMPTIED"
 	StateLoading     = "LOADING"
+	StateRestored    = "RESTORED"
 	StatePaused      = "PAUSED"
 	StateDatabase    = "WAITING FOR DATABASE"
 	StateRedis       = "WAITING FOR REDIS"
@@ -25,6 +26,7 @@ const (
 	StateMapping     = "MAPPING PAUSED"
 	StateScan        = "SCAN REFUSED"
 	StateScanFailed  = "SCAN FAILED"
+	StateNothingFits = "NOTHING FITS"
 	StateStranded    = "STRANDED KEYS"
 	StateParked      = "PARKED KEYS"
 	StateBehind      = "CATCHING UP"
@@ -40,15 +42,15 @@ const behindAfter = 5 * time.Second
 func (s *Flush) Judge() {
 	s.States = nil
 	for _, check := range []func() *State{
-		s.isEmptied, s.isLoading, s.isForeign, s.isPaused, s.isInactive, s.isTroubled, s.hasPausedMapping, s.hasRefusedScan,
-		s.hasFailedScan, s.hasStranded, s.hasParked, s.isBehind, s.awaitsScan, s.awaitsReport, s.hasOtherConfig, s.hasUnreadyStandby,
+		s.isEmptied, s.isLoading, s.isRestored, s.isForeign, s.isPaused, s.isInactive, s.isTroubled, s.hasPausedMapping, s.hasRefusedScan,
+		s.hasFailedScan, s.hasNothingThatFits, s.hasStranded, s.hasParked, s.isBehind, s.awaitsScan, s.awaitsReport, s.hasOtherConfig, s.hasUnreadyStandby,
 	} {
 		if state := check(); state != nil {
 			s.States = append(s.States, *state)
 		}
 	}
 	if len(s.States) == 0 {
-		s.States = []State{{Name: StateOK, Text: s.progress()}}
+		s.States = []State{{Name: StateOK, Text: s.progress() + s.IgnoredNote()}}
 	}
 	s.State = s.States[0].Name
 }
@@ -56,8 +58,11 @@ func (s *Flush) Judge() {
 // progress describes a job without any trouble. A worker reports flushed keys some seconds late.
 // If it reports none, the keys may have existed before any change was marked.
 func (s *Flush) progress() string {
-	if s.Dirty > 0 {
+	if s.Amount() != "" {
 		return fmt.Sprintf("flushing; the oldest change waits for %s", s.Age())
+	}
+	if s.Polls && !s.isPolling() {
+		return "flushing; " + s.Remaining()
 	}
 	w := s.Worker()
 	if w != nil && len(w.Scans) > 0 {
@@ -103,7 +108,7 @@ func (s *Flush) isLoading() *State {
 	if !s.Loading {
 		return nil
 	}
-	return newState(StateLoading, "flush load fills Redis from the rows, and the workers wait for it; "+s.waiting(), "")
+	return newState(StateLoading, "flush load fills Redis from the rows, and the workers wait for it; "+s.Remaining(), "")
 }
 
 // awaitsReport returns a state if the holder of the lock has given no evidence of its work. The processes of a
@@ -112,7 +117,7 @@ func (s *Flush) awaitsReport() *State {
 	if s.Active == nil || s.Worker() != nil || len(s.States) > 0 || (len(s.Processes) == 0 && s.Epoch > 0) {
 		return nil
 	}
-	return newState(StateInactive, fmt.Sprintf("%s has the lock, but has not reported that it works; %s", s.Active.Label, s.waiting()), "")
+	return newState(StateInactive, fmt.Sprintf("%s has the lock, but has not reported that it works; %s", s.Active.Label, s.Remaining()), "")
 }
 
 func (s *Flush) isForeign() *State {
@@ -129,18 +134,10 @@ func (s *Flush) isForeign() *State {
 func (s *Flush) isPaused() *State {
 	for _, p := range s.Pauses {
 		if p.Table == "" {
-			return newState(StatePaused, fmt.Sprintf("%s: %s; %s", PausedBy(p.By, p.Since, text.FromSeconds(p.Seconds)), text.Line(p.Reason), s.waiting()), "go on: "+s.of.Command("resume"))
+			return newState(StatePaused, fmt.Sprintf("%s: %s; %s", PausedBy(p.By, p.Since, text.FromSeconds(p.Seconds)), text.Line(p.Reason), s.Remaining()), "go on: "+s.of.Command("resume"))
 		}
 	}
 	return nil
-}
-
-// waiting describes how much there is to flush.
-func (s *Flush) waiting() string {
-	if s.Dirty == 0 {
-		return "nothing waits"
-	}
-	return fmt.Sprintf("%s, the oldest for %s", text.Count(s.Dirty, "key waits", "keys wait"), s.Age())
 }
 
 // isInactive returns a state if the lock is free.
@@ -162,11 +159,11 @@ func (s *Flush) isInactive() *State {
 	switch {
 	case unready != nil:
 		name, do := trouble(unready.Trouble)
-		return newFailure(name, fmt.Sprintf("no process is active, and %s says: %s; %s", unready.Label, text.Line(unready.Trouble), s.waiting()), do)
+		return newFailure(name, fmt.Sprintf("no process is active, and %s says: %s; %s", unready.Label, text.Line(unready.Trouble), s.Remaining()), do)
 	case standbys > 0:
-		return newState(StateInactive, fmt.Sprintf("%s by, and one should be active in a moment; %s", text.Count(standbys, "process stands", "processes stand"), s.waiting()), "")
+		return newState(StateInactive, fmt.Sprintf("%s by, and one should be active in a moment; %s", text.Count(standbys, "process stands", "processes stand"), s.Remaining()), "")
 	}
-	text := s.waiting()
+	text := s.Remaining()
 	if s.Epoch == 0 {
 		text += ", and no process of this job was ever active here (are --redis and --prefix right?), or Redis has lost its data"
 	}
@@ -180,7 +177,7 @@ func (s *Flush) isTroubled() *State {
 		return nil
 	}
 	name, do := trouble(w.Trouble)
-	return newFailure(name, fmt.Sprintf("%s says: %s; nothing is lost, %s", w.Label, text.Line(w.Trouble), s.waiting()), do)
+	return newFailure(name, fmt.Sprintf("%s says: %s; nothing is lost, %s", w.Label, text.Line(w.Trouble), s.Remaining()), do)
 }
 
 // trouble returns the state for the error of a process, and the remedy.
@@ -262,7 +259,7 @@ func (s *Flush) overdueScan() (table string, overdue time.Duration) {
 				continue
 			}
 		}
-		if table == "" || delay > overdue {
+		if !s.isTaking(name) && (table == "" || delay > overdue) {
 			table, overdue = name, delay
 		}
 	}
@@ -291,14 +288,14 @@ func (s *Flush) hasParked() *State {
 	if s.Parked == 0 {
 		return nil
 	}
-	return newFailure(StateParked, text.Count(s.Parked, "key", "keys")+" can't be written to the database", "see the reasons: "+s.of.Command("parked ls"))
+	return newFailure(StateParked, fmt.Sprintf("%d %s can't be written to the database", s.Parked, s.ParkedNoun()), "see the reasons: "+s.of.Command("parked ls"))
 }
 
 func (s *Flush) isBehind() *State {
-	if s.oldest() <= s.of.interval+behindAfter || s.Active == nil || s.AwaitsLoad() {
+	if s.oldest() <= s.of.interval+behindAfter || s.Active == nil || s.AwaitsLoad() || !s.Restored.IsZero() {
 		return nil
 	}
-	behind := s.waiting()
+	behind := s.Remaining()
 	if s.Rates != nil && s.Rates.EmptySeconds > 0 {
 		behind += "; empty in " + text.Duration(text.FromSeconds(s.Rates.EmptySeconds))
 	}

@@ -10,7 +10,7 @@ import (
 // ratesOver is the time over which rates are calculated.
 const ratesOver = 10 * time.Second
 
-// Rates say how fast keys become dirty, and how fast they are flushed.
+// Rates say how fast keys become dirty, and how fast they are flushed. A taken entry counts as a key.
 type Rates struct {
 	In           float64 `json:"in"`            // keys a second
 	Out          float64 `json:"out"`           // keys a second
@@ -45,11 +45,11 @@ func (m *Meter) Add(s *Flush) {
 
 // rates returns the rates over about ratesOver, or nil for the first status.
 func (m *Meter) rates(s *Flush) *Rates {
-	before := m.last
+	before, dirty := m.last, s.Dirty+s.Entries()
 	m.last = make(map[string]int)
 	for i := range s.Processes {
 		p := &s.Processes[i]
-		flushed := p.Total.Keys - p.Total.Changed // a key that has changed again is still dirty
+		flushed := p.Total.Keys - p.Total.Changed + p.Total.Taken // a key that has changed again is still dirty
 		m.last[p.ID] = flushed
 		if was, known := before[p.ID]; known {
 			m.out += max(0, flushed-was)
@@ -57,7 +57,7 @@ func (m *Meter) rates(s *Flush) *Rates {
 			m.out += flushed // the process is new
 		}
 	}
-	m.samples = append(m.samples, sample{s.At, s.Dirty, m.out})
+	m.samples = append(m.samples, sample{s.At, dirty, m.out})
 	for len(m.samples) > 2 && s.At.Sub(m.samples[1].at) >= ratesOver {
 		m.samples = m.samples[1:]
 	}
@@ -66,13 +66,13 @@ func (m *Meter) rates(s *Flush) *Rates {
 	if took <= 0 {
 		return nil
 	}
-	out := max(m.out-first.out, first.dirty-s.Dirty) // a long pass reports its keys only at its end
-	in := max(0, s.Dirty-first.dirty+out)
+	out := max(m.out-first.out, first.dirty-dirty) // a long pass reports its keys only at its end
+	in := max(0, dirty-first.dirty+out)
 	r := &Rates{In: float64(in) / took, Out: float64(out) / took}
 	switch {
-	case s.Dirty == 0:
+	case dirty == 0:
 	case r.Out > r.In:
-		r.EmptySeconds = float64(s.Dirty) / (r.Out - r.In)
+		r.EmptySeconds = float64(dirty) / (r.Out - r.In)
 	default:
 		r.EmptySeconds = -1
 	}

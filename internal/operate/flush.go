@@ -1,7 +1,6 @@
 package operate
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -23,6 +22,14 @@ type Flush struct {
 	// Look returns the present state of the job, and of its lock. Its errors are explained
 	// already.
 	Look func(context.Context) (flush.Status, lockkeeper.State, error)
+
+	// NamesOf returns the names of the mappings of a table. Only requests about a table need it.
+	NamesOf func(table string) []string
+}
+
+// selects reports whether a request about a table, or with "" about the job, means what has this name.
+func (f *Flush) selects(table, name string) bool {
+	return name == table || (table != "" && slices.Contains(f.NamesOf(table), name))
 }
 
 // Now asks the active process for a pass at once.
@@ -43,7 +50,37 @@ func (f *Flush) Now(ctx context.Context) (string, error) {
 	if err := f.Engine.Now(ctx); err != nil {
 		return "", f.explain(err)
 	}
-	return fmt.Sprintf("%s is asked for a pass; %s", nameOf(lock), text.Count(s.Dirty, "key waits", "keys wait")), nil
+	said := nameOf(lock) + " is asked for a pass"
+	if s.Dirty > 0 || !s.Polls {
+		said += "; " + text.Count(s.Dirty, "key waits", "keys wait")
+	}
+	if !s.Restored.IsZero() {
+		return "", refuse("%s, but %s", said, f.RestoreError())
+	}
+	return said, nil
+}
+
+// RestoreError returns the refusal for a job that holds after a restore, with the ways to end the hold.
+func (f *Flush) RestoreError() error {
+	return refuse("Redis or the database has gone back in time, and %s takes nothing until you decide; %s", f.Job, monitor.WaysOutOfRestore(f.Command))
+}
+
+// AcceptRestored ends the hold after a restore, and the pause of the job. It accepts nothing in advance, because
+// that would also hide a restore of which the operator does not know.
+func (f *Flush) AcceptRestored(ctx context.Context) (string, error) {
+	switch s, _, err := f.Look(ctx); {
+	case err != nil:
+		return "", err
+	case s.Emptied != nil:
+		return "", f.HoldError()
+	case s.Restored.IsZero():
+		return "", refuse("no process of %s reports a restore, so nothing is accepted; it takes an active one to notice that: see %s", f.Job, f.Command("status"))
+	}
+	if err := errors.Join(f.Engine.AcceptRestored(ctx), f.Engine.Resume(ctx, ""), f.Engine.Now(ctx)); err != nil {
+		return "", f.explain(err)
+	}
+	return f.Job + " takes again: entries that are back in Redis are written a second time, and those that the database has lost stay lost; " +
+		"entries that were on their way are parked: see " + f.Command("parked ls"), nil
 }
 
 // HoldError returns the refusal for a job that holds, with the ways to end the hold.
@@ -56,6 +93,9 @@ func (f *Flush) AcceptEmpty(ctx context.Context) (string, error) {
 	s, _, err := f.Look(ctx)
 	if err != nil {
 		return "", err
+	}
+	if s.Emptied == nil && !s.Restored.IsZero() { // it would also end that hold, and not say so
+		return "", f.RestoreError()
 	}
 	if err := errors.Join(f.Engine.AcceptEmpty(ctx), f.Engine.Resume(ctx, ""), f.Engine.Now(ctx)); err != nil {
 		return "", f.explain(err)
@@ -107,8 +147,8 @@ func (f *Flush) Pause(ctx context.Context, p flush.Pause) (string, error) {
 		resume += " --table " + p.Table
 	}
 	said := fmt.Sprintf("%s is paused; its changes are kept until %s", f.part(p.Table), f.Command(resume))
-	if old := PauseOf(s, p.Table); old != nil {
-		said += wasPaused(old.By, old.Reason)
+	if i := slices.IndexFunc(s.Pauses, func(old flush.Pause) bool { return f.selects(p.Table, old.Table) }); i >= 0 {
+		said += wasPaused(s.Pauses[i].By, s.Pauses[i].Reason)
 	}
 	return said, nil
 }
@@ -125,16 +165,18 @@ func (f *Flush) Resume(ctx context.Context, table string) (string, error) {
 	if s.Emptied != nil {
 		return "", refuse("%s has no pause now, but %s", f.part(table), f.HoldError())
 	}
-	said := f.part(table) + " goes on"
-	if PauseOf(s, table) == nil {
-		said = f.part(table) + " was not paused"
+	if !s.Restored.IsZero() {
+		return "", refuse("%s has no pause now, but %s", f.part(table), f.RestoreError())
 	}
+	said, others := " was not paused", ""
 	for _, p := range s.Pauses {
-		if p.Table != table {
-			said += fmt.Sprintf("; %s is still paused by %s: %s", f.part(p.Table), text.Line(p.By), text.Line(p.Reason))
+		if f.selects(table, p.Table) {
+			said = " goes on"
+		} else {
+			others += fmt.Sprintf("; %s is still paused by %s: %s", f.part(p.Table), text.Line(p.By), text.Line(p.Reason))
 		}
 	}
-	return said, nil
+	return f.part(table) + said + others, nil
 }
 
 // A StepDown is the request to an active process to hand over.
@@ -193,35 +235,4 @@ func HasStandby(s flush.Status, label string) bool {
 	return slices.ContainsFunc(s.Members, func(m flush.Member) bool {
 		return m.Label != label && m.Ready && m.Age < flush.MemberTimeout
 	})
-}
-
-// AllParked returns all parked keys, or those of a table, in the order in which they were parked.
-func (f *Flush) AllParked(ctx context.Context, table string) ([]flush.Parked, error) {
-	byName := make(map[string]flush.Parked) // a key can come twice
-	err := f.EachParked(ctx, func(p flush.Parked) bool {
-		if table == "" || p.Table == table {
-			byName[p.Name()] = p
-		}
-		return true
-	})
-	if err != nil {
-		return nil, f.explain(err)
-	}
-	list := make([]flush.Parked, 0, len(byName))
-	for _, p := range byName {
-		list = append(list, p)
-	}
-	slices.SortFunc(list, func(a, b flush.Parked) int {
-		return cmp.Or(a.First.Compare(b.First), cmp.Compare(a.Name(), b.Name()))
-	})
-	return list, nil
-}
-
-// Retried describes the result of RetryParked, which has marked n keys of a list.
-func Retried(n, of int) string {
-	said := text.Count(n, "key is marked again; it stays parked until it is flushed", "keys are marked again; each stays parked until it is flushed")
-	if marked := of - n; marked > 0 {
-		said += fmt.Sprintf("; %s already", text.Count(marked, "was marked", "were marked"))
-	}
-	return said
 }

@@ -18,7 +18,7 @@ import (
 // hints adapts messages to the page. Its users have buttons, but no file of the schedule or the flush.
 func hints(of monitor.Origin) operate.Hints {
 	return operate.Hints{Command: func(verb string) string {
-		if strings.HasPrefix(verb, "resume") && verb != "resume --accept-empty" { // no button ends a hold
+		if strings.HasPrefix(verb, "resume") && !strings.HasPrefix(verb, "resume --accept-") { // no button ends a hold
 			return "it is resumed"
 		}
 		return of.Command(verb)
@@ -145,7 +145,7 @@ func retryParked(ctx context.Context, h *handler, o *order) (string, error) {
 	}
 	var list []flush.Parked
 	if len(o.Names) > 0 {
-		list, err = f.GetParked(ctx, o.Names...)
+		list, err = f.FindParked(ctx, o.Names...)
 	} else {
 		list, err = f.AllParked(ctx, "")
 	}
@@ -155,8 +155,7 @@ func retryParked(ctx context.Context, h *handler, o *order) (string, error) {
 	case len(list) == 0:
 		return "", &operate.Refusal{Text: "no such key of " + f.Job + " is parked"}
 	}
-	n, err := f.RetryParked(ctx, list...)
-	return operate.Retried(n, len(list)), err
+	return operate.Retry(list, len(o.Names) > 0, func(list []flush.Parked) (int, error) { return f.RetryParked(ctx, list...) })
 }
 
 func breakLock(ctx context.Context, h *handler, o *order) (string, error) {

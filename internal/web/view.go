@@ -19,7 +19,7 @@ var templates = template.Must(template.New("").Funcs(template.FuncMap{
 	"args": func(list ...any) []any { return list },
 	"mark": mark, "markOf": markOf, "linkOf": linkOf, "doOf": doOf, "outcome": markOfRun,
 	"schedulePath": schedulePath, "jobPath": jobPath, "flushPath": flushPath, "lockPath": lockPath,
-	"name": text.QuoteName, "count": text.Count, "thousands": text.Thousands, "rate": rate,
+	"name": text.QuoteName, "line": text.Line, "count": text.Count, "thousands": text.Thousands, "rate": rate,
 	"span": span, "seconds": func(s float64) string { return span(text.FromSeconds(s)) }, "ms": milliseconds,
 	"moment": moment, "local": local, "activity": activity, "inUTC": inUTC, "stamp": stamp, "until": until,
 	"someLocks": someLocks, "someChanges": someChanges, "late": late, "output": output, "rows": rows,
@@ -77,7 +77,7 @@ func linkOf(s monitor.State) string {
 // doOf returns the remedy for a state. It leaves out remedies such as "see ...", since the page
 // shows that already, and those that the link of the state leads to. Only a hold always names its remedies.
 func doOf(s monitor.State) string {
-	if strings.HasPrefix(s.Do, "see ") || (linkOf(s) != "" && s.Name != monitor.StateEmptied) {
+	if strings.HasPrefix(s.Do, "see ") || (linkOf(s) != "" && s.Name != monitor.StateEmptied && s.Name != monitor.StateRestored) {
 		return ""
 	}
 	return s.Do

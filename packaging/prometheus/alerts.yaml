@@ -36,6 +36,19 @@ groups:
         annotations:
           summary: Redis has lost the data of {{ $labels.name }}, and the job changes no row until you decide
           description: "Fill Redis from the rows: lockkeeper flush load -f FILE. Or let new keys replace their rows: lockkeeper flush resume --accept-empty -f FILE"
+      - alert: LockkeeperRestored
+        expr: lockkeeper_flush_restored == 1
+        labels: {severity: critical}
+        annotations:
+          summary: Redis or the database of {{ $labels.name }} has gone back in time, and the job takes nothing until you decide
+          description: "Bring back the newer data. Or accept that some entries are written twice or stay lost: lockkeeper flush resume --accept-restored -f FILE"
+      - alert: LockkeeperEntriesDoNotFit
+        expr: lockkeeper_flush_nothing_fits == 1 or delta(lockkeeper_flush_ignored_entries[5m]) > 0
+        for: 10m # longer than the range, so that a single new entry is not enough
+        labels: {severity: warning}
+        annotations:
+          summary: Entries stay in Redis, because they do not fit the mapping {{ $labels.table }} of {{ $labels.name }}
+          description: "See the reason: lockkeeper flush status -f FILE"
       - alert: LockkeeperScanFailing
         expr: lockkeeper_flush_scan_failing == 1
         for: 1m

@@ -12,6 +12,9 @@ tests:
       - {series: 'lockkeeper_flush_paused{name="players"}', values: 1x80}
       - {series: 'lockkeeper_flush_parked_keys{name="players"}', values: 0x80}
       - {series: 'lockkeeper_flush_emptied{name="players"}', values: 0x80}
+      - {series: 'lockkeeper_flush_restored{name="players"}', values: 0x80}
+      - {series: 'lockkeeper_flush_nothing_fits{name="players",table="views"}', values: 0x80}
+      - {series: 'lockkeeper_flush_ignored_entries{name="players",table="views"}', values: 1x10 2x70}
       - {series: 'lockkeeper_flush_scan_failing{name="players"}', values: 0x80}
       - {series: 'lockkeeper_flush_active{name="players"}', values: 1x80}
       - {series: 'lockkeeper_flush_ready_standbys{name="players"}', values: 1x80}
@@ -30,6 +33,9 @@ tests:
       - {series: 'lockkeeper_flush_paused{name="players"}', values: 0x80}
       - {series: 'lockkeeper_flush_parked_keys{name="players"}', values: 3x80}
       - {series: 'lockkeeper_flush_emptied{name="players"}', values: 1x80}
+      - {series: 'lockkeeper_flush_restored{name="orders"}', values: 1x80}
+      - {series: 'lockkeeper_flush_nothing_fits{name="orders",table="views"}', values: 1x80}
+      - {series: 'lockkeeper_flush_ignored_entries{name="orders",table="likes"}', values: 0+1x80}
       - {series: 'lockkeeper_flush_scan_failing{name="orders"}', values: 1x80}
       - {series: 'lockkeeper_flush_active{name="players"}', values: 0x80}
       - {series: 'lockkeeper_flush_active{name="orders"}', values: 1x80}
@@ -65,6 +71,8 @@ tests:
           - {labels: '{alertname="LockkeeperJobNotSucceeding"}', value: 1}
           - {labels: '{alertname="LockkeeperChangesWait"}', value: 1}
           - {labels: '{alertname="LockkeeperRedisEmptied"}', value: 1}
+          - {labels: '{alertname="LockkeeperRestored"}', value: 1}
+          - {labels: '{alertname="LockkeeperEntriesDoNotFit"}', value: 2}
           - {labels: '{alertname="LockkeeperScanFailing"}', value: 1}
           - {labels: '{alertname="LockkeeperKeysParked"}', value: 1}
           - {labels: '{alertname="LockkeeperFlushStopped"}', value: 1}

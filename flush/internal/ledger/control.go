@@ -31,6 +31,7 @@ const (
 	fieldMappings   = "mappings"   // the Mappings of the last term
 	fieldDigests    = "digests:"   // with the name of a table: its keys have digests
 	fieldTakes      = "takes"      // the job may have parcels, or entries that are parked in the database
+	fieldFits       = "fits:"      // with the name of a mapping: the patterns with which it has taken something
 	fieldRestored   = "restored"   // when a worker found that Redis or the database has gone back in time
 	fieldGeneration = "generation" // when an operator has last accepted that, or a loss
 	fieldRequests   = "requests"   // any text: a new one says that there are requests for parked entries
@@ -198,6 +199,7 @@ type Mappings struct {
 	Tables map[string]string `json:"tables"` // for each table, a hash of the settings that decide its rows
 
 	Taken []string `json:"taken,omitempty"` // the patterns of the keys that are taken
+	Polls bool     `json:"polls,omitempty"` // some mappings have take or a fixed key
 }
 
 // Mappings returns the mappings of the last term, or the zero value if it has recorded none.

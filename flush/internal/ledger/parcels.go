@@ -219,3 +219,11 @@ func (c Control) HasTaken() bool { return c.fields[fieldTakes] != "" }
 func (l *Ledger) RecordTaking(ctx context.Context, hasTaken bool) error {
 	return l.setControl(ctx, fieldTakes, map[bool]string{true: "1"}[hasTaken])
 }
+
+// HasFit reports whether a mapping has ever taken an item with these patterns.
+func (c Control) HasFit(name, patterns string) bool { return c.fields[fieldFits+name] == patterns }
+
+// RecordFit sets HasFit.
+func (l *Ledger) RecordFit(ctx context.Context, name, patterns string) error {
+	return l.setControl(ctx, fieldFits+name, patterns)
+}

@@ -119,3 +119,29 @@ func (s *Stage) Exec(statement string) {
 		s.T.Fatal(err)
 	}
 }
+
+// TakenMappings have two counters for the table post, and a queue for a statement.
+const TakenMappings = `mappings:
+  - {keys: views, each: {name: "post_{id}"}, take: true, table: post, write: update, key: {id: int64}, columns: {views: {type: int64, merge: add}}}
+  - {keys: "likes:{id}", source: string, take: true, table: post, write: update, no_row: drop, key: {id: int64}, columns: {likes: {type: int64, merge: add}}}
+  - {keys: log, source: list, each: {value: json}, take: true, name: events, values: {n: int64}, sql: ["INSERT INTO event VALUES (:n)"]}
+`
+
+// Taking gives the stage a file with TakenMappings, and their tables with one post. more are further lines of the file.
+func (s *Stage) Taking(more string) *Stage {
+	s.T.Helper()
+	s.File = WriteFile(s.T, "players.yaml", "job: players\nttl: 1h\ndatabase: sqlite:"+s.Database+"\n"+TakenMappings+more)
+	s.App = NewApplication(s.T, s.Redis, "", s.Database)
+	s.Exec("CREATE TABLE post (id integer PRIMARY KEY, views integer, likes integer); INSERT INTO post VALUES (1, 100, 10); CREATE TABLE event (n integer)")
+	return s.Migrated()
+}
+
+// CauseRestore makes the database forget what it has taken, as a restore does, and waits until the worker holds.
+func (s *Stage) CauseRestore() {
+	s.T.Helper()
+	s.Server.Do(s.T, "HINCRBY", "views", "post_1", "0")
+	s.Flush("drain").Want(s.T, cli.ExitOK, "is drained", "")
+	s.Exec("DELETE FROM lockkeeper_taken")
+	s.Server.Do(s.T, "HINCRBY", "views", "post_1", "7")
+	s.Flush("drain").Want(s.T, cli.ExitFailed, "", "flush resume --accept-restored -f ")
+}

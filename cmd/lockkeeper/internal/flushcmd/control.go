@@ -27,7 +27,7 @@ within a second; flush drain waits for its end.`,
 
 // operated returns the operations that this command shares with the web page.
 func (c *console) operated() *operate.Flush {
-	return &operate.Flush{Engine: c.engine, Hints: operate.Hints{Command: c.Command, Explain: c.explain}, Job: c.Job, Look: c.status}
+	return &operate.Flush{Engine: c.engine, Hints: operate.Hints{Command: c.Command, Explain: c.explain}, Job: c.Job, Look: c.status, NamesOf: c.NamesOf}
 }
 
 // say prints the result of a request.
@@ -53,7 +53,7 @@ in Redis, and need memory there. flush status shows the reason, and the name of 
 		},
 	}
 	c.Flags().StringVar(&p.Reason, "reason", "", "`text` that says why (required)")
-	addTableFlag(c, &p.Table, "pause only the mapping of this `table`")
+	addTableFlag(c, &p.Table, "pause only the mappings with this name or `table`")
 	c.Flags().StringVar(&p.By, "by", "", "`name` to show with the pause (default user@host)")
 	return c
 }
@@ -73,7 +73,7 @@ func (c *console) pause(ctx context.Context, p flush.Pause) error {
 
 func resumeCommand(a *cli.App) *cobra.Command {
 	var table string
-	var acceptEmpty bool
+	var acceptEmpty, acceptRestored bool
 	c := &cobra.Command{
 		Use:   "resume -f FILE",
 		Short: "Go on after a pause",
@@ -82,20 +82,29 @@ paused it. A mapping that Lockkeeper has paused by itself is tried again.
 
 If Redis has lost the job's data, the job holds, and resume alone exits with 1. flush load
 fills Redis from the rows. --accept-empty goes on without that: a counter that starts again
-at 1 then replaces the value in its row.`,
+at 1 then replaces the value in its row.
+
+If Redis or the database has gone back in time, for example to a backup, mappings with take
+hold, and resume alone exits with 1. With --accept-restored they go on: entries that are
+back in Redis are written a second time, and those that the database has lost stay lost.`,
 		Example: `  lockkeeper flush resume -f players.yaml
   lockkeeper flush resume -f players.yaml --table player`,
 		RunE: func(c *cobra.Command, _ []string) error {
-			return onConsole(a, c, func(ctx context.Context, c *console) error { return c.resume(ctx, table, acceptEmpty) })
+			return onConsole(a, c, func(ctx context.Context, c *console) error { return c.resume(ctx, table, acceptEmpty, acceptRestored) })
 		},
 	}
-	addTableFlag(c, &table, "resume only the mapping of this `table`")
+	addTableFlag(c, &table, "resume only the mappings with this name or `table`")
 	c.Flags().BoolVar(&acceptEmpty, "accept-empty", false, "go on although Redis has lost the job's data, and let new keys replace their rows")
+	c.Flags().BoolVar(&acceptRestored, "accept-restored", false, "take again after a restore, although entries may be written twice or stay lost")
 	return c
 }
 
-func (c *console) resume(ctx context.Context, table string, acceptEmpty bool) error {
+func (c *console) resume(ctx context.Context, table string, acceptEmpty, acceptRestored bool) error {
 	switch {
+	case acceptRestored && (acceptEmpty || table != ""):
+		return cli.Usagef("--accept-restored is for the whole job, and for one kind of hold: leave out --table and --accept-empty")
+	case acceptRestored:
+		return c.say(c.operated().AcceptRestored(ctx))
 	case acceptEmpty && table != "":
 		return cli.Usagef("--accept-empty is for the whole job: first load the tables that you need with %s, then leave out --table", c.Command("load --table TABLE"))
 	case acceptEmpty:

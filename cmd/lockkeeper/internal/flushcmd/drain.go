@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -12,6 +13,7 @@ import (
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/flush"
+	"github.com/lockkeeper/lockkeeper/internal/monitor"
 	"github.com/lockkeeper/lockkeeper/internal/operate"
 	"github.com/lockkeeper/lockkeeper/internal/text"
 )
@@ -24,11 +26,13 @@ func drainCommand(a *cli.App) *cobra.Command {
 		Long: `Wait until no key waits to be flushed, and show the progress. The active process does the
 work, and makes no pauses meanwhile. Mappings with a scan are scanned first, so that all
 changes before the drain count. Keys that are parked do not count: they can't be flushed.
+For a mapping with take, it waits until all entries that Redis has now are written or parked.
 
 Exits with 0 when nothing waits, with 75 when that takes longer than --timeout, and with
 1 at once if waiting is of no use: the job or a mapping is paused, Redis has lost the job's
-data, a scan fails, or no process is active. It waits for a mapping that is tried again by
-itself, such as one whose table is missing.`,
+data, Redis or the database was restored, a scan fails, nothing in its keys fits a mapping,
+or no process is active. It waits for a mapping that is tried again by itself, such as one
+whose table is missing.`,
 		Example: `  lockkeeper flush drain -f players.yaml
   lockkeeper flush drain -f players.yaml --timeout 1m`,
 		RunE: func(c *cobra.Command, _ []string) error {
@@ -43,11 +47,10 @@ itself, such as one whose table is missing.`,
 type drainer struct {
 	*console
 	bar    *cli.Gauge
-	most   int // keys that waited at the most
-	dirty  int // keys that wait, at the last look
-	oldest time.Duration
-	active time.Time // when a process was last seen to be active
-	asked  time.Time // when the active process was last asked for a pass
+	most   int        // keys and entries that waited at the most
+	last   *jobStatus // nil before the first look
+	active time.Time  // when a process was last seen to be active
+	asked  time.Time  // when the active process was last asked for a pass
 
 	scanned bool // the scans have marked all earlier changes
 }
@@ -56,17 +59,21 @@ func (c *console) drain(ctx context.Context, timeout time.Duration) error {
 	if timeout < 0 {
 		return cli.Usagef("a timeout of %s: it can't be negative", timeout)
 	}
-	d := &drainer{console: c, bar: c.NewGauge("drain "+c.Job, "keys", false), active: time.Now()}
+	unit := "keys"
+	if len(c.NamesWithTake("")) > 0 {
+		unit = "entries"
+	}
+	d := &drainer{console: c, bar: c.NewGauge("drain "+c.Job, unit, false), active: time.Now()}
 	waiting, cancel := ctx, context.CancelFunc(func() {})
 	if timeout > 0 {
 		waiting, cancel = context.WithTimeout(ctx, timeout)
 	}
 	defer cancel()
-	parked, err := d.run(waiting)
+	err := d.run(waiting)
 	d.bar.End()
-	left := fmt.Sprintf("%s, the oldest for %s", text.Count(d.dirty, "key waits", "keys wait"), text.Duration(d.oldest))
-	if !d.scanned {
-		left = "the scan has not ended"
+	left := "the scan has not ended"
+	if d.last != nil && (d.scanned || d.last.Polls) {
+		left = d.last.Remaining()
 	}
 	switch {
 	case ctx.Err() != nil:
@@ -76,47 +83,81 @@ func (c *console) drain(ctx context.Context, timeout time.Duration) error {
 	case err != nil:
 		return err
 	}
-	message := c.Job + " is drained: nothing waits"
-	if parked > 0 {
-		message += fmt.Sprintf("; %s: %s", text.Count(parked, "key is parked", "keys are parked"), c.Command("parked ls"))
-	}
-	_, err = fmt.Fprintln(c.Stdout, message)
-	return err
+	return d.printResult()
 }
 
-// run returns the number of parked keys once no key waits.
-func (d *drainer) run(ctx context.Context) (parked int, err error) {
-	for {
-		s, lock, err := d.status(ctx)
-		if err != nil {
-			return 0, err
-		}
-		d.dirty, d.oldest, d.most = s.Dirty, s.Oldest, max(d.most, s.Dirty)
+// printResult says what has not reached the tables although nothing is left to wait for.
+func (d *drainer) printResult() error {
+	s := d.last
+	if state := s.StateNamed(monitor.StateNothingFits); state != nil {
+		return fmt.Errorf("it can't be drained: %s; %s", state.Text, state.Do)
+	}
+	message := d.Job + " is drained: nothing waits"
+	if s.Polls {
+		message += " that was there at the start"
+	}
+	message += s.IgnoredNote()
+	if noun := s.ParkedNoun(); s.Parked > 0 {
+		message += fmt.Sprintf("; %s parked: %s", text.Count(s.Parked, noun+" is", noun+" are"), d.Command("parked ls"))
+	}
+	return d.Printf("%s\n", message)
+}
+
+// showProgress reads the status, and updates the gauge.
+func (d *drainer) showProgress(ctx context.Context) (flush.Status, lockkeeper.State, error) {
+	s, lock, err := d.status(ctx)
+	if err != nil {
+		return s, lock, err
+	}
+	d.last = newJobStatus(d.Definition, s, lock, time.Now())
+	if left := s.Dirty + d.last.Entries(); left > 0 {
+		d.most = max(d.most, left)
+		d.bar.Report(d.most-left, float64(d.most-left)/float64(d.most), drainNote(s))
+	}
+	return s, lock, nil
+}
+
+// startMost is how long a drain waits for the first report of a worker that was started just before it.
+const startMost = 2 * time.Second
+
+// run returns nil once no key waits.
+func (d *drainer) run(ctx context.Context) error {
+	for began := time.Now(); ; {
+		s, lock, err := d.showProgress(ctx)
 		switch {
+		case err != nil:
+			return err
 		case s.Emptied != nil && !d.AcceptEmpty, s.Epoch == 0 && d.isLossUnnoticed(ctx):
-			return 0, fmt.Errorf("it can't be drained: %w", d.operated().HoldError())
+			return fmt.Errorf("it can't be drained: %w", d.operated().HoldError())
+		case !s.Restored.IsZero():
+			return fmt.Errorf("it can't be drained: %w", d.operated().RestoreError())
+		case s.Polls && !operate.HasStandby(s, "") && time.Since(began) < startMost:
+			err = cli.Sleep(ctx, cli.PollInterval)
 		case !d.scanned:
-			if err := d.awaitScans(ctx); err != nil {
-				return 0, err
-			}
-			continue
+			err = d.awaitScans(ctx)
 		case s.Dirty == 0:
-			return s.Parked, nil
+			return nil
+		default:
+			err = d.awaitPass(ctx, s, lock)
 		}
-		if err := d.hopeless(s, lock); err != nil {
-			return 0, err
-		}
-		if time.Since(d.asked) >= time.Second { // the process may have a long interval
-			if err := d.explain(d.engine.Now(ctx)); err != nil {
-				return 0, err
-			}
-			d.asked = time.Now()
-		}
-		d.bar.Report(d.most-s.Dirty, float64(d.most-s.Dirty)/float64(d.most), drainNote(s))
-		if err := cli.Sleep(ctx, cli.PollInterval); err != nil {
-			return 0, err
+		if err != nil {
+			return err
 		}
 	}
+}
+
+// awaitPass gives the active process a moment for the marked keys.
+func (d *drainer) awaitPass(ctx context.Context, s flush.Status, lock lockkeeper.State) error {
+	if err := d.hopeless(s, lock); err != nil {
+		return err
+	}
+	if time.Since(d.asked) >= time.Second { // the process may have a long interval
+		if err := d.explain(d.engine.Now(ctx)); err != nil {
+			return err
+		}
+		d.asked = time.Now()
+	}
+	return cli.Sleep(ctx, cli.PollInterval)
 }
 
 // isLossUnnoticed asks the database whether it knows a job that Redis does not know. A drain does not need the
@@ -134,7 +175,17 @@ func (d *drainer) isLossUnnoticed(ctx context.Context) bool {
 // awaitScans waits for a scan of each mapping that has one. If a hold or a load prevents that, the caller
 // looks at the status again.
 func (d *drainer) awaitScans(ctx context.Context) error {
-	switch err := d.engine.AwaitScans(ctx); {
+	scanning, endScan := context.WithCancel(ctx)
+	var progress sync.WaitGroup
+	progress.Go(func() {
+		for cli.Sleep(scanning, time.Second/2) == nil {
+			_, _, _ = d.showProgress(scanning) // AwaitScans reports trouble with Redis
+		}
+	})
+	err := d.engine.AwaitScans(ctx)
+	endScan()
+	progress.Wait()
+	switch {
 	case errors.Is(err, flush.ErrPaused):
 		return cli.Sleep(ctx, cli.PollInterval)
 	case errors.Is(err, flush.ErrScanFailed):
@@ -191,6 +242,11 @@ func drainNote(s flush.Status) string {
 	}
 	if held > 0 {
 		note += fmt.Sprintf(", %d of paused tables", held)
+	}
+	for _, p := range s.Pauses {
+		if p.Retries && s.Polls {
+			note += fmt.Sprintf(", %s is paused: %s", p.Table, text.Line(p.Reason))
+		}
 	}
 	return note
 }

@@ -21,9 +21,12 @@ func parkedCommand(a *cli.App) *cobra.Command {
 		Long: `A key whose value does not fit its row is parked: it is put aside with the reason, and the
 other keys go on. The next change of the key is flushed as usual, and ends the parking.
 
-The name of a parked key is the key itself, and for an entry of a stream it is as in
-'orders:7 entry 1526919030474-0'. Names with special characters are shown in quotes with
-escapes such as \n, and can be given so, too.`,
+With take, an entry that can't be written has left Redis. It is kept with its value in the
+table lockkeeper_parked, until you retry or drop it.
+
+The name of a parked key is the key itself. That of a field, member, element or entry is as in
+'orders:7 entry 1526919030474-0', and the key alone selects all of them. Names with special
+characters are shown in quotes with escapes such as \n, and can be given so, too.`,
 		Example: `  lockkeeper flush parked ls    -f players.yaml
   lockkeeper flush parked show  -f players.yaml player:7
   lockkeeper flush parked retry -f players.yaml --table player
@@ -60,7 +63,7 @@ was parked first.`,
 			return onConsole(a, c, func(ctx context.Context, c *console) error { return c.listParked(ctx, table, limit, asJSON) })
 		},
 	}
-	addTableFlag(c, &table, "only those of this `table`")
+	addTableFlag(c, &table, "only those of the mappings with this name or `table`")
 	c.Flags().IntVar(&limit, "limit", 100, "how many to list; 0 is all")
 	cli.AddJSONFlag(c, &asJSON)
 	return c
@@ -93,13 +96,21 @@ func (c *console) listParked(ctx context.Context, table string, limit int, asJSO
 		return err
 	}
 	isCut := false
-	lines := cli.TableLines(func(row func(cells ...string)) {
-		row("NAME", "TABLE", "COLUMN", "CODE", "TIMES", "LAST", "REASON")
+	hasValues := slices.ContainsFunc(list, func(p flush.Parked) bool { return p.Field != "" || p.Value != "" })
+	lines := cli.TableLines(func(addRow func(cells ...string)) {
+		row := func(cells ...string) {
+			if !hasValues {
+				cells = slices.Delete(cells, 1, 3)
+			}
+			addRow(cells...)
+		}
+		row("NAME", "FIELD", "VALUE", "TABLE", "COLUMN", "CODE", "TIMES", "LAST", "REASON")
 		for i := range shown {
 			p := &shown[i]
 			name := cli.CutMiddle(p.Name, 80) // a longer one would make the table too wide
 			isCut = isCut || name != p.Name
-			row(name, text.OrDash(text.Line(p.Table)), text.OrDash(text.Line(p.Column)), text.OrDash(text.Line(p.Code)), strconv.Itoa(p.Attempts), cli.FormatTime(p.Last), text.Line(p.Reason))
+			row(name, text.OrDash(cli.CutMiddle(text.Line(p.Field), 40)), text.OrDash(cli.CutMiddle(text.Line(p.Value), 40)),
+				text.OrDash(text.Line(p.Table)), text.OrDash(text.Line(p.Column)), text.OrDash(text.Line(p.Code)), strconv.Itoa(p.Attempts), cli.FormatTime(p.Last), text.Line(p.Reason))
 		}
 	})[1:]
 	if left := total - len(shown); left > 0 {
@@ -126,7 +137,7 @@ func parkedShowCommand(a *cli.App) *cobra.Command {
 		Use:   "show -f FILE NAME...",
 		Short: "Show all that is known of parked keys",
 		Long: `Show all that is known of parked keys: the reason at length, since when, how often it was
-tried, and the table.`,
+tried, and the table. For an entry, it also shows the beginning of the value.`,
 		Example: `  lockkeeper flush parked show -f players.yaml player:7
   lockkeeper flush parked show -f players.yaml player:7 player:8 --json`,
 		RunE: func(c *cobra.Command, names []string) error {
@@ -160,6 +171,12 @@ func (c *console) showParked(ctx context.Context, names []string, asJSON bool) e
 		_, err = fmt.Fprintf(c.Stdout, "name      %s\nkey       %s\nentry     %s\ntable     %s\ncolumn    %s\nreason    %s\ncode      %s\nversion   %s\nattempts  %d\nfirst     %s\nlast      %s\n",
 			p.Name, text.QuoteName(p.Key), text.OrDash(text.Line(p.Entry)), text.OrDash(text.Line(p.Table)), text.OrDash(text.Line(p.Column)), text.Line(p.Reason),
 			text.OrDash(text.Line(p.Code)), text.OrDash(text.Line(p.Version)), p.Attempts, cli.FormatTime(p.First), cli.FormatTime(p.Last))
+		if p.Field != "" || p.Value != "" {
+			fmt.Fprintf(c.Stdout, "field     %s\nvalue     %s\n", text.OrDash(text.Line(p.Field)), text.Line(p.Value))
+		}
+		if p.Taken {
+			fmt.Fprintf(c.Stdout, "taken     it has left Redis; its only copy is in the table lockkeeper_parked, with the id %s\n", text.Line(p.Entry))
+		}
 	}
 	return err
 }
@@ -169,18 +186,23 @@ func (c *console) showParked(ctx context.Context, names []string, asJSON bool) e
 func (c *console) parkedOf(ctx context.Context, names []string) ([]flush.Parked, error) {
 	names = slices.Compact(slices.Sorted(slices.Values(names)))
 	var list []flush.Parked
+	isListed := make(map[string]bool) // an entry can be named beside its key
 	for _, name := range names {
-		found, err := c.engine.GetParked(ctx, name)
+		found, err := c.operated().FindParked(ctx, name)
 		if plain, quoted := unquoted(name); err == nil && len(found) == 0 && quoted {
-			found, err = c.engine.GetParked(ctx, plain)
+			found, err = c.operated().FindParked(ctx, plain)
 		}
 		if err != nil {
-			return nil, c.explain(err)
+			return nil, err
 		}
 		if len(found) == 0 {
 			return nil, fmt.Errorf("%s is not parked; perhaps it is flushed meanwhile: %s", text.QuoteName(name), c.Command("parked ls"))
 		}
-		list = append(list, found...)
+		for _, p := range found {
+			if !isListed[p.Name()] {
+				list, isListed[p.Name()] = append(list, p), true
+			}
+		}
 	}
 	return list, nil
 }
@@ -205,7 +227,7 @@ type choice struct {
 
 func (ch *choice) flags(c *cobra.Command) {
 	c.Flags().BoolVar(&ch.all, "all", false, "all of them")
-	addTableFlag(c, &ch.table, "all of this `table`")
+	addTableFlag(c, &ch.table, "all of the mappings with this name or `table`")
 }
 
 // check returns an error unless there is exactly one kind of selection.
@@ -237,7 +259,10 @@ func parkedRetryCommand(a *cli.App) *cobra.Command {
 		Short: "Try parked keys again",
 		Long: `Mark parked keys again, for the next pass to try them: after the value or the table was
 corrected. Each stays parked until it is flushed. A key that is changed by the
-application is tried without this.`,
+application is tried without this, but a taken entry is not.
+
+--all and --table leave out the entries that were on their way at a restore, because these
+may be written already.`,
 		Example: `  lockkeeper flush parked retry -f players.yaml player:7
   lockkeeper flush parked retry -f players.yaml --table player`,
 		RunE: func(c *cobra.Command, names []string) error {
@@ -257,11 +282,9 @@ func (c *console) retryParked(ctx context.Context, ch *choice) error {
 	if err != nil {
 		return err
 	}
-	n, err := c.inChunks(ctx, "retry", list, c.engine.RetryParked)
-	if err != nil {
-		return err
-	}
-	return c.Printf("%s\n", operate.Retried(n, len(list)))
+	return c.say(operate.Retry(list, len(ch.names) > 0, func(list []flush.Parked) (int, error) {
+		return c.inChunks(ctx, "retry", list, c.engine.RetryParked)
+	}))
 }
 
 // parkedChunk is how many keys are handled between two updates of the progress.
@@ -291,8 +314,9 @@ func parkedDropCommand(a *cli.App) *cobra.Command {
 		Use:   "drop -f FILE NAME... | --all | --table TABLE",
 		Short: "Forget parked keys, whose rows then stay as they are",
 		Long: `Forget parked keys: what could not be written is not written, and their rows stay as
-they are. The next change of a key is flushed as usual. The command asks first; without a
-terminal it needs --yes.`,
+they are. The next change of a key is flushed as usual. A taken entry is no longer in Redis,
+so dropping it destroys its only copy. The command asks first; without a terminal it needs
+--yes.`,
 		Example: `  lockkeeper flush parked drop -f players.yaml player:7
   lockkeeper flush parked drop -f players.yaml --all --yes`,
 		RunE: func(c *cobra.Command, names []string) error {
@@ -313,8 +337,13 @@ func (c *console) dropParked(ctx context.Context, ch *choice, yes bool) error {
 	if err != nil {
 		return err
 	}
+	taken := operate.CountTaken(list)
 	if len(list) > 0 && !yes {
 		question := fmt.Sprintf("Drop %s of %s? Their rows stay as they are.", text.Count(len(list), "parked key", "parked keys"), c.Job)
+		if taken > 0 {
+			question = fmt.Sprintf("Drop %s of %s? This destroys the only copy of %s.",
+				text.Count(len(list), "parked entry", "parked entries"), c.Job, text.Count(taken, "taken value", "taken values"))
+		}
 		if err := c.Confirm(ctx, question, "--yes"); err != nil {
 			return err
 		}
@@ -324,6 +353,10 @@ func (c *console) dropParked(ctx context.Context, ch *choice, yes bool) error {
 		return err
 	}
 	message := text.Count(n, "key is dropped", "keys are dropped")
+	if taken > 0 {
+		message = fmt.Sprintf("%s; the active process destroys the only copy of %s",
+			text.Count(n, "entry is dropped", "entries are dropped"), text.Count(taken, "taken value", "taken values"))
+	}
 	if kept := len(list) - n; kept > 0 {
 		message += fmt.Sprintf("; %s, since it was parked again or flushed meanwhile", text.Count(kept, "is kept", "are kept"))
 	}

@@ -34,7 +34,7 @@ the database can't be reached it waits, and says so; changes are kept in Redis.
 
 A Redis that may evict any key when its memory is full (maxmemory-policy allkeys-...) is
 refused with exit code 69: it could evict changes that are not flushed. Set noeviction
-there, or say --allow-eviction.
+there, or say --allow-eviction, which is not possible for a job with take.
 
 A process whose database is not the one that the job was flushed into before does not
 work: its URL may be wrong. If the database is to be a new one, start with
@@ -149,7 +149,11 @@ func tellRest(ctx context.Context, a *cli.App, j *flushfile.Definition, engine *
 		a.Log.Info("stopped; Redis does not say what is left", "job", j.Job, "error", cli.NetworkError(err))
 		return
 	}
-	a.Log.Info("stopped", "job", j.Job, "dirty", s.Dirty, "oldest", s.Oldest.Round(time.Millisecond), "parked", s.Parked)
+	message := "stopped"
+	if s.Polls {
+		message += "; what waits for mappings with take or a fixed key is not counted"
+	}
+	a.Log.Info(message, "job", j.Job, "dirty", s.Dirty, "oldest", s.Oldest.Round(time.Millisecond), "parked", s.Parked)
 }
 
 // warnOfTables logs tables that do not fit their mappings. The flush pauses such a mapping when it
@@ -256,6 +260,9 @@ func (m *serverCheck) judge(info doctor.Info) error {
 	case e.WithTTL && !e.AnyKey && e.Limited:
 		m.warn("Redis may evict keys that have a TTL, flushed or not; set maxmemory-policy noeviction", "policy", e.Policy)
 	case !e.AnyKey:
+	case e.Limited && len(m.job.NamesWithTake("")) > 0:
+		return cli.Unavailable(fmt.Errorf("the Redis server at %s may evict entries that are taken and not yet written (maxmemory-policy %s): "+
+			"mappings with take need noeviction or a volatile policy", m.server.Address, e.Policy))
 	case m.allow || !e.Limited: // without a memory limit the server evicts nothing
 		m.warn("Redis may evict changes that are not flushed; set maxmemory-policy noeviction", "policy", e.Policy)
 	default:

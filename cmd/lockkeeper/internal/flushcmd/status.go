@@ -29,18 +29,19 @@ is not flushed, how many keys wait or are parked, the pauses, the active process
 processes that could take over. It asks Redis, and not the database.
 
 The first line begins with the most urgent state: OK, SCANNING, CATCHING UP, STANDBY NOT READY,
-CONFIGURATION DIFFERS, PARKED KEYS, STRANDED KEYS, SCAN FAILED, SCAN REFUSED, MAPPING PAUSED,
-OTHER DATABASE, WAITING FOR DATABASE, WAITING FOR REDIS, NO ACTIVE PROCESS, HELD BY ANOTHER
-PROGRAM, PAUSED, LOADING or REDIS EMPTIED. The lines after it begin with "also", and have the
-others.
+CONFIGURATION DIFFERS, PARKED KEYS, STRANDED KEYS, NOTHING FITS, SCAN FAILED, SCAN REFUSED,
+MAPPING PAUSED, OTHER DATABASE, WAITING FOR DATABASE, WAITING FOR REDIS, NO ACTIVE PROCESS,
+HELD BY ANOTHER PROGRAM, PAUSED, RESTORED, LOADING or REDIS EMPTIED. The lines after it begin
+with "also", and have the others. Only the active process sees what waits for a mapping with
+take or a fixed key, and reports it every two seconds.
 
 --watch shows it again and again until Ctrl-C, with rates: every second in place on a
 terminal, every two seconds one below the other elsewhere.
 
 --check prints only the line that matters most, and exits with 1 if a change or a scan waits
 for longer than --max-age, or if a person has to do something: no process is there, the database
-or Redis does not answer, Redis has lost the job's data, a mapping is paused, a scan has failed
-or was refused, or keys are parked.`,
+or Redis does not answer, Redis has lost the job's data, either was restored, a mapping is paused
+or fits nothing, a scan has failed or was refused, or keys are parked.`,
 		Example: `  lockkeeper flush status -f players.yaml
   lockkeeper flush status -f players.yaml --watch
   lockkeeper flush status -f players.yaml --check --max-age 5m
@@ -91,14 +92,10 @@ func newJobStatus(j *flushfile.Definition, s flush.Status, lock lockkeeper.State
 // that is not flushed.
 func (s *jobStatus) lines(now time.Time) []string {
 	lines := monitor.StateLines(s.States)
-	oldest := "nothing waits"
-	if s.Dirty > 0 {
-		oldest = s.Age()
+	lines = append(lines, "", "oldest  "+s.OldestChange(), "job     "+s.Job)
+	if s.Dirty > 0 || !s.Polls {
+		lines = append(lines, "dirty   "+text.Count(s.Dirty, "key waits", "keys wait"))
 	}
-	lines = append(lines, "",
-		"oldest  "+oldest,
-		"job     "+s.Job,
-		"dirty   "+text.Count(s.Dirty, "key waits", "keys wait"))
 	if s.Unaged > 0 {
 		lines = append(lines, fmt.Sprintf("        %d that the application put into a set, how long ago is not known", s.Unaged))
 	}
@@ -108,10 +105,15 @@ func (s *jobStatus) lines(now time.Time) []string {
 	for _, h := range s.Held {
 		lines = append(lines, fmt.Sprintf("        %d of the table %s, which is or was paused; the oldest for %s", h.Keys, h.Table, text.Duration(text.FromSeconds(h.OldestSeconds))))
 	}
+	for _, b := range s.Backlogs {
+		if b.Entries > 0 {
+			lines = append(lines, fmt.Sprintf("backlog at least %s of %s, for %s", text.Count(b.Entries, "entry", "entries"), b.Table, text.Duration(text.FromSeconds(b.OldestSeconds))))
+		}
+	}
 	if r := s.Rates; r != nil {
 		lines = append(lines, "rates   "+r.String())
 	}
-	lines = append(lines, "parked  "+text.Count(s.Parked, "key can't be flushed", "keys can't be flushed"))
+	lines = append(lines, fmt.Sprintf("parked  %d %s can't be flushed", s.Parked, s.ParkedNoun()))
 	if s.Refused > 0 {
 		lines = append(lines, "refused "+text.Count(s.Refused, "write that came too late", "writes that came too late"))
 	}
@@ -168,6 +170,12 @@ func (s *jobStatus) says(p *monitor.FlushProcess) string {
 	if p.Total.Missing > 0 {
 		parts = append(parts, text.Count(p.Total.Missing, "changed key had gone, and its row was kept", "changed keys had gone, and their rows were kept"))
 	}
+	if p.Total.Taken > 0 {
+		parts = append(parts, text.Count(p.Total.Taken, "entry was", "entries were")+" taken and written")
+	}
+	if p.Total.Dropped > 0 {
+		parts = append(parts, text.Count(p.Total.Dropped, "value had no row, and was dropped", "values had no row, and were dropped"))
+	}
 	trouble := text.Line(p.Trouble)
 	switch {
 	case trouble == "":
@@ -218,6 +226,8 @@ func (s *jobStatus) scanLines(now time.Time) []string {
 				says = text.Line(scan.Trouble)
 			case scan.Refused:
 				says = "too many have gone: no row is deleted"
+			case scan.Ignored > 0:
+				says = fmt.Sprintf("%d left in Redis, such as %s", scan.Ignored, text.Line(scan.WhyIgnored))
 			}
 			row(scan.Table, text.Duration(max(0, now.Sub(scan.At)))+" ago", strconv.Itoa(scan.Keys), strconv.Itoa(scan.Changed),
 				strconv.Itoa(scan.Gone), strconv.Itoa(scan.Deleted), says)

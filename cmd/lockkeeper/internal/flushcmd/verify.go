@@ -325,6 +325,10 @@ func (c *console) resync(ctx context.Context, table string, asJSON bool) error {
 	if err := c.CheckTable(table); err != nil {
 		return err
 	}
+	taken := c.NamesWithTake(table)
+	if len(taken) == len(c.NamesOf(table)) {
+		return cli.Usagef("resync does not apply to %s: with take, Redis no longer has what is written", strings.Join(taken, ", "))
+	}
 	bar := c.NewGauge("resync", "keys", asJSON)
 	done, err := c.engine.Resync(ctx, table, func(p flush.Progress) { bar.Report(p.Done, p.Share, p.Table) })
 	bar.End()
@@ -338,6 +342,9 @@ func (c *console) resync(ctx context.Context, table string, asJSON bool) error {
 	message := fmt.Sprintf("%s of %s: %d marked", text.Count(done.Keys, "key", "keys"), c.Part(table), done.Marked)
 	if before := done.Keys - done.Marked; before > 0 {
 		message += fmt.Sprintf(", and %d were marked before", before)
+	}
+	if len(taken) > 0 {
+		message += "; mappings with take are left out: " + strings.Join(taken, ", ")
 	}
 	_, err = fmt.Fprintf(c.Stdout, "%s; see %s\n", message, c.Command("drain"))
 	return err

@@ -2,6 +2,7 @@ package flushfile
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -82,6 +83,12 @@ func (j *Definition) NamesOf(table string) (names []string) {
 		}
 	}
 	return names
+}
+
+// NamesWithTake returns those of NamesOf whose mappings have take.
+func (j *Definition) NamesWithTake(table string) []string {
+	all := flush.Names(j.Mappings)
+	return slices.DeleteFunc(j.NamesOf(table), func(name string) bool { return !j.Mappings[slices.Index(all, name)].Take })
 }
 
 // CheckTable returns an error if no mapping has this name or table; "" is all mappings.

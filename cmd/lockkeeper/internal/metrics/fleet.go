@@ -3,7 +3,6 @@ package metrics
 import (
 	"context"
 	"net/http"
-	"slices"
 	"sync"
 	"time"
 
@@ -44,17 +43,21 @@ var (
 	jobLastSuccess    = describeJob("last_success_timestamp_seconds", "When the last successful run ended, if it is among the last 100 runs.")
 	jobLastDuration   = describeJob("last_duration_seconds", "How long the last run took.")
 
-	flushOK        = describeFlush("ok", "1 if the check of the job passes, as at /check/flush/JOB.")
-	flushOldest    = describeFlush("oldest_change_seconds", "Age of the oldest change that is not in the database.")
-	flushDirty     = describeFlush("dirty_keys", "Keys with changes that are not in the database.")
-	flushParked    = describeFlush("parked_keys", "Keys that can't be written to the database.")
-	flushPaused    = describeFlush("paused", "1 if the job is paused.")
-	flushEmptied   = describeFlush("emptied", "1 if the job holds, because Redis has lost its data.")
-	flushScanFails = describeFlush("scan_failing", "1 if the last scan of a mapping has failed.")
-	flushActive    = describeFlush("active", "1 if a process is active.")
-	flushStandbys  = describeFlush("ready_standbys", "Processes that could take over.")
-	flushLastPass  = describeFlush("last_pass_timestamp_seconds", "When a process last finished a pass without an error.")
-	flushRefused   = describeFlush("refused_writes_total", "Writes of superseded processes that were refused.")
+	flushOK          = describeFlush("ok", "1 if the check of the job passes, as at /check/flush/JOB.")
+	flushOldest      = describeFlush("oldest_change_seconds", "Age of the oldest change that is not in the database.")
+	flushDirty       = describeFlush("dirty_keys", "Keys with changes that are not in the database.")
+	flushParked      = describeFlush("parked_keys", "Keys that can't be written to the database.")
+	flushPaused      = describeFlush("paused", "1 if the job is paused.")
+	flushEmptied     = describeFlush("emptied", "1 if the job holds, because Redis has lost its data.")
+	flushScanFails   = describeFlush("scan_failing", "1 if the last scan of a mapping has failed.")
+	flushRestored    = describeFlush("restored", "1 if the job takes nothing, because Redis or the database has gone back in time.")
+	flushBacklog     = describe("flush_backlog_entries", "Entries that a mapping with take is behind with, at least; missing without an active process.", "name", "table")
+	flushIgnored     = describe("flush_ignored_entries", "Keys, fields and members that the last scan has left in Redis, because they do not fit the mapping.", "name", "table")
+	flushNothingFits = describe("flush_nothing_fits", "1 if Redis has keys of the mapping, but nothing in them fits it.", "name", "table")
+	flushActive      = describeFlush("active", "1 if a process is active.")
+	flushStandbys    = describeFlush("ready_standbys", "Processes that could take over.")
+	flushLastPass    = describeFlush("last_pass_timestamp_seconds", "When a process last finished a pass without an error.")
+	flushRefused     = describeFlush("refused_writes_total", "Writes of superseded processes that were refused.")
 )
 
 func describeJob(name, help string) *prometheus.Desc {
@@ -86,6 +89,7 @@ func (f *Fleet) Describe(out chan<- *prometheus.Desc) {
 		redisUp, redisRoundTrip, locksHeld, locksWaiting, lockHeld, lockWaiting,
 		scheduleProcesses, jobOK, jobPaused, jobRunning, jobNext, jobLastRun, jobLastSuccess, jobLastDuration,
 		flushOK, flushOldest, flushDirty, flushParked, flushPaused, flushEmptied, flushScanFails, flushActive, flushStandbys, flushLastPass, flushRefused,
+		flushRestored, flushBacklog, flushIgnored, flushNothingFits,
 	} {
 		out <- d
 	}
@@ -194,7 +198,15 @@ func (f *Fleet) collectFlush(out sender, s *monitor.Flush) {
 	}
 	out.flag(flushPaused, isPaused, s.Job)
 	out.flag(flushEmptied, s.Emptied != nil, s.Job)
-	out.flag(flushScanFails, slices.ContainsFunc(s.States, func(state monitor.State) bool { return state.Name == monitor.StateScanFailed }), s.Job)
+	out.flag(flushScanFails, s.StateNamed(monitor.StateScanFailed) != nil, s.Job)
+	out.flag(flushRestored, !s.Restored.IsZero(), s.Job)
+	for _, b := range s.Backlogs {
+		out.gauge(flushBacklog, float64(b.Entries), s.Job, b.Table)
+	}
+	for _, scan := range s.Scans() {
+		out.gauge(flushIgnored, float64(scan.Ignored), s.Job, scan.Table)
+		out.flag(flushNothingFits, scan.NothingFits, s.Job, scan.Table)
+	}
 	out.flag(flushActive, s.Active != nil && !s.Active.Foreign, s.Job)
 	out.gauge(flushStandbys, float64(standbys), s.Job)
 	out.at(flushLastPass, lastPass, s.Job)

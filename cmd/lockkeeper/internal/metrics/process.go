@@ -31,14 +31,15 @@ type Process struct {
 	locks     *lockkeeper.Client
 	collector *monitor.Collector
 
-	leader                  *prometheus.GaugeVec
-	leases                  prometheus.Gauge
-	lost, late              prometheus.Counter
-	renewals                *prometheus.CounterVec
-	renewalSeconds, wait    prometheus.Histogram
-	runs                    *prometheus.CounterVec
-	flushRows               *prometheus.CounterVec
-	flushTransactionSeconds *prometheus.HistogramVec
+	leader                   *prometheus.GaugeVec
+	leases                   prometheus.Gauge
+	lost, late               prometheus.Counter
+	renewals                 *prometheus.CounterVec
+	renewalSeconds, wait     prometheus.Histogram
+	runs                     *prometheus.CounterVec
+	flushRows                *prometheus.CounterVec
+	flushTaken, flushDropped *prometheus.CounterVec
+	flushTransactionSeconds  *prometheus.HistogramVec
 }
 
 // AddFlag gives a command the flag --metrics.
@@ -158,9 +159,11 @@ func newProcess(locks *lockkeeper.Client) *Process {
 		wait:                    prometheus.NewHistogram(seconds("wait", "Time that this process waited for a lock until it got it or gave up.")),
 		runs:                    prometheus.NewCounterVec(counter("schedule_runs_total", "Runs that have ended on this process, by outcome; a run with retries counts once."), []string{"schedule", "name", "outcome"}),
 		flushRows:               prometheus.NewCounterVec(counter("flush_rows_total", "Rows that this process has written, by op: upsert or delete."), []string{"name", "table", "op"}),
+		flushTaken:              prometheus.NewCounterVec(counter("flush_taken_entries_total", "Entries that this process has taken from Redis and written."), []string{"name", "table"}),
+		flushDropped:            prometheus.NewCounterVec(counter("flush_dropped_values_total", "Values that this process has dropped for lack of a row (no_row: drop)."), []string{"name", "table"}),
 		flushTransactionSeconds: prometheus.NewHistogramVec(seconds("flush_transaction", "Time that a transaction of the database took."), []string{"name"}),
 	}
-	p.MustRegister(p.leader, p.leases, p.lost, p.late, p.renewals, p.renewalSeconds, p.wait, p.runs, p.flushRows, p.flushTransactionSeconds)
+	p.MustRegister(p.leader, p.leases, p.lost, p.late, p.renewals, p.renewalSeconds, p.wait, p.runs, p.flushRows, p.flushTaken, p.flushDropped, p.flushTransactionSeconds)
 	return p
 }
 
@@ -230,6 +233,8 @@ func (p *Process) Transactions(job string) func(flush.TransactionTrace) {
 		for table, stats := range t.Tables {
 			p.flushRows.WithLabelValues(job, table, "upsert").Add(float64(stats.Upserts))
 			p.flushRows.WithLabelValues(job, table, "delete").Add(float64(stats.Deletes))
+			p.flushTaken.WithLabelValues(job, table).Add(float64(stats.Taken))
+			p.flushDropped.WithLabelValues(job, table).Add(float64(stats.Dropped))
 		}
 	}
 }

@@ -2,6 +2,7 @@ package statuscmd
 
 import (
 	"context"
+	"fmt"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -117,15 +118,12 @@ func printed(o *monitor.Overview, state *monitor.State) string {
 }
 
 func flushCells(f *monitor.Flush) []string {
-	active, oldest, parked := "none", "nothing waits", "-"
+	active, parked := "none", "-"
 	if f.Active != nil {
 		active = f.Active.Label
 	}
-	if f.Dirty > 0 {
-		oldest = f.Age()
-	}
 	if f.Parked > 0 {
-		parked = text.Count(f.Parked, "key", "keys")
+		parked = fmt.Sprintf("%d %s", f.Parked, f.ParkedNoun())
 	}
-	return []string{f.Job, active, text.Thousands(f.Standbys()), oldest, parked}
+	return []string{f.Job, active, text.Thousands(f.Standbys()), f.OldestChange(), parked}
 }

@@ -1,0 +1,158 @@
+package flushcmd
+
+import (
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
+	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
+	"github.com/lockkeeper/lockkeeper/internal/redistest"
+)
+
+const postsQuery = "SELECT views || ' ' || likes FROM post ORDER BY id"
+
+func wantQuery(s *clitest.Stage, query, want string) {
+	s.T.Helper()
+	if got := rows(s.T, s.App.DB, query); got != want {
+		s.T.Errorf("%s gives %q, want %q", query, got, want)
+	}
+}
+
+// reports starts a worker, and waits until Redis knows of it. It may not be active yet.
+func reports(s *clitest.Stage, more ...string) *clitest.Process {
+	s.T.Helper()
+	p := runs(s, more...)
+	until(s, "the worker reports", func(j *jobStatus) bool { return len(j.Processes) > 0 })
+	return p
+}
+
+func TestDrainOfEntries(t *testing.T) {
+	t.Parallel()
+	s := clitest.NewStage(t, "").Taking("interval: 1h\n")
+	s.Server.Do(t, "HSET", "views", "post_1", "5", "total", "5")
+	s.Server.Do(t, "MSET", "likes:1", "2", "likes:9", "1")
+	s.Server.Do(t, "RPUSH", "log", `{"n":1}`, `{"n":2}`)
+	s.Flush("status").Want(t, cli.ExitOK, "NO ACTIVE PROCESS: it is not known how many entries wait", "")
+	s.Flush("drain").Want(t, cli.ExitFailed, "", "no process is active")
+
+	p := reports(s, clitest.WithMetrics...)
+	s.Flush("drain").Want(t, cli.ExitOK, "that was there at the start; 1 entry fits no mapping, and stays in Redis\n", "")
+	wantQuery(s, postsQuery, "105 12")
+	wantQuery(s, "SELECT n FROM event", "1,2")
+	until(s, "all is counted", func(j *jobStatus) bool { return j.Processes[0].Total.Taken == 4 })
+	s.Flush("status").Want(t, cli.ExitOK, "4 entries were taken and written; 1 value had no row, and was dropped", "")
+	s.Flush("status").Want(t, cli.ExitOK, `1 left in Redis, such as "views": `, "")
+	p.Measures(`lockkeeper_flush_taken_entries_total{name="players",table="events"} 2`,
+		`lockkeeper_flush_dropped_values_total{name="players",table="post:2"} 1`)
+
+	s.Server.Do(t, "INCR", "likes:1")
+	s.Flush("now").Want(t, cli.ExitOK, "is asked for a pass\n", "")
+	redistest.Until(t, "the like is added", func() bool { return rows(t, s.App.DB, postsQuery) == "105 13" })
+	s.Flush("resync").Want(t, cli.ExitUsage, "", "does not apply to post:1, post:2, events")
+
+	p.Signal(syscall.SIGTERM)
+	reports(s) // it finds only the field total, but the mapping has fitted before
+	s.Flush("drain").Want(t, cli.ExitOK, "1 entry fits no mapping", "")
+}
+
+func TestPausedQueueIsLate(t *testing.T) {
+	t.Parallel()
+	s := clitest.NewStage(t, "").Taking("interval: 1h\n")
+	s.Flush("pause", "--reason=test", "--table=post").Want(t, cli.ExitOK, "is paused", "")
+	s.Flush("resume", "--table=post:1").Want(t, cli.ExitOK, "goes on; the table post:2 of players is still paused", "")
+	s.Flush("resume", "--table=post").Want(t, cli.ExitOK, "the table post of players goes on\n", "")
+	s.Flush("pause", "--reason=test", "--table=event").Want(t, cli.ExitUsage, "", "there is post:1, post:2, events")
+
+	s.Flush("pause", "--reason=test").Want(t, cli.ExitOK, "is paused", "")
+	s.Server.Do(t, "RPUSH", "log", `{"n":1}`, `{"n":2}`)
+	runs(s)
+	until(s, "the backlog is known", func(j *jobStatus) bool { return j.Entries() == 2 })
+	s.Flush("status").Want(t, cli.ExitOK, "backlog at least 2 entries of events, for ", "")
+	s.Flush("status", "--check", "--max-age=500ms").Want(t, cli.ExitFailed, "at least 2 entries wait, the oldest for ", "")
+	s.Flush("drain").Want(t, cli.ExitFailed, "", "players is paused by ")
+	s.Flush("resume").Want(t, cli.ExitOK, "goes on", "")
+	s.Flush("drain").Want(t, cli.ExitOK, "is drained", "")
+	wantQuery(s, "SELECT n FROM event", "1,2")
+}
+
+func TestNothingFits(t *testing.T) {
+	t.Parallel()
+	s := clitest.NewStage(t, "").Taking(`  - {keys: "stats:{id}", take: true, table: stats, create: true, key: {id: int64}, columns: {hits: {type: int64, merge: add}}}
+  - {keys: seen, each: {name: "user_{id}"}, table: seen, create: true, key: {id: int64}, columns: {value: int64}}
+`)
+	cases := [][3]string{{"views", "article_1", "post_1"}, {"stats:1", "count", "hits"}, {"seen", "1", "user_1"}}
+	for _, c := range cases {
+		s.Server.Do(t, "HSET", c[0], c[1], "1")
+	}
+	reports(s)
+	s.Flush("drain").Want(t, cli.ExitFailed, "", "finds 1 key, but nothing there fits it")
+	s.Flush("status", "--check").Want(t, cli.ExitFailed, "NOTHING FITS: ", "")
+	for _, scan := range statusOf(s).Scans() {
+		if scan.NothingFits != (scan.Keys > 0) {
+			t.Errorf("the scan is %+v", scan)
+		}
+	}
+	for _, c := range cases {
+		s.Server.Do(t, "HSET", c[0], c[2], "1")
+	}
+	s.Server.Do(t, "HSET", "seen", "user_2", "yesterday")
+	s.Flush("drain").Want(t, cli.ExitOK, "1 entry is parked", "")
+	s.Flush("parked show", "seen").Want(t, cli.ExitOK, "field     user_2\nvalue     yesterday\n", "")
+
+	s.Exec("DELETE FROM seen")
+	s.Flush("resync").Want(t, cli.ExitOK, "mappings with take are left out: post:1, post:2, events, stats", "")
+	s.Flush("drain").Want(t, cli.ExitOK, "is drained", "")
+	wantQuery(s, "SELECT id FROM seen", "1")
+}
+
+func TestParkedEntries(t *testing.T) {
+	t.Parallel()
+	s := clitest.NewStage(t, "").Taking("interval: 1h\n")
+	s.Server.Do(t, "HSET", "views", "post_2", "5", "post_3", "6")
+	s.Server.Do(t, "RPUSH", "log", "\x1b[2Jgrün", "\xff\xfe", "x"+strings.Repeat("ü", 600))
+	reports(s)
+	s.Flush("drain").Want(t, cli.ExitOK, "5 entries are parked", "")
+	s.Flush("parked ls", "--table=post").Want(t, cli.ExitOK, "post_2  5      post:1", "")
+	for _, want := range []string{`value     \x1b[2Jgrün`, `value     "\xff\xfe"`, "üü...\ntaken     it has left Redis"} {
+		s.Flush("parked show", "log").Want(t, cli.ExitOK, want, "")
+	}
+	s.Flush("parked drop", "log").Want(t, cli.ExitUsage, "", "destroys the only copy of 3 taken values")
+	s.Flush("parked drop", "log", "--yes").Want(t, cli.ExitOK, "destroys the only copy of 3 taken values\n", "")
+	s.Exec("INSERT INTO post VALUES (2, 200, 0)")
+	s.Flush("parked retry", "views").Want(t, cli.ExitOK, "is asked to try 2 entries again", "")
+	s.Flush("drain").Want(t, cli.ExitOK, "1 entry is parked", "")
+	wantQuery(s, postsQuery, "100 10,205 0")
+	wantQuery(s, "SELECT count(*) FROM lockkeeper_parked", "1")
+}
+
+// TestRestored: only --accept-restored ends the hold, and no entry is written again unless the user names it.
+func TestRestored(t *testing.T) {
+	t.Parallel()
+	s := clitest.NewStage(t, "").Taking("interval: 1h\n")
+	reports(s)
+	s.Flush("resume", "--accept-restored").Want(t, cli.ExitFailed, "", "nothing is accepted")
+	s.CauseRestore()
+	s.Server.Do(t, "INCR", "likes:1")
+	for _, command := range []string{"resume", "now", "drain"} {
+		s.Flush(command).Want(t, cli.ExitFailed, "", "written twice or stay lost: lockkeeper flush resume --accept-restored")
+	}
+	s.Flush("resume", "--accept-empty").Want(t, cli.ExitFailed, "", "--accept-restored")
+	s.Flush("resume", "--accept-restored", "--table=post").Want(t, cli.ExitUsage, "", "is for the whole job")
+	s.Flush("status", "--check").Want(t, cli.ExitFailed, "RESTORED: ", "")
+	wantQuery(s, postsQuery, "100 10")
+
+	s.Flush("resume", "--accept-restored").Want(t, cli.ExitOK, "are written a second time", "")
+	s.Flush("drain").Want(t, cli.ExitOK, "1 entry is parked", "")
+	s.Flush("parked retry", "--all").Want(t, cli.ExitOK, "try 0 entries again", "")
+	wantQuery(s, postsQuery, "100 11")
+	s.Flush("parked retry", "views").Want(t, cli.ExitOK, "try 1 entry again", "")
+	s.Flush("drain").Want(t, cli.ExitOK, "at the start\n", "")
+	wantQuery(s, postsQuery, "107 11")
+}
+
+func TestTakeRefusesEviction(t *testing.T) {
+	t.Parallel()
+	s := clitest.NewStage(t, "", redistest.Args("--maxmemory", "100mb", "--maxmemory-policy", "allkeys-lru")).Taking("")
+	s.Flush("run", "--allow-eviction").Want(t, cli.ExitUnavailable, "", "mappings with take need noeviction")
+}

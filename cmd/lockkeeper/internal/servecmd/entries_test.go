@@ -1,0 +1,39 @@
+package servecmd
+
+import (
+	"net/http"
+	"testing"
+
+	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
+	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
+)
+
+// TestEntriesAreShown: without the file, the page, the checks and the metrics know of counters and queues.
+func TestEntriesAreShown(t *testing.T) {
+	t.Parallel()
+	s := clitest.NewStage(t, "").Taking("")
+	s.Server.Do(t, "RPUSH", "log", "<b>no JSON</b>")
+	s.Server.Do(t, "HSET", "views", "post_1", "1", "total", "1")
+	worker := clitest.Start(t, nil, s.Args("run")...)
+	worker.Says("key parked")
+	p := clitest.Serve(t, s.Server.URL(), "--users", clitest.WriteFile(t, "users.txt", clitest.UsersText)).As(ann)
+	p.AwaitAnswer("/flush/players", http.StatusOK, "the mapping does not fit<small>")
+	s.CauseRestore()
+	s.Server.Do(t, "RPUSH", "log", "1", "2", "3")
+
+	p.Wants(http.StatusConflict, "flush resume --accept-restored", "flush/players/resume", nil)
+	p.AwaitAnswer("/", http.StatusOK, "flush resume --accept-restored")
+	p.AwaitAnswer("/check/", http.StatusServiceUnavailable, "RESTORED")
+	p.AwaitAnswer("/check/flush/players", http.StatusServiceUnavailable, "RESTORED")
+	p.AwaitAnswer("/flush/players", http.StatusOK, "<pre>&lt;b&gt;no JSON&lt;/b&gt;</pre>")
+	p.AwaitAnswer("/flush/players", http.StatusOK, `events</th><td data-label="Entries">at least 3<`)
+	for _, line := range []string{
+		`restored{name="players"} 1`, `backlog_entries{name="players",table="events"} 3`,
+		`ignored_entries{name="players",table="post:1"} 1`, `nothing_fits{name="players",table="post:1"} 0`,
+	} {
+		p.AwaitAnswer("/metrics", http.StatusOK, "lockkeeper_flush_"+line)
+	}
+	worker.Stop()
+	p.AwaitAnswer("/", http.StatusOK, `"Oldest change">not known<`)
+	clitest.Run(t, "status", "--redis", s.Server.URL()).Want(t, cli.ExitOK, "it is not known how many entries wait", "")
+}

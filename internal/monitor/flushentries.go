@@ -1,0 +1,147 @@
+package monitor
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/lockkeeper/lockkeeper/flush"
+	"github.com/lockkeeper/lockkeeper/internal/text"
+)
+
+// Counters and queues have no marks. All that is known about them comes from the reports of the active process.
+
+// A FlushBacklog is what a mapping with take has found more than a second ago, and not yet written.
+type FlushBacklog struct {
+	Table         string  `json:"table"`   // the name of the mapping
+	Entries       int     `json:"entries"` // the size of a fixed key; for a pattern, at least so many keys
+	OldestSeconds float64 `json:"oldest_seconds"`
+}
+
+// Entries returns the sum of all backlogs.
+func (s *Flush) Entries() (n int) {
+	for _, b := range s.Backlogs {
+		n += b.Entries
+	}
+	return n
+}
+
+// Scans returns the last scan of each mapping by the active process.
+func (s *Flush) Scans() []flush.ScanResult {
+	if w := s.Worker(); w != nil {
+		return w.Scans
+	}
+	return nil
+}
+
+// isTaking reports whether the active process is behind with a mapping.
+func (s *Flush) isTaking(table string) bool {
+	return slices.ContainsFunc(s.Backlogs, func(b FlushBacklog) bool { return b.Table == table && b.Entries > 0 })
+}
+
+// isPolling reports whether the active process has written all that its last scans have found, and goes on.
+func (s *Flush) isPolling() bool {
+	w := s.Worker()
+	if s.Active == nil || w == nil || w.Trouble != "" || len(s.Pauses) > 0 || s.AwaitsLoad() || !s.Restored.IsZero() {
+		return false
+	}
+	overdue, _ := s.overdueScan()
+	return overdue == "" && len(w.Scans) > 0 && s.OldestSeconds == 0 &&
+		!slices.ContainsFunc(w.Scans, func(scan flush.ScanResult) bool { return scan.Trouble != "" || scan.NothingFits })
+}
+
+// Amount returns how many keys and entries are known to wait, or "" for none.
+func (s *Flush) Amount() string {
+	switch entries := s.Entries(); {
+	case entries > 0 && s.Dirty > 0:
+		return text.Count(s.Dirty, "key", "keys") + " and at least " + text.Count(entries, "entry", "entries") + " wait"
+	case entries > 0:
+		return "at least " + text.Count(entries, "entry waits", "entries wait")
+	case s.Dirty > 0:
+		return text.Count(s.Dirty, "key waits", "keys wait")
+	}
+	return ""
+}
+
+// OldestChange returns the age of the oldest change in a few words, or why there is none.
+func (s *Flush) OldestChange() string {
+	switch {
+	case s.Amount() != "":
+		return s.Age()
+	case !s.Polls:
+		return "nothing waits"
+	case s.isPolling():
+		return "none as of the last scan"
+	}
+	return "not known"
+}
+
+// Remaining describes how much there is to flush.
+func (s *Flush) Remaining() string {
+	switch {
+	case s.Amount() != "":
+		return s.Amount() + ", the oldest for " + s.Age()
+	case s.Polls:
+		return "it is not known how many entries wait"
+	}
+	return "nothing waits"
+}
+
+// ParkedNoun returns the noun for the number Parked.
+func (s *Flush) ParkedNoun() string {
+	one, many := "key", "keys"
+	if s.Polls {
+		one, many = "entry", "entries"
+	}
+	if s.Parked == 1 {
+		return one
+	}
+	return many
+}
+
+// IgnoredNote returns the end of a sentence about the entries that take leaves alone, or "" if there are none.
+func (s *Flush) IgnoredNote() string {
+	n := 0
+	for _, scan := range s.Scans() {
+		n += scan.Ignored
+	}
+	if n == 0 {
+		return ""
+	}
+	return "; " + text.Count(n, "entry fits no mapping, and stays", "entries fit no mapping, and stay") + " in Redis"
+}
+
+// StateNamed returns the state with a name if it applies, or nil.
+func (s *Flush) StateNamed(name string) *State {
+	if i := slices.IndexFunc(s.States, func(state State) bool { return state.Name == name }); i >= 0 {
+		return &s.States[i]
+	}
+	return nil
+}
+
+func (s *Flush) isRestored() *State {
+	if s.Restored.IsZero() {
+		return nil
+	}
+	return newFailure(StateRestored, fmt.Sprintf("Redis or the database has gone back in time (noticed at %s), and the job takes nothing until you decide",
+		s.Restored.Format(time.RFC3339)), WaysOutOfRestore(s.of.Command))
+}
+
+// WaysOutOfRestore says how to end the hold after a restore.
+func WaysOutOfRestore(command func(verb string) string) string {
+	return "bring back the newer data; or accept that some entries are written twice or stay lost: " + command("resume --accept-restored")
+}
+
+func (s *Flush) hasNothingThatFits() *State {
+	for _, scan := range s.Scans() {
+		if !scan.NothingFits {
+			continue
+		}
+		what := fmt.Sprintf("the mapping %s finds %s, but nothing there fits it, so it writes nothing", scan.Table, text.Count(scan.Keys, "key", "keys"))
+		if scan.WhyIgnored != "" {
+			what += " (" + text.Line(scan.WhyIgnored) + ")"
+		}
+		return newFailure(StateNothingFits, what, "compare its patterns and fields with the data: "+s.of.Command("plan"))
+	}
+	return nil
+}

@@ -1,0 +1,79 @@
+package operate
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/lockkeeper/lockkeeper/flush"
+	"github.com/lockkeeper/lockkeeper/internal/text"
+)
+
+// AllParked returns all parked keys, or those of a table, in the order in which they were parked.
+func (f *Flush) AllParked(ctx context.Context, table string) ([]flush.Parked, error) {
+	return f.filterParked(ctx, func(p *flush.Parked) bool { return table == "" || f.selects(table, p.Table) })
+}
+
+// FindParked returns what is parked under these names. The name of a key that is not parked itself selects its entries.
+func (f *Flush) FindParked(ctx context.Context, names ...string) ([]flush.Parked, error) {
+	names = slices.Compact(slices.Sorted(slices.Values(names)))
+	list, err := f.GetParked(ctx, names...)
+	if err != nil || len(list) == len(names) {
+		return list, f.explain(err)
+	}
+	isFound := make(map[string]bool)
+	for i := range list {
+		isFound[list[i].Name()] = true
+	}
+	entries, err := f.filterParked(ctx, func(p *flush.Parked) bool {
+		_, isNamed := slices.BinarySearch(names, p.Key)
+		return isNamed && !isFound[p.Key] && !isFound[p.Name()]
+	})
+	return append(list, entries...), err
+}
+
+func (f *Flush) filterParked(ctx context.Context, isWanted func(*flush.Parked) bool) ([]flush.Parked, error) {
+	byName := make(map[string]flush.Parked) // a key can come twice
+	err := f.EachParked(ctx, func(p flush.Parked) bool {
+		if isWanted(&p) {
+			byName[p.Name()] = p
+		}
+		return true
+	})
+	if err != nil {
+		return nil, f.explain(err)
+	}
+	return slices.SortedFunc(maps.Values(byName), func(a, b flush.Parked) int {
+		return cmp.Or(a.First.Compare(b.First), cmp.Compare(a.Name(), b.Name()))
+	}), nil
+}
+
+// CountTaken returns how many of a list have left Redis.
+func CountTaken(list []flush.Parked) (n int) {
+	for i := range list {
+		if list[i].Taken {
+			n++
+		}
+	}
+	return n
+}
+
+// Retry passes a list to retry, which calls RetryParked, and describes the result. An entry that could be written
+// twice is tried only if the user has named it.
+func Retry(list []flush.Parked, isNamed bool, retry func([]flush.Parked) (int, error)) (string, error) {
+	safe := slices.DeleteFunc(slices.Clone(list), func(p flush.Parked) bool { return p.MayBeWritten && !isNamed })
+	n, err := retry(safe)
+	said := text.Count(n, "key is marked again; it stays parked until it is flushed", "keys are marked again; each stays parked until it is flushed")
+	if slices.ContainsFunc(list, func(p flush.Parked) bool { return p.Taken || p.Field != "" }) {
+		said = fmt.Sprintf("the active process is asked to try %s again; each stays parked until it is written", text.Count(len(safe), "entry", "entries"))
+	} else if marked := len(safe) - n; marked > 0 {
+		said += fmt.Sprintf("; %s already", text.Count(marked, "was marked", "were marked"))
+	}
+	if left := len(list) - len(safe); left > 0 {
+		said += fmt.Sprintf("; %s before a restore: check the rows, and then retry or drop by name",
+			text.Count(left, "is left out, because it may have been written", "are left out, because they may have been written"))
+	}
+	return said, err
+}
