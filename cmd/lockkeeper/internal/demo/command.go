@@ -28,13 +28,16 @@ batch and before it writes it, for longer than the TTL. When that worker continu
 not know that it has lost its lock: it tries to write, and the database refuses. At the end,
 the writer stops, and the demo compares every key with its row.
 
+The writer also counts page views in a hash. The workers take the counts, and add them to a
+column. Its sum has to equal the number of views, in spite of both faults.
+
 Without --redis, the demo uses an embedded Redis, and ignores the environment variables for
 Redis. It ends by emptying that Redis: the job holds, a load fills Redis from the rows, and the
 demo compares once more. On a real Redis, it touches only its own keys, and deletes them at the
 end. Without --db, the database is a temporary file.
 
-Exits with 0 only if every key equals its row, there was a takeover, and a stale write was
-refused.`,
+Exits with 0 only if every key equals its row, no view was lost or doubled, there was a
+takeover, and a stale write was refused.`,
 		Example: `  lockkeeper demo
   lockkeeper demo --seconds 15 --json
   lockkeeper demo --serve --seconds 60

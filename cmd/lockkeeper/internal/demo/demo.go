@@ -141,7 +141,7 @@ func (s *stage) connectDB(ctx context.Context) error {
 		return &DatabaseError{err}
 	}
 	s.db = db
-	mappings := []flush.Mapping{s.mapping}
+	mappings := []flush.Mapping{s.mapping, viewsMapping(s.job)}
 	if s.sink, err = flush.NewSQL(db, dialect, mappings); err != nil {
 		return err
 	}
@@ -160,15 +160,19 @@ func (s *stage) connectDB(ctx context.Context) error {
 
 // wantEmpty refuses a database with rows of another run, which would count as differences.
 func (s *stage) wantEmpty(ctx context.Context) error {
-	n, err := s.rows(ctx)
-	if err == nil && n > 0 {
-		err = fmt.Errorf("%w: --db %s: its table %s has %d rows already; name a new file", ErrUsage, s.dbPath, s.mapping.Table, n)
+	for _, table := range []string{s.mapping.Table, viewsTable} {
+		switch n, err := s.countRows(ctx, table); {
+		case err != nil:
+			return err
+		case n > 0:
+			return fmt.Errorf("%w: --db %s: its table %s has %d rows already; name a new file", ErrUsage, s.dbPath, table, n)
+		}
 	}
-	return err
+	return nil
 }
 
-func (s *stage) rows(ctx context.Context) (n int, err error) {
-	err = s.db.QueryRowContext(ctx, `SELECT count(*) FROM "`+s.mapping.Table+`"`).Scan(&n)
+func (s *stage) countRows(ctx context.Context, table string) (n int, err error) {
+	err = s.db.QueryRowContext(ctx, `SELECT count(*) FROM "`+table+`"`).Scan(&n)
 	return n, err
 }
 
@@ -186,6 +190,7 @@ func (s *stage) play(ctx context.Context) (*Summary, error) {
 		fleet:  fleet,
 		board:  newBoard(fleet.names()),
 		writer: newWriter(producer, s.job, s.data, s.options.Rate),
+		views:  viewCounter{conn: s.server.Conn, job: s.job},
 		pulse:  newPulse(s.ping),
 	}
 	return show.run(ctx)
@@ -197,6 +202,7 @@ type show struct {
 	fleet  *fleet
 	board  *board
 	writer *writer
+	views  viewCounter
 	pulse  *pulse
 }
 
@@ -229,6 +235,8 @@ func (s *show) run(ctx context.Context) (*Summary, error) {
 	if halted(ctx) == nil {
 		c, err = compare(ctx, s.server.Redis, s.db, s.job, &s.mapping)
 		sum.fail(err)
+		sum.Views, err = s.compareViews(ctx)
+		sum.fail(err)
 	}
 	if s.embedded != nil && sum.Failures == nil && c != nil && c.Rows > 0 {
 		sum.Reloaded, err = s.emptyAndLoad(ctx)
@@ -244,7 +252,7 @@ func (s *show) run(ctx context.Context) (*Summary, error) {
 	stopWatching()
 	parts.Wait()
 	if reason != nil {
-		sum.Failures, sum.Reloaded, c = []string{reason.Error()}, nil, nil
+		sum.Failures, sum.Reloaded, sum.Views, c = []string{reason.Error()}, nil, nil, nil
 	}
 	s.leave(ctx, sum, reason)
 	sum.finish(s, c, reason != nil)
@@ -277,6 +285,7 @@ func (s *show) perform(ctx context.Context) error {
 	defer stop()
 	var writer sync.WaitGroup
 	writer.Go(func() { s.writer.run(ctx, enough) })
+	writer.Go(func() { s.views.run(ctx, enough) })
 	d := &director{board: s.board, fleet: s.fleet, ttl: s.options.TTL, total: total}
 	err := d.run(ctx)
 	if err == nil {

@@ -99,6 +99,9 @@ func checkFaults(t *testing.T, s *demo.Summary, screen string) {
 	if s.Flushed.Upserts == 0 || s.Written.Sets == 0 || s.Written.Deletes == 0 {
 		t.Errorf("written %+v, flushed %+v", s.Written, s.Flushed)
 	}
+	if v := s.Views; v.Counted == 0 || v.Stored != v.Counted || (s.Reloaded != nil && s.Reloaded.Views.Stored != v.Counted+1) {
+		t.Errorf("views: %s; reloaded %+v", v, s.Reloaded)
+	}
 	isEmbedded := s.Redis == "embedded"
 	if r := s.Reloaded; (r != nil) != isEmbedded || (isEmbedded && (r.Loaded != s.Compared.Keys || r.Compared.Fields != s.Compared.Fields)) {
 		t.Errorf("Redis %s: compared %+v, reloaded %+v", s.Redis, s.Compared, r)
@@ -157,6 +160,16 @@ func TestDemoServesUntilInterrupted(t *testing.T) {
 		t.Fatal(err)
 	}
 	wantNothingProved(t, s, "interrupted; nothing was proved")
+}
+
+// A server that may evict any key can't have the view counter, and the rest of the show works there.
+func TestDemoOnACache(t *testing.T) {
+	clitest.SkipIfShort(t, "the variants of the demo")
+	t.Parallel()
+	server := redistest.Start(t, redistest.Args("--maxmemory", "100mb", "--maxmemory-policy", "allkeys-lru"))
+	if s := run(t, app(server.URL()), options(&syncBuffer{})); !strings.Contains(s.Views.Skipped, "allkeys-lru") {
+		t.Errorf("views: %s", s.Views)
+	}
 }
 
 func TestDemoOnARealServer(t *testing.T) {

@@ -14,6 +14,7 @@ import (
 type Reload struct {
 	Loaded   int        `json:"loaded"` // keys
 	Compared Comparison `json:"compared"`
+	Views    *Views     `json:"views"` // with one that was counted during the hold
 }
 
 // emptyAndLoad empties the embedded Redis while the workers run, loads it, and compares once more. It returns an
@@ -24,6 +25,9 @@ func (s *show) emptyAndLoad(ctx context.Context) (*Reload, error) {
 		return nil, err
 	}
 	if err := s.causeHold(ctx, slices.Min(slices.Collect(maps.Keys(before)))); err != nil {
+		return nil, err
+	}
+	if err := s.views.countOne(ctx); err != nil {
 		return nil, err
 	}
 	result, err := s.engine.Load(ctx, s.sink, flush.LoadOptions{Prefer: flush.PreferDatabase})
@@ -49,7 +53,8 @@ func (s *show) emptyAndLoad(ctx context.Context) (*Reload, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Reload{loaded, *c}, nil
+	views, err := s.compareViews(ctx)
+	return &Reload{loaded, *c, views}, err
 }
 
 // causeHold empties the embedded Redis, writes one field of a record, and waits until the job holds. Without the

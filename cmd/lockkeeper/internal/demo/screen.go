@@ -23,6 +23,7 @@ type reading struct {
 	dirty  int           // keys with unflushed changes
 	oldest time.Duration // age of the first unflushed change
 	rows   int
+	views  int64         // in the database
 	left   time.Duration // of the active worker's lease
 	err    error         // why dirty, oldest and left are unknown
 	silent time.Duration // since the last answer of Redis
@@ -53,7 +54,8 @@ func (s *screen) read() reading {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 	defer cancel()
 	var r reading
-	r.rows, _ = s.show.rows(ctx) // first, because a silent Redis uses up the time
+	r.rows, _ = s.show.countRows(ctx, s.show.mapping.Table) // first, because a silent Redis uses up the time
+	r.views, _ = s.show.storedViews(ctx)
 	status, err := s.show.engine.Status(ctx)
 	r.dirty, r.oldest, r.err = status.Dirty, status.Oldest, err
 	if lock, err := s.show.locks.Inspect(ctx, flush.LockName(s.show.job)); err == nil && lock.Held {
@@ -101,8 +103,8 @@ func (s *screen) line(r reading) string {
 	if r.err != nil { // then the active worker is unknown too
 		worker, backlog = s.trouble(r), "backlog not known"
 	}
-	return fmt.Sprintf("%s, %s, rows %d, takeovers %d, stale writes refused %d",
-		worker, backlog, r.rows, len(b.takeover), b.refused)
+	return fmt.Sprintf("%s, %s, rows %d, views %d of %d, takeovers %d, stale writes refused %d",
+		worker, backlog, r.rows, r.views, s.show.views.counted.Load(), len(b.takeover), b.refused)
 }
 
 // trouble describes why the state of Redis is unknown.
@@ -114,7 +116,7 @@ func (s *screen) trouble(r reading) string {
 }
 
 // newsShown is the number of news lines in a frame.
-const newsShown = 9
+const newsShown = 8
 
 // frame moves the cursor to the beginning of the last frame, and draws over it.
 func (s *screen) frame(r reading) {
@@ -151,6 +153,7 @@ func (s *screen) lines(r reading) []string {
 		"  backlog    "+backlog,
 		fmt.Sprintf("  writer     %d sets, %d deletes", writer.sets.Load(), writer.deletes.Load()),
 		fmt.Sprintf("  database   %d rows, %d upserts, %d deletes in %d batches", r.rows, b.flushed.Upserts, b.flushed.Deletes, b.batches),
+		fmt.Sprintf("  views      %d counted, %d in the database", s.show.views.counted.Load(), r.views),
 		fmt.Sprintf("  takeovers  %s", gaps(b.takeover)),
 		fmt.Sprintf("  refused    stale writes: %d", b.refused),
 		"",

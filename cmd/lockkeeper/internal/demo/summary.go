@@ -25,6 +25,7 @@ type Summary struct {
 	Parked   int         `json:"parked"`
 	DrainMS  float64     `json:"drain_ms"`
 	Compared Comparison  `json:"compared"`
+	Views    *Views      `json:"views,omitempty"`
 	Reloaded *Reload     `json:"reloaded,omitempty"` // only with the embedded Redis
 
 	Takeovers []Takeover `json:"takeovers"`
@@ -77,7 +78,9 @@ func (s *Summary) finish(show *show, c *Comparison, ended bool) {
 	}
 	if r := s.Reloaded; r != nil {
 		s.failf(r.Compared.Differences > 0, "%d differences between Redis and the database after the load", r.Compared.Differences)
+		s.failf(r.Views.isWrong(), "views after the load: %s", r.Views)
 	}
+	s.failf(s.Views.isWrong(), "views: %s", s.Views)
 	s.failf(s.Parked > 0, "%d keys could not be flushed and are parked", s.Parked)
 	s.failf(len(s.Takeovers) == 0, "there was no takeover")
 	s.failf(s.Refused == 0, "no stale write was refused")
@@ -104,10 +107,12 @@ func (s *Summary) Print(w io.Writer) {
 	} else {
 		p("compared    nothing: not compared")
 	}
+	s.Views.print(w)
 	if r := s.Reloaded; r != nil {
 		p("emptied     Redis lost all its keys: the job held, and no row changed")
 		p("loaded      %d keys from the rows", r.Loaded)
 		r.Compared.print(w)
+		r.Views.print(w)
 	}
 	if s.OK {
 		p("OK          nothing was lost, and nothing stale was written")
@@ -124,5 +129,13 @@ func (c *Comparison) print(w io.Writer) {
 	fmt.Fprintf(w, "compared    %d keys with %d rows, %d fields: %d differences\n", c.Keys, c.Rows, c.Fields, c.Differences)
 	for _, e := range c.Examples {
 		fmt.Fprintf(w, "            %s\n", e)
+	}
+}
+
+func (v *Views) isWrong() bool { return v != nil && v.Counted != v.Stored }
+
+func (v *Views) print(w io.Writer) {
+	if v != nil {
+		fmt.Fprintf(w, "views       %s\n", v)
 	}
 }

@@ -139,7 +139,7 @@ func (w *worker) run(ctx context.Context) error {
 }
 
 func (w *worker) engine(ctx context.Context, conn lockkeeper.Conn, db *sql.DB, dialect sqlfence.Dialect) (*flush.Engine, error) {
-	mappings := []flush.Mapping{w.Mapping}
+	mappings := []flush.Mapping{w.Mapping, viewsMapping(w.Job)}
 	sink, err := flush.NewSQL(db, dialect, mappings)
 	if err != nil {
 		return nil, err
@@ -156,8 +156,16 @@ func (w *worker) engine(ctx context.Context, conn lockkeeper.Conn, db *sql.DB, d
 				w.epoch = epoch
 				w.tell(event{Kind: active, Epoch: epoch})
 			},
-			Read:  func(int) { w.freezeIfTold(ctx) },
-			Wrote: func(s flush.Stats) { w.tell(event{Kind: wrote, Stats: s}) },
+			Read: func(marks int) {
+				if marks > 0 { // other batches may have nothing that the database could refuse
+					w.freezeIfTold(ctx)
+				}
+			},
+			Wrote: func(s flush.Stats) {
+				if s != (flush.Stats{}) {
+					w.tell(event{Kind: wrote, Stats: s})
+				}
+			},
 			Ended: func(err error) { w.ended(ctx, err) },
 		},
 	})

@@ -1,0 +1,121 @@
+package demo
+
+import (
+	"context"
+	"fmt"
+	"strconv"
+	"sync/atomic"
+	"time"
+
+	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/rights"
+	"github.com/lockkeeper/lockkeeper/flush"
+)
+
+const (
+	viewsTable = "page_views"
+	pages      = 10
+)
+
+// viewsMapping takes the counts of one hash, and adds them to the rows.
+func viewsMapping(job string) flush.Mapping {
+	return flush.Mapping{
+		Keys: dataPrefix + "views:{{" + job + "}}", Each: &flush.Each{Name: "page_{id}"}, Take: true, Table: viewsTable, Create: true,
+		Key:     []flush.Column{{Name: "id", Type: flush.Int64}},
+		Columns: []flush.Column{{Name: "views", Type: flush.Int64, Merge: flush.Add}},
+	}
+}
+
+// countView is an HINCRBY that can be sent again after a lost answer, so that the demo knows the true total.
+// KEYS: 1 the hash, 2 the number of the last view. ARGV: 1 the field, 2 the number of this view.
+const countView = `if tonumber(redis.call('GET', KEYS[2]) or 0) < tonumber(ARGV[2]) then
+  redis.call('HINCRBY', KEYS[1], ARGV[1], 1)
+  redis.call('SET', KEYS[2], ARGV[2])
+end
+return 1`
+
+// A viewCounter counts views of pages in Redis, without marks.
+type viewCounter struct {
+	conn    lockkeeper.Conn
+	job     string
+	counted atomic.Int64
+	err     error // why run has ended early
+}
+
+// run counts views until the context enough ends. Its parent ctx also ends the view that is on its way.
+func (v *viewCounter) run(ctx, enough context.Context) {
+	for ; v.err == nil && enough.Err() == nil; pause(enough, 20*time.Millisecond) {
+		v.err = v.countOne(ctx)
+	}
+}
+
+func (v *viewCounter) countOne(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, time.Minute)
+	defer cancel()
+	n, key := v.counted.Load()+1, dataPrefix+"views:{"+v.job+"}"
+	for {
+		_, err := v.conn.Eval(ctx, countView, []string{key, key + ":last"}, []string{fmt.Sprint("page_", n%pages), strconv.FormatInt(n, 10)})
+		switch {
+		case err == nil:
+			v.counted.Store(n)
+			return nil
+		case ctx.Err() != nil, rights.Refused(err):
+			return fmt.Errorf("count a view: %w", err)
+		}
+		pause(ctx, 100*time.Millisecond)
+	}
+}
+
+// Views compares the views that the writer has counted with their sum in the database.
+type Views struct {
+	Counted int64  `json:"counted"`
+	Stored  int64  `json:"stored"`
+	Skipped string `json:"skipped,omitempty"` // why this Redis can't have the counter; then nothing was compared
+}
+
+func (v *Views) String() string {
+	switch {
+	case v.Skipped != "":
+		return "not compared: " + v.Skipped
+	case v.Counted != v.Stored:
+		return fmt.Sprintf("%d counted in Redis, but %d in the database", v.Counted, v.Stored)
+	}
+	return fmt.Sprintf("%d counted in Redis, %d in the database: none lost, none doubled", v.Counted, v.Stored)
+}
+
+func (s *stage) storedViews(ctx context.Context) (n int64, err error) {
+	err = s.db.QueryRowContext(ctx, "SELECT coalesce(sum(views), 0) FROM "+viewsTable).Scan(&n)
+	return n, err
+}
+
+// compareViews waits until the workers have taken all views, and adds up the rows. A server that may evict any key,
+// or a user without the rights, keeps the counter from starting; the rest of the show still counts there.
+func (s *show) compareViews(ctx context.Context) (*Views, error) {
+	if err := s.views.err; rights.Refused(err) {
+		return &Views{Skipped: err.Error()}, nil
+	} else if err != nil {
+		return nil, err
+	}
+	var stored int64
+	status, err := s.awaitStatus(ctx, "write a view", func(status flush.Status) bool {
+		stored, _ = s.storedViews(ctx) // the next look tries again
+		return stored > 0 || len(status.Pauses) > 0
+	})
+	if err != nil {
+		return nil, err
+	}
+	if stored == 0 {
+		return &Views{Skipped: status.Pauses[0].Reason}, nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, time.Minute)
+	defer cancel()
+	for err := s.engine.AwaitScans(ctx); err != nil; err = s.engine.AwaitScans(ctx) { // Redis or a worker may be away for a moment
+		if pause(ctx, 100*time.Millisecond); ctx.Err() != nil {
+			return nil, fmt.Errorf("the workers did not write the last views: %w", err)
+		}
+	}
+	if stored, err = s.storedViews(ctx); err != nil {
+		return nil, err
+	}
+	return &Views{Counted: s.views.counted.Load(), Stored: stored}, nil
+}
