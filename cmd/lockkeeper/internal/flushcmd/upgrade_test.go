@@ -32,7 +32,68 @@ func TestUpgradeFlush(t *testing.T) {
 	clitest.Upgrade(t, func(t *testing.T, first, second clitest.Version) {
 		t.Run("takeovers", func(t *testing.T) { testMixedFlush(t, first, second) })
 		t.Run("hold", func(t *testing.T) { testMixedHold(t, first, cmp.Or(first, second)) })
+		if first != "" { // the test goes both ways
+			t.Run("take", func(t *testing.T) { testMixedTake(t, first) })
+		}
 	})
+}
+
+// testMixedTake: released workers whose file mirrors a counter would replace its total, or delete its row. They write
+// nothing while the job takes that counter, and work again when it no longer does.
+func testMixedTake(t *testing.T, released clitest.Version) {
+	const excluded, total = "need a newer version of Lockkeeper", "SELECT n FROM hit"
+	s := clitest.NewStage(t, "")
+	old := new(clitest.Stage)
+	*old = *s
+	head := "job: players\n" + endlessTTL + "database: sqlite:" + s.Database + "\nmappings:\n" +
+		`  - {keys: "hits:{id}", source: string, table: hit, create: true, key: {id: int64}, `
+	old.File = clitest.WriteFile(t, "old.yaml", head+"missing: delete, scan: {every: 1s}, columns: {n: int64}}\n")
+	s.File = clitest.WriteFile(t, "new.yaml", head+"take: true, columns: {n: {type: int64, merge: add}}}\n")
+	released.Program(t, old.Args("migrate")...).Want(t, cli.ExitOK, "is ready", "")
+	s.Migrated()
+	awaitTotal := func(want string) {
+		t.Helper()
+		redistest.Until(t, "the total is "+want, func() bool { return rows(t, s.App.DB, total) == want })
+	}
+	awaitLine := func(n int64) {
+		redistest.Until(t, "it is in line", func() bool { return s.Server.Do(t, "ZCARD", lockKey+":lk-line") == n })
+	}
+
+	wasActive := released.Start(t, old.Args("run")...)
+	do(s, "hits:1", "SET", "0")
+	awaitTotal("0")
+	taker := runs(s)
+	awaitLine(1)
+	stoodBy := released.Start(t, old.Args("run")...)
+	awaitLine(2)
+	expireLock(s) // wasActive does not notice that
+	redistest.Until(t, "a worker takes over", func() bool { return strings.Contains(taker.Stderr()+stoodBy.Stderr(), "term began") })
+	if strings.Contains(stoodBy.Stderr(), "term began") { // a slow process loses its place in the line
+		expireLock(s)
+	}
+	taker.Says("term began")
+	do(s, "hits:1", "INCRBY", "100")
+	awaitTotal("100")
+	taker.Signal(syscall.SIGKILL)
+	do(s, "hits:1", "INCRBY", "5")
+	expireLock(s)
+	for _, p := range []*clitest.Process{wasActive, stoodBy, released.Start(t, old.Args("run")...)} {
+		p.Says(excluded)
+	}
+	wantQuery(s, total, "100")
+	wantReply(s, "5", "GET", "hits:1")
+	taker = works(s)
+	awaitTotal("105")
+	taker.Signal(syscall.SIGTERM)
+
+	// One term of this version with the old file admits the releases, and pauses the mapping until the keys have their totals.
+	works(old).Signal(syscall.SIGTERM)
+	do(s, "hits:1", "INCRBY", "1")
+	until(old, "a released worker has put the key aside", func(j *jobStatus) bool { return len(j.Held) == 1 })
+	wantQuery(s, total, "105")
+	do(s, "hits:1", "INCRBY", "105")
+	released.Program(t, old.Args("resume", "--table=hit")...).Want(t, cli.ExitOK, "goes on", "")
+	awaitTotal("106")
 }
 
 // testMixedHold: a job holds without a new migrate, whichever version began it, and a released worker respects that.
