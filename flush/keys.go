@@ -3,6 +3,7 @@ package flush
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/lockkeeper/lockkeeper"
@@ -100,4 +101,27 @@ func checkJob(job string) error {
 		return fmt.Errorf("flush: job name %q: 1 to 200 bytes without braces and white space", job)
 	}
 	return nil
+}
+
+// FurtherCommands returns the Redis commands that a worker needs for valid mappings, beyond those that
+// docs/PROTOCOL.md lists for every worker. The names are in lower case.
+func FurtherCommands(mappings []Mapping) (commands []string) {
+	if slices.ContainsFunc(mappings, func(m Mapping) bool { return m.Check() != nil }) {
+		return nil
+	}
+	for _, r := range newRoutes(mappings) {
+		switch {
+		case r.isPaged() && r.source() == Sets:
+			commands = append(commands, "sscan")
+		case r.isPaged() && r.source() == SortedSets:
+			commands = append(commands, "zscan")
+		case r.Take && r.source() == Lists:
+			commands = append(commands, "ltrim")
+		}
+		if r.Take {
+			commands = append(commands, "wait")
+		}
+	}
+	slices.Sort(commands)
+	return slices.Compact(commands)
 }

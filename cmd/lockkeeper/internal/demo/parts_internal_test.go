@@ -166,6 +166,8 @@ func TestSummaryIsNotOKWithoutItsFaults(t *testing.T) {
 		{"no takeover", func(s *show, _ *Comparison, _ *Summary) { s.board.takeover = nil }, false},
 		{"nothing refused", func(s *show, _ *Comparison, _ *Summary) { s.board.refused = 0 }, false},
 		{"parked", func(_ *show, _ *Comparison, sum *Summary) { sum.Parked = 1 }, false},
+		{"a view doubled", func(_ *show, _ *Comparison, sum *Summary) { sum.Views = &Views{Counted: 1, Stored: 2} }, false},
+		{"a view lost by the load", func(_ *show, _ *Comparison, sum *Summary) { sum.Reloaded = &Reload{Views: &Views{Counted: 1}} }, false},
 		{"a failure", func(_ *show, _ *Comparison, sum *Summary) { sum.fail(ErrUsage) }, false},
 		{"input lost", func(s *show, _ *Comparison, _ *Summary) {
 			s.data = &dataset{restore: true, records: make([]record, 2)}

@@ -22,6 +22,9 @@ func checkDatabase(f *Facts) []Finding {
 	case d.DataLost:
 		return bad(Serious, "the job was flushed into this database, but Redis has lost its data", "the job holds: it changes no row until you decide",
 			"if --redis and --prefix are right, fill Redis from the rows; or let new keys replace their rows, with flush resume --accept-empty", d.Load)
+	case d.AcceptRestored != "":
+		return bad(Serious, "Redis or the database has gone back in time", "the job holds: it takes nothing until you decide",
+			"bring back the newer data; or accept that some entries are written twice or stay lost", d.AcceptRestored)
 	}
 	if d.Version == "" {
 		return fine("%s answers", d.Name)
@@ -34,6 +37,9 @@ func checkTables(f *Facts) []Finding {
 	switch {
 	case d == nil || d.Open != nil:
 		return nil
+	case d.Fence != nil && f.Takes:
+		return bad(Serious, oneLine(d.Fence), "no worker writes to the database unless it can use lockkeeper_fence, lockkeeper_taken and lockkeeper_parked",
+			"make the tables, and grant the rights", d.Migrate)
 	case d.Fence != nil:
 		return bad(Serious, oneLine(d.Fence), "without the table lockkeeper_fence, no worker writes to the database", "make the table", d.Migrate)
 	case d.Tables != nil:

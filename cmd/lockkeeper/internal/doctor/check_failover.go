@@ -33,7 +33,7 @@ func (f *Facts) missingFailoverRights() (findings []Finding) {
 	switch what := "the user " + f.User + " can't wait for replicas"; {
 	case f.LacksWait && f.Locks.Replicas > 0:
 		findings = bad(Serious, what, "with --"+cli.ReplicasFlag+", no lock can be taken", "allow that on every server", grant)
-	case f.LacksWait, f.Topology == cli.Sentinel && slices.Contains(f.Rights.Missing, "+info"):
+	case f.Topology == cli.Sentinel && (f.LacksWait || slices.Contains(f.Rights.Missing, "+info")):
 		findings = bad(Warning, what, why, "allow that on every server", grant)
 	}
 	if slices.ContainsFunc(f.Sentinels, func(v SentinelView) bool { return v.HidesReplicas }) {

@@ -38,6 +38,7 @@ var checks = []struct {
 	{"subscriptions", checkSubscriptions},
 	{"scripts", checkScripts},
 	{"settings", checkSettings},
+	{"take", checkTake},
 	{"database", checkDatabase},
 	{"tables", checkTables},
 	{"sessions", checkSessions},

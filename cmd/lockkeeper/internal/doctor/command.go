@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"regexp"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -77,6 +78,9 @@ func run(a *cli.App, c *cobra.Command, f *doctorFlags) error {
 		return s.Explain(err)
 	case j != nil:
 		facts[0].Database = lookAtDatabase(c.Context(), a, j, s)
+		for _, server := range facts {
+			server.Takes = len(j.NamesWithTake("")) > 0
+		}
 	}
 	return printReport(a, Judge(facts...), f.json)
 }
@@ -128,7 +132,10 @@ func use(a *cli.App, s *cli.Server, j *flushfile.Definition, schedule bool) righ
 		use.Commands = append(use.Commands, "cluster|slots")
 	}
 	if j != nil {
-		use = use.And(rights.Worker(dataKeys(j.Mappings)...))
+		use = use.And(rights.Worker(dataKeys(j.Mappings)...)).And(rights.Use{Commands: flush.FurtherCommands(j.Mappings)})
+		if len(j.NamesWithTake("")) > 0 && s.Topology() == cli.Cluster {
+			use = use.And(rights.TakeOnCluster(a.Prefix))
+		}
 	}
 	if schedule {
 		use = use.And(rights.Schedule())
@@ -191,6 +198,9 @@ func lookAtDatabase(ctx context.Context, a *cli.App, j *flushfile.Definition, s 
 		cfg.Prefix = a.KeyPrefix()
 		if engine, err := flush.New(s.Conn, sink, cfg); err == nil {
 			d.DataLost, _ = engine.IsEmptied(ctx, sink.SQL) // the check "rights" reports a missing right
+			if status, err := engine.Status(ctx); err == nil && !status.Restored.IsZero() {
+				d.AcceptRestored = j.Command("resume --accept-restored")
+			}
 		}
 	}
 	return d
@@ -201,6 +211,7 @@ func lookAtDatabase(ctx context.Context, a *cli.App, j *flushfile.Definition, s 
 func otherDatabase(ctx context.Context, a *cli.App, j *flushfile.Definition, s *cli.Server, sink *flushfile.Sink) string {
 	reply, err := s.Conn.Eval(ctx, "return redis.call('HGET', KEYS[1], 'database')", []string{flush.KeysOf(a.KeyPrefix(), j.Job).Control}, nil)
 	known, _ := reply.(string)
+	known, _, _ = strings.Cut(known, " (") // a remark keeps released versions from a job with newer settings
 	if err != nil || known == "" {
 		return "" // the check "rights" reports a missing right
 	}

@@ -16,6 +16,7 @@ type Facts struct {
 	At      time.Time
 	TTL     time.Duration // of the locks
 	Flush   bool          // the server has the changes of a flush
+	Takes   bool          // the flush has mappings with take
 	Use     rights.Use    // the rights that the Redis user needs
 	User    string        // of Redis
 
@@ -129,7 +130,7 @@ type Database struct {
 	Name        string // without a password
 	Version     string // such as PostgreSQL 15.4, or "" if unknown
 	Open        error  // why the database can't be used, or nil
-	Fence       error  // the fault in the table lockkeeper_fence, or nil
+	Fence       error  // the fault in Lockkeeper's own tables, or nil
 	Tables      error  // the faults in the tables of the mappings, or nil
 	Other       string // the identity of the job's previous database, if that is another one
 	Network     string // the network file system that has the SQLite file, or ""
@@ -137,4 +138,6 @@ type Database struct {
 	Migrate     string // the command that makes the tables
 	DataLost    bool   // Redis has lost the job's data
 	Load        string // the command that fills Redis from the rows
+
+	AcceptRestored string // the command that ends the hold after a restore; "" without such a hold
 }

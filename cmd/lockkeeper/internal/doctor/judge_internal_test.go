@@ -61,6 +61,10 @@ var sick = []struct {
 }{
 	{"topology", Note, "Sentinel: a primary at 10.0.0.1:6379 with 1 replica", func(f *Facts) { underSentinels(f) }},
 	{"topology", Note, "each lock is on one of its primaries", func(f *Facts) { f.Topology = cli.Cluster }},
+	{"take", Note, "as soon as the server has a replica", func(f *Facts) {
+		f.Takes, f.LacksWait, f.Replicas, f.Config["min-replicas-to-write"] = true, true, nil, "0"
+	}},
+	{"take", Serious, "ACL SETUSER locks +wait", func(f *Facts) { f.Takes, f.LacksWait = true, true }},
 	{"sentinel", Serious, "lockkeeper doctor --redis rediss-sentinel://redis.example.com:6379/main", func(f *Facts) {
 		f.Info = Info{"sentinel_masters": "1", "master0": "name=main,status=ok,address=10.0.0.1:6379,slaves=2,sentinels=3"}
 	}},
@@ -186,7 +190,9 @@ var sick = []struct {
 
 func TestHealthy(t *testing.T) {
 	t.Parallel()
-	r := Judge(healthy())
+	facts := healthy()
+	facts.Takes = true
+	r := Judge(facts)
 	var said []string
 	for _, f := range r.Findings {
 		said = append(said, f.Check)

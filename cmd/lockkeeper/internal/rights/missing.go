@@ -18,7 +18,7 @@ var trials = map[string]string{
 	"time": "", "get": "KEY", "set": "KEY x XX PX 1000", "del": "KEY", "exists": "KEY", "pttl": "KEY", "pexpire": "KEY 1000",
 	"zadd": "KEY XX 1 x", "zrem": "KEY x", "zrange": "KEY 0 1", "zcard": "KEY", "zrank": "KEY x", "zscore": "KEY x",
 	"hset": "KEY x x x", "hget": "KEY x", "hdel": "KEY x", "hmget": "KEY x", "hgetall": "KEY", "hexists": "KEY x", "hlen": "KEY",
-	"hscan": "KEY 0", "hincrby": "KEY x x",
+	"hscan": "KEY 0", "sscan": "KEY 0", "zscan": "KEY 0", "hincrby": "KEY x x",
 	"scard": "KEY", "spop": "KEY", "srem": "KEY x", "sismember": "KEY x", "smembers": "KEY",
 	"lrange": "KEY 0 1", "llen": "KEY", "ltrim": "KEY 0 1", "xrange": "KEY - +", "xrevrange": "KEY + -", "xlen": "KEY",
 	"publish": "CHANNEL x", "pubsub|numsub": "CHANNEL", "info": "cluster", "scan": "0 COUNT 1", "dbsize": "", "type": "KEY",
@@ -115,6 +115,7 @@ func (t *trial) keys(ctx context.Context) (allowed []string, refusal, err error)
 	for _, pattern := range t.use.Keys {
 		key := example(pattern, t.name)
 		switch _, err := t.conn.Eval(ctx, "return 1", []string{key}, nil); {
+		case err == nil && !strings.Contains(key, t.name): // a fixed name: the trials would delete the application's data
 		case err == nil:
 			allowed = append(allowed, key)
 		case !Refused(err):

@@ -39,6 +39,16 @@ func Worker(keys ...string) Use {
 	}
 }
 
+// TakeOnCluster returns what mappings with take use on a cluster, in addition to Worker. They ask every slot, which
+// is slow if go-redis has to ask for COMMAND again each time.
+func TakeOnCluster(prefix string) Use {
+	use := Use{Commands: []string{"command"}}
+	if strings.ContainsAny(prefix, "{}") { // otherwise the keys of Locks cover these
+		use.Keys = []string{"*:lk-parcels", "*:lk-witness"}
+	}
+	return use
+}
+
 // Schedule returns what a scheduler uses in addition to Locks.
 func Schedule() Use {
 	return Use{Commands: strings.Fields("hgetall hexists hincrby lpush ltrim lrange")}

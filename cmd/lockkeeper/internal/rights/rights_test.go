@@ -149,3 +149,13 @@ func TestRefused(t *testing.T) {
 		t.Error("no error is a refusal")
 	}
 }
+
+// TestFixedKeyIsLeftAlone: the trials delete their key, so a key of the application is never tried.
+func TestFixedKeyIsLeftAlone(t *testing.T) {
+	server := redistest.Start(t)
+	server.Do(t, "RPUSH", "log", "1", "2", "3")
+	missing, _ := find(t, server, rights.Locks("lockkeeper:").And(rights.Worker("log")), []string{"~log", "&*", "+@all"})
+	if n := server.Do(t, "LLEN", "log"); n != int64(3) || len(missing) != 2 {
+		t.Errorf("%v entries are left; missing are %s", n, missing)
+	}
+}

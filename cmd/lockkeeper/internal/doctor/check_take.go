@@ -1,0 +1,65 @@
+package doctor
+
+import (
+	"slices"
+
+	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/rights"
+)
+
+// checkTake reports what keeps mappings with take from writing each entry exactly once.
+func checkTake(f *Facts) []Finding {
+	if !f.Takes {
+		return nil
+	}
+	if f.Info == nil {
+		return bad(Warning, "without INFO, a worker sees neither the eviction policy nor the replicas",
+			"Redis could evict entries that are taken, and a failover can bring back entries that are written", "allow INFO")
+	}
+	if findings := slices.Concat(f.takeEviction(), f.takePersistence(), f.takeReplicas()); len(findings) > 0 {
+		return findings
+	}
+	return fine("nothing that Redis shows would lose or double taken entries")
+}
+
+func (f *Facts) takeEviction() []Finding {
+	const command = "CONFIG SET maxmemory-policy noeviction"
+	switch e := f.Info.Eviction(); {
+	case e.Limited && e.AnyKey:
+		return bad(Serious, "Redis could evict entries that are taken and not yet written (maxmemory-policy "+e.Policy+")",
+			"flush run refuses this server, also with --allow-eviction", "", command)
+	case e.Limited && e.WithTTL:
+		return bad(Note, "Redis can evict counters and queues that have a TTL (maxmemory-policy "+e.Policy+")",
+			"what is evicted before it is taken never reaches the database", "give these keys no TTL", command)
+	}
+	return nil
+}
+
+func (f *Facts) takePersistence() []Finding {
+	const holds = "the job notices that, and takes nothing until flush resume --accept-restored, which writes them twice"
+	switch save, known := f.Config["save"]; {
+	case f.Info["aof_enabled"] == "1" && f.Config != nil && f.Config["appendfsync"] != "always":
+		return bad(Note, "a crash of the machine can bring back the entries that were written last", holds, "", "CONFIG SET appendfsync always")
+	case f.Info["aof_enabled"] != "0":
+		return nil
+	case known && save == "":
+		return bad(Warning, "a restart of Redis loses the entries that are not written yet", "flush load can't bring them back", "", "CONFIG SET appendonly yes")
+	}
+	return bad(Warning, "after a crash, the last snapshot brings back entries that are written", holds, "", "CONFIG SET appendonly yes")
+}
+
+func (f *Facts) takeReplicas() (findings []Finding) {
+	const why = "a failover could bring back entries that are written; so a worker without the right pauses the mappings with take"
+	switch grant := rights.Grant(f.User, []string{"+wait"}); {
+	case f.LacksWait && len(f.Replicas) > 0:
+		findings = bad(Serious, "the user "+f.User+" can't wait until the replicas know what is taken", why, "allow WAIT on every server", grant)
+	case f.LacksWait:
+		findings = bad(Note, "the user "+f.User+" can't send WAIT, which take needs as soon as the server has a replica", why, "", grant)
+	}
+	for _, r := range f.Replicas {
+		if r.State != "online" || r.Lag > 10 {
+			findings = append(findings, bad(Warning, "the replica "+r.Address+" may not know what is taken",
+				"a failover to it brings back entries that are written, and then the job holds", "see its log")...)
+		}
+	}
+	return findings
+}

@@ -1,0 +1,99 @@
+package doctor_test
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
+	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
+	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/doctor"
+	"github.com/lockkeeper/lockkeeper/internal/redistest"
+)
+
+const pagedMappings = `  - {keys: fans, source: set, take: true, table: fan, create: true, each: {name: "{id}"}, key: {id: int64}}
+  - {keys: board, source: zset, table: board, create: true, each: {name: "{id}"}, key: {id: int64}, columns: {score: float64}}
+`
+
+// printedRights returns the rights of the ACL line that the doctor prints for a user who lacks some.
+func printedRights(t *testing.T, args ...string) []string {
+	t.Helper()
+	for _, f := range diagnose(t, cli.ExitFailed, args...).Findings {
+		if f.Check == "rights" {
+			return strings.Fields(f.Commands[len(f.Commands)-1])[5:]
+		}
+	}
+	t.Fatal("the doctor says nothing about rights")
+	return nil
+}
+
+// wantAllWritten gives each mapping an entry, and lets a worker write them.
+func wantAllWritten(s *clitest.Stage, args ...string) {
+	t := s.T
+	t.Helper()
+	for _, command := range [][]any{{"HSET", "views", "post_1", 1}, {"SET", "likes:1", 2}, {"RPUSH", "log", `{"n":3}`}, {"SADD", "fans", 4}, {"ZADD", "board", 1, 5}} {
+		if err := s.Redis.Do(t.Context(), command...).Err(); err != nil {
+			t.Fatal(err)
+		}
+	}
+	clitest.Start(t, nil, append([]string{"flush", "run"}, args...)...).Says("term began")
+	redistest.Until(t, "all entries are written", func() bool {
+		var found int
+		return s.App.DB.QueryRow("SELECT 1 FROM post, event, fan, board WHERE views = 101 AND likes = 12 AND n = 3 AND fan.id = 4 AND board.id = 5").Scan(&found) == nil
+	})
+}
+
+// TestDoctorOfTake: the printed rights are enough for a worker on a server with a replica, and mirrors get no more than before.
+func TestDoctorOfTake(t *testing.T) {
+	t.Parallel()
+	s := clitest.NewStage(t, "", redistest.Args("--appendonly", "yes", "--repl-diskless-sync-delay", "0"))
+	redistest.Start(t, redistest.Args("--replicaof", fmt.Sprint("127.0.0.1 ", s.Server.Port())))
+	redistest.Until(t, "the replica follows", func() bool {
+		return strings.Contains(s.Server.Do(t, "INFO", "replication").(string), "state=online")
+	})
+	url := clitest.AsUser(t, s.Server, clitest.LeastRights(t)...)
+	ofMirrors := printedRights(t, "--redis", url, "-f", s.File)
+	args := []string{"--redis", url, "-f", s.Taking(pagedMappings).File}
+	printed := printedRights(t, args...)
+	further := slices.DeleteFunc(slices.Clone(printed), func(right string) bool { return slices.Contains(ofMirrors, right) })
+	if got := strings.Join(further, " "); got != "~views ~likes:* ~log ~fans ~board +ltrim +sscan +wait +zscan" {
+		t.Errorf("the further rights are %s", got)
+	}
+	lacks := diagnose(t, cli.ExitFailed, args...)
+	wantFinding(t, lacks, "rights", doctor.Serious, "+ltrim +sscan +zscan\n")
+	wantFinding(t, lacks, "take", doctor.Serious, "ACL SETUSER locks +wait")
+
+	clitest.AsUser(t, s.Server, printed...)
+	wantAllWritten(s, args...)
+	clitest.Run(t, append([]string{"flush", "drain", "--timeout=1m"}, args...)...).Want(t, cli.ExitOK, "is drained", "")
+	wantFinding(t, diagnose(t, cli.ExitOK, args...), "database", doctor.OK, "")
+
+	s.CauseRestore()
+	s.Server.Do(t, "CONFIG", "SET", "appendonly", "no")
+	s.Server.Do(t, "CONFIG", "SET", "maxmemory", "100mb")
+	s.Server.Do(t, "CONFIG", "SET", "maxmemory-policy", "allkeys-lru")
+	r := diagnose(t, cli.ExitFailed, args...)
+	wantFinding(t, r, "database", doctor.Serious, "flush resume --accept-restored -f ")
+	wantFinding(t, r, "take", doctor.Serious, "also with --allow-eviction")
+	wantFinding(t, r, "take", doctor.Warning, "the last snapshot brings back")
+	s.Exec("DROP TABLE lockkeeper_parked")
+	wantFinding(t, diagnose(t, cli.ExitFailed, args...), "tables", doctor.Serious, "check the table lockkeeper_parked")
+}
+
+// TestTakeOnACluster: fixed names and take need no scan, and the printed rights cover the parcels of a prefix with braces.
+func TestTakeOnACluster(t *testing.T) {
+	clitest.SkipIfShort(t, "a cluster")
+	t.Parallel()
+	s := clitest.NewStage(t, "", redistest.Args("--cluster-enabled", "yes")).Taking(pagedMappings)
+	slots := []string{"CLUSTER", "ADDSLOTS"}
+	for slot := range 16384 {
+		slots = append(slots, fmt.Sprint(slot))
+	}
+	s.Server.Do(t, slots...)
+	redistest.Until(t, "the cluster is up", func() bool { return strings.Contains(s.Server.Do(t, "CLUSTER", "INFO").(string), "cluster_state:ok") })
+	clitest.AsUser(t, s.Server, append(clitest.LeastRights(t), "+cluster|slots")...)
+	args := []string{"--redis", strings.Replace(clitest.ClusterURL(s.Server), "://", "://locks:pw@", 1), "--prefix={app}:", "-f", s.File}
+	clitest.AsUser(t, s.Server, printedRights(t, args...)...)
+	wantAllWritten(s, args...)
+}
