@@ -11,6 +11,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
 	"github.com/lockkeeper/lockkeeper/internal/script"
+	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
 
 var _ entryKeeper = (*SQL)(nil)
@@ -25,6 +26,11 @@ func (t *term) claimTaken(ctx context.Context, tx *sql.Tx, rows []Row) error {
 	err := t.sink.tables.MovePositions(ctx, tx, t.job, moves)
 	if err == nil {
 		err = t.sink.tables.UnparkEntries(ctx, tx, t.job, unparked)
+	}
+	if err != nil {
+		if stale := t.Check(ctx, tx); errors.Is(stale, sqlfence.ErrFenced) { // the next worker has written them
+			return stale
+		}
 	}
 	return ofOwnTables(err)
 }

@@ -398,6 +398,23 @@ func takenByAWorker(t *testing.T, rdb redis.UniversalClient) {
 	w.rows("SELECT count(*) FROM log WHERE length(line) = (id - 1) % 600", "1200")
 }
 
+// TestStaleParcelIsFenced: a worker whose parcel the next one has written learns that its term is over.
+func TestStaleParcelIsFenced(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t, realRedis(t), viewCounts()).createPosts()
+	w.do("HSET", "views", "post_1", 5)
+	stale := w.begin(w.engine(w.conn, func(c *flush.Config) {
+		c.Trace.Read = func(marks int) {
+			if marks == 0 { // the batch after that of the mark has the parcel
+				w.pass()
+			}
+		}
+	}))
+	_, err := stale.Pass(t.Context())
+	wantStale(t, err, "is claimed with fence")
+	w.rows(allViews, "105;200;300")
+}
+
 func TestTakenByAWorker(t *testing.T) {
 	t.Parallel()
 	takenByAWorker(t, realRedis(t))
