@@ -4,6 +4,7 @@ import (
 	"context"
 	"database/sql"
 	"fmt"
+	"math"
 	"strconv"
 	"strings"
 
@@ -53,7 +54,39 @@ func (mysql) mergeText(p *plan, i int, sent string) string {
 }
 
 func (s mysql) updateText(p *plan, rows int) string {
-	sent := s.caseOfKey(p, rows, func(int) string { return "?" })
+	return s.updateFrom(p, rows, s.caseOfKey(p, rows, func(int) string { return "?" }))
+}
+
+// With keys that are ascending integers, a first CASE finds the range of a row, and a second one its value. That
+// saves a sixth of MariaDB's time, and allows more rows in a statement.
+const rangeKeys, maxRangedRows, maxRangedCases = 24, 500, 20
+
+// hasAscendingIntegers reports whether the server gets the keys as integers, and in their order.
+func (s mysql) hasAscendingIntegers(p *plan, rows [][]any) bool {
+	var sent []any
+	previous := int64(math.MinInt64)
+	for _, row := range rows {
+		sent = s.arrange(p, sent[:0], row[:1])
+		key, isInteger := sent[0].(int64)
+		if !isInteger || key < previous {
+			return false
+		}
+		previous = key
+	}
+	return len(p.table.Key) == 1
+}
+
+// caseOfRanges takes the last key of each range before the arguments of its caseOfKey.
+func (s mysql) caseOfRanges(p *plan, rows int) string {
+	text := "CASE"
+	for ; rows > 0; rows -= rangeKeys {
+		text += " WHEN " + p.names[0] + " <= ? THEN " + s.caseOfKey(p, min(rows, rangeKeys), func(int) string { return "?" })
+	}
+	return text + " END"
+}
+
+// updateFrom returns an UPDATE in which the expression sent picks each value.
+func (s mysql) updateFrom(p *plan, rows int, sent string) string {
 	return s.beginStatement(p, "UPDATE") + p.name + " SET " + p.assignments(s, "?", func(i int) string { return s.mergeText(p, i, sent) }) +
 		" WHERE " + p.matchParents(len(p.table.Key), rows)
 }
@@ -68,6 +101,10 @@ func (s mysql) update(ctx context.Context, tx *sql.Tx, p *plan, rows [][]any, ve
 		}
 	}
 	most := min(len(rows), s.maxMatched(p))
+	isRanged := len(rows) > rangeKeys && len(cases) <= maxRangedCases && s.hasAscendingIntegers(p, rows)
+	if isRanged {
+		most = min(len(rows), maxRangedRows)
+	}
 	values, args := make([]any, 0, most*width), make([]any, 0, most*(key+1)*(len(cases)+1))
 	return sumGroups(rows, most, mostPacket/(len(cases)+1), func(rows [][]any) (sql.Result, error) {
 		values, args = values[:0], args[:0]
@@ -76,6 +113,9 @@ func (s mysql) update(ctx context.Context, tx *sql.Tx, p *plan, rows [][]any, ve
 		}
 		for _, i := range cases {
 			for n := range rows {
+				if isRanged && n%rangeKeys == 0 {
+					args = append(args, values[(min(n+rangeKeys, len(rows))-1)*width])
+				}
 				args = append(append(args, values[n*width:][:key]...), values[n*width+i])
 			}
 		}
@@ -83,7 +123,12 @@ func (s mysql) update(ctx context.Context, tx *sql.Tx, p *plan, rows [][]any, ve
 		for n := range rows {
 			args = append(args, values[n*width:][:key]...)
 		}
-		text := p.text(textKey{what: "update", rows: len(rows)}, func() string { return s.updateText(p, len(rows)) })
+		text := p.text(textKey{what: "update", rows: len(rows), flag: isRanged}, func() string {
+			if isRanged {
+				return s.updateFrom(p, len(rows), s.caseOfRanges(p, len(rows)))
+			}
+			return s.updateText(p, len(rows))
+		})
 		if size(rows[0]) > mostPacket {
 			return execPrepared(ctx, tx, text, args)
 		}

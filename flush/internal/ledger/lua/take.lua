@@ -138,6 +138,12 @@ end
 
 local parcel = ''
 if #removals > 0 then
+  local spelled = {} -- Lua is slow at spelling a number, and most sizes repeat
+  for i = 1, n do
+    local size = sizes[i]
+    spelled[size] = spelled[size] or tostring(size)
+    sizes[i] = spelled[size]
+  end
   parcel = kind .. ' ' .. table.concat(sizes, ' ') .. '\n' .. table.concat(texts)
   for i = 1, #removals do -- all have the same command, so a missing right stops the first one
     redis.call(unpack(removals[i]))

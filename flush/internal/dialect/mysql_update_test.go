@@ -1,0 +1,31 @@
+package dialect_test
+
+import (
+	"database/sql"
+	"fmt"
+	"testing"
+
+	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
+	"github.com/lockkeeper/lockkeeper/flush/internal/value"
+	"github.com/lockkeeper/lockkeeper/internal/storetest"
+)
+
+func TestUpdateOfManyIntegerKeysGivesEachRowItsValue(t *testing.T) {
+	storetest.On(t, []string{"MariaDB", "MySQL"}, func(t *testing.T, p storetest.Place) {
+		db, whole := openLive(t, p), value.Type{Kind: value.Int64}
+		table := &dialect.Table{Name: "t", Key: []dialect.Column{{Name: "id", Type: whole}}, Parent: 1, Write: dialect.Update, KeepsRows: true, IsTaken: true,
+			Columns: []dialect.Column{{Name: "total", Type: whole, Merge: value.Add}, {Name: "best", Type: whole, Merge: value.Max}}}
+		insert := "INSERT INTO t (id) VALUES (-1000)"
+		var rows [][]any
+		for n := range int64(530) {
+			id := n*7%530 - 100 + (n%2)<<60 // floats can't tell the large ones apart
+			insert, rows = insert+fmt.Sprintf(", (%d)", id), append(rows, []any{id, id, -id})
+		}
+		db.exec("CREATE TABLE t (id BIGINT PRIMARY KEY, total BIGINT DEFAULT 5, best BIGINT)", insert)
+		db.must(db.commit(func(tx *sql.Tx) error {
+			_, err := db.Apply(t.Context(), tx, table, rows, 1)
+			return err
+		}))
+		db.expect("SELECT count(*) FROM t WHERE total = id + 5 AND best = -id", "530")
+	})
+}
