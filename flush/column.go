@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
@@ -24,7 +25,7 @@ const (
 	Float64   Type = "float64"   // a finite decimal number
 	Bool      Type = "bool"      // 1 0 true false t f yes no y n on off, in any case
 	Timestamp Type = "timestamp" // RFC 3339, in UTC if it has no zone; also timestamp(s), (ms), (us), (ns): since 1970, in that unit. Kept in UTC to the microsecond
-	Date      Type = "date"      // a day, as 2006-01-02
+	Date      Type = "date"      // a day, as 2006-01-02; date(yyyymmdd) has no dashes in Redis
 	UUID      Type = "uuid"      // kept in lower case with dashes
 	JSON      Type = "json"      // checked, and kept unchanged
 )
@@ -50,7 +51,7 @@ type Column struct {
 	Name string
 
 	// Field is the source of the value: a field of the hash or of the stream's entry, a
-	// part of the key, the path to a value in a JSON text such as "address.city" (a
+	// part of the key, the path to a value in a JSON text such as "address.city" or "tags.0" (a
 	// single point is the whole text), or, for other sources, one of the fields listed
 	// with Source. "" means the column's Name, and for Strings "value".
 	Field string
@@ -83,6 +84,11 @@ type Column struct {
 
 	// Absent says what a missing field does to the column. The zero value is Mapping.Absent.
 	Absent Absent `json:",omitempty"`
+
+	// Zone is the zone of a Timestamp that has none, such as "Asia/Shanghai". The zero value is UTC. A time that the
+	// clocks skip or repeat is read with the offset from before their change. The column gets the moment in UTC.
+	// A program for machines without a database of zones imports time/tzdata.
+	Zone string `json:",omitempty"`
 }
 
 // An Empty says what to do with an empty text.
@@ -114,7 +120,7 @@ func (c *Column) check() []error {
 	default:
 		errs = append(errs, fmt.Errorf("column %q: unknown policy %q for empty texts: value, null or park", c.Name, c.Empty))
 	}
-	errs = append(errs, c.checkMerge(t), checkChoice("absent", c.Absent, AbsentNull, AbsentKeep))
+	errs = append(errs, c.checkMerge(t), c.checkZone(t), checkChoice(fmt.Sprintf("column %q: absent", c.Name), c.Absent, AbsentNull, AbsentKeep))
 	if c.Default == nil {
 		return errs
 	}
@@ -135,7 +141,17 @@ func (c *Column) checkMerge(t value.Type) error {
 	case c.Merge == Max && !isNumber && t.Kind != value.Timestamp && t.Kind != value.Date:
 		return fmt.Errorf("column %q: merge: max needs a number, a timestamp or a date, not a %s", c.Name, c.Type)
 	}
-	return checkChoice("merge", c.Merge, Add, Max)
+	return checkChoice(fmt.Sprintf("column %q: merge", c.Name), c.Merge, Add, Max)
+}
+
+func (c *Column) checkZone(t value.Type) error {
+	if c.Zone != "" && t != (value.Type{Kind: value.Timestamp}) {
+		return fmt.Errorf("column %q: zone has no effect on the type %s: remove it, or use the type timestamp", c.Name, c.Type)
+	}
+	if _, err := value.LoadZone(c.Zone); err != nil {
+		return fmt.Errorf("column %q: %w", c.Name, err)
+	}
+	return nil
 }
 
 // checkChoice refuses a setting that is neither empty nor one of its choices.
@@ -143,7 +159,7 @@ func checkChoice[T ~string](setting string, chosen T, choices ...T) error {
 	if chosen == "" || slices.Contains(choices, chosen) {
 		return nil
 	}
-	return fmt.Errorf("%s: %q is unknown: it must be one of %q", setting, chosen, choices)
+	return fmt.Errorf("%s: %q is unknown: %s", setting, chosen, strings.ReplaceAll(strings.Trim(fmt.Sprint(choices), "[]"), " ", " or "))
 }
 
 // plainKey reports whether a column has none of the settings that make no sense in a
@@ -164,4 +180,26 @@ func (c *Column) parse(field string, absent Absent) rows.Column {
 		parsed.Nulls = append(slices.Clip(c.Nulls), "")
 	}
 	return parsed
+}
+
+// parseColumn is Column.parse with the mapping's ways to read values.
+func (m *Mapping) parseColumn(c *Column, field string, q rows.Quoting) rows.Column {
+	parsed := c.parse(field, m.absent())
+	if parsed.Quoting = q; m.Quoted {
+		parsed.Quoting = rows.Quoted
+	}
+	if parsed.Quoting != rows.Verbatim {
+		parsed.Rules.Calendar = &value.Calendar{}
+		if c.Zone != "" {
+			parsed.Rules.Calendar.Zone, _ = value.LoadZone(c.Zone)
+		}
+	}
+	return parsed
+}
+
+// tableType returns the type of a column that has passed its check, as the database sees it.
+func (c *Column) tableType() value.Type {
+	t, _ := value.Parse(string(c.Type))
+	t.IsCompact = false
+	return t
 }

@@ -99,6 +99,14 @@ type Mapping struct {
 
 	// Repeatable says that SQL or Func do no harm if they get an entry twice. Otherwise they need Take.
 	Repeatable bool `json:",omitempty"`
+
+	// Quoted says that a JSON serializer has written the values, as those of Spring and Redisson do. Texts lose
+	// their quotes, null is NULL, and the fields of a hash or stream are also found under their names in quotes.
+	// Engine.Load refuses such a mapping.
+	//
+	// Only a mapping that mirrors whole keys needs Quoted for what can mean nothing else, such as "5", 5L or
+	// ["java.lang.Long",5] for a number.
+	Quoted bool `json:",omitempty"`
 }
 
 // Names returns the name of each mapping of a job: its Name, or else its Table. Mappings without a Name that share a
@@ -235,6 +243,12 @@ func (m *Mapping) hasRowsPerKey() bool {
 	return slices.Equal(slices.Compact(parts), p.Parts)
 }
 
+// isPlain reports whether the mapping only mirrors whole keys, with their values verbatim. Every release can do that.
+func (m *Mapping) isPlain() bool {
+	return m.hasRowsPerKey() && m.Name == "" && m.Write == "" && m.Absent == "" && !m.Quoted &&
+		!slices.ContainsFunc(m.Columns, func(c Column) bool { return c.Merge != "" || c.Absent != "" || c.Zone != "" })
+}
+
 // sharesRows reports whether another one of the mappings makes rows in the table of m.
 func (m *Mapping) sharesRows(mappings []Mapping) bool {
 	for i := range mappings {
@@ -278,12 +292,16 @@ func (m *Mapping) rowColumns() (key, others []Column) {
 
 // keyMapper returns the mapper for a mapping whose keys have rows of their own.
 func (m *Mapping) keyMapper() *rows.Mapper {
+	quoting := rows.Evident
+	if m.isPlain() {
+		quoting = rows.Verbatim
+	}
 	var key, columns []rows.Column
 	for i := range m.Key {
 		key = append(key, m.Key[i].parse(part(&m.Key[i]), ""))
 	}
 	for i := range m.Columns {
-		columns = append(columns, m.Columns[i].parse(m.field(&m.Columns[i]), m.absent()))
+		columns = append(columns, m.parseColumn(&m.Columns[i], m.field(&m.Columns[i]), quoting))
 	}
 	l, _ := m.layout()
 	return rows.NewMapper(l.Shape, l.Keys, cmp.Or(m.Limit, defaultLimit), key, columns)
@@ -298,7 +316,7 @@ func (m *Mapping) itemMapper() (*rows.ItemMapper, error) {
 	key, others := m.rowColumns()
 	var parsed []rows.Column
 	for _, c := range slices.Concat(key, others) {
-		parsed = append(parsed, c.parse(c.Field, m.absent()))
+		parsed = append(parsed, m.parseColumn(&c, c.Field, rows.Evident))
 	}
 	return rows.NewItemMapper(l, parsed[:len(key)], parsed[len(key):])
 }

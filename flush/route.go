@@ -57,12 +57,12 @@ func newRoute(m *Mapping, sharesRows bool) *route {
 	r.table.KeepsRows = r.items != nil || sharesRows || m.write() != Upsert
 	r.isMirror = !r.table.KeepsRows && !m.keepsValues()
 	for _, c := range key {
-		r.table.Key = append(r.table.Key, dialect.Column{Name: c.Name, Type: c.parse("", "").Type, NotNull: true})
+		r.table.Key = append(r.table.Key, dialect.Column{Name: c.Name, Type: c.tableType(), NotNull: true})
 	}
 	for _, c := range others {
 		p := c.parse("", m.absent())
 		r.table.Columns = append(r.table.Columns, dialect.Column{
-			Name: c.Name, Type: p.Type, NotNull: c.Required, Merge: value.Merge(c.Merge), MayBeAbsent: p.KeepsAbsent || p.IsMerged,
+			Name: c.Name, Type: c.tableType(), NotNull: c.Required, Merge: value.Merge(c.Merge), MayBeAbsent: p.KeepsAbsent || p.IsMerged,
 		})
 	}
 	keysOnly := *r.table
@@ -195,7 +195,7 @@ func (r *route) patterns() string { return r.Keys + " " + cmp.Or(r.Each, &Each{}
 
 // needNewVersion reports whether a released version, with the mappings that it can have, could harm these tables.
 func (all routes) needNewVersion() bool {
-	return slices.ContainsFunc(all, func(r *route) bool { return !r.isMirror })
+	return slices.ContainsFunc(all, func(r *route) bool { return !r.isMirror || !r.isPlain() })
 }
 
 func (all routes) tables() []string {

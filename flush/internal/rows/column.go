@@ -1,7 +1,6 @@
 package rows
 
 import (
-	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
@@ -12,10 +11,11 @@ import (
 
 // A Column is a flush.Column with its type parsed.
 type Column struct {
-	Name  string
-	Field string // the field of the value, or the part of the key, that the column takes
-	Type  value.Type
-	Rules value.Rules
+	Name    string
+	Field   string // the field of the value, or the part of the key, that the column takes
+	Type    value.Type
+	Rules   value.Rules
+	Quoting Quoting // all columns of a mapping have the same
 
 	Required   bool
 	Default    *string
@@ -37,8 +37,46 @@ func (c *Column) Refuse(cause error) *BadValue {
 	return &BadValue{c.Name, fmt.Sprintf("field %q: %s", c.Field, cause)}
 }
 
-// convertField returns the column's value for a field, or why the field is not valid.
+// unwrap returns a whole name or value without what a serializer has put around it.
+func (c *Column) unwrap(text string) string {
+	switch kind := c.Type.Kind; {
+	case c.Quoting == Verbatim, kind == value.Bytes, kind == value.Text && c.Quoting != Quoted, slices.Contains(c.Nulls, text):
+		return text
+	case kind != value.JSON:
+		return c.Quoting.unwrap(text)
+	}
+	standard, err := c.Quoting.readJSON(text)
+	if err == nil && c.Quoting == Quoted {
+		return c.Quoting.openString(standard)
+	}
+	return standard
+}
+
+// suggestQuoted adds the setting to the error for a text that the column would take with it.
+func (c *Column) suggestQuoted(text string, err error) error {
+	if err == nil || c.Quoting == Quoted {
+		return err
+	}
+	quoted := *c
+	quoted.Quoting = Quoted
+	plain := quoted.unwrap(text)
+	if _, still := quoted.convertText(plain, true); plain == c.unwrap(text) || still != nil {
+		return err
+	}
+	return fmt.Errorf("%w%s", err, mendQuoted)
+}
+
+// convertField returns the column's value for a field as Redis has it, or why the field is not valid.
 func (c *Column) convertField(text string, exists bool) (any, error) {
+	if c.Quoting == Quoted && text == "null" && c.Type.Kind != value.Bytes {
+		return c.convertNull("it is null")
+	}
+	v, err := c.convertText(c.unwrap(text), exists)
+	return v, c.suggestQuoted(text, err)
+}
+
+// convertText is convertField for a text that no serializer has wrapped.
+func (c *Column) convertText(text string, exists bool) (any, error) {
 	switch {
 	case !exists && c.Default != nil:
 		return c.Type.Convert(*c.Default, c.Rules)
@@ -54,23 +92,23 @@ func (c *Column) convertField(text string, exists bool) (any, error) {
 	return c.Type.Convert(text, c.Rules)
 }
 
-// convertJSON is convertField for a value in a valid JSON text. nil means that the value is missing.
-func (c *Column) convertJSON(raw json.RawMessage) (any, error) {
-	text := strings.TrimSpace(string(raw))
+// convertJSON is convertField for a value in a valid JSON text. "" means that the value is missing.
+func (c *Column) convertJSON(raw string, q Quoting) (any, error) {
+	text, kind := strings.TrimSpace(raw), c.Type.Kind
+	if q != Verbatim && kind != value.JSON {
+		text = removeClass(text)
+	}
 	switch {
 	case text == "null":
 		return c.convertNull("it is null")
-	case raw == nil, c.Type.Kind == value.JSON:
+	case raw == "", kind == value.JSON:
 	case text[0] == '"':
-		var unquoted string
-		if err := json.Unmarshal(raw, &unquoted); err != nil {
-			return nil, err
-		}
-		text = unquoted
-	case text[0] == '{', text[0] == '[':
+		text = decodeString(text)
+	case text[0] == '[' && c.Rules.Calendar != nil && (kind == value.Timestamp || kind == value.Date):
+	case isContainer(text):
 		return nil, errors.New("it is an object or array: only a json column takes these")
 	}
-	return c.convertField(text, raw != nil)
+	return c.convertText(text, raw != "")
 }
 
 func (c *Column) convertNull(why string) (any, error) {

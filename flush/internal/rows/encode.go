@@ -8,6 +8,7 @@ import (
 	"math/big"
 	"slices"
 	"strconv"
+	"time"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
@@ -21,11 +22,15 @@ type Encoder struct {
 // payloadFields are the fields without which no key can be made, by source.
 var payloadFields = map[string]string{String: "value", JSON: ".", List: "value", SortedSet: "score"}
 
+var errQuoted = errors.New("with quoted: true, the table does not say which quotes and class names the application expects")
+
 // NewEncoder returns the encoder of a mapping, or an error if its columns lack a part of the value.
 func NewEncoder(m *Mapper) (*Encoder, error) {
 	field, needed := payloadFields[m.Source]
 	payload := slices.IndexFunc(m.Columns, func(c Column) bool { return c.Field == field && (m.Source != JSON || c.Type.Kind == value.JSON) })
 	switch {
+	case m.quoting == Quoted:
+		return nil, errQuoted
 	case !needed:
 		payload = 0
 	case payload < 0 && m.Source == JSON:
@@ -92,6 +97,9 @@ func (e *Encoder) spellCell(row []any, i int) string { return e.mapper.ColumnAt(
 func (c *Column) spell(v any) string {
 	if v == nil && len(c.Nulls) > 0 {
 		return c.Nulls[0]
+	}
+	if at, isTime := v.(time.Time); isTime && c.Rules.Calendar != nil && c.Rules.Calendar.Zone != nil {
+		return at.In(c.Rules.Calendar.Zone).Format(time.RFC3339Nano)
 	}
 	return c.Type.Text(v)
 }

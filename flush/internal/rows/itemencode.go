@@ -66,6 +66,8 @@ func (m *ItemMapper) CheckEncoding(keyWidth int) error {
 		}
 	}
 	switch {
+	case m.Inside.quoting == Quoted:
+		return errQuoted
 	case m.Type == List || m.Type == Set:
 		return fmt.Errorf("the rows of removed elements stay, so the table does not say what the %s has", m.Type)
 	case m.Type == SortedSet && m.findColumn(fromScore, 0) < 0:

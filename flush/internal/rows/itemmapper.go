@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"unicode/utf8"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
@@ -60,12 +61,15 @@ type ItemMapper struct {
 
 // NewItemMapper finds the origin of each column. A column with an empty Field is looked up by its name.
 func NewItemMapper(l Layout, key, columns []Column) (*ItemMapper, error) {
-	m := &ItemMapper{Layout: l, Inside: &Mapper{Shape: l.Shape, Pattern: l.Keys}}
+	m := &ItemMapper{Layout: l, Inside: &Mapper{Shape: l.Shape, Pattern: l.Keys, isOfItems: true}}
 	errs := []error{l.checkParts()}
-	hasGuessed := false
-	for i, c := range slices.Concat(key, columns) {
+	all := slices.Concat(key, columns)
+	if i := l.guessValueColumn(all, len(key)); i >= 0 {
+		all[i].Field = "value"
+	}
+	for i, c := range all {
 		isKey, isNamed := i < len(key), c.Field != ""
-		c.Field, c.Required = cmp.Or(c.Field, c.Name), c.Required || isKey
+		c.Field, c.Required, m.Inside.quoting = cmp.Or(c.Field, c.Name), c.Required || isKey, c.Quoting
 		from, index, isKnown := l.findOrigin(c.Field)
 		switch {
 		case isKnown:
@@ -75,20 +79,41 @@ func NewItemMapper(l Layout, key, columns []Column) (*ItemMapper, error) {
 			if isKey {
 				m.keyFields++
 			}
-		case !isNamed && c.Default != nil && !c.IsMerged && (isKey || len(columns) > 1):
+		case !isNamed && c.Default != nil:
 			from = fromDefault
-		case !isNamed && !isKey && !hasGuessed && l.Value == nil:
-			c.Field, hasGuessed = "value", true
-			from, _, _ = l.findOrigin(c.Field)
 		default:
 			errs = append(errs, fmt.Errorf("column %q: there is no part or field %q: set field to %s", c.Name, c.Field, strings.Join(l.knownFields(), " or ")))
 		}
 		m.columns = append(m.columns, itemColumn{c, from, index})
 	}
+	m.Inside.indexFields(l.IsJSON)
 	if l.Kind() == Hash && len(m.Inside.Fields) == 0 {
 		errs = append(errs, errors.New("no column takes a field of the hash: add one, or make a row of every field with each"))
 	}
 	return m, errors.Join(errs...)
+}
+
+// guessValueColumn returns the column that takes the value or score without saying so, or -1 if another one has it.
+// That is the first column after the key whose name means nothing else. One with a default comes last, since it
+// may be a constant.
+func (l *Layout) guessValueColumn(columns []Column, keyWidth int) int {
+	guess := -1
+	for i, c := range columns {
+		from, _, isKnown := l.findOrigin(cmp.Or(c.Field, c.Name))
+		switch {
+		case l.hasInside(), l.Value != nil, isKnown && l.isOfValue(from):
+			return -1
+		case isKnown, i < keyWidth, c.Field != "":
+		case guess < 0, columns[guess].Default != nil && !columns[guess].IsMerged && (c.Default == nil || c.IsMerged):
+			guess = i
+		}
+	}
+	return guess
+}
+
+// isOfValue reports whether an origin is the item's value or score, or a piece of it. A set has only its members.
+func (l *Layout) isOfValue(from origin) bool {
+	return from != fromKeyPart && from != fromDefault && (l.Type == Set || (from != fromName && from != fromNamePart))
 }
 
 func (l *Layout) hasInside() bool { return l.IsJSON || l.Kind() == Hash || l.Kind() == Stream }
@@ -163,12 +188,15 @@ func (m *ItemMapper) ItemOf(key string, v *Value) *Item {
 
 // TakenFields returns the mapped fields of a hash, each once, and how many of the first ones only find the row.
 func (m *ItemMapper) TakenFields() (fields []string, finding int) {
-	for i, field := range m.Inside.Fields {
-		if slices.Contains(m.Inside.Fields[i+1:], field) {
-			continue
+	width := len(m.Inside.Columns)
+	for i := range width {
+		for n := i; n < len(m.Inside.Fields); n += width { // its spellings
+			if field := m.Inside.Fields[n]; !slices.Contains(m.Inside.Fields[n+1:], field) {
+				fields = append(fields, field)
+			}
 		}
-		if fields = append(fields, field); i < m.keyFields {
-			finding++
+		if i < m.keyFields {
+			finding = len(fields)
 		}
 	}
 	if finding == len(fields) { // the row has nothing but its key
@@ -179,7 +207,7 @@ func (m *ItemMapper) TakenFields() (fields []string, finding int) {
 
 // MatchesName reports whether the name of an item fits the pattern for names, whatever the types of its parts.
 func (m *ItemMapper) MatchesName(name string) bool {
-	_, fits := matchOptional(m.Name, name)
+	_, fits := splitText(fromNamePart, m.Name, name)
 	return fits
 }
 
@@ -212,9 +240,9 @@ func (m *ItemMapper) Row(it *Item, row []any) *BadValue {
 		case fromPayload:
 			row[i], err = c.convertField(payload, true)
 		case fromScore:
-			row[i], err = c.convertField(shortScore(it.Value), true)
+			row[i], err = c.convertText(shortScore(it.Value), true)
 		case fromDefault:
-			row[i], err = c.convertField("", false)
+			row[i], err = c.convertText("", false)
 		case fromInside:
 			row[i] = inside[c.index]
 		}
@@ -225,34 +253,51 @@ func (m *ItemMapper) Row(it *Item, row []any) *BadValue {
 	return nil
 }
 
-func matchOptional(p *Pattern, text string) (parts []string, fits bool) {
-	if p == nil {
+// splitText returns the parts of a text. A pattern that fits inside the quotes of a name or value does not tear them apart.
+func splitText(from origin, p *Pattern, text string) (parts []string, fits bool) {
+	switch {
+	case p == nil:
 		return nil, true
+	case from == fromKeyPart || p.isWhole():
+	case !utf8.ValidString(text) && value.RefuseSerialized(text) != nil:
+		return nil, false
+	default:
+		if plain := Evident.unwrap(text); plain != text {
+			if parts, fits = p.Match(plain); fits {
+				return parts, true
+			}
+		}
 	}
 	return p.Match(text)
 }
 
 // convertName converts the columns that take an item's name or its parts. With nil for row, it only checks them.
 func (m *ItemMapper) convertName(name string, row []any) *BadValue {
-	return cmp.Or(m.convertParts(fromNamePart, m.Name, name, row), m.convertTexts(fromName, []string{name}, row))
+	return cmp.Or(m.convertParts(fromNamePart, m.Name, name, row), m.convertTexts(fromName, []string{name}, true, row))
 }
 
 func (m *ItemMapper) convertParts(from origin, p *Pattern, text string, row []any) *BadValue {
-	parts, fits := matchOptional(p, text)
-	if !fits {
-		return &BadValue{"", fmt.Sprintf("%s does not fit the pattern %q", value.Show(text), p.Text)}
+	if p == nil {
+		return nil
 	}
-	return m.convertTexts(from, parts, row)
+	parts, fits := splitText(from, p, text)
+	if !fits {
+		return &BadValue{"", cmp.Or(value.RefuseSerialized(text), fmt.Errorf("%s does not fit the pattern %q", value.Show(text), p.Text)).Error()}
+	}
+	return m.convertTexts(from, parts, from != fromKeyPart && p.isWhole(), row)
 }
 
-func (m *ItemMapper) convertTexts(from origin, texts []string, row []any) *BadValue {
+func (m *ItemMapper) convertTexts(from origin, texts []string, mayBeWrapped bool, row []any) *BadValue {
 	for i := range m.columns {
 		c := &m.columns[i]
 		if c.origin != from {
 			continue
 		}
 		text := texts[c.index]
-		v, err := c.convertField(text, true)
+		if mayBeWrapped {
+			text = c.unwrap(text)
+		}
+		v, err := c.convertText(text, true)
 		if isWhole := c.Type.Kind == value.Int64 || c.Type.Kind == value.Uint64; err == nil && isWhole && from != fromValuePart && strings.ContainsAny(text, ".eE") {
 			err = fmt.Errorf("%s is not written in digits alone", value.Show(text)) // 12e3 may be the hexadecimal id of something else
 		}
@@ -273,7 +318,7 @@ func (m *ItemMapper) convertInside(it *Item, payload string) ([]any, *BadValue) 
 		return m.Inside.convertDocument(payload)
 	case !m.hasInside():
 		return nil, nil
-	case it.Value != "":
+	case it.Value != "" || len(it.Fields)%2 != 0:
 		return nil, &BadValue{"", "the value is not a list of fields and values in double quotes"}
 	}
 	if bad := m.Inside.checkFields(it.Fields); bad != nil {

@@ -1,7 +1,7 @@
 package rows
 
 import (
-	"encoding/json"
+	"errors"
 	"fmt"
 	"slices"
 	"strconv"
@@ -64,9 +64,12 @@ type Mapper struct {
 	Key     []Column // the columns that the name of a key gives
 	Element *Column  // the column that tells the rows of a key apart; nil if a key has one row
 	Columns []Column // all other columns
-	Fields  []string // the field of each of Columns
+	Fields  []string // the field of each of Columns; with Quoted, the fields of a hash or stream follow again in quotes
 
-	partOf []int // for each column of Key, the index of its part in Pattern
+	partOf    []int // for each column of Key, the index of its part in Pattern
+	quoting   Quoting
+	paths     pathTree // of Fields
+	isOfItems bool     // the mapper is an ItemMapper.Inside
 }
 
 // NewMapper returns the mapper for a mapping that has passed its checks.
@@ -76,13 +79,25 @@ func NewMapper(shape Shape, pattern *Pattern, limit int, key, columns []Column) 
 		m.partOf = append(m.partOf, slices.Index(pattern.Parts, key[i].Field))
 	}
 	for _, c := range columns {
-		if c.Field == shape.ElementField {
+		if m.quoting = c.Quoting; c.Field == shape.ElementField {
 			m.Element = &c
 		} else {
 			m.Columns, m.Fields = append(m.Columns, c), append(m.Fields, c.Field)
 		}
 	}
+	m.indexFields(shape.Source == JSON)
 	return m
+}
+
+// indexFields finishes a mapper that has all its columns.
+func (m *Mapper) indexFields(arePaths bool) {
+	if arePaths {
+		m.paths = newPathTree(m.Fields)
+	} else if m.quoting == Quoted && m.KnownFields == nil { // Redisson quotes the names, and Spring often only the values
+		for i := range m.Columns {
+			m.Fields = append(m.Fields, quoteName(m.Fields[i]))
+		}
+	}
 }
 
 // PrimaryKey converts the parts of a key's name. It refuses a part that has another usual spelling: player:7
@@ -104,7 +119,7 @@ func (m *Mapper) PrimaryKey(parts []string) ([]any, *BadValue) {
 func (m *Mapper) KeyName(primaryKey []any) string {
 	parts := make([]string, len(primaryKey))
 	for i, v := range primaryKey {
-		parts[m.partOf[i]] = value.Spell(v)
+		parts[m.partOf[i]] = m.Key[i].Type.Text(v)
 	}
 	return m.Pattern.Key(parts)
 }
@@ -162,34 +177,6 @@ func (m *Mapper) convertHash(v *Value) ([]any, *BadValue) {
 	return m.convertFields(nil, func(i int) (string, bool) { return v.Texts[i], v.Has(i) })
 }
 
-// convertDocument reads the columns from a JSON text. Numbers keep their digits.
-func (m *Mapper) convertDocument(text string) ([]any, *BadValue) {
-	whole := value.Type{Kind: value.JSON}
-	if _, err := whole.Convert(text, value.Rules{}); err != nil {
-		return nil, &BadValue{"", err.Error()}
-	}
-	found := make([]json.RawMessage, len(m.Columns))
-	for i, path := range m.Fields {
-		if raw, rest := followPath(json.RawMessage(text), path); rest == "" {
-			found[i] = raw
-		}
-	}
-	if bad := m.checkSpelling(func(i int) bool { return found[i] != nil }, func(path string, noneFound bool) error {
-		return checkMissingPath(text, path, m.Fields, noneFound)
-	}); bad != nil {
-		return nil, bad
-	}
-	values := make([]any, len(m.Columns))
-	for i := range m.Columns {
-		v, err := m.Columns[i].convertJSON(found[i])
-		if err != nil {
-			return nil, m.Columns[i].Refuse(err)
-		}
-		values[i] = v
-	}
-	return values, nil
-}
-
 func (m *Mapper) convertCollection(v *Value) ([][]any, *BadValue) {
 	if v.Count > m.Limit {
 		return nil, &BadValue{"", fmt.Sprintf("it has %d elements, and the limit is %d", v.Count, m.Limit)}
@@ -226,9 +213,9 @@ func (m *Mapper) convertCollection(v *Value) ([][]any, *BadValue) {
 // convertElement converts the field that tells a row apart, and then the row's other fields.
 func (m *Mapper) convertElement(lookup func(field string) (text string, exists bool)) ([]any, *BadValue) {
 	text, _ := lookup(m.ElementField)
-	id, err := m.Element.Type.Key(text)
+	id, err := m.Element.Type.Key(m.Element.unwrap(text))
 	if err != nil {
-		return nil, m.Element.Refuse(err)
+		return nil, m.Element.Refuse(m.Element.suggestQuoted(text, err))
 	}
 	row, bad := m.convertFields([]any{id}, func(i int) (string, bool) { return lookup(m.Fields[i]) })
 	if bad != nil {
@@ -237,11 +224,19 @@ func (m *Mapper) convertElement(lookup func(field string) (text string, exists b
 	return row, bad
 }
 
-// convertFields returns a new row with the values of head, and then those of Columns.
-func (m *Mapper) convertFields(head []any, fieldOf func(column int) (text string, exists bool)) ([]any, *BadValue) {
+// convertFields returns a new row with the values of head, and then those of Columns. fieldOf gets an index of Fields.
+func (m *Mapper) convertFields(head []any, fieldOf func(i int) (text string, exists bool)) ([]any, *BadValue) {
 	row := append(make([]any, 0, len(head)+len(m.Columns)), head...)
 	for i := range m.Columns {
-		v, err := m.Columns[i].convertField(fieldOf(i))
+		text, exists := fieldOf(i)
+		if twin := len(m.Columns) + i; twin < len(m.Fields) {
+			if quoted, hasTwin := fieldOf(twin); hasTwin && exists {
+				return nil, m.Columns[i].Refuse(errors.New("it is there both with and without quotes: remove one of the two"))
+			} else if hasTwin {
+				text, exists = quoted, true
+			}
+		}
+		v, err := m.Columns[i].convertField(text, exists)
 		if err != nil {
 			return nil, m.Columns[i].Refuse(err)
 		}
@@ -252,13 +247,13 @@ func (m *Mapper) convertFields(head []any, fieldOf func(column int) (text string
 
 // checkSpelling calls check for the field of each column that has no value, and returns the first complaint.
 // noneFound says that no column has one, apart from a column for the whole JSON.
-func (m *Mapper) checkSpelling(exists func(column int) bool, check func(field string, noneFound bool) error) *BadValue {
+func (m *Mapper) checkSpelling(exists func(i int) bool, check func(field string, noneFound bool) error) *BadValue {
 	noneFound := true
 	for i, field := range m.Fields {
 		noneFound = noneFound && (field == "." || !exists(i))
 	}
-	for i, field := range m.Fields {
-		if exists(i) {
+	for i, field := range m.Fields[:len(m.Columns)] {
+		if twin := len(m.Columns) + i; exists(i) || (twin < len(m.Fields) && exists(twin)) {
 			continue
 		}
 		if err := check(field, noneFound); err != nil {

@@ -73,6 +73,11 @@ func ParseItemPattern(text string, isValue bool) (*Pattern, error) {
 // IsFixed reports whether the pattern is the name of one key.
 func (p *Pattern) IsFixed() bool { return len(p.Parts) == 0 }
 
+// isWhole reports whether the pattern is one part, and nothing else.
+func (p *Pattern) isWhole() bool {
+	return len(p.Parts) == 1 && p.Literals[0] == "" && p.Literals[1] == ""
+}
+
 // cutPart cuts a pattern before the first brace that is not doubled. In the literal text before
 // it, a doubled brace becomes one.
 func cutPart(text string) (literal, rest string, found bool) {

@@ -1,9 +1,7 @@
 package rows
 
 import (
-	"encoding/json"
 	"fmt"
-	"maps"
 	"regexp"
 	"slices"
 	"strings"
@@ -18,7 +16,7 @@ import (
 
 // envelopes are the usual names of a field that wraps the other fields of the same object. The script others
 // of package source returns their values.
-var envelopes = []string{"attributes", "data", "fields", "payload"}
+var envelopes = [...]string{"attributes", "data", "fields", "payload"}
 
 // checkMissingField returns an error if a hash or an entry of a stream has a missing field in another
 // spelling or wrapping. others are its fields that are not mapped: name, value, name, value. noneFound says
@@ -26,10 +24,17 @@ var envelopes = []string{"attributes", "data", "fields", "payload"}
 func checkMissingField(field string, others []string, noneFound bool) error {
 	for pair := range slices.Chunk(others, 2) {
 		name := pair[0]
-		if isRespelled(field, name, noneFound) {
+		isSame := isRespelled(field, name, noneFound)
+		if err := value.RefuseSerialized(name); err != nil && (isSame || noneFound) {
+			return fmt.Errorf("it is missing, and the name of the field %w", err)
+		}
+		if isSame && name == quoteName(field) {
+			return fmt.Errorf("it is missing, but there is a field %s: set quoted: true in the mapping", value.Show(name))
+		}
+		if isSame {
 			return fmt.Errorf("it is missing, but there is a field %s: name that field in the mapping, or change how the application writes it", value.Show(name))
 		}
-		if (noneFound || slices.Contains(envelopes, name)) && hasMember(pair[1], field) {
+		if (noneFound || slices.Contains(envelopes[:], name)) && hasMember(pair[1], field) {
 			return fmt.Errorf("it is missing, but the field %s has it inside %s: map that field to a json column, or change how the application writes it",
 				value.Show(name), value.Show(pair[1]))
 		}
@@ -37,46 +42,34 @@ func checkMissingField(field string, others []string, noneFound bool) error {
 	return nil
 }
 
-// checkMissingPath is checkMissingField for a path that leads to no value in a valid JSON text. mapped are the
-// paths of all columns.
-func checkMissingPath(document, path string, mapped []string, noneFound bool) error {
-	raw, rest := followPath(json.RawMessage(document), path)
+// checkMissingPath is checkMissingField for a path that leads to no value in a valid JSON text. raw is the last
+// value on its way, and rest is what is left of the path there. mapped are the paths of all columns.
+func checkMissingPath(raw, path, rest string, mapped []string, noneFound bool) error {
 	parent := strings.TrimSuffix(path, rest)
 	name, _, _ := strings.Cut(rest, ".")
-	var object map[string]json.RawMessage
-	isObject, inEnvelope := json.Unmarshal(raw, &object) == nil, false
-	for _, other := range slices.Sorted(maps.Keys(object)) {
-		isMapped := other != rest && slices.ContainsFunc(mapped, func(p string) bool { return strings.HasPrefix(p+".", parent+other+".") })
-		if !isMapped && (other == rest || isRespelled(name, other, noneFound)) {
-			return fmt.Errorf("it is missing, but the JSON has a member %s: correct the path in the mapping, or change how the application writes it", value.Show(other))
+	r, inEnvelope := readMembers(raw), [len(envelopes)]bool{}
+	for r.isObject && r.next() {
+		if r.name != rest && slices.ContainsFunc(mapped, func(path string) bool { return leadsThrough(path, parent, r.name) }) {
+			continue
 		}
-		inEnvelope = inEnvelope || (!isMapped && slices.Contains(envelopes, other) && hasMember(string(object[other]), name))
+		if r.name == rest || isRespelled(name, r.name, noneFound) {
+			return fmt.Errorf("it is missing, but the JSON has a member %s: correct the path in the mapping, or change how the application writes it", value.Show(r.name))
+		}
+		if i := slices.Index(envelopes[:], r.name); i >= 0 {
+			inEnvelope[i] = hasMember(r.value, name)
+		}
 	}
-	if inEnvelope || ((noneFound || !isObject) && hasMember(string(raw), name)) {
-		return fmt.Errorf("it is missing, but the JSON has it wrapped in %s: correct the path in the mapping, or change how the application writes it", value.Show(string(raw)))
+	if slices.Contains(inEnvelope[:], true) || ((noneFound || !r.isObject) && hasMember(raw, name)) {
+		return fmt.Errorf("it is missing, but the JSON has it wrapped in %s: correct the path in the mapping, or change how the application writes it", value.Show(raw))
 	}
 	return nil
 }
 
-// followPath follows a path through objects. It returns the last value that it has reached, and the rest of the
-// path, which is "" if it has found the value.
-func followPath(raw json.RawMessage, path string) (reached json.RawMessage, rest string) {
-	if path == "." {
-		return raw, ""
-	}
-	for {
-		name, next, more := strings.Cut(path, ".")
-		var object map[string]json.RawMessage
-		if json.Unmarshal(raw, &object) != nil || object[name] == nil {
-			if path == "" { // the path ends with a point, and names a member without a name
-				path = "."
-			}
-			return raw, path
-		}
-		if raw, path = object[name], next; !more {
-			return raw, ""
-		}
-	}
+// leadsThrough reports whether a path leads to or through a member. parent is empty, or ends with a point.
+func leadsThrough(path, parent, member string) bool {
+	rest, hasParent := strings.CutPrefix(path, parent)
+	rest, hasMember := strings.CutPrefix(rest, member)
+	return hasParent && hasMember && (rest == "" || rest[0] == '.')
 }
 
 // isRespelled reports whether name is the field in another case, with other separators, or inside the quotes or

@@ -54,7 +54,11 @@ func TestCheckMissingPath(t *testing.T) {
 		{"mapped", `{"Mapped": 1}`, false, true},
 	} {
 		for noneFound, want := range map[bool]bool{false: tt.beside, true: tt.alone} {
-			if err := checkMissingPath(tt.document, tt.path, []string{tt.path, "Mapped"}, noneFound); (err != nil) != want {
+			tree := newPathTree([]string{tt.path})
+			reached := make([]string, len(tree.steps))
+			tree.follow(tt.document, Verbatim, reached)
+			raw, rest := tree.lastReached(tt.path, reached)
+			if err := checkMissingPath(raw, tt.path, rest, []string{tt.path, "Mapped"}, noneFound); (err != nil) != want {
 				t.Errorf("%s in %s, no path found: %v: got %v", tt.path, tt.document, noneFound, err)
 			}
 		}

@@ -1,6 +1,7 @@
 package value
 
 import (
+	"cmp"
 	"encoding/hex"
 	"fmt"
 	"math"
@@ -13,6 +14,8 @@ import (
 type Rules struct {
 	Round   bool // Decimal: digits beyond the scale are rounded, half away from zero
 	Replace bool // Text: each NUL and each run of bytes that are not UTF-8 becomes U+FFFD
+
+	Calendar *Calendar // Timestamp and Date; may be nil
 }
 
 // Convert returns the value that the column stores, or why s is not valid. An error starts
@@ -41,7 +44,7 @@ type Rules struct {
 func (t Type) Convert(s string, r Rules) (any, error) {
 	v, err := t.convert(s, r)
 	if err != nil && t.Check() == nil {
-		return nil, fmt.Errorf("%w: %s", err, t.mend(s))
+		return nil, cmp.Or(RefuseSerialized(s), fmt.Errorf("%w: %s", err, t.mend(s)))
 	}
 	return v, err
 }
@@ -66,9 +69,12 @@ func (t Type) convert(s string, r Rules) (any, error) {
 	case Bool:
 		return toBool(s)
 	case Timestamp:
-		return t.toTimestamp(s)
+		return t.toTimestamp(s, r.Calendar)
 	case Date:
-		return toDate(s)
+		if t.IsCompact {
+			s = addDashes(s)
+		}
+		return toDate(r.Calendar.respell(s))
 	case UUID:
 		return toUUID(s)
 	case JSON:
@@ -82,7 +88,7 @@ func toText(s string, replace bool) (any, error) {
 	switch {
 	case valid && !nul:
 		return s, nil
-	case replace:
+	case replace && RefuseSerialized(s) == nil:
 		return strings.ReplaceAll(strings.ToValidUTF8(s, "\uFFFD"), "\x00", "\uFFFD"), nil
 	case !valid:
 		return nil, fmt.Errorf("%s is not UTF-8", quote(s))

@@ -64,7 +64,7 @@ func (t Type) fromText(s string) (any, error) {
 		if len(s) == len(time.DateOnly) {
 			s += "T00:00"
 		}
-		return toMoment(s)
+		return toMoment(s, nil)
 	case Decimal:
 		return t.toDecimal(s, roundNothing)
 	}

@@ -49,12 +49,16 @@ func (t Type) Key(s string) (any, error) {
 	}
 	v, err := t.convert(s, Rules{})
 	switch {
+	case err != nil && RefuseSerialized(s) != nil:
+		return nil, RefuseSerialized(s)
+	case err != nil && t.Kind == Date && addDashes(s) != s:
+		return nil, fmt.Errorf("%w: %s", err, mendCompact)
 	case err != nil && t.Kind == Text:
 		return nil, fmt.Errorf("%w: use the type bytes", err)
 	case err != nil:
 		return nil, fmt.Errorf("%w: %s", err, mendAny)
-	case !isSpelled(v, s):
-		return nil, fmt.Errorf(`%s has to be written "%v"`, quote(s), v)
+	case (t.IsCompact || !isSpelled(v, s)) && t.Text(v) != s:
+		return nil, fmt.Errorf(`%s has to be written "%s"`, quote(s), t.Text(v))
 	}
 	return v, nil
 }

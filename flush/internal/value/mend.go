@@ -11,7 +11,10 @@ import (
 // nothings are texts that programs write for a missing value.
 var nothings = []string{"null", "none", "nil", "undefined", "nan", "nat", "inf", "infinity"}
 
-const mendAny = "correct it, or use the type text"
+const (
+	mendAny     = "correct it, or use the type text"
+	mendCompact = "use the type " + compactDate
+)
 
 // mend says how to store a value that the type refuses. It names settings as the file of a job
 // does.
@@ -35,7 +38,10 @@ func (t Type) mend(s string) string {
 	case Timestamp:
 		return t.mendTimestamp(s)
 	case Date:
-		if _, err := toMoment(s); err == nil {
+		if addDashes(s) != s {
+			return mendCompact
+		}
+		if _, err := toMoment(s, nil); err == nil {
 			return "write the day alone, or use the type timestamp"
 		}
 	case Int64, Uint64, Decimal, Float64:
@@ -87,8 +93,10 @@ func (t Type) mendTimestamp(s string) string {
 		if likely := n.likelyUnit(); likely != RFC3339 && likely != t.Unit {
 			return fmt.Sprintf("it looks like the type timestamp(%s)", likely)
 		}
-	} else if _, err := toMoment(s); err == nil {
+	} else if _, err := toMoment(s, nil); err == nil {
 		return "use the type timestamp"
+	} else if _, err := t.toTimestamp(s, new(Calendar)); err == nil {
+		return "give the column a zone, such as zone: UTC, which also reads this spelling"
 	}
 	return mendAny
 }

@@ -14,10 +14,10 @@ const (
 	lastSecond  = 253402300799 // 9999-12-31T23:59:59Z
 )
 
-func (t Type) toTimestamp(s string) (any, error) {
+func (t Type) toTimestamp(s string, c *Calendar) (any, error) {
 	switch t.Unit {
 	case RFC3339:
-		return toMoment(s)
+		return toMoment(c.respell(s), c)
 	case Seconds:
 		return t.sinceEpoch(s, "seconds", 1)
 	case Millis:
@@ -98,9 +98,9 @@ func moment(s string, seconds, nanos int64) (any, error) {
 	return time.Unix(seconds, nanos/1000*1000).UTC(), nil
 }
 
-// toMoment reads RFC 3339, and similar texts that programs write. Without a zone, the time is UTC. It
-// does not use the time package, whose RFC 3339 also accepts "1:02:03".
-func toMoment(s string) (any, error) {
+// toMoment reads RFC 3339, and similar texts that programs write. Without a zone, the time is in that of the
+// calendar. It does not use the time package, whose RFC 3339 also accepts "1:02:03".
+func toMoment(s string, c *Calendar) (any, error) {
 	if len(s) < 16 || (s[10] != 'T' && s[10] != 't' && s[10] != ' ') || s[13] != ':' {
 		return nil, errTimestamp(s)
 	}
@@ -108,14 +108,14 @@ func toMoment(s string) (any, error) {
 	hour, okHour := twoDigits(s[11:13], 23)
 	minute, okMinute := twoDigits(s[14:16], 59)
 	second, nanos, rest, okSecond := readSecond(s[16:])
-	offset, okZone := zone(rest)
+	at := time.Date(year, time.Month(month), day, hour, minute, second, 0, time.UTC).Unix()
+	offset, okZone := c.readOffset(rest, at)
 	switch {
 	case !ok || !okHour || !okMinute || !okSecond || !okZone:
 		return nil, errTimestamp(s)
 	case second == 60:
 		return nil, fmt.Errorf("%s has a second 60", quote(s))
 	}
-	at := time.Date(year, time.Month(month), day, hour, minute, second, 0, time.UTC).Unix()
 	return moment(s, at-offset, nanos)
 }
 

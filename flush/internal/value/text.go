@@ -12,6 +12,10 @@ import (
 // that Convert never returns.
 func (t Type) Text(v any) string {
 	switch v := v.(type) {
+	case string:
+		if t.IsCompact {
+			return strings.ReplaceAll(v, "-", "")
+		}
 	case bool:
 		if v {
 			return "1"

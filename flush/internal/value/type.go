@@ -43,7 +43,10 @@ type Type struct {
 	Precision int  // of a Decimal: how many digits in all
 	Scale     int  // of a Decimal: how many of them after the point
 	Unit      Unit // of a Timestamp
+	IsCompact bool // of a Date: Redis has it as 20060102
 }
+
+const compactDate = "date(yyyymmdd)"
 
 // Limits of all the databases. MySQL stores at most 30 digits after the point, and MariaDB
 // 38. Both could store more than 38 digits in all, but few other programs read them.
@@ -58,6 +61,7 @@ const (
 //	decimal(p,s)           p digits in all, s of them after the point
 //	timestamp              RFC 3339
 //	timestamp(s|ms|us|ns)  since 1970
+//	date(yyyymmdd)         without dashes
 //
 // Names are in lower case. Spaces may be only inside the parentheses.
 func Parse(text string) (Type, error) {
@@ -77,6 +81,8 @@ func Parse(text string) (Type, error) {
 			return Type{}, fmt.Errorf("type %s: timestamp(s), timestamp(ms), timestamp(us) or timestamp(ns), "+
 				"or timestamp alone for RFC 3339", quote(text))
 		}
+	case text == compactDate:
+		t.IsCompact = true
 	case open:
 		return Type{}, fmt.Errorf("type %s: %s takes nothing in parentheses", quote(text), name)
 	}
@@ -103,7 +109,7 @@ func (t Type) decimalFits() bool {
 
 // Check returns an error if Parse never returns this type, or nil.
 func (t Type) Check() error {
-	plain := Type{Kind: t.Kind}
+	plain := Type{Kind: t.Kind, IsCompact: t.IsCompact && t.Kind == Date}
 	switch t.Kind {
 	case Decimal:
 		plain.Precision, plain.Scale = t.Precision, t.Scale
@@ -130,6 +136,9 @@ func Names() string {
 // String returns the name that Parse reads. For an invalid type, it returns a text that Parse
 // refuses.
 func (t Type) String() string {
+	if t.IsCompact {
+		return compactDate
+	}
 	switch {
 	case t.Check() != nil:
 		return fmt.Sprintf("invalid type {%d %d %d %d}", t.Kind, t.Precision, t.Scale, t.Unit)

@@ -66,6 +66,8 @@ func (r *reader) longColumn(c entry, column *flush.Column, details map[string]en
 			column.Nulls = r.literals(e, `["null", "-"]`, true)
 		case "empty":
 			column.Empty = flush.Empty(r.word(e))
+		case "zone", "timezone":
+			column.Zone, _ = r.text(e)
 		case "merge":
 			column.Merge = flush.Merge(r.word(e))
 		case "absent":
@@ -75,6 +77,10 @@ func (r *reader) longColumn(c entry, column *flush.Column, details map[string]en
 		case "invalid":
 			column.Replace = r.choice(e, "park", "replace") == "replace"
 		}
+	}
+	if o["zone"].key != nil && o["timezone"].key != nil {
+		r.fail(o["timezone"].key, "timezone is another name for zone; delete one of them")
+		column.Zone = ""
 	}
 	if _, ok := o["type"]; !ok {
 		r.fail(c.key, "column %q has no type", c.name)

@@ -9,10 +9,10 @@ import (
 // The settings of a mapping, and those of its columns.
 var (
 	mappingSettings = []string{
-		"keys", "source", "each", "take", "table", "name", "write", "no_row", "absent", "create", "missing", "limit", "scan",
+		"keys", "source", "each", "quoted", "take", "table", "name", "write", "no_row", "absent", "create", "missing", "limit", "scan",
 		"key", "columns", "values", "sql", "repeatable",
 	}
-	keySettings    = []string{"type", "field", "default"}
+	keySettings    = []string{"type", "field", "default", "zone", "timezone"}
 	valueSettings  = slices.Concat(keySettings, []string{"required", "nulls", "empty", "scale", "invalid"})
 	columnSettings = slices.Concat(valueSettings, []string{"merge", "absent"})
 )
@@ -52,6 +52,8 @@ func (r *reader) readSetting(e entry, p *placed, m *flush.Mapping) {
 		m.Source = flush.Source(r.word(e))
 	case "each":
 		m.Each = r.readEach(e)
+	case "quoted":
+		m.Quoted = r.boolean(e)
 	case "take":
 		m.Take = r.boolean(e)
 	case "table":

@@ -1,0 +1,136 @@
+package rows
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/lockkeeper/lockkeeper/flush/internal/value"
+)
+
+// A pathTree has the paths of all columns, so that each object or array on their way is read once.
+type pathTree struct {
+	steps []pathStep // the first one is the whole text, and each comes after its parent
+	ends  []int      // the last step of each path
+}
+
+type pathStep struct {
+	name     string
+	children []int
+}
+
+func newPathTree(paths []string) pathTree {
+	t := pathTree{steps: make([]pathStep, 1), ends: make([]int, len(paths))}
+	for i, path := range paths {
+		if path == "." {
+			continue
+		}
+		for name := range strings.SplitSeq(path, ".") {
+			parent := t.ends[i]
+			if t.ends[i] = t.findChild(parent, name); t.ends[i] < 0 {
+				t.ends[i], t.steps = len(t.steps), append(t.steps, pathStep{name: name})
+				t.steps[parent].children = append(t.steps[parent].children, t.ends[i])
+			}
+		}
+	}
+	return t
+}
+
+func (t *pathTree) findChild(parent int, name string) int {
+	for _, child := range t.steps[parent].children {
+		if t.steps[child].name == name {
+			return child
+		}
+	}
+	return -1
+}
+
+// follow sets the value of each step that exists in valid JSON. The last of two members with one name counts.
+func (t *pathTree) follow(document string, q Quoting, reached []string) {
+	reached[0] = document
+	for i := range t.steps {
+		if reached[i] == "" || t.steps[i].children == nil {
+			continue
+		}
+		raw := q.openString(reached[i])
+		if inner := q.openObject(raw); len(inner) < len(raw) { // both n and 1.n lead into [class, object]
+			t.readChildren(i, inner, reached)
+		}
+		t.readChildren(i, raw, reached)
+	}
+}
+
+func (t *pathTree) readChildren(parent int, raw string, reached []string) {
+	for r := readMembers(raw); r.next(); {
+		if child := t.findChild(parent, r.name); child >= 0 {
+			reached[child] = r.value
+		}
+	}
+}
+
+// lastReached returns the last value on the way of a path that follow has not found, and the rest of the path.
+func (t *pathTree) lastReached(path string, reached []string) (raw, rest string) {
+	for step := 0; ; {
+		name, next, _ := strings.Cut(path, ".")
+		child := t.findChild(step, name)
+		if reached[child] == "" {
+			return reached[step], path
+		}
+		step, path = child, next
+	}
+}
+
+// openObject returns the object in Jackson's [class, object], and other valid JSON unchanged.
+func (q Quoting) openObject(raw string) string {
+	if inner := removeClass(raw); q != Verbatim && inner[0] == '{' {
+		return inner
+	}
+	return raw
+}
+
+// convertDocument reads the columns from a JSON text. Numbers keep their digits.
+func (m *Mapper) convertDocument(text string) ([]any, *BadValue) {
+	values, bad := m.convertPaths(text, m.quoting)
+	if bad != nil && m.quoting == Verbatim {
+		if _, still := m.convertPaths(text, Quoted); still == nil {
+			bad.Reason += mendQuoted
+		}
+	}
+	return values, bad
+}
+
+func (m *Mapper) convertPaths(text string, q Quoting) ([]any, *BadValue) {
+	text, err := q.readJSON(text)
+	if err != nil {
+		return nil, &BadValue{"", err.Error()}
+	}
+	text = q.openString(text)
+	var few [32]string
+	reached := slices.Grow(few[:0], len(m.paths.steps))[:len(m.paths.steps)]
+	m.paths.follow(text, q, reached)
+	valueOf := func(i int) string {
+		c, raw := &m.Columns[i], reached[m.paths.ends[i]]
+		if raw == "" && m.isOfItems && c.Field == "value" && (c.Type.Kind == value.JSON || !isContainer(removeClass(skipSpace(text)))) {
+			return text
+		}
+		return raw
+	}
+	if bad := m.checkSpelling(func(i int) bool { return valueOf(i) != "" }, func(path string, noneFound bool) error {
+		raw, rest := m.paths.lastReached(path, reached)
+		return checkMissingPath(q.openObject(q.openString(raw)), path, rest, m.Fields, noneFound)
+	}); bad != nil {
+		return nil, bad
+	}
+	values, hasValue := make([]any, len(m.Columns)), len(m.Columns) == 0
+	for i := range m.Columns {
+		raw := valueOf(i)
+		if values[i], err = m.Columns[i].convertJSON(raw, q); err != nil {
+			return nil, m.Columns[i].Refuse(err)
+		}
+		hasValue = hasValue || raw != ""
+	}
+	if m.isOfItems && !hasValue {
+		return nil, &BadValue{"", fmt.Sprintf("%s has none of the paths %s: correct the fields in the mapping", value.Show(text), strings.Join(m.Fields, ", "))}
+	}
+	return values, nil
+}

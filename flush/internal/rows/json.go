@@ -1,0 +1,97 @@
+package rows
+
+import (
+	"encoding/json"
+	"strconv"
+	"strings"
+)
+
+// A memberReader goes through the members of an object, or the elements of an array, in valid JSON. It copies nothing.
+type memberReader struct {
+	name, value string // of the current member; an element has its index as its name
+	isObject    bool
+
+	rest  string // begins with the bracket or comma before the next member
+	count int
+}
+
+func readMembers(raw string) memberReader {
+	if raw = skipSpace(raw); !isContainer(raw) {
+		return memberReader{}
+	}
+	return memberReader{rest: raw, isObject: raw[0] == '{'}
+}
+
+func (r *memberReader) next() bool {
+	if r.rest == "" || r.rest[0] == '}' || r.rest[0] == ']' {
+		return false
+	}
+	rest := skipSpace(r.rest[1:])
+	switch {
+	case rest[0] == '}' || rest[0] == ']':
+		return false
+	case r.isObject:
+		end := endOfString(rest)
+		r.name, rest = decodeString(rest[:end]), skipSpace(skipSpace(rest[end:])[1:])
+	default:
+		r.name = strconv.Itoa(r.count)
+		r.count++
+	}
+	end := endOfValue(rest)
+	r.value, r.rest = rest[:end], skipSpace(rest[end:])
+	return true
+}
+
+func isContainer(raw string) bool { return raw != "" && (raw[0] == '{' || raw[0] == '[') }
+
+func skipSpace(s string) string {
+	for s != "" && s[0] <= ' ' {
+		s = s[1:]
+	}
+	return s
+}
+
+// endOfString returns the length of the JSON string that s begins with.
+func endOfString(s string) int {
+	for i := 1; i < len(s); i++ {
+		switch s[i] {
+		case '\\':
+			i++
+		case '"':
+			return i + 1
+		}
+	}
+	return len(s)
+}
+
+// endOfValue returns the length of the value that s begins with.
+func endOfValue(s string) int {
+	depth := 0
+	for i := 0; i < len(s); i++ {
+		switch s[i] {
+		case '"':
+			i += endOfString(s[i:]) - 1
+		case '{', '[':
+			depth++
+		case '}', ']':
+			if depth--; depth < 0 {
+				return i
+			}
+		case ',', ' ', '\t', '\r', '\n':
+			if depth == 0 {
+				return i
+			}
+		}
+	}
+	return len(s)
+}
+
+// decodeString returns the text of a valid JSON string.
+func decodeString(raw string) string {
+	if !strings.Contains(raw, `\`) {
+		return raw[1 : len(raw)-1]
+	}
+	var text string
+	_ = json.Unmarshal([]byte(raw), &text) // it is valid
+	return text
+}

@@ -1,0 +1,130 @@
+package rows
+
+import (
+	"encoding/json"
+	"regexp"
+	"strings"
+
+	"github.com/lockkeeper/lockkeeper/flush/internal/value"
+)
+
+// A Quoting says whether names and values are read as the JSON serializers of Spring and Redisson write them: "5"
+// in quotes, Jackson's ["java.lang.Long",5], or Fastjson's 5L.
+type Quoting int
+
+// The quotings.
+const (
+	Verbatim Quoting = iota // never
+	Evident                 // where they can mean nothing else
+	Quoted                  // also in texts, and in the names of mapped fields
+)
+
+const mendQuoted = "; quoted: true in the mapping reads it as it is"
+
+// javaNumber leaves out Fastjson's 12B and 12D, which may be hexadecimal.
+var javaNumber = regexp.MustCompile(`^-?(\d+L|\d+\.\d+(E-?\d+)?[DF])$`)
+
+// unwrap returns the text or number that a serializer was given, and other texts unchanged.
+func (q Quoting) unwrap(text string) string {
+	if q == Verbatim || len(text) < 2 {
+		return text
+	}
+	switch last := len(text) - 1; text[last] {
+	case '"', ']':
+		if (text[0] != '"' && text[0] != '[') || !isJSON(text) {
+			return text
+		}
+		if text = removeClass(text); text[0] == '"' {
+			return decodeString(text)
+		}
+	case 'L', 'D', 'F', 'S', 'B':
+		if javaNumber.MatchString(text) || (q == Quoted && last <= 20 && strings.Trim(text[:last], "-0123456789") == "") {
+			return text[:last]
+		}
+	}
+	return text
+}
+
+// checkJSON returns why a text is not JSON that every database takes.
+func checkJSON(text string) error {
+	_, err := value.Type{Kind: value.JSON}.Convert(text, value.Rules{})
+	return err
+}
+
+func isJSON(text string) bool { return checkJSON(text) == nil }
+
+// readJSON returns a text as valid JSON.
+func (q Quoting) readJSON(text string) (string, error) {
+	if q == Verbatim {
+		return text, checkJSON(text)
+	}
+	standard := removeJavaTypes(text)
+	if err := checkJSON(standard); err != nil {
+		return text, checkJSON(text)
+	}
+	return standard, nil
+}
+
+// removeJavaTypes removes what Fastjson adds to JSON: the letter in 5L, and the word in Set[5]. It leaves valid
+// JSON unchanged.
+func removeJavaTypes(text string) string {
+	var standard strings.Builder
+	copied := 0
+	for i := 0; i < len(text); i++ {
+		skip := 0
+		switch text[i] {
+		case '"':
+			i += endOfString(text[i:]) - 1
+		case 'L', 'D', 'F', 'S', 'B', 'T':
+			if rest := text[i:]; strings.HasPrefix(rest, "Set[") || strings.HasPrefix(rest, "TreeSet[") {
+				skip = strings.IndexByte(rest, '[')
+			} else if i > 0 && text[i-1] >= '0' && text[i-1] <= '9' && rest[0] != 'T' && endOfValue(rest[:min(2, len(rest))]) == 1 {
+				skip = 1
+			}
+		}
+		if skip > 0 {
+			standard.WriteString(text[copied:i])
+			copied, i = i+skip, i+skip-1
+		}
+	}
+	if copied == 0 {
+		return text
+	}
+	return standard.String() + text[copied:]
+}
+
+// openString returns the object or array that a string of valid JSON holds, and any other value unchanged.
+func (q Quoting) openString(raw string) string {
+	if q == Verbatim || raw[0] != '"' {
+		return raw
+	}
+	if inner := skipSpace(decodeString(strings.TrimSpace(raw))); isContainer(inner) {
+		if standard, err := q.readJSON(inner); err == nil {
+			return standard
+		}
+	}
+	return raw
+}
+
+// removeClass returns the value in Jackson's ["java.util.Date", value], and other valid JSON unchanged.
+func removeClass(raw string) string {
+	r := readMembers(raw)
+	if r.isObject || !r.next() || r.value[0] != '"' {
+		return raw
+	}
+	point := strings.LastIndexByte(r.value, '.')
+	isClass := point > 1 && r.value[point+1] >= 'A' && r.value[point+1] <= 'Z' && !strings.ContainsAny(r.value, " /:@-")
+	if !isClass || !r.next() || r.next() {
+		return raw
+	}
+	return r.value
+}
+
+// quoteName returns the name of a field as a JSON string.
+func quoteName(name string) string {
+	var quoted strings.Builder
+	encoder := json.NewEncoder(&quoted)
+	encoder.SetEscapeHTML(false)
+	_ = encoder.Encode(name) // a string can always be encoded
+	return strings.TrimSuffix(quoted.String(), "\n")
+}

@@ -1,0 +1,102 @@
+package value
+
+import (
+	"encoding/json"
+	"fmt"
+	"regexp"
+	"strings"
+	"sync"
+	"time"
+)
+
+// A Calendar reads local times, and the further ways in which applications write days and times. It is safe for
+// concurrent use.
+type Calendar struct {
+	Zone  *time.Location // of a time that names neither a zone nor an offset; nil means UTC
+	named sync.Map       // the zones that values have named
+}
+
+// LoadZone returns the zone with a name of the IANA database. The machine's own zone may differ between workers.
+func LoadZone(name string) (*time.Location, error) {
+	zone, err := time.LoadLocation(name)
+	if err != nil || zone == time.Local || name == "localtime" {
+		return nil, fmt.Errorf("zone %s is unknown: write a name such as Asia/Shanghai, Europe/Berlin or UTC", quote(name))
+	}
+	return zone, nil
+}
+
+// zoneName leaves out abbreviations: CST is a zone in China, and another one in America.
+var zoneName = regexp.MustCompile(`^( | ?\[)[A-Z][a-zA-Z]+(/[A-Z][\w+-]+){1,2}]?$`)
+
+// readOffset returns the offset from UTC in seconds that the text after a time of day stands for. wall is that
+// time as if it were in UTC. A nil Calendar knows only offsets.
+func (c *Calendar) readOffset(text string, wall int64) (int64, bool) {
+	if text == "" && c != nil && c.Zone != nil {
+		return offsetIn(c.Zone, wall), true
+	}
+	if offset, ok := zone(text); ok || c == nil {
+		return offset, ok
+	}
+	if known, ok := c.named.Load(text); ok {
+		return offsetIn(known.(*time.Location), wall), true
+	}
+	if !zoneName.MatchString(text) {
+		return 0, false
+	}
+	text = strings.Clone(text) // it may be a piece of a large value
+	named, err := LoadZone(strings.Trim(text, " []"))
+	if err != nil {
+		return 0, false
+	}
+	c.named.Store(text, named)
+	return offsetIn(named, wall), true
+}
+
+// offsetIn returns the offset of a local time. A time that the clocks skip or repeat has the offset from before
+// their change; time.Date promises neither of the two.
+func offsetIn(zone *time.Location, wall int64) int64 {
+	offsetAt := func(moment int64) int64 {
+		_, offset := time.Unix(moment, 0).In(zone).Zone()
+		return int64(offset)
+	}
+	const day = 24 * 60 * 60
+	before, after := offsetAt(wall-day), offsetAt(wall+day)
+	if before != after && offsetAt(wall-before) != before && offsetAt(wall-after) == after {
+		return after
+	}
+	return before
+}
+
+// respell returns 20261225, 2026/12/25 and Jackson's [2026,12,25,18,30] in the usual spelling, and other texts unchanged.
+func (c *Calendar) respell(s string) string {
+	switch {
+	case c == nil || len(s) < 8:
+		return s
+	case s[4] == '/' && s[7] == '/':
+		return strings.Replace(s, "/", "-", 2)
+	case s[0] != '[':
+		return addDashes(s)
+	}
+	var n []uint32
+	switch err := json.Unmarshal([]byte(s), &n); {
+	case err != nil || strings.Contains(s, "null"):
+	case len(n) == 3:
+		return fmt.Sprintf("%04d-%02d-%02d", n[0], n[1], n[2])
+	case len(n) == 5, len(n) == 6, len(n) == 7 && n[6] < 1e9:
+		n = append(n, 0, 0)
+		return fmt.Sprintf("%04d-%02d-%02dT%02d:%02d:%02d.%09d", n[0], n[1], n[2], n[3], n[4], n[5], n[6])
+	}
+	return s
+}
+
+// addDashes returns a day such as 20261225 as 2026-12-25, and other texts unchanged.
+func addDashes(s string) string {
+	if len(s) != len("20060102") {
+		return s
+	}
+	day := s[:4] + "-" + s[4:6] + "-" + s[6:]
+	if _, _, _, ok := calendar(day); !ok {
+		return s
+	}
+	return day
+}
