@@ -68,7 +68,7 @@ func (t *tableLoader) findRefusal(ctx context.Context) error {
 	var refusal error
 	if r.items == nil {
 		t.encoder, refusal = rows.NewEncoder(r.mapper)
-	} else if refusal = r.items.CheckEncoding(len(r.table.Key)); refusal == nil {
+	} else if refusal = r.items.CheckEncoding(); refusal == nil {
 		return t.checkNames(ctx)
 	}
 	if refusal != nil {

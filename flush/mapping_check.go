@@ -69,7 +69,7 @@ func (m *Mapping) checkTarget() []error {
 	return []error{
 		dialect.CheckTableName(m.Table),
 		refuseIf(len(m.Values) > 0 || m.Repeatable, "values and repeatable belong to sql: add it, or use columns"),
-		refuseIf(len(m.Columns) == 0 && (m.hasRowsPerKey() || len(key) == 0), "no columns"),
+		refuseIf(len(m.Columns) == 0 && (m.hasRowsPerKey() || len(key) == 0), "no columns: name them with their types, such as columns: {name: text}"),
 		refuseIf(len(others) == 0 && m.Write == Update, "write: update needs a column beside the key"),
 		refuseIf(len(key) == 0 && m.write() != Insert, "no key: name the columns that find a row, or append rows with write: insert and take: true"),
 		refuseIf(len(key) == 0 && m.write() == Insert && !m.Take, "write: insert without a key would append the same values again and again: add take: true, or a key"),
@@ -84,11 +84,12 @@ func (m *Mapping) checkOptions() []error {
 		checkChoice("write", m.Write, Upsert, Update, Insert),
 		checkChoice("no_row", m.NoRow, NoRowPark, NoRowDrop),
 		checkChoice("absent", m.Absent, AbsentNull, AbsentKeep),
-		checkChoice("oldest", each.Oldest, Left, Right),
+		checkChoice("each: oldest", each.Oldest, Left, Right),
 		refuseIf(len(m.Name) > 128 || strings.ContainsFunc(m.Name, unicode.IsControl) || !utf8.ValidString(m.Name), "name: it must be one line of at most 128 bytes"),
 		refuseIf(m.NoRow != "" && m.Write != Update, "no_row needs write: update"),
 		refuseIf(m.Each != nil && (source == Strings || source == Documents || source == Streams), "each needs the source hash, set, zset or list"),
 		refuseIf(each.Oldest != "" && source != Lists, "each: oldest needs source: list"),
+		refuseIf(each.Value != "" && each.Value != EachJSON && !strings.Contains(each.Value, "{"), `each: value is json, or a pattern with parts such as "{status}:{time}"`),
 		refuseIf(each.Name != "" && source == Lists, "each: the elements of a list have no names: use value"),
 		refuseIf(m.Take && source == Streams, "take does not remove entries of streams: remove it; each entry is written once without it"),
 		refuseIf(m.asksForDeletes() && (!m.hasRowsPerKey() || m.write() != Upsert),
@@ -108,25 +109,39 @@ func (m *Mapping) checkOptions() []error {
 
 func (m *Mapping) asksForDeletes() bool { return m.Missing == Delete || m.ScanDeletes > 0 }
 
+// A ConflictError says that a mapping does not go with the others of its job.
+type ConflictError struct {
+	Index  int // of the mapping
+	Keys   string
+	Reason string
+}
+
+func (e *ConflictError) Error() string {
+	return fmt.Sprintf("flush: mapping of %q: %s", e.Keys, e.Reason)
+}
+
 // CheckMappings returns what is wrong with the mappings of a job as a whole, joined, or nil: two have the same name,
-// one would never get a key, or one would delete the rows of another.
+// one would never get a key, or one would delete the rows of another. Each error is a *ConflictError.
 func CheckMappings(mappings []Mapping) error {
 	var errs []error
 	names := Names(mappings)
 	for i := range mappings {
 		m := &mappings[i]
+		refuse := func(format string, args ...any) {
+			errs = append(errs, &ConflictError{i, m.Keys, fmt.Sprintf(format, args...)})
+		}
 		if m.asksForDeletes() && m.sharesRows(mappings) {
-			errs = append(errs, fmt.Errorf("flush: mapping of %q: it would delete rows that another mapping makes in the table %s: remove its deletes", m.Keys, m.Table))
+			refuse("it would delete rows that another mapping makes in the table %s: remove its deletes", m.Table)
 		}
 		for n := range mappings[:i] {
 			if names[n] == names[i] {
-				errs = append(errs, fmt.Errorf("flush: mapping of %q: the name %s is already that of %q", m.Keys, names[i], mappings[n].Keys))
+				refuse("the name %s is already that of %q: give it another one", names[i], mappings[n].Keys)
 			}
 			if mappings[n].sharesKeysWith(m) && mappings[n].Scan != m.Scan {
-				errs = append(errs, fmt.Errorf("flush: mapping of %q: it shares its keys with an earlier mapping: give both the same scan", m.Keys))
+				refuse("it shares its keys with an earlier mapping: give both the same scan")
 			}
 			if mappings[n].Covers(m) {
-				errs = append(errs, fmt.Errorf("flush: mapping of %q: no key is left for it: all fit %q, which comes before it", m.Keys, mappings[n].Keys))
+				refuse("no key is left for it: all fit %q, which comes before it", mappings[n].Keys)
 			}
 		}
 	}

@@ -33,7 +33,7 @@ func (all routes) whyNotSoleWriter(r *route, isHarmless func(*route) bool) strin
 		return "only its own statements know which rows they write"
 	}
 	if r.items != nil && !isHarmless(r) {
-		if err := r.items.CheckOwnRows(len(r.table.Key)); err != nil {
+		if err := r.items.CheckOwnRows(); err != nil {
 			return err.Error()
 		}
 	}

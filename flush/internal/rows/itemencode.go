@@ -15,11 +15,11 @@ func (m *ItemMapper) findColumn(from origin, index int) int {
 	return slices.IndexFunc(m.columns, func(c itemColumn) bool { return c.origin == from && c.index == index })
 }
 
-// CheckOwnRows returns why several items can have the same row, or nil. The first keyWidth columns find a row.
-func (m *ItemMapper) CheckOwnRows(keyWidth int) error {
+// CheckOwnRows returns why several items can have the same row, or nil.
+func (m *ItemMapper) CheckOwnRows() error {
 	isInKey := func(from origin, index int) bool {
 		i := m.findColumn(from, index)
-		return i >= 0 && i < keyWidth
+		return i >= 0 && i < m.keyWidth
 	}
 	checkParts := func(from origin) error {
 		for i, part := range m.patterns()[from].Parts {
@@ -56,8 +56,8 @@ func (m *ItemMapper) wholeJSON() int {
 }
 
 // CheckEncoding returns why no item follows from a row, or nil. The items must have rows of their own.
-func (m *ItemMapper) CheckEncoding(keyWidth int) error {
-	for _, c := range m.columns[:keyWidth] {
+func (m *ItemMapper) CheckEncoding() error {
+	for _, c := range m.columns[:m.keyWidth] {
 		switch isInName := c.origin == fromKeyPart || c.origin == fromNamePart || c.origin == fromName; {
 		case !c.Type.Kind.InKey():
 			return fmt.Errorf("the key column %q is a %s, which the application can spell in several ways", c.Name, c.Type)

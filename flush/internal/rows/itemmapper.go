@@ -56,12 +56,13 @@ type ItemMapper struct {
 	Inside *Mapper // has the columns that take a field or a path, and tells the source what to read
 
 	columns   []itemColumn
+	keyWidth  int // so many of the first columns are the row's key
 	keyFields int // so many of the first columns of Inside are in the row's key
 }
 
 // NewItemMapper finds the origin of each column. A column with an empty Field is looked up by its name.
 func NewItemMapper(l Layout, key, columns []Column) (*ItemMapper, error) {
-	m := &ItemMapper{Layout: l, Inside: &Mapper{Shape: l.Shape, Pattern: l.Keys, isOfItems: true}}
+	m := &ItemMapper{Layout: l, keyWidth: len(key), Inside: &Mapper{Shape: l.Shape, Pattern: l.Keys, isOfItems: true}}
 	errs := []error{l.checkParts()}
 	all := slices.Concat(key, columns)
 	if i := l.guessValueColumn(all, len(key)); i >= 0 {

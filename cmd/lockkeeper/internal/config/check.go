@@ -1,6 +1,7 @@
 package config
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -15,6 +16,7 @@ type placed struct {
 	entries map[string]entry
 	details map[string]map[string]entry // of the columns by their name: "" is the column itself
 	told    []string                    // messages already reported about the columns
+	hasGaps bool                        // a setting could not be read, so the mapping may lack what the file has
 }
 
 // trialKey is the key column of a mapping that is made to check another column.
@@ -49,6 +51,11 @@ var settings = []struct{ part, key string }{
 	{": a column with a default can't be required", "required"},
 	{": a key has no default", "default"},
 	{" has no \"", "field"},
+	{": there is no part or field ", "field"},
+	{" merge", "merge"},
+	{" absent", "absent"},
+	{": zone ", "zone"},
+	{": zone ", "timezone"},
 }
 
 // ofColumn returns the place that a message about a column is about.
@@ -63,35 +70,38 @@ func (p *placed) ofColumn(name, message string) *node {
 }
 
 // places map the beginning of an error from package flush to the mapping's value that it is about. Other
-// errors are about the mapping.
+// errors are about the setting whose name they begin with, or else about the mapping.
 var places = []struct{ prefix, key string }{
 	{"key pattern", "keys"},
-	{"table name", "table"},
 	{"unknown source", "source"},
 	{"unknown policy", "missing"},
-	{"no columns", "columns"},
-	{"columns: ", "columns"},
-	{"key column", "key"},
-	{"part {", "key"},
-	{"limit ", "limit"},
-	{"scan ", "scan"},
+	{"no column", "columns"},
+	{"no key", "key"},
+	{"two patterns", "each"},
+	{"this mapping never deletes", "missing"},
+	{"this mapping never deletes", "scan"},
 }
 
 // checkMapping lets package flush check the whole mapping. It leaves out errors that were reported
 // already, or that follow from a missing value.
 func (r *reader) checkMapping(p *placed, m *flush.Mapping) {
 	for _, message := range leaves(m.Check()) {
-		if slices.Contains(p.told, message) {
-			continue
-		}
-		if at, given := p.of(message, m); given {
-			r.fail(at, "%s", message)
+		if !p.isTold(message, m) {
+			r.fail(p.of(message), "%s", message)
 		}
 	}
 }
 
 // checkAll makes the checks for all mappings. It reports their errors at the keys.
 func (r *reader) checkAll(f *File, checks []Check) {
+	if joined, ok := flush.CheckMappings(f.Mappings).(interface{ Unwrap() []error }); ok {
+		for _, err := range joined.Unwrap() {
+			var conflict *flush.ConflictError
+			if errors.As(err, &conflict) {
+				r.fail(r.keys[conflict.Index], "%s", plain(conflict))
+			}
+		}
+	}
 	for i := range f.Mappings {
 		for _, check := range checks {
 			for _, message := range leaves(check(f.Job, &f.Mappings[i])) {
@@ -101,19 +111,22 @@ func (r *reader) checkAll(f *File, checks []Check) {
 	}
 }
 
-// of returns the place for a message about a mapping, and whether the file has a value there.
-func (p *placed) of(message string, m *flush.Mapping) (at *node, given bool) {
-	if name, ok := columnIn(message); ok {
-		if _, known := p.details[name]; known {
-			return p.ofColumn(name, message), true
-		}
+// of returns the place for a message about a mapping.
+func (p *placed) of(message string) *node {
+	if name, ok := columnIn(message); ok && p.details[name] != nil {
+		return p.ofColumn(name, message)
+	}
+	var number int
+	if _, err := fmt.Sscanf(message, "statement %d", &number); err == nil {
+		return statementNodes(p.entries["sql"])[number-1]
 	}
 	for _, place := range places {
-		if strings.HasPrefix(message, place.prefix) {
-			return p.entries[place.key].value, has(m, place.key)
+		if e, given := p.entries[place.key]; given && strings.HasPrefix(message, place.prefix) {
+			return e.value
 		}
 	}
-	return p.node, true
+	word, _, _ := strings.Cut(message, " ")
+	return cmp.Or(p.entries[strings.TrimRight(word, ":,")].value, p.node)
 }
 
 // columnIn returns the name of the column that a message begins with.
@@ -128,25 +141,19 @@ func columnIn(message string) (name string, ok bool) {
 	return name, true
 }
 
-// has reports whether the file has given a value that could be read.
-func has(m *flush.Mapping, key string) bool {
-	switch key {
-	case "keys":
-		return m.Keys != ""
-	case "table":
-		return m.Table != ""
-	case "source":
-		return m.Source != ""
-	case "missing":
-		return m.Missing != ""
-	case "limit":
-		return m.Limit != 0
-	case "scan":
-		return m.Scan != 0 || m.ScanDeletes != 0
-	case "key":
-		return len(m.Key) > 0
+// isTold reports whether a message repeats an error of the reader, or may follow from one.
+func (p *placed) isTold(message string, m *flush.Mapping) bool {
+	switch {
+	case strings.HasPrefix(message, "key pattern"):
+		return m.Keys == ""
+	case strings.HasPrefix(message, "table name"):
+		return m.Table == ""
+	case strings.HasPrefix(message, "no key"):
+		return p.hasGaps && (p.entries["key"].key != nil || len(m.Columns) == 0)
+	case strings.HasPrefix(message, "no column"):
+		return p.hasGaps
 	}
-	return len(m.Columns) > 0
+	return slices.Contains(p.told, message)
 }
 
 // leaves returns the messages of joined errors, one by one.

@@ -24,6 +24,7 @@ func (r *reader) mappings(f *File, e entry) {
 }
 
 func (r *reader) mapping(n *node) (m flush.Mapping) {
+	errorsBefore := len(r.errors)
 	o := r.object(n, "a mapping", mappingSettings...)
 	r.keys = append(r.keys, o["keys"].value)
 	p := &placed{node: n, entries: o, details: make(map[string]map[string]entry)}
@@ -38,7 +39,10 @@ func (r *reader) mapping(n *node) (m flush.Mapping) {
 	r.need(n, o, "a mapping without %q", "keys")
 	if _, hasSQL := o["sql"]; !hasSQL {
 		r.need(n, o, "a mapping without %q", "table")
+	} else if m.SQL == nil { // the check would take it for a mapping into a table
+		return m
 	}
+	p.hasGaps = len(r.errors) > errorsBefore
 	r.checkMapping(p, &m)
 	return m
 }
@@ -112,12 +116,16 @@ func (r *reader) readEach(e entry) *flush.Each {
 	return each
 }
 
+func statementNodes(e entry) []*node {
+	if formOf(e.value) == isList {
+		return e.value.Content
+	}
+	return []*node{e.value}
+}
+
 // readStatements reads one statement, or a list of them.
 func (r *reader) readStatements(e entry) []string {
-	nodes := []*node{e.value}
-	if formOf(e.value) == isList {
-		nodes = e.value.Content
-	}
+	nodes := statementNodes(e)
 	if len(nodes) == 0 {
 		r.fail(e.value, "sql: it is empty")
 	}
@@ -125,7 +133,7 @@ func (r *reader) readStatements(e entry) []string {
 	for _, n := range nodes {
 		if f := formOf(n); f != isText && f != isLines {
 			r.fail(n, "sql: %s, where a statement belongs; if it is one, put it in quotes", f)
-			continue
+			return nil
 		}
 		statements = append(statements, n.Value)
 	}

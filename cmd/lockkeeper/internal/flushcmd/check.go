@@ -1,10 +1,12 @@
 package flushcmd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -24,14 +26,17 @@ func checkCommand(a *cli.App) *cobra.Command {
 		Long: `Check the file of a flush, and show what goes where. Neither Redis nor the database is
 touched. Errors come all at once, as FILE:LINE:COLUMN: MESSAGE, with exit code 64.
 
-With --tables, the tables of the database are compared with the mappings too. Nothing is
-written.`,
+With --tables, the tables of the database are compared with the mappings too, the statements
+of sql are prepared, and the rights of the database's user are checked. Nothing is written.`,
 		Example: `  lockkeeper flush check -f players.yaml
   lockkeeper flush check -f players.yaml --tables`,
 		RunE: func(c *cobra.Command, _ []string) error {
 			j, err := flushfile.Load(a, c)
 			if err != nil {
 				return err
+			}
+			if !tables { // otherwise the warnings come with those about the tables
+				warnOfMappings(a, j)
 			}
 			if err := describe(j, a.Stdout); err != nil || !tables {
 				return err
@@ -73,29 +78,92 @@ func describe(j *flushfile.Definition, w io.Writer) error {
 	fmt.Fprintf(&b, "job %s -> %s\n", j.Job, database)
 	fmt.Fprintf(&b, "up to %d keys in a transaction; a pause of %s when nothing is left; a lock with a TTL of %s\n", j.Batch, j.Interval, j.TTL)
 	fmt.Fprintf(&b, "a mapping is paused when more than %s of its keys can't be written\n", percent(j.MaxParked))
+	descriptions, err := flush.Describe(j.Mappings)
+	if err != nil {
+		return err
+	}
 	for i := range j.Mappings {
-		m := &j.Mappings[i]
-		fmt.Fprintf(&b, "\n%s%s -> table %s (%s)\n", m.Keys, sourceNote(m), m.Table, tableNote(m))
-		for _, line := range columnLines(m)[1:] {
+		m, d := &j.Mappings[i], &descriptions[i]
+		target := "table " + m.Table
+		if m.SQL != nil {
+			target = "sql"
+		}
+		if d.Name != m.Table {
+			target += ", named " + d.Name
+		}
+		fmt.Fprintf(&b, "\n%s%s -> %s (%s)\n", m.Keys, sourceNote(m), target, tableNote(m, d))
+		for _, line := range append(columnLines(m, d)[1:], effectLines(m, d)...) {
 			b.WriteString("  " + line + "\n")
 		}
 	}
-	_, err := io.WriteString(w, b.String())
+	_, err = io.WriteString(w, b.String())
 	return err
 }
 
-func columnLines(m *flush.Mapping) []string {
-	return cli.TableLines(func(row func(cells ...string)) {
-		row("COLUMN", "TYPE", "FROM")
-		for k := range m.Key {
-			c := &m.Key[k]
-			row(c.Name, string(c.Type), fmt.Sprintf("key part {%s}, primary key", orName(c)))
+// warnOfMappings logs the settings that are probably not meant.
+func warnOfMappings(a *cli.App, j *flushfile.Definition) {
+	descriptions, _ := flush.Describe(j.Mappings) // the file has passed its checks
+	for _, d := range descriptions {
+		for _, warning := range d.Warnings {
+			a.Log.Warn(warning, "job", j.Job, "mapping", d.Name)
 		}
-		for k := range m.Columns {
-			c := &m.Columns[k]
-			row(c.Name, string(c.Type), source(m, c)+rules(c))
+	}
+}
+
+func columnLines(m *flush.Mapping, d *flush.Description) []string {
+	return cli.TableLines(func(row func(cells ...string)) {
+		heading := "COLUMN"
+		if m.SQL != nil {
+			heading = "PARAMETER"
+		}
+		row(heading, "TYPE", "FROM")
+		for i, c := range slices.Concat(m.Key, m.Columns, m.Values) {
+			note := rules(&c)
+			switch isKey := i < len(m.Key); {
+			case m.SQL != nil:
+			case isKey && d.KeepsRows:
+				note += ", finds the row"
+			case isKey:
+				note += ", primary key"
+			case c.Merge == flush.Add:
+				note += ", added to the stored value"
+			case c.Merge == flush.Max:
+				note += ", if larger than the stored value"
+			case c.Default == nil && !c.Required && cmp.Or(c.Absent, d.Absent) == flush.AbsentKeep:
+				note += ", kept if missing"
+			}
+			row(c.Name, string(c.Type), d.Origins[c.Name]+note)
 		}
 	})
+}
+
+// effectLines describes what a mapping does beyond mirroring keys.
+func effectLines(m *flush.Mapping, d *flush.Description) (lines []string) {
+	for _, statement := range m.SQL {
+		lines = append(lines, "runs: "+strings.ReplaceAll(strings.TrimSpace(statement), "\n", "\n        "))
+	}
+	switch {
+	case d.Write == flush.Update && m.NoRow == flush.NoRowDrop:
+		lines = append(lines, "updates existing rows; a value without a row is dropped")
+	case d.Write == flush.Update:
+		lines = append(lines, "updates existing rows; a value without a row is parked")
+	case d.Write == flush.Insert:
+		lines = append(lines, "inserts rows, and leaves existing ones alone")
+	}
+	if m.Quoted {
+		lines = append(lines, "reads names and values without their JSON quotes")
+	}
+	switch {
+	case m.Take && m.Source == flush.Lists:
+		lines = append(lines, fmt.Sprintf("removes from Redis: %s, from the %s", d.Removes, cmp.Or(cmp.Or(m.Each, &flush.Each{}).Oldest, flush.Left)))
+	case m.Take:
+		lines = append(lines, "removes from Redis: "+d.Removes)
+	case d.KeepsRows && !d.IsPolled && m.Scan == 0:
+		lines = append(lines, "removes nothing from Redis; without a scan, it sees only the keys that the application marks")
+	case d.KeepsRows:
+		lines = append(lines, "removes nothing from Redis")
+	}
+	return lines
 }
 
 func sourceNote(m *flush.Mapping) string {
@@ -103,26 +171,6 @@ func sourceNote(m *flush.Mapping) string {
 		return ""
 	}
 	return fmt.Sprintf(" (%s)", m.Source)
-}
-
-func orName(c *flush.Column) string {
-	if c.Field != "" {
-		return c.Field
-	}
-	return c.Name
-}
-
-// source describes the origin of a column's value.
-func source(m *flush.Mapping, c *flush.Column) string {
-	switch m.Source {
-	case "", flush.Hashes:
-		return "field " + orName(c)
-	case flush.Strings:
-		return "the string"
-	case flush.Documents:
-		return "JSON " + orName(c)
-	}
-	return fmt.Sprintf("%s of the %s", orName(c), m.Source)
 }
 
 // rules describes the special settings of a column.
@@ -143,6 +191,9 @@ func rules(c *flush.Column) string {
 	case flush.EmptyPark:
 		note += ", parked if empty"
 	}
+	if c.Zone != "" {
+		note += ", local time in " + c.Zone
+	}
 	if c.Round {
 		note += ", rounded"
 	}
@@ -152,18 +203,27 @@ func rules(c *flush.Column) string {
 	return note
 }
 
-func tableNote(m *flush.Mapping) string {
+func tableNote(m *flush.Mapping, d *flush.Description) string {
 	note := "must exist"
 	if m.Create {
 		note = "is created"
 	}
-	switch m.Missing {
-	case flush.Park:
+	switch {
+	case m.SQL != nil && m.Take:
+		note = "runs once for each entry"
+	case m.SQL != nil:
+		note = "may run again for the same entry"
+	case d.KeepsRows:
+		note += "; no row is ever deleted"
+	case m.Missing == flush.Park:
 		note += "; a missing key is parked"
-	case flush.Delete:
+	case m.Missing == flush.Delete:
 		note += "; a missing key's row is deleted"
 	default:
 		note += "; a missing key's row is kept"
+	}
+	if d.IsPolled {
+		note += "; polled without marks"
 	}
 	if m.Scan > 0 {
 		note += fmt.Sprintf("; scanned every %s", m.Scan)
@@ -181,9 +241,10 @@ func migrateCommand(a *cli.App) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "migrate -f FILE",
 		Short: "Make the tables that a flush needs",
-		Long: `Make the table lockkeeper_fence, and the tables of the mappings that say create: true,
-unless they exist. Tables that exist are not changed, so it is safe to run this again. At
-the end every table is compared with its mapping.`,
+		Long: `Make the table lockkeeper_fence, for take also lockkeeper_taken and lockkeeper_parked, and
+the tables of the mappings that say create: true. Tables that exist are not changed, so it
+is safe to run this again. At the end every table is compared with its mapping, and the
+statements of sql are prepared.`,
 		Example: `  lockkeeper flush migrate -f players.yaml
   lockkeeper flush migrate -f players.yaml --print | sqlite3 players.db`,
 		RunE: func(c *cobra.Command, _ []string) error {

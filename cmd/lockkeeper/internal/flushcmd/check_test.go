@@ -1,6 +1,9 @@
 package flushcmd
 
 import (
+	"crypto/rand"
+	"fmt"
+	"net/url"
 	"os"
 	"path/filepath"
 	"strings"
@@ -8,17 +11,19 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
+	"github.com/lockkeeper/lockkeeper/internal/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/storetest"
 )
 
 func TestConfigErrors(t *testing.T) {
 	t.Parallel()
-	bad := clitest.WriteFile(t, "bad.yaml", "job: a b\nmappings:\n  - keys: x\n    tabel: y\n")
+	bad := clitest.WriteFile(t, "bad.yaml", "job: a b\nmappings:\n  - keys: x}\n    tabel: y\n")
 	for _, verb := range []string{
 		"check", "run", "migrate", "plan", "status", "now", "pause --reason x", "resume", "drain", "step-down", "verify", "resync",
 		"parked ls", "parked show k", "parked retry k", "parked drop k",
 	} {
 		r := clitest.Run(t, append(append([]string{"flush"}, strings.Fields(verb)...), "-f", bad)...)
-		r.Want(t, cli.ExitUsage, "", "lockkeeper: 6 errors; nothing was touched\n"+bad+":1:6: job name")
+		r.Want(t, cli.ExitUsage, "", "lockkeeper: 4 errors; nothing was touched\n"+bad+":1:6: job name")
 		for _, place := range []string{":3:5: a mapping without \"table\"\n", ":3:11: key pattern", ":4:5: unknown key \"tabel\"; did you mean \"table\"?\n"} {
 			if !strings.Contains(r.Stderr, "\n"+bad+place) {
 				t.Errorf("%s: no %q in\n%s", verb, place, r.Stderr)
@@ -78,5 +83,53 @@ func TestMigrate(t *testing.T) {
 	for _, command_ := range []string{"migrate", "run"} {
 		clitest.RunIn(t, env, "flush", command_, "-f", none).
 			Want(t, cli.ExitUnavailable, "", "lockkeeper: database sqlite:/nowhere/x.db: the folder /nowhere does not exist: create it\n")
+	}
+}
+
+func TestCheckDescribesAndWarns(t *testing.T) {
+	t.Parallel()
+	r := clitest.Call(t.Context(), t, nil, "flush", "check", "-f", filepath.Join("testdata", "doubtful.yaml"))
+	clitest.Golden(t, "doubtful.txt", r.Stdout)
+	warnings := []string{
+		"differ in {day} may set seen of one row", "also sets seen,", "key column user_id is looked up in the value, while no column takes {id}",
+		"the field visits is missing once it is taken", "take removes values that no column takes",
+	}
+	for _, warning := range warnings {
+		r.Want(t, cli.ExitOK, "", warning)
+	}
+	if strings.Count(r.Stderr, "\n") != len(warnings) {
+		t.Errorf("further warnings:\n%s", r.Stderr)
+	}
+}
+
+func TestStatementsAndRightsAreCheckedFirst(t *testing.T) {
+	t.Parallel()
+	place := storetest.NewPlace(t, "PostgreSQL")
+	db, server := place.Open(t), redistest.Start(t)
+	asGuest, _ := url.Parse(place.URL)
+	guest := "guest_" + strings.ToLower(rand.Text())
+	asGuest.User = url.User(guest)
+	storetest.Exec(t, db, "CREATE TABLE log (line text); CREATE ROLE "+guest+" LOGIN")
+	for i, c := range []struct {
+		target, cause string
+		ofMigrate     int // for the owner of the table
+	}{
+		{`name: q, values: {line: text}, sql: "INSERT INTO log (lien) VALUES (:line)"`, "lien", cli.ExitFailed},
+		{`name: q, values: {line: text}, sql: "INSERT INTO log (line) VALUES (:line)"`, "permission denied", cli.ExitOK},
+		{`table: log, columns: {line: text}`, "permission denied", cli.ExitOK},
+	} {
+		file := clitest.WriteFile(t, "q.yaml", fmt.Sprintf("job: j%d\nmappings: [{keys: q, source: list, take: true, %s}]\n", i, c.target))
+		clitest.Call(t.Context(), t, []string{cli.EnvDatabase + "=" + place.URL}, "flush", "migrate", "-f", file).Want(t, c.ofMigrate, "", "")
+		storetest.Exec(t, db, "GRANT ALL ON lockkeeper_fence, lockkeeper_taken, lockkeeper_parked TO "+guest+"; GRANT SELECT ON log TO "+guest)
+		env := []string{cli.EnvDatabase + "=" + asGuest.String()}
+		clitest.Call(t.Context(), t, env, "flush", "check", "--tables", "-f", file).Want(t, cli.ExitFailed, "", c.cause)
+		length := server.Do(t, "RPUSH", "q", "a")
+		worker := clitest.Start(t, env, "flush", "run", "-f", file, "--redis", server.URL())
+		worker.Says(c.cause)
+		worker.Says("paused")
+		worker.Stop()
+		if left := server.Do(t, "LLEN", "q"); left != length {
+			t.Errorf("%s: %v of %v elements are left", c.target, left, length)
+		}
 	}
 }

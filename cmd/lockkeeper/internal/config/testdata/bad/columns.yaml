@@ -1,8 +1,8 @@
 job: players
 max_parked: 5
 mappings:
-  - keys: "player:{id}"
-    source: hsh
+  - keys: "player:{id}:{day}"
+    source: hash
     table: lockkeeper_fence
     limit: 0
     scan: {every: 1ms, deletes: 200%}
@@ -50,10 +50,11 @@ mappings:
     table: x
     limit: 1000001
     scan: {every: 1m, deletes: 5}
-    key: {other: int64}
+    key: {stream: {type: int64, field: id}}
     columns: {id: {type: text, default: x}, at: {type: timestamp, field: ts}}
   - keys: "d:{id}"
     table: d
     scan: {every: 1m, deletes: x%, of: all}
     key: {id: int64}
     columns: {id: text, Id: int64}
+    source: hsh

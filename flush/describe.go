@@ -1,0 +1,76 @@
+package flush
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+)
+
+// A Description says what follows from the settings of a mapping. Its texts are for people, and may change.
+type Description struct {
+	Name      string // see Names
+	Write     Write  // with its default; "" for SQL and Func
+	Absent    Absent // with its default
+	KeepsRows bool   // it never deletes a row
+	IsPolled  bool   // the worker looks for changes at each Config.Interval
+
+	Removes  string            // what Take removes from Redis, or ""
+	Origins  map[string]string // where the value of each column comes from
+	Warnings []string          // about what is allowed, and probably not meant
+}
+
+// Describe returns a description of each mapping of a job, or what is wrong with them.
+func Describe(mappings []Mapping) ([]Description, error) {
+	for i := range mappings {
+		if err := mappings[i].Check(); err != nil {
+			return nil, err
+		}
+	}
+	all := newRoutes(mappings)
+	descriptions := make([]Description, len(all))
+	for i, r := range all {
+		d := Description{Name: r.name, Absent: cmp.Or(r.absent(), AbsentNull), KeepsRows: r.table.KeepsRows, IsPolled: r.isPolled()}
+		if !r.isCustom() {
+			d.Write = r.write()
+		}
+		if r.items == nil {
+			d.Origins = r.mapper.DescribeOrigins()
+		} else {
+			d.Origins, d.Removes = r.items.DescribeOrigins(), r.items.DescribeTaken()
+			d.Warnings = r.items.Warnings(r.replacedColumns())
+		}
+		for _, earlier := range all[:i] {
+			if shared := r.contestedColumns(earlier); len(shared) > 0 {
+				d.Warnings = append(d.Warnings, fmt.Sprintf(
+					"the mapping of %q also sets %s, and two mappings have no order: if both can have one row, give each its own columns, or merge",
+					earlier.Keys, strings.Join(shared, ", ")))
+			}
+		}
+		descriptions[i] = d
+	}
+	return descriptions, CheckMappings(mappings)
+}
+
+// replacedColumns returns the columns in which the value that is written last stays.
+func (r *route) replacedColumns() (names []string) {
+	for _, c := range r.table.Columns {
+		if c.Merge == "" && !r.isCustom() && r.write() != Insert {
+			names = append(names, c.Name)
+		}
+	}
+	return names
+}
+
+// contestedColumns returns the columns whose value depends on which of two mappings writes last.
+func (r *route) contestedColumns(other *route) (names []string) {
+	if !strings.EqualFold(r.Table, other.Table) || r.write() == Insert || other.write() == Insert {
+		return nil
+	}
+	for _, c := range r.Columns {
+		if slices.ContainsFunc(other.Columns, func(o Column) bool { return strings.EqualFold(o.Name, c.Name) && (c.Merge == "" || c.Merge != o.Merge) }) {
+			names = append(names, c.Name)
+		}
+	}
+	return names
+}

@@ -1,0 +1,121 @@
+package rows
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+)
+
+// DescribeOrigins says where the value of each column comes from.
+func (m *Mapper) DescribeOrigins() map[string]string {
+	origins := make(map[string]string)
+	for _, c := range m.Key {
+		origins[c.Name] = "key part {" + c.Field + "}"
+	}
+	for _, c := range m.Columns {
+		origins[c.Name] = m.describeField(c.Field)
+	}
+	if m.Element != nil {
+		origins[m.Element.Name] = m.describeField(m.ElementField)
+	}
+	return origins
+}
+
+func (s *Shape) describeField(field string) string {
+	switch s.Source {
+	case Hash:
+		return "field " + field
+	case String:
+		return "the string"
+	case JSON:
+		return "JSON " + field
+	}
+	return field + " of the " + s.Source
+}
+
+// DescribeOrigins says where the value of each column comes from.
+func (m *ItemMapper) DescribeOrigins() map[string]string {
+	origins := make(map[string]string)
+	for i := range m.columns {
+		origins[m.columns[i].Name] = m.describeOrigin(&m.columns[i])
+	}
+	return origins
+}
+
+func (m *ItemMapper) describeOrigin(c *itemColumn) string {
+	switch {
+	case c.origin <= fromValuePart:
+		return fmt.Sprintf("%s part {%s}", []string{"key", "name", "value"}[c.origin], c.Field)
+	case c.origin == fromDefault:
+		return "nothing in Redis"
+	case c.origin == fromScore:
+		return m.describeField("score")
+	case c.origin == fromInside && m.IsJSON:
+		return "JSON " + c.Field
+	case m.Kind() == Field:
+		return c.Field + " of the field"
+	}
+	return m.describeField(c.Field)
+}
+
+// DescribeTaken says what leaves Redis, or returns "".
+func (m *ItemMapper) DescribeTaken() string {
+	switch kind := m.Kind(); {
+	case !m.IsTaken:
+		return ""
+	case kind == String:
+		return "each key"
+	case kind == List:
+		return "each element"
+	case kind == Hash:
+		fields, finding := m.TakenFields()
+		text := "the fields " + strings.Join(fields[finding:], ", ")
+		if finding > 0 {
+			text += "; also " + strings.Join(fields[:finding], ", ") + " if the hash has no others"
+		}
+		return text
+	case m.Name != nil:
+		return fmt.Sprintf("each %s that fits %q and the types of its columns", cmp.Or(m.ElementField, Field), m.Name.Text)
+	}
+	return fmt.Sprintf("each %s whose name fits the types of the columns", cmp.Or(m.ElementField, Field))
+}
+
+// Warnings returns what is probably not meant. replaced are the columns in which the value that is written last stays.
+func (m *ItemMapper) Warnings(replaced []string) (warnings []string) {
+	warn := func(format string, args ...any) { warnings = append(warnings, fmt.Sprintf(format, args...)) }
+	key := m.columns[:m.keyWidth]
+	if unused := m.unusedParts(m.columns); unused != "" {
+		for _, c := range key {
+			if c.origin == fromInside {
+				warn("the key column %s is looked up in the value, while no column takes %s: if that is a typo, set its field to the part", c.Name, unused)
+			}
+		}
+	}
+	if free := m.unusedParts(key); free != "" && len(replaced) > 0 {
+		warn("entries that differ in %s may set %s of one row, and have no order: add the part to key, or merge", free, strings.Join(replaced, ", "))
+	}
+	if m.IsTaken && !slices.ContainsFunc(m.columns, func(c itemColumn) bool { return m.isOfValue(c.origin) }) {
+		warn("take removes values that no column takes: add a column with field: value, unless only the names count")
+	}
+	for _, c := range m.columns[m.keyWidth:] {
+		hasEffect := c.Required || (c.Default != nil && (slices.Contains(replaced, c.Name) || (c.IsMerged && *c.Default != "0")))
+		if m.IsTaken && m.Kind() == Hash && c.origin == fromInside && hasEffect {
+			warn("the field %s is missing once it is taken, so default or required applies to the next change of another field: remove it, unless the application always writes both", c.Field)
+		}
+	}
+	return warnings
+}
+
+// unusedParts lists the parts of keys and names that none of the columns takes.
+func (m *ItemMapper) unusedParts(columns []itemColumn) string {
+	var unused []string
+	for i, p := range m.patterns()[:fromValuePart] {
+		for _, part := range p.Parts {
+			if !slices.ContainsFunc(columns, func(c itemColumn) bool { return c.Field == part || (origin(i) == fromNamePart && c.origin == fromName) }) {
+				unused = append(unused, "{"+part+"}")
+			}
+		}
+	}
+	return strings.Join(unused, ", ")
+}
