@@ -40,6 +40,7 @@ func TestCluster(t *testing.T) {
 		"an emptied primary":            emptiedOnCluster,
 		"emptied at the start":          emptiedWhilePlanting,
 		"taken keys":                    func(t *testing.T, c *cluster) { takenByAWorker(t, c.rdb) },
+		"loaded entries":                func(t *testing.T, c *cluster) { loadEveryKindOfEntry(t, c.rdb) },
 		"one walk":                      walkedOnCluster,
 		"a client that checks the keys": checkedByClient,
 	} {

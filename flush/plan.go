@@ -144,7 +144,9 @@ func (p *planner) checkTake(ctx context.Context, r *route, t *TablePlan) error {
 		return nil
 	}
 	fault, err := p.engine.findEviction(ctx)
-	if _, missing := p.sink.readPositions(ctx, ""); fault == nil && missing == nil { // otherwise the migration is still to come
+	_, unread := p.sink.readPositions(ctx, "")
+	isDenied := unread != nil && slices.Contains([]string{"42501", "1142"}, p.sink.code(unread)) // on PostgreSQL, and on MySQL
+	if fault == nil && (unread == nil || isDenied) {                                             // otherwise the migration is still to come
 		fault = p.sink.Check(ctx)
 	}
 	if fault != nil {

@@ -2,11 +2,14 @@ package flush_test
 
 import (
 	"fmt"
+	"net/url"
 	"reflect"
 	"slices"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/redis/go-redis/v9"
 
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/internal/storetest"
@@ -213,6 +216,11 @@ func TestLoadOfAbsoluteCounts(t *testing.T) {
 
 func TestLoadOfEveryKindOfEntry(t *testing.T) {
 	t.Parallel()
+	loadEveryKindOfEntry(t, realRedis(t))
+	loadEveryKindOfEntry(t, embeddedRedis(t))
+}
+
+func loadEveryKindOfEntry(t *testing.T, rdb redis.UniversalClient) {
 	mapping := func(key string, source flush.Source, each *flush.Each) flush.Mapping {
 		m := flush.Mapping{Keys: key, Source: source, Each: each, Table: "total", Create: true, Columns: []flush.Column{{Name: "n", Type: flush.Int64}},
 			Key: []flush.Column{{Name: "kind", Type: flush.Text, Default: &key}, {Name: "id", Type: flush.Int64}}}
@@ -221,28 +229,29 @@ func TestLoadOfEveryKindOfEntry(t *testing.T) {
 		}
 		return m
 	}
-	eachRedis(t, func(t *testing.T, w *world) {
-		members := []any{"ZADD", "board"}
-		for i := range 1200 {
-			members = append(members, -i, fmt.Sprint("p", i))
-		}
-		w.do(members...)
-		w.do("SET", "visits", 7)
-		w.do("HSET", "state", 1, "n=8")
-		w.allPasses(w.session())
-		w.do("FLUSHALL")
-		if result := w.load(flush.LoadOptions{Expire: time.Hour}); !result.HoldEnded {
-			t.Fatalf("the load did %+v", result)
-		}
-		w.wantReply("1200", "ZCARD", "board")
-		w.wantReply("-1199", "ZSCORE", "board", "p1199")
-		w.wantReply("7", "GET", "visits")
-		w.wantReply("map[1:n=8]", "HGETALL", "state")
-		w.wantReply("1", "PERSIST", "board")
-		if all, some := w.verify(flush.VerifyOptions{})["total:1"], w.verify(flush.VerifyOptions{Sample: 5})["total:1"]; all.Same < 1200 || some.Same != 5 {
-			t.Errorf("verify has found %+v, and in a sample %+v", all, some)
-		}
-	}, mapping("board", flush.SortedSets, &flush.Each{Name: "p{id}"}), mapping("visits", flush.Strings, nil), mapping("state", flush.Hashes, &flush.Each{Name: "{id}", Value: "n={n}"}))
+	w := newWorld(t, rdb, mapping("board", flush.SortedSets, &flush.Each{Name: "p{id}"}), mapping("visits", flush.Strings, nil), mapping("state", flush.Hashes, &flush.Each{Name: "{id}", Value: "n={n}"}))
+	members := []any{"ZADD", "board"}
+	for i := range 1200 {
+		members = append(members, -i, fmt.Sprint("p", i))
+	}
+	w.do(members...)
+	w.do("SET", "visits", 7)
+	w.do("HSET", "state", 1, "n=8")
+	w.allPasses(w.session())
+	for _, m := range w.cfg.Mappings {
+		w.do("DEL", m.Keys)
+	}
+	if result := w.load(flush.LoadOptions{Expire: time.Hour}); result.Tables[0].Created != 1200 || result.Tables[0].Skipped != 2 {
+		t.Fatalf("the load did %+v", result)
+	}
+	w.wantReply("1200", "ZCARD", "board")
+	w.wantReply("-1199", "ZSCORE", "board", "p1199")
+	w.wantReply("7", "GET", "visits")
+	w.wantReply("map[1:n=8]", "HGETALL", "state")
+	w.wantReply("1", "PERSIST", "board")
+	if all, some := w.verify(flush.VerifyOptions{})["total:1"], w.verify(flush.VerifyOptions{Sample: 5})["total:1"]; all.Same < 1200 || some.Same != 5 {
+		t.Errorf("verify has found %+v, and in a sample %+v", all, some)
+	}
 }
 
 func TestPlanMakesEachRowOnce(t *testing.T) {
@@ -252,4 +261,22 @@ func TestPlanMakesEachRowOnce(t *testing.T) {
 	w := newWorld(t, embeddedRedis(t), m)
 	w.do("MSET", "views:mon:5000001", 1, "views:tue:5000001", 1, "views:mon:5000002", 1)
 	w.wantPlan(flush.PlanOptions{}, flush.TablePlan{Insert: 2, Update: 1, Take: 3})
+}
+
+func TestPlanFindsAMissingRight(t *testing.T) {
+	t.Parallel()
+	p := storetest.NewPlace(t, "PostgreSQL")
+	w := newWorldOn(t, p, embeddedRedis(t), viewCounts()).createPosts()
+	w.execAll("DROP ROLE IF EXISTS planner", "CREATE ROLE planner LOGIN", "GRANT SELECT ON post TO planner")
+	u, err := url.Parse(p.URL)
+	w.succeeds(err)
+	u.User = url.User("planner")
+	p.URL = u.String()
+	w.sink, err = flush.NewSQL(p.Open(t), p.Kind, w.cfg.Mappings)
+	w.succeeds(err)
+	w.do("HSET", "views", "post_1", 1)
+	w.wantPlan(flush.PlanOptions{}, flush.TablePlan{Held: 1, Problem: "permission denied for table post"})
+	w.execAll("GRANT UPDATE ON post TO planner")
+	w.wantPlan(flush.PlanOptions{}, flush.TablePlan{Held: 1, Problem: "permission denied for table lockkeeper_"})
+	w.execAll("DROP TABLE post") // also drops the rights
 }
