@@ -107,6 +107,7 @@ func (b *bench) measureBacklogs(ctx context.Context, kinds []sqlfence.Dialect) e
 			if err != nil {
 				return err
 			}
+			b.say("%s entries in %.0f s, %d MiB", thousands(float64(n)), c.Took.Seconds(), c.Peak>>20)
 			line += fmt.Sprintf(" %.0f%s |", float64(c.Peak)/(1<<20), markMiss(c.Peak > maxBacklogMiB<<20))
 		}
 		fmt.Fprintln(b.out, line)
