@@ -113,7 +113,7 @@ func (task *takeTask) advance(takes []*ledger.Take, results []ledger.Taken) {
 	for i, taken := range results {
 		task.picks, task.found = task.picks[len(takes[i].Picks):], task.found+len(taken.Items)
 		for pair := range slices.Chunk(taken.Misfits, 2) {
-			task.report(pair[0], task.route.mapper.RefuseType(pair[1]))
+			task.report(pair[0], task.route.items.RefuseMisfit(pair[1]))
 		}
 		picks := takes[i].Picks[taken.Done:]
 		switch {

@@ -60,7 +60,7 @@ type Taken struct {
 	Bytes      int
 	Done       int      // so many of the picks are finished
 	Left       int      // the names or elements that are left of the next pick; 0 if it was not begun
-	Misfits    []string // keys of another type, each followed by its type
+	Misfits    []string // keys that stay, each followed by a text for rows.ItemMapper.RefuseMisfit
 }
 
 func (l *Ledger) parcelsKey(slot int) string {

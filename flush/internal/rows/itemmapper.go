@@ -206,6 +206,17 @@ func (m *ItemMapper) TakenFields() (fields []string, finding int) {
 	return fields, finding
 }
 
+// RefuseMisfit says why nothing is taken from a key. found is its type, and for a hash may go on with a space and
+// a name that has a mapped field inside.
+func (m *ItemMapper) RefuseMisfit(found string) *BadValue {
+	_, name, hasName := strings.Cut(found, " ")
+	if !hasName {
+		return m.RefuseType(found)
+	}
+	cause := cmp.Or(value.RefuseSerialized(name), fmt.Errorf("%s has one inside: if it is JSON, set quoted: true in the mapping", value.Show(name)))
+	return &BadValue{"", fmt.Sprintf("it has no mapped field, and the name %s", cause)}
+}
+
 // MatchesName reports whether the name of an item fits the pattern for names, whatever the types of its parts.
 func (m *ItemMapper) MatchesName(name string) bool {
 	_, fits := splitText(fromNamePart, m.Name, name)

@@ -62,6 +62,8 @@ func translateSQL(place storetest.Place, text string) string {
 		return text
 	}
 	text = strings.NewReplacer("text[]", "text", "ARRAY(SELECT json_array_elements_text(:tags::json))", ":tags", "tags[2]", "replace(json_extract(tags, '$[1]'), '\"', '')").Replace(text)
+	exact := map[sqlfence.Dialect]string{sqlfence.SQLite: "BINARY", sqlfence.MariaDB: "utf8mb4_nopad_bin", sqlfence.MySQL: "utf8mb4_0900_bin"}
+	text = strings.ReplaceAll(text, `COLLATE "C"`, "COLLATE "+exact[place.Kind])
 	if !place.IsMySQL() {
 		return strings.NewReplacer("serial PRIMARY", "integer PRIMARY", "greatest(", "max(").Replace(text)
 	}

@@ -5,7 +5,8 @@
 --          how many bytes  6.. for the kind list 'left' or 'right'; for hash the number of fields that find the row, and
 --          all mapped fields, these first; for field, set and zset, for each key a number, and so many different names
 -- Returns: nil if another parcel is the newest. Otherwise {parcel or '', how many keys are done, how many names or elements
---          of the next key are left, {key of another type, its type, ...}}
+--          of the next key are left, {key of another type, its type, ...}}. A hash that has a mapped field only inside the
+--          name from a serializer has the type 'hash NAME'.
 -- Keeps:   each item is either in its key or in one parcel. Redis does not undo a script that fails, so each command has
 --          been tried before the first item is removed. A parcel is its kind, the length of each text, a newline and the
 --          texts. The name of a key comes before its items, with -1 minus its length.
@@ -43,6 +44,25 @@ function readers.string(key)
   return 0
 end
 
+-- A serializer writes all hashes alike, so a look at the first few without a mapped field is enough.
+local looks = 3
+
+local function reportWrappedName(key)
+  looks = looks - 1
+  local ok, page = pcall(redis.call, 'HSCAN', key, 0) -- the right to HSCAN is optional
+  for i = 1, ok and #page[2] or 0, 2 do
+    local name = page[2][i]
+    local isBinary = string.byte(name) == 172 or string.byte(name) == 128 -- Java, pickle
+    for j = 7 + tonumber(ARGV[6]), #ARGV do
+      if name == '"' .. ARGV[j] .. '"' or (isBinary and string.find(name, ARGV[j], 1, true)) then
+        misfits[#misfits + 1] = key
+        misfits[#misfits + 1] = 'hash ' .. name
+        return
+      end
+    end
+  end
+end
+
 -- The fields that find the row go only with the whole hash: the application may write them only into a new one.
 function readers.hash(key)
   local values, finding = redis.call('HMGET', key, unpack(ARGV, 7)), tonumber(ARGV[6])
@@ -63,6 +83,8 @@ function readers.hash(key)
       end
     end
     removals[#removals + 1], items = (#all > #others and redis.call('HLEN', key) == #all - 2) and all or others, items - 1
+  elseif #all == 2 and looks > 0 then
+    reportWrappedName(key)
   end
   return 0
 end
