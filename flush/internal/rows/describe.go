@@ -94,6 +94,8 @@ func (m *ItemMapper) Warnings(replaced []string) (warnings []string) {
 	}
 	if free := m.unusedParts(key); free != "" && len(replaced) > 0 {
 		warn("entries that differ in %s may set %s of one row, and have no order: add the part to key, or merge", free, strings.Join(replaced, ", "))
+	} else if err := m.CheckOwnRows(); err != nil && len(replaced) > 0 && m.Type != List && m.Type != Stream {
+		warn("%s, and they have no order: if two can have one row, merge", err)
 	}
 	if m.IsTaken && !slices.ContainsFunc(m.columns, func(c itemColumn) bool { return m.isOfValue(c.origin) }) {
 		warn("take removes values that no column takes: add a column with field: value, unless only the names count")

@@ -63,6 +63,11 @@ func checkTables(ctx context.Context, a *cli.App, j *flushfile.Definition) error
 	if err := s.CheckMappings(ctx); err != nil {
 		return fmt.Errorf("%s: %w", j.Target, err)
 	}
+	if slices.ContainsFunc(j.Mappings, func(m flush.Mapping) bool { return m.Take }) {
+		if err := s.Check(ctx); err != nil { // flush migrate may still follow
+			a.Log.Warn("nothing is taken until this user can write to Lockkeeper's own tables", "job", j.Job, "error", err)
+		}
+	}
 	warnOfLosses(ctx, a, j, s)
 	_, err = fmt.Fprintln(a.Stdout, "\nthe tables fit their mappings")
 	return err

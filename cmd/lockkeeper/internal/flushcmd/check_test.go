@@ -92,7 +92,7 @@ func TestCheckDescribesAndWarns(t *testing.T) {
 	clitest.Golden(t, "doubtful.txt", r.Stdout)
 	warnings := []string{
 		"differ in {day} may set seen of one row", "also sets seen,", "key column user_id is looked up in the value, while no column takes {id}",
-		"the field visits is missing once it is taken", "take removes values that no column takes",
+		"the field visits is missing once it is taken", "take removes values that no column takes", "lacks their name, and they have no order",
 	}
 	for _, warning := range warnings {
 		r.Want(t, cli.ExitOK, "", warning)
@@ -110,6 +110,9 @@ func TestStatementsAndRightsAreCheckedFirst(t *testing.T) {
 	guest := "guest_" + strings.ToLower(rand.Text())
 	asGuest.User = url.User(guest)
 	storetest.Exec(t, db, "CREATE TABLE log (line text); CREATE ROLE "+guest+" LOGIN")
+	asOwner := []string{cli.EnvDatabase + "=" + place.URL}
+	queue := clitest.WriteFile(t, "q.yaml", "job: j\nmappings: [{keys: q, source: list, take: true, table: log, columns: {line: text}}]\n")
+	clitest.Call(t.Context(), t, asOwner, "flush", "check", "--tables", "-f", queue).Want(t, cli.ExitOK, "", "nothing is taken until")
 	for i, c := range []struct {
 		target, cause string
 		ofMigrate     int // for the owner of the table
@@ -119,7 +122,7 @@ func TestStatementsAndRightsAreCheckedFirst(t *testing.T) {
 		{`table: log, columns: {line: text}`, "permission denied", cli.ExitOK},
 	} {
 		file := clitest.WriteFile(t, "q.yaml", fmt.Sprintf("job: j%d\nmappings: [{keys: q, source: list, take: true, %s}]\n", i, c.target))
-		clitest.Call(t.Context(), t, []string{cli.EnvDatabase + "=" + place.URL}, "flush", "migrate", "-f", file).Want(t, c.ofMigrate, "", "")
+		clitest.Call(t.Context(), t, asOwner, "flush", "migrate", "-f", file).Want(t, c.ofMigrate, "", "")
 		storetest.Exec(t, db, "GRANT ALL ON lockkeeper_fence, lockkeeper_taken, lockkeeper_parked TO "+guest+"; GRANT SELECT ON log TO "+guest)
 		env := []string{cli.EnvDatabase + "=" + asGuest.String()}
 		clitest.Call(t.Context(), t, env, "flush", "check", "--tables", "-f", file).Want(t, cli.ExitFailed, "", c.cause)
