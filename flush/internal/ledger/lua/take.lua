@@ -67,6 +67,7 @@ end
 function readers.hash(key)
   local values, finding = redis.call('HMGET', key, unpack(ARGV, 7)), tonumber(ARGV[6])
   local all, others = {'HDEL', key}, {'HDEL', key}
+  bytes = bytes - 32 * #values -- a field takes time even if it is short or missing
   for i = 1, #values do
     if values[i] then
       all[#all + 1] = ARGV[6 + i]
@@ -96,8 +97,11 @@ function readers.list(key)
     local values = redis.call('LRANGE', key, left and read or -read - step, left and read + step - 1 or -read - 1)
     for i = 1, #values do
       add(values[left and i or #values + 1 - i])
+      read, items = read + 1, items - 1
+      if bytes <= 0 then
+        break
+      end
     end
-    read, items = read + #values, items - #values
     grow(#values, before)
   end
   if read > 0 then
@@ -125,6 +129,10 @@ local function readNames(key)
           add(value)
         end
         removal[#removal + 1] = name
+      end
+      if bytes <= 0 then
+        step = i
+        break
       end
     end
     first, items = first + step, items - step
