@@ -276,6 +276,25 @@ func TestTakeWhileATableIsAway(t *testing.T) {
 	}, logQueue(), viewCounts())
 }
 
+// A parcel that was left behind does not overtake waiting entries that an operator has retried.
+func TestRetryKeepsWaitingEntriesFirst(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t, realRedis(t), logQueue())
+	w.do("RPUSH", "log", 0, 1, 2, 3, 4, 5)
+	w.failAtGuard(w.session(), 1)
+	w.cfg.Batch = 2
+	s := w.session()
+	storetest.Exec(t, w.db, "ALTER TABLE log RENAME TO away")
+	if !w.failAtGuard(s, 3) || !w.failAtGuard(s, 1) || len(w.parkedEntries()) != 2 {
+		t.Fatalf("want a part of the parcel parked, and have %v", w.parkedEntries())
+	}
+	storetest.Exec(t, w.db, "ALTER TABLE away RENAME TO log")
+	w.succeeds(w.engine(w.conn, nil).Resume(t.Context(), "log"))
+	w.retryEntries()
+	w.allPasses(s)
+	w.rows(allLines, "0;1;2;3;4;5")
+}
+
 func TestNothingIsTakenAfterAMistake(t *testing.T) {
 	t.Parallel()
 	for reason, spoil := range map[string]func(w *world){

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
@@ -33,7 +34,8 @@ type taker struct {
 
 	chains
 	retries     map[int64]*retry
-	lastRequest string // ledger.Control.LastRequest when the requests were read
+	lastRequest string    // ledger.Control.LastRequest when the requests were read
+	nextSync    time.Time // see syncInterval
 }
 
 // takings are what a batch has from the taker, beside rows.
@@ -91,7 +93,7 @@ func (t *taker) fillBatch(ctx context.Context, b *batch) (err error) {
 	t.submitMarked(b)
 	t.probeChains(ctx)
 	switch {
-	case t.isInSync && t.lastRequest == b.Control.LastRequest():
+	case t.isInSync && t.lastRequest == b.Control.LastRequest() && time.Now().Before(t.nextSync):
 	case t.inFlight > 0: // the database's answers would be outdated at once
 		b.isBusy = true
 		return nil

@@ -77,7 +77,7 @@ func (t *taker) addRetries(ctx context.Context, b *batch) error {
 
 // syncParked finds the parked entries to try again, and corrects their copies on Redis. It returns how many are parked.
 func (t *taker) syncParked(ctx context.Context, b *batch) (int, error) {
-	e := t.engine
+	e, began := t.engine, time.Now()
 	ids, err := t.showParked(ctx, b)
 	if err != nil {
 		return 0, err
@@ -96,9 +96,9 @@ func (t *taker) syncParked(ctx context.Context, b *batch) (int, error) {
 	}
 	requests, err := e.ledger.ReadRequests(ctx)
 	for _, request := range requests {
-		t.retries[request.ID] = &retry{Request: request}
+		t.retries[request.ID] = &retry{Request: request, waitsFor: cmp.Or(t.retries[request.ID], &retry{}).waitsFor}
 	}
-	t.lastRequest = b.Control.LastRequest()
+	t.lastRequest, t.nextSync = b.Control.LastRequest(), time.Now().Add(max(syncInterval, pollRest*time.Since(began)))
 	return len(ids), err
 }
 

@@ -36,6 +36,10 @@ const (
 	// reportInterval is how often a process reports its state.
 	reportInterval = 2 * time.Second
 
+	// syncInterval is how often a taker compares Redis with the database without a cause. No request fails if a
+	// failover loses the copy of a parked entry, or if the database of an idle job is restored.
+	syncInterval = 30 * time.Second
+
 	// checkInterval is how often a standby checks that it could work.
 	checkInterval = 5 * time.Second
 )
