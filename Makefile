@@ -69,7 +69,7 @@ test-all: deps-all lint ## lint, race detector, browser, packages, MySQL, Galera
 PLAIN := /internal/(core|memredis|repotest|dialect|rows|value)$$|/packaging|/lab/(oracle|bench|flushbench|scriptbench)$$
 
 # These tests go through much data, on paths that other tests take under the race detector. They run without it.
-BULK := Test(ExistingColumns|HostileValues|TooLarge|Simulation(FindsFlaws|SeesPlants)|DatabasesDiffer|NoLocalTimeTwice|LsManyLocks)
+BULK := Test(ExistingColumns|HostileValues|TooLarge|Simulation(FindsFlaws(OfTake)?|SeesPlants)|DatabasesDiffer|NoLocalTimeTwice|LsManyLocks)
 
 # SQLite is C that was translated to Go, and checking its pointers is slow. -race=false for it would be faster still,
 # but then the detector reports races on data that a sync.Map protects.
@@ -134,10 +134,10 @@ soak: deps-race ## ten minutes of faults on real processes, under the race detec
 chaos-flush: deps ## three minutes of faults on the flush with each database; ARGS='-duration 1h -db postgres -seed N'
 	@$(call lab,flushchaos)
 
-histories: ## clients under a fake clock and the flush in simulation, HISTORIES (20000) of each from SEED on, about 10 minutes
+histories: ## clients under a fake clock and the flush in simulation, HISTORIES (20000) of each from SEED on, about 20 minutes
 	@echo "from seed $(SEED) on"
 	cd lab && LOCKKEEPER_PIPE_HISTORIES=$(HISTORIES) LOCKKEEPER_PIPE_SEED=$(SEED) go test -count=1 -v -timeout 5h -run '^TestHistories$$' ./pipe
-	LOCKKEEPER_SIM_SCHEDULES=$(HISTORIES) LOCKKEEPER_SIM_SEED=$(SEED) go test -count=1 -timeout 5h -run '^TestSimulation$$' ./flush
+	LOCKKEEPER_SIM_SCHEDULES=$(HISTORIES) LOCKKEEPER_SIM_SEED=$(SEED) go test -count=1 -timeout 5h -v -run '^TestSimulation(OfTake)?$$' ./flush
 
 fuzz: ## every fuzz function of every module for FUZZTIME (10s)
 	@FUZZTIME=$(FUZZTIME) scripts/fuzz.sh $(MODULES)

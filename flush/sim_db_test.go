@@ -22,6 +22,7 @@ type simDB struct {
 	rows   map[string]simRow // by key; for a stream by key and entry
 	broken map[string]bool   // tables that refuse every write
 	takes  bool              // accepts refusedValue too
+	items  itemTables
 }
 
 // A simRow is the row, or the rows, of a key.
@@ -64,6 +65,9 @@ const forgetsClaim flaw = "the database does not tell that the job was claimed b
 func (s simSink) Current(context.Context, string) (sqlfence.Row, error) {
 	if s.world.flaw == forgetsClaim {
 		return sqlfence.Row{}, nil
+	}
+	if s.world.flaw == staleHold && s.slot != nil {
+		return sqlfence.Row{Epoch: s.slot.epoch}, nil
 	}
 	return sqlfence.Row{Epoch: s.world.db.epoch}, nil
 }
@@ -142,6 +146,9 @@ type change struct {
 
 func (t *simTerm) Write(_ context.Context, number int64, rows []Row) error {
 	w, db := t.slot.world, t.slot.world.db
+	if w.takes != nil {
+		return t.writeItems(rows)
+	}
 	changes := make([]change, len(rows))
 	for i := range rows {
 		changes[i] = change{rows[i], t.slot.reads[rows[i].mark.Key]}
@@ -256,14 +263,21 @@ func (db *simDB) apply(version int64, changes []change) (map[string]simRow, erro
 	rows := maps.Clone(db.rows)
 	for i := range changes {
 		row := &changes[i].row
-		if db.broken[row.Mapping.Table] || row.Mapping.Table == wrongTable {
-			return nil, &TableError{row.Mapping.Table, &refusal{BadSchema, "no such column"}}
+		if err := db.checkTable(row.Mapping.Table); err != nil {
+			return nil, err
 		}
 		if err := db.applyRow(rows, row, version); err != nil {
 			return nil, &TableError{row.Mapping.Table, err}
 		}
 	}
 	return rows, nil
+}
+
+func (db *simDB) checkTable(table string) error {
+	if db.broken[table] || table == wrongTable {
+		return &TableError{table, &refusal{BadSchema, "no such column"}}
+	}
+	return nil
 }
 
 func (db *simDB) applyRow(rows map[string]simRow, row *Row, version int64) error {

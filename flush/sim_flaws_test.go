@@ -14,7 +14,7 @@ type flaw string
 const nextCount = "string.match(redis.call('HGET', 'lockkeeper:flush:{sim}:versions', key) or '0', '%d+') + 1"
 
 // scriptFlaws are the flaws that replace a piece of Lua, in each of the scripts that are named.
-var scriptFlaws = map[flaw][]struct{ script, old, with string }{
+var scriptFlaws = map[flaw][]scriptEdit{
 	"marks are taken away before the write": {{"page", "unpack(keys))",
 		"unpack(keys)) redis.call('HDEL', KEYS[2], unpack(keys)) redis.call('ZREM', KEYS[1], unpack(keys))"}},
 	"the cursor of a stream is advanced before the commit": {{"entries", "list[#list + 1] = some[i]",
@@ -30,9 +30,20 @@ var scriptFlaws = map[flaw][]struct{ script, old, with string }{
 	"a scan relies on a mark whose value is being written": {{"digest", "mark and '?' .. seen or seen", "seen"}},
 }
 
+type scriptEdit struct{ script, old, with string }
+
+// takeScriptFlaws are those for schedules with takeMappings.
+var takeScriptFlaws = map[flaw][]scriptEdit{
+	noNewestCheck: {{"take", "  return false\n", ""}},
+	noParcel:      {{"take", "ARGV[2], parcel,", "ARGV[2], 'list -1\\n',"}},
+	dropWithoutID: {{"parcels", "local at =", "if ARGV[1] ~= '' then ARGV[1] = string.match(ids, '%S+$') end local at ="}},
+}
+
+func (f flaw) edits() []scriptEdit { return slices.Concat(scriptFlaws[f], takeScriptFlaws[f]) }
+
 // plantIn returns the source of a script with this flaw.
 func (f flaw) plantIn(name, source string) string {
-	for _, edit := range scriptFlaws[f] {
+	for _, edit := range f.edits() {
 		if edit.script == name {
 			source = strings.Replace(source, edit.old, edit.with, 1)
 		}
@@ -45,17 +56,25 @@ func TestSimulationFindsFlaws(t *testing.T) {
 	t.Parallel()
 	flaws := []flaw{noFence, fenceBefore, replyBeforeCommit, intakeNotAtomic, markNotAtomic, forgetsClaim}
 	for _, f := range append(flaws, slices.Sorted(maps.Keys(scriptFlaws))...) {
-		t.Run(string(f), func(t *testing.T) {
-			for _, edit := range scriptFlaws[f] {
-				if strings.Count(luaSources()[edit.script], edit.old) != 1 {
-					t.Fatalf("%s.lua must have %q exactly once", edit.script, edit.old)
-				}
-			}
-			w := simulate(t, 1, 10_000, f, make(census))
-			if w == nil || strings.HasPrefix(w.failure, brokenScript) {
-				t.Fatal("not found:", w)
-			}
+		t.Run(string(f), func(t *testing.T) { findFlaw(t, newWorld, f, "") })
+	}
+}
+
+// findFlaw runs schedules until the failure of one begins with harm.
+func findFlaw(t *testing.T, newWorld func(uint64, flaw) *world, f flaw, harm string) {
+	for _, edit := range f.edits() {
+		if strings.Count(luaSources()[edit.script], edit.old) != 1 {
+			t.Fatalf("%s.lua must have %q exactly once", edit.script, edit.old)
+		}
+	}
+	for seed := uint64(1); ; {
+		w := simulate(t, newWorld, seed, 10_000-int(seed), f, make(census))
+		if w == nil || strings.HasPrefix(w.failure, brokenScript) {
+			t.Fatal("not found:", w)
+		}
+		if seed = w.seed + 1; strings.HasPrefix(w.failure, harm) {
 			t.Logf("seed %d: %s", w.seed, w.failure)
-		})
+			return
+		}
 	}
 }

@@ -21,9 +21,8 @@ import (
 // simStart is the time at which the simulated Redis starts, in microseconds.
 const simStart = 1_700_000_000_000_000
 
-// newWorld makes the world of a schedule. The seed decides everything, except the length of the engine's
-// own pauses.
-func newWorld(seed uint64, f flaw) *world {
+// newEmptyWorld makes the servers and the processes of a world.
+func newEmptyWorld(seed uint64, f flaw, mappings []Mapping, maxBatch int) *world {
 	w := &world{
 		rng: rand.New(rand.NewPCG(seed, 1)), seed: seed, flaw: f,
 		now: simStart, loaded: make(map[string]bool), keys: KeysOf("", "sim"),
@@ -36,9 +35,9 @@ func newWorld(seed uint64, f flaw) *world {
 			w.loaded[sha] = true
 		}
 	}
-	cfg := Config{Job: "sim", Mappings: simMappings, Interval: 100 * time.Millisecond, MaxParked: 1, Label: "sim"}
+	cfg := Config{Job: "sim", Mappings: mappings, Interval: 100 * time.Millisecond, MaxParked: 1, Label: "sim"}
 	w.admin = w.newEngine(nil, cfg)
-	cfg.Batch = 1 + w.rng.IntN(4)
+	cfg.Batch = 1 + w.rng.IntN(maxBatch)
 	w.operator = &slot{world: w, name: "operator", cfg: cfg}
 	w.operator.engine = w.newEngine(w.operator, cfg)
 	for i := range 3 {
@@ -46,6 +45,13 @@ func newWorld(seed uint64, f flaw) *world {
 		s.engine = w.newEngine(s, cfg)
 		w.slots = append(w.slots, s)
 	}
+	return w
+}
+
+// newWorld makes the world of a schedule. The seed decides everything, except the length of the engine's
+// own pauses.
+func newWorld(seed uint64, f flaw) *world {
+	w := newEmptyWorld(seed, f, simMappings, 4)
 	w.lossy = w.rng.IntN(5) == 0
 	chosen := w.rng.Perm(len(simMappings))[:1+w.rng.IntN(3)]
 	if w.retries = !w.lossy && w.rng.IntN(6) == 0; w.retries {
@@ -110,6 +116,10 @@ func (w *world) addTruth(m *Mapping, id int) {
 // run runs one schedule: first with faults, and then without, until everything is
 // flushed.
 func (w *world) run() {
+	if w.takes != nil {
+		w.runTakes()
+		return
+	}
 	w.elect(w.slots[0])
 	for w.rng.IntN(4) > 0 || (w.seed%4 > 0 && w.redis.Peek(w.keys.Control).Len() < 2) { // mostly, faults begin after the start
 		w.goOn()
@@ -127,6 +137,10 @@ func (w *world) run() {
 	if w.failure == "" {
 		w.drain()
 	}
+	w.crashAll()
+}
+
+func (w *world) crashAll() {
 	for _, s := range append(w.slots, w.operator) {
 		w.crash(s)
 	}
@@ -220,10 +234,12 @@ func (w *world) ready() []*request {
 			list = append(list, r)
 		}
 	}
-	slices.SortFunc(list, func(a, b *request) int {
-		return cmp.Or(cmp.Compare(a.slot.name, b.slot.name), cmp.Compare(a.what, b.what))
-	})
+	slices.SortFunc(list, compareRequests)
 	return list
+}
+
+func compareRequests(a, b *request) int {
+	return cmp.Or(cmp.Compare(a.slot.name, b.slot.name), cmp.Compare(a.what, b.what), slices.Compare(a.keys, b.keys), slices.Compare(a.args, b.args))
 }
 
 // tick is the unit of simulated time. The engine's pauses after its first failures end at a tick, whatever
@@ -232,6 +248,9 @@ const tick = 200 * time.Millisecond
 
 func (w *world) sleep(d time.Duration) {
 	w.note("-", "time passes", d)
+	if w.takes != nil && (w.finished || w.rng.IntN(3) == 0) {
+		w.replicate()
+	}
 	time.Sleep(d)
 	synctest.Wait()
 	w.now += d.Microseconds()
@@ -347,7 +366,7 @@ func (w *world) operate(table string) {
 }
 
 func (w *world) drop() {
-	if len(w.listed) == 0 {
+	if len(w.listed) == 0 || w.takes != nil {
 		return
 	}
 	p := w.listed[w.rng.IntN(len(w.listed))]
@@ -547,9 +566,14 @@ var counted = []string{
 }
 
 func (c census) add(w *world) {
+	if w.takes != nil {
+		c["increments and entries"] += w.takes.writes
+	}
+	isOver := false
 	for _, e := range w.trace {
-		switch {
-		case slices.Contains(counted, e.what):
+		switch isOver = isOver || e.what == "THE END OF FAULTS"; {
+		case isOver && e.what == "crashes": // that is how each schedule ends
+		case slices.Contains(counted, e.what), slices.Contains(takeFaults, e.what), slices.Contains(takeEvents, e.what):
 			c[e.what]++
 		case strings.HasPrefix(e.what, "comes late"):
 			c["comes late"]++
@@ -562,7 +586,7 @@ func (c census) add(w *world) {
 
 // simulate runs n schedules, with the seeds from first on, and returns the first one that
 // fails.
-func simulate(t *testing.T, first uint64, n int, f flaw, seen census) *world {
+func simulate(t *testing.T, newWorld func(uint64, flaw) *world, first uint64, n int, f flaw, seen census) *world {
 	var failed *world
 	const chunk = 500
 	for ; n > 0 && failed == nil; n -= chunk {
@@ -598,7 +622,7 @@ func TestSimulation(t *testing.T) {
 		n /= 10
 	}
 	seen := make(census)
-	if w := simulate(t, uint64(seed), n, "", seen); w != nil {
+	if w := simulate(t, newWorld, uint64(seed), n, "", seen); w != nil {
 		t.Fatalf("%s", w)
 	}
 	t.Logf("%d schedules: %v", n, seen)

@@ -32,10 +32,12 @@ type world struct {
 	db    *simDB
 	keys  Keys
 	slots []*slot
-	admin *Engine // its requests run at once
+	admin *Engine   // its requests run at once
+	takes *simTakes // nil unless the job has takeMappings
 
 	now    int64           // the time of Redis, in microseconds
 	loaded map[string]bool // the scripts that Redis knows, by SHA-1
+	sent   sync.Map        // the sources that clients have sent, by SHA-1
 
 	lateEpoch bool   // a late request has installed an epoch, which ends a term
 	early     string // which term has ended without a reason
@@ -192,10 +194,12 @@ type simConn struct {
 }
 
 func (c *simConn) EvalSha(_ context.Context, sha string, keys, args []string) (any, error) {
-	return c.call(sourcesBySHA()[sha], false, keys, args)
+	source, _ := c.world.sent.LoadOrStore(sha, sourcesBySHA()[sha])
+	return c.call(source.(string), false, keys, args)
 }
 
 func (c *simConn) Eval(_ context.Context, source string, keys, args []string) (any, error) {
+	c.world.sent.Store(memredis.Compile(source).SHA, source)
 	return c.call(source, true, keys, args)
 }
 
@@ -205,6 +209,16 @@ func (c *simConn) InProcess() bool { return true }
 func (c *simConn) Listen(context.Context, string, func(), func(string)) error { return errCut }
 
 func (c *simConn) call(source string, loads bool, keys, args []string) (any, error) {
+	r := c.newRequest(source, loads, keys, args)
+	if c.slot == nil {
+		r.steps[0]()
+	} else {
+		c.world.submit(r)
+	}
+	return r.reply, r.err
+}
+
+func (c *simConn) newRequest(source string, loads bool, keys, args []string) *request {
 	w, s := c.world, memredis.Compile(source)
 	run := func() (any, error) {
 		if !loads && !w.loaded[s.SHA] {
@@ -212,13 +226,10 @@ func (c *simConn) call(source string, loads bool, keys, args []string) (any, err
 		}
 		w.loaded[s.SHA] = true
 		reply, err := w.redis.Run(memredis.Compile(w.flaw.plantIn(s.Name, source)), keys, args)
-		if err != nil || s.Name == "" {
+		if (err != nil && !strings.HasPrefix(err.Error(), "READONLY")) || s.Name == "" {
 			w.fail("%s %q: %v", brokenScript, s.Name, err)
 		}
 		return reply, err
-	}
-	if c.slot == nil {
-		return w.execute(nil, s.Name, keys, args, run)
 	}
 	r := &request{slot: c.slot, what: s.Name, keys: keys, args: args, writes: writers[s.Name]}
 	r.steps = []func() bool{
@@ -228,8 +239,7 @@ func (c *simConn) call(source string, loads bool, keys, args []string) (any, err
 		},
 		func() bool { return true },
 	}
-	w.submit(r)
-	return r.reply, r.err
+	return r
 }
 
 // brokenScript begins the failure of a schedule in which a script could not run.
@@ -245,7 +255,7 @@ func (w *world) command(name, key string, args ...string) {
 // writers are the scripts that can do harm if they run late.
 var writers = map[string]bool{
 	"ack": true, "advance": true, "hold": true, "unhold": true, "control": true, "intake": true, "touch": true, "epoch": true,
-	"digest": true, "written": true,
+	"digest": true, "written": true, "take": true, "parcels": true, "pick": true,
 }
 
 // execute runs a script, and checks its effects.
@@ -258,6 +268,9 @@ func (w *world) execute(s *slot, name string, keys, args []string, run func() (a
 	if s != nil && name == "intake" && w.flaw == intakeNotAtomic {
 		return w.intakeInTwo(s, keys)
 	}
+	if name == "items" && args[1] != "0" {
+		args[1] = fmt.Sprint(1 + w.rng.IntN(8)) // small pages
+	}
 	reply, err := run()
 	who := "-"
 	if s != nil {
@@ -266,6 +279,12 @@ func (w *world) execute(s *slot, name string, keys, args []string, run func() (a
 	w.note(who, name, detail{keys, args, reply, err})
 	if err != nil {
 		return reply, err
+	}
+	if w.takes != nil {
+		w.now += 1000 + w.rng.Int64N(1000)
+		w.takes.offset += 100
+		w.checkHoldHasCause()
+		return reply, nil
 	}
 	if name == "mark" {
 		w.newState(keys[0], args[0] == "D")
@@ -329,7 +348,7 @@ func (d detail) String() string {
 	for i, key := range d.keys {
 		short[i] = strings.TrimPrefix(key, "lockkeeper:flush:{sim}:")
 	}
-	return fmt.Sprintf("%q %q -> %v %v", short, d.args, d.reply, d.err)
+	return strings.Join(strings.Fields(fmt.Sprintf("%q %q -> %v %v", short, d.args, d.reply, d.err)), " ")
 }
 
 // A shot has the data that the checks need from before a script.
@@ -413,6 +432,7 @@ func (w *world) elect(s *slot) {
 	w.start(s, func(ctx, work context.Context) error {
 		session, err := s.engine.Begin(work, simHolder{s, s.fence})
 		if err == nil {
+			defer w.startSweeps(ctx, s, session)()
 			err = session.run(ctx, work)
 		}
 		return err
@@ -447,7 +467,7 @@ func (w *world) crash(s *slot) {
 	w.note(s.name, "crashes", nil)
 	w.mu.Lock()
 	s.crashed = true
-	mine := w.pending
+	mine := slices.SortedFunc(slices.Values(w.pending), compareRequests)
 	w.pending = nil
 	for _, r := range mine {
 		if r.slot != s {

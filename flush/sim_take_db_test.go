@@ -1,0 +1,268 @@
+package flush
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
+	"github.com/lockkeeper/lockkeeper/flush/internal/source"
+	"github.com/lockkeeper/lockkeeper/internal/memredis"
+	"github.com/lockkeeper/lockkeeper/sqlfence"
+)
+
+// itemTables are the tables of takeMappings, and those for taken entries. Each transaction makes a new copy.
+type itemTables struct {
+	totals   amounts // with the entries that an operator has dropped
+	seen     map[int64]int64
+	position string
+	parked   map[int64]dialect.ParkedEntry
+
+	lastInQueue int64
+	wasRefused  map[account]bool // these may be written out of order
+}
+
+func (t itemTables) clone() itemTables {
+	t.totals, t.seen, t.parked, t.wasRefused = maps.Clone(t.totals), maps.Clone(t.seen), maps.Clone(t.parked), maps.Clone(t.wasRefused)
+	return t
+}
+
+// received returns all that is written, dropped or parked.
+func (t itemTables) received() amounts {
+	all := maps.Clone(t.totals)
+	for _, e := range t.parked {
+		a, n := amountOf(e)
+		all[a] += n
+	}
+	return all
+}
+
+func amountOf(e dialect.ParkedEntry) (account, int64) {
+	table, id, _ := strings.Cut(e.Key, ":")
+	n, _ := strconv.ParseInt(strings.TrimPrefix(e.Value, "x"), 10, 64)
+	if table == "queue" {
+		return account{table, n}, 1
+	}
+	row, _ := strconv.ParseInt(id+e.Name, 10, 64)
+	return account{table, row}, n
+}
+
+var _ entryKeeper = simSink{}
+
+// inTurn runs f as a request of a process.
+func (s *slot) inTurn(what string, f func() error) error {
+	r := &request{slot: s, what: what}
+	r.steps = []func() bool{
+		func() bool {
+			r.err = f()
+			s.world.note(s.name, what, r.err)
+			return false
+		},
+		func() bool { return true },
+	}
+	s.world.submit(r)
+	return r.err
+}
+
+func (s simSink) checkWrites(_ context.Context, r *route) error {
+	return s.slot.inTurn("check", func() error { return s.world.db.checkTable(r.Table) })
+}
+
+func (s simSink) readPositions(context.Context, string) (map[int]string, error) {
+	w, positions := s.world, make(map[int]string)
+	return positions, s.slot.inTurn("positions", func() error {
+		at := &w.db.items.position
+		if chain := w.chain(); w.flaw == noHold && *at != "" && !slices.Contains(chain, strings.Fields(*at)[0]) {
+			*at = chain[0]
+		}
+		if *at != "" {
+			positions[source.OwnSlot] = *at
+		}
+		return nil
+	})
+}
+
+func (s simSink) listParked(_ context.Context, _ string, afterID int64) ([]dialect.ParkedEntry, error) {
+	return s.selectParked(func(id int64) bool { return id > afterID })
+}
+
+func (s simSink) readParked(_ context.Context, _ string, ids []int64) ([]dialect.ParkedEntry, int, error) {
+	ids = ids[:min(len(ids), 7)] // as if the others had too many bytes
+	entries, err := s.selectParked(func(id int64) bool { return slices.Contains(ids, id) })
+	return entries, len(ids), err
+}
+
+func (s simSink) selectParked(where func(id int64) bool) (entries []dialect.ParkedEntry, err error) {
+	err = s.slot.inTurn("parked", func() error {
+		parked := s.world.db.items.parked
+		for _, id := range slices.Sorted(maps.Keys(parked)) {
+			if where(id) {
+				entries = append(entries, parked[id])
+			}
+		}
+		return nil
+	})
+	return entries, err
+}
+
+// writeItems is Write for takeMappings. If the worker gives up during the commit, the database may finish it later.
+func (t *simTerm) writeItems(rows []Row) error {
+	w, db := t.slot.world, t.slot.world.db
+	var next itemTables
+	var disorder string
+	r := &request{slot: t.slot, what: "write"}
+	r.blocked = func() bool { return r.phase == 0 && db.locked != nil }
+	commit := func() bool {
+		w.note(t.slot.name, "commits", next.position)
+		if !t.stands() {
+			w.checkStaleCommit(next.seen)
+		}
+		before := db.items.position
+		if db.items, db.locked = next, nil; w.flaw == positionApart {
+			db.items.position = before
+		}
+		w.checkCommit(disorder)
+		return false
+	}
+	r.undo = func() {
+		switch {
+		case r.phase == 2:
+			w.note(t.slot.name, "the answer to a commit is lost", nil)
+		case db.locked != r:
+		case w.rng.IntN(3) == 0:
+			db.locked = nil
+		default:
+			w.note(t.slot.name, "a commit is on its way", nil)
+			w.late = append(w.late, &request{slot: t.slot, what: "commit", steps: []func() bool{commit}})
+		}
+	}
+	r.steps = []func() bool{
+		func() bool {
+			if !t.stands() && w.flaw != noFence {
+				w.note(t.slot.name, "write is fenced", nil)
+				r.err = sqlfence.ErrFenced
+				return true
+			}
+			next = db.items.clone()
+			if r.err = w.claimItems(&next, rows); r.err == nil {
+				disorder, r.err = w.applyItems(&next, rows)
+			}
+			if w.note(t.slot.name, "writes", itemsDetail{rows, r.err}); r.err == nil {
+				db.locked = r
+			}
+			return r.err != nil
+		},
+		commit,
+		func() bool {
+			if w.flaw == positionApart && t.stands() {
+				db.items.position = next.position
+			}
+			return true
+		},
+	}
+	w.submit(r)
+	return r.err
+}
+
+type itemsDetail struct {
+	rows []Row
+	err  error
+}
+
+func (d itemsDetail) String() (text string) {
+	for _, row := range d.rows {
+		text += fmt.Sprintf("%s/%s=%s ", row.item.Key, row.item.Name, row.item.Text())
+	}
+	return fmt.Sprint(text, d.err)
+}
+
+// claimItems does what term.claimTaken does.
+func (w *world) claimItems(t *itemTables, rows []Row) error {
+	moves, unparked := takenSources(rows)
+	for _, move := range moves {
+		if t.position != move.From && w.flaw != noSwap && w.flaw != noPosition {
+			return dialect.ErrMoved
+		}
+		if w.flaw != noPosition {
+			t.position = move.To
+		}
+		if w.flaw == dropBeforeCommit {
+			_, _ = w.redis.Run(memredis.Compile(luaSources()["parcels"]), []string{simParcels}, []string{move.To})
+		}
+	}
+	for _, id := range unparked {
+		if _, isParked := t.parked[id]; !isParked && w.flaw != unparkUnchecked {
+			return dialect.ErrMoved
+		}
+		if w.flaw != noUnpark {
+			delete(t.parked, id)
+		}
+	}
+	return nil
+}
+
+// applyItems writes and parks rows. disorder describes an entry of the queue that comes after a later one.
+func (w *world) applyItems(t *itemTables, rows []Row) (disorder string, err error) {
+	for i := range rows {
+		row := &rows[i]
+		if row.taken != nil && row.taken.retry != nil && row.taken.retry.IsDrop && w.takes.mayDrop[row.taken.id] {
+			w.note("-", "an entry is dropped", row.taken.id)
+			a, n := amountOf(w.db.items.parked[row.taken.id])
+			t.totals[a] += n
+		}
+		if !row.isForTable() {
+			continue
+		}
+		a, n := account{row.Mapping.Table, row.wholeRow()[0].(int64)}, row.Values[0].(int64)
+		if err := w.db.checkItem(a); err != nil {
+			return "", err
+		}
+		switch row.hasNoRow = a == missingRow && !w.db.takes; {
+		case row.hasNoRow:
+		case a.table == "seen":
+			t.seen[a.id] = n
+		case a.table != "queue":
+			t.totals[a] += n
+		case t.wasRefused[a]:
+			w.note("-", "a refused entry is written", a)
+			t.totals[a]++
+		default:
+			if a.id < t.lastInQueue {
+				disorder = fmt.Sprintf("entry %d is written after %d", a.id, t.lastInQueue)
+			}
+			t.totals[a]++
+			t.lastInQueue = a.id
+		}
+	}
+	for _, e := range parkedEntries(rows) {
+		if a, _ := amountOf(e); e.Waits {
+			w.note("-", "an entry waits for its table", a)
+		} else {
+			t.wasRefused[a] = true
+		}
+		if e.Waits = e.Waits && w.flaw != forgetsWaiting; w.flaw != noParking {
+			t.parked[e.ID] = e
+		}
+	}
+	return disorder, nil
+}
+
+// Unless simDB.takes is set, one row is missing, one refers to a missing row, and a check refuses some IDs.
+var missingRow, orphanRow = account{"views", 9}, account{"hits", 9}
+
+const refusedEvery = 7
+
+func (db *simDB) checkItem(a account) error {
+	switch err := db.checkTable(a.table); {
+	case err != nil || db.takes:
+		return err
+	case a.id%refusedEvery == 0:
+		return &TableError{a.table, &refusal{BadRow, "a check refuses it"}}
+	case a == orphanRow:
+		return &TableError{a.table, &refusal{BadReference, "it refers to a missing row"}}
+	}
+	return nil
+}

@@ -1,0 +1,286 @@
+package flush
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+// The kinds of failures.
+const (
+	lost         = "LOST"
+	doubled      = "DOUBLED"
+	reordered    = "REORDERED"
+	diverged     = "DIVERGED"
+	needlessHold = "HOLDS"
+	hangs        = "HANGS"
+)
+
+// runTakes runs one schedule. At its end each total is exact, or else one side was restored and the job holds.
+// Then the operator accepts the restore, and everything after that has to be exact.
+func (w *world) runTakes() {
+	k, ctx := w.takes, context.Background()
+	w.elect(w.slots[0])
+	for range 20 { // a failover that loses the job's first write looks like an emptied Redis
+		w.goOn()
+	}
+	w.replicate()
+	for n := 150 + w.rng.IntN(350); n > 0 && w.failure == ""; n-- {
+		w.actOnTakes()
+	}
+	w.finished, w.frozen = true, nil
+	w.note("-", "THE END OF FAULTS", nil)
+	clear(w.db.broken)
+	w.retryOrDrop()
+	if k.wasRestored { // an idle worker looks at the database only so often
+		w.settleTakes()
+		w.sleep(4 * syncInterval)
+	}
+	if w.settleTakes(); w.holds() && w.failure == "" {
+		k.isAccepting = true
+		w.note("-", "the operator accepts the restore", w.admin.AcceptRestored(ctx))
+		w.settleTakes()
+		k.written, k.undone, k.isAccepting, k.wasRestored = w.db.items.received(), nil, false, false
+		if w.rng.IntN(2) == 0 {
+			w.crashAll()
+		}
+		for i := range k.mappings {
+			w.produceItems(&k.mappings[i])
+		}
+		w.settleTakes()
+	}
+	w.checkReceived(k.written, "at the end")
+	w.checkSeen()
+	w.crashAll()
+}
+
+func (w *world) holds() bool { return w.redis.Peek(w.keys.Control).Fields["restored"] != "" }
+
+func (w *world) chain() []string {
+	return strings.Fields(cmp.Or(w.redis.Peek(simParcels).Fields["ids"], "0"))
+}
+
+// settleTakes lets the workers go on without faults, until nothing is left to do or the job holds.
+func (w *world) settleTakes() {
+	for rounds, calm, steps := 0, 0, 0; calm < 3 && w.failure == ""; steps++ {
+		switch ready := w.ready(); {
+		case rounds > 60 || steps > 50_000:
+			w.fail("%s: %s", hangs, w.workLeft())
+		case len(w.late) > 0 && (len(ready) == 0 || w.rng.IntN(8) == 0):
+			w.runLate()
+		case len(ready) > 0:
+			w.step(ready[w.rng.IntN(len(ready))])
+		case !w.led() && slices.ContainsFunc(w.slots, func(s *slot) bool { return !s.running }):
+			w.electAnother()
+		default:
+			if rounds, calm = rounds+1, calm+1; w.workLeft() != "" && !w.holds() {
+				calm = 0
+			}
+			for field := range w.redis.Peek(w.keys.Control).Fields {
+				if table, isPause := strings.CutPrefix(field, "pause"); isPause {
+					_ = w.admin.Resume(context.Background(), strings.TrimPrefix(table, ":"))
+				}
+			}
+			if calm < 3 {
+				w.sleep(waitingDelay + time.Duration(rounds)*tick)
+			}
+		}
+	}
+}
+
+// workLeft names something that the worker still has to do, or returns "".
+func (w *world) workLeft() string {
+	for _, key := range w.redis.Keys() {
+		if key == simRequests || key == w.keys.Versions || (key != "seen" && !strings.HasPrefix(key, "lockkeeper:")) {
+			return "Redis has the key " + key
+		}
+	}
+	shown := maps.Clone(w.redis.Peek(w.keys.Parked).Fields)
+	for id, e := range w.db.items.parked {
+		name := simEntryName(e.Key, strconv.FormatInt(id, 10))
+		if e.Reason == reasonWaits || shown[name] == "" {
+			return name + " waits, or is parked and not shown"
+		}
+		delete(shown, name)
+	}
+	for name := range shown {
+		if !strings.HasPrefix(name, "seen") {
+			return name + " is shown and not parked"
+		}
+	}
+	if w.redis.Peek(simParcels).Len() > 1 || w.isPaused() {
+		return "there is a parcel or a pause"
+	}
+	return ""
+}
+
+// checkHoldHasCause is called after each script.
+func (w *world) checkHoldHasCause() {
+	if w.holds() && !w.takes.wasRestored {
+		w.fail("%s without a restore: the position is %q, and the chain %v", needlessHold, w.db.items.position, w.chain())
+	}
+}
+
+func (w *world) checkCommit(disorder string) {
+	k := w.takes
+	if k.isAccepting {
+		return
+	}
+	for a, n := range w.db.items.received() {
+		if n > k.written[a]+k.undone[a] {
+			w.fail("%s: the database has %d of %v, and the producers wrote %d", doubled, n, a, k.written[a])
+		}
+	}
+	if disorder != "" && !k.wasRestored {
+		w.fail("%s: %s", reordered, disorder)
+	}
+}
+
+// checkStaleCommit finds a former worker that spoils a right row while no mark is left to mend it.
+func (w *world) checkStaleCommit(next map[int64]int64) {
+	for id, n := range w.db.items.seen {
+		if next[id] != n && w.redis.Peek("seen").Fields[fmt.Sprint(id)] == fmt.Sprint(n) && w.redis.Peek(w.keys.Versions).Len() == 0 {
+			w.fail("%s: a former worker writes an old value of the field %d", diverged, id)
+		}
+	}
+}
+
+func (w *world) checkReceived(written amounts, when string) {
+	received := w.db.items.received()
+	for a, n := range written {
+		if received[a] < n {
+			w.fail("%s: %s the database has %d of %v, and the producers wrote %d", lost, when, received[a], a, n)
+		}
+	}
+}
+
+// checkDrain makes the sweep that a drain asks for. When it ends, the database has all that was written before it.
+func (w *world) checkDrain(ctx context.Context, s *slot, session *Session, r *route) {
+	k, before, primary := w.takes, amounts{}, 0
+	err := s.inTurn("drain "+r.name, func() error {
+		before, primary = maps.Clone(k.written), k.failovers
+		maps.DeleteFunc(before, func(a account, _ int64) bool { return a.table != r.Table })
+		return nil
+	})
+	if err != nil || session.sweepRoute(ctx, r, true).err != nil {
+		return
+	}
+	_ = s.inTurn("drained "+r.name, func() error {
+		if primary == k.failovers && !k.mayRestore {
+			w.checkReceived(before, "after a drain")
+		}
+		return nil
+	})
+}
+
+// checkSeen compares the hash that is not taken with its rows. If a side has lost writes, that needs a resync first.
+func (w *world) checkSeen() {
+	if k := w.takes; w.redis.Peek("seen").Len() > 0 && (k.failovers > 0 || k.mayRestore) {
+		_, _ = w.admin.Resync(context.Background(), "seen", nil)
+		w.settleTakes()
+	}
+	for field, value := range w.redis.Peek("seen").Fields {
+		id, _ := strconv.ParseInt(field, 10, 64)
+		n, exists := w.db.items.seen[id]
+		if (!exists || fmt.Sprint(n) != value) && !(id == refusedEvery && w.isParked(simEntryName("seen", field))) {
+			w.fail("%s: the field %s is %s, and the rows are %v", diverged, field, value, w.db.items.seen)
+		}
+	}
+}
+
+// The events that a census counts for these schedules, beside those of counted.
+var (
+	takeFaults = []string{"fails", "crashes", "stops for a while", "the client repeats a request", "a failover", "a table breaks", "Redis is restored", "the database is restored"}
+	takeEvents = []string{
+		"comes late", "write is fenced", "a commit is on its way", "the answer to a commit is lost", "an entry waits for its table",
+		"a refused entry is written", "an entry is dropped", "the operator accepts the restore",
+	}
+)
+
+// TestSimulationOfTake reads the same variables as TestSimulation.
+func TestSimulationOfTake(t *testing.T) {
+	t.Parallel()
+	n, seed := fromEnv("LOCKKEEPER_SIM_SCHEDULES", 60), fromEnv("LOCKKEEPER_SIM_SEED", 1)
+	if testing.Short() {
+		n /= 3
+	}
+	seen, faults := make(census), 0
+	if w := simulate(t, newTakeWorld, uint64(seed), n, "", seen); w != nil {
+		t.Fatalf("%s", w)
+	}
+	for i, what := range slices.Concat(takeFaults, takeEvents) {
+		if t.Logf("%7d %s", seen[what], what); i < len(takeFaults) {
+			faults += seen[what]
+		}
+		if seen[what] == 0 && n >= 1000 {
+			t.Errorf("in no schedule: %s", what)
+		}
+	}
+	t.Logf("%d schedules: %d increments and entries through %d faults", n, seen["increments and entries"], faults)
+}
+
+// Each of these takes out one safeguard.
+const (
+	noWaitAfterTake  flaw = "a new parcel is written before the replica has it"
+	noWaitAfterList  flaw = "a parcel that was left is written before the replica has it"
+	noPosition       flaw = "the database stores no position"
+	positionApart    flaw = "the position moves after the transaction"
+	noSwap           flaw = "the position moves without a comparison"
+	noNewestCheck    flaw = "a take does not check the newest parcel"
+	noParcel         flaw = "a take keeps no parcel"
+	dropWithoutID    flaw = "a drop removes all parcels"
+	dropBeforeCommit flaw = "a parcel is dropped before the commit"
+	noHold           flaw = "a worker goes on from a position that the chain lacks"
+	staleHold        flaw = "a former worker may begin a hold"
+	noParking        flaw = "a refused entry is not kept"
+	forgetsWaiting   flaw = "the database forgets which entries wait for their table"
+	noUnpark         flaw = "a retry leaves its entry parked"
+	unparkUnchecked  flaw = "a retry does not check that its entry is still parked"
+)
+
+// TestSimulationFindsFlawsOfTake wants the harm that each safeguard is there to prevent. Where that is a hold, the
+// hold is a second safeguard, which keeps the flaw from doubling or hiding anything.
+func TestSimulationFindsFlawsOfTake(t *testing.T) {
+	t.Parallel()
+	if testing.Short() {
+		t.Skip("make test-all takes out the safeguards")
+	}
+	for f, harm := range map[flaw]string{
+		noWaitAfterTake: needlessHold, noWaitAfterList: needlessHold, noPosition: doubled, positionApart: doubled, noSwap: doubled,
+		noNewestCheck: lost, noParcel: lost, dropWithoutID: needlessHold, dropBeforeCommit: needlessHold, noHold: doubled,
+		staleHold: needlessHold, noParking: lost, forgetsWaiting: reordered, noUnpark: doubled, unparkUnchecked: doubled,
+	} {
+		t.Run(string(f), func(t *testing.T) { findFlaw(t, worldsOf("queue"), f, harm) })
+	}
+	// The comparison of the position stops a former worker too, so only what is not taken depends on the fence alone.
+	// That comparison alone stops the commit that a worker has given up, and then repeats.
+	t.Run(string(noFence), func(t *testing.T) {
+		findFlaw(t, worldsOf("seen"), noFence, diverged)
+		if w := simulate(t, worldsOf("views"), 1, 30, noFence, make(census)); w != nil {
+			t.Fatalf("%s", w)
+		}
+	})
+}
+
+// A failover can lose the copy of a parked entry while no request of the worker fails.
+func TestLostCopyOfParkedEntryReturns(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		w := worldsOf("queue")(1, "")
+		defer w.crashAll()
+		w.finished, w.takes.written[account{"queue", 1}] = true, 1
+		w.command("RPUSH", "queue", "x1")
+		w.settleTakes()
+		w.redis.Delete(w.keys.Parked)
+		if w.settleTakes(); w.failure != "" || w.redis.Peek(w.keys.Parked).Len() != 1 {
+			t.Fatalf("%s", w)
+		}
+	})
+}
