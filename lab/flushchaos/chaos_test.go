@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"errors"
 	"os"
 	"regexp"
@@ -65,6 +66,35 @@ func TestChaosFindsBug(t *testing.T) {
 	found := regexp.MustCompile(`VIOLATION: (lost|different|left over): row`).MatchString(out.String())
 	if !errors.Is(err, errViolated) || !found {
 		t.Fatalf("workers that remove marks of any version passed: %v\n%s", err, out.String())
+	}
+}
+
+// Counters and queues on each database and each kind of Redis, and with planted bugs.
+func TestChaosOfTake(t *testing.T) {
+	long(t)
+	for _, c := range []struct {
+		db          string
+		take        topology
+		plant, want string
+	}{
+		{"postgres", sentinel, "", "\n0 violations"}, {"mariadb", cluster, "", "\n0 violations"}, {"sqlite", oneServer, "", "\n0 violations"},
+		{"sqlite", oneServer, plantSkipOne, "VIOLATION: (lost|order)"}, {"sqlite", oneServer, plantRepeatOne, "VIOLATION: (doubled|order)"},
+	} {
+		t.Run(string(c.take)+" "+cmp.Or(c.plant, c.db), func(t *testing.T) {
+			o := options{duration: 30 * time.Second, minFaults: 10, db: c.db, take: c.take, plant: c.plant, keep: t.TempDir(), writers: 6, workers: 3}
+			if c.take == oneServer {
+				o.duration = time.Second
+			}
+			var out strings.Builder
+			err := chaos(t.Context(), &out, o)
+			t.Log(out.String())
+			if errors.Is(err, sqltest.ErrNotInstalled) && os.Getenv("CI") != "true" {
+				t.Skip("optional: ", err)
+			}
+			if !regexp.MustCompile(c.want).MatchString(out.String()) {
+				t.Fatalf("got the error %v, and want %q in the output", err, c.want)
+			}
+		})
 	}
 }
 

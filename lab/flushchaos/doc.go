@@ -27,4 +27,14 @@
 // At the end the faults stop. When no key is dirty any more, the program compares each key with
 // its rows, field by field, and the parked keys with the planted ones. With -plant the workers
 // have a bug, which the program must find. The exit code is 1 if it has found a violation.
+//
+// # Counters and queues
+//
+// With -take server, sentinel or cluster, the job takes counters and queues instead, and the writers mark nothing.
+// There are no episodes. Further faults are lost answers to commits, a missing row, refused entries and their
+// retries, a table that is renamed, killed primaries, SENTINEL FAILOVER, and slots that move. After each fault the
+// program waits until a worker has written entries again.
+//
+// Redis itself loses writes in a failover, so each write also counts itself in a key that nobody takes. At the end
+// each total must equal that count, and each queue must be complete and in order. The job must never hold.
 package main

@@ -157,7 +157,7 @@ func (r *run) killLoad(prefer flush.Prefer) error {
 	}
 	defer child.Kill()
 	r.faults["load killed"]++
-	child.Tell(assignment{Name: "load", Redis: r.redis.Addr(), Kind: r.db.Kind, URL: r.db.URL, Load: prefer})
+	child.Tell(assignment{Name: "load", Redis: r.fleet.redis, Kind: r.db.Kind, URL: r.db.URL, Load: prefer})
 	target := mappings()[r.rng.IntN(len(prefixes))].Table
 	for e := (event{}); err == nil && e.Table != target && e.Table != counterTable; {
 		err = child.Hear(&e)

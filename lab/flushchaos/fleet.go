@@ -20,7 +20,8 @@ import (
 // A fleet has the workers, and keeps account of their events.
 type fleet struct {
 	dir   string
-	redis string // the server's address, for the proxies
+	redis access // without proxies
+	takes bool   // the job has takeMappings
 	db    *database.Database
 	plant string
 	edit  edit // for the workers that start next
@@ -38,8 +39,8 @@ type fleet struct {
 
 // heard counts the workers' events.
 type heard struct {
-	terms, batches, refusedDB, refusedAck, freezes int
-	stats                                          flush.Stats
+	terms, batches, refusedDB, refusedAck, freezes, lostCommits int
+	stats                                                       flush.Stats
 }
 
 // A slot is the place of one worker. Its process is replaced after each kill, its proxies stay.
@@ -48,6 +49,7 @@ type slot struct {
 	started int
 	redis   *redistest.Proxy
 	db      *redistest.Proxy // nil for SQLite
+	access  access           // through the proxy
 	url     string
 	child   *rig.Child
 	deaf    bool
@@ -58,7 +60,11 @@ type slot struct {
 func (f *fleet) start(workers int) error {
 	f.changed = make(chan struct{})
 	for i := range workers {
-		s := &slot{index: i, redis: redistest.NewProxy(&f.host, f.redis), url: f.db.URL}
+		s := &slot{index: i, redis: redistest.NewProxy(&f.host, f.redis.Servers[0]), access: f.redis, url: f.db.URL}
+		s.access.Proxies = make(map[string]string)
+		for _, addr := range f.redis.Servers {
+			s.access.Proxies[addr] = s.redis.Add(&f.host, addr)
+		}
 		if f.db.Server != nil {
 			s.db = redistest.NewProxy(&f.host, f.db.Server.Addr())
 			s.url = strings.Replace(f.db.URL, f.db.Server.Addr(), s.db.Addr(), 1)
@@ -90,7 +96,7 @@ func (f *fleet) fill(s *slot, deaf bool) error {
 	f.mu.Lock()
 	s.child, s.deaf, s.said = child, deaf, said
 	f.mu.Unlock()
-	child.Tell(assignment{Name: name, Redis: s.redis.Addr(), Kind: f.db.Kind, URL: s.url, Deaf: deaf, Plant: f.plant, Edit: f.edit})
+	child.Tell(assignment{Name: name, Redis: s.access, Takes: f.takes, Kind: f.db.Kind, URL: s.url, Deaf: deaf, Plant: f.plant, Edit: f.edit})
 	go func() { // ends with the child
 		for line := range child.Heard {
 			var e event
@@ -122,6 +128,8 @@ func (f *fleet) hear(s *slot, child *rig.Child, e event) {
 		f.heard.refusedDB++
 	case refusedAck:
 		f.heard.refusedAck++
+	case lostCommit:
+		f.heard.lostCommits++
 	case freezing:
 		f.heard.freezes++
 	case ended:
@@ -141,6 +149,35 @@ func (f *fleet) current() (*slot, int64, <-chan struct{}) {
 		return nil, f.epoch, f.changed
 	}
 	return f.active, f.epoch, f.changed
+}
+
+func (f *fleet) counts() heard {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.heard
+}
+
+// awaitHeard waits until the counts meet a condition, and returns false if that takes too long.
+func (f *fleet) awaitHeard(ctx context.Context, within time.Duration, isMet func(heard) bool) bool {
+	ctx, cancel := context.WithTimeout(ctx, within)
+	defer cancel()
+	for {
+		_, _, changed := f.current()
+		if isMet(f.counts()) {
+			return true
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return false
+		}
+	}
+}
+
+// awaitTaken waits until a worker has written more taken entries.
+func (f *fleet) awaitTaken(ctx context.Context, within time.Duration) {
+	before := f.counts().stats.Taken
+	f.awaitHeard(ctx, within, func(h heard) bool { return h.stats.Taken > before })
 }
 
 // refusedBoth reports whether the database and Redis have each refused a stale worker.

@@ -192,9 +192,7 @@ func (r *run) verify(ctx context.Context, v *verdict) error {
 // mostViolations is the number of violations that are printed.
 const mostViolations = 15
 
-// print prints the figures, the faults and the violations.
-func (r *run) print(w io.Writer, v *verdict) {
-	line := func(format string, args ...any) { fmt.Fprintf(w, format+"\n", args...) }
+func (r *run) printMirrorFigures(line func(format string, args ...any), v *verdict) {
 	confirmed, unknown, deletes, mended := 0, 0, 0, 0
 	for _, w := range r.choir.writers {
 		confirmed += w.confirmed
@@ -209,11 +207,26 @@ func (r *run) print(w io.Writer, v *verdict) {
 		h.terms, h.batches, h.stats.Upserts, h.stats.Deletes, h.refusedDB, h.refusedAck, h.freezes)
 	line("%d keys parked in all, %d of them mended by writers; %d planted for good; drained in %.1f s after the end",
 		h.stats.Parked, mended, v.planted, r.drained.Seconds())
-	total := 0
+}
+
+func (r *run) countFaults() (total int) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
 	for _, n := range r.faults {
 		total += n
 	}
-	line("%d faults:", total)
+	return total
+}
+
+// print prints the figures, the faults and the violations.
+func (r *run) print(w io.Writer, v *verdict) {
+	line := func(format string, args ...any) { fmt.Fprintf(w, format+"\n", args...) }
+	if h := r.fleet.counts(); r.take != "" {
+		line("%d terms, %d batches, %d times an entry was parked, %d stale workers refused", h.terms, h.batches, h.stats.Parked, h.refusedDB+h.refusedAck)
+	} else {
+		r.printMirrorFigures(line, v)
+	}
+	line("%d faults:", r.countFaults())
 	for _, name := range slices.Sorted(maps.Keys(r.faults)) {
 		line("  %4d %s", r.faults[name], name)
 	}

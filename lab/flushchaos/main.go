@@ -32,6 +32,10 @@ type options struct {
 	writers  int
 	workers  int
 	verbose  bool
+
+	take      topology // "" for the job that mirrors keys
+	minFaults int
+	minWrites int64
 }
 
 func main() {
@@ -55,6 +59,9 @@ func main() {
 	flag.IntVar(&o.writers, "writers", 6, "writers; the first marks keys in its own transactions")
 	flag.IntVar(&o.workers, "workers", 3, "worker processes")
 	flag.BoolVar(&o.verbose, "v", false, "print each fault")
+	flag.StringVar((*string)(&o.take), "take", "", "take counters and queues from this Redis instead: server, sentinel or cluster")
+	flag.IntVar(&o.minFaults, "faults", 0, "with -take, go on until there were so many faults")
+	flag.Int64Var(&o.minWrites, "writes", 0, "with -take, go on until so many increments and entries are confirmed")
 	flag.Parse()
 	if err := chaos(ctx, os.Stdout, o); err != nil {
 		fmt.Fprintln(os.Stderr, "flushchaos:", err)
@@ -99,7 +106,11 @@ func chaos(ctx context.Context, w io.Writer, o options) error {
 		}
 		r := &run{options: o, out: w, dir: filepath.Join(dir, name), faults: make(map[string]int), rng: rand.New(rand.NewPCG(o.seed, 2000))}
 		fmt.Fprintf(w, "chaos on %s for %s with seed %d\n", kind, o.duration, o.seed)
-		if err := r.run(ctx, kind); err != nil && !errors.Is(err, errViolated) {
+		play := r.run
+		if o.take != "" {
+			play = (&takeRun{run: r}).runTakes
+		}
+		if err := play(ctx, kind); err != nil && !errors.Is(err, errViolated) {
 			return fmt.Errorf("%s: %w (the logs are in %s)", kind, err, r.dir)
 		}
 		r.print(w, &r.verdict)

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"sync"
@@ -23,6 +24,7 @@ type nemesis struct {
 	engine *flush.Engine
 	rng    *rand.Rand
 	say    func(format string, args ...any)
+	rest   func(ctx context.Context, began time.Time) // waits after a fault
 
 	mu       *sync.Mutex // guards count
 	count    map[string]int
@@ -34,6 +36,9 @@ type fault struct {
 	name string
 	run  func(n *nemesis, ctx context.Context) error
 }
+
+// errMissed is the error of a fault that has found no worker to hit. It is not counted.
+var errMissed = errors.New("missed")
 
 var ofProcesses = []fault{
 	{"worker frozen before a write", func(n *nemesis, ctx context.Context) error { return n.freeze(ctx, freezeWrite, refusedDB) }},
@@ -85,13 +90,15 @@ func (n *nemesis) run(ctx context.Context, faults []fault) error {
 		for _, f := range order {
 			start := time.Now()
 			n.say("%s", f.name)
-			if err := f.run(n, context.WithoutCancel(ctx)); err != nil {
+			switch err := f.run(n, context.WithoutCancel(ctx)); {
+			case err == nil:
+				n.mu.Lock()
+				n.count[f.name]++
+				n.mu.Unlock()
+			case !errors.Is(err, errMissed):
 				return fmt.Errorf("%s: %w", f.name, err)
 			}
-			n.mu.Lock()
-			n.count[f.name]++
-			n.mu.Unlock()
-			if pause(ctx, time.Until(start.Add(every))) != nil {
+			if n.rest(ctx, start); ctx.Err() != nil {
 				return nil
 			}
 		}

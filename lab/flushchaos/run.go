@@ -64,7 +64,7 @@ func (r *run) run(ctx context.Context, kind sqlfence.Dialect) (err error) {
 		return err
 	}
 	defer func() { _ = errors.Join(r.locks.Close(ctx), r.rdb.Close(), r.sql.Close()) }() // all requests have ended
-	r.fleet = &fleet{dir: r.dir, redis: r.redis.Addr(), db: r.db, plant: r.plant}
+	r.fleet = &fleet{dir: r.dir, redis: access{Servers: []string{r.redis.Addr()}}, db: r.db, plant: r.plant}
 	defer r.fleet.destroy()
 	if err := r.fleet.start(r.workers); err != nil {
 		return err
@@ -128,10 +128,7 @@ func (r *run) storm(ctx context.Context) error {
 	ends := make(chan error, len(sorts))
 	var nemeses []*nemesis
 	for i, faults := range sorts {
-		n := &nemesis{
-			fleet: r.fleet, redis: r.redis, engine: r.engine, say: r.say, mu: &r.mu, count: r.faults,
-			rng: rand.New(rand.NewPCG(r.seed, uint64(1000+i))),
-		}
+		n := r.newNemesis(i)
 		nemeses = append(nemeses, n)
 		go func() { ends <- n.run(faulty, faults) }()
 	}
@@ -147,6 +144,14 @@ func (r *run) storm(ctx context.Context) error {
 	}
 	r.fleet.heal()
 	return err
+}
+
+func (r *run) newNemesis(number int) *nemesis {
+	return &nemesis{
+		fleet: r.fleet, redis: r.redis, engine: r.engine, say: r.say, mu: &r.mu, count: r.faults,
+		rng:  rand.New(rand.NewPCG(r.seed, uint64(1000+number))),
+		rest: func(ctx context.Context, began time.Time) { _ = pause(ctx, time.Until(began.Add(every))) },
+	}
 }
 
 // overtime is how much longer a run may last on a slow machine, until the database and Redis have

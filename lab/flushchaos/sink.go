@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"slices"
 	"strings"
 
@@ -19,9 +20,11 @@ const (
 	plantNoFence    = "no-fence"    // writes even if the database refuses the claim
 	plantParkAll    = "park-all"    // treats every error of the database as a bad row
 	plantNoDeletes  = "no-deletes"  // acknowledges recorded deletes without deleting rows
+	plantSkipOne    = "skip-one"    // with -take, leaves out one row of a large batch
+	plantRepeatOne  = "repeat-one"  // with -take, writes one row of a large batch twice
 )
 
-var plants = []string{plantPopFirst, plantAnyVersion, plantNoFence, plantParkAll, plantNoDeletes}
+var plants = []string{plantPopFirst, plantAnyVersion, plantNoFence, plantParkAll, plantNoDeletes, plantSkipOne, plantRepeatOne}
 
 // watched is the worker's sink. It can freeze between the commit and the acknowledgement, and can have
 // a bug. It has the methods Identity and Current of flush.SQL, without which a job would not hold.
@@ -55,6 +58,7 @@ type watchedTerm struct {
 // Write implements flush.Term.
 func (t *watchedTerm) Write(ctx context.Context, number int64, rows []flush.Row) error {
 	w := t.sink.w
+	w.freeze(freezeWrite)
 	switch w.Plant {
 	case plantPopFirst:
 		if err := w.pop(ctx, rows); err != nil {
@@ -62,6 +66,14 @@ func (t *watchedTerm) Write(ctx context.Context, number int64, rows []flush.Row)
 		}
 	case plantNoDeletes:
 		rows = withoutDeletes(rows)
+	case plantSkipOne:
+		if len(rows) > 10 {
+			rows = slices.Concat(rows[:5], rows[6:])
+		}
+	case plantRepeatOne:
+		if len(rows) > 10 {
+			rows = slices.Concat(rows[:6], rows[5:])
+		}
 	}
 	err := t.Term.Write(ctx, number, rows)
 	if w.Plant == plantNoFence && errors.Is(err, sqlfence.ErrFenced) {
@@ -69,6 +81,10 @@ func (t *watchedTerm) Write(ctx context.Context, number int64, rows []flush.Row)
 	}
 	if err == nil && w.Plant == plantAnyVersion {
 		err = w.pop(ctx, rows)
+	}
+	if err == nil && w.losesCommit.Swap(false) {
+		w.tell(event{Kind: lostCommit})
+		return io.ErrUnexpectedEOF
 	}
 	// For streams, Redis checks the epoch once more after the acknowledgement. So only a batch without
 	// streams shows that the acknowledgement itself is refused.

@@ -35,7 +35,8 @@ const passEvery = 50 * time.Millisecond
 // An assignment is the first line of a worker's input. Each line after it is a command.
 type assignment struct {
 	Name  string           `json:"name"`
-	Redis string           `json:"redis"`
+	Redis access           `json:"redis"`
+	Takes bool             `json:"takes"`
 	Kind  sqlfence.Dialect `json:"kind"`
 	URL   string           `json:"url"`
 	Deaf  bool             `json:"deaf"`  // while it is frozen, it does not notice the loss of its lease
@@ -51,6 +52,9 @@ const (
 	goOn        = "go on"
 	neverMind   = "never mind"
 )
+
+// loseCommit is a command to any worker.
+const loseCommit = "lose the answer to the next commit"
 
 // An event is a line of a worker's output.
 type event struct {
@@ -70,6 +74,7 @@ const (
 	refusedDB  = "refused"     // the database has refused a stale write
 	refusedAck = "refused ack" // Redis has refused a stale acknowledgement
 	ended      = "ended"       // the worker's term is over
+	lostCommit = "lost commit" // the worker has obeyed loseCommit
 	loading    = "loading"     // a load has written some keys of a table
 )
 
@@ -87,7 +92,9 @@ type worker struct {
 	reported struct{ open, first int }
 
 	engine *flush.Engine
-	rdb    *redis.Client
+	rdb    redis.UniversalClient
+
+	losesCommit atomic.Bool
 
 	mu  sync.Mutex
 	say *json.Encoder
@@ -138,6 +145,8 @@ func (w *worker) hear(line []byte) {
 	case neverMind:
 		w.frozen.Store("")
 		w.letGo()
+	case loseCommit:
+		w.losesCommit.Store(true)
 	case goOn:
 		w.letGo()
 	}
@@ -173,10 +182,10 @@ func (w *worker) run(ctx context.Context) error {
 		return err
 	}
 	defer func() { _ = db.Close() }() // committed rows stay
-	w.rdb = redis.NewClient(&redis.Options{Addr: w.Redis})
+	w.rdb = w.Redis.newClient()
 	defer func() { _ = w.rdb.Close() }() // all requests have ended
 	conn := goredisconn.New(w.rdb)
-	sink, err := flush.NewSQL(db, w.Kind, w.Edit.editedMappings())
+	sink, err := flush.NewSQL(db, w.Kind, w.config().Mappings)
 	if err != nil {
 		return err
 	}
@@ -188,7 +197,7 @@ func (w *worker) run(ctx context.Context) error {
 	if w.Load != "" {
 		return w.loadUntilKilled(ctx, sink)
 	}
-	locks, err := lockkeeper.New(conn, lockkeeper.Config{TTL: ttl, Label: w.Name, Logger: w.log})
+	locks, err := lockkeeper.New(conn, lockkeeper.Config{TTL: ttl, Label: w.Name, Logger: w.log, Sentinel: w.Redis.sentinelConfig()})
 	if err != nil {
 		return err
 	}
@@ -207,11 +216,15 @@ func (w *worker) run(ctx context.Context) error {
 }
 
 func (w *worker) config() flush.Config {
+	mappings, batch := w.Edit.editedMappings(), 100
+	if w.Takes {
+		mappings, batch = takeMappings(), 1000
+	}
 	return flush.Config{
-		Job: job, Mappings: w.Edit.editedMappings(), Batch: 100, Interval: passEvery, MaxParked: 1, Label: w.Name, Logger: w.log,
+		Job: job, Mappings: mappings, Batch: batch, Interval: passEvery, MaxParked: 1, Label: w.Name, Logger: w.log,
 		Trace: flush.Trace{
 			Began: func(epoch int64) { w.tell(event{Kind: began, Epoch: epoch}) },
-			Read:  func(int) { w.reported.open++; w.freeze(freezeWrite) },
+			Read:  func(int) { w.reported.open++ },
 			Wrote: w.wrote,
 			Ended: func(error) { w.tell(event{Kind: ended}) },
 		},
@@ -232,6 +245,9 @@ func (w *worker) wrote(s flush.Stats) {
 // standDeaf stands for election like flush.Engine.Run. But while the worker is frozen, the context of its
 // work does not end with the lease, as if the worker's clock were wrong.
 func (w *worker) standDeaf(ctx context.Context, locks *lockkeeper.Client) error {
+	ended, end := context.WithCancel(ctx)
+	end()
+	_ = w.engine.Run(ended, locks) // only Run tells the engine about the Sentinels of locks
 	election := locks.Election(flush.LockName(job))
 	for ctx.Err() == nil {
 		err := election.Run(ctx, w.leadDeaf)

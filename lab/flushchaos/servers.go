@@ -1,0 +1,125 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"net"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/internal/redistest"
+	"github.com/lockkeeper/lockkeeper/lab/rig"
+)
+
+// A topology is a value of -take.
+type topology string
+
+const (
+	oneServer topology = "server"
+	sentinel  topology = "sentinel"
+	cluster   topology = "cluster"
+)
+
+// An access says how a client reaches Redis.
+type access struct {
+	Servers   []string          `json:"servers"`
+	Sentinels []string          `json:"sentinels"`
+	Proxies   map[string]string `json:"proxies"` // by the addresses of the servers
+}
+
+func (a access) newClient() redis.UniversalClient {
+	o := &redis.UniversalOptions{Addrs: a.Servers, Dialer: func(ctx context.Context, network, addr string) (net.Conn, error) {
+		return new(net.Dialer).DialContext(ctx, network, cmp.Or(a.Proxies[addr], addr))
+	}}
+	if a.Sentinels != nil {
+		o.Addrs, o.MasterName = a.Sentinels, redistest.SentinelName
+	}
+	return redis.NewUniversalClient(o)
+}
+
+func (a access) sentinelConfig() *lockkeeper.Sentinel {
+	if a.Sentinels == nil {
+		return nil
+	}
+	return &lockkeeper.Sentinel{Name: redistest.SentinelName, Addrs: a.Sentinels}
+}
+
+// servers are the Redis of a takeRun, and its faults.
+type servers struct {
+	host   rig.Host
+	access access
+	faults []fault
+}
+
+// startServers starts Redis. The caller has to end the host, also after an error.
+func startServers(t topology, dir string) (*servers, error) {
+	s := &servers{host: rig.Host{Dir: dir}}
+	start := map[topology]func(){oneServer: s.startOne, sentinel: s.startSentinel, cluster: s.startCluster}[t]
+	if start == nil {
+		return s, fmt.Errorf("unknown -take %q: use %s, %s or %s", t, oneServer, sentinel, cluster)
+	}
+	return s, s.host.Try(start)
+}
+
+func (s *servers) addFault(name string, strike func(n *nemesis)) {
+	s.faults = append(s.faults, fault{name, func(n *nemesis, _ context.Context) error { return s.host.Try(func() { strike(n) }) }})
+}
+
+func (s *servers) startOne() {
+	server := redistest.Start(&s.host, redistest.Args("--appendonly", "yes", "--appendfsync", "always"))
+	s.access.Servers = []string{server.Addr()}
+	s.addFault("Redis killed", func(*nemesis) {
+		server.Kill()
+		server.Restart()
+	})
+}
+
+func (s *servers) startSentinel() {
+	group := redistest.StartSentinel(&s.host)
+	// With half a second, the Sentinels can give up a new primary at once, and then promote a replica of the one
+	// before. Then Redis really goes back in time, and the job holds.
+	for _, server := range group.Sentinels {
+		server.Do(&s.host, "SENTINEL", "SET", group.Name, "down-after-milliseconds", "2000", "failover-timeout", "5000")
+	}
+	s.access.Sentinels = group.Addrs()
+	for _, server := range group.Servers {
+		s.access.Servers = append(s.access.Servers, server.Addr())
+	}
+	s.addFault("failover: SENTINEL FAILOVER", func(*nemesis) {
+		old := group.Primary()
+		redistest.Until(&s.host, "a Sentinel has made a failover", func() bool {
+			group.Sentinels[0].Try("SENTINEL", "FAILOVER", group.Name) // it refuses while one is going on
+			time.Sleep(time.Second)
+			return group.Primary() != old
+		})
+		group.Heal()
+	})
+	s.addFault("failover: primary killed", func(*nemesis) {
+		group.Primary().Kill()
+		group.Heal()
+	})
+}
+
+func (s *servers) startCluster() {
+	c := redistest.StartFailoverCluster(&s.host)
+	s.access.Servers = c.Addrs()
+	keys := []string{"views", "queue:0", "queue:1", "hits:0", "{" + job + "}"}
+	s.addFault("slot moved", func(n *nemesis) {
+		key := keys[n.rng.IntN(len(keys))]
+		from := c.Primary(key)
+		to := from
+		for to == from {
+			to = c.Primary(fmt.Sprint(n.rng.Int()))
+		}
+		c.MoveSlot(key, to)
+	})
+	s.addFault("failover: primary killed", func(n *nemesis) {
+		key := keys[n.rng.IntN(len(keys))]
+		c.Primary(key).Kill()
+		c.Primary(key) // waits for the new one
+		c.Heal()
+	})
+}
