@@ -259,13 +259,12 @@ func TestSimulationFindsFlawsOfTake(t *testing.T) {
 	} {
 		t.Run(string(f), func(t *testing.T) { findFlaw(t, worldsOf("queue"), f, harm) })
 	}
-	// The comparison of the position stops a former worker too, so only what is not taken depends on the fence alone.
-	// That comparison alone stops the commit that a worker has given up, and then repeats.
+	// Both the fence and the comparison of the position keep a former worker from doubling an entry. The comparison alone
+	// stops the late commit of the current worker. The fence alone protects what is not taken, and keeps the chain from
+	// moving on while the current worker looks at it.
 	t.Run(string(noFence), func(t *testing.T) {
 		findFlaw(t, worldsOf("seen"), noFence, diverged)
-		if w := simulate(t, worldsOf("views"), 1, 30, noFence, make(census)); w != nil {
-			t.Fatalf("%s", w)
-		}
+		findFlaw(t, worldsOf("views"), noFence, needlessHold)
 	})
 }
 

@@ -81,8 +81,11 @@ func newTakeWorldOf(seed uint64, f flaw, mappings []Mapping) *world {
 	k := &simTakes{mappings: mappings, written: amounts{}, undone: amounts{}, mayDrop: make(map[int64]bool), offset: 1}
 	w := newEmptyWorld(seed, f, k.mappings, 12)
 	w.takes, w.lossy, w.retries, k.mayRestore = k, rng.IntN(3) == 0, rng.IntN(3) == 0, rng.IntN(4) == 0
+	if f == noWaitAfterList || f == unparkUnchecked { // these do harm only after several faults in a row
+		w.lossy, w.retries, k.mayRestore = true, f == unparkUnchecked, false
+	}
 	w.db.items = itemTables{totals: amounts{}, seen: map[int64]int64{}, parked: map[int64]dialect.ParkedEntry{}, wasRefused: map[account]bool{}}
-	if w.redis.ScanPages = 1 + rng.IntN(4); rng.IntN(2) == 0 {
+	if w.redis.ScanPages = 1 + rng.IntN(4); rng.IntN(2) == 0 || f == noWaitAfterList {
 		w.redis.Info = func() string {
 			return fmt.Sprintf("run_id:%d\r\nslave0:ip=replica,port=1,state=online,offset=%d,lag=0\r\nmaster_repl_offset:%d\r\n", k.failovers, k.replica.offset, k.offset)
 		}
@@ -157,7 +160,7 @@ func (w *world) serveOrCut(r *request) {
 		w.frozen, w.freeze = r.slot, 30+w.rng.IntN(100)
 		w.note(r.slot.name, "stops for a while", nil)
 		w.electAnother()
-	case n > 90 && r.what == "write" && r.phase == 2 && w.takes.replica != nil:
+	case (n > 90 || (n > 50 && w.flaw == noWaitAfterList)) && r.what == "write" && r.phase == 2 && w.takes.replica != nil:
 		w.failOver()
 	case n == 12 && r.writes && r.phase > 0 && r.what != "epoch":
 		w.note(r.slot.name, "the client repeats a request", r.what)
