@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"sync/atomic"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
@@ -24,6 +25,8 @@ type route struct {
 	table     *dialect.Table
 	keysOnly  *dialect.Table // the same table without the columns after the key
 	isMirror  bool           // a write replaces or deletes the rows of a key
+
+	hasFoundRow atomic.Bool // this process has written a row of the mapping
 
 	// family has the routes that share the keys, this one among them. The first one finds and reads the keys.
 	family routes

@@ -154,10 +154,16 @@ func (e *Engine) AwaitScans(ctx context.Context) error {
 	return joinScanErrors(e.scanRoutes(ctx, left.filter(func(r *route) bool { return !r.Take }), false))
 }
 
+// A stalledError says why entries are not taken. It matches ErrScanFailed.
+type stalledError string
+
+func (e stalledError) Error() string { return "flush: " + string(e) }
+func (stalledError) Unwrap() error   { return ErrScanFailed }
+
 // checkNothingToTake returns an error if Redis has keys of mappings with Take, or parcels.
 func (e *Engine) checkNothingToTake(ctx context.Context, taken routes) error {
 	err := e.walkKeys(ctx, taken, func(_ int, keys []string, _ float64) error {
-		return fmt.Errorf("%w: no process is active that takes keys such as %q", ErrScanFailed, keys[0])
+		return stalledError(fmt.Sprintf("no process is active that takes keys such as %q", keys[0]))
 	})
 	if err != nil {
 		return err
@@ -168,7 +174,7 @@ func (e *Engine) checkNothingToTake(ctx context.Context, taken routes) error {
 	}
 	chains, err := e.ledger.ReadChains(ctx, slots)
 	if slices.ContainsFunc(chains, func(c ledger.Chain) bool { return len(c) > 1 }) {
-		return fmt.Errorf("%w: no process is active that writes the entries that are taken", ErrScanFailed)
+		return stalledError("no process is active that writes the entries that are taken")
 	}
 	return err
 }
@@ -180,7 +186,7 @@ func (e *Engine) checkTakes(s *Status) error {
 	}
 	for _, p := range s.Pauses {
 		if paused, _ := e.routes.ofTable(p.Table); paused.takes() && !p.Retries {
-			return fmt.Errorf("%w: %s is paused by %s (%s)", ErrScanFailed, cmp.Or(p.Table, e.cfg.Job), p.By, p.Reason)
+			return stalledError(fmt.Sprintf("%s is paused by %s (%s)", cmp.Or(p.Table, e.cfg.Job), p.By, p.Reason))
 		}
 	}
 	return nil

@@ -182,13 +182,20 @@ func (e *Engine) retryMoved(ctx context.Context, all bool) error {
 	return e.ledger.EachParked(ctx, func(list []ledger.Parked) error {
 		var names []string
 		for _, p := range list {
-			if r, _ := e.routes.match(p.Key); r != nil && (all || r.name != p.Table) && p.Reason != ledger.ReasonRestored {
+			if r, _ := e.routes.match(p.Key); r != nil && (all || r.name != p.Table) && isSafeToRetry(r, &p) {
 				names = append(names, ledger.ParkedName(p.Key, p.Entry))
 			}
 		}
 		_, err := e.ledger.RetryParked(ctx, names)
 		return err
 	})
+}
+
+// isSafeToRetry reports whether the worker may retry something without being asked. A taken entry is an old value,
+// which must not replace a newer one.
+func isSafeToRetry(r *route, p *ledger.Parked) bool {
+	return p.Kind != ledger.TakenEntry ||
+		(p.Reason != ledger.ReasonRestored && !slices.ContainsFunc(r.family, func(r *route) bool { return !r.ignoresOrder() }))
 }
 
 // markScanned marks the keys of a mapping that have a digest.

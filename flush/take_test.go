@@ -384,6 +384,32 @@ func TestEditsLoseNoParcel(t *testing.T) {
 	w.status(0, 0)
 }
 
+func TestEditReplaysNoOldValue(t *testing.T) {
+	t.Parallel()
+	m := viewCounts()
+	m.Columns[0].Merge = ""
+	w := newWorld(t, realRedis(t), m).createPosts()
+	w.do("HSET", "views", "post_4", 1)
+	w.pass()
+	storetest.Exec(t, w.db, "INSERT INTO post VALUES (4, 'd', 2, 0)")
+	w.cfg.Mappings[0].NoRow = flush.NoRowPark
+	w.pass()
+	w.rows(allViews, "100;200;300;2")
+	w.status(0, 1)
+}
+
+func TestMissingRowsPauseOnlyAWrongMapping(t *testing.T) {
+	t.Parallel()
+	for firstID, pauses := range map[int]int{3: 0, 4: 1} {
+		w := newWorld(t, realRedis(t), viewCounts()).createPosts()
+		w.do("EVAL", "for i = tonumber(ARGV[1]), 33 do redis.call('HSET', 'views', 'post_' .. i, 1) end", 0, firstID)
+		w.pass()
+		if s := w.readStatus(); s.Parked != 30 || len(s.Pauses) != pauses {
+			t.Errorf("from the id %d on: got %+v", firstID, s)
+		}
+	}
+}
+
 // takenByAWorker: a worker needs no marks, and AwaitScans returns when all is written.
 func takenByAWorker(t *testing.T, rdb redis.UniversalClient) {
 	w := newWorld(t, rdb, viewCounts(), viewKeys(), logQueue()).createPosts()
@@ -415,6 +441,11 @@ func takenByAWorker(t *testing.T, rdb redis.UniversalClient) {
 	w.succeeds(e.AwaitScans(t.Context()))
 	w.rows(allViews, "1300;1400;300")
 	w.rows("SELECT count(*) FROM log WHERE length(line) = (id - 1) % 600", "1200")
+
+	storetest.Exec(t, w.db, "DELETE FROM lockkeeper_taken") // the database of an idle job is restored
+	if err := e.AwaitScans(t.Context()); !errors.Is(err, flush.ErrRestored) {
+		t.Errorf("after a restore: %v", err)
+	}
 }
 
 // TestStaleParcelIsFenced: a worker whose parcel the next one has written learns that its term is over.

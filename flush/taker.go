@@ -233,7 +233,7 @@ func (t *taker) stepTask(ctx context.Context, b *batch, task *takeTask) error {
 	}
 	if task.checksChains {
 		err := t.compareAllChains(ctx)
-		task.checksChains = err != nil
+		task.checksChains, t.isInSync = err != nil, false // the next batch also looks at the database
 		return err
 	}
 	if len(task.picks) == 0 && len(task.unread.Keys) > 0 {

@@ -144,8 +144,14 @@ func (s *Session) handleRefusal(ctx context.Context, b *batch, row *Row, class C
 	return s.breaker.countParked(ctx, &p)
 }
 
-// sortOutParked moves the committed rows that have not reached their tables to the parked ones.
+// sortOutParked moves the committed rows that have not reached their tables to the parked ones. Missing rows
+// pause only a mapping that has never found one: any visitor can make an application count ids that do not exist.
 func (s *Session) sortOutParked(ctx context.Context, b *batch) (err error) {
+	for r, run := range byRoute(b.written) {
+		if slices.ContainsFunc(run, func(row Row) bool { return row.isForTable() && !row.hasNoRow }) {
+			r.hasFoundRow.Store(true)
+		}
+	}
 	b.written = slices.DeleteFunc(b.written, func(row Row) bool {
 		var p parking
 		counts := true
@@ -166,7 +172,7 @@ func (s *Session) sortOutParked(ctx context.Context, b *batch) (err error) {
 			return false
 		}
 		switch b.parks = append(b.parks, p); {
-		case err != nil || !counts:
+		case err != nil || !counts || (row.hasNoRow && row.route.hasFoundRow.Load()):
 		case row.taken != nil && row.taken.mayRepeat:
 			err = s.breaker.countWaiting(ctx, &p)
 		default:

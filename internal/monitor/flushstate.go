@@ -96,6 +96,9 @@ func (s *Flush) isEmptied() *State {
 	if loaded := s.Emptied.Loaded; len(loaded) > 0 {
 		what += "; loaded so far: " + strings.Join(loaded, ", ")
 	}
+	if len(s.Backlogs) > 0 {
+		what += "; if Redis has started from an old snapshot, counters and queues that are written may be back in it: remove them first"
+	}
 	return newFailure(StateEmptied, what, WaysOutOfHold(s.of.Command))
 }
 
