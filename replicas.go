@@ -144,13 +144,16 @@ func (l *Lease) confirm(ctx context.Context, until core.Instant) error {
 	c, h := l.lock.c, l.hold
 	c.mu.Lock()
 	known := h.confirmed && h.replicas >= l.lock.replicas
-	if c.cfg.Sentinel == nil {
-		until = min(until, h.core.Lease.Bound(c.clock.now()))
+	value := h.core.Owner
+	if now := c.clock.now(); c.cfg.Sentinel == nil {
+		until = min(until, c.link.stretchBound(now, h.core.Lease.Bound(now), h.core.Lease.Until()))
+	} else if !h.confirmed { // a new primary may have handed the lock to the same owner, with another fence
+		value += digits(h.core.Fence()-uint64(h.core.Turns())) + ":"
 	}
 	until = min(until, h.core.Lease.Until(), c.clock.now().Add(2*core.MaxTry))
 	c.mu.Unlock()
 	if !known {
-		if err := l.renewOnReplicas(ctx, until); err != nil {
+		if err := l.renewOnReplicas(ctx, value, until); err != nil {
 			return err
 		}
 	}
@@ -166,12 +169,13 @@ func (l *Lease) confirm(ctx context.Context, until core.Instant) error {
 }
 
 // renewOnReplicas renews the lock and waits until the replicas have this write, and so all earlier ones.
-func (l *Lease) renewOnReplicas(ctx context.Context, until core.Instant) error {
+// value is the beginning of the lock's value.
+func (l *Lease) renewOnReplicas(ctx context.Context, value string, until core.Instant) error {
 	c := l.lock.c
 	ctx, cancel := l.Bind(ctx) // ends with Close
 	defer cancel()
 	need := script.Need{AtLeast: l.lock.replicas}
-	reply, err := c.ensure(ctx, need, renewScript, until, l.lock.keys[:1], []string{l.hold.core.Owner, l.lock.ttl})
+	reply, err := c.ensure(ctx, need, renewScript, until, l.lock.keys[:1], []string{value, l.lock.ttl})
 	if err == nil && number(reply) != 1 {
 		_ = l.endTaken() // the caller never gets this lease
 	}
@@ -200,17 +204,17 @@ func (l *Lease) abandon(ctx context.Context, until core.Instant) {
 	_ = script.Sleep(ctx, min(maxGiveBack, until.Sub(c.clock.now())), released)
 }
 
-// runUrgent is run for a renewal or a release. With Config.Sentinel, it counts only if a planned failover
+// sendRenewal runs renew.lua. With Config.Sentinel, it counts only if a planned failover
 // keeps it: a former primary goes on renewing a lock that expires on the new one.
-func (c *Client) runUrgent(ctx context.Context, s *script.Script, bound core.Instant, keys, args []string) (any, error) {
+func (c *Client) sendRenewal(ctx context.Context, bound core.Instant, keys, args []string) (any, error) {
 	if c.cfg.Sentinel == nil {
-		return c.run(ctx, s, bound, keys, args)
+		return c.run(ctx, renewScript, bound, keys, args)
 	}
-	return c.ensure(ctx, script.Need{Urgent: true}, s, bound, keys, args)
+	return c.ensure(ctx, script.Need{Urgent: true}, renewScript, bound, keys, args)
 }
 
 // maxSwitch is the time in which a Sentinel notices that its promotion has worked, and a client follows.
-const maxSwitch = 2 * time.Second
+const maxSwitch = 2500 * time.Millisecond
 
 // releaseOnSuccessor repeats a release in the background, with Config.Sentinel. If the first one has gone
 // to a former primary, the new one would keep the lock for its whole TTL.
@@ -223,7 +227,12 @@ func (h *hold) releaseOnSuccessor() {
 	defer c.mu.Unlock()
 	args := []string{h.core.Owner, digits(h.core.Used())}
 	c.followLocked(func() {
-		// If this fails, the TTL frees the lock.
-		_, _ = c.runUrgent(c.ctx, h.lock.scripts.release.one, c.clock.now().Add(maxSwitch), h.lock.scriptKeys(), args)
+		// The Redis client may close the connection as it changes the server. In the end, the TTL frees the lock.
+		for bound := c.clock.now().Add(maxSwitch); c.clock.now() < bound; {
+			_, err := c.ensure(c.ctx, script.Need{OnlyPrimary: true}, h.lock.scripts.release.one, bound, h.lock.scriptKeys(), args)
+			if err == nil || h.lock.endsWait(err) || script.Sleep(c.ctx, confirmRest, nil) != nil {
+				return
+			}
+		}
 	})
 }

@@ -1,9 +1,11 @@
 package locktest_test
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 	"log/slog"
+	"net"
 	"slices"
 	"strings"
 	"testing"
@@ -106,4 +108,45 @@ func TestSentinelWithoutARightWarnsOnce(t *testing.T) {
 	if _, err := c.Mutex("orders").Acquire(t.Context()); err == nil || !strings.Contains(err.Error(), "No such master") {
 		t.Errorf("with a wrong name: %v", err)
 	}
+}
+
+// emptySentinel returns the setting for a Sentinel that knows no replica, and so objects to nothing.
+func emptySentinel() *lockkeeper.Sentinel {
+	return &lockkeeper.Sentinel{Name: "m", Addrs: []string{"127.0.0.1:1"}, Dial: func(context.Context, string, string) (net.Conn, error) {
+		client, sentinel := net.Pipe()
+		go func() {
+			for request := make([]byte, 1024); ; {
+				n, err := sentinel.Read(request)
+				if err != nil {
+					return
+				}
+				_, _ = sentinel.Write(bytes.Repeat([]byte("*0\r\n"), bytes.Count(request[:n], []byte("*"))))
+			}
+		}()
+		return client, nil
+	}}
+}
+
+func TestReleaseReachesTheNewPrimary(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		w := newServer().wire()
+		lease := mustTry(t, newClient(t, w, lockkeeper.Config{Sentinel: emptySentinel()}).Mutex("orders"))
+		w.breaks(func(context.Context, call, func() (any, error)) (any, error) {
+			w.breaks(once(fails(errNetwork))) // the client changes its server
+			return int64(1), nil              // from the former primary
+		})
+		mustRelease(t, lease)
+		settled(time.Second)
+		wantKey(t, w, ordersKey, false)
+	})
+}
+
+func TestFenceOfAFormerPrimaryDoesNotCount(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		w := newServer().wire()
+		w.breaks(on(once(answers("7", true)), "acquire"))
+		if lease := mustTry(t, newClient(t, w, lockkeeper.Config{Sentinel: emptySentinel()}).Mutex("orders")); lease.Fence() == 7 {
+			t.Error("the lease has another fence than the server")
+		}
+	})
 }

@@ -39,6 +39,9 @@ func (r *Replicas) Close() {
 type Need struct {
 	AtLeast int
 	Urgent  bool // see core.Views.Lacking
+
+	// OnlyPrimary waits for no replica: it is enough that the Sentinels are not replacing the server.
+	OnlyPrimary bool
 }
 
 // ForGrant returns the client's need for a write after which work begins.
@@ -74,9 +77,9 @@ func (r *Replicas) Ensure(ctx context.Context, need Need, s *Script, keys, args 
 	}
 	r.guessPlan(ctx, keys[0])
 	for began, replaced := time.Now(), false; ; {
-		reply, err = r.run(ctx, s, keys, args, need.Urgent)
+		reply, err = r.run(ctx, s, keys, args, need)
 		if line(err) != "" && !wasNotRun(err) { // if the refusal was for WAIT, the new plan does without
-			reply, err = r.run(ctx, s, keys, args, need.Urgent)
+			reply, err = r.run(ctx, s, keys, args, need)
 		}
 		replaced = replaced || errors.Is(err, errReplaced)
 		switch {

@@ -92,10 +92,10 @@ func NewReplicas(conn Runner) *Replicas {
 // While the replicas stay the same, Run takes one round trip, and sends no WAIT if there are none. The
 // reply is also valid if the error matches ErrCantWait or ErrNotReplicated.
 func (r *Replicas) Run(ctx context.Context, s *Script, keys, args []string) (any, error) {
-	return r.run(ctx, s, keys, args, false)
+	return r.run(ctx, s, keys, args, Need{})
 }
 
-func (r *Replicas) run(ctx context.Context, s *Script, keys, args []string, urgent bool) (any, error) {
+func (r *Replicas) run(ctx context.Context, s *Script, keys, args []string, need Need) (any, error) {
 	plan, err := r.planFor(ctx, keys[0])
 	if err != nil {
 		return nil, err
@@ -109,7 +109,7 @@ func (r *Replicas) run(ctx context.Context, s *Script, keys, args []string, urge
 	}
 	reply, primary, err := r.send(ctx, s, keys, args, plan.replicas)
 	if err == nil {
-		primary, err = r.confirm(ctx, keys[0], primary, urgent)
+		primary, err = r.confirm(ctx, keys[0], primary, need)
 	}
 	if errors.Is(err, errReplaced) {
 		_, _ = leaveScript.Run(ctx, r.conn, &r.dialect, keys[:1], nil) // it always fails
@@ -226,10 +226,10 @@ func waitTimeout(ctx context.Context, longest time.Duration, parts int) time.Dur
 }
 
 // confirm asks the server until no replica lacks the writes of the script that has returned written.
-func (r *Replicas) confirm(ctx context.Context, key string, written core.Primary, urgent bool) (core.Primary, error) {
+func (r *Replicas) confirm(ctx context.Context, key string, written core.Primary, need Need) (core.Primary, error) {
 	now, began := written, time.Now()
 	for pause := time.Duration(0); ; pause = pollEvery {
-		lacking, err := r.findLacking(ctx, now, urgent)
+		lacking, err := r.findLacking(ctx, now, need)
 		if err != nil || len(lacking) == 0 {
 			return now, err
 		}
@@ -249,7 +249,7 @@ func (r *Replicas) confirm(ctx context.Context, key string, written core.Primary
 }
 
 // findLacking returns the replicas that still have to get a write.
-func (r *Replicas) findLacking(ctx context.Context, p core.Primary, urgent bool) ([]string, error) {
+func (r *Replicas) findLacking(ctx context.Context, p core.Primary, need Need) ([]string, error) {
 	if r.sentinels == nil || r.sentinels.recent().AllHaveWrite(p) {
 		return p.Lacking(), nil
 	}
@@ -259,6 +259,8 @@ func (r *Replicas) findLacking(ctx context.Context, p core.Primary, urgent bool)
 		return nil, err
 	case views.Replace(p):
 		return nil, errReplaced
+	case need.OnlyPrimary:
+		return nil, nil
 	}
-	return views.Lacking(p, urgent), nil
+	return views.Lacking(p, need.Urgent), nil
 }

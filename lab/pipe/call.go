@@ -122,7 +122,7 @@ func (c *call) allowed(ctx context.Context) (all []string) {
 		return append(all, "ended")
 	}
 	l := p.on(c.lock)
-	if l.told == toldHeld || l.told == toldGranted || l.told == toldUnfreed || l.holds > 0 || l.until >= c.from {
+	if l.told == toldHeld || l.told == toldGranted || l.told == toldUnfreed || l.holds > 0 || l.until >= c.from || c.waitsBehindGrant() {
 		all = append(all, "held") // by another process, or by another call of this one
 	}
 	if l.told == toldTrouble || l.told == toldUnfreed || l.at < c.from || l.asking > 0 || l.failed > 0 && l.failed >= l.at {

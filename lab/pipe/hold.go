@@ -39,12 +39,12 @@ func (k *worker) hold(c *call, lease *lockkeeper.Lease) *hold {
 			break
 		}
 		switch n := k.rng.IntN(100); {
-		case n < 20:
-			k.store(c, h, ttl)
-		case n < 22 && k.w.pause > 0: // a lease that is renewed so rarely would outlast the pause
+		case n < 10 && k.w.pause > 0 && k.w.lossy: // a lease that is renewed so rarely would outlast the pause
 			if lease.Extend(context.Background(), 9*k.w.pause) == nil {
 				k.until(h, 2*k.w.pause)
 			}
+		case n < 20:
+			k.store(c, h, ttl)
 		case n < 25:
 			h.extended = true
 			_ = lease.Extend(context.WithValue(context.Background(), callKey{}, nil), ttl*time.Duration(50+k.rng.IntN(150))/100/time.Millisecond*time.Millisecond)

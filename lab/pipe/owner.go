@@ -31,7 +31,8 @@ type owner struct {
 	tries    int         // requests to give it up
 	refused  bool        // one of these got an error that does not pass with time
 
-	replicated bool // the replica has acknowledged its lock
+	freed      oracle.Time // when a request to give it up was first answered; 0 if none was
+	replicated bool        // the replica has acknowledged its lock
 
 	place *oracle.Place // in the server's line
 	since []oracle.Time // when the server gave it the lock

@@ -1,6 +1,7 @@
 package pipe
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"strconv"
@@ -195,7 +196,8 @@ func (w *world) repliedTo(q *query, o *owner, reply any, err error, unsure bool,
 		}
 		w.note(q.p.name, "is granted", q.lock, o.token)
 	}
-	if q.waits() && !o.leaving { // the process ignores answers for an owner that it is giving up
+	// The process ignores answers for an owner that it is giving up, and the failure of a request that a later one has overtaken.
+	if q.waits() && !o.leaving && (told != toldTrouble || q.sent >= o.heldSent) {
 		q.p.tells(q.lock, told)
 	}
 	if q.call != nil {
@@ -247,6 +249,7 @@ func (w *world) released(q *query, reply any, err error, unsure bool, now oracle
 		op.Outcome = oracle.No
 	}
 	var refused *lockkeeper.ReplyError
+	q.owner.freed = cmp.Or(q.owner.freed, now)
 	q.owner.refused = q.owner.refused || errors.As(err, &refused) && !refused.Transient()
 	if err == nil || unsure {
 		w.did(q, op)
@@ -310,8 +313,11 @@ func digits(v any) int64 {
 	return 0
 }
 
-// tokenOf returns OWNER of 'lk1:OWNER:'.
-func tokenOf(mine string) string { return strings.TrimSuffix(strings.TrimPrefix(mine, "lk1:"), ":") }
+// tokenOf returns OWNER of 'lk1:OWNER:', which a fence may follow.
+func tokenOf(mine string) string {
+	token, _, _ := strings.Cut(strings.TrimPrefix(mine, "lk1:"), ":")
+	return token
+}
 
 // fenceOf returns the fence in a lock's value, or 0.
 func fenceOf(value string) uint64 {

@@ -15,6 +15,9 @@ const (
 	FenceTTLFlag      = "fence-ttl"
 )
 
+// DefaultRunTTL is the TTL of lockkeeper run, and the longest default.
+const DefaultRunTTL = 30 * time.Second
+
 // LockFlags are the values of these flags.
 type LockFlags struct {
 	Replicas      int

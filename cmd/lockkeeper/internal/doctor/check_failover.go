@@ -59,11 +59,15 @@ func (f *Facts) missingFailoverFlags() []Finding {
 		}
 		what = "a restart of the server can lose locks that are held"
 	}
-	pause := f.TTL + f.timeAlone()
-	if f.Locks.FailoverPause >= pause {
-		return fine("--%s %s outlasts locks with a TTL of %s", cli.FailoverPauseFlag, f.Locks.FailoverPause, f.TTL)
+	longest := f.TTL
+	if !f.TTLGiven {
+		longest = max(longest, cli.DefaultRunTTL)
 	}
-	fix := fmt.Sprintf("if no lock has a TTL above %s (see --ttl), give all clients --%s %s: no lock is granted for so long afterwards", f.TTL, cli.FailoverPauseFlag, pause)
+	pause := longest + f.timeAlone()
+	if f.Locks.FailoverPause >= pause {
+		return fine("--%s %s outlasts locks with a TTL of %s", cli.FailoverPauseFlag, f.Locks.FailoverPause, longest)
+	}
+	fix := fmt.Sprintf("if no lock has a TTL above %s (see --ttl), give all clients --%s %s: no lock is granted for so long afterwards", longest, cli.FailoverPauseFlag, pause)
 	if replicas > 0 && f.Topology != cli.Sentinel && f.Locks.Replicas == 0 {
 		fix += fmt.Sprintf("; --%s 1 makes the loss rare, also that of a tick's claim, but stops the work while there is no replica", cli.ReplicasFlag)
 	}

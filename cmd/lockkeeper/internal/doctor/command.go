@@ -70,7 +70,9 @@ func run(a *cli.App, c *cobra.Command, f *doctorFlags) error {
 		return err
 	}
 	defer s.Close()
-	facts, err := lookAtAll(c.Context(), s, Patient{Prefix: a.Prefix, TTL: f.ttl, Use: use(a, s, j, f.schedule), Flush: j != nil, Locks: a.Locks})
+	facts, err := lookAtAll(c.Context(), s, Patient{
+		Prefix: a.Prefix, TTL: f.ttl, Use: use(a, s, j, f.schedule), Flush: j != nil, Locks: a.Locks, TTLGiven: c.Flags().Changed("ttl"),
+	})
 	switch {
 	case c.Context().Err() != nil:
 		return errors.New("interrupted")

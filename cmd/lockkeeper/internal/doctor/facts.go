@@ -26,6 +26,7 @@ type Facts struct {
 	Primary   string         // the Sentinels' name for the primary
 
 	Locks     cli.LockFlags
+	TTLGiven  bool // by --ttl
 	LacksWait bool // the user needs WAIT, and can't send it
 
 	Advice string // how to change the client's timeouts, so that locks survive a silent server

@@ -84,8 +84,8 @@ var sick = []struct {
 	{"role", Serious, "replica, of 10.0.0.1:6379", func(f *Facts) {
 		f.Info["role"], f.Info["master_host"], f.Info["master_port"] = "slave", "10.0.0.1", "6379"
 	}},
-	{"failover", Note, "--failover-pause 22s: no lock is granted for so long afterwards; --replicas 1", func(f *Facts) { f.Locks.FailoverPause = 0 }},
-	{"failover", Note, "--failover-pause 25s", func(f *Facts) { f.Topology, f.Locks.FailoverPause = cli.Cluster, f.TTL }},
+	{"failover", Note, "--failover-pause 42s: no lock is granted for so long afterwards; --replicas 1", func(f *Facts) { f.Locks.FailoverPause = 0 }},
+	{"failover", Note, "--failover-pause 25s", func(f *Facts) { f.Topology, f.Locks.FailoverPause, f.TTLGiven = cli.Cluster, f.TTL, true }},
 	{"failover", Warning, "ACL SETUSER locks +wait", func(f *Facts) { underSentinels(f); f.LacksWait = true }},
 	{"failover", Warning, "+sentinel|replicas", func(f *Facts) { underSentinels(f)[0].HidesReplicas = true }},
 	{"failover", Serious, "no lock can be taken", func(f *Facts) { f.LacksWait, f.Locks.Replicas = true, 1 }},

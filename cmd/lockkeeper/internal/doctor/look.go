@@ -33,6 +33,7 @@ type Patient struct {
 	Use      rights.Use
 	Flush    bool
 	Locks    cli.LockFlags
+	TTLGiven bool
 
 	scriptKeys []string // see findScriptKeys
 }
@@ -62,7 +63,7 @@ func Look(ctx context.Context, p Patient) (*Facts, error) {
 		p.Node = p.Conn
 	}
 	f := &Facts{Address: p.Address, Server: p.Server.Addr, Topology: p.Topology, At: time.Now().UTC().Truncate(time.Second), TTL: p.TTL, Use: p.Use, Flush: p.Flush}
-	f.User, f.Locks = cmp.Or(p.Server.Username, "default"), p.Locks
+	f.User, f.Locks, f.TTLGiven = cmp.Or(p.Server.Username, "default"), p.Locks, p.TTLGiven
 	if err := p.ask(ctx, func(ctx context.Context) (err error) {
 		p.scriptKeys, err = p.findScriptKeys(ctx, p.Node)
 		return err

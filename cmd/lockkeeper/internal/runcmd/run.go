@@ -77,7 +77,7 @@ command can't be started, and 127 when it was not found.`,
 	flags := c.Flags()
 	flags.SortFlags = false
 	flags.DurationVar(&f.wait, "wait", 0, "how long to wait for the lock; 0 does not wait (default: for ever)")
-	flags.DurationVar(&f.ttl, "ttl", 30*time.Second, "how long the lock outlives this process if it is killed")
+	flags.DurationVar(&f.ttl, "ttl", cli.DefaultRunTTL, "how long the lock outlives this process if it is killed")
 	flags.DurationVar(&f.grace, "grace", 0, "between SIGTERM and SIGKILL; at most a sixth of the TTL, which is the default")
 	flags.DurationVar(&f.minHold, "min-hold", 0, "keep the lock for so long, even if the command ends sooner")
 	flags.DurationVar(&f.maxHold, "max-hold", 0, "end the command when it has run for so long")
