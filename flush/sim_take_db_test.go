@@ -113,7 +113,8 @@ func (t *simTerm) writeItems(rows []Row) error {
 	w, db := t.slot.world, t.slot.world.db
 	var next itemTables
 	var disorder string
-	r := &request{slot: t.slot, what: "write"}
+	_, unparked := takenSources(rows)
+	r := &request{slot: t.slot, what: "write", unparks: len(unparked) > 0}
 	r.blocked = func() bool { return r.phase == 0 && db.locked != nil }
 	commit := func() bool {
 		w.note(t.slot.name, "commits", next.position)

@@ -82,7 +82,7 @@ func newTakeWorldOf(seed uint64, f flaw, mappings []Mapping) *world {
 	w := newEmptyWorld(seed, f, k.mappings, 12)
 	w.takes, w.lossy, w.retries, k.mayRestore = k, rng.IntN(3) == 0, rng.IntN(3) == 0, rng.IntN(4) == 0
 	if f == noWaitAfterList || f == unparkUnchecked { // these do harm only after several faults in a row
-		w.lossy, w.retries, k.mayRestore = true, f == unparkUnchecked, false
+		w.lossy, w.retries, k.mayRestore = f == noWaitAfterList, f == unparkUnchecked, false
 	}
 	w.db.items = itemTables{totals: amounts{}, seen: map[int64]int64{}, parked: map[int64]dialect.ParkedEntry{}, wasRefused: map[account]bool{}}
 	if w.redis.ScanPages = 1 + rng.IntN(4); rng.IntN(2) == 0 || f == noWaitAfterList {
@@ -154,7 +154,7 @@ func (w *world) actOnTakes() {
 func (w *world) serveOrCut(r *request) {
 	movesEntries := slices.Contains([]string{"take", "parcels", "write"}, r.what)
 	switch n := w.rng.IntN(100); {
-	case n == 0, movesEntries && n < 4, movesEntries && w.lossy && n < 12, w.db.locked == r && n < 25:
+	case n == 0, movesEntries && n < 4, movesEntries && w.lossy && n < 12, w.db.locked == r && (n < 25 || (n < 70 && r.unparks)):
 		w.cut(r, errCut)
 	case (n > 96 || (n > 80 && w.flaw == noFence)) && movesEntries && r.phase == 0 && w.frozen == nil: // long enough for the next worker to write
 		w.frozen, w.freeze = r.slot, 30+w.rng.IntN(100)
@@ -277,7 +277,7 @@ func (w *world) replaceRedis(c *redisCopy) {
 }
 
 // EvalWait sends WAIT after a script. Sometimes the replica is too slow for it.
-func (c *simConn) EvalWait(_ context.Context, source string, keys, args []string, _ int, _ time.Duration) (any, int, error) {
+func (c *simConn) EvalWait(_ context.Context, source string, keys, args []string, replicas int, _ time.Duration) (any, int, error) {
 	w, have, primary := c.world, 0, 0
 	r := c.newRequest(source, true, keys, args)
 	run := r.steps[0]
@@ -292,7 +292,7 @@ func (c *simConn) EvalWait(_ context.Context, source string, keys, args []string
 				r.reply, r.err = nil, errCut
 			case w.flaw == noWaitAfterTake && r.what == "take", w.flaw == noWaitAfterList && r.what == "parcels":
 				have = 1
-			case w.rng.IntN(16) > 0:
+			case replicas > 0 && w.rng.IntN(16) > 0:
 				have = 1
 				w.replicate()
 			}

@@ -143,6 +143,7 @@ type request struct {
 	blocked func() bool   // nil if the request never waits for others
 	undo    func()        // undoes what is not committed; may be nil
 	writes  bool          // it may run late
+	unparks bool          // it is a transaction that tries parked entries again
 
 	reply any
 	err   error
