@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -196,6 +197,9 @@ func trouble(said string) (name, do string) {
 	return StateRedis, ""
 }
 
+// deniedRight matches the codes of PostgreSQL, MariaDB and MySQL for a missing right. The message can be in any language.
+var deniedRight = regexp.MustCompile(`SQLSTATE 42501|Error (1142|1143|1370)\b`)
+
 func (s *Flush) hasPausedMapping() *State {
 	var list []string
 	resume, compare := "", ""
@@ -207,6 +211,9 @@ func (s *Flush) hasPausedMapping() *State {
 		if p.Retries {
 			text += " (it is tried again by itself)"
 			compare = "compare the tables with the file: " + s.of.Command("migrate")
+			if deniedRight.MatchString(p.Reason) {
+				compare = "grant the right that the database names; a trigger or function may need one on another table"
+			}
 		} else if resume == "" {
 			resume = "go on: " + s.of.Command("resume --table "+p.Table)
 		}
