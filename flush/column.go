@@ -141,7 +141,7 @@ func (c *Column) checkMerge(t value.Type) error {
 	case c.Merge == Max && !isNumber && t.Kind != value.Timestamp && t.Kind != value.Date:
 		return fmt.Errorf("column %q: merge: max needs a number, a timestamp or a date, not a %s", c.Name, c.Type)
 	}
-	return checkChoice(fmt.Sprintf("column %q: merge", c.Name), c.Merge, Add, Max)
+	return checkChoice(fmt.Sprintf("column %q: merge", c.Name), c.Merge, Add, Max, First)
 }
 
 func (c *Column) checkZone(t value.Type) error {

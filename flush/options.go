@@ -60,8 +60,9 @@ type Merge string
 
 // The ways to merge.
 const (
-	Add Merge = "add" // the sum; it needs Mapping.Take
-	Max Merge = "max" // the larger number, or the later time
+	Add   Merge = "add"   // the sum; it needs Mapping.Take
+	Max   Merge = "max"   // the larger number, or the later time
+	First Merge = "first" // the stored value: the column is set only in a new row, or while it is NULL
 )
 
 // An Absent says what becomes of a column whose field is missing, and that has no Default.

@@ -22,7 +22,7 @@ func (all routes) whyNotComparable(r *route) string {
 		return ""
 	}
 	return all.whyNotSoleWriter(r, func(other *route) bool {
-		return !slices.ContainsFunc(slices.Concat(r.table.Columns, other.table.Columns), func(c dialect.Column) bool { return c.Merge != value.Max })
+		return !slices.ContainsFunc(slices.Concat(r.table.Columns, other.table.Columns), func(c dialect.Column) bool { return c.Merge != value.Max && c.Merge != value.First })
 	})
 }
 

@@ -21,7 +21,7 @@ func (db *DB) Apply(ctx context.Context, tx *sql.Tx, t *Table, rows [][]any, ver
 	if err := t.checkWidths(rows); err != nil || len(rows) == 0 {
 		return nil, err
 	}
-	err = db.withPlan(ctx, tx, t, "write to", func(_ Queryer, p *plan) error {
+	err = db.writeWithPlan(ctx, tx, t, "write to", func(p *plan) error {
 		if p.unfit != nil {
 			return p.unfit
 		}
@@ -240,11 +240,11 @@ func (db *DB) lookUpRows(ctx context.Context, q Queryer, whole *plan, rows [][]a
 				return err
 			}
 			if stored[start+place] != nil && forUpdate {
-				return fmt.Errorf("%w %s: delete all but one, and give the key a unique index", errSeveralRows, p.showKey(keys[place]))
+				return fmt.Errorf("%w %s: add the columns that tell them apart to key, or use sql with a WHERE that picks the row, such as deleted_at IS NULL", errSeveralRows, p.showKey(keys[place]))
 			}
 			row := append(make([]any, 0, len(raw)), keys[place]...)
 			for i := key; i < len(raw); i++ {
-				row = append(row, readable(p.columns[i].Type, raw[i], false))
+				row = append(row, p.readable(i, raw[i]))
 			}
 			stored[start+place] = row
 			if maxBytes -= size(row); maxBytes < 0 && len(rows) > 1 {
@@ -310,6 +310,7 @@ func (w *writer) updateRows(ctx context.Context, p *plan, rows [][]any) (count, 
 
 // updateLocked updates rows that are locked with the values before, and returns the database's count.
 func (w *writer) updateLocked(ctx context.Context, rows, before [][]any) (count int64, err error) {
+	rows = w.plan.omitFilled(rows, before)
 	p, setting, values := w.plan, w.plan, rows
 	if p.withoutMerges != nil {
 		setting = p.withoutMerges

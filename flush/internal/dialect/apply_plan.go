@@ -32,6 +32,10 @@ func (t *Table) isApplied() bool {
 	return t.KeepsRows || t.Write != "" || slices.ContainsFunc(t.Columns, func(c Column) bool { return c.Merge != "" || c.MayBeAbsent })
 }
 
+func (t *Table) keepsFirst() bool {
+	return slices.ContainsFunc(t.Columns, func(c Column) bool { return c.Merge == value.First })
+}
+
 // onlyInserts reports whether Apply leaves existing rows alone.
 func (t *Table) onlyInserts() bool {
 	return t.Write == Insert || (t.Write != Update && len(t.Columns) == 0)
@@ -68,7 +72,7 @@ func (db *DB) planApply(p *plan, f *found) {
 		}
 	}
 	p.needsLookup = len(p.vagueKeys) > 0
-	switch db.server.(type) {
+	switch s := db.server.(type) {
 	case mysql: // two spellings are both merged, or make the count too small; but the last value has to win
 		p.needsLookup = p.needsLookup && slices.ContainsFunc(t.Columns, func(c Column) bool { return c.Merge == "" })
 	case sqlite:
@@ -78,10 +82,11 @@ func (db *DB) planApply(p *plan, f *found) {
 			columns[i].Merge = ""
 		}
 		p.withoutMerges = db.fitPlan(t, f, columns)
-		// The index does not know that a time has several spellings.
-		p.isUnique = p.isUnique && !slices.ContainsFunc(t.Key, func(c Column) bool { return c.Type.Kind == value.Timestamp })
+		for i := range t.Key { // the index does not know that a key has several spellings
+			p.isUnique = p.isUnique && s.spellings(p, i, "?") == nil
+		}
 	}
-	p.needsLookup = p.needsLookup || !p.isUnique || p.mayKeepRows
+	p.needsLookup = p.needsLookup || !p.isUnique || p.mayKeepRows || t.keepsFirst()
 }
 
 // isVague reports whether a key column can take different values as equal.
@@ -117,7 +122,7 @@ func (db *DB) checkApplied(p *plan, f *found) (errs []error) {
 		case has == nil:
 		case i < len(p.table.Key) && p.table.isApplied():
 			problem = db.keyProblem(p, c, has)
-		case c.Merge != "":
+		case c.Merge.Computes():
 			problem = db.mergeProblem(c, has)
 		}
 		if problem != "" {
@@ -175,7 +180,7 @@ func (db *DB) fitApplied(t *Table, f *fit, c Column, has *foundColumn, inKey boo
 	}
 	_, isPostgres := db.server.(postgres)
 	typ := cmp.Or(has.full, has.typ)
-	if c.Merge != "" && c.Type.Kind == value.Float64 && isExactNumber(typ) { // the stored number must not pass through a float
+	if c.Merge.Computes() && c.Type.Kind == value.Float64 && isExactNumber(typ) { // the stored number must not pass through a float
 		f.text, f.cast, f.isExact = true, "numeric", true
 		if c.Merge == value.Add {
 			f.rounding = numberOf(typ)

@@ -33,13 +33,15 @@ func onApps(t *testing.T, f func(a *app)) {
 	if !testing.Short() {
 		places = slices.Concat(places, []string{"PostgreSQL behind a pooler", "MariaDB with REPEATABLE READ", "MySQL with REPEATABLE READ"})
 	}
-	storetest.On(t, places, func(t *testing.T, p storetest.Place) {
-		p.Patient = true
-		db, err := dialect.New(p.Kind)
-		check(t, err)
-		q := p.Open(t)
-		f(&app{Place: p, t: t, admin: q, q: q, db: db})
-	})
+	storetest.On(t, places, func(t *testing.T, p storetest.Place) { f(openApp(t, p)) })
+}
+
+func openApp(t *testing.T, p storetest.Place) *app {
+	p.Patient = true
+	db, err := dialect.New(p.Kind)
+	check(t, err)
+	q := p.Open(t)
+	return &app{Place: p, t: t, admin: q, q: q, db: db}
 }
 
 func (a *app) choose(sqlite, postgres, mysql string) string {
@@ -203,6 +205,7 @@ func TestApply(t *testing.T) {
 			"update": updatesRows, "upsert": upsertsRows, "insert": insertsRows, "log": appendsRows, "merge": mergesExactly,
 			"range": keepsRange, "types": writesEveryType, "collation": joinsEqualKeys, "no index": worksWithoutIndex, "many": writesManyRows,
 			"skipped": noticesSkips, "race": racesWithApplication, "rights": needsFewRights, "unfit": refusesUnfit, "mirror": mirrorsWithoutVersion,
+			"uuid": leavesOutDashes, "datetime": spellsTimesAsSQLite, "first": keepsFirstValue,
 		} {
 			a.t.Run(name, func(t *testing.T) {
 				own := *a
@@ -375,7 +378,7 @@ func joinsEqualKeys(a *app) {
 func worksWithoutIndex(a *app) {
 	a.create("n INT, k INT", "INSERT INTO t VALUES (10, 1), (20, 2), (30, 2)")
 	a.use(dialect.Update, 1, "k int64", "n int64 add")
-	a.refuse("2 1;3 1", "several rows have the key (2)")
+	a.refuse("2 1;3 1", "several rows have the key (2): add the columns that tell them apart to key, or use sql with a WHERE")
 	a.use(upsert, 1, "k int64", "n int64 add")
 	a.apply("1 1;3 1")
 	a.want("*", "1 3;11 1;20 2;30 2")

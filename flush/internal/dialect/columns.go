@@ -1,6 +1,7 @@
 package dialect
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -56,7 +57,7 @@ type fit struct {
 	utc   bool   // PostgreSQL: the column has no time zone
 	money bool   // PostgreSQL: a number is read from a column of the type money, without the currency
 
-	form    form     // MySQL: the form in which values are sent or read
+	form    form     // MySQL, SQLite: the form in which values are sent or read
 	labels  []string // MySQL: the labels of an ENUM or SET
 	set     bool     // MySQL: the column is a SET
 	byPlace bool     // MySQL: a number is the place of a label, or the bits of a SET
@@ -108,6 +109,9 @@ func (db *DB) look(ctx context.Context, q Queryer, t *Table) (*plan, *found, err
 		}
 		if err == nil && len(f.columns) > 0 && t.isApplied() {
 			err = db.inspectOnce(ctx, q, p, f)
+		}
+		if err == nil && len(f.columns) > 0 && db.followsApplication(t, f) {
+			f.zone, err = db.readZone(ctx, q, f.session)
 		}
 		return err
 	})
@@ -165,16 +169,38 @@ func (db *DB) fitPlan(t *Table, f *found, columns []Column) *plan {
 	if len(f.columns) > 0 {
 		p.isVersioned = f.column(db.server, VersionColumn) != nil
 	}
-	p.resolvesConflicts = len(f.traits[conflictClause]) > 0 && (t.isApplied() || !p.isVersioned)
+	p.resolvesConflicts = len(f.traits[conflictClause]) > 0 && db.followsApplication(t, f)
 	for i, c := range p.columns {
 		if has := f.column(db.server, c.Name); has != nil {
 			p.fits[i], _ = db.server.fit(c.Type, has, i < len(t.Key))
 			p.fits[i].rounding = db.rounding(c.Type, has)
 			db.fitApplied(t, &p.fits[i], c, has, i < len(t.Key))
 			p.identity = p.identity || has.identity
+			// The keys of a mirror are also read without its columns, so these have no say in how a key is spelled.
+			if db.followsApplication(t, f) && (i >= len(t.Key) || t.KeepsRows || !p.isVersioned) {
+				p.fits[i].form = cmp.Or(db.applicationForm(c.Type, has), p.fits[i].form)
+			}
 		}
 	}
+	p.zone = db.chooseZone(p, f)
 	return p
+}
+
+// followsApplication reports whether the flush keeps to the ways of the application in a table. A mirror with
+// VersionColumn does not, because workers of all versions have to write it alike.
+func (db *DB) followsApplication(t *Table, f *found) bool {
+	return t.isApplied() || f.column(db.server, VersionColumn) == nil
+}
+
+// applicationForm returns the form in which frameworks write to a column of this declared type, or 0.
+func (db *DB) applicationForm(t value.Type, c *foundColumn) form {
+	switch base, size, _ := declared(strings.ToLower(c.typ)); {
+	case t.Kind == value.UUID && size == 32 && strings.HasSuffix(base, "char"):
+		return asHex
+	case t.Kind == value.Timestamp && db.server == (sqlite{}) && (base == "datetime" || base == "timestamp"):
+		return asDatetime
+	}
+	return 0
 }
 
 // forget removes the table's plan, so that the database is asked again.

@@ -59,7 +59,7 @@ func (p *plan) mergeInto(row, later []any) (err error) {
 }
 
 func (c *Column) mergeValues(old, later any) (merged any, err error) {
-	if u, is := old.(Unreadable); is { // such as a decimal with the noise of the application's floats
+	if u, is := old.(Unreadable); is && c.Merge != value.First { // such as a decimal with the noise of the application's floats
 		if _, isFloat := u.raw.(float64); !isFloat || c.Type.Kind != value.Decimal {
 			return nil, fmt.Errorf("%w: the column %q has %s, which is no %s", errMerge, c.Name, u.Text, c.Type)
 		}
@@ -92,6 +92,24 @@ func (p *plan) mergeStored(rows, stored [][]any) (merged [][]any, err error) {
 		}
 	}
 	return merged, nil
+}
+
+// omitFilled returns rows in which a column with First is absent if the locked row has a value for it. A coalesce in
+// the statement would pass the stored value through a type that it has in common with the sent one, if there is any.
+func (p *plan) omitFilled(rows, stored [][]any) [][]any {
+	if !p.table.keepsFirst() {
+		return rows
+	}
+	rest := make([][]any, len(rows))
+	for n, row := range rows {
+		rest[n] = slices.Clone(row)
+		for i := range p.columns {
+			if p.columns[i].Merge == value.First && stored[n][i] != nil {
+				rest[n][i] = value.Absent{}
+			}
+		}
+	}
+	return rest
 }
 
 // isChangedBy reports whether writing v has to change a column that has stored.

@@ -8,7 +8,11 @@ func (db *DB) Describe(t *Table) string {
 	if err != nil {
 		return ""
 	}
-	return strings.Join(db.writeTexts(p), ";\n") + ";\n"
+	note := ""
+	if t.keepsFirst() {
+		note = "-- The UPDATE leaves out a column with merge: first unless it is NULL.\n"
+	}
+	return note + strings.Join(db.writeTexts(p), ";\n") + ";\n"
 }
 
 // writeTexts returns the statements that write the rows of one key, and last the one that deletes them.

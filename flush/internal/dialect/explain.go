@@ -63,7 +63,7 @@ func (db *DB) findMisfit(p *plan, f *found, rows [][]any) (column, why string) {
 			if has == nil || i >= len(row) || isAbsent(row[i]) {
 				continue
 			}
-			if c.Merge != value.Add { // only the sum has to fit
+			if c.Merge != value.Add && (p.fits[i].form != asHex || row[i] == nil) { // only a sum has to fit, and no dashes
 				why = db.misfit(has, row[i])
 			}
 			if why = cmp.Or(why, p.fits[i].rounding.misfit(row[i], has.typ)); why != "" {

@@ -20,7 +20,7 @@ func (db *DB) Losses(ctx context.Context, q Queryer, t *Table) ([]string, error)
 	var list []string
 	for i, c := range p.columns {
 		has := f.column(db.server, c.Name)
-		if has == nil {
+		if form := p.fits[i].form; has == nil || form == asHex || form == asDatetime {
 			continue
 		}
 		typ := cmp.Or(has.full, has.typ)

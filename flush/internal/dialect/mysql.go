@@ -124,7 +124,7 @@ func (s mysql) insert(ctx context.Context, tx *sql.Tx, p *plan, rows [][]any, ve
 		text: func(rows int) string {
 			return p.text(textKey{what: string(existing), rows: rows}, func() string { return s.insertText(p, rows, existing) })
 		},
-		arrange: func(args []any, row []any) []any { return append(s.arrange(p, args, row), stamp...) },
+		arrange: func(args []any, row []any) []any { return append(s.arrangeWritten(p, args, row), stamp...) },
 		most:    most,
 		bytes:   mostPacket,
 	}).run(ctx, tx, rows)

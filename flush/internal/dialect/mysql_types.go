@@ -12,14 +12,16 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
-// A form is how MySQL needs a value, if not as it is.
+// A form is how MySQL or SQLite needs a value, if not as it is.
 type form int
 
 const (
-	asLabel  form = iota + 1 // a label of an ENUM or SET, which would take a number for a place in its list
-	asBytes                  // a UUID as 16 bytes
-	asNumber                 // a BIT, SET or FLOAT as a number, when it is read
-	asText                   // a number as a text: JSON needs one, and a text key would be compared with rounded numbers, without its index
+	asLabel    form = iota + 1 // a label of an ENUM or SET, which would take a number for a place in its list
+	asBytes                    // a UUID as 16 bytes
+	asNumber                   // a BIT, SET or FLOAT as a number, when it is read
+	asText                     // a number as a text: JSON needs one, and a text key would be compared with rounded numbers, without its index
+	asHex                      // a UUID without dashes
+	asDatetime                 // a time as sqlite.datetime spells it
 )
 
 // columns reads information_schema, for the table's database or the session's.
@@ -224,6 +226,10 @@ func (f *fit) argument(v any) any {
 		}
 	}
 	switch f.form {
+	case asHex:
+		return strings.ReplaceAll(value.Spell(v), "-", "")
+	case asDatetime:
+		return sqlite{}.datetime(v)
 	case asText:
 		return value.Spell(v)
 	case asLabel:

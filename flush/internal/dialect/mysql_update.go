@@ -40,7 +40,7 @@ func (mysql) caseOfKey(p *plan, keys int, result func(n int) string) string {
 // mergeText casts values that are sent as texts, which the server would add as floats and compare as texts.
 func (mysql) mergeText(p *plan, i int, sent string) string {
 	switch c := p.columns[i]; {
-	case c.Merge == "":
+	case !c.Merge.Computes():
 	case c.Type.Kind == value.Decimal, c.Type.Kind == value.Uint64:
 		sent = fmt.Sprintf("CAST(%s AS DECIMAL(65,%d))", sent, c.Type.Scale)
 	case p.fits[i].isExact:
@@ -109,7 +109,7 @@ func (s mysql) update(ctx context.Context, tx *sql.Tx, p *plan, rows [][]any, ve
 	return sumGroups(rows, most, mostPacket/(len(cases)+1), func(rows [][]any) (sql.Result, error) {
 		values, args = values[:0], args[:0]
 		for _, row := range rows {
-			values = s.arrange(p, values, row)
+			values = s.arrangeWritten(p, values, row)
 		}
 		for _, i := range cases {
 			for n := range rows {

@@ -36,9 +36,10 @@ type plan struct {
 // tableFacts change the text of statements.
 type tableFacts struct {
 	session           mysqlSession
-	isVersioned       bool // the table has VersionColumn
-	identity          bool // PostgreSQL numbers one of the columns, see foundColumn
-	resolvesConflicts bool // see conflictClause
+	zone              localZone // of the statements that write
+	isVersioned       bool      // the table has VersionColumn
+	identity          bool      // PostgreSQL numbers one of the columns, see foundColumn
+	resolvesConflicts bool      // see conflictClause
 }
 
 // A textKey identifies an SQL text of a plan.
@@ -156,7 +157,7 @@ func (p *plan) assignments(s server, version string, set func(i int) string) str
 // mergeText returns the new value of the i-th column, for the expression of a value that was sent.
 func (p *plan) mergeText(i int, sent string) string {
 	stored, merge := p.stored(i), p.columns[i].Merge
-	if p.fits[i].money && merge != "" {
+	if p.fits[i].money && merge.Computes() {
 		stored, sent = stored+"::numeric", sent+"::numeric"
 	}
 	switch merge {

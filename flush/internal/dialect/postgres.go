@@ -125,6 +125,11 @@ func (f *fit) convert(expression string) string {
 	if f.cast != "" {
 		expression += "::" + f.cast
 	}
+	return f.dropZone(expression)
+}
+
+// dropZone returns SQL for a time as a column without a zone has it, whatever the zone of the session is.
+func (f *fit) dropZone(expression string) string {
 	if f.utc {
 		expression = "(" + expression + " AT TIME ZONE 'UTC')"
 	}

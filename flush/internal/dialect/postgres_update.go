@@ -18,7 +18,7 @@ func (s postgres) sentRows(p *plan, width int) (from, match string) {
 	for i := range width {
 		names = append(names, "c"+strconv.Itoa(i))
 		if i < len(p.table.Key) {
-			terms = append(terms, p.stored(i)+" = lockkeeper_new."+names[i])
+			terms = append(terms, p.stored(i)+" = "+p.fits[i].dropZone("lockkeeper_new."+names[i]))
 		} else {
 			arrays = append(arrays, s.param(p, i)+"[]")
 		}

@@ -15,6 +15,7 @@ type found struct {
 	columns []foundColumn // none if there is no such table
 	traits  map[trait][]string
 	session mysqlSession
+	zone    localZone
 	primary []string     // the columns of the primary key, in its order
 	unique  []foundIndex // the other unique indexes
 	vague   []error      // why an index can take different keys as equal
@@ -200,11 +201,25 @@ func (db *DB) unset(p *plan, f *found) []error {
 	var errs []error
 	for _, c := range db.unmapped(p, f) {
 		if c.notNull && !c.filled && p.table.Write != Update {
-			errs = append(errs, fmt.Errorf("the column %q of the table %q is NOT NULL, has no default and is not mapped: the flush could make no row; set write: update if the application makes the rows, map the column if Redis has its value, or %s",
-				c.name, p.table.Name, ownTable))
+			errs = append(errs, fmt.Errorf("the column %q of the table %q is NOT NULL, has no default and is not mapped: the flush could make no row; set write: update if the application makes the rows, %s, write the INSERT yourself with sql, or %s",
+				c.name, p.table.Name, p.table.suggestColumn(&c), ownTable))
 		}
 	}
 	return errs
+}
+
+// suggestColumn says how to map a column that every new row needs.
+func (t *Table) suggestColumn(c *foundColumn) string {
+	const advice = "map the column if Redis has its value"
+	base, _, _ := declared(strings.ToLower(c.typ))
+	typ := map[string]string{"datetime": "timestamp", "timestamp": "timestamp", "date": "date"}[base]
+	switch {
+	case typ == "":
+		return advice
+	case t.Write == Insert:
+		return advice + ", map it as {type: " + typ + ", default: now}"
+	}
+	return advice + ", map it as {type: " + typ + ", default: now, merge: first} (without merge, each write sets it)"
 }
 
 func (t *Table) keyNames() (names []string) {

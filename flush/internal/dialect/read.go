@@ -79,7 +79,7 @@ func (db *DB) readRows(ctx context.Context, q Queryer, p *plan, parents [][]any,
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
 	err = db.server.read(ctx, q, p, parents, except, func(rows *sql.Rows) error {
-		row, err := scan(rows, p.columns, len(p.table.Key))
+		row, err := p.scan(rows, len(p.columns))
 		out = append(out, row)
 		if most -= size(row); most < 0 && len(parents) > 1 {
 			stop() // otherwise the driver would read the rest, only to discard it
@@ -108,7 +108,7 @@ func (db *DB) Keys(ctx context.Context, q Queryer, t *Table, after []any, limit 
 			return err
 		}
 		return each(rows, func(rows *sql.Rows) error {
-			row, err := scan(rows, p.columns[:t.Parent], t.Parent)
+			row, err := p.scan(rows, t.Parent)
 			out = append(out, row)
 			return err
 		})
@@ -141,10 +141,9 @@ func each(rows *sql.Rows, take func(*sql.Rows) error) error {
 	return rows.Err()
 }
 
-// scan returns the values of a row. The first ones belong to the key.
-func scan(rows *sql.Rows, columns []Column, key int) ([]any, error) {
-	row := make([]any, len(columns))
-	into := make([]any, len(columns))
+// scan returns the values of a row that has the first width columns.
+func (p *plan) scan(rows *sql.Rows, width int) ([]any, error) {
+	row, into := make([]any, width), make([]any, width)
 	for i := range row {
 		into[i] = &row[i]
 	}
@@ -152,13 +151,13 @@ func scan(rows *sql.Rows, columns []Column, key int) ([]any, error) {
 		return nil, err
 	}
 	for i, v := range row {
-		row[i] = readable(columns[i].Type, v, i < key)
+		row[i] = p.readable(i, v)
 	}
 	return row, nil
 }
 
-func readable(t value.Type, v any, inKey bool) any {
-	raw := v
+func (p *plan) readable(i int, v any) any {
+	t, inKey, raw := p.columns[i].Type, i < len(p.table.Key), v
 	if b, ok := v.([]byte); ok && t.Kind != value.Bytes {
 		raw = string(b)
 	}
@@ -167,9 +166,13 @@ func readable(t value.Type, v any, inKey bool) any {
 	if t.Kind == value.Timestamp || t.Kind == value.Bool || (t.Kind == value.UUID && len(text) == 16) { // the key is not spelled as in Redis
 		isText = false
 	}
+	usual := got
+	if p.fits[i].form == asHex {
+		usual = p.fits[i].argument(got)
+	}
 	// If the database compares a key as a text, another spelling is another row, which would not
 	// be found again with the usual spelling.
-	if err == nil && !(inKey && isText && text != value.Spell(got)) {
+	if err == nil && !(inKey && isText && text != value.Spell(usual)) {
 		return got
 	}
 	return Unreadable{Text: value.Show(raw), raw: raw}

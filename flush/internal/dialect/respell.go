@@ -98,7 +98,7 @@ func (s postgres) same(ctx context.Context, q Queryer, p *plan, i int, want [][]
 	for k := range terms {
 		name := "k" + strconv.Itoa(k)
 		names += name + ", "
-		terms[k] = "t." + p.names[k] + " = u." + name
+		terms[k] = "t." + p.names[k] + " = " + p.fits[k].dropZone("u."+name)
 	}
 	same := make([]bool, 0, len(want))
 	err = query(ctx, q, func(rows *sql.Rows) error {

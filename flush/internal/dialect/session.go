@@ -94,7 +94,9 @@ func (s mysql) beginStatement(p *plan, verb string) string {
 	if p.session.mode != "" {
 		settings = append(settings, "sql_mode = '"+p.session.mode+"'")
 	}
-	if p.session.otherZone && slices.ContainsFunc(p.fits, func(f fit) bool { return f.zoned }) {
+	if p.zone.name != "" && verb != "SELECT" {
+		settings = append(settings, "time_zone = '"+p.zone.name+"'")
+	} else if p.session.otherZone && slices.ContainsFunc(p.fits, func(f fit) bool { return f.zoned }) {
 		settings = append(settings, "time_zone = '+00:00'")
 	}
 	if p.session.limitsRows {

@@ -150,7 +150,7 @@ func TestStatements(t *testing.T) {
 			{"query", `SELECT "t"."k", "t"."n", "t"."u", "t"."at", "t"."ok", "t"."raw", "t"."d" FROM "t" WHERE (("k" = ? AND "n" = ?) OR ("k" = ? AND "n" = ?))`, []any{"a", int64(1), "b", int64(2)}},
 			{"query", `SELECT "t"."k", "t"."n", "t"."u", "t"."at", "t"."ok", "t"."raw", "t"."d" FROM "t" WHERE "k" IN (?, ?)`, []any{"a", "b"}},
 			{"query", `SELECT DISTINCT "k", "n" FROM "t" WHERE "k" IS NOT NULL AND "n" IS NOT NULL ORDER BY "k", "n" LIMIT ?`, []any{7}},
-			{"query", `SELECT DISTINCT "k", "n" FROM "t" WHERE "k" IS NOT NULL AND "n" IS NOT NULL AND ("k", "n") > (?, ?) ORDER BY "k", "n" LIMIT ?`, []any{"a", int64(1), 7}},
+			{"query", `SELECT DISTINCT "k", "n" FROM "t" WHERE "k" IS NOT NULL AND "n" IS NOT NULL AND ("k", "n") > (?1, ?2) ORDER BY "k", "n" LIMIT ?`, []any{"a", int64(1), 7}},
 		},
 		sqlfence.Postgres: {
 			{"exec", `INSERT INTO "t" ("k", "n", "u", "at", "ok", "raw", "d", "lockkeeper_version")

@@ -71,8 +71,19 @@ func (sqlite) argument(v any) any {
 	return v
 }
 
-func (s sqlite) arrange(args []any, item []any) []any {
-	for _, v := range item {
+// datetime spells a time as SQLite's own function does, and with a fraction if it has one. It keeps other values.
+func (sqlite) datetime(v any) any {
+	if at, is := v.(time.Time); is {
+		return strings.TrimSuffix(at.UTC().Format("2006-01-02 15:04:05.000000"), ".000000")
+	}
+	return v
+}
+
+func (s sqlite) arrange(p *plan, args []any, item []any) []any {
+	for i, v := range item {
+		if p.fits[i].form != 0 {
+			v = p.fits[i].argument(v)
+		}
 		args = append(args, s.argument(v))
 	}
 	return args
@@ -89,7 +100,7 @@ func (s sqlite) sendRows(ctx context.Context, tx *sql.Tx, p *plan, rows [][]any,
 	stamp := p.versionArgs(version)
 	return (&job{
 		text:    text,
-		arrange: func(args []any, row []any) []any { return append(s.arrange(args, row), stamp...) },
+		arrange: func(args []any, row []any) []any { return append(s.arrange(p, args, row), stamp...) },
 		most:    max(1, mostBound/(len(p.columns)+1)),
 		bytes:   mostBytes,
 	}).run(ctx, tx, rows)
@@ -116,7 +127,7 @@ func (s sqlite) remove(ctx context.Context, tx *sql.Tx, p *plan, parents [][]any
 		text: func(n int) string {
 			return p.text(textKey{"remove", width, n, except != 0}, func() string { return s.removeText(p, width, n, except != 0) })
 		},
-		arrange: s.arrange,
+		arrange: func(args []any, parent []any) []any { return s.arrange(p, args, parent) },
 		most:    mostParents,
 		bytes:   mostBytes,
 		tail:    appendVersion(nil, except),
@@ -136,7 +147,7 @@ func (s sqlite) read(ctx context.Context, q Queryer, p *plan, parents [][]any, e
 		})
 		var args []any
 		for _, parent := range parents {
-			args = s.arrange(args, parent)
+			args = s.arrange(p, args, parent)
 		}
 		return query(ctx, q, take, text, appendVersion(args, except)...)
 	})
@@ -148,14 +159,23 @@ func (sqlite) qualified(p *plan) string { return p.name + "." + strings.Join(p.n
 
 func (s sqlite) keys(ctx context.Context, q Queryer, p *plan, after []any, limit int) (*sql.Rows, error) {
 	text := p.text(textKey{what: "keys", width: len(after)}, func() string { return s.keysText(p, len(after)) })
-	return q.QueryContext(ctx, text, append(s.arrange(nil, after), limit)...)
+	return q.QueryContext(ctx, text, append(s.arrange(p, nil, after), limit)...)
 }
 
-func (sqlite) keysText(p *plan, after int) string {
+// keysText goes on after a time as the table spells it. After another spelling, rows would be skipped or come again.
+func (s sqlite) keysText(p *plan, after int) string {
 	key := list(p.key(p.table.Parent))
 	text := "SELECT DISTINCT " + key + " FROM " + p.name + p.whereKeyed()
 	if after > 0 {
-		text += " AND (" + key + ") > (" + repeated("?", after) + ")"
+		last := make([]string, after)
+		for i := range last {
+			last[i] = "?" + strconv.Itoa(i+1)
+			if p.columns[i].Type.Kind == value.Timestamp {
+				all := s.spellings(p, i, last[i])
+				last[i] = "coalesce((SELECT max(" + p.names[i] + ") FROM " + p.name + " WHERE " + p.names[i] + " IN (" + list(all) + ")), " + all[0] + ")"
+			}
+		}
+		text += " AND (" + key + ") > (" + list(last) + ")"
 	}
 	return text + " ORDER BY " + key + " LIMIT ?"
 }

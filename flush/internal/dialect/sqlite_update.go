@@ -22,16 +22,28 @@ func (s sqlite) collateKey(p *plan, i int) string {
 	return " COLLATE " + s.quote(p.fits[i].collate)
 }
 
-// matchSent joins the table with a list of VALUES. It also finds a time that is spelled as by datetime(), with a
-// space and without a zone, and one without a fraction.
+// spellings returns SQL for the texts that the i-th column may have for a sent value, or nil if there is only one.
+// A time can have a T and a zone or not, and a fraction of zero or not. A UUID may have got dashes from a mirror.
+func (sqlite) spellings(p *plan, i int, sent string) []string {
+	switch {
+	case p.columns[i].Type.Kind == value.Timestamp:
+		plain := "substr(replace(" + sent + ", 'T', ' ') || '.000000', 1, 26)"
+		zoned := "replace(" + plain + ", ' ', 'T') || 'Z'"
+		return []string{zoned, plain, "replace(" + zoned + ", '.000000', '')", "replace(" + plain + ", '.000000', '')"}
+	case p.fits[i].form == asHex && p.table.KeepsRows:
+		return []string{sent, strings.ReplaceAll("printf('%.8s-%.4s-%.4s-%.4s-%s', @, substr(@, 9), substr(@, 13), substr(@, 17), substr(@, 21))", "@", sent)}
+	}
+	return nil
+}
+
+// matchSent joins the table with a list of VALUES.
 func (s sqlite) matchSent(p *plan) string {
 	terms := make([]string, len(p.table.Key))
-	for i, c := range p.table.Key {
+	for i := range terms {
 		sent := s.sentColumn(i)
 		terms[i] = p.stored(i) + " = " + sent + s.collateKey(p, i)
-		if c.Type.Kind == value.Timestamp {
-			plain := "replace(rtrim(" + sent + ", 'Z'), 'T', ' ')"
-			terms[i] = p.stored(i) + " IN (" + list([]string{sent, plain, "replace(" + sent + ", '.000000', '')", "replace(" + plain + ", '.000000', '')"}) + ")"
+		if all := s.spellings(p, i, sent); all != nil {
+			terms[i] = p.stored(i) + " IN (" + list(all) + ")"
 		}
 	}
 	return strings.Join(terms, " AND ")
@@ -41,7 +53,7 @@ func (s sqlite) matchSent(p *plan) string {
 // makes a float of a sum that overflows. Apply notices a row that is left out, and merges it by itself.
 func (sqlite) exactMerges(p *plan, sent func(i int) string) (terms []string) {
 	for i, c := range p.columns {
-		if c.Merge != "" {
+		if c.Merge.Computes() {
 			terms = append(terms, "coalesce("+p.stored(i)+", 0) < ''") // numbers come before texts
 		}
 		switch {
@@ -98,7 +110,7 @@ func (s sqlite) lookUpText(p *plan, keys int, _ bool) string {
 func (s sqlite) lookUp(ctx context.Context, q Queryer, p *plan, keys [][]any, _ bool, take func(*sql.Rows) error) error {
 	args := make([]any, 0, len(keys)*len(keys[0]))
 	for _, key := range keys {
-		args = s.arrange(args, key)
+		args = s.arrange(p, args, key)
 	}
 	return query(ctx, q, take, p.text(textKey{what: "look up", rows: len(keys)}, func() string { return s.lookUpText(p, len(keys), false) }), args...)
 }

@@ -99,7 +99,7 @@ func (r *statementRun) appendArguments(args []any, one *statement, row []any) []
 		case mysql:
 			v = server.argument(v)
 		case sqlite:
-			v = server.argument(v)
+			v = server.argument(server.datetime(v))
 		}
 		args = append(args, v)
 	}

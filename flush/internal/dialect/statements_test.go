@@ -119,7 +119,7 @@ func TestParametersBehaveLikeLiterals(t *testing.T) {
 			{"pm", "DECIMAL(20,2)", ":d + 0.01", "12345678901234567.90"},
 			{"pm", "TEXT", "concat(:s, :n, :s, :day)", "ok7ok2024-01-02"},
 			{"ms", "BLOB", ":raw", "\x00\xff\\"},
-			{"s", "TEXT", ":at", "2024-01-02T23:04:05.000006Z"},
+			{"s", "TEXT", ":at", "2024-01-02 23:04:05.000006"},
 			{"m", "TEXT CHARACTER SET utf8mb4", "CONCAT('\\':x', @a := :odd, 1--:n) # :y", `':x'"\ :n ? $1 😀8`},
 			{"m", "DATETIME(6)", ":at + INTERVAL :n DAY", "2024-01-09 23:04:05.000006"},
 			{"p", "bytea", ":raw", `\x00ff5c`},

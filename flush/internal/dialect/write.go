@@ -31,7 +31,7 @@ func (db *DB) Upsert(ctx context.Context, tx *sql.Tx, t *Table, rows, replaced [
 	if len(rows) == 0 {
 		return db.Remove(ctx, tx, t, replaced, version)
 	}
-	return db.withPlan(ctx, tx, t, "set rows of", func(_ Queryer, p *plan) error {
+	return db.writeWithPlan(ctx, tx, t, "set rows of", func(p *plan) error {
 		if err := p.checkValues(rows); err != nil {
 			return err
 		}
@@ -49,7 +49,7 @@ func (db *DB) Remove(ctx context.Context, tx *sql.Tx, t *Table, parents [][]any,
 	if err := t.checkParents(parents); err != nil || len(parents) == 0 {
 		return err
 	}
-	return db.withPlan(ctx, tx, t, "delete rows of", func(_ Queryer, p *plan) error {
+	return db.writeWithPlan(ctx, tx, t, "delete rows of", func(p *plan) error {
 		// A key that its column would change has no row, and must not delete the row of another key.
 		parents := slices.DeleteFunc(slices.Clone(parents), func(key []any) bool { return p.checkValues([][]any{key}) != nil })
 		if !p.isVersioned {

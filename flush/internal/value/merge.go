@@ -13,22 +13,29 @@ type Merge string
 
 // The other ways to merge.
 const (
-	Add Merge = "add"
-	Max Merge = "max"
+	Add   Merge = "add"
+	Max   Merge = "max"
+	First Merge = "first"
 )
 
 // Absent is the value of a column that stays as it is. In a new row, the column gets its default.
 type Absent struct{}
 
+// Computes reports whether the merge adds or compares values.
+func (m Merge) Computes() bool { return m == Add || m == Max }
+
 // Accepts reports whether values of the kind can be merged in this way.
 func (m Merge) Accepts(k Kind) bool {
+	if m == "" || m == First {
+		return true
+	}
 	switch k {
 	case Int64, Uint64, Decimal, Float64:
-		return m == "" || m == Add || m == Max
+		return m == Add || m == Max
 	case Timestamp, Date:
-		return m == "" || m == Max
+		return m == Max
 	}
-	return m == ""
+	return false
 }
 
 // Combine returns what a column has after two values, each of which may be Absent. An old nil counts as
@@ -39,7 +46,7 @@ func (m Merge) Combine(t Type, old, later any) (any, error) {
 		return old, nil
 	case m == "", old == nil, old == Absent{}:
 		return later, nil
-	case m == Max && t.Compare(old, later) >= 0:
+	case m == First, m == Max && t.Compare(old, later) >= 0:
 		return old, nil
 	case m == Max:
 		return later, nil

@@ -132,6 +132,8 @@ func columnLines(m *flush.Mapping, d *flush.Description) []string {
 				note += ", primary key"
 			case c.Merge == flush.Add:
 				note += ", added to the stored value"
+			case c.Merge == flush.First:
+				note += ", if no value is stored"
 			case c.Merge == flush.Max:
 				note += ", if larger than the stored value"
 			case c.Default == nil && !c.Required && cmp.Or(c.Absent, d.Absent) == flush.AbsentKeep:

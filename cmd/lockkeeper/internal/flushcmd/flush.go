@@ -96,7 +96,7 @@ A file says which keys become which rows; this is players.yaml:
   The types: text, bytes, int64, uint64, decimal(p,s), float64, bool, timestamp (RFC 3339),
   timestamp(s), (ms), (us) and (ns), date, uuid, json.
   Of a column, besides type, field and required:
-    merge    add or max: how the value and that of the column become one
+    merge    add, max or first: how the value and the stored one become one
     absent   null or keep: the column of a field that is not there
     zone     the zone of a timestamp that names none, such as Asia/Shanghai
     default  the value of a field that is not there; otherwise NULL

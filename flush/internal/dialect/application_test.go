@@ -1,0 +1,165 @@
+package dialect_test
+
+import (
+	"database/sql"
+	"fmt"
+	"math"
+	"testing"
+
+	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
+	"github.com/lockkeeper/lockkeeper/internal/sqltest"
+	"github.com/lockkeeper/lockkeeper/internal/storetest"
+	"github.com/lockkeeper/lockkeeper/sqlfence"
+)
+
+func TestDefaultsReadTheLocalClock(t *testing.T) {
+	t.Run("PostgreSQL", func(t *testing.T) {
+		p := storetest.NewPlace(t, "PostgreSQL")
+		q := p.Open(t)
+		storetest.Exec(t, q, "ALTER DATABASE "+storetest.One[string](t, q, "SELECT current_database()")+" SET TimeZone = 'Asia/Tokyo'")
+		readsLocalClock(openApp(t, p))
+	})
+	for kind, server := range map[sqlfence.Dialect]sqltest.Kind{sqlfence.MariaDB: sqltest.MariaDB, sqlfence.MySQL: sqltest.MySQL} {
+		t.Run(kind.String(), func(t *testing.T) {
+			if testing.Short() {
+				t.Skip("it needs a server of its own")
+			}
+			server := sqltest.Start(t, server, sqltest.Args("--default-time-zone=+09:00"))
+			for _, isPlain := range []bool{false, true} {
+				readsLocalClock(openApp(t, storetest.Place{Kind: kind, URL: server.NewDatabase(t), Plain: isPlain}))
+			}
+		})
+	}
+}
+
+func readsLocalClock(a *app) {
+	zoned := a.choose("", "timestamptz", "TIMESTAMP NULL")
+	seconds := a.choose("", "extract(epoch FROM zoned)::bigint", "UNIX_TIMESTAMP(zoned)")
+	isLocal := func(column string) string {
+		return "CASE WHEN " + column + " > " + a.choose("", "now() AT TIME ZONE 'UTC'", "UTC_TIMESTAMP()") + " + INTERVAL '8' HOUR THEN 'local' END"
+	}
+	a.create("k INT UNIQUE, n INT, plain @time, zoned "+zoned+", made @time DEFAULT now(), fired @time, changed @time"+a.choose("", "", " ON UPDATE now()"),
+		a.choose("", "CREATE FUNCTION f() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN NEW.changed := now(); NEW.fired := now(); RETURN NEW; END $$", ""),
+		"CREATE TRIGGER g BEFORE UPDATE ON t FOR EACH ROW "+a.choose("", "EXECUTE FUNCTION f()", "SET NEW.fired = now()"))
+	const early, late = " 2026-01-01T00:00:00Z", " 2026-01-01T01:00:00Z"
+	a.use(dialect.Insert, 0, "k int64")
+	a.apply("1")
+	a.use(dialect.Update, 1, "k int64", "n int64 add")
+	a.apply("1 1")
+	a.use(upsert, 1, "k int64", "plain timestamp max", "zoned timestamp max")
+	for _, at := range []string{early, late, early} {
+		a.apply("2" + at + at)
+	}
+	a.use(dialect.Update, 2, "plain timestamp", "zoned timestamp", "n int64 add")
+	a.apply(late+late+" 5;"+early+early+" 1", 1)
+	a.table = table(a.t, "t", 1, 1, "k int64", "zoned timestamp")
+	a.mirror("3" + early)
+	a.mirror("3" + late)
+	a.want("k, n, plain, "+seconds, "1 1 - -;2 5"+late+" 1767229200;3 - - 1767229200")
+	for _, column := range []string{"made", "changed", "fired"} {
+		a.want(isLocal(column), "local;local;local")
+	}
+	for _, typ := range []string{"date", "text"} { // the database converts these
+		a.use(dialect.Update, 1, "k int64", "zoned "+typ)
+		a.apply("1 2026-01-01")
+		a.want("min("+seconds+")", "1767225600")
+	}
+
+	a.exec("CREATE TABLE m (k INT PRIMARY KEY, zoned " + zoned + ", made " + a.choose("", "timestamp", "DATETIME") + " DEFAULT now(), lockkeeper_version BIGINT)")
+	a.use(dialect.Update, 1, "k int64", "n int64 add")
+	check(a.t, a.transact(func(tx *sql.Tx) error {
+		_, err := a.db.Apply(a.t.Context(), tx, a.table, a.parse("1 1"), 7)
+		check(a.t, err)
+		a.table = table(a.t, "m", 1, 1, "k int64", "zoned timestamp")
+		return a.db.Upsert(a.t.Context(), tx, a.table, a.parse("1"+early), nil, 7)
+	}))
+	same(a.t, "a mirror with versions", storetest.One[string](a.t, a.admin, "SELECT concat("+seconds+", coalesce("+isLocal("made")+", ' UTC')) FROM m"), "1767225600 UTC")
+}
+
+func (a *app) mirror(text string) {
+	a.t.Helper()
+	check(a.t, a.transact(func(tx *sql.Tx) error { return a.db.Upsert(a.t.Context(), tx, a.table, a.parse(text), nil, 7) }))
+}
+
+// wantKeys walks through the keys of the table one by one.
+func (a *app) wantKeys(text string) {
+	a.t.Helper()
+	var after []any
+	for _, want := range append(a.parse(text), nil) {
+		keys, err := a.db.Keys(a.t.Context(), a.q, a.table, after, 1)
+		check(a.t, err)
+		after = append(keys, nil)[0]
+		same(a.t, "the next key", after, want)
+	}
+}
+
+// leavesOutDashes has the column of Django's UUIDField for a database without a type for UUIDs.
+func leavesOutDashes(a *app) {
+	if a.Kind == sqlfence.Postgres {
+		return
+	}
+	const one, two, dashed = "0123456789abcdef0123456789abcdef", "1123456789abcdef0123456789abcdef", "01234567-89ab-cdef-0123-456789abcdef"
+	a.create("k char(32) PRIMARY KEY, n INT CHECK (n < 9), other varchar(32)", "INSERT INTO t VALUES ('"+one+"', 1, NULL)")
+	a.use(dialect.Update, 1, "k uuid", "n int64 add")
+	a.apply(dashed+" 1;"+two+" 1", 1)
+	a.use(upsert, 1, "k uuid", "n int64 add", "other uuid")
+	a.apply(dashed + " 1 -;" + two + " 1 " + dashed)
+	a.want("*", one+" 3 -;"+two+" 1 "+one)
+	a.wantKeys(one + ";" + two)
+	a.table = table(a.t, "t", 1, 1, "k uuid", "n int64")
+	a.mirror(dashed + " 4")
+	check(a.t, a.transact(func(tx *sql.Tx) error { return a.db.Remove(a.t.Context(), tx, a.table, a.parse(two), 0) }))
+	a.want("k, n", one+" 4")
+	read, err := a.db.Read(a.t.Context(), a.q, a.table, a.parse(one), math.MaxInt)
+	check(a.t, err)
+	same(a.t, "read", read, a.parse(one+" 4"))
+	if a.Kind == sqlfence.SQLite { // a mirror with versions keeps its dashes, and a counter finds its rows
+		a.create("k char(32) PRIMARY KEY, n INT, lockkeeper_version INT")
+		a.table = table(a.t, "t", 1, 1, "k uuid", "n int64")
+		a.mirror(one + " 1")
+		a.use(upsert, 1, "k uuid", "n int64 add")
+		a.apply(one + " 1")
+		a.want("k, n", dashed+" 2")
+	}
+}
+
+func spellsTimesAsSQLite(a *app) {
+	if a.Kind != sqlfence.SQLite {
+		return
+	}
+	a.create("k INT PRIMARY KEY, at DATETIME(6), lockkeeper_version INT", "INSERT INTO t VALUES (1, '2026-01-01 05:00:00', 0), (3, '2026-01-01 08:00:00.000000', 0)")
+	a.use(upsert, 1, "k int64", "at timestamp max")
+	a.apply("1 2026-01-01T06:00:00Z;2 2026-01-01T07:00:00.5Z")
+	same(a.t, "losses", fmt.Sprint(a.db.Losses(a.t.Context(), a.q, a.table)), "[] <nil>")
+	a.table = table(a.t, "t", 1, 1, "k int64", "at timestamp")
+	a.mirror("4 2026-01-01T09:00:00Z")
+	a.want("quote(at)", "'2026-01-01 06:00:00';'2026-01-01 07:00:00.500000';'2026-01-01 08:00:00.000000';'2026-01-01T09:00:00.000000Z'")
+	const times = "2026-01-01T06:00:00Z;2026-01-01T07:00:00.5Z;2026-01-01T08:00:00Z;2026-01-01T09:00:00Z"
+	a.use(dialect.Insert, 1, "at timestamp")
+	a.apply(times)
+	a.wantKeys(times)
+	a.want("count(*)", "4")
+}
+
+func keepsFirstValue(a *app) {
+	a.create("k INT PRIMARY KEY, n INT, made @time NOT NULL, s VARCHAR(9), j "+a.choose("TEXT", "jsonb", "JSON"),
+		"INSERT INTO t VALUES (1, 1, '2020-01-01 01:00:00', 'word', NULL)")
+	for write, advice := range map[dialect.Write]string{upsert: "{type: timestamp, default: now, merge: first}", dialect.Insert: "default: now}, write the INSERT yourself with sql"} {
+		a.mapTable(write, 1, "k int64", "n int64")
+		a.wantText(a.db.Probe(a.t.Context(), a.q, a.table), advice)
+	}
+	a.use(upsert, 1, "k int64", "n int64 add", "made timestamp first", "s int64 first", "j json first")
+	a.apply("1 1 2026-01-01T01:00:00Z 1 [1];2 1 2026-01-01T02:00:00Z _ _;2 1 2026-01-01T03:00:00Z _ [3]")
+	const later = "1 0 2026-01-01T04:00:00Z 4 [4];2 1 2026-01-01T05:00:00Z 5 [5]"
+	stored, err := a.db.LookUp(a.t.Context(), a.q, a.table, a.parse(later), math.MaxInt)
+	check(a.t, err)
+	for n, want := range [][]int{nil, {1, 3}} {
+		after, err := a.table.Predict(stored[n], a.parse(later)[n])
+		check(a.t, err)
+		same(a.t, "predicted changes", dialect.ChangedColumns(stored[n], after), want)
+	}
+	a.apply(later)
+	a.use(dialect.Update, 1, "k int64", "s text first")
+	a.apply("1 x;3 x", 1)
+	a.want("*", "1 2 2020-01-01T01:00:00Z word [1];2 3 2026-01-01T02:00:00Z 5 [3]")
+}
