@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
@@ -61,7 +62,7 @@ type Column struct {
 	// Required parks a row that has no value for the column, or NULL.
 	Required bool
 
-	// Default is the value for a missing field. nil means NULL.
+	// Default is the value for a missing field. nil means NULL. See also Now.
 	Default *string
 
 	// Nulls are texts that mean NULL, such as "null" or "\\N".
@@ -89,7 +90,28 @@ type Column struct {
 	// clocks skip or repeat is read with the offset from before their change. The column gets the moment in UTC.
 	// A program for machines without a database of zones imports time/tzdata.
 	Zone string `json:",omitempty"`
+
+	// Constant is the value in each row, whatever Redis has. With Add, "1" counts the entries.
+	Constant *string `json:",omitempty"`
+
+	// Overwrite says that a taken number is no increment, and so has no Merge on purpose. It only ends the warning
+	// of Describe. A file writes it as merge: replace.
+	Overwrite bool `json:"-"`
 }
+
+// Now is a Default or Constant for a Timestamp or Date: the worker's clock when it makes the row. A Date is the
+// day in the column's Zone. Engine.Verify does not compare such a column, and Engine.Load writes it into Redis only
+// if it has a Field.
+const Now = "now"
+
+// usesClock reports whether the column can get the value Now.
+func (c *Column) usesClock() bool {
+	text := cmp.Or(c.Constant, c.Default)
+	return text != nil && *text == Now && (c.tableType().Kind == value.Timestamp || c.tableType().Kind == value.Date)
+}
+
+// isGenerated reports whether the worker, and not the application, is meant to fill the column.
+func (c *Column) isGenerated() bool { return c.Constant != nil || (c.Field == "" && c.usesClock()) }
 
 // An Empty says what to do with an empty text.
 type Empty string
@@ -121,10 +143,16 @@ func (c *Column) check() []error {
 		errs = append(errs, fmt.Errorf("column %q: unknown policy %q for empty texts: value, null or park", c.Name, c.Empty))
 	}
 	errs = append(errs, c.checkMerge(t), c.checkZone(t), checkChoice(fmt.Sprintf("column %q: absent", c.Name), c.Absent, AbsentNull, AbsentKeep))
+	if c.Constant != nil {
+		if _, err := t.Convert(*c.Constant, rules); err != nil && !c.usesClock() {
+			errs = append(errs, fmt.Errorf("column %q: constant %w", c.Name, err))
+		}
+		return append(errs, refuseIf(c.Field != "" || c.Default != nil, fmt.Sprintf("column %q: constant takes the place of field and default: remove them", c.Name)))
+	}
 	if c.Default == nil {
 		return errs
 	}
-	if _, err := t.Convert(*c.Default, rules); err != nil {
+	if _, err := t.Convert(*c.Default, rules); err != nil && !c.usesClock() {
 		errs = append(errs, fmt.Errorf("column %q: default %w", c.Name, err))
 	}
 	if c.Required {
@@ -134,7 +162,7 @@ func (c *Column) check() []error {
 }
 
 func (c *Column) checkMerge(t value.Type) error {
-	isNumber := slices.Contains([]value.Kind{value.Int64, value.Uint64, value.Float64, value.Decimal}, t.Kind)
+	isNumber := t.Kind.IsNumber()
 	switch {
 	case c.Merge == Add && !isNumber:
 		return fmt.Errorf("column %q: merge: add needs a number, not a %s", c.Name, c.Type)
@@ -145,7 +173,7 @@ func (c *Column) checkMerge(t value.Type) error {
 }
 
 func (c *Column) checkZone(t value.Type) error {
-	if c.Zone != "" && t != (value.Type{Kind: value.Timestamp}) {
+	if c.Zone != "" && t != (value.Type{Kind: value.Timestamp}) && (t.Kind != value.Date || !c.usesClock()) {
 		return fmt.Errorf("column %q: zone has no effect on the type %s: remove it, or use the type timestamp", c.Name, c.Type)
 	}
 	if _, err := value.LoadZone(c.Zone); err != nil {
@@ -165,17 +193,24 @@ func checkChoice[T ~string](setting string, chosen T, choices ...T) error {
 // plainKey reports whether a column has none of the settings that make no sense in a
 // key.
 func (c *Column) plainKey() bool {
-	return c.Default == nil && c.Nulls == nil && (c.Empty == "" || c.Empty == EmptyValue) && !c.Round && !c.Replace
+	return c.Default == nil && c.Constant == nil && c.Nulls == nil && (c.Empty == "" || c.Empty == EmptyValue) && !c.Round && !c.Replace
 }
 
 // parse returns a column that has passed its check in the form of package rows.
 func (c *Column) parse(field string, absent Absent) rows.Column {
 	parsed := rows.Column{
 		Name: c.Name, Field: field, Rules: value.Rules{Round: c.Round, Replace: c.Replace},
-		Required: c.Required, Default: c.Default, Nulls: c.Nulls, ParksEmpty: c.Empty == EmptyPark,
+		Required: c.Required, Default: c.Default, Nulls: c.Nulls, ParksEmpty: c.Empty == EmptyPark, Overwrites: c.Overwrite,
 		KeepsAbsent: cmp.Or(c.Absent, absent) == AbsentKeep, IsMerged: c.Merge != "",
 	}
 	parsed.Type, _ = value.Parse(string(c.Type))
+	parsed.IsGenerated, parsed.Rules.IsMerged = c.isGenerated(), c.Merge == Add || c.Merge == Max
+	if c.Constant != nil {
+		parsed.Field, parsed.Default = rows.NoField, c.Constant
+	}
+	if c.usesClock() {
+		parsed.Now = time.Now
+	}
 	if c.Empty == EmptyNull {
 		parsed.Nulls = append(slices.Clip(c.Nulls), "")
 	}

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
 )
 
 // A Description says what follows from the settings of a mapping. Its texts are for people, and may change.
@@ -38,7 +40,10 @@ func Describe(mappings []Mapping) ([]Description, error) {
 			d.Origins = r.mapper.DescribeOrigins()
 		} else {
 			d.Origins, d.Removes = r.items.DescribeOrigins(), r.items.DescribeTaken()
-			d.Warnings = r.items.Warnings(r.replacedColumns())
+			d.Warnings = r.items.Warnings(r.replacedColumns(), len(r.SQL) > 0)
+		}
+		for _, name := range dialect.UnusedValues(r.SQL, r.columnNames()) {
+			d.Warnings = append(d.Warnings, fmt.Sprintf("no statement uses :%s: use it, or remove it unless its type is meant to select the entries", name))
 		}
 		for _, earlier := range all[:i] {
 			if shared := r.contestedColumns(earlier); len(shared) > 0 {
@@ -55,7 +60,7 @@ func Describe(mappings []Mapping) ([]Description, error) {
 // replacedColumns returns the columns in which the value that is written last stays.
 func (r *route) replacedColumns() (names []string) {
 	for _, c := range r.table.Columns {
-		if c.Merge == "" && !r.isCustom() && r.write() != Insert {
+		if c.Merge == "" && !r.isCustom() && r.write() != Insert && !r.usesClockFor(c.Name) {
 			names = append(names, c.Name)
 		}
 	}
@@ -68,7 +73,7 @@ func (r *route) contestedColumns(other *route) (names []string) {
 		return nil
 	}
 	for _, c := range r.Columns {
-		if slices.ContainsFunc(other.Columns, func(o Column) bool { return strings.EqualFold(o.Name, c.Name) && (c.Merge == "" || c.Merge != o.Merge) }) {
+		if !c.usesClock() && slices.ContainsFunc(other.Columns, func(o Column) bool { return strings.EqualFold(o.Name, c.Name) && (c.Merge == "" || c.Merge != o.Merge) }) {
 			names = append(names, c.Name)
 		}
 	}

@@ -26,10 +26,10 @@ func (r *route) whyNoLoad() string {
 	return ""
 }
 
-// hasNoValue reports whether each column after the key is a constant, or is NULL in a row that is given.
+// hasNoValue reports whether each column after the key is a constant or the clock, or is NULL in a row that is given.
 func (r *route) hasNoValue(row []any) bool {
 	for i := range r.table.Columns {
-		if i += len(r.table.Key); r.constant(i) == nil && (row == nil || row[i] != nil) {
+		if i += len(r.table.Key); !r.items.IsGenerated(i) && (row == nil || row[i] != nil) {
 			return false
 		}
 	}

@@ -219,9 +219,14 @@ func (m *Mapping) keepsValues() bool {
 	return slices.ContainsFunc(m.Columns, func(c Column) bool { return c.Merge != "" || cmp.Or(c.Absent, m.absent()) == AbsentKeep })
 }
 
+// usesClockFor reports whether the column with this name can get the value Now.
+func (m *Mapping) usesClockFor(name string) bool {
+	return slices.ContainsFunc(m.Columns, func(c Column) bool { return c.Name == name && c.usesClock() })
+}
+
 // ignoresOrder reports whether a value may be written after newer ones.
 func (m *Mapping) ignoresOrder() bool {
-	return !m.isCustom() && (m.write() == Insert || !slices.ContainsFunc(m.Columns, func(c Column) bool { return c.Merge == "" }))
+	return !m.isCustom() && (m.write() == Insert || !slices.ContainsFunc(m.Columns, func(c Column) bool { return c.Merge == "" && !(c.isGenerated() && c.usesClock()) }))
 }
 
 // hasRowsPerKey reports whether the name of a key and the key of its rows follow from each other. Other mappings
@@ -246,7 +251,9 @@ func (m *Mapping) hasRowsPerKey() bool {
 // isPlain reports whether the mapping only mirrors whole keys, with their values verbatim. Every release can do that.
 func (m *Mapping) isPlain() bool {
 	return m.hasRowsPerKey() && m.Name == "" && m.Write == "" && m.Absent == "" && !m.Quoted &&
-		!slices.ContainsFunc(m.Columns, func(c Column) bool { return c.Merge != "" || c.Absent != "" || c.Zone != "" })
+		!slices.ContainsFunc(m.Columns, func(c Column) bool {
+			return c.Merge != "" || c.Absent != "" || c.Zone != "" || c.Constant != nil || c.usesClock()
+		})
 }
 
 // sharesRows reports whether another one of the mappings makes rows in the table of m.
@@ -290,6 +297,14 @@ func (m *Mapping) rowColumns() (key, others []Column) {
 	return key, others
 }
 
+// columnNames returns the names of rowColumns.
+func (m *Mapping) columnNames() (names []string) {
+	for _, c := range slices.Concat(m.rowColumns()) {
+		names = append(names, c.Name)
+	}
+	return names
+}
+
 // keyMapper returns the mapper for a mapping whose keys have rows of their own.
 func (m *Mapping) keyMapper() *rows.Mapper {
 	quoting := rows.Evident
@@ -323,7 +338,9 @@ func (m *Mapping) itemMapper() (*rows.ItemMapper, error) {
 
 // field returns the field of the value that a column takes.
 func (m *Mapping) field(c *Column) string {
-	switch {
+	switch shape, _ := rows.ShapeOf(string(m.source())); {
+	case c.Constant != nil, c.isGenerated() && shape.KnownFields != nil && !slices.Contains(shape.KnownFields, c.Name):
+		return rows.NoField
 	case m.source() == Strings && c.Field == "":
 		return "value"
 	case c.Field != "":

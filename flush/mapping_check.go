@@ -49,13 +49,9 @@ func refuseIf(isBroken bool, text string) error {
 func (m *Mapping) checkTarget() []error {
 	key, others := m.rowColumns()
 	if m.isCustom() {
-		var names []string
-		for _, c := range slices.Concat(key, others) {
-			names = append(names, c.Name)
-		}
 		var ofStatements error
 		if m.Func == nil {
-			ofStatements = dialect.CheckStatements(m.SQL, names)
+			ofStatements = dialect.CheckStatements(m.SQL, m.columnNames())
 		}
 		return []error{
 			ofStatements,
@@ -103,6 +99,9 @@ func (m *Mapping) checkOptions() []error {
 	key, _ := m.rowColumns()
 	for _, c := range slices.Concat(key, m.Values) {
 		errs = append(errs, refuseIf(c.Merge != "" || c.Absent != "", fmt.Sprintf("column %q: merge and absent have no effect in key and values: remove them", c.Name)))
+	}
+	for _, c := range key {
+		errs = append(errs, refuseIf(c.usesClock() && !m.Take, fmt.Sprintf("key column %q: now would make new rows of the same values again and again: add take: true", c.Name)))
 	}
 	return errs
 }
@@ -172,7 +171,7 @@ func (m *Mapping) checkColumns() []error {
 	for _, c := range slices.Concat(m.Key, m.Columns, m.Values) {
 		errs = append(errs, c.check()...)
 		if strings.EqualFold(c.Name, VersionColumn) {
-			errs = append(errs, fmt.Errorf("column %q is reserved: Lockkeeper adds it to every table", c.Name))
+			errs = append(errs, fmt.Errorf("column %q is reserved: the worker fills it if the table has it, so remove it from the mapping", c.Name))
 		}
 		if names[strings.ToLower(c.Name)] {
 			errs = append(errs, fmt.Errorf("column %q is there twice", c.Name))
@@ -192,7 +191,10 @@ func (m *Mapping) checkFields(shape rows.Shape) []error {
 	for i := range m.Columns {
 		c := &m.Columns[i]
 		field := m.field(c)
-		if shape.KnownFields != nil && !slices.Contains(shape.KnownFields, field) {
+		if m.source() == Strings && c.Field == "" && c.Default != nil && !c.isGenerated() && len(m.Columns) > 1 && !m.isPlain() {
+			errs = append(errs, rows.RefuseDefault(c.Name, *c.Default))
+		}
+		if shape.KnownFields != nil && field != rows.NoField && !slices.Contains(shape.KnownFields, field) {
 			errs = append(errs, fmt.Errorf("column %q: a %s has no %q: %s", c.Name, m.source(), field, strings.Join(shape.KnownFields, " or ")))
 		}
 		if shape.ElementField != "" && field == shape.ElementField {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 	_ "time/tzdata" // the machine may have no zones
 
@@ -91,6 +92,7 @@ func TestValuesAsTheyAre(t *testing.T) {
 
 func TestRowsOfItems(t *testing.T) {
 	id, n, constant := Column{Name: "id", Type: Int64}, Column{Name: "n", Type: Int64}, Column{Name: "c", Type: Int64, Default: new("9")}
+	one, hour := Column{Name: "c", Type: Int64, Constant: new("1")}, Column{Name: "at", Type: Timestamp}
 	each := func(source Source, name, pattern string, columns ...Column) Mapping {
 		return Mapping{Keys: "k", Source: source, Each: &Each{Name: name, Value: pattern}, Key: columns[:1], Columns: columns[1:]}
 	}
@@ -110,7 +112,13 @@ func TestRowsOfItems(t *testing.T) {
 		{each(Hashes, "p{id}", "", id, n), `p7L 5`, "!not a 64"},
 		{each(Hashes, "{a}:{id}", "{n}:{b}", Column{Name: "a", Type: Text}, n, constant), `"x:7" "5:1:2"`, `"x" 5 9`},
 		{each(Hashes, "{id}", "", id, constant, n), "7 5", "7 9 5"},
-		{each(Hashes, "{id}:{n}", "", id, constant, n), "7:1 5", "7 5 1"}, // no other column has the value
+		{each(Hashes, "{id}", "", id, one), "7 5", "7 1"},
+		{each(Hashes, "{id}", EachJSON, id, one, n), `7 {"c":3,"n":5}`, "7 1 5"},
+		{each(Hashes, "{at}", "", hour, n), "2026010215 5", "2026-01-02T15:00:00Z 5"},
+		{each(Hashes, "{at}", "", hour, n), "2026-01-02T15 5", "2026-01-02T15:00:00Z 5"},
+		{each(Hashes, "{at}", "", hour, n), "1801010215 5", "!timestamp(s)"},
+		{each(Hashes, "{id}", "", id, hour), "7 2026010215", "!timestamp(s)"},
+		{Mapping{Keys: "k", Take: true, Key: hash.Key, Columns: hash.Columns}, "id 7 n 5 likes 2", `!"likes", which the mapping no longer has`},
 		{each(Sets, "{id}", "", id, constant), "7", "7 9"},
 		{each(SortedSets, "{id}", "", id, n), "7 5", "7 5"},
 		{each(Hashes, "{id}", EachJSON, id, n), `7 {"m":1}`, "!none of the paths n"},
@@ -145,4 +153,29 @@ func TestLoadKeepsLocalTimesAndCompactDates(t *testing.T) {
 	wantCells(t, row, []any{m.KeyName(row[:1]), v.Texts[0]}, bad, `"k:20261225" "2026-12-25T18:00:00+08:00"`)
 	key, bad := m.PrimaryKey([]string{"2026-12-25"})
 	wantCells(t, "a second spelling", key, bad, `!written "20261225"`)
+}
+
+func TestAdviceFitsTheColumn(t *testing.T) {
+	m, _ := (&Mapping{Keys: "k", Take: true, Key: []Column{{Name: "id", Type: Int64}}, Columns: []Column{{Name: "n", Type: Int64, Merge: Add}}}).itemMapper()
+	for fields, want := range map[string]string{"id null n 1": ": write a value", "n 1": "correct the field in the mapping", "id 7 n x": ": correct it"} {
+		if bad := m.Row(&rows.Item{Kind: rows.Hash, Key: "k", Fields: strings.Fields(fields)}, make([]any, 2)); bad == nil || !strings.HasSuffix(bad.Reason, want) {
+			t.Errorf("%s: %v", fields, bad)
+		}
+	}
+}
+
+func TestDefaultNow(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := Mapping{Keys: "{id}", Table: "t", Key: []Column{{Name: "id", Type: Text}}, Columns: []Column{
+			{Name: "given", Type: Date, Default: new(Now)}, {Name: "at", Type: "timestamp(s)", Default: new(Now)},
+			{Name: "day", Type: Date, Default: new(Now), Zone: "America/New_York"}, {Name: "word", Type: Text, Default: new(Now)},
+		}}
+		if err := m.Check(); err != nil {
+			t.Fatal(err)
+		}
+		mapper := m.keyMapper()
+		time.Sleep(time.Hour + time.Nanosecond)
+		row, _, bad := mapper.Rows(&rows.Value{Type: rows.Hash, Texts: []string{"2026-01-02", "", "", ""}, Missing: []bool{false, true, true, true}})
+		wantCells(t, Now, row, bad, `"2026-01-02" 2000-01-01T01:00:00Z "1999-12-31" "now"`)
+	})
 }

@@ -59,7 +59,7 @@ func (r *route) sharedColumn(other *route) string {
 		}
 	}
 	for _, c := range r.table.Columns {
-		if find(other.table.Columns, c.Name) >= 0 {
+		if find(other.table.Columns, c.Name) >= 0 && !r.usesClockFor(c.Name) {
 			return c.Name
 		}
 	}
@@ -99,7 +99,9 @@ func (r *Row) compareEntry(have [][]any) (list []rows.Difference) {
 		if have[0][i] == (value.Absent{}) { // of a row that a plan has made
 			d.Database = "DEFAULT"
 		}
-		list = append(list, d)
+		if !r.route.usesClockFor(d.Column) {
+			list = append(list, d)
+		}
 	}
 	return list
 }

@@ -24,7 +24,7 @@ mappings:
     table: likes
     key: {user_id: int64, post_id: int64}
     columns:
-      status: {type: int64, field: value}
+      status: {type: int64, field: value, merge: replace}
   - keys: like_counts
     each: {name: "{id}"}
     take: true

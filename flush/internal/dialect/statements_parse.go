@@ -15,11 +15,33 @@ type statement struct {
 	params []int // the value for each of its parameters, in the order of the text
 }
 
+var allLexers = []lexer{{isPostgres: true}, {isMySQL: true}, {isSQLite: true}}
+
+// UnusedValues returns the names that no kind of database would find in the statements, if there are any.
+func UnusedValues(texts, names []string) []string {
+	if len(texts) == 0 {
+		return nil
+	}
+	isUsed := make(map[string]bool)
+	for _, l := range allLexers {
+		statements, err := l.parseAll(texts, names)
+		if err != nil {
+			continue
+		}
+		for _, s := range statements {
+			for _, i := range s.params {
+				isUsed[names[i]] = true
+			}
+		}
+	}
+	return slices.DeleteFunc(slices.Clone(names), func(name string) bool { return isUsed[name] })
+}
+
 // CheckStatements returns the mistakes of statements that no kind of database would accept. names are those of
 // the values.
 func CheckStatements(texts, names []string) error {
 	var errs []error
-	for _, l := range []lexer{{isPostgres: true}, {isMySQL: true}, {isSQLite: true}} {
+	for _, l := range allLexers {
 		_, err := l.parseAll(texts, names)
 		if err == nil {
 			return nil

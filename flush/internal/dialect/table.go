@@ -32,7 +32,7 @@ func (db *DB) Check(t *Table) error {
 		lower := strings.ToLower(c.Name)
 		switch {
 		case lower == VersionColumn:
-			errs = append(errs, fmt.Errorf("column %q is reserved: Lockkeeper adds it to every table", c.Name))
+			errs = append(errs, fmt.Errorf("column %q is reserved: the worker fills it if the table has it, so remove it from the mapping", c.Name))
 		case seen[lower]:
 			errs = append(errs, fmt.Errorf("column %q is there twice", c.Name))
 		}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
@@ -21,10 +22,17 @@ type Column struct {
 	Default    *string
 	Nulls      []string // texts that mean NULL
 	ParksEmpty bool
+	Overwrites bool // on purpose
 
 	KeepsAbsent bool // a missing field gives value.Absent
 	IsMerged    bool // a missing field and NULL give value.Absent
+
+	Now         func() time.Time // takes the place of Default, unless it is nil; such a column is never compared
+	IsGenerated bool             // the worker fills the column, so a load does not write it into Redis
 }
+
+// NoField is the Field of a column that always gets its default.
+const NoField = "lockkeeper:none"
 
 // A BadValue says why a value can't become a row.
 type BadValue struct {
@@ -78,6 +86,8 @@ func (c *Column) convertField(text string, exists bool) (any, error) {
 // convertText is convertField for a text that no serializer has wrapped.
 func (c *Column) convertText(text string, exists bool) (any, error) {
 	switch {
+	case !exists && c.Now != nil:
+		return c.Type.FromClock(c.Now(), c.Rules.Calendar), nil
 	case !exists && c.Default != nil:
 		return c.Type.Convert(*c.Default, c.Rules)
 	case !exists && c.KeepsAbsent && !c.Required:
@@ -113,6 +123,8 @@ func (c *Column) convertJSON(raw string, q Quoting) (any, error) {
 
 func (c *Column) convertNull(why string) (any, error) {
 	switch {
+	case c.Rules.IsKey:
+		return nil, errors.New(why + ", and the row's key needs it: write a value, or correct the field in the mapping")
 	case c.Required:
 		return nil, errors.New(why + ", and required: write a value, or remove required")
 	case c.IsMerged:

@@ -74,7 +74,7 @@ func (m *Mapper) Compare(want, have [][]any) []Difference {
 			continue
 		}
 		for i, cell := range stored[len(m.Key):] {
-			if value.Equal(nullIfAbsent(row[i]), cell) || m.isSameScore(i, row[i], cell) {
+			if value.Equal(nullIfAbsent(row[i]), cell) || m.isSameScore(i, row[i], cell) || m.ColumnAt(i).Now != nil {
 				continue
 			}
 			column := m.ColumnAt(i).Name

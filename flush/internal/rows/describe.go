@@ -23,6 +23,9 @@ func (m *Mapper) DescribeOrigins() map[string]string {
 }
 
 func (s *Shape) describeField(field string) string {
+	if field == NoField {
+		return "nothing in Redis"
+	}
 	switch s.Source {
 	case Hash:
 		return "field " + field
@@ -48,7 +51,7 @@ func (m *ItemMapper) describeOrigin(c *itemColumn) string {
 	case c.origin <= fromValuePart:
 		return fmt.Sprintf("%s part {%s}", []string{"key", "name", "value"}[c.origin], c.Field)
 	case c.origin == fromDefault:
-		return "nothing in Redis"
+		return m.describeField(NoField)
 	case c.origin == fromScore:
 		return m.describeField("score")
 	case c.origin == fromInside && m.IsJSON:
@@ -82,7 +85,7 @@ func (m *ItemMapper) DescribeTaken() string {
 }
 
 // Warnings returns what is probably not meant. replaced are the columns in which the value that is written last stays.
-func (m *ItemMapper) Warnings(replaced []string) (warnings []string) {
+func (m *ItemMapper) Warnings(replaced []string, isSQL bool) (warnings []string) {
 	warn := func(format string, args ...any) { warnings = append(warnings, fmt.Sprintf(format, args...)) }
 	key := m.columns[:m.keyWidth]
 	if unused := m.unusedParts(m.columns); unused != "" {
@@ -100,11 +103,38 @@ func (m *ItemMapper) Warnings(replaced []string) (warnings []string) {
 	if m.IsTaken && !slices.ContainsFunc(m.columns, func(c itemColumn) bool { return m.isOfValue(c.origin) }) {
 		warn("take removes values that no column takes: add a column with field: value, unless only the names count")
 	}
+	if isSQL {
+		return append(warnings, m.warnOfParameters()...)
+	}
 	for _, c := range m.columns[m.keyWidth:] {
+		mayCount := c.origin == fromScore || (c.origin == fromPayload && m.Type != Set) || (c.origin == fromInside && m.Kind() == Hash)
+		if m.IsTaken && mayCount && !c.Overwrites && c.Type.Kind.IsNumber() && slices.Contains(replaced, c.Name) {
+			warn("each taken number replaces the column %s, and a counter starts again at 0 once it is taken: set merge: add for increments, or merge: replace if that is meant", c.Name)
+		}
 		hasEffect := c.Required || (c.Default != nil && (slices.Contains(replaced, c.Name) || (c.IsMerged && *c.Default != "0")))
-		if m.IsTaken && m.Kind() == Hash && c.origin == fromInside && hasEffect {
+		if m.IsTaken && m.Kind() == Hash && c.origin == fromInside && hasEffect && !c.IsGenerated {
 			warn("the field %s is missing once it is taken, so default or required applies to the next change of another field: remove it, unless the application always writes both", c.Field)
 		}
+	}
+	return warnings
+}
+
+// warnOfParameters returns the warnings about values that may reach a statement as NULL, or from the wrong place.
+func (m *ItemMapper) warnOfParameters() (warnings []string) {
+	var guessed, optional []string
+	for _, c := range m.columns[m.keyWidth:] {
+		if c.isGuessed {
+			guessed = append(guessed, ":"+c.Name)
+		}
+		if c.origin == fromInside && c.Type.Kind.IsNumber() && c.Default == nil && !c.Required {
+			optional = append(optional, ":"+c.Name)
+		}
+	}
+	if unused := m.unusedParts(m.columns); unused != "" && guessed != nil {
+		warnings = append(warnings, fmt.Sprintf("the worker looks for %s in the value, while nothing takes %s: set field to say which is meant", strings.Join(guessed, ", "), unused))
+	}
+	if m.IsTaken && m.Kind() == Hash && optional != nil && len(m.Inside.Columns)-m.keyFields > 1 {
+		warnings = append(warnings, fmt.Sprintf("a taken hash has only the fields that were written since the last time, so %s can be NULL, which makes a sum NULL: set default: 0, or required: true", strings.Join(optional, ", ")))
 	}
 	return warnings
 }

@@ -51,7 +51,7 @@ func (e *Encoder) Encode(stored [][]any) (Value, *BadValue) {
 	for i, row := range stored {
 		rows[i] = row[len(m.Key):]
 	}
-	if m.Element == nil && !slices.ContainsFunc(rows[0], func(cell any) bool { return cell != nil }) {
+	if m.Element == nil && !e.hasValue(rows[0]) {
 		return Value{}, nil
 	}
 	v, err := e.encodeRows(rows)
@@ -69,6 +69,16 @@ func (e *Encoder) Encode(stored [][]any) (Value, *BadValue) {
 		return v, &BadValue{changes[0].Column, fmt.Sprintf("a flush of the loaded key would change %s to %s", changes[0].Database, changes[0].Redis)}
 	}
 	return v, nil
+}
+
+// hasValue reports whether the only row of a key has something for Redis.
+func (e *Encoder) hasValue(row []any) bool {
+	for i, cell := range row {
+		if cell != nil && !e.mapper.Columns[i].IsGenerated {
+			return true
+		}
+	}
+	return false
 }
 
 func (e *Encoder) encodeRows(rows [][]any) (Value, error) {
@@ -111,6 +121,8 @@ func (e *Encoder) encodeHash(row []any) Value {
 		switch first := slices.Index(e.mapper.Fields[:i], c.Field); {
 		case first >= 0:
 			v.Texts[i], v.Missing[i] = v.Texts[first], v.Missing[first]
+		case c.IsGenerated:
+			v.Missing[i] = true
 		case row[i] != nil || (c.Default != nil && len(c.Nulls) > 0):
 			v.Texts[i] = e.spellCell(row, i)
 		default:

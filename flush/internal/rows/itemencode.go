@@ -43,12 +43,15 @@ func (m *ItemMapper) CheckOwnRows() error {
 
 // Constant returns the value that the i-th column has in all rows, or nil.
 func (m *ItemMapper) Constant(i int) any {
-	if m.columns[i].origin != fromDefault {
+	if m.columns[i].origin != fromDefault || m.columns[i].Now != nil {
 		return nil
 	}
 	v, _ := m.columns[i].convertField("", false) // the mapping's check has converted it before
 	return v
 }
+
+// IsGenerated reports whether the i-th column gets a constant or the clock.
+func (m *ItemMapper) IsGenerated(i int) bool { return m.columns[i].IsGenerated }
 
 // wholeJSON returns the index of the column with the whole JSON, or -1.
 func (m *ItemMapper) wholeJSON() int {
@@ -116,7 +119,7 @@ func (m *ItemMapper) Encode(row []any) *Item {
 		}
 	}
 	for i, c := range m.columns {
-		if _, has := lookupField(it.Fields, c.Field); it.Kind == Hash && c.origin == fromInside && row[i] != nil && !has {
+		if _, has := lookupField(it.Fields, c.Field); it.Kind == Hash && c.origin == fromInside && row[i] != nil && !has && !c.IsGenerated {
 			it.Fields = append(it.Fields, c.Field, spell(i))
 		}
 	}
@@ -126,7 +129,7 @@ func (m *ItemMapper) Encode(row []any) *Item {
 // Compare is Mapper.Compare for the row of an item, and the table's row. Both begin with their key.
 func (m *ItemMapper) Compare(row, stored []any) (list []Difference) {
 	for i := range row {
-		if cell := nullIfAbsent(row[i]); !value.Equal(cell, stored[i]) {
+		if cell := nullIfAbsent(row[i]); !value.Equal(cell, stored[i]) && m.columns[i].Now == nil {
 			list = append(list, Difference{m.columns[i].Name, value.Show(cell), value.Show(stored[i])})
 		}
 	}

@@ -48,6 +48,8 @@ type itemColumn struct {
 	Column
 	origin origin
 	index  int // among the parts of a pattern, or the columns of Inside
+
+	isGuessed bool // it has no field, and its name is that of no part
 }
 
 // An ItemMapper makes one row of each item. Any piece of an item can go into any column. It is immutable.
@@ -63,13 +65,17 @@ type ItemMapper struct {
 // NewItemMapper finds the origin of each column. A column with an empty Field is looked up by its name.
 func NewItemMapper(l Layout, key, columns []Column) (*ItemMapper, error) {
 	m := &ItemMapper{Layout: l, keyWidth: len(key), Inside: &Mapper{Shape: l.Shape, Pattern: l.Keys, isOfItems: true}}
-	errs := []error{l.checkParts()}
 	all := slices.Concat(key, columns)
-	if i := l.guessValueColumn(all, len(key)); i >= 0 {
-		all[i].Field = "value"
+	guess, err := l.guessValueColumn(all, len(key))
+	if err != nil {
+		return m, err
 	}
+	errs := []error{l.checkParts()}
 	for i, c := range all {
 		isKey, isNamed := i < len(key), c.Field != ""
+		if c.Rules.IsKey = isKey; i == guess {
+			c.Field = "value"
+		}
 		c.Field, c.Required, m.Inside.quoting = cmp.Or(c.Field, c.Name), c.Required || isKey, c.Quoting
 		from, index, isKnown := l.findOrigin(c.Field)
 		switch {
@@ -85,7 +91,8 @@ func NewItemMapper(l Layout, key, columns []Column) (*ItemMapper, error) {
 		default:
 			errs = append(errs, fmt.Errorf("column %q: there is no part or field %q: set field to %s", c.Name, c.Field, strings.Join(l.knownFields(), " or ")))
 		}
-		m.columns = append(m.columns, itemColumn{c, from, index})
+		c.IsGenerated = from == fromDefault || (c.IsGenerated && from == fromInside)
+		m.columns = append(m.columns, itemColumn{c, from, index, i == guess || (!isNamed && !isKnown && !c.IsGenerated)})
 	}
 	m.Inside.indexFields(l.IsJSON)
 	if l.Kind() == Hash && len(m.Inside.Fields) == 0 {
@@ -94,22 +101,44 @@ func NewItemMapper(l Layout, key, columns []Column) (*ItemMapper, error) {
 	return m, errors.Join(errs...)
 }
 
-// guessValueColumn returns the column that takes the value or score without saying so, or -1 if another one has it.
-// That is the first column after the key whose name means nothing else. One with a default comes last, since it
-// may be a constant.
-func (l *Layout) guessValueColumn(columns []Column, keyWidth int) int {
-	guess := -1
+// guessValueColumn returns the column that takes the value or score without saying so, or -1. That is the only
+// column after the key that has no other source. It refuses columns that can be read in two ways.
+func (l *Layout) guessValueColumn(columns []Column, keyWidth int) (int, error) {
+	var bare, withDefault []int
+	unused := slices.Concat(l.Keys.Parts, l.patterns()[fromNamePart].Parts)
 	for i, c := range columns {
-		from, _, isKnown := l.findOrigin(cmp.Or(c.Field, c.Name))
-		switch {
+		field := cmp.Or(c.Field, c.Name)
+		unused = slices.DeleteFunc(unused, func(part string) bool { return part == field })
+		switch from, _, isKnown := l.findOrigin(field); {
 		case l.hasInside(), l.Value != nil, isKnown && l.isOfValue(from):
-			return -1
-		case isKnown, i < keyWidth, c.Field != "":
-		case guess < 0, columns[guess].Default != nil && !columns[guess].IsMerged && (c.Default == nil || c.IsMerged):
-			guess = i
+			return -1, nil
+		case isKnown, i < keyWidth, c.Field != "", c.IsGenerated:
+		case c.Default == nil:
+			bare = append(bare, i)
+		default:
+			withDefault = append(withDefault, i)
 		}
 	}
-	return guess
+	if len(bare) == 0 && len(withDefault) > 0 {
+		c := &columns[withDefault[0]]
+		return -1, RefuseDefault(c.Name, *c.Default)
+	}
+	if len(bare) != 1 {
+		return -1, nil
+	}
+	name := columns[bare[0]].Name
+	for _, part := range unused {
+		isAlike := hasWord(name, part) || hasWord(part, name) || fold(name) == fold(part) // post_id and {id}
+		if len(withDefault) > 0 || (keyWidth == 0 && isAlike) {
+			return -1, fmt.Errorf("column %q: it can mean a part or the value: set field to %s or value", name, strings.Join(unused, " or "))
+		}
+	}
+	return bare[0], nil
+}
+
+// RefuseDefault returns the error for a column that may take the value, or may always get its default.
+func RefuseDefault(column, text string) error {
+	return fmt.Errorf("column %q: default can mean two things here: write constant: %q for the same in each row, or field: value for what Redis has", column, text)
 }
 
 // isOfValue reports whether an origin is the item's value or score, or a piece of it. A set has only its members.
@@ -144,6 +173,8 @@ func (l *Layout) findOrigin(field string) (from origin, index int, isKnown bool)
 		}
 	}
 	switch kind := l.Kind(); {
+	case field == NoField:
+		return fromDefault, 0, true
 	case kind == SortedSet && field == "score":
 		return fromScore, 0, true
 	case field == l.ElementField && (kind != List || !l.IsTaken):
@@ -200,7 +231,7 @@ func (m *ItemMapper) TakenFields() (fields []string, finding int) {
 			finding = len(fields)
 		}
 	}
-	if finding == len(fields) { // the row has nothing but its key
+	if finding == len(fields) || !slices.ContainsFunc(m.Inside.Columns[m.keyFields:], func(c Column) bool { return !c.IsGenerated }) { // the hash has only the row's key
 		return fields, 0
 	}
 	return fields, finding
@@ -309,6 +340,9 @@ func (m *ItemMapper) convertTexts(from origin, texts []string, mayBeWrapped bool
 		if mayBeWrapped {
 			text = c.unwrap(text)
 		}
+		if from != fromValuePart && c.Type == (value.Type{Kind: value.Timestamp}) {
+			text = value.RespellHour(text)
+		}
 		v, err := c.convertText(text, true)
 		if isWhole := c.Type.Kind == value.Int64 || c.Type.Kind == value.Uint64; err == nil && isWhole && from != fromValuePart && strings.ContainsAny(text, ".eE") {
 			err = fmt.Errorf("%s is not written in digits alone", value.Show(text)) // 12e3 may be the hexadecimal id of something else
@@ -335,6 +369,11 @@ func (m *ItemMapper) convertInside(it *Item, payload string) ([]any, *BadValue) 
 	}
 	if bad := m.Inside.checkFields(it.Fields); bad != nil {
 		return nil, bad
+	}
+	for i := 0; m.IsTaken && i < len(it.Fields); i += 2 {
+		if !slices.Contains(m.Inside.Fields, it.Fields[i]) {
+			return nil, &BadValue{"", fmt.Sprintf("it was taken with the field %s, which the mapping no longer has: map it again, or remove it from the value in lockkeeper_parked", value.Show(it.Fields[i]))}
+		}
 	}
 	return m.Inside.convertFields(nil, func(i int) (string, bool) { return lookupField(it.Fields, m.Inside.Fields[i]) })
 }

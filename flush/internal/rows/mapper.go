@@ -236,6 +236,9 @@ func (m *Mapper) convertFields(head []any, fieldOf func(i int) (text string, exi
 				text, exists = quoted, true
 			}
 		}
+		if m.Fields[i] == NoField {
+			text, exists = "", false
+		}
 		v, err := m.Columns[i].convertField(text, exists)
 		if err != nil {
 			return nil, m.Columns[i].Refuse(err)

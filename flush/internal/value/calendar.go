@@ -100,3 +100,20 @@ func addDashes(s string) string {
 	}
 	return day
 }
+
+// hourInName has only years from 2000 to 2099, because ten digits that begin with 1 are seconds since 1970.
+var hourInName = regexp.MustCompile(`^(20\d\d)-?(0[1-9]|1[0-2])-?([0-3]\d)[-T _:]?([01]\d|2[0-3])$`)
+
+// RespellHour returns an hour such as 2026010215 or 2026-01-02T15 as a timestamp, and other texts unchanged.
+func RespellHour(s string) string { return hourInName.ReplaceAllString(s, "${1}-${2}-${3}T${4}:00") }
+
+// FromClock returns a moment as a value of a Timestamp or Date.
+func (t Type) FromClock(now time.Time, c *Calendar) any {
+	if now = now.UTC(); t.Kind == Timestamp {
+		return now.Truncate(time.Microsecond)
+	}
+	if c != nil && c.Zone != nil {
+		now = now.In(c.Zone)
+	}
+	return now.Format(time.DateOnly)
+}

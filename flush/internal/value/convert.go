@@ -16,6 +16,8 @@ type Rules struct {
 	Replace bool // Text: each NUL and each run of bytes that are not UTF-8 becomes U+FFFD
 
 	Calendar *Calendar // Timestamp and Date; may be nil
+
+	IsKey, IsMerged bool // an error offers no setting or type that such a column can't have
 }
 
 // Convert returns the value that the column stores, or why s is not valid. An error starts
@@ -44,7 +46,7 @@ type Rules struct {
 func (t Type) Convert(s string, r Rules) (any, error) {
 	v, err := t.convert(s, r)
 	if err != nil && t.Check() == nil {
-		return nil, cmp.Or(RefuseSerialized(s), fmt.Errorf("%w: %s", err, t.mend(s)))
+		return nil, cmp.Or(RefuseSerialized(s), fmt.Errorf("%w: %s", err, r.fitMend(t.mend(s))))
 	}
 	return v, err
 }

@@ -13,6 +13,8 @@ var nothings = []string{"null", "none", "nil", "undefined", "nan", "nat", "inf",
 
 const (
 	mendAny     = "correct it, or use the type text"
+	mendBool    = "use the type bool"
+	mendRound   = "set scale: round, or "
 	mendCompact = "use the type " + compactDate
 )
 
@@ -52,6 +54,17 @@ func (t Type) mend(s string) string {
 	return mendAny
 }
 
+// fitMend removes from a remedy what the column can't have.
+func (r Rules) fitMend(mend string) string {
+	switch {
+	case r.IsKey:
+		mend, _, _ = strings.Cut(strings.TrimPrefix(mend, mendRound), ", or set ")
+	case r.IsMerged && (mend == mendAny || mend == mendBool):
+		return "correct it"
+	}
+	return mend
+}
+
 // mendJSON looks at the place where the text stops being JSON.
 func mendJSON(s string) string {
 	var e *json.SyntaxError
@@ -77,13 +90,13 @@ func (t Type) mendNumber(s string) string {
 	case err != nil && strings.Contains(s, ","):
 		return "write a point before the fraction, and nothing between thousands"
 	case err != nil && notBool == nil:
-		return "use the type bool"
+		return mendBool
 	case err != nil || t.Kind == Float64:
 		return mendAny
 	case t.Kind != Decimal:
 		return "use a type that holds it, such as decimal(p,s)"
 	case len(n.digits)-n.point > t.Scale:
-		return "set scale: round, or use a decimal(p,s) with a larger s"
+		return mendRound + "use a decimal(p,s) with a larger s"
 	}
 	return "use a decimal(p,s) with a larger p"
 }

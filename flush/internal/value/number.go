@@ -264,3 +264,6 @@ func toFloat64(s string) (any, error) {
 	}
 	return f + 0, nil // -0 + 0 is 0
 }
+
+// IsNumber reports whether values of this kind can be added.
+func (k Kind) IsNumber() bool { return k == Int64 || k == Uint64 || k == Float64 || k == Decimal }

@@ -29,7 +29,7 @@ func (r *reader) checkColumn(p *placed, c flush.Column) {
 		Table:   "trial",
 		Take:    c.Merge != "",
 		Key:     []flush.Column{{Name: trialKey, Type: flush.Text}},
-		Columns: []flush.Column{c},
+		Columns: []flush.Column{c, {Name: trialKey + "_field", Type: flush.Text}}, // c may take no field
 	}
 	for _, message := range leaves(trial.Check()) {
 		r.fail(p.ofColumn(c.Name, message), "%s", message)
@@ -48,6 +48,7 @@ var settings = []struct{ part, key string }{
 	{": only in a text can bytes be replaced", "invalid"},
 	{" for empty texts", "empty"},
 	{": default ", "default"},
+	{": constant ", "constant"},
 	{": a column with a default can't be required", "required"},
 	{": a key has no default", "default"},
 	{" has no \"", "field"},

@@ -62,6 +62,10 @@ func (r *reader) longColumn(c entry, column *flush.Column, details map[string]en
 			if text, ok := r.literal(e); ok {
 				column.Default = &text
 			}
+		case "constant":
+			if text, ok := r.literal(e); ok {
+				column.Constant = &text
+			}
 		case "nulls":
 			column.Nulls = r.literals(e, `["null", "-"]`, true)
 		case "empty":
@@ -69,7 +73,9 @@ func (r *reader) longColumn(c entry, column *flush.Column, details map[string]en
 		case "zone", "timezone":
 			column.Zone, _ = r.text(e)
 		case "merge":
-			column.Merge = flush.Merge(r.word(e))
+			if column.Merge = flush.Merge(r.word(e)); column.Merge == "replace" {
+				column.Merge, column.Overwrite = "", true
+			}
 		case "absent":
 			column.Absent = flush.Absent(r.word(e))
 		case "scale":

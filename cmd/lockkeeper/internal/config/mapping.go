@@ -12,7 +12,7 @@ var (
 		"keys", "source", "each", "quoted", "take", "table", "name", "write", "no_row", "absent", "create", "missing", "limit", "scan",
 		"key", "columns", "values", "sql", "repeatable",
 	}
-	keySettings    = []string{"type", "field", "default", "zone", "timezone"}
+	keySettings    = []string{"type", "field", "default", "constant", "zone", "timezone"}
 	valueSettings  = slices.Concat(keySettings, []string{"required", "nulls", "empty", "scale", "invalid"})
 	columnSettings = slices.Concat(valueSettings, []string{"merge", "absent"})
 )

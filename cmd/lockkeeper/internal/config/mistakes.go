@@ -126,7 +126,7 @@ func (r *reader) checkSpelling(n *node) {
 	for i, part := range n.Content {
 		if n.Kind == yaml.MappingNode && i%2 == 1 {
 			switch key := n.Content[i-1].Value; {
-			case key == "default" || key == "nulls":
+			case key == "default" || key == "constant" || key == "nulls":
 				continue
 			case key == "env" && part.Kind == yaml.MappingNode:
 				for pair := range slices.Chunk(part.Content, 2) {

@@ -136,7 +136,7 @@ func columnLines(m *flush.Mapping, d *flush.Description) []string {
 				note += ", if no value is stored"
 			case c.Merge == flush.Max:
 				note += ", if larger than the stored value"
-			case c.Default == nil && !c.Required && cmp.Or(c.Absent, d.Absent) == flush.AbsentKeep:
+			case c.Default == nil && c.Constant == nil && !c.Required && cmp.Or(c.Absent, d.Absent) == flush.AbsentKeep:
 				note += ", kept if missing"
 			}
 			row(c.Name, string(c.Type), d.Origins[c.Name]+note)
@@ -188,6 +188,9 @@ func rules(c *flush.Column) string {
 	}
 	if c.Default != nil {
 		note += fmt.Sprintf(", else %q", *c.Default)
+	}
+	if c.Constant != nil {
+		note += fmt.Sprintf(", always %q", *c.Constant)
 	}
 	if c.Nulls != nil {
 		note += fmt.Sprintf(", NULL for %q", c.Nulls)

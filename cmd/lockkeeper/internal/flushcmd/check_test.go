@@ -136,3 +136,43 @@ func TestStatementsAndRightsAreCheckedFirst(t *testing.T) {
 		}
 	}
 }
+
+func TestMappingsThatWouldLoseCounts(t *testing.T) {
+	t.Parallel()
+	const table, sql = "table: t, key: {id: int64}, columns: ", "take: true, name: x, sql: 'UPDATE t SET n = n + :n WHERE id = :post_id', values: "
+	for _, c := range []struct {
+		settings string
+		code     int
+		says     string
+	}{
+		{"source: string, take: true, " + table + "{n: int64}", cli.ExitOK, "set merge: add"},
+		{"source: list, take: true, " + table + "{n: {type: int64, default: 1, merge: add}}", cli.ExitUsage, `write constant: "1"`},
+		{"source: string, write: update, " + table + "{n: int64, kind: {type: text, default: a}}", cli.ExitUsage, `write constant: "a"`},
+		{"source: string, " + table + "{n: int64, kind: {type: text, default: a}}", cli.ExitOK, ""},
+		{table + "{n: {type: int64, constant: now}}", cli.ExitUsage, `constant "now" is not`},
+		{table + "{n: {type: int64, constant: 1, field: n}}", cli.ExitUsage, "takes the place of field"},
+		{"table: t, key: {day: {type: date, default: now}}, columns: {n: int64}", cli.ExitUsage, "add take: true"},
+		{"take: true, " + table + "{n: {type: int64, merge: add}, at: {type: timestamp, default: now}}", cli.ExitOK, ""},
+		{"source: string, " + sql + "{post_id: int64, n: {type: int64, default: 1}}", cli.ExitUsage, "set field to id or value"},
+		{"source: string, " + sql + "{post_id: int64, n: {type: int64, constant: 1}}", cli.ExitUsage, "set field to id or value"},
+		{sql + "{post_id: int64, n: int64}", cli.ExitOK, "looks for :post_id, :n in the value, while nothing takes {id}"},
+		{sql + "{post_id: {type: int64, required: true}, n: int64}", cli.ExitOK, "so :n can be NULL"},
+		{sql + "{id: int64, post_id: int64, n: int64}", cli.ExitOK, "no statement uses :id"},
+		{sql + "{post_id: {type: int64, field: id}, n: int64}", cli.ExitOK, ""},
+	} {
+		file := clitest.WriteFile(t, "j.yaml", "job: j\nmappings: [{keys: 'k:{id}', "+c.settings+"}]\n")
+		if r := clitest.Call(t.Context(), t, nil, "flush", "check", "-f", file); r.Code != c.code || !strings.Contains(r.Stderr, c.says) || (c.says == "" && r.Stderr != "") {
+			t.Errorf("%s: exit code %d, %s", c.settings, r.Code, r.Stderr)
+		}
+	}
+}
+
+func TestPlanAndRunWarn(t *testing.T) {
+	t.Parallel()
+	server, env := redistest.Start(t), []string{cli.EnvDatabase + "=sqlite:" + filepath.Join(t.TempDir(), "app.db")}
+	file := clitest.WriteFile(t, "j.yaml", "job: j\nmappings: [{keys: 'k:{id}', take: true, table: t, create: true, key: {id: int64}, columns: {n: int64}}]\n")
+	clitest.Call(t.Context(), t, env, "flush", "plan", "-f", file, "--redis", server.URL()).Want(t, cli.ExitOK, "", "set merge: add")
+	worker := clitest.Start(t, env, "flush", "run", "--migrate", "-f", file, "--redis", server.URL())
+	worker.Says("set merge: add")
+	worker.Stop()
+}

@@ -53,6 +53,7 @@ func (c *console) plan(ctx context.Context, o flush.PlanOptions, asJSON bool) er
 	if err := c.NeedDatabase(); err != nil {
 		return err
 	}
+	warnOfMappings(c.App, c.Definition)
 	status, _, err := c.status(ctx)
 	if err != nil {
 		return err
