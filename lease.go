@@ -82,6 +82,9 @@ func (l *Lease) Name() string { return l.lock.name }
 // String returns the lock's name and the fence, for logs.
 func (l *Lease) String() string { return fmt.Sprintf("%s (fence %d)", l.lock.name, l.Fence()) }
 
+// Client returns the client that has acquired the lease.
+func (l *Lease) Client() *Client { return l.lock.c }
+
 // Owner returns the random token of this hold, which the lock's value on the server contains. If the
 // calls of a process pass the lock on among themselves, the value keeps the owner of the first call.
 // The owners of the others are the same with a number at the end.

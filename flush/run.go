@@ -23,7 +23,6 @@ func (e *Engine) Run(ctx context.Context, locks *lockkeeper.Client, opts ...lock
 	}
 	stop := e.self.startReports(ctx, e.cfg.Label, hashMappings(e.cfg.Mappings...))
 	defer stop()
-	e.redis.UseSentinelsOf(locks)
 	election := locks.Election(LockName(e.cfg.Job), opts...)
 	logged := "" // why this process is not ready
 	for failures := 0; ; failures++ {

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
@@ -57,6 +58,9 @@ type receipt struct {
 func (e *Engine) Begin(ctx context.Context, holder sqlfence.Holder) (*Session, error) {
 	if err := e.checkSink(); err != nil {
 		return nil, err
+	}
+	if lease, ok := holder.(*lockkeeper.Lease); ok && lease != nil {
+		e.redis.UseSentinelsOf(lease.Client())
 	}
 	c, err := e.guard.bindDatabase(ctx, e.sink)
 	if err != nil {

@@ -245,9 +245,6 @@ func (w *worker) wrote(s flush.Stats) {
 // standDeaf stands for election like flush.Engine.Run. But while the worker is frozen, the context of its
 // work does not end with the lease, as if the worker's clock were wrong.
 func (w *worker) standDeaf(ctx context.Context, locks *lockkeeper.Client) error {
-	ended, end := context.WithCancel(ctx)
-	end()
-	_ = w.engine.Run(ended, locks) // only Run tells the engine about the Sentinels of locks
 	election := locks.Election(flush.LockName(job))
 	for ctx.Err() == nil {
 		err := election.Run(ctx, w.leadDeaf)
