@@ -96,6 +96,8 @@ func (a *app) wantKeys(text string) {
 // leavesOutDashes has the column of Django's UUIDField for a database without a type for UUIDs.
 func leavesOutDashes(a *app) {
 	if a.Kind == sqlfence.Postgres {
+		a.create("k varchar(32) PRIMARY KEY, n INT")
+		a.wantText(a.db.Probe(a.t.Context(), a.q, table(a.t, "t", 1, 1, "k uuid", "n int64")), "text")
 		return
 	}
 	const one, two, dashed = "0123456789abcdef0123456789abcdef", "1123456789abcdef0123456789abcdef", "01234567-89ab-cdef-0123-456789abcdef"

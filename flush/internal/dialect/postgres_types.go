@@ -80,7 +80,9 @@ func (postgres) conversion(t value.Type, c *foundColumn, inKey bool) (f fit, ins
 		asText.has = "v = ANY (enum_range(NULL::" + c.base + ")::text[])"
 	}
 	natural := naturalType(c.base)
-	switch {
+	switch _, size, _ := declared(c.full); {
+	case inKey && t.Kind == value.UUID && c.category == "S" && size == 32: // with its dashes, a UUID would find no row
+		return asText, "text"
 	case c.category == "S" && t.Kind != value.Bytes: // a text column accepts everything
 		if t.Kind == value.Text && (c.base == "text" || c.base == "character varying") || t.Kind != value.Text && !inKey {
 			return fit{}, ""

@@ -136,12 +136,15 @@ func (s *Stage) Taking(more string) *Stage {
 	return s.Migrated()
 }
 
-// CauseRestore makes the database forget what it has taken, as a restore does, and waits until the worker holds.
+// CauseRestore makes the database forget what it has taken, as a restore does, and waits until the worker holds. It then
+// adds a parcel with 7 views, since chance decides whether a worker takes one before it notices a restore.
 func (s *Stage) CauseRestore() {
 	s.T.Helper()
 	s.Server.Do(s.T, "HINCRBY", "views", "post_1", "0")
 	s.Flush("drain").Want(s.T, cli.ExitOK, "is drained", "")
 	s.Exec("DELETE FROM lockkeeper_taken")
-	s.Server.Do(s.T, "HINCRBY", "views", "post_1", "7")
 	s.Flush("drain").Want(s.T, cli.ExitFailed, "", "flush resume --accept-restored -f ")
+	const parcels = "lockkeeper:flush:{players}:parcels"
+	ids, _ := s.Server.Do(s.T, "HGET", parcels, "ids").(string)
+	s.Server.Do(s.T, "HSET", parcels, "ids", ids+" 0-late", "0-late", "field -6 6 1\nviews"+"post_1"+"7")
 }
