@@ -102,10 +102,19 @@ func (l *Lock) obtainReplicated(ctx context.Context, how manner) (*Lease, error)
 	if !how.wait {
 		until = min(until, c.clock.now().Add(core.MaxTry))
 	}
-	for warned := false; ; {
+	var lacked error // why the replicas have last cost a grant
+	var lackedAt core.Instant
+	// The end of the wait can cut off a request to a healthy server. Then the replicas are still the reason.
+	explain := func(err error) error {
+		if lacked != nil && ended(ctx) != nil && c.clock.now().Sub(lackedAt) < core.MaxTry && errors.Is(err, ErrUnavailable) {
+			return l.failure(ended(ctx), nil, lacked)
+		}
+		return err
+	}
+	for {
 		lease, err := l.obtain(ctx, how, until)
 		if err != nil {
-			return nil, err
+			return nil, explain(err)
 		}
 		if err = lease.confirm(ctx, until); err == nil {
 			return lease, nil
@@ -117,12 +126,14 @@ func (l *Lock) obtainReplicated(ctx context.Context, how manner) (*Lease, error)
 			return nil, ErrClosed
 		case !how.wait && (!errors.Is(err, errGrantGone) || again >= until), l.endsWait(err):
 			return nil, l.failure(ended(ctx), nil, err)
-		case !warned && errors.Is(err, script.ErrNotReplicated):
-			warned = true
-			c.cfg.Logger.Warn("a lock waits for replicas", "name", l.name, "error", err)
+		case errors.Is(err, script.ErrNotReplicated):
+			if lacked == nil {
+				c.cfg.Logger.Warn("a lock waits for replicas", "name", l.name, "error", err)
+			}
+			lacked, lackedAt = err, c.clock.now()
 		}
 		if c.clock.sleep(ctx, again) != nil || ctx.Err() != nil {
-			return nil, l.failure(ended(ctx), nil, err)
+			return nil, explain(l.failure(ended(ctx), nil, err))
 		}
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"embed"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -41,7 +42,7 @@ const (
 	maxConfirm = 10 * time.Second
 
 	// probeAfter is how long Replicas remembers that it can't wait: an operator may grant the right.
-	probeAfter = time.Minute
+	probeAfter = 5 * time.Second
 )
 
 var probeScript = New("-- flags: allow-oom\nreturn 1")
@@ -233,7 +234,7 @@ func (r *Replicas) confirm(ctx context.Context, key string, written core.Primary
 		if err != nil || len(lacking) == 0 {
 			return now, err
 		}
-		late := fmt.Errorf("%w: the replica %s does not have it", ErrNotReplicated, lacking[0])
+		late := explainLacking(now, lacking[0])
 		if time.Since(began) > maxConfirm || Sleep(ctx, pause, nil) != nil {
 			return now, late
 		}
@@ -246,6 +247,15 @@ func (r *Replicas) confirm(ctx context.Context, key string, written core.Primary
 			return now, errReplaced
 		}
 	}
+}
+
+// explainLacking returns the error for a replica that lacks a write of p.
+func explainLacking(p core.Primary, addr string) error {
+	if slices.ContainsFunc(p.Replicas, func(r core.Replica) bool { return r.Addr == addr }) {
+		return fmt.Errorf("%w: the replica %s does not have it", ErrNotReplicated, addr)
+	}
+	return fmt.Errorf("%w: the replica %s does not have it, and has no link to the primary; "+
+		"if that lasts, mend the link or set replica-priority 0 on that replica", ErrNotReplicated, addr)
 }
 
 // findLacking returns the replicas that still have to get a write.

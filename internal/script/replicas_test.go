@@ -1,9 +1,12 @@
 package script_test
 
 import (
+	"context"
 	"errors"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/lockkeeper/lockkeeper/internal/redistest"
 	"github.com/lockkeeper/lockkeeper/internal/script"
@@ -70,4 +73,30 @@ func TestReplicasHaveTheWrites(t *testing.T) {
 	if err := run(r); err != nil {
 		t.Errorf("with a silent replica: %v", err)
 	}
+}
+
+// A fixedReply answers every script in the same way.
+type fixedReply []any
+
+func (r fixedReply) Eval(context.Context, string, []string, []string) (any, error) {
+	return []any(r), nil
+}
+
+func (r fixedReply) EvalSha(context.Context, string, []string, []string) (any, error) {
+	return []any(r), nil
+}
+
+func TestGrantedRightIsSoonUsed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		conn := &struct{ script.Runner }{fixedReply{"NOPERM no permissions to run the 'info' command", nil, int64(1)}}
+		r := script.NewReplicas(conn)
+		if _, err := r.Run(t.Context(), increment, []string{"k"}, nil); !errors.Is(err, script.ErrCantWait) {
+			t.Fatalf("without the right: %v", err)
+		}
+		conn.Runner = lockkeepertest.NewMemory()
+		time.Sleep(5 * time.Second)
+		if _, err := r.Run(t.Context(), increment, []string{"k"}, nil); err != nil {
+			t.Errorf("with the right: %v", err)
+		}
+	})
 }
