@@ -31,6 +31,8 @@ type SentinelView struct {
 	NoQuorum  error // why there can be no failover now, or nil
 
 	HidesReplicas bool // the user lacks a right that lockkeeper.Config.Sentinel needs
+
+	Watched core.View // the primary and its replicas
 }
 
 // lookAtAll reads the facts of each primary, and asks the Sentinels. p has the settings that are the
@@ -89,7 +91,12 @@ func askSentinels(ctx context.Context, s *cli.Server) (views []SentinelView) {
 			state, err := c.Master(ctx, primary).Result()
 			refusal := err
 			if err == nil {
-				refusal = c.Replicas(ctx, primary).Err()
+				var replicas []map[string]string
+				replicas, refusal = c.Replicas(ctx, primary).Result()
+				view.Watched.Primary = state
+				for _, replica := range replicas {
+					view.Watched.Replicas = append(view.Watched.Replicas, replica)
+				}
 			}
 			view.HidesReplicas = refusal != nil && script.Denied(refusal.Error())
 			if err != nil {
@@ -126,9 +133,12 @@ func checkTopology(f *Facts) []Finding {
 	replicas := plural(int64(len(f.Replicas)), "replica", "replicas")
 	switch f.Topology {
 	case cli.Sentinel:
+		planned := "a planned failover keeps all locks, since this program, and others with Config.Sentinel, wait for the replicas. "
+		if len(f.missingFailoverRights()) > 0 {
+			planned = "a planned failover can lose locks until the user has the rights that the check failover names. "
+		}
 		return bad(Note, fmt.Sprintf("Sentinel: a primary at %s with %s", cmp.Or(primaryOf(f.Sentinels), "an unknown address"), replicas),
-			"a planned failover keeps all locks, since this program, and others with Config.Sentinel, wait for the replicas. "+
-				"After a crash, a server that lacks a lock can still become the primary; then only the fence stops the first holder's writes", fix)
+			planned+"After a crash, a server that lacks a lock can still become the primary; then only the fence stops the first holder's writes", fix)
 	case cli.Cluster:
 		return bad(Note, "a cluster: each lock is on one of its primaries", why, fix)
 	}
@@ -225,7 +235,9 @@ func checkSentinels(f *Facts) []Finding {
 		}
 		add(fmt.Sprintf("there can be no failover: %s (%s)", oneLine(reason), strings.Join(noQuorum, ", ")), "if the primary fails, no lock can be taken or renewed until it is back", fix)
 	}
-	if f.Info["role"] != "" && len(f.Replicas) == 0 {
+	if unlinked := f.findUnlinkedReplicas(); len(unlinked) > 0 {
+		findings = append(findings, unlinked...)
+	} else if f.Info["role"] != "" && len(f.Replicas) == 0 {
 		findings = append(findings, withoutReplica("the primary")...)
 	}
 	if answers > 0 && f.isSlow(sentinelNotices, slowest.DownAfter) {
@@ -233,6 +245,28 @@ func checkSentinels(f *Facts) []Finding {
 	}
 	if findings == nil {
 		return fine("%s can replace the primary", plural(int64(others+1), "Sentinel", "Sentinels"))
+	}
+	return findings
+}
+
+// findUnlinkedReplicas names the replicas for which a grant would still wait when all connected ones have it.
+func (f *Facts) findUnlinkedReplicas() (findings []Finding) {
+	primary := core.Primary{RunID: f.Info["run_id"]}
+	for _, r := range f.Replicas {
+		addr := strings.NewReplacer("[", "", "]", "").Replace(r.Address) // core has no brackets around IPv6
+		primary.Replicas = append(primary.Replicas, core.Replica{Addr: addr, Online: r.State == "online", HasWrite: r.State == "online"})
+	}
+	var views core.Views
+	for _, v := range f.Sentinels {
+		views = append(views, v.Watched)
+	}
+	if f.Info["role"] != "master" || views.Replace(primary) {
+		return nil
+	}
+	for _, addr := range slices.Compact(slices.Sorted(slices.Values(views.Lacking(primary, false)))) {
+		findings = append(findings, bad(Serious, "the replica at "+addr+" has no link to the primary, but the Sentinels could still promote it",
+			"grants and renewals wait for that replica, so all work under locks stops",
+			"mend the link (the replica's log has the reason), or set replica-priority 0 on that replica")...)
 	}
 	return findings
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/rights"
+	"github.com/lockkeeper/lockkeeper/internal/core"
 )
 
 // healthy returns the facts of a server without a problem.
@@ -321,5 +322,40 @@ func TestPrint(t *testing.T) {
 			t.Fatal(err)
 		}
 		clitest.Golden(t, name, b.String())
+	}
+}
+
+func TestReplicaWithoutALink(t *testing.T) {
+	t.Parallel()
+	for _, tt := range []struct {
+		priority, flags string
+		linked, stops   bool
+	}{{"100", "slave", false, true}, {"0", "slave", false, false}, {"100", "slave,s_down", false, false}, {"100", "slave", true, false}} {
+		f := healthy()
+		f.Info["run_id"] = "p"
+		if !tt.linked {
+			f.Replicas = nil
+		}
+		for i := range underSentinels(f) {
+			f.Sentinels[i].Watched = core.View{Primary: core.Watched{"ip": "10.0.0.1", "port": "6379", "runid": "p"}, Replicas: []core.Watched{{
+				"ip": "10.0.0.2", "port": "6379", "runid": "r", "flags": tt.flags, "slave-priority": tt.priority, "down-after-milliseconds": "500",
+				"master-host": "10.0.0.1", "master-port": "6379", "master-link-status": "err", "master-link-down-time": "1000",
+			}}}
+		}
+		found := checkSentinels(f)
+		if len(found) != 1 || (found[0].Level == Serious) != tt.stops || strings.Contains(found[0].What, "10.0.0.2:6379") != tt.stops {
+			t.Errorf("%+v: %+v", tt, found)
+		}
+	}
+}
+
+func TestNoPromiseWithoutTheRights(t *testing.T) {
+	t.Parallel()
+	f := healthy()
+	underSentinels(f)
+	for _, f.LacksWait = range []bool{false, true} {
+		if why := checkTopology(f)[0].Why; strings.Contains(why, "keeps all locks") == f.LacksWait {
+			t.Errorf("the user lacks WAIT: %t; %s", f.LacksWait, why)
+		}
 	}
 }
