@@ -249,11 +249,13 @@ func (r *lockedRun) obtain(ctx context.Context) (*lockkeeper.Lease, error) {
 func (r *lockedRun) notObtained(err error) error {
 	var held *lockkeeper.HeldError
 	switch {
-	case errors.As(err, &held) && r.quiet:
+	case errors.As(err, &held) && held.Paused: // no conflict: it may be that no machine runs the command
+		return cli.Unavailable(fmt.Errorf("%w; to outlast the pause, give --wait more than %s", err, r.Locks.FailoverPause))
+	case held != nil && r.quiet:
 		return cli.Exit(r.conflict, nil)
 	case errors.Is(err, script.ErrNotReplicated):
 		return cli.Unavailable(fmt.Errorf("%q was given back: %w", r.name, errors.Unwrap(err)))
-	case errors.Is(err, lockkeeper.ErrQueueFull), held != nil && held.Paused:
+	case errors.Is(err, lockkeeper.ErrQueueFull):
 		return cli.Exit(r.conflict, err)
 	case errors.As(err, &held):
 		text := fmt.Sprintf("%q is %s", r.name, r.heldBy(held.Holder, held.Left))
@@ -266,16 +268,19 @@ func (r *lockedRun) notObtained(err error) error {
 }
 
 // replicaLog returns the log of the lock client. Of its messages, run prints those about replicas: it has
-// its own for the rest.
+// its own for the rest. --quiet hides the wait for replicas, but not a missing right.
 func (r *lockedRun) replicaLog() *slog.Logger {
-	return slog.New(aboutReplicas{r.log.Handler()})
+	return slog.New(aboutReplicas{r.PlainLog(false).Handler(), r.quiet})
 }
 
-type aboutReplicas struct{ slog.Handler }
+type aboutReplicas struct {
+	slog.Handler
+	quiet bool
+}
 
 func (h aboutReplicas) Handle(ctx context.Context, record slog.Record) error {
 	for attr := range record.Attrs {
-		if err, _ := attr.Value.Any().(error); errors.Is(err, script.ErrCantWait) || errors.Is(err, script.ErrNotReplicated) {
+		if err, _ := attr.Value.Any().(error); errors.Is(err, script.ErrCantWait) || (!h.quiet && errors.Is(err, script.ErrNotReplicated)) {
 			return h.Handler.Handle(ctx, record)
 		}
 	}
