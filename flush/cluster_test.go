@@ -21,17 +21,7 @@ import (
 // TestCluster: a job on a Redis Cluster of three primaries.
 func TestCluster(t *testing.T) {
 	t.Parallel()
-	c := &cluster{nodes: redistest.StartCluster(t, 3, 0)}
-	addrs := make([]string, len(c.nodes))
-	for i, node := range c.nodes {
-		addrs[i] = node.Addr()
-	}
-	c.rdb = redis.NewClusterClient(&redis.ClusterOptions{Addrs: addrs, ContextTimeoutEnabled: true, ReadTimeout: watchdog, DialTimeout: watchdog})
-	defer func() {
-		if err := c.rdb.Close(); err != nil {
-			t.Error(err)
-		}
-	}()
+	c := startCluster(t)
 	for name, test := range map[string]func(*testing.T, *cluster){
 		"marked keys":                   markedOnCluster,
 		"scanned keys":                  scannedOnCluster,
@@ -39,7 +29,6 @@ func TestCluster(t *testing.T) {
 		"many values":                   manyOnCluster,
 		"an emptied primary":            emptiedOnCluster,
 		"emptied at the start":          emptiedWhilePlanting,
-		"taken keys":                    func(t *testing.T, c *cluster) { takenByAWorker(t, c.rdb) },
 		"loaded entries":                func(t *testing.T, c *cluster) { loadEveryKindOfEntry(t, c.rdb) },
 		"one walk":                      walkedOnCluster,
 		"a client that checks the keys": checkedByClient,
@@ -51,6 +40,26 @@ func TestCluster(t *testing.T) {
 			test(t, c)
 		})
 	}
+}
+
+func TestTakeOnCluster(t *testing.T) {
+	t.Parallel()
+	takenByAWorker(t, startCluster(t).rdb)
+}
+
+func startCluster(t *testing.T) *cluster {
+	c := &cluster{nodes: redistest.StartCluster(t, 3, 0)}
+	addrs := make([]string, len(c.nodes))
+	for i, node := range c.nodes {
+		addrs[i] = node.Addr()
+	}
+	c.rdb = redis.NewClusterClient(&redis.ClusterOptions{Addrs: addrs, ContextTimeoutEnabled: true, ReadTimeout: watchdog, DialTimeout: watchdog})
+	t.Cleanup(func() {
+		if err := c.rdb.Close(); err != nil {
+			t.Error(err)
+		}
+	})
+	return c
 }
 
 type cluster struct {

@@ -6,6 +6,7 @@ import (
 	"regexp"
 	"strconv"
 	"strings"
+	"sync"
 	"testing"
 
 	"github.com/redis/go-redis/v9"
@@ -20,8 +21,9 @@ type meter struct {
 	lockkeeper.Conn
 	t     *testing.T
 	rdb   *redis.Client
-	reads int // most commands in one script that read a whole set or list
-	bytes int // the size of the largest reply
+	mu    sync.Mutex // one script at a time is measured
+	reads int        // most commands in one script that read a whole set or list
+	bytes int        // the size of the largest reply
 }
 
 func (m *meter) EvalSha(ctx context.Context, sha string, keys, args []string) (any, error) {
@@ -33,6 +35,8 @@ func (m *meter) Eval(ctx context.Context, src string, keys, args []string) (any,
 }
 
 func (m *meter) measure(run func() (any, error)) (any, error) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
 	before := m.readsSoFar()
 	reply, err := run()
 	m.reads = max(m.reads, m.readsSoFar()-before)
