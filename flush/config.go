@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/internal/script"
@@ -23,7 +24,7 @@ type Config struct {
 	// Mappings say which keys become which rows; at least one.
 	Mappings []Mapping
 
-	// Batch is how many keys go into one transaction. 0 means DefaultBatch; at most MaxBatch.
+	// Batch is how many keys or entries go into one transaction. 0 means DefaultBatchOf(Mappings); at most MaxBatch.
 	Batch int
 
 	// Interval is the pause when nothing is left to flush. 0 means DefaultInterval.
@@ -61,11 +62,20 @@ const (
 	DefaultMaxParked = 0.05
 )
 
+// DefaultBatchOf returns DefaultBatch, or four times as much if all mappings take entries into tables. An entry is
+// so little work that a smaller transaction spends much of its time on the commit.
+func DefaultBatchOf(mappings []Mapping) int {
+	if len(mappings) == 0 || slices.ContainsFunc(mappings, func(m Mapping) bool { return !m.Take || m.isCustom() }) {
+		return DefaultBatch
+	}
+	return 4 * DefaultBatch
+}
+
 // MaxBatch is the largest Config.Batch. A Lua script can pass on only so many arguments.
 const MaxBatch = 5000
 
 func (c Config) withDefaults() Config {
-	c.Batch = cmp.Or(c.Batch, DefaultBatch)
+	c.Batch = cmp.Or(c.Batch, DefaultBatchOf(c.Mappings))
 	c.Interval = cmp.Or(c.Interval, DefaultInterval)
 	c.MaxParked = cmp.Or(c.MaxParked, DefaultMaxParked)
 	if c.Label == "" {

@@ -14,13 +14,19 @@ import (
 
 // itemRow makes the row of an item.
 func (b *batch) itemRow(r *route, m ledger.Mark, it *rows.Item) (Row, *rows.BadValue) {
+	row := b.emptyRow(r, m, it)
+	return row, r.items.Row(it, row.wholeRow())
+}
+
+// emptyRow returns the row of an item without its values.
+func (b *batch) emptyRow(r *route, m ledger.Mark, it *rows.Item) Row {
 	keyWidth, width := len(r.table.Key), len(r.table.Key)+len(r.table.Columns)
 	if len(b.freeCells) <= width {
 		b.freeCells = make([]any, 128*width+1)
 	}
 	cells := b.freeCells[:width:width]
 	b.freeCells = b.freeCells[width:]
-	return Row{Mapping: r.Mapping, Key: cells[:keyWidth], Values: cells[keyWidth:], route: r, mark: m, item: it}, r.items.Row(it, cells)
+	return Row{Mapping: r.Mapping, Key: cells[:keyWidth], Values: cells[keyWidth:], route: r, mark: m, item: it}
 }
 
 // addItem decides what becomes of an item that stays in Redis. entry is its name among the parked ones of its key.

@@ -97,7 +97,7 @@ type Row struct {
 // wholeRow returns Key and then Values.
 func (r *Row) wholeRow() []any {
 	if r.item != nil {
-		return r.Key[:len(r.Key)+len(r.Values)] // see batch.itemRow
+		return r.Key[:len(r.Key)+len(r.Values)] // see batch.emptyRow
 	}
 	return slices.Concat(r.Key, r.Values)
 }

@@ -32,6 +32,8 @@ type taker struct {
 	inFlight int             // batches with taken items that are not acknowledged
 	lastID   int64           // of an item
 
+	conversions sync.WaitGroup
+
 	chains
 	retries     map[int64]*retry
 	lastRequest string    // ledger.Control.LastRequest when the requests were read
@@ -206,6 +208,7 @@ const maxTakeSteps = 32
 
 // runTasks takes items until the batch is full. The tasks take turns.
 func (t *taker) runTasks(ctx context.Context, b *batch) error {
+	defer t.conversions.Wait()
 	for steps := 0; steps < maxTakeSteps && t.isInSync && b.items < t.engine.cfg.Batch && b.bytes < maxBatchBytes/4; steps++ {
 		i := slices.IndexFunc(t.tasks, func(task *takeTask) bool { return !task.isInBatch && !t.isPaused(task.route) })
 		if i < 0 {
@@ -270,16 +273,19 @@ func (t *taker) takePicks(ctx context.Context, b *batch, task *takeTask) error {
 	if err != nil {
 		return err
 	}
+	first := len(b.rows)
 	for i := range results {
 		taken := &results[i]
 		t.isInSync, b.bytes = t.isInSync && !taken.IsOutdated, b.bytes+taken.Bytes
 		t.addParcel(b, task.route, takes[i].Slot, taken.ID, taken.Items)
 	}
+	added := b.rows[first:]
+	t.conversions.Go(func() { convertTaken(added) }) // while Redis makes the next parcel
 	task.advance(takes, results)
 	return nil
 }
 
-// addParcel adds the rows for the last items of a parcel, and returns them. r is nil if their mapping is not known.
+// addParcel adds empty rows for the last items of a parcel, and returns them. r is nil if their mapping is not known.
 func (t *taker) addParcel(b *batch, r *route, slot int, id ledger.ParcelID, items []rows.Item) []Row {
 	if len(items) == 0 {
 		return nil
@@ -296,24 +302,35 @@ func (t *taker) addParcel(b *batch, r *route, slot int, id ledger.ParcelID, item
 	return b.rows[len(b.rows)-len(items):]
 }
 
-// addTaken adds the row of a taken item. An item that can't be written gets one too, which the transaction parks.
+// addTaken adds an empty row for a taken item.
 func (t *taker) addTaken(b *batch, r *route, it *rows.Item, taken *takenItem) {
 	if r == nil {
 		r, _ = t.engine.routes.match(it.Key)
 	}
 	row := Row{Mapping: unmapped.Mapping, route: unmapped, mark: ledger.Mark{Key: it.Key}, item: it}
-	bad := errUnmapped
 	if r != nil && r.Take {
 		if len(r.family) > 1 {
 			r, _ = r.takerOf(it.Name)
 		}
-		row, bad = b.itemRow(r, row.mark, it)
+		row = b.emptyRow(r, row.mark, it)
 	}
-	if row.taken = taken; bad != nil && row.isForTable() {
-		row.refuse(bad)
-	}
+	row.taken = taken
 	b.rows = append(b.rows, row)
 	b.items++
+}
+
+// convertTaken gives the rows of taken items their values, or a reason to park them. It changes only what the rows
+// point to, so they can be copied meanwhile.
+func convertTaken(list []Row) {
+	for i := range list {
+		row, bad := &list[i], errUnmapped
+		if row.route != unmapped {
+			bad = row.route.items.Row(row.item, row.wholeRow())
+		}
+		if bad != nil && row.isForTable() {
+			row.refuse(bad)
+		}
+	}
 }
 
 var errUnmapped = &rows.BadValue{Reason: "no mapping with take fits this key"}

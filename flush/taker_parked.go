@@ -68,6 +68,7 @@ func (t *taker) addRetries(ctx context.Context, b *batch) error {
 		it.SetText(e.Value)
 		t.addTaken(b, nil, it, &takenItem{id: e.ID, retry: t.retries[e.ID]})
 	}
+	convertTaken(b.rows[len(b.rows)-len(entries):])
 	for _, id := range ids[:done] {
 		b.requests, b.isBusy = append(b.requests, t.retries[id].Request), true
 		delete(t.retries, id)

@@ -209,6 +209,7 @@ func (t *taker) addLeftParcels(ctx context.Context, b *batch, slot int, chain le
 			items = items[max(0, len(items)-at.left):]
 		}
 		added := t.addParcel(b, nil, slot, id, items)
+		convertTaken(added)
 		for i := range added {
 			row := &added[i]
 			switch isReady, err := t.isReady(ctx, b, row.route); {

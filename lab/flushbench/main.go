@@ -49,7 +49,7 @@ func main() {
 	flag.StringVar(&o.layouts, "layouts", "hash,keys,queue", "what take and backlog empty: counters in one hash, a key for each counter, a queue")
 	flag.IntVar(&o.rows, "rows", 0, "rows per measurement of speed and take; 0 means 200,000, or 50,000 with -quick; below 10,000, the other parts use as few")
 	flag.IntVar(&o.rounds, "rounds", 0, "rounds; 0 means 5, or 3 with -quick")
-	flag.IntVar(&o.batch, "batch", 500, "keys per transaction")
+	flag.IntVar(&o.batch, "batch", 0, "keys per transaction; 0 is the default of the flush")
 	flag.StringVar(&o.profile, "profile", "", "write CPU profiles of the workers into this folder")
 	flag.Parse()
 	if err := run(ctx, os.Stdout, o.withDefaults()); err != nil {
@@ -139,7 +139,7 @@ func (b *bench) speeds(ctx context.Context, databases []sqlfence.Dialect) error 
 			return err
 		}
 	}
-	fmt.Fprintf(b.out, "\n## Speed: %s rows, batches of %d\n\n", thousands(float64(b.rows)), b.batch)
+	fmt.Fprintf(b.out, "\n## Speed: %s rows, batches of %d\n\n", thousands(float64(b.rows)), b.batchOf(doFlush))
 	b.report.speeds(b.out)
 	fmt.Fprintf(b.out, "\n%s\n", b.report.busy())
 	return nil

@@ -67,7 +67,7 @@ func (b *bench) flushNewRows(ctx context.Context, db *database.Database, n int) 
 	if err := errors.Join(empty(ctx, db), fillMarked(ctx, b.rdb, n, 0)); err != nil {
 		return cell{}, err
 	}
-	c, err := b.runWorker(db, order{Do: doFlush, Kind: db.Kind, URL: db.URL, Redis: b.redis.Addr(), Rows: n, Batch: b.batch})
+	c, err := b.runWorker(db, order{Do: doFlush, Kind: db.Kind, URL: db.URL, Redis: b.redis.Addr(), Rows: n, Batch: b.batchOf(doFlush)})
 	if err != nil {
 		return c, err
 	}

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -9,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/lab/rig/database"
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
@@ -53,7 +55,7 @@ func (b *bench) onLayouts(ctx context.Context, kinds []sqlfence.Dialect, f func(
 
 // measureTakes compares the flush of buffers with the loops. In each round, all ways take turns.
 func (b *bench) measureTakes(ctx context.Context, kinds []sqlfence.Dialect) error {
-	fmt.Fprintf(b.out, "\n## Take: %s entries, batches of %d; entries/s\n\n", thousands(float64(b.rows)), b.batch)
+	fmt.Fprintf(b.out, "\n## Take: %s entries, batches of %d; entries/s\n\n", thousands(float64(b.rows)), b.batchOf(doTake))
 	fmt.Fprint(b.out, "| database | layout | flush | loop with batches | `sql` | row by row | flush ÷ loop | flush ÷ row by row | `sql` ÷ row by row |\n",
 		"|---|---|---:|---:|---:|---:|---:|---:|---:|\n")
 	var details report
@@ -82,6 +84,11 @@ func (b *bench) measureTakes(ctx context.Context, kinds []sqlfence.Dialect) erro
 	details.speeds(b.out)
 	fmt.Fprintf(b.out, "\n%s\n", details.busy())
 	return err
+}
+
+// batchOf returns the size of a way's transactions. The loop with batches gets that of the flush beside it.
+func (b *bench) batchOf(do string) int {
+	return cmp.Or(b.batch, flush.DefaultBatchOf([]flush.Mapping{{Take: do == doTake || do == doBatches}}))
 }
 
 func markMiss(isMissed bool) string {
@@ -125,7 +132,7 @@ func (b *bench) emptyBuffer(ctx context.Context, db *database.Database, u buffer
 	if err := errors.Join(u.fill(ctx, b.rdb), u.createTables(ctx, pool, db.Kind)); err != nil {
 		return cell{}, err
 	}
-	o := order{Do: do, Kind: db.Kind, URL: db.URL, Redis: b.redis.Addr(), Rows: u.Entries, Buffer: u, Batch: b.batch, Within: time.Second}
+	o := order{Do: do, Kind: db.Kind, URL: db.URL, Redis: b.redis.Addr(), Rows: u.Entries, Buffer: u, Batch: b.batchOf(do), Within: time.Second}
 	if b.profile != "" {
 		o.Profile = filepath.Join(b.profile, fmt.Sprintf("%s-%s-%s.prof", db.Kind, u.Layout, do))
 	}

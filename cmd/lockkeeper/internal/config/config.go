@@ -1,6 +1,7 @@
 package config
 
 import (
+	"cmp"
 	"regexp"
 	"strings"
 	"time"
@@ -64,10 +65,11 @@ func Parse(text []byte, filename string, checks ...Check) (*File, error) {
 		r.fail(nil, "the file of a schedule, and not of a flush; see lockkeeper schedule --help")
 		return nil, r.err()
 	}
-	f := &File{Name: filename, Interval: flush.DefaultInterval, TTL: lockkeeper.DefaultTTL, Batch: flush.DefaultBatch, MaxParked: flush.DefaultMaxParked}
+	f := &File{Name: filename, Interval: flush.DefaultInterval, TTL: lockkeeper.DefaultTTL, MaxParked: flush.DefaultMaxParked}
 	if root := r.parse(text); root != nil {
 		r.document(f, root)
 	}
+	f.Batch = cmp.Or(f.Batch, flush.DefaultBatchOf(f.Mappings))
 	if r.err() == nil {
 		r.checkAll(f, checks)
 	}
