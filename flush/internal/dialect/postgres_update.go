@@ -23,6 +23,9 @@ func (s postgres) sentRows(p *plan, width int) (from, match string) {
 			arrays = append(arrays, s.param(p, i)+"[]")
 		}
 	}
+	for i := 0; p.isUnique && i < len(arrays); i++ { // a planner that sees many keys would read the whole table
+		arrays[i] = "(SELECT " + arrays[i] + ")"
+	}
 	return "unnest(" + list(arrays) + ") WITH ORDINALITY AS lockkeeper_new(" + list(names) + ", n)", strings.Join(terms, " AND ")
 }
 
