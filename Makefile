@@ -68,8 +68,8 @@ test-all: deps-all lint ## lint, race detector, browser, packages, MySQL, Galera
 # make test-lab.
 PLAIN := /internal/(core|memredis|repotest|dialect|rows|value)$$|/packaging|/lab/(oracle|bench|flushbench|scriptbench)$$
 
-# These tests go through much data, on paths that other tests take under the race detector. They run without it.
-BULK := Test(ExistingColumns|HostileValues|TooLarge|Simulation(OfTake|FindsFlaws(OfTake)?|SeesPlants)|Shapes|TakeOnCluster|DatabasesDiffer|NoLocalTimeTwice|LsManyLocks)
+# These tests go through much data or all slots of a cluster, on paths that other tests take under the race detector. They run without it.
+BULK := Test(ExistingColumns|HostileValues|TooLarge|Simulation(OfTake|FindsFlaws(OfTake)?|SeesPlants)|Shapes|TakeOnA?Cluster|DatabasesDiffer|NoLocalTimeTwice|LsManyLocks)
 
 # SQLite is C that was translated to Go, and checking its pointers is slow. -race=false for it would be faster still,
 # but then the detector reports races on data that a sync.Map protects.
