@@ -169,7 +169,10 @@ func (s *Scheduler) Run(ctx context.Context) error {
 			}
 		})
 	}
-	wg.Go(func() { s.report(work) })
+	wg.Go(func() {
+		_ = s.checkTags(work) // the jobs wait for it and report its error; the process should not show up without them
+		s.report(work)
+	})
 	wg.Go(func() { s.listen(work) })
 	wg.Wait()
 	if err := ctx.Err(); err != nil {

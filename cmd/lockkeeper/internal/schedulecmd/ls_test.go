@@ -224,6 +224,7 @@ func TestJobsWithoutAFile(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, `  - {name: report, cron: "30 2 * * *", timezone: Asia/Tokyo, shell: "echo No space left; exit 3"}`+"\n")
 	f.runs()
+	f.until("Redis knows the job", func(*status) bool { return f.server.Do(t, "EXISTS", clitest.JobState) == int64(1) })
 	do := func(verb, job string, more ...string) clitest.Result {
 		return clitest.Run(t, append([]string{"schedule", verb, job, "--redis", f.server.URL()}, more...)...)
 	}
