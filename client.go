@@ -211,6 +211,8 @@ type Client struct {
 	undos    map[string]*undoing // that wait for an answer, by owner
 	giving   map[string]struct{} // owners whose release is being tried again
 	listener listener
+
+	lateFlights []*flight // that were answered during Close
 }
 
 // New returns a client that uses conn. It sends nothing yet. The caller closes conn, after the client.
@@ -284,6 +286,8 @@ func (c *Client) Close(ctx context.Context) error {
 	go func() { // outlives Close only if a body does not return or the server does not answer
 		defer close(c.ended)
 		c.releaseAll(ctx, leases)
+		c.awaitIdle()
+		c.undoLateFlights()
 		c.awaitIdle()
 		c.stop()
 		c.flights.Wait()

@@ -83,14 +83,29 @@ func (c *Client) startFlight(ctx context.Context, q question, waits bool, limit 
 	f := &flight{question: q, ended: make(chan struct{})}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if !c.start(func() {
-		defer close(f.ended)
+	if !c.followLocked(func() {
 		f.response = f.question.send(ctx, waits)
+		close(f.ended)
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		if c.closed && f.response.err == nil {
+			c.lateFlights = append(c.lateFlights, f)
+		}
 	}) {
 		f.response.err = ErrClosed
 		close(f.ended)
 	}
 	return f
+}
+
+// undoLateFlights gives back what flights have taken during Close. The undo of their owner may have ended before
+// their answer, because it hurries. Close calls it when all flights have ended and no owner is in use.
+func (c *Client) undoLateFlights() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, f := range c.lateFlights {
+		c.undoLocked(f.question.lock, f.question.Owner, core.Loose{}, 0)
+	}
 }
 
 // sendPatiently sends a question, and returns by its bound. Without an answer, the request goes on until limit, as

@@ -391,7 +391,7 @@ func (idle idleClients) try(t *testing.T) {
 		var both sync.WaitGroup
 		for _, lock := range []string{"one", "two"} {
 			both.Go(func() {
-				mutex := locks.Mutex(tag+name+lock, lockkeeper.WithMaxWait(limit))
+				mutex := locks.Mutex(tag+t.Name()+name+lock, lockkeeper.WithMaxWait(limit))
 				_, err := mutex.Try(t.Context())
 				if err != nil && !*timed && time.Since(began) >= tryLimit {
 					_, err = mutex.Acquire(t.Context())

@@ -313,6 +313,29 @@ func TestCloseBeforeAWaitersRequestRuns(t *testing.T) {
 	})
 }
 
+// The first request of a new client has no time limit on the server, and goes on beside the second one. Here it
+// arrives when the second one has got the lock and Close has released it, as after the failover of a cluster.
+func TestCloseReleasesWhatAnOverdueRequestTakes(t *testing.T) {
+	for name, get := range map[string]func(*testing.T, *lockkeeper.Lock) *lockkeeper.Lease{"try": mustTry, "acquire": mustAcquire} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				s := newServer()
+				w := s.wire()
+				c := newClient(t, w, lockkeeper.Config{})
+				w.breaks(on(once(slow(1200*ms, 0)), "acquire"))
+				start := time.Now()
+				get(t, c.Mutex("orders"))
+				if took := time.Since(start); took >= 1200*ms {
+					t.Fatalf("no second request got the lock: it took %s", took)
+				}
+				closes(t, c)
+				wantTook(t, start, 1200*ms)
+				wantKey(t, s, ordersKey, false)
+			})
+		})
+	}
+}
+
 // Close waits for undos that the server answers.
 func TestCloseWaitsForUndos(t *testing.T) {
 	bubble(t, func(t *testing.T) {
