@@ -50,6 +50,10 @@ type LoadResult struct {
 
 	// LeftOut has the names of the mappings that need no load, with the reasons.
 	LeftOut map[string]string `json:"left_out,omitempty"`
+
+	// Untaken is a key with entries that a mapping with Take would write, if the job holds and Redis has one. Redis
+	// may have started from a snapshot, and the entries may be written already, so only Engine.AcceptEmpty ends the hold.
+	Untaken string `json:"untaken,omitempty"`
 }
 
 // Loaded is the result for one mapping. All numbers but Rows count keys, or with Mapping.Each entries.
@@ -112,7 +116,8 @@ type loader struct {
 // Load fills Redis from the rows of the database. It creates the keys that are missing, so that flushing them
 // changes no row. Keys that exist and differ are only reported, unless o.Prefer says which side counts. Mappings
 // with Take or Insert, and streams, are left out. A mapping is refused if its keys do not follow from its rows.
-// When all mappings are complete, in one call or in several, a hold ends; see ErrEmptied.
+// When all mappings are complete, in one call or in several, a hold ends, unless Redis has entries to take; see
+// ErrEmptied and LoadResult.Untaken.
 //
 // Workers may run: they write nothing until Load returns, or for 30 seconds after its process has died. Load can
 // be repeated. It can't restore TTLs, fields that no column takes, or the spelling of values.
@@ -144,8 +149,36 @@ func (e *Engine) Load(ctx context.Context, s *SQL, o LoadOptions) (result LoadRe
 			return result, err
 		}
 	}
+	if result.Untaken, err = l.findUntaken(ctx); err != nil {
+		return result, err
+	}
 	err = l.finish(ctx, &result)
 	return result, err
+}
+
+// findUntaken returns a key from which a worker would take entries after the hold, or "".
+func (l *loader) findUntaken(ctx context.Context) (key string, err error) {
+	if !l.holds {
+		return "", nil
+	}
+	e := l.engine
+	takers := e.routes.filter(func(r *route) bool { return r.Take }).readers()
+	err = e.walkKeys(ctx, takers, func(i int, keys []string, _ float64) error {
+		return e.eachPreview(ctx, takers[i], keys, func(v *preview) error {
+			if len(v.rows) > 0 {
+				key = v.rows[0].mark.Key
+				return errEnough
+			}
+			for _, p := range v.parks {
+				if p.Kind == ledger.TakenEntry { // a retry would write it
+					key = p.mark.Key
+					return errEnough
+				}
+			}
+			return nil
+		})
+	})
+	return key, unlessEnough(err)
 }
 
 // begin finds out what Redis has lost. Unless this is a dry run, it keeps the workers from writing.
@@ -269,7 +302,7 @@ func (l *loader) preferenceFor(key string) Prefer {
 	return l.o.Prefer
 }
 
-// finish records the complete tables, and ends the hold if no other table is left.
+// finish records the complete tables, and ends the hold if no other table is left and nothing would be taken.
 func (l *loader) finish(ctx context.Context, result *LoadResult) error {
 	for i := range result.Tables {
 		if t := &result.Tables[i]; t.IsComplete() && !slices.Contains(l.loaded, t.Table) {
@@ -281,7 +314,7 @@ func (l *loader) finish(ctx context.Context, result *LoadResult) error {
 			result.Unloaded = append(result.Unloaded, r.name)
 		}
 	}
-	ends := l.holds && result.Unloaded == nil
+	ends := l.holds && result.Unloaded == nil && result.Untaken == ""
 	var err error
 	switch {
 	case l.o.DryRun:

@@ -176,12 +176,22 @@ func TestLoadLeavesOutWhatIsTaken(t *testing.T) {
 	w.do("HSET", "views", "post_1", 5)
 	w.pass()
 	w.do("FLUSHALL")
-	w.do("HSET", "views", "post_1", 2)
 	_, err := w.engine(w.conn, nil).Load(t.Context(), w.sink, flush.LoadOptions{Table: "post"})
 	w.wantText(err, "need no load")
+	for _, count := range []any{5, "many"} { // a snapshot from before the first pass is back
+		w.do("HSET", "views", "post_1", count, "total", 5)
+		for _, isDry := range []bool{true, false} {
+			if result := w.load(flush.LoadOptions{DryRun: isDry}); result.HoldEnded || result.Untaken != "views" {
+				t.Fatalf("with the count %v, the load did %+v", count, result)
+			}
+		}
+	}
+	w.wantHold(w.session())
+	w.do("HDEL", "views", "post_1") // total is never taken
 	if result := w.load(flush.LoadOptions{Prefer: flush.PreferDatabase}); !result.HoldEnded || result.LeftOut["post"] == "" {
 		t.Errorf("the load did %+v", result)
 	}
+	w.do("HSET", "views", "post_1", 2)
 	w.pass()
 	w.rows(allViews, "107;200;300")
 }

@@ -108,6 +108,11 @@ func WaysOutOfHold(command func(verb string) string) string {
 	return fmt.Sprintf("fill Redis from the rows: %s; or let new keys replace their rows: %s", command("load"), command("resume --accept-empty"))
 }
 
+// WayOutOfHoldWithTake says how to end that hold without writing taken entries twice.
+func WayOutOfHoldWithTake(command func(verb string) string) string {
+	return "if Redis has started from an old snapshot, remove the entries that are written already; then, or if all are new, go on: " + command("resume --accept-empty")
+}
+
 func (s *Flush) isLoading() *State {
 	if !s.Loading {
 		return nil

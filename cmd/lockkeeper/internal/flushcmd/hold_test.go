@@ -193,3 +193,19 @@ func TestDrainScans(t *testing.T) {
 	s.Flush("drain").Want(t, cli.ExitFailed, "", "a scan has failed: table player")
 	s.Flush("status", "--check").Want(t, cli.ExitFailed, "SCAN FAILED: changes of the table player may not arrive", "")
 }
+
+// TestHoldOfTake: Redis starts from a snapshot from before the job's first run, with likes that are written.
+func TestHoldOfTake(t *testing.T) {
+	t.Parallel()
+	s := clitest.NewStage(t, "").Taking("interval: 1h\n")
+	s.Server.Do(t, "SET", "likes:1", "5")
+	p := reports(s)
+	s.Flush("drain").Want(t, cli.ExitOK, "is drained", "")
+	p.Signal(syscall.SIGTERM)
+	s.Server.Do(t, "FLUSHALL")
+	s.Server.Do(t, "SET", "likes:1", "5")
+	wayOut := "then, or if all are new, go on: lockkeeper flush resume --accept-empty -f " + s.File
+	s.Flush("load", "--dry-run", "--json").Want(t, cli.ExitFailed, `"ok": false`, wayOut)
+	s.Flush("load").Want(t, cli.ExitFailed, `such as those of "likes:1"`, wayOut)
+	wantQuery(s, postsQuery, "100 15")
+}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/flush"
+	"github.com/lockkeeper/lockkeeper/internal/monitor"
 	"github.com/lockkeeper/lockkeeper/internal/text"
 )
 
@@ -34,13 +35,15 @@ While the application runs, look with --dry-run first, and load once with --pref
 load also finds the keys that the application has changed since the first.
 
 Mappings with take or write: insert, and streams, need no load and are left out. A mapping
-whose keys do not follow from its rows is refused, and the job goes on holding.
+whose keys do not follow from its rows is refused, and the job goes on holding. It also goes
+on holding while Redis has entries for take, because an old snapshot can have entries that are
+written already: remove those, and run flush resume --accept-empty.
 
 The rows do not have TTLs, unmapped fields, or the spelling of values.
 KEPT counts keys that differ and are flushed. SKIPPED counts rows that need no key: they have
 only NULL, or no key of the pattern leads to them.
 
-Exits with 0 if the tables are loaded, and with 1 if keys differ or can't be loaded.`,
+Exits with 0 if the tables are loaded, and with 1 if keys differ, can't be loaded, or keep the hold.`,
 		Example: `  lockkeeper flush load -f players.yaml --dry-run
   lockkeeper flush load -f players.yaml --prefer database
   lockkeeper flush load -f players.yaml --table player --expire 24h --json`,
@@ -82,16 +85,17 @@ func (c *console) load(ctx context.Context, o flush.LoadOptions, asJSON bool) er
 	if err != nil {
 		return c.stopped(ctx, err, fmt.Sprintf("the load had read %s by then; you can repeat it", text.Count(sum.Rows, "row", "rows")))
 	}
+	undecided := c.undecided(sum, result)
 	if asJSON {
 		err = cli.PrintJSON(c.Stdout, struct {
 			OK     bool `json:"ok"`
 			DryRun bool `json:"dry_run"`
 			flush.LoadResult
-		}{sum.IsComplete(), o.DryRun, result})
+		}{undecided == nil, o.DryRun, result})
 	} else {
 		err = cli.PrintLines(c.Stdout, append(loadedLines(result), c.loadVerdict(result, o.DryRun)))
 	}
-	return cmp.Or(err, c.undecided(sum, result))
+	return cmp.Or(err, undecided)
 }
 
 // sumOfLoaded adds up the numbers that the messages of a load need.
@@ -113,6 +117,9 @@ func loadedLines(result flush.LoadResult) []string {
 	var lines []string
 	for _, name := range slices.Sorted(maps.Keys(result.LeftOut)) {
 		lines = append(lines, fmt.Sprintf("%s needs no load, because %s", name, result.LeftOut[name]))
+	}
+	if result.Untaken != "" {
+		lines = append(lines, fmt.Sprintf("Redis has entries to take that may be written already, such as those of %q", result.Untaken))
 	}
 	tables := result.Tables
 	if len(tables) == 0 {
@@ -167,6 +174,8 @@ func (c *console) undecided(sum *flush.Loaded, result flush.LoadResult) error {
 	case sum.Differ > 0:
 		return fmt.Errorf("%s: keep the rows with %s, or the keys with --prefer redis",
 			text.Count(sum.Differ, "key differs from its rows", "keys differ from their rows"), c.Command("load --prefer database"))
+	case result.Untaken != "" && result.Unloaded == nil:
+		return fmt.Errorf("a load does not end the hold of %s while Redis has entries to take; %s", c.Job, monitor.WayOutOfHoldWithTake(c.Command))
 	case sum.IsComplete():
 		return nil
 	case result.Unloaded == nil:
