@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
 	"sync/atomic"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
@@ -163,6 +164,10 @@ func (g *guard) probeWitnesses(ctx context.Context, c ledger.Control) error {
 // logHold logs the beginning and the end of a hold. It returns whether the job holds after a pass with this error.
 func (g *guard) logHold(held bool, err error) bool {
 	switch {
+	case !held && errors.Is(err, ErrEmptied) && !slices.ContainsFunc(g.cfg.Mappings, func(m Mapping) bool { return !m.Take }):
+		g.log.Error("Redis has lost the job's data; the job takes nothing until flush resume --accept-empty; " +
+			"if Redis has started from an old snapshot, first remove the entries that are written already")
+		return true
 	case !held && errors.Is(err, ErrEmptied):
 		g.log.Error("Redis has lost the job's data; the job changes no row until flush load fills Redis from the rows, " +
 			"or flush resume --accept-empty lets new keys replace them")

@@ -97,14 +97,17 @@ func (s *Flush) isEmptied() *State {
 	if loaded := s.Emptied.Loaded; len(loaded) > 0 {
 		what += "; loaded so far: " + strings.Join(loaded, ", ")
 	}
-	if len(s.Backlogs) > 0 {
+	if len(s.Backlogs) > 0 && !s.of.OnlyTakes {
 		what += "; if Redis has started from an old snapshot, counters and queues that are written may be back in it: remove them first"
 	}
-	return newFailure(StateEmptied, what, WaysOutOfHold(s.of.Command))
+	return newFailure(StateEmptied, what, WaysOutOfHold(s.of.Command, s.of.OnlyTakes))
 }
 
-// WaysOutOfHold names the two commands that end the hold of a job whose data Redis has lost.
-func WaysOutOfHold(command func(verb string) string) string {
+// WaysOutOfHold names the commands that end the hold of a job whose data Redis has lost.
+func WaysOutOfHold(command func(verb string) string, onlyTakes bool) string {
+	if onlyTakes {
+		return WayOutOfHoldWithTake(command)
+	}
 	return fmt.Sprintf("fill Redis from the rows: %s; or let new keys replace their rows: %s", command("load"), command("resume --accept-empty"))
 }
 

@@ -77,6 +77,8 @@ type Origin struct {
 	flags string // flags of a command; "" is -f with the file
 
 	interval time.Duration // how long a flush rests when no key waits
+
+	OnlyTakes bool // all mappings in the file of a flush have take, so there is nothing to load
 }
 
 // ScheduleFile is the origin of a schedule.

@@ -19,6 +19,9 @@ type Flush struct {
 	Hints
 	Job string
 
+	// OnlyTakes says that all mappings are known to have take, so there is nothing to load.
+	OnlyTakes bool
+
 	// Look returns the present state of the job, and of its lock. Its errors are explained
 	// already.
 	Look func(context.Context) (flush.Status, lockkeeper.State, error)
@@ -85,7 +88,7 @@ func (f *Flush) AcceptRestored(ctx context.Context) (string, error) {
 
 // HoldError returns the refusal for a job that holds, with the ways to end the hold.
 func (f *Flush) HoldError() error {
-	return refuse("Redis has lost the data of %s, and the job changes no row until you decide; %s", f.Job, monitor.WaysOutOfHold(f.Command))
+	return refuse("Redis has lost the data of %s, and the job changes no row until you decide; %s", f.Job, monitor.WaysOutOfHold(f.Command, f.OnlyTakes))
 }
 
 // AcceptEmpty ends the hold of a job whose data Redis has lost, and the pause of the job.
@@ -100,7 +103,10 @@ func (f *Flush) AcceptEmpty(ctx context.Context) (string, error) {
 	if err := errors.Join(f.Engine.AcceptEmpty(ctx), f.Engine.Resume(ctx, ""), f.Engine.Now(ctx)); err != nil {
 		return "", f.explain(err)
 	}
-	said := f.Job + " goes on with what Redis has now: keys that the application writes replace their rows"
+	said := f.Job + " goes on with what Redis has now"
+	if !f.OnlyTakes {
+		said += ": keys that the application writes replace their rows"
+	}
 	if s.Emptied == nil {
 		said += "; no process had reported a loss"
 	}

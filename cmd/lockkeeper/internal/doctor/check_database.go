@@ -20,8 +20,12 @@ func checkDatabase(f *Facts) []Finding {
 		return bad(Serious, "the job was flushed into another database before, "+d.Other,
 			"no worker writes to this one: its URL may be wrong", "correct the database in the file; or, if this is the job's new database, run flush run --adopt-database once, and then flush resync")
 	case d.DataLost:
+		fix, command := "fill Redis from the rows; or let new keys replace their rows, with flush resume --accept-empty", d.Load
+		if d.AcceptEmpty != "" {
+			fix, command = "remove the entries that are written already and that an old snapshot has brought back, if any; then go on", d.AcceptEmpty
+		}
 		return bad(Serious, "the job was flushed into this database, but Redis has lost its data", "the job holds: it changes no row until you decide",
-			"if --redis and --prefix are right, fill Redis from the rows; or let new keys replace their rows, with flush resume --accept-empty", d.Load)
+			"if --redis and --prefix are right, "+fix, command)
 	case d.AcceptRestored != "":
 		return bad(Serious, "Redis or the database has gone back in time", "the job holds: it takes nothing until you decide",
 			"bring back the newer data; or accept that some entries are written twice or stay lost", d.AcceptRestored)

@@ -183,6 +183,9 @@ func lookAtDatabase(ctx context.Context, a *cli.App, j *flushfile.Definition, s 
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
 	d := &Database{Name: j.Target.String(), Migrate: j.Command("migrate"), Load: j.Command("load"), Network: j.Target.NetworkFileSystem()}
+	if j.OnlyTakes() {
+		d.AcceptEmpty = j.Command("resume --accept-empty")
+	}
 	if d.Open = j.CheckFile(); d.Open != nil {
 		return d
 	}

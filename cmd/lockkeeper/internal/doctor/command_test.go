@@ -247,3 +247,13 @@ func TestDoctorOfTLS(t *testing.T) {
 	clitest.Run(t, "doctor", "--redis", secure.URL()).Want(t, cli.ExitUnavailable, "", "does this machine know its authority")
 	clitest.Run(t, "doctor", "--redis", "rediss://"+plain.Addr()).Want(t, cli.ExitUnavailable, "", "the server does not speak TLS; write the URL with redis instead of rediss")
 }
+
+func TestDoctorAdvisesNoLoadOfWhatIsTaken(t *testing.T) {
+	t.Parallel()
+	s := clitest.NewStage(t, "").Taking("")
+	worker := clitest.Start(t, nil, s.Args("run")...)
+	worker.Says("term began")
+	worker.Signal(syscall.SIGTERM)
+	s.Server.Do(t, "FLUSHALL")
+	wantFinding(t, diagnose(t, cli.ExitFailed, "--redis", s.Server.URL(), "-f", s.File), "database", doctor.Serious, "lockkeeper flush resume --accept-empty -f ")
+}

@@ -139,6 +139,7 @@ type Database struct {
 	Migrate     string // the command that makes the tables
 	DataLost    bool   // Redis has lost the job's data
 	Load        string // the command that fills Redis from the rows
+	AcceptEmpty string // the command that ends the hold instead, if all mappings have take; otherwise ""
 
 	AcceptRestored string // the command that ends the hold after a restore; "" without such a hold
 }

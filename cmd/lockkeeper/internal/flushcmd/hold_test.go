@@ -207,5 +207,11 @@ func TestHoldOfTake(t *testing.T) {
 	wayOut := "then, or if all are new, go on: lockkeeper flush resume --accept-empty -f " + s.File
 	s.Flush("load", "--dry-run", "--json").Want(t, cli.ExitFailed, `"ok": false`, wayOut)
 	s.Flush("load").Want(t, cli.ExitFailed, `such as those of "likes:1"`, wayOut)
+
+	runs(s).Says("the job takes nothing until flush resume --accept-empty")
+	s.Flush("status").Want(t, cli.ExitOK, wayOut, "")
+	s.Flush("drain").Want(t, cli.ExitFailed, "", wayOut)
+	s.Server.Do(t, "DEL", "likes:1")
+	s.Flush("resume", "--accept-empty").Want(t, cli.ExitOK, "goes on with what Redis has now\n", "")
 	wantQuery(s, postsQuery, "100 15")
 }

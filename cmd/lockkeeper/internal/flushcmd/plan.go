@@ -65,6 +65,8 @@ func (c *console) plan(ctx context.Context, o flush.PlanOptions, asJSON bool) er
 	defer done()
 	if isLost, err := c.isDataLost(ctx, s); err != nil {
 		return err
+	} else if isLost && c.OnlyTakes() {
+		fmt.Fprintf(c.Stderr, "lockkeeper: %s\n", c.operated().HoldError())
 	} else if isLost {
 		fmt.Fprintf(c.Stderr, "lockkeeper: %s\nlockkeeper: this plan has only marked keys; %s compares all rows\n", c.operated().HoldError(), c.Command("load --dry-run"))
 	}

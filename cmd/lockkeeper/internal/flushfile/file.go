@@ -70,7 +70,16 @@ func Parse(a *cli.App, name string, text []byte) (*Definition, error) {
 }
 
 // Origin returns the source of the job's settings.
-func (j *Definition) Origin() monitor.Origin { return monitor.FlushFile(j.Name, j.Interval) }
+func (j *Definition) Origin() monitor.Origin {
+	origin := monitor.FlushFile(j.Name, j.Interval)
+	origin.OnlyTakes = j.OnlyTakes()
+	return origin
+}
+
+// OnlyTakes reports whether all mappings have take.
+func (j *Definition) OnlyTakes() bool {
+	return !slices.ContainsFunc(j.Mappings, func(m flush.Mapping) bool { return !m.Take })
+}
 
 // Command returns a command of this program for people, about the same file.
 func (j *Definition) Command(verb string) string { return j.Origin().Command(verb) }
