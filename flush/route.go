@@ -26,7 +26,8 @@ type route struct {
 	keysOnly  *dialect.Table // the same table without the columns after the key
 	isMirror  bool           // a write replaces or deletes the rows of a key
 
-	hasFoundRow atomic.Bool // this process has written a row of the mapping
+	hash        string      // of the mapping's settings
+	hasFoundRow atomic.Bool // a worker has written a row of the mapping, as far as this process knows
 
 	// family has the routes that share the keys, this one among them. The first one finds and reads the keys.
 	family routes
@@ -37,7 +38,7 @@ func newRoutes(mappings []Mapping) routes {
 	all := make(routes, len(mappings))
 	for i, name := range Names(mappings) {
 		all[i] = newRoute(&mappings[i], mappings[i].sharesRows(mappings))
-		all[i].name, all[i].rank = name, i
+		all[i].name, all[i].rank, all[i].hash = name, i, hashMappings(mappings[i])
 	}
 	for _, r := range all {
 		r.family = all.filter(func(other *route) bool { return other == r || other.sharesKeysWith(r.Mapping) })

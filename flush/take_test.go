@@ -410,6 +410,21 @@ func TestMissingRowsPauseOnlyAWrongMapping(t *testing.T) {
 	}
 }
 
+func TestFoundRowOutlastsTheWorkerUntilAnEdit(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t, realRedis(t), viewCounts()).createPosts()
+	w.do("HSET", "views", "post_1", 1)
+	w.pass()
+	for pauses := range 2 {
+		w.do("EVAL", "for i = 4, 33 do redis.call('HSET', 'views', 'post_' .. i, 1) end", 0)
+		w.pass() // of a new engine
+		if s := w.readStatus(); len(s.Pauses) != pauses {
+			t.Errorf("after %d edits: got the pauses %+v", pauses, s.Pauses)
+		}
+		w.cfg.Mappings[0].NoRow = flush.NoRowPark
+	}
+}
+
 // takenByAWorker: a worker needs no marks, and AwaitScans returns when all is written.
 func takenByAWorker(t *testing.T, rdb redis.UniversalClient) {
 	w := newWorld(t, rdb, viewCounts(), viewKeys(), logQueue()).createPosts()

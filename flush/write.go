@@ -147,11 +147,7 @@ func (s *Session) handleRefusal(ctx context.Context, b *batch, row *Row, class C
 // sortOutParked moves the committed rows that have not reached their tables to the parked ones. Missing rows
 // pause only a mapping that has never found one: any visitor can make an application count ids that do not exist.
 func (s *Session) sortOutParked(ctx context.Context, b *batch) (err error) {
-	for r, run := range byRoute(b.written) {
-		if slices.ContainsFunc(run, func(row Row) bool { return row.isForTable() && !row.hasNoRow }) {
-			r.hasFoundRow.Store(true)
-		}
-	}
+	s.noteFoundRows(ctx, b)
 	b.written = slices.DeleteFunc(b.written, func(row Row) bool {
 		var p parking
 		counts := true
@@ -181,6 +177,20 @@ func (s *Session) sortOutParked(ctx context.Context, b *batch) (err error) {
 		return true
 	})
 	return err
+}
+
+// noteFoundRows notes which mappings have found a row, in this batch or before, and records it for later workers.
+func (s *Session) noteFoundRows(ctx context.Context, b *batch) {
+	for r, run := range byRoute(b.written) {
+		switch {
+		case r == unmapped || r.write() != Update:
+		case b.Control.HasFoundRow(r.name, r.hash):
+			r.hasFoundRow.Store(true)
+		case slices.ContainsFunc(run, func(row Row) bool { return row.isForTable() && !row.hasNoRow }):
+			r.hasFoundRow.Store(true)
+			_ = s.engine.ledger.RecordFoundRow(ctx, r.name, r.hash) // if it fails, the next row tries again
+		}
+	}
 }
 
 // forgetAttempts forgets the failed attempts of rows that are written now.

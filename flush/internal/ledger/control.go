@@ -32,6 +32,7 @@ const (
 	fieldDigests    = "digests:"   // with the name of a table: its keys have digests
 	fieldTakes      = "takes"      // the job may have parcels, or entries that are parked in the database
 	fieldFits       = "fits:"      // with the name of a mapping: the patterns with which it has taken something
+	fieldFound      = "found:"     // with the name of a mapping: a hash of the settings with which it has found a row to update
 	fieldRestored   = "restored"   // when a worker found that Redis or the database has gone back in time
 	fieldGeneration = "generation" // when an operator has last accepted that, or a loss
 	fieldRequests   = "requests"   // any text: a new one says that there are requests for parked entries
@@ -216,4 +217,12 @@ func (l *Ledger) RecordMappings(ctx context.Context, m Mappings) error {
 		return err
 	}
 	return l.setControl(ctx, fieldMappings, string(text))
+}
+
+// HasFoundRow reports whether a mapping has ever found a row to update, with the settings that have this hash.
+func (c Control) HasFoundRow(name, hash string) bool { return c.fields[fieldFound+name] == hash }
+
+// RecordFoundRow sets HasFoundRow.
+func (l *Ledger) RecordFoundRow(ctx context.Context, name, hash string) error {
+	return l.setControl(ctx, fieldFound+name, hash)
 }
