@@ -143,6 +143,13 @@ func (p *planner) checkTake(ctx context.Context, r *route, t *TablePlan) error {
 	if !r.Take || t.isBlocked() {
 		return nil
 	}
+	if c, err := p.engine.ledger.ReadControl(ctx); err != nil {
+		return err
+	} else if c.RestoredAt() > 0 {
+		t.Problem = "Redis or the database has gone back in time, so these entries may be written already; " +
+			"nothing is taken until the newer data is back, or flush resume --accept-restored"
+		return nil
+	}
 	fault, err := p.engine.findEviction(ctx)
 	_, unread := p.sink.readPositions(ctx, "")
 	isDenied := unread != nil && slices.Contains([]string{"42501", "1142"}, p.sink.code(unread)) // on PostgreSQL, and on MySQL

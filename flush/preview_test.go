@@ -114,6 +114,22 @@ func TestPlanOfALongQueue(t *testing.T) {
 	}
 }
 
+func TestPlanAfterARestore(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t, realRedis(t), logQueue())
+	w.do("RPUSH", "log", "a")
+	w.pass()
+	w.do("RPUSH", "log", "b")
+	w.pass()
+	w.execAll("DELETE FROM lockkeeper_taken")
+	w.do("RPUSH", "log", "c")
+	_, err := w.session().Pass(t.Context())
+	w.wantText(err, flush.ErrRestored.Error())
+	w.wantPlan(flush.PlanOptions{}, flush.TablePlan{Held: 1, Problem: "--accept-restored"})
+	w.succeeds(w.engine(w.conn, nil).AcceptRestored(t.Context()))
+	w.wantPlan(flush.PlanOptions{}, flush.TablePlan{Insert: 1, Take: 1})
+}
+
 func TestVerifyOfEntries(t *testing.T) {
 	t.Parallel()
 	titles := flush.Mapping{Name: "titles", Keys: "post:{id}", Table: "post", Write: flush.Update, NoRow: flush.NoRowDrop, Absent: flush.AbsentKeep,
