@@ -425,6 +425,17 @@ func TestFoundRowOutlastsTheWorkerUntilAnEdit(t *testing.T) {
 	}
 }
 
+func TestNewRowLacksAFieldThatIsNotNull(t *testing.T) {
+	t.Parallel()
+	m := flush.Mapping{Keys: "post:{id}", Take: true, Table: "post", Key: viewCounts().Key,
+		Columns: []flush.Column{{Name: "title", Type: flush.Text}, {Name: "views", Type: flush.Int64}}}
+	onPlaces(t, []string{"MariaDB"}, func(t *testing.T, w *world) {
+		w.createPosts().do("HSET", "post:4", "views", 5)
+		w.pass()
+		w.wantText(w.parkedEntries(), `field "title": it is missing, and the column is NOT NULL`)
+	}, m)
+}
+
 // takenByAWorker: a worker needs no marks, and AwaitScans returns when all is written.
 func takenByAWorker(t *testing.T, rdb redis.UniversalClient) {
 	w := newWorld(t, rdb, viewCounts(), viewKeys(), logQueue()).createPosts()

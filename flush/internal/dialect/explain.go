@@ -47,6 +47,9 @@ func (db *DB) Explain(ctx context.Context, q Queryer, t *Table, rows [][]any, re
 	}
 	shown := "a value"
 	if len(rows) == 1 && i < len(rows[0]) {
+		if isAbsent(rows[0][i]) && has.notNull {
+			return p.columns[i].Name, "it is missing, and the column is NOT NULL: make the row and retry, or write the field with the others"
+		}
 		shown = value.Show(rows[0][i])
 	}
 	if set := characterSet(has); set != "utf8mb4" && isCharacter {
