@@ -155,7 +155,7 @@ func (s *SQL) migrate(ctx context.Context) error {
 			return err
 		}
 	}
-	if probe := func() error { return s.tables.ProbeTaken(ctx, s.db) }; s.routes.takes() && probe() != nil {
+	if probe := func() error { return s.tables.ProbeTaken(ctx, s.db, s.code) }; s.routes.takes() && probe() != nil {
 		for _, ddl := range s.tables.CreateTaken() {
 			if err := s.create(ctx, ddl, probe); err != nil {
 				return fmt.Errorf("flush: create the tables for taken entries: %w", errors.Join(err, probe()))
@@ -218,7 +218,7 @@ func (s *SQL) Check(ctx context.Context) error {
 	}
 	switch {
 	case err == nil && s.routes.takes():
-		return s.tables.ProbeTaken(ctx, s.db)
+		return s.tables.ProbeTaken(ctx, s.db, s.code)
 	case err == nil:
 		return nil
 	case errors.Is(err, sqlfence.ErrNoTable):

@@ -48,15 +48,18 @@ func (db *DB) CreateTaken() []string {
 
 // ProbeTaken returns why this user can't keep positions and parked entries, and the remedy. It writes
 // nothing, and does not wait for a worker's transaction.
-func (db *DB) ProbeTaken(ctx context.Context, q Queryer) error {
+func (db *DB) ProbeTaken(ctx context.Context, q Queryer, code func(error) string) error {
 	for i, t := range []struct{ name, columns, right, change string }{
 		{"lockkeeper_taken", "job, slot, position", "UPDATE", "UPDATE lockkeeper_taken SET position = position"},
 		{"lockkeeper_parked", parkedColumns, "DELETE", "DELETE FROM lockkeeper_parked"},
 	} {
 		for _, text := range []string{"INSERT INTO " + t.name + " (" + t.columns + ") SELECT " + t.columns + " FROM " + t.name, t.change} {
 			if err := query(ctx, q, ignoreRow, "EXPLAIN "+text+" WHERE 1 = 0"); err != nil {
-				return fmt.Errorf("check the table %s: %w; mappings with take need it, with the rights SELECT, INSERT and %s; it can be made with\n%s",
-					t.name, err, t.right, db.CreateTaken()[i])
+				remedy := "it can be made with\n" + db.CreateTaken()[i]
+				if slices.Contains([]string{"42501", "1142", "1143"}, code(err)) { // a right is missing, on PostgreSQL and on MySQL
+					remedy = fmt.Sprintf("after the migration, grant them: GRANT SELECT, INSERT, %s ON %s TO <user>", t.right, t.name)
+				}
+				return fmt.Errorf("check the table %s: %w; mappings with take need it, with the rights SELECT, INSERT and %s; %s", t.name, err, t.right, remedy)
 			}
 		}
 		if err := db.checkTransactional(ctx, q, tableName{name: t.name}); err != nil {

@@ -134,7 +134,7 @@ func TestPositionsMoveOnlyFromWhereTheyAre(t *testing.T) {
 			rival := make(chan error, 1)
 			db.must(db.commit(func(tx *sql.Tx) error {
 				db.must(db.MovePositions(t.Context(), tx, "race", []dialect.Move{m}))
-				db.must(db.ProbeTaken(t.Context(), db.pool)) // it must not wait for this transaction
+				db.must(db.ProbeTaken(t.Context(), db.pool, store.ErrorCode)) // it must not wait for this transaction
 				go func() { rival <- db.move("race", m) }()
 				db.place.UntilWaiting(t, db.pool)
 				return nil
@@ -189,25 +189,25 @@ func TestParkedEntriesComeBackWhole(t *testing.T) {
 func TestProbeTakenNamesTheMend(t *testing.T) {
 	onLive(t, func(t *testing.T, db *liveDB) {
 		for _, create := range db.CreateTaken() {
-			db.expectRefusal(db.ProbeTaken(t.Context(), db.pool), dialect.BadSchema, create)
+			db.expectRefusal(db.ProbeTaken(t.Context(), db.pool, store.ErrorCode), dialect.BadSchema, create)
 			db.exec(create)
 		}
-		db.must(db.ProbeTaken(t.Context(), db.pool))
+		db.must(db.ProbeTaken(t.Context(), db.pool, store.ErrorCode))
 		if db.place.Kind == sqlfence.SQLite {
 			return
 		}
 		grants := []string{"SELECT ON lockkeeper_taken", "INSERT ON lockkeeper_taken", "UPDATE ON lockkeeper_taken",
 			"SELECT ON lockkeeper_parked", "INSERT ON lockkeeper_parked", "DELETE ON lockkeeper_parked"}
-		db.must(db.ProbeTaken(t.Context(), db.asUser(grants...).pool))
+		db.must(db.ProbeTaken(t.Context(), db.asUser(grants...).pool, store.ErrorCode))
 		for i, grant := range grants {
 			user := db.asUser(slices.Concat(grants[:i], grants[i+1:])...)
-			db.expectRefusal(db.ProbeTaken(t.Context(), user.pool), dialect.BadSchema, strings.Fields(grant)[2])
+			db.expectRefusal(db.ProbeTaken(t.Context(), user.pool, store.ErrorCode), dialect.BadSchema, " ON "+strings.Fields(grant)[2]+" TO <user>")
 		}
 		harm, mend := "SET UNLOGGED", "SET LOGGED"
 		if db.place.IsMySQL() {
 			harm, mend = "ENGINE=MyISAM", "ENGINE=InnoDB"
 		}
 		db.exec("ALTER TABLE lockkeeper_parked " + harm)
-		db.expectRefusal(db.ProbeTaken(t.Context(), db.pool), dialect.BadSchema, "ALTER TABLE lockkeeper_parked "+mend)
+		db.expectRefusal(db.ProbeTaken(t.Context(), db.pool, store.ErrorCode), dialect.BadSchema, "ALTER TABLE lockkeeper_parked "+mend)
 	})
 }

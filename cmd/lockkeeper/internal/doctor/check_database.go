@@ -1,7 +1,9 @@
 package doctor
 
 import (
+	"errors"
 	"net/url"
+	"regexp"
 	"strconv"
 	"strings"
 )
@@ -36,18 +38,26 @@ func checkDatabase(f *Facts) []Finding {
 	return fine("%s at %s", d.Version, d.Name)
 }
 
+// createStatement matches the end of an error about a missing table. The statement would not survive the wrapping of
+// a finding's lines, and flush migrate runs or prints it.
+var createStatement = regexp.MustCompile(`(?s); it can be made with\n.*?;(\n|$)`)
+
+func withoutStatements(err error) string {
+	return oneLine(errors.New(createStatement.ReplaceAllString(err.Error(), "$1")))
+}
+
 func checkTables(f *Facts) []Finding {
 	d := f.Database
 	switch {
 	case d == nil || d.Open != nil:
 		return nil
 	case d.Fence != nil && f.Takes:
-		return bad(Serious, oneLine(d.Fence), "no worker writes to the database unless it can use lockkeeper_fence, lockkeeper_taken and lockkeeper_parked",
+		return bad(Serious, withoutStatements(d.Fence), "no worker writes to the database unless it can use lockkeeper_fence, lockkeeper_taken and lockkeeper_parked",
 			"make the tables, and grant the rights", d.Migrate)
 	case d.Fence != nil:
 		return bad(Serious, oneLine(d.Fence), "without the table lockkeeper_fence, no worker writes to the database", "make the table", d.Migrate)
 	case d.Tables != nil:
-		return bad(Serious, oneLine(d.Tables), "the mapping is paused, and its changes wait on Redis", "make the missing tables, and correct the others by hand", d.Migrate)
+		return bad(Serious, withoutStatements(d.Tables), "the mapping is paused, and its changes wait on Redis", "make the missing tables, and correct the others by hand", d.Migrate)
 	}
 	return fine("all tables fit their mappings")
 }

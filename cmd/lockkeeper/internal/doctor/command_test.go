@@ -257,3 +257,16 @@ func TestDoctorAdvisesNoLoadOfWhatIsTaken(t *testing.T) {
 	s.Server.Do(t, "FLUSHALL")
 	wantFinding(t, diagnose(t, cli.ExitFailed, "--redis", s.Server.URL(), "-f", s.File), "database", doctor.Serious, "lockkeeper flush resume --accept-empty -f ")
 }
+
+func TestDoctorLeavesStatementsToMigrate(t *testing.T) {
+	t.Parallel()
+	s := clitest.NewStage(t, "").Taking("")
+	for _, c := range [][2]string{{"post", "that this user may see"}, {"lockkeeper_parked", "INSERT and DELETE"}} {
+		s.Exec("DROP TABLE " + c[0])
+		r := diagnose(t, cli.ExitFailed, "--redis", s.Server.URL(), "-f", s.File)
+		wantFinding(t, r, "tables", doctor.Serious, c[1])
+		if said := fmt.Sprint(r); strings.Contains(said, "CREATE TABLE") {
+			t.Errorf("without %s, the doctor says %s", c[0], said)
+		}
+	}
+}
