@@ -221,6 +221,8 @@ func (s *Flush) hasPausedMapping() *State {
 			compare = "compare the tables with the file: " + s.of.Command("migrate")
 			if deniedRight.MatchString(p.Reason) {
 				compare = "grant the right that the database names; a trigger or function may need one on another table"
+			} else if _, do := trouble(p.Reason); do != "" {
+				compare = do
 			}
 		} else if resume == "" {
 			resume = "go on: " + s.of.Command("resume --table "+p.Table)

@@ -72,6 +72,13 @@ func TestStates(t *testing.T) {
 		},
 			[]string{"MAPPING PAUSED: table tag by ana for 5m0s: permission denied for table audit (SQLSTATE 42501) (it is tried again by itself); " +
 				"grant the right that the database names; a trigger or function may need one on another table"}},
+		{"the user of Redis lacks a right", func(s *testStatus) {
+			p := pause
+			p.Table, p.Auto, p.Retries, p.Reason = "tag", true, true, "flush: Redis: ERR The user executing the script can't run this command"
+			s.Pauses = []flush.Pause{p}
+		},
+			[]string{"MAPPING PAUSED: table tag by ana for 5m0s: flush: Redis: ERR The user executing the script can't run this command (it is tried again by itself); " +
+				"give the user the rights that docs/PROTOCOL.md lists"}},
 		{"nobody", func(s *testStatus) { s.lock, s.Members, s.Dirty, s.Oldest = lockkeeper.State{}, nil, 2, time.Minute },
 			[]string{"NO ACTIVE PROCESS: 2 keys wait, the oldest for 1m0s; start one: lockkeeper flush run -f p.yaml"}},
 		{"only the dead", func(s *testStatus) {
