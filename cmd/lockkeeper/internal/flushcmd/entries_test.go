@@ -41,7 +41,7 @@ func TestDrainOfEntries(t *testing.T) {
 	wantQuery(s, postsQuery, "105 12")
 	wantQuery(s, "SELECT n FROM event", "1,2")
 	until(s, "all is counted", func(j *jobStatus) bool { return j.Processes[0].Total.Taken == 4 })
-	s.Flush("status").Want(t, cli.ExitOK, "4 entries were taken and written; 1 value had no row, and was dropped", "")
+	s.Flush("status").Want(t, cli.ExitOK, "4 entries were taken and sent to the database; 1 value had no row, and was dropped", "")
 	s.Flush("status").Want(t, cli.ExitOK, `1 left in Redis, such as "views": `, "")
 	p.Measures(`lockkeeper_flush_taken_entries_total{name="players",table="events"} 2`,
 		`lockkeeper_flush_dropped_values_total{name="players",table="post:2"} 1`)

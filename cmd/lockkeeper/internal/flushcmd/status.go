@@ -171,7 +171,7 @@ func (s *jobStatus) says(p *monitor.FlushProcess) string {
 		parts = append(parts, text.Count(p.Total.Missing, "changed key had gone, and its row was kept", "changed keys had gone, and their rows were kept"))
 	}
 	if p.Total.Taken > 0 {
-		parts = append(parts, text.Count(p.Total.Taken, "entry was", "entries were")+" taken and written")
+		parts = append(parts, text.Count(p.Total.Taken, "entry was", "entries were")+" taken and sent to the database")
 	}
 	if p.Total.Dropped > 0 {
 		parts = append(parts, text.Count(p.Total.Dropped, "value had no row, and was dropped", "values had no row, and were dropped"))
