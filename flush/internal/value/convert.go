@@ -74,9 +74,9 @@ func (t Type) convert(s string, r Rules) (any, error) {
 		return t.toTimestamp(s, r.Calendar)
 	case Date:
 		if t.IsCompact {
-			s = addDashes(s)
+			return toDate(r.Calendar.respell(addDashes(s)), "20060102")
 		}
-		return toDate(r.Calendar.respell(s))
+		return toDate(r.Calendar.respell(s), "2006-01-02")
 	case UUID:
 		return toUUID(s)
 	case JSON:

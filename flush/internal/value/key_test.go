@@ -39,6 +39,7 @@ func TestKey(t *testing.T) {
 		{typ: "uint64", in: "-0", reason: `"-0" has to be written "0"`},
 		{typ: "date", in: "2006-01-02", want: "2006-01-02"},
 		{typ: "date", in: "2006-1-2", reason: `"2006-1-2" is not a date such as 2006-01-02: correct it, or use the type text`},
+		{typ: "date(yyyymmdd)", in: "20261301", reason: `"20261301" is not a date such as 20060102: correct it, or use the type text`},
 		{typ: "uuid", in: uuid, want: uuid},
 		{typ: "uuid", in: strings.ToUpper(uuid), reason: `"` + strings.ToUpper(uuid) + `" has to be written "` + uuid + `"`},
 		{typ: "uuid", in: strings.ReplaceAll(uuid, "-", ""), reason: `"` + strings.ReplaceAll(uuid, "-", "") + `" has to be written "` + uuid + `"`},

@@ -187,15 +187,15 @@ func zone(s string) (int64, bool) {
 }
 
 // toDate also accepts a day with the midnight that begins it. Programs write that for a date that they
-// hold as a time.
-func toDate(s string) (any, error) {
+// hold as a time. The error shows the example.
+func toDate(s, example string) (any, error) {
 	day := s
 	if len(s) == len("2006-01-02 00:00:00") && (s[10:] == " 00:00:00" || s[10:] == "T00:00:00") {
 		day = s[:10]
 	}
 	year, _, _, ok := calendar(day)
 	if !ok || year == 0 {
-		return nil, fmt.Errorf("%s is not a date such as 2006-01-02", quote(s))
+		return nil, fmt.Errorf("%s is not a date such as %s", quote(s), example)
 	}
 	return day, nil
 }
