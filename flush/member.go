@@ -239,6 +239,8 @@ func (r *reporter) recordPass(err error) {
 		return
 	case errors.Is(err, ErrPaused), errors.Is(err, errLoadClaimed): // the status shows these already
 		return
+	case errors.Is(err, context.Canceled) && !errors.Is(err, sqlfence.ErrFenced): // the term is over, and nothing is broken
+		return
 	}
 	r.me.Trouble, r.refused = err.Error(), isRefusal(err)
 	if errors.Is(err, sqlfence.ErrFenced) {
