@@ -302,6 +302,11 @@ func TestPlanFindsAMissingRight(t *testing.T) {
 	w.succeeds(err)
 	w.do("HSET", "views", "post_1", 1)
 	w.wantPlan(flush.PlanOptions{}, flush.TablePlan{Held: 1, Problem: "permission denied for table post"})
+	both, err := flush.NewSQL(p.Open(t), p.Kind, []flush.Mapping{ownStatement("own", "UPDATE post SET likes = :n WHERE id = :id"), viewCounts()})
+	w.succeeds(err)
+	for _, want := range []string{"mapping own: ", "needs the rights SELECT, UPDATE"} {
+		w.wantText(both.CheckMappings(t.Context()), want)
+	}
 	w.execAll("GRANT UPDATE ON post TO planner")
 	w.wantPlan(flush.PlanOptions{}, flush.TablePlan{Held: 1, Problem: "permission denied for table lockkeeper_"})
 	w.execAll("DROP TABLE post") // also drops the rights

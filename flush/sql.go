@@ -237,11 +237,29 @@ func (s *SQL) Check(ctx context.Context) error {
 func (s *SQL) CheckTables(ctx context.Context) error {
 	var errs []error
 	for _, r := range s.routes {
-		if err := s.probeTarget(ctx, r); err != nil && r.isCustom() {
-			errs = append(errs, fmt.Errorf("flush: mapping %s: %w", r.name, err))
-		} else if err != nil {
-			errs = append(errs, fmt.Errorf("flush: table %s does not fit its mapping: %w", r.Table, err))
+		errs = append(errs, s.checkTable(ctx, r))
+	}
+	return errors.Join(errs...)
+}
+
+func (s *SQL) checkTable(ctx context.Context, r *route) error {
+	if err := s.probeTarget(ctx, r); err != nil && r.isCustom() {
+		return fmt.Errorf("flush: mapping %s: %w", r.name, err)
+	} else if err != nil {
+		return fmt.Errorf("flush: table %s does not fit its mapping: %w", r.Table, err)
+	}
+	return nil
+}
+
+// CheckMappings returns for each mapping what CheckTables finds, or else what CheckWrites finds, joined.
+func (s *SQL) CheckMappings(ctx context.Context) error {
+	var errs []error
+	for _, r := range s.routes {
+		err := s.checkTable(ctx, r)
+		if err == nil && !r.isCustom() {
+			err = s.checkRights(ctx, r)
 		}
+		errs = append(errs, err)
 	}
 	return errors.Join(errs...)
 }
@@ -280,11 +298,16 @@ func (s *SQL) tableRoutes() routes {
 func (s *SQL) CheckWrites(ctx context.Context) error {
 	var errs []error
 	for _, r := range s.tableRoutes() {
-		if err := s.tables.ProbeWrite(ctx, s.db, r.table); err != nil && s.Class(err) == BadSchema {
-			errs = append(errs, s.explain(ctx, fmt.Errorf("flush: %w", err)))
-		}
+		errs = append(errs, s.checkRights(ctx, r))
 	}
 	return errors.Join(errs...)
+}
+
+func (s *SQL) checkRights(ctx context.Context, r *route) error {
+	if err := s.tables.ProbeWrite(ctx, s.db, r.table); err != nil && s.Class(err) == BadSchema {
+		return s.explain(ctx, fmt.Errorf("flush: %w", err))
+	}
+	return nil
 }
 
 // Identity returns a text that identifies this database. It is created at the first call, and kept

@@ -34,15 +34,6 @@ type Sink struct {
 
 func (s *Sink) Close() { _ = s.DB.Close() } // committed rows stay
 
-// CheckMappings returns the reasons why rows can't be written: a table that does not fit its mapping, or
-// a database that refuses this user.
-func (s *Sink) CheckMappings(ctx context.Context) error {
-	if err := s.CheckTables(ctx); err != nil {
-		return err
-	}
-	return s.CheckWrites(ctx)
-}
-
 // Check does the same as flush.SQL.Check. If tables are missing, its error names the command that makes
 // them.
 func (s *Sink) Check(ctx context.Context) error {
