@@ -3,5 +3,5 @@
 // and give the same answers.
 //
 //   - [Schedule], [Flush] and [Break] return the result of a request in a sentence. A [Refusal] says why nothing
-//     was done. All other errors are those of Redis.
+//     was done, and an [UnconfirmedError] that a failover may undo it. All other errors are those of Redis.
 package operate

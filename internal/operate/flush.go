@@ -17,7 +17,8 @@ import (
 type Flush struct {
 	*flush.Engine
 	Hints
-	Job string
+	Job   string
+	Locks *lockkeeper.Client // on the same Redis as the Engine
 
 	// OnlyTakes says that all mappings are known to have take, so there is nothing to load.
 	OnlyTakes bool
@@ -28,6 +29,16 @@ type Flush struct {
 
 	// NamesOf returns the names of the mappings of a table. Only requests about a table need it.
 	NamesOf func(table string) []string
+}
+
+// sendRequest sends a request about the job, see sendConfirmed. Its errors are explained.
+func (f *Flush) sendRequest(ctx context.Context, send func() error) error {
+	return sendConfirmed(ctx, f.Locks, flush.LockName(f.Job), func() error { return f.explain(send()) })
+}
+
+// goOnAfter ends a hold with accept, ends the pause of the job, and asks for a pass.
+func (f *Flush) goOnAfter(ctx context.Context, accept func(context.Context) error) error {
+	return f.sendRequest(ctx, func() error { return errors.Join(accept(ctx), f.Engine.Resume(ctx, ""), f.Engine.Now(ctx)) })
 }
 
 // selects reports whether a request about a table, or with "" about the job, means what has this name.
@@ -50,8 +61,8 @@ func (f *Flush) Now(ctx context.Context) (string, error) {
 	if !lock.Held {
 		return "", refuse("no process of %s is active; the next one begins with a pass anyway; start one: %s", f.Job, f.Command("run"))
 	}
-	if err := f.Engine.Now(ctx); err != nil {
-		return "", f.explain(err)
+	if err := f.sendRequest(ctx, func() error { return f.Engine.Now(ctx) }); err != nil {
+		return "", err
 	}
 	said := nameOf(lock) + " is asked for a pass"
 	if s.Dirty > 0 || !s.Polls {
@@ -79,8 +90,8 @@ func (f *Flush) AcceptRestored(ctx context.Context) (string, error) {
 	case s.Restored.IsZero():
 		return "", refuse("no process of %s reports a restore, so nothing is accepted; it takes an active one to notice that: see %s", f.Job, f.Command("status"))
 	}
-	if err := errors.Join(f.Engine.AcceptRestored(ctx), f.Engine.Resume(ctx, ""), f.Engine.Now(ctx)); err != nil {
-		return "", f.explain(err)
+	if err := f.goOnAfter(ctx, f.Engine.AcceptRestored); err != nil {
+		return "", err
 	}
 	return f.Job + " takes again: entries that are back in Redis are written a second time, and those that the database has lost stay lost; " +
 		"entries that were on their way are parked: see " + f.Command("parked ls"), nil
@@ -100,8 +111,8 @@ func (f *Flush) AcceptEmpty(ctx context.Context) (string, error) {
 	if s.Emptied == nil && !s.Restored.IsZero() { // it would also end that hold, and not say so
 		return "", f.RestoreError()
 	}
-	if err := errors.Join(f.Engine.AcceptEmpty(ctx), f.Engine.Resume(ctx, ""), f.Engine.Now(ctx)); err != nil {
-		return "", f.explain(err)
+	if err := f.goOnAfter(ctx, f.Engine.AcceptEmpty); err != nil {
+		return "", err
 	}
 	said := f.Job + " goes on with what Redis has now"
 	if !f.OnlyTakes {
@@ -145,8 +156,8 @@ func (f *Flush) Pause(ctx context.Context, p flush.Pause) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	if err := f.Engine.Pause(ctx, p); err != nil {
-		return "", f.explain(err)
+	if err := f.sendRequest(ctx, func() error { return f.Engine.Pause(ctx, p) }); err != nil {
+		return "", err
 	}
 	resume := "resume"
 	if p.Table != "" {
@@ -165,8 +176,8 @@ func (f *Flush) Resume(ctx context.Context, table string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	if err := f.Engine.Resume(ctx, table); err != nil {
-		return "", f.explain(err)
+	if err := f.sendRequest(ctx, func() error { return f.Engine.Resume(ctx, table) }); err != nil {
+		return "", err
 	}
 	if s.Emptied != nil {
 		return "", refuse("%s has no pause now, but %s", f.part(table), f.HoldError())
@@ -208,7 +219,7 @@ func (f *Flush) StepDown(ctx context.Context, fence lockkeeper.Fence) (*StepDown
 	case lock.Holder.Foreign || s.Epoch == 0:
 		return nil, refuse("%s has the lock of %s, but has not begun to work: it can't be asked to step down", nameOf(lock), f.Job)
 	}
-	return &StepDown{nameOf(lock), s.Epoch, f, lock}, f.explain(f.Engine.StepDown(ctx, s.Epoch))
+	return &StepDown{nameOf(lock), s.Epoch, f, lock}, f.sendRequest(ctx, func() error { return f.Engine.StepDown(ctx, s.Epoch) })
 }
 
 // Wait waits until another epoch is active, or until no process is active and none stands by. It

@@ -35,13 +35,13 @@ func Break(ctx context.Context, locks *lockkeeper.Client, name string, fence loc
 		return "", refuse("no hold of %s has the fence %s now; nothing was broken. %s has it, for %s",
 			shown, fence, monitor.HolderLine(before.Holder), text.Duration(monitor.HeldFor(&before)))
 	}
-	err = locks.Break(ctx, name, fence)
+	err = sendConfirmed(ctx, locks, name, func() error { return locks.Break(ctx, name, fence) })
 	if errors.Is(err, lockkeeper.ErrHeld) || errors.Is(err, lockkeeper.ErrNotHeld) {
 		return "", refuse("%s has given up %s meanwhile; nothing was broken", holder, shown)
 	}
 	var reply *lockkeeper.ReplyError
 	switch {
-	case errors.As(err, &reply):
+	case errors.As(err, &reply), errors.As(err, new(*UnconfirmedError)):
 		return "", err
 	case err != nil:
 		return "", &UnsureError{err}

@@ -1,6 +1,7 @@
 package operate
 
 import (
+	"context"
 	"fmt"
 
 	"github.com/lockkeeper/lockkeeper"
@@ -16,6 +17,28 @@ type Refusal struct {
 func (r *Refusal) Error() string { return r.Text }
 
 func refuse(format string, args ...any) error { return &Refusal{Text: fmt.Sprintf(format, args...)} }
+
+// An UnconfirmedError says that the primary has carried out a request, but that a failover may undo it. It
+// matches lockkeeper.ErrUnavailable.
+type UnconfirmedError struct{ Err error }
+
+func (e *UnconfirmedError) Error() string {
+	return "the request may be lost, because a failover is under way or the replicas have not confirmed it (" + e.Err.Error() +
+		"); look in some seconds whether it has taken effect, and repeat it if not"
+}
+
+func (e *UnconfirmedError) Unwrap() error      { return e.Err }
+func (*UnconfirmedError) Is(target error) bool { return target == lockkeeper.ErrUnavailable }
+
+// sendConfirmed sends a request about the lock with this name, or about its job. Behind Sentinel, the request
+// counts only when the replicas have it: a former primary goes on taking writes, and all of them are lost.
+func sendConfirmed(ctx context.Context, locks *lockkeeper.Client, name string, send func() error) error {
+	doubt, err := locks.Replicas().ConfirmWrites(ctx, locks.Prefix()+name+":lk-confirm", send)
+	if doubt != nil {
+		return &UnconfirmedError{doubt}
+	}
+	return err
+}
 
 // Hints adapt the sentences about a schedule or a flush to their readers.
 type Hints struct {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/internal/monitor"
 	"github.com/lockkeeper/lockkeeper/internal/text"
 	"github.com/lockkeeper/lockkeeper/schedule"
@@ -14,6 +15,13 @@ type Schedule struct {
 	*schedule.Scheduler
 	Hints
 	Look func(context.Context) (*monitor.Schedule, error) // its present state; errors are explained already
+
+	Locks *lockkeeper.Client // of the Scheduler
+}
+
+// sendRequest sends a request about a job, see sendConfirmed. Its errors are explained.
+func (s *Schedule) sendRequest(ctx context.Context, now *monitor.Schedule, job string, send func() error) error {
+	return sendConfirmed(ctx, s.Locks, schedule.LockName(now.Schedule, job), func() error { return s.explain(send()) })
 }
 
 // Trigger asks for a run now, and returns the time of the request by the clock of Redis. If the
@@ -50,8 +58,12 @@ func (s *Schedule) trigger(ctx context.Context, now *monitor.Schedule, job strin
 	if who, why := now.Unable(job); len(who) == len(now.Processes) {
 		return time.Time{}, refuse("no machine that runs %s can run %s: %s", now.Schedule, job, text.Line(why))
 	}
-	asked, err := s.Scheduler.Trigger(ctx, job, r)
-	return asked, s.explain(err)
+	var asked time.Time
+	err := s.sendRequest(ctx, now, job, func() (err error) {
+		asked, err = s.Scheduler.Trigger(ctx, job, r)
+		return err
+	})
+	return asked, err
 }
 
 // Pause stops the ticks of a job until it is resumed.
@@ -60,8 +72,8 @@ func (s *Schedule) Pause(ctx context.Context, job string, p schedule.Pause) (str
 	if err != nil {
 		return "", err
 	}
-	if err := s.Scheduler.Pause(ctx, job, p); err != nil {
-		return "", s.explain(err)
+	if err := s.sendRequest(ctx, now, job, func() error { return s.Scheduler.Pause(ctx, job, p) }); err != nil {
+		return "", err
 	}
 	said := job + " is paused until " + s.Command("resume "+text.ShellWord(job))
 	if j := find(now, job); j != nil && j.Paused != nil {
@@ -76,8 +88,8 @@ func (s *Schedule) Resume(ctx context.Context, job string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	if err := s.Scheduler.Resume(ctx, job); err != nil {
-		return "", s.explain(err)
+	if err := s.sendRequest(ctx, now, job, func() error { return s.Scheduler.Resume(ctx, job) }); err != nil {
+		return "", err
 	}
 	if j := find(now, job); j == nil || j.Paused == nil {
 		return job + " was not paused", nil

@@ -42,6 +42,8 @@ type Need struct {
 
 	// OnlyPrimary waits for no replica: it is enough that the Sentinels are not replacing the server.
 	OnlyPrimary bool
+
+	runID string // of the server that has to run the script; "" is any
 }
 
 // ForGrant returns the client's need for a write after which work begins.

@@ -109,6 +109,9 @@ func (r *Replicas) run(ctx context.Context, s *Script, keys, args []string, need
 		return reply, plan.cant
 	}
 	reply, primary, err := r.send(ctx, s, keys, args, plan.replicas)
+	if err == nil && need.runID != "" && primary.RunID != need.runID {
+		return reply, errReplaced
+	}
 	if err == nil {
 		primary, err = r.confirm(ctx, keys[0], primary, need)
 	}

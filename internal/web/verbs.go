@@ -36,7 +36,7 @@ func (h *handler) scheduleOf(ctx context.Context, o *order) (*operate.Schedule, 
 		return nil, job, err
 	}
 	origin := monitor.ScheduleOnRedis(name)
-	return &operate.Schedule{Scheduler: s, Hints: hints(origin), Look: func(ctx context.Context) (*monitor.Schedule, error) {
+	return &operate.Schedule{Scheduler: s, Locks: h.collector.Client(), Hints: hints(origin), Look: func(ctx context.Context) (*monitor.Schedule, error) {
 		status, err := s.Status(ctx)
 		return monitor.NewSchedule(origin, status), err
 	}}, job, nil
@@ -83,7 +83,7 @@ func (h *handler) flushOf(ctx context.Context, o *order) (*operate.Flush, error)
 	if err != nil {
 		return nil, err
 	}
-	return &operate.Flush{Engine: e, Hints: hints(monitor.FlushFile("", time.Minute)), Job: job, Look: func(ctx context.Context) (flush.Status, lockkeeper.State, error) {
+	return &operate.Flush{Engine: e, Locks: locks, Hints: hints(monitor.FlushFile("", time.Minute)), Job: job, Look: func(ctx context.Context) (flush.Status, lockkeeper.State, error) {
 		lock, err := locks.Inspect(ctx, flush.LockName(job))
 		if err != nil {
 			return flush.Status{}, lock, err

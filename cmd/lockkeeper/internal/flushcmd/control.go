@@ -27,7 +27,10 @@ within a second; flush drain waits for its end.`,
 
 // operated returns the operations that this command shares with the web page.
 func (c *console) operated() *operate.Flush {
-	return &operate.Flush{Engine: c.engine, Hints: operate.Hints{Command: c.Command, Explain: c.explain}, Job: c.Job, OnlyTakes: c.OnlyTakes(), Look: c.status, NamesOf: c.NamesOf}
+	return &operate.Flush{
+		Engine: c.engine, Locks: c.Locks, Hints: operate.Hints{Command: c.Command, Explain: c.explain},
+		Job: c.Job, OnlyTakes: c.OnlyTakes(), Look: c.status, NamesOf: c.NamesOf,
+	}
 }
 
 // say prints the result of a request.

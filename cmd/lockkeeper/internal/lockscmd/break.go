@@ -52,6 +52,8 @@ func (c *console) breakLock(ctx context.Context, name string, fence lockkeeper.F
 		return c.Printf("%s\n", done)
 	case errors.As(err, &refusal):
 		return c.refused(ctx, refusal, fence)
+	case errors.As(err, new(*operate.UnconfirmedError)):
+		return err
 	case errors.As(err, &unsure):
 		return fmt.Errorf("%w; it may be broken all the same: see %s", c.explain(ctx, unsure.Err), c.CommandLine("show", name))
 	}

@@ -49,6 +49,7 @@ func (c *console) pauseJob(ctx context.Context, job string, p schedule.Pause) er
 func (c *console) operated() *operate.Schedule {
 	return &operate.Schedule{
 		Scheduler: c.scheduler,
+		Locks:     c.Locks,
 		Hints:     operate.Hints{Command: c.command, Explain: c.Server.Explain},
 		Look: func(ctx context.Context) (*monitor.Schedule, error) {
 			s, err := c.look(ctx)

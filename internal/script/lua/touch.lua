@@ -1,0 +1,9 @@
+-- touch: make a write that changes nothing, so that WAIT has one to wait for.
+-- flags:   allow-oom
+-- KEYS:    1 a key that is not in use
+-- Returns: 1
+-- Keeps:   every key is afterwards as it was before.
+if redis.call('SET', KEYS[1], '', 'NX', 'PX', 1) then
+  redis.call('DEL', KEYS[1])
+end
+return 1
