@@ -302,6 +302,9 @@ func (q *question) send(ctx context.Context, waits bool) response {
 		}
 	}
 	reply, err := l.scripts.acquire.run(ctx, q.Bound, l.scriptKeys(), args[:n])
+	if err != nil && l.c.clock.now().Sub(q.Sent) >= core.MaxTry/2 && troubled(err).Answer == core.NoAnswer {
+		l.c.startPing(l.keys[0])
+	}
 	return response{reply, err}
 }
 

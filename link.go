@@ -17,6 +17,9 @@ type link struct {
 	answered  atomic.Int64 // about when it came
 	streak    atomic.Int32 // quick answers in a row, each soon after the one before
 	isDoubted atomic.Bool  // a request is overdue but goes on, and no other has been answered since
+
+	hasAnswered atomic.Bool // at any time
+	isPinging   atomic.Bool // see Client.startPing
 }
 
 const (
@@ -33,6 +36,9 @@ func (k *link) noteReply(sent, now core.Instant, err error) {
 	}
 	if k.isDoubted.Load() {
 		k.isDoubted.Store(false)
+	}
+	if !k.hasAnswered.Load() {
+		k.hasAnswered.Store(true)
 	}
 	took, pause := now.Sub(sent), now.Sub(core.Instant(k.answered.Load()))
 	if pause > quickAnswer/10 {
@@ -63,6 +69,25 @@ func (k *link) isSlow() bool { return time.Duration(k.delay.Load()) > core.Reque
 // stretchBound gives a request that is sent now the time that it needs on a slow link, but not beyond limit.
 func (k *link) stretchBound(now, bound, limit core.Instant) core.Instant {
 	return max(bound, min(limit, now.Add(tripsToConnect*time.Duration(k.delay.Load()))))
+}
+
+// startPing sends one request in the background that has the time to make a connection. On a slow link, every
+// other request would be given up while it connects. The answer leaves an open connection, and tells the link
+// how much time the next requests need. Close cancels the ping, since it takes nothing.
+func (c *Client) startPing(key string) {
+	if c.link.isPinging.Swap(true) {
+		return
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.start(func() {
+		defer c.link.isPinging.Store(false)
+		ctx, cancel := context.WithTimeout(c.ctx, tripsToConnect*core.MaxTry)
+		defer cancel()
+		if sent := c.clock.now(); script.Ping(ctx, c.conn, key) == nil {
+			c.link.noteReply(sent, c.clock.now(), nil)
+		}
+	})
 }
 
 // A flight is an acquire request in a goroutine, so that it can go on while its caller sends another.
@@ -123,6 +148,9 @@ func (c *Client) sendPatiently(ctx context.Context, q *question, waits bool, lim
 	case <-timer.C:
 	}
 	c.link.isDoubted.Store(true)
+	if !c.link.hasAnswered.Load() { // the request is probably still connecting
+		c.startPing(q.lock.keys[0])
+	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.start(func() {

@@ -14,6 +14,7 @@ import (
 
 	redigo "github.com/gomodule/redigo/redis"
 	"github.com/redis/go-redis/v9"
+	"github.com/redis/go-redis/v9/maintnotifications"
 	"github.com/redis/rueidis"
 
 	"github.com/lockkeeper/lockkeeper"
@@ -158,6 +159,46 @@ func TestSlowOrDeadLink(t *testing.T) {
 				})
 			}
 		}
+	}
+}
+
+// slowClient returns a client without a connection, on a link with this round trip.
+func slowClient(t *testing.T, k *link, addr string, delay time.Duration, cfg lockkeeper.Config) *lockkeeper.Client {
+	k.delay.Store(int64(delay))
+	conn := goRedis(t, redis.NewClient(&redis.Options{
+		Addr: addr, Dialer: k.dial, DialTimeout: 10 * time.Second, ReadTimeout: 10 * time.Second,
+		// go-redis asks for these under a mutex, and waiting for that would stop the bubble's clock.
+		MaintNotificationsConfig: &maintnotifications.Config{Mode: maintnotifications.ModeDisabled},
+	}))
+	cfg.TTL, cfg.Prefix = time.Hour, t.Name()+":"
+	locks, err := lockkeeper.New(struct {
+		inBubble
+		replicaWaiter
+	}{inBubble{conn}, any(conn).(replicaWaiter)}, cfg)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		_ = locks.Close(t.Context())
+		time.Sleep(limit)
+	})
+	return locks
+}
+
+type replicaWaiter interface {
+	EvalWait(ctx context.Context, src string, keys, args []string, replicas int, timeout time.Duration) (any, int, error)
+}
+
+// A new connection takes longer than any request for a lock may.
+func TestSlowLinkWithoutAConnection(t *testing.T) {
+	addr := redistest.Start(t).Addr()
+	for _, delay := range []time.Duration{time.Second, 2 * time.Second} {
+		runInBubble(t, delay.String(), func(t *testing.T, k *link) {
+			lock := slowClient(t, k, addr, delay, lockkeeper.Config{}).Mutex("orders", lockkeeper.WithMaxWait(25*time.Second))
+			if _, err := lock.Acquire(t.Context()); err != nil {
+				t.Error(err)
+			}
+		})
 	}
 }
 

@@ -47,6 +47,13 @@ const (
 
 var probeScript = New("-- flags: allow-oom\nreturn 1")
 
+// Ping sends one request that does nothing to the server of a key.
+func Ping(ctx context.Context, conn Runner, key string) (err error) {
+	defer catch(&err)
+	_, err = conn.Eval(ctx, probeScript.Source(), []string{key}, nil)
+	return err
+}
+
 // leaveScript gives the answer that a former primary gives only some 10 s later. It makes the Redis client
 // ask for the new primary.
 var leaveScript = New("-- flags: allow-oom\nreturn {err = '" + Replaced + "'}")
