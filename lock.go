@@ -154,7 +154,8 @@ func isTag(key string) bool {
 //
 // It blocks for at most 3 s or until ctx's deadline. If the server is silent for half a second, Try asks
 // again, because another server may have taken over. Cancelling ctx does not interrupt a request that is
-// on its way; a deadline does.
+// on its way; a deadline does. On a slow link, a lock that waits for replicas has up to 6 s more for that,
+// within ctx's deadline.
 func (l *Lock) Try(ctx context.Context) (*Lease, error) { return l.acquire(ctx, manner{}) }
 
 // Acquire takes the lock, and waits for it while it has another holder or Redis can't be

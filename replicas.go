@@ -116,7 +116,13 @@ func (l *Lock) obtainReplicated(ctx context.Context, how manner) (*Lease, error)
 		if err != nil {
 			return nil, explain(err)
 		}
-		if err = lease.confirm(ctx, until); err == nil {
+		// On a slow link, the grant can use up the time of Try. A confirmation that is cut off costs the connection,
+		// and the next Try would fail in the same way.
+		confirmBy := until
+		if c.link.isSlow() {
+			confirmBy = c.deadlineOf(ctx) // confirm has a limit of its own
+		}
+		if err = lease.confirm(ctx, confirmBy); err == nil {
 			return lease, nil
 		}
 		lease.abandon(ctx, until)

@@ -202,6 +202,44 @@ func TestSlowLinkWithoutAConnection(t *testing.T) {
 	}
 }
 
+// slowSentinel returns the setting for a Sentinel on the link that knows no replica.
+func slowSentinel(k *link) *lockkeeper.Sentinel {
+	return &lockkeeper.Sentinel{Name: "m", Addrs: []string{"sentinel:1"}, Dial: func(context.Context, string, string) (net.Conn, error) {
+		client, sentinel := net.Pipe()
+		go func() {
+			for request := make([]byte, 1024); ; {
+				if _, err := sentinel.Read(request); err != nil {
+					return
+				}
+				time.Sleep(time.Duration(k.delay.Load()))
+				_, _ = sentinel.Write([]byte("*0\r\n*0\r\n*0\r\n"))
+			}
+		}()
+		return client, nil
+	}}
+}
+
+func TestSlowLinkBehindSentinel(t *testing.T) {
+	addr := redistest.Start(t).Addr()
+	// The first calls end before there are connections.
+	for delay, mayFail := range map[time.Duration]int{600 * time.Millisecond: 4, 1100 * time.Millisecond: 6} {
+		runInBubble(t, delay.String(), func(t *testing.T, k *link) {
+			locks := slowClient(t, k, addr, delay, lockkeeper.Config{Sentinel: slowSentinel(k)})
+			for i := range 10 {
+				if _, err := locks.Mutex(fmt.Sprint(i)).Try(t.Context()); err != nil && i >= mayFail {
+					t.Errorf("Try %d: %v", i, err)
+				}
+			}
+			began := time.Now()
+			ctx, cancel := context.WithTimeout(t.Context(), delay*3/2)
+			defer cancel()
+			if _, err := locks.Mutex("short").Try(ctx); err == nil || time.Since(began) > delay*3/2 {
+				t.Errorf("with a deadline, after %s: %v", time.Since(began), err)
+			}
+		})
+	}
+}
+
 func TestLossNamesAUsedUpPool(t *testing.T) {
 	addr := redistest.Start(t).Addr()
 	wantNamed := func(t *testing.T, lease *lockkeeper.Lease, setting string) {

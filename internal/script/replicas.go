@@ -116,6 +116,9 @@ func (r *Replicas) run(ctx context.Context, s *Script, keys, args []string, need
 		return reply, plan.cant
 	}
 	reply, primary, err := r.send(ctx, s, keys, args, plan.replicas)
+	if err != nil && line(err) == "" { // silence says nothing against the plan, and a new one takes two round trips
+		return nil, err
+	}
 	if err == nil && need.runID != "" && primary.RunID != need.runID {
 		return reply, errReplaced
 	}
