@@ -23,6 +23,9 @@ func (s *Server) Sentinels() (addresses []string, primary string) {
 	return s.hosts, s.primary
 }
 
+// SentinelUser returns the name of the user at the Sentinels, or "".
+func (s *Server) SentinelUser() string { return s.flags.sentinelUser }
+
 // sentinelConfig returns the setting of a lock client for the Sentinels in the URL, or nil.
 func (s *Server) sentinelConfig() *lockkeeper.Sentinel {
 	if s.topology != Sentinel {

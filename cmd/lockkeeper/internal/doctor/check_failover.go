@@ -1,6 +1,7 @@
 package doctor
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -36,14 +37,28 @@ func (f *Facts) missingFailoverRights() (findings []Finding) {
 	case f.Topology == cli.Sentinel && (f.LacksWait || slices.Contains(f.Rights.Missing, "+info")):
 		findings = bad(Warning, what, why, "allow that on every server", grant)
 	}
+	if f.Locks.FailoverPause > 0 && slices.Contains(f.Rights.Missing, "+info") {
+		findings = append(bad(Serious, "the user "+f.User+" can't notice a failover", "with --"+cli.FailoverPauseFlag+", no lock can be taken",
+			"allow that on every server", rights.Grant(f.User, []string{"+info"})), findings...)
+	}
 	if slices.ContainsFunc(f.Sentinels, func(v SentinelView) bool { return v.HidesReplicas }) {
 		findings = append(findings, bad(Warning, "the user at the Sentinels may not ask them for the replicas", why,
-			"allow that on every Sentinel", "ACL SETUSER USER +sentinel|master +sentinel|replicas")...)
+			"allow that on every Sentinel", f.grantAtSentinels("+sentinel|master +sentinel|replicas"))...)
 	}
 	return findings
 }
 
+// grantAtSentinels returns the command that gives rights to the user at the Sentinels.
+func (f *Facts) grantAtSentinels(missing string) string {
+	return rights.Grant(cmp.Or(f.SentinelUser, "default"), nil) + " " + missing
+}
+
 func (f *Facts) missingFailoverFlags() []Finding {
+	if pause := f.Locks.FailoverPause; pause > 0 && pause < f.TTL && (f.TTLGiven || f.HasFile) { // any other TTL gives way to the pause
+		return bad(Serious, fmt.Sprintf("--%s %s is shorter than the TTL of %s", cli.FailoverPauseFlag, pause, f.TTL),
+			"no process starts with it, because a lock that the server has lost may be in use for a whole TTL",
+			fmt.Sprintf("give all clients --%s %s or more, or lower the TTL", cli.FailoverPauseFlag, f.TTL+f.timeAlone()))
+	}
 	if f.Info["role"] != "master" {
 		return nil
 	}

@@ -78,6 +78,7 @@ func lookAtAll(ctx context.Context, s *cli.Server, p Patient) ([]*Facts, error) 
 			return nil, errs[i]
 		}
 		facts.Sentinels, facts.Primary, facts.Advice = views, primary, s.Conn.TimeoutAdvice(p.TTL)
+		facts.SentinelUser = s.SentinelUser()
 	}
 	return all, nil
 }
@@ -131,6 +132,9 @@ func checkTopology(f *Facts) []Finding {
 		"The first holder notices the loss at its next renewal, within a third of the TTL; until then, only the fence stops its writes"
 	const fix = "have the store that the work writes to check the fence, or use a service that loses no write in a failover"
 	replicas := plural(int64(len(f.Replicas)), "replica", "replicas")
+	if f.Info["role"] == "" {
+		replicas = "an unknown number of replicas"
+	}
 	switch f.Topology {
 	case cli.Sentinel:
 		planned := "a planned failover keeps all locks, since this program, and others with Config.Sentinel, wait for the replicas. "
@@ -209,7 +213,7 @@ func checkSentinels(f *Facts) []Finding {
 		switch {
 		case errors.As(v.Err, &refusal):
 			findings = append(findings, bad(Note, fmt.Sprintf("the Sentinel at %s refuses to describe the primary: %s", v.Address, refusal), "the doctor can't check whether a failover is possible",
-				"use a Sentinel user with these rights", "ACL SETUSER USER +sentinel|master +sentinel|ckquorum")...)
+				"use a Sentinel user with these rights", f.grantAtSentinels("+sentinel|master +sentinel|ckquorum"))...)
 			continue
 		case v.Err != nil:
 			add(fmt.Sprintf("the Sentinel at %s gives no answer: %s", v.Address, oneLine(v.Err)), "a failover needs more than half of all Sentinels", "start the Sentinel, or remove it from the URL")

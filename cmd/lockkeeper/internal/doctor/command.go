@@ -21,6 +21,7 @@ import (
 
 type doctorFlags struct {
 	ttl      time.Duration
+	hasFile  bool // ttl is that of a file or a crontab, unless --ttl is given
 	schedule bool
 	json     bool
 }
@@ -72,6 +73,7 @@ func run(a *cli.App, c *cobra.Command, f *doctorFlags) error {
 	defer s.Close()
 	facts, err := lookAtAll(c.Context(), s, Patient{
 		Prefix: a.Prefix, TTL: f.ttl, Use: use(a, s, j, f.schedule), Flush: j != nil, Locks: a.Locks, TTLGiven: c.Flags().Changed("ttl"),
+		HasFile: f.hasFile,
 	})
 	switch {
 	case c.Context().Err() != nil:
@@ -91,7 +93,7 @@ func run(a *cli.App, c *cobra.Command, f *doctorFlags) error {
 // returns the definition of a flush, and nil for a schedule, which has no database to check.
 func doctorFile(a *cli.App, c *cobra.Command, f *doctorFlags) (*flushfile.Definition, error) {
 	if crontab, err := schedulecmd.LoadCrontab(a, c); crontab != nil || err != nil {
-		f.schedule = true
+		f.schedule, f.hasFile = true, true
 		return nil, err
 	}
 	if !c.Flags().Changed(cli.FileFlag) {
@@ -118,7 +120,7 @@ func doctorFile(a *cli.App, c *cobra.Command, f *doctorFlags) (*flushfile.Defini
 		}
 		ttl = j.TTL
 	}
-	if !c.Flags().Changed("ttl") {
+	if f.hasFile = true; !c.Flags().Changed("ttl") {
 		f.ttl = ttl
 	}
 	return j, nil

@@ -25,8 +25,11 @@ type Facts struct {
 	Sentinels []SentinelView // of the Sentinels in the URL
 	Primary   string         // the Sentinels' name for the primary
 
+	SentinelUser string // "" is the default user
+
 	Locks     cli.LockFlags
 	TTLGiven  bool // by --ttl
+	HasFile   bool // of a schedule or a flush, which has a TTL
 	LacksWait bool // the user needs WAIT, and can't send it
 
 	Advice string // how to change the client's timeouts, so that locks survive a silent server

@@ -88,7 +88,10 @@ var sick = []struct {
 	{"failover", Note, "--failover-pause 42s: no lock is granted for so long afterwards; --replicas 1", func(f *Facts) { f.Locks.FailoverPause = 0 }},
 	{"failover", Note, "--failover-pause 25s", func(f *Facts) { f.Topology, f.Locks.FailoverPause, f.TTLGiven = cli.Cluster, f.TTL, true }},
 	{"failover", Warning, "ACL SETUSER locks +wait", func(f *Facts) { underSentinels(f); f.LacksWait = true }},
-	{"failover", Warning, "+sentinel|replicas", func(f *Facts) { underSentinels(f)[0].HidesReplicas = true }},
+	{"failover", Warning, "ACL SETUSER watch +sentinel|master +sentinel|replicas", func(f *Facts) { underSentinels(f)[0].HidesReplicas, f.SentinelUser = true, "watch" }},
+	{"failover", Serious, "5s is shorter than the TTL of 10s", func(f *Facts) { f.Locks.FailoverPause, f.HasFile = 5*time.Second, true }},
+	{"failover", Note, "--failover-pause 42s", func(f *Facts) { f.Locks.FailoverPause = 5 * time.Second }},
+	{"topology", Note, "with an unknown number of replicas", func(f *Facts) { underSentinels(f); f.Info, f.Replicas = nil, nil }},
 	{"failover", Serious, "no lock can be taken", func(f *Facts) { f.LacksWait, f.Locks.Replicas = true, 1 }},
 	{"failover", Serious, "--replicas is 2, but the server has 1 replica", func(f *Facts) { f.Locks.Replicas = 2 }},
 	{"role", Serious, "both a primary", func(f *Facts) { f.Info["role"] = "active-replica" }},
@@ -109,10 +112,10 @@ var sick = []struct {
 	{"version", Warning, "KeyDB 6.3.4 speaks", func(f *Facts) { f.Info["redis_version"], f.Info["mvcc_depth"] = "6.3.4", "0" }},
 	{"version", Warning, "Dragonfly 1.24.0 speaks", func(f *Facts) { f.Info["dragonfly_version"] = "df-v1.24.0" }},
 	{"version", Warning, "Garnet 1.0.1 speaks", func(f *Facts) { f.Info["garnet_version"] = "1.0.1" }},
-	{"rights", Serious, "ACL SETUSER locks +zadd", func(f *Facts) { f.Rights.Missing = []string{"+zadd", "+info"} }},
+	{"rights", Serious, "ACL SETUSER locks +zadd", func(f *Facts) { f.Rights.Missing, f.Locks.FailoverPause = []string{"+zadd", "+info"}, 0 }},
 	{"rights", Serious, "the doctor can't check the others", func(f *Facts) { f.Rights.Missing = []string{"+eval"} }},
 	{"rights", Warning, "waiters get no message", func(f *Facts) { f.Rights.Missing = []string{"+publish"} }},
-	{"rights", Warning, "a waiter that has died", func(f *Facts) { f.Rights.Missing = []string{"+info"} }},
+	{"rights", Warning, "a waiter that has died", func(f *Facts) { f.Rights.Missing, f.Locks.FailoverPause = []string{"+info"}, 0 }},
 	{"rights", Warning, "can't be listed", func(f *Facts) { f.Rights.Missing = []string{"+scan"} }},
 	{"rights", Serious, "lacks +scan", func(f *Facts) { f.Rights.Missing, f.Flush = []string{"+scan"}, true }},
 	{"rights", Serious, "Redis runs no script: ERR no", func(f *Facts) { f.Rights.Refusal = errors.New("ERR no") }},
@@ -208,6 +211,15 @@ func TestHealthy(t *testing.T) {
 	}
 	if r.Verdict != OK {
 		t.Errorf("the verdict is %s", r.Verdict)
+	}
+}
+
+func TestFailoverPauseNeedsInfo(t *testing.T) {
+	t.Parallel()
+	f := healthy()
+	f.Rights.Missing = []string{"+info"}
+	if got := checkFailover(f)[0]; got.Level != Serious || !slices.Contains(got.Commands, "ACL SETUSER locks +info") {
+		t.Errorf("got %+v", got)
 	}
 }
 

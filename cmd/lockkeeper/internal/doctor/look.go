@@ -34,6 +34,7 @@ type Patient struct {
 	Flush    bool
 	Locks    cli.LockFlags
 	TTLGiven bool
+	HasFile  bool
 
 	scriptKeys []string // see findScriptKeys
 }
@@ -63,7 +64,7 @@ func Look(ctx context.Context, p Patient) (*Facts, error) {
 		p.Node = p.Conn
 	}
 	f := &Facts{Address: p.Address, Server: p.Server.Addr, Topology: p.Topology, At: time.Now().UTC().Truncate(time.Second), TTL: p.TTL, Use: p.Use, Flush: p.Flush}
-	f.User, f.Locks, f.TTLGiven = cmp.Or(p.Server.Username, "default"), p.Locks, p.TTLGiven
+	f.User, f.Locks, f.TTLGiven, f.HasFile = cmp.Or(p.Server.Username, "default"), p.Locks, p.TTLGiven, p.HasFile
 	if err := p.ask(ctx, func(ctx context.Context) (err error) {
 		p.scriptKeys, err = p.findScriptKeys(ctx, p.Node)
 		return err
