@@ -9,7 +9,10 @@
 -- allow-cross-slot-keys, and looks for it. If the server refuses that, the slot gets a pause of its own.
 local paused
 do
-  local info = redis.call('INFO', 'replication')
+  local info = redis.pcall('INFO', 'replication')
+  if type(info) == 'table' then
+    return {err = 'ERR the failover pause needs INFO in scripts, and so the right +info: ' .. info.err}
+  end
   local data = string.match(info, 'master_replid:(%x+)')
 
   -- ends returns the end of the pause that a key has. If that is of other data, begin returns the new one.

@@ -154,3 +154,12 @@ func TestPauseThatIsTooShort(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+func TestPauseNamesTheRightThatItNeeds(t *testing.T) {
+	withRedis(t, func(t *testing.T, r *real) {
+		r.Do(t, "ACL", "SETUSER", "default", "-info")
+		if _, err := r.pausing(t).Mutex("orders").Try(t.Context()); err == nil || !strings.Contains(err.Error(), "+info") {
+			t.Errorf("got %v", err)
+		}
+	})
+}
