@@ -125,6 +125,16 @@ func (vs Views) Replace(p Primary) bool {
 	return unsure && !named
 }
 
+// Promoted returns the address of the replica that a Sentinel is promoting in the place of p, or "".
+func (vs Views) Promoted(p Primary) string {
+	for _, v := range vs.latest() {
+		if w := v.chosen(p); w.hasFlag("promoted") && w["runid"] != p.RunID {
+			return w.addr()
+		}
+	}
+	return ""
+}
+
 // AllHaveWrite reports whether the write is on every replica that p or a Sentinel knows, dead or alive.
 // Then none was promoted before it, so the views may be older than the write.
 func (vs Views) AllHaveWrite(p Primary) bool {

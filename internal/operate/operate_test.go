@@ -83,7 +83,7 @@ func TestRequestCountsOnlyIfAFailoverKeepsIt(t *testing.T) {
 	}{
 		"no failover":           {group{sentinelSays: "*0\r\n"}, ""},
 		"no right":              {group{sentinelSays: "-NOPERM this user has no permissions\r\n"}, ""},
-		"a replica is promoted": {group{sentinelSays: promotes}, "taking over"},
+		"a replica is promoted": {group{sentinelSays: promotes}, "promoting 10.0.0.2:6379"},
 		"the server changes":    {group{sentinelSays: "*0\r\n", runID: func() string { servers++; return fmt.Sprint(servers) }}, "taking over"},
 	} {
 		synctest.Test(t, func(t *testing.T) {

@@ -78,20 +78,23 @@ func (r *Replicas) Ensure(ctx context.Context, need Need, s *Script, keys, args 
 		return s.Run(ctx, r.conn, &r.dialect, keys, args)
 	}
 	r.guessPlan(ctx, keys[0])
-	for began, replaced := time.Now(), false; ; {
+	var replaced error // the last errReplaced
+	for began := time.Now(); ; {
 		reply, err = r.run(ctx, s, keys, args, need)
 		if line(err) != "" && !wasNotRun(err) { // if the refusal was for WAIT, the new plan does without
 			reply, err = r.run(ctx, s, keys, args, need)
 		}
-		replaced = replaced || errors.Is(err, errReplaced)
+		if errors.Is(err, errReplaced) {
+			replaced = err
+		}
 		switch {
 		case errors.Is(err, ErrCantWait):
 			r.warn(err)
 			return reply, nil
-		case err == nil, !replaced, line(err) != "" && !wasNotRun(err):
+		case err == nil, replaced == nil, line(err) != "" && !wasNotRun(err):
 			return reply, err
 		case time.Since(began) > maxConfirm, Sleep(ctx, 2*pollEvery, nil) != nil:
-			return nil, errReplaced
+			return nil, replaced
 		}
 	}
 }

@@ -271,6 +271,14 @@ func explainLacking(p core.Primary, addr string) error {
 		"if that lasts, mend the link or set replica-priority 0 on that replica", ErrNotReplicated, addr)
 }
 
+// explainReplaced returns errReplaced, with the address of the replica that is being promoted unless that is "".
+func explainReplaced(addr string) error {
+	if addr == "" {
+		return errReplaced
+	}
+	return fmt.Errorf("%w: the Sentinels are promoting %s, and if that hangs, they give up only after their failover-timeout", errReplaced, addr)
+}
+
 // findLacking returns the replicas that still have to get a write.
 func (r *Replicas) findLacking(ctx context.Context, p core.Primary, need Need) ([]string, error) {
 	if r.sentinels == nil || r.sentinels.recent().AllHaveWrite(p) {
@@ -281,7 +289,7 @@ func (r *Replicas) findLacking(ctx context.Context, p core.Primary, need Need) (
 	case err != nil:
 		return nil, err
 	case views.Replace(p):
-		return nil, errReplaced
+		return nil, explainReplaced(views.Promoted(p))
 	case need.OnlyPrimary:
 		return nil, nil
 	}
