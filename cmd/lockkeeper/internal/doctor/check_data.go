@@ -124,10 +124,14 @@ func checkReplicas(f *Facts) []Finding {
 		findings = append(findings, bad(Serious, fmt.Sprintf("Redis refuses all writes: it wants %s, and has %d (NOREPLICAS)", plural(least, "replica", "replicas"), online),
 			"no lock can be taken or renewed", "bring the replicas back; or, if you want fewer of them, lower the setting", fmt.Sprint("CONFIG SET min-replicas-to-write ", online))...)
 	case known && least == 0 && len(f.Replicas) > 0:
+		fix := "set this on every server, since each can become the primary"
+		if len(f.Replicas) == 1 {
+			fix = "add a second replica first: with only one, this setting stops all writes while that restarts, and for about 11 s " +
+				"after each planned failover of Sentinel, which ends leases with a TTL of 10 s. Then " + fix
+		}
 		findings = append(findings, bad(Warning, "a primary that is cut off from its replicas still grants locks (min-replicas-to-write 0)",
 			"the replica that replaces it grants the same locks to other processes, as long as the old primary has clients",
-			"set this on every server, since each can become the primary; if there is only one replica, writes also stop while that restarts",
-			"CONFIG SET min-replicas-to-write 1", "CONFIG SET min-replicas-max-lag 10")...)
+			fix, "CONFIG SET min-replicas-to-write 1", "CONFIG SET min-replicas-max-lag 10")...)
 	}
 	switch {
 	case len(findings) > 0:

@@ -83,6 +83,9 @@ func (f *Facts) missingFailoverFlags() []Finding {
 		return fine("--%s %s outlasts locks with a TTL of %s", cli.FailoverPauseFlag, f.Locks.FailoverPause, longest)
 	}
 	fix := fmt.Sprintf("if no lock has a TTL above %s (see --ttl), give all clients --%s %s: no lock is granted for so long afterwards", longest, cli.FailoverPauseFlag, pause)
+	if f.Topology == cli.Sentinel {
+		fix += ", also after each planned failover"
+	}
 	if replicas > 0 && f.Topology != cli.Sentinel && f.Locks.Replicas == 0 {
 		fix += fmt.Sprintf("; --%s 1 makes the loss rare, also that of a tick's claim, but stops the work while there is no replica", cli.ReplicasFlag)
 	}

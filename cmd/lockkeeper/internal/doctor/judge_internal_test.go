@@ -142,6 +142,8 @@ var sick = []struct {
 	{"persistence", Warning, "loses everything", func(f *Facts) { f.Info["aof_enabled"], f.Config["save"] = "0", "" }},
 	{"persistence", Serious, "never reaches the database", func(f *Facts) { f.Info["aof_enabled"], f.Config["save"], f.Flush = "0", "", true }},
 	{"replicas", Warning, "CONFIG SET min-replicas-to-write 1", func(f *Facts) { f.Config["min-replicas-to-write"] = "0" }},
+	{"replicas", Warning, "add a second replica first", func(f *Facts) { f.Config["min-replicas-to-write"] = "0" }},
+	{"failover", Note, "also after each planned failover", func(f *Facts) { underSentinels(f); f.Locks.FailoverPause = 0 }},
 	{"replicas", Serious, "wants 1 replica, and has 0 (NOREPLICAS)", func(f *Facts) { f.Replicas = nil }},
 	{"replicas", Warning, "not up to date (wait_bgsave)", func(f *Facts) {
 		f.Replicas = append(f.Replicas, Replica{Address: "10.0.0.3:6379", State: "wait_bgsave"})
