@@ -16,6 +16,7 @@
 //
 // Memory knows the common commands that change a string, hash, set, list, sorted set or stream. If a
 // producer sends another command, the error names it. Config.FailoverPause causes no delay on a Memory.
+// Config.Sentinel does not go with a Memory: the client would ask real Sentinels, which do not know this server.
 //
 // Each request costs CPU time, and a scheduler sends about one per second. To test a nightly job, sleep in the
 // bubble until shortly before its tick, and start the scheduler then.
