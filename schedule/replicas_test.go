@@ -50,3 +50,30 @@ func TestTickBeginsWhenTheReplicasHaveItsClaim(t *testing.T) {
 		}
 	})
 }
+
+func TestFailoverPauseIsLoggedOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		server, log := lockkeepertest.NewMemory(), new(aLog)
+		server.SetHook(func(_ context.Context, call lockkeepertest.Call, run func() (any, error)) (any, error) {
+			if call.Script == "acquire" {
+				return []any{"paused", "", time.Hour.Milliseconds(), time.Now().UnixMicro()}, nil
+			}
+			return run()
+		})
+		locks, err := lockkeeper.New(server, lockkeeper.Config{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer locks.Close(context.Background())
+		s, err := New(locks, Config{Name: "s", Logger: log.logger()}, Job{Name: "pay", When: Every(10 * time.Second), Run: func(context.Context, Tick) error { return nil }})
+		if err != nil {
+			t.Fatal(err)
+		}
+		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+		defer cancel()
+		_ = s.Run(ctx)
+		if strings.Count(log.String(), "failover pause") != 1 {
+			t.Errorf("the log has %q", log)
+		}
+	})
+}

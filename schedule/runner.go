@@ -32,6 +32,8 @@ type runner struct {
 	told atomic.Pointer[When] // only for an observer: the When that Redis returned last
 
 	unable atomic.Pointer[string] // the last error of Able; nil or "" is none
+
+	inFailoverPause atomic.Bool // the last Try has met one
 }
 
 func newRunner(s *Scheduler, j Job) *runner {
@@ -169,6 +171,7 @@ func (r *runner) guard(ctx context.Context) error {
 // process has done it, or it is too late.
 func (r *runner) take(ctx context.Context, w work) (*lockkeeper.Lease, error) {
 	lease, err := r.lock.Try(ctx)
+	r.logFailoverPause(err)
 	if !errors.Is(err, lockkeeper.ErrHeld) {
 		return lease, err
 	}
@@ -186,6 +189,15 @@ func (r *runner) take(ctx context.Context, w work) (*lockkeeper.Lease, error) {
 		err = nil // the tick is dropped
 	}
 	return lease, err
+}
+
+// logFailoverPause says once for each failover pause that the job waits for it. err is the result of Try.
+func (r *runner) logFailoverPause(err error) {
+	held, isHeld := errors.AsType[*lockkeeper.HeldError](err)
+	isPaused := isHeld && held.Paused
+	if wasPaused := r.inFailoverPause.Swap(isPaused); isPaused && !wasPaused {
+		r.s.cfg.Logger.Info("a job waits for the end of the failover pause", "schedule", r.s.cfg.Name, "job", r.Name, "left", held.Left)
+	}
 }
 
 // stand stands for election, and runs the job while this process leads.
