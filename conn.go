@@ -51,6 +51,43 @@ type Commander interface {
 	Command(ctx context.Context, name, key string, args ...string) (any, error)
 }
 
+// Pipeliner is an optional interface of a Conn. With it, package flush reads many keys of a cluster in one round trip
+// to each primary.
+type Pipeliner interface {
+	// Pipeline sends commands to the primaries that have their keys, to all primaries at once. It returns a reply for
+	// each command, as Commander does, or a *ReplyError in its place. The Redis client may send a command twice.
+	Pipeline(ctx context.Context, commands []Command) ([]any, error)
+}
+
+// A Command has the words of a command with one key.
+type Command struct {
+	Head []string // the command's name, and any other words before the key
+	Key  string
+	Tail []string // the words after the key
+}
+
+// Watcher is an optional interface of a Conn. Package flush needs it to hear of changes, see flush.Mapping.Follow.
+type Watcher interface {
+	// Watch opens a connection of its own, calls ready once the server has confirmed the subscription, and calls
+	// message for each message, in order. It returns when ctx ends or the connection breaks, and never connects a
+	// second time. It calls neither function after it has returned. It does not have to notice a silent server.
+	Watch(ctx context.Context, w Watch, ready func(), message func(channel, payload string)) error
+}
+
+// A Watch says what a Watcher subscribes to. It has either Patterns or Prefixes.
+type Watch struct {
+	// Key selects the server: the primary that has this key.
+	Key string
+
+	// Patterns are the arguments of PSUBSCRIBE.
+	Patterns []string
+
+	// Prefixes are those of CLIENT TRACKING in broadcast mode. Each changed key is the payload of a message, and an
+	// emptied database ends the watch with an error. The connection also subscribes to __redis__:invalidate, so that
+	// the server limits its output buffer.
+	Prefixes []string
+}
+
 // OneServer is an optional interface of a Conn that can tell whether it sends all keys to one address. If it
 // does, and Lockkeeper has found no proxy that shards there, requests that would wait for each other travel
 // together. The context of such a request has no values, since it belongs to no single caller.

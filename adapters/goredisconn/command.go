@@ -2,8 +2,12 @@ package goredisconn
 
 import (
 	"context"
+	"time"
 
 	"github.com/redis/go-redis/v9"
+
+	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
 // Command implements lockkeeper.Commander.
@@ -14,4 +18,53 @@ func (c *Conn) Command(ctx context.Context, name, key string, args ...string) (a
 		list = append(list, arg)
 	}
 	return c.do(ctx, &request{Cmd: redis.NewCmd(ctx, list...), leave: c.mayLeave(), key: 1})
+}
+
+// Pipeline implements lockkeeper.Pipeliner.
+func (c *Conn) Pipeline(ctx context.Context, commands []lockkeeper.Command) ([]any, error) {
+	pipe, cmds := c.rdb.Pipeline(), make([]*redis.Cmd, len(commands))
+	for i, command := range commands {
+		words := appendPointers(make([]any, 0, len(command.Head)+1+len(command.Tail)), command.Head[0], command.Head[1:])
+		cmds[i] = redis.NewCmd(ctx, appendPointers(words, command.Key, command.Tail)...)
+		cmds[i].SetFirstKeyPos(int8(len(command.Head)))
+		_ = pipe.Process(ctx, cmds[i]) // it only queues the command
+	}
+	if cluster, ok := c.rdb.(*redis.ClusterClient); ok && cluster.Options().ReadOnly && len(commands) > 0 {
+		pipe.Eval(ctx, "return 1", []string{commands[0].Key}) // go-redis sends a pipeline that only reads to replicas
+	}
+	began := time.Now()
+	err := script.OrLeave(ctx, func() error {
+		_, _ = pipe.Exec(ctx) // each command has its error
+		return nil
+	})
+	replies := make([]any, len(cmds))
+	for i := 0; err == nil && i < len(cmds); i++ {
+		replies[i], err = replyOrRefusal(cmds[i])
+	}
+	if err != nil {
+		replies, err = nil, failure(ctx, err)
+	}
+	c.finder.NoteRequest(ctx, time.Since(began), err)
+	return replies, err
+}
+
+// replyOrRefusal returns the reply to a command of a pipeline. An error of the server counts as a reply.
+func replyOrRefusal(cmd *redis.Cmd) (any, error) {
+	err := cmd.Err()
+	if err == nil || err == redis.Nil {
+		return reply(cmd.Val())
+	}
+	if refusal := replyError(err); refusal != nil {
+		return refusal, nil
+	}
+	return nil, err
+}
+
+// appendPointers appends a word, and then pointers to more words, which saves an allocation for each of them.
+func appendPointers(list []any, first string, more []string) []any {
+	list = append(list, first)
+	for i := range more {
+		list = append(list, &more[i])
+	}
+	return list
 }

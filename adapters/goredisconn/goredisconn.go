@@ -29,6 +29,7 @@ var (
 	_ lockkeeper.Conn      = (*Conn)(nil)
 	_ lockkeeper.Scanner   = (*Conn)(nil)
 	_ lockkeeper.Commander = (*Conn)(nil)
+	_ lockkeeper.Pipeliner = (*Conn)(nil)
 )
 
 // New returns a Conn that sends its requests through rdb, with its hooks and its pool. Call it once for

@@ -1,8 +1,48 @@
 package rueidisconn
 
-import "context"
+import (
+	"context"
+	"time"
+
+	"github.com/redis/rueidis"
+
+	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/internal/script"
+)
 
 // Command implements lockkeeper.Commander.
 func (c *Conn) Command(ctx context.Context, name, key string, args ...string) (any, error) {
 	return c.do(ctx, c.client.B().Arbitrary(name).Keys(key).Args(args...).Build())
+}
+
+// Pipeline implements lockkeeper.Pipeliner.
+func (c *Conn) Pipeline(ctx context.Context, commands []lockkeeper.Command) ([]any, error) {
+	cmds := make([]rueidis.Completed, len(commands))
+	for i, command := range commands {
+		cmds[i] = c.client.B().Arbitrary(command.Head...).Keys(command.Key).Args(command.Tail...).Build()
+	}
+	var results []rueidis.RedisResult
+	began := time.Now()
+	err := script.OrLeave(ctx, func() error {
+		results = c.client.DoMulti(ctx, cmds...)
+		for _, result := range results {
+			if err := result.NonRedisError(); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+	if err != nil {
+		err = failure(ctx, err)
+	}
+	if c.finder.NoteRequest(ctx, time.Since(began), err); err != nil {
+		return nil, err
+	}
+	replies := make([]any, len(results))
+	for i, result := range results {
+		if replies[i], err = reply(result); err != nil {
+			replies[i] = err
+		}
+	}
+	return replies, nil
 }

@@ -31,6 +31,7 @@ var (
 	_ lockkeeper.Conn      = (*Conn)(nil)
 	_ lockkeeper.Scanner   = (*Conn)(nil)
 	_ lockkeeper.Commander = (*Conn)(nil)
+	_ lockkeeper.Pipeliner = (*Conn)(nil)
 	_ lockkeeper.OneServer = (*Conn)(nil)
 )
 

@@ -120,6 +120,25 @@ func OrLeave(ctx context.Context, f func() error) error {
 	}
 }
 
+// InvalidationChannel is the channel on which CLIENT TRACKING reports keys to a connection that speaks RESP2.
+const InvalidationChannel = "__redis__:invalidate"
+
+// ErrInvalidatedAll ends a watch by CLIENT TRACKING after FLUSHALL or FLUSHDB.
+var ErrInvalidatedAll = errors.New("a database of the server was emptied")
+
+// TrackingArgs returns the arguments of CLIENT that turn tracking on for all keys with these prefixes. A connection
+// that speaks RESP2 passes its own ID, because it gets the reports only as redirected messages. Others pass 0.
+func TrackingArgs(prefixes []string, ownID int64) []string {
+	args := []string{"TRACKING", "ON", "BCAST"}
+	if ownID != 0 {
+		args = append(args, "REDIRECT", strconv.FormatInt(ownID, 10))
+	}
+	for _, prefix := range prefixes {
+		args = append(args, "PREFIX", prefix)
+	}
+	return args
+}
+
 // EscapeGlob makes a pattern for SCAN that matches s and nothing else.
 func EscapeGlob(s string) string {
 	return strings.NewReplacer(`\`, `\\`, `*`, `\*`, `?`, `\?`, `[`, `\[`, `]`, `\]`).Replace(s)

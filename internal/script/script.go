@@ -86,6 +86,9 @@ func (s *Script) Run(ctx context.Context, r Runner, d *Dialect, keys, args []str
 // Source returns the script in the form that every server accepts.
 func (s *Script) Source() string { return s.plain.src }
 
+// SHA returns the hash under which a server of this dialect knows the script after Run.
+func (s *Script) SHA(d *Dialect) string { return s.form(d.old.Load()).sha }
+
 func (s *Script) form(old bool) *form {
 	if old {
 		return &s.plain
