@@ -8,8 +8,12 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 )
 
-// maxBatchBytes limits the values of a batch, and so its memory.
+// maxBatchBytes limits the values of any batch, and so its memory.
 const maxBatchBytes = 8 << 20
+
+// markedBytesOf returns how many bytes of values a batch of marks reads. A worker needs some ten times as much: two
+// batches are under way, the driver copies one of them, and the collector runs when the heap has doubled.
+func markedBytesOf(batch int) int { return min(max(batch, DefaultBatch)*1536, maxBatchBytes) }
 
 // A batch is a page of marks, and what becomes of each: it gets rows, or is parked, put aside, or removed without
 // a write. Its methods do no I/O.

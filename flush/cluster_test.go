@@ -30,6 +30,7 @@ func TestCluster(t *testing.T) {
 		"an emptied primary":            emptiedOnCluster,
 		"emptied at the start":          emptiedWhilePlanting,
 		"loaded entries":                func(t *testing.T, c *cluster) { loadEveryKindOfEntry(t, c.rdb) },
+		"pipelines":                     pipelinedOnCluster,
 		"one walk":                      walkedOnCluster,
 		"a client that checks the keys": checkedByClient,
 	} {

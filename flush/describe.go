@@ -32,7 +32,7 @@ func Describe(mappings []Mapping) ([]Description, error) {
 	all := newRoutes(mappings)
 	descriptions := make([]Description, len(all))
 	for i, r := range all {
-		d := Description{Name: r.name, Absent: cmp.Or(r.absent(), AbsentNull), KeepsRows: r.table.KeepsRows, IsPolled: r.isPolled()}
+		d := Description{Name: r.name, Absent: cmp.Or(r.absent(), AbsentNull), KeepsRows: r.table.KeepsRows, IsPolled: r.isPolled() && !r.Follow}
 		if !r.isCustom() {
 			d.Write = r.write()
 		}

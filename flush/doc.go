@@ -6,7 +6,8 @@
 // statements or a [WriteFunc]. With Take, it removes counters and entries of queues from Redis, and writes each
 // exactly once. If Redis or the database is restored from older data, it stops ([ErrRestored]).
 //
-// The engine finds the keys to take, and keys with a fixed name, by itself. Other changes have to be marked.
+// The engine finds the keys to take, and keys with a fixed name, by itself. With Mapping.Follow, it hears of changes
+// from Redis. Other changes have to be marked.
 // A producer writes through [Producer], or in any language through the script that
 // [MarkScript] returns. The write and the mark "this key has changed" are one atomic step,
 // and each change gets its own version. An application with transactions of its own adds
@@ -54,6 +55,6 @@
 // Verify, Resync, and those for parked keys. docs/FLUSH.md is the manual for operators.
 //
 // On a Redis Cluster, a key can be marked only if it has the hash tag of the job, such as
-// player:{players}:7. Other keys need Scan, Take or a fixed name. The package uses database/sql and
+// player:{players}:7. Other keys need Follow, Scan, Take or a fixed name. The package uses database/sql and
 // imports no driver.
 package flush

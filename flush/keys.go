@@ -79,12 +79,12 @@ func (k Keys) Mark(key string) []string {
 // and says what to do.
 func (k Keys) CheckCluster(m *Mapping) error {
 	p, err := rows.ParsePattern(m.Keys)
-	if err != nil || m.Scan > 0 || m.Take || p.IsFixed() || source.KeyOutsideSlot(p, k.Dirty) == "" {
+	if err != nil || m.Scan > 0 || m.Follow || m.Take || p.IsFixed() || source.KeyOutsideSlot(p, k.Dirty) == "" {
 		return err
 	}
 	tag := core.HashTag(k.Dirty)
 	return fmt.Errorf("%w: mapping of %q: a change can only be marked if the key has the hash tag {%s}. "+
-		"Rename the keys to fit %q, or give the mapping a scan", ErrCluster, m.Keys, tag, "{{"+tag+"}}:"+m.Keys)
+		"Rename the keys to fit %q, or give the mapping a scan or follow: true", ErrCluster, m.Keys, tag, "{{"+tag+"}}:"+m.Keys)
 }
 
 func (k Keys) forLedger() ledger.Keys {

@@ -195,7 +195,7 @@ func (t *tableLoader) restore(ctx context.Context, keys []*loadKey, replace bool
 	for i, key := range keys {
 		if !written[i] {
 			existing = append(existing, key)
-		} else if t.route.Scan > 0 && key.value.Exists() {
+		} else if (t.route.Scan > 0 || t.route.Follow) && key.value.Exists() {
 			digests = append(digests, ledger.Digest{Key: key.Key, Sum: t.route.mapper.Digest(&key.value)})
 		}
 	}

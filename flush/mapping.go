@@ -77,6 +77,14 @@ type Mapping struct {
 	// no marks: without a Scan, the worker looks for its keys at each Config.Interval, and less often in a large Redis.
 	Take bool `json:",omitempty"`
 
+	// Follow is for applications that do not mark their changes. The active process hears of them from Redis: by
+	// keyspace notifications if these are on, or else by CLIENT TRACKING, which needs a Conn that is a
+	// lockkeeper.Watcher. Whenever it may have missed a change, it scans; and while it hears nothing, it scans for up to
+	// a tenth of the time. Scan is then only the period of repair scans, and 0 means DefaultRepairScan.
+	//
+	// A key that disappears keeps its rows, unless Missing or ScanDeletes say otherwise.
+	Follow bool `json:",omitempty"`
+
 	// Write says which rows may be changed. The zero value is Upsert.
 	Write Write `json:",omitempty"`
 

@@ -136,8 +136,8 @@ func CheckMappings(mappings []Mapping) error {
 			if names[n] == names[i] {
 				refuse("the name %s is already that of %q: give it another one", names[i], mappings[n].Keys)
 			}
-			if mappings[n].sharesKeysWith(m) && mappings[n].Scan != m.Scan {
-				refuse("it shares its keys with an earlier mapping: give both the same scan")
+			if mappings[n].sharesKeysWith(m) && (mappings[n].Scan != m.Scan || mappings[n].Follow != m.Follow) {
+				refuse("it shares its keys with an earlier mapping: give both the same scan and follow")
 			}
 			if mappings[n].Covers(m) {
 				refuse("no key is left for it: all fit %q, which comes before it", mappings[n].Keys)
@@ -158,7 +158,7 @@ func (m *Mapping) checkNumbers() []error {
 	if !(m.ScanDeletes >= 0 && m.ScanDeletes <= 1) {
 		errs = append(errs, fmt.Errorf("scan deletes a share of %v: it must be 0 to 1", m.ScanDeletes))
 	}
-	if m.ScanDeletes > 0 && m.Scan == 0 {
+	if m.ScanDeletes > 0 && m.Scan == 0 && !m.Follow {
 		errs = append(errs, errors.New("scan deletes need a scan"))
 	}
 	return errs

@@ -37,6 +37,9 @@ type Member struct {
 
 	// Backlogs has one element for each mapping with Take, while the process is active.
 	Backlogs []Backlog `json:"backlogs,omitempty"`
+
+	// Follow is nil unless the process is active and a mapping has Follow.
+	Follow *FollowState `json:"follow,omitempty"`
 }
 
 // A Backlog is what a mapping with Take has found in Redis more than a second ago, and not yet written.
@@ -178,7 +181,7 @@ func (r *reporter) update(change func(me *Member)) {
 // setEpoch notes that a term began, or with 0 that it is over.
 func (r *reporter) setEpoch(epoch int64) {
 	r.update(func(me *Member) {
-		me.Epoch, me.Backlogs, r.scanDue = epoch, nil, make(map[string]time.Time)
+		me.Epoch, me.Backlogs, me.Follow, r.scanDue = epoch, nil, nil, make(map[string]time.Time)
 		if epoch != 0 { // the scans of an earlier term are no evidence for this one
 			me.Scans, me.ScanRequest = nil, 0
 			for _, table := range r.scanned {
@@ -196,6 +199,13 @@ func (r *reporter) recordScan(result ScanResult, next time.Time) {
 			r.scanDue[result.Table] = next
 		}
 	})
+}
+
+// moveScanDue notes that the next scan of a mapping is due at another time.
+func (r *reporter) moveScanDue(table string, next time.Time) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.scanDue[table] = next
 }
 
 // recordBacklog notes the progress of a sweep. Its scan is not late meanwhile: the backlog tells of the delay.

@@ -27,7 +27,7 @@ import (
 // caller should release the lease. An error that matches ErrPaused means that an operator has paused
 // the job, that a load runs, or that the job holds (ErrEmptied). Keys that were not flushed stay marked.
 //
-// Pass first looks for the keys of mappings that have Take or a fixed key, and no Scan.
+// Pass first looks for the keys of mappings that have Take, Follow or a fixed key, and no Scan.
 func (s *Session) Pass(ctx context.Context) (Stats, error) {
 	if polled := s.engine.routes.scanned().filter((*route).isPolled); len(polled) > 0 {
 		if err := joinScanErrors(s.engine.scanRoutes(ctx, polled, true)); err != nil {
@@ -143,12 +143,12 @@ func (s *Session) readBatch(ctx context.Context, beingWritten []string) (*batch,
 	return b, err
 }
 
-// fillBatch reads the values for the marks of a batch, until they have maxBatchBytes, and makes rows of them.
+// fillBatch reads the values for the marks of a batch, until they have enough bytes, and makes rows of them.
 func (e *Engine) fillBatch(ctx context.Context, b *batch) error {
 	if err := e.ledger.InheritParkedDeletes(ctx, &b.Page); err != nil {
 		return err
 	}
-	bytesLeft := maxBatchBytes
+	bytesLeft := markedBytesOf(e.cfg.Batch)
 	for rank, keys := range b.routeMarks(e.routes, &e.keys) {
 		switch r := e.routes[rank]; {
 		case len(keys) == 0:

@@ -92,7 +92,7 @@ type planner struct {
 // database. It leaves out keys that an application has put into a set in its own
 // transaction, until a pass has given them versions.
 //
-// Plan finds fixed keys and those of mappings with Take by itself, and with a Scan all keys that are not simply
+// Plan finds fixed keys and those of mappings with Take or Follow by itself, and with a Scan all keys that are not simply
 // mirrored. It runs neither Mapping.SQL nor Mapping.Func.
 func (e *Engine) Plan(ctx context.Context, s *SQL, o PlanOptions) (*Plan, error) {
 	if o.Keys < 0 || o.Changes < 0 {

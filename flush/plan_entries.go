@@ -13,7 +13,7 @@ import (
 )
 
 // isWalked reports whether a plan looks for the keys of a mapping itself, and needs no marks.
-func (r *route) isWalked() bool { return r.isPolled() || (r.Scan > 0 && !r.isMirror) }
+func (r *route) isWalked() bool { return r.isPolled() || r.Follow || (r.Scan > 0 && !r.isMirror) }
 
 // planWalked plans all keys of the mappings that need no marks.
 func (p *planner) planWalked(ctx context.Context) error {

@@ -79,7 +79,7 @@ func (r *route) isPaged() bool { return r.items != nil && r.items.IsEach }
 
 // isPolled reports whether the worker looks for changes although the mapping has no Scan.
 func (r *route) isPolled() bool {
-	return r.items != nil && r.Scan == 0 && (r.Take || r.mapper.Pattern.IsFixed())
+	return r.Scan == 0 && (r.Follow || (r.items != nil && (r.Take || r.mapper.Pattern.IsFixed())))
 }
 
 func (r *route) hasDigests(c ledger.Control) bool {

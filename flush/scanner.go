@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
+	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
 // A scanner runs scans of a term beside its passes: on schedule, and when an operator asks for them.
@@ -18,40 +19,50 @@ type scanner struct {
 	session  *Session
 	routes   routes
 	all      []*scanner // of the term
+	follower *follower  // nil if no mapping has Follow
 	next     map[*route]time.Time
 	failures map[*route]int // in a row
+	isPaused bool           // a hold or a load has stopped the last scans
 	answered atomic.Int64   // the last request for a scan
 	lastPass string         // the last request for a pass
 }
 
-// startScans starts the scans of the mappings. The first scan of each begins at once, because
+// startScans starts the scans of the mappings, and the follower. The first scan of each begins at once, because
 // the process that was active before may have missed one. stop waits until they have ended.
 //
 // Mappings share one walk, except for those with a fixed key, which need none, and those with Take, whose walk waits
 // for the database.
 func (s *Session) startScans(ctx context.Context) (stop func()) {
 	var all []*scanner
+	follower := newFollower(s)
 	groups := make(map[*route]*scanner)
 	for _, r := range s.engine.routes.scanned() {
 		var group *route
-		if r.Take || r.isPolled() {
+		if r.Take || (r.isPolled() && r.mapper.Pattern.IsFixed()) {
 			group = r
 		}
 		if groups[group] == nil {
-			groups[group] = &scanner{session: s, next: make(map[*route]time.Time), failures: make(map[*route]int)}
+			groups[group] = &scanner{session: s, follower: follower, next: make(map[*route]time.Time), failures: make(map[*route]int)}
 			all = append(all, groups[group])
 		}
 		groups[group].routes = append(groups[group].routes, r)
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	var scans sync.WaitGroup
+	if follower != nil {
+		scans.Go(func() { follower.listen(ctx) })
+		scans.Go(func() { follower.markReported(ctx) })
+	}
 	for _, sc := range all {
 		sc.all = all
 		scans.Go(func() {
 			for ctx.Err() == nil {
 				sc.scanDue(ctx)
-				soonest := slices.MinFunc(sc.routes, func(a, b *route) int { return sc.next[a].Compare(sc.next[b]) })
-				_ = sleep(ctx, min(controlInterval, time.Until(sc.next[soonest]))) // the loop checks ctx
+				changed, pause := follower.whenChanged(), controlInterval
+				for _, r := range sc.routes {
+					pause = min(pause, time.Until(sc.dueAt(r)))
+				}
+				_ = script.Sleep(ctx, pause, changed) // the loop checks ctx
 			}
 		})
 	}
@@ -59,6 +70,16 @@ func (s *Session) startScans(ctx context.Context) (stop func()) {
 		cancel()
 		scans.Wait()
 	}
+}
+
+// dueAt returns when a mapping has to be scanned.
+func (s *scanner) dueAt(r *route) time.Time {
+	if !r.Follow || s.failures[r] > 0 || s.isPaused {
+		return s.next[r]
+	}
+	due := s.follower.nextScan(r, s.next[r])
+	s.session.engine.self.moveScanDue(r.name, due)
+	return due
 }
 
 // scanDue scans the mappings that are due, and reports the results.
@@ -69,9 +90,10 @@ func (s *scanner) scanDue(ctx context.Context) {
 	}
 	isRequested := request != s.answered.Load()
 	due := s.routes.filter(func(r *route) bool {
-		return isRequested || (wantsPass && r.isPolled()) || !time.Now().Before(s.next[r])
+		return !time.Now().Before(s.dueAt(r)) || isRequested || (wantsPass && r.isPolled() && !r.Follow)
 	})
 	var scans []tableScan
+	began := time.Now()
 	switch {
 	case len(due) == 0:
 		return
@@ -83,14 +105,14 @@ func (s *scanner) scanDue(ctx context.Context) {
 	if ctx.Err() != nil {
 		return
 	}
-	if errors.Is(joinScanErrors(scans), ErrPaused) { // all mappings are scanned as soon as the hold or the load ends
+	if s.isPaused = errors.Is(joinScanErrors(scans), ErrPaused); s.isPaused { // all mappings are scanned as soon as the hold or the load ends
 		for _, r := range s.routes {
 			s.next[r] = time.Now().Add(controlInterval)
 		}
 		return
 	}
 	for i := range scans {
-		s.reportScan(&scans[i])
+		s.reportScan(&scans[i], began)
 	}
 	s.answered.Store(request)
 	e.self.update(func(m *Member) {
@@ -105,12 +127,15 @@ func (s *scanner) scanDue(ctx context.Context) {
 const pollRest = 9
 
 // reportScan logs and reports the result of a scan, and plans the next one.
-func (s *scanner) reportScan(scan *tableScan) {
+func (s *scanner) reportScan(scan *tableScan, began time.Time) {
 	e, r, result, err := scan.engine, scan.route, scan.result, scan.err
 	pause := r.Scan
-	if r.isPolled() {
+	if r.isPolled() || r.Follow {
 		pause = max(e.cfg.Interval, pollRest*(result.Took-scan.waited)-scan.waited)
-		if result.Changed > 0 {
+		if r.Scan > 0 {
+			pause = min(pause, r.Scan)
+		}
+		if result.Changed+result.Deleted > 0 {
 			s.session.wakeUp()
 		}
 	}
@@ -128,6 +153,9 @@ func (s *scanner) reportScan(scan *tableScan) {
 	}
 	s.next[r] = time.Now().Add(pause)
 	e.self.recordScan(result, s.next[r])
+	if r.Follow && err == nil {
+		s.follower.noteScan(r, began)
+	}
 }
 
 // scanPoll is how often AwaitScans looks for the answer.

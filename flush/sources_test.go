@@ -502,3 +502,16 @@ func TestFieldExpires(t *testing.T) {
 	w.rows("SELECT coalesce(score, -1) FROM player", "-1")
 	scan(0)
 }
+
+// The script joins the values of a hash with a separator, which a value can have too.
+func TestValuesWithTheSeparatorOfTheScript(t *testing.T) {
+	t.Parallel()
+	m := players()
+	m.Columns[0].Type = flush.Bytes
+	w := newWorld(t, realRedis(t), m)
+	for id, name := range []string{"\xfe", "\x1e\xfe\x1f\xc0", "a\xfe\x1f\xc0\x1e1"} {
+		w.set(fmt.Sprint("player:", id), "name", name, "points", "7")
+	}
+	w.pass()
+	w.rows(allPlayers, "0 xfe 7;1 x1efe1fc0 7;2 x61fe1fc01e31 7")
+}

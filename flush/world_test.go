@@ -92,6 +92,10 @@ func (c patientConn) Command(ctx context.Context, name, key string, args ...stri
 	return c.Conn.Command(withoutDeadline(ctx), name, key, args...)
 }
 
+func (c patientConn) Pipeline(ctx context.Context, commands []lockkeeper.Command) ([]any, error) {
+	return c.Conn.Pipeline(withoutDeadline(ctx), commands)
+}
+
 func realRedis(t *testing.T) *redis.Client {
 	t.Helper()
 	return client(t, redistest.Start(t).Addr())

@@ -81,6 +81,7 @@ type FlushProcess struct {
 	Total         flush.Stats        `json:"total"`        // the sum of its passes
 	Refused       int                `json:"refused"`
 	Scans         []flush.ScanResult `json:"scans,omitempty"`
+	Follow        *flush.FollowState `json:"follow,omitempty"`
 
 	scanDelays map[string]time.Duration // see flush.Member
 }
@@ -164,6 +165,7 @@ func newFlushProcess(m *flush.Member, s *flush.Status) FlushProcess {
 		Total:         m.Total,
 		Refused:       m.Refused,
 		Scans:         m.Scans,
+		Follow:        m.Follow,
 		scanDelays:    m.ScanDelays,
 	}
 	switch {

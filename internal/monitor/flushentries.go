@@ -70,6 +70,8 @@ func (s *Flush) OldestChange() string {
 		return s.Age()
 	case !s.Polls:
 		return "nothing waits"
+	case s.isPolling() && s.hearsAll():
+		return "none that Redis has reported"
 	case s.isPolling():
 		return "none as of the last scan"
 	}

@@ -44,7 +44,7 @@ func (s *Flush) Judge() {
 	s.States = nil
 	for _, check := range []func() *State{
 		s.isEmptied, s.isLoading, s.isRestored, s.isForeign, s.isPaused, s.isInactive, s.isTroubled, s.hasPausedMapping, s.hasRefusedScan,
-		s.hasFailedScan, s.hasNothingThatFits, s.hasStranded, s.hasParked, s.isBehind, s.awaitsScan, s.awaitsReport, s.hasOtherConfig, s.hasUnreadyStandby,
+		s.hasFailedScan, s.hasNothingThatFits, s.hasStranded, s.hasParked, s.isBehind, s.awaitsScan, s.hasGap, s.awaitsReport, s.hasOtherConfig, s.hasUnreadyStandby,
 	} {
 		if state := check(); state != nil {
 			s.States = append(s.States, *state)
@@ -66,6 +66,9 @@ func (s *Flush) progress() string {
 		return "flushing; " + s.Remaining()
 	}
 	w := s.Worker()
+	if s.hearsAll() {
+		return "everything that Redis has reported is flushed"
+	}
 	if w != nil && len(w.Scans) > 0 {
 		oldest := slices.MinFunc(w.Scans, func(a, b flush.ScanResult) int { return a.At.Compare(b.At) })
 		return fmt.Sprintf("everything is flushed, as of the scan %s ago", text.Duration(max(0, s.At.Sub(oldest.At))))
@@ -292,6 +295,38 @@ func (s *Flush) awaitsScan() *State {
 		return nil
 	}
 	return newState(StateScanning, fmt.Sprintf("the scan of the table %s has been due for %s, and has not ended yet", table, text.Duration(overdue)), "")
+}
+
+// hearsAll reports whether the active process follows Redis without a gap.
+func (s *Flush) hearsAll() bool {
+	w := s.Worker()
+	return w != nil && w.Follow != nil && w.Follow.Gap == ""
+}
+
+// hasGap returns a state until a scan has found the changes that Redis has not reported. A process that hears
+// nothing scans all the time, so the age of its last scan says all.
+func (s *Flush) hasGap() *State {
+	w := s.Worker()
+	if w == nil || w.Follow == nil || w.Follow.Gap == "" || w.Follow.Method == flush.FollowsByScan || s.AwaitsLoad() || s.awaitsScan() != nil {
+		return nil
+	}
+	return newState(StateScanning, "a scan looks for the changes that Redis has not reported: "+text.Line(w.Follow.Gap), "")
+}
+
+// Following says how the active process learns of changes, or "" if no mapping has Follow.
+func (s *Flush) Following() string {
+	w := s.Worker()
+	if w == nil || w.Follow == nil {
+		return ""
+	}
+	since, gap := text.Duration(max(0, s.At.Sub(w.Follow.GapSince))), text.Line(w.Follow.Gap)
+	switch {
+	case w.Follow.Method == flush.FollowsByScan:
+		return fmt.Sprintf("by scans alone, for %s: %s", since, gap)
+	case gap != "":
+		return fmt.Sprintf("by %s; a scan is closing a gap that began %s ago: %s", w.Follow.Method, since, gap)
+	}
+	return "by " + w.Follow.Method + ", without a gap"
 }
 
 // hasStranded returns a state for marks that no mapping of the reader's file would flush. A reader without a

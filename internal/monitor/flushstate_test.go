@@ -52,3 +52,20 @@ func TestStatesOfScansAndHolds(t *testing.T) {
 		})
 	}
 }
+
+func TestStatesOfFollow(t *testing.T) {
+	now := time.Now()
+	for want, follow := range map[string]flush.FollowState{
+		"OK: everything that Redis has reported is flushed; by tracking, without a gap": {Method: "tracking"},
+		"OK: everything is flushed, as of the scan 2.0s ago; by scans alone, for 9.0s: no right": {
+			Method: flush.FollowsByScan, Gap: "no right", GapSince: now.Add(-9 * time.Second)},
+		"SCANNING: a scan looks for the changes that Redis has not reported: EOF; by tracking; a scan is closing a gap that began 1.0s ago: EOF": {
+			Method: "tracking", Gap: "EOF", GapSince: now.Add(-time.Second)},
+	} {
+		member := flush.Member{Epoch: 1, Ready: true, Follow: &follow, Scans: []flush.ScanResult{{Table: "player", At: now.Add(-2 * time.Second)}}}
+		f := NewFlush(FlushFile("", time.Second), "players", flush.Status{Epoch: 1, Members: []flush.Member{member}}, lockkeeper.State{Held: true}, now)
+		if got := f.States[0].Line() + "; " + f.Following(); got != want {
+			t.Errorf("got  %s\nwant %s", got, want)
+		}
+	}
+}

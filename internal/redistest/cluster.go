@@ -74,6 +74,9 @@ func StartFailoverCluster(tb testing.TB, opts ...Option) *Cluster {
 	return c
 }
 
+// ClusterOf returns the Cluster of the nodes that StartCluster has started, to move its slots.
+func ClusterOf(tb testing.TB, nodes []*Server) *Cluster { return &Cluster{nodes, tb} }
+
 // Addrs returns the addresses of all nodes, for clients.
 func (c *Cluster) Addrs() []string { return addrs(c.Servers) }
 

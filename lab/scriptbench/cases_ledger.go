@@ -26,6 +26,8 @@ func ledgerCases(l *limits) []benchCase {
 		{script: ledgerDir + "/lua/digest.lua", what: keys + " that are new", keys: digestKeys[:4], args: perKey(nil, chunk, digest), want: all},
 		{script: ledgerDir + "/lua/digest.lua", what: keys + " that are marked and have changed again", fill: scanned, keys: digestKeys[:4],
 			args: perKey(nil, chunk, digest), want: all},
+		{script: ledgerDir + "/lua/reported.lua", what: keys + " that are marked and gone", fill: scanned,
+			keys: perKey(slices.Clone(digestKeys[:4]), chunk), args: []string{"mark"}, want: "[" + all},
 		{script: ledgerDir + "/lua/written.lua", what: keys + " for which a scan has seen other values", fill: scanned, keys: digestKeys,
 			args: perKey([]string{"7"}, chunk, version, digest), want: all},
 		{script: ledgerDir + "/lua/deletes.lua", what: count(page) + " keys in the set deleted, beside 512 marks",

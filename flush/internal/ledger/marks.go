@@ -14,11 +14,12 @@ import (
 )
 
 var (
-	touchScript   = loadScript("touch")
-	markedScript  = loadScript("marked")
-	deletesScript = loadScript("deletes")
-	forgetScript  = loadScript("forget")
-	rewindScript  = loadScript("rewind")
+	touchScript    = loadScript("touch")
+	markedScript   = loadScript("marked")
+	reportedScript = loadScript("reported")
+	deletesScript  = loadScript("deletes")
+	forgetScript   = loadScript("forget")
+	rewindScript   = loadScript("rewind")
 )
 
 // The operations that a mark can record. In lower case, touch.lua marks a key whether it exists or not.
@@ -96,6 +97,42 @@ func (l *Ledger) markKeys(ctx context.Context, table string, keys, ops []string)
 		return err
 	})
 	return marked, err
+}
+
+// A GonePolicy says what MarkReported does with a key that has a digest, and does not exist.
+type GonePolicy string
+
+// The policies, as reported.lua takes them.
+const (
+	IgnoreGone GonePolicy = "ignore"
+	ReturnGone GonePolicy = "return"
+	MarkGone   GonePolicy = "mark"
+)
+
+// Reported is the result of MarkReported.
+type Reported struct {
+	Marked int
+	Gone   []string // with ReturnGone
+	Known  int      // how many keys of the table have a digest
+}
+
+// MarkReported gives a new version to those keys of a table that exist.
+func (l *Ledger) MarkReported(ctx context.Context, table string, keys []string, policy GonePolicy) (result Reported, err error) {
+	err = l.redis.EachRun(ctx, keys, func(run, exists []string) error {
+		keys, args := l.digestKeys(table), []string{string(policy)}
+		if exists == nil {
+			keys = append(keys, run...)
+		}
+		for i := range exists {
+			args = append(args, run[i], exists[i])
+		}
+		v, err := l.redis.EvalList(ctx, reportedScript, 3, keys, args...)
+		if err == nil {
+			result = Reported{result.Marked + parseCount(v[0]), append(result.Gone, script.Texts(v[2])...), parseCount(v[1])}
+		}
+		return err
+	})
+	return result, err
 }
 
 // A KeyState is what Redis knows about a key, besides its value.

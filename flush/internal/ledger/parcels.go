@@ -141,13 +141,20 @@ func parseChain(reply any) (chain Chain) {
 
 // ReadChains returns the chain of each slot. It writes nothing.
 func (l *Ledger) ReadChains(ctx context.Context, slots []int) ([]Chain, error) {
-	return source.AskEach(slots, func(slot int) (Chain, error) {
-		ids, err := l.getFields(ctx, l.parcelsKey(slot), "ids")
-		if err != nil {
-			return nil, err
+	keys := make([]string, len(slots))
+	for i, slot := range slots {
+		keys[i] = l.parcelsKey(slot)
+	}
+	replies, err := l.redis.EvalEach(ctx, pickScript, keys, func(int) []string { return []string{"get", "ids"} })
+	chains := make([]Chain, len(replies))
+	for i, reply := range replies {
+		ids, _ := reply.([]any)
+		if len(ids) != 1 {
+			return nil, source.UnexpectedReply(reply)
 		}
-		return parseChain(ids[0]), nil
-	})
+		chains[i] = parseChain(ids[0])
+	}
+	return chains, err
 }
 
 // ConfirmChain is DropParcels, and returns the chain when no failover can lose its parcels.

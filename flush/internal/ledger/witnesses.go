@@ -6,7 +6,6 @@ import (
 	"log/slog"
 	"slices"
 
-	"github.com/lockkeeper/lockkeeper/flush/internal/source"
 	"github.com/lockkeeper/lockkeeper/internal/core"
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
@@ -47,14 +46,16 @@ const firstWitnesses = 256
 
 // askSlots returns the witnesses of slots. With two values in swap, it sets those that have the second to the first.
 func (l *Ledger) askSlots(ctx context.Context, slots []uint16, swap ...string) ([]string, error) {
-	return source.AskEach(slots, func(slot uint16) (string, error) {
-		reply, err := l.redis.Eval(ctx, witnessScript, []string{l.redis.KeyInSlot(slot, "lk-witness")}, swap...)
-		witness, ok := reply.(string)
-		if err == nil && !ok {
-			err = source.UnexpectedReply(reply)
-		}
-		return witness, err
-	})
+	keys := make([]string, len(slots))
+	for i, slot := range slots {
+		keys[i] = l.redis.KeyInSlot(slot, "lk-witness")
+	}
+	if swap == nil {
+		replies, err := l.redis.CommandEach(ctx, "GET", keys)
+		return script.Texts(replies), err
+	}
+	replies, err := l.redis.EvalEach(ctx, witnessScript, keys, func(int) []string { return swap })
+	return script.Texts(replies), err
 }
 
 // askAllSlots is askSlots for each slot, in the order of SpreadSlots.

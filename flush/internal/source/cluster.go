@@ -99,19 +99,15 @@ func (r *Redis) EachRun(ctx context.Context, keys []string, f func(keys, exists 
 }
 
 func (r *Redis) askExistence(ctx context.Context, keys []string) ([]string, error) {
-	conn, err := r.clusterConn()
-	if err != nil {
-		return nil, err
+	replies, err := r.CommandEach(ctx, "EXISTS", keys)
+	exists := make([]string, len(replies))
+	for i, reply := range replies {
+		exists[i] = strconv.FormatInt(script.Number(reply), 10)
 	}
-	ctx, cancel := context.WithTimeout(ctx, RequestTimeout)
-	defer cancel()
-	return AskEach(keys, func(key string) (string, error) {
-		reply, err := r.runCommand(ctx, conn, "EXISTS", key)
-		return strconv.FormatInt(script.Number(reply), 10), err
-	})
+	return exists, err
 }
 
-// MaxInFlight is how many remote keys are requested at the same time.
+// MaxInFlight is how many remote keys are requested at the same time without a pipeline.
 const MaxInFlight = 32
 
 // AskEach sends a request for each key, and returns the answers in the same order.
@@ -133,9 +129,9 @@ func AskEach[K, T any](keys []K, ask func(key K) (T, error)) ([]T, error) {
 	return answers, nil
 }
 
-// askBySlot calls ask for items that one request may have: once for all whose keys are not remote, and once
-// for each remote one. ask returns an answer for each item, and so does askBySlot.
-func askBySlot[K, T any](r *Redis, items []K, keyOf func(K) string, ask func(items []K) ([]T, error)) ([]T, error) {
+// askBySlot calls askLocal for the items whose keys are not remote, and askRemote for the others. Both return an
+// answer for each item, and so does askBySlot.
+func askBySlot[K, T any](r *Redis, items []K, keyOf func(K) string, askLocal, askRemote func(items []K) ([]T, error)) ([]T, error) {
 	var local, remote []K
 	for _, item := range items {
 		if r.isRemote(keyOf(item)) {
@@ -144,18 +140,18 @@ func askBySlot[K, T any](r *Redis, items []K, keyOf func(K) string, ask func(ite
 			local = append(local, item)
 		}
 	}
-	ofLocal, err := ask(local)
+	ofLocal, err := askLocal(local)
 	if err != nil || remote == nil {
 		return ofLocal, err
 	}
-	ofRemote, err := AskEach(remote, func(item K) ([]T, error) { return ask([]K{item}) })
+	ofRemote, err := askRemote(remote)
 	if err != nil {
 		return nil, err
 	}
 	answers := make([]T, len(items))
 	for i, item := range items {
 		if r.isRemote(keyOf(item)) {
-			answers[i], ofRemote = ofRemote[0][0], ofRemote[1:]
+			answers[i], ofRemote = ofRemote[0], ofRemote[1:]
 		} else {
 			answers[i], ofLocal = ofLocal[0], ofLocal[1:]
 		}

@@ -2,10 +2,10 @@ package source
 
 import (
 	"context"
-	"errors"
 	"math"
 	"slices"
 	"strconv"
+	"strings"
 	"sync/atomic"
 
 	"github.com/lockkeeper/lockkeeper"
@@ -21,10 +21,7 @@ const (
 	largeValueBytes   = 64 << 10 // a value with so many bytes is large
 )
 
-var (
-	readScript   = loadScript("read")
-	othersScript = loadScript("others")
-)
+var readScript = loadScript("read")
 
 // readCommands has for each type the command that reads a whole value, and its arguments after the key.
 var readCommands = map[string][]string{
@@ -44,15 +41,17 @@ type Reader struct {
 
 	// The size of a value is known only after it was read, and the values of a mapping are mostly alike.
 	lastWasSmall atomic.Bool
+	remoteKeys   atomic.Int64 // how many were read
+	remoteBytes  atomic.Int64 // of the largest of them
+
+	hasMetSeparator atomic.Bool // a value had fieldSeparator in it, so the script must not join values
 }
 
 // ReadForRows reads all that is needed to make rows: of a stream the entries after its cursor, and of a hash that
 // lacks a mapped field also its other fields.
 func (r *Reader) ReadForRows(ctx context.Context, keys []string, maxBytes int) ([]rows.Value, error) {
 	if r.Mapper.Source == rows.Stream {
-		return r.readUpTo(ctx, keys, maxBytes, func(ctx context.Context, keys []string, maxBytes int) ([]rows.Value, error) {
-			return r.Redis.readTails(ctx, r.Cursors, keys, maxBytes)
-		})
+		return r.readUpTo(ctx, keys, maxBytes, r.readTailRound)
 	}
 	values, err := r.ReadValues(ctx, keys, maxBytes)
 	if err != nil {
@@ -63,15 +62,15 @@ func (r *Reader) ReadForRows(ctx context.Context, keys []string, maxBytes int) (
 
 // ReadValues reads the mapped parts of values, and nothing else.
 func (r *Reader) ReadValues(ctx context.Context, keys []string, maxBytes int) ([]rows.Value, error) {
-	return r.readUpTo(ctx, keys, maxBytes, r.readInSlot)
+	return r.readUpTo(ctx, keys, maxBytes, r.readValueRound)
 }
 
 // ReadForScan is ReadValues with one round of requests, for keys that Walk has found.
 func (r *Reader) ReadForScan(ctx context.Context, keys []string) ([]rows.Value, error) {
-	return r.readRound(ctx, keys, MaxScriptBytes, r.readInSlot)
+	return r.readValueRound(ctx, keys, MaxScriptBytes)
 }
 
-// A readFunc reads the first of some keys that one request may have.
+// A readFunc reads the first of some keys with one round of requests.
 type readFunc func(ctx context.Context, keys []string, maxBytes int) ([]rows.Value, error)
 
 func (r *Reader) readUpTo(ctx context.Context, keys []string, maxBytes int, read readFunc) ([]rows.Value, error) {
@@ -80,7 +79,7 @@ func (r *Reader) readUpTo(ctx context.Context, keys []string, maxBytes int, read
 	}
 	var values []rows.Value
 	for len(keys) > 0 && maxBytes > 0 {
-		some, err := r.readRound(ctx, keys[:min(MaxKeys, len(keys))], maxBytes, read)
+		some, err := read(ctx, keys[:min(MaxKeys, len(keys))], maxBytes)
 		if err != nil {
 			return nil, err
 		}
@@ -94,32 +93,40 @@ func (r *Reader) readUpTo(ctx context.Context, keys []string, maxBytes int, read
 	return values, nil
 }
 
-// readRound calls read once for the first keys, or at the same time for each of the first remote ones.
-func (r *Reader) readRound(ctx context.Context, keys []string, maxBytes int, read readFunc) ([]rows.Value, error) {
+// isOneValue reports whether the keys are hashes or strings, which a plain command reads without counting first.
+func (r *Reader) isOneValue() bool { return r.Mapper.Element == nil && r.Mapper.Type != rows.Stream }
+
+// readTailRound is the readFunc for the new entries of streams.
+func (r *Reader) readTailRound(ctx context.Context, keys []string, maxBytes int) ([]rows.Value, error) {
 	keys, remote := r.Redis.firstRun(keys)
 	if !remote {
-		return read(ctx, keys, maxBytes)
+		return r.Redis.readTails(ctx, r.Cursors, keys, maxBytes)
 	}
-	n := min(len(keys), MaxInFlight)
-	if r.Mapper.Source != rows.Stream && !r.lastWasSmall.Load() { // many large values at once would need much memory
-		n = 1
-	}
-	values, err := AskEach(keys[:n], func(key string) ([]rows.Value, error) { return read(ctx, []string{key}, max(1, maxBytes/n)) })
+	keys = keys[:min(len(keys), MaxInFlight)]
+	values, err := AskEach(keys, func(key string) ([]rows.Value, error) {
+		return r.Redis.readTails(ctx, r.Cursors, []string{key}, max(1, maxBytes/len(keys)))
+	})
 	return slices.Concat(values...), err
 }
 
-// readInSlot is the readFunc for values. It chooses between the script and a plain command.
-func (r *Reader) readInSlot(ctx context.Context, keys []string, maxBytes int) ([]rows.Value, error) {
+// readValueRound is the readFunc for values. It chooses between the script, a plain command and a pipeline.
+func (r *Reader) readValueRound(ctx context.Context, keys []string, maxBytes int) ([]rows.Value, error) {
+	keys, remote := r.Redis.firstRun(keys)
 	commander, _ := r.Redis.conn.(lockkeeper.Commander)
 	small := r.lastWasSmall.Load()
+	if remote && !small {
+		keys = keys[:1]
+	}
 	var values []rows.Value
 	var nextIsLarge bool
 	var err error
 	switch {
+	case remote && small:
+		values, nextIsLarge, err = r.readByPipeline(ctx, keys[:min(len(keys), r.pipelineLength())])
 	case commander == nil:
 		values, _, err = r.readByScript(ctx, keys, maxBytes, r.Mapper.Limit)
 		return values, err
-	case r.Mapper.Element == nil && (!small || r.Redis.isRemote(keys[0])):
+	case r.isOneValue() && !small:
 		nextIsLarge = true
 	case small:
 		values, nextIsLarge, err = r.readByScript(ctx, keys, maxBytes, maxScriptElements)
@@ -134,26 +141,61 @@ func (r *Reader) readInSlot(ctx context.Context, keys []string, maxBytes int) ([
 	if err != nil {
 		return nil, err
 	}
-	r.lastWasSmall.Store(rows.Size(values[len(values)-1]) < largeValueBytes)
+	if r.lastWasSmall.Store(rows.Size(values[len(values)-1]) < largeValueBytes); remote {
+		r.noteRemote(values)
+	}
 	return values, nil
+}
+
+func (r *Reader) scriptArgs(maxBytes, maxElements int) []string {
+	m := r.Mapper
+	args := []string{m.Type, strconv.Itoa(min(maxBytes, MaxScriptBytes)), strconv.Itoa(maxElements)}
+	if m.Source == rows.Hash {
+		return append(args, m.Fields...)
+	}
+	return append(args, strconv.Itoa(m.Limit))
 }
 
 // readByScript reads the first keys with one request. It stops before a key with more than maxElements elements.
 func (r *Reader) readByScript(ctx context.Context, keys []string, maxBytes, maxElements int) (values []rows.Value, nextIsLarge bool, err error) {
-	m := r.Mapper
-	args := []string{m.Type, strconv.Itoa(min(maxBytes, MaxScriptBytes)), strconv.Itoa(maxElements)}
-	if m.Source == rows.Hash {
-		args = append(args, m.Fields...)
-	} else {
-		args = append(args, strconv.Itoa(m.Limit))
+	args := r.scriptArgs(maxBytes, maxElements)
+	if r.Mapper.Source == rows.Hash && len(r.Mapper.Fields) > 1 && !r.hasMetSeparator.Load() {
+		args[2] = fieldSeparator
 	}
 	replies, err := r.Redis.evalUpTo(ctx, readScript, len(keys), keys, args...)
+	for _, reply := range replies {
+		if joined, ok := r.joinedFields(reply); ok && strings.Count(joined, fieldSeparator) != len(r.Mapper.Fields)-1 {
+			if r.hasMetSeparator.Store(true); args[2] != fieldSeparator {
+				return nil, false, UnexpectedReply(reply)
+			}
+			return r.readByScript(ctx, keys, maxBytes, maxElements)
+		}
+	}
+	values, nextIsLarge = r.parseScriptReplies(replies)
+	return values, nextIsLarge, err
+}
+
+// fieldSeparator joins the values of a hash in the script. Its bytes differ, so no part of a value can shift it.
+const fieldSeparator = "\xfe\x1f\xc0\x1e"
+
+// joinedFields returns the text in which the script has joined the values of a hash, if it has.
+func (r *Reader) joinedFields(reply any) (string, bool) {
+	if list, _ := reply.([]any); len(list) == 1 && r.Mapper.Source == rows.Hash && len(r.Mapper.Fields) > 1 {
+		joined, ok := list[0].(string)
+		return joined, ok
+	}
+	return "", false
+}
+
+func (r *Reader) parseScriptReplies(replies []any) (values []rows.Value, nextIsLarge bool) {
+	m := r.Mapper
 	values = make([]rows.Value, len(replies))
 	var texts []string // one allocation serves all keys
 	for i, reply := range replies {
+		joined, isJoined := r.joinedFields(reply)
 		switch reply := reply.(type) {
 		case int64:
-			return values[:i], true, nil
+			return values[:i], true
 		case string:
 			values[i].Type = reply
 		case []any:
@@ -162,41 +204,63 @@ func (r *Reader) readByScript(ctx context.Context, keys []string, maxBytes, maxE
 				continue
 			}
 			n := len(reply)
+			if isJoined {
+				n = len(m.Fields)
+			}
 			if len(texts) < n {
 				texts = make([]string, n*(len(replies)-i))
 			}
-			values[i], texts = parseFields(m.Type, reply, texts[:n:n]), texts[n:]
+			if isJoined {
+				values[i] = splitFields(joined, texts[:n:n])
+			} else {
+				values[i] = parseFields(m.Type, reply, texts[:n:n])
+			}
+			texts = texts[n:]
 		}
 	}
-	return values, false, err
+	return values, false
+}
+
+// readCommand returns the plain command that reads a value, and its arguments after the key.
+func (r *Reader) readCommand() (name string, args []string) {
+	words := readCommands[r.Mapper.Type]
+	if r.Mapper.Source == rows.Hash {
+		return words[0], r.Mapper.Fields
+	}
+	return words[0], words[1:]
 }
 
 // readByCommand reads one key with a plain command. If the key is missing or has another type, the script finds
 // that out.
 func (r *Reader) readByCommand(ctx context.Context, conn lockkeeper.Commander, key string) ([]rows.Value, error) {
-	m := r.Mapper
-	command, args := readCommands[m.Type][0], readCommands[m.Type][1:]
-	if m.Source == rows.Hash {
-		args = m.Fields
-	}
-	ctx, cancel := context.WithTimeout(ctx, RequestTimeout)
-	defer cancel()
-	reply, err := r.Redis.runCommand(ctx, conn, command, key, args...)
-	if _, refused := errors.AsType[*lockkeeper.ReplyError](err); err != nil && !refused {
+	name, args := r.readCommand()
+	reply, err := r.Redis.tryCommand(ctx, conn, name, key, args)
+	if err != nil {
 		return nil, err
 	}
-	list, isList := reply.([]any)
-	if !isList {
+	if v := r.parseCommandReply(reply); v.Exists() {
+		return []rows.Value{v}, nil
+	}
+	values, _, err := r.readByScript(ctx, []string{key}, 1, math.MaxInt32)
+	return values, err
+}
+
+// parseCommandReply parses the reply to readCommand. An error or an empty reply gives a value that does not exist.
+func (r *Reader) parseCommandReply(reply any) rows.Value {
+	var list []any
+	switch reply := reply.(type) {
+	case []any:
+		list = reply
+	case string:
 		list = []any{reply}
 	}
 	switch {
 	case !slices.ContainsFunc(list, func(item any) bool { return item != nil }):
-		values, _, err := r.readByScript(ctx, []string{key}, 1, math.MaxInt32)
-		return values, err
-	case m.IsCollection():
-		return []rows.Value{parseElements(m.Type, list)}, nil
+		return rows.Value{}
+	case r.Mapper.IsCollection():
+		return parseElements(r.Mapper.Type, list)
 	}
-	return []rows.Value{parseFields(m.Type, list, make([]string, len(list)))}, nil
+	return parseFields(r.Mapper.Type, list, make([]string, len(list)))
 }
 
 // parseFields parses a list of texts and numbers, in which nil is a missing field. It fills texts, which is as long.
@@ -214,6 +278,14 @@ func parseFields(keyType string, list []any, texts []string) rows.Value {
 	return v
 }
 
+// splitFields fills texts with the values of a hash that the script has joined.
+func splitFields(joined string, texts []string) rows.Value {
+	for i := range texts {
+		texts[i], joined, _ = strings.Cut(joined, fieldSeparator)
+	}
+	return rows.Value{Type: rows.Hash, Texts: texts}
+}
+
 // parseElements parses the reply of the plain command for a collection.
 func parseElements(keyType string, list []any) rows.Value {
 	v := rows.Value{Type: keyType, Texts: make([]string, 0, len(list))}
@@ -228,44 +300,4 @@ func parseElements(keyType string, list []any) rows.Value {
 		v.Count /= 2
 	}
 	return v
-}
-
-// addOtherFields reads the other fields of the hashes that lack a mapped one. Only fields that may wrap the mapped
-// ones get their values.
-func (r *Reader) addOtherFields(ctx context.Context, keys []string, values []rows.Value) error {
-	var sparse []int // indexes of keys and values
-	for i := range values {
-		if values[i].Missing != nil {
-			sparse = append(sparse, i)
-		}
-	}
-	replies, err := askBySlot(r.Redis, sparse, func(i int) string { return keys[i] }, func(sparse []int) (replies []any, err error) {
-		for len(sparse) > 0 {
-			names, args := []string(nil), []string{strconv.Itoa(MaxScriptBytes)}
-			for _, i := range sparse[:min(MaxKeys, len(sparse))] {
-				names, args = append(names, keys[i]), append(args, strconv.Itoa(r.countFields(&values[i])))
-			}
-			some, err := r.Redis.evalUpTo(ctx, othersScript, len(names), names, append(args, r.Mapper.Fields...)...)
-			if err != nil {
-				return nil, err
-			}
-			replies, sparse = append(replies, some...), sparse[len(some):]
-		}
-		return replies, nil
-	})
-	for i, reply := range replies {
-		values[sparse[i]].OtherFields = script.Texts(reply)
-	}
-	return err
-}
-
-// countFields returns how many mapped fields a hash has. Several columns can take one field.
-func (r *Reader) countFields(hash *rows.Value) int {
-	found := 0
-	for i, field := range r.Mapper.Fields {
-		if hash.Has(i) && !slices.Contains(r.Mapper.Fields[:i], field) {
-			found++
-		}
-	}
-	return found
 }

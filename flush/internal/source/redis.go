@@ -148,17 +148,6 @@ func (r *Redis) runScript(ctx context.Context, s *script.Script, keys []string, 
 	return reply, nil
 }
 
-// runCommand runs a plain command. The caller sets the timeout.
-func (r *Redis) runCommand(ctx context.Context, conn lockkeeper.Commander, name, key string, args ...string) (reply any, err error) {
-	if err := script.Catch(func() error {
-		reply, err = conn.Command(ctx, name, key, args...)
-		return err
-	}); err != nil {
-		return nil, r.wrapError(err)
-	}
-	return reply, nil
-}
-
 func (r *Redis) wrapError(err error) error {
 	return fmt.Errorf("flush: job %q: Redis: %w", r.job.Name, err)
 }

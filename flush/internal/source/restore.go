@@ -63,8 +63,10 @@ func (r *Restorer) Restore(ctx context.Context, keys []Key, replace bool) ([]boo
 	if err := r.Redis.detectLayout(ctx); err != nil {
 		return nil, err
 	}
-	return askBySlot(r.Redis, keys, func(key Key) string { return key.name }, func(keys []Key) ([]bool, error) {
-		return r.restoreInSlot(ctx, keys, replace)
+	restore := func(keys []Key) ([]bool, error) { return r.restoreInSlot(ctx, keys, replace) }
+	return askBySlot(r.Redis, keys, func(key Key) string { return key.name }, restore, func(remote []Key) ([]bool, error) {
+		written, err := AskEach(remote, func(key Key) ([]bool, error) { return restore([]Key{key}) })
+		return slices.Concat(written...), err
 	})
 }
 

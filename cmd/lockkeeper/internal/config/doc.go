@@ -14,6 +14,7 @@
 //	    create: true              # make the table if it is not there
 //	    missing: keep             # a key that is gone: keep, park or delete its row
 //	    limit: 10000              # elements of a set, list or sorted set
+//	    follow: true              # hear of changes from Redis, if the application marks none
 //	    scan:                     # compare all keys, for what changes without a mark
 //	      every: 1m
 //	      deletes: 5%             # the largest share of rows that a scan may delete; none without

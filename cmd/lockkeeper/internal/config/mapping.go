@@ -9,7 +9,7 @@ import (
 // The settings of a mapping, and those of its columns.
 var (
 	mappingSettings = []string{
-		"keys", "source", "each", "quoted", "take", "table", "name", "write", "no_row", "absent", "create", "missing", "limit", "scan",
+		"keys", "source", "each", "quoted", "take", "follow", "table", "name", "write", "no_row", "absent", "create", "missing", "limit", "scan",
 		"key", "columns", "values", "sql", "repeatable",
 	}
 	keySettings    = []string{"type", "field", "default", "constant", "zone", "timezone"}
@@ -60,6 +60,8 @@ func (r *reader) readSetting(e entry, p *placed, m *flush.Mapping) {
 		m.Quoted = r.boolean(e)
 	case "take":
 		m.Take = r.boolean(e)
+	case "follow":
+		m.Follow = r.boolean(e)
 	case "table":
 		m.Table, _ = r.text(e)
 	case "name":
@@ -154,7 +156,7 @@ func (r *reader) scan(e entry, m *flush.Mapping) {
 	if formOf(e.value) != isObject {
 		return
 	}
-	if _, ok := o["every"]; !ok {
+	if _, ok := o["every"]; !ok && !m.Follow {
 		r.fail(e.value, "scan without \"every\": how often, such as 1m")
 		m.ScanDeletes = 0 // its check would say the same
 	}

@@ -165,8 +165,8 @@ func effectLines(m *flush.Mapping, d *flush.Description) (lines []string) {
 		lines = append(lines, fmt.Sprintf("removes from Redis: %s, from the %s", d.Removes, cmp.Or(cmp.Or(m.Each, &flush.Each{}).Oldest, flush.Left)))
 	case m.Take:
 		lines = append(lines, "removes from Redis: "+d.Removes)
-	case d.KeepsRows && !d.IsPolled && m.Scan == 0:
-		lines = append(lines, "removes nothing from Redis; without a scan, it sees only the keys that the application marks")
+	case d.KeepsRows && !d.IsPolled && m.Scan == 0 && !m.Follow:
+		lines = append(lines, "removes nothing from Redis; without follow or a scan, it sees only the keys that the application marks")
 	case d.KeepsRows:
 		lines = append(lines, "removes nothing from Redis")
 	}
@@ -235,7 +235,10 @@ func tableNote(m *flush.Mapping, d *flush.Description) string {
 	if d.IsPolled {
 		note += "; polled without marks"
 	}
-	if m.Scan > 0 {
+	switch {
+	case m.Follow:
+		note += fmt.Sprintf("; followed without marks, with a repair scan every %s", cmp.Or(m.Scan, flush.DefaultRepairScan))
+	case m.Scan > 0:
 		note += fmt.Sprintf("; scanned every %s", m.Scan)
 	}
 	if m.ScanDeletes > 0 {

@@ -76,6 +76,16 @@ func (c *blamedConn) Command(ctx context.Context, name, key string, args ...stri
 	return reply, blame(err)
 }
 
+func (c *blamedConn) Pipeline(ctx context.Context, commands []lockkeeper.Command) ([]any, error) {
+	replies, err := c.Conn.Pipeline(ctx, commands)
+	for i, reply := range replies {
+		if refusal, ok := reply.(error); ok {
+			replies[i] = blame(refusal)
+		}
+	}
+	return replies, blame(err)
+}
+
 func (c *blamedConn) Scan(ctx context.Context, match string) iter.Seq2[string, error] {
 	return func(yield func(string, error) bool) {
 		for key, err := range c.Conn.Scan(ctx, match) {

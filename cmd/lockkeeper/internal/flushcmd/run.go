@@ -151,7 +151,7 @@ func tellRest(ctx context.Context, a *cli.App, j *flushfile.Definition, engine *
 	}
 	message := "stopped"
 	if s.Polls {
-		message += "; what waits for mappings with take or a fixed key is not counted"
+		message += "; what waits for mappings with take, follow or a fixed key is not counted"
 	}
 	a.Log.Info(message, "job", j.Job, "dirty", s.Dirty, "oldest", s.Oldest.Round(time.Millisecond), "parked", s.Parked)
 }

@@ -117,6 +117,9 @@ func (s *jobStatus) lines(now time.Time) []string {
 	if s.Refused > 0 {
 		lines = append(lines, "refused "+text.Count(s.Refused, "write that came too late", "writes that came too late"))
 	}
+	if follow := s.Following(); follow != "" {
+		lines = append(lines, "follows "+follow)
+	}
 	epoch := "none: no process has worked yet"
 	if s.Epoch > 0 {
 		epoch = fmt.Sprint(s.Epoch)

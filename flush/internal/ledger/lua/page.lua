@@ -6,9 +6,14 @@
 --          {key, ...}, {version or nil, ...}, how many more keys have a version than 1 has}; a version is nil for a key that
 --          was marked without one
 local t = redis.call('TIME')
+local us = t[1] .. string.sub('000000' .. t[2], -6)
+local idle = redis.call('EXISTS', KEYS[1], KEYS[2], KEYS[3], KEYS[4], KEYS[5], unpack(KEYS, 7)) == 0
 local aside = {}
 for i = 7, #KEYS do
-  aside[i - 6] = redis.call('ZCARD', KEYS[i])
+  aside[i - 6] = idle and 0 or redis.call('ZCARD', KEYS[i])
+end
+if idle then -- an idle worker asks each second, and some services charge for each command
+  return {us, 0, 0, aside, redis.call('HGETALL', KEYS[6]), {}, {}, 0}
 end
 local keys = redis.call('ZRANGE', KEYS[1], ARGV[1], ARGV[1] + ARGV[2] - 1)
 local versions = {}
@@ -16,7 +21,7 @@ if #keys > 0 then
   versions = redis.call('HMGET', KEYS[2], unpack(keys))
 end
 return {
-  t[1] .. string.sub('000000' .. t[2], -6),
+  us,
   redis.call('SCARD', KEYS[3]) + redis.call('SCARD', KEYS[4]),
   redis.call('HLEN', KEYS[5]),
   aside,

@@ -22,7 +22,7 @@ mappings:
       - INSERT INTO log VALUES (:lien)
   - keys: log
     each: json
-    follow: true
+    listen: true
     sql: [{a: b}]
   - {keys: "a:{id}", table: a, key: {id: int64}}
   - {keys: "b:{id}", table: b, columns: {n: int64}}
