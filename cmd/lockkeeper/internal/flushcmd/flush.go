@@ -30,7 +30,7 @@ func Command(a *cli.App) *cobra.Command {
 		cli.AddFileFlag(sub, "flush")
 		c.AddCommand(sub)
 	}
-	c.AddCommand(parkedCommand(a), scriptCommand(a))
+	c.AddCommand(initCommand(a), parkedCommand(a), scriptCommand(a))
 	return c
 }
 
@@ -92,6 +92,7 @@ A file says which keys become which rows; this is players.yaml:
     quoted   true: a JSON serializer has written the texts, as in Spring and Redisson
     missing  keep, park or delete: the row of a key that disappeared without a recorded delete
     limit    elements of a set, list or sorted set; 10000
+    follow   true: hear of changes from Redis itself, so that the application needs no marks
     scan     {every: 1m, deletes: 5%}: compare all keys, for what changes without a mark
   The types: text, bytes, int64, uint64, decimal(p,s), float64, bool, timestamp (RFC 3339),
   timestamp(s), (ms), (us) and (ns), date, uuid, json.
@@ -108,6 +109,6 @@ A file says which keys become which rows; this is players.yaml:
 All processes of a job must reach the same database. An SQLite file is for the processes
 of one machine: do not put it on a network drive.
 
-The worker finds keys with take, a fixed name or a scan by itself. For other keys, the
-application marks each change in the same step in which it makes it: through the Go
+The worker finds keys with follow, take, a fixed name or a scan by itself. For other keys,
+the application marks each change in the same step in which it makes it: through the Go
 package flush, or in any other language with the script that flush script prints.`

@@ -1,0 +1,149 @@
+package flushcmd
+
+import (
+	"fmt"
+	"net/url"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
+	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
+	"github.com/lockkeeper/lockkeeper/internal/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/store"
+	"github.com/lockkeeper/lockkeeper/internal/storetest"
+)
+
+// flushDraft runs init, migrate, run and drain, as a new user does.
+func flushDraft(t *testing.T, env []string, args ...string) {
+	t.Helper()
+	r := clitest.RunIn(t, env, append([]string{"flush", "init"}, args...)...)
+	if r.Code != cli.ExitOK {
+		t.Fatalf("init %q: exit code %d: %s", args, r.Code, r.Stderr)
+	}
+	t.Log(r.Stdout)
+	file := clitest.WriteFile(t, "job.yaml", r.Stdout+"interval: 10ms\n")
+	clitest.RunIn(t, env, "flush", "migrate", "-f", file).Want(t, cli.ExitOK, "is ready", "")
+	worker := clitest.Start(t, env, "flush", "run", "-f", file)
+	worker.Says("term began")
+	clitest.RunIn(t, env, "flush", "drain", "-f", file, "--timeout", "1m").Want(t, cli.ExitOK, "is drained", "")
+	worker.Stop()
+}
+
+func TestInitFillsAnExistingTable(t *testing.T) {
+	t.Parallel()
+	kinds := storetest.Installed()
+	if testing.Short() {
+		kinds = kinds[:1]
+	}
+	storetest.On(t, kinds, func(t *testing.T, p storetest.Place) {
+		server, db := redistest.Start(t), p.Open(t)
+		env := []string{"LOCKKEEPER_REDIS=" + server.URL()}
+		if u, err := url.Parse(p.URL); err == nil { // the file has no password
+			password, _ := u.User.Password()
+			env = append(env, cli.EnvDatabasePassword+"="+password)
+		}
+		storetest.Exec(t, db, `CREATE TABLE articles (id integer PRIMARY KEY, slug varchar(20) UNIQUE, title varchar(20) NOT NULL,
+			view_count bigint, price decimal(8,2), is_hot boolean, seen_at timestamp NULL)`)
+		storetest.Exec(t, db, "INSERT INTO articles (id, slug, title, view_count) VALUES (7, 'a', 'Hello', 1), (8, 'b', 'Bye', 2)")
+		server.Do(t, "SET", "article:7:views", "30")
+		server.Do(t, "HSET", "meta:a", "price", "1.25", "isHot", "true", "seenAt", "1767225600", "other", "x")
+		server.Do(t, "HSET", "meta:b", "title", "Later")
+
+		flushDraft(t, env, "--keys", "article:*:views", "--table", "articles", "--database", p.URL)
+		flushDraft(t, env, "--keys", "meta:*", "--table", "articles", "--database", p.URL, "--job", "meta")
+		if got := rows(t, db, `SELECT id FROM articles
+			WHERE (title = 'Hello' AND view_count = 30 AND price = 1.25 AND is_hot AND seen_at = '2026-01-01 00:00:00')
+			OR (title = 'Later' AND view_count = 2 AND price IS NULL) ORDER BY id`); got != "7,8" {
+			t.Errorf("the rows %q have the right values, want 7,8", got)
+		}
+	})
+}
+
+func TestInitCreatesTables(t *testing.T) {
+	clitest.SkipIfShort(t, "init with every source")
+	t.Parallel()
+	const hostile = "a\"b\n    take: true # ${HOME} \u2028\t{x}"
+	for _, c := range []struct {
+		keys        string
+		command     []string
+		query, want string
+	}{
+		{"h:*", []string{"HSET", "h:7", hostile, "x", "null", "1"}, `SELECT id || a_b_take_true_home_x || "null" FROM h`, "7x1"},
+		{"j:{*}", []string{"SET", "j:{a}", `{"userName":"Ann","id":3,"tags":[1]}`}, "SELECT j_id || id || user_name || tags FROM j", "a3Ann[1]"},
+		{"big:*", []string{"SETRANGE", "big:7", "1000000", "x"}, "SELECT length(value) FROM big", "1000001"},
+		{"likes", []string{"HSET", "likes", "7::42", "1"}, "SELECT id || id_2 || likes FROM likes", "7421"},
+		{"users", []string{"HSET", "users", "7", `{"name":"Ann"}`}, "SELECT id || name FROM users", "7Ann"},
+		{"tags:*", []string{"SADD", "tags:7", "a"}, "SELECT tag_id || member FROM tags", "7a"},
+		{"online", []string{"SADD", "online", "7"}, "SELECT id FROM online", "7"},
+		{"board", []string{"ZADD", "board", "1.5", "ann"}, "SELECT name || score FROM board", "ann1.5"},
+		{"board:*", []string{"ZADD", "board:2026-01-02", "1.5", "ann"}, "SELECT day || member || score FROM board", "2026-01-02ann1.5"},
+		{"log", []string{"RPUSH", "log", "a", "b"}, "SELECT position || value FROM log ORDER BY 1", "0a,1b"},
+		{"log:*", []string{"RPUSH", "log:7", "a"}, "SELECT log_id || position || value FROM log", "70a"},
+		{"events", []string{"XADD", "events", "1-1", "path", "/", "id", "3"}, "SELECT entry_id || path FROM events", "1-1/"},
+		{"events:*", []string{"XADD", "events:7", "1-1", "path", "/"}, "SELECT event_id || entry_id || path FROM events", "71-1/"},
+	} {
+		t.Run(c.keys, func(t *testing.T) {
+			t.Parallel()
+			server, path := redistest.Start(t), storetest.NewFile(t)
+			server.Do(t, c.command...)
+			flushDraft(t, []string{"LOCKKEEPER_REDIS=" + server.URL(), cli.EnvDatabase + "=sqlite:" + path}, "--keys", c.keys)
+			if got := rows(t, clitest.OpenDatabase(t, path), c.query); got != c.want {
+				t.Errorf("%s: %q, want %q", c.query, got, c.want)
+			}
+		})
+	}
+}
+
+func TestInitWritesNothing(t *testing.T) {
+	t.Parallel()
+	server, folder := redistest.Start(t), t.TempDir()
+	server.Do(t, "SET", "article:7:views", "3")
+	server.Do(t, "ACL", "SETUSER", "default", "-@write")
+	run := func(more ...string) clitest.Result {
+		return clitest.Run(t, append([]string{"flush", "init", "--redis", server.URL(), "--keys", "article:*:views"}, more...)...)
+	}
+	run().Want(t, cli.ExitOK, "table: article_views", "")
+	run("--table", "articles").Want(t, cli.ExitUsage, "", "name it with --database")
+	run("--keys", "article:*").Want(t, cli.ExitUsage, "", `for keys such as "article:7:views", write a * for each part`)
+	run("--job", "a b").Want(t, cli.ExitUsage, "", "--job: ")
+	run("--database", "sqlite:"+filepath.Join(folder, "missing.db")).Want(t, cli.ExitOK, "create: true", "")
+
+	path := filepath.Join(folder, "app.db")
+	db := clitest.OpenDatabase(t, path)
+	storetest.Exec(t, db, "CREATE TABLE articles (id integer PRIMARY KEY, views integer); PRAGMA journal_mode = DELETE")
+	_ = db.Close() // so that no file of this connection is left
+	before := clitest.ReadFile(t, path)
+	run("--database", "sqlite:"+path, "--table", "articles").Want(t, cli.ExitOK, "write: update", "")
+	if files, _ := os.ReadDir(folder); len(files) != 1 || clitest.ReadFile(t, path) != before {
+		t.Errorf("the folder has %v, want only app.db, unchanged", files)
+	}
+}
+
+func TestInitLeavesOutThePassword(t *testing.T) {
+	for _, plain := range []string{"postgres://u@h:1/d?pooler=true&sslmode=require", "mysql://u@h:1/d?tls=true"} {
+		u, _ := url.Parse(plain)
+		u.User = url.UserPassword("u", "secret")
+		target, err := store.Parse(u.String())
+		if err != nil {
+			t.Fatal(err)
+		}
+		if head := headOfDraft("j", target); strings.Contains(head, "secret") || !strings.Contains(head, plain) || !strings.Contains(head, cli.EnvDatabasePassword) {
+			t.Errorf("want %s and the variable for the password:\n%s", plain, head)
+		}
+	}
+}
+
+func TestInitOnACluster(t *testing.T) {
+	clitest.SkipIfShort(t, "init on a cluster")
+	t.Parallel()
+	nodes := redistest.StartCluster(t, 3, 0)
+	for _, node := range nodes {
+		rdb := clitest.Redis(t, node)
+		for id := range 150 {
+			_ = rdb.HSet(t.Context(), fmt.Sprint("player:", id), "points", id).Err() // only the node with the slot accepts it
+		}
+	}
+	clitest.Run(t, "flush", "init", "--redis", clitest.ClusterURL(nodes...), "--keys", "player:*").Want(t, cli.ExitOK, "the sample has 100", "")
+}

@@ -1,0 +1,140 @@
+package draft
+
+import (
+	"errors"
+	"regexp"
+	"strconv"
+	"strings"
+	"testing"
+
+	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
+	"github.com/lockkeeper/lockkeeper/flush/internal/value"
+)
+
+// sampleOf reads keys such as "hash user:7 name Ann; string views:7 3".
+func sampleOf(text string) *Sample {
+	s := &Sample{}
+	for key := range strings.SplitSeq(text, "; ") {
+		w := strings.Split(key, " ")
+		if len(w) < 3 {
+			continue
+		}
+		k := Key{Type: w[0], Name: w[1]}
+		for _, text := range w[2:] {
+			switch k.Type {
+			case "string", "list":
+				k.Pairs = append(k.Pairs, "", text)
+			case "set":
+				k.Pairs = append(k.Pairs, text, "")
+			default:
+				k.Pairs = append(k.Pairs, text)
+			}
+		}
+		s.Keys = append(s.Keys, k)
+	}
+	return s
+}
+
+// outlineOf reads columns such as "id int64 primary, slug text unique". "" is a missing table.
+func outlineOf(t *testing.T, text string) *dialect.Outline {
+	if text == "" {
+		return nil
+	}
+	o := &dialect.Outline{}
+	for c := range strings.SplitSeq(text, ", ") {
+		w := append(strings.Fields(c), "")
+		typ, err := value.Parse(w[1])
+		if err != nil {
+			t.Fatal(err)
+		}
+		o.Columns = append(o.Columns, dialect.OutlineColumn{Name: w[0], Declared: w[1], Type: typ, IsComputed: w[2] == "computed"})
+		switch w[2] {
+		case "primary":
+			o.Primary = append(o.Primary, w[0])
+		case "unique":
+			o.Unique = append(o.Unique, w[:1])
+		}
+	}
+	return o
+}
+
+var comments = regexp.MustCompile(`(?m)(^|\s)# .*$`)
+
+func TestPropose(t *testing.T) {
+	const articles = "id int64 primary, slug text unique, title text, views int64"
+	const likes = "user_id int64 primary, post_id int64 primary, likes bool"
+	for _, c := range []struct {
+		name, keys, each, column, sample, table string
+		isDerived                               bool
+		want, note, refusal                     string
+	}{
+		{name: "counter", keys: "article:*:views", sample: "string article:7:views 3", table: articles, note: `stay as they are: "slug", "title"`,
+			want: `keys: "article:{id}:views" source: string follow: true table: articles write: update key: id: int64 columns: views: int64$`},
+		{name: "by slug", keys: "app:views:*", sample: "string app:views:hello 3", table: articles, want: `"app:views:{slug}" .* key: slug: text columns: views: int64$`},
+		{name: "view_count", keys: "views:*", sample: "string views:7 3", table: "article_id int64 primary, view_count int64", want: `key: article_id: int64 columns: view_count: int64$`},
+		{name: "id and day", keys: "views:*:*", sample: "string views:20260102:7 3", table: "article_id int64 primary, day date primary, views int64",
+			want: `"views:{day}:{article_id}" .* day: "date\(yyyymmdd\)"`},
+		{name: "named unique key", keys: "user:*:views", sample: "string user:7:views 3", table: "id int64 primary, user_id int64 unique, views int64", want: `key: user_id: int64 col`},
+		{name: "hash tag", keys: "a:{*}:views", sample: "string a:{7}:views 3", table: articles, want: `"a:{{{id}}}:views"`},
+		{name: "no index", keys: "v:{title}:views", sample: "string v:x:views 3", table: articles, want: `key: title: text`, note: "No unique index"},
+		{name: "chosen column", keys: "hits:*", column: "views", sample: "string hits:7 3", table: articles, want: `columns: views: int64$`},
+		{name: "some misfits", keys: "views:*", sample: "string views:1 3; string views:2 3; string views:all 6; set views:x 1", table: "id int64 primary, views int64",
+			want: `id: int64`, note: `"id" can't take 1 of 3 values`},
+		{name: "fields", keys: "article:*", sample: "hash article:7 id 8 viewCount 3 seenAt 1767225600000 price x total 1 other 1",
+			table: "id int64 primary, view_count int64, seen_at timestamp, price float64, total int64 computed", note: `no column: "id", "other", "price", "total"`,
+			want: `absent: keep key: id: {type: int64, field: key_part} columns: view_count: {type: int64, field: viewCount} seen_at: {type: "timestamp\(ms\)", field: seenAt}$`},
+		{name: "two spellings", keys: "a:*", sample: "hash a:7 viewCount 3 view-count 4 Title x title y", table: "id int64 primary, view_count int64, title text", want: `columns: title: text$`},
+		{name: "paths", keys: "a:*", sample: `string a:7 {"address":{"city":"Rome"},"a.b":1}`, table: "id int64 primary, address_city text", note: `"a.b" is left out`,
+			want: `source: json .* address_city: {type: text, field: "address.city"}$`},
+		{name: "ids as fields", keys: "views", sample: "hash views post_7 1 post_8 2 total 3", table: articles, note: `"total" do not fit`,
+			want: `each: {name: "post_{id}"} .* views: {type: int64, field: value}$`},
+		{name: "named pairs", keys: "likes", each: "{user_id}::{post_id}", sample: "hash likes 7::42 1", table: likes, want: `key: user_id: int64 post_id: int64 columns: likes: {type: bool`},
+		{name: "leaderboard", keys: "board", sample: "zset board ann 5", table: "player text primary, score int64", want: `each: {name: "{player}"} .* score: int64$`},
+
+		{name: "new hash", keys: "user:*", isDerived: true, sample: "hash user:7 zip 01234 n 1 f 1 on true createdAt 1767225600 raw \xff; hash user:8 n  f 1.5",
+			want: `table: user create: true key: id: int64 columns: created_at: {type: "timestamp\(s\)", field: createdAt} f: float64 "n": {type: int64, empty: "null"} "on": bool raw: bytes zip: text$`},
+		{name: "new JSON", keys: "u:*", sample: `string u:007 {"zip":"12345","tags":[1],"id":1}`, want: `key: u_id: text columns: id: int64 tags: json zip: text$`},
+		{name: "new set", keys: "user:*:tags", sample: "set user:7:tags a b", want: `source: set follow: .* key: user_id: int64 columns: member: text$`},
+		{name: "addresses stay whole", keys: "hits", sample: "hash hits 10.0.0.1 1", want: `each: {name: "{name}"}`},
+		{name: "cut value", keys: "page:*", sample: "string page:7 " + strings.Repeat("€", maxBytes)[:maxBytes], want: `value: text$`},
+		{name: "text stays text", keys: "a:*", sample: "hash a:7 x\ntake:true 1 \xff\n 2", want: `x_take_true: {type: int64, field: "x\\ntake:true"}$`, note: `"\xff\n" is left out`},
+
+		{name: "no key", keys: "a:*", refusal: "no key fits"},
+		{name: "one string", keys: "a", sample: "string a 1", refusal: "has no id"},
+		{name: "module", keys: "a:*", sample: "ReJSON-RL a:1 x y", refusal: `of the type "ReJSON-RL"`},
+		{name: "table not named", keys: "articles:*", isDerived: true, sample: "hash articles:7 views 1", table: articles, refusal: "name it with --table"},
+		{name: "unknown column", keys: "article:*:likes", sample: "string article:7:likes 3", table: articles, refusal: "with --column"},
+		{name: "longer name", keys: "article:*:views:today", sample: "string article:7:views:today 3", table: articles, refusal: "with --column"},
+		{name: "wrong type", keys: "views:*", sample: "string views:7 many", table: articles, refusal: `can't take values such as "many"`},
+		{name: "a part too many", keys: "views:*:*", sample: "string views:7:2026-01-02 3", table: articles, refusal: "find the row"},
+		{name: "id of another table", keys: "user:*:views", sample: "string user:7:views 3", table: articles + ", user_id int64", refusal: "find the row"},
+		{name: "other owner", keys: "user:*:views", sample: "string user:7:views 3", table: "tenant_id int64 primary, views int64", refusal: "find the row"},
+		{name: "two unique keys", keys: "views:*", sample: "string views:x 3", table: articles + ", url text unique", refusal: "find the row"},
+		{name: "pairs", keys: "likes", sample: "hash likes 7::42 1", table: likes, refusal: "with --each"},
+		{name: "no field", keys: "a:*", sample: "hash a:7 x 1", table: articles, refusal: "no field of"},
+		{name: "list", keys: "a:*", sample: "list a:7 x", table: articles, refusal: "are new rows"},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			table := "articles"
+			if c.isDerived {
+				table = ""
+			}
+			r, err := NewRequest(c.keys, c.each, table, c.column)
+			if err != nil {
+				t.Fatal(err)
+			}
+			text, err := Propose(r, sampleOf(c.sample), outlineOf(t, c.table))
+			if c.refusal != "" || err != nil {
+				if c.refusal == "" || !errors.Is(err, lockkeeper.ErrInvalid) || !strings.Contains(err.Error(), c.refusal) {
+					t.Fatalf("error %v, want %q\n%s", err, c.refusal, text)
+				}
+				return
+			}
+			settings := strings.Join(strings.Fields(comments.ReplaceAllString(text, "")), " ")
+			if !regexp.MustCompile(c.want).MatchString(settings) || !strings.Contains(text, c.note) || strings.Contains(settings, " take:") {
+				t.Errorf("want %s\nand the note %s, and no take:\n%s", c.want, strconv.Quote(c.note), text)
+			}
+		})
+	}
+}

@@ -1,0 +1,107 @@
+package draft
+
+import (
+	"fmt"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
+)
+
+var (
+	wordBorder = regexp.MustCompile(`([\p{Ll}\d])(\p{Lu})`)
+	word       = regexp.MustCompile(`[\pL\d]+`)
+	plainName  = regexp.MustCompile(`^[A-Za-z_]\w{0,62}$`)
+)
+
+// words returns the words of a name in lower case: those of viewCount are view and count.
+func words(name string) []string {
+	return word.FindAllString(strings.ToLower(wordBorder.ReplaceAllString(name, "$1 $2")), -1)
+}
+
+// fold returns the same text for all spellings of a name.
+func fold(name string) string { return strings.Join(words(name), "") }
+
+// snakeCase returns a name that every database accepts, with room for a suffix, or "".
+func snakeCase(name string) string {
+	name = strings.Join(words(strings.Map(func(r rune) rune { return min(r, 0xffff) }, name)), "_")
+	return strings.ToValidUTF8(name[:min(len(name), 55)], "")
+}
+
+// singular is good enough to compare names: both sides go through it.
+func singular(name string) string {
+	if stem, found := strings.CutSuffix(name, "ies"); found {
+		return stem + "y"
+	}
+	if strings.HasSuffix(name, "ss") || strings.HasSuffix(name, "us") {
+		return name
+	}
+	return strings.TrimSuffix(name, "s")
+}
+
+// firstFree returns the first of the names that is not taken, or else the last one with a number.
+func firstFree(taken []string, names ...string) string {
+	isFree := func(name string) bool {
+		return !slices.ContainsFunc(taken, func(other string) bool { return strings.EqualFold(name, other) })
+	}
+	if i := slices.IndexFunc(names, isFree); i >= 0 {
+		return names[i]
+	}
+	for n := 2; ; n++ {
+		if name := names[len(names)-1] + "_" + strconv.Itoa(n); isFree(name) {
+			return name
+		}
+	}
+}
+
+// joinPattern returns the pattern that has these literals. Without names, the parts are numbered.
+func joinPattern(literals, names []string) string {
+	braces := strings.NewReplacer("{", "{{", "}", "}}")
+	text := braces.Replace(literals[0])
+	for i, literal := range literals[1:] {
+		name := fmt.Sprint("part", i+1)
+		if names != nil {
+			name = names[i]
+		}
+		text += "{" + name + "}" + braces.Replace(literal)
+	}
+	return text
+}
+
+// nameParts names the parts that the user has not named. wishes returns the names for a part, the best first.
+func (d *draft) nameParts(wishes func(part *piece) []string) {
+	taken := []string{"value", "score", "member", "position"} // a part would hide these fields
+	if d.source == rows.Stream {
+		taken = append(taken, "id")
+	}
+	for _, p := range slices.Concat(d.parts, d.fields) {
+		if p.isNamed || !slices.Contains(d.parts, p) {
+			taken = append(taken, p.name)
+		}
+	}
+	for _, p := range d.parts {
+		if !p.isNamed {
+			names := slices.DeleteFunc(wishes(p), func(name string) bool { return !plainName.MatchString(name) })
+			p.name = firstFree(taken, append(names, "key_part")...)
+			taken = append(taken, p.name)
+		}
+	}
+}
+
+// show quotes a text of the user for a message or a comment, in one short line.
+func show(text string) string {
+	if len(text) > 80 {
+		return strconv.Quote(text[:80]) + "..."
+	}
+	return strconv.Quote(text)
+}
+
+func showAll(texts []string) string {
+	var shown []string
+	for _, text := range texts {
+		shown = append(shown, show(text))
+	}
+	return strings.Join(shown, ", ")
+}

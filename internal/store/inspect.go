@@ -1,0 +1,57 @@
+package store
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+	"io/fs"
+	"net/url"
+	"os"
+	"path/filepath"
+
+	"modernc.org/sqlite"
+
+	"github.com/lockkeeper/lockkeeper/sqlfence"
+)
+
+// OpenToInspect is Open for a caller that only reads. It leaves an SQLite file in its journal mode, and
+// returns a nil database if the file does not exist.
+func (d Database) OpenToInspect(ctx context.Context) (*sql.DB, sqlfence.Dialect, error) {
+	if d.kind != sqlfence.SQLite {
+		return d.Open(ctx)
+	}
+	path, err := filepath.Abs(d.path)
+	if err != nil {
+		return nil, 0, fmt.Errorf("database %s: %w", d, err)
+	}
+	if _, err := os.Stat(path); errors.Is(err, fs.ErrNotExist) {
+		return nil, d.kind, nil
+	}
+	// With mode=ro, SQLite would leave the files of its write-ahead log behind.
+	name := url.URL{Scheme: "file", OmitHost: true, Path: path, RawQuery: "mode=rw&_error_rc=1&_pragma=busy_timeout(5000)&_pragma=query_only(1)"}
+	connector, err := sqlite.NewConnector(name.String())
+	if err != nil {
+		return nil, 0, fmt.Errorf("database %s: %w", d, err)
+	}
+	return sql.OpenDB(connector), d.kind, nil
+}
+
+// URLWithoutPassword is String with the options of the URL, such as the one that demands TLS.
+func (d Database) URLWithoutPassword() string {
+	options := url.Values{}
+	switch {
+	case d.server.tls == "":
+	case d.kind == sqlfence.Postgres:
+		options.Set("sslmode", d.server.tls)
+	default:
+		options.Set("tls", d.server.tls)
+	}
+	if d.server.pooler {
+		options.Set("pooler", "true")
+	}
+	if len(options) == 0 {
+		return d.String()
+	}
+	return d.String() + "?" + options.Encode()
+}
