@@ -61,6 +61,26 @@ func TestSmall(t *testing.T) {
 	}
 }
 
+// The parts with a table of targets finish with a few rows, which they check themselves.
+func TestTargets(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it starts a cluster, and waits for the reports of workers")
+	}
+	if !rig.Supported {
+		t.Skip("optional: the benchmark needs Linux")
+	}
+	redistest.Program(t) // skips or fails the test if there is none
+	var out strings.Builder
+	if err := run(t.Context(), &out, options{only: "follow,cluster,distance,stream", db: "sqlite", rows: 1200, rounds: 1, silent: true}); err != nil {
+		t.Fatal(err)
+	}
+	for _, work := range []string{"notifications: change to row, p99", "tracking: commands/s .* primary 3", "round trips per key", "2 ms away ÷ loopback", "SQLite: peak"} {
+		if !regexp.MustCompile(work + `[^|]*\| [0-9.]+ \| at [^|]+\| (met|MISSED) `).MatchString(out.String()) {
+			t.Errorf("no line for %q in\n%s", work, out.String())
+		}
+	}
+}
+
 func TestRefuses(t *testing.T) {
 	for name, o := range map[string]options{"part": {only: "nothing", db: "sqlite", rounds: 1, rows: 1}, "database": {only: "speed", db: "oracle", rounds: 1, rows: 1}} {
 		if err := run(t.Context(), &strings.Builder{}, o); err == nil {

@@ -37,13 +37,17 @@ const first = 100_000_000
 
 func key(i int) string { return "p:" + strconv.Itoa(first+i) }
 
+func seedOf(i, edition int) uint32 { return uint32(i)*2654435761 + uint32(edition)*40503 }
+
+func pointsOf(i, edition int) int64 { return int64(1_000_000 + seedOf(i, edition)%8_000_000) }
+
 // values returns the values of a row. Each edition has different values of the same length.
 func values(i, edition int) [len(fields)]string {
-	h := uint32(i)*2654435761 + uint32(edition)*40503
+	h := seedOf(i, edition)
 	return [...]string{
 		fmt.Sprintf("Player %08d", h%1e8),
 		fmt.Sprintf("player.%08d@example.com", i),
-		fmt.Sprint(1_000_000 + h%8_000_000),
+		fmt.Sprint(pointsOf(i, edition)),
 		fmt.Sprintf("%d.%02d", 10_000+h%80_000, h%100),
 		strconv.Itoa(int(h >> 7 & 1)),
 		fmt.Sprintf("2026-11-%02dT12:34:56.%06dZ", 1+h%28, h%1e6),
@@ -64,16 +68,16 @@ func hash(i, edition int) []any {
 const pipeline = 500
 
 // fill writes n hashes without marks.
-func fill(ctx context.Context, rdb *redis.Client, n, edition int) error {
+func fill(ctx context.Context, rdb redis.Cmdable, n, edition int) error {
 	return inPipelines(ctx, rdb, pipeline, n, func(p redis.Pipeliner, i int) { p.HSet(ctx, key(i), hash(i, edition)...) })
 }
 
 // fillMarked writes n hashes and marks each, as producers do.
-func fillMarked(ctx context.Context, rdb *redis.Client, n, edition int) error {
+func fillMarked(ctx context.Context, rdb redis.Cmdable, n, edition int) error {
 	return markInPipelines(ctx, rdb, pipeline, n, edition)
 }
 
-func markInPipelines(ctx context.Context, rdb *redis.Client, each, n, edition int) error {
+func markInPipelines(ctx context.Context, rdb redis.Cmdable, each, n, edition int) error {
 	sha, err := rdb.ScriptLoad(ctx, flush.MarkScript()).Result()
 	if err != nil {
 		return err
@@ -85,7 +89,7 @@ func markInPipelines(ctx context.Context, rdb *redis.Client, each, n, edition in
 }
 
 // inPipelines sends the commands for n keys, with each keys per pipeline.
-func inPipelines(ctx context.Context, rdb *redis.Client, each, n int, add func(p redis.Pipeliner, i int)) error {
+func inPipelines(ctx context.Context, rdb redis.Cmdable, each, n int, add func(p redis.Pipeliner, i int)) error {
 	for start := 0; start < n; start += each {
 		p := rdb.Pipeline()
 		for i := start; i < min(n, start+each); i++ {

@@ -15,6 +15,14 @@
 //	memory   the worker's peak, from few dirty keys to many, and Redis's memory per dirty
 //	         key, also when keys are written many times during an outage
 //	produce  the cost of a write with a mark and without
+//	follow   the time from a change without a mark to its row, among 1,000,000 keys, and
+//	         the commands that Redis gets while nothing changes
+//	cluster  a scan and its flush on three primaries beside one server, and follow on
+//	         the three with 100,000 keys
+//	distance rows per second with Redis and the database 2 ms away, beside loopback
+//	stream   the worker's peak with stream entries of 300 KiB
+//
+// The parts follow, cluster and distance use one database: PostgreSQL if -db has it, or else the first.
 //
 // It prints tables in Markdown to standard output, and its progress to standard error.
 package main

@@ -44,7 +44,7 @@ func main() {
 	}
 	var o options
 	flag.BoolVar(&o.quick, "quick", false, "fewer rows and rounds")
-	flag.StringVar(&o.only, "only", "speed,take,backlog,load,memory,produce", "the parts to run")
+	flag.StringVar(&o.only, "only", "speed,take,backlog,load,memory,produce,follow,cluster,distance,stream", "the parts to run")
 	flag.StringVar(&o.db, "db", "sqlite,postgres,mariadb", "the databases")
 	flag.StringVar(&o.layouts, "layouts", "hash,keys,queue", "what take and backlog empty: counters in one hash, a key for each counter, a queue")
 	flag.IntVar(&o.rows, "rows", 0, "rows per measurement of speed and take; 0 means 200,000, or 50,000 with -quick; below 10,000, the other parts use as few")
@@ -123,8 +123,16 @@ func (b *bench) parts(ctx context.Context, databases []sqlfence.Dialect) error {
 			err = errors.Join(b.marks(ctx), b.peaks(ctx, databases))
 		case "produce":
 			err = b.produce(ctx)
+		case "follow":
+			err = b.onOneDatabase(ctx, databases, b.measureFollow)
+		case "cluster":
+			err = b.onOneDatabase(ctx, databases, b.measureCluster)
+		case "distance":
+			err = b.onOneDatabase(ctx, databases, b.measureDistance)
+		case "stream":
+			err = b.measureStreams(ctx, databases)
 		default:
-			err = fmt.Errorf("unknown part %q: use speed, take, backlog, load, memory or produce", part)
+			err = fmt.Errorf("unknown part %q: use speed, take, backlog, load, memory, produce, follow, cluster, distance or stream", part)
 		}
 		if err != nil {
 			return err

@@ -5,7 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"strings"
+	"time"
 
+	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/lab/rig/database"
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
@@ -64,14 +67,20 @@ func (b *bench) peaksOn(ctx context.Context, kind sqlfence.Dialect) (err error) 
 
 // flushNewRows measures the flush of n marked keys into an empty table.
 func (b *bench) flushNewRows(ctx context.Context, db *database.Database, n int) (cell, error) {
-	if err := errors.Join(empty(ctx, db), fillMarked(ctx, b.rdb, n, 0)); err != nil {
+	return b.flushNewRowsAt(ctx, db, order{URL: db.URL, Redis: b.redis.Addr(), Rows: n})
+}
+
+// flushNewRowsAt is flushNewRows with the addresses and the number of rows of an order.
+func (b *bench) flushNewRowsAt(ctx context.Context, db *database.Database, o order) (cell, error) {
+	if err := errors.Join(empty(ctx, db), fillMarked(ctx, b.rdb, o.Rows, 0)); err != nil {
 		return cell{}, err
 	}
-	c, err := b.runWorker(db, order{Do: doFlush, Kind: db.Kind, URL: db.URL, Redis: b.redis.Addr(), Rows: n, Batch: b.batchOf(doFlush)})
+	o.Do, o.Kind, o.Batch = doFlush, db.Kind, b.batchOf(doFlush)
+	c, err := b.runWorker(db, o)
 	if err != nil {
 		return c, err
 	}
-	return c, b.flushedAll(ctx, db, n)
+	return c, b.flushedAll(ctx, db, o.Rows)
 }
 
 // start starts a database. It empties Redis first, which remembers the job's previous database. The job does
@@ -127,4 +136,60 @@ func (b *bench) marks(ctx context.Context) error {
 			float64(after-marked)/float64(n*(outageWrites-1)))
 	}
 	return nil
+}
+
+// The size of a large entry of a stream, and the peak that the manual gives for it: 40 MiB and ten times the entry.
+const (
+	largeEntryBytes = 300 << 10
+	maxStreamMiB    = 43
+)
+
+func largeStreams() []flush.Mapping {
+	return []flush.Mapping{{
+		Keys: "log:{id}", Source: flush.Streams, Scan: time.Hour, Table: "log", Create: true, Key: []flush.Column{{Name: "id", Type: flush.Int64}},
+		Columns: []flush.Column{{Name: "entry", Field: "id", Type: flush.Text}, {Name: "body", Type: flush.Text}},
+	}}
+}
+
+// measureStreams measures the worker's peak memory with large entries in one stream.
+func (b *bench) measureStreams(ctx context.Context, kinds []sqlfence.Dialect) error {
+	entries := min(500, 1+b.rows/200)
+	b.beginTargets("Stream: %d entries of %d KiB", entries, largeEntryBytes>>10)
+	for _, kind := range kinds {
+		db, err := b.start(ctx, kind)
+		if err != nil {
+			return err
+		}
+		c, err := b.flushStream(ctx, db, entries)
+		if err = errors.Join(err, db.Close()); err != nil {
+			return fmt.Errorf("%s: %w", kind, err)
+		}
+		b.atMost(kind.String()+": peak of the worker, MiB", float64(c.Peak)/(1<<20), maxStreamMiB)
+	}
+	return nil
+}
+
+func (b *bench) flushStream(ctx context.Context, db *database.Database, entries int) (cell, error) {
+	pool, err := database.Open(db.URL)
+	if err != nil {
+		return cell{}, err
+	}
+	defer func() { _ = pool.Close() }() // committed rows stay
+	sink, err := flush.NewSQL(pool, db.Kind, largeStreams())
+	if err != nil {
+		return cell{}, err
+	}
+	body := strings.Repeat("x", largeEntryBytes)
+	err = each(entries, func(int) error { return b.rdb.Do(ctx, "XADD", "log:1", "*", "body", body).Err() })
+	if err = errors.Join(err, sink.Migrate(ctx)); err != nil {
+		return cell{}, err
+	}
+	return b.runWorker(db, order{Do: doStream, Kind: db.Kind, URL: db.URL, Redis: b.redis.Addr(), Rows: entries, Batch: b.batch}, func(cell) error {
+		var whole int
+		err := pool.QueryRowContext(ctx, fmt.Sprint("SELECT COUNT(*) FROM log WHERE LENGTH(body) = ", largeEntryBytes)).Scan(&whole)
+		if err == nil && whole != entries {
+			err = fmt.Errorf("the table has %d of %d entries", whole, entries)
+		}
+		return err
+	})
 }

@@ -88,6 +88,34 @@ func (r *report) busy() string {
 		share(r.others[len(r.others)/2]), share(r.others[len(r.others)-1]))
 }
 
+// beginTargets prints the head of a table for atMost and atLeast.
+func (b *bench) beginTargets(format string, args ...any) {
+	fmt.Fprintf(b.out, "\n## "+format+"\n\n| work | measured | target | verdict |\n|---|---:|---:|---|\n", args...)
+}
+
+func (b *bench) atMost(work string, measured, target float64) {
+	b.printTarget(work, measured, fmt.Sprint("at most ", target), measured <= target)
+}
+
+func (b *bench) atLeast(work string, measured, target float64) {
+	b.printTarget(work, measured, fmt.Sprint("at least ", target), measured >= target)
+}
+
+func (b *bench) printTarget(work string, measured float64, target string, isMet bool) {
+	fmt.Fprintf(b.out, "| %s | %.3f | %s | %s |\n", work, measured, target, map[bool]string{true: "met", false: "MISSED"}[isMet])
+}
+
+// printFigure prints a line without a target.
+func (b *bench) printFigure(work string, measured float64) {
+	fmt.Fprintf(b.out, "| %s | %.3f | | |\n", work, measured)
+}
+
+// medianOf returns the median of f over the cells of a way.
+func (r *report) medianOf(kind sqlfence.Dialect, way string, f func(cell) float64) float64 {
+	middle, _, _ := median(r.cells[place{kind, way}], f)
+	return middle
+}
+
 // thousands writes a whole number with commas.
 func thousands(n float64) string {
 	digits := fmt.Sprintf("%.0f", n)

@@ -104,8 +104,9 @@ func (b *bench) measure(ctx context.Context, db *database.Database, w way, round
 	return c, b.flushedAll(ctx, db, o.Rows)
 }
 
-// runWorker starts a worker, measures its work and waits for its end.
-func (b *bench) runWorker(db *database.Database, o order) (cell, error) {
+// runWorker starts a worker, measures its work and waits for its end. Between the last two, it runs the steps in
+// afterwards, while a flush goes on.
+func (b *bench) runWorker(db *database.Database, o order, afterwards ...func(cell) error) (cell, error) {
 	child, err := rig.StartChild(asWorker, os.Stderr)
 	if err != nil {
 		return cell{}, err
@@ -130,6 +131,11 @@ func (b *bench) runWorker(db *database.Database, o order) (cell, error) {
 	c.others = float64(rig.Busy()-busy-ours) / float64(c.Took) / float64(runtime.NumCPU())
 	if c.Error != "" {
 		return c, errors.New(c.Error)
+	}
+	for _, step := range afterwards {
+		if err := step(c); err != nil {
+			return c, err
+		}
 	}
 	child.End()
 	<-child.Exited()

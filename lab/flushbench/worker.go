@@ -9,9 +9,8 @@ import (
 	"log/slog"
 	"os"
 	"runtime/pprof"
+	"sync/atomic"
 	"time"
-
-	"github.com/redis/go-redis/v9"
 
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/adapters/goredisconn"
@@ -32,6 +31,10 @@ const (
 	doRows  = "rows"  // write the same rows one by one, each in its own transaction
 	doBulk  = "bulk"  // write the same rows in the fastest way of the database
 
+	doScan   = "scan"   // flush keys without marks, until the first scan has ended
+	doFollow = "follow" // the same, and follow their changes afterwards
+	doStream = "stream" // flush a stream with large entries
+
 	doTake    = "take"    // flush a buffer into a table
 	doSQL     = "sql"     // flush it with a statement for each entry
 	doBatches = "batches" // empty it with a loop that writes many entries at a time
@@ -44,7 +47,7 @@ type order struct {
 	Do      string           `json:"do"`
 	Kind    sqlfence.Dialect `json:"kind"`
 	URL     string           `json:"url"`
-	Redis   string           `json:"redis"`
+	Redis   string           `json:"redis"` // for a cluster, its addresses with commas
 	Rows    int              `json:"rows"`
 	Buffer  buffer           `json:"buffer"`
 	Edition int              `json:"edition"`
@@ -60,6 +63,9 @@ type result struct {
 	Took  time.Duration `json:"took"`
 	CPU   time.Duration `json:"cpu"`
 	Peak  int64         `json:"peak"` // bytes of memory
+
+	Trips  int64  `json:"trips"`  // round trips to Redis
+	Method string `json:"method"` // with which doFollow follows
 }
 
 // errUnheard is the error if a worker's input ends too early.
@@ -94,6 +100,9 @@ type worker struct {
 	profile *os.File
 	started time.Time
 	cpu     time.Duration
+	ended   time.Time // of the work, if the worker has heard of that later
+	method  string
+	trips   atomic.Int64
 }
 
 func (w *worker) run(ctx context.Context) error {
@@ -105,6 +114,10 @@ func (w *worker) run(ctx context.Context) error {
 	switch w.Do {
 	case doFlush:
 		return w.flush(ctx, db, players())
+	case doScan, doFollow:
+		return w.flush(ctx, db, unmarkedPlayers(w.Do == doFollow))
+	case doStream:
+		return w.flush(ctx, db, largeStreams())
 	case doTake, doSQL:
 		return w.flush(ctx, db, w.Buffer.mappings(w.Do == doSQL))
 	case doBatches:
@@ -146,7 +159,10 @@ func (w *worker) begin() error {
 // end stops the clock and sends the result. It returns only when the coordinator has read the CPU time
 // of the servers, because processes of the database end with the worker's connections.
 func (w *worker) end(rows int) error {
-	r := result{Rows: rows, Took: time.Since(w.started), CPU: rig.OwnCPU() - w.cpu, Peak: rig.PeakMemory()}
+	r := result{Rows: rows, Took: time.Since(w.started), CPU: rig.OwnCPU() - w.cpu, Peak: rig.PeakMemory(), Trips: w.trips.Load(), Method: w.method}
+	if !w.ended.IsZero() {
+		r.Took = w.ended.Sub(w.started)
+	}
 	if w.profile != nil {
 		pprof.StopCPUProfile()
 		if err := w.profile.Close(); err != nil {
@@ -165,7 +181,7 @@ func (w *worker) end(rows int) error {
 func (w *worker) flush(ctx context.Context, db *sql.DB, mappings []flush.Mapping) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	rdb := redis.NewClient(&redis.Options{Addr: w.Redis})
+	rdb := newClient(w.Redis, &w.trips)
 	defer func() { _ = rdb.Close() }() // all requests have ended
 	conn := goredisconn.New(rdb)
 	log := slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelWarn}))
@@ -176,10 +192,15 @@ func (w *worker) flush(ctx context.Context, db *sql.DB, mappings []flush.Mapping
 	sink.Codes(store.ErrorCode)
 	flushed := make(chan struct{})
 	rows := 0
+	if w.Rows == 0 {
+		close(flushed)
+	}
 	engine, err := flush.New(conn, sink, flush.Config{
-		Job: job, Mappings: mappings, Batch: w.Batch, Logger: log,
+		Job: job, Mappings: mappings, Batch: w.Batch, Label: ownLabel(), Logger: log,
+		// The default pause after the first pass, which finds no mark yet, would make two scans seem more alike.
+		Interval: map[string]time.Duration{doScan: 50 * time.Millisecond}[w.Do],
 		Trace: flush.Trace{Wrote: func(s flush.Stats) {
-			if rows += s.Upserts; s.Upserts > 0 && rows == w.Rows {
+			if rows += s.Upserts; rows >= w.Rows && rows-s.Upserts < w.Rows {
 				close(flushed)
 			}
 		}},
@@ -201,7 +222,9 @@ func (w *worker) flush(ctx context.Context, db *sql.DB, mappings []flush.Mapping
 	go func() { ran <- engine.Run(ctx, locks) }()
 	select {
 	case <-flushed:
-		err = w.end(w.Rows)
+		if err = w.awaitFirstScan(ctx); err == nil {
+			err = w.end(w.Rows)
+		}
 	case err = <-ran:
 		return err
 	}
