@@ -98,11 +98,27 @@ func TestChaosOfTake(t *testing.T) {
 	}
 }
 
+// Each fault once, with writers that mark nothing.
+func TestChaosOfFollow(t *testing.T) {
+	long(t)
+	for _, follow := range []topology{oneServer, cluster} {
+		t.Run(string(follow), func(t *testing.T) {
+			var out strings.Builder
+			err := chaos(t.Context(), &out, options{db: "sqlite", follow: follow, keep: t.TempDir(), writers: 6, workers: 3})
+			t.Log(out.String())
+			if err != nil {
+				t.Fatal(err)
+			}
+		})
+	}
+}
+
 func TestChaosRefuses(t *testing.T) {
 	for name, o := range map[string]options{
 		"unknown database": {db: "oracle", writers: 2, workers: 2},
 		"unknown bug":      {plant: "none", writers: 2, workers: 2},
 		"one worker":       {db: "sqlite", writers: 2, workers: 1},
+		"two jobs":         {db: "sqlite", take: oneServer, follow: oneServer, writers: 2, workers: 2},
 	} {
 		t.Run(name, func(t *testing.T) {
 			o.keep = t.TempDir()

@@ -37,4 +37,12 @@
 //
 // Redis itself loses writes in a failover, so each write also counts itself in a key that nobody takes. At the end
 // each total must equal that count, and each queue must be complete and in order. The job must never hold.
+//
+// # Following
+//
+// With -follow server or cluster, the writers mark nothing, and the job follows a mirror with deletes, the fields of
+// hashes, and counters that it takes. Further faults are killed subscriptions, and notifications that are switched on
+// and off. The writers write during one fault, or two in a row, and then stop. Each row must then become right by
+// itself: nobody asks for a scan, and the next regular one is an hour away. No failover loses a write, because a job
+// without marks can't notice that.
 package main

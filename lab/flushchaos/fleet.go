@@ -19,15 +19,16 @@ import (
 
 // A fleet has the workers, and keeps account of their events.
 type fleet struct {
-	dir   string
-	redis access // without proxies
-	takes bool   // the job has takeMappings
-	db    *database.Database
-	plant string
-	edit  edit // for the workers that start next
-	slots []*slot
-	host  rig.Host
-	logs  []string
+	dir     string
+	redis   access // without proxies
+	takes   bool   // the job has takeMappings
+	follows bool   // the job has followMappings
+	db      *database.Database
+	plant   string
+	edit    edit // for the workers that start next
+	slots   []*slot
+	host    rig.Host
+	logs    []string
 
 	mu      sync.Mutex
 	changed chan struct{} // closed and replaced after each change of a field below
@@ -79,6 +80,7 @@ func (f *fleet) start(workers int) error {
 
 // fill starts a process in a slot.
 func (f *fleet) fill(s *slot, deaf bool) error {
+	deaf = deaf && !f.follows // a deaf worker makes its own passes, and does not follow
 	s.started++
 	name := fmt.Sprintf("worker-%d.%d", s.index+1, s.started)
 	path := filepath.Join(f.dir, name+".log")
@@ -96,7 +98,7 @@ func (f *fleet) fill(s *slot, deaf bool) error {
 	f.mu.Lock()
 	s.child, s.deaf, s.said = child, deaf, said
 	f.mu.Unlock()
-	child.Tell(assignment{Name: name, Redis: s.access, Takes: f.takes, Kind: f.db.Kind, URL: s.url, Deaf: deaf, Plant: f.plant, Edit: f.edit})
+	child.Tell(assignment{Name: name, Redis: s.access, Takes: f.takes, Follows: f.follows, Kind: f.db.Kind, URL: s.url, Deaf: deaf, Plant: f.plant, Edit: f.edit})
 	go func() { // ends with the child
 		for line := range child.Heard {
 			var e event

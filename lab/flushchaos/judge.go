@@ -221,7 +221,7 @@ func (r *run) countFaults() (total int) {
 // print prints the figures, the faults and the violations.
 func (r *run) print(w io.Writer, v *verdict) {
 	line := func(format string, args ...any) { fmt.Fprintf(w, format+"\n", args...) }
-	if h := r.fleet.counts(); r.take != "" {
+	if h := r.fleet.counts(); r.take != "" || r.follow != "" {
 		line("%d terms, %d batches, %d times an entry was parked, %d stale workers refused", h.terms, h.batches, h.stats.Parked, h.refusedDB+h.refusedAck)
 	} else {
 		r.printMirrorFigures(line, v)

@@ -34,6 +34,7 @@ type options struct {
 	verbose  bool
 
 	take      topology // "" for the job that mirrors keys
+	follow    topology // the same
 	minFaults int
 	minWrites int64
 }
@@ -60,7 +61,8 @@ func main() {
 	flag.IntVar(&o.workers, "workers", 3, "worker processes")
 	flag.BoolVar(&o.verbose, "v", false, "print each fault")
 	flag.StringVar((*string)(&o.take), "take", "", "take counters and queues from this Redis instead: server, sentinel or cluster")
-	flag.IntVar(&o.minFaults, "faults", 0, "with -take, go on until there were so many faults")
+	flag.StringVar((*string)(&o.follow), "follow", "", "follow writers that mark nothing on this Redis instead: server or cluster")
+	flag.IntVar(&o.minFaults, "faults", 0, "with -take or -follow, go on until there were so many faults")
 	flag.Int64Var(&o.minWrites, "writes", 0, "with -take, go on until so many increments and entries are confirmed")
 	flag.Parse()
 	if err := chaos(ctx, os.Stdout, o); err != nil {
@@ -90,6 +92,8 @@ func chaos(ctx context.Context, w io.Writer, o options) error {
 		return fmt.Errorf("unknown bug %q: use %s", o.plant, strings.Join(plants, ", "))
 	case o.writers < 2 || o.workers < 2:
 		return errors.New("-writers and -workers must be at least 2")
+	case o.follow != "" && (o.take != "" || o.follow == sentinel):
+		return errors.New("-follow needs server or cluster, and no -take")
 	}
 	if o.seed == 0 {
 		o.seed = rand.Uint64N(1e9) + 1
@@ -107,7 +111,7 @@ func chaos(ctx context.Context, w io.Writer, o options) error {
 		r := &run{options: o, out: w, dir: filepath.Join(dir, name), faults: make(map[string]int), rng: rand.New(rand.NewPCG(o.seed, 2000))}
 		fmt.Fprintf(w, "chaos on %s for %s with seed %d\n", kind, o.duration, o.seed)
 		play := r.run
-		if o.take != "" {
+		if o.take != "" || o.follow != "" {
 			play = (&takeRun{run: r}).runTakes
 		}
 		if err := play(ctx, kind); err != nil && !errors.Is(err, errViolated) {

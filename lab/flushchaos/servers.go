@@ -14,7 +14,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/lab/rig"
 )
 
-// A topology is a value of -take.
+// A topology is a value of -take or -follow.
 type topology string
 
 const (
@@ -52,25 +52,33 @@ type servers struct {
 	host   rig.Host
 	access access
 	faults []fault
+
+	nodes   []*redistest.Server // of one server or a cluster
+	cluster *redistest.Cluster
+	hotKeys []string // their slots and primaries get the faults of a cluster
 }
 
 // startServers starts Redis. The caller has to end the host, also after an error.
-func startServers(t topology, dir string) (*servers, error) {
-	s := &servers{host: rig.Host{Dir: dir}}
+func startServers(t topology, dir string, hotKeys []string) (*servers, error) {
+	s := &servers{host: rig.Host{Dir: dir}, hotKeys: hotKeys}
 	start := map[topology]func(){oneServer: s.startOne, sentinel: s.startSentinel, cluster: s.startCluster}[t]
 	if start == nil {
-		return s, fmt.Errorf("unknown -take %q: use %s, %s or %s", t, oneServer, sentinel, cluster)
+		return s, fmt.Errorf("unknown kind of Redis %q: use %s, %s or %s", t, oneServer, sentinel, cluster)
 	}
 	return s, s.host.Try(start)
 }
 
+func (s *servers) newFault(name string, strike func(n *nemesis)) fault {
+	return fault{name, func(n *nemesis, _ context.Context) error { return s.host.Try(func() { strike(n) }) }}
+}
+
 func (s *servers) addFault(name string, strike func(n *nemesis)) {
-	s.faults = append(s.faults, fault{name, func(n *nemesis, _ context.Context) error { return s.host.Try(func() { strike(n) }) }})
+	s.faults = append(s.faults, s.newFault(name, strike))
 }
 
 func (s *servers) startOne() {
 	server := redistest.Start(&s.host, redistest.Args("--appendonly", "yes", "--appendfsync", "always"))
-	s.access.Servers = []string{server.Addr()}
+	s.access.Servers, s.nodes = []string{server.Addr()}, []*redistest.Server{server}
 	s.addFault("Redis killed", func(*nemesis) {
 		server.Kill()
 		server.Restart()
@@ -105,10 +113,9 @@ func (s *servers) startSentinel() {
 
 func (s *servers) startCluster() {
 	c := redistest.StartFailoverCluster(&s.host)
-	s.access.Servers = c.Addrs()
-	keys := []string{"views", "queue:0", "queue:1", "hits:0", "{" + job + "}"}
+	s.access.Servers, s.nodes, s.cluster = c.Addrs(), c.Servers, c
 	s.addFault("slot moved", func(n *nemesis) {
-		key := keys[n.rng.IntN(len(keys))]
+		key := s.anyHotKey(n)
 		from := c.Primary(key)
 		to := from
 		for to == from {
@@ -117,9 +124,16 @@ func (s *servers) startCluster() {
 		c.MoveSlot(key, to)
 	})
 	s.addFault("failover: primary killed", func(n *nemesis) {
-		key := keys[n.rng.IntN(len(keys))]
-		c.Primary(key).Kill()
+		key := s.anyHotKey(n)
+		primary := c.Primary(key)
+		if n.fleet.follows {
+			primary.Do(&s.host, "CLIENT", "PAUSE", "120000", "WRITE")
+			c.Heal() // waits until the replica has all writes
+		}
+		primary.Kill()
 		c.Primary(key) // waits for the new one
 		c.Heal()
 	})
 }
+
+func (s *servers) anyHotKey(n *nemesis) string { return s.hotKeys[n.rng.IntN(len(s.hotKeys))] }

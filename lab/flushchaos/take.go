@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -18,7 +19,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
 
-// A takeRun is the chaos on a job that takes counters and queues.
+// A takeRun is the chaos on a job that takes counters and queues, or with -follow on one that follows.
 type takeRun struct {
 	*run
 	servers   *servers
@@ -47,7 +48,12 @@ func (r *takeRun) runTakes(ctx context.Context, kind sqlfence.Dialect) (err erro
 	if err := os.MkdirAll(r.dir, 0o700); err != nil {
 		return err
 	}
-	r.servers, err = startServers(r.take, r.dir)
+	mappings, hotKeys := takeMappings(), []string{"views", "queue:0", "queue:1", "hits:0", "{" + job + "}"}
+	storm, judge := r.stormTakes, r.judgeTakes
+	if r.follow != "" {
+		mappings, hotKeys, storm, judge = followMappings(), groups(), r.stormFollows, r.judgeFollows
+	}
+	r.servers, err = startServers(cmp.Or(r.take, r.follow), r.dir, hotKeys)
 	defer r.servers.host.End()
 	if err != nil {
 		return err
@@ -61,16 +67,16 @@ func (r *takeRun) runTakes(ctx context.Context, kind sqlfence.Dialect) (err erro
 	}
 	r.client = r.servers.access.newClient()
 	defer func() { _ = errors.Join(r.client.Close(), r.sql.Close()) }() // all requests have ended
-	if err := r.createJob(ctx); err != nil {
+	if err := r.createJob(ctx, mappings); err != nil {
 		return err
 	}
-	r.fleet = &fleet{dir: r.dir, redis: r.servers.access, db: r.db, plant: r.plant, takes: true}
+	r.fleet = &fleet{dir: r.dir, redis: r.servers.access, db: r.db, plant: r.plant, takes: true, follows: r.follow != ""}
 	defer r.fleet.destroy()
 	if err := r.fleet.start(r.workers); err != nil {
 		return err
 	}
-	if err = r.stormTakes(ctx); err == nil {
-		err = r.judgeTakes(ctx)
+	if err = storm(ctx); err == nil {
+		err = judge(ctx)
 	}
 	for _, text := range r.fleet.end() {
 		r.verdict.wrong("worker: %s", text)
@@ -79,7 +85,7 @@ func (r *takeRun) runTakes(ctx context.Context, kind sqlfence.Dialect) (err erro
 }
 
 // createJob creates the application's tables, none of which has an index that would hide a doubled entry.
-func (r *takeRun) createJob(ctx context.Context) (err error) {
+func (r *takeRun) createJob(ctx context.Context, mappings []flush.Mapping) (err error) {
 	serial, rows := "serial", "(1, 0)"
 	if r.db.Kind == sqlfence.SQLite {
 		serial = "integer"
@@ -96,10 +102,10 @@ func (r *takeRun) createJob(ctx context.Context) (err error) {
 			return err
 		}
 	}
-	if r.sink, err = flush.NewSQL(r.sql, r.db.Kind, takeMappings()); err != nil {
+	if r.sink, err = flush.NewSQL(r.sql, r.db.Kind, mappings); err != nil {
 		return err
 	}
-	if r.engine, err = flush.New(goredisconn.New(r.client), r.sink, flush.Config{Job: job, Mappings: takeMappings()}); err != nil {
+	if r.engine, err = flush.New(goredisconn.New(r.client), r.sink, flush.Config{Job: job, Mappings: mappings}); err != nil {
 		return err
 	}
 	return r.sink.Migrate(ctx)

@@ -34,15 +34,16 @@ const passEvery = 50 * time.Millisecond
 
 // An assignment is the first line of a worker's input. Each line after it is a command.
 type assignment struct {
-	Name  string           `json:"name"`
-	Redis access           `json:"redis"`
-	Takes bool             `json:"takes"`
-	Kind  sqlfence.Dialect `json:"kind"`
-	URL   string           `json:"url"`
-	Deaf  bool             `json:"deaf"`  // while it is frozen, it does not notice the loss of its lease
-	Plant string           `json:"plant"` // the bug, or ""
-	Edit  edit             `json:"edit"`
-	Load  flush.Prefer     `json:"load"` // if it is set, the process loads Redis instead of flushing
+	Name    string           `json:"name"`
+	Redis   access           `json:"redis"`
+	Takes   bool             `json:"takes"`
+	Follows bool             `json:"follows"`
+	Kind    sqlfence.Dialect `json:"kind"`
+	URL     string           `json:"url"`
+	Deaf    bool             `json:"deaf"`  // while it is frozen, it does not notice the loss of its lease
+	Plant   string           `json:"plant"` // the bug, or ""
+	Edit    edit             `json:"edit"`
+	Load    flush.Prefer     `json:"load"` // if it is set, the process loads Redis instead of flushing
 }
 
 // Commands to a deaf worker.
@@ -219,6 +220,9 @@ func (w *worker) config() flush.Config {
 	mappings, batch := w.Edit.editedMappings(), 100
 	if w.Takes {
 		mappings, batch = takeMappings(), 1000
+	}
+	if w.Follows {
+		mappings = followMappings()
 	}
 	return flush.Config{
 		Job: job, Mappings: mappings, Batch: batch, Interval: passEvery, MaxParked: 1, Label: w.Name, Logger: w.log,
