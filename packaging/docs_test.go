@@ -67,6 +67,7 @@ var prints = map[string]string{
 	"go run ./cmd/lockkeeper demo": "nothing was lost",
 	"make test":                    "go test",
 	"sqlite3 blog.db 'SELECT":      "1003",
+	"sqlite3 site.db 'SELECT":      "42",
 	"psql -h ":                     "Ann",
 	"go run .":                     "this process has the lock, with fence ",
 }
