@@ -17,6 +17,8 @@ func createKeys(command string, n int, elements []string) [][]string {
 	return commands(n, func(i int) []string { return append([]string{command, dataKey(i)}, elements...) })
 }
 
+const draftDir = "flush/internal/draft"
+
 // inspectCases returns the cases that look at keys without reading mapped values.
 func inspectCases(l *limits) []benchCase {
 	chunk, args := l.of(sourceDir, "MaxKeys"), []string{strconv.Itoa(l.of(sourceDir, "MaxScriptBytes"))}
@@ -26,6 +28,8 @@ func inspectCases(l *limits) []benchCase {
 	}
 	return []benchCase{
 		othersCase(chunk, 10), othersCase(8, 1000), othersCase(8, 4000),
+		{script: draftDir + "/lua/sample.lua", what: "a hash with 1,000 fields", fill: createKeys("HSET", 1, numberedPairs(1000)), keys: perKey(nil, 1),
+			args: []string{strconv.Itoa(l.of(draftDir, "maxElements")), strconv.Itoa(l.of(draftDir, "maxBytes"))}, want: "[hash"},
 		{script: sourceDir + "/lua/probe.lua", what: "each type", keys: []string{"lk-probe"},
 			args: []string{"token", "set", "hset", "sadd", "zadd", "rpush", "xadd"}, want: "1"},
 		{script: sourceDir + "/lua/primaries.lua", what: "a server that is no cluster", keys: perKey(nil, 1), want: "ERR"},
