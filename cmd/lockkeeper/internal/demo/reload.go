@@ -34,8 +34,12 @@ func (s *show) emptyAndLoad(ctx context.Context) (*Reload, error) {
 	if err != nil {
 		return nil, fmt.Errorf("load Redis: %w", err)
 	}
-	if !result.HoldEnded {
-		return nil, fmt.Errorf("the load has not ended the hold: %+v", result.Tables[0])
+	// A load can't tell a new view from one that an old snapshot has brought back. The demo knows that it is new.
+	if len(result.Untaken) == 0 {
+		return nil, fmt.Errorf("the load has not reported the view that was counted during the hold: %+v", result)
+	}
+	if err := s.engine.AcceptEmpty(ctx); err != nil {
+		return nil, fmt.Errorf("end the hold: %w", err)
 	}
 	loaded := result.Tables[0].Created + result.Tables[0].Replaced
 	s.board.tell("%d keys are LOADED from the rows, and the job goes on", loaded)
