@@ -156,6 +156,7 @@ func TestTimeComesFromTheClock(t *testing.T) {
 // as a command unless it is listed here, and so does the first argument of a call.
 func TestCommandsOfAllScriptsAreKnown(t *testing.T) {
 	otherWords := strings.Fields("COUNT KEEPTTL MATCH NUMSUB WITHSCORES WRONGTYPE")
+	otherWords = append(otherWords, "CLUSTER", "SLOTS") // only a cluster gets this command
 	comment, word := regexp.MustCompile(`-- .*`), regexp.MustCompile(`'([A-Z]{3,})'|(?:call|ask)(?:\(|, )'(\w+)'`)
 	root, calls := os.DirFS("../.."), 0
 	err := fs.WalkDir(root, ".", func(path string, _ fs.DirEntry, _ error) error {

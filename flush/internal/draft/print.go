@@ -65,7 +65,10 @@ func (d *draft) print() string {
 	p.line("    follow: true", "the worker hears of changes from Redis")
 	p.line("    table: "+scalar(d.Table), "")
 	if d.isNew {
-		p.line("    create: true", "flush migrate makes the table")
+		p.line("    create: true", "init has found no such table, so flush migrate makes it")
+		if d.eachNames == nil && d.source != rows.Stream && len(d.Keys.Parts) > 0 {
+			p.line("    # scan: {deletes: 5%}", "without this, a key that is deleted or expires keeps its rows")
+		}
 	} else {
 		p.line("    write: update", "no row is made or deleted; a value without a row is parked")
 	}
@@ -122,7 +125,7 @@ func (d *draft) advice() []string {
 	switch {
 	case d.source == rows.List:
 		return []string{"The rows are a copy of the list, by position. If it is a queue that only the flush should empty, " +
-			"remove key and position, and add take: true and write: insert."}
+			"remove the key and the position from the mapping, if it has them, and add take: true and write: insert."}
 	case !hasNumbers || d.isJSON || d.source == rows.Stream || d.source == rows.Set:
 		return nil
 	}

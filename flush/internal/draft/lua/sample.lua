@@ -48,7 +48,7 @@ elseif kind == 'zset' then
 elseif kind == 'list' then
   size = redis.call('LLEN', key)
   while #out < 2 * size and wantsMore() do
-    add('', redis.call('LINDEX', key, #out / 2))
+    add('', redis.call('LRANGE', key, #out / 2, #out / 2)[1])
   end
 elseif kind == 'stream' then
   size = redis.call('XLEN', key)
