@@ -163,8 +163,22 @@ func TestFollowDeletesOnlyWhatTheMappingAllows(t *testing.T) {
 			w.settle(3)
 			w.settle(4)
 			w.eventually(ids, c.afterOthers)
+			if name == "a share" {
+				w.awaitFollow("it shows the deletes that wait", func(f flush.FollowState) bool { return strings.Contains(f.Gap, "have disappeared") })
+			}
 		})
 	}
+}
+
+func TestFollowDeletesWhatDisappearedInAGap(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t, realRedis(t), followed(func(m *flush.Mapping) { m.Missing = flush.Delete }))
+	first := w.runWorker("a", w.sink, nil)
+	w.settle(1)
+	first.stop()
+	w.do("DEL", "player:0")
+	w.runWorker("b", w.sink, nil)
+	w.eventually(allPlayers, "")
 }
 
 func followedCounters() []flush.Mapping {

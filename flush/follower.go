@@ -1,6 +1,7 @@
 package flush
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -37,6 +38,10 @@ const (
 	// maxReportedBytes limits the names that wait for their marks.
 	maxReportedBytes = 8 << 20
 
+	// minDeletesScan is the shortest time between two scans for deletes that were held back. More frequent scans would
+	// let a loss of all keys pass, one share at a time.
+	minDeletesScan = time.Minute
+
 	// reconnectGrace is how long scans wait for a new subscription, which would make another scan necessary.
 	reconnectGrace = 5 * time.Second
 )
@@ -60,7 +65,8 @@ type follower struct {
 // A followedScan is the last successful scan of a mapping.
 type followedScan struct {
 	began, ended time.Time
-	deleted      int // rows whose keys were reported and gone since then
+	deleted      int       // rows whose keys were reported and gone since then
+	heldBackAt   time.Time // when more keys were gone than the follower may delete
 }
 
 // newFollower returns nil if no mapping has Follow.
@@ -131,12 +137,15 @@ func (f *follower) noteDeaf(cause error, grace time.Duration) {
 
 // noteGapLocked records that reports were missed until now.
 func (f *follower) noteGapLocked(cause string) {
-	now := time.Now()
 	if !f.heardSince.IsZero() {
-		f.heardSince = now
+		f.heardSince = time.Now()
 	}
+	f.showGapLocked(cause)
+}
+
+func (f *follower) showGapLocked(cause string) {
 	if f.state.Gap == "" {
-		f.state.GapSince = now.UTC().Truncate(time.Millisecond)
+		f.state.GapSince = time.Now().UTC().Truncate(time.Millisecond)
 	}
 	f.state.Gap = cause
 }
@@ -223,12 +232,16 @@ func (f *follower) admitDeletes(r *route, n, known int) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	scan := f.lastScans[r]
-	if float64(scan.deleted+n) > r.ScanDeletes*float64(max(known, n)+scan.deleted) {
-		return false
+	isAdmitted := float64(scan.deleted+n) <= r.ScanDeletes*float64(max(known, n)+scan.deleted)
+	if isAdmitted {
+		scan.deleted += n
+	} else {
+		scan.heldBackAt = time.Now()
+		f.showGapLocked("more keys of the table " + r.name + " have disappeared than may lose their rows between two scans")
+		defer f.publishLocked()
 	}
-	scan.deleted += n
 	f.lastScans[r] = scan
-	return true
+	return isAdmitted
 }
 
 // markGone marks keys as deleted, as a scan does, unless Redis has lost them.
@@ -243,8 +256,11 @@ func (e *Engine) markGone(ctx context.Context, r *route, keys []string) error {
 // noteScan records a successful scan, which may close the gap.
 func (f *follower) noteScan(r *route, began time.Time) {
 	f.update(func() {
-		f.lastScans[r] = followedScan{began: began, ended: time.Now()}
-		if !f.heardSince.IsZero() && !slices.ContainsFunc(f.routes, func(r *route) bool { return !f.lastScans[r].began.After(f.heardSince) }) {
+		f.lastScans[r] = followedScan{began: began, ended: time.Now(), heldBackAt: f.lastScans[r].heldBackAt}
+		if !f.heardSince.IsZero() && !slices.ContainsFunc(f.routes, func(r *route) bool {
+			scan := f.lastScans[r]
+			return !scan.began.After(later(f.heardSince, scan.heldBackAt))
+		}) {
 			f.state.Gap, f.state.GapSince = "", time.Time{}
 		}
 	})
@@ -261,10 +277,12 @@ func (f *follower) nextScan(r *route, nextPoll time.Time) time.Time {
 		return later(nextPoll, f.pollsFrom)
 	case !last.began.After(f.heardSince): // gaps in a row keep Redis busy for half of the time at most
 		return later(f.heardSince, last.ended.Add(took))
-	case r.Scan > 0:
-		return last.ended.Add(r.Scan)
 	}
-	return last.ended.Add(max(DefaultRepairScan, pollRest*took))
+	period := cmp.Or(r.Scan, max(DefaultRepairScan, pollRest*took))
+	if last.began.After(last.heldBackAt) {
+		return last.ended.Add(period)
+	}
+	return later(last.heldBackAt, last.ended.Add(min(period, max(minDeletesScan, pollRest*took))))
 }
 
 // whenChanged returns a channel that is closed when nextScan may have another answer.

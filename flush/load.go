@@ -94,7 +94,7 @@ func (o *LoadOptions) Check(mappings []Mapping) error {
 		return fmt.Errorf("flush: the entries of %s need no load: %s", o.Table, chosen[0].whyNoLoad())
 	}
 	for _, r := range loaded {
-		if o.Expire > 0 && r.ScanDeletes > 0 {
+		if o.Expire > 0 && r.scanDeletes() > 0 {
 			return fmt.Errorf("flush: the scan would delete the rows of the table %s when the loaded keys expire: load this table without a TTL", r.Table)
 		}
 	}

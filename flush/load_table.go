@@ -255,7 +255,7 @@ func (t *tableLoader) resolve(ctx context.Context, keys []*loadKey, differences 
 		name := key.Key
 		d, differs := differences[name]
 		if !differs {
-			if !key.value.Exists() && t.holds && t.route.ScanDeletes > 0 {
+			if !key.value.Exists() && t.holds && t.route.scanDeletes() > 0 {
 				valueless = append(valueless, ledger.Digest{Key: name, Sum: ledger.SumForget})
 			}
 			continue

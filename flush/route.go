@@ -109,6 +109,15 @@ func (r *route) match(key string) (parts []string, fits bool) {
 	return r.mapper.Pattern.Match(key)
 }
 
+// scanDeletes returns the share of the keys whose rows one scan may delete. With Follow, Missing applies to each key
+// that disappears, so a scan makes up for those that Redis has not reported.
+func (r *route) scanDeletes() float64 {
+	if r.Follow && r.Missing == Delete {
+		return 1
+	}
+	return r.ScanDeletes
+}
+
 // deletesMissing reports whether the rows of a marked key are deleted if the key does not exist.
 func (r *route) deletesMissing(m ledger.Mark) bool {
 	return !r.table.KeepsRows && (m.IsDelete() || r.Missing == Delete)

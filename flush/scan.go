@@ -169,9 +169,9 @@ func (s *tableScan) handleGone(ctx context.Context, marksDeletes bool) error {
 		return err
 	}
 	s.result.Gone = len(gone.fresh)
-	deletes := r.ScanDeletes > 0 && len(gone.fresh) > 0
+	deletes := r.scanDeletes() > 0 && len(gone.fresh) > 0
 	switch {
-	case deletes && float64(len(gone.fresh)) > r.ScanDeletes*float64(gone.known):
+	case deletes && float64(len(gone.fresh)) > r.scanDeletes()*float64(gone.known):
 		s.result.Refused = true
 	case marksDeletes:
 		return s.recordGone(ctx, gone)
@@ -185,10 +185,10 @@ func (s *tableScan) handleGone(ctx context.Context, marksDeletes bool) error {
 func (s *tableScan) recordGone(ctx context.Context, gone goneKeys) (err error) {
 	e, r := s.engine, s.route
 	sum := ledger.SumForget
-	if r.ScanDeletes > 0 {
+	if r.scanDeletes() > 0 {
 		sum = ledger.SumGone
 	}
-	if sink, ok := e.sink.(deleteChecker); ok && r.ScanDeletes > 0 && len(gone.fresh) > 0 {
+	if sink, ok := e.sink.(deleteChecker); ok && r.scanDeletes() > 0 && len(gone.fresh) > 0 {
 		if err := sink.checkDeletes(ctx, r); err != nil {
 			return err
 		}

@@ -310,7 +310,7 @@ func (s *Flush) hasGap() *State {
 	if w == nil || w.Follow == nil || w.Follow.Gap == "" || w.Follow.Method == flush.FollowsByScan || s.AwaitsLoad() || s.awaitsScan() != nil {
 		return nil
 	}
-	return newState(StateScanning, "a scan looks for the changes that Redis has not reported: "+text.Line(w.Follow.Gap), "")
+	return newState(StateScanning, "some changes wait for a scan: "+text.Line(w.Follow.Gap), "")
 }
 
 // Following says how the active process learns of changes, or "" if no mapping has Follow.
@@ -324,7 +324,7 @@ func (s *Flush) Following() string {
 	case w.Follow.Method == flush.FollowsByScan:
 		return fmt.Sprintf("by scans alone, for %s: %s", since, gap)
 	case gap != "":
-		return fmt.Sprintf("by %s; a scan is closing a gap that began %s ago: %s", w.Follow.Method, since, gap)
+		return fmt.Sprintf("by %s; a scan will close a gap that began %s ago: %s", w.Follow.Method, since, gap)
 	}
 	return "by " + w.Follow.Method + ", without a gap"
 }

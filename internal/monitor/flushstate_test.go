@@ -59,7 +59,7 @@ func TestStatesOfFollow(t *testing.T) {
 		"OK: everything that Redis has reported is flushed; by tracking, without a gap": {Method: "tracking"},
 		"OK: everything is flushed, as of the scan 2.0s ago; by scans alone, for 9.0s: no right": {
 			Method: flush.FollowsByScan, Gap: "no right", GapSince: now.Add(-9 * time.Second)},
-		"SCANNING: a scan looks for the changes that Redis has not reported: EOF; by tracking; a scan is closing a gap that began 1.0s ago: EOF": {
+		"SCANNING: some changes wait for a scan: EOF; by tracking; a scan will close a gap that began 1.0s ago: EOF": {
 			Method: "tracking", Gap: "EOF", GapSince: now.Add(-time.Second)},
 	} {
 		member := flush.Member{Epoch: 1, Ready: true, Follow: &follow, Scans: []flush.ScanResult{{Table: "player", At: now.Add(-2 * time.Second)}}}

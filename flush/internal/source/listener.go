@@ -108,7 +108,12 @@ func (l *listener) listenBy(ctx context.Context, w lockkeeper.Watch) error {
 	ready := make(chan struct{})
 	watch.Go(func() {
 		err := script.Catch(func() error { return l.watcher.Watch(ctx, w, func() { close(ready) }, l.receive) })
-		cancel(fmt.Errorf("the subscription has ended: %w", err))
+		select {
+		case <-ready:
+			err = fmt.Errorf("the subscription has ended: %w", err)
+		default:
+		}
+		cancel(err)
 	})
 	method := Notifications
 	if w.Prefixes != nil {
