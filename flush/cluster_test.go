@@ -311,6 +311,15 @@ func (c checkingConn) EvalSha(ctx context.Context, sha string, keys, args []stri
 	return c.patientConn.EvalSha(ctx, sha, keys, args)
 }
 
+func (c checkingConn) Pipeline(ctx context.Context, commands []lockkeeper.Command) ([]any, error) {
+	for _, command := range commands {
+		if err := c.check([]string{command.Key}); err != nil {
+			return nil, err
+		}
+	}
+	return c.patientConn.Pipeline(ctx, commands)
+}
+
 // checkedByClient checks the keys of a request like rueidis: builder.go and cmds.go of v1.0.79,
 // https://github.com/redis/rueidis/blob/v1.0.79/internal/cmds/cmds.go
 func checkedByClient(t *testing.T, c *cluster) {
