@@ -122,7 +122,7 @@ bench: deps ## benchmarks of a free lock, compared with the raw commands of the 
 bench-peers: deps ## compare Lockkeeper with other lock libraries, about 12 minutes; ARGS=-quick takes 3
 	@$(call lab,bench)
 
-bench-flush: deps ## flushes from Redis into each database: speed, memory, cost of marks; about an hour, ARGS=-quick about 8 minutes
+bench-flush: deps ## flushes from Redis into each database: speed, memory, cost of marks; more than an hour, ARGS=-quick about 10 minutes
 	@$(call lab,flushbench)
 
 bench-scripts: deps ## how long each Lua script blocks Redis at its limits, two minutes; ARGS='-only RE -runs N'
