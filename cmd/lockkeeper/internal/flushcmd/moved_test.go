@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
+	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/internal/redistest"
 )
 
@@ -30,6 +31,8 @@ func TestFileMoved(t *testing.T) {
 			s.Exec("VACUUM INTO '" + s.Database + ".copy'")
 			s.App.SetPoints(2, 2)
 			hasPlayers(s, "1,2")
+			// If the file goes before the acknowledgement, the worker rightly writes the row into the next file too.
+			redistest.Until(t, "no key is marked", func() bool { return s.Server.Do(t, "ZCARD", flush.KeysOf("", "players").Dirty) == int64(0) })
 			closeDatabase(s)
 
 			if tt.says == missing {
