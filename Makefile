@@ -53,7 +53,7 @@ gotest = CGO_ENABLED=0 go run -C lab gotest.tools/gotestsum --format-hide-empty-
 
 # The packages that take longest start first.
 ALL_PACKAGES := go list -e ./flush ./internal/locktest ./schedule ./...
-PACKAGES      = $$($(ALL_PACKAGES) | grep -Ev '/packaging|/browsertest$$')
+PACKAGES      = $$($(ALL_PACKAGES) | grep -Ev /packaging)
 
 test: deps ## the lock, the schedule, the flush and the commands on real servers; SKIPPED=1 lists the skipped tests
 	@$(call gotest,.) -short $(PACKAGES)
@@ -61,12 +61,12 @@ test: deps ## the lock, the schedule, the flush and the commands on real servers
 test-short: test
 
 test-all: deps-all lint ## lint, race detector, browser, packages, MySQL, Galera, failovers, upgrades, docs and the short tests of lab
-	@$(MAKE) --no-print-directory --keep-going --jobs 2 test-race-root test-plain-root test-plain-bulk test-plain-lab test-race-lab
+	@$(MAKE) --no-print-directory --keep-going --jobs 2 test-race-root test-plain-root test-plain-bulk test-plain-lab test-race-lab test-plain-browser
 
 # make test-all runs the packages of PLAIN without the race detector, in a fraction of the CPU time: they have no
 # goroutines, or their tests mostly start programs. lab/pipe runs both ways. -short leaves the long suites of lab to
 # make test-lab.
-PLAIN := /internal/(core|memredis|repotest|dialect|rows|value)$$|/packaging|/lab/(oracle|bench|flushbench|scriptbench)$$
+PLAIN := /internal/(core|memredis|repotest|dialect|rows|value)$$|/packaging|/lab/(oracle|bench|flushbench|scriptbench|browsertest)$$
 
 # These tests go through much data or all slots of a cluster, on paths that other tests take under the race detector. They run without it.
 BULK := Test(ExistingColumns|HostileValues|TooLarge|Simulation(OfTake|FindsFlaws(OfTake)?|SeesPlants)|Shapes|TakeOnA?Cluster|DatabasesDiffer|NoLocalTimeTwice|LsManyLocks)
@@ -91,7 +91,10 @@ test-race-lab:
 	@$(call gotest,lab) -short $(RACE) $$(go list -C lab -e ./... | grep -Ev '$(PLAIN)')
 
 test-plain-lab:
-	@$(call gotest,lab) -short ./pipe $$(go list -C lab -e ./... | grep -E '$(PLAIN)')
+	@$(call gotest,lab) -short ./pipe $$(go list -C lab -e ./... | grep -E '$(PLAIN)' | grep -v /browsertest)
+
+test-plain-browser:
+	@$(call gotest,lab) ./browsertest
 
 test-lab: deps-race ## all tests of lab, with a short run of each long suite, about 10 minutes
 	cd lab && go test -count=1 -timeout 30m ./...
@@ -113,7 +116,7 @@ demo: ## run lockkeeper demo: three workers flush Redis to SQLite, and one of th
 
 screenshots: deps-all ## dist/screenshots/: pictures of the web page with the demo's data; docs/page.png is the one for the README
 	@mkdir -p dist/screenshots
-	@SCREENSHOTS=$(CURDIR)/dist/screenshots go test -count=1 -run '^TestScreenshots$$' ./cmd/lockkeeper/internal/browsertest
+	@SCREENSHOTS=$(CURDIR)/dist/screenshots go test -C lab -count=1 -run '^TestScreenshots$$' ./browsertest
 	@cp dist/screenshots/overview.png docs/page.png
 
 bench: deps ## benchmarks of a free lock, compared with the raw commands of the same client

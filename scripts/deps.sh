@@ -31,6 +31,7 @@ rpm             | rpm             | the tests look into the rpm
 buildah         | buildah         | the tests build the image
 promtool        | prometheus      | the tests check the alerts and their rules
 chromium        | chromium        | the tests open the web page in a browser
+nginx_server    | nginx           | the tests open the web page behind a proxy
 ip              | iproute2        | the tests run the examples of the docs in a network of their own
 sqlite3         | sqlite3         | the tests run the SQLite commands of the docs
 python_redis    | python3-redis   | the tests run the Python examples of the docs
@@ -72,6 +73,10 @@ galera() {
 
 twemproxy() {
 	command -v nutcracker || command -v /usr/sbin/nutcracker
+}
+
+nginx_server() {
+	command -v nginx || command -v /usr/sbin/nginx
 }
 
 c_headers() {

@@ -1,15 +1,12 @@
 package clitest
 
 import (
-	"context"
 	"flag"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 	"time"
-
-	"github.com/redis/go-redis/v9"
 
 	"github.com/lockkeeper/lockkeeper/internal/redistest"
 )
@@ -34,16 +31,6 @@ func Golden(t *testing.T, name, got string) {
 	}
 }
 
-// WriteFile writes a file and returns its path.
-func WriteFile(t *testing.T, name, text string) string {
-	t.Helper()
-	path := filepath.Join(t.TempDir(), name)
-	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	return path
-}
-
 // PlayersFile writes the file of a flush. It returns its path, and that of the SQLite database in it.
 func PlayersFile(t *testing.T) (path, database string) {
 	t.Helper()
@@ -62,14 +49,6 @@ mappings:
 `), database
 }
 
-// Redis returns a client of a test server.
-func Redis(t *testing.T, s *redistest.Server) *redis.Client {
-	t.Helper()
-	rdb := redis.NewClient(&redis.Options{Addr: s.Addr(), ReadTimeout: time.Minute})
-	t.Cleanup(func() { _ = rdb.Close() })
-	return rdb
-}
-
 // ClusterURL returns the URL of a cluster without failovers, whose clients need not give up on a slow node.
 func ClusterURL(nodes ...*redistest.Server) string {
 	var addrs []string
@@ -77,15 +56,6 @@ func ClusterURL(nodes ...*redistest.Server) string {
 		addrs = append(addrs, node.Addr())
 	}
 	return "redis-cluster://" + strings.Join(addrs, ",") + "?read_timeout=1m&write_timeout=1m"
-}
-
-// Context returns a context for requests to a test server. It ends after 3 minutes, so that a
-// request without an answer fails the test.
-func Context(t *testing.T) context.Context {
-	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), 3*time.Minute)
-	t.Cleanup(cancel)
-	return ctx
 }
 
 // ReadFile reads a file.

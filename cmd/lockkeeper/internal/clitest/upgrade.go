@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
+	"github.com/lockkeeper/lockkeeper/internal/binarytest"
 	"github.com/lockkeeper/lockkeeper/internal/redistest"
 )
 
@@ -48,7 +49,7 @@ func released(t *testing.T, commit string) Version {
 	}
 	const fromTheRoot = `cd "$(git rev-parse --show-toplevel)" && git archive --output "$0" "$1"`
 	if out, err := in(".", "sh", "-c", fromTheRoot, archive, commit); err != nil {
-		skipOutsideCI(t, fmt.Sprintf("the release %s is not in the history of this folder: git archive: %v: %s", commit, err, bytes.TrimSpace(out)))
+		binarytest.SkipOutsideCI(t, fmt.Sprintf("the release %s is not in the history of this folder: git archive: %v: %s", commit, err, bytes.TrimSpace(out)))
 	}
 	if out, err := in(dir, "tar", "-xf", archive); err != nil {
 		t.Fatalf("tar: %v: %s", err, out)

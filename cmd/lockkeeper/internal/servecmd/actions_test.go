@@ -12,12 +12,13 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
+	"github.com/lockkeeper/lockkeeper/internal/binarytest"
 	"github.com/lockkeeper/lockkeeper/internal/monitor"
 	"github.com/lockkeeper/lockkeeper/internal/redistest"
 )
 
-func ann(r *http.Request) { r.SetBasicAuth("ann", clitest.AnnPassword) }
-func bob(r *http.Request) { r.Header.Set("Authorization", "Bearer "+clitest.BobToken) }
+func ann(r *http.Request) { r.SetBasicAuth("ann", binarytest.AnnPassword) }
+func bob(r *http.Request) { r.Header.Set("Authorization", "Bearer "+binarytest.BobToken) }
 
 // documentedRights returns the rights in docs/PROTOCOL.md of a server that only reads, and those that actions need
 // in addition to the rights of a lock client.
@@ -36,7 +37,7 @@ func documentedRights(t *testing.T) (reads, acts []string) {
 func TestActions(t *testing.T) {
 	t.Parallel()
 	s := clitest.NewStage(t, "").Migrated()
-	f := clitest.NewFleet(t, s.Server)
+	f := binarytest.NewFleet(t, s.Server)
 	s.App.SetPoints(1, 5)
 	if err := s.App.Set(clitest.Context(t), "player:2", "points", "many"); err != nil {
 		t.Fatal(err)
@@ -113,8 +114,8 @@ func TestActions(t *testing.T) {
 // A request without the right to act changes nothing, and neither does a request from another site.
 func TestOnlyUsersAct(t *testing.T) {
 	t.Parallel()
-	f := clitest.NewFleet(t, redistest.Start(t))
-	state := func() any { return f.Server.Do(t, "HGET", clitest.JobState, "trigger") }
+	f := binarytest.NewFleet(t, redistest.Start(t))
+	state := func() any { return f.Server.Do(t, "HGET", binarytest.JobState, "trigger") }
 	const trigger = "schedules/nightly/jobs/report/trigger"
 
 	open := clitest.Serve(t, f.Server.URL())

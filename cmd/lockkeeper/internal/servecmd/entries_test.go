@@ -6,6 +6,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
+	"github.com/lockkeeper/lockkeeper/internal/binarytest"
 )
 
 // TestEntriesAreShown: without the file, the page, the checks and the metrics know of counters and queues.
@@ -16,7 +17,7 @@ func TestEntriesAreShown(t *testing.T) {
 	s.Server.Do(t, "HSET", "views", "post_1", "1", "total", "1")
 	worker := clitest.Start(t, nil, s.Args("run")...)
 	worker.Says("key parked")
-	p := clitest.Serve(t, s.Server.URL(), "--users", clitest.WriteFile(t, "users.txt", clitest.UsersText)).As(ann)
+	p := clitest.Serve(t, s.Server.URL(), "--users", clitest.WriteFile(t, "users.txt", binarytest.UsersText)).As(ann)
 	p.AwaitAnswer("/flush/players", http.StatusOK, "the mapping does not fit<small>")
 	s.CauseRestore()
 	s.Server.Do(t, "RPUSH", "log", "1", "2", "3")

@@ -8,6 +8,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
 	"github.com/lockkeeper/lockkeeper/flush"
+	"github.com/lockkeeper/lockkeeper/internal/binarytest"
 )
 
 // TestHoldIsShown: the checks, the metrics and the pages tell of a hold, and no button ends it.
@@ -23,7 +24,7 @@ func TestHoldIsShown(t *testing.T) {
 	s.Server.Do(t, "DEL", keys.Members, keys.Epoch) // the hold is all that Redis knows of the job
 	clitest.Run(t, "status", "--check", "--redis", s.Server.URL()).Want(t, cli.ExitFailed, "REDIS EMPTIED: players: ", "")
 
-	p := clitest.Serve(t, s.Server.URL(), "--users", clitest.WriteFile(t, "users.txt", clitest.UsersText)).As(ann)
+	p := clitest.Serve(t, s.Server.URL(), "--users", clitest.WriteFile(t, "users.txt", binarytest.UsersText)).As(ann)
 	p.Wants(http.StatusConflict, "flush resume --accept-empty", "flush/players/now", nil)
 	p.Wants(http.StatusConflict, "flush resume --accept-empty", "flush/players/resume", nil)
 	p.AwaitAnswer("/", http.StatusOK, "<b>REDIS EMPTIED</b>")

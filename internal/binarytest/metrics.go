@@ -1,4 +1,4 @@
-package clitest
+package binarytest
 
 import (
 	"io"
@@ -9,12 +9,9 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/redistest"
 )
 
-// WithMetrics has the flags that a process needs for Get and Measures.
-var WithMetrics = []string{"--metrics", "127.0.0.1:0", "--log-level", "debug"}
-
 var metricsURL = regexp.MustCompile(`http://127\.0\.0\.1:[0-9]+`)
 
-// Get requests a path from the address of the process's metrics.
+// Get requests a path from the address of the process's metrics. The process needs --metrics and --log-level debug.
 func (p *Process) Get(path string) (code int, body string) {
 	p.T.Helper()
 	p.Says("serves metrics")

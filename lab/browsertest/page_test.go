@@ -13,29 +13,46 @@ import (
 	"github.com/chromedp/cdproto/emulation"
 	"github.com/chromedp/chromedp"
 
-	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
+	"github.com/lockkeeper/lockkeeper/internal/binarytest"
 	"github.com/lockkeeper/lockkeeper/internal/redistest"
 )
 
 // hostile is the output of a failed command.
 const hostile = `<script>alert(1)</script><img src=x onerror=alert(2)>`
 
-// newStage starts two processes of a flush, and one of a schedule whose job report has failed.
-func newStage(t *testing.T) (stage *clitest.Stage, flushes []*clitest.Process) {
+// startFlush starts processes of the flush players, and waits until Redis knows them all.
+func startFlush(t *testing.T, server *redistest.Server, processes int, interval string) (flushes []*binarytest.Process) {
 	t.Helper()
-	s := clitest.NewStage(t, "").Migrated()
-	file := clitest.WriteFile(t, "nightly.yaml", "schedule: nightly\ntimezone: Asia/Tokyo\njobs:\n"+
-		"  - {name: report, cron: '30 2 * * MON-FRI', shell: \"echo '"+hostile+"'; exit 3\"}\n")
-	clitest.Start(t, nil, "schedule", "run", "-f", file, "--redis", s.Server.URL())
-	for range 2 {
-		flushes = append(flushes, clitest.Start(t, nil, s.Args("run")...))
+	file := binarytest.WriteFile(t, "players.yaml", "job: players\ninterval: "+interval+"\ndatabase: sqlite:"+t.TempDir()+`/players.db
+mappings:
+  - {keys: "player:{id}", table: player, create: true, key: {id: int64}, columns: {name: text, score: {type: int64, field: points}}}
+`)
+	run(t, "flush", "migrate", "-f", file, "--redis", server.URL()).Want(t, 0, "is ready", "")
+	for range processes {
+		flushes = append(flushes, binarytest.Start(t, nil, "flush", "run", "-f", file, "--redis", server.URL()))
 	}
+	redistest.Until(t, "all processes flush", func() bool { return server.Do(t, "HLEN", "lockkeeper:flush:{players}:members") == int64(processes) })
+	return flushes
+}
+
+// run runs the binary to its end.
+func run(t *testing.T, args ...string) binarytest.Result {
+	t.Helper()
+	return binarytest.Finish(t, binarytest.Command(t, nil, args...))
+}
+
+// newStage starts two processes of a flush, and one of a schedule whose job report has failed.
+func newStage(t *testing.T) (server *redistest.Server, flushes []*binarytest.Process) {
+	t.Helper()
+	server = redistest.Start(t)
+	file := binarytest.WriteFile(t, "nightly.yaml", "schedule: nightly\ntimezone: Asia/Tokyo\njobs:\n"+
+		"  - {name: report, cron: '30 2 * * MON-FRI', shell: \"echo '"+hostile+"'; exit 3\"}\n")
+	binarytest.Start(t, nil, "schedule", "run", "-f", file, "--redis", server.URL())
 	redistest.Until(t, "the schedule is there", func() bool {
-		return s.Server.Do(t, "EXISTS", clitest.JobState, "lockkeeper:schedule:{nightly}:members") == int64(2)
+		return server.Do(t, "EXISTS", binarytest.JobState, "lockkeeper:schedule:{nightly}:members") == int64(2)
 	})
-	clitest.Run(t, "schedule", "trigger", "-f", file, "--redis", s.Server.URL(), "report", "--wait")
-	redistest.Until(t, "two processes flush", func() bool { return s.Server.Do(t, "HLEN", "lockkeeper:flush:{players}:members") == int64(2) })
-	return s, flushes
+	run(t, "schedule", "trigger", "-f", file, "--redis", server.URL(), "report", "--wait")
+	return server, startFlush(t, server, 2, "10ms")
 }
 
 // is waits until a script is true on the page.
@@ -84,8 +101,8 @@ const readable = `(() => {
 // the keyboard and without colours. It shows the output of commands as text, and a new active process without a reload.
 func TestPageInBrowser(t *testing.T) {
 	tab := browse(t)
-	s, flushes := newStage(t)
-	server := clitest.Serve(t, s.Server.URL())
+	redis, flushes := newStage(t)
+	server := binarytest.Serve(t, redis.URL())
 	var mu sync.Mutex
 	var messages []string
 	console := chromedp.Console(tab)
@@ -166,8 +183,8 @@ func TestPageInBrowser(t *testing.T) {
 // While Redis does not answer, the page shows the last known state in grey, and then goes on by itself.
 func TestOutageInBrowser(t *testing.T) {
 	tab := browse(t)
-	f := clitest.NewFleet(t, redistest.Start(t))
-	server := clitest.Serve(t, f.Server.URL())
+	f := binarytest.NewFleet(t, redistest.Start(t))
+	server := binarytest.Serve(t, f.Server.URL())
 	do(t, tab, chromedp.Navigate(server.URL))
 	sees(t, tab, "every 24h")
 	f.Server.Pause()

@@ -14,7 +14,7 @@ import (
 	"github.com/chromedp/chromedp"
 	"github.com/chromedp/chromedp/kb"
 
-	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
+	"github.com/lockkeeper/lockkeeper/internal/binarytest"
 	"github.com/lockkeeper/lockkeeper/internal/redistest"
 )
 
@@ -28,9 +28,9 @@ const (
 // browse starts a browser with an empty profile, and opens a tab.
 func browse(t *testing.T) context.Context {
 	t.Helper()
-	clitest.SkipIfShort(t, "the browser")
+	binarytest.SkipIfShort(t, "the browser")
 	options := []chromedp.ExecAllocatorOption{
-		chromedp.ExecPath(clitest.NeedProgram(t, "chromium")),
+		chromedp.ExecPath(binarytest.NeedProgram(t, "chromium")),
 		chromedp.UserDataDir(t.TempDir()),
 		chromedp.StartTimeout(time.Minute),
 		chromedp.Flag("host-resolver-rules", fmt.Sprintf("MAP %s 127.0.0.1, MAP %s 127.0.0.1, MAP * ~NOTFOUND, EXCLUDE 127.0.0.1", ownSite, foreignSite)),
@@ -38,7 +38,7 @@ func browse(t *testing.T) context.Context {
 	for _, flag := range strings.Fields("headless disable-gpu disable-quic no-first-run disable-background-networking disable-component-update disable-sync") {
 		options = append(options, chromedp.Flag(flag, true))
 	}
-	ctx, cancel := chromedp.NewExecAllocator(clitest.Context(t), options...)
+	ctx, cancel := chromedp.NewExecAllocator(binarytest.Context(t), options...)
 	t.Cleanup(cancel)
 	ctx, cancel = chromedp.NewContext(ctx)
 	t.Cleanup(cancel)
@@ -61,12 +61,14 @@ func sees(t *testing.T, tab context.Context, text string) {
 }
 
 // The logins of the users, for a URL.
-var annLogin, bobLogin = url.UserPassword("ann", clitest.AnnPassword), url.UserPassword("bob", clitest.BobToken)
+var annLogin, bobLogin = url.UserPassword("ann", binarytest.AnnPassword), url.UserPassword("bob", binarytest.BobToken)
 
 // address returns a link to a server under another name, with ann's password.
-func address(p *clitest.Page, host, path string) string { return addressFor(p, annLogin, host, path) }
+func address(p *binarytest.Page, host, path string) string {
+	return addressFor(p, annLogin, host, path)
+}
 
-func addressFor(p *clitest.Page, login *url.Userinfo, host, path string) string {
+func addressFor(p *binarytest.Page, login *url.Userinfo, host, path string) string {
 	return strings.Replace(p.URL, "127.0.0.1", login.String()+"@"+host, 1) + path
 }
 
@@ -80,8 +82,8 @@ func press(t *testing.T, tab context.Context, text string) {
 // starts no other one. A user who may only look has no such button.
 func TestRunInBrowser(t *testing.T) {
 	tab := browse(t)
-	f := clitest.NewFleet(t, redistest.Start(t))
-	page := clitest.Serve(t, f.Server.URL(), "--users", f.Users, "--host", ownSite)
+	f := binarytest.NewFleet(t, redistest.Start(t))
+	page := binarytest.Serve(t, f.Server.URL(), "--users", f.Users, "--host", ownSite)
 	const job = "/schedules/nightly/report"
 	do(t, tab, chromedp.Navigate(addressFor(page, bobLogin, ownSite, job)))
 	sees(t, tab, "every 24h")
@@ -101,7 +103,7 @@ func TestRunInBrowser(t *testing.T) {
 		t.Fatal(err)
 	}
 	sees(t, tab, "\ntriggered") // below its time, in the list of runs
-	if n := f.Server.Do(t, "LLEN", strings.Replace(clitest.JobState, ":state", ":runs", 1)); n != int64(1) {
+	if n := f.Server.Do(t, "LLEN", strings.Replace(binarytest.JobState, ":state", ":runs", 1)); n != int64(1) {
 		t.Errorf("%v runs", n)
 	}
 }
@@ -109,16 +111,16 @@ func TestRunInBrowser(t *testing.T) {
 // "Break" first shows the holder and its fence. If another hold has begun since then, nothing is broken.
 func TestBreakInBrowser(t *testing.T) {
 	tab := browse(t)
-	f := clitest.NewFleet(t, redistest.Start(t))
+	f := binarytest.NewFleet(t, redistest.Start(t))
 	take := func() string {
-		lease, err := f.Locks.Mutex("orders:7").Try(clitest.Context(t))
+		lease, err := f.Locks.Mutex("orders:7").Try(binarytest.Context(t))
 		if err != nil {
 			t.Fatal(err)
 		}
 		return lease.Fence().String()
 	}
 	first := take()
-	page := clitest.Serve(t, f.Server.URL(), "--users", f.Users, "--host", ownSite)
+	page := binarytest.Serve(t, f.Server.URL(), "--users", f.Users, "--host", ownSite)
 	do(t, tab, chromedp.Navigate(address(page, ownSite, "/locks/orders:7")))
 	press(t, tab, "Break...")
 	sees(t, tab, "web-2/77 (fence "+first+") has it")
@@ -141,8 +143,8 @@ func TestBreakInBrowser(t *testing.T) {
 // A form of another site changes nothing, although the browser sends ann's password with it.
 func TestForeignFormInBrowser(t *testing.T) {
 	tab := browse(t)
-	f := clitest.NewFleet(t, redistest.Start(t))
-	page := clitest.Serve(t, f.Server.URL(), "--users", f.Users, "--host", ownSite)
+	f := binarytest.NewFleet(t, redistest.Start(t))
+	page := binarytest.Serve(t, f.Server.URL(), "--users", f.Users, "--host", ownSite)
 	foreign := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Type", "text/html")
 		fmt.Fprintf(w, `<form method="post" action="%s"><button id="go">Win</button></form>`, address(page, ownSite, "/api/v1/schedules/nightly/jobs/report/trigger"))
@@ -151,7 +153,7 @@ func TestForeignFormInBrowser(t *testing.T) {
 	do(t, tab, chromedp.Navigate(address(page, ownSite, "/api/v1/schedules")), // ann is logged in
 		chromedp.Navigate(strings.Replace(foreign.URL, "127.0.0.1", foreignSite, 1)), chromedp.Click(chromedp.CSS("#go")))
 	sees(t, tab, "cross-origin request")
-	if got := f.Server.Do(t, "HGET", clitest.JobState, "trigger"); got != nil {
+	if got := f.Server.Do(t, "HGET", binarytest.JobState, "trigger"); got != nil {
 		t.Errorf("the job is asked to run: %v", got)
 	}
 	do(t, tab, chromedp.Navigate(address(page, foreignSite, "/api/v1/status")))

@@ -1,4 +1,4 @@
-package clitest
+package binarytest
 
 import (
 	"encoding/json"

@@ -14,7 +14,9 @@ import (
 	"github.com/chromedp/cdproto/emulation"
 	"github.com/chromedp/chromedp"
 
-	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
+	"github.com/lockkeeper/lockkeeper/adapters/goredisconn"
+	"github.com/lockkeeper/lockkeeper/flush"
+	"github.com/lockkeeper/lockkeeper/internal/binarytest"
 	"github.com/lockkeeper/lockkeeper/internal/redistest"
 )
 
@@ -26,12 +28,13 @@ func TestScreenshots(t *testing.T) {
 	if dir == "" {
 		t.Skip("make screenshots takes them")
 	}
-	stage := clitest.NewStage(t, "interval: 1s\n").Migrated()
-	server := stage.Server
-	for range 3 {
-		clitest.Start(t, nil, stage.Args("run")...)
+	server := redistest.Start(t)
+	startFlush(t, server, 3, "1s")
+	app, err := flush.NewProducer(goredisconn.New(binarytest.Redis(t, server)), "", "players")
+	if err != nil {
+		t.Fatal(err)
 	}
-	if err := stage.App.Set(t.Context(), "player:0", "points", "many"); err != nil {
+	if err := app.Set(t.Context(), "player:0", "points", "many"); err != nil {
 		t.Fatal(err)
 	}
 	var writer sync.WaitGroup
@@ -40,11 +43,11 @@ func TestScreenshots(t *testing.T) {
 	defer cancel()
 	writer.Go(func() {
 		for i := 1; ctx.Err() == nil; i++ {
-			_ = stage.App.Set(ctx, fmt.Sprintf("player:%d", 1+i%5000), "points", strconv.Itoa(i)) // it fails when ctx ends
+			_ = app.Set(ctx, fmt.Sprintf("player:%d", 1+i%5000), "points", strconv.Itoa(i)) // it fails when ctx ends
 			time.Sleep(time.Duration(1+i/500%5) * time.Millisecond)
 		}
 	})
-	file := clitest.WriteFile(t, "nightly.yaml", `schedule: nightly
+	file := binarytest.WriteFile(t, "nightly.yaml", `schedule: nightly
 timezone: Europe/Berlin
 jobs:
   - {name: report, cron: "30 2 * * MON-FRI", shell: "echo 'report.csv: No space left on device'; exit 1"}
@@ -52,11 +55,11 @@ jobs:
   - {name: sync, every: 5s, shell: sleep 0.2}
 `)
 	for range 2 {
-		clitest.Start(t, nil, "schedule", "run", "-f", file, "--redis", server.URL())
+		binarytest.Start(t, nil, "schedule", "run", "-f", file, "--redis", server.URL())
 	}
-	redistest.Until(t, "the schedule is there", func() bool { return server.Do(t, "EXISTS", clitest.JobState) == int64(1) })
-	clitest.Run(t, "schedule", "trigger", "-f", file, "--redis", server.URL(), "report", "--wait")
-	demo := clitest.Start(t, nil, "demo", "--serve", "--json", "--seconds", "120", "--redis", server.URL())
+	redistest.Until(t, "the schedule is there", func() bool { return server.Do(t, "EXISTS", binarytest.JobState) == int64(1) })
+	run(t, "schedule", "trigger", "-f", file, "--redis", server.URL(), "report", "--wait")
+	demo := binarytest.Start(t, nil, "demo", "--serve", "--json", "--seconds", "120", "--redis", server.URL())
 	demo.Says("Web page: ")
 	url := regexp.MustCompile(`Web page: (\S+)`).FindStringSubmatch(demo.Stderr())[1]
 

@@ -1,0 +1,31 @@
+package clitest
+
+import "github.com/lockkeeper/lockkeeper/internal/binarytest"
+
+// The parts that lab needs too are in package binarytest. These names save the tests of commands a second import.
+type (
+	Process = binarytest.Process
+	Result  = binarytest.Result
+)
+
+const (
+	AsProgram = binarytest.AsProgram
+	JobState  = binarytest.JobState
+)
+
+var (
+	Command      = binarytest.Command
+	Finish       = binarytest.Finish
+	Start        = binarytest.Start
+	StartCommand = binarytest.StartCommand
+	Serve        = binarytest.Serve
+	ClosedAddr   = binarytest.ClosedAddr
+	Context      = binarytest.Context
+	Redis        = binarytest.Redis
+	WriteFile    = binarytest.WriteFile
+	NeedProgram  = binarytest.NeedProgram
+	SkipIfShort  = binarytest.SkipIfShort
+)
+
+// WithMetrics has the flags that a process needs for Get and Measures.
+var WithMetrics = []string{"--metrics", "127.0.0.1:0", "--log-level", "debug"}

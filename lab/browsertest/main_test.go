@@ -1,0 +1,40 @@
+package browsertest
+
+import (
+	"flag"
+	"fmt"
+	"log"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"testing"
+
+	"github.com/lockkeeper/lockkeeper/internal/binarytest"
+	"github.com/lockkeeper/lockkeeper/internal/redistest"
+)
+
+func TestMain(m *testing.M) {
+	flag.Parse()
+	redistest.DefaultSignals()
+	dir, err := os.MkdirTemp("", "browsertest")
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer func() { _ = os.RemoveAll(dir) }() // the system cleans up what is left
+	if !testing.Short() && os.Getenv(binarytest.BinaryPath) == "" {
+		if err := buildBinary(filepath.Join(dir, "lockkeeper")); err != nil {
+			log.Panic(err)
+		}
+	}
+	m.Run()
+}
+
+// buildBinary builds lockkeeper with the flags of make build, and makes it the program of the tests.
+func buildBinary(path string) error {
+	cmd := exec.Command("go", "build", "-C", "../..", "-trimpath", "-buildvcs=false", "-o", path, "./cmd/lockkeeper")
+	cmd.Env = append(os.Environ(), "CGO_ENABLED=0")
+	if out, err := cmd.CombinedOutput(); err != nil {
+		return fmt.Errorf("go build: %w: %s", err, out)
+	}
+	return os.Setenv(binarytest.BinaryPath, path)
+}
