@@ -15,18 +15,24 @@ import (
 func (r *runner) attempts(ctx, bound context.Context, lease *lockkeeper.Lease, w work) error {
 	for n := 1; ; n++ {
 		t := Tick{Job: r.Name, Scheduled: w.scheduled, Triggered: w.kind == trigger, Attempt: n, Lease: lease}
-		outcome, problem := r.attempt(ctx, bound, lease, w, t)
+		outcome, problem := r.attempt(ctx, bound, lease, &w, t)
 		if outcome == Hanging {
 			return errNoProgress
 		}
 		isUnable := outcome == Failed && !r.isAble()
-		again := n <= r.Retries && !isUnable && (outcome == Failed || outcome == TimedOut)
+		again := n <= r.Retries && !isUnable && w.stop == nil && (outcome == Failed || outcome == TimedOut)
 		err := r.finish(bound, w, outcome, problem, again)
 		if err == nil && again {
+			fence := w.fence
 			if again, err = r.retry(bound, lease, &w); again {
 				continue
 			}
-			if bound.Err() != nil {
+			switch {
+			case w.stop != nil:
+				w.fence = fence
+				outcome, problem = afterStop(w.stop, outcome, problem)
+				err = r.finish(bound, w, Stopped, fmt.Errorf("%w before attempt %d of %d", &StopError{*w.stop}, n+1, r.Retries+1), false)
+			case bound.Err() != nil:
 				outcome = outcomeOf(ctx, bound, problem)
 			}
 		}
@@ -39,7 +45,7 @@ func (r *runner) attempts(ctx, bound context.Context, lease *lockkeeper.Lease, w
 }
 
 // attempt runs the job once, and logs the outcome.
-func (r *runner) attempt(ctx, bound context.Context, lease *lockkeeper.Lease, w work, t Tick) (Outcome, error) {
+func (r *runner) attempt(ctx, bound context.Context, lease *lockkeeper.Lease, w *work, t Tick) (Outcome, error) {
 	log := r.s.cfg.Logger.With("schedule", r.s.cfg.Name, "job", r.Name, "scheduled", w.scheduled, "fence", w.fence)
 	log.Debug("run begins")
 	began := time.Now()
@@ -47,6 +53,9 @@ func (r *runner) attempt(ctx, bound context.Context, lease *lockkeeper.Lease, w 
 	if outcome == Hanging {
 		log.Error("a run that was given up has returned", "took", time.Since(began), "error", err)
 		return outcome, err
+	}
+	if w.stop != nil {
+		outcome, err = afterStop(w.stop, outcome, err)
 	}
 	if r.Retries > 0 && (outcome != OK || t.Attempt > 1) {
 		err = ofAttempt(t.Attempt, r.Retries+1, err)
@@ -73,16 +82,19 @@ func ofAttempt(n, most int, err error) error {
 
 // retry waits for the next attempt, and claims it. The attempt has a fence of its own, so anything left
 // over from the last one can't write any more. again is false if there is no next attempt: the job was
-// paused, or bound has ended.
+// paused, an operator has stopped the run, or bound has ended.
 func (r *runner) retry(bound context.Context, lease *lockkeeper.Lease, w *work) (again bool, err error) {
-	if err := r.awaitRetry(bound, w); err != nil {
+	if err := r.awaitRetry(bound, w); err != nil || w.stop != nil {
 		return false, nil
 	}
 	w.failed = w.fence
 	for failures := 0; ; failures++ {
 		err := lease.RaiseFence(bound, w.failed)
 		if err == nil {
-			return r.claim(bound, lease, w)
+			if again, err = r.claim(bound, lease, w); !again && err == nil {
+				w.stop = r.readStop(bound, w)
+			}
+			return again, err
 		}
 		if isRefusal(err) || errors.Is(err, lockkeeper.ErrLost) {
 			return false, err
@@ -93,12 +105,15 @@ func (r *runner) retry(bound context.Context, lease *lockkeeper.Lease, w *work) 
 	}
 }
 
-// awaitRetry waits until the pause before the next attempt is over, or an operator triggers a run. The
-// request stays on Redis for a run of its own, so w notes that it has ended a pause.
+// awaitRetry waits until the pause before the next attempt is over, or an operator stops the run or
+// triggers one. A trigger stays on Redis for a run of its own, so w notes that it has ended a pause.
 func (r *runner) awaitRetry(bound context.Context, w *work) error {
 	defer r.awaited.Store(nil)
 	for until := time.Now().Add(r.RetryPause); ; {
 		if st, err := r.s.join(bound, r); err == nil {
+			if w.stop = st.stopOf(w.name()); w.stop != nil {
+				return nil
+			}
 			if st.request != nil && st.request.number != w.hurried {
 				w.hurried = st.request.number
 				return nil

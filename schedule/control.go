@@ -51,11 +51,14 @@ func (s *Scheduler) Resume(ctx context.Context, job string) error {
 	return err
 }
 
-// Forget deletes what Redis has of the jobs of this scheduler: their ticks, pauses, requests and histories.
+// Forget deletes what Redis has of the jobs of this scheduler: their ticks, pauses, requests, histories and output.
 // It is for jobs that no process runs any more. A process that does run one reports the last tick that it
 // knows, as after a loss of data. Locks that are held stay.
 func (s *Scheduler) Forget(ctx context.Context) error {
 	return s.forEach(s.jobs, func(_ int, r *runner) error {
+		if err := s.DeleteOutput(ctx, r.Name); err != nil { // first: without its state, the job can't be found again
+			return err
+		}
 		_, err := s.control(ctx, r.Name, "forget", nil)
 		return err
 	})

@@ -30,6 +30,11 @@
 // Neither kind ever runs twice at a time, as far as a lock with a TTL can promise it: the
 // context of a run ends before another process can begin one.
 //
+// # Operators
+//
+// [Scheduler.Stop] ends a run on whichever process has it, and [Scheduler.Output] reads what a run writes to
+// Tick.Output. The command lockkeeper schedule and the web page do both for Go jobs too.
+//
 // # Ticks that are missed
 //
 // Ticks that come while a job runs, or while no process lives, become one: the latest runs as soon as
@@ -47,8 +52,8 @@
 //
 // # Redis
 //
-// Redis keeps three small keys for a job beside its lock, in the same cluster slot: a hash, a list of its
-// last runs, and one more hash for all processes. They expire 90 days after the last process. If Redis
-// loses them, live processes restore which ticks have run. docs/SCHEDULE.md describes this, the keys, and
-// the rights needed.
+// Redis keeps two small keys for a job beside its lock, in the same cluster slot: a hash, and a list of its
+// last runs. They expire 90 days after the last process. If Redis loses them, live processes restore which
+// ticks have run. A schedule also has a hash for its processes, and one for the output of its runs.
+// docs/PROTOCOL.md describes the keys, and docs/SCHEDULE.md the rights needed.
 package schedule

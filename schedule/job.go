@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"hash/fnv"
+	"io"
 	"slices"
 	"strings"
 	"time"
@@ -46,8 +47,8 @@ type Job struct {
 
 	// Run does the work. It should return soon after ctx has ended, and must return an error if the work
 	// is not done then. ctx ends before the job can run elsewhere, when Timeout or MaxHold have passed,
-	// and when the process stops. A panic counts as an error. An error that wraps ErrDone does not: the
-	// history keeps it with a successful run.
+	// when the process stops, and after Scheduler.Stop, whose cause matches ErrStopped. A panic counts as an
+	// error. An error that wraps ErrDone does not: the history keeps it with a successful run.
 	Run func(ctx context.Context, t Tick) error
 
 	// Able, if it is not nil, returns the reason why this process can't run the job now, such as a
@@ -86,7 +87,8 @@ type Job struct {
 	RetryPause time.Duration
 
 	// Ended, if it is not nil, is called with the outcome of a run after its last attempt. With Leader,
-	// the next leader repeats a run that is Stopped or Lost. The job waits until Ended returns.
+	// the next leader repeats a run that is Stopped or Lost, unless err matches ErrStopped. The job waits
+	// until Ended returns.
 	Ended func(t Tick, outcome Outcome, err error)
 
 	// Jitter delays each tick by a random part of it that is the same on all machines, and shorter than
@@ -110,6 +112,15 @@ type Tick struct {
 	// Lease is the lease of the job's lock. A leader has the same one for many ticks. Its fence is for
 	// stores that check it, see package sqlfence. Run must not release it.
 	Lease *lockkeeper.Lease
+
+	// Output takes what the run wants operators to see, see Scheduler.Output. Redis gets it within a second,
+	// and keeps the last MaxOutput bytes. Write never waits for Redis, never fails, and is safe for concurrent
+	// use. What is written after Run has returned is dropped.
+	Output io.Writer
+
+	// Stopped is closed when an operator stops the run. The context of the run ends then too, so only a Run
+	// that goes on after the end of its context needs it.
+	Stopped <-chan struct{}
 }
 
 // Check returns all mistakes in the job as one error, or nil. New checks jobs as well.
@@ -292,6 +303,9 @@ type work struct {
 	at        time.Time        // when to begin, by the clock of this process
 	fence     lockkeeper.Fence // of the lease that claimed it
 	mark      mark             // of a claimed tick, if its job has a time zone
+
+	id   string // of the attempt that was claimed, see Run.ID
+	stop *Stop  // the request to stop the run, once this process has heard of it
 
 	failed  lockkeeper.Fence // of the last attempt, if this one repeats it; or 0
 	hurried int64            // the number of the last request that has ended a pause between attempts; or 0

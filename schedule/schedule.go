@@ -88,6 +88,8 @@ type Scheduler struct {
 
 	joins, claims, finishes, looks gatherer
 
+	uploader uploader
+
 	// asksAlone is true if the server does not take several jobs in one request, as on a cluster.
 	asksAlone atomic.Bool
 	shards    shards
@@ -124,6 +126,7 @@ func newScheduler(locks *lockkeeper.Client, cfg Config, jobs []Job, check func(J
 	s.claims = gatherer{s: s, eval: s.evalFor(locks.Replicas().ForGrant()), one: claimScript, many: claimsScript}
 	s.finishes = gatherer{s: s, eval: s.evalFor(script.Need{Urgent: true}), one: finishScript, many: finishesScript}
 	s.looks = gatherer{s: s, eval: s.eval, one: lookScript, many: looksScript}
+	s.uploader = uploader{s: s, wake: make(chan struct{}, 1)}
 	conn, ok := s.conn.(lockkeeper.OneServer)
 	s.asksAlone.Store(!ok || !conn.OneServer())
 	s.shards.ofAll = script.NewSurvey(s.conn, locks.Prefix(), script.Samples)
@@ -174,7 +177,12 @@ func (s *Scheduler) Run(ctx context.Context) error {
 		s.report(work)
 	})
 	wg.Go(func() { s.listen(work) })
+	uploading, endUploads := context.WithCancel(context.WithoutCancel(ctx)) // runs write while they end
+	var uploads sync.WaitGroup
+	uploads.Go(func() { s.uploader.run(uploading) })
 	wg.Wait()
+	endUploads()
+	uploads.Wait()
 	if err := ctx.Err(); err != nil {
 		return err
 	}

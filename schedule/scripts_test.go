@@ -19,6 +19,7 @@ var usualArgs = map[string][]string{
 	"claim":   {"a.1", "7", "tick", "20", "guarded", "0", "10000", "me", "2", "100000", "3", "", ""},
 	"finish":  {"7", "tick", "20", "ok", "", "1", "2", "100000", "", ""},
 	"control": {"resume", "{}", "channel", "job", "100000"},
+	"stop":    {"tick", "20", "{}", "by ann", "me", "channel", "job", "100000"},
 	"look":    {"1", "0"},
 	"member":  {"x", "{}", "100000"},
 }
@@ -38,8 +39,9 @@ type scriptCase struct {
 
 const (
 	unchanged   = "unchanged"
-	tickRuns    = "run=7 tick 20 US me,started=MS"
-	triggerRuns = "run=7 trigger 20 US me,started=MS"
+	tickRuns    = "run=7 tick 20 US me,started=MS,stoppable=7"
+	triggerRuns = "run=7 trigger 20 US me,started=MS,stoppable=7"
+	tickStopped = "stop=tick 20 8 {}\nby ann"
 	tickEnded   = ">7 tick 20 5 US ok me"
 )
 
@@ -80,6 +82,8 @@ var scriptCases = map[string][]scriptCase{
 		{"an unfinished run", "run=6 tick 20 5 it,>b,>a", argv{5: "leader"}, "[run US]", "lost=1," + tickRuns + ",>6 tick 20 5 US lost it,>b"},
 		{"the third in a row", "lost=2,run=6 tick 20 5 it", argv{5: "leader"}, "[done]", "last=20,>6 tick 20 5 US lost it"},
 		{"the retry of a tick", "ended=6 tick 20 ,last=30,retry=6 9,started=MS", argv{6: "7200000", 13: "6"}, "[run US]", "ended=6 tick 20 ,last=30," + tickRuns},
+		{"the retry of a run that was stopped", "ended=6 tick 20 ," + tickStopped, argv{13: "6"}, "[done]", unchanged},
+		{"a run after one that was stopped and lost", "run=6 tick 10 5 it,stop=tick 10 8 {}\nby ann", nil, "[run US]", "last=20," + tickRuns + ",>6 tick 10 5 US lost it\nby ann"},
 		{"the retry of a trigger", "ended=6 trigger 20 ,trigger=30 {}", argv{3: "trigger", 13: "6"}, "[run US]", "ended=6 trigger 20 ," + triggerRuns + ",trigger=30 {}"},
 	},
 	"finish": {
@@ -89,6 +93,8 @@ var scriptCases = map[string][]scriptCase{
 		{"a trigger", "run=7 trigger 20 5 me", argv{2: "trigger"}, "1", "ended=7 trigger 20 ,>7 trigger 20 5 US ok me"},
 		{"a failure", "run=7 tick 20 5 me", argv{4: "failed", 5: "no disk", 6: "0", 10: "7200000"}, "1", "ended=7 tick 20 ,retry=7 MS+2h,>7 tick 20 5 US failed me\nno disk"},
 		{"the same request again", "ended=7 tick 20 ", nil, "1", unchanged},
+		{"a failure before the process hears of a stop", "run=7 tick 20 5 me," + tickStopped, argv{4: "failed", 5: "no disk", 6: "0", 10: "7200000"}, "1",
+			"ended=7 tick 20 ," + tickStopped + ",>7 tick 20 5 US failed me\nby ann; no disk"},
 		{"another run has begun", "run=8 tick 20 5 it", nil, "0", unchanged},
 	},
 	"control": {
@@ -98,6 +104,14 @@ var scriptCases = map[string][]scriptCase{
 		{"resume without a pause", "last=10", nil, "US", unchanged},
 		{"trigger", "trigger=5 {}", argv{1: "trigger"}, "US", "trigger=US {}"},
 		{"forget", "last=10,>a", argv{1: "forget"}, "US", ""},
+	},
+	"stop": {
+		{"a leader's tick", "last=10,run=7 tick 20 5 me,stoppable=7", nil, "asked", "last=20,run=7 tick 20 5 me,stop=tick 20 US {}\nby ann,stoppable=7"},
+		{"a second request", "last=20,run=7 tick 20 5 me," + tickStopped + ",stoppable=7", argv{4: "by bob"}, "asked", unchanged},
+		{"a planned retry", "ended=7 trigger 20 ,retry=7 9,stoppable=7", argv{1: "trigger"}, "asked", "run=7 trigger 20 US me,stop=trigger 20 US {}\nby ann,stoppable=7"},
+		{"a run that has ended", "ended=7 tick 20 ,stoppable=7", nil, "over", unchanged},
+		{"another run", "run=7 tick 200 5 me,stoppable=7", nil, "over", unchanged},
+		{"a run of a release", "run=7 tick 20 5 me,stoppable=6", nil, "deaf", unchanged},
 	},
 	"look": {
 		{"the last success", "last=2,>8 tick 2 5 6 lost it,>7 tick 1 3 4 ok me", nil, "[US lk1:a.1:7:8: [last 2] [8 tick 2 5 6 lost it] 7 tick 1 3 4 ok me -1]", unchanged},

@@ -27,6 +27,11 @@ var (
 	looksScript    = loadScript("looks")
 	controlScript  = loadScript("control")
 	memberScript   = loadScript("member")
+	stopScript     = loadScript("stop")
+
+	appendOutputScript = loadScript("appendoutput")
+	readOutputScript   = loadScript("readoutput")
+	deleteOutputScript = loadScript("deleteoutput")
 )
 
 // loadScript reads an embedded script. It can't fail for the names above.
@@ -118,6 +123,10 @@ type state struct {
 	running *Run
 	retry   retry
 
+	stop      *Stop
+	stopped   runName          // the run that stop is about
+	stoppable lockkeeper.Fence // of the last run whose process looks for requests to stop
+
 	begun    int64 // the latest tick for which a run has begun, in ms
 	mark     mark  // of the last tick, if its job has a time zone
 	unmarked bool  // Redis does not have the mark yet
@@ -175,6 +184,8 @@ func (r *runner) parseState(now, fields any) state {
 		since: number(m["since"]), when: m["when"]}
 	st.begun = max(tickOf(m["run"]), tickOf(m["ended"]))
 	r.readMark(&st, m)
+	st.stopped, st.stop = parseStop(m["stop"])
+	st.stoppable = lockkeeper.Fence(number(m["stoppable"]))
 	if text, ok := m["pause"]; ok {
 		st.paused = parsePause(text)
 	}
@@ -218,6 +229,7 @@ func parseRun(job, text string, ended bool) *Run {
 	}
 	run := &Run{
 		Job:       job,
+		ID:        part[3],
 		Fence:     lockkeeper.Fence(number(part[0])),
 		Triggered: part[1] == trigger,
 		Started:   time.UnixMicro(number(part[3])).UTC(),

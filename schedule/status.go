@@ -17,6 +17,7 @@ import (
 // A Run is one run of a job, in progress or in the history. All times but Scheduled are the server's.
 type Run struct {
 	Job       string           `json:"job"`
+	ID        string           `json:"id"`        // unique among the job's runs and their attempts
 	Scheduled time.Time        `json:"scheduled"` // the tick, or the time of the trigger
 	Triggered bool             `json:"triggered,omitempty"`
 	Started   time.Time        `json:"started"`
@@ -87,6 +88,11 @@ type JobStatus struct {
 	Running     *Run `json:"running,omitempty"`
 	Interrupted *Run `json:"interrupted,omitempty"`
 
+	// Stop is the request to stop the run that is Running or Interrupted. Unstoppable is true if the process
+	// of the current run is too old to hear such a request.
+	Stop        *Stop `json:"stop,omitempty"`
+	Unstoppable bool  `json:"unstoppable,omitempty"`
+
 	// Overruns is true if the run in progress takes longer than the time between two ticks.
 	Overruns bool `json:"overruns,omitempty"`
 
@@ -104,6 +110,14 @@ type JobStatus struct {
 
 	// Seen is when a process last reported that it has the job. Redis remembers jobs for 90 days.
 	Seen time.Time `json:"-"`
+}
+
+// Current returns the attempt in progress, or the failed one whose retry is planned; nil if there is neither.
+func (j *JobStatus) Current() *Run {
+	if j.Running == nil && !j.Retry.IsZero() {
+		return j.Latest
+	}
+	return j.Running
 }
 
 // Late reports whether the job has not succeeded since it was due.
@@ -241,6 +255,10 @@ func (r *runner) status(ctx context.Context, members []Member) (JobStatus, error
 	if j.Latest != nil && j.Latest.Fence == st.retry.fence && holder.has(j.Latest) { // else its process has died
 		j.Retry = st.retry.at
 	}
+	if st.running != nil {
+		j.Stop = st.stopOf(st.running.name())
+	}
+	j.Unstoppable = j.Current() != nil && j.Current().Fence != st.stoppable
 	ranBy := "another machine"
 	if j.Latest != nil && j.Latest.Scheduled.UnixMilli() == st.mark.tick {
 		ranBy = j.Latest.Who
@@ -321,6 +339,9 @@ func (s *Scheduler) refresh(ctx context.Context, members []Member, all bool) err
 		}
 		r.checkZones(time.UnixMicro(st.now), members, st)
 		if w := r.awaited.Load(); w != nil && r.Job.next(st, s.cfg.Now()).differs(*w) {
+			nudge(r.wake)
+		}
+		if run := st.running; run != nil && run.Who == s.cfg.Label && st.stopOf(run.name()) != nil {
 			nudge(r.wake)
 		}
 		return nil

@@ -21,7 +21,7 @@ const (
 	OK       Outcome = "ok"      // Run returned nil
 	Failed   Outcome = "failed"  // it returned an error, or panicked
 	TimedOut Outcome = "timeout" // Timeout or MaxHold ended it
-	Stopped  Outcome = "stopped" // its process was stopped before the work was done
+	Stopped  Outcome = "stopped" // an operator stopped it, or its process was stopped, before the work was done
 	Lost     Outcome = "lost"    // the lock was lost before the work was done, or the process died
 	Hanging  Outcome = "hanging" // Run had not returned after MaxHold; the process gave up the job
 )
@@ -48,6 +48,10 @@ const (
 	// mostLost is after how many unfinished runs in a row a leader's tick counts as done: the tick may be
 	// what kills the processes.
 	mostLost = 5
+
+	// stopPoll is how often a process that is shutting down asks whether its runs are to be stopped. It has no
+	// subscription any more.
+	stopPoll = time.Second
 
 	// mostError is how many bytes of an error are kept.
 	mostError = 1000
@@ -102,6 +106,9 @@ func (r *runner) claim(ctx context.Context, lease *lockkeeper.Lease, w *work) (b
 			if v[0] == "run" && w.kind == tick && !r.Leader {
 				r.learn(max(w.number, w.mark.last))
 			}
+			if v[0] == "run" && len(v) > 1 {
+				w.id, _ = v[1].(string)
+			}
 			return v[0] == "run", nil
 		}
 		if errors.Is(err, script.ErrNotReplicated) { // the server has the claim, so no other process would run the tick
@@ -115,27 +122,29 @@ func (r *runner) claim(ctx context.Context, lease *lockkeeper.Lease, w *work) (b
 }
 
 // perform runs the job, and returns the outcome once Run has returned.
-func (r *runner) perform(ctx, bound context.Context, lease *lockkeeper.Lease, w work, t Tick) (Outcome, error) {
+func (r *runner) perform(ctx, bound context.Context, lease *lockkeeper.Lease, w *work, t Tick) (Outcome, error) {
 	if bound.Err() != nil { // the lease may have ended since the claim; Err checks its clock
 		err := context.Cause(bound)
 		return outcomeOf(ctx, bound, err), err
 	}
-	work, cancel := r.limit(bound)
+	limited, cancel := r.limit(bound)
 	defer cancel()
-	var over <-chan time.Time // nil blocks for ever: no limit
-	if most := r.maxHold(); most > 0 {
-		timer := time.NewTimer(most)
-		defer timer.Stop()
-		over = timer.C
-	}
+	work, stop := context.WithCancelCause(limited)
+	defer stop(nil)
+	output, stopped := &outputBuffer{uploader: &r.s.uploader, job: r.Name, run: w.id}, make(chan struct{})
+	t.Output, t.Stopped = output, stopped
 	done := make(chan error, 1)
 	go r.call(work, t, done)
-	select {
-	case err := <-done:
-		return outcomeOf(ctx, work, err), err
-	case <-over:
+	returned, err := r.awaitReturn(ctx, w, done, func() {
+		close(stopped)
+		stop(&StopError{*w.stop})
+	})
+	outcome := outcomeOf(ctx, work, err) // before the wait for the output, during which a limit may pass
+	output.close()
+	if returned {
+		return outcome, err
 	}
-	if err := r.finish(bound, w, Hanging, errNoProgress, false); err != nil {
+	if err := r.finish(bound, *w, Hanging, errNoProgress, false); err != nil {
 		r.log("the end of a run was not told", err)
 	}
 	r.log("a run hangs, and the job is given up", errNoProgress)
@@ -144,6 +153,38 @@ func (r *runner) perform(ctx, bound context.Context, lease *lockkeeper.Lease, w 
 	}
 	r.tell(t, Hanging, errNoProgress)
 	return Hanging, <-done
+}
+
+// awaitReturn waits until Run has returned an error on done, or has had the job for MaxHold. If an operator
+// stops the run meanwhile, it notes that in w, and calls stop.
+func (r *runner) awaitReturn(ctx context.Context, w *work, done <-chan error, stop func()) (returned bool, err error) {
+	var over, poll <-chan time.Time // nil blocks for ever
+	if most := r.maxHold(); most > 0 {
+		timer := time.NewTimer(most)
+		defer timer.Stop()
+		over = timer.C
+	}
+	for shutdown := ctx.Done(); ; {
+		select {
+		case err := <-done:
+			return true, err
+		case <-over:
+			if len(done) == 0 { // else it has returned while Redis was asked
+				return false, nil
+			}
+			continue
+		case <-shutdown:
+			shutdown, poll = nil, time.Tick(stopPoll)
+			continue
+		case <-r.wake:
+		case <-poll:
+		}
+		if w.stop == nil {
+			if w.stop = r.readStop(context.WithoutCancel(ctx), w); w.stop != nil {
+				stop()
+			}
+		}
+	}
 }
 
 // limit returns the context of a run.
@@ -199,7 +240,7 @@ func (r *runner) finish(bound context.Context, w work, outcome Outcome, problem 
 	if again {
 		pause = millis(r.RetryPause)
 	}
-	if r.Leader && (again || outcome == Stopped || outcome == Lost) {
+	if r.Leader && w.stop == nil && (again || outcome == Stopped || outcome == Lost) {
 		done = "0"
 	} else if w.kind == tick {
 		r.learn(max(w.number, w.mark.last))

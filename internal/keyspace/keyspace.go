@@ -23,7 +23,7 @@ var besides = []struct {
 	{regexp.MustCompile(`:lk-parcels$`), "hash"},
 	{regexp.MustCompile(`^flush:\{[^{}]+\}:(changed|deleted)$`), "set"},
 	{regexp.MustCompile(`^flush:\{[^{}]+\}:(clock|epoch)$`), "string"},
-	{regexp.MustCompile(`^schedule:\{[^{}]+\}:(state|members)$`), "hash"},
+	{regexp.MustCompile(`^schedule:\{[^{}]+\}:(state|members)$`), "hash"}, // the state of a whole schedule is its output
 	{regexp.MustCompile(`^schedule:\{[^{}]+\}:runs$`), "list"},
 	{regexp.MustCompile(`(?s)^gocron:\{.+\}:last$`), "hash"}, // gocron allows any name for a job
 }

@@ -1,7 +1,10 @@
 package operate
 
 import (
+	"cmp"
 	"context"
+	"errors"
+	"fmt"
 	"time"
 
 	"github.com/lockkeeper/lockkeeper"
@@ -95,6 +98,49 @@ func (s *Schedule) Resume(ctx context.Context, job string) (string, error) {
 		return job + " was not paused", nil
 	}
 	return job + " goes on", nil
+}
+
+// Stop asks the process that has a run to end it, and does not wait for that. run is the ID of the run that the
+// user has seen; "" is the current one. It returns the attempt that it found in progress or waiting for a retry.
+func (s *Schedule) Stop(ctx context.Context, job, run string, stop schedule.Stop) (said string, stopped *schedule.Run, err error) {
+	now, err := s.Look(ctx)
+	if err != nil {
+		return "", nil, err
+	}
+	j := find(now, job)
+	if j == nil || j.Current() == nil {
+		return "", nil, refuse("%s is not running, so nothing was stopped", job)
+	}
+	current := j.Current()
+	if run == "" {
+		run = current.ID
+	}
+	who := text.Line(current.Who)
+	var refusal error
+	err = s.sendRequest(ctx, now, job, func() error {
+		err := s.Scheduler.Stop(ctx, job, run, stop)
+		switch {
+		case errors.Is(err, schedule.ErrNoRun):
+			refusal = refuse("the run %s of %s is not in progress, so nothing was stopped", text.QuoteName(run), job)
+		case errors.Is(err, schedule.ErrUnstoppable):
+			refusal = refuse("%s has %s, and its version of Lockkeeper can't hear a request to stop, so nothing was stopped; "+
+				"end the run on that machine. To prevent retries and further runs, first use %s", who, job, s.Command("pause "+text.ShellWord(job)))
+		default:
+			return err
+		}
+		return nil
+	})
+	if err := cmp.Or(refusal, err); err != nil {
+		return "", nil, err
+	}
+	said = fmt.Sprintf("%s is asked to stop the run of %s that began %s ago", who, job, text.Duration(now.Since(current.Started)))
+	if j.Running == nil {
+		said = fmt.Sprintf("the retry of %s on %s is cancelled", job, who)
+	}
+	if j.Request != nil || (!j.Next.IsZero() && !j.Next.After(now.At) && !j.Next.Equal(current.Scheduled)) {
+		said += "; another run is due and begins after it"
+	}
+	return said, current, nil
 }
 
 // find returns the state of a job, or nil.

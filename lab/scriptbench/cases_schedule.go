@@ -50,13 +50,15 @@ func scheduleCases(l *limits) []benchCase {
 			args: gather([]string{strconv.Itoa(len(keys)), strconv.Itoa(len(args))}, together, func(int) []string { return args })}
 	}
 	says := `{"label":"` + label + `","unable":{` + strings.Join(unable, ",") + "}}"
-	return []benchCase{
+	return append(outputCases(l), []benchCase{
 		{script: "schedule/lua/claim.lua", what: "a run after one that was lost, " + history, fill: append(job, []string{"HSET", "state", "trigger", "7 {}"}),
 			keys: keys, args: []string{owner(0), "2", "trigger", "7", "guarded", "0", "5000", label, strconv.Itoa(mostRuns), life, "3", "", ""}, want: "[run"},
 		{script: "schedule/lua/finish.lua", what: "a run that failed, " + history, fill: job, keys: keys[1:],
 			args: []string{"1", "tick", "1796078002000", "failed", problem, "1", strconv.Itoa(mostRuns), life, "", ""}, want: "1"},
 		{script: "schedule/lua/control.lua", what: "the pause of a job", fill: job, keys: keys[1:2],
 			args: []string{"pause", `{"reason":"` + problem + `"}`, "lockkeeper:wake:schedule:s", "job", life}, want: "1"},
+		{script: "schedule/lua/stop.lua", what: "a run in progress", fill: append(job, []string{"HSET", "state", "stoppable", "1"}), keys: keys[1:2],
+			args: []string{"tick", "1796078002000", `{"reason":"` + problem + `"}`, problem, label, "lockkeeper:wake:schedule:s", "job", life}, want: "asked"},
 		{script: "schedule/lua/join.lua", what: "a job that is paused and runs", fill: job, keys: keys[1:],
 			args: []string{"every 1m0s", "1", life, "0", "60000", ""}, want: "[1"},
 		{script: "schedule/lua/look.lua", what: count(read) + " runs of " + history, fill: job, keys: keys, args: []string{strconv.Itoa(read), "0"}, want: "[1",
@@ -69,5 +71,32 @@ func scheduleCases(l *limits) []benchCase {
 		each("finishes", keys[1:], "[1 1", "1", "tick", "1796078002000", "failed", problem, "1", "100", life, "", ""),
 		each("looks", keys, "[[1", "1", "0"),
 		{script: "adapters/gocronlock/lua/tick.lua", what: "one job", keys: keys[1:2], args: []string{"me", "60000", life}, want: "-1"},
+	}...)
+}
+
+// outputCases are the cases of the scripts for the output of runs.
+func outputCases(l *limits) []benchCase {
+	block, size, runs := l.of("schedule", "outputBlock"), l.of("schedule", "MaxOutput"), l.of("schedule", "MaxOutputRuns")
+	fill, ids := []string{"HSET", "output", "size", strconv.Itoa(l.of("schedule", "MaxOutputMemory"))}, make([]string, runs)
+	for i := range ids {
+		ids[i] = forever + strconv.Itoa(i)
+		run := "job " + ids[i]
+		fill = append(fill, "run "+run, "0 "+strconv.Itoa(size))
+		for at := 0; at < size; at += block {
+			fill = append(fill, "block "+run+" "+strconv.Itoa(at), strings.Repeat("x", min(block, size-at)))
+		}
+	}
+	full := [][]string{append(fill, "job job", strings.Join(ids, " "))}
+	together := l.of("schedule", "maxUploadRuns")
+	each := l.of("schedule", "maxUploadBytes") / together
+	keys, blockArg := []string{"output"}, strconv.Itoa(block)
+	return []benchCase{
+		{script: "schedule/lua/appendoutput.lua", what: fmt.Sprintf("%d new runs with %s bytes each", together, count(each)), fill: full, keys: keys, want: "1",
+			args: gather([]string{blockArg, strconv.Itoa(l.of("schedule", "MaxOutputMemory")), strconv.Itoa(runs), "7776000000"}, together, func(i int) []string {
+				return []string{"job", forever + strconv.Itoa(runs+i), "0", "0", strings.Repeat("x", each)}
+			})},
+		{script: "schedule/lua/readoutput.lua", what: count(size) + " bytes", fill: full, keys: keys, args: []string{blockArg, "job", ids[0], "0"}, want: "[0 x"},
+		{script: "schedule/lua/deleteoutput.lua", what: fmt.Sprintf("%d runs with %s bytes each", runs, count(size)), fill: full, keys: keys,
+			args: []string{blockArg, "job"}, want: strconv.Itoa(runs)},
 	}
 }

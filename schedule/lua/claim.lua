@@ -16,7 +16,8 @@
 -- Keeps:   a tick that is not later than the last one never runs again. A guarded tick becomes the last one with its
 --          claim, a leader's tick when its run has finished. Repeating the request is harmless. The next claim
 --          records an unfinished run as lost. Only the process that finished the last attempt can repeat a run.
---          A pause stops the retry of a tick, but no retry has to rest.
+--          A pause stops the retry of a tick, but no retry has to rest. A run that an operator has stopped never
+--          begins again. 'stoppable' has the fence of a run whose process looks for such requests.
 local held = string.match(redis.call('GET', KEYS[1]) or '', '^lk1:([^:]+):')
 if not held or held ~= ARGV[1] and string.sub(ARGV[1], 1, #held + 1) ~= held .. '.' then
   return {'lost'}
@@ -38,6 +39,10 @@ local function isDone()
   redis.call('HSET', KEYS[2], 'last', string.match(ARGV[12], '^%d+') or ARGV[4])
 end
 
+local stopped, note = string.match(redis.call('HGET', KEYS[2], 'stop') or '', '^(%a+ %d+) [^\n]*(\n.*)$')
+if stopped == ARGV[3] .. ' ' .. ARGV[4] then
+  return {'done'}
+end
 local isTick = ARGV[3] == 'tick'
 local isRetry = redis.call('HGET', KEYS[2], 'ended') == ARGV[13] .. ' ' .. ARGV[3] .. ' ' .. ARGV[4] .. ' '
 if isRetry then
@@ -67,7 +72,7 @@ end
 
 local head, who = string.match(run or '', '^(%d+ %a+ %d+ %d+) (.*)$')
 if head then -- its process has died, or has lost the lock
-  redis.call('LPUSH', KEYS[3], head .. ' ' .. us .. ' lost ' .. who)
+  redis.call('LPUSH', KEYS[3], head .. ' ' .. us .. ' lost ' .. who .. (string.match(head, '^%d+ (%a+ %d+)') == stopped and note or ''))
   redis.call('LTRIM', KEYS[3], 0, ARGV[9] - 1)
   redis.call('PEXPIRE', KEYS[3], ARGV[10])
   redis.call('HDEL', KEYS[2], 'run')
@@ -77,7 +82,10 @@ if head then -- its process has died, or has lost the lock
     return {'done'}
   end
 end
-redis.call('HSET', KEYS[2], 'run', id .. us .. ' ' .. ARGV[8], 'started', string.sub(us, 1, -4))
+redis.call('HSET', KEYS[2], 'run', id .. us .. ' ' .. ARGV[8], 'started', string.sub(us, 1, -4), 'stoppable', ARGV[2])
+if stopped then
+  redis.call('HDEL', KEYS[2], 'stop')
+end
 if not isTick and not isRetry then
   redis.call('HDEL', KEYS[2], 'trigger')
 elseif ARGV[5] == 'guarded' and not isRetry then

@@ -6,7 +6,9 @@
 --          10 in how many ms the failed run is repeated, or ''
 -- Returns: 1  recorded
 --          0  another run has begun since, and has recorded this one as lost
--- Keeps:   only the run that was claimed last can finish, and only once: repeating the request is harmless.
+-- Keeps:   only the run that was claimed last can finish, and only once: repeating the request is harmless. If an
+--          operator has asked to stop the run, the history says so even if the process has not heard of it, and no
+--          retry is planned.
 local id = ARGV[1] .. ' ' .. ARGV[2] .. ' ' .. ARGV[3] .. ' '
 local run = redis.call('HGET', KEYS[1], 'run') or ''
 if string.sub(run, 1, #id) ~= id then
@@ -15,8 +17,13 @@ end
 local t = redis.call('TIME')
 local head, who = string.match(run, '^(%d+ %a+ %d+ %d+) (.*)$')
 local entry = head .. ' ' .. t[1] .. string.sub('000000' .. t[2], -6) .. ' ' .. ARGV[4] .. ' ' .. who
-if ARGV[5] ~= '' then
-  entry = entry .. '\n' .. ARGV[5]
+local stopped, note = string.match(redis.call('HGET', KEYS[1], 'stop') or '', '^(%a+ %d+) [^\n]*\n(.*)$')
+local isStopped, problem = stopped == ARGV[2] .. ' ' .. ARGV[3], ARGV[5]
+if isStopped and not string.find(problem, note, 1, true) then
+  problem = problem == '' and note or note .. '; ' .. problem
+end
+if problem ~= '' then
+  entry = entry .. '\n' .. problem
 end
 redis.call('LPUSH', KEYS[2], entry)
 redis.call('LTRIM', KEYS[2], 0, ARGV[7] - 1)
@@ -29,7 +36,7 @@ if ARGV[2] == 'tick' and ARGV[6] == '1' and (tonumber(redis.call('HGET', KEYS[1]
 end
 redis.call('HSET', KEYS[1], 'ended', id)
 redis.call('HDEL', KEYS[1], 'run', 'lost', 'retry')
-if ARGV[10] ~= '' then
+if ARGV[10] ~= '' and not isStopped then
   redis.call('HSET', KEYS[1], 'retry', ARGV[1] .. ' ' .. string.format('%.0f', t[1] * 1000 + math.floor(t[2] / 1000) + ARGV[10]))
 end
 redis.call('PEXPIRE', KEYS[1], ARGV[8])

@@ -1,0 +1,138 @@
+package schedule
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strconv"
+	"unicode/utf8"
+
+	"github.com/lockkeeper/lockkeeper/internal/core"
+)
+
+// The limits of the output that Redis keeps.
+const (
+	// MaxOutput is how many of the last bytes of a run's output are kept.
+	MaxOutput = 64 << 10
+
+	// MaxOutputRuns is of how many runs of a job the output is kept. Runs without output don't count.
+	MaxOutputRuns = 10
+
+	// MaxOutputMemory is how much of Redis's memory the output of a schedule takes at most. Beyond it the
+	// output of the oldest runs is deleted, and that of a job's latest run last.
+	MaxOutputMemory = 16 << 20
+)
+
+// outputBlock is the size of the pieces in which Redis keeps output, so that an addition rewrites little.
+// With the header of a string, a piece fits into 4 KiB.
+const outputBlock = 4000
+
+// outputKey returns the key of the hash with the output of a schedule's runs. It ends like the state of a
+// job, because the releases take a key with any new name for a lock.
+func outputKey(prefix, schedule string) string {
+	return prefix + core.ScheduleLockPrefix + schedule + "}:state"
+}
+
+// An Output is a part of what a run has written to Tick.Output.
+type Output struct {
+	// Run has no Outcome while it is in progress. With an Outcome, no more output will come.
+	Run Run
+
+	// Text may have any bytes, also control characters. It does not end inside a character while more may come.
+	Text string
+
+	// Offset is how many bytes the run had written before Text. If it is larger than the offset that was
+	// asked for, the bytes in between are not kept. Next is the offset from which to go on reading.
+	Offset, Next int64
+}
+
+// Output returns what a run has written to Tick.Output from an offset on, as far as Redis keeps it. run is
+// the ID of an attempt; "" is the one in progress, or else the latest. To follow a run, call Output again
+// with the ID and the Next of the result, until the run has an Outcome.
+//
+// The error matches ErrNoRun if the job has not run yet, or its history does not have that run.
+func (s *Scheduler) Output(ctx context.Context, job, run string, offset int64) (Output, error) {
+	r := s.job(job)
+	switch {
+	case r == nil:
+		return Output{}, fmt.Errorf("%w: %q in %q", ErrNoJob, job, s.cfg.Name)
+	case offset < 0:
+		return Output{}, fmt.Errorf("schedule: offset %d: it can't be negative", offset)
+	}
+	found, err := r.findRun(ctx, run) // first, because a process sends all output before it records the end
+	if err != nil {
+		return Output{}, err
+	}
+	reply, err := s.eval(ctx, readOutputScript, []string{outputKey(s.locks.Prefix(), s.cfg.Name)},
+		strconv.Itoa(outputBlock), job, found.ID, strconv.FormatInt(offset, 10))
+	if err != nil {
+		return Output{}, err
+	}
+	v, ok := reply.([]any)
+	if !ok || len(v) != 2 {
+		return Output{}, unexpected(reply)
+	}
+	text, _ := v[1].(string)
+	return cutOutput(found, number(v[0]), text, offset), nil
+}
+
+// cutOutput returns the part of some blocks that was asked for. They begin at the offset from.
+func cutOutput(run Run, from int64, text string, offset int64) Output {
+	end := from + int64(len(text))
+	if offset >= end {
+		return Output{Run: run, Offset: offset, Next: offset}
+	}
+	start := max(offset, from, end-MaxOutput)
+	text = text[start-from:]
+	for i := 1; start > offset && i < utf8.UTFMax && text != "" && !utf8.RuneStart(text[0]); i++ {
+		start, text = start+1, text[1:]
+	}
+	for i := len(text) - 1; run.Outcome == "" && i >= max(0, len(text)-utf8.UTFMax); i-- {
+		if utf8.RuneStart(text[i]) {
+			if !utf8.FullRuneInString(text[i:]) {
+				text = text[:i]
+			}
+			break
+		}
+	}
+	return Output{Run: run, Text: text, Offset: start, Next: start + int64(len(text))}
+}
+
+// DeleteOutput deletes the output of a job's runs from Redis. The errors in its history stay.
+func (s *Scheduler) DeleteOutput(ctx context.Context, job string) error {
+	if s.job(job) == nil {
+		return fmt.Errorf("%w: %q in %q", ErrNoJob, job, s.cfg.Name)
+	}
+	_, err := s.eval(ctx, deleteOutputScript, []string{outputKey(s.locks.Prefix(), s.cfg.Name)}, strconv.Itoa(outputBlock), job)
+	return err
+}
+
+// findRun returns the attempt with an ID, or for "" the latest one. One whose process has died is Lost.
+func (r *runner) findRun(ctx context.Context, id string) (Run, error) {
+	for _, n := range []int{2, mostRead} { // most callers want one of the latest
+		found, err := r.look(ctx, n, 0)
+		if err != nil {
+			return Run{}, err
+		}
+		runs := found.runs
+		if run := found.running; run != nil {
+			if !found.holder.has(run) {
+				run.Outcome = Lost
+			}
+			runs = slices.Insert(runs, 0, *run)
+		}
+		if id == "" && len(runs) > 1 && runs[0].Fence == runs[1].Fence && runs[0].name() == runs[1].name() {
+			runs = runs[1:] // the first one is no attempt: it records a stop during the pause after one
+		}
+		if i := slices.IndexFunc(runs, func(run Run) bool { return id == "" || run.ID == id }); i >= 0 {
+			return runs[i], nil
+		}
+		if len(found.runs) < n {
+			break
+		}
+	}
+	if id == "" {
+		return Run{}, fmt.Errorf("%w: %q has not run yet", ErrNoRun, r.Name)
+	}
+	return Run{}, fmt.Errorf("%w: %q is not among the latest runs of %q", ErrNoRun, id, r.Name)
+}

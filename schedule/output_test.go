@@ -1,0 +1,171 @@
+package schedule
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"strconv"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/lockkeeper/lockkeeper/internal/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/script"
+)
+
+// A reader that follows a run gets each byte at its offset within a second, whatever the sizes of the writes,
+// also if replies of Redis are lost.
+func TestOutputFollowsARun(t *testing.T) {
+	bubble(t, func(t *testing.T, server *fakeServer, _ *logbook) {
+		rnd := rand.New(rand.NewPCG(1, 2))
+		writers, finish := make(chan io.Writer), make(chan struct{})
+		a, ask := newProcess(t, server, "a", 0, Job{Name: "report", When: Every(time.Hour), Run: func(_ context.Context, t Tick) error {
+			writers <- t.Output
+			<-finish
+			_, err := io.WriteString(t.Output, "the end")
+			return err
+		}}), observer(t, server)
+		var losesReply atomic.Bool
+		a.conn.after = func(_ context.Context, name string) error {
+			if name == "appendoutput" && losesReply.Swap(false) {
+				return errDead
+			}
+			return nil
+		}
+		if _, err := ask.Output(t.Context(), "report", "", 0); !errors.Is(err, ErrNoRun) {
+			t.Errorf("before the first run: %v", err)
+		}
+		a.start()
+		w, all, seen := <-writers, []byte(nil), Output{}
+		for i := range 60 {
+			for range 1 + rnd.IntN(3) {
+				p := make([]byte, []int{1, 50, outputBlock, 30_000, 200_000}[rnd.IntN(5)])
+				for j := range p {
+					p[j] = byte(rnd.IntN(128))
+				}
+				_, _ = w.Write(p)
+				all = append(all, p...)
+			}
+			losesReply.Store(i%7 == 0)
+			time.Sleep(1100 * time.Millisecond)
+			got, err := ask.Output(t.Context(), "report", seen.Run.ID, seen.Next)
+			from := max(seen.Next, int64(len(all)-MaxOutput))
+			if err != nil || got.Offset != from || got.Text != string(all[from:]) || got.Run.Outcome != "" {
+				t.Fatalf("step %d: %d bytes at %d, want %d at %d; %v", i, len(got.Text), got.Offset, len(all[from:]), from, err)
+			}
+			seen = got
+		}
+		close(finish)
+		time.Sleep(time.Millisecond)
+		all = append(all, "the end"...)
+		if got, err := ask.Output(t.Context(), "report", "", 0); err != nil || got.Run.Outcome != OK || got.Text != string(all[len(all)-MaxOutput:]) {
+			t.Errorf("at the end: %d bytes of %+v, %v", len(got.Text), got.Run, err)
+		}
+		a.stop()
+		if err := ask.Forget(t.Context()); err != nil || strings.Contains(strings.Join(server.Keys(), " "), ":state") {
+			t.Errorf("after Forget: %q, %v", server.Keys(), err)
+		}
+	})
+}
+
+// Write does not wait for a silent Redis, and the end of the run waits only briefly.
+func TestOutputDelaysNoRun(t *testing.T) {
+	bubble(t, func(t *testing.T, server *fakeServer, _ *logbook) {
+		a, ask := newProcess(t, server, "a", 0, Job{Name: "report", When: Every(time.Hour), Run: func(_ context.Context, tick Tick) error {
+			piece := bytes.Repeat([]byte("x"), 32<<10)
+			for range 1 << 30 / len(piece) {
+				_, _ = tick.Output.Write(piece)
+			}
+			if kept := cap(tick.Output.(*outputBuffer).bytes); kept > 4*MaxOutput {
+				return fmt.Errorf("the buffer has %d bytes", kept)
+			}
+			return nil
+		}}), observer(t, server)
+		var requests atomic.Int64
+		a.conn.before = func(ctx context.Context, name string) error {
+			if name == "appendoutput" {
+				requests.Add(1)
+				<-ctx.Done()
+			}
+			return nil
+		}
+		a.start()
+		time.Sleep(time.Hour + maxUploadWait + time.Millisecond)
+		if got := history(t, ask, "report"); got != "a ok" {
+			t.Errorf("the history has %q", got)
+		}
+		time.Sleep(30 * time.Minute)
+		if n := requests.Load(); n != maxUploadTries {
+			t.Errorf("%d requests, want %d", n, maxUploadTries)
+		}
+		a.stop()
+	})
+}
+
+func TestOutputIsCutBetweenCharacters(t *testing.T) {
+	const euro = "€"
+	for _, tt := range []struct {
+		outcome      Outcome
+		text, want   string
+		offset, next int64
+	}{
+		{"", "a" + euro[:2], "a", 100, 101},
+		{"", "a" + euro, "a" + euro, 100, 104},
+		{OK, "a" + euro[:2], "a" + euro[:2], 100, 103},
+		{OK, euro[1:] + "b", "b", 0, 103},
+		{OK, "ab", "", 200, 200},
+	} {
+		if got := cutOutput(Run{Outcome: tt.outcome}, 100, tt.text, tt.offset); got.Text != tt.want || got.Next != tt.next {
+			t.Errorf("%+v: got %q, next %d", tt, got.Text, got.Next)
+		}
+	}
+}
+
+// On a real server the hash stays within its limit as MEMORY USAGE counts it, for large outputs and for many
+// small ones. Busy jobs do not push out the only run of a rare one.
+func TestOutputMemory(t *testing.T) {
+	t.Parallel()
+	const limit = 1 << 20
+	server, id := redistest.Start(t), time.Now().UnixMicro()
+	eval := func(lua *script.Script, args ...string) any {
+		return server.Do(t, append([]string{"EVAL", lua.Source(), "1", "output", strconv.Itoa(outputBlock)}, args...)...)
+	}
+	add := func(job string, id int64, size int) {
+		eval(appendOutputScript, strconv.Itoa(limit), strconv.Itoa(MaxOutputRuns), millis(stateLife), job, fmt.Sprint(id), "0", "0", strings.Repeat("x", size))
+	}
+	runsOf := func(job string) int {
+		ids, _ := server.Do(t, "HGET", "output", "job "+job).(string)
+		return len(strings.Fields(ids))
+	}
+	for _, tt := range []struct{ jobs, runs, size int }{{5, 40, MaxOutput}, {200, 400, 2050}, {300, 700, 1}} {
+		add("expired", id-(stateLife+time.Hour).Microseconds(), 10)
+		add("rare", id, 10)
+		name := func(i int) string { return fmt.Sprintf("%0100d", i%tt.jobs) }
+		for i := range tt.runs {
+			id++
+			add(name(i), id, tt.size)
+		}
+		if used := server.Do(t, "MEMORY", "USAGE", "output", "SAMPLES", "0").(int64); used > limit || used < limit/2 {
+			t.Errorf("%+v: Redis uses %d bytes, and the limit is %d", tt, used, limit)
+		}
+		if runsOf("rare") != 1 || runsOf("expired") != 0 {
+			t.Errorf("%+v: %d runs of the rare job, and %d of the expired one", tt, runsOf("rare"), runsOf("expired"))
+		}
+		for i := range tt.jobs {
+			eval(deleteOutputScript, name(i))
+		}
+		if eval(deleteOutputScript, "rare"); server.Do(t, "EXISTS", "output") != int64(0) {
+			t.Fatalf("%+v: without runs the hash has %q", tt, server.Do(t, "HKEYS", "output"))
+		}
+	}
+	for i := range int64(MaxOutputRuns + 5) {
+		add("busy", id+i, 10)
+	}
+	if n, fields := runsOf("busy"), server.Do(t, "HLEN", "output"); n != MaxOutputRuns || fields != int64(4*n+6) {
+		t.Errorf("%d runs in %d fields", n, fields)
+	}
+}

@@ -1,0 +1,209 @@
+package schedule
+
+import (
+	"context"
+	"slices"
+	"strconv"
+	"sync"
+	"time"
+)
+
+const (
+	// uploadEvery is how often a process sends the new output of its runs.
+	uploadEvery = 500 * time.Millisecond
+
+	// One request has the output of at most maxUploadRuns runs. No further run is added once it has
+	// maxUploadBytes.
+	maxUploadRuns  = 50
+	maxUploadBytes = 256 << 10
+
+	// maxUploadWait is how long the end of a run waits for its last output to reach Redis.
+	maxUploadWait = 2 * time.Second
+
+	// maxUploadTries is how often the output of a run that has ended is sent until it is given up.
+	maxUploadTries = 10
+)
+
+// An uploader sends the output of a scheduler's runs to Redis. It has one request in flight, and a run adds
+// little more than MaxOutput to it, so no amount of output takes the connections that renewals need.
+type uploader struct {
+	s    *Scheduler
+	wake chan struct{} // gets a value when a run has new output, or has ended
+
+	mu     sync.Mutex
+	unsent []*outputBuffer // those with bytes that Redis does not have
+}
+
+// An outputBuffer is the Tick.Output of one attempt. It keeps the last blocks, and never waits for Redis.
+type outputBuffer struct {
+	uploader *uploader
+	job, run string
+
+	mu       sync.Mutex
+	bytes    []byte
+	start    int64         // the offset of bytes, a multiple of outputBlock
+	sent     int64         // the offset up to which Redis has the output
+	failures int           // of requests since the run has ended
+	isQueued bool          // the uploader has it, in unsent or in a request
+	flushed  chan struct{} // not nil once the run has ended; gets a value after each request
+}
+
+func (b *outputBuffer) Write(p []byte) (int, error) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	n := len(p)
+	if b.flushed != nil || n == 0 {
+		return n, nil
+	}
+	if len(b.bytes)+n > 2*MaxOutput {
+		drop := int(firstKept(b.end()+int64(n)) - b.start)
+		old := min(drop, len(b.bytes))
+		b.start, b.bytes, p = b.start+int64(drop), slices.Delete(b.bytes, 0, old), p[drop-old:]
+	}
+	b.bytes = append(b.bytes, p...)
+	if !b.isQueued {
+		b.isQueued = true
+		b.uploader.enqueue(b)
+	}
+	return n, nil
+}
+
+func (b *outputBuffer) end() int64 { return b.start + int64(len(b.bytes)) }
+
+// firstKept returns the offset of the first block that is kept of an output with this length.
+func firstKept(length int64) int64 { return blockStart(max(0, length-MaxOutput)) }
+
+func blockStart(offset int64) int64 { return offset - offset%outputBlock }
+
+// close sends the rest of the output, and waits until Redis has it, a request has failed, or
+// maxUploadWait has passed. Later writes are dropped.
+func (b *outputBuffer) close() {
+	b.mu.Lock()
+	flushed, isQueued := make(chan struct{}, 1), b.isQueued
+	b.flushed = flushed
+	b.mu.Unlock()
+	if !isQueued {
+		return
+	}
+	nudge(b.uploader.wake)
+	timer := time.NewTimer(maxUploadWait)
+	defer timer.Stop()
+	select {
+	case <-flushed:
+	case <-timer.C:
+	}
+}
+
+// unsentBlocks returns the script's arguments for the bytes that Redis does not have, and the offset of their end.
+func (b *outputBuffer) unsentBlocks() (args []string, end int64) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	keep := firstKept(b.end())
+	from := max(keep, blockStart(b.sent))
+	return []string{b.job, b.run, strconv.FormatInt(keep, 10), strconv.FormatInt(from, 10), string(b.bytes[from-b.start:])}, b.end()
+}
+
+// recordUpload notes the result of a request that had the output up to end. The output of a run that has
+// ended is given up if Redis refuses it, or stays silent.
+func (b *outputBuffer) recordUpload(end int64, err error) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if err == nil {
+		b.sent = end
+	}
+	hasEnded := b.flushed != nil
+	if hasEnded && err != nil {
+		b.failures++
+	}
+	givesUp := hasEnded && (isRefusal(err) || b.failures >= maxUploadTries)
+	if b.isQueued = b.sent < b.end() && !givesUp; b.isQueued {
+		b.uploader.enqueue(b)
+	}
+	if hasEnded && (err != nil || !b.isQueued) {
+		nudge(b.flushed)
+	}
+}
+
+func (b *outputBuffer) hasEnded() bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.flushed != nil
+}
+
+func (u *uploader) enqueue(b *outputBuffer) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	u.unsent = append(u.unsent, b)
+	nudge(u.wake)
+}
+
+// take removes the buffers that are to be sent now from the queue: all, or those whose runs have ended. It
+// reports whether others stay.
+func (u *uploader) take(all bool) (due []*outputBuffer, othersWait bool) {
+	u.mu.Lock()
+	due, u.unsent = u.unsent, nil
+	u.mu.Unlock()
+	var later []*outputBuffer
+	due = slices.DeleteFunc(due, func(b *outputBuffer) bool {
+		waits := !all && !b.hasEnded()
+		if waits {
+			later = append(later, b)
+		}
+		return waits
+	})
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	u.unsent = append(later, u.unsent...)
+	return due, len(later) > 0
+}
+
+// run sends output until ctx ends: that of a run in progress every uploadEvery, and the rest of a run that
+// has ended at once.
+func (u *uploader) run(ctx context.Context) {
+	var round <-chan time.Time // nil while no output waits
+	for isFailing := false; ; {
+		all := false
+		select {
+		case <-u.wake:
+		case <-round:
+			all, round = true, nil
+		case <-ctx.Done():
+			return
+		}
+		due, othersWait := u.take(all)
+		if othersWait && round == nil {
+			round = time.After(uploadEvery)
+		}
+		if len(due) == 0 {
+			continue
+		}
+		err := u.upload(ctx, due)
+		if isRefusal(err) && !isFailing {
+			u.s.cfg.Logger.Warn("Redis refuses the output of runs; the runs go on", "schedule", u.s.cfg.Name, "error", err)
+		}
+		if isFailing = isRefusal(err); err != nil && !isFailing {
+			_ = rest(ctx, uploadEvery) // the loop sees the end of ctx
+		}
+	}
+}
+
+// upload sends the new output of some runs. After an error, the remaining runs get that error too.
+func (u *uploader) upload(ctx context.Context, buffers []*outputBuffer) (err error) {
+	keys := []string{outputKey(u.s.locks.Prefix(), u.s.cfg.Name)}
+	for len(buffers) > 0 {
+		args := []string{strconv.Itoa(outputBlock), strconv.Itoa(MaxOutputMemory), strconv.Itoa(MaxOutputRuns), millis(stateLife)}
+		var ends []int64
+		for size := 0; len(ends) < min(len(buffers), maxUploadRuns) && size < maxUploadBytes; {
+			blocks, end := buffers[len(ends)].unsentBlocks()
+			args, ends, size = append(args, blocks...), append(ends, end), size+len(blocks[len(blocks)-1])
+		}
+		if err == nil {
+			_, err = u.s.eval(ctx, appendOutputScript, keys, args...)
+		}
+		for i, end := range ends {
+			buffers[i].recordUpload(end, err)
+		}
+		buffers = buffers[len(ends):]
+	}
+	return err
+}
