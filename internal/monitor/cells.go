@@ -2,6 +2,7 @@ package monitor
 
 import (
 	"fmt"
+	"regexp"
 	"strings"
 	"time"
 
@@ -112,4 +113,17 @@ func zoneOf(j *schedule.JobStatus) *time.Location {
 		return nil
 	}
 	return zone
+}
+
+// laterAttempt matches the first line of the error of a second or later attempt.
+var laterAttempt = regexp.MustCompile(`^(done in )?attempt ([2-9]|\d\d+) of \d+`)
+
+// IsRetry reports whether a run in a history, which has the latest first, repeats an earlier attempt. It has
+// then begun after a planned pause or a takeover, so it is not late.
+func IsRetry(history []schedule.Run, i int) bool {
+	run := &history[i]
+	if i+1 < len(history) && history[i+1].Triggered == run.Triggered && history[i+1].Scheduled.Equal(run.Scheduled) {
+		return true
+	}
+	return laterAttempt.MatchString(run.Error)
 }
