@@ -87,6 +87,9 @@ func parse(line string) (*user, error) {
 	if !validName.MatchString(name) {
 		return nil, errors.New("a name may have only letters, digits and ._@+-, and at most 100 of them")
 	}
+	if len(words) > 1 && isUnsupportedHash(words[1]) {
+		return nil, fmt.Errorf("the second word of %s is no bcrypt hash, and other hashes are not supported; make a new line with htpasswd -nB %s, or with: lockkeeper serve user %s", name, name, name)
+	}
 	if len(words) != 3 || words[2] != look && words[2] != act {
 		return nil, fmt.Errorf("write a name, a hash or token, and %s or %s; this makes such a line: lockkeeper serve user %s", look, act, name)
 	}
@@ -96,10 +99,25 @@ func parse(line string) (*user, error) {
 	switch {
 	case u.hashed && cost > maxCost:
 		return nil, fmt.Errorf("the hash of %s has the cost %d, and each login would take seconds; use %d at most", name, cost, maxCost)
-	case !u.hashed && (strings.HasPrefix(u.secret, "$") || len(u.secret) < minToken):
+	case !u.hashed && len(u.secret) < minToken:
 		return nil, fmt.Errorf("the second word of %s is no bcrypt hash, and no token of %d characters or more; this makes such a line: lockkeeper serve user %s", name, minToken, name)
 	}
 	return u, nil
+}
+
+// hashFormat matches the hashes of password files that are long enough to pass as a token. Whoever has seen such a hash
+// could then log in with it.
+var hashFormat = regexp.MustCompile(`(?i)^(` + strings.Join([]string{
+	`[!*]*\$`,           // crypt(3) and Apache: $apr1$, $1$, $5$, $6$, $y$, $argon2id$; ! or * locks an account
+	`[!*]*\{[\w.+-]+\}`, // Apache, nginx and LDAP: {SHA}, {SSHA}, {PLAIN}
+	`(md5|sha|pbkdf2|bcrypt|scrypt|argon2)[\w-]*[$:]`, // Django and Werkzeug
+	`[^:]+:[0-9a-f]{32}$`,                             // htdigest: realm and MD5
+}, "|") + `)`)
+
+// isUnsupportedHash reports whether a secret is a hash, but not one of bcrypt.
+func isUnsupportedHash(secret string) bool {
+	_, notBcrypt := bcrypt.Cost([]byte(secret))
+	return notBcrypt != nil && hashFormat.MatchString(secret)
 }
 
 // NewLine returns a line for the file, and the new password or token of the user.

@@ -65,6 +65,29 @@ func TestRead(t *testing.T) {
 	}
 }
 
+// No hash counts as a token, and the tokens that people make still do. The formats:
+// https://httpd.apache.org/docs/2.4/misc/password_encryptions.html and
+// https://nginx.org/en/docs/http/ngx_http_auth_basic_module.html#auth_basic_user_file
+func TestHashIsNoToken(t *testing.T) {
+	long := strings.Repeat("0a", 16)
+	for _, hash := range []string{
+		"{SHA}5en6G6MezRroT3XKqkdPOmY/BfQ=", "{SSHA}" + long, "{sha256}" + long, "{PLAIN}" + long, "{PBKDF2-SHA256}" + long, "{CRYPT}" + hashOf(t, "x"),
+		"$apr1$salt$" + long, "$1$salt$" + long, "$5$salt$" + long, "$6$rounds=5000$salt$" + long, "$y$j9T$salt$" + long, "!$6$salt$" + long,
+		"pbkdf2_sha256$1000$salt$" + long, "scrypt:32768:8:1$salt$" + long, "realm:" + long, hashOf(t, "x")[:40], "abJnggxhB/yWI",
+	} {
+		for _, line := range []string{"ann:" + hash + " act", "ann " + hash + " look"} {
+			if _, err := parse(line); err == nil || !strings.Contains(err.Error(), "no bcrypt hash") || strings.Contains(err.Error(), hash) {
+				t.Errorf("%s: %v", line, err)
+			}
+		}
+	}
+	for _, token := range []string{long, "5en6G6MezRroT3XKqkdPOmY/BfQ+aa==", "123e4567-e89b-12d3-a456-426614174000", "a$b{c}d:e!" + long, "shared-" + long} {
+		if u, err := parse("bot " + token + " look"); err != nil || u.secret != token {
+			t.Errorf("%s: %v", token, err)
+		}
+	}
+}
+
 // parse reads the lines that NewLine makes.
 func TestNewLine(t *testing.T) {
 	for _, isToken := range []bool{false, true} {
