@@ -2,6 +2,18 @@
 groups:
   - name: lockkeeper
     rules:
+      # Most other alerts depend on serve. The three lines find a target that is down, a scrape job that has lost all
+      # its targets, and a Prometheus that has no serve at all.
+      - alert: LockkeeperServeGone
+        expr: |
+          (up == 0 and on (job, instance) max_over_time(lockkeeper_redis_up[7d]))
+          or on (job) (max by (job) (max_over_time(lockkeeper_redis_up[1d])) unless on (job) lockkeeper_redis_up)
+          or on () absent(lockkeeper_redis_up)
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: Prometheus gets no metrics from lockkeeper serve{{ with $labels.instance }} at {{ . }}{{ end }}
+          description: No alert about schedules and flushes can fire meanwhile. Start serve, or see the error on the Targets page of Prometheus.
       - alert: LockkeeperRedisSilent
         expr: lockkeeper_redis_up == 0
         for: 1m
@@ -9,6 +21,13 @@ groups:
         annotations:
           summary: Redis does not answer Lockkeeper
           description: Locks can't be taken, and changes are not flushed. Nothing else is known of the fleet meanwhile.
+      - alert: LockkeeperRedisUnreadable
+        expr: min without (part) (lockkeeper_readable) == 0 unless lockkeeper_redis_up == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: Redis answers, but lockkeeper serve can't read the schedules, flushes or locks
+          description: "Their alerts can't fire meanwhile. See the reason, such as a missing right, at /check/ or with: lockkeeper status"
       - alert: LockkeeperScheduleStopped
         expr: lockkeeper_schedule_processes == 0
         for: 1m
@@ -69,6 +88,35 @@ groups:
         annotations:
           summary: No process flushes {{ $labels.name }}
           description: "Start one: lockkeeper flush run -f FILE"
+      # Any other reason for which the check of a flush fails. It waits longer than the alerts that it defers to.
+      - alert: LockkeeperFlushCheckFails
+        expr: |
+          lockkeeper_flush_ok == 0 unless on (job, instance, name)
+          ALERTS{alertstate="firing", alertname=~"Lockkeeper(ChangesWait|RedisEmptied|Restored|ScanFailing|KeysParked|FlushStopped)"}
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: The check of the flush {{ $labels.name }} fails
+          description: "See the reason: lockkeeper flush status -f FILE"
+      # The alerts of a job end when Redis loses its keys, and its check answers 404. These two then fire for a day.
+      - alert: LockkeeperFlushVanished
+        expr: |
+          (max by (job, name) (max_over_time(lockkeeper_flush_ok[1d])) unless on (job, name) lockkeeper_flush_ok)
+          and on (job) min by (job) (lockkeeper_readable{part="flushes"}) == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: Redis no longer knows the flush {{ $labels.name }}
+          description: "Unless you have removed the job, Redis has lost its data and no process flushes: lockkeeper doctor -f FILE"
+      - alert: LockkeeperScheduleVanished
+        expr: |
+          (max by (job, schedule) (max_over_time(lockkeeper_schedule_processes[1d])) unless on (job, schedule) lockkeeper_schedule_processes)
+          and on (job) min by (job) (lockkeeper_readable{part="schedules"}) == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: Redis no longer knows the schedule {{ $labels.schedule }}
+          description: "Unless you have removed the schedule, start a process: lockkeeper schedule run -f FILE"
       - alert: LockkeeperNoStandby
         expr: lockkeeper_flush_ready_standbys == 0 and on (name) lockkeeper_flush_active == 1
         for: 10m

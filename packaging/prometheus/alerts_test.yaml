@@ -2,13 +2,14 @@
 rule_files: [alerts.yaml]
 evaluation_interval: 15s
 tests:
-  - name: a fleet without trouble, with a paused flush
+  - name: a fleet without trouble
     interval: 15s
     input_series:
       - {series: lockkeeper_redis_up, values: 1x80}
       - {series: 'lockkeeper_schedule_processes{schedule="nightly"}', values: 2x80}
       - {series: 'lockkeeper_schedule_job_ok{schedule="nightly",name="report"}', values: 1x80}
-      - {series: 'lockkeeper_flush_oldest_change_seconds{name="players"}', values: 0+15x80}
+      - {series: 'lockkeeper_flush_oldest_change_seconds{name="players"}', values: 0x80}
+      - {series: 'lockkeeper_flush_ok{name="players"}', values: 1x80}
       - {series: 'lockkeeper_flush_paused{name="players"}', values: 1x80}
       - {series: 'lockkeeper_flush_parked_keys{name="players"}', values: 0x80}
       - {series: 'lockkeeper_flush_emptied{name="players"}', values: 0x80}
@@ -25,6 +26,8 @@ tests:
     interval: 15s
     input_series:
       - {series: lockkeeper_redis_up, values: 0x80}
+      - {series: 'lockkeeper_readable{part="flushes"}', values: 0x80} # one alert is enough
+      - {series: 'lockkeeper_flush_ok{name="players"}', values: 0x80} # here too
       - {series: 'lockkeeper_schedule_processes{schedule="nightly"}', values: 2x80}
       - {series: 'lockkeeper_schedule_processes{schedule="weekly"}', values: 0x80}
       - {series: 'lockkeeper_schedule_job_ok{schedule="nightly",name="report"}', values: 0x80}
@@ -78,3 +81,82 @@ tests:
           - {labels: '{alertname="LockkeeperFlushStopped"}', value: 1}
           - {labels: '{alertname="LockkeeperNoStandby"}', value: 1}
           - {labels: '{alertname="LockkeeperLocksLost"}', value: 1}
+  - name: serve was never there
+    interval: 1m
+    input_series: []
+    promql_expr_test:
+      - expr: 'count by (alertname, instance) (ALERTS{alertstate="firing"})'
+        eval_time: 15m
+        exp_samples:
+          - {labels: '{alertname="LockkeeperServeGone"}', value: 1}
+  - name: one of two servers is down, and so is a target of another program
+    interval: 1m
+    input_series:
+      - {series: 'lockkeeper_redis_up{job="ops",instance="a"}', values: 1x20}
+      - {series: 'up{job="ops",instance="a"}', values: 1x20}
+      - {series: 'lockkeeper_redis_up{job="ops",instance="b"}', values: 1 1 stale}
+      - {series: 'up{job="ops",instance="b"}', values: 1 1 0x20}
+      - {series: 'up{job="ops",instance="other"}', values: 0x20}
+    promql_expr_test:
+      - expr: 'count by (alertname, instance) (ALERTS{alertstate="firing"})'
+        eval_time: 15m
+        exp_samples:
+          - {labels: '{alertname="LockkeeperServeGone",instance="b"}', value: 1}
+  - name: a scrape job has lost its only target
+    interval: 1m
+    input_series:
+      - {series: 'lockkeeper_redis_up{job="ops",instance="a"}', values: 1x20}
+      - {series: 'lockkeeper_redis_up{job="shop",instance="b"}', values: 1 1 stale}
+    promql_expr_test:
+      - expr: 'count by (alertname, instance) (ALERTS{alertstate="firing"})'
+        eval_time: 15m
+        exp_samples:
+          - {labels: '{alertname="LockkeeperServeGone"}', value: 1}
+  - name: a new pod replaces the old one
+    interval: 1m
+    input_series:
+      - {series: 'lockkeeper_redis_up{job="ops",instance="a"}', values: 1 1 stale}
+      - {series: 'lockkeeper_flush_ok{job="ops",instance="a",name="players"}', values: 1 1 stale}
+      - {series: 'lockkeeper_redis_up{job="ops",instance="b"}', values: _ _ _ 1x20}
+      - {series: 'lockkeeper_flush_ok{job="ops",instance="b",name="players"}', values: _ _ _ 1x20}
+      - {series: 'lockkeeper_readable{job="ops",instance="b",part="flushes"}', values: _ _ _ 1x20}
+    promql_expr_test:
+      - expr: 'count by (alertname, instance) (ALERTS{alertstate="firing"})'
+        eval_time: 15m
+        exp_samples: []
+  - name: serve may not scan
+    interval: 1m
+    input_series:
+      - {series: 'lockkeeper_redis_up{job="ops",instance="a"}', values: 1x20}
+      - {series: 'lockkeeper_readable{job="ops",instance="a",part="flushes"}', values: 1 1 0x20}
+      - {series: 'lockkeeper_readable{job="ops",instance="a",part="locks"}', values: 1 1 0x20}
+      - {series: 'lockkeeper_flush_ok{job="ops",instance="a",name="players"}', values: 1 1 stale}
+    promql_expr_test:
+      - expr: 'count by (alertname, instance) (ALERTS{alertstate="firing"})'
+        eval_time: 15m
+        exp_samples:
+          - {labels: '{alertname="LockkeeperRedisUnreadable",instance="a"}', value: 1}
+  - name: a check fails for a reason without an alert of its own
+    interval: 1m
+    input_series:
+      - {series: 'lockkeeper_redis_up{job="ops",instance="a"}', values: 1x20}
+      - {series: 'lockkeeper_flush_ok{job="ops",instance="a",name="players"}', values: 0x20}
+    promql_expr_test:
+      - expr: 'count by (alertname, instance) (ALERTS{alertstate="firing"})'
+        eval_time: 15m
+        exp_samples:
+          - {labels: '{alertname="LockkeeperFlushCheckFails",instance="a"}', value: 1}
+  - name: Redis has lost all keys, and no process is left
+    interval: 1m
+    input_series:
+      - {series: 'lockkeeper_redis_up{job="ops",instance="a"}', values: 1x20}
+      - {series: 'lockkeeper_readable{job="ops",instance="a",part="flushes"}', values: 1x20}
+      - {series: 'lockkeeper_readable{job="ops",instance="a",part="schedules"}', values: 1x20}
+      - {series: 'lockkeeper_flush_ok{job="ops",instance="a",name="players"}', values: 0 0 stale}
+      - {series: 'lockkeeper_schedule_processes{job="ops",instance="a",schedule="nightly"}', values: 0 0 stale}
+    promql_expr_test:
+      - expr: 'count by (alertname, instance) (ALERTS{alertstate="firing"})'
+        eval_time: 15m
+        exp_samples:
+          - {labels: '{alertname="LockkeeperFlushVanished"}', value: 1}
+          - {labels: '{alertname="LockkeeperScheduleVanished"}', value: 1}

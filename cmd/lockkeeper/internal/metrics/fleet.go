@@ -26,7 +26,8 @@ func describe(name, help string, labels ...string) *prometheus.Desc {
 
 // The metrics of a fleet.
 var (
-	redisUp        = describe("redis_up", "1 if Redis answers. While it does not, all other metrics of the fleet are missing.")
+	redisUp        = describe("redis_up", "1 if Redis answers. While it does not, lockkeeper_readable is 0, and all other metrics of the fleet are missing.")
+	readable       = describe("readable", "1 if the schedules, flushes or locks could be read from Redis. While it is 0, their metrics are missing.", "part")
 	redisRoundTrip = describe("redis_round_trip_seconds", "Time that Redis takes to answer.")
 
 	locksHeld    = describe("locks_held", "Locks that are held.")
@@ -86,7 +87,7 @@ var _ prometheus.Collector = (*Fleet)(nil)
 // Describe implements prometheus.Collector.
 func (f *Fleet) Describe(out chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{
-		redisUp, redisRoundTrip, locksHeld, locksWaiting, lockHeld, lockWaiting,
+		redisUp, redisRoundTrip, readable, locksHeld, locksWaiting, lockHeld, lockWaiting,
 		scheduleProcesses, jobOK, jobPaused, jobRunning, jobNext, jobLastRun, jobLastSuccess, jobLastDuration,
 		flushOK, flushOldest, flushDirty, flushParked, flushPaused, flushEmptied, flushScanFails, flushActive, flushStandbys, flushLastPass, flushRefused,
 		flushRestored, flushBacklog, flushIgnored, flushNothingFits,
@@ -125,38 +126,56 @@ func (f *Fleet) Collect(ch chan<- prometheus.Metric) {
 	out := sender(ch)
 	ping := f.Collector.Ping(ctx)
 	out.flag(redisUp, ping.Err == nil)
-	if ping.Err != nil {
-		return
+	answers := ping.Err == nil
+	if answers {
+		out.gauge(redisRoundTrip, ping.Value.Seconds())
 	}
-	out.gauge(redisRoundTrip, ping.Value.Seconds())
-	if locks := f.Collector.Locks(ctx); locks.Err == nil {
-		out.gauge(locksHeld, float64(locks.Value.Held))
-		out.gauge(locksWaiting, float64(locks.Value.Waiting))
-	}
-	if f.Locks != "" {
-		f.collectLocks(ctx, out)
-	}
-	if schedules := f.Collector.Schedules(ctx); schedules.Err == nil {
-		for _, s := range schedules.Value {
-			out.schedule(s)
-		}
-	}
-	if flushes := f.Collector.Flushes(ctx); flushes.Err == nil {
-		for _, job := range flushes.Value {
-			f.collectFlush(out, job)
-		}
-	}
+	out.flag(readable, answers && f.collectLocks(ctx, out), "locks")
+	out.flag(readable, answers && f.collectSchedules(ctx, out), "schedules")
+	out.flag(readable, answers && f.collectFlushes(ctx, out), "flushes")
 }
 
-func (f *Fleet) collectLocks(ctx context.Context, out sender) {
-	locks := f.Collector.Match(ctx, f.Locks, maxLocks)
-	if locks.Err != nil {
-		return
+func (f *Fleet) collectLocks(ctx context.Context, out sender) (isRead bool) {
+	all := f.Collector.Locks(ctx)
+	if scan := f.Collector.JobNames(ctx, ""); all.Err != nil || scan.Err != nil { // Locks falls back on an old scan
+		return false
 	}
-	for _, l := range locks.Value {
+	out.gauge(locksHeld, float64(all.Value.Held))
+	out.gauge(locksWaiting, float64(all.Value.Waiting))
+	if f.Locks == "" {
+		return true
+	}
+	chosen := f.Collector.Match(ctx, f.Locks, maxLocks)
+	if chosen.Err != nil {
+		return false
+	}
+	for _, l := range chosen.Value {
 		out.gauge(lockHeld, l.Holder.HeldSeconds, l.Name)
 		out.gauge(lockWaiting, float64(l.Waiting), l.Name)
 	}
+	return true
+}
+
+func (f *Fleet) collectSchedules(ctx context.Context, out sender) (isRead bool) {
+	schedules := f.Collector.Schedules(ctx)
+	if schedules.Err != nil {
+		return false
+	}
+	for _, s := range schedules.Value {
+		out.schedule(s)
+	}
+	return true
+}
+
+func (f *Fleet) collectFlushes(ctx context.Context, out sender) (isRead bool) {
+	flushes := f.Collector.Flushes(ctx)
+	if flushes.Err != nil {
+		return false
+	}
+	for _, job := range flushes.Value {
+		f.collectFlush(out, job)
+	}
+	return true
 }
 
 func (out sender) schedule(s *monitor.Schedule) {

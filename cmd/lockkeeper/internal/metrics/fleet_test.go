@@ -69,6 +69,51 @@ func TestDashboard(t *testing.T) {
 	promtool(t, "", "check", "rules", file)
 }
 
+// The numbers at the top of the dashboard are 0 only with evidence, and missing without it.
+func TestDashboardShowsMissingData(t *testing.T) {
+	t.Parallel()
+	var dashboard struct {
+		Panels []struct {
+			Type, Title string
+			Targets     []struct {
+				Expr    string
+				Instant bool
+			}
+		}
+	}
+	if err := json.Unmarshal([]byte(clitest.ReadFile(t, "../../../../packaging/prometheus/dashboard.json")), &dashboard); err != nil {
+		t.Fatal(err)
+	}
+	// All is well in minute 0. Then the jobs of a can't be read, then b is gone, and at last both are.
+	tests := `tests:
+- interval: 1m
+  input_series:
+  - {series: 'up{instance="b"}', values: 1 1 0 0}
+  - {series: 'lockkeeper_redis_up{instance="a"}', values: 1 1 1 stale}
+  - {series: 'lockkeeper_redis_up{instance="b"}', values: 1 1 stale}
+  - {series: 'lockkeeper_readable{instance="a",part="flushes"}', values: 1 0 1 stale}
+  - {series: 'lockkeeper_readable{instance="a",part="schedules"}', values: 1 0 1 stale}
+  promql_expr_test:
+`
+	for _, panel := range dashboard.Panels {
+		if panel.Type != "stat" {
+			continue
+		}
+		query := panel.Targets[0]
+		if !query.Instant {
+			t.Errorf("%s would show the last value of its time range, however old", panel.Title)
+		}
+		for minute := range 4 {
+			samples := ""
+			if minute == 0 || (minute == 1 && strings.Contains(panel.Title, "silent")) {
+				samples = "{labels: '{}', value: 0}"
+			}
+			tests += fmt.Sprintf("  - {expr: '%s', eval_time: %dm, exp_samples: [%s]}\n", query.Expr, minute, samples)
+		}
+	}
+	promtool(t, "", "test", "rules", clitest.WriteFile(t, "dashboard_test.yaml", tests))
+}
+
 var metric = regexp.MustCompile(`\blockkeeper_[a-z_]+`)
 
 // The alerts and the dashboard ask only for metrics that exist.
@@ -133,7 +178,7 @@ func TestFleet(t *testing.T) {
 	text := get()
 	t.Run("promtool", func(t *testing.T) { promtool(t, text, "check", "metrics") })
 	for _, want := range []string{
-		"lockkeeper_redis_up 1", "lockkeeper_locks_held 1", `lockkeeper_lock_waiting{name="orders"} 0`,
+		"lockkeeper_redis_up 1", `lockkeeper_readable{part="flushes"} 1`, "lockkeeper_locks_held 1", `lockkeeper_lock_waiting{name="orders"} 0`,
 		`lockkeeper_schedule_processes{schedule="nightly"} 0`,
 		`lockkeeper_schedule_job_ok{name="report",schedule="nightly"} 0`, `lockkeeper_schedule_job_paused{name="report",schedule="nightly"} 1`,
 		`lockkeeper_schedule_job_last_run_timestamp_seconds{name="report",schedule="nightly"} 3.5`,
@@ -145,6 +190,14 @@ func TestFleet(t *testing.T) {
 		if !strings.Contains(text, "\n"+want) {
 			t.Errorf("no %s in\n%s", want, text)
 		}
+	}
+	server.Do(t, "ACL", "SETUSER", "default", "-scan")
+	redistest.Until(t, "it says that nothing can be read", func() bool {
+		text = get()
+		return len(regexp.MustCompile(`(?m)^lockkeeper_readable\S+ 0$`).FindAllString(text, -1)) == 3
+	})
+	if !strings.Contains(text, "\nlockkeeper_redis_up 1\n") || strings.Contains(text, "lockkeeper_locks_held") {
+		t.Errorf("without the right to scan:\n%s", text)
 	}
 	server.Kill()
 	redistest.Until(t, "it says that Redis is silent", func() bool { text = get(); return strings.Contains(text, "\nlockkeeper_redis_up 0\n") })
