@@ -13,6 +13,8 @@ import (
 type Config struct {
 	// Hosts are the names under which browsers reach the page. localhost and IP addresses always
 	// work. Requests under other names are refused, since a foreign site could send them.
+	// Behind a proxy on plain HTTP, add its port, as in "ops.example.com:8080": pages on other ports
+	// of that name then can't act.
 	Hosts []string
 
 	// Logger gets the actions of users. nil logs nothing.

@@ -62,9 +62,9 @@ const (
 )
 
 func readOrder(w http.ResponseWriter, r *http.Request) (*order, error) {
-	o := &order{user: userOf(r.Context()).Name, path: r.PathValue}
-	for _, name := range []string{"schedule", "job", "name"} {
-		if value := r.PathValue(name); value != "" {
+	o := &order{user: userOf(r.Context()).Name, path: func(key string) string { return nameIn(r, key) }}
+	for _, name := range nameKeys {
+		if value := nameIn(r, name); value != "" {
 			o.target = strings.TrimPrefix(o.target+"/"+value, "/")
 		}
 	}
@@ -164,8 +164,7 @@ func (h *handler) act(a *action) http.HandlerFunc {
 		query := back.Query()
 		query.Set("result", h.results.add(result{err == nil, done}))
 		back.RawQuery = query.Encode()
-		w.Header().Set("Location", back.String()) // http.Redirect would not know the prefix that a proxy has removed
-		w.WriteHeader(http.StatusSeeOther)
+		redirect(w, back.String(), http.StatusSeeOther)
 	})
 }
 

@@ -29,7 +29,7 @@ func (h *handler) locks(w http.ResponseWriter, r *http.Request) {
 }
 
 func (h *handler) lock(w http.ResponseWriter, r *http.Request) {
-	read := h.collector.Lock(r.Context(), r.PathValue("name"))
+	read := h.collector.Lock(r.Context(), nameIn(r, "name"))
 	shown := monitor.Reading[monitor.Queue]{At: read.At, Err: read.Err, Since: read.Since}
 	if !read.At.IsZero() {
 		shown.Value = monitor.NewQueue(&read.Value)
@@ -42,12 +42,12 @@ func (h *handler) schedules(w http.ResponseWriter, r *http.Request) {
 }
 
 func (h *handler) schedule(w http.ResponseWriter, r *http.Request) {
-	send(w, h.collector.Schedule(r.Context(), r.PathValue("schedule")))
+	send(w, h.collector.Schedule(r.Context(), nameIn(r, "schedule")))
 }
 
 func (h *handler) runs(w http.ResponseWriter, r *http.Request) {
 	if limit, ok := limitOf(w, r, "runs", 20, 1000); ok {
-		send(w, h.collector.Runs(r.Context(), r.PathValue("schedule"), r.PathValue("job"), limit))
+		send(w, h.collector.Runs(r.Context(), nameIn(r, "schedule"), nameIn(r, "job"), limit))
 	}
 }
 
@@ -56,12 +56,12 @@ func (h *handler) flushes(w http.ResponseWriter, r *http.Request) {
 }
 
 func (h *handler) flush(w http.ResponseWriter, r *http.Request) {
-	send(w, h.collector.Flush(r.Context(), r.PathValue("job")))
+	send(w, h.collector.Flush(r.Context(), nameIn(r, "job")))
 }
 
 func (h *handler) parked(w http.ResponseWriter, r *http.Request) {
 	if limit, ok := limitOf(w, r, "limit", 100, 10_000); ok {
-		send(w, h.collector.Parked(r.Context(), r.PathValue("job"), limit))
+		send(w, h.collector.Parked(r.Context(), nameIn(r, "job"), limit))
 	}
 }
 

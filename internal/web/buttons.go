@@ -1,7 +1,6 @@
 package web
 
 import (
-	"net/url"
 	"strings"
 
 	"github.com/lockkeeper/lockkeeper/internal/monitor"
@@ -9,8 +8,9 @@ import (
 
 // A button starts an action.
 type button struct {
-	Name, Path string // the path is from the first page
-	Asks       bool   // a question comes first
+	Name string
+	To   target
+	Asks bool // a question comes first
 }
 
 // Buttons are the actions that the user can start on this page.
@@ -20,36 +20,38 @@ func (p *page) Buttons() (list []button) {
 	}
 	switch d := p.Data.(type) {
 	case *jobPage:
-		path := "api/v1/schedules/" + url.PathEscape(d.Schedule.Schedule) + "/jobs/" + url.PathEscape(d.Job.Name) + "/"
-		return append(list, button{"Run now", path + "trigger", false}, pauseButton(path, d.Job.Paused != nil))
-	case *flushPage:
-		path := "api/v1/flush/" + url.PathEscape(d.Flush.Job) + "/"
-		if !d.Flush.IsPaused() && !d.Flush.AwaitsLoad() {
-			list = append(list, button{"Flush now", path + "now", false})
+		to := func(verb string) target {
+			return newTarget("api/v1/schedules/{schedule}/jobs/{job}/"+verb, d.Schedule.Schedule, d.Job.Name)
 		}
-		list = append(list, pauseButton(path, d.Flush.IsPaused()))
+		return append(list, button{"Run now", to("trigger"), false}, pauseButton(to, d.Job.Paused != nil))
+	case *flushPage:
+		to := func(verb string) target { return newTarget("api/v1/flush/{job}/"+verb, d.Flush.Job) }
+		if !d.Flush.IsPaused() && !d.Flush.AwaitsLoad() {
+			list = append(list, button{"Flush now", to("now"), false})
+		}
+		list = append(list, pauseButton(to, d.Flush.IsPaused()))
 		if d.Flush.Active != nil {
-			list = append(list, button{"Step down...", path + "step-down", true})
+			list = append(list, button{"Step down...", to("step-down"), true})
 		}
 		if d.Flush.Parked > 0 {
-			list = append(list, button{"Retry parked keys", path + "retry", false})
+			list = append(list, button{"Retry parked keys", to("retry"), false})
 		}
 	case monitor.Queue:
 		if d.Holder != nil && !d.Holder.Foreign {
-			return []button{{"Break...", "api/v1/locks/" + url.PathEscape(p.Title) + "/break", true}}
+			return []button{{"Break...", newTarget("api/v1/locks/{name}/break", p.Title), true}}
 		}
 	}
 	return list
 }
 
-func pauseButton(path string, isPaused bool) button {
+func pauseButton(to func(verb string) target, isPaused bool) button {
 	if isPaused {
-		return button{"Resume", path + "resume", false}
+		return button{"Resume", to("resume"), false}
 	}
-	return button{"Pause...", path + "pause", true}
+	return button{"Pause...", to("pause"), true}
 }
 
 // BackFrom returns the link from the path of an action to this page.
 func (p *page) BackFrom(path string) string {
-	return strings.Repeat("../", strings.Count(path, "/")) + p.Here
+	return strings.Repeat("../", strings.Count(path, "/")) + p.Here.String()
 }

@@ -24,7 +24,7 @@ func ChecksHandler(collector *monitor.Collector) http.Handler {
 	mux.HandleFunc("GET "+Checks+"schedule/{schedule}/{job}", h.checkJob)
 	mux.HandleFunc("GET "+Checks+"flush/{job}", h.checkFlush)
 	mux.HandleFunc("GET "+Checks+"lock/{name}", h.checkLock)
-	return mux
+	return rejoinNames(mux)
 }
 
 // health says that this process lives, whatever the state of Redis.
@@ -47,12 +47,12 @@ func (h *handler) checkAll(w http.ResponseWriter, r *http.Request) {
 }
 
 func (h *handler) checkSchedule(w http.ResponseWriter, r *http.Request) {
-	check(w, h.collector.Schedule(r.Context(), r.PathValue("schedule")), (*monitor.Schedule).Check)
+	check(w, h.collector.Schedule(r.Context(), nameIn(r, "schedule")), (*monitor.Schedule).Check)
 }
 
 func (h *handler) checkJob(w http.ResponseWriter, r *http.Request) {
-	job := r.PathValue("job")
-	check(w, h.collector.Job(r.Context(), r.PathValue("schedule"), job), func(s *monitor.Schedule) monitor.Verdict { return s.CheckJob(job) })
+	job := nameIn(r, "job")
+	check(w, h.collector.Job(r.Context(), nameIn(r, "schedule"), job), func(s *monitor.Schedule) monitor.Verdict { return s.CheckJob(job) })
 }
 
 func (h *handler) checkFlush(w http.ResponseWriter, r *http.Request) {
@@ -64,7 +64,7 @@ func (h *handler) checkFlush(w http.ResponseWriter, r *http.Request) {
 			return
 		}
 	}
-	check(w, h.collector.Flush(r.Context(), r.PathValue("job")), func(f *monitor.Flush) monitor.Verdict { return f.Check(maxAge) })
+	check(w, h.collector.Flush(r.Context(), nameIn(r, "job")), func(f *monitor.Flush) monitor.Verdict { return f.Check(maxAge) })
 }
 
 func (h *handler) checkLock(w http.ResponseWriter, r *http.Request) {
@@ -76,7 +76,7 @@ func (h *handler) checkLock(w http.ResponseWriter, r *http.Request) {
 			return
 		}
 	}
-	check(w, h.collector.Lock(r.Context(), r.PathValue("name")), func(q lockkeeper.Queue) monitor.Verdict { return monitor.CheckLock(&q, held) })
+	check(w, h.collector.Lock(r.Context(), nameIn(r, "name")), func(q lockkeeper.Queue) monitor.Verdict { return monitor.CheckLock(&q, held) })
 }
 
 // check answers a monitor. It reports an old value as an outage, since that proves nothing.

@@ -4,6 +4,7 @@
 //
 //   - handler.go lists all paths. Its guard checks the host name of each request, and sets the headers of the
 //     answer.
+//   - origin.go refuses requests of other sites, and names.go keeps names whole in links; both also behind a proxy.
 //   - page.go and subpages.go have the pages, and templates/ has their HTML.
 //   - actions.go and verbs.go carry out what users request, and questions.go asks before dangerous actions.
 //   - checks.go answers monitors with one line of text.

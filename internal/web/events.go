@@ -17,6 +17,7 @@ const sendMost = 10 * time.Second
 // https://html.spec.whatwg.org/multipage/server-sent-events.html
 func (h *handler) events(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Content-Type", "text/event-stream")
+	w.Header().Set("X-Accel-Buffering", "no") // nginx would hold the events back until its buffer is full
 	control := http.NewResponseController(w)
 	send := func(message []byte) error {
 		if err := control.SetWriteDeadline(time.Now().Add(sendMost)); err != nil && !errors.Is(err, http.ErrNotSupported) {

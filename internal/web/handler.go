@@ -2,10 +2,7 @@ package web
 
 import (
 	"log/slog"
-	"net"
 	"net/http"
-	"slices"
-	"strings"
 
 	"github.com/lockkeeper/lockkeeper/internal/monitor"
 )
@@ -18,7 +15,8 @@ type Config struct {
 	Metrics http.Handler
 
 	// Hosts are the names under which browsers may reach the handler, besides localhost and IP addresses. A
-	// foreign site can make its own name point here, but the browser then sends that name.
+	// foreign site can make its own name point here, but the browser then sends that name. With a port, as in
+	// ops.example.com:8080, pages on other ports of that name can't act through a proxy that hides the port.
 	Hosts []string
 
 	// Authenticate wraps all paths except /healthz and /readyz, and refuses users who may not
@@ -68,18 +66,20 @@ func Handler(cfg Config) http.Handler {
 		}
 	}
 	inside.Handle("GET "+Checks, ChecksHandler(cfg.Collector))
+	inside.HandleFunc("GET /check", func(w http.ResponseWriter, _ *http.Request) { redirect(w, "check/", http.StatusTemporaryRedirect) })
 	if cfg.Metrics != nil {
 		inside.Handle("GET /metrics", cfg.Metrics)
 	}
-	users := http.Handler(inside)
+	users := rejoinNames(inside)
 	if cfg.Authenticate != nil {
-		users = cfg.Authenticate(inside)
+		users = cfg.Authenticate(users)
 	}
 	all := http.NewServeMux()
 	all.HandleFunc("GET /healthz", h.health)
 	all.HandleFunc("GET /readyz", h.ready)
-	all.Handle("/", http.NewCrossOriginProtection().Handler(users))
-	return guard(cfg.Hosts, all)
+	own := parseSites(cfg.Hosts)
+	all.Handle("/", own.refuseOtherSites(users))
+	return guard(own, all)
 }
 
 // A handler answers with the values of the collector.
@@ -91,27 +91,17 @@ type handler struct {
 }
 
 // guard refuses requests with a foreign host name, and keeps answers out of caches and frames.
-func guard(hosts []string, next http.Handler) http.Handler {
+func guard(own ownSites, next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		header := w.Header()
 		header.Set("Cache-Control", "no-store")
 		header.Set("X-Content-Type-Options", "nosniff")
 		header.Set("Referrer-Policy", "same-origin") // with no-referrer, browsers would send forms with the origin "null"
 		header.Set("Content-Security-Policy", "default-src 'none'; form-action 'self'; base-uri 'none'; frame-ancestors 'none'")
-		if !isKnown(r.Host, hosts) {
+		if !own.allowsHost(r.Host) {
 			http.Error(w, "this name is not known here: use localhost or an IP address, or name it to the server: --host NAME, or Config.Hosts in a Go program", http.StatusMisdirectedRequest)
 			return
 		}
 		next.ServeHTTP(w, r)
 	})
-}
-
-// isKnown reports whether a Host header is an IP address, localhost, or one of the names.
-func isKnown(host string, names []string) bool {
-	if name, _, err := net.SplitHostPort(host); err == nil {
-		host = name
-	}
-	host = strings.ToLower(strings.TrimSuffix(host, "."))
-	isIP := net.ParseIP(strings.Trim(host, "[]")) != nil
-	return isIP || host == "localhost" || slices.ContainsFunc(names, func(name string) bool { return strings.EqualFold(name, host) })
 }

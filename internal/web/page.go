@@ -24,7 +24,7 @@ const pagePolicy = "default-src 'none'; style-src 'self'; script-src 'self'; img
 type page struct {
 	Title   string
 	Root    string // the relative path of the first page
-	Here    string // the path of this page, from the first one
+	Here    target // this page
 	User    user
 	Redis   monitor.Redis
 	States  []monitor.State
@@ -56,8 +56,8 @@ const defaultRefresh = 2
 // prepare sets the fields that all pages need. Links are relative, so that pages work below any
 // prefix.
 func (h *handler) prepare(p *page, r *http.Request) {
-	p.Here = strings.TrimPrefix(r.URL.EscapedPath(), "/")
-	p.Root = "./" + strings.Repeat("../", strings.Count(p.Here, "/"))
+	p.Here = target{strings.TrimPrefix(r.URL.EscapedPath(), "/"), namesInQuery(r)}
+	p.Root = "./" + strings.Repeat("../", strings.Count(p.Here.Path, "/"))
 	p.User, p.Redis, p.At = userOf(r.Context()), h.collector.Redis(r.Context()), time.Now().UTC()
 	p.Result, p.Urgent = h.results.of(r), h.collector.Urgent()
 	if p.Still {

@@ -14,7 +14,7 @@ import (
 )
 
 func (h *handler) schedulePage(w http.ResponseWriter, r *http.Request) {
-	name := r.PathValue("schedule")
+	name := nameIn(r, "schedule")
 	show(h, w, r, &page{Title: name, Body: "schedule"}, h.collector.Schedule(r.Context(), name), func(p *page, s *monitor.Schedule) {
 		p.States, p.Data = slices.Clone(s.States), s
 		for i := range p.States {
@@ -50,7 +50,7 @@ func (j *jobPage) Listed() (list []schedule.Run) {
 }
 
 func (h *handler) jobPage(w http.ResponseWriter, r *http.Request) {
-	name, job := r.PathValue("schedule"), r.PathValue("job")
+	name, job := nameIn(r, "schedule"), nameIn(r, "job")
 	p := &page{Title: name + "/" + job, Body: "job", Trail: []link{{Path: schedulePath(name), Name: name}}}
 	show(h, w, r, p, h.collector.Job(r.Context(), name, job), func(p *page, s *monitor.Schedule) {
 		runs := h.collector.Runs(r.Context(), name, job, maxRuns)
@@ -73,7 +73,7 @@ type flushPage struct {
 const maxParked = 100
 
 func (h *handler) flushPage(w http.ResponseWriter, r *http.Request) {
-	job := r.PathValue("job")
+	job := nameIn(r, "job")
 	show(h, w, r, &page{Title: job, Body: "flush"}, h.collector.Flush(r.Context(), job), func(p *page, f *monitor.Flush) {
 		data := &flushPage{Flush: f, Plots: plotsOf(h.collector.Samples(job), p.At)}
 		if f.Parked > 0 {
@@ -110,7 +110,7 @@ func (h *handler) locksPage(w http.ResponseWriter, r *http.Request) {
 }
 
 func (h *handler) lockPage(w http.ResponseWriter, r *http.Request) {
-	name := r.PathValue("name")
+	name := nameIn(r, "name")
 	show(h, w, r, &page{Title: name, Body: "lock", Trail: []link{{Path: "locks", Name: "Locks"}}}, h.collector.Lock(r.Context(), name), func(p *page, q lockkeeper.Queue) {
 		p.Data = monitor.NewQueue(&q)
 		p.States = []monitor.State{{Name: monitor.StateOK, Text: monitor.CheckLock(&q, true).Text}}

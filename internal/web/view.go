@@ -3,7 +3,6 @@ package web
 import (
 	"fmt"
 	"html/template"
-	"net/url"
 	"slices"
 	"strconv"
 	"strings"
@@ -46,19 +45,6 @@ func markOfRun(o schedule.Outcome) string {
 		return "good"
 	}
 	return "bad"
-}
-
-// Paths of pages, from the first one.
-
-func schedulePath(name string) string { return "schedules/" + url.PathEscape(name) }
-func jobPath(name, job string) string { return schedulePath(name) + "/" + url.PathEscape(job) }
-func flushPath(job string) string     { return "flush/" + url.PathEscape(job) }
-
-func lockPath(name string) string {
-	if name == "." || name == ".." || name == "" { // browsers would resolve these names
-		return "locks?match=" + url.QueryEscape(name)
-	}
-	return "locks/" + url.PathEscape(name)
 }
 
 // linkOf returns the path of the page with more about a state, or "" for a state of this page.

@@ -88,6 +88,15 @@ func TestPaths(t *testing.T) {
 		{"/check/lock/orders?held=x", 400, `held="x": write true or false`},
 		{"/check/lock/free", 503, "free is free"},
 		{"/check/lock/a%2Fb%20c", 200, `"a/b c" is held by`},
+		{"/check/lock/a/b%20c", 200, `"a/b c" is held by`}, // as nginx passes it on
+		{"/check/lock/-?name=a%2Fb+c", 200, `"a/b c" is held by`},
+		{"/check/lock/-", 503, "is free"},
+		{"/check/lock/orders?name=other", 200, "orders is held"},
+		{"/check/lock/orders/", 404, "not found"},
+		{"/check/schedule/nightly/a/b", 404, `no process has a job "a/b" of a schedule "nightly"`},
+		{"/api/v1/schedules/nightly/jobs/a/b/runs", 404, `no process has a job \"a/b\"`},
+		{"/api/v1/locks/a/b%20c", 200, `{"name":"a/b c",`},
+		{"/api/v1/flush/a/b/parked", 200, "[]\n"},
 		{"/check/lock/x:lk-line", 400, "are reserved"},
 		{"/check/schedule/nightly", 503, "NO PROCESS: no process runs nightly"},
 		{"/check/schedule/nightly/report", 503, "NO PROCESS: "},
@@ -166,6 +175,41 @@ func TestHosts(t *testing.T) {
 	}
 	if code, _ := s.asks("GET", "http://localhost/api/v1/locks", "Authorization", "x"); code != http.StatusOK {
 		t.Errorf("with a user: %d", code)
+	}
+}
+
+// Over plain HTTP, browsers send only Origin. It counts as the server's own if a proxy explains why Host differs.
+func TestOrigins(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, func(cfg *web.Config) { cfg.Hosts = []string{"ops.test", "exact.test:8080"} })
+	const direct, proxied = "Accept", "X-Forwarded-For"
+	for _, tt := range []struct {
+		host, origin, header string
+		isOwn                bool
+	}{
+		{"ops.test:8080", "http://ops.test:8080", direct, true},
+		{"ops.test", "http://ops.test:8080", proxied, true},
+		{"10.0.0.5", "http://10.0.0.5:8080", proxied, true},
+		{"127.0.0.1:7575", "http://OPS.test", proxied, true},
+		{"127.0.0.1:7575", "http://exact.test:8080", direct, true},
+		{"exact.test", "http://exact.test:8080", proxied, true},
+
+		{"exact.test", "http://exact.test:9999", proxied, false},
+		{"ops.test", "http://ops.test:9999", direct, false},
+		{"ops.test:8080", "http://ops.test:9999", proxied, false},
+		{"ops.test:8080", "http://ops.test", proxied, false},
+		{"10.0.0.5:7575", "http://ops.test", direct, false},
+		{"ops.test", "http://evil.test", proxied, false},
+		{"ops.test", "http://ops.test.evil.test", proxied, false},
+		{"ops.test", "null", proxied, false},
+		{"127.0.0.1:7575", "http://192.0.2.1", proxied, false},
+		{"127.0.0.1:7575", "http://localhost:3000", proxied, false},
+		{"ops.test", "http://ops.test:8080", "Sec-Fetch-Site", false},
+	} {
+		_, body := s.asks("POST", "http://"+tt.host+"/api/v1/flush/f/now", "Origin", tt.origin, tt.header, "same-site")
+		if isOwn := strings.Contains(body, "no user may act"); isOwn != tt.isOwn || isOwn == strings.Contains(body, "cross-origin") {
+			t.Errorf("%+v: %s", tt, body)
+		}
 	}
 }
 

@@ -53,7 +53,7 @@ act. This command adds one:
 		RunE:        func(c *cobra.Command, _ []string) error { return s.run(c.Context()) },
 	}
 	c.Flags().StringVar(&s.listen, "listen", defaultListen, "`address` and port to listen on")
-	c.Flags().StringSliceVar(&s.hosts, "host", nil, "`name` under which clients reach the server, such as that of a proxy on this machine; localhost and IP addresses always work")
+	c.Flags().StringSliceVar(&s.hosts, "host", nil, "`name` or name:port under which browsers reach the server or its proxy; localhost and IP addresses always work")
 	c.Flags().StringVar(&s.locks, "lock-metrics", "", "`pattern` of the locks that have metrics of their own, 1000 at most")
 	s.access.add(c.Flags())
 	c.AddCommand(userCommand(a))

@@ -1,0 +1,92 @@
+package web
+
+import (
+	"cmp"
+	"fmt"
+	"net"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+)
+
+// A site is a host name in lower case, and its port or "".
+type site struct{ name, port string }
+
+func parseSite(host string) site {
+	name, port, err := net.SplitHostPort(host)
+	if err != nil {
+		name = strings.Trim(host, "[]")
+	}
+	return site{strings.ToLower(strings.TrimSuffix(name, ".")), port}
+}
+
+// ownSites are the sites of Config.Hosts.
+type ownSites []site
+
+func parseSites(hosts []string) (sites ownSites) {
+	for _, host := range hosts {
+		sites = append(sites, parseSite(host))
+	}
+	return sites
+}
+
+func (own ownSites) hasName(name string) bool {
+	return slices.ContainsFunc(own, func(s site) bool { return s.name == name })
+}
+
+// allowsHost reports whether a Host header is an IP address, localhost, or one of the names.
+func (own ownSites) allowsHost(host string) bool {
+	name := parseSite(host).name
+	return net.ParseIP(name) != nil || name == "localhost" || own.hasName(name)
+}
+
+// refuseOtherSites refuses requests that change something if a page of another site has made the browser send them.
+//
+// Over https, the browser says so itself, in Sec-Fetch-Site. Over http it only sends Origin, which package http
+// compares with Host. But nginx replaces Host by the address of this server, or with Debian's proxy_params removes
+// its port, so such requests get a second look.
+func (own ownSites) refuseOtherSites(next http.Handler) http.Handler {
+	protection := http.NewCrossOriginProtection()
+	protection.SetDenyHandler(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		why := "this cross-origin request is refused: it comes from a page of another site"
+		if u, err := url.Parse(r.Header.Get("Origin")); err == nil && u.Host != "" && r.Header.Get("Sec-Fetch-Site") == "" {
+			origin := parseSite(u.Host)
+			origin.port = cmp.Or(origin.port, map[string]string{"http": "80", "https": "443"}[u.Scheme])
+			if own.allowsOrigin(origin, r) {
+				next.ServeHTTP(w, r)
+				return
+			}
+			why += fmt.Sprintf(". If %s is your proxy in front of this server, name it: --host NAME:PORT, or Config.Hosts in a Go program", net.JoinHostPort(origin.name, origin.port))
+		}
+		http.Error(w, why, http.StatusForbidden)
+	}))
+	return protection.Handler(next)
+}
+
+// allowsOrigin reports whether an origin that differs from the Host header is this server's own, as seen through a proxy.
+func (own ownSites) allowsOrigin(origin site, r *http.Request) bool {
+	if slices.ContainsFunc(own, func(s site) bool { return s.name == origin.name && s.port != "" }) {
+		return slices.Contains(own, origin)
+	}
+	host := parseSite(r.Host)
+	switch {
+	case !isProxied(r):
+		return false
+	case host.name == origin.name:
+		return host.port == "" || host.port == origin.port
+	}
+	return own.hasName(origin.name)
+}
+
+// isProxied reports whether a request shows signs of a proxy. A page of another site can't make a browser send any of them.
+func isProxied(r *http.Request) bool {
+	for name := range r.Header {
+		if strings.HasPrefix(name, "X-Forwarded-") || name == "X-Real-Ip" || name == "Forwarded" {
+			return true
+		}
+	}
+	local, isTCP := r.Context().Value(http.LocalAddrContextKey).(*net.TCPAddr)
+	lostPort := isTCP && local.Port != 80 && local.Port != 443 && parseSite(r.Host).port == ""
+	return lostPort || !r.ProtoAtLeast(1, 1) // nginx speaks HTTP/1.0 by default
+}
