@@ -50,7 +50,7 @@ func (c *crew) ended(job *config.Command, tick schedule.Tick, outcome schedule.O
 	case outcome == schedule.OK:
 		c.ping(job, "", "")
 		return
-	case job.Leader && (outcome == schedule.Stopped || outcome == schedule.Lost):
+	case job.Leader && (outcome == schedule.Stopped || outcome == schedule.Lost) && !errors.Is(problem, schedule.ErrStopped):
 		return
 	}
 	c.ping(job, "fail", strings.ToValidUTF8(problem.Error(), "\uFFFD")) // the service keeps no other text
@@ -163,11 +163,14 @@ func ping(ctx context.Context, to *url.URL, text string) (again bool, err error)
 	case err != nil:
 		return true, err
 	}
-	_, _ = io.Copy(io.Discard, io.LimitReader(answer.Body, 1<<10))
+	var body strings.Builder
+	_, err = io.Copy(&body, io.LimitReader(answer.Body, 1<<10))
 	_ = answer.Body.Close()
 	switch code := answer.StatusCode; {
+	case code < 300 && err != nil: // another try could count the ping twice
+		return false, fmt.Errorf("the answer of the service broke off, so it may have ignored the ping: %w", err)
 	case code < 300:
-		return false, nil
+		return checkPingAnswer(strings.TrimSpace(body.String()))
 	case code < 400:
 		where := "another address"
 		if at, err := answer.Location(); err == nil {
@@ -177,4 +180,19 @@ func ping(ctx context.Context, to *url.URL, text string) (again bool, err error)
 	default:
 		return code >= 500 || code == http.StatusTooManyRequests, fmt.Errorf("the service answers %d %s", code, http.StatusText(code))
 	}
+}
+
+// checkPingAnswer returns an error if the body of a successful answer says that the ping was ignored.
+// Healthchecks.io answers 200 to every ping by UUID, and adds the reason in parentheses if it drops one.
+// Compatible services answer with other texts, which count as a success.
+func checkPingAnswer(body string) (again bool, err error) {
+	switch {
+	case body == "OK (not found)":
+		return false, errors.New(`the service answers "OK (not found)": it has no check with this URL; correct the job's ping`)
+	case body == "OK (rate limited)":
+		return true, errors.New(`the service answers "OK (rate limited)": it has ignored the ping, because the check gets too many`)
+	case strings.HasPrefix(body, "OK ("): // the text may repeat the URL, which is a secret
+		return false, errors.New(`the service answers "OK" with an unknown remark, so it may have ignored the ping`)
+	}
+	return false, nil
 }

@@ -150,6 +150,11 @@ func TestPing(t *testing.T) { // not parallel: it changes the environment
 			http.Redirect(w, r, "https://new.example/"+secret, http.StatusMovedPermanently)
 		case "/" + secret + "/busy":
 			w.WriteHeader(http.StatusServiceUnavailable)
+		case "/" + secret + "/says":
+			_, _ = io.WriteString(w, r.URL.Query().Get("text"))
+		case "/" + secret + "/cut":
+			w.Header().Set("Content-Length", "14")
+			_, _ = io.WriteString(w, "OK")
 		case "/" + secret + "/silent":
 			_, _ = io.Copy(io.Discard, r.Body) // only then does the server see that the client has gone
 			<-r.Context().Done()
@@ -167,6 +172,13 @@ func TestPing(t *testing.T) { // not parallel: it changes the environment
 		{server.URL, "unknown", false, "the service answers 404 Not Found"},
 		{server.URL, "busy", true, "the service answers 503 Service Unavailable"},
 		{server.URL, "moved", false, "the service sends it on to https://new.example; write the address that is right into the file"},
+		// https://healthchecks.io/docs/http_api/ lists these two as answers with the status 200.
+		{server.URL, "says?text=OK+(not+found)%0A", false, "it has no check with this URL; correct the job's ping"},
+		{server.URL, "says?text=OK+(rate+limited)", true, "it has ignored the ping, because the check gets too many"},
+		{server.URL, "says?text=OK+(no+" + secret + ")", false, "so it may have ignored the ping"},
+		{server.URL, "says?text=OK", false, "<nil>"},
+		{server.URL, "says?text=Created", false, "<nil>"},
+		{server.URL, "cut", false, "so it may have ignored the ping: unexpected EOF"},
 		{server.URL, "silent", true, "no answer within 5s"},
 		{"http://" + clitest.ClosedAddr(), "", true, "refused"},
 	} {
