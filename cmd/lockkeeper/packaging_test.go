@@ -61,6 +61,12 @@ func TestSystemdUnits(t *testing.T) {
 		if !strings.Contains(install, name) {
 			t.Errorf("INSTALL.md does not name %s", name)
 		}
+		if strings.Contains(readPackaging(t, name), "\nType=exec\n") && !strings.Contains(install, "need systemd 240 ") {
+			t.Errorf("%s has Type=exec, and INSTALL.md does not ask for systemd 240, which introduced it", name)
+		}
+	}
+	if !strings.Contains(readPackaging(t, "systemd/lockkeeper-schedule@.service"), "\nOOMPolicy=continue\n") { // see systemd.service(5)
+		t.Error("without OOMPolicy=continue, one command that runs out of memory stops all jobs")
 	}
 }
 
@@ -88,7 +94,8 @@ type manifest struct {
 	Data     map[string]string
 	Strings  map[string]string `json:"stringData"`
 	Spec     struct {
-		Replicas int
+		Replicas, MinReadySeconds int
+
 		Template struct {
 			Spec struct {
 				Containers []struct {
@@ -142,6 +149,9 @@ func TestKubernetesManifest(t *testing.T) {
 	}
 	if deployment.Spec.Replicas != 2 || len(deployment.Spec.Template.Spec.Containers) != 1 {
 		t.Fatalf("%s: %+v", name, deployment)
+	}
+	if deployment.Spec.MinReadySeconds == 0 { // https://kubernetes.io/docs/concepts/workloads/controllers/deployment/#min-ready-seconds
+		t.Errorf("%s: without minReadySeconds, an update replaces both pods by ones that can't start", name)
 	}
 	container := deployment.Spec.Template.Spec.Containers[0]
 	if err := understand(container.Args); err != nil || len(container.Args) == 0 {

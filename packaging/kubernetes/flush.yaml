@@ -35,6 +35,9 @@ metadata:
     app.kubernetes.io/instance: players
 spec:
   replicas: 2 # one is active, the other stands by
+  # A pod without probes is ready as soon as it starts. An update waits this long before it stops an old pod,
+  # so a new one that exits because of a mistake in its file replaces none.
+  minReadySeconds: 30
   selector:
     matchLabels: *labels
   template:
