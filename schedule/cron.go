@@ -164,8 +164,8 @@ func (f *field) item(text string) (set uint64, err error) {
 	step := 1
 	if hasStep {
 		step, err = strconv.Atoi(stepText)
-		if err != nil || step < 1 || step > f.max {
-			return 0, fmt.Errorf("the step %q is not a number from 1 to %d", stepText, f.max)
+		if size := f.max - f.min + 1; err != nil || step < 1 || step > size { // */60 is once an hour, but */90 is not every 90 minutes
+			return 0, fmt.Errorf("the step %q is not a number from 1 to %d", stepText, size)
 		}
 	}
 	for n := from; n <= to; n += step {
