@@ -1,11 +1,8 @@
 package config
 
 import (
-	"cmp"
-	"crypto/sha256"
-	"encoding/hex"
+	"bytes"
 	"fmt"
-	"path"
 	"regexp"
 	"slices"
 	"strconv"
@@ -15,7 +12,6 @@ import (
 
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/textfile"
-	"github.com/lockkeeper/lockkeeper/schedule"
 )
 
 // A Crontab has the settings that the text of a crontab lacks.
@@ -24,16 +20,26 @@ type Crontab struct {
 	Location *time.Location // of times without CRON_TZ; nil is unknown
 	HasUsers bool           // a user stands before each command, as in /etc/crontab
 	User     string         // the crontab's owner if HasUsers is false; "" is the user of the process
+	Machine  Machine        // nil is unknown
+
+	// CronFile is a file from which the cron of this machine would run the same commands, or "".
+	CronFile string
 }
 
-// ParseCrontab reads a crontab as crontab(5) describes it, and touches nothing else. Each command becomes a
-// job. The error is an *Errors.
+// A Machine tells a program from a user or a day of the week, where a word of a line could be either.
+type Machine interface {
+	HasUser(name string) bool
+	HasProgram(name string, env []string) bool // env has the variables of the crontab
+}
+
+// ParseCrontab reads a crontab as Debian's cron and cronie do. Each command becomes a job, and a line gets
+// a note where its job differs from either. The error is an *Errors.
 func ParseCrontab(text []byte, filename string, o Crontab) (*Schedule, error) {
-	if e := textfile.CheckEncoding(text); e != nil {
-		return nil, &Errors{File: filename, List: []Error{*e}}
+	if bytes.IndexByte(text, 0) >= 0 { // cron takes all other bytes, in any encoding
+		return nil, &Errors{File: filename, List: []Error{*textfile.CheckEncoding(text)}}
 	}
 	s := &Schedule{File: filename, Name: o.Name, TTL: lockkeeper.DefaultTTL, History: DefaultHistory, Crontab: &o}
-	r := &crontabReader{reader: reader{file: filename}, Crontab: o, schedule: s, names: make(map[string]int)}
+	r := &crontabReader{reader: reader{file: filename}, Crontab: o, schedule: s, machineZone: o.Location, names: make(map[string]int)}
 	for i, line := range strings.Split(string(text), "\n") {
 		r.number, r.line = i+1, line
 		r.read(strings.TrimLeft(line, " \t"))
@@ -42,7 +48,7 @@ func ParseCrontab(text []byte, filename string, o Crontab) (*Schedule, error) {
 		r.fail(nil, "%s; say what the schedule is called: --name NAME", strings.TrimPrefix(err.Error(), "schedule: "))
 	}
 	switch n := len(s.Jobs); {
-	case n == 0 && r.errors == nil:
+	case n == 0 && r.errors == nil && !r.hasSkipped:
 		r.fail(nil, "no line of the crontab has a command")
 	case n > maxEntries:
 		r.fail(nil, "%d commands, and the limit is %d; make several files", n, maxEntries)
@@ -60,6 +66,9 @@ type crontabReader struct {
 	schedule *Schedule
 	names    map[string]int // how many jobs have each name
 
+	machineZone *time.Location // nil is unknown
+	hasSkipped  bool           // a line has a command, but no job
+
 	number int
 	line   string
 
@@ -74,12 +83,33 @@ func (r *crontabReader) failHere(part, format string, args ...any) {
 	r.failAt(r.number, utf8.RuneCountInString(before)+1, fmt.Sprintf(format, args...))
 }
 
+// failLine records what is wrong with the whole line.
+func (r *crontabReader) failLine(format string, args ...any) {
+	r.failHere(strings.TrimLeft(r.line, " \t"), format, args...)
+}
+
+// skip notes why a line that cron takes does not become a job.
+func (r *crontabReader) skip(format string, args ...any) {
+	r.hasSkipped = true
+	r.note("this line is skipped: "+format, args...)
+}
+
 func (r *crontabReader) note(format string, args ...any) {
 	r.schedule.Notes = append(r.schedule.Notes, fmt.Sprintf("%s:%d: ", r.file, r.number)+fmt.Sprintf(format, args...))
 }
 
 // variable fits NAME = VALUE, where either may be in quotes.
 var variable = regexp.MustCompile(`^(?:"([^"=]+)"|'([^'=]+)'|([^\s"'=][^\s=]*))\s*=\s*(.*?)\s*$`)
+
+// CommandLines returns the lines of a crontab that are neither comments nor variables, with single spaces.
+func CommandLines(text []byte) (lines []string) {
+	for line := range strings.Lines(string(text)) {
+		if line = strings.Join(strings.Fields(line), " "); line != "" && line[0] != '#' && !variable.MatchString(line) {
+			lines = append(lines, line)
+		}
+	}
+	return lines
+}
 
 // read reads a line without the white space before it.
 func (r *crontabReader) read(line string) {
@@ -100,6 +130,9 @@ func (r *crontabReader) read(line string) {
 			return
 		}
 		value = inside
+		if n := len(value); strings.TrimRight(value, " \t") != value || (n > 1 && value[0] == value[n-1] && strings.ContainsAny(value[:1], `"'`)) {
+			r.note("%s keeps all that is between its quotes, as in cronie; Debian's cron removes white space at the end, and a second pair of quotes", name)
+		}
 	}
 	r.set(name, value)
 }
@@ -107,8 +140,10 @@ func (r *crontabReader) read(line string) {
 // set sets a variable, of which some are for cron itself.
 func (r *crontabReader) set(name, value string) {
 	switch name {
-	case "LOGNAME", "USER": // no crontab can change them
+	case "LOGNAME": // no crontab can change it
 		return
+	case "USER":
+		r.note("USER is set as in Debian's cron, but does not change who runs the commands; cronie ignores this line")
 	case "SHELL":
 		r.shell = value
 	case "MAILTO":
@@ -116,16 +151,12 @@ func (r *crontabReader) set(name, value string) {
 			r.note("no mail is sent to %s; lockkeeper schedule history has the output of commands that failed", value)
 		}
 	case "CRON_TZ":
-		location, err := time.LoadLocation(value)
-		if err != nil || location == time.Local {
-			r.failHere(value, "CRON_TZ: %q is unknown; write a name such as Europe/Berlin, America/New_York or UTC", value)
-			location = time.UTC
-		}
-		r.Location = location
+		r.setZone(value)
 	case "RANDOM_DELAY":
 		minutes, err := strconv.Atoi(value)
 		if err != nil || minutes < 0 || minutes > 24*60 {
-			r.failHere(value, "RANDOM_DELAY: %q is no number of minutes", value)
+			r.note("RANDOM_DELAY is ignored, because %q is not a number of minutes from 0 to 1440", value)
+			minutes = 0
 		}
 		r.jitter = time.Duration(minutes) * time.Minute
 	}
@@ -133,127 +164,15 @@ func (r *crontabReader) set(name, value string) {
 	r.env = append(r.env, name+"="+value)
 }
 
-// command reads a line with a time and a command.
-func (r *crontabReader) command(line string) {
-	fields := 5
-	if line != "" && line[0] == '@' {
-		fields = 1
+// setZone sets the time zone of the lines below.
+func (r *crontabReader) setZone(name string) {
+	location, err := time.LoadLocation(strings.TrimPrefix(name, ":"))
+	if err != nil || location == time.Local {
+		r.failHere(name, "CRON_TZ: %q is unknown; write a name such as Europe/Berlin, America/New_York or UTC", name)
+		location = time.UTC
 	}
-	var times []string
-	for range fields {
-		var field string
-		field, line = cutField(line)
-		times = append(times, field)
+	r.Location = location
+	if name == "" && r.machineZone != nil && r.machineZone.String() != "UTC" {
+		r.note("an empty CRON_TZ means UTC here, but cron uses this machine's %s; write the name of the zone", r.machineZone)
 	}
-	when, user := strings.Join(times, " "), r.User
-	id := when + " " + line
-	if r.HasUsers {
-		user, line = cutField(line)
-	}
-	switch {
-	case times[0] == "@reboot":
-		r.failHere("@reboot", "@reboot is about one machine, and a schedule about all of them; leave this line to cron, or use systemd, and make it a comment here")
-		return
-	case line == "":
-		form := "five fields of time and a command, such as 30 2 * * * /usr/bin/report"
-		if r.HasUsers {
-			form = "five fields of time, a user and a command, such as 30 2 * * * root /usr/bin/report"
-		}
-		r.failHere(strings.TrimLeft(r.line, " \t"), "neither NAME=value nor %s", form)
-		return
-	case r.Location == nil:
-		r.failHere(times[0], "in which time zone? Write it above this line, such as CRON_TZ=Europe/Berlin")
-		return
-	}
-	if first, _ := cutField(line); first == "root" && !r.HasUsers {
-		r.note("is root a user here, and not a program? Then add --crontab-users")
-	}
-	c := Command{Job: schedule.Job{When: schedule.Cron(when, r.Location), Jitter: r.jitter}, Grace: DefaultGrace, Location: r.Location, User: user, IsCron: true}
-	for _, message := range leaves(runnable(c.Job).Check()) {
-		r.failHere(times[0], "%s", strings.TrimPrefix(message, `schedule: job "trial": `))
-	}
-	shell := r.shell
-	if shell == "" {
-		shell = "/bin/sh"
-	}
-	text, input := cutInput(line)
-	if strings.TrimSpace(text) == "" {
-		r.failHere("%", "%s", `the command ends before it begins, because everything after % is its input; write \% for a percent sign`)
-	}
-	c.Args, c.Stdin, c.Env = []string{shell, "-c", text}, input, r.env
-	c.Name = r.name(id, text)
-	c.Detail = c.detail()
-	r.schedule.Jobs = append(r.schedule.Jobs, c)
-}
-
-// cutField returns the first field of a line, and the rest without the white space between them.
-func cutField(line string) (field, rest string) {
-	end := strings.IndexAny(line, " \t")
-	if end < 0 {
-		return line, ""
-	}
-	return line[:end], strings.TrimLeft(line[end:], " \t")
-}
-
-// cutInput returns the command of a line, which ends at the first %, and its standard input, in which each %
-// is a line break. Each \% is a %.
-func cutInput(line string) (command, input string) {
-	var b strings.Builder
-	isInput := false
-	for i := 0; i < len(line); i++ {
-		switch {
-		case line[i] == '\\' && i+1 < len(line):
-			if i++; line[i] != '%' {
-				b.WriteByte('\\')
-			}
-			b.WriteByte(line[i])
-		case line[i] != '%':
-			b.WriteByte(line[i])
-		case isInput:
-			b.WriteByte('\n')
-		default:
-			command, isInput = b.String(), true
-			b.Reset()
-		}
-	}
-	if !isInput {
-		return b.String(), ""
-	}
-	if input = b.String(); input != "" && !strings.HasSuffix(input, "\n") {
-		input += "\n"
-	}
-	return command, input
-}
-
-var (
-	betweenCommands = regexp.MustCompile(`&&|\|\||[;(){}]`)
-	notACommand     = regexp.MustCompile(`^(\w+=.*|if|then|else|elif|while|until|do|exec|!)$`)
-	notInName       = regexp.MustCompile(`[^A-Za-z0-9._-]+`)
-)
-
-// preparing are commands that only prepare the real one of a line, if another command follows.
-var preparing = []string{"cd", "test", "[", "sleep", "export"}
-
-// name makes the name of a job from its program and a hash of its line. So the name stays when the line
-// moves, and does not reveal the arguments. Equal lines are numbered.
-func (r *crontabReader) name(line, command string) string {
-	program := "job"
-	for _, part := range betweenCommands.Split(command, -1) {
-		words := slices.DeleteFunc(strings.Fields(part), notACommand.MatchString)
-		if len(words) == 0 {
-			continue
-		}
-		name := strings.Trim(notInName.ReplaceAllString(path.Base(words[0]), ""), ".-")
-		program = cmp.Or(name[:min(len(name), 40)], "job")
-		if !slices.Contains(preparing, words[0]) {
-			break
-		}
-	}
-	sum := sha256.Sum256([]byte(line))
-	name := program + "-" + hex.EncodeToString(sum[:4])
-	r.names[name]++
-	if n := r.names[name]; n > 1 {
-		name += "-" + strconv.Itoa(n)
-	}
-	return name
 }

@@ -1,7 +1,9 @@
 package config
 
 import (
+	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -51,7 +53,7 @@ RANDOM_DELAY=45
 		{"cron 0 1 * * * UTC", "/bin/sh -c before", "", ""},
 		{"cron */5 8-18/2 1,15 jan-mar MON-FRI UTC", `/bin/bash -c X=1 report  --all "a  b"`, "", "SHELL=/bin/bash|" + env},
 		{"cron @daily Asia/Tokyo", `/bin/bash -c mail -s "100%" joe`, "Joe,\n\nWhere are your kids?\n", "SHELL=/bin/bash|" + env + "|X=y|CRON_TZ=Asia/Tokyo|RANDOM_DELAY=45"},
-		{"cron 0 0 * * 7 Asia/Tokyo", `/bin/bash -c date +%s \\`, " x%y\\z\n", "SHELL=/bin/bash|" + env + "|X=y|CRON_TZ=Asia/Tokyo|RANDOM_DELAY=45"},
+		{"cron 0 0 * * 7 Asia/Tokyo", `/bin/bash -c date +%s \`, " x%y\\z\n", "SHELL=/bin/bash|" + env + "|X=y|CRON_TZ=Asia/Tokyo|RANDOM_DELAY=45"},
 	}
 	var got []line
 	for _, j := range s.Jobs {
@@ -63,7 +65,7 @@ RANDOM_DELAY=45
 	if s.Jobs[1].Jitter != 0 || s.Jobs[2].Jitter != 45*time.Minute {
 		t.Errorf("jitter %s, %s", s.Jobs[1].Jitter, s.Jobs[2].Jitter)
 	}
-	if len(s.Notes) != 1 || !strings.HasPrefix(s.Notes[0], "ann:10: no mail is sent to ann@example.com; ") {
+	if len(s.Notes) != 3 || !strings.HasPrefix(s.Notes[1], "ann:10: no mail is sent to ann@example.com; ") {
 		t.Errorf("notes %q", s.Notes)
 	}
 }
@@ -111,11 +113,112 @@ func TestCrontabNames(t *testing.T) {
 	}
 }
 
+// Cron takes all these lines. Each means the same here, or has a note. TestAgainstDebianCron of package
+// schedulecmd asks the real program; for cronie the source is
+// https://github.com/cronie-crond/cronie/blob/master/src/entry.c.
+func TestCrontabTakesWhatCronTakes(t *testing.T) {
+	berlin, err := time.LoadLocation("Europe/Berlin")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, tt := range []struct{ text, job, note string }{
+		{"*/60 */24 * * * x", "*/60 */24 * * *: x", ""},
+		{"*/90 * * * * x", "*/60 * * * *: x", `1: minute "*/90": a step does not carry over to the next field, so this means only 0`},
+		{"0 0 */40 * 1 x", "0 0 */31 * 1: x", `1: day of the month "*/40": a step`},
+		{"0-60/7 0 * * * x", "0-56/7 0 * * *: x", ""},
+		{"5~5 4 * * wed~wed x", "5 4 * * 3: x", ""},
+		{"0 22-2,5 * * * x", "0 5 * * *: x", `1: hour "22-2": cron takes a range that ends before it begins as empty`},
+		{"0 0 9-1,* * 1 x", "0 0 1-31/1 * 1: x", `1: day of the month "9-1": `},
+		{"0 0 1 * 5-1 x", "0 0 1 * *: x", `1: day of the week "5-1": `},
+		{"0 0 * * 1#2 x", "0 0 * * 1: x", `1: day of the week "1#2": "#2" is ignored`},
+		{"0 0 * * FRI-SUN x", "0 0 * * FRI-SUN: x", `1: day of the week "FRI-SUN": this range ends on Sunday here`},
+		{"*/5 1-2 * * * x", "*/5 1-2 * * *: x", "1: when the clocks change, "},
+		{"*/5 3-23,0,1 * * * x", "*/5 3-23,0,1 * * *: x", ""},
+		{"0 0 31 2 * x", "", `1: this line is skipped: no date and time fits "0 0 31 2 *"`},
+		{"0 22-2 * * * x", "", "1: this line is skipped: no date"},
+		{"@reboot x", "", "1: this line is skipped: @reboot is about one machine"},
+		{"@daily -n \tx -n", "@daily: x -n", ""},
+		{`@daily x \\; \y`, `@daily: x \; \y`, `1: the shell gets one backslash for each \\`},
+		{"# caf\xE9\n@daily caf\xE9", "@daily: caf\xE9", ""},
+		{"USER=ann\n@daily x", "@daily: x", "1: USER is set as in Debian's cron"},
+		{"A=\"'b'\"\n@daily x", "@daily: x", "1: A keeps all that is between its quotes"},
+		{"RANDOM_DELAY=x\n@daily x", "@daily: x", "1: RANDOM_DELAY is ignored"},
+		{"CRON_TZ=\nCRON_TZ=:Europe/Berlin\n@daily x", "@daily: x", "1: an empty CRON_TZ means UTC here"},
+		{"@daily 7z a", "@daily: 7z a", ""},
+		{"@daily 2>&1 x", "@daily: 2>&1 x", ""},
+		{"@daily mon status", "@daily: mon status", ""},
+		{"@daily mail ann", "@daily: mail ann", ""},
+		{"@daily www-data php", "@daily: www-data php", "1: is www-data a user here"},
+	} {
+		s, job := crontabOf(t, tt.text, Crontab{Location: berlin, Machine: fakeMachine{}}), ""
+		for _, j := range s.Jobs {
+			job += strings.TrimSuffix(strings.TrimPrefix(j.When.String(), "cron "), " Europe/Berlin") + ": " + j.Args[2]
+		}
+		if notes := strings.Join(s.Notes, "\n"); job != tt.job || (notes == "") != (tt.note == "") || !strings.Contains(notes, tt.note) {
+			t.Errorf("%q: %q with the notes %q, want %q and %q", tt.text, job, notes, tt.job, tt.note)
+		}
+	}
+	if env := crontabOf(t, "USER=bob\nLOGNAME=bob\n@daily x", Crontab{}).Jobs[0].Env; !slices.Equal(env, []string{"USER=bob"}) {
+		t.Errorf("the variables are %q", env)
+	}
+}
+
+type fakeMachine struct{}
+
+func (fakeMachine) HasUser(name string) bool {
+	return slices.Contains([]string{"root", "www-data", "mail", "sun"}, name)
+}
+
+func (fakeMachine) HasProgram(name string, _ []string) bool { return name == "mon" || name == "mail" }
+
+// All machines pick the same value of a random range, also after an upgrade, and lines pick different ones.
+func TestCrontabRandomRange(t *testing.T) {
+	picked := make(map[string]bool)
+	for i := range 200 {
+		line := "10~14 ~1 * * * x" + strconv.Itoa(i)
+		when := crontabOf(t, line, Crontab{}).Jobs[0].When.String()
+		if again := crontabOf(t, "@daily y\n"+line+" ", Crontab{}).Jobs[1].When.String(); again != when {
+			t.Errorf("%s: %s, and then %s", line, when, again)
+		}
+		picked[when] = true
+	}
+	for i := range 10 {
+		delete(picked, fmt.Sprintf("cron %d %d * * * UTC", 10+i/2, i%2))
+		if len(picked) != 9-i {
+			t.Fatalf("after %d values in the range, these are left: %v", i+1, picked)
+		}
+	}
+	if got := crontabOf(t, "~ ~ * * * x", Crontab{}).Jobs[0].When.String(); got != "cron 1 1 * * * UTC" {
+		t.Errorf("got %s; versions that pick different values run a job twice", got)
+	}
+}
+
+// A word that belongs to the time, or a missing user, does not become a command or a user.
+func TestCrontabFieldCount(t *testing.T) {
+	parse := func(text string, hasUsers bool) (*Schedule, error) {
+		return ParseCrontab([]byte(text), "ann", Crontab{Name: "ann", Location: time.UTC, HasUsers: hasUsers, Machine: fakeMachine{}})
+	}
+	for _, extra := range strings.Fields("* */5 ? 0 2027 1-5 1,3 MON MON-FRI mon-fri fri 6L 1#2 L") {
+		for _, start := range []string{"0 0 12 * * ", "@daily "} {
+			for _, hasUsers := range []bool{false, true} {
+				if _, err := parse(start+extra+" root x", hasUsers); err == nil || !strings.Contains(err.Error(), "one field of time too many") {
+					t.Errorf("%s%s, with users %t: %v", start, extra, hasUsers, err)
+				}
+			}
+		}
+	}
+	if _, err := parse("@daily /usr/bin/report --all", true); err == nil || !strings.Contains(err.Error(), "ann:1:8: a user belongs") {
+		t.Error(err)
+	}
+	if s, err := parse("@daily sun x\n@daily php artisan", true); err != nil || len(s.Notes) != 1 || !strings.HasPrefix(s.Notes[0], `ann:2: this machine has no user "php"`) {
+		t.Errorf("%+v, %v", s, err)
+	}
+}
+
 func TestBadCrontab(t *testing.T) {
 	for _, tt := range []struct{ text, want string }{
 		{"", "1:1: no line of the crontab has a command"},
 		{"# only this\nA=1\n", "1:1: no line of the crontab has a command"},
-		{"@reboot start", "1:1: @reboot is about one machine, and a schedule about all of them; leave this line to cron, or use systemd, and make it a comment here"},
 		{"* * * * *", "1:1: neither NAME=value nor five fields of time and a command, such as 30 2 * * * /usr/bin/report"},
 		{"\n  schedule: nightly", "2:3: neither NAME=value nor five fields of time and a command, such as 30 2 * * * /usr/bin/report"},
 		{" 60 * * * * date", `1:2: cron "60 * * * *": minute "60": 60 is out of range; allowed are 0-59, lists, ranges and steps`},
@@ -123,7 +226,11 @@ func TestBadCrontab(t *testing.T) {
 		{"@often date", `1:1: cron "@often": not known: @hourly, @daily, @weekly, @monthly and @yearly are`},
 		{`A="b" # c`, `1:3: A: a value that begins with " has to end with it, and have no other; only comments of their own lines are possible`},
 		{"CRON_TZ=Mars/North\n@daily date", `1:9: CRON_TZ: "Mars/North" is unknown; write a name such as Europe/Berlin, America/New_York or UTC`},
-		{"RANDOM_DELAY=x\n@daily date", `1:14: RANDOM_DELAY: "x" is no number of minutes`},
+		{"0~60 * * * * date", `1:1: cron "0~60 * * * *": minute "0~60": a random range lies within 0~59, begins with its lower end, and has no step`},
+		{"*/60 24 * * * date", `1:1: cron "*/60 24 * * *": hour "24": 24 is out of range; allowed are 0-23, lists, ranges and steps`},
+		{"@daily -q date", `1:1: the command begins with "-q"; the only option is cronie's -n, once, before a command`},
+		{"@daily -n", `1:1: the command begins with "-n"; the only option is cronie's -n, once, before a command`},
+		{"@daily a\x00", "1:9: a zero byte, which no text has; save the file as UTF-8"},
 	} {
 		_, err := ParseCrontab([]byte(tt.text), "ann", Crontab{Name: "ann", Location: time.UTC})
 		if err == nil || err.Error() != "ann:"+tt.want {
@@ -138,7 +245,7 @@ func TestBadCrontab(t *testing.T) {
 
 // FuzzParseCrontab: no text makes it panic, and each command becomes a job that a scheduler takes.
 func FuzzParseCrontab(f *testing.F) {
-	for _, text := range []string{"@daily a%b", "A='b'\n* * * * * c", "-", "-@", "=", "\"\"=1", "@daily \\", "* * * * * %", "1 2 3 4 5 root x"} {
+	for _, text := range []string{"@daily a%b", "A='b'\n* * * * * c", "-", "-@", "=", "\"\"=1", "@daily \\", "* * * * * %", "1 2 3 4 5 root x", "~,5-1 */99 1#2 * 5-0 -n x "} {
 		f.Add([]byte(text), true)
 	}
 	f.Fuzz(func(t *testing.T, text []byte, hasUsers bool) {

@@ -42,6 +42,16 @@ var checks = []struct {
 	{"database", checkDatabase},
 	{"tables", checkTables},
 	{"sessions", checkSessions},
+	{"crontab", checkCrontab},
+}
+
+func checkCrontab(f *Facts) []Finding {
+	if f.CronFile == "" {
+		return nil
+	}
+	return bad(Warning, "cron also runs the commands of this crontab, from "+f.CronFile,
+		"cron takes no lock, so each job runs once more on every machine where cron is active",
+		"take the commands away from cron; lockkeeper schedule check with the same flags says how")
 }
 
 // setting returns a setting as a number, or false if it is unknown or no whole number.

@@ -24,6 +24,8 @@ type doctorFlags struct {
 	hasFile  bool // ttl is that of a file or a crontab, unless --ttl is given
 	schedule bool
 	json     bool
+
+	cronFile string // from which cron runs the commands of the crontab too
 }
 
 // Command returns the command doctor.
@@ -45,7 +47,7 @@ Exits with 0 if no problem is serious, with 1 if one is, and with 69 if Redis ca
   lockkeeper doctor --redis rediss://redis.example.com:6380 --ttl 3s
   lockkeeper doctor -f players.yaml            # of a flush
   lockkeeper doctor -f nightly.yaml            # of a schedule
-  lockkeeper doctor --crontab /etc/cron.d/report
+  lockkeeper doctor --crontab /etc/lockkeeper/reports.crontab
   lockkeeper doctor --json | jq '.findings[] | select(.level == "serious")'`,
 		Args: cli.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error { return run(a, c, &f) },
@@ -86,6 +88,9 @@ func run(a *cli.App, c *cobra.Command, f *doctorFlags) error {
 			server.Takes = len(j.NamesWithTake("")) > 0
 		}
 	}
+	for _, server := range facts { // otherwise the finding would name one of them
+		server.CronFile = f.cronFile
+	}
 	return printReport(a, Judge(facts...), f.json)
 }
 
@@ -94,6 +99,9 @@ func run(a *cli.App, c *cobra.Command, f *doctorFlags) error {
 func doctorFile(a *cli.App, c *cobra.Command, f *doctorFlags) (*flushfile.Definition, error) {
 	if crontab, err := schedulecmd.LoadCrontab(a, c); crontab != nil || err != nil {
 		f.schedule, f.hasFile = true, true
+		if err == nil {
+			f.cronFile = crontab.Crontab.CronFile
+		}
 		return nil, err
 	}
 	if !c.Flags().Changed(cli.FileFlag) {

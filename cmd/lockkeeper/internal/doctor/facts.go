@@ -32,6 +32,8 @@ type Facts struct {
 	HasFile   bool // of a schedule or a flush, which has a TTL
 	LacksWait bool // the user needs WAIT, and can't send it
 
+	CronFile string // from which this machine's cron runs the commands of the crontab too; "" is none
+
 	Advice string // how to change the client's timeouts, so that locks survive a silent server
 
 	Network  Network

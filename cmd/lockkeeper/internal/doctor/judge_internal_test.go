@@ -192,6 +192,7 @@ var sick = []struct {
 	{"tables", Serious, "flush migrate -f players.yaml", func(f *Facts) { f.Database.Fence = errors.New("no table") }},
 	{"tables", Serious, "one; two", func(f *Facts) { f.Database.Tables = errors.Join(errors.New("one"), errors.New("two")) }},
 	{"sessions", Warning, `ALTER ROLE "flusher" SET`, func(f *Facts) { f.Database.IdleForever = true }},
+	{"crontab", Warning, "from /etc/cron.d/reports", func(f *Facts) { f.CronFile = "/etc/cron.d/reports" }},
 }
 
 func TestHealthy(t *testing.T) {
@@ -207,7 +208,7 @@ func TestHealthy(t *testing.T) {
 		}
 	}
 	for _, c := range checks {
-		if !slices.Contains(said, c.id) && c.id != sentinelCheck {
+		if !slices.Contains(said, c.id) && c.id != sentinelCheck && c.id != "crontab" {
 			t.Errorf("%s says nothing", c.id)
 		}
 	}

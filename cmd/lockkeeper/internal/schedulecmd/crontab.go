@@ -3,8 +3,10 @@ package schedulecmd
 import (
 	"fmt"
 	"os"
+	"os/exec"
 	"os/user"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -31,8 +33,8 @@ func AddCrontabFlags(c *cobra.Command) {
 	_ = c.MarkFlagFilename(crontabFlag) // fails for an unknown flag only
 }
 
-// LoadCrontab reads the crontab that a command names, and touches nothing else. It returns nil if the command
-// names none.
+// LoadCrontab reads the crontab that a command names, and looks whether cron runs it too. It returns nil if
+// the command names none.
 func LoadCrontab(a *cli.App, c *cobra.Command) (*config.Schedule, error) {
 	file, err := c.Flags().GetString(crontabFlag)
 	if err != nil || file == "" {
@@ -52,27 +54,41 @@ func LoadCrontab(a *cli.App, c *cobra.Command) (*config.Schedule, error) {
 	if err != nil {
 		return nil, err
 	}
-	o := config.Crontab{Name: name, Location: localZone(a.Env["TZ"]), HasUsers: hasUsers}
-	if path, err := filepath.Abs(file); err == nil && file != "-" {
+	o := config.Crontab{Name: name, Location: localZone(a.Env["TZ"]), HasUsers: hasUsers, Machine: thisMachine{a.Env["PATH"]}}
+	path := ""
+	if abs, err := filepath.Abs(file); err == nil && file != "-" {
+		path = abs
 		placeCrontab(&o, path)
 	}
-	return config.ParseCrontab(text, file, o)
+	cronFile, isSame := findInCron(cronFiles, path, text)
+	o.CronFile, o.HasUsers = cronFile, o.HasUsers || (isSame && hasUserColumn(cronFile))
+	s, err := config.ParseCrontab(text, file, o)
+	if err == nil && cronFile != "" {
+		s.Notes = slices.Insert(s.Notes, 0, cronWarning(s, isSame))
+	}
+	return s, err
 }
 
-// placeCrontab sets the options that follow from the place of a crontab, as cron itself does.
-func placeCrontab(o *config.Crontab, path string) {
-	dir, base := filepath.Dir(path), filepath.Base(path)
-	if o.Name == "" {
-		o.Name = strings.TrimSuffix(base, filepath.Ext(base))
+// thisMachine looks up the users and programs of this machine.
+type thisMachine struct {
+	path string // the variable PATH of this process
+}
+
+func (thisMachine) HasUser(name string) bool {
+	_, err := user.Lookup(name)
+	return err == nil
+}
+
+func (m thisMachine) HasProgram(name string, env []string) bool {
+	for _, v := range env {
+		if path, ok := strings.CutPrefix(v, "PATH="); ok {
+			m.path = path
+		}
 	}
-	switch dir {
-	case "/etc/cron.d":
-		o.HasUsers = true
-	case "/etc":
-		o.HasUsers = o.HasUsers || base == "crontab"
-	case "/var/spool/cron", "/var/spool/cron/crontabs":
-		o.User = base
-	}
+	return slices.ContainsFunc(filepath.SplitList(m.path), func(dir string) bool {
+		_, err := exec.LookPath(filepath.Join(dir, name))
+		return err == nil
+	})
 }
 
 // localZone returns the time zone of this machine by its name, which machines can compare, or nil. tz is the

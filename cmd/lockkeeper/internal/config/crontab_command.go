@@ -1,0 +1,143 @@
+package config
+
+import (
+	"cmp"
+	"regexp"
+	"strings"
+	"unicode"
+
+	"github.com/lockkeeper/lockkeeper/schedule"
+)
+
+// command reads a line with a time and a command.
+func (r *crontabReader) command(line string) {
+	times := make([]string, len(timeFields))
+	if strings.HasPrefix(line, "@") {
+		times = times[:1]
+	}
+	for i := range times {
+		times[i], line = cutField(line)
+	}
+	id, user := strings.Join(times, " ")+" "+line, r.User
+	if r.HasUsers {
+		user, line = cutField(line)
+	}
+	switch {
+	case line == "":
+		form := "five fields of time and a command, such as 30 2 * * * /usr/bin/report"
+		if r.HasUsers {
+			form = "five fields of time, a user and a command, such as 30 2 * * * root /usr/bin/report"
+		}
+		r.failLine("neither NAME=value nor %s", form)
+		return
+	case times[0] == "@reboot":
+		r.skip("@reboot is about one machine, and a schedule about all of them; leave it to cron or systemd")
+		return
+	case r.Location == nil:
+		r.failLine("in which time zone? Write it above this line, such as CRON_TZ=Europe/Berlin")
+		return
+	}
+	when := r.readTimes(times, r.Name+" "+strings.TrimRightFunc(id, unicode.IsSpace))
+	if when == nil || (r.HasUsers && !r.checkUser(user)) {
+		return
+	}
+	text, input := r.readCommand(line)
+	c := Command{Job: schedule.Job{When: when, Jitter: r.jitter}, Grace: DefaultGrace, Location: r.Location, User: user, IsCron: true}
+	c.Args, c.Stdin, c.Env = []string{cmp.Or(r.shell, "/bin/sh"), "-c", text}, input, r.env
+	c.Name = r.name(id, text)
+	c.Detail = c.detail()
+	r.schedule.Jobs = append(r.schedule.Jobs, c)
+}
+
+// cutField returns the first field of a line, and the rest without the white space between them.
+func cutField(line string) (field, rest string) {
+	end := strings.IndexAny(line, " \t")
+	if end < 0 {
+		return line, ""
+	}
+	return line[:end], strings.TrimLeft(line[end:], " \t")
+}
+
+// extraField fits the last field of an expression with seconds or a year, as Quartz and Spring write them.
+var extraField = regexp.MustCompile(`^(?:\*.*|\?|L|(?i:\d+L?|sun|mon|tue|wed|thu|fri|sat)(?:[-,/#~](?i:\d+|sun|mon|tue|wed|thu|fri|sat))*)$`)
+
+// checkFieldCount records a mistake if the word after the time is one more field of it. A name such as mon
+// may also be a user or a program, which exists says.
+func (r *crontabReader) checkFieldCount(word string, exists func() bool) bool {
+	isName := strings.IndexFunc(word, unicode.IsLower) == 0 && len(word) == 3
+	if !extraField.MatchString(word) || (isName && r.Machine != nil && exists()) {
+		return true
+	}
+	r.failLine("%q looks like one field of time too many; a crontab has five: minute, hour, day of the month, month, day of the week. "+
+		"If it is a program, write its path, such as ./NAME", word)
+	return false
+}
+
+// checkUser reports whether the word after the time can be a user, and records a mistake otherwise.
+func (r *crontabReader) checkUser(name string) bool {
+	exists := func() bool { return r.Machine.HasUser(name) }
+	switch {
+	case !r.checkFieldCount(name, exists):
+		return false
+	case strings.ContainsAny(name, `/=:"'(){}[`):
+		r.failHere(name, "a user belongs between the time and the command, such as 30 2 * * * root /usr/bin/report")
+		return false
+	case r.Machine != nil && !exists():
+		r.note("this machine has no user %q, so it leaves the line to other machines; is the user missing before the command?", name)
+	}
+	return true
+}
+
+// readCommand returns the text for the shell, and its standard input.
+func (r *crontabReader) readCommand(line string) (command, input string) {
+	first, rest := cutField(line)
+	if first == "-n" && rest != "" { // cronie then mails the output only after a failure
+		line = rest
+		first, _ = cutField(line)
+	}
+	isProgram := func() bool { return r.Machine.HasProgram(first, r.env) }
+	switch {
+	case first[0] == '-':
+		r.failLine("the command begins with %q; the only option is cronie's -n, once, before a command", first)
+	case !r.checkFieldCount(first, isProgram), r.HasUsers:
+	case first == "root", r.Machine != nil && r.Machine.HasUser(first) && !isProgram():
+		r.note("is %s a user here, and not a program? Then add --crontab-users", first)
+	}
+	command, input, hasPair := cutInput(line)
+	if strings.TrimSpace(command) == "" {
+		r.failHere("%", "%s", `the command ends before it begins, because everything after % is its input; write \% for a percent sign`)
+	}
+	if hasPair {
+		r.note(`the shell gets one backslash for each \\, as from Debian's cron; cronie passes on both, for which you write \\\\ here`)
+	}
+	return command, input
+}
+
+// cutInput returns the command of a line, which ends at the first %, and its standard input. In the command,
+// \% is a %, and \\ a backslash; hasPair reports the latter.
+func cutInput(line string) (command, input string, hasPair bool) {
+	var b strings.Builder
+	for i := 0; i < len(line); i++ {
+		switch rest := line[i:]; {
+		case strings.HasPrefix(rest, `\\`):
+			hasPair = true
+			i++
+		case strings.HasPrefix(rest, `\%`):
+			i++
+		case rest[0] == '%':
+			return b.String(), unescapeInput(rest[1:]), hasPair
+		}
+		b.WriteByte(line[i])
+	}
+	return b.String(), "", hasPair
+}
+
+// unescapeInput returns the standard input for the text after the first %. There, each % is a line break,
+// and \% is a % even after another backslash. The last line is ended, unless it has only backslashes.
+func unescapeInput(text string) string {
+	input := strings.NewReplacer(`\%`, "%", "%", "\n").Replace(text)
+	if last := strings.TrimRight(input, `\`); last != "" && !strings.HasSuffix(last, "\n") {
+		input += "\n"
+	}
+	return input
+}

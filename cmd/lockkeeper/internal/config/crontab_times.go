@@ -1,0 +1,220 @@
+package config
+
+import (
+	"cmp"
+	"crypto/sha256"
+	"encoding/binary"
+	"fmt"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/lockkeeper/lockkeeper/schedule"
+)
+
+// Cron takes more than schedule.Cron does, including much that is probably a mistake. This file rewrites
+// such times as an expression with the same meaning, and adds a note where that meaning is surprising.
+
+// A timeField is one of the five fields of a line.
+type timeField struct {
+	index    int
+	name     string
+	min, max int
+	names    []string // of min and the numbers after it
+}
+
+var timeFields = [5]timeField{
+	{0, "minute", 0, 59, nil},
+	{1, "hour", 0, 23, nil},
+	{2, "day of the month", 1, 31, nil},
+	{3, "month", 1, 12, strings.Fields("jan feb mar apr may jun jul aug sep oct nov dec")},
+	{4, "day of the week", 0, 7, strings.Fields("sun mon tue wed thu fri sat")},
+}
+
+// readTimes returns the ticks of a line, or nil if it has none. seed decides the values of random ranges.
+func (r *crontabReader) readTimes(written []string, seed string) schedule.When {
+	if checkCron(written) == nil {
+		return r.newTicks(written)
+	}
+	if len(written) == 1 {
+		r.failLine("%s", strings.TrimPrefix(checkCron(written).Error(), `schedule: job "trial": `))
+		return nil
+	}
+	times := slices.Clone(written)
+	for i, f := range timeFields {
+		if f.check(times[i]) == nil {
+			continue
+		}
+		var ok bool
+		if times[i], ok = r.rewriteField(f, times[i], seed); !ok {
+			_, reason, _ := strings.Cut(f.check(written[i]).Error(), f.name+" ")
+			if strings.Contains(written[i], "~") {
+				reason = fmt.Sprintf("%q: a random range lies within %d~%d, begins with its lower end, and has no step", written[i], f.min, f.max)
+			}
+			r.failLine("cron %q: %s %s", strings.Join(written, " "), f.name, reason)
+			return nil
+		}
+	}
+	if written[2][0] != '*' && written[4][0] != '*' && times[2]+times[4] != "" { // one of the two day fields is enough
+		times[2], times[4] = cmp.Or(times[2], "*"), cmp.Or(times[4], "*")
+	}
+	if checkCron(times) != nil { // a field is empty, or no month has such a day
+		r.skip("no date and time fits %q, so cron never runs this line", strings.Join(written, " "))
+		return nil
+	}
+	return r.newTicks(times)
+}
+
+// newTicks returns the ticks of a valid expression, and notes where they differ from those of cron.
+func (r *crontabReader) newTicks(times []string) schedule.When {
+	if len(times) == len(timeFields) {
+		r.noteSundayRange(times[4])
+		r.noteClockChange(times)
+	}
+	return schedule.Cron(strings.Join(times, " "), r.Location)
+}
+
+// checkCron returns the error of schedule.Cron for an expression, or nil.
+func checkCron(times []string) error {
+	return runnable(schedule.Job{When: schedule.Cron(strings.Join(times, " "), time.UTC)}).Check()
+}
+
+// check returns the error of schedule.Cron for a text as this field, or nil.
+func (f timeField) check(text string) error {
+	times := []string{"*", "*", "*", "*", "*"}
+	times[f.index] = text
+	return checkCron(times)
+}
+
+var (
+	// randomItem fits a random range of cronie at the beginning of a list.
+	randomItem = regexp.MustCompile(`^([[:alnum:]]*)~([[:alnum:]]*)(?:,|$)`)
+
+	// plainItem fits the beginning of a list: *, a value or a range, and a step.
+	plainItem = regexp.MustCompile(`^(?:\*|([[:alnum:]]+)(?:-([[:alnum:]]*))?)(?:/([[:alnum:]]*))?`)
+)
+
+// rewriteField returns a list as schedule.Cron takes it, which is "" if it has no value. ok is false if
+// cron refuses the list.
+func (r *crontabReader) rewriteField(f timeField, list, seed string) (standard string, ok bool) {
+	var items []string
+	for rest, hasMore := list, true; hasMore; {
+		var item string
+		if part := randomItem.FindStringSubmatch(rest); part != nil {
+			item, ok = f.pickRandom(part[1], part[2], seed+rest)
+			rest, hasMore = rest[len(part[0]):], strings.HasSuffix(part[0], ",")
+		} else if part = plainItem.FindStringSubmatch(rest); part != nil {
+			item, ok = r.rewriteItem(f, part, rest == list)
+			rest, hasMore = strings.CutPrefix(rest[len(part[0]):], ",")
+			if ok = ok && (hasMore || !strings.Contains(rest, "~")); ok && !hasMore && rest != "" {
+				r.note("%s %q: %q is ignored, as in Debian's cron; cronie refuses it", f.name, list, rest)
+			}
+		} else {
+			ok = false
+		}
+		if !ok {
+			return "", false
+		}
+		if item != "" {
+			items = append(items, item)
+		}
+	}
+	return strings.Join(items, ","), true
+}
+
+// pickRandom returns a value of a range, whose ends may be left out. All machines pick the same one.
+func (f timeField) pickRandom(fromText, toText, seed string) (value string, ok bool) {
+	from, to := f.min, f.max
+	if fromText != "" {
+		from = f.parseValue(fromText)
+	}
+	if toText != "" {
+		to = f.parseValue(toText)
+	}
+	if from < f.min || to > f.max || from > to {
+		return "", false
+	}
+	sum := sha256.Sum256([]byte(f.name + seed))
+	return strconv.Itoa(from + int(binary.BigEndian.Uint32(sum[:])%uint32(to-from+1))), true
+}
+
+// rewriteItem returns a match of plainItem as schedule.Cron takes it, or "" if it has no value. Only a * at
+// the beginning of a field has a meaning for the days and for changes of the clock, so only that one stays.
+func (r *crontabReader) rewriteItem(f timeField, part []string, isFirst bool) (standard string, ok bool) {
+	item, isStar := part[0], part[1] == ""
+	isRange, hasStep := strings.Contains(item, "-"), strings.Contains(item, "/")
+	if !isStar && f.check(item) == nil {
+		return item, true
+	}
+	from, to, step := f.min, f.max, 1
+	if !isStar {
+		from, to = f.parseValue(part[1]), f.parseValue(part[2])
+	}
+	if hasStep {
+		step = timeField{}.parseValue(part[3])
+	}
+	switch {
+	case (!isStar && !isRange) || from < 0 || to < 0 || step < 1:
+		return "", false
+	case from > to:
+		r.note("%s %q: cron takes a range that ends before it begins as empty; to wrap around, write two ranges", f.name, item)
+		return "", true
+	}
+	to -= (to - from) % step
+	if from < f.min || to > f.max {
+		return "", false
+	}
+	if size := f.max - f.min + 1; step > size {
+		r.note("%s %q: a step does not carry over to the next field, so this means only %d, as in cron", f.name, item, from)
+		step = size
+	}
+	if isStar && isFirst {
+		return fmt.Sprintf("*/%d", step), true
+	}
+	return fmt.Sprintf("%d-%d/%d", from, to, step), true
+}
+
+// parseValue returns the number of digits or of a name, or -1.
+func (f timeField) parseValue(text string) int {
+	if i := slices.Index(f.names, strings.ToLower(text)); i >= 0 {
+		return f.min + i
+	}
+	if n, err := strconv.ParseUint(text, 10, 31); err == nil {
+		return int(n)
+	}
+	return -1
+}
+
+// noteSundayRange notes a range such as FRI-SUN, which the two crons read differently.
+func (r *crontabReader) noteSundayRange(weekdays string) {
+	f := timeFields[4]
+	for item := range strings.SplitSeq(weekdays, ",") {
+		if part := plainItem.FindStringSubmatch(item); part != nil && f.parseValue(part[1]) > 0 && f.parseValue(part[2]) == 0 {
+			r.note("%s %q: this range ends on Sunday here, but Debian's cron takes it as empty; write 7 for Sunday", f.name, item)
+		}
+	}
+}
+
+// noteClockChange notes a line such as "*/5 2 * * *", if its hour is skipped or repeated within a year. Cron
+// follows real time if the minute or the hour begins with *, and schedule.Cron only if the hour does.
+func (r *crontabReader) noteClockChange(times []string) {
+	if times[0][0] != '*' || times[1][0] == '*' {
+		return
+	}
+	hours := schedule.Cron("* "+times[1]+" * * *", time.UTC) // local times, written as UTC
+	at := time.Now().In(r.Location)
+	for limit := at.AddDate(1, 0, 0); ; {
+		_, before := at.Zone()
+		if _, at = at.ZoneBounds(); at.IsZero() || at.After(limit) {
+			return
+		}
+		_, after := at.Zone()
+		from, to := time.Unix(at.Unix()+int64(min(before, after)), 0), time.Unix(at.Unix()+int64(max(before, after)), 0)
+		if hours.Next(from.Add(-time.Second)).Before(to) {
+			r.note("when the clocks change, this line runs once for a skipped hour, and not again in a repeated one; cron leaves out the skipped hour, and runs in both repeated ones")
+			return
+		}
+	}
+}
