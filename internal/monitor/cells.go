@@ -79,13 +79,16 @@ func (s *Schedule) now(j *schedule.JobStatus) string {
 	case Foreign:
 		return "held by another program"
 	case Running:
+		if j.Stop != nil {
+			return j.Holder.Who + " is stopping it"
+		}
 		again := ""
 		if j.IsRepeated() {
 			again = " again"
 		}
-		return fmt.Sprintf("%s runs it%s for %s", j.Holder.Who, again, text.Duration(s.Since(j.Running.Started)))
+		return fmt.Sprintf("running%s on %s for %s", again, j.Holder.Who, text.Duration(s.Since(j.Running.Started)))
 	case Retrying:
-		return fmt.Sprintf("%s runs it again in %s", j.Holder.Who, text.Duration(max(0, j.Retry.Sub(s.At))))
+		return fmt.Sprintf("%s retries it in %s", j.Holder.Who, text.Duration(max(0, j.Retry.Sub(s.At))))
 	case Leading:
 		return j.Holder.Who + " leads"
 	case Locked:

@@ -36,9 +36,9 @@ func (s *Schedule) CheckJob(name string) Verdict {
 func (s *Schedule) progress(j *schedule.JobStatus) string {
 	switch {
 	case !j.Retry.IsZero():
-		return "has failed, and runs again in " + text.Duration(max(0, j.Retry.Sub(s.At)))
+		return "failed, and its retry begins in " + text.Duration(max(0, j.Retry.Sub(s.At)))
 	case j.Succeeded != nil:
-		return "has succeeded " + text.Duration(s.Since(j.Succeeded.Ended)) + " ago"
+		return "succeeded " + text.Duration(s.Since(j.Succeeded.Ended)) + " ago"
 	case j.Running != nil:
 		return "has been running for " + text.Duration(s.Since(j.Running.Started)) + ", and has not succeeded yet"
 	}

@@ -125,7 +125,7 @@ func (s *Flush) isRestored() *State {
 	if s.Restored.IsZero() {
 		return nil
 	}
-	return newFailure(StateRestored, fmt.Sprintf("Redis or the database has gone back in time (noticed at %s), and the job takes nothing until you decide",
+	return newFailure(StateRestored, fmt.Sprintf("Redis or the database has gone back in time (noticed at %s), and the job writes no counters or queues until you decide",
 		s.Restored.Format(time.RFC3339)), WaysOutOfRestore(s.of.Command))
 }
 

@@ -60,7 +60,7 @@ func (s *Flush) Judge() {
 // If it reports none, the keys may have existed before any change was marked.
 func (s *Flush) progress() string {
 	if s.Amount() != "" {
-		return fmt.Sprintf("flushing; the oldest change waits for %s", s.Age())
+		return fmt.Sprintf("flushing; the oldest change has waited for %s", s.Age())
 	}
 	if s.Polls && !s.isPolling() {
 		return "flushing; " + s.Remaining()
@@ -85,7 +85,7 @@ func (s *Flush) Age() string {
 	case s.Unaged == 0:
 		return text.Duration(s.oldest())
 	case s.OldestSeconds == 0:
-		return "an unknown time, since the application put it into a set"
+		return "an unknown time, because the application put it into a set"
 	}
 	return text.Duration(s.oldest()) + " or more"
 }
@@ -101,7 +101,7 @@ func (s *Flush) isEmptied() *State {
 		what += "; loaded so far: " + strings.Join(loaded, ", ")
 	}
 	if len(s.Backlogs) > 0 && !s.of.OnlyTakes {
-		what += "; if Redis has started from an old snapshot, counters and queues that are written may be back in it: remove them first"
+		what += "; if Redis has started from an old snapshot, it may again have counters and queues that are already in the database: remove them first"
 	}
 	return newFailure(StateEmptied, what, WaysOutOfHold(s.of.Command, s.of.OnlyTakes))
 }
@@ -123,7 +123,7 @@ func (s *Flush) isLoading() *State {
 	if !s.Loading {
 		return nil
 	}
-	return newState(StateLoading, "flush load fills Redis from the rows, and the workers wait for it; "+s.Remaining(), "")
+	return newState(StateLoading, "flush load is filling Redis from the rows, and the workers wait for it; "+s.Remaining(), "")
 }
 
 // awaitsReport returns a state if the holder of the lock has given no evidence of its work. The processes of a
@@ -143,13 +143,13 @@ func (s *Flush) isForeign() *State {
 	if s.Active.LeaseSeconds >= 0 {
 		left = fmt.Sprintf("it has %s left", text.Duration(text.FromSeconds(s.Active.LeaseSeconds)))
 	}
-	return newFailure(StateForeign, "the key of the lock has a value that is not Lockkeeper's; "+left, "find out what has set it")
+	return newFailure(StateForeign, "the key of the lock has a value that is not Lockkeeper's; "+left, "find out which program has set the key")
 }
 
 func (s *Flush) isPaused() *State {
 	for _, p := range s.Pauses {
 		if p.Table == "" {
-			return newState(StatePaused, fmt.Sprintf("%s: %s; %s", PausedBy(p.By, p.Since, text.FromSeconds(p.Seconds)), text.Line(p.Reason), s.Remaining()), "go on: "+s.of.Command("resume"))
+			return newState(StatePaused, fmt.Sprintf("%s: %s; %s", PausedBy(p.By, p.Since, text.FromSeconds(p.Seconds)), text.Line(p.Reason), s.Remaining()), "to resume it: "+s.of.Command("resume"))
 		}
 	}
 	return nil
@@ -199,7 +199,7 @@ func (s *Flush) isTroubled() *State {
 func trouble(said string) (name, do string) {
 	switch {
 	case strings.Contains(said, flush.ErrOtherDatabase.Error()):
-		return StateOther, "correct the database of its file; or, if it is to be the new one, run it once with --adopt-database, and resync"
+		return StateOther, "correct the database in its file; or, to move the job to this database, start the process once with --adopt-database, and run flush resync"
 	case !strings.Contains(said, ": Redis: "):
 		return StateDatabase, ""
 	case script.Denied(said):
@@ -218,9 +218,9 @@ func (s *Flush) hasPausedMapping() *State {
 		if p.Table == "" {
 			continue
 		}
-		text := fmt.Sprintf("table %s %s: %s", p.Table, PausedBy(p.By, p.Since, text.FromSeconds(p.Seconds)), text.Line(p.Reason))
+		text := fmt.Sprintf("table %s was paused %s: %s", p.Table, PausedBy(p.By, p.Since, text.FromSeconds(p.Seconds)), text.Line(p.Reason))
 		if p.Retries {
-			text += " (it is tried again by itself)"
+			text += " (the worker tries it again by itself)"
 			compare = "compare the tables with the file: " + s.of.Command("migrate")
 			if deniedRight.MatchString(p.Reason) {
 				compare = "grant the right that the database names; a trigger or function may need one on another table"
@@ -228,7 +228,7 @@ func (s *Flush) hasPausedMapping() *State {
 				compare = do
 			}
 		} else if resume == "" {
-			resume = "go on: " + s.of.Command("resume --table "+p.Table)
+			resume = "to resume it: " + s.of.Command("resume --table "+p.Table)
 		}
 		list = append(list, text)
 	}
@@ -247,8 +247,8 @@ func (s *Flush) hasRefusedScan() *State {
 	}
 	for _, scan := range w.Scans {
 		if scan.Refused {
-			return newFailure(StateScan, fmt.Sprintf("%d of %d keys of the table %s have gone at once: no row is deleted", scan.Gone, scan.Keys+scan.Gone, scan.Table),
-				"bring the keys back; or, if they are to be gone, "+s.of.Command("verify --repair --deletes 100% --table "+scan.Table))
+			return newFailure(StateScan, fmt.Sprintf("%d of %d keys of the table %s have disappeared at once, so no row is deleted", scan.Gone, scan.Keys+scan.Gone, scan.Table),
+				"restore the keys, or delete their rows too: "+s.of.Command("verify --repair --deletes 100% --table "+scan.Table))
 		}
 	}
 	return nil
@@ -336,7 +336,7 @@ func (s *Flush) hasStranded() *State {
 		return nil
 	}
 	return newFailure(StateStranded, text.Count(s.Stranded, "key was", "keys were")+" put aside for a table that the file does not have",
-		"an active process of this version with this file brings them back")
+		"run a process of this version with this file: once it is active, it queues them again")
 }
 
 func (s *Flush) hasParked() *State {
@@ -352,7 +352,7 @@ func (s *Flush) isBehind() *State {
 	}
 	behind := s.Remaining()
 	if s.Rates != nil && s.Rates.EmptySeconds > 0 {
-		behind += "; empty in " + text.Duration(text.FromSeconds(s.Rates.EmptySeconds))
+		behind += "; at this rate the backlog is gone in " + text.Duration(text.FromSeconds(s.Rates.EmptySeconds))
 	}
 	return newState(StateBehind, behind, "")
 }
@@ -377,7 +377,7 @@ func (s *Flush) hasUnreadyStandby() *State {
 	for i := range s.Processes {
 		p := &s.Processes[i]
 		if p.Role == RoleStandby && !p.Ready && p.Trouble != "" {
-			return newState(StateNotReady, fmt.Sprintf("%s could not take over: %s", p.Label, text.Line(p.Trouble)), "")
+			return newState(StateNotReady, fmt.Sprintf("%s would not be able to take over: %s", p.Label, text.Line(p.Trouble)), "")
 		}
 	}
 	return nil

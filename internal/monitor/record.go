@@ -249,6 +249,8 @@ func (s *Schedule) stateOf(job string) (name, line string) {
 		case j.Name != job:
 		case state.Name == StateJobPaused:
 			state.Text = PausedBy(j.Paused.By, time.Time{}, 0) + ": " + j.Paused.Reason
+		case state.Name == StateStopping:
+			state.Text = j.Stop.String()
 		case state.Name == StateFailed && j.Interrupted == nil:
 			first, _, _ := strings.Cut(j.Latest.Error, "\n")
 			state.Text = fmt.Sprintf("%s on %s: %s", j.Latest.Outcome, j.Latest.Who, first)

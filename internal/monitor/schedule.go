@@ -68,11 +68,14 @@ const (
 	StateLate      = "JOB IS LATE"
 	StateJobPaused = "JOB PAUSED"
 	StateLongRun   = "RUN TAKES LONG"
+	StateStopping  = "STOPPING"
+	StateKilled    = "PROCESSES KILLED"
 )
 
 // judge sets the states that apply, the most urgent first.
 func (s *Schedule) judge() {
-	for _, check := range []func(){s.areForeign, s.isAlone, s.haveOtherConfig, s.areUnable, s.haveWrongClocks, s.haveOtherZones, s.haveFailed, s.arePaused, s.areLate, s.takeLong} {
+	for _, check := range []func(){s.areForeign, s.isAlone, s.haveOtherConfig, s.areUnable, s.haveWrongClocks, s.haveOtherZones, s.haveFailed,
+		s.arePaused, s.areStopping, s.areLate, s.takeLong, s.haveKilledProcesses} {
 		check()
 	}
 	if s.States == nil {
@@ -95,7 +98,7 @@ func (s *Schedule) fails(job, name, do, format string, args ...any) {
 func (s *Schedule) areForeign() {
 	for i := range s.Jobs {
 		if j := &s.Jobs[i]; j.Holder != nil && j.Holder.Fence == 0 {
-			s.fails(j.Name, StateForeign, "find out what has set it", "the lock of %s has a value that is not Lockkeeper's, and the job waits for it", j.Name)
+			s.fails(j.Name, StateForeign, "find out which program has set the key", "%s can't run, because its lock has a value that is not Lockkeeper's", j.Name)
 		}
 	}
 }
@@ -160,7 +163,7 @@ const clockMost = 2 * time.Second
 func (s *Schedule) haveWrongClocks() {
 	for i := range s.Processes {
 		if p := &s.Processes[i]; text.FromSeconds(p.AheadSeconds).Abs() > clockMost {
-			s.is("", StateClock, "set the one that is wrong", "that of %s is %s, compared with the Redis server's", p.Label, p.Clock())
+			s.is("", StateClock, "correct the clock that is wrong", "the clock of %s is %s the Redis server's", p.Label, strings.Replace(p.Clock(), "ahead", "ahead of", 1))
 		}
 	}
 }
@@ -184,9 +187,9 @@ func (s *Schedule) haveOtherZones() {
 	}
 	others := ""
 	if n := len(jobs) - 1; n > 0 {
-		others = "; so for " + text.Count(n, "other job", "other jobs")
+		others = "; " + text.Count(n, "other job has", "other jobs have") + " the same problem"
 	}
-	s.is("", StateZones, "update tzdata everywhere, or set ZONEINFO, and restart", "the same tick of %s is at %s%s", first.Name, strings.Join(times, ", at "), others)
+	s.is("", StateZones, "update tzdata everywhere, or set ZONEINFO, and restart", "machines disagree on the time of a run of %s: it is at %s%s", first.Name, strings.Join(times, ", at "), others)
 }
 
 func (s *Schedule) haveFailed() {
@@ -196,11 +199,11 @@ func (s *Schedule) haveFailed() {
 		switch {
 		case !hasFailed(j):
 		case j.Interrupted != nil: // the history has this run only after the next one begins
-			s.fails(j.Name, StateFailed, "", "%s: %s has died, or has lost the lock, in a run that began %s ago", j.Name, j.Interrupted.Who, text.Duration(s.Since(j.Interrupted.Started)))
+			s.fails(j.Name, StateFailed, "", "%s: %s died or lost the lock during a run that began %s ago%s", j.Name, j.Interrupted.Who, text.Duration(s.Since(j.Interrupted.Started)), afterStop(j))
 		default:
 			reason, _, _ := strings.Cut(j.Latest.Error, "\n")
 			if reason == "" && j.Latest.Outcome == schedule.Lost {
-				reason = "its process has died, or has lost the lock"
+				reason = "its process died or lost the lock"
 			}
 			s.fails(j.Name, StateFailed, do, "%s: %s %s ago on %s: %s", j.Name, j.Latest.Outcome, text.Duration(s.Since(j.Latest.Ended)), j.Latest.Who, text.Line(reason))
 		}
@@ -218,11 +221,64 @@ func (s *Schedule) areLate() {
 		if !j.Late() || hasFailed(j) {
 			continue
 		}
-		last := "has never succeeded"
+		last := "has not succeeded yet, although at least two runs were due"
 		if j.Succeeded != nil {
-			last = "has last succeeded " + text.Duration(s.Since(j.Succeeded.Ended)) + " ago"
+			last = "last succeeded " + text.Duration(s.Since(j.Succeeded.Ended)) + " ago, although at least two runs were due since then"
 		}
-		s.fails(j.Name, StateLate, "see "+s.of.Command("history "+text.ShellWord(j.Name)), "%s %s, and should have since", j.Name, last)
+		do := "see " + s.of.Command("history "+text.ShellWord(j.Name))
+		switch {
+		case j.Running != nil:
+			last += fmt.Sprintf("; %s has been running it for %s", j.Running.Who, text.Duration(s.Since(j.Running.Started)))
+			do = s.howToEnd(j)
+		case !j.Retry.IsZero():
+			last += "; its next retry begins in " + text.Duration(max(0, j.Retry.Sub(s.At)))
+		}
+		s.fails(j.Name, StateLate, do, "%s %s", j.Name, last)
+	}
+}
+
+// howToEnd returns the remedy for a run that may hang.
+func (s *Schedule) howToEnd(j *schedule.JobStatus) string {
+	switch {
+	case j.Stop != nil:
+		return ""
+	case j.Unstoppable:
+		return "if it hangs, end it on that machine, whose version of Lockkeeper can't hear a request to stop"
+	}
+	return "if it hangs, end it: " + s.of.Command("stop "+text.ShellWord(j.Name))
+}
+
+// afterStop returns the end of a sentence about a run that a user has asked to stop, or "".
+func afterStop(j *schedule.JobStatus) string {
+	if j.Stop == nil {
+		return ""
+	}
+	return ", after " + text.Line(j.Stop.String())
+}
+
+func (s *Schedule) areStopping() {
+	for i := range s.Jobs {
+		if j := &s.Jobs[i]; j.Stop != nil && j.Running != nil {
+			s.is(j.Name, StateStopping, "", "%s is still running on %s, %s%s", j.Name, j.Running.Who, text.Duration(s.Since(j.Stop.At)), strings.TrimPrefix(afterStop(j), ","))
+		}
+	}
+}
+
+// LeftoversKilled is in the history of a run whose command has left processes behind, followed by their names.
+// The releases write the same words.
+const LeftoversKilled = "what it had left running was ended"
+
+// haveKilledProcesses reports successful runs whose work may not be done. A failed run has the same words in its reason.
+func (s *Schedule) haveKilledProcesses() {
+	for i := range s.Jobs {
+		j := &s.Jobs[i]
+		if j.Latest == nil || j.Latest.Outcome != schedule.OK {
+			continue
+		}
+		if _, names, found := strings.Cut(j.Latest.Error, LeftoversKilled); found {
+			s.is(j.Name, StateKilled, "if they must finish, end the command with wait",
+				"%s left processes in the background, which were killed when its last run ended on %s%s", j.Name, j.Latest.Who, text.Line(names))
+		}
 	}
 }
 
@@ -230,7 +286,7 @@ func (s *Schedule) areLate() {
 func (s *Schedule) takeLong() {
 	for i := range s.Jobs {
 		if j := &s.Jobs[i]; j.Overruns && j.Succeeded == nil {
-			s.is(j.Name, StateLongRun, "if it hangs, end it, and set a timeout", "%s has never succeeded, and %s has been running it for %s, longer than the time between two runs",
+			s.is(j.Name, StateLongRun, s.howToEnd(j), "%s has not succeeded yet, and %s has been running it for %s, which is longer than the time between two runs",
 				j.Name, j.Running.Who, text.Duration(s.Since(j.Running.Started)))
 		}
 	}
@@ -240,7 +296,7 @@ func (s *Schedule) arePaused() {
 	for i := range s.Jobs {
 		if j := &s.Jobs[i]; j.Paused != nil {
 			by := PausedBy(j.Paused.By, j.Paused.Since, s.Since(j.Paused.Since))
-			s.is(j.Name, StateJobPaused, "go on: "+s.of.Command("resume "+text.ShellWord(j.Name)), "%s %s: %s", j.Name, by, text.Line(j.Paused.Reason))
+			s.is(j.Name, StateJobPaused, "to resume it: "+s.of.Command("resume "+text.ShellWord(j.Name)), "%s was paused %s: %s", j.Name, by, text.Line(j.Paused.Reason))
 		}
 	}
 }

@@ -59,13 +59,13 @@ const (
 	StateOK      = "OK"
 )
 
-// PausedBy returns the part of a sentence about a pause that names the user and its length.
+// PausedBy returns the part of a sentence about a pause that names the user and its start.
 func PausedBy(user string, since time.Time, took time.Duration) string {
 	by := text.Line(cmp.Or(user, text.UnknownUser))
 	if since.IsZero() {
 		return "by " + by
 	}
-	return fmt.Sprintf("by %s for %s", by, text.Duration(max(0, took)))
+	return fmt.Sprintf("by %s %s ago", by, text.Duration(max(0, took)))
 }
 
 // An Origin says where the settings of a schedule or a flush are: in a file, or only on Redis. Messages and
@@ -124,5 +124,5 @@ func (o Origin) WithFlags(flags string) Origin {
 // configDiffers returns the state for processes with other settings than the file.
 func (o Origin) configDiffers(what string, processes []string) *State {
 	file := cmp.Or(o.file, "the process that was started last")
-	return newState(StateConfig, fmt.Sprintf("the %s of %s are not those of %s", what, strings.Join(processes, " and "), file), "use the same file everywhere, and restart")
+	return newState(StateConfig, fmt.Sprintf("the %s of %s differ from those of %s", what, strings.Join(processes, " and "), file), "use the same file everywhere, and restart")
 }

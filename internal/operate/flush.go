@@ -56,7 +56,7 @@ func (f *Flush) Now(ctx context.Context) (string, error) {
 		return "", f.HoldError()
 	}
 	if p := PauseOf(s, ""); p != nil {
-		return "", refuse("%s is paused %s: nothing is flushed until %s", f.Job, monitor.PausedBy(p.By, p.Since, time.Since(p.Since)), f.Command("resume"))
+		return "", refuse("%s was paused %s: nothing is flushed until %s", f.Job, monitor.PausedBy(p.By, p.Since, time.Since(p.Since)), f.Command("resume"))
 	}
 	if !lock.Held {
 		return "", refuse("no process of %s is active; the next one begins with a pass anyway; start one: %s", f.Job, f.Command("run"))

@@ -50,6 +50,12 @@ type Command struct {
 	// must end too. It gets their names, where the system provides them.
 	Leftover func(names []string)
 
+	// Background, if it is not nil, takes over the processes that the command leaves behind when it ends by
+	// itself, so they are not told to end. They may write to Stdout and Stderr after Run has returned.
+	// OutputEnded, if it is not nil, is called after their last write.
+	Background  *Background
+	OutputEnded func()
+
 	// Signals are passed on to the group. It may be nil.
 	Signals <-chan os.Signal
 
@@ -71,8 +77,8 @@ const reapEvery = 10 * time.Second
 
 // Run runs the command and waits until it and all processes that it has started have ended. When ctx
 // ends, Run tells them to end (SIGTERM), and kills them after the grace. It does the same with processes
-// that the command has left behind, soon after its end. A command that stops itself, or ignores SIGTERM,
-// does not block Run.
+// that the command has left behind, soon after its end, unless there is a Background. A command that stops
+// itself, or ignores SIGTERM, does not block Run.
 //
 // It returns the exit code as a shell does: 128 and the signal's number for a command that a
 // signal has ended. There is an error only if the command was not run: with code 127 if there
@@ -87,6 +93,9 @@ func (c *Command) Run(ctx context.Context) (code int, err error) {
 	// Linux kills the child when the thread ends that has started it.
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
+	if c.Background != nil {
+		return c.runWithBackground(ctx)
+	}
 	cmd, g, err := c.start()
 	if err != nil {
 		return c.notRun(err)
@@ -96,6 +105,39 @@ func (c *Command) Run(ctx context.Context) (code int, err error) {
 	_ = cmd.Wait() // for the output; the process has been waited for
 	g.close(code)
 	reap()
+	return code, nil
+}
+
+// runWithBackground is Run for a command with a Background.
+func (c *Command) runWithBackground(ctx context.Context) (code int, err error) {
+	output, err := openPipes(c.Stdout, c.Stderr)
+	if err != nil {
+		return CodeCannotRun, err
+	}
+	piped := *c
+	piped.Stdout, piped.Stderr = output.stdout, output.stderr
+	cmd, g, err := piped.start()
+	output.closeWriters()
+	if err != nil {
+		<-output.ended
+		return c.notRun(err)
+	}
+	a := attendant{Command: c, group: g}
+	code = a.attend(ctx)
+	g.release()
+	_ = cmd.Wait() // for the input; the process has been waited for
+	if !a.leftTasks {
+		select {
+		case <-output.ended:
+		case <-time.After(outputMost):
+		}
+	}
+	reap()
+	c.Background.watch(g, !a.leftTasks, output, func() {
+		if c.OutputEnded != nil {
+			c.OutputEnded()
+		}
+	})
 	return code, nil
 }
 
@@ -149,9 +191,11 @@ type attendant struct {
 	killAt time.Time // then it is killed
 	kill   <-chan time.Time
 	killed bool
+
+	leftTasks bool // the command has ended, and the rest of its group is for the Background
 }
 
-// attend returns the exit code when the whole group has ended.
+// attend returns the exit code when the whole group has ended, or its rest is left to the Background.
 func (a *attendant) attend(ctx context.Context) (code int) {
 	done := ctx.Done()
 	exited := a.group.exited
@@ -170,13 +214,9 @@ func (a *attendant) attend(ctx context.Context) (code int) {
 		case <-look:
 			pause = min(2*pause, 50*time.Millisecond)
 		case <-linger:
-			if a.group.gone() {
+			if a.group.gone() || !a.endLeftovers() {
 				return code
 			}
-			if a.Leftover != nil && !a.ending {
-				a.Leftover(a.group.names())
-			}
-			a.end(time.Now().Add(a.Grace))
 			continue
 		case sig := <-a.Signals:
 			a.killed = a.killed || sig == os.Kill
@@ -207,6 +247,19 @@ func (a *attendant) attend(ctx context.Context) (code int) {
 		}
 		look = time.After(pause)
 	}
+}
+
+// endLeftovers tells the processes that the command has left behind to end. It returns false if they are for
+// the Background instead.
+func (a *attendant) endLeftovers() bool {
+	if a.leftTasks = a.Background != nil && !a.ending; a.leftTasks {
+		return false
+	}
+	if a.Leftover != nil && !a.ending {
+		a.Leftover(a.group.names())
+	}
+	a.end(time.Now().Add(a.Grace))
+	return true
 }
 
 // deadline returns the time by which the group must be dead if it has to end now.

@@ -6,6 +6,8 @@
 //	backup := child.Command{Args: []string{"backup", "--all"}, Stdout: os.Stdout, Grace: 10 * time.Second}
 //	code, err := backup.Run(ctx)
 //
+// With a [Background], what a command leaves behind may finish, as under cron.
+//
 // Processes that leave the session on purpose, as daemons do with setsid, are left alone. On Linux this
 // process becomes their parent, and reaps them when they have ended: it can be the first process of a
 // container.

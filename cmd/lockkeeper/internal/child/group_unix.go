@@ -137,6 +137,12 @@ func (g *group) gone() bool {
 // names returns the names of the processes in the group, where the system provides them.
 func (g *group) names() []string { return namesIn(g.id) }
 
+// release lets the group outlive this process.
+func (g *group) release() {
+	g.guard.dismiss()
+	g.guard = nil
+}
+
 // close ends the guard and the terminal of the group, which has ended with this code.
 func (g *group) close(code int) {
 	g.guard.dismiss()

@@ -123,6 +123,9 @@ func (g *group) gone() bool {
 
 func (g *group) stopped(syscall.Signal, func() bool) {}
 
+// release does nothing: a job ends with this process.
+func (g *group) release() {}
+
 func (g *group) names() []string { return nil }
 
 func (g *group) close(int) { _ = windows.CloseHandle(g.job) }

@@ -171,6 +171,9 @@ func (c *Command) detail() string {
 	if c.Ping != nil {
 		text += fmt.Sprintf(" ping %q", c.Ping)
 	}
+	if c.DropsOutput {
+		text += " drops output"
+	}
 	if c.User != "" || c.Stdin != "" {
 		text += fmt.Sprintf(" user %q input %q", c.User, c.Stdin)
 	}

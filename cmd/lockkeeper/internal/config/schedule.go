@@ -49,6 +49,8 @@ type Command struct {
 	OnFailure []string // the command that runs when a run has failed; nil is none
 	Ping      *url.URL // of the service that gets the outcomes of runs; nil is none. It is a secret
 
+	DropsOutput bool // keep_output: false; nothing that it prints goes to Redis
+
 	IsCron bool   // it is a line of a crontab, and runs in the home of its user
 	User   string // the user that runs it; "" is the user of this process
 	Stdin  string
@@ -92,11 +94,9 @@ func (s *Schedule) Work(run func(context.Context, *Command, schedule.Tick) error
 
 // schedule reads the outermost level.
 func (r *reader) schedule(s *Schedule, root *node) {
-	o := r.object(root, "the file", "schedule", "timezone", "ttl", "history", "jobs")
-	var location *time.Location
-	if e, ok := o["timezone"]; ok { // before the jobs, which need it
-		location = r.location(e)
-	}
+	o := r.object(root, "the file", "schedule", "timezone", "ttl", "history", "keep_output", "jobs")
+	defaults := Command{Grace: DefaultGrace}
+	r.sharedSettings(&defaults, o) // before the jobs, which need them
 	for name, e := range o {
 		switch name {
 		case "schedule":
@@ -110,16 +110,26 @@ func (r *reader) schedule(s *Schedule, root *node) {
 		case "history":
 			s.History = r.integer(e, 1, schedule.MaxRuns)
 		case "jobs":
-			r.jobs(s, e, location)
+			r.jobs(s, e, &defaults)
 		}
 	}
 	r.need(root, o, "%q is missing", "schedule", "jobs")
 }
 
-func (r *reader) jobs(s *Schedule, e entry, location *time.Location) {
+// sharedSettings reads the settings that the file can have for all jobs, and a job for itself.
+func (r *reader) sharedSettings(c *Command, o map[string]entry) {
+	if e, ok := o["timezone"]; ok {
+		c.Location = r.location(e)
+	}
+	if e, ok := o["keep_output"]; ok {
+		c.DropsOutput = !r.boolean(e)
+	}
+}
+
+func (r *reader) jobs(s *Schedule, e entry, defaults *Command) {
 	lines := make(map[string]int)
 	for _, n := range r.list(e, "name") {
-		c, name := r.job(n, location)
+		c, name := r.job(n, defaults)
 		if line, taken := lines[c.Name]; taken && c.Name != "" {
 			r.fail(name, "the name %s is already that of the job in line %d", c.Name, line)
 			continue
@@ -130,13 +140,11 @@ func (r *reader) jobs(s *Schedule, e entry, location *time.Location) {
 }
 
 // job reads one job, and returns it with the place of its name.
-func (r *reader) job(n *node, location *time.Location) (c Command, name *node) {
+func (r *reader) job(n *node, defaults *Command) (c Command, name *node) {
 	o := r.object(n, "a job", "name", "cron", "every", "timezone", "run", "shell", "leader", "catch_up",
-		"timeout", "grace", "min_hold", "max_hold", "jitter", "env", "dir", "retries", "retry_pause", "on_failure", "ping")
-	c = Command{Grace: DefaultGrace, Location: location}
-	if e, ok := o["timezone"]; ok {
-		c.Location = r.location(e)
-	}
+		"timeout", "grace", "min_hold", "max_hold", "jitter", "env", "dir", "retries", "retry_pause", "on_failure", "ping", "keep_output")
+	c = *defaults
+	r.sharedSettings(&c, o)
 	for key, e := range o {
 		switch key {
 		case "name":

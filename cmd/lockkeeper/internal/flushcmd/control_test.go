@@ -81,9 +81,9 @@ func TestPauseAndResume(t *testing.T) {
 	if status.State != monitor.StatePaused || len(status.Pauses) != 1 || status.Pauses[0].By != "ana" || status.Pauses[0].Reason != "a\nmigration" {
 		t.Errorf("%+v", status)
 	}
-	s.Flush("status").Want(t, cli.ExitOK, "PAUSED by ana for ", "")
+	s.Flush("status").Want(t, cli.ExitOK, "PAUSED by ana ", "")
 	s.Flush("status").Want(t, cli.ExitOK, ": a migration; 1 key waits, the oldest for ", "")
-	s.Flush("now").Want(t, cli.ExitFailed, "", "players is paused by ana for ")
+	s.Flush("now").Want(t, cli.ExitFailed, "", "players was paused by ana ")
 	s.Flush("drain").Want(t, cli.ExitFailed, "", "it can't be drained: players is paused by ana (a migration), and 1 key waits; go on with lockkeeper flush resume -f "+s.File+"\n")
 
 	s.Flush("pause", "--reason", "other").Want(t, cli.ExitOK, "; before it was paused by ana: a migration\n", "")
@@ -97,7 +97,7 @@ func TestPauseAndResume(t *testing.T) {
 
 	do(s, "tags:1", "SADD", "a")
 	until(s, "the tag is held", func(j *jobStatus) bool { return len(j.Held) == 1 && j.Held[0].Table == "tag" && j.Held[0].Keys == 1 })
-	s.Flush("status").Want(t, cli.ExitOK, "MAPPING PAUSED: table tag by ", "")
+	s.Flush("status").Want(t, cli.ExitOK, "MAPPING PAUSED: table tag was paused by ", "")
 	s.Flush("status").Want(t, cli.ExitOK, "        1 of the table tag, which is or was paused; the oldest for ", "")
 	s.Flush("drain").Want(t, cli.ExitFailed, "", "it can't be drained: the table tag is paused by ")
 	s.Flush("resume", "--table", "tag").Want(t, cli.ExitOK, "the table tag of players goes on\n", "")

@@ -51,33 +51,33 @@ func TestStates(t *testing.T) {
 		{"healthy", func(*testStatus) {}, []string{"OK: everything is flushed"}},
 		{"nothing flushed", func(s *testStatus) { s.Members[0].Total = flush.Stats{} },
 			[]string{"OK: nothing waits, and web-2/77 has reported no flushed key yet (for keys that existed before: lockkeeper flush resync -f p.yaml)"}},
-		{"flushing", func(s *testStatus) { s.Dirty, s.Oldest = 3, 2*time.Second }, []string{"OK: flushing; the oldest change waits for 2.0s"}},
+		{"flushing", func(s *testStatus) { s.Dirty, s.Oldest = 3, 2*time.Second }, []string{"OK: flushing; the oldest change has waited for 2.0s"}},
 		{"behind", func(s *testStatus) { s.Dirty, s.Oldest = 1, 7*time.Second }, []string{"CATCHING UP: 1 key waits, the oldest for 7.0s"}},
 		{"parked", func(s *testStatus) { s.Parked = 3 }, []string{"PARKED KEYS: 3 keys can't be written to the database; see the reasons: lockkeeper flush parked ls -f p.yaml"}},
 		{"paused", func(s *testStatus) { s.Pauses = []flush.Pause{pause} },
-			[]string{"PAUSED by ana for 5m0s: migration; nothing waits; go on: lockkeeper flush resume -f p.yaml"}},
-		{"a pause by hand", func(s *testStatus) { s.Pauses = []flush.Pause{{Reason: "yes"}} }, []string{"PAUSED by an unknown user: yes; nothing waits; go on: lockkeeper flush resume -f p.yaml"}},
+			[]string{"PAUSED by ana 5m0s ago: migration; nothing waits; to resume it: lockkeeper flush resume -f p.yaml"}},
+		{"a pause by hand", func(s *testStatus) { s.Pauses = []flush.Pause{{Reason: "yes"}} }, []string{"PAUSED by an unknown user: yes; nothing waits; to resume it: lockkeeper flush resume -f p.yaml"}},
 		{"a mapping is paused", func(s *testStatus) { p := pause; p.Table = "tag"; s.Pauses = []flush.Pause{p} },
-			[]string{"MAPPING PAUSED: table tag by ana for 5m0s: migration; go on: lockkeeper flush resume --table tag -f p.yaml"}},
+			[]string{"MAPPING PAUSED: table tag was paused by ana 5m0s ago: migration; to resume it: lockkeeper flush resume --table tag -f p.yaml"}},
 		{"a mapping has paused itself", func(s *testStatus) {
 			p := pause
 			p.Table, p.Auto, p.Retries = "tag", true, true
 			s.Pauses = []flush.Pause{p}
 		},
-			[]string{"MAPPING PAUSED: table tag by ana for 5m0s: migration (it is tried again by itself); compare the tables with the file: lockkeeper flush migrate -f p.yaml"}},
+			[]string{"MAPPING PAUSED: table tag was paused by ana 5m0s ago: migration (the worker tries it again by itself); compare the tables with the file: lockkeeper flush migrate -f p.yaml"}},
 		{"a trigger lacks a right", func(s *testStatus) {
 			p := pause
 			p.Table, p.Auto, p.Retries, p.Reason = "tag", true, true, "permission denied for table audit (SQLSTATE 42501)"
 			s.Pauses = []flush.Pause{p}
 		},
-			[]string{"MAPPING PAUSED: table tag by ana for 5m0s: permission denied for table audit (SQLSTATE 42501) (it is tried again by itself); " +
+			[]string{"MAPPING PAUSED: table tag was paused by ana 5m0s ago: permission denied for table audit (SQLSTATE 42501) (the worker tries it again by itself); " +
 				"grant the right that the database names; a trigger or function may need one on another table"}},
 		{"the user of Redis lacks a right", func(s *testStatus) {
 			p := pause
 			p.Table, p.Auto, p.Retries, p.Reason = "tag", true, true, "flush: Redis: ERR The user executing the script can't run this command"
 			s.Pauses = []flush.Pause{p}
 		},
-			[]string{"MAPPING PAUSED: table tag by ana for 5m0s: flush: Redis: ERR The user executing the script can't run this command (it is tried again by itself); " +
+			[]string{"MAPPING PAUSED: table tag was paused by ana 5m0s ago: flush: Redis: ERR The user executing the script can't run this command (the worker tries it again by itself); " +
 				"give the user the rights that docs/PROTOCOL.md lists"}},
 		{"nobody", func(s *testStatus) { s.lock, s.Members, s.Dirty, s.Oldest = lockkeeper.State{}, nil, 2, time.Minute },
 			[]string{"NO ACTIVE PROCESS: 2 keys wait, the oldest for 1m0s; start one: lockkeeper flush run -f p.yaml"}},
@@ -99,20 +99,20 @@ func TestStates(t *testing.T) {
 			[]string{"WAITING FOR REDIS: web-2/77 says: flush: job \"players\": Redis: EOF; nothing is lost, nothing waits"}},
 		{"paused is no trouble", func(s *testStatus) { s.Members[0].Trouble = flush.ErrPaused.Error() }, []string{"OK: everything is flushed"}},
 		{"a standby is not ready", func(s *testStatus) { s.Members[1].Ready, s.Members[1].Trouble = false, "timeout" },
-			[]string{"STANDBY NOT READY: web-1/12 could not take over: timeout"}},
+			[]string{"STANDBY NOT READY: web-1/12 would not be able to take over: timeout"}},
 		{"another file", func(s *testStatus) { s.Members[1].Config = "c2" },
-			[]string{"CONFIGURATION DIFFERS: the mappings of web-1/12 are not those of p.yaml; use the same file everywhere, and restart"}},
+			[]string{"CONFIGURATION DIFFERS: the mappings of web-1/12 differ from those of p.yaml; use the same file everywhere, and restart"}},
 		{"another file of one that is gone", func(s *testStatus) { s.Members[1].Config, s.Members[1].Age = "c2", time.Minute }, []string{"OK: everything is flushed"}},
 		{"foreign", func(s *testStatus) {
 			s.lock = lockkeeper.State{Held: true, Left: 3 * time.Second, Holder: lockkeeper.Holder{Foreign: true}}
 			s.Members = nil
 		},
-			[]string{"HELD BY ANOTHER PROGRAM: the key of the lock has a value that is not Lockkeeper's; it has 3.0s left; find out what has set it"}},
+			[]string{"HELD BY ANOTHER PROGRAM: the key of the lock has a value that is not Lockkeeper's; it has 3.0s left; find out which program has set the key"}},
 		{"all at once", func(s *testStatus) {
 			s.Pauses = []flush.Pause{pause, {Table: "tag", Reason: "x", By: "bob"}}
 			s.Dirty, s.Oldest, s.Parked = 2, time.Minute, 1
 			s.Members[1].Ready, s.Members[1].Trouble, s.Members[1].Config = false, "t", "c2"
-		}, []string{"PAUSED by ana", "MAPPING PAUSED: table tag by bob", "PARKED KEYS: 1 key", "CATCHING UP: 2 keys", "CONFIGURATION DIFFERS", "STANDBY NOT READY"}},
+		}, []string{"PAUSED by ana", "MAPPING PAUSED: table tag was paused by bob", "PARKED KEYS: 1 key", "CATCHING UP: 2 keys", "CONFIGURATION DIFFERS", "STANDBY NOT READY"}},
 	} {
 		s := healthy()
 		tt.change(s)

@@ -162,7 +162,7 @@ func testMixedFlush(t *testing.T, first, second clitest.Version) {
 	first.Program(t, s.Args("pause", "--reason=upgrade")...).Want(t, cli.ExitOK, "players is paused", "")
 	second.Program(t, s.Args("step-down")...).Want(t, cli.ExitOK, fmt.Sprintf("/%d is active (epoch ", d.Cmd.Process.Pid), "")
 	entries := written()
-	second.Program(t, s.Args("now")...).Want(t, cli.ExitFailed, "", "players is paused by ")
+	second.Program(t, s.Args("now")...).Want(t, cli.ExitFailed, "", " paused by ")
 	app := clitest.NewApplication(t, s.Redis, "", s.Database)
 	app.SetPoints(1000, 1)
 	time.Sleep(200 * time.Millisecond) // time for a worker that ignores the pause; a right one needs none

@@ -23,8 +23,9 @@ func pauseCommand(a *cli.App) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "pause -f FILE JOB --reason TEXT",
 		Short: "Stop the runs of a job until resume, and say why",
-		Long: `Stop the runs of a job on all machines, until schedule resume. A run on its way goes on;
-schedule trigger still runs the job. schedule ls shows the reason, and the name of the user.`,
+		Long: `Stop the runs of a job on all machines, until schedule resume. A run in progress goes on, and
+schedule stop ends it. schedule trigger still runs the job. schedule ls shows the reason, and the
+name of the user.`,
 		Example: `  lockkeeper schedule pause -f nightly.yaml report --reason "the database is moved"`,
 		RunE: func(c *cobra.Command, _ []string) error {
 			if err := cli.CheckReason(p.Reason); err != nil {
@@ -171,7 +172,7 @@ func (c *console) await(ctx context.Context, job string, asked time.Time) (*sche
 		}
 		j := &s.Jobs[0] // the status has only this job
 		if r := j.Interrupted; r != nil {
-			r.Ended, r.Outcome, r.Error = s.At, schedule.Lost, "its process has died, or has lost the lock"
+			r.Ended, r.Outcome, r.Error = s.At, schedule.Lost, "its process died or lost the lock"
 			runs = append(runs, *r)
 		}
 		if i := slices.IndexFunc(runs, func(r schedule.Run) bool { return r.Triggered && !r.Scheduled.Before(asked) }); i >= 0 {

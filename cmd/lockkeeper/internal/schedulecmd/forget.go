@@ -21,8 +21,8 @@ func forgetCommand(a *cli.App) *cobra.Command {
 		Use:   "forget SCHEDULE | SCHEDULE/JOB",
 		Short: "Delete what Redis has of a schedule or job that is gone for good",
 		Long: `Delete what Redis has of a schedule that was stopped for good, or has another name now: the
-history, the pauses and the requests of its jobs. Then lockkeeper status and the web page no
-longer show it. The command needs no file.
+history, the output, the pauses and the requests of its jobs. Then lockkeeper status and the web
+page no longer show it. The command needs no file.
 
 SCHEDULE/JOB deletes one job that is no longer in the file. The command refuses while a process
 runs the schedule, or has the job. It asks first; without a terminal it needs --yes.`,

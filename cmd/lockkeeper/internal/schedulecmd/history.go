@@ -10,6 +10,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/config"
+	"github.com/lockkeeper/lockkeeper/internal/monitor"
 	"github.com/lockkeeper/lockkeeper/internal/text"
 	"github.com/lockkeeper/lockkeeper/schedule"
 )
@@ -22,13 +23,14 @@ func historyCommand(a *cli.App) *cobra.Command {
 		Short: "Show the last runs of a job",
 		Long: `Show the last runs of a job, on any machine, the latest first: the scheduled time, how late
 each run began, how long it took, the result, and the machine. Below a command that failed
-are the last lines that it printed.
+are the last lines that it printed. schedule logs --run shows more of the run with an ID from
+the column RUN.
 
 How a run ends:
   ok       the command has ended with exit code 0
   failed   it has ended with another one, or could not be started
   timeout  it took longer than its timeout, and was ended
-  stopped  its process was stopped, and has ended it
+  stopped  a user has stopped it, or its process was stopped and has ended it
   lost     its process has died, or has lost the lock
   hanging  it could not be ended; the job is run elsewhere since
 
@@ -73,11 +75,14 @@ func withUnfinished(runs []schedule.Run, j *schedule.JobStatus, now time.Time) [
 	if run == nil {
 		run, outcome = j.Interrupted, schedule.Lost
 	}
-	if run == nil || slices.ContainsFunc(runs, func(r schedule.Run) bool { return r.Fence == run.Fence }) {
+	if run == nil || slices.ContainsFunc(runs, func(r schedule.Run) bool { return r.ID == run.ID }) {
 		return runs
 	}
 	first := *run
 	first.Ended, first.Outcome = now, outcome
+	if j.Stop != nil {
+		first.Error = j.Stop.String()
+	}
 	return append([]schedule.Run{first}, runs...)
 }
 
@@ -87,14 +92,18 @@ func (t timetable) historyLines(job string, runs []schedule.Run, now time.Time) 
 		return []string{job + " has not run yet"}
 	}
 	table := cli.TableLines(func(row func(cells ...string)) {
-		row("FOR", "BEGAN", "TOOK", "ENDED", "ON", "FENCE")
+		row("FOR", "BEGAN", "TOOK", "ENDED", "ON", "FENCE", "RUN")
 		for i := range runs {
 			r := &runs[i]
 			scheduled := text.Moment(r.Scheduled.In(t.zone(job)), now)
 			if r.Triggered {
 				scheduled = "triggered " + scheduled
 			}
-			row(scheduled, late(r.Started.Sub(r.Scheduled)), text.Duration(max(0, r.Ended.Sub(r.Started))), string(r.Outcome), r.Who, r.Fence.String())
+			began := late(r.Started.Sub(r.Scheduled))
+			if monitor.IsRetry(runs, i) {
+				began = "retry"
+			}
+			row(scheduled, began, text.Duration(max(0, r.Ended.Sub(r.Started))), string(r.Outcome), r.Who, r.Fence.String(), r.ID)
 		}
 	})
 	lines := []string{table[1]}

@@ -27,9 +27,10 @@ about each.
 
 The first line begins with the most urgent state: OK, HELD BY ANOTHER PROGRAM, NO PROCESS,
 CONFIGURATION DIFFERS, JOB CAN'T RUN, CLOCK IS WRONG, TIME ZONES DIFFER, RUN FAILED, JOB
-PAUSED, JOB IS LATE or RUN TAKES LONG. The lines after it begin with "also", and have the others.
-A job is late if it has not succeeded since the tick before the last one. A first run takes long
-if it may hang, because two more ticks have come.
+PAUSED, STOPPING, JOB IS LATE, RUN TAKES LONG or PROCESSES KILLED. The lines after it begin with
+"also", and have the others. A job is late if it has not succeeded since the tick before the last
+one. A first run takes long if it may hang, because two more ticks have come. Processes are killed
+if a command leaves them running in the background.
 
 --check prints only the line that matters most, and exits with 1 if no process runs the schedule,
 or if a job can't run, has failed or is late. A paused job is well, and so is a long run.`,

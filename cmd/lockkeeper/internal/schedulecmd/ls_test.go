@@ -79,7 +79,7 @@ func TestScheduleStates(t *testing.T) {
 		{"good", func(*schedule.Status) {}, []string{"OK: 2 processes run 3 jobs"}},
 		{"nobody", func(s *schedule.Status) { s.Members = nil }, []string{"NO PROCESS: no process runs nightly; start one: lockkeeper schedule run -f nightly.yaml"}},
 		{"another file", func(s *schedule.Status) { s.Members[1].Differs = true },
-			[]string{"CONFIGURATION DIFFERS: the jobs of web-2/77 are not those of nightly.yaml; use the same file everywhere, and restart"}},
+			[]string{"CONFIGURATION DIFFERS: the jobs of web-2/77 differ from those of nightly.yaml; use the same file everywhere, and restart"}},
 		{"a program", func(s *schedule.Status) { s.Members[0].Unable = map[string]string{"moon": "no \x1bmoon"} },
 			[]string{"JOB CAN'T RUN: moon: web-1/12 can't run it, so others do: no \\x1bmoon"}},
 		{"a program nowhere", func(s *schedule.Status) {
@@ -87,30 +87,37 @@ func TestScheduleStates(t *testing.T) {
 			s.Members[1].Unable = s.Members[0].Unable
 		}, []string{"JOB CAN'T RUN: moon: no process can run it: no moon; fix the cause; no process needs a restart"}},
 		{"a clock", func(s *schedule.Status) { s.Members[0].Ahead = -90 * time.Second },
-			[]string{"CLOCK IS WRONG: that of web-1/12 is 1m30s behind, compared with the Redis server's; set the one that is wrong"}},
+			[]string{"CLOCK IS WRONG: the clock of web-1/12 is 1m30s behind the Redis server's; correct the clock that is wrong"}},
 		{"time zones", func(s *schedule.Status) {
 			at := time.Date(2026, 12, 2, 0, 30, 0, 0, time.UTC)
 			s.Jobs[0].Instants = &[]schedule.Instant{{At: at, Who: []string{"web-1/12"}}, {At: at.Add(time.Hour), Who: []string{"web-2/77"}}, {Who: []string{"web-3/9"}}}
 			s.Jobs[2].Instants = &[]schedule.Instant{{At: at.Add(time.Hour), Who: []string{"web-1/12"}}, {At: at.Add(2 * time.Hour), Who: []string{"web-2/77"}}}
-		}, []string{"TIME ZONES DIFFER: the same tick of report is at 2026-12-02 00:30 UTC on web-1/12, at 2026-12-02 01:30 UTC on web-2/77, at an unknown time on web-3/9; so for 1 other job; update tzdata everywhere, or set ZONEINFO, and restart"}},
+		}, []string{"TIME ZONES DIFFER: machines disagree on the time of a run of report: it is at 2026-12-02 00:30 UTC on web-1/12, at 2026-12-02 01:30 UTC on web-2/77, at an unknown time on web-3/9; 1 other job has the same problem; update tzdata everywhere, or set ZONEINFO, and restart"}},
 		{"failed", func(s *schedule.Status) { s.Jobs[0].Latest = run(schedule.Failed, "exit code 3\nno \x1b[31mdisk") },
 			[]string{"RUN FAILED: report: failed 1m0s ago on web-1/12: exit code 3; see lockkeeper schedule history report -f nightly.yaml"}},
 		{"died", func(s *schedule.Status) { s.Jobs[1].Interrupted = run("", "") },
-			[]string{"RUN FAILED: sync: web-1/12 has died, or has lost the lock, in a run that began 1h0m0s ago"}},
+			[]string{"RUN FAILED: sync: web-1/12 died or lost the lock during a run that began 1h0m0s ago"}},
 		{"paused", func(s *schedule.Status) {
 			s.Jobs[0].Paused = &schedule.Pause{By: "ann", Reason: "a\nmigration", Since: clitest.Now.Add(-time.Minute)}
 		},
-			[]string{"JOB PAUSED: report by ann for 1m0s: a migration; go on: lockkeeper schedule resume report -f nightly.yaml"}},
+			[]string{"JOB PAUSED: report was paused by ann 1m0s ago: a migration; to resume it: lockkeeper schedule resume report -f nightly.yaml"}},
 		{"a first run", func(s *schedule.Status) {
 			s.Jobs[2].Running, s.Jobs[2].Overruns = &schedule.Run{Who: "web-1/12", Started: clitest.Now.Add(-9 * time.Hour)}, true
 			s.Jobs[0].Running, s.Jobs[0].Overruns, s.Jobs[0].Succeeded = s.Jobs[2].Running, true, s.Jobs[0].Latest
-		}, []string{"RUN TAKES LONG: moon has never succeeded, and web-1/12 has been running it for 9h0m0s, longer than the time between two runs; if it hangs, end it, and set a timeout"}},
+		}, []string{"RUN TAKES LONG: moon has not succeeded yet, and web-1/12 has been running it for 9h0m0s, which is longer than the time between two runs; if it hangs, end it: lockkeeper schedule stop moon -f nightly.yaml"}},
+		{"a late run on a release", func(s *schedule.Status) {
+			s.Jobs[2].Running, s.Jobs[2].Due, s.Jobs[2].Unstoppable = &schedule.Run{Who: "web-1/12", Started: clitest.Now.Add(-time.Hour)}, clitest.Now, true
+		}, []string{"JOB IS LATE: moon has not succeeded yet, although at least two runs were due; web-1/12 has been running it for 1h0m0s; " +
+			"if it hangs, end it on that machine, whose version of Lockkeeper can't hear a request to stop"}},
+		{"a stop", func(s *schedule.Status) {
+			s.Jobs[2].Running, s.Jobs[2].Stop = &schedule.Run{Who: "web-1/12"}, &schedule.Stop{By: "ann", Reason: "it\x1bhangs", At: clitest.Now.Add(-time.Minute)}
+		}, []string{"STOPPING: moon is still running on web-1/12, 1m0s after ann asked to stop it (it hangs)"}},
 		{"foreign", func(s *schedule.Status) { s.Jobs[2].Holder = &schedule.Holder{} },
-			[]string{"HELD BY ANOTHER PROGRAM: the lock of moon has a value that is not Lockkeeper's, and the job waits for it; find out what has set it"}},
+			[]string{"HELD BY ANOTHER PROGRAM: moon can't run, because its lock has a value that is not Lockkeeper's; find out which program has set the key"}},
 		{"all at once", func(s *schedule.Status) {
 			s.Jobs[0].Latest, s.Jobs[1].Paused = run(schedule.TimedOut, "x"), &schedule.Pause{}
 			s.Members[0].Differs, s.Members[0].Ahead = true, 3*time.Second
-		}, []string{"CONFIGURATION DIFFERS: ", "CLOCK IS WRONG: that of web-1/12 is 3.0s ahead, ", "RUN FAILED: report: timeout", "JOB PAUSED: sync by an unknown user"}},
+		}, []string{"CONFIGURATION DIFFERS: ", "CLOCK IS WRONG: the clock of web-1/12 is 3.0s ahead of ", "RUN FAILED: report: timeout", "JOB PAUSED: sync was paused by an unknown user"}},
 	} {
 		s := goodSchedule()
 		tt.change(&s)
@@ -147,16 +154,16 @@ func TestScheduleHistoryLines(t *testing.T) {
 	t.Parallel()
 	at := func(d time.Duration) time.Time { return clitest.Now.Add(d) }
 	runs := []schedule.Run{
-		{Scheduled: at(0), Triggered: true, Started: at(30 * time.Millisecond), Ended: at(2 * time.Second), Outcome: schedule.Failed, Who: "web-1/12", Fence: 1797487937504263, Error: "exit code 3\ncan't open \x1b[31mx\n  line 2"},
-		{Scheduled: at(-10*time.Hour - 30*time.Minute), Started: at(-10*time.Hour - 30*time.Minute - time.Second), Ended: at(-10 * time.Hour), Outcome: schedule.OK, Who: "web-2/77", Fence: 1797487937504262},
-		{Scheduled: at(-34*time.Hour - 30*time.Minute), Started: at(-30 * time.Hour), Ended: at(-29 * time.Hour), Outcome: schedule.Lost, Who: "web-2/77", Fence: 1797487937504261},
+		{Scheduled: at(0), Triggered: true, Started: at(30 * time.Millisecond), Ended: at(2 * time.Second), Outcome: schedule.Failed, Who: "web-1/12", Fence: 1797487937504263, ID: "1797487937504263", Error: "exit code 3\ncan't open \x1b[31mx\n  line 2"},
+		{Scheduled: at(-10*time.Hour - 30*time.Minute), Started: at(-10*time.Hour - 30*time.Minute - time.Second), Ended: at(-10 * time.Hour), Outcome: schedule.OK, Who: "web-2/77", Fence: 1797487937504262, ID: "1797487937504262"},
+		{Scheduled: at(-34*time.Hour - 30*time.Minute), Started: at(-30 * time.Hour), Ended: at(-29 * time.Hour), Outcome: schedule.Lost, Who: "web-2/77", Fence: 1797487937504261, ID: "1797487937504261"},
 	}
 	table := nightlyTable(t)
 	clitest.Golden(t, "schedule-history.txt", strings.Join(table.historyLines("report", runs, clitest.Now), "\n")+"\n")
 	if got := table.historyLines("report", nil, clitest.Now); len(got) != 1 || got[0] != "report has not run yet" {
 		t.Errorf("%q", got)
 	}
-	next := schedule.Run{Started: at(0), Fence: 1797487937504264}
+	next := schedule.Run{Started: at(0), Fence: 1797487937504264, ID: "1797487937504264"}
 	for _, tt := range []struct {
 		job  schedule.JobStatus
 		want schedule.Outcome // of the first run
@@ -198,9 +205,9 @@ func TestScheduleVerdict(t *testing.T) {
 		job  string // of report alone
 	}{
 		{goodSchedule(), true, "OK: 2 processes run 3 jobs", "OK: report has not run yet"},
-		{late, false, "JOB IS LATE: report has last succeeded 2d0h ago, and should have since; see ", "JOB IS LATE: report"},
-		{paused, true, "JOB PAUSED: report by ann: a migration; go on: ", "JOB PAUSED: report"},
-		{long, true, "RUN TAKES LONG: report has never succeeded", "RUN TAKES LONG: report"},
+		{late, false, "JOB IS LATE: report last succeeded 2d0h ago, although at least two runs were due since then; see ", "JOB IS LATE: report"},
+		{paused, true, "JOB PAUSED: report was paused by ann: a migration; to resume it: ", "JOB PAUSED: report"},
+		{long, true, "RUN TAKES LONG: report has not succeeded yet", "RUN TAKES LONG: report"},
 		{alone, false, "NO PROCESS: no process runs nightly", "NO PROCESS"},
 	} {
 		s := newStatus(nightlyTable(t), tt.s)

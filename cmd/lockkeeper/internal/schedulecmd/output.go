@@ -34,7 +34,9 @@ const (
 type jobStream struct {
 	job, stream string
 	tail        *tail
-	line        []byte // the beginning of a line that has not ended
+
+	mu   sync.Mutex // background tasks write while the run is closed
+	line []byte     // the beginning of a line that has not ended
 
 	to         io.Writer
 	json       slog.Handler // replaces to if it is not nil
@@ -59,6 +61,8 @@ func newStream(a *cli.App, out *cli.Outlet, job, stream string, last *tail) *job
 var _ io.Writer = (*jobStream)(nil)
 
 func (s *jobStream) Write(b []byte) (int, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
 	n := len(b)
 	for len(b) > 0 {
 		piece, rest, ended := bytes.Cut(b, []byte("\n"))
@@ -101,6 +105,8 @@ func (s *jobStream) show(line []byte) {
 
 // close prints the rest, which has no line break.
 func (s *jobStream) close() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
 	if len(s.line) > 0 {
 		s.end()
 	}

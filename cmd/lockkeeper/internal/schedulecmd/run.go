@@ -2,14 +2,6 @@ package schedulecmd
 
 import (
 	"context"
-	"errors"
-	"fmt"
-	"io/fs"
-	"os"
-	"os/exec"
-	"path/filepath"
-	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -18,7 +10,6 @@ import (
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/child"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
-	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/config"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/metrics"
 	"github.com/lockkeeper/lockkeeper/schedule"
 )
@@ -34,12 +25,14 @@ machines: one of them runs each tick.
 A command has ` + child.EnvName + `, ` + child.EnvFence + ` and ` + child.EnvOwner + ` in its
 environment, as under lockkeeper run, and ` + envScheduled + `, the time for which it runs.
 Its output is printed line by line, with the name of its job in front; with --log-format json
-each line is a record of the log. The history has the last lines of a command that failed.
+each line is a record of the log. Redis keeps the output for schedule logs, and the history has
+the last lines of a command that failed. --keep-output=false keeps both out of Redis.
 
 A run is over when the command has ended. Processes that it has left in the background are
 ended half a second later, because another machine may run the job by then; the history says
-so. If they have to go on, let the command wait for them, or start them with setsid: then
-they run without the lock.
+so, and so does lockkeeper status. If they have to go on, let the command wait for them, or
+start them with setsid: then they run without the lock. The background tasks of a crontab's
+line go on without the lock, as under cron.
 
 After SIGINT, SIGTERM or SIGHUP no run begins, and the running commands are ended: each gets
 SIGTERM, and SIGKILL after its grace. --finish gives them some more time before that. Other
@@ -48,7 +41,7 @@ Redis can't be reached no run begins, and running commands are ended before anot
 can run their jobs.`,
 		Example: `  lockkeeper schedule run -f nightly.yaml
   lockkeeper schedule run -f nightly.yaml --finish 10m
-  lockkeeper schedule run --crontab /etc/cron.d/reports
+  lockkeeper schedule run --crontab /etc/lockkeeper/reports.crontab
   lockkeeper schedule run -f nightly.yaml --redis rediss://redis.example.com:6380/2 --log-format json`,
 		RunE: func(c *cobra.Command, _ []string) error {
 			if o.finish < 0 {
@@ -58,10 +51,14 @@ can run their jobs.`,
 			if err != nil {
 				return err
 			}
+			for i := range t.Jobs {
+				t.Jobs[i].DropsOutput = t.Jobs[i].DropsOutput || !o.keepsOutput
+			}
 			return runSchedule(c.Context(), a, t, o)
 		},
 	}
 	c.Flags().DurationVar(&o.finish, "finish", 0, "after a signal to stop, let running commands go on for so long")
+	c.Flags().BoolVar(&o.keepsOutput, "keep-output", true, "keep the output of commands in Redis; false overrides the file")
 	metrics.AddFlag(c, &o.metrics)
 	return c
 }
@@ -69,6 +66,8 @@ can run their jobs.`,
 type runOptions struct {
 	finish  time.Duration
 	metrics string // the address
+
+	keepsOutput bool
 }
 
 // runSchedule runs the jobs until ctx ends.
@@ -95,7 +94,8 @@ func runSchedule(ctx context.Context, a *cli.App, t timetable, o runOptions) err
 	}
 	out := a.NewOutlet(a.Stdout)
 	defer out.Close()
-	crew := &crew{App: a, schedule: t.Name, out: out, stopping: ctx.Done(), finish: o.finish, lostGrace: t.TTL / 5, pings: newOutbox(), alarms: newOutbox(), count: own.Runs(t.Name, t.jobNames())}
+	crew := &crew{App: a, schedule: t.Name, out: out, stopping: ctx.Done(), finish: o.finish, lostGrace: t.TTL / 5, pings: newOutbox(), alarms: newOutbox(), count: own.Runs(t.Name, t.jobNames()),
+		background: child.NewBackground()}
 	scheduler, err := newScheduler(a, locks, t, crew)
 	if err != nil {
 		return err
@@ -105,7 +105,7 @@ func runSchedule(ctx context.Context, a *cli.App, t timetable, o runOptions) err
 		a.Log.Warn(note)
 	}
 	a.Log.Info("started", "schedule", t.Name, "jobs", len(t.Jobs), "redis", server.Address)
-	err = scheduler.Run(ctx)
+	err = crew.runJobs(ctx, scheduler, t)
 	closing, cancel := context.WithTimeout(context.WithoutCancel(ctx), 5*time.Second)
 	defer cancel()
 	if err := locks.Close(closing); err != nil {
@@ -120,6 +120,41 @@ func runSchedule(ctx context.Context, a *cli.App, t timetable, o runOptions) err
 	return server.Explain(err)
 }
 
+// runJobs runs the scheduler until ctx ends, and then waits for background tasks for the rest of --finish.
+func (c *crew) runJobs(ctx context.Context, scheduler *schedule.Scheduler, t timetable) error {
+	running, stopped := context.WithCancel(ctx)
+	finishing, finished := context.WithCancel(context.WithoutCancel(ctx))
+	var helpers sync.WaitGroup
+	helpers.Go(func() {
+		deleteUnwantedOutput(running, scheduler, t)
+		<-running.Done()
+		if ctx.Err() != nil {
+			_ = cli.Sleep(finishing, c.finish) // ends early when no task is left
+		}
+		finished()
+	})
+	err := scheduler.Run(ctx)
+	stopped()
+	if left := c.background.Close(finishing); left > 0 {
+		c.Log.Warn("background tasks of crontab lines are still running, and their output is dropped from now on; --finish waits for them", "schedule", c.schedule, "runs", left)
+	}
+	finished()
+	helpers.Wait()
+	return err
+}
+
+// deleteUnwantedOutput deletes the output that Redis has from the time before a job got keep_output: false. It
+// tries until it has succeeded, or ctx has ended.
+func deleteUnwantedOutput(ctx context.Context, scheduler *schedule.Scheduler, t timetable) {
+	for i := range t.Jobs {
+		for t.Jobs[i].DropsOutput && scheduler.DeleteOutput(ctx, t.Jobs[i].Name) != nil {
+			if cli.Sleep(ctx, 5*time.Second) != nil {
+				return
+			}
+		}
+	}
+}
+
 // leaderLocks returns the names of the locks that a leader keeps for as long as it lives.
 func (t timetable) leaderLocks() (names []string) {
 	for i := range t.Jobs {
@@ -128,214 +163,4 @@ func (t timetable) leaderLocks() (names []string) {
 		}
 	}
 	return names
-}
-
-// envScheduled is the time for which a command runs. The other variables are those of run.
-const envScheduled = "LOCKKEEPER_SCHEDULED"
-
-// A crew runs the commands of a schedule.
-type crew struct {
-	*cli.App
-	schedule string          // its name
-	out      *cli.Outlet     // standard output
-	stopping <-chan struct{} // closed when this process must stop
-
-	// finish is how long commands may go on after that, before they are told to end.
-	finish time.Duration
-
-	// lostGrace is how long commands have to end after the lock is lost, before another process can get
-	// it.
-	lostGrace time.Duration
-
-	pings, alarms *outbox // alarms are the commands of on_failure
-	count         func(job string, outcome schedule.Outcome)
-}
-
-// run runs the command of a job for one tick. Its error has the reason of a failure, and the last lines
-// of the output. A command that was told to end has failed, whatever its exit code.
-func (c *crew) run(ctx context.Context, job *config.Command, tick schedule.Tick) error {
-	if tick.Attempt == 1 {
-		c.ping(job, "start", "")
-	}
-	job, err := atHome(job)
-	if err != nil {
-		return err
-	}
-	last := &tail{}
-	stdout, stderr := newStream(c.App, c.out, job.Name, stdout, last), newStream(c.App, c.out, job.Name, stderr, last)
-	kill := make(chan os.Signal, 1)
-	command := child.Command{
-		Args: job.Args, Env: c.jobEnv(job, tick), Mark: tick.Lease.Owner(), Dir: job.Dir, User: job.Account,
-		Stdout: stdout, Stderr: stderr, Grace: job.Grace, Signals: kill,
-	}
-	if job.Stdin != "" {
-		command.Stdin = strings.NewReader(job.Stdin)
-	}
-	left := ""
-	command.Leftover = func(names []string) {
-		left = "what it had left running was ended"
-		if len(names) > 0 {
-			left += ": " + strings.Join(names, ", ")
-		}
-	}
-	work, tell := context.WithCancelCause(context.WithoutCancel(ctx))
-	defer tell(nil)
-	over, end := context.WithCancel(context.Background())
-	var watch sync.WaitGroup
-	watch.Go(func() {
-		if !c.mustEnd(ctx, over, tick.Lease.Done()) {
-			return
-		}
-		tell(context.Cause(ctx))
-		select { // the full grace only applies while this process has the job's lock
-		case <-tick.Lease.Done():
-			if cli.Sleep(over, time.Until(tick.Lease.Deadline().Add(c.lostGrace))) == nil {
-				kill <- os.Kill
-			}
-		case <-over.Done():
-		}
-	})
-	code, err := command.Run(work)
-	told := context.Cause(work)
-	end()
-	watch.Wait()
-	stdout.close()
-	stderr.close()
-	if err != nil {
-		return err
-	}
-	if told != nil {
-		err = c.whyEnded(ctx, job, tick, code)
-	}
-	return resultOf(err, code, left, last.String())
-}
-
-// resultOf returns the error of a command that has ended, or nil. told is the reason if it was told to
-// end, left names the processes that it left behind, and said has its last lines of output.
-func resultOf(told error, code int, left, said string) error {
-	err := told
-	switch {
-	case told != nil:
-	case code != 0:
-		err = fmt.Errorf("exit code %d", code)
-	case left != "":
-		return fmt.Errorf("%w, but %s", schedule.ErrDone, left)
-	default:
-		return nil
-	}
-	if left != "" {
-		err = fmt.Errorf("%w; %s", err, left)
-	}
-	if said != "" {
-		err = fmt.Errorf("%w\n%s", err, said)
-	}
-	return &commandError{err, code}
-}
-
-// A commandError is the error of a command that has ended.
-type commandError struct {
-	error
-	code int // its exit code
-}
-
-func (e *commandError) Unwrap() error { return e.error }
-
-// whyEnded returns the reason why a command was told to end, and how it ended. ctx is the context of the
-// run.
-func (c *crew) whyEnded(ctx context.Context, job *config.Command, tick schedule.Tick, code int) error {
-	how := fmt.Sprintf("ended with exit code %d", code)
-	if code == codeKilled {
-		how = "killed, since it did not end when it was told to"
-	}
-	switch lost := tick.Lease.Err(); {
-	case errors.Is(ctx.Err(), context.DeadlineExceeded):
-		return fmt.Errorf("it took longer than its timeout of %s: %s", job.Timeout, how)
-	case lost != nil:
-		return fmt.Errorf("its lock was lost: %s: %w", how, lost)
-	}
-	return fmt.Errorf("the process that ran it was stopped: %s", how)
-}
-
-// codeKilled is the exit code of a command that SIGKILL has ended.
-const codeKilled = 128 + 9
-
-// findProgramOf returns an error if this machine can't run the command of a job.
-func findProgramOf(job *config.Command) error {
-	job, err := atHome(job)
-	if err != nil {
-		return err
-	}
-	return findProgram(job.Args[0], job.Dir)
-}
-
-// findProgram returns an error if this machine can't run a program in a folder, which may be "".
-func findProgram(program, dir string) error {
-	if dir != "" {
-		if _, err := os.Stat(dir); err != nil {
-			return fmt.Errorf("the folder to run in: %w", err)
-		}
-		if strings.Contains(program, "/") && !filepath.IsAbs(program) {
-			program = dir + "/" + program
-		}
-	}
-	_, err := exec.LookPath(program)
-	var missing *fs.PathError
-	var failed *exec.Error
-	switch {
-	case errors.As(err, &missing):
-		return fmt.Errorf("%s: %w", program, missing.Err)
-	case errors.As(err, &failed):
-		return fmt.Errorf("%s: %w", program, failed.Err)
-	}
-	return err
-}
-
-// mustEnd waits until a command has to be told to end, or is over. ctx is the context of the run.
-func (c *crew) mustEnd(ctx, over context.Context, lost <-chan struct{}) bool {
-	select {
-	case <-ctx.Done():
-	case <-over.Done():
-		return false
-	}
-	select {
-	case <-c.stopping:
-	default:
-		return true
-	}
-	left := c.finish
-	if timeout, ok := ctx.Deadline(); ok {
-		left = min(left, time.Until(timeout))
-	}
-	timer := time.NewTimer(left)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-	case <-lost:
-	case <-over.Done():
-		return false
-	}
-	return true
-}
-
-// commonEnv returns the environment that all commands of a job share. The environment of this process may
-// have secrets, which are not for other users.
-func (c *crew) commonEnv(job *config.Command) []string {
-	env := make([]string, 0, len(c.Env)+len(job.Env)+10)
-	for name, value := range c.Env {
-		if job.Account == nil || slices.Contains([]string{"PATH", "LANG", "TZ"}, name) {
-			env = append(env, name+"="+value)
-		}
-	}
-	slices.Sort(env)
-	return append(env, job.Env...)
-}
-
-// jobEnv returns the environment of a command. Lockkeeper's variables about the run come last, and win.
-func (c *crew) jobEnv(job *config.Command, tick schedule.Tick) []string {
-	return append(c.commonEnv(job),
-		child.EnvName+"="+tick.Lease.Name(),
-		child.EnvFence+"="+tick.Lease.Fence().String(),
-		child.EnvOwner+"="+tick.Lease.Owner(),
-		envScheduled+"="+tick.Scheduled.UTC().Format(time.RFC3339Nano),
-	)
 }

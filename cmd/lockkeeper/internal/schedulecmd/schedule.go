@@ -25,7 +25,7 @@ func Command(a *cli.App) *cobra.Command {
 		sub.Args = cli.NoArgs
 		c.AddCommand(sub)
 	}
-	for _, sub := range []*cobra.Command{historyCommand(a), triggerCommand(a), pauseCommand(a), resumeCommand(a)} {
+	for _, sub := range []*cobra.Command{historyCommand(a), logsCommand(a), triggerCommand(a), stopCommand(a), pauseCommand(a), resumeCommand(a)} {
 		sub.Args = oneJob
 		sub.ValidArgsFunction = completeJob(a)
 		c.AddCommand(sub)
@@ -176,7 +176,7 @@ func newScheduler(a *cli.App, locks *lockkeeper.Client, t timetable, c *crew) (*
 	for i := range jobs {
 		job := &t.Jobs[i]
 		jobs[i].Able = func() error { return findProgramOf(job) }
-		jobs[i].Ended = func(t schedule.Tick, o schedule.Outcome, err error) { c.ended(job, t, o, err) }
+		jobs[i].Ended = func(t schedule.Tick, o schedule.Outcome, err error) { c.ended(job, t, o, withPrivateOutput(err)) }
 	}
 	return schedule.New(locks, schedule.Config{Name: t.Name, Runs: t.History, Now: a.Clock, Logger: a.Log}, jobs...)
 }
@@ -209,6 +209,7 @@ A file says what runs when; this is nightly.yaml:
   retries        how often a command that failed is repeated, each time after the retry_pause (1m)
   on_failure     a command, as a list, that runs after the last attempt has failed
   ping           the URL of a check at healthchecks.io or a similar service, which hears of each run
+  keep_output    false keeps the command's output out of Redis; also at the top, for all jobs
   jitter         delays each tick by up to this time, by the same on all machines
   env, dir       variables for the command, as {NAME: value}, and its folder
   timezone       of this job alone
@@ -228,6 +229,6 @@ Check it, start it on as many machines as you like, and look:
   lockkeeper schedule ls      -f nightly.yaml
   lockkeeper schedule history -f nightly.yaml report
 
-lockkeeper status shows all schedules on this Redis, without their files. history, trigger, pause
-and resume also take a job as it names them, without -f: nightly/report. schedule forget deletes a
-schedule that is gone for good.`
+lockkeeper status shows all schedules on this Redis, without their files. history, logs, trigger,
+stop, pause and resume also take a job as it names them, without -f: nightly/report. schedule forget
+deletes a schedule that is gone for good.`

@@ -266,6 +266,7 @@ func TestScheduleCommand(t *testing.T) {
 	f.schedule("trigger slow", "--wait").Want(t, cli.ExitFailed, "", ": timeout: it took longer than its timeout of 300ms")
 	f.schedule("trigger behind", "--wait").Want(t, cli.ExitOK, "behind has ended well ", "")
 	f.schedule("history behind").Want(t, cli.ExitOK, "    done, but what it had left running was ended: sleep\n", "")
+	f.schedule("ls").Want(t, cli.ExitOK, "PROCESSES KILLED: behind left processes in the background, which were killed when its last run ended on ", "")
 	f.schedule("trigger endless", "--wait", "--timeout", "10ms").Want(t, cli.ExitTimeout, "", "endless has not ended within 10ms, and goes on")
 	p.Signal(syscall.SIGTERM)
 	r := f.schedule("history slow", "--json")
@@ -344,7 +345,7 @@ func TestMustEnd(t *testing.T) {
 		{"the command has ended", t.Context(), ended, open, open, 0, false},
 	} {
 		c := &crew{stopping: tt.stopping, finish: tt.finish}
-		if got := c.mustEnd(tt.ctx, tt.over, tt.lost); got != tt.want {
+		if got := c.mustEnd(tt.ctx, tt.over, tt.lost, nil); got != tt.want {
 			t.Errorf("%s: %t", tt.name, got)
 		}
 	}
@@ -358,7 +359,7 @@ func TestSchedulePauseAndResume(t *testing.T) {
 	f.schedule("history quiet").Want(t, cli.ExitOK, "quiet has not run yet\n", "")
 	f.runs()
 	f.schedule("pause quiet", "--reason", "a\nmigration", "--by", "ann").Want(t, cli.ExitOK, "quiet is paused until lockkeeper schedule resume quiet -f "+f.file+"\n", "")
-	f.schedule("ls").Want(t, cli.ExitOK, "JOB PAUSED: quiet by ann for ", "")
+	f.schedule("ls").Want(t, cli.ExitOK, "JOB PAUSED: quiet was paused by ann ", "")
 	f.schedule("pause quiet", "--reason", "other").Want(t, cli.ExitOK, "; before it was paused by ann: a migration\n", "")
 	f.schedule("trigger quiet", "--wait").Want(t, cli.ExitOK, "quiet has ended well on ", "")
 	f.schedule("resume quiet").Want(t, cli.ExitOK, "quiet goes on\n", "")
@@ -376,7 +377,7 @@ func TestScheduleDiffers(t *testing.T) {
 	b.Says("processes of this schedule have other jobs or settings")
 	r := f.schedule("ls")
 	r.Want(t, cli.ExitOK, "CONFIGURATION DIFFERS: the jobs of ", "")
-	r.Want(t, cli.ExitOK, "also CLOCK IS WRONG: that of ", "")
+	r.Want(t, cli.ExitOK, "also CLOCK IS WRONG: the clock of ", "")
 	r.Want(t, cli.ExitOK, "s ahead", "")
 	r.Want(t, cli.ExitOK, "other jobs than the file's\n", "")
 }
@@ -409,7 +410,7 @@ func TestScheduleZonesDiffer(t *testing.T) {
 		t.Fatal(err)
 	}
 	f.runs("ZONEINFO=" + zones).Says("their time zone databases differ")
-	f.schedule("ls").Want(t, cli.ExitOK, "TIME ZONES DIFFER: the same tick of report is at ", "")
+	f.schedule("ls").Want(t, cli.ExitOK, "TIME ZONES DIFFER: machines disagree on the time of a run of report: it is at ", "")
 	if s := f.status(); s.Jobs[1].Instants == nil || len(*s.Jobs[1].Instants) != 2 || s.Jobs[0].Instants != nil {
 		t.Errorf("got %+v", s.Jobs)
 	}

@@ -81,7 +81,7 @@ func TestActions(t *testing.T) {
 
 		{200, "is asked for a pass", players + "now", nil},
 		{200, "players is paused; its changes are kept until it is resumed", players + "pause", why},
-		{409, "players is paused by ann", players + "now", nil},
+		{409, "players was paused by ann", players + "now", nil},
 		{200, "players goes on", players + "resume", nil},
 		{200, "1 key is marked again", players + "retry", url.Values{"names": {"player:2"}}},
 		{409, "no such key", players + "retry", url.Values{"names": {"player:1"}}},

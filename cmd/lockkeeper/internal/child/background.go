@@ -1,0 +1,142 @@
+package child
+
+import (
+	"context"
+	"errors"
+	"io"
+	"os"
+	"os/exec"
+	"sync"
+	"time"
+)
+
+// backgroundPoll is how often a Background looks whether the tasks of a command have ended.
+const backgroundPoll = time.Second
+
+// A Background lets the processes that commands leave behind finish, as cron does. It goes on copying their
+// output, and reaps them.
+type Background struct {
+	closing  chan struct{}
+	watchers sync.WaitGroup
+
+	mu   sync.Mutex
+	left int // commands whose tasks were still running at Close
+}
+
+// NewBackground returns a Background, which must be closed.
+func NewBackground() *Background { return &Background{closing: make(chan struct{})} }
+
+// watch takes over a group whose command has ended, and its output. It calls ended when both are over.
+func (b *Background) watch(g *group, isGone bool, output *pipes, ended func()) {
+	b.watchers.Go(func() {
+		defer ended()
+		tick := time.NewTicker(backgroundPoll)
+		defer tick.Stop()
+		for !isGone || !output.haveEnded() {
+			select {
+			case <-tick.C:
+				isGone = isGone || g.gone() // once it has gone, its number may be that of another group
+				reap()
+			case <-b.closing:
+				isGone = isGone || g.gone()
+				g.close(0)
+				if output.abandon() || !isGone {
+					b.mu.Lock()
+					b.left++
+					b.mu.Unlock()
+				}
+				return
+			}
+		}
+		g.close(0)
+	})
+}
+
+// Close waits until all tasks have ended, or ctx has. It returns of how many commands tasks are still running.
+// These go on by themselves, and their further output is dropped. No command may run any more.
+func (b *Background) Close(ctx context.Context) (left int) {
+	stop := context.AfterFunc(ctx, func() { close(b.closing) })
+	defer stop()
+	b.watchers.Wait()
+	return b.left
+}
+
+// pipes copy the output of a command for as long as any process keeps them open. Those of package exec are
+// closed soon after the command's end, and a task that writes then dies of SIGPIPE.
+type pipes struct {
+	stdout, stderr *os.File // the ends for the command
+	readers        []*os.File
+	copies         sync.WaitGroup
+	ended          chan struct{} // closed when no copy goes on
+}
+
+// openPipes returns pipes to two writers, which may be nil. The caller must call closeWriters.
+func openPipes(stdout, stderr io.Writer) (*pipes, error) {
+	p := &pipes{ended: make(chan struct{})}
+	var errOut, errErr error
+	p.stdout, errOut = p.open(stdout)
+	p.stderr, errErr = p.open(stderr)
+	go func() { // ends with the copies, for which haveEnded or abandon waits
+		p.copies.Wait()
+		close(p.ended)
+	}()
+	if err := errors.Join(errOut, errErr); err != nil {
+		p.closeWriters()
+		<-p.ended
+		return nil, err
+	}
+	return p, nil
+}
+
+func (p *pipes) open(to io.Writer) (*os.File, error) {
+	r, w, err := os.Pipe()
+	if err != nil {
+		return nil, err
+	}
+	if to == nil {
+		to = io.Discard
+	}
+	p.readers = append(p.readers, r)
+	p.copies.Go(func() {
+		if _, err := io.Copy(to, r); !errors.Is(err, os.ErrDeadlineExceeded) { // else abandon has the pipe
+			_ = r.Close()
+		}
+	})
+	return w, nil
+}
+
+// closeWriters closes this process's copies of the command's ends.
+func (p *pipes) closeWriters() {
+	_, _ = p.stdout.Close(), p.stderr.Close() // one that could not be opened is nil
+}
+
+func (p *pipes) haveEnded() bool {
+	select {
+	case <-p.ended:
+		return true
+	default:
+		return false
+	}
+}
+
+// abandon ends the copies. A pipe that is still open goes to cat, which outlives this process, so that the tasks
+// can go on writing. It reports whether there was one.
+func (p *pipes) abandon() (wereOpen bool) {
+	for _, r := range p.readers {
+		_ = r.SetReadDeadline(time.Now()) // fails for one that is closed
+	}
+	<-p.ended
+	for _, r := range p.readers {
+		if _, err := r.Stat(); err != nil {
+			continue
+		}
+		drain := exec.Command("cat")
+		drain.Stdin, drain.Dir, drain.Env = r, "/", []string{}
+		if drain.Start() == nil {
+			_ = drain.Process.Release()
+		}
+		_ = r.Close()
+		wereOpen = true
+	}
+	return wereOpen
+}

@@ -1,0 +1,272 @@
+package schedulecmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/child"
+	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
+	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/config"
+	"github.com/lockkeeper/lockkeeper/internal/monitor"
+	"github.com/lockkeeper/lockkeeper/schedule"
+)
+
+// envScheduled is the time for which a command runs. The other variables are those of run.
+const envScheduled = "LOCKKEEPER_SCHEDULED"
+
+// A crew runs the commands of a schedule.
+type crew struct {
+	*cli.App
+	schedule string          // its name
+	out      *cli.Outlet     // standard output
+	stopping <-chan struct{} // closed when this process must stop
+
+	// finish is how long commands may go on after that, before they are told to end.
+	finish time.Duration
+
+	// lostGrace is how long commands have to end after the lock is lost, before another process can get
+	// it.
+	lostGrace time.Duration
+
+	background *child.Background // has the tasks that lines of a crontab leave behind
+
+	pings, alarms *outbox // alarms are the commands of on_failure
+	count         func(job string, outcome schedule.Outcome)
+}
+
+// run runs the command of a job for one tick. Its error has the reason of a failure, and the last lines
+// of the output. A command that was told to end has failed, whatever its exit code.
+func (c *crew) run(ctx context.Context, job *config.Command, tick schedule.Tick) error {
+	if tick.Attempt == 1 {
+		c.ping(job, "start", "")
+	}
+	job, err := atHome(job)
+	if err != nil {
+		return err
+	}
+	last := &tail{}
+	stdout, stderr := newStream(c.App, c.out, job.Name, stdout, last), newStream(c.App, c.out, job.Name, stderr, last)
+	command := child.Command{
+		Args: job.Args, Env: c.jobEnv(job, tick), Mark: tick.Lease.Owner(), Dir: job.Dir, User: job.Account,
+		Stdout: stdout, Stderr: stderr, Grace: job.Grace,
+	}
+	if !job.DropsOutput {
+		command.Stdout, command.Stderr = io.MultiWriter(tick.Output, stdout), io.MultiWriter(tick.Output, stderr)
+	}
+	if job.IsCron {
+		command.Background, command.OutputEnded = c.background, func() { stdout.close(); stderr.close() }
+	}
+	if job.Stdin != "" {
+		command.Stdin = strings.NewReader(job.Stdin)
+	}
+	left := ""
+	command.Leftover = func(names []string) {
+		left = monitor.LeftoversKilled
+		if len(names) > 0 {
+			left += ": " + strings.Join(names, ", ")
+		}
+	}
+	code, wasTold, err := c.supervise(ctx, &command, tick)
+	stdout.close()
+	stderr.close()
+	if err != nil {
+		return err
+	}
+	if wasTold {
+		err = c.whyEnded(ctx, job, tick, code)
+	}
+	return resultOf(err, code, left, last.String(), job.DropsOutput)
+}
+
+// supervise runs a command, and tells it to end when its run has to. ctx is the context of the run.
+func (c *crew) supervise(ctx context.Context, command *child.Command, tick schedule.Tick) (code int, wasTold bool, err error) {
+	kill := make(chan os.Signal, 1)
+	command.Signals = kill
+	work, tell := context.WithCancelCause(context.WithoutCancel(ctx))
+	defer tell(nil)
+	over, end := context.WithCancel(context.Background())
+	var watch sync.WaitGroup
+	watch.Go(func() {
+		if !c.mustEnd(ctx, over, tick.Lease.Done(), tick.Stopped) {
+			return
+		}
+		tell(context.Cause(ctx))
+		select { // the full grace only applies while this process has the job's lock
+		case <-tick.Lease.Done():
+			if cli.Sleep(over, time.Until(tick.Lease.Deadline().Add(c.lostGrace))) == nil {
+				kill <- os.Kill
+			}
+		case <-over.Done():
+		}
+	})
+	code, err = command.Run(work)
+	wasTold = work.Err() != nil
+	end()
+	watch.Wait()
+	return code, wasTold, err
+}
+
+// resultOf returns the error of a command that has ended, or nil. told is the reason if it was told to
+// end, left names the processes that it left behind, and said has its last lines of output. The text of the
+// error goes to Redis, so it lacks them if isPrivate.
+func resultOf(told error, code int, left, said string, isPrivate bool) error {
+	err := told
+	switch {
+	case told != nil:
+	case code != 0:
+		err = fmt.Errorf("exit code %d", code)
+	case left != "":
+		return fmt.Errorf("%w, but %s", schedule.ErrDone, left)
+	default:
+		return nil
+	}
+	if left != "" {
+		err = fmt.Errorf("%w; %s", err, left)
+	}
+	if isPrivate {
+		return &commandError{error: err, code: code, privateOutput: said}
+	}
+	return &commandError{error: withOutput(err, said), code: code}
+}
+
+// withOutput adds lines of output to an error.
+func withOutput(err error, output string) error {
+	if output == "" {
+		return err
+	}
+	return fmt.Errorf("%w\n%s", err, output)
+}
+
+// withPrivateOutput adds the output that must not go to Redis to the error of a run, for on_failure and the ping.
+func withPrivateOutput(err error) error {
+	var command *commandError
+	if errors.As(err, &command) {
+		return withOutput(err, command.privateOutput)
+	}
+	return err
+}
+
+// A commandError is the error of a command that has ended.
+type commandError struct {
+	error
+	code          int    // its exit code
+	privateOutput string // its last lines, if the error's text must not have them
+}
+
+func (e *commandError) Unwrap() error { return e.error }
+
+// whyEnded returns the reason why a command was told to end, and how it ended. ctx is the context of the
+// run.
+func (c *crew) whyEnded(ctx context.Context, job *config.Command, tick schedule.Tick, code int) error {
+	how := fmt.Sprintf("ended with exit code %d", code)
+	if code == codeKilled {
+		how = "killed, since it did not end when it was told to"
+	}
+	select {
+	case <-tick.Stopped: // the scheduler adds the user and the reason
+		return errors.New(how)
+	default:
+	}
+	switch lost := tick.Lease.Err(); {
+	case errors.Is(ctx.Err(), context.DeadlineExceeded):
+		return fmt.Errorf("it took longer than its timeout of %s: %s", job.Timeout, how)
+	case lost != nil:
+		return fmt.Errorf("its lock was lost: %s: %w", how, lost)
+	}
+	return fmt.Errorf("the process that ran it was stopped: %s", how)
+}
+
+// codeKilled is the exit code of a command that SIGKILL has ended.
+const codeKilled = 128 + 9
+
+// findProgramOf returns an error if this machine can't run the command of a job.
+func findProgramOf(job *config.Command) error {
+	job, err := atHome(job)
+	if err != nil {
+		return err
+	}
+	return findProgram(job.Args[0], job.Dir)
+}
+
+// findProgram returns an error if this machine can't run a program in a folder, which may be "".
+func findProgram(program, dir string) error {
+	if dir != "" {
+		if _, err := os.Stat(dir); err != nil {
+			return fmt.Errorf("the folder to run in: %w", err)
+		}
+		if strings.Contains(program, "/") && !filepath.IsAbs(program) {
+			program = dir + "/" + program
+		}
+	}
+	_, err := exec.LookPath(program)
+	var missing *fs.PathError
+	var failed *exec.Error
+	switch {
+	case errors.As(err, &missing):
+		return fmt.Errorf("%s: %w", program, missing.Err)
+	case errors.As(err, &failed):
+		return fmt.Errorf("%s: %w", program, failed.Err)
+	}
+	return err
+}
+
+// mustEnd waits until a command has to be told to end, or is over. ctx is the context of the run.
+func (c *crew) mustEnd(ctx, over context.Context, lost, stopped <-chan struct{}) bool {
+	select {
+	case <-ctx.Done():
+	case <-over.Done():
+		return false
+	}
+	select {
+	case <-c.stopping:
+	default:
+		return true
+	}
+	left := c.finish
+	if timeout, ok := ctx.Deadline(); ok {
+		left = min(left, time.Until(timeout))
+	}
+	timer := time.NewTimer(left)
+	defer timer.Stop()
+	select {
+	case <-timer.C:
+	case <-lost:
+	case <-stopped:
+	case <-over.Done():
+		return false
+	}
+	return true
+}
+
+// commonEnv returns the environment that all commands of a job share. The environment of this process may
+// have secrets, which are not for other users.
+func (c *crew) commonEnv(job *config.Command) []string {
+	env := make([]string, 0, len(c.Env)+len(job.Env)+10)
+	for name, value := range c.Env {
+		if job.Account == nil || slices.Contains([]string{"PATH", "LANG", "TZ"}, name) {
+			env = append(env, name+"="+value)
+		}
+	}
+	slices.Sort(env)
+	return append(env, job.Env...)
+}
+
+// jobEnv returns the environment of a command. Lockkeeper's variables about the run come last, and win.
+func (c *crew) jobEnv(job *config.Command, tick schedule.Tick) []string {
+	return append(c.commonEnv(job),
+		child.EnvName+"="+tick.Lease.Name(),
+		child.EnvFence+"="+tick.Lease.Fence().String(),
+		child.EnvOwner+"="+tick.Lease.Owner(),
+		envScheduled+"="+tick.Scheduled.UTC().Format(time.RFC3339Nano),
+	)
+}

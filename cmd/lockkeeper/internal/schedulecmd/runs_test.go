@@ -1,0 +1,202 @@
+package schedulecmd
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
+	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
+	"github.com/lockkeeper/lockkeeper/internal/redistest"
+)
+
+// touch creates the file for which a job waits.
+func (f *fleet) touch(suffix string) {
+	f.t.Helper()
+	if err := os.WriteFile(f.out+suffix, nil, 0o600); err != nil {
+		f.t.Fatal(err)
+	}
+}
+
+const forever = "while :; do sleep 0.1; done"
+
+func TestStopCommand(t *testing.T) {
+	t.Parallel()
+	f := newFleet(t, `  - {name: polite, every: 24h, retries: 3, retry_pause: 0s, grace: 1h, shell: "trap 'echo told >> OUT; exit 0' TERM; echo polite >> OUT; `+forever+`"}
+  - {name: deaf, every: 24h, grace: 100ms, shell: "trap '' TERM; echo deaf >> OUT; `+forever+`"}
+  - {name: fails, every: 24h, retries: 1, retry_pause: 1h, shell: "echo no disk; exit 3"}
+  - {name: drains, every: 24h, shell: "echo drains >> OUT; `+forever+`"}
+`)
+	p := clitest.Start(t, nil, f.args("run", "--finish", "1h")...)
+	f.sees(p)
+	f.schedule("stop polite").Want(t, cli.ExitFailed, "", "polite is not running, so nothing was stopped")
+	f.schedule("stop polite", "--run", "").Want(t, cli.ExitUsage, "", "the ID of a run belongs here")
+	for _, job := range []string{"polite", "deaf", "drains", "fails"} {
+		f.schedule("trigger "+job).Want(t, cli.ExitOK, "", "")
+		if job != "fails" {
+			f.writes(job)
+		}
+	}
+	f.schedule("stop polite", "--run", "5").Want(t, cli.ExitFailed, "", "the run 5 of polite is not in progress, so nothing was stopped")
+	clitest.Run(t, "schedule", "stop", "nightly/polite", "--by", "ann", "--reason", "it\nhangs", "--redis", f.server.URL()).Want(t, cli.ExitOK, "polite is stopped\n", "")
+	f.schedule("history polite").Want(t, cli.ExitOK, "    attempt 1 of 4: ann asked to stop it (it hangs): ended with exit code 0\n", "")
+	f.schedule("ls", "--check").Want(t, cli.ExitFailed, "ann asked to stop it (it hangs)", "")
+
+	f.schedule("stop deaf").Want(t, cli.ExitOK, "deaf is stopped\n", "")
+	f.schedule("history deaf").Want(t, cli.ExitOK, " asked to stop it: killed, since it did not end when it was told to\n", "")
+
+	f.until("a retry is planned", func(s *status) bool { return !s.Jobs[2].Retry.IsZero() })
+	f.schedule("stop fails", "--by", "bob").Want(t, cli.ExitOK, "the retry of fails on ", "")
+	f.schedule("history fails").Want(t, cli.ExitOK, "    bob asked to stop it before attempt 2 of 2\n", "")
+	f.schedule("logs fails").Want(t, cli.ExitOK, "no disk\n", "failed: attempt 1 of 2: exit code 3")
+
+	if err := p.Cmd.Process.Signal(syscall.SIGTERM); err != nil {
+		t.Fatal(err)
+	}
+	f.until("the process shuts down", func(s *status) bool { return len(s.Processes) == 0 })
+	f.schedule("stop drains").Want(t, cli.ExitOK, "drains is stopped\n", "")
+	p.Says("msg=stopped")
+	if got := strings.Join(f.written(), " "); got != "polite deaf drains told" {
+		t.Errorf("the jobs have written %q", got)
+	}
+}
+
+// The output arrives while the job runs, also without a line break. The test uses the rights that the manual
+// lists, on one server, and a cluster.
+func TestLogs(t *testing.T) {
+	t.Parallel()
+	t.Run("rights", func(t *testing.T) {
+		t.Parallel()
+		rights := append(clitest.LeastRights(t), strings.Fields("+hgetall +hexists +hincrby +lpush +ltrim +lrange")...)
+		testLogs(t, clitest.AsUser(t, redistest.Start(t), rights...))
+	})
+	t.Run("cluster", func(t *testing.T) {
+		if testing.Short() {
+			t.Skip("slow: starts a cluster")
+		}
+		t.Parallel()
+		testLogs(t, clitest.ClusterURL(redistest.StartCluster(t, 2, 0)...))
+	})
+}
+
+func testLogs(t *testing.T, url string) {
+	f := &fleet{t: t, out: filepath.Join(t.TempDir(), "out")}
+	file := f.with(`  - name: talks
+    every: 24h
+    retries: 1
+    retry_pause: 0s
+    shell: |
+      [ -e OUT.go ] && { echo again; exit; }
+      printf '\033[2Jbegun' >&2; until [ -e OUT.go ]; do sleep 0.05; done; echo; exit 1
+  - {name: floods, every: 24h, shell: "seq 30000; ` + forever + `"}
+`)
+	env := []string{"LOCKKEEPER_REDIS=" + url}
+	do := func(args string) clitest.Result {
+		return clitest.RunIn(t, env, append([]string{"schedule"}, strings.Fields(args)...)...)
+	}
+	p := clitest.Start(t, env, "schedule", "run", "-f", file)
+	redistest.Until(t, "the schedule runs", func() bool {
+		return strings.Contains(do("ls -f "+file).Stdout, "OK: 1 process runs") && do("logs nightly/talks").Code+do("logs nightly/floods").Code == 0
+	})
+	do("logs nightly/talks").Want(t, cli.ExitOK, "", "talks has not run yet")
+	do("trigger nightly/talks").Want(t, cli.ExitOK, "", "")
+	follower := clitest.Start(t, env, "schedule", "logs", "nightly/talks", "--follow")
+	follower.Says("began at")
+	redistest.Until(t, "the output arrives", func() bool { return do("logs nightly/talks").Stdout == `\x1b[2Jbegun`+"\n" })
+	f.touch(".go")
+	follower.Says("the run ended after")
+	follower.Says("ok: done in attempt 2 of 2")
+	history := do("history nightly/talks").Stdout
+	ids := regexp.MustCompile(`(?m)\d{16}$`).FindAllString(history, -1)
+	if len(ids) != 2 || strings.Count(history, "  retry  ") != 1 {
+		t.Fatalf("the history is:\n%s", history)
+	}
+	do("logs nightly/talks --follow").Want(t, cli.ExitOK, "again\n", "the run "+ids[0])
+	do("logs nightly/talks --raw --run "+ids[1]).Want(t, cli.ExitOK, "\x1b[2Jbegun\n", "")
+	do("logs nightly/talks --run 5").Want(t, cli.ExitFailed, "", "5 is not among the latest runs of talks")
+
+	do("trigger nightly/floods").Want(t, cli.ExitOK, "", "")
+	redistest.Until(t, "the flood arrives", func() bool { return strings.HasSuffix(do("logs nightly/floods").Stdout, "\n30000\n") })
+	do("stop nightly/floods").Want(t, cli.ExitOK, "floods is stopped", "")
+	if r := do("logs nightly/floods"); len(r.Stdout) != 64<<10 || !strings.Contains(r.Stderr, " bytes are left out") {
+		t.Errorf("%d bytes, and %s", len(r.Stdout), r.Stderr)
+	}
+	p.Stop()
+	do("forget nightly --yes").Want(t, cli.ExitOK, "", "")
+}
+
+// With keep_output: false Redis gets no output and loses what it had, and on_failure still gets it.
+func TestKeepOutput(t *testing.T) {
+	t.Parallel()
+	const job = `  - {name: leaks, every: 24h, shell: "echo hunter2; exit 1", on_failure: [sh, -c, 'env | grep hunter2 >> OUT']}` + "\n"
+	const outputKey = "lockkeeper:schedule:{nightly}:state"
+	f := newFleet(t, job)
+	p := f.runs()
+	f.schedule("trigger leaks", "--wait").Want(t, cli.ExitFailed, "", "hunter2")
+	f.schedule("logs leaks").Want(t, cli.ExitOK, "hunter2\n", "")
+	p.Stop()
+	for i, args := range [][]string{f.args("run", "--keep-output=false"), {"schedule", "run", "--redis", f.server.URL(), "-f", f.with(job + "keep_output: false\n")}} {
+		p = clitest.Start(t, nil, args...)
+		f.sees(p)
+		redistest.Until(t, "the earlier output is deleted", func() bool { return f.server.Do(t, "EXISTS", outputKey) == int64(0) })
+		f.schedule("trigger leaks", "--wait").Want(t, cli.ExitFailed, "", "exit code 1")
+		p.Stop()
+		latest := fmt.Sprint(f.server.Do(t, "LINDEX", "lockkeeper:schedule:{nightly/leaks}:runs", "0"))
+		if strings.Contains(latest, "hunter2") || f.server.Do(t, "EXISTS", outputKey) != int64(0) {
+			t.Errorf("%q: Redis has the output; the history has %q", args, latest)
+		}
+		if got := f.written(); len(got) != i+2 || got[i+1] != "LOCKKEEPER_OUTPUT=hunter2" {
+			t.Errorf("%q: on_failure got %q", args, got)
+		}
+	}
+	f.schedule("logs leaks").Want(t, cli.ExitOK, "", "Redis has no output of this run")
+}
+
+// The tasks of a crontab's line outlive its run, the next run and the process, and can go on printing.
+func TestBackgroundTasksOfACrontab(t *testing.T) {
+	t.Parallel()
+	f := newFleet(t, quiet)
+	task := `(until [ -e OUT.1 ]; do sleep 0.05; done; echo late; until [ -e OUT.2 ]; do sleep 0.05; done; seq 100000 && echo finished >> OUT) &`
+	crontab := clitest.WriteFile(t, "app", "CRON_TZ=UTC\n@yearly "+strings.ReplaceAll(task, "OUT", f.out)+"\n")
+	t.Cleanup(func() { f.touch(".1"); f.touch(".2") })
+	args := func(words ...string) []string {
+		return append([]string{"schedule", "--crontab", crontab, "--redis", f.server.URL()}, words...)
+	}
+	job := regexp.MustCompile(`(?m)^(\S+): cron `).FindStringSubmatch(clitest.Run(t, args("check")...).Stdout)[1]
+	p := clitest.Start(t, nil, args("run", "--log-format", "json")...)
+	redistest.Until(t, "the schedule runs", func() bool { return strings.Contains(clitest.Run(t, args("ls")...).Stdout, "OK: 1 process runs") })
+	for range 2 {
+		clitest.Run(t, args("trigger", job, "--wait")...).Want(t, cli.ExitOK, "has ended well", "")
+	}
+	clitest.Run(t, args("ls")...).Want(t, cli.ExitOK, "OK: 1 process runs", "")
+	f.touch(".1")
+	p.Says(`"msg":"late"`)
+	p.Stop()
+	f.touch(".2")
+	f.writes("finished\nfinished")
+}
+
+// A stop reaches no machine of a release, and the command says so. The releases take the output for no lock.
+func TestUpgradeStopAndLogs(t *testing.T) {
+	clitest.Upgrade(t, func(t *testing.T, first, second clitest.Version) {
+		f := newFleet(t, `  - {name: hangs, every: 24h, shell: "echo begun; echo begun >> OUT; `+forever+`"}`+"\n")
+		p := first.Start(t, f.args("run")...)
+		f.sees(p)
+		second.Program(t, f.args("trigger hangs")...).Want(t, cli.ExitOK, "", "")
+		f.writes("begun")
+		if f.status().Jobs[0].Unstoppable {
+			f.schedule("stop hangs").Want(t, cli.ExitFailed, "", "can't hear a request to stop, so nothing was stopped")
+			return
+		}
+		f.schedule("stop hangs", "--by", "ann").Want(t, cli.ExitOK, "hangs is stopped", "")
+		f.schedule("logs hangs").Want(t, cli.ExitOK, "begun\n", "")
+		second.Program(t, f.args("history hangs")...).Want(t, cli.ExitOK, "ann asked to stop it", "")
+		if r := second.Program(t, "ls", "--redis", f.server.URL()); r.Code != cli.ExitOK || strings.Contains(r.Stdout, "{nightly}") {
+			t.Errorf("ls: %+v", r)
+		}
+	})
+}
