@@ -154,16 +154,16 @@ func TestScheduleHistoryLines(t *testing.T) {
 	t.Parallel()
 	at := func(d time.Duration) time.Time { return clitest.Now.Add(d) }
 	runs := []schedule.Run{
-		{Scheduled: at(0), Triggered: true, Started: at(30 * time.Millisecond), Ended: at(2 * time.Second), Outcome: schedule.Failed, Who: "web-1/12", Fence: 1797487937504263, ID: "1797487937504263", Error: "exit code 3\ncan't open \x1b[31mx\n  line 2"},
-		{Scheduled: at(-10*time.Hour - 30*time.Minute), Started: at(-10*time.Hour - 30*time.Minute - time.Second), Ended: at(-10 * time.Hour), Outcome: schedule.OK, Who: "web-2/77", Fence: 1797487937504262, ID: "1797487937504262"},
-		{Scheduled: at(-34*time.Hour - 30*time.Minute), Started: at(-30 * time.Hour), Ended: at(-29 * time.Hour), Outcome: schedule.Lost, Who: "web-2/77", Fence: 1797487937504261, ID: "1797487937504261"},
+		{Scheduled: at(0), Triggered: true, Started: at(30 * time.Millisecond), Ended: at(2 * time.Second), Outcome: schedule.Failed, Who: "web-1/12", Fence: 1797487937504263, ID: "1796126400030063", Error: "exit code 3\ncan't open \x1b[31mx\n  line 2"},
+		{Scheduled: at(-10*time.Hour - 30*time.Minute), Started: at(-10*time.Hour - 30*time.Minute - time.Second), Ended: at(-10 * time.Hour), Outcome: schedule.OK, Who: "web-2/77", Fence: 1797487937504262, ID: "1796126400030062"},
+		{Scheduled: at(-34*time.Hour - 30*time.Minute), Started: at(-30 * time.Hour), Ended: at(-29 * time.Hour), Outcome: schedule.Lost, Who: "web-2/77", Fence: 1797487937504261, ID: "1796126400030061"},
 	}
 	table := nightlyTable(t)
 	clitest.Golden(t, "schedule-history.txt", strings.Join(table.historyLines("report", runs, clitest.Now), "\n")+"\n")
 	if got := table.historyLines("report", nil, clitest.Now); len(got) != 1 || got[0] != "report has not run yet" {
 		t.Errorf("%q", got)
 	}
-	next := schedule.Run{Started: at(0), Fence: 1797487937504264, ID: "1797487937504264"}
+	next := schedule.Run{Started: at(0), Fence: 1797487937504264, ID: "1796126400030064"}
 	for _, tt := range []struct {
 		job  schedule.JobStatus
 		want schedule.Outcome // of the first run
@@ -171,7 +171,8 @@ func TestScheduleHistoryLines(t *testing.T) {
 		{schedule.JobStatus{}, schedule.Failed},
 		{schedule.JobStatus{Running: &next}, "not yet"},
 		{schedule.JobStatus{Interrupted: &next}, schedule.Lost},
-		{schedule.JobStatus{Running: &schedule.Run{Fence: runs[0].Fence}}, schedule.Failed}, // it has ended since
+		{schedule.JobStatus{Running: &schedule.Run{ID: runs[0].ID}}, schedule.Failed},              // it has ended since
+		{schedule.JobStatus{Running: &schedule.Run{Fence: runs[0].Fence, ID: next.ID}}, "not yet"}, // a leader has one fence for all runs
 	} {
 		if got := withUnfinished(runs, &tt.job, at(time.Minute)); got[0].Outcome != tt.want || got[len(got)-1] != runs[2] {
 			t.Errorf("%+v, want %s", got[0], tt.want)
@@ -239,7 +240,7 @@ func TestJobsWithoutAFile(t *testing.T) {
 	do("trigger", "nightly/report", "--wait").Want(t, cli.ExitFailed, "", "failed: exit code 3\n    No space left\n")
 	do("history", "nightly/report").Want(t, cli.ExitOK, " JST  ", "")
 	do("pause", "nightly/report", "--reason", "test").Want(t, cli.ExitOK, "report is paused until lockkeeper schedule resume nightly/report\n", "")
-	f.schedule("ls").Want(t, cli.ExitOK, "also JOB PAUSED: report by ", "")
+	f.schedule("ls").Want(t, cli.ExitOK, "also JOB PAUSED: report was paused by ", "")
 	do("resume", "nightly/report").Want(t, cli.ExitOK, "report goes on\n", "")
 
 	do("history", "report").Want(t, cli.ExitUsage, "", "which schedule? Name its file, as in -f nightly.yaml report; or write SCHEDULE/report")
