@@ -85,19 +85,12 @@ func (c *Conn) do(ctx context.Context, cmd rueidis.Completed) (any, error) {
 func (c *Conn) send(ctx context.Context, cmd rueidis.Completed) (any, error) {
 	ctx, stop := c.finder.Follow(ctx)
 	defer stop()
-	do, isSecond := c.client.Do, script.IsSecondTry(ctx)
-	switch {
-	case c.own != nil && isSecond:
-		do = c.own.doOnNew
-	case c.own != nil && c.own.wanted.Load():
-		do = c.own.do
-	}
 	began, answered := int64(time.Since(c.start)), c.answered.Load()
 	var result rueidis.RedisResult
-	if proven := answered > 0 && began-answered < provenFor; (proven || ctx.Done() == nil) && !c.finder.Lost() && !isSecond {
-		result = do(ctx, cmd)
+	if proven := answered > 0 && began-answered < provenFor; (proven || ctx.Done() == nil) && !c.finder.Lost() && !script.IsSecondTry(ctx) {
+		result = c.doOnConnection(ctx, cmd)
 	} else {
-		result = orLeave(ctx, cmd, do)
+		result = orLeave(ctx, cmd, c.doOnConnection)
 	}
 	if script.Unsent(result.NonRedisError()) != nil && !c.OneServer() {
 		result = orLeave(ctx, cmd.Pin(), c.redirected)
@@ -110,6 +103,17 @@ func (c *Conn) send(ctx context.Context, cmd rueidis.Completed) (any, error) {
 		c.answered.Store(max(began, 1))
 	}
 	return reply(result)
+}
+
+// doOnConnection runs a command on the client's shared connections or, after a failover, on the Conn's own.
+func (c *Conn) doOnConnection(ctx context.Context, cmd rueidis.Completed) rueidis.RedisResult {
+	switch {
+	case c.own != nil && script.IsSecondTry(ctx):
+		return c.own.doOnNew(ctx, cmd)
+	case c.own != nil && c.own.wanted.Load():
+		return c.own.do(ctx, cmd)
+	}
+	return c.client.Do(ctx, cmd)
 }
 
 // grace is how long a call may go on after the end of its context. Most calls end by themselves in this

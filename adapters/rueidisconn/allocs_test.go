@@ -1,0 +1,33 @@
+//go:build !race
+
+package rueidisconn
+
+import (
+	"context"
+	"testing"
+
+	"github.com/lockkeeper/lockkeeper/internal/redistest"
+)
+
+// The Conn adds no allocation to those of rueidis. The race detector would make the counts vary, because it drops
+// items from a sync.Pool at random.
+func TestCallAllocatesNothing(t *testing.T) {
+	server := redistest.Start(t)
+	sha := server.Do(t, "SCRIPT", "LOAD", "return 1").(string)
+	client := connect(t, options(redistest.Target{Addr: server.Addr()}))
+	conn, keys := New(client), []string{"{orders}"}
+	ctx := context.Background() // with a context that can end, a pause of the machine would move the call to a goroutine
+	raw := testing.AllocsPerRun(500, func() {
+		if err := client.Do(ctx, client.B().Evalsha().Sha1(sha).Numkeys(1).Key(keys...).Build()).Error(); err != nil {
+			t.Fatal(err)
+		}
+	})
+	adapted := testing.AllocsPerRun(500, func() {
+		if _, err := conn.EvalSha(ctx, sha, keys, nil); err != nil {
+			t.Fatal(err)
+		}
+	})
+	if adapted != raw {
+		t.Errorf("a call allocates %v times through the Conn, and %v times through rueidis", adapted, raw)
+	}
+}
