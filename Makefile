@@ -9,14 +9,17 @@ SEED      := $(or $(SEED),$(shell date +%s))
 # of the adapters.
 MODULES := . lab goredisconn rueidisconn gocronlock
 
+# go.mod has the oldest versions of the dependencies that work. This flag selects the current ones.
+CURRENT := -modfile=packaging/current.mod
+
 # $(call each,COMMAND) runs a command in every module, also after one has failed. It fails if any of them has.
 each = rc=0; for m in $(MODULES); do (cd $$m && $(1)) || { echo "failed in module $$m: $(1)"; rc=1; }; done; exit $$rc
 
 # $(call lab,PROGRAM,BUILD FLAGS) builds a program of lab, and runs it in the root.
 lab = go build -C lab $(2) -o ../bin/$(1) ./$(1) && bin/$(1) $(ARGS)
 
-# Compiling all packages takes minutes for each set of flags. So everything that does not need the race detector has
-# the flags of make build. With -trimpath, a new clone uses what another one has compiled.
+# Compiling all packages takes minutes for each set of flags and versions. So everything that does not need the race
+# detector has the flags of make build. With -trimpath, a new clone uses what another one has compiled.
 export GOFLAGS += -trimpath
 vet lint test test-install test-plain-%: export CGO_ENABLED := 0
 
@@ -61,7 +64,7 @@ test: deps ## the lock, the schedule, the flush and the commands on real servers
 test-short: test
 
 test-all: deps-all lint ## lint, race detector, browser, packages, MySQL, Galera, failovers, upgrades, docs and the short tests of lab
-	@$(MAKE) --no-print-directory --keep-going --jobs 2 test-race-root test-plain-root test-plain-bulk test-plain-lab test-race-lab test-plain-browser
+	@$(MAKE) --no-print-directory --keep-going --jobs 2 test-race-root test-plain-root test-plain-bulk test-plain-lab test-race-lab test-plain-browser test-plain-drivers
 
 # make test-all runs the packages of PLAIN without the race detector, in a fraction of the CPU time: they have no
 # goroutines, or their tests mostly start programs. lab/pipe runs both ways. -short leaves the long suites of lab to
@@ -78,14 +81,19 @@ test-race-%: export CGO_ENABLED := 1
 # By default, the race detector delays the end of each process by a second.
 test-race-%: export GORACE := atexit_sleep_ms=0
 
+# The race detector runs with the current dependencies. make test and the other runs in the root have the oldest.
 test-race-root:
-	@$(call gotest,.) $(RACE) -skip '^$(BULK)$$' $$($(ALL_PACKAGES) | grep -Ev '$(PLAIN)')
+	@$(call gotest,.) $(CURRENT) $(RACE) -skip '^$(BULK)$$' $$($(ALL_PACKAGES) | grep -Ev '$(PLAIN)')
 
 test-plain-root:
 	@$(call gotest,.) $$($(ALL_PACKAGES) | grep -E '$(PLAIN)')
 
 test-plain-bulk:
 	@$(call gotest,.) -run '^$(BULK)$$' $$(grep -rlE --include='*_test.go' --exclude-dir=lab '^func $(BULK)\b' . | xargs dirname)
+
+# make test leaves out the failovers, MySQL and the other slow tests of the oldest drivers.
+test-plain-drivers:
+	@$(call gotest,.) ./adapters/... ./internal/store
 
 test-race-lab:
 	@$(call gotest,lab) -short $(RACE) $$(go list -C lab -e ./... | grep -Ev '$(PLAIN)')
@@ -103,7 +111,7 @@ test-install: deps-all ## install from a copy of this repository, and run the ex
 	@go test -count=1 ./packaging
 
 build: ## build bin/lockkeeper
-	CGO_ENABLED=0 go build -buildvcs=auto -o bin/lockkeeper ./cmd/lockkeeper
+	CGO_ENABLED=0 go build $(CURRENT) -buildvcs=auto -o bin/lockkeeper ./cmd/lockkeeper
 
 dist: ## dist/: archives for Linux, macOS and Windows, and for Linux deb, rpm and the files of the image; ARGS='-platforms linux/arm64'
 	@go run ./packaging/dist $(ARGS)
@@ -146,10 +154,10 @@ fuzz: ## every fuzz function of every module for FUZZTIME (10s)
 	@FUZZTIME=$(FUZZTIME) scripts/fuzz.sh $(MODULES)
 
 tidy: ## go mod tidy in every module
-	@go -C packaging/tools mod tidy && $(call each,go mod tidy)
+	@go -C packaging/tools mod tidy && go mod tidy $(CURRENT) && $(call each,go mod tidy)
 
 tidy-check: ## fail if go mod tidy would change a file
-	@go -C packaging/tools mod tidy -diff && $(call each,go mod tidy -diff)
+	@go -C packaging/tools mod tidy -diff && go mod tidy $(CURRENT) -diff && $(call each,go mod tidy -diff)
 
 clean: ## remove the files that the targets above have made
 	rm -rf bin dist demo-* coverage.*

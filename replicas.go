@@ -146,7 +146,7 @@ func (l *Lock) obtainReplicated(ctx context.Context, how manner) (*Lease, error)
 
 // endsWait reports whether a waiting call returns an error of confirm, and does not ask again.
 func (l *Lock) endsWait(err error) bool {
-	if _, tooFew := errors.AsType[*script.TooFewError](err); tooFew {
+	if errors.As(err, new(*script.TooFewError)) {
 		return l.failsOnTooFew
 	}
 	r := troubled(err)

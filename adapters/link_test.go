@@ -62,7 +62,7 @@ func (c linkConn) Write(b []byte) (int, error) {
 
 var overLink = map[string]func(t *testing.T, k *link, addr string) lockkeeper.Conn{
 	"go-redis": func(t *testing.T, k *link, addr string) lockkeeper.Conn {
-		return goRedis(t, redis.NewClient(&redis.Options{Addr: addr, Dialer: k.dial}))
+		return goRedis(t, redis.NewClient(&redis.Options{Addr: addr, Dialer: redistest.GoRedisDialer(t, redis.Version(), k.dial)}))
 	},
 	"rueidis": func(t *testing.T, k *link, addr string) lockkeeper.Conn {
 		return newRueidis(t, rueidisOver(k, addr))
@@ -166,7 +166,7 @@ func TestSlowOrDeadLink(t *testing.T) {
 func slowClient(t *testing.T, k *link, addr string, delay time.Duration, cfg lockkeeper.Config) *lockkeeper.Client {
 	k.delay.Store(int64(delay))
 	conn := goRedis(t, redis.NewClient(&redis.Options{
-		Addr: addr, Dialer: k.dial, DialTimeout: 10 * time.Second, ReadTimeout: 10 * time.Second,
+		Addr: addr, Dialer: redistest.GoRedisDialer(t, redis.Version(), k.dial), DialTimeout: 10 * time.Second, ReadTimeout: 10 * time.Second,
 		// go-redis asks for these under a mutex, and waiting for that would stop the bubble's clock.
 		MaintNotificationsConfig: &maintnotifications.Config{Mode: maintnotifications.ModeDisabled},
 	}))
@@ -249,7 +249,7 @@ func TestLossNamesAUsedUpPool(t *testing.T) {
 		}
 	}
 	runInBubble(t, "go-redis", func(t *testing.T, k *link) {
-		rdb := redis.NewClient(&redis.Options{Addr: addr, Dialer: k.dial, PoolSize: 1, PoolTimeout: time.Hour})
+		rdb := redis.NewClient(&redis.Options{Addr: addr, Dialer: redistest.GoRedisDialer(t, redis.Version(), k.dial), PoolSize: 1, PoolTimeout: time.Hour})
 		lease := acquire(t, warmClient(t, goRedis(t, rdb)), "orders")
 		taken := rdb.Conn()
 		defer taken.Close()

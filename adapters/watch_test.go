@@ -87,7 +87,8 @@ func TestWatch(t *testing.T) {
 	server.Do(t, "ACL", "SETUSER", "default", "-psubscribe")
 	for name, conn := range conns {
 		err := conn.(lockkeeper.Watcher).Watch(t.Context(), lockkeeper.Watch{Key: "k", Patterns: []string{"*"}}, func() { t.Errorf("%s is ready", name) }, nil)
-		if reply, ok := errors.AsType[*lockkeeper.ReplyError](err); !ok || reply.Code != "NOPERM" {
+		var reply *lockkeeper.ReplyError
+		if !errors.As(err, &reply) || reply.Code != "NOPERM" {
 			t.Errorf("%s without the right: %v", name, err)
 		}
 	}

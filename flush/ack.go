@@ -138,7 +138,7 @@ func (s *Session) sendAck(ctx context.Context, r *receipt) error {
 
 func (e *Engine) acknowledge(ctx context.Context, epoch int64, ack *ledger.Ack) (ledger.AckCounts, error) {
 	counts, err := e.ledger.Acknowledge(ctx, epoch, ack)
-	if _, fenced := errors.AsType[*ledger.EpochError](err); fenced {
+	if errors.As(err, new(*ledger.EpochError)) {
 		err = fmt.Errorf("%w: %w", sqlfence.ErrFenced, err)
 	}
 	return counts, err

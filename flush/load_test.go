@@ -76,8 +76,9 @@ func (w *world) loadAndFlushAgain() {
 
 func TestLoadOfEverySourceAndType(t *testing.T) {
 	t.Parallel()
+	seven := "7"
 	typed := flush.Mapping{Keys: "typed:{id}", Table: "typed", Create: true, Key: []flush.Column{{Name: "id", Type: flush.Bytes}},
-		Columns: []flush.Column{{Name: "unset", Type: flush.Int64, Default: new("7"), Nulls: []string{"nil"}}}}
+		Columns: []flush.Column{{Name: "unset", Type: flush.Int64, Default: &seven, Nulls: []string{"nil"}}}}
 	fields := []string{"unset", "nil"}
 	for typ, text := range map[flush.Type]string{
 		flush.Text: "", flush.Bytes: "\xff\x00", flush.Int64: "-5", flush.Float64: "12000000", flush.Bool: "1", flush.Decimal(8, 2): "19.90",

@@ -251,7 +251,8 @@ func loadEveryKindOfEntry(t *testing.T, rdb redis.UniversalClient) {
 		m := flush.Mapping{Keys: key, Source: source, Each: each, Table: "total", Create: true, Columns: []flush.Column{{Name: "n", Type: flush.Int64}},
 			Key: []flush.Column{{Name: "kind", Type: flush.Text, Default: &key}, {Name: "id", Type: flush.Int64}}}
 		if each == nil {
-			m.Key[1].Default = new("0")
+			zero := "0"
+			m.Key[1].Default = &zero
 		}
 		return m
 	}

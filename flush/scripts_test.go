@@ -103,7 +103,8 @@ func playScripts(ctx context.Context, conn lockkeeper.Conn, empty func()) error 
 				args[i] = strings.Trim(args[i], "'")
 			}
 			reply, err := script.New(source).Run(ctx, conn, new(script.Dialect), keys, args)
-			if refused, ok := errors.AsType[*lockkeeper.ReplyError](err); ok && want != "" {
+			var refused *lockkeeper.ReplyError
+			if errors.As(err, &refused) && want != "" {
 				reply = refused.Code
 			} else if err != nil {
 				return fmt.Errorf("scripts.txt:%d: %w", i+1, err)

@@ -102,7 +102,8 @@ func TestTakeParksAndRetries(t *testing.T) {
 		w.want(w.passOf(s), flush.Stats{Keys: 1, Upserts: 1, Taken: 1, Parked: 3})
 		w.rows(allViews, "105;200;300")
 		w.wantReply("map[post_1e0:3 post_x:2 total:1]", "HGETALL", "views")
-		w.parked(new(w.parkedEntries()["post_4=7"]).Name(), "no row with id = 4")
+		entry := w.parkedEntries()["post_4=7"]
+		w.parked(entry.Name(), "no row with id = 4")
 
 		w.do("DEL", w.keys().Parked) // the database has the entries
 		s = w.session()
@@ -361,7 +362,8 @@ func TestWriteFunc(t *testing.T) {
 		w.createPosts().do("RPUSH", "events", `{"n":1}`, `{"n":-50}`, `{"n":2}`, `{"n":null}`, `{"n":999999}`, `{"n":4}`)
 		w.pass()
 		w.rows(allViews, "107;207;307")
-		w.parked(new(w.parkedEntries()[`={"n":-50}`]).Name(), "it is negative")
+		entry := w.parkedEntries()[`={"n":-50}`]
+		w.parked(entry.Name(), "it is negative")
 		w.status(0, 3)
 	}, m)
 }

@@ -91,8 +91,8 @@ func TestValuesAsTheyAre(t *testing.T) {
 }
 
 func TestRowsOfItems(t *testing.T) {
-	id, n, constant := Column{Name: "id", Type: Int64}, Column{Name: "n", Type: Int64}, Column{Name: "c", Type: Int64, Default: new("9")}
-	one, hour := Column{Name: "c", Type: Int64, Constant: new("1")}, Column{Name: "at", Type: Timestamp}
+	id, n, constant := Column{Name: "id", Type: Int64}, Column{Name: "n", Type: Int64}, Column{Name: "c", Type: Int64, Default: pointerTo("9")}
+	one, hour := Column{Name: "c", Type: Int64, Constant: pointerTo("1")}, Column{Name: "at", Type: Timestamp}
 	each := func(source Source, name, pattern string, columns ...Column) Mapping {
 		return Mapping{Keys: "k", Source: source, Each: &Each{Name: name, Value: pattern}, Key: columns[:1], Columns: columns[1:]}
 	}
@@ -167,8 +167,8 @@ func TestAdviceFitsTheColumn(t *testing.T) {
 func TestDefaultNow(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := Mapping{Keys: "{id}", Table: "t", Key: []Column{{Name: "id", Type: Text}}, Columns: []Column{
-			{Name: "given", Type: Date, Default: new(Now)}, {Name: "at", Type: "timestamp(s)", Default: new(Now)},
-			{Name: "day", Type: Date, Default: new(Now), Zone: "America/New_York"}, {Name: "word", Type: Text, Default: new(Now)},
+			{Name: "given", Type: Date, Default: pointerTo(Now)}, {Name: "at", Type: "timestamp(s)", Default: pointerTo(Now)},
+			{Name: "day", Type: Date, Default: pointerTo(Now), Zone: "America/New_York"}, {Name: "word", Type: Text, Default: pointerTo(Now)},
 		}}
 		if err := m.Check(); err != nil {
 			t.Fatal(err)
@@ -179,3 +179,5 @@ func TestDefaultNow(t *testing.T) {
 		wantCells(t, Now, row, bad, `"2026-01-02" 2000-01-01T01:00:00Z "1999-12-31" "now"`)
 	})
 }
+
+func pointerTo[T any](v T) *T { return &v }

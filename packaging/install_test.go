@@ -89,6 +89,49 @@ func TestRootPackageNeedsNothingElse(t *testing.T) {
 	u.run("go mod init example.com/empty && go get github.com/lockkeeper/lockkeeper@main && go build .")
 }
 
+// oldService is the go.mod of a service whose versions go get must leave alone. Raise one only for a hole that
+// Lockkeeper reaches or a feature that it needs, and name the reason in Lockkeeper's go.mod.
+const oldService = `module example.com/service
+
+go 1.25.0
+
+require (
+	github.com/alicebob/miniredis/v2 v2.36.0
+	github.com/go-co-op/gocron/v2 v2.16.1
+	github.com/go-sql-driver/mysql v1.8.1
+	github.com/gomodule/redigo v1.9.2
+	github.com/jackc/pgx/v5 v5.7.4
+	github.com/prometheus/client_golang v1.20.5
+	github.com/redis/go-redis/v9 v9.20.0
+	github.com/redis/rueidis v1.0.77
+	github.com/spf13/cobra v1.8.1
+	github.com/spf13/pflag v1.0.7
+	go.opentelemetry.io/otel/sdk v1.34.0
+	golang.org/x/crypto v0.31.0
+	golang.org/x/sync v0.22.0
+	golang.org/x/term v0.27.0
+	modernc.org/sqlite v1.53.0
+)
+`
+
+// Adding Lockkeeper with all its adapters changes no version that a service has, directly or indirectly, and not its
+// version of Go.
+func TestGoGetUpgradesNothing(t *testing.T) {
+	u := newUser(t)
+	if err := os.WriteFile(filepath.Join(u.dir, "go.mod"), []byte(oldService), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	const versions = "go list -mod=mod -m -f '{{.Path}} {{.Version}}' go all 2>/dev/null"
+	before := u.run(versions)
+	u.run("go get github.com/lockkeeper/lockkeeper/adapters/{goredisconn,rueidisconn,redigoconn,gocronlock,otellockkeeper}@main")
+	after := u.run(versions)
+	for line := range strings.Lines(before) {
+		if !strings.Contains("\n"+after, "\n"+line) {
+			t.Errorf("go get has replaced %s", strings.TrimSpace(line))
+		}
+	}
+}
+
 // The former path of an adapter can be fetched by itself, and names the new path.
 func TestFormerPath(t *testing.T) {
 	u := newUser(t)

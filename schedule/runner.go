@@ -193,8 +193,8 @@ func (r *runner) take(ctx context.Context, w work) (*lockkeeper.Lease, error) {
 
 // logFailoverPause says once for each failover pause that the job waits for it. err is the result of Try.
 func (r *runner) logFailoverPause(err error) {
-	held, isHeld := errors.AsType[*lockkeeper.HeldError](err)
-	isPaused := isHeld && held.Paused
+	var held *lockkeeper.HeldError
+	isPaused := errors.As(err, &held) && held.Paused
 	if wasPaused := r.inFailoverPause.Swap(isPaused); isPaused && !wasPaused {
 		r.s.cfg.Logger.Info("a job waits for the end of the failover pause", "schedule", r.s.cfg.Name, "job", r.Name, "left", held.Left)
 	}

@@ -114,7 +114,7 @@ func (r *runner) claim(ctx context.Context, lease *lockkeeper.Lease, w *work) (b
 		if errors.Is(err, script.ErrNotReplicated) { // the server has the claim, so no other process would run the tick
 			failures = 1
 		}
-		_, answered := errors.AsType[*lockkeeper.ReplyError](err)
+		answered := errors.As(err, new(*lockkeeper.ReplyError))
 		if isRefusal(err) || (answered && failures == 0) || failures+1 >= mostClaims || rest(ctx, script.Backoff(failures)) != nil {
 			return false, err
 		}

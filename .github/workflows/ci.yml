@@ -31,6 +31,7 @@ jobs:
           init-shell: none
       - run: .ci/run
 
+  # With the oldest Go that go.mod allows.
   cross:
     runs-on: ubuntu-24.04
     timeout-minutes: 20
@@ -40,5 +41,6 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-go@v6
         with:
-          go-version-file: go.mod
+          go-version: '1.25'
+      - run: go vet ./...
       - run: make cross

@@ -51,7 +51,7 @@ func TestElector(t *testing.T) {
 		if n := second.runs.Load(); n != 0 {
 			t.Errorf("the second has run %d times beside the first", n)
 		}
-		if err := first.scheduler.Shutdown(); err != nil {
+		if err := first.scheduler.StopJobs(); err != nil {
 			t.Error(err)
 		}
 		first.elector.Close()

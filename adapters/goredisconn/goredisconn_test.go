@@ -187,7 +187,7 @@ func TestClientStaysAsItIs(t *testing.T) {
 	t.Parallel()
 	server, bridge := redistest.Start(t), new(redistest.Bridge)
 	synctest.Test(t, func(t *testing.T) {
-		opts := &redis.Options{Addr: server.Addr(), ReadTimeout: 300 * time.Millisecond, MaxRetries: -1, Dialer: bridge.Dial}
+		opts := &redis.Options{Addr: server.Addr(), ReadTimeout: 300 * time.Millisecond, MaxRetries: -1, Dialer: redistest.GoRedisDialer(t, redis.Version(), bridge.Dial)}
 		rdb := connect(t, opts)
 		before := *rdb.Options()
 		conn := New(rdb)
@@ -251,7 +251,7 @@ func TestTiming(t *testing.T) {
 	for name, protocol := range map[string]int{"RESP2": 2, "RESP3": 3} {
 		t.Run(name, func(t *testing.T) {
 			redistest.TimingSuite(t, func(t *testing.T, to redistest.Target) lockkeeper.Conn {
-				return New(connect(t, &redis.Options{Addr: to.Addr, Protocol: protocol, Dialer: to.Bridge.Dial}))
+				return New(connect(t, &redis.Options{Addr: to.Addr, Protocol: protocol, Dialer: redistest.GoRedisDialer(t, redis.Version(), to.Bridge.Dial)}))
 			})
 		})
 	}

@@ -25,7 +25,8 @@ func startRedis(t *testing.T) *redistest.Conn {
 
 // describe writes a reply with its types, or the code of an error.
 func describe(reply any, err error) string {
-	if refused, ok := errors.AsType[*lockkeeper.ReplyError](err); ok {
+	var refused *lockkeeper.ReplyError
+	if errors.As(err, &refused) {
 		return refused.Code
 	}
 	return fmt.Sprintf("%#v %v", reply, err)

@@ -40,7 +40,11 @@ func IsSecondTry(ctx context.Context) bool { return ctx.Value(SecondTryKey{}) ==
 // Unsent returns the error of connecting if a request has failed with that, and nil otherwise. Such a request
 // was never sent, so it is safe to repeat.
 func Unsent(err error) *net.OpError {
-	if dial, ok := errors.AsType[*net.OpError](err); ok && dial.Op == "dial" {
+	if err == nil {
+		return nil // every request comes here, and errors.As would allocate
+	}
+	var dial *net.OpError
+	if errors.As(err, &dial) && dial.Op == "dial" {
 		return dial
 	}
 	return nil
@@ -50,8 +54,11 @@ func Unsent(err error) *net.OpError {
 // before, while the client was idle. Rueidis also closes a connection if another request had no answer in time, and
 // returns that error for all requests on it.
 func Closed(err error) bool {
-	used, ok := errors.AsType[*net.OpError](err)
-	return errors.Is(err, io.EOF) || errors.Is(err, context.DeadlineExceeded) || ok && used.Op != "dial" && !used.Timeout()
+	if err == nil {
+		return false
+	}
+	var used *net.OpError
+	return errors.Is(err, io.EOF) || errors.Is(err, context.DeadlineExceeded) || (errors.As(err, &used) && used.Op != "dial" && !used.Timeout())
 }
 
 // firstScan and maxScan are how many keys the server looks at in one request: few at first, for a caller that

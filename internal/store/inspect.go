@@ -10,8 +10,6 @@ import (
 	"os"
 	"path/filepath"
 
-	"modernc.org/sqlite"
-
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
 
@@ -30,11 +28,7 @@ func (d Database) OpenToInspect(ctx context.Context) (*sql.DB, sqlfence.Dialect,
 	}
 	// With mode=ro, SQLite would leave the files of its write-ahead log behind.
 	name := url.URL{Scheme: "file", OmitHost: true, Path: path, RawQuery: "mode=rw&_error_rc=1&_pragma=busy_timeout(5000)&_pragma=query_only(1)"}
-	connector, err := sqlite.NewConnector(name.String())
-	if err != nil {
-		return nil, 0, fmt.Errorf("database %s: %w", d, err)
-	}
-	return sql.OpenDB(connector), d.kind, nil
+	return sql.OpenDB(&fileConnector{first: name.String(), later: name.String()}), d.kind, nil
 }
 
 // URLWithoutPassword is String with the options of the URL, such as the one that demands TLS.

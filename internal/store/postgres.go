@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"net/url"
+	"os"
+	"slices"
 	"strconv"
 	"time"
 
@@ -38,6 +40,11 @@ func (d Database) postgresConfig() (*pgx.ConnConfig, error) {
 	if s.tls != "" {
 		query.Set("sslmode", s.tls)
 	}
+	for _, demand := range loginDemands {
+		if value := os.Getenv(demand.variable); value != "" && !slices.Contains(demand.lenient, value) {
+			query.Set(demand.option, value)
+		}
+	}
 	u := url.URL{Scheme: "postgres", User: url.User(s.user), Host: s.address(), Path: "/" + s.name, RawQuery: query.Encode()}
 	if s.password != "" {
 		u.User = url.UserPassword(s.user, s.password)
@@ -46,10 +53,17 @@ func (d Database) postgresConfig() (*pgx.ConnConfig, error) {
 	if err != nil {
 		return nil, fmt.Errorf("database %s: %w", d, err) // pgx leaves the password out
 	}
+	if err := completeEnvironment(cfg); err != nil {
+		return nil, fmt.Errorf("database %s: %w", d, err)
+	}
 	cfg.RuntimeParams["application_name"] = "lockkeeper"
 	cfg.RuntimeParams["client_encoding"] = "UTF8" // poolers accept this one
 	// Without this, a replica would refuse only the first write.
 	cfg.ValidateConnect = pgconn.ValidateConnectTargetSessionAttrsReadWrite
+	// A service file could select the simple protocol, in which older versions of pgx can misplace a value (GO-2026-5004).
+	if cfg.DefaultQueryExecMode == pgx.QueryExecModeSimpleProtocol {
+		cfg.DefaultQueryExecMode = pgx.QueryExecModeExec
+	}
 	if s.pooler {
 		// A statement prepared in one session does not exist in the next, and a pooler refuses most
 		// session settings: set them for the role.
@@ -60,6 +74,36 @@ func (d Database) postgresConfig() (*pgx.ConnConfig, error) {
 		cfg.RuntimeParams[name] = value
 	}
 	return cfg, nil
+}
+
+// loginDemands are the variables of libpq that make a login stricter, and that the oldest pgx in go.mod does not read:
+// https://www.postgresql.org/docs/current/libpq-envars.html.
+var loginDemands = []struct {
+	variable, option string
+	lenient          []string // values that demand nothing
+}{
+	{"PGCHANNELBINDING", "channel_binding", []string{"disable", "prefer"}},
+	{"PGREQUIREAUTH", "require_auth", nil},
+	{"PGSSLCERTMODE", "sslcertmode", []string{"allow"}},
+	{"PGSSLNEGOTIATION", "sslnegotiation", []string{"postgres"}},
+}
+
+// completeEnvironment makes sure that no version of pgx silently ignores a variable of libpq. It adds the settings
+// of the session, and refuses a demand that pgx can't meet.
+func completeEnvironment(cfg *pgx.ConnConfig) error {
+	for variable, param := range map[string]string{"PGOPTIONS": "options", "PGTZ": "timezone"} {
+		if value := os.Getenv(variable); value != "" && cfg.RuntimeParams[param] == "" {
+			cfg.RuntimeParams[param] = value
+		}
+	}
+	for _, demand := range loginDemands {
+		// pgx takes an option that it does not know for a setting of the session.
+		if _, unknown := cfg.RuntimeParams[demand.option]; unknown {
+			return fmt.Errorf("the PostgreSQL driver in this build does not support %s (%s): use a binary from make build or make dist",
+				demand.variable, demand.option)
+		}
+	}
+	return nil
 }
 
 func (d Database) preparePostgres() (*sql.DB, error) {

@@ -16,7 +16,6 @@ import (
 	"time"
 
 	"github.com/go-sql-driver/mysql"
-	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
@@ -208,7 +207,7 @@ func (d Database) reasonOfNetwork(err error) string {
 		return "nothing listens there: check host and port, and whether the server runs"
 	case errors.Is(err, context.DeadlineExceeded), errors.Is(err, syscall.ETIMEDOUT), isTimeout(err):
 		return "no answer in time: check host and port, and whether a firewall is in between"
-	case errors.Is(err, pgconn.ErrReadOnlyConnection): // the driver may have tried TLS before
+	case strings.Contains(text, "read only connection"): // from pgx, which may have tried TLS before
 		return "the database is read-only here: name the primary, not a replica, or end its read-only mode (default_transaction_read_only)"
 	case errors.As(err, &noTLS), errors.Is(err, mysql.ErrNoTLS), strings.Contains(text, "refused TLS"):
 		return "the server does not speak TLS, which the URL asks for: set it up there, or ask for none"

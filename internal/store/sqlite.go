@@ -60,15 +60,7 @@ func (d Database) prepareSQLite() (*sql.DB, error) {
 		return nil, fmt.Errorf("database %s: %w", d, err)
 	}
 	name := url.URL{Scheme: "file", OmitHost: true, Path: path, RawQuery: sqliteOptions}
-	first, err := sqlite.NewConnector(name.String())
-	if err != nil {
-		return nil, fmt.Errorf("database %s: %w", d, err)
-	}
-	later, err := sqlite.NewConnector(name.String() + "&mode=rw")
-	if err != nil {
-		return nil, fmt.Errorf("database %s: %w", d, err)
-	}
-	db := sql.OpenDB(&fileConnector{Connector: first, later: later})
+	db := sql.OpenDB(&fileConnector{first: name.String(), later: name.String() + "&mode=rw"})
 	db.SetMaxOpenConns(conns)
 	db.SetMaxIdleConns(conns)
 	return db, nil
@@ -77,16 +69,17 @@ func (d Database) prepareSQLite() (*sql.DB, error) {
 // A fileConnector creates a missing file for the first connection, but not for later ones: the file was
 // there, and may come back.
 type fileConnector struct {
-	driver.Connector
-	later     driver.Connector
-	connected atomic.Bool
+	first, later string // the file's URL, with the options for these connections
+	connected    atomic.Bool
 }
 
-func (c *fileConnector) Connect(ctx context.Context) (driver.Conn, error) {
+func (c *fileConnector) Driver() driver.Driver { return &sqlite.Driver{} }
+
+func (c *fileConnector) Connect(context.Context) (driver.Conn, error) {
 	if c.connected.Load() {
-		return c.later.Connect(ctx)
+		return c.Driver().Open(c.later)
 	}
-	conn, err := c.Connector.Connect(ctx)
+	conn, err := c.Driver().Open(c.first)
 	if err == nil {
 		c.connected.Store(true)
 	}

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"debug/buildinfo"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -51,9 +52,29 @@ func TestPackages(t *testing.T) {
 	dist := t.TempDir()
 	// In another process, because the race detector makes compression ten times slower.
 	run(t, nil, "go", "run", "./packaging/dist", "-o", dist, "-platforms", "linux/"+runtime.GOARCH)
+	t.Run("versions", func(t *testing.T) { checkVersions(t, only(t, dist, "*-linux-*.tar.gz")) })
 	t.Run("deb", func(t *testing.T) { checkDeb(t, only(t, dist, "*.deb")) })
 	t.Run("rpm", func(t *testing.T) { checkRPM(t, only(t, dist, "*.rpm")) })
 	t.Run("image", func(t *testing.T) { checkImage(t, dist) })
+}
+
+// checkVersions checks that the binary in an archive has the current dependencies, not the oldest.
+func checkVersions(t *testing.T, archive string) {
+	data, err := os.ReadFile(archive)
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, binary := untar(t, data)
+	info, err := buildinfo.ReadFile(binary)
+	if err != nil || len(info.Deps) == 0 {
+		t.Fatalf("the binary names no dependencies: %v", err)
+	}
+	current := run(t, nil, "cat", "packaging/current.mod")
+	for _, module := range info.Deps {
+		if !strings.Contains(current, module.Path+" "+module.Version) {
+			t.Errorf("the binary has %s %s, which is not in packaging/current.mod", module.Path, module.Version)
+		}
+	}
 }
 
 // only returns the single file of a folder that matches a pattern.

@@ -68,7 +68,8 @@ func (l *listener) listen(ctx context.Context) error {
 
 // isRefusal reports whether the server does not offer a method to this user. Any other trouble may pass.
 func isRefusal(err error) bool {
-	reply, answered := errors.AsType[*lockkeeper.ReplyError](err)
+	var reply *lockkeeper.ReplyError
+	answered := errors.As(err, &reply)
 	return err == errNotificationsOff || (answered && (reply.Code == "ERR" || script.Denied(reply.Message)))
 }
 

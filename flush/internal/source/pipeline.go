@@ -46,7 +46,7 @@ func (r *Redis) tryCommand(ctx context.Context, conn lockkeeper.Commander, name,
 		reply, err = conn.Command(ctx, name, key, args...)
 		return err
 	})
-	if _, refused := errors.AsType[*lockkeeper.ReplyError](err); refused {
+	if errors.As(err, new(*lockkeeper.ReplyError)) {
 		return err, nil
 	} else if err != nil {
 		return nil, r.wrapError(err)

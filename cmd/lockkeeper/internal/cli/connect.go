@@ -306,7 +306,8 @@ func (s *Server) answersPlain(command string) bool {
 // TLS 1.3 the server says so after the client's handshake, and closes the connection. If the client's first write
 // comes later than that, it fails without the reason, so a second connection only reads.
 func (s *Server) wantsCertificate(err error) bool {
-	if failed, ok := errors.AsType[*net.OpError](err); ok && failed.Op == "write" && !failed.Timeout() {
+	var failed *net.OpError
+	if errors.As(err, &failed) && failed.Op == "write" && !failed.Timeout() {
 		conn, dialErr := s.dialer()(context.Background(), "tcp", s.server.Addr)
 		if dialErr != nil {
 			return false

@@ -34,7 +34,7 @@ func onConsole(a *cli.App, c *cobra.Command, run func(context.Context, *console)
 
 // completeLock suggests the names of held locks. If the server is slow or unreachable, it suggests
 // nothing.
-func completeLock(a *cli.App) cobra.CompletionFunc {
+func completeLock(a *cli.App) func(*cobra.Command, []string, string) ([]string, cobra.ShellCompDirective) {
 	return func(c *cobra.Command, args []string, begun string) (names []string, _ cobra.ShellCompDirective) {
 		ctx, cancel := context.WithTimeout(c.Context(), time.Second)
 		defer cancel()

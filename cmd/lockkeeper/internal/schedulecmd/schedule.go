@@ -50,7 +50,7 @@ func oneJob(c *cobra.Command, args []string) error {
 }
 
 // completeJob offers the jobs of the file to a shell.
-func completeJob(a *cli.App) cobra.CompletionFunc {
+func completeJob(a *cli.App) func(*cobra.Command, []string, string) ([]string, cobra.ShellCompDirective) {
 	return func(c *cobra.Command, args []string, _ string) (names []string, _ cobra.ShellCompDirective) {
 		if t, err := loadSchedule(a, c); err == nil && len(args) == 0 {
 			names = t.jobNames()

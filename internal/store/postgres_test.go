@@ -1,0 +1,54 @@
+package store_test
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/lockkeeper/lockkeeper/internal/store"
+	"github.com/lockkeeper/lockkeeper/internal/storetest"
+)
+
+// The variables of libpq count with every version of pgx: https://www.postgresql.org/docs/current/libpq-envars.html.
+func TestPostgresEnvironment(t *testing.T) {
+	p := storetest.NewPlace(t, "PostgreSQL")
+	t.Run("settings of the session", func(t *testing.T) {
+		t.Setenv("PGOPTIONS", "-c search_path=elsewhere")
+		t.Setenv("PGTZ", "Asia/Tokyo")
+		t.Setenv("PGCHANNELBINDING", "prefer")
+		got := storetest.One[string](t, p.Open(t), "SELECT current_setting('search_path') || ' ' || current_setting('timezone')")
+		if got != "elsewhere Asia/Tokyo" {
+			t.Errorf("the session has %q", got)
+		}
+	})
+	// The server has neither TLS nor GSSAPI, so it meets none of these demands.
+	for variable, value := range map[string]string{
+		"PGCHANNELBINDING": "require", "PGREQUIREAUTH": "gss", "PGSSLCERTMODE": "require", "PGSSLNEGOTIATION": "direct",
+	} {
+		t.Run(variable, func(t *testing.T) {
+			t.Setenv(variable, value)
+			db, _, err := store.Open(t.Context(), strings.Replace(p.URL, "sslmode=disable", "sslmode=prefer", 1))
+			if err == nil {
+				_ = db.Close()
+				t.Fatalf("connected in spite of %s=%s", variable, value)
+			}
+			if store.ErrorCode(err) != "" {
+				t.Errorf("the server got the demand as a setting of the session: %v", err)
+			}
+		})
+	}
+	t.Run("values are never spliced into a statement", func(t *testing.T) {
+		services := filepath.Join(t.TempDir(), "services")
+		if err := os.WriteFile(services, []byte("[app]\ndefault_query_exec_mode=simple_protocol\n"), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		t.Setenv("PGSERVICEFILE", services)
+		t.Setenv("PGSERVICE", "app")
+		const statement = "SELECT current_query() WHERE $1::text <> ''"
+		var got string
+		if err := p.Open(t).QueryRowContext(t.Context(), statement, "value").Scan(&got); err != nil || got != statement {
+			t.Errorf("the server got %q, %v", got, err)
+		}
+	})
+}
