@@ -56,8 +56,13 @@ func requestsOf(t *testing.T, locks *lockkeeper.Client, lease *lockkeeper.Lease)
 		t.Fatal(err)
 	}
 	s := &operate.Schedule{Scheduler: scheduler, Locks: locks, Hints: hints, Look: func(context.Context) (*monitor.Schedule, error) {
-		return &monitor.Schedule{Schedule: "pay", Processes: make([]monitor.ScheduleProcess, 1)}, nil
+		return &monitor.Schedule{Schedule: "pay", Processes: make([]monitor.ScheduleProcess, 1),
+			Jobs: []schedule.JobStatus{{Name: "charge", Running: &schedule.Run{ID: "5"}}}}, nil
 	}}
+	state := locks.Prefix() + schedule.LockName("pay", "charge") + ":state"
+	if _, err := locks.Conn().Eval(ctx, "return redis.call('HSET', KEYS[1], 'run', '7 tick 20 5 me', 'stoppable', '7')", []string{state}, nil); err != nil {
+		t.Fatal(err)
+	}
 	f := &operate.Flush{Engine: engine, Locks: locks, Hints: hints, Job: "cents", Look: func(context.Context) (flush.Status, lockkeeper.State, error) {
 		return flush.Status{Epoch: 1}, lockkeeper.State{Held: true}, nil
 	}}
@@ -65,12 +70,16 @@ func requestsOf(t *testing.T, locks *lockkeeper.Client, lease *lockkeeper.Lease)
 		"schedule pause":   func() (any, error) { return s.Pause(ctx, "charge", schedule.Pause{Reason: "audit"}) },
 		"schedule resume":  func() (any, error) { return s.Resume(ctx, "charge") },
 		"schedule trigger": func() (any, error) { return s.Trigger(ctx, "charge", schedule.Request{}) },
-		"flush pause":      func() (any, error) { return f.Pause(ctx, flush.Pause{Reason: "audit", By: "ann"}) },
-		"flush resume":     func() (any, error) { return f.Resume(ctx, "") },
-		"flush now":        func() (any, error) { return f.Now(ctx) },
-		"flush accept":     func() (any, error) { return f.AcceptEmpty(ctx) },
-		"flush step-down":  func() (any, error) { return f.StepDown(ctx, 0) },
-		"break":            func() (any, error) { return operate.Break(ctx, locks, "orders", lease.Fence()) },
+		"schedule stop": func() (any, error) {
+			said, _, err := s.Stop(ctx, "charge", "", schedule.Stop{})
+			return said, err
+		},
+		"flush pause":     func() (any, error) { return f.Pause(ctx, flush.Pause{Reason: "audit", By: "ann"}) },
+		"flush resume":    func() (any, error) { return f.Resume(ctx, "") },
+		"flush now":       func() (any, error) { return f.Now(ctx) },
+		"flush accept":    func() (any, error) { return f.AcceptEmpty(ctx) },
+		"flush step-down": func() (any, error) { return f.StepDown(ctx, 0) },
+		"break":           func() (any, error) { return operate.Break(ctx, locks, "orders", lease.Fence()) },
 	}
 }
 

@@ -42,6 +42,9 @@ func Command(a *cli.App) *cobra.Command {
 func oneJob(c *cobra.Command, args []string) error {
 	switch len(args) {
 	case 0:
+		if c.Flags().Lookup("follow") != nil && c.Flags().Changed(cli.FileFlag) { // -f follows in tail, docker and kubectl
+			return cli.Usagef("which job? -f names the file of a schedule; to follow a run, write %s SCHEDULE/JOB --follow", c.CommandPath())
+		}
 		return cli.Usagef("which job? Name one: %s -f FILE JOB", c.CommandPath())
 	case 1:
 		return nil

@@ -127,6 +127,8 @@ func TestScheduleUsage(t *testing.T) {
 		{"trigger loud", f.file + ` has no job "loud"; there is quiet`},
 		{"pause quiet", "a pause needs a reason, which others see in the status: --reason TEXT"},
 		{"pause loud --reason x", `has no job "loud"`},
+		{"logs", "to follow a run, write lockkeeper schedule logs SCHEDULE/JOB --follow"},
+		{"stop quiet --timeout -1s", "it can't be negative"},
 		{"resume loud", `has no job "loud"`},
 		{"history quiet --runs 0", "0 runs: it is at least 1"},
 		{"trigger quiet --timeout 1s", "--timeout needs --wait"},
