@@ -70,6 +70,11 @@ func (s *Scheduler) control(ctx context.Context, job, verb string, what any) (at
 	if r == nil {
 		return at, fmt.Errorf("%w: %q in %q", ErrNoJob, job, s.cfg.Name)
 	}
+	return r.control(ctx, verb, what)
+}
+
+func (r *runner) control(ctx context.Context, verb string, what any) (at time.Time, err error) {
+	s, job := r.s, r.Name
 	text, err := json.Marshal(what)
 	if err != nil {
 		return at, err

@@ -42,6 +42,11 @@ type Job struct {
 	// control characters.
 	Name string
 
+	// FormerName is the name that the job had before, and that other processes may still use; "" is none. Each
+	// tick then runs once under both names together, and a pause of one name holds for both. The history
+	// stays with the former name. Such a job can't have Leader, Retries or MinHold.
+	FormerName string
+
 	// When returns the instants at which the job runs, see Every and Cron.
 	When When
 
@@ -125,7 +130,7 @@ type Tick struct {
 
 // Check returns all mistakes in the job as one error, or nil. New checks jobs as well.
 func (j Job) Check() error {
-	errs := []error{checkName("job name", j.Name, "{}")}
+	errs := []error{checkName("job name", j.Name, "{}"), j.checkFormerName()}
 	switch w := j.When.(type) {
 	case nil:
 		errs = append(errs, errors.New("it has no When: use Every or Cron"))

@@ -23,6 +23,8 @@ type runner struct {
 	joined   atomic.Bool   // Redis knows of the job
 	apart    bool          // machines have different times for it; only report uses this
 
+	former *runner // of the job's FormerName; nil is none
+
 	// known is the last done tick that this process knows, in ms, for a Redis that has lost it; 0 is
 	// none.
 	known atomic.Int64
@@ -38,7 +40,7 @@ type runner struct {
 
 func newRunner(s *Scheduler, j Job) *runner {
 	name, label := LockName(s.cfg.Name, j.Name), lockkeeper.WithLabel(s.cfg.Label)
-	return &runner{
+	r := &runner{
 		Job:      j,
 		s:        s,
 		keys:     keysOf(s.locks.Prefix(), s.cfg.Name, j.Name),
@@ -46,6 +48,8 @@ func newRunner(s *Scheduler, j Job) *runner {
 		election: s.locks.Election(name, label),
 		wake:     make(chan struct{}, 1),
 	}
+	r.linkFormer()
+	return r
 }
 
 // nudge wakes the goroutine that waits on wake, or the next one that waits.
@@ -235,6 +239,9 @@ func (r *runner) lead(ctx, bound context.Context, lease *lockkeeper.Lease) error
 
 // next reads the job's state from Redis, and returns the next run.
 func (r *runner) next(ctx context.Context) (work, error) {
+	if err := r.followFormer(ctx); err != nil {
+		return work{}, err
+	}
 	st, err := r.s.join(ctx, r)
 	if err != nil {
 		return work{}, err

@@ -1,6 +1,7 @@
 package schedule
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -94,6 +95,8 @@ type Scheduler struct {
 	asksAlone atomic.Bool
 	shards    shards
 
+	byFormerName map[string]*runner
+
 	observes bool // it has only the names of the jobs
 
 	refreshed   int         // where refresh continues
@@ -139,6 +142,7 @@ func newScheduler(locks *lockkeeper.Client, cfg Config, jobs []Job, check func(J
 		r := newRunner(s, j)
 		s.jobs, s.byName[j.Name] = append(s.jobs, r), r
 	}
+	errs = append(errs, s.indexFormerNames())
 	if err := errors.Join(errs...); err != nil {
 		return nil, err
 	}
@@ -201,7 +205,7 @@ func (s *Scheduler) listen(ctx context.Context) {
 				nudge(r.wake) // a message may have come before
 			}
 		}, func(name string) {
-			if r := s.job(name); r != nil {
+			if r := cmp.Or(s.job(name), s.byFormerName[name]); r != nil {
 				nudge(r.wake)
 			}
 		})

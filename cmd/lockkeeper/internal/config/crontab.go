@@ -39,11 +39,12 @@ func ParseCrontab(text []byte, filename string, o Crontab) (*Schedule, error) {
 		return nil, &Errors{File: filename, List: []Error{*textfile.CheckEncoding(text)}}
 	}
 	s := &Schedule{File: filename, Name: o.Name, TTL: lockkeeper.DefaultTTL, History: DefaultHistory, Crontab: &o}
-	r := &crontabReader{reader: reader{file: filename}, Crontab: o, schedule: s, machineZone: o.Location, names: make(map[string]int)}
+	r := &crontabReader{reader: reader{file: filename}, Crontab: o, schedule: s, machineZone: o.Location}
 	for i, line := range strings.Split(string(text), "\n") {
 		r.number, r.line = i+1, line
 		r.read(strings.TrimLeft(line, " \t"))
 	}
+	r.nameJobs()
 	if err := trySchedule(s.Name); err != nil {
 		r.fail(nil, "%s; say what the schedule is called: --name NAME", strings.TrimPrefix(err.Error(), "schedule: "))
 	}
@@ -64,7 +65,7 @@ type crontabReader struct {
 	reader
 	Crontab
 	schedule *Schedule
-	names    map[string]int // how many jobs have each name
+	jobLines []jobLine // of the jobs of the schedule
 
 	machineZone *time.Location // nil is unknown
 	hasSkipped  bool           // a line has a command, but no job

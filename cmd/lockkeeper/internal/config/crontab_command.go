@@ -37,16 +37,16 @@ func (r *crontabReader) command(line string) {
 		r.failLine("in which time zone? Write it above this line, such as CRON_TZ=Europe/Berlin")
 		return
 	}
-	when := r.readTimes(times, r.Name+" "+strings.TrimRightFunc(id, unicode.IsSpace))
+	when := r.readTimes(times, r.Name+" "+trimEnd(id))
 	if when == nil || (r.HasUsers && !r.checkUser(user)) {
 		return
 	}
 	text, input := r.readCommand(line)
 	c := Command{Job: schedule.Job{When: when, Jitter: r.jitter}, Grace: DefaultGrace, Location: r.Location, User: user, IsCron: true}
 	c.Args, c.Stdin, c.Env = []string{cmp.Or(r.shell, "/bin/sh"), "-c", text}, input, r.env
-	c.Name = r.name(id, text)
 	c.Detail = c.detail()
 	r.schedule.Jobs = append(r.schedule.Jobs, c)
+	r.jobLines = append(r.jobLines, jobLine{r.number, id, text})
 }
 
 // cutField returns the first field of a line, and the rest without the white space between them.
@@ -129,7 +129,11 @@ func cutInput(line string) (command, input string, hasPair bool) {
 		}
 		b.WriteByte(line[i])
 	}
-	return b.String(), "", hasPair
+	command = b.String()
+	if trimmed := strings.TrimRight(command, " \t"); !strings.HasSuffix(trimmed, `\`) {
+		command = trimmed // the shell ignores this white space, so machines need not agree on it
+	}
+	return command, "", hasPair
 }
 
 // unescapeInput returns the standard input for the text after the first %. There, each % is a line break,

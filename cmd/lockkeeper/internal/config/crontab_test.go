@@ -113,6 +113,27 @@ func TestCrontabNames(t *testing.T) {
 	}
 }
 
+// White space at the end of a line does not make another job. The names are those of the release e4841e22bb9a.
+func TestCrontabTrailingSpace(t *testing.T) {
+	plain := crontabOf(t, "0 3 * * * echo pay", Crontab{}).Jobs[0]
+	for _, end := range []string{" ", "\t", "  \t "} {
+		if j := crontabOf(t, "0 3 * * * echo pay"+end, Crontab{}).Jobs[0]; j.Name != plain.Name || j.Detail != plain.Detail || j.FormerName == "" {
+			t.Errorf("with %q: %+v, without: %+v", end, j, plain)
+		}
+	}
+	s := crontabOf(t, "0 3 * * * echo pay \n0 3 * * * echo pay\n0 3 * * * echo pay \n", Crontab{})
+	var names []string
+	for _, j := range s.Jobs {
+		names = append(names, j.Name+" "+j.FormerName)
+	}
+	if want := []string{"echo-96f6ed74-2 echo-f87714fe", "echo-96f6ed74 ", "echo-96f6ed74-3 echo-f87714fe-2"}; !slices.Equal(names, want) || len(s.Notes) != 2 || !strings.HasPrefix(s.Notes[1], "ann:3: this line ends with white space") {
+		t.Errorf("got %q with the notes %q, want %q", names, s.Notes, want)
+	}
+	if jobs := crontabOf(t, "@daily echo \\ \n@daily cat%a ", Crontab{}).Jobs; jobs[0].Args[2] != `echo \ ` || jobs[1].Stdin != "a \n" {
+		t.Errorf("white space that counts is lost: %+v", jobs)
+	}
+}
+
 // Cron takes all these lines. Each means the same here, or has a note. TestAgainstDebianCron of package
 // schedulecmd asks the real program; for cronie the source is
 // https://github.com/cronie-crond/cronie/blob/master/src/entry.c.

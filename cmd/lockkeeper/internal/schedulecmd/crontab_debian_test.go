@@ -130,6 +130,11 @@ func testCommandsAgainstCron(t *testing.T) {
 		if strings.Contains(strings.Join(s.Notes, ""), "keeps all that is between its quotes") {
 			here, there = here[:2], there[:2]
 		}
+		if !strings.HasSuffix(here[0], " ") { // the shell ignores white space at the end, unless a backslash is before it
+			if trimmed := strings.TrimRight(there[0], " "); !strings.HasSuffix(trimmed, `\`) {
+				there[0] = trimmed
+			}
+		}
 		if !slices.Equal(here, there) {
 			t.Errorf("%q:\nhere       %q\nunder cron %q", crontab, here, there)
 		}

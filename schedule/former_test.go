@@ -1,0 +1,142 @@
+package schedule
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"testing"
+	"time"
+)
+
+var (
+	oldJob     = Job{Name: "old", When: Every(time.Minute)}
+	renamedJob = Job{Name: "new", FormerName: "old", When: Every(time.Minute)}
+)
+
+// Whichever process is first, each tick runs once, and both histories have its outcome.
+func TestFormerNameSharesTicks(t *testing.T) {
+	t.Parallel()
+	for _, tt := range []struct {
+		oldAhead      time.Duration
+		runs, history string
+	}{
+		{time.Second, "a 1m0s@59s, a 2m0s@1m59s", "b failed (a ran this tick under the former name old, with the outcome failed: no disk), b ok (done by a under the former name old)"},
+		{-time.Second, "b 1m0s@1m0s, b 2m0s@2m0s", "b ok, b ok"},
+	} {
+		bubble(t, func(t *testing.T, server *fakeServer, l *logbook) {
+			b := startProcess(t, server, "b", 0, l.job("b", renamedJob, 5*time.Second))
+			time.Sleep(time.Second) // the old process comes second, as when a machine goes back
+			job, _ := failing(l, "a", oldJob, 1)
+			a := startProcess(t, server, "a", tt.oldAhead, job)
+			time.Sleep(150 * time.Second)
+			l.want(t, tt.runs)
+			if got := history(t, b.s, "new"); got != tt.history {
+				t.Errorf("got %s", got)
+			}
+			if got := history(t, a.s, "old"); strings.Count(got, ", ") != 1 {
+				t.Errorf("the former name has the runs %s", got)
+			}
+			a.stop()
+			b.stop()
+		})
+	}
+}
+
+// A tick between two processes is caught up once, in both directions.
+func TestFormerNameAcrossRestarts(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T, server *fakeServer, l *logbook) {
+		for _, step := range []struct {
+			job       Job
+			runs, gap time.Duration
+			want      string
+		}{
+			{oldJob, 70 * time.Second, 60 * time.Second, "old 1m0s@1m0s"},
+			{renamedJob, 60 * time.Second, 0, "new 2m0s@2m25s, new 3m0s@3m0s"},
+			{oldJob, 60 * time.Second, 0, "old 4m0s@4m0s"},
+			{renamedJob, 60 * time.Second, 0, "new 5m0s@5m0s"},
+		} {
+			p := startProcess(t, server, "a", 0, l.job(step.job.Name, step.job, time.Second))
+			time.Sleep(step.runs)
+			p.stop()
+			time.Sleep(step.gap)
+			l.want(t, step.want)
+		}
+	})
+}
+
+// A pause under either name holds for both, until either is resumed.
+func TestFormerNameSharesPauses(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T, server *fakeServer, l *logbook) {
+		a := startProcess(t, server, "a", -time.Second, l.job("a", oldJob, time.Second))
+		time.Sleep(10 * time.Second)
+		if err := a.s.Pause(t.Context(), "old", Pause{Reason: "audit"}); err != nil {
+			t.Fatal(err)
+		}
+		b := startProcess(t, server, "b", 0, l.job("b", renamedJob, time.Second))
+		time.Sleep(time.Minute)
+		l.want(t, "")
+		if s, err := b.s.Status(t.Context()); err != nil || s.Jobs[0].Paused == nil || s.Jobs[0].Paused.Reason != "audit" {
+			t.Errorf("%+v, %v", s, err)
+		}
+		for _, step := range []struct {
+			do   func() error
+			want string
+		}{
+			{func() error { return b.s.Resume(t.Context(), "new") }, "b 2m0s@2m0s"},
+			{func() error { return b.s.Pause(t.Context(), "new", Pause{}) }, ""},
+			{func() error { return a.s.Resume(t.Context(), "old") }, "b 4m0s@4m0s"},
+			{func() error { return a.s.Pause(t.Context(), "old", Pause{}) }, ""},
+		} {
+			if err := step.do(); err != nil {
+				t.Fatal(err)
+			}
+			time.Sleep(time.Minute)
+			l.want(t, step.want)
+		}
+		a.stop()
+		b.stop()
+	})
+}
+
+// A triggered run waits for a run under the former name.
+func TestFormerNameNeverOverlaps(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T, server *fakeServer, l *logbook) {
+		a := startProcess(t, server, "a", 0, l.job("a", oldJob, 20*time.Second))
+		time.Sleep(61 * time.Second)
+		b := startProcess(t, server, "b", 0, l.job("b", renamedJob, time.Second))
+		time.Sleep(time.Second)
+		if _, err := b.s.Trigger(t.Context(), "new", Request{}); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(30 * time.Second)
+		l.want(t, "a 1m0s@1m0s, b !1m2s@1m20s")
+		a.stop()
+		b.stop()
+	})
+}
+
+func TestUnusedFormerNameStoresNothing(t *testing.T) {
+	t.Parallel()
+	bubble(t, func(t *testing.T, server *fakeServer, l *logbook) {
+		b := startProcess(t, server, "b", 0, l.job("b", renamedJob, time.Second))
+		time.Sleep(70 * time.Second)
+		b.stop()
+		l.want(t, "b 1m0s@1m0s")
+		if keys := strings.Join(server.Keys(), " "); strings.Contains(keys, "/old") {
+			t.Errorf("Redis has %s", keys)
+		}
+	})
+}
+
+func TestBadFormerName(t *testing.T) {
+	t.Parallel()
+	for _, j := range []Job{{FormerName: "a"}, {FormerName: "b c"}, {FormerName: "b", Leader: true}, {FormerName: "b", Retries: 1}, {FormerName: "b", MinHold: time.Second}} {
+		j.Name, j.When, j.Run = "a", Every(time.Hour), func(context.Context, Tick) error { return errors.ErrUnsupported }
+		if err := j.Check(); err == nil || !strings.Contains(err.Error(), "former name") {
+			t.Errorf("%+v: %v", j, err)
+		}
+	}
+}
