@@ -14,15 +14,17 @@ import (
 func TestCallAllocatesNothing(t *testing.T) {
 	server := redistest.Start(t)
 	sha := server.Do(t, "SCRIPT", "LOAD", "return 1").(string)
-	client := connect(t, options(redistest.Target{Addr: server.Addr()}))
+	opts := options(redistest.Target{Addr: server.Addr()})
+	opts.PipelineMultiplex = -1 // further connections would be made during the count
+	client := connect(t, opts)
 	conn, keys := New(client), []string{"{orders}"}
 	ctx := context.Background() // with a context that can end, a pause of the machine would move the call to a goroutine
-	raw := testing.AllocsPerRun(500, func() {
+	raw := fewestAllocs(func() {
 		if err := client.Do(ctx, client.B().Evalsha().Sha1(sha).Numkeys(1).Key(keys...).Build()).Error(); err != nil {
 			t.Fatal(err)
 		}
 	})
-	adapted := testing.AllocsPerRun(500, func() {
+	adapted := fewestAllocs(func() {
 		if _, err := conn.EvalSha(ctx, sha, keys, nil); err != nil {
 			t.Fatal(err)
 		}
@@ -30,4 +32,9 @@ func TestCallAllocatesNothing(t *testing.T) {
 	if adapted != raw {
 		t.Errorf("a call allocates %v times through the Conn, and %v times through rueidis", adapted, raw)
 	}
+}
+
+// fewestAllocs counts several times, because a count includes what other goroutines allocate.
+func fewestAllocs(call func()) float64 {
+	return min(testing.AllocsPerRun(200, call), testing.AllocsPerRun(200, call), testing.AllocsPerRun(200, call))
 }
