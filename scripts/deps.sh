@@ -155,6 +155,25 @@ install_mysql() {
 	rm -rf "$new"
 }
 
+# unpack_cron puts Debian's cron where the tests look for it. Installing the package would start its service.
+unpack_cron() {
+	local cache=${XDG_CACHE_HOME:-${HOME:+$HOME/.cache}} folder new
+	folder=$cache/lockkeeper-tests/cron
+	if [[ -x /usr/sbin/cron || -d $folder || $cache != /* ]] || ! command -v apt-get >/dev/null; then
+		return
+	fi
+	echo "deps: unpacking Debian's cron in $folder"
+	new=$folder.$$
+	if ! (
+		mkdir -p "$new" && cd "$new" &&
+			{ apt-get download -qq cron || { apt-get update -qq && apt-get download -qq cron; }; } &&
+			dpkg-deb -x cron_*.deb files && { [[ -d $folder ]] || mv -T files "$folder"; }
+	); then
+		echo "deps: cron could not be unpacked, so the comparison with it can't run"
+	fi
+	rm -rf "$new"
+}
+
 main() {
 	local name group needs=
 	if [[ -n ${LOCKKEEPER_REDIS_SERVER:-} ]] && ! have redis_server; then
@@ -175,7 +194,7 @@ main() {
 		case $group in
 		servers) needs+=$servers ;;
 		compiler) needs+=$compiler ;;
-		others) needs+=$others && install_mysql ;;
+		others) needs+=$others && install_mysql && unpack_cron ;;
 		*) echo "deps: unknown group $group" >&2 && exit 2 ;;
 		esac
 	done
@@ -192,8 +211,8 @@ main() {
 	while IFS='|' read -r package reason; do
 		echo "deps:   $package: $reason"
 	done <<<"$lines"
-	if [[ $packages == *redis-server* || $packages == *postgresql* || $packages == *mariadb* ]]; then
-		echo "deps: the packages of servers may start services on ports 6379, 5432 and 3306; the"
+	if [[ $packages == *redis-server* || $packages == *postgresql* || $packages == *mariadb* || $packages == *nginx* ]]; then
+		echo "deps: the packages of servers may start services on ports 6379, 5432, 3306 and 80; the"
 		echo "deps: tests start servers of their own on free ports and do not use those"
 	fi
 
