@@ -193,11 +193,18 @@ type Client struct {
 	flights sync.WaitGroup // goroutines of this client
 	ended   chan struct{}  // closed when everything has ended
 
-	mutexScripts lockScripts
-	pauseKeys    pauseKeys
-	replicas     *script.Replicas
+	plain         Lock // a mutex without a name and options
+	newMutexOwner func() string
+	grantScripts  *grantScripts
+	mutexScripts  lockScripts
+	sharerScripts lockScripts
+	adoptScripts  gatherer
+	pauseKeys     pauseKeys
+	replicas      *script.Replicas
 
 	late atomic.Uint64 // wake-ups of the keeper that were late
+
+	nextSlotsWarning atomic.Int64 // a core.Instant, see Lock.warnOfOtherSlots
 
 	mu       sync.Mutex
 	closed   bool
@@ -206,8 +213,9 @@ type Client struct {
 	keeper   core.Keeper
 	keeping  bool // the keeper's goroutine runs
 	asleep   core.Instant
-	nudge    chan struct{} // wakes the keeper
-	lines    map[string]*line
+	nudge    chan struct{}    // wakes the keeper
+	lines    map[string]*line // by line.id
+	gates    map[gateKey]*gate
 	undos    map[string]*undoing // that wait for an answer, by owner
 	giving   map[string]struct{} // owners whose release is being tried again
 	listener listener
@@ -246,12 +254,15 @@ func New(conn Conn, cfg Config) (*Client, error) {
 		nudge:  make(chan struct{}, 1),
 		ended:  make(chan struct{}),
 		lines:  make(map[string]*line),
+		gates:  make(map[gateKey]*gate),
 		undos:  make(map[string]*undoing),
 		giving: make(map[string]struct{}),
 	}
-	c.layout.survey = script.NewSurvey(conn, cfg.Prefix, script.Samples)
+	c.layout.prepareSurveys(conn, cfg.Prefix)
 	c.replicas = replicas
 	c.prepareScripts()
+	c.preparePlainLock()
+	c.newMutexOwner = c.plain.newOwner
 	return c, nil
 }
 
@@ -276,7 +287,7 @@ func (c *Client) Close(ctx context.Context) error {
 		ctx, cancel = context.WithTimeoutCause(context.WithoutCancel(ctx), closeGrace, ended(ctx))
 		defer cancel()
 	}
-	leases, first := c.beginClose()
+	leases, unused, first := c.beginClose()
 	if !first {
 		return c.awaitClose(ctx)
 	}
@@ -285,7 +296,7 @@ func (c *Client) Close(ctx context.Context) error {
 	}
 	go func() { // outlives Close only if a body does not return or the server does not answer
 		defer close(c.ended)
-		c.releaseAll(ctx, leases)
+		c.releaseAll(ctx, unused)
 		c.awaitIdle()
 		c.undoLateFlights()
 		c.awaitIdle()
@@ -310,12 +321,13 @@ func (c *Client) awaitClose(ctx context.Context) error {
 	}
 }
 
-// beginClose ends all waits and lets no call begin. It returns the leases that are held.
-func (c *Client) beginClose() (leases []*Lease, first bool) {
+// beginClose ends all waits and lets no call begin. It returns the leases that are held, and one for each
+// lock that Close has to release. If a lease has a body, Do releases it when the body has ended.
+func (c *Client) beginClose() (leases, unused []*Lease, first bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.closed {
-		return nil, false
+		return nil, nil, false
 	}
 	c.closed = true
 	now := c.clock.now()
@@ -324,12 +336,15 @@ func (c *Client) beginClose() (leases []*Lease, first bool) {
 		ln.fail(func(*Lock) error { return ErrClosed })
 	}
 	for _, l := range c.keeper.Leases() {
-		lease := l.Holder.(*hold).turn
-		lease.released = lease.released || !lease.body // by releaseAll
 		c.keeper.Drop(l)
-		leases = append(leases, lease)
+		leases = l.Holder.(*hold).turn.familyLocked(leases)
 	}
-	return leases, true
+	for _, lease := range leases {
+		if !lease.released && !lease.body && lease.markReleasedLocked() {
+			unused = append(unused, lease)
+		}
+	}
+	return leases, unused, true
 }
 
 // stop ends the goroutines. It needs the mutex, as start does, so that no goroutine is added while
@@ -340,24 +355,14 @@ func (c *Client) stop() {
 	c.cancel()
 }
 
-// releaseAll releases the leases, a few at a time. If a lease has a body, Do releases it when the body
-// has ended.
+// releaseAll gives back the locks of these leases.
 func (c *Client) releaseAll(ctx context.Context, leases []*Lease) {
-	var wg sync.WaitGroup
-	few := make(chan struct{}, 16)
-	for _, lease := range leases {
-		if lease.body {
-			continue
+	_ = eachLease(leases, func(_ int, lease *Lease) error {
+		if err := lease.hold.giveBack(ctx, lease, c.clock.now(), nil); errors.Is(err, ErrUnavailable) {
+			c.cfg.Logger.Warn("lock not released at close; its TTL frees it", "error", err)
 		}
-		few <- struct{}{}
-		wg.Go(func() {
-			defer func() { <-few }()
-			if err := lease.hold.giveBack(ctx, lease, c.clock.now(), nil); errors.Is(err, ErrUnavailable) {
-				c.cfg.Logger.Warn("lock not released at close; its TTL frees it", "error", err)
-			}
-		})
-	}
-	wg.Wait()
+		return nil
+	})
 }
 
 // start runs f in a goroutine that Close joins, unless the client is closed.

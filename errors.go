@@ -50,6 +50,7 @@ type HeldError struct {
 	Left   time.Duration // until the holder's TTL ends unless it renews; negative: no TTL
 	Err    error         // why the wait ended; nil if the call did not wait
 	Paused bool          // the lock is free, but the server grants none for the time Left: see Config.FailoverPause
+	Own    bool          // the caller's own context holds the lock: see Reentrant
 }
 
 func (e *HeldError) Error() string {
@@ -68,6 +69,9 @@ func (e *HeldError) Error() string {
 	}
 	if e.Err != nil {
 		fmt.Fprintf(&b, " (%s)", e.Err)
+	}
+	if e.Own {
+		b.WriteString("; the caller's own context holds this lock, see lockkeeper.Reentrant")
 	}
 	return b.String()
 }
@@ -89,6 +93,9 @@ type LostError struct {
 
 func (e *LostError) Error() string {
 	s := fmt.Sprintf("lockkeeper: lease on %q (fence %s) lost: %s", e.Name, e.Fence, e.Reason)
+	if !e.Fence.Valid() {
+		s = fmt.Sprintf("lockkeeper: lease on %q lost: %s", e.Name, e.Reason)
+	}
 	if e.Err != nil {
 		s += ": " + e.Err.Error()
 	}

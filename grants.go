@@ -16,13 +16,14 @@ import (
 // acquires and releases needs to know no kinds.
 type lockScripts struct {
 	acquire, release gatherer
-	raise, breaks    *script.Script
+	keyCount         int // how many of the lock's keys they take
 }
 
 // grantScripts are the scripts that write locks and fence counters. Their text contains the settings,
 // because another argument would slow down each request.
 type grantScripts struct {
 	acquire, acquires, release, releases, raise, breaks *script.Script
+	share, unshare, transfer                            *script.Script
 }
 
 var defaultScripts = loadGrantScripts(DefaultFenceTTL, 0, "")
@@ -47,6 +48,7 @@ func loadGrantScripts(fenceTTL, pause time.Duration, keyHead string) *grantScrip
 	return &grantScripts{
 		acquire: load("acquire"), acquires: load("acquires"), release: load("release"),
 		releases: load("releases"), raise: load("raise"), breaks: load("break"),
+		share: load("share"), unshare: load("unshare"), transfer: load("transfer"),
 	}
 }
 
@@ -59,7 +61,10 @@ func (c *Client) prepareScripts() {
 	if c.cfg.FenceTTL != DefaultFenceTTL || c.cfg.FailoverPause != 0 {
 		scripts = loadGrantScripts(c.cfg.FenceTTL, c.cfg.FailoverPause, c.pauseKeys.head)
 	}
-	c.mutexScripts.raise, c.mutexScripts.breaks = scripts.raise, scripts.breaks
+	c.grantScripts = scripts
+	c.sharerScripts = lockScripts{acquire: gatherer{c: c, one: scripts.share}, release: gatherer{c: c, one: scripts.unshare}, keyCount: 6}
+	c.adoptScripts = gatherer{c: c, one: scripts.transfer}
+	c.mutexScripts.keyCount = 4
 	enabled := oneServer && c.cfg.FailoverPause == 0
 	c.mutexScripts.acquire = gatherer{
 		c: c, enabled: enabled, one: scripts.acquire, many: scripts.acquires,

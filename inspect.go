@@ -10,7 +10,6 @@ import (
 	"strconv"
 	"strings"
 	"time"
-	"unicode"
 
 	"github.com/lockkeeper/lockkeeper/internal/core"
 	"github.com/lockkeeper/lockkeeper/internal/script"
@@ -183,6 +182,9 @@ func (c *Client) pages(ctx context.Context, match string) iter.Seq2[[]string, er
 // its next renewal, at a third of its TTL. Until then two processes may believe that they
 // hold the lock, and only a fence that the store checks keeps the old one from writing.
 //
+// If a Semaphore or a Shared lock has several holders, the fence of one of Queue.Holds ends only that hold, and
+// the fence of their group ends all.
+//
 // The error matches ErrNotHeld if the lock is free, and ErrHeld if its fence is another
 // one or its holder is foreign.
 func (c *Client) Break(ctx context.Context, name string, fence Fence) error {
@@ -198,7 +200,7 @@ func (c *Client) Break(ctx context.Context, name string, fence Fence) error {
 	if err := notStarted(ctx); err != nil {
 		return unavailable("break", name, err)
 	}
-	reply, err := c.run(ctx, c.mutexScripts.breaks, c.boundOf(ctx), c.pauseKeys.appendTo(keys[:]), []string{fence.String()})
+	reply, err := c.run(ctx, c.grantScripts.breaks, c.boundOf(ctx), c.pauseKeys.appendTo(keys[:]), []string{fence.String()})
 	if err != nil {
 		return unavailable("break", name, err)
 	}
@@ -213,45 +215,13 @@ func (c *Client) Break(ctx context.Context, name string, fence Fence) error {
 	if !held {
 		return fmt.Errorf("%w: %q is free", ErrNotHeld, name)
 	}
-	left := time.Duration(number(v[1])) * time.Millisecond
-	return &HeldError{Name: name, Holder: parseHolder(value), Left: left, Err: errors.New("this is not the hold to break")}
-}
-
-// A Holder describes the holder of a lock, as stored in the lock's value.
-type Holder struct {
-	Owner   string    // the hold's own random token; "" for a foreign holder
-	Fence   Fence     // 0 for a foreign holder
-	Since   time.Time // server time of the grant; zero for a foreign holder
-	Label   string    // its name for people, from Config.Label or WithLabel
-	Foreign bool      // the value is not ours: a plain SET, or another library
-}
-
-// String returns the holder in words.
-func (h Holder) String() string {
-	switch {
-	case h.Foreign:
-		return "a holder that is not Lockkeeper"
-	case h.Owner == "":
-		return "nobody"
+	holder, left := parseHolder(value), time.Duration(number(v[1]))*time.Millisecond
+	if holder.Group > 0 {
+		if isBroken, err := c.breakHold(ctx, keys[0], fence); isBroken || err != nil {
+			return unavailable("break", name, err)
+		}
 	}
-	label := h.Label
-	if strings.ContainsFunc(label, isObeyed) { // the label of any client, in any language
-		label = strconv.Quote(label)
-	}
-	return label + " (fence " + h.Fence.String() + ")"
-}
-
-// isObeyed reports whether a terminal obeys a character instead of showing it: control characters, and
-// marks that change the direction of a text.
-func isObeyed(r rune) bool { return unicode.IsControl(r) || unicode.Is(unicode.Bidi_Control, r) }
-
-// parseHolder reads a lock's value.
-func parseHolder(value string) Holder {
-	v, ours := script.ParseValue(value)
-	if !ours {
-		return Holder{Foreign: true}
-	}
-	return Holder{Owner: v.Owner, Fence: Fence(v.Fence), Since: time.UnixMicro(v.Since), Label: v.Label}
+	return &HeldError{Name: name, Holder: holder, Left: left, Err: errors.New("this is not the hold to break")}
 }
 
 // A Queue has the holder of a lock and the processes that wait for it, at one instant.
@@ -260,6 +230,7 @@ type Queue struct {
 	At      time.Time // that instant by the server's clock, as all times here
 	Length  int       // how many processes wait
 	Waiters []Waiter  // the first of them, in the order in which they are served
+	Holds   []Hold    // each holder of a Semaphore or a Shared lock, up to 1000; nil for a Mutex
 }
 
 // A Waiter is a process that waits for a lock. It has one place, however many of its
@@ -276,8 +247,8 @@ type Waiter struct {
 const mostWaiters = 1000
 
 // Queue asks the server for the holder of a lock and the processes that wait for it, in one round trip.
-// It returns the first waiters, up to most, which may be 0 to 1000; Length counts all. As with Inspect,
-// don't base a decision on it.
+// It returns the first waiters, up to most, which may be 0 to 1000; Length counts all. A lock with several holders
+// takes a second round trip. As with Inspect, don't base a decision on it.
 func (c *Client) Queue(ctx context.Context, name string, most int) (Queue, error) {
 	keys, err := keysOf(c.cfg.Prefix, name)
 	switch {
@@ -361,6 +332,9 @@ func (c *Client) queues(ctx context.Context, locks []string, most int) ([]Queue,
 		q := Queue{State: c.stateOf(key, lock[0], lock[1]), At: time.UnixMicro(us), Length: int(number(lock[2]))}
 		for place := lock[3:]; len(place) > 0; place = place[3:] {
 			q.Waiters = append(q.Waiters, parseWaiter(place, us))
+		}
+		if err := c.addHolds(ctx, &q); err != nil {
+			return nil, err
 		}
 		queues[i] = q
 	}

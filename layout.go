@@ -20,7 +20,16 @@ import (
 type layout struct {
 	state       atomic.Int32
 	survey      *script.Survey
-	isSurveying atomic.Bool // in the background
+	surveyOfAll *script.Survey // also of keys without the prefix
+	isSurveying atomic.Bool    // in the background
+}
+
+func (l *layout) prepareSurveys(conn Conn, prefix string) {
+	l.survey = script.NewSurvey(conn, prefix, script.Samples)
+	l.surveyOfAll = l.survey
+	if core.HashTag(prefix) != "" { // such keys are on one server, however many there are
+		l.surveyOfAll = script.NewSurvey(conn, "", script.Samples)
+	}
 }
 
 // startSurvey finds out in the background whether all locks are on one server, unless that is known.

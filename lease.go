@@ -23,6 +23,8 @@ type hold struct {
 	confirmed bool  // a call has waited for the replicas
 	replicas  int   // how many replicas are known to have it
 	renewErr  error // of the last renewal, if that failed
+
+	mayBeRaised bool // a request has asked for another fence
 }
 
 // start completes a hold that core has created.
@@ -62,10 +64,12 @@ func (c *Client) limitTurn(h *hold, now core.Instant, longest time.Duration) {
 // lost. All methods are safe for concurrent use.
 type Lease struct {
 	lock  *Lock
-	hold  *hold
-	fence atomic.Uint64
-	body  bool // a Do or Election.Run releases it
-	turn  int  // how many calls of this process had the hold before
+	hold  *hold         // nil for the lease of All
+	parts []*Lease      // of All, by name
+	outer *Lease        // whose hold a reentrant call uses
+	fence atomic.Uint64 // unless there is an outer lease
+	body  bool          // a Do or Election.Run releases it
+	turn  int           // how many calls of this process had the hold before
 	began core.Instant
 
 	// Guarded by the client's mutex.
@@ -74,9 +78,11 @@ type Lease struct {
 	granted  bool  // Trace.Grant is told of it
 	done     chan struct{}
 	bound    map[*boundContext]struct{}
+	nest     *nest       // nil until a reentrant call comes
+	atEnd    func(error) // tells the lease of All
 }
 
-// Name returns the lock's name.
+// Name returns the lock's name. For All, it returns the names with commas between them.
 func (l *Lease) Name() string { return l.lock.name }
 
 // String returns the lock's name and the fence, for logs.
@@ -87,10 +93,12 @@ func (l *Lease) Client() *Client { return l.lock.c }
 
 // Owner returns the random token of this hold, which the lock's value on the server contains. If the
 // calls of a process pass the lock on among themselves, the value keeps the owner of the first call.
-// The owners of the others are the same with a number at the end.
+// The owners of the others are the same with a number at the end. The lease of All has none: see Of.
 func (l *Lease) Owner() string {
-	mine := l.hold.core.Owner
-	owner := mine[len(script.ValueMark) : len(mine)-1]
+	if l.parts != nil {
+		return ""
+	}
+	owner := bareOwner(l.hold.core.Owner)
 	if l.turn == 0 {
 		return owner
 	}
@@ -98,8 +106,14 @@ func (l *Lease) Owner() string {
 }
 
 // Fence returns the hold's number: larger than that of every earlier hold of the
-// name. It changes only by RaiseFence.
-func (l *Lease) Fence() Fence { return Fence(l.fence.Load()) }
+// name. It changes only by RaiseFence. The lease of All has the fence 0, which is none, because the fences of
+// different names can't be compared: see Of.
+func (l *Lease) Fence() Fence {
+	for l.outer != nil {
+		l = l.outer
+	}
+	return Fence(l.fence.Load())
+}
 
 // Deadline returns when the lease ends unless a renewal succeeds. The key expires later, by the margin
 // at least.
@@ -107,7 +121,11 @@ func (l *Lease) Deadline() time.Time {
 	c := l.lock.c
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.clock.at(l.hold.core.Lease.Until())
+	until := core.Never
+	for _, lease := range l.singles() {
+		until = min(until, lease.hold.core.Lease.Until())
+	}
+	return c.clock.at(until)
 }
 
 // Done returns a channel that is closed when the lease is over: lost or released.
@@ -115,6 +133,10 @@ func (l *Lease) Done() <-chan struct{} {
 	c := l.lock.c
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	return l.doneLocked()
+}
+
+func (l *Lease) doneLocked() <-chan struct{} {
 	if l.done == nil {
 		l.done = make(chan struct{})
 		if l.err != nil {
@@ -127,7 +149,12 @@ func (l *Lease) Done() <-chan struct{} {
 // Err returns nil while the lease may be relied on. After that it returns a *LostError, or an error
 // that matches ErrNotHeld (released) or ErrClosed. It checks the clock itself, so the first call after
 // a pause of the process notices a loss.
-func (l *Lease) Err() error { return l.errAt(l.lock.c.clock.now()) }
+func (l *Lease) Err() error {
+	if l.parts != nil {
+		return l.checkParts()
+	}
+	return l.errAt(l.lock.c.clock.now())
+}
 
 func (l *Lease) errAt(now core.Instant) error {
 	c := l.lock.c
@@ -149,13 +176,23 @@ func (h *hold) lose(end core.End, now core.Instant) {
 	c.mu.Lock()
 	c.keeper.Drop(&h.core.Lease)
 	l := h.turn
-	err := l.lostError(end)
 	if h.line != nil {
 		h.line.apply(now, h.line.core.Lost(now, h.core))
 	}
 	c.mu.Unlock()
-	if l.finish(err) == err {
-		l.traceLoss(err)
+	l.loseFamily(end)
+}
+
+// loseFamily ends a lease and its inner leases as lost.
+func (l *Lease) loseFamily(end core.End) {
+	c := l.lock.c
+	c.mu.Lock()
+	err, family := l.lostError(end), l.familyLocked(nil)
+	c.mu.Unlock()
+	for _, lease := range family {
+		if lease.finish(err) == err {
+			lease.traceLoss(err)
+		}
 	}
 }
 
@@ -171,11 +208,14 @@ func (l *Lease) finish(err error) error {
 	if l.done != nil {
 		close(l.done)
 	}
-	bound, granted := l.bound, l.granted
+	bound, granted, atEnd := l.bound, l.granted, l.atEnd
 	l.bound = nil
 	c.mu.Unlock()
 	for b := range bound {
 		b.cancel(err) // outside the lock: it runs callers' code
+	}
+	if atEnd != nil {
+		atEnd(err)
 	}
 	if granted {
 		l.traceEnd()
@@ -199,7 +239,7 @@ func (l *Lease) lostError(end core.End) error {
 
 // Bind returns a context that ends when parent does, or when the lease is over,
 // with Err as its cause. Several contexts can be bound. Calling cancel frees it and
-// does not touch the lease.
+// does not touch the lease. A lock that is Reentrant finds the lease in this context.
 func (l *Lease) Bind(parent context.Context) (context.Context, context.CancelFunc) {
 	inner, cancel := context.WithCancelCause(parent)
 	b := &boundContext{Context: inner, lease: l, cancel: cancel}
@@ -235,6 +275,13 @@ type boundContext struct {
 	cancel context.CancelCauseFunc
 }
 
+func (b *boundContext) Value(key any) any {
+	if key == (boundKey{}) {
+		return b
+	}
+	return b.Context.Value(key)
+}
+
 func (b *boundContext) Err() error {
 	if err := b.Context.Err(); err != nil {
 		return err
@@ -252,6 +299,9 @@ func (l *Lease) run(ctx context.Context, fn func(ctx context.Context, lease *Lea
 		lost := l.Err() // before the release, which ends it too
 		cancel()
 		rerr := l.Release(ctx)
+		if lost == errPassed {
+			lost = nil
+		}
 		switch {
 		case lost == nil && errors.Is(rerr, ErrLost):
 			lost = rerr
@@ -296,6 +346,9 @@ const maxRaise = Fence(1 << 52)
 // If the lease does not have the lock any more, the error matches ErrLost. A seen above 2^52 is no
 // fence of Lockkeeper and is refused.
 func (l *Lease) RaiseFence(ctx context.Context, seen Fence) error {
+	if l.parts != nil {
+		return invalidf("the lease of All has no fence: raise that of one name, see Lease.Of")
+	}
 	if !seen.Valid() {
 		return invalidf("fence 0 is no fence")
 	}
@@ -312,9 +365,9 @@ func (l *Lease) RaiseFence(ctx context.Context, seen Fence) error {
 	c := l.lock.c
 	c.mu.Lock()
 	bound := l.hold.core.Lease.Bound(c.clock.now())
+	l.hold.mayBeRaised = true
 	c.mu.Unlock()
-	keys := []string{l.lock.keys[0], l.lock.keys[1]}
-	reply, err := c.run(ctx, l.lock.scripts.raise, min(bound, c.deadlineOf(ctx)), keys, []string{l.hold.core.Owner, seen.String()})
+	reply, err := l.hold.sendRaise(ctx, min(bound, c.deadlineOf(ctx)), seen)
 	if err != nil {
 		return unavailable(op, l.lock.name, err)
 	}
@@ -332,6 +385,19 @@ func (l *Lease) RaiseFence(ctx context.Context, seen Fence) error {
 		return l.err
 	}
 	l.hold.core.Raise(uint64(fence), true)
-	l.fence.Store(l.hold.core.Fence())
+	l.hold.turn.fence.Store(l.hold.core.Fence())
 	return nil
+}
+
+// sendRaise asks for a fence above seen. It returns the reply as raise.lua has it.
+func (h *hold) sendRaise(ctx context.Context, bound core.Instant, seen Fence) (any, error) {
+	l, c, owner := h.lock, h.lock.c, h.core.Owner
+	if !l.sharing.isSharer {
+		return c.run(ctx, c.grantScripts.raise, bound, l.keys[:2], []string{owner, seen.String()})
+	}
+	reply, err := c.run(ctx, c.grantScripts.transfer, bound, l.scriptKeys(), []string{owner, l.ttl, "", "0", owner, seen.String()})
+	if v, _ := reply.([]any); len(v) == 4 {
+		return v[1], err
+	}
+	return reply, err
 }

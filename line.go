@@ -11,7 +11,9 @@ import (
 // the line on the server. core.Line decides; this type sends its requests and wakes the callers. All
 // methods need the client's mutex, unless their comment says otherwise.
 type line struct {
-	lock  *Lock // of its first call, for the keys
+	lock  *Lock  // of its first call, for the keys
+	id    string // in Client.lines: the lock's key, or the owner of a sharer
+	gate  *gate  // that a sharer has passed
 	core  core.Line
 	spare *hold // for the first hold
 
@@ -68,6 +70,9 @@ func (ln *line) remember(owner string, held *HeldError, err error) {
 	}
 	if held != nil || err != nil {
 		ln.held, ln.err = held, err
+		if ln.gate != nil {
+			ln.gate.held, ln.gate.err = held, err
+		}
 	}
 }
 
@@ -84,11 +89,16 @@ func (ln *line) apply(now core.Instant, m core.Move) {
 		c.followLocked(func() { ln.sendQuestion(&q) }) // Close has to undo what the request takes
 	}
 	if m.Drop {
-		c.undoLocked(ln.lock, m.Place.Owner, m.Place.Loose, 0)
+		lock := ln.lock
+		if ln.held != nil && ln.held.Holder.isSharer() && !lock.sharing.isSharer { // the sharers behind this writer may enter now
+			leaving := *lock
+			lock = leaving.asSharer(sharing{isSharer: true})
+		}
+		c.undoLocked(lock, m.Place.Owner, m.Place.Loose, 0)
 	}
 	c.keeper.Watch(&ln.core)
-	if ln.core.IsEmpty() && c.lines[ln.lock.keys[0]] == ln {
-		delete(c.lines, ln.lock.keys[0])
+	if ln.core.IsEmpty() && c.lines[ln.id] == ln {
+		delete(c.lines, ln.id)
 	}
 	c.wakeKeeper(now)
 }
@@ -130,6 +140,9 @@ func (ln *line) deliver(now core.Instant, w *core.Waiter) {
 		h.start(ln, a.lock)
 	}
 	c.give(h, a, now)
+	if g := ln.gate; g != nil && g.waiting.Len() > 0 && (g.held == nil || g.err != nil) {
+		g.held, g.err = a.lease.heldErrorLocked(now), nil
+	}
 }
 
 // fail ends all calls of the line with an error.
@@ -155,13 +168,5 @@ func (ln *line) holder(now core.Instant) *HeldError {
 	if h == nil {
 		return ln.held
 	}
-	turn := h.Lease.Holder.(*hold).turn
-	return &HeldError{
-		Name: ln.lock.name,
-		Holder: Holder{
-			Owner: turn.Owner(), Fence: turn.Fence(), Label: h.Kind.Label,
-			Since: ln.lock.c.clock.at(turn.began),
-		},
-		Left: max(0, h.Lease.Until().Sub(now)+h.Kind.Terms.Margin),
-	}
+	return h.Lease.Holder.(*hold).turn.heldErrorLocked(now)
 }

@@ -86,6 +86,8 @@ func (c *Client) setLive(live bool, err error) {
 //
 //	g:lk1:OWNER:FENCE:SINCE:OTHERS:KEY
 //	w:lk1:OWNER:KEY
+//
+// If the scripts of sharers have served a sharer, OTHERS is "s" and its slot, with "+" if they have not served all that fit.
 func (c *Client) receive(message string) {
 	kind, rest, _ := strings.Cut(message, ":")
 	owner, rest, ok := cutOwner(rest)
@@ -113,10 +115,20 @@ func (c *Client) receive(message string) {
 		Fence: uint64(fence), Last: uint64(fence) + blockOfFences - 1,
 		Server: number(part[1]), Others: part[2] != "0", Hears: true,
 	}
-	ln := c.lines[key]
+	ln, sharing := c.lines[key], sharingOf(owner)
+	if sharing.isSharer {
+		ln = c.lines[owner]
+	}
+	if slot, ok := strings.CutPrefix(part[2], "s"); ok {
+		slot, grant.Others = strings.CutSuffix(slot, "+")
+		grant.Slot, grant.Last = int(number(slot)), 0
+	}
 	if ln != nil {
 		if move, ours := ln.core.Granted(now, owner, grant); ours {
 			ln.apply(now, move)
+			if sharing.isSharer && grant.Others { // a writer's release serves only the first of the line
+				c.serveLineLocked(key)
+			}
 			return
 		}
 	}
@@ -125,7 +137,7 @@ func (c *Client) receive(message string) {
 	}
 	// No call waits for the lock any more. One may even have had it for several turns, and lost it,
 	// before this message came.
-	c.undoLocked(c.lockOfKey(key), owner, core.Loose{}, grant.Last)
+	c.undoLocked(c.lockOfKey(key, sharing), owner, core.Loose{}, grant.Last)
 }
 
 // blockOfFences is how many fences a hand-off reserves, see give in lua/handoff.lua.

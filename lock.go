@@ -16,7 +16,7 @@ import (
 type Lock struct {
 	c       *Client
 	name    string
-	keys    [4]string // lock, fence counter, line, places
+	keys    [6]string // lock, fence counter, line, places; for a sharer also those of the group
 	scripts *lockScripts
 	kind    core.Kind
 	ttl     string // kind.Terms.TTL in ms, as the scripts take it
@@ -28,7 +28,11 @@ type Lock struct {
 	replicas int
 	// failsOnTooFew makes a waiting call return an error if they do not.
 	failsOnTooFew bool
-	err           error // an invalid name or option; the first use returns it
+	isReentrant   bool
+	sharing       sharing
+	parts         []*Lock // of All, by name; such a lock has no keys of its own
+	ticket        string  // the owner from which Adopt takes the lock
+	err           error   // an invalid name or option; the first use returns it
 }
 
 // An Option changes one lock.
@@ -94,34 +98,52 @@ func (l *Lock) fail(err error) {
 // Cluster hash tag only: "{user:7}:cart", not "a}b". An invalid name or option is an error that matches
 // ErrInvalid at the first use, before anything is sent.
 func (c *Client) Mutex(name string, opts ...Option) *Lock {
-	l := &Lock{
-		c:        c,
-		name:     name,
-		scripts:  &c.mutexScripts,
-		kind:     core.Kind{Terms: core.Terms{TTL: c.cfg.TTL, Margin: c.cfg.margin(c.cfg.TTL)}},
-		label:    c.cfg.Label,
-		replicas: c.cfg.Replicas,
-	}
-	l.keys, l.err = keysOf(c.cfg.Prefix, name)
+	l := new(Lock)
+	*l = c.plain
+	l.name = name
+	keys, err := keysOf(c.cfg.Prefix, name)
+	copy(l.keys[:], keys[:])
+	l.err = err
 	for _, o := range opts {
 		if o != nil {
 			o.apply(l)
 		}
 	}
-	l.kind.Label = l.label
-	l.kind.WholeMargin = (c.cfg.Margin > 0 || l.maxHold > 0) && l.kind.Terms.HandOff().Margin < l.kind.Terms.Margin
-	l.ttl = strconv.FormatInt(l.kind.Terms.TTL.Milliseconds(), 10)
-	l.describePlaces()
+	l.complete()
 	return l
 }
 
+// preparePlainLock describes the client's mutex without a name and options, which every lock begins as.
+func (c *Client) preparePlainLock() {
+	l := Lock{c: c, scripts: &c.mutexScripts, label: c.cfg.Label, replicas: c.cfg.Replicas}
+	l.kind.Terms = core.Terms{TTL: c.cfg.TTL, Margin: c.cfg.margin(c.cfg.TTL)}
+	l.complete()
+	c.plain = l
+}
+
+// complete derives what the requests need from the options.
+func (l *Lock) complete() {
+	l.kind.Label = l.label
+	l.kind.WholeMargin = (l.c.cfg.Margin > 0 || l.maxHold > 0) && l.kind.Terms.HandOff().Margin < l.kind.Terms.Margin
+	if l.kind.Terms != l.c.plain.kind.Terms {
+		l.ttl = millis(l.kind.Terms.TTL)
+		l.describePlaces()
+	}
+}
+
+// millis returns a duration as the scripts take it.
+func millis(d time.Duration) string { return strconv.FormatInt(d.Milliseconds(), 10) }
+
 // lockOfKey describes a lock by its key alone.
-func (c *Client) lockOfKey(key string) *Lock {
-	return &Lock{c: c, name: key, keys: core.LockKeys(key), scripts: &c.mutexScripts, kind: core.Kind{Terms: core.Terms{TTL: c.cfg.TTL}}}
+func (c *Client) lockOfKey(key string, s sharing) *Lock {
+	l, keys := c.plain, core.LockKeys(key)
+	l.name = key
+	copy(l.keys[:], keys[:])
+	return l.asSharer(s)
 }
 
 // scriptKeys returns the lock's keys as its scripts take them.
-func (l *Lock) scriptKeys() []string { return l.c.pauseKeys.appendTo(l.keys[:]) }
+func (l *Lock) scriptKeys() []string { return l.c.pauseKeys.appendTo(l.keys[:l.scripts.keyCount]) }
 
 // keysOf returns the keys of a name, all in one cluster slot: the lock, its fence
 // counter, its line, and the places there.
@@ -198,7 +220,10 @@ func (l *Lock) Do(ctx context.Context, fn func(ctx context.Context, lease *Lease
 }
 
 // newOwner returns a new owner as the lock's value begins with it: the client's id, a
-// dot, and 130 random bits.
-func (c *Client) newOwner() string {
-	return script.ValueMark + c.id + "." + rand.Text() + ":"
+// dot, 130 random bits, and the mark of a sharer.
+func (l *Lock) newOwner() string {
+	return script.ValueMark + l.c.id + "." + rand.Text() + l.sharing.ownerEnd()
 }
+
+// bareOwner returns an owner without the text around it in a lock's value.
+func bareOwner(owner string) string { return owner[len(script.ValueMark) : len(owner)-1] }

@@ -23,7 +23,12 @@ var errReleased = fmt.Errorf("%w: the lease was released", ErrNotHeld)
 //
 // If other calls of this client wait for the lock, the next one has it when Release returns, without the
 // server. From time to time, and when other processes wait, the lock goes back to the server instead.
+//
+// The lease of All releases each of its locks, and joins the errors.
 func (l *Lease) Release(ctx context.Context) error {
+	if l.parts != nil {
+		return l.releaseParts(ctx)
+	}
 	trace := l.lock.c.cfg.Trace
 	if trace == nil || trace.Release == nil {
 		_, err := l.release(ctx)
@@ -43,14 +48,16 @@ func (l *Lease) release(ctx context.Context) (passed bool, err error) {
 	}
 	h := l.hold
 	c.mu.Lock()
-	if l.released {
+	if isFirst := !l.released; !isFirst || !l.markReleasedLocked() { // else a reentrant call still uses the lock
 		c.mu.Unlock()
 		if errors.Is(err, ErrLost) {
 			return false, err
 		}
-		return false, nil
+		return isFirst, nil
 	}
-	l.released = true
+	if l.outer != nil && errors.Is(err, ErrLost) { // by its own WithMaxHold, while the lock may still be held
+		defer func(lost error) { err = lost }(err)
+	}
 	c.pending++ // Close waits for it
 	defer c.done()
 	if end := h.core.Lease.End(); end != core.NotEnded && end != core.Withdrawn {

@@ -161,16 +161,16 @@ func (l *Lease) confirm(ctx context.Context, until core.Instant) error {
 	c, h := l.lock.c, l.hold
 	c.mu.Lock()
 	known := h.confirmed && h.replicas >= l.lock.replicas
-	value := h.core.Owner
+	fence := ""
 	if now := c.clock.now(); c.cfg.Sentinel == nil {
 		until = min(until, c.link.stretchBound(now, h.core.Lease.Bound(now), h.core.Lease.Until()))
 	} else if !h.confirmed { // a new primary may have handed the lock to the same owner, with another fence
-		value += digits(h.core.Fence()-uint64(h.core.Turns())) + ":"
+		fence = digits(h.core.FirstFence()) + ":"
 	}
 	until = min(until, h.core.Lease.Until(), c.clock.now().Add(2*core.MaxTry))
 	c.mu.Unlock()
 	if !known {
-		if err := l.renewOnReplicas(ctx, value, until); err != nil {
+		if err := l.renewOnReplicas(ctx, fence, until); err != nil {
 			return err
 		}
 	}
@@ -181,18 +181,22 @@ func (l *Lease) confirm(ctx context.Context, until core.Instant) error {
 		return errGrantGone
 	}
 	h.confirmed, h.replicas = true, max(h.replicas, l.lock.replicas)
-	c.limitTurn(h, now, l.lock.maxHold)
+	if l.outer == nil {
+		c.limitTurn(h, now, l.lock.maxHold)
+	}
 	return nil
 }
 
 // renewOnReplicas renews the lock and waits until the replicas have this write, and so all earlier ones.
-// value is the beginning of the lock's value.
-func (l *Lease) renewOnReplicas(ctx context.Context, value string, until core.Instant) error {
+// fence is the one that the hold must have there, with a colon, or "".
+func (l *Lease) renewOnReplicas(ctx context.Context, fence string, until core.Instant) error {
 	c := l.lock.c
 	ctx, cancel := l.Bind(ctx) // ends with Close
 	defer cancel()
 	need := script.Need{AtLeast: l.lock.replicas}
-	reply, err := c.ensure(ctx, need, renewScript, until, l.lock.keys[:1], []string{value, l.lock.ttl})
+	var r renewal
+	r.add(l.hold, fence, l.hold.lock.ttl)
+	reply, err := c.ensure(ctx, need, r.script, until, r.keys, r.args)
 	if err == nil && number(reply) != 1 {
 		_ = l.endTaken() // the caller never gets this lease
 	}
@@ -213,21 +217,26 @@ func (c *Client) ensure(ctx context.Context, need script.Need, s *script.Script,
 
 // abandon gives back a lease that its call does not get.
 func (l *Lease) abandon(ctx context.Context, until core.Instant) {
-	c, released := l.lock.c, make(chan struct{})
+	l.lock.c.releaseSoon(ctx, until, func(ctx context.Context) { _, _ = l.release(ctx) }) // if that fails, the TTL frees the lock
+}
+
+// releaseSoon calls release in the background, and waits for it for a short time, but not beyond until.
+func (c *Client) releaseSoon(ctx context.Context, until core.Instant, release func(context.Context)) {
+	released := make(chan struct{})
 	c.follow(func() {
 		defer close(released)
-		_, _ = l.release(ctx) // if that fails, the TTL frees the lock
+		release(ctx)
 	})
 	_ = script.Sleep(ctx, min(maxGiveBack, until.Sub(c.clock.now())), released)
 }
 
-// sendRenewal runs renew.lua. With Config.Sentinel, it counts only if a planned failover
+// sendRenewal sends a renewal. With Config.Sentinel, it counts only if a planned failover
 // keeps it: a former primary goes on renewing a lock that expires on the new one.
-func (c *Client) sendRenewal(ctx context.Context, bound core.Instant, keys, args []string) (any, error) {
+func (c *Client) sendRenewal(ctx context.Context, bound core.Instant, r renewal) (any, error) {
 	if c.cfg.Sentinel == nil {
-		return c.run(ctx, renewScript, bound, keys, args)
+		return c.run(ctx, r.script, bound, r.keys, r.args)
 	}
-	return c.ensure(ctx, script.Need{Urgent: true}, renewScript, bound, keys, args)
+	return c.ensure(ctx, script.Need{Urgent: true}, r.script, bound, r.keys, r.args)
 }
 
 // maxSwitch is the time in which a Sentinel notices that its promotion has worked, and a client follows.

@@ -16,9 +16,12 @@ import (
 var luaFiles embed.FS
 
 var (
-	renewScript = script.New(script.Text(luaFiles, "renew"))
-	stateScript = script.New(script.Text(luaFiles, "state"))
-	lineScript  = script.New(script.Text(luaFiles, "line"))
+	renewScript   = script.New(script.Text(luaFiles, "renew"))
+	stateScript   = script.New(script.Text(luaFiles, "state"))
+	lineScript    = script.New(script.Text(luaFiles, "line"))
+	reshareScript = script.New(script.Text(luaFiles, "reshare"))
+	holdersScript = script.New(script.Text(luaFiles, "holders"))
+	execScript    = script.New(script.Text(luaFiles, "exec"))
 )
 
 // run runs a script in a request of its own, which ends at bound at the latest. ctx only gives it

@@ -9,7 +9,8 @@ import (
 // *Trace costs nothing. They run after the event, in its goroutine and without a lock, several at a
 // time. They must be quick, since work waits for them, and must not panic.
 type Trace struct {
-	// Acquire is called at the end of each Try, Acquire and Do, and for each term of Election.Run.
+	// Acquire is called at the end of each Try, Acquire and Do, and for each term of Election.Run. For All, this
+	// and the other functions are called for each of its locks.
 	Acquire func(AcquireTrace)
 	// Wait is called when a call begins to wait, since the lock is held or Redis gave no answer.
 	// Acquire follows.
@@ -91,7 +92,7 @@ func (l *Lease) traceGrant() {
 	over := l.err != nil
 	c.mu.Unlock()
 	if trace.Grant != nil {
-		trace.Grant(GrantTrace{Lease: l, Passed: l.turn > 0})
+		trace.Grant(GrantTrace{Lease: l, Passed: l.turn > 0 || l.outer != nil})
 	}
 	if over { // it has ended before Grant was called
 		l.traceEnd()

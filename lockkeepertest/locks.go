@@ -19,6 +19,8 @@ func lockCases() []conformanceCase {
 		{"plain clients", plainClients},
 		{"break", breakByFence},
 		{"list", listLocks},
+		{"semaphore", semaphoreCounts},
+		{"pass, adopt and exec", ticketIsAdopted},
 	}
 }
 
@@ -211,5 +213,51 @@ func listLocks(t *testing.T, f Fixture) {
 	}
 	if len(found) != 2 || !found["a:1"].Held || !found["a:2"].Held {
 		t.Errorf("found %v; want a:1 and a:2", found)
+	}
+}
+
+func semaphoreCounts(t *testing.T, f Fixture) {
+	c := client(t, f.Conn, time.Hour)
+	lock := c.Semaphore("exports", 3)
+	var leases []*lockkeeper.Lease
+	for slot := range 3 {
+		lease, err := lock.Try(t.Context())
+		if err != nil || lease.Slot() != slot {
+			t.Fatalf("slot %d: got %v, %v", slot, lease, err)
+		}
+		leases = append(leases, lease)
+	}
+	if _, err := lock.Try(t.Context()); !errors.Is(err, lockkeeper.ErrHeld) {
+		t.Errorf("a fourth holder: got %v, want ErrHeld", err)
+	}
+	if q, err := c.Queue(t.Context(), "exports", 0); err != nil || len(q.Holds) != 3 {
+		t.Errorf("got the holds %v, %v", q.Holds, err)
+	}
+	for _, lease := range leases {
+		wantHeld(t, c, "exports")
+		if err := errors.Join(lease.Extend(t.Context(), 2*time.Hour), lease.Release(t.Context())); err != nil {
+			t.Fatal(err)
+		}
+	}
+	try(t, c, "exports")
+}
+
+func ticketIsAdopted(t *testing.T, f Fixture) {
+	a, b := client(t, f.Conn, time.Hour), client(t, f.Conn, time.Hour)
+	ticket, err := try(t, a, "{cart}").Pass(t.Context(), time.Hour)
+	if err != nil {
+		t.Fatal(err)
+	}
+	lease, err := b.Adopt(t.Context(), ticket)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, err := a.Adopt(t.Context(), ticket); !errors.Is(err, lockkeeper.ErrLost) {
+		t.Errorf("a second Adopt: got %v, want ErrLost", err)
+	}
+	for _, want := range []any{"OK", nil} {
+		if reply, err := lease.Exec(t.Context(), "SET", "{cart}:state", "paid", "NX", "PX", "60000"); reply != want || err != nil {
+			t.Errorf("Exec: got %v, %v; want %v", reply, err, want)
+		}
 	}
 }

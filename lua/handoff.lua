@@ -1,4 +1,4 @@
--- Part of acquire, release and break, after keep.lua.
+-- Part of the scripts that grant locks, after keep.lua.
 
 -- counter returns the last fence that any owner may have used, or 0.
 local function counter()

@@ -1,4 +1,4 @@
--- Part of acquire and release.
+-- Part of acquire, release and share.
 
 -- sweep removes the expired ones among 128 places of the line, from a rank on, and returns how many those were.
 local function sweep(from, newcomer)

@@ -1,4 +1,4 @@
--- Part of acquire, acquires, release, break and raise.
+-- Part of the scripts that make fences.
 -- keep writes a fence counter, and returns the fence in digits. 'FENCE_TTL' is Config.FenceTTL in ms, here and in each
 -- SET of a counter. If the fence is ahead of the server's clock, the counter lives longer: it must not expire before
 -- the clock gives larger fences. A second ahead does not matter, because no FenceTTL is that short.

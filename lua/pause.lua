@@ -1,4 +1,4 @@
--- Part of acquire, release and break, for clients with a FailoverPause. Without one, paused is nil.
+-- Part of the scripts that grant locks, for clients with a FailoverPause. Without one, paused is nil.
 -- paused is the time in ms for which no lock may be granted, because held locks may be missing here; or nil.
 --   KEYS[#KEYS]: 'PROCESS:DATA:UNTIL': the ids of the server's process and of the data set when locks were last
 --   granted, and the end of the pause in us

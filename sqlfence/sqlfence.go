@@ -125,6 +125,9 @@ func readRow(ctx context.Context, q queryer, query, resource string) (Row, error
 // If the database has already seen a fence that is not smaller, and the lock is still held, the counter
 // of the fences was lost or rolled back: Claim raises the hold's fence and claims again. Otherwise the
 // error matches ErrFenced. Claim waits for the database until ctx ends, which should be the hold's.
+//
+// The holders of a Semaphore would push each other out of one resource: each claims a resource with its
+// Lease.Slot in the name. A reader can't claim, and the lease of All claims with Lease.Of.
 func (s *Store) Claim(ctx context.Context, resource string, holder Holder) (*Claim, error) {
 	if err := checkClaim(resource, holder); err != nil {
 		return nil, err
@@ -142,9 +145,14 @@ func (s *Store) Claim(ctx context.Context, resource string, holder Holder) (*Cla
 }
 
 func checkClaim(resource string, holder Holder) error {
+	lease, isLease := holder.(*lockkeeper.Lease)
 	switch {
-	case holder == nil:
+	case holder == nil || (isLease && lease == nil):
 		return errors.New("sqlfence: nil holder")
+	case isLease && lease.IsReader():
+		return fmt.Errorf("sqlfence: a reader of %q can't claim %q: writes need the Mutex of that name", lease.Name(), resource)
+	case isLease && !lease.Fence().Valid():
+		return fmt.Errorf("sqlfence: the lease of All has no fence: claim %q with the lease of one name, see Lease.Of", resource)
 	case resource == "" || len(resource) > 255:
 		return fmt.Errorf("sqlfence: resource name of %d bytes: 1 to 255", len(resource))
 	case !holder.Fence().Valid():

@@ -17,6 +17,7 @@ type Grant struct {
 	Fence  uint64
 	Last   uint64 // the last fence in reserve for later turns; 0: none is
 	Server int64  // of a message: the server's time of the hand-off in us
+	Slot   int    // of a semaphore
 	Others bool   // other processes wait in the line
 	Hears  bool   // the subscription has worked since before the request
 }
@@ -26,6 +27,7 @@ type Hold struct {
 	Lease Lease
 	Owner string
 	Kind  Kind
+	Slot  int
 	Loose Loose // requests of the owner that may still run
 
 	fence, last uint64
@@ -34,10 +36,20 @@ type Hold struct {
 	others      bool
 	began       Instant
 	passes      int
+	writes      int // that the owner has sent under the lock, and that may still run
 }
 
 // Fence returns the fence of the current turn.
 func (h *Hold) Fence() uint64 { return h.fence }
+
+// FirstFence returns the fence of the first turn, which the lock's value has unless the fence was raised.
+func (h *Hold) FirstFence() uint64 { return h.fence - uint64(h.passes) }
+
+// BeginWrite records a write that the server accepts from every turn of this hold. No other call gets a turn while it may still run.
+func (h *Hold) BeginWrite() { h.writes++ }
+
+// EndWrite records the answer to a write.
+func (h *Hold) EndWrite() { h.writes-- }
 
 // Turns returns how many turns came before the current one.
 func (h *Hold) Turns() int { return h.passes }
@@ -81,7 +93,7 @@ func (h *Hold) answered(now Instant, r Reply, giving bool) {
 // mayPass reports whether w can have the next turn without the server.
 func (h *Hold) mayPass(now Instant, w *Waiter) bool {
 	t := h.Kind.Terms
-	if w.Kind != h.Kind || h.fence >= h.last || h.Lease.proven.Sub(now) < (t.TTL-t.Margin)/4 {
+	if w.Kind != h.Kind || h.fence >= h.last || h.writes > 0 || h.Lease.proven.Sub(now) < (t.TTL-t.Margin)/4 {
 		return false
 	}
 	if h.others || !h.hears {
@@ -100,7 +112,7 @@ func (l *Line) Take(now Instant, h *Hold) {
 // NewHold returns the hold that a request of this kind, sent at sent, has obtained.
 func NewHold(owner string, k Kind, sent Instant, g Grant) *Hold {
 	return &Hold{
-		Lease: NewLease(k.Terms, k.Terms, sent), Owner: owner, Kind: k,
+		Lease: NewLease(k.Terms, k.Terms, sent), Owner: owner, Kind: k, Slot: g.Slot,
 		fence: g.Fence, last: max(g.Fence, g.Last), others: g.Others, hears: g.Hears,
 	}
 }

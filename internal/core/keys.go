@@ -19,12 +19,21 @@ const (
 // LockKeys returns a lock's key and the keys that derive from it, all in one slot. A key without a hash
 // tag becomes the tag of the others. With a tag, a suffix does not change the slot.
 func LockKeys(key string) [4]string {
-	tag := key
+	open, end := "", ""
 	if HashTag(key) == "" {
-		tag = "{" + key + "}"
+		open, end = "{", "}"
 	}
-	return [4]string{key, tag + FenceSuffix, tag + LineSuffix, tag + PlacesSuffix}
+	// All three are parts of one string, which saves allocations for callers that make a lock for each use.
+	all := open + key + end + FenceSuffix + open + key + end + LineSuffix + open + key + end + PlacesSuffix
+	tag := len(open) + len(key) + len(end)
+	line := tag + len(FenceSuffix)
+	places := line + tag + len(LineSuffix)
+	return [4]string{key, all[:line], all[line:places], all[places:]}
 }
+
+// GroupKeys returns the keys that a lock with several holders adds, given the key of its line. They have endings
+// that every release reserves and leaves out of its lists.
+func GroupKeys(line string) (ends, holders string) { return line + LineSuffix, line + PlacesSuffix }
 
 // IsDerived reports whether a key is the fence counter, the line or the places of a lock.
 func IsDerived(key string) bool {

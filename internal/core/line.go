@@ -138,6 +138,9 @@ func (l *Line) Join(now Instant, w *Waiter) Move {
 	return l.begin(now)
 }
 
+// Backdate records that the wait began before the first request, at this server time in us; 0 is unknown.
+func (l *Line) Backdate(since int64) { l.place.Since = since }
+
 // begin asks for the first waiter with a new owner.
 func (l *Line) begin(now Instant) Move {
 	l.newPlace(now)
@@ -377,7 +380,7 @@ func (l *Line) deliver(now Instant, kind Kind, lease Lease, g Grant) Move {
 		return l.drop()
 	}
 	l.hold = &Hold{
-		Lease: lease, Owner: l.place.Owner, Kind: kind,
+		Lease: lease, Owner: l.place.Owner, Kind: kind, Slot: g.Slot,
 		fence: g.Fence, last: max(g.Fence, g.Last),
 		others: g.Others || l.place.wanted, hears: g.Hears,
 		began: now, Loose: l.place.Loose,

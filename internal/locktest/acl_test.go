@@ -70,7 +70,7 @@ func (r *real) useWith(t *testing.T, rights []string) (denied []string, err erro
 	cfg := lockkeeper.Config{TTL: time.Minute, Logger: slog.New(slog.NewTextHandler(&log, nil))}
 	a, b := newClient(t, conn, cfg), newClient(t, conn, cfg)
 	for _, use := range []func(context.Context, *lockkeeper.Client, *lockkeeper.Client) error{
-		useLock, useLine, useTools, useAbandonedWait, r.useDeadWaiter,
+		useLock, useLine, useTools, useAbandonedWait, r.useDeadWaiter, useSharers,
 	} {
 		err = errors.Join(err, use(ctx, a, b))
 	}
@@ -169,6 +169,28 @@ func (r *real) useDeadWaiter(ctx context.Context, a, _ *lockkeeper.Client) error
 		return err
 	}
 	return lease.Release(ctx)
+}
+
+// useSharers needs no right that a mutex does not need.
+func useSharers(ctx context.Context, a, b *lockkeeper.Client) error {
+	lock := a.Semaphore("exports", 3)
+	return lock.Do(ctx, func(ctx context.Context, first *lockkeeper.Lease) error {
+		return lock.Do(ctx, func(ctx context.Context, second *lockkeeper.Lease) error {
+			third, err := lock.Try(ctx)
+			if err != nil {
+				return err
+			}
+			ticket, err := third.Pass(ctx, time.Minute)
+			if err != nil {
+				return err
+			}
+			if third, err = b.Adopt(ctx, ticket); err != nil {
+				return err
+			}
+			_, err = second.Exec(ctx, "DEL", "{lockkeeper:exports}:data")
+			return errors.Join(err, first.Extend(ctx, time.Hour), second.RaiseFence(ctx, 5), a.Break(ctx, "exports", third.Fence()))
+		})
+	})
 }
 
 // A denied right leads to a log line or an error, never to a wrong answer: a free lock is not called

@@ -235,6 +235,10 @@ func setString(s *Server, args []string) any {
 			if old != nil {
 				v.Expires = old.Expires
 			}
+		case "PXAT":
+			i++
+			require(i < len(args), badSyntax)
+			v.Expires = time.UnixMilli(parseInt(args[i]))
 		case "EX", "PX":
 			i++
 			require(i < len(args), badSyntax)

@@ -144,7 +144,7 @@ func TestTimeComesFromTheClock(t *testing.T) {
 	}{
 		{0, "TIME", "[5 42]"}, {0, "XADD log * a 1", "5000-0"}, {-time.Second, "XADD log * a 1", "5000-1"},
 		{0, "SET key 1 PX 10", "OK"}, {9 * time.Millisecond, "PTTL key", "1"}, {time.Millisecond, "SCAN 0", "[0 [log]]"},
-		{0, "EXPIREAT log 5", "1"}, {0, "PTTL log", "990"},
+		{0, "EXPIREAT log 5", "1"}, {0, "PTTL log", "990"}, {0, "SET key 1 PXAT 4500", "OK"}, {0, "PTTL key", "490"},
 	} {
 		now = now.Add(step.after)
 		if got, err := s.Do(strings.Fields(step.command)...); err != nil || fmt.Sprint(got) != step.want {
@@ -156,7 +156,7 @@ func TestTimeComesFromTheClock(t *testing.T) {
 // Scripts also pass the names of commands around in variables. So each quoted word in capitals counts
 // as a command unless it is listed here, and so does the first argument of a call.
 func TestCommandsOfAllScriptsAreKnown(t *testing.T) {
-	otherWords := strings.Fields("COUNT KEEPTTL MATCH NUMSUB WITHSCORES WRONGTYPE")
+	otherWords := strings.Fields("COUNT KEEPTTL MATCH NUMSUB PXAT WITHSCORES WRONGTYPE")
 	otherWords = append(otherWords, "CLUSTER", "SLOTS") // only a cluster gets this command
 	comment, word := regexp.MustCompile(`-- .*`), regexp.MustCompile(`'([A-Z]{3,})'|(?:call|ask)(?:\(|, )'(\w+)'`)
 	root, calls := os.DirFS("../.."), 0

@@ -22,6 +22,7 @@ func ClusterSuite(t *testing.T, open func(t *testing.T, to Target) lockkeeper.Co
 	}
 	run("leases in several slots", leasesInSlots)
 	run("hand-over", handOverInCluster)
+	run("several names and holders", allKindsInCluster)
 	run("a primary that hangs", hangingPrimary)
 	run("failover", failover) // last, because it changes the cluster
 }
@@ -148,6 +149,35 @@ func handOverInCluster(t *testing.T, c *cluster) {
 			t.Error(err)
 		}
 		one, other = other, one
+	}
+}
+
+func allKindsInCluster(t *testing.T, c *cluster) {
+	one, other, ctx := c.client(t, 0), c.client(t, 1), t.Context()
+	names := []string{c.nameOn(0, 20), c.nameOn(1, 21), c.nameOn(2, 22)}
+	var leases []*lockkeeper.Lease
+	for range 2 {
+		lease, err := one.All(one.Shared(names[0]), one.Semaphore(names[1], 2), one.Shared(names[2])).Try(ctx)
+		if err != nil {
+			t.Fatal(err)
+		}
+		leases = append(leases, lease)
+	}
+	time.Sleep(clusterTTL * 3 / 2)
+	ticket, err := leases[1].Pass(ctx, time.Hour)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if leases[1], err = other.Adopt(ctx, ticket); err != nil {
+		t.Fatal(err)
+	}
+	for _, lease := range leases {
+		if _, err := lease.Of(names[1]).Exec(ctx, "DEL", "{"+lockkeeper.DefaultPrefix+names[1]+"}:data"); err != nil {
+			t.Error(err)
+		}
+		if err := lease.Release(ctx); err != nil {
+			t.Error(err)
+		}
 	}
 }
 

@@ -1,0 +1,149 @@
+package lockkeeper
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+
+	"github.com/lockkeeper/lockkeeper/internal/core"
+	"github.com/lockkeeper/lockkeeper/internal/script"
+)
+
+// maxExecArgs stays well below the 8000 values that Lua can pass to a function.
+const maxExecArgs = 4000
+
+// Exec runs one Redis command on one key, but only if the lease has its lock at that instant. The server checks
+// and writes in one step, so a former holder can't write, however long it was paused:
+//
+//	reply, err := lease.Exec(ctx, "HSET", "cart:7", "items", "2")
+//
+// The key is used as it is, without Config.Prefix, and the Redis user needs the rights to it and to the command. On
+// a cluster or behind a proxy that shards, the key needs the hash tag of the lock, as "{cart:7}:items" has for the
+// lock "{cart:7}". The lease of All checks all of its locks. A command can have 4000 arguments.
+//
+// The reply is nil, an int64, a string or a []any of these; it passes through Lua, so integers are exact up to 2^53.
+// If the error matches ErrLost, ErrNotHeld, ErrClosed or ErrInvalid, nothing was written. If the server has refused the
+// command, the error is a *ReplyError. If it matches ErrUnavailable, the command may have run: Exec never sends it twice.
+func (l *Lease) Exec(ctx context.Context, command, key string, args ...string) (any, error) {
+	const op = "write under"
+	leases := l.singles()
+	if err := cmp.Or(checkExec(leases, command, key, args), l.Err()); err != nil {
+		return nil, err
+	}
+	if err := cmp.Or(notStarted(ctx), l.checkOneServer(ctx, key)); errors.Is(err, ErrInvalid) {
+		return nil, err
+	} else if err != nil {
+		return nil, unavailable(op, l.lock.name, err)
+	}
+	for {
+		keys, proofs, bound, err := l.beginWrite()
+		if err != nil {
+			return nil, err
+		}
+		c := l.lock.c
+		reply, err := c.run(ctx, execScript, min(bound, c.boundOf(ctx)), append(keys, key), slices.Concat(proofs, []string{command}, args))
+		isCurrent := l.endWrite(proofs, err == nil || noEffect(err))
+		v, _ := reply.([]any)
+		switch {
+		case err != nil:
+			return nil, unavailable(op, l.lock.name, err)
+		case len(v) != 2:
+		case v[0] == "done":
+			return v[1], nil
+		case v[0] == "failed":
+			return nil, fmt.Errorf("lockkeeper: %s %q under %q: %w", command, key, l.lock.name, commandError(fmt.Sprint(v[1])))
+		case v[0] == "lost" && !isCurrent: // RaiseFence has changed a fence meanwhile
+			continue
+		case v[0] == "lost" && number(v[1]) >= 1 && number(v[1]) <= int64(len(leases)):
+			return nil, leases[number(v[1])-1].endTaken()
+		}
+		return nil, unavailable(op, l.lock.name, unexpected(reply))
+	}
+}
+
+func checkExec(leases []*Lease, command, key string, args []string) error {
+	switch {
+	case command == "" || key == "":
+		return invalidf("Exec needs a command and a key")
+	case len(args) > maxExecArgs:
+		return invalidf("Exec with %d arguments: at most %d", len(args), maxExecArgs)
+	case core.IsDerived(key) || slices.ContainsFunc(leases, func(l *Lease) bool { return l.lock.keys[0] == key }):
+		return invalidf("Exec on %q: this key belongs to a lock", key)
+	}
+	return nil
+}
+
+// checkOneServer returns an error unless a key is certain to be on the server of the lease's locks. A proxy that
+// shards would run the script without an error, and write the key on the wrong server.
+func (l *Lease) checkOneServer(ctx context.Context, key string) error {
+	tagOf := func(key string) string { return cmp.Or(core.HashTag(key), key) }
+	leases := l.singles()
+	other := slices.IndexFunc(leases, func(l *Lease) bool { return tagOf(l.lock.keys[0]) != tagOf(key) })
+	if other < 0 {
+		return nil
+	}
+	found, err := l.lock.c.layout.surveyOfAll.Find(ctx)
+	var panicked *script.PanicError // rueidis, on a cluster
+	if found == script.OnOneServer || (err != nil && !errors.As(err, &panicked)) {
+		return err
+	}
+	lock := leases[other].lock
+	return invalidf("Exec on %q: this key may be on another server than the lock %q; give it the hash tag {%s}", key, lock.name, tagOf(lock.keys[0]))
+}
+
+// beginWrite returns the keys and arguments with which exec.lua checks the lease, and the end of the request. Until
+// endWrite has an answer, no hold is passed to another call, because its value on the server would stay the same.
+func (l *Lease) beginWrite() (keys, proofs []string, bound core.Instant, err error) {
+	c, leases := l.lock.c, l.singles()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, lease := range leases {
+		if lease.err != nil {
+			return nil, nil, 0, lease.err
+		}
+	}
+	bound = core.Never
+	for _, lease := range leases {
+		h := lease.hold
+		h.core.BeginWrite()
+		holdKeys := h.lock.holdKeys()
+		keys, proofs, bound = append(keys, holdKeys[:]...), append(proofs, h.writeProofLocked()), min(bound, h.core.Lease.Until())
+	}
+	return keys, proofs, bound, nil
+}
+
+// endWrite reports whether the proofs are still those of the holds.
+func (l *Lease) endWrite(proofs []string, isAnswered bool) (isCurrent bool) {
+	c := l.lock.c
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	isCurrent = true
+	for i, lease := range l.singles() {
+		if isAnswered {
+			lease.hold.core.EndWrite()
+		}
+		isCurrent = isCurrent && lease.hold.writeProofLocked() == proofs[i]
+	}
+	return isCurrent
+}
+
+// writeProofLocked returns owner, slot and fence as the server has them. It leaves the fence out once RaiseFence may
+// have changed it there.
+func (h *hold) writeProofLocked() string {
+	proof := h.core.Owner + strconv.Itoa(h.core.Slot) + ":"
+	if h.mayBeRaised {
+		return proof
+	}
+	return proof + digits(h.core.FirstFence()) + ":"
+}
+
+// A refusedCommandError is the server's error for a caller's own command. The usual advice is about the commands of locks.
+type refusedCommandError struct{ reply *ReplyError }
+
+func commandError(line string) error { return refusedCommandError{NewReplyError(line)} }
+
+func (e refusedCommandError) Error() string { return core.OfCommand(e.reply.Message) }
+func (e refusedCommandError) Unwrap() error { return e.reply }

@@ -1,0 +1,181 @@
+package locktest_test
+
+import (
+	"context"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/lockkeeper/lockkeeper"
+)
+
+func mustPass(t *testing.T, lease *lockkeeper.Lease, ttl time.Duration) string {
+	t.Helper()
+	ticket, err := lease.Pass(t.Context(), ttl)
+	if err != nil {
+		t.Fatalf("Pass: %v", err)
+	}
+	return ticket
+}
+
+// eachKind runs a test with each kind of lock on the name "orders". Sharers have another holder beside them, or none.
+func eachKind(t *testing.T, test func(t *testing.T, s *server, lockOf func(*lockkeeper.Client) *lockkeeper.Lock)) {
+	for name, kind := range map[string]struct {
+		lockOf func(*lockkeeper.Client) *lockkeeper.Lock
+		others int
+	}{
+		"mutex":            {func(c *lockkeeper.Client) *lockkeeper.Lock { return c.Mutex("orders") }, 0},
+		"semaphore, alone": {func(c *lockkeeper.Client) *lockkeeper.Lock { return c.Semaphore("orders", 1) }, 0},
+		"semaphore":        {func(c *lockkeeper.Client) *lockkeeper.Lock { return c.Semaphore("orders", 3) }, 2},
+		"all":              {func(c *lockkeeper.Client) *lockkeeper.Lock { return c.All(c.Shared("a"), c.Mutex("orders")) }, 0},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				s := newServer()
+				fill(t, kind.lockOf(s.client(t)), kind.others)
+				test(t, s, kind.lockOf)
+			})
+		})
+	}
+}
+
+func TestTicketWorksOnce(t *testing.T) {
+	eachKind(t, func(t *testing.T, s *server, lockOf func(*lockkeeper.Client) *lockkeeper.Lock) {
+		producer, ctx := s.client(t), t.Context()
+		var ticket string
+		var first *lockkeeper.Lease
+		err := lockOf(producer).Do(ctx, func(ctx context.Context, lease *lockkeeper.Lease) (err error) {
+			first = lease.Of("orders")
+			ticket, err = lease.Pass(ctx, time.Hour)
+			wantErr(t, context.Cause(ctx), lockkeeper.ErrNotHeld)
+			return err
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		closes(t, producer)
+		waiter := linesUp(ctx, lockOf(s.client(t)))
+		time.Sleep(59 * time.Minute)
+		consumer, w := s.process(t)
+		lease, err := consumer.Adopt(ctx, ticket+"\n")
+		if err != nil {
+			t.Fatal(err)
+		}
+		if second := lease.Of("orders"); second.Fence() <= first.Fence() || second.Slot() != first.Slot() || second.Owner() == first.Owner() {
+			t.Errorf("%v in slot %d came after %v in slot %d", second, second.Slot(), first, first.Slot())
+		}
+		_, err = s.client(t).Adopt(ctx, ticket)
+		wantErr(t, err, lockkeeper.ErrLost)
+		time.Sleep(time.Minute)
+		if lease, err = consumer.Adopt(ctx, mustPass(t, lease, time.Hour)); err != nil {
+			t.Fatal(err)
+		}
+		none(t, "the waiter", waiter)
+
+		// The adopter's TTL counts, and not the ticket's.
+		w.dies()
+		start := time.Now()
+		arrives(t, "the waiter", waiter).wantWithin(t, start, lockkeeper.DefaultTTL+5*ms)
+		wantErr(t, lease.Err(), lockkeeper.ErrLost)
+	})
+}
+
+func TestTicketExpires(t *testing.T) {
+	eachKind(t, func(t *testing.T, s *server, lockOf func(*lockkeeper.Client) *lockkeeper.Lock) {
+		c := s.client(t)
+		lease := mustTry(t, lockOf(c))
+		waiter := linesUp(t.Context(), lockOf(c)) // of the same process
+		start := time.Now()
+		ticket := mustPass(t, lease, 2*time.Second)
+		mustRelease(t, lease)
+		got := arrives(t, "the waiter", waiter)
+		if got.wantWithin(t, start, 2*time.Second+5*ms); got.at.Sub(start) < 2*time.Second {
+			t.Errorf("the lock was free after %s", got.at.Sub(start))
+		}
+		_, err := c.Adopt(t.Context(), ticket)
+		wantErr(t, err, lockkeeper.ErrLost)
+		mustRelease(t, got.lease)
+	})
+}
+
+func TestPassAndAdoptWithLostAnswers(t *testing.T) {
+	eachKind(t, func(t *testing.T, s *server, lockOf func(*lockkeeper.Client) *lockkeeper.Lock) {
+		c, w := s.process(t)
+		lease := mustTry(t, lockOf(c))
+		lease, err := c.Adopt(t.Context(), mustPass(t, lease, time.Hour)) // now the server knows the script
+		if err != nil {
+			t.Fatal(err)
+		}
+		w.breaks(once(losesReplies))
+		ticket := mustPass(t, lease, time.Hour)
+		w.breaks(once(losesReplies))
+		if lease, err = c.Adopt(t.Context(), ticket); err != nil {
+			t.Fatal(err)
+		}
+
+		// A ticket that its caller never gets does not keep the lock.
+		w.breaks(on(losesReplies, "transfer"))
+		_, err = lease.Pass(t.Context(), time.Hour)
+		wantErr(t, err, lockkeeper.ErrUnavailable)
+		settled(time.Second)
+		lease = mustTry(t, lockOf(c))
+
+		w.breaks(nil)
+		s.Del("lockkeeper:orders")
+		_, err = lease.Pass(t.Context(), time.Hour)
+		wantErr(t, err, lockkeeper.ErrLost)
+		settled(time.Second)
+		wantKey(t, s, "lockkeeper:a", false)
+	})
+}
+
+// The fences of the turns before a Pass are not in the lock's value.
+func TestAdoptedFenceExceedsAllTurns(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		s := newServer()
+		c := s.client(t)
+		lease := mustTry(t, s.client(t).Mutex("orders"))
+		var waiters []<-chan outcome
+		for range 5 {
+			waiters = append(waiters, linesUp(t.Context(), c.Mutex("orders")))
+		}
+		for _, waiter := range waiters {
+			mustRelease(t, lease)
+			lease = must(t, "the next", waiter)
+		}
+		adopted, err := c.Adopt(t.Context(), mustPass(t, lease, time.Minute))
+		if err != nil || adopted.Fence() <= lease.Fence() {
+			t.Errorf("%v came after %v: %v", adopted, lease, err)
+		}
+	})
+}
+
+func TestInvalidTickets(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		s := newServer()
+		c, w := s.process(t)
+		lock := c.Mutex("orders", lockkeeper.Reentrant())
+		ctx, outer := holding(t, t.Context(), lock)
+		_, inner := holding(t, ctx, lock)
+		for _, lease := range []*lockkeeper.Lease{outer, inner} {
+			_, err := lease.Pass(ctx, time.Minute)
+			wantErr(t, err, lockkeeper.ErrInvalid)
+		}
+		mustRelease(t, inner)
+		_, err := outer.Pass(ctx, 0)
+		wantErr(t, err, lockkeeper.ErrInvalid)
+
+		live := outer.Owner()
+		ticket := mustPass(t, outer, time.Minute)
+		key, _, _ := strings.Cut(ticket, ".")
+		before := w.sent("")
+		for _, bad := range []string{"", "orders", ticket[:len(ticket)-1], ticket + ",", key + "." + live, "!" + ticket, strings.Repeat(ticket+",", 1000) + ticket} {
+			_, err := c.Adopt(ctx, bad)
+			wantErr(t, err, lockkeeper.ErrInvalid)
+		}
+		_, err = newClient(t, w, lockkeeper.Config{Prefix: "other:"}).Adopt(ctx, ticket)
+		if wantErr(t, err, lockkeeper.ErrInvalid); w.sent("") != before {
+			t.Error("a request was sent")
+		}
+	})
+}

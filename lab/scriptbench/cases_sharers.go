@@ -1,0 +1,47 @@
+package main
+
+import (
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/lockkeeper/lockkeeper/internal/core"
+)
+
+// mostServed is how many sharers admit.lua lets in with one request.
+const mostServed = 128
+
+func reader(i int) string { return owner(i) + "~0" }
+
+// group returns commands that make a lock with n readers.
+func group(n int) [][]string {
+	const end = "9000000000000" // a time in ms that never comes
+	return [][]string{
+		{"SET", "lock", "lk1:*~0:" + micros + ":" + micros + ":several holders " + strings.Repeat("1", n) + " " + end},
+		gather([]string{"ZADD", "ends"}, n, func(i int) []string { return []string{end, reader(i)} }),
+		gather([]string{"HSET", "holders"}, n, func(i int) []string {
+			return []string{reader(i), end + ":" + strconv.Itoa(i) + ":" + micros + ":" + micros + ":" + label}
+		}),
+	}
+}
+
+func sharerCases(l *limits) []benchCase {
+	keys, holdKeys := []string{"lock", "fence", "line", "places", "ends", "holders"}, []string{"lock", "ends", "holders"}
+	n := l.of(".", "MaxSlots") - mostServed
+	full, beside := group(n), "beside "+count(n)+" readers"
+	polling := [][]string{
+		gather([]string{"ZADD", "line"}, mostServed, func(i int) []string { return []string{strconv.Itoa(i), reader(n + i)} }),
+		gather([]string{"HSET", "places"}, mostServed, func(i int) []string { return []string{reader(n + i), forever + ":4000:0:" + label} }),
+	}
+	first := "lk1:" + reader(0) + ":"
+	return []benchCase{
+		{script: "lua/share.lua", what: beside, fill: full, keys: keys, args: []string{"lk1:" + reader(-1) + ":", "10000", label, "0"}, want: "1"},
+		{script: "lua/unshare.lua", what: beside + ", which lets " + count(mostServed) + " more in", fill: slices.Concat(full, polling), keys: keys,
+			args: []string{first, ""}, want: "1"},
+		{script: "lua/reshare.lua", what: count(core.Batch) + " leases " + beside, fill: full, keys: slices.Repeat(holdKeys, core.Batch),
+			args: gather(nil, core.Batch, func(i int) []string { return []string{"lk1:" + reader(i) + ":", "10000"} }), want: "[1 1"},
+		{script: "lua/transfer.lua", what: beside, fill: full, keys: keys, args: []string{"lk1:ticket.A~0:", "10000", label, "0", first, "0"}, want: "[slot"},
+		{script: "lua/exec.lua", what: "one SET " + beside, fill: full, keys: append(holdKeys, "data"), args: []string{first + "0:", "SET", "x"}, want: "[done"},
+		{script: "lua/holders.lua", what: count(n) + " readers, to break one", fill: full, keys: holdKeys, args: []string{strconv.Itoa(n)}, want: "[1"},
+	}
+}
