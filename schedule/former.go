@@ -105,6 +105,9 @@ func (r *runner) runUnderFormerName(ctx context.Context, t Tick) error {
 		return former.Run(ctx, t)
 	}
 	lease, err := former.lock.Acquire(ctx)
+	if cause := context.Cause(ctx); err != nil && errors.Is(cause, ErrStopped) {
+		return fmt.Errorf("%w; it was only waiting for a run under its former name %s, which goes on", cause, former.Name)
+	}
 	if err != nil {
 		return fmt.Errorf("the lock of its former name %s: %w", former.Name, err)
 	}

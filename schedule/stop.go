@@ -135,6 +135,11 @@ func (r *runner) readStop(ctx context.Context, w *work) *Stop {
 	if err != nil {
 		return nil
 	}
+	if st.stopOf(w.name()) == nil && r.former != nil { // operators see the run under its former name too
+		if found, err := r.former.look(ctx, 1, 0); err == nil {
+			st = found.state
+		}
+	}
 	return st.stopOf(w.name())
 }
 

@@ -201,3 +201,29 @@ func TestStopOfARunOfARelease(t *testing.T) {
 		a.stop()
 	})
 }
+
+// A run that holds the lock of its job's former name can be stopped under that name. A run that only waits for
+// that lock says that the work goes on.
+func TestStopUnderAFormerName(t *testing.T) {
+	bubble(t, func(t *testing.T, server *fakeServer, l *logbook) {
+		ask := observer(t, server)
+		old := startProcess(t, server, "old", time.Second, l.job("old", Job{Name: "report", When: Every(time.Hour)}, time.Minute))
+		a := startProcess(t, server, "a", 0, l.job("a", Job{Name: "new", FormerName: "report", When: Every(time.Hour)}, time.Minute))
+		time.Sleep(time.Hour + ten)
+		if err := a.s.Stop(t.Context(), "new", statusOfReport(t, a.s).Current().ID, annStops); err != nil {
+			t.Error(err)
+		}
+		time.Sleep(30 * time.Minute)
+		old.stop()
+		time.Sleep(30 * time.Minute)
+		if err := ask.Stop(t.Context(), "report", statusOfReport(t, ask).Current().ID, annStops); err != nil {
+			t.Error(err)
+		}
+		time.Sleep(time.Second)
+		want := "a stopped (" + annsNote + "; it was only waiting for a run under its former name report, which goes on), a stopped (" + annsNote + ")"
+		if got := history(t, a.s, "new"); got != want {
+			t.Errorf("got  %s\nwant %s", got, want)
+		}
+		a.stop()
+	})
+}

@@ -41,7 +41,7 @@ Redis can't be reached no run begins, and running commands are ended before anot
 can run their jobs.`,
 		Example: `  lockkeeper schedule run -f nightly.yaml
   lockkeeper schedule run -f nightly.yaml --finish 10m
-  lockkeeper schedule run --crontab /etc/lockkeeper/reports.crontab
+  lockkeeper schedule run --crontab /etc/lockkeeper/reports.crontab --crontab-users
   lockkeeper schedule run -f nightly.yaml --redis rediss://redis.example.com:6380/2 --log-format json`,
 		RunE: func(c *cobra.Command, _ []string) error {
 			if o.finish < 0 {

@@ -3,6 +3,7 @@ package schedulecmd
 import (
 	"context"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -74,7 +75,7 @@ func (c *console) stopRun(ctx context.Context, job string, o stopOptions) error 
 		waiting, cancel = context.WithTimeout(ctx, o.timeout)
 	}
 	defer cancel()
-	outcome, err := c.awaitStop(waiting, job, run)
+	last, err := c.awaitStop(waiting, job, run)
 	switch {
 	case ctx.Err() != nil:
 		return fmt.Errorf("interrupted: the request to stop %s stays", job)
@@ -84,45 +85,46 @@ func (c *console) stopRun(ctx context.Context, job string, o stopOptions) error 
 		return err
 	}
 	who := text.Line(run.Who)
-	switch outcome {
+	reason, _, _ := strings.Cut(last.Error, "\n")
+	switch last.Outcome {
 	case schedule.Stopped:
-		return c.Printf("%s is stopped\n", job)
+		return c.Printf("%s is stopped\n    %s\n", job, text.Line(reason))
 	case schedule.Lost:
 		return c.Printf("%s died or lost the lock before it confirmed the stop; the run is not repeated\n", who)
 	case schedule.Hanging:
 		return fmt.Errorf("the run of %s did not end, and %s has given up the job; end it on that machine", job, who)
 	}
-	return c.Printf("%s ended by itself (%s), and is not repeated\n", job, outcome)
+	return c.Printf("%s ended by itself (%s), and is not repeated\n", job, last.Outcome)
 }
 
-// awaitStop waits until no attempt of a run is in progress, and returns the outcome of the last one.
-func (c *console) awaitStop(ctx context.Context, job string, run *schedule.Run) (schedule.Outcome, error) {
+// awaitStop waits until no attempt of a run is in progress, and returns the last one.
+func (c *console) awaitStop(ctx context.Context, job string, run *schedule.Run) (*schedule.Run, error) {
 	for {
 		s, err := c.look(ctx)
 		if err != nil {
-			return "", err
+			return nil, err
 		}
 		j := &s.Jobs[0] // the status has only this job
 		if isSameRun(j.Interrupted, run) {
-			return schedule.Lost, nil
+			return &schedule.Run{Outcome: schedule.Lost}, nil
 		}
 		if !isSameRun(j.Current(), run) {
 			break
 		}
 		if err := cli.Sleep(ctx, cli.PollInterval); err != nil {
-			return "", err
+			return nil, err
 		}
 	}
 	runs, err := c.scheduler.History(ctx, job, mostAwaited)
 	if err != nil {
-		return "", c.Server.Explain(err)
+		return nil, c.Server.Explain(err)
 	}
 	for i := range runs {
 		if isSameRun(&runs[i], run) {
-			return runs[i].Outcome, nil
+			return &runs[i], nil
 		}
 	}
-	return "", fmt.Errorf("the run of %s is over, but the history does not say how it ended", job)
+	return nil, fmt.Errorf("the run of %s is over, but the history does not say how it ended", job)
 }
 
 // isSameRun reports whether two attempts are for the same tick or trigger. The first one may be nil.
