@@ -17,6 +17,10 @@ type Config struct {
 	// of that name then can't act.
 	Hosts []string
 
+	// OutputForAll shows the output of runs to all users. Output can hold secrets, so otherwise a
+	// user that [WithUser] names sees it only with the right to act.
+	OutputForAll bool
+
 	// Logger gets the actions of users. nil logs nothing.
 	Logger *slog.Logger
 }
@@ -32,7 +36,7 @@ type Page struct {
 func New(locks *lockkeeper.Client, cfg Config) *Page {
 	collector := monitor.NewCollector(locks)
 	collector.Record()
-	return &Page{collector, web.Handler(web.Config{Collector: collector, Hosts: cfg.Hosts, Log: cfg.Logger})}
+	return &Page{collector, web.Handler(web.Config{Collector: collector, Hosts: cfg.Hosts, OutputForAll: cfg.OutputForAll, Log: cfg.Logger})}
 }
 
 func (p *Page) ServeHTTP(w http.ResponseWriter, r *http.Request) { p.handler.ServeHTTP(w, r) }
@@ -41,7 +45,8 @@ func (p *Page) ServeHTTP(w http.ResponseWriter, r *http.Request) { p.handler.Ser
 func (p *Page) Close() { p.collector.Close() }
 
 // WithUser returns the request with the name of its user. If mayAct is true, the user may also act: for
-// example, pause a job or break a lock. Call it in a handler that wraps the page and knows the user.
+// example, pause a job, stop a run or break a lock. Call it in a handler that wraps the page and knows
+// the user.
 func WithUser(r *http.Request, name string, mayAct bool) *http.Request {
 	return web.WithUser(r, name, mayAct)
 }

@@ -2,11 +2,15 @@ package dashboard_test
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"log"
 	"net/http"
 	"net/http/httptest"
 	"strings"
+	"sync"
 	"testing"
+	"time"
 
 	"github.com/redis/go-redis/v9"
 
@@ -14,6 +18,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/adapters/goredisconn"
 	"github.com/lockkeeper/lockkeeper/dashboard"
 	"github.com/lockkeeper/lockkeeper/internal/redistest"
+	"github.com/lockkeeper/lockkeeper/schedule"
 )
 
 // A program shows the page at https://admin.example.com/locks/ to users who have logged in.
@@ -84,5 +89,54 @@ func TestPage(t *testing.T) {
 		if !strings.Contains(tt.answer, tt.has) || strings.Contains(tt.answer, tt.lacks) {
 			t.Errorf("no %s, or %s, in:\n%s", tt.has, tt.lacks, tt.answer)
 		}
+	}
+}
+
+// A program shows the output of its Go job to the users who may see it, and one of them stops the run.
+func TestRuns(t *testing.T) {
+	t.Parallel()
+	rdb := redis.NewClient(&redis.Options{Addr: redistest.Start(t).Addr()})
+	defer func() { _ = rdb.Close() }()
+	locks, err := lockkeeper.New(goredisconn.New(rdb), lockkeeper.Config{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = locks.Close(context.Background()) }()
+	cause := make(chan error, 1)
+	jobs, err := schedule.New(locks, schedule.Config{Name: "nightly"}, schedule.Job{Name: "report", When: schedule.Every(24 * time.Hour),
+		Run: func(ctx context.Context, tick schedule.Tick) error {
+			fmt.Fprintln(tick.Output, "12 invoices")
+			<-ctx.Done()
+			cause <- context.Cause(ctx)
+			return ctx.Err()
+		}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	var scheduler sync.WaitGroup
+	defer scheduler.Wait()
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	scheduler.Go(func() { _ = jobs.Run(ctx) }) // it returns the error of ctx
+
+	strict, open := dashboard.New(locks, dashboard.Config{}), dashboard.New(locks, dashboard.Config{OutputForAll: true})
+	defer strict.Close()
+	defer open.Close()
+	answers := func(page *dashboard.Page, mayAct bool, method, verb, want string) {
+		t.Helper()
+		redistest.Until(t, verb+" answers with "+want, func() bool {
+			r := httptest.NewRequestWithContext(ctx, method, "http://localhost/api/v1/schedules/nightly/jobs/report/"+verb, nil)
+			w := httptest.NewRecorder()
+			page.ServeHTTP(w, dashboard.WithUser(r, "ann", mayAct))
+			return strings.Contains(w.Body.String(), want)
+		})
+	}
+	answers(strict, true, "POST", "trigger", "asked to run")
+	answers(strict, true, "GET", "output", "12 invoices")
+	answers(strict, false, "GET", "output", "only users who may act")
+	answers(open, false, "GET", "output", "12 invoices")
+	answers(strict, true, "POST", "stop", "is asked to stop")
+	if err := <-cause; !errors.Is(err, schedule.ErrStopped) {
+		t.Errorf("the run has ended because of %v", err)
 	}
 }

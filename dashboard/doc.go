@@ -5,7 +5,8 @@
 //	defer page.Close()
 //	mux.Handle("/locks/", http.StripPrefix("/locks", page))
 //
-// Everybody who reaches the page may look, so let the program ask for a password first. [WithUser]
-// names the user, and allows changes. The manual lists the paths, of which only /metrics is missing:
+// Everybody who reaches the page may look, also at the output of runs, so let the program ask for a
+// password first. [WithUser] names the user, and allows changes; a user who may not act then sees no
+// output. The manual lists the paths, of which only /metrics is missing:
 // https://github.com/lockkeeper/lockkeeper/blob/main/docs/SERVE.md
 package dashboard

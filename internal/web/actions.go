@@ -30,6 +30,7 @@ type action struct {
 
 var actions = []action{
 	{"/api/v1/schedules/{schedule}/jobs/{job}/trigger", "schedule trigger", trigger, nil},
+	{"/api/v1/schedules/{schedule}/jobs/{job}/stop", "schedule stop", stopRun, askStopRun},
 	{"/api/v1/schedules/{schedule}/jobs/{job}/pause", "schedule pause", pauseJob, askPauseJob},
 	{"/api/v1/schedules/{schedule}/jobs/{job}/resume", "schedule resume", resumeJob, nil},
 	{"/api/v1/flush/{job}/now", "flush now", flushNow, nil},
@@ -44,6 +45,7 @@ var actions = []action{
 type order struct {
 	Reason string   `json:"reason"`
 	Fence  string   `json:"fence"` // of the hold that the user means; "" is any
+	Run    string   `json:"run"`   // the ID of the run that the user means; "" is the current one
 	Names  []string `json:"names"` // of parked keys; none is all
 	Back   string   `json:"-"`     // the link to the page to which the browser returns
 
@@ -78,6 +80,7 @@ func readOrder(w http.ResponseWriter, r *http.Request) (*order, error) {
 			return nil, fmt.Errorf("the form can't be read: %w", err)
 		}
 		o.Reason, o.Fence, o.Names, o.Back = r.Form.Get("reason"), r.Form.Get("fence"), r.Form["names"], r.Form.Get("back")
+		o.Run = r.Form.Get("run")
 	}
 	o.Reason = strings.TrimSpace(o.Reason)
 	if len(o.Reason) > maxReason {

@@ -23,7 +23,12 @@ func (p *page) Buttons() (list []button) {
 		to := func(verb string) target {
 			return newTarget("api/v1/schedules/{schedule}/jobs/{job}/"+verb, d.Schedule.Schedule, d.Job.Name)
 		}
-		return append(list, button{"Run now", to("trigger"), false}, pauseButton(to, d.Job.Paused != nil))
+		list = append(list, button{"Run now", to("trigger"), false}, pauseButton(to, d.Job.Paused != nil))
+		if run := d.Job.Current(); run != nil && d.Job.Stop == nil && !d.showsOtherRunThan(run) {
+			stop := to("stop")
+			stop.Query.Set("run", run.ID)
+			list = append(list, button{"Stop...", stop, true})
+		}
 	case *flushPage:
 		to := func(verb string) target { return newTarget("api/v1/flush/{job}/"+verb, d.Flush.Job) }
 		if !d.Flush.IsPaused() && !d.Flush.AwaitsLoad() {

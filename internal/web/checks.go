@@ -10,6 +10,7 @@ import (
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/internal/monitor"
 	"github.com/lockkeeper/lockkeeper/internal/text"
+	"github.com/lockkeeper/lockkeeper/schedule"
 )
 
 // Checks is the path below which ChecksHandler answers.
@@ -107,7 +108,7 @@ func answer(w http.ResponseWriter, v monitor.Verdict) {
 // statusOf returns the status code for an error of the collector.
 func statusOf(err error) int {
 	switch {
-	case errors.Is(err, monitor.ErrNotFound):
+	case errors.Is(err, monitor.ErrNotFound), errors.Is(err, schedule.ErrNoRun):
 		return http.StatusNotFound
 	case errors.Is(err, lockkeeper.ErrInvalid):
 		return http.StatusBadRequest

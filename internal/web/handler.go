@@ -24,29 +24,33 @@ type Config struct {
 	// is nil if only users who may look can reach the address.
 	Authenticate func(http.Handler) http.Handler
 
+	// OutputForAll shows the output of runs also to users who may only look.
+	OutputForAll bool
+
 	// Log gets the actions of users. nil logs nothing.
 	Log *slog.Logger
 }
 
 // Handler returns the handler of all paths.
 func Handler(cfg Config) http.Handler {
-	h := &handler{collector: cfg.Collector, log: cfg.Log, triggering: make(chan struct{}, 1)}
+	h := &handler{collector: cfg.Collector, log: cfg.Log, outputForAll: cfg.OutputForAll, triggering: make(chan struct{}, 1)}
 	if h.log == nil {
 		h.log = slog.New(slog.DiscardHandler)
 	}
 	inside := http.NewServeMux()
 	for path, serve := range map[string]http.HandlerFunc{
-		"/api/v1/status":                               h.status,
-		"/api/v1/locks":                                h.locks,
-		"/api/v1/locks/{name}":                         h.lock,
-		"/api/v1/schedules":                            h.schedules,
-		"/api/v1/schedules/{schedule}":                 h.schedule,
-		"/api/v1/schedules/{schedule}/jobs/{job}/runs": h.runs,
-		"/api/v1/flush":                                h.flushes,
-		"/api/v1/flush/{job}":                          h.flush,
-		"/api/v1/flush/{job}/parked":                   h.parked,
-		"/api/v1/events":                               h.events,
-		"/api/v1/actions":                              h.actionsDone,
+		"/api/v1/status":                                 h.status,
+		"/api/v1/locks":                                  h.locks,
+		"/api/v1/locks/{name}":                           h.lock,
+		"/api/v1/schedules":                              h.schedules,
+		"/api/v1/schedules/{schedule}":                   h.schedule,
+		"/api/v1/schedules/{schedule}/jobs/{job}/runs":   h.runs,
+		"/api/v1/schedules/{schedule}/jobs/{job}/output": h.output,
+		"/api/v1/flush":                                  h.flushes,
+		"/api/v1/flush/{job}":                            h.flush,
+		"/api/v1/flush/{job}/parked":                     h.parked,
+		"/api/v1/events":                                 h.events,
+		"/api/v1/actions":                                h.actionsDone,
 
 		"/{$}":                        h.firstPage,
 		"/schedules/{schedule}":       h.schedulePage,
@@ -84,10 +88,11 @@ func Handler(cfg Config) http.Handler {
 
 // A handler answers with the values of the collector.
 type handler struct {
-	collector  *monitor.Collector
-	log        *slog.Logger
-	results    results
-	triggering chan struct{} // has room for one: runs are requested one at a time
+	collector    *monitor.Collector
+	log          *slog.Logger
+	outputForAll bool
+	results      results
+	triggering   chan struct{} // has room for one: runs are requested one at a time
 }
 
 // guard refuses requests with a foreign host name, and keeps answers out of caches and frames.

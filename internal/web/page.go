@@ -36,6 +36,8 @@ type page struct {
 	Still   bool // the page is never refreshed: a question is about what the user has seen
 	Body    string
 	Data    any
+
+	isLive bool // it has the output of runs, which has to be less than two seconds old
 }
 
 type link struct{ Path, Name string }
@@ -46,12 +48,14 @@ type interval struct {
 	Name    string
 }
 
-// Intervals are the ones that users may choose. Any other one could make a page useless.
-func (*page) Intervals() []interval {
-	return []interval{{2, "every 2 s"}, {10, "every 10 s"}, {60, "every minute"}, {0, "off"}}
+// Intervals are the ones that users may choose. Any other one could make a page useless. The first is the default.
+func (p *page) Intervals() []interval {
+	usual := interval{2, "every 2 s"}
+	if p.isLive {
+		usual = interval{1, "every second"}
+	}
+	return []interval{usual, {10, "every 10 s"}, {60, "every minute"}, {0, "off"}}
 }
-
-const defaultRefresh = 2
 
 // prepare sets the fields that all pages need. Links are relative, so that pages work below any
 // prefix.
@@ -63,7 +67,7 @@ func (h *handler) prepare(p *page, r *http.Request) {
 	if p.Still {
 		return
 	}
-	p.Refresh = defaultRefresh
+	p.Refresh = p.Intervals()[0].Seconds
 	if n, err := strconv.Atoi(r.FormValue("refresh")); err == nil && slices.ContainsFunc(p.Intervals(), func(i interval) bool { return i.Seconds == n }) {
 		p.Refresh = n
 	}

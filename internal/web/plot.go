@@ -53,7 +53,7 @@ func newPlot(title string, samples []monitor.Sample, now time.Time, value func(m
 	if len(samples) > 0 {
 		p.Now = show(value(samples[len(samples)-1]))
 	}
-	line, area := paths(points, most)
+	line, area := paths(points, max(most, 1)) // a few milliseconds must not look like a peak
 	p.SVG = template.HTML(fmt.Sprintf(`<svg viewBox="0 0 %d %d" preserveAspectRatio="none" role="img" aria-label="%s in the last %s: %s at most"><path class="area" d="%s"/><path class="line" d="%s"/></svg>`,
 		len(points)-1, plotHeight, title, p.Window, p.Most, area, line)) //nolint:gosec // it contains no foreign text
 	return p

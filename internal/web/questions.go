@@ -16,6 +16,7 @@ type question struct {
 	Facts  []string
 	Button string
 	Fence  string // of the hold that the user has seen
+	Run    string // the ID of the run that the user has seen
 	Why    bool   // a reason is required
 	Back   string
 }
@@ -53,11 +54,43 @@ func (h *handler) show(w http.ResponseWriter, r *http.Request, status int, q *qu
 	p.write(w, status)
 }
 
+// askStopRun asks about the current run, unless the page had shown another one.
+func askStopRun(ctx context.Context, h *handler, o *order) (*question, error) {
+	s, job, err := h.scheduleOf(ctx, o)
+	if err != nil {
+		return nil, err
+	}
+	now, err := s.Look(ctx)
+	if err != nil {
+		return nil, err
+	}
+	j := &now.Jobs[0] // the observer has only this job
+	run := j.Current()
+	switch {
+	case run == nil:
+		return &question{Title: fmt.Sprintf("%s is not running, so there is nothing to stop.", job)}, nil
+	case o.Run != "" && o.Run != run.ID:
+		return &question{Title: fmt.Sprintf("The run of %s that you saw has ended.", job), Facts: []string{"Another one has begun since. Go back to see it."}}, nil
+	case j.Unstoppable:
+		return &question{Title: fmt.Sprintf("This run of %s can't be stopped from here.", job), Facts: []string{
+			fmt.Sprintf("%s has an older version of Lockkeeper, which does not hear the request. End the run on that machine.", run.Who),
+		}}, nil
+	case j.Running == nil:
+		return &question{Title: fmt.Sprintf("Cancel the retry of %s?", job), Button: "Cancel the retry", Run: run.ID, Facts: []string{
+			fmt.Sprintf("An attempt failed %s ago on %s. If you cancel, no further attempt follows. Later runs begin as scheduled.", span(now.Since(run.Ended)), run.Who),
+		}}, nil
+	}
+	return &question{Title: fmt.Sprintf("Stop this run of %s?", job), Button: "Stop the run", Run: run.ID, Facts: []string{
+		fmt.Sprintf("It began %s ago on %s.", span(now.Since(run.Started)), run.Who),
+		"A command gets SIGTERM, and SIGKILL after its grace period. For a Go job, its context is cancelled. No retry follows, and later runs begin as scheduled.",
+	}}, nil
+}
+
 func askPauseJob(ctx context.Context, h *handler, o *order) (*question, error) {
 	_, job, err := h.scheduleOf(ctx, o)
 	return &question{
 		Title:  fmt.Sprintf("Pause %s?", job),
-		Facts:  []string{"No machine runs it at its times until it is resumed. A run on its way goes on."},
+		Facts:  []string{"No scheduled run begins until the job is resumed. A run in progress continues."},
 		Button: "Pause",
 		Why:    true,
 	}, err
@@ -88,7 +121,7 @@ func askStepDown(ctx context.Context, h *handler, o *order) (*question, error) {
 		Title: fmt.Sprintf("Should %s hand over %s?", monitor.HolderName(lock.Holder), o.path("job")),
 		Facts: []string{
 			fmt.Sprintf("%s has been active for %s.", monitor.HolderLine(lock.Holder), text.Duration(monitor.HeldFor(&lock))),
-			"It finishes its batch, and a standby takes over. If there is none, it is active again after some seconds.",
+			"It finishes its batch, and a standby takes over. Without a standby, the same process becomes active again after a few seconds.",
 		},
 		Button: "Step down",
 		Fence:  lock.Holder.Fence.String(),
@@ -114,8 +147,8 @@ func askBreak(ctx context.Context, h *handler, o *order) (*question, error) {
 	return &question{
 		Title: fmt.Sprintf("Take %s away from %s?", name, holder),
 		Facts: []string{
-			fmt.Sprintf("%s has it, for %s. %s", monitor.HolderLine(lock.Holder), text.Duration(monitor.HeldFor(&lock)), next),
-			"Do this only if the process hangs. It notices within a third of its TTL. Until then it may go on working beside the next one, and only a database that checks the fence refuses its writes.",
+			fmt.Sprintf("%s has held it for %s. %s", monitor.HolderLine(lock.Holder), text.Duration(monitor.HeldFor(&lock)), next),
+			"Do this only if the holder hangs. The holder notices the loss within a third of its TTL. Until then it may work at the same time as the next holder, and only a database that checks the fence refuses its writes.",
 		},
 		Button: "Break the lock",
 		Fence:  lock.Holder.Fence.String(),

@@ -31,6 +31,21 @@ type jobPage struct {
 	Job      schedule.JobStatus
 	Runs     []schedule.Run
 	Unread   string // why there are no runs, or old ones
+
+	MayReadOutput bool
+	Output        *shownOutput // nil if the job has not run, or the user may not read it
+}
+
+// showsOtherRunThan reports whether the page has the output of another run. A button beside it would mislead.
+func (j *jobPage) showsOtherRunThan(run *schedule.Run) bool {
+	return j.Output != nil && j.Output.Run.ID != "" && j.Output.Run.ID != run.ID
+}
+
+// LinkTo returns the link to this page with the output of a run.
+func (j *jobPage) LinkTo(run string) string {
+	to := newTarget(jobPattern, j.Schedule.Schedule, j.Job.Name)
+	to.Query.Set("run", run)
+	return to.String()
 }
 
 // Strip draws all runs as bars.
@@ -40,10 +55,16 @@ func (j *jobPage) Strip() any { return strip(j.Runs) }
 // failed.
 const maxOK = 20
 
-func (j *jobPage) Listed() (list []schedule.Run) {
+// A listedRun is a row of the table of runs.
+type listedRun struct {
+	schedule.Run
+	Began string
+}
+
+func (j *jobPage) Listed() (list []listedRun) {
 	for i, run := range j.Runs {
 		if i < maxOK || run.Outcome != schedule.OK {
-			list = append(list, run)
+			list = append(list, listedRun{run, began(j.Runs, i)})
 		}
 	}
 	return list
@@ -51,10 +72,14 @@ func (j *jobPage) Listed() (list []schedule.Run) {
 
 func (h *handler) jobPage(w http.ResponseWriter, r *http.Request) {
 	name, job := nameIn(r, "schedule"), nameIn(r, "job")
-	p := &page{Title: name + "/" + job, Body: "job", Trail: []link{{Path: schedulePath(name), Name: name}}}
+	p := &page{Title: name + "/" + job, Body: "job", isLive: true, Trail: []link{{Path: schedulePath(name), Name: name}}}
 	show(h, w, r, p, h.collector.Job(r.Context(), name, job), func(p *page, s *monitor.Schedule) {
 		runs := h.collector.Runs(r.Context(), name, job, maxRuns)
-		p.States, p.Data = s.States, &jobPage{s, s.Jobs[0], runs.Value, unread(runs.Err)}
+		data := &jobPage{Schedule: s, Job: s.Jobs[0], Runs: runs.Value, Unread: unread(runs.Err), MayReadOutput: h.mayReadOutput(r)}
+		if data.MayReadOutput {
+			data.Output = h.outputOfPage(r, p.Redis)
+		}
+		p.States, p.Data = s.States, data
 		if s.State == monitor.StateOK {
 			p.States = []monitor.State{{Name: s.State, Text: strings.TrimPrefix(s.CheckJob(job).Text, s.State+": ")}}
 		}
@@ -127,7 +152,11 @@ func show[T any](h *handler, w http.ResponseWriter, r *http.Request, p *page, re
 		fill(p, read.Value)
 		p.Redis.Seen = read.At.UTC()
 	}
-	if read.Err != nil && p.Redis.Answers {
+	switch {
+	case status == http.StatusNotFound:
+		p.States = []monitor.State{{Name: "NOT FOUND", Text: unread(read.Err), Fails: true}}
+		p.Data = "The first page lists the schedules and flushes that Redis knows."
+	case read.Err != nil && p.Redis.Answers:
 		p.States = append([]monitor.State{{Name: monitor.StateUnread, Text: unread(read.Err), Fails: true}}, p.States...)
 	}
 	p.write(w, status)

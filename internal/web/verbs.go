@@ -56,6 +56,15 @@ func trigger(ctx context.Context, h *handler, o *order) (string, error) {
 	return s.TriggerOnce(ctx, job, schedule.Request{Reason: o.Reason, By: o.user})
 }
 
+func stopRun(ctx context.Context, h *handler, o *order) (string, error) {
+	s, job, err := h.scheduleOf(ctx, o)
+	if err != nil {
+		return "", err
+	}
+	said, _, err := s.Stop(ctx, job, o.Run, schedule.Stop{Reason: o.Reason, By: o.user})
+	return said, err
+}
+
 func pauseJob(ctx context.Context, h *handler, o *order) (string, error) {
 	s, job, err := h.scheduleOf(ctx, o)
 	if err != nil {

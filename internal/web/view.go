@@ -1,8 +1,10 @@
 package web
 
 import (
+	"cmp"
 	"fmt"
 	"html/template"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -21,7 +23,8 @@ var templates = template.Must(template.New("").Funcs(template.FuncMap{
 	"name": text.QuoteName, "line": text.Line, "count": text.Count, "thousands": text.Thousands, "rate": rate,
 	"span": span, "seconds": func(s float64) string { return span(text.FromSeconds(s)) }, "ms": milliseconds,
 	"moment": moment, "local": local, "activity": activity, "inUTC": inUTC, "stamp": stamp, "until": until,
-	"someLocks": someLocks, "someChanges": someChanges, "late": late, "output": output, "rows": rows,
+	"someLocks": someLocks, "someChanges": someChanges, "output": output, "rows": rows,
+	"in": in, "nextIn": nextIn, "when": when, "trim": strings.TrimPrefix, "noOutput": func() string { return monitor.NoOutput },
 }).ParseFS(files, "templates/*.html"))
 
 // mark shows a state as a shape, so that readers can tell states apart without colours. The text
@@ -132,6 +135,30 @@ func until(t, now time.Time) string {
 	return span(t.Sub(now))
 }
 
+// nextIn says when the next run of a job begins, as "in 5m" does. A tick that is due waits for the current run.
+func nextIn(s *monitor.Schedule, j schedule.JobStatus) string {
+	if j.Current() != nil && until(j.Next, s.At) == "now" {
+		return "after the current run"
+	}
+	return in(j.Next, s.At)
+}
+
+// zeroUnits matches the end of an interval such as 24h0m0s or 5m0s.
+var zeroUnits = regexp.MustCompile(`^(every \S*?[hm])(0m)?0s\b`)
+
+// when says in words when a job runs.
+func when(j schedule.JobStatus) string {
+	return zeroUnits.ReplaceAllString(cmp.Or(j.Words, j.When), "$1")
+}
+
+// in is until for a sentence.
+func in(t, now time.Time) string {
+	if left := until(t, now); left != "now" {
+		return "in " + left
+	}
+	return "now"
+}
+
 // maxListed is how many locks and changes the first page shows.
 const maxListed = 12
 
@@ -144,8 +171,12 @@ func someLocks(list []monitor.Lock) []monitor.Lock {
 
 func someChanges(list []monitor.Change) []monitor.Change { return list[:min(maxListed, len(list))] }
 
-// late returns how long after its time a run began.
-func late(r schedule.Run) string {
+// began says how long after its time a run of a history began. A retry is not late.
+func began(history []schedule.Run, i int) string {
+	r := &history[i]
+	if monitor.IsRetry(history, i) {
+		return "retry, " + span(r.Started.Sub(r.Scheduled)) + " after the scheduled time"
+	}
 	if r.Started.Sub(r.Scheduled).Abs() < 50*time.Millisecond {
 		return "on time"
 	}

@@ -143,6 +143,28 @@ func TestPaths(t *testing.T) {
 	}
 }
 
+// A retry is not called late, and a list that can't be read is not called empty.
+func TestPageSaysWhatIsKnown(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, nil)
+	s.redis.Do(t, "HSET", "lockkeeper:schedule:{nightly/report}:state", "when", "cron 30 2 * * * UTC", "new", "1")
+	s.redis.Do(t, "PEXPIRE", "lockkeeper:schedule:{nightly/report}:state", "7776000000")
+	s.redis.Do(t, "RPUSH", "lockkeeper:schedule:{nightly/report}:runs", "9 tick 1000 41000000 42000000 ok web-1", "8 tick 1000 1000000 2000000 failed web-1")
+	s.redis.Do(t, "HSET", "lockkeeper:schedule:{nightly/sync}:state", "when", "every 1h30m0s", "new", "1")
+	s.redis.Do(t, "PEXPIRE", "lockkeeper:schedule:{nightly/sync}:state", "7776000000")
+	s.redis.Do(t, "ACL", "SETUSER", "default", "-scan")
+	for _, tt := range []struct{ path, has, lacks string }{
+		{"/schedules/nightly/report", "retry, 40s after", "40s late"},
+		{"/schedules/nightly/sync", "every 1h30m<", "30m0s"},
+		{"/schedules/nightly/other", "NOT FOUND", "BE READ"},
+		{"/", "BE READ", "on this Redis"},
+	} {
+		if _, body := s.asks("GET", "http://localhost"+tt.path); !strings.Contains(body, tt.has) || strings.Contains(body, tt.lacks) {
+			t.Errorf("%s has no %q, or has %q:\n%s", tt.path, tt.has, tt.lacks, body)
+		}
+	}
+}
+
 // TestHosts: a request with a foreign host name is refused, since another site can make its name
 // point here.
 func TestHosts(t *testing.T) {

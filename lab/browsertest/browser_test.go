@@ -96,7 +96,7 @@ func TestRunInBrowser(t *testing.T) {
 	})
 	do(t, tab, chromedp.KeyEvent(kb.Enter))
 	sees(t, tab, "report is asked to run")
-	sees(t, tab, "runs for")
+	sees(t, tab, "running for")
 	press(t, tab, "Run now")
 	sees(t, tab, "report is running already")
 	if err := os.WriteFile(f.Done, nil, 0o600); err != nil {
@@ -123,7 +123,7 @@ func TestBreakInBrowser(t *testing.T) {
 	page := binarytest.Serve(t, f.Server.URL(), "--users", f.Users, "--host", ownSite)
 	do(t, tab, chromedp.Navigate(address(page, ownSite, "/locks/orders:7")))
 	press(t, tab, "Break...")
-	sees(t, tab, "web-2/77 (fence "+first+") has it")
+	sees(t, tab, "web-2/77 (fence "+first+") has held it")
 
 	f.Server.Do(t, "DEL", "lockkeeper:orders:7")
 	second := take()
@@ -132,7 +132,7 @@ func TestBreakInBrowser(t *testing.T) {
 	sees(t, tab, "nothing was broken. web-2/77 (fence "+second+") has it")
 
 	press(t, tab, "Break...") // the browser is back on the page of the lock
-	sees(t, tab, "web-2/77 (fence "+second+") has it")
+	sees(t, tab, "web-2/77 (fence "+second+") has held it")
 	press(t, tab, "Break the lock")
 	sees(t, tab, "no process waits for it, so it is free")
 	if n := f.Server.Do(t, "EXISTS", "lockkeeper:orders:7"); n != int64(0) {

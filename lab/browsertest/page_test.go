@@ -198,4 +198,6 @@ func TestOutageInBrowser(t *testing.T) {
 	}
 	f.Server.Resume()
 	is(t, tab, "the page goes on", `document.body.className === ""`)
+	server.Process.Stop()
+	is(t, tab, "the first line no longer says OK", `document.querySelector("h1").innerText.startsWith("NO ANSWER FROM THE SERVER")`)
 }

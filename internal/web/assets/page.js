@@ -12,7 +12,8 @@ function patch(old, now) {
 		return;
 	}
 	if (old.nodeType !== Node.ELEMENT_NODE) {
-		if (old.data !== now.data) old.data = now.data;
+		if (now.data.startsWith(old.data)) old.appendData(now.data.slice(old.length)); // growing output keeps its selection
+		else old.data = now.data;
 		return;
 	}
 	if (old.isEqualNode(now) || old === choice) return;
@@ -50,7 +51,11 @@ async function refresh() {
 		for (const id of ["verdict", "pages", "redis", "clock", "main"]) patch(document.getElementById(id), page.getElementById(id));
 	} catch {
 		document.body.className = "old";
-		document.getElementById("redis").textContent = "No answer from Lockkeeper's server";
+		document.title = "NO ANSWER FROM THE SERVER";
+		const warning = document.createElement("h1");
+		warning.textContent = `NO ANSWER FROM THE SERVER of this page. The page shows the state at ${document.getElementById("clock").textContent}, and keeps trying.`;
+		document.getElementById("verdict").replaceChildren(warning);
+		document.getElementById("redis").textContent = "";
 	} finally {
 		isLoading = false;
 		plan();

@@ -73,6 +73,7 @@ func TestActions(t *testing.T) {
 	}{
 		{200, "report is asked to run", job + "trigger", nil},
 		{409, "report is ", job + "trigger", nil},
+		{409, "nothing was stopped", job + "stop", url.Values{"run": {"other"}}},
 		{404, "no process has a job \"other\"", "schedules/nightly/jobs/other/trigger", nil},
 		{400, "a pause needs a reason", job + "pause", nil},
 		{200, "report is paused until it is resumed", job + "pause", why},

@@ -18,7 +18,7 @@ func TestEntriesAreShown(t *testing.T) {
 	worker := clitest.Start(t, nil, s.Args("run")...)
 	worker.Says("key parked")
 	p := clitest.Serve(t, s.Server.URL(), "--users", clitest.WriteFile(t, "users.txt", binarytest.UsersText)).As(ann)
-	p.AwaitAnswer("/flush/players", http.StatusOK, "the mapping does not fit<small>")
+	p.AwaitAnswer("/flush/players", http.StatusOK, "they do not fit the mapping<small>")
 	s.CauseRestore()
 	s.Server.Do(t, "RPUSH", "log", "1", "2", "3")
 

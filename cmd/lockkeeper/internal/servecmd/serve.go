@@ -40,8 +40,8 @@ Without --users, every client may look, so --listen takes only addresses that no
 can reach. From another machine, use a tunnel: ssh -L 7575:127.0.0.1:7575 HOST
 
 With a file of users, the server can listen on any address, and some users may act: run a job
-now, pause and resume, break a lock. Each line has a name, a bcrypt hash or a token, and look or
-act. This command adds one:
+now, stop a run and read its output, pause and resume, break a lock. Each line has a name, a
+bcrypt hash or a token, and look or act. This command adds one:
 
   lockkeeper serve user ann --act >> users.txt`,
 		Example: `  lockkeeper serve
@@ -55,6 +55,7 @@ act. This command adds one:
 	c.Flags().StringVar(&s.listen, "listen", defaultListen, "`address` and port to listen on")
 	c.Flags().StringSliceVar(&s.hosts, "host", nil, "`name` or name:port under which browsers reach the server or its proxy; localhost and IP addresses always work")
 	c.Flags().StringVar(&s.locks, "lock-metrics", "", "`pattern` of the locks that have metrics of their own, 1000 at most")
+	c.Flags().BoolVar(&s.outputForAll, "output-for-all", false, "show the output of runs, which can hold secrets, also to users who may only look")
 	s.access.add(c.Flags())
 	c.AddCommand(userCommand(a))
 	return c
@@ -63,9 +64,10 @@ act. This command adds one:
 // A server is the command with its flags.
 type server struct {
 	*cli.App
-	listen string
-	hosts  []string
-	locks  string
+	listen       string
+	hosts        []string
+	locks        string
+	outputForAll bool
 	access
 }
 
@@ -99,6 +101,7 @@ func (s *server) run(ctx context.Context) error {
 		Hosts:     s.hosts,
 		Log:       s.Log,
 
+		OutputForAll: s.outputForAll,
 		Authenticate: s.authenticate(),
 	}))
 	if ctx.Err() != nil {

@@ -1,0 +1,62 @@
+package servecmd
+
+import (
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"net/url"
+	"strings"
+	"testing"
+
+	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
+	"github.com/lockkeeper/lockkeeper/internal/binarytest"
+	"github.com/lockkeeper/lockkeeper/internal/redistest"
+	"github.com/lockkeeper/lockkeeper/schedule"
+)
+
+// Programs follow the output of a run and stop it. Users who may only look see the output only with --output-for-all.
+func TestOutputAndStop(t *testing.T) {
+	t.Parallel()
+	f := binarytest.NewFleet(t, redistest.Start(t))
+	file := clitest.WriteFile(t, "daily.yaml", `schedule: daily
+jobs:
+  - {name: sync, every: 24h, shell: 'printf "<b>secret\033[0m\n"; exec sleep 1000'}
+`)
+	clitest.Start(t, nil, "schedule", "run", "-f", file, "--redis", f.Server.URL())
+	const job, jobPage = "schedules/daily/jobs/sync/", "/schedules/daily/sync"
+	const output = "/api/v1/" + job + "output"
+	server := clitest.Serve(t, f.Server.URL(), "--users", f.Users)
+	page := server.As(ann)
+	page.AwaitAnswer("/check/schedule/daily/sync", http.StatusOK, "OK")
+	page.AwaitAnswer(output, http.StatusNotFound, "has not run yet")
+	page.Wants(http.StatusConflict, "is not running", job+"stop", nil)
+	page.Wants(http.StatusOK, "asked to run", job+"trigger", nil)
+
+	var out struct {
+		Run  schedule.Run
+		Text string
+		Next int
+	}
+	if err := json.Unmarshal([]byte(page.AwaitAnswer(output, http.StatusOK, "secret")), &out); err != nil || out.Text != "<b>secret\x1b[0m\n" || out.Next != len(out.Text) {
+		t.Fatalf("%+v, %v", out, err)
+	}
+	page.AwaitAnswer(output+"?offset=3", http.StatusOK, `"text":"secret`)
+	page.AwaitAnswer(output+"?offset=-1", http.StatusBadRequest, "write a number of bytes")
+	page.AwaitAnswer(output+"?run=other", http.StatusNotFound, "is not among the latest runs")
+	page.AwaitAnswer(jobPage, http.StatusOK, `<pre>&lt;b&gt;secret\x1b[0m`)
+	page.AwaitAnswer(jobPage, http.StatusOK, fmt.Sprintf(`name="run" value="%s"`, out.Run.ID))
+	page.AwaitAnswer("/api/v1/"+job+"stop?run=other", http.StatusOK, "that you saw has ended")
+
+	server.As(bob).AwaitAnswer(output, http.StatusForbidden, "--output-for-all")
+	if body := server.As(bob).AwaitAnswer(jobPage+"?run="+out.Run.ID, http.StatusOK, "Only users who may act"); strings.Contains(body, "&gt;secret") {
+		t.Errorf("bob sees the output: %s", body)
+	}
+	clitest.Serve(t, f.Server.URL(), "--users", f.Users, "--output-for-all").As(bob).AwaitAnswer(output, http.StatusOK, "<b>secret")
+	reads, _ := documentedRights(t)
+	clitest.Serve(t, clitest.AsUser(t, f.Server, reads...)).AwaitAnswer(output, http.StatusOK, "<b>secret")
+
+	server.As(bob).Wants(http.StatusForbidden, "bob may look, and not act", job+"stop", nil)
+	page.Wants(http.StatusConflict, "nothing was stopped", job+"stop", url.Values{"run": {"other"}})
+	page.Wants(http.StatusOK, "is asked to stop", job+"stop", url.Values{"run": {out.Run.ID}, "reason": {"it hangs"}})
+	page.AwaitAnswer(output, http.StatusOK, `"outcome":"stopped","error":"ann asked to stop it (it hangs)`)
+}
