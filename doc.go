@@ -17,9 +17,13 @@
 // connection is a [Conn]: packages goredisconn, rueidisconn and redigoconn make one from
 // a Redis client, package lockkeepertest has one in memory, for tests.
 //
+// Besides [Client.Mutex] there are [Client.Semaphore], [Client.Shared] for readers, and [Client.All] for
+// several names at once. [Lease.Pass] lets another process finish the work, and [Lease.Exec] makes a
+// write in Redis that only the present holder can make. docs/LIBRARY.md is the guide.
+//
 // # What is promised
 //
-//   - While a lease's context is alive, no other user of the lock has it. A lease is renewed in the
+//   - While a lease's context is alive, no other user of a mutex or a slot has it. A lease is renewed in the
 //     background for as long as it is held. The TTL on the server frees the lock of a process that
 //     dies.
 //   - The context ends, with a [*LostError] as its cause, before the key on the server can expire,
@@ -58,12 +62,12 @@
 // # Concurrency
 //
 // A [Client], its locks and leases are safe for concurrent use; a process normally has
-// one client. It needs no goroutine per lease. Locks are not reentrant: a goroutine that
-// acquires a lock which it already holds waits for itself.
+// one client. It needs no goroutine per lease. A goroutine that acquires a lock which it
+// already holds waits for itself, unless the lock is [Reentrant].
 //
 // # Waiting
 //
-// Waiters are served in the order in which they came. The line on the server has one place for each
+// Waiters are served in the order in which they came. For a mutex, the line on the server has one place for each
 // process, whatever the number of its goroutines. A release hands the lock to the first process of the
 // line in the same step, and wakes only that process. Inside a process, the goroutines have a line of
 // their own and pass the lock on without the server: each turn is a [Lease] with its own owner and

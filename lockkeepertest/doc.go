@@ -15,7 +15,7 @@
 //	}
 //
 // Memory knows the common commands that change a string, hash, set, list, sorted set or stream. If a
-// producer sends another command, the error names it. Config.FailoverPause causes no delay on a Memory.
+// producer or Lease.Exec sends another command, the error names it. Config.FailoverPause causes no delay on a Memory.
 // Config.Sentinel does not go with a Memory: the client would ask real Sentinels, which do not know this server.
 //
 // Each request costs CPU time, and a scheduler sends about one per second. To test a nightly job, sleep in the
