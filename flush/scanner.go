@@ -60,7 +60,7 @@ func (s *Session) startScans(ctx context.Context) (stop func()) {
 				sc.scanDue(ctx)
 				changed, pause := follower.whenChanged(), controlInterval
 				for _, r := range sc.routes {
-					pause = min(pause, time.Until(sc.dueAt(r)))
+					pause = min(pause, time.Until(sc.planScan(r)))
 				}
 				_ = script.Sleep(ctx, pause, changed) // the loop checks ctx
 			}
@@ -72,8 +72,8 @@ func (s *Session) startScans(ctx context.Context) (stop func()) {
 	}
 }
 
-// dueAt returns when a mapping has to be scanned.
-func (s *scanner) dueAt(r *route) time.Time {
+// planScan returns when a mapping has to be scanned, and records that time for the status.
+func (s *scanner) planScan(r *route) time.Time {
 	if !r.Follow || s.failures[r] > 0 || s.isPaused {
 		return s.next[r]
 	}
@@ -90,7 +90,7 @@ func (s *scanner) scanDue(ctx context.Context) {
 	}
 	isRequested := request != s.answered.Load()
 	due := s.routes.filter(func(r *route) bool {
-		return !time.Now().Before(s.dueAt(r)) || isRequested || (wantsPass && r.isPolled() && !r.Follow)
+		return !time.Now().Before(s.planScan(r)) || isRequested || (wantsPass && r.isPolled() && !r.Follow)
 	})
 	var scans []tableScan
 	began := time.Now()
