@@ -17,6 +17,8 @@ import (
 // has nothing to close: the connections belong to the client, which the caller closes after Lockkeeper.
 type Conn struct {
 	rdb redis.UniversalClient
+	// sender sends single requests: rdb, or a punctual client over its pool.
+	sender redis.UniversalClient
 	// leave is set for a client that may stay in a call after the context's deadline. Then the Conn
 	// returns, and the call ends on its own.
 	leave bool
@@ -35,17 +37,17 @@ var (
 // New returns a Conn that sends its requests through rdb, with its hooks and its pool. Call it once for
 // each client, after adding hooks to it.
 //
-// For a *redis.Client, including one from redis.NewFailoverClient, New adds a hook that only affects
-// the requests of this Conn. It sends them over the same pool, but with options that respect the
-// deadline of a context, which go-redis does not support for a single request. With
-// Options.ContextTimeoutEnabled, no hook is needed. Hooks that are added after New don't see the
-// requests of this Conn.
+// For a *redis.Client, including one from redis.NewFailoverClient, the Conn sends its requests over the
+// same pool, but with options that respect the deadline of a context, which go-redis does not support
+// for a single request. Before go-redis 9.24, New adds a hook for that, which only affects the requests
+// of this Conn. Hooks that are added after New don't see these requests, unless the client has
+// Options.ContextTimeoutEnabled.
 //
 // For any other client, such as a *redis.ClusterClient, a call returns when its context ends. go-redis goes on
 // with it in the background, and keeps its connection for at most the client's own timeouts. The same is true
 // for a *redis.Client whose ReadTimeout or WriteTimeout is -2, which forbids deadlines.
 func New(rdb redis.UniversalClient) *Conn {
-	c := &Conn{rdb: rdb, leave: true, ping: pingEvery}
+	c := &Conn{rdb: rdb, sender: rdb, leave: true, ping: pingEvery}
 	setFinder(&c.finder, rdb)
 	client, ok := rdb.(*redis.Client)
 	if !ok {
@@ -57,7 +59,11 @@ func New(rdb redis.UniversalClient) *Conn {
 		// users, who never set one.
 		return c
 	}
-	if !opts.ContextTimeoutEnabled {
+	switch {
+	case opts.ContextTimeoutEnabled:
+	case withTimeoutKeepsHooks():
+		c.sender = punctual(client)
+	default:
 		client.AddHook(deadlineHook{punctual(client)})
 	}
 	c.leave = false
@@ -76,8 +82,16 @@ func punctual(rdb *redis.Client) *redis.Client {
 	return own
 }
 
-// A deadlineHook sends requests of this package through another client. WithTimeout has made that
-// client without the hooks of the original one. This way, those run first.
+// withTimeoutKeepsHooks reports whether a client from WithTimeout has the hooks of the original one, as it does
+// since go-redis 9.24.
+func withTimeoutKeepsHooks() bool {
+	var minor int
+	_, err := fmt.Sscanf(redis.Version(), "9.%d", &minor)
+	return err != nil || minor >= 24
+}
+
+// A deadlineHook sends requests of this package through another client, which an older go-redis has made
+// without the hooks of the original one. This way, those run first.
 type deadlineHook struct{ own *redis.Client }
 
 func (h deadlineHook) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
@@ -215,7 +229,7 @@ func (c *Conn) process(ctx context.Context, r *request) error {
 	ctx, stop := c.finder.Follow(ctx)
 	defer stop()
 	if r.leave {
-		return script.OrLeave(ctx, func() error { return c.rdb.Process(ctx, r) })
+		return script.OrLeave(ctx, func() error { return c.sender.Process(ctx, r) })
 	}
-	return c.rdb.Process(ctx, r)
+	return c.sender.Process(ctx, r)
 }

@@ -151,8 +151,7 @@ func (r *recorder) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.Pro
 	return next
 }
 
-// If this fails with two calls seen, WithTimeout now keeps hooks, and punctual must send its requests
-// in another way.
+// A hook sees each request once, whether or not WithTimeout keeps hooks in this version of go-redis.
 func TestHooks(t *testing.T) {
 	t.Parallel()
 	var seen recorder
@@ -172,7 +171,9 @@ func TestHooks(t *testing.T) {
 				t.Errorf("the hook saw %v; want the key, but not the arguments", args)
 			}
 		}
-		names = append(names, args[0])
+		if args[0] != "hello" { // only some versions show the handshake to hooks
+			names = append(names, args[0])
+		}
 	}
 	if want := []any{"eval", "set"}; !reflect.DeepEqual(names, want) {
 		t.Errorf("the hook saw %v, want %v", names, want)

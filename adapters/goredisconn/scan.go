@@ -44,7 +44,7 @@ func (c *Conn) servers(ctx context.Context) ([]*Conn, error) {
 		return each(ctx, func(_ context.Context, rdb *redis.Client) error {
 			mu.Lock()
 			defer mu.Unlock()
-			servers = append(servers, &Conn{rdb: rdb, leave: true, ping: c.ping})
+			servers = append(servers, &Conn{rdb: rdb, sender: rdb, leave: true, ping: c.ping})
 			return nil
 		})
 	})
