@@ -9,7 +9,7 @@ require (
 	github.com/alicebob/miniredis/v2 v2.36.0 // redis.pcall returns the error, as in Redis
 	github.com/creack/pty v1.1.18
 	github.com/go-co-op/gocron/v2 v2.16.1
-	github.com/go-sql-driver/mysql v1.8.1
+	github.com/go-sql-driver/mysql v1.10.2 // GHSA-9qjq-77h9-895w: a truncated greeting, which comes before TLS, crashes the process
 	github.com/gomodule/redigo v1.9.2 // Pool.TestOnBorrowContext
 	github.com/google/uuid v1.6.0
 	github.com/jackc/pgx/v5 v5.7.4
@@ -33,7 +33,7 @@ require (
 )
 
 require (
-	filippo.io/edwards25519 v1.1.0 // indirect
+	filippo.io/edwards25519 v1.2.0 // indirect
 	github.com/beorn7/perks v1.0.1 // indirect
 	github.com/cespare/xxhash/v2 v2.3.0 // indirect
 	github.com/dustin/go-humanize v1.0.1 // indirect

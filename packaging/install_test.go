@@ -98,7 +98,7 @@ go 1.25.0
 require (
 	github.com/alicebob/miniredis/v2 v2.36.0
 	github.com/go-co-op/gocron/v2 v2.16.1
-	github.com/go-sql-driver/mysql v1.8.1
+	github.com/go-sql-driver/mysql v1.10.2
 	github.com/gomodule/redigo v1.9.2
 	github.com/jackc/pgx/v5 v5.7.4
 	github.com/prometheus/client_golang v1.20.5
