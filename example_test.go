@@ -4,18 +4,54 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log"
+	"sync"
 	"time"
 
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/lockkeepertest"
 )
 
+// Three buyers want the last two tickets. Each checks and changes the stock under a lock, so no ticket is sold twice.
+// The examples use a server in memory. A service passes goredisconn.New(rdb) or another adapter to New.
+func Example() {
+	ctx := context.Background()
+	locks, err := lockkeeper.New(lockkeepertest.NewMemory(), lockkeeper.Config{})
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer locks.Close(ctx)
+
+	stock := 2
+	var buyers sync.WaitGroup
+	for range 3 {
+		buyers.Go(func() {
+			err := locks.Mutex("concert:7").Do(ctx, func(context.Context, *lockkeeper.Lease) error {
+				if stock == 0 {
+					return errors.New("sold out")
+				}
+				stock--
+				fmt.Println("sold a ticket")
+				return nil
+			})
+			if err != nil {
+				fmt.Println(err)
+			}
+		})
+	}
+	buyers.Wait()
+	// Output:
+	// sold a ticket
+	// sold a ticket
+	// sold out
+}
+
+// Do waits for the lock, renews it while the function runs, and releases it.
 func ExampleLock_Do() {
 	ctx := context.Background()
 	locks, err := lockkeeper.New(lockkeepertest.NewMemory(), lockkeeper.Config{})
 	if err != nil {
-		fmt.Println(err)
-		return
+		log.Fatal(err)
 	}
 	defer locks.Close(ctx)
 
@@ -29,19 +65,18 @@ func ExampleLock_Do() {
 	// error: <nil>
 }
 
+// Try does not wait. If the lock is held, the error names the holder.
 func ExampleLock_Try() {
 	ctx := context.Background()
 	server := lockkeepertest.NewMemory()
 	here, err := lockkeeper.New(server, lockkeeper.Config{Label: "worker-1"})
 	if err != nil {
-		fmt.Println(err)
-		return
+		log.Fatal(err)
 	}
 	defer here.Close(ctx)
 	there, err := lockkeeper.New(server, lockkeeper.Config{Label: "worker-2"})
 	if err != nil {
-		fmt.Println(err)
-		return
+		log.Fatal(err)
 	}
 	defer there.Close(ctx)
 
@@ -71,8 +106,7 @@ func ExampleLock_Acquire() {
 	server := lockkeepertest.NewMemory()
 	locks, err := lockkeeper.New(server, lockkeeper.Config{})
 	if err != nil {
-		fmt.Println(err)
-		return
+		log.Fatal(err)
 	}
 	defer locks.Close(context.Background())
 	server.Set("lockkeeper:orders", "a plain client", 50*time.Millisecond)
@@ -81,8 +115,7 @@ func ExampleLock_Acquire() {
 	defer cancel()
 	lease, err := locks.Mutex("orders").Acquire(ctx)
 	if err != nil { // it matches ctx's error, and ErrHeld or ErrUnavailable
-		fmt.Println(err)
-		return
+		log.Fatal(err)
 	}
 	defer lease.Release(ctx)
 	fmt.Println("holding", lease.Name())
@@ -90,14 +123,14 @@ func ExampleLock_Acquire() {
 	// holding orders
 }
 
+// One process is active at a time, and the others stand by.
 func ExampleElection_Run() {
 	server := lockkeepertest.NewMemory()
 	results := make(chan error)
 	for range 3 { // three processes, each with a client of its own
 		locks, err := lockkeeper.New(server, lockkeeper.Config{})
 		if err != nil {
-			fmt.Println(err)
-			return
+			log.Fatal(err)
 		}
 		defer locks.Close(context.Background())
 		go func() {
@@ -118,4 +151,206 @@ func ExampleElection_Run() {
 	// done: <nil>
 	// done: <nil>
 	// done: <nil>
+}
+
+// A program has two licences. The slot of a lease says which of them its holder may use.
+func ExampleClient_Semaphore() {
+	ctx := context.Background()
+	locks, err := lockkeeper.New(lockkeepertest.NewMemory(), lockkeeper.Config{})
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer locks.Close(ctx)
+
+	licences := []string{"licence A", "licence B"}
+	for _, user := range []string{"ann", "bob", "cyd"} {
+		lease, err := locks.Semaphore("licences", len(licences)).Try(ctx) // Acquire and Do wait for a slot
+		if errors.Is(err, lockkeeper.ErrHeld) {
+			fmt.Println(user, "has to come back later")
+			continue
+		} else if err != nil {
+			log.Fatal(err)
+		}
+		defer lease.Release(ctx)
+		fmt.Println(user, "uses", licences[lease.Slot()])
+	}
+	// Output:
+	// ann uses licence A
+	// bob uses licence B
+	// cyd has to come back later
+}
+
+// Exports read a catalog at the same time. An import takes the Mutex of the same name, and waits until they are done.
+func ExampleClient_Shared() {
+	ctx := context.Background()
+	locks, err := lockkeeper.New(lockkeepertest.NewMemory(), lockkeeper.Config{})
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer locks.Close(ctx)
+
+	var exports []*lockkeeper.Lease
+	for _, format := range []string{"CSV", "PDF"} {
+		lease, err := locks.Shared("catalog").Acquire(ctx)
+		if err != nil {
+			log.Fatal(err)
+		}
+		fmt.Println("exporting as", format)
+		exports = append(exports, lease)
+	}
+	if _, err := locks.Mutex("catalog").Try(ctx); errors.Is(err, lockkeeper.ErrHeld) {
+		fmt.Println("the import has to wait")
+	}
+	for _, lease := range exports {
+		if err := lease.Release(ctx); err != nil {
+			log.Fatal(err)
+		}
+	}
+	err = locks.Mutex("catalog").Do(ctx, func(context.Context, *lockkeeper.Lease) error {
+		fmt.Println("importing")
+		return nil
+	})
+	if err != nil {
+		log.Fatal(err)
+	}
+	// Output:
+	// exporting as CSV
+	// exporting as PDF
+	// the import has to wait
+	// importing
+}
+
+// Two transfers need the same accounts in opposite order. With All, they can't deadlock.
+func ExampleClient_All() {
+	ctx := context.Background()
+	locks, err := lockkeeper.New(lockkeepertest.NewMemory(), lockkeeper.Config{})
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer locks.Close(ctx)
+
+	balance := map[string]int{"ann": 100, "bob": 100}
+	transfer := func(from, to string, amount int) {
+		both := locks.All(locks.Mutex("account:"+from), locks.Mutex("account:"+to))
+		err := both.Do(ctx, func(context.Context, *lockkeeper.Lease) error {
+			balance[from] -= amount
+			balance[to] += amount
+			return nil
+		})
+		if err != nil {
+			log.Fatal(err)
+		}
+	}
+	var transfers sync.WaitGroup
+	transfers.Go(func() { transfer("ann", "bob", 30) })
+	transfers.Go(func() { transfer("bob", "ann", 5) })
+	transfers.Wait()
+	fmt.Println(balance)
+	// Output: map[ann:75 bob:125]
+}
+
+// A refund locks its order. It can run by itself, or as a part of a cancellation that holds the lock already.
+func ExampleReentrant() {
+	ctx := context.Background()
+	locks, err := lockkeeper.New(lockkeepertest.NewMemory(), lockkeeper.Config{})
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer locks.Close(ctx)
+
+	order := locks.Mutex("order:17", lockkeeper.Reentrant())
+	refund := func(ctx context.Context) error {
+		return order.Do(ctx, func(context.Context, *lockkeeper.Lease) error {
+			fmt.Println("refunded")
+			return nil
+		})
+	}
+	err = order.Do(ctx, func(ctx context.Context, _ *lockkeeper.Lease) error {
+		fmt.Println("cancelled")
+		return refund(ctx) // this ctx holds the lock
+	})
+	if err != nil {
+		log.Fatal(err)
+	}
+	// Output:
+	// cancelled
+	// refunded
+}
+
+// A web server locks a video and queues a job. The video stays locked until a worker has finished the job.
+func ExampleLease_Pass() {
+	ctx, server := context.Background(), lockkeepertest.NewMemory()
+	web, err := lockkeeper.New(server, lockkeeper.Config{})
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer web.Close(ctx)
+	worker, err := lockkeeper.New(server, lockkeeper.Config{})
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer worker.Close(ctx)
+
+	lease, err := web.Mutex("video:7").Try(ctx)
+	if err != nil {
+		log.Fatal(err)
+	}
+	ticket, err := lease.Pass(ctx, time.Hour) // the job may wait in the queue for an hour
+	if err != nil {
+		log.Fatal(err)
+	}
+
+	for range 2 { // the queue delivers the job twice, but its ticket works once
+		lease, err := worker.Adopt(ctx, ticket)
+		if errors.Is(err, lockkeeper.ErrLost) {
+			fmt.Println("skipping the job")
+			continue
+		} else if err != nil {
+			log.Fatal(err)
+		}
+		defer lease.Release(ctx)
+		fmt.Println("encoding", lease.Name())
+	}
+	// Output:
+	// encoding video:7
+	// skipping the job
+}
+
+// Three requests miss the cache at the same time, and only one computes the value. Exec refuses the write of a holder
+// that has lost the lock meanwhile.
+func ExampleLease_Exec() {
+	ctx, server := context.Background(), lockkeepertest.NewMemory()
+	locks, err := lockkeeper.New(server, lockkeeper.Config{})
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer locks.Close(ctx)
+
+	const key = "{prices}:cached" // the hash tag keeps it on the server of the lock
+	prices := func() (string, error) {
+		value, found := server.Get(key) // a service reads with its Redis client
+		if found {
+			return value, nil
+		}
+		err := locks.Mutex("{prices}").Do(ctx, func(ctx context.Context, lease *lockkeeper.Lease) error {
+			if value, found = server.Get(key); found { // an earlier holder has computed it
+				return nil
+			}
+			fmt.Println("computing")
+			value = "tea 3, coffee 4"
+			_, err := lease.Exec(ctx, "SET", key, value, "EX", "600")
+			return err
+		})
+		return value, err
+	}
+	var requests sync.WaitGroup
+	for range 3 {
+		requests.Go(func() { fmt.Println(prices()) })
+	}
+	requests.Wait()
+	// Output:
+	// computing
+	// tea 3, coffee 4 <nil>
+	// tea 3, coffee 4 <nil>
+	// tea 3, coffee 4 <nil>
 }

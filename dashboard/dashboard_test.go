@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -20,30 +19,6 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/redistest"
 	"github.com/lockkeeper/lockkeeper/schedule"
 )
-
-// A program shows the page at https://admin.example.com/locks/ to users who have logged in.
-func Example() {
-	rdb := redis.NewClient(&redis.Options{Addr: "redis.example.com:6379"})
-	locks, err := lockkeeper.New(goredisconn.New(rdb), lockkeeper.Config{})
-	if err != nil {
-		log.Fatal(err)
-	}
-	page := dashboard.New(locks, dashboard.Config{Hosts: []string{"admin.example.com"}})
-	defer page.Close()
-
-	http.Handle("/locks/", http.StripPrefix("/locks", http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		name, password, _ := r.BasicAuth()
-		if !passwordIsRight(name, password) {
-			w.Header().Set("WWW-Authenticate", "Basic")
-			http.Error(w, "log in first", http.StatusUnauthorized)
-			return
-		}
-		page.ServeHTTP(w, dashboard.WithUser(r, name, name == "ann")) // only ann may change something
-	})))
-	log.Fatal(http.ListenAndServe("127.0.0.1:8080", nil))
-}
-
-func passwordIsRight(string, string) bool { return false }
 
 // TestPage: the page works below a path of another program, which says which users may act.
 func TestPage(t *testing.T) {

@@ -2,12 +2,50 @@ package lockkeepertest_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log"
+	"time"
 
+	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/lockkeepertest"
 )
+
+// A test checks that a job is skipped while another process has its lock, and that the job notices the loss of the lock.
+func Example() {
+	ctx, memory := context.Background(), lockkeepertest.NewMemory()
+	locks, err := lockkeeper.New(memory, lockkeeper.Config{})
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer locks.Close(ctx)
+
+	// This is the code under test.
+	runReport := func(work func()) string {
+		lease, err := locks.Mutex("report").Try(ctx)
+		if errors.Is(err, lockkeeper.ErrHeld) {
+			return "skipped"
+		} else if err != nil {
+			return "failed"
+		}
+		work()
+		if err := lease.Release(ctx); err != nil {
+			return "may have run twice"
+		}
+		return "done"
+	}
+
+	memory.Set("lockkeeper:report", "another process", time.Hour)
+	fmt.Println("the lock is held:", runReport(func() {}))
+	memory.Del("lockkeeper:report")
+	fmt.Println("the lock is free:", runReport(func() {}))
+	fmt.Println("Redis loses its data:", runReport(memory.Flush))
+	// Output:
+	// the lock is held: skipped
+	// the lock is free: done
+	// Redis loses its data: may have run twice
+}
 
 // Code that writes through a producer needs no Redis in its tests. A script reads what it has written.
 func ExampleMemory_producer() {

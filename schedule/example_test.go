@@ -2,7 +2,10 @@ package schedule_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"log"
+	"testing"
 	"time"
 
 	"github.com/lockkeeper/lockkeeper"
@@ -25,16 +28,55 @@ func start(ctx context.Context, locks *lockkeeper.Client, berlin *time.Location)
 	return nightly.Run(ctx) // on as many machines as you like; until ctx ends
 }
 
-func Example() {
+// The example in the documentation is a valid schedule, which ends with its context.
+func TestDocumentation(t *testing.T) {
+	t.Parallel()
 	locks, err := lockkeeper.New(lockkeepertest.NewMemory(), lockkeeper.Config{})
 	if err != nil {
-		fmt.Println(err)
-		return
+		t.Fatal(err)
 	}
-	ctx, cancel := context.WithCancel(context.Background())
+	defer locks.Close(context.Background())
+	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	fmt.Println(start(ctx, locks, time.UTC), locks.Close(context.Background()))
-	// Output: context canceled <nil>
+	if err := start(ctx, locks, time.UTC); !errors.Is(err, context.Canceled) {
+		t.Error(err)
+	}
+}
+
+// A job sends the mails of an outbox, one at each tick. Any number of machines can run this code: each tick runs on
+// one of them.
+func Example() {
+	locks, err := lockkeeper.New(lockkeepertest.NewMemory(), lockkeeper.Config{}) // goredisconn.New(rdb)
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer locks.Close(context.Background())
+
+	// A service runs its scheduler until it shuts down. This one stops when the outbox is empty.
+	ctx, stop := context.WithCancel(context.Background())
+	defer stop()
+	outbox := []string{"ann", "bob"}
+	scheduler, err := schedule.New(locks, schedule.Config{Name: "shop"}, schedule.Job{
+		Name:    "send-mail",
+		When:    schedule.Every(100 * time.Millisecond), // or schedule.Cron("*/5 * * * *", time.UTC)
+		Timeout: time.Minute,
+		Run: func(context.Context, schedule.Tick) error {
+			fmt.Println("sending a mail to", outbox[0])
+			if outbox = outbox[1:]; len(outbox) == 0 {
+				stop()
+			}
+			return nil
+		},
+	})
+	if err != nil {
+		log.Fatal(err)
+	}
+	if err := scheduler.Run(ctx); !errors.Is(err, context.Canceled) {
+		log.Fatal(err)
+	}
+	// Output:
+	// sending a mail to ann
+	// sending a mail to bob
 }
 
 // A report is due at half past two. On the day when clocks skip that time, it comes at the first instant

@@ -3,6 +3,7 @@ package gocronlock_test
 import (
 	"context"
 	"fmt"
+	"log"
 	"testing"
 
 	"github.com/go-co-op/gocron/v2"
@@ -13,20 +14,52 @@ import (
 	"github.com/lockkeeper/lockkeeper/lockkeepertest"
 )
 
+// Each machine runs this code, and the report of a night runs on one of them.
+func Example() {
+	locks, err := lockkeeper.New(lockkeepertest.NewMemory(), lockkeeper.Config{}) // goredisconn.New(rdb)
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer locks.Close(context.Background())
+	scheduler, err := gocron.NewScheduler()
+	if err != nil {
+		log.Fatal(err)
+	}
+	done := make(chan struct{})
+	report := func(ctx context.Context, fence lockkeeper.Fence) error {
+		defer close(done)
+		fmt.Println("reporting with a fence:", fence.Valid())
+		return ctx.Err() // ctx ends before another machine can run the job
+	}
+	task, options := gocronlock.NewLocker(locks).Task("report", func(ctx context.Context, lease *lockkeeper.Lease) error {
+		return report(ctx, lease.Fence())
+	})
+	job, err := scheduler.NewJob(gocron.CronJob("30 2 * * *", false), task, options...)
+	if err != nil {
+		log.Fatal(err)
+	}
+	scheduler.Start()
+	defer scheduler.Shutdown()
+
+	if err := job.RunNow(); err != nil { // the example does not wait for the night
+		log.Fatal(err)
+	}
+	<-done
+	// Output: reporting with a fence: true
+}
+
 // One process runs all jobs, and the others stand by. The lease of its term has the fence.
 func ExampleElector() {
 	locks, err := lockkeeper.New(lockkeepertest.NewMemory(), lockkeeper.Config{}) // goredisconn.New(rdb)
 	if err != nil {
-		fmt.Println(err)
-		return
+		log.Fatal(err)
 	}
 	defer locks.Close(context.Background())
 	elector := gocronlock.NewElector(locks, "jobs")
 	defer elector.Close() // after Shutdown
 	scheduler, err := gocron.NewScheduler(gocron.WithDistributedElector(elector))
 	if err != nil {
-		fmt.Println(err)
-		return
+		log.Fatal(err)
 	}
 	done := make(chan struct{})
 	_, err = scheduler.NewJob(gocron.OneTimeJob(gocron.OneTimeJobStartImmediately()),
@@ -36,8 +69,7 @@ func ExampleElector() {
 			return ctx.Err()
 		}))
 	if err != nil {
-		fmt.Println(err)
-		return
+		log.Fatal(err)
 	}
 	scheduler.Start()
 	<-done

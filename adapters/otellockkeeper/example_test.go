@@ -3,31 +3,49 @@ package otellockkeeper_test
 import (
 	"context"
 	"fmt"
+	"log"
 	"strings"
+
+	sdktrace "go.opentelemetry.io/otel/sdk/trace"
+	"go.opentelemetry.io/otel/sdk/trace/tracetest"
 
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/adapters/otellockkeeper"
 	"github.com/lockkeeper/lockkeeper/lockkeepertest"
 )
 
-// Spans and metrics go to the global providers. The metrics have the kind of a lock: "order" for "order:17".
+// The trace of a checkout shows how long it waited for its lock. The metrics have the kind of the lock: "order" for
+// "order:17".
 func Example() {
-	trace := otellockkeeper.NewTrace(otellockkeeper.WithLockNames(func(lock string) string {
-		kind, _, _ := strings.Cut(lock, ":")
-		return kind
-	}))
+	spans := tracetest.NewSpanRecorder() // a service has an exporter
+	provider := sdktrace.NewTracerProvider(sdktrace.WithSpanProcessor(spans))
+	trace := otellockkeeper.NewTrace(
+		otellockkeeper.WithTracerProvider(provider), // the default is the global provider
+		otellockkeeper.WithLockNames(func(lock string) string {
+			kind, _, _ := strings.Cut(lock, ":")
+			return kind
+		}),
+	)
 	locks, err := lockkeeper.New(lockkeepertest.NewMemory(), lockkeeper.Config{Trace: trace}) // goredisconn.New(rdb)
 	if err != nil {
-		fmt.Println(err)
-		return
+		log.Fatal(err)
 	}
 	defer locks.Close(context.Background())
-	err = locks.Mutex("order:17").Do(context.Background(), func(context.Context, *lockkeeper.Lease) error {
-		fmt.Println("this process has the lock")
+
+	ctx, checkout := provider.Tracer("shop").Start(context.Background(), "checkout")
+	defer checkout.End()
+	err = locks.Mutex("order:17").Do(ctx, func(context.Context, *lockkeeper.Lease) error {
+		fmt.Println("charging the order")
 		return nil
 	})
 	if err != nil {
-		fmt.Println(err)
+		log.Fatal(err)
 	}
-	// Output: this process has the lock
+	for _, span := range spans.Ended() {
+		fmt.Println(span.Name(), "is a part of the checkout:", span.Parent().Equal(checkout.SpanContext()))
+	}
+	// Output:
+	// charging the order
+	// lockkeeper.acquire is a part of the checkout: true
+	// lockkeeper.release is a part of the checkout: true
 }

@@ -2,23 +2,66 @@ package redigoconn_test
 
 import (
 	"context"
-	"fmt"
+	"errors"
+	"log"
+	"os"
+	"strings"
+	"testing"
 	"time"
 
 	"github.com/gomodule/redigo/redis"
 
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/adapters/redigoconn"
+	"github.com/lockkeeper/lockkeeper/internal/redistest"
 )
+
+// A shop sells an item if it is in stock. The program and Lockkeeper share one pool.
+func Example() {
+	ctx := context.Background()
+	pool := &redis.Pool{
+		MaxIdle: 16,
+		DialContext: func(ctx context.Context) (redis.Conn, error) {
+			return redis.DialContext(ctx, "tcp", os.Getenv("REDIS_ADDR"))
+		},
+	}
+	defer pool.Close()
+	locks, err := lockkeeper.New(redigoconn.New(pool), lockkeeper.Config{})
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer locks.Close(ctx)
+
+	err = locks.Mutex("item:7").Do(ctx, func(ctx context.Context, lease *lockkeeper.Lease) error {
+		conn, err := pool.GetContext(ctx)
+		if err != nil {
+			return err
+		}
+		defer conn.Close()
+		stock, err := redis.Int(redis.DoContext(conn, ctx, "GET", "stock:7"))
+		if err != nil {
+			return err
+		}
+		if stock == 0 {
+			return errors.New("sold out")
+		}
+		_, err = lease.Exec(ctx, "DECR", "stock:7") // only while this process has the lock
+		return err
+	})
+	if err != nil {
+		log.Fatal(err)
+	}
+}
 
 // The pool finds the primary through Sentinel, also after a failover.
 func ExamplePrimaryAddr() {
-	sentinels := []string{"sentinel1:26379", "sentinel2:26379", "sentinel3:26379"}
+	sentinels := strings.Split(os.Getenv("REDIS_SENTINELS"), ",") // such as "node1:26379,node2:26379,node3:26379"
+	name := os.Getenv("REDIS_MASTER_NAME")
 	pool := &redis.Pool{
 		MaxIdle:         16,
 		MaxConnLifetime: 2 * time.Second, // so that a planned failover is noticed
 		DialContext: func(ctx context.Context) (redis.Conn, error) {
-			addr, err := redigoconn.PrimaryAddr(ctx, "mymaster", sentinels)
+			addr, err := redigoconn.PrimaryAddr(ctx, name, sentinels)
 			if err != nil {
 				return nil, err
 			}
@@ -26,16 +69,39 @@ func ExamplePrimaryAddr() {
 		},
 	}
 	defer pool.Close()
-	locks, err := lockkeeper.New(redigoconn.New(pool), lockkeeper.Config{})
+	locks, err := lockkeeper.New(redigoconn.New(pool), lockkeeper.Config{
+		Sentinel: &lockkeeper.Sentinel{Name: name, Addrs: sentinels}, // so that a planned failover loses no lock
+	})
 	if err != nil {
-		panic(err)
+		log.Fatal(err)
 	}
 	defer locks.Close(context.Background())
 	err = locks.Mutex("nightly-report").Do(context.Background(), func(ctx context.Context, lease *lockkeeper.Lease) error {
-		fmt.Println("this process has the lock, with fence", lease.Fence())
-		return nil // ctx ends before the lock can be lost
+		_, err := lease.Exec(ctx, "INCR", "reports")
+		return err
 	})
 	if err != nil {
-		panic(err)
+		log.Fatal(err)
+	}
+}
+
+func TestExample(t *testing.T) {
+	server := redistest.Start(t)
+	server.Do(t, "SET", "stock:7", "5")
+	t.Setenv("REDIS_ADDR", server.Addr())
+	Example()
+	if stock := server.Do(t, "GET", "stock:7"); stock != "4" {
+		t.Errorf("the stock is %v, want 4", stock)
+	}
+}
+
+func TestExamplePrimaryAddr(t *testing.T) {
+	redistest.SkipFailoverIfShort(t)
+	group := redistest.StartSentinel(t)
+	t.Setenv("REDIS_SENTINELS", strings.Join(group.Addrs(), ","))
+	t.Setenv("REDIS_MASTER_NAME", group.Name)
+	ExamplePrimaryAddr()
+	if reports := group.Primary().Do(t, "GET", "reports"); reports != "1" {
+		t.Errorf("the primary counts %v reports, want 1", reports)
 	}
 }
