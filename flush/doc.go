@@ -52,7 +52,7 @@
 // holds ([ErrEmptied]) until [Engine.Load] has filled Redis from the rows, or [Engine.AcceptEmpty] is called.
 //
 // Engine also has the methods for operators: Status, Plan, Pause and Resume, Now, StepDown,
-// Verify, Resync, and those for parked keys. docs/FLUSH.md is the manual for operators.
+// Verify, Resync, and those for parked keys. docs/FLUSH-OPERATIONS.md is the manual for operators.
 //
 // On a Redis Cluster, a key can be marked only if it has the hash tag of the job, such as
 // player:{players}:7. Other keys need Follow, Scan, Take or a fixed name. The package uses database/sql and

@@ -52,6 +52,7 @@ var before = map[string]string{
 	"make build":               "git clone --quiet https://github.com/lockkeeper/lockkeeper && cp *.yaml *.env lockkeeper && cd lockkeeper && export ARGS='-platforms linux/amd64'",
 	"sudo cp packaging":        "cd $PAGE/lockkeeper",
 	"lockkeeper schedule ls":   "lockkeeper schedule trigger -f nightly.yaml report --wait", // last night
+	"lockkeeper flush load ":   "lockkeeper flush migrate -f players.yaml && psql -h 127.0.0.1 -U lockkeeper game -c \"INSERT INTO player (id, name, lockkeeper_version) VALUES (7, 'Ann', 1)\"",
 	"mark = r.register_script": "lockkeeper flush script >mark.lua",
 }
 

@@ -31,7 +31,7 @@
 //	        scale: round          # too many digits after the point: error or round
 //	      note: {type: text, invalid: replace} # what is not UTF-8: park or replace
 //
-// docs/FLUSH.md has the further settings, for counters, queues and existing tables.
+// docs/FLUSH-FILE.md has the further settings, for counters, queues and existing tables.
 //
 // The types are those of package flush. Defaults and the texts in nulls count as they are written,
 // whatever YAML would make of them: 007 is not 7.
