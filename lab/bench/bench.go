@@ -19,6 +19,7 @@ const setUpWithin = 30 * time.Second
 type bench struct {
 	clock    clock
 	dir      string // the files of the current cell
+	unix     bool   // the workers reach Redis through a Unix socket
 	progress io.Writer
 }
 
@@ -28,7 +29,7 @@ func (b *bench) withServer(ctx context.Context, f func(s *server) error) (err er
 		return err
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(b.dir)) }()
-	s, err := startServer(b.dir)
+	s, err := startServer(b.dir, b.unix)
 	if err != nil {
 		return err
 	}

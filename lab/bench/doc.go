@@ -1,13 +1,13 @@
 // Command bench measures Lockkeeper beside other lock libraries on Redis, and beside
 // the raw commands of the same clients. From the root of the repository:
 //
-//	go run ./lab/bench [-quick] [-run S1,S3] [-systems A,B] [-reps N] [-json FILE] [-md FILE]
+//	go run ./lab/bench [-quick] [-unix] [-run S1,S3] [-systems A,B] [-reps N] [-json FILE] [-md FILE]
 //
 // The systems take turns in each scenario. Each measurement has its own redis-server on a
 // free port, and its own client processes, so that nothing is left over from the one before.
 // The server counts the requests. Each lock protects a counter: if it is wrong at the end,
 // the exit code is 1. The report ends with Lockkeeper's targets against the best of the
-// other libraries. A run takes about eleven minutes, with -quick two to three.
+// other libraries. A run takes about thirteen minutes, with -quick three.
 //
 //	S1      a free lock, one goroutine
 //	S1try   a try of a held lock, one goroutine
@@ -19,6 +19,9 @@
 //	S6      the holder is killed; S6keys: beside 10,000 other keys
 //	S7      the holder is stopped for twice the TTL, and continued
 //	S8      Redis is paused while a client asks for a free lock
+//	S9      a semaphore of 5 slots, 64 clients
+//	S10     what a free slot of a semaphore costs Redis, alone and beside other holders
+//	S11     a free lock of 2 names, and of 8; S11w: 2 names that 8 processes want
 //
 // Each file sys_*.go has one library, scen_*.go the coordinator's part of the scenarios, and
 // work_*.go the workers' part. Workers are processes of the same program. It needs Linux.

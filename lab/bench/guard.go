@@ -3,13 +3,15 @@ package main
 import "sync/atomic"
 
 // A guard is the data that a lock protects, in the memory of one process or shared by several.
-// Only inside is atomic: the lock alone must keep the other fields exact. Each field has
+// Only inside and holders are atomic: the lock alone must keep the other fields exact. Each field has
 // 8 bytes, so that all processes find it at the same place.
 type guard struct {
 	inside atomic.Int64 // the holder's number, from 1; 0 without a holder
 	count  int64        // of all holds so far
 	group  int64        // of the last holder, from 1
 	left   int64        // when the last holder called unlock, on the monotonic clock
+
+	holders atomic.Int64 // how many hold a semaphore, which uses no other field
 }
 
 // An entry is what a new holder finds in the guard.

@@ -20,6 +20,7 @@ import (
 type options struct {
 	scenarios, systems []string
 	settings           settings
+	unix               bool
 	json, markdown     string // names of files; without one, markdown goes to the standard output
 }
 
@@ -49,8 +50,9 @@ func parseFlags(args []string) (options, error) {
 	flags := flag.NewFlagSet("bench", flag.ContinueOnError)
 	run := flags.String("run", "", "only these `scenarios`, as in S1,S3")
 	names := flags.String("systems", "", "only these `systems`, in every scenario that they can take part in")
-	reps := flags.Int("reps", 0, "how often to repeat S1 to S4 and S8; 0 is the default")
-	quick := flags.Bool("quick", false, "a first impression in two to three minutes")
+	reps := flags.Int("reps", 0, "how often to repeat S1 to S4 and S8 to S11; 0 is the default")
+	quick := flags.Bool("quick", false, "a first impression in about three minutes")
+	unix := flags.Bool("unix", false, "reach Redis through a Unix socket, which shows how the ratios change with a faster network")
 	hold := flags.Duration("hold", 0, "how long S5 holds its locks; 0 is the default")
 	jsonFile := flags.String("json", "", "write the result as JSON to this `file` as well")
 	markdown := flags.String("md", "", "write the report to this `file` instead of the standard output")
@@ -60,7 +62,7 @@ func parseFlags(args []string) (options, error) {
 	if flags.NArg() > 0 {
 		return options{}, fmt.Errorf("unexpected argument %q", flags.Arg(0))
 	}
-	o := options{scenarios: list(*run), systems: list(*names), settings: defaultSettings(), json: *jsonFile, markdown: *markdown}
+	o := options{scenarios: list(*run), systems: list(*names), settings: defaultSettings(), unix: *unix, json: *jsonFile, markdown: *markdown}
 	if *quick {
 		o.settings = quickSettings()
 	}
@@ -92,7 +94,7 @@ func runAll(ctx context.Context, o options, args []string) error {
 	if _, err := rig.RedisProgram(); err != nil {
 		return err
 	}
-	r, err := measureAll(ctx, &bench{clock: newClock(), progress: os.Stderr}, o)
+	r, err := measureAll(ctx, &bench{clock: newClock(), unix: o.unix, progress: os.Stderr}, o)
 	if err != nil {
 		return err
 	}

@@ -34,6 +34,7 @@ func tinySettings() settings {
 		leases: 100, holdTTL: 2 * time.Second, hold: time.Second,
 		pairTTL: time.Second, crashes: 1, crashesOf: 1, atOnce: 1, otherKeys: 10, patience: 1500 * time.Millisecond, pauses: 1,
 		stall: 30 * time.Millisecond, stuckAfter: 500 * time.Millisecond,
+		slotsSettle: 20 * time.Millisecond, slotsBusy: 200 * time.Millisecond, rounds: 2,
 	}
 }
 
@@ -50,14 +51,17 @@ func TestProgram(t *testing.T) {
 	for _, part := range []struct {
 		run     string
 		systems []string
+		unix    bool
 	}{
-		{"S1,S3,S8", nil},
-		{"S1try,S2-64,S4,S4w", oneOfEach},
-		{"S5,S6,S7", []string{"redsync", "rueidislock-tuned", "lockkeeper-rueidis"}},
+		{"S1,S3,S8", nil, false},
+		{"S1try,S2-64,S4,S4w", oneOfEach, false},
+		{"S5,S6,S7", []string{"redsync", "rueidislock-tuned", "lockkeeper-rueidis"}, false},
+		{"S9,S10,S11-2,S11w", nil, false},
+		{"S2-4", oneOfEach, true},
 	} {
 		t.Run(part.run, func(t *testing.T) {
 			t.Parallel() // S5, S6 and S7 mostly wait
-			b := &bench{clock: newClock(), progress: t.Output()}
+			b := &bench{clock: newClock(), unix: part.unix, progress: t.Output()}
 			r, err := measureAll(t.Context(), b, options{scenarios: list(part.run), systems: part.systems, settings: tinySettings()})
 			if err != nil {
 				t.Fatal(err)
@@ -130,6 +134,46 @@ func TestViolationsAreSeen(t *testing.T) {
 	}
 }
 
+func TestHolderBeyondTheSlotsIsSeen(t *testing.T) {
+	for others, want := range []int64{0, 0, 1} {
+		con := &contender{guard: &guard{}, slots: 2}
+		con.guard.holders.Store(int64(others))
+		con.hold(0, true)
+		if con.result.Violations != want || con.guard.holders.Load() != int64(others) {
+			t.Errorf("beside %d holders of 2 slots: %d violations, and %d holders afterwards", others, con.result.Violations, con.guard.holders.Load())
+		}
+	}
+}
+
+// TestLockKinds checks that each system has the kinds that it claims, and that the scenarios get what they ask for.
+func TestLockKinds(t *testing.T) {
+	server := redistest.Start(t)
+	for _, sys := range systems() {
+		s, err := sys.open(server.Addr(), time.Hour)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer s.close()
+		try := func(kind lockKind, name string, want error) {
+			t.Helper()
+			if err := kind.newLock(s, sys.name+name).try(t.Context()); err != want {
+				t.Errorf("%s: a try of %+v returned %v, want %v", sys.name+name, kind, err, want)
+			}
+		}
+		if sys.hasSemaphore {
+			for _, want := range []error{nil, nil, errHeld} {
+				try(lockKind{Slots: 2}, ":slots", want)
+			}
+		}
+		if sys.hasMulti {
+			try(lockKind{Names: 2}, ":names", nil)
+			try(lockKind{}, ":names:0", errHeld)
+			try(lockKind{}, ":names:1", errHeld)
+			try(lockKind{}, ":names:2", nil)
+		}
+	}
+}
+
 func TestGuard(t *testing.T) {
 	g := &guard{}
 	if e := g.enter(1, 1); !e.alone || e.handoff {
@@ -170,7 +214,7 @@ func TestWireCommands(t *testing.T) {
 			for command := range seen {
 				where, name, _ := strings.Cut(command, " ")
 				if name == "info" || name == "pubsub" {
-					continue // sent and called, but seldom sent
+					continue // sent and called: INFO is seldom sent, and subscriberChecks counts PUBSUB
 				}
 				if sent := where == "sent"; sent != sys.onTheWire(name) {
 					t.Errorf("%s is %s, but counts as the other", name, where)

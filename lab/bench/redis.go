@@ -1,8 +1,10 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -16,16 +18,22 @@ import (
 // A server is a redis-server for one cell. On disk it keeps only its log.
 type server struct {
 	*rig.Redis
+	addr  string        // for the workers: host and port, or the path of a Unix socket
 	admin *redis.Client // of the coordinator
 }
 
 // startServer runs a server with its files in dir.
-func startServer(dir string) (*server, error) {
-	r, err := rig.StartRedis(rig.Redis{Dir: dir, Args: []string{"--appendonly", "no"}})
+func startServer(dir string, unix bool) (*server, error) {
+	args, socket := []string{"--appendonly", "no"}, ""
+	if unix {
+		socket = filepath.Join(dir, "redis.sock")
+		args = append(args, "--unixsocket", socket)
+	}
+	r, err := rig.StartRedis(rig.Redis{Dir: dir, Args: args})
 	if err != nil {
 		return nil, err
 	}
-	return &server{r, redis.NewClient(&redis.Options{Addr: r.Addr()})}, nil
+	return &server{r, cmp.Or(socket, r.Addr()), redis.NewClient(&redis.Options{Addr: r.Addr()})}, nil
 }
 
 // stop ends the server, even if it is paused.
@@ -69,13 +77,26 @@ func (s *server) usage(ctx context.Context) (usage, error) {
 
 // requests returns how many commands a system has sent between two moments.
 func (u usage) requests(before usage, sys system) float64 {
-	sum := int64(0)
+	sum := u.subscriberChecks(before)
 	for name, n := range u.commands {
 		if sys.onTheWire(name) {
 			sum += n - before.commands[name]
 		}
 	}
 	return float64(sum)
+}
+
+// keepAlives returns how many of the requests only check a connection. Their number grows with the clients and the
+// time, not with the holds.
+func (u usage) keepAlives(before usage) float64 {
+	return float64(u.commands["ping"] - before.commands["ping"] + u.subscriberChecks(before))
+}
+
+// subscriberChecks returns how many PUBSUB NUMSUB the clients of Lockkeeper have sent with their pings. Its scripts
+// call that command too, once before each PUBLISH of a hand-off.
+func (u usage) subscriberChecks(before usage) int64 {
+	calls := func(name string) int64 { return u.commands[name] - before.commands[name] }
+	return max(0, calls("pubsub|numsub")-calls("publish"))
 }
 
 // expiry returns when a hold expires, on the clock of this process. A hold with several keys

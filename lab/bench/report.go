@@ -62,9 +62,10 @@ const howToRead = `Each cell has its own redis-server and client processes. The 
 repetitions. Compare within one run: a busy machine shows other microseconds than an idle one. Requests are commands on the wire,
 without the commands inside of scripts. "× raw" compares a system with the raw commands of the same client: in S1 and S1try cycle
 by cycle in turns, elsewhere within the same repetition. This ratio and min–max are those of the first column, but of cycles/s in S2
-and of the requests with most waiters in S4w. The raw loops renew nothing. Stuck is a call on a free lock that took over 0.5 s (S5:
-2 s) and was cancelled. Violations are two holders at a time, lost updates of the data that the lock protects, locks that another
-client got although their holder knew of no loss, and, for Lockkeeper, contexts that had not yet ended after a pause.
+and of the requests with most waiters in S4w. "Added µs" is the difference between the two medians in the same turns. The raw
+loops renew nothing. Stuck is a call on a free lock that took over 0.5 s (S5: 2 s) and was cancelled. Violations are more holders
+at a time than the lock allows, lost updates of the data that the lock protects, locks that another client got although their holder
+knew of no loss, and, for Lockkeeper, contexts that had not yet ended after a pause.
 `
 
 func (h head) markdown(b *strings.Builder) {

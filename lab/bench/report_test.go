@@ -1,6 +1,7 @@
 package main
 
 import (
+	"maps"
 	"strings"
 	"testing"
 )
@@ -114,12 +115,46 @@ func TestTargetsCompareWithTheBestPeer(t *testing.T) {
 	}
 }
 
+func TestTargetsOfSemaphores(t *testing.T) {
+	busy := one("S9", map[string]map[string]float64{
+		sortedSetName:        {"per acquisition": 23, "max wait": 2000},
+		"lockkeeper-rueidis": {"per acquisition": 2.1, "max wait": 400},
+		"lockkeeper-goredis": {"per acquisition": 2.11, "max wait": 420},
+	})
+	free := one("S10", map[string]map[string]float64{
+		"lockkeeper-goredis": {"ratio alone": 1.1, "ratio beside 2": 2, "ratio beside 1,000": 2.01},
+	})
+	got := map[string]string{}
+	for _, target := range targets([]*table{busy, free}) {
+		got[target.Goal] = target.Met
+	}
+	want := map[string]string{
+		"S9: requests a hold":                                             "met by lockkeeper-rueidis",
+		"S9: longest wait against the polling sorted set":                 "met by lockkeeper-rueidis",
+		"S10: Redis CPU of a free slot alone against a free mutex":        "met",
+		"S10: Redis CPU of a free slot beside 2 against a free mutex":     "met",
+		"S10: Redis CPU of a free slot beside 1,000 against a free mutex": "not met",
+		"all: violations of mutual exclusion":                             "met",
+	}
+	if !maps.Equal(got, want) {
+		t.Errorf("the results are %v, want %v", got, want)
+	}
+}
+
 func TestTargetsWithoutPeers(t *testing.T) {
 	alone := one("S3", map[string]map[string]float64{"lockkeeper-goredis": {"handoffs": 5, "requests": 0, "jain": 1}})
 	for _, target := range targets([]*table{alone}) {
 		if strings.Contains(target.Goal, "peer") {
 			t.Errorf("%s: judged without a peer", target.Goal)
 		}
+	}
+}
+
+func TestRequestsIncludeKeepAlives(t *testing.T) {
+	before := usage{commands: map[string]int64{"evalsha": 5, "ping": 1, "pubsub|numsub": 3, "publish": 2}}
+	after := usage{commands: map[string]int64{"evalsha": 25, "ping": 4, "pubsub|numsub": 15, "publish": 12, "get": 20}}
+	if all, idle := after.requests(before, system{}), after.keepAlives(before); all != 25 || idle != 5 {
+		t.Errorf("%v requests with %v keep-alives, want 20 scripts, 3 pings and 2 checks", all, idle)
 	}
 }
 
@@ -133,7 +168,7 @@ func TestSelected(t *testing.T) {
 		return b.String()
 	}
 	for _, test := range []struct{ run, want string }{
-		{"", "S1 S1try S2-4 S2-64 S2-512 S3 S4 S4w S5 S5busy S6 S6keys S7 S8 "},
+		{"", "S1 S1try S2-4 S2-64 S2-512 S3 S4 S4w S5 S5busy S6 S6keys S7 S8 S9 S10 S11-2 S11-8 S11w "},
 		{"S1", "S1 "}, {"S2,S4", "S2-4 S2-64 S2-512 S4 "}, {"S2-512", "S2-512 "},
 	} {
 		chosen, err := selected(all, list(test.run))
@@ -141,13 +176,13 @@ func TestSelected(t *testing.T) {
 			t.Errorf("-run %q: %s, %v, want %s", test.run, names(chosen), err, test.want)
 		}
 	}
-	if _, err := selected(all, []string{"S9"}); err == nil {
-		t.Error("the unknown scenario S9 was accepted")
+	if _, err := selected(all, []string{"S99"}); err == nil {
+		t.Error("the unknown scenario S99 was accepted")
 	}
 }
 
 func TestFlags(t *testing.T) {
-	for _, args := range [][]string{{"-systems", "redlock"}, {"-run", "S9"}, {"S1"}} {
+	for _, args := range [][]string{{"-systems", "redlock"}, {"-run", "S99"}, {"S1"}} {
 		if _, err := parseFlags(args); err == nil {
 			t.Errorf("the wrong arguments %v were accepted", args)
 		}

@@ -16,6 +16,8 @@ type crowd struct {
 	per        string        // a group is a goroutine, client or process
 	settle     time.Duration // before the measurement, until all clients have joined the line
 	length     time.Duration // of the measurement
+	lock       lockKind
+	holdFor    time.Duration // of a semaphore
 }
 
 func contendedScenarios(s settings) []scenario {
@@ -26,18 +28,15 @@ func contendedScenarios(s settings) []scenario {
 		{"max wait", "max wait ms", 1}, {"client", "client CPU µs/acq.", 1}, {"redis", "Redis CPU µs/acq.", 1},
 		{failedKey, "failed", 0},
 	}
-	cell := func(c crowd) func(ctx context.Context, b *bench, sys system) (sample, error) {
-		return func(ctx context.Context, b *bench, sys system) (sample, error) { return b.contend(ctx, sys, c) }
-	}
 	return []scenario{
 		{
 			name: "S3", title: "one lock, 64 goroutines of one process; a hand-off goes to another goroutine, Jain is over goroutines",
-			reps: s.reps, main: "handoffs", ratio: true, cell: cell(one),
+			reps: s.reps, main: "handoffs", ratio: true, cell: one.measure,
 			columns: append([]column{{"handoffs", "hand-offs/s", 0}, {"acquisitions", "acquisitions/s", 0}}, shared...),
 		},
 		{
 			name: "S4", title: "one lock, 8 processes of 4 goroutines; a hand-off goes to another process, Jain is over processes",
-			reps: s.reps, main: "handoffs", ratio: true, cell: cell(many),
+			reps: s.reps, main: "handoffs", ratio: true, cell: many.measure,
 			columns: append([]column{
 				{"handoffs", "process hand-offs/s", 0}, {"acquisitions", "acquisitions/s", 0},
 				{"p50", "hand-off p50 µs", 1}, {"p99", "hand-off p99 µs", 0},
@@ -67,7 +66,7 @@ func waitersScenario(s settings) scenario {
 			many := crowd{processes: 4, goroutines: 1, per: "client", settle: s.settle, length: s.waiting}
 			for _, n := range s.waiters {
 				many.clients = n + 1 // the holder and n waiters
-				got, err := b.contend(ctx, sys, many)
+				got, err := many.measure(ctx, b, sys)
 				failures = append(failures, err)
 				for _, figure := range []string{"requests", "handoffs", "max wait"} {
 					if value, ok := got.Values[figure]; ok {
@@ -91,7 +90,7 @@ func (c crowd) jobs(sys system, addr, shared string) []job {
 	for p := range c.processes {
 		clients := (c.clients - client) / (c.processes - p)
 		j := job{
-			Kind: "contend", System: sys.name, Addr: addr, TTL: lockTTL, Name: "bench",
+			Kind: "contend", System: sys.name, Addr: addr, TTL: lockTTL, Name: "bench", Lock: c.lock, HoldFor: c.holdFor,
 			Clients: clients, Goroutines: c.goroutines, Per: c.per, Group: int64(p + 1),
 			First: int64(client*c.goroutines + 1),
 		}
@@ -113,8 +112,8 @@ func (c crowd) jobs(sys system, addr, shared string) []job {
 // beforeStart is the time that the workers need to receive the start message.
 const beforeStart = 50 * time.Millisecond
 
-// contend measures one lock with many waiters.
-func (b *bench) contend(ctx context.Context, sys system, c crowd) (sample, error) {
+// measure measures one lock with many waiters.
+func (c crowd) measure(ctx context.Context, b *bench, sys system) (sample, error) {
 	got := newSample()
 	err := b.withServer(ctx, func(s *server) error {
 		shared := filepath.Join(b.dir, "guard")
@@ -122,7 +121,7 @@ func (b *bench) contend(ctx context.Context, sys system, c crowd) (sample, error
 		if err != nil {
 			return err
 		}
-		return b.withWorkers(ctx, c.jobs(sys, s.Addr(), shared), func(workers []*process) error {
+		return b.withWorkers(ctx, c.jobs(sys, s.addr, shared), func(workers []*process) error {
 			ctx, cancel := context.WithTimeout(ctx, c.settle+c.length+setUpWithin)
 			defer cancel()
 			begin := b.clock.now() + int64(beforeStart)
@@ -154,7 +153,10 @@ func (b *bench) contend(ctx context.Context, sys system, c crowd) (sample, error
 				times.addSparse(r.Times)
 			}
 			got.addContention(all, &times, c.length)
-			got.addRequests(after.requests(before, sys), after.cpu-before.cpu, all)
+			if all.Handoffs == 0 && c.lock.Slots == 0 {
+				got.note(fmt.Sprintf("no hand-off within %s", c.length))
+			}
+			got.addRequests(after.requests(before, sys), after.keepAlives(before), after.cpu-before.cpu, all)
 			// Each process adds to the same counter, so a lost update shows in its sum.
 			counted := all.Counted + protected.count
 			got.Violations += max(counted-all.Inside, all.Inside-counted)
@@ -179,13 +181,11 @@ func (s *sample) addContention(r contendResult, times *histogram, length time.Du
 	s.set(failedKey, float64(r.Failed))
 	s.Violations += r.Violations
 	s.note(r.Note)
-	if r.Handoffs == 0 {
-		s.note(fmt.Sprintf("no hand-off within %s", length))
-	}
 }
 
-func (s *sample) addRequests(requests float64, cpu time.Duration, r contendResult) {
+func (s *sample) addRequests(requests, keepAlives float64, cpu time.Duration, r contendResult) {
 	s.set("requests", requests/float64(r.Handoffs))
 	s.set("per acquisition", requests/float64(r.Entered))
+	s.set("without keep-alives", (requests-keepAlives)/float64(r.Entered))
 	s.set("redis", micros(cpu)/float64(r.Entered))
 }

@@ -7,32 +7,38 @@ import (
 )
 
 func freeScenarios(s settings) []scenario {
-	columns := func(title string) []column {
-		return []column{
-			{"p50", "p50 µs", 1}, {"p99", "p99 µs", 1}, {"rate", title, 0},
-			{"requests", "requests/cycle", 2}, {"allocs", "allocations/cycle", 1},
-			{"client", "client CPU µs/cycle", 1}, {"redis", "Redis CPU µs/cycle", 1},
-			{"stuck", "stuck", 0}, {failedKey, "failed", 0},
-		}
-	}
-	free := func(name, title, main string, j job) scenario {
-		return scenario{
-			name: name, title: title, reps: s.reps, main: main, ratio: j.Goroutines > 1, columns: columns("cycles/s"),
-			cell: func(ctx context.Context, b *bench, sys system) (sample, error) { return b.cycles(ctx, sys, j) },
-		}
-	}
 	s2 := func(goroutines int) scenario {
-		return free(fmt.Sprintf("S2-%d", goroutines), fmt.Sprintf("free locks, %d goroutines, each with a lock of its own", goroutines),
+		return freeScenario(s, fmt.Sprintf("S2-%d", goroutines), fmt.Sprintf("free locks, %d goroutines, each with a lock of its own", goroutines),
 			"rate", job{Goroutines: goroutines, Keys: 1, For: s.throughput})
 	}
 	return []scenario{
-		free("S1", "a free lock taken and given back by one goroutine, distinct keys", "p50",
+		freeScenario(s, "S1", "a free lock taken and given back by one goroutine, distinct keys", "p50",
 			job{Goroutines: 1, Keys: 64, For: s.free}),
-		free("S1try", "a failed try of a lock that another client holds, one goroutine", "p50",
-			job{Goroutines: 1, Keys: 64, For: s.free, Try: true}),
+		freeScenario(s, "S1try", "a failed try of a lock that another client holds, one goroutine", "p50",
+			job{Goroutines: 1, Keys: 64, For: s.free, Try: true, Others: 1}),
 		s2(4), s2(64), s2(512),
 	}
 }
+
+// freeScenario measures the cycles of a job.
+func freeScenario(s settings, name, title, main string, j job) scenario {
+	columns := []column{
+		{"p50", "p50 µs", 1}, {"p99", "p99 µs", 1}, {"rate", "cycles/s", 0},
+		{"requests", "requests/cycle", 2}, {"allocs", "allocations/cycle", 1},
+		{"client", "client CPU µs/cycle", 1}, {"redis", "Redis CPU µs/cycle", 1},
+		{"stuck", "stuck", 0}, {failedKey, "failed", 0},
+	}
+	if j.takesTurnsWithRaw() {
+		columns = append(columns, column{"raw", "raw p50 µs", 1}, column{"added", "added µs", 1})
+	}
+	return scenario{
+		name: name, title: title, reps: s.reps, main: main, ratio: j.Goroutines > 1, columns: columns,
+		cell: func(ctx context.Context, b *bench, sys system) (sample, error) { return b.cycles(ctx, sys, j) },
+	}
+}
+
+// takesTurnsWithRaw reports whether the raw loop, which has only a mutex, can run in turns with the job.
+func (j job) takesTurnsWithRaw() bool { return j.Goroutines == 1 && j.Lock == lockKind{} }
 
 // tryTTL is the TTL of locks that are held for a whole cell without a renewal.
 const tryTTL = time.Minute
@@ -41,28 +47,18 @@ const tryTTL = time.Minute
 func (b *bench) cycles(ctx context.Context, sys system, j job) (sample, error) {
 	got := newSample()
 	err := b.withServer(ctx, func(s *server) error {
-		j.Kind, j.System, j.Addr, j.TTL, j.Name = "cycles", sys.name, s.Addr(), lockTTL, "bench"
+		j.Kind, j.System, j.Addr, j.TTL, j.Name = "cycles", sys.name, s.addr, lockTTL, "bench"
 		if j.Try {
 			j.TTL = tryTTL
 		}
-		if j.Goroutines == 1 {
+		if j.takesTurnsWithRaw() {
 			j.Beside = sys.raw
 		}
 		return b.withWorkers(ctx, []job{j}, func(workers []*process) error {
 			ctx, cancel := context.WithTimeout(ctx, 2*j.For+setUpWithin)
 			defer cancel()
-			before, err := s.usage(ctx)
-			if err != nil {
-				return err
-			}
 			var r cyclesResult
-			if err := workers[0].send("go", nil); err != nil {
-				return err
-			}
-			if err := workers[0].receive(ctx, "result", &r); err != nil {
-				return err
-			}
-			after, err := s.usage(ctx)
+			before, after, err := s.usageDuringCycles(ctx, workers[0], &r)
 			if err != nil {
 				return err
 			}
@@ -75,6 +71,21 @@ func (b *bench) cycles(ctx context.Context, sys system, j job) (sample, error) {
 		})
 	})
 	return got, err
+}
+
+// usageDuringCycles lets a worker do its cycles, and returns the server's counters from before and after them.
+func (s *server) usageDuringCycles(ctx context.Context, worker *process, r *cyclesResult) (before, after usage, err error) {
+	if before, err = s.usage(ctx); err != nil {
+		return before, after, err
+	}
+	if err := worker.send("go", nil); err != nil {
+		return before, after, err
+	}
+	if err := worker.receive(ctx, "result", r); err != nil {
+		return before, after, err
+	}
+	after, err = s.usage(ctx)
+	return before, after, err
 }
 
 func (s *sample) addCycles(r cyclesResult) {
@@ -97,7 +108,7 @@ func (s *sample) addServer(requests float64, cpu time.Duration, r cyclesResult) 
 	s.set("redis", micros(cpu)/float64(r.Cycles))
 }
 
-// compare lets the worker take turns with the raw loop, for the ratio between the two. A ratio
+// compare lets the worker take turns with the raw loop, for the ratio and the difference between the two. A ratio
 // between two cells would include disturbances of the machine that hit only one of them.
 func (s *sample) compare(ctx context.Context, worker *process) error {
 	if err := worker.send("compare", nil); err != nil {
@@ -110,6 +121,9 @@ func (s *sample) compare(ctx context.Context, worker *process) error {
 	var own, beside histogram
 	own.addSparse(t.Times)
 	beside.addSparse(t.Beside)
-	s.set(ratioKey, own.quantile(0.5)/beside.quantile(0.5))
+	raw := beside.quantile(0.5)
+	s.set(ratioKey, own.quantile(0.5)/raw)
+	s.set("raw", raw/1000)
+	s.set("added", (own.quantile(0.5)-raw)/1000)
 	return nil
 }

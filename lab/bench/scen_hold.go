@@ -40,7 +40,7 @@ func (b *bench) hold(ctx context.Context, sys system, set settings, burning bool
 				return err
 			}
 		}
-		j := job{Kind: "hold", System: sys.name, Addr: s.Addr(), TTL: set.holdTTL, Name: "bench", Keys: set.leases, For: set.hold}
+		j := job{Kind: "hold", System: sys.name, Addr: s.addr, TTL: set.holdTTL, Name: "bench", Keys: set.leases, For: set.hold}
 		return b.withWorkers(ctx, []job{j}, func(workers []*process) error {
 			ctx, cancel := context.WithTimeout(ctx, set.hold+2*setUpWithin)
 			defer cancel()
@@ -86,13 +86,9 @@ func (b *bench) watchHolder(ctx context.Context, s *server, sys system, holder *
 }
 
 func stallScenarios(s settings) []scenario {
-	var names []string
-	for _, sys := range systems() {
-		names = append(names, sys.name) // including rueidislock-loop
-	}
 	return []scenario{{
 		name: "S8", title: fmt.Sprintf("Redis is paused for %s while a client asks for a free lock", s.stall),
-		reps: s.reps, main: "late", systems: names,
+		reps: s.reps, main: "late", systems: append(defaultSystems(), "rueidislock-loop"),
 		columns: []column{
 			{"late", "end of the stall to locked ms", 2},
 			{"stuck", fmt.Sprintf("stuck after %s (share)", s.stuckAfter), 2},
@@ -105,7 +101,7 @@ func stallScenarios(s settings) []scenario {
 func (b *bench) stall(ctx context.Context, sys system, set settings) (sample, error) {
 	got := newSample()
 	err := b.withServer(ctx, func(s *server) error {
-		j := job{Kind: "stall", System: sys.name, Addr: s.Addr(), TTL: lockTTL, Name: "bench", For: set.stuckAfter}
+		j := job{Kind: "stall", System: sys.name, Addr: s.addr, TTL: lockTTL, Name: "bench", For: set.stuckAfter}
 		return b.withWorkers(ctx, []job{j}, func(workers []*process) error {
 			ctx, cancel := context.WithTimeout(ctx, set.stuckAfter+setUpWithin)
 			defer cancel()

@@ -83,7 +83,7 @@ func (b *bench) inPair(ctx context.Context, sys system, set settings, i int, p *
 	f func(ctx context.Context, i int, p *pair, holder, waiter *process) error) error {
 	ctx, cancel := context.WithTimeout(ctx, set.patience+3*set.pairTTL+setUpWithin)
 	defer cancel()
-	j := job{Kind: "holder", System: sys.name, Addr: s.Addr(), TTL: set.pairTTL, Name: p.name}
+	j := job{Kind: "holder", System: sys.name, Addr: s.addr, TTL: set.pairTTL, Name: p.name}
 	holder, err := startWorker(j)
 	if err != nil {
 		return err

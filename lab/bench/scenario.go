@@ -14,7 +14,7 @@ type scenario struct {
 	name    string
 	title   string
 	reps    int
-	systems []string          // by default; nil is all but rueidislock-loop
+	systems []string          // by default; nil stands for defaultSystems
 	capable func(system) bool // whether a system can take part; nil if all can
 	main    string            // the column whose spread the report shows
 	ratio   bool              // compares that column with the raw loop of the same repetition
@@ -80,7 +80,8 @@ const (
 
 // scenarios returns all of them, in the order of the report.
 func scenarios(s settings) []scenario {
-	return slices.Concat(freeScenarios(s), contendedScenarios(s), holdScenarios(s), pairScenarios(s), stallScenarios(s))
+	return slices.Concat(freeScenarios(s), contendedScenarios(s), holdScenarios(s), pairScenarios(s), stallScenarios(s),
+		semaphoreScenarios(s), multiScenarios(s))
 }
 
 // selected returns the scenarios with the given names, or all if there are none. S2 stands for
@@ -111,11 +112,7 @@ func (s scenario) contestants(names []string) ([]system, error) {
 		names = s.systems
 	}
 	if names == nil {
-		for _, sys := range systems() {
-			if sys.name != "rueidislock-loop" { // which is for S8 only
-				names = append(names, sys.name)
-			}
-		}
+		names = defaultSystems()
 	}
 	var chosen []system
 	for _, name := range names {

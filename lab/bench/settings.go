@@ -4,13 +4,13 @@ import "time"
 
 // settings say how long and how often the scenarios measure.
 type settings struct {
-	reps int // of S1 to S4 and S8
+	reps int // of S1 to S4 and S8 to S11
 
-	free       time.Duration // S1, S1try: for the system alone, and again in turns with the raw loop
+	free       time.Duration // S1, S1try: for the system alone, and again in turns with the raw loop; S11
 	throughput time.Duration // S2
-	settle     time.Duration // S3, S4, S4w: before the measurement
+	settle     time.Duration // S3, S4, S4w, S11w: before the measurement
 	oneProcess time.Duration // S3
-	processes  time.Duration // S4
+	processes  time.Duration // S4, S11w
 	waiting    time.Duration // S4w: for each number of waiters
 	waiters    []int         // S4w: numbers of waiters
 
@@ -30,6 +30,10 @@ type settings struct {
 
 	stall      time.Duration // S8
 	stuckAfter time.Duration // S8
+
+	slotsSettle time.Duration // S9: before the measurement, until each client has had its first turn
+	slotsBusy   time.Duration // S9: a multiple of 3 s, because each waiting client of Lockkeeper pings that often
+	rounds      int           // S10
 }
 
 // lockTTL is the TTL of locks that are held only briefly, so none of them expires.
@@ -47,6 +51,7 @@ func defaultSettings() settings {
 		pairTTL: 3 * time.Second, crashes: 20, crashesOf: 5, atOnce: 10, otherKeys: 10_000,
 		patience: 9 * time.Second, pauses: 3,
 		stall: 60 * time.Millisecond, stuckAfter: 5 * time.Second,
+		slotsSettle: 400 * time.Millisecond, slotsBusy: 3 * time.Second, rounds: 12,
 	}
 }
 
@@ -60,5 +65,6 @@ func quickSettings() settings {
 	s.holders, s.busy = []string{"redislock", "rueidislock-tuned", "lockkeeper-rueidis"}, []string{"lockkeeper-rueidis"}
 	s.pairTTL, s.crashes, s.crashesOf, s.patience = time.Second, 10, 5, 4*time.Second
 	s.pauses, s.stuckAfter = 2, 2*time.Second
+	s.rounds = 5
 	return s
 }

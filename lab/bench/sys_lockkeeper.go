@@ -18,7 +18,7 @@ const closeWithin = 2 * time.Second
 
 func lockkeeperSystems() []system {
 	keys := oneKey(lockkeeper.DefaultPrefix + "%s")
-	return []system{
+	all := []system{
 		{
 			name: "lockkeeper-rueidis", kind: ours, raw: "raw-rueidis", setting: "defaults of both",
 			keys: keys, open: openLockkeeperOnRueidis(rueidis.ClientOption{}),
@@ -36,6 +36,10 @@ func lockkeeperSystems() []system {
 			},
 		},
 	}
+	for i := range all {
+		all[i].hasSemaphore, all[i].hasMulti = true, true
+	}
+	return all
 }
 
 func openLockkeeperOnRueidis(options rueidis.ClientOption) func(addr string, ttl time.Duration) (session, error) {
@@ -71,6 +75,18 @@ func (s *lockkeeperSession) close() {
 
 func (s *lockkeeperSession) mutex(name string) mutex {
 	return &lockkeeperMutex{description: s.locks.Mutex(name)}
+}
+
+func (s *lockkeeperSession) semaphore(name string, slots int) mutex {
+	return &lockkeeperMutex{description: s.locks.Semaphore(name, slots)}
+}
+
+func (s *lockkeeperSession) multi(names []string) mutex {
+	var parts []*lockkeeper.Lock
+	for _, name := range names {
+		parts = append(parts, s.locks.Mutex(name))
+	}
+	return &lockkeeperMutex{description: s.locks.All(parts...)}
 }
 
 type lockkeeperMutex struct {

@@ -2,9 +2,12 @@ package main
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"math/rand/v2"
+	"net"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -41,9 +44,15 @@ func tunedRueidis() rueidis.ClientOption {
 	return rueidis.ClientOption{DisableCache: true, PipelineMultiplex: -1, MaxFlushDelay: flushDelay}
 }
 
-// at returns the options with the address of a server.
+// at returns the options with the address of a server. An address that begins with a slash is a Unix socket, as it
+// is for go-redis.
 func at(addr string, options rueidis.ClientOption) rueidis.ClientOption {
 	options.InitAddress = []string{addr}
+	if strings.HasPrefix(addr, "/") {
+		options.DialCtxFn = func(ctx context.Context, _ string, dialer *net.Dialer, _ *tls.Config) (net.Conn, error) {
+			return dialer.DialContext(ctx, "unix", addr)
+		}
+	}
 	return options
 }
 
@@ -53,7 +62,7 @@ const compareAndDelete = `if redis.call('GET', KEYS[1]) == ARGV[1] then return r
 var errNotHeld = errors.New("not held any more")
 
 // pollUntil calls try until it succeeds.
-func pollUntil(ctx context.Context, try func(ctx context.Context) error) error {
+func pollUntil(ctx context.Context, every time.Duration, try func(ctx context.Context) error) error {
 	for {
 		if err := try(ctx); !errors.Is(err, errHeld) {
 			return err
@@ -61,7 +70,7 @@ func pollUntil(ctx context.Context, try func(ctx context.Context) error) error {
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
-		time.Sleep(pollEvery)
+		time.Sleep(every)
 	}
 }
 
@@ -83,7 +92,7 @@ type rawGoRedisMutex struct {
 	n    uint64
 }
 
-func (m *rawGoRedisMutex) lock(ctx context.Context) error { return pollUntil(ctx, m.try) }
+func (m *rawGoRedisMutex) lock(ctx context.Context) error { return pollUntil(ctx, pollEvery, m.try) }
 
 func (m *rawGoRedisMutex) try(context.Context) error {
 	m.n++
@@ -127,7 +136,7 @@ type rawRueidisMutex struct {
 	n    uint64
 }
 
-func (m *rawRueidisMutex) lock(ctx context.Context) error { return pollUntil(ctx, m.try) }
+func (m *rawRueidisMutex) lock(ctx context.Context) error { return pollUntil(ctx, pollEvery, m.try) }
 
 func (m *rawRueidisMutex) try(context.Context) error {
 	m.n++

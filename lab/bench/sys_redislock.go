@@ -14,11 +14,11 @@ func redislockSystems() []system {
 		{
 			name: "redislock", kind: peer, raw: "raw-goredis",
 			setting: "LinearBackoff(100ms), as in its documentation; its default does not wait at all",
-			keys:    oneKey("%s"), open: openRedislock(100 * time.Millisecond),
+			keys:    oneKey("%s"), open: openRedislock(100 * time.Millisecond), hasMulti: true,
 		},
 		{
 			name: "redislock-tuned", kind: peer, raw: "raw-goredis", setting: "LinearBackoff(1ms)",
-			keys: oneKey("%s"), open: openRedislock(time.Millisecond),
+			keys: oneKey("%s"), open: openRedislock(time.Millisecond), hasMulti: true,
 		},
 	}
 }
@@ -39,15 +39,18 @@ type redislockSession struct {
 }
 
 func (s *redislockSession) close()                  { _ = s.rdb.Close() }
-func (s *redislockSession) mutex(name string) mutex { return &redislockMutex{s: s, name: name} }
+func (s *redislockSession) mutex(name string) mutex { return s.multi([]string{name}) }
+
+// multi serves one name too, because Obtain only calls ObtainMulti.
+func (s *redislockSession) multi(names []string) mutex { return &redislockMutex{s: s, names: names} }
 
 type redislockMutex struct {
-	s    *redislockSession
-	name string
-	held *redislock.Lock
+	s     *redislockSession
+	names []string
+	held  *redislock.Lock
 }
 
-// lock repeats Obtain, which gives up after one TTL if the context has no deadline.
+// lock repeats ObtainMulti, which gives up after one TTL if the context has no deadline.
 func (m *redislockMutex) lock(ctx context.Context) error {
 	for {
 		err := m.obtain(ctx, m.s.waiting)
@@ -65,7 +68,7 @@ func (m *redislockMutex) lock(ctx context.Context) error {
 func (m *redislockMutex) try(ctx context.Context) error { return m.obtain(ctx, nil) }
 
 func (m *redislockMutex) obtain(ctx context.Context, options *redislock.Options) error {
-	held, err := m.s.client.Obtain(ctx, m.name, m.s.ttl, options)
+	held, err := m.s.client.ObtainMulti(ctx, m.names, m.s.ttl, options)
 	if errors.Is(err, redislock.ErrNotObtained) {
 		return errHeld
 	}

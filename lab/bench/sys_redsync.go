@@ -48,7 +48,7 @@ func openRedsyncOnGoRedis(options ...redsync.Option) func(addr string, ttl time.
 
 func openRedsyncOnRueidis(options ...redsync.Option) func(addr string, ttl time.Duration) (session, error) {
 	return func(addr string, ttl time.Duration) (session, error) {
-		client, err := rueidis.NewClient(rueidis.ClientOption{InitAddress: []string{addr}})
+		client, err := rueidis.NewClient(at(addr, rueidis.ClientOption{}))
 		if err != nil {
 			return nil, err
 		}

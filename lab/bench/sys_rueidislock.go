@@ -22,7 +22,7 @@ func rueidislockSystems() []system {
 			keys:    rueidislockKeys(1), open: openRueidislock(rueidislock.LockerOption{KeyMajority: 1, NoLoopTracking: true}),
 		},
 		{
-			name: "rueidislock-loop", kind: peer, raw: "raw-rueidis", setting: "KeyMajority 1 without NoLoopTracking",
+			name: "rueidislock-loop", kind: peer, raw: "raw-rueidis", setting: "KeyMajority 1 without NoLoopTracking", onlyIfNamed: true,
 			keys: rueidislockKeys(1), open: openRueidislock(rueidislock.LockerOption{KeyMajority: 1}),
 		},
 	}
@@ -40,7 +40,7 @@ func rueidislockKeys(n int) func(name string) []string {
 func openRueidislock(options rueidislock.LockerOption) func(addr string, ttl time.Duration) (session, error) {
 	return func(addr string, ttl time.Duration) (session, error) {
 		option := options
-		option.ClientOption = rueidis.ClientOption{InitAddress: []string{addr}}
+		option.ClientOption = at(addr, rueidis.ClientOption{})
 		option.KeyValidity = ttl // it renews at half of it
 		locker, err := rueidislock.NewLocker(option)
 		if err != nil {

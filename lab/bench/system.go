@@ -45,6 +45,37 @@ type session interface {
 	close()
 }
 
+// A semaphoreSession belongs to a system with hasSemaphore. The lock that it returns stands for any one of the slots.
+type semaphoreSession interface {
+	semaphore(name string, slots int) mutex
+}
+
+// A multiSession belongs to a system with hasMulti. The lock that it returns holds all of the names or none.
+type multiSession interface {
+	multi(names []string) mutex
+}
+
+// A lockKind selects a semaphore or a lock of several names. The zero value selects a mutex.
+type lockKind struct {
+	Slots int `json:"slots,omitempty"`
+	Names int `json:"names,omitempty"`
+}
+
+// newLock returns a lock of this kind. The scenario has chosen a system that has it.
+func (k lockKind) newLock(s session, name string) mutex {
+	switch {
+	case k.Slots > 0:
+		return s.(semaphoreSession).semaphore(name, k.Slots)
+	case k.Names > 0:
+		names := make([]string, k.Names)
+		for i := range names {
+			names[i] = fmt.Sprintf("%s:%d", name, i)
+		}
+		return s.(multiSession).multi(names)
+	}
+	return s.mutex(name)
+}
+
 type kind int
 
 const (
@@ -62,11 +93,24 @@ type system struct {
 	sends   []string // commands that it sends outside of scripts, besides those in onTheWire
 	open    func(addr string, ttl time.Duration) (session, error)
 	keys    func(name string) []string // the server's keys of a held lock
+
+	hasSemaphore, hasMulti bool
+	onlyIfNamed            bool // it takes part only where the scenario or -systems names it
 }
 
 // systems returns all systems, in the order of the tables.
 func systems() []system {
-	return slices.Concat(rawSystems(), redsyncSystems(), redislockSystems(), rueidislockSystems(), lockkeeperSystems())
+	return slices.Concat(rawSystems(), sortedSetSystems(), redsyncSystems(), redislockSystems(), rueidislockSystems(), lockkeeperSystems())
+}
+
+// defaultSystems returns the names of the systems that take part unless others are named.
+func defaultSystems() (names []string) {
+	for _, sys := range systems() {
+		if !sys.onlyIfNamed {
+			names = append(names, sys.name)
+		}
+	}
+	return names
 }
 
 // systemNamed returns the system of that name.

@@ -32,7 +32,7 @@ func targets(tables []*table) []target {
 	for _, t := range tables {
 		c[t.Name] = t
 	}
-	all := slices.Concat(c.free(), c.contended(), c.kept(), c.exact())
+	all := slices.Concat(c.free(), c.contended(), c.kept(), c.semaphores(), c.severalNames(), c.exact())
 	return slices.DeleteFunc(all, func(t target) bool { return len(t.Values) == 0 })
 }
 
@@ -126,6 +126,7 @@ func timesPeer(p *row, key string, ok func(ratio float64) bool) judge {
 
 func atLeast(bound float64) func(float64) bool { return func(x float64) bool { return x >= bound } }
 func atMost(bound float64) func(float64) bool  { return func(x float64) bool { return x <= bound } }
+func always(float64) bool                      { return true }
 
 // only judges just the systems whose names contain a word.
 func only(word string, j judge) judge {
@@ -148,9 +149,10 @@ func (c comparison) free() []target {
 	return []target{
 		c.target("S1", "requests a cycle", "2", named(peer, "requests", "", 2), figureIs("requests", "", 2, atMost(2+rounding))),
 		c.target("S1", "p50 against raw of the same client", "≤ 1.2×", named(peer, "p50", " µs", 1), figureIs(ratioKey, "×", 2, atMost(1.2+rounding))),
+		c.target("S1", "the same as added time", forComparison, named(peer, "added", " µs", 1), figureIs("added", " µs", 1, always)),
 		c.target("S1", "allocations a cycle", "≤ 12 (rueidis)", named(peer, "allocs", "", 1), only("rueidis", figureIs("allocs", "", 1, atMost(12.05)))),
 		c.target("S2-512", "cycles/s against raw-rueidis", "≥ 0.9×", named(throughput, "rate", "/s", 0), only("rueidis", timesPeer(raw, "rate", atLeast(0.9-rounding)))),
-		c.target("S2-512", "the same against raw with the same settings", forComparison, "–", figureIs(ratioKey, "×", 2, atLeast(0))),
+		c.target("S2-512", "the same against raw with the same settings", forComparison, "–", figureIs(ratioKey, "×", 2, always)),
 		c.target("S2-512", "cycles/s against redislock, on go-redis as well", "≥ 5×", named(redislock, "rate", "/s", 0), only("goredis", timesPeer(redislock, "rate", atLeast(5-rounding)))),
 	}
 }
@@ -228,6 +230,31 @@ func (c comparison) kept() []target {
 				return verdict{fmt.Sprintf("%.0f, told after %s ms", alive, figure(r.Medians, column{Key: "told", digits: 2})), told && alive == 0}, found
 			}),
 	}
+}
+
+func (c comparison) semaphores() []target {
+	polling := c["S9"].row(sortedSetName)
+	all := []target{
+		c.target("S9", "requests a hold", "≤ 2.1", named(polling, "per acquisition", "", 2), figureIs("per acquisition", "", 2, atMost(2.1+rounding))),
+		c.target("S9", "the same without keep-alives", "≤ 2.1", named(polling, "without keep-alives", "", 2), figureIs("without keep-alives", "", 2, atMost(2.1+rounding))),
+		c.target("S9", "longest wait against the polling sorted set", "≤ 0.2×", named(polling, "max wait", " ms", 0), timesPeer(polling, "max wait", atMost(0.2+rounding))),
+	}
+	for _, v := range freeSlotVariants() {
+		if v.lock.Slots > 0 {
+			all = append(all, c.target("S10", "Redis CPU of a free slot "+v.name+" against a free mutex", "≤ 2×", "–", figureIs(v.ratioKey(), "×", 2, atMost(2+rounding))))
+		}
+	}
+	return all
+}
+
+// severalNames has no goal: All takes one name after the other, so that it can wait in each line and use any
+// slots of a cluster.
+func (c comparison) severalNames() []target {
+	compare := func(name, goal, key, unit string) target {
+		peer := c.best(name, key, true)
+		return c.target(name, goal+" against ObtainMulti", forComparison, named(peer, key, unit, 0), timesPeer(peer, key, always))
+	}
+	return []target{compare("S11-2", "p50", "p50", " µs"), compare("S11-8", "p50", "p50", " µs"), compare("S11w", "longest wait", "max wait", " ms")}
 }
 
 // exact returns one target for all tables together: no setting may have a violation.

@@ -93,7 +93,7 @@ func contenders(ctx context.Context, c clock, protected *guard, j job, sys syste
 		if err != nil {
 			return nil, err
 		}
-		own := s.mutex(fmt.Sprintf("%s:own:%d", j.Name, number))
+		own := j.Lock.newLock(s, fmt.Sprintf("%s:own:%d", j.Name, number))
 		if err := lockFree(ctx, own); err != nil {
 			return nil, fmt.Errorf("warm-up: %w", err)
 		}
@@ -108,7 +108,10 @@ func contenders(ctx context.Context, c clock, protected *guard, j job, sys syste
 			case "client":
 				group += int64(client)
 			}
-			all = append(all, &contender{clock: c, guard: protected, mutex: s.mutex(j.Name), who: number, group: group})
+			all = append(all, &contender{
+				clock: c, guard: protected, mutex: j.Lock.newLock(s, j.Name), who: number, group: group,
+				slots: int64(j.Lock.Slots), holdFor: j.HoldFor,
+			})
 			number++
 		}
 	}
@@ -159,6 +162,10 @@ type contender struct {
 	group  int64
 	times  histogram
 	result contendResult
+
+	// Of a semaphore.
+	slots   int64
+	holdFor time.Duration
 }
 
 // tooManyErrors ends a contender that only fails.
@@ -197,6 +204,10 @@ const workFor = 20 * time.Microsecond
 
 // hold does the work under the lock.
 func (con *contender) hold(now int64, measured bool) {
+	if con.slots > 0 {
+		con.holdSlot(measured)
+		return
+	}
 	e := con.guard.enter(con.who, con.group)
 	con.result.Inside++
 	if measured {
@@ -212,6 +223,18 @@ func (con *contender) hold(now int64, measured bool) {
 	if !con.guard.leave(con.who, con.clock.now()) || !e.alone {
 		con.result.Violations++
 	}
+}
+
+// holdSlot does the work under a semaphore. It leaves the guard's counter alone, which several holders would spoil.
+func (con *contender) holdSlot(measured bool) {
+	if con.guard.holders.Add(1) > con.slots {
+		con.result.Violations++
+	}
+	if measured {
+		con.result.Entered++
+	}
+	time.Sleep(con.holdFor)
+	con.guard.holders.Add(-1)
 }
 
 func (con *contender) failed(err error) {

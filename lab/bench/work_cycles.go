@@ -66,6 +66,24 @@ func workCycles(ctx context.Context, l *link, j job, sys system) error {
 	return nil
 }
 
+// workRounds takes and releases free locks for a short time whenever the coordinator asks, so that several workers
+// can take turns on one server. Each result has the cycles of all rounds so far.
+func workRounds(ctx context.Context, l *link, j job, sys system) error {
+	c := newClock()
+	lanes, done, err := openLanes(ctx, c, sys, j)
+	if err != nil {
+		return err
+	}
+	defer done()
+	l.say("ready", nil)
+	for {
+		if err := l.hear(ctx, "go", nil); err != nil {
+			return err
+		}
+		l.say("result", measureCycles(ctx, c, lanes, j.For))
+	}
+}
+
 // openLanes opens a client and warms up all lanes of a job.
 func openLanes(ctx context.Context, c clock, sys system, j job) (lanes []*lane, done func(), err error) {
 	s, err := sys.open(j.Addr, j.TTL)
@@ -75,7 +93,7 @@ func openLanes(ctx context.Context, c clock, sys system, j job) (lanes []*lane, 
 	for i := range j.Goroutines {
 		lanes = append(lanes, newLane(ctx, s, c, fmt.Sprintf("%s:%d", j.Name, i), j))
 	}
-	if j.Try {
+	if j.Others > 0 {
 		if err := holdAll(ctx, sys, j); err != nil {
 			return nil, nil, err
 		}
@@ -90,7 +108,7 @@ func openLanes(ctx context.Context, c clock, sys system, j job) (lanes []*lane, 
 	return lanes, s.close, nil
 }
 
-// holdAll takes all locks with another client, which keeps them until the process ends.
+// holdAll takes each lock j.Others times with another client, which keeps them until the process ends.
 func holdAll(ctx context.Context, sys system, j job) error {
 	other, err := sys.open(j.Addr, j.TTL)
 	if err != nil {
@@ -98,8 +116,10 @@ func holdAll(ctx context.Context, sys system, j job) error {
 	}
 	for i := range j.Goroutines {
 		for k := range j.Keys {
-			if err := lockFree(ctx, other.mutex(fmt.Sprintf("%s:%d:%d", j.Name, i, k))); err != nil {
-				return err
+			for range j.Others {
+				if err := lockFree(ctx, j.Lock.newLock(other, fmt.Sprintf("%s:%d:%d", j.Name, i, k))); err != nil {
+					return err
+				}
 			}
 		}
 	}
@@ -202,7 +222,7 @@ type lane struct {
 func newLane(ctx context.Context, s session, c clock, name string, j job) *lane {
 	l := &lane{parent: ctx, clock: c, try: j.Try, guards: make([]guard, j.Keys)}
 	for k := range j.Keys {
-		l.mutexes = append(l.mutexes, s.mutex(fmt.Sprintf("%s:%d", name, k)))
+		l.mutexes = append(l.mutexes, j.Lock.newLock(s, fmt.Sprintf("%s:%d", name, k)))
 	}
 	l.renewContext()
 	return l

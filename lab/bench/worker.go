@@ -16,10 +16,13 @@ type job struct {
 	TTL    time.Duration `json:"ttl"`
 	Name   string        `json:"name"` // of the lock, or the prefix of the locks' names
 
-	Goroutines int           `json:"goroutines,omitempty"` // cycles; contend: of each client
-	Keys       int           `json:"keys,omitempty"`       // cycles: of each goroutine; hold: in all
+	Lock   lockKind `json:"lock"`             // cycles, rounds, contend
+	Others int      `json:"others,omitempty"` // cycles, rounds: how many times another client holds each lock
+
+	Goroutines int           `json:"goroutines,omitempty"` // cycles, rounds; contend: of each client
+	Keys       int           `json:"keys,omitempty"`       // cycles, rounds: of each goroutine; hold: in all
 	Try        bool          `json:"try,omitempty"`        // cycles: try locks that another client holds
-	For        time.Duration `json:"for,omitempty"`        // cycles, hold: length; stall: after it, the call counts as stuck
+	For        time.Duration `json:"for,omitempty"`        // cycles, rounds, hold: length; stall: after it, the call counts as stuck
 	Beside     string        `json:"beside,omitempty"`     // cycles: the system to take turns with afterwards
 
 	Clients int    `json:"clients,omitempty"` // contend
@@ -27,6 +30,8 @@ type job struct {
 	Group   int64  `json:"group,omitempty"`   // contend: the number of the first group, from 1
 	Per     string `json:"per,omitempty"`     // contend: a group is a goroutine, client or process
 	Shared  string `json:"shared,omitempty"`  // contend: the file with the guard; if empty, the worker has its own
+
+	HoldFor time.Duration `json:"hold_for,omitempty"` // contend: how long a slot of a semaphore is held
 }
 
 // A link is the worker's end of the pipes to the coordinator.
@@ -72,6 +77,8 @@ func (l *link) work(ctx context.Context) error {
 	switch j.Kind {
 	case "cycles":
 		work = workCycles
+	case "rounds":
+		work = workRounds
 	case "contend":
 		work = workContend
 	case "hold":
