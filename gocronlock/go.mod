@@ -1,12 +1,12 @@
 // Deprecated: use github.com/lockkeeper/lockkeeper/adapters/gocronlock.
 module github.com/lockkeeper/lockkeeper/gocronlock
 
-go 1.26.0
+go 1.25.0
 
-require github.com/lockkeeper/lockkeeper v0.0.0-20261221200301-c5ccf4dc9887 // the first version with adapters/
+require github.com/lockkeeper/lockkeeper v0.0.0-20261225221522-e632de76fcd6 // it requires the oldest dependencies
 
 require (
-	github.com/go-co-op/gocron/v2 v2.23.2 // indirect
+	github.com/go-co-op/gocron/v2 v2.16.1 // indirect
 	github.com/google/uuid v1.6.0 // indirect
 	github.com/jonboulle/clockwork v0.5.0 // indirect
 	github.com/robfig/cron/v3 v3.0.1 // indirect

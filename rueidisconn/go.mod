@@ -1,13 +1,12 @@
 // Deprecated: use github.com/lockkeeper/lockkeeper/adapters/rueidisconn.
 module github.com/lockkeeper/lockkeeper/rueidisconn
 
-go 1.26.0
+go 1.25.0
 
-require (
-	github.com/lockkeeper/lockkeeper v0.0.0-20261221200301-c5ccf4dc9887 // the first version with adapters/
-	github.com/redis/rueidis v1.0.79
-)
+require github.com/lockkeeper/lockkeeper v0.0.0-20261225221522-e632de76fcd6 // it requires the oldest dependencies
 
-require golang.org/x/sys v0.50.0 // indirect
+require github.com/redis/rueidis v1.0.77
+
+require golang.org/x/sys v0.47.0 // indirect
 
 replace github.com/lockkeeper/lockkeeper => ../

@@ -151,7 +151,7 @@ func TestDemoServesUntilInterrupted(t *testing.T) {
 			}
 			defer func() { _ = answer.Body.Close() }()
 			body, _ := io.ReadAll(answer.Body)
-			return strings.Contains(string(body), "worker-") && strings.Contains(string(body), `data-label="Rate">in `)
+			return strings.Contains(string(body), "worker-") && strings.Contains(string(body), " keys/s flushed")
 		})
 	})
 	s, err := demo.Run(ctx, app(""), o)
