@@ -13,7 +13,7 @@ import (
 // Changes of a lock between two looks, and of Redis.
 const (
 	EventHeld       = "held"        // at the first look
-	EventTaken      = "taken"       // it was free
+	EventTaken      = "taken"       // it was free, or had a free slot
 	EventReleased   = "released"    // or broken: its TTL had not ended
 	EventHandedOver = "handed_over" // another hold has it now
 	EventLost       = "lost"        // its TTL ended, since it was not renewed
@@ -27,9 +27,10 @@ type Event struct {
 	At      time.Time   `json:"at"` // when watch saw it, by the clock of its machine
 	Event   string      `json:"event"`
 	Name    string      `json:"name,omitempty"`
-	Holder  *LockHolder `json:"holder,omitempty"` // the holder now; none if the lock is free
-	Before  *LockHolder `json:"before,omitempty"` // the holder before the change
+	Holder  *LockHolder `json:"holder,omitempty"` // the holder that the change has brought, if any
+	Before  *LockHolder `json:"before,omitempty"` // the holder whose hold has ended, if any
 	Waiting int         `json:"waiting"`
+	Holders int         `json:"holder_count,omitempty"` // how many hold a semaphore or a lock of readers now
 	Error   string      `json:"error,omitempty"`
 	Silence float64     `json:"silent_seconds,omitempty"` // how long Redis did not answer
 
@@ -50,11 +51,17 @@ func (e *Event) Line(describe func(lockkeeper.Holder) string) string {
 		return fmt.Sprintf("%s is handed over from %s to %s", name, HolderName(e.then), describe(e.now))
 	case EventLost:
 		lost := fmt.Sprintf("%s is lost by %s, which did not renew it", name, HolderName(e.then))
+		if IsTicket(e.then) {
+			lost = fmt.Sprintf("%s is lost by %s, which no process has adopted in time", name, HolderLabel(e.then))
+		}
 		if e.Holder != nil {
 			lost += "; " + describe(e.now) + " has it now"
 		}
 		return lost
 	case EventGone:
+		if IsSharer(e.then) {
+			return fmt.Sprintf("%s is no longer held by %s", name, HolderName(e.then))
+		}
 		return fmt.Sprintf("%s is free; %s had it", name, HolderName(e.then))
 	case EventNoAnswer:
 		return e.Error
@@ -93,8 +100,8 @@ func (w *Watch) Took(locks []lockkeeper.Queue, err error, asked, now time.Time) 
 // silent.
 func (w *Watch) Now(now time.Time) []Event {
 	locks := make([]lockkeeper.Queue, 0, len(w.ledger.seen))
-	for _, hold := range w.ledger.seen {
-		locks = append(locks, hold.lock)
+	for _, seen := range w.ledger.seen {
+		locks = append(locks, seen.lock)
 	}
 	events := (&Ledger{}).Enter(locks, now, now, false)
 	if !w.Silent.IsZero() {
@@ -105,43 +112,47 @@ func (w *Watch) Now(now time.Time) []Event {
 
 // A Ledger keeps the locks of the last look, to find changes.
 type Ledger struct {
-	seen map[string]*seenHold
+	seen map[string]*seenLock
+}
+
+// A seenLock is the last known state of one lock.
+type seenLock struct {
+	lock  lockkeeper.Queue
+	holds []seenHold
 }
 
 // A seenHold is the last known state of one hold.
 type seenHold struct {
-	lock lockkeeper.Queue
-	at   time.Time     // when the look began: lock.Left may have been read as early as that
+	lockkeeper.Hold
+	lock *lockkeeper.Queue
+	at   time.Time     // when the look began: Left may have been read as early as that
 	most time.Duration // the longest remaining TTL so far: with less than half of it left, a renewal is long overdue
 }
 
-// Enter compares the locks with those of the last look, and returns the changes, sorted by name. blind
-// means that Redis was silent in between, so it may have lost everything.
+// Enter compares the locks with those of the last look, and returns the changes of each hold, sorted by name.
+// blind means that Redis was silent in between, so it may have lost everything.
 func (l *Ledger) Enter(locks []lockkeeper.Queue, asked, now time.Time, blind bool) []Event {
 	var events []Event
-	first := l.seen == nil
-	seen := make(map[string]*seenHold, len(locks))
+	seen := make(map[string]*seenLock, len(locks))
 	for i := range locks {
 		q := &locks[i]
-		hold := &seenHold{*q, asked, q.Left}
-		seen[q.Name] = hold
-		before := l.seen[q.Name]
-		switch {
-		case first:
-			events = append(events, NewEvent(EventHeld, now, nil, q))
-		case before == nil:
-			events = append(events, NewEvent(EventTaken, now, nil, q))
-		case before.lock.Holder.Owner == q.Holder.Owner:
-			hold.most = max(hold.most, before.most)
-		case before.end(now, blind) == EventLost:
-			events = append(events, NewEvent(EventLost, now, &before.lock, q))
-		default:
-			events = append(events, NewEvent(EventHandedOver, now, &before.lock, q))
+		var before []seenHold
+		if known := l.seen[q.Name]; known != nil {
+			before = known.holds
+		}
+		lock := newSeenLock(q, asked, before)
+		seen[q.Name] = lock
+		if l.seen != nil {
+			events = append(events, compareHolds(before, lock.holds, q, now, blind)...)
+			continue
+		}
+		for n := range lock.holds {
+			events = append(events, newEvent(EventHeld, now, q, nil, &lock.holds[n]))
 		}
 	}
 	for name, before := range l.seen {
 		if seen[name] == nil {
-			events = append(events, NewEvent(before.end(now, blind), now, &before.lock, nil))
+			events = append(events, compareHolds(before.holds, nil, &lockkeeper.Queue{State: lockkeeper.State{Name: name}}, now, blind)...)
 		}
 	}
 	l.seen = seen
@@ -149,24 +160,86 @@ func (l *Ledger) Enter(locks []lockkeeper.Queue, asked, now time.Time, blind boo
 	return events
 }
 
+// newSeenLock returns the state of a lock. If the look has missed some of its holders, the holds stay those of
+// before, because a holder that is not listed may still have the lock.
+func newSeenLock(q *lockkeeper.Queue, asked time.Time, before []seenHold) *seenLock {
+	seen := &seenLock{lock: *q}
+	isUnlisted := q.Holder.Group > 0 && len(q.Holds) == 0
+	if isUnlisted || (MayHaveMoreHolds(q) && before != nil) {
+		for _, hold := range before {
+			hold.most = 0 // it may have been renewed since
+			seen.holds = append(seen.holds, hold)
+		}
+		return seen
+	}
+	for _, hold := range Holds(q) {
+		seen.holds = append(seen.holds, seenHold{hold, &seen.lock, asked, hold.Left})
+	}
+	return seen
+}
+
+// compareHolds returns the changes between two looks at the holds of the lock q, and carries what is known about
+// a lasting hold over to after. A new holder in the slot of a former one is one event, unless both are readers.
+func compareHolds(before, after []seenHold, q *lockkeeper.Queue, now time.Time, blind bool) (events []Event) {
+	ended := make(map[string]*seenHold, len(before))
+	for i := range before {
+		ended[before[i].Holder.Owner] = &before[i]
+	}
+	var begun []*seenHold
+	for i := range after {
+		hold := &after[i]
+		if same := ended[hold.Holder.Owner]; same != nil {
+			hold.most = max(hold.most, same.most)
+			delete(ended, hold.Holder.Owner)
+		} else {
+			begun = append(begun, hold)
+		}
+	}
+	for i := range before {
+		old := &before[i]
+		if ended[old.Holder.Owner] == nil {
+			continue
+		}
+		event := old.end(now, blind)
+		var next *seenHold
+		if n := slices.IndexFunc(begun, old.isFollowedBy); n >= 0 {
+			next = begun[n]
+			if begun = slices.Delete(begun, n, n+1); event != EventLost {
+				event = EventHandedOver
+			}
+		}
+		events = append(events, newEvent(event, now, q, old, next))
+	}
+	for _, hold := range begun {
+		events = append(events, newEvent(EventTaken, now, q, nil, hold))
+	}
+	return events
+}
+
+func (h *seenHold) isFollowedBy(next *seenHold) bool {
+	return next.Holder.Slot == h.Holder.Slot && !(h.Holder.Reader && next.Holder.Reader)
+}
+
 // end returns the event for a hold that has ended.
 func (h *seenHold) end(now time.Time, blind bool) string {
+	mayHaveExpired := h.Left >= 0 && h.Left <= now.Sub(h.at)
 	switch {
-	case h.lock.Left >= 0 && h.lock.Left <= now.Sub(h.at) && h.lock.Left < h.most/2:
+	case mayHaveExpired && h.Left < h.most/2:
 		return EventLost
-	case blind || h.lock.Left >= 0 && h.lock.Left <= now.Sub(h.at):
+	case blind || mayHaveExpired:
 		return EventGone
 	}
 	return EventReleased
 }
 
-func NewEvent(event string, at time.Time, before, now *lockkeeper.Queue) Event {
-	e := Event{At: at.UTC().Truncate(time.Millisecond), Event: event}
+// newEvent returns a change of the lock q. before and after may be nil.
+func newEvent(event string, at time.Time, q *lockkeeper.Queue, before, after *seenHold) Event {
+	e := Event{At: at.UTC().Truncate(time.Millisecond), Event: event, Name: q.Name, Waiting: q.Length, Holders: len(q.Holds)}
 	if before != nil {
-		e.Name, e.Before, e.then = before.Name, newLockHolder(before), before.Holder
+		e.Before, e.then = newLockHolder(before.lock, before.Hold), before.Holder
 	}
-	if now != nil {
-		e.Name, e.Holder, e.now, e.Waiting = now.Name, newLockHolder(now), now.Holder, now.Length
+	if after != nil {
+		e.Holder, e.now = newLockHolder(after.lock, after.Hold), after.Holder
 	}
 	return e
 }

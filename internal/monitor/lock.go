@@ -2,7 +2,6 @@ package monitor
 
 import (
 	"context"
-	"fmt"
 	"iter"
 	"strings"
 	"time"
@@ -16,8 +15,13 @@ import (
 // A Lock is a lock as ls, show and watch print it; its JSON is part of the program's interface.
 type Lock struct {
 	Name    string      `json:"name"`
-	Holder  *LockHolder `json:"holder"`  // null if the lock is free
+	Holder  *LockHolder `json:"holder"`  // the oldest of several; null if the lock is free
 	Waiting int         `json:"waiting"` // processes that wait
+
+	// Only a semaphore and a lock of readers have these fields.
+	Holders     []LockHolder `json:"holders,omitempty"`      // by slot
+	MoreHolders bool         `json:"more_holders,omitempty"` // Holders is full, so there may be more
+	GroupFence  string       `json:"group_fence,omitempty"`  // with this fence, break --all ends all holds
 }
 
 type LockHolder struct {
@@ -28,22 +32,46 @@ type LockHolder struct {
 	HeldSeconds  float64   `json:"held_seconds"`
 	LeaseSeconds float64   `json:"lease_seconds"` // until the lock is free, unless the lease is renewed; negative if it never ends
 	Foreign      bool      `json:"foreign"`       // another program has the key; then only lease_seconds is known
+
+	Sharing
+	Slot   *int `json:"slot,omitempty"`   // nil for a mutex
+	Ticket bool `json:"ticket,omitempty"` // the hold was passed on, and no process has adopted it yet
 }
 
 func NewLock(q *lockkeeper.Queue) Lock {
-	return Lock{Name: text.JSONName(q.Name), Holder: newLockHolder(q), Waiting: q.Length}
+	l := Lock{Name: text.JSONName(q.Name), Waiting: q.Length, MoreHolders: MayHaveMoreHolds(q)}
+	if q.Held {
+		l.Holder = newLockHolder(q, OldestHold(q))
+	}
+	for _, hold := range q.Holds {
+		l.Holders = append(l.Holders, *newLockHolder(q, hold))
+	}
+	if IsSharer(q.Holder) {
+		l.GroupFence = q.Holder.Fence.String()
+	}
+	return l
 }
 
-func newLockHolder(q *lockkeeper.Queue) *LockHolder {
-	if !q.Held {
-		return nil
-	}
-	h := &LockHolder{LeaseSeconds: text.Seconds(q.Left), Foreign: q.Holder.Foreign}
+func newLockHolder(q *lockkeeper.Queue, hold lockkeeper.Hold) *LockHolder {
+	h := hold.Holder
+	shown := &LockHolder{LeaseSeconds: text.Seconds(hold.Left), Foreign: h.Foreign, Sharing: Sharing{h.Reader, h.Slots}, Ticket: IsTicket(h)}
 	if !h.Foreign {
-		h.Label, h.Fence, h.Owner = text.JSONName(q.Holder.Label), q.Holder.Fence.String(), q.Holder.Owner
-		h.Since, h.HeldSeconds = q.Holder.Since.UTC(), text.Seconds(HeldFor(q))
+		shown.Label, shown.Fence, shown.Owner = text.JSONName(h.Label), h.Fence.String(), h.Owner
+		shown.Since, shown.HeldSeconds = h.Since.UTC(), text.Seconds(HoldAge(q, hold))
 	}
-	return h
+	if IsSharer(h) && h.Group == 0 {
+		shown.Slot = new(int)
+		*shown.Slot = h.Slot
+	}
+	return shown
+}
+
+// Role returns the holder's slot in words, or that it is a reader. It returns "" for a mutex.
+func (h LockHolder) Role() string {
+	if h.Slot == nil {
+		return ""
+	}
+	return h.role(*h.Slot)
 }
 
 // IsOfJob reports whether the lock belongs to a flush or to a schedule's job, which have their own pages
@@ -53,9 +81,6 @@ func (l *Lock) IsOfJob() bool { return isOfJob(l.Name) }
 func isOfJob(lock string) bool {
 	return strings.HasPrefix(lock, core.FlushLockPrefix) || strings.HasPrefix(lock, core.ScheduleLockPrefix)
 }
-
-// HeldFor returns how long the holder has had the lock, by the clock of the server.
-func HeldFor(q *lockkeeper.Queue) time.Duration { return max(0, q.At.Sub(q.Holder.Since)) }
 
 // A Queue is a lock with the processes that wait for it; its JSON is part of the program's
 // interface.
@@ -70,34 +95,20 @@ type LockWaiter struct {
 	Since       time.Time `json:"since"`
 	WaitSeconds float64   `json:"wait_seconds"`
 	Silent      bool      `json:"silent"` // the waiter has been silent for too long, and will not get the lock
+
+	Sharing
 }
 
 func NewQueue(q *lockkeeper.Queue) Queue {
 	shown := Queue{NewLock(q), []LockWaiter{}}
 	for _, w := range q.Waiters {
-		shown.Waiters = append(shown.Waiters, LockWaiter{text.JSONName(w.Label), w.Owner, w.Since.UTC(), text.Seconds(WaitsFor(q, w)), w.Left == 0})
+		shown.Waiters = append(shown.Waiters, LockWaiter{text.JSONName(w.Label), w.Owner, w.Since.UTC(), text.Seconds(WaitsFor(q, w)), w.Left == 0, SharingOf(w)})
 	}
 	return shown
 }
 
 func WaitsFor(q *lockkeeper.Queue, w lockkeeper.Waiter) time.Duration {
 	return max(0, q.At.Sub(w.Since))
-}
-
-// HolderName returns a short name for the holder of a lock.
-func HolderName(h lockkeeper.Holder) string {
-	if h.Foreign {
-		return "another program"
-	}
-	return text.OrDash(text.Line(h.Label))
-}
-
-// HolderLine returns the name of a lock's holder, with the fence if there is one.
-func HolderLine(h lockkeeper.Holder) string {
-	if h.Foreign {
-		return HolderName(h)
-	}
-	return fmt.Sprintf("%s (fence %s)", HolderName(h), h.Fence)
 }
 
 // HeldLocks returns the held locks whose names match a pattern, without other keys that look like locks.

@@ -16,48 +16,107 @@ type UnsureError struct{ Err error }
 func (e *UnsureError) Error() string { return e.Err.Error() + "; it may be done all the same" }
 func (e *UnsureError) Unwrap() error { return e.Err }
 
-// Break takes a lock away from the hold with this fence, and says which process has it now. If it
-// refuses, the Refusal has the state of the lock.
+// Break ends the hold with this fence and no other, and says which processes have the lock now. If it refuses, the
+// Refusal has the state of the lock.
 func Break(ctx context.Context, locks *lockkeeper.Client, name string, fence lockkeeper.Fence) (string, error) {
-	before, err := locks.Queue(ctx, name, 0)
-	shown, holder := text.QuoteName(name), monitor.HolderName(before.Holder)
-	refuse := func(format string, args ...any) error { return &Refusal{fmt.Sprintf(format, args...), &before} }
+	q, err := readBreakable(ctx, locks, name)
+	if err != nil {
+		return "", err
+	}
+	hold, found := monitor.FindHold(q, fence)
+	shown := text.QuoteName(name)
+	switch {
+	case !fence.Valid():
+		return "", refuseBreak(q, "which hold? %s", whoHas(q, shown, monitor.HolderName))
+	case q.Holder.Group > 0 && q.Holder.Fence == fence:
+		return "", refuseBreak(q, "the fence %s stands for all holders of %s; nothing was broken. %s", fence, shown, whoHas(q, "it", monitor.HolderLine))
+	case !found && !monitor.MayHaveMoreHolds(q):
+		return "", refuseBreak(q, "no hold of %s has the fence %s now; nothing was broken. %s", shown, fence, whoHas(q, "it", monitor.HolderLine))
+	case !found: // the library finds it among all holders
+		hold.Holder = lockkeeper.Holder{Label: "a holder", Fence: fence}
+	}
+	holder := monitor.HolderLabel(hold.Holder)
+	now, err := sendBreak(ctx, locks, q, fence, holder)
+	if err != nil {
+		return "", err
+	}
+	warning := holder + " notices at its next renewal, within a third of its TTL, and may go on working until then"
+	if monitor.IsTicket(hold.Holder) {
+		warning = "no process can adopt the ticket any more"
+	}
+	return fmt.Sprintf("%s is taken from %s; %s\n%s", shown, monitor.HolderLine(hold.Holder), now, warning), nil
+}
+
+// BreakAll ends all holds of a lock. The fence is that of their group, which lasts until the lock is free. If the lock
+// has one holder and no group, BreakAll is Break.
+func BreakAll(ctx context.Context, locks *lockkeeper.Client, name string, fence lockkeeper.Fence) (string, error) {
+	q, err := readBreakable(ctx, locks, name)
+	if err != nil {
+		return "", err
+	}
+	shown := text.QuoteName(name)
+	switch {
+	case q.Holder.Group == 0:
+		return Break(ctx, locks, name, fence)
+	case !fence.Valid():
+		return "", refuseBreak(q, "which holds? %s", whoHas(q, shown, monitor.HolderName))
+	case q.Holder.Fence != fence:
+		return "", refuseBreak(q, "the fence %s does not stand for all holders of %s; nothing was broken. %s", fence, shown, whoHas(q, "it", monitor.HolderLine))
+	}
+	now, err := sendBreak(ctx, locks, q, fence, "every holder")
+	if err != nil {
+		return "", err
+	}
+	return fmt.Sprintf("%s is taken from %s; %s\neach notices at its next renewal, within a third of its TTL, and may go on working until then",
+		shown, monitor.HoldersLine(q), now), nil
+}
+
+// readBreakable returns the state of a lock, or a Refusal if it is free or belongs to another program.
+func readBreakable(ctx context.Context, locks *lockkeeper.Client, name string) (*lockkeeper.Queue, error) {
+	q, err := locks.Queue(ctx, name, 0)
 	switch {
 	case err != nil:
-		return "", err
-	case !before.Held:
-		return "", refuse("%s is free: there is nothing to break", shown)
-	case before.Holder.Foreign:
-		return "", refuse("another program has %s, and lockkeeper never deletes its key", shown)
-	case !fence.Valid():
-		return "", refuse("which hold? %s has %s, for %s", holder, shown, text.Duration(monitor.HeldFor(&before)))
-	case before.Holder.Fence != fence:
-		return "", refuse("no hold of %s has the fence %s now; nothing was broken. %s has it, for %s",
-			shown, fence, monitor.HolderLine(before.Holder), text.Duration(monitor.HeldFor(&before)))
+		return nil, err
+	case !q.Held:
+		return nil, refuseBreak(&q, "%s is free: there is nothing to break", text.QuoteName(name))
+	case q.Holder.Foreign:
+		return nil, refuseBreak(&q, "another program has %s, and lockkeeper never deletes its key", text.QuoteName(name))
 	}
-	err = sendConfirmed(ctx, locks, name, func() error { return locks.Break(ctx, name, fence) })
-	if errors.Is(err, lockkeeper.ErrHeld) || errors.Is(err, lockkeeper.ErrNotHeld) {
-		return "", refuse("%s has given up %s meanwhile; nothing was broken", holder, shown)
-	}
-	var reply *lockkeeper.ReplyError
+	return &q, nil
+}
+
+func refuseBreak(q *lockkeeper.Queue, format string, args ...any) error {
+	return &Refusal{fmt.Sprintf(format, args...), q}
+}
+
+// sendBreak ends the hold or the group with this fence, and says who has the lock afterwards.
+func sendBreak(ctx context.Context, locks *lockkeeper.Client, q *lockkeeper.Queue, fence lockkeeper.Fence, holder string) (now string, err error) {
+	err = sendConfirmed(ctx, locks, q.Name, func() error { return locks.Break(ctx, q.Name, fence) })
 	switch {
-	case errors.As(err, &reply), errors.As(err, new(*UnconfirmedError)):
+	case errors.Is(err, lockkeeper.ErrHeld), errors.Is(err, lockkeeper.ErrNotHeld):
+		return "", refuseBreak(q, "%s has given up %s meanwhile; nothing was broken", holder, text.QuoteName(q.Name))
+	case errors.As(err, new(*lockkeeper.ReplyError)), errors.As(err, new(*UnconfirmedError)):
 		return "", err
 	case err != nil:
 		return "", &UnsureError{err}
 	}
-	now := "Redis did not say which process has it now"
-	if after, err := locks.Queue(ctx, name, 0); err == nil {
-		now = nextHolder(&after)
+	after, err := locks.Queue(ctx, q.Name, 0)
+	switch {
+	case err != nil:
+		return "Redis did not say which process has it now", nil
+	case !after.Held:
+		return "no process waits for it, so it is free", nil
+	case len(after.Holds) > 1:
+		return monitor.HoldersLine(&after) + " have it now", nil
 	}
-	return fmt.Sprintf("%s is taken from %s; %s\n%s notices at its next renewal, within a third of its TTL, and may go on working until then",
-		shown, monitor.HolderLine(before.Holder), now, holder), nil
+	return monitor.HoldersLine(&after) + " has it now", nil
 }
 
-// nextHolder names the holder of a lock after it was broken.
-func nextHolder(q *lockkeeper.Queue) string {
-	if !q.Held {
-		return "no process waits for it, so it is free"
+// whoHas names the holders of a lock in a sentence. describe names a holder that is alone.
+func whoHas(q *lockkeeper.Queue, lock string, describe func(lockkeeper.Holder) string) string {
+	holds := monitor.Holds(q)
+	if len(holds) > 1 {
+		return fmt.Sprintf("%s have %s", monitor.HoldersLine(q), lock)
 	}
-	return monitor.HolderLine(q.Holder) + " has it now"
+	return fmt.Sprintf("%s has %s, for %s", describe(holds[0].Holder), lock, text.Duration(monitor.HeldFor(q)))
 }

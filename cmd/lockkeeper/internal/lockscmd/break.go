@@ -10,12 +10,14 @@ import (
 
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
+	"github.com/lockkeeper/lockkeeper/internal/monitor"
 	"github.com/lockkeeper/lockkeeper/internal/operate"
 	"github.com/lockkeeper/lockkeeper/internal/text"
 )
 
 func breakCommand(a *cli.App) *cobra.Command {
 	var fence string
+	var all bool
 	c := &cobra.Command{
 		Use:   "break NAME --fence N",
 		Short: "Take a lock away from its holder",
@@ -23,12 +25,17 @@ func breakCommand(a *cli.App) *cobra.Command {
 which hold to end, as lockkeeper show NAME has shown it, so that a later hold is never ended
 by mistake. Without --fence nothing is touched, and the command with today's fence is printed.
 
+A semaphore and a lock of readers have a fence for each holder, and break ends only that
+holder's hold. To end all of them, give --all and the fence of their group, which
+lockkeeper break NAME --all prints.
+
 The old holder notices at its next renewal, within a third of its TTL. Until then it may go
 on working beside the new one, and only a database that checks the fence refuses its writes.
 So break the lock of a process that hangs, not of one that works. A key that another program
 has set is never deleted.`,
 		Example: `  lockkeeper show nightly-report
-  lockkeeper break nightly-report --fence 1797487834173525`,
+  lockkeeper break nightly-report --fence 1797487834173525
+  lockkeeper break exports --all     # prints the command that ends all holds`,
 		Args:              oneName,
 		ValidArgsFunction: completeLock(a),
 		RunE: func(c *cobra.Command, args []string) error {
@@ -36,22 +43,29 @@ has set is never deleted.`,
 			if c.Flags().Changed("fence") && (err != nil || n == 0) {
 				return cli.Usagef("a fence of %q: it is a number, which lockkeeper show NAME tells", fence)
 			}
-			return onConsole(a, c, func(ctx context.Context, c *console) error { return c.breakLock(ctx, args[0], lockkeeper.Fence(n)) })
+			return onConsole(a, c, func(ctx context.Context, c *console) error {
+				return c.breakLock(ctx, args[0], lockkeeper.Fence(n), all)
+			})
 		},
 	}
 	c.Flags().StringVar(&fence, "fence", "", "the `number` of the hold to end, as show tells it")
+	c.Flags().BoolVar(&all, "all", false, "end the holds of all readers or of all slots; --fence is then that of their group")
 	return c
 }
 
-func (c *console) breakLock(ctx context.Context, name string, fence lockkeeper.Fence) error {
-	done, err := operate.Break(ctx, c.Locks, name, fence)
+func (c *console) breakLock(ctx context.Context, name string, fence lockkeeper.Fence, all bool) error {
+	breakHolds := operate.Break
+	if all {
+		breakHolds = operate.BreakAll
+	}
+	done, err := breakHolds(ctx, c.Locks, name, fence)
 	var refusal *operate.Refusal
 	var unsure *operate.UnsureError
 	switch {
 	case err == nil:
 		return c.Printf("%s\n", done)
 	case errors.As(err, &refusal):
-		return c.refused(ctx, refusal, fence)
+		return c.refused(ctx, refusal, fence, all)
 	case errors.As(err, new(*operate.UnconfirmedError)):
 		return err
 	case errors.As(err, &unsure):
@@ -61,9 +75,8 @@ func (c *console) breakLock(ctx context.Context, name string, fence lockkeeper.F
 }
 
 // refused adds the remedy to the refusal to break a lock.
-func (c *console) refused(ctx context.Context, r *operate.Refusal, fence lockkeeper.Fence) error {
+func (c *console) refused(ctx context.Context, r *operate.Refusal, fence lockkeeper.Fence, all bool) error {
 	q := r.Lock
-	again := c.CommandLine("break", q.Name, "--fence", q.Holder.Fence.String())
 	switch {
 	case !q.Held:
 		if meant := c.meantLock(ctx, q); meant != "" {
@@ -72,12 +85,35 @@ func (c *console) refused(ctx context.Context, r *operate.Refusal, fence lockkee
 		return r
 	case q.Holder.Foreign:
 		return c.foreignHolder(r)
+	}
+	remedy := c.remedy(q, fence, all)
+	switch {
 	case !fence.Valid():
-		return cli.Usagef("%w; if that is the one to break: %s", r, again)
-	case q.Holder.Fence != fence:
-		return fmt.Errorf("%w; if that is the hold to break: %s", r, again)
+		return cli.Usagef("%w; %s", r, remedy)
+	case remedy != "":
+		return fmt.Errorf("%w; %s", r, remedy)
 	}
 	return r
+}
+
+// remedy returns the command to use in place of one with a missing or wrong fence. It returns "" if the fence was right.
+func (c *console) remedy(q *lockkeeper.Queue, fence lockkeeper.Fence, all bool) string {
+	holds := monitor.Holds(q)
+	_, found := monitor.FindHold(q, fence)
+	isOfGroup := q.Holder.Group > 0 && q.Holder.Fence == fence
+	switch {
+	case all && isOfGroup:
+		return ""
+	case q.Holder.Group > 0 && (all || isOfGroup):
+		return "to break all holds: " + c.CommandLine("break", q.Name, "--all", "--fence", q.Holder.Fence.String())
+	case found:
+		return ""
+	case len(holds) > 1 || holds[0].Holder.Group > 0:
+		return "give the --fence of one holder, or --all; to see the fences: " + c.CommandLine("show", q.Name)
+	case fence.Valid():
+		return "if that is the hold to break: " + c.CommandLine("break", q.Name, "--fence", holds[0].Holder.Fence.String())
+	}
+	return "if that is the one to break: " + c.CommandLine("break", q.Name, "--fence", holds[0].Holder.Fence.String())
 }
 
 // foreignHolder returns the error for a key that another program has set, with the commands that help.

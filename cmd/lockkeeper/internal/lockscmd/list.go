@@ -11,6 +11,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"time"
 
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
@@ -123,11 +124,21 @@ const (
 // unknown.
 func compareLocks(order string) func(a, b lockkeeper.Queue) int {
 	return func(a, b lockkeeper.Queue) int {
-		if c := a.Holder.Since.Compare(b.Holder.Since); order == sortAge && c != 0 {
-			return c
+		if order == sortAge {
+			if c := heldSince(&a).Compare(heldSince(&b)); c != 0 {
+				return c
+			}
 		}
 		return cmp.Compare(a.Name, b.Name)
 	}
+}
+
+// heldSince returns when the oldest hold of a lock began.
+func heldSince(q *lockkeeper.Queue) time.Time {
+	if len(q.Holds) == 0 { // a mutex needs no allocation, and there may be millions
+		return q.Holder.Since
+	}
+	return monitor.OldestHold(q).Holder.Since
 }
 
 // A lockSorter sorts any number of locks. It keeps most of them in sorted, compressed runs, since a

@@ -419,8 +419,9 @@ func TestRightsToLook(t *testing.T) {
 	}
 	s.takes("web-2/77", "report")
 	s.waits("web-3/9", "report", 1)
+	s.share("exports", 3, "web-1/12", "web-2/77")
 	url := strings.Replace(s.server.URL(), "redis://", "redis://looks:password@", 1)
-	for _, args := range [][]string{{"ls"}, {"ls", "report"}, {"show", "report"}} {
+	for _, args := range [][]string{{"ls"}, {"ls", "report"}, {"show", "report"}, {"show", "exports"}} {
 		clitest.Run(t, append(args, "--redis", url)...).Want(t, cli.ExitOK, "web-2/77", "")
 	}
 	if n := len(s.rdb.Do(clitest.Context(t), "ACL", "LOG").Val().([]any)); n > 0 {
@@ -462,7 +463,10 @@ func TestLocksJSON(t *testing.T) {
 		t.Fatal(err)
 	}
 	locks[2].Waiters = []lockkeeper.Waiter{{Owner: "o", Label: "web-3/9", Since: locks[2].At.Add(-time.Minute)}}
-	event := monitor.NewEvent(monitor.EventHandedOver, locks[2].At, &locks[1], &locks[2])
+	var ledger monitor.Ledger
+	locks[1].Name, locks[1].Holder.Owner = locks[2].Name, "VALUVTOAQMDLT.MSBMHBNS3DU4FZKXHVMCHULOVN"
+	ledger.Enter(locks[1:2], locks[2].At, locks[2].At, false)
+	event := ledger.Enter(locks[2:], locks[2].At, locks[2].At, false)[0]
 	for _, v := range []any{monitor.NewQueue(&locks[2]), event, monitor.Event{At: locks[2].At, Event: monitor.EventAnswers, Silence: 1.5}} {
 		if err := cli.PrintJSON(&b, v); err != nil {
 			t.Fatal(err)
@@ -512,7 +516,7 @@ func TestQueueLines(t *testing.T) {
 	}
 	var b strings.Builder
 	for _, q := range append(locks[:3], lockkeeper.Queue{State: lockkeeper.State{Name: "free"}}) {
-		fmt.Fprintln(&b, strings.Join(queueLines(&q), "\n")+"\n")
+		fmt.Fprintln(&b, strings.Join(queueLines(&q, 100), "\n")+"\n")
 	}
 	clitest.Golden(t, "show.txt", b.String())
 }

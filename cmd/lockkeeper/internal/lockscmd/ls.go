@@ -24,7 +24,8 @@ func lsCommand(a *cli.App) *cobra.Command {
 		Short:      "List the locks that are held, with their holders and waiters",
 		Long: `List the locks that are held on this Redis, by name, each with its holder (host and process),
 its fence, how long it has been held, when it is free unless its holder renews it, and how
-many processes wait for it.
+many processes wait for it. A semaphore and a lock of readers have a row for each holder, up
+to 10; lockkeeper show NAME lists more.
 
 PATTERN is a name, or has wildcards: * for any text, ? for one character, [ab] for one of
 these. Put it in quotes, so that the shell leaves it alone. On a terminal that is too narrow
@@ -104,9 +105,12 @@ func (t *lockTable) lines(locks []lockkeeper.Queue) []string {
 	if !t.isBegun() {
 		rows = append(rows, []string{"NAME", "HOLDER", "FENCE", "FOR", "LEFT", "WAITING"})
 	}
-	head := len(rows)
+	var withoutTTL []int
 	for i := range locks {
-		rows = append(rows, lockCells(&locks[i]))
+		if locks[i].Left < 0 {
+			withoutTTL = append(withoutTTL, len(rows))
+		}
+		rows = append(rows, lockRows(&locks[i])...)
 	}
 	if !t.isBegun() {
 		t.lockFit = &lockFit{}
@@ -119,26 +123,51 @@ func (t *lockTable) lines(locks []lockkeeper.Queue) []string {
 		rows[i] = t.cut(rows[i])
 	}
 	lines := t.table.Lines(rows)
-	for i := range locks {
-		if locks[i].Left < 0 {
-			lines[head+i] = t.screen.Paint(cli.Red, lines[head+i])
-		}
+	for _, i := range withoutTTL {
+		lines[i] = t.screen.Paint(cli.Red, lines[i])
 	}
 	return lines
 }
 
-func lockCells(q *lockkeeper.Queue) []string {
-	fence, held, left, waiting := "-", "-", "no TTL", "-"
-	if !q.Holder.Foreign {
-		fence, held = q.Holder.Fence.String(), text.Duration(monitor.HeldFor(q))
+// maxHolderRows is how many holders of one lock a table of locks shows.
+const maxHolderRows = 10
+
+// lockRows returns a row for each holder of a lock, and one with a note if there are too many. Only the first row
+// counts the waiters.
+func lockRows(q *lockkeeper.Queue) (rows [][]string) {
+	name, holds := text.QuoteName(q.Name), monitor.Holds(q)
+	for _, hold := range holds[:min(len(holds), maxHolderRows)] {
+		fence, held := "-", "-"
+		if !hold.Holder.Foreign {
+			fence, held = hold.Holder.Fence.String(), text.Duration(monitor.HoldAge(q, hold))
+		}
+		rows = append(rows, []string{name, monitor.HolderName(hold.Holder), fence, held, timeLeft(hold), ""})
 	}
-	if q.Left >= 0 {
-		left = text.Duration(q.Left)
+	if len(holds) > len(rows) {
+		rows = append(rows, []string{name, moreHolders(q, len(rows)) + "; see show", "", "", "", ""})
 	}
-	if q.Length > 0 {
-		waiting = strconv.Itoa(q.Length)
+	if rows[0][5] = "-"; q.Length > 0 {
+		rows[0][5] = strconv.Itoa(q.Length)
 	}
-	return []string{text.QuoteName(q.Name), monitor.HolderName(q.Holder), fence, held, left, waiting}
+	return rows
+}
+
+func timeLeft(hold lockkeeper.Hold) string {
+	if hold.Left < 0 {
+		return "no TTL"
+	}
+	return text.Duration(hold.Left)
+}
+
+// moreHolders says how many holders a list leaves out.
+func moreHolders(q *lockkeeper.Queue, shown int) string {
+	switch more := len(q.Holds) - shown; {
+	case !monitor.MayHaveMoreHolds(q):
+		return fmt.Sprintf("and %d more", more)
+	case more > 0:
+		return fmt.Sprintf("and at least %d more", more)
+	}
+	return "and perhaps more"
 }
 
 // A lockFit makes a table of locks as narrow as the terminal. It first leaves out the fence, which show

@@ -3,6 +3,7 @@ package lockscmd
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strconv"
 
 	"github.com/spf13/cobra"
@@ -21,7 +22,7 @@ func showCommand(a *cli.App) *cobra.Command {
 		Short: "Show who has a lock, and which processes wait for it",
 		Long: `Show all that Redis knows of one lock: its holder, since when, with which fence, when it is
 free unless its holder renews it, and the processes that wait for it, the next one first. It
-is no error if the lock is free.
+is no error if the lock is free. A semaphore and a lock of readers have a row for each holder.
 
 With --check nothing is printed, and the exit code says whether the lock is held: 0 if it is,
 1 if it is free, and any other code if that is not known.`,
@@ -40,7 +41,7 @@ With --check nothing is printed, and the exit code says whether the lock is held
 			return onConsole(a, c, func(ctx context.Context, c *console) error { return c.show(ctx, args[0], limit, asJSON) })
 		},
 	}
-	c.Flags().IntVar(&limit, "limit", 100, "how many waiting processes to show; 1000 at most")
+	c.Flags().IntVar(&limit, "limit", 100, "how many holders and how many waiting processes to show; 1000 at most")
 	c.Flags().BoolVar(&check, "check", false, "print nothing; exit with 0 if the lock is held, and with 1 if it is free")
 	cli.AddJSONFlag(c, &asJSON)
 	return c
@@ -66,48 +67,118 @@ func (c *console) show(ctx context.Context, name string, limit int, asJSON bool)
 	if asJSON {
 		return cli.PrintJSON(c.Stdout, monitor.NewQueue(&q))
 	}
-	lines := queueLines(&q)
+	lines := queueLines(&q, limit)
 	if meant := c.meantLock(ctx, &q); meant != "" {
 		lines = append(lines, "", "ls prints another lock like that, which is held: "+c.CommandLine("show", meant))
 	}
 	return cli.PrintLines(c.Stdout, lines)
 }
 
-// queueLines describes one lock for people.
-func queueLines(q *lockkeeper.Queue) []string {
+// queueLines describes one lock for people, with up to maxHolders of its holders.
+func queueLines(q *lockkeeper.Queue, maxHolders int) []string {
 	lines := []string{"name     " + text.QuoteName(q.Name)}
+	if len(q.Holds) > 0 {
+		lines = append(lines, "holders  "+occupancy(q))
+	} else {
+		lines = append(lines, holderLines(q)...)
+	}
+	isShared := monitor.IsSharer(q.Holder) || slices.ContainsFunc(q.Waiters, func(w lockkeeper.Waiter) bool { return monitor.SharingOf(w).IsShared() })
+	if isShared { // a process has a place in the line for each of its calls
+		lines = append(lines, "waiting  "+text.Count(q.Length, "caller", "callers"))
+	} else {
+		lines = append(lines, "waiting  "+text.Count(q.Length, "process", "processes"))
+	}
+	return slices.Concat(lines, holdsTable(q, maxHolders), waitersTable(q, isShared))
+}
+
+// ticketMeaning explains a hold that was passed on.
+const ticketMeaning = "a ticket keeps the hold until a process adopts it or its time is over, and is not renewed"
+
+// holderLines describes the only holder of a lock.
+func holderLines(q *lockkeeper.Queue) (lines []string) {
 	switch h := q.Holder; {
 	case !q.Held:
-		lines = append(lines, "holder   none: the lock is free")
+		return []string{"holder   none: the lock is free"}
 	case h.Foreign:
-		lines = append(lines, "holder   another program: the value of its key is not Lockkeeper's")
+		lines = []string{"holder   another program: the value of its key is not Lockkeeper's"}
 	default:
-		lines = append(lines,
-			"holder   "+monitor.HolderName(h),
-			"since    "+cli.FormatTime(h.Since)+", for "+text.Duration(monitor.HeldFor(q)),
-			"fence    "+h.Fence.String(),
-			"owner    "+text.Line(h.Owner))
+		lines = []string{
+			"holder   " + monitor.HolderLabel(h),
+			"since    " + cli.FormatTime(h.Since) + ", for " + text.Duration(monitor.HeldFor(q)),
+			"fence    " + h.Fence.String(),
+			"owner    " + text.Line(h.Owner),
+		}
 	}
 	switch {
-	case q.Held && q.Left < 0:
-		lines = append(lines, "left     for ever: it has no TTL")
-	case q.Held:
-		lines = append(lines, "left     "+text.Duration(q.Left)+", unless it is renewed")
+	case q.Left < 0:
+		return append(lines, "left     for ever: it has no TTL")
+	case monitor.IsTicket(q.Holder):
+		return append(lines, "left     "+text.Duration(q.Left)+"; "+ticketMeaning)
 	}
-	lines = append(lines, "waiting  "+text.Count(q.Length, "process", "processes"))
+	return append(lines, "left     "+text.Duration(q.Left)+", unless it is renewed")
+}
+
+// occupancy says how many hold a lock, and how many slots it has if they agree on that.
+func occupancy(q *lockkeeper.Queue) string {
+	slots := q.Holds[0].Holder.Slots
+	switch {
+	case slices.ContainsFunc(q.Holds, func(h lockkeeper.Hold) bool { return h.Holder.Slots != slots }):
+		return monitor.CountHolders(q) + ", which disagree on how many may hold it; the largest number is the limit"
+	case slots == 0:
+		return monitor.CountHolders(q)
+	case monitor.MayHaveMoreHolds(q):
+		return fmt.Sprintf("at least %d of %d slots are taken", len(q.Holds), slots)
+	case len(q.Holds) == 1:
+		return "1 of " + text.Count(slots, "slot", "slots") + " is taken"
+	}
+	return fmt.Sprintf("%d of %d slots are taken", len(q.Holds), slots)
+}
+
+// holdsTable lists the holders of a semaphore or a lock of readers.
+func holdsTable(q *lockkeeper.Queue, maxHolders int) []string {
+	holds := q.Holds[:min(len(q.Holds), maxHolders)]
+	if len(holds) == 0 {
+		return nil
+	}
+	lines := cli.TableLines(func(row func(cells ...string)) {
+		row("SLOT", "HOLDER", "KIND", "FENCE", "SINCE", "FOR", "LEFT")
+		for _, hold := range holds {
+			h := hold.Holder
+			row(strconv.Itoa(h.Slot), monitor.HolderLabel(h), monitor.Sharing{Reader: h.Reader, Slots: h.Slots}.Kind(), h.Fence.String(),
+				cli.FormatTime(h.Since), text.Duration(monitor.HoldAge(q, hold)), timeLeft(hold))
+		}
+	})
+	if len(holds) < len(q.Holds) || monitor.MayHaveMoreHolds(q) {
+		lines = append(lines, moreHolders(q, len(holds))+"; --limit shows up to 1000")
+	}
+	if slices.ContainsFunc(holds, func(h lockkeeper.Hold) bool { return monitor.IsTicket(h.Holder) }) {
+		lines = append(lines, ticketMeaning)
+	}
+	return lines
+}
+
+// waitersTable lists the first waiters, and with hasKinds the kind of lock that each one wants.
+func waitersTable(q *lockkeeper.Queue, hasKinds bool) []string {
 	if len(q.Waiters) == 0 {
-		return lines
+		return nil
 	}
-	lines = append(lines, cli.TableLines(func(row func(cells ...string)) {
-		row("NEXT", "WAITS", "FOR", "SAYS")
+	lines := cli.TableLines(func(row func(cells ...string)) {
+		add := func(next, label, kind, waited, says string) {
+			if hasKinds {
+				row(next, label, kind, waited, says)
+			} else {
+				row(next, label, waited, says)
+			}
+		}
+		add("NEXT", "WAITS", "KIND", "FOR", "SAYS")
 		for i, w := range q.Waiters {
 			says := "-"
 			if w.Left == 0 {
 				says = "silent: it is passed over unless it asks again"
 			}
-			row(strconv.Itoa(i+1), text.OrDash(text.Line(w.Label)), text.Duration(monitor.WaitsFor(q, w)), says)
+			add(strconv.Itoa(i+1), text.OrDash(text.Line(w.Label)), monitor.SharingOf(w).Kind(), text.Duration(monitor.WaitsFor(q, w)), says)
 		}
-	})...)
+	})
 	if more := q.Length - len(q.Waiters); more > 0 {
 		lines = append(lines, fmt.Sprintf("and %d more; --limit shows up to 1000", more))
 	}

@@ -28,8 +28,9 @@ were taken, released, handed over, or lost because their holder did not renew th
 terminal the list is drawn in place; elsewhere there is a line for each lock at first, and
 then one for each change. While Redis does not answer, watch says so, and waits.
 
-If a lock has several new holders within one interval, only the last one is shown. With very
-many locks the interval grows, so that Redis has time for its other clients.`,
+If a lock has several new holders within one interval, only the last one is shown. Each
+reader and each slot of a semaphore has changes of its own. With very many locks the interval
+grows, so that Redis has time for its other clients.`,
 		Example: `  lockkeeper watch
   lockkeeper watch 'report:*' --interval 200ms
   lockkeeper watch --json | jq -c 'select(.event == "lost")'`,
@@ -61,7 +62,7 @@ const (
 	// againAfter is the longest pause between requests while Redis does not answer.
 	againAfter = time.Second
 
-	// leastRows is how many locks have priority over the latest changes.
+	// leastRows is how many rows of locks have priority over the latest changes.
 	leastRows = 4
 
 	// newsShown is how many changes a terminal shows.
@@ -205,13 +206,15 @@ func (w *lockWatch) lines() []string {
 	_, height := w.screen.Size()
 	lines := w.headline()
 	room := height - 1 - len(lines)
-	news := w.newsLines(min(height/3, room-head-min(len(w.locks), leastRows)-1))
+	_, neededRows := countFitting(w.locks, leastRows)
+	news := w.newsLines(min(height/3, room-head-min(neededRows, leastRows)-1))
 	room -= len(news)
 	if len(w.locks) > 0 {
-		fits := min(len(w.locks), max(1, room-head))
-		table := lockLines(w.locks[:fits], w.screen)
-		if more := len(w.locks) - fits; more > 0 && fits > 1 {
-			table[len(table)-1] = fmt.Sprintf("and %d more; a PATTERN shows fewer", more+1)
+		maxRows := max(1, room-head)
+		fits, rows := countFitting(w.locks, maxRows)
+		table := lockLines(w.locks[:fits], w.screen)[:head+min(rows, maxRows)]
+		if (fits < len(w.locks) || rows > maxRows) && maxRows > 1 {
+			table[len(table)-1] = w.moreLine(maxRows - 1)
 		}
 		if room <= head {
 			table = table[head:]
@@ -219,6 +222,26 @@ func (w *lockWatch) lines() []string {
 		lines = append(lines, table...)
 	}
 	return append(lines, news...)
+}
+
+// countFitting returns how many of the first locks begin within so many rows of a table, and all rows of these locks.
+func countFitting(locks []lockkeeper.Queue, maxRows int) (fits, rows int) {
+	for ; fits < len(locks) && rows < maxRows; fits++ {
+		rows += len(lockRows(&locks[fits]))
+	}
+	return fits, rows
+}
+
+// moreLine returns the note below a table that is cut after so many rows.
+func (w *lockWatch) moreLine(shown int) string {
+	fits, rows := countFitting(w.locks, shown)
+	switch more := len(w.locks) - fits; {
+	case rows == shown:
+		return fmt.Sprintf("and %d more; a PATTERN shows fewer", more)
+	case more > 0:
+		return "and more holders, and " + text.Count(more, "more lock", "more locks") + "; a PATTERN shows fewer"
+	}
+	return "and more holders; lockkeeper show NAME lists them"
 }
 
 func (w *lockWatch) headline() []string {
