@@ -26,8 +26,8 @@ func TestQuietStillWarnsOfAMissingRight(t *testing.T) {
 	var out bytes.Buffer
 	r := &lockedRun{App: &cli.App{}, lockedFlags: &lockedFlags{quiet: true}}
 	r.Log = slog.New(slog.NewJSONHandler(&out, nil))
-	r.replicaLog().Warn("shown", "error", script.ErrCantWait)
-	r.replicaLog().Warn("hidden", "error", script.ErrNotReplicated)
+	r.clientLog().Warn("shown", "error", script.ErrCantWait)
+	r.clientLog().Warn("hidden", "error", script.ErrNotReplicated)
 	if log := out.String(); !strings.Contains(log, "shown") || strings.Contains(log, "hidden") {
 		t.Errorf("the log is %q", log)
 	}

@@ -18,6 +18,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/child"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/metrics"
+	"github.com/lockkeeper/lockkeeper/internal/monitor"
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
@@ -58,7 +59,7 @@ func (r *lockedRun) run(ctx context.Context) error {
 	defer own.Close()
 	trace := cmp.Or(own.Trace(r.name), &lockkeeper.Trace{})
 	trace.Wait = r.begun
-	r.locks, err = lockkeeper.New(conn, r.LockConfig(conn, lockkeeper.Config{TTL: r.ttl, Margin: r.margin(), Trace: trace, Logger: r.replicaLog()}))
+	r.locks, err = lockkeeper.New(conn, r.LockConfig(conn, lockkeeper.Config{TTL: r.ttl, Margin: r.margin(), Trace: trace, Logger: r.clientLog()}))
 	if err != nil {
 		return err
 	}
@@ -156,20 +157,27 @@ func (r *lockedRun) outcome(code int, heldMost bool, lost error) error {
 	return nil
 }
 
-// envMetrics is the variable for --metrics. The command does not get it: the address is taken, so a
-// lockkeeper run within the command could not use it.
-const envMetrics = "LOCKKEEPER_RUN_METRICS"
+// envSlot is the variable with the slot of a semaphore. A run without --slots leaves it alone, so that its command
+// still sees the slot of a run further up.
+const envSlot = "LOCKKEEPER_SLOT"
+
+// ownVariables stand for flags that must not reach a lockkeeper run within the command. The address of the metrics
+// is taken, and another lock would admit several holders although no flag says so.
+var ownVariables = []string{"LOCKKEEPER_RUN_METRICS", "LOCKKEEPER_RUN_SLOTS", "LOCKKEEPER_RUN_SHARED"}
 
 // newChild returns the command, with the environment and limits of a lease.
 func (r *lockedRun) newChild(lease *lockkeeper.Lease) *child.Command {
 	env := make([]string, 0, len(r.Env)+3)
 	for name, value := range r.Env {
-		if name != envMetrics {
+		if !slices.Contains(ownVariables, name) {
 			env = append(env, name+"="+value)
 		}
 	}
 	slices.Sort(env)
 	env = append(env, child.EnvName+"="+r.name, child.EnvFence+"="+lease.Fence().String(), child.EnvOwner+"="+lease.Owner())
+	if r.slots > 0 {
+		env = append(env, envSlot+"="+strconv.Itoa(lease.Slot()))
+	}
 	if above := r.above(); len(above) > 0 {
 		env = append(env, child.EnvAbove+"="+strings.Join(above, " "))
 	}
@@ -217,6 +225,9 @@ return 0`
 func (r *lockedRun) leave(lease *lockkeeper.Lease, left time.Duration) error {
 	ctx, cancel := context.WithTimeout(context.Background(), partMost)
 	defer cancel()
+	if r.isSharer() {
+		return r.leaveSlot(ctx, lease, left)
+	}
 	mine := script.ValueMark + lease.Owner() + ":"
 	ms := strconv.FormatInt(max(1, left.Milliseconds()), 10)
 	reply, err := r.locks.Replicas().Ensure(ctx, script.Need{Urgent: true}, script.New(keepScript), []string{r.locks.Prefix() + r.name}, []string{mine, ms})
@@ -229,13 +240,29 @@ func (r *lockedRun) leave(lease *lockkeeper.Lease, left time.Duration) error {
 	return nil
 }
 
+// shortestTicket is the shortest time for which the library passes a lease on.
+const shortestTicket = 10 * time.Millisecond
+
+// leaveSlot is leave for one of several holders, whose key has no TTL of its own. It passes the lease to a ticket that
+// no process adopts.
+func (r *lockedRun) leaveSlot(ctx context.Context, lease *lockkeeper.Lease, left time.Duration) error {
+	_, err := lease.Pass(ctx, max(shortestTicket, left.Truncate(time.Millisecond)))
+	if errors.Is(err, lockkeeper.ErrLost) {
+		return err
+	}
+	if err != nil {
+		r.log.Warn("the lock may be free before --min-hold: Redis does not answer", "redis", r.server.Address, "error", cli.NetworkError(err))
+	}
+	return nil
+}
+
 // obtain waits for the lock, or tries once to get it.
 func (r *lockedRun) obtain(ctx context.Context) (*lockkeeper.Lease, error) {
 	w := r.startWait(ctx)
 	lease, err := w.acquire()
 	sig := w.stop()
 	switch {
-	case w.circle != nil:
+	case w.circle != nil && err != nil: // a slot may have become free meanwhile
 		return nil, w.circle
 	case sig != nil: // the signal may have come together with the lock
 		return nil, cli.Exit(128+int(sig.(syscall.Signal)), nil)
@@ -258,7 +285,7 @@ func (r *lockedRun) notObtained(err error) error {
 	case errors.Is(err, lockkeeper.ErrQueueFull):
 		return cli.Exit(r.conflict, err)
 	case errors.As(err, &held):
-		text := fmt.Sprintf("%q is %s", r.name, r.heldBy(held.Holder, held.Left))
+		text := fmt.Sprintf("%q is %s", r.name, r.heldBy(r.holdersOf(held)))
 		if r.waits {
 			text += "; gave up after " + r.wait.String()
 		}
@@ -267,20 +294,31 @@ func (r *lockedRun) notObtained(err error) error {
 	return r.server.Explain(cli.NetworkError(err))
 }
 
-// replicaLog returns the log of the lock client. Of its messages, run prints those about replicas: it has
-// its own for the rest. --quiet hides the wait for replicas, but not a missing right.
-func (r *lockedRun) replicaLog() *slog.Logger {
-	return slog.New(aboutReplicas{r.PlainLog(false).Handler(), r.quiet})
+// holdersOf returns the lock of a HeldError. That error only counts several holders, so it asks Redis for their names.
+func (r *lockedRun) holdersOf(held *lockkeeper.HeldError) *lockkeeper.Queue {
+	if monitor.IsSharer(held.Holder) {
+		if q, err := r.readLock(context.Background()); err == nil && q.Held {
+			return &q
+		}
+	}
+	return &lockkeeper.Queue{State: lockkeeper.State{Held: true, Holder: held.Holder, Left: held.Left}}
 }
 
-type aboutReplicas struct {
+// clientLog returns the log of the lock client. Of its messages, run prints those about replicas and about callers that
+// disagree on --slots: it has its own for the rest. --quiet hides the wait for replicas, but no wrong setting.
+func (r *lockedRun) clientLog() *slog.Logger {
+	return slog.New(clientLogFilter{r.PlainLog(false).Handler(), r.quiet})
+}
+
+type clientLogFilter struct {
 	slog.Handler
 	quiet bool
 }
 
-func (h aboutReplicas) Handle(ctx context.Context, record slog.Record) error {
+func (h clientLogFilter) Handle(ctx context.Context, record slog.Record) error {
 	for attr := range record.Attrs {
-		if err, _ := attr.Value.Any().(error); errors.Is(err, script.ErrCantWait) || (!h.quiet && errors.Is(err, script.ErrNotReplicated)) {
+		err, _ := attr.Value.Any().(error)
+		if attr.Key == "slots" || errors.Is(err, script.ErrCantWait) || (!h.quiet && errors.Is(err, script.ErrNotReplicated)) {
 			return h.Handler.Handle(ctx, record)
 		}
 	}

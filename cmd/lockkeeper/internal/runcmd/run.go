@@ -1,12 +1,14 @@
 package runcmd
 
 import (
+	"cmp"
 	"errors"
 	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/child"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/config"
@@ -20,6 +22,8 @@ const shortestWait = 100 * time.Millisecond
 type lockedFlags struct {
 	ttl, wait, minHold, maxHold, grace time.Duration
 
+	slots    int // 0 unless the lock is a semaphore
+	shared   bool
 	onLost   string
 	conflict int
 	shell    string
@@ -39,6 +43,9 @@ func Command(a *cli.App) *cobra.Command {
 		Long: `Wait for the lock NAME, and run a command while holding it. The machines get the lock in the
 order in which they asked for it.
 
+With --slots N, up to N commands hold the lock at a time. With --shared, any number of readers
+do. A run with neither flag waits for all of them, and has the lock alone.
+
 The command ends before another machine can have the lock. If the lock is lost, as when Redis
 can't be reached for most of the TTL, the command and all processes that it has started get
 SIGTERM, and SIGKILL after the grace. Signals to lockkeeper are passed on to them, and the
@@ -49,12 +56,16 @@ The command has the environment of lockkeeper, and these variables:
   ` + child.EnvFence + `   a number that is larger than that of every hold before: send it along with
                      each write, and let the database refuse smaller ones
   ` + child.EnvOwner + `   the token of this hold
+  ` + envSlot + `    only with --slots: a number from 0 to N-1 that no other holder has. Compare
+                     only the fences of one slot with each other
 
 The exit code is the command's own, or 76 if the lock was lost while it ran. If it has not
 run: 75 when the lock was not obtained in time, 69 when Redis gave no answer, 126 when the
 command can't be started, and 127 when it was not found.`,
 		Example: `  ` + runExample + `
   lockkeeper run --wait 0 --min-hold 30s nightly-report -- ./report.sh     # in the crontab of each machine
+  lockkeeper run --slots 4 exports -- ./export.sh                          # four at a time
+  lockkeeper run --shared dataset -- ./report.sh                           # beside other readers
   lockkeeper run --wait 10m --shell 'make release && ./publish' release`,
 		RunE: func(c *cobra.Command, args []string) error {
 			r, err := newLockedRun(a, c, args, &f)
@@ -74,8 +85,15 @@ command can't be started, and 127 when it was not found.`,
 		}
 		return cli.Usagef("%w; the command and its own flags come after --, as in: %s", err, runExample)
 	})
+	f.addTo(c)
+	return c
+}
+
+func (f *lockedFlags) addTo(c *cobra.Command) {
 	flags := c.Flags()
 	flags.SortFlags = false
+	flags.IntVar(&f.slots, "slots", 0, "let this `number` of commands hold the lock at a time")
+	flags.BoolVar(&f.shared, "shared", false, "hold the lock as a reader, together with other readers")
 	flags.DurationVar(&f.wait, "wait", 0, "how long to wait for the lock; 0 does not wait (default: for ever)")
 	flags.DurationVar(&f.ttl, "ttl", cli.DefaultRunTTL, "how long the lock outlives this process if it is killed")
 	flags.DurationVar(&f.grace, "grace", 0, "between SIGTERM and SIGKILL; at most a sixth of the TTL, which is the default")
@@ -86,7 +104,6 @@ command can't be started, and 127 when it was not found.`,
 	flags.StringVar(&f.shell, "shell", "", "`text` for sh -c, in place of a command")
 	metrics.AddFlag(c, &f.metrics)
 	flags.BoolVarP(&f.quiet, "quiet", "q", false, "say nothing about waiting, nor when the lock was not obtained in time")
-	return c
 }
 
 // newLockedRun checks the command line.
@@ -114,7 +131,7 @@ func newLockedRun(a *cli.App, c *cobra.Command, args []string, f *lockedFlags) (
 	if !c.Flags().Changed("grace") {
 		f.grace = f.ttl / gracePart
 	}
-	if err := f.check(); err != nil {
+	if err := cmp.Or(f.check(), f.checkSharing(c.Flags().Changed("slots"), a.Locks.FailoverPause)); err != nil {
 		return nil, err
 	}
 	r := &lockedRun{App: a, lockedFlags: f, name: names[0], command: command, waits: !c.Flags().Changed("wait") || f.wait > 0}
@@ -147,6 +164,23 @@ func (f *lockedFlags) check() error {
 	}
 	return nil
 }
+
+// checkSharing refuses what makes no sense with --slots or --shared.
+func (f *lockedFlags) checkSharing(hasSlots bool, failoverPause time.Duration) error {
+	switch {
+	case hasSlots && (f.slots < 1 || f.slots > lockkeeper.MaxSlots):
+		return cli.Usagef("--slots %d: 1 to %d", f.slots, lockkeeper.MaxSlots)
+	case hasSlots && f.shared:
+		return cli.Usagef("--slots or --shared, not both: --slots limits the number of holders, and --shared admits all readers")
+	case f.isSharer() && failoverPause > 0 && f.minHold > failoverPause:
+		return cli.Usagef("--min-hold %s is longer than --%s %s: with --slots or --shared, the pause must outlast the time for which the hold is kept",
+			f.minHold, cli.FailoverPauseFlag, failoverPause)
+	}
+	return nil
+}
+
+// isSharer reports whether others may hold the lock at the same time.
+func (f *lockedFlags) isSharer() bool { return f.slots > 0 || f.shared }
 
 // gracePart is the part of the TTL that the grace can take: a sixth.
 const gracePart = 6

@@ -43,6 +43,9 @@ func TestRunUsage(t *testing.T) {
 		"--on-lost stop x -- ls":              `--on-lost "stop": terminate or ignore`,
 		"--min-hold 2s --max-hold 1s x -- ls": "--min-hold 2s is longer than --max-hold 1s",
 		"--conflict-exit-code 256 x -- ls":    "--conflict-exit-code 256: 0 to 255",
+		"--slots 0 x -- ls":                   "--slots 0: 1 to 10000",
+		"--slots 10001 x -- ls":               "--slots 10001: 1 to 10000",
+		"--slots 2 --shared x -- ls":          "--slots or --shared, not both",
 		"a}b -- ls":                           "braces must form a hash tag",
 		"--metrics 7576 x -- ls":              `--metrics "7576": missing port in address; write an address of this machine and a free port, as in --metrics 127.0.0.1:7576`,
 	} {

@@ -13,6 +13,7 @@ import (
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/child"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
+	"github.com/lockkeeper/lockkeeper/internal/monitor"
 	"github.com/lockkeeper/lockkeeper/internal/text"
 )
 
@@ -36,7 +37,7 @@ type lockWait struct {
 	circle error // the error if run would wait for itself
 
 	told   time.Time // when run last named the holder
-	holder lockkeeper.Holder
+	oldest string    // the owner of the oldest hold at that time
 }
 
 // startWait starts a wait. program is the context that ends with the program.
@@ -56,9 +57,20 @@ func (w *lockWait) stop() os.Signal {
 	return w.signal
 }
 
+// lock returns the kind of lock that the flags ask for.
+func (r *lockedRun) lock() *lockkeeper.Lock {
+	switch {
+	case r.slots > 0:
+		return r.locks.Semaphore(r.name, r.slots)
+	case r.shared:
+		return r.locks.Shared(r.name)
+	}
+	return r.locks.Mutex(r.name)
+}
+
 // acquire gets the lock.
 func (w *lockWait) acquire() (*lockkeeper.Lease, error) {
-	lock := w.locks.Mutex(w.name)
+	lock := w.lock()
 	if !w.waits {
 		return lock.Try(w.ctx)
 	}
@@ -124,28 +136,49 @@ func (w *lockWait) tell() {
 // look asks Redis for the holder of the lock, and names the holder if that is due. The connection logs
 // outages.
 func (w *lockWait) look() {
-	ctx, cancel := context.WithTimeout(w.ctx, time.Second)
-	defer cancel()
-	lock, err := w.locks.Inspect(ctx, w.name)
+	lock, err := w.readLock(w.ctx)
 	if err != nil || !lock.Held {
 		return
 	}
-	if slices.Contains(w.above(), lock.Holder.Owner) {
-		w.circle = cli.Usagef("%q is held by the command that has started this one, and both would wait for ever: "+
-			"leave out this lockkeeper run, since the lock is held already, or take another name", w.name)
+	if w.circle = w.checkCircle(&lock); w.circle != nil {
 		return
 	}
-	first := w.told.IsZero()
+	first, oldest := w.told.IsZero(), monitor.OldestHold(&lock).Holder.Owner
 	waited := time.Since(w.began)
-	if !first && lock.Holder.Owner == w.holder.Owner && waited > 2*holderEvery && time.Since(w.told) < holderToldEvery {
+	if !first && oldest == w.oldest && waited > 2*holderEvery && time.Since(w.told) < holderToldEvery {
 		return
 	}
-	w.told, w.holder = time.Now(), lock.Holder
+	w.told, w.oldest = time.Now(), oldest
 	since := ""
 	if !first {
 		since = " since " + text.Duration(waited)
 	}
-	w.log.Info(fmt.Sprintf("waiting for %q%s, %s", w.name, since, w.heldBy(lock.Holder, lock.Left)))
+	w.log.Info(fmt.Sprintf("waiting for %q%s, %s", w.name, since, w.heldBy(&lock)))
+}
+
+// readLock returns the holders of the lock, and its first waiter.
+func (r *lockedRun) readLock(ctx context.Context) (lockkeeper.Queue, error) {
+	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	defer cancel()
+	return r.locks.Queue(ctx, r.name, 1)
+}
+
+// checkCircle returns an error if run waits for a lock that a command above it holds. Even a wait for another slot
+// can last for ever: all holders may wait in the same way, or a writer may be first in the line.
+func (r *lockedRun) checkCircle(q *lockkeeper.Queue) error {
+	above := r.above()
+	for _, hold := range monitor.Holds(q) {
+		if !slices.Contains(above, hold.Holder.Owner) {
+			continue
+		}
+		outlook := "both would wait for ever"
+		if r.isSharer() && monitor.IsSharer(hold.Holder) {
+			outlook = "can't be shared once more right now, so both could wait for ever"
+		}
+		return cli.Usagef("%q is held by the command that has started this one, and %s: "+
+			"leave out this lockkeeper run, since the lock is held already, or take another name", r.name, outlook)
+	}
+	return nil
 }
 
 // above returns the owner tokens of the leases under which this process runs, from the environment. Each
@@ -154,10 +187,24 @@ func (r *lockedRun) above() []string {
 	return strings.Fields(r.Env[child.EnvAbove] + " " + r.Env[child.EnvOwner])
 }
 
-// heldBy names the holder of the lock, and how long it has the lock without a renewal.
-func (r *lockedRun) heldBy(holder lockkeeper.Holder, left time.Duration) string {
-	if left < 0 {
-		return fmt.Sprintf("held by %s, without a TTL: until the key %s is deleted", holder, r.locks.Prefix()+r.name)
+// heldBy names the holders of the lock. If they could share it with this run, it also names a waiter that is in the way.
+func (r *lockedRun) heldBy(q *lockkeeper.Queue) string {
+	holders := q.Holder.String()
+	if len(q.Holds) > 0 || monitor.IsTicket(q.Holder) {
+		holders = monitor.HoldersLine(q)
 	}
-	return fmt.Sprintf("held by %s, %s left unless renewed", holder, text.Duration(left))
+	line := "held by " + holders
+	switch holds := monitor.Holds(q); {
+	case len(holds) > 1:
+	case holds[0].Left < 0:
+		line += ", without a TTL: until the key " + r.locks.Prefix() + r.name + " is deleted"
+	case monitor.IsTicket(holds[0].Holder):
+		line += ", " + text.Duration(holds[0].Left) + " left"
+	default:
+		line += ", " + text.Duration(holds[0].Left) + " left unless renewed"
+	}
+	if r.isSharer() && monitor.IsSharer(q.Holder) && len(q.Waiters) > 0 && !monitor.SharingOf(q.Waiters[0]).IsShared() {
+		line += "; " + text.OrDash(text.Line(q.Waiters[0].Label)) + " is first in the line, and needs the lock alone"
+	}
+	return line
 }
