@@ -91,7 +91,7 @@ func (o *Overview) Summary() []State {
 func CheckLock(q *lockkeeper.Queue, held bool) Verdict {
 	line := text.QuoteName(q.Name) + " is free"
 	if q.Held {
-		line = fmt.Sprintf("%s is held by %s", text.QuoteName(q.Name), HolderLine(q.Holder))
+		line = fmt.Sprintf("%s is held by %s", text.QuoteName(q.Name), HoldersLine(q))
 	}
 	return Verdict{q.Held == held, line}
 }

@@ -1,6 +1,7 @@
 package web
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -45,6 +46,7 @@ var actions = []action{
 type order struct {
 	Reason string   `json:"reason"`
 	Fence  string   `json:"fence"` // of the hold that the user means; "" is any
+	All    bool     `json:"all"`   // the user means all holders of a lock
 	Run    string   `json:"run"`   // the ID of the run that the user means; "" is the current one
 	Names  []string `json:"names"` // of parked keys; none is all
 	Back   string   `json:"-"`     // the link to the page to which the browser returns
@@ -81,6 +83,10 @@ func readOrder(w http.ResponseWriter, r *http.Request) (*order, error) {
 		}
 		o.Reason, o.Fence, o.Names, o.Back = r.Form.Get("reason"), r.Form.Get("fence"), r.Form["names"], r.Form.Get("back")
 		o.Run = r.Form.Get("run")
+		var err error
+		if o.All, err = strconv.ParseBool(cmp.Or(r.Form.Get("all"), "false")); err != nil {
+			return nil, fmt.Errorf("all=%q: write true or false", r.Form.Get("all"))
+		}
 	}
 	o.Reason = strings.TrimSpace(o.Reason)
 	if len(o.Reason) > maxReason {
@@ -124,6 +130,8 @@ func (a *action) lacks(o *order) string {
 	switch {
 	case strings.HasSuffix(a.name, " pause") && o.Reason == "":
 		return "a pause needs a reason, which others see: reason=TEXT"
+	case a.name == "break" && o.fence == 0 && o.All:
+		return "which holds? Send the group_fence that the lock shows: fence=NUMBER"
 	case a.name == "break" && o.fence == 0:
 		return "which hold? Send its fence, as the lock shows it: fence=NUMBER"
 	}

@@ -42,9 +42,7 @@ func (p *page) Buttons() (list []button) {
 			list = append(list, button{"Retry parked keys", to("retry"), false})
 		}
 	case monitor.Queue:
-		if d.Holder != nil && !d.Holder.Foreign {
-			return []button{{"Break...", newTarget("api/v1/locks/{name}/break", p.Title), true}}
-		}
+		return lockButtons(p.Title, &d.Lock)
 	}
 	return list
 }

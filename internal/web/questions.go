@@ -16,6 +16,7 @@ type question struct {
 	Facts  []string
 	Button string
 	Fence  string // of the hold that the user has seen
+	All    bool   // Fence is that of all holders of a lock
 	Run    string // the ID of the run that the user has seen
 	Why    bool   // a reason is required
 	Back   string
@@ -124,33 +125,6 @@ func askStepDown(ctx context.Context, h *handler, o *order) (*question, error) {
 			"It finishes its batch, and a standby takes over. Without a standby, the same process becomes active again after a few seconds.",
 		},
 		Button: "Step down",
-		Fence:  lock.Holder.Fence.String(),
-	}, nil
-}
-
-func askBreak(ctx context.Context, h *handler, o *order) (*question, error) {
-	lock, err := h.collector.Client().Queue(ctx, o.path("name"), 1)
-	if err != nil {
-		return nil, err
-	}
-	name, holder := text.QuoteName(lock.Name), monitor.HolderName(lock.Holder)
-	switch {
-	case !lock.Held:
-		return &question{Title: fmt.Sprintf("%s is free: there is nothing to break.", name)}, nil
-	case lock.Holder.Foreign:
-		return &question{Title: fmt.Sprintf("Another program has %s, and Lockkeeper never deletes its key.", name)}, nil
-	}
-	next := "No process waits for it."
-	if len(lock.Waiters) > 0 {
-		next = fmt.Sprintf("%s is the next in line.", text.OrDash(text.Line(lock.Waiters[0].Label)))
-	}
-	return &question{
-		Title: fmt.Sprintf("Take %s away from %s?", name, holder),
-		Facts: []string{
-			fmt.Sprintf("%s has held it for %s. %s", monitor.HolderLine(lock.Holder), text.Duration(monitor.HeldFor(&lock)), next),
-			"Do this only if the holder hangs. The holder notices the loss within a third of its TTL. Until then it may work at the same time as the next holder, and only a database that checks the fence refuses its writes.",
-		},
-		Button: "Break the lock",
 		Fence:  lock.Holder.Fence.String(),
 	}, nil
 }

@@ -166,7 +166,3 @@ func retryParked(ctx context.Context, h *handler, o *order) (string, error) {
 	}
 	return operate.Retry(list, len(o.Names) > 0, func(list []flush.Parked) (int, error) { return f.RetryParked(ctx, list...) })
 }
-
-func breakLock(ctx context.Context, h *handler, o *order) (string, error) {
-	return operate.Break(ctx, h.collector.Client(), o.path("name"), o.fence)
-}

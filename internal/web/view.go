@@ -23,7 +23,7 @@ var templates = template.Must(template.New("").Funcs(template.FuncMap{
 	"name": text.QuoteName, "line": text.Line, "count": text.Count, "thousands": text.Thousands, "rate": rate,
 	"span": span, "seconds": func(s float64) string { return span(text.FromSeconds(s)) }, "ms": milliseconds,
 	"moment": moment, "local": local, "activity": activity, "inUTC": inUTC, "stamp": stamp, "until": until,
-	"someLocks": someLocks, "someChanges": someChanges, "output": output, "rows": rows,
+	"someLocks": someLocks, "firstHolders": firstHolders, "someChanges": someChanges, "output": output, "rows": rows,
 	"in": in, "nextIn": nextIn, "when": when, "trim": strings.TrimPrefix, "noOutput": func() string { return monitor.NoOutput },
 }).ParseFS(files, "templates/*.html"))
 

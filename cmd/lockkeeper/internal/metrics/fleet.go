@@ -32,7 +32,8 @@ var (
 
 	locksHeld    = describe("locks_held", "Locks that are held.")
 	locksWaiting = describe("locks_waiting", "Processes that wait for a lock.")
-	lockHeld     = describe("lock_held_seconds", "Time since the holder got the lock; only with --lock-metrics.", "name")
+	lockHeld     = describe("lock_held_seconds", "Time since the holder got the lock, or the oldest of several holders; only with --lock-metrics.", "name")
+	lockHolders  = describe("lock_holders", "Holders of the lock, counted up to 1000; only with --lock-metrics.", "name")
 	lockWaiting  = describe("lock_waiting", "Processes that wait for the lock; only with --lock-metrics.", "name")
 
 	scheduleProcesses = describe("schedule_processes", "Processes that run the schedule.", "schedule")
@@ -151,6 +152,7 @@ func (f *Fleet) collectLocks(ctx context.Context, out sender) (isRead bool) {
 	}
 	for _, l := range chosen.Value {
 		out.gauge(lockHeld, l.Holder.HeldSeconds, l.Name)
+		out.gauge(lockHolders, float64(max(1, len(l.Holders))), l.Name)
 		out.gauge(lockWaiting, float64(l.Waiting), l.Name)
 	}
 	return true

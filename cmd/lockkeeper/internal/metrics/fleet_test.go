@@ -164,6 +164,11 @@ func TestFleet(t *testing.T) {
 	if _, err := locks.Mutex("orders").Try(t.Context()); err != nil {
 		t.Fatal(err)
 	}
+	for range 3 {
+		if _, err := locks.Shared("orders:all").Try(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+	}
 	server.Do(t, "HSET", "lockkeeper:schedule:{nightly/report}:state", "when", "cron 30 2 * * * UTC", "new", "1", "pause", "{}")
 	server.Do(t, "PEXPIRE", "lockkeeper:schedule:{nightly/report}:state", "7776000000")
 	server.Do(t, "RPUSH", "lockkeeper:schedule:{nightly/report}:runs", "8 tick 1 2000000 3500000 failed web-1", "7 tick 1 1000000 1250000 ok web-1")
@@ -178,7 +183,8 @@ func TestFleet(t *testing.T) {
 	text := get()
 	t.Run("promtool", func(t *testing.T) { promtool(t, text, "check", "metrics") })
 	for _, want := range []string{
-		"lockkeeper_redis_up 1", `lockkeeper_readable{part="flushes"} 1`, "lockkeeper_locks_held 1", `lockkeeper_lock_waiting{name="orders"} 0`,
+		"lockkeeper_redis_up 1", `lockkeeper_readable{part="flushes"} 1`, "lockkeeper_locks_held 2", `lockkeeper_lock_waiting{name="orders"} 0`,
+		`lockkeeper_lock_holders{name="orders"} 1`, `lockkeeper_lock_holders{name="orders:all"} 3`,
 		`lockkeeper_schedule_processes{schedule="nightly"} 0`,
 		`lockkeeper_schedule_job_ok{name="report",schedule="nightly"} 0`, `lockkeeper_schedule_job_paused{name="report",schedule="nightly"} 1`,
 		`lockkeeper_schedule_job_last_run_timestamp_seconds{name="report",schedule="nightly"} 3.5`,
