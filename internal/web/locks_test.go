@@ -99,7 +99,7 @@ func TestPagesOfSeveralHolders(t *testing.T) {
 	}
 	s.takeSlots("{many}:x", 200, strings.Fields(strings.Repeat("m ", 102))...)
 	for _, path := range []string{"/", "/locks"} {
-		s.open(path).shows("&lt;b&gt; <small>slot 1 of 5</small>", "a ticket from c <small>slot 2 of 5</small> <small>not adopted yet</small>", "and 97 more")
+		s.open(path).shows("&lt;b&gt; <small>slot 1 of 5</small>", "a ticket from c <small>slot 2 of 5</small> <small>(not adopted yet)</small>", "and 97 more")
 	}
 	s.open("/locks/exports").shows("&lt;b&gt;<small>fence "+leases[1].Fence().String(), "1<small>semaphore of 5</small>", "unless a process adopts the ticket")
 	s.open("/locks/{many}:x").shows("These are the first 100, and 2 more")
