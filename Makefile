@@ -130,7 +130,7 @@ screenshots: deps-all ## dist/screenshots/: pictures of the web page with the de
 bench: deps ## benchmarks of a free lock, compared with the raw commands of the same client
 	cd lab && go test -run '^$$' -bench . -benchmem ./bench/...
 
-bench-peers: deps ## compare Lockkeeper with other lock libraries, about 12 minutes; ARGS=-quick takes 3
+bench-peers: deps ## compare Lockkeeper with other lock libraries, about 13 minutes; ARGS=-quick takes 3
 	@$(call lab,bench)
 
 bench-flush: deps ## flushes from Redis into each database: speed, memory, cost of marks; more than an hour, ARGS=-quick about 10 minutes

@@ -31,9 +31,14 @@ func LockKeys(key string) [4]string {
 	return [4]string{key, all[:line], all[line:places], all[places:]}
 }
 
-// GroupKeys returns the keys that a lock with several holders adds, given the key of its line. They have endings
-// that every release reserves and leaves out of its lists.
-func GroupKeys(line string) (ends, holders string) { return line + LineSuffix, line + PlacesSuffix }
+// EndsSuffix ends the sorted set of a lock with several holders. The releases take it for the line of a free lock, and
+// so leave it out of their lists.
+const EndsSuffix = ":lk-ends" + LineSuffix
+
+// GroupKeys returns the keys that a lock with several holders adds, given the key of its line.
+func GroupKeys(line string) (ends, holders string) {
+	return strings.TrimSuffix(line, LineSuffix) + EndsSuffix, line + PlacesSuffix
+}
 
 // IsDerived reports whether a key is the fence counter, the line or the places of a lock.
 func IsDerived(key string) bool {

@@ -61,8 +61,7 @@ func readIndex(ctx context.Context, locks *lockkeeper.Client) (*index, error) {
 
 func (x *index) add(prefix, key string) {
 	if name, ok := strings.CutSuffix(key, core.LineSuffix); ok {
-		// A lock with several holders has a key that is named like the line of its line.
-		if name, ok = lockOf(prefix, name); ok && !core.IsDerived(name) && len(x.waiting) < maxNamed {
+		if name, ok = lockOf(prefix, name); ok && !strings.HasSuffix(key, core.EndsSuffix) && len(x.waiting) < maxNamed {
 			x.waiting = append(x.waiting, name)
 		}
 		return

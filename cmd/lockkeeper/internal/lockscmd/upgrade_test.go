@@ -92,3 +92,15 @@ func testMixedLocks(t *testing.T, first, second clitest.Version) {
 		}
 	}
 }
+
+// The overview of a release stays readable beside a semaphore whose name has a hash tag.
+func TestUpgradeOverviewOfSeveralHolders(t *testing.T) {
+	clitest.Upgrade(t, func(t *testing.T, first, _ clitest.Version) {
+		if !strings.HasSuffix(string(first), "e4841e22bb9a") {
+			return
+		}
+		s := newLockStage(t)
+		s.share("{a}:x", 3, "a", "b")
+		first.Program(t, "status", "--check", "--redis", s.server.URL()).Want(t, cli.ExitOK, "", "")
+	})
+}

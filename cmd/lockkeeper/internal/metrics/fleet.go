@@ -31,10 +31,10 @@ var (
 	redisRoundTrip = describe("redis_round_trip_seconds", "Time that Redis takes to answer.")
 
 	locksHeld    = describe("locks_held", "Locks that are held.")
-	locksWaiting = describe("locks_waiting", "Processes that wait for a lock.")
+	locksWaiting = describe("locks_waiting", "Places in the lines of all locks: one for each waiting process, or for each call that waits for a slot or as a reader.")
 	lockHeld     = describe("lock_held_seconds", "Time since the holder got the lock, or the oldest of several holders; only with --lock-metrics.", "name")
 	lockHolders  = describe("lock_holders", "Holders of the lock, counted up to 1000; only with --lock-metrics.", "name")
-	lockWaiting  = describe("lock_waiting", "Processes that wait for the lock; only with --lock-metrics.", "name")
+	lockWaiting  = describe("lock_waiting", "Places in the line of the lock; only with --lock-metrics.", "name")
 
 	scheduleProcesses = describe("schedule_processes", "Processes that run the schedule.", "schedule")
 	jobOK             = describeJob("ok", "1 if the check of the job passes, as at /check/schedule/SCHEDULE/JOB.")
