@@ -51,6 +51,8 @@ type HeldError struct {
 	Err    error         // why the wait ended; nil if the call did not wait
 	Paused bool          // the lock is free, but the server grants none for the time Left: see Config.FailoverPause
 	Own    bool          // the caller's own context holds the lock: see Reentrant
+
+	mend string // what the caller should change if Own is set
 }
 
 func (e *HeldError) Error() string {
@@ -71,7 +73,7 @@ func (e *HeldError) Error() string {
 		fmt.Fprintf(&b, " (%s)", e.Err)
 	}
 	if e.Own {
-		b.WriteString("; the caller's own context holds this lock, see lockkeeper.Reentrant")
+		b.WriteString("; the caller's own context holds this lock" + e.mend)
 	}
 	return b.String()
 }

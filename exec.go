@@ -22,7 +22,7 @@ const maxExecArgs = 4000
 //
 // The key is used as it is, without Config.Prefix, and the Redis user needs the rights to it and to the command. On
 // a cluster or behind a proxy that shards, the key needs the hash tag of the lock, as "{cart:7}:items" has for the
-// lock "{cart:7}". The lease of All checks all of its locks. A command can have 4000 arguments.
+// lock "{cart:7}". The lease of All checks all of its locks, so on a cluster use Of. A command can have 4000 arguments.
 //
 // The reply is nil, an int64, a string or a []any of these; it passes through Lua, so integers are exact up to 2^53.
 // If the error matches ErrLost, ErrNotHeld, ErrClosed or ErrInvalid, nothing was written. If the server has refused the
@@ -91,6 +91,9 @@ func (l *Lease) checkOneServer(ctx context.Context, key string) error {
 		return err
 	}
 	lock := leases[other].lock
+	if len(leases) > 1 {
+		return invalidf("Exec on %q: this key may be on another server than the lock %q; use Lease.Of for the one lock whose hash tag the key has", key, lock.name)
+	}
 	return invalidf("Exec on %q: this key may be on another server than the lock %q; give it the hash tag {%s}", key, lock.name, tagOf(lock.keys[0]))
 }
 

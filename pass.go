@@ -33,8 +33,10 @@ var (
 // [Client.Adopt]: a line of ASCII to send along with a job. No process renews the lock in between, so it is free after
 // ttl unless the ticket is adopted. ttl follows the rules of Config.TTL, and can't exceed a Config.FailoverPause.
 //
-// The work under this lease must have ended, as for Release. A later Release does nothing, and Do returns the result
-// of its function. Pass retries until ctx or the lease ends. If the error matches ErrUnavailable or ErrLost, there is no
+// The contexts of the lease end, as for Release, so send the ticket with another context than the one that Do has
+// passed to its function. A later Release does nothing, and Do returns the result of that function.
+//
+// Pass retries until ctx or the lease ends. If the error matches ErrUnavailable or ErrLost, there is no
 // ticket, the lease is over, and the lock is given back. A lease that Reentrant shares among calls can't be passed.
 func (l *Lease) Pass(ctx context.Context, ttl time.Duration) (ticket string, err error) {
 	c, leases := l.lock.c, l.singles()

@@ -42,16 +42,35 @@ func (l *Lock) noteWait(ctx context.Context) {
 	if cfg.Trace != nil && cfg.Trace.Wait != nil {
 		cfg.Trace.Wait(WaitTrace{Name: l.name})
 	}
-	if !l.isReentrant && l.leaseIn(ctx) != nil {
-		cfg.Logger.Warn("a call waits for a lock that its own context holds, and may wait for ever; see lockkeeper.Reentrant", "name", l.name)
+	if l.isReentrant {
+		return
 	}
+	if own := l.leaseIn(ctx); own != nil {
+		cfg.Logger.Warn("a call waits for a lock that its own context holds, and may wait for ever"+l.mendFor(own), "name", l.name)
+	}
+}
+
+// excludesMore reports whether a lease of the same name is too weak for a call of this lock.
+func (l *Lock) excludesMore(outer *Lease) bool {
+	mine, theirs := l.sharing, outer.lock.sharing
+	return (theirs.isSharer && !mine.isSharer) || (theirs.isReader() && !mine.isReader())
+}
+
+// mendFor returns the advice for a call that waits for the lease of its own context.
+func (l *Lock) mendFor(own *Lease) string {
+	if l.excludesMore(own) {
+		return ": release the outer lease first"
+	}
+	return ": give the inner call the option lockkeeper.Reentrant"
 }
 
 // explainOwnHold marks the error of a call whose own context holds the lock.
 func (l *Lock) explainOwnHold(ctx context.Context, err error) {
 	var held *HeldError
 	if !l.isReentrant && errors.As(err, &held) {
-		held.Own = l.leaseIn(ctx) != nil
+		if own := l.leaseIn(ctx); own != nil {
+			held.Own, held.mend = true, l.mendFor(own)
+		}
 	}
 }
 
@@ -64,8 +83,7 @@ type nest struct {
 // reenter returns an inner lease of the lease that ctx holds. It returns nil and no error if there is none.
 func (l *Lock) reenter(ctx context.Context, how manner) (*Lease, error) {
 	for outer := l.leaseIn(ctx); outer != nil; outer = l.leaseIn(ctx) {
-		mine, theirs := l.sharing, outer.lock.sharing
-		if (theirs.isSharer && !mine.isSharer) || (theirs.isReader() && !mine.isReader()) {
+		if l.excludesMore(outer) {
 			return nil, invalidf("%q: the context shares this lock with other holders, and the call would have to exclude them: release it first", l.name)
 		}
 		hasTurn, err := outer.awaitTurn(ctx, l, how.wait)
@@ -123,7 +141,7 @@ func (l *Lease) awaitTurn(ctx context.Context, inner *Lock, wait bool) (bool, er
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	held := l.heldErrorLocked(c.clock.now())
-	held.Own = true
+	held.Own, held.mend = true, ", and another inner call has its turn: if that one is the caller, it has to pass down the context of its own lease"
 	return false, inner.failure(ended(ctx), held, nil)
 }
 

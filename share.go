@@ -49,7 +49,7 @@ func (l *Lease) Slot() int {
 	return l.hold.core.Slot
 }
 
-// IsReader reports whether the lease is that of a Shared lock, which allows no writes to what the lock protects.
+// IsReader reports whether the lease is that of a Shared lock. Package sqlfence refuses its claims.
 func (l *Lease) IsReader() bool { return l.lock.sharing.isReader() }
 
 // A sharing says with whom an owner shares its lock. The zero value is that of a mutex.

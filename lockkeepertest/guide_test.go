@@ -7,6 +7,7 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
+	"log/slog"
 	"strconv"
 	"testing"
 	"testing/synctest"
@@ -65,14 +66,17 @@ func checkOut(ctx context.Context, locks *lockkeeper.Client, addUp func(context.
 	})
 }
 
-func startExport(ctx context.Context, locks *lockkeeper.Client, enqueue func(ticket string) error) error {
-	return locks.Mutex("export:7").Do(ctx, func(ctx context.Context, lease *lockkeeper.Lease) error {
-		ticket, err := lease.Pass(ctx, 10*time.Minute) // how long the job may wait in the queue
-		if err != nil {
-			return err
-		}
-		return enqueue(ticket)
-	})
+func startExport(ctx context.Context, locks *lockkeeper.Client, enqueue func(ctx context.Context, ticket string) error) error {
+	lease, err := locks.Mutex("export:7").Acquire(ctx)
+	if err != nil {
+		return err
+	}
+	defer lease.Release(ctx)                       // does nothing after Pass
+	ticket, err := lease.Pass(ctx, 10*time.Minute) // how long the job may wait in the queue
+	if err != nil {
+		return err
+	}
+	return enqueue(ctx, ticket)
 }
 
 func finishExport(ctx context.Context, locks *lockkeeper.Client, ticket string, export func(context.Context) error) error {
@@ -112,7 +116,7 @@ func relay(ctx context.Context, locks *lockkeeper.Client, relayOutbox work) erro
 }
 
 func runNightly(ctx context.Context, locks *lockkeeper.Client, sendReport func(context.Context, time.Time) error) error {
-	nightly, err := schedule.New(locks, schedule.Config{Name: "nightly"}, schedule.Job{
+	nightly, err := schedule.New(locks, schedule.Config{Name: "nightly", Logger: slog.Default()}, schedule.Job{
 		Name: "report",
 		When: schedule.Cron("30 2 * * *", time.UTC),
 		Run:  func(ctx context.Context, tick schedule.Tick) error { return sendReport(ctx, tick.Scheduled) },
@@ -128,7 +132,7 @@ func flushViews(ctx context.Context, locks *lockkeeper.Client, db *sql.DB, diale
 		Keys: "views:{id}", Source: flush.Strings, Take: true, // the application calls INCR views:7
 		Table: "articles", Write: flush.Update,
 		Key:     []flush.Column{{Name: "id", Type: flush.Int64}},
-		Columns: []flush.Column{{Name: "views", Type: flush.Int64, Merge: flush.Add}},
+		Columns: []flush.Column{{Name: "views", Type: flush.Int64, Merge: flush.Add}}, // without Add, the count would replace the column
 	}}
 	sink, err := flush.NewSQL(db, dialect, mappings)
 	if err != nil {
@@ -137,7 +141,7 @@ func flushViews(ctx context.Context, locks *lockkeeper.Client, db *sql.DB, diale
 	if err := sink.Migrate(ctx); err != nil { // creates Lockkeeper's own tables
 		return err
 	}
-	engine, err := flush.New(locks.Conn(), sink, flush.Config{Job: "views", Mappings: mappings})
+	engine, err := flush.New(locks.Conn(), sink, flush.Config{Job: "views", Mappings: mappings, Logger: slog.Default()})
 	if err != nil {
 		return err
 	}
@@ -190,7 +194,7 @@ func TestGuideToTheKindsOfLocks(t *testing.T) {
 				return exportOneOfFive(ctx, locks, func(ctx context.Context, slot int) error { return note(strconv.Itoa(slot))(ctx) })
 			}),
 			searchAndRebuild(ctx, locks, noteLease, noteLease), transfer(ctx, locks, "7", "7", note("moved")), checkOut(ctx, locks, noteLease),
-			startExport(ctx, locks, func(text string) error { ticket = text; return nil }), finishExport(ctx, locks, ticket, note("exported")),
+			startExport(ctx, locks, func(ctx context.Context, text string) error { ticket = text; return ctx.Err() }), finishExport(ctx, locks, ticket, note("exported")),
 			addItem(ctx, locks), relay(ctx, locks, note("relayed")),
 		)
 		if want := "1 index/true index/false moved cart:7/false exported relayed "; done != want || err != nil {

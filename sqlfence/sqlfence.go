@@ -147,8 +147,10 @@ func (s *Store) Claim(ctx context.Context, resource string, holder Holder) (*Cla
 func checkClaim(resource string, holder Holder) error {
 	lease, isLease := holder.(*lockkeeper.Lease)
 	switch {
-	case holder == nil || (isLease && lease == nil):
+	case holder == nil:
 		return errors.New("sqlfence: nil holder")
+	case isLease && lease == nil:
+		return errors.New("sqlfence: nil lease; Lease.Of returns that for a name that the lease does not have")
 	case isLease && lease.IsReader():
 		return fmt.Errorf("sqlfence: a reader of %q can't claim %q: writes need the Mutex of that name", lease.Name(), resource)
 	case isLease && !lease.Fence().Valid():

@@ -12,6 +12,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/internal/storetest"
+	"github.com/lockkeeper/lockkeeper/lockkeepertest"
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
 
@@ -598,4 +599,55 @@ func TestSQLiteTypes(t *testing.T) {
 			t.Errorf("(%s) was accepted", values)
 		}
 	}
+}
+
+func TestClaimsOfEachKindOfLock(t *testing.T) {
+	t.Parallel()
+	on(t, storetest.Kinds[:1], func(t *testing.T, p storetest.Place) {
+		db, s := p.Ledger(t)
+		ctx := t.Context()
+		locks, err := lockkeeper.New(lockkeepertest.NewMemory(), lockkeeper.Config{TTL: time.Hour})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer locks.Close(ctx)
+		take := func(lock *lockkeeper.Lock) *lockkeeper.Lease {
+			lease, err := lock.Try(ctx)
+			if err != nil {
+				t.Fatal(err)
+			}
+			return lease
+		}
+		claimSlot := func(lease *lockkeeper.Lease) *sqlfence.Claim {
+			claim, err := s.Claim(ctx, fmt.Sprint("exports/", lease.Slot()), lease)
+			if err != nil {
+				t.Fatal(err)
+			}
+			return claim
+		}
+
+		// A slot's next holder fences only the former holder of that slot, here by a ticket.
+		exports := locks.Semaphore("exports", 2)
+		kept, leaving := claimSlot(take(exports)), take(exports)
+		former := claimSlot(leaving)
+		ticket, _ := leaving.Pass(ctx, time.Hour)
+		adopted, err := locks.Adopt(ctx, ticket)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := errors.Join(claimSlot(adopted).Write(ctx, put("adopted")), kept.Write(ctx, put("kept"))); err != nil {
+			t.Error(err)
+		}
+		if err := former.Write(ctx, put("former")); !errors.Is(err, sqlfence.ErrFenced) {
+			t.Errorf("the former holder of the slot: %v", err)
+		}
+		wantRows(t, db, "adopted kept")
+
+		all := take(locks.All(locks.Mutex("a"), locks.Shared("b")))
+		for lease, want := range map[*lockkeeper.Lease]string{all: "Lease.Of", all.Of("b"): "reader", all.Of("c"): "nil lease", all.Of("a"): "<nil>"} {
+			if _, err := s.Claim(ctx, "r", lease); !strings.Contains(fmt.Sprint(err), want) {
+				t.Errorf("got %v, want %q", err, want)
+			}
+		}
+	})
 }

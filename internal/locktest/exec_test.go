@@ -141,4 +141,8 @@ func TestExecWritesOnNoWrongServer(t *testing.T) {
 			t.Errorf("%s has %v, %v", own, got, err)
 		}
 	}
+	c := newClient(t, conn, lockkeeper.Config{TTL: time.Hour})
+	if _, err := mustTry(t, c.All(c.Mutex("{a}"), c.Mutex("{b}"))).Exec(t.Context(), "SET", "{a}:n", "1"); !strings.Contains(fmt.Sprint(err), "Lease.Of") {
+		t.Errorf("under All: %v", err)
+	}
 }

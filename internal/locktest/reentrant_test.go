@@ -167,30 +167,32 @@ func TestWaitForTheOwnLeaseIsExplained(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		s := newServer()
 		c, log := s.loggingClient(t)
-		wantExplained := func(ctx context.Context, lock *lockkeeper.Lock, want bool) {
+		wantExplained := func(ctx context.Context, lock *lockkeeper.Lock, advice string) {
 			t.Helper()
 			before := log.String()
 			ctx, cancel := context.WithTimeout(ctx, time.Minute)
 			defer cancel()
 			_, err := lock.Acquire(ctx)
 			wantErr(t, err, lockkeeper.ErrHeld)
-			if logged := log.String()[len(before):]; strings.Contains(err.Error(), "own context") != want || strings.Contains(logged, "context") != want {
+			if logged := log.String()[len(before):]; !strings.Contains(err.Error(), advice) || !strings.Contains(logged, advice) ||
+				(advice == "" && strings.Contains(err.Error()+logged, "own context")) {
 				t.Errorf("the error is %q, and the log has %q", err, logged)
 			}
 		}
 		ctx, _ := holding(t, t.Context(), c.Mutex("orders"))
-		wantExplained(ctx, c.Mutex("orders"), true)
-		wantExplained(ctx, c.All(c.Shared("orders")), true)
-		wantExplained(t.Context(), c.Mutex("orders"), false)
+		wantExplained(ctx, c.Mutex("orders"), "Reentrant")
+		wantExplained(ctx, c.All(c.Shared("orders")), "Reentrant")
+		wantExplained(t.Context(), c.Mutex("orders"), "")
 
 		// A reader inside a reader waits behind a writer, which waits for the outer reader.
 		ctx, _ = holding(t, ctx, c.Shared("config"))
 		linesUp(t.Context(), s.client(t).Mutex("config"))
-		wantExplained(ctx, c.Shared("config"), true)
+		wantExplained(ctx, c.Shared("config"), "Reentrant")
+		wantExplained(ctx, c.Mutex("config"), "release the outer lease")
 
 		// An inner call has not passed its own context down.
 		lock := c.Mutex("orders", lockkeeper.Reentrant())
 		holding(t, ctx, lock)
-		wantExplained(ctx, lock, true)
+		wantExplained(ctx, lock, "pass down")
 	})
 }
