@@ -2,7 +2,7 @@
 // processes. Each oracle is a function of what an outside observer saw. It knows nothing of how
 // Lockkeeper works, and has a self-test with wrong histories.
 //
-//	O1  Overlaps           two processes believe that they hold one lock
+//	O1  Overlaps           more processes believe that they hold a lock than it allows
 //	O2  Updates            an update of a resource in the database is lost
 //	O3  Fences             a fence does not grow
 //	O4  Leases             no order of the requests explains the server's answers
@@ -10,9 +10,12 @@
 //	O6  Order              the line is not served in order
 //	O7  Answers, Losses    a caller was told something untrue
 //	O8  Discipline         belief, or a step, without a proof
+//	O9  Tickets            a ticket is adopted twice, or does not keep its lock
+//	O10 Execs              a write on the server runs twice, or under a former hold
 //
-// O1, O3, O4, O6 and O7 hold only while the server keeps its memory, the others always. No oracle
-// changes its input. They allocate little, and write a violation's text only when they find one.
+// O2, O5 and O8 hold always, the others only while the server keeps its memory. O4 is about locks
+// that only mutexes use. No oracle changes its input.
+// They allocate little, and write a violation's text only when they find one.
 // A harness whose clock does not start at zero subtracts the start first.
 //
 // Porcupine judges O4. A missing answer, a refusal and the end of a lease are not operations of

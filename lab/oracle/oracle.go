@@ -14,7 +14,7 @@ const Never Time = math.MaxInt64
 
 // A Violation is a promise that was broken.
 type Violation struct {
-	Oracle string // O1 to O8
+	Oracle string // O1 to O10
 	Lock   string // "" is none
 	At     Time
 	Text   string // the processes, the conflict, and its size
@@ -26,6 +26,8 @@ type Hold struct {
 	Who   string // the process
 	Owner string // the token on the server; turns that are passed on in a process share it
 	Fence uint64
+	Slots int // how many may hold the lock beside each other, by this call; 0 for a mutex
+	Slot  int
 	From  Time // the process learned of it
 	To    Time // belief ended: the deadline, the release, or the news of the loss, whichever was first
 	// Proofs justify belief in the hold: its grant, then its renewals, in the order in which the
@@ -34,6 +36,21 @@ type Hold struct {
 	// Early is when the process was told that it had lost the lock, if that was before To; else
 	// 0.
 	Early Time
+}
+
+// A Ticket is a hold that was passed on.
+type Ticket struct {
+	Passed  Hold
+	Until   Time   // the lock is kept until then at least, even if no adoption succeeds
+	Adopted []Hold // the holds that it has given
+}
+
+// An Exec is a write that the server runs only for a hold that has its lock.
+type Exec struct {
+	Under   Hold
+	At      Time // it was sent
+	Outcome Outcome
+	Ran     []int // its positions among all writes that the server has run under the lock
 }
 
 // A Proof is an answer of the server that justifies belief. The harness works it out, not the

@@ -32,7 +32,11 @@ func (t Time) until(other Time) string {
 
 // String names the holder, and the time in which it believed in its hold.
 func (h *Hold) String() string {
-	return fmt.Sprintf("%s (owner %s, fence %d) from %v to %v", h.Who, h.Owner, h.Fence, h.From, h.To)
+	slot := ""
+	if h.Slots > 0 {
+		slot = fmt.Sprintf(", slot %d of %d", h.Slot, h.Slots)
+	}
+	return fmt.Sprintf("%s (owner %s, fence %d%s) from %v to %v", h.Who, h.Owner, h.Fence, slot, h.From, h.To)
 }
 
 // sorted returns pointers to the items in order. The items are large, so they are not moved.

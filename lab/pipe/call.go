@@ -29,6 +29,8 @@ type call struct {
 	from oracle.Time
 	told told // the answer to the call's own request
 	got  bool
+
+	isInner bool // its lease is a reentrant one
 }
 
 // callKey is the key of the call in its context. With it, a request is traced to its call.
@@ -122,11 +124,19 @@ func (c *call) allowed(ctx context.Context) (all []string) {
 		return append(all, "ended")
 	}
 	l := p.on(c.lock)
-	if l.told == toldHeld || l.told == toldGranted || l.told == toldUnfreed || l.holds > 0 || l.until >= c.from || c.waitsBehindGrant() {
+	if l.told == toldHeld || l.told == toldGranted || l.told == toldLate || l.told == toldUnfreed || l.holds > 0 || l.until >= c.from || c.waitsBehindGrant() {
 		all = append(all, "held") // by another process, or by another call of this one
 	}
-	if l.told == toldTrouble || l.told == toldUnfreed || l.at < c.from || l.asking > 0 || l.failed > 0 && l.failed >= l.at {
+	if l.told == toldTrouble || l.told == toldLate || l.told == toldUnfreed || l.at < c.from || l.asking > 0 || l.failed > 0 && l.failed >= l.at {
 		all = append(all, "unavailable")
+	}
+	if w.mix != nil { // a process has several places in the line, and l has only the last answer to any of them
+		if l.told != toldNothing {
+			all = append(all, "held")
+		}
+		if w.harmed(p.name, c.from, now) {
+			all = append(all, "unavailable")
+		}
 	}
 	if l.at == now || l.until == now {
 		// The process got the lock while the call was leaving, and has passed it on, to another of its

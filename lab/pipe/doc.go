@@ -8,6 +8,8 @@
 // were told. Package oracle judges the record.
 //
 // Half of the histories also draw the options of their clients and calls, and check their promises.
+// A third use all kinds of locks: semaphores and readers beside the mutex, All, reentrant calls,
+// tickets and Exec.
 //
 // A bubble fakes the time, but not the scheduling of goroutines. So a seed repeats the faults and
 // the work, but not the order of goroutines within an instant. A failing seed may need several

@@ -95,7 +95,7 @@ type fault struct {
 	At    time.Duration
 	Kind  kind
 	Who   int    // the process, from 0; unused if the kind is global
-	Of    string // acquire, release or renew: the fault hits only such a request; "" means any
+	Of    string // see scriptOf: the fault hits only such a request; "" means any
 	Lasts time.Duration
 	Line  string // the error reply
 }
@@ -124,6 +124,9 @@ func plan(p params, rng *rand.Rand) (faults []fault) {
 		f := fault{At: upTo(rng, p.until), Who: rng.IntN(p.clients), Kind: pick(rng, ofProcesses)}
 		if rng.IntN(100) < p.ofRequests {
 			f.Kind, f.Of = pick(rng, ofRequests), pick(rng, []string{"", "acquire", "release", "renew"})
+			if p.mix != nil && rng.IntN(3) == 0 {
+				f.Of = pick(rng, []string{"exec", "pass", "adopt"})
+			}
 		}
 		if p.lossy && rng.IntN(4) == 0 {
 			f.Kind = pick(rng, outOfModel)

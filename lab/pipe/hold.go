@@ -3,6 +3,8 @@ package pipe
 import (
 	"context"
 	"errors"
+	"fmt"
+	"strconv"
 	"time"
 
 	"github.com/lockkeeper/lockkeeper"
@@ -32,6 +34,13 @@ const mostWork = 2 * time.Second
 func (k *worker) hold(c *call, lease *lockkeeper.Lease) *hold {
 	h := k.w.takes(c, lease)
 	c.checkGrant(h)
+	k.work(c, h)
+	return h
+}
+
+// work makes the steps of a hold.
+func (k *worker) work(c *call, h *hold) {
+	lease := h.lease
 	ttl := min(k.w.ttlOf(c.lock), mostWork)
 	until := time.Now().Add(k.length(ttl))
 	for time.Now().Before(until) || k.rng.IntN(2) == 0 {
@@ -43,7 +52,11 @@ func (k *worker) hold(c *call, lease *lockkeeper.Lease) *hold {
 			if lease.Extend(context.Background(), 9*k.w.pause) == nil {
 				k.until(h, 2*k.w.pause)
 			}
-		case n < 20:
+		case n >= 70 && k.w.mix != nil:
+			k.exec(lease, h)
+		case n >= 60 && k.w.mix != nil:
+			k.nest(c, h)
+		case n < 20 && !lease.IsReader():
 			k.store(c, h, ttl)
 		case n < 25:
 			h.extended = true
@@ -56,7 +69,6 @@ func (k *worker) hold(c *call, lease *lockkeeper.Lease) *hold {
 			k.until(h, upTo(k.rng, k.w.length))
 		}
 	}
-	return h
 }
 
 // length returns a random length for a hold. Most are short, and some need renewals.
@@ -92,6 +104,9 @@ func (k *worker) step(c *call, h *hold) bool {
 	w.history.steps = append(w.history.steps, oracle.Step{
 		Lock: c.lock, Who: c.p.name, Owner: h.Owner, Fence: h.Fence, At: now,
 	})
+	if g, ok := w.server.grants(c.lock)[h.Owner]; !w.lossy && (!ok || g.slot != h.Slot) && !c.p.closing {
+		w.oddLocked(c.p.name, c.lock, fmt.Sprintf("works in the slot %d, which the server has not given to %s", h.Slot, h.Owner))
+	}
 	if now >= h.owner.carried(now) { // the last instant itself is too late, because the fake clock is exact
 		w.history.odd = append(w.history.odd, oracle.Violation{
 			Oracle: "O8", Lock: c.lock, At: now, Text: c.p.name + " was told that its lease is valid, although it has ended",
@@ -104,11 +119,14 @@ func (k *worker) step(c *call, h *hold) bool {
 // transactions. It does not check the lease meanwhile, and may take longer than the lease lives, like
 // a process that was stopped. Then only the fence protects the row.
 func (k *worker) store(c *call, h *hold, ttl time.Duration) {
-	w, lease := k.w, h.lease
+	w, lease, resource := k.w, h.lease, c.lock
+	if c.slots > 0 {
+		resource += "/" + strconv.Itoa(h.Slot)
+	}
 	ctx, cancel := context.WithTimeout(context.Background(), ttl)
 	defer cancel()
 	read := func() int64 {
-		base := w.table.read(c.lock)
+		base := w.table.read(resource)
 		think := upTo(k.rng, k.w.length)
 		if k.rng.IntN(30) == 0 {
 			think = upTo(k.rng, 2*ttl)
@@ -121,7 +139,7 @@ func (k *worker) store(c *call, h *hold, ttl time.Duration) {
 		base = read()
 	}
 	for repairs := 0; ; repairs++ {
-		claim, seen, ok := w.table.claim(c.lock, uint64(lease.Fence()), lease.Owner())
+		claim, seen, ok := w.table.claim(resource, uint64(lease.Fence()), lease.Owner())
 		if ok {
 			if w.flaw != claimLate {
 				base = read()
@@ -151,7 +169,9 @@ func (w *world) takes(c *call, lease *lockkeeper.Lease) *hold {
 	}
 	h.Hold = oracle.Hold{
 		Lock: c.lock, Who: c.p.name, Owner: h.owner.token, Fence: uint64(lease.Fence()), From: now, To: oracle.Never,
+		Slots: c.slots, Slot: lease.Slot(),
 	}
+	h.owner.turn = h
 	w.history.holds = append(w.history.holds, h)
 	if c.p.on(c.lock).holds++; stale {
 		h.ends(now - 1) // the lease had ended before the call got it

@@ -35,13 +35,16 @@ func (p Played) Judge() Result {
 	if !r.Lossy || (w.pause > 0 && w.server.back == 0) {
 		all = append(all, overlaps...)
 	}
+	all = append(all, oracle.Overlaps(w.history.turns)...)
 	if !r.Lossy {
 		all = append(all, oracle.Fences(holds)...)
 		all = append(all, oracle.Losses(holds)...)
 		all = append(all, oracle.Answers(w.history.answers)...)
 		all = append(all, oracle.Order(w.places(), 0)...)
+		all = append(all, oracle.Tickets(w.tickets(), holds)...)
+		all = append(all, oracle.Execs(w.execs())...)
 	}
-	if !r.Lossy && w.server.back == 0 && !w.halves { // otherwise, a lease has too many possible ends
+	if !r.Lossy && w.server.back == 0 && !w.halves && w.mix == nil { // otherwise, a lease has too many possible ends
 		verdict := oracle.Leases(w.operations(), w.slack())
 		all = append(all, verdict.Violations...)
 		r.Checked = verdict.Ops
@@ -75,7 +78,7 @@ func (w *world) places() (places []oracle.Place) {
 		p.Deaf = p.Deaf || w.harmed(p.Who, p.Joined-before, p.Gone)
 		places = append(places, p)
 	}
-	return places
+	return append(places, w.history.newcomers...)
 }
 
 // slack returns how much longer or shorter than its TTL a key may live. Redis counts in milliseconds,

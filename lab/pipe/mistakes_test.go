@@ -20,6 +20,10 @@ type record struct {
 	places []oracle.Place
 	waits  []oracle.Wait
 	end    oracle.Time
+
+	turns   []oracle.Hold
+	tickets []oracle.Ticket
+	execs   []oracle.Exec
 }
 
 const (
@@ -29,36 +33,47 @@ const (
 
 // oracles asks each oracle about a record.
 var oracles = map[string]func(*record) []oracle.Violation{
-	"O1": func(r *record) []oracle.Violation { return oracle.Overlaps(r.holds) },
-	"O2": func(r *record) []oracle.Violation { return oracle.Updates(r.writes, r.final) },
-	"O3": func(r *record) []oracle.Violation { return oracle.Fences(r.holds) },
-	"O4": func(r *record) []oracle.Violation { return oracle.Leases(r.ops, slack).Violations },
-	"O5": func(r *record) []oracle.Violation { return oracle.Liveness(r.waits, 0, healWithin, r.end) },
-	"O6": func(r *record) []oracle.Violation { return oracle.Order(r.places, 0) },
-	"O7": func(r *record) []oracle.Violation { return oracle.Losses(r.holds) },
-	"O8": func(r *record) []oracle.Violation { return oracle.Discipline(r.holds, r.steps) },
+	"O1":          func(r *record) []oracle.Violation { return oracle.Overlaps(r.holds) },
+	"O2":          func(r *record) []oracle.Violation { return oracle.Updates(r.writes, r.final) },
+	"O3":          func(r *record) []oracle.Violation { return oracle.Fences(r.holds) },
+	"O4":          func(r *record) []oracle.Violation { return oracle.Leases(r.ops, slack).Violations },
+	"O5":          func(r *record) []oracle.Violation { return oracle.Liveness(r.waits, 0, healWithin, r.end) },
+	"O6":          func(r *record) []oracle.Violation { return oracle.Order(r.places, 0) },
+	"O7":          func(r *record) []oracle.Violation { return oracle.Losses(r.holds) },
+	"O8":          func(r *record) []oracle.Violation { return oracle.Discipline(r.holds, r.steps) },
+	"O9":          func(r *record) []oracle.Violation { return oracle.Tickets(r.tickets, r.holds) },
+	"O10":         func(r *record) []oracle.Violation { return oracle.Execs(r.execs) },
+	"O1 of turns": func(r *record) []oracle.Violation { return oracle.Overlaps(r.turns) },
 }
 
 // recorded returns the history of a seed, with one lock and few faults.
-func recorded(t *testing.T, seed uint64) *record {
+func recorded(t *testing.T, seed uint64, kinds *mix) *record {
 	p := newParams(source(seed, 1))
 	p.locks, p.faults, p.lossy, p.halves, p.drift = 1, int(seed%4), false, false, 0
+	p.mix = kinds
 	var played Played
 	synctest.Test(t, func(*testing.T) { played = Play(seed, p) })
 	w := played.w
 	return &record{
 		ops: w.operations(), holds: w.holds(), steps: w.history.steps, writes: w.table.writes, final: w.table.final(),
 		places: w.places(), waits: w.history.waits, end: played.end,
+		turns: w.history.turns, tickets: w.tickets(), execs: w.execs(),
 	}
 }
 
 // TestMistakesAreSeen puts mistakes into correct histories. The oracle for a mistake must find it.
 func TestMistakesAreSeen(t *testing.T) {
 	ofOracles(t)
-	const histories = 40
+	t.Run("mutex", func(t *testing.T) { plantMistakes(t, 40, nil, mistakes) })
+	t.Run("all kinds", func(t *testing.T) {
+		plantMistakes(t, 16, &mix{slots: []int{3}, writers: 20, passes: 20}, mistakesOfKinds)
+	})
+}
+
+func plantMistakes(t *testing.T, histories int, kinds *mix, mistakes []mistake) {
 	var records []*record
 	for seed := range uint64(histories) {
-		records = append(records, recorded(t, seed))
+		records = append(records, recorded(t, seed, kinds))
 	}
 	for _, m := range mistakes {
 		made, seen := 0, 0
@@ -66,6 +81,10 @@ func TestMistakesAreSeen(t *testing.T) {
 			r := *right
 			r.ops, r.holds, r.steps = slices.Clone(r.ops), slices.Clone(r.holds), slices.Clone(r.steps)
 			r.writes, r.places, r.waits = slices.Clone(r.writes), slices.Clone(r.places), slices.Clone(r.waits)
+			r.turns, r.tickets, r.execs = slices.Clone(r.turns), slices.Clone(r.tickets), slices.Clone(r.execs)
+			if found := oracles[m.oracle](&r); kinds != nil && len(found) > 0 {
+				t.Fatalf("seed %d is wrong without a mistake: %v", seed, found)
+			}
 			if !m.spoil(rand.New(rand.NewPCG(uint64(seed), 11)), &r) {
 				continue
 			}
@@ -228,6 +247,101 @@ var mistakes = []mistake{
 		h, ok := one(rng, r.holds)
 		return ok && set(&h.To, carried(*h)+1)
 	}, 100},
+}
+
+// The mistakes in a history of a semaphore with three slots, and its writers.
+var mistakesOfKinds = []mistake{
+	{"a slot twice", "O1", func(rng *rand.Rand, r *record) bool {
+		h, other, ok := r.sideBySide(rng)
+		return ok && set(&h.Slot, other.Slot)
+	}, 100},
+	{"a writer beside a sharer", "O1", func(rng *rand.Rand, r *record) bool {
+		h, _, ok := r.sideBySide(rng)
+		return ok && set(&h.Slots, 0) && set(&h.Slot, 0)
+	}, 100},
+	{"one holder too many", "O1", func(rng *rand.Rand, r *record) bool {
+		for i := range r.holds {
+			r.holds[i].Slots = min(r.holds[i].Slots, 2)
+		}
+		_, ok := one(rng, r.holds, isUsed, func(h oracle.Hold) bool { return h.Slot == 2 })
+		return ok
+	}, 100},
+	{"two sharers with one fence", "O3", func(rng *rand.Rand, r *record) bool {
+		h, other, ok := r.sideBySide(rng)
+		return ok && set(&h.Fence, other.Fence)
+	}, 100},
+	{"the fence of a slot goes back", "O3", func(rng *rand.Rand, r *record) bool {
+		h, ok := one(rng, r.holds, isUsed, isSharer)
+		earlier, also := one(rng, r.holds, isUsed, isSharer, func(o oracle.Hold) bool { return o.Slot == h.Slot && o.From < h.From })
+		return ok && also && set(&h.Fence, earlier.Fence-1)
+	}, 100},
+	{"a writer's fence below a sharer's", "O3", func(rng *rand.Rand, r *record) bool {
+		h, ok := one(rng, r.holds, isUsed, func(h oracle.Hold) bool { return h.Slots == 0 })
+		earlier, also := one(rng, r.holds, isUsed, isSharer, func(o oracle.Hold) bool { return o.From < h.From })
+		return ok && also && set(&earlier.Fence, h.Fence+1)
+	}, 100},
+	{"a newcomer that passes the line", "O6", func(rng *rand.Rand, r *record) bool {
+		p, ok := one(rng, r.places, func(p oracle.Place) bool { return p.Granted != oracle.Never && p.Granted > p.Joined+1 && !p.Deaf })
+		r.places = append(r.places, oracle.Place{Lock: p.Lock, Since: p.Since + 1, Joined: p.Joined + 1, Gone: p.Joined + 1, Granted: p.Joined + 1})
+		return ok
+	}, 100},
+	{"two inner calls at a time", "O1 of turns", func(rng *rand.Rand, r *record) bool {
+		turn, ok := one(rng, r.turns)
+		next, also := one(rng, r.turns, func(o oracle.Hold) bool { return o.Lock == turn.Lock && o.From > turn.From })
+		return ok && also && set(&turn.To, next.From+1)
+	}, 100},
+	{"a ticket that is adopted twice", "O9", func(rng *rand.Rand, r *record) bool {
+		t, ok := one(rng, r.tickets, isAdopted)
+		return ok && set(&t.Adopted, slices.Concat(t.Adopted, t.Adopted))
+	}, 100},
+	{"an adoption without a new fence", "O9", func(rng *rand.Rand, r *record) bool {
+		t, ok := one(rng, r.tickets, isAdopted)
+		return ok && set(&t.Passed.Fence, t.Adopted[0].Fence)
+	}, 100},
+	{"an adoption of another slot", "O9", func(rng *rand.Rand, r *record) bool {
+		t, ok := one(rng, r.tickets, isAdopted)
+		return ok && set(&t.Passed.Slot, t.Passed.Slot+1)
+	}, 100},
+	{"a hold between Pass and Adopt", "O9", func(rng *rand.Rand, r *record) bool {
+		t, ok := one(rng, r.tickets, isAdopted)
+		between := t.Passed
+		between.From, between.To = t.Passed.To+1, t.Passed.To+2
+		r.holds = append(r.holds, between)
+		return ok
+	}, 100},
+	{"an Exec that runs twice", "O10", func(rng *rand.Rand, r *record) bool {
+		e, ok := one(rng, r.execs, hasRun)
+		return ok && set(&e.Ran, slices.Concat(e.Ran, e.Ran))
+	}, 100},
+	{"an Exec that was refused and has run", "O10", func(rng *rand.Rand, r *record) bool {
+		e, ok := one(rng, r.execs, hasRun)
+		return ok && set(&e.Outcome, oracle.No)
+	}, 100},
+	{"an Exec that was confirmed and has not run", "O10", func(rng *rand.Rand, r *record) bool {
+		e, ok := one(rng, r.execs, func(e oracle.Exec) bool { return e.Outcome == oracle.Yes })
+		return ok && set(&e.Ran, nil)
+	}, 100},
+	{"an Exec of a former holder", "O10", func(rng *rand.Rand, r *record) bool {
+		e, ok := one(rng, r.execs, hasRun)
+		later, also := one(rng, r.execs, hasRun, func(o oracle.Exec) bool { return o.Under.Slot == e.Under.Slot && o.Under.Fence > e.Under.Fence })
+		return ok && also && set(&e.Ran, []int{later.Ran[0] + 1})
+	}, 100},
+}
+
+func isUsed(h oracle.Hold) bool      { return h.To > h.From }
+func isSharer(h oracle.Hold) bool    { return h.Slots > 0 }
+func isAdopted(t oracle.Ticket) bool { return len(t.Adopted) > 0 && isUsed(t.Adopted[0]) }
+func hasRun(e oracle.Exec) bool      { return len(e.Ran) > 0 }
+
+// sideBySide returns two holds that overlap.
+func (r *record) sideBySide(rng *rand.Rand) (h, other *oracle.Hold, ok bool) {
+	for _, i := range rng.Perm(len(r.holds)) {
+		h = &r.holds[i]
+		if other, ok = one(rng, r.holds, func(o oracle.Hold) bool { return isUsed(*h) && o.From < h.From && h.From < o.To }); ok {
+			break
+		}
+	}
+	return h, other, ok
 }
 
 // one returns a random element that meets all conditions, or a zero value if there is none.

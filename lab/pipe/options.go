@@ -87,6 +87,7 @@ func (s *server) dialSentinel(context.Context, string, string) (net.Conn, error)
 type callOptions struct {
 	ttl, maxHold, maxWait time.Duration
 	withReplicas          bool
+	slots                 int // of a semaphore, or lockkeeper.MaxSlots for a reader; 0 for a mutex
 }
 
 // drawOptions chooses the options of a call.
@@ -142,7 +143,7 @@ func (c *call) checkGrant(h *hold) {
 		margin = min(margin, time.Second) // see Config.Margin
 	}
 	lasts := time.Until(h.lease.Deadline())
-	left := w.server.memory.TTL(c.lock) - lasts
+	left := w.server.grants(c.lock)[h.Owner].left - lasts
 	if left < margin-w.slack() && !w.lossy && h.lease.Err() == nil {
 		w.odd(c.p.name, c.lock, fmt.Sprintf("has %s left of a margin of %s", left, margin))
 	}

@@ -34,6 +34,7 @@ type owner struct {
 	freed      oracle.Time // when a request to give it up was first answered; 0 if none was
 	replicated bool        // the replica has acknowledged its lock
 
+	turn  *hold         // the last one that has begun
 	place *oracle.Place // in the server's line
 	since []oracle.Time // when the server gave it the lock
 }
@@ -93,7 +94,7 @@ func (o *owner) held(sent oracle.Time, server int64, fence uint64) {
 }
 
 // granted records that the process has learned of the grant.
-func (o *owner) granted(now, until oracle.Time, fence uint64) {
+func (o *owner) granted(now, until oracle.Time) {
 	if until <= now && o.learned == 0 {
 		return // the news came too late to prove anything
 	}

@@ -9,6 +9,7 @@ import (
 // network, and others only on a slow one.
 type params struct {
 	settings
+	mix        *mix // nil if the history has mutexes only
 	clients    int
 	workers    int // goroutines per client
 	locks      int

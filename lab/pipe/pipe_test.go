@@ -57,6 +57,7 @@ func play(t *testing.T, seed uint64, p params) (r Result) {
 type total struct {
 	histories, lossy, broken, operations, requests, holds, taken, writes, checked, violations int
 	faults                                                                                    map[kind]int
+	paths                                                                                     map[string]int
 	pairs                                                                                     map[[2]string]bool
 }
 
@@ -76,6 +77,9 @@ func (a *total) add(r Result) {
 	a.writes += r.Writes
 	a.checked += r.Checked
 	a.violations += len(r.Violations)
+	for path, n := range r.world.paths {
+		a.paths[path] += n
+	}
 	for k, n := range r.Faults {
 		a.faults[k] += n
 	}
@@ -83,7 +87,7 @@ func (a *total) add(r Result) {
 
 // campaign plays histories, two at a time.
 func campaign(t *testing.T, first, n uint64) total {
-	sum := total{faults: make(map[kind]int), pairs: make(map[[2]string]bool)}
+	sum := total{faults: make(map[kind]int), paths: make(map[string]int), pairs: make(map[[2]string]bool)}
 	var mu sync.Mutex
 	var next, failed atomic.Uint64
 	var lanes sync.WaitGroup
@@ -94,6 +98,9 @@ func campaign(t *testing.T, first, n uint64) total {
 				p := newParams(source(seed, 1))
 				if seed%4 >= 2 {
 					p.drawOptions(source(seed, 6))
+				}
+				if seed%3 == 0 {
+					p.drawMix(source(seed, 7))
 				}
 				r := play(t, seed, p)
 				if r.world == nil { // play has reported a panic
@@ -140,6 +147,12 @@ func TestHistories(t *testing.T) {
 			if !sum.pairs[[2]string{a, b}] && sum.histories >= 500 {
 				t.Errorf("no hold has combined %s with %s", a, b)
 			}
+		}
+	}
+	for _, path := range paths {
+		t.Logf("%-40s %d", path, sum.paths[path])
+		if sum.paths[path] == 0 && sum.histories >= 500 {
+			t.Errorf("%q has never happened", path)
 		}
 	}
 	if sum.taken == 0 {
@@ -209,6 +222,19 @@ func TestLinesWithoutFaults(t *testing.T) {
 	}
 	if waited < 400 {
 		t.Errorf("only %d holds ended while a call was waiting", waited)
+	}
+}
+
+// TestSlotsWithoutFaults plays histories of sharers and writers without faults. No slot may stay free for
+// longer than a hand-off takes while the first of the line could have it.
+func TestSlotsWithoutFaults(t *testing.T) {
+	for seed := range uint64(40) {
+		p := newParams(source(seed, 1))
+		p.calm()
+		p.drawMix(source(seed, 7))
+		if r := play(t, seed, p); len(r.Violations) > 0 || r.world.longestRoom > 5*time.Millisecond {
+			t.Errorf("seed %d: a sharer has waited for %s beside a free slot; violations %v", seed, r.world.longestRoom, r.Violations)
+		}
 	}
 }
 

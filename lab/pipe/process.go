@@ -25,6 +25,7 @@ const (
 	toldHeld
 	toldGranted
 	toldTrouble // no usable answer
+	toldLate    // that a request came too late; the process ignores that if it has given the request up
 	toldUnfreed // no usable answer to a release: the process itself may still hold the lock
 )
 

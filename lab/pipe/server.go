@@ -173,9 +173,10 @@ func (s *server) run(verb string, args []string) any {
 	if verb == "EVALSHA" && !s.known[script] {
 		return errorLine("NOSCRIPT No matching script. Please use EVAL.")
 	}
-	if len(keys) == 5 && !isLock(keys[4]) {
-		keys[4] += ":kept" // a Memory never pauses for the key's real name
+	if last := len(keys) - 1; last > 0 && strings.HasSuffix(keys[last], ":lk-server") {
+		keys[last] += ":kept" // a Memory never pauses for the key's real name
 	}
+	s.w.countPath(keys, rest)
 	var reply any
 	var err error
 	if verb == "EVAL" {

@@ -6,6 +6,7 @@ import (
 	"crypto/sha1"
 	"encoding/hex"
 	"errors"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -291,12 +292,36 @@ func kindOfScript(args []string) string {
 // returns "" for a script that changes no hold.
 func scriptOf(keys, args []string) string {
 	switch {
-	case len(keys) >= 4 && !isLock(keys[1]) && len(args) >= 4 && len(args) <= 6:
-		return "acquire"
-	case len(keys) >= 4 && !isLock(keys[1]) && (len(args) == 2 || len(args) == 7 || len(args) == 8):
-		return "release"
-	case len(keys) > 0 && len(args) == 2*len(keys) && (len(keys) == 1 || isLock(keys[1])):
+	case len(keys) == 0 || !strings.HasPrefix(keys[0], prefix):
+	case strings.HasSuffix(keys[len(keys)-1], dataSuffix):
+		return "exec"
+	case len(args) > 0 && len(args) == 2*len(renewedLocks(keys)):
 		return "renew"
+	case len(args) == 6 && strings.HasPrefix(args[4], "lk1:"):
+		return transferOf(tokenOf(args[4]), tokenOf(args[0]))
+	case len(keys) >= 4 && len(args) >= 4 && len(args) <= 6:
+		return "acquire"
+	case len(keys) >= 4 && (len(args) == 2 || len(args) == 7 || len(args) == 8):
+		return "release"
 	}
 	return ""
+}
+
+// transferOf tells the uses of transfer.lua apart.
+func transferOf(from, to string) string {
+	switch {
+	case isTicket(from):
+		return "adopt"
+	case isTicket(to):
+		return "pass"
+	}
+	return ""
+}
+
+// renewedLocks returns the locks among the keys of a renewal, or nil for the keys of another script.
+func renewedLocks(keys []string) []string {
+	if len(keys) > 1 && strings.HasSuffix(keys[1], ":lk-fence") {
+		return nil
+	}
+	return slices.DeleteFunc(slices.Clone(keys), func(key string) bool { return !isLock(key) })
 }

@@ -75,7 +75,7 @@ type query struct {
 	short bool // it names the script by its hash
 	keys  []string
 	args  []string
-	owner *owner // acquire, release
+	owner *owner // acquire, adopt, release
 	again *owner // release: the owner that joins the line in the same step
 }
 
@@ -90,9 +90,9 @@ func (w *world) asks(p *process, ctx context.Context, kind string, keys, args []
 	q.call, _ = ctx.Value(callKey{}).(*call)
 	w.ops++
 	switch kind {
-	case "acquire":
+	case "acquire", "adopt":
 		place := ""
-		if len(args) > 4 {
+		if len(args) > 4 && kind == "acquire" {
 			place = args[4]
 		}
 		q.owner = w.owner(p, keys[0], args[0])
@@ -107,8 +107,11 @@ func (w *world) asks(p *process, ctx context.Context, kind string, keys, args []
 			q.again.asks(q.sent, args[3], args[6])
 			w.note(p.name, "and waits again for", keys[0], q.again.token)
 		}
+	case "pass":
+		w.owner(p, keys[0], args[4]).leaves(q.sent)
+		w.note(p.name, "passes on", keys[0], tokenOf(args[4])+" to "+tokenOf(args[0]))
 	case "renew":
-		for i, key := range keys {
+		for i, key := range renewedLocks(keys) {
 			w.note(p.name, "renews", key, tokenOf(args[2*i]))
 		}
 	}
@@ -148,7 +151,7 @@ func (w *world) answered(q *query, reply any, err error) {
 		}
 	}
 	switch q.kind {
-	case "acquire":
+	case "acquire", "adopt":
 		w.repliedTo(q, q.owner, reply, err, unsure, now)
 	case "release":
 		w.released(q, reply, err, unsure, now)
@@ -172,7 +175,11 @@ func (w *world) repliedTo(q *query, o *owner, reply any, err error, unsure bool,
 		// The request may still run. If another request has got the lock for the owner by then, it extends the TTL.
 		op.Kind, op.Outcome, op.Return = oracle.Renew, oracle.Unknown, oracle.Never
 		w.did(q, op)
-	case err != nil, word == "late":
+	case err != nil, reply == int64(0): // 0: the ticket is gone
+	case word == "late":
+		if o.heldSent > 0 {
+			told = toldLate
+		}
 	case word == "held" || word == "full" || word == "paused":
 		told = toldHeld
 		value, _ := list[1].(string)
@@ -181,15 +188,11 @@ func (w *world) repliedTo(q *query, o *owner, reply any, err error, unsure bool,
 		o.held(q.sent, digits(list[3]), fenceOf(value))
 		w.note(q.p.name, "is told: held", q.lock, value)
 	default:
-		fence := digits(reply)
-		if len(list) > 0 {
-			fence = digits(list[0])
-		}
 		until := q.sent + oracle.Time(o.ttl-marginOf(q.p.margin, o.ttl))
 		if now < until {
 			told = toldGranted
 		}
-		o.granted(now, until, uint64(fence))
+		o.granted(now, until)
 		if o.waits || o.asked > 1 { // the owner may already have the lock, by a hand-off or an earlier request
 			op.Kind = oracle.Renew
 			w.did(q, op)
@@ -197,7 +200,7 @@ func (w *world) repliedTo(q *query, o *owner, reply any, err error, unsure bool,
 		w.note(q.p.name, "is granted", q.lock, o.token)
 	}
 	// The process ignores answers for an owner that it is giving up, and the failure of a request that a later one has overtaken.
-	if q.waits() && !o.leaving && (told != toldTrouble || q.sent >= o.heldSent) {
+	if q.waits() && !o.leaving && ((told != toldTrouble && told != toldLate) || q.sent >= o.heldSent) {
 		q.p.tells(q.lock, told)
 	}
 	if q.call != nil {
@@ -227,7 +230,7 @@ func (w *world) told(p *process, payload string) (leave []context.CancelFunc) {
 	}
 	// The hand-off came after the last request that was answered "held" had been sent.
 	margin := min(marginOf(p.margin, o.ttl), time.Second)
-	o.granted(w.now(), max(o.first, o.heldSent)+oracle.Time(o.grant-margin), uint64(fence))
+	o.granted(w.now(), max(o.first, o.heldSent)+oracle.Time(o.grant-margin))
 	if !o.leaving {
 		p.tells(part[6], toldGranted)
 	}
@@ -267,7 +270,7 @@ func (w *world) released(q *query, reply any, err error, unsure bool, now oracle
 // renewed records the answer to a request with one or more renewals.
 func (w *world) renewed(q *query, reply any, err error, unsure bool, now oracle.Time) {
 	list, _ := reply.([]any)
-	for i, key := range q.keys {
+	for i, key := range renewedLocks(q.keys) {
 		o := w.owner(q.p, key, q.args[2*i])
 		ttl := millis(q.args[2*i+1])
 		op := oracle.Op{

@@ -1,16 +1,43 @@
 package pipe
 
 import (
-	"slices"
+	"cmp"
+	"fmt"
 	"strings"
+	"time"
 
+	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/lab/oracle"
 )
 
-// A truth is the state of a lock on the server.
-type truth struct {
-	holder string // OWNER:SINCE of the last known value
-	line   []string
+// A grant is a hold as the server has it.
+type grant struct {
+	slot  int
+	since int64         // in µs of the server's clock
+	left  time.Duration // until it ends
+}
+
+// grants returns the holds of a lock by their owners, see docs/PROTOCOL.md.
+func (s *server) grants(lock string) map[string]grant {
+	value, _ := s.memory.Get(lock)
+	part := strings.SplitN(value, ":", 5) // lk1 OWNER FENCE SINCE LABEL
+	if len(part) < 5 {
+		return nil
+	}
+	left := s.memory.TTL(lock)
+	if !strings.HasPrefix(part[1], "*") {
+		return map[string]grant{part[1]: {since: digits(part[3]), left: left}}
+	}
+	latest := digits(value[strings.LastIndexByte(value, ' ')+1:])
+	all := make(map[string]grant)
+	for token, text := range s.memory.Places("{" + lock + "}:lk-line:lk-places") {
+		field := strings.SplitN(text, ":", 5) // END SLOT FENCE SINCE LABEL
+		g := grant{int(digits(field[1])), digits(field[3]), left - time.Duration(latest-digits(field[0]))*time.Millisecond}
+		if g.left > -2*time.Millisecond { // the server counts in milliseconds
+			all[token] = g
+		}
+	}
+	return all
 }
 
 // A running is a kind of script that the server has run for an owner.
@@ -27,7 +54,7 @@ func (w *world) runs(kind string, keys, args []string) {
 		note(args[0])
 		return
 	}
-	for i := range keys {
+	for i := range renewedLocks(keys) {
 		note(args[2*i])
 	}
 }
@@ -38,74 +65,101 @@ func (w *world) saw(keys, args []string, reply any) {
 	if kind == "" {
 		return
 	}
-	var value string
-	var line []string
-	if kind != "renew" {
-		value, _ = w.server.memory.Get(keys[0])
-		line = w.server.memory.Line(keys[2])
-	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
+	if kind == "exec" {
+		w.sawExec(args, reply)
+		return
+	}
 	if w.runs(kind, keys, args); kind == "renew" {
 		return
 	}
-	t := w.truths[keys[0]]
-	if t == nil {
-		t = new(truth)
-		w.truths[keys[0]] = t
-	}
-	now := w.now()
-	if part := strings.SplitN(value, ":", 5); len(part) == 5 {
-		if holder := part[1] + ":" + part[3]; holder != t.holder {
-			t.holder = holder
-			if o := w.owners[part[1]]; o != nil {
-				o.since = append(o.since, now)
-				if o.place != nil && o.place.Gone == oracle.Never {
-					o.place.Granted, o.place.Gone = now, now
-				}
-				w.note("server", "gives "+keys[0]+" to", "", part[1])
-			}
+	now, lock := w.now(), keys[0]
+	grants, line := w.server.grants(lock), w.server.memory.Line(keys[2])
+	for token, g := range grants {
+		o := w.owners[token]
+		if before, had := w.grants[lock][token]; o == nil || (had && before.since == g.since) {
+			continue
 		}
-	} else {
-		t.holder = "" // in a bubble, an owner can get a lock twice within one microsecond
+		o.since = append(o.since, now)
+		if o.place != nil && o.place.Gone == oracle.Never {
+			o.place.Granted, o.place.Gone = now, now
+		}
+		if o.place == nil && kind == "acquire" { // it must not have passed those that wait
+			w.history.newcomers = append(w.history.newcomers, oracle.Place{
+				Lock: lock, Who: o.p.name, Owner: token, Since: sinceOf(kind, args, g.since), Joined: now, Gone: now, Granted: now,
+			})
+		}
+		w.note("server", "gives", lock, fmt.Sprintf("to %s, slot %d", token, g.slot))
 	}
+	w.grants[lock] = grants
+	w.sawRoom(lock, grants, line)
 	for _, token := range line {
 		if o := w.owners[token]; o != nil && o.place == nil {
-			o.place = o.joins(now, sinceOf(kind, args, reply))
-			w.note("server", "takes into the line of "+keys[0], "", token)
+			o.place = o.joins(now, sinceOf(kind, args, serverTimeOf(reply)))
+			w.note("server", "takes into the line of", lock, token)
 		}
-	}
-	if !slices.Equal(line, t.line) {
-		t.line = line
 	}
 }
 
-// sinceOf returns the time that orders a new place, in µs of the server's clock: the time that the client
-// remembers, or the present time.
-func sinceOf(kind string, args []string, reply any) int64 {
-	list, _ := reply.([]any)
-	server := int64(0)
-	if len(list) > 3 {
-		server = digits(list[3])
+// sawRoom measures for how long the first of a line is a sharer that could have a slot. w.mu must be held.
+func (w *world) sawRoom(lock string, grants map[string]grant, line []string) {
+	now := w.now()
+	since, hadRoom := w.roomSince[lock]
+	if !hadRoom {
+		since = now
 	}
+	w.longestRoom = max(w.longestRoom, time.Duration(now-since))
+	delete(w.roomSince, lock)
+	if len(line) == 0 || len(grants) >= slotsOf(line[0]) {
+		return
+	}
+	for token := range grants {
+		if slotsOf(token) == 0 {
+			return
+		}
+	}
+	w.roomSince[lock] = since
+}
+
+// slotsOf returns how many may hold a lock beside each other by an owner, or 0 for a mutex.
+func slotsOf(token string) int {
+	_, n, isSharer := strings.Cut(token, "~")
+	if !isSharer {
+		return 0
+	}
+	return cmp.Or(int(digits(n)), lockkeeper.MaxSlots)
+}
+
+// serverTimeOf returns the server's time in the answer that a lock is held, or 0.
+func serverTimeOf(reply any) int64 {
+	if list, _ := reply.([]any); len(list) > 3 {
+		return digits(list[3])
+	}
+	return 0
+}
+
+// sinceOf returns the time that orders a new place: the time that the client remembers, or the present
+// time of the server, which is given in µs.
+func sinceOf(kind string, args []string, server int64) oracle.Time {
 	at := 5
 	if kind == "release" {
 		at = 7
 	}
-	if len(args) <= at {
-		return server
+	if len(args) > at {
+		server = min(digits(args[at]), server)
 	}
-	return min(digits(args[at]), server)
+	return oracle.Time(server * 1000)
 }
 
 // joins returns a new place for the owner.
-func (o *owner) joins(now oracle.Time, since int64) *oracle.Place {
+func (o *owner) joins(now, since oracle.Time) *oracle.Place {
 	gone := oracle.Never
 	if o.leaving || o.p.closing {
 		gone = now // the request was late
 	}
 	return &oracle.Place{
-		Lock: o.lock, Who: o.p.name, Owner: o.token, Since: oracle.Time(since * 1000),
+		Lock: o.lock, Who: o.p.name, Owner: o.token, Since: since,
 		Joined: now, Gone: gone, Granted: oracle.Never, Deaf: !o.p.live,
 	}
 }
@@ -115,12 +169,13 @@ func (o *owner) joins(now oracle.Time, since int64) *oracle.Place {
 // in a line.
 func (w *world) leftovers(settled bool) {
 	for _, key := range w.server.memory.Keys() {
-		value, _ := w.server.memory.Get(key)
-		part := strings.SplitN(value, ":", 3)
-		switch {
-		case strings.HasSuffix(key, ":lk-fence"):
-		case isLock(key) && len(part) == 3 && (settled || !w.excused(part[1])):
-			w.odd("the server", key, "keeps "+value)
+		if w.server.memory.TTL(key) < 0 && !strings.Contains(key, ":lk-server") && w.happens[evicted] == 0 {
+			w.odd("the server", key, "keeps this key without a TTL")
+		}
+		for token := range w.server.grants(key) {
+			if settled || !w.excused(token) {
+				w.odd("the server", key, "keeps the hold of "+token)
+			}
 		}
 		for _, token := range w.server.memory.Line(key) {
 			if !w.excused(token) {
@@ -135,5 +190,5 @@ func (w *world) excused(token string) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	o := w.owners[token]
-	return o == nil || w.harmed(o.p.name, o.first, w.now())
+	return o == nil || isTicket(token) || w.harmed(o.p.name, o.first, w.now())
 }

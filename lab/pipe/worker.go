@@ -48,6 +48,10 @@ var errWork = errors.New("pipe: the work failed")
 // call makes one call. If it gets the lock, it holds and releases it.
 func (k *worker) call() {
 	w, p := k.w, k.slot.current()
+	if w.mix != nil && w.locks > 1 && k.rng.IntN(100) < w.mix.alls {
+		k.callAll(p)
+		return
+	}
 	i := k.rng.IntN(w.params.locks)
 	name := fmt.Sprintf("l%d", i)
 	how := byAcquire
@@ -67,7 +71,10 @@ func (k *worker) call() {
 		ttl = (ttl / 2).Truncate(time.Millisecond)
 	}
 	options := k.drawOptions(c, ttl)
-	lock := p.client.Mutex(name, options...)
+	if how != byRun {
+		c.slots = w.mix.drawSlots(k.rng, i)
+	}
+	lock := c.describe(options...)
 	if how == byDo || how == byRun {
 		k.body(ctx, c, lock, p.client.Election(name, options...))
 		return
@@ -82,8 +89,11 @@ func (k *worker) call() {
 		return
 	}
 	c.serve()
-	h := k.hold(c, lease)
-	k.release(c, h, lease)
+	if w.mix != nil {
+		k.use(k.outlive(c, lease), c)
+		return
+	}
+	k.release(c, k.hold(c, lease), lease)
 }
 
 // bounded returns the context of a call. It may have a deadline, be cancelled after a while or at a

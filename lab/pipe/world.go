@@ -22,21 +22,25 @@ type world struct {
 	slots  []*slot
 	plan   []fault
 
-	mu      sync.Mutex
-	owners  map[string]*owner
-	order   []*owner // in the order in which they were first seen
-	ran     map[running][]oracle.Time
-	truths  map[string]*truth
-	happens map[kind]int
-	pairs   map[[2]string]bool // of features that a hold has combined
-	harms   []harm
-	failed  oracle.Time // when a request of a go-redis client last failed without an answer
-	calls   int64
-	given   int // releases, by workers and at the end of bodies
-	ops     int // requests that run a script
-	log     []note
-	history history
-	all     []*process
+	mu          sync.Mutex
+	owners      map[string]*owner
+	order       []*owner // in the order in which they were first seen
+	ran         map[running][]oracle.Time
+	grants      map[string]map[string]grant // by lock, after the last script
+	paths       map[string]int              // of the scripts of sharers, see countPath
+	happens     map[kind]int
+	pairs       map[[2]string]bool // of features that a hold has combined
+	harms       []harm
+	failed      oracle.Time // when a request of a go-redis client last failed without an answer
+	calls       int64
+	nests       int // leases that reentrant calls have shared
+	given       int // releases, by workers and at the end of bodies
+	ops         int // requests that run a script
+	log         []note
+	history     history
+	roomSince   map[string]oracle.Time // by lock, see sawRoom
+	longestRoom time.Duration
+	all         []*process
 }
 
 // A history is the record for the oracles.
@@ -47,6 +51,11 @@ type history struct {
 	waits   []oracle.Wait
 	answers []oracle.Answer
 	odd     []oracle.Violation
+
+	newcomers []oracle.Place // that got a lock without a place in its line
+	turns     []oracle.Hold  // of reentrant calls; the lock is the lease that they share
+	tickets   []*ticket
+	execs     []*exec
 }
 
 // A Result is the result of one history.
@@ -137,8 +146,8 @@ func Play(seed uint64, p params) Played {
 func newWorld(seed uint64, p params) *world {
 	w := &world{
 		seed: seed, params: p, zero: time.Now().Add(-time.Second), table: newTable(p.flaw),
-		owners: make(map[string]*owner), ran: make(map[running][]oracle.Time), truths: make(map[string]*truth), happens: make(map[kind]int),
-		pairs: make(map[[2]string]bool),
+		owners: make(map[string]*owner), ran: make(map[running][]oracle.Time), grants: make(map[string]map[string]grant), happens: make(map[kind]int),
+		pairs: make(map[[2]string]bool), paths: make(map[string]int), roomSince: make(map[string]oracle.Time),
 	}
 	w.plan = plan(w.params, source(seed, 2))
 	w.server = newServer(w)
@@ -280,5 +289,9 @@ func (w *world) closeAll() {
 func (w *world) odd(who, lock, text string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+	w.oddLocked(who, lock, text)
+}
+
+func (w *world) oddLocked(who, lock, text string) {
 	w.history.odd = append(w.history.odd, oracle.Violation{Oracle: "odd", Lock: lock, At: w.now(), Text: who + " " + text})
 }

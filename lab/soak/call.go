@@ -17,15 +17,17 @@ const (
 	byAcquire = "acquire"
 	byTry     = "try"
 	byDo      = "do"
+	byAll     = "all"
 )
 
 // A call is one Acquire, Try or Do, and the hold that follows.
 type call struct {
-	w    *worker
-	id   int64
-	spec lockSpec
-	how  string
-	rng  *rand.Rand
+	w     *worker
+	id    int64
+	spec  lockSpec
+	how   string
+	rng   *rand.Rand
+	slots int // as in lockSpec
 
 	deadline int64 // the lease's last deadline in the journal
 	fence    uint64
@@ -38,8 +40,12 @@ var errWork = errors.New("soak: the work failed")
 
 // call makes one call, and reports whether the client is still open.
 func (w *worker) call(ctx context.Context, rng *rand.Rand) bool {
-	i := w.pick(rng)
-	c := &call{w: w, id: w.calls.Add(1), spec: w.Locks[i], rng: rng, how: byAcquire}
+	spec := w.Locks[w.pick(rng)]
+	if spec.Slots > 0 && rng.Float64() < 0.05 {
+		return w.callAll(ctx, rng)
+	}
+	c := &call{w: w, id: w.calls.Add(1), spec: spec, rng: rng, how: byAcquire, slots: spec.drawSlots(rng)}
+	lock := c.describe()
 	switch p := rng.Float64(); {
 	case p < 0.15:
 		c.how = byTry
@@ -53,24 +59,36 @@ func (w *worker) call(ctx context.Context, rng *rand.Rand) bool {
 	c.note(event{What: asks, Text: c.how})
 	defer c.countLate(ctx) // the call is not a waiter any more by then
 	if c.how == byDo {
-		return c.do(inner, w.locks[i])
+		return c.do(inner, lock)
 	}
-	ask := w.locks[i].Acquire
+	ask := lock.Acquire
 	if c.how == byTry {
-		ask = w.locks[i].Try
+		ask = lock.Try
 	}
 	lease, err := ask(inner)
 	if err != nil {
 		return c.failed(inner, err)
 	}
 	w.waiters.remove(c.spec.Name, c.id) // the call is not a waiter any more
+	return c.use(ctx, lease)
+}
+
+// use holds a lease, and then releases it or passes it on. It reports whether the client is still open.
+func (c *call) use(ctx context.Context, lease *lockkeeper.Lease) bool {
+	p := c.rng.Float64()
+	if c.spec.Slots > 0 && p < 0.1 {
+		lease = c.reenter(ctx, lease)
+	}
 	c.hold(ctx, lease)
+	if c.spec.Slots > 0 && p > 0.9 {
+		return c.pass(lease)
+	}
 	return c.release(lease)
 }
 
 // pick chooses a lock. It seldom takes one with long holds, or all workers would wait for those.
 func (w *worker) pick(rng *rand.Rand) int {
-	i := rng.IntN(len(w.locks))
+	i := rng.IntN(len(w.Locks))
 	if w.Locks[i].Slow && rng.Float64() < 0.75 {
 		return w.pick(rng)
 	}

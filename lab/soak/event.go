@@ -20,10 +20,10 @@ type what string
 // Events of a worker. In brackets: the fields beside At, Call and Name.
 const (
 	starts   what = "starts"   // [Text: adapter]
-	asks     what = "asks"     // a call begins [Text: acquire, try or do]
+	asks     what = "asks"     // a call begins [Text: acquire, try, do or all]
 	failed   what = "failed"   // the call ended without a lease [Text: kind, N: ns since its context ended, Error: code of a refusal]
 	stale    what = "stale"    // the call returned a lease that was over already [Fence]
-	held     what = "held"     // the call returned a lease that was valid at At [Fence, Owner, Until, N: when Until was read]
+	held     what = "held"     // the call returned a lease that was valid at At [Fence, Owner, Slots, Slot, Until, N: when Until was read]
 	renewed  what = "renewed"  // the lease's deadline has moved [Until]
 	wrote    what = "wrote"    // a commit was reported [Value, Text: its entry in the log]
 	fenced   what = "fenced"   // the database refused a write
@@ -41,6 +41,11 @@ const (
 	odd      what = "odd"      // something that must never happen [Text]
 	leak     what = "leak"     // goroutines were left [Text: their stacks]
 	bye      what = "bye"      // the worker ends
+
+	passed    what = "passed"    // the lease was passed on [Text: ticket, Until: its end, Slots]
+	adopts    what = "adopts"    // the call asks for the lock of a ticket [Text: ticket]
+	execs     what = "execs"     // before Exec, and after an answer [Text: outcome]
+	reentered what = "reentered" // the call goes on with an inner lease
 )
 
 // Events of the parent. Who is the worker that the event is about.
@@ -53,6 +58,7 @@ const (
 	gone   what = "gone"   // Who has ended [Text: what is wrong with that, or ""]
 	keys   what = "keys"   // keys that were left on the server [Text: keys, N: ns until then]
 	back   what = "back"   // the server's wall clock goes back [N: ns]
+	ran    what = "ran"    // the server has run the Exec of a call [N: position]
 
 	lostWrite what = "lost"     // a failover from At to Until has lost writes to a lock [Text: one of them]
 	replaced  what = "replaced" // from At to Until a primary did not know that another had taken its place
@@ -67,6 +73,8 @@ type event struct {
 	Name  string `json:"name,omitempty"` // of the lock
 	Fence uint64 `json:"fence,omitempty"`
 	Owner string `json:"owner,omitempty"`
+	Slots int    `json:"slots,omitempty"` // as in lockSpec
+	Slot  int    `json:"slot,omitempty"`
 	Until int64  `json:"until,omitempty"`
 	Value int64  `json:"value,omitempty"`
 	N     int64  `json:"n,omitempty"`
@@ -87,8 +95,10 @@ type journal struct {
 	file *os.File
 }
 
-func openJournal(path string) (*journal, error) {
-	f, err := os.OpenFile(path, os.O_CREATE|os.O_EXCL|os.O_WRONLY|os.O_APPEND, 0o600)
+func openJournal(path string) (*journal, error) { return appendTo(path, os.O_EXCL) }
+
+func appendTo(path string, flags int) (*journal, error) {
+	f, err := os.OpenFile(path, flags|os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600)
 	if err != nil {
 		return nil, err
 	}
@@ -159,7 +169,7 @@ func (e event) words(zero int64) string {
 		asks:      fmt.Sprintf("asks for %s (%s)", e.Name, e.Text),
 		failed:    fmt.Sprintf("does not get %s: %s", e.Name, e.Text),
 		stale:     fmt.Sprintf("gets %s, fence %d, but that is over already", e.Name, e.Fence),
-		held:      fmt.Sprintf("has %s, fence %d, until %s", e.Name, e.Fence, at(e.Until)),
+		held:      fmt.Sprintf("has %s, fence %d, slot %d of %d, until %s", e.Name, e.Fence, e.Slot, e.Slots, at(e.Until)),
 		renewed:   fmt.Sprintf("keeps %s until %s", e.Name, at(e.Until)),
 		wrote:     fmt.Sprintf("has made the counter of %s %d", e.Name, e.Value),
 		fenced:    fmt.Sprintf("is refused to write to %s", e.Name),
@@ -171,6 +181,11 @@ func (e event) words(zero int64) string {
 		asked:     strings.TrimSpace(fmt.Sprintf("request %d: %s %s for %s %s", e.Request, e.Text, e.Name, e.Owner, e.Next)),
 		answered:  strings.TrimSpace(fmt.Sprintf("request %d: %s, fence %d %s", e.Request, e.Text, e.Fence, e.Holder)),
 		heard:     fmt.Sprintf("hears that %s was handed to %s, fence %d", e.Name, e.Owner, e.Fence),
+		passed:    fmt.Sprintf("has passed %s on: %s", e.Name, e.Text),
+		adopts:    "adopts " + e.Text,
+		execs:     fmt.Sprintf("writes under %s: %s", e.Name, e.Text),
+		reentered: "goes on with an inner lease of " + e.Name,
+		ran:       fmt.Sprintf("has the write %d under %s", e.N, e.Name),
 		closing:   "closes its client",
 		closed:    fmt.Sprintf("has closed its client, after %s", time.Duration(e.N)),
 		stall:     fmt.Sprintf("gets no %s for %s", e.Text, time.Duration(e.N)),

@@ -240,6 +240,7 @@ func isUnique(write []string) bool {
 // lockOfAny returns the lock to which a key belongs.
 func lockOfAny(key string) string {
 	key, _, _ = strings.Cut(key, ":lk-")
+	key = strings.TrimSuffix(key, logSuffix)
 	if strings.HasPrefix(key, "{") {
 		key = strings.Trim(key, "{}")
 	}

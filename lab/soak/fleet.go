@@ -74,6 +74,7 @@ func (f *fleet) fill(s *slot, closeFirst bool) error {
 	a.Name, a.Routes = name, s.routes
 	a.Adapter = []string{onGoRedis, onRueidis}[s.index%2]
 	a.Database = filepath.Join(f.dir, databaseFile)
+	a.Tickets = filepath.Join(f.dir, ticketsFile)
 	a.Journal = filepath.Join(f.dir, name+journalSuffix)
 	a.Seed += uint64(s.index)<<20 + uint64(s.started)
 	a.CloseFirst, a.Lull = closeFirst, f.lull

@@ -40,19 +40,25 @@ type attempt struct {
 	reason         kind   // of failed
 	refusal        string // of failed: the code of the server's refusal
 	late           int64  // of failed: how long ago its context had ended
+
+	adopts string // a ticket
+	passed event  // zero unless the call has passed its lease on
+	exec   event  // the last one about its Exec; zero if there was none
+	ran    []int  // see oracle.Exec
 }
 
 // A span is the time in which a process surely believed that it held a lock. The belief may have
 // lasted longer.
 type span struct {
 	*attempt
-	from, to int64
-	fence    uint64
-	owner    string
-	until    int64 // the last deadline that was written down
-	end      what  // free, ended; "" if neither was written down
-	early    int64 // when the process saw the loss, if that was before the deadline
-	promises []deadline
+	from, to    int64
+	fence       uint64
+	owner       string
+	slots, slot int
+	until       int64 // the last deadline that was written down
+	end         what  // free, ended; "" if neither was written down
+	early       int64 // when the process saw the loss, if that was before the deadline
+	promises    []deadline
 }
 
 // A deadline is the end of a lease, as the lease reported it at a time.
@@ -141,6 +147,12 @@ func (h *history) follow(events []event, deaths, closings map[string]int64) {
 		id  int64
 	}
 	calls, spans := make(map[key]*attempt), make(map[key]*span)
+	runs := make(map[key][]int)
+	for _, e := range events {
+		if k := (key{e.Who, e.Call}); e.What == ran {
+			runs[k] = append(runs[k], int(e.N))
+		}
+	}
 	for _, e := range events {
 		k := key{e.Who, e.Call}
 		if e.What == asks {
@@ -148,7 +160,7 @@ func (h *history) follow(events []event, deaths, closings map[string]int64) {
 			if !dead {
 				death = math.MaxInt64
 			}
-			calls[k] = &attempt{who: e.Who, id: e.Call, name: e.Name, how: e.Text, from: e.At, to: death}
+			calls[k] = &attempt{who: e.Who, id: e.Call, name: e.Name, how: e.Text, from: e.At, to: death, ran: runs[k]}
 			h.calls = append(h.calls, calls[k])
 		}
 		call := calls[k]
@@ -158,9 +170,15 @@ func (h *history) follow(events []event, deaths, closings map[string]int64) {
 		switch e.What {
 		case failed, stale, held:
 			call.to, call.outcome, call.reason, call.late, call.refusal = e.At, e.What, kind(e.Text), e.N, e.Error
+		case adopts:
+			call.adopts = e.Text
+		case passed:
+			call.passed = e
+		case execs:
+			call.exec = e
 		}
 		if e.What == held {
-			s := &span{attempt: call, from: e.At, to: e.Until, until: e.Until, fence: e.Fence, owner: e.Owner}
+			s := &span{attempt: call, from: e.At, to: e.Until, until: e.Until, fence: e.Fence, owner: e.Owner, slots: e.Slots, slot: e.Slot}
 			s.promises = []deadline{{max(e.At, e.N), e.Until}}
 			if at, ok := closings[e.Who]; ok {
 				s.to = min(s.to, max(at, s.from)) // Close may have released the lock at any time since

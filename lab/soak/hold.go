@@ -28,6 +28,9 @@ func (c *call) hold(ctx context.Context, lease *lockkeeper.Lease) {
 
 	length, counts := c.length(), c.rng.Float64()
 	until := at + int64(length)
+	if c.slots > 0 {
+		counts = 1 // the counter is for one holder at a time
+	}
 	switch {
 	case length >= lookEvery && counts < 0.6: // most of the hold lies between the read and the write
 		c.watched(lease, func() {
@@ -43,6 +46,9 @@ func (c *call) hold(ctx context.Context, lease *lockkeeper.Lease) {
 	default:
 		c.watched(lease, func() { c.rest(ctx, lease, until) })
 	}
+	if c.spec.Slots > 0 && c.rng.Float64() < 0.5 {
+		c.exec(lease)
+	}
 	c.finish(lease)
 }
 
@@ -51,7 +57,7 @@ func (c *call) begin(lease *lockkeeper.Lease, at int64) {
 	c.checkDeadline(lease, at)
 	c.deadline, c.fence = monotonicAt(lease.Deadline()), uint64(lease.Fence())
 	// If a renewal was answered in between, the deadline is already the new one.
-	c.note(event{At: at, What: held, Fence: c.fence, Owner: lease.Owner(), Until: c.deadline, N: monotonic()})
+	c.note(event{At: at, What: held, Fence: c.fence, Owner: lease.Owner(), Slots: c.slots, Slot: lease.Slot(), Until: c.deadline, N: monotonic()})
 }
 
 // finish writes down how the hold ended.

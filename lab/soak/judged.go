@@ -17,6 +17,8 @@ type judged struct {
 	writes  []oracle.Write
 	ops     []oracle.Op
 	answers []oracle.Answer
+	execs   []oracle.Exec
+	tickets map[string]*oracle.Ticket // by their text
 	proofs  map[string][]oracle.Proof // by the owner on the server
 
 	verdict *oracle.Verdict // of leases; set when it is first needed
@@ -31,7 +33,7 @@ func (h *history) seen() *judged {
 }
 
 func (h *history) see() *judged {
-	j := &judged{h: h}
+	j := &judged{h: h, tickets: make(map[string]*oracle.Ticket)}
 	r := h.readRecord(h.events)
 	first := make(map[string]int64) // the first hold of each owner
 	for _, spans := range h.holds {
@@ -61,6 +63,9 @@ func (h *history) see() *judged {
 	}
 	for _, call := range h.calls {
 		j.answer(call)
+		if t := j.tickets[call.adopts]; t != nil && call.outcome != held && call.reason != kindLost {
+			t.Until = min(t.Until, h.since(call.from)) // the call may have taken the lock, and given it back
+		}
 	}
 	for _, e := range h.entries {
 		j.writes = append(j.writes, oracle.Write{Resource: e.Name, Who: e.Who, Fence: e.Fence, Epoch: e.Epoch, Base: e.Base, Value: e.Value})
@@ -80,19 +85,34 @@ func (h *history) since(at int64) oracle.Time {
 // valid at both.
 func (j *judged) hold(name string, s *span, proofs []oracle.Proof) {
 	hold := oracle.Hold{
-		Lock: name, Who: s.who, Owner: onServer(s.owner), Fence: s.fence,
+		Lock: name, Who: s.who, Owner: onServer(s.owner), Fence: s.fence, Slots: s.slots, Slot: s.slot,
 		From: j.h.since(s.from), To: j.h.since(s.to), Proofs: proofs,
 	}
 	if s.early > 0 {
 		hold.Early = j.h.since(s.early)
 	}
 	j.holds = append(j.holds, hold)
+	j.addKinds(s, hold)
 	at := []oracle.Time{hold.From}
 	if s.end == free {
 		at = append(at, hold.To)
 	}
 	for _, t := range at {
 		j.steps = append(j.steps, oracle.Step{Lock: name, Who: s.who, Owner: hold.Owner, Fence: s.fence, At: t})
+	}
+}
+
+// addKinds adds what a call has done with tickets and Exec. The holds of a lock come in their order.
+func (j *judged) addKinds(s *span, hold oracle.Hold) {
+	if t := j.tickets[s.adopts]; t != nil {
+		t.Adopted = append(t.Adopted, hold)
+	}
+	if s.passed.What != "" {
+		j.tickets[s.passed.Text] = &oracle.Ticket{Passed: hold, Until: j.h.since(s.passed.Until)}
+	}
+	if s.exec.What != "" {
+		outcome := map[string]oracle.Outcome{yes: oracle.Yes, no: oracle.No, dark: oracle.Unknown}[s.exec.Text]
+		j.execs = append(j.execs, oracle.Exec{Under: hold, At: j.h.since(s.exec.At), Outcome: outcome, Ran: s.ran})
 	}
 }
 
@@ -132,7 +152,10 @@ func (j *judged) leases() *oracle.Verdict {
 		for ; to < len(j.ops) && j.ops[to].Lock == j.ops[from].Lock; to++ {
 			begin, end = min(begin, j.ops[to].Call), max(end, j.ops[to].Call)
 		}
-		v := oracle.Leases(j.ops[from:to], expirySlack+j.h.setBack(begin, end))
+		var v oracle.Verdict
+		if j.h.spec(j.ops[from].Lock).Slots == 0 {
+			v = oracle.Leases(j.ops[from:to], expirySlack+j.h.setBack(begin, end))
+		}
 		j.verdict.Violations = append(j.verdict.Violations, v.Violations...)
 		j.verdict.Checked += v.Checked
 		j.verdict.Ops += v.Ops

@@ -4,10 +4,9 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
-
-	"github.com/lockkeeper/lockkeeper"
 )
 
 // checkTTLs writes down keys that would stay for ever if their owners died now.
@@ -17,7 +16,7 @@ func (r *round) checkTTLs(ctx context.Context) error {
 		return fmt.Errorf("list the keys: %w", err)
 	}
 	for _, key := range all {
-		if strings.HasSuffix(key, serverSuffix) {
+		if strings.HasSuffix(key, serverSuffix) || strings.HasSuffix(key, logSuffix) {
 			continue
 		}
 		if reply, err := r.redis.do(ctx, "PTTL", key); err == nil && reply == int64(noTTL) {
@@ -33,24 +32,43 @@ const (
 	noKey = -2
 )
 
-// heldBy returns a lock that a worker still holds, by the label in the key's value.
+// heldBy returns a lock that a worker still holds, by the label of the hold.
 func (r *round) heldBy(ctx context.Context, worker string) string {
 	for _, lock := range r.Locks {
-		reply, err := r.redis.do(ctx, "GET", lockkeeper.DefaultPrefix+lock.Name)
-		if value, _ := reply.(string); err == nil && strings.Contains(value, worker) && r.lives(ctx, lock) {
-			return fmt.Sprintf("%s of %s (%s)", lock.Name, worker, value)
+		for _, hold := range r.liveHolds(ctx, lock) {
+			if strings.Contains(hold, worker) {
+				return fmt.Sprintf("%s of %s (%s)", lock.Name, worker, hold)
+			}
 		}
 	}
 	return ""
 }
 
-// lives reports whether the key of a lock lives for longer than the margin. If a body of Do
-// outlives its lease, which Close has ended, the key is left to its TTL. That is no longer than
-// the margin by then.
-func (r *round) lives(ctx context.Context, lock lockSpec) bool {
-	reply, err := r.redis.do(ctx, "PTTL", lockkeeper.DefaultPrefix+lock.Name)
-	left, ok := reply.(int64)
-	return err == nil && ok && left > lock.TTL.Milliseconds()/10
+// liveHolds returns owner and label of the holds of a lock that live for longer than the margin,
+// without tickets. If a body of Do outlives its lease, which Close has ended, the key is left to its
+// TTL. That is no longer than the margin by then.
+func (r *round) liveHolds(ctx context.Context, lock lockSpec) (holds []string) {
+	const script = `
+local value, spare = redis.call('GET', KEYS[1]) or '', redis.call('PTTL', KEYS[1]) - ARGV[1]
+if string.sub(value, 1, 5) ~= 'lk1:*' then
+  return spare > 0 and {value} or {}
+end
+local out, all = {}, redis.call('HGETALL', KEYS[2])
+for i = 1, #all, 2 do
+  if string.match(value, '%d+$') - string.match(all[i + 1], '^%d+') < spare then
+    out[#out + 1] = 'lk1:' .. all[i] .. ':' .. all[i + 1]
+  end
+end
+return out`
+	margin := strconv.FormatInt(lock.TTL.Milliseconds()/10, 10)
+	reply, _ := r.redis.do(ctx, "EVAL", script, "2", keyOf(lock), "{"+keyOf(lock)+"}:lk-line:lk-places", margin) // no answer, no holds
+	list, _ := reply.([]any)
+	for _, hold := range list {
+		if text := hold.(string); !strings.HasPrefix(ownerOf(text), ticketMark) {
+			holds = append(holds, text)
+		}
+	}
+	return holds
 }
 
 // settle is how long keys with a short TTL may stay.
@@ -87,12 +105,12 @@ func (r *round) keysLeft(ctx context.Context) (left []string, locked bool, err e
 		return nil, false, fmt.Errorf("list the keys: %w", err)
 	}
 	for _, key := range all {
-		if strings.HasSuffix(key, fenceSuffix) || strings.HasSuffix(key, serverSuffix) {
+		if strings.HasSuffix(key, fenceSuffix) || strings.HasSuffix(key, serverSuffix) || strings.HasSuffix(key, logSuffix) {
 			continue
 		}
 		left = append(left, key)
 		for _, lock := range r.Locks {
-			locked = locked || key == lockkeeper.DefaultPrefix+lock.Name && r.lives(ctx, lock)
+			locked = locked || (key == keyOf(lock) && len(r.liveHolds(ctx, lock)) > 0)
 		}
 	}
 	return left, locked, nil
@@ -102,5 +120,9 @@ func (r *round) keysLeft(ctx context.Context) (left []string, locked bool, err e
 func (r *round) expires(ctx context.Context, key string) bool {
 	reply, err := r.redis.do(ctx, "PTTL", key)
 	left, ok := reply.(int64)
-	return err == nil && ok && left != noTTL && (left == noKey || left <= r.Linger.Milliseconds())
+	longest := r.Linger
+	if isOfGroup(key) {
+		longest += 101 * time.Second // see lua/hold.lua
+	}
+	return err == nil && ok && left != noTTL && (left == noKey || left <= longest.Milliseconds())
 }

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"sort"
@@ -37,14 +38,20 @@ const shortIdle = int64(5 * time.Millisecond)
 // part of it.
 func (h *history) idles(name string) (found []idle) {
 	var waits []*attempt
+	holds := slices.Clone(h.holds[name])
 	for _, call := range h.calls {
-		if call.name == name && call.how != byTry {
+		switch {
+		case call.name != name || call.how == byTry:
+		case call.how == byAll: // it may have this lock while it waits for another
+			holds = append(holds, &span{from: call.from, to: call.to})
+		default:
 			waits = append(waits, call)
 		}
 	}
+	slices.SortStableFunc(holds, func(a, b *span) int { return cmp.Compare(a.from, b.from) })
 	for _, q := range h.quiets {
 		last := q.At // the end of the last hold
-		for _, s := range append(slices.Clone(h.holds[name]), &span{from: q.Until, to: q.Until}) {
+		for _, s := range append(slices.Clip(holds), &span{from: q.Until, to: q.Until}) {
 			if from, to := last, min(s.from, q.Until); to-from > shortIdle {
 				if worst := longestWait(waits, idle{name: name, from: from, to: to}); worst.call != nil {
 					found = append(found, worst)
@@ -113,7 +120,7 @@ type queueing struct {
 // had the time to connect and to ask again: until then the fastest client comes first.
 func (h *history) queueings() (found []queueing) {
 	for _, call := range h.calls {
-		if call.how == byTry {
+		if call.how == byTry || call.how == byAll { // All joins one line after the other
 			continue
 		}
 		for _, q := range h.quiets {

@@ -9,7 +9,10 @@
 // It starts a redis-server of its own, which keeps its data over a restart, and worker processes
 // with a proxy each. The workers ask for a few locks, wait, give up at random moments, hold,
 // count in a SQLite database under package sqlfence, and write down when they believed that they
-// held a lock, all on one clock. Meanwhile workers are killed and stopped, connections cut,
+// held a lock, all on one clock. Two of the locks are a semaphore and a lock of readers, each with
+// some writers. Under these the workers also use All, reentrant calls, tickets and Exec.
+//
+// Meanwhile workers are killed and stopped, connections cut,
 // requests and replies lost and delayed. The server is stopped, restarted, kept busy, filled up,
 // made a replica, and denied its disk, and its rights and its clock are changed. Now and then the
 // faults pause for some seconds: then no waiter may be stranded. In a quarter of the time the

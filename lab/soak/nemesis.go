@@ -8,8 +8,6 @@ import (
 	"strings"
 	"sync"
 	"time"
-
-	"github.com/lockkeeper/lockkeeper"
 )
 
 // A nemesis does harm to a round: faults come at random times, often several at once.
@@ -229,16 +227,12 @@ func (n *nemesis) slot() *slot {
 	return n.fleet.slots[n.rng.IntN(len(n.fleet.slots))]
 }
 
-// holder returns the worker that holds a lock, by the label in the key's value. It is nil if the
+// holder returns a worker that holds a lock, by the label of its hold. It is nil if the
 // lock is free, or the server does not answer.
 func (n *nemesis) holder(name string) *slot {
 	ctx, cancel := context.WithTimeout(context.Background(), 100*time.Millisecond)
 	defer cancel()
-	reply, err := n.redis.do(ctx, "GET", lockkeeper.DefaultPrefix+name)
-	value, ok := reply.(string)
-	if err != nil || !ok {
-		return nil
-	}
+	value := strings.Join(n.liveHolds(ctx, n.spec(name)), " ")
 	for _, s := range n.fleet.slots {
 		if strings.Contains(value, s.label()) {
 			return s

@@ -49,6 +49,8 @@ var promises = []promise{
 	{"O7 no refusal for nothing", false, never, refusals},
 	{"O8 no step without belief", true, never, discipline},
 	{"O8 no deadline without a proof", true, never, deadlines},
+	{"O9 a ticket works once", true, always, tickets},
+	{"O10 Exec needs its lock", true, always, staleExecs},
 	{"nobody is stranded", false, never, stranded},
 	{"nobody is overtaken for ever", false, never, overtaken},
 	{"a cancelled wait returns", false, never, lateReturns},
@@ -108,6 +110,16 @@ func (h *history) told(found []oracle.Violation) (violations []violation) {
 func overlaps(h *history) []violation { return h.told(oracle.Overlaps(h.seen().holds)) }
 
 func fences(h *history) []violation { return h.told(oracle.Fences(h.seen().holds)) }
+
+func tickets(h *history) []violation {
+	var all []oracle.Ticket
+	for _, t := range h.seen().tickets {
+		all = append(all, *t)
+	}
+	return h.told(oracle.Tickets(all, h.seen().holds))
+}
+
+func staleExecs(h *history) []violation { return h.told(oracle.Execs(h.seen().execs)) }
 
 func earlyLosses(h *history) []violation { return h.told(oracle.Losses(h.seen().holds)) }
 

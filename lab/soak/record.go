@@ -152,6 +152,10 @@ func describe(keys, args []string) (sent []event) {
 	if last := len(keys) - 1; strings.HasSuffix(keys[last], serverSuffix) {
 		keys = keys[:last]
 	}
+	if strings.HasSuffix(keys[len(keys)-1], logSuffix) { // Exec has events of its own
+		return nil
+	}
+	keys = slices.DeleteFunc(slices.Clone(keys), isOfGroup) // the scripts of sharers are like the others but for these
 	e := event{What: asked, Name: lockOf(keys[0])}
 	if len(args) > 0 {
 		e.Owner = ownerOf(args[0])
@@ -171,6 +175,8 @@ func describe(keys, args []string) (sent []event) {
 			sent = append(sent, event{What: asked, Text: toRenew, Name: lockOf(key), Owner: ownerOf(args[2*i])})
 		}
 		return sent
+	case grown && strings.HasPrefix(e.Owner, ticketMark) && len(args) == 6: // Pass
+		e.Text, e.Owner = toRelease, ownerOf(args[4])
 	case grown && len(keys) == 2 && len(args) == 2:
 		e.Text = toRaise
 	case grown && len(args) >= 4 && len(args) <= 6:
@@ -185,6 +191,12 @@ func describe(keys, args []string) (sent []event) {
 	}
 	return []event{e}
 }
+
+// ticketMark begins the owner that has a lock between Pass and Adopt.
+const ticketMark = "ticket."
+
+// isOfGroup reports whether a key is one of those that a lock with several holders adds.
+func isOfGroup(key string) bool { return strings.Contains(key, ":lk-line:") }
 
 func lockOf(key string) string { return strings.TrimPrefix(key, lockkeeper.DefaultPrefix) }
 
@@ -238,7 +250,7 @@ func (e *event) read(script string, reply any) {
 		if reply == int64(1) || len(list) > 1 {
 			e.Text = yes
 		}
-		if len(list) > 1 {
+		if len(list) > 1 && list[0] != "slot" {
 			grant := event{}
 			grant.readGrant(reply, list)
 			e.Fence, e.Holder, e.Value = grant.Fence, grant.Holder, grant.Value
@@ -251,13 +263,19 @@ func (e *event) read(script string, reply any) {
 func (e *event) readGrant(reply any, list []any) {
 	e.Text = yes
 	if len(list) == 0 {
-		e.Fence = digits(reply)
+		text, _ := reply.(string)
+		fence, _, _ := strings.Cut(text, ":")      // a slot may follow
+		if e.Fence = digits(fence); e.Fence == 0 { // the ticket is gone
+			e.Text = nothing
+		}
 		return
 	}
 	word, _ := list[0].(string)
 	switch {
 	case word == "late":
 		e.Text = nothing
+	case word == "slot":
+		e.Fence = digits(list[1])
 	case word == paused:
 		e.Text, e.Value = paused, int64(digits(list[3]))
 	case word == "held" || word == "full":

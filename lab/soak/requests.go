@@ -303,12 +303,14 @@ func onServer(owner string) string {
 	return strings.Join(part[:min(len(part), 2)], ".")
 }
 
-// ttl returns the TTL of a lock.
-func (r *round) ttl(name string) time.Duration {
+// spec returns the description of a lock.
+func (r *round) spec(name string) lockSpec {
 	for _, lock := range r.Locks {
 		if lock.Name == name {
-			return lock.TTL
+			return lock
 		}
 	}
-	return briefTTL
+	return lockSpec{Name: name, TTL: briefTTL}
 }
+
+func (r *round) ttl(name string) time.Duration { return r.spec(name).TTL }

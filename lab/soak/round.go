@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 	"sync"
 	"time"
+
+	"github.com/lockkeeper/lockkeeper"
 )
 
 // A round is a part of a run, with a server, a database and workers of its own. Times with faults
@@ -61,6 +63,8 @@ var fewLocks = []lockSpec{
 	{Name: "soak-450", TTL: 450 * time.Millisecond, Slow: true},
 	{Name: "soak-700", TTL: 700 * time.Millisecond},
 	{Name: "soak-1000", TTL: time.Second, Slow: true},
+	{Name: "soak-slots", TTL: 400 * time.Millisecond, Slots: 3},
+	{Name: "soak-readers", TTL: 600 * time.Millisecond, Slots: lockkeeper.MaxSlots},
 }
 
 // longerLocks are for runs with a Config.FailoverPause, which has to be longer than each TTL.
@@ -69,6 +73,8 @@ var longerLocks = []lockSpec{
 	{Name: "soak-1200", TTL: 1200 * time.Millisecond, Slow: true},
 	{Name: "soak-1500", TTL: 1500 * time.Millisecond},
 	{Name: "soak-2000", TTL: 2 * time.Second, Slow: true},
+	{Name: "soak-slots", TTL: 1100 * time.Millisecond, Slots: 3},
+	{Name: "soak-readers", TTL: 1300 * time.Millisecond, Slots: lockkeeper.MaxSlots},
 }
 
 // spellLeast and spellMost are the shortest and the longest time with faults in a row. The time
@@ -128,7 +134,7 @@ func (r *round) run(ctx context.Context) (err error) {
 	}
 	pause(ctx, time.Second) // so that the round ends while the workers are busy
 	r.stop(ctx)
-	if err := r.checkKeys(ctx); err != nil || r.group == nil {
+	if err := errors.Join(r.checkKeys(ctx), r.readLogs(ctx)); err != nil || r.group == nil {
 		return err
 	}
 	return newNemesis(r).healGroup() // there may have been a failover since the last fault, on a busy machine

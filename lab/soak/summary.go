@@ -11,18 +11,20 @@ import (
 
 // A summary has the figures of one or more rounds.
 type summary struct {
-	rounds     int
-	calls      int
-	acquired   int // holds
-	handOffs   int // holds after a wait for another holder
-	cancelled  int // waits that ended with their context
-	tries      int // calls of Try that found the lock held
-	stale      int // grants that came too late
-	lost       int // leases that ended before they were given back
-	unreleased int // releases without an answer
-	commits    int
-	fenced     int
-	faults     map[string]int
+	rounds                  int
+	calls                   int
+	acquired                int // holds
+	handOffs                int // holds after a wait for another holder
+	cancelled               int // waits that ended with their context
+	tries                   int // calls of Try that found the lock held
+	stale                   int // grants that came too late
+	lost                    int // leases that ended before they were given back
+	unreleased              int // releases without an answer
+	commits                 int
+	fenced                  int
+	faults                  map[string]int
+	kinds                   map[what]int // events of tickets, reentrant calls and Exec
+	sharers, ofAll, adopted int          // holds
 
 	histories  int // histories of one lock each, searched for an order that explains the answers
 	requests   int // in them
@@ -47,7 +49,7 @@ type summary struct {
 }
 
 func newSummary() *summary {
-	return &summary{faults: make(map[string]int), announced: make(map[string]int)}
+	return &summary{faults: make(map[string]int), announced: make(map[string]int), kinds: make(map[what]int)}
 }
 
 // add adds the figures of a round.
@@ -97,6 +99,15 @@ func (s *summary) addHolds(h *history, spans []*span) {
 			}
 		}
 		end = max(end, span.to)
+		if span.slots > 0 {
+			s.sharers++
+		}
+		if span.how == byAll {
+			s.ofAll++
+		}
+		if span.adopts != "" {
+			s.adopted++
+		}
 		if span.end == ended {
 			s.lost++
 		}
@@ -123,6 +134,8 @@ func (s *summary) addEvent(e event) {
 	switch e.What {
 	case fault:
 		s.faults[e.Kind]++
+	case passed, adopts, reentered, ran:
+		s.kinds[e.What]++
 	case wrote:
 		s.commits++
 	case fenced:
@@ -166,6 +179,8 @@ func (s *summary) print(w io.Writer) {
 		s.calls, s.rounds, s.acquired, s.handOffs, s.cancelled, s.tries)
 	line("%d leases lost, %d grants too late, %d releases without an answer; %d commits, %d stale writes refused",
 		s.lost, s.stale, s.unreleased, s.commits, s.fenced)
+	line("%d holds of sharers, %d of All, %d of inner leases; %d tickets, %d adopted in %d attempts; %d writes by Exec",
+		s.sharers, s.ofAll, s.kinds[reentered], s.kinds[passed], s.adopted, s.kinds[adopts], s.kinds[ran])
 	line("%d faults of %d kinds:", s.total(), len(s.faults))
 	for _, kind := range slices.Sorted(maps.Keys(s.faults)) {
 		line("  %4d %s", s.faults[kind], kind)

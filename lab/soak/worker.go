@@ -34,6 +34,7 @@ type assignment struct {
 	Adapter    string            `json:"adapter"`
 	Database   string            `json:"database"`
 	Journal    string            `json:"journal"`
+	Tickets    string            `json:"tickets"`
 	Locks      []lockSpec        `json:"locks"`
 	Loops      int               `json:"loops"`
 	Seed       uint64            `json:"seed"`
@@ -46,6 +47,8 @@ type lockSpec struct {
 	Name string        `json:"name"`
 	TTL  time.Duration `json:"ttl"`
 	Slow bool          `json:"slow"` // few long holds, which faults meet; else many short ones
+	// Slots is the n of a semaphore, or lockkeeper.MaxSlots for readers. With 0, all calls use the mutex.
+	Slots int `json:"slots,omitempty"`
 }
 
 // A worker is a process that uses the locks.
@@ -54,7 +57,7 @@ type worker struct {
 	journal *journal
 	client  *lockkeeper.Client
 	ledger  *ledger
-	locks   []*lockkeeper.Lock
+	tickets *journal
 	calls   atomic.Int64
 	closing atomic.Bool
 	lull    atomic.Bool // no new calls
@@ -137,9 +140,10 @@ func (w *worker) serve(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	for _, spec := range w.Locks {
-		w.locks = append(w.locks, w.client.Mutex(spec.Name, lockkeeper.WithTTL(spec.TTL)))
+	if w.tickets, err = appendTo(w.Tickets, 0); err != nil {
+		return err
 	}
+	defer func() { _ = w.tickets.close() }() // each line is written at once
 	w.use(ctx)
 	w.checkLibrary()
 	return nil
@@ -158,6 +162,7 @@ func (w *worker) use(ctx context.Context) {
 		rng := rand.New(rand.NewPCG(w.Seed, uint64(w.Loops+i)))
 		loops.Go(func() { w.hurry(inner, rng) })
 	}
+	loops.Go(func() { w.adoptTickets(inner, rand.New(rand.NewPCG(w.Seed, uint64(w.Loops+briefLoops)))) })
 	pulse.Go(func() { w.pulse(inner) })
 	<-ctx.Done()
 	if !w.CloseFirst {

@@ -1,0 +1,272 @@
+package pipe
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/lab/oracle"
+)
+
+// A mix says how a history uses the other kinds of locks. The numbers are percentages of the calls.
+type mix struct {
+	slots   []int // by lock, see callOptions.slots
+	writers int   // that use the mutex
+	others  int   // that use another number of slots
+	alls    int
+	passes  int
+}
+
+// drawMix gives a history all kinds of locks.
+func (p *params) drawMix(rng *rand.Rand) {
+	p.mix = &mix{
+		writers: pick(rng, []int{0, 5, 30, 70}), others: pick(rng, []int{0, 0, 30}),
+		alls: pick(rng, []int{0, 5, 30}), passes: pick(rng, []int{0, 5, 30}),
+	}
+	for range p.locks {
+		p.mix.slots = append(p.mix.slots, pick(rng, allSlots))
+	}
+}
+
+var allSlots = []int{1, 2, 3, 5, lockkeeper.MaxSlots, lockkeeper.MaxSlots}
+
+// drawSlots chooses the kind of a call for the i-th lock.
+func (m *mix) drawSlots(rng *rand.Rand, i int) int {
+	switch {
+	case m == nil || rng.IntN(100) < m.writers:
+		return 0
+	case rng.IntN(100) < m.others:
+		return pick(rng, allSlots)
+	}
+	return m.slots[i]
+}
+
+func (c *call) name() string { return strings.TrimPrefix(c.lock, prefix) }
+
+// describe returns the lock of the call's kind.
+func (c *call) describe(options ...lockkeeper.Option) *lockkeeper.Lock {
+	switch c.slots {
+	case 0:
+		return c.p.client.Mutex(c.name(), options...)
+	case lockkeeper.MaxSlots:
+		return c.p.client.Shared(c.name(), options...)
+	}
+	return c.p.client.Semaphore(c.name(), c.slots, options...)
+}
+
+// paths are the cases that a campaign has to reach. share.lua and unshare.lua have a short path for the first four.
+var paths = []string{
+	"share: free", "share: beside others", "unshare: alone", "unshare: beside others",
+	"share: the counter is ahead", "share: others wait", "unshare: others wait",
+	"All: held", "All: failed", "reentrant: a turn", "reentrant: outlives the outer lease",
+	"ticket: adopted", "ticket: refused", "ticket: expired", "Exec: run", "Exec: refused by the server",
+}
+
+// countPath counts the state in which a script of sharers finds its lock.
+func (w *world) countPath(keys, args []string) {
+	script := map[string]string{"acquire": "share", "release": "unshare"}[scriptOf(keys, args)]
+	if script == "" || len(keys) < 6 {
+		return
+	}
+	memory := w.server.memory
+	value, _ := memory.Get(keys[0])
+	counter, _ := memory.Get(keys[1])
+	_, isHolder := w.server.grants(keys[0])[tokenOf(args[0])]
+	isGroup := strings.HasPrefix(value, "lk1:*")
+	var state string
+	switch {
+	case len(memory.Line(keys[2])) > 0:
+		state = "others wait"
+	case script == "unshare" && (!isHolder || args[1] != ""):
+		return
+	case script == "unshare" && !isGroup:
+		state = "alone"
+	case script == "share" && (w.drift != 0 || w.lossy || w.server.back > 0):
+		return // the server's time is not that of the bubble
+	case script == "share" && digits(counter) >= time.Now().UnixMicro():
+		state = "the counter is ahead"
+	case value == "":
+		state = "free"
+	case isGroup:
+		state = "beside others"
+	default:
+		return
+	}
+	w.count(script + ": " + state)
+}
+
+func (w *world) count(path string) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.paths[path]++
+}
+
+// callAll asks for several locks together. Each has a call in the record.
+func (k *worker) callAll(p *process) {
+	w, how := k.w, pick(k.rng, []string{byTry, byAcquire, byAcquire})
+	var calls []*call
+	var locks []*lockkeeper.Lock
+	for _, i := range k.rng.Perm(w.locks)[:2+k.rng.IntN(w.locks-1)] {
+		c := k.begin(p, how, fmt.Sprintf("%sl%d", prefix, i))
+		options := k.drawOptions(c, w.ttls[i])
+		c.slots, c.maxHold = w.mix.drawSlots(k.rng, i), 0 // a short one would end each wait for the next lock
+		calls, locks = append(calls, c), append(locks, c.describe(append(options, lockkeeper.WithMaxHold(0))...))
+	}
+	ctx, stop := k.bounded(w.ctx, calls[0])
+	defer stop()
+	ask := p.client.All(locks...).Acquire
+	if how == byTry {
+		ask = p.client.All(locks...).Try
+	}
+	lease, err := ask(ctx)
+	if err != nil {
+		w.count("All: failed")
+		allowed := []string{"held", "full", "unavailable", "lost"}
+		if ctx.Err() != nil || slices.ContainsFunc(calls, func(c *call) bool { return w.now() >= c.deadline(ctx) }) {
+			allowed = append(allowed, "ended") // between two locks
+		}
+		calls[0].failWhole(err, allowed...)
+		return
+	}
+	w.count("All: held")
+	for _, c := range calls {
+		c.serve()
+	}
+	k.use(lease, calls...)
+}
+
+// failWhole records the error of All or Adopt, whose cause may lie in any of their locks.
+func (c *call) failWhole(err error, allowed ...string) {
+	w := c.k.w
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	c.waited(false)
+	if c.p.closing {
+		allowed = append(allowed, "closed")
+	}
+	w.note(c.p.name, "gets none by "+c.how+" of", c.lock, err.Error())
+	w.history.answers = append(w.history.answers, oracle.Answer{Lock: c.lock, Who: c.p.name, At: w.now(), Said: saidBy(err), Allowed: allowed})
+}
+
+// use works under a lease that has a call for each of its names. Then it releases the lease, or passes it on.
+func (k *worker) use(lease *lockkeeper.Lease, calls ...*call) {
+	k.useHolds(lease, calls, k.takeAll(lease, calls))
+}
+
+func (k *worker) takeAll(lease *lockkeeper.Lease, calls []*call) (holds []*hold) {
+	for _, c := range calls {
+		h := k.w.takes(c, lease.Of(c.name()))
+		c.checkGrant(h)
+		holds = append(holds, h)
+	}
+	return holds
+}
+
+func (k *worker) useHolds(lease *lockkeeper.Lease, calls []*call, holds []*hold) {
+	w := k.w
+	k.work(calls[0], holds[0])
+	if len(calls) > 1 {
+		k.checkWhole(lease, calls, holds)
+		k.exec(lease, holds...)
+	}
+	switch {
+	case k.rng.IntN(100) < w.mix.passes && !calls[0].isInner:
+		k.pass(lease, calls, holds)
+	case len(calls) == 1:
+		k.release(calls[0], holds[0], lease)
+	default:
+		for _, h := range holds {
+			h.finish(w)
+		}
+		_ = lease.Release(context.Background()) // the results of single leases are judged, and leftovers finds what stays
+		w.forget(calls)
+	}
+}
+
+// checkWhole checks that the lease of All is valid exactly as long as each of its parts is.
+func (k *worker) checkWhole(lease *lockkeeper.Lease, calls []*call, holds []*hold) {
+	hasEnded := func(h *hold) bool { return h.lease.Err() != nil }
+	before, whole, after := slices.ContainsFunc(holds, hasEnded), lease.Err() != nil, slices.ContainsFunc(holds, hasEnded)
+	if (before && !whole) || (whole && !after) {
+		k.w.odd(calls[0].p.name, calls[0].lock, fmt.Sprintf("has a lease of All that does not end with its parts: %v", lease.Err()))
+	}
+	for i, c := range calls {
+		k.step(c, holds[i])
+	}
+}
+
+// forget records that the process of these calls does not have their locks any more.
+func (w *world) forget(calls []*call) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.given++
+	for _, c := range calls {
+		l := c.p.on(c.lock)
+		l.holds, l.until = l.holds-1, w.now()
+	}
+}
+
+// dataSuffix ends the key that Exec writes.
+const dataSuffix = "}:data"
+
+// An exec is one call of Exec.
+type exec struct {
+	holds   []*hold
+	at      oracle.Time
+	outcome oracle.Outcome
+	ran     []int
+}
+
+// exec writes under a lease. Some calls give up before the answer, so that their request can outlive the hold.
+func (k *worker) exec(lease *lockkeeper.Lease, holds ...*hold) {
+	w := k.w
+	w.mu.Lock()
+	e, id := &exec{holds: holds, at: w.now(), outcome: oracle.Unknown}, len(w.history.execs)
+	w.history.execs = append(w.history.execs, e)
+	w.mu.Unlock()
+	ctx, cancel := context.WithTimeout(context.Background(), pick(k.rng, []time.Duration{25 * w.latency, 25 * w.latency, time.Second}))
+	defer cancel()
+	_, err := lease.Exec(ctx, "SET", "{"+holds[0].Lock+dataSuffix, fmt.Sprint(id), "PX", "60000")
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.note(holds[0].Who, "has sent Exec under", holds[0].Lock, fmt.Sprint(id, ": ", err))
+	switch {
+	case err == nil:
+		e.outcome = oracle.Yes
+	case errors.Is(err, lockkeeper.ErrLost), errors.Is(err, lockkeeper.ErrNotHeld), errors.Is(err, lockkeeper.ErrClosed):
+		e.outcome = oracle.No
+	case !errors.Is(err, lockkeeper.ErrUnavailable):
+		w.oddLocked(holds[0].Who, holds[0].Lock, "gets an error of no known kind from Exec: "+err.Error())
+	}
+}
+
+// sawExec records a write that the server has run, and checks that its holds have their locks. w.mu must be held.
+func (w *world) sawExec(args []string, reply any) {
+	list, _ := reply.([]any)
+	if len(list) != 2 || list[0] != "done" {
+		w.paths["Exec: refused by the server"]++
+		return
+	}
+	w.paths["Exec: run"]++
+	e := w.history.execs[digits(args[len(args)-3])]
+	e.ran = append(e.ran, w.paths["Exec: run"])
+	for _, h := range e.holds {
+		if _, ok := w.server.grants(h.Lock)[h.Owner]; !ok || h.owner.turn != h {
+			w.oddLocked(h.Who, h.Lock, fmt.Sprintf("has written with Exec, although the hold with the fence %d does not have the lock", h.Fence))
+		}
+	}
+}
+
+func (w *world) execs() (all []oracle.Exec) {
+	for _, e := range w.history.execs {
+		for _, h := range e.holds {
+			all = append(all, oracle.Exec{Under: h.Hold, At: e.at, Outcome: e.outcome, Ran: e.ran})
+		}
+	}
+	return all
+}
