@@ -41,7 +41,7 @@ func (c *Client) All(locks ...*Lock) *Lock {
 		}
 	}
 	slices.SortStableFunc(all.parts, func(a, b *Lock) int {
-		return cmp.Or(strings.Compare(a.name, b.name), a.sharing.maxHolders()-b.sharing.maxHolders())
+		return cmp.Or(strings.Compare(a.name, b.name), a.sharing.tolerance()-b.sharing.tolerance())
 	})
 	all.parts = slices.CompactFunc(all.parts, func(a, b *Lock) bool { return a.name == b.name })
 	if n := len(all.parts); n == 0 || n > maxAll {
@@ -119,6 +119,11 @@ func (l *Lock) acquireParts(parent context.Context, how manner) (whole *Lease, l
 		err = ErrClosed
 	}
 	if len(whole.parts) > 0 {
+		for _, lock := range l.parts[len(whole.parts):] {
+			if lock.ticket != "" { // the ticket is used up, so no other call can adopt the rest
+				c.undo(lock, lock.ticket, core.Loose{})
+			}
+		}
 		c.releaseSoon(context.WithoutCancel(parent), core.Never, func(ctx context.Context) { _ = whole.releaseParts(ctx) })
 	}
 	return nil, lost, err

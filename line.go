@@ -89,12 +89,7 @@ func (ln *line) apply(now core.Instant, m core.Move) {
 		c.followLocked(func() { ln.sendQuestion(&q) }) // Close has to undo what the request takes
 	}
 	if m.Drop {
-		lock := ln.lock
-		if ln.held != nil && ln.held.Holder.isSharer() && !lock.sharing.isSharer { // the sharers behind this writer may enter now
-			leaving := *lock
-			lock = leaving.asSharer(sharing{isSharer: true})
-		}
-		c.undoLocked(lock, m.Place.Owner, m.Place.Loose, 0)
+		c.undoLocked(ln.lock, m.Place.Owner, m.Place.Loose, 0)
 	}
 	c.keeper.Watch(&ln.core)
 	if ln.core.IsEmpty() && c.lines[ln.id] == ln {

@@ -157,6 +157,7 @@ func (l *Lock) sendTransfer(ctx context.Context, bound core.Instant, args []stri
 //
 // A ticket works once. If it has expired or was adopted before, the error matches ErrLost, and the work must not be
 // done. If the error matches ErrUnavailable, the ticket may be used up, and then the lock is given back.
+// A ticket of All costs a round trip for each lock; if the first one gets no answer, the others stay until its ttl.
 func (c *Client) Adopt(ctx context.Context, ticket string, opts ...Option) (*Lease, error) {
 	var locks []*Lock
 	for part := range strings.SplitSeq(strings.TrimSpace(ticket), ",") {

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/internal/core"
+	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
 // Reentrant lets a call use the lease that its context already holds, instead of waiting for it. Such a context comes
@@ -16,7 +17,7 @@ import (
 // So an inner call passes its own context down: that of its Do, or of Bind after Acquire. The lock is given back when the outer lease and all inner ones are released.
 //
 // An inner call can't exclude more than the outer one does: a Mutex inside a Shared lock or a Semaphore, and a
-// Semaphore inside a Shared lock, return an error that matches ErrInvalid.
+// Semaphore inside a Shared lock or one with more slots, return an error that matches ErrInvalid.
 func Reentrant() Option { return option(func(l *Lock) { l.isReentrant = true }) }
 
 // boundKey is the key for which a boundContext returns itself.
@@ -52,8 +53,7 @@ func (l *Lock) noteWait(ctx context.Context) {
 
 // excludesMore reports whether a lease of the same name is too weak for a call of this lock.
 func (l *Lock) excludesMore(outer *Lease) bool {
-	mine, theirs := l.sharing, outer.lock.sharing
-	return (theirs.isSharer && !mine.isSharer) || (theirs.isReader() && !mine.isReader())
+	return l.sharing.tolerance() < outer.lock.sharing.tolerance()
 }
 
 // mendFor returns the advice for a call that waits for the lease of its own context.
@@ -186,13 +186,30 @@ func (l *Lease) applyOptions(ctx context.Context) (*Lease, error) {
 			defer timer.Stop()
 			select {
 			case <-timer.C:
-				l.loseFamily(core.HeldMost)
+				l.endOverlong()
 			case <-done:
 			case <-c.ctx.Done():
 			}
 		})
 	}
 	return l, nil
+}
+
+// endOverlong ends an inner lease at its WithMaxHold. After the margin it counts as released, as the key of another
+// lease would expire then. Otherwise work that hangs would keep its turn and the lock for ever.
+func (l *Lease) endOverlong() {
+	c := l.lock.c
+	l.loseFamily(core.HeldMost)
+	if script.Sleep(c.ctx, l.lock.kind.Terms.Margin, nil) != nil || !c.enter() {
+		return
+	}
+	defer c.done()
+	c.mu.Lock()
+	family := l.familyLocked(nil)
+	c.mu.Unlock()
+	for _, lease := range family {
+		_, _ = lease.release(c.ctx) // its own Release reports the loss
+	}
 }
 
 // familyLocked appends the lease and all its inner leases.

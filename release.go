@@ -325,6 +325,11 @@ func (l *Lock) giveUp(ctx context.Context, owner, used string, bound core.Instan
 	if err != nil {
 		return false, 0, err
 	}
+	if v, _ := reply.([]any); len(v) == 2 && v[1] == "shared" { // the sharers behind this writer may enter now
+		l.c.mu.Lock()
+		defer l.c.mu.Unlock()
+		l.c.serveLineLocked(l.keys[0])
+	}
 	return readRelease(reply)
 }
 
@@ -334,7 +339,7 @@ func readRelease(reply any) (deleted bool, server int64, err error) {
 	case int64:
 		return v == 1, 0, nil
 	case []any:
-		if len(v) == 1 {
+		if len(v) == 1 || (len(v) == 2 && v[1] == "shared") {
 			return false, number(v[0]), nil
 		}
 	}

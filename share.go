@@ -60,13 +60,11 @@ type sharing struct {
 
 func (s sharing) isReader() bool { return s.isSharer && s.slots == 0 }
 
-// maxHolders returns how many may hold the lock, the owner included.
-func (s sharing) maxHolders() int {
-	switch {
-	case !s.isSharer:
-		return 1
-	case s.isReader():
-		return MaxSlots + 1 // a reader excludes less than any semaphore
+// tolerance orders the kinds: the smaller it is, the more others an owner excludes. For a semaphore it is n, and
+// for a mutex 0.
+func (s sharing) tolerance() int {
+	if s.isReader() {
+		return MaxSlots + 1
 	}
 	return s.slots
 }
@@ -166,7 +164,7 @@ func (l *Lock) awaitShared(ctx context.Context, how manner) (*Lease, error) {
 	case n >= c.cfg.MaxQueue:
 		defer c.mu.Unlock()
 		return nil, full(g.held, l.name, n)
-	case g.placed < min(l.sharing.maxHolders(), maxPlaces):
+	case g.placed < min(l.sharing.tolerance(), maxPlaces):
 		g.placed++
 		c.mu.Unlock()
 	default:

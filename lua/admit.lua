@@ -66,13 +66,13 @@ local function serve(me)
       return true
     end
     local isSharer, isFitting = string.find(owner, '~%d+$'), fits(owner)
-    if isSharer and not isFitting then
-      return false
-    end
     local place = peek('HGET', KEYS[4], owner) or ''
     local deadline, grant, n, at = string.match(place, '^(%d+):(%d+):(%d+):()')
     local wake = deadline and string.sub(place, at, at + n - 1)
-    if deadline and tonumber(deadline) >= tonumber(us) and (wake == '' or hears(wake, owner)) then
+    local isAlive = deadline and tonumber(deadline) >= tonumber(us)
+    if isAlive and isSharer and not isFitting then
+      return false
+    elseif isAlive and (wake == '' or hears(wake, owner)) then
       if not isSharer then
         value = isFitting and select(5, handoff(last or counter())) or value
         return false

@@ -7,6 +7,7 @@
 --          6 not after, for that only, or 0  7 place (see join.lua)  8 since, as in acquire
 -- Returns: 1                                released; the lock is free or has another owner
 --          {us}                             the owner did not have the lock (any more); its place in the line is gone
+--          {us, 'shared'}                   the same, and sharers have the lock: unshare may let more of the line in
 --          {fence, us, last, others}        released, and taken again: the client was next
 --          {'held', value, ms left, us, n}  released, and the client waits again, with n before it
 -- Keeps:   only this owner's lock is released. Reserved fences that the owner has not used are free again.
@@ -31,7 +32,10 @@ local t = redis.call('TIME')
 local us = t[1] .. string.sub('000000' .. t[2], -6)
 if not ours then
   redis.pcall('HDEL', KEYS[4], string.sub(mine, 5, -2))
-  redis.pcall('ZREM', KEYS[3], string.sub(mine, 5, -2))
+  local hadPlace = redis.pcall('ZREM', KEYS[3], string.sub(mine, 5, -2)) == 1 and not ARGV[3]
+  if hadPlace and type(value) == 'string' and string.find(value, '^lk1:[^:]*~') and redis.call('EXISTS', KEYS[3]) == 1 then
+    return {us, 'shared'}
+  end
   return {us}
 end
 

@@ -21,10 +21,10 @@ local value = peek('GET', KEYS[1])
 -- include: handoff.lua
 -- include: group.lua
 local to, from, ttl = string.sub(ARGV[1], 5, -2), string.sub(ARGV[5], 5, -2), ARGV[2]
-local hold, till = holdOf(from, value, KEYS[5], KEYS[6], ms)
-local isDone = not hold
-if isDone then
-  hold, till = holdOf(to, value, KEYS[5], KEYS[6], ms)
+local hold, till = holdOf(to, value, KEYS[5], KEYS[6], ms) -- first: a late request may have given the former owner another slot
+local isDone = hold and to ~= from
+if not hold then
+  hold, till = holdOf(from, value, KEYS[5], KEYS[6], ms)
 end
 local slot, fence, rest = string.match(hold or '', '^(%d+):(%d+):(.*)$')
 if not slot then

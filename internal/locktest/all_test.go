@@ -134,6 +134,15 @@ func TestLeaseOfAll(t *testing.T) {
 	})
 }
 
+// Unlike a semaphore with one slot, the mutex excludes readers.
+func TestMutexCountsBeforeOneSlot(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c := newServer().client(t)
+		mustTry(t, c.All(c.Semaphore("a", 1), c.Mutex("a")))
+		wantHeld(t, c.Shared("a"))
+	})
+}
+
 func TestInvalidAll(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		s := newServer()

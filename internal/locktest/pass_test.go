@@ -129,6 +129,45 @@ func TestPassAndAdoptWithLostAnswers(t *testing.T) {
 	})
 }
 
+// A late request of the former owner takes a second slot before Pass asks again.
+func TestRepeatedPassKeepsItsSlot(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		s := newServer()
+		c, w := s.process(t)
+		lock := c.Semaphore("orders", 3)
+		if _, err := c.Adopt(t.Context(), mustPass(t, mustTry(t, lock), time.Hour)); err != nil { // now the server knows the scripts
+			t.Fatal(err)
+		}
+		var askAgain func() (any, error)
+		w.breaks(once(func(_ context.Context, _ call, run func() (any, error)) (any, error) {
+			askAgain = run
+			return run()
+		}))
+		lease := mustTry(t, lock)
+		w.breaks(once(func(_ context.Context, _ call, run func() (any, error)) (any, error) {
+			_, _ = run()
+			_, _ = askAgain()
+			return nil, errNetwork
+		}))
+		adopted, err := c.Adopt(t.Context(), mustPass(t, lease, time.Hour))
+		if err != nil || adopted.Slot() != lease.Slot() {
+			t.Errorf("the slot %d was passed on, and %+v adopted: %v", lease.Slot(), adopted, err)
+		}
+	})
+}
+
+func TestHalfAdoptedTicketKeepsNoLock(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		s := newServer()
+		c := s.client(t)
+		ticket := mustPass(t, mustTry(t, c.All(c.Mutex("a"), c.Mutex("b"), c.Shared("c"), c.Mutex("d"))), time.Hour)
+		s.Del("lockkeeper:b")
+		_, err := s.client(t).Adopt(t.Context(), ticket)
+		wantErr(t, err, lockkeeper.ErrLost)
+		s.wantOnlyCounters(t)
+	})
+}
+
 // The fences of the turns before a Pass are not in the lock's value.
 func TestAdoptedFenceExceedsAllTurns(t *testing.T) {
 	bubble(t, func(t *testing.T) {

@@ -144,11 +144,31 @@ func TestInnerLeaseEnds(t *testing.T) {
 	})
 }
 
+func TestInnerCallThatHangsBeyondItsMaxHoldKeepsNoLock(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		s := newServer()
+		c := newClient(t, s.wire(), lockkeeper.Config{Margin: time.Second})
+		lock := c.Mutex("orders", lockkeeper.Reentrant())
+		ctx, outer := holding(t, t.Context(), lock)
+		ctx, inner := holding(t, ctx, c.Mutex("orders", lockkeeper.Reentrant(), lockkeeper.WithMaxHold(time.Minute)))
+		holding(t, ctx, lock)
+		mustRelease(t, outer)
+		settled(time.Minute + time.Second - ms)
+		wantKey(t, s, "lockkeeper:orders", true) // the work has the margin to stop
+		settled(2 * ms)
+		wantKey(t, s, "lockkeeper:orders", false)
+		wantErr(t, inner.Release(ctx), lockkeeper.ErrLost)
+	})
+}
+
 // https://github.com/redisson/redisson/issues/4796
 func TestUpgradeIsRefused(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := newServer().client(t)
-		kinds := []*lockkeeper.Lock{c.Shared("a", lockkeeper.Reentrant()), c.Semaphore("a", 2, lockkeeper.Reentrant()), c.Mutex("a", lockkeeper.Reentrant())}
+		kinds := []*lockkeeper.Lock{
+			c.Shared("a", lockkeeper.Reentrant()), c.Semaphore("a", 2, lockkeeper.Reentrant()),
+			c.Semaphore("a", 1, lockkeeper.Reentrant()), c.Mutex("a", lockkeeper.Reentrant()),
+		}
 		for i, outer := range kinds {
 			ctx, lease := holding(t, t.Context(), outer)
 			for j, inner := range kinds {

@@ -378,6 +378,37 @@ func TestWriterThatGivesUpWakesTheReadersBehindIt(t *testing.T) {
 }
 
 // https://github.com/redisson/redisson/issues/5762
+// The writer has last heard of another writer, and does not know that readers have the lock now.
+func TestWriterThatGivesUpAfterAHandOffWakesTheReaders(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		s := newServer()
+		holder := mustTry(t, s.client(t).Mutex("orders"))
+		first := linesUp(t.Context(), s.client(t).Shared("orders"))
+		ctx, cancel := context.WithCancel(t.Context())
+		linesUp(ctx, s.client(t).Mutex("orders"))
+		second := linesUp(t.Context(), s.client(t).Shared("orders"))
+		mustRelease(t, holder)
+		must(t, "the first reader", first)
+		cancel()
+		must(t, "the second reader", second)
+	})
+}
+
+// In a rolling update, the place of a dead process with the former n never fits.
+func TestDeadSharerAtTheHeadKeepsNoOtherOut(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		s := newServer()
+		fill(t, s.client(t).Semaphore("orders", 2), 2)
+		c, w := s.process(t)
+		ctx, cancel := context.WithCancel(t.Context())
+		linesUp(ctx, c.Semaphore("orders", 2))
+		w.dies()
+		cancel()
+		start := time.Now()
+		arrives(t, "the caller with more slots", waits(t.Context(), s.client(t).Semaphore("orders", 3))).wantWithin(t, start, 6*time.Second)
+	})
+}
+
 func TestSharerWithoutMessagesPolls(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		s := newServer()

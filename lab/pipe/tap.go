@@ -248,7 +248,7 @@ func (w *world) released(q *query, reply any, err error, unsure bool, now oracle
 	case unsure:
 		op.Outcome, op.Return = oracle.Unknown, oracle.Never
 	case err != nil:
-	case len(list) == 1:
+	case len(list) == 1, len(list) == 2:
 		op.Outcome = oracle.No
 	}
 	var refused *lockkeeper.ReplyError

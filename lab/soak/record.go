@@ -247,10 +247,10 @@ func (e *event) read(script string, reply any) {
 	case toAcquire:
 		e.readGrant(reply, list)
 	case toRelease:
-		if reply == int64(1) || len(list) > 1 {
+		if reply == int64(1) || len(list) > 2 {
 			e.Text = yes
 		}
-		if len(list) > 1 && list[0] != "slot" {
+		if len(list) > 2 && list[0] != "slot" {
 			grant := event{}
 			grant.readGrant(reply, list)
 			e.Fence, e.Holder, e.Value = grant.Fence, grant.Holder, grant.Value
