@@ -68,6 +68,54 @@ func TestHandOffOutOfMemory(t *testing.T) {
 	})
 }
 
+// Sharers renew, release and serve the line even if the memory is full.
+func TestSharersOutOfMemory(t *testing.T) {
+	withRedis(t, func(t *testing.T, s *real) {
+		client := func() *lockkeeper.Client {
+			return newClient(t, bridgeTo(t, s.Server), lockkeeper.Config{TTL: time.Hour})
+		}
+		c := client()
+		unwanted := fill(t, c.Shared("other"), 3)
+		leases := fill(t, c.Semaphore("orders", 2), 2)
+		var waiters []<-chan outcome
+		for i, lock := range []*lockkeeper.Lock{client().Semaphore("orders", 2), client().Mutex("orders"), client().Shared("orders"), client().Shared("orders")} {
+			waiters = append(waiters, waits(t.Context(), lock))
+			s.listed(t, int64(i+1))
+		}
+		s.Do(t, "CONFIG", "SET", "maxmemory-policy", "noeviction")
+		s.Do(t, "CONFIG", "SET", "maxmemory", "1")
+		defer s.Do(t, "CONFIG", "SET", "maxmemory", "0")
+		_, err := c.Shared("other").Try(t.Context())
+		wantErr(t, err, lockkeeper.ErrUnavailable)
+		use := func(leases ...*lockkeeper.Lease) {
+			t.Helper()
+			for _, lease := range leases {
+				if err := lease.Extend(t.Context(), 2*time.Hour); err != nil {
+					t.Errorf("Extend of %v: %v", lease, err)
+				}
+				mustRelease(t, lease)
+			}
+		}
+		next := func(i int) *lockkeeper.Lease {
+			t.Helper()
+			o := soon(t, "a waiter", waiters[i])
+			if o.err != nil {
+				t.Fatalf("waiter %d: %v", i, o.err)
+			}
+			return o.lease
+		}
+		use(append(unwanted, leases[0])...)
+		use(next(0), leases[1])
+		use(next(1))
+		use(next(2), next(3))
+		for _, key := range []string{"lockkeeper:other", ordersKey, lineKey, lineKey + ":lk-line"} {
+			if s.exists(t, key) {
+				t.Errorf("%s is left", key)
+			}
+		}
+	})
+}
+
 // A replica refuses every script that could hand over, and changes nothing.
 func TestHandOffReplica(t *testing.T) {
 	t.Parallel()

@@ -20,6 +20,7 @@ type params struct {
 	latency    time.Duration   // the longest usual delay in one direction
 	think      time.Duration   // the longest usual time between two calls of a worker
 	length     time.Duration   // the longest time for a short hold
+	roomWithin time.Duration   // in which a sharer at the head of a line must get a free slot; 0 is any time
 	faults     int
 	ofRequests int    // the percentage of faults that hit one request
 	lossy      bool   // some faults break an assumption of GUARANTEES.md

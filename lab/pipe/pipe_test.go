@@ -232,8 +232,10 @@ func TestSlotsWithoutFaults(t *testing.T) {
 		p := newParams(source(seed, 1))
 		p.calm()
 		p.drawMix(source(seed, 7))
-		if r := play(t, seed, p); len(r.Violations) > 0 || r.world.longestRoom > 5*time.Millisecond {
-			t.Errorf("seed %d: a sharer has waited for %s beside a free slot; violations %v", seed, r.world.longestRoom, r.Violations)
+		p.roomWithin, p.mix.passes = 5*time.Millisecond, 0 // waiters find the end of a ticket only by asking
+		if r := play(t, seed, p); len(r.Violations) > 0 {
+			r.Tell(t.Output())
+			t.Fail()
 		}
 	}
 }

@@ -102,14 +102,16 @@ func (w *world) saw(keys, args []string, reply any) {
 	}
 }
 
-// sawRoom measures for how long the first of a line is a sharer that could have a slot. w.mu must be held.
+// sawRoom checks for how long the first of a line is a sharer that could have a slot. w.mu must be held.
 func (w *world) sawRoom(lock string, grants map[string]grant, line []string) {
 	now := w.now()
 	since, hadRoom := w.roomSince[lock]
 	if !hadRoom {
 		since = now
 	}
-	w.longestRoom = max(w.longestRoom, time.Duration(now-since))
+	if waited := time.Duration(now - since); w.roomWithin > 0 && waited > w.roomWithin {
+		w.oddLocked("the server", lock, fmt.Sprintf("has let a sharer wait beside a free slot for %s", waited))
+	}
 	delete(w.roomSince, lock)
 	if len(line) == 0 || len(grants) >= slotsOf(line[0]) {
 		return

@@ -22,25 +22,24 @@ type world struct {
 	slots  []*slot
 	plan   []fault
 
-	mu          sync.Mutex
-	owners      map[string]*owner
-	order       []*owner // in the order in which they were first seen
-	ran         map[running][]oracle.Time
-	grants      map[string]map[string]grant // by lock, after the last script
-	paths       map[string]int              // of the scripts of sharers, see countPath
-	happens     map[kind]int
-	pairs       map[[2]string]bool // of features that a hold has combined
-	harms       []harm
-	failed      oracle.Time // when a request of a go-redis client last failed without an answer
-	calls       int64
-	nests       int // leases that reentrant calls have shared
-	given       int // releases, by workers and at the end of bodies
-	ops         int // requests that run a script
-	log         []note
-	history     history
-	roomSince   map[string]oracle.Time // by lock, see sawRoom
-	longestRoom time.Duration
-	all         []*process
+	mu        sync.Mutex
+	owners    map[string]*owner
+	order     []*owner // in the order in which they were first seen
+	ran       map[running][]oracle.Time
+	grants    map[string]map[string]grant // by lock, after the last script
+	paths     map[string]int              // of the scripts of sharers, see countPath
+	happens   map[kind]int
+	pairs     map[[2]string]bool // of features that a hold has combined
+	harms     []harm
+	failed    oracle.Time // when a request of a go-redis client last failed without an answer
+	calls     int64
+	nests     int // leases that reentrant calls have shared
+	given     int // releases, by workers and at the end of bodies
+	ops       int // requests that run a script
+	log       []note
+	history   history
+	roomSince map[string]oracle.Time // by lock, see sawRoom
+	all       []*process
 }
 
 // A history is the record for the oracles.
