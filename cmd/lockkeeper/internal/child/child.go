@@ -10,6 +10,7 @@ import (
 	"os/exec"
 	"os/user"
 	"runtime"
+	"syscall"
 	"time"
 )
 
@@ -192,6 +193,8 @@ type attendant struct {
 	kill   <-chan time.Time
 	killed bool
 
+	fatalCode int // the exit code of the command if the last SIGHUP or SIGQUIT ends it; 0 before these
+
 	leftTasks bool // the command has ended, and the rest of its group is for the Background
 }
 
@@ -210,6 +213,7 @@ func (a *attendant) attend(ctx context.Context) (code int) {
 			continue
 		case code = <-exited:
 			exited = nil
+			a.noteExit(code)
 			linger = time.After(lingerMost)
 		case <-look:
 			pause = min(2*pause, 50*time.Millisecond)
@@ -219,8 +223,7 @@ func (a *attendant) attend(ctx context.Context) (code int) {
 			}
 			continue
 		case sig := <-a.Signals:
-			a.killed = a.killed || sig == os.Kill
-			a.group.signal(sig)
+			a.passOn(sig)
 			continue
 		case sig := <-a.group.keys:
 			a.group.signal(sig)
@@ -236,6 +239,7 @@ func (a *attendant) attend(ctx context.Context) (code int) {
 			continue
 		case <-done:
 			done = nil
+			a.group.includeDetached()
 			a.end(a.deadline())
 			continue
 		}
@@ -246,6 +250,27 @@ func (a *attendant) attend(ctx context.Context) (code int) {
 			a.group.kill() // what was being started then
 		}
 		look = time.After(pause)
+	}
+}
+
+// passOn sends a signal to the group. One that tells the command to end also reaches its descendants in other
+// sessions. SIGHUP and SIGQUIT may ask for a reload or a dump instead, so they count only if the command dies of them.
+func (a *attendant) passOn(sig os.Signal) {
+	switch sig {
+	case syscall.SIGINT, syscall.SIGTERM, syscall.SIGKILL:
+		a.group.includeDetached()
+	case syscall.SIGHUP, syscall.SIGQUIT:
+		a.group.noteSessions()
+		a.fatalCode = 128 + int(sig.(syscall.Signal))
+	}
+	a.killed = a.killed || sig == os.Kill
+	a.group.signal(sig)
+}
+
+// noteExit takes a command that has died of a signal from passOn as told to end.
+func (a *attendant) noteExit(code int) {
+	if code != 0 && code == a.fatalCode {
+		a.group.includeDetached()
 	}
 }
 

@@ -252,6 +252,64 @@ func TestOtherGroups(t *testing.T) {
 	}
 }
 
+// TestOtherSessions: a descendant with its own session, as su -c makes one, ends with a command that is told to end.
+func TestOtherSessions(t *testing.T) {
+	needOnLinux(t, "setsid")
+	const stubborn = `trap "" TERM HUP; echo $$ >%s; while :; do sleep 1; done`
+	for name, script := range map[string]string{
+		"its parents live":         "setsid -w sh -c '" + stubborn + "'; echo never",
+		"an orphan in its session": "export S='" + stubborn + `'; setsid -w env -i S="$S" sh -c '(sh -c "sleep 0.1; $S" &); exec sleep 600'; echo never`,
+	} {
+		for _, sig := range []os.Signal{nil, syscall.SIGTERM, syscall.SIGHUP} { // nil ends the context
+			t.Run(fmt.Sprint(name, ", ", sig), func(t *testing.T) {
+				t.Parallel()
+				path, pid := ready(t)
+				command, signals := marked(fmt.Sprintf(script, path), nil), make(chan os.Signal, 1)
+				command.Grace, command.Signals = 50*time.Millisecond, signals
+				ctx, cancel := context.WithCancel(t.Context())
+				defer cancel()
+				pids := make(chan int, 1)
+				go func() {
+					if pids <- pid(); sig == nil {
+						cancel()
+					} else {
+						signals <- sig
+					}
+				}()
+				if code, err := command.Run(ctx); code <= 128 || err != nil {
+					t.Errorf("code %d, %v", code, err)
+				}
+				if n := <-pids; runs(n) {
+					_ = syscall.Kill(n, syscall.SIGKILL)
+					t.Errorf("process %d runs on", n)
+				}
+			})
+		}
+	}
+}
+
+// TestDaemonOutlivesAStop: a daemon whose parent has ended is no descendant any more.
+func TestDaemonOutlivesAStop(t *testing.T) {
+	needOnLinux(t, "setsid")
+	t.Parallel()
+	path, pid := ready(t)
+	ctx, cancel := context.WithCancel(t.Context())
+	pids := make(chan int, 1)
+	go func() {
+		pids <- pid()
+		cancel()
+	}()
+	script := "daemon=$(setsid -f sh -c 'echo $$; exec sleep 600 >&-'); echo $daemon >" + path + "; exec sleep 600"
+	if code, err := marked(script, nil).Run(ctx); code != 128+15 || err != nil {
+		t.Errorf("code %d, %v", code, err)
+	}
+	daemon := <-pids
+	if !runs(daemon) {
+		t.Fatal("the daemon has ended with the command")
+	}
+	_ = syscall.Kill(daemon, syscall.SIGKILL)
+}
+
 // TestUnmarked: a guard that has no mark to go by kills the group only, not the session.
 func TestUnmarked(t *testing.T) {
 	needOnLinux(t, "pgrep")

@@ -8,9 +8,10 @@
 //
 // With a [Background], what a command leaves behind may finish, as under cron.
 //
-// Processes that leave the session on purpose, as daemons do with setsid, are left alone. On Linux this
-// process becomes their parent, and reaps them when they have ended: it can be the first process of a
-// container.
+// Processes that leave the session, as daemons do with setsid, are left alone when the command ends by
+// itself. On Linux this process becomes their parent, and reaps them when they have ended: it can be the
+// first process of a container. When the command is told to end, those that are still its descendants, as
+// under su -c, end with it on Linux.
 //
 // If this process is killed, the group is killed as well, by a shell that runs beside it. Without a
 // shell, Linux kills the command, but not the processes that it has started. Neither can kill processes

@@ -21,6 +21,9 @@ type group struct {
 	guard    *guard       // nil where there is no shell
 	terminal *terminal    // nil if the command does not get one
 
+	isToldToEnd bool         // so descendants in other sessions are kin too
+	sessions    map[int]bool // of the descendants, at the last look into all sessions
+
 	exited chan int            // gets the exit code of the command
 	halted chan syscall.Signal // gets the signal that has stopped the command, if it has a terminal
 	keys   <-chan os.Signal    // Ctrl-Z for the group that this process got
@@ -116,6 +119,9 @@ func (g *group) signal(signals ...os.Signal) {
 		}
 	}
 }
+
+// includeDetached makes the command's descendants in other sessions end with it.
+func (g *group) includeDetached() { g.isToldToEnd = true }
 
 // terminate tells the group and its kin to end. A stopped process must be continued to get the signal.
 func (g *group) terminate() { g.signal(syscall.SIGTERM, syscall.SIGCONT) }

@@ -121,6 +121,10 @@ func (g *group) gone() bool {
 	return err != nil || info.active == 0
 }
 
+// includeDetached and noteSessions do nothing: no process leaves a job.
+func (g *group) includeDetached() {}
+func (g *group) noteSessions()    {}
+
 func (g *group) stopped(syscall.Signal, func() bool) {}
 
 // release does nothing: a job ends with this process.

@@ -74,27 +74,49 @@ func ourSession() int {
 	return session
 }
 
-// A process is one of our session, as the system shows it.
+// A process is what the system shows of one.
 type process struct {
-	id, parent, group int
-	ended             bool // and was not waited for yet
+	id, parent, group, session int
+	ended                      bool // and was not waited for yet
 }
 
-// others returns the kin of the command that has left its group but not our session, such as the
-// processes that timeout runs, and the jobs of some shells. Kin are all processes that the command has
-// started, directly or not. While their parents live, these lead to them; afterwards this process is
-// their parent, and they have the mark. others reaps those that have ended.
-func (g *group) others() []int {
-	self, all := os.Getpid(), sessionProcesses()
-	kin := make(map[int]bool)
+// findKin returns the processes that the command has started, directly or not. While their parents live,
+// these lead to them. Afterwards this process is their parent, and they have the mark, or were seen before.
+//
+// With inAllSessions it also follows descendants into sessions of their own, and remembers these: all
+// processes of such a session stem from the one that made it. A daemon that no parent leads to is no kin.
+func (g *group) findKin(all []process, inAllSessions bool) map[int]bool {
+	self, ours := os.Getpid(), ourSession()
+	kin, sessions := make(map[int]bool), make(map[int]bool)
+	isKin := func(p process) bool {
+		if p.session != ours {
+			return inAllSessions && (kin[p.parent] || (p.parent == self && (g.known[p.id] || sessions[p.session] || g.sessions[p.session])))
+		}
+		return p.group == g.id || kin[p.parent] || (p.parent == self && (g.known[p.id] || g.marked(p.id)))
+	}
 	for grown := true; grown; {
 		grown = false
 		for _, p := range all {
-			if !kin[p.id] && (p.group == g.id || kin[p.parent] || p.parent == self && (g.known[p.id] || g.marked(p.id))) {
-				kin[p.id], grown = true, true
+			if !kin[p.id] && isKin(p) {
+				kin[p.id], sessions[p.session], grown = true, true, true
 			}
 		}
 	}
+	if inAllSessions {
+		g.sessions = sessions
+	}
+	return kin
+}
+
+// noteSessions remembers the sessions of the command's descendants, in case a signal is about to end their parents.
+func (g *group) noteSessions() { g.findKin(listProcesses(), true) }
+
+// others returns the kin of the command that has left its group, such as the processes that timeout runs, and
+// the jobs of some shells. Kin that has left our session too, as under su -c, counts only once the command
+// was told to end. others reaps those that have ended.
+func (g *group) others() []int {
+	self, all := os.Getpid(), listProcesses()
+	kin := g.findKin(all, g.isToldToEnd)
 	g.known = kin
 	var others []int
 	for _, p := range all {
@@ -118,15 +140,17 @@ func (g *group) marked(pid int) bool {
 	return err == nil && bytes.Contains(env, []byte(g.mark))
 }
 
-// sessionProcesses returns nothing where there is no /proc: then only the group is known.
-func sessionProcesses() []process {
+// listProcesses returns nothing where /proc does not show our processes: then only the group is known.
+func listProcesses() []process {
+	if ourSession() < 0 {
+		return nil
+	}
 	dir, err := os.Open("/proc")
 	if err != nil {
 		return nil
 	}
 	names, _ := dir.Readdirnames(-1) // what there is
 	_ = dir.Close()
-	session := ourSession()
 	var all []process
 	for _, name := range names {
 		if name[0] < '0' || name[0] > '9' {
@@ -136,7 +160,7 @@ func sessionProcesses() []process {
 		if err != nil {
 			continue // it has ended
 		}
-		if p, of, ok := parseStat(string(stat)); ok && of == session {
+		if p, ok := parseStat(string(stat)); ok {
 			all = append(all, p)
 		}
 	}
@@ -145,16 +169,16 @@ func sessionProcesses() []process {
 
 // parseStat reads a line of /proc/*/stat: id (name) state parent group session and so on. The
 // name can have anything in it.
-func parseStat(line string) (p process, session int, ok bool) {
+func parseStat(line string) (p process, ok bool) {
 	const threads = 17
 	last := strings.LastIndexByte(line, ')')
 	fields := strings.Fields(line[last+1:])
 	if len(fields) <= threads {
-		return p, 0, false
+		return p, false
 	}
 	_, err := fmt.Sscan(line, &p.id)
-	_, ferr := fmt.Sscan(strings.Join(fields[1:4], " "), &p.parent, &p.group, &session)
+	_, ferr := fmt.Sscan(strings.Join(fields[1:4], " "), &p.parent, &p.group, &p.session)
 	// The first thread may have ended before the others.
 	p.ended = strings.Contains("ZXx", fields[0]) && (fields[threads] == "0" || fields[threads] == "1")
-	return p, session, err == nil && ferr == nil
+	return p, err == nil && ferr == nil
 }

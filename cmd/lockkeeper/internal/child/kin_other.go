@@ -19,3 +19,5 @@ func ourSession() int { return -1 }
 
 // others returns nothing: only the group is known here.
 func (*group) others() []int { return nil }
+
+func (*group) noteSessions() {}

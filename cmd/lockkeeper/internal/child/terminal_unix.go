@@ -98,6 +98,7 @@ func (t *terminal) stopped(g *group, sig syscall.Signal, over func() bool) {
 	_ = syscall.Kill(0, syscall.SIGTTIN)
 	time.Sleep(standstill)
 	if over() {
+		g.includeDetached()
 		g.kill() // before it does anything more
 		return
 	}
