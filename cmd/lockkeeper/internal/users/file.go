@@ -3,6 +3,8 @@ package users
 import (
 	"bytes"
 	"crypto/rand"
+	"encoding/base64"
+	"encoding/hex"
 	"errors"
 	"fmt"
 	"regexp"
@@ -90,6 +92,9 @@ func parse(line string) (*user, error) {
 	if len(words) > 1 && isUnsupportedHash(words[1]) {
 		return nil, fmt.Errorf("the second word of %s is no bcrypt hash, and other hashes are not supported; make a new line with htpasswd -nB %s, or with: lockkeeper serve user %s", name, name, name)
 	}
+	if len(words) == 2 && isSecret(words[1]) {
+		return nil, fmt.Errorf("only the role of %s is missing; add a space and %s or %s at the end of the line", name, look, act)
+	}
 	if len(words) != 3 || words[2] != look && words[2] != act {
 		return nil, fmt.Errorf("write a name, a hash or token, and %s or %s; this makes such a line: lockkeeper serve user %s", look, act, name)
 	}
@@ -99,25 +104,44 @@ func parse(line string) (*user, error) {
 	switch {
 	case u.hashed && cost > maxCost:
 		return nil, fmt.Errorf("the hash of %s has the cost %d, and each login would take seconds; use %d at most", name, cost, maxCost)
-	case !u.hashed && len(u.secret) < minToken:
+	case !u.hashed && !isSecret(u.secret):
 		return nil, fmt.Errorf("the second word of %s is no bcrypt hash, and no token of %d characters or more; this makes such a line: lockkeeper serve user %s", name, minToken, name)
 	}
 	return u, nil
 }
 
-// hashFormat matches the hashes of password files that are long enough to pass as a token. Whoever has seen such a hash
-// could then log in with it.
+// isSecret reports whether a word can be a bcrypt hash or a token.
+func isSecret(word string) bool { return len(word) >= minToken }
+
+// hashFormat matches the hashes of password files. If one passed as a token, whoever has seen it could log in with it.
 var hashFormat = regexp.MustCompile(`(?i)^(` + strings.Join([]string{
 	`[!*]*\$`,           // crypt(3) and Apache: $apr1$, $1$, $5$, $6$, $y$, $argon2id$; ! or * locks an account
 	`[!*]*\{[\w.+-]+\}`, // Apache, nginx and LDAP: {SHA}, {SSHA}, {PLAIN}
 	`(md5|sha|pbkdf2|bcrypt|scrypt|argon2)[\w-]*[$:]`, // Django and Werkzeug
-	`[^:]+:[0-9a-f]{32}$`,                             // htdigest: realm and MD5
+	`[!*]*[./0-9a-z]{0,8}\$[./0-9a-z]{21}[./01]$`,     // openssl passwd -aixmd5: salt and MD5
+	`\*[0-9a-f]{40}$`,     // MySQL
+	`[^:]+:[0-9a-f]{32}$`, // htdigest: realm and MD5
 }, "|") + `)`)
 
 // isUnsupportedHash reports whether a secret is a hash, but not one of bcrypt.
 func isUnsupportedHash(secret string) bool {
 	_, notBcrypt := bcrypt.Cost([]byte(secret))
 	return notBcrypt != nil && hashFormat.MatchString(secret)
+}
+
+// digestsBySize names the hashes that tools print without a prefix, by their number of bytes.
+var digestsBySize = map[int]string{16: "MD5", 20: "SHA-1", 28: "SHA-224", 32: "SHA-256", 48: "SHA-384", 64: "SHA-512"}
+
+// resemblesDigest returns the hash whose hex or base64 form a token has, or "". Random tokens can have the same form.
+func resemblesDigest(token string) string {
+	digest, err := hex.DecodeString(token)
+	if err != nil {
+		digest, err = base64.RawStdEncoding.DecodeString(strings.TrimRight(token, "="))
+	}
+	if err != nil {
+		return ""
+	}
+	return digestsBySize[len(digest)]
 }
 
 // NewLine returns a line for the file, and the new password or token of the user.

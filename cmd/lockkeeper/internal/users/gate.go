@@ -6,10 +6,12 @@ import (
 	"crypto/subtle"
 	"fmt"
 	"log/slog"
+	"maps"
 	"math"
 	"net/http"
 	"net/netip"
 	"os"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -74,10 +76,17 @@ func (g *Gate) Open() error {
 func (g *Gate) readLocked() error {
 	g.version = versionOf(g.File)
 	users, err := read(g.File)
-	if err == nil {
-		g.users, g.logins = users, make(map[string][sha256.Size]byte)
+	if err != nil {
+		return err
 	}
-	return err
+	g.users, g.logins = users, make(map[string][sha256.Size]byte)
+	for _, name := range slices.Sorted(maps.Keys(users)) {
+		if digest := resemblesDigest(users[name].secret); digest != "" {
+			g.Log.Warn("serve: the second word of a user's line is taken as a token, so that word itself logs in; "+
+				"if it is the hash of a password, replace the line with one from: lockkeeper serve user NAME", "user", name, "resembles", digest)
+		}
+	}
+	return nil
 }
 
 // find returns the user with a name, or nil. At most once a second, it checks whether the file has changed.

@@ -43,11 +43,12 @@ func TestRead(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "users.txt")
 	for text, want := range map[string]string{
 		"# people\n\nann " + hash + " act\r\n\tbob\t" + token + "  look": "",
-		"ann:" + hash + " look":                   "", // as htpasswd writes it
-		"ann:" + hash:                             ":1:1: write a name, a hash or token, and look or act; this makes such a line: lockkeeper serve user ann",
-		"\nann secret look":                       ":2:1: the second word of ann is no bcrypt hash, and no token of 24 characters",
-		"ann $apr1$secretsecretsecretsecret look": ":1:1: the second word of ann is no bcrypt hash",
-		"ann " + hash + " admin":                  ":1:1: write a name",
+		"ann:" + hash + " look": "", // as htpasswd writes it
+		"ann:" + hash:           ":1:1: only the role of ann is missing; add a space and look or act at the end of the line",
+		"ann look":              ":1:1: write a name, a hash or token, and look or act; this makes such a line: lockkeeper serve user ann",
+		"\nann secret look":     ":2:1: the second word of ann is no bcrypt hash, and no token of 24 characters",
+		"ann $apr1$secretsecretsecretsecret look":                  ":1:1: the second word of ann is no bcrypt hash",
+		"ann " + hash + " admin":                                   ":1:1: write a name",
 		"ann " + strings.Replace(hash, "$04$", "$20$", 1) + " act": ":1:1: the hash of ann has the cost 20",
 		"a/b " + token + " look":                                   ":1:1: a name may have only letters",
 		"ann " + hash + " act\nann " + token + " look":             ":2:1: ann is there twice",
@@ -74,6 +75,7 @@ func TestHashIsNoToken(t *testing.T) {
 		"{SHA}5en6G6MezRroT3XKqkdPOmY/BfQ=", "{SSHA}" + long, "{sha256}" + long, "{PLAIN}" + long, "{PBKDF2-SHA256}" + long, "{CRYPT}" + hashOf(t, "x"),
 		"$apr1$salt$" + long, "$1$salt$" + long, "$5$salt$" + long, "$6$rounds=5000$salt$" + long, "$y$j9T$salt$" + long, "!$6$salt$" + long,
 		"pbkdf2_sha256$1000$salt$" + long, "scrypt:32768:8:1$salt$" + long, "realm:" + long, hashOf(t, "x")[:40], "abJnggxhB/yWI",
+		"ERubVpmG$jH1ExS8Urx8NTWVywwE0T/", "a$5x9BCHFuSnhStipjdFs8n0", "*" + long + "0A0A0A0A", // openssl passwd -aixmd5, and MySQL
 	} {
 		for _, line := range []string{"ann:" + hash + " act", "ann " + hash + " look"} {
 			if _, err := parse(line); err == nil || !strings.Contains(err.Error(), "no bcrypt hash") || strings.Contains(err.Error(), hash) {
@@ -84,6 +86,23 @@ func TestHashIsNoToken(t *testing.T) {
 	for _, token := range []string{long, "5en6G6MezRroT3XKqkdPOmY/BfQ+aa==", "123e4567-e89b-12d3-a456-426614174000", "a$b{c}d:e!" + long, "shared-" + long} {
 		if u, err := parse("bot " + token + " look"); err != nil || u.secret != token {
 			t.Errorf("%s: %v", token, err)
+		}
+	}
+}
+
+// A digest without a prefix can't be told from a random token. It stays a token, and the log says so, without the secret.
+func TestTokenLikeADigest(t *testing.T) {
+	_, own, _ := NewLine("bot", false, true)
+	for secret, want := range map[string]string{
+		"5en6G6MezRroT3XKqkdPOmY/BfQ=": "SHA-1", strings.Repeat("0a", 16): "MD5", strings.Repeat("0a", 32): "SHA-256", token: "", own: "", hashOf(t, "x"): "",
+	} {
+		var log bytes.Buffer
+		g := &Gate{File: filepath.Join(t.TempDir(), "users.txt"), Log: slog.New(slog.NewTextHandler(&log, nil))}
+		write(t, g.File, "bot "+secret+" look")
+		err := g.Open()
+		said := log.String()
+		if err != nil || strings.Contains(said, secret) || (want == "") != (said == "") || (want != "" && !strings.Contains(said, "user=bot resembles="+want)) {
+			t.Errorf("%s: %v, and the log has %q", secret, err, said)
 		}
 	}
 }
