@@ -143,6 +143,12 @@ func (f *field) item(text string) (set uint64, err error) {
 			to = 6 // 7 is Sunday again
 		}
 	case !isRange && hasStep:
+		if _, err := f.number(span); err != nil {
+			return 0, err
+		}
+		if _, err := f.step(stepText); err != nil {
+			return 0, err
+		}
 		return 0, fmt.Errorf("a step needs a range: write %s-%d/%s", span, f.max, stepText)
 	default:
 		if from, err = f.number(fromText); err != nil {
@@ -163,15 +169,23 @@ func (f *field) item(text string) (set uint64, err error) {
 	}
 	step := 1
 	if hasStep {
-		step, err = strconv.Atoi(stepText)
-		if size := f.max - f.min + 1; err != nil || step < 1 || step > size { // */60 is once an hour, but */90 is not every 90 minutes
-			return 0, fmt.Errorf("the step %q is not a number from 1 to %d", stepText, size)
+		if step, err = f.step(stepText); err != nil {
+			return 0, err
 		}
 	}
 	for n := from; n <= to; n += step {
 		set |= 1 << n
 	}
 	return set, nil
+}
+
+// step reads the step of a range.
+func (f *field) step(text string) (int, error) {
+	step, err := strconv.Atoi(text)
+	if size := f.max - f.min + 1; err != nil || step < 1 || step > size { // */60 is once an hour, but */90 is not every 90 minutes
+		return 0, fmt.Errorf("the step %q is not a number from 1 to %d", text, size)
+	}
+	return step, nil
 }
 
 // number reads a number or a name.

@@ -89,6 +89,15 @@ func (r *crontabReader) failLine(format string, args ...any) {
 	r.failHere(strings.TrimLeft(r.line, " \t"), format, args...)
 }
 
+// failField records what is wrong with a field of the line's time, counted from 0.
+func (r *crontabReader) failField(index int, format string, args ...any) {
+	rest := strings.TrimPrefix(strings.TrimLeft(r.line, " \t"), "-")
+	for range index {
+		_, rest = cutField(rest)
+	}
+	r.failAt(r.number, utf8.RuneCountInString(r.line[:len(r.line)-len(rest)])+1, fmt.Sprintf(format, args...))
+}
+
 // skip notes why a line that cron takes does not become a job.
 func (r *crontabReader) skip(format string, args ...any) {
 	r.hasSkipped = true

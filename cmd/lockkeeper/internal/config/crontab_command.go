@@ -23,6 +23,9 @@ func (r *crontabReader) command(line string) {
 		user, line = cutField(line)
 	}
 	switch {
+	case len(times) > 1 && gluedCommand.MatchString(times[4]):
+		r.failField(4, "day of the week %q: is a space missing before the command?", times[4])
+		return
 	case line == "":
 		form := "five fields of time and a command, such as 30 2 * * * /usr/bin/report"
 		if r.HasUsers {
@@ -49,6 +52,9 @@ func (r *crontabReader) command(line string) {
 	r.jobLines = append(r.jobLines, jobLine{r.number, id, text})
 }
 
+// gluedCommand fits a day of the week with a path in place of a step, which no cron takes.
+var gluedCommand = regexp.MustCompile(`^[[:alnum:]*,-]+/(?:[[:alpha:]_.][^/]*/|[[:alpha:]_.]{4})`)
+
 // cutField returns the first field of a line, and the rest without the white space between them.
 func cutField(line string) (field, rest string) {
 	end := strings.IndexAny(line, " \t")
@@ -61,9 +67,15 @@ func cutField(line string) (field, rest string) {
 // extraField fits the last field of an expression with seconds or a year, as Quartz and Spring write them.
 var extraField = regexp.MustCompile(`^(?:\*.*|\?|L|(?i:\d+L?|sun|mon|tue|wed|thu|fri|sat)(?:[-,/#~](?i:\d+|sun|mon|tue|wed|thu|fri|sat))*)$`)
 
+// fieldRest fits the rest of a list, range or step that white space has parted from its field, as in "1 ,5".
+var fieldRest = regexp.MustCompile(`^(?:,|(?:[,/](?i:\d+|sun|mon|tue|wed|thu|fri|sat))(?:[-,/](?i:\d+|sun|mon|tue|wed|thu|fri|sat))*,?)$`)
+
 // checkFieldCount records a mistake if the word after the time is one more field of it. A name such as mon
 // may also be a user or a program, which exists says.
 func (r *crontabReader) checkFieldCount(word string, exists func() bool) bool {
+	if fieldRest.MatchString(word) {
+		r.note("%q looks like the rest of the time, but cron ends the time before it; remove the white space before it", word)
+	}
 	isName := strings.IndexFunc(word, unicode.IsLower) == 0 && len(word) == 3
 	if !extraField.MatchString(word) || (isName && r.Machine != nil && exists()) {
 		return true
@@ -107,6 +119,9 @@ func (r *crontabReader) readCommand(line string) (command, input string) {
 	if strings.TrimSpace(command) == "" {
 		r.failHere("%", "%s", `the command ends before it begins, because everything after % is its input; write \% for a percent sign`)
 	}
+	if open := findUnclosed(command); open != "" && isCutAtPercent(line) {
+		r.note(`the command ends at the first %%, as under cron, which leaves %s open, so the shell will refuse it; write \%% for a percent sign`, open)
+	}
 	if hasPair {
 		r.note(`the shell gets one backslash for each \\, as from Debian's cron; cronie passes on both, for which you write \\\\ here`)
 	}
@@ -134,6 +149,34 @@ func cutInput(line string) (command, input string, hasPair bool) {
 		command = trimmed // the shell ignores this white space, so machines need not agree on it
 	}
 	return command, "", hasPair
+}
+
+// isCutAtPercent reports whether the command of a line ends at a %.
+func isCutAtPercent(line string) bool {
+	return strings.Contains(strings.NewReplacer(`\\`, "", `\%`, "").Replace(line), "%")
+}
+
+// findUnclosed returns the innermost quote, parenthesis or ${ that a command for sh leaves open, or "".
+func findUnclosed(command string) string {
+	open := []string{""}
+	closers := map[string]byte{"'": '\'', `"`: '"', "`": '`', "(": ')', "$(": ')', "${": '}'}
+	for i := 0; i < len(command); i++ {
+		switch c, inside := command[i], open[len(open)-1]; {
+		case c == closers[inside]:
+			open = open[:len(open)-1]
+		case inside == "'":
+		case c == '\\':
+			i++
+		case strings.HasPrefix(command[i:], "$("), strings.HasPrefix(command[i:], "${"):
+			open = append(open, command[i:i+2])
+			i++
+		case c == '`', inside != `"` && strings.IndexByte(`'"(`, c) >= 0:
+			open = append(open, string(c))
+		case c == '#' && inside == "" && (i == 0 || command[i-1] == ' ' || command[i-1] == '\t'):
+			return "" // a comment
+		}
+	}
+	return open[len(open)-1]
 }
 
 // unescapeInput returns the standard input for the text after the first %. There, each % is a line break,

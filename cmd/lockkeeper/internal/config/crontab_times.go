@@ -53,7 +53,7 @@ func (r *crontabReader) readTimes(written []string, seed string) schedule.When {
 			if strings.Contains(written[i], "~") {
 				reason = fmt.Sprintf("%q: a random range lies within %d~%d, begins with its lower end, and has no step", written[i], f.min, f.max)
 			}
-			r.failLine("cron %q: %s %s", strings.Join(written, " "), f.name, reason)
+			r.failField(i, "cron %q: %s %s", strings.Join(written, " "), f.name, reason)
 			return nil
 		}
 	}
