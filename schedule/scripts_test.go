@@ -114,8 +114,10 @@ var scriptCases = map[string][]scriptCase{
 		{"a run of a release", "run=7 tick 20 5 me,stoppable=6", nil, "deaf", unchanged},
 	},
 	"look": {
-		{"the last success", "last=2,>8 tick 2 5 6 lost it,>7 tick 1 3 4 ok me", nil, "[US lk1:a.1:7:8: [last 2] [8 tick 2 5 6 lost it] 7 tick 1 3 4 ok me -1]", unchanged},
-		{"a page of runs", ">d,>c,>b,>a", argv{1: "2", 2: "1"}, "[US lk1:a.1:7:8: [] [c b] <nil> -2]", unchanged},
+		{"the last success", "last=2,>8 tick 2 5 6 lost it,>7 tick 1 3 4 ok me", nil, "[US lk1:a.1:7:8: [last 2] [8 tick 2 5 6 lost it] 7 tick 1 3 4 ok me -1 8 tick 2 5 6 lost it]", unchanged},
+		{"only attempts have failed", ">9 tick 2 7 8 failed it,>8 tick 2 5 6 timeout it,>7 tick 1 3 4 ok me", nil, "[US lk1:a.1:7:8: [] [9 tick 2 7 8 failed it] 7 tick 1 3 4 ok me -2 <nil>]", unchanged},
+		{"an earlier run has failed", ">9 tick 2 7 8 failed it,>7 tick 1 3 4 stopped me", nil, "[US lk1:a.1:7:8: [] [9 tick 2 7 8 failed it] <nil> -2 7 tick 1 3 4 stopped me]", unchanged},
+		{"a page of runs", ">d,>c,>b,>a", argv{1: "2", 2: "1"}, "[US lk1:a.1:7:8: [] [c b] <nil> -2 <nil>]", unchanged},
 	},
 	"member": {
 		{"a new process beside a dead one", "z=1 {}", nil, "[US [x US {}] 0]", "x=US {}"},

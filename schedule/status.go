@@ -101,6 +101,10 @@ type JobStatus struct {
 	Latest    *Run `json:"latest,omitempty"`
 	Succeeded *Run `json:"succeeded,omitempty"`
 
+	// EarlierFailure is set only while the latest run is repeated. It is the last run since Succeeded that has
+	// failed for good, or the last attempt that was lost. It is nil if the job was well before the latest run.
+	EarlierFailure *Run `json:"earlier_failure,omitempty"`
+
 	// Retry is when the next attempt begins; zero if there is none, or while it runs.
 	Retry time.Time `json:"retry,omitzero"`
 
@@ -194,6 +198,7 @@ type look struct {
 	holder *Holder
 	runs   []Run
 	good   *Run      // the last successful run
+	bad    *Run      // see JobStatus.EarlierFailure
 	seen   time.Time // when a process last reported that it has the job
 }
 
@@ -209,7 +214,7 @@ func (r *runner) look(ctx context.Context, n, later int) (found look, err error)
 		return found, err
 	}
 	v, ok := reply.([]any)
-	if !ok || len(v) != 6 {
+	if !ok || len(v) != 7 {
 		return found, unexpected(reply)
 	}
 	found.state = r.parseState(v[0], v[2])
@@ -225,6 +230,9 @@ func (r *runner) look(ctx context.Context, n, later int) (found look, err error)
 	}
 	if text, ok := v[4].(string); ok {
 		found.good = parseRun(r.Name, text, true)
+	}
+	if text, ok := v[6].(string); ok {
+		found.bad = parseRun(r.Name, text, true)
 	}
 	if left := number(v[5]); left > 0 {
 		found.seen = time.UnixMicro(found.now).Add(time.Duration(left)*time.Millisecond - stateLife).UTC()
@@ -254,6 +262,9 @@ func (r *runner) status(ctx context.Context, members []Member) (JobStatus, error
 	j.Due = r.due(&j, st)
 	if j.Latest != nil && j.Latest.Fence == st.retry.fence && holder.has(j.Latest) { // else its process has died
 		j.Retry = st.retry.at
+	}
+	if j.IsRepeated() {
+		j.EarlierFailure = found.bad
 	}
 	if st.running != nil {
 		j.Stop = st.stopOf(st.running.name())

@@ -20,7 +20,7 @@ type Verdict struct {
 // Check reports whether all jobs of a schedule are well.
 func (s *Schedule) Check() Verdict { return s.verdict(func(State) bool { return true }) }
 
-// CheckJob reports whether one job is well. It fails if the last run has failed, if the job is
+// CheckJob reports whether one job is well. It fails from a failed run until the next success, if the job is
 // late, if its lock has a foreign value, or if no process can run it. A paused job is well.
 func (s *Schedule) CheckJob(name string) Verdict {
 	v := s.verdict(func(state State) bool { return state.Job == name || state.Job == "" && state.Name != StateOK })

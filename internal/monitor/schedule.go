@@ -205,14 +205,29 @@ func (s *Schedule) haveFailed() {
 			if reason == "" && j.Latest.Outcome == schedule.Lost {
 				reason = "its process died or lost the lock"
 			}
-			s.fails(j.Name, StateFailed, do, "%s: %s %s ago on %s: %s", j.Name, j.Latest.Outcome, text.Duration(s.Since(j.Latest.Ended)), j.Latest.Who, text.Line(reason))
+			s.fails(j.Name, StateFailed, do, "%s: %s %s ago on %s: %s%s", j.Name, j.Latest.Outcome, text.Duration(s.Since(j.Latest.Ended)), j.Latest.Who, text.Line(reason), s.nextAttempt(j))
 		}
 	}
 }
 
-// hasFailed reports whether the last run of a job has failed, and no other attempt follows.
+// hasFailed reports whether the last run of a job has failed. An attempt that is repeated does not count while
+// the job is otherwise well, but no new attempt clears an earlier failure: only a success does.
 func hasFailed(j *schedule.JobStatus) bool {
-	return j.Interrupted != nil || j.Latest != nil && j.Latest.Outcome != schedule.OK && !j.IsRepeated()
+	if j.Interrupted != nil {
+		return true
+	}
+	return j.Latest != nil && j.Latest.Outcome != schedule.OK && (!j.IsRepeated() || j.EarlierFailure != nil || j.Late())
+}
+
+// nextAttempt returns the end of a sentence about a failed run that is repeated, or "".
+func (s *Schedule) nextAttempt(j *schedule.JobStatus) string {
+	switch {
+	case !j.IsRepeated():
+		return ""
+	case j.Running != nil:
+		return fmt.Sprintf("; %s has been running it again for %s", j.Running.Who, text.Duration(s.Since(j.Running.Started)))
+	}
+	return "; its next retry begins in " + text.Duration(max(0, j.Retry.Sub(s.At)))
 }
 
 func (s *Schedule) areLate() {
@@ -226,12 +241,9 @@ func (s *Schedule) areLate() {
 			last = "last succeeded " + text.Duration(s.Since(j.Succeeded.Ended)) + " ago, although at least two runs were due since then"
 		}
 		do := "see " + s.of.Command("history "+text.ShellWord(j.Name))
-		switch {
-		case j.Running != nil:
+		if j.Running != nil {
 			last += fmt.Sprintf("; %s has been running it for %s", j.Running.Who, text.Duration(s.Since(j.Running.Started)))
 			do = s.howToEnd(j)
-		case !j.Retry.IsZero():
-			last += "; its next retry begins in " + text.Duration(max(0, j.Retry.Sub(s.At)))
 		}
 		s.fails(j.Name, StateLate, do, "%s %s", j.Name, last)
 	}

@@ -3,28 +3,40 @@
 -- KEYS:    1 lock  2 state  3 runs
 -- ARGV:    1 how many runs  2 how many of the latest runs to skip
 -- Returns: {us, value of the lock or nil, {field, value, ...}, {run, ...} with the latest first,
---          the last success among the latest 100 runs or nil, ms that the state has left}
--- Keeps:   only a caller that asks for one run gets the last success.
+--          the last success among the latest 100 runs or nil, ms that the state has left,
+--          the last failure since that success, apart from attempts of the latest run that were not lost, or nil}
+-- Keeps:   only a caller that asks for one run gets the last success and the last failure.
 local t = redis.call('TIME')
-local function lastGood()
+local function lastGoodAndBad()
+  local latest, bad = nil, false
   for from = 0, 80, 20 do
     local runs = redis.call('LRANGE', KEYS[3], from, from + 19)
     for i = 1, #runs do
       if string.find(runs[i], '^%d+ %a+ %d+ %d+ %d+ ok ') then
-        return runs[i]
+        return runs[i], bad
+      end
+      if not bad then
+        local name, outcome = string.match(runs[i], '^%d+ (%a+ %d+) %d+ %d+ (%a+) ')
+        latest = latest or name
+        bad = (name ~= latest or outcome == 'lost') and runs[i]
       end
     end
     if #runs < 20 then
       break
     end
   end
-  return false
+  return false, bad
+end
+local good, bad = false, false
+if ARGV[1] == '1' then
+  good, bad = lastGoodAndBad()
 end
 return {
   t[1] .. string.sub('000000' .. t[2], -6),
   redis.call('GET', KEYS[1]),
   redis.call('HGETALL', KEYS[2]),
   redis.call('LRANGE', KEYS[3], ARGV[2], ARGV[2] + ARGV[1] - 1),
-  ARGV[1] == '1' and lastGood(),
-  redis.call('PTTL', KEYS[2])
+  good,
+  redis.call('PTTL', KEYS[2]),
+  bad
 }

@@ -95,6 +95,9 @@ func TestScheduleStates(t *testing.T) {
 		}, []string{"TIME ZONES DIFFER: machines disagree on the time of a run of report: it is at 2026-12-02 00:30 UTC on web-1/12, at 2026-12-02 01:30 UTC on web-2/77, at an unknown time on web-3/9; 1 other job has the same problem; update tzdata everywhere, or set ZONEINFO, and restart"}},
 		{"failed", func(s *schedule.Status) { s.Jobs[0].Latest = run(schedule.Failed, "exit code 3\nno \x1b[31mdisk") },
 			[]string{"RUN FAILED: report: failed 1m0s ago on web-1/12: exit code 3; see lockkeeper schedule history report -f nightly.yaml"}},
+		{"late, since all attempts fail", func(s *schedule.Status) {
+			s.Jobs[0].Latest, s.Jobs[0].Retry, s.Jobs[0].Due = run(schedule.Failed, "exit code 3"), clitest.Now.Add(time.Minute), clitest.Now
+		}, []string{"RUN FAILED: report: failed 1m0s ago on web-1/12: exit code 3; its next retry begins in 1m0s; see lockkeeper schedule history report -f nightly.yaml"}},
 		{"died", func(s *schedule.Status) { s.Jobs[1].Interrupted = run("", "") },
 			[]string{"RUN FAILED: sync: web-1/12 died or lost the lock during a run that began 1h0m0s ago"}},
 		{"paused", func(s *schedule.Status) {

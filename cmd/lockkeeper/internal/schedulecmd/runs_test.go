@@ -65,6 +65,25 @@ func TestStopCommand(t *testing.T) {
 	}
 }
 
+// A retry keeps a job well only if it was well before. After a run that has not succeeded, only a success does.
+func TestCheckFailsUntilASuccess(t *testing.T) {
+	t.Parallel()
+	f := newFleet(t, `  - {name: redo, every: 24h, retries: 1, retry_pause: 1h, shell: "test -e OUT.good"}`+"\n")
+	f.runs()
+	failOnce := func() {
+		f.schedule("trigger redo").Want(t, cli.ExitOK, "", "")
+		f.until("a retry is planned", func(s *status) bool { return !s.Jobs[0].Retry.IsZero() })
+	}
+	failOnce()
+	f.schedule("ls", "--check").Want(t, cli.ExitOK, "OK: ", "")
+	f.schedule("stop redo").Want(t, cli.ExitOK, "", "")
+	failOnce()
+	f.schedule("ls", "--check").Want(t, cli.ExitFailed, "attempt 1 of 2: exit code 1; its next retry begins in ", "")
+	f.touch(".good")
+	f.schedule("trigger redo", "--wait").Want(t, cli.ExitOK, "", "")
+	f.schedule("ls", "--check").Want(t, cli.ExitOK, "OK: ", "")
+}
+
 // The output arrives while the job runs, also without a line break. The test uses the rights that the manual
 // lists, on one server, and a cluster.
 func TestLogs(t *testing.T) {
