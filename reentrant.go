@@ -14,7 +14,8 @@ import (
 //
 // The inner call sends no request. Its lease has the fence, owner, slot, TTL and label of the outer one, and is lost
 // with it. Goroutines can share a context, so the inner calls of one lease take turns, unless that lease is a reader's.
-// So an inner call passes its own context down: that of its Do, or of Bind after Acquire. The lock is given back when the outer lease and all inner ones are released.
+// So an inner call passes its own context down: that of its Do, or of Bind after Acquire. The lock is given back
+// when the outer lease and all inner ones are released.
 //
 // An inner call can't exclude more than the outer one does: a Mutex inside a Shared lock or a Semaphore, and a
 // Semaphore inside a Shared lock or one with more slots, return an error that matches ErrInvalid.

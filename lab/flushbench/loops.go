@@ -88,8 +88,8 @@ func (l *loop) drainKeys(ctx context.Context) error {
 func inSteps(ctx context.Context, scan *redis.ScanCmd, n int, f func([]string) error) error {
 	var texts []string
 	results := scan.Iterator()
-	for results.Next(ctx) {
-		if texts = append(texts, results.Val()); len(texts) == n {
+	for text := range results.Vals(ctx) {
+		if texts = append(texts, text); len(texts) == n {
 			if err := f(texts); err != nil {
 				return err
 			}
