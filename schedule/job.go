@@ -100,6 +100,9 @@ type Job struct {
 	// the time to the next tick. 0 is none.
 	Jitter time.Duration
 
+	// DiscardOutput makes Tick.Output drop everything, so that Redis gets none of it.
+	DiscardOutput bool
+
 	// Detail is anything else that must be the same on all machines, such as the command that Run starts.
 	// It is only compared, see Status.
 	Detail string
@@ -311,6 +314,8 @@ type work struct {
 
 	id   string // of the attempt that was claimed, see Run.ID
 	stop *Stop  // the request to stop the run, once this process has heard of it
+
+	output Absence // why Redis would have no output of the attempt; "" until it has ended
 
 	failed  lockkeeper.Fence // of the last attempt, if this one repeats it; or 0
 	hurried int64            // the number of the last request that has ended a pause between attempts; or 0

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
+	"strings"
 	"unicode/utf8"
 
 	"github.com/lockkeeper/lockkeeper/internal/core"
@@ -44,6 +45,53 @@ type Output struct {
 	// Offset is how many bytes the run had written before Text. If it is larger than the offset that was
 	// asked for, the bytes in between are not kept. Next is the offset from which to go on reading.
 	Offset, Next int64
+
+	// Absence says why Redis has no output of the run at all. It is "" if it has some, or can't tell: Redis
+	// records the reason only for the job's last attempt that has ended.
+	Absence Absence
+}
+
+// An Absence is the reason why Redis has no output of a run.
+type Absence string
+
+// The reasons why Redis has no output of a run.
+const (
+	OutputEmpty       Absence = "empty"       // the run has written nothing
+	OutputDiscarded   Absence = "discarded"   // its job has DiscardOutput
+	OutputGone        Absence = "gone"        // it has written something, which Redis has deleted or never got
+	OutputUnsupported Absence = "unsupported" // its process has a version of Lockkeeper that sends no output
+)
+
+// absenceOf returns why Redis would have no output of an attempt that has ended.
+func (j *Job) absenceOf(b *outputBuffer) Absence {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	switch {
+	case j.DiscardOutput:
+		return OutputDiscarded
+	case b.end() == 0:
+		return OutputEmpty
+	}
+	return OutputGone
+}
+
+// outputNote returns ID ABSENCE for the job's state, or "" if the attempt did not begin.
+func (w *work) outputNote() string {
+	if w.output == "" {
+		return ""
+	}
+	return w.id + " " + string(w.output)
+}
+
+// absenceOf returns why Redis has no output of a run, or "" if it can't tell.
+func (st *state) absenceOf(run *Run) Absence {
+	if absence, found := strings.CutPrefix(st.output, run.ID+" "); found {
+		return Absence(absence)
+	}
+	if run.Fence > st.stoppable { // the versions that send output are those that hear a stop
+		return OutputUnsupported
+	}
+	return ""
 }
 
 // Output returns what a run has written to Tick.Output from an offset on, as far as Redis keeps it. run is
@@ -73,7 +121,17 @@ func (s *Scheduler) Output(ctx context.Context, job, run string, offset int64) (
 		return Output{}, unexpected(reply)
 	}
 	text, _ := v[1].(string)
-	return cutOutput(found, number(v[0]), text, offset), nil
+	out := cutOutput(found, number(v[0]), text, offset)
+	if offset == 0 && text == "" {
+		now, err := r.look(ctx, 1, 0)
+		if err != nil {
+			return Output{}, err
+		}
+		if out.Absence = now.absenceOf(&found); found.Outcome == "" && out.Absence == OutputGone { // it has ended since
+			out.Absence = ""
+		}
+	}
+	return out, nil
 }
 
 // cutOutput returns the part of some blocks that was asked for. They begin at the offset from.

@@ -127,6 +127,8 @@ type state struct {
 	stopped   runName          // the run that stop is about
 	stoppable lockkeeper.Fence // of the last run whose process looks for requests to stop
 
+	output string // see work.outputNote
+
 	begun    int64 // the latest tick for which a run has begun, in ms
 	mark     mark  // of the last tick, if its job has a time zone
 	unmarked bool  // Redis does not have the mark yet
@@ -185,6 +187,7 @@ func (r *runner) parseState(now, fields any) state {
 	st.begun = max(tickOf(m["run"]), tickOf(m["ended"]))
 	r.readMark(&st, m)
 	st.stopped, st.stop = parseStop(m["stop"])
+	st.output = m["output"]
 	st.stoppable = lockkeeper.Fence(number(m["stoppable"]))
 	if text, ok := m["pause"]; ok {
 		st.paused = parsePause(text)

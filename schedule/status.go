@@ -28,6 +28,13 @@ type Run struct {
 	Error     string           `json:"error,omitempty"`   // at most about 1000 bytes of it
 }
 
+// IsEndKnown reports whether Ended is when the run has ended. It is false for a run in progress, and for a lost
+// run whose process never reported its end. The history has no error for such a run, except a request to stop it.
+func (r *Run) IsEndKnown() bool {
+	isUnreported := r.Outcome == Lost && (r.Error == "" || isStopNote(r.Error))
+	return !r.Ended.IsZero() && !isUnreported
+}
+
 // A Status is the status of a schedule.
 type Status struct {
 	Schedule string      `json:"schedule"`
@@ -122,6 +129,16 @@ func (j *JobStatus) Current() *Run {
 		return j.Latest
 	}
 	return j.Running
+}
+
+// LastRun returns the last attempt that is over: the interrupted one, as lost and without an end, or else Latest.
+func (j *JobStatus) LastRun() *Run {
+	if j.Interrupted == nil {
+		return j.Latest
+	}
+	lost := *j.Interrupted
+	lost.Outcome = Lost
+	return &lost
 }
 
 // Late reports whether the job has not succeeded since it was due.

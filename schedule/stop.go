@@ -35,9 +35,18 @@ type Stop struct {
 // maxStopNote is how many bytes of the user and the reason the history keeps.
 const maxStopNote = 400
 
+// stopWords follow the user in the line that the history has about a request.
+const stopWords = " asked to stop it"
+
+// isStopNote reports whether the error of a run has only the line of Stop.String.
+func isStopNote(text string) bool {
+	_, reason, found := strings.Cut(text, stopWords)
+	return found && (reason == "" || strings.HasSuffix(reason, ")") || strings.HasSuffix(reason, " ..."))
+}
+
 // String returns the line that the history has about the request.
 func (s Stop) String() string {
-	note := cmp.Or(s.By, "an operator") + " asked to stop it"
+	note := cmp.Or(s.By, "an operator") + stopWords
 	if s.Reason != "" {
 		note += " (" + s.Reason + ")"
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"runtime/debug"
 	"strconv"
 	"strings"
@@ -108,6 +109,7 @@ func (r *runner) claim(ctx context.Context, lease *lockkeeper.Lease, w *work) (b
 			}
 			if v[0] == "run" && len(v) > 1 {
 				w.id, _ = v[1].(string)
+				w.output = ""
 			}
 			return v[0] == "run", nil
 		}
@@ -133,6 +135,9 @@ func (r *runner) perform(ctx, bound context.Context, lease *lockkeeper.Lease, w 
 	defer stop(nil)
 	output, stopped := &outputBuffer{uploader: &r.s.uploader, job: r.Name, run: w.id}, make(chan struct{})
 	t.Output, t.Stopped = output, stopped
+	if r.DiscardOutput {
+		t.Output = io.Discard
+	}
 	done := make(chan error, 1)
 	go r.call(work, t, done)
 	returned, err := r.awaitReturn(ctx, w, done, func() {
@@ -141,6 +146,7 @@ func (r *runner) perform(ctx, bound context.Context, lease *lockkeeper.Lease, w 
 	})
 	outcome := outcomeOf(ctx, work, err) // before the wait for the output, during which a limit may pass
 	output.close()
+	w.output = r.absenceOf(output)
 	if returned {
 		return outcome, err
 	}
@@ -248,7 +254,7 @@ func (r *runner) finish(bound context.Context, w work, outcome Outcome, problem 
 	over, ended := time.Now().Add(tellMost), false
 	for failures := 0; ; failures++ {
 		reply, err := r.s.finishes.run(ctx, []string{r.keys.state, r.keys.runs}, w.fence.String(), w.kind,
-			strconv.FormatInt(w.number, 10), string(outcome), shorten(problem), done, strconv.Itoa(r.s.cfg.Runs), millis(stateLife), w.mark.String(), pause)
+			strconv.FormatInt(w.number, 10), string(outcome), shorten(problem), done, strconv.Itoa(r.s.cfg.Runs), millis(stateLife), w.mark.String(), pause, w.outputNote())
 		if err == nil {
 			if reply != int64(1) {
 				r.log("the end of a run was told too late", errSuperseded)

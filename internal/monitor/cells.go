@@ -15,8 +15,10 @@ import (
 func (s *Schedule) Cells(j *schedule.JobStatus, zone *time.Location) []string {
 	next, in := s.next(j, zone)
 	last := "not yet"
-	if j.Latest != nil {
-		last = fmt.Sprintf("%s %s ago", j.Latest.Outcome, text.Duration(s.Since(j.Latest.Ended)))
+	if run := j.LastRun(); run != nil && run.IsEndKnown() {
+		last = fmt.Sprintf("%s %s ago", run.Outcome, text.Duration(s.Since(run.Ended)))
+	} else if run != nil {
+		last = fmt.Sprintf("%s, began %s ago", run.Outcome, text.Duration(s.Since(run.Started)))
 	}
 	return []string{next, in, s.now(j), last}
 }

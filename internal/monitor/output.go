@@ -8,9 +8,23 @@ import (
 	"github.com/lockkeeper/lockkeeper/schedule"
 )
 
-// NoOutput explains why Redis may have no output of a run.
-const NoOutput = "Redis has no output of this run: it has printed nothing, its output is not kept (keep_output: false, " +
-	"or an older version of Lockkeeper), or newer output has replaced it"
+// ExplainNoOutput says why Redis has no output of a run, as far as that is known.
+func ExplainNoOutput(out schedule.Output) string {
+	const none = "Redis has no output of this run"
+	switch {
+	case out.Absence == schedule.OutputEmpty:
+		return "The run has printed nothing"
+	case out.Absence == schedule.OutputDiscarded:
+		return none + ", because the job does not keep it (keep_output: false); it is in the log of " + out.Run.Who
+	case out.Absence == schedule.OutputUnsupported:
+		return none + ", because " + out.Run.Who + " has an older version of Lockkeeper; it is in the log of that process"
+	case out.Absence == schedule.OutputGone:
+		return none + ", although it has printed something; that is in the log of " + out.Run.Who
+	case out.Run.Outcome == "":
+		return "The run has printed nothing so far, or the job does not keep its output"
+	}
+	return none + ", and can't tell why; if the run has printed something, that is in the log of " + out.Run.Who
+}
 
 // Output returns what a run has printed from an offset on, see schedule.Scheduler.Output. Each call asks Redis.
 func (c *Collector) Output(ctx context.Context, name, job, run string, offset int64) (schedule.Output, error) {

@@ -251,7 +251,7 @@ func (s *Schedule) stateOf(job string) (name, line string) {
 			state.Text = PausedBy(j.Paused.By, time.Time{}, 0) + ": " + j.Paused.Reason
 		case state.Name == StateStopping:
 			state.Text = j.Stop.String()
-		case state.Name == StateFailed && j.Interrupted == nil:
+		case state.Name == StateFailed && j.LastRun().IsEndKnown():
 			first, _, _ := strings.Cut(j.Latest.Error, "\n")
 			state.Text = fmt.Sprintf("%s on %s: %s", j.Latest.Outcome, j.Latest.Who, first)
 		}

@@ -200,11 +200,11 @@ func (s *Schedule) haveFailed() {
 		case !hasFailed(j):
 		case j.Interrupted != nil: // the history has this run only after the next one begins
 			s.fails(j.Name, StateFailed, "", "%s: %s died or lost the lock during a run that began %s ago%s", j.Name, j.Interrupted.Who, text.Duration(s.Since(j.Interrupted.Started)), afterStop(j))
+		case j.Latest.Outcome == schedule.Lost && !j.Latest.IsEndKnown():
+			stop := strings.TrimSuffix(", after "+text.Line(j.Latest.Error), ", after ")
+			s.fails(j.Name, StateFailed, do, "%s: %s died or lost the lock during a run that began %s ago%s%s", j.Name, j.Latest.Who, text.Duration(s.Since(j.Latest.Started)), stop, s.nextAttempt(j))
 		default:
 			reason, _, _ := strings.Cut(j.Latest.Error, "\n")
-			if reason == "" && j.Latest.Outcome == schedule.Lost {
-				reason = "its process died or lost the lock"
-			}
 			s.fails(j.Name, StateFailed, do, "%s: %s %s ago on %s: %s%s", j.Name, j.Latest.Outcome, text.Duration(s.Since(j.Latest.Ended)), j.Latest.Who, text.Line(reason), s.nextAttempt(j))
 		}
 	}
@@ -277,8 +277,11 @@ func (s *Schedule) areStopping() {
 }
 
 // LeftoversKilled is in the history of a run whose command has left processes behind, followed by their names.
-// The releases write the same words.
-const LeftoversKilled = "what it had left running was ended"
+// The releases write formerLeftoversKilled instead.
+const (
+	LeftoversKilled       = "the command left processes in the background, which were killed"
+	formerLeftoversKilled = "what it had left running was ended"
+)
 
 // haveKilledProcesses reports successful runs whose work may not be done. A failed run has the same words in its reason.
 func (s *Schedule) haveKilledProcesses() {
@@ -287,7 +290,7 @@ func (s *Schedule) haveKilledProcesses() {
 		if j.Latest == nil || j.Latest.Outcome != schedule.OK {
 			continue
 		}
-		if _, names, found := strings.Cut(j.Latest.Error, LeftoversKilled); found {
+		if _, names, found := strings.Cut(strings.Replace(j.Latest.Error, formerLeftoversKilled, LeftoversKilled, 1), LeftoversKilled); found {
 			s.is(j.Name, StateKilled, "if they must finish, end the command with wait",
 				"%s left processes in the background, which were killed when its last run ended on %s%s", j.Name, j.Latest.Who, text.Line(names))
 		}

@@ -109,7 +109,7 @@ func (s *Schedule) Stop(ctx context.Context, job, run string, stop schedule.Stop
 	}
 	j := find(now, job)
 	if j == nil || j.Current() == nil {
-		return "", nil, refuse("%s is not running, so nothing was stopped", job)
+		return "", nil, refuse("%s is not running, so nothing was stopped%s", job, mayStillRun(now, j))
 	}
 	current := j.Current()
 	if run == "" {
@@ -141,6 +141,25 @@ func (s *Schedule) Stop(ctx context.Context, job, run string, stop schedule.Stop
 		said += "; another run is due and begins after it"
 	}
 	return said, current, nil
+}
+
+// recentFailure is for how long after a failure its on_failure may still run, or wait for those of earlier runs.
+const recentFailure = 5 * time.Minute
+
+// mayStillRun returns the end of a sentence about processes of an idle job that a stop can't reach, or "". j may be nil.
+func mayStillRun(now *monitor.Schedule, j *schedule.JobStatus) string {
+	if j == nil {
+		return ""
+	}
+	switch last := j.LastRun(); {
+	case last == nil, last.Outcome == schedule.OK:
+	case !last.IsEndKnown(), last.Outcome == schedule.Hanging:
+		return fmt.Sprintf("; but %s has not reported the end of the last run, so check on that machine whether it still goes on", text.Line(last.Who))
+	case now.Since(last.Ended) < recentFailure:
+		return fmt.Sprintf("; its last run ended %s ago (%s). If the job has an on_failure command, stop does not reach it: %s ends it after one minute",
+			text.Duration(now.Since(last.Ended)), last.Outcome, text.Line(last.Who))
+	}
+	return ""
 }
 
 // find returns the state of a job, or nil.

@@ -86,12 +86,20 @@ func paths(points []float64, most float64) (line, area string) {
 // maxRuns is how many runs a page shows.
 const maxRuns = 100
 
+// knownDuration returns how long a run took, or 0 if that is unknown.
+func knownDuration(run *schedule.Run) time.Duration {
+	if !run.IsEndKnown() {
+		return 0
+	}
+	return max(0, run.Ended.Sub(run.Started))
+}
+
 // strip draws a bar for each run, the latest one last. A longer run has a higher bar, and a
 // failed run has a coloured background.
 func strip(runs []schedule.Run) template.HTML {
 	most, failed := time.Second, 0
 	for i := range runs {
-		most = max(most, runs[i].Ended.Sub(runs[i].Started))
+		most = max(most, knownDuration(&runs[i]))
 		if runs[i].Outcome != schedule.OK {
 			failed++
 		}
@@ -101,7 +109,7 @@ func strip(runs []schedule.Run) template.HTML {
 		maxRuns, failed, text.Count(len(runs), "run was", "runs were"))
 	for i, run := range slices.Backward(runs) {
 		x, kind := len(runs)-1-i, markOfRun(run.Outcome)
-		height := max(6, float64(max(0, run.Ended.Sub(run.Started)))/float64(most)*100)
+		height := max(6, float64(knownDuration(&run))/float64(most)*100)
 		if kind == "bad" {
 			fmt.Fprintf(&b, `<rect class="ground" x="%d" width=".8" height="100"/>`, x)
 		}

@@ -76,6 +76,9 @@ func (h *handler) jobPage(w http.ResponseWriter, r *http.Request) {
 	show(h, w, r, p, h.collector.Job(r.Context(), name, job), func(p *page, s *monitor.Schedule) {
 		runs := h.collector.Runs(r.Context(), name, job, maxRuns)
 		data := &jobPage{Schedule: s, Job: s.Jobs[0], Runs: runs.Value, Unread: unread(runs.Err), MayReadOutput: h.mayReadOutput(r)}
+		if lost := data.Job.Interrupted; lost != nil && !slices.ContainsFunc(data.Runs, func(r schedule.Run) bool { return r.ID == lost.ID }) {
+			data.Runs = append([]schedule.Run{*data.Job.LastRun()}, data.Runs...) // the history has it only once the next run begins
+		}
 		if data.MayReadOutput {
 			data.Output = h.outputOfPage(r, p.Redis)
 		}

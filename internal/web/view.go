@@ -24,7 +24,8 @@ var templates = template.Must(template.New("").Funcs(template.FuncMap{
 	"span": span, "seconds": func(s float64) string { return span(text.FromSeconds(s)) }, "ms": milliseconds,
 	"moment": moment, "local": local, "activity": activity, "inUTC": inUTC, "stamp": stamp, "until": until,
 	"someLocks": someLocks, "firstHolders": firstHolders, "someChanges": someChanges, "output": output, "rows": rows,
-	"in": in, "nextIn": nextIn, "when": when, "trim": strings.TrimPrefix, "noOutput": func() string { return monitor.NoOutput },
+	"in": in, "nextIn": nextIn, "when": when, "trim": strings.TrimPrefix, "noOutput": monitor.ExplainNoOutput,
+	"took": took, "lastRun": func(j schedule.JobStatus) *schedule.Run { return j.LastRun() },
 }).ParseFS(files, "templates/*.html"))
 
 // mark shows a state as a shape, so that readers can tell states apart without colours. The text
@@ -93,6 +94,14 @@ func span(d time.Duration) string {
 		return fmt.Sprintf("%d%c", large, units[0])
 	}
 	return fmt.Sprintf("%d%c%d%c", large, units[0], small, units[1])
+}
+
+// took says how long a run took, if that is known.
+func took(run schedule.Run) string {
+	if !run.IsEndKnown() {
+		return "unknown"
+	}
+	return span(run.Ended.Sub(run.Started))
 }
 
 func milliseconds(seconds float64) string { return fmt.Sprintf("%.1f ms", seconds*1000) }

@@ -41,7 +41,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: The job {{ $labels.name }} of {{ $labels.schedule }} has failed, or has not succeeded for two of its intervals
-          description: "See what it said: lockkeeper schedule history -f FILE {{ $labels.name }}"
+          description: "See what it said: lockkeeper schedule history {{ $labels.schedule }}/{{ $labels.name }}"
       - alert: LockkeeperChangesWait
         expr: lockkeeper_flush_oldest_change_seconds > 60 unless on (name) lockkeeper_flush_paused == 1
         for: 1m

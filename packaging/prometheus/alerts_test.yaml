@@ -51,7 +51,7 @@ tests:
           - exp_labels: {severity: warning, schedule: nightly, name: report}
             exp_annotations:
               summary: The job report of nightly has failed, or has not succeeded for two of its intervals
-              description: "See what it said: lockkeeper schedule history -f FILE report"
+              description: "See what it said: lockkeeper schedule history nightly/report"
       - alertname: LockkeeperRedisEmptied
         eval_time: 0s # at once
         exp_alerts:

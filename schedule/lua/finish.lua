@@ -3,7 +3,7 @@
 -- KEYS:    1 state  2 runs
 -- ARGV:    1 fence  2 'tick' or 'trigger'  3 the tick in ms, or the number of the request  4 outcome  5 error, or ''
 --          6 '1' if the tick counts as done  7 how many runs are kept  8 life of the keys in ms  9 the mark of the tick, or '', as for claim
---          10 in how many ms the failed run is repeated, or ''
+--          10 in how many ms the failed run is repeated, or ''  11 the field 'output', or ''
 -- Returns: 1  recorded
 --          0  another run has begun since, and has recorded this one as lost
 -- Keeps:   only the run that was claimed last can finish, and only once: repeating the request is harmless. If an
@@ -35,6 +35,9 @@ if ARGV[2] == 'tick' and ARGV[6] == '1' and (tonumber(redis.call('HGET', KEYS[1]
   end
 end
 redis.call('HSET', KEYS[1], 'ended', id)
+if (ARGV[11] or '') ~= '' then
+  redis.call('HSET', KEYS[1], 'output', ARGV[11])
+end
 redis.call('HDEL', KEYS[1], 'run', 'lost', 'retry')
 if ARGV[10] ~= '' and not isStopped then
   redis.call('HSET', KEYS[1], 'retry', ARGV[1] .. ' ' .. string.format('%.0f', t[1] * 1000 + math.floor(t[2] / 1000) + ARGV[10]))

@@ -191,7 +191,9 @@ func (out sender) schedule(s *monitor.Schedule) {
 		out.at(jobNext, j.Next, labels...)
 		if run := j.Latest; run != nil {
 			out.at(jobLastRun, run.Ended, labels...)
-			out.gauge(jobLastDuration, max(0, run.Ended.Sub(run.Started).Seconds()), labels...)
+			if run.IsEndKnown() {
+				out.gauge(jobLastDuration, max(0, run.Ended.Sub(run.Started).Seconds()), labels...)
+			}
 		}
 		if run := j.Succeeded; run != nil {
 			out.at(jobLastSuccess, run.Ended, labels...)

@@ -145,6 +145,9 @@ func (c *console) trigger(ctx context.Context, job string, o triggerOptions) err
 	case err != nil:
 		return err
 	}
+	if !run.IsEndKnown() {
+		return fmt.Errorf("the run of %s is lost: %s died or lost the lock, and has not reported its end", job, text.Line(run.Who))
+	}
 	took := fmt.Sprintf("on %s after %s", run.Who, text.Duration(max(0, run.Ended.Sub(run.Started))))
 	if run.Outcome != schedule.OK {
 		reason, output, _ := strings.Cut(run.Error, "\n")
@@ -171,9 +174,8 @@ func (c *console) await(ctx context.Context, job string, asked time.Time) (*sche
 			return nil, err
 		}
 		j := &s.Jobs[0] // the status has only this job
-		if r := j.Interrupted; r != nil {
-			r.Ended, r.Outcome, r.Error = s.At, schedule.Lost, "its process died or lost the lock"
-			runs = append(runs, *r)
+		if j.Interrupted != nil {
+			runs = append(runs, *j.LastRun())
 		}
 		if i := slices.IndexFunc(runs, func(r schedule.Run) bool { return r.Triggered && !r.Scheduled.Before(asked) }); i >= 0 {
 			if runs[i].Outcome == schedule.OK || isOver {

@@ -58,10 +58,7 @@ func (c *crew) run(ctx context.Context, job *config.Command, tick schedule.Tick)
 	stdout, stderr := newStream(c.App, c.out, job.Name, stdout, last), newStream(c.App, c.out, job.Name, stderr, last)
 	command := child.Command{
 		Args: job.Args, Env: c.jobEnv(job, tick), Mark: tick.Lease.Owner(), Dir: job.Dir, User: job.Account,
-		Stdout: stdout, Stderr: stderr, Grace: job.Grace,
-	}
-	if !job.DropsOutput {
-		command.Stdout, command.Stderr = io.MultiWriter(tick.Output, stdout), io.MultiWriter(tick.Output, stderr)
+		Stdout: io.MultiWriter(tick.Output, stdout), Stderr: io.MultiWriter(tick.Output, stderr), Grace: job.Grace,
 	}
 	if job.IsCron {
 		command.Background, command.OutputEnded = c.background, func() { stdout.close(); stderr.close() }
@@ -170,7 +167,10 @@ func (e *commandError) Unwrap() error { return e.error }
 func (c *crew) whyEnded(ctx context.Context, job *config.Command, tick schedule.Tick, code int) error {
 	how := fmt.Sprintf("ended with exit code %d", code)
 	if code == codeKilled {
-		how = "killed, since it did not end when it was told to"
+		how = fmt.Sprintf("killed with SIGKILL, since it did not end within its grace of %s", job.Grace)
+		if tick.Lease.Err() != nil { // the grace may have been cut short
+			how = "killed with SIGKILL, since it did not end in time after SIGTERM"
+		}
 	}
 	select {
 	case <-tick.Stopped: // the scheduler adds the user and the reason

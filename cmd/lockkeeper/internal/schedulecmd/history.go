@@ -31,7 +31,7 @@ How a run ends:
   failed   it has ended with another one, or could not be started
   timeout  it took longer than its timeout, and was ended
   stopped  a user has stopped it, or its process was stopped and has ended it
-  lost     its process has died, or has lost the lock
+  lost     its process has died, or has lost the lock; TOOK is unknown unless it reported the end
   hanging  it could not be ended; the job is run elsewhere since
 
 A run in progress has "not yet" under ENDED. --json lists only runs that have ended.`,
@@ -103,7 +103,11 @@ func (t timetable) historyLines(job string, runs []schedule.Run, now time.Time) 
 			if monitor.IsRetry(runs, i) {
 				began = "retry"
 			}
-			row(scheduled, began, text.Duration(max(0, r.Ended.Sub(r.Started))), string(r.Outcome), r.Who, r.Fence.String(), r.ID)
+			took := "unknown"
+			if r.IsEndKnown() {
+				took = text.Duration(max(0, r.Ended.Sub(r.Started)))
+			}
+			row(scheduled, began, took, string(r.Outcome), r.Who, r.Fence.String(), r.ID)
 		}
 	})
 	lines := []string{table[1]}

@@ -153,13 +153,13 @@ func (c *console) printAttempt(ctx context.Context, job, id string, o logsOption
 // remarkOnEnd says how far a run has come, after the last output that is printed of it.
 func (c *console) remarkOnEnd(last *schedule.Output) {
 	if last.Next == 0 {
-		c.remark("%s", monitor.NoOutput)
+		c.remark("%s", monitor.ExplainNoOutput(*last))
 	}
 	run := &last.Run
 	switch reason, _, _ := strings.Cut(run.Error, "\n"); {
 	case run.Outcome == "":
 		c.remark("the run is still in progress; --follow prints further output")
-	case run.Ended.IsZero():
+	case !run.IsEndKnown():
 		c.remark("%s died or lost the lock during the run", run.Who)
 	default:
 		took := text.Duration(max(0, run.Ended.Sub(run.Started)))

@@ -98,6 +98,12 @@ func TestScheduleStates(t *testing.T) {
 		{"late, since all attempts fail", func(s *schedule.Status) {
 			s.Jobs[0].Latest, s.Jobs[0].Retry, s.Jobs[0].Due = run(schedule.Failed, "exit code 3"), clitest.Now.Add(time.Minute), clitest.Now
 		}, []string{"RUN FAILED: report: failed 1m0s ago on web-1/12: exit code 3; its next retry begins in 1m0s; see lockkeeper schedule history report -f nightly.yaml"}},
+		{"died, and the next run has found that out", func(s *schedule.Status) { s.Jobs[1].Latest = run(schedule.Lost, "") },
+			[]string{"RUN FAILED: sync: web-1/12 died or lost the lock during a run that began 1h0m0s ago; see lockkeeper schedule history sync -f nightly.yaml"}},
+		{"killed by a release", func(s *schedule.Status) {
+			s.Jobs[0].Latest = run(schedule.OK, "done, but what it had left running was ended: sleep")
+		},
+			[]string{"PROCESSES KILLED: report left processes in the background, which were killed when its last run ended on web-1/12: sleep; if they must finish, end the command with wait"}},
 		{"died", func(s *schedule.Status) { s.Jobs[1].Interrupted = run("", "") },
 			[]string{"RUN FAILED: sync: web-1/12 died or lost the lock during a run that began 1h0m0s ago"}},
 		{"paused", func(s *schedule.Status) {

@@ -47,11 +47,13 @@ func TestStopCommand(t *testing.T) {
 	f.schedule("ls", "--check").Want(t, cli.ExitFailed, "ann asked to stop it (it hangs)", "")
 
 	f.schedule("stop deaf").Want(t, cli.ExitOK, "deaf is stopped\n", "")
-	f.schedule("history deaf").Want(t, cli.ExitOK, " asked to stop it: killed, since it did not end when it was told to\n", "")
+	f.schedule("history deaf").Want(t, cli.ExitOK, " asked to stop it: killed with SIGKILL, since it did not end within its grace of 100ms\n", "")
 
 	f.until("a retry is planned", func(s *status) bool { return !s.Jobs[2].Retry.IsZero() })
 	f.schedule("stop fails", "--by", "bob").Want(t, cli.ExitOK, "the retry of fails on ", "")
 	f.schedule("history fails").Want(t, cli.ExitOK, "    bob asked to stop it before attempt 2 of 2\n", "")
+	f.schedule("stop fails").Want(t, cli.ExitFailed, "", "If the job has an on_failure command, stop does not reach it")
+	f.schedule("logs deaf").Want(t, cli.ExitOK, "", "The run has printed nothing\n")
 	f.schedule("logs fails").Want(t, cli.ExitOK, "no disk\n", "failed: attempt 1 of 2: exit code 3")
 
 	if err := p.Cmd.Process.Signal(syscall.SIGTERM); err != nil {
@@ -63,6 +65,32 @@ func TestStopCommand(t *testing.T) {
 	if got := strings.Join(f.written(), " "); got != "polite deaf drains told" {
 		t.Errorf("the jobs have written %q", got)
 	}
+}
+
+// Without a word from the machine, stop does not report a success, and no command invents the end of the run.
+func TestStopOfAFrozenMachine(t *testing.T) {
+	t.Parallel()
+	f := newFleet(t, `  - {name: hangs, every: 24h, shell: "[ -e OUT.good ] && exit; echo begun >> OUT; `+forever+`"}`+"\nttl: 1h\n")
+	frozen := f.runs()
+	f.schedule("trigger hangs").Want(t, cli.ExitOK, "", "")
+	f.writes("begun")
+	if err := frozen.Cmd.Process.Signal(syscall.SIGSTOP); err != nil {
+		t.Fatal(err)
+	}
+	defer frozen.Signal(syscall.SIGKILL)
+	result := make(chan clitest.Result, 1)
+	go func() { result <- f.schedule("stop hangs") }()
+	f.until("Redis has the request", func(s *status) bool { return s.Jobs[0].Stop != nil })
+	f.server.Do(t, "DEL", "lockkeeper:schedule:{nightly/hangs}")
+	(<-result).Want(t, cli.ExitFailed, "", "has not confirmed the stop")
+	f.schedule("stop hangs").Want(t, cli.ExitFailed, "", "has not reported the end of the last run")
+	f.schedule("ls").Want(t, cli.ExitOK, "lost, began ", "")
+	f.schedule("history hangs").Want(t, cli.ExitOK, "  unknown  lost  ", "")
+
+	f.touch(".good")
+	f.runs()
+	f.schedule("trigger hangs", "--wait").Want(t, cli.ExitOK, "", "")
+	f.schedule("history hangs").Want(t, cli.ExitOK, "  unknown  lost  ", "")
 }
 
 // A retry keeps a job well only if it was well before. After a run that has not succeeded, only a success does.
@@ -172,7 +200,7 @@ func TestKeepOutput(t *testing.T) {
 			t.Errorf("%q: on_failure got %q", args, got)
 		}
 	}
-	f.schedule("logs leaks").Want(t, cli.ExitOK, "", "Redis has no output of this run")
+	f.schedule("logs leaks").Want(t, cli.ExitOK, "", "Redis has no output of this run, because the job does not keep it")
 }
 
 // The tasks of a crontab's line outlive its run, the next run and the process, and can go on printing.
@@ -209,6 +237,7 @@ func TestUpgradeStopAndLogs(t *testing.T) {
 		f.writes("begun")
 		if f.status().Jobs[0].Unstoppable {
 			f.schedule("stop hangs").Want(t, cli.ExitFailed, "", "can't hear a request to stop, so nothing was stopped")
+			f.schedule("logs hangs").Want(t, cli.ExitOK, "", "has an older version of Lockkeeper")
 			return
 		}
 		f.schedule("stop hangs", "--by", "ann").Want(t, cli.ExitOK, "hangs is stopped", "")

@@ -178,6 +178,7 @@ func newScheduler(a *cli.App, locks *lockkeeper.Client, t timetable, c *crew) (*
 	jobs := t.Work(c.run)
 	for i := range jobs {
 		job := &t.Jobs[i]
+		jobs[i].DiscardOutput = job.DropsOutput
 		jobs[i].Able = func() error { return findProgramOf(job) }
 		jobs[i].Ended = func(t schedule.Tick, o schedule.Outcome, err error) { c.ended(job, t, o, withPrivateOutput(err)) }
 	}

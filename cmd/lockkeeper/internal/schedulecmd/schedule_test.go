@@ -193,7 +193,7 @@ ttl: 20s
 	f.writes("began")
 	f.server.Kill()
 	f.writes("told")
-	p.Says("outcome=lost error=\"its lock was lost: killed, since it did not end when it was told to: ") // long before its grace is over
+	p.Says("outcome=lost error=\"its lock was lost: killed with SIGKILL, since it did not end in time after SIGTERM: ") // long before its grace is over
 	f.server.Restart()
 	f.until("it leads again", func(s *status) bool { return s.Jobs[0].Holder != nil && len(s.Processes) == 1 })
 	f.schedule("trigger long").Want(t, cli.ExitOK, "", "")
@@ -267,7 +267,7 @@ func TestScheduleCommand(t *testing.T) {
 	f.schedule("trigger none", "--wait").Want(t, cli.ExitFailed, "", "no machine that runs nightly can run none: ")
 	f.schedule("trigger slow", "--wait").Want(t, cli.ExitFailed, "", ": timeout: it took longer than its timeout of 300ms")
 	f.schedule("trigger behind", "--wait").Want(t, cli.ExitOK, "behind has ended well ", "")
-	f.schedule("history behind").Want(t, cli.ExitOK, "    done, but what it had left running was ended: sleep\n", "")
+	f.schedule("history behind").Want(t, cli.ExitOK, "    done, but the command left processes in the background, which were killed: sleep\n", "")
 	f.schedule("ls").Want(t, cli.ExitOK, "PROCESSES KILLED: behind left processes in the background, which were killed when its last run ended on ", "")
 	f.schedule("trigger endless", "--wait", "--timeout", "10ms").Want(t, cli.ExitTimeout, "", "endless has not ended within 10ms, and goes on")
 	p.Signal(syscall.SIGTERM)

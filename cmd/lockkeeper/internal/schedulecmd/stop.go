@@ -33,9 +33,10 @@ The run is not repeated: a planned retry is cancelled, and no other leader runs 
 history names the user and the reason. Later ticks run as usual, and a tick that has come during
 the run begins right after it. To prevent that, use schedule pause first.
 
-The command waits for the end of the run. It exits with 0 when the run has ended, with 1 if there
-is no such run or its machine is too old to hear the request, and with 75 if the run has not
-ended within --timeout; the request stays then.`,
+The command waits for the end of the run. It exits with 0 when the machine has confirmed the end.
+It exits with 1 if there is no such run, or if its machine is too old to hear the request, or
+dies or freezes before it confirms. It exits with 75 if the run has not ended within --timeout;
+the request stays then. A command of on_failure is not part of the run, and is not stopped.`,
 		Example: `  lockkeeper schedule stop nightly/report --reason "it hangs on the NFS mount"
   lockkeeper schedule stop -f nightly.yaml report --run 1796078002000123`,
 		RunE: func(c *cobra.Command, _ []string) error {
@@ -86,11 +87,15 @@ func (c *console) stopRun(ctx context.Context, job string, o stopOptions) error 
 	}
 	who := text.Line(run.Who)
 	reason, _, _ := strings.Cut(last.Error, "\n")
+	if !last.IsEndKnown() {
+		return fmt.Errorf("%s has not confirmed the stop, and has lost the lock of %s: if it is frozen and not dead, the run may still go on; "+
+			"check on that machine. The run is not repeated", who, job)
+	}
 	switch last.Outcome {
 	case schedule.Stopped:
 		return c.Printf("%s is stopped\n    %s\n", job, text.Line(reason))
 	case schedule.Lost:
-		return c.Printf("%s died or lost the lock before it confirmed the stop; the run is not repeated\n", who)
+		return c.Printf("%s has ended, because %s lost the lock; the run is not repeated\n", job, who)
 	case schedule.Hanging:
 		return fmt.Errorf("the run of %s did not end, and %s has given up the job; end it on that machine", job, who)
 	}
@@ -106,7 +111,7 @@ func (c *console) awaitStop(ctx context.Context, job string, run *schedule.Run) 
 		}
 		j := &s.Jobs[0] // the status has only this job
 		if isSameRun(j.Interrupted, run) {
-			return &schedule.Run{Outcome: schedule.Lost}, nil
+			return j.LastRun(), nil
 		}
 		if !isSameRun(j.Current(), run) {
 			break

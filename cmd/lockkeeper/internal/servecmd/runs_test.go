@@ -60,3 +60,19 @@ jobs:
 	page.Wants(http.StatusOK, "is asked to stop", job+"stop", url.Values{"run": {out.Run.ID}, "reason": {"it hangs"}})
 	page.AwaitAnswer(output, http.StatusOK, `"outcome":"stopped","error":"ann asked to stop it (it hangs)`)
 }
+
+// The pages show a run whose machine has died as lost, without a duration.
+func TestLostRunOnThePages(t *testing.T) {
+	t.Parallel()
+	server := redistest.Start(t)
+	file := clitest.WriteFile(t, "daily.yaml", "schedule: daily\njobs:\n  - {name: sync, every: 24h, shell: 'echo begun; exec sleep 1000'}\n")
+	machine := clitest.Start(t, nil, "schedule", "run", "-f", file, "--redis", server.URL())
+	page := clitest.Serve(t, server.URL())
+	page.AwaitAnswer("/check/schedule/daily/sync", http.StatusOK, "OK")
+	clitest.Run(t, "schedule", "trigger", "-f", file, "sync", "--redis", server.URL()).Want(t, 0, "", "")
+	page.AwaitAnswer("/schedules/daily/sync", http.StatusOK, "<pre>begun")
+	_ = machine.Cmd.Process.Kill()
+	redistest.Until(t, "the lock is gone", func() bool { return server.Do(t, "DEL", "lockkeeper:schedule:{daily/sync}") == int64(0) })
+	page.AwaitAnswer("/", http.StatusOK, "lost<small>began ")
+	page.AwaitAnswer("/schedules/daily/sync", http.StatusOK, `<td data-label="Took">unknown</td>`)
+}
