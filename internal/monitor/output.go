@@ -13,7 +13,7 @@ func ExplainNoOutput(out schedule.Output) string {
 	const none = "Redis has no output of this run"
 	switch {
 	case out.Absence == schedule.OutputEmpty:
-		return "The run has printed nothing"
+		return none + ", because it has printed nothing"
 	case out.Absence == schedule.OutputDiscarded:
 		return none + ", because the job does not keep it (keep_output: false); it is in the log of " + out.Run.Who
 	case out.Absence == schedule.OutputUnsupported:
@@ -21,7 +21,7 @@ func ExplainNoOutput(out schedule.Output) string {
 	case out.Absence == schedule.OutputGone:
 		return none + ", although it has printed something; that is in the log of " + out.Run.Who
 	case out.Run.Outcome == "":
-		return "The run has printed nothing so far, or the job does not keep its output"
+		return none + " so far: it has printed nothing yet, or the job does not keep its output"
 	}
 	return none + ", and can't tell why; if the run has printed something, that is in the log of " + out.Run.Who
 }

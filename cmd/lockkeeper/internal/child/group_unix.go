@@ -109,7 +109,9 @@ func (g *group) stopped(sig syscall.Signal, over func() bool) { g.terminal.stopp
 
 // signal sends signals to the group and to the kin outside of it.
 func (g *group) signal(signals ...os.Signal) {
-	targets := append(g.others(), -g.id) // looked for first: a process that has ended does not lead to its kin
+	// The kin is looked for first, since a process that has ended does not lead to it. The group gets the signal
+	// first, or a script would go on to its next command when its child has ended.
+	targets := append([]int{-g.id}, g.others()...)
 	for _, sig := range signals {
 		s, ok := sig.(syscall.Signal)
 		for _, target := range targets {

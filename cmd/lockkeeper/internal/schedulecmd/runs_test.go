@@ -53,7 +53,7 @@ func TestStopCommand(t *testing.T) {
 	f.schedule("stop fails", "--by", "bob").Want(t, cli.ExitOK, "the retry of fails on ", "")
 	f.schedule("history fails").Want(t, cli.ExitOK, "    bob asked to stop it before attempt 2 of 2\n", "")
 	f.schedule("stop fails").Want(t, cli.ExitFailed, "", "If the job has an on_failure command, stop does not reach it")
-	f.schedule("logs deaf").Want(t, cli.ExitOK, "", "The run has printed nothing\n")
+	f.schedule("logs deaf").Want(t, cli.ExitOK, "", "because it has printed nothing\n")
 	f.schedule("logs fails").Want(t, cli.ExitOK, "no disk\n", "failed: attempt 1 of 2: exit code 3")
 
 	if err := p.Cmd.Process.Signal(syscall.SIGTERM); err != nil {
