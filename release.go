@@ -131,6 +131,11 @@ func (h *hold) giveBack(ctx context.Context, l *Lease, now core.Instant, q *ques
 		case core.NotOur:
 			return l.markTaken()
 		default:
+			c.mu.Lock()
+			if h.turn.lock.maxHold > 0 { // the key may outlive such a lease by most of its TTL
+				c.undoLocked(h.lock, h.core.Owner, core.Loose{}, h.core.Used())
+			}
+			c.mu.Unlock()
 			return unavailable("release", l.lock.name, last)
 		}
 	}

@@ -339,3 +339,17 @@ func TestGrantIsToldDuringTheRelease(t *testing.T) {
 		}
 	})
 }
+
+// The end of such a lease cuts its release off, although the key has most of its TTL left.
+func TestReleaseJustBeforeMaxHoldFreesTheLock(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		s := newServer()
+		c, w := s.process(t)
+		lease := mustTry(t, c.Mutex("orders", lockkeeper.WithTTL(time.Hour), lockkeeper.WithMaxHold(time.Second)))
+		time.Sleep(time.Second - ms)
+		w.breaks(once(hangs))
+		wantErr(t, lease.Release(t.Context()), lockkeeper.ErrUnavailable)
+		settled(time.Second)
+		wantKey(t, s, "lockkeeper:orders", false)
+	})
+}
