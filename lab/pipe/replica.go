@@ -34,7 +34,12 @@ return out`
 
 // restoreScript creates a key. It takes the age of the copy in ms, and one item of dumpScript.
 // It drops the keys of a FailoverPause, which have no TTL. That starts a pause, as a new server's id does.
-const restoreScript = `redis.call(unpack(ARGV, 3)) redis.call('PEXPIRE', ARGV[4], ARGV[2] - ARGV[1])`
+const restoreScript = `
+local left = ARGV[2] - ARGV[1]
+if left > 0 then
+  redis.call(unpack(ARGV, 3))
+  redis.call('PEXPIRE', ARGV[4], left)
+end`
 
 // copy returns a replica with the server's current data.
 func (s *server) copy() replica {

@@ -196,7 +196,7 @@ func describe(keys, args []string) (sent []event) {
 const ticketMark = "ticket."
 
 // isOfGroup reports whether a key is one of those that a lock with several holders adds.
-func isOfGroup(key string) bool { return strings.Contains(key, ":lk-line:") }
+func isOfGroup(key string) bool { return strings.Count(key, ":lk-") == 2 }
 
 func lockOf(key string) string { return strings.TrimPrefix(key, lockkeeper.DefaultPrefix) }
 
