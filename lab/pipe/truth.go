@@ -179,6 +179,9 @@ func (w *world) leftovers(settled bool) {
 				w.odd("the server", key, "keeps the hold of "+token)
 			}
 		}
+		if strings.Count(key, ":lk-") > 1 { // a group's holds that have ended stay until its keys expire
+			continue
+		}
 		for _, token := range w.server.memory.Line(key) {
 			if !w.excused(token) {
 				w.odd("the server", key, "keeps the place of "+token)
