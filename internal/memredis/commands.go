@@ -190,6 +190,7 @@ func (s *Server) setExpiry(args []string, expires time.Time) bool {
 		return false
 	}
 	v.Expires = expires
+	s.find(args[0]) // deletes the key if that time has passed, so that no step back of the clock revives it
 	return true
 }
 

@@ -145,6 +145,7 @@ func TestTimeComesFromTheClock(t *testing.T) {
 		{0, "TIME", "[5 42]"}, {0, "XADD log * a 1", "5000-0"}, {-time.Second, "XADD log * a 1", "5000-1"},
 		{0, "SET key 1 PX 10", "OK"}, {9 * time.Millisecond, "PTTL key", "1"}, {time.Millisecond, "SCAN 0", "[0 [log]]"},
 		{0, "EXPIREAT log 5", "1"}, {0, "PTTL log", "990"}, {0, "SET key 1 PXAT 4500", "OK"}, {0, "PTTL key", "490"},
+		{0, "PEXPIRE key 0", "1"}, {-time.Second, "EXISTS key", "0"},
 	} {
 		now = now.Add(step.after)
 		if got, err := s.Do(strings.Fields(step.command)...); err != nil || fmt.Sprint(got) != step.want {
