@@ -39,17 +39,24 @@ func (c *Conn) servers(ctx context.Context) ([]*Conn, error) {
 		return []*Conn{c}, nil
 	}
 	var mu sync.Mutex
-	var servers []*Conn
+	var nodes []*redis.Client
 	err := script.OrLeave(ctx, func() error {
 		return each(ctx, func(_ context.Context, rdb *redis.Client) error {
 			mu.Lock()
 			defer mu.Unlock()
-			servers = append(servers, &Conn{rdb: rdb, sender: rdb, leave: true, ping: c.ping})
+			nodes = append(nodes, rdb)
 			return nil
 		})
 	})
 	if err != nil {
-		return nil, err // and servers may still grow
+		return nil, err // and nodes may still grow
+	}
+	if cluster, ok := c.rdb.(*redis.ClusterClient); ok {
+		nodes = script.SlotOwners(nodes, func(key string) (*redis.Client, error) { return cluster.MasterForKey(ctx, key) })
+	}
+	servers := make([]*Conn, len(nodes))
+	for i, rdb := range nodes {
+		servers[i] = &Conn{rdb: rdb, sender: rdb, leave: true, ping: c.ping}
 	}
 	return servers, nil
 }

@@ -18,6 +18,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/adapters/goredisconn"
+	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
 // Timeouts are short if another server can answer instead: each request to a silent server costs the
@@ -190,6 +191,7 @@ func (s *Server) Primaries(ctx context.Context) ([]*redis.Client, error) {
 	if errors.As(err, &reply) {
 		err = lockkeeper.NewReplyError(reply.Error())
 	}
+	nodes = script.SlotOwners(nodes, func(key string) (*redis.Client, error) { return cluster.MasterForKey(ctx, key) })
 	slices.SortFunc(nodes, func(a, b *redis.Client) int { return cmp.Compare(a.Options().Addr, b.Options().Addr) })
 	return nodes, err
 }
