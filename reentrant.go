@@ -95,7 +95,7 @@ func (l *Lock) reenter(ctx context.Context, how manner) (*Lease, error) {
 			continue
 		}
 		if lease := outer.addInner(l, how.body); lease != nil {
-			return lease.applyOptions(ctx)
+			return lease.applyOptions(ctx, how)
 		}
 		if ended(ctx) != nil || l.c.isClosed() {
 			break
@@ -170,11 +170,12 @@ func (n *nest) endTurn() {
 }
 
 // applyOptions carries out the options of an inner call that ask for more than the outer lease has.
-func (l *Lease) applyOptions(ctx context.Context) (*Lease, error) {
+func (l *Lease) applyOptions(ctx context.Context, how manner) (*Lease, error) {
 	c := l.lock.c
 	if l.lock.replicas > 0 {
-		if err := l.confirm(ctx, c.deadlineOf(ctx)); err != nil {
-			l.abandon(ctx, core.Never)
+		until := c.endOfCall(ctx, how)
+		if err := l.confirm(ctx, until); err != nil {
+			l.abandon(ctx, until)
 			return nil, l.lock.failure(ended(ctx), nil, err)
 		}
 	}

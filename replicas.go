@@ -96,12 +96,17 @@ const (
 	maxGiveBack = 100 * time.Millisecond
 )
 
+// endOfCall returns when a call that begins now has to return.
+func (c *Client) endOfCall(ctx context.Context, how manner) core.Instant {
+	if how.wait {
+		return c.deadlineOf(ctx)
+	}
+	return min(c.deadlineOf(ctx), c.clock.now().Add(core.MaxTry))
+}
+
 // obtainReplicated is obtain for a lock that needs replicas. It gives back each grant that they lack.
 func (l *Lock) obtainReplicated(ctx context.Context, how manner) (*Lease, error) {
-	c, until := l.c, l.c.deadlineOf(ctx)
-	if !how.wait {
-		until = min(until, c.clock.now().Add(core.MaxTry))
-	}
+	c, until := l.c, l.c.endOfCall(ctx, how)
 	var lacked error // why the replicas have last cost a grant
 	var lackedAt core.Instant
 	// The end of the wait can cut off a request to a healthy server. Then the replicas are still the reason.

@@ -216,3 +216,22 @@ func TestWaitForTheOwnLeaseIsExplained(t *testing.T) {
 		wantExplained(ctx, lock, "pass down")
 	})
 }
+
+// An inner Try that needs more replicas than the outer lease has keeps the time limit of Try.
+func TestInnerTryWaitsForReplicasInTime(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		w := newServer().wire()
+		c := newClient(t, w, lockkeeper.Config{TTL: time.Hour})
+		ctx, outer := holding(t, t.Context(), c.Mutex("orders"))
+		inner := c.Mutex("orders", lockkeeper.Reentrant(), lockkeeper.WithReplicas(1))
+		w.SetHook(hangs)
+		start := time.Now()
+		_, err := inner.Try(ctx)
+		wantErr(t, err, lockkeeper.ErrUnavailable)
+		wantTook(t, start, 3*time.Second)
+		w.SetHook(nil)
+		_, lease := holding(t, ctx, inner)
+		mustRelease(t, lease)
+		mustRelease(t, outer)
+	})
+}
