@@ -72,7 +72,7 @@ func (c *call) waited(served bool) {
 // fail records the error of a call that got no lock, and the errors that it was allowed to get.
 func (c *call) fail(ctx context.Context, err error) {
 	w := c.k.w
-	if late := time.Duration(w.now() - c.deadline(ctx)); late > 22*time.Millisecond { // rueidisconn waits 20 ms for its client
+	if late := time.Duration(w.now() - c.latestReturn(ctx)); late > 22*time.Millisecond { // rueidisconn waits 20 ms for its client
 		w.odd(c.p.name, c.lock, fmt.Sprintf("returns %s after its deadline: %v", late, err))
 	}
 	w.mu.Lock()

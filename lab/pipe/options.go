@@ -163,14 +163,24 @@ func (c *call) checkMaxHold(h *hold) {
 }
 
 // deadline returns when a call has to end.
-func (c *call) deadline(ctx context.Context) oracle.Time {
+func (c *call) deadline(ctx context.Context) oracle.Time { return c.deadlineWith(ctx, 3*time.Second) }
+
+// latestReturn is deadline with the 6 s more that Lock.Try has for replicas on a slow link.
+func (c *call) latestReturn(ctx context.Context) oracle.Time {
+	if c.countsReplicas() || c.k.w.sentinel {
+		return c.deadlineWith(ctx, 9*time.Second)
+	}
+	return c.deadline(ctx)
+}
+
+func (c *call) deadlineWith(ctx context.Context, maxTry time.Duration) oracle.Time {
 	end := oracle.Never
 	if at, ok := ctx.Deadline(); ok {
 		end = oracle.Time(at.Sub(c.k.w.zero))
 	}
 	switch {
 	case c.how == byTry:
-		return min(end, c.from+oracle.Time(3*time.Second))
+		return min(end, c.from+oracle.Time(maxTry))
 	case c.how != byRun && c.maxWait > 0:
 		return min(end, c.from+oracle.Time(c.maxWait))
 	}
