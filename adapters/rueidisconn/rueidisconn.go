@@ -22,6 +22,7 @@ type Conn struct {
 
 	// When, after start, the last answered call began; 0 after a call without an answer.
 	answered atomic.Int64
+	streak   atomic.Int32 // answers since the last failure, up to about warmStreak
 
 	finder script.Finder
 	own    *ownConn // nil for clients with more than one address
@@ -71,6 +72,10 @@ const (
 	noteEvery = int64(time.Millisecond)
 )
 
+// warmStreak is after how many answers in a row all shared connections are likely to be open. Rueidis picks one of
+// four at random, and a call that meets one while it connects waits for that, whatever its context says.
+const warmStreak = 64
+
 // do runs one command.
 func (c *Conn) do(ctx context.Context, cmd rueidis.Completed) (any, error) {
 	began := time.Now()
@@ -86,8 +91,9 @@ func (c *Conn) send(ctx context.Context, cmd rueidis.Completed) (any, error) {
 	ctx, stop := c.finder.Follow(ctx)
 	defer stop()
 	began, answered := int64(time.Since(c.start)), c.answered.Load()
+	isWarm := c.streak.Load() >= warmStreak
 	var result rueidis.RedisResult
-	if proven := answered > 0 && began-answered < provenFor; (proven || ctx.Done() == nil) && !c.finder.Lost() && !script.IsSecondTry(ctx) {
+	if proven := answered > 0 && began-answered < provenFor && isWarm; (proven || ctx.Done() == nil) && !c.finder.Lost() && !script.IsSecondTry(ctx) {
 		result = c.doOnConnection(ctx, cmd)
 	} else {
 		result = orLeave(ctx, cmd, c.doOnConnection)
@@ -97,7 +103,11 @@ func (c *Conn) send(ctx context.Context, cmd rueidis.Completed) (any, error) {
 	}
 	if err := result.NonRedisError(); err != nil {
 		c.answered.Store(0)
+		c.streak.Store(0)
 		return nil, failure(ctx, err)
+	}
+	if !isWarm {
+		c.streak.Add(1)
 	}
 	if answered == 0 || began-answered > noteEvery {
 		c.answered.Store(max(began, 1))
