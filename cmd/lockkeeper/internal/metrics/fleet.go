@@ -88,7 +88,7 @@ var _ prometheus.Collector = (*Fleet)(nil)
 // Describe implements prometheus.Collector.
 func (f *Fleet) Describe(out chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{
-		redisUp, redisRoundTrip, readable, locksHeld, locksWaiting, lockHeld, lockWaiting,
+		redisUp, redisRoundTrip, readable, locksHeld, locksWaiting, lockHeld, lockHolders, lockWaiting,
 		scheduleProcesses, jobOK, jobPaused, jobRunning, jobNext, jobLastRun, jobLastSuccess, jobLastDuration,
 		flushOK, flushOldest, flushDirty, flushParked, flushPaused, flushEmptied, flushScanFails, flushActive, flushStandbys, flushLastPass, flushRefused,
 		flushRestored, flushBacklog, flushIgnored, flushNothingFits,

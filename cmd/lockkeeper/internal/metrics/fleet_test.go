@@ -197,6 +197,11 @@ func TestFleet(t *testing.T) {
 			t.Errorf("no %s in\n%s", want, text)
 		}
 	}
+	pedantic := prometheus.NewPedanticRegistry() // it refuses a metric that Describe has left out
+	pedantic.MustRegister(&metrics.Fleet{Collector: c, Locks: "ord*"})
+	if _, err := pedantic.Gather(); err != nil {
+		t.Error(err)
+	}
 	server.Do(t, "ACL", "SETUSER", "default", "-scan")
 	redistest.Until(t, "it says that nothing can be read", func() bool {
 		text = get()
