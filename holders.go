@@ -27,8 +27,8 @@ type Holder struct {
 	Slot   int  // see Lease.Slot
 
 	// Group is the number of holders if a Semaphore or a Shared lock has had several at a time since it was free.
-	// Then this Holder stands for all of them, and Queue.Holds has each one. It may count dead holders. Only a
-	// HeldError counts beyond 900.
+	// Then this Holder stands for all of them, and Queue.Holds has each one. It may count dead holders. Above
+	// 900 holders, the number can be too small, except in a HeldError.
 	Group int
 }
 

@@ -228,13 +228,13 @@ func (c *Client) Break(ctx context.Context, name string, fence Fence) error {
 type Queue struct {
 	State
 	At      time.Time // that instant by the server's clock, as all times here
-	Length  int       // how many processes wait
+	Length  int       // how many waiters the lock has
 	Waiters []Waiter  // the first of them, in the order in which they are served
 	Holds   []Hold    // each holder of a Semaphore or a Shared lock, up to 1000; nil for a Mutex
 }
 
-// A Waiter is a process that waits for a lock. It has one place, however many of its
-// goroutines wait.
+// A Waiter is a process that waits for a lock. It has one place for a Mutex, however many of its
+// goroutines wait. For a Semaphore or a Shared lock it can have several places, and each is a Waiter.
 type Waiter struct {
 	Owner string        // of the hold that it will have
 	Label string        // its name for people; "" when its place is gone

@@ -107,7 +107,8 @@ func (l *Lock) holdKeys() [3]string {
 	return [3]string{l.keys[0], l.keys[4], l.keys[5]}
 }
 
-// serveLineLocked lets the sharers at the head of a line in. It gives up the place of an owner that has none.
+// serveLineLocked lets the sharers at the head of a line in. The script unshare does that whenever it runs, so the
+// client sends it for an owner that does not exist.
 func (c *Client) serveLineLocked(key string) {
 	owner := script.ValueMark + c.id + ".0~0:"
 	c.undoLocked(c.lockOfKey(key, sharingOf(owner)), owner, core.Loose{}, 0)
