@@ -33,7 +33,10 @@ func (l *Lease) Exec(ctx context.Context, command, key string, args ...string) (
 	if err := cmp.Or(checkExec(leases, command, key, args), l.Err()); err != nil {
 		return nil, err
 	}
-	if err := cmp.Or(notStarted(ctx), l.checkOneServer(ctx, key)); errors.Is(err, ErrInvalid) {
+	if err := notStarted(ctx); err != nil {
+		return nil, unavailable(op, l.lock.name, err)
+	}
+	if err := l.checkOneServer(ctx, key); errors.Is(err, ErrInvalid) {
 		return nil, err
 	} else if err != nil {
 		return nil, unavailable(op, l.lock.name, err)

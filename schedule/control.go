@@ -3,7 +3,6 @@ package schedule
 import (
 	"context"
 	"encoding/json"
-	"fmt"
 	"strings"
 	"time"
 )
@@ -66,9 +65,9 @@ func (s *Scheduler) Forget(ctx context.Context) error {
 
 // control sends an operator's request, and returns its time by the server's clock.
 func (s *Scheduler) control(ctx context.Context, job, verb string, what any) (at time.Time, err error) {
-	r := s.job(job)
-	if r == nil {
-		return at, fmt.Errorf("%w: %q in %q", ErrNoJob, job, s.cfg.Name)
+	r, err := s.findJob(job)
+	if err != nil {
+		return at, err
 	}
 	return r.control(ctx, verb, what)
 }

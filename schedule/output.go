@@ -16,7 +16,7 @@ const (
 	// MaxOutput is how many of the last bytes of a run's output are kept.
 	MaxOutput = 64 << 10
 
-	// MaxOutputRuns is of how many runs of a job the output is kept. Runs without output don't count.
+	// MaxOutputRuns is how many runs of a job keep their output in Redis. Runs without output don't count.
 	MaxOutputRuns = 10
 
 	// MaxOutputMemory is how much of Redis's memory the output of a schedule takes at most. Beyond it the
@@ -100,10 +100,10 @@ func (st *state) absenceOf(run *Run) Absence {
 //
 // The error matches ErrNoRun if the job has not run yet, or its history does not have that run.
 func (s *Scheduler) Output(ctx context.Context, job, run string, offset int64) (Output, error) {
-	r := s.job(job)
+	r, err := s.findJob(job)
 	switch {
-	case r == nil:
-		return Output{}, fmt.Errorf("%w: %q in %q", ErrNoJob, job, s.cfg.Name)
+	case err != nil:
+		return Output{}, err
 	case offset < 0:
 		return Output{}, fmt.Errorf("schedule: offset %d: it can't be negative", offset)
 	}
@@ -158,8 +158,8 @@ func cutOutput(run Run, from int64, text string, offset int64) Output {
 
 // DeleteOutput deletes the output of a job's runs from Redis. The errors in its history stay.
 func (s *Scheduler) DeleteOutput(ctx context.Context, job string) error {
-	if s.job(job) == nil {
-		return fmt.Errorf("%w: %q in %q", ErrNoJob, job, s.cfg.Name)
+	if _, err := s.findJob(job); err != nil {
+		return err
 	}
 	_, err := s.eval(ctx, deleteOutputScript, []string{outputKey(s.locks.Prefix(), s.cfg.Name)}, strconv.Itoa(outputBlock), job)
 	return err

@@ -152,6 +152,14 @@ func newScheduler(locks *lockkeeper.Client, cfg Config, jobs []Job, check func(J
 // job returns the job of a name, or nil.
 func (s *Scheduler) job(name string) *runner { return s.byName[name] }
 
+// findJob returns the job that a caller has named, or an error that matches ErrNoJob.
+func (s *Scheduler) findJob(name string) (*runner, error) {
+	if r := s.job(name); r != nil {
+		return r, nil
+	}
+	return nil, fmt.Errorf("%w: %q in %q", ErrNoJob, name, s.cfg.Name)
+}
+
 // errRunning is returned by a second Run.
 var errRunning = errors.New("schedule: it runs already")
 

@@ -184,10 +184,10 @@ func (s *Scheduler) Status(ctx context.Context) (Status, error) {
 
 // History returns the last runs of a job that have ended, at most n, the latest first.
 func (s *Scheduler) History(ctx context.Context, job string, n int) ([]Run, error) {
-	r := s.job(job)
+	r, err := s.findJob(job)
 	switch {
-	case r == nil:
-		return nil, fmt.Errorf("%w: %q in %q", ErrNoJob, job, s.cfg.Name)
+	case err != nil:
+		return nil, err
 	case n < 1:
 		return nil, fmt.Errorf("schedule: %d runs: at least 1", n)
 	}

@@ -76,9 +76,9 @@ func (*StopError) Is(target error) bool { return target == ErrStopped }
 // The error matches ErrNoRun if that run is over, and ErrUnstoppable if its process can't hear the request.
 // Nothing has changed then.
 func (s *Scheduler) Stop(ctx context.Context, job, run string, stop Stop) error {
-	r := s.job(job)
-	if r == nil {
-		return fmt.Errorf("%w: %q in %q", ErrNoJob, job, s.cfg.Name)
+	r, err := s.findJob(job)
+	if err != nil {
+		return err
 	}
 	if run == "" {
 		return fmt.Errorf("%w: Stop needs the ID of a run", ErrNoRun)

@@ -18,7 +18,10 @@ var nameKeys = []string{"schedule", "job", "name"}
 // nameIn returns the name that a request has for a wildcard of its path.
 func nameIn(r *http.Request, key string) string {
 	name := r.PathValue(key)
-	if query := r.URL.Query(); name == inQuery && query.Has(key) {
+	if name != inQuery {
+		return name
+	}
+	if query := r.URL.Query(); query.Has(key) {
 		return query.Get(key)
 	}
 	return name

@@ -35,11 +35,12 @@ var timeFields = [5]timeField{
 
 // readTimes returns the ticks of a line, or nil if it has none. seed decides the values of random ranges.
 func (r *crontabReader) readTimes(written []string, seed string) schedule.When {
-	if checkCron(written) == nil {
+	err := checkCron(written)
+	if err == nil {
 		return r.newTicks(written)
 	}
 	if len(written) == 1 {
-		r.failLine("%s", strings.TrimPrefix(checkCron(written).Error(), `schedule: job "trial": `))
+		r.failLine("%s", strings.TrimPrefix(err.Error(), `schedule: job "trial": `))
 		return nil
 	}
 	times := slices.Clone(written)
