@@ -13,6 +13,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
+	"github.com/lockkeeper/lockkeeper/flush/internal/source"
 	"github.com/lockkeeper/lockkeeper/flush/internal/take"
 )
 
@@ -248,7 +249,8 @@ func (s *Session) readBatch(ctx context.Context, beingWritten []string, size int
 	if errors.Is(err, ErrPaused) {
 		b.stop, err = err, nil
 	}
-	b.isFull = (len(page.Marks) == size && !b.IsCut) || b.takings.Items >= size
+	hasFullPages := len(b.Pages) > 0 && 2*len(b.Rows) >= min(size, source.MaxItems)
+	b.isFull = (len(page.Marks) == size && !b.IsCut) || b.takings.Items >= size || hasFullPages
 	// Marks can have moved up meanwhile, so a batch that was read ahead may not be the last one.
 	b.hasNext = len(page.Marks) == size || b.IsCut || b.takings.IsBusy || len(beingWritten) > 0
 	return b, err

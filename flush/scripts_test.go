@@ -109,7 +109,7 @@ func playScripts(ctx context.Context, conn lockkeeper.Conn, empty func()) error 
 			}
 			args := strings.Fields(request)
 			for i := range args {
-				args[i] = strings.Trim(args[i], "'")
+				args[i] = strings.ReplaceAll(strings.Trim(args[i], "'"), "~", " ")
 			}
 			reply, err := script.New(source).Run(ctx, conn, new(script.Dialect), keys, args)
 			var refused *lockkeeper.ReplyError

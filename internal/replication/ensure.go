@@ -46,7 +46,11 @@ type Need struct {
 	// OnlyPrimary waits for no replica: it is enough that the Sentinels are not replacing the server.
 	OnlyPrimary bool
 
-	runID string // of the server that has to run the script; "" is any
+	runID, dataID string // of the server that has to run the script, see core.Primary; "" is any
+}
+
+func (n Need) allows(p core.Primary) bool {
+	return (n.runID == "" || n.runID == p.RunID) && (n.dataID == "" || n.dataID == p.DataID)
 }
 
 // ForGrant returns the client's need for a write after which work begins.

@@ -126,7 +126,7 @@ func (r *Replicas) run(ctx context.Context, s *script.Script, keys, args []strin
 	if err != nil && script.Line(err) == "" { // silence says nothing against the plan, and a new one takes two round trips
 		return nil, err
 	}
-	if err == nil && need.runID != "" && primary.RunID != need.runID {
+	if err == nil && !need.allows(primary) {
 		return reply, errReplaced
 	}
 	if err == nil {

@@ -34,8 +34,9 @@
 //
 // With -take server, sentinel or cluster, the job takes counters and queues instead, and the writers mark nothing.
 // There are no episodes. Further faults are lost answers to commits, a missing row, refused entries and their
-// retries, a table that is renamed, killed primaries, SENTINEL FAILOVER, and slots that move. After each fault the
-// program waits until a worker has written entries again.
+// retries, a table that is renamed, killed primaries, SENTINEL FAILOVER, and slots that move. The counters are
+// in a thousand slots, so these faults hit a cluster in the middle of pipelines. After each fault the program waits
+// until a worker has written entries again.
 //
 // Meanwhile an application changes random rows of the counters' tables in transactions, in any order, and alters one
 // of the tables. None of its transactions may fail at a lock.

@@ -121,7 +121,17 @@ func (s *servers) startCluster() {
 		for to == from {
 			to = c.Primary(fmt.Sprint(n.rng.Int()))
 		}
-		c.MoveSlot(key, to)
+		isFirst := func(string) bool { return n.rng.IntN(2) == 0 }
+		c.MoveSlotInTwoSteps(key, to, isFirst, func() { time.Sleep(2 * passEvery) }) // pipelines meet the half-moved slot
+	})
+	s.addFault("failover: primary killed inside a pipeline", func(n *nemesis) {
+		key := s.anyHotKey(n)
+		primary := c.Primary(key)
+		primary.Do(&s.host, "CLIENT", "PAUSE", "120000", "WRITE")
+		time.Sleep(2 * passEvery) // the other primaries run their parts of the next pipeline
+		primary.Kill()
+		c.Primary(key) // waits for the new one
+		c.Heal()
 	})
 	s.addFault("failover: primary killed", func(n *nemesis) {
 		key := s.anyHotKey(n)

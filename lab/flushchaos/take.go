@@ -34,6 +34,7 @@ type takeRun struct {
 const (
 	posts        = 200  // the last one has no row until the faults are over
 	pages        = 20   // each has a string
+	rarePages    = 1000 // follow after those; on a cluster, their slots make the pipelines of the workers wide
 	refusedEvery = 2000 // the table refuses these entries of each queue for good
 )
 
@@ -123,6 +124,7 @@ func (r *takeRun) stormTakes(ctx context.Context) error {
 	for i := range r.writers {
 		running.Go(func() { r.writeTakes(ctx, i) })
 	}
+	running.Go(func() { r.writeRarePages(ctx) })
 	r.fleet.awaitTaken(ctx, drainWithin)
 	sorts := r.faultSorts()
 	errs := make([]error, len(sorts)+1)
@@ -193,5 +195,23 @@ func (r *takeRun) writeTakes(ctx context.Context, writer int) {
 		}
 		n, _ := writeScript.Run(context.WithoutCancel(ctx), r.client, []string{key, tallyOf(key)}, ids...).Int64() // 0 after an error
 		r.confirmed.Add(n)
+	}
+}
+
+// writeRarePages writes about 1,000 increments a second, each to another key.
+func (r *takeRun) writeRarePages(ctx context.Context) {
+	rng := rand.New(rand.NewPCG(r.seed, uint64(r.writers)))
+	for pause(ctx, 100*time.Millisecond) == nil {
+		pipe, writes := r.client.Pipeline(), make([]*redis.Cmd, 100)
+		for i := range writes {
+			id := pages + rng.IntN(rarePages)
+			key := fmt.Sprint("hits:", id)
+			writes[i] = writeScript.Eval(ctx, pipe, []string{key, tallyOf(key)}, id)
+		}
+		_, _ = pipe.Exec(context.WithoutCancel(ctx)) // each write has its error
+		for _, write := range writes {
+			n, _ := write.Int64() // 0 after an error
+			r.confirmed.Add(n)
+		}
 	}
 }

@@ -26,7 +26,7 @@ func (r *takeRun) judgeTakes(ctx context.Context) error {
 		}
 	}
 	kept := int64(0)
-	for table, keys := range map[string][]string{"views": {"views"}, "hits": numbered("hits:", pages), "queue": numbered("queue:", r.writers)} {
+	for table, keys := range map[string][]string{"views": {"views"}, "hits": numbered("hits:", pages+rarePages), "queue": numbered("queue:", r.writers)} {
 		want, err := r.readTallies(ctx, keys)
 		if err != nil {
 			return err

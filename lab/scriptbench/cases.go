@@ -20,6 +20,10 @@ type benchCase struct {
 	args   []string
 	want   string     // the start of the reply, as fmt prints it
 	plain  [][]string // for scripts that handle values: plain commands that do the same
+
+	// pipeline has the keys of many requests, which are sent together with the same args. It replaces keys.
+	pipeline [][]string
+	tells    bool // each request also tells its server, as a take on a cluster does
 }
 
 // mebibyte is a large value.

@@ -16,7 +16,7 @@ const (
 
 // itemCases returns the cases that read a page of a key, and that take it.
 func itemCases(l *limits) (cases []benchCase) {
-	chunk := l.of(sourceDir, "MaxKeys")
+	chunk := l.of(sourceDir, "MaxItems")
 	limits, kibibyte := []string{strconv.Itoa(chunk), strconv.Itoa(l.of(sourceDir, "MaxScriptBytes"))}, strings.Repeat("x", 1<<10)
 	names := perKey([]string{strconv.Itoa(chunk)}, chunk)
 	elements := func(n int, text string) []string { return slices.Repeat([]string{text}, n) }
@@ -47,16 +47,17 @@ func itemCases(l *limits) (cases []benchCase) {
 
 // takeCases returns the cases with many keys, and those for parcels.
 func takeCases(l *limits) []benchCase {
-	chunk, bytes, parcels := l.of(sourceDir, "MaxKeys"), l.of(sourceDir, "MaxScriptBytes"), []string{"parcels"}
+	chunk, bytes, parcels := l.of(sourceDir, "MaxBulkKeys"), l.of(sourceDir, "MaxScriptBytes"), []string{"parcels"}
+	items, few := strconv.Itoa(l.of(sourceDir, "MaxItems")), l.of(sourceDir, "MaxKeys")
 	take := func(what, kind string, fill [][]string, args ...string) benchCase {
 		return benchCase{script: ledgerDir + "/lua/take.lua", what: what, fill: fill, keys: perKey(parcels, len(fill)),
-			args: append([]string{"0", "1", kind, strconv.Itoa(chunk), strconv.Itoa(bytes)}, args...), want: "[" + strings.Fields(kind)[0] + " "}
+			args: append([]string{"0", "1", kind, items, strconv.Itoa(bytes)}, args...), want: "[" + strings.Fields(kind)[0] + " "}
 	}
 	numbers := func(n int) []string { return gather(nil, n, func(i int) []string { return []string{strconv.Itoa(i)} }) }
 	hashes := func(fields int) [][]string {
 		return createKeys("HSET", chunk, gather(nil, fields, func(i int) []string { return []string{strconv.Itoa(i), "1"} }))
 	}
-	stream := slices.Repeat([][]string{{"XADD", "key", "*", "user", "4711", "action", "view", "page", "/articles/17"}}, 2*chunk)
+	stream := slices.Repeat([][]string{{"XADD", "key", "*", "user", "4711", "action", "view", "page", "/articles/17"}}, 3*chunk)
 	steps := l.of("flush/internal/take", "maxTakeSteps")
 	chain := gather([]string{"HSET", "parcels", "ids", strings.Join(numbers(steps+1), " ")}, steps,
 		func(i int) []string { return []string{strconv.Itoa(1 + i), strings.Repeat("x", bytes)} })
@@ -70,15 +71,15 @@ func takeCases(l *limits) []benchCase {
 		take(rig.Thousands(chunk)+" hashes of 50 counters that stay", "hash keep", hashes(50), append([]string{"1"}, numbers(50)...)...),
 		take(rig.Thousands(chunk)+" streams of one entry", "stream", createKeys("XADD", chunk, []string{"*", "f", "v"}), ""),
 		{script: ledgerDir + "/lua/take.lua", what: "a long stream", fill: stream, keys: []string{"parcels", "key"},
-			args: []string{"0", "1", "stream", strconv.Itoa(chunk), strconv.Itoa(bytes), ""}, want: "[stream "},
+			args: []string{"0", "1", "stream", items, strconv.Itoa(bytes), ""}, want: "[stream "},
 		{script: ledgerDir + "/lua/untaken.lua", what: "a long stream", fill: stream, keys: []string{"key"},
-			args: []string{"", "", strconv.Itoa(chunk), strconv.Itoa(bytes)}, want: "[ "},
-		{script: ledgerDir + "/lua/listed.lua", what: rig.Thousands(chunk) + " members", fill: [][]string{perKey([]string{"SADD", "key"}, chunk)},
-			keys: []string{"listed", "key"}, args: perKey(perKey([]string{"stage", "token", strconv.Itoa(chunk)}, chunk), chunk), want: "[]"},
+			args: []string{"", "", strconv.Itoa(few), strconv.Itoa(bytes)}, want: "[ "},
+		{script: ledgerDir + "/lua/listed.lua", what: rig.Thousands(few) + " members", fill: [][]string{perKey([]string{"SADD", "key"}, few)},
+			keys: []string{"listed", "key"}, args: perKey(perKey([]string{"stage", "token", strconv.Itoa(few)}, few), few), want: "[]"},
 		{script: ledgerDir + "/lua/noted.lua", what: rig.Thousands(chunk) + " keys",
 			keys: []string{flushKeys.Dirty, flushKeys.Versions, flushKeys.Clock}, args: perKey(nil, chunk), want: strconv.Itoa(chunk)},
 		{script: sourceDir + "/lua/items.lua", what: rig.Thousands(chunk) + " hashes of one field", fill: hashes(1), keys: perKey(nil, chunk),
-			args: append([]string{"hash", strconv.Itoa(chunk), strconv.Itoa(bytes)}, slices.Repeat([]string{"0"}, chunk)...), want: "[[hash 1"},
+			args: append([]string{"hash", items, strconv.Itoa(bytes)}, slices.Repeat([]string{"0"}, chunk)...), want: "[[hash 1"},
 		{script: ledgerDir + "/lua/parcels.lua", what: rig.Thousands(steps) + " full parcels", fill: [][]string{chain}, keys: parcels,
 			args: []string{strconv.Itoa(steps)}, want: strconv.Itoa(steps)},
 		{script: sourceDir + "/lua/info.lua", what: "one server", keys: parcels, args: []string{"memory", "stats", "commandstats"}},

@@ -14,7 +14,7 @@ const (
 
 // ledgerCases returns the cases for a job's own records.
 func ledgerCases(l *limits) []benchCase {
-	chunk, page, k := l.of(sourceDir, "MaxKeys"), l.of("flush/internal/reconcile", "maxPageKeys"), &flushKeys
+	chunk, page, k := l.of(sourceDir, "MaxBulkKeys"), l.of("flush/internal/reconcile", "maxPageKeys"), &flushKeys
 	keys, all := rig.Thousands(chunk)+" keys", strconv.Itoa(chunk)
 	digestKeys := []string{k.Dirty, k.Versions, k.Clock, k.Digests("player"), k.Epoch}
 	scanned := slices.Clip(append(marks(chunk), perKey([]string{"HSET", k.Digests("player")}, chunk, "?3210fedcba9876543210")))

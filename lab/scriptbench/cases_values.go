@@ -41,7 +41,7 @@ func singleCases(l *limits) []benchCase {
 
 // manyCases returns the cases that read many small values.
 func manyCases(l *limits) []benchCase {
-	chunk := l.of(sourceDir, "MaxKeys")
+	chunk := l.of(sourceDir, "MaxBulkKeys")
 	ofEach := func(before, after []string) [][]string {
 		return commands(chunk, func(i int) []string { return slices.Concat(before, []string{dataKey(i)}, after) })
 	}

@@ -3,7 +3,8 @@
 //
 //	go run ./lab/scriptbench [-runs N] [-only RE]
 //
-// It prints a table in Markdown. A script without a case is an error.
+// It prints a table in Markdown. A script without a case is an error. Redis answers other clients between the parts of a
+// pipeline. So for the pipelines that a flush sends to a cluster, the table has the longest wait of another client.
 package main
 
 import (

@@ -48,6 +48,11 @@ type result struct{ script, plain []time.Duration }
 
 // measure runs a case once, and adds its costs.
 func (r *result) measure(ctx context.Context, m *meter, s *script.Script, c *benchCase) error {
+	if c.pipeline != nil {
+		wait, err := m.longestWait(ctx, s, c)
+		r.script = append(r.script, wait)
+		return err
+	}
 	cost, err := m.cost(ctx, c, func() error {
 		reply, err := s.Run(ctx, m.conn, &m.dialect, c.keys, c.args)
 		if err == nil && !strings.HasPrefix(fmt.Sprint(reply), c.want) {

@@ -27,7 +27,7 @@ func load(root string) (map[string]*script.Script, []benchCase, error) {
 		return nil, nil, err
 	}
 	l := limits{files: files}
-	cases := slices.Concat(lockCases(&l), sharerCases(&l), allCases(&l), flushCases(&l), scheduleCases(&l), foreignCases(&l))
+	cases := slices.Concat(lockCases(&l), sharerCases(&l), allCases(&l), flushCases(&l), scheduleCases(&l), foreignCases(&l), pipelineCases(&l))
 	return scripts, cases, errors.Join(l.err, checkCases(scripts, cases))
 }
 

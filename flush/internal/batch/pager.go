@@ -23,6 +23,7 @@ type Pager struct {
 	last    map[string]KeyPage // of the keys that have more pages
 	retried map[string]string  // the versions of the marks that stay only for rows that wait
 	streams map[string]*streamProgress
+	readers map[*route.Route]*source.PageReader
 }
 
 // A KeyPage is the part of a key that a batch has read.
@@ -36,7 +37,10 @@ type KeyPage struct {
 
 // NewPager returns a pager that has passed nothing on.
 func NewPager(c ledger.Control) *Pager {
-	return &Pager{rewrite: c.LastRewrite(), last: make(map[string]KeyPage), retried: make(map[string]string), streams: make(map[string]*streamProgress)}
+	return &Pager{
+		rewrite: c.LastRewrite(), last: make(map[string]KeyPage), retried: make(map[string]string),
+		streams: make(map[string]*streamProgress), readers: make(map[*route.Route]*source.PageReader),
+	}
 }
 
 // IsOutdated reports whether an operator has asked for all items to be written again.
@@ -48,7 +52,10 @@ func (p *Pager) readPages(ctx context.Context, redis *source.Redis, b *Batch, r 
 	for _, key := range keys {
 		cursors[key.Key] = p.last[key.Key].Next
 	}
-	pages, err := redis.ReadItems(ctx, r.Mapper.Type, KeyNames(keys), cursors)
+	reader := cmp.Or(p.readers[r], &source.PageReader{})
+	p.readers[r] = reader
+	reader.MaxItems = b.Size
+	pages, err := reader.Read(ctx, redis, r.Mapper.Type, KeyNames(keys), cursors)
 	if err != nil {
 		return err
 	}

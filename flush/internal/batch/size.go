@@ -45,6 +45,8 @@ func (z *Sizer) NoteBatch(size int, isFull bool, took time.Duration) {
 	case took > limit:
 		z.batch = max(firstRows, min(z.batch, int(float64(size)*ratio(limit/2, took))))
 	case took > limit/4:
+	case isFull && took < limit/10:
+		z.batch = min(4*z.batch, z.largest)
 	case isFull || z.batch < z.usual:
 		z.batch = min(2*z.batch, z.largest)
 	default:

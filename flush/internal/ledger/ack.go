@@ -119,7 +119,7 @@ func (l *Ledger) Acknowledge(ctx context.Context, epoch int64, a *Ack) (counts A
 
 // maxAckMarks is how many marks one request handles. A batch with many entries of streams has
 // more.
-const maxAckMarks = 1000
+const maxAckMarks = 2500
 
 // evalFenced runs a script that does nothing if Redis has another epoch. args has width arguments for each mark, and
 // is split into several requests if it is long. Each request begins with head, whose first argument is the epoch.

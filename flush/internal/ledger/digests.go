@@ -44,7 +44,7 @@ func (l *Ledger) AnnounceDigests(ctx context.Context, table string) error {
 
 // RecordScanned compares what a scan has seen with the stored digests, and marks the keys that differ.
 func (l *Ledger) RecordScanned(ctx context.Context, table string, seen []Digest) (marked int, err error) {
-	for chunk := range slices.Chunk(seen, source.MaxKeys) {
+	for chunk := range slices.Chunk(seen, source.MaxBulkKeys) {
 		args := make([]string, 0, 2*len(chunk))
 		for _, d := range chunk {
 			args = append(args, d.Key, d.Sum)
@@ -61,7 +61,7 @@ func (l *Ledger) RecordScanned(ctx context.Context, table string, seen []Digest)
 // RecordWritten stores the digests of values that the database has. It does nothing if Redis has another
 // epoch. A load passes the epoch 0, which always fits.
 func (l *Ledger) RecordWritten(ctx context.Context, epoch int64, table string, written []Digest) error {
-	for chunk := range slices.Chunk(written, source.MaxKeys) {
+	for chunk := range slices.Chunk(written, source.MaxBulkKeys) {
 		args := append(make([]string, 0, 1+3*len(chunk)), strconv.FormatInt(epoch, 10))
 		for _, d := range chunk {
 			args = append(args, d.Key, d.Version, d.Sum)

@@ -73,12 +73,29 @@ func (l *Ledger) parcelsKey(slot int) string {
 	return l.redis.KeyInSlot(uint16(slot), "lk-parcels")
 }
 
-// TakeParcel moves items into a new parcel, and returns when no failover can bring them back into their keys. After
-// an error, the parcel may exist.
-func (l *Ledger) TakeParcel(ctx context.Context, t *Take) (Taken, error) {
-	id := ParcelID(strconv.FormatInt(max(t.Generation, t.After.Generation()), 10) + "-" + rand.Text()[:16])
+// TakeParcels moves items into new parcels, each in another slot, and returns when no failover can bring them back into
+// their keys. A take whose values exceed the budget does nothing. After an error, the parcels may exist.
+func (l *Ledger) TakeParcels(ctx context.Context, takes []*Take, budget *source.Budget) ([]Taken, error) {
+	results := make([]Taken, len(takes))
+	replies, err := budget.Send(len(takes), func(shares []source.Share) ([]any, error) {
+		calls := make([]source.Call, len(shares))
+		for i, share := range shares {
+			t := takes[share.Index]
+			id := ParcelID(strconv.FormatInt(max(t.Generation, t.After.Generation()), 10) + "-" + rand.Text()[:16])
+			results[share.Index].ID = id
+			calls[i] = l.takeCall(t, id, share)
+		}
+		return l.redis.EvalReplicated(ctx, takeScript, parcelsScript, calls)
+	}, countedBytes)
+	for i := 0; err == nil && i < len(takes); i++ {
+		err = results[i].parse(replies[i])
+	}
+	return results, err
+}
+
+func (l *Ledger) takeCall(t *Take, id ParcelID, share source.Share) source.Call {
 	keys, kind := []string{l.parcelsKey(t.Slot)}, t.Mapper.Kind()
-	args := []string{string(t.After), string(id), kind, strconv.Itoa(t.MaxItems), strconv.Itoa(source.MaxScriptBytes)}
+	args := []string{string(t.After), string(id), kind, strconv.Itoa(t.MaxItems), share.Argument()}
 	if t.Mapper.KeepsKeys {
 		args[2] += " keep"
 	}
@@ -96,23 +113,38 @@ func (l *Ledger) TakeParcel(ctx context.Context, t *Take) (Taken, error) {
 			args = append(append(args, strconv.Itoa(len(p.Names))), p.Names...)
 		}
 	}
-	reply, err := l.redis.EvalReplicated(ctx, takeScript, keys, args...)
-	if err != nil || reply == nil {
-		return Taken{IsOutdated: err == nil}, err
+	return source.Call{Keys: keys, Args: args}
+}
+
+// takeReplyLength is how many values take.lua returns if it has looked at the keys.
+const takeReplyLength = 7
+
+func countedBytes(reply any) int {
+	if v, _ := reply.([]any); len(v) == takeReplyLength {
+		return parseCount(v[6])
+	}
+	return 0
+}
+
+// parse reads a reply of take.lua.
+func (t *Taken) parse(reply any) (err error) {
+	t.IsOutdated = reply == nil
+	if t.IsOutdated || source.IsOverShare(reply) {
+		return nil
 	}
 	v, _ := reply.([]any)
-	if len(v) != 6 {
-		return Taken{}, source.UnexpectedReply(reply)
+	if len(v) != takeReplyLength {
+		return source.UnexpectedReply(reply)
 	}
 	parcel, _ := v[0].(string)
-	taken := Taken{
-		ID: id, Bytes: len(parcel), Done: parseCount(v[1]), Left: parseCount(v[2]), Misfits: script.Texts(v[3]),
+	*t = Taken{
+		ID: t.ID, Bytes: len(parcel), Done: parseCount(v[1]), Left: parseCount(v[2]), Misfits: script.Texts(v[3]),
 		Idle: parseCount(v[4]), Holder: script.Texts(v[5]),
 	}
 	if parcel != "" {
-		taken.Items, err = parseParcel(parcel)
+		t.Items, err = parseParcel(parcel)
 	}
-	return taken, err
+	return err
 }
 
 // markCarriers returns a letter for each field: j if it is taken only if its JSON has a column's value, and otherwise a.
@@ -149,7 +181,11 @@ func parseParcel(parcel string) ([]rows.Item, error) {
 	head, body, _ := strings.Cut(parcel, "\n")
 	kind, sizes, _ := strings.Cut(head, " ")
 	count := strings.Count(sizes, " ")
-	items, texts, key := make([]rows.Item, 0, min(count, source.MaxKeys)), make([]string, 0, count), ""
+	expected := max(count-strings.Count(sizes, " -"), 1) // the texts that are no names of keys
+	if kind == rows.Field || kind == rows.SortedSet {
+		expected /= 2
+	}
+	items, texts, key := make([]rows.Item, 0, min(expected, source.MaxItems)), make([]string, 0, count), ""
 	for word := range strings.SplitSeq(sizes, " ") {
 		size, err := strconv.Atoi(word)
 		switch {
@@ -197,25 +233,63 @@ func (l *Ledger) ReadChains(ctx context.Context, slots []int) ([]Chain, error) {
 	return chains, err
 }
 
-// ConfirmChain is DropParcels, and returns the chain when no failover can lose its parcels.
-func (l *Ledger) ConfirmChain(ctx context.Context, slot int, written ParcelID) (Chain, error) {
-	reply, err := l.redis.EvalReplicated(ctx, parcelsScript, []string{l.parcelsKey(slot)}, string(written))
-	return parseChain(reply), err
+// A ParcelRef names a parcel in its slot.
+type ParcelRef struct {
+	Slot int
+	ID   ParcelID
 }
 
-// DropParcels drops a parcel that the database has, and all before it.
-func (l *Ledger) DropParcels(ctx context.Context, slot int, written ParcelID) (Chain, error) {
-	reply, err := l.redis.Eval(ctx, parcelsScript, []string{l.parcelsKey(slot)}, string(written))
-	return parseChain(reply), err
+// DropParcels drops parcels that the database has, each in another slot, and all before them. It returns the chains.
+func (l *Ledger) DropParcels(ctx context.Context, written []ParcelRef) ([]Chain, error) {
+	return parseChains(l.redis.EvalAll(ctx, parcelsScript, l.dropCalls(written)))
 }
 
-// ReadParcel returns the items of a parcel.
-func (l *Ledger) ReadParcel(ctx context.Context, slot int, id ParcelID) ([]rows.Item, error) {
-	parcel, err := l.getFields(ctx, l.parcelsKey(slot), string(id))
-	if err != nil {
-		return nil, err
+// ConfirmChains is DropParcels, and returns when no failover can lose the other parcels. An empty ID drops nothing.
+func (l *Ledger) ConfirmChains(ctx context.Context, written []ParcelRef) ([]Chain, error) {
+	return parseChains(l.redis.EvalReplicated(ctx, parcelsScript, parcelsScript, l.dropCalls(written)))
+}
+
+func (l *Ledger) dropCalls(written []ParcelRef) []source.Call {
+	calls := make([]source.Call, len(written))
+	for i, parcel := range written {
+		calls[i] = source.Call{Keys: []string{l.parcelsKey(parcel.Slot)}, Args: []string{string(parcel.ID)}}
 	}
-	return parseParcel(script.Texts(parcel)[0])
+	return calls
+}
+
+func parseChains(replies []any, err error) ([]Chain, error) {
+	chains := make([]Chain, len(replies))
+	for i, reply := range replies {
+		chains[i] = parseChain(reply)
+	}
+	return chains, err
+}
+
+// ReadParcels returns the items of parcels.
+func (l *Ledger) ReadParcels(ctx context.Context, parcels []ParcelRef) (map[ParcelRef][]rows.Item, error) {
+	items := make(map[ParcelRef][]rows.Item, len(parcels))
+	for len(parcels) > 0 {
+		// The parcels of one slot may all be large, so a pipeline has only one of each.
+		var calls []source.Call
+		var now, later []ParcelRef
+		for i, parcel := range parcels {
+			if i > 0 && parcel.Slot == parcels[i-1].Slot {
+				later = append(later, parcel)
+				continue
+			}
+			now = append(now, parcel)
+			calls = append(calls, source.Call{Keys: []string{l.parcelsKey(parcel.Slot)}, Args: []string{"get", string(parcel.ID)}})
+		}
+		replies, err := l.redis.EvalAll(ctx, pickScript, calls)
+		for i := 0; err == nil && i < len(now); i++ {
+			items[now[i]], err = parseParcel(strings.Join(script.Texts(replies[i]), ""))
+		}
+		if err != nil {
+			return nil, err
+		}
+		parcels = later
+	}
+	return items, nil
 }
 
 // Generation returns a number that grows whenever an operator accepts that Redis or the database has lost data.

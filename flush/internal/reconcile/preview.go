@@ -102,7 +102,7 @@ func (rc *Reconciler) previewFromRight(ctx context.Context, r *route.Route, key 
 	for end, step := max(1, whole.Size), source.MaxKeys; end > 0 && err == nil; {
 		start := max(0, end-step)
 		var pages []source.ItemPage
-		pages, err = rc.Job.Redis.ReadItems(ctx, rows.List, []string{key}, map[string]string{key: strconv.Itoa(start)})
+		pages, err = new(source.PageReader).Read(ctx, rc.Job.Redis, rows.List, []string{key}, map[string]string{key: strconv.Itoa(start)})
 		if err != nil {
 			break
 		}

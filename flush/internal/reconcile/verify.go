@@ -468,8 +468,9 @@ func (v *verifier) judgeSuspects(ctx context.Context, suspects []suspect, cursor
 // readAgain reads one page of each key, and returns a function that tells whether an item has another value there.
 func (v *verifier) readAgain(ctx context.Context, keys []string, cursors map[string]string) (hasChanged func(*rows.Item) bool, err error) {
 	contents := make(map[uint64]uint64)
+	var reader source.PageReader
 	for len(keys) > 0 {
-		pages, err := v.Job.Redis.ReadItems(ctx, v.route.Mapper.Type, keys, cursors)
+		pages, err := reader.Read(ctx, v.Job.Redis, v.route.Mapper.Type, keys, cursors)
 		if err != nil {
 			return nil, err
 		}

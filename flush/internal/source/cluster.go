@@ -86,7 +86,7 @@ func (r *Redis) firstRun(keys []string) (run []string, remote bool) {
 func (r *Redis) EachRun(ctx context.Context, keys []string, f func(keys, exists []string) error) error {
 	err := r.detectLayout(ctx)
 	for err == nil && len(keys) > 0 {
-		run, remote := r.firstRun(keys)
+		run, remote := r.firstRun(keys[:min(len(keys), MaxBulkKeys)])
 		var exists []string
 		if remote {
 			if exists, err = r.askExistence(ctx, run); err != nil {

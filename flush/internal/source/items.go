@@ -3,7 +3,6 @@ package source
 import (
 	"cmp"
 	"context"
-	"slices"
 	"strconv"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
@@ -22,21 +21,62 @@ type ItemPage struct {
 	Next  string // the cursor of the next page; "" after the last one
 }
 
-// ReadItems reads one page of each of the first keys, about MaxKeys items in all. A key without a cursor is read
-// from its beginning.
-func (r *Redis) ReadItems(ctx context.Context, keyType string, keys []string, cursors map[string]string) ([]ItemPage, error) {
+// itemCost is what an item adds to the bytes of a page in a Budget, because it becomes a row. items.lua has it too.
+const itemCost = 128
+
+// A PageReader reads pages of the keys of one mapping. One goroutine at a time may use it.
+type PageReader struct {
+	MaxItems int // about how many items one Read returns; MaxKeys if it is less
+
+	budget Budget
+}
+
+// Read reads one page of each of the first keys, and of one at least. A key without a cursor is read from its beginning.
+func (p *PageReader) Read(ctx context.Context, r *Redis, keyType string, keys []string, cursors map[string]string) ([]ItemPage, error) {
 	if err := r.detectLayout(ctx); err != nil {
 		return nil, err
 	}
-	keys, remote := r.firstRun(keys[:min(len(keys), MaxKeys)])
+	maxItems := min(max(p.MaxItems, MaxKeys), MaxItems)
+	keys, remote := r.firstRun(keys[:min(len(keys), maxItems, MaxBulkKeys)])
 	if !remote {
-		return r.readPages(ctx, keyType, keys, cursors, MaxKeys)
+		return r.readPages(ctx, keyType, keys, cursors, maxItems)
 	}
-	keys = keys[:min(len(keys), MaxInFlight)]
-	pages, err := AskEach(keys, func(key string) ([]ItemPage, error) {
-		return r.readPages(ctx, keyType, []string{key}, cursors, MaxKeys/len(keys))
-	})
-	return slices.Concat(pages...), err
+	keys = keys[:min(len(keys), p.budget.Width())]
+	replies, err := p.budget.Send(len(keys), func(shares []Share) ([]any, error) {
+		calls := make([]Call, len(shares))
+		for i, share := range shares {
+			key := keys[share.Index : share.Index+1]
+			calls[i] = Call{key, pageArgs(keyType, key, cursors, max(1, min(share.Bytes/itemCost, maxItems/len(shares)+1)), share.Argument())}
+		}
+		return r.EvalAll(ctx, itemsScript, calls)
+	}, costOfPages)
+	var pages []ItemPage
+	for i := 0; err == nil && i < len(keys) && !IsOverShare(replies[i]); i++ {
+		var page []ItemPage
+		page, err = parsePages(replies[i], keys[i:i+1], cursors, 0)
+		pages = append(pages, page...)
+	}
+	return pages, err
+}
+
+// costOfPages measures a reply of items.lua as the script does.
+func costOfPages(reply any) (cost int) {
+	pages, _ := reply.([]any)
+	for _, page := range pages {
+		v, _ := page.([]any)
+		for i := 3; i < len(v); i++ {
+			texts := script.Texts(v[i])
+			items := len(texts)
+			if v[0] == rows.Hash || v[0] == rows.SortedSet {
+				items /= 2
+			}
+			cost += itemCost * items
+			for _, text := range texts {
+				cost += len(text)
+			}
+		}
+	}
+	return cost
 }
 
 // ReadSize returns a page without items.
@@ -50,34 +90,56 @@ func (r *Redis) ReadSize(ctx context.Context, keyType, key string) (ItemPage, er
 
 // An ItemReader goes through all pages of some keys.
 type ItemReader struct {
-	Type string
-	Keys []string // those that have more pages
+	Type  string
+	Keys  []string // those that have more pages
+	Pages PageReader
 
 	cursors map[string]string
 }
 
 // NextPages reads the next pages. Keys must not be empty. After an error it can be called again.
 func (ir *ItemReader) NextPages(ctx context.Context, r *Redis) ([]ItemPage, error) {
-	pages, err := r.ReadItems(ctx, ir.Type, ir.Keys, ir.cursors)
+	pages, err := ir.Pages.Read(ctx, r, ir.Type, ir.Keys, ir.cursors)
 	if ir.cursors == nil {
 		ir.cursors = make(map[string]string)
 	}
 	var unfinished []string
 	for _, p := range pages {
-		if ir.cursors[p.Key] = p.Next; p.Next != "" {
+		delete(ir.cursors, p.Key)
+		if p.Next != "" {
+			ir.cursors[p.Key] = p.Next
 			unfinished = append(unfinished, p.Key)
 		}
 	}
-	ir.Keys = append(unfinished, ir.Keys[len(pages):]...)
+	ir.Keys = ir.Keys[len(pages):]
+	if unfinished != nil {
+		ir.Keys = append(unfinished, ir.Keys...)
+	}
 	return pages, err
 }
 
 func (r *Redis) readPages(ctx context.Context, keyType string, keys []string, cursors map[string]string, maxItems int) ([]ItemPage, error) {
-	args := []string{keyType, strconv.Itoa(maxItems), strconv.Itoa(MaxScriptBytes)}
+	reply, err := r.Eval(ctx, itemsScript, keys, pageArgs(keyType, keys, cursors, maxItems, strconv.Itoa(MaxScriptBytes))...)
+	if err != nil {
+		return nil, err
+	}
+	return parsePages(reply, keys, cursors, maxItems)
+}
+
+func pageArgs(keyType string, keys []string, cursors map[string]string, maxItems int, maxBytes string) []string {
+	args := []string{keyType, strconv.Itoa(maxItems), maxBytes}
 	for _, key := range keys {
 		args = append(args, cmp.Or(cursors[key], "0"))
 	}
-	replies, err := r.evalUpTo(ctx, itemsScript, len(keys), keys, args...)
+	return args
+}
+
+// parsePages parses a reply of items.lua. A page gets room for about expectedItems.
+func parsePages(reply any, keys []string, cursors map[string]string, expectedItems int) ([]ItemPage, error) {
+	replies, _ := reply.([]any)
+	if len(replies) == 0 || len(replies) > len(keys) {
+		return nil, UnexpectedReply(reply)
+	}
 	pages := make([]ItemPage, len(replies))
 	for i, reply := range replies {
 		v, _ := reply.([]any)
@@ -94,12 +156,12 @@ func (r *Redis) readPages(ctx context.Context, keyType string, keys []string, cu
 		if p.Size = int(script.Number(v[1])); v[2] != "0" {
 			p.Next, _ = v[2].(string)
 		}
-		p.Items = make([]rows.Item, 0, min(p.Size, maxItems+8))
+		p.Items = make([]rows.Item, 0, min(p.Size, expectedItems+8))
 		for _, step := range v[3:] {
 			p.addItems(script.Texts(step), int(script.Number(cursors[p.Key])))
 		}
 	}
-	return pages, err
+	return pages, nil
 }
 
 func (p *ItemPage) addItems(texts []string, firstPosition int) {

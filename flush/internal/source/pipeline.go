@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strconv"
 
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/internal/script"
@@ -26,7 +27,11 @@ func (r *Redis) CommandEach(ctx context.Context, name string, keys []string) ([]
 // tryEach runs a command on each key. If the server refuses one, its reply is the error.
 func (r *Redis) tryEach(ctx context.Context, name string, keys []string, argsOf func(index int) []string) ([]any, error) {
 	if pipeliner, ok := r.conn.(lockkeeper.Pipeliner); ok {
-		return r.runPipeline(ctx, pipeliner, []string{name}, keys, argsOf)
+		head, commands := []string{name}, make([]lockkeeper.Command, len(keys))
+		for i, key := range keys {
+			commands[i] = lockkeeper.Command{Head: head, Key: key, Tail: argsOf(i)}
+		}
+		return r.runPipeline(ctx, pipeliner, commands)
 	}
 	if len(keys) == 0 {
 		return nil, nil
@@ -58,44 +63,77 @@ func (r *Redis) tryCommand(ctx context.Context, conn lockkeeper.Commander, name,
 	return reply, nil
 }
 
-// EvalEach runs a script on each key, and returns the replies. The script may run twice on a key.
-func (r *Redis) EvalEach(ctx context.Context, s *script.Script, keys []string, argsOf func(index int) []string) (replies []any, err error) {
+// EvalEach is EvalAll for calls with one key each.
+func (r *Redis) EvalEach(ctx context.Context, s *script.Script, keys []string, argsOf func(index int) []string) ([]any, error) {
+	calls := make([]Call, len(keys))
+	for i := range keys {
+		calls[i] = Call{keys[i : i+1], argsOf(i)}
+	}
+	return r.EvalAll(ctx, s, calls)
+}
+
+// A Call has the keys and arguments for one run of a script. It has at least one key, and all are in one slot.
+type Call struct{ Keys, Args []string }
+
+// EvalAll makes each call of a script, in any order, and returns the replies. It may make a call twice.
+func (r *Redis) EvalAll(ctx context.Context, s *script.Script, calls []Call) ([]any, error) {
 	pipeliner, hasPipelines := r.conn.(lockkeeper.Pipeliner)
-	hasPipelines = hasPipelines && len(keys) > 1
-	replies = make([]any, len(keys))
-	for first := 0; first < len(keys); first += MaxKeys {
-		some := keys[first:min(first+MaxKeys, len(keys))]
-		if hasPipelines {
-			answers, err := r.runPipeline(ctx, pipeliner, []string{"EVALSHA", s.SHA(&r.dialect), "1"}, some, func(i int) []string { return argsOf(first + i) })
-			if err != nil {
-				return nil, err
-			}
-			copy(replies[first:], answers)
+	if !hasPipelines || len(calls) == 1 {
+		return AskEach(calls, func(c Call) (any, error) { return r.Eval(ctx, s, c.Keys, c.Args...) })
+	}
+	replies := make([]any, 0, len(calls))
+	for some := range slices.Chunk(calls, MaxBulkKeys) {
+		answers, err := r.evalInPipeline(ctx, pipeliner, s, some)
+		if err != nil {
+			return nil, err
 		}
-		var alone []int // a request of its own loads a script that the server lacks, or gets the error again
-		for i := first; i < first+len(some); i++ {
-			if _, refused := replies[i].(error); refused || !hasPipelines {
-				alone = append(alone, i)
+		replies = append(replies, answers...)
+	}
+	return replies, nil
+}
+
+// evalInPipeline repeats refused calls. It sends the first ones by themselves, which loads a script that their server
+// lacks, or gets the error again. These become more each time, so that it ends even if every pipeline is refused.
+func (r *Redis) evalInPipeline(ctx context.Context, conn lockkeeper.Pipeliner, s *script.Script, calls []Call) ([]any, error) {
+	replies, open := make([]any, len(calls)), make([]int, len(calls))
+	for i := range open {
+		open[i] = i
+	}
+	for singles := 1; len(open) > 0; singles *= 4 {
+		commands := make([]lockkeeper.Command, len(open))
+		for n, i := range open {
+			c := &calls[i]
+			commands[n] = lockkeeper.Command{
+				Head: []string{"EVALSHA", s.SHA(&r.dialect), strconv.Itoa(len(c.Keys))}, Key: c.Keys[0], Tail: slices.Concat(c.Keys[1:], c.Args),
 			}
 		}
-		answers, err := AskEach(alone, func(i int) (any, error) { return r.Eval(ctx, s, keys[i:i+1], argsOf(i)...) })
+		answers, err := r.runPipeline(ctx, conn, commands)
+		if err != nil {
+			return nil, err
+		}
+		var refused []int
+		for n, i := range open {
+			replies[i] = answers[n]
+			if _, isRefused := answers[n].(error); isRefused {
+				refused = append(refused, i)
+			}
+		}
+		alone := refused[:min(singles, len(refused))]
+		answers, err = AskEach(alone, func(i int) (any, error) { return r.Eval(ctx, s, calls[i].Keys, calls[i].Args...) })
 		if err != nil {
 			return nil, err
 		}
 		for n, i := range alone {
 			replies[i] = answers[n]
 		}
+		open = refused[len(alone):]
 	}
 	return replies, nil
 }
 
-// runPipeline sends a command for each key, MaxKeys of them at a time.
-func (r *Redis) runPipeline(ctx context.Context, conn lockkeeper.Pipeliner, head, keys []string, tailOf func(index int) []string) (replies []any, err error) {
-	commands := make([]lockkeeper.Command, len(keys))
-	for i, key := range keys {
-		commands[i] = lockkeeper.Command{Head: head, Key: key, Tail: tailOf(i)}
-	}
-	for some := range slices.Chunk(commands, MaxKeys) {
+// runPipeline sends commands, MaxBulkKeys of them at a time.
+func (r *Redis) runPipeline(ctx context.Context, conn lockkeeper.Pipeliner, commands []lockkeeper.Command) (replies []any, err error) {
+	for some := range slices.Chunk(commands, MaxBulkKeys) {
 		ctx, cancel := context.WithTimeout(ctx, RequestTimeout)
 		err := script.Catch(func() error {
 			answers, err := conn.Pipeline(ctx, some)

@@ -79,7 +79,7 @@ func (r *Reader) readUpTo(ctx context.Context, keys []string, maxBytes int, read
 	}
 	var values []rows.Value
 	for len(keys) > 0 && maxBytes > 0 {
-		some, err := read(ctx, keys[:min(MaxKeys, len(keys))], maxBytes)
+		some, err := read(ctx, keys[:min(MaxBulkKeys, len(keys))], maxBytes)
 		if err != nil {
 			return nil, err
 		}

@@ -26,6 +26,8 @@ func loadScript(name string) *script.Script { return script.New(script.Text(luaF
 // Redis answers no other client while a script runs, so these limit one request.
 const (
 	MaxKeys        = 500
+	MaxBulkKeys    = 1000      // of a pipeline, and of the scripts that all changes pass: their round trips set the flush's speed
+	MaxItems       = 2500      // fields, members or elements, which cost less than keys
 	maxArgs        = 2000      // an even number, which keeps scores with their members
 	MaxScriptBytes = 128 << 10 // the last value may exceed it
 )
@@ -98,20 +100,52 @@ func (r *Redis) Eval(ctx context.Context, s *script.Script, keys []string, args 
 	return r.runScript(ctx, s, keys, args...)
 }
 
-// EvalReplicated is Eval, and also waits until every replica that could take over has the script's writes.
-func (r *Redis) EvalReplicated(ctx context.Context, s *script.Script, keys []string, args ...string) (any, error) {
-	ctx, cancel := context.WithTimeout(ctx, 3*RequestTimeout)
+// replicatedTimeout is the timeout of a request together with the wait for replicas.
+const replicatedTimeout = 3 * RequestTimeout
+
+// EvalReplicated is EvalAll, and also waits until every replica that could take over has the writes. For that, it may run
+// touch with the first key of a call and no arguments. That script has to write each time, and must change nothing.
+func (r *Redis) EvalReplicated(ctx context.Context, s, touch *script.Script, calls []Call) ([]any, error) {
+	replicas := r.replicas.Load()
+	if len(calls) <= 1 || !r.canWaitForPipelines(ctx) {
+		return AskEach(calls, func(c Call) (any, error) {
+			ctx, cancel := context.WithTimeout(ctx, replicatedTimeout)
+			defer cancel()
+			reply, err := replicas.Run(ctx, s, c.Keys, c.Args)
+			return reply, r.noteWait(err)
+		})
+	}
+	replies, err := r.EvalAll(ctx, replication.TellingServer(s), calls)
+	if err != nil {
+		return nil, err
+	}
+	keys := make([]string, len(calls))
+	for i := range calls {
+		keys[i] = calls[i].Keys[0]
+	}
+	ctx, cancel := context.WithTimeout(ctx, replicatedTimeout)
 	defer cancel()
-	reply, err := r.replicas.Load().Run(ctx, s, keys, args)
+	replies, err = replicas.AwaitAll(ctx, touch, keys, replies)
+	return replies, r.noteWait(err)
+}
+
+func (r *Redis) canWaitForPipelines(ctx context.Context) bool {
+	ctx, cancel := context.WithTimeout(ctx, RequestTimeout)
+	defer cancel()
+	return r.replicas.Load().CanTellServersApart(ctx, r.job.OwnKey)
+}
+
+// noteWait returns the error of a wait for replicas, unless it only says that the worker can't wait.
+func (r *Redis) noteWait(err error) error {
 	switch {
 	case err == nil:
 		r.cantWait.Store(nil)
 	case !errors.Is(err, replication.ErrCantWait):
-		return nil, r.wrapError(err)
+		return r.wrapError(err)
 	case r.cantWait.Swap(&err) == nil:
 		r.job.Log.Warn("a failover can bring back entries that are written; then the job holds", "error", err)
 	}
-	return reply, nil
+	return nil
 }
 
 // MissingWaitRight returns the right that the last EvalReplicated lacked to wait for replicas, or nil.

@@ -87,7 +87,7 @@ func findFault(ctx context.Context, j *job.Job, db Database, r *route.Route, pat
 	if fault != nil || err != nil {
 		return fault, err
 	}
-	_, err = j.Ledger.ConfirmChain(ctx, source.OwnSlot, "")
+	_, err = j.Ledger.ConfirmChains(ctx, []ledger.ParcelRef{{Slot: source.OwnSlot}})
 	return j.Redis.MissingWaitRight(), err
 }
 

@@ -34,6 +34,7 @@ type Consumer struct {
 	checked    map[string]bool // those that have passed their checks since their last pause
 	reported   map[string]bool // keys that are parked because they can't be taken
 	slowChecks map[string]slowCheck
+	budgets    map[*route.Route]*source.Budget
 	inFlight   int   // batches with taken items that are not acknowledged
 	lastID     int64 // of an item
 
@@ -79,7 +80,7 @@ func NewConsumer(j *job.Job, db Database, epoch int64) *Consumer {
 	return &Consumer{
 		job: j, db: db, epoch: epoch, chains: chains{open: make(map[int]bool)},
 		paused: make(map[string]bool), checked: make(map[string]bool), reported: make(map[string]bool), retries: newRetryList(),
-		slowChecks: make(map[string]slowCheck),
+		slowChecks: make(map[string]slowCheck), budgets: make(map[*route.Route]*source.Budget),
 	}
 }
 
@@ -266,7 +267,9 @@ func (c *Consumer) stepTask(ctx context.Context, b *filling, task *Task) error {
 		task.ChecksChains, c.isInSync = err != nil, false // the next batch also looks at the database
 		return err
 	}
+	task.groupBySlot(c.job.Redis.SlotOf)
 	if len(task.picks) == 0 && len(task.unread.Keys) > 0 {
+		task.unread.Pages.MaxItems = b.Size
 		pages, err := task.unread.NextPages(ctx, c.job.Redis)
 		if err != nil {
 			return err
@@ -292,11 +295,16 @@ const maxReportedKeys = 1000
 // takePicks takes one parcel, or on a cluster one in each of several slots.
 func (c *Consumer) takePicks(ctx context.Context, b *filling, task *Task) error {
 	j := c.job
-	takes := task.nextTakes(j.Redis.SlotOf, min(source.MaxKeys, b.Size-b.Items))
+	budget := cmp.Or(c.budgets[task.Route], &source.Budget{})
+	c.budgets[task.Route] = budget
+	takes := task.nextTakes(j.Redis.SlotOf, min(source.MaxItems, b.Size-b.Items), budget.Width())
+	if len(takes) == 0 {
+		return nil
+	}
 	for _, take := range takes {
 		take.After, take.Generation, c.open[take.Slot] = c.newestOf(take.Slot), b.Control.Generation(), true
 	}
-	results, err := source.AskEach(takes, func(take *ledger.Take) (ledger.Taken, error) { return j.Ledger.TakeParcel(ctx, take) })
+	results, err := j.Ledger.TakeParcels(ctx, takes, budget)
 	if err != nil {
 		return err
 	}
@@ -380,10 +388,12 @@ func (c *Consumer) Ack(ctx context.Context, r *Takings, broken map[string]bool) 
 	if err := c.recordCount(ctx); err != nil {
 		return err
 	}
-	slots := slices.Sorted(maps.Keys(r.parcels))
-	chains, err := source.AskEach(slots, func(slot int) (ledger.Chain, error) {
-		return c.job.Ledger.DropParcels(ctx, slot, r.parcels[slot])
-	})
+	slots := slices.SortedFunc(maps.Keys(r.parcels), compareSpread)
+	written := make([]ledger.ParcelRef, len(slots))
+	for i, slot := range slots {
+		written[i] = ledger.ParcelRef{Slot: slot, ID: r.parcels[slot]}
+	}
+	chains, err := c.job.Ledger.DropParcels(ctx, written)
 	if err != nil {
 		return err
 	}
@@ -480,8 +490,8 @@ func (c *Consumer) synchronize(ctx context.Context, b *filling) error {
 	}
 	hasParked, err := c.syncParked(ctx, b)
 	b.HasSynced = true
-	for i := 0; err == nil && i < len(found); i++ {
-		err = c.addLeftParcels(ctx, b, slots[i], found[i])
+	if err == nil {
+		err = c.addLeftParcels(ctx, b, slots, found)
 	}
 	if hasTaken := hasParked || b.Items > 0 || j.Routes.Takes(); err == nil && hasTaken != b.Control.HasTaken() {
 		err = j.Ledger.RecordTaking(ctx, hasTaken)
@@ -521,14 +531,15 @@ func (c *Consumer) readOpenChains(ctx context.Context) (slots []int, found []led
 		}
 		c.hasSeenAll = true
 	}
-	slots = slices.Sorted(maps.Keys(c.open))
-	found, err = source.AskEach(slots, func(slot int) (ledger.Chain, error) {
-		var written ledger.ParcelID
+	slots = slices.SortedFunc(maps.Keys(c.open), compareSpread)
+	written := make([]ledger.ParcelRef, len(slots))
+	for i, slot := range slots {
+		written[i].Slot = slot
 		if at := c.positions[slot]; at.Left == 0 {
-			written = at.Parcel
+			written[i].ID = at.Parcel
 		}
-		return c.job.Ledger.ConfirmChain(ctx, slot, written)
-	})
+	}
+	found, err = c.job.Ledger.ConfirmChains(ctx, written)
 	return slots, found, err
 }
 
@@ -566,28 +577,35 @@ func (c *Consumer) halt(ctx context.Context, control ledger.Control) error {
 	return nil
 }
 
-// addLeftParcels adds the items of a chain that the database does not have.
-func (c *Consumer) addLeftParcels(ctx context.Context, b *filling, slot int, chain ledger.Chain) error {
-	at := c.positions[slot]
-	ids, isInChain := at.Unwritten(chain)
-	c.newest[slot] = chain.Newest()
-	if len(ids) == 0 {
-		delete(c.open, slot)
+// addLeftParcels adds the items of the slots' chains that the database does not have.
+func (c *Consumer) addLeftParcels(ctx context.Context, b *filling, slots []int, found []ledger.Chain) error {
+	var left []ledger.ParcelRef
+	isOutsideChain := make(map[int]bool)
+	for i, slot := range slots {
+		ids, isInChain := c.positions[slot].Unwritten(found[i])
+		c.newest[slot], isOutsideChain[slot] = found[i].Newest(), !isInChain
+		if len(ids) == 0 {
+			delete(c.open, slot)
+		}
+		for _, id := range ids {
+			left = append(left, ledger.ParcelRef{Slot: slot, ID: id})
+		}
+	}
+	itemsOf, err := c.job.Ledger.ReadParcels(ctx, left)
+	if err != nil {
+		return err
 	}
 	waitsForPause := make(map[string]bool) // has the mappings with older entries, which have to be written first
 	for _, again := range c.retries.byID {
 		waitsForPause[again.WaitsFor] = waitsForPause[again.WaitsFor] || !again.IsBusy
 	}
 	delete(waitsForPause, "")
-	for _, id := range ids {
-		items, err := c.job.Ledger.ReadParcel(ctx, slot, id)
-		if err != nil {
-			return err
-		}
-		if id == at.Parcel {
+	for _, parcel := range left {
+		items := itemsOf[parcel]
+		if at := c.positions[parcel.Slot]; parcel.ID == at.Parcel {
 			items = items[max(0, len(items)-at.Left):]
 		}
-		added := c.addParcel(b, nil, slot, id, items)
+		added := c.addParcel(b, nil, parcel.Slot, parcel.ID, items)
 		convertTaken(added)
 		for i := range added {
 			row := &added[i]
@@ -595,7 +613,7 @@ func (c *Consumer) addLeftParcels(ctx context.Context, b *filling, slot int, cha
 			switch isReady, err := c.isReady(ctx, b, row.Route); {
 			case err != nil:
 				return err
-			case !isInChain && id.Generation() < b.Control.Generation():
+			case isOutsideChain[parcel.Slot] && parcel.ID.Generation() < b.Control.Generation():
 				row.Refuse(&rows.BadValue{Reason: ledger.ReasonRestored})
 			case !isReady || isPaused:
 				row.AwaitMapping()

@@ -9,6 +9,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
+	"github.com/lockkeeper/lockkeeper/internal/core"
 )
 
 // A Task asks the consumer for all items that some keys of a mapping have now. Its methods do no I/O.
@@ -23,6 +24,7 @@ type Task struct {
 	due       map[string]int  // for a list or stream that was begun, how many of its items the task still has to take
 	misfits   []batch.Parking // keys that have to be reported
 	isInBatch bool            // a batch in flight has its last items
+	isGrouped bool            // see groupBySlot
 
 	Found      int    // items that were taken, and keys that were reported
 	Idle       int    // counters at 0, and streams without a new entry
@@ -92,26 +94,67 @@ func (task *Task) pickNames(pages []source.ItemPage) {
 	}
 }
 
-// nextTakes returns the requests for the first picks, one for each slot, and for about maxItems items in all.
-func (task *Task) nextTakes(slotOf func(key string) int, maxItems int) (takes []*ledger.Take) {
+// spreadOf gives slots an order in which any few of them reach all primaries, so that these work at the same time.
+func spreadOf(slot int) int {
+	if slot == source.OwnSlot {
+		return slot
+	}
+	return slot * 10125 % core.Slots // the golden section of all slots, and odd
+}
+
+func compareSpread(a, b int) int { return spreadOf(a) - spreadOf(b) }
+
+// groupBySlot puts the keys of each slot together, once. On a cluster, most of the work is for each slot, not for each key.
+func (task *Task) groupBySlot(slotOf func(key string) int) {
+	if !task.isGrouped {
+		task.isGrouped = true
+		sortBySlot(task.picks, func(p ledger.Pick) int { return slotOf(p.Key) })
+		sortBySlot(task.unread.Keys, slotOf)
+	}
+}
+
+// sortBySlot sorts by spreadOf, and keeps the order within a slot.
+func sortBySlot[T any](list []T, slotOf func(T) int) {
+	const indexBits = 32
+	order := make([]int64, len(list))
+	for i := range list {
+		order[i] = int64(spreadOf(slotOf(list[i])))<<indexBits | int64(i)
+	}
+	if slices.IsSorted(order) {
+		return
+	}
+	slices.Sort(order)
+	before := slices.Clone(list)
+	for i := range list {
+		list[i] = before[order[i]&(1<<indexBits-1)]
+	}
+}
+
+// nextTakes returns the requests for the first picks: one for each of at most maxSlots slots, and for maxItems items in all.
+func (task *Task) nextTakes(slotOf func(key string) int, maxItems, maxSlots int) (takes []*ledger.Take) {
 	r := task.Route
 	oldest := "left"
 	if r.TakesFromRight {
 		oldest = "right"
 	}
-	for _, pick := range task.picks[:min(len(task.picks), maxItems)] {
+	bySlot := make(map[int]*ledger.Take)
+	for _, pick := range task.picks[:min(len(task.picks), source.MaxBulkKeys)] {
 		slot := slotOf(pick.Key)
-		i := slices.IndexFunc(takes, func(take *ledger.Take) bool { return take.Slot == slot })
-		if i < 0 && len(takes) == source.MaxInFlight {
+		take := bySlot[slot]
+		if maxItems == 0 || (take == nil && len(takes) == maxSlots) {
 			break
 		}
-		if i < 0 {
-			i, takes = len(takes), append(takes, &ledger.Take{Slot: slot, Mapper: r.Mapper, Oldest: oldest, Group: r.Group})
+		if take == nil {
+			take = &ledger.Take{Slot: slot, Mapper: r.Mapper, Oldest: oldest, Group: r.Group}
+			bySlot[slot], takes = take, append(takes, take)
 		}
-		takes[i].Picks = append(takes[i].Picks, pick)
+		items := min(max(1, len(pick.Names), task.due[pick.Key]), maxItems)
+		take.Picks = append(take.Picks, pick)
+		take.MaxItems += items
+		maxItems -= items
 	}
-	for _, take := range takes {
-		take.MaxItems = maxItems / len(takes)
+	for _, take := range takes { // the length of a list or stream is not known at first
+		take.MaxItems += maxItems / len(takes)
 	}
 	return takes
 }
@@ -120,8 +163,10 @@ func (task *Task) nextTakes(slotOf func(key string) int, maxItems int) (takes []
 // meanwhile, so that it ends however fast they come.
 func (task *Task) advance(takes []*ledger.Take, results []ledger.Taken) {
 	var rest []ledger.Pick
+	sent := 0
 	for i, taken := range results {
-		task.picks, task.Found = task.picks[len(takes[i].Picks):], task.Found+len(taken.Items)
+		sent += len(takes[i].Picks)
+		task.Found += len(taken.Items)
 		task.Idle += taken.Idle
 		for pair := range slices.Chunk(taken.Misfits, 2) {
 			task.report(pair[0], task.Route.Mapper.RefuseMisfit(pair[1]))
@@ -141,5 +186,6 @@ func (task *Task) advance(takes []*ledger.Take, results []ledger.Taken) {
 		}
 		rest = append(rest, picks...)
 	}
-	task.picks = append(rest, task.picks...)
+	task.picks = task.picks[sent-len(rest):]
+	copy(task.picks, rest)
 }

@@ -2,13 +2,15 @@
 -- flags:   allow-oom
 -- KEYS:    1 parcels  2.. data keys, each once
 -- ARGV:    1 ID of the newest parcel that the worker knows  2 ID for the new one  3 kind of the items, and ' keep' after it
---          if they are counters that stay at 0  4 most items  5 about how many bytes  6.. for the kind list 'left' or
---          'right'; for stream the former group or ''; for hash the number of fields that find the row, with a letter for
---          each field (j takes it only if its JSON has a column's value) and a text for parseLookups, and all mapped fields,
---          these first, or none for the whole hash; for field, set and zset, for each key a number, and so many different names
--- Returns: nil if another parcel is the newest. Otherwise {parcel or '', how many keys are done, how many names or elements
---          of the next key are left at most, {key that does not fit, why, ...}, how many counters or streams had nothing
---          new, {stream, a group for which many of its entries stay} or {}}. Why is the type of the key, 'hash NAME' if it has
+--          if they are counters that stay at 0  4 most items  5 about how many bytes, and after a space perhaps how many at most
+--          6.. for the kind list 'left' or 'right'; for stream the former group or ''; for hash the number of fields that find
+--          the row, with a letter for each field (j takes it only if its JSON has a column's value) and a text for parseLookups,
+--          and all mapped fields, these first, or none for the whole hash; for field, set and zset, for each key a number, and
+--          so many different names
+-- Returns: nil if another parcel is the newest. The number of bytes if they are too many; then nothing is taken. Otherwise
+--          {parcel or '', how many keys are done, how many names or elements of the next key are left at most, {key that does
+--          not fit, why, ...}, how many counters or streams had nothing new, {stream, a group for which many of its entries
+--          stay} or {}, how many bytes were counted}. Why is the type of the key, 'hash NAME' if it has
 --          a mapped field only inside the name from a serializer, 'carrier LENGTH:NAME' and then its value if a serializer
 --          hides a column's value in a field, 'number LENGTH:NAME' and then its value if a counter is
 --          none, or 'group NAME' if a stream lacks the former group.
@@ -24,10 +26,11 @@ end
 redis.call('HDEL', KEYS[1], ARGV[2]) -- a full Redis 6.2 allows this write, and then all others of the script
 redis.call('HSET', KEYS[1], 'ids', ids)
 
-local kind, items, bytes = string.match(ARGV[3], '%a+'), tonumber(ARGV[4]), tonumber(ARGV[5])
+local share, ceiling = string.match(ARGV[5], '^(%d+) ?(%d*)$')
+local kind, items, bytes = string.match(ARGV[3], '%a+'), tonumber(ARGV[4]), tonumber(share)
 local keeps = kind ~= ARGV[3]
 local sizes, texts, n, keyNames, idle = {}, {}, 0, 0, 0
-local removals, strings, misfits, streams = {}, {'DEL'}, {}, {}
+local removals, strings, misfits, streams, moves = {}, {'DEL'}, {}, {}, {}
 local at, count = 6, 2 -- the size of the items is not known yet, so the steps grow
 
 local function add(text)
@@ -240,7 +243,7 @@ function readers.stream(key)
   if stream.after == first then
     idle = idle + 1
   else
-    moveGroups(key, stream, acknowledgement)
+    moves[#moves + 1] = {key, stream, acknowledgement}
   end
   return isAtEnd and 0 or math.max(1, redis.call('XLEN', key))
 end
@@ -343,6 +346,13 @@ while done + 1 < #KEYS and left == 0 and items > 0 and bytes > 0 do
   end
   done = done + (left == 0 and 1 or 0)
 end
+local used = share - bytes
+if ceiling ~= '' and used > tonumber(ceiling) then
+  return used
+end
+for i = 1, #moves do -- only now, because the own group says that the taking of a stream has begun
+  moveGroups(unpack(moves[i]))
+end
 if #strings > 1 then
   removals[1] = strings
 end
@@ -366,4 +376,4 @@ end
 for i = 1, #streams do
   trimStream(streams[i])
 end
-return {parcel, done, left, misfits, idle, holder}
+return {parcel, done, left, misfits, idle, holder, used}

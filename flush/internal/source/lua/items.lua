@@ -2,10 +2,13 @@
 -- flags:   no-writes
 -- KEYS:    data keys
 -- ARGV:    1 hash, set, zset or list  2 about how many items to return; with 0, any other type will do too  3 about how many
---          bytes  4.. the cursor of each key, '0' at first
+--          bytes, and after a space perhaps how many at most  4.. the cursor of each key, '0' at first
 -- Returns: for the first key, and for the next ones until there are enough items or bytes: {type}, or if that is the wanted
 --          one {type, size, next cursor or '0', {item, ...}, ...}. A field is followed by its value, a member by its score.
-local kind, items, bytes = ARGV[1], tonumber(ARGV[2]), tonumber(ARGV[3])
+--          If there are too many bytes, with 128 more for each item, only their number.
+local bytes, ceiling = string.match(ARGV[3], '^(%d+) ?(%d*)$')
+local kind, items, cost = ARGV[1], tonumber(ARGV[2]), 0
+bytes, ceiling = tonumber(bytes), tonumber(ceiling)
 local size = ({hash = 'HLEN', set = 'SCARD', zset = 'ZCARD', list = 'LLEN', stream = 'XLEN', string = 'EXISTS'})[kind]
 local scan = ({hash = 'HSCAN', set = 'SSCAN', zset = 'ZSCAN'})[kind]
 local width = (kind == 'hash' or kind == 'zset') and 2 or 1
@@ -31,6 +34,7 @@ for i = 1, #KEYS do
         used = used + #texts[n]
       end
       page[3], page[#page + 1] = cursor, texts
+      cost = cost + used + 128 * #texts / width
       items, bytes = items - math.max(#texts / width, cursor == '0' and 1 or count), bytes - used
       count = math.max(1, math.min(8 * count, items, math.floor(bytes * (#texts / width + 1) / used)))
     end
@@ -39,4 +43,4 @@ for i = 1, #KEYS do
     break
   end
 end
-return out
+return ceiling and cost > ceiling and cost or out
