@@ -61,6 +61,9 @@ func (b *bench) withWorkers(ctx context.Context, jobs []job, f func(workers []*p
 	defer cancel()
 	for _, w := range workers {
 		if err := w.receive(starting, "ready", nil); err != nil {
+			if ctx.Err() == nil {
+				w.Quit() // it prints where its goroutines hang
+			}
 			return err
 		}
 	}

@@ -41,7 +41,7 @@ func pipelineCases(l *limits) []benchCase {
 		take(width, "a string", "string", createKeys("SET", width, []string{"17"})),
 		take(width, "a string that stays", "string keep", createKeys("SET", width, []string{"17"})),
 		take(width, "a list", "list", createKeys("RPUSH", width, []string{"x", "y"}), "left"),
-		take(wide, "a hash of 10 fields", "hash", createKeys("HSET", wide, fields)),
+		take(wide, "a hash of 10 fields", "hash", createKeys("HSET", wide, fields), "0"),
 		take(wide, "a stream", "stream", createKeys("XADD", wide, []string{"*", "f", "v"}), ""),
 		take(narrow, "a string of 32 KiB", "string", createKeys("SET", narrow, []string{mebibyte[:32<<10]})),
 		{script: ledgerDir + "/lua/parcels.lua", what: "a pipeline for " + rig.Thousands(width) + " slots", pipeline: each(width, parcels),
