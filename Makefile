@@ -143,7 +143,7 @@ bench: deps ## benchmarks of a free lock, compared with the raw commands of the 
 bench-peers: deps ## compare Lockkeeper with other lock libraries, about 13 minutes; ARGS=-quick takes 3
 	@$(call lab,bench)
 
-bench-flush: deps ## flushes from Redis into each database: speed, memory, cost of marks; more than an hour, ARGS=-quick about 10 minutes
+bench-flush: deps ## flushes from Redis into each database: speed, round trips, distance, cluster and memory beside their targets, up to 20 minutes; ARGS=-quick takes 5
 	@$(call lab,flushbench)
 
 bench-scripts: deps ## how long each Lua script blocks Redis at its limits, two minutes; ARGS='-only RE -runs N'

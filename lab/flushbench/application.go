@@ -14,51 +14,38 @@ import (
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
 
-// The targets for what the flush may add to the p99 latency of the application.
-const (
-	maxAddedUsually      = 50 * time.Millisecond
-	maxAddedUnderBacklog = 300 * time.Millisecond
-)
-
 const editTitle = "UPDATE articles SET title = CASE title WHEN 'a' THEN 'b' ELSE 'a' END WHERE id = %d"
 
 // usualRate is how many counters change in a second at a usual load.
 const usualRate = 2000
 
 // measureApplication measures the transactions of an application that edits the articles whose views the flush adds.
-func (b *bench) measureApplication(ctx context.Context, kinds []sqlfence.Dialect) error {
-	fmt.Fprintf(b.out, "\n## Application: p99 of its transactions in ms; the flush may add %d at a usual load, and %d under a backlog\n\n",
-		maxAddedUsually.Milliseconds(), maxAddedUnderBacklog.Milliseconds())
-	fmt.Fprint(b.out, rig.TableHead("lrrrrr", "database", "without the flush", rig.Thousands(usualRate)+" counters/s", "backlog", "entries/s of the backlog", "failed"))
-	for _, kind := range kinds {
-		db, err := b.start(ctx, kind)
-		if err != nil {
-			return err
-		}
-		if err := errors.Join(b.measureApplicationOn(ctx, db), db.Close()); err != nil {
-			return fmt.Errorf("%s: %w", kind, err)
+func (b *bench) measureApplication(ctx context.Context) error {
+	b.section("What the application notices", "The p99 of its transactions in ms, while the flush adds counters to the rows that it edits. The backlog has about %s entries.",
+		rig.Thousands(2*b.rows))
+	b.head("lrrrrr", "database", "without the flush", rig.Thousands(usualRate)+" counters/s", "under the backlog", "entries/s of the backlog", "failed")
+	for _, db := range b.databases {
+		b.say("%s, application", db.Kind)
+		if err := b.measureApplicationOn(ctx, db); err != nil {
+			return fmt.Errorf("%s: %w", db.Kind, err)
 		}
 	}
 	return nil
 }
 
-func (b *bench) measureApplicationOn(ctx context.Context, db *database.Database) error {
-	pool, err := database.Open(db.URL)
-	if err != nil {
-		return err
-	}
-	defer func() { _ = pool.Close() }() // committed rows stay
+func (b *bench) measureApplicationOn(ctx context.Context, db target) error {
 	articles := min(b.rows, 5*usualRate)
 	app := database.Application{Updates: []string{editTitle}, Rows: articles, Sessions: 4, Pause: 10 * time.Millisecond}
 	if db.Kind == sqlfence.SQLite { // more sessions would keep the file locked all the time
 		app.Sessions = 1
 	}
-	usual, backlog := buffer{counterHash, articles, articles}, buffer{counterHash, 4 * b.rows / articles * articles, articles}
+	usual := buffer{Layout: counterHash, Entries: articles, Articles: articles}
+	backlog := buffer{Layout: counterHash, Entries: 2 * b.rows / articles * articles, Articles: articles}
 	var seen [3]database.Experience
-	var backlogs []cell
-	work := func(u buffer) (cell, error) {
-		c, err := b.runWorker(db, order{Do: doTake, Kind: db.Kind, URL: db.URL, Redis: b.redis.Addr(), Rows: u.Entries, Buffer: u, Batch: b.batch})
-		return c, errors.Join(err, u.checkWritten(ctx, pool, u.Entries))
+	var last cell
+	work := func(u buffer) (err error) {
+		last, err = b.runWorker(ctx, trial{buffer: u, db: db})
+		return errors.Join(err, u.checkWritten(ctx, db.pool))
 	}
 	phases := []func() error{
 		func() error { return backoff.Sleep(ctx, time.Duration(articles)*time.Second/usualRate/2, nil) },
@@ -66,31 +53,25 @@ func (b *bench) measureApplicationOn(ctx context.Context, db *database.Database)
 			var counting sync.WaitGroup
 			var countErr error
 			counting.Go(func() { countErr = b.countViews(ctx, articles) })
-			_, err := work(usual)
+			err := work(usual)
 			counting.Wait()
 			return errors.Join(err, countErr)
 		},
-		func() error {
-			c, err := work(backlog)
-			backlogs = append(backlogs, c)
-			return err
-		},
+		func() error { return work(backlog) },
 	}
-	for range b.rounds {
-		for i, waiting := range []buffer{{Layout: counterHash}, {Layout: counterHash}, backlog} {
-			if err := errors.Join(waiting.fill(ctx, b.rdb), usual.createTables(ctx, pool, db.Kind)); err != nil {
-				return err
-			}
-			if err := runBeside(ctx, app, db, &seen[i], phases[i]); err != nil {
-				return err
-			}
+	for i, waiting := range []buffer{{Layout: counterHash}, {Layout: counterHash}, backlog} {
+		if err := errors.Join(b.one.do(ctx, "FLUSHALL"), waiting.fill(ctx, b.one), usual.createTables(ctx, db)); err != nil {
+			return err
+		}
+		if err := runBeside(ctx, app, db.Database, &seen[i], phases[i]); err != nil {
+			return err
 		}
 	}
 	alone, usually, behind := p99Of(seen[0]), p99Of(seen[1]), p99Of(seen[2])
-	rate, _, _ := median(backlogs, cell.perSecond)
-	ms := func(d time.Duration) string { return rig.FormatNumber(d.Seconds()*1000, 1) }
-	fmt.Fprint(b.out, rig.TableRow(db.Kind.String(), ms(alone), ms(usually)+markMiss(usually-alone > maxAddedUsually),
-		ms(behind)+markMiss(behind-alone > maxAddedUnderBacklog), rig.Thousands(rate), strconv.Itoa(len(seen[1].Conflicts)+len(seen[2].Conflicts))))
+	b.judge(atMost(50, 1, "ms that a usual load adds to the application's p99"), usually-alone)
+	b.judge(atMost(300, 1, "ms that a backlog adds to the application's p99"), behind-alone)
+	b.row(db.Kind.String(), rig.FormatNumber(alone, 1), rig.FormatNumber(usually, 1), rig.FormatNumber(behind, 1), rig.Thousands(last.perSecond()),
+		strconv.Itoa(len(seen[1].Conflicts)+len(seen[2].Conflicts)))
 	return nil
 }
 
@@ -121,16 +102,17 @@ func (b *bench) countViews(ctx context.Context, articles int) error {
 		if err := backoff.Sleep(ctx, time.Until(began.Add(time.Duration(from)*time.Second/usualRate)), nil); err != nil {
 			return err
 		}
-		if err := b.rdb.HSet(ctx, "views", fields...).Err(); err != nil {
+		if err := b.one.rdb.HSet(ctx, "views", fields...).Err(); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func p99Of(e database.Experience) time.Duration {
+// p99Of returns the p99 of the latencies in ms.
+func p99Of(e database.Experience) float64 {
 	if len(e.Latencies) == 0 {
 		return 0
 	}
-	return rig.Percentile(e.Latencies, 99)
+	return 1000 * rig.Percentile(e.Latencies, 99).Seconds()
 }

@@ -6,6 +6,9 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+	"time"
+
+	"github.com/redis/go-redis/v9"
 
 	"github.com/lockkeeper/lockkeeper/internal/redistest"
 	"github.com/lockkeeper/lockkeeper/internal/sqltest"
@@ -33,7 +36,7 @@ func TestSmall(t *testing.T) {
 				t.Skip("it starts a database server")
 			}
 			var out strings.Builder
-			o := options{only: "speed,take,application,backlog,load,memory,produce", layouts: "hash,keys,queue", db: name, rows: 1200, rounds: 1, batch: 500, silent: true}
+			o := options{only: "speed,produce,take,far,application,load,memory", db: name, rows: 1200, backlog: 2400, rounds: 1, silent: true}
 			err := run(t.Context(), &out, o)
 			if errors.Is(err, sqltest.ErrNotInstalled) && os.Getenv("CI") != "true" {
 				t.Skip("optional: ", err)
@@ -42,17 +45,13 @@ func TestSmall(t *testing.T) {
 				t.Fatal(err)
 			}
 			for _, want := range []string{
-				`\| ` + kind.String() + ` \| flush, new rows \| [1-9][0-9,]* \|`,
-				`\| ` + kind.String() + ` \| flush, changed rows \| [1-9][0-9,]* \|`,
-				`\| ` + kind.String() + ` \| row by row, autocommit \| [1-9][0-9,]* \|`,
-				`\| ` + kind.String() + ` \| bulk \| [1-9][0-9,]* \|`,
-				`\| ` + kind.String() + ` \| 1,200 \| [1-9][0-9]* \|`, // the worker's peak
-				`\| 1,200 \| [1-9][0-9]* \| -?[0-9.]+ \|`,             // Redis's memory
-				`\| ` + kind.String() + ` \| (met|MISSED) \|`,         // the load
-				`\| hash( \| [1-9][0-9,]*){4} \|`,                     // the rates of take
-				`\| queue( \| [1-9][0-9]*( \(missed\))?){2} \|\n`,     // the backlog
-				`( \| [1-9][0-9.,]*( \(missed\))?){4} \| 0 \|\n`,      // the application
+				`\| ` + kind.String() + `( \| [1-9][0-9,]*){3} \| [0-9.]+ \+`, // the mirror
 				`\| mark script, pipelined \| [1-9][0-9,]* \|`,
+				`\| hash \| 1,200( \| [1-9][0-9,]*){2} \|`, // the flush and the loop
+				`\| counters and queues ÷ the loop, 2 ms away \| [0-9.to ]+ \| at least 1 \| (met|MISSED)`,
+				`( \| [1-9][0-9.,]*){4} \| 0 \|\n`, // the application
+				`\| queue \| 2,400 \| [1-9][0-9]*`, // the worker's peak
+				`\| load \| [0-9]+ \|`,             // the time of the part
 			} {
 				if !regexp.MustCompile(want).MatchString(out.String()) {
 					t.Errorf("no line %s in\n%s", want, out.String())
@@ -72,29 +71,61 @@ func TestTargets(t *testing.T) {
 	}
 	redistest.Program(t) // skips or fails the test if there is none
 	var out strings.Builder
-	if err := run(t.Context(), &out, options{only: "follow,cluster,distance,stream", db: "sqlite", rows: 1200, rounds: 1, silent: true}); err != nil {
+	if err := run(t.Context(), &out, options{only: "distance,cluster,trips,search,follow", db: "sqlite", rows: 200, rounds: 1, silent: true}); err != nil {
 		t.Fatal(err)
 	}
-	for _, work := range []string{"notifications: change to row, p99", "tracking: commands/s .* primary 3", "round trips per key", "2 ms away ÷ loopback", "SQLite: peak"} {
-		if !regexp.MustCompile(work + `[^|]*\| [0-9.]+ \| at [^|]+\| (met|MISSED) `).MatchString(out.String()) {
+	for _, work := range []string{"without a delay", "3 primaries ÷ one server", "to a Redis server", "searched", "20 mappings", "p99"} {
+		if !regexp.MustCompile(work + `[^|]*\| [0-9.,to ]+ \| at [^|]+\| (met|MISSED) `).MatchString(out.String()) {
 			t.Errorf("no line for %q in\n%s", work, out.String())
 		}
 	}
 }
 
 func TestRefuses(t *testing.T) {
-	for name, o := range map[string]options{"part": {only: "nothing", db: "sqlite", rounds: 1, rows: 1}, "database": {only: "speed", db: "oracle", rounds: 1, rows: 1}} {
+	for name, o := range map[string]options{"part": {only: "nothing"}, "database": {db: "oracle"}, "layout": {layouts: "heap"}, "size": {rows: -1}} {
 		if err := run(t.Context(), &strings.Builder{}, o); err == nil {
-			t.Errorf("an unknown %s passed", name)
+			t.Errorf("a wrong %s passed", name)
 		}
 	}
 }
 
-func TestMedian(t *testing.T) {
-	cells := []cell{{result: result{Rows: 3}}, {result: result{Rows: 1}}, {result: result{Rows: 2}}}
-	middle, least, most := median(cells, func(c cell) float64 { return float64(c.Rows) })
-	if middle != 2 || least != 1 || most != 3 {
-		t.Fatal(middle, least, most)
+// A ratio is the median of the rounds' ratios, also with an even number of them.
+func TestRatio(t *testing.T) {
+	of := func(rows ...int) (all cells) {
+		for _, n := range rows {
+			all = append(all, cell{result: result{Rows: n, Took: time.Second}})
+		}
+		return all
+	}
+	if ratio, span := of(10, 40).dividedBy(of(10, 20)); ratio != 1.5 || span != "1.00–2.00" {
+		t.Fatal(ratio, span)
+	}
+}
+
+// A proxy delays a long reply once, counts a pipeline once, and leaves out what goes by the clock.
+func TestProxy(t *testing.T) {
+	const delay = 100 * time.Millisecond
+	ctx := t.Context()
+	n := newNetwork(delay)
+	defer n.close()
+	addr, err := n.add(redistest.Start(t).Addr(), false)
+	if err != nil {
+		t.Fatal(err)
+	}
+	rdb := newClient([]string{addr}, nil)
+	defer rdb.Close()
+	if err := rdb.SetRange(ctx, "long", 16<<20, "x").Err(); err != nil {
+		t.Fatal(err)
+	}
+	n.takeTrips()
+	began := time.Now()
+	err = inPipelines(ctx, rdb, 2, 2, func(p redis.Pipeliner, _ int) { p.Get(ctx, "long") })
+	if took := time.Since(began); err != nil || took < delay || took > 60*delay { // the replies have at least 128 pieces
+		t.Fatal(took, err)
+	}
+	rdb.Exists(ctx, "job:members")
+	if got := n.takeTrips(); got != (trips{redis: 1, allRedis: 2}) {
+		t.Fatalf("%+v", got)
 	}
 }
 

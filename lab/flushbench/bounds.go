@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"strings"
-	"time"
 
 	"github.com/jackc/pgx/v5/stdlib"
 
@@ -35,9 +34,9 @@ func row(kind sqlfence.Dialect, i, edition int) []any {
 }
 
 func (w *worker) rows() [][]any {
-	rows := make([][]any, w.Rows)
+	rows := make([][]any, w.Buffer.Entries)
 	for i := range rows {
-		rows[i] = row(w.Kind, i, w.Edition)
+		rows[i] = row(w.Kind, i, w.Buffer.Edition)
 	}
 	return rows
 }
@@ -69,27 +68,6 @@ func insert(kind sqlfence.Dialect, n int) string {
 		return text + " ON DUPLICATE KEY UPDATE " + strings.Join(set, ", ")
 	}
 	return text + " ON CONFLICT (id) DO UPDATE SET " + strings.Join(set, ", ")
-}
-
-// rowByRow writes each row in its own transaction, like an application that writes every change at
-// once.
-func (w *worker) rowByRow(ctx context.Context, db *sql.DB) error {
-	rows := w.rows()
-	one, err := db.PrepareContext(ctx, insert(w.Kind, 1))
-	if err != nil {
-		return err
-	}
-	defer func() { _ = one.Close() }() // otherwise it ends with the connection
-	if err := w.begin(); err != nil {
-		return err
-	}
-	n := 0
-	for ; n < len(rows) && time.Since(w.started) < w.Within; n++ {
-		if _, err := one.ExecContext(ctx, rows[n]...); err != nil {
-			return err
-		}
-	}
-	return w.end(n)
 }
 
 // bulk writes all rows in the fastest way of the database.

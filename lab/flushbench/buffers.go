@@ -5,8 +5,11 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
+	"sync"
+	"time"
 
 	"github.com/redis/go-redis/v9"
 
@@ -18,128 +21,248 @@ import (
 type layout string
 
 const (
-	counterHash layout = "hash"  // counters as fields of the hash views, to be added to articles
-	counterKeys layout = "keys"  // the same counters as strings views:ID
-	visitQueue  layout = "queue" // JSON in the list visits, to be appended to visits
+	mirror      layout = "mirror" // marked hashes, which stay
+	followed    layout = "follow" // the same hashes without marks
+	counterHash layout = "hash"   // counters as fields of the hash views, to be added to articles
+	counterKeys layout = "keys"   // the same counters as strings views:ID
+	hashWithSQL layout = "sql"    // as counterHash, with a statement for each entry
+	visitQueue  layout = "queue"  // JSON in the list visits, to be appended to visits
+	largeStream layout = "stream" // large entries in one stream
 )
+
+// largeEntryBytes is the size of an entry of largeStream.
+const largeEntryBytes = 300 << 10
 
 // A buffer is what waits in Redis at the start of a measurement.
 type buffer struct {
 	Layout   layout `json:"layout"`
 	Entries  int    `json:"entries"`
 	Articles int    `json:"articles"` // with fewer articles than entries, the name of a counter ends with a day
+	Edition  int    `json:"edition"`  // of the values of hashes
+
+	IsTagged bool `json:"is_tagged"` // the keys of a mirror have the job's hash tag, as a cluster demands
+	Follows  bool `json:"follows"`   // the mapping of counterKeys has Follow
+	Mappings int  `json:"mappings"`  // among which counterKeys are divided; 0 is one
+	Others   int  `json:"others"`    // keys of no mapping
 }
 
-// The statements for one entry.
-const (
-	addViews    = "UPDATE articles SET views = views + :views WHERE id = :id"
-	insertVisit = "INSERT INTO visits (article, path, millis) VALUES (:article, :path, :millis)"
-)
+// bufferOf returns a buffer whose size makes each layout take about the same time.
+func (b *bench) bufferOf(l layout) buffer {
+	u := buffer{Layout: l, Entries: b.rows, Articles: b.rows}
+	switch l {
+	case mirror:
+		u.Entries = b.rows / 2
+	case visitQueue:
+		u.Entries = b.rows * 3 / 2
+	case largeStream:
+		u.Entries = min(500, 1+b.rows/200)
+	}
+	return u
+}
 
-// mappings returns a job that empties the buffer, with a table or with sql.
-func (u buffer) mappings(withSQL bool) []flush.Mapping {
-	name, statement := "{id}", addViews
+// buffers returns a buffer for each of the layouts that -layouts selects.
+func (b *bench) buffers(layouts ...layout) (all []buffer) {
+	for _, l := range layouts {
+		if slices.Contains(b.selected, l) {
+			all = append(all, b.bufferOf(l))
+		}
+	}
+	return all
+}
+
+// mappings returns the job that flushes the buffer.
+func (u buffer) mappings() []flush.Mapping {
+	id := []flush.Column{{Name: "id", Type: flush.Int64}}
+	switch u.Layout {
+	case mirror, followed:
+		m := players()
+		m.Keys = strings.NewReplacer("{", "{{", "}", "}}").Replace(u.keyPrefix()) + "{id}"
+		m.Follow = u.Layout == followed
+		return []flush.Mapping{m}
+	case visitQueue:
+		return []flush.Mapping{{Keys: "visits", Source: flush.Lists, Each: &flush.Each{Value: flush.EachJSON}, Take: true, Table: "visits", Write: flush.Insert,
+			Columns: []flush.Column{{Name: "article", Type: flush.Int64}, {Name: "path", Type: flush.Text}, {Name: "millis", Type: flush.Int64}}}}
+	case hashWithSQL:
+		return []flush.Mapping{{Keys: "views", Each: &flush.Each{Name: "{id}"}, Take: true, Name: "articles",
+			Values: append(id, flush.Column{Name: "views", Field: "value", Type: flush.Int64}), SQL: []string{"UPDATE articles SET views = views + :views WHERE id = :id"}}}
+	case largeStream:
+		return []flush.Mapping{{Keys: "log:{id}", Source: flush.Streams, Scan: time.Hour, Table: "log", Create: true, Key: id,
+			Columns: []flush.Column{{Name: "entry", Field: "id", Type: flush.Text}, {Name: "body", Type: flush.Text}}}}
+	}
+	name := "{id}"
 	if u.Articles < u.Entries {
 		name += ":{day}"
 	}
-	m := flush.Mapping{Take: true, Table: "articles", Write: flush.Update, Key: []flush.Column{{Name: "id", Type: flush.Int64}},
-		Columns: []flush.Column{{Name: "views", Field: "value", Type: flush.Int64, Merge: flush.Add}}}
-	switch u.Layout {
-	case counterHash:
-		m.Keys, m.Each = "views", &flush.Each{Name: name}
-	case counterKeys:
-		m.Keys, m.Source = "views:"+name, flush.Strings
-	case visitQueue:
-		statement = insertVisit
-		m = flush.Mapping{Keys: "visits", Source: flush.Lists, Each: &flush.Each{Value: flush.EachJSON}, Take: true, Table: "visits", Write: flush.Insert,
-			Columns: []flush.Column{{Name: "article", Type: flush.Int64}, {Name: "path", Type: flush.Text}, {Name: "millis", Type: flush.Int64}}}
+	all := make([]flush.Mapping, max(1, u.Mappings))
+	for i := range all {
+		m := flush.Mapping{Take: true, Table: "articles", Write: flush.Update, Key: id,
+			Columns: []flush.Column{{Name: "views", Field: "value", Type: flush.Int64, Merge: flush.Add}}}
+		if u.Layout == counterHash {
+			m.Keys, m.Each = "views", &flush.Each{Name: name}
+		} else {
+			m.Keys, m.Source, m.Follow = u.counterPrefix(i)+name, flush.Strings, u.Follows
+		}
+		all[i] = m
 	}
-	if withSQL {
-		m.Columns[0].Merge = ""
-		m = flush.Mapping{Keys: m.Keys, Source: m.Source, Each: m.Each, Take: true, Name: m.Table, Values: append(m.Key, m.Columns...), SQL: []string{statement}}
+	return all
+}
+
+// keyPrefix returns how the keys of hashes begin.
+func (u buffer) keyPrefix() string {
+	if u.IsTagged {
+		return "p:{" + job + "}:"
 	}
-	return []flush.Mapping{m}
+	return "p:"
+}
+
+// counterPrefix returns how the key of an article's counter begins.
+func (u buffer) counterPrefix(article int) string {
+	if u.Mappings == 0 {
+		return "views:"
+	}
+	return "views" + strconv.Itoa(article%u.Mappings) + ":"
 }
 
 // amountOf returns the value of an article's counters, and the millis of its visits. It is also computed in SQL.
 func amountOf(article int) int { return 1 + article%97 }
 
-// fill writes the entries into an emptied Redis.
-func (u buffer) fill(ctx context.Context, rdb *redis.Client) error {
-	err := rdb.FlushAll(ctx).Err()
-	for from := 0; from < u.Entries && err == nil; from += 5000 {
-		args := map[layout][]any{counterHash: {"HSET", "views"}, counterKeys: {"MSET"}, visitQueue: {"RPUSH", "visits"}}[u.Layout]
-		for i := from; i < min(from+5000, u.Entries); i++ {
-			id := i % u.Articles
-			name := strconv.Itoa(id)
-			if u.Articles < u.Entries {
-				name += ":" + strconv.Itoa(i/u.Articles)
-			}
-			switch u.Layout {
-			case counterHash:
-				args = append(args, name, amountOf(id))
-			case counterKeys:
-				args = append(args, "views:"+name, amountOf(id))
-			case visitQueue:
-				args = append(args, fmt.Sprintf(`{"article":%d,"path":"/articles/%[1]d/comments","millis":%d}`, i, amountOf(i)))
-			}
-		}
-		err = rdb.Do(ctx, args...).Err()
-	}
-	return err
-}
-
-// createTables leaves a database with the application's table, in which no worker has run.
-func (u buffer) createTables(ctx context.Context, db *sql.DB, kind sqlfence.Dialect) error {
-	var statements []string
-	for _, name := range []string{"articles", "visits", "lockkeeper_fence", "lockkeeper_taken", "lockkeeper_parked"} {
-		statements = append(statements, "DROP TABLE IF EXISTS "+name)
-	}
-	if u.Layout == visitQueue {
-		id := map[sqlfence.Dialect]string{sqlfence.SQLite: "INTEGER", sqlfence.Postgres: "BIGSERIAL", sqlfence.MariaDB: "BIGINT AUTO_INCREMENT"}[kind]
-		statements = append(statements, "CREATE TABLE visits (id "+id+" PRIMARY KEY, article BIGINT NOT NULL, path VARCHAR(200) NOT NULL, millis BIGINT NOT NULL)")
-	} else {
-		statements = append(statements, "CREATE TABLE articles (id INTEGER PRIMARY KEY, title VARCHAR(200) NOT NULL, views BIGINT NOT NULL)",
-			"INSERT INTO articles VALUES (0, 'The title of an article', 1000)")
-		for n := 1; n < u.Articles; n *= 2 {
-			statements = append(statements, fmt.Sprintf("INSERT INTO articles SELECT id + %d, title, views FROM articles WHERE id < %d", n, u.Articles-n))
-		}
-		statements = append(statements, "ANALYZE "+map[sqlfence.Dialect]string{sqlfence.MariaDB: "TABLE "}[kind]+"articles")
-	}
-	for _, text := range statements {
-		if _, err := db.ExecContext(ctx, text); err != nil {
-			return err
-		}
-	}
-	sink, err := flush.NewSQL(db, kind, u.mappings(false))
+// fill writes the entries. Two goroutines take turns, so that one prepares its commands while Redis runs the other's.
+func (u buffer) fill(ctx context.Context, on *servers) error {
+	const step = 2000
+	sha, err := on.rdb.ScriptLoad(ctx, flush.MarkScript()).Result()
 	if err != nil {
 		return err
 	}
-	return errors.Join(sink.Migrate(ctx), settle(ctx, kind, db))
+	var errs [2]error
+	var writers sync.WaitGroup
+	for w := range errs {
+		writers.Go(func() {
+			for from := w * step; from < u.Entries && errs[w] == nil; from += len(errs) * step {
+				p := on.rdb.Pipeline()
+				u.addEntries(ctx, p, sha, from, min(from+step, u.Entries), len(on.primaries) > 1)
+				_, errs[w] = p.Exec(ctx)
+			}
+		})
+	}
+	writers.Wait()
+	return errors.Join(errs[:]...)
 }
 
-// checkWritten checks with plain SQL that so many entries were written once each.
-func (u buffer) checkWritten(ctx context.Context, db *sql.DB, written int) error {
-	days := u.Entries / u.Articles
-	query := fmt.Sprintf("SELECT count(*) * %d, count(CASE WHEN views = 1000 + %[1]d * (1 + id %% 97) THEN 1 END) * %[1]d FROM articles WHERE views <> 1000", days)
-	if u.Layout == visitQueue {
+// addEntries adds some entries to a pipeline, with as few commands as Redis allows.
+func (u buffer) addEntries(ctx context.Context, p redis.Pipeliner, markSHA string, from, to int, isCluster bool) {
+	var args []any // of the one command for all entries, if there is one
+	keys := flush.KeysOf("", job)
+	for i := from; i < to; i++ {
+		switch {
+		case u.Layout == mirror:
+			p.EvalSha(ctx, markSHA, keys.Mark(u.keyPrefix()+strconv.Itoa(first+i)), append([]any{"U", "HSET"}, hash(i, u.Edition)...)...)
+		case u.Layout == followed:
+			p.HSet(ctx, key(i), hash(i, u.Edition)...)
+		case u.Layout == largeStream:
+			p.Do(ctx, "XADD", "log:1", "*", "body", largeBody())
+		case u.Layout == visitQueue:
+			id := strconv.Itoa(i)
+			args = append(args, `{"article":`+id+`,"path":"/articles/`+id+`/comments","millis":`+strconv.Itoa(amountOf(i))+`}`)
+		case u.Layout != counterKeys:
+			args = append(args, u.counterName(i), amountOf(i%u.Articles))
+		case isCluster:
+			p.Set(ctx, u.counterPrefix(i%u.Articles)+u.counterName(i), amountOf(i%u.Articles), 0)
+		default:
+			args = append(args, u.counterPrefix(i%u.Articles)+u.counterName(i), amountOf(i%u.Articles))
+		}
+	}
+	if args != nil {
+		command := map[layout][]any{counterHash: {"HSET", "views"}, hashWithSQL: {"HSET", "views"}, counterKeys: {"MSET"}, visitQueue: {"RPUSH", "visits"}}[u.Layout]
+		p.Do(ctx, append(command, args...)...)
+	}
+}
+
+var largeBody = sync.OnceValue(func() string { return strings.Repeat("x", largeEntryBytes) })
+
+func (u buffer) counterName(i int) string {
+	if u.Articles < u.Entries {
+		return strconv.Itoa(i%u.Articles) + ":" + strconv.Itoa(i/u.Articles)
+	}
+	return strconv.Itoa(i)
+}
+
+// createTables leaves a database with the application's table, in which no worker has run.
+func (u buffer) createTables(ctx context.Context, db target) error {
+	if err := db.dropTables(ctx); err != nil {
+		return err
+	}
+	if err := db.exec(ctx, u.tableStatements(db.Kind)...); err != nil {
+		return err
+	}
+	sink, err := flush.NewSQL(db.pool, db.Kind, u.mappings())
+	if err != nil {
+		return err
+	}
+	return errors.Join(sink.Migrate(ctx), db.settle(ctx))
+}
+
+// tableStatements returns the statements that make the table, unless the mapping does.
+func (u buffer) tableStatements(kind sqlfence.Dialect) []string {
+	const create, values = "CREATE TABLE articles (id INTEGER %s, title VARCHAR(200) NOT NULL, views BIGINT NOT NULL)", "'The title of an article', 1000"
+	switch {
+	case u.Layout == mirror, u.Layout == followed, u.Layout == largeStream:
+		return nil
+	case u.Layout == visitQueue:
+		id := map[sqlfence.Dialect]string{sqlfence.SQLite: "INTEGER", sqlfence.Postgres: "BIGSERIAL", sqlfence.MariaDB: "BIGINT AUTO_INCREMENT"}[kind]
+		return []string{"CREATE TABLE visits (id " + id + " PRIMARY KEY, article BIGINT NOT NULL, path VARCHAR(200) NOT NULL, millis BIGINT NOT NULL)"}
+	case kind == sqlfence.Postgres:
+		return []string{fmt.Sprintf(create, "NOT NULL"), fmt.Sprintf("INSERT INTO articles SELECT generate_series(0, %d), %s", u.Articles-1, values),
+			"ALTER TABLE articles ADD PRIMARY KEY (id)", "ANALYZE articles"}
+	case kind == sqlfence.MariaDB:
+		return []string{fmt.Sprintf(create, "PRIMARY KEY"),
+			fmt.Sprintf("SET STATEMENT unique_checks = 0, foreign_key_checks = 0 FOR INSERT INTO articles SELECT seq, %s FROM seq_0_to_%d", values, u.Articles-1), "ANALYZE TABLE articles"}
+	}
+	return []string{fmt.Sprintf(create, "PRIMARY KEY"),
+		fmt.Sprintf("WITH RECURSIVE ids(id) AS (SELECT 0 UNION ALL SELECT id + 1 FROM ids LIMIT %d) INSERT INTO articles SELECT id, %s FROM ids", u.Articles, values), "ANALYZE articles"}
+}
+
+// checkWritten checks with plain SQL that each entry was written once.
+func (u buffer) checkWritten(ctx context.Context, db *sql.DB) error {
+	var query string
+	switch u.Layout {
+	case mirror, followed:
+		return checkPoints(ctx, db, slices.Repeat([]int{u.Edition}, u.Entries))
+	case largeStream:
+		query = fmt.Sprintf("SELECT count(*), count(CASE WHEN length(body) = %d THEN 1 END) FROM log", largeEntryBytes)
+	case visitQueue:
 		query = "SELECT count(*), count(DISTINCT CASE WHEN millis = 1 + article % 97 AND path LIKE '/articles/%' THEN article END) FROM visits"
+	default:
+		query = fmt.Sprintf("SELECT count(*) * %d, count(CASE WHEN views = 1000 + %[1]d * (1 + id %% 97) THEN 1 END) * %[1]d FROM articles WHERE views <> 1000", u.Entries/u.Articles)
 	}
 	var found, right int
 	if err := db.QueryRowContext(ctx, query).Scan(&found, &right); err != nil {
 		return err
 	}
-	if found != written || right != written {
-		return fmt.Errorf("the table should have %d entries, but has %d, of which %d are right", written, found, right)
+	if found != u.Entries || right != u.Entries {
+		return fmt.Errorf("the table should have %d entries, but has %d, of which %d are right", u.Entries, found, right)
 	}
 	return nil
 }
 
-// checkEmptied checks that Redis has no entry left.
-func checkEmptied(ctx context.Context, rdb *redis.Client) error {
-	keys, err := rdb.Keys(ctx, "vi*").Result()
-	if len(keys) > 0 {
-		return fmt.Errorf("%d keys are left in Redis, such as %s", len(keys), strings.Join(keys[:min(3, len(keys))], ", "))
+// checkEmptied checks that Redis has no entry to take, and no mark of a mirror.
+func (u buffer) checkEmptied(ctx context.Context, on *servers) error {
+	if u.Layout == mirror {
+		return checkMarks(ctx, on, 0)
+	}
+	return each(len(on.primaries), func(i int) error {
+		keys, err := on.primaries[i].Keys(ctx, "vi*").Result()
+		if len(keys) > 0 {
+			return fmt.Errorf("%d keys are left in Redis, such as %s", len(keys), strings.Join(keys[:min(3, len(keys))], ", "))
+		}
+		return err
+	})
+}
+
+// checkMarks checks that so many keys are marked.
+func checkMarks(ctx context.Context, on *servers, want int) error {
+	marks, err := on.rdb.ZCard(ctx, flush.KeysOf("", job).Dirty).Result()
+	if err == nil && int(marks) != want {
+		return fmt.Errorf("%d keys are marked, want %d", marks, want)
 	}
 	return err
 }

@@ -17,8 +17,8 @@ const job = "bench"
 const table = "player"
 
 // players returns the mapping of the job: hashes with 7 fields and about 150 bytes of values.
-func players() []flush.Mapping {
-	return []flush.Mapping{{
+func players() flush.Mapping {
+	return flush.Mapping{
 		Keys: "p:{id}", Table: table, Create: true,
 		Key: []flush.Column{{Name: "id", Type: flush.Int64}},
 		Columns: []flush.Column{
@@ -26,7 +26,7 @@ func players() []flush.Mapping {
 			{Name: "balance", Type: flush.Decimal(12, 2)}, {Name: "active", Type: flush.Bool},
 			{Name: "seen", Type: flush.Timestamp}, {Name: "note", Type: flush.Text},
 		},
-	}}
+	}
 }
 
 // fields are the names of the hashes' fields, and of the columns after the key.
@@ -64,19 +64,7 @@ func hash(i, edition int) []any {
 	return args
 }
 
-// pipeline is the number of writes per pipeline, outside of measurements.
-const pipeline = 500
-
-// fill writes n hashes without marks.
-func fill(ctx context.Context, rdb redis.Cmdable, n, edition int) error {
-	return inPipelines(ctx, rdb, pipeline, n, func(p redis.Pipeliner, i int) { p.HSet(ctx, key(i), hash(i, edition)...) })
-}
-
-// fillMarked writes n hashes and marks each, as producers do.
-func fillMarked(ctx context.Context, rdb redis.Cmdable, n, edition int) error {
-	return markInPipelines(ctx, rdb, pipeline, n, edition)
-}
-
+// markInPipelines writes n hashes and marks each, as producers do.
 func markInPipelines(ctx context.Context, rdb redis.Cmdable, each, n, edition int) error {
 	sha, err := rdb.ScriptLoad(ctx, flush.MarkScript()).Result()
 	if err != nil {

@@ -1,28 +1,39 @@
 // Command flushbench measures the cost of bringing rows from Redis into a database. It starts its
 // own servers. From the root of the repository:
 //
-//	go run ./lab/flushbench [-quick] [-only PARTS] [-db LIST] [-layouts LIST] [-rows N] [-rounds N] [-batch N] [-profile DIR]
+//	make bench-flush ARGS='[-quick] [-only PARTS] [-db LIST] [-layouts LIST] [-rows N] [-backlog N] [-rounds N] [-batch N] [-profile DIR]'
 //
 // The parts are:
 //
-//	speed    rows per second and CPU per row until no key is dirty, on each database,
-//	         beside the same rows written to the database directly
-//	take     entries per second for counters and a queue, into a table and with sql,
-//	         beside loops that do the same job without protection against crashes
-//	backlog  the worker's peak while it takes 1,000,000 and 10,000,000 entries
-//	load     the time and the memory to fill an emptied Redis from 1,000,000 rows,
-//	         beside the time of their flush
-//	memory   the worker's peak, from few dirty keys to many, and Redis's memory per dirty
-//	         key, also when keys are written many times during an outage
-//	produce  the cost of a write with a mark and without
-//	follow   the time from a change without a mark to its row, among 1,000,000 keys, and
-//	         the commands that Redis gets while nothing changes
-//	cluster  a scan and its flush on three primaries beside one server, and follow on
-//	         the three with 100,000 keys
-//	distance rows per second with Redis and the database 2 ms away, beside loopback
-//	stream   the worker's peak with stream entries of 300 KiB
+//	speed        rows per second of a mirror, beside the same rows written to the database in bulk
+//	produce      the cost of a write with a mark and without
+//	take         counters and a queue, beside a loop that does the same job without protection against crashes
+//	far          the same with Redis and the database 2 ms away
+//	distance     2 ms away, beside the same proxies without a delay
+//	cluster      taken keys on three primaries beside one server, 2 ms away
+//	trips        round trips for 1,000 rows with each layout, on one server and on three primaries
+//	search       one look for 100 counters among many other keys, and the walks for 20 mappings
+//	follow       the time from a change without a mark to its row, and the commands while nothing changes
+//	application  the latency of an application that edits the rows to which the flush adds
+//	load         the time and the memory to fill an emptied Redis, beside the time of the flush
+//	memory       the worker's peak under backlogs of up to 10,000,000 entries
 //
-// The parts follow, cluster and distance use one database: PostgreSQL if -db has it, or else the first.
+// The layouts are:
 //
-// It prints tables in Markdown to standard output, and its progress to standard error.
+//	mirror  marked hashes
+//	follow  the same hashes without marks
+//	keys    a string for each counter, taken
+//	hash    a field of one hash for each counter, taken
+//	queue   a list of JSON, taken
+//	sql     as hash, with a statement for each entry
+//	stream  large entries of a stream
+//
+// The parts cluster, search, follow and memory use one database: PostgreSQL if -db has it, or else the first. The
+// queue of memory prefers SQLite. The parts distance and trips use SQLite only if -db has nothing else.
+//
+// This measures one cell, and writes the CPU profiles of its flush and its loop:
+//
+//	make bench-flush ARGS='-only take -db mariadb -layouts hash -rounds 1 -profile /tmp/profiles'
+//
+// It prints tables in Markdown to standard output, and its progress to standard error. A missed target is no error.
 package main

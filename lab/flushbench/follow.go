@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"os"
 	"slices"
 	"strconv"
 	"strings"
@@ -14,36 +13,19 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"github.com/lockkeeper/lockkeeper/adapters/goredisconn"
-	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/lab/rig"
-	"github.com/lockkeeper/lockkeeper/lab/rig/database"
+	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
 
-// The targets of a mapping that follows: seconds from a change to its row, and commands per second and primary.
-const (
-	maxFollowP99    = 1
-	maxIdleCommands = 20
-)
-
-// The writer makes 5,000 writes a second, for 10 s if there are enough keys.
+// The writer makes 5,000 writes a second, for 5 s if there are enough keys.
 const (
 	writeEvery    = 10 * time.Millisecond
 	writesPerTick = 50
-	maxWrites     = 50_000
+	maxWrites     = 25_000
 )
 
 // patience is how long the program waits for a scan or a row.
 const patience = 5 * time.Minute
-
-// unmarkedPlayers returns players for writers that mark nothing.
-func unmarkedPlayers(follows bool) []flush.Mapping {
-	mappings := players()
-	if mappings[0].Follow = follows; !follows {
-		mappings[0].Scan = time.Hour
-	}
-	return mappings
-}
 
 // poll calls try until it succeeds. If that takes too long, it returns the last error.
 func poll(ctx context.Context, every time.Duration, try func() error) error {
@@ -54,90 +36,53 @@ func poll(ctx context.Context, every time.Duration, try func() error) error {
 	}
 }
 
-// ownLabel tells this worker's reports from those of earlier ones.
-func ownLabel() string { return strconv.Itoa(os.Getpid()) }
-
-// awaitFirstScan waits until a worker for keys without marks has reported the end of its scan, and no key is dirty.
-func (w *worker) awaitFirstScan(ctx context.Context) error {
-	if w.Do != doScan && w.Do != doFollow {
-		return nil
-	}
-	w.ended = time.Now()
-	rdb := newClient(w.Redis, nil)
-	defer func() { _ = rdb.Close() }() // all requests have ended
-	observer, err := flush.NewObserver(goredisconn.New(rdb), "", job, table)
+// measureFollow follows hashes with each method, on one server and on a cluster.
+func (b *bench) measureFollow(ctx context.Context) error {
+	both, err := b.oneAndThree()
 	if err != nil {
 		return err
 	}
-	return poll(ctx, 100*time.Millisecond, func() error {
-		s, err := observer.Status(ctx)
-		for _, m := range s.Members {
-			switch {
-			case s.Dirty > 0 || m.Label != ownLabel():
-			case w.Do == doFollow && m.Follow != nil && m.Follow.Gap == "":
-				w.method = m.Follow.Method
-				return nil
-			case w.Do == doScan && len(m.Scans) > 0 && m.Scans[0].Trouble == "":
-				w.ended = slices.MaxFunc([]time.Time{w.ended, m.Scans[0].At}, time.Time.Compare)
-				return nil
-			}
+	db := b.preferred(sqlfence.Postgres)
+	b.section("Delay with follow", "A writer changes random hashes and marks nothing. Plain SQL watches one write in %d in %s, every %s. "+
+		"The commands while nothing changes are those of the busiest server, with those inside scripts.", writesPerTick, db.Kind, writeEvery)
+	b.head("llrrrrrr", "Redis", "method", "keys", "writes/s", "change to row: p50, s", "p99, s", "target", "commands/s while nothing changes")
+	for i, keys := range []int{b.rows, b.rows / 4} {
+		if err := b.followOn(ctx, db, both[i], keys); err != nil {
+			return fmt.Errorf("%s: %w", both[i].name, err)
 		}
-		return errors.Join(err, fmt.Errorf("the first scan has not ended: %+v", s))
-	})
+	}
+	return nil
 }
 
-func (b *bench) measureFollow(ctx context.Context, db *database.Database) error {
-	return b.followOn(ctx, db, b.redis.Addr(), b.rowsToLoad(), 0)
-}
-
-// followOn writes n keys in an edition that is new to the database. Then it follows them with each method, with a
-// new worker and default settings.
-func (b *bench) followOn(ctx context.Context, db *database.Database, addrs string, n, edition int) error {
-	pool, err := database.Open(db.URL)
-	if err != nil {
+// followOn writes n keys, and follows them with a new worker for each method.
+func (b *bench) followOn(ctx context.Context, db target, on *servers, n int) error {
+	if err := b.prepare(ctx, trial{buffer: buffer{Layout: followed, Entries: n}, db: db, on: on}); err != nil {
 		return err
 	}
-	rdb := newClient(addrs, nil)
-	defer func() { _ = errors.Join(rdb.Close(), pool.Close()) }() // all requests have ended
-	a := &application{rdb: rdb, db: pool, editions: slices.Repeat([]int{edition}, n)}
-	for addr := range strings.SplitSeq(addrs, ",") {
-		primary := redis.NewClient(&redis.Options{Addr: addr})
-		defer func() { _ = primary.Close() }() // all requests have ended
-		a.primaries = append(a.primaries, primary)
-	}
-	if err := errors.Join(empty(ctx, db), fill(ctx, rdb, n, edition)); err != nil {
-		return err
-	}
-	b.beginTargets("Follow: %s keys on %d Redis, into %s", rig.Thousands(n), len(a.primaries), db.Kind)
-	o := order{Do: doFollow, Kind: db.Kind, URL: db.URL, Redis: addrs, Rows: n}
-	// Tracking comes last, which leaves notifications off for the next part.
-	for _, m := range []struct{ method, events string }{{"notifications", "KA"}, {"tracking", ""}} {
-		b.say("%s, follow with %s", db.Kind, m.method)
-		for _, primary := range a.primaries {
-			if err := primary.ConfigSet(ctx, "notify-keyspace-events", m.events).Err(); err != nil {
-				return err
-			}
+	a := &application{servers: on, db: db.pool, editions: make([]int, n)}
+	for _, method := range []string{"notifications", "tracking"} {
+		b.say("%s, follow with %s", on.name, method)
+		if err := on.notify(ctx, method == "notifications"); err != nil {
+			return err
 		}
-		_, err := b.runWorker(db, o, func(c cell) error {
-			if c.Method != m.method {
+		_, err := b.runWorker(ctx, trial{buffer: buffer{Layout: followed}, db: db, on: on, start: running, done: func(c cell) error {
+			if c.Method != method {
 				return fmt.Errorf("the worker follows with %q", c.Method)
 			}
-			return errors.Join(b.measureDelays(ctx, a, m.method), b.measureIdle(ctx, a, m.method))
-		})
+			return b.measureDelays(ctx, a, method)
+		}})
 		if err != nil {
-			return fmt.Errorf("%s: %w", m.method, err)
+			return fmt.Errorf("%s: %w", method, err)
 		}
-		o.Rows = 0 // the rows are right already
 	}
 	return nil
 }
 
 // An application writes keys without marks, and looks at their rows.
 type application struct {
-	rdb       redis.UniversalClient
-	primaries []*redis.Client
-	db        *sql.DB
-	editions  []int // of each key
+	*servers
+	db       *sql.DB
+	editions []int // of each key
 }
 
 // A probe is a write whose row is watched.
@@ -162,10 +107,17 @@ func (b *bench) measureDelays(ctx context.Context, a *application, method string
 	if err = errors.Join(err, <-wrote); err != nil {
 		return err
 	}
-	b.printFigure(method+": writes/s", float64(len(keys))/took.Seconds())
-	b.printFigure(method+": change to row, p50, s", rig.Percentile(delays, 50).Seconds())
-	b.atMost(method+": change to row, p99, s", rig.Percentile(delays, 99).Seconds(), maxFollowP99)
-	return poll(ctx, 100*time.Millisecond, func() error { return checkPoints(ctx, a.db, a.editions) })
+	if err := poll(ctx, 100*time.Millisecond, func() error { return checkPoints(ctx, a.db, a.editions) }); err != nil {
+		return err
+	}
+	idle, err := b.countIdleCommands(ctx, a.servers)
+	if err != nil {
+		return err
+	}
+	g := atMost(1, 2, "from a change to its row with `follow`: p99, s")
+	b.row(a.name, method, rig.Thousands(len(a.editions)), rig.Thousands(float64(len(keys))/took.Seconds()), rig.FormatNumber(rig.Percentile(delays, 50).Seconds(), 2),
+		b.judge(g, rig.Percentile(delays, 99).Seconds()), g.String(), rig.Thousands(idle))
+	return nil
 }
 
 func (a *application) changeKeys(ctx context.Context, keys []int, probes chan<- probe) error {
@@ -247,35 +199,23 @@ func checkPoints(ctx context.Context, db *sql.DB, editions []int) error {
 	return nil
 }
 
-// measureIdle counts the commands of each primary while nothing changes. Redis also counts those inside scripts.
-func (b *bench) measureIdle(ctx context.Context, a *application, method string) error {
-	span := 5 * time.Second
+// countIdleCommands returns the commands per second of the busiest primary while nothing changes.
+func (b *bench) countIdleCommands(ctx context.Context, on *servers) (most float64, err error) {
+	span := 3 * time.Second
 	if b.rows < 10_000 {
 		span = time.Second
 	}
-	time.Sleep(span / 5) // for the last acknowledgement
-	before, err := a.countCommands(ctx)
+	time.Sleep(span / 3) // for the last acknowledgement
+	before, err := on.readInfo(ctx, "Stats", "total_commands_processed")
 	if err != nil {
-		return err
+		return 0, err
 	}
 	began := time.Now()
 	time.Sleep(span)
-	after, err := a.countCommands(ctx)
+	after, err := on.readInfo(ctx, "Stats", "total_commands_processed")
 	for i := range after {
 		commands := after[i] - before[i] - 1 // without the first INFO
-		b.atMost(fmt.Sprintf("%s: commands/s while nothing changes, primary %d", method, i+1), commands/time.Since(began).Seconds(), maxIdleCommands)
+		most = max(most, commands/time.Since(began).Seconds())
 	}
-	return err
-}
-
-func (a *application) countCommands(ctx context.Context) (counts []float64, err error) {
-	for _, primary := range a.primaries {
-		info := primary.InfoMap(ctx, "stats")
-		n, err := strconv.ParseFloat(info.Item("Stats", "total_commands_processed"), 64)
-		if err != nil {
-			return nil, errors.Join(info.Err(), err)
-		}
-		counts = append(counts, n)
-	}
-	return counts, nil
+	return most, err
 }

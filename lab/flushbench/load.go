@@ -5,81 +5,67 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
-	"path/filepath"
 
 	"github.com/redis/go-redis/v9"
 
 	"github.com/lockkeeper/lockkeeper/adapters/goredisconn"
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/lab/rig"
-	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
-
-// The target of a load: its time as a multiple of the flush of the same rows, and the peak memory of its process.
-const (
-	maxLoadRatio = 2
-	maxLoadMiB   = 64
-)
-
-// rowsToLoad returns the size of the table that is flushed and loaded.
-func (o options) rowsToLoad() int {
-	if o.quick || o.rows < 10_000 {
-		return o.rows
-	}
-	return 1_000_000
-}
 
 // measureLoads compares a load with the flush of the same rows, on each database.
-func (b *bench) measureLoads(ctx context.Context, kinds []sqlfence.Dialect) error {
-	fmt.Fprintf(b.out, "\n## Load: %s rows; the target is at most %d × the time of their flush, in %d MiB\n\n",
-		rig.Thousands(b.rowsToLoad()), maxLoadRatio, maxLoadMiB)
-	fmt.Fprint(b.out, rig.TableHead("llrrrrrr", "Database", "target", "flush s", "load s", "× flush", "× its CPU", "load's peak MiB", "other programs, % of the cores"))
-	for _, kind := range kinds {
-		b.say("%s, flush and load", kind)
-		flushed, loaded, err := b.flushAndLoad(ctx, kind)
+func (b *bench) measureLoads(ctx context.Context) error {
+	u := buffer{Layout: mirror, Entries: b.rows}
+	b.section("Load", "%s hashes are flushed, Redis is emptied, and a load fills it again. Each runs once.", rig.Thousands(u.Entries))
+	b.head("lrrrrr", "database", "flush, s", "load, s", "load ÷ flush", "the same in CPU time", "load's peak, MiB")
+	for _, db := range b.databases {
+		flushed, err := b.measure(ctx, trial{buffer: u, db: db})
 		if err != nil {
-			return fmt.Errorf("%s: %w", kind, err)
+			return err
 		}
-		ratio, peak, target := loaded.Took.Seconds()/flushed.Took.Seconds(), float64(loaded.Peak)/(1<<20), "met"
-		if ratio > maxLoadRatio || peak > maxLoadMiB {
-			target = "MISSED"
+		if err := b.one.do(ctx, "FLUSHALL"); err != nil {
+			return err
 		}
-		fmt.Fprintf(b.out, "| %s | %s | %.1f | %.1f | %.2f | %.2f | %.0f | %.0f, %.0f |\n", kind, target, flushed.Took.Seconds(), loaded.Took.Seconds(),
-			ratio, loaded.totalCPU().Seconds()/flushed.totalCPU().Seconds(), peak, flushed.others, loaded.others)
+		loaded, err := b.runWorker(ctx, trial{buffer: u, db: db, do: doLoad})
+		if err = errors.Join(err, b.checkLoaded(ctx, db, u.Entries)); err != nil {
+			return fmt.Errorf("%s: %w", db.Kind, err)
+		}
+		b.row(db.Kind.String(), rig.FormatNumber(flushed.Took.Seconds(), 1), rig.FormatNumber(loaded.Took.Seconds(), 1), rig.FormatNumber(loaded.Took.Seconds()/flushed.Took.Seconds(), 2),
+			rig.FormatNumber(loaded.totalCPU().Seconds()/flushed.totalCPU().Seconds(), 2), rig.Thousands(loaded.peakMiB()))
 	}
 	return nil
 }
 
-// flushAndLoad flushes keys into a new database, empties Redis, and loads the rows.
-func (b *bench) flushAndLoad(ctx context.Context, kind sqlfence.Dialect) (flushed, loaded cell, err error) {
-	db, err := b.start(ctx, kind)
+// checkLoaded checks that the keys have the points that plain SQL finds in the rows.
+func (b *bench) checkLoaded(ctx context.Context, db target, rows int) error {
+	var replies []*redis.StringCmd
+	err := inPipelines(ctx, b.one.rdb, 2000, rows, func(p redis.Pipeliner, i int) { replies = append(replies, p.HGet(ctx, key(i), "points")) })
 	if err != nil {
-		return flushed, loaded, err
+		return err
 	}
-	defer func() { err = errors.Join(err, db.Close()) }()
-	if flushed, err = b.flushNewRows(ctx, db, b.rowsToLoad()); err != nil {
-		return flushed, loaded, err
+	var got, want int64
+	for _, reply := range replies {
+		points, _ := reply.Int64() // a wrong value spoils the sum
+		got += points
 	}
-	if err := b.rdb.FlushAll(ctx).Err(); err != nil {
-		return flushed, loaded, err
+	if err := db.pool.QueryRowContext(ctx, "SELECT SUM(points) FROM "+table).Scan(&want); err != nil {
+		return err
 	}
-	o := order{Do: doLoad, Kind: kind, URL: db.URL, Redis: b.redis.Addr(), Rows: flushed.Rows}
-	if b.profile != "" {
-		o.Profile = filepath.Join(b.profile, fmt.Sprintf("%s-%s.prof", kind, doLoad))
+	if got != want {
+		return fmt.Errorf("the keys have %d points, and the rows %d", got, want)
 	}
-	loaded, err = b.runWorker(db, o)
-	return flushed, loaded, err
+	return nil
 }
 
 // loadRows fills an emptied Redis as lockkeeper flush load does.
 func (w *worker) loadRows(ctx context.Context, db *sql.DB) error {
-	rdb := redis.NewClient(&redis.Options{Addr: w.Redis})
+	rdb := newClient(w.Redis, w.Proxies)
 	defer func() { _ = rdb.Close() }() // all requests have ended
-	sink, err := flush.NewSQL(db, w.Kind, players())
+	sink, err := flush.NewSQL(db, w.Kind, w.Buffer.mappings())
 	if err != nil {
 		return err
 	}
-	engine, err := flush.New(goredisconn.New(rdb), sink, flush.Config{Job: job, Mappings: players()})
+	engine, err := flush.New(goredisconn.New(rdb), sink, flush.Config{Job: job, Mappings: w.Buffer.mappings()})
 	if err != nil {
 		return err
 	}
@@ -90,8 +76,8 @@ func (w *worker) loadRows(ctx context.Context, db *sql.DB) error {
 	if err != nil {
 		return err
 	}
-	if !loaded.HoldEnded || loaded.Tables[0].Created != w.Rows {
-		return fmt.Errorf("the load should create %d keys and end the hold, but returned %+v", w.Rows, loaded)
+	if !loaded.HoldEnded || loaded.Tables[0].Created != w.Buffer.Entries {
+		return fmt.Errorf("the load should create %d keys and end the hold, but returned %+v", w.Buffer.Entries, loaded)
 	}
-	return w.end(w.Rows)
+	return w.end(w.Buffer.Entries)
 }

@@ -9,7 +9,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"time"
 
 	"github.com/redis/go-redis/v9"
 
@@ -20,7 +19,7 @@ import (
 // meanwhile, but has no protection against a crash.
 type loop struct {
 	*worker
-	rdb      *redis.Client
+	rdb      redis.UniversalClient
 	db       *sql.DB
 	step     int // entries in one statement, which commits by itself
 	prepared map[string]*sql.Stmt
@@ -34,18 +33,19 @@ type entry struct {
 	Amount  int64  `json:"millis"`
 }
 
-var errTimeIsUp = errors.New("the time is up")
+// loopBatch returns how many entries the loop writes at a time, given -batch.
+func loopBatch(batch int) int { return cmp.Or(batch, 2000) }
 
-// runLoop measures a loop that writes step entries at a time.
-func (w *worker) runLoop(ctx context.Context, db *sql.DB, step int) error {
+// runLoop measures a loop.
+func (w *worker) runLoop(ctx context.Context, db *sql.DB) error {
 	ctx = context.WithoutCancel(ctx) // drivers are faster if they need not watch it
-	l := &loop{worker: w, rdb: redis.NewClient(&redis.Options{Addr: w.Redis}), db: db, step: step, prepared: make(map[string]*sql.Stmt)}
+	l := &loop{worker: w, rdb: newClient(w.Redis, w.Proxies), db: db, step: loopBatch(w.Batch), prepared: make(map[string]*sql.Stmt)}
 	defer func() { _ = l.rdb.Close() }() // all requests have ended
 	if err := errors.Join(l.rdb.Ping(ctx).Err(), db.PingContext(ctx), w.begin()); err != nil {
 		return err
 	}
 	drain := map[layout]func(context.Context) error{counterHash: l.drainHash, counterKeys: l.drainKeys, visitQueue: l.drainQueue}[w.Buffer.Layout]
-	if err := drain(ctx); err != nil && !errors.Is(err, errTimeIsUp) {
+	if err := drain(ctx); err != nil {
 		return err
 	}
 	return w.end(l.written)
@@ -57,7 +57,7 @@ func (l *loop) drainHash(ctx context.Context) error {
 	if err := l.rdb.Rename(ctx, "views", renamed).Err(); err != nil {
 		return err
 	}
-	err := inSteps(ctx, l.rdb.HScan(ctx, renamed, 0, "", int64(l.Batch)), 2*l.step, func(pairs []string) error { return l.writeCounters(ctx, pairs) })
+	err := inSteps(ctx, l.rdb.HScan(ctx, renamed, 0, "", int64(l.step)), 2*l.step, func(pairs []string) error { return l.writeCounters(ctx, pairs) })
 	if err != nil {
 		return err
 	}
@@ -65,7 +65,7 @@ func (l *loop) drainHash(ctx context.Context) error {
 }
 
 func (l *loop) drainKeys(ctx context.Context) error {
-	return inSteps(ctx, l.rdb.Scan(ctx, 0, "views:*", int64(l.Batch)), l.step, func(keys []string) error {
+	return inSteps(ctx, l.rdb.Scan(ctx, 0, "views:*", int64(l.step)), l.step, func(keys []string) error {
 		pipe := l.rdb.Pipeline()
 		for _, key := range keys {
 			pipe.GetDel(ctx, key)
@@ -144,9 +144,7 @@ func (l *loop) write(ctx context.Context, entries []entry) (err error) {
 	if _, err := l.prepared[text].ExecContext(ctx, l.argumentsFor(entries)...); err != nil {
 		return err
 	}
-	if l.written += len(entries); l.step == 1 && time.Since(l.started) > l.Within {
-		return errTimeIsUp
-	}
+	l.written += len(entries)
 	return nil
 }
 

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -9,11 +10,11 @@ import (
 	"os"
 	"os/signal"
 	"runtime"
+	"slices"
 	"strings"
 	"time"
 
-	"github.com/redis/go-redis/v9"
-
+	"github.com/lockkeeper/lockkeeper/internal/redistest"
 	"github.com/lockkeeper/lockkeeper/lab/rig"
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
@@ -25,11 +26,45 @@ type options struct {
 	db      string
 	layouts string
 	rows    int
+	backlog int
 	rounds  int
 	batch   int
 	profile string
 	silent  bool
 }
+
+// A bench is a run of the program.
+type bench struct {
+	options
+	out        io.Writer
+	host       *rig.Host // ends the servers
+	one, three *servers
+	databases  []target
+	selected   []layout
+
+	goals       []goal // in the order of their first figures
+	figures     map[goal][]float64
+	others      []float64 // for each cell, how much of the cores other programs used, in per cent
+	highest     cell      // the flush with the highest peak so far
+	highestName string
+}
+
+// parts are the measurements by their names for -only.
+var parts = map[string]func(*bench, context.Context) error{
+	"speed": (*bench).measureSpeeds, "produce": (*bench).measureProducers, "take": (*bench).measureTakes, "far": (*bench).measureFarTakes,
+	"distance": (*bench).measureDistance, "cluster": (*bench).measureCluster, "trips": (*bench).measureTrips, "search": (*bench).measureSearch,
+	"follow": (*bench).measureFollow, "application": (*bench).measureApplication, "load": (*bench).measureLoads, "memory": (*bench).measureMemory,
+}
+
+// kinds are the databases by their names for -db.
+var kinds = map[string]sqlfence.Dialect{"sqlite": sqlfence.SQLite, "postgres": sqlfence.Postgres, "mariadb": sqlfence.MariaDB}
+
+// The defaults of the lists, which have all choices.
+const (
+	allParts     = "speed,produce,take,far,distance,cluster,trips,search,follow,application,load,memory"
+	allDatabases = "sqlite,postgres,mariadb"
+	allLayouts   = "mirror,follow,keys,hash,queue,sql,stream"
+)
 
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
@@ -42,125 +77,138 @@ func main() {
 		return
 	}
 	var o options
-	flag.BoolVar(&o.quick, "quick", false, "fewer rows and rounds")
-	flag.StringVar(&o.only, "only", "speed,take,application,backlog,load,memory,produce,follow,cluster,distance,stream", "the parts to run")
-	flag.StringVar(&o.db, "db", "sqlite,postgres,mariadb", "the databases")
-	flag.StringVar(&o.layouts, "layouts", "hash,keys,queue", "what take and backlog empty: counters in one hash, a key for each counter, a queue")
-	flag.IntVar(&o.rows, "rows", 0, "rows per measurement of speed and take; 0 means 200,000, or 50,000 with -quick; below 10,000, the other parts use as few")
-	flag.IntVar(&o.rounds, "rounds", 0, "rounds; 0 means 5, or 3 with -quick")
-	flag.IntVar(&o.batch, "batch", 0, "keys per transaction; 0 is the default of the flush")
-	flag.StringVar(&o.profile, "profile", "", "write CPU profiles of the workers into this folder")
+	flag.BoolVar(&o.quick, "quick", false, "one round with 50,000 rows")
+	flag.StringVar(&o.only, "only", allParts, "the parts to run")
+	flag.StringVar(&o.db, "db", allDatabases, "the databases")
+	flag.StringVar(&o.layouts, "layouts", allLayouts, "the layouts for take, far, distance, trips and memory")
+	flag.IntVar(&o.rows, "rows", 0, "counters per measurement, from which the other sizes follow; 0 means 200,000")
+	flag.IntVar(&o.backlog, "backlog", 0, "entries of the queue in memory; counters get a tenth; 0 means 50 times -rows")
+	flag.IntVar(&o.rounds, "rounds", 0, "rounds; 0 means 3")
+	flag.IntVar(&o.batch, "batch", 0, "entries per transaction of the flush and of the loop; 0 means their defaults")
+	flag.StringVar(&o.profile, "profile", "", "write a CPU profile of each cell's last worker into this folder")
 	flag.Parse()
-	if err := run(ctx, os.Stdout, o.withDefaults()); err != nil {
+	if err := run(ctx, os.Stdout, o); err != nil {
 		fmt.Fprintln(os.Stderr, "flushbench:", err)
 		os.Exit(1)
 	}
 }
 
 func (o options) withDefaults() options {
-	if o.rows == 0 {
-		o.rows = map[bool]int{false: 200_000, true: 50_000}[o.quick]
-	}
-	if o.rounds == 0 {
-		o.rounds = map[bool]int{false: 5, true: 3}[o.quick]
-	}
+	o.only = cmp.Or(o.only, allParts)
+	o.db = cmp.Or(o.db, allDatabases)
+	o.layouts = cmp.Or(o.layouts, allLayouts)
+	o.rows = cmp.Or(o.rows, map[bool]int{false: 200_000, true: 50_000}[o.quick])
+	o.rounds = cmp.Or(o.rounds, map[bool]int{false: 3, true: 1}[o.quick])
+	o.backlog = cmp.Or(o.backlog, 50*o.rows)
 	return o
 }
 
-// kinds are the databases by their names for -db.
-var kinds = map[string]sqlfence.Dialect{"sqlite": sqlfence.SQLite, "postgres": sqlfence.Postgres, "mariadb": sqlfence.MariaDB}
-
-func (o options) databases() ([]sqlfence.Dialect, error) {
-	var list []sqlfence.Dialect
-	for name := range strings.SplitSeq(o.db, ",") {
-		kind, known := kinds[name]
-		if !known {
-			return nil, fmt.Errorf("unknown database %q: use sqlite, postgres or mariadb", name)
-		}
-		list = append(list, kind)
-	}
-	return list, nil
-}
-
-func run(ctx context.Context, out io.Writer, o options) (err error) {
+func (o options) check() error {
 	if !rig.Supported {
 		return errors.New("this needs Linux: it reads /proc")
 	}
-	databases, err := o.databases()
-	if err != nil {
-		return err
+	if o.rows < 10 || o.rounds < 1 || o.backlog < 1 {
+		return errors.New("-rows must be at least 10, and -rounds and -backlog at least 1")
 	}
-	b := &bench{options: o, out: out, report: &report{}}
-	if b.dir, err = os.MkdirTemp("", "flushbench-"); err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, os.RemoveAll(b.dir)) }()
-	if b.redis, err = rig.StartRedis(rig.Redis{Dir: b.dir}); err != nil {
-		return err
-	}
-	defer b.redis.Kill()
-	b.rdb = redis.NewClient(&redis.Options{Addr: b.redis.Addr(), ReadTimeout: time.Minute})
-	defer func() { _ = b.rdb.Close() }() // all requests have ended
-	b.head(ctx)
-	return b.parts(ctx, databases)
+	return errors.Join(checkList("part", o.only, allParts), checkList("database", o.db, allDatabases), checkList("layout", o.layouts, allLayouts))
 }
 
-// parts runs the parts in -only.
-func (b *bench) parts(ctx context.Context, databases []sqlfence.Dialect) error {
-	for part := range strings.SplitSeq(b.only, ",") {
-		var err error
-		switch part {
-		case "speed":
-			err = b.speeds(ctx, databases)
-		case "take":
-			err = b.measureTakes(ctx, databases)
-		case "application":
-			err = b.measureApplication(ctx, databases)
-		case "backlog":
-			err = b.measureBacklogs(ctx, databases)
-		case "load":
-			err = b.measureLoads(ctx, databases)
-		case "memory":
-			err = errors.Join(b.marks(ctx), b.peaks(ctx, databases))
-		case "produce":
-			err = b.produce(ctx)
-		case "follow":
-			err = b.onOneDatabase(ctx, databases, b.measureFollow)
-		case "cluster":
-			err = b.onOneDatabase(ctx, databases, b.measureCluster)
-		case "distance":
-			err = b.onOneDatabase(ctx, databases, b.measureDistance)
-		case "stream":
-			err = b.measureStreams(ctx, databases)
-		default:
-			err = fmt.Errorf("unknown part %q: use speed, take, application, backlog, load, memory, produce, follow, cluster, distance or stream", part)
-		}
-		if err != nil {
-			return err
+func checkList(what, list, choices string) error {
+	for name := range strings.SplitSeq(list, ",") {
+		if !slices.Contains(strings.Split(choices, ","), name) {
+			return fmt.Errorf("unknown %s %q: choose from %s", what, name, choices)
 		}
 	}
 	return nil
 }
 
-func (b *bench) speeds(ctx context.Context, databases []sqlfence.Dialect) error {
-	for _, kind := range databases {
-		if err := b.speed(ctx, kind); err != nil {
+func run(ctx context.Context, out io.Writer, o options) (err error) {
+	began := time.Now()
+	b := &bench{options: o.withDefaults(), out: out, host: new(rig.Host), figures: make(map[goal][]float64)}
+	if err := b.check(); err != nil {
+		return err
+	}
+	if b.profile != "" {
+		if err := os.MkdirAll(b.profile, 0o755); err != nil {
 			return err
 		}
 	}
-	fmt.Fprintf(b.out, "\n## Speed: %s rows, %s\n\n", rig.Thousands(b.rows), b.describeBatch())
-	b.report.speeds(b.out)
-	fmt.Fprintf(b.out, "\n%s\n", b.report.busy())
-	return nil
+	if b.host.Dir, err = os.MkdirTemp("", "flushbench-"); err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, os.RemoveAll(b.host.Dir)) }()
+	defer b.host.End()
+	if err := b.host.Try(func() { b.one = b.connect("one server", redistest.Start(b.host)) }); err != nil {
+		return err
+	}
+	var dialects []sqlfence.Dialect
+	for name := range strings.SplitSeq(b.db, ",") {
+		dialects = append(dialects, kinds[name])
+	}
+	for name := range strings.SplitSeq(b.layouts, ",") {
+		b.selected = append(b.selected, layout(name))
+	}
+	if err := b.startDatabases(ctx, dialects); err != nil {
+		return err
+	}
+	b.printMachine(ctx)
+	return b.runParts(ctx, began)
 }
 
-// head prints the time, the machine and the versions.
-func (b *bench) head(ctx context.Context) {
+// runParts runs the parts in -only, also after one has failed. Then it prints the targets and the times.
+func (b *bench) runParts(ctx context.Context, began time.Time) (failures error) {
+	var times [][]string
+	for name := range strings.SplitSeq(b.only, ",") {
+		partBegan := time.Now()
+		if err := errors.Join(parts[name](b, ctx), b.tidy(ctx)); err != nil {
+			failures = errors.Join(failures, fmt.Errorf("%s: %w", name, err))
+			b.paragraph("**The part %s FAILED, so its figures are incomplete:** %v", name, err)
+			name += " (FAILED)"
+		}
+		if ctx.Err() != nil {
+			return failures
+		}
+		times = append(times, []string{name, rig.Thousands(time.Since(partBegan).Seconds())})
+		b.say("the part %s took %.0f s", name, time.Since(partBegan).Seconds())
+	}
+	b.printTargets()
+	b.section("Time of the run", "The whole run includes the start of the servers.")
+	b.head("lr", "part", "s")
+	for _, line := range times {
+		b.row(line...)
+	}
+	b.row("the whole run", rig.Thousands(time.Since(began).Seconds()))
+	if len(b.others) > 0 {
+		b.paragraph("%s", rig.DescribeOthers(rig.Median(b.others), slices.Max(b.others)))
+	}
+	return failures
+}
+
+// tidy empties the servers, so that they have no work of their own during the next part.
+func (b *bench) tidy(ctx context.Context) (err error) {
+	for _, on := range []*servers{b.one, b.three} {
+		if on != nil {
+			err = errors.Join(err, on.do(ctx, "FLUSHALL"), on.notify(ctx, false))
+		}
+	}
+	for _, db := range b.databases {
+		err = errors.Join(err, db.dropTables(ctx))
+	}
+	return err
+}
+
+// printMachine prints the time, the machine, the versions and the settings.
+func (b *bench) printMachine(ctx context.Context) {
 	version, err := rig.RedisVersion(ctx)
 	if err != nil {
 		version = "of an unknown version"
 	}
+	settings := "default settings"
+	if b.batch != 0 {
+		settings = fmt.Sprint("batches of ", b.batch)
+	}
 	fmt.Fprintf(b.out, "* %s; %s; redis-server %s\n", rig.DescribeMachine(time.Now()), runtime.Version(), version)
+	fmt.Fprintf(b.out, "* %s; rounds: %d; plain SQL checks the tables after each measurement\n", settings, b.rounds)
 }
 
 func (b *bench) say(format string, args ...any) {

@@ -2,7 +2,9 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -23,12 +25,12 @@ const together = 100
 
 var producings = []producing{
 	{"HSET, no mark", func(ctx context.Context, b *bench, n, edition int) error {
-		return each(n, func(i int) error { return b.rdb.HSet(ctx, key(i), hash(i, edition)...).Err() })
+		return each(n, func(i int) error { return b.one.rdb.HSet(ctx, key(i), hash(i, edition)...).Err() })
 	}},
 	{"HSET and SADD in MULTI", func(ctx context.Context, b *bench, n, edition int) error {
 		changed := flush.KeysOf("", job).Changed
 		return each(n, func(i int) error {
-			_, err := b.rdb.TxPipelined(ctx, func(p redis.Pipeliner) error {
+			_, err := b.one.rdb.TxPipelined(ctx, func(p redis.Pipeliner) error {
 				p.HSet(ctx, key(i), hash(i, edition)...)
 				p.SAdd(ctx, changed, key(i))
 				return nil
@@ -37,7 +39,7 @@ var producings = []producing{
 		})
 	}},
 	{"Producer.Set", func(ctx context.Context, b *bench, n, edition int) error {
-		producer, err := flush.NewProducer(goredisconn.New(b.rdb), "", job)
+		producer, err := flush.NewProducer(goredisconn.New(b.one.rdb), "", job)
 		if err != nil {
 			return err
 		}
@@ -50,11 +52,11 @@ var producings = []producing{
 		})
 	}},
 	{"HSET, no mark, pipelined", func(ctx context.Context, b *bench, n, edition int) error {
-		return inPipelines(ctx, b.rdb, together, n, func(p redis.Pipeliner, i int) { p.HSet(ctx, key(i), hash(i, edition)...) })
+		return inPipelines(ctx, b.one.rdb, together, n, func(p redis.Pipeliner, i int) { p.HSet(ctx, key(i), hash(i, edition)...) })
 	}},
 	{"HSET and SADD in MULTI, pipelined", func(ctx context.Context, b *bench, n, edition int) error {
 		changed := flush.KeysOf("", job).Changed
-		return inPipelines(ctx, b.rdb, together, n, func(p redis.Pipeliner, i int) {
+		return inPipelines(ctx, b.one.rdb, together, n, func(p redis.Pipeliner, i int) {
 			// Do accepts the reply QUEUED.
 			p.Do(ctx, "MULTI")
 			p.Do(ctx, append([]any{"HSET", key(i)}, hash(i, edition)...)...)
@@ -63,7 +65,7 @@ var producings = []producing{
 		})
 	}},
 	{"mark script, pipelined", func(ctx context.Context, b *bench, n, edition int) error {
-		return markInPipelines(ctx, b.rdb, together, n, edition)
+		return markInPipelines(ctx, b.one.rdb, together, n, edition)
 	}},
 }
 
@@ -76,33 +78,65 @@ func each(n int, f func(i int) error) error {
 	return nil
 }
 
-// produce measures the cost of a write. In each round, all ways take turns.
-func (b *bench) produce(ctx context.Context) error {
-	n := min(b.rows, 100_000)
-	r := &report{}
-	edition := 0
-	for round := range b.rounds {
-		b.say("producers, round %d of %d", round+1, b.rounds)
-		for _, p := range producings {
-			if err := b.rdb.FlushAll(ctx).Err(); err != nil {
-				return err
-			}
-			if err := fill(ctx, b.rdb, n, edition); err != nil {
-				return err
-			}
-			edition++
-			c := cell{result: result{Rows: n}}
-			redis, own, busy, start := b.redis.CPU(), rig.OwnCPU(), rig.Busy(), time.Now()
-			if err := p.run(ctx, b, n, edition); err != nil {
-				return fmt.Errorf("%s: %w", p.name, err)
-			}
-			c.Took, c.CPU, c.redis = time.Since(start), rig.OwnCPU()-own, b.redis.CPU()-redis
-			c.others = rig.PercentOfCores(rig.Busy()-busy-c.CPU-c.redis, c.Took)
-			r.add(0, p.name, c)
+// measureProducers measures the cost of a write. In each round, all ways take turns.
+func (b *bench) measureProducers(ctx context.Context) error {
+	u := buffer{Layout: followed, Entries: b.rows / 4}
+	b.section("The cost of marking", "One client gives existing hashes new values: %s in pipelines of %d, or a fifth of them one at a time. The figures are medians.",
+		rig.Thousands(u.Entries), together)
+	all := make([]cells, len(producings))
+	for i := range b.rounds * len(producings) {
+		p := producings[i%len(producings)]
+		c, err := b.produce(ctx, p, u)
+		if err != nil {
+			return fmt.Errorf("%s: %w", p.name, err)
 		}
+		all[i%len(producings)] = append(all[i%len(producings)], c)
 	}
-	fmt.Fprintf(b.out, "\n## Producers: one client gives %s existing hashes new values, pipelines of %d\n\n", rig.Thousands(n), together)
-	r.writes(b.out)
-	fmt.Fprintf(b.out, "\n%s\n", r.busy())
+	b.head("lrrr", "way", "writes/s", "client's CPU, µs", "Redis's CPU, µs")
+	for i, p := range producings {
+		b.row(p.name, all[i].rate(), rig.FormatNumber(all[i].median(func(c cell) float64 { return c.perRow(c.CPU) }), 1),
+			rig.FormatNumber(all[i].median(func(c cell) float64 { return c.perRow(c.redis) }), 1))
+	}
+	return b.measureMarks(ctx, u)
+}
+
+func (b *bench) produce(ctx context.Context, p producing, u buffer) (c cell, err error) {
+	if !strings.HasSuffix(p.name, "pipelined") {
+		u.Entries = max(1, u.Entries/5)
+	}
+	if err := errors.Join(b.one.do(ctx, "FLUSHALL"), u.fill(ctx, b.one)); err != nil {
+		return c, err
+	}
+	before, err := b.one.cpu(ctx)
+	if err != nil {
+		return c, err
+	}
+	own, began := rig.OwnCPU(), time.Now()
+	if err := p.run(ctx, b, u.Entries, 1); err != nil {
+		return c, err
+	}
+	c.result = result{Rows: u.Entries, Took: time.Since(began), CPU: rig.OwnCPU() - own}
+	after, err := b.one.cpu(ctx)
+	c.redis = after - before
+	return c, err
+}
+
+// measureMarks measures Redis's memory for a mark, without the key's data.
+func (b *bench) measureMarks(ctx context.Context, u buffer) error {
+	if err := b.one.do(ctx, "FLUSHALL"); err != nil {
+		return err
+	}
+	var used []float64
+	for _, u.Layout = range []layout{followed, mirror} {
+		if err := u.fill(ctx, b.one); err != nil {
+			return err
+		}
+		bytes, err := b.one.readInfo(ctx, "Memory", "used_memory")
+		if err != nil {
+			return err
+		}
+		used = append(used, bytes[0])
+	}
+	b.paragraph("With %s dirty keys of %d bytes, a mark takes %.0f bytes of Redis's memory.", rig.Thousands(u.Entries), len(key(0)), (used[1]-used[0])/float64(u.Entries))
 	return nil
 }

@@ -2,112 +2,114 @@ package main
 
 import (
 	"fmt"
-	"io"
 	"slices"
-	"strings"
 
 	"github.com/lockkeeper/lockkeeper/lab/rig"
-	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
 
-// A report collects cells and prints them as tables in Markdown.
-type report struct {
-	order  []place
-	cells  map[place][]cell
-	others []float64
-}
+// cells are the measurements of a trial, one for each round.
+type cells []cell
 
-type place struct {
-	kind sqlfence.Dialect
-	way  string
-}
-
-func (r *report) add(kind sqlfence.Dialect, way string, c cell) {
-	at := place{kind, way}
-	if r.cells == nil {
-		r.cells = make(map[place][]cell)
+func (all cells) each(f func(cell) float64) []float64 {
+	values := make([]float64, len(all))
+	for i, c := range all {
+		values[i] = f(c)
 	}
-	if len(r.cells[at]) == 0 {
-		r.order = append(r.order, at)
-	}
-	r.cells[at] = append(r.cells[at], c)
-	r.others = append(r.others, c.others)
+	return values
 }
 
-// median returns the median, the minimum and the maximum of f over the cells.
-func median(cells []cell, f func(cell) float64) (middle, least, most float64) {
-	all := make([]float64, len(cells))
-	for i, c := range cells {
-		all[i] = f(c)
-	}
-	return rig.Percentile(all, 50), slices.Min(all), slices.Max(all)
+func (all cells) median(f func(cell) float64) float64 { return rig.Median(all.each(f)) }
+
+// rate returns the median of the rows per second.
+func (all cells) rate() string { return rig.Thousands(all.median(cell.perSecond)) }
+
+// startMillis returns the median of the time that a flush has needed until its term began.
+func (all cells) startMillis() string {
+	return rig.Thousands(all.median(func(c cell) float64 { return 1000 * c.Start.Seconds() }))
 }
 
-// speeds prints the table of the databases.
-func (r *report) speeds(w io.Writer) {
-	fmt.Fprint(w, rig.TableHead("llrrrrrr", "Database", "Way", "rows/s", "min–max", "client CPU µs/row", "Redis CPU µs/row", "database CPU µs/row", "worker's peak MiB"))
-	for _, at := range r.order {
-		cells := r.cells[at]
-		rate, least, most := median(cells, cell.perSecond)
-		of := func(f func(cell) float64) float64 { middle, _, _ := median(cells, f); return middle }
-		client := of(func(c cell) float64 { return c.perRow(c.CPU) })
-		redis := of(func(c cell) float64 { return c.perRow(c.redis) })
-		database := of(func(c cell) float64 { return c.perRow(c.database) })
-		_, _, peak := median(cells, func(c cell) float64 { return float64(c.Peak) / (1 << 20) })
-		memory := fmt.Sprintf("%.0f", peak)
-		if !strings.HasPrefix(at.way, doFlush) {
-			memory = "–" // some of these workers hold all rows in memory from the start
+// cpuPerRow returns the medians of the CPU time of the worker, Redis and the database, in µs.
+func (all cells) cpuPerRow() string {
+	return fmt.Sprintf("%.1f + %.1f + %.1f", all.median(func(c cell) float64 { return c.perRow(c.CPU) }),
+		all.median(func(c cell) float64 { return c.perRow(c.redis) }), all.median(func(c cell) float64 { return c.perRow(c.database) }))
+}
+
+// dividedBy divides the rates of each round. It returns the median of these ratios, and their range.
+func (all cells) dividedBy(others cells) (ratio float64, span string) {
+	ratios := all.each(cell.perSecond)
+	for i := range ratios {
+		ratios[i] /= others[i].perSecond()
+	}
+	return rig.Median(ratios), fmt.Sprintf("%.2f–%.2f", slices.Min(ratios), slices.Max(ratios))
+}
+
+// A goal is a limit for the figures of some work.
+type goal struct {
+	work      string
+	limit     float64
+	isMinimum bool
+	digits    int // after the point
+}
+
+func atLeast(limit float64, work string) goal { return goal{work, limit, true, 2} }
+
+func atMost(limit float64, digits int, work string) goal { return goal{work, limit, false, digits} }
+
+func (g goal) String() string {
+	return fmt.Sprint(map[bool]string{true: "at least ", false: "at most "}[g.isMinimum], g.limit)
+}
+
+func (g goal) isMetBy(figure float64) bool {
+	if g.isMinimum {
+		return figure >= g.limit
+	}
+	return figure <= g.limit
+}
+
+// judge notes a figure for the table of targets, and returns its text.
+func (b *bench) judge(g goal, figure float64) string {
+	if b.figures[g] == nil {
+		b.goals = append(b.goals, g)
+	}
+	b.figures[g] = append(b.figures[g], figure)
+	if !g.isMetBy(figure) {
+		return rig.FormatNumber(figure, g.digits) + " (missed)"
+	}
+	return rig.FormatNumber(figure, g.digits)
+}
+
+// printTargets prints the range of the figures of each goal.
+func (b *bench) printTargets() {
+	if len(b.goals) == 0 {
+		return
+	}
+	b.section("Targets", "Each line sums up the cells of the tables above.")
+	b.head("lrrl", "work", "measured", "target", "verdict")
+	for _, g := range b.goals {
+		figures := b.figures[g]
+		measured := rig.FormatNumber(slices.Min(figures), g.digits)
+		if most := rig.FormatNumber(slices.Max(figures), g.digits); most != measured {
+			measured += " to " + most
 		}
-		fmt.Fprintf(w, "| %s | %s | %s | %s–%s | %.1f | %.1f | %.1f | %s |\n", at.kind, at.way, rig.Thousands(rate),
-			rig.Thousands(least), rig.Thousands(most), client, redis, database, memory)
+		verdict := "met"
+		if missed := slices.DeleteFunc(slices.Clone(figures), g.isMetBy); len(missed) > 0 {
+			verdict = fmt.Sprintf("MISSED in %d of %d", len(missed), len(figures))
+		}
+		b.row(g.work, measured, g.String(), verdict)
 	}
 }
 
-// writes prints the table of the producers.
-func (r *report) writes(w io.Writer) {
-	fmt.Fprint(w, rig.TableHead("lrrrr", "Way", "writes/s", "min–max", "client CPU µs/write", "Redis CPU µs/write"))
-	for _, at := range r.order {
-		cells := r.cells[at]
-		rate, least, most := median(cells, cell.perSecond)
-		client, _, _ := median(cells, func(c cell) float64 { return c.perRow(c.CPU) })
-		redis, _, _ := median(cells, func(c cell) float64 { return c.perRow(c.redis) })
-		fmt.Fprintf(w, "| %s | %s | %s–%s | %.1f | %.1f |\n", at.way, rig.Thousands(rate), rig.Thousands(least), rig.Thousands(most), client, redis)
-	}
+// section prints a heading and a paragraph.
+func (b *bench) section(title, format string, args ...any) {
+	fmt.Fprintf(b.out, "\n## %s\n", title)
+	b.paragraph(format, args...)
 }
 
-// busy describes the load of other programs.
-func (r *report) busy() string {
-	if len(r.others) == 0 {
-		return ""
-	}
-	return rig.DescribeOthers(rig.Percentile(r.others, 50), slices.Max(r.others))
+func (b *bench) paragraph(format string, args ...any) { fmt.Fprintf(b.out, "\n"+format+"\n", args...) }
+
+// head begins a table. align has an l or an r for each title.
+func (b *bench) head(align string, titles ...string) {
+	fmt.Fprint(b.out, "\n", rig.TableHead(align, titles...))
 }
 
-// beginTargets prints the head of a table for atMost and atLeast.
-func (b *bench) beginTargets(format string, args ...any) {
-	fmt.Fprintf(b.out, "\n## "+format+"\n\n", args...)
-	fmt.Fprint(b.out, rig.TableHead("lrrl", "work", "measured", "target", "verdict"))
-}
-
-func (b *bench) atMost(work string, measured, target float64) {
-	b.printTarget(work, measured, fmt.Sprint("at most ", target), measured <= target)
-}
-
-func (b *bench) atLeast(work string, measured, target float64) {
-	b.printTarget(work, measured, fmt.Sprint("at least ", target), measured >= target)
-}
-
-func (b *bench) printTarget(work string, measured float64, target string, isMet bool) {
-	fmt.Fprintf(b.out, "| %s | %.3f | %s | %s |\n", work, measured, target, map[bool]string{true: "met", false: "MISSED"}[isMet])
-}
-
-// printFigure prints a line without a target.
-func (b *bench) printFigure(work string, measured float64) {
-	fmt.Fprintf(b.out, "| %s | %.3f | | |\n", work, measured)
-}
-
-// medianOf returns the median of f over the cells of a way.
-func (r *report) medianOf(kind sqlfence.Dialect, way string, f func(cell) float64) float64 {
-	middle, _, _ := median(r.cells[place{kind, way}], f)
-	return middle
-}
+func (b *bench) row(texts ...string) { fmt.Fprint(b.out, rig.TableRow(texts...)) }

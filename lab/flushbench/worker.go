@@ -9,6 +9,8 @@ import (
 	"log/slog"
 	"os"
 	"runtime/pprof"
+	"strconv"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -26,34 +28,33 @@ const asWorker = "LOCKKEEPER_FLUSHBENCH_WORKER"
 
 // The tasks of a worker.
 const (
-	doFlush = "flush" // flush until no key is dirty
+	doFlush = "flush" // flush the buffer
+	doLoop  = "loop"  // empty it with a loop that writes many entries at a time
+	doBulk  = "bulk"  // write the rows of a mirror in the fastest way of the database
 	doLoad  = "load"  // fill an emptied Redis from the rows
-	doRows  = "rows"  // write the same rows one by one, each in its own transaction
-	doBulk  = "bulk"  // write the same rows in the fastest way of the database
+)
 
-	doScan   = "scan"   // flush keys without marks, until the first scan has ended
-	doFollow = "follow" // the same, and follow their changes afterwards
-	doStream = "stream" // flush a stream with large entries
+// A startState is the state of a flush when its clock starts.
+type startState string
 
-	doTake    = "take"    // flush a buffer into a table
-	doSQL     = "sql"     // flush it with a statement for each entry
-	doBatches = "batches" // empty it with a loop that writes many entries at a time
-	doSingles = "singles" // empty it with a loop that writes one entry at a time
+const (
+	cold    startState = ""        // it is connected, and has done nothing else
+	running startState = "running" // it is active, and has flushed all that there was
+	paused  startState = "paused"  // the same, and the job is paused until the clock starts
 )
 
 // An order is the first line of a worker's input. The worker answers when it is ready, begins its
 // task at the next line, and answers with the result.
 type order struct {
-	Do      string           `json:"do"`
-	Kind    sqlfence.Dialect `json:"kind"`
-	URL     string           `json:"url"`
-	Redis   string           `json:"redis"` // for a cluster, its addresses with commas
-	Rows    int              `json:"rows"`
-	Buffer  buffer           `json:"buffer"`
-	Edition int              `json:"edition"`
-	Batch   int              `json:"batch"`
-	Within  time.Duration    `json:"within"`  // doRows and doSingles end after this time, even if rows are left
-	Profile string           `json:"profile"` // the file for a CPU profile; "" for none
+	Do      string            `json:"do"`
+	Kind    sqlfence.Dialect  `json:"kind"`
+	URL     string            `json:"url"`
+	Redis   []string          `json:"redis"`
+	Proxies map[string]string `json:"proxies"` // by the addresses in Redis
+	Buffer  buffer            `json:"buffer"`
+	Batch   int               `json:"batch"`
+	Start   startState        `json:"start"`
+	Profile string            `json:"profile"` // the file for a CPU profile; "" for none
 }
 
 // A result is a worker's last answer.
@@ -64,8 +65,8 @@ type result struct {
 	CPU   time.Duration `json:"cpu"`
 	Peak  int64         `json:"peak"` // bytes of memory
 
-	Trips  int64  `json:"trips"`  // round trips to Redis
-	Method string `json:"method"` // with which doFollow follows
+	Start  time.Duration `json:"start"`  // the part of Took before the term of a flush began
+	Method string        `json:"method"` // with which a flush follows
 }
 
 // errUnheard is the error if a worker's input ends too early.
@@ -82,7 +83,7 @@ func work(ctx context.Context) error {
 	if !ok {
 		return errUnheard
 	}
-	w := &worker{heard: lines, say: json.NewEncoder(os.Stdout)}
+	w := &worker{heard: lines, say: json.NewEncoder(os.Stdout), wrote: make(chan struct{}, 1)}
 	if err := json.Unmarshal(line, &w.order); err != nil {
 		return err
 	}
@@ -100,9 +101,11 @@ type worker struct {
 	profile *os.File
 	started time.Time
 	cpu     time.Duration
-	ended   time.Time // of the work, if the worker has heard of that later
 	method  string
-	trips   atomic.Int64
+
+	termBegan atomic.Pointer[time.Time] // the first one
+	written   atomic.Int64              // rows
+	wrote     chan struct{}             // written has grown
 }
 
 func (w *worker) run(ctx context.Context) error {
@@ -113,21 +116,11 @@ func (w *worker) run(ctx context.Context) error {
 	defer func() { _ = db.Close() }() // committed rows stay
 	switch w.Do {
 	case doFlush:
-		return w.flush(ctx, db, players())
-	case doScan, doFollow:
-		return w.flush(ctx, db, unmarkedPlayers(w.Do == doFollow))
-	case doStream:
-		return w.flush(ctx, db, largeStreams())
-	case doTake, doSQL:
-		return w.flush(ctx, db, w.Buffer.mappings(w.Do == doSQL))
-	case doBatches:
-		return w.runLoop(ctx, db, w.Batch)
-	case doSingles:
-		return w.runLoop(ctx, db, 1)
+		return w.flush(ctx, db)
+	case doLoop:
+		return w.runLoop(ctx, db)
 	case doLoad:
 		return w.loadRows(ctx, db)
-	case doRows:
-		return w.rowByRow(ctx, db)
 	case doBulk:
 		return w.bulk(ctx, db)
 	}
@@ -159,9 +152,9 @@ func (w *worker) begin() error {
 // end stops the clock and sends the result. It returns only when the coordinator has read the CPU time
 // of the servers, because processes of the database end with the worker's connections.
 func (w *worker) end(rows int) error {
-	r := result{Rows: rows, Took: time.Since(w.started), CPU: rig.OwnCPU() - w.cpu, Peak: rig.PeakMemory(), Trips: w.trips.Load(), Method: w.method}
-	if !w.ended.IsZero() {
-		r.Took = w.ended.Sub(w.started)
+	r := result{Rows: rows, Took: time.Since(w.started), CPU: rig.OwnCPU() - w.cpu, Peak: rig.PeakMemory(), Method: w.method}
+	if began := w.termBegan.Load(); began != nil {
+		r.Start = max(0, began.Sub(w.started))
 	}
 	if w.profile != nil {
 		pprof.StopCPUProfile()
@@ -178,33 +171,14 @@ func (w *worker) end(rows int) error {
 }
 
 // flush runs an engine as lockkeeper flush run does, with election and fence.
-func (w *worker) flush(ctx context.Context, db *sql.DB, mappings []flush.Mapping) error {
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	rdb := newClient(w.Redis, &w.trips)
+func (w *worker) flush(ctx context.Context, db *sql.DB) error {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	rdb := newClient(w.Redis, w.Proxies)
 	defer func() { _ = rdb.Close() }() // all requests have ended
 	conn := goredisconn.New(rdb)
 	log := slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelWarn}))
-	sink, err := flush.NewSQL(db, w.Kind, mappings)
-	if err != nil {
-		return err
-	}
-	sink.Codes(store.ErrorCode)
-	flushed := make(chan struct{})
-	rows := 0
-	if w.Rows == 0 {
-		close(flushed)
-	}
-	engine, err := flush.New(conn, sink, flush.Config{
-		Job: job, Mappings: mappings, Batch: w.Batch, Label: ownLabel(), Logger: log,
-		// The default pause after the first pass, which finds no mark yet, would make two scans seem more alike.
-		Interval: map[string]time.Duration{doScan: 50 * time.Millisecond}[w.Do],
-		Trace: flush.Trace{Wrote: func(s flush.Stats) {
-			if rows += s.Upserts; rows >= w.Rows && rows-s.Upserts < w.Rows {
-				close(flushed)
-			}
-		}},
-	})
+	engine, err := w.newEngine(conn, db, log)
 	if err != nil {
 		return err
 	}
@@ -215,20 +189,98 @@ func (w *worker) flush(ctx context.Context, db *sql.DB, mappings []flush.Mapping
 	if err := errors.Join(rdb.Ping(ctx).Err(), db.PingContext(ctx)); err != nil {
 		return err
 	}
+	if w.Start == cold {
+		if err := w.begin(); err != nil {
+			return err
+		}
+	}
+	var run sync.WaitGroup
+	run.Go(func() { cancel(engine.Run(ctx, locks)) })
+	err = w.watch(ctx, engine)
+	cancel(nil)
+	run.Wait()
+	return errors.Join(err, locks.Close(context.WithoutCancel(ctx)))
+}
+
+func (w *worker) newEngine(conn lockkeeper.Conn, db *sql.DB, log *slog.Logger) (*flush.Engine, error) {
+	mappings := w.Buffer.mappings()
+	sink, err := flush.NewSQL(db, w.Kind, mappings)
+	if err != nil {
+		return nil, err
+	}
+	sink.Codes(store.ErrorCode)
+	trace := flush.Trace{
+		Began: func(int64) { w.termBegan.CompareAndSwap(nil, new(time.Now())) },
+		Wrote: func(s flush.Stats) {
+			w.written.Add(int64(s.Upserts))
+			select {
+			case w.wrote <- struct{}{}:
+			default:
+			}
+		},
+	}
+	return flush.New(conn, sink, flush.Config{Job: job, Mappings: mappings, Batch: w.Batch, Label: ownLabel(), Logger: log, Trace: trace})
+}
+
+// watch stops the clock when a running engine has written all entries.
+func (w *worker) watch(ctx context.Context, engine *flush.Engine) error {
+	if w.Start != cold {
+		if err := w.warmUp(ctx, engine); err != nil {
+			return err
+		}
+	}
+	for w.written.Load() < int64(w.Buffer.Entries) {
+		select {
+		case <-w.wrote:
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		case <-time.After(patience):
+			return fmt.Errorf("the flush stands still after %d of %d entries", w.written.Load(), w.Buffer.Entries)
+		}
+	}
+	return w.end(w.Buffer.Entries)
+}
+
+// warmUp brings the engine into the state of the order, and starts the clock.
+func (w *worker) warmUp(ctx context.Context, engine *flush.Engine) error {
+	if err := w.awaitIdle(ctx, engine); err != nil {
+		return err
+	}
+	w.written.Store(0)
+	if w.Start == running {
+		return w.begin()
+	}
+	if err := engine.Pause(ctx, flush.Pause{Reason: "Redis is being filled"}); err != nil {
+		return err
+	}
 	if err := w.begin(); err != nil {
 		return err
 	}
-	ran := make(chan error, 1)
-	go func() { ran <- engine.Run(ctx, locks) }()
-	select {
-	case <-flushed:
-		if err = w.awaitFirstScan(ctx); err == nil {
-			err = w.end(w.Rows)
-		}
-	case err = <-ran:
-		return err
+	return engine.Resume(ctx, "")
+}
+
+// ownLabel tells this worker's reports from those of earlier ones.
+func ownLabel() string { return strconv.Itoa(os.Getpid()) }
+
+// awaitIdle waits until the worker has made a pass and its first scans, hears of changes if it follows, and has no dirty key.
+func (w *worker) awaitIdle(ctx context.Context, engine *flush.Engine) error {
+	follows := w.Buffer.Layout == followed || w.Buffer.Follows
+	scans := len(w.Buffer.mappings())
+	if w.Buffer.Layout == mirror {
+		scans = 0
 	}
-	cancel()
-	<-ran
-	return errors.Join(err, locks.Close(context.WithoutCancel(ctx)))
+	return poll(ctx, 50*time.Millisecond, func() error {
+		s, err := engine.Status(ctx)
+		for _, m := range s.Members {
+			switch {
+			case s.Dirty > 0, m.Label != ownLabel(), m.Epoch == 0, m.LastPass.IsZero(), len(m.Scans) < scans:
+			case !follows:
+				return nil
+			case m.Follow != nil && m.Follow.Gap == "":
+				w.method = m.Follow.Method
+				return nil
+			}
+		}
+		return errors.Join(err, fmt.Errorf("the worker is not idle: %+v", s))
+	})
 }

@@ -38,3 +38,18 @@ func CPUModel() string { return "unknown" }
 
 // IsStopped returns false.
 func IsStopped(int) bool { return false }
+
+// An Alarm sleeps as precisely as the timers of Go do.
+type Alarm struct{}
+
+// NewAlarm returns an alarm.
+func NewAlarm() (*Alarm, error) { return new(Alarm), nil }
+
+// SleepUntil returns when the time has come.
+func (*Alarm) SleepUntil(due time.Time) error {
+	time.Sleep(time.Until(due))
+	return nil
+}
+
+// Close does nothing.
+func (*Alarm) Close() {}
