@@ -19,7 +19,8 @@ import (
 
 // pipelineCases returns the largest pipelines of a flush, as if one primary had all slots.
 func pipelineCases(l *limits) []benchCase {
-	width, items, bytes := l.of(sourceDir, "MaxBulkKeys"), l.of(sourceDir, "MaxItems"), l.of(sourceDir, "maxRoundBytes")
+	width, items, bytes := l.of(sourceDir, "maxLongScripts"), l.of(sourceDir, "MaxItems"), l.of(sourceDir, "maxRoundBytes")
+	short, sets := l.of(sourceDir, "MaxBulkKeys"), l.of(sourceDir, "usualPipelineBytes")/(20*(16+len(dataKey(0))))
 	share := func(n int) string { return fmt.Sprint(bytes/n, " ", 2*bytes/n) }
 	parcels := func(i int) string { return "{lockkeeper:" + strconv.Itoa(i) + "}:flush:bench:lk-parcels" }
 	each := func(n int, keysOf ...func(int) string) [][]string {
@@ -44,12 +45,12 @@ func pipelineCases(l *limits) []benchCase {
 		take(wide, "a hash of 10 fields", "hash", createKeys("HSET", wide, fields), "0"),
 		take(wide, "a stream", "stream", createKeys("XADD", wide, []string{"*", "f", "v"}), ""),
 		take(narrow, "a string of 32 KiB", "string", createKeys("SET", narrow, []string{mebibyte[:32<<10]})),
-		{script: ledgerDir + "/lua/parcels.lua", what: "a pipeline for " + rig.Thousands(width) + " slots", pipeline: each(width, parcels),
-			fill: commands(width, func(i int) []string { return []string{"HSET", parcels(i), "ids", "0 1", "1", "x"} }), args: []string{"1"}, want: "1"},
+		{script: ledgerDir + "/lua/parcels.lua", what: "a pipeline for " + rig.Thousands(short) + " slots", pipeline: each(short, parcels),
+			fill: commands(short, func(i int) []string { return []string{"HSET", parcels(i), "ids", "0 1", "1", "x"} }), args: []string{"1"}, want: "1"},
 		{script: sourceDir + "/lua/items.lua", what: "a pipeline for " + rig.Thousands(width) + " hashes of one field", pipeline: each(width, dataKey),
 			fill: createKeys("HSET", width, fields[:2]), args: []string{"hash", "3", share(width), "0"}, want: "[[hash 1"},
-		{script: sourceDir + "/lua/read.lua", what: "a pipeline for " + rig.Thousands(width) + " sets of 20 members", pipeline: each(width, dataKey),
-			fill: createKeys("SADD", width, perKey(nil, 20)), args: []string{"set", "1", "1000", "1000"}, want: "[[20 "},
+		{script: sourceDir + "/lua/read.lua", what: "a pipeline for " + rig.Thousands(sets) + " sets of 20 members", pipeline: each(sets, dataKey),
+			fill: createKeys("SADD", sets, perKey(nil, 20)), args: []string{"set", "1", "1000", "1000"}, want: "[[20 "},
 	}
 }
 

@@ -117,9 +117,8 @@ func (l *Ledger) Acknowledge(ctx context.Context, epoch int64, a *Ack) (counts A
 	return counts, err
 }
 
-// maxAckMarks is how many marks one request handles. A batch with many entries of streams has
-// more.
-const maxAckMarks = 2500
+// maxAckMarks is how many marks one request handles: a third of the largest batch. Parking them takes Redis 8 µs each.
+const maxAckMarks = 1700
 
 // evalFenced runs a script that does nothing if Redis has another epoch. args has width arguments for each mark, and
 // is split into several requests if it is long. Each request begins with head, whose first argument is the epoch.

@@ -73,7 +73,7 @@ func (b *Budget) Send(n int, send func([]Share) ([]any, error), bytesOf func(rep
 		}
 	}
 	fitting := n * (maxRoundBytes / 2) / wanted // so a share is twice the mean
-	b.width = max(1, min(fitting, max(b.Width(), 4*n), MaxBulkKeys))
+	b.width = max(1, min(fitting, max(b.Width(), 4*n), maxLongScripts))
 	if larger == nil {
 		return replies, nil
 	}

@@ -40,9 +40,10 @@ type Reader struct {
 	Cursors Cursors
 
 	// The size of a value is known only after it was read, and the values of a mapping are mostly alike.
-	lastWasSmall atomic.Bool
-	remoteKeys   atomic.Int64 // how many were read
-	remoteBytes  atomic.Int64 // of the largest of them
+	lastWasSmall  atomic.Bool
+	remoteKeys    atomic.Int64 // how many were read
+	remoteBytes   atomic.Int64 // of the largest of them
+	lastMeanBytes atomic.Int64 // of those that the last round has read
 
 	hasMetSeparator atomic.Bool // a value had fieldSeparator in it, so the script must not join values
 }

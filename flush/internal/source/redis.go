@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"log/slog"
 	"reflect"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -27,6 +28,7 @@ func loadScript(name string) *script.Script { return script.New(script.Text(luaF
 const (
 	MaxKeys        = 500
 	MaxBulkKeys    = 1000      // of a pipeline, and of the scripts that all changes pass: their round trips set the flush's speed
+	maxLongScripts = 400       // in a pipeline, if they take or read pages or wait for replicas; Redis may run all without a break
 	MaxItems       = 2500      // fields, members or elements, which cost less than keys
 	maxArgs        = 2000      // an even number, which keeps scores with their members
 	MaxScriptBytes = 128 << 10 // the last value may exceed it
@@ -115,9 +117,13 @@ func (r *Redis) EvalReplicated(ctx context.Context, s, touch *script.Script, cal
 			return reply, r.noteWait(err)
 		})
 	}
-	replies, err := r.EvalAll(ctx, replication.TellingServer(s), calls)
-	if err != nil {
-		return nil, err
+	var replies []any
+	for some := range slices.Chunk(calls, maxLongScripts) {
+		answers, err := r.EvalAll(ctx, replication.TellingServer(s), some)
+		if err != nil {
+			return nil, err
+		}
+		replies = append(replies, answers...)
 	}
 	keys := make([]string, len(calls))
 	for i := range calls {
@@ -125,7 +131,7 @@ func (r *Redis) EvalReplicated(ctx context.Context, s, touch *script.Script, cal
 	}
 	ctx, cancel := context.WithTimeout(ctx, replicatedTimeout)
 	defer cancel()
-	replies, err = replicas.AwaitAll(ctx, touch, keys, replies)
+	replies, err := replicas.AwaitAll(ctx, touch, keys, replies)
 	return replies, r.noteWait(err)
 }
 
