@@ -89,16 +89,13 @@ func TestRefuses(t *testing.T) {
 	}
 }
 
-// A ratio is the median of the rounds' ratios, also with an even number of them.
-func TestRatio(t *testing.T) {
-	of := func(rows ...int) (all cells) {
-		for _, n := range rows {
-			all = append(all, cell{result: result{Rows: n, Took: time.Second}})
+// The steady rate leaves out the rows and the time of the first batch, unless there is no other.
+func TestSteadyRate(t *testing.T) {
+	for rows, want := range map[int]float64{10: 10.0 / 4, 110: 100} {
+		c := cell{result: result{Rows: rows, Took: 4 * time.Second, First: firstBatch{10, 3 * time.Second}}}
+		if got := c.steadyRate(); got != want {
+			t.Errorf("%d rows: %v/s, want %v", rows, got, want)
 		}
-		return all
-	}
-	if ratio, span := of(10, 40).dividedBy(of(10, 20)); ratio != 1.5 || span != "1.00–2.00" {
-		t.Fatal(ratio, span)
 	}
 }
 
@@ -114,7 +111,9 @@ func TestProxy(t *testing.T) {
 	}
 	rdb := newClient([]string{addr}, nil)
 	defer rdb.Close()
-	if err := rdb.SetRange(ctx, "long", 16<<20, "x").Err(); err != nil {
+	// Pipelines may have connections of their own, so both kinds are opened before the count.
+	err = inPipelines(ctx, rdb, 2, 2, func(p redis.Pipeliner, _ int) { p.SetRange(ctx, "long", 16<<20, "x") })
+	if err = errors.Join(err, rdb.Ping(ctx).Err()); err != nil {
 		t.Fatal(err)
 	}
 	n.takeTrips()

@@ -23,7 +23,6 @@ type loop struct {
 	db       *sql.DB
 	step     int // entries in one statement, which commits by itself
 	prepared map[string]*sql.Stmt
-	written  int
 }
 
 // An entry is a visit, or a counter with its value in Amount.
@@ -48,7 +47,7 @@ func (w *worker) runLoop(ctx context.Context, db *sql.DB) error {
 	if err := drain(ctx); err != nil {
 		return err
 	}
-	return w.end(l.written)
+	return w.end(int(w.written.Load()))
 }
 
 // drainHash renames the hash, so it need not delete single fields.
@@ -144,7 +143,7 @@ func (l *loop) write(ctx context.Context, entries []entry) (err error) {
 	if _, err := l.prepared[text].ExecContext(ctx, l.argumentsFor(entries)...); err != nil {
 		return err
 	}
-	l.written += len(entries)
+	l.countWritten(len(entries))
 	return nil
 }
 

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/lab/rig"
@@ -16,19 +17,21 @@ func (b *bench) measureDistance(ctx context.Context) error {
 	}
 	g := atLeast(0.8, "2 ms away ÷ the same proxies without a delay")
 	b.section("Distance", "%s %s", about, aboutTheClock)
-	b.head("llrrrrrrrr", "database", "layout", "entries", "2 ms away/s", "without a delay/s", "ratio", "target", "rounds", "start 2 ms away, ms", "proxies, % of a core")
+	b.headOfComparison("2 ms away", "without a delay", "database", "layout")
+	var shares []float64
 	for _, db := range b.remote() {
 		for _, u := range b.buffers(mirror, counterHash, counterKeys, visitQueue) {
 			all, err := b.inTurns(ctx, trial{buffer: u, db: db, path: away}, trial{buffer: u, db: db, path: proxied})
 			if err != nil {
 				return err
 			}
-			far, near := all[0], all[1]
-			ratio, span := far.dividedBy(near)
-			share := far.median(func(c cell) float64 { return 100 * c.proxies.Seconds() / c.Took.Seconds() })
-			b.row(db.Kind.String(), string(u.Layout), rig.Thousands(u.Entries), far.rate(), near.rate(), b.judge(g, ratio), g.String(), span,
-				far.startMillis(), rig.Thousands(share))
+			_, texts := b.compare(g, all[0], all[1], db.Kind.String(), string(u.Layout))
+			b.row(texts...)
+			shares = append(shares, all[0].median(func(c cell) float64 { return 100 * c.proxies.Seconds() / c.Took.Seconds() }))
 		}
+	}
+	if len(shares) > 0 {
+		b.paragraph("With the delay, the proxies used %.0f to %.0f %% of one core.", slices.Min(shares), slices.Max(shares))
 	}
 	return nil
 }
@@ -48,12 +51,9 @@ func (b *bench) measureCluster(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	three, one := all[0], all[1]
-	ratio, span := three.dividedBy(one)
-	g := atLeast(0.5, "taken keys on 3 primaries ÷ one server, 2 ms away")
-	b.head("lrrrrrrrrr", "database", "taken keys", "3 primaries/s", "one server/s", "ratio", "target", "rounds", "start on 3 primaries, ms",
-		"3 primaries: CPU µs of worker + Redis + database", "one server: the same")
-	b.row(db.Kind.String(), rig.Thousands(u.Entries), three.rate(), one.rate(), b.judge(g, ratio), g.String(), span, three.startMillis(), three.cpuPerRow(), one.cpuPerRow())
+	b.headOfComparison(b.three.name, b.one.name, "database")
+	_, texts := b.compare(atLeast(0.5, "taken keys on 3 primaries ÷ one server, 2 ms away"), all[0], all[1], db.Kind.String())
+	b.row(texts...)
 	return nil
 }
 

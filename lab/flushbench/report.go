@@ -3,6 +3,7 @@ package main
 import (
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/lockkeeper/lockkeeper/lab/rig"
 )
@@ -23,10 +24,8 @@ func (all cells) median(f func(cell) float64) float64 { return rig.Median(all.ea
 // rate returns the median of the rows per second.
 func (all cells) rate() string { return rig.Thousands(all.median(cell.perSecond)) }
 
-// startMillis returns the median of the time that a flush has needed until its term began.
-func (all cells) startMillis() string {
-	return rig.Thousands(all.median(func(c cell) float64 { return 1000 * c.Start.Seconds() }))
-}
+// steadyRate is rate without the first batch.
+func (all cells) steadyRate() string { return rig.Thousands(all.median(cell.steadyRate)) }
 
 // cpuPerRow returns the medians of the CPU time of the worker, Redis and the database, in µs.
 func (all cells) cpuPerRow() string {
@@ -34,13 +33,30 @@ func (all cells) cpuPerRow() string {
 		all.median(func(c cell) float64 { return c.perRow(c.redis) }), all.median(func(c cell) float64 { return c.perRow(c.database) }))
 }
 
-// dividedBy divides the rates of each round. It returns the median of these ratios, and their range.
-func (all cells) dividedBy(others cells) (ratio float64, span string) {
-	ratios := all.each(cell.perSecond)
+// dividedBy divides the rates of each round.
+func (all cells) dividedBy(others cells, rate func(cell) float64) []float64 {
+	ratios := all.each(rate)
 	for i := range ratios {
-		ratios[i] /= others[i].perSecond()
+		ratios[i] /= rate(others[i])
 	}
-	return rig.Median(ratios), fmt.Sprintf("%.2f–%.2f", slices.Min(ratios), slices.Max(ratios))
+	return ratios
+}
+
+// headOfComparison begins a table for the texts of compare.
+func (b *bench) headOfComparison(one, other string, before ...string) {
+	titles := append(before, "entries", one+"/s", other+"/s", "ratio", "target", "rounds", "starts, ms", "ratio with the starts",
+		one+": CPU µs of worker + Redis + database", other+": the same")
+	b.head(strings.Repeat("l", len(before))+strings.Repeat("r", len(titles)-len(before)), titles...)
+}
+
+// compare judges the ratio of two trials, and returns it with the texts of a line, after some others.
+func (b *bench) compare(g goal, one, other cells, before ...string) (ratio float64, texts []string) {
+	ratios := one.dividedBy(other, cell.steadyRate)
+	ratio = rig.Median(ratios)
+	start := func(c cell) float64 { return 1000 * c.First.Took.Seconds() }
+	return ratio, append(before, rig.Thousands(one[0].Rows), one.steadyRate(), other.steadyRate(), b.judge(g, ratio), g.String(),
+		fmt.Sprintf("%.2f–%.2f", slices.Min(ratios), slices.Max(ratios)), fmt.Sprintf("%.0f and %.0f", one.median(start), other.median(start)),
+		rig.FormatNumber(rig.Median(one.dividedBy(other, cell.perSecond)), 2), one.cpuPerRow(), other.cpuPerRow())
 }
 
 // A goal is a limit for the figures of some work.

@@ -8,9 +8,9 @@ import (
 )
 
 // aboutTheClock says what the time of a rate includes.
-const aboutTheClock = "Each measurement has a new process and new tables. Its clock starts when the process is connected, and stops when the last " +
-	"entry is committed and has left Redis or lost its mark. For the flush, that includes its checks and its election (\"start\"). " +
-	"The two sides take turns. A ratio is the median of the rounds' ratios."
+const aboutTheClock = "Each measurement has a new process and new tables. On both sides, a rate covers the time from the end of the first batch until " +
+	"the last entry is committed and has left Redis or lost its mark. The start is the time before that, from when the process is connected: " +
+	"the first batch, and for the flush also its checks and its election. The sides take turns, and a ratio is the median of the rounds' ratios."
 
 // measureTakes compares the flush of counters and queues with the loop, on loopback.
 func (b *bench) measureTakes(ctx context.Context) error {
@@ -41,19 +41,16 @@ func (b *bench) measureFarTakes(ctx context.Context) error {
 
 // compareWithLoop prints a line for each database and layout, and returns their ratios.
 func (b *bench) compareWithLoop(ctx context.Context, p path, g goal) (ratios []float64, err error) {
-	b.head("llrrrrrrrrr", "database", "layout", "entries", "flush/s", "loop/s", "flush ÷ loop", "target", "rounds", "start, ms",
-		"flush: CPU µs of worker + Redis + database", "loop: the same")
+	b.headOfComparison("flush", "loop", "database", "layout")
 	for _, db := range b.databases {
 		for _, u := range b.buffers(counterHash, counterKeys, visitQueue) {
 			all, err := b.inTurns(ctx, trial{buffer: u, db: db, path: p}, trial{buffer: u, db: db, path: p, do: doLoop})
 			if err != nil {
 				return nil, err
 			}
-			flushed, looped := all[0], all[1]
-			ratio, span := flushed.dividedBy(looped)
+			ratio, texts := b.compare(g, all[0], all[1], db.Kind.String(), string(u.Layout))
 			ratios = append(ratios, ratio)
-			b.row(db.Kind.String(), string(u.Layout), rig.Thousands(u.Entries), flushed.rate(), looped.rate(), b.judge(g, ratio), g.String(), span,
-				flushed.startMillis(), flushed.cpuPerRow(), looped.cpuPerRow())
+			b.row(texts...)
 		}
 	}
 	return ratios, nil

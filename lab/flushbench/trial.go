@@ -63,6 +63,14 @@ type cell struct {
 
 func (c cell) perSecond() float64 { return float64(c.Rows) / c.Took.Seconds() }
 
+// steadyRate returns the rows per second after the first batch, or of that batch if it was the only one.
+func (c cell) steadyRate() float64 {
+	if c.First.Rows >= c.Rows {
+		return c.perSecond()
+	}
+	return float64(c.Rows-c.First.Rows) / (c.Took - c.First.Took).Seconds()
+}
+
 func (c cell) totalCPU() time.Duration { return c.CPU + c.redis + c.database }
 
 func (c cell) peakMiB() float64 { return float64(c.Peak) / (1 << 20) }

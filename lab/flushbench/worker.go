@@ -65,8 +65,14 @@ type result struct {
 	CPU   time.Duration `json:"cpu"`
 	Peak  int64         `json:"peak"` // bytes of memory
 
-	Start  time.Duration `json:"start"`  // the part of Took before the term of a flush began
-	Method string        `json:"method"` // with which a flush follows
+	First  firstBatch `json:"first"`
+	Method string     `json:"method"` // with which a flush follows
+}
+
+// A firstBatch is the part of a result up to the end of the first batch, which bears the fixed cost of starting.
+type firstBatch struct {
+	Rows int           `json:"rows"`
+	Took time.Duration `json:"took"`
 }
 
 // errUnheard is the error if a worker's input ends too early.
@@ -103,9 +109,9 @@ type worker struct {
 	cpu     time.Duration
 	method  string
 
-	termBegan atomic.Pointer[time.Time] // the first one
-	written   atomic.Int64              // rows
-	wrote     chan struct{}             // written has grown
+	first   atomic.Pointer[firstBatch]
+	written atomic.Int64  // rows
+	wrote   chan struct{} // written has grown
 }
 
 func (w *worker) run(ctx context.Context) error {
@@ -153,8 +159,8 @@ func (w *worker) begin() error {
 // of the servers, because processes of the database end with the worker's connections.
 func (w *worker) end(rows int) error {
 	r := result{Rows: rows, Took: time.Since(w.started), CPU: rig.OwnCPU() - w.cpu, Peak: rig.PeakMemory(), Method: w.method}
-	if began := w.termBegan.Load(); began != nil {
-		r.Start = max(0, began.Sub(w.started))
+	if batch := w.first.Load(); batch != nil {
+		r.First = *batch
 	}
 	if w.profile != nil {
 		pprof.StopCPUProfile()
@@ -209,17 +215,20 @@ func (w *worker) newEngine(conn lockkeeper.Conn, db *sql.DB, log *slog.Logger) (
 		return nil, err
 	}
 	sink.Codes(store.ErrorCode)
-	trace := flush.Trace{
-		Began: func(int64) { w.termBegan.CompareAndSwap(nil, new(time.Now())) },
-		Wrote: func(s flush.Stats) {
-			w.written.Add(int64(s.Upserts))
-			select {
-			case w.wrote <- struct{}{}:
-			default:
-			}
-		},
-	}
+	trace := flush.Trace{Wrote: func(s flush.Stats) { w.countWritten(s.Upserts) }}
 	return flush.New(conn, sink, flush.Config{Job: job, Mappings: mappings, Batch: w.Batch, Label: ownLabel(), Logger: log, Trace: trace})
+}
+
+// countWritten counts the rows of a committed batch.
+func (w *worker) countWritten(rows int) {
+	if w.Start == cold && rows > 0 && w.first.Load() == nil {
+		w.first.Store(&firstBatch{rows, time.Since(w.started)})
+	}
+	w.written.Add(int64(rows))
+	select {
+	case w.wrote <- struct{}{}:
+	default:
+	}
 }
 
 // watch stops the clock when a running engine has written all entries.
