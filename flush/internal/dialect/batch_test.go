@@ -19,7 +19,7 @@ var placeholders = map[sqlfence.Dialect]int{sqlfence.SQLite: 32766, sqlfence.MyS
 func TestGroups(t *testing.T) {
 	long := strings.Repeat("x", 600_000)
 	for d, most := range placeholders {
-		for _, n := range []int{1, 2, 24, 25, 26, 49, 50, 112, 113, 224, 225, 300, 500, 1999} {
+		for _, n := range []int{1, 2, 24, 25, 26, 49, 50, 112, 113, 224, 225, 300, 500, 1024, 1025, 1999} {
 			r := newRig(t, d)
 			tab := table(t, "t", 1, 1, "k int64", "a text", "b text", "c text", "d text", "e text", "f text")
 			var rows [][]any
@@ -59,7 +59,7 @@ func TestGroups(t *testing.T) {
 // A large batch is one prepared statement that runs several times. A small batch is not prepared, and neither
 // is PostgreSQL's, which is always one statement.
 func TestPrepared(t *testing.T) {
-	full := map[sqlfence.Dialect]int{sqlfence.SQLite: 25, sqlfence.MariaDB: 112, sqlfence.Postgres: 100}
+	full := map[sqlfence.Dialect]int{sqlfence.SQLite: 25, sqlfence.MariaDB: 1024, sqlfence.Postgres: 100}
 	for d, want := range map[sqlfence.Dialect]string{
 		sqlfence.SQLite:   "prepare run run run run run run run run run run exec close",
 		sqlfence.MariaDB:  "prepare run run exec close",
@@ -68,7 +68,8 @@ func TestPrepared(t *testing.T) {
 		r := newRig(t, d)
 		tab := table(t, "t", 1, 1, "k int64", "a text", "b text", "c text", "d text", "e text", "f text")
 		var rows [][]any
-		for i := range 259 {
+		many := map[sqlfence.Dialect]int{sqlfence.SQLite: 259, sqlfence.MariaDB: 2590, sqlfence.Postgres: 2590}[d]
+		for i := range many {
 			rows = append(rows, []any{int64(i), "a", "b", "c", "d", "e", "f"})
 		}
 		upsert := func(n int) string {
@@ -76,7 +77,7 @@ func TestPrepared(t *testing.T) {
 			check(t, err)
 			return hows(withoutQueries(said))
 		}
-		same(t, d.String(), upsert(259), want)
+		same(t, d.String(), upsert(many), want)
 		same(t, d.String()+" of one group", upsert(full[d]), "exec")
 		same(t, d.String()+" small", upsert(20), "exec")
 	}

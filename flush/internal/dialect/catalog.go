@@ -73,7 +73,7 @@ const (
 	rowPolicy      trait = "policy"   // no text: policies limit the rows of this user
 	otherTrigger   trait = "trigger"  // any text: another trigger or a rule can skip or change a write
 	deleteCode     trait = "deletes"  // the source of a trigger or rule that can take the place of a delete
-	writeCode      trait = "writes"   // the source of a trigger for inserts or updates
+	writeCode      trait = "writes"   // the source of a trigger for inserts or updates; on MySQL, no text
 	childTables    trait = "children" // no text: other tables inherit from this one, but not its unique indexes
 	closedSequence trait = "sequence" // the name of a column whose sequence this user may not use
 )

@@ -5,6 +5,7 @@ import (
 	"database/sql"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/sqlfence"
@@ -16,6 +17,13 @@ type DB struct {
 
 	mu    sync.Mutex
 	plans map[*Table]*plan
+
+	positionCapacity atomic.Pointer[timedCapacity]
+}
+
+type timedCapacity struct {
+	capacity
+	readAt time.Time
 }
 
 // New returns the DB for a kind of database.

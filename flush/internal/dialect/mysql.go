@@ -1,10 +1,12 @@
 package dialect
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
 	"fmt"
 	"math"
+	"slices"
 	"strings"
 	"time"
 
@@ -89,6 +91,17 @@ type mysqlSession struct {
 	otherZone   bool
 	limitsRows  bool // sql_select_limit is set
 	narrowTexts bool // results are not in utf8mb4
+	maxPacket   int  // max_allowed_packet, or 0 if it is not known
+	prepares    bool // the driver prepares a statement with arguments, instead of putting them into its text
+}
+
+// capacity returns limits with which a statement fits into a packet, also if the driver puts the arguments into its text.
+// There, a value can double, and an argument can take 40 bytes with its keywords. The servers accept 65,535 arguments.
+// More than a MiB would cost the worker's memory, and save little.
+func (s mysqlSession) capacity() capacity {
+	const smallPacket = 1 << 20
+	packet := cmp.Or(s.maxPacket, smallPacket)
+	return capacity{arguments: min(packet/128, 65000), bytes: min(packet/4, 1<<20)}
 }
 
 func (s mysql) readSession(ctx context.Context, q Queryer, info *tableInfo) (err error) {
@@ -102,10 +115,14 @@ func readMySQLSession(ctx context.Context, q Queryer) (session mysqlSession, err
 	err = query(ctx, q, func(rows *sql.Rows) error {
 		var mode, zone, client, connection, results sql.NullString
 		var limit uint64
-		if err := rows.Scan(&mode, &zone, &limit, &client, &connection, &results); err != nil {
+		if err := rows.Scan(new(any), &mode, &zone, &limit, &session.maxPacket, &client, &connection, &results); err != nil {
 			return err
 		}
-		session = mysqlSession{otherZone: zone.String != "+00:00", limitsRows: limit != math.MaxUint64, narrowTexts: results.String != "utf8mb4"}
+		names, _ := rows.Columns() // it fails only after the last row
+		session.prepares = slices.Contains(names, "?")
+		session.otherZone = zone.String != "+00:00"
+		session.limitsRows = limit != math.MaxUint64
+		session.narrowTexts = results.String != "utf8mb4"
 		if strings.Contains(mode.String, "NO_BACKSLASH_ESCAPES") { // a driver quotes texts by the mode of the last statement
 			session.mode = strictMode + ",NO_BACKSLASH_ESCAPES"
 		} else if mode.String != strictMode {
@@ -120,7 +137,8 @@ func readMySQLSession(ctx context.Context, q Queryer) (session mysqlSession, err
 			return fmt.Errorf("the connection has the sql_mode EMPTY_STRING_IS_NULL, which would change texts: open the database with sql_mode='%s'", strictMode)
 		}
 		return nil
-	}, "SELECT @@sql_mode, @@time_zone, @@sql_select_limit, @@character_set_client, @@character_set_connection, @@character_set_results LIMIT 1")
+	}, "SELECT ?, @@sql_mode, @@time_zone, @@sql_select_limit, @@max_allowed_packet, "+
+		"@@character_set_client, @@character_set_connection, @@character_set_results LIMIT 1", 0)
 	return session, err
 }
 
@@ -132,9 +150,9 @@ func (s mysql) beginStatement(p *plan, verb string) string {
 	return s.beginWithLock(p, verb, updateLock)
 }
 
-// beginWithLock is beginStatement for a statement that takes a lock on rows.
-func (s mysql) beginWithLock(p *plan, verb string, lock rowLock) string {
-	var settings, hints []string
+// beginWithLock is beginStatement for a statement that takes a lock on rows, or has further settings.
+func (s mysql) beginWithLock(p *plan, verb string, lock rowLock, settings ...string) string {
+	var hints []string
 	if s.session.mode != "" {
 		settings = append(settings, "sql_mode = '"+s.session.mode+"'")
 	}

@@ -86,15 +86,21 @@ func (s mysql) traitsQuery(info *tableInfo) (string, []any) {
 WHERE TABLE_SCHEMA = coalesce(?, DATABASE()) AND TABLE_NAME = ? AND (EXTRA LIKE '%auto_increment%' OR COLUMN_DEFAULT LIKE '%nextval(%')
 UNION ALL SELECT IF(EVENT_MANIPULATION = 'UPDATE', 'update', 'trigger'), CAST(coalesce(ACTION_STATEMENT, '') AS CHAR) FROM information_schema.TRIGGERS
 WHERE EVENT_OBJECT_SCHEMA = coalesce(?, DATABASE()) AND EVENT_OBJECT_TABLE = ? AND EVENT_MANIPULATION <> 'DELETE' AND ACTION_TIMING = 'BEFORE'`
-	if s.isMariaDB || !info.table.IsTaken {
+	if s.isMariaDB {
 		return text + allRows, slices.Repeat(s.catalogArgs(info), 2)
+	}
+	text += `
+UNION ALL SELECT 'writes', '' FROM information_schema.TRIGGERS
+WHERE EVENT_OBJECT_SCHEMA = coalesce(?, DATABASE()) AND EVENT_OBJECT_TABLE = ? AND EVENT_MANIPULATION <> 'DELETE'`
+	if !info.table.IsTaken {
+		return text + allRows, slices.Repeat(s.catalogArgs(info), 3)
 	}
 	return text + `
 UNION ALL SELECT 'trigger', '' FROM DUAL WHERE NOT EXISTS (SELECT 1 FROM (SELECT GRANTEE, PRIVILEGE_TYPE FROM information_schema.USER_PRIVILEGES
   UNION ALL SELECT GRANTEE, PRIVILEGE_TYPE FROM information_schema.TABLE_PRIVILEGES WHERE TABLE_SCHEMA = coalesce(?, DATABASE()) AND TABLE_NAME = ?
   UNION ALL SELECT GRANTEE, PRIVILEGE_TYPE FROM information_schema.SCHEMA_PRIVILEGES WHERE TABLE_SCHEMA = coalesce(?, DATABASE())) AS granted
   WHERE PRIVILEGE_TYPE = 'TRIGGER' AND HEX(REPLACE(GRANTEE, CHAR(39 USING ascii), '')) = HEX(CURRENT_USER()))` + allRows,
-		append(slices.Repeat(s.catalogArgs(info), 3), s.catalogArgs(info)[0])
+		append(slices.Repeat(s.catalogArgs(info), 4), s.catalogArgs(info)[0])
 }
 
 func (s mysql) warningQueries(info *tableInfo) (cascades, indexed string, args []any) {

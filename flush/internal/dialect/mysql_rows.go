@@ -5,7 +5,6 @@ import (
 	"context"
 	"database/sql"
 	"fmt"
-	"math"
 	"slices"
 	"strconv"
 	"strings"
@@ -13,15 +12,26 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
-// maxPlaceholders limits one statement. The servers accept 65,535, but about 1,000 are the fastest.
-const maxPlaceholders = 900
-
-func (s mysql) insertRows(ctx context.Context, tx *sql.Tx, p *plan, rows [][]any, version int64, existing onConflict) (int64, error) {
-	maxRows := max(1, maxPlaceholders/(len(p.columns)+1))
-	if !p.table.IsMirror() { // a usual batch is one statement
-		maxRows *= 8
+// writeCapacity keeps the writes of MySQL short if the table has triggers. These can suddenly become slow, and MySQL
+// keeps the locks of a transaction that was given up until its statement has ended.
+func (s mysql) writeCapacity(p *plan) capacity {
+	const fewArguments = 1500
+	limit := s.session.capacity()
+	if p.hasTrait(writeCode) {
+		limit.arguments = min(limit.arguments, fewArguments)
 	}
-	return s.sendRows(ctx, tx, p, rows, version, maxRows, string(existing), func(n int) string { return s.insertText(p, n, existing) })
+	return limit
+}
+
+// insertRows sends shorter statements through a driver that prepares them. To prepare one for all rows would double
+// the server's time.
+func (s mysql) insertRows(ctx context.Context, tx *sql.Tx, p *plan, rows [][]any, version int64, existing onConflict) (int64, error) {
+	const preparedArguments = 7200
+	limit := s.writeCapacity(p)
+	if s.session.prepares {
+		limit.arguments = min(limit.arguments, preparedArguments)
+	}
+	return s.sendRows(ctx, tx, p, rows, version, limit, string(existing), func(n int) string { return s.insertText(p, n, existing) })
 }
 
 func (s mysql) insertText(p *plan, rows int, existing onConflict) string {
@@ -95,74 +105,53 @@ func (mysql) returnsKey(p *plan) bool {
 	return len(p.table.Key) == 1 && p.columns[0].Type.Kind == value.Int64 && p.fits[0].enforced.family == integerFamily
 }
 
-func (s mysql) maxMatched(p *plan) int {
+func (s mysql) maxMatched(p *plan, lock rowLock) (keys, bytes int) {
+	limit := s.session.capacity()
 	if s.returnsKey(p) {
-		return maxPlaceholders
+		return min(s.maxKeys(p, lock, true), limit.rows(1)), limit.bytes
 	}
-	return s.maxCases(p)
+	const copies = 4 // of a key: three in the CASE, and one in the condition
+	return min(s.maxKeys(p, lock, false), limit.rows(copies*len(p.table.Key))), limit.bytes / copies
 }
 
-// maxCases keeps a CASE short, because the server goes through it for each row. Numbers are compared fastest.
-func (mysql) maxCases(p *plan) int {
-	const maxArguments = 30000
-	key, rows := p.table.Key, maxParents
-	if len(key) == 1 && key[0].Type.Kind.IsNumber() {
-		rows = 250
+// maxKeys returns how many keys a statement may look for. With many of them, the server may prefer to go through the
+// whole table, and would lock other rows on its way. So it gets many only if it can be told to use the index.
+func (s mysql) maxKeys(p *plan, lock rowLock, areIntegers bool) int {
+	usesIndex := lock == noLock || !s.isMariaDB || p.keyIndexName() != ""
+	switch {
+	case areIntegers && usesIndex:
+		return 8000 // the range optimizers give up at about twice as many
+	case areIntegers:
+		return 500
+	case usesIndex && len(p.table.Key) == 1:
+		return 1700 // with more, a keyCase takes much longer for each row
 	}
-	return max(1, min(rows, maxArguments/((len(key)+1)*len(p.columns))))
+	return maxParents
 }
 
-// caseOfKey returns an expression that has result(n) for the row of the n-th key. Unlike a join with a list of
-// rows, it compares the keys in the types and collations of their columns.
-func (mysql) caseOfKey(p *plan, keys int, result func(n int) string) string {
-	var b strings.Builder
-	b.WriteString("CASE")
-	when := " WHEN " + strings.Join(p.keyColumns(len(p.table.Key)), " = ? AND ") + " = ? THEN "
-	if len(p.table.Key) == 1 {
-		b.WriteString(" " + p.names[0])
-		when = " WHEN ? THEN "
+// beginForKeys is beginWithLock for a statement that looks for so many keys. It also returns the table, with the hint
+// for MariaDB. That server would make a subquery of a long list.
+func (s mysql) beginForKeys(p *plan, verb string, lock rowLock, keys int) (begin, table string) {
+	if !s.isMariaDB || keys <= maxParents {
+		return s.beginWithLock(p, verb, lock), p.name
 	}
-	for n := range keys {
-		b.WriteString(when + result(n))
+	table = p.name
+	if index := p.keyIndexName(); index != "" && lock != noLock {
+		table += " FORCE INDEX (" + s.quote(strings.ReplaceAll(index, "`", "``")) + ")"
 	}
-	return b.String() + " END"
+	return s.beginWithLock(p, verb, lock, "in_predicate_conversion_threshold = 0"), table
 }
 
 func (s mysql) updateText(p *plan, rows int) string {
-	return s.updateFrom(p, rows, s.caseOfKey(p, rows, func(int) string { return "?" }))
+	return s.updateFrom(p, rows, newKeyCase(p, rows, false, placeholder))
 }
 
-// With keys that are ascending integers, a first CASE finds the range of a row, and a second one its value. That
-// saves a sixth of MariaDB's time, and allows more rows in a statement.
-const rangeKeys, maxRangedRows, maxRangedCases = 24, 500, 20
-
-// hasAscendingIntegers reports whether the server gets the keys as integers, and in their order.
-func (s mysql) hasAscendingIntegers(p *plan, rows [][]any) bool {
-	var sent []any
-	previous := int64(math.MinInt64)
-	for _, row := range rows {
-		sent = p.appendArguments(sent[:0], row[:1])
-		key, isInteger := sent[0].(int64)
-		if !isInteger || key < previous {
-			return false
-		}
-		previous = key
-	}
-	return len(p.table.Key) == 1
-}
-
-// caseOfRanges takes the last key of each range before the arguments of its caseOfKey.
-func (s mysql) caseOfRanges(p *plan, rows int) string {
-	text := "CASE"
-	for ; rows > 0; rows -= rangeKeys {
-		text += " WHEN " + p.names[0] + " <= ? THEN " + s.caseOfKey(p, min(rows, rangeKeys), func(int) string { return "?" })
-	}
-	return text + " END"
-}
+func placeholder(int) string { return "?" }
 
 // updateFrom returns an UPDATE in which the expression sent picks each value.
-func (s mysql) updateFrom(p *plan, rows int, sent string) string {
-	return s.beginStatement(p, "UPDATE") + p.name + " SET " + p.assignments("?", func(i int) string { return s.mergeText(p, i, sent) }) +
+func (s mysql) updateFrom(p *plan, rows int, sent *keyCase) string {
+	begin, table := s.beginForKeys(p, "UPDATE", updateLock, rows)
+	return begin + table + " SET " + p.assignments("?", func(i int) string { return s.mergeText(p, i, sent.text.String()) }) +
 		" WHERE " + p.matchParents(len(p.table.Key), rows)
 }
 
@@ -174,35 +163,27 @@ func (s mysql) updateRows(ctx context.Context, tx *sql.Tx, p *plan, rows [][]any
 			cases = append(cases, i)
 		}
 	}
-	maxRows := min(len(rows), s.maxCases(p))
-	isRanged := len(rows) > rangeKeys && len(cases) <= maxRangedCases && s.hasAscendingIntegers(p, rows)
-	if isRanged {
-		maxRows = min(len(rows), maxRangedRows)
+	isAscending, limit := p.hasAscendingIntegers(rows), s.writeCapacity(p)
+	copies := 3 // of a key in a CASE, at most
+	if isAscending || key > 1 {
+		copies = 1
 	}
-	values, args := make([]any, 0, maxRows*width), make([]any, 0, maxRows*(key+1)*(len(cases)+1))
-	return sumGroups(rows, maxRows, maxStatementBytes/(len(cases)+1), func(rows [][]any) (sql.Result, error) {
-		values, args = values[:0], args[:0]
+	arguments := len(cases)*(copies*key+1) + key + (len(cases)+7)/8 // the last ones are for the parts of a tree
+	maxRows := min(s.maxKeys(p, updateLock, isAscending), limit.rows(arguments))
+	return sumGroups(rows, maxRows, limit.bytes/(len(cases)*copies+1), func(rows [][]any) (sql.Result, error) {
+		sent := newKeyCase(p, len(rows), isAscending, placeholder)
+		values, args := make([]any, 0, len(rows)*width), make([]any, 0, len(rows)*arguments+1)
 		for _, row := range rows {
 			values = p.appendWritten(values, row)
 		}
 		for _, i := range cases {
-			for n := range rows {
-				if isRanged && n%rangeKeys == 0 {
-					args = append(args, values[(min(n+rangeKeys, len(rows))-1)*width])
-				}
-				args = append(append(args, values[n*width:][:key]...), values[n*width+i])
-			}
+			args = sent.appendArguments(args, values, width, i)
 		}
 		args = append(args, p.versionArgs(version)...)
 		for n := range rows {
 			args = append(args, values[n*width:][:key]...)
 		}
-		text := p.cachedText(textKey{what: "update", rows: len(rows), flag: isRanged}, func() string {
-			if isRanged {
-				return s.updateFrom(p, len(rows), s.caseOfRanges(p, len(rows)))
-			}
-			return s.updateText(p, len(rows))
-		})
+		text := s.updateFrom(p, len(rows), sent)
 		if sizeOf(rows[0]) > maxStatementBytes {
 			return execPrepared(ctx, tx, text, args)
 		}
@@ -278,14 +259,22 @@ func (s mysql) parentsText(p *plan, after int) string {
 	return text + " ORDER BY " + list(key) + " LIMIT ?"
 }
 
-// lookUpText has shareLock, because with REPEATABLE READ only a locking read sees the newest rows.
 func (s mysql) lookUpText(p *plan, keys int, lock rowLock) string {
+	text, _ := s.writeLookUp(p, keys, lock)
+	return text
+}
+
+// writeLookUp also returns the expression for the index of a key, unless the query returns the key. There is shareLock,
+// because with REPEATABLE READ only a locking read sees the newest rows.
+func (s mysql) writeLookUp(p *plan, keys int, lock rowLock) (text string, index *keyCase) {
 	key, place := len(p.table.Key), p.names[0]
 	if !s.returnsKey(p) {
-		place = s.caseOfKey(p, keys, strconv.Itoa)
+		index = newKeyCase(p, keys, false, strconv.Itoa)
+		place = index.text.String()
 	}
-	return s.beginWithLock(p, "SELECT", lock) + list(append([]string{place}, s.selectedColumns(p)[key:]...)) +
-		" FROM " + p.name + " WHERE " + p.matchParents(key, keys) + s.lockClause(p, lock)
+	begin, table := s.beginForKeys(p, "SELECT", lock, keys)
+	return begin + list(append([]string{place}, s.selectedColumns(p)[key:]...)) +
+		" FROM " + table + " WHERE " + p.matchParents(key, keys) + s.lockClause(p, lock), index
 }
 
 func (s mysql) lockClause(p *plan, lock rowLock) string {
@@ -307,9 +296,9 @@ func (s mysql) lockClause(p *plan, lock rowLock) string {
 
 func (s mysql) lookUpRows(ctx context.Context, q Queryer, p *plan, keys [][]any, lock rowLock, take func(*sql.Rows) error) error {
 	args := p.flattenArguments(keys)
-	text := p.cachedText(textKey{what: "look up " + string(lock), rows: len(keys)}, func() string { return s.lookUpText(p, len(keys), lock) })
-	if !s.returnsKey(p) {
-		args = append(args, args...)
+	text, index := s.writeLookUp(p, len(keys), lock)
+	if index != nil {
+		args = append(index.appendArguments(nil, args, len(p.table.Key), 0), args...)
 	}
 	return query(ctx, q, take, text, args...)
 }
@@ -352,4 +341,24 @@ func (s mysql) compareValues(ctx context.Context, q Queryer, p *plan, i int, wan
 		}, s.beginStatement(p, "SELECT")+repeated(one, len(want)), args...)
 	})
 	return same, err
+}
+
+func (mysql) readPositionCapacity(ctx context.Context, q Queryer) (capacity, error) {
+	var session mysqlSession
+	err := query(ctx, q, scanInto(&session.maxPacket), "SELECT @@max_allowed_packet LIMIT 1")
+	return session.capacity(), err
+}
+
+// updatePositions finds the place of a slot with INTERVAL, which searches by halving if the slots are in the text.
+func (mysql) updatePositions(moves [][]any) (text string, args []any) {
+	var slots []byte
+	args = make([]any, 2*len(moves)+1)
+	for n, m := range moves {
+		slots = strconv.AppendInt(append(slots, ','), m[moveSlot].(int64), 10)
+		args[n] = m[moveTo]
+		args[len(moves)+1+n] = m[moveFrom]
+	}
+	args[len(moves)] = moves[0][moveJob]
+	bySlot := "ELT(INTERVAL(slot" + string(slots) + "), " + repeated("?", len(moves)) + ")"
+	return "UPDATE lockkeeper_taken SET position = " + bySlot + " WHERE job = ? AND slot IN (" + string(slots[1:]) + ") AND position = " + bySlot, args
 }

@@ -16,39 +16,43 @@ import (
 // the pool if the transaction were cancelled.
 type mysqlBinding struct {
 	mysql
-	user  *Statements
-	texts []string
-	block string // one statement for blockRows rows, or ""
-
+	user         *Statements
+	settings     [][]string // of each statement, without those for locks
+	texts        []string
 	waitingTexts []string // the same statements, if they may wait for a row
 }
 
 func (s mysql) bindStatements(ctx context.Context, q preparer, user *Statements, _ binding) (_ binding, err error) {
 	b := &mysqlBinding{mysql: s, user: user}
-	b.texts, err = user.bindEach(func(_ int, one *usersql.Statement) (string, error) { return b.bindText(ctx, q, one, 0) })
+	b.texts, err = user.bindEach(func(_ int, one *usersql.Statement) (string, error) { return b.bindText(ctx, q, one) })
 	if err != nil {
 		return nil, err
 	}
-	b.waitingTexts, err = user.bindEach(func(_ int, one *usersql.Statement) (string, error) { return b.bindText(ctx, q, one, briefWait) })
-	if err != nil {
-		return nil, err
+	for i, one := range user.parsed {
+		b.waitingTexts = append(b.waitingTexts, b.writeText(one, slices.Concat(b.settings[i], b.waitSettings(briefWait))))
 	}
-	b.block, err = b.bindBlock(ctx, q)
-	return b, err
+	return b, nil
 }
 
-func (b *mysqlBinding) bindText(ctx context.Context, q Queryer, one *usersql.Statement, wait time.Duration) (string, error) {
+// bindText returns the text of the next statement, and notes its settings.
+func (b *mysqlBinding) bindText(ctx context.Context, q Queryer, one *usersql.Statement) (text string, err error) {
 	written, _ := findTables(one)
 	for _, t := range written {
 		if err := b.checkTransactional(ctx, q, t); err != nil {
 			return "", err
 		}
 	}
-	settings, err := b.chooseSettings(ctx, q, one)
+	b.session, err = readMySQLSession(ctx, q)
 	if err != nil {
 		return "", err
 	}
-	prefix, hint := b.formatSettings(append(settings, b.waitSettings(wait)...))
+	settings, err := b.chooseSettings(ctx, q, one)
+	b.settings = append(b.settings, settings)
+	return b.writeText(one, slices.Concat(settings, b.waitSettings(0))), err
+}
+
+func (b *mysqlBinding) writeText(one *usersql.Statement, settings []string) string {
+	prefix, hint := b.formatSettings(settings)
 	text := one.Rewrite(func(i int, t usersql.Token) string {
 		if i == one.Verb {
 			return t.Text + hint
@@ -62,30 +66,13 @@ func (b *mysqlBinding) bindText(ctx context.Context, q Queryer, one *usersql.Sta
 		}
 		return "?"
 	})
-	return prefix + text, nil
-}
-
-// bindBlock returns one statement that does the work of all for blockRows rows, or "". MariaDB has compound
-// statements, which stop at the first error. MySQL has them only in stored programs.
-func (b *mysqlBinding) bindBlock(ctx context.Context, q Queryer) (string, error) {
-	if b.isMariaDB {
-		return "BEGIN NOT ATOMIC " + strings.Repeat(strings.Join(b.texts, "; ")+"; ", blockRows) + "END", nil
-	}
-	if len(b.user.parsed) == 1 {
-		if many := repeatValues(b.user.parsed[0], blockRows); many != nil {
-			return b.bindText(ctx, q, many, 0)
-		}
-	}
-	return "", nil
+	return prefix + text
 }
 
 // chooseSettings returns what a statement needs and the session lacks: the strict mode, and the time zone in which
 // the application's own NOW() is. It refuses a statement that the session would misread.
 func (b *mysqlBinding) chooseSettings(ctx context.Context, q Queryer, one *usersql.Statement) (settings []string, err error) {
-	session, err := readMySQLSession(ctx, q)
-	if err != nil {
-		return nil, err
-	}
+	session := b.session
 	var mode, serverMode, serverZone string
 	err = query(ctx, q, scanInto(&mode, &serverMode, &serverZone),
 		"SELECT @@sql_mode, @@global.sql_mode, IF(@@global.time_zone = 'SYSTEM' AND @@system_time_zone = 'UTC', '+00:00', @@global.time_zone) LIMIT 1")
@@ -151,6 +138,9 @@ func (b *mysqlBinding) probe(ctx context.Context, q preparer, i int) error {
 // run lets statements wait only while the earlier ones have locked nothing but their own new rows, unless the entry
 // starves. InnoDB finds a deadlock at once, and may end the application's transaction for it.
 func (b *mysqlBinding) run(ctx context.Context, tx *sql.Tx, rows [][]any, locking Locking) error {
+	if len(rows) >= blockRows && (b.isMariaDB || (len(b.texts) == 1 && repeatValues(b.user.parsed[0], 1) != nil)) {
+		return b.runBlocks(ctx, tx, rows)
+	}
 	texts := slices.Clone(b.texts)
 	for i := 0; i < len(texts) && locking.MayWait; i++ {
 		texts[i] = b.waitingTexts[i]
@@ -159,38 +149,65 @@ func (b *mysqlBinding) run(ctx context.Context, tx *sql.Tx, rows [][]any, lockin
 			break
 		}
 	}
-	r := &statementRun{Statements: b.user, tx: tx, encode: b.encodeArgument}
-	return r.withPrepared(ctx, texts, func() error { return b.runBlocks(ctx, r, rows) })
+	return b.runSingly(ctx, tx, texts, rows)
 }
 
-// runBlocks sends blockRows rows at a time where that is possible.
-func (b *mysqlBinding) runBlocks(ctx context.Context, r *statementRun, rows [][]any) error {
-	const maxBlockBytes = 128 << 10 // of its text, and of its values
-	if b.block == "" || len(b.block) > maxBlockBytes || len(rows) < blockRows {
-		return r.runSingly(ctx, rows, r.execStatement)
+func (b *mysqlBinding) runSingly(ctx context.Context, tx *sql.Tx, texts []string, rows [][]any) error {
+	r := &statementRun{Statements: b.user, tx: tx, encode: b.encodeArgument}
+	return r.withPrepared(ctx, texts, func() error { return r.runSingly(ctx, rows, r.execStatement) })
+}
+
+// maxBlockStatements limits a block. The server needs memory for each statement, and as long to prepare it as to run it.
+const maxBlockStatements = 1000
+
+// runBlocks sends many rows at a time. A row that fills a block by itself is sent without one.
+func (b *mysqlBinding) runBlocks(ctx context.Context, tx *sql.Tx, rows [][]any) error {
+	r := &statementRun{Statements: b.user, tx: tx, encode: b.encodeArgument}
+	defer r.closePrepared()
+	sent := make([][]any, len(rows))
+	for n, row := range rows {
+		for _, one := range r.parsed {
+			sent[n] = r.appendArguments(sent[n], one, row)
+		}
 	}
-	if err := r.prepare(ctx, b.block); err != nil {
-		return err
-	}
-	var args []any
-	for group := range slices.Chunk(rows, blockRows) {
-		args = args[:0]
-		for _, row := range group {
-			for _, one := range r.parsed {
-				args = r.appendArguments(args, one, row)
+	limit := b.session.capacity()
+	maxRows := min(maxBlockStatements/len(b.texts), limit.rows(len(sent[0])), limit.bytes/len(strings.Join(b.texts, "; ")))
+	done, preparedRows := 0, 0
+	return forEachGroup(sent, max(1, maxRows), limit.bytes, func(group [][]any) error {
+		done += len(group)
+		if len(group) == 1 {
+			return b.runSingly(ctx, tx, b.texts, rows[done-1:done])
+		}
+		if len(group) != preparedRows {
+			r.closePrepared()
+			if err := r.prepare(ctx, b.writeBlock(ctx, len(group))); err != nil {
+				return err
 			}
+			preparedRows = len(group)
 		}
-		var err error
-		if len(group) < blockRows || sizeOf(args) > maxBlockBytes {
-			err = r.runSingly(ctx, group, r.execStatement)
-		} else {
-			_, err = r.prepared[len(r.parsed)].ExecContext(ctx, args...)
-		}
-		if err != nil {
-			return err
-		}
+		_, err := r.prepared[0].ExecContext(ctx, slices.Concat(group...)...)
+		return err
+	})
+}
+
+// writeBlock returns one statement that does the work of all for so many rows. MariaDB has compound statements, which
+// stop at the first error. MySQL has them only in stored programs, and gets an INSERT of many rows.
+//
+// MariaDB would go on with a block after the caller has given up, and keep its locks. So a block has the deadline of ctx.
+func (b *mysqlBinding) writeBlock(ctx context.Context, rows int) string {
+	settings := b.waitSettings(0)
+	if !b.isMariaDB {
+		return b.writeText(repeatValues(b.user.parsed[0], rows), slices.Concat(b.settings[0], settings))
 	}
-	return nil
+	if deadline, has := ctx.Deadline(); has {
+		settings = append(settings, fmt.Sprintf("max_statement_time = %.3f", max(0, time.Until(deadline).Seconds())+0.001))
+	}
+	row := ""
+	for i, one := range b.user.parsed {
+		row += b.writeText(one, b.settings[i]) + "; "
+	}
+	prefix, _ := b.formatSettings(settings)
+	return prefix + "BEGIN NOT ATOMIC " + strings.Repeat(row, rows) + "END"
 }
 
 // repeatValues returns an INSERT with n times its row. It returns nil unless all parameters are in that row, and

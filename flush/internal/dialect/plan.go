@@ -61,8 +61,11 @@ type textKey struct {
 	flag  bool
 }
 
-// maxTexts limits the texts that a plan keeps.
-const maxTexts = 256
+// These limit the texts that a plan keeps. A long one is for a number of rows that seldom comes again.
+const (
+	maxTexts     = 256
+	maxTextBytes = 16 << 10
+)
 
 // newPlan returns a plan for the key of the table and these columns.
 func newPlan(info *tableInfo, columns []Column) *plan {
@@ -270,7 +273,7 @@ func (p *plan) checkValues(rows [][]any) error {
 	return nil
 }
 
-// cachedText returns the text for a key. It writes each text only once.
+// cachedText returns the text for a key. It writes each short text only once.
 func (p *plan) cachedText(k textKey, write func() string) string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -281,7 +284,9 @@ func (p *plan) cachedText(k textKey, write func() string) string {
 		clear(p.texts)
 	}
 	text := write()
-	p.texts[k] = text
+	if len(text) <= maxTextBytes {
+		p.texts[k] = text
+	}
 	return text
 }
 

@@ -151,7 +151,9 @@ func (s postgres) listParents(ctx context.Context, q Queryer, p *plan, after []a
 	return query(ctx, q, take, text, append(args, limit)...)
 }
 
-func (postgres) maxMatched(*plan) int { return math.MaxInt }
+func (postgres) maxMatched(*plan, rowLock) (keys, bytes int) {
+	return math.MaxInt, maxStatementBytes / 2
+}
 
 // lookUpText takes the lock that an update takes, which lets others insert rows that refer to this one.
 func (s postgres) lookUpText(p *plan, _ int, lock rowLock) string {
@@ -275,4 +277,35 @@ func (s postgres) selectedColumns(p *plan, width int) []string {
 		}
 	}
 	return columns
+}
+
+func (postgres) readPositionCapacity(context.Context, Queryer) (capacity, error) {
+	return capacity{math.MaxInt, maxArrayBytes}, nil
+}
+
+// updatePositions finds the positions of a slot in objects of JSON, which the server searches by halving. In a join with
+// arrays, it would compare each row with each move while the table has no statistics.
+func (postgres) updatePositions(moves [][]any) (text string, args []any) {
+	var slots []byte
+	for _, m := range moves {
+		slots = strconv.AppendInt(append(slots, ','), m[moveSlot].(int64), 10)
+	}
+	text = `UPDATE lockkeeper_taken SET position = ?::jsonb ->> slot::text
+WHERE job = ? AND slot = ANY ((SELECT ?::integer[])::integer[]) AND position = ?::jsonb ->> slot::text`
+	return text, []any{positionsBySlot(moves, moveTo), moves[0][moveJob], "{" + string(slots[1:]) + "}", positionsBySlot(moves, moveFrom)}
+}
+
+func (postgres) insertPositions(moves [][]any) (text string, args []any) {
+	text = "INTO lockkeeper_taken (job, slot, position) SELECT ?::bytea, key::integer, value FROM json_each_text(?::json)"
+	return text, []any{moves[0][moveJob], positionsBySlot(moves, moveTo)}
+}
+
+// positionsBySlot returns an object of JSON with the i-th value of each move.
+func positionsBySlot(moves [][]any, i int) string {
+	var b []byte
+	for _, m := range moves {
+		b = strconv.AppendInt(append(b, `,"`...), m[moveSlot].(int64), 10)
+		b = appendQuoted(append(b, `":`...), m[i].(string))
+	}
+	return "{" + string(b[1:]) + "}"
 }

@@ -83,6 +83,15 @@ func execPrepared(ctx context.Context, tx *sql.Tx, text string, args []any) (sql
 // arguments in the text of a statement can grow to twice their length. One row can have more.
 const maxStatementBytes = 4 << 20
 
+// A capacity is what the server takes in one statement of many rows.
+type capacity struct {
+	arguments int
+	bytes     int // as sizeOf counts them
+}
+
+// rows returns how many rows fit into a statement that has so many arguments for each, and at least one.
+func (c capacity) rows(arguments int) int { return max(1, c.arguments/max(1, arguments)) }
+
 // forEachGroup calls f with groups of the items, in order. A group has at most maxItems items and
 // maxBytes bytes, or a single item that is larger.
 func forEachGroup(items [][]any, maxItems, maxBytes int, f func(group [][]any) error) error {

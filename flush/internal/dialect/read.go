@@ -139,7 +139,8 @@ func matchRows(ctx context.Context, q Queryer, p *plan, rows [][]any, lock rowLo
 	for i := key; i < len(stored); i++ {
 		into = append(into, &stored[i])
 	}
-	return forEachGroup(keys, p.server.maxMatched(p), maxStatementBytes/2, func(keys [][]any) error {
+	maxKeys, maxBytes := p.server.maxMatched(p, lock)
+	return forEachGroup(keys, maxKeys, maxBytes, func(keys [][]any) error {
 		defer func() { start += len(keys) }()
 		var places map[int64]int64
 		if p.server.returnsKey(p) {

@@ -18,6 +18,7 @@ type server interface {
 	typeMatcher
 	rowWriter
 	rowReader
+	positionWriter
 	waitLimiter
 	errorReader
 
@@ -129,7 +130,7 @@ type rowReader interface {
 	listParents(ctx context.Context, q Queryer, p *plan, after []any, limit int, take func(*sql.Rows) error) error
 	// lookUpRows finds the rows of up to maxMatched keys. Each has the index of its key, and the columns after the key.
 	lookUpRows(ctx context.Context, q Queryer, p *plan, keys [][]any, lock rowLock, take func(*sql.Rows) error) error
-	maxMatched(p *plan) int
+	maxMatched(p *plan, lock rowLock) (keys, bytes int)
 	// returnsKey reports whether lookUpRows returns the key itself, which is one integer, in the place of its index.
 	returnsKey(p *plan) bool
 	// listKeys returns a query for the i-th values k of rows and their indexes n, and the expressions that are
@@ -141,6 +142,24 @@ type rowReader interface {
 	readText(p *plan, width, parents int, except bool) string
 	lookUpText(p *plan, keys int, lock rowLock) string
 }
+
+// A positionWriter has the statements for lockkeeper_taken. A move is a row of job, slot, new position and old position.
+// The moves of a statement have one job, and ascending slots.
+type positionWriter interface {
+	readPositionCapacity(ctx context.Context, q Queryer) (capacity, error)
+	updatePositions(moves [][]any) (text string, args []any)
+	// insertPositions returns the part of an INSERT that facts.insertNewRows lacks.
+	insertPositions(moves [][]any) (text string, args []any)
+}
+
+// The places of the values in a move, and their number.
+const (
+	moveJob = iota
+	moveSlot
+	moveTo
+	moveFrom
+	moveWidth
+)
 
 // A waitLimiter keeps the statements of a write from waiting for the locks of others.
 type waitLimiter interface {

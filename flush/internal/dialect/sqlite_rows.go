@@ -14,9 +14,11 @@ import (
 // more, preparing the statement takes longer than it saves.
 const maxBound = 200
 
-func (sqlite) maxSent(p *plan) int { return max(1, maxBound/(len(p.columns)+1)) }
+var sqliteCapacity = capacity{maxBound, maxStatementBytes}
 
-func (sqlite) maxMatched(p *plan) int { return max(1, maxBound/len(p.table.Key)) }
+func (sqlite) maxMatched(p *plan, _ rowLock) (keys, bytes int) {
+	return sqliteCapacity.rows(len(p.table.Key)), maxStatementBytes / 2
+}
 
 // beginStatement overrides a table's own ON CONFLICT, which can drop a row or delete another one.
 func (sqlite) beginStatement(p *plan, verb string) string {
@@ -27,7 +29,7 @@ func (sqlite) beginStatement(p *plan, verb string) string {
 }
 
 func (s sqlite) insertRows(ctx context.Context, tx *sql.Tx, p *plan, rows [][]any, version int64, existing onConflict) (count int64, err error) {
-	return s.sendRows(ctx, tx, p, rows, version, s.maxSent(p), string(existing), func(n int) string { return s.insertText(p, n, existing) })
+	return s.sendRows(ctx, tx, p, rows, version, sqliteCapacity, string(existing), func(n int) string { return s.insertText(p, n, existing) })
 }
 
 func (s sqlite) insertText(p *plan, rows int, existing onConflict) string {
@@ -46,7 +48,7 @@ func (s sqlite) insertText(p *plan, rows int, existing onConflict) string {
 }
 
 func (s sqlite) updateRows(ctx context.Context, tx *sql.Tx, p *plan, rows [][]any, version int64) (int64, error) {
-	return s.sendRows(ctx, tx, p, rows, version, s.maxSent(p), "update", func(n int) string { return s.updateText(p, n) })
+	return s.sendRows(ctx, tx, p, rows, version, sqliteCapacity, "update", func(n int) string { return s.updateText(p, n) })
 }
 
 // updateText has the version in the list, where it is the last column.
@@ -195,4 +197,20 @@ func (sqlite) storedFormats(p *plan, i int, sent string) []string {
 		return []string{sent, strings.ReplaceAll("printf('%.8s-%.4s-%.4s-%.4s-%s', @, substr(@, 9), substr(@, 13), substr(@, 17), substr(@, 21))", "@", sent)}
 	}
 	return nil
+}
+
+func (sqlite) readPositionCapacity(context.Context, Queryer) (capacity, error) {
+	return sqliteCapacity, nil
+}
+
+func (sqlite) updatePositions(moves [][]any) (text string, args []any) {
+	var to, slots, from []any
+	for _, m := range moves {
+		to = append(to, m[moveSlot], m[moveTo])
+		slots = append(slots, m[moveSlot])
+		from = append(from, m[moveSlot], m[moveFrom])
+	}
+	bySlot := "CASE slot" + strings.Repeat(" WHEN ? THEN ?", len(moves)) + " END"
+	text = "UPDATE lockkeeper_taken SET position = " + bySlot + " WHERE job = ? AND slot IN (" + repeated("?", len(moves)) + ") AND position = " + bySlot
+	return text, slices.Concat(to, []any{moves[0][moveJob]}, slots, from)
 }

@@ -187,17 +187,21 @@ type statementRun struct {
 
 // withPrepared prepares a text for each statement, and calls run.
 func (r *statementRun) withPrepared(ctx context.Context, texts []string, run func() error) error {
-	defer func() {
-		for _, prepared := range r.prepared {
-			_ = prepared.Close() // the transaction's end closes it too
-		}
-	}()
+	defer r.closePrepared()
 	for i, text := range texts {
 		if err := r.prepare(ctx, text); err != nil {
 			return usersql.InStatement(i, err)
 		}
 	}
 	return run()
+}
+
+func (r *statementRun) closePrepared() {
+	for _, prepared := range r.prepared {
+		_ = prepared.Close() // the transaction's end closes it too
+	}
+	r.prepared = nil
+	r.sent = nil
 }
 
 func (r *statementRun) prepare(ctx context.Context, text string) error {

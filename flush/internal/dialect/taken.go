@@ -7,11 +7,12 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/usersql"
 )
 
-// maxListed limits the slots or ids in one statement.
+// maxListed limits the ids in one statement. Any database also takes so many slots.
 const maxListed = 100
 
 // An entry has one row, whose part is 0, unless a text is longer than maxPartBytes. Such a text continues in the
@@ -82,7 +83,7 @@ func (db *DB) ReadPositions(ctx context.Context, q Queryer, job string) (map[int
 	return positions, nil
 }
 
-// A Move changes the position of a slot to another one. A position is ASCII text of at most 80 bytes.
+// A Move changes the position of a slot to another one. A position is printable ASCII of at most 80 bytes.
 // From is empty if the slot has none yet.
 type Move struct {
 	Slot     int
@@ -92,44 +93,52 @@ type Move struct {
 // MovePositions makes the moves, and returns ErrMoved unless every slot was at From. If another transaction is
 // moving a slot away from there, MovePositions waits for its end.
 func (db *DB) MovePositions(ctx context.Context, tx *sql.Tx, job string, moves []Move) error {
-	var first, later []Move
+	s := db.server
+	limit, err := db.capacityFor(ctx, tx, moves)
+	if err != nil {
+		return fmt.Errorf("ask for the size of a statement: %w", err)
+	}
+	var first, later [][]any
+	name := s.encodeBytes(job)
 	for _, m := range slices.SortedFunc(slices.Values(moves), func(a, b Move) int { return cmp.Compare(a.Slot, b.Slot) }) {
+		row := []any{name, int64(m.Slot), m.To, m.From}
 		if m.From == "" {
-			first = append(first, m)
+			first = append(first, row)
 		} else {
-			later = append(later, m)
+			later = append(later, row)
 		}
 	}
-	for group := range slices.Chunk(later, maxListed) {
-		if err := updatePositions(ctx, db.server, tx, job, group); err != nil {
-			return fmt.Errorf("update lockkeeper_taken: %w", err)
-		}
+	err = forEachGroup(later, limit.rows(moveWidth), limit.bytes, func(group [][]any) error {
+		text, args := s.updatePositions(group)
+		return changeExactly(ctx, s, tx, len(group), text, args)
+	})
+	if err != nil {
+		return fmt.Errorf("update lockkeeper_taken: %w", err)
 	}
-	for group := range slices.Chunk(first, maxListed) {
-		if err := insertPositions(ctx, db.server, tx, job, group); err != nil {
-			return fmt.Errorf("insert into lockkeeper_taken: %w", err)
-		}
+	err = forEachGroup(first, limit.rows(moveWidth), limit.bytes, func(group [][]any) error {
+		into, args := s.insertPositions(group)
+		return changeExactly(ctx, s, tx, len(group), fmt.Sprintf(s.facts().insertNewRows, into), args)
+	})
+	if err != nil {
+		return fmt.Errorf("insert into lockkeeper_taken: %w", err)
 	}
 	return nil
 }
 
-func updatePositions(ctx context.Context, s server, tx *sql.Tx, job string, moves []Move) error {
-	var to, slots, from []any
-	for _, m := range moves {
-		to, slots, from = append(to, m.Slot, m.To), append(slots, m.Slot), append(from, m.Slot, m.From)
+// capacityFor returns the limits of the statements for some moves. It asks the database only if they are many, as on a
+// cluster, and then once in maxPlanAge.
+func (db *DB) capacityFor(ctx context.Context, q Queryer, moves []Move) (capacity, error) {
+	if len(moves) <= maxListed {
+		return capacity{maxListed * moveWidth, maxStatementBytes}, nil
 	}
-	bySlot := "CASE slot" + strings.Repeat(" WHEN ? THEN ?", len(moves)) + " END"
-	text := "UPDATE lockkeeper_taken SET position = " + bySlot + " WHERE job = ? AND slot IN (" + repeated("?", len(moves)) + ") AND position = " + bySlot
-	return changeExactly(ctx, s, tx, len(moves), text, slices.Concat(to, []any{s.encodeBytes(job)}, slots, from))
-}
-
-func insertPositions(ctx context.Context, s server, tx *sql.Tx, job string, moves []Move) error {
-	var args []any
-	for _, m := range moves {
-		args = append(args, s.encodeBytes(job), m.Slot, m.To)
+	if last := db.positionCapacity.Load(); last != nil && time.Since(last.readAt) <= maxPlanAge {
+		return last.capacity, nil
 	}
-	into := "INTO lockkeeper_taken (job, slot, position) VALUES " + repeated("(?, ?, ?)", len(moves))
-	return changeExactly(ctx, s, tx, len(moves), fmt.Sprintf(s.facts().insertNewRows, into), args)
+	limit, err := db.server.readPositionCapacity(ctx, q)
+	if err == nil {
+		db.positionCapacity.Store(&timedCapacity{limit, time.Now()})
+	}
+	return limit, err
 }
 
 // changeExactly runs a statement, and returns ErrMoved unless it has changed so many rows.

@@ -13,14 +13,14 @@ type valueLists struct{ defaults }
 // maxParents limits the alternatives in one condition. From 1,000 on, a server may make a subquery of them.
 const maxParents = 100
 
-// sendRows runs statements that have plan.valuesText, for up to maxRows rows each. what names their texts in the cache.
-func (valueLists) sendRows(ctx context.Context, tx *sql.Tx, p *plan, rows [][]any, version int64, maxRows int, what string, write func(rows int) string) (int64, error) {
+// sendRows runs statements that have plan.valuesText, for as many rows as fit. what names their texts in the cache.
+func (valueLists) sendRows(ctx context.Context, tx *sql.Tx, p *plan, rows [][]any, version int64, limit capacity, what string, write func(rows int) string) (int64, error) {
 	text := func(n int) string {
 		return p.cachedText(textKey{what: what, rows: n}, func() string { return write(n) })
 	}
 	stamp := p.versionArgs(version)
 	appendRow := func(args, row []any) []any { return append(p.appendWritten(args, row), stamp...) }
-	return execGroups(ctx, tx, rows, maxRows, text, appendRow)
+	return execGroups(ctx, tx, rows, limit.rows(len(p.columns)+1), limit.bytes, text, appendRow)
 }
 
 func (valueLists) deleteRows(ctx context.Context, tx *sql.Tx, p *plan, parents [][]any, except int64) (int64, error) {
@@ -28,7 +28,7 @@ func (valueLists) deleteRows(ctx context.Context, tx *sql.Tx, p *plan, parents [
 	text := func(n int) string {
 		return p.cachedText(textKey{"delete", width, n, except != 0}, func() string { return p.server.deleteText(p, width, n, except != 0) })
 	}
-	return execGroups(ctx, tx, parents, maxParents, text, p.appendArguments, appendVersion(nil, except)...)
+	return execGroups(ctx, tx, parents, maxParents, maxStatementBytes, text, p.appendArguments, appendVersion(nil, except)...)
 }
 
 func (valueLists) readRows(ctx context.Context, q Queryer, p *plan, parents [][]any, except int64, take func(*sql.Rows) error) error {
@@ -38,6 +38,13 @@ func (valueLists) readRows(ctx context.Context, q Queryer, p *plan, parents [][]
 		text := p.cachedText(textKey{"read", width, n, except != 0}, func() string { return p.server.readText(p, width, n, except != 0) })
 		return query(ctx, q, take, text, appendVersion(p.flattenArguments(parents), except)...)
 	})
+}
+
+func (valueLists) insertPositions(moves [][]any) (text string, args []any) {
+	for _, m := range moves {
+		args = append(args, m[moveJob], m[moveSlot], m[moveTo])
+	}
+	return "INTO lockkeeper_taken (job, slot, position) VALUES " + repeated("(?, ?, ?)", len(moves)), args
 }
 
 // appendArguments appends the first values of a row as the driver gets them.
@@ -94,7 +101,7 @@ func (p *plan) matchParents(width, parents int) string {
 // transaction has to prepare it again. A statement prepared on the *sql.DB could live longer, but needs a second connection
 // from the pool while the transaction holds one. execGroups also prepares the statement for a single item that is too
 // large. Otherwise a driver could put the item into the text, which could grow beyond the server's limit.
-func execGroups(ctx context.Context, tx *sql.Tx, items [][]any, maxItems int, text func(items int) string, appendItem func(args, item []any) []any, tail ...any) (int64, error) {
+func execGroups(ctx context.Context, tx *sql.Tx, items [][]any, maxItems, maxBytes int, text func(items int) string, appendItem func(args, item []any) []any, tail ...any) (int64, error) {
 	if len(items) == 0 {
 		return 0, nil
 	}
@@ -105,7 +112,7 @@ func execGroups(ctx context.Context, tx *sql.Tx, items [][]any, maxItems int, te
 		}
 	}()
 	args := make([]any, 0, min(len(items), maxItems)*(len(items[0])+1)+len(tail))
-	return sumGroups(items, maxItems, maxStatementBytes, func(group [][]any) (_ sql.Result, err error) {
+	return sumGroups(items, maxItems, maxBytes, func(group [][]any) (_ sql.Result, err error) {
 		args = args[:0]
 		for _, item := range group {
 			args = appendItem(args, item)
