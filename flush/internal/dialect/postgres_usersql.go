@@ -11,6 +11,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync/atomic"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/usersql"
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
@@ -23,6 +24,9 @@ type postgresBinding struct {
 	tag   tag
 	texts []string
 	casts []castChoice
+
+	// loop is the last result of writeLoop, if each parameter has a cast. Its types then do not depend on the tables.
+	loop atomic.Pointer[string]
 }
 
 func (s postgres) bindStatements(ctx context.Context, tx preparer, user *Statements, last binding) (_ binding, err error) {
@@ -205,13 +209,39 @@ func (b *postgresBinding) readPlan(ctx context.Context, tx Queryer, i int) (stri
 
 func (b *postgresBinding) run(ctx context.Context, tx *sql.Tx, rows [][]any, _ Locking) (err error) {
 	r := &postgresRun{statementRun{Statements: b.user, tx: tx, encode: b.encodeArgument}, b.casts}
+	mayLoop := len(rows) >= blockRows && len(r.params) > 0 && !slices.ContainsFunc(rows, exceedsBigint)
+	if loop := b.loop.Load(); loop != nil && mayLoop {
+		err := r.runLoops(ctx, *loop, rows)
+		if err != nil {
+			b.loop.Store(nil)
+		}
+		return err
+	}
 	if b.tag != "" { // that of the binding may be outdated
 		r.tag, err = readSchemaTag(ctx, tx, r.parsed)
 		if err != nil {
 			return err
 		}
 	}
-	return r.withPrepared(ctx, b.texts, func() error { return r.runRows(ctx, rows) })
+	return r.withPrepared(ctx, b.texts, func() error {
+		if !mayLoop {
+			return r.runRows(ctx, rows)
+		}
+		loop, err := r.writeLoop(ctx)
+		switch {
+		case err != nil:
+			return err
+		case loop == "":
+			return r.runRows(ctx, rows)
+		}
+		if err := r.runLoops(ctx, loop, rows); err != nil {
+			return err
+		}
+		if !slices.Contains(slices.Concat(b.casts...), "") {
+			b.loop.Store(&loop)
+		}
+		return r.checkSchema(ctx)
+	})
 }
 
 type postgresRun struct {
@@ -219,29 +249,17 @@ type postgresRun struct {
 	casts []castChoice
 }
 
-// runRows runs the statements in the database's own time zone, as the application's are.
-func (r *postgresRun) runRows(ctx context.Context, rows [][]any) (err error) {
+// runRows sends each statement by itself. They run in the database's own time zone, as the application's do.
+func (r *postgresRun) runRows(ctx context.Context, rows [][]any) error {
 	if !r.staysInUTC() {
 		if _, err := r.tx.ExecContext(ctx, postgresFacts.useLocalZone); err != nil {
 			return err
 		}
 	}
-	var loop string
-	if len(rows) >= blockRows && len(r.params) > 0 && !slices.ContainsFunc(rows, exceedsBigint) {
-		loop, err = r.writeLoop(ctx)
-		if err != nil {
-			return err
-		}
+	if err := r.runSingly(ctx, rows, r.execWithNumerics); err != nil {
+		return err
 	}
-	if loop == "" {
-		err = r.runSingly(ctx, rows, r.execWithNumerics)
-	} else {
-		err = forEachGroup(rows, len(rows), maxArrayBytes, func(rows [][]any) error { return r.runLoop(ctx, loop, rows) })
-	}
-	if err == nil {
-		err = r.checkSchema(ctx)
-	}
-	if err != nil {
+	if err := r.checkSchema(ctx); err != nil {
 		return err
 	}
 	return r.db.ApplySettings(ctx, r.tx)
@@ -296,6 +314,7 @@ func (r *postgresRun) execWithNumerics(ctx context.Context, i int, row, args []a
 
 // writeLoop returns a DO block that runs the statements for many rows, or "" if PL/pgSQL can't do that. Each parameter
 // becomes a variable of the same type. A block takes no arguments, so it reads them from settings of the transaction.
+// It changes the time zone and restores the settings as runRows does.
 func (r *postgresRun) writeLoop(ctx context.Context) (string, error) {
 	var body strings.Builder
 	for i, one := range r.parsed {
@@ -321,8 +340,13 @@ func (r *postgresRun) writeLoop(ctx context.Context) (string, error) {
 	if strings.Contains(body.String(), quote) {
 		quote = "$loop" + rand.Text() + "$"
 	}
+	zone := ""
+	if !r.staysInUTC() {
+		zone = postgresFacts.useLocalZone + ";\n"
+	}
 	return "DO " + quote + "\n#variable_conflict use_column\nDECLARE lockkeeper_row record; lockkeeper_result record;\n" +
-		"BEGIN FOR lockkeeper_row IN SELECT " + list(columns) + " LOOP\n" + body.String() + "END LOOP; END " + quote, nil
+		"BEGIN " + zone + "FOR lockkeeper_row IN SELECT " + list(columns) + " LOOP\n" + body.String() + "END LOOP;\n" +
+		"PERFORM" + strings.TrimPrefix(postgresSettings, "SELECT") + "; END " + quote, nil
 }
 
 // readParameterTypes asks about the i-th prepared statement. It can't be in a loop if the user may not use PL/pgSQL,
@@ -340,6 +364,10 @@ ORDER BY p.n`, r.sent[i], procedure)
 		types = append(types, name.String)
 	}
 	return types, len(types) == max(1, len(one.Params)), err
+}
+
+func (r *postgresRun) runLoops(ctx context.Context, loop string, rows [][]any) error {
+	return forEachGroup(rows, len(rows), maxArrayBytes, func(rows [][]any) error { return r.runLoop(ctx, loop, rows) })
 }
 
 // runLoop binds an array of each value to its setting, and runs the block.
