@@ -3,6 +3,7 @@ package dialect
 import (
 	"context"
 	"database/sql"
+	"errors"
 	"fmt"
 	"sync"
 	"sync/atomic"
@@ -132,7 +133,8 @@ func (db *DB) withPlan(ctx context.Context, q Queryer, t *Table, action string, 
 		return err
 	}
 	if err := db.WithSettings(ctx, q, func(q Queryer) error { return f(q, p) }); err != nil {
-		if !db.IsBusy(err, db.server.guessCode) && db.Classify(err, db.server.guessCode) != BadReference { // these are about other rows
+		isAboutOtherRows := db.IsBusy(err, db.server.guessCode) || db.Classify(err, db.server.guessCode) == BadReference
+		if !isAboutOtherRows && !errors.Is(err, ErrRepeat) {
 			db.forgetPlan(t)
 		}
 		return fmt.Errorf("%s the table %q: %w", action, t.Name, err)

@@ -44,6 +44,11 @@ func (db *DB) Apply(ctx context.Context, tx *sql.Tx, t *Table, c Changes, versio
 		if p.isVersioned {
 			w.version = version
 		}
+		if locking.IsAlone && !w.beginsWithLock(&c) {
+			if err := p.server.reserveTable(ctx, tx, p.name); err != nil {
+				return err
+			}
+		}
 		return w.inLocalZone(ctx, func() error {
 			outcomes, err = w.replaceRows(ctx, &c)
 			if err != nil {
@@ -104,6 +109,7 @@ type writer struct {
 	locksAhead  bool // it locks the free rows before it writes them
 	needsAll    bool // a busy row fails the write
 	rewritesAll bool // it also writes the rows that have their values already
+	mayRepeat   bool // the caller repeats the transaction after ErrRepeat
 
 	hasSkippedRows   bool // the database has counted fewer rows of a mirror than it was sent
 	hasUnchangedRows bool // some rows keep their old version
@@ -111,7 +117,7 @@ type writer struct {
 
 func newWriter(db *DB, tx *sql.Tx, p *plan, c *Changes, locking Locking) *writer {
 	hasSets := p.table.Parent < len(p.table.Key)
-	w := &writer{db: db, tx: tx, plan: p, needsAll: len(c.Replaced) > 0, rewritesAll: p.revivesRows}
+	w := &writer{db: db, tx: tx, plan: p, needsAll: len(c.Replaced) > 0, rewritesAll: p.revivesRows, mayRepeat: locking.IsAlone}
 	w.locksAhead = p.canLockRows() && (p.server.writesWait() || (locking.SkipsBusy && !w.needsAll))
 	if locking.MayWait {
 		w.plan = p.withLimits(statementLimits{lockWait: briefWait})
@@ -123,6 +129,16 @@ func newWriter(db *DB, tx *sql.Tx, p *plan, c *Changes, locking Locking) *writer
 		w.rewritesAll = w.rewritesAll || (p.isVersioned && p.findAmbiguity(i).why != "")
 	}
 	return w
+}
+
+// beginsWithLock reports whether the first statement on the table takes locks, and can refuse to wait for them. It
+// then does the work of reserveTable.
+func (w *writer) beginsWithLock(c *Changes) bool {
+	t, compared := w.plan.table, c.Compared
+	if compared == nil {
+		compared = c.Rows
+	}
+	return !w.plan.server.writesWait() && !t.IsMirror() && len(c.Replaced) == 0 && !w.mayFindUnchanged(compared)
 }
 
 // inLocalZone calls write in the plan's zone. A database without facts.useLocalZone gets that with each statement instead.
@@ -249,17 +265,8 @@ func (w *writer) applyRows(ctx context.Context, rows [][]any) (noRow []int, err 
 	if w.plan.table.IsMirror() {
 		return nil, w.setWholeRows(ctx, changes.rows)
 	}
-	if _, err := w.tx.ExecContext(ctx, setSavepoint); err != nil {
+	if isDone, err := w.tryShortcut(ctx, changes.rows); isDone || err != nil {
 		return nil, err
-	}
-	if write := w.chooseShortcut(changes.rows); write != nil {
-		isDone, err := write(ctx, changes.rows)
-		if isDone && err == nil {
-			return nil, nil
-		}
-		if err := w.undoAttempt(ctx, err); err != nil {
-			return nil, err
-		}
 	}
 	if len(w.plan.ambiguousKeys) > 0 && len(changes.rows) > 1 {
 		keys, err := w.unifyKeys(ctx, rows)
@@ -281,6 +288,30 @@ func (w *writer) applyRows(ctx context.Context, rows [][]any) (noRow []int, err 
 		}
 	}
 	return noRow, nil
+}
+
+// tryShortcut writes all rows or none. In the latter case, it leaves a savepoint. While shortcuts succeed, it saves the
+// round trip for that if the caller can repeat the whole transaction.
+func (w *writer) tryShortcut(ctx context.Context, rows [][]any) (isDone bool, err error) {
+	write := w.chooseShortcut(rows)
+	isRisked := w.plan.wasShort.Swap(false) && w.mayRepeat && write != nil
+	if !isRisked {
+		if _, err := w.tx.ExecContext(ctx, setSavepoint); err != nil || write == nil {
+			return false, err
+		}
+	}
+	isDone, err = write(ctx, rows)
+	switch {
+	case isDone && err == nil:
+		w.plan.wasShort.Store(true)
+		return true, nil
+	case !isRisked:
+		return false, w.undoAttempt(ctx, err)
+	case err != nil && (w.isFinal(err) || ctx.Err() != nil):
+		return false, err
+	}
+	w.plan.wasMixed.Store(true) // the repetition need not try again
+	return false, ErrRepeat
 }
 
 // setWholeRows writes the rows of a mirror. If the database counts too few and no trigger can be the cause, a column
@@ -325,16 +356,24 @@ func (w *writer) unifyKeys(ctx context.Context, rows [][]any) ([][]any, error) {
 
 // undoAttempt rolls back to the savepoint. It returns the error of the attempt if another one can't succeed.
 func (w *writer) undoAttempt(ctx context.Context, failure error) error {
-	if code := w.plan.server.guessCode(failure); code != "" {
-		if class := w.plan.server.classify(failure, code); class == Transient || class == BadSchema {
-			return failure
-		}
+	if w.isFinal(failure) {
+		return failure
 	}
 	_, err := w.tx.ExecContext(ctx, undoToSavepoint)
 	if err != nil && failure != nil {
 		return failure // it has ended the transaction
 	}
 	return err
+}
+
+// isFinal reports whether another attempt would end with the same error.
+func (w *writer) isFinal(failure error) bool {
+	code := w.plan.server.guessCode(failure)
+	if code == "" {
+		return false
+	}
+	class := w.plan.server.classify(failure, code)
+	return class == Transient || class == BadSchema
 }
 
 // A shortcut writes rows with distinct keys without looking them up.
