@@ -81,7 +81,9 @@ func (db *countedDB) expectTrips(what string, want [3]int64, f func(tx *sql.Tx) 
 		err := db.commit(func(tx *sql.Tx) error {
 			before := db.trips.Load()
 			db.must(f(tx))
-			fewest = min(fewest, db.trips.Load()-before)
+			_, err := tx.ExecContext(db.t.Context(), "SELECT 1") // a request without an answer goes with this one
+			db.must(err)
+			fewest = min(fewest, db.trips.Load()-before-1)
 			return end
 		})
 		if !errors.Is(err, end) {
@@ -170,6 +172,19 @@ func TestBacklogTakesFewRoundTrips(t *testing.T) {
 			db.expectTrips("positions", [3]int64{1, 1, 1}, func(tx *sql.Tx) error { return db.MovePositions(t.Context(), tx, "j", moves) })
 		}
 		db.expect("SELECT count(*) FROM lockkeeper_taken WHERE position = concat('c', floor(slot / 3))", "5000")
+	})
+}
+
+// The server would take twice as long to prepare one statement for all rows. These drivers prepare one for 2,400 rows,
+// and one for the rest.
+func TestPreparedInsertsAreShorter(t *testing.T) {
+	storetest.On(t, []string{"MariaDB", "MySQL"}, func(t *testing.T, p storetest.Place) {
+		p.Plain = true
+		db := openCounted(t, p)
+		db.exec("CREATE TABLE q (id BIGINT, a TEXT)")
+		queue := table(t, "q", 0, 0, "id int64", "a text")
+		queue.Write, queue.KeepsRows, queue.IsTaken = dialect.Insert, true, true
+		db.expectTrips("queue", [3]int64{0, 5, 6}, db.apply(queue, backlogOf(func(n int64) []any { return []any{n, "a"} })))
 	})
 }
 
