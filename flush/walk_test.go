@@ -237,7 +237,7 @@ func TestWalkWhileSlotsMove(t *testing.T) {
 // TestWalkAcrossARestart: the cursor of a scan means nothing to the next process of the server.
 func TestWalkAcrossARestart(t *testing.T) {
 	t.Parallel()
-	const keys = 3000
+	const keys = 6000
 	server := redistest.Start(t)
 	w := newWorld(t, client(t, server.Addr()))
 	w.pipeline(func(p redis.Pipeliner) {
@@ -248,7 +248,7 @@ func TestWalkAcrossARestart(t *testing.T) {
 	server.Do(t, "SAVE")
 	tap, hasRestarted := w.tap(), false
 	tap.before = func(_ step, args []string) error {
-		if len(args) == 3 && args[1] == "player:*" && args[0] != "0" && !hasRestarted {
+		if len(args) == 4 && args[1] == "player:*" && args[0] != "0" && !hasRestarted {
 			hasRestarted = true
 			server.Kill()
 			server.Restart()

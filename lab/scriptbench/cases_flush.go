@@ -51,7 +51,7 @@ func park(n int) []string {
 }
 
 func flushCases(l *limits) []benchCase {
-	return slices.Concat(batchCases(l), ackCases(l), chunkCases(l), jobCases(), singleCases(l), manyCases(l), streamCases(l),
+	return slices.Concat(batchCases(l), ackCases(l), chunkCases(l), walkCases(l), jobCases(), singleCases(l), manyCases(l), streamCases(l),
 		ledgerCases(l), inspectCases(l), restoreCases(l), itemCases(l), takeCases(l))
 }
 
@@ -92,7 +92,7 @@ func ackCases(l *limits) []benchCase {
 
 // chunkCases returns the cases that handle a part of many keys.
 func chunkCases(l *limits) []benchCase {
-	chunk, slots, k := l.of(sourceDir, "MaxKeys"), l.of(sourceDir, "walkSlots"), &flushKeys
+	chunk, k := l.of(sourceDir, "MaxKeys"), &flushKeys
 	names, keys := perKey(nil, chunk), rig.Thousands(chunk)+" keys"
 	data := func(n int) [][]string { return [][]string{perKey([]string{"MSET"}, n, "x")} }
 	parked := [][]string{park(1 << 12)}
@@ -111,8 +111,23 @@ func chunkCases(l *limits) []benchCase {
 			keys: []string{k.Parked}, args: []string{"0", strconv.Itoa(chunk)}, want: "["},
 		{script: ledgerDir + "/lua/pick.lua", what: rig.Thousands(chunk) + " parked keys to forget", fill: parked,
 			keys: []string{k.Parked}, args: append([]string{"drop"}, park(chunk)[2:]...), want: strconv.Itoa(chunk)},
-		{script: sourceDir + "/lua/walk.lua", what: rig.Thousands(slots) + " slots of a full table of keys", fill: data(1 << 14),
-			args: []string{"0", "player:*", strconv.Itoa(slots)}, want: "["},
+	}
+}
+
+// walkCases returns the cases for one step through a full table of keys.
+func walkCases(l *limits) []benchCase {
+	slots := l.of(sourceDir, "walkSlots")
+	step := func(what, ending, glob string, pairs []string) benchCase {
+		fill := gather([]string{"MSET"}, 1<<14, func(i int) []string { return []string{dataKey(i) + ending, "x"} })
+		args := append([]string{"0", glob, strconv.Itoa(slots), strconv.Itoa(l.of(sourceDir, "walkStepBytes"))}, pairs...)
+		return benchCase{script: sourceDir + "/lua/walk.lua", what: what, fill: [][]string{fill}, args: args, want: "["}
+	}
+	patterns := gather([]string{"player:", ""}, 19, func(i int) []string { return []string{"counter" + strconv.Itoa(i) + ":", ":views"} })
+	return []benchCase{
+		step(rig.Thousands(slots)+" keys that do not match", "", "views:*", nil),
+		step(rig.Thousands(slots)+" keys that all match", "", "player:*", nil),
+		step(rig.Thousands(slots)+" keys that all match one of 20 patterns", "", "*", patterns),
+		step("matching keys of 1 KiB", strings.Repeat("x", 1<<10), "player:*", nil),
 	}
 }
 

@@ -1,6 +1,7 @@
 package source
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -17,8 +18,11 @@ import (
 
 var walkScript = loadScript("walk")
 
-// walkSlots is how many slots of the server's hash table one request looks at.
-const walkSlots = 1000
+// One request looks at about walkSlots keys, or at fewer if the names that match its glob have more than walkStepBytes.
+const (
+	walkSlots     = 4500
+	walkStepBytes = 512 << 10
+)
 
 // maxWalkBytes limits the keys that a walk has found and not yet passed to its function.
 const maxWalkBytes = 2 << 20
@@ -80,9 +84,8 @@ func (r *Redis) Walk(ctx context.Context, patterns []*rows.Pattern, indexOf func
 
 // walkOnce scans each server once. It returns errDisturbed if that may not have been enough.
 func (r *Redis) walkOnce(ctx context.Context, patterns []*rows.Pattern, w *walker) error {
-	glob := globOf(patterns)
 	if r.layout.Load() != layoutCluster {
-		return r.scanServer(ctx, nil, glob, w)
+		return r.scanServer(ctx, nil, patterns, w)
 	}
 	read := r.readFingerprint
 	if r.areInOwnSlot(patterns) {
@@ -95,7 +98,7 @@ func (r *Redis) walkOnce(ctx context.Context, patterns []*rows.Pattern, w *walke
 		}
 		return ctx.Err() // both fingerprints may be empty for that reason
 	}
-	if err := r.scanCluster(ctx, glob, w); err != nil {
+	if err := r.scanCluster(ctx, globOf(patterns), w); err != nil {
 		return err
 	}
 	if err := check(); err != nil {
@@ -106,7 +109,7 @@ func (r *Redis) walkOnce(ctx context.Context, patterns []*rows.Pattern, w *walke
 		return err
 	}
 	for _, key := range importers {
-		if err := r.scanServer(ctx, []string{key}, glob, w); err != nil {
+		if err := r.scanServer(ctx, []string{key}, patterns, w); err != nil {
 			return err
 		}
 	}
@@ -116,17 +119,53 @@ func (r *Redis) walkOnce(ctx context.Context, patterns []*rows.Pattern, w *walke
 // globOf returns a pattern for SCAN that matches at least the keys of all the patterns.
 func globOf(patterns []*rows.Pattern) string {
 	literals := slices.Clone(patterns[0].Literals)
-	for _, p := range patterns[1:] {
-		start := literals[0]
-		for !strings.HasPrefix(p.Literals[0], start) {
-			start = start[:len(start)-1]
+	if len(patterns) > 1 {
+		literals = []string{commonStart(patterns, beginningOf), ""}
+		if literals[0] == "" {
+			literals = []string{"", commonStart(patterns, firstTextOf), ""}
 		}
-		literals = []string{start, ""}
 	}
 	for i := range literals {
 		literals[i] = script.EscapeGlob(literals[i])
 	}
 	return strings.Join(literals, "*")
+}
+
+func beginningOf(p *rows.Pattern) string { return p.Literals[0] }
+
+func firstTextOf(p *rows.Pattern) string { return cmp.Or(p.Literals...) }
+
+// commonStart returns what a text of each pattern begins with.
+func commonStart(patterns []*rows.Pattern, textOf func(*rows.Pattern) string) string {
+	start := textOf(patterns[0])
+	for _, p := range patterns[1:] {
+		for !strings.HasPrefix(textOf(p), start) {
+			start = start[:len(start)-1]
+		}
+	}
+	return start
+}
+
+// stepArgs returns the arguments of walk.lua after the cursor. SCAN compares only the beginning of a key: the time for
+// the rest would grow with the length of keys that the script does not see, and so can't count.
+func stepArgs(patterns []*rows.Pattern) []string {
+	start := commonStart(patterns, beginningOf)
+	args := []string{script.EscapeGlob(start) + "*", strconv.Itoa(walkSlots), strconv.Itoa(walkStepBytes)}
+	var pairs [][]string
+	for _, p := range patterns {
+		longest := ""
+		for _, literal := range p.Literals[1:] {
+			if len(literal) > len(longest) {
+				longest = literal
+			}
+		}
+		if p.Literals[0] == start && longest == "" { // all keys that match the glob are wanted
+			return args
+		}
+		pairs = append(pairs, []string{p.Literals[0], longest})
+	}
+	slices.SortFunc(pairs, slices.Compare)
+	return append(args, slices.Concat(slices.CompactFunc(pairs, slices.Equal)...)...)
 }
 
 // addKey notes a key, and passes on the keys of its pattern if there are enough.
@@ -164,10 +203,12 @@ func (w *walker) visitAll() error {
 }
 
 // scanServer goes through the keys of the only server, or of the node to which a key leads.
-func (r *Redis) scanServer(ctx context.Context, key []string, glob string, w *walker) error {
+func (r *Redis) scanServer(ctx context.Context, key []string, patterns []*rows.Pattern, w *walker) error {
 	var runID string
-	for cursor, slots := "0", walkSlots; ; slots += walkSlots {
-		v, err := r.EvalList(ctx, walkScript, 4, key, cursor, glob, strconv.Itoa(walkSlots))
+	var slots int64
+	step := stepArgs(patterns)
+	for cursor := "0"; ; {
+		v, err := r.EvalList(ctx, walkScript, 5, key, append([]string{cursor}, step...)...)
 		if err != nil {
 			return err
 		}
@@ -177,6 +218,7 @@ func (r *Redis) scanServer(ctx context.Context, key []string, glob string, w *wa
 		}
 		runID = server
 		cursor, _ = v[0].(string)
+		slots += script.Number(v[4])
 		switch {
 		case key != nil:
 		case cursor == "0":
