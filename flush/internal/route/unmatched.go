@@ -1,6 +1,7 @@
 package route
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 
@@ -21,6 +22,8 @@ type UnmatchedKeys struct {
 	candidates Routes // the longest beginning first
 	counted    Routes
 	found      map[*Route]Unmatched
+	keyless    Routes // see LookForSimilar
+	advice     map[*Route]string
 }
 
 // NewUnmatchedKeys counts for some of the candidates. A key counts only for the candidate with the longest beginning
@@ -29,7 +32,25 @@ func NewUnmatchedKeys(candidates, counted Routes) *UnmatchedKeys {
 	candidates = candidates.Filter(func(r *Route) bool { return !r.Mapper.Keys.IsFixed() && r.beginning() != "" })
 	slices.SortStableFunc(candidates, func(a, b *Route) int { return len(b.beginning()) - len(a.beginning()) })
 	counted = candidates.Filter(func(r *Route) bool { return slices.Contains(counted, r) })
-	return &UnmatchedKeys{candidates: candidates, counted: counted, found: make(map[*Route]Unmatched)}
+	return &UnmatchedKeys{candidates: candidates, counted: counted, found: make(map[*Route]Unmatched), advice: make(map[*Route]string)}
+}
+
+// LookForSimilar makes the walk also look for a key that differs from those of a mapping only by a prefix or by quotes.
+func (u *UnmatchedKeys) LookForSimilar(r *Route) { u.keyless = append(u.keyless, r) }
+
+// AdviceFor returns what AdviseSimilar says about the first such key, or "".
+func (u *UnmatchedKeys) AdviceFor(r *Route) string { return u.advice[r] }
+
+func (u *UnmatchedKeys) noteSimilar(key string) {
+	for _, r := range u.keyless {
+		if !strings.Contains(key, cmp.Or(r.Mapper.Keys.Literals...)) || u.advice[r] != "" {
+			continue
+		}
+		similar, isSimilar := FindSimilar(r.Mapper.Keys, key, r.OwnPrefix)
+		if isSimilar {
+			u.advice[r] = r.AdviseSimilar(similar)
+		}
+	}
 }
 
 func (r *Route) beginning() string { return r.Mapper.Keys.Literals[0] }
@@ -42,6 +63,9 @@ func (u *UnmatchedKeys) Patterns() (patterns []*rows.Pattern) {
 	for _, r := range u.counted {
 		patterns = append(patterns, &rows.Pattern{Literals: []string{r.beginning(), ""}})
 	}
+	for _, r := range u.keyless {
+		patterns = append(patterns, SimilarPattern(r.Mapper.Keys))
+	}
 	return patterns
 }
 
@@ -50,6 +74,7 @@ func (u *UnmatchedKeys) Add(key string) {
 	if u == nil {
 		return
 	}
+	u.noteSimilar(key)
 	i := slices.IndexFunc(u.candidates, func(r *Route) bool { return strings.HasPrefix(key, r.beginning()) })
 	if i < 0 || isOwnKey(key, u.candidates[i].OwnPrefix) {
 		return

@@ -61,6 +61,7 @@ type tableScan struct {
 	result Result
 	err    error
 	waited time.Duration // of result.Took, for the database
+	walked time.Duration // of result.Took, for the walk through all keys
 	hasFit bool          // a name in one of the keys fits Each
 }
 
@@ -74,7 +75,9 @@ func (s *tableScan) finish(began time.Time) {
 func (f *Finder) ScanOnce(ctx context.Context, wanted route.Routes, marksDeletes bool) (first Result, err error) {
 	var scans Scans
 	if walked := wanted.Filter(func(r *route.Route) bool { return r.Changed == "" || r.Take }); len(walked) > 0 || len(wanted) == 0 {
-		scans = f.scanRoutes(ctx, walked, marksDeletes, nil)
+		scans = f.scanRoutes(ctx, walked, marksDeletes, func(ctx context.Context, restart func() error, visit job.Visit) error {
+			return f.Job.WalkKeysWith(ctx, walked, job.WalkOptions{Restart: restart}, visit)
+		})
 	}
 	for _, r := range wanted {
 		if r.Changed != "" {
@@ -87,9 +90,12 @@ func (f *Finder) ScanOnce(ctx context.Context, wanted route.Routes, marksDeletes
 	return first, scans.Err()
 }
 
+// A keySource calls visit with all keys of the mappings of a scan, and restart before they come again.
+type keySource func(ctx context.Context, restart func() error, visit job.Visit) error
+
 // scanRoutes scans several mappings in one walk. An error of one mapping, such as a missing
 // right, does not hold up the others.
-func (f *Finder) scanRoutes(ctx context.Context, wanted route.Routes, marksDeletes bool, unmatched *route.UnmatchedKeys) Scans {
+func (f *Finder) scanRoutes(ctx context.Context, wanted route.Routes, marksDeletes bool, visitKeys keySource) Scans {
 	j, began := f.Job, time.Now()
 	scans := make([]tableScan, len(wanted))
 	c, err := f.Guard.CheckIntact(ctx, nil)
@@ -106,7 +112,7 @@ func (f *Finder) scanRoutes(ctx context.Context, wanted route.Routes, marksDelet
 			}
 			return nil
 		}
-		err = j.WalkKeysWith(ctx, wanted, job.WalkOptions{Restart: restart, Unmatched: unmatched}, func(i int, keys []string, _ float64) error {
+		err = visitKeys(ctx, restart, func(i int, keys []string, _ float64) error {
 			if s := &scans[i]; s.err == nil {
 				s.err = s.markChanged(ctx, keys)
 			}
@@ -160,7 +166,7 @@ func (s *tableScan) markChanged(ctx context.Context, keys []string) error {
 
 func (s *tableScan) digestValues(ctx context.Context, keys []string) (digests []ledger.Digest, err error) {
 	for len(keys) > 0 {
-		values, err := s.Job.Readers[s.route.Rank].ReadForScan(ctx, keys)
+		values, err := s.Job.Readers[s.route.Rank].ReadForScan(ctx, keys[:min(len(keys), source.MaxKeys)])
 		if err != nil {
 			return nil, err
 		}

@@ -11,16 +11,47 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 )
 
-// A scanner runs scans of a term beside its passes: on schedule, and when an operator asks for them.
+// A scanner runs scans of a term beside its passes, one at a time: on schedule, and when an operator asks for them.
 type scanner struct {
 	term     *Term
 	routes   route.Routes
-	follower *follower // nil if no mapping has Follow
+	follower *follower    // nil if no mapping has Follow
+	answered atomic.Int64 // the last request for a scan
+	isBusy   atomic.Bool  // a scan runs; it owns the fields below, which otherwise the dispatcher does
+
 	next     map[*route.Route]time.Time
+	rests    map[*route.Route]rest
 	failures map[*route.Route]int // in a row
 	isPaused bool                 // a halt or a load has stopped the last scans
-	answered atomic.Int64         // the last request for a scan
+	isLarge  bool                 // the last scans had more keys than a shared walk can keep for them
 	lastPass string               // the last request for a pass
+}
+
+// A rest is the time after the last scan of a mapping.
+type rest struct {
+	began   time.Time
+	ownPart time.Duration // what is not due to the walk, which costs no more if another mapping joins it
+}
+
+// newScanners returns a scanner for each mapping with Take, Changed or a fixed key, and one for all others. Those wait
+// only for Redis, and so keep pace with each other.
+func newScanners(t *Term, follower *follower) (scanners []*scanner) {
+	groups := make(map[*route.Route]*scanner)
+	for _, r := range t.Job.Routes.Scanned() {
+		var group *route.Route
+		if r.Take || r.Changed != "" || r.Mapper.Keys.IsFixed() {
+			group = r
+		}
+		if groups[group] == nil {
+			groups[group] = &scanner{
+				term: t, follower: follower,
+				next: make(map[*route.Route]time.Time), rests: make(map[*route.Route]rest), failures: make(map[*route.Route]int),
+			}
+			scanners = append(scanners, groups[group])
+		}
+		groups[group].routes = append(groups[group].routes, r)
+	}
+	return scanners
 }
 
 // planScan returns when a mapping has to be scanned, and records that time for the status.
@@ -33,21 +64,38 @@ func (s *scanner) planScan(r *route.Route) time.Time {
 	return due
 }
 
-// scanDue scans the mappings that are due, and reports the results.
-func (s *scanner) scanDue(ctx context.Context) {
-	j, request, wantsPass := s.term.Job, s.answered.Load(), false
-	if c, err := j.Ledger.ReadControl(ctx); err == nil { // a scan that is due reports the error
-		request, wantsPass, s.lastPass = c.ScanRequest(), c.LastPassRequest() != s.lastPass, c.LastPassRequest()
+// isInTrouble reports whether the next scan of a mapping is a new try.
+func (s *scanner) isInTrouble(r *route.Route) bool { return s.isPaused || s.failures[r] > 0 }
+
+// restOf returns how long a mapping rests between its last scan and the next one, or 0 before its first.
+func (s *scanner) restOf(r *route.Route) time.Duration {
+	if s.rests[r].began.IsZero() {
+		return 0
 	}
-	isRequested := request != s.answered.Load()
-	due := s.routes.Filter(func(r *route.Route) bool {
-		return !time.Now().Before(s.planScan(r)) || isRequested || (wantsPass && r.IsPolled && !r.Follow)
-	})
-	if len(due) == 0 {
-		return
+	return max(0, s.planScan(r).Sub(s.rests[r].began))
+}
+
+// earlyShare says how early a scan with a period of its own may be, to share a walk: by a tenth.
+const earlyShare = 10
+
+// mayJoin reports whether a mapping that is not due may use the walk of others, whose shortest rest was othersRest.
+// Without that, mappings with the same rhythm would drift apart, because their scans end at different times.
+func (s *scanner) mayJoin(r *route.Route, othersRest time.Duration) bool {
+	last, due := s.rests[r], s.planScan(r)
+	isPolling := (r.IsPolled || r.Follow) && due.Equal(s.next[r]) // it is scanned as often as Redis can bear
+	switch {
+	case last.began.IsZero() || s.isInTrouble(r):
+		return false
+	case isPolling && othersRest >= s.term.Job.Interval: // more frequent scans would defeat the interval
+		return time.Since(last.began) >= last.ownPart
 	}
-	began := time.Now()
-	scans := s.term.Scan(ctx, due, isRequested)
+	return time.Until(due) <= min(s.restOf(r), othersRest)/earlyShare
+}
+
+// scan does what the dispatcher has ordered, and reports the results.
+func (s *scanner) scan(ctx context.Context, o *order) {
+	scans := s.term.scanWith(ctx, o.due, o.isRequested, o.rider)
+	s.isLarge = o.rider != nil && o.rider.outcome.bytes > maxQueuedBytes
 	if ctx.Err() != nil {
 		return
 	}
@@ -59,9 +107,9 @@ func (s *scanner) scanDue(ctx context.Context) {
 		return
 	}
 	for i := range scans {
-		s.reportScan(&scans[i], began)
+		s.reportScan(&scans[i], o.began)
 	}
-	s.answered.Store(request)
+	s.answered.Store(o.request)
 	s.term.reportAnswered()
 }
 
@@ -89,7 +137,8 @@ func (s *scanner) reportScan(scan *tableScan, began time.Time) {
 		j.Log.Error("scan: too many keys have disappeared, so no row is deleted", "table", r.Name,
 			"gone", result.Gone, "of", result.Keys+result.Gone, "most", r.ScanDeletes)
 	}
-	s.next[r] = time.Now().Add(pause)
+	s.rests[r] = rest{began: time.Now(), ownPart: job.PollRest * (result.Took - scan.waited - scan.walked)}
+	s.next[r] = s.rests[r].began.Add(pause)
 	s.term.Report.RecordScan(result, err, s.next[r])
 	if r.Follow && err == nil {
 		s.follower.noteScan(r, began)

@@ -23,11 +23,12 @@ type takeScan struct {
 	idle    int
 }
 
-// maxTasksAhead is how far a take scan gets ahead of the consumer.
-const maxTasksAhead = 16
+// maxTasksAhead is how far a take scan gets ahead of the consumer: enough for the batch that is acknowledged, the one
+// that is written, and the one that is filled. The walk is further ahead.
+const maxTasksAhead = 3
 
 // scanToTake makes a take scan. One that an operator waits for also covers parked entries to retry, and all parcels.
-func (t *Term) scanToTake(ctx context.Context, r *route.Route, isRequested bool, unmatched *route.UnmatchedKeys) tableScan {
+func (t *Term) scanToTake(ctx context.Context, r *route.Route, isRequested bool, visitKeys keySource) tableScan {
 	j := t.Job
 	w := &takeScan{tableScan: tableScan{Finder: t.Finder, route: r, result: Result{Table: r.Name}}, term: t, began: time.Now(), shownAt: time.Now()}
 	restart := func() error { // the keys that are left in Redis come again
@@ -35,7 +36,7 @@ func (t *Term) scanToTake(ctx context.Context, r *route.Route, isRequested bool,
 		w.result.Keys, w.result.Ignored, w.result.WhyIgnored = 0, 0, ""
 		return err
 	}
-	err := j.WalkKeysWith(ctx, route.Routes{r}, job.WalkOptions{Restart: restart, Unmatched: unmatched}, func(_ int, keys []string, _ float64) error {
+	err := visitKeys(ctx, restart, func(_ int, keys []string, _ float64) error {
 		w.result.Keys += len(keys)
 		return w.submit(ctx, take.NewTask(r, keys))
 	})

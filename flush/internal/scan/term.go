@@ -3,14 +3,12 @@ package scan
 import (
 	"context"
 	"math"
-	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
-	"github.com/lockkeeper/lockkeeper/flush/internal/job"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 	"github.com/lockkeeper/lockkeeper/flush/internal/take"
-	"github.com/lockkeeper/lockkeeper/internal/backoff"
 )
 
 // A Term runs the scans of the active process, beside its passes.
@@ -23,6 +21,8 @@ type Term struct {
 	mu       sync.Mutex // orders the reports of answered requests
 	scanners []*scanner
 	counts   sync.Map // has the last unmatchedCount of each route
+
+	queuedBytes atomic.Int64 // of the keys that walks have found, and that no scan has fetched yet
 }
 
 // A Reporter tells the other processes of a job how its scans are.
@@ -52,40 +52,18 @@ type FollowState struct {
 // Start starts the scans of the mappings, and the follower. The first scan of each begins at once, because
 // the process that was active before may have missed one. stop waits until they have ended.
 //
-// Mappings share one walk, except for those with a fixed key or Changed, which need none, and those with Take, whose walk waits
-// for the database.
+// The scans that begin together share one walk. Each has a goroutine of its own, so that none waits for another one.
 func (t *Term) Start(ctx context.Context) (stop func()) {
 	follower := newFollower(t)
-	groups := make(map[*route.Route]*scanner)
-	for _, r := range t.Job.Routes.Scanned() {
-		var group *route.Route
-		if r.Take || r.Changed != "" || (r.IsPolled && r.Mapper.Keys.IsFixed()) {
-			group = r
-		}
-		if groups[group] == nil {
-			groups[group] = &scanner{term: t, follower: follower, next: make(map[*route.Route]time.Time), failures: make(map[*route.Route]int)}
-			t.scanners = append(t.scanners, groups[group])
-		}
-		groups[group].routes = append(groups[group].routes, r)
-	}
+	t.scanners = newScanners(t, follower)
 	ctx, cancel := context.WithCancel(ctx)
 	var scans sync.WaitGroup
 	if follower != nil {
 		scans.Go(func() { follower.listen(ctx) })
 		scans.Go(func() { follower.markReported(ctx) })
 	}
-	for _, sc := range t.scanners {
-		scans.Go(func() {
-			for ctx.Err() == nil {
-				sc.scanDue(ctx)
-				changed, pause := follower.whenChanged(), job.ControlInterval
-				for _, r := range sc.routes {
-					pause = min(pause, time.Until(sc.planScan(r)))
-				}
-				_ = backoff.Sleep(ctx, pause, changed) // the loop checks ctx
-			}
-		})
-	}
+	d := &dispatcher{term: t, follower: follower, scanEnded: make(chan struct{}, 1)}
+	scans.Go(func() { d.run(ctx) })
 	return func() {
 		cancel()
 		scans.Wait()
@@ -94,42 +72,46 @@ func (t *Term) Start(ctx context.Context) (stop func()) {
 
 // Scan scans one mapping with Take or Changed, or several others. isRequested says that an operator waits for the scan.
 func (t *Term) Scan(ctx context.Context, due route.Routes, isRequested bool) Scans {
-	r := due[0]
-	if r.Changed == "" {
-		return t.walk(ctx, due, isRequested)
+	walk := newSharedWalk(t)
+	var rider *rider
+	if t.needsKeys(due[0], isRequested) {
+		rider = walk.addRider(due, isRequested)
 	}
-	// A worker that has ended may have removed the marks of keys that it had not taken yet.
-	needsWalk := r.Take && (isRequested || time.Since(t.lastCount(r).at) >= DefaultRepairScan)
-	listed := t.scanListed(ctx, r)
-	if listed.err != nil || !needsWalk {
-		return Scans{listed}
-	}
-	t.Wake()
-	return t.walk(ctx, due, isRequested)
+	var walking sync.WaitGroup
+	defer walking.Wait()
+	walking.Go(func() { walk.run(ctx) })
+	return t.scanWith(ctx, due, isRequested, rider)
 }
 
-// walk is a scan that goes through all keys of the mappings.
-func (t *Term) walk(ctx context.Context, due route.Routes, isRequested bool) Scans {
-	var unmatched *route.UnmatchedKeys
-	if isRequested || slices.ContainsFunc(due, func(r *route.Route) bool { return time.Since(t.lastCount(r).at) >= countUnmatchedEvery }) {
-		unmatched = route.NewUnmatchedKeys(t.Job.Routes.Scanned(), due)
+// needsKeys reports whether a scan goes through all keys of a mapping. With Changed, that is only a repair: a worker
+// that has ended may have removed the marks of keys that it had not taken yet.
+func (t *Term) needsKeys(r *route.Route, isRequested bool) bool {
+	return r.Changed == "" || (r.Take && (isRequested || time.Since(t.lastCount(r).at) >= DefaultRepairScan))
+}
+
+// scanWith is Scan with the keys of a walk. rider is nil unless the scan needs keys.
+func (t *Term) scanWith(ctx context.Context, due route.Routes, isRequested bool, rider *rider) Scans {
+	if rider != nil {
+		defer rider.leave()
+	}
+	if due[0].Changed != "" {
+		listed := t.scanListed(ctx, due[0])
+		if listed.err != nil || rider == nil {
+			return Scans{listed}
+		}
+		t.Wake()
 	}
 	var scans Scans
 	if due[0].Take {
-		scans = Scans{t.scanToTake(ctx, due[0], isRequested, unmatched)}
+		scans = Scans{t.scanToTake(ctx, due[0], isRequested, rider.visitKeys)}
 	} else {
-		scans = t.scanRoutes(ctx, due, true, unmatched)
+		scans = t.scanRoutes(ctx, due, true, rider.visitKeys)
 	}
 	for i := range scans {
 		s := &scans[i]
-		if unmatched != nil && s.err == nil {
-			t.counts.Store(s.route, unmatchedCount{unmatched.Of(s.route), t.explainNoKeys(ctx, s, isRequested), time.Now()})
-		}
-		count := t.lastCount(s.route)
-		s.result.Unmatched, s.result.UnmatchedExample = count.Keys, count.Example
-		if s.result.Keys == 0 {
-			s.result.WhyNoKeys = count.whyNoKeys
-		}
+		s.walked = min(rider.outcome.took, s.result.Took)
+		s.waited = min(s.waited, s.result.Took-s.walked) // the walk goes on while the scan waits
+		t.addUnmatched(ctx, s, rider.outcome.unmatched, isRequested)
 	}
 	return scans
 }
@@ -141,23 +123,62 @@ type unmatchedCount struct {
 	route.Unmatched
 	whyNoKeys string
 	at        time.Time
+	hasKeys   bool // as of the last scan
 }
 
-// explainNoKeys looks for a similar key if a scan has found none. A mapping that has taken keys before is only idle.
-// A fixed key needs no walk otherwise, so it gets one only at first, and on request.
-func (t *Term) explainNoKeys(ctx context.Context, s *tableScan, isRequested bool) string {
+// prepareCount returns what counts the keys that fit no mapping during a walk, or nil if no count is due. It also looks
+// for keys that are similar to those of a pattern that has had none.
+func (t *Term) prepareCount(ctx context.Context, walked route.Routes, isRequested bool) *route.UnmatchedKeys {
+	outdated := walked.Filter(func(r *route.Route) bool { return time.Since(t.lastCount(r).at) >= countUnmatchedEvery })
+	if !isRequested && len(outdated) == 0 {
+		return nil
+	}
+	unmatched := route.NewUnmatchedKeys(t.Job.Routes.Scanned(), walked)
+	keyless := walked.Filter(func(r *route.Route) bool { return !r.Mapper.Keys.IsFixed() && !t.lastCount(r).hasKeys })
+	for _, r := range t.withoutIdle(ctx, keyless) {
+		unmatched.LookForSimilar(r)
+	}
+	return unmatched
+}
+
+// withoutIdle leaves out the mappings that have taken keys before: they have none only because they are idle.
+func (t *Term) withoutIdle(ctx context.Context, keyless route.Routes) route.Routes {
+	if !keyless.Takes() {
+		return keyless
+	}
+	c, err := t.Job.Ledger.ReadControl(ctx)
+	return keyless.Filter(func(r *route.Route) bool { return !r.Take || (err == nil && !c.HasFit(r.Name, r.Patterns)) })
+}
+
+// addUnmatched adds the count of a walk to the result of a scan, or else the last count.
+func (t *Term) addUnmatched(ctx context.Context, s *tableScan, unmatched *route.UnmatchedKeys, isRequested bool) {
+	count := t.lastCount(s.route)
+	if s.err == nil {
+		if unmatched != nil {
+			count = unmatchedCount{Unmatched: unmatched.Of(s.route), whyNoKeys: t.explainNoKeys(ctx, s, unmatched, isRequested), at: time.Now()}
+		}
+		count.hasKeys = s.result.Keys > 0
+		t.counts.Store(s.route, count)
+	}
+	s.result.Unmatched, s.result.UnmatchedExample = count.Keys, count.Example
+	if s.result.Keys == 0 {
+		s.result.WhyNoKeys = count.whyNoKeys
+	}
+}
+
+// explainNoKeys names a similar key if a scan has found none. A fixed key needs no walk otherwise, so it gets a short one
+// only at first, and on request.
+func (t *Term) explainNoKeys(ctx context.Context, s *tableScan, unmatched *route.UnmatchedKeys, isRequested bool) string {
 	r, last := s.route, t.lastCount(s.route)
 	switch {
 	case s.result.Keys > 0:
 		return ""
-	case r.Mapper.Keys.IsFixed() && !isRequested && !last.at.IsZero():
+	case !r.Mapper.Keys.IsFixed():
+		return unmatched.AdviceFor(r)
+	case !isRequested && !last.at.IsZero():
 		return last.whyNoKeys
-	}
-	if r.Take {
-		c, err := t.Job.Ledger.ReadControl(ctx)
-		if err != nil || c.HasFit(r.Name, r.Patterns) {
-			return ""
-		}
+	case len(t.withoutIdle(ctx, route.Routes{r})) == 0:
+		return ""
 	}
 	return t.Job.ExplainNoKeys(ctx, r)
 }

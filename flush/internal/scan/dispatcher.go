@@ -1,0 +1,151 @@
+package scan
+
+import (
+	"context"
+	"math"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/lockkeeper/lockkeeper/flush/internal/job"
+	"github.com/lockkeeper/lockkeeper/flush/internal/route"
+)
+
+// A dispatcher starts the scans of a term when they are due, so that those that need a walk share one.
+type dispatcher struct {
+	term      *Term
+	follower  *follower // nil if no mapping has Follow
+	scanEnded chan struct{}
+	running   sync.WaitGroup // the scans and their walks
+}
+
+// An order is what an idle scanner has to do next.
+type order struct {
+	scanner     *scanner
+	due         route.Routes
+	request     int64 // the last request for a scan
+	isRequested bool  // the scanner has not answered it yet
+	began       time.Time
+	rider       *rider // nil if the scan needs no keys
+}
+
+// run starts scans until ctx ends, and waits for them.
+func (d *dispatcher) run(ctx context.Context) {
+	defer d.running.Wait()
+	for ctx.Err() == nil {
+		orders := d.findDue(ctx)
+		d.addEarly(orders)
+		d.start(ctx, slices.DeleteFunc(orders, func(o *order) bool { return len(o.due) == 0 }))
+		d.awaitDue(ctx)
+	}
+}
+
+func (d *dispatcher) idleScanners() []*scanner {
+	return slices.DeleteFunc(slices.Clone(d.term.scanners), func(s *scanner) bool { return s.isBusy.Load() })
+}
+
+// findDue returns an order for each idle scanner. It may have no mappings.
+func (d *dispatcher) findDue(ctx context.Context) (orders []*order) {
+	if len(d.idleScanners()) == 0 {
+		return nil
+	}
+	c, err := d.term.Job.Ledger.ReadControl(ctx)
+	for _, s := range d.idleScanners() {
+		o := &order{scanner: s, request: s.answered.Load()}
+		wantsPass := false
+		if err == nil { // a scan that is due reports the error
+			o.request = c.ScanRequest()
+			wantsPass = c.LastPassRequest() != s.lastPass
+			s.lastPass = c.LastPassRequest()
+		}
+		o.isRequested = o.request != s.answered.Load()
+		o.due = s.routes.Filter(func(r *route.Route) bool {
+			return !time.Now().Before(s.planScan(r)) || o.isRequested || (wantsPass && r.IsPolled && !r.Follow)
+		})
+		orders = append(orders, o)
+	}
+	return orders
+}
+
+// sharesWalk reports whether the scans of an order would use the walk of the others.
+func (d *dispatcher) sharesWalk(o *order) bool {
+	r := o.scanner.routes[0]
+	return !r.Mapper.Keys.IsFixed() && !o.scanner.isLarge && d.term.needsKeys(r, o.isRequested)
+}
+
+// addEarly adds the mappings that are not due yet, but may use a walk that is. The tries of a scan that fails do not
+// make the others more frequent.
+func (d *dispatcher) addEarly(orders []*order) {
+	const noWalk = time.Duration(math.MaxInt64)
+	sharers := slices.DeleteFunc(slices.Clone(orders), func(o *order) bool { return !d.sharesWalk(o) })
+	shortestRest := noWalk
+	for _, o := range sharers {
+		for _, r := range o.due {
+			if !o.scanner.isInTrouble(r) {
+				shortestRest = min(shortestRest, o.scanner.restOf(r))
+			}
+		}
+	}
+	if shortestRest == noWalk {
+		return
+	}
+	for _, o := range sharers {
+		o.due = o.scanner.routes.Filter(func(r *route.Route) bool {
+			return slices.Contains(o.due, r) || o.scanner.mayJoin(r, shortestRest)
+		})
+	}
+}
+
+// start starts the scans, and then their walks. So a walk begins after the requests and the gaps that its scans answer.
+func (d *dispatcher) start(ctx context.Context, orders []*order) {
+	shared := newSharedWalk(d.term)
+	walks := []*sharedWalk{shared}
+	for _, o := range orders {
+		o.began = time.Now()
+		switch {
+		case d.sharesWalk(o):
+			o.rider = shared.addRider(o.due, o.isRequested)
+		case d.term.needsKeys(o.due[0], o.isRequested):
+			own := newSharedWalk(d.term)
+			walks = append(walks, own)
+			o.rider = own.addRider(o.due, o.isRequested)
+		}
+	}
+	for _, o := range orders {
+		o.scanner.isBusy.Store(true)
+		d.running.Go(func() {
+			o.scanner.scan(ctx, o)
+			o.scanner.isBusy.Store(false)
+			select {
+			case d.scanEnded <- struct{}{}:
+			default: // the dispatcher will look at all scanners
+			}
+		})
+	}
+	for _, walk := range walks {
+		d.running.Go(func() { walk.run(ctx) })
+	}
+}
+
+// awaitDue waits until a mapping of an idle scanner is due, or until it is time to look for requests.
+func (d *dispatcher) awaitDue(ctx context.Context) {
+	nextLook := time.Now().Add(job.ControlInterval)
+	for ctx.Err() == nil {
+		changed := d.follower.whenChanged()
+		pause := time.Until(nextLook)
+		for _, s := range d.idleScanners() {
+			for _, r := range s.routes {
+				pause = min(pause, time.Until(s.planScan(r)))
+			}
+		}
+		if pause <= 0 {
+			return
+		}
+		select {
+		case <-time.After(pause):
+		case <-changed:
+		case <-d.scanEnded:
+		case <-ctx.Done():
+		}
+	}
+}

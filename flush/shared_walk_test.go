@@ -1,0 +1,264 @@
+package flush_test
+
+import (
+	"context"
+	"fmt"
+	"iter"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/flush"
+	"github.com/lockkeeper/lockkeeper/internal/redistest"
+)
+
+// walkCounts say what walks have cost.
+type walkCounts struct {
+	walks, steps int
+	keys         int // that Redis has sent
+	mostBytes    int // of the keys of one step
+}
+
+// A walkCounter is a Conn that counts walks. On a cluster it does not see their steps.
+type walkCounter struct {
+	patientConn
+	mu     sync.Mutex
+	counts walkCounts
+}
+
+func (c *walkCounter) EvalSha(ctx context.Context, sha string, keys, args []string) (any, error) {
+	reply, err := c.patientConn.EvalSha(ctx, sha, keys, args)
+	c.note(keys, args, reply)
+	return reply, err
+}
+
+func (c *walkCounter) Eval(ctx context.Context, src string, keys, args []string) (any, error) {
+	reply, err := c.patientConn.Eval(ctx, src, keys, args)
+	c.note(keys, args, reply)
+	return reply, err
+}
+
+func (c *walkCounter) Scan(ctx context.Context, match string) iter.Seq2[string, error] {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.counts.walks++
+	return c.patientConn.Scan(ctx, match)
+}
+
+func (c *walkCounter) note(keys, args []string, reply any) {
+	page, _ := reply.([]any)
+	if len(keys) > 0 || len(args) < 2 || !strings.HasSuffix(args[1], "*") || page == nil {
+		return
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if args[0] == "0" {
+		c.counts.walks++
+	}
+	c.counts.steps++
+	c.counts.keys += len(page[2].([]any))
+	c.counts.mostBytes = max(c.counts.mostBytes, bytesOf(page[2]))
+}
+
+// reset returns the counts, and starts them again.
+func (c *walkCounter) reset() walkCounts {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	counts := c.counts
+	c.counts = walkCounts{}
+	return counts
+}
+
+// counterMappings returns mappings that take the keys a:{id}, b:{id} and so on into tables with these letters.
+func counterMappings(n int) (mappings []flush.Mapping) {
+	for i := range n {
+		name := string(rune('a' + i))
+		mappings = append(mappings, flush.Mapping{
+			Keys: name + ":{id}", Source: flush.Strings, Take: true, Table: name, Create: true,
+			Key:     []flush.Column{{Name: "id", Type: flush.Text}},
+			Columns: []flush.Column{{Name: "n", Type: flush.Int64, Merge: flush.Add}},
+		})
+	}
+	return mappings
+}
+
+// setKeys sets n keys with a prefix to 1.
+func (w *world) setKeys(prefix string, n int) {
+	w.t.Helper()
+	w.do("EVAL", "for i = 1, ARGV[2] do redis.call('SET', ARGV[1] .. i, 1) end", 0, prefix, n)
+}
+
+// runCountedWorker starts a worker, and waits for its first scans. With the interval of an hour, it scans only on request.
+func (w *world) runCountedWorker(interval time.Duration) *walkCounter {
+	w.t.Helper()
+	counter := &walkCounter{patientConn: w.conn}
+	engine := w.engine(counter, func(cfg *flush.Config) { cfg.Interval = interval })
+	locks := w.newLocks(lockkeeper.Config{Label: "counted"})
+	ctx, cancel := context.WithCancel(context.Background())
+	var running sync.WaitGroup
+	running.Go(func() { _ = engine.Run(ctx, locks) }) // it ends with the error of ctx
+	w.t.Cleanup(func() {
+		cancel()
+		running.Wait()
+	})
+	w.awaitStatus("all mappings are scanned", func(s flush.Status) bool {
+		return len(s.Members) == 1 && len(s.Members[0].Scans) == len(w.cfg.Mappings)
+	})
+	return counter
+}
+
+func (w *world) awaitScans() {
+	w.t.Helper()
+	w.succeeds(w.engine(w.conn, nil).AwaitScans(w.t.Context()))
+}
+
+// lastScan returns what the worker has last reported of a mapping.
+func (w *world) lastScan(table string) flush.ScanResult {
+	w.t.Helper()
+	scans := w.readStatus().Members[0].Scans
+	return scans[slices.IndexFunc(scans, func(scan flush.ScanResult) bool { return scan.Table == table })]
+}
+
+func TestAllKindsOfScansShareAWalk(t *testing.T) {
+	t.Parallel()
+	test := func(t *testing.T, rdb redis.UniversalClient) {
+		mappings := counterMappings(20)
+		mappings[2].Scan = time.Hour
+		mappings[3].KeepKeys = true
+		mappings[4].Changed = "changes"
+		w := newWorld(t, rdb, append(mappings, scannedPlayers())...)
+		w.do("SET", ":1:t:7", 1)
+		counter := w.runCountedWorker(time.Hour)
+		if walks := counter.reset().walks; walks != 1 {
+			t.Errorf("%d walks at the start, want 1", walks)
+		}
+		w.do("HSET", "player:1", "name", "Ann")
+		for _, m := range mappings[:5] {
+			w.do("INCRBY", m.Table+":1", 5)
+		}
+		w.awaitScans()
+		if walks := counter.reset().walks; walks != 1 {
+			t.Errorf("%d walks for a drain, want 1", walks)
+		}
+		for _, m := range mappings[:5] {
+			w.rows("SELECT id, n FROM "+m.Table, "1 5")
+		}
+		if scan := w.lastScan("player"); scan.Changed != 1 {
+			t.Errorf("%+v, want a changed key", scan)
+		}
+		if scan := w.lastScan("t"); !strings.Contains(scan.WhyNoKeys, `differs only by the prefix ":1:"`) {
+			t.Errorf("%+v, want the similar key", scan)
+		}
+	}
+	t.Run("one server", func(t *testing.T) { test(t, realRedis(t)) })
+	t.Run("a cluster", func(t *testing.T) {
+		skipIfShort(t, "the other tests that write a witness to each slot")
+		c := redistest.ClusterOf(t, redistest.StartCluster(t, 3, 0))
+		rdb := redis.NewClusterClient(&redis.ClusterOptions{Addrs: c.Addrs(), ContextTimeoutEnabled: true, ReadTimeout: watchdog, DialTimeout: watchdog})
+		t.Cleanup(func() { _ = rdb.Close() })
+		test(t, rdb)
+	})
+}
+
+func TestFollowedMappingsBeginWithOneWalk(t *testing.T) {
+	t.Parallel()
+	mappings := counterMappings(20)
+	for i := range mappings {
+		mappings[i].Follow = true
+	}
+	w := newWorld(t, realRedis(t), mappings...)
+	if walks := w.runCountedWorker(time.Hour).reset().walks; walks != 1 {
+		t.Errorf("%d walks, want 1", walks)
+	}
+}
+
+func TestFixedKeysNeedNoWalk(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t, realRedis(t), logQueue())
+	w.do("RPUSH", "log", "first")
+	counter := w.runCountedWorker(time.Hour)
+	w.do("RPUSH", "log", "second")
+	w.awaitScans()
+	w.rows(allLines, "first;second")
+	if walks := counter.reset().walks; walks != 0 {
+		t.Errorf("%d walks, want none", walks)
+	}
+}
+
+// The paused mapping has more keys than a walk keeps for it, so it is left behind, and has to find them again.
+func TestPausedBacklogHoldsUpNoOtherMapping(t *testing.T) {
+	t.Parallel()
+	const keys = 6000
+	mappings, prefix := counterMappings(2), strings.Repeat("a", 2000)
+	mappings[0].Keys = prefix + "{id}"
+	w := newWorld(t, realRedis(t), mappings...)
+	counter := w.runCountedWorker(time.Hour)
+	e := w.engine(w.conn, nil)
+	w.succeeds(e.Pause(t.Context(), flush.Pause{Table: "a", Reason: "a migration"}))
+	w.setKeys(prefix, keys)
+	counter.reset()
+	for look := 1; look <= 2; look++ {
+		w.setKeys("b:", 100)
+		w.succeeds(e.Now(t.Context()))
+		w.awaitRows("SELECT count(*), sum(n) FROM b", fmt.Sprint("100 ", 100*look))
+	}
+	if walks := counter.reset().walks; walks != 2 {
+		t.Errorf("%d walks for two looks", walks)
+	}
+	w.succeeds(e.Resume(t.Context(), "a"))
+	w.awaitScans()
+	w.rows("SELECT count(*), sum(n) FROM a", fmt.Sprint(keys, " ", keys))
+	if walks := counter.reset().walks; walks != 3 {
+		t.Errorf("%d walks, want one for the mapping that was left behind, and then one for the drain of each", walks)
+	}
+}
+
+func TestStepsOfAWalk(t *testing.T) {
+	t.Parallel()
+	const others = 44_000
+	w := newWorld(t, realRedis(t), counterMappings(20)...)
+	w.setKeys("a:", 100)
+	w.setKeys("other:", others)
+	counter := &walkCounter{patientConn: w.conn}
+	walk := func(patterns ...string) walkCounts {
+		t.Helper()
+		e := w.engine(counter, func(cfg *flush.Config) {
+			cfg.Mappings = counterMappings(len(patterns))
+			for i, pattern := range patterns {
+				cfg.Mappings[i].Keys, cfg.Mappings[i].Take = pattern, false
+				cfg.Mappings[i].Columns[0].Merge = ""
+			}
+		})
+		_, err := e.Resync(t.Context(), "", nil)
+		w.succeeds(err)
+		return counter.reset()
+	}
+	var twenty []string
+	for _, m := range w.cfg.Mappings {
+		twenty = append(twenty, m.Keys)
+	}
+	for _, c := range []struct {
+		patterns []string
+		keys     int
+	}{
+		{[]string{"a:{id}"}, 100},
+		{twenty, 100},
+		{[]string{"other:{id}:views", "{id}:likes", "a:{id}"}, 100},
+		{[]string{"other:{id}"}, others},
+	} {
+		w.do("DEL", w.keys().Dirty, w.keys().Versions)
+		if got := walk(c.patterns...); got.steps != 10 || got.keys != c.keys {
+			t.Errorf("%q: %+v, want 10 steps and %d keys", c.patterns, got, c.keys)
+		}
+	}
+	w.do("FLUSHALL")
+	w.setKeys("a:"+strings.Repeat("x", 1000), 5000)
+	if got := walk("a:{id}"); got.keys != 5000 || got.mostBytes > 600<<10 {
+		t.Errorf("long keys: %+v, want 5000 keys in steps of about 512 KiB", got)
+	}
+}
