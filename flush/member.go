@@ -96,6 +96,10 @@ type ScanResult struct {
 
 	// WhyNoKeys names a key that differs only by a prefix or by quotes, if the scan has found none that fits.
 	WhyNoKeys string `json:"why_no_keys,omitempty"`
+
+	// Advice recommends Follow for a mapping with Take and a pattern, if the worker rests for more than five intervals
+	// after this search. It is no sign of a fault. Processes of older versions leave it empty.
+	Advice string `json:"advice,omitempty"`
 }
 
 // parseMembers returns the processes, the active one first. It leaves out reports that it can't parse.

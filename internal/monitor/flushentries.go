@@ -135,6 +135,17 @@ func (s *Flush) UnmatchedNotes() (notes []string) {
 	return notes
 }
 
+// Advice returns a sentence for each mapping whose rows could arrive sooner. It has no effect on the state.
+func (s *Flush) Advice() (sentences []string) {
+	for _, scan := range s.Scans() {
+		if scan.Advice != "" {
+			sentences = append(sentences, scan.Table+": "+text.Line(scan.Advice))
+		}
+	}
+	slices.Sort(sentences)
+	return sentences
+}
+
 // DescribeUnmatched reports keys that begin like the pattern of a mapping, and fit no mapping.
 func DescribeUnmatched(table string, keys int, example string) string {
 	if keys == 1 {

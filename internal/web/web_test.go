@@ -8,6 +8,7 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -16,6 +17,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/adapters/goredisconn"
+	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/internal/monitor"
 	"github.com/lockkeeper/lockkeeper/internal/redistest"
 	"github.com/lockkeeper/lockkeeper/internal/web"
@@ -163,6 +165,20 @@ func TestPageSaysWhatIsKnown(t *testing.T) {
 			t.Errorf("%s has no %q, or has %q:\n%s", tt.path, tt.has, tt.lacks, body)
 		}
 	}
+}
+
+func TestPageShowsAdvice(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, nil)
+	holder, err := s.locks.Semaphore(flush.LockName("players"), 1, lockkeeper.WithTTL(time.Hour)).Try(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = holder.Release(t.Context()) }()
+	report := ` {"id":"a","label":"web-1","epoch":1,"ready":true,"scans":[{"table":"views","advice":"add follow: true"}]}`
+	s.redis.Do(t, "SET", "lockkeeper:flush:{players}:epoch", "1")
+	s.redis.Do(t, "HSET", "lockkeeper:flush:{players}:members", "a", strconv.FormatInt(time.Now().Add(time.Hour).UnixMicro(), 10)+report)
+	s.open("/flush/players").shows("Advice for views: add follow: true")
 }
 
 // TestHosts: a request with a foreign host name is refused, since another site can make its name

@@ -52,6 +52,7 @@ type Result struct {
 	Unmatched                    int
 	UnmatchedExample             string
 	WhyNoKeys                    string
+	Advice                       string
 }
 
 // A tableScan is one scan of one mapping.

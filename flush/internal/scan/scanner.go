@@ -3,6 +3,7 @@ package scan
 import (
 	"context"
 	"errors"
+	"fmt"
 	"sync/atomic"
 	"time"
 
@@ -128,6 +129,7 @@ func (s *scanner) reportScan(scan *tableScan, began time.Time) {
 	}
 	if err == nil {
 		s.failures[r] = 0
+		result.Advice = adviseFollow(r, pause, j.Interval)
 	} else {
 		j.Log.Warn("scan failed; the next one tries again", "table", r.Name, "error", err)
 		pause = min(pause, max(job.ControlInterval, result.Took)<<min(s.failures[r], 6))
@@ -143,4 +145,22 @@ func (s *scanner) reportScan(scan *tableScan, began time.Time) {
 	if r.Follow && err == nil {
 		s.follower.noteScan(r, began)
 	}
+}
+
+// lateIntervals is how many intervals the rest after a search may last until rows count as late.
+const lateIntervals = 5
+
+// adviseFollow returns advice if the searches of a mapping with Take make its rows late, or else "". A mapping with Scan
+// is as late as its owner wants, and one with Changed can't have Follow.
+func adviseFollow(r *route.Route, pause, interval time.Duration) string {
+	searches := r.Take && r.IsPolled && !r.Follow && r.Changed == "" && !r.Mapper.Keys.IsFixed()
+	if !searches || pause <= lateIntervals*interval {
+		return ""
+	}
+	mappings := "the mapping"
+	if len(r.Family) > 1 {
+		mappings = "each mapping"
+	}
+	return fmt.Sprintf("rows are late, because the worker rests %s after a search through all keys, to spare Redis: "+
+		"add follow: true to %s with the keys %q, and restart the workers", pause.Round(time.Millisecond), mappings, r.Mapper.Keys.Text)
 }

@@ -94,3 +94,22 @@ func TestUnmatchedKeys(t *testing.T) {
 		t.Errorf("a requested scan has not counted again:\n%s", out)
 	}
 }
+
+// TestAdviceToFollow: no machine searches 100,000 keys in a ninth of five intervals of 1 ms.
+func TestAdviceToFollow(t *testing.T) {
+	t.Parallel()
+	const rest = `source: string, take: true, create: true, key: {id: int64}, columns: {n: {type: int64, merge: add}}}` + "\n"
+	s := clitest.NewStage(t, "")
+	s.File = clitest.WriteFile(t, "players.yaml", "job: players\ninterval: 1ms\ndatabase: sqlite:"+s.Database+"\nmappings:\n"+
+		`  - {keys: "views:{id}", table: views, `+rest+`  - {keys: "likes:{id}", table: likes, scan: {every: 1h}, `+rest)
+	s.Migrated()
+	s.Server.Do(t, "EVAL", "for i = 1, 100000 do redis.call('SET', 'other:' .. i, 1) end", "0")
+	startActiveWorker(t, s)
+	s.Flush("drain").Want(t, cli.ExitOK, "is drained", "")
+	s.Flush("status").Want(t, cli.ExitOK, "advice  views: rows are late", "")
+	s.Flush("status", "--json").Want(t, cli.ExitOK, `add follow: true to the mapping with the keys \"views:{id}\"`, "")
+	s.Flush("status", "--check").Want(t, cli.ExitOK, "OK", "")
+	if out := s.Flush("status").Stdout; strings.Contains(out, "advice  likes") {
+		t.Errorf("a mapping with scan gets advice:\n%s", out)
+	}
+}

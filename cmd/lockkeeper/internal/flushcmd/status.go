@@ -129,6 +129,9 @@ func (s *jobStatus) lines(now time.Time) []string {
 	for _, note := range s.UnmatchedNotes() {
 		lines = append(lines, "note    "+note)
 	}
+	for _, advice := range s.Advice() {
+		lines = append(lines, "advice  "+advice)
+	}
 	if follow := s.Following(); follow != "" {
 		lines = append(lines, "follows "+follow)
 	}

@@ -99,7 +99,7 @@ func tables(o *monitor.Overview) (lines []string) {
 		})...)
 	}
 	for _, f := range o.Flushes {
-		for _, note := range f.UnmatchedNotes() {
+		for _, note := range append(f.UnmatchedNotes(), f.Advice()...) {
 			lines = append(lines, f.Job+": "+note)
 		}
 	}
