@@ -27,6 +27,7 @@ func compileMappings(mappings []Mapping) route.Routes {
 	for i, r := range all {
 		r.Family = all.Filter(func(other *route.Route) bool { return other == r || mappings[other.Rank].sharesKeysWith(&mappings[i]) })
 		r.Family[0].DeletesMissing = r.Family[0].DeletesMissing || r.DeletesEntries
+		r.FittingSets = all.FindFittingSets(r)
 	}
 	return all
 }

@@ -83,7 +83,7 @@ func (j *Job) WalkKeysWith(ctx context.Context, wanted route.Routes, o WalkOptio
 	}
 	indexOf := func(key string) int {
 		r, _ := j.Routes.Match(key)
-		if r == nil && !j.Routes.IsSetOfChanges(key) {
+		if r == nil && o.Unmatched != nil && !j.Routes.IsSetOfChanges(key) {
 			o.Unmatched.Add(key)
 		}
 		return slices.Index(walked, r)

@@ -31,6 +31,9 @@ type Route struct {
 	// Family has the routes that share the keys, this one among them. The first one finds and reads the keys.
 	Family Routes
 
+	// FittingSets are the job's sets of changes whose names fit the pattern. They are no keys of the mapping.
+	FittingSets []string
+
 	// The kind of the mapping follows from these facts, and from Mapper.ExactKey.
 	OwnsRows       bool // the rows of a key are deleted with it
 	WouldOwnRows   bool // it would if no other mapping made rows in its table
