@@ -58,6 +58,9 @@ func TestListedKeysWithoutThePrefixOfTheirClient(t *testing.T) {
 	w.do("HSET", "app:user:a", "name", "Ann")
 	w.do("HSET", "app:user:user:b", "name", "Bob")
 	w.do("SADD", "user:dirty", "user:a", "user:b")
+	if v := w.verify(flush.VerifyOptions{})["users"]; v.Pending != 2 || v.Differ != 0 {
+		t.Errorf("%+v, want two pending keys", v)
+	}
 	w.pass()
 	w.rows(allUsers, "a Ann;user:b Bob")
 }
@@ -121,6 +124,19 @@ func TestWrongSetOfChangesIsReported(t *testing.T) {
 	w.do("HSET", "user:2", "name", "Bob") // so user:1 was deleted
 	if result, err := e.Scan(t.Context(), "users"); err != nil || result.NothingFits || result.Changed != 1 {
 		t.Errorf("%+v, %v", result, err)
+	}
+}
+
+func TestPauseBeforeAFirstPassBlamesNoOtherJob(t *testing.T) {
+	t.Parallel()
+	m := carts()
+	m.Follow, m.Changed = false, "dirty"
+	w := newWorld(t, realRedis(t), m)
+	w.execAll("INSERT INTO cart (owner, sku, n) VALUES (1, 'a', 1), (2, 'a', 1)")
+	w.do("SADD", "dirty", 1, 2)
+	_, err := w.session().Pass(t.Context())
+	if err == nil || strings.Contains(err.Error(), "another job") || !strings.Contains(err.Error(), "are paused: missing: delete would delete 2 of the 2 rows") {
+		t.Error(err)
 	}
 }
 

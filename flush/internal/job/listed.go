@@ -3,7 +3,9 @@ package job
 import (
 	"context"
 	"fmt"
+	"strconv"
 
+	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
 )
@@ -40,4 +42,22 @@ func (j *Job) WalkListed(ctx context.Context, set string, visit func(Listed) err
 		}
 	}
 	return nil
+}
+
+// FindListed reports for each key of a mapping with Changed whether it is on its way from the set to its mark.
+func (j *Job) FindListed(ctx context.Context, r *route.Route, keys []string) ([]bool, error) {
+	isListed := make([]bool, len(keys))
+	for form := range r.MembersOf("") {
+		found, err := j.Ledger.FindListed(ctx, r.Changed, keys, func(key string) [3]string {
+			member := r.MembersOf(key)[form]
+			return [3]string{key, member, strconv.Quote(member)}
+		})
+		if err != nil {
+			return nil, err
+		}
+		for i := range found {
+			isListed[i] = isListed[i] || found[i]
+		}
+	}
+	return isListed, nil
 }

@@ -129,7 +129,7 @@ func (v *verifier) note(list ...Difference) {
 func (v *verifier) keyStates(ctx context.Context, keys []string) (states []ledger.KeyState, err error) {
 	var isListed []bool
 	if r := v.route; r.Changed != "" { // a key goes from the set to the marks, so the set comes first
-		isListed, err = v.Job.Ledger.FindListed(ctx, r.Changed, keys, r.MembersOf)
+		isListed, err = v.Job.FindListed(ctx, r, keys)
 		if err != nil {
 			return nil, err
 		}

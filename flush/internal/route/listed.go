@@ -1,7 +1,6 @@
 package route
 
 import (
-	"strconv"
 	"strings"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
@@ -36,7 +35,7 @@ func (all Routes) KeysOfMember(set, member string) (keys []string) {
 func (all Routes) addClientPrefix(r *Route, member string) string {
 	prefix, _ := r.keyEnds()
 	for end := 1; end < len(prefix); end++ {
-		if !strings.ContainsRune(":_-./", rune(prefix[end-1])) || !strings.HasPrefix(member, prefix[end:]) {
+		if !endsWord(prefix[end-1]) || !strings.HasPrefix(member, prefix[end:]) {
 			continue
 		}
 		if owner, _ := all.Match(prefix[:end] + member); owner == r {
@@ -46,11 +45,20 @@ func (all Routes) addClientPrefix(r *Route, member string) string {
 	return ""
 }
 
-// MembersOf returns the usual members that stand for a key of the mapping: the key, its id, and that id in quotes.
-func (r *Route) MembersOf(key string) [3]string {
+// endsWord reports whether the prefix of a client can end with a character.
+func endsWord(c byte) bool { return strings.IndexByte(":_-./", c) >= 0 }
+
+// MembersOf returns the usual members that stand for a key of the mapping: its id, the key, and the key without each
+// possible prefix of a client. All keys of the mapping have the same number. Each member may also be in quotes.
+func (r *Route) MembersOf(key string) []string {
 	prefix, suffix := r.keyEnds()
-	id := strings.TrimSuffix(strings.TrimPrefix(key, prefix), suffix)
-	return [3]string{key, id, strconv.Quote(id)}
+	members := []string{strings.TrimSuffix(strings.TrimPrefix(key, prefix), suffix), key}
+	for end := 1; end < len(prefix); end++ {
+		if endsWord(prefix[end-1]) {
+			members = append(members, strings.TrimPrefix(key, prefix[:end]))
+		}
+	}
+	return members
 }
 
 // keyEnds returns the texts before the first part of the pattern, and after the last.

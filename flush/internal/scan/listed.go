@@ -29,7 +29,7 @@ func (s *tableScan) markListed(ctx context.Context) error {
 	}
 	pauses := c.Pauses()
 	if !slices.ContainsFunc(j.Routes, func(other *route.Route) bool { return other.Changed == r.Changed && pauses[other.Name].Change == "" }) {
-		return fmt.Errorf("flush: the members stay in the set %q while its mappings are paused, since another job may need them", r.Changed)
+		return fmt.Errorf("flush: the members stay in the set %q while its mappings are paused: %s", r.Changed, pauses[r.Name].Reason)
 	}
 	s.hasFit = c.HasFit(r.Name, r.Patterns)
 	err = j.WalkListed(ctx, r.Changed, func(listed job.Listed) error {
