@@ -196,23 +196,18 @@ func (f *follower) markReported(ctx context.Context) {
 }
 
 func (f *follower) markKeys(ctx context.Context, r *route.Route, keys []string) error {
-	var gone []string
-	known := 0
-	for some := range slices.Chunk(keys, source.MaxKeys) {
-		result, err := f.term.Job.Ledger.MarkReported(ctx, r.Name, some, gonePolicy(r))
-		if result.Marked > 0 {
-			f.term.Wake()
-		}
-		if err != nil {
-			return err
-		}
-		gone, known = append(gone, result.Gone...), result.Known
+	result, err := f.term.Job.Ledger.MarkReported(ctx, r.Name, keys, gonePolicy(r))
+	if result.Marked > 0 {
+		f.term.Wake()
 	}
-	if gone == nil || !f.admitDeletes(r, len(gone), known) {
+	if err != nil {
+		return err
+	}
+	if len(result.Gone) == 0 || !f.admitDeletes(r, len(result.Gone), result.Known) {
 		return nil
 	}
 	defer f.term.Wake()
-	return f.markGone(ctx, r, gone)
+	return f.markGone(ctx, r, result.Gone)
 }
 
 // gonePolicy returns what becomes of a reported key that no longer exists.
