@@ -11,8 +11,9 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 )
 
-// maxVisitKeys is about how many keys of a mapping a scan gets at once: enough for the largest batch that grows by itself.
-const maxVisitKeys = 5000
+// visitKeysAtFirst is about how many keys of a mapping a scan gets at once: enough for the largest batch. A take scan gets
+// twice as many each time, as far as its share of bytes allows. On a cluster, one script then takes several keys of a slot.
+const visitKeysAtFirst = 5000
 
 // A rider gets the keys of one scan from a shared walk. Only the goroutine of that scan calls its methods.
 type rider struct {
@@ -51,7 +52,10 @@ func (r *rider) visitKeys(ctx context.Context, restart func() error, visit job.V
 // ride collects the deliveries of the walk, and passes them on in large parts. It also passes on what a failed walk has found.
 func (r *rider) ride(restart func() error, visit job.Visit) outcome {
 	defer r.leave()
-	parts := collector{visit: visit, keys: make([][]string, len(r.routes)), maxBytes: r.walk.shareBytes / 2}
+	parts := collector{
+		visit: visit, keys: make([][]string, len(r.routes)),
+		maxKeys: visitKeysAtFirst, maxBytes: r.walk.shareBytes / 2, grows: r.routes[0].Take,
+	}
 	bytes := 0
 	for {
 		d, end := r.walk.fetch(r)
@@ -75,7 +79,9 @@ func (r *rider) ride(restart func() error, visit job.Visit) outcome {
 // A collector joins small deliveries.
 type collector struct {
 	visit    job.Visit
+	maxKeys  int // of one mapping
 	maxBytes int
+	grows    bool       // maxKeys doubles whenever it is reached
 	keys     [][]string // by the index of their mapping
 	bytes    int
 }
@@ -83,8 +89,12 @@ type collector struct {
 func (c *collector) add(index int, d delivery) error {
 	c.keys[index] = append(c.keys[index], d.keys...)
 	c.bytes += d.bytes
-	if len(c.keys[index]) < maxVisitKeys && c.bytes < c.maxBytes {
+	isFull := len(c.keys[index]) >= c.maxKeys
+	if !isFull && c.bytes < c.maxBytes {
 		return nil
+	}
+	if isFull && c.grows {
+		c.maxKeys *= 2
 	}
 	return c.passOn()
 }

@@ -64,6 +64,9 @@ func (w *takeScan) submit(ctx context.Context, task *take.Task) error {
 	w.tasks = append(w.tasks, task)
 	w.term.Consumer.Submit(task)
 	w.term.Wake()
+	if task.Keys >= maxTasksAhead*visitKeysAtFirst { // this one is enough for all three
+		return w.awaitTasks(ctx, 1)
+	}
 	return w.awaitTasks(ctx, maxTasksAhead)
 }
 
