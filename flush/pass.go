@@ -34,7 +34,7 @@ type pendingBatch struct {
 	position  string // of Redis, after the values were read; "" if the batch has only taken items
 	stop      error  // why the batch must not be written, or nil
 	hasNext   bool   // there are probably more marks
-	isFull    bool   // only its size has limited the batch
+	isFull    bool   // a smaller size would have given it fewer rows
 	isUnsized bool   // a deferred constraint may need its rows in one transaction, however long that takes
 }
 
@@ -215,7 +215,7 @@ func (s *Session) readBatch(ctx context.Context, beingWritten []string, size int
 	if s.consumer != nil {
 		s.consumer.AcceptTasks()
 	}
-	page, err := e.job.Ledger.NextPage(ctx, len(beingWritten), size) // step 1
+	page, err := e.job.Ledger.NextPage(ctx, len(beingWritten), min(size, MaxBatch)) // step 1
 	if err != nil {
 		return nil, err
 	}
@@ -249,10 +249,11 @@ func (s *Session) readBatch(ctx context.Context, beingWritten []string, size int
 	if errors.Is(err, ErrPaused) {
 		b.stop, err = err, nil
 	}
-	hasFullPages := len(b.Pages) > 0 && 2*len(b.Rows) >= min(size, source.MaxItems)
-	b.isFull = (len(page.Marks) == size && !b.IsCut) || b.takings.Items >= size || hasFullPages
+	hasMoreMarks := len(page.Marks) == min(size, MaxBatch)
+	hasManyRows := 2*len(b.Rows) >= min(size, source.MaxItems) // otherwise large values have cut the batch
+	b.isFull = (hasMoreMarks && !b.IsCut) || (b.IsCut && hasManyRows) || b.takings.Items >= size
 	// Marks can have moved up meanwhile, so a batch that was read ahead may not be the last one.
-	b.hasNext = len(page.Marks) == size || b.IsCut || b.takings.IsBusy || len(beingWritten) > 0
+	b.hasNext = hasMoreMarks || b.IsCut || b.takings.IsBusy || len(beingWritten) > 0
 	return b, err
 }
 

@@ -11,6 +11,9 @@ import (
 // read returns a case that reads the values of len(plain) keys.
 func read(l *limits, what, kind string, fill, plain [][]string, fields ...string) benchCase {
 	args := []string{kind, strconv.Itoa(l.of(sourceDir, "MaxScriptBytes")), strconv.Itoa(l.of(sourceDir, "maxScriptElements"))}
+	if kind == "hash" || kind == "string" {
+		args[1] = strconv.Itoa(l.of(sourceDir, "maxFieldBytes"))
+	}
 	if fields == nil {
 		fields = []string{strconv.Itoa(l.of("flush", "defaultLimit"))}
 	}
@@ -46,10 +49,12 @@ func manyCases(l *limits) []benchCase {
 		return commands(chunk, func(i int) []string { return slices.Concat(before, []string{dataKey(i)}, after) })
 	}
 	columns := gather(nil, 50, func(i int) []string { return []string{"field_" + strconv.Itoa(i)} })
+	short := gather(nil, 20, func(i int) []string { return []string{columns[i], "1"} })
 	hashes := ofEach([]string{"HSET"}, []string{columns[0], "x"})
 	return []benchCase{
 		read(l, rig.Thousands(chunk)+" strings", "string", ofEach([]string{"SET"}, []string{"0123456789"}), ofEach([]string{"GET"}, nil)),
 		read(l, rig.Thousands(chunk)+" hashes that have one of "+rig.Thousands(len(columns))+" fields", "hash", hashes, ofEach([]string{"HMGET"}, columns), columns...),
+		read(l, rig.Thousands(chunk)+" hashes of 20 short fields", "hash", ofEach([]string{"HSET"}, short), ofEach([]string{"HMGET"}, columns[:20]), columns[:20]...),
 		read(l, rig.Thousands(chunk)+" hashes where the mapping has strings", "string", hashes, ofEach([]string{"TYPE"}, nil)),
 	}
 }

@@ -10,7 +10,7 @@ import (
 
 // markedBytesOf returns how many bytes of values a batch of marks reads. A worker needs some ten times as much: two
 // batches are under way, the driver copies one of them, and the collector runs when the heap has doubled.
-func markedBytesOf(batch int) int { return min(max(batch, source.MaxKeys)*1536, MaxBytes) }
+func markedBytesOf(batch int) int { return min(max(batch, source.MaxBulkKeys)*1536, MaxBytes) }
 
 // Fill reads the values for the marks of a batch, until they have enough bytes, and makes rows of them.
 func Fill(ctx context.Context, j *job.Job, b *Batch) error {

@@ -38,7 +38,7 @@ func (p *PageReader) Read(ctx context.Context, r *Redis, keyType string, keys []
 	}
 	maxItems := min(max(p.MaxItems, MaxKeys), MaxItems)
 	keys, remote := r.firstRun(keys[:min(len(keys), maxItems, MaxBulkKeys)])
-	if !remote {
+	if !remote || len(keys) == 1 {
 		return r.readPages(ctx, keyType, keys, cursors, maxItems)
 	}
 	keys = keys[:min(len(keys), p.budget.Width())]

@@ -17,8 +17,9 @@ import (
 // Reading a value costs Redis several times as much in a script as with a plain command. So scripts read only
 // small values. A large value is read with a plain command, if the Conn is a lockkeeper.Commander.
 const (
-	maxScriptElements = 1000     // a set, list or sorted set with more elements is large
-	largeValueBytes   = 64 << 10 // a value with so many bytes is large
+	maxScriptElements = 1000      // a set, list or sorted set with more elements is large
+	largeValueBytes   = 64 << 10  // a value with so many bytes is large
+	maxFieldBytes     = 320 << 10 // replaces MaxScriptBytes for hashes and strings, which cost less than elements
 )
 
 var readScript = loadScript("read")
@@ -156,7 +157,11 @@ func (r *Reader) readValueRound(ctx context.Context, keys []string, maxBytes int
 
 func (r *Reader) scriptArgs(maxBytes, maxElements int) []string {
 	m := r.Mapper
-	args := []string{m.Type, strconv.Itoa(min(maxBytes, MaxScriptBytes)), strconv.Itoa(maxElements)}
+	scriptBytes := MaxScriptBytes
+	if r.isOneValue() {
+		scriptBytes = maxFieldBytes
+	}
+	args := []string{m.Type, strconv.Itoa(min(maxBytes, scriptBytes)), strconv.Itoa(maxElements)}
 	if r.readsFields() {
 		return append(args, m.Fields...)
 	}
