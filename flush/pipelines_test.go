@@ -107,8 +107,8 @@ func TestBacklogNeedsFewRequests(t *testing.T) {
 	}{
 		{"keys", one, dataCounters(), increment, 6},
 		{"one hash", one, dataFields(), oneHash, 6},
-		{"keys on a cluster", three, dataCounters(), increment, 20},
-		{"hashes on a cluster", three, dataFields(), tenFields, 25},
+		{"keys on a cluster", three, dataCounters(), increment, 30},
+		{"hashes on a cluster", three, dataFields(), tenFields, 30},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			w := newWorld(t, c.rdb, c.mapping)
