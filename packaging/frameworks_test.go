@@ -24,7 +24,7 @@ import (
 )
 
 // frameworksPage is run by TestFrameworks, and not by TestDocuments.
-const frameworksPage = "docs/FLUSH-FRAMEWORKS.md"
+const frameworksPage = "docs/guides/frameworks.md"
 
 // A recipe is a section of that page. The texts of code go to the application in testdata/frameworks.
 type recipe struct {
