@@ -337,7 +337,7 @@ func explainLacking(p core.Primary, addr string) error {
 		return fmt.Errorf("%w: the replica %s does not have it", ErrNotReplicated, addr)
 	}
 	return fmt.Errorf("%w: the replica %s does not have it, and has no link to the primary; "+
-		"if that lasts, mend the link or set replica-priority 0 on that replica", ErrNotReplicated, addr)
+		"if that lasts, repair the link or set replica-priority 0 on that replica", ErrNotReplicated, addr)
 }
 
 // explainReplaced returns errReplaced, with the address of the replica that is being promoted unless that is "".

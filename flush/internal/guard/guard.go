@@ -129,7 +129,7 @@ func (g *Guard) LogHalt(wasHalted bool, err error) bool {
 			"or flush resume --accept-empty lets new keys replace them")
 		return true
 	case wasHalted && err == nil:
-		g.Job.Log.Info("the hold has ended")
+		g.Job.Log.Info("the halt has ended")
 		return false
 	}
 	return wasHalted

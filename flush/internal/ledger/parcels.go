@@ -190,7 +190,7 @@ func parseParcel(parcel string) ([]rows.Item, error) {
 		size, err := strconv.Atoi(word)
 		switch {
 		case err != nil || max(size, -1-size) > len(body):
-			return nil, fmt.Errorf("flush: a parcel on Redis is missing or damaged: %.40q", parcel)
+			return nil, fmt.Errorf("flush: a staged batch on Redis is missing or damaged: %.40q", parcel)
 		case size < 0:
 			items = rows.AppendItems(items, kind, key, slices.Clip(texts))
 			key, body, texts = body[:-1-size], body[-1-size:], texts[len(texts):]

@@ -152,7 +152,7 @@ func (t *tableLoader) encodePage(page [][]any) (units []*unit) {
 			t.result.Skipped++
 		case slices.ContainsFunc(parent, isUnreadable): // the database may take it for the same as a readable one
 			u.key.Key = r.Mapper.Keys.Text
-			t.refuse(u, "", fmt.Sprintf("the primary key %v does not have the types of the mapping, or their spelling: map it as text", parent))
+			t.refuse(u, "", fmt.Sprintf("the primary key %v does not have the types of the mapping, or their format: map it as text", parent))
 		case !t.leadsToRows(u):
 			t.result.Skipped++
 		default:

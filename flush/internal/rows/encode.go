@@ -68,7 +68,7 @@ func (m *Mapper) CheckEncoding() error {
 	for _, c := range m.columns[:m.keyWidth] {
 		switch isInName := c.origin == fromKeyPart || c.origin == fromNamePart || c.origin == fromName; {
 		case !c.Type.Kind.InKey():
-			return fmt.Errorf("the key column %q is a %s, which the application can spell in several ways", c.Name, c.Type)
+			return fmt.Errorf("the key column %q is a %s, which the application can write in several formats", c.Name, c.Type)
 		case !isInName && c.origin != fromDefault && (m.Type != SortedSet || c.origin == fromScore):
 			return fmt.Errorf("one entry can have left several rows, since the key column %q comes from its value", c.Name)
 		}

@@ -149,7 +149,7 @@ func (r *Redis) noteWait(err error) error {
 	case !errors.Is(err, replication.ErrCantWait):
 		return r.wrapError(err)
 	case r.cantWait.Swap(&err) == nil:
-		r.job.Log.Warn("a failover can bring back entries that are written; then the job holds", "error", err)
+		r.job.Log.Warn("a failover can bring back entries that are written; then the job halts", "error", err)
 	}
 	return nil
 }

@@ -116,7 +116,7 @@ func (t Type) hintTimestamp(s string, r Rules) string {
 	} else if _, err := toMoment(s, nil); err == nil {
 		return "use the type timestamp"
 	} else if _, err := t.toTimestamp(s, new(Calendar)); err == nil {
-		return "give the column a zone, such as zone: UTC, which also reads this spelling"
+		return "give the column a zone, such as zone: UTC, which also reads this format"
 	}
 	return r.offerType(hintAny)
 }

@@ -26,10 +26,10 @@ func checkDatabase(f *Facts) []Finding {
 		if d.AcceptEmpty != "" {
 			fix, command = "remove the entries that are written already and that an old snapshot has brought back, if any; then go on", d.AcceptEmpty
 		}
-		return bad(Serious, "the job was flushed into this database, but Redis has lost its data", "the job holds: it changes no row until you decide",
+		return bad(Serious, "the job was flushed into this database, but Redis has lost its data", "the job has halted: it changes no row until you decide",
 			"if --redis and --prefix are right, "+fix, command)
 	case d.AcceptRestored != "":
-		return bad(Serious, "Redis or the database has gone back in time", "the job holds: it takes nothing until you decide",
+		return bad(Serious, "Redis or the database has gone back in time", "the job has halted: it takes nothing until you decide",
 			"bring back the newer data; or accept that some entries are written twice or stay lost", d.AcceptRestored)
 	}
 	if d.Version == "" {

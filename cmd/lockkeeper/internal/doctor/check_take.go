@@ -74,7 +74,7 @@ func (f *Facts) takePersistence() []Finding {
 
 func (f *Facts) takeReplicas() (findings []Finding) {
 	const why = "a failover could bring back entries that are written; so a worker without the right pauses the mappings with take, or warns"
-	const risk = "a failover can bring back entries that are written, and then the job holds"
+	const risk = "a failover can bring back entries that are written, and then the job halts"
 	connected, _ := f.Info.number("connected_slaves")
 	switch grant := rights.Grant(f.User, []string{"+wait"}); {
 	case f.LacksWait && len(f.Replicas) > 0:
@@ -92,7 +92,7 @@ func (f *Facts) takeReplicas() (findings []Finding) {
 	for _, r := range f.Replicas {
 		if r.State != "online" || r.Lag > 10 {
 			findings = append(findings, bad(Warning, "the replica "+r.Address+" may not know what is taken",
-				"a failover to it brings back entries that are written, and then the job holds", "see its log")...)
+				"a failover to it brings back entries that are written, and then the job halts", "see its log")...)
 		}
 	}
 	return findings

@@ -270,7 +270,7 @@ func (f *Facts) findUnlinkedReplicas() (findings []Finding) {
 	for _, addr := range slices.Compact(slices.Sorted(slices.Values(views.Lacking(primary, false)))) {
 		findings = append(findings, bad(Serious, "the replica at "+addr+" has no link to the primary, but the Sentinels could still promote it",
 			"grants and renewals wait for that replica, so all work under locks stops",
-			"mend the link (the replica's log has the reason), or set replica-priority 0 on that replica")...)
+			"repair the link (the replica's log has the reason), or set replica-priority 0 on that replica")...)
 	}
 	return findings
 }

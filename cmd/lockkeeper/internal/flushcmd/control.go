@@ -84,12 +84,12 @@ func resumeCommand(a *cli.App) *cobra.Command {
 paused it. A mapping that Lockkeeper has paused by itself is tried again. If it was paused
 because it changes what its keys mean, resume accepts the change that flush status describes.
 
-If Redis has lost the job's data, or has started from an older snapshot, the job holds, and
+If Redis has lost the job's data, or has started from an older snapshot, the job halts, and
 resume alone exits with 1. flush load fills Redis from the rows. --accept-empty goes on without
 that: a counter that starts again at 1 then replaces the value in its row.
 
 If Redis or the database has gone back in time, for example to a backup, mappings with take
-hold, and resume alone exits with 1. With --accept-restored they go on: entries that are
+halt, and resume alone exits with 1. With --accept-restored they go on: entries that are
 back in Redis are written a second time, and those that the database has lost stay lost.`,
 		Example: `  lockkeeper flush resume -f players.yaml
   lockkeeper flush resume -f players.yaml --table player`,
@@ -106,7 +106,7 @@ back in Redis are written a second time, and those that the database has lost st
 func (c *console) resume(ctx context.Context, table string, acceptEmpty, acceptRestored bool) error {
 	switch {
 	case acceptRestored && (acceptEmpty || table != ""):
-		return cli.Usagef("--accept-restored is for the whole job, and for one kind of hold: leave out --table and --accept-empty")
+		return cli.Usagef("--accept-restored is for the whole job, and for one kind of halt: leave out --table and --accept-empty")
 	case acceptRestored:
 		return c.say(c.operated().AcceptRestored(ctx))
 	case acceptEmpty && table != "":

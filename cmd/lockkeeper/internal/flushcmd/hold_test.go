@@ -137,13 +137,13 @@ func TestLoad(t *testing.T) {
 	for flag, want := range map[string]string{"--prefer=both": `not "both"`, "--expire=-1s": "the shortest TTL", "--table=none": "none"} {
 		s.Flush("load", flag).Want(t, cli.ExitUsage, "", want)
 	}
-	s.Flush("load", "--dry-run", "--prefer=database").Want(t, cli.ExitOK, "would write 3 keys, and end the hold of players", "")
+	s.Flush("load", "--dry-run", "--prefer=database").Want(t, cli.ExitOK, "would write 3 keys, and end the halt of players", "")
 	if !maps.Equal(before, contents(s)) {
 		t.Error("a dry run or a refused load has changed Redis")
 	}
 
 	works(s).Says(holdLog)
-	s.Flush("load", "--table=tag", "--expire=1h").Want(t, cli.ExitOK, "holds until these tables are loaded: player\n", "")
+	s.Flush("load", "--table=tag", "--expire=1h").Want(t, cli.ExitOK, "stays halted until these tables are loaded: player\n", "")
 	wantReply(s, int64(2), "SCARD", "tags:1")
 	wantReply(s, int64(0), "EXISTS", "player:2")
 	if ttl := s.Redis.TTL(t.Context(), "tags:1").Val(); ttl <= 0 || ttl > time.Hour {
@@ -155,7 +155,7 @@ func TestLoad(t *testing.T) {
 	wantReply(s, int64(-1), "TTL", "player:2")
 	s.Flush("status", "--check").Want(t, cli.ExitFailed, "loaded so far: tag", "")
 
-	s.Flush("load", "--prefer=database").Want(t, cli.ExitOK, "has written 1 key; the hold of players has ended", "")
+	s.Flush("load", "--prefer=database").Want(t, cli.ExitOK, "has written 1 key; the halt of players has ended", "")
 	s.Flush("drain").Want(t, cli.ExitOK, "is drained", "")
 	wantPlayers(s, goodPlayers)
 	s.Flush("load").Want(t, cli.ExitOK, "has written 0 keys\n", "")

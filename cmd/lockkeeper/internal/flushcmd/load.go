@@ -25,7 +25,7 @@ func loadCommand(a *cli.App) *cobra.Command {
 		Use:   "load -f FILE",
 		Short: "Fill Redis from the rows, after it has lost its data",
 		Long: `Create the keys that Redis lacks from the rows of the database. If Redis has lost the job's
-data, the job holds; it goes on when all its tables are loaded. The workers may run: they wait
+data, the job halts; it goes on when all its tables are loaded. The workers may run: they wait
 for the load. The load changes no row, and you can interrupt and repeat it.
 
 A key that exists and differs from its rows is reported, and needs --prefer:
@@ -35,15 +35,16 @@ While the application runs, look with --dry-run first, and load once with --pref
 load also finds the keys that the application has changed since the first.
 
 Mappings with take or write: insert, and streams, need no load and are left out. A mapping
-whose keys do not follow from its rows is refused, and the job goes on holding. It also goes
-on holding while Redis has entries for take, because an old snapshot can have entries that are
+whose keys do not follow from its rows is refused, and the job stays halted. It also stays
+halted while Redis has entries for take, because an old snapshot can have entries that are
 written already: remove those, and run flush resume --accept-empty.
 
-The rows do not have TTLs, unmapped fields, or the spelling of values.
+The rows do not have TTLs, unmapped fields, or the original format of values.
 KEPT counts keys that differ and are flushed. SKIPPED counts rows that need no key: they have
 only NULL, or no key of the pattern leads to them.
 
-Exits with 0 if the tables are loaded, and with 1 if keys differ, can't be loaded, or keep the hold.`,
+Exits with 0 if the tables are loaded, and with 1 if keys differ, can't be loaded, or keep
+the job halted.`,
 		Example: `  lockkeeper flush load -f players.yaml --dry-run
   lockkeeper flush load -f players.yaml --prefer database
   lockkeeper flush load -f players.yaml --table player --expire 24h --json`,
@@ -154,9 +155,9 @@ func loadedLines(result flush.LoadResult) []string {
 }
 
 func (c *console) loadVerdict(result flush.LoadResult, dryRun bool) string {
-	verdict, ends, holds := "the load has written %s", "; the hold of %s has ended", "; %s holds until these tables are loaded: %s"
+	verdict, ends, holds := "the load has written %s", "; the halt of %s has ended", "; %s stays halted until these tables are loaded: %s"
 	if dryRun {
-		verdict, ends = "this was a dry run: a load would write %s", ", and end the hold of %s"
+		verdict, ends = "this was a dry run: a load would write %s", ", and end the halt of %s"
 	}
 	sum := sumOfLoaded(result.Tables)
 	verdict = fmt.Sprintf(verdict, text.Count(sum.Created+sum.Replaced, "key", "keys"))
@@ -175,7 +176,7 @@ func (c *console) undecided(sum *flush.Loaded, result flush.LoadResult) error {
 		return fmt.Errorf("%s: keep the rows with %s, or the keys with --prefer redis",
 			text.Count(sum.Differ, "key differs from its rows", "keys differ from their rows"), c.Command("load --prefer database"))
 	case result.Untaken != "" && result.Unloaded == nil:
-		return fmt.Errorf("a load does not end the hold of %s while Redis has entries to take; %s", c.Job, monitor.WayOutOfEmptiedWithTake(c.Command))
+		return fmt.Errorf("a load does not end the halt of %s while Redis has entries to take; %s", c.Job, monitor.WayOutOfEmptiedWithTake(c.Command))
 	case sum.IsComplete():
 		return nil
 	case result.Unloaded == nil:

@@ -117,7 +117,7 @@ func testMixedHold(t *testing.T, first, released clitest.Version) {
 	wantPlayers(s, goodPlayers)
 	p.Signal(syscall.SIGTERM)
 
-	s.Flush("load", "--prefer=database").Want(t, cli.ExitOK, "the hold of players has ended", "")
+	s.Flush("load", "--prefer=database").Want(t, cli.ExitOK, "the halt of players has ended", "")
 	released.Start(t, s.Args("run")...)
 	do(s, "player:1", "HINCRBY", "points", "1")
 	awaitPlayers(s, "Ann 1001,Bob 5")

@@ -50,7 +50,7 @@ var (
 	flushDirty       = describeFlush("dirty_keys", "Keys with changes that are not in the database.")
 	flushParked      = describeFlush("parked_keys", "Keys that can't be written to the database.")
 	flushPaused      = describeFlush("paused", "1 if the job is paused.")
-	flushEmptied     = describeFlush("emptied", "1 if the job holds, because Redis has lost its data.")
+	flushEmptied     = describeFlush("emptied", "1 if the job has halted, because Redis has lost its data.")
 	flushScanFails   = describeFlush("scan_failing", "1 if the last scan of a mapping has failed.")
 	flushRestored    = describeFlush("restored", "1 if the job takes nothing, because Redis or the database has gone back in time.")
 	flushBacklog     = describe("flush_backlog_entries", "Entries that a mapping with take is behind with, at least; missing without an active process.", "name", "table")
