@@ -5,5 +5,5 @@ package lockkeeper
 import "time"
 
 // sinceBoot is unknown on this system, so a lease does not age while the machine is suspended. See
-// docs/GUARANTEES.md.
+// docs/reference/guarantees.md.
 func sinceBoot() (time.Duration, bool) { return 0, false }

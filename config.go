@@ -85,7 +85,7 @@ type Config struct {
 	// A grant, a renewal and the claim of a tick then count only when every replica that the Sentinels
 	// could promote has them. That costs each hold a round trip, and one more request in the background.
 	// A silent replica holds up new grants until the Sentinels notice it, for 5 s at most. If a right is
-	// missing (docs/PROTOCOL.md), the client works without this protection, and Logger gets one warning.
+	// missing (docs/operations/redis.md#rights), the client works without this protection, and Logger gets one warning.
 	Sentinel *Sentinel
 
 	// Replicas is how many replicas must have a lock, or the claim of a tick, before it counts: see

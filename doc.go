@@ -19,7 +19,7 @@
 //
 // Besides [Client.Mutex] there are [Client.Semaphore], [Client.Shared] for readers, and [Client.All] for
 // several names at once. [Lease.Pass] lets another process finish the work, and [Lease.Exec] makes a
-// write in Redis that only the present holder can make. docs/LIBRARY.md is the guide.
+// write in Redis that only the present holder can make. docs/guides/library.md is the guide.
 //
 // # What is promised
 //

@@ -3,7 +3,7 @@ package lockkeeper
 import "strconv"
 
 // A Fence is the number of one hold. For one name it grows from hold to hold, as long as the server
-// keeps its memory or its clock does not go back. docs/GUARANTEES.md covers the other cases. The zero
+// keeps its memory or its clock does not go back. docs/reference/guarantees.md covers the other cases. The zero
 // value is no fence, and is refused wherever one is needed.
 type Fence uint64
 

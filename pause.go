@@ -25,7 +25,7 @@ type pauseKeys struct {
 }
 
 // pauseKeyHead returns the text before the number, which ends a hash tag. The key matches the patterns
-// that docs/PROTOCOL.md lists for the prefix.
+// that docs/operations/redis.md#rights lists for the prefix.
 func pauseKeyHead(prefix string) string {
 	if strings.ContainsAny(prefix, "{}") {
 		return prefix + "{"

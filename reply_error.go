@@ -48,7 +48,7 @@ var advice = map[string]string{
 	"ASK":         "this is one node of a cluster: use a cluster client",
 	"NOAUTH":      "the server wants a password: set it in the client's options or the URL",
 	"WRONGPASS":   "user name or password is wrong, or the user is off",
-	"NOPERM":      "the ACL user lacks a right: docs/PROTOCOL.md lists the commands, keys and channels",
+	"NOPERM":      "the ACL user lacks a right: docs/operations/redis.md#rights lists the commands, keys and channels",
 	"DENIED":      "protected mode: set a password, or bind the server to an address on purpose",
 	"CROSSSLOT":   "keys of one name in two cluster slots: this is a bug in Lockkeeper",
 	"WRONGTYPE":   "another program uses a key of this name: choose another name or prefix",

@@ -8,5 +8,5 @@
 // Everybody who reaches the page may look, also at the output of runs, so let the program ask for a
 // password first. [WithUser] names the user, and allows changes; a user who may not act then sees no
 // output. The manual lists the paths, of which only /metrics is missing:
-// https://github.com/lockkeeper/lockkeeper/blob/main/docs/SERVE.md
+// https://github.com/lockkeeper/lockkeeper/blob/main/docs/operations/monitoring.md
 package dashboard

@@ -106,7 +106,7 @@ func checkJob(job string) error {
 }
 
 // FurtherCommands returns the Redis commands that a worker needs for valid mappings, beyond those that
-// docs/PROTOCOL.md lists for every worker. The names are in lower case.
+// docs/operations/redis.md#rights lists for every worker. The names are in lower case.
 func FurtherCommands(mappings []Mapping) (commands []string) {
 	if slices.ContainsFunc(mappings, func(m Mapping) bool { return m.Check() != nil }) {
 		return nil

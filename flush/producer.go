@@ -22,7 +22,7 @@ var markScript = script.New(markSource)
 
 // MarkScript returns the source of the script that writes and marks in one step, for
 // producers in any language. Call it with EVAL and the four keys of Keys.Mark. Its header
-// describes the arguments; docs/FLUSH.md has examples.
+// describes the arguments; docs/guides/flush.md#the-script has examples.
 func MarkScript() string { return markSource }
 
 // A Producer changes keys on Redis and marks them, in one atomic step and one

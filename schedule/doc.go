@@ -55,5 +55,5 @@
 // Redis keeps two small keys for a job beside its lock, in the same cluster slot: a hash, and a list of its
 // last runs. They expire 90 days after the last process. If Redis loses them, live processes restore which
 // ticks have run. A schedule also has a hash for its processes, and one for the output of its runs.
-// docs/PROTOCOL.md describes the keys, and docs/SCHEDULE.md the rights needed.
+// docs/internals/protocol.md describes the keys, and docs/operations/redis.md#rights the rights needed.
 package schedule

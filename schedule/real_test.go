@@ -13,7 +13,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/redistest"
 )
 
-// rights are the rights that docs/SCHEDULE.md lists.
+// rights are the rights that docs/operations/redis.md#rights lists.
 const rights = "~lockkeeper:* ~{lockkeeper:* resetchannels &lockkeeper:wake:* -@all " + lockRights + " " + moreRights
 
 const (

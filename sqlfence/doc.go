@@ -11,7 +11,8 @@
 // ([Claim.Check]), under the row's lock. So accepted writes happen in the order of the claims, and each
 // was computed from the latest accepted state. That holds for any fences, also for duplicates and for a
 // counter that went backwards. If a claim is refused while the lock is still held, Claim repairs the
-// counter from the row and claims again. docs/GUARANTEES.md sums up the proof and an exhaustive check.
+// counter from the row and claims again. docs/reference/guarantees.md says what a claim promises,
+// and docs/internals/testing.md#why-the-claim-works sums up the proof and an exhaustive check.
 //
 //	store, err := sqlfence.New(db, sqlfence.SQLite)
 //	err = locks.Mutex("report").Do(ctx, func(ctx context.Context, lease *lockkeeper.Lease) error {

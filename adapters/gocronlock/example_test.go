@@ -79,7 +79,7 @@ func ExampleElector() {
 	// <nil>
 }
 
-// start is the example in docs/GOCRON.md and in the package's documentation.
+// start is the example in docs/guides/library.md and in the package's documentation.
 func start(locks *lockkeeper.Client, report func()) (gocron.Scheduler, error) {
 	locker := gocronlock.NewLocker(locks)
 	scheduler, err := gocron.NewScheduler(gocron.WithDistributedLocker(locker))

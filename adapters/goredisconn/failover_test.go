@@ -18,7 +18,8 @@ import (
 )
 
 // TestSlowSentinel: on a slow network it takes a second to ask a Sentinel and to connect. The client must
-// not take that for silence, and leave one Sentinel after the other. docs/SERVERS.md has this DialTimeout for slow networks.
+// not take that for silence, and leave one Sentinel after the other. docs/operations/redis.md has this
+// DialTimeout for slow networks.
 func TestSlowSentinel(t *testing.T) {
 	t.Parallel()
 	s := redistest.StartSentinel(t)

@@ -61,7 +61,7 @@ func TestTopologies(t *testing.T) {
 		}
 		d.calm()
 		d.refusals(s.Servers[0].Addr(), s.Sentinels[0].Addr())
-		for _, sentinel := range s.Sentinels { // the rights that docs/PROTOCOL.md lists
+		for _, sentinel := range s.Sentinels { // the rights that docs/operations/redis.md#rights lists
 			sentinel.Do(t, strings.Fields("ACL SETUSER locks on >secret resetchannels &* -@all "+
 				"+hello +ping +subscribe +sentinel|get-master-addr-by-name +sentinel|sentinels +sentinel|master +sentinel|ckquorum")...)
 		}
@@ -112,7 +112,7 @@ func TestTopologies(t *testing.T) {
 	})
 }
 
-// A cluster of Valkey 9 can have numbered databases (topics/cluster-spec.md in valkey-io/valkey-doc). Other clusters
+// A cluster of Valkey 9 can have numbered databases (topics/cluster-spec in valkey-io/valkey-doc). Other clusters
 // refuse the number. LOCKKEEPER_REDIS_SERVER decides which of the two this test sees.
 func TestClusterWithADatabaseNumber(t *testing.T) {
 	t.Parallel()

@@ -8,7 +8,7 @@ import (
 )
 
 // besides are the names of all keys that are not locks, without their prefix, and the type of
-// each; see docs/PROTOCOL.md, docs/SCHEDULE.md and docs/GOCRON.md.
+// each; see docs/internals/protocol.md.
 var besides = []struct {
 	name *regexp.Regexp
 	kind string

@@ -226,7 +226,7 @@ func (s *Flush) describePausedMappings() *State {
 // deniedRight matches the codes of PostgreSQL, MariaDB and MySQL for a missing right. The message can be in any language.
 var deniedRight = regexp.MustCompile(`SQLSTATE 42501|Error (1142|1143|1370)\b`)
 
-const grantRedisRights = "give the user the rights that docs/PROTOCOL.md lists"
+const grantRedisRights = "give the user the rights that docs/operations/redis.md#rights lists"
 
 // suggestRepair returns the remedy for a mapping that the worker has paused. It goes by what the servers have said.
 func (s *Flush) suggestRepair(reason string) string {

@@ -1,6 +1,7 @@
 package main
 
-// This file has the code with which docs/LIBRARY.md moves from another lock library, and runs it beside that library.
+// This file has the code with which docs/reference/library.md moves from another lock library, and runs it beside
+// that library.
 
 import (
 	"context"

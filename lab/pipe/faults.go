@@ -58,7 +58,7 @@ var ofProcesses = []kind{
 	closes, slow, stopped, restarted, noScripts, setBack,
 }
 
-// outOfModel are the kinds that break an assumption of GUARANTEES.md.
+// outOfModel are the kinds that break an assumption of docs/reference/guarantees.md.
 var outOfModel = []kind{emptied, flushed, evicted, failover, setForward, hurried}
 
 // ofPause are those of them after which a FailoverPause still allows only one holder.

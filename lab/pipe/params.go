@@ -23,7 +23,7 @@ type params struct {
 	roomWithin time.Duration   // in which a sharer at the head of a line must get a free slot; 0 is any time
 	faults     int
 	ofRequests int    // the percentage of faults that hit one request
-	lossy      bool   // some faults break an assumption of GUARANTEES.md
+	lossy      bool   // some faults break an assumption of docs/reference/guarantees.md
 	halves     bool   // some calls ask for half of the lock's TTL
 	drift      int    // by how many thousandths the server's clock is too fast, or too slow if negative
 	flaw       flaw   // in the use of the database

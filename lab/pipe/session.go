@@ -288,7 +288,7 @@ func kindOfScript(args []string) string {
 	return scriptOf(keys, rest)
 }
 
-// scriptOf recognizes a script by the form of its keys and arguments, which docs/PROTOCOL.md describes. It
+// scriptOf recognizes a script by the form of its keys and arguments, which docs/internals/protocol.md describes. It
 // returns "" for a script that changes no hold.
 func scriptOf(keys, args []string) string {
 	switch {

@@ -17,7 +17,7 @@ type grant struct {
 	left  time.Duration // until it ends
 }
 
-// grants returns the holds of a lock by their owners, see docs/PROTOCOL.md.
+// grants returns the holds of a lock by their owners, see docs/internals/protocol.md.
 func (s *server) grants(lock string) map[string]grant {
 	value, _ := s.memory.Get(lock)
 	part := strings.SplitN(value, ":", 5) // lk1 OWNER FENCE SINCE LABEL

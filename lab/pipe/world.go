@@ -60,7 +60,7 @@ type history struct {
 // A Result is the result of one history.
 type Result struct {
 	Seed       uint64
-	Lossy      bool // a fault broke an assumption of GUARANTEES.md
+	Lossy      bool // a fault broke an assumption of docs/reference/guarantees.md
 	Broken     bool // two processes believed at the same time that they had a lock
 	Operations int  // calls for a lock, and releases
 	Requests   int  // that run a script

@@ -17,7 +17,7 @@ type violation struct {
 	name   string // of the lock; "" is none
 	at     int64
 	text   string
-	// announced says that a failover explains the violation, as docs/GUARANTEES.md announces.
+	// announced says that a failover explains the violation, as docs/reference/guarantees.md announces.
 	announced bool
 }
 

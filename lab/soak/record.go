@@ -32,7 +32,7 @@ const (
 )
 
 // A recorder is a Conn that writes down each request before it is sent, and each answer before
-// the client gets it. It knows the scripts by their keys and arguments, as docs/PROTOCOL.md lists
+// the client gets it. It knows the scripts by their keys and arguments, as docs/internals/protocol.md lists
 // them.
 //
 // Now and then it is a fault itself: it runs a renewal or a release once more, some time later,
@@ -309,7 +309,7 @@ func digits(reply any) uint64 {
 	return n
 }
 
-// hear writes down that the lock was handed to an owner, see docs/PROTOCOL.md.
+// hear writes down that the lock was handed to an owner, see docs/internals/protocol.md.
 func (r *recorder) hear(payload string) {
 	part := strings.SplitN(payload, ":", 7) // g lk1 OWNER FENCE SINCE OTHERS KEY
 	if len(part) == 7 && part[0] == "g" {

@@ -52,6 +52,7 @@ tests:
             exp_annotations:
               summary: The job report of nightly has failed, or has not succeeded for two of its intervals
               description: "See what it said: lockkeeper schedule history nightly/report"
+              runbook_url: https://github.com/lockkeeper/lockkeeper/blob/main/docs/reference/schedule.md#when-a-run-fails
       - alertname: LockkeeperRedisEmptied
         eval_time: 0s # at once
         exp_alerts:
@@ -59,6 +60,7 @@ tests:
             exp_annotations:
               summary: Redis has lost the data of players, and the job changes no row until you decide
               description: "Fill Redis from the rows: lockkeeper flush load -f FILE. Or let new keys replace their rows: lockkeeper flush resume --accept-empty -f FILE"
+              runbook_url: https://github.com/lockkeeper/lockkeeper/blob/main/docs/operations/flush.md#when-redis-loses-its-data
       - alertname: LockkeeperScanFailing
         eval_time: 45s # the next scan may succeed
         exp_alerts: []

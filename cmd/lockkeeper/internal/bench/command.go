@@ -131,7 +131,7 @@ func explainBench(s *cli.Server, err error) error {
 		return errors.New("interrupted before the end: what was measured is not complete")
 	case errors.As(err, &rights):
 		if rights.Err == nil { // otherwise, rights.Err already refers to that page
-			err = fmt.Errorf("%w; docs/PROTOCOL.md lists all that locks need", err)
+			err = fmt.Errorf("%w; docs/operations/redis.md#rights lists all that locks need", err)
 		}
 		return cli.Unavailable(fmt.Errorf("the Redis server at %s refuses: %w", s.Address, err))
 	}

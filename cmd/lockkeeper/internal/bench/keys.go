@@ -8,7 +8,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/core"
 )
 
-// Scripts for the keys of locks, see docs/PROTOCOL.md. A release deletes the lock's own key, but the fence
+// Scripts for the keys of locks, see docs/internals/protocol.md. A release deletes the lock's own key, but the fence
 // counter would stay for an hour.
 const (
 	deleteKeys   = "for i = 1, #KEYS do redis.call('DEL', KEYS[i]) end return #KEYS"

@@ -1,5 +1,5 @@
 // Package config reads the files that describe a flush and a schedule. That of a schedule is in
-// docs/SCHEDULE.md; this is that of a flush:
+// docs/reference/schedule.md; this is that of a flush:
 //
 //	job: players                  # names the job; all its processes use the same
 //	database: sqlite:players.db   # or LOCKKEEPER_DATABASE in the environment
@@ -31,7 +31,7 @@
 //	        scale: round          # too many digits after the point: error or round
 //	      note: {type: text, invalid: replace} # what is not UTF-8: park or replace
 //
-// docs/FLUSH-FILE.md has the further settings, for counters, queues and existing tables.
+// docs/reference/flush-file.md has the further settings, for counters, queues and existing tables.
 //
 // The types are those of package flush. Defaults and the texts in nulls count as they are written,
 // whatever YAML would make of them: 007 is not 7.

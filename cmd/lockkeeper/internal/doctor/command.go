@@ -41,7 +41,8 @@ that fixes it. With the file of a flush, the doctor also checks the rights of th
 database; with the file of a schedule, or a crontab, the rights of the schedule.
 
 The doctor changes nothing on Redis, and takes about a second. It says so if it may not read
-something, such as the settings of a managed service. docs/DOCTOR.md lists the checks.
+something, such as the settings of a managed service.
+docs/operations/redis.md#doctor lists the checks.
 
 Exits with 0 if no problem is serious, with 1 if one is, and with 69 if Redis can't be reached.`,
 		Example: `  lockkeeper doctor

@@ -8,5 +8,5 @@
 // the facts to findings. A fact that could not be read has its zero value. A check that lacks its
 // facts returns no finding, so it neither complains nor says that all is well.
 //
-// docs/DOCTOR.md lists the checks, and a test compares the list.
+// docs/operations/redis.md#doctor lists the checks, and a test compares the list.
 package doctor

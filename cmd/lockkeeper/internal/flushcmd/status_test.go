@@ -78,7 +78,7 @@ func TestStates(t *testing.T) {
 			s.Pauses = []flush.Pause{p}
 		},
 			[]string{"MAPPING PAUSED: table tag was paused by ana 5m0s ago: flush: Redis: ERR The user executing the script can't run this command (the worker tries it again by itself); " +
-				"give the user the rights that docs/PROTOCOL.md lists"}},
+				"give the user the rights that docs/operations/redis.md#rights lists"}},
 		{"nobody", func(s *testStatus) { s.lock, s.Members, s.Dirty, s.Oldest = lockkeeper.State{}, nil, 2, time.Minute },
 			[]string{"NO ACTIVE PROCESS: 2 keys wait, the oldest for 1m0s; start one: lockkeeper flush run -f p.yaml"}},
 		{"only the dead", func(s *testStatus) {

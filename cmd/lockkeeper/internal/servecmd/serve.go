@@ -34,7 +34,8 @@ no file.
   /check/flush/JOB?max_age=60s   the same for a flush
   /check/lock/NAME               200 if the lock is held; with ?held=false, if it is free
   /metrics                       for Prometheus
-  /api/v1/status                 everything as JSON; docs/SERVE.md lists the other paths
+  /api/v1/status                 everything as JSON; docs/reference/json-and-metrics.md
+                                 lists the other paths
 
 Without --users, every client may look, so --listen takes only addresses that no other machine
 can reach. From another machine, use a tunnel: ssh -L 7575:127.0.0.1:7575 HOST
