@@ -19,19 +19,18 @@ import (
 )
 
 // workerRights returns the rights that a worker needs besides those of a lock client, as listed in
-// docs/PROTOCOL.md.
+// docs/operations/redis.md.
 func workerRights(t *testing.T) []string {
 	t.Helper()
-	text, err := os.ReadFile("../docs/PROTOCOL.md")
+	text, err := os.ReadFile("../docs/operations/redis.md")
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, after, found := strings.Cut(string(text), "A flush worker needs")
-	list := regexp.MustCompile("`(~[^`]*)`[^`]*`((?:\\+[a-z]+ ?)+)`").FindStringSubmatch(after)
-	if !found || list == nil {
-		t.Fatal("PROTOCOL.md does not say what a worker needs")
+	rule := regexp.MustCompile(`(?m)^ACL SETUSER locks (~player:.*)$`).FindSubmatch(text)
+	if rule == nil {
+		t.Fatal("docs/operations/redis.md does not say what a worker needs")
 	}
-	return append([]string{list[1]}, strings.Fields(list[2])...)
+	return strings.Fields(string(rule[1]))
 }
 
 // lockRights are the rights among them that every lock client has.

@@ -12,17 +12,17 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/redistest"
 )
 
-// The user in docs/PROTOCOL.md has enough rights for a client with the documented options. Without
+// The user in docs/operations/redis.md has enough rights for a client with the documented options. Without
 // DisableCache, rueidis sends CLIENT TRACKING to each server.
 func TestDocumentedUser(t *testing.T) {
 	t.Parallel()
-	protocol, err := os.ReadFile("../../docs/PROTOCOL.md")
+	page, err := os.ReadFile("../../docs/operations/redis.md")
 	if err != nil {
 		t.Fatal(err)
 	}
-	rule := regexp.MustCompile(`(?m)^ACL SETUSER locks .*$`).FindString(string(protocol))
+	rule := regexp.MustCompile(`(?m)^ACL SETUSER locks on .*$`).FindString(string(page))
 	s := redistest.Start(t)
-	s.Do(t, strings.Fields(rule+" +hello +ping")...)
+	s.Do(t, strings.Fields(rule)...)
 	opts := rueidis.ClientOption{InitAddress: []string{s.Addr()}, Username: "locks", Password: "password"}
 	if client, err := rueidis.NewClient(opts); err == nil {
 		client.Close()

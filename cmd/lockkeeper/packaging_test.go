@@ -54,15 +54,15 @@ func checkVariables(t *testing.T, where, text string) {
 
 func TestSystemdUnits(t *testing.T) {
 	t.Parallel()
-	install := readPackaging(t, "../docs/INSTALL.md")
+	install := readPackaging(t, "../docs/operations/install.md")
 	for _, command := range []string{"flush", "schedule"} {
 		name := "systemd/lockkeeper-" + command + "@.service"
 		checkUnit(t, name, command)
 		if !strings.Contains(install, name) {
-			t.Errorf("INSTALL.md does not name %s", name)
+			t.Errorf("install.md does not name %s", name)
 		}
 		if strings.Contains(readPackaging(t, name), "\nType=exec\n") && !strings.Contains(install, "need systemd 240 ") {
-			t.Errorf("%s has Type=exec, and INSTALL.md does not ask for systemd 240, which introduced it", name)
+			t.Errorf("%s has Type=exec, and install.md does not ask for systemd 240, which introduced it", name)
 		}
 	}
 	if !strings.Contains(readPackaging(t, "systemd/lockkeeper-schedule@.service"), "\nOOMPolicy=continue\n") { // see systemd.service(5)

@@ -106,7 +106,7 @@ func checkDeb(t *testing.T, deb string) {
 	}
 	checkBashCompletion(t, root)
 	checkUnits(t, root)
-	for _, path := range []string{"share/lockkeeper/mark.lua", "share/doc/lockkeeper/copyright", "share/zsh/vendor-completions/_lockkeeper", "share/fish/vendor_completions.d/lockkeeper.fish"} {
+	for _, path := range []string{"share/lockkeeper/mark.lua", "share/doc/lockkeeper/copyright", "share/doc/lockkeeper/docs/guides/flush.md", "share/doc/lockkeeper/docs/operations/flush.md", "share/zsh/vendor-completions/_lockkeeper", "share/fish/vendor_completions.d/lockkeeper.fish"} {
 		if _, err := os.Stat(filepath.Join(root, "usr", path)); err != nil {
 			t.Error(err)
 		}
@@ -162,18 +162,18 @@ func checkUnits(t *testing.T, root string) {
 	}
 }
 
-// A password reaches the service unchanged if the file of variables has it in the form of INSTALL.md.
+// A password reaches the service unchanged if the file of variables has it in the form of install.md.
 // The program reads such files like EnvironmentFile=: see man systemd.exec and man environment.d.
 func TestPasswordsForSystemd(t *testing.T) {
 	const generator = "/usr/lib/systemd/user-environment-generators/30-systemd-environment-d-generator"
 	need(t, "ls "+generator)
-	page, err := os.ReadFile("../../docs/INSTALL.md")
+	page, err := os.ReadFile("../../docs/operations/install.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 	variables := regexp.MustCompile("(?s)```ini\n(LOCKKEEPER_REDIS=.*?)```").FindSubmatch(page)
 	if variables == nil {
-		t.Fatal("INSTALL.md has no file of variables")
+		t.Fatal("install.md has no file of variables")
 	}
 	folder := filepath.Join(t.TempDir(), "environment.d")
 	if err := os.Mkdir(folder, 0o755); err != nil {
@@ -197,6 +197,7 @@ func checkRPM(t *testing.T, rpm string) {
 	for _, want := range []string{
 		"/usr/bin/lockkeeper", "/usr/lib/systemd/system/lockkeeper-flush@.service", "/usr/share/man/man1/lockkeeper.1.gz", "/usr/share/lockkeeper/mark.lua",
 		"/usr/share/bash-completion/completions/lockkeeper", "/usr/share/zsh/site-functions/_lockkeeper", "/usr/share/licenses/lockkeeper/LICENSE",
+		"/usr/share/doc/lockkeeper/README.md", "/usr/share/doc/lockkeeper/docs/guides/flush.md",
 	} {
 		if !strings.Contains(files, want+"\n") {
 			t.Errorf("no %s in\n%s", want, files)

@@ -10,19 +10,19 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/redistest"
 )
 
-// LeastRights returns the rights that docs/PROTOCOL.md lists for a lock client with the default prefix, and those to
-// connect.
+// LeastRights returns the rights that docs/operations/redis.md lists for a lock client with the default prefix,
+// including those to connect.
 func LeastRights(t *testing.T) []string {
 	t.Helper()
-	text, err := os.ReadFile(filepath.Join("..", "..", "..", "..", "docs", "PROTOCOL.md"))
+	text, err := os.ReadFile(filepath.Join("..", "..", "..", "..", "docs", "operations", "redis.md"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	match := regexp.MustCompile(`(?m)^ACL SETUSER locks on >password (.*)$`).FindSubmatch(text)
 	if match == nil {
-		t.Fatal("docs/PROTOCOL.md has no line ACL SETUSER locks")
+		t.Fatal("docs/operations/redis.md has no line ACL SETUSER locks")
 	}
-	return append(strings.Fields(string(match[1])), "+hello", "+ping")
+	return strings.Fields(string(match[1]))
 }
 
 // AsUser makes a user with these rights, and returns the URL of the server for this user.

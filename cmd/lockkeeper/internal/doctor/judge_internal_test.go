@@ -289,17 +289,18 @@ func TestNothingKnown(t *testing.T) {
 	}
 }
 
-// TestDocumented: docs/DOCTOR.md lists exactly the checks, in the same order.
+// TestDocumented: docs/operations/redis.md lists exactly the checks, in the same order.
 func TestDocumented(t *testing.T) {
 	t.Parallel()
-	text, err := os.ReadFile("../../../../docs/DOCTOR.md")
+	text, err := os.ReadFile("../../../../docs/operations/redis.md")
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, text, _ = bytes.Cut(text, []byte("\n## Checks\n"))
+	_, text, _ = bytes.Cut(text, []byte("\n## Doctor\n"))
+	text, _, _ = bytes.Cut(text, []byte("\n## "))
 	var listed, ids []string
-	for _, row := range regexp.MustCompile("(?m)^\\| `([a-z]+)` \\|").FindAllSubmatch(text, -1) {
-		listed = append(listed, string(row[1]))
+	for _, row := range regexp.MustCompile("(?m)^\\| `([a-z`, ]+)` \\|").FindAllSubmatch(text, -1) {
+		listed = append(listed, strings.Split(string(row[1]), "`, `")...)
 	}
 	for _, c := range checks {
 		ids = append(ids, c.id)

@@ -227,7 +227,7 @@ func TestWaitersOfForeignLocks(t *testing.T) {
 func TestRightsToForeignLocks(t *testing.T) {
 	t.Parallel()
 	s, server := startForeignStage(t)
-	_, rule, _ := strings.Cut(clitest.ReadFile(t, "../../../../docs/LOCKS.md"), "ACL SETUSER looks on >password ")
+	_, rule, _ := strings.Cut(clitest.ReadFile(t, "../../../../docs/operations/redis.md"), "ACL SETUSER looks on >password ")
 	rule, _, _ = strings.Cut(rule, "\n")
 	canAskFirst := server.Do(t, "EVAL", "return redis.acl_check_cmd and 1 or 0", "0") == int64(1)
 	wantNoDenial := func() {
@@ -256,10 +256,10 @@ func TestRightsToForeignLocks(t *testing.T) {
 	s.run("ls --foreign").Want(t, cli.ExitUnavailable, "", "refuses")
 }
 
-// The recipe of docs/RUN.md holds a lock until its input ends, and its output ends with the lock.
+// The recipe of docs/reference/run.md holds a lock until its input ends, and its output ends with the lock.
 func TestHoldThroughAPipe(t *testing.T) {
 	t.Parallel()
-	_, recipe, found := strings.Cut(clitest.ReadFile(t, "../../../../docs/RUN.md"), "\nlockkeeper run -q NAME -- sh -c '")
+	_, recipe, found := strings.Cut(clitest.ReadFile(t, "../../../../docs/reference/run.md"), "\nlockkeeper run -q NAME -- sh -c '")
 	recipe, _, _ = strings.Cut(recipe, "'\n")
 	if !found {
 		t.Fatal("there is no recipe")

@@ -401,10 +401,10 @@ func TestLocksWithoutRedis(t *testing.T) {
 	}
 }
 
-// TestRightsToLook: the rule of docs/LOCKS.md is enough.
+// TestRightsToLook: the rule of docs/operations/redis.md is enough.
 func TestRightsToLook(t *testing.T) {
 	t.Parallel()
-	_, rule, found := strings.Cut(clitest.ReadFile(t, "../../../../docs/LOCKS.md"), "ACL SETUSER looks ")
+	_, rule, found := strings.Cut(clitest.ReadFile(t, "../../../../docs/operations/redis.md"), "ACL SETUSER looks ")
 	rule, _, _ = strings.Cut(rule, "\n")
 	if !found {
 		t.Fatal("there is no rule")
@@ -448,7 +448,7 @@ func shownLocks() []lockkeeper.Queue {
 	}
 }
 
-// TestLocksJSON: programs read these fields, which docs/LOCKS.md lists.
+// TestLocksJSON: programs read these fields, which docs/reference/json-and-metrics.md lists.
 func TestLocksJSON(t *testing.T) {
 	t.Parallel()
 	locks := shownLocks()[:3]

@@ -16,10 +16,11 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/redistest"
 )
 
-// documented returns the text of a page in docs/ that matches the parentheses of a pattern.
-func documented(t *testing.T, page, pattern string) string {
+// documented returns the text of docs/operations/redis.md that matches the parentheses of a pattern.
+func documented(t *testing.T, pattern string) string {
 	t.Helper()
-	text, err := os.ReadFile("../../../../docs/" + page)
+	const page = "docs/operations/redis.md"
+	text, err := os.ReadFile("../../../../" + page)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -33,15 +34,15 @@ func documented(t *testing.T, page, pattern string) string {
 // TestDocumented: docs/ and this package list the same rights. Tests of the packages that use them check that all
 // are needed, and that they are enough.
 func TestDocumented(t *testing.T) {
-	want := documented(t, "PROTOCOL.md", `(?m)^ACL SETUSER locks on >password (.*)$`)
-	if got := rights.Locks("lockkeeper:").Rule("locks"); got != "ACL SETUSER locks on >PASSWORD "+want+" +hello +ping" {
+	want := documented(t, `(?m)^ACL SETUSER locks on >password (.*)$`)
+	if got := rights.Locks("lockkeeper:").Rule("locks"); got != "ACL SETUSER locks on >PASSWORD "+want {
 		t.Errorf("got  %s\nwant %s", got, want)
 	}
 	commands := func(use rights.Use) string { return "+" + strings.Join(use.Commands, " +") }
-	if want := documented(t, "PROTOCOL.md", "flush worker needs[^`]*`~player:\\*`\\)\\s+and `\\+scan ([^`]*)`"); commands(rights.Worker()) != want {
+	if want := documented(t, `(?m)^ACL SETUSER locks ~player:\* \+scan (.*)$`); commands(rights.Worker()) != want {
 		t.Errorf("a worker\ngot  %s\nwant %s", commands(rights.Worker()), want)
 	}
-	if want := documented(t, "SCHEDULE.md", "(?s)## Rights.*?`(\\+[^`]*)`"); commands(rights.Schedule()) != want {
+	if want := documented(t, `(?m)^ACL SETUSER locks (\+.*)$`); commands(rights.Schedule()) != want {
 		t.Errorf("a schedule\ngot  %s\nwant %s", commands(rights.Schedule()), want)
 	}
 }
