@@ -32,7 +32,7 @@ The writer also counts page views in a hash. The workers take the counts, and ad
 column. Its sum has to equal the number of views, in spite of both faults.
 
 Without --redis, the demo uses an embedded Redis, and ignores the environment variables for
-Redis. It ends by emptying that Redis: the job holds, a load fills Redis from the rows, and the
+Redis. It ends by emptying that Redis: the job halts, a load fills Redis from the rows, and the
 demo compares once more. On a real Redis, it touches only its own keys, and deletes them at the
 end. Without --db, the database is a temporary file.
 

@@ -228,12 +228,12 @@ func (s *show) run(ctx context.Context) (*Summary, error) {
 
 	sum := &Summary{Redis: s.redis, Database: s.dbPath}
 	sum.fail(s.perform(ctx))
-	if halted(ctx) == nil {
+	if endedEarly(ctx) == nil {
 		sum.fail(s.drain(ctx, sum))
 	}
 	var c *Comparison
 	var err error
-	if halted(ctx) == nil {
+	if endedEarly(ctx) == nil {
 		c, err = compare(ctx, s.server.Redis, s.db, s.job, &s.mapping)
 		sum.fail(err)
 		sum.Views, err = s.compareViews(ctx)
@@ -249,7 +249,7 @@ func (s *show) run(ctx context.Context) (*Summary, error) {
 	sum.fail(s.fleet.stop(stopping))
 	<-events
 
-	reason := halted(ctx)
+	reason := endedEarly(ctx)
 	stopWatching()
 	parts.Wait()
 	if reason != nil {
@@ -295,7 +295,7 @@ func (s *show) perform(ctx context.Context) error {
 	}
 	stop()
 	writer.Wait()
-	if reason := halted(ctx); reason != nil {
+	if reason := endedEarly(ctx); reason != nil {
 		s.board.tell("the show ends: %s", reason)
 	} else {
 		s.board.tell("the writer stops; what is left is flushed")

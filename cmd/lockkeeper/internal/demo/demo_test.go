@@ -106,7 +106,7 @@ func checkFaults(t *testing.T, s *demo.Summary, screen string) {
 	if r := s.Reloaded; (r != nil) != isEmbedded || (isEmbedded && (r.Loaded != s.Compared.Keys || r.Compared.Fields != s.Compared.Fields)) {
 		t.Errorf("Redis %s: compared %+v, reloaded %+v", s.Redis, s.Compared, r)
 	}
-	for _, word := range []string{"EMPTIED", "HOLDS", "LOADED"} {
+	for _, word := range []string{"EMPTIED", "HALTS", "LOADED"} {
 		if strings.Contains(screen, word) != isEmbedded {
 			t.Errorf("the screen has to say %s with the embedded Redis, and only then:\n%s", word, screen)
 		}
@@ -125,6 +125,9 @@ func TestDemo(t *testing.T) {
 	checkFaults(t, s, screen.String())
 	if s.Redis != "embedded" {
 		t.Errorf("redis %q", s.Redis)
+	}
+	if strings.Contains(screen.String(), "backlog") {
+		t.Errorf("the counters are printed without a terminal:\n%s", screen)
 	}
 }
 
@@ -186,6 +189,9 @@ func TestDemoOnARealServer(t *testing.T) {
 	}
 	if !strings.Contains(screen.String(), "\x1b[32m") {
 		t.Error("no colours on a terminal that takes them")
+	}
+	if strings.Count(screen.String(), "  backlog    ") < 2 {
+		t.Errorf("the counters are not redrawn on a terminal:\n%s", screen)
 	}
 }
 

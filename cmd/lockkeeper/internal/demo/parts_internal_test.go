@@ -228,13 +228,46 @@ func TestWhatIsNotKnownIsNotShown(t *testing.T) {
 	s := &screen{show: &show{stage: &stage{redis: "host:1", options: &Options{Width: func() int { return 80 }}}, board: b, writer: &writer{}}}
 	r := reading{err: errors.New("refused"), silent: 3200 * time.Millisecond, rows: 7}
 	const want = "Redis at host:1 DOES NOT ANSWER, for 3.2 s (refused)"
-	line, frame := s.line(r), strings.Join(s.lines(r), "\n")
-	if !strings.HasPrefix(line, want) || !strings.Contains(line, "backlog not known, rows 7") || strings.Contains(line, "nobody") {
-		t.Errorf("line %q", line)
-	}
-	if !strings.Contains(frame, "  backlog    not known: "+want) {
+	frame := strings.Join(s.lines(r), "\n")
+	if !strings.Contains(frame, "  backlog    not known: "+want) || !strings.Contains(frame, "  database   7 rows") {
 		t.Errorf("frame:\n%s", frame)
 	}
+}
+
+// Without a terminal, each event has one line, an outage has two, and a quiet time has none.
+func TestOnlyEventsArePrintedWithoutATerminal(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var out strings.Builder
+		b, p := newBoard([]string{"a"}), newPulse(nil)
+		s := newScreen(&show{stage: &stage{redis: "host:1", options: &Options{Screen: &out}}, board: b, pulse: p})
+		ctx, stop := context.WithCancel(t.Context())
+		go s.run(ctx)
+		synctest.Wait()
+		out.Reset() // the title
+
+		time.Sleep(100 * time.Millisecond) // so that no event comes at the instant at which the screen looks
+		for _, happen := range []func(){
+			func() { b.take(report{&process{name: "a"}, time.Now(), event{Kind: active, Epoch: 1}}) },
+			func() { b.take(report{&process{name: "a"}, time.Now(), event{Kind: wrote}}) },
+			func() { p.heard(nil); p.heard(errors.New("refused")) },
+			func() { p.heard(nil) },
+		} {
+			happen()
+			time.Sleep(5 * time.Second)
+		}
+		b.tell("the end")
+		stop()
+		synctest.Wait()
+
+		const want = `  0.10 s  a is active (epoch 1)
+ 10.20 s  Redis at host:1 DOES NOT ANSWER, for 0.1 s (refused)
+ 15.20 s  Redis at host:1 answers again
+ 20.10 s  the end
+`
+		if out.String() != want {
+			t.Errorf("the screen has\n%swant\n%s", &out, want)
+		}
+	})
 }
 
 func TestLinesAreCutToTheTerminal(t *testing.T) {

@@ -75,8 +75,8 @@ func (p *pulse) silence() (time.Duration, error) {
 	return time.Since(p.answered), p.err
 }
 
-// halted returns why a show has ended early, or nil.
-func halted(ctx context.Context) error {
+// endedEarly returns why a show has ended early, or nil.
+func endedEarly(ctx context.Context) error {
 	var silence *silenceError
 	switch {
 	case ctx.Err() == nil:

@@ -14,7 +14,7 @@ import (
 type Reload struct {
 	Loaded   int        `json:"loaded"` // keys
 	Compared Comparison `json:"compared"`
-	Views    *Views     `json:"views"` // with one that was counted during the hold
+	Views    *Views     `json:"views"` // with one that was counted during the halt
 }
 
 // emptyAndLoad empties the embedded Redis while the workers run, loads it, and compares once more. It returns an
@@ -24,7 +24,7 @@ func (s *show) emptyAndLoad(ctx context.Context) (*Reload, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := s.causeHold(ctx, slices.Min(slices.Collect(maps.Keys(before)))); err != nil {
+	if err := s.causeHalt(ctx, slices.Min(slices.Collect(maps.Keys(before)))); err != nil {
 		return nil, err
 	}
 	if err := s.views.countOne(ctx); err != nil {
@@ -36,10 +36,10 @@ func (s *show) emptyAndLoad(ctx context.Context) (*Reload, error) {
 	}
 	// A load can't tell a new view from one that an old snapshot has brought back. The demo knows that it is new.
 	if len(result.Untaken) == 0 {
-		return nil, fmt.Errorf("the load has not reported the view that was counted during the hold: %+v", result)
+		return nil, fmt.Errorf("the load has not reported the view that was counted during the halt: %+v", result)
 	}
 	if err := s.engine.AcceptEmpty(ctx); err != nil {
-		return nil, fmt.Errorf("end the hold: %w", err)
+		return nil, fmt.Errorf("end the halt: %w", err)
 	}
 	loaded := result.Tables[0].Created + result.Tables[0].Replaced
 	s.board.tell("%d keys are LOADED from the rows, and the job goes on", loaded)
@@ -61,9 +61,9 @@ func (s *show) emptyAndLoad(ctx context.Context) (*Reload, error) {
 	return &Reload{loaded, *c, views}, err
 }
 
-// causeHold empties the embedded Redis, writes one field of a record, and waits until the job holds. Without the
-// hold, the other columns of the record's row would become NULL.
-func (s *show) causeHold(ctx context.Context, id string) error {
+// causeHalt empties the embedded Redis, writes one field of a record, and waits until the job halts. Without the
+// halt, the other columns of the record's row would become NULL.
+func (s *show) causeHalt(ctx context.Context, id string) error {
 	s.board.change(func() { s.board.emptied = true })
 	s.embedded.server.FlushAll() // this is no command on a connection, so it can't reach a real server
 	s.board.tell("Redis is EMPTIED, and the writer makes a key with only one field")
@@ -73,7 +73,7 @@ func (s *show) causeHold(ctx context.Context, id string) error {
 	}
 	_, err := s.awaitStatus(ctx, "notice that Redis was emptied", func(status flush.Status) bool { return status.Emptied != nil })
 	if err == nil {
-		s.board.tell("the job HOLDS: it has noticed the loss, and changes no row")
+		s.board.tell("the job HALTS: it has noticed the loss, and changes no row")
 	}
 	return err
 }

@@ -9,11 +9,12 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush"
 )
 
-// A screen shows the progress. On a terminal, it redraws a frame; otherwise it prints line by line.
+// A screen shows the progress. On a terminal, it redraws a frame; otherwise it prints a line for each event.
 type screen struct {
-	show  *show
-	drawn int // lines of the last frame
-	told  int // number of printed news
+	show   *show
+	drawn  int  // lines of the last frame
+	told   int  // number of printed news
+	silent bool // the news has said that Redis does not answer
 }
 
 func newScreen(s *show) *screen { return &screen{show: s} }
@@ -31,18 +32,18 @@ type reading struct {
 
 // run draws until ctx ends, and then a last time.
 func (s *screen) run(ctx context.Context) {
-	every := time.Second
+	draw := s.printNews
 	if s.show.options.Live {
-		every = 200 * time.Millisecond
+		draw = s.redraw
 	}
-	ticker := time.NewTicker(every)
+	ticker := time.NewTicker(200 * time.Millisecond)
 	defer ticker.Stop()
 	s.title()
 	for {
-		s.draw(s.read())
+		draw()
 		select {
 		case <-ctx.Done():
-			s.draw(s.read())
+			draw()
 			return
 		case <-ticker.C:
 		}
@@ -76,35 +77,31 @@ func (s *screen) title() {
 	}
 }
 
-func (s *screen) draw(r reading) {
+// printNews prints the news since its last call. A Redis that stops answering, or answers again, is news too.
+func (s *screen) printNews() {
 	b := s.show.board
+	silent, err := s.show.pulse.silence()
+	switch {
+	case err != nil && !s.silent:
+		b.tell("%s", s.trouble(reading{silent: silent, err: err}))
+	case err == nil && s.silent:
+		b.tell("%s answers again", s.show.redisName())
+	}
+	s.silent = err != nil
+
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if s.show.options.Live {
-		s.frame(r)
-		return
-	}
-	w := s.show.options.Screen
 	for ; s.told < len(b.news); s.told++ {
-		fmt.Fprintln(w, b.news[s.told])
+		fmt.Fprintln(s.show.options.Screen, b.news[s.told])
 	}
-	fmt.Fprintf(w, "%6.2f s  %s\n", time.Since(b.start).Seconds(), s.line(r))
 }
 
-// line returns the state in one line.
-func (s *screen) line(r reading) string {
-	b := s.show.board
-	worker := "no worker is active"
-	if w := b.workers[b.active]; w != nil {
-		worker = fmt.Sprintf("%s active for %.1f s (epoch %d, lease %.1f s left)",
-			b.active, time.Since(w.since).Seconds(), w.epoch, r.left.Seconds())
-	}
-	backlog := fmt.Sprintf("backlog %d (oldest %.2f s)", r.dirty, r.oldest.Seconds())
-	if r.err != nil { // then the active worker is unknown too
-		worker, backlog = s.trouble(r), "backlog not known"
-	}
-	return fmt.Sprintf("%s, %s, rows %d, views %d of %d, takeovers %d, stale writes refused %d",
-		worker, backlog, r.rows, r.views, s.show.views.counted.Load(), len(b.takeover), b.refused)
+// redraw reads the state, and draws a frame with it.
+func (s *screen) redraw() {
+	r := s.read()
+	s.show.board.mu.Lock()
+	defer s.show.board.mu.Unlock()
+	s.frame(r)
 }
 
 // trouble describes why the state of Redis is unknown.
@@ -204,7 +201,7 @@ func (s *screen) paint(line string) string {
 		color = "\x1b[31m"
 	case strings.Contains(line, " active "), strings.Contains(line, "took over"), strings.Contains(line, "LOADED"):
 		color = "\x1b[32m"
-	case strings.Contains(line, "stopped"), strings.Contains(line, "HOLDS"):
+	case strings.Contains(line, "stopped"), strings.Contains(line, "HALTS"):
 		color = "\x1b[33m"
 	}
 	if color == "" {

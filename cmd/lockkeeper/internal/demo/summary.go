@@ -109,7 +109,7 @@ func (s *Summary) Print(w io.Writer) {
 	}
 	s.Views.print(w)
 	if r := s.Reloaded; r != nil {
-		p("emptied     Redis lost all its keys: the job held, and no row changed")
+		p("emptied     Redis lost all its keys: the job halted, and no row changed")
 		p("loaded      %d keys from the rows", r.Loaded)
 		r.Compared.print(w)
 		r.Views.print(w)
