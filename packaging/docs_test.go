@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"flag"
+	"io/fs"
 	"maps"
 	"os"
 	"os/exec"
@@ -42,12 +43,16 @@ var notRun = map[string]string{
 // first are the blocks that other pages need. They run before all pages.
 var first = []string{"CGO_ENABLED=0 go install", "CREATE ROLE"}
 
+// setRedis are the pages that set LOCKKEEPER_REDIS themselves.
+var setRedis = []string{"docs/guides/flush.md", "docs/guides/run.md", "docs/guides/schedule.md"}
+
 // before has the commands that a reader has run before a block.
 var before = map[string]string{
 	// A copy of the source without git. Without cgo, Go has compiled most packages already.
 	"go run ./cmd/":            "git clone --quiet https://github.com/lockkeeper/lockkeeper && cd lockkeeper && rm -rf .git && export CGO_ENABLED=0",
 	"make test":                "export MAKEFLAGS=n", // .ci/run runs it: here, make only prints its commands
 	"go get ":                  "cd $PAGE && go mod init example.com/jobs && export CGO_ENABLED=0",
+	"go mod edit ":             "cd $PAGE && { test -d lockkeeper || git clone --quiet https://github.com/lockkeeper/lockkeeper; } && mkdir jobs && cd jobs && go mod init example.com/jobs && export CGO_ENABLED=0",
 	"lockkeeper doctor ":       "redis-cli CONFIG SET appendonly yes && lockkeeper flush migrate -f players.yaml", // otherwise doctor reports these problems
 	"lockkeeper run nightly":   "sqlite3 blog.db 'CREATE TABLE articles (id INTEGER PRIMARY KEY, views INTEGER)' && lockkeeper flush migrate -f views.yaml",
 	"make build":               "git clone --quiet https://github.com/lockkeeper/lockkeeper && cp *.yaml *.env lockkeeper && cd lockkeeper && export ARGS='-platforms linux/amd64'",
@@ -135,8 +140,8 @@ type reader struct {
 	waiting []func() // ends the processes that wait for a lock
 }
 
-// TestDocuments runs every command and program of README.md and docs/*.md unchanged, and compares the
-// output with the page. TestFrameworks does that for its page.
+// TestDocuments runs every command and program of README.md and the pages in docs unchanged, and compares
+// the output with the page. TestFrameworks does that for its page. A subtest has a name such as guides-flush.
 func TestDocuments(t *testing.T) {
 	need(t, inClone, "hash make redis-cli psql sqlite3 systemd-analyze", "/usr/bin/python3 -c 'import redis'")
 	// The machine of the test has no network, so the modules for the program and for make dist are downloaded first.
@@ -145,18 +150,10 @@ func TestDocuments(t *testing.T) {
 	if onOwnMachine(t, "^TestDocuments$/"+page) {
 		return
 	}
-	pages, err := filepath.Glob("../docs/*.md")
-	if err != nil || len(pages) < 5 {
-		t.Fatal(pages, err)
-	}
-	pages = slices.DeleteFunc(pages, func(path string) bool { return path == "../"+frameworksPage })
+	pages := allPages(t)
 	blocks, files := make(map[string][]block), make(map[string]string)
-	for i, path := range append([]string{"../README.md"}, pages...) {
-		name := strings.TrimPrefix(path, "../")
+	for _, name := range pages {
 		blocks[name] = blocksOf(t, name)
-		if i > 0 {
-			pages[i-1] = name
-		}
 		for _, b := range blocks[name] {
 			if b.file != "" {
 				files[b.file] = b.text
@@ -177,10 +174,10 @@ func TestDocuments(t *testing.T) {
 	if out := r.must("lockkeeper version && go version -m $(go env GOPATH)/bin/lockkeeper"); !strings.Contains(out, "CGO_ENABLED=0") || !strings.Contains(out, ", commit ") {
 		t.Errorf("the binary says %s", out)
 	}
-	for _, page := range append([]string{"README.md"}, pages...) {
-		t.Run(filepath.Base(page), func(t *testing.T) {
+	for _, page := range pages {
+		t.Run(nameOf(page), func(t *testing.T) {
 			r := newReader(t, m, u, files, page)
-			// Each page begins with an empty Redis. A job that the database remembers would hold.
+			// Each page begins with an empty Redis. A job that the database remembers would halt.
 			r.must("psql -h 127.0.0.1 -U lockkeeper game -c 'DROP TABLE IF EXISTS lockkeeper_fence, player'")
 			for _, b := range blocks[page] {
 				if !slices.ContainsFunc(first, func(key string) bool { return strings.HasPrefix(b.text, key) }) {
@@ -200,10 +197,34 @@ func TestDocuments(t *testing.T) {
 	}
 }
 
+// allPages returns the paths of the README and of all pages in docs, except that of TestFrameworks.
+func allPages(t *testing.T) []string {
+	t.Helper()
+	pages := []string{"README.md"}
+	err := fs.WalkDir(os.DirFS(".."), "docs", func(path string, _ fs.DirEntry, err error) error {
+		if strings.HasSuffix(path, ".md") && path != frameworksPage {
+			pages = append(pages, path)
+		}
+		return err
+	})
+	if err != nil || len(pages) < 15 {
+		t.Fatal(pages, err)
+	}
+	return pages
+}
+
+// nameOf returns the name of a page's subtest and folder. Pages in different folders can have the same file name.
+func nameOf(page string) string {
+	if strings.Count(page, "/") > 1 {
+		page = strings.TrimPrefix(page, "docs/")
+	}
+	return strings.ReplaceAll(strings.TrimSuffix(page, ".md"), "/", "-")
+}
+
 func newReader(t *testing.T, m *machine, u used, files map[string]string, page string) *reader {
 	t.Helper()
 	m.redis.Do(t, "FLUSHALL")
-	dir, env := filepath.Join(m.dir, "pages", filepath.Base(page)), m.env
+	dir, env := filepath.Join(m.dir, "pages", nameOf(page)), m.env
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		t.Fatal(err)
 	}
@@ -218,7 +239,7 @@ func newReader(t *testing.T, m *machine, u used, files map[string]string, page s
 	if err := os.WriteFile(filepath.Join(dir, "Makefile"), []byte("release:\n\techo released\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if page != "docs/FLUSH.md" && page != "docs/SCHEDULE.md" && page != "docs/RUN.md" { // these pages set it
+	if !slices.Contains(setRedis, page) {
 		env = append(slices.Clip(env), m.as.Replace("LOCKKEEPER_REDIS=redis://redis.example.com:6379"))
 	}
 	r := &reader{T: t, shell: newShell(t, dir, append(slices.Clip(env), "PAGE="+dir)), machine: m, used: u, files: files}
@@ -400,8 +421,8 @@ func shows(output, page string) bool {
 	return true
 }
 
-// holdLocks makes the locks of LOCKS.md. Their holders are dead, so that the locks stay unchanged; the
-// waiting processes are alive.
+// holdLocks makes the locks of docs/operations/locks.md. Their holders are dead, so that the locks stay
+// unchanged; the waiting processes are alive.
 func (r *reader) holdLocks() {
 	r.Helper()
 	r.leave()
