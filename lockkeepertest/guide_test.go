@@ -1,6 +1,6 @@
 package lockkeepertest_test
 
-// This file has the code of docs/LIBRARY.md, and runs it.
+// This file has the code of docs/guides/library.md and docs/reference/library.md, and runs it.
 
 import (
 	"context"
@@ -129,7 +129,7 @@ func runNightly(ctx context.Context, locks *lockkeeper.Client, sendReport func(c
 
 func flushViews(ctx context.Context, locks *lockkeeper.Client, db *sql.DB, dialect sqlfence.Dialect) error {
 	mappings := []flush.Mapping{{
-		Keys: "views:{id}", Source: flush.Strings, Take: true, // the application calls INCR views:7
+		Keys: "views:{id}", Source: flush.Strings, Take: true, Follow: true, // the application calls INCR views:7
 		Table: "articles", Write: flush.Update,
 		Key:     []flush.Column{{Name: "id", Type: flush.Int64}},
 		Columns: []flush.Column{{Name: "views", Type: flush.Int64, Merge: flush.Add}}, // without Add, the count would replace the column

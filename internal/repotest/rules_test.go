@@ -68,7 +68,7 @@ func unshown(document string, tests map[string]bool) (wrong []string, untested i
 
 // Every promise names an existing test, or says that it has none. The document states the number of those.
 func TestRulesNameTheirTests(t *testing.T) {
-	const path, least = "docs/GUARANTEES.md", 84
+	const path, least = "docs/internals/testing.md", 84
 	text, err := os.ReadFile(path)
 	if err != nil {
 		t.Fatal(err)
