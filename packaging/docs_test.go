@@ -49,17 +49,16 @@ var setRedis = []string{"docs/guides/flush.md", "docs/guides/run.md", "docs/guid
 // before has the commands that a reader has run before a block.
 var before = map[string]string{
 	// A copy of the source without git. Without cgo, Go has compiled most packages already.
-	"go run ./cmd/":            "git clone --quiet https://github.com/lockkeeper/lockkeeper && cd lockkeeper && rm -rf .git && export CGO_ENABLED=0",
-	"make test":                "export MAKEFLAGS=n", // .ci/run runs it: here, make only prints its commands
-	"go get ":                  "cd $PAGE && go mod init example.com/jobs && export CGO_ENABLED=0",
-	"go mod edit ":             "cd $PAGE && { test -d lockkeeper || git clone --quiet https://github.com/lockkeeper/lockkeeper; } && mkdir jobs && cd jobs && go mod init example.com/jobs && export CGO_ENABLED=0",
-	"lockkeeper doctor ":       "redis-cli CONFIG SET appendonly yes && lockkeeper flush migrate -f players.yaml", // otherwise doctor reports these problems
-	"lockkeeper run nightly":   "sqlite3 blog.db 'CREATE TABLE articles (id INTEGER PRIMARY KEY, views INTEGER)' && lockkeeper flush migrate -f views.yaml",
-	"make build":               "git clone --quiet https://github.com/lockkeeper/lockkeeper && cp *.yaml *.env lockkeeper && cd lockkeeper && export ARGS='-platforms linux/amd64'",
-	"sudo cp packaging":        "cd $PAGE/lockkeeper",
-	"lockkeeper schedule ls":   "lockkeeper schedule trigger -f nightly.yaml report --wait", // last night
-	"lockkeeper flush load ":   "lockkeeper flush migrate -f players.yaml && psql -h 127.0.0.1 -U lockkeeper game -c \"INSERT INTO player (id, name, lockkeeper_version) VALUES (7, 'Ann', 1)\"",
-	"mark = r.register_script": "lockkeeper flush script >mark.lua",
+	"go run ./cmd/":                    "git clone --quiet https://github.com/lockkeeper/lockkeeper && cd lockkeeper && rm -rf .git && export CGO_ENABLED=0",
+	"make test":                        "export MAKEFLAGS=n", // .ci/run runs it: here, make only prints its commands
+	"go mod edit ":                     "cd $PAGE && { test -d lockkeeper || git clone --quiet https://github.com/lockkeeper/lockkeeper; } && mkdir jobs && cd jobs && go mod init example.com/jobs && export CGO_ENABLED=0",
+	"lockkeeper doctor ":               "redis-cli CONFIG SET appendonly yes && lockkeeper flush migrate -f players.yaml", // otherwise doctor reports these problems
+	"lockkeeper flush run -f counters": "sqlite3 blog.db 'CREATE TABLE articles (id INTEGER PRIMARY KEY, views INTEGER)'",
+	"make build":                       "cd $PAGE && rm -rf lockkeeper && git clone --quiet https://github.com/lockkeeper/lockkeeper && cp *.yaml *.env lockkeeper && cd lockkeeper && export ARGS='-platforms linux/amd64'",
+	"sudo cp packaging":                "cd $PAGE/lockkeeper",
+	"lockkeeper schedule ls":           "lockkeeper schedule trigger -f nightly.yaml report --wait", // last night
+	"lockkeeper flush load ":           "lockkeeper flush migrate -f players.yaml && psql -h 127.0.0.1 -U lockkeeper game -c \"INSERT INTO player (id, name, lockkeeper_version) VALUES (7, 'Ann', 1)\"",
+	"mark = r.register_script":         "lockkeeper flush script >mark.lua",
 }
 
 // services are commands that run until a signal, and their output when they work.
