@@ -53,6 +53,7 @@ var before = map[string]string{
 	"make test":                        "export MAKEFLAGS=n", // .ci/run runs it: here, make only prints its commands
 	"go mod edit ":                     "cd $PAGE && { test -d lockkeeper || git clone --quiet https://github.com/lockkeeper/lockkeeper; } && mkdir jobs && cd jobs && go mod init example.com/jobs && export CGO_ENABLED=0",
 	"lockkeeper doctor ":               "redis-cli CONFIG SET appendonly yes && lockkeeper flush migrate -f players.yaml", // otherwise doctor reports these problems
+	"lockkeeper run nightly":           "cd $PAGE",
 	"lockkeeper flush run -f counters": "sqlite3 blog.db 'CREATE TABLE articles (id INTEGER PRIMARY KEY, views INTEGER)'",
 	"make build":                       "cd $PAGE && rm -rf lockkeeper && git clone --quiet https://github.com/lockkeeper/lockkeeper && cp *.yaml *.env lockkeeper && cd lockkeeper && export ARGS='-platforms linux/amd64'",
 	"sudo cp packaging":                "cd $PAGE/lockkeeper",
