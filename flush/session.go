@@ -294,5 +294,5 @@ func largestBatchOf(routes route.Routes) int {
 	if slices.ContainsFunc(routes, func(r *route.Route) bool { return !r.Take || r.IsCustom() || r.Table.Write != dialect.Insert }) {
 		return MaxBatch
 	}
-	return 2 * MaxBatch
+	return 3 * MaxBatch
 }

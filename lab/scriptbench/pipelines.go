@@ -37,13 +37,13 @@ func pipelineCases(l *limits) []benchCase {
 			args: append([]string{"0", "1", kind, strconv.Itoa(items / n), share(n)}, args...)}
 	}
 	fields := gather(nil, 10, func(i int) []string { return []string{strconv.Itoa(i), "1"} })
-	const wide, narrow = 250, 16 // the widths that the worker learns for these values
+	const wide, streams, narrow = 250, 165, 16 // the widths that the worker learns for these values
 	return []benchCase{
 		take(width, "a string", "string", createKeys("SET", width, []string{"17"})),
 		take(width, "a string that stays", "string keep", createKeys("SET", width, []string{"17"})),
 		take(width, "a list", "list", createKeys("RPUSH", width, []string{"x", "y"}), "left"),
 		take(wide, "a hash of 10 fields", "hash", createKeys("HSET", wide, fields), "0"),
-		take(wide, "a stream", "stream", createKeys("XADD", wide, []string{"*", "f", "v"}), ""),
+		take(streams, "a stream", "stream", createKeys("XADD", streams, []string{"*", "f", "v"}), ""),
 		take(narrow, "a string of 32 KiB", "string", createKeys("SET", narrow, []string{mebibyte[:32<<10]})),
 		{script: ledgerDir + "/lua/parcels.lua", what: "a pipeline for " + rig.Thousands(short) + " slots", pipeline: each(short, parcels),
 			fill: commands(short, func(i int) []string { return []string{"HSET", parcels(i), "ids", "0 1", "1", "x"} }), args: []string{"1"}, want: "1"},

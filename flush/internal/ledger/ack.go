@@ -44,21 +44,25 @@ type Ack struct {
 	Deferred map[string][]Mark   // by sorted set: the marks to put aside
 	Commit   int64               // see Control.LastCommit; 0 if it is unknown
 
-	readAt  int64
-	marks   []string // arguments of ack.lua
-	cursors []string // arguments of advance.lua
+	readAt    int64
+	marks     []string // arguments of ack.lua
+	cursors   []string // arguments of advance.lua
+	hasParked bool     // the job has parked keys, or gets some
 }
 
 // NewAck returns an empty acknowledgement for the marks of a page.
 func NewAck(p *Page) Ack {
-	return Ack{readAt: p.Control.now, marks: make([]string, 0, 3*len(p.Marks))}
+	return Ack{readAt: p.Control.now, hasParked: p.HasParked, marks: make([]string, 0, 3*len(p.Marks))}
 }
 
 // RemoveMark removes a mark. If its key was parked, it is not any more.
 func (a *Ack) RemoveMark(m Mark) { a.marks = append(a.marks, m.Key, m.Version, "") }
 
 // UnparkEntry forgets that an entry of a stream was parked.
-func (a *Ack) UnparkEntry(stream, id string) { a.RemoveMark(Mark{Key: ParkedName(stream, id)}) }
+func (a *Ack) UnparkEntry(stream, id string) {
+	a.hasParked = true
+	a.RemoveMark(Mark{Key: ParkedName(stream, id)})
+}
 
 // Park removes a mark and parks its key. If the cause names an entry, Park parks that, and the stream keeps its mark.
 func (a *Ack) Park(m Mark, cause Cause) {
@@ -68,6 +72,7 @@ func (a *Ack) Park(m Mark, cause Cause) {
 	if cause.Entry != "" {
 		m.Version = ""
 	}
+	a.hasParked = true
 	text, _ := json.Marshal(cause) // texts can always be encoded
 	a.marks = append(a.marks, ParkedName(m.Key, cause.Entry), m.Version, string(text))
 }
@@ -96,13 +101,17 @@ func (l *Ledger) Acknowledge(ctx context.Context, epoch int64, a *Ack) (counts A
 		for _, m := range a.Deferred[set] {
 			args = append(args, m.Key, m.Version)
 		}
-		if _, err := l.evalFenced(ctx, holdScript, []string{k.Epoch, k.Dirty, k.Versions, set}, []string{ours}, args, 2); err != nil {
+		if _, err := l.evalFenced(ctx, holdScript, []string{k.Epoch, k.Dirty, k.Versions, set}, []string{ours}, args, 2*maxAckMarks); err != nil {
 			return counts, err
 		}
 	}
 	keys := append([]string{k.Epoch, k.Dirty, k.Versions, k.Parked, k.Control}, l.deferredSets...)
 	commit := strconv.FormatInt(a.Commit, 10)
-	replies, err := l.evalFenced(ctx, ackScript, keys, []string{ours, strconv.FormatInt(a.readAt, 10), commit}, a.marks, 3)
+	marksAtOnce := maxPlainAckMarks
+	if a.hasParked {
+		marksAtOnce = maxAckMarks
+	}
+	replies, err := l.evalFenced(ctx, ackScript, keys, []string{ours, strconv.FormatInt(a.readAt, 10), commit}, a.marks, 3*marksAtOnce)
 	for _, reply := range replies {
 		v, _ := reply.([]any)
 		if len(v) != 3 {
@@ -112,18 +121,21 @@ func (l *Ledger) Acknowledge(ctx context.Context, epoch int64, a *Ack) (counts A
 		counts.Changed += parseCount(v[2])
 	}
 	if err == nil {
-		_, err = l.evalFenced(ctx, advanceScript, []string{k.Epoch, k.Cursors, k.Control}, []string{ours, commit}, a.cursors, 3)
+		_, err = l.evalFenced(ctx, advanceScript, []string{k.Epoch, k.Cursors, k.Control}, []string{ours, commit}, a.cursors, 3*maxAckMarks)
 	}
 	return counts, err
 }
 
-// maxAckMarks is how many marks one request handles: a third of the largest batch. Parking them takes Redis 8 µs each.
-const maxAckMarks = 1700
+// These say how many marks one request handles. Redis removes a mark four times as fast as it parks one.
+const (
+	maxAckMarks      = 1700
+	maxPlainAckMarks = 5000 // if nothing is parked
+)
 
-// evalFenced runs a script that does nothing if Redis has another epoch. args has width arguments for each mark, and
-// is split into several requests if it is long. Each request begins with head, whose first argument is the epoch.
-func (l *Ledger) evalFenced(ctx context.Context, s *script.Script, keys, head, args []string, width int) (replies []any, err error) {
-	for chunk := range slices.Chunk(args, width*maxAckMarks) {
+// evalFenced runs a script that does nothing if Redis has another epoch. It splits args into requests with at most
+// maxArgs of them. Each request begins with head, whose first argument is the epoch.
+func (l *Ledger) evalFenced(ctx context.Context, s *script.Script, keys, head, args []string, maxArgs int) (replies []any, err error) {
+	for chunk := range slices.Chunk(args, maxArgs) {
 		reply, err := l.redis.Eval(ctx, s, keys, slices.Concat(head, chunk)...)
 		if err != nil {
 			return replies, err

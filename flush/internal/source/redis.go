@@ -28,7 +28,7 @@ func loadScript(name string) *script.Script { return script.New(script.Text(luaF
 const (
 	MaxKeys        = 500
 	MaxBulkKeys    = 1000      // of a pipeline, and of the scripts that all changes pass: their round trips set the flush's speed
-	maxLongScripts = 400       // in a pipeline, if they take or read pages or wait for replicas; Redis may run all without a break
+	maxLongScripts = 300       // in a pipeline, if they take or read pages or wait for replicas; Redis may run all without a break
 	MaxItems       = 2500      // fields, members or elements, which cost less than keys
 	maxArgs        = 2000      // an even number, which keeps scores with their members
 	MaxScriptBytes = 128 << 10 // the last value may exceed it

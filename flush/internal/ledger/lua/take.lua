@@ -215,7 +215,7 @@ end
 
 function readers.stream(key)
   local stream, misfit = openStream(key, ARGV[6])
-  bytes = bytes - 1024 -- a stream takes time even if it has no entries
+  bytes = bytes - 1536 -- a stream takes time even if it has no entries
   if misfit then
     reportMisfit(key, misfit)
   end
