@@ -80,7 +80,7 @@ A file says which keys become which rows; this is players.yaml:
       columns: {views: {type: int64, merge: add}}
 
   Databases: sqlite:PATH, postgres://USER@HOST/DATABASE, mysql:// and mariadb:// likewise.
-  Other settings of a file: interval: 1s, batch: 500, ttl: 10s, and max_parked: 5%. If a
+  Other settings of a file: batch, interval: 1s, ttl: 10s, and max_parked: 5%. If a
   larger share of a mapping's keys than that can't be written, the mapping is paused.
   With accept_empty: true the job goes on when Redis has lost its data; see flush load.
   Of a mapping:
