@@ -45,7 +45,7 @@ type Config struct {
 	AdoptDatabase bool
 
 	// AcceptEmpty lets the job go on by itself when Redis has lost its data or has gone back in time, so that the keys
-	// that the application writes afterwards replace their rows. Without it, the job holds: see ErrEmptied.
+	// that the application writes afterwards replace their rows. Without it, the job halts: see ErrEmptied.
 	AcceptEmpty bool
 
 	// Label is the name of this process in the status; "" means the host name and the

@@ -82,7 +82,7 @@ func (e *Engine) Pause(ctx context.Context, p Pause) error {
 
 // Resume ends the pause of the job (""), or of one table's mapping. It changes nothing if
 // there is no pause. The table may also be a paused one that no mapping has any more. Resume does not
-// end a hold, see ErrEmptied. It accepts the change that a pause with ChangesMeaning describes, and no other one.
+// end a halt, see ErrEmptied. It accepts the change that a pause with ChangesMeaning describes, and no other one.
 func (e *Engine) Resume(ctx context.Context, table string) error {
 	if table == "" {
 		return e.job.Ledger.ResumeJob(ctx)
@@ -110,7 +110,7 @@ func (e *Engine) StepDown(ctx context.Context, epoch int64) error {
 	return e.job.Ledger.RequestStepDown(ctx, epoch)
 }
 
-// AcceptEmpty ends the hold of a job whose data Redis has lost, in whole or since some time, also before a worker has
+// AcceptEmpty ends the halt of a job whose data Redis has lost, in whole or since some time, also before a worker has
 // noticed the loss. From now on, the keys that the application writes replace their rows. A load that runs ends with an error.
 func (e *Engine) AcceptEmpty(ctx context.Context) error {
 	_, err := e.job.Ledger.AcceptLoss(ctx, true)

@@ -15,7 +15,7 @@ var ErrPaused = guard.ErrPaused
 
 // ErrEmptied means that Redis has lost the job's data: it was emptied, or has restarted without its data, or one
 // primary of a cluster has. It may also have gone back in time, see Emptied.GoneBack. Keys that the application writes now would replace
-// good rows. So the job holds: it changes no row until Engine.Load, Engine.AcceptEmpty, or an Engine.Resync that finds
+// good rows. So the job halts: it changes no row until Engine.Load, Engine.AcceptEmpty, or an Engine.Resync that finds
 // all keys again. The error matches ErrPaused.
 //
 // A Sink of your own gets this protection if it has the methods Identity and Current of SQL. Only a sink that is or

@@ -46,14 +46,14 @@ type LoadOptions struct {
 // A LoadResult says what Engine.Load did, or in a dry run what it would do.
 type LoadResult struct {
 	Tables    []Loaded `json:"tables"`
-	HoldEnded bool     `json:"hold_ended"`         // the job held, and goes on now
-	Unloaded  []string `json:"unloaded,omitempty"` // the tables for which the job still holds
+	HoldEnded bool     `json:"hold_ended"`         // the job was halted, and goes on now
+	Unloaded  []string `json:"unloaded,omitempty"` // the tables for which the job stays halted
 
 	// LeftOut has the names of the mappings that need no load, with the reasons.
 	LeftOut map[string]string `json:"left_out,omitempty"`
 
-	// Untaken is a key with entries that a mapping with Take would write, if the job holds and Redis has one. Redis
-	// may have started from a snapshot, and the entries may be written already, so only Engine.AcceptEmpty ends the hold.
+	// Untaken is a key with entries that a mapping with Take would write, if the job is halted and Redis has one. Redis
+	// may have started from a snapshot, and the entries may be written already, so only Engine.AcceptEmpty ends the halt.
 	Untaken string `json:"untaken,omitempty"`
 }
 
@@ -105,7 +105,7 @@ func (o *LoadOptions) Check(mappings []Mapping) error {
 // Load fills Redis from the rows of the database. It creates the keys that are missing, so that flushing them
 // changes no row. Keys that exist and differ are only reported, unless o.Prefer says which side counts. Mappings
 // with Take or Insert, and streams, are left out. A mapping is refused if its keys do not follow from its rows.
-// When all mappings are complete, in one call or in several, a hold ends, unless Redis has entries to take; see
+// When all mappings are complete, in one call or in several, a halt ends, unless Redis has entries to take; see
 // ErrEmptied and LoadResult.Untaken.
 //
 // Workers may run: they write nothing until Load returns, or for 30 seconds after its process has died. Load can
@@ -171,7 +171,7 @@ func (e *Engine) checkWorkers(ctx context.Context) error {
 	return err
 }
 
-// ErrOtherMappings means that Engine.Load would end a hold for workers whose keys it may not load.
+// ErrOtherMappings means that Engine.Load would end a halt for workers whose keys it may not load.
 var ErrOtherMappings = errors.New("flush: a worker has other mappings than the load")
 
 // ErrLoadCutShort means that Engine.Load has to be repeated: Redis has lost data again, another load or

@@ -44,7 +44,7 @@ func (b *pendingBatch) isEmpty() bool { return len(b.Marks) == 0 && !b.takings.I
 // locked some rows, it writes the others, and returns an error unless those become free within five seconds.
 // An error that matches sqlfence.ErrFenced or ErrSteppedDown ends the session, and the
 // caller should release the lease. An error that matches ErrPaused means that an operator has paused
-// the job, that a load runs, or that the job holds (ErrEmptied). Keys that were not flushed stay marked.
+// the job, that a load runs, or that the job is halted (ErrEmptied). Keys that were not flushed stay marked.
 //
 // Pass first looks for the keys of mappings that have Take, Follow, Changed or a fixed key, and no Scan.
 func (s *Session) Pass(ctx context.Context) (Stats, error) {

@@ -15,7 +15,7 @@ import (
 )
 
 // Scan compares all keys of one table's mapping with their digests, and marks those that differ, see
-// Mapping.Scan. The active process also does it on schedule. While the job holds or is loaded, the error
+// Mapping.Scan. The active process also does it on schedule. While the job is halted or is loaded, the error
 // matches ErrPaused.
 func (e *Engine) Scan(ctx context.Context, table string) (ScanResult, error) {
 	routes, err := e.job.Routes.Named(table)
@@ -34,7 +34,7 @@ const scanPoll = 100 * time.Millisecond
 
 // AwaitScans returns when each mapping with a Scan has had a scan that began after the call. Then all earlier
 // changes are marked or flushed. It asks the active process for these scans, and for a comparison of Redis with the
-// database. If no process takes such requests, it scans by itself, but marks no deletes. While the job holds,
+// database. If no process takes such requests, it scans by itself, but marks no deletes. While the job is halted,
 // it returns ErrEmptied or ErrRestored.
 //
 // Fixed keys and mappings with Changed or Take count too. For those with Take, AwaitScans waits until the entries are written or parked.

@@ -27,13 +27,13 @@ type Status struct {
 	StepDown int64         // the epoch that was last asked to end
 
 	Stranded int      // of the dirty keys, those that were put aside for a table that this engine does not have
-	Emptied  *Emptied // nil unless the job holds because Redis has lost its data
+	Emptied  *Emptied // nil unless the job is halted because Redis has lost its data
 	Loading  bool     // a load keeps the workers from writing
 
 	Polls    bool      // the job has mappings with Take or a fixed key, whose changes only the active process sees
 	Backlogs []Backlog // of the mappings with Take, as the active process reports them; Oldest covers them, Dirty does not
 	Busy     int       // of the entries in Backlogs, those that are taken, and wait for rows that another transaction has locked
-	Restored time.Time // since when the job takes nothing, see ErrRestored; zero if it does not hold
+	Restored time.Time // since when the job takes nothing, see ErrRestored; zero if it is not halted
 
 	Rewriting    bool     // the database has gone back in time, and not all keys are marked again yet
 	Losses       []Loss   // of the last 24 hours, after which the job has gone on
@@ -57,7 +57,7 @@ type Loss struct {
 	Text string    `json:"text"`
 }
 
-// Emptied describes the hold of a job whose data Redis has lost, see ErrEmptied.
+// Emptied describes the halt of a job whose data Redis has lost, see ErrEmptied.
 type Emptied struct {
 	Since  time.Time `json:"since"`            // when a process noticed the loss, by the clock of Redis
 	Loaded []string  `json:"loaded,omitempty"` // the tables that were loaded since
@@ -156,8 +156,8 @@ func (s *Status) judgeProgress() core.Progress {
 	return core.JudgeFlush(facts)
 }
 
-// IsEmptied reports whether the job holds, or will hold as soon as a worker notices that Redis has lost its data, or has
-// gone back in time. It writes nothing. With Config.AcceptEmpty, no job holds.
+// IsEmptied reports whether the job is halted, or will halt as soon as a worker notices that Redis has lost its data, or has
+// gone back in time. It writes nothing. With Config.AcceptEmpty, no job halts.
 func (e *Engine) IsEmptied(ctx context.Context, s *SQL) (bool, error) {
 	return e.guard.IsEmptied(ctx, guard.Database{Identity: s.Identity, Current: s.Current, Store: s.db})
 }
