@@ -29,6 +29,7 @@ type tableInfo struct {
 	hasIndexes       bool
 	primary          []string    // the columns of the primary key, in its order
 	unique           []indexInfo // the other unique indexes
+	searchable       []string    // on MariaDB, the names of the indexes that a statement may be told to use
 	ambiguousIndexes []error     // why an index can take different keys as equal
 	problems         []error     // what else is wrong
 }

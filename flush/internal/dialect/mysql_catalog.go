@@ -49,6 +49,10 @@ func (s mysql) readIndexes(ctx context.Context, q Queryer, info *tableInfo) erro
 	err := query(ctx, q, info.scanIndexed, `SELECT INDEX_NAME, concat(coalesce(COLUMN_NAME, 'an expression'), coalesce(concat('(', SUB_PART, ')'), '')), INDEX_NAME = 'PRIMARY'
 FROM information_schema.STATISTICS WHERE TABLE_SCHEMA = coalesce(?, DATABASE()) AND TABLE_NAME = ? AND NON_UNIQUE = 0
 ORDER BY INDEX_NAME, SEQ_IN_INDEX`+allRows, s.catalogArgs(info)...)
+	if err == nil && s.isMariaDB { // a long unique column gets a hash index, which the server can't search
+		info.searchable, err = queryColumn[string](ctx, q, `SELECT INDEX_NAME FROM information_schema.STATISTICS
+WHERE TABLE_SCHEMA = coalesce(?, DATABASE()) AND TABLE_NAME = ? AND INDEX_TYPE = 'BTREE' /*M!100600 AND IGNORED = 'NO' */`+allRows, s.catalogArgs(info)...)
+	}
 	if err != nil {
 		return err
 	}

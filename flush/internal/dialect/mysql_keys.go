@@ -111,10 +111,10 @@ func (p *plan) hasAscendingIntegers(rows [][]any) bool {
 	return len(p.table.Key) == 1
 }
 
-// keyIndexName returns the name of a unique index that has just the one column of the key, or "" if none is known.
+// keyIndexName returns the name of a searchable unique index that has just the one column of the key, or "" if none is known.
 func (p *plan) keyIndexName() string {
 	for _, index := range slices.Concat([]indexInfo{{"PRIMARY", p.primary}}, p.unique) {
-		if len(index.columns) == 1 && len(p.table.Key) == 1 && p.hasInKey(index.columns...) {
+		if len(index.columns) == 1 && len(p.table.Key) == 1 && p.hasInKey(index.columns...) && slices.Contains(p.searchable, index.name) {
 			return index.name
 		}
 	}

@@ -18,6 +18,8 @@ type catalog struct {
 
 func (c *catalog) answer(text string, _ []any) [][]any {
 	switch {
+	case strings.Contains(text, "INDEX_TYPE = 'BTREE' /*M!"):
+		return nil
 	case strings.Contains(text, "pg_index") || strings.Contains(text, "STATISTICS") || strings.Contains(text, "pragma_index_list"):
 		return c.indexes
 	case strings.Contains(text, "information_schema.TABLES"):

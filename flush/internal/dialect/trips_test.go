@@ -289,3 +289,30 @@ func TestBlockEndsWhenItsCallerHasGivenUp(t *testing.T) {
 	db.exec("UPDATE t SET n = 0") // it waits for the end of the block
 	db.expect("SELECT NEXTVAL(ran) <= 40", "1")
 }
+
+// MariaDB can't search the hash index of a long unique column, and refuses a hint for an ignored index. See
+// https://mariadb.com/kb/en/ignored-indexes/.
+func TestLongStatementsForceOnlyUsableIndexes(t *testing.T) {
+	for name, columns := range map[string]string{
+		"hash":    "name VARCHAR(1000) CHARACTER SET utf8mb4, UNIQUE KEY a (name), KEY b (name(100))",
+		"ignored": "name VARCHAR(40), UNIQUE KEY a (name) IGNORED, UNIQUE KEY b (name)",
+	} {
+		t.Run(name, func(t *testing.T) {
+			db := openLive(t, storetest.NewPlace(t, "MariaDB"))
+			db.pool.SetMaxOpenConns(1)
+			db.exec("CREATE TABLE t (id BIGINT PRIMARY KEY, total BIGINT, "+columns+")",
+				"INSERT INTO t SELECT seq, 0, concat('name ', seq) FROM seq_0_to_19999", "ANALYZE TABLE t")
+			scanned := func() (rows int) {
+				db.must(db.pool.QueryRowContext(t.Context(), "SHOW SESSION STATUS LIKE 'Handler_read_rnd_next'").Scan(new(string), &rows))
+				return rows
+			}
+			before := scanned()
+			rows := backlogOf(func(n int64) []any { return []any{fmt.Sprint("name ", n), int64(1)} })
+			db.must(db.commit(db.apply(counters(t, "t", "name text"), rows[:500])))
+			if n := scanned() - before; n >= 20000 {
+				t.Errorf("the server has gone through %d rows", n)
+			}
+			db.expect("SELECT sum(total) FROM t", "500")
+		})
+	}
+}
