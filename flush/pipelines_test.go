@@ -185,7 +185,7 @@ func TestFaultsInsideAPipeline(t *testing.T) {
 			}
 		}
 	}
-	// Each fault gets the slot that the worker would use to wait for the replicas of the first primary.
+	// Each fault gets the highest slot of the pipeline, which the worker would use to wait for replicas.
 	faults := []func(key string){
 		func(key string) { c.MoveSlot(key, otherPrimary(key)) },
 		func(key string) {
@@ -202,7 +202,7 @@ func TestFaultsInsideAPipeline(t *testing.T) {
 		var once sync.Once
 		conn.inside = func(rest []lockkeeper.Command) {
 			once.Do(func() {
-				due <- slices.MinFunc(rest, func(a, b lockkeeper.Command) int { return int(core.Slot(a.Key)) - int(core.Slot(b.Key)) }).Key
+				due <- slices.MaxFunc(rest, func(a, b lockkeeper.Command) int { return int(core.Slot(a.Key)) - int(core.Slot(b.Key)) }).Key
 				<-due
 			})
 		}

@@ -41,8 +41,8 @@ func (r *Replicas) AwaitAll(ctx context.Context, touch *script.Script, keys []st
 		}
 		inner[i] = parts[1]
 		id, mayHaveReplicas := parts[0].(string)
-		// The lowest slots come again and again, so their plans are known.
-		if other, has := keyByServer[id]; mayHaveReplicas && (!has || core.Slot(keys[i]) < core.Slot(other)) {
+		// The highest slots come again and again, so their plans are known. redis-cli moves the lowest ones first.
+		if other, has := keyByServer[id]; mayHaveReplicas && (!has || core.Slot(keys[i]) > core.Slot(other)) {
 			keyByServer[id] = keys[i]
 		}
 	}

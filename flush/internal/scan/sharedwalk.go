@@ -15,7 +15,7 @@ import (
 // These limit the keys that walks have found ahead of their scans.
 const (
 	// maxQueuedBytes is for all riders of a term. Beyond it, each has only its share.
-	maxQueuedBytes = 6 << 20
+	maxQueuedBytes = 4 << 20
 
 	// The share of a rider is sharedBytes divided by the number of scanned patterns, but at least minShareBytes.
 	sharedBytes   = 2 << 20

@@ -23,9 +23,9 @@ type takeScan struct {
 	idle    int
 }
 
-// maxTasksAhead is how far a take scan gets ahead of the consumer: enough for the batch that is acknowledged, the one
-// that is written, and the one that is filled. The walk is further ahead.
-const maxTasksAhead = 3
+// maxKeysAhead is how far all take scans together get ahead of the consumer: enough for the batch that is acknowledged,
+// the one that is written, and the one that is filled. Each scan may have one task in any case. The walk is further ahead.
+const maxKeysAhead = 3 * visitKeysAtFirst
 
 // scanToTake makes a take scan. One that an operator waits for also covers parked entries to retry, and all parcels.
 func (t *Term) scanToTake(ctx context.Context, r *route.Route, isRequested bool, visitKeys keySource) tableScan {
@@ -64,10 +64,8 @@ func (w *takeScan) submit(ctx context.Context, task *take.Task) error {
 	w.tasks = append(w.tasks, task)
 	w.term.Consumer.Submit(task)
 	w.term.Wake()
-	if task.Keys >= maxTasksAhead*visitKeysAtFirst { // this one is enough for all three
-		return w.awaitTasks(ctx, 1)
-	}
-	return w.awaitTasks(ctx, maxTasksAhead)
+	patterns := w.Job.Routes.Filter(func(r *route.Route) bool { return r.Take && !r.Mapper.Keys.IsFixed() })
+	return w.awaitTasks(ctx, max(1, maxKeysAhead/max(1, len(patterns)*task.Keys)))
 }
 
 // awaitTasks waits until at most n tasks are left.

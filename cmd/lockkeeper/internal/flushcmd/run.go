@@ -112,6 +112,7 @@ func runFlush(ctx context.Context, a *cli.App, j *flushfile.Definition, o runOpt
 	a.Log.Info("started; stands by until it is elected", "job", j.Job, "redis", server.Address, "database", j.Target)
 	warned := startWarnings(ctx, a, j, s)
 	warnOfForeign(ctx, a, locks, j)
+	limitMemory()
 	err = engine.Run(ctx, locks)
 	<-warned
 	closing, cancel := context.WithTimeout(context.WithoutCancel(ctx), 5*time.Second)
