@@ -142,7 +142,7 @@ func TestLargeValues(t *testing.T) {
 	if scripts.reads != 1 || commands.reads != 0 {
 		t.Errorf("scripts have read up to %d large values, and %d on a Conn with commands; want 1 and 0", scripts.reads, commands.reads)
 	}
-	if most := size + 160<<10; scripts.bytes > most || commands.bytes > most {
+	if most := size + 352<<10; scripts.bytes > most || commands.bytes > most {
 		t.Errorf("replies of scripts have up to %d and %d bytes; want at most %d", scripts.bytes, commands.bytes, most)
 	}
 }

@@ -23,9 +23,12 @@ type takeScan struct {
 	idle    int
 }
 
-// maxKeysAhead is how far all take scans together get ahead of the consumer: enough for the batch that is acknowledged,
-// the one that is written, and the one that is filled. Each scan may have one task in any case. The walk is further ahead.
-const maxKeysAhead = 3 * visitKeysAtFirst
+// These say how far take scans get ahead of the consumer: enough for the batch that is acknowledged, the one that is
+// written, and the one that is filled. The walk is further ahead.
+const (
+	maxTasksAhead = 3                                // of one scan
+	maxKeysAhead  = maxTasksAhead * visitKeysAtFirst // of all scans, although each may have one task
+)
 
 // scanToTake makes a take scan. One that an operator waits for also covers parked entries to retry, and all parcels.
 func (t *Term) scanToTake(ctx context.Context, r *route.Route, isRequested bool, visitKeys keySource) tableScan {
@@ -65,7 +68,8 @@ func (w *takeScan) submit(ctx context.Context, task *take.Task) error {
 	w.term.Consumer.Submit(task)
 	w.term.Wake()
 	patterns := w.Job.Routes.Filter(func(r *route.Route) bool { return r.Take && !r.Mapper.Keys.IsFixed() })
-	return w.awaitTasks(ctx, max(1, maxKeysAhead/max(1, len(patterns)*task.Keys)))
+	fitting := maxKeysAhead / max(1, len(patterns)*task.Keys)
+	return w.awaitTasks(ctx, min(max(1, fitting), maxTasksAhead))
 }
 
 // awaitTasks waits until at most n tasks are left.

@@ -48,6 +48,7 @@ new database or to a copy, start one process with --adopt-database.`,
 			if err != nil {
 				return err
 			}
+			limitMemory()
 			if err := runFlush(c.Context(), a, j, o); c.Context().Err() == nil {
 				return err
 			}
@@ -112,7 +113,6 @@ func runFlush(ctx context.Context, a *cli.App, j *flushfile.Definition, o runOpt
 	a.Log.Info("started; stands by until it is elected", "job", j.Job, "redis", server.Address, "database", j.Target)
 	warned := startWarnings(ctx, a, j, s)
 	warnOfForeign(ctx, a, locks, j)
-	limitMemory()
 	err = engine.Run(ctx, locks)
 	<-warned
 	closing, cancel := context.WithTimeout(context.WithoutCancel(ctx), 5*time.Second)
