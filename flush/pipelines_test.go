@@ -248,3 +248,19 @@ func TestPipelineWaitsForReplicas(t *testing.T) {
 		}
 	}
 }
+
+// The keys in the set changed get their versions 1,000 at a time, which must not limit a batch.
+func TestOwnTransactionsFillABatch(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t, realRedis(t), players())
+	w.sendMany(3000, func(i int) []any { return []any{"HSET", "player:" + strconv.Itoa(i), "name", "n", "points", i} })
+	w.sendMany(3000, func(i int) []any { return []any{"SADD", w.keys().Changed, "player:" + strconv.Itoa(i)} })
+	var batches []int
+	w.allPasses(w.begin(w.engine(w.conn, func(cfg *flush.Config) {
+		cfg.Batch = flush.MaxBatch
+		cfg.Trace.Read = func(keys int) { batches = append(batches, keys) }
+	})))
+	if !slices.Equal(batches, []int{3000}) {
+		t.Errorf("the batches have %v keys", batches)
+	}
+}

@@ -294,5 +294,8 @@ func largestBatchOf(routes route.Routes) int {
 	if slices.ContainsFunc(routes, func(r *route.Route) bool { return !r.Take || r.IsCustom() || r.Table.Write != dialect.Insert }) {
 		return MaxBatch
 	}
-	return 3 * MaxBatch
+	return maxQueueBatch
 }
+
+// maxQueueBatch is as large as the worker's 80 MiB allow.
+const maxQueueBatch = 12_000

@@ -62,9 +62,9 @@ func batchCases(l *limits) []benchCase {
 		{script: ledgerDir + "/lua/page.lua", what: rig.Thousands(batch) + " keys behind as many that are being written", fill: marks(2 * batch),
 			keys: append([]string{k.Dirty, k.Versions, k.Changed, k.Deleted, k.Parked, k.Control}, aside()...),
 			args: []string{strconv.Itoa(batch), strconv.Itoa(batch)}, want: "[1"},
-		{script: ledgerDir + "/lua/intake.lua", what: rig.Thousands(intake) + " changed and as many deleted keys",
+		{script: ledgerDir + "/lua/intake.lua", what: rig.Thousands(intake) + " deleted keys, and half as many changed ones",
 			fill: [][]string{perKey([]string{"SADD", k.Deleted}, intake), append([]string{"SADD", k.Changed}, perKey(nil, 2*intake)[intake:]...)},
-			keys: []string{k.Dirty, k.Versions, k.Clock, k.Changed, k.Deleted}, args: []string{strconv.Itoa(intake)}, want: strconv.Itoa(2 * intake)},
+			keys: []string{k.Dirty, k.Versions, k.Clock, k.Changed, k.Deleted}, args: []string{strconv.Itoa(intake)}, want: strconv.Itoa(intake + intake/2)},
 		{script: ledgerDir + "/lua/hold.lua", what: rig.Thousands(marked) + " keys", fill: marks(batch), keys: []string{k.Epoch, k.Dirty, k.Versions, k.Waiting},
 			args: perKey([]string{"7"}, marked, version), want: strconv.Itoa(marked)},
 		{script: ledgerDir + "/lua/advance.lua", what: rig.Thousands(marked) + " streams", fill: marks(1), keys: []string{k.Epoch, k.Cursors, k.Control},
@@ -97,18 +97,18 @@ func ackCases(l *limits) []benchCase {
 // chunkCases returns the cases that handle a part of many keys.
 func chunkCases(l *limits) []benchCase {
 	chunk, k := l.of(sourceDir, "MaxKeys"), &flushKeys
-	names, keys := perKey(nil, chunk), rig.Thousands(chunk)+" keys"
+	bulk, keys := l.of(sourceDir, "MaxBulkKeys"), rig.Thousands(chunk)+" keys"
 	data := func(n int) [][]string { return [][]string{perKey([]string{"MSET"}, n, "x")} }
 	parked := [][]string{park(1 << 12)}
-	digests := perKey([]string{"HSET", k.Digests("player")}, chunk, digest)
+	digests := perKey([]string{"HSET", k.Digests("player")}, bulk, digest)
 	digestKeys := []string{k.Dirty, k.Versions, k.Clock, k.Digests("player")}
 	return []benchCase{
 		{script: ledgerDir + "/lua/unhold.lua", what: keys, fill: [][]string{dirty(k.Waiting, 10*chunk)}, keys: []string{k.Dirty, k.Waiting},
 			args: []string{strconv.Itoa(chunk)}, want: strconv.Itoa(9 * chunk)},
-		{script: ledgerDir + "/lua/touch.lua", what: keys + " that have gone", fill: [][]string{digests}, keys: slices.Concat(digestKeys, names),
-			args: slices.Repeat([]string{"D"}, chunk), want: strconv.Itoa(chunk)},
-		{script: ledgerDir + "/lua/marked.lua", what: keys, fill: data(chunk),
-			keys: append([]string{k.Dirty, k.Versions, k.Parked, k.Changed, k.Deleted}, names...), want: "[1 1"},
+		{script: ledgerDir + "/lua/touch.lua", what: rig.Thousands(bulk) + " keys that have gone", fill: [][]string{digests},
+			keys: perKey(digestKeys, bulk), args: slices.Repeat([]string{"D"}, bulk), want: strconv.Itoa(bulk)},
+		{script: ledgerDir + "/lua/marked.lua", what: rig.Thousands(bulk) + " keys", fill: data(bulk),
+			keys: perKey([]string{k.Dirty, k.Versions, k.Parked, k.Changed, k.Deleted}, bulk), want: "[1 1"},
 		{script: ledgerDir + "/lua/rewind.lua", what: rig.Thousands(chunk) + " streams", fill: [][]string{perKey([]string{"HSET", k.Cursors}, chunk, "1796078002000-1")},
 			keys: []string{k.Cursors}, args: perKey(nil, chunk, "0-0"), want: strconv.Itoa(chunk)},
 		{script: ledgerDir + "/lua/fields.lua", what: rig.Thousands(chunk) + " slots of a full table of parked keys", fill: parked,

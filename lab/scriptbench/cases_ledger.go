@@ -14,7 +14,8 @@ const (
 
 // ledgerCases returns the cases for a job's own records.
 func ledgerCases(l *limits) []benchCase {
-	chunk, page, k := l.of(sourceDir, "MaxBulkKeys"), l.of("flush/internal/reconcile", "maxPageKeys"), &flushKeys
+	chunk, k := l.of(sourceDir, "MaxBulkKeys"), &flushKeys
+	few := l.of(sourceDir, "MaxKeys")
 	keys, all := rig.Thousands(chunk)+" keys", strconv.Itoa(chunk)
 	digestKeys := []string{k.Dirty, k.Versions, k.Clock, k.Digests("player"), k.Epoch}
 	scanned := slices.Clip(append(marks(chunk), perKey([]string{"HSET", k.Digests("player")}, chunk, "?3210fedcba9876543210")))
@@ -25,15 +26,16 @@ func ledgerCases(l *limits) []benchCase {
 			args: slices.Concat([]string{strconv.Itoa(len(pauses))}, pauses, []string{"pause", why}), want: "[1"},
 		{script: ledgerDir + "/lua/witness.lua", what: "one witness", keys: []string{"lk-witness"}, fill: [][]string{{"SET", "lk-witness", "lost"}},
 			args: []string{"kept", "lost"}, want: "lost"},
-		{script: ledgerDir + "/lua/digest.lua", what: keys + " that are new", keys: digestKeys[:4], args: perKey(nil, chunk, digest), want: all},
-		{script: ledgerDir + "/lua/digest.lua", what: keys + " that are marked and have changed again", fill: scanned, keys: digestKeys[:4],
-			args: perKey(nil, chunk, digest), want: all},
+		{script: ledgerDir + "/lua/digest.lua", what: rig.Thousands(few) + " keys that are new", keys: digestKeys[:4],
+			args: perKey(nil, few, digest), want: strconv.Itoa(few)},
+		{script: ledgerDir + "/lua/digest.lua", what: rig.Thousands(few) + " keys that are marked and have changed again", fill: scanned,
+			keys: digestKeys[:4], args: perKey(nil, few, digest), want: strconv.Itoa(few)},
 		{script: ledgerDir + "/lua/reported.lua", what: keys + " that are marked and gone", fill: scanned,
 			keys: perKey(slices.Clone(digestKeys[:4]), chunk), args: []string{"mark"}, want: "[" + all},
 		{script: ledgerDir + "/lua/written.lua", what: keys + " for which a scan has seen other values", fill: scanned, keys: digestKeys,
 			args: perKey([]string{"7"}, chunk, version, digest), want: all},
-		{script: ledgerDir + "/lua/deletes.lua", what: rig.Thousands(page) + " keys in the set deleted, beside 512 marks",
-			fill: append(marks(512), perKey([]string{"SADD", k.Deleted}, page)), keys: []string{k.Versions, k.Deleted}, args: perKey(nil, page), want: "[1 1"},
+		{script: ledgerDir + "/lua/deletes.lua", what: keys + " in the set deleted, beside 512 marks",
+			fill: append(marks(512), perKey([]string{"SADD", k.Deleted}, chunk)), keys: []string{k.Versions, k.Deleted}, args: perKey(nil, chunk), want: "[1 1"},
 		{script: ledgerDir + "/lua/forget.lua", what: keys + " that are marked, scanned and parked",
 			fill: append(scanned, park(chunk), perKey([]string{"SADD", k.Changed}, chunk), perKey([]string{"SADD", k.Deleted}, chunk)),
 			keys: []string{k.Versions, k.Parked, k.Digests("player"), k.Changed, k.Deleted, k.Dirty, k.Waiting, k.Held("player")},

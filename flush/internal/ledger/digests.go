@@ -44,7 +44,7 @@ func (l *Ledger) AnnounceDigests(ctx context.Context, table string) error {
 
 // RecordScanned compares what a scan has seen with the stored digests, and marks the keys that differ.
 func (l *Ledger) RecordScanned(ctx context.Context, table string, seen []Digest) (marked int, err error) {
-	for chunk := range slices.Chunk(seen, source.MaxBulkKeys) {
+	for chunk := range slices.Chunk(seen, source.MaxKeys) {
 		args := make([]string, 0, 2*len(chunk))
 		for _, d := range chunk {
 			args = append(args, d.Key, d.Sum)

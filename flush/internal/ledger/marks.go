@@ -167,13 +167,17 @@ func (l *Ledger) KeyStates(ctx context.Context, keys []string) ([]KeyState, erro
 
 // RecordedDeletes reports for each key whether its deletion is recorded and not yet flushed.
 func (l *Ledger) RecordedDeletes(ctx context.Context, keys []string) ([]bool, error) {
-	reply, err := l.redis.Eval(ctx, deletesScript, []string{l.keys.Versions, l.keys.Deleted}, keys...)
-	if err != nil {
-		return nil, err
-	}
-	deleted, ok := script.Bools(reply, len(keys))
-	if !ok {
-		return nil, source.UnexpectedReply(reply)
+	deleted := make([]bool, 0, len(keys))
+	for chunk := range slices.Chunk(keys, source.MaxBulkKeys) {
+		reply, err := l.redis.Eval(ctx, deletesScript, []string{l.keys.Versions, l.keys.Deleted}, chunk...)
+		if err != nil {
+			return nil, err
+		}
+		some, ok := script.Bools(reply, len(chunk))
+		if !ok {
+			return nil, source.UnexpectedReply(reply)
+		}
+		deleted = append(deleted, some...)
 	}
 	return deleted, nil
 }

@@ -45,7 +45,7 @@ func (p *Page) DropMarks(keys []string) {
 	p.Marks = slices.DeleteFunc(p.Marks, func(m Mark) bool { return dropped[m.Key] })
 }
 
-// maxIntakeKeys is how many keys of each set get versions in one request.
+// maxIntakeKeys is about how many keys get versions in one request.
 const maxIntakeKeys = 1000
 
 // NextPage is ReadPage for the dirty keys. It first gives versions to keys that an application has put into a set
@@ -56,8 +56,13 @@ func (l *Ledger) NextPage(ctx context.Context, skip, count int) (Page, error) {
 	if err != nil || !p.hasIntake {
 		return p, err
 	}
-	if _, err := l.redis.Eval(ctx, intakeScript, []string{k.Dirty, k.Versions, k.Clock, k.Changed, k.Deleted}, strconv.Itoa(maxIntakeKeys)); err != nil {
-		return p, err
+	for missing, hasMore := max(1, count-len(p.Marks)), true; missing > 0 && hasMore; {
+		reply, err := l.redis.Eval(ctx, intakeScript, []string{k.Dirty, k.Versions, k.Clock, k.Changed, k.Deleted}, strconv.Itoa(maxIntakeKeys))
+		if err != nil {
+			return p, err
+		}
+		missing -= parseCount(reply)
+		hasMore = parseCount(reply) >= maxIntakeKeys
 	}
 	return l.ReadPage(ctx, k.Dirty, skip, count)
 }

@@ -1,7 +1,7 @@
 -- intake: give versions to the keys that an application has put into changed or deleted, in its own transaction.
 -- flags:   allow-oom
 -- KEYS:    1 dirty  2 versions  3 clock  4 changed  5 deleted
--- ARGV:    1 how many keys of each set
+-- ARGV:    1 how many keys; changed gives half as many even if deleted has given all
 -- Returns: how many keys were marked
 -- Keeps:   a key leaves its set and is marked in one step. A key that exists has a new value, whichever set it was in. A
 --          missing key is deleted only if it was in deleted, or was marked as deleted before.
@@ -28,7 +28,7 @@ for i = 1, #deleted do
   redis.call('SREM', KEYS[4], deleted[i])
   mark(deleted[i], operation(deleted[i], true))
 end
-local changed = redis.call('SPOP', KEYS[4], ARGV[1])
+local changed = redis.call('SPOP', KEYS[4], math.max(ARGV[1] - #deleted, math.ceil(ARGV[1] / 2)))
 for i = 1, #changed do
   local said = redis.call('SREM', KEYS[5], changed[i]) == 1
   mark(changed[i], operation(changed[i], said))

@@ -31,6 +31,7 @@ local function read(key, before, list)
     local some = after(key, before, count)
     for i = 1, #some do
       local fields = some[i][2]
+      bytes = bytes + 24 -- for the ID
       for j = 1, #fields do
         bytes = bytes + 16 + #fields[j]
       end
