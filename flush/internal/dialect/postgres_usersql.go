@@ -7,7 +7,6 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
-	"math"
 	"regexp"
 	"slices"
 	"strings"
@@ -284,13 +283,6 @@ func (r *postgresRun) staysInUTC() bool {
 	return slices.Contains(slices.Concat(r.casts...), "::timestamptz") && !slices.ContainsFunc(r.parsed, func(one *usersql.Statement) bool {
 		return one.Has("NOW", "CURRENT_DATE", "CURRENT_TIME", "CURRENT_TIMESTAMP", "LOCALTIME", "LOCALTIMESTAMP",
 			"CLOCK_TIMESTAMP", "STATEMENT_TIMESTAMP", "TRANSACTION_TIMESTAMP")
-	})
-}
-
-func exceedsBigint(values []any) bool {
-	return slices.ContainsFunc(values, func(v any) bool {
-		n, _ := v.(uint64)
-		return n > math.MaxInt64
 	})
 }
 

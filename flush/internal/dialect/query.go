@@ -3,6 +3,8 @@ package dialect
 import (
 	"context"
 	"database/sql"
+	"math"
+	"slices"
 	"strings"
 )
 
@@ -98,10 +100,12 @@ func forEachGroup(items [][]any, maxItems, maxBytes int, f func(group [][]any) e
 	if len(items) == 0 {
 		return nil
 	}
+	// MariaDB uses no index for a list with keys on both sides of 2^63. Keys are sorted, so one more group avoids that.
+	firstLarge := slices.IndexFunc(items, func(item []any) bool { return exceedsBigint(item[:min(1, len(item))]) })
 	start, total := 0, 0
 	for i, item := range items {
 		n := sizeOf(item)
-		if i > start && (i-start >= maxItems || total+n > maxBytes) {
+		if i > start && (i-start >= maxItems || total+n > maxBytes || i == firstLarge) {
 			if err := f(items[start:i]); err != nil {
 				return err
 			}
@@ -159,4 +163,11 @@ func list(names []string) string { return strings.Join(names, ", ") }
 // repeated returns "item, item, ..., item".
 func repeated(item string, n int) string {
 	return strings.TrimSuffix(strings.Repeat(item+", ", n), ", ")
+}
+
+func exceedsBigint(values []any) bool {
+	return slices.ContainsFunc(values, func(v any) bool {
+		n, _ := v.(uint64)
+		return n > math.MaxInt64
+	})
 }

@@ -302,17 +302,39 @@ func TestLongStatementsForceOnlyUsableIndexes(t *testing.T) {
 			db.pool.SetMaxOpenConns(1)
 			db.exec("CREATE TABLE t (id BIGINT PRIMARY KEY, total BIGINT, "+columns+")",
 				"INSERT INTO t SELECT seq, 0, concat('name ', seq) FROM seq_0_to_19999", "ANALYZE TABLE t")
-			scanned := func() (rows int) {
-				db.must(db.pool.QueryRowContext(t.Context(), "SHOW SESSION STATUS LIKE 'Handler_read_rnd_next'").Scan(new(string), &rows))
-				return rows
-			}
-			before := scanned()
+			before := db.countRowsRead()
 			rows := backlogOf(func(n int64) []any { return []any{fmt.Sprint("name ", n), int64(1)} })
 			db.must(db.commit(db.apply(counters(t, "t", "name text"), rows[:500])))
-			if n := scanned() - before; n >= 20000 {
+			if n := db.countRowsRead() - before; n >= 20000 {
 				t.Errorf("the server has gone through %d rows", n)
 			}
 			db.expect("SELECT sum(total) FROM t", "500")
 		})
 	}
+}
+
+// MariaDB goes through the whole table for a list with unsigned keys on both sides of 2^63, whatever the hint says.
+func TestUnsignedKeysUseTheirIndex(t *testing.T) {
+	db := openLive(t, storetest.NewPlace(t, "MariaDB"))
+	db.pool.SetMaxOpenConns(1)
+	const step = math.MaxUint64 / 20000
+	db.exec("CREATE TABLE t (id BIGINT UNSIGNED PRIMARY KEY, total BIGINT)",
+		fmt.Sprintf("INSERT INTO t SELECT seq * %d, 0 FROM seq_0_to_19999", uint64(step)), "ANALYZE TABLE t")
+	var rows [][]any
+	for n := range uint64(200) {
+		rows = append(rows, []any{n * 100 * step, int64(1)})
+	}
+	before := db.countRowsRead()
+	db.must(db.commit(db.apply(counters(t, "t", "id uint64"), rows)))
+	if n := db.countRowsRead() - before; n >= 20000 {
+		t.Errorf("the server has gone through %d rows", n)
+	}
+	db.expect("SELECT sum(total) FROM t", "200")
+}
+
+// countRowsRead returns how many rows MariaDB has read one after the other, on the pool's only connection.
+func (db *liveDB) countRowsRead() (rows int) {
+	db.must(db.pool.QueryRowContext(db.t.Context(), `SELECT sum(VARIABLE_VALUE) FROM information_schema.SESSION_STATUS
+WHERE VARIABLE_NAME IN ('HANDLER_READ_NEXT', 'HANDLER_READ_RND_NEXT')`).Scan(&rows))
+	return rows
 }
