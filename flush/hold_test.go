@@ -157,7 +157,7 @@ func emptiedWhilePlanting(t *testing.T, c *cluster) {
 	w := newWorld(t, c.rdb, scannedPlayers())
 	var requests atomic.Int64
 	conn := checkingConn{w.conn, func([]string) error {
-		if requests.Add(1) == 1000 {
+		if requests.Add(1) == 8000 { // the first pipelines may write nothing, because the servers lack the script
 			c.nodes[(c.node(w.keys().Dirty)+1)%3].Do(t, "FLUSHALL")
 		}
 		return nil
