@@ -126,7 +126,7 @@ func (l *Ledger) Acknowledge(ctx context.Context, epoch int64, a *Ack) (counts A
 	return counts, err
 }
 
-// These say how many marks one request handles. Redis removes a mark five times as fast as it parks one.
+// These limits say how many marks one request handles. Redis removes a mark five times as fast as it parks one.
 const (
 	maxAckMarks      = 1000
 	maxPlainAckMarks = 5000 // if nothing is parked

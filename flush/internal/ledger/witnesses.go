@@ -33,12 +33,15 @@ func (w Witnesses) IsKept(key string) bool { return len(w) > 0 && isIntact(w[cor
 
 func isIntact(witness string) bool { return witness == witnessKept || witness == witnessEvicted }
 
-// SpreadSlots returns n slots that follow after one. The step is the golden section of all slots, and odd. So a few
-// steps reach each primary, and in the end they reach each slot.
+// SpreadStep is the golden section of all slots, and odd. So a few such steps reach each primary, and in the end they
+// reach each slot.
+const SpreadStep = 10125
+
+// SpreadSlots returns the n slots that follow after one, in steps of SpreadStep.
 func SpreadSlots(after uint16, n int) []uint16 {
 	slots := make([]uint16, n)
 	for i := range slots {
-		after = (after + 10125) % core.Slots
+		after = (after + SpreadStep) % core.Slots
 		slots[i] = after
 	}
 	return slots

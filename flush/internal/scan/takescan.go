@@ -23,7 +23,7 @@ type takeScan struct {
 	idle    int
 }
 
-// These say how far take scans get ahead of the consumer: enough for the batch that is acknowledged, the one that is
+// These limits say how far take scans get ahead of the consumer: enough for the batch that is acknowledged, the one that is
 // written, and the one that is filled. The walk is further ahead.
 const (
 	maxTasksAhead = 3                                // of one scan

@@ -26,7 +26,7 @@ const itemCost = 128
 
 // A PageReader reads pages of the keys of one mapping. One goroutine at a time may use it.
 type PageReader struct {
-	MaxItems int // about how many items one Read returns; MaxKeys if it is less
+	MaxItems int // about how many items one Read returns; a value below MaxKeys counts as MaxKeys
 
 	budget Budget
 }

@@ -92,8 +92,9 @@ func (r *Redis) EvalAll(ctx context.Context, s *script.Script, calls []Call) ([]
 	return replies, nil
 }
 
-// evalInPipeline repeats refused calls. It sends the first ones by themselves, which loads a script that their server
-// lacks, or gets the error again. These become more each time, so that it ends even if every pipeline is refused.
+// evalInPipeline sends calls in a pipeline, and repeats those that a server refuses. It sends the first refused calls
+// one by one, which loads a missing script or gets the error again, and the others in another pipeline. Each round
+// sends four times as many calls one by one, so the rounds end even if every pipeline is refused.
 func (r *Redis) evalInPipeline(ctx context.Context, conn lockkeeper.Pipeliner, s *script.Script, calls []Call) ([]any, error) {
 	replies, open := make([]any, len(calls)), make([]int, len(calls))
 	for i := range open {

@@ -99,7 +99,7 @@ func spreadOf(slot int) int {
 	if slot == source.OwnSlot {
 		return slot
 	}
-	return slot * 10125 % core.Slots // the golden section of all slots, and odd
+	return slot * ledger.SpreadStep % core.Slots
 }
 
 func compareSpread(a, b int) int { return spreadOf(a) - spreadOf(b) }
