@@ -13,7 +13,7 @@ import (
 // ErrUnavailable, and a lock that the request may have taken is given back in the background.
 //
 // It blocks for at most 3 s or until ctx's deadline. If the server is silent for half a second, Try asks
-// again, because another server may have taken over. Cancelling ctx does not interrupt a request that is
+// again, because another server may have taken over, unless 2,000 calls do that already. Cancelling ctx does not interrupt a request that is
 // on its way; a deadline does. On a slow link, a lock that waits for replicas has up to 6 s more for that,
 // within ctx's deadline.
 func (l *Lock) Try(ctx context.Context) (*Lease, error) {

@@ -163,9 +163,9 @@ func (s ticketSource) giveBack(ctx context.Context, lease *Lease) {
 func (s ticketSource) startRestore(l *Lock, owner string, loose core.Loose) <-chan struct{} {
 	c := l.c
 	u := newUndo(l, owner, loose, 0)
-	u.send = func(u *undo, bound core.Instant) (any, error) {
+	u.send = func(ctx context.Context, bound core.Instant) (any, error) {
 		args := []string{s.owner, l.ttl, ticketLabel(l), "0", u.owner, "0", "restore"}
-		return c.transport.runReplicated(c.tasks.ctx, replication.Need{OnlyPrimary: true}, c.scripts.transfer, bound, l.transferKeys(), args)
+		return c.transport.runReplicated(ctx, replication.Need{OnlyPrimary: true}, c.scripts.transfer, bound, l.transferKeys(), args)
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -66,7 +66,7 @@ func obtainAll(ctx context.Context, l *Lock, mode acquireMode) (*Lease, error) {
 	switch {
 	case parts != nil:
 		return l.combineParts(parts), nil
-	case err != nil && (ctx.Err() != nil || errors.Is(err, ErrClosed)):
+	case err != nil && (ctx.Err() != nil || errors.Is(err, context.DeadlineExceeded) || errors.Is(err, ErrClosed)):
 		return nil, acquireError(l.name, ended(ctx), nil, err)
 	case err != nil: // the time of that request counts for a Try
 		mode.until = min(mode.until, began.Add(core.MaxTry))
@@ -77,7 +77,7 @@ func obtainAll(ctx context.Context, l *Lock, mode acquireMode) (*Lease, error) {
 		case err == nil && lost == nil:
 			return l.combineParts(parts), nil
 		case err == nil && errors.Is(lost, ErrLost) && mode.waits && ctx.Err() != nil:
-			return nil, unavailable("acquire", l.name, fmt.Errorf("%w: %w", ended(ctx), lost))
+			return nil, fmt.Errorf("lockkeeper: acquire %q: %w: %w", l.name, ended(ctx), lost)
 		case !errors.Is(lost, ErrLost) || ctx.Err() != nil:
 			return nil, cmp.Or(err, lost)
 		case !mode.waits:
@@ -103,7 +103,7 @@ func (l *Lock) acquireParts(parent context.Context, mode acquireMode, busy *Lock
 		var part *Lease
 		part, err = lock.acquire(ctx, mode)
 		if err != nil {
-			if errors.As(err, new(*notStartedError)) && parent.Err() != nil { // the call as a whole has started
+			if isCutOff(err) && parent.Err() != nil { // the call as a whole has started
 				err = acquireError(lock.name, ended(parent), nil, nil)
 			}
 			err = explainTimeout(parent, err, parts, busy, l.c.clock.now().Sub(began))
@@ -129,7 +129,7 @@ func (l *Lock) acquireParts(parent context.Context, mode acquireMode, busy *Lock
 // time behind the holders of an earlier lock, those are the reason, and not a request that had no time left. So is
 // busy, if not nil: the lock because of which the call has had to take its locks one by one.
 func explainTimeout(ctx context.Context, err error, earlier []*Lease, busy *Lock, took time.Duration) error {
-	if errors.Is(err, ErrHeld) || !isCutOff(ctx, err, took) || !errors.Is(err, ctx.Err()) {
+	if errors.Is(err, ErrHeld) || !ranOutOfTime(ctx, err, took) || !errors.Is(err, ctx.Err()) {
 		return err
 	}
 	for _, part := range slices.Backward(earlier) {

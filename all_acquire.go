@@ -9,6 +9,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/internal/backoff"
 	"github.com/lockkeeper/lockkeeper/internal/core"
+	"github.com/lockkeeper/lockkeeper/internal/gate"
 )
 
 // maxSurveyWait is how long the first All of a client waits to learn whether its Conn leads to one server.
@@ -18,7 +19,7 @@ const maxSurveyWait = 100 * time.Millisecond
 // no leases, but a lock that is in the way if it knows one, or an error if the request had no usable answer.
 func (l *Lock) takeFreeParts(ctx context.Context, mode acquireMode) (parts []*Lease, busy *Lock, err error) {
 	c, t := l.c, l.c.transport
-	if len(l.parts) < 2 || t.link.isSlow() || slices.ContainsFunc(l.parts, (*Lock).needsReplicas) {
+	if len(l.parts) < 2 || t.isSlowOrDown(l.parts[0].keys[0]) || slices.ContainsFunc(l.parts, (*Lock).needsReplicas) {
 		return nil, nil, nil
 	}
 	if isInUse, held := l.partsInUse(); isInUse || !l.reachesAllParts(ctx) {
@@ -32,6 +33,9 @@ func (l *Lock) takeFreeParts(ctx context.Context, mode acquireMode) (parts []*Le
 	keys = c.scripts.pauseKeys.appendTo(keys)
 	reply, err := t.run(ctx, c.scripts.acquireAll, bound, keys, args)
 	t.layout.splits(keys, err)
+	if gate.IsUnsent(err) {
+		return nil, nil, err
+	}
 	if reply == int64(0) || noEffect(err) {
 		return nil, nil, nil
 	}

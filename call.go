@@ -90,13 +90,14 @@ func (r mutexRoom) leave(a *call, now core.Instant) {
 // goroutines. The keeper sends the later ones. The client's mutex must be held, and is released meanwhile.
 func (a *call) sendFirstRequest(ctx context.Context, ln *line, now core.Instant) {
 	c := a.lock.c
-	if c.transport.link.isSlow() { // the caller must be able to leave before the answer
+	if c.transport.isSlowOrDown(a.lock.keys[0]) { // the caller must be able to leave before the answer
 		ln.apply(now, core.Move{Ask: true})
 		return
 	}
-	r := ln.nextRequest(now, true, c.clock.deadlineOf(ctx))
+	deadline := c.clock.deadlineOf(ctx)
+	r := ln.nextRequest(now, true, deadline)
 	c.mu.Unlock()
-	got, overdue := r.sendPatiently(ctx, true, min(c.clock.deadlineOf(ctx), r.LateBound()))
+	got, overdue := r.sendPatiently(ctx, true, min(deadline, r.LateBound()))
 	result := r.readResponse(got)
 	isCancelled := ctx.Err() == context.Canceled
 	now = c.clock.now()
@@ -116,7 +117,9 @@ func (a *call) awaitAndUnlock(ctx context.Context, room waitingRoom) (*Lease, er
 		return a.result(ctx)
 	}
 	a.ready, a.ctxDone = make(chan struct{}, 1), ctx.Done()
-	c.listen()
+	if room.lastAnswer(c.clock.about()).err == nil { // otherwise the next answer shows whether there is a holder to wait for
+		c.listen()
+	}
 	c.mu.Unlock()
 	a.lock.noteWait(ctx)
 	for lastChance := a.lastChance(ctx); ; lastChance = nil {

@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 
 	"github.com/lockkeeper/lockkeeper/internal/core"
+	"github.com/lockkeeper/lockkeeper/internal/gate"
 	"github.com/lockkeeper/lockkeeper/internal/replication"
 )
 
@@ -40,7 +41,8 @@ type Client struct {
 	nudge        chan struct{}    // wakes the keeper
 	lines        map[string]*line // by line.id
 	sharerQueues map[sharerQueueKey]*sharerQueue
-	undos        map[lockOwner]*undo    // that wait for an answer
+	backlogs     map[backlogKey]*backlog
+	undos        undos
 	releasing    map[lockOwner]struct{} // owners whose release is being tried again
 	listener     listener
 }
@@ -73,6 +75,8 @@ func New(conn Conn, cfg Config) (*Client, error) {
 		}
 	}
 	t := &transport{conn: conn, clock: newClock(conn), tasks: newTasks(), replicas: replicas}
+	t.router, _ = conn.(gate.Router)
+	t.link.start(conn)
 	t.layout.prepareSurveys(conn, cfg.Prefix)
 	c := &Client{
 		cfg:          cfg,
@@ -87,7 +91,8 @@ func New(conn Conn, cfg Config) (*Client, error) {
 		nudge:        make(chan struct{}, 1),
 		lines:        make(map[string]*line),
 		sharerQueues: make(map[sharerQueueKey]*sharerQueue),
-		undos:        make(map[lockOwner]*undo),
+		backlogs:     make(map[backlogKey]*backlog),
+		undos:        undos{ofLoose: make(map[lockOwner]*undo)},
 		releasing:    make(map[lockOwner]struct{}),
 	}
 	c.preparePlainLock()

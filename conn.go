@@ -10,13 +10,13 @@ import (
 // redigoconn implement it; lockkeepertest has one in memory and the suite that every implementation has
 // to pass. It must be safe for concurrent use.
 //
-// A Conn sends one request for each call. It never retries and decides nothing. A call ends at the
+// A Conn sends at most one request for each call, and never retries. A call ends at the
 // deadline of ctx at the latest. It may notice a cancellation late, since no Redis client can stop a
 // sent request without giving up its connection.
 //
 // Replies are nil, int64, string or []any of these, in RESP2 and RESP3 alike. A
 // nil reply is (nil, nil). An error that the server sent is a *ReplyError; any
-// other error means that the outcome is unknown.
+// other error means that the outcome is unknown, except that a *net.OpError of a dial means that nothing was sent.
 //
 // The keys of a call may be in several hash slots. A Conn to a Redis Cluster returns the server's
 // CROSSSLOT error, and from then on Lockkeeper sends one request for each slot.

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/lockkeeper/lockkeeper/internal/gate"
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
@@ -16,7 +17,6 @@ import (
 type requestContext struct {
 	context.Context // the caller's, for its values
 	deadline        time.Time
-	isSecond        bool // see script.IsSecondTry
 
 	once  sync.Once
 	over  atomic.Bool // it has returned
@@ -25,13 +25,6 @@ type requestContext struct {
 }
 
 func (r *requestContext) Deadline() (time.Time, bool) { return r.deadline, true }
-
-func (r *requestContext) Value(key any) any {
-	if _, ok := key.(script.SecondTryKey); ok {
-		return r.isSecond
-	}
-	return r.Context.Value(key)
-}
 
 func (r *requestContext) Done() <-chan struct{} {
 	r.once.Do(func() {
@@ -59,9 +52,10 @@ func (r *requestContext) Err() error {
 	return nil
 }
 
-// hideOwnEnd hides a context error that comes from the request's own bound, because callers use
-// errors.Is to find out whether their context ended.
-func (r *requestContext) hideOwnEnd(err error) error {
+// explainEnd returns the error of a request for its caller. It hides a context error that comes from the request's own
+// bound, because callers use errors.Is to find out whether their context ended. wasShort means that the request has ended
+// too soon to show a failure of Redis.
+func (r *requestContext) explainEnd(err error, wasShort bool) error {
 	if err == nil {
 		return nil
 	}
@@ -79,7 +73,20 @@ func (r *requestContext) hideOwnEnd(err error) error {
 			return &lateError{err}
 		}
 	}
+	if wasShort && errors.Is(err, theirs) && !showsFailure(err) {
+		return &cutOffError{err}
+	}
 	return err
+}
+
+// showsFailure reports whether the error of a request that has run out of time has a reason besides that.
+func showsFailure(err error) bool {
+	var unsent *gate.UnsentError
+	if errors.As(err, &unsent) {
+		return unsent.Failure != nil
+	}
+	dial := script.DialError(err)
+	return script.Line(err) != "" || dial != nil && !dial.Timeout()
 }
 
 // free ends the request and stops its timer.
@@ -100,3 +107,9 @@ func (e *lateError) Error() string { return "no answer in time (" + e.err.Error(
 func (*lateError) Timeout() bool { return true }
 
 func (*lateError) Temporary() bool { return true }
+
+// As still finds the reason why a request was not sent.
+func (e *lateError) As(target any) bool {
+	_, wantsUnsent := target.(**gate.UnsentError)
+	return wantsUnsent && errors.As(e.err, target)
+}

@@ -42,7 +42,7 @@ func TestRequestAtTheCallersDeadline(t *testing.T) {
 			at, _ := ctx.Deadline()
 			r := &requestContext{Context: ctx, deadline: at.Add(-early)}
 			<-r.Done()
-			err := r.hideOwnEnd(r.Err())
+			err := r.explainEnd(r.Err(), false)
 			if got := errors.Is(err, context.DeadlineExceeded); got != want || got && time.Now().Before(at) {
 				t.Errorf("%s early: %v, %s before the deadline", early, err, time.Until(at))
 			}

@@ -53,6 +53,8 @@ func (l *Lease) Exec(ctx context.Context, command, key string, args ...string) (
 		isCurrent := l.endWrite(proofs, err == nil || noEffect(err))
 		v, _ := reply.([]any)
 		switch {
+		case isCutOff(err) && !noEffect(err): // the caller has to learn that the command may have run
+			return nil, &UnavailableError{Op: op, Name: l.lock.name, Err: err}
 		case err != nil:
 			return nil, unavailable(op, l.lock.name, err)
 		case len(v) != 2:

@@ -2,11 +2,15 @@ package lockkeeper
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/internal/core"
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
+
+// maxFlights limits the first requests of a client that go on beyond their bound.
+const maxFlights = 64
 
 // A flight is an acquire request in a goroutine, so that it can go on while its caller sends another.
 type flight struct {
@@ -19,9 +23,11 @@ type flight struct {
 func startFlight(ctx context.Context, r acquireRequest, waits bool, limit core.Instant) *flight {
 	r.Bound = limit
 	f := &flight{request: r, ended: make(chan struct{})}
-	tasks := r.lock.c.tasks
+	tasks, flights := r.lock.c.tasks, &r.lock.c.transport.flights
+	flights.Add(1)
 	isStarted := tasks.startAwaited(func() {
 		f.response = f.request.send(ctx, waits)
+		flights.Add(-1)
 		close(f.ended)
 		if f.response.err == nil && f.request.lock.c.isClosed() {
 			// During Close, the undo of the owner hurries, and may have ended before this answer.
@@ -41,16 +47,16 @@ func (f *flight) undo() {
 	l.source.undoAcquire(l, f.request.Owner, core.Loose{})
 }
 
-// isAnswered reports whether a flight has ended with a reply or an error of the server.
+// isAnswered reports whether a flight has ended with a reply, an error of the server, or the loss of its ticket.
 func (f *flight) isAnswered() bool {
-	return f.response.err == nil || classifyError(f.response.err).Answer != core.NoAnswer
+	return f.response.err == nil || script.Line(f.response.err) != "" || errors.Is(f.response.err, ErrLost)
 }
 
 // sendPatiently sends a request, and returns by its bound. Without an answer, the request goes on until limit, as
-// the returned flight. Meanwhile the client's requests avoid its connection.
+// the returned flight.
 func (r *acquireRequest) sendPatiently(ctx context.Context, waits bool, limit core.Instant) (response, *flight) {
 	t := r.lock.c.transport
-	if limit <= r.Bound || t.link.isBusy(r.Sent) {
+	if limit <= r.Bound || t.link.isBusy(r.Sent) || t.flights.Load() >= maxFlights || t.gateOf(r.lock.keys[0]).Failure() != nil {
 		return r.send(ctx, waits), nil
 	}
 	f := startFlight(ctx, *r, waits, limit)
@@ -60,16 +66,8 @@ func (r *acquireRequest) sendPatiently(ctx context.Context, waits bool, limit co
 	case <-f.ended:
 		return f.response, nil
 	case <-timer.C:
+		return response{err: &lateError{context.DeadlineExceeded}}, f
 	}
-	t.link.isDoubted.Store(true)
-	if !t.link.hasAnswered.Load() { // the request is probably still connecting
-		t.startPing(r.lock.keys[0])
-	}
-	t.tasks.start(func() {
-		<-f.ended
-		t.link.isDoubted.Store(false)
-	})
-	return response{err: &lateError{context.DeadlineExceeded}}, f
 }
 
 // sendBeside sends a request of Try while an earlier one is overdue, and returns the first answer. It sets r to the

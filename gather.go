@@ -2,12 +2,12 @@ package lockkeeper
 
 import (
 	"context"
-	"errors"
 	"slices"
 	"sync"
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/internal/core"
+	"github.com/lockkeeper/lockkeeper/internal/gate"
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
@@ -17,7 +17,7 @@ const (
 	maxApart    = 4
 	maxTogether = 64 // if the locks are free, they take the server a quarter of a millisecond
 
-	// maxGather is how long a request waits for the answers to others. Then it is sent alone, because the
+	// maxGather is how long a request waits for the answers to others. Then it is sent all the same, because the
 	// others may be on dead connections. Requests whose bounds differ by more do not travel together.
 	maxGather = 100 * time.Millisecond
 )
@@ -46,6 +46,7 @@ type gathered struct {
 	keys, args []string
 	came       core.Instant
 	bound      core.Instant
+	priority   gate.Priority
 	reply      chan gatheredReply // gets one
 }
 
@@ -79,7 +80,7 @@ func (g *gatherer) run(ctx context.Context, bound core.Instant, keys, args []str
 	if r == nil {
 		r = &gathered{reply: make(chan gatheredReply, 1)}
 	}
-	r.keys, r.args, r.came, r.bound = keys, args, t.clock.about(), bound
+	r.keys, r.args, r.came, r.bound, r.priority = keys, args, t.clock.about(), bound, gate.PriorityOf(ctx)
 	g.waiting = append(g.waiting, r)
 	g.armLocked(maxGather)
 	g.mu.Unlock()
@@ -101,68 +102,76 @@ func (g *gatherer) armLocked(d time.Duration) {
 	case g.armed:
 		return
 	case g.timer == nil:
-		g.timer = time.AfterFunc(d, g.letGo)
+		g.timer = time.AfterFunc(d, g.sendOverdue)
 	default:
 		g.timer.Reset(d)
 	}
 	g.armed = true
 }
 
-// letGo tells callers that have waited long enough to send their requests themselves.
-func (g *gatherer) letGo() {
+// sendOverdue sends the requests that have waited long enough, beside those on their way.
+func (g *gatherer) sendOverdue() {
 	now := g.transport.clock.about()
+	var batches [][]*gathered
 	g.mu.Lock()
-	defer g.mu.Unlock()
 	g.armed = false
-	n := 0
-	for ; n < len(g.waiting); n++ {
-		r := g.waiting[n]
-		if left := maxGather - now.Sub(r.came); left > 0 {
-			g.armLocked(left)
-			break
-		}
-		r.reply <- gatheredReply{alone: true}
+	for len(g.waiting) > 0 && now.Sub(g.waiting[0].came) >= maxGather {
+		g.sent++
+		batches = append(batches, g.takeBatchLocked())
 	}
-	g.waiting = slices.Delete(g.waiting, 0, n)
-}
-
-// answered lets the next requests go when one has been answered.
-func (g *gatherer) answered() {
-	if batch := g.next(); batch != nil {
+	if len(g.waiting) > 0 {
+		g.armLocked(maxGather - now.Sub(g.waiting[0].came))
+	}
+	g.mu.Unlock()
+	for _, batch := range batches {
 		g.sendBeside(batch)
 	}
 }
 
-// sendBeside sends a batch, and those that come after it, in a goroutine of the client.
+// answered lets the next requests go when one has been answered.
+func (g *gatherer) answered() { g.sendBeside(g.next()) }
+
+// sendBeside sends a batch, and those that come after it, in a goroutine of the client. batch may be nil.
 func (g *gatherer) sendBeside(batch []*gathered) {
+	if batch == nil {
+		return
+	}
 	started := g.transport.tasks.start(func() {
-		for ; batch != nil; batch = g.next() {
-			g.send(batch)
+		for next := batch; next != nil; next = g.next() {
+			g.send(next)
 		}
 	})
-	for ; !started && batch != nil; batch = g.next() { // the client has been closed
-		for _, r := range batch {
+	for next := batch; !started && next != nil; next = g.next() { // the client has been closed
+		for _, r := range next {
 			r.reply <- gatheredReply{err: ErrClosed}
 		}
 	}
 }
 
-// next returns the requests that travel together next. A single request is sent by its caller. If no
-// request waits, one less is on its way.
+// next returns the batch that takes the place of an answered request. If no request waits, or too many are on their way,
+// it returns nil and one less is on its way.
 func (g *gatherer) next() []*gathered {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if len(g.waiting) == 0 {
+	if len(g.waiting) == 0 || g.sent > maxApart {
 		g.sent--
 		return nil
 	}
-	first, n := g.waiting[0], 1
-	for n < min(len(g.waiting), maxTogether) && g.fits(first.args, g.waiting[n].args) && g.waiting[n].bound.Sub(first.bound).Abs() <= maxGather {
-		n++
-	}
-	batch := slices.Clone(g.waiting[:n])
-	g.waiting = slices.Delete(g.waiting, 0, n)
-	if n == 1 {
+	return g.takeBatchLocked()
+}
+
+// takeBatchLocked removes the first waiting request, and those that can travel with it. A single request is sent by its
+// caller, and the result is nil.
+func (g *gatherer) takeBatchLocked() (batch []*gathered) {
+	first := g.waiting[0]
+	g.waiting = slices.DeleteFunc(g.waiting, func(r *gathered) bool {
+		isTaken := len(batch) < maxTogether && r.priority == first.priority && r.bound.Sub(first.bound).Abs() <= maxGather && g.fits(first.args, r.args)
+		if isTaken {
+			batch = append(batch, r)
+		}
+		return isTaken
+	})
+	if len(batch) == 1 {
 		first.reply <- gatheredReply{alone: true, next: true}
 		return nil
 	}
@@ -178,12 +187,10 @@ func (g *gatherer) send(batch []*gathered) {
 	for _, r := range batch {
 		keys, bound = append(keys, r.keys...), min(bound, r.bound)
 	}
-	reply, err := t.run(t.tasks.ctx, g.many, bound, keys, g.pack(batch))
+	reply, err := t.run(gate.WithPriority(t.tasks.ctx, batch[0].priority), g.many, bound, keys, g.pack(batch))
 	t.layout.splits(keys, err)
 	replies, _ := reply.([]any)
-	var refused *ReplyError
-	var panicked *script.PanicError
-	alone := errors.As(err, &refused) || errors.As(err, &panicked) // it may concern one lock only
+	alone := err != nil && (classifyError(err).Panicked || script.Line(err) != "" && !core.RefusesAll(script.Line(err))) // it may concern one lock only
 	if err == nil && len(replies) != len(batch) {
 		err = unexpected(reply)
 	}

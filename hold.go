@@ -2,6 +2,7 @@ package lockkeeper
 
 import (
 	"github.com/lockkeeper/lockkeeper/internal/core"
+	"github.com/lockkeeper/lockkeeper/internal/gate"
 )
 
 // A hold is a lock that this process has. The calls of the process take turns with it, each with a
@@ -16,7 +17,8 @@ type hold struct {
 	replicas  int   // how many replicas are known to have it
 	renewErr  error // of the last renewal, if that failed
 
-	mayBeRaised bool // a request has asked for another fence
+	priority    gate.Priority // of its waits for replicas
+	mayBeRaised bool          // a request has asked for another fence
 }
 
 // start completes a hold that core has created.

@@ -1,10 +1,12 @@
 package lockkeeper
 
 import (
+	"context"
 	"fmt"
 	"math/rand/v2"
 
 	"github.com/lockkeeper/lockkeeper/internal/core"
+	"github.com/lockkeeper/lockkeeper/internal/gate"
 )
 
 // A line is one place of this process in the line on the server, with those that wait for it. A mutex has one for all
@@ -14,7 +16,8 @@ type line struct {
 	lock  *Lock  // of its first call, for the keys
 	id    string // in Client.lines: the key of a mutex, or the owner of a sharer
 	core  core.Line
-	spare *hold // for the first hold
+	spare *hold       // for the first hold
+	retry *backlogged // nil until a request has had to wait in a backlog
 
 	isContended bool         // the lock has had a holder since the line began, whether or not an answer has named one
 	heldUntil   core.Instant // when the last hold of the process has ended, unless an outage has ended it
@@ -74,15 +77,37 @@ func (ln *line) nextRequest(now core.Instant, isDirect bool, until core.Instant)
 	return r
 }
 
-// sendRequest sends a request in a goroutine of its own, since the waiters may leave while it is on its way. It needs
-// no mutex.
-func (ln *line) sendRequest(r *acquireRequest) {
+// ask sends the next request in a goroutine of its own, since the waiters may leave while it is on its way. After a
+// failure, the request waits in a backlog instead.
+func (ln *line) ask(now core.Instant) {
+	c, key := ln.lock.c, ln.lock.keys[0]
+	if !ln.core.HasTrouble() && c.transport.gateOf(key).Failure() == nil {
+		r := ln.nextRequest(now, false, core.Never)
+		c.tasks.startAwaited(func() { ln.sendRequest(c.tasks.ctx, &r) }) // Close has to undo what the request takes
+		return
+	}
+	if ln.retry == nil {
+		ln.retry = newBacklogged(ln.prepareRetry)
+	}
+	ln.sent = now
+	c.scheduleLocked(ln.retry, lineBacklog, key, now)
+}
+
+// prepareRetry implements backlogged.prepare.
+func (ln *line) prepareRetry(now core.Instant) func() bool {
+	r := ln.nextRequest(now, false, core.Never)
+	return func() bool { return ln.sendRequest(gate.WithPriority(ln.lock.c.tasks.ctx, gate.Backlog), &r) }
+}
+
+// sendRequest sends a request and handles its result. It needs no mutex.
+func (ln *line) sendRequest(ctx context.Context, r *acquireRequest) (hasFailed bool) {
 	c := ln.lock.c
-	result := r.readResponse(r.send(c.tasks.ctx, true))
+	result := r.readResponse(r.send(ctx, true))
 	now := c.clock.now()
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	ln.handleResult(now, r, result)
+	return result.Answer.IsFailure()
 }
 
 // handleResult passes the result of a request to core.Line.
@@ -103,10 +128,13 @@ func (ln *line) applyAnswer(now core.Instant, move core.Move, r *acquireRequest,
 	case h != nil && h.Owner == r.Owner:
 	case result.Answer == core.Granted && now < r.Kind.Terms.Until(r.Sent): // the line asks again for another call's TTL
 		ln.last.err = nil
-	case result.held != nil || result.err != nil:
+	case result.held != nil || result.err != nil && !isCutOff(result.err):
 		ln.last = answer{result.held, result.err, now}
 	}
 	ln.apply(now, move)
+	if ln.core.Len() > 0 && !result.Answer.IsFailure() {
+		ln.lock.c.listen()
+	}
 }
 
 // awaitLateGrant waits for a request that the line has given up. If it brings the lock before any later request is
@@ -126,22 +154,22 @@ func (ln *line) awaitLateGrant(f *flight) {
 // apply carries out a decision of core.Line.
 func (ln *line) apply(now core.Instant, m core.Move) {
 	c := ln.lock.c
-	var asked chan struct{}
+	if m.Ask || !ln.core.IsAsking() {
+		ln.retry.cancelLocked()
+	}
 	switch {
 	case m.Serve != nil:
 		ln.serve(now, m.Serve)
 	case m.Fail:
 		ln.rejectAll(func(l *Lock) error { return acquireError(l.name, nil, ln.last.held, ln.last.err) })
 	case m.Ask && m.Drop && !c.closed:
-		asked = ln.askAsSuccessor(now)
+		ln.askAsSuccessor(now, m.Place)
+		m.Drop = false
 	case m.Ask && !c.closed:
-		r := ln.nextRequest(now, false, core.Never)
-		c.tasks.startAwaited(func() { ln.sendRequest(&r) }) // Close has to undo what the request takes
+		ln.ask(now)
 	}
 	if m.Drop {
-		u := newUndo(ln.lock, m.Place.Owner, m.Place.Loose, 0)
-		u.after = asked
-		c.withdrawLocked(u)
+		c.withdrawLocked(newUndo(ln.lock, m.Place.Owner, m.Place.Loose, 0))
 	}
 	c.keeper.Watch(&ln.core)
 	if ln.core.IsEmpty() && c.lines[ln.id] == ln {
@@ -150,20 +178,20 @@ func (ln *line) apply(now core.Instant, m core.Move) {
 	c.wakeKeeper(now)
 }
 
-// askAsSuccessor sends the first request of an owner that replaces one with a grant. It returns a channel that is closed
-// when the request has ended. If the grant went back before that, a later waiter of another process would get it.
-func (ln *line) askAsSuccessor(now core.Instant) chan struct{} {
+// askAsSuccessor sends the first request of an owner that replaces one with a grant, and then gives that grant back. In
+// the other order, a later waiter of another process would get it.
+func (ln *line) askAsSuccessor(now core.Instant, former core.Place) {
+	c := ln.lock.c
 	r := ln.nextRequest(now, false, core.Never)
 	r.isSuccessor = true
-	asked := make(chan struct{})
-	isStarted := ln.lock.c.tasks.startAwaited(func() {
-		defer close(asked)
-		ln.sendRequest(&r)
+	u := newUndo(ln.lock, former.Owner, former.Loose, 0)
+	u.endWithdrawal = c.withdrawals.begin(ln.lock.keys[0], now).end
+	c.tasks.startAwaited(func() {
+		ln.sendRequest(c.tasks.ctx, &r)
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		c.startUndoLocked(u)
 	})
-	if !isStarted {
-		return nil
-	}
-	return asked
 }
 
 // serve gives the hold that the line has got from the server to a waiter.
@@ -177,6 +205,9 @@ func (ln *line) serve(now core.Instant, w *core.Waiter) {
 	}
 	ln.spare = nil
 	h.core = ln.core.Hold()
+	if ln.retry != nil { // a backlog gets its grants faster than the replicas can confirm them
+		h.priority, ln.retry = gate.Backlog, nil
+	}
 	h.start(ln, waiter.wantedLock())
 	waiter.accept(h, now, wasContended)
 }
@@ -209,7 +240,13 @@ func (ln *line) holder(now core.Instant) *HeldError {
 
 // lastAnswer returns the holder of the lock, and why there is no usable answer, as far as they are known.
 func (ln *line) lastAnswer(now core.Instant) answer {
-	if silence := now.Sub(ln.sent); ln.core.IsAsking() && silence >= longSilence {
+	t, silence := ln.lock.c.transport, now.Sub(ln.sent)
+	switch failure := t.gateOf(ln.lock.keys[0]).Failure(); {
+	case !ln.core.IsAsking():
+	case failure != nil:
+		return answer{ln.holder(now), failure, now}
+	case ln.retry != nil && ln.retry.task.IsWaiting() && ln.last.err != nil: // the wait in the backlog is no silence
+	case silence >= max(longSilence, t.link.patience()):
 		return answer{ln.holder(now), fmt.Errorf("no answer for %s", silence), now}
 	}
 	return answer{ln.holder(now), ln.last.err, ln.last.at}

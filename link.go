@@ -7,26 +7,31 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/core"
 )
 
-// A link is what a client has learned about the way to its server. Silence can mean a dead connection or a slow
-// one. Giving a request up mends the first, but harms the second: the Redis client closes the connection, and the
-// next request needs several round trips for a new one. The zero value is ready, and is safe for concurrent use.
+// A link is what a client has learned about how long answers take. Requests get more time on a slow link, and a call
+// blames Redis only if it has waited for longer than an answer takes. It is safe for concurrent use.
 type link struct {
 	roundTrip atomic.Int64 // how long answers usually take, in whole milliseconds so that it seldom changes
 	lastTrip  atomic.Int64 // how long the answer took that last changed roundTrip, which rises only slowly
 	delay     atomic.Int64 // how long the last answer took, if that was slow
 	answered  atomic.Int64 // about when it came
 	streak    atomic.Int32 // quick answers in a row, each soon after the one before
-	isDoubted atomic.Bool  // a request is overdue but goes on, and no other has been answered since
-
-	hasAnswered atomic.Bool // at any time
-	isPinging   atomic.Bool // see transport.startPing
 }
 
 const (
 	quickAnswer    = 100 * time.Millisecond
 	busyStreak     = 16
 	tripsToConnect = 5 // round trips for a request on a new connection of go-redis
+
+	firstGuess = 20 * time.Millisecond // of a round trip
+	maxJitter  = 40 * time.Millisecond // by which a busy machine may delay an answer
 )
+
+// start prepares the link of a new client.
+func (k *link) start(conn Conn) {
+	if !isInProcess(conn) {
+		k.lastTrip.Store(int64(firstGuess))
+	}
+}
 
 // noteReply records the outcome of a request. A busy client seldom writes here.
 func (k *link) noteReply(sent, now core.Instant, err error) {
@@ -34,14 +39,8 @@ func (k *link) noteReply(sent, now core.Instant, err error) {
 		k.streak.Store(0)
 		return
 	}
-	if k.isDoubted.Load() {
-		k.isDoubted.Store(false)
-	}
-	if !k.hasAnswered.Load() {
-		k.hasAnswered.Store(true)
-	}
 	took, pause := now.Sub(sent), now.Sub(core.Instant(k.answered.Load()))
-	if usual := int64(min(took.Truncate(time.Millisecond), 2*k.expectedRoundTrip())); usual != k.roundTrip.Load() {
+	if usual := int64(min(took.Truncate(time.Millisecond), 2*k.expectedRoundTrip())); usual != k.roundTrip.Load() || k.lastTrip.Load() == int64(firstGuess) {
 		k.roundTrip.Store(usual) // one slow answer changes little
 		k.lastTrip.Store(int64(took))
 	}
@@ -66,10 +65,16 @@ func (k *link) expectedRoundTrip() time.Duration {
 	return time.Duration(k.roundTrip.Load()) + time.Millisecond
 }
 
-// hadTimeToAnswer reports whether a request that was cut off after took would usually have had its answer.
-func (k *link) hadTimeToAnswer(took time.Duration) bool {
-	return took > 2*max(k.expectedRoundTrip(), time.Duration(k.lastTrip.Load()))
+// longestRoundTrip is expectedRoundTrip, or more if the link may just have become slower.
+func (k *link) longestRoundTrip() time.Duration {
+	return max(k.expectedRoundTrip(), time.Duration(k.lastTrip.Load()))
 }
+
+// hadTimeToAnswer reports whether a request that was cut off after took would usually have had its answer.
+func (k *link) hadTimeToAnswer(took time.Duration) bool { return took > 2*k.longestRoundTrip() }
+
+// patience returns how long a request must be unanswered to show that Redis has failed.
+func (k *link) patience() time.Duration { return maxJitter + tripsToConnect*k.longestRoundTrip() }
 
 // isBusy reports whether quick answers keep coming. Then silence means a dead connection, and a flight would
 // slow down each request for nothing.

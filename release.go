@@ -148,7 +148,7 @@ func (r *release) send(ctx context.Context) error {
 				c.undoLocked(h.lock, h.core.Owner, core.Loose{}, h.core.Used())
 			}
 			c.mu.Unlock()
-			return unavailable("release", l.lock.name, last)
+			return &UnavailableError{Op: "release", Name: l.lock.name, Err: last}
 		}
 	}
 }

@@ -1,12 +1,14 @@
 package lockkeeper
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"strconv"
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/internal/core"
+	"github.com/lockkeeper/lockkeeper/internal/gate"
 	"github.com/lockkeeper/lockkeeper/internal/replication"
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
@@ -32,9 +34,33 @@ func (c *Client) renewAll(leases []*core.Lease) {
 	}
 	for _, all := range requests {
 		for batch := range slices.Chunk(all, core.Batch) {
-			c.tasks.start(func() { _ = c.renew(c.tasks.ctx, batch) }) // each lease keeps its error
+			c.startRenewalLocked(batch)
 		}
 	}
+}
+
+// startRenewalLocked renews a batch in the background. While its server fails, it waits in a backlog.
+func (c *Client) startRenewalLocked(batch []*core.Lease) {
+	send := func() bool {
+		_ = c.renew(c.tasks.ctx, batch) // each lease keeps its error
+		return false
+	}
+	key := batch[0].Holder.(*hold).lock.keys[0]
+	failure := c.transport.gateOf(key).Failure()
+	if failure == nil {
+		c.tasks.start(func() { send() })
+		return
+	}
+	for _, l := range batch {
+		l.Holder.(*hold).renewErr = cmp.Or(l.Holder.(*hold).renewErr, failure)
+	}
+	c.scheduleLocked(newBacklogged(func(core.Instant) func() bool {
+		batch = slices.DeleteFunc(batch, func(l *core.Lease) bool { return l.End() != core.NotEnded })
+		if len(batch) == 0 {
+			return nil
+		}
+		return send
+	}), renewalBacklog, key, c.clock.about())
 }
 
 // A renewal is a request for renew.lua, or for reshare.lua.
@@ -92,6 +118,7 @@ func (c *Client) renew(ctx context.Context, batch []*core.Lease) error {
 // sendRenewal sends a renewal. With Config.Sentinel, it counts only if a planned failover
 // keeps it: a former primary goes on renewing a lock that expires on the new one.
 func (c *Client) sendRenewal(ctx context.Context, bound core.Instant, r renewal) (any, error) {
+	ctx = gate.WithPriority(ctx, gate.Urgent)
 	if c.cfg.Sentinel == nil {
 		return c.transport.run(ctx, r.script, bound, r.keys, r.args)
 	}
@@ -155,7 +182,7 @@ func (c *Client) renewAlone(l *core.Lease, wasMissing bool) {
 		return l.End() == core.NotEnded
 	}
 	if isKept() && c.renew(c.tasks.ctx, []*core.Lease{l}) == nil && wasMissing && isKept() {
-		c.transport.layout.survey.NoteSeveral()
+		c.transport.startSurvey() // the batch may have gone to a shard, or to the other server of a failover
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/internal/backoff"
 	"github.com/lockkeeper/lockkeeper/internal/core"
+	"github.com/lockkeeper/lockkeeper/internal/gate"
 	"github.com/lockkeeper/lockkeeper/internal/replication"
 )
 
@@ -58,7 +59,7 @@ func (l *Lock) obtainReplicated(ctx context.Context, obtain obtainFunc, mode acq
 	var lackedAt core.Instant
 	// The end of the wait can cut off a request to a healthy server. Then the replicas are still the reason.
 	explain := func(err error) error {
-		if lacked != nil && ended(ctx) != nil && c.clock.now().Sub(lackedAt) < core.MaxTry && errors.Is(err, ErrUnavailable) {
+		if lacked != nil && ended(ctx) != nil && c.clock.now().Sub(lackedAt) < core.MaxTry && (errors.Is(err, ErrUnavailable) || isCutOff(err)) {
 			return acquireError(l.name, ended(ctx), nil, lacked)
 		}
 		return err
@@ -84,7 +85,7 @@ func (l *Lock) obtainReplicated(ctx context.Context, obtain obtainFunc, mode acq
 		switch {
 		case c.isClosed():
 			return nil, ErrClosed
-		case lease.wasContended && lacked == nil && isCutOff(ctx, err, c.clock.now().Sub(granted)): // other holders have used up its time
+		case lease.wasContended && lacked == nil && ranOutOfTime(ctx, err, c.clock.now().Sub(granted)): // other holders have used up its time
 			return nil, &HeldError{Name: l.name, Err: ended(ctx)}
 		case !mode.waits && (!errors.Is(err, errGrantGone) || again >= until), l.endsWait(err):
 			return nil, acquireError(l.name, ended(ctx), nil, err)
@@ -180,7 +181,7 @@ func (l *Lease) renewOnReplicas(ctx context.Context, fence string, until core.In
 	var r renewal
 	r.add(l.hold, fence, l.hold.lock.ttl)
 	sent := c.clock.now()
-	reply, err := c.transport.runReplicated(ctx, need, r.script, until, r.keys, r.args)
+	reply, err := c.transport.runReplicated(gate.WithPriority(ctx, l.hold.priority), need, r.script, until, r.keys, r.args)
 	if err == nil {
 		usual := max(time.Duration(c.confirmTime.Load()), c.transport.link.expectedRoundTrip())
 		c.confirmTime.Store(int64(min(c.clock.now().Sub(sent), usual+usual/4))) // one slow answer changes little
@@ -208,9 +209,10 @@ func (h *hold) releaseOnSuccessor() {
 	defer c.mu.Unlock()
 	args := []string{h.core.Owner, digits(h.core.Used())}
 	c.tasks.startAwaited(func() {
+		ctx := gate.WithPriority(c.tasks.ctx, h.priority)
 		// The Redis client may close the connection as it changes the server. In the end, the TTL frees the lock.
 		for bound := c.clock.now().Add(maxSwitch); c.clock.now() < bound; {
-			_, err := c.transport.runReplicated(c.tasks.ctx, replication.Need{OnlyPrimary: true}, h.lock.scripts.release.one, bound, h.lock.scriptKeys(), args)
+			_, err := c.transport.runReplicated(ctx, replication.Need{OnlyPrimary: true}, h.lock.scripts.release.one, bound, h.lock.scriptKeys(), args)
 			if err == nil || h.lock.endsWait(err) || backoff.Sleep(c.tasks.ctx, confirmRest, nil) != nil {
 				return
 			}

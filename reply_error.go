@@ -1,7 +1,6 @@
 package lockkeeper
 
 import (
-	"errors"
 	"strings"
 
 	"github.com/lockkeeper/lockkeeper/internal/core"
@@ -79,6 +78,5 @@ func (e *ReplyError) Transient() bool {
 
 // noEffect reports whether err proves that the script wrote nothing.
 func noEffect(err error) bool {
-	var reply *ReplyError
-	return errors.As(err, &reply) && core.NoEffect(reply.Code, reply.Message)
+	return err != nil && classifyError(err).NoEffect
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/internal/core"
+	"github.com/lockkeeper/lockkeeper/internal/gate"
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
@@ -29,7 +30,7 @@ type acquireResult struct {
 
 // send sends the request. waits asks for a place in the line if the lock is held.
 func (r *acquireRequest) send(ctx context.Context, waits bool) response {
-	l, t := r.lock, r.lock.c.transport
+	l := r.lock
 	ttl, place := l.ttl, l.place.newcomer
 	if terms := r.Kind.Terms; r.isSuccessor || terms != l.kind.Terms {
 		ttl, place = millis(terms.TTL), newPlaceArg(terms, 0, l.c.wakePrefix())
@@ -39,9 +40,6 @@ func (r *acquireRequest) send(ctx context.Context, waits bool) response {
 		args = r.appendPlace(args, place)
 	}
 	reply, err := l.source.sendAcquire(ctx, l, r.Bound, args)
-	if err != nil && t.clock.now().Sub(r.Sent) >= core.MaxTry/2 && classifyError(err).Answer == core.NoAnswer {
-		t.startPing(l.keys[0])
-	}
 	return response{reply, err}
 }
 
@@ -145,9 +143,11 @@ func classifyError(err error) core.Reply {
 		return core.Reply{Answer: core.Rejected, NoEffect: true}
 	}
 	var reply *ReplyError
-	if !errors.As(err, &reply) {
-		var panicked *script.PanicError
-		return core.Reply{Answer: core.NoAnswer, Panicked: errors.As(err, &panicked), Stale: script.Closed(err)}
+	switch hasPanicked := errors.As(err, new(*script.PanicError)); {
+	case gate.IsUnsent(err):
+		return core.Reply{Answer: core.Unsent, NoEffect: true, Panicked: hasPanicked, Stale: script.Closed(err)}
+	case !errors.As(err, &reply):
+		return core.Reply{Answer: core.NoAnswer, Panicked: hasPanicked, Stale: script.Closed(err)}
 	}
 	answer := core.Rejected
 	if core.Classify(reply.Code, reply.Message) == core.Transient {
@@ -160,10 +160,11 @@ func classifyError(err error) core.Reply {
 // caller's wait may simply have ended first.
 const longSilence = 500 * time.Millisecond
 
-// isCutOff reports whether a step that has failed after the time took says nothing about Redis, because ctx has ended.
-func isCutOff(ctx context.Context, err error, took time.Duration) bool {
+// ranOutOfTime reports whether a step that has failed after the time took was only the last one before the end of ctx. It
+// is for calls that have spent their time behind other holders, which are a likelier reason than Redis.
+func ranOutOfTime(ctx context.Context, err error, took time.Duration) bool {
 	if deadline, ok := ctx.Deadline(); ok && time.Until(deadline) < time.Millisecond {
 		<-ctx.Done() // a request can notice the deadline a moment before ctx does
 	}
-	return ctx.Err() != nil && took < longSilence && !errors.As(err, new(*ReplyError)) && script.Unsent(err) == nil
+	return ctx.Err() != nil && took < longSilence && !showsFailure(err)
 }

@@ -163,7 +163,7 @@ func (l *Lease) passTo(ctx context.Context, owner string, ttl time.Duration, dea
 		}
 		again := c.clock.now().Add(backoff.Delay(failures))
 		if l.lock.endsWait(result.err) || result.Answer == core.Rejected || again >= until || c.clock.sleep(ctx, again) != nil {
-			return loose, unavailable("pass", l.lock.name, result.err)
+			return loose, &UnavailableError{Op: "pass", Name: l.lock.name, Err: result.err} // the lease is over, unlike after notStarted
 		}
 	}
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/internal/backoff"
 	"github.com/lockkeeper/lockkeeper/internal/core"
+	"github.com/lockkeeper/lockkeeper/internal/gate"
 	"github.com/lockkeeper/lockkeeper/internal/replication"
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
@@ -15,12 +16,16 @@ import (
 // knows nothing of locks and leases, and is safe for concurrent use.
 type transport struct {
 	conn     Conn
+	router   gate.Router // nil if the Conn has no gates
 	clock    *clock
 	tasks    *tasks
 	replicas *replication.Replicas
 	dialect  script.Dialect
 	layout   layout
 	link     link
+
+	flights      atomic.Int32 // on their way
+	patientTries atomic.Int32 // see maxPatientTries
 
 	// serverOffset is the server's time in microseconds at the origin of our clock, or up to a round trip more; 0
 	// while it is unknown.
@@ -37,12 +42,13 @@ type response struct {
 // values. Cancelling would do more harm than good: a sent request can't be taken back, and the Redis
 // client would give up its connection.
 func (t *transport) run(ctx context.Context, s *script.Script, bound core.Instant, keys, args []string) (any, error) {
-	r := &requestContext{Context: ctx, deadline: t.clock.deadline(bound), isSecond: t.link.isDoubted.Load()}
+	r := &requestContext{Context: ctx, deadline: t.clock.deadline(bound)}
 	defer r.free()
 	sent := t.clock.about()
 	reply, err := s.Run(r, t.conn, &t.dialect, keys, args)
-	t.link.noteReply(sent, t.clock.about(), err)
-	return reply, r.hideOwnEnd(err)
+	now := t.clock.about()
+	t.link.noteReply(sent, now, err)
+	return reply, r.explainEnd(err, now.Sub(sent) < t.link.patience())
 }
 
 // runReplicated is run with a wait for replicas. Unlike a single request, that also ends when ctx does.
@@ -50,8 +56,22 @@ func (t *transport) runReplicated(ctx context.Context, need replication.Need, s 
 	r := &requestContext{Context: ctx, deadline: t.clock.deadline(bound)}
 	ctx, cancel := context.WithDeadline(ctx, r.deadline)
 	defer cancel()
+	sent := t.clock.about()
 	reply, err := t.replicas.Ensure(ctx, need, s, keys, args)
-	return reply, r.hideOwnEnd(err)
+	return reply, r.explainEnd(err, t.clock.about().Sub(sent) < t.link.patience())
+}
+
+// gateOf returns the gate of the server that has a key, or nil if the Conn has no gates.
+func (t *transport) gateOf(key string) *gate.Gate {
+	if t.router == nil {
+		return nil
+	}
+	return t.router.Gate(key)
+}
+
+// isSlowOrDown reports whether a request for a key is unlikely to be answered within core.RequestFirst.
+func (t *transport) isSlowOrDown(key string) bool {
+	return t.link.isSlow() || t.gateOf(key).Failure() != nil
 }
 
 // noteServerTime records the server's time, read at some moment after sent.
@@ -70,24 +90,6 @@ func (t *transport) serverTime(i core.Instant) int64 {
 	return offset + time.Duration(i).Microseconds()
 }
 
-// startPing sends one request in the background that has the time to make a connection. On a slow link, every
-// other request would be given up while it connects. The answer leaves an open connection, and tells the link
-// how much time the next requests need. Close cancels the ping, since it takes nothing.
-func (t *transport) startPing(key string) {
-	if t.link.isPinging.Swap(true) {
-		return
-	}
-	t.tasks.start(func() {
-		defer t.link.isPinging.Store(false)
-		ctx, cancel := context.WithTimeout(t.tasks.ctx, tripsToConnect*core.MaxTry)
-		defer cancel()
-		sent := t.clock.now()
-		if script.Ping(ctx, t.conn, key) == nil {
-			t.link.noteReply(sent, t.clock.now(), nil)
-		}
-	})
-}
-
 // startSurvey finds out in the background whether all locks are on one server, unless that is known. It returns a
 // channel that is closed when the survey has ended, or nil if it has started none.
 func (t *transport) startSurvey() <-chan struct{} {
@@ -98,7 +100,7 @@ func (t *transport) startSurvey() <-chan struct{} {
 	ended := make(chan struct{})
 	t.tasks.start(func() {
 		defer l.isSurveying.Store(false)
-		found, _ := l.survey.Find(t.tasks.ctx) // the requests for locks return the errors
+		found, _ := l.survey.Find(gate.WithPriority(t.tasks.ctx, gate.Urgent)) // the requests for locks return the errors
 		close(ended)
 		if found == script.SpreadUnknown {
 			_ = backoff.Sleep(t.tasks.ctx, time.Second, nil)

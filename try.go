@@ -6,6 +6,9 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/core"
 )
 
+// maxPatientTries is how many calls of Try may ask again at a time. Further ones end after their first request.
+const maxPatientTries = 2000
+
 // try takes a lock without waiting. It carries out the steps that core.Try decides.
 func (l *Lock) try(ctx context.Context, mode acquireMode) (*Lease, error) {
 	c, t := l.c, l.c.transport
@@ -33,7 +36,12 @@ func (l *Lock) try(ctx context.Context, mode acquireMode) (*Lease, error) {
 		result := r.readResponse(got)
 		now = c.clock.now()
 		step, needsUndo := machine.Replied(now, r.Sent, result.Reply)
-		if step == core.Ask && ended(ctx) == nil && !c.isClosed() {
+		mayAskAgain := step == core.Ask && ended(ctx) == nil && !c.isClosed()
+		if mayAskAgain && isFirst {
+			mayAskAgain = t.patientTries.Add(1) <= maxPatientTries
+			defer t.patientTries.Add(-1)
+		}
+		if mayAskAgain {
 			continue
 		}
 		if step == core.Obtained {

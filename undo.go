@@ -1,33 +1,46 @@
 package lockkeeper
 
 import (
-	"github.com/lockkeeper/lockkeeper/internal/backoff"
+	"context"
+	"time"
+
 	"github.com/lockkeeper/lockkeeper/internal/core"
+	"github.com/lockkeeper/lockkeeper/internal/gate"
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
-// An undo gives back, in the background, the lock or the place in the line that an owner has or may still get.
+// maxUndos limits the undos of a client. The TTL frees the locks of further ones.
+const maxUndos = 10_000
+
+// An undo gives back the lock or the place in the line that an owner has or may still get. core.Undo decides when it
+// asks, and the backlog of its server sends the requests. The client's mutex guards it.
 type undo struct {
-	lock  *Lock
-	owner string
-	used  string // the last fence that the owner has used, if the server can't know it
-	loose core.Loose
-	after <-chan struct{} // if not nil, the undo begins when it is closed
+	lock    *Lock
+	owner   string
+	used    string // the last fence that the owner has used, if the server can't know it
+	loose   core.Loose
+	machine core.Undo
+	request *backlogged
 
 	// send sends one request, and returns a reply as lua/release.lua has it.
-	send func(u *undo, bound core.Instant) (any, error)
+	send func(ctx context.Context, bound core.Instant) (any, error)
 
-	endWithdrawal func()        // see Client.withdrawLocked
-	machine       core.Undo     // guarded by the client's mutex
-	answered      chan struct{} // a request that it waits for has been answered
+	endWithdrawal func() // see Client.withdrawLocked
+}
+
+// undos are those of a client that have not ended.
+type undos struct {
+	count    int
+	ofLoose  map[lockOwner]*undo // that wait for the answer to a request of their owner
+	leftOut  int                 // how many have not fit since the client began
+	warnedAt core.Instant
 }
 
 // newUndo describes an undo by a release. used is the last fence that the owner has used, or 0.
 func newUndo(l *Lock, owner string, loose core.Loose, used uint64) *undo {
-	return &undo{
-		lock: l, owner: owner, used: digits(used), loose: loose, send: (*undo).sendRelease,
-		endWithdrawal: func() {}, answered: make(chan struct{}, 1),
-	}
+	u := &undo{lock: l, owner: owner, used: digits(used), loose: loose, endWithdrawal: func() {}}
+	u.send, u.request = u.sendRelease, newBacklogged(u.prepare)
+	return u
 }
 
 func (u *undo) id() lockOwner { return lockOwner{u.lock.keys[0], u.owner} }
@@ -47,26 +60,39 @@ func (c *Client) withdrawLocked(u *undo) <-chan struct{} {
 }
 
 func (c *Client) startUndoLocked(u *undo) {
-	u.machine = core.NewUndo(c.clock.now(), u.loose, u.lock.kind.Terms.TTL)
-	switch {
-	case !c.tasks.startAwaited(u.run):
+	now := c.clock.now()
+	if c.undos.count >= maxUndos {
 		u.endWithdrawal()
-	case u.loose.Count > 0:
-		c.undos[u.id()] = u
+		c.countLeftOutLocked(now)
+		return
+	}
+	c.undos.count++
+	if u.loose.Count > 0 {
+		c.undos.ofLoose[u.id()] = u
+	}
+	u.machine = core.NewUndo(now, u.loose, u.lock.kind.Terms.TTL)
+	u.schedule(now)
+}
+
+// countLeftOutLocked counts an undo that does not fit, and logs the count once a second at most.
+func (c *Client) countLeftOutLocked(now core.Instant) {
+	c.undos.leftOut++
+	if count := c.undos.leftOut; count == 1 || now.Sub(c.undos.warnedAt) >= time.Second {
+		c.undos.warnedAt = now
+		c.cfg.Logger.Warn("too many requests have had no answer; the TTL frees the locks that they may have taken", "total", count)
 	}
 }
 
 // handleStaleReply handles the reply to a request whose owner is not in use any more. c.mu must be held.
 func (c *Client) handleStaleReply(l *Lock, owner string, r core.Reply) {
 	id := lockOwner{l.keys[0], owner}
-	u := c.undos[id]
+	u := c.undos.ofLoose[id]
 	switch {
 	case r.Answer == core.NoAnswer:
 	case u != nil:
 		u.machine.Answered()
-		select {
-		case u.answered <- struct{}{}:
-		default:
+		if u.request.task.IsWaiting() {
+			u.schedule(c.clock.now())
 		}
 	case (r.Answer == core.Granted || r.Answer == core.Held) && !c.isReleasing(id):
 		// The undo ran first: the owner may have the lock, or a place in the line, since then.
@@ -88,66 +114,68 @@ func (c *Client) serveLineLocked(key string) {
 	c.undoLocked(c.lockOfKey(key, sharingOf(owner)), owner, core.Loose{}, 0)
 }
 
-// run carries out the steps that core.Undo decides.
-func (u *undo) run() {
-	c := u.lock.c
-	defer u.end()
-	if u.after != nil {
-		<-u.after
-	}
-	step := u.nextStep(u.machine.Start)
-	for step.Do == core.Send || step.Do == core.Sleep {
-		if step.Do == core.Send {
-			step = u.sendOnce(step.Until)
-			continue
-		}
-		if backoff.Sleep(c.tasks.ctx, c.clock.until(step.Until), u.answered) != nil {
-			return // the client is closed, and the TTL frees the lock
-		}
-		step = u.nextStep(u.machine.Resume)
-	}
+func (u *undo) schedule(due core.Instant) {
+	u.lock.c.scheduleLocked(u.request, undoBacklog, u.lock.keys[0], due)
 }
 
-func (u *undo) nextStep(decide func(core.Instant) core.GiveBack) core.GiveBack {
+// prepare implements backlogged.prepare.
+func (u *undo) prepare(now core.Instant) func() bool {
 	c := u.lock.c
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return decide(c.clock.now())
-}
-
-func (u *undo) end() {
-	u.endWithdrawal()
-	c := u.lock.c
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.undos[u.id()] == u {
-		delete(c.undos, u.id())
+	step := u.machine.Resume(now)
+	if step.Do != core.Send || u.request.backlog.isGivenUp {
+		u.end()
+		return nil
+	}
+	ctx := c.tasks.ctx
+	if u.machine.IsAfterFailure() {
+		ctx = gate.WithPriority(ctx, gate.Backlog)
+	}
+	bound := c.transport.link.stretchBound(now, step.Until, now.Add(u.lock.kind.Terms.TTL))
+	return func() bool {
+		reply, err := u.send(ctx, bound)
+		u.handleResponse(now, response{reply, err})
+		return err != nil && classifyError(err).Answer.IsFailure()
 	}
 }
 
-func (u *undo) sendOnce(bound core.Instant) core.GiveBack {
+// handleResponse ends the undo, or schedules its next request. It needs no mutex.
+func (u *undo) handleResponse(sent core.Instant, got response) {
 	c := u.lock.c
-	sent := c.clock.now()
-	bound = c.transport.link.stretchBound(sent, bound, sent.Add(u.lock.kind.Terms.TTL))
-	deleted, serverTime, err := readRelease(u.send(u, bound))
+	deleted, serverTime, err := readRelease(got.reply, got.err)
+	c.transport.noteServerTime(sent, serverTime)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	now := c.clock.now()
 	if c.closed {
 		u.machine.Hurry()
 	}
+	var step core.GiveBack
 	if err != nil {
 		u.endWithdrawal() // a Try has to find out by itself whether Redis works
-		return u.machine.Failed(now)
+		step = u.machine.Failed(now)
+	} else {
+		step = u.machine.Done(now, deleted, serverTime)
 	}
-	c.transport.noteServerTime(sent, serverTime)
-	return u.machine.Done(now, deleted, serverTime)
+	if step.Do != core.Sleep {
+		u.end()
+		return
+	}
+	u.schedule(step.Until)
 }
 
-// sendRelease gives up whatever the owner has: the lock or a place in the line.
-func (u *undo) sendRelease(bound core.Instant) (any, error) {
+func (u *undo) end() {
+	u.endWithdrawal()
+	all := &u.lock.c.undos
+	all.count--
+	if all.ofLoose[u.id()] == u {
+		delete(all.ofLoose, u.id())
+	}
+}
+
+// sendRelease gives up whatever the owner has: the lock or a place in the line. It needs no mutex.
+func (u *undo) sendRelease(ctx context.Context, bound core.Instant) (any, error) {
 	l, c := u.lock, u.lock.c
-	reply, err := c.transport.run(c.tasks.ctx, l.scripts.release.one, bound, l.scriptKeys(), []string{u.owner, u.used})
+	reply, err := l.scripts.release.run(ctx, bound, l.scriptKeys(), []string{u.owner, u.used})
 	if v, _ := reply.([]any); len(v) == 2 && v[1] == "shared" { // the sharers behind this writer may enter now
 		c.mu.Lock()
 		defer c.mu.Unlock()

@@ -119,7 +119,12 @@ func runInBubble(t *testing.T, name string, test func(*testing.T, *link)) {
 
 // warmClient returns a client that has taken and released a lock.
 func warmClient(t *testing.T, conn lockkeeper.Conn) *lockkeeper.Client {
-	locks, err := lockkeeper.New(inBubble{conn}, lockkeeper.Config{TTL: time.Hour, Prefix: t.Name() + ":"})
+	return warmClientOf(t, inBubble{conn})
+}
+
+// warmClientOf is warmClient for a Conn that is made for a bubble.
+func warmClientOf(t *testing.T, conn lockkeeper.Conn) *lockkeeper.Client {
+	locks, err := lockkeeper.New(conn, lockkeeper.Config{TTL: time.Hour, Prefix: t.Name() + ":"})
 	if err != nil {
 		t.Fatal(err)
 	}

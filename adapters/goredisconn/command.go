@@ -2,7 +2,6 @@ package goredisconn
 
 import (
 	"context"
-	"time"
 
 	"github.com/redis/go-redis/v9"
 
@@ -17,7 +16,7 @@ func (c *Conn) Command(ctx context.Context, name, key string, args ...string) (a
 	for _, arg := range args {
 		list = append(list, arg)
 	}
-	return c.do(ctx, &request{Cmd: redis.NewCmd(ctx, list...), leave: c.mayLeave(), key: 1})
+	return c.do(ctx, &request{Cmd: redis.NewCmd(ctx, list...), key: key})
 }
 
 // Pipeline implements lockkeeper.Pipeliner.
@@ -32,7 +31,6 @@ func (c *Conn) Pipeline(ctx context.Context, commands []lockkeeper.Command) ([]a
 	if cluster, ok := c.rdb.(*redis.ClusterClient); ok && cluster.Options().ReadOnly && len(commands) > 0 {
 		pipe.Eval(ctx, "return 1", []string{commands[0].Key}) // go-redis sends a pipeline that only reads to replicas
 	}
-	began := time.Now()
 	err := script.OrLeave(ctx, func() error {
 		_, _ = pipe.Exec(ctx) // each command has its error
 		return nil
@@ -44,7 +42,7 @@ func (c *Conn) Pipeline(ctx context.Context, commands []lockkeeper.Command) ([]a
 	if err != nil {
 		replies, err = nil, failure(ctx, err)
 	}
-	c.finder.NoteRequest(ctx, time.Since(began), err)
+	c.finder.Note("", err)
 	return replies, err
 }
 

@@ -49,12 +49,15 @@
 // deadlines only while it waits for a connection, and then reads for up to Options.ReadTimeout; [New]
 // describes the way around that. ReadTimeout and WriteTimeout also apply, whichever comes first.
 //
+// A request whose deadline is less than 0.3 s away goes on in the background after its call has ended, because
+// go-redis would close its connection.
+//
 // If a context has no deadline, its cancellation is noticed only before a request is sent.
 //
 // # Dead connections
 //
 // go-redis hands out the connections of its pool one by one, including those that a firewall or a
-// failover has silently cut off. Each of these costs a request that gets no answer. If the application
-// has many connections, a lease can be lost in this way although Redis can be reached. Set
-// Options.ConnMaxIdleTime to a minute (the default is 30), or give Lockkeeper a client of its own.
+// failover has silently cut off. When a request has had no answer, the Conn tries all idle connections
+// at once, and go-redis closes those that stay silent. That takes a second or two, which can cost a lease
+// with a short TTL. Set Options.ConnMaxIdleTime to a minute (the default is 30) to avoid it.
 package goredisconn

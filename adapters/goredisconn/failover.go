@@ -32,13 +32,13 @@ func setFinder(f *script.Finder, rdb redis.UniversalClient) {
 
 // replaced reports whether a request could not be sent because its node of a cluster has gone, and another
 // node has taken over the slot. By itself, go-redis does not ask for the slots after such an error.
-func (c *Conn) replaced(ctx context.Context, r *request, err error) bool {
+func (c *Conn) replaced(ctx context.Context, key string, err error) bool {
 	cluster, ok := c.rdb.(*redis.ClusterClient)
-	dial := script.Unsent(err)
-	if !ok || dial == nil || r.key == 0 || c.finder.Find(ctx) != nil {
+	dial := script.DialError(err)
+	if !ok || dial == nil || key == "" || c.finder.Find(ctx) != nil {
 		return false
 	}
-	primary, err := cluster.MasterForKey(ctx, r.Args()[r.key].(string))
+	primary, err := cluster.MasterForKey(ctx, key)
 	return err == nil && (dial.Addr == nil || dial.Addr.String() != primary.Options().Addr)
 }
 

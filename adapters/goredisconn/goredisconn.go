@@ -2,14 +2,14 @@ package goredisconn
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/redis/go-redis/v9"
 
 	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/internal/gate"
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
@@ -25,6 +25,10 @@ type Conn struct {
 	ping  time.Duration
 
 	finder script.Finder
+	gate   *gate.Gate // of the one server; of a cluster, only until its slots are known
+	gates  gate.Set   // of the servers of a cluster or a ring
+
+	knowsSlots atomic.Bool // go-redis has loaded the slots of the cluster
 }
 
 var (
@@ -47,8 +51,9 @@ var (
 // with it in the background, and keeps its connection for at most the client's own timeouts. The same is true
 // for a *redis.Client whose ReadTimeout or WriteTimeout is -2, which forbids deadlines.
 func New(rdb redis.UniversalClient) *Conn {
-	c := &Conn{rdb: rdb, sender: rdb, leave: true, ping: pingEvery}
+	c := newPlainConn(rdb, pingEvery)
 	setFinder(&c.finder, rdb)
+	c.finder.IsSameServer = func(a, b string) bool { return c.Gate(a) == c.Gate(b) }
 	client, ok := rdb.(*redis.Client)
 	if !ok {
 		return c
@@ -70,6 +75,14 @@ func New(rdb redis.UniversalClient) *Conn {
 	return c
 }
 
+// newPlainConn returns a Conn that uses rdb as it is.
+func newPlainConn(rdb redis.UniversalClient, ping time.Duration) *Conn {
+	c := &Conn{rdb: rdb, sender: rdb, leave: true, ping: ping}
+	client, _ := rdb.(*redis.Client)
+	c.gate = gate.New(c.describeServer(client))
+	return c
+}
+
 // punctual returns a client over the same pool that respects the deadlines of contexts. Only
 // WithTimeout makes a client with its own options on the pool of another. go-redis reads the options at
 // each call, so they can be changed before the first one. TestSuite fails if that changes.
@@ -80,6 +93,14 @@ func punctual(rdb *redis.Client) *redis.Client {
 	opts.ContextTimeoutEnabled = true
 	opts.MaxRetries = 0 // also for the commands that open a connection
 	return own
+}
+
+// punctualIfAllowed is punctual, unless the options of the client forbid deadlines.
+func punctualIfAllowed(rdb *redis.Client) *redis.Client {
+	if opts := rdb.Options(); opts.ReadTimeout < 0 || opts.WriteTimeout < 0 {
+		return rdb
+	}
+	return punctual(rdb)
 }
 
 // withTimeoutKeepsHooks reports whether a client from WithTimeout has the hooks of the original one, as it does
@@ -112,19 +133,21 @@ func (deadlineHook) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.Pr
 // A request is a command that go-redis doesn't retry.
 type request struct {
 	*redis.Cmd
-	leave  bool // see Conn
-	key    int8 // the place of the first key among the arguments; 0 if there is none
+	conn   *Conn
+	key    string // the first one, or ""
+	isPing bool
 	script string
-	few    [16]any // backs the arguments if there are few
+
+	// They back the arguments if there are few.
+	fewWords [16]any
+	fewArgs  [6]string
 }
 
 // NoRetry is called by go-redis before it sends a command again, whatever Options.MaxRetries is.
 func (*request) NoRetry() bool { return true }
 
 // Clone keeps go-redis from turning a request into a plain command.
-func (r *request) Clone() redis.Cmder {
-	return &request{Cmd: r.Cmd.Clone().(*redis.Cmd), leave: r.leave, key: r.key, script: r.script}
-}
+func (r *request) Clone() redis.Cmder { return &request{Cmd: r.Cmd.Clone().(*redis.Cmd), key: r.key} }
 
 // OneServer implements lockkeeper.OneServer.
 func (c *Conn) OneServer() bool {
@@ -136,27 +159,25 @@ func (c *Conn) OneServer() bool {
 // keys, but only pointers in place of args. That saves an allocation for each, and keeps the owners'
 // tokens out of logs.
 func (c *Conn) EvalSha(ctx context.Context, sha string, keys, args []string) (any, error) {
-	return c.script(ctx, "evalsha", sha, keys, args)
+	return c.do(ctx, newScriptRequest(ctx, "evalsha", sha, keys, args))
 }
 
 // Eval implements lockkeeper.Conn. Hooks see the same as for EvalSha.
 func (c *Conn) Eval(ctx context.Context, src string, keys, args []string) (any, error) {
-	return c.script(ctx, "eval", src, keys, args)
+	return c.do(ctx, newScriptRequest(ctx, "eval", src, keys, args))
 }
 
-// script runs one script. verb is an any, because converting a constant to any costs nothing.
-func (c *Conn) script(ctx context.Context, verb any, script string, keys, args []string) (any, error) {
-	r := &request{script: script, leave: c.mayLeave() || c.isSecondTry(ctx)}
-	if r.leave {
-		args = slices.Clone(args) // go-redis may still read them after this call has returned
-	}
-	list := r.few[:0]
-	if n := 3 + len(keys) + len(args); n > len(r.few) {
+// newScriptRequest returns the request for a script. verb is an any, because converting a constant to any costs nothing.
+func newScriptRequest(ctx context.Context, verb any, script string, keys, args []string) *request {
+	r := &request{script: script}
+	args = append(r.fewArgs[:0], args...) // go-redis may still read them after this call has returned
+	list := r.fewWords[:0]
+	if n := 3 + len(keys) + len(args); n > len(r.fewWords) {
 		list = make([]any, 0, n)
 	}
 	list = append(list, verb, &r.script, len(keys))
 	if len(keys) > 0 {
-		r.key = int8(len(list))
+		r.key = keys[0]
 	}
 	for _, key := range keys {
 		list = append(list, key)
@@ -165,60 +186,41 @@ func (c *Conn) script(ctx context.Context, verb any, script string, keys, args [
 		list = append(list, &args[i])
 	}
 	r.Cmd = redis.NewCmd(ctx, list...)
-	return c.do(ctx, r)
-}
-
-// mayLeave reports whether the Conn may have to return before go-redis does. While no server answers,
-// go-redis may be connecting to one that never will.
-func (c *Conn) mayLeave() bool { return c.leave || c.finder.Look != nil && c.finder.Lost() }
-
-// isSecondTry reports whether go-redis may be connecting to a silent server, although no request has failed yet.
-func (c *Conn) isSecondTry(ctx context.Context) bool {
-	return c.finder.Look != nil && script.IsSecondTry(ctx)
-}
-
-// blamePool adds to the error of a request that ran out of time that its pool has no free connection, if that is so.
-func (c *Conn) blamePool(ctx context.Context, r *request, err error) error {
-	if !errors.Is(err, context.DeadlineExceeded) || r.key == 0 {
-		return err
-	}
-	client, _ := c.rdb.(*redis.Client)
-	key := r.Args()[r.key].(string)
-	switch rdb := c.rdb.(type) {
-	case *redis.Ring:
-		client, _ = rdb.GetShardClientForKey(key)
-	case *redis.ClusterClient:
-		spent, cancel := context.WithCancel(ctx) // go-redis must not ask for the slots now
-		cancel()
-		client, _ = rdb.MasterForKey(spent, key)
-	}
-	if client == nil {
-		return err
-	}
-	stats, size := client.PoolStats(), client.Options().PoolSize
-	if int(stats.TotalConns)-int(stats.IdleConns) < size {
-		return err
-	}
-	return fmt.Errorf("%w; all %d connections of the client's pool are in use: raise PoolSize, or give Lockkeeper a client of its own", err, size)
+	return r
 }
 
 // do runs one request.
 func (c *Conn) do(ctx context.Context, r *request) (any, error) {
-	if err := c.checkShard(r); err != nil {
-		return nil, failure(ctx, err)
+	if err := c.checkShard(r.key); err != nil {
+		return nil, &gate.UnsentError{Err: failure(ctx, err)}
 	}
-	began := time.Now()
+	r.conn = c
+	g := c.Gate(r.key)
+	value, err := gate.Send(ctx, g, r.key, r, sendRequest)
+	if err == nil {
+		return value, nil
+	}
+	if g.Failure() != nil {
+		c.finder.Note(r.key, err)
+	}
+	return nil, c.blamePool(r.key, err)
+}
+
+// sendRequest sends a request that its gate has admitted.
+func sendRequest(ctx context.Context, r *request) (any, error) {
+	c := r.conn
 	err := c.process(ctx, r)
 	if err == nil {
-		err = c.checkShard(r) // the ring may have changed its mind since
+		err = c.checkShard(r.key) // the ring may have changed its mind since
 	}
-	if err != nil && c.replaced(ctx, r, err) {
+	if err != nil && c.replaced(ctx, r.key, err) {
 		err = c.process(ctx, r)
 	}
 	if err != nil {
-		err = c.blamePool(ctx, r, failure(ctx, err))
+		err = failure(ctx, err)
 	}
-	c.finder.NoteRequest(ctx, time.Since(began), err)
+	c.finder.Note(r.key, err)
+	c.noteSlots()
 	if err != nil {
 		return nil, err
 	}
@@ -226,10 +228,9 @@ func (c *Conn) do(ctx context.Context, r *request) (any, error) {
 }
 
 func (c *Conn) process(ctx context.Context, r *request) error {
-	ctx, stop := c.finder.Follow(ctx)
-	defer stop()
-	if r.leave {
-		return script.OrLeave(ctx, func() error { return c.sender.Process(ctx, r) })
+	defer c.finder.Follow()()
+	if r.isPing {
+		return c.processPing(ctx, r)
 	}
 	return c.sender.Process(ctx, r)
 }

@@ -152,7 +152,7 @@ func (c *Conn) subscribers(ctx context.Context, channel string) (reply any, err 
 	ctx, cancel := context.WithTimeout(ctx, c.ping)
 	defer cancel()
 	err = script.Catch(func() (err error) {
-		reply, err = c.do(ctx, &request{Cmd: redis.NewCmd(ctx, "pubsub", "numsub", channel), leave: c.mayLeave()})
+		reply, err = c.do(ctx, &request{Cmd: redis.NewCmd(ctx, "pubsub", "numsub", channel)})
 		return err
 	})
 	return reply, err

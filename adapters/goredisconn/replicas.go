@@ -3,37 +3,39 @@ package goredisconn
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/redis/go-redis/v9"
 
 	"github.com/lockkeeper/lockkeeper"
-	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
 var _ lockkeeper.ReplicaWaiter = (*Conn)(nil)
 
 // EvalWait implements lockkeeper.ReplicaWaiter.
 func (c *Conn) EvalWait(ctx context.Context, src string, keys, args []string, replicas int, timeout time.Duration) (any, int, error) {
-	var eval, wait *redis.Cmd
-	err := script.OrLeave(ctx, func() error {
-		client, err := c.primary(ctx, keys[0])
-		if err != nil {
-			return err
-		}
-		if most := client.Options().ReadTimeout; most > 0 {
-			timeout = min(timeout, most*3/4) // so that the answer to WAIT comes before this timeout
-		}
-		list := make([]any, len(args))
-		for i, arg := range args {
-			list[i] = arg
-		}
-		pipe := client.Pipeline() // uses one connection
-		eval, wait = pipe.Eval(ctx, src, keys, list...), pipe.Do(ctx, "WAIT", replicas, timeout.Milliseconds())
-		_, err = pipe.Exec(ctx)
-		return err
+	key, list := keys[0], make([]any, len(args))
+	for i, arg := range args {
+		list[i] = arg
+	}
+	keys = slices.Clone(keys)
+	return c.Gate(key).EvalWait(ctx, key, replicas, func(ctx context.Context) (any, int, error) {
+		return c.evalWait(ctx, src, keys, list, replicas, timeout)
 	})
+}
+
+func (c *Conn) evalWait(ctx context.Context, src string, keys []string, args []any, replicas int, timeout time.Duration) (any, int, error) {
+	client, err := c.primary(ctx, keys[0])
 	if err != nil {
+		return nil, 0, failure(ctx, err)
+	}
+	if most := client.Options().ReadTimeout; most > 0 {
+		timeout = min(timeout, most*3/4) // so that the answer to WAIT comes before this timeout
+	}
+	pipe := client.Pipeline() // uses one connection
+	eval, wait := pipe.Eval(ctx, src, keys, args...), pipe.Do(ctx, "WAIT", replicas, timeout.Milliseconds())
+	if _, err := pipe.Exec(ctx); err != nil {
 		return nil, 0, failure(ctx, err)
 	}
 	have, err := wait.Int()
@@ -56,8 +58,5 @@ func (c *Conn) primary(ctx context.Context, key string) (client *redis.Client, e
 	default:
 		return nil, fmt.Errorf("%T can't wait for replicas", rdb)
 	}
-	if opts := client.Options(); opts.ReadTimeout < 0 || opts.WriteTimeout < 0 {
-		return client, nil
-	}
-	return punctual(client), nil
+	return punctualIfAllowed(client), nil
 }

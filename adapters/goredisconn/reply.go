@@ -12,6 +12,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/internal/gate"
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
@@ -61,6 +62,9 @@ func failure(ctx context.Context, err error) error {
 	}
 	if reply := replyError(err); reply != nil {
 		return reply
+	}
+	if errors.Is(err, redis.ErrPoolTimeout) || errors.Is(err, redis.ErrPoolExhausted) {
+		return &gate.UnsentError{Err: script.ContextError(ctx, "goredisconn", err)}
 	}
 	return script.ContextError(ctx, "goredisconn", err)
 }

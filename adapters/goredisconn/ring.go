@@ -14,14 +14,14 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/core"
 )
 
-// checkShard returns an error if a ring counts the shard of the request's key as down. The ring then gives the key
+// checkShard returns an error if a ring counts the shard of a key as down. The ring then gives the key
 // to another shard, where a lock is free although it has a holder.
-func (c *Conn) checkShard(r *request) error {
+func (c *Conn) checkShard(key string) error {
 	ring, ok := c.rdb.(*redis.Ring)
-	if !ok || r.key == 0 || ring.Len() >= len(ring.Options().Addrs) {
+	if !ok || key == "" || ring.Len() >= len(ring.Options().Addrs) {
 		return nil
 	}
-	opts, key := ring.Options(), r.Args()[r.key].(string)
+	opts := ring.Options()
 	name := opts.NewConsistentHash(slices.Collect(maps.Keys(opts.Addrs))).Get(cmp.Or(core.HashTag(key), key))
 	if shard, err := ring.GetShardClientForKey(key); err != nil || shard.Options().Addr == opts.Addrs[name] {
 		return err

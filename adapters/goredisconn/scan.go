@@ -56,7 +56,7 @@ func (c *Conn) servers(ctx context.Context) ([]*Conn, error) {
 	}
 	servers := make([]*Conn, len(nodes))
 	for i, rdb := range nodes {
-		servers[i] = &Conn{rdb: rdb, sender: rdb, leave: true, ping: c.ping}
+		servers[i] = newPlainConn(rdb, c.ping)
 	}
 	return servers, nil
 }
@@ -64,6 +64,6 @@ func (c *Conn) servers(ctx context.Context) ([]*Conn, error) {
 // scan yields the keys of one server. It returns false if the caller wants no more keys.
 func (c *Conn) scan(ctx context.Context, match string, yield func(string, error) bool) bool {
 	return script.ScanKeys("goredisconn", yield, func(cursor, count string) (any, error) {
-		return c.do(ctx, &request{Cmd: redis.NewCmd(ctx, "scan", cursor, "match", match, "count", count), leave: c.mayLeave()})
+		return c.do(ctx, &request{Cmd: redis.NewCmd(ctx, "scan", cursor, "match", match, "count", count)})
 	})
 }

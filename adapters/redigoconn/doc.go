@@ -28,7 +28,7 @@
 //	redis.DialURLContext(ctx, "rediss://worker:secret@redis.example.com:6379/2")
 //
 // Set MaxIdle: it is 0 by default, and then every request makes a connection of its own. If you set
-// MaxActive, set Wait as well, or a request fails while all connections are in use.
+// MaxActive, set Wait as well, or a request fails while your program uses all connections.
 //
 // # Failover
 //

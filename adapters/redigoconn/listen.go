@@ -118,9 +118,9 @@ func (c *Conn) hasMoved(ctx context.Context, channel string) bool {
 	ctx, cancel := context.WithCancel(ctx) // without a deadline, redigo notices a cancellation at once
 	defer cancel()
 	defer time.AfterFunc(c.ping/2, cancel).Stop()
-	moved := c.finder.Elsewhere(func() (any, error) { return c.do(ctx, "PUBSUB", []any{"NUMSUB", channel}) })
+	moved := c.finder.Elsewhere(func() (any, error) { return c.do(ctx, "", "PUBSUB", []any{"NUMSUB", channel}) })
 	if moved {
-		c.stale.Store(true) // perhaps the requests are the ones that go to the old server
+		c.dropIdle(ctx) // perhaps the requests are the ones that go to the old server
 	}
 	return moved
 }

@@ -2,66 +2,67 @@ package redigoconn
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
 	"github.com/gomodule/redigo/redis"
 
+	"github.com/lockkeeper/lockkeeper/internal/gate"
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
-// How long an answer proves that the pool has a recently used connection, and how often an answer is
-// recorded, so that concurrent calls don't all write it.
-const (
-	provenFor = time.Second
-	noteEvery = 100 * time.Millisecond
-)
+// provenFor is how long an answer proves that the pool has a recently used connection.
+const provenFor = time.Second
 
-// borrow gets a connection from the pool. If the pool may dial or test a connection, it does so in a
-// goroutine, because the application's function may ignore ctx. The pool can still dial in the caller's
-// goroutine if the application takes the last idle connection at the same moment.
-func (c *Conn) borrow(ctx context.Context) (redis.Conn, error) {
-	if err := ctx.Err(); err != nil {
-		return nil, err
-	}
-	wanted := c.borrowing.Add(1)
-	if c.isProven() && int64(c.pool.IdleCount()) >= wanted {
-		defer c.borrowing.Add(-1)
-		return c.pool.GetContext(ctx)
-	}
-	return orLeave(ctx, func() (redis.Conn, error) {
-		defer c.borrowing.Add(-1)
-		return c.get(ctx)
-	})
+// isPunctual implements gate.Client.IsPunctual. The application's functions that dial or test a connection may ignore the
+// context.
+func (c *Conn) isPunctual(quiet time.Duration, answers int) bool {
+	p := c.pool
+	return answers > 0 && quiet < provenFor && p.TestOnBorrow == nil && p.TestOnBorrowContext == nil && p.MaxConnLifetime == 0 && p.IdleCount() > 0
 }
 
-// blamePool adds to an error of borrow that the pool has no free connection, if that is so.
+// borrow gets a connection from the pool.
+func (c *Conn) borrow(ctx context.Context) (redis.Conn, error) {
+	conn, err := c.pool.GetContext(ctx)
+	if errors.Is(err, redis.ErrPoolExhausted) {
+		return nil, &gate.UnsentError{Err: failure(ctx, err)}
+	}
+	if err != nil {
+		return nil, failure(ctx, err)
+	}
+	return conn, nil
+}
+
+// pingServer implements gate.Client.Ping on a new connection.
+func (c *Conn) pingServer(ctx context.Context, key string, _ gate.PingKind) error {
+	args := []any{script.PingSource, 1, key}
+	if key == "" {
+		args = []any{script.PingSource, 0}
+	}
+	c.dropIdle(ctx)
+	_, err := sendRequest(ctx, request{c, "EVAL", args})
+	return err
+}
+
+// dropIdle closes the idle connections of the pool, which may lead to a server that has gone or has become a replica.
+func (c *Conn) dropIdle(ctx context.Context) {
+	for range c.pool.IdleCount() {
+		conn, err := c.pool.GetContext(ctx)
+		if err != nil {
+			return
+		}
+		drop(conn)
+	}
+}
+
+// blamePool adds to the error of an unsent request that the pool has no free connection, if that is so.
 func (c *Conn) blamePool(err error) error {
 	stats, size := c.pool.Stats(), c.pool.MaxActive
 	if size == 0 || stats.ActiveCount-stats.IdleCount < size {
 		return err
 	}
 	return fmt.Errorf("%w; all %d connections of the pool are in use: raise MaxActive, or give Lockkeeper a pool of its own", err, size)
-}
-
-func (c *Conn) isProven() bool {
-	answered := time.Duration(c.answered.Load())
-	return answered > 0 && time.Since(c.start)-answered < provenFor && !c.stale.Load() &&
-		c.pool.TestOnBorrow == nil && c.pool.TestOnBorrowContext == nil && c.pool.MaxConnLifetime == 0
-}
-
-// get gets a connection, after closing the idle ones if they are stale.
-func (c *Conn) get(ctx context.Context) (redis.Conn, error) {
-	if c.stale.Swap(false) {
-		for range c.pool.IdleCount() {
-			conn, err := c.pool.GetContext(ctx)
-			if err != nil {
-				return nil, err
-			}
-			drop(conn)
-		}
-	}
-	return c.pool.GetContext(ctx)
 }
 
 // drop closes a connection of the pool. The pool takes back every connection that is not broken, so

@@ -4,27 +4,22 @@ import (
 	"context"
 	"errors"
 	"iter"
-	"os"
 	"strings"
-	"sync/atomic"
 	"time"
 
 	"github.com/gomodule/redigo/redis"
 
 	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/internal/gate"
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
 // A Conn is a redigo pool with the methods that Lockkeeper needs. It is safe for concurrent use. It has
 // nothing to close: the connections belong to the pool, which the caller closes after Lockkeeper.
 type Conn struct {
-	pool  *redis.Pool
-	start time.Time
-	ping  time.Duration
-
-	borrowing atomic.Int64 // calls that are getting a connection
-	answered  atomic.Int64 // when, after start, a call was last answered; 0 after a call without an answer
-	stale     atomic.Bool  // the idle connections may lead to a server that has gone or has become a replica
+	pool *redis.Pool
+	gate *gate.Gate
+	ping time.Duration
 
 	finder script.Finder // only for hasMoved
 }
@@ -41,7 +36,15 @@ var (
 // When a server answers that it is a replica, or gives no answer, the Conn closes the idle connections
 // of the pool. The next request dials, and finds the current primary.
 func New(pool *redis.Pool) *Conn {
-	return &Conn{pool: pool, start: time.Now(), ping: pingEvery}
+	c := &Conn{pool: pool, ping: pingEvery}
+	c.gate = gate.New(gate.Client{Name: "redigoconn", Conn: c, Ping: c.pingServer, IsPunctual: c.isPunctual, PoolSize: pool.MaxActive})
+	return c
+}
+
+// Gate is for package lockkeeper, which holds its requests back while their server fails. Its result is internal, and
+// not part of the stable API.
+func (c *Conn) Gate(string) *gate.Gate {
+	return c.gate
 }
 
 // OneServer implements lockkeeper.OneServer.
@@ -60,19 +63,23 @@ func (c *Conn) Eval(ctx context.Context, src string, keys, args []string) (any, 
 func (c *Conn) script(ctx context.Context, verb, script string, keys, args []string) (any, error) {
 	list := make([]any, 0, 2+len(keys)+len(args))
 	list = append(list, script, len(keys))
-	return c.do(ctx, verb, appendAll(appendAll(list, keys), args))
+	key := ""
+	if len(keys) > 0 {
+		key = keys[0]
+	}
+	return c.do(ctx, key, verb, appendAll(appendAll(list, keys), args))
 }
 
 // Command implements lockkeeper.Commander.
 func (c *Conn) Command(ctx context.Context, name, key string, args ...string) (any, error) {
-	return c.do(ctx, name, appendAll(append(make([]any, 0, 1+len(args)), key), args))
+	return c.do(ctx, key, name, appendAll(append(make([]any, 0, 1+len(args)), key), args))
 }
 
 // Scan implements lockkeeper.Scanner.
 func (c *Conn) Scan(ctx context.Context, match string) iter.Seq2[string, error] {
 	return func(yield func(string, error) bool) {
 		script.ScanKeys("redigoconn", yield, func(cursor, count string) (any, error) {
-			return c.do(ctx, "SCAN", []any{cursor, "MATCH", match, "COUNT", count})
+			return c.do(ctx, "", "SCAN", []any{cursor, "MATCH", match, "COUNT", count})
 		})
 	}
 }
@@ -84,35 +91,35 @@ func appendAll(list []any, values []string) []any {
 	return list
 }
 
-// do runs one command.
-func (c *Conn) do(ctx context.Context, command string, args []any) (any, error) {
-	isSecond := script.IsSecondTry(ctx)
-	if isSecond {
-		c.stale.Store(true)
+// A request is a command with the Conn that sends it.
+type request struct {
+	conn    *Conn
+	command string
+	args    []any
+}
+
+// do runs one command. key is its first key, or "".
+func (c *Conn) do(ctx context.Context, key, command string, args []any) (any, error) {
+	value, err := gate.Send(ctx, c.gate, key, request{c, command, args}, sendRequest)
+	if gate.IsUnsent(err) {
+		err = c.blamePool(err)
 	}
-	conn, err := c.borrow(ctx)
+	return value, err
+}
+
+// sendRequest sends a request that the gate has admitted.
+func sendRequest(ctx context.Context, r request) (any, error) {
+	conn, err := r.conn.borrow(ctx)
 	if err != nil {
-		return nil, c.blamePool(failure(ctx, err))
+		return nil, err
 	}
-	sent := time.Since(c.start)
-	raw, err := ask(ctx, conn, command, args)
-	switch {
-	case conn.Err() != nil:
-		if !isSecond {
-			c.unanswered(err, time.Since(c.start)-sent)
-		}
-		_ = conn.Close() // it is broken, and the pool notices
-	case isFromReplica(err):
-		c.stale.Store(true)
+	defer conn.Close() // back to the pool, unless it is broken
+	raw, err := ask(ctx, conn, r.command, r.args)
+	if isFromReplica(err) {
 		drop(conn)
-	default:
-		_ = conn.Close() // back to the pool
 	}
 	if err != nil {
 		return nil, failure(ctx, err)
-	}
-	if was := c.answered.Load(); was == 0 || int64(sent)-was > int64(noteEvery) {
-		c.answered.Store(max(int64(sent), 1))
 	}
 	return reply(raw)
 }
@@ -140,19 +147,6 @@ func isSmall(args []any) bool {
 		}
 	}
 	return size <= 8<<10
-}
-
-// longWait is how long a request must be unanswered to cast doubt on the other connections. A healthy
-// server may need longer than a call's short deadline.
-const longWait = 200 * time.Millisecond
-
-// unanswered records that a connection broke after a wait.
-func (c *Conn) unanswered(err error, wait time.Duration) {
-	c.answered.Store(0)
-	gaveUp := errors.Is(err, os.ErrDeadlineExceeded) || errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled)
-	if !gaveUp || wait >= longWait {
-		c.stale.Store(true)
-	}
 }
 
 // isFromReplica reports whether the server gave an answer that a primary never gives. Servers before

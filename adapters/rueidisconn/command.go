@@ -2,7 +2,6 @@ package rueidisconn
 
 import (
 	"context"
-	"time"
 
 	"github.com/redis/rueidis"
 
@@ -12,7 +11,7 @@ import (
 
 // Command implements lockkeeper.Commander.
 func (c *Conn) Command(ctx context.Context, name, key string, args ...string) (any, error) {
-	return c.do(ctx, c.client.B().Arbitrary(name).Keys(key).Args(args...).Build())
+	return c.do(ctx, key, c.client.B().Arbitrary(name).Keys(key).Args(args...).Build())
 }
 
 // Pipeline implements lockkeeper.Pipeliner.
@@ -22,7 +21,6 @@ func (c *Conn) Pipeline(ctx context.Context, commands []lockkeeper.Command) ([]a
 		cmds[i] = c.client.B().Arbitrary(command.Head...).Keys(command.Key).Args(command.Tail...).Build()
 	}
 	var results []rueidis.RedisResult
-	began := time.Now()
 	err := script.OrLeave(ctx, func() error {
 		results = c.client.DoMulti(ctx, cmds...)
 		for _, result := range results {
@@ -35,7 +33,8 @@ func (c *Conn) Pipeline(ctx context.Context, commands []lockkeeper.Command) ([]a
 	if err != nil {
 		err = failure(ctx, err)
 	}
-	if c.finder.NoteRequest(ctx, time.Since(began), err); err != nil {
+	c.finder.Note("", err)
+	if err != nil {
 		return nil, err
 	}
 	replies := make([]any, len(results))

@@ -42,7 +42,7 @@ func TestDeadlineBesideAConnectingCall(t *testing.T) {
 					defer cancel()
 					start := time.Now()
 					_, _ = conn.Eval(ctx, "return 1", []string{"key"}, nil) // only those on the first connection succeed
-					if took := time.Since(start); took > limit+grace {
+					if took := time.Since(start); took > limit {
 						t.Errorf("a call with %s took %s", limit, took)
 					}
 				})

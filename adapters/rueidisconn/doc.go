@@ -42,7 +42,7 @@
 // that: from then on, the connection's requests go through goroutines.
 //
 // ClientOption.ConnWriteTimeout, by default 10 s, is how long rueidis keeps a connection without an
-// answer. With one address, the Conn then uses a connection of its own.
+// answer. With one address, the Conn does not wait for that, but makes one connection of its own.
 //
 // With ClientOption.ConnLifetime, rueidis may send a request twice when a connection is closed for its
 // age, so leave that at 0.

@@ -66,7 +66,7 @@ func (c *Conn) Listen(ctx context.Context, channel string, ready func(), message
 			return failure(ctx, err)
 		case <-moved:
 			// Nodes of a cluster can't tell; behind one address, the other connections have shown it.
-			if !c.OneServer() || c.own != nil && c.own.wanted.Load() {
+			if !c.OneServer() || c.own.isOpen() {
 				return fmt.Errorf("rueidisconn: subscription to %s: the server has changed", channel)
 			}
 			moved = c.finder.Found()
@@ -201,5 +201,5 @@ func (s *subscription) keepAlive(ctx context.Context, c *Conn, conn rueidis.Dedi
 func (c *Conn) subscribers(ctx context.Context, channel string) (any, error) {
 	ctx, cancel := context.WithTimeout(ctx, c.ping)
 	defer cancel()
-	return c.do(ctx, c.client.B().Arbitrary("PUBSUB", "NUMSUB", channel).Build())
+	return c.do(ctx, "", c.client.B().Arbitrary("PUBSUB", "NUMSUB", channel).Build())
 }

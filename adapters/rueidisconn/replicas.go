@@ -3,6 +3,7 @@ package rueidisconn
 import (
 	"cmp"
 	"context"
+	"slices"
 	"time"
 
 	"github.com/redis/rueidis"
@@ -24,22 +25,27 @@ const (
 // EvalWait implements lockkeeper.ReplicaWaiter, on a connection of its own: on a shared one, WAIT would
 // hold up the other requests.
 func (c *Conn) EvalWait(ctx context.Context, src string, keys, args []string, replicas int, timeout time.Duration) (any, int, error) {
+	keys, args = slices.Clone(keys), slices.Clone(args) // the request may go on after this call has returned
+	return c.Gate(keys[0]).EvalWait(ctx, keys[0], replicas, func(ctx context.Context) (any, int, error) {
+		return c.evalWait(ctx, src, keys, args, replicas, timeout)
+	})
+}
+
+func (c *Conn) evalWait(ctx context.Context, src string, keys, args []string, replicas int, timeout time.Duration) (any, int, error) {
 	var results []rueidis.RedisResult
-	send := func() error {
-		return c.client.Dedicated(func(conn rueidis.DedicatedClient) error {
-			results = conn.DoMulti(ctx,
-				conn.B().Eval().Script(src).Numkeys(int64(len(keys))).Key(keys...).Arg(args...).Build(),
-				conn.B().Wait().Numreplicas(int64(replicas)).Timeout(timeout.Milliseconds()).Build())
-			if leadsNowhere(results[0]) {
-				conn.Close() // instead of giving it back to the pool
-			}
-			return cmp.Or(results[0].NonRedisError(), results[1].NonRedisError())
-		})
+	send := func(conn rueidis.DedicatedClient) error {
+		results = conn.DoMulti(ctx,
+			conn.B().Eval().Script(src).Numkeys(int64(len(keys))).Key(keys...).Arg(args...).Build(),
+			conn.B().Wait().Numreplicas(int64(replicas)).Timeout(timeout.Milliseconds()).Build())
+		if leadsNowhere(results[0]) {
+			conn.Close() // instead of giving it back to the pool
+		}
+		return cmp.Or(results[0].NonRedisError(), results[1].NonRedisError())
 	}
 	began := time.Now()
-	err := script.OrLeave(ctx, send)
-	for script.Unsent(err) != nil && !c.OneServer() && time.Since(began) < slotsKnown && backoff.Sleep(ctx, slotsRetry, nil) == nil {
-		err = script.OrLeave(ctx, send)
+	err := c.client.Dedicated(send)
+	for script.DialError(err) != nil && !c.OneServer() && time.Since(began) < slotsKnown && backoff.Sleep(ctx, slotsRetry, nil) == nil {
+		err = c.client.Dedicated(send)
 	}
 	if err != nil {
 		return nil, 0, failure(ctx, err)

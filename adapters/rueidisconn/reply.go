@@ -20,6 +20,14 @@ func reply(result rueidis.RedisResult) (any, error) {
 	return convert(&m)
 }
 
+// replyOrFailure is reply for a request that may have had no answer.
+func replyOrFailure(ctx context.Context, result rueidis.RedisResult) (any, error) {
+	if err := result.NonRedisError(); err != nil {
+		return nil, failure(ctx, err)
+	}
+	return reply(result)
+}
+
 // convert converts a message to the form of RESP2. A script's reply already has that form, also in
 // RESP3, unless the script has called redis.setresp(3).
 func convert(m *rueidis.RedisMessage) (any, error) {

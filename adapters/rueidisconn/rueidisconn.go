@@ -2,30 +2,31 @@ package rueidisconn
 
 import (
 	"context"
+	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/redis/rueidis"
 
 	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/internal/gate"
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
 // A Conn is a rueidis client with the methods that Lockkeeper needs. It is safe for concurrent use. It
 // has nothing to close: the connections belong to the client, which the caller closes after Lockkeeper.
-// After a failover behind one address, the Conn may make a connection of its own.
+// After a failure behind one address, the Conn may make a connection of its own.
 // lockkeeper.Client.Close closes it, or it ends after 15 to 30 s without a request.
 type Conn struct {
 	client rueidis.Client
-	start  time.Time
 	ping   time.Duration
-
-	// When, after start, the last answered call began; 0 after a call without an answer.
-	answered atomic.Int64
-	streak   atomic.Int32 // answers since the last failure, up to about warmStreak
-
 	finder script.Finder
 	own    *ownConn // nil for clients with more than one address
+
+	gate      *gate.Gate // of the one server; of a cluster, only while its slots are unknown
+	gates     gate.Set   // of the primaries of a cluster
+	slots     atomic.Pointer[[]script.SlotRange]
+	firstLook sync.Once // for the slots
 }
 
 var (
@@ -44,11 +45,22 @@ var (
 // timeouts, unless a call of the last 10 ms was answered. If the connection breaks within these 10 ms, a call can
 // still wait for another one that connects, up to Dialer.Timeout.
 func New(client rueidis.Client) *Conn {
-	c := &Conn{client: client, start: time.Now(), ping: pingEvery}
-	setFinder(&c.finder, client)
-	if client.Mode() == rueidis.ClientModeStandalone {
+	c := &Conn{client: client, ping: pingEvery}
+	described := c.describeServer()
+	switch client.Mode() {
+	case rueidis.ClientModeStandalone:
 		c.own = &ownConn{client: client}
+		described.Ping = c.pingOnNewConnection
+	case rueidis.ClientModeCluster:
+		// Rueidis picks a random node for a look. One that connects to the silent node lasts as
+		// long as ClientOption.Dialer.Timeout, and the others must not wait for it.
+		c.finder.Most, c.finder.Look = 32, c.lookForPrimaries
+		c.finder.IsSameServer = func(a, b string) bool { return c.Gate(a) == c.Gate(b) }
+		described.Ping = func(ctx context.Context, _ string, kind gate.PingKind) error {
+			return c.pingServer(ctx, "", kind) // the gate is for all nodes, so any may answer
+		}
 	}
+	c.gate = gate.New(described)
 	return c
 }
 
@@ -57,102 +69,56 @@ func (c *Conn) OneServer() bool { return c.client.Mode() != rueidis.ClientModeCl
 
 // EvalSha implements lockkeeper.Conn.
 func (c *Conn) EvalSha(ctx context.Context, sha string, keys, args []string) (any, error) {
-	return c.do(ctx, c.client.B().Evalsha().Sha1(sha).Numkeys(int64(len(keys))).Key(keys...).Arg(args...).Build())
+	return c.do(ctx, firstOf(keys), c.client.B().Evalsha().Sha1(sha).Numkeys(int64(len(keys))).Key(keys...).Arg(args...).Build())
 }
 
 // Eval implements lockkeeper.Conn.
 func (c *Conn) Eval(ctx context.Context, src string, keys, args []string) (any, error) {
-	return c.do(ctx, c.client.B().Eval().Script(src).Numkeys(int64(len(keys))).Key(keys...).Arg(args...).Build())
+	return c.do(ctx, firstOf(keys), c.client.B().Eval().Script(src).Numkeys(int64(len(keys))).Key(keys...).Arg(args...).Build())
 }
 
-// How long an answer proves that the next call will not wait for a connection, and how often an answer
-// is recorded, so that concurrent calls don't all write it.
-const (
-	provenFor = int64(10 * time.Millisecond)
-	noteEvery = int64(time.Millisecond)
-)
+func firstOf(keys []string) string {
+	if len(keys) == 0 {
+		return ""
+	}
+	return keys[0]
+}
 
-// warmStreak is after how many answers in a row all shared connections are likely to be open. Rueidis picks one of
-// four at random, and a call that meets one while it connects waits for that, whatever its context says.
-const warmStreak = 64
+// A request is a command with the Conn that sends it.
+type request struct {
+	conn *Conn
+	key  string // the first one, or ""
+	cmd  rueidis.Completed
+}
 
-// do runs one command.
-func (c *Conn) do(ctx context.Context, cmd rueidis.Completed) (any, error) {
-	began := time.Now()
-	value, err := c.send(ctx, cmd)
-	c.finder.NoteRequest(ctx, time.Since(began), err)
-	if err != nil && c.own != nil && !script.IsSecondTry(ctx) {
-		c.own.note(err, time.Since(began))
+// do runs one command. key is its first key, or "".
+func (c *Conn) do(ctx context.Context, key string, cmd rueidis.Completed) (any, error) {
+	c.firstLook.Do(c.finder.Start)
+	g := c.Gate(key)
+	value, err := gate.Send(ctx, g, key, request{c, key, cmd}, sendRequest)
+	if err != nil && g.Failure() != nil {
+		c.finder.Note(key, err)
 	}
 	return value, err
 }
 
-func (c *Conn) send(ctx context.Context, cmd rueidis.Completed) (any, error) {
-	ctx, stop := c.finder.Follow(ctx)
-	defer stop()
-	began, answered := int64(time.Since(c.start)), c.answered.Load()
-	isWarm := c.streak.Load() >= warmStreak
-	var result rueidis.RedisResult
-	if proven := answered > 0 && began-answered < provenFor && isWarm; (proven || ctx.Done() == nil) && !c.finder.Lost() && !script.IsSecondTry(ctx) {
-		result = c.doOnConnection(ctx, cmd)
-	} else {
-		result = orLeave(ctx, cmd, c.doOnConnection)
+// sendRequest sends a request that its gate has admitted.
+func sendRequest(ctx context.Context, r request) (any, error) {
+	c := r.conn
+	defer c.finder.Follow()()
+	result := c.doOnConnection(ctx, r.cmd)
+	if script.DialError(result.NonRedisError()) != nil && !c.OneServer() {
+		result = c.redirected(ctx, r.cmd.Pin())
 	}
-	if script.Unsent(result.NonRedisError()) != nil && !c.OneServer() {
-		result = orLeave(ctx, cmd.Pin(), c.redirected)
-	}
-	if err := result.NonRedisError(); err != nil {
-		c.answered.Store(0)
-		c.streak.Store(0)
-		return nil, failure(ctx, err)
-	}
-	if !isWarm {
-		c.streak.Add(1)
-	}
-	if answered == 0 || began-answered > noteEvery {
-		c.answered.Store(max(began, 1))
-	}
-	return reply(result)
+	value, err := replyOrFailure(ctx, result)
+	c.finder.Note(r.key, err)
+	return value, err
 }
 
-// doOnConnection runs a command on the client's shared connections or, after a failover, on the Conn's own.
+// doOnConnection runs a command on the client's shared connections or, after a failure, on the Conn's own.
 func (c *Conn) doOnConnection(ctx context.Context, cmd rueidis.Completed) rueidis.RedisResult {
-	switch {
-	case c.own != nil && script.IsSecondTry(ctx):
-		return c.own.doOnNew(ctx, cmd)
-	case c.own != nil && c.own.wanted.Load():
+	if c.own.isOpen() {
 		return c.own.do(ctx, cmd)
 	}
 	return c.client.Do(ctx, cmd)
-}
-
-// grace is how long a call may go on after the end of its context. Most calls end by themselves in this
-// time, and the next one finds a broken connection replaced.
-const grace = 20 * time.Millisecond
-
-// orLeave runs a command through do. If ctx has ended and the command does not, it returns the error of
-// ctx, and the command ends on its own.
-func orLeave(ctx context.Context, cmd rueidis.Completed, do func(context.Context, rueidis.Completed) rueidis.RedisResult) rueidis.RedisResult {
-	if err := ctx.Err(); err != nil {
-		return rueidis.NewErrorResult(err)
-	}
-	result := make(chan rueidis.RedisResult, 1)
-	go func() {
-		var r rueidis.RedisResult
-		if err := script.Catch(func() error { r = do(ctx, cmd); return nil }); err != nil {
-			r = rueidis.NewErrorResult(err)
-		}
-		result <- r
-	}()
-	select {
-	case r := <-result:
-		return r
-	case <-ctx.Done():
-	}
-	select {
-	case r := <-result:
-		return r
-	case <-time.After(grace):
-		return rueidis.NewErrorResult(ctx.Err())
-	}
 }

@@ -33,7 +33,7 @@ func (c *Conn) servers(ctx context.Context) ([]*Conn, error) {
 	var servers []*Conn
 	for _, node := range nodes {
 		server := New(node)
-		role, err := server.do(ctx, node.B().Arbitrary("ROLE").Build())
+		role, err := server.do(ctx, "", node.B().Arbitrary("ROLE").Build())
 		if err != nil {
 			return nil, err
 		}
@@ -48,6 +48,6 @@ func (c *Conn) servers(ctx context.Context) ([]*Conn, error) {
 func (c *Conn) scan(ctx context.Context, match string, yield func(string, error) bool) bool {
 	return script.ScanKeys("rueidisconn", yield, func(cursor, count string) (any, error) {
 		// The builder's own Scan is marked as read-only, and would be retried.
-		return c.do(ctx, c.client.B().Arbitrary("SCAN").Args(cursor, "MATCH", match, "COUNT", count).Build())
+		return c.do(ctx, "", c.client.B().Arbitrary("SCAN").Args(cursor, "MATCH", match, "COUNT", count).Build())
 	})
 }

@@ -73,6 +73,15 @@ func NoEffect(code, line string) bool {
 	return classes[code].noEffect || tooManyClients(line) || strings.Contains(line, "unauthenticated")
 }
 
+// RefusesAll reports whether an error reply says that the server would refuse every request for a lock now.
+func RefusesAll(line string) bool {
+	switch Code(line) {
+	case "LOADING", "BUSY", "MASTERDOWN", "READONLY":
+		return true
+	}
+	return tooManyClients(line)
+}
+
 // tooManyClients recognises the refusal of a new connection, which has no code.
 func tooManyClients(line string) bool { return strings.Contains(line, "max number of clients reached") }
 

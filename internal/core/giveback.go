@@ -93,10 +93,7 @@ func NewUndo(now Instant, loose Loose, ttl time.Duration) Undo {
 	return Undo{loose: loose, expired: max(now, loose.Bound).Add(ttl)}
 }
 
-// Start returns the first step.
-func (u *Undo) Start(now Instant) GiveBack { return u.Resume(now) }
-
-// Resume returns the step after a Sleep.
+// Resume returns the first step, and the step after a Sleep.
 func (u *Undo) Resume(now Instant) GiveBack {
 	if now >= u.expired {
 		return GiveBack{Do: Leave}
@@ -136,6 +133,9 @@ func (u *Undo) Answered() {
 	u.loose.answered()
 	u.stale = u.sending
 }
+
+// IsAfterFailure reports whether a request of the owner or of the undo has had no answer.
+func (u *Undo) IsAfterFailure() bool { return u.loose.Count > 0 || u.failures > 0 }
 
 // Hurry means that the client is closing. From now on, the undo waits only if an answer of the server
 // has said how long.

@@ -79,7 +79,7 @@ func loose(count int, notAfter int64) core.Loose {
 // its own clock.
 func TestUndoWaitsForNotAfter(t *testing.T) {
 	u := core.NewUndo(0, loose(1, 5_000_000), time.Second)
-	wantBack(t, u.Start(at(990)), core.Send, at(1990))
+	wantBack(t, u.Resume(at(990)), core.Send, at(1990))
 	wantBack(t, u.Done(at(1000), false, 4_900_000), core.Sleep, at(1110)) // and 10 ms
 	wantBack(t, u.Resume(at(1110)), core.Send, at(2110))
 	wantBack(t, u.Done(at(1111), false, 5_000_000), core.Sleep, at(1121)) // it may run at 5,000,000
@@ -88,7 +88,7 @@ func TestUndoWaitsForNotAfter(t *testing.T) {
 
 func TestUndoLooksMoreThanOnce(t *testing.T) {
 	u := core.NewUndo(0, loose(1, 5_000_000), 10*time.Second)
-	u.Start(0)
+	u.Resume(0)
 	wantBack(t, u.Done(0, false, 2_000_000), core.Sleep, at(500)) // 3 s are left
 	// If the server's clock goes back an hour, the undo still goes on.
 	wantBack(t, u.Done(at(500), false, -3_600_000_000), core.Sleep, at(1000))
@@ -99,11 +99,11 @@ func TestUndoEndsWhenItDeleted(t *testing.T) {
 		only := loose(1, notAfter)
 		only.Only = true
 		u := core.NewUndo(0, only, time.Second)
-		u.Start(0)
+		u.Resume(0)
 		wantBack(t, u.Done(at(10), true, 0), core.Freed, 0)
 		// Another request, or a hand-off, may have taken the lock that was released.
 		u = core.NewUndo(0, loose(1, notAfter), time.Second)
-		u.Start(0)
+		u.Resume(0)
 		wantBack(t, u.Done(at(10), true, 0), core.Sleep, at(60))
 	}
 }
@@ -112,7 +112,7 @@ func TestUndoEndsWhenItDeleted(t *testing.T) {
 func TestUndoUnbounded(t *testing.T) {
 	u := core.NewUndo(0, loose(1, 0), time.Second)
 	now, tries := at(1000), 0
-	for s := u.Start(now); s.Do != core.Leave; s = u.Resume(now) {
+	for s := u.Resume(now); s.Do != core.Leave; s = u.Resume(now) {
 		tries++
 		if s.Do != core.Send {
 			t.Fatalf("at %s: %+v", time.Duration(now), s)
@@ -133,7 +133,7 @@ func TestUndoUnbounded(t *testing.T) {
 
 func TestUndoWithoutAnswers(t *testing.T) {
 	u := core.NewUndo(0, loose(1, 5_000_000), time.Second)
-	u.Start(0)
+	u.Resume(0)
 	for i, want := range []float64{25, 50, 100, 200, 400, 500, 500} {
 		wantBack(t, u.Failed(at(0)), core.Sleep, at(want))
 		if s := u.Resume(at(want)); s.Do != core.Send {
@@ -147,13 +147,13 @@ func TestUndoWithoutAnswers(t *testing.T) {
 // When the client closes, an undo does not wait for answers that may never come.
 func TestUndoHurries(t *testing.T) {
 	u := core.NewUndo(0, loose(1, 5_000_000), time.Second)
-	u.Start(0)
+	u.Resume(0)
 	u.Hurry()
 	wantBack(t, u.Done(at(1000), false, 4_900_000), core.Sleep, at(1110)) // this wait has a known end
 	wantBack(t, u.Failed(at(1200)), core.Leave, 0)
 
 	unbounded := core.NewUndo(0, loose(1, 0), time.Second)
-	unbounded.Start(0)
+	unbounded.Resume(0)
 	unbounded.Hurry()
 	wantBack(t, unbounded.Done(at(10), false, 1), core.Leave, 0)
 }
@@ -162,7 +162,7 @@ func TestUndoHurries(t *testing.T) {
 func TestUndoOfWhatIsAnswered(t *testing.T) {
 	for _, deleted := range []bool{true, false} {
 		u := core.NewUndo(at(500), core.Loose{}, time.Second)
-		wantBack(t, u.Start(at(500)), core.Send, at(1500))
+		wantBack(t, u.Resume(at(500)), core.Send, at(1500))
 		wantBack(t, u.Failed(at(600)), core.Sleep, at(625)) // the place may still be there
 		wantBack(t, u.Resume(at(625)), core.Send, at(1625))
 		wantBack(t, u.Done(at(630), deleted, 1), core.Freed, 0)
@@ -174,7 +174,7 @@ func TestUndoOfWhatIsAnswered(t *testing.T) {
 // One of several requests has taken the lock: the others may still run.
 func TestUndoOfSeveral(t *testing.T) {
 	u := core.NewUndo(0, loose(2, 5_000_000), 10*time.Second)
-	u.Start(0)
+	u.Resume(0)
 	wantBack(t, u.Done(at(10), true, 0), core.Sleep, at(60))
 	wantBack(t, u.Resume(at(60)), core.Send, at(1060))
 	wantBack(t, u.Done(at(70), false, 4_900_000), core.Sleep, at(180))
@@ -189,7 +189,7 @@ func TestUndoOfSeveral(t *testing.T) {
 // An undo that begins late looks for as long as one that begins at once.
 func TestUndoThatBeginsLate(t *testing.T) {
 	u := core.NewUndo(at(4000), loose(1, 5_000_000), time.Second)
-	wantBack(t, u.Start(at(4000)), core.Send, at(5000))
+	wantBack(t, u.Resume(at(4000)), core.Send, at(5000))
 	wantBack(t, u.Failed(at(4980)), core.Leave, 0)
 	wantBack(t, u.Resume(at(4999)), core.Send, at(5999))
 	wantBack(t, u.Resume(at(5000)), core.Leave, 0)
@@ -200,7 +200,7 @@ func TestUndoThatBeginsLate(t *testing.T) {
 func TestUndoIsToldOfTheAnswer(t *testing.T) {
 	loose := core.Loose{Count: 1, Bound: at(3000), NotAfter: 3_000_000}
 	u := core.NewUndo(0, loose, terms.TTL)
-	u.Start(0)
+	u.Resume(0)
 	if got := u.Done(at(1), false, 1000); got.Do != core.Sleep {
 		t.Fatalf("got %+v", got)
 	}
@@ -211,7 +211,7 @@ func TestUndoIsToldOfTheAnswer(t *testing.T) {
 	}
 
 	u = core.NewUndo(0, loose, terms.TTL)
-	u.Start(0)
+	u.Resume(0)
 	u.Answered() // the loose request may have run after this release
 	if got := u.Done(at(1), false, 1000); got.Do != core.Sleep || got.Until != at(1) {
 		t.Errorf("answered while its own request was out: %+v", got)

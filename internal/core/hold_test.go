@@ -185,6 +185,12 @@ func TestReleasedAgain(t *testing.T) {
 			if tt.pause > 0 {
 				d.due(at(20 + tt.pause))
 				m, _ := d.l.Leave(w)
+				if tt.reply.NoEffect {
+					if m.Drop {
+						t.Error("an owner is undone although no request of it has run")
+					}
+					return
+				}
 				d.dropped(m, "o2", tt.loose)
 			}
 		})
@@ -386,7 +392,7 @@ func TestUndoKnowsAHandOffFromTheLooseRequest(t *testing.T) {
 	d.ask(at(300)) // slow; and now the lock is handed to o1
 	m, _ := d.l.Leave(w)
 	u := core.NewUndo(at(301), m.Place.Loose, terms.TTL)
-	u.Start(at(301))
+	u.Resume(at(301))
 	if got := u.Done(at(302), true, 0); got.Do == core.Freed {
 		t.Error("the undo ends, although the request of 300ms may run until 1200ms")
 	}
@@ -502,6 +508,6 @@ func TestLooseAfterAnAnswerDuringARelease(t *testing.T) {
 		}
 	}
 	u := core.NewUndo(at(304), core.Loose{Count: 1, Bound: at(303), NotAfter: core.LongAgo}, time.Second)
-	u.Start(at(304))
+	u.Resume(at(304))
 	wantBack(t, u.Done(at(305), false, micros(at(305))), core.Freed, 0)
 }

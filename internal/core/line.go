@@ -31,6 +31,8 @@ type Place struct {
 	Since int64 // server time in us at which its wait began; 0: with the first request
 	Loose Loose // its requests without an answer
 
+	looseBefore Loose // the same without the last request
+
 	// Belief in a hand-off starts at proof, if the message is newer than the last answer "held". proof
 	// is when the request with that answer was sent, or else the owner's first request. The server gave
 	// the answer at heldAt, in us of its clock, when the holder had heldFence.
@@ -155,6 +157,9 @@ func (l *Line) Join(now Instant, w *Waiter) Move {
 	return l.begin(now)
 }
 
+// HasTrouble reports whether the last request for the place has failed.
+func (l *Line) HasTrouble() bool { return l.pace.troubles > 0 }
+
 // Backdate records that the wait began before the first request, at this server time in us; 0 is unknown.
 func (l *Line) Backdate(since int64) { l.place.Since = since }
 
@@ -188,8 +193,7 @@ func (l *Line) Leave(w *Waiter) (Move, bool) {
 	if l.first != nil || l.state != asking && l.state != parked {
 		return Move{}, true
 	}
-	l.state = empty
-	return l.drop(), true
+	return l.withdraw(), true
 }
 
 // Close gives up the place, because the client is closing. The caller has to end the calls that still wait.
@@ -197,8 +201,17 @@ func (l *Line) Close() Move {
 	if l.state != asking && l.state != parked {
 		return Move{}
 	}
+	return l.withdraw()
+}
+
+// withdraw ends the wait. It needs an undo only if a request may have reached the server.
+func (l *Line) withdraw() Move {
 	l.state = empty
-	return l.drop()
+	m := l.drop()
+	if !m.Place.there && m.Place.Loose.Count == 0 {
+		return Move{}
+	}
+	return m
 }
 
 // drop gives up the place.
@@ -244,6 +257,7 @@ func (l *Line) Request(now Instant, direct bool) Request {
 // Asked records how long a request may run. The client gives it up at bound, and the server refuses it
 // after notAfter, in us of its clock; 0 is never.
 func (l *Line) Asked(bound Instant, notAfter int64) {
+	l.place.looseBefore = l.place.Loose
 	l.place.Loose.sent(bound, notAfter)
 }
 
@@ -257,8 +271,12 @@ func (l *Line) Replied(now Instant, q Request, r Reply) (Move, bool) {
 	if l.place.Owner != q.Owner || l.state != asking {
 		return Move{}, false
 	}
-	if r.Answer != NoAnswer {
-		l.place.Loose.answered()
+	switch p := &l.place; {
+	case r.Answer == NoAnswer:
+	case q.Bound == p.Loose.Bound && p.Loose.Count == p.looseBefore.Count+1: // an undo need not wait for its time limit
+		p.Loose = p.looseBefore
+	default:
+		p.Loose.answered()
 	}
 	return l.replied(now, q, r), true
 }
@@ -308,7 +326,7 @@ func (l *Line) replied(now Instant, q Request, r Reply) Move {
 		}
 		l.pace.lates = 0 // after a pause, the estimate of a slow clock is wrong again: only asking at once helps
 		return l.park(now, l.pace.trouble())
-	case Trouble, NoAnswer:
+	case Trouble, NoAnswer, Unsent:
 		return l.park(now, l.pace.trouble())
 	default: // Rejected, Full
 		leaves := l.place.there || l.place.Loose.Count > 0 || !r.NoEffect

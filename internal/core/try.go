@@ -12,7 +12,11 @@ const (
 	Trouble         // an error reply of class Transient
 	Rejected        // an error reply of class Refused, or the line is full
 	NoAnswer        // no reply: the request may have run, may still run, or neither
+	Unsent          // the request has never left the process
 )
+
+// IsFailure reports whether the server could not serve the request.
+func (a Answer) IsFailure() bool { return a == Trouble || a == NoAnswer || a == Unsent }
 
 // A Reply is the answer to one request, with its details.
 type Reply struct {
@@ -23,9 +27,9 @@ type Reply struct {
 	Server         int64         // Held: the server's time in us
 	Fence          uint64        // Held: the holder's fence; 0 for a foreign holder
 	IsUnsubscribed bool          // Held: there is no live subscription
-	NoEffect       bool          // Trouble, Rejected: proof that nothing was written
+	NoEffect       bool          // Trouble, Rejected, Unsent: proof that nothing was written
 	Panicked       bool          // NoAnswer: the Redis client has panicked, which waiting can't mend
-	Stale          bool          // Trouble, NoAnswer: the connection leads to a replica, or was closed
+	Stale          bool          // Trouble, NoAnswer, Unsent: the connection leads to a replica, or was closed
 }
 
 // A Do is the next step of a try.
@@ -92,7 +96,7 @@ func (t *Try) Replied(now, sent Instant, r Reply) (do Do, undo bool) {
 	}
 	undo = t.loose.Count > 0
 	switch {
-	case r.Answer == NoAnswer && !r.Panicked && now.Sub(sent) >= tryLeast:
+	case (r.Answer == NoAnswer || r.Answer == Unsent) && !r.Panicked && now.Sub(sent) >= tryLeast:
 		if t.until.Sub(now) >= tryLeast {
 			return Ask, undo
 		}

@@ -231,13 +231,14 @@ func TestWideAllNamesTheHeldLock(t *testing.T) {
 	}
 }
 
-func TestAllThatEndsBetweenTwoLocksGivesAReason(t *testing.T) {
+func TestAllThatEndsBetweenTwoLocksBlamesItsContext(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		trace := &lockkeeper.Trace{Acquire: func(lockkeeper.AcquireTrace) { cancel() }}
 		c := newClient(t, distantReplicas{newServer().wire()}, lockkeeper.Config{Trace: trace, Replicas: 1})
 		_, err := c.All(c.Mutex("a"), c.Mutex("b")).Acquire(ctx)
-		wantErr(t, err, lockkeeper.ErrUnavailable, context.Canceled)
+		wantErr(t, err, context.Canceled)
+		wantNotErr(t, err, lockkeeper.ErrUnavailable)
 	})
 }
 

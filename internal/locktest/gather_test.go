@@ -201,7 +201,7 @@ func TestGatheredRequestWhileRedisHangs(t *testing.T) {
 }
 
 // Some requests get no answer because their connections are dead, while Redis answers all others. The
-// requests that wait for them are sent alone after a tenth of a second.
+// requests that wait for them are sent after a tenth of a second.
 func TestGatheredRequestBesideDeadConnections(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g, k := shutGate(t)
@@ -210,6 +210,9 @@ func TestGatheredRequestBesideDeadConnections(t *testing.T) {
 			k.try(fmt.Sprint("filler:", i), func(*lockkeeper.Lease, error) {})
 		}
 		synctest.Wait()
+		g.mu.Lock()
+		g.only = "no later request"
+		g.mu.Unlock()
 		start := time.Now()
 		k.must(k.locks.Mutex("orders").Try(t.Context()))
 		if waited := time.Since(start); waited > 101*ms {

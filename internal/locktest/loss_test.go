@@ -191,7 +191,7 @@ func TestExtendBesideARenewal(t *testing.T) {
 			return hangs(ctx, c, run)
 		})
 		time.Sleep(renewal + 10*ms) // the renewal has run, and is not answered
-		ctx, cancel := context.WithTimeout(t.Context(), 100*ms)
+		ctx, cancel := context.WithTimeout(t.Context(), 200*ms)
 		defer cancel()
 		wantErr(t, h.lease.Extend(ctx, time.Minute), lockkeeper.ErrUnavailable)
 		if left, most := time.Until(h.lease.Deadline()), h.server.TTL("lockkeeper:orders"); left >= most {

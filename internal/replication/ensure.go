@@ -9,6 +9,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/internal/backoff"
 	"github.com/lockkeeper/lockkeeper/internal/core"
+	"github.com/lockkeeper/lockkeeper/internal/gate"
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
@@ -121,7 +122,11 @@ func (r *Replicas) runCounted(ctx context.Context, want int, s *script.Script, k
 	defer script.Recover(&err)
 	timeout := waitTimeout(ctx, maxCountWait, 2)
 	reply, have, err := r.conn.(Waiter).EvalWait(ctx, s.Source(), keys, args, want, timeout)
-	if err == nil && have < want {
+	var before *gate.FewReplicasError // of the requests behind which this one has waited in vain
+	switch {
+	case errors.As(err, &before) && before.Have < want:
+		err = &TooFewError{before.Have, want, timeout}
+	case err == nil && have < want:
 		err = &TooFewError{have, want, timeout}
 	}
 	return reply, err

@@ -135,11 +135,16 @@ func (r *Replicas) run(ctx context.Context, s *script.Script, keys, args []strin
 	if errors.Is(err, errReplaced) {
 		_, _ = leaveScript.Run(ctx, r.conn, &r.dialect, keys[:1], nil) // it always fails
 	}
-	switch {
+	switch confirmed := primary.Live() - len(primary.Lacking()); {
 	case errors.Is(err, ErrCantWait):
 		r.keepPlan(keys[0], waitPlan{cant: err, made: time.Now()})
-	case err != nil, primary.Live() != plan.replicas:
+	case errors.Is(err, ErrNotReplicated) && !errors.Is(err, errReplaced) && primary.Live() >= plan.replicas: // a new plan would be no better
+	case err != nil, confirmed > plan.replicas, primary.Live() < plan.replicas:
 		r.forgetPlan(keys[0])
+	case confirmed < plan.replicas && !need.OnlyPrimary:
+		// The Sentinels have given a replica up. Each WAIT for it would take a connection until its timeout.
+		plan.replicas = confirmed
+		r.keepPlan(keys[0], plan)
 	}
 	return reply, err
 }

@@ -20,26 +20,34 @@ func ContextError(ctx context.Context, adapter string, err error) error {
 	if deadline, ok := ctx.Deadline(); cause == nil && ok && !time.Now().Before(deadline) {
 		cause = context.DeadlineExceeded
 	}
-	foreign := errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled)
 	switch {
-	case cause == nil && foreign:
-		return fmt.Errorf("%s: %v", adapter, err)
-	case cause == nil || errors.Is(err, cause):
+	case cause == nil:
+		return fmt.Errorf("%s: %w", adapter, HideContextError(err))
+	case errors.Is(err, cause):
 		return fmt.Errorf("%s: %w", adapter, err)
 	}
 	return fmt.Errorf("%s: %w: %w", adapter, cause, err)
 }
 
-// SecondTryKey is the key of the context value that IsSecondTry reads, a bool.
-type SecondTryKey struct{}
+// HideContextError keeps an error from matching that of a context. It is for a call that has not caused the error.
+func HideContextError(err error) error {
+	if errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled) {
+		return &foreignError{err}
+	}
+	return err
+}
 
-// IsSecondTry reports whether a request is sent while an earlier one is overdue, whose connection may be dead or
-// slow. The adapter should use a new connection. If the request fails, that says nothing about the older ones.
-func IsSecondTry(ctx context.Context) bool { return ctx.Value(SecondTryKey{}) == true }
+// A foreignError is the error of another context than the caller's.
+type foreignError struct{ err error }
 
-// Unsent returns the error of connecting if a request has failed with that, and nil otherwise. Such a request
+func (e *foreignError) Error() string { return e.err.Error() }
+
+// As still finds the errors of the network in it.
+func (e *foreignError) As(target any) bool { return errors.As(e.err, target) }
+
+// DialError returns the error of connecting if a request has failed with that, and nil otherwise. Such a request
 // was never sent, so it is safe to repeat.
-func Unsent(err error) *net.OpError {
+func DialError(err error) *net.OpError {
 	if err == nil {
 		return nil // every request comes here, and errors.As would allocate
 	}
@@ -58,7 +66,8 @@ func Closed(err error) bool {
 		return false
 	}
 	var used *net.OpError
-	return errors.Is(err, io.EOF) || errors.Is(err, context.DeadlineExceeded) || (errors.As(err, &used) && used.Op != "dial" && !used.Timeout())
+	isReset := errors.As(err, &used) && used.Op != "dial" && !used.Timeout()
+	return isReset || errors.Is(err, io.EOF) || errors.As(err, new(*foreignError))
 }
 
 // firstScan and maxScan are how many keys the server looks at in one request: few at first, for a caller that

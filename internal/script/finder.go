@@ -20,9 +20,10 @@ type Finder struct {
 	Look func()
 	// Most is how many looks may be in progress.
 	Most int
+	// IsSameServer reports whether two keys are on one server now. Nil stands for always.
+	IsSameServer func(a, b string) bool
 
-	lost atomic.Int64 // since when no request has been answered, in ns; 0 after an answer
-	took atomic.Int64 // how long the last answer took, in whole multiples of lookAfter
+	lost atomic.Pointer[string] // the key of the last request that has failed; nil once its server has answered
 
 	counted atomic.Bool // Elsewhere has seen a subscriber
 	unasked atomic.Bool // the server refuses the question of Elsewhere
@@ -34,55 +35,32 @@ type Finder struct {
 	busy   int           // how many looks are in progress
 }
 
-const (
-	// lookAfter is how long a request is without an answer before the client looks, and the
-	// least time between two looks.
-	lookAfter = 200 * time.Millisecond
-	// lostLimit is how long a request may take while no server is known to answer. It may be on its way
-	// to a dead server while the client has already found another. Connecting takes longer on a slow network,
-	// so the limit grows to a part of the time without an answer, and to some times that of the last answer.
-	lostLimit = 700 * time.Millisecond
-	lostPart  = 3
-	lostTrips = 6
-)
+// lookAfter is how long a request is without an answer before the client looks, and the
+// least time between two looks.
+const lookAfter = 200 * time.Millisecond
 
-// Lost reports whether no request has been answered since the server has gone.
-func (f *Finder) Lost() bool { return f.lost.Load() > 0 }
+// Lost reports whether a server has gone, and neither it nor its successor has answered since.
+func (f *Finder) Lost() bool { return f.lost.Load() != nil }
 
-// Follow is called before a request, and looks while that has no answer. The caller calls stop
-// after the request, which has to end with the returned context.
-func (f *Finder) Follow(ctx context.Context) (limited context.Context, stop func()) {
+// Follow is called before a request, and looks if that has no answer soon. The caller calls stop after the request.
+func (f *Finder) Follow() (stop func() bool) {
 	if f.Look == nil {
-		return ctx, func() {}
+		return func() bool { return false }
 	}
-	cancel := func() {}
-	if since := f.lost.Load(); since > 0 {
-		silence := time.Duration(time.Now().UnixNano() - since)
-		ctx, cancel = context.WithTimeout(ctx, max(lostLimit, silence/lostPart, lostTrips*time.Duration(f.took.Load())))
-	}
-	timer := time.AfterFunc(lookAfter, func() { f.find() })
-	return ctx, func() { timer.Stop(); cancel() }
+	return time.AfterFunc(lookAfter, f.Start).Stop
 }
 
-// NoteRequest is Note for a request with this context, which has lasted for took.
-func (f *Finder) NoteRequest(ctx context.Context, took time.Duration, err error) {
-	if err != nil && Line(err) == "" && IsSecondTry(ctx) {
-		f.find()
-		return
-	}
-	if rounded := int64(took.Truncate(lookAfter)); err == nil && rounded != f.took.Load() {
-		f.took.Store(rounded)
-	}
-	f.Note(err)
-}
-
-// Note records the outcome of a request.
-func (f *Finder) Note(err error) {
+// Note records the outcome of a request. key is its first key, or "" if it may have gone to any server.
+func (f *Finder) Note(key string, err error) {
+	lost := f.lost.Load()
 	switch {
 	case gone(err):
-		f.lost.CompareAndSwap(0, time.Now().UnixNano())
+		failed := key // so that only this case allocates
+		f.lost.Store(&failed)
 		f.find()
-	case err == nil && f.Lost() && f.lost.Swap(0) > 0:
+	case err != nil, lost == nil:
+	case key != "" && *lost != "" && f.IsSameServer != nil && !f.IsSameServer(key, *lost):
+	case f.lost.CompareAndSwap(lost, nil):
 		f.mu.Lock()
 		defer f.mu.Unlock()
 		if f.found != nil {
@@ -137,6 +115,9 @@ func (f *Finder) Elsewhere(ask func() (any, error)) bool {
 	}
 	return f.counted.Load()
 }
+
+// Start looks in the background, unless there was a look just now.
+func (f *Finder) Start() { f.find() }
 
 // Find looks, unless there was a look just now, and waits until the latest one has ended. It needs the field Look.
 func (f *Finder) Find(ctx context.Context) error {

@@ -2,7 +2,6 @@ package script_test
 
 import (
 	"context"
-	"errors"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -26,13 +25,13 @@ func TestFinderFound(t *testing.T) {
 	} {
 		var f script.Finder
 		found := f.Found()
-		f.Note(test.err)
+		f.Note("a", test.err)
 		select {
 		case <-found:
 			t.Errorf("%s: found before a request was answered", test.name)
 		default:
 		}
-		f.Note(nil)
+		f.Note("a", nil)
 		select {
 		case <-found:
 			if !test.want {
@@ -46,17 +45,32 @@ func TestFinderFound(t *testing.T) {
 	}
 }
 
-// The client looks while a request has no answer. After that, requests have a short time limit.
+// While one primary of a cluster fails, the answers of the others must not end the subscription again and again.
+func TestFinderWaitsForTheServerThatHasGone(t *testing.T) {
+	t.Parallel()
+	f := script.Finder{IsSameServer: func(a, b string) bool { return a[0] == b[0] }}
+	f.Note("a1", context.DeadlineExceeded)
+	f.Note("b1", nil)
+	if !f.Lost() {
+		t.Error("the answer of another server counts")
+	}
+	f.Note("a2", nil)
+	if f.Lost() {
+		t.Error("the answer of the same server does not count")
+	}
+}
+
+// The client looks while a request has no answer.
 func TestFinderLooks(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		var looks atomic.Int32
 		f := script.Finder{Most: 1, Look: func() { looks.Add(1) }}
-		ctx, stop := f.Follow(t.Context())
+		stop := f.Follow()
 		time.Sleep(199 * time.Millisecond)
 		synctest.Wait()
-		if n := looks.Load(); n != 0 || ctx.Err() != nil {
-			t.Fatalf("%d looks before the time, %v", n, ctx.Err())
+		if n := looks.Load(); n != 0 {
+			t.Fatalf("%d looks before the time", n)
 		}
 		time.Sleep(time.Millisecond)
 		synctest.Wait()
@@ -72,14 +86,6 @@ func TestFinderLooks(t *testing.T) {
 		time.Sleep(200 * time.Millisecond)
 		if err := f.Find(t.Context()); err != nil || looks.Load() != 2 {
 			t.Errorf("%d looks have ended, want 2: %v", looks.Load(), err)
-		}
-		f.Note(context.DeadlineExceeded)
-		ctx, stop = f.Follow(t.Context())
-		defer stop()
-		time.Sleep(time.Second)
-		synctest.Wait()
-		if !errors.Is(ctx.Err(), context.DeadlineExceeded) {
-			t.Errorf("a request to a server that has gone goes on: %v", ctx.Err())
 		}
 	})
 }

@@ -71,12 +71,9 @@ func (s *Script) Inside(wrapper string) *Script {
 // Probe does nothing, and also runs when the server's memory is full.
 var Probe = New("-- flags: allow-oom\nreturn 1")
 
-// Ping sends one request that does nothing to the server of a key.
-func Ping(ctx context.Context, conn Runner, key string) (err error) {
-	defer Recover(&err)
-	_, err = conn.Eval(ctx, Probe.Source(), []string{key}, nil)
-	return err
-}
+// PingSource does nothing. A server treats it as the scripts of locks, unlike PING: a proxy forwards it by its key, and
+// CLIENT PAUSE WRITE holds it up.
+const PingSource = "return 1"
 
 // WithFlag adds a flag to the line "-- flags:" of a script's text.
 func WithFlag(text, flag string) string {

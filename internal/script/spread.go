@@ -6,6 +6,7 @@ import (
 	"crypto/rand"
 	_ "embed"
 	"errors"
+	mathrand "math/rand/v2"
 	"slices"
 	"strings"
 	"sync"
@@ -31,6 +32,9 @@ const (
 	// Samples is how many keys FindSpread tries. They miss a server with a tenth of the keys once in 700,000 times.
 	Samples = 128
 
+	// confirmations is how many requests have to agree that two keys are on different servers.
+	confirmations = 24
+
 	samplesAtATime = 8
 	quickSample    = 300 * time.Microsecond
 	connectTime    = 10 * time.Millisecond // that the first samples may take longer
@@ -46,14 +50,8 @@ func FindSpread(ctx context.Context, r Runner, prefix string) (Spread, error) {
 
 // sampleServers goes on where an interrupted search has ended, so that short contexts suffice on a slow link.
 func (s *Survey) sampleServers(ctx context.Context) (Spread, error) {
-	identify := func(key string) (name any, err error) {
-		defer Recover(&err)
-		ctx, cancel := context.WithTimeout(ctx, sampleTimeout)
-		defer cancel()
-		return s.conn.Eval(ctx, identifySource, []string{key, s.nameKey}, []string{rand.Text()})
-	}
 	began, firstKey := time.Now(), s.prefix+rand.Text()
-	reply, err := identify(firstKey)
+	reply, err := s.identify(ctx, firstKey)
 	first, isNamed := reply.(string)
 	switch {
 	case strings.Contains(Line(err), "CROSSSLOT"):
@@ -74,24 +72,40 @@ func (s *Survey) sampleServers(ctx context.Context) (Spread, error) {
 			n = samplesAtATime
 		}
 		var requests sync.WaitGroup
-		names, errs := make([]any, n), make([]error, n)
+		keys, names, errs := make([]string, n), make([]any, n), make([]error, n)
 		for i := range names {
-			requests.Go(func() { names[i], errs[i] = identify(s.prefix + rand.Text()) })
+			keys[i] = s.prefix + rand.Text()
+			requests.Go(func() { names[i], errs[i] = s.identify(ctx, keys[i]) })
 		}
 		requests.Wait()
 		if err := cmp.Or(errs...); err != nil {
 			return SpreadUnknown, err
 		}
-		if !slices.ContainsFunc(names, func(name any) bool { return name != first }) {
-			s.agreed += n
-			continue
+		if other := slices.IndexFunc(names, func(name any) bool { return name != first }); other >= 0 {
+			return s.confirmShards(ctx, [2]string{firstKey, keys[other]}, [2]any{first, names[other]})
 		}
-		if again, err := identify(firstKey); again != first {
-			return SpreadUnknown, cmp.Or(err, errors.New("another server has taken over between two requests"))
-		}
-		return OnSeveralServers, nil
+		s.agreed += n
 	}
 	return OnOneServer, nil
+}
+
+// identify returns the reply of identify.lua for a key.
+func (s *Survey) identify(ctx context.Context, key string) (name any, err error) {
+	defer Recover(&err)
+	ctx, cancel := context.WithTimeout(ctx, sampleTimeout)
+	defer cancel()
+	return s.conn.Eval(ctx, identifySource, []string{key, s.nameKey}, []string{rand.Text()})
+}
+
+// confirmShards checks that it is the key that has led two samples to different servers. During a failover it is the
+// connection: old ones still lead to the former primary. The order is random, since a pool may use its connections in turn.
+func (s *Survey) confirmShards(ctx context.Context, keys [2]string, names [2]any) (Spread, error) {
+	for _, n := range mathrand.Perm(confirmations) {
+		if name, err := s.identify(ctx, keys[n%2]); name != names[n%2] {
+			return SpreadUnknown, cmp.Or(err, errors.New("another server has taken over between two requests"))
+		}
+	}
+	return OnSeveralServers, nil
 }
 
 // A Survey remembers the result of FindSpread. It is safe for concurrent use.
@@ -123,9 +137,6 @@ func NewSurvey(conn Runner, prefix string, samples int) *Survey {
 
 // Known returns what is known without a request.
 func (s *Survey) Known() Spread { return Spread(s.spread.Load()) }
-
-// NoteSeveral records that the caller has found keys on different servers.
-func (s *Survey) NoteSeveral() { s.spread.Store(int32(OnSeveralServers)) }
 
 // Find searches as FindSpread does, unless the result is known. Concurrent callers share one search.
 func (s *Survey) Find(ctx context.Context) (Spread, error) {

@@ -41,3 +41,22 @@ func TestSamplesOverlapOnlyIfTheServerIsFarAway(t *testing.T) {
 		})
 	}
 }
+
+// A twoServers is one address with connections to two servers, which its pool uses in turn, each for some requests.
+type twoServers struct {
+	Runner
+	inARow   int64
+	requests atomic.Int64
+}
+
+func (s *twoServers) Eval(context.Context, string, []string, []string) (any, error) {
+	return []string{"old", "new"}[(s.requests.Add(1)-1)/s.inARow%2], nil
+}
+
+func TestFailoverIsNoProxyThatShards(t *testing.T) {
+	for inARow := range int64(4) {
+		if found, err := FindSpread(t.Context(), &twoServers{inARow: inARow + 1}, "p:"); found != SpreadUnknown || err == nil {
+			t.Errorf("%d requests in a row on each connection: found %v, %v", inARow+1, found, err)
+		}
+	}
+}

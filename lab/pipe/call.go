@@ -102,6 +102,9 @@ func (c *call) allowed(ctx context.Context) (all []string) {
 	case over && (c.countsReplicas() || w.sentinel), mayLackReplica && (c.withReplicas || c.how == byTry):
 		all = append(all, "unavailable")
 	}
+	if over && c.from < p.born+oracle.Time(10*w.latency) { // it connects, and InProcess has told it that the server is near
+		all = append(all, "unavailable")
+	}
 	if w.maxQueue > 0 && (c.how == byAcquire || c.how == byDo) {
 		all = append(all, "full")
 	}
@@ -109,8 +112,11 @@ func (c *call) allowed(ctx context.Context) (all []string) {
 		switch {
 		case c.told == toldHeld:
 			all = append(all, "held")
-		case w.harmed(p.name, c.from, now), over:
+		case w.harmed(p.name, c.from, now):
 			all = append(all, "unavailable")
+		}
+		if over && c.told != toldHeld {
+			all = append(all, "ended") // before the server could answer
 		}
 		return all
 	}
@@ -123,11 +129,21 @@ func (c *call) allowed(ctx context.Context) (all []string) {
 	if c.how == byRun {
 		return append(all, "ended")
 	}
+	return append(all, c.allowedAtEnd(now)...)
+}
+
+// allowedAtEnd is allowed for a waiting call whose context has ended.
+func (c *call) allowedAtEnd(now oracle.Time) (all []string) {
+	w, p := c.k.w, c.p
 	l := p.on(c.lock)
+	if c.told != toldHeld || w.mix != nil {
+		all = append(all, "ended") // before the server could answer for the place that the call had in the end
+	}
 	if l.told == toldHeld || l.told == toldGranted || l.told == toldLate || l.told == toldUnfreed || l.holds > 0 || l.until >= c.from || c.waitsBehindGrant() {
 		all = append(all, "held") // by another process, or by another call of this one
 	}
-	if l.told == toldTrouble || l.told == toldLate || l.told == toldUnfreed || l.at < c.from || l.asking > 0 || l.failed > 0 && l.failed >= l.at {
+	lacksAnswer := l.at < c.from || l.asking > 0 || l.failed > 0 && l.failed >= l.at
+	if l.told == toldTrouble || l.told == toldLate || l.told == toldUnfreed || lacksAnswer && w.harmed(p.name, c.from, now) {
 		all = append(all, "unavailable")
 	}
 	if (c.countsReplicas() || w.sentinel) && l.told != toldNothing { // it may have left the line shortly before its deadline

@@ -240,6 +240,8 @@ func (k *worker) exec(lease *lockkeeper.Lease, holds ...*hold) {
 		e.outcome = oracle.Yes
 	case errors.Is(err, lockkeeper.ErrLost), errors.Is(err, lockkeeper.ErrNotHeld), errors.Is(err, lockkeeper.ErrClosed):
 		e.outcome = oracle.No
+	case errors.Is(err, context.DeadlineExceeded) && !errors.Is(err, lockkeeper.ErrUnavailable): // nothing was sent
+		e.outcome = oracle.No
 	case !errors.Is(err, lockkeeper.ErrUnavailable):
 		w.oddLocked(holds[0].Who, holds[0].Lock, "gets an error of no known kind from Exec: "+err.Error())
 	}

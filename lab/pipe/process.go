@@ -39,6 +39,7 @@ type process struct {
 	hangUp func() // closes the Redis client
 
 	onRueidis bool
+	born      oracle.Time
 
 	// Guarded by the world's mutex.
 	known   map[string]*knowledge // by key
@@ -109,7 +110,7 @@ func (s *slot) replace() {
 	s.count++
 	p := &process{
 		w: w, name: fmt.Sprintf("p%d.%d", s.index, s.count), margin: w.margins[s.index],
-		known: make(map[string]*knowledge),
+		known: make(map[string]*knowledge), born: w.now(),
 	}
 	p.link = w.server.link(p.name, source(w.seed, 4, uint64(s.index), uint64(s.count)))
 	conn := p.connect(w.rueidis[s.index])

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/lockkeeper/lockkeeper"
-	"github.com/lockkeeper/lockkeeper/internal/script"
+	"github.com/lockkeeper/lockkeeper/internal/gate"
 )
 
 // While Redis does not answer, the log repeats that every tellEvery, and after tellOften every
@@ -46,19 +46,19 @@ func (s *Server) WatchOutages(log *slog.Logger) *WatchedConn {
 func (c *WatchedConn) EvalSha(ctx context.Context, sha string, keys, args []string) (any, error) {
 	sent := time.Now()
 	reply, err := c.Conn.EvalSha(ctx, sha, keys, args)
-	return reply, c.heard(ctx, sent, c.refused(err))
+	return reply, c.heard(sent, c.refused(err))
 }
 
 func (c *WatchedConn) Eval(ctx context.Context, src string, keys, args []string) (any, error) {
 	sent := time.Now()
 	reply, err := c.Conn.Eval(ctx, src, keys, args)
-	return reply, c.heard(ctx, sent, c.refused(err))
+	return reply, c.heard(sent, c.refused(err))
 }
 
 func (c *WatchedConn) Command(ctx context.Context, name, key string, args ...string) (any, error) {
 	sent := time.Now()
 	reply, err := c.Conn.Command(ctx, name, key, args...)
-	return reply, c.heard(ctx, sent, c.refused(err))
+	return reply, c.heard(sent, c.refused(err))
 }
 
 // Does sets the text for the log that says how the program reacts to an outage.
@@ -93,12 +93,9 @@ func (c *WatchedConn) refused(err error) error {
 }
 
 // heard notes the outcome of a request, logs the start and end of an outage, and returns err.
-func (c *WatchedConn) heard(ctx context.Context, sent time.Time, err error) error {
+func (c *WatchedConn) heard(sent time.Time, err error) error {
 	if errors.Is(err, context.Canceled) {
 		return err // this program ended the request
-	}
-	if errors.Is(err, context.DeadlineExceeded) && script.IsSecondTry(ctx) {
-		return err // the first try shows whether the link is dead or only slow
 	}
 	down := err != nil
 	var reply *lockkeeper.ReplyError
@@ -107,6 +104,9 @@ func (c *WatchedConn) heard(ctx context.Context, sent time.Time, err error) erro
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	if c.since.IsZero() && errors.Is(err, context.DeadlineExceeded) && errors.Is(err, gate.ErrSilent) {
+		return err // the request before this one shows whether the link is dead or only slow
+	}
 	now := time.Now()
 	c.answered = c.answered || !down
 	if down {

@@ -12,7 +12,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"github.com/lockkeeper/lockkeeper/internal/script"
+	"github.com/lockkeeper/lockkeeper/internal/gate"
 )
 
 // TestOneOutage: in a failover of a cluster, some requests succeed and others fail. The log has one line about its
@@ -24,7 +24,7 @@ func TestOneOutage(t *testing.T) {
 		conn := &WatchedConn{server: server, log: slog.New(slog.NewTextHandler(&log, nil))}
 		for i, err := range []error{nil, io.EOF, nil, nil, io.EOF, io.EOF, nil, io.EOF, nil} {
 			took := time.Duration(i) * 600 * time.Millisecond // so each request was sent before the previous one
-			_ = conn.heard(t.Context(), time.Now().Add(-took), err)
+			_ = conn.heard(time.Now().Add(-took), err)
 			if ready := conn.Ready(); (ready == nil) != (err == nil) {
 				t.Errorf("after a request with the error %v, Ready returns %v", err, ready)
 			}
@@ -48,7 +48,7 @@ func TestOutageIsToldSeldom(t *testing.T) {
 		said := func(within time.Duration) int {
 			log.Reset()
 			for range int(within / time.Second) {
-				_ = conn.heard(t.Context(), time.Now(), io.EOF)
+				_ = conn.heard(time.Now(), io.EOF)
 				time.Sleep(time.Second)
 			}
 			return strings.Count(log.String(), "gives no usable answer")
@@ -59,7 +59,7 @@ func TestOutageIsToldSeldom(t *testing.T) {
 		if n := said(time.Hour); n < 55 || n > 61 {
 			t.Errorf("%d lines in an hour", n)
 		}
-		_ = conn.heard(t.Context(), time.Now(), nil)
+		_ = conn.heard(time.Now(), nil)
 		time.Sleep(calmAfter)
 		synctest.Wait()
 		if n := said(10 * time.Second); n != 2 {
@@ -71,8 +71,8 @@ func TestOutageIsToldSeldom(t *testing.T) {
 // On a slow link, the second try runs out of time while the first is answered.
 func TestSecondTryIsNoOutage(t *testing.T) {
 	conn := &WatchedConn{server: new(Server), log: slog.New(slog.DiscardHandler)}
-	_ = conn.heard(t.Context(), time.Now(), nil)
-	_ = conn.heard(context.WithValue(t.Context(), script.SecondTryKey{}, true), time.Now(), context.DeadlineExceeded)
+	_ = conn.heard(time.Now(), nil)
+	_ = conn.heard(time.Now(), &gate.UnsentError{Err: context.DeadlineExceeded, Failure: gate.ErrSilent})
 	if err := conn.Ready(); err != nil {
 		t.Error(err)
 	}

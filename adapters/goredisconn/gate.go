@@ -1,0 +1,121 @@
+package goredisconn
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/lockkeeper/lockkeeper/internal/gate"
+	"github.com/lockkeeper/lockkeeper/internal/script"
+)
+
+// Gate is for package lockkeeper, which holds its requests back while their server fails. Its result is internal, and
+// not part of the stable API.
+func (c *Conn) Gate(key string) *gate.Gate {
+	server := c.serverOf(key)
+	if server == nil || c.OneServer() {
+		return c.gate
+	}
+	return c.gates.Get(server.Options().Addr, func() gate.Client { return c.describeServer(server) })
+}
+
+// serverOf returns the client of the server that has a key, or nil if that is unknown. It sends nothing.
+func (c *Conn) serverOf(key string) (server *redis.Client) {
+	switch rdb := c.rdb.(type) {
+	case *redis.Client:
+		server = rdb
+	case *redis.Ring:
+		server, _ = rdb.GetShardClientForKey(key)
+	case *redis.ClusterClient:
+		if c.knowsSlots.Load() {
+			server, _ = rdb.MasterForKey(context.Background(), key)
+		}
+	}
+	return server
+}
+
+// noteSlots finds out after a request whether go-redis has loaded the slots of a cluster. It never forgets them.
+func (c *Conn) noteSlots() {
+	cluster, ok := c.rdb.(*redis.ClusterClient)
+	if !ok || c.knowsSlots.Load() {
+		return
+	}
+	spent, cancel := context.WithCancel(context.Background()) // go-redis must not ask for the slots now
+	cancel()
+	if _, err := cluster.MasterForKey(spent, ""); err == nil {
+		c.knowsSlots.Store(true)
+	}
+}
+
+// describeServer describes the client of one server to its gate. server is nil if it is unknown.
+func (c *Conn) describeServer(server *redis.Client) gate.Client {
+	described := gate.Client{Name: "goredisconn", Conn: c, Ping: c.pingServer, IsPunctual: c.isPunctual}
+	if server != nil {
+		described.PoolSize = server.Options().PoolSize
+	}
+	return described
+}
+
+// isPunctual implements gate.Client.IsPunctual. While no server answers, go-redis may be connecting to one that never will.
+func (c *Conn) isPunctual(time.Duration, int) bool {
+	return !c.leave && (c.finder.Look == nil || !c.finder.Lost())
+}
+
+// pingServer implements gate.Client.Ping. go-redis makes a new connection only when it has no idle one, and those may all
+// be dead. So a repeated ping tries them all at once, and one more.
+func (c *Conn) pingServer(ctx context.Context, key string, kind gate.PingKind) error {
+	count := 1
+	switch server := c.serverOf(key); {
+	case server == nil:
+		key = "" // the gate is for all servers, so any may answer
+	case kind == gate.RepeatedPing:
+		count += int(server.PoolStats().IdleConns)
+	}
+	var pings sync.WaitGroup
+	errs := make([]error, count)
+	for i := range errs {
+		pings.Go(func() { errs[i] = script.Catch(func() error { return c.pingOnce(ctx, key) }) })
+	}
+	pings.Wait()
+	if slices.Contains(errs, nil) {
+		return nil
+	}
+	return errs[0]
+}
+
+func (c *Conn) pingOnce(ctx context.Context, key string) error {
+	var keys []string
+	if key != "" {
+		keys = append(keys, key)
+	}
+	r := newScriptRequest(ctx, "eval", script.PingSource, keys, nil)
+	r.conn, r.isPing = c, true
+	_, err := sendRequest(ctx, r)
+	return err
+}
+
+// processPing sends a ping to its server directly, because the clients of clusters and rings ignore its deadline.
+func (c *Conn) processPing(ctx context.Context, r *request) error {
+	if server := c.serverOf(r.key); server != nil && !c.OneServer() {
+		return punctualIfAllowed(server).Process(ctx, r)
+	}
+	return c.sender.Process(ctx, r)
+}
+
+// blamePool adds to the error of a request that ran out of time that its pool has no free connection, if that is so.
+func (c *Conn) blamePool(key string, err error) error {
+	server := c.serverOf(key)
+	if server == nil || !errors.Is(err, context.DeadlineExceeded) && !gate.IsUnsent(err) {
+		return err
+	}
+	stats, size := server.PoolStats(), server.Options().PoolSize
+	if int(stats.TotalConns)-int(stats.IdleConns) < size {
+		return err
+	}
+	return fmt.Errorf("%w; all %d connections of the client's pool are in use: raise PoolSize, or give Lockkeeper a client of its own", err, size)
+}

@@ -1,0 +1,143 @@
+package adapters_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+	"github.com/redis/rueidis"
+
+	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/adapters/rueidisconn"
+	"github.com/lockkeeper/lockkeeper/internal/gate"
+	"github.com/lockkeeper/lockkeeper/internal/redistest"
+)
+
+// crowd takes and releases a free lock every 10 ms for a time, whether or not earlier calls have returned. It returns how
+// many calls have failed.
+func crowd(t *testing.T, locks *lockkeeper.Client, lasts time.Duration) int32 {
+	var calls sync.WaitGroup
+	var failed atomic.Int32
+	for i := range lasts / (10 * time.Millisecond) {
+		lock := locks.Mutex(fmt.Sprint(time.Now().UnixMilli()))
+		take := []func(context.Context) (*lockkeeper.Lease, error){lock.Try, lock.Acquire}[i%2]
+		calls.Go(func() {
+			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+			defer cancel()
+			lease, err := take(ctx)
+			if err != nil || lease.Release(ctx) != nil {
+				failed.Add(1)
+			}
+		})
+		time.Sleep(10 * time.Millisecond)
+	}
+	calls.Wait()
+	return failed.Load()
+}
+
+// A gatedInBubble also shows the gates of its adapter.
+type gatedInBubble struct {
+	inBubble
+	gate.Router
+}
+
+// Ten seconds of silence cost two connections a second, and not one for each call. The calls work again with the link.
+func TestCrowdThroughSilence(t *testing.T) {
+	addr := redistest.Start(t).Addr()
+	for name, open := range overLink {
+		runInBubble(t, name, func(t *testing.T, k *link) {
+			conn := open(t, k, addr)
+			locks := warmClientOf(t, gatedInBubble{inBubble{conn}, conn.(gate.Router)})
+			before := k.made.Load()
+			k.dead.Store(math.MaxInt32)
+			if failed := crowd(t, locks, 10*time.Second); failed != 1000 {
+				t.Fatalf("%d of 1000 calls have failed without a link", failed)
+			}
+			if made := k.made.Load() - before; made > 30 {
+				t.Errorf("%d connections were made", made)
+			}
+			k.dead.Store(k.made.Load())
+			if failed := crowd(t, locks, time.Second); failed > 0 {
+				t.Errorf("%d of 100 calls have failed since the link was back", failed)
+			}
+		})
+	}
+}
+
+func TestShortDeadlinesCostNoConnection(t *testing.T) {
+	addr := redistest.Start(t).Addr()
+	for name, open := range overLink {
+		runInBubble(t, name, func(t *testing.T, k *link) {
+			locks := warmClient(t, open(t, k, addr))
+			k.delay.Store(int64(20 * time.Millisecond))
+			before := k.made.Load()
+			for i := range 20 {
+				ctx, cancel := context.WithTimeout(t.Context(), 5*time.Millisecond)
+				_, err := locks.Mutex(fmt.Sprint(i)).Try(ctx)
+				cancel()
+				if !errors.Is(err, context.DeadlineExceeded) || errors.Is(err, lockkeeper.ErrUnavailable) {
+					t.Error(err)
+				}
+				time.Sleep(time.Second)
+			}
+			if made := k.made.Load() - before; made > 1 { // an undo goes beside the request that it undoes
+				t.Errorf("%d connections were made", made)
+			}
+		})
+	}
+}
+
+// Rueidis closes a shared connection when a call of the application reaches its deadline, and gives that error to the
+// calls behind it: see syncDo in https://github.com/redis/rueidis/blob/v1.0.77/pipe.go. Try has to ask again then.
+func TestRueidisClosesForAnotherCall(t *testing.T) {
+	addr := redistest.Start(t).Addr()
+	runInBubble(t, "Try", func(t *testing.T, k *link) {
+		client, err := rueidis.NewClient(rueidisOver(k, addr))
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(client.Close)
+		locks := warmClient(t, rueidisconn.New(client))
+		k.dead.Store(k.made.Load())
+		ctx, cancel := context.WithTimeout(t.Context(), 27*time.Millisecond)
+		defer cancel()
+		go client.Do(ctx, client.B().Arbitrary("PING").Build())
+		time.Sleep(time.Millisecond)
+		if _, err := locks.Mutex("orders").Try(t.Context()); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+// A firewall has cut off all connections of the application's pool. Trying them one by one would outlast the lease.
+func TestDeadIdleConnectionsCostNoLease(t *testing.T) {
+	addr := redistest.Start(t).Addr()
+	runInBubble(t, "go-redis", func(t *testing.T, k *link) {
+		rdb := redis.NewClient(&redis.Options{Addr: addr, Dialer: redistest.GoRedisDialer(t, redis.Version(), k.dial), PoolSize: 30})
+		locks := warmClient(t, goRedis(t, rdb))
+		lease, err := locks.Mutex("orders", lockkeeper.WithTTL(10*time.Second)).Try(t.Context())
+		if err != nil {
+			t.Fatal(err)
+		}
+		var taken []*redis.Conn
+		for range 20 {
+			conn := rdb.Conn()
+			conn.Ping(t.Context())
+			taken = append(taken, conn)
+		}
+		for _, conn := range taken {
+			_ = conn.Close() // back to the pool
+		}
+		k.dead.Store(k.made.Load())
+		time.Sleep(time.Minute)
+		if err := lease.Err(); err != nil {
+			t.Error(err)
+		}
+	})
+}

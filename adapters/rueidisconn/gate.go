@@ -1,0 +1,85 @@
+package rueidisconn
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"time"
+
+	"github.com/redis/rueidis"
+
+	"github.com/lockkeeper/lockkeeper/internal/core"
+	"github.com/lockkeeper/lockkeeper/internal/gate"
+	"github.com/lockkeeper/lockkeeper/internal/script"
+)
+
+// Gate is for package lockkeeper, which holds its requests back while their server fails. Its result is internal, and
+// not part of the stable API.
+func (c *Conn) Gate(key string) *gate.Gate {
+	ranges := c.slots.Load()
+	if ranges == nil || key == "" {
+		return c.gate
+	}
+	slot := int64(core.Slot(key))
+	i, _ := slices.BinarySearchFunc(*ranges, slot, func(r script.SlotRange, slot int64) int { return cmp.Compare(r.Last, slot) })
+	if i == len(*ranges) {
+		return c.gate
+	}
+	return c.gates.Get((*ranges)[i].Primary, c.describeServer)
+}
+
+// sharedRequests is a quarter of the queue that a connection of rueidis has by default.
+const sharedRequests = 256
+
+func (c *Conn) describeServer() gate.Client {
+	return gate.Client{Name: "rueidisconn", Conn: c, Ping: c.pingServer, IsPunctual: isPunctual, Shared: sharedRequests, IsInDoubt: c.finder.Lost()}
+}
+
+const (
+	// provenFor is how long an answer proves that the next call will not wait for a connection.
+	provenFor = 10 * time.Millisecond
+
+	// warmStreak is after how many answers in a row all shared connections are likely to be open. Rueidis picks one of
+	// four at random, and a call that meets one while it connects waits for that, whatever its context says.
+	warmStreak = 64
+)
+
+// isPunctual implements gate.Client.IsPunctual.
+func isPunctual(quiet time.Duration, answers int) bool {
+	return quiet < provenFor && answers >= warmStreak
+}
+
+// pingServer implements gate.Client.Ping on the connections that the requests use.
+func (c *Conn) pingServer(ctx context.Context, key string, _ gate.PingKind) error {
+	_, err := sendRequest(ctx, request{c, key, c.pingCommand(key).Build()})
+	return err
+}
+
+// pingOnNewConnection implements gate.Client.Ping for one address, which may lead to another server by now. If that
+// answers first, the requests go to the new connection.
+func (c *Conn) pingOnNewConnection(ctx context.Context, key string, kind gate.PingKind) error {
+	if kind == gate.PatientPing { // each connection costs rueidis a megabyte
+		return c.pingServer(ctx, key, kind)
+	}
+	// For a blocking command, rueidis connects within the deadline, and leaves the connection to the next Dedicate.
+	_, err := replyOrFailure(ctx, c.client.Do(ctx, c.pingCommand(key).Blocking()))
+	if gate.IsAnswer(err) && c.gate.Failure() != nil {
+		c.own.open()
+	}
+	c.finder.Note(key, err)
+	return err
+}
+
+// A commandBuilder is a command of rueidis that has all its words.
+type commandBuilder interface {
+	Build() rueidis.Completed
+	Blocking() rueidis.Completed
+}
+
+func (c *Conn) pingCommand(key string) commandBuilder {
+	eval := c.client.B().Arbitrary("EVAL", script.PingSource)
+	if key == "" {
+		return eval.Args("0")
+	}
+	return eval.Args("1").Keys(key)
+}

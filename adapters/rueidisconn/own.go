@@ -1,0 +1,100 @@
+package rueidisconn
+
+import (
+	"context"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/redis/rueidis"
+)
+
+// ownIdle is how long an own connection without requests stays open.
+const ownIdle = 15 * time.Second
+
+// An ownConn is a connection outside those that rueidis shares among all requests to one address.
+// Rueidis keeps the shared ones for ever if their server has become a replica, and for
+// ClientOption.ConnWriteTimeout if it has fallen silent. By then, the address may lead to a new server.
+// Only a ping opens it, so requests never connect.
+type ownConn struct {
+	client  rueidis.Client
+	current atomic.Pointer[dedicated] // nil while the requests use the shared connections
+}
+
+// A dedicated connection is closed when it is not the current one any more, and its last request has ended.
+type dedicated struct {
+	rueidis.DedicatedClient
+	users   atomic.Int32 // its requests, and one more while it is the current one
+	idle    *time.Timer  // calls closeIfIdle
+	wasUsed atomic.Bool  // since the last call of closeIfIdle
+}
+
+func (d *dedicated) release() {
+	if d.users.Add(-1) == 0 {
+		d.idle.Stop() // it would keep the buffers of the connection
+		go d.Close()  // it waits for a silent server
+	}
+}
+
+// isOpen reports whether the requests use an own connection. o may be nil.
+func (o *ownConn) isOpen() bool { return o != nil && o.current.Load() != nil }
+
+// open makes a connection the current one.
+func (o *ownConn) open() {
+	fresh := new(dedicated)
+	fresh.DedicatedClient, _ = o.client.Dedicate()
+	fresh.users.Store(1)
+	fresh.idle = time.AfterFunc(ownIdle, func() { o.closeIfIdle(fresh) })
+	if former := o.current.Swap(fresh); former != nil {
+		former.release()
+	}
+}
+
+// giveUp sends the later requests to the shared connections, unless another connection has replaced this one.
+func (o *ownConn) giveUp(conn *dedicated) {
+	if o.current.CompareAndSwap(conn, nil) {
+		conn.release()
+	}
+}
+
+// do runs a command on the current connection.
+func (o *ownConn) do(ctx context.Context, cmd rueidis.Completed) rueidis.RedisResult {
+	conn := o.current.Load()
+	if conn == nil {
+		return o.client.Do(ctx, cmd)
+	}
+	conn.users.Add(1)
+	defer conn.release()
+	conn.wasUsed.Store(true)
+	result := conn.Do(ctx, cmd)
+	if leadsNowhere(result) && ctx.Err() == nil { // after a deadline, the gate decides
+		o.giveUp(conn)
+	}
+	return result
+}
+
+// closeIfIdle closes a connection that has not been used for a while. Otherwise it would stay open if the
+// application closes only its client.
+func (o *ownConn) closeIfIdle(conn *dedicated) {
+	if conn.wasUsed.Swap(false) {
+		conn.idle.Reset(ownIdle)
+		return
+	}
+	o.giveUp(conn)
+}
+
+// CloseIdleConnections closes the connection that this Conn may have outside its client.
+func (c *Conn) CloseIdleConnections() {
+	if c.own == nil {
+		return
+	}
+	if conn := c.own.current.Swap(nil); conn != nil {
+		conn.release()
+	}
+}
+
+// leadsNowhere reports whether a connection gives no answer, or leads to a replica.
+func leadsNowhere(result rueidis.RedisResult) bool {
+	reply, isReply := rueidis.IsRedisErr(result.Error())
+	return result.NonRedisError() != nil || isReply && strings.HasPrefix(reply.Error(), "READONLY")
+}

@@ -1,0 +1,247 @@
+package gate
+
+import (
+	"context"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/lockkeeper/lockkeeper/internal/script"
+)
+
+// minSilence is how long a nearby server may leave all requests unanswered before its gate closes. It is less than
+// core.RequestFirst, so that the second request of a call does not follow the first one onto a dead connection.
+const minSilence = 300 * time.Millisecond
+
+// A Client is what a gate has to know about a Redis client.
+type Client struct {
+	Name string        // of the adapter, for errors
+	Conn script.Runner // the adapter
+
+	// Ping runs script.PingSource on the server of a key, past the gate. The key is "" if the request that waits has
+	// none.
+	Ping func(ctx context.Context, key string, kind PingKind) error
+
+	// IsPunctual reports whether the client would end a request at its deadline. quiet is the time since the server's
+	// last answer, and answers is their number since its last failure. Nil stands for always.
+	IsPunctual func(quiet time.Duration, answers int) bool
+
+	Shared   int // how many requests fit on the connections that the client has from its start
+	PoolSize int // how many requests can be on their way at most; 0 is any number
+
+	IsInDoubt bool // the gate begins closed, because the client may not have found this server yet
+}
+
+// A Gate admits the requests for one server. It is safe for concurrent use.
+type Gate struct {
+	client   Client
+	waits    *Gate                 // for requests that wait for replicas, see EvalWait
+	closedBy atomic.Pointer[error] // nil while the gate is open
+
+	// catchUpUntil is until when the gate counts as catching up, or nil. waits shares it.
+	catchUpUntil *atomic.Pointer[time.Time]
+
+	mu       sync.Mutex
+	limit    limit
+	inFlight int
+	epoch    int // grows when the requests on their way stop counting
+	waiting  queues
+	lack     error // see EvalWait
+
+	answers    int       // since the last failure
+	answeredAt time.Time // zero before the first answer
+	quietSince time.Time // the last answer, or the first request after a time without any
+	roundTrip  roundTrip
+
+	isWatched bool // see watchLocked
+	pings     pings
+}
+
+// New returns the gate of a server.
+func New(client Client) *Gate {
+	catchUpUntil := new(atomic.Pointer[time.Time])
+	waits := &Gate{limit: newLimit(1, client.PoolSize), catchUpUntil: catchUpUntil, client: Client{
+		Name: client.Name,
+		Ping: func(ctx context.Context, key string, _ PingKind) error {
+			_, err := client.Conn.Eval(ctx, script.PingSource, []string{key}, nil)
+			return err
+		},
+		IsPunctual: func(time.Duration, int) bool { return false },
+	}}
+	g := &Gate{client: client, waits: waits, limit: newLimit(client.Shared, client.PoolSize), catchUpUntil: catchUpUntil}
+	if client.IsInDoubt {
+		g.closeLocked(ErrSilent)
+	}
+	return g
+}
+
+// Failure returns why the gate is closed. It returns nil if the gate is open or nil.
+func (g *Gate) Failure() error {
+	if g == nil {
+		return nil
+	}
+	if err := g.closedBy.Load(); err != nil {
+		return *err
+	}
+	return nil
+}
+
+// A pass lets one request be sent.
+type pass struct {
+	sent       time.Time
+	epoch      int
+	answeredAt time.Time // of the gate, when the request was sent
+	extendTo   time.Time // the request's deadline if that of its caller is too soon; otherwise zero
+	isPunctual bool
+}
+
+// enter waits until a request may be sent. Unless it returns an error, the caller has to call leave.
+func (g *Gate) enter(ctx context.Context, key string) (pass, error) {
+	if err := ctx.Err(); err != nil {
+		return pass{}, g.unsent(ctx, nil)
+	}
+	deadline, _ := ctx.Deadline()
+	priority, now := PriorityOf(ctx), time.Now()
+	g.mu.Lock()
+	if priority == Backlog {
+		g.catchUp(now)
+	}
+	g.noticeSilenceLocked(now)
+	if g.waiting.isEmpty() && g.hasRoomLocked(now) {
+		defer g.mu.Unlock()
+		return g.issuePassLocked(now, deadline), nil
+	}
+	w := &waiter{key: key, came: now, deadline: deadline, decided: make(chan struct{})}
+	g.waiting.push(w, priority)
+	g.admitLocked(now)
+	g.watchLocked(now)
+	g.mu.Unlock()
+
+	select {
+	case <-w.decided:
+		return w.pass, w.err
+	case <-ctx.Done():
+	}
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.waiting.remove(w)
+	if !w.pass.sent.IsZero() { // it was admitted at the last moment
+		g.returnPassLocked(w.pass)
+		g.admitLocked(time.Now())
+	}
+	return pass{}, g.unsent(ctx, g.lack)
+}
+
+// unsent returns the error of a request whose context has ended at the gate.
+func (g *Gate) unsent(ctx context.Context, lack error) error {
+	err := &UnsentError{Err: script.ContextError(ctx, g.client.Name, ctx.Err()), Failure: g.Failure()}
+	if err.Failure == nil {
+		err.Failure = lack
+	}
+	return err
+}
+
+// leave records the outcome of a request.
+func (g *Gate) leave(p pass, err error) {
+	now := time.Now()
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	inFlight := g.inFlight
+	g.returnPassLocked(p)
+	switch judge(err) {
+	case answered:
+		g.roundTrip.note(p.sent, now)
+		g.noteAnswerLocked(now)
+		g.lack = nil
+		g.limit.adapt(now, inFlight, g.waiting.countNew(), g.isCatchingUp(now))
+	case lacksReplicas:
+		g.noteAnswerLocked(now)
+		g.lack = err
+		g.catchUp(now)
+	case failed:
+		if p.answeredAt.Equal(g.answeredAt) { // otherwise only its own connection has failed
+			g.closeLocked(err)
+		}
+	}
+	g.admitLocked(now)
+}
+
+// silence returns how long the server may leave all requests unanswered.
+func (g *Gate) silence() time.Duration { return minSilence + 2*g.roundTrip.usual() }
+
+// catchUp records that requests have piled up in a failure. The gate catches up until none has been seen for a while.
+func (g *Gate) catchUp(now time.Time) {
+	until := now.Add(g.silence())
+	g.catchUpUntil.Store(&until)
+}
+
+func (g *Gate) isCatchingUp(now time.Time) bool {
+	until := g.catchUpUntil.Load()
+	return until != nil && now.Before(*until)
+}
+
+func (g *Gate) hasRoomLocked(now time.Time) bool {
+	return g.Failure() == nil && g.limit.allows(g.inFlight, g.isCatchingUp(now))
+}
+
+// admitLocked lets waiting requests go while there is room.
+func (g *Gate) admitLocked(now time.Time) {
+	for !g.waiting.isEmpty() && g.hasRoomLocked(now) {
+		w, priority := g.waiting.pop()
+		if priority == Backlog || g.isCatchingUp(now) && g.waiting.countNew() > g.limit.current {
+			g.catchUp(now)
+		}
+		// Under overload, each request would otherwise be sent just too late for its caller.
+		if isTooLate := !w.deadline.IsZero() && w.deadline.Sub(now) <= g.roundTrip.usual(); !isTooLate {
+			w.pass = g.issuePassLocked(now, w.deadline)
+			close(w.decided)
+		}
+	}
+}
+
+func (g *Gate) issuePassLocked(now, deadline time.Time) pass {
+	if g.inFlight == 0 {
+		g.quietSince = now
+	}
+	g.inFlight++
+	p := pass{sent: now, epoch: g.epoch, answeredAt: g.answeredAt}
+	p.isPunctual = g.client.IsPunctual == nil || g.client.IsPunctual(now.Sub(g.answeredAt), g.answers)
+	if needed := minSilence + 2*g.roundTrip.longest(); !deadline.IsZero() && deadline.Sub(now) < needed {
+		p.extendTo = now.Add(max(needed, g.connectTime()))
+	}
+	return p
+}
+
+func (g *Gate) returnPassLocked(p pass) {
+	if p.epoch == g.epoch {
+		g.inFlight--
+	}
+}
+
+// noticeSilenceLocked closes the gate if the requests on their way have had no answer for too long.
+func (g *Gate) noticeSilenceLocked(now time.Time) {
+	if g.inFlight > 0 && g.Failure() == nil && now.Sub(g.quietSince) >= g.silence() {
+		g.closeLocked(ErrSilent)
+	}
+}
+
+func (g *Gate) closeLocked(reason error) {
+	reason = script.HideContextError(reason) // other calls report it
+	g.closedBy.Store(&reason)
+	g.answers = 0
+}
+
+// noteAnswerLocked opens the gate.
+func (g *Gate) noteAnswerLocked(now time.Time) {
+	wasConnecting := g.answeredAt.IsZero() && g.Failure() == ErrSilent // on a slow link, that looks like silence
+	if g.Failure() != nil && !wasConnecting {
+		if now.Sub(g.quietSince) >= g.silence() {
+			g.waiting.moveToBacklog()
+		}
+		g.catchUp(now)
+	}
+	g.closedBy.Store(nil)
+	g.pings.hasTimedOut = false
+	g.answers++
+	g.answeredAt, g.quietSince = now, now
+}

@@ -1,0 +1,262 @@
+package gate_test
+
+import (
+	"context"
+	"errors"
+	"net"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/lockkeeper/lockkeeper/internal/gate"
+	"github.com/lockkeeper/lockkeeper/internal/script"
+)
+
+const (
+	ms        = time.Millisecond
+	roundTrip = 10 * ms
+)
+
+// A server answers each request after a round trip, unless it is silent or fails.
+type server struct {
+	script.Runner
+	gate  *gate.Gate
+	calls sync.WaitGroup
+
+	mu             sync.Mutex
+	isSilent       bool
+	failure        error
+	sent           []string // without the pings
+	pings          []gate.PingKind
+	inFlight, peak int // with the pings
+	givenUp        int // requests that have lost their connection
+}
+
+func withServer(t *testing.T, poolSize int, test func(t *testing.T, s *server)) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		s := new(server)
+		s.gate = gate.New(gate.Client{Name: "test", Conn: s, PoolSize: poolSize, Ping: func(ctx context.Context, _ string, kind gate.PingKind) error {
+			s.change(func() { s.pings = append(s.pings, kind) })
+			return s.answer(ctx)
+		}})
+		if err := s.send(t.Context(), "first", time.Second); err != nil {
+			t.Fatal(err)
+		}
+		s.forget()
+		test(t, s)
+		s.calls.Wait()
+		time.Sleep(time.Minute) // for the last ping
+	})
+}
+
+func (s *server) change(f func()) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	f()
+}
+
+func (s *server) forget() { s.change(func() { s.sent, s.pings, s.peak = nil, nil, 0 }) }
+
+func (s *server) answer(ctx context.Context) error {
+	var answered <-chan time.Time
+	var err error
+	s.change(func() {
+		s.inFlight++
+		s.peak, err = max(s.peak, s.inFlight), s.failure
+		if !s.isSilent {
+			answered = time.After(roundTrip)
+		}
+	})
+	defer s.change(func() { s.inFlight-- })
+	select {
+	case <-answered:
+		return err
+	case <-ctx.Done():
+		s.change(func() { s.givenUp++ })
+		return ctx.Err()
+	}
+}
+
+func (s *server) Eval(ctx context.Context, _ string, _, _ []string) (any, error) {
+	return nil, s.send(ctx, "ping of a wait", time.Minute)
+}
+
+func (s *server) send(ctx context.Context, name string, timeout time.Duration) error {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	_, err := gate.Send(ctx, s.gate, "key", name, func(ctx context.Context, name string) (any, error) {
+		s.change(func() { s.sent = append(s.sent, name) })
+		return nil, s.answer(ctx)
+	})
+	return err
+}
+
+// load starts a request every so often for a time, and returns a channel with their errors.
+func (s *server) load(name string, every, lasts, timeout time.Duration) <-chan error {
+	errs := make(chan error, lasts/every)
+	for range lasts / every {
+		s.calls.Go(func() { errs <- s.send(context.Background(), name, timeout) })
+		time.Sleep(every)
+	}
+	return errs
+}
+
+func (s *server) countErrors(errs <-chan error, is func(error) bool) (n int) {
+	s.calls.Wait()
+	for len(errs) > 0 {
+		if is(<-errs) {
+			n++
+		}
+	}
+	return n
+}
+
+func isError(err error) bool { return err != nil }
+
+func TestSilentServerGetsFewRequests(t *testing.T) {
+	withServer(t, 0, func(t *testing.T, s *server) {
+		s.load("healthy", 3*ms, time.Second, time.Second)
+		healthy := s.peak
+		s.forget()
+		s.change(func() { s.isSilent = true })
+		errs := s.load("silent", 3*ms, 9*time.Second, time.Second)
+		unsent := s.countErrors(errs, gate.IsUnsent)
+		if len(s.sent) > healthy+1 || unsent != 3000-len(s.sent) || s.peak > healthy+3 {
+			t.Errorf("%d requests were sent and %d unsent, %d at a time; a healthy server had %d at a time", len(s.sent), unsent, s.peak, healthy)
+		}
+		if s.pings[0] != gate.FirstPing || !slices.Contains(s.pings, gate.PatientPing) || len(s.pings) > 20 {
+			t.Errorf("the pings were %v", s.pings)
+		}
+		s.change(func() { s.isSilent = false })
+		if failed := s.countErrors(s.load("back", 3*ms, time.Second, time.Second), isError); failed > 0 {
+			t.Errorf("%d requests have failed since the server was back", failed)
+		}
+	})
+}
+
+func TestBacklogGoesLastAndOpensFewConnections(t *testing.T) {
+	withServer(t, 0, func(t *testing.T, s *server) {
+		s.change(func() { s.isSilent = true })
+		s.load("lost", ms, 2*ms, 400*ms)
+		old := s.load("old", ms, time.Second, time.Hour)
+		s.change(func() { s.isSilent = false })
+		for s.gate.Failure() != nil {
+			time.Sleep(ms)
+		}
+		s.forget()
+		began := time.Now()
+		err := s.send(t.Context(), "new", time.Second)
+		if took := time.Since(began); err != nil || took > 2*roundTrip {
+			t.Errorf("a new request has taken %s beside the backlog: %v", took, err)
+		}
+		if failed := s.countErrors(old, isError); failed > 0 || s.peak > 5 {
+			t.Errorf("%d requests of the backlog have failed, and %d were on their way at a time", failed, s.peak)
+		}
+	})
+}
+
+func TestOrderOfPriorities(t *testing.T) {
+	withServer(t, 1, func(t *testing.T, s *server) {
+		for i, p := range []gate.Priority{gate.Normal, gate.Backlog, gate.Normal, gate.Urgent} {
+			s.calls.Go(func() { _ = s.send(gate.WithPriority(t.Context(), p), "abcd"[i:i+1], time.Second) })
+			synctest.Wait()
+		}
+		s.calls.Wait()
+		if order := strings.Join(s.sent, ""); order != "adcb" {
+			t.Errorf("the order is %s", order)
+		}
+	})
+}
+
+func TestBusyClientGetsToItsBacklog(t *testing.T) {
+	withServer(t, 1, func(t *testing.T, s *server) {
+		s.load("new", ms, 100*ms, time.Hour)
+		if err := s.send(gate.WithPriority(t.Context(), gate.Backlog), "undo", 20*roundTrip); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+func TestLimitFollowsTheCallers(t *testing.T) {
+	withServer(t, 0, func(t *testing.T, s *server) {
+		if failed := s.countErrors(s.load("burst", ms/10, 100*ms, 10*roundTrip), isError); failed > 0 {
+			t.Errorf("%d requests of a burst have failed", failed)
+		}
+		s.load("calm", 100*ms, 30*time.Second, time.Second)
+		s.forget()
+		s.change(func() { s.isSilent = true })
+		s.load("silent", ms, time.Second, time.Second)
+		if len(s.sent) != 2 {
+			t.Errorf("%d requests were sent to a silent server, long after the burst", len(s.sent))
+		}
+	})
+}
+
+func TestShortDeadlineCostsNoConnection(t *testing.T) {
+	withServer(t, 0, func(t *testing.T, s *server) {
+		for range 10 {
+			began := time.Now()
+			if err := s.send(t.Context(), "short", ms); !errors.Is(err, context.DeadlineExceeded) || time.Since(began) != ms {
+				t.Errorf("after %s: %v", time.Since(began), err)
+			}
+			time.Sleep(roundTrip)
+		}
+		if s.givenUp > 0 || s.gate.Failure() != nil {
+			t.Errorf("%d requests were given up, and the gate is closed for %v", s.givenUp, s.gate.Failure())
+		}
+	})
+}
+
+type line string
+
+func (l line) Error() string { return string(l) }
+func (l line) Line() string  { return string(l) }
+
+func TestWaitersGetTheErrorOfThePing(t *testing.T) {
+	for name, failure := range map[string]error{
+		"refused": &net.OpError{Op: "dial", Err: errors.New("connection refused")},
+		"loading": line("LOADING Redis is loading the dataset in memory"),
+	} {
+		t.Run(name, func(t *testing.T) {
+			withServer(t, 0, func(t *testing.T, s *server) {
+				s.change(func() { s.failure = failure })
+				errs := s.load("fails", ms, time.Second, 200*ms)
+				got := s.countErrors(errs, func(err error) bool { return errors.Is(err, failure) && !errors.Is(err, context.DeadlineExceeded) })
+				if got != 1000 || len(s.sent)+len(s.pings) > 25 {
+					t.Errorf("%d of 1000 calls have got the error, by %d requests and %d pings", got, len(s.sent), len(s.pings))
+				}
+			})
+		})
+	}
+}
+
+func TestHungReplicaTakesFewConnections(t *testing.T) {
+	withServer(t, 0, func(t *testing.T, s *server) {
+		errs := make(chan error, 1000)
+		for range cap(errs) {
+			s.calls.Go(func() {
+				ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+				defer cancel()
+				_, _, err := s.gate.EvalWait(ctx, "key", 1, func(context.Context) (any, int, error) {
+					s.change(func() { s.inFlight, s.peak = s.inFlight+1, max(s.peak, s.inFlight+1) })
+					defer s.change(func() { s.inFlight-- })
+					time.Sleep(200 * ms)
+					return nil, 0, nil
+				})
+				errs <- err
+			})
+			time.Sleep(5 * ms)
+		}
+		if err := s.send(t.Context(), "no wait", 2*roundTrip); err != nil {
+			t.Errorf("a request that waits for no replica: %v", err)
+		}
+		named := s.countErrors(errs, func(err error) bool { return errors.As(err, new(*gate.FewReplicasError)) })
+		if s.peak > 4 || named < 900 {
+			t.Errorf("%d requests were on their way at a time, and %d errors name the replicas", s.peak, named)
+		}
+	})
+}

@@ -1,0 +1,102 @@
+package gate
+
+import (
+	"context"
+	"time"
+
+	"github.com/lockkeeper/lockkeeper/internal/script"
+)
+
+const (
+	// watchEvery is how often a gate with waiters checks for silence, and so the least time between two pings.
+	watchEvery = 50 * time.Millisecond
+
+	// maxPing is the time for a ping that has to connect over a very slow link.
+	maxPing = 15 * time.Second
+)
+
+// A PingKind says which of the pings of a closed gate one is. Silence can mean a dead link or a slow one, so two pings can
+// be on their way: a short one that soon finds a new server, and a patient one.
+type PingKind int
+
+const (
+	FirstPing    PingKind = iota // it is short, and should use a new connection
+	RepeatedPing                 // the same, after a short one has had no answer
+	PatientPing                  // it has all the time that a slow link needs, and may use any connection
+)
+
+// pings is the state of a gate's pings.
+type pings struct {
+	hasShort, hasPatient bool // on its way
+	hasTimedOut          bool // the last short one
+}
+
+// connectTime returns the time for a request that may need a new connection, which costs go-redis four round trips.
+func (g *Gate) connectTime() time.Duration { return 500*time.Millisecond + 5*g.roundTrip.usual() }
+
+// watchLocked looks after the gate for as long as requests wait: it notices silence, and pings a server that has failed.
+func (g *Gate) watchLocked(now time.Time) {
+	if g.isWatched || g.waiting.isEmpty() {
+		return
+	}
+	g.noticeSilenceLocked(now)
+	if g.Failure() != nil {
+		g.startPingsLocked(now)
+	}
+	g.isWatched = true
+	time.AfterFunc(watchEvery, func() {
+		g.mu.Lock()
+		defer g.mu.Unlock()
+		g.isWatched = false
+		g.watchLocked(time.Now())
+	})
+}
+
+func (g *Gate) startPingsLocked(now time.Time) {
+	kind := FirstPing
+	if g.pings.hasTimedOut {
+		kind = RepeatedPing
+	}
+	if g.pings.hasTimedOut && !g.pings.hasPatient {
+		g.pings.hasPatient = true
+		go g.ping(PatientPing, g.waiting.latestKey(), now, maxPing)
+	}
+	if !g.pings.hasShort {
+		g.pings.hasShort = true
+		go g.ping(kind, g.waiting.latestKey(), now, g.connectTime())
+	}
+}
+
+// ping opens the gate if the server answers. Otherwise the requests that were waiting at its start get its error, as they
+// would have got it themselves. A short ping that runs out of time proves nothing.
+func (g *Gate) ping(kind PingKind, key string, began time.Time, timeout time.Duration) {
+	ctx, cancel := context.WithDeadline(context.Background(), began.Add(timeout))
+	defer cancel()
+	err := script.OrLeave(ctx, func() error { return g.client.Ping(ctx, key, kind) }) // a client may ignore ctx while it connects
+	now := time.Now()
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	hasTimedOut := kind != PatientPing && err != nil && now.Sub(began) >= timeout
+	if kind == PatientPing {
+		g.pings.hasPatient = false
+	} else {
+		g.pings.hasShort, g.pings.hasTimedOut = false, hasTimedOut && g.Failure() != nil
+	}
+	switch {
+	case g.Failure() == nil: // another answer was faster
+	case IsAnswer(err):
+		g.epoch++ // the requests on their way may be on dead connections
+		g.inFlight = 0
+		g.roundTrip.note(began, now)
+		g.noteAnswerLocked(now)
+		g.admitLocked(now)
+	case hasTimedOut, g.answeredAt.After(began):
+	default:
+		g.closeLocked(err)
+		err = g.Failure()
+		if script.Line(err) == "" { // an error of the server stays as it is
+			err = &UnsentError{Err: err}
+		}
+		g.waiting.rejectUpTo(began, err)
+	}
+}

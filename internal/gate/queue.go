@@ -1,0 +1,108 @@
+package gate
+
+import (
+	"cmp"
+	"container/list"
+	"context"
+	"time"
+)
+
+// A Priority says which requests a gate admits first.
+type Priority int
+
+const (
+	Normal  Priority = iota
+	Urgent           // renews a lease, or lets other requests travel together
+	Backlog          // repeats or undoes a request that has failed, or has waited through a failure
+)
+
+type priorityKey struct{}
+
+// WithPriority returns a context for requests with this priority.
+func WithPriority(ctx context.Context, p Priority) context.Context {
+	return context.WithValue(ctx, priorityKey{}, p)
+}
+
+// PriorityOf returns the priority of a request with this context.
+func PriorityOf(ctx context.Context) Priority {
+	p, _ := ctx.Value(priorityKey{}).(Priority)
+	return p
+}
+
+// A waiter is a request that the gate has not admitted yet.
+type waiter struct {
+	key      string
+	came     time.Time
+	deadline time.Time // zero if there is none
+	queue    *list.List
+	element  *list.Element
+
+	decided chan struct{} // closed when pass or err is set
+	pass    pass
+	err     error
+}
+
+// backlogTurn is how many requests are admitted for each one of a backlog, at most. Without such turns, a client that is
+// always busy would never get to its backlog.
+const backlogTurn = 16
+
+// queues has the waiters of a gate, in their order.
+type queues struct {
+	byPriority [Backlog + 1]list.List
+	popped     int
+}
+
+func (q *queues) countNew() int { return q.byPriority[Urgent].Len() + q.byPriority[Normal].Len() }
+
+func (q *queues) isEmpty() bool { return q.countNew() == 0 && q.byPriority[Backlog].Len() == 0 }
+
+func (q *queues) push(w *waiter, p Priority) {
+	w.queue = &q.byPriority[p]
+	w.element = w.queue.PushBack(w)
+}
+
+// remove removes a waiter, unless it has been removed before.
+func (q *queues) remove(w *waiter) { w.queue.Remove(w.element) }
+
+// pop removes the waiter whose turn it is. There must be one.
+func (q *queues) pop() (*waiter, Priority) {
+	q.popped++
+	isBacklogsTurn := q.popped%backlogTurn == 0 && q.byPriority[Backlog].Len() > 0
+	p := Backlog
+	switch {
+	case q.byPriority[Urgent].Len() > 0:
+		p = Urgent
+	case q.byPriority[Normal].Len() > 0 && !isBacklogsTurn:
+		p = Normal
+	}
+	queue := &q.byPriority[p]
+	return queue.Remove(queue.Front()).(*waiter), p
+}
+
+// moveToBacklog gives all normal waiters the priority of a backlog.
+func (q *queues) moveToBacklog() {
+	for normal := &q.byPriority[Normal]; normal.Len() > 0; {
+		q.push(normal.Remove(normal.Front()).(*waiter), Backlog)
+	}
+}
+
+// rejectUpTo ends the wait of all requests that have come by a time.
+func (q *queues) rejectUpTo(came time.Time, err error) {
+	for p := range q.byPriority {
+		for e := q.byPriority[p].Front(); e != nil; {
+			w := e.Value.(*waiter)
+			e = e.Next()
+			if !w.came.After(came) {
+				q.remove(w)
+				w.err = err
+				close(w.decided)
+			}
+		}
+	}
+}
+
+// latestKey returns the key of the last waiter with the highest priority. There must be a waiter.
+func (q *queues) latestKey() string {
+	last := cmp.Or(q.byPriority[Urgent].Back(), q.byPriority[Normal].Back(), q.byPriority[Backlog].Back())
+	return last.Value.(*waiter).key
+}

@@ -1,0 +1,73 @@
+package gate
+
+import (
+	"context"
+	"errors"
+
+	"github.com/lockkeeper/lockkeeper/internal/script"
+)
+
+// Send waits until the gate admits a request for a key, and calls send with it. It returns at the deadline of ctx at
+// the latest. send may go on after that, so the caller must not change the request.
+func Send[Request any](ctx context.Context, g *Gate, key string, r Request, send func(context.Context, Request) (any, error)) (reply any, err error) {
+	p, err := g.enter(ctx, key)
+	if err != nil {
+		return nil, err
+	}
+	if !p.extendTo.IsZero() || !p.isPunctual && ctx.Done() != nil {
+		return sendAside(ctx, g, p, r, send)
+	}
+	err = errPanicked
+	defer func() { g.leave(p, err) }()
+	return send(ctx, r)
+}
+
+var errPanicked = new(script.PanicError)
+
+// sendAside sends a request in a goroutine, which keeps its place among the requests on their way until it ends.
+func sendAside[Request any](ctx context.Context, g *Gate, p pass, r Request, send func(context.Context, Request) (any, error)) (any, error) {
+	var reply any
+	ended := make(chan error, 1)
+	go func() {
+		ctx := ctx
+		if !p.extendTo.IsZero() {
+			var cancel context.CancelFunc
+			ctx, cancel = context.WithDeadline(context.WithoutCancel(ctx), p.extendTo)
+			defer cancel()
+		}
+		err := script.Catch(func() (err error) {
+			reply, err = send(ctx, r)
+			return err
+		})
+		g.leave(p, err)
+		ended <- err
+	}()
+	select {
+	case err := <-ended:
+		return reply, err
+	case <-ctx.Done():
+		return nil, script.ContextError(ctx, g.client.Name, ctx.Err())
+	}
+}
+
+// EvalWait is Send for a script with WAIT. send returns the script's reply, and how many replicas have its writes. Each
+// such request takes a connection for as long as a replica hangs, so they have a limit of their own, which grows only
+// while the replicas answer.
+func (g *Gate) EvalWait(ctx context.Context, key string, replicas int, send func(context.Context) (any, int, error)) (any, int, error) {
+	type result struct {
+		reply any
+		have  int
+	}
+	value, err := Send(ctx, g.waits, key, replicas, func(ctx context.Context, replicas int) (any, error) {
+		reply, have, err := send(ctx)
+		if err == nil && have < replicas {
+			err = &FewReplicasError{have}
+		}
+		return result{reply, have}, err
+	})
+	got, wasSent := value.(result)
+	if wasSent && errors.As(err, new(*FewReplicasError)) {
+		err = nil
+	}
+	return got.reply, got.have, err
+}
