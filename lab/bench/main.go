@@ -54,6 +54,7 @@ func parseFlags(args []string) (options, error) {
 	quick := flags.Bool("quick", false, "a first impression in about three minutes")
 	unix := flags.Bool("unix", false, "reach Redis through a Unix socket, which shows how the ratios change with a faster network")
 	hold := flags.Duration("hold", 0, "how long S5 holds its locks; 0 is the default")
+	ownRate := flags.Bool("own-rate", false, "S12 gives each system half of what it can do, and not half of what the slowest can do")
 	jsonFile := flags.String("json", "", "write the result as JSON to this `file` as well")
 	markdown := flags.String("md", "", "write the report to this `file` instead of the standard output")
 	if err := flags.Parse(args); err != nil {
@@ -66,6 +67,7 @@ func parseFlags(args []string) (options, error) {
 	if *quick {
 		o.settings = quickSettings()
 	}
+	o.settings.ownRate = *ownRate
 	if *reps > 0 {
 		o.settings.reps = *reps
 	}

@@ -36,6 +36,8 @@ func tinySettings() settings {
 		pairTTL: time.Second, crashes: 1, crashesOf: 1, atOnce: 1, otherKeys: 10, patience: 1500 * time.Millisecond, pauses: 1,
 		stall: 30 * time.Millisecond, stuckAfter: 500 * time.Millisecond,
 		slotsSettle: 20 * time.Millisecond, slotsBusy: 200 * time.Millisecond, rounds: 2,
+		outages: []outage{{try: true}, {deadline: time.Second, roundTrip: time.Millisecond, restarts: true}}, capacity: 20 * time.Millisecond,
+		healthy: 200 * time.Millisecond, silence: 100 * time.Millisecond, downtime: 10 * time.Millisecond, recoverWithin: 300 * time.Millisecond,
 	}
 }
 
@@ -58,6 +60,7 @@ func TestProgram(t *testing.T) {
 		{"S1try,S2-64,S4,S4w", oneOfEach, false},
 		{"S5,S6,S7", []string{"redsync", "rueidislock-tuned", "lockkeeper-rueidis"}, false},
 		{"S9,S10,S11-2,S11w", nil, false},
+		{"S12", nil, false},
 		{"S2-4", oneOfEach, true},
 	} {
 		t.Run(part.run, func(t *testing.T) {

@@ -83,7 +83,7 @@ const (
 // scenarios returns all of them, in the order of the report.
 func scenarios(s settings) []scenario {
 	return slices.Concat(freeScenarios(s), contendedScenarios(s), holdScenarios(s), pairScenarios(s), stallScenarios(s),
-		semaphoreScenarios(s), multiScenarios(s))
+		semaphoreScenarios(s), multiScenarios(s), outageScenarios(s))
 }
 
 // selected returns the scenarios with the given names, or all if there are none. S2 stands for

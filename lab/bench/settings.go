@@ -34,6 +34,14 @@ type settings struct {
 	slotsSettle time.Duration // S9: before the measurement, until each client has had its first turn
 	slotsBusy   time.Duration // S9: a multiple of 3 s, because each waiting client of Lockkeeper pings that often
 	rounds      int           // S10
+
+	outages       []outage      // S12
+	ownRate       bool          // S12: each system gets half of its own capacity, and not of that of the slowest
+	capacity      time.Duration // S12: how long a healthy client is measured
+	healthy       time.Duration // S12: before the outage
+	silence       time.Duration // S12
+	downtime      time.Duration // S12: of a restart
+	recoverWithin time.Duration // S12: the longest wait for a recovery
 }
 
 // lockTTL is the TTL of locks that are held only briefly, so none of them expires.
@@ -52,6 +60,8 @@ func defaultSettings() settings {
 		patience: 9 * time.Second, pauses: 3,
 		stall: 60 * time.Millisecond, stuckAfter: 5 * time.Second,
 		slotsSettle: 400 * time.Millisecond, slotsBusy: 3 * time.Second, rounds: 12,
+		outages: allOutages(), capacity: time.Second, healthy: 2 * time.Second,
+		silence: 10 * time.Second, downtime: 2 * time.Second, recoverWithin: 15 * time.Second,
 	}
 }
 
@@ -66,5 +76,6 @@ func quickSettings() settings {
 	s.pairTTL, s.crashes, s.crashesOf, s.patience = time.Second, 10, 5, 4*time.Second
 	s.pauses, s.stuckAfter = 2, 2*time.Second
 	s.rounds = 5
+	s.outages, s.silence, s.recoverWithin = s.outages[:1], 3*time.Second, 5*time.Second
 	return s
 }

@@ -32,12 +32,12 @@ func lockkeeperSystems() []system {
 			name: "lockkeeper-goredis", kind: ours, raw: "raw-goredis", setting: "defaults of both",
 			keys: keys, open: func(addr string, ttl time.Duration) (session, error) {
 				rdb := redis.NewClient(&redis.Options{Addr: addr})
-				return newLockkeeper(goredisconn.New(rdb), ttl, func() { _ = rdb.Close() })
+				return newLockkeeper(goredisconn.New(rdb), goRedisApplication{rdb}, ttl, func() { _ = rdb.Close() })
 			},
 		},
 	}
 	for i := range all {
-		all[i].hasSemaphore, all[i].hasMulti = true, true
+		all[i].hasSemaphore, all[i].hasMulti, all[i].isShared = true, true, true
 	}
 	return all
 }
@@ -48,20 +48,21 @@ func openLockkeeperOnRueidis(options rueidis.ClientOption) func(addr string, ttl
 		if err != nil {
 			return nil, err
 		}
-		return newLockkeeper(rueidisconn.New(client), ttl, client.Close)
+		return newLockkeeper(rueidisconn.New(client), rueidisApplication{client}, ttl, client.Close)
 	}
 }
 
-func newLockkeeper(conn lockkeeper.Conn, ttl time.Duration, done func()) (session, error) {
+func newLockkeeper(conn lockkeeper.Conn, application sharedSession, ttl time.Duration, done func()) (session, error) {
 	locks, err := lockkeeper.New(conn, lockkeeper.Config{TTL: ttl})
 	if err != nil {
 		done()
 		return nil, err
 	}
-	return &lockkeeperSession{locks, done}, nil
+	return &lockkeeperSession{application, locks, done}, nil
 }
 
 type lockkeeperSession struct {
+	sharedSession
 	locks *lockkeeper.Client
 	done  func() // closes the Redis client
 }

@@ -14,7 +14,7 @@ func redislockSystems() []system {
 		{
 			name: "redislock", kind: peer, raw: "raw-goredis",
 			setting: "LinearBackoff(100ms), as in its documentation; its default does not wait at all",
-			keys:    oneKey("%s"), open: openRedislock(100 * time.Millisecond), hasMulti: true,
+			keys:    oneKey("%s"), open: openRedislock(100 * time.Millisecond), hasMulti: true, isShared: true,
 		},
 		{
 			name: "redislock-tuned", kind: peer, raw: "raw-goredis", setting: "LinearBackoff(1ms)",
@@ -27,12 +27,12 @@ func openRedislock(backoff time.Duration) func(addr string, ttl time.Duration) (
 	return func(addr string, ttl time.Duration) (session, error) {
 		rdb := redis.NewClient(&redis.Options{Addr: addr})
 		waiting := &redislock.Options{RetryStrategy: redislock.LinearBackoff(backoff)}
-		return &redislockSession{rdb, redislock.New(rdb), ttl, waiting}, nil
+		return &redislockSession{goRedisApplication{rdb}, redislock.New(rdb), ttl, waiting}, nil
 	}
 }
 
 type redislockSession struct {
-	rdb     *redis.Client
+	goRedisApplication
 	client  *redislock.Client
 	ttl     time.Duration
 	waiting *redislock.Options

@@ -20,7 +20,7 @@ func redsyncSystems() []system {
 		{
 			name: "redsync", kind: peer, raw: "raw-goredis",
 			setting: "its defaults (32 tries, 50 to 250 ms apart; called again after that), go-redis",
-			sends:   []string{"set"}, keys: oneKey("%s"), open: openRedsyncOnGoRedis(),
+			sends:   []string{"set"}, keys: oneKey("%s"), open: openRedsyncOnGoRedis(), isShared: true,
 		},
 		{
 			name: "redsync-tuned", kind: peer, raw: "raw-goredis",
@@ -39,9 +39,10 @@ func openRedsyncOnGoRedis(options ...redsync.Option) func(addr string, ttl time.
 	return func(addr string, ttl time.Duration) (session, error) {
 		rdb := redis.NewClient(&redis.Options{Addr: addr})
 		return &redsyncSession{
-			rs:      redsync.New(redsyncgoredis.NewPool(rdb)),
-			options: append([]redsync.Option{redsync.WithExpiry(ttl)}, options...),
-			done:    func() { _ = rdb.Close() },
+			sharedSession: goRedisApplication{rdb},
+			rs:            redsync.New(redsyncgoredis.NewPool(rdb)),
+			options:       append([]redsync.Option{redsync.WithExpiry(ttl)}, options...),
+			done:          func() { _ = rdb.Close() },
 		}, nil
 	}
 }
@@ -53,14 +54,16 @@ func openRedsyncOnRueidis(options ...redsync.Option) func(addr string, ttl time.
 			return nil, err
 		}
 		return &redsyncSession{
-			rs:      redsync.New(redsyncrueidis.NewPool(rueidiscompat.NewAdapter(client))),
-			options: append([]redsync.Option{redsync.WithExpiry(ttl)}, options...),
-			done:    client.Close,
+			sharedSession: rueidisApplication{client},
+			rs:            redsync.New(redsyncrueidis.NewPool(rueidiscompat.NewAdapter(client))),
+			options:       append([]redsync.Option{redsync.WithExpiry(ttl)}, options...),
+			done:          client.Close,
 		}, nil
 	}
 }
 
 type redsyncSession struct {
+	sharedSession
 	rs      *redsync.Redsync
 	options []redsync.Option
 	done    func()

@@ -25,6 +25,12 @@ func rueidislockSystems() []system {
 			name: "rueidislock-loop", kind: peer, raw: "raw-rueidis", setting: "KeyMajority 1 without NoLoopTracking", onlyIfNamed: true,
 			keys: rueidislockKeys(1), open: openRueidislock(rueidislock.LockerOption{KeyMajority: 1}),
 		},
+		{
+			name: "rueidislock-patient", kind: peer, raw: "raw-rueidis", onlyIfNamed: true, isShared: true,
+			setting: "as rueidislock-tuned, with TryNextAfter 500 ms; its default of 20 ms is too short for a distant Redis",
+			keys:    rueidislockKeys(1),
+			open:    openRueidislock(rueidislock.LockerOption{KeyMajority: 1, NoLoopTracking: true, TryNextAfter: 500 * time.Millisecond}),
+		},
 	}
 }
 
@@ -46,11 +52,14 @@ func openRueidislock(options rueidislock.LockerOption) func(addr string, ttl tim
 		if err != nil {
 			return nil, err
 		}
-		return rueidislockSession{locker}, nil
+		return rueidislockSession{rueidisApplication{locker.Client()}, locker}, nil
 	}
 }
 
-type rueidislockSession struct{ locker rueidislock.Locker }
+type rueidislockSession struct {
+	rueidisApplication
+	locker rueidislock.Locker
+}
 
 func (s rueidislockSession) close() { s.locker.Close() }
 func (s rueidislockSession) mutex(name string) mutex {

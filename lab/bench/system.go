@@ -7,6 +7,9 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/redis/go-redis/v9"
+	"github.com/redis/rueidis"
 )
 
 // errHeld is the error of try for a lock that another client holds.
@@ -55,6 +58,23 @@ type multiSession interface {
 	multi(names []string) mutex
 }
 
+// A sharedSession lets the application send a command of its own through the session's Redis client.
+type sharedSession interface {
+	ownCommand(ctx context.Context) error
+}
+
+type goRedisApplication struct{ rdb *redis.Client }
+
+func (a goRedisApplication) ownCommand(ctx context.Context) error {
+	return a.rdb.Incr(ctx, "views").Err()
+}
+
+type rueidisApplication struct{ client rueidis.Client }
+
+func (a rueidisApplication) ownCommand(ctx context.Context) error {
+	return a.client.Do(ctx, a.client.B().Incr().Key("views").Build()).Error()
+}
+
 // A lockKind selects a semaphore or a lock of several names. The zero value selects a mutex.
 type lockKind struct {
 	Slots int `json:"slots,omitempty"`
@@ -95,6 +115,7 @@ type system struct {
 	keys    func(name string) []string // the server's keys of a held lock
 
 	hasSemaphore, hasMulti bool
+	isShared               bool // its sessions are sharedSessions
 	onlyIfNamed            bool // it takes part only where the scenario or -systems names it
 }
 

@@ -2,6 +2,8 @@ package main
 
 import (
 	"fmt"
+	"maps"
+	"math"
 	"slices"
 	"strings"
 
@@ -34,7 +36,7 @@ func targets(tables []*table) []target {
 	for _, t := range tables {
 		c[t.Name] = t
 	}
-	all := slices.Concat(c.free(), c.contended(), c.kept(), c.semaphores(), c.severalNames(), c.exact())
+	all := slices.Concat(c.free(), c.contended(), c.kept(), c.semaphores(), c.severalNames(), c.outages(), c.exact())
 	return slices.DeleteFunc(all, func(t target) bool { return len(t.Values) == 0 })
 }
 
@@ -259,6 +261,40 @@ func (c comparison) severalNames() []target {
 		compare("S11-8", "p50", "≤ 1.5×", "p50", " µs", atMost(1.5+rounding)),
 		compare("S11w", "longest wait", forComparison, "max wait", " ms", always),
 	}
+}
+
+// outages returns the targets of S12. Each is judged by the variant that comes closest to missing it.
+func (c comparison) outages() []target {
+	abovePeer := func(name string, r *row) float64 {
+		return r.Medians["recovery"] - c.best(name, "recovery", true).Medians["recovery"]
+	}
+	aboveHealthy := func(_ string, r *row) float64 { return r.Medians["connections"] - r.Medians["healthy"] }
+	timesPeer := func(name string, r *row) float64 {
+		return r.Medians["heap"] / c.best(name, "heap", true).Medians["heap"]
+	}
+	return []target{
+		c.worstOutage("recovery later than the best peer", 1, " s", abovePeer),
+		c.worstOutage("connections more than when healthy", 4, "", aboveHealthy),
+		c.worstOutage("heap against the best peer", 2, "×", timesPeer),
+	}
+}
+
+func (c comparison) worstOutage(goal string, most float64, unit string, measure func(name string, r *row) float64) target {
+	worst := &table{}
+	for _, name := range slices.Sorted(maps.Keys(c)) {
+		if !strings.HasPrefix(name, "S12-") || c.best(name, "heap", true) == nil {
+			continue
+		}
+		for _, r := range c[name].Rows {
+			if worst.row(r.System) == nil {
+				worst.Rows = append(worst.Rows, &row{System: r.System, Max: math.Inf(-1)})
+			}
+			worst.row(r.System).Max = max(worst.row(r.System).Max, measure(name, r))
+		}
+	}
+	return comparison{"S12": worst}.target("S12", goal+", the worst", fmt.Sprintf("≤ %g%s", most, unit), "–", func(r *row) (verdict, bool) {
+		return verdict{rig.FormatNumber(r.Max, 1) + unit, r.Max <= most+rounding}, true
+	})
 }
 
 // exact returns one target for all tables together: no setting may have a violation.

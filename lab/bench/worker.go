@@ -19,10 +19,10 @@ type job struct {
 	Lock   lockKind `json:"lock"`             // cycles, rounds, contend
 	Others int      `json:"others,omitempty"` // cycles, rounds: how many times another client holds each lock
 
-	Goroutines int           `json:"goroutines,omitempty"` // cycles, rounds; contend: of each client
+	Goroutines int           `json:"goroutines,omitempty"` // cycles, rounds, capacity; contend: of each client
 	Keys       int           `json:"keys,omitempty"`       // cycles, rounds: of each goroutine; hold: in all
-	Try        bool          `json:"try,omitempty"`        // cycles: try locks that another client holds
-	For        time.Duration `json:"for,omitempty"`        // cycles, rounds, hold: length; stall: after it, the call counts as stuck
+	Try        bool          `json:"try,omitempty"`        // cycles: try locks that another client holds; capacity, outage: do not wait
+	For        time.Duration `json:"for,omitempty"`        // cycles, rounds, hold, capacity: length; stall, outage: the longest wait
 	Beside     string        `json:"beside,omitempty"`     // cycles: the system to take turns with afterwards
 
 	Clients int    `json:"clients,omitempty"` // contend
@@ -32,6 +32,9 @@ type job struct {
 	Shared  string `json:"shared,omitempty"`  // contend: the file with the guard; if empty, the worker has its own
 
 	HoldFor time.Duration `json:"hold_for,omitempty"` // contend: how long a slot of a semaphore is held
+
+	Rate     float64       `json:"rate,omitempty"`     // outage: calls a second
+	Deadline time.Duration `json:"deadline,omitempty"` // outage: of each call; 0 is none
 }
 
 // A link is the worker's end of the pipes to the coordinator.
@@ -89,6 +92,10 @@ func (l *link) work(ctx context.Context) error {
 		work = workWaiter
 	case "stall":
 		work = workStall
+	case "capacity":
+		work = workCapacity
+	case "outage":
+		work = workOutage
 	default:
 		return fmt.Errorf("no job %q", j.Kind)
 	}
