@@ -6,25 +6,29 @@ import (
 	"net"
 	"time"
 
+	redigo "github.com/gomodule/redigo/redis"
 	"github.com/redis/go-redis/v9"
 	"github.com/redis/rueidis"
 
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/adapters/goredisconn"
+	"github.com/lockkeeper/lockkeeper/adapters/redigoconn"
 	"github.com/lockkeeper/lockkeeper/adapters/rueidisconn"
 	"github.com/lockkeeper/lockkeeper/internal/redistest"
 )
 
-// The adapters. Each is used by half of the workers.
+// The adapters. Half of the workers use go-redis and half use rueidis, and each adapter has a crowd.
 const (
 	onGoRedis = "go-redis"
 	onRueidis = "rueidis"
+	onRedigo  = "redigo"
 )
 
 // A link is a worker's connection to Redis.
 type link struct {
-	conn  lockkeeper.Conn
-	close func()
+	conn       lockkeeper.Conn
+	close      func()
+	ownCommand func(ctx context.Context) error // sends a command of the application through the same client
 }
 
 // dial connects to the worker's proxy for a server.
@@ -40,7 +44,11 @@ func (a *assignment) dial(ctx context.Context, dialer *net.Dialer, addr string) 
 func connect(ctx context.Context, a *assignment) (*link, error) {
 	if a.Adapter == onGoRedis {
 		rdb := a.goRedis()
-		return &link{goredisconn.New(rdb), func() { _ = rdb.Close() }}, nil // no request is in progress any more
+		command := func(ctx context.Context) error { return rdb.Exists(ctx, crowdPrefix).Err() }
+		return &link{goredisconn.New(rdb), func() { _ = rdb.Close() }, command}, nil // no request is in progress any more
+	}
+	if a.Adapter == onRedigo {
+		return a.redigo(), nil
 	}
 	options := rueidis.ClientOption{
 		InitAddress: a.Redis,
@@ -59,7 +67,10 @@ func connect(ctx context.Context, a *assignment) (*link, error) {
 	}
 	for ctx.Err() == nil {
 		if client, err := rueidis.NewClient(options); err == nil {
-			return &link{rueidisconn.New(client), client.Close}, nil
+			command := func(ctx context.Context) error {
+				return client.Do(ctx, client.B().Exists().Key(crowdPrefix).Build()).Error()
+			}
+			return &link{rueidisconn.New(client), client.Close, command}, nil
 		}
 		pause(ctx, 50*time.Millisecond)
 	}
@@ -74,6 +85,9 @@ func (a *assignment) goRedis() redis.UniversalClient {
 	if a.Scenes {
 		pool = 200 // under overload on the slow link, the requests would wait for connections
 	}
+	if a.Crowd {
+		pool = crowdPool
+	}
 	switch a.Topology {
 	case onSentinel:
 		return redis.NewFailoverClient(&redis.FailoverOptions{
@@ -84,4 +98,31 @@ func (a *assignment) goRedis() redis.UniversalClient {
 		return redis.NewClusterClient(&redis.ClusterOptions{Addrs: a.Redis, Dialer: dial, PoolSize: pool})
 	}
 	return redis.NewClient(&redis.Options{Addr: a.Routes[a.Redis[0]], Username: a.User, Password: a.Password, PoolSize: pool})
+}
+
+// redigo returns a link over a pool that may have any number of connections, as by default.
+func (a *assignment) redigo() *link {
+	route := redigo.DialContextFunc(func(ctx context.Context, _, addr string) (net.Conn, error) {
+		return a.dial(ctx, &net.Dialer{Timeout: time.Second}, addr)
+	})
+	pool := &redigo.Pool{MaxIdle: crowdPool, DialContext: func(ctx context.Context) (_ redigo.Conn, err error) {
+		addr := a.Redis[0]
+		if a.Topology == onSentinel {
+			addr, err = redigoconn.PrimaryAddr(ctx, redistest.SentinelName, a.Redis, route)
+		}
+		if err != nil {
+			return nil, err
+		}
+		return redigo.DialContext(ctx, "tcp", addr, route, redigo.DialUsername(a.User), redigo.DialPassword(a.Password))
+	}}
+	command := func(ctx context.Context) error {
+		conn, err := pool.GetContext(ctx)
+		if err != nil {
+			return err
+		}
+		defer conn.Close()
+		_, err = redigo.DoContext(conn, ctx, "EXISTS", crowdPrefix)
+		return err
+	}
+	return &link{redigoconn.New(pool), func() { _ = pool.Close() }, command}
 }

@@ -12,6 +12,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/lockkeeper/lockkeeper/lab/rig"
 )
 
 // A what is the kind of an event.
@@ -46,6 +48,8 @@ const (
 	adopts    what = "adopts"    // the call asks for the lock of a ticket [Text: ticket]
 	execs     what = "execs"     // before Exec, and after an answer [Text: outcome]
 	reentered what = "reentered" // the call goes on with an inner lease
+
+	tallied what = "tallied" // the calls of a crowd in the moment from At on [Text: adapter, Tally]
 
 	notPassed    what = "can't pass its lease on" // Pass has failed, from At to Until [Detail]
 	notReentered what = "can't reenter its lock"  // a reentrant call under a valid lease has failed, from At to Until [Detail]
@@ -87,6 +91,8 @@ type event struct {
 	Text  string `json:"text,omitempty"`
 	Error string `json:"error,omitempty"`
 	Kind  string `json:"kind,omitempty"` // of a fault; or the outcome of the part of a release that waits again
+
+	Tally *rig.Tally `json:"tally,omitempty"`
 
 	// Fields of scenes.
 	Scene  *scene `json:"scene,omitempty"`

@@ -22,11 +22,14 @@ type fleet struct {
 	common  assignment // the part of the assignment that all workers share
 	lull    bool       // new processes make no calls yet
 	slots   []*slot
+	crowds  []*slot // no fault kills or stops them
 }
 
 // A slot is the place of one worker, with the locks of the faults that use it.
 type slot struct {
 	*rig.Slot
+	adapter string
+	isCrowd bool
 
 	// Each is held by the fault that has reserved it.
 	process sync.Mutex // guards Worker
@@ -36,16 +39,44 @@ type slot struct {
 // start starts the workers.
 func (f *fleet) start(workers int, servers []route) error {
 	for i := range workers {
-		s := &slot{Slot: f.AddSlot()}
-		for _, r := range servers {
-			s.AddRoute(r.known, r.real)
-		}
+		s := f.addSlot(servers)
 		f.slots = append(f.slots, s)
 		if err := f.fill(s, i%4 == 0); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// startCrowds starts a crowd on each adapter.
+func (f *fleet) startCrowds(servers []route) error {
+	for _, adapter := range crowdAdapters(f.common.Topology) {
+		s := f.addSlot(servers)
+		s.adapter, s.isCrowd = adapter, true
+		f.crowds = append(f.crowds, s)
+		s.Redis.Delay(crowdRoundTrip / 2)
+		if err := f.fill(s, false); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (f *fleet) addSlot(servers []route) *slot {
+	s := &slot{Slot: f.AddSlot()}
+	s.adapter = []string{onGoRedis, onRueidis}[s.Index%2]
+	for _, r := range servers {
+		s.AddRoute(r.known, r.real)
+	}
+	return s
+}
+
+// heal ends all faults of connections, and resumes all workers.
+func (f *fleet) heal() {
+	f.Heal()
+	for _, s := range f.crowds {
+		s.Redis.Delay(crowdRoundTrip / 2)
+	}
 }
 
 // fill starts a process in a slot.
@@ -56,7 +87,7 @@ func (f *fleet) fill(s *slot, closeFirst bool) error {
 	name := s.Worker.Name
 	a := f.common
 	a.Name, a.Routes = name, s.Routes
-	a.Adapter = []string{onGoRedis, onRueidis}[s.Index%2]
+	a.Adapter, a.Crowd = s.adapter, s.isCrowd
 	a.Database = filepath.Join(f.Dir, databaseFile)
 	a.Tickets = filepath.Join(f.Dir, ticketsFile)
 	a.Journal = filepath.Join(f.Dir, name+journalSuffix)

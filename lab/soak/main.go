@@ -19,6 +19,9 @@
 // faults pause for some seconds: then no waiter may be stranded. In a quarter of the time the
 // server loses its memory as well, and the counters in the database must still be right.
 //
+// Beside the workers, a crowd on each adapter asks for free locks at a fixed rate, see crowd.go. It must work
+// again soon after the faults, and must not open a connection for each call that fails.
+//
 // With another topology, six servers replace each other: a primary is killed, stopped, demoted,
 // or cut off together with some workers. docs/operations/redis.md announces what a failover may do to a
 // lock. Such a case is counted, and is no violation, if the servers' files show that the failover

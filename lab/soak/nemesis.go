@@ -131,6 +131,7 @@ func (n *nemesis) pick() menace {
 // strike makes faults until ctx ends, and then heals everything. It returns when the last fault
 // is over.
 func (n *nemesis) strike(ctx context.Context) error {
+	n.launch(ctx, n.silenceCrowds())
 	for {
 		pause(ctx, exponential(n.rng, meanBetween))
 		if ctx.Err() != nil {
@@ -183,7 +184,7 @@ func (n *nemesis) heal() error {
 	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
 	defer cancel()
 	n.faults.Wait()
-	n.fleet.Heal()
+	n.fleet.heal()
 	if n.err != nil {
 		return n.err
 	}

@@ -52,6 +52,8 @@ var promises = []promise{
 	{"nobody is stranded", false, never, stranded},
 	{"nobody is overtaken for ever", false, never, overtaken},
 	{"a cancelled wait returns", false, never, lateReturns},
+	{"a crowd recovers", false, never, slowRecoveries},
+	{"a crowd opens few connections", false, never, connectionStorms},
 	{"a good end", false, never, ends},
 	{"nothing odd", false, never, oddities},
 }

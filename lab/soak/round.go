@@ -6,6 +6,7 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync"
 	"time"
 
@@ -137,6 +138,10 @@ func (r *round) run(ctx context.Context) (err error) {
 	if r.Scenes {
 		return r.runScenes(ctx)
 	}
+	if err := r.fleet.startCrowds(all); err != nil {
+		return err
+	}
+	pause(ctx, time.Second) // so that the crowds have their connections
 	if err := r.harm(ctx); err != nil {
 		return err
 	}
@@ -238,7 +243,7 @@ func (r *round) rest(ctx context.Context) error {
 // its client: then it must have no lock on the server any more.
 func (r *round) stop(ctx context.Context) {
 	var wg sync.WaitGroup
-	for _, s := range r.fleet.slots {
+	for _, s := range slices.Concat(r.fleet.slots, r.fleet.crowds) {
 		wg.Go(func() {
 			name := s.Worker.Name
 			r.fleet.end(s)

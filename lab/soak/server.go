@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/internal/redistest"
@@ -133,6 +134,7 @@ func (s *server) routes() (first []string, all []route) {
 	return []string{s.Addr()}, []route{{s.Addr(), s.Addr()}}
 }
 
+// keysOf returns the keys of a server, without those of the crowds.
 func keysOf(ctx context.Context, conn *redistest.Conn) ([]string, error) {
 	reply, err := conn.Do(ctx, "KEYS", "*")
 	if err != nil {
@@ -140,7 +142,9 @@ func keysOf(ctx context.Context, conn *redistest.Conn) ([]string, error) {
 	}
 	var keys []string
 	for _, key := range reply.([]any) {
-		keys = append(keys, key.(string))
+		if !strings.Contains(key.(string), crowdPrefix) {
+			keys = append(keys, key.(string))
+		}
 	}
 	return keys, nil
 }

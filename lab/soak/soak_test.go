@@ -41,6 +41,9 @@ func TestSoak(t *testing.T) {
 	if sum.total() == 0 {
 		t.Error("there was no fault")
 	}
+	if min(sum.crowds[onGoRedis].Working, sum.crowds[onRueidis].Working, sum.crowds[onRedigo].Working) == 0 {
+		t.Error("a crowd has got no lock")
+	}
 	if min(sum.sharers, sum.ofAll, sum.adopted, sum.kinds[reentered], sum.kinds[ran]) == 0 {
 		t.Error("a kind of lock was not used")
 	}

@@ -42,6 +42,8 @@ type summary struct {
 	failedAdoptions        int   // while replicas hung
 	movedLeases            int   // held through the move of their slot
 
+	crowds map[string]rig.Tally // by adapter
+
 	gaps []int64 // without faults, from the end of one hold to the next waiter's
 
 	longestWait  int64 // until the call got the lock
@@ -56,7 +58,7 @@ type summary struct {
 }
 
 func newSummary() *summary {
-	return &summary{faults: make(map[string]int), announced: make(map[string]int), kinds: make(map[what]int)}
+	return &summary{faults: make(map[string]int), announced: make(map[string]int), kinds: make(map[what]int), crowds: make(map[string]rig.Tally)}
 }
 
 // add adds the figures of a round.
@@ -167,6 +169,8 @@ func (s *summary) addEvent(e event) {
 		s.faults[e.Kind]++
 	case passed, adopts, reentered, ran:
 		s.kinds[e.What]++
+	case tallied:
+		s.crowds[e.Text] = s.crowds[e.Text].Add(*e.Tally)
 	case wrote:
 		s.commits++
 	case fenced:
@@ -215,6 +219,10 @@ func (s *summary) print(w io.Writer) {
 	if s.scenes > 0 {
 		line("%d scenes, stalled for %s of their %s; %d calls of Adopt failed while replicas hung, %d leases outlasted the move of their slot",
 			s.scenes, short(s.sceneStalls), short(s.sceneTime), s.failedAdoptions, s.movedLeases)
+	}
+	for _, adapter := range slices.Sorted(maps.Keys(s.crowds)) {
+		c := s.crowds[adapter]
+		line("the crowd on %s: %d of %d calls worked; at most %d connections, %d goroutines and %d MiB", adapter, c.Working, c.Calls, c.Connections, c.Goroutines, c.Heap>>20)
 	}
 	line("%d faults of %d kinds:", s.total(), len(s.faults))
 	for _, kind := range slices.Sorted(maps.Keys(s.faults)) {

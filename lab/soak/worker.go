@@ -41,6 +41,7 @@ type assignment struct {
 	CloseFirst bool              `json:"close_first"` // call Client.Close while other calls are in progress
 	Lull       bool              `json:"lull"`        // make no calls until told to
 	Scenes     bool              `json:"scenes"`      // make only the calls of the scenes that follow on the input
+	Crowd      bool              `json:"crowd"`       // make only the calls of a crowd
 }
 
 // A lockSpec is one of the few locks that all workers use.
@@ -145,6 +146,9 @@ func (w *worker) serve(ctx context.Context) error {
 	logger := slog.New(slog.NewTextHandler(os.Stderr, nil)) // the parent has redirected it to a file
 	if w.Scenes {
 		return w.serveScenes(ctx, link.conn, logger)
+	}
+	if w.Crowd {
+		return w.serveCrowd(ctx, link, logger)
 	}
 	conn := &recorder{Conn: link.conn, journal: w.journal}
 	defer conn.close()
