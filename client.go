@@ -45,6 +45,8 @@ type Client struct {
 	undos        undos
 	releasing    map[lockOwner]struct{} // owners whose release is being tried again
 	listener     listener
+
+	nextOutageWarning core.Instant
 }
 
 // A listener is the state of the client's one subscription.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
+	"time"
 
 	"github.com/lockkeeper/lockkeeper/internal/core"
 	"github.com/lockkeeper/lockkeeper/internal/gate"
@@ -132,10 +133,25 @@ func (ln *line) applyAnswer(now core.Instant, move core.Move, r *acquireRequest,
 		ln.last = answer{result.held, result.err, now}
 	}
 	ln.apply(now, move)
-	if ln.core.Len() > 0 && !result.Answer.IsFailure() {
+	switch {
+	case ln.core.Len() == 0:
+	case !result.Answer.IsFailure():
 		ln.lock.c.listen()
+	case ln.last.err != nil:
+		ln.lock.c.warnOfOutageLocked(now, ln.last.err)
 	}
 }
+
+// warnOfOutageLocked logs why calls wait, since a call without a deadline would never tell. The first error of an outage
+// is often only a timeout, so the warning is repeated.
+func (c *Client) warnOfOutageLocked(now core.Instant, err error) {
+	if now >= c.nextOutageWarning {
+		c.nextOutageWarning = now.Add(outageWarningEvery)
+		c.cfg.Logger.Warn("Redis is unavailable; calls that wait for a lock go on waiting", "error", err)
+	}
+}
+
+const outageWarningEvery = 30 * time.Second
 
 // awaitLateGrant waits for a request that the line has given up. If it brings the lock before any later request is
 // answered, the line takes it. It needs no mutex.

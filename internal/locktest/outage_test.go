@@ -136,6 +136,24 @@ func TestWaitersAskOneAtATimeInAnOutage(t *testing.T) {
 }
 
 // A context that ends before a healthy Redis can answer is no failure of Redis.
+func TestWaitersLogTheOutage(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		w, log := newServer().wire(), new(logBuffer)
+		c := newClient(t, w, lockkeeper.Config{Logger: slog.New(slog.NewTextHandler(log, nil))})
+		w.breaks(fails(errNetwork))
+		var calls sync.WaitGroup
+		for i := range 20 {
+			calls.Go(func() { mustAcquire(t, c.Mutex(fmt.Sprint("order:", i))) })
+		}
+		time.Sleep(45 * time.Second)
+		w.breaks(nil)
+		calls.Wait()
+		if got := log.String(); strings.Count(got, "Redis is unavailable") != 2 || !strings.Contains(got, errNetwork.Error()) {
+			t.Errorf("the log is %q", got)
+		}
+	})
+}
+
 func TestShortWaitIsNoOutage(t *testing.T) {
 	for name, ask := range map[string]func(context.Context, *lockkeeper.Client) error{
 		"Try":       func(ctx context.Context, c *lockkeeper.Client) error { return errOf(c.Mutex("a").Try(ctx)) },
