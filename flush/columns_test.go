@@ -153,7 +153,7 @@ func TestHostileValues(t *testing.T) {
 			}
 		})
 		s := w.session()
-		w.want(w.passOf(s), flush.Stats{Keys: len(list), Upserts: good, Parked: len(list) - good})
+		w.want(w.passUntilFree(s), flush.Stats{Keys: len(list), Upserts: good, Parked: len(list) - good})
 		w.status(0, len(list)-good)
 		w.compareHostile(list)
 

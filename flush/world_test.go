@@ -16,6 +16,7 @@ import (
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/adapters/goredisconn"
 	"github.com/lockkeeper/lockkeeper/flush"
+	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
 	"github.com/lockkeeper/lockkeeper/internal/redistest"
 	"github.com/lockkeeper/lockkeeper/internal/store"
 	"github.com/lockkeeper/lockkeeper/internal/storetest"
@@ -230,6 +231,21 @@ func (w *world) passOf(s *flush.Session) flush.Stats {
 		w.t.Fatal(err)
 	}
 	return stats
+}
+
+// passUntilFree is passOf for large values. On a busy machine, MySQL can take so long to lock their rows that the
+// flush takes the rows for busy, and leaves them to a later pass.
+func (w *world) passUntilFree(s *flush.Session) (total flush.Stats) {
+	w.t.Helper()
+	redistest.Until(w.t, "no row is busy", func() bool {
+		stats, err := s.Pass(w.t.Context())
+		if err != nil && !errors.Is(err, dialect.ErrBusy) {
+			w.t.Fatal(err)
+		}
+		total.Add(stats)
+		return err == nil
+	})
+	return total
 }
 
 // allPasses passes until a pass finds no key, because a pass that reads many bytes leaves some keys.

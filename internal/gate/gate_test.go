@@ -61,6 +61,12 @@ func (s *server) change(f func()) {
 
 func (s *server) forget() { s.change(func() { s.sent, s.pings, s.peak = nil, nil, 0 }) }
 
+// seen returns what the server has seen since forget.
+func (s *server) seen() (sent []string, pings []gate.PingKind, peak int) {
+	s.change(func() { sent, pings, peak = slices.Clone(s.sent), slices.Clone(s.pings), s.peak })
+	return sent, pings, peak
+}
+
 func (s *server) answer(ctx context.Context) error {
 	var answered <-chan time.Time
 	var err error
@@ -120,16 +126,17 @@ func isError(err error) bool { return err != nil }
 func TestSilentServerGetsFewRequests(t *testing.T) {
 	withServer(t, 0, func(t *testing.T, s *server) {
 		s.load("healthy", 3*ms, time.Second, time.Second)
-		healthy := s.peak
+		_, _, healthy := s.seen()
 		s.forget()
 		s.change(func() { s.isSilent = true })
 		errs := s.load("silent", 3*ms, 9*time.Second, time.Second)
 		unsent := s.countErrors(errs, gate.IsUnsent)
-		if len(s.sent) > healthy+1 || unsent != 3000-len(s.sent) || s.peak > healthy+3 {
-			t.Errorf("%d requests were sent and %d unsent, %d at a time; a healthy server had %d at a time", len(s.sent), unsent, s.peak, healthy)
+		sent, pings, peak := s.seen()
+		if len(sent) > healthy+1 || unsent != 3000-len(sent) || peak > healthy+3 {
+			t.Errorf("%d requests were sent and %d unsent, %d at a time; a healthy server had %d at a time", len(sent), unsent, peak, healthy)
 		}
-		if s.pings[0] != gate.FirstPing || !slices.Contains(s.pings, gate.PatientPing) || len(s.pings) > 20 {
-			t.Errorf("the pings were %v", s.pings)
+		if pings[0] != gate.FirstPing || !slices.Contains(pings, gate.PatientPing) || len(pings) > 20 {
+			t.Errorf("the pings were %v", pings)
 		}
 		s.change(func() { s.isSilent = false })
 		if failed := s.countErrors(s.load("back", 3*ms, time.Second, time.Second), isError); failed > 0 {
@@ -153,8 +160,9 @@ func TestBacklogGoesLastAndOpensFewConnections(t *testing.T) {
 		if took := time.Since(began); err != nil || took > 2*roundTrip {
 			t.Errorf("a new request has taken %s beside the backlog: %v", took, err)
 		}
-		if failed := s.countErrors(old, isError); failed > 0 || s.peak > 5 {
-			t.Errorf("%d requests of the backlog have failed, and %d were on their way at a time", failed, s.peak)
+		failed := s.countErrors(old, isError)
+		if _, _, peak := s.seen(); failed > 0 || peak > 5 {
+			t.Errorf("%d requests of the backlog have failed, and %d were on their way at a time", failed, peak)
 		}
 	})
 }
@@ -190,8 +198,8 @@ func TestLimitFollowsTheCallers(t *testing.T) {
 		s.forget()
 		s.change(func() { s.isSilent = true })
 		s.load("silent", ms, time.Second, time.Second)
-		if len(s.sent) != 2 {
-			t.Errorf("%d requests were sent to a silent server, long after the burst", len(s.sent))
+		if sent, _, _ := s.seen(); len(sent) != 2 {
+			t.Errorf("%d requests were sent to a silent server, long after the burst", len(sent))
 		}
 	})
 }
@@ -205,8 +213,10 @@ func TestShortDeadlineCostsNoConnection(t *testing.T) {
 			}
 			time.Sleep(roundTrip)
 		}
-		if s.givenUp > 0 || s.gate.Failure() != nil {
-			t.Errorf("%d requests were given up, and the gate is closed for %v", s.givenUp, s.gate.Failure())
+		var givenUp int
+		s.change(func() { givenUp = s.givenUp })
+		if givenUp > 0 || s.gate.Failure() != nil {
+			t.Errorf("%d requests were given up, and the gate is closed for %v", givenUp, s.gate.Failure())
 		}
 	})
 }
@@ -226,8 +236,8 @@ func TestWaitersGetTheErrorOfThePing(t *testing.T) {
 				s.change(func() { s.failure = failure })
 				errs := s.load("fails", ms, time.Second, 200*ms)
 				got := s.countErrors(errs, func(err error) bool { return errors.Is(err, failure) && !errors.Is(err, context.DeadlineExceeded) })
-				if got != 1000 || len(s.sent)+len(s.pings) > 25 {
-					t.Errorf("%d of 1000 calls have got the error, by %d requests and %d pings", got, len(s.sent), len(s.pings))
+				if sent, pings, _ := s.seen(); got != 1000 || len(sent)+len(pings) > 25 {
+					t.Errorf("%d of 1000 calls have got the error, by %d requests and %d pings", got, len(sent), len(pings))
 				}
 			})
 		})
@@ -255,8 +265,8 @@ func TestHungReplicaTakesFewConnections(t *testing.T) {
 			t.Errorf("a request that waits for no replica: %v", err)
 		}
 		named := s.countErrors(errs, func(err error) bool { return errors.As(err, new(*gate.FewReplicasError)) })
-		if s.peak > 4 || named < 900 {
-			t.Errorf("%d requests were on their way at a time, and %d errors name the replicas", s.peak, named)
+		if _, _, peak := s.seen(); peak > 4 || named < 900 {
+			t.Errorf("%d requests were on their way at a time, and %d errors name the replicas", peak, named)
 		}
 	})
 }

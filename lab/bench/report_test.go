@@ -153,7 +153,7 @@ func TestSelected(t *testing.T) {
 		return b.String()
 	}
 	for _, test := range []struct{ run, want string }{
-		{"", "S1 S1try S2-4 S2-64 S2-512 S3 S4 S4w S5 S5busy S6 S6keys S7 S8 S9 S10 S11-2 S11-8 S11w "},
+		{"", names(all)},
 		{"S1", "S1 "}, {"S2,S4", "S2-4 S2-64 S2-512 S4 "}, {"S2-512", "S2-512 "},
 	} {
 		chosen, err := selected(all, list(test.run))
