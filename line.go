@@ -137,7 +137,7 @@ func (ln *line) applyAnswer(now core.Instant, move core.Move, r *acquireRequest,
 	case ln.core.Len() == 0:
 	case !result.Answer.IsFailure():
 		ln.lock.c.listen()
-	case ln.last.err != nil:
+	case ln.last.err != nil && ln.retry != nil: // a first request may only have been too short for a slow link
 		ln.lock.c.warnOfOutageLocked(now, ln.last.err)
 	}
 }

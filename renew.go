@@ -60,7 +60,7 @@ func (c *Client) startRenewalLocked(batch []*core.Lease) {
 			return nil
 		}
 		return send
-	}), renewalBacklog, key, c.clock.about())
+	}), renewalBacklog, key, min(c.clock.about(), batch[0].Until().Add(-batch[0].Terms().TTL))) // the oldest lease goes first
 }
 
 // A renewal is a request for renew.lua, or for reshare.lua.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"math"
 	"sync"
 	"sync/atomic"
@@ -14,6 +15,7 @@ import (
 	"github.com/redis/rueidis"
 
 	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/adapters/redigoconn"
 	"github.com/lockkeeper/lockkeeper/adapters/rueidisconn"
 	"github.com/lockkeeper/lockkeeper/internal/gate"
 	"github.com/lockkeeper/lockkeeper/internal/redistest"
@@ -66,6 +68,46 @@ func TestCrowdThroughSilence(t *testing.T) {
 			if failed := crowd(t, locks, time.Second); failed > 0 {
 				t.Errorf("%d of 100 calls have failed since the link was back", failed)
 			}
+		})
+	}
+}
+
+// The pings must not use up the application's idle connections, which work again after a stall.
+func TestStallKeepsIdleConnections(t *testing.T) {
+	addr := redistest.Start(t).Addr()
+	for name, open := range map[string]func(t *testing.T, k *link) (conn lockkeeper.Conn, borrow func() io.Closer, countIdle func() int){
+		"go-redis": func(t *testing.T, k *link) (lockkeeper.Conn, func() io.Closer, func() int) {
+			rdb := redis.NewClient(&redis.Options{Addr: addr, Dialer: redistest.GoRedisDialer(t, redis.Version(), k.dial), PoolSize: 40})
+			borrow := func() io.Closer {
+				conn := rdb.Conn()
+				conn.Ping(t.Context())
+				return conn
+			}
+			return goRedis(t, rdb), borrow, func() int { return int(rdb.PoolStats().IdleConns) }
+		},
+		"redigo": func(t *testing.T, k *link) (lockkeeper.Conn, func() io.Closer, func() int) {
+			pool := newPool(t, k, addr)
+			pool.MaxIdle = 40
+			return redigoconn.New(pool), func() io.Closer { return pool.Get() }, pool.IdleCount
+		},
+	} {
+		runInBubble(t, name, func(t *testing.T, k *link) {
+			conn, borrow, countIdle := open(t, k)
+			locks := warmClientOf(t, gatedInBubble{inBubble{conn}, conn.(gate.Router)})
+			var borrowed []io.Closer
+			for range 30 {
+				borrowed = append(borrowed, borrow())
+			}
+			for _, conn := range borrowed {
+				_ = conn.Close() // back to the pool
+			}
+			time.Sleep(time.Minute) // the gate forgets the first requests
+			k.dead.Store(math.MaxInt32)
+			crowd(t, locks, 5*time.Second)
+			if idle := countIdle(); idle < 24 {
+				t.Errorf("%d of 30 idle connections are left", idle)
+			}
+			k.dead.Store(0)
 		})
 	}
 }

@@ -57,7 +57,8 @@
 // # Dead connections
 //
 // go-redis hands out the connections of its pool one by one, including those that a firewall or a
-// failover has silently cut off. When a request has had no answer, the Conn tries all idle connections
-// at once, and go-redis closes those that stay silent. That takes a second or two, which can cost a lease
-// with a short TTL. Set Options.ConnMaxIdleTime to a minute (the default is 30) to avoid it.
+// failover has silently cut off. When a request has had no answer, and the server answers on a new
+// connection, the Conn tries all idle ones at once, and go-redis closes those that stay silent. That takes
+// a second or two, which can cost a lease with a short TTL.
+// Set Options.ConnMaxIdleTime to a minute (the default is 30) to avoid it.
 package goredisconn

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"slices"
 	"sync"
 	"time"
@@ -67,15 +68,38 @@ func (c *Conn) isPunctual(time.Duration, int) bool {
 }
 
 // pingServer implements gate.Client.Ping. go-redis makes a new connection only when it has no idle one, and those may all
-// be dead. So a repeated ping tries them all at once, and one more.
+// be dead. So a repeated ping tries them all at once, as soon as the server answers on another one.
 func (c *Conn) pingServer(ctx context.Context, key string, kind gate.PingKind) error {
-	count := 1
-	switch server := c.serverOf(key); {
+	server := c.serverOf(key)
+	switch {
 	case server == nil:
-		key = "" // the gate is for all servers, so any may answer
-	case kind == gate.RepeatedPing:
-		count += int(server.PoolStats().IdleConns)
+		return c.pingOnce(ctx, "") // the gate is for all servers, so any may answer
+	case kind != gate.RepeatedPing || server.PoolStats().IdleConns == 0:
+		return c.pingOnce(ctx, key)
 	}
+	return gate.ProbeFirst(ctx, func(ctx context.Context) error { return probe(ctx, server.Options()) },
+		func(ctx context.Context) error { return c.pingAtOnce(ctx, key, int(server.PoolStats().IdleConns)+1) })
+}
+
+// probe waits for any answer on a connection outside the pool. It does not log in, since a refusal is an answer too.
+func probe(ctx context.Context, o *redis.Options) error {
+	conn, err := o.Dialer(ctx, o.Network, o.Addr)
+	if err != nil {
+		return fmt.Errorf("goredisconn: %w", err)
+	}
+	defer conn.Close()
+	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
+	_, err = io.WriteString(conn, "*1\r\n$4\r\nPING\r\n")
+	if err == nil {
+		_, err = conn.Read(make([]byte, 256))
+	}
+	if err != nil {
+		return fmt.Errorf("goredisconn: %w", err)
+	}
+	return nil
+}
+
+func (c *Conn) pingAtOnce(ctx context.Context, key string, count int) error {
 	var pings sync.WaitGroup
 	errs := make([]error, count)
 	for i := range errs {

@@ -33,8 +33,8 @@
 // # Failover
 //
 // When the server behind the address changes, the Conn finds the new one by itself. As soon as a
-// server answers that it is a replica, or gives no answer, the Conn closes the idle connections of
-// the pool, and the next request dials. The subscription follows within seconds.
+// server answers that it is a replica, or answers only on a new connection, the Conn closes the idle
+// connections of the pool, and the next request dials. The subscription follows within seconds.
 //
 // With Sentinel, the pool has to ask for the primary whenever it dials: [PrimaryAddr] does that, and
 // has an example. A pool that asks through another package works too. Set MaxConnLifetime to 2 s,

@@ -34,15 +34,40 @@ func (c *Conn) borrow(ctx context.Context) (redis.Conn, error) {
 	return conn, nil
 }
 
-// pingServer implements gate.Client.Ping on a new connection.
+// pingServer implements gate.Client.Ping. It closes the idle connections only if the server answers on a new one, and
+// not on one of those.
 func (c *Conn) pingServer(ctx context.Context, key string, _ gate.PingKind) error {
 	args := []any{script.PingSource, 1, key}
 	if key == "" {
 		args = []any{script.PingSource, 0}
 	}
-	c.dropIdle(ctx)
-	_, err := sendRequest(ctx, request{c, "EVAL", args})
-	return err
+	ping := func(ctx context.Context) error {
+		_, err := sendRequest(ctx, request{c, "EVAL", args})
+		return err
+	}
+	if c.pool.IdleCount() == 0 {
+		return ping(ctx)
+	}
+	return gate.ProbeFirst(ctx, c.probe, func(brief context.Context) error {
+		if err := ping(brief); gate.IsAnswer(err) {
+			return err
+		}
+		c.dropIdle(ctx)
+		return ping(ctx)
+	})
+}
+
+// probe waits for any answer on a connection outside the pool.
+func (c *Conn) probe(ctx context.Context) error {
+	conn, err := orLeave(ctx, func() (redis.Conn, error) { return c.dial(ctx) })
+	if err != nil {
+		return failure(ctx, err)
+	}
+	defer conn.Close()
+	if _, err := redis.DoContext(conn, ctx, "PING"); err != nil && !errors.As(err, new(redis.Error)) {
+		return failure(ctx, err)
+	}
+	return nil
 }
 
 // dropIdle closes the idle connections of the pool, which may lead to a server that has gone or has become a replica.

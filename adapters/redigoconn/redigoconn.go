@@ -117,6 +117,7 @@ func sendRequest(ctx context.Context, r request) (any, error) {
 	raw, err := ask(ctx, conn, r.command, r.args)
 	if isFromReplica(err) {
 		drop(conn)
+		r.conn.dropIdle(ctx)
 	}
 	if err != nil {
 		return nil, failure(ctx, err)

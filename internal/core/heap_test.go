@@ -90,7 +90,7 @@ func (n *naive) renewal(x *naiveLease, sent, now core.Instant, outcome core.Outc
 		}
 	default:
 		pause := 20 * ms << min(x.failures, 16)
-		x.due = now.Add(min(pause, ttl/10, max(x.until.Sub(now)/4, ttl/20, 20*ms)))
+		x.due = max(now, sent.Add(min(pause, ttl/10, max(x.until.Sub(now)/4, ttl/20, 20*ms))))
 		x.failures++
 	}
 }

@@ -1,6 +1,7 @@
 package gate
 
 import (
+	"cmp"
 	"context"
 	"sync"
 	"sync/atomic"
@@ -12,6 +13,13 @@ import (
 // minSilence is how long a nearby server may leave all requests unanswered before its gate closes. It is less than
 // core.RequestFirst, so that the second request of a call does not follow the first one onto a dead connection.
 const minSilence = 300 * time.Millisecond
+
+// A request on a new connection of go-redis takes up to tripsToConnect round trips. firstGuess stands for one before
+// the first answers.
+const (
+	tripsToConnect = 5
+	firstGuess     = 20 * time.Millisecond
+)
 
 // A Client is what a gate has to know about a Redis client.
 type Client struct {
@@ -51,6 +59,7 @@ type Gate struct {
 	answers    int       // since the last failure
 	answeredAt time.Time // zero before the first answer
 	quietSince time.Time // the last answer, or the first request after a time without any
+	busySince  time.Time // the first request after a time without any
 	roundTrip  roundTrip
 
 	isWatched bool // see watchLocked
@@ -103,16 +112,14 @@ func (g *Gate) enter(ctx context.Context, key string) (pass, error) {
 	deadline, _ := ctx.Deadline()
 	priority, now := PriorityOf(ctx), time.Now()
 	g.mu.Lock()
-	if priority == Backlog {
-		g.catchUp(now)
-	}
 	g.noticeSilenceLocked(now)
-	if g.waiting.isEmpty() && g.hasRoomLocked(now) {
+	if g.waiting.isEmpty() && g.hasRoomLocked(now, priority != Backlog) {
 		defer g.mu.Unlock()
 		return g.issuePassLocked(now, deadline), nil
 	}
 	w := &waiter{key: key, came: now, deadline: deadline, decided: make(chan struct{})}
 	g.waiting.push(w, priority)
+	g.noticeBacklogLocked(now)
 	g.admitLocked(now)
 	g.watchLocked(now)
 	g.mu.Unlock()
@@ -153,7 +160,11 @@ func (g *Gate) leave(p pass, err error) {
 		g.roundTrip.note(p.sent, now)
 		g.noteAnswerLocked(now)
 		g.lack = nil
-		g.limit.adapt(now, inFlight, g.waiting.countNew(), g.isCatchingUp(now))
+		if g.isCatchingUp(now) {
+			g.limit.catchUp(now, g.waiting.countNew(), g.roundTrip.usual())
+		} else {
+			g.limit.follow(now, inFlight+g.waiting.countNew())
+		}
 	case lacksReplicas:
 		g.noteAnswerLocked(now)
 		g.lack = err
@@ -166,8 +177,8 @@ func (g *Gate) leave(p pass, err error) {
 	g.admitLocked(now)
 }
 
-// silence returns how long the server may leave all requests unanswered.
-func (g *Gate) silence() time.Duration { return minSilence + 2*g.roundTrip.usual() }
+// silence returns how long the server may leave all requests unanswered. They may all be on new connections.
+func (g *Gate) silence() time.Duration { return minSilence + tripsToConnect*g.roundTrip.usual() }
 
 // catchUp records that requests have piled up in a failure. The gate catches up until none has been seen for a while.
 func (g *Gate) catchUp(now time.Time) {
@@ -180,17 +191,30 @@ func (g *Gate) isCatchingUp(now time.Time) bool {
 	return until != nil && now.Before(*until)
 }
 
-func (g *Gate) hasRoomLocked(now time.Time) bool {
-	return g.Failure() == nil && g.limit.allows(g.inFlight, g.isCatchingUp(now))
+// noticeBacklogLocked begins or prolongs the catching up. A few late undos must not slow down a healthy client.
+func (g *Gate) noticeBacklogLocked(now time.Time) {
+	if g.waiting.byPriority[Backlog].Len() > smallBacklog || g.isCatchingUp(now) && g.waiting.countNew() > g.limit.current {
+		g.catchUp(now)
+	}
+}
+
+const smallBacklog = 4
+
+func (g *Gate) hasRoomLocked(now time.Time, isNew bool) bool {
+	if g.Failure() != nil || !g.limit.fitsPool(g.inFlight) {
+		return false
+	}
+	// While no request can have had its answer yet, a healthy server would have as many at a time.
+	isCatchingUp := g.isCatchingUp(now)
+	isBurst := isNew && !isCatchingUp && now.Sub(g.busySince) < cmp.Or(g.roundTrip.usual(), firstGuess)
+	return isBurst || g.limit.allows(g.inFlight, isCatchingUp)
 }
 
 // admitLocked lets waiting requests go while there is room.
 func (g *Gate) admitLocked(now time.Time) {
-	for !g.waiting.isEmpty() && g.hasRoomLocked(now) {
-		w, priority := g.waiting.pop()
-		if priority == Backlog || g.isCatchingUp(now) && g.waiting.countNew() > g.limit.current {
-			g.catchUp(now)
-		}
+	for !g.waiting.isEmpty() && g.hasRoomLocked(now, g.waiting.countNew() > 0) {
+		g.noticeBacklogLocked(now)
+		w := g.waiting.pop()
 		// Under overload, each request would otherwise be sent just too late for its caller.
 		if isTooLate := !w.deadline.IsZero() && w.deadline.Sub(now) <= g.roundTrip.usual(); !isTooLate {
 			w.pass = g.issuePassLocked(now, w.deadline)
@@ -201,7 +225,7 @@ func (g *Gate) admitLocked(now time.Time) {
 
 func (g *Gate) issuePassLocked(now, deadline time.Time) pass {
 	if g.inFlight == 0 {
-		g.quietSince = now
+		g.quietSince, g.busySince = now, now
 	}
 	g.inFlight++
 	p := pass{sent: now, epoch: g.epoch, answeredAt: g.answeredAt}

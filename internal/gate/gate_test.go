@@ -148,7 +148,7 @@ func TestSilentServerGetsFewRequests(t *testing.T) {
 func TestBacklogGoesLastAndOpensFewConnections(t *testing.T) {
 	withServer(t, 0, func(t *testing.T, s *server) {
 		s.change(func() { s.isSilent = true })
-		s.load("lost", ms, 2*ms, 400*ms)
+		s.load("lost", roundTrip, 2*roundTrip, 400*ms)
 		old := s.load("old", ms, time.Second, time.Hour)
 		s.change(func() { s.isSilent = false })
 		for s.gate.Failure() != nil {
@@ -197,9 +197,41 @@ func TestLimitFollowsTheCallers(t *testing.T) {
 		s.load("calm", 100*ms, 30*time.Second, time.Second)
 		s.forget()
 		s.change(func() { s.isSilent = true })
-		s.load("silent", ms, time.Second, time.Second)
+		s.load("silent", roundTrip, time.Second, time.Second)
 		if sent, _, _ := s.seen(); len(sent) != 2 {
 			t.Errorf("%d requests were sent to a silent server, long after the burst", len(sent))
+		}
+	})
+}
+
+func TestBurstGoesAtOnce(t *testing.T) {
+	withServer(t, 0, func(t *testing.T, s *server) {
+		for _, before := range []gate.Priority{gate.Normal, gate.Backlog} { // a late undo is no outage
+			time.Sleep(time.Minute)
+			_ = s.send(gate.WithPriority(t.Context(), before), "calm", time.Second)
+			if failed := s.countErrors(s.load("burst", time.Microsecond, ms, roundTrip+ms), isError); failed > 0 {
+				t.Errorf("%d of 1000 requests have had to wait", failed)
+			}
+		}
+	})
+}
+
+func TestPiledUpRenewalsGoSoon(t *testing.T) {
+	withServer(t, 0, func(t *testing.T, s *server) {
+		s.change(func() { s.isSilent = true })
+		s.load("lost", roundTrip, 2*roundTrip, 400*ms)
+		for range 500 {
+			s.calls.Go(func() { _ = s.send(gate.WithPriority(t.Context(), gate.Urgent), "renewal", time.Hour) })
+		}
+		time.Sleep(time.Second)
+		s.change(func() { s.isSilent = false })
+		for s.gate.Failure() != nil {
+			time.Sleep(ms)
+		}
+		began := time.Now()
+		s.calls.Wait()
+		if took := time.Since(began); took > 15*roundTrip {
+			t.Errorf("the renewals have taken %s", took)
 		}
 	})
 }
@@ -234,6 +266,7 @@ func TestWaitersGetTheErrorOfThePing(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			withServer(t, 0, func(t *testing.T, s *server) {
 				s.change(func() { s.failure = failure })
+				_ = s.send(t.Context(), "the first to fail", time.Second)
 				errs := s.load("fails", ms, time.Second, 200*ms)
 				got := s.countErrors(errs, func(err error) bool { return errors.Is(err, failure) && !errors.Is(err, context.DeadlineExceeded) })
 				if sent, pings, _ := s.seen(); got != 1000 || len(sent)+len(pings) > 25 {

@@ -9,6 +9,10 @@ const (
 	// While a gate catches up, catchUpExtra requests may exceed its limit, and the limit grows once in catchUpGrowth at most.
 	catchUpExtra  = 2
 	catchUpGrowth = 50 * time.Millisecond
+
+	// maxDelay is how long the renewals and new calls that wait after a failure may take to be sent. A lost lease or a failed
+	// call costs more than a connection.
+	maxDelay = 100 * time.Millisecond
 )
 
 // A limit says how many requests may be on their way: as many as the callers have needed of late, and one more.
@@ -24,30 +28,28 @@ func newLimit(least, most int) limit {
 	return limit{least: max(least, 1), most: most, current: max(least, 1)}
 }
 
-// allows reports whether one more request may be sent.
+// fitsPool reports whether the client can send one more request.
+func (l *limit) fitsPool(inFlight int) bool { return l.most == 0 || inFlight < l.most }
+
+// allows reports whether one more request is within the limit.
 func (l *limit) allows(inFlight int, isCatchingUp bool) bool {
-	if l.most > 0 && inFlight >= l.most {
-		return false
-	}
 	return inFlight < l.current || isCatchingUp && inFlight < l.current+catchUpExtra
 }
 
-// adapt changes the limit at an answer, when so many requests are on their way and so many new ones wait.
-func (l *limit) adapt(now time.Time, inFlight, waiting int, isCatchingUp bool) {
-	switch {
-	case isCatchingUp:
-		// Each call of a backlog brings a new request, its release. So only more new requests than that show a need.
-		if waiting > 2*l.current && now.Sub(l.grownAt) >= catchUpGrowth {
-			l.current, l.grownAt = l.current+1, now
-		}
-		l.peak, l.peakSince = l.current-1, now
-		return
-	case l.peakSince.IsZero(): // the first answer: the waiters came while the client connected
-		l.current, l.peakSince = max(l.current, inFlight+waiting+1), now
-	case inFlight >= l.current:
-		l.current++
-	case now.Sub(l.peakSince) >= peakPeriod:
+// follow changes the limit at the answer of a healthy server, when so many requests are on their way or wait.
+func (l *limit) follow(now time.Time, needed int) {
+	if now.Sub(l.peakSince) >= peakPeriod {
 		l.current, l.peak, l.peakSince = max(l.least, l.peak+1), 0, now
 	}
-	l.peak = max(l.peak, inFlight)
+	l.current, l.peak = max(l.current, needed+1), max(l.peak, needed)
+}
+
+// catchUp changes the limit at an answer after a failure, when so many new requests wait. Each call of a backlog
+// brings a new request, its release. So only more new requests than that show a need.
+func (l *limit) catchUp(now time.Time, waiting int, roundTrip time.Duration) {
+	if waiting > 2*l.current && now.Sub(l.grownAt) >= catchUpGrowth {
+		l.current, l.grownAt = l.current+1, now
+	}
+	l.current = max(l.current, min(waiting, int(time.Duration(waiting)*roundTrip/maxDelay)))
+	l.peak, l.peakSince = l.current-1, now
 }

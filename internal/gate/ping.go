@@ -31,8 +31,23 @@ type pings struct {
 	hasTimedOut          bool // the last short one
 }
 
-// connectTime returns the time for a request that may need a new connection, which costs go-redis four round trips.
-func (g *Gate) connectTime() time.Duration { return 500*time.Millisecond + 5*g.roundTrip.usual() }
+// connectTime returns the time for a request that may need a new connection.
+func (g *Gate) connectTime() time.Duration {
+	return 500*time.Millisecond + tripsToConnect*g.roundTrip.usual()
+}
+
+// ProbeFirst is for pings that would use up the idle connections of a pool if the server were only stalled. It calls
+// probe, which has to use a connection of its own. Once that has had an answer, pingIdle gets the time that living
+// connections need.
+func ProbeFirst(ctx context.Context, probe, pingIdle func(context.Context) error) error {
+	began := time.Now()
+	if err := probe(ctx); err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 200*time.Millisecond+tripsToConnect*min(time.Since(began), time.Second))
+	defer cancel()
+	return pingIdle(ctx)
+}
 
 // watchLocked looks after the gate for as long as requests wait: it notices silence, and pings a server that has failed.
 func (g *Gate) watchLocked(now time.Time) {

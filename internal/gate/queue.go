@@ -65,7 +65,7 @@ func (q *queues) push(w *waiter, p Priority) {
 func (q *queues) remove(w *waiter) { w.queue.Remove(w.element) }
 
 // pop removes the waiter whose turn it is. There must be one.
-func (q *queues) pop() (*waiter, Priority) {
+func (q *queues) pop() *waiter {
 	q.popped++
 	isBacklogsTurn := q.popped%backlogTurn == 0 && q.byPriority[Backlog].Len() > 0
 	p := Backlog
@@ -76,7 +76,7 @@ func (q *queues) pop() (*waiter, Priority) {
 		p = Normal
 	}
 	queue := &q.byPriority[p]
-	return queue.Remove(queue.Front()).(*waiter), p
+	return queue.Remove(queue.Front()).(*waiter)
 }
 
 // moveToBacklog gives all normal waiters the priority of a backlog.
