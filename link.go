@@ -24,6 +24,9 @@ const (
 
 	firstGuess = 20 * time.Millisecond // of a round trip
 	maxJitter  = 40 * time.Millisecond // by which a busy machine may delay an answer
+
+	// maxPatience holds however slow the answers have been, because a hung replica makes them slow too.
+	maxPatience = 750 * time.Millisecond
 )
 
 // start prepares the link of a new client.
@@ -74,7 +77,9 @@ func (k *link) longestRoundTrip() time.Duration {
 func (k *link) hadTimeToAnswer(took time.Duration) bool { return took > 2*k.longestRoundTrip() }
 
 // patience returns how long a request must be unanswered to show that Redis has failed.
-func (k *link) patience() time.Duration { return maxJitter + tripsToConnect*k.longestRoundTrip() }
+func (k *link) patience() time.Duration {
+	return min(maxJitter+tripsToConnect*k.longestRoundTrip(), maxPatience)
+}
 
 // isBusy reports whether quick answers keep coming. Then silence means a dead connection, and a flight would
 // slow down each request for nothing.

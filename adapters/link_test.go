@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/tls"
 	"fmt"
+	"io"
 	"net"
 	"slices"
 	"strings"
@@ -28,6 +29,7 @@ type link struct {
 	redistest.Bridge
 	delay      atomic.Int64 // of each request, and of connecting
 	made, dead atomic.Int32 // connections; the first ones lose all requests
+	refuses    atomic.Bool  // new connections
 }
 
 type linkConn struct {
@@ -37,6 +39,9 @@ type linkConn struct {
 }
 
 func (k *link) dial(ctx context.Context, network, addr string) (net.Conn, error) {
+	if k.refuses.Load() {
+		return nil, io.EOF
+	}
 	select {
 	case <-time.After(time.Duration(k.delay.Load())):
 	case <-ctx.Done():

@@ -112,6 +112,27 @@ func TestStallKeepsIdleConnections(t *testing.T) {
 	}
 }
 
+// A server at maxclients closes new connections: https://redis.io/docs/latest/develop/reference/clients/#maximum-concurrent-connected-clients
+func TestFullServerEndsAnOutage(t *testing.T) {
+	for name, open := range overLink {
+		server := redistest.Start(t)
+		runInBubble(t, name, func(t *testing.T, k *link) {
+			conn := open(t, k, server.Addr())
+			locks := warmClientOf(t, gatedInBubble{inBubble{conn}, conn.(gate.Router)})
+			k.refuses.Store(true)
+			if _, err := conn.Eval(t.Context(), "return redis.error_reply('BUSY a script runs')", []string{"key"}, nil); err == nil {
+				t.Fatal("the server was not busy")
+			}
+			if conn.(gate.Router).Gate("key").Failure() == nil {
+				t.Fatal("the gate is open")
+			}
+			if err := acquire(t, locks, "orders").Release(t.Context()); err != nil {
+				t.Error(err)
+			}
+		})
+	}
+}
+
 func TestShortDeadlinesCostNoConnection(t *testing.T) {
 	addr := redistest.Start(t).Addr()
 	for name, open := range overLink {

@@ -34,9 +34,9 @@ func (c *Conn) borrow(ctx context.Context) (redis.Conn, error) {
 	return conn, nil
 }
 
-// pingServer implements gate.Client.Ping. It closes the idle connections only if the server answers on a new one, and
-// not on one of those.
-func (c *Conn) pingServer(ctx context.Context, key string, _ gate.PingKind) error {
+// pingServer implements gate.Client.Ping. It closes the idle connections only if one of them fails, or gives no answer although
+// the server is not silent on a new one.
+func (c *Conn) pingServer(ctx context.Context, key string, kind gate.PingKind) error {
 	args := []any{script.PingSource, 1, key}
 	if key == "" {
 		args = []any{script.PingSource, 0}
@@ -48,13 +48,18 @@ func (c *Conn) pingServer(ctx context.Context, key string, _ gate.PingKind) erro
 	if c.pool.IdleCount() == 0 {
 		return ping(ctx)
 	}
-	return gate.ProbeFirst(ctx, c.probe, func(brief context.Context) error {
-		if err := ping(brief); gate.IsAnswer(err) {
+	pingIdle := func(limited context.Context) error {
+		err := ping(limited)
+		if err == nil || script.Line(err) != "" {
 			return err
 		}
 		c.dropIdle(ctx)
 		return ping(ctx)
-	})
+	}
+	if kind == gate.PatientPing {
+		return pingIdle(ctx)
+	}
+	return gate.ProbeFirst(ctx, c.probe, pingIdle)
 }
 
 // probe waits for any answer on a connection outside the pool.

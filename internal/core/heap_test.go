@@ -90,7 +90,8 @@ func (n *naive) renewal(x *naiveLease, sent, now core.Instant, outcome core.Outc
 		}
 	default:
 		pause := 20 * ms << min(x.failures, 16)
-		x.due = max(now, sent.Add(min(pause, ttl/10, max(x.until.Sub(now)/4, ttl/20, 20*ms))))
+		pause = min(pause, ttl/10, max(x.until.Sub(now)/4, ttl/20, 20*ms))
+		x.due = max(now.Add(min(pause, 20*ms)), sent.Add(pause))
 		x.failures++
 	}
 }

@@ -37,11 +37,11 @@ func (g *Gate) connectTime() time.Duration {
 }
 
 // ProbeFirst is for pings that would use up the idle connections of a pool if the server were only stalled. It calls
-// probe, which has to use a connection of its own. Once that has had an answer, pingIdle gets the time that living
-// connections need.
+// probe, which has to use a connection of its own. Unless that meets silence, pingIdle then gets the time that living
+// connections need: a server that refuses new connections may still answer on the others.
 func ProbeFirst(ctx context.Context, probe, pingIdle func(context.Context) error) error {
 	began := time.Now()
-	if err := probe(ctx); err != nil {
+	if err := probe(ctx); err != nil && HasRunOut(ctx) {
 		return err
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 200*time.Millisecond+tripsToConnect*min(time.Since(began), time.Second))
@@ -114,4 +114,10 @@ func (g *Gate) ping(kind PingKind, key string, began time.Time, timeout time.Dur
 		}
 		g.waiting.rejectUpTo(began, err)
 	}
+}
+
+// HasRunOut reports whether the time of a ping is over. A connection can notice that a moment before ctx does.
+func HasRunOut(ctx context.Context) bool {
+	deadline, hasDeadline := ctx.Deadline()
+	return ctx.Err() != nil || hasDeadline && !time.Now().Before(deadline)
 }
