@@ -48,6 +48,10 @@ type Config struct {
 	// that the application writes afterwards replace their rows. Without it, the job halts: see ErrEmptied.
 	AcceptEmpty bool
 
+	// AcceptRestored lets the mappings with Take go on by themselves after a restore, as Engine.AcceptRestored does. Entries
+	// that are back in Redis are then written twice. Without it, these mappings halt: see ErrRestored.
+	AcceptRestored bool
+
 	// Label is the name of this process in the status; "" means the host name and the
 	// process ID.
 	Label string

@@ -88,7 +88,10 @@ func newEngine(conn lockkeeper.Conn, s resolvedSink, cfg Config, all route.Route
 		j.Readers = append(j.Readers, &source.Reader{Redis: j.Redis, Mapper: r.Mapper, Cursors: j.Ledger.Cursors()})
 	}
 	e := &Engine{cfg: cfg, conn: conn, job: j, sink: s, self: &reporter{ledger: j.Ledger, scanned: all.Scanned().Names(), changed: make(chan struct{}, 1)}}
-	e.guard = &guard.Guard{Job: j, Database: s.database, AdoptDatabase: cfg.AdoptDatabase, AcceptEmpty: cfg.AcceptEmpty, ReportSoon: e.self.reportSoon}
+	e.guard = &guard.Guard{
+		Job: j, Database: s.database, ReportSoon: e.self.reportSoon,
+		AdoptDatabase: cfg.AdoptDatabase, AcceptEmpty: cfg.AcceptEmpty, AcceptRestored: cfg.AcceptRestored,
+	}
 	e.finder = &scan.Finder{Job: j, Guard: e.guard, CheckDeletes: e.sink.checkDeletes}
 	return e
 }

@@ -24,7 +24,8 @@ var ErrEmptied = guard.ErrEmptied
 
 // ErrRestored means that Redis or the database has gone back in time, for example to a backup. Redis may have entries
 // again that are written, or the database has lost some. So the job takes nothing until Engine.AcceptRestored, or
-// until both fit together again. Mappings without Take go on. The error matches ErrPaused.
+// until both fit together again. Mappings without Take go on. The error matches ErrPaused. If a promoted replica of the
+// database lacks only the last seconds, the job reports a Loss instead.
 var ErrRestored = guard.ErrRestored
 
 // ErrSteppedDown means that the term was asked to end, by StepDown, or because another

@@ -49,6 +49,11 @@ type LoadResult struct {
 	HoldEnded bool     `json:"hold_ended"`         // the job was halted, and goes on now
 	Unloaded  []string `json:"unloaded,omitempty"` // the tables for which the job stays halted
 
+	// Halted says that Redis had lost the job's data. A key that differs from its rows has then changed since the loss.
+	// With GoneBack, it may also have lost a change instead.
+	Halted   bool `json:"halted,omitempty"`
+	GoneBack bool `json:"gone_back,omitempty"`
+
 	// LeftOut has the names of the mappings that need no load, with the reasons.
 	LeftOut map[string]string `json:"left_out,omitempty"`
 
@@ -71,6 +76,7 @@ type Loaded struct {
 
 	Refusal     string       `json:"refusal,omitempty"`     // why no key of the mapping can be loaded
 	Differences []Difference `json:"differences,omitempty"` // some of the keys that differ or can't be loaded
+	Discarded   []Difference `json:"discarded,omitempty"`   // some of the replaced keys, with the values that they had
 }
 
 // IsComplete reports whether nothing is left to decide about the mapping.
@@ -122,10 +128,12 @@ func (e *Engine) Load(ctx context.Context, s *SQL, o LoadOptions) (LoadResult, e
 	found, err := e.reconciler(s.db).Load(ctx, routes, e.loadOptions(s.db, o))
 	return LoadResult{
 		HoldEnded: found.HoldEnded, Unloaded: found.Unloaded, LeftOut: found.LeftOut, Untaken: found.Untaken,
+		Halted: found.IsAfterLoss, GoneBack: found.HasGoneBack,
 		Tables: convertEach(found.Tables, func(t reconcile.Loaded) Loaded {
 			return Loaded{
 				Table: t.Table, Rows: t.Rows, Created: t.Created, Same: t.Same, Differ: t.Differ, Replaced: t.Replaced, Kept: t.Kept,
 				Skipped: t.Skipped, Unloadable: t.Unloadable, Refusal: t.Refusal, Differences: convertEach(t.Differences, exportDifference),
+				Discarded: convertEach(t.Discarded, exportDifference),
 			}
 		}),
 	}, err

@@ -28,8 +28,8 @@ func (w *world) wantLoad(o flush.LoadOptions, holdEnds bool, want flush.Loaded) 
 	w.t.Helper()
 	result := w.load(o)
 	got := result.Tables[0]
-	want.Table, want.Differences = got.Table, got.Differences
-	if result.HoldEnded != holdEnds || !reflect.DeepEqual(got, want) {
+	want.Table, want.Differences, want.Discarded = got.Table, got.Differences, got.Discarded
+	if result.HoldEnded != holdEnds || len(got.Discarded) != min(5, got.Replaced) || !reflect.DeepEqual(got, want) {
 		w.t.Fatalf("the load did %+v\nwant %+v, and that the hold ends: %v", result, want, holdEnds)
 	}
 	return got.Differences

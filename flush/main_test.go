@@ -2,12 +2,27 @@ package flush_test
 
 import (
 	"os"
+	"slices"
 	"testing"
+	"time"
 
 	"github.com/redis/go-redis/v9/logging"
+
+	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/flush"
+	"github.com/lockkeeper/lockkeeper/internal/monitor"
 )
 
 func TestMain(m *testing.M) {
 	logging.Disable() // go-redis logs to standard error when a test stops its server
+	flush.PrintStatus = printStatus
 	os.Exit(m.Run())
+}
+
+func printStatus(s flush.Status, mappings []flush.Mapping) []string {
+	origin := monitor.FlushFile("sim.yaml", time.Second)
+	if !slices.ContainsFunc(mappings, func(m flush.Mapping) bool { return !m.Take }) {
+		origin.Takes = monitor.AllTake
+	}
+	return monitor.StateLines(monitor.NewFlush(origin, "sim", s, lockkeeper.State{Held: true}, time.Now()).States)
 }

@@ -248,6 +248,9 @@ func (s *Session) readBatch(ctx context.Context, beingWritten []string, size int
 	}
 	if errors.Is(err, ErrPaused) {
 		b.stop, err = err, nil
+		if s.consumer != nil && control.HasGoneBack() {
+			_ = s.consumer.LookForMismatches(ctx, control) // only the status needs it, and the next pass tries again
+		}
 	}
 	hasMoreMarks := len(page.Marks) == min(size, MaxBatch)
 	hasManyRows := 2*len(b.Rows) >= min(size, source.MaxItems) // otherwise large values have cut the batch

@@ -88,7 +88,7 @@ func (e *Engine) Begin(ctx context.Context, holder sqlfence.Holder) (*Session, e
 		e.cfg.Trace.Began(term.Epoch())
 	}
 	if e.sink.store != nil && (e.job.Routes.Takes() || c.HasTaken()) {
-		s.consumer = take.NewConsumer(e.job, take.Database{Store: e.sink.store, Check: e.sink.Check, Current: e.sink.database.Current}, term.Epoch())
+		s.consumer = take.NewConsumer(e.job, take.Database{Store: e.sink.store, Check: e.sink.Check, Current: e.sink.database.Current}, term.Epoch(), e.guard.HandleMismatches)
 	}
 	return s, nil
 }

@@ -27,6 +27,7 @@ func failWith(err error) lockkeepertest.Hook {
 // A lonelySink is a database that accepts batches, or does not answer until the call is given up.
 type lonelySink struct {
 	silent bool
+	scan   time.Duration // of its mapping
 	down   atomic.Bool
 	epochs *atomic.Int64
 	calls  atomic.Int64 // to Write
@@ -69,7 +70,7 @@ func runLonely(t *testing.T, conn lockkeeper.Conn, memory *lockkeepertest.Memory
 		t.Fatal(err)
 	}
 	engine, err := New(conn, sink, Config{Job: "job", Logger: log, Mappings: []Mapping{{
-		Keys: "player:{id}", Table: "player",
+		Keys: "player:{id}", Table: "player", Scan: sink.scan,
 		Key: []Column{{Name: "id", Type: Int64}}, Columns: []Column{{Name: "name", Type: Text}},
 	}}})
 	if err != nil {
@@ -167,6 +168,27 @@ func TestOutageLog(t *testing.T) {
 			if n := strings.Count(log.String(), text); n != want {
 				t.Errorf("%q is there %d times, want %d:\n%s", text, n, want, log)
 			}
+		}
+	})
+}
+
+func TestFailedScanLeavesTheStatusWithTheOutage(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		conn := lockkeepertest.NewMemory()
+		defer runLonely(t, conn, lockkeepertest.NewMemory(), &lonelySink{epochs: new(atomic.Int64), scan: time.Minute}, nil)()
+		time.Sleep(time.Second)
+		conn.SetHook(func(ctx context.Context, _ lockkeepertest.Call, _ func() (any, error)) (any, error) {
+			<-ctx.Done()
+			return nil, ctx.Err()
+		})
+		time.Sleep(5 * time.Minute)
+		conn.SetHook(nil)
+		time.Sleep(15 * time.Second) // the requests on their way run out of time
+		observer, _ := NewObserver(conn, "", "job")
+		status, err := observer.Status(t.Context())
+		if err != nil || len(status.Members) != 1 || len(status.Members[0].Scans) != 1 || status.Members[0].Scans[0].Trouble != "" {
+			t.Errorf("the status has %+v: %v", status.Members, err)
 		}
 	})
 }

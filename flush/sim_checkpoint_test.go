@@ -138,7 +138,31 @@ func (w *world) cutDatabase() bool {
 // restoreDatabase brings the backup back in place, with Lockkeeper's own tables. No commit may be on its way.
 func (w *world) restoreDatabase() {
 	w.note("-", databaseRestored, nil)
-	db, b := w.db, w.events.backup
+	w.rollBackDatabase(w.events.backup)
+	if w.takes != nil {
+		w.takes.mayHalt = true
+	}
+}
+
+// failOverToLaggingDatabase promotes a standby that lacks the last second. No operator can bring that back.
+func (w *world) failOverToLaggingDatabase() {
+	if w.db.isAway || !w.cutDatabase() {
+		return
+	}
+	w.backUpDatabase()
+	w.keepBusy()
+	if w.cutDatabase() {
+		w.note("-", databaseLags, nil)
+		if k := w.takes; k != nil && k.wasRestored { // the loss may reach behind an earlier one, and then its size is unknown
+			k.mayHalt = true
+		}
+		w.rollBackDatabase(w.events.backup)
+		w.failOverDatabase()
+	}
+}
+
+func (w *world) rollBackDatabase(b *dbBackup) {
+	db := w.db
 	db.epoch, db.fence, db.owner, db.checkpoint = b.db.epoch, b.db.fence, b.db.owner, b.db.checkpoint
 	db.rows, db.items = b.db.rows, b.db.items
 	w.late = slices.DeleteFunc(w.late, func(r *request) bool { return r.isSQL })

@@ -31,7 +31,7 @@ func (w *world) editFile(event, table string, edit func(m *Mapping)) {
 // deploy starts a worker with a new file. Others keep the old one for some time.
 func (w *world) deploy(event string, file []Mapping) {
 	w.note("-", event, nil)
-	w.events.oldFile, w.events.file = w.events.file, file
+	w.events.oldFile, w.events.file, w.events.wasEdited = w.events.file, file, true
 	w.electAnother()
 }
 

@@ -37,6 +37,9 @@ const (
 	forgetsMarks    flaw = "marks that find no room among the tasks are removed"
 )
 
+// fea1057bde3a lacked this one.
+const ignoresAOF flaw = "a worker does not ask whether Redis has started from its append-only file"
+
 // plantAtStart removes from Redis what a flawed worker would not know when it starts.
 func (w *world) plantAtStart(s *slot) {
 	fields, names := w.redis.Peek(w.keys.Control).Fields, Names(s.cfg.Mappings)
@@ -92,6 +95,7 @@ func TestSimulationFindsFlawsOfEvents(t *testing.T) {
 		{"a snapshot turns rows back", eventWorldsOf("", redisRestored), noCheckpoint, harmed},
 		{"a snapshot turns rows of a mixed job back", eventWorldsOf("views seen", redisRestored), noCheckpoint, harmed},
 		{"a stale replica turns rows back", eventWorldsOf("seen", staleFailover), noCheckpoint, harmed},
+		{"a power cut halts the job", eventWorldsOf("", powerCut), ignoresAOF, needlessHold},
 		{"a failover is not reported", eventWorldsOf("", ordinaryFailover), noCheckpoint, unreported},
 		{"FLUSHDB halts a job that only takes", eventWorldsOf("views", redisEmptied), noCheckpoint, needlessHold},
 		{"a restored database stays behind", eventWorldsOf("", databaseRestored), noCheckpoint, diverged},

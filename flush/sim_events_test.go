@@ -1,7 +1,6 @@
 package flush
 
 import (
-	"context"
 	"math/rand/v2"
 	"slices"
 	"time"
@@ -10,12 +9,12 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/core"
 )
 
-// This file draws the ordinary events of a year in production between the faults of a schedule, and has the operator who
-// deals with them.
+// This file draws the ordinary events of a year in production between the faults of a schedule.
 
 // The events, by their names in the trace.
 const (
 	redisRestarts    = "Redis restarts"
+	powerCut         = "a power cut"
 	redisRestored    = "Redis is restored"
 	redisEmptied     = "Redis is emptied"
 	plannedFailover  = "a planned failover"
@@ -25,6 +24,7 @@ const (
 	databaseAway      = "the database is away"
 	databaseRestored  = "the database is restored"
 	databaseFailsOver = "the database fails over"
+	databaseLags      = "the database fails over, and lacks its last commits"
 	workerWithCopy    = "a worker starts with a copy"
 	jobMoves          = "the job moves to another database"
 
@@ -40,9 +40,9 @@ const (
 )
 
 var (
-	lossesOfRedis  = []string{redisRestored, redisEmptied, ordinaryFailover, staleFailover}
+	lossesOfRedis  = []string{powerCut, redisRestored, redisEmptied, ordinaryFailover, staleFailover}
 	eventsOfMirror = append([]string{
-		redisRestarts, plannedFailover, databaseAway, databaseRestored, databaseFailsOver, workerWithCopy, jobMoves, unrelatedEdit, secondMapping,
+		redisRestarts, plannedFailover, databaseAway, databaseRestored, databaseFailsOver, databaseLags, workerWithCopy, jobMoves, unrelatedEdit, secondMapping,
 	}, lossesOfRedis...)
 	eventsOfTake = append([]string{takeAdded, takeRemoved, addRemoved, wrongKey, jobRenamed, secondJob, marksPileUp}, eventsOfMirror...)
 )
@@ -51,11 +51,14 @@ var (
 var keptApart = map[string][]string{
 	// If both sides go back, neither may know what the other one has lost.
 	databaseRestored: lossesOfRedis,
+	databaseLags:     append([]string{jobMoves}, lossesOfRedis...), // after a move, it may be an old copy
+	// A server starts either from its append-only file or from its snapshot.
+	powerCut: {redisRestored},
 	// Only Redis has the meanings and the location of the database.
 	redisEmptied: {takeAdded, takeRemoved, addRemoved, secondMapping, workerWithCopy, jobMoves},
 	// The second job has no operator, and no backup.
-	jobRenamed: append([]string{databaseRestored, jobMoves}, lossesOfRedis...),
-	secondJob:  append([]string{databaseRestored, jobMoves}, lossesOfRedis...),
+	jobRenamed: append([]string{databaseRestored, databaseLags, jobMoves}, lossesOfRedis...),
+	secondJob:  append([]string{databaseRestored, databaseLags, jobMoves}, lossesOfRedis...),
 	// The simulator has no subscription whose end would call for a scan.
 	marksPileUp: lossesOfRedis,
 }
@@ -73,6 +76,7 @@ type simEvents struct {
 	formerPosition core.Position // the same, when the present server became the primary
 
 	file, oldFile []Mapping
+	wasEdited     bool
 	pausedAt      map[string]uint64 // the tables that an operator has paused, with world.fences at that time
 	copyWorker    *slot
 	otherJob      *slot
@@ -167,6 +171,10 @@ func (w *world) runEvent(kind string) {
 	switch kind {
 	case redisRestarts:
 		w.restartRedis()
+	case powerCut:
+		w.restartFromAOF()
+	case databaseLags:
+		w.failOverToLaggingDatabase()
 	case redisRestored:
 		w.restartFromSnapshot()
 	case redisEmptied:
@@ -251,36 +259,6 @@ func (w *world) runFor(d time.Duration) {
 			w.sleep(min(d, 9*tick))
 		}
 	}
-}
-
-// followStatus is an operator who ends a halt with the command that the status names. It reports whether there was one.
-func (w *world) followStatus() bool {
-	ctx := context.Background()
-	status, _ := w.admin.Status(ctx)
-	switch {
-	case status.Emptied != nil:
-		w.note("-", "the operator accepts the loss", w.admin.AcceptEmpty(ctx))
-		w.noteAcceptance()
-	case !status.Restored.IsZero():
-		w.note("-", "the operator accepts the restore", w.admin.AcceptRestored(ctx))
-		w.noteAcceptance()
-	default:
-		return false
-	}
-	if k := w.takes; k != nil && k.wasRestored {
-		k.isAccepting = true
-	}
-	return true
-}
-
-// noteAcceptance notes that an operator has accepted all losses. An acceptance has only the time of Redis. If that clock
-// has gone back behind the last position, the job halts once more.
-func (w *world) noteAcceptance() {
-	for _, l := range w.events.losses {
-		l.isAccepted = true
-	}
-	w.events.mayHalt, w.emptied = w.now <= w.events.newestPosition.At, false
-	w.saveRedis()
 }
 
 // endEvents gives the workers the time to notice what has happened, and does what the status then asks for.

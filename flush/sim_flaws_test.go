@@ -42,7 +42,7 @@ type scriptEdit struct{ script, old, with string }
 // takeScriptFlaws are those for schedules with takeMappings.
 var takeScriptFlaws = map[flaw][]scriptEdit{
 	noNewestCheck: {{"take", "ARGV[1] then\n  return false\n", "ARGV[1] then\n"}},
-	noParcel:      {{"take", "ARGV[2], parcel,", "ARGV[2], 'list -1\\n',"}},
+	noParcel:      {{"take", "id, parcel,", "id, 'list -1\\n',"}},
 	keepsAmount:   {{"take", "{'SET', key, 0, 'KEEPTTL'}", "{'EXISTS', key}"}},
 	losesTTL:      {{"take", ", 'KEEPTTL'}", "}"}},
 	trimsAll:      {{"take", "if id and (not needed", "if id and group.name == ownGroup and (not needed"}},

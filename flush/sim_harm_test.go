@@ -90,7 +90,7 @@ func (w *world) checkHaltsHaveCauses(script string) {
 		switch {
 		case name == "emptied" && !w.events.mayHalt:
 			w.fail("%s: the job halts, and Redis has lost nothing that calls for it: %s", needlessHold, text)
-		case name == "restored" && (w.takes == nil || !w.takes.wasRestored):
+		case name == "restored" && (w.takes == nil || !w.takes.mayHalt):
 			w.fail("%s without a restore: the position is %q, and the chain %v", needlessHold, w.db.items.position, w.chain())
 		case strings.HasPrefix(name, "pause:") && strings.Contains(text, `"change":`) && !w.events.mayPause:
 			w.fail("%s: a mapping is paused, and no meaning has changed: %s", needlessHold, text)
@@ -106,7 +106,7 @@ func (w *world) checkLossIsReported() {
 	}
 	l := w.events.losses[len(w.events.losses)-1]
 	status, _ := w.admin.Status(context.Background())
-	isReported := slices.ContainsFunc(status.Losses, func(loss Loss) bool { return loss.Kind != ledger.LossOfCommits })
+	isReported := slices.ContainsFunc(status.Losses, func(loss Loss) bool { return loss.Kind != ledger.LossOfCommits && loss.Kind != ledger.LossOfEntries })
 	switch {
 	case l.isAccepted || (w.findReads(l) == nil && !l.isFlush):
 	case w.needsOperator(l) && w.findReads(l) != nil:

@@ -18,6 +18,7 @@ type simServer struct {
 	former     int // the server whose stream of writes it continues
 	startedAt  int64
 	wasReplica bool
+	hasAOF     bool
 	flushes    int
 }
 
@@ -31,6 +32,9 @@ func (w *world) describeRedis() string {
 	}
 	info := fmt.Sprintf("run_id:%016d\r\nmaster_replid:%012d\r\nmaster_replid2:%012d\r\ncluster_enabled:0\r\n", s.number, s.number, s.former)
 	info += fmt.Sprintf("server_time_usec:%d\r\nuptime_in_seconds:%d\r\ntotal_net_repl_input_bytes:%d\r\n", w.now, w.now/1e6-s.startedAt/1e6, received)
+	if s.hasAOF && w.flaw != ignoresAOF {
+		info += "aof_enabled:1\r\n"
+	}
 	if s.flushes > 0 {
 		info += fmt.Sprintf("cmdstat_flushdb:calls=%d,usec=9,usec_per_call=9.00\r\n", s.flushes)
 	}
@@ -99,6 +103,31 @@ func (w *world) restartFromSnapshot() {
 	w.mayCutRedis()
 }
 
+// restartFromAOF cuts the power while the application and the workers are busy. The file lacks what they did last.
+func (w *world) restartFromAOF() {
+	c := w.copyRedis()
+	w.keepBusy()
+	w.note("-", powerCut, nil)
+	w.changeServer(simServer{startedAt: w.now, hasAOF: true}, c.server)
+	mayHalt := w.events.mayHalt
+	w.rollBack(c)
+	w.events.mayHalt = mayHalt
+	clear(w.loaded)
+	w.cutRedis()
+}
+
+// keepBusy lets the application write, and the workers go on for a moment.
+func (w *world) keepBusy() {
+	for range 3 {
+		if w.takes == nil {
+			w.produce(w.truths[w.rng.IntN(len(w.truths))])
+		} else {
+			w.produceItems(&w.takes.mappings[w.rng.IntN(len(w.takes.mappings))])
+		}
+	}
+	w.runFor(6 * tick)
+}
+
 // failOverToStale promotes a replica that has lost its connection some time ago, so that no WAIT has counted it.
 func (w *world) failOverToStale() {
 	w.note("-", staleFailover, nil)
@@ -145,7 +174,7 @@ func (w *world) changeServer(next simServer, kept *memredis.Server) {
 func (w *world) rollBack(c *redisCopy) *redisLoss {
 	w.events.mayHalt = true
 	if k := w.takes; k != nil {
-		k.wasRestored = true
+		k.wasRestored, k.mayHalt = true, true
 		for a, n := range k.written {
 			k.undone[a] += max(0, n-c.written[a])
 		}
@@ -175,7 +204,7 @@ func (w *world) flushRedis() {
 	w.redis.DeleteAll()
 	w.server.flushes++
 	isHarmless := w.admin.job.Routes.OnlyTake() && w.server.number == 1
-	w.events.mayHalt = w.events.mayHalt || !isHarmless
+	w.events.mayHalt = w.events.mayHalt || !isHarmless || w.events.wasEdited // a new worker may have another file than the last one
 	loss := w.noteLoss(0)
 	loss.mustHalt, loss.isFlush = !isHarmless, true
 	if k := w.takes; k != nil {

@@ -54,8 +54,9 @@ func (w *world) runTakes() {
 	for i := 0; i < 2 && w.failure == "" && w.followStatus(); i++ { // the halt of the job may come before that of take
 		w.settleTakes()
 	}
-	if k.isAccepting && w.failure == "" {
-		k.written, k.undone, k.isAccepting, k.wasRestored = w.received(), nil, false, false
+	hasReportedLoss := k.wasRestored && w.redis.Peek(w.keys.Control).Fields["loss:entries"] != ""
+	if (k.isAccepting || hasReportedLoss) && w.failure == "" {
+		k.written, k.undone, k.isAccepting, k.wasRestored, k.mayHalt = w.received(), nil, false, false, false
 		if w.rng.IntN(2) == 0 {
 			w.crashAll()
 		}

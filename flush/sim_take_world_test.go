@@ -48,6 +48,7 @@ type simTakes struct {
 	mayRestore  bool
 	restore     func() // brings back the backup of one side; nil until there is one
 	wasRestored bool
+	mayHalt     bool // the restore may need an operator
 	isAccepting bool // the operator has accepted a restore, so entries from before it may be written twice
 }
 

@@ -34,6 +34,7 @@ type Status struct {
 	Backlogs []Backlog // of the mappings with Take, as the active process reports them; Oldest covers them, Dirty does not
 	Busy     int       // of the entries in Backlogs, those that are taken, and wait for rows that another transaction has locked
 	Restored time.Time // since when the job takes nothing, see ErrRestored; zero if it is not halted
+	Gap      *Gap      // the size of that loss; nil if it is unknown
 
 	Rewriting    bool     // the database has gone back in time, and not all keys are marked again yet
 	Losses       []Loss   // of the last 24 hours, after which the job has gone on
@@ -52,7 +53,7 @@ type Held struct {
 
 // A Loss says that Redis or the database has lost data, and that the job had no reason to halt.
 type Loss struct {
-	Kind string    `json:"kind"` // redis_writes, redis_emptied, database or parked
+	Kind string    `json:"kind"` // redis_writes, redis_emptied, database, entries or parked
 	At   time.Time `json:"at"`   // when a process noticed the last one of this kind, by the clock of Redis
 	Text string    `json:"text"`
 }
@@ -63,6 +64,18 @@ type Emptied struct {
 	Loaded []string  `json:"loaded,omitempty"` // the tables that were loaded since
 
 	GoneBack bool `json:"gone_back,omitempty"` // Redis has older data than the rows, as after a start from a snapshot
+
+	// With GoneBack, these say for how long Redis has lost its writes at most, and about when. They are zero if that is unknown.
+	LostSeconds float64   `json:"lost_seconds,omitempty"`
+	LostAt      time.Time `json:"lost_at,omitzero"`
+}
+
+// A Gap says how far Redis and the database are apart, see ErrRestored.
+type Gap struct {
+	// Older is "database" if that has lost taken entries, and "redis" if that has entries again that are written.
+	Older   string  `json:"older"`
+	Entries int64   `json:"entries"`           // at most so many
+	Seconds float64 `json:"seconds,omitempty"` // they were taken within this time; 0 if that is unknown
 }
 
 // Status reads the state of the job, in one round trip. Any process may call it.
@@ -92,7 +105,8 @@ func (e *Engine) Status(ctx context.Context) (Status, error) {
 	}
 	s.StepDown, _ = c.StepDown()
 	if c.IsOnHold() {
-		s.Emptied = &Emptied{c.HoldSince(), c.LoadedTables(), c.HasGoneBack()}
+		lost, at := c.LostWrites()
+		s.Emptied = &Emptied{c.HoldSince(), c.LoadedTables(), c.HasGoneBack(), lost.Seconds(), at}
 	}
 	if e.sink.Sink == nil && len(s.Members) > 0 {
 		s.Config = slices.MaxFunc(s.Members, func(a, b Member) int { return a.Started.Compare(b.Started) }).Config
@@ -115,6 +129,9 @@ func (e *Engine) Status(ctx context.Context) (Status, error) {
 	}
 	if at := c.RestoredAt(); at > 0 {
 		s.Restored = time.UnixMicro(at).UTC()
+	}
+	if gap := c.Gap(); gap.Older != "" {
+		s.Gap = &Gap{gap.Older, gap.Entries, gap.Lasts.Seconds()}
 	}
 	s.Stranded = max(0, stored.Versions-marks)
 	s.Dirty = marks + s.Unaged + s.Stranded

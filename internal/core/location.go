@@ -1,6 +1,7 @@
 package core
 
 import (
+	"path"
 	"slices"
 	"time"
 )
@@ -11,6 +12,7 @@ import (
 // A Location says where a database is.
 type Location struct {
 	Name     string `json:"name,omitempty"`    // of the database on its server
+	ID       string `json:"id,omitempty"`      // of the database on its server; a new name does not change it
 	Schema   string `json:"schema,omitempty"`  // that has Lockkeeper's own tables; "" if there are none
 	Server   string `json:"server"`            // stays the same through a restart
 	Instance string `json:"instance"`          // differs between any two servers that run at the same time
@@ -29,7 +31,13 @@ func (p Location) String() string {
 }
 
 func (p Location) hasNameOf(other Location) bool {
-	return p.Name == other.Name && (p.Schema == other.Schema || p.Schema == "" || other.Schema == "")
+	return (p.Name == other.Name || p.isRenamed(other)) && (p.Schema == other.Schema || p.Schema == "" || other.Schema == "")
+}
+
+// isRenamed compares the IDs of two databases. A dump or a clone on another server can have the same ID.
+func (p Location) isRenamed(other Location) bool {
+	isSameServer := p.Instance == other.Instance || (p.Server == other.Server && path.Dir(p.Address) == path.Dir(other.Address))
+	return p.ID != "" && p.ID == other.ID && isSameServer
 }
 
 // IsSameInstance reports whether two locations are one database of one running server.
@@ -47,6 +55,8 @@ type Locations struct {
 	Current Location   `json:"current"`          // of the last active worker
 	Others  []Location `json:"others,omitempty"` // that have had the same database: by other addresses, or on other servers
 	Copies  []Location `json:"copies,omitempty"` // that have lacked its writes, or that the job has moved away from
+
+	FailedOverAt int64 `json:"failed_over_at,omitempty"` // when a worker last found a replica in the place of the database, in microseconds
 }
 
 // maxLocations limits each list of Locations.
@@ -67,8 +77,10 @@ func (all Locations) Admits(p Location) bool {
 	case slices.Contains(all.Current.Ancestors, p.Lineage): // a former primary is back, and has not followed the new one
 		return p.Address == all.Current.Address
 	}
+	// The copy of a disk can look like its original after a restart. If one is known, only the address tells them apart.
+	hasTwin := slices.ContainsFunc(all.Copies, func(known Location) bool { return known.Server == p.Server && known.hasNameOf(p) })
 	return all.hasKnown(func(known Location) bool {
-		return p.Server == known.Server || p.Address == known.Address
+		return (p.Server == known.Server && !hasTwin) || p.Address == known.Address
 	})
 }
 
@@ -93,17 +105,20 @@ func (all Locations) hasKnown(matches func(Location) bool) bool {
 	return matches(all.Current) || slices.ContainsFunc(all.Others, matches)
 }
 
-// WithCurrent returns the locations after a worker has become active at one. The job moves there if isAdopted is set, and
-// the server or the name is another one.
-func (all Locations) WithCurrent(p Location, isAdopted bool) Locations {
+// WithCurrent returns the locations after a worker has become active at one. The job moves there if isAdopted is set,
+// unless that is the database that it had.
+func (all Locations) WithCurrent(p Location, isAdopted bool, now time.Time) Locations {
 	former := all.Current
 	switch {
 	case all.IsEmpty():
-	case isAdopted && (p.Server != former.Server || !p.hasNameOf(former)):
+	case isAdopted && !p.isSame(former):
 		all = all.WithCopy(former)
 		all.Others = nil
 	default:
 		all = all.WithOther(former)
+		if p.Server != former.Server && slices.Contains(p.Ancestors, former.Lineage) {
+			all.FailedOverAt = now.UnixMicro()
+		}
 	}
 	all.Current, all.Others, all.Copies = p, without(all.Others, p.isEqual), without(all.Copies, p.isSame)
 	return all

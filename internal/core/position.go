@@ -61,12 +61,13 @@ type Server struct {
 	RunID        string
 	StartedBy    int64  // it has started before this time, in microseconds
 	WasReplica   bool   // since its start
+	HasAOF       bool   // it keeps an append-only file, and so starts from that
 	Stream       string // see Position
 	FormerStream string // that of the primary whose place it has taken
 }
 
 // ServerSections are the sections of INFO that ParseServer needs.
-var ServerSections = []string{"server", "replication", "stats", "memory", "commandstats"}
+var ServerSections = []string{"server", "persistence", "replication", "stats", "memory", "commandstats"}
 
 // ParseServer reads the reply of INFO. now is the time, in microseconds, for a server that does not name its own.
 func ParseServer(info string, now int64) Server {
@@ -74,7 +75,7 @@ func ParseServer(info string, now int64) Server {
 	shorten := func(id string) string { return id[:min(len(id), StreamLength)] }
 	s := Server{
 		Eviction: ParseEviction(info), RunID: fields["run_id"], WasReplica: parseInt(fields["total_net_repl_input_bytes"]) > 0,
-		Stream: shorten(fields["master_replid"]), FormerStream: shorten(fields["master_replid2"]),
+		Stream: shorten(fields["master_replid"]), FormerStream: shorten(fields["master_replid2"]), HasAOF: fields["aof_enabled"] == "1",
 	}
 	if uptime := fields["uptime_in_seconds"]; uptime != "" {
 		now = cmp.Or(parseInt(fields["server_time_usec"]), now)
@@ -83,15 +84,15 @@ func ParseServer(info string, now int64) Server {
 	return s
 }
 
-// HasFailedOver reports whether an ordinary failover explains why the server has the position found, and not the
-// expected one. That needs a replica of the same primary, which lacks only the last seconds. A server that has started
-// from a snapshot can have the ID of its former stream too, so its age counts as well.
-func (s Server) HasFailedOver(found, expected Position) bool {
+// HasLostLastWrites reports whether the server lacks only the last seconds before the expected position, and nothing
+// newer can be had: it is a promoted replica of the same primary, or it has started from its append-only file. A server
+// that has started from a snapshot can have the ID of its former stream too, so its age counts as well.
+func (s Server) HasLostLastWrites(found, expected Position) bool {
 	switch {
 	case found.At < expected.Floor:
 		return false
 	case !s.WasReplica && s.StartedBy > expected.At:
-		return false
+		return s.HasAOF
 	}
 	return s.FormerStream == "" || expected.Stream == "" || s.FormerStream == expected.Stream
 }

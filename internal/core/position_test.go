@@ -27,7 +27,7 @@ func TestFloorKeepsTheLastSeconds(t *testing.T) {
 			expected := history[len(history)-1]
 			for i := len(history) - 2; i >= max(0, len(history)-1200); i-- {
 				lost := expected.At - history[i+1].At
-				if passes := (Server{}).HasFailedOver(history[i], expected); (passes && lost > 3*window) || (!passes && lost < window) {
+				if passes := (Server{}).HasLostLastWrites(history[i], expected); (passes && lost > 3*window) || (!passes && lost < window) {
 					t.Fatalf("writes every %s: a loss of %d µs passes: %v", step, lost, passes)
 				}
 			}
@@ -35,7 +35,7 @@ func TestFloorKeepsTheLastSeconds(t *testing.T) {
 	}
 }
 
-func TestHasFailedOver(t *testing.T) {
+func TestHasLostLastWrites(t *testing.T) {
 	const now = 2000 * 1e6
 	found, expected := Position{At: 1890 * 1e6}, Position{At: 1900 * 1e6, Stream: "aaaaaaaaaaaa"}
 	const promoted, other = "master_replid2:aaaaaaaaaaaaffff\r\n", "master_replid2:0000000000000000\r\n"
@@ -47,7 +47,7 @@ func TestHasFailedOver(t *testing.T) {
 		"uptime_in_seconds:5\r\n":                                             false,
 		"":                                                                    true, // only the size of the loss can decide
 	} {
-		if got := ParseServer(info, now).HasFailedOver(found, expected); got != want {
+		if got := ParseServer(info, now).HasLostLastWrites(found, expected); got != want {
 			t.Errorf("%q: %v, want %v", info, got, want)
 		}
 	}
@@ -60,24 +60,35 @@ func TestLocationsAdmit(t *testing.T) {
 	promoted := Location{Name: "app", Server: "b", Instance: "b1", Address: "replica/app", Lineage: "b", Ancestors: []string{"a"}}
 	rejoined := home
 	rejoined.Instance, rejoined.Ancestors = "a2", []string{"b"}
-	known := Locations{}.WithCurrent(home, false)
+	diskCopy := Location{Name: "app", Server: "a", Instance: "a7", Address: "larger/app", Lineage: "a"}
+	restarted := Location{Name: "app", Server: "a", Instance: "a2", Address: "db/app", Lineage: "a"}
+	now := time.Unix(7, 0)
+	named := Locations{}.WithCurrent(Location{Name: "app", ID: "5", Server: "a", Instance: "a1", Address: "db/app"}, false, now)
+	known := Locations{}.WithCurrent(home, false, now)
 	for name, c := range map[string]struct {
 		all  Locations
 		at   Location
 		want bool
 	}{
-		"a job of a release":         {Locations{}, moved, true},
-		"a restart behind a pooler":  {known, Location{Name: "app", Server: "a", Instance: "a2", Address: "pooler/app"}, true},
-		"a restore at one address":   {known, staging, true},
-		"that has failed a test":     {known.WithCopy(staging), staging, false},
-		"and has passed a later one": {known.WithCopy(staging).WithOther(staging), staging, true},
-		"a promoted replica":         {known, promoted, true},
-		"the former primary":         {known.WithCurrent(promoted, false), home, false},
-		"after it has followed":      {known.WithCurrent(promoted, false), rejoined, true},
-		"a dump on another server":   {known, moved, false},
-		"a dump on the same server":  {known, Location{Name: "staging", Server: "a", Instance: "a1", Address: "db/staging"}, false},
-		"the old one after a move":   {known.WithCurrent(moved, true), home, false},
-		"a flag that stays":          {known.WithCurrent(Location{Name: "app", Server: "a", Instance: "a2", Address: "db/app"}, true), home, true},
+		"a job of a release":          {Locations{}, moved, true},
+		"a restart behind a pooler":   {known, Location{Name: "app", Server: "a", Instance: "a2", Address: "pooler/app"}, true},
+		"a restore at one address":    {known, staging, true},
+		"that has failed a test":      {known.WithCopy(staging), staging, false},
+		"and has passed a later one":  {known.WithCopy(staging).WithOther(staging), staging, true},
+		"a promoted replica":          {known, promoted, true},
+		"the former primary":          {known.WithCurrent(promoted, false, now), home, false},
+		"after it has followed":       {known.WithCurrent(promoted, false, now), rejoined, true},
+		"a dump on another server":    {known, moved, false},
+		"a dump on the same server":   {known, Location{Name: "staging", Server: "a", Instance: "a1", Address: "db/staging"}, false},
+		"the old one after a move":    {known.WithCurrent(moved, true, now), home, false},
+		"the original of a disk copy": {known.WithCurrent(diskCopy, true, now), restarted, false},
+		"by another address":          {known.WithCurrent(diskCopy, true, now), Location{Name: "app", Server: "a", Instance: "a2", Address: "10.0.0.1/app"}, false},
+		"the copy after a restart":    {known.WithCurrent(diskCopy, true, now), Location{Name: "app", Server: "a", Instance: "a8", Address: "larger/app"}, true},
+		"a new name":                  {named, Location{Name: "shop", ID: "5", Server: "a", Instance: "a1", Address: "db/shop"}, true},
+		"a new name and a restart":    {named, Location{Name: "shop", ID: "5", Server: "a", Instance: "a2", Address: "db/shop"}, true},
+		"a template's copy":           {named, Location{Name: "shop", ID: "6", Server: "a", Instance: "a1", Address: "db/shop"}, false},
+		"a renamed clone":             {named, Location{Name: "staging", ID: "5", Server: "a", Instance: "a9", Address: "clone/staging"}, false},
+		"a flag that stays":           {known.WithCurrent(Location{Name: "app", Server: "a", Instance: "a2", Address: "db/app"}, true, now), home, true},
 	} {
 		if got := c.all.Admits(c.at); got != c.want {
 			t.Errorf("%s: %v, want %v", name, got, c.want)

@@ -130,7 +130,7 @@ func TestOverview(t *testing.T) {
 			if !slices.ContainsFunc(o.Locks.List, func(l monitor.Lock) bool { return l.Name == "orders" && l.Holder != nil }) || o.Locks.Held != len(o.Locks.List) {
 				t.Errorf("the locks: %+v", o.Locks)
 			}
-			if o.State != monitor.StateFailed || !o.Redis.Answers || len(o.States) != 2 {
+			if o.State != monitor.StateInactive || !o.Redis.Answers || len(o.States) != 2 {
 				t.Errorf("all: %s, %+v, %+v", o.State, o.States, o.Redis)
 			}
 		})

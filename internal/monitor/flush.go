@@ -38,6 +38,7 @@ type Flush struct {
 	Backlogs []FlushBacklog `json:"backlogs,omitempty"` // of the mappings with take; missing without an active process
 	Busy     int            `json:"busy,omitempty"`     // entries of the backlogs that wait for rows that another transaction has locked
 	Restored time.Time      `json:"restored,omitzero"`  // since when the job takes nothing, because Redis or the database has gone back in time
+	Gap      *flush.Gap     `json:"gap,omitempty"`      // how far they are apart, if that is known
 
 	Rewriting    bool         `json:"rewriting,omitempty"`     // the database has gone back in time, and not all keys are marked again yet
 	Losses       []flush.Loss `json:"losses,omitempty"`        // of the last 24 hours, after which the job has gone on
@@ -132,6 +133,7 @@ func copyFlush(s flush.Status, lock lockkeeper.State, now time.Time) *Flush {
 		Loading:       s.Loading,
 		Polls:         s.Polls,
 		Restored:      s.Restored,
+		Gap:           s.Gap,
 		Rewriting:     s.Rewriting,
 		Losses:        s.Losses,
 		StrandedJobs:  s.StrandedJobs,

@@ -91,8 +91,7 @@ func (s *Flush) describeObstacle(o core.Obstacle) *State {
 	case core.NothingFits:
 		return s.describeNothingFits(s.Scans()[o.Index])
 	}
-	halt := wordsOfHalts[o.Reason]
-	return newState(halt.state, halt.describe(s), halt.waysOut(s.of.Command, s.of.OnlyTakes))
+	return s.describeHalt(o.Reason)
 }
 
 func (s *Flush) describeWorkerTrouble(p *FlushProcess) *State {
@@ -102,69 +101,6 @@ func (s *Flush) describeWorkerTrouble(p *FlushProcess) *State {
 		comfort = ""
 	}
 	return newState(name, fmt.Sprintf("%s says: %s; %s%s", p.Label, text.Line(p.Trouble), comfort, s.Remaining()), do)
-}
-
-// wordsOfHalts has all that people are told about each reason that is a halt.
-var wordsOfHalts = map[core.Reason]struct {
-	state    string
-	describe func(*Flush) string
-	refusal  string // %s is the job
-	waysOut  func(command func(verb string) string, onlyTakes bool) string
-}{
-	core.RedisEmptied:  {StateEmptied, (*Flush).describeEmptied, "Redis has lost the data of %s, and the job changes no row until you decide", waysOutOfEmptied},
-	core.RedisGoneBack: {StateEmptied, (*Flush).describeGoneBack, "Redis has gone back in time, and %s changes no row until you decide", waysOutOfGoneBack},
-	core.Restored:      {StateRestored, (*Flush).describeRestored, "Redis or the database has gone back in time, and %s takes nothing until you decide", waysOutOfRestored},
-}
-
-// ExplainHalt says why a job has halted, and names the commands that end the halt.
-func ExplainHalt(reason core.Reason, job string, command func(verb string) string, onlyTakes bool) string {
-	halt := wordsOfHalts[reason]
-	return fmt.Sprintf(halt.refusal, job) + "; " + halt.waysOut(command, onlyTakes)
-}
-
-func (s *Flush) describeEmptied() string {
-	what := fmt.Sprintf("Redis has lost the job's data (noticed at %s), and the job changes no row until you decide", s.Emptied.Since.Format(time.RFC3339))
-	if len(s.Emptied.Loaded) > 0 {
-		what += "; loaded so far: " + strings.Join(s.Emptied.Loaded, ", ")
-	}
-	if len(s.Backlogs) > 0 && !s.of.OnlyTakes {
-		what += "; if Redis has started from an old snapshot, it may again have counters and queues that are already in the database: remove them first"
-	}
-	return what
-}
-
-func waysOutOfEmptied(command func(verb string) string, onlyTakes bool) string {
-	if onlyTakes {
-		return WayOutOfEmptiedWithTake(command)
-	}
-	return fmt.Sprintf("fill Redis from the rows: %s; or let new keys replace their rows: %s", command("load"), command("resume --accept-empty"))
-}
-
-// WayOutOfEmptiedWithTake says how to end the halt after a loss of Redis's data without writing taken entries twice.
-func WayOutOfEmptiedWithTake(command func(verb string) string) string {
-	return "if Redis has started from an old snapshot, remove the entries that are written already; then, or if all are new, go on: " + command("resume --accept-empty")
-}
-
-func (s *Flush) describeGoneBack() string {
-	what := fmt.Sprintf("Redis has gone back in time, as after a start from a snapshot (noticed at %s); its keys are older than their rows, "+
-		"and the job changes no row until you decide", s.Emptied.Since.Format(time.RFC3339))
-	if len(s.Backlogs) > 0 {
-		what += "; Redis may again have counters and queues that are already in the database: remove them first"
-	}
-	return what
-}
-
-func waysOutOfGoneBack(command func(verb string) string, _ bool) string {
-	return fmt.Sprintf("give the keys the values of their rows: %s; or let the older keys replace their rows: %s",
-		command("load --prefer database"), command("resume --accept-empty"))
-}
-
-func (s *Flush) describeRestored() string {
-	return fmt.Sprintf("Redis or the database has gone back in time (noticed at %s), and the job writes no counters or queues until you decide", s.Restored.Format(time.RFC3339))
-}
-
-func waysOutOfRestored(command func(verb string) string, _ bool) string {
-	return "bring back the newer data; or accept that some entries are written twice or stay lost: " + command("resume --accept-restored")
 }
 
 func (s *Flush) describeForeignLock() *State {

@@ -17,12 +17,8 @@ func TestEveryReasonHasWords(t *testing.T) {
 	}
 	s := NewFlush(FlushFile("p.yaml", 0), "players", status, lockkeeper.State{Held: true}, now)
 	for reason := range core.ReasonCount {
-		_, isListed := wordsOfHalts[reason]
-		if isListed != reason.IsHalt() {
-			t.Fatalf("reason %d: it is a halt: %v, it is in wordsOfHalts: %v", reason, reason.IsHalt(), isListed)
-		}
 		state := s.describeObstacle(core.Obstacle{Reason: reason})
-		if state.Name == "" || state.Text == "" {
+		if state.Name == "" || state.Text == "" || (reason.IsHalt() && len(state.Ways) == 0 && reason != core.Restored) {
 			t.Errorf("reason %d has the state %+v", reason, state)
 		}
 	}

@@ -44,7 +44,7 @@ func TestStatesOfScansAndHolds(t *testing.T) {
 			}
 			o := Overview{Redis: Redis{Answers: true}}
 			o.take("flush", f.Job, f.overviewStates())
-			o.judge()
+			o.judge(nil)
 			verdicts := []Verdict{f.Check(DefaultMaxAge), o.Check()}
 			if slices.ContainsFunc(verdicts, func(v Verdict) bool { return v.OK == c.fails }) {
 				t.Errorf("the job and the overview say %+v, want OK %t", verdicts, !c.fails)
@@ -67,5 +67,43 @@ func TestStatesOfFollow(t *testing.T) {
 		if got := f.States[0].Line() + "; " + f.Following(); got != want {
 			t.Errorf("got  %s\nwant %s", got, want)
 		}
+	}
+}
+
+func TestOverviewPutsTheWorstFirst(t *testing.T) {
+	judge := func(s flush.Status) []State {
+		s.Epoch, s.Members = 1, []flush.Member{{Epoch: 1, Ready: true}}
+		return NewFlush(Origin{}, "job", s, lockkeeper.State{Held: true}, now).States
+	}
+	o := Overview{Redis: Redis{Answers: true}}
+	o.take("schedule", "nightly", []State{{Name: StateFailed, Job: "report", Fails: true}})
+	o.take("flush", "a", judge(flush.Status{Parked: 2}))
+	o.take("flush", "b", judge(flush.Status{Pauses: []flush.Pause{{Table: "player"}}}))
+	o.take("flush", "c", judge(flush.Status{Restored: now}))
+	o.judge(nil)
+	var names []string
+	for _, state := range o.States {
+		names = append(names, state.Name)
+	}
+	if want := []string{StateRestored, StateMapping, StateFailed, StateParked}; !slices.Equal(names, want) {
+		t.Errorf("the states are %q, want %q", names, want)
+	}
+}
+
+func TestAdviceAfterARollbackNamesBothSteps(t *testing.T) {
+	s := flush.Status{
+		Emptied:  &flush.Emptied{Since: now, GoneBack: true, LostSeconds: 12, LostAt: now.Add(-time.Hour)},
+		Restored: now, Gap: &flush.Gap{Older: "redis", Entries: 7},
+	}
+	got := NewFlush(FlushFile("f.yaml", 0), "job", s, lockkeeper.State{Held: true}, now).States[0].Lines(true)[1:]
+	want := []string{
+		"  - first count the keys that differ from their rows, which changes nothing: lockkeeper flush load --prefer database --dry-run -f f.yaml",
+		"  - keep the keys, which discards the writes of up to 12s from the rows, and writes up to 7 taken entries a second time: " +
+			"lockkeeper flush resume --accept-empty -f f.yaml",
+		"  - keep the rows, which discards what the application has written since the loss (about 1h0m0s) to keys that have rows, and writes up to 7 " +
+			"taken entries a second time: lockkeeper flush load --prefer database -f f.yaml and then lockkeeper flush resume --accept-restored -f f.yaml",
+	}
+	if !slices.Equal(got, want) {
+		t.Errorf("the ways on are\n%q, want\n%q", got, want)
 	}
 }

@@ -163,8 +163,7 @@ func (c *Collector) Overview(ctx context.Context) *Overview {
 	for _, f := range o.Flushes {
 		o.take("flush", f.Job, f.overviewStates())
 	}
-	o.States = PutFirst(refusal, o.States)
-	o.judge()
+	o.judge(refusal)
 	o.Changes = c.record.take(o)
 	return o
 }
@@ -236,17 +235,23 @@ func (o *Overview) take(kind, name string, states []State) {
 	}
 }
 
-// judge sorts the states: first an outage of Redis, then failures, then the rest.
-func (o *Overview) judge() {
-	slices.SortStableFunc(o.States, func(a, b State) int {
-		switch {
-		case a.Fails == b.Fails:
-			return 0
-		case a.Fails:
-			return -1
-		}
+// rankOf orders states, the worst first. Parked entries and the failed runs of a job stop no other work.
+func rankOf(s State) int {
+	switch {
+	case s.IsHalt:
+		return 0
+	case s.Fails && s.Name != StateParked && s.Job == "":
 		return 1
-	})
+	case s.Fails:
+		return 2
+	}
+	return 3
+}
+
+// judge sorts the states: first an outage of Redis or its refusal of writes, and then by rankOf.
+func (o *Overview) judge(refusal *State) {
+	slices.SortStableFunc(o.States, func(a, b State) int { return rankOf(a) - rankOf(b) })
+	o.States = PutFirst(refusal, o.States)
 	if !o.Redis.Answers {
 		o.States = append([]State{*newFailure(StateUnreachable, o.Redis.Error, "")}, o.States...)
 	}

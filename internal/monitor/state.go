@@ -15,6 +15,9 @@ type State struct {
 	Text string `json:"text"`         // in a sentence
 	Do   string `json:"do,omitempty"` // what to do; "" is nothing
 
+	// Ways are the ways to end a halt, each with what it discards.
+	Ways []string `json:"ways,omitempty"`
+
 	Fails  bool   `json:"-"` // this state fails a check
 	IsHalt bool   `json:"-"` // a flush has halted until an operator decides about its data
 	Job    string `json:"-"` // the job of the schedule; "" is all jobs
@@ -44,11 +47,23 @@ func (s *State) Line() string {
 	return text.Line(line)
 }
 
+// Lines returns a state as it stands in a list, with a line for each way on.
+func (s State) Lines(isFirst bool) []string {
+	also := "also "
+	if isFirst {
+		also = ""
+	}
+	if s.Ways == nil {
+		return []string{also + s.Line()}
+	}
+	s.Do = ""
+	return strings.Split(WithWays(also+s.Line(), s.Ways...), "\n")
+}
+
 // StateLines returns states as lines for people, the most urgent one first.
-func StateLines(states []State) []string {
-	lines := []string{states[0].Line()}
-	for _, s := range states[1:] {
-		lines = append(lines, "also "+s.Line())
+func StateLines(states []State) (lines []string) {
+	for i, s := range states {
+		lines = append(lines, s.Lines(i == 0)...)
 	}
 	return lines
 }
@@ -79,7 +94,7 @@ type Origin struct {
 
 	interval time.Duration // how long a flush rests when no key waits
 
-	OnlyTakes bool // all mappings in the file of a flush have take, so there is nothing to load
+	Takes Takes // of the mappings in the file of a flush
 }
 
 // ScheduleFile is the origin of a schedule.

@@ -21,8 +21,7 @@ type Flush struct {
 	Job   string
 	Locks *lockkeeper.Client // on the same Redis as the Engine
 
-	// OnlyTakes says that all mappings are known to have take, so there is nothing to load.
-	OnlyTakes bool
+	Takes monitor.Takes
 
 	// Look returns the present state of the job, and of its lock. Its errors are explained
 	// already.
@@ -80,7 +79,7 @@ func (f *Flush) Now(ctx context.Context) (string, error) {
 
 // HaltError returns the refusal for a job that has halted, with the ways to end the halt.
 func (f *Flush) HaltError(reason core.Reason) error {
-	return refuse("%s", monitor.ExplainHalt(reason, f.Job, f.Command, f.OnlyTakes))
+	return refuse("%s", monitor.ExplainHalt(reason, f.Job, f.Command, f.Takes))
 }
 
 // checkHaltToEnd reports whether the job has halted for the reason that an operator accepts. It refuses if the most
@@ -125,7 +124,7 @@ func (f *Flush) AcceptEmpty(ctx context.Context) (string, error) {
 		return "", err
 	}
 	said := f.Job + " goes on with what Redis has now"
-	if !f.OnlyTakes {
+	if f.Takes != monitor.AllTake {
 		said += ": keys that the application writes replace their rows"
 	}
 	if !isHalted {

@@ -5,8 +5,10 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"database/sql"
+	"database/sql/driver"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"net/url"
 	"slices"
@@ -187,6 +189,21 @@ func (d Database) reason(err error) string {
 		return d.reasonOfNetwork(err)
 	}
 	return "the server refuses the connection"
+}
+
+// IsDown reports whether Open has failed for a reason that can pass while the URL stays: the server can't be reached,
+// is starting or stopping, or has no free connection.
+func IsDown(err error) bool {
+	switch ErrorCode(err) {
+	case "57P03", "53300", "1040", "1053":
+		return true
+	case "":
+		isCut := errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, driver.ErrBadConn) || errors.Is(err, mysql.ErrInvalidConn)
+		var failed *net.OpError
+		isOfNetwork := errors.As(err, &failed) && failed.Op != "remote error" // that is a refusal of TLS
+		return isCut || isOfNetwork || errors.As(err, new(*net.DNSError)) || errors.Is(err, context.DeadlineExceeded)
+	}
+	return false
 }
 
 func (d Database) reasonOfNetwork(err error) string {

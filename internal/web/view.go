@@ -65,9 +65,9 @@ func linkOf(s monitor.State) string {
 }
 
 // doOf returns the remedy for a state. It leaves out remedies such as "see ...", since the page
-// shows that already, and those that the link of the state leads to. Only a halt always names its remedies.
+// shows that already, and those that the link of the state leads to. A halt lists its ways instead.
 func doOf(s monitor.State) string {
-	if strings.HasPrefix(s.Do, "see ") || (linkOf(s) != "" && !s.IsHalt) {
+	if strings.HasPrefix(s.Do, "see ") || linkOf(s) != "" || s.Ways != nil {
 		return ""
 	}
 	return s.Do

@@ -94,8 +94,8 @@ type catalogReader interface {
 
 // A Location is a core.Location.
 type Location struct {
-	Name, Schema, Server, Instance, Address, Lineage string
-	Ancestors                                        []string
+	Name, ID, Schema, Server, Instance, Address, Lineage string
+	Ancestors                                            []string
 }
 
 // A typeMatcher relates the types of a mapping to those of the database.

@@ -43,6 +43,9 @@ func (g *Guard) BindDatabase(ctx context.Context, db Database) (ledger.Control, 
 		return c, err
 	}
 	c, err = g.Job.Ledger.BindDatabase(ctx, b)
+	if errors.Is(err, ledger.ErrOutdated) {
+		return g.BindDatabase(ctx, db)
+	}
 	if errors.Is(err, ledger.ErrCopy) {
 		return c, copyError(g.Job.Ledger.KnownLocations(c, b.Identity), *b.Location)
 	}
@@ -61,16 +64,16 @@ func (g *Guard) describeBinding(ctx context.Context, db Database, c ledger.Contr
 	if err != nil {
 		return b, err
 	}
-	b.IsAdopted = g.AdoptDatabase
+	b.IsAdopted, b.HasSeenKeys = g.AdoptDatabase, c.Database() != ""
 	b.IsClaimed, err = g.wasClaimed(ctx, db)
 	if err != nil || !b.IsClaimed || c.Database() != "" {
 		return b, err
 	}
-	verdict, err := g.judgeFlush(ctx, db, c)
-	if verdict.isCopy && !b.IsAdopted {
+	evidence, isCopy, err := g.gatherFlushEvidence(ctx, db, c)
+	if isCopy && !b.IsAdopted {
 		return b, fmt.Errorf("%w: this one (%s) is a copy of it", ErrOtherDatabase, b.Location)
 	}
-	b.IsHarmless = verdict.isHarmless
+	b.Evidence = evidence
 	return b, err
 }
 
@@ -153,6 +156,19 @@ func (g *Guard) recordLocation(ctx context.Context, c ledger.Control, p core.Loc
 		}
 		return all
 	})
+}
+
+// recordCurrentLocation follows a restart or a failover of the active worker's database.
+func (g *Guard) recordCurrentLocation(ctx context.Context, c ledger.Control) (core.Locations, error) {
+	if g.Database.Store == nil {
+		return core.Locations{}, nil
+	}
+	location, err := g.Database.Store.ReadLocation(ctx, c.Locations().Current)
+	if err != nil {
+		return core.Locations{}, err
+	}
+	move := func(all core.Locations) core.Locations { return all.WithCurrent(location, false, c.ReadAt()) }
+	return move(c.Locations()), g.Job.Ledger.EditLocations(ctx, c, move)
 }
 
 const (

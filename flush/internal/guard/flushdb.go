@@ -71,37 +71,30 @@ func (g *Guard) readFlushEvidence(ctx context.Context, c ledger.Control, stored 
 	return describe(c), nil
 }
 
-// A flushVerdict says what missing keys mean for a job.
-type flushVerdict struct {
-	isHarmless bool // the job may go on
-	isCopy     bool // the database is a copy of the one that has worked with this very Redis
-}
-
-// judgeFlush finds missing keys harmless if the job only takes, and FLUSHDB or FLUSHALL has removed them on the very server
-// that the database knows. Another server, or this one after a restart, may have entries that are written already. Unless
-// this process remembers what was erased, that must be what it would write again: otherwise an edit or a pause would go
-// unnoticed.
-func (g *Guard) judgeFlush(ctx context.Context, db Database, c ledger.Control) (v flushVerdict, err error) {
-	if db.Store == nil || !g.Job.Routes.OnlyTake() {
-		return v, nil
+// gatherFlushEvidence finds out whether FLUSHDB or FLUSHALL has removed the job's keys on the very server that the database
+// knows. Unless this process remembers what was erased, that must be what it would write again: otherwise an edit or a pause
+// would go unnoticed. isCopy says that the database is a copy of the one that has worked with this very Redis.
+func (g *Guard) gatherFlushEvidence(ctx context.Context, db Database, c ledger.Control) (e core.LossEvidence, isCopy bool, err error) {
+	e.OnlyTakes = g.Job.Routes.OnlyTake()
+	if db.Store == nil || !e.OnlyTakes { // other jobs store no evidence
+		return e, false, nil
 	}
 	checkpoint, err := db.Store.ReadCheckpoint(ctx, g.Job.Name)
 	if err != nil {
-		return v, err
+		return e, false, err
 	}
 	server, err := g.Job.Ledger.ReadServer(ctx, c, source.OwnSlot)
 	if err != nil || server.Flushes == "" {
-		return v, err
+		return e, false, err
 	}
 	location, err := db.Store.ReadLocation(ctx, core.Location{})
 	before, now := parseFlushEvidence(checkpoint.Server), newFlushEvidence(server, meaning.DescribeWanted(g.Job.Routes), false, location)
 	if err != nil || now.server == "" || now.server != before.server || now.flushes == before.flushes {
-		return v, err
+		return e, false, err
 	}
-	if g.Job.Ledger.RemembersControl() {
-		return flushVerdict{isHarmless: true}, nil
-	}
+	remembers := g.Job.Ledger.RemembersControl()
 	hasMoved := now.byServer != before.byServer && now.byAddress != before.byAddress
 	mayHaveTakenOver := len(location.Ancestors) > 0
-	return flushVerdict{isHarmless: !hasMoved && now.setup == before.setup, isCopy: hasMoved && !mayHaveTakenOver}, nil
+	e.MissingKeys = &core.MissingKeys{AreFlushed: true, IsSetupKnown: remembers || (!hasMoved && now.setup == before.setup)}
+	return e, !remembers && hasMoved && !mayHaveTakenOver, nil
 }

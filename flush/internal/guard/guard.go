@@ -8,6 +8,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/job"
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
+	"github.com/lockkeeper/lockkeeper/internal/core"
 )
 
 // A Guard protects one job. It is safe for concurrent use.
@@ -15,8 +16,8 @@ type Guard struct {
 	Job      *job.Job
 	Database Database // of the workers
 
-	AdoptDatabase, AcceptEmpty bool   // see flush.Config
-	ReportSoon                 func() // tells the other processes of this one
+	AdoptDatabase, AcceptEmpty, AcceptRestored bool   // see flush.Config
+	ReportSoon                                 func() // tells the other processes of this one
 
 	probedSlot atomic.Uint32 // the slot whose witness was probed last
 }
@@ -77,7 +78,7 @@ func (g *Guard) logLosses(c ledger.Control) {
 
 // RequestRewrite records that the database has gone back in time, if the job has keys that it can write again.
 func (g *Guard) RequestRewrite(ctx context.Context) error {
-	if g.Job.Routes.OnlyTake() {
+	if core.JudgeLoss(core.LossEvidence{OnlyTakes: g.Job.Routes.OnlyTake(), LacksCommits: true}) == core.GoOn {
 		return nil
 	}
 	return g.Job.Ledger.RecordRewriteDue(ctx)
@@ -116,17 +117,11 @@ func (g *Guard) ProbeWitnesses(ctx context.Context, c ledger.Control) error {
 func (g *Guard) LogHalt(wasHalted bool, err error) bool {
 	switch {
 	case !wasHalted && errors.Is(err, errGoneBack):
-		g.Job.Log.Error("Redis has gone back in time; the job changes no row until flush load --prefer database gives the keys " +
-			"the values of their rows, or flush resume --accept-empty lets the older keys replace them")
-		return true
-	case !wasHalted && errors.Is(err, ErrEmptied) && g.Job.Routes.OnlyTake():
-		g.Job.Log.Error("Redis has lost the job's data; the job takes nothing until flush resume --accept-empty; " +
-			"if Redis has started from an old snapshot, first remove the entries that are written already; " +
-			"the job may have forgotten its pauses and what its keys mean, so also check any recent edit of the mappings")
+		g.Job.Log.Error("Redis has gone back in time; the job changes no row until you decide; flush status lists the ways on")
 		return true
 	case !wasHalted && errors.Is(err, ErrEmptied):
-		g.Job.Log.Error("Redis has lost the job's data; the job changes no row until flush load fills Redis from the rows, " +
-			"or flush resume --accept-empty lets new keys replace them")
+		g.Job.Log.Error("Redis has lost the job's data; the job changes no row until you decide; flush status lists the ways on; " +
+			"the job may have forgotten its pauses and what its keys mean, so also check any recent edit of the mappings")
 		return true
 	case wasHalted && err == nil:
 		g.Job.Log.Info("the halt has ended")
@@ -160,13 +155,12 @@ func (g *Guard) IsEmptied(ctx context.Context, db Database) (bool, error) {
 // IsLost reports whether Redis has lost the job's own keys, and no process has dealt with that yet.
 func (g *Guard) IsLost(ctx context.Context, db Database, c ledger.Control) (bool, error) {
 	claimed, err := g.wasClaimed(ctx, db)
+	if err != nil || !claimed || c.Database() != "" {
+		return false, err
+	}
+	evidence, _, err := g.gatherFlushEvidence(ctx, db, c)
 	if err != nil {
 		return false, err
 	}
-	isLost, err := g.Job.Ledger.IsLost(ctx, c, claimed)
-	if !isLost {
-		return false, err
-	}
-	verdict, err := g.judgeFlush(ctx, db, c)
-	return !verdict.isHarmless, err
+	return g.Job.Ledger.IsLost(ctx, c, claimed, evidence)
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
 	"github.com/lockkeeper/lockkeeper/flush/internal/meaning"
@@ -14,19 +15,10 @@ import (
 
 // A rollback is a server that lacks the position that it should have.
 type rollback struct {
-	slot            int // of its anchor, or source.OwnSlot
-	found, expected core.Position
-	verdict         verdict
+	core.Rollback
+	slot    int // of its anchor, or source.OwnSlot
+	verdict core.Verdict
 }
-
-// A verdict says what a rollback means for the job.
-type verdict int
-
-const (
-	isExcused  verdict = iota // an operator has accepted it, or only the anchor is gone
-	isReported                // the job goes on
-	mustHalt
-)
 
 // findRollbacks compares the servers with the position that the database has, and with the anchors. It leaves a primary
 // that does not answer to the batches that need it.
@@ -35,39 +27,40 @@ func (g *Guard) findRollbacks(ctx context.Context, c ledger.Control, written cor
 	for _, slot := range slices.Sorted(maps.Keys(anchors)) {
 		found, err := g.Job.Ledger.ReadAnchor(ctx, slot)
 		if err == nil && found.IsBehind(anchors[slot]) {
-			list = append(list, rollback{slot: slot, found: found, expected: anchors[slot]})
+			list = append(list, rollback{slot: slot, Rollback: core.Rollback{Found: found, Expected: anchors[slot], IsOfAnchor: true}})
 		}
 	}
 	if c.Position().IsBehind(written) {
-		list = append(list, rollback{slot: source.OwnSlot, found: c.Position(), expected: written})
+		list = append(list, rollback{slot: source.OwnSlot, Rollback: core.Rollback{Found: c.Position(), Expected: written}})
 	}
-	for i := 0; i < len(list) && err == nil; i++ {
-		list[i].verdict, err = g.judgeRollback(ctx, c, list[i])
+	for i := range list {
+		r := &list[i]
+		r.IsAccepted = c.AcceptedAt() > r.Expected.At
+		if !r.IsOfAnchor { // after a loss, the hash control has no position until the next batch
+			r.Found.At = max(r.Found.At, c.AcceptedAt())
+		}
+		r.Server, err = g.Job.Ledger.ReadServer(ctx, c, r.slot)
+		if err != nil {
+			return nil, err
+		}
+		needsLoad := slices.ContainsFunc(g.Job.Routes, (*route.Route).NeedsLoad) || meaning.WouldChange(c, g.Job.Routes)
+		r.verdict = core.JudgeLoss(core.LossEvidence{NeedsLoad: needsLoad, Rollback: &r.Rollback})
 	}
-	return list, err
+	return list, nil
 }
 
-func (g *Guard) judgeRollback(ctx context.Context, c ledger.Control, r rollback) (verdict, error) {
-	if c.AcceptedAt() > r.expected.At {
-		return isExcused, nil
+// describeLostWrites returns the report of a rollback that halts nothing.
+func describeLostWrites(r *core.Rollback) string {
+	size := ""
+	if lost := r.Lost(); lost > 0 {
+		size = ", those of at most " + (lost.Truncate(time.Second) + time.Second).String()
 	}
-	server, err := g.Job.Ledger.ReadServer(ctx, c, r.slot)
-	isKeyGone := r.slot != source.OwnSlot && r.found == core.Position{}
-	switch {
-	case err != nil:
-		return mustHalt, err
-	case isKeyGone && (server.MayLoseAnyKey() || !server.MayHaveRestartedSince(r.expected.At)) && server.Stream == r.expected.Stream:
-		return isExcused, nil // it was evicted or deleted; the witnesses show whether all keys are gone
-	case server.HasFailedOver(r.found, r.expected):
-		return isReported, nil
-	case !slices.ContainsFunc(g.Job.Routes, (*route.Route).NeedsLoad) && !meaning.WouldChange(c, g.Job.Routes): // an edit may be undone
-		return isReported, nil
-	}
-	return mustHalt, nil
+	return "Redis has lost its last writes" + size + ", as in a failover or a power cut; " +
+		"the job goes on, and some rows are newer than their keys until these change"
 }
 
 func findHalt(list []rollback) int {
-	return slices.IndexFunc(list, func(r rollback) bool { return r.verdict == mustHalt })
+	return slices.IndexFunc(list, func(r rollback) bool { return r.verdict == core.HaltJob })
 }
 
 // haltForRollbacks halts the job if one of the rollbacks calls for it, and returns the hash control as it is afterwards.
@@ -82,14 +75,14 @@ func (g *Guard) haltForRollbacks(ctx context.Context, c ledger.Control, list []r
 			return after, err
 		}
 	}
-	after, err := g.Job.Ledger.HoldForRollback(ctx, c, list[first].expected)
+	after, err := g.Job.Ledger.HoldForRollback(ctx, c, &list[first].Rollback)
 	if err != nil || !after.IsOnHold() {
 		return after, err
 	}
 	if c.HasWitnesses() {
 		err = g.markLostPrimaries(ctx, c, list)
 	}
-	if last := list[len(list)-1]; err == nil && last.slot == source.OwnSlot && last.verdict == mustHalt {
+	if last := list[len(list)-1]; err == nil && last.slot == source.OwnSlot && last.verdict == core.HaltJob {
 		err = g.Job.Ledger.ForgetDigests(ctx) // they have gone back too, and no longer describe the rows
 	}
 	return after, err
@@ -102,7 +95,7 @@ func (g *Guard) markLostPrimaries(ctx context.Context, c ledger.Control, list []
 	isControlLost := false
 	for _, r := range list {
 		switch {
-		case r.verdict != mustHalt:
+		case r.verdict != core.HaltJob:
 		case r.slot == source.OwnSlot:
 			isControlLost = true
 			isLost[layout[core.Slot(g.Job.Keys.Control)]] = true

@@ -162,7 +162,7 @@ func (t *Tracker) Compare(ctx context.Context, c ledger.Control, isFirst bool) e
 		t.epoch = max(t.epoch, c.Position().Epoch)
 		err = t.readStream(ctx, c)
 	} else {
-		err = t.recordLocation(ctx, c)
+		_, err = t.guard.recordCurrentLocation(ctx, c)
 	}
 	if err != nil {
 		return err
@@ -257,15 +257,6 @@ func (t *Tracker) writeCheckpoint(ctx context.Context, known int64, next dialect
 	return stored, t.store.AdvanceCheckpoint(ctx, j.Name, 0, next)
 }
 
-// recordLocation follows a restart or a failover of the database.
-func (t *Tracker) recordLocation(ctx context.Context, c ledger.Control) error {
-	location, err := t.store.ReadLocation(ctx, c.Locations().Current)
-	if err != nil {
-		return err
-	}
-	return t.guard.Job.Ledger.EditLocations(ctx, c, func(all core.Locations) core.Locations { return all.WithCurrent(location, false) })
-}
-
 // compareServers halts the job, or moves the servers that lack their positions on.
 func (t *Tracker) compareServers(ctx context.Context, c ledger.Control) error {
 	g := t.guard
@@ -277,9 +268,8 @@ func (t *Tracker) compareServers(ctx context.Context, c ledger.Control) error {
 		_, err := g.haltForRollbacks(ctx, c, list)
 		return err
 	}
-	if slices.ContainsFunc(list, func(r rollback) bool { return r.verdict == isReported }) {
-		err := g.Job.Ledger.RecordLoss(ctx, ledger.LossOfWrites, "Redis has lost its last writes, as in a failover; "+
-			"the job goes on, and some rows are newer than their keys until these change")
+	if i := slices.IndexFunc(list, func(r rollback) bool { return r.verdict == core.Report }); i >= 0 {
+		err := g.Job.Ledger.RecordLoss(ctx, ledger.LossOfWrites, describeLostWrites(&list[i].Rollback))
 		if err != nil {
 			return err
 		}
@@ -287,7 +277,7 @@ func (t *Tracker) compareServers(ctx context.Context, c ledger.Control) error {
 	anchors := make(map[int]core.Position)
 	for _, r := range list {
 		next, _, err := g.Job.Ledger.AdvancePosition(ctx, ledger.Advance{
-			Slot: r.slot, Epoch: max(t.epoch, r.expected.Epoch), Expected: r.expected, After: c.AcceptedAt(), IsForced: true,
+			Slot: r.slot, Epoch: max(t.epoch, r.Expected.Epoch), Expected: r.Expected, After: c.AcceptedAt(), IsForced: true,
 		})
 		if err != nil {
 			return err

@@ -38,7 +38,7 @@ const (
 	fieldProved     = "proved:"    // with the name of a mapping: a hash of the settings with which it has written its rows
 	fieldEntries    = "entries"    // the EntryCount
 	fieldRestored   = "restored"   // when a worker found that Redis or the database has gone back in time
-	fieldGeneration = "generation" // when an operator has last accepted that, or a loss
+	fieldGeneration = "generation" // when that, or a loss, was last accepted
 	fieldRequests   = "requests"   // any text: a new one says that there are requests for parked entries
 	fieldRewrite    = "rewrite"    // any text: a new one makes the worker forget which items it has written
 
@@ -51,13 +51,18 @@ const (
 	fieldLocations  = "locations"   // see Locations
 	fieldChallenge  = "challenge"   // see Challenge
 	fieldAnswer     = "answer"
-	fieldMeanings   = "meanings"         // see Meanings
-	fieldAcceptance = "accepted-change:" // with the name of a mapping: see AcceptedChange
-	fieldStranded   = "stranded"         // see StrandedJobs
+	fieldGap        = "gap"                 // see Gap
+	fieldReported   = "reported-generation" // the last generation that a worker has begun, see ReportGap
+	fieldMeanings   = "meanings"            // see Meanings
+	fieldAcceptance = "accepted-change:"    // with the name of a mapping: see AcceptedChange
+	fieldStranded   = "stranded"            // see StrandedJobs
 )
 
 // watched are the fields on which the decisions of update depend.
-var watched = []string{fieldPause, fieldDatabase, fieldHold, fieldAccepted, fieldWitnesses, fieldLoad, fieldLoaded, fieldScan, fieldLocations, fieldChallenge}
+var watched = []string{
+	fieldPause, fieldDatabase, fieldHold, fieldAccepted, fieldAcceptedAt, fieldGeneration, fieldWitnesses, fieldLoad, fieldLoaded, fieldScan,
+	fieldLocations, fieldChallenge,
+}
 
 // Control is the hash control at one moment.
 type Control struct {

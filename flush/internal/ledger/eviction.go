@@ -26,18 +26,10 @@ func (l *Ledger) readEvictionAt(ctx context.Context, key string) (e core.Evictio
 	return core.ParseEviction(info), info != "", err
 }
 
-// findEvictedControl returns the hash control as this process has last read it, if it is missing only because it
-// was evicted. Another process can't know whether the hash had a halt or a pause, so it gets nil.
-func (l *Ledger) findEvictedControl(ctx context.Context) (*Control, error) {
-	last := l.lastControl.Load()
-	if last == nil {
-		return nil, nil
-	}
+// isControlEvicted reports whether the hash control is missing only because it was evicted. last is its last known state.
+func (l *Ledger) isControlEvicted(ctx context.Context, last Control) (bool, error) {
 	e, _, err := l.ReadEviction(ctx, source.OwnSlot)
-	if err != nil || !e.MayLoseAnyKey() || !e.IsNearlyFull || !e.HasOnlyEvicted(last.harmlessFlushes()...) {
-		return nil, err
-	}
-	return last, nil
+	return e.MayLoseAnyKey() && e.IsNearlyFull && e.HasOnlyEvicted(last.harmlessFlushes()...), err
 }
 
 // harmlessFlushes returns core.Eviction.Flushes of each primary, from the time when the witnesses were written.

@@ -42,14 +42,25 @@ func (l *Ledger) ExcludeOldVersions(ctx context.Context, seen Control, excludes 
 	return err
 }
 
-// IsLost reports whether Redis has lost the job's own keys, and no process has dealt with that yet. claimed
-// says whether the database has a claim of the job.
-func (l *Ledger) IsLost(ctx context.Context, c Control, claimed bool) (bool, error) {
+// IsLost reports whether Redis has lost the job's own keys so that the job has to halt, and no process has dealt with
+// that yet. e is what the caller knows about missing keys.
+func (l *Ledger) IsLost(ctx context.Context, c Control, claimed bool, e core.LossEvidence) (bool, error) {
 	if !c.isMissing(claimed) {
 		return false, nil
 	}
-	evicted, err := l.findEvictedControl(ctx)
-	return err == nil && (evicted == nil || evicted.IsOnHold()), err
+	verdict, last, err := l.judgeMissingControl(ctx, e)
+	return err == nil && (verdict == core.HaltJob || (verdict == core.GoOn && last.IsOnHold())), err
+}
+
+// judgeMissingControl returns the verdict, and the hash control as this process has last read it.
+func (l *Ledger) judgeMissingControl(ctx context.Context, e core.LossEvidence) (verdict core.Verdict, last Control, err error) {
+	missing := *cmp.Or(e.MissingKeys, &core.MissingKeys{})
+	e.MissingKeys = &missing
+	if remembered := l.lastControl.Load(); remembered != nil { // another process can't know whether the hash had a halt or a pause
+		last = *remembered
+		missing.AreEvicted, err = l.isControlEvicted(ctx, last)
+	}
+	return core.JudgeLoss(e), last, err
 }
 
 func (c Control) isMissing(claimed bool) bool {
@@ -58,23 +69,22 @@ func (c Control) isMissing(claimed bool) bool {
 
 // recoverControl gives a missing hash control its fields back if it was evicted, and otherwise begins a hold, unless the
 // loss is harmless.
-func (l *Ledger) recoverControl(ctx context.Context, c Control, isHarmless bool) error {
-	evicted, err := l.findEvictedControl(ctx)
-	switch last := cmp.Or(l.lastControl.Load(), &Control{}); {
+func (l *Ledger) recoverControl(ctx context.Context, c Control, e core.LossEvidence) error {
+	switch verdict, last, err := l.judgeMissingControl(ctx, e); {
 	case err != nil:
 		return err
-	case evicted != nil:
-		c.restoreFields(*evicted, "")
+	case verdict == core.GoOn:
+		c.restoreFields(last, "")
 		c.acceptPositions()
-	case isHarmless:
-		c.restoreFields(*last, fieldMeanings, fieldMappings, fieldTablePause, fieldFound, fieldProved, fieldFits)
+	case verdict == core.Report:
+		c.restoreFields(last, fieldMeanings, fieldMappings, fieldTablePause, fieldFound, fieldProved, fieldFits)
 		if last.IsPaused() {
 			c.fields[fieldPause] = last.fields[fieldPause]
 		}
 		c.acceptFlush()
 	default:
-		c.restoreFields(*last, fieldMeanings)
-		c.beginHold(0)
+		c.restoreFields(last, fieldMeanings)
+		c.beginHold(holdRecord{})
 	}
 	return nil
 }
@@ -101,12 +111,16 @@ func (c Control) acceptFlush() {
 
 // A Binding says to which database a worker wants to bind the job.
 type Binding struct {
-	Identity   string
-	Location   *core.Location // nil if the sink does not know it
-	IsClaimed  bool           // the database has a claim of the job
-	IsAdopted  bool           // it may replace another one
-	IsHarmless bool           // the job may go on if its keys are lost, see acceptFlush
+	Identity    string
+	Location    *core.Location    // nil if the sink does not know it
+	IsClaimed   bool              // the database has a claim of the job
+	IsAdopted   bool              // it may replace another one
+	Evidence    core.LossEvidence // for the case that the job's keys are missing
+	HasSeenKeys bool              // they were not, so Evidence is empty
 }
+
+// ErrOutdated means that Redis has lost the job's keys since a Binding was made.
+var ErrOutdated = errors.New("flush: Redis has just lost the job's keys")
 
 // ErrCopy means that BindDatabase has refused a location.
 var ErrCopy = errors.New("the database is a copy")
@@ -117,7 +131,10 @@ func (l *Ledger) BindDatabase(ctx context.Context, b Binding) (Control, error) {
 	return l.update(ctx, func(c Control) error {
 		locations := l.KnownLocations(c, b.Identity)
 		if c.isMissing(b.IsClaimed) {
-			if err := l.recoverControl(ctx, c, b.IsHarmless); err != nil {
+			if b.HasSeenKeys {
+				return ErrOutdated
+			}
+			if err := l.recoverControl(ctx, c, b.Evidence); err != nil {
 				return err
 			}
 		}
@@ -127,7 +144,7 @@ func (l *Ledger) BindDatabase(ctx context.Context, b Binding) (Control, error) {
 		switch {
 		case b.Location == nil || c.Database() != b.Identity:
 		case b.IsAdopted || locations.Admits(*b.Location):
-			c.setLocations(locations.WithCurrent(*b.Location, b.IsAdopted))
+			c.setLocations(locations.WithCurrent(*b.Location, b.IsAdopted, c.ReadAt()))
 		default:
 			return ErrCopy
 		}
@@ -141,7 +158,10 @@ type holdRecord struct {
 	By     string    `json:"by"`
 	Since  time.Time `json:"since"`
 
-	Lacks int64 `json:"lacks,omitempty"` // if Redis has gone back in time, the time of the position that it lacks
+	// These are set if Redis has gone back in time.
+	Lacks  int64         `json:"lacks,omitempty"`   // the time of the position that it lacks
+	Lost   time.Duration `json:"lost,omitempty"`    // see core.Rollback.Lost
+	LostAt int64         `json:"lost_at,omitempty"` // about when it has begun to take writes again
 }
 
 const holdReason = "Redis has lost the job's data; run flush load or flush resume --accept-empty, with a version that has them"
@@ -151,18 +171,19 @@ func (c Control) hold() (record holdRecord) {
 	return record
 }
 
-func (c Control) beginHold(lacks int64) {
-	text, _ := json.Marshal(holdRecord{holdReason, "lockkeeper", c.ReadAt(), lacks}) // it has only texts and a valid time
+func (c Control) beginHold(record holdRecord) {
+	record.Reason, record.By, record.Since = holdReason, "lockkeeper", c.ReadAt()
+	text, _ := json.Marshal(record) // it has only texts and a valid time
 	c.fields[fieldHold] = cmp.Or(c.fields[fieldHold], string(text))
 	c.fields[fieldPause] = cmp.Or(c.fields[fieldPause], c.fields[fieldHold])
 }
 
 // HoldForRollback begins a hold because a server lacks a position. It does nothing if an operator has accepted a loss
 // since seen was read.
-func (l *Ledger) HoldForRollback(ctx context.Context, seen Control, lacks core.Position) (Control, error) {
+func (l *Ledger) HoldForRollback(ctx context.Context, seen Control, r *core.Rollback) (Control, error) {
 	return l.update(ctx, func(c Control) error {
 		if c.AcceptedAt() == seen.AcceptedAt() && c.Database() != "" {
-			c.beginHold(max(1, lacks.At))
+			c.beginHold(holdRecord{Lacks: max(1, r.Expected.At), Lost: r.Lost(), LostAt: min(c.now, max(r.Expected.At, r.Server.StartedBy))})
 		}
 		return nil
 	})
@@ -189,6 +210,16 @@ func (c Control) HasGoneBack() bool { return c.IsOnHold() && c.hold().Lacks != 0
 
 // HoldSince returns when the hold began.
 func (c Control) HoldSince() time.Time { return c.hold().Since }
+
+// LostWrites returns for how long Redis has lost its writes at most, and about when that has ended. They are zero unless
+// Redis has gone back in time, and they are known.
+func (c Control) LostWrites() (lost time.Duration, at time.Time) {
+	record := c.hold()
+	if record.LostAt > 0 {
+		at = time.UnixMicro(record.LostAt).UTC()
+	}
+	return record.Lost, at
+}
 
 // AcceptLoss ends a hold and a load, and accepts a loss that no worker has noticed yet. An operator also accepts that
 // entries are written twice after a rollback.

@@ -15,6 +15,7 @@ const (
 	LossOfWrites  = "redis_writes"
 	LossOfKeys    = "redis_emptied"
 	LossOfCommits = "database"
+	LossOfEntries = "entries"
 	LossOfParked  = "parked"
 )
 

@@ -8,9 +8,11 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
+	"github.com/lockkeeper/lockkeeper/internal/core"
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
@@ -23,7 +25,8 @@ var (
 	untakenScript = loadScript("untaken")
 )
 
-// A ParcelID is a generation, a dash and a random text. The generation is Control.Generation at the time of the take.
+// A ParcelID is a generation, a dash, a random text and the stamp of core.StampBatch. The generation is
+// Control.Generation at the time of the take. An ID has up to 74 bytes, so that a position fits into its column.
 type ParcelID string
 
 // NoParcel comes before the first parcel of a slot.
@@ -45,7 +48,9 @@ type Pick struct {
 type Take struct {
 	Slot       int
 	After      ParcelID // the newest parcel of the slot
+	Written    ParcelID // the one that the database has before the new one; After, unless a mismatch was accepted
 	Generation int64
+	Now        time.Time // by the clock of Redis
 	Mapper     *rows.Mapper
 	Oldest     string // the end of a list
 	Group      string // the consumer group of a stream whose acknowledged entries are left out
@@ -81,9 +86,8 @@ func (l *Ledger) TakeParcels(ctx context.Context, takes []*Take, budget *source.
 		calls := make([]source.Call, len(shares))
 		for i, share := range shares {
 			t := takes[share.Index]
-			id := ParcelID(strconv.FormatInt(max(t.Generation, t.After.Generation()), 10) + "-" + rand.Text()[:16])
-			results[share.Index].ID = id
-			calls[i] = l.takeCall(t, id, share)
+			id := strconv.FormatInt(max(t.Generation, t.After.Generation()), 10) + "-" + rand.Text()[:12]
+			calls[i] = l.takeCall(t, ParcelID(core.StampBatch(id, string(t.Written), t.Now)), share)
 		}
 		return l.redis.EvalReplicated(ctx, takeScript, parcelsScript, calls)
 	}, countedBytes)
@@ -117,7 +121,7 @@ func (l *Ledger) takeCall(t *Take, id ParcelID, share source.Share) source.Call 
 }
 
 // takeReplyLength is how many values take.lua returns if it has looked at the keys.
-const takeReplyLength = 7
+const takeReplyLength = 8
 
 func countedBytes(reply any) int {
 	if v, _ := reply.([]any); len(v) == takeReplyLength {
@@ -137,8 +141,9 @@ func (t *Taken) parse(reply any) (err error) {
 		return source.UnexpectedReply(reply)
 	}
 	parcel, _ := v[0].(string)
+	id, _ := v[7].(string)
 	*t = Taken{
-		ID: t.ID, Bytes: len(parcel), Done: parseCount(v[1]), Left: parseCount(v[2]), Misfits: script.Texts(v[3]),
+		ID: ParcelID(id), Bytes: len(parcel), Done: parseCount(v[1]), Left: parseCount(v[2]), Misfits: script.Texts(v[3]),
 		Idle: parseCount(v[4]), Holder: script.Texts(v[5]),
 	}
 	if parcel != "" {
@@ -290,42 +295,6 @@ func (l *Ledger) ReadParcels(ctx context.Context, parcels []ParcelRef) (map[Parc
 		parcels = later
 	}
 	return items, nil
-}
-
-// Generation returns a number that grows whenever an operator accepts that Redis or the database has lost data.
-func (c Control) Generation() int64 { return script.Number(c.fields[fieldGeneration]) }
-
-func (c Control) beginGeneration() {
-	c.fields[fieldGeneration], c.fields[fieldRestored] = strconv.FormatInt(max(c.now, c.Generation()+1), 10), ""
-}
-
-// AcceptRestored begins a new generation. It also ends the hold after a rollback of Redis.
-func (l *Ledger) AcceptRestored(ctx context.Context) error {
-	_, err := l.update(ctx, func(c Control) error {
-		c.beginGeneration()
-		if c.HasGoneBack() {
-			c.acceptLoss()
-		}
-		return nil
-	})
-	return err
-}
-
-// RestoredAt returns when a worker found that a chain lacks the database's position, in microseconds, or 0.
-func (c Control) RestoredAt() int64 { return script.Number(c.fields[fieldRestored]) }
-
-// RecordRestored sets or clears RestoredAt, unless a new generation has begun, or Redis was emptied, since seen was read.
-func (l *Ledger) RecordRestored(ctx context.Context, seen Control, isRestored bool) error {
-	since := ""
-	if isRestored {
-		since = cmp.Or(seen.fields[fieldRestored], strconv.FormatInt(seen.now, 10))
-	}
-	if since == seen.fields[fieldRestored] {
-		return nil
-	}
-	expected := []string{fieldGeneration, seen.fields[fieldGeneration], fieldDatabase, seen.fields[fieldDatabase]}
-	_, _, err := l.swapFields(ctx, expected, []string{fieldRestored, since})
-	return err
 }
 
 // HasTaken reports whether the job may have parcels, or entries that are parked in the database.

@@ -117,7 +117,11 @@ func (l *Ledger) AdvancePosition(ctx context.Context, a Advance) (core.Position,
 
 // AcceptedAt returns when an operator has last accepted that Redis lacks writes, in microseconds, or 0.
 func (c Control) AcceptedAt() int64 {
-	return max(c.Generation(), script.Number(c.fields[fieldAcceptedAt]))
+	at := script.Number(c.fields[fieldAcceptedAt])
+	if c.fields[fieldGeneration] == c.fields[fieldReported] {
+		return at
+	}
+	return max(c.Generation(), at)
 }
 
 // acceptPositions excuses all positions up to now. The clock may have gone back since the one that began a hold.

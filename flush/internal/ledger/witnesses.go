@@ -124,7 +124,7 @@ func (c Control) HasWitnesses() bool { return c.fields[fieldWitnesses] != "" }
 func (l *Ledger) HoldForWitness(ctx context.Context, seen Control) (Control, error) {
 	return l.update(ctx, func(c Control) error {
 		if c.fields[fieldWitnesses] == seen.fields[fieldWitnesses] {
-			c.beginHold(0)
+			c.beginHold(holdRecord{})
 			c.fields[fieldLoaded] = ""
 		}
 		return nil
@@ -137,16 +137,14 @@ func (l *Ledger) MarkSlotsLost(ctx context.Context, slots []uint16) error {
 	return err
 }
 
-// handleLostSlot calls HoldForWitness, unless the job only takes and the server of the slot was emptied while it ran.
+// handleLostSlot halts the job, or reports the loss.
 func (l *Ledger) handleLostSlot(ctx context.Context, seen Control, slot uint16, onlyTakes bool) (Control, error) {
-	if !onlyTakes {
-		return l.HoldForWitness(ctx, seen)
-	}
 	e, err := l.askPrimary(ctx, slot)
-	switch {
-	case err != nil:
+	if err != nil {
 		return seen, err
-	case e.Flushes == "" || slices.Contains(seen.harmlessFlushes(), e.Flushes):
+	}
+	missing := core.MissingKeys{AreFlushed: e.Flushes != "" && !slices.Contains(seen.harmlessFlushes(), e.Flushes), IsSetupKnown: true}
+	if core.JudgeLoss(core.LossEvidence{OnlyTakes: onlyTakes, MissingKeys: &missing}) == core.HaltJob {
 		return l.HoldForWitness(ctx, seen)
 	}
 	return l.update(ctx, func(c Control) error {

@@ -47,6 +47,7 @@ type otherJob struct {
 	hasLeftEntries bool // it has taken entries that are not written, or are parked
 	hasOurDatabase bool
 	isHalted       bool // Redis has lost its data, or has gone back in time
+	isRemoved      bool // an operator has deleted its keys
 }
 
 // read finds the other jobs. Only the first read has to succeed, because the hash may be on a primary that the job does
@@ -101,6 +102,7 @@ func (g *registry) inspect(ctx context.Context, other *otherJob) error {
 	j := g.jobs[other.name]
 	status, err := j.Ledger.ReadStatus(ctx)
 	other.isRunning, other.isHalted = status.HasActiveWorker(), status.Control.IsOnHold()
+	other.isRemoved = err == nil && status.Epoch == 0 && status.Control.Database() == "" && len(status.Reports) == 0
 	if err != nil || other.isRunning {
 		return err
 	}
@@ -113,7 +115,7 @@ func (o *otherJob) hasRetired() bool { return !o.isRunning && !o.hasLeftEntries 
 
 // yields reports whether a meaning of this job may replace one of the other job without an operator.
 func (o *otherJob) yields(now, theirs *Meaning) bool {
-	return o.hasRetired() && (slices.Contains(now.Accepts, o.name) || (o.hasOurDatabase && now.agreesWith(theirs)))
+	return o.hasRetired() && (o.isRemoved || slices.Contains(now.Accepts, o.name) || (o.hasOurDatabase && now.agreesWith(theirs)))
 }
 
 // findRivals returns the other jobs whose meanings are in the way of one, and the reasons.

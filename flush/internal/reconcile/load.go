@@ -34,11 +34,12 @@ type LoadOptions struct {
 
 // A LoadResult is a flush.LoadResult.
 type LoadResult struct {
-	Tables    []Loaded
-	HoldEnded bool
-	Unloaded  []string
-	LeftOut   map[string]string
-	Untaken   string
+	Tables                   []Loaded
+	HoldEnded                bool
+	Unloaded                 []string
+	LeftOut                  map[string]string
+	Untaken                  string
+	IsAfterLoss, HasGoneBack bool
 }
 
 // A loader stops the workers for one load, and ends the halt afterwards.
@@ -66,6 +67,7 @@ func (rc *Reconciler) Load(ctx context.Context, routes route.Routes, o LoadOptio
 			return result, err
 		}
 	}
+	result.IsAfterLoss, result.HasGoneBack = l.isHalted, l.hasGoneBack
 	result.Tables, result.LeftOut = []Loaded{}, make(map[string]string)
 	for _, r := range routes {
 		if why := r.WhyNoLoad(); why != "" {

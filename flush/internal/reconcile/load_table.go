@@ -14,14 +14,17 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
 )
 
-// maxLoadDifferences is how many differences of a mapping a load returns.
-const maxLoadDifferences = 20
+// A load returns so many differences of a mapping, and so many examples of what it has replaced.
+const (
+	maxLoadDifferences = 20
+	maxDiscarded       = 5
+)
 
 // Loaded is a flush.Loaded.
 type Loaded struct {
 	Table, Refusal                                                   string
 	Rows, Created, Same, Differ, Replaced, Kept, Skipped, Unloadable int
-	Differences                                                      []Difference
+	Differences, Discarded                                           []Difference
 }
 
 // IsComplete reports whether nothing is left to decide about the mapping.
@@ -281,6 +284,9 @@ func (t *tableLoader) resolve(ctx context.Context, units []*unit, replace func(c
 		case u.difference == nil:
 		case side == PreferDatabase:
 			t.result.Replaced++
+			if len(t.result.Discarded) < maxDiscarded {
+				t.result.Discarded = append(t.result.Discarded, *u.difference)
+			}
 			replaced = append(replaced, u)
 		case side == PreferRedis:
 			t.result.Kept++

@@ -16,15 +16,15 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
-	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
 
 // A Consumer does the read and the acknowledgement of one term for mappings with Take. One goroutine at a time may use
 // it, and any may call Submit.
 type Consumer struct {
-	job   *job.Job
-	db    Database
-	epoch int64
+	job    *job.Job
+	db     Database
+	epoch  int64
+	handle MismatchHandler
 
 	mu    sync.Mutex
 	inbox []*Task
@@ -76,9 +76,9 @@ type filling struct {
 const SyncInterval = 30 * time.Second
 
 // NewConsumer returns the consumer of the term with this epoch.
-func NewConsumer(j *job.Job, db Database, epoch int64) *Consumer {
+func NewConsumer(j *job.Job, db Database, epoch int64, handle MismatchHandler) *Consumer {
 	return &Consumer{
-		job: j, db: db, epoch: epoch, chains: chains{open: make(map[int]bool)},
+		job: j, db: db, epoch: epoch, handle: handle, chains: chains{open: make(map[int]bool)},
 		paused: make(map[string]bool), checked: make(map[string]bool), reported: make(map[string]bool), retries: newRetryList(),
 		slowChecks: make(map[string]slowCheck), budgets: make(map[*route.Route]*source.Budget),
 	}
@@ -302,7 +302,8 @@ func (c *Consumer) takePicks(ctx context.Context, b *filling, task *Task) error 
 		return nil
 	}
 	for _, take := range takes {
-		take.After, take.Generation, c.open[take.Slot] = c.newestOf(take.Slot), b.Control.Generation(), true
+		take.After, take.Generation, take.Now = c.newestOf(take.Slot), b.Control.Generation(), b.Control.ReadAt()
+		take.Written, c.open[take.Slot] = cmp.Or(c.positions[take.Slot].Parcel, ledger.NoParcel), true
 	}
 	results, err := j.Ledger.TakeParcels(ctx, takes, budget)
 	if err != nil {
@@ -431,6 +432,7 @@ type chains struct {
 
 	haltedAt         time.Time // when a chain was last found to lack its position; zero if none does
 	haltedGeneration int64
+	lookedFor        time.Time // the beginning of the last hold for which LookForMismatches has looked
 }
 
 func (c *chains) newestOf(slot int) ledger.ParcelID { return cmp.Or(c.newest[slot], ledger.NoParcel) }
@@ -479,13 +481,10 @@ func (c *Consumer) synchronize(ctx context.Context, b *filling) error {
 	if err != nil {
 		return err
 	}
-	for i, chain := range found {
-		at := c.positions[slots[i]]
-		if _, isInChain := at.Unwritten(chain); !isInChain && generation <= max(at.Parcel.Generation(), chain[0].Generation()) {
-			return c.haltUnlessEmptied(ctx, b, slots[i])
-		}
+	if mismatches, slot := c.findMismatches(slots, found, generation); mismatches != nil {
+		return c.handleUnlessEmptied(ctx, b, slot)
 	}
-	if err := j.Ledger.RecordRestored(ctx, b.Control, false); err != nil {
+	if err := j.Ledger.RecordGap(ctx, b.Control, nil); err != nil {
 		return err
 	}
 	hasParked, err := c.syncParked(ctx, b)
@@ -543,47 +542,14 @@ func (c *Consumer) readOpenChains(ctx context.Context) (slots []int, found []led
 	return slots, found, err
 }
 
-// haltUnlessEmptied calls halt, unless a slot lacks its parcels because its primary was emptied. That has rules of its own.
-func (c *Consumer) haltUnlessEmptied(ctx context.Context, b *filling, slot int) error {
-	if slot != source.OwnSlot && b.Control.HasWitnesses() {
-		after, err := c.job.Ledger.HoldIfSlotIsLost(ctx, b.Control, []uint16{uint16(slot)}, c.job.Routes.OnlyTake())
-		if err != nil || after.IsOnHold() || after.Generation() != b.Control.Generation() {
-			b.IsBusy = true // the next batch finds the new state
-			return err
-		}
-	}
-	return c.halt(ctx, b.Control)
-}
-
-// halt takes nothing for a while, and tells the operators. To a former worker, the chains have only moved on.
-func (c *Consumer) halt(ctx context.Context, control ledger.Control) error {
-	j := c.job
-	ctx, cancel := context.WithTimeout(ctx, job.WriteTimeout)
-	defer cancel()
-	switch claim, err := c.db.Current(ctx, j.Name); {
-	case err != nil:
-		return err
-	case claim.Epoch != c.epoch:
-		return fmt.Errorf("%w: it has the epoch %d, and ours is %d", sqlfence.ErrFenced, claim.Epoch, c.epoch)
-	}
-	if err := j.Ledger.RecordRestored(ctx, control, true); err != nil {
-		return err
-	}
-	if c.haltedAt.IsZero() {
-		j.Log.Error("Redis or the database has gone back in time, so entries could be written twice or are lost; " +
-			"the job takes nothing until flush resume --accept-restored")
-	}
-	c.haltedAt, c.haltedGeneration = time.Now(), control.Generation()
-	return nil
-}
-
 // addLeftParcels adds the items of the slots' chains that the database does not have.
 func (c *Consumer) addLeftParcels(ctx context.Context, b *filling, slots []int, found []ledger.Chain) error {
 	var left []ledger.ParcelRef
-	isOutsideChain := make(map[int]bool)
+	mayBeWritten := make(map[int]bool)
 	for i, slot := range slots {
 		ids, isInChain := c.positions[slot].Unwritten(found[i])
-		c.newest[slot], isOutsideChain[slot] = found[i].Newest(), !isInChain
+		c.newest[slot] = found[i].Newest()
+		mayBeWritten[slot] = !isInChain && !newMismatch(c.positions[slot], found[i]).IsUnwritten(b.Control.Locations().FailedOverAt)
 		if len(ids) == 0 {
 			delete(c.open, slot)
 		}
@@ -613,7 +579,7 @@ func (c *Consumer) addLeftParcels(ctx context.Context, b *filling, slots []int, 
 			switch isReady, err := c.isReady(ctx, b, row.Route); {
 			case err != nil:
 				return err
-			case isOutsideChain[parcel.Slot] && parcel.ID.Generation() < b.Control.Generation():
+			case mayBeWritten[parcel.Slot] && parcel.ID.Generation() < b.Control.Generation():
 				row.Refuse(&rows.BadValue{Reason: ledger.ReasonRestored})
 			case !isReady || isPaused:
 				row.AwaitMapping()

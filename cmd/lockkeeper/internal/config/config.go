@@ -26,16 +26,20 @@ type File struct {
 	TTL      time.Duration
 	Batch    int // 0 if the file has none
 
-	// MaxParked and AcceptEmpty are those of flush.Config.
-	MaxParked   float64
-	AcceptEmpty bool
+	// MaxParked, AcceptEmpty and AcceptRestored are those of flush.Config.
+	MaxParked      float64
+	AcceptEmpty    bool
+	AcceptRestored bool
 
 	Mappings []flush.Mapping
 }
 
 // Flush returns the file as the config of an engine.
 func (f *File) Flush() flush.Config {
-	return flush.Config{Job: f.Job, Mappings: f.Mappings, Batch: f.Batch, Interval: f.Interval, MaxParked: f.MaxParked, AcceptEmpty: f.AcceptEmpty}
+	return flush.Config{
+		Job: f.Job, Mappings: f.Mappings, Batch: f.Batch, Interval: f.Interval, MaxParked: f.MaxParked,
+		AcceptEmpty: f.AcceptEmpty, AcceptRestored: f.AcceptRestored,
+	}
 }
 
 // Lines with which the outermost parts of files begin.
@@ -84,7 +88,7 @@ func Parse(text []byte, filename string, checks ...Check) (*File, error) {
 
 // document reads the outermost level.
 func (r *reader) document(f *File, root *node) {
-	o := r.object(root, "the file", "job", "database", "interval", "batch", "ttl", "max_parked", "accept_empty", "mappings")
+	o := r.object(root, "the file", "job", "database", "interval", "batch", "ttl", "max_parked", "accept_empty", "accept_restored", "mappings")
 	for name, e := range o {
 		switch name {
 		case "job":
@@ -105,6 +109,8 @@ func (r *reader) document(f *File, root *node) {
 			f.MaxParked = r.share(e, leastParked)
 		case "accept_empty":
 			f.AcceptEmpty = r.boolean(e)
+		case "accept_restored":
+			f.AcceptRestored = r.boolean(e)
 		case "mappings":
 			r.mappings(f, e)
 		}

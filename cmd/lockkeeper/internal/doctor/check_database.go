@@ -22,15 +22,15 @@ func checkDatabase(f *Facts) []Finding {
 		return bad(Serious, "the job was flushed into another database before, "+d.Other,
 			"no worker writes to this one: its URL may be wrong", "correct the database in the file; or, if this is the job's new database, run flush run --adopt-database once")
 	case d.DataLost:
-		fix, command := "fill Redis from the rows; or let new keys replace their rows, with flush resume --accept-empty", d.Load
+		fix, command := "see what a load would do; flush status lists the ways on, and what each discards", d.Load
 		if d.AcceptEmpty != "" {
-			fix, command = "remove the entries that are written already and that an old snapshot has brought back, if any; then go on", d.AcceptEmpty
+			fix, command = "go on with the entries that Redis has", d.AcceptEmpty
 		}
 		return bad(Serious, "the job was flushed into this database, but Redis has lost its data", "the job has halted: it changes no row until you decide",
 			"if --redis and --prefix are right, "+fix, command)
 	case d.AcceptRestored != "":
 		return bad(Serious, "Redis or the database has gone back in time", "the job has halted: it takes nothing until you decide",
-			"bring back the newer data; or accept that some entries are written twice or stay lost", d.AcceptRestored)
+			"flush status says how much is lost; to accept that some entries are written twice or stay lost, go on", d.AcceptRestored)
 	}
 	if d.Version == "" {
 		return fine("%s answers", d.Name)

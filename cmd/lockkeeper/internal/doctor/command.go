@@ -204,7 +204,7 @@ func printReport(a *cli.App, r *Report, asJSON bool) error {
 func lookAtDatabase(ctx context.Context, a *cli.App, j *flushfile.Definition, s *cli.Server) *Database {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
-	d := &Database{Name: j.Target.String(), Migrate: j.Command("migrate"), Load: j.Command("load"), Network: j.Target.NetworkFileSystem()}
+	d := &Database{Name: j.Target.String(), Migrate: j.Command("migrate"), Load: j.Command("load --dry-run"), Network: j.Target.NetworkFileSystem()}
 	if j.OnlyTakes() {
 		d.AcceptEmpty = j.Command("resume --accept-empty")
 	}

@@ -181,7 +181,7 @@ func TestDoctorOfADatabase(t *testing.T) {
 	worker.Says("term began")
 	worker.Signal(syscall.SIGTERM)
 	s.Server.Do(t, "FLUSHALL")
-	wantFinding(t, diagnose(t, cli.ExitFailed, args...), "database", doctor.Serious, "lockkeeper flush load -f ")
+	wantFinding(t, diagnose(t, cli.ExitFailed, args...), "database", doctor.Serious, "lockkeeper flush load --dry-run -f ")
 	s.Flush("load").Want(t, cli.ExitOK, "", "")
 	s.Server.Do(t, "SADD", "{lockkeeper:7}:flush:players:lk-load:ID", "the member of a key that a load builds")
 	wantWell(t, diagnose(t, cli.ExitOK, args...))

@@ -29,7 +29,7 @@ within a second; flush drain waits for its end.`,
 func (c *console) operated() *operate.Flush {
 	return &operate.Flush{
 		Engine: c.engine, Locks: c.Locks, Hints: operate.Hints{Command: c.Command, Explain: c.explain},
-		Job: c.Job, OnlyTakes: c.OnlyTakes(), Look: c.status, NamesOf: c.NamesOf,
+		Job: c.Job, Takes: c.Origin().Takes, Look: c.status, NamesOf: c.NamesOf,
 	}
 }
 
@@ -90,7 +90,8 @@ that: a counter that starts again at 1 then replaces the value in its row.
 
 If Redis or the database has gone back in time, for example to a backup, mappings with take
 halt, and resume alone exits with 1. With --accept-restored they go on: entries that are
-back in Redis are written a second time, and those that the database has lost stay lost.`,
+back in Redis are written a second time, and those that the database has lost stay lost.
+flush status says how much each way on discards.`,
 		Example: `  lockkeeper flush resume -f players.yaml
   lockkeeper flush resume -f players.yaml --table player`,
 		RunE: func(c *cobra.Command, _ []string) error {

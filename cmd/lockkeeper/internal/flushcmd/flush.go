@@ -83,6 +83,7 @@ A file says which keys become which rows; this is players.yaml:
   Other settings of a file: batch, interval: 1s, ttl: 10s, and max_parked: 5%. If a
   larger share of a mapping's keys than that can't be written, the mapping is paused.
   With accept_empty: true the job goes on when Redis has lost its data; see flush load.
+  With accept_restored: true, mappings with take go on after a restore; see flush resume.
   Of a mapping:
     source   hash, string, json, set, list, zset or stream: what the keys are
     each     a row for every field, member or element: {name: "{user}::{post}"}, {value: json}

@@ -14,7 +14,7 @@ import (
 )
 
 const (
-	holdLog         = "the job changes no row until flush load"
+	holdLog         = "the job changes no row until you decide"
 	playersQuery    = "SELECT coalesce(name, 'NULL') || ' ' || score FROM player ORDER BY id"
 	goodPlayers     = "Ann 1000,Bob 5"
 	replacedPlayers = "NULL 1,Bob 5" // if the key of emptyRedis is flushed
@@ -67,7 +67,7 @@ func wantReply(s *clitest.Stage, want any, command ...string) {
 }
 
 func waysOut(s *clitest.Stage) string {
-	return "lockkeeper flush load -f " + s.File + "; or let new keys replace their rows: lockkeeper flush resume --accept-empty -f " + s.File
+	return ":\n  - first count the keys that the application has written since the loss, which changes nothing: lockkeeper flush load --dry-run -f " + s.File + "\n"
 }
 
 // TestHold: every command names the ways out of a hold, and none but these ends it or marks a delete.
@@ -89,7 +89,8 @@ func TestHold(t *testing.T) {
 	}
 	s.Flush("resume", "--accept-empty", "--table=tag").Want(t, cli.ExitUsage, "", "is for the whole job")
 	s.Flush("status").Want(t, cli.ExitOK, "REDIS EMPTIED: ", "")
-	s.Flush("status", "--check").Want(t, cli.ExitFailed, waysOut(s), "")
+	s.Flush("status").Want(t, cli.ExitOK, waysOut(s), "")
+	s.Flush("status", "--check").Want(t, cli.ExitFailed, "for the ways on: lockkeeper flush status -f "+s.File, "")
 	if status := statusOf(s); status.Emptied == nil || len(status.Pauses) > 0 {
 		t.Errorf("emptied %v, pauses %v", status.Emptied, status.Pauses)
 	}
@@ -138,6 +139,8 @@ func TestLoad(t *testing.T) {
 		s.Flush("load", flag).Want(t, cli.ExitUsage, "", want)
 	}
 	s.Flush("load", "--dry-run", "--prefer=database").Want(t, cli.ExitOK, "would write 3 keys, and end the halt of players", "")
+	s.Flush("load", "--dry-run", "--prefer=database").Want(t, cli.ExitOK, "1 key differs from its rows, as the application has written since the loss; "+
+		"--prefer database discards these values of Redis, for example:\n  player:1  player.", "")
 	if !maps.Equal(before, contents(s)) {
 		t.Error("a dry run or a refused load has changed Redis")
 	}
@@ -217,11 +220,11 @@ func TestHoldOfTake(t *testing.T) {
 	p.Signal(syscall.SIGTERM)
 	s.Server.Restart()
 	s.Server.Do(t, "SET", "likes:1", "5")
-	wayOut := "then, or if all are new, go on: lockkeeper flush resume --accept-empty -f " + s.File
+	wayOut := "the entries of that snapshot count twice): lockkeeper flush resume --accept-empty -f " + s.File
 	s.Flush("load", "--dry-run", "--json").Want(t, cli.ExitFailed, `"ok": false`, wayOut)
 	s.Flush("load").Want(t, cli.ExitFailed, `such as those of "likes:1"`, wayOut)
 
-	runs(s).Says("the job takes nothing until flush resume --accept-empty")
+	runs(s).Says(holdLog)
 	s.Flush("status").Want(t, cli.ExitOK, wayOut, "")
 	s.Flush("drain").Want(t, cli.ExitFailed, "", wayOut)
 	s.Server.Do(t, "DEL", "likes:1")

@@ -36,8 +36,8 @@ load also finds the keys that the application has changed since the first.
 
 Mappings with take or write: insert, and streams, need no load and are left out. A mapping
 whose keys do not follow from its rows is refused, and the job stays halted. It also stays
-halted while Redis has entries for take, because an old snapshot can have entries that are
-written already: remove those, and run flush resume --accept-empty.
+halted while Redis has entries for take, because a snapshot from before the job's first run can
+have entries that are written already; flush resume --accept-empty goes on with them.
 
 The rows do not have TTLs, unmapped fields, or the original format of values.
 KEPT counts keys that differ and are flushed. SKIPPED counts rows that need no key: they have
@@ -120,7 +120,7 @@ func loadedLines(result flush.LoadResult) []string {
 		lines = append(lines, fmt.Sprintf("%s needs no load, because %s", name, result.LeftOut[name]))
 	}
 	if result.Untaken != "" {
-		lines = append(lines, fmt.Sprintf("Redis has entries to take that may be written already, such as those of %q", result.Untaken))
+		lines = append(lines, fmt.Sprintf("Redis has entries to take, such as those of %q", result.Untaken))
 	}
 	tables := result.Tables
 	if len(tables) == 0 {
@@ -138,6 +138,7 @@ func loadedLines(result flush.LoadResult) []string {
 			lines = append(lines, fmt.Sprintf("%s can't be loaded, because %s", t.Table, t.Refusal))
 		}
 	}
+	lines = append(lines, discardedLines(result)...)
 	if lines != nil {
 		lines = append(lines, "")
 	}
@@ -152,6 +153,32 @@ func loadedLines(result flush.LoadResult) []string {
 			row(cells...)
 		}
 	})[1:]...)
+}
+
+// discardedLines says what --prefer database costs.
+func discardedLines(result flush.LoadResult) []string {
+	replaced := sumOfLoaded(result.Tables).Replaced
+	if replaced == 0 {
+		return nil
+	}
+	lines := []string{describeDiffering(replaced, result) + "; --prefer database discards these values of Redis, for example:"}
+	for i := range result.Tables {
+		for _, d := range result.Tables[i].Discarded {
+			lines = append(lines, "  "+differenceLine(d))
+		}
+	}
+	return lines
+}
+
+func describeDiffering(n int, result flush.LoadResult) string {
+	differ := text.Count(n, "key differs from its rows", "keys differ from their rows")
+	switch {
+	case result.GoneBack:
+		return fmt.Sprintf("%s, so the application has changed up to %d since the loss", differ, n)
+	case result.Halted:
+		return differ + ", as the application has written since the loss"
+	}
+	return differ
 }
 
 func (c *console) loadVerdict(result flush.LoadResult, dryRun bool) string {
@@ -173,10 +200,11 @@ func (c *console) loadVerdict(result flush.LoadResult, dryRun bool) string {
 func (c *console) undecided(sum *flush.Loaded, result flush.LoadResult) error {
 	switch {
 	case sum.Differ > 0:
-		return fmt.Errorf("%s: keep the rows with %s, or the keys with --prefer redis",
-			text.Count(sum.Differ, "key differs from its rows", "keys differ from their rows"), c.Command("load --prefer database"))
+		return errors.New(monitor.WithWays(describeDiffering(sum.Differ, result),
+			"keep the rows, which discards these values of Redis: "+c.Command("load --prefer database"),
+			"keep the keys, which discards these values of the database: "+c.Command("load --prefer redis")))
 	case result.Untaken != "" && result.Unloaded == nil:
-		return fmt.Errorf("a load does not end the halt of %s while Redis has entries to take; %s", c.Job, monitor.WayOutOfEmptiedWithTake(c.Command))
+		return fmt.Errorf("a load does not end the halt of %s while Redis has entries to take; %s", c.Job, monitor.WayWithEntries(c.Command))
 	case sum.IsComplete():
 		return nil
 	case result.Unloaded == nil:

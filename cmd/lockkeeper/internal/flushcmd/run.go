@@ -16,7 +16,9 @@ import (
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/flushfile"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/metrics"
 	"github.com/lockkeeper/lockkeeper/flush"
+	"github.com/lockkeeper/lockkeeper/internal/backoff"
 	"github.com/lockkeeper/lockkeeper/internal/core"
+	"github.com/lockkeeper/lockkeeper/internal/store"
 )
 
 func runCommand(a *cli.App) *cobra.Command {
@@ -85,7 +87,7 @@ func runFlush(ctx context.Context, a *cli.App, j *flushfile.Definition, o runOpt
 	if err := redisCheck.check(ctx); err != nil {
 		return err
 	}
-	s, err := openDatabase(ctx, j, o.migrate)
+	s, err := openDatabase(ctx, a, j, o.migrate)
 	if err != nil {
 		return err
 	}
@@ -131,8 +133,8 @@ func runFlush(ctx context.Context, a *cli.App, j *flushfile.Definition, o runOpt
 }
 
 // openDatabase opens the database of a flush, and makes its tables if asked to.
-func openDatabase(ctx context.Context, j *flushfile.Definition, migrate bool) (*flushfile.Sink, error) {
-	s, err := j.Open(ctx)
+func openDatabase(ctx context.Context, a *cli.App, j *flushfile.Definition, migrate bool) (*flushfile.Sink, error) {
+	s, err := awaitDatabase(ctx, a, j)
 	if err != nil || !migrate {
 		return s, err
 	}
@@ -141,6 +143,24 @@ func openDatabase(ctx context.Context, j *flushfile.Definition, migrate bool) (*
 		return nil, fmt.Errorf("%s: %w", j.Target, err)
 	}
 	return s, nil
+}
+
+// awaitDatabase opens the database as soon as it is up. A wrong password or name is an error at once.
+func awaitDatabase(ctx context.Context, a *cli.App, j *flushfile.Definition) (*flushfile.Sink, error) {
+	logged := ""
+	for failures := 0; ; failures++ {
+		s, err := j.Open(ctx)
+		if ctx.Err() != nil || !store.IsDown(err) {
+			return s, err
+		}
+		if err.Error() != logged {
+			logged = err.Error()
+			a.Log.Warn("waits for the database", "job", j.Job, "error", err)
+		}
+		if err := backoff.Sleep(ctx, backoff.Delay(min(failures, 4)), nil); err != nil {
+			return nil, err
+		}
+	}
 }
 
 // tellRest logs the changes that are left to flush, for an operator who stops the last process of a job.

@@ -263,3 +263,21 @@ func TestServers(t *testing.T) {
 		})
 	}
 }
+
+func TestRunWaitsForItsDatabase(t *testing.T) {
+	t.Parallel()
+	server := sqltest.Start(t, sqltest.Postgres)
+	s := clitest.NewStage(t, "")
+	file := clitest.ReadFile(t, s.File)
+	s.File = clitest.WriteFile(t, "wrong.yaml", strings.Replace(file, "sqlite:"+s.Database, server.URL("none"), 1))
+	s.Flush("run").Want(t, cli.ExitUnavailable, "", "the server has no such database")
+
+	s.File = clitest.WriteFile(t, "right.yaml", strings.Replace(file, "sqlite:"+s.Database, server.NewDatabase(t), 1))
+	server.Kill()
+	p := clitest.Start(t, nil, s.Args("run", "--migrate")...)
+	p.Says("waits for the database")
+	if err := server.Restart(); err != nil {
+		t.Fatal(err)
+	}
+	p.Says("term began")
+}

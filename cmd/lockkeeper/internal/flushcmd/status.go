@@ -32,9 +32,9 @@ The first line begins with the most urgent state: OK, SCANNING, CATCHING UP, STA
 CONFIGURATION DIFFERS, PARKED KEYS, STRANDED KEYS, NOTHING FITS, SCAN FAILED, SCAN REFUSED,
 MAPPING PAUSED, OTHER DATABASE, WAITING FOR DATABASE, WAITING FOR REDIS, NO ACTIVE PROCESS,
 HELD BY ANOTHER PROGRAM, PAUSED, RESTORED, LOADING, REDIS EMPTIED or REDIS REFUSES WRITES.
-The lines after it begin with "also", and have the others. Only the active process sees what
-waits for a mapping with take or a fixed key, and reports it every two seconds. A note counts
-the keys that its scans find to begin like a pattern, but to fit no mapping.
+A halt then lists the ways on. Further states follow in lines that begin with "also". Only the
+active process sees what waits for a mapping with take or a fixed key, and reports it every two
+seconds. A note counts the keys that its scans find to begin like a pattern, but to fit no mapping.
 
 --watch shows it again and again until Ctrl-C, with rates: every second in place on a
 terminal, every two seconds one below the other elsewhere.

@@ -28,12 +28,14 @@ func TestHoldIsShown(t *testing.T) {
 	p.Wants(http.StatusConflict, "flush resume --accept-empty", "flush/players/now", nil)
 	p.Wants(http.StatusConflict, "flush resume --accept-empty", "flush/players/resume", nil)
 	p.AwaitAnswer("/", http.StatusOK, "<b>REDIS EMPTIED</b>")
+	p.AwaitAnswer("/", http.StatusOK, `<use href="#mark-bad"/></svg>REDIS EMPTIED</small>`)
 	for path, status := range map[string]int{
 		"/flush/players": http.StatusOK,
 		"/check/":        http.StatusServiceUnavailable, "/check/flush/players": http.StatusServiceUnavailable,
 	} {
 		body := p.AwaitAnswer(path, status, "REDIS EMPTIED")
-		for text, want := range map[string]bool{"flush load": true, "resume --accept-empty": true, "Flush now": false, "Resume": false, "resync": false} {
+		isPage := status == http.StatusOK // a check has only one line
+		for text, want := range map[string]bool{"flush load": isPage, "resume --accept-empty": isPage, "flush status": !isPage, "Flush now": false, "Resume": false, "resync": false} {
 			if strings.Contains(body, text) != want {
 				t.Errorf("%s has %q: want %t in\n%s", path, text, want, body)
 			}

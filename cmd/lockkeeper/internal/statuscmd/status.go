@@ -63,8 +63,8 @@ const mostParked = 3
 // states returns the lines about states that need attention, with their details.
 func states(ctx context.Context, c *monitor.Collector, o *monitor.Overview) (lines []string) {
 	summary := o.Summary()
-	for i, line := range monitor.StateLines(summary) {
-		lines = append(lines, line)
+	for i := range summary {
+		lines = append(lines, summary[i].Lines(i == 0)...)
 		switch state := &summary[i]; state.Name {
 		case monitor.StateFailed:
 			lines = append(lines, cli.Indent(printed(o, state))...)

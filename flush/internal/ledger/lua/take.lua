@@ -1,8 +1,9 @@
 -- take: move items from keys of the application into a new parcel.
 -- flags:   allow-oom
 -- KEYS:    1 parcels  2.. data keys, each once
--- ARGV:    1 ID of the newest parcel that the worker knows  2 ID for the new one  3 kind of the items, and ' keep' after it
---          if they are counters that stay at 0  4 most items  5 about how many bytes, and after a space perhaps how many at most
+-- ARGV:    1 ID of the newest parcel that the worker knows  2 ID for the new one; the script adds the items to its last number
+--          3 kind of the items, and ' keep' after it if they are counters that stay at 0  4 most items
+--          5 about how many bytes, and after a space perhaps how many at most
 --          6.. for the kind list 'left' or 'right'; for stream the former group or ''; for hash the number of fields that find
 --          the row, with a letter for each field (j takes it only if its JSON has a column's value) and a text for parseLookups,
 --          and all mapped fields, these first, or none for the whole hash; for field, set and zset, for each key a number, and
@@ -10,7 +11,7 @@
 -- Returns: nil if another parcel is the newest. The number of bytes if they are too many; then nothing is taken. Otherwise
 --          {parcel or '', how many keys are done, how many names or elements of the next key are left at most, {key that does
 --          not fit, why, ...}, how many counters or streams had nothing new, {stream, a group for which many of its entries
---          stay} or {}, how many bytes were counted}. Why is the type of the key, 'hash NAME' if it has
+--          stay} or {}, how many bytes were counted, the ID}. Why is the type of the key, 'hash NAME' if it has
 --          a mapped field only inside the name from a serializer, 'carrier LENGTH:NAME' and then its value if a serializer
 --          hides a column's value in a field, 'number LENGTH:NAME' and then its value if a counter is
 --          none, or 'group NAME' if a stream lacks the former group.
@@ -357,7 +358,7 @@ if #strings > 1 then
   removals[1] = strings
 end
 
-local parcel = ''
+local parcel, id = '', ''
 if n > keyNames then
   local spelled = {} -- Lua is slow at spelling a number, and most sizes repeat
   for i = 1, n do
@@ -366,14 +367,15 @@ if n > keyNames then
     sizes[i] = spelled[size]
   end
   parcel = kind .. ' ' .. table.concat(sizes, ' ') .. '\n' .. table.concat(texts)
+  id = string.gsub(ARGV[2], '%.(%d+)$', function(before) return string.format('.%.0f', tonumber(before) + tonumber(ARGV[4]) - items) end)
 end
 for i = 1, #removals do -- their commands were tried, or all have the same, so a missing right stops the first one
   redis.call(unpack(removals[i]))
 end
 if parcel ~= '' then
-  redis.call('HSET', KEYS[1], ARGV[2], parcel, 'ids', ids .. ' ' .. ARGV[2])
+  redis.call('HSET', KEYS[1], id, parcel, 'ids', ids .. ' ' .. id)
 end
 for i = 1, #streams do
   trimStream(streams[i])
 end
-return {parcel, done, left, misfits, idle, holder, used}
+return {parcel, done, left, misfits, idle, holder, used, id}

@@ -1,0 +1,38 @@
+package guard
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
+	"github.com/lockkeeper/lockkeeper/internal/core"
+)
+
+// HandleMismatches reports the loss that staging logs show, or halts the mappings with take.
+func (g *Guard) HandleMismatches(ctx context.Context, c ledger.Control, mismatches []core.Mismatch) (isHalted bool, err error) {
+	locations, err := g.recordCurrentLocation(ctx, c) // no check may have noticed a failover yet
+	if err != nil {
+		return false, err
+	}
+	gap := core.MeasureGap(mismatches, locations.FailedOverAt)
+	if core.JudgeLoss(core.LossEvidence{Gap: &gap, AcceptsRestored: g.AcceptRestored}) == core.Report {
+		return false, g.Job.Ledger.ReportGap(ctx, c, describeGap(gap)+"; the job goes on")
+	}
+	g.Job.Log.Error("Redis or the database has gone back in time, so the job takes nothing until you decide; flush status lists the ways on",
+		"loss", describeGap(gap))
+	return true, g.Job.Ledger.RecordGap(ctx, c, &gap)
+}
+
+func describeGap(gap core.Gap) string {
+	size := fmt.Sprintf("up to %d taken entries", gap.Entries)
+	if gap.Lasts > 0 {
+		size += fmt.Sprintf(", from at most %s", gap.Lasts)
+	}
+	switch gap.Older {
+	case core.OlderDatabase:
+		return "the database has lost its last commits, with " + size
+	case core.OlderRedis:
+		return "Redis has gone back in time, and may again have " + size + ", which are written already"
+	}
+	return "Redis or the database has gone back in time, so taken entries are lost or may be written twice"
+}

@@ -1,0 +1,86 @@
+package ledger
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"strconv"
+
+	"github.com/lockkeeper/lockkeeper/internal/core"
+	"github.com/lockkeeper/lockkeeper/internal/script"
+)
+
+// If the staging logs do not fit the database, the job takes nothing until a new generation begins.
+
+// Generation returns a number that grows whenever it is accepted that Redis or the database has lost data.
+func (c Control) Generation() int64 { return script.Number(c.fields[fieldGeneration]) }
+
+func (c Control) beginGeneration() {
+	c.fields[fieldGeneration] = strconv.FormatInt(max(c.now, c.Generation()+1), 10)
+	c.fields[fieldRestored], c.fields[fieldGap] = "", ""
+}
+
+// AcceptRestored begins a new generation. It also ends the hold after a rollback of Redis.
+func (l *Ledger) AcceptRestored(ctx context.Context) error {
+	_, err := l.update(ctx, func(c Control) error {
+		c.beginGeneration()
+		if c.HasGoneBack() {
+			c.acceptLoss()
+		}
+		return nil
+	})
+	return err
+}
+
+// ReportGap begins a new generation for a worker, and adds to Losses. Unlike an operator, a worker does not accept by that
+// that keys are older than their rows. It does nothing if the hash control has changed its generation, or has gone back,
+// since seen was read.
+func (l *Ledger) ReportGap(ctx context.Context, seen Control, text string) error {
+	_, err := l.update(ctx, func(c Control) error {
+		if c.Generation() != seen.Generation() || c.Database() != seen.Database() || c.LastCommit() != seen.LastCommit() {
+			return nil
+		}
+		c.fields[fieldAcceptedAt] = strconv.FormatInt(c.AcceptedAt(), 10)
+		c.beginGeneration()
+		c.fields[fieldReported] = c.fields[fieldGeneration]
+		c.recordLoss(LossOfEntries, text)
+		return nil
+	})
+	return err
+}
+
+// RestoredAt returns when a worker found that a chain lacks the database's position, in microseconds, or 0.
+func (c Control) RestoredAt() int64 { return script.Number(c.fields[fieldRestored]) }
+
+// A gapRecord names its halt, because earlier releases end and begin halts without a look at it.
+type gapRecord struct {
+	core.Gap
+	RestoredAt int64
+}
+
+// Gap returns what is known about the halt of RestoredAt.
+func (c Control) Gap() core.Gap {
+	var record gapRecord
+	if json.Unmarshal([]byte(c.fields[fieldGap]), &record) != nil || record.RestoredAt != c.RestoredAt() {
+		return core.Gap{}
+	}
+	return record.Gap
+}
+
+// RecordGap sets RestoredAt and Gap, or with nil clears them. It does nothing if a new generation has begun, or Redis was
+// emptied, since seen was read.
+func (l *Ledger) RecordGap(ctx context.Context, seen Control, gap *core.Gap) error {
+	var since string
+	var record []byte
+	if gap != nil {
+		at := cmp.Or(seen.RestoredAt(), seen.now)
+		since = strconv.FormatInt(at, 10)
+		record, _ = json.Marshal(gapRecord{*gap, at}) // it has only texts, numbers and a valid time
+	}
+	if since == seen.fields[fieldRestored] && string(record) == seen.fields[fieldGap] {
+		return nil
+	}
+	expected := []string{fieldGeneration, seen.fields[fieldGeneration], fieldDatabase, seen.fields[fieldDatabase], fieldHold, seen.fields[fieldHold]}
+	_, _, err := l.swapFields(ctx, expected, []string{fieldRestored, since, fieldGap, string(record)})
+	return err
+}

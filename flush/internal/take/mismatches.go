@@ -1,0 +1,99 @@
+package take
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
+	"github.com/lockkeeper/lockkeeper/flush/internal/job"
+	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
+	"github.com/lockkeeper/lockkeeper/flush/internal/source"
+	"github.com/lockkeeper/lockkeeper/internal/core"
+	"github.com/lockkeeper/lockkeeper/sqlfence"
+)
+
+// A MismatchHandler decides what happens when staging logs do not fit the database.
+type MismatchHandler func(ctx context.Context, c ledger.Control, mismatches []core.Mismatch) (isHalted bool, err error)
+
+func newMismatch(at batch.Position, chain ledger.Chain) core.Mismatch {
+	return core.Mismatch{Written: string(cmp.Or(at.Parcel, ledger.NoParcel)), Left: at.Left, Dropped: string(chain[0])}
+}
+
+// findMismatches returns the mismatches that no later generation has accepted, and the slot of one of them.
+func (c *Consumer) findMismatches(slots []int, found []ledger.Chain, generation int64) (list []core.Mismatch, slot int) {
+	for i, chain := range found {
+		at := c.positions[slots[i]]
+		if _, isInChain := at.Unwritten(chain); !isInChain && generation <= max(at.Parcel.Generation(), chain[0].Generation()) {
+			list, slot = append(list, newMismatch(at, chain)), slots[i]
+		}
+	}
+	return list, slot
+}
+
+// LookForMismatches is for a job that has halted because Redis has gone back in time. It lets the status say whether
+// taken entries are back too, so that an operator decides only once.
+func (c *Consumer) LookForMismatches(ctx context.Context, control ledger.Control) error {
+	if c.inFlight > 0 || c.lookedFor.Equal(control.HoldSince()) {
+		return nil
+	}
+	c.isInSync = false
+	_, _, err := c.readOpenChains(ctx)
+	if err == nil {
+		err = c.handleMismatches(ctx, control)
+	}
+	if err == nil {
+		c.lookedFor = control.HoldSince()
+	}
+	return err
+}
+
+// handleUnlessEmptied calls handleMismatches, unless a slot lacks its parcels because its primary was emptied. That is a
+// loss of its own.
+func (c *Consumer) handleUnlessEmptied(ctx context.Context, b *filling, slot int) error {
+	if slot != source.OwnSlot && b.Control.HasWitnesses() {
+		after, err := c.job.Ledger.HoldIfSlotIsLost(ctx, b.Control, []uint16{uint16(slot)}, c.job.Routes.OnlyTake())
+		if err != nil || after.IsOnHold() || after.Generation() != b.Control.Generation() {
+			b.IsBusy = true // the next batch finds the new state
+			return err
+		}
+	}
+	err := c.handleMismatches(ctx, b.Control)
+	b.IsBusy = b.IsBusy || !c.IsHalted() // the next batch finds the new generation
+	return err
+}
+
+// handleMismatches looks at all slots, because a new generation would accept the mismatches of all.
+func (c *Consumer) handleMismatches(ctx context.Context, control ledger.Control) error {
+	if c.IsHalted() && control.RestoredAt() > 0 && control.Generation() == c.haltedGeneration {
+		c.haltedAt = time.Now()
+		return nil
+	}
+	slots, err := parcelSlots(ctx, c.job, c.positions)
+	if err != nil {
+		return err
+	}
+	found, err := c.job.Ledger.ReadChains(ctx, slots)
+	if err != nil {
+		return err
+	}
+	mismatches, _ := c.findMismatches(slots, found, control.Generation())
+	if mismatches == nil {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, job.WriteTimeout)
+	defer cancel()
+	switch claim, err := c.db.Current(ctx, c.job.Name); { // to a former worker, the chains have only moved on
+	case err != nil:
+		return err
+	case claim.Epoch != c.epoch:
+		return fmt.Errorf("%w: it has the epoch %d, and ours is %d", sqlfence.ErrFenced, claim.Epoch, c.epoch)
+	}
+	isHalted, err := c.handle(ctx, control, mismatches)
+	c.haltedAt = time.Time{}
+	if isHalted && err == nil {
+		c.haltedAt, c.haltedGeneration = time.Now(), control.Generation()
+	}
+	return err
+}

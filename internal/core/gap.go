@@ -1,0 +1,128 @@
+package core
+
+import (
+	"crypto/sha256"
+	"encoding/base32"
+	"fmt"
+	"strings"
+	"time"
+)
+
+// Each slot has a staging log: the batches that a flush has taken from its keys. The database records the last batch
+// that it has written, and Redis the last one that it has dropped. If the two do not fit together, the IDs of these
+// batches tell which server has gone back in time, and how far.
+
+// A stamp is the end of a batch's ID. Earlier releases write none, and read an ID as any text.
+type stamp struct {
+	series  string // stands for the generation, and for the ID before the first batch that the numbers count
+	at      int64  // when the batch was taken, in seconds by the clock of Redis
+	busy    int64  // seconds since the series began, with each rest shortened to longestRest
+	entries int64  // at most so many were taken in the series, with those of this batch
+}
+
+// longestRest is what a time without batches adds to the size of a loss. A replica of an idle job is not far behind.
+const longestRest = 10 * time.Second
+
+func parseStamp(id string) (s stamp, isStamped bool) {
+	_, text, _ := strings.Cut(id, ".")
+	_, err := fmt.Sscan(strings.ReplaceAll(text, ".", " "), &s.series, &s.at, &s.busy, &s.entries)
+	return s, err == nil
+}
+
+func generationOf(id string) string {
+	generation, _, _ := strings.Cut(id, "-")
+	return generation
+}
+
+// countFrom returns the stamp from which the batches of a generation count that come after the batch with an ID.
+func countFrom(id, generation string) stamp {
+	s, isStamped := parseStamp(id)
+	if isStamped && generationOf(id) == generation {
+		return s
+	}
+	sum := sha256.Sum256([]byte(generation + " " + id))
+	return stamp{series: base32.StdEncoding.EncodeToString(sum[:])[:6], at: s.at}
+}
+
+// StampBatch adds a stamp to the ID of the batch that the database gets after another one. The script that takes the batch has to add
+// its entries to the last number.
+func StampBatch(id, previous string, now time.Time) string {
+	s := countFrom(previous, generationOf(id))
+	if s.entries > 0 {
+		s.busy += min(max(0, now.Unix()-s.at), int64(longestRest.Seconds()))
+	}
+	return fmt.Sprintf("%s.%s.%d.%d.%d", id, s.series, now.Unix(), s.busy, s.entries)
+}
+
+// A Mismatch is a slot whose staging log lacks the position of the database.
+type Mismatch struct {
+	Written string // the ID of the last batch that the database has; "0" if it has none
+	Left    int    // the entries of that batch that it lacks
+	Dropped string // the ID of the last batch that Redis has dropped; "0" if there is none
+}
+
+// The servers that can have gone back in time. These texts are stored, and are part of the status.
+const (
+	OlderDatabase = "database" // it lacks entries that have left Redis
+	OlderRedis    = "redis"    // it has entries again that are written
+)
+
+// A Gap is the evidence about staging logs that do not fit the database.
+type Gap struct {
+	Older   string        // OlderDatabase or OlderRedis; "" if that is unknown, and then the numbers are too
+	Entries int64         // at most so many are lost, or are back
+	Lasts   time.Duration // at most, from the state of the older server to the last of these entries; 0 if that is unknown
+	Busy    time.Duration // about for how long these entries were taken, without long rests
+	Until   time.Time     // when the last of them was taken
+
+	HasFailedOver bool // a replica has taken the database's place since then
+}
+
+// compare returns the server that is older in this slot, and the stamps of both.
+func (m Mismatch) compare() (older string, from, to stamp) {
+	to, isStamped := parseStamp(m.Dropped)
+	from = countFrom(m.Written, generationOf(m.Dropped))
+	if isStamped && from.series == to.series && from.entries <= to.entries {
+		from.entries -= int64(m.Left)
+		return OlderDatabase, from, to
+	}
+	to, isStamped = parseStamp(m.Written)
+	from = countFrom(m.Dropped, generationOf(m.Written))
+	if isStamped && from.series == to.series {
+		return OlderRedis, from, to
+	}
+	return "", stamp{}, stamp{}
+}
+
+// IsUnwritten reports whether the database is known to lack all batches that Redis still has. A restore may have been of
+// the positions alone, so only a failover proves that.
+func (m Mismatch) IsUnwritten(failedOverAt int64) bool {
+	g := MeasureGap([]Mismatch{m}, failedOverAt)
+	return g.Older == OlderDatabase && g.HasFailedOver
+}
+
+// MeasureGap adds up the mismatches of a job, of which there must be one. failedOverAt is Locations.FailedOverAt.
+func MeasureGap(mismatches []Mismatch, failedOverAt int64) Gap {
+	var g Gap
+	var olderAt, first, last int64
+	for i, m := range mismatches {
+		older, from, to := m.compare()
+		if older == "" || (i > 0 && older != g.Older) {
+			return Gap{}
+		}
+		if i == 0 || to.at < first {
+			first = to.at
+		}
+		olderAt, last = max(olderAt, from.at), max(last, to.at)
+		g.Older = older
+		g.Entries += to.entries - from.entries
+		g.Busy = max(g.Busy, time.Duration(to.busy-from.busy)*time.Second)
+	}
+	g.Busy = max(g.Busy, time.Duration(last-first)*time.Second) // on a cluster, each slot may have had only one batch
+	if olderAt > 0 {
+		g.Lasts = max(time.Duration(last-olderAt)*time.Second, g.Busy, time.Second)
+	}
+	g.Until = time.Unix(last, 0).UTC()
+	g.HasFailedOver = failedOverAt >= g.Until.UnixMicro()
+	return g
+}

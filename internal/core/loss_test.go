@@ -1,0 +1,157 @@
+package core
+
+import (
+	"fmt"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+)
+
+// The jobs of the table.
+var (
+	mirror   = LossEvidence{NeedsLoad: true}
+	counters = LossEvidence{OnlyTakes: true}
+	tolerant = LossEvidence{OnlyTakes: true, AcceptsRestored: true}
+)
+
+// The rows have a position of this time, on a server with this stream. A failover may go back to the floor.
+var written = Position{Epoch: 1, At: 5000e6, Floor: 4960e6, Stream: "aaaaaaaaaaaa"}
+
+// What servers say about their past.
+var (
+	unchanged     = Server{StartedBy: 1e6, Stream: written.Stream}
+	promoted      = Server{StartedBy: 1e6, WasReplica: true, Stream: "bbbbbbbbbbbb", FormerStream: written.Stream}
+	otherPrimary  = Server{StartedBy: 1e6, WasReplica: true, Stream: "bbbbbbbbbbbb", FormerStream: "cccccccccccc"}
+	fromSnapshot  = Server{StartedBy: 5001e6, Stream: "bbbbbbbbbbbb", FormerStream: written.Stream}
+	fromAOF       = Server{StartedBy: 5001e6, Stream: "bbbbbbbbbbbb", FormerStream: "000000000000", HasAOF: true}
+	withoutAnINFO = Server{}
+)
+
+func (e LossEvidence) lacksWrites(s Server, d time.Duration) LossEvidence {
+	e.Rollback = &Rollback{Server: s, Expected: written, Found: Position{Epoch: 1, At: written.At - d.Microseconds()}}
+	return e
+}
+
+func (e LossEvidence) lacksAnchor(s Server) LossEvidence {
+	e.Rollback = &Rollback{Server: s, Expected: written, IsOfAnchor: true}
+	return e
+}
+
+func (e LossEvidence) accepted() LossEvidence {
+	e.Rollback.IsAccepted = true
+	return e
+}
+
+func (e LossEvidence) lacksKeys(m MissingKeys) LossEvidence {
+	e.MissingKeys = &m
+	return e
+}
+
+func (e LossEvidence) hasGap(g Gap) LossEvidence {
+	e.Gap = &g
+	return e
+}
+
+func (e LossEvidence) lacksCommits() LossEvidence {
+	e.LacksCommits = true
+	return e
+}
+
+func TestJudgeLoss(t *testing.T) {
+	flushed := MissingKeys{AreFlushed: true, IsSetupKnown: true}
+	entriesAreBack := Gap{Older: OlderRedis, Busy: time.Second}
+	for _, c := range []struct {
+		event    string
+		evidence LossEvidence
+		want     Verdict
+	}{
+		{"a server is silent or full, restarts with all data, or fails over as planned", mirror, GoOn},
+
+		{"Redis fails over, and lacks a second", mirror.lacksWrites(promoted, time.Second), Report},
+		{"Redis fails over, and lacks 30 s", mirror.lacksWrites(promoted, 30*time.Second), Report},
+		{"Redis fails over to a replica that was cut off for minutes", mirror.lacksWrites(promoted, 5*time.Minute), HaltJob},
+		{"the address leads to the replica of another primary", mirror.lacksWrites(otherPrimary, time.Second), HaltJob},
+		{"Redis restarts from its append-only file, and lacks a second", mirror.lacksWrites(fromAOF, time.Second), Report},
+		{"Redis restarts from the backup of an append-only file", mirror.lacksWrites(fromAOF, time.Hour), HaltJob},
+		{"Redis restarts from a snapshot", mirror.lacksWrites(fromSnapshot, time.Second), HaltJob},
+		{"the same, and an operator has accepted it", mirror.lacksWrites(fromSnapshot, time.Hour).accepted(), GoOn},
+		{"the same, and no key has the value of a row", counters.lacksWrites(fromSnapshot, time.Hour), Report},
+		{"Redis lacks a second, and scripts may not ask why", mirror.lacksWrites(withoutAnINFO, time.Second), Report},
+		{"the application deletes the anchor of a primary", mirror.lacksAnchor(unchanged), GoOn},
+		{"a primary restarts without its anchor", mirror.lacksAnchor(fromAOF), HaltJob},
+
+		{"Redis evicts the job's keys", mirror.lacksKeys(MissingKeys{AreEvicted: true}), GoOn},
+		{"Redis restarts empty", mirror.lacksKeys(MissingKeys{}), HaltJob},
+		{"Redis restarts empty, or from a snapshot that is older than the job", counters.lacksKeys(MissingKeys{IsSetupKnown: true}), HaltJob},
+		{"the application runs FLUSHDB under a mirror", mirror.lacksKeys(flushed), HaltJob},
+		{"the application runs FLUSHDB under counters", counters.lacksKeys(flushed), Report},
+		{"the same, and the file was edited", counters.lacksKeys(MissingKeys{AreFlushed: true}), HaltJob},
+
+		{"Redis has taken entries again that are written", counters.hasGap(entriesAreBack), HaltTakes},
+		{"the same, after a power cut under a mirror too", mirror.lacksWrites(fromAOF, time.Second).hasGap(entriesAreBack), HaltTakes},
+		{"the same, with accept_restored", tolerant.hasGap(entriesAreBack), Report},
+		{"the same, and the database has failed over too", counters.hasGap(Gap{Older: OlderRedis, HasFailedOver: true}), HaltTakes},
+
+		{"the database lacks the rows of a mirror", mirror.lacksCommits(), Report},
+		{"the database lacks a commit without entries", counters.lacksCommits(), GoOn},
+		{"the database fails over, and lacks 30 s", counters.hasGap(Gap{Older: OlderDatabase, HasFailedOver: true, Busy: 30 * time.Second}), Report},
+		{"the database fails over, and lacks minutes", counters.hasGap(Gap{Older: OlderDatabase, HasFailedOver: true, Busy: 2 * time.Minute}), HaltTakes},
+		{"the database is restored from a backup", counters.hasGap(Gap{Older: OlderDatabase, Busy: time.Second}), HaltTakes},
+		{"the same, with accept_restored", tolerant.hasGap(Gap{Older: OlderDatabase, Busy: time.Hour}), Report},
+		{"an earlier release has taken the batches, so the older server is unknown", counters.hasGap(Gap{}), HaltTakes},
+	} {
+		if got := JudgeLoss(c.evidence); got != c.want {
+			t.Errorf("%s: the verdict is %d, want %d", c.event, got, c.want)
+		}
+	}
+}
+
+// takeBatches returns the IDs of batches that follow one, at these seconds. Each has ten entries.
+func takeBatches(generation, previous string, seconds ...int64) (ids []string) {
+	for i, at := range seconds {
+		id := StampBatch(fmt.Sprint(generation, "-BATCH", i), previous, time.Unix(1e9+at, 0))
+		end := strings.LastIndexByte(id, '.') + 1
+		before, _ := strconv.Atoi(id[end:])
+		previous = id[:end] + strconv.Itoa(before+10)
+		ids = append(ids, previous)
+	}
+	return ids
+}
+
+func TestMeasureGap(t *testing.T) {
+	const ofRelease = "0-ABCDEFGHIJKLMNOP"
+	const s = time.Second
+	log := takeBatches("0", "0", 0, 1, 2, 3600, 3601)
+	upgraded, accepted := takeBatches("0", ofRelease, 7, 9), takeBatches("5", log[1], 20, 21)
+	other := takeBatches("0", "0", 500)
+	for name, c := range map[string]struct {
+		mismatches []Mismatch
+		want       Gap
+	}{
+		"the database lacks two batches":   {[]Mismatch{{log[0], 0, log[2]}}, Gap{Older: OlderDatabase, Entries: 20, Lasts: 2 * s, Busy: 2 * s}},
+		"and a part of another":            {[]Mismatch{{log[0], 3, log[2]}}, Gap{Older: OlderDatabase, Entries: 23, Lasts: 2 * s, Busy: 2 * s}},
+		"only that part":                   {[]Mismatch{{log[2], 3, log[2]}}, Gap{Older: OlderDatabase, Entries: 3, Lasts: s}},
+		"all batches of a slot":            {[]Mismatch{{"0", 0, log[1]}}, Gap{Older: OlderDatabase, Entries: 20, Busy: s}},
+		"the batches after an hour's rest": {[]Mismatch{{log[2], 0, log[4]}}, Gap{Older: OlderDatabase, Entries: 20, Lasts: 3599 * s, Busy: 11 * s}},
+		"the batches since an upgrade":     {[]Mismatch{{ofRelease, 0, upgraded[1]}}, Gap{Older: OlderDatabase, Entries: 20, Busy: 2 * s}},
+		"those of a new generation":        {[]Mismatch{{log[1], 0, accepted[1]}}, Gap{Older: OlderDatabase, Entries: 20, Lasts: 20 * s, Busy: s}},
+		"one batch in each of two slots":   {[]Mismatch{{"0", 0, log[0]}, {"0", 0, other[0]}}, Gap{Older: OlderDatabase, Entries: 20, Busy: 500 * s}},
+		"Redis lacks two batches":          {[]Mismatch{{log[2], 0, log[0]}}, Gap{Older: OlderRedis, Entries: 20, Lasts: 2 * s, Busy: 2 * s}},
+		"Redis lacks the whole log":        {[]Mismatch{{log[2], 0, "0"}}, Gap{Older: OlderRedis, Entries: 30, Busy: 2 * s}},
+		"both have gone back":              {[]Mismatch{{log[0], 0, log[2]}, {log[2], 0, log[0]}}, Gap{}},
+		"a release has taken both":         {[]Mismatch{{ofRelease, 0, "0-OTHER"}}, Gap{}},
+		"the histories have parted":        {[]Mismatch{{log[2], 0, accepted[1]}}, Gap{}},
+	} {
+		got := MeasureGap(c.mismatches, 0)
+		got.Until = time.Time{}
+		if got != c.want {
+			t.Errorf("%s: %+v, want %+v", name, got, c.want)
+		}
+	}
+	for at, want := range map[int64]bool{1e9 + 1: false, 1e9 + 3: true} {
+		if got := MeasureGap([]Mismatch{{log[0], 0, log[2]}}, at*1e6).HasFailedOver; got != want {
+			t.Errorf("a failover at %d explains the loss: %v", at, got)
+		}
+	}
+}
