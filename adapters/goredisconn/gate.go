@@ -77,8 +77,10 @@ func (c *Conn) pingServer(ctx context.Context, key string, kind gate.PingKind) e
 	case kind != gate.RepeatedPing || server.PoolStats().IdleConns == 0:
 		return c.pingOnce(ctx, key)
 	}
-	return gate.ProbeFirst(ctx, func(ctx context.Context) error { return probe(ctx, server.Options()) },
-		func(ctx context.Context) error { return c.pingAtOnce(ctx, key, int(server.PoolStats().IdleConns)+1) })
+	return gate.ProbeFirst(ctx,
+		func(ctx context.Context) error { return probe(ctx, server.Options()) },
+		func(ctx context.Context) error { return c.pingAtOnce(ctx, key, int(server.PoolStats().IdleConns)+1) },
+		func(ctx context.Context) error { return c.pingOnce(ctx, key) })
 }
 
 // probe waits for any answer on a connection outside the pool. It does not log in, since a refusal is an answer too.

@@ -34,8 +34,8 @@ func (c *Conn) borrow(ctx context.Context) (redis.Conn, error) {
 	return conn, nil
 }
 
-// pingServer implements gate.Client.Ping. It closes the idle connections only if one of them fails, or gives no answer although
-// the server is not silent on a new one.
+// pingServer implements gate.Client.Ping. It closes the idle connections only if one of them gives no answer, although the server
+// does on a new one, or although the ping is patient.
 func (c *Conn) pingServer(ctx context.Context, key string, kind gate.PingKind) error {
 	args := []any{script.PingSource, 1, key}
 	if key == "" {
@@ -48,7 +48,7 @@ func (c *Conn) pingServer(ctx context.Context, key string, kind gate.PingKind) e
 	if c.pool.IdleCount() == 0 {
 		return ping(ctx)
 	}
-	pingIdle := func(limited context.Context) error {
+	checkIdle := func(limited context.Context) error {
 		err := ping(limited)
 		if err == nil || script.Line(err) != "" {
 			return err
@@ -57,9 +57,9 @@ func (c *Conn) pingServer(ctx context.Context, key string, kind gate.PingKind) e
 		return ping(ctx)
 	}
 	if kind == gate.PatientPing {
-		return pingIdle(ctx)
+		return checkIdle(ctx)
 	}
-	return gate.ProbeFirst(ctx, c.probe, pingIdle)
+	return gate.ProbeFirst(ctx, c.probe, checkIdle, ping)
 }
 
 // probe waits for any answer on a connection outside the pool.

@@ -62,30 +62,22 @@ func (c *Conn) pingOnNewConnection(ctx context.Context, key string, kind gate.Pi
 	if kind == gate.PatientPing { // each connection costs rueidis a megabyte
 		return c.pingServer(ctx, key, kind)
 	}
-	var ofNew error
-	return gate.ProbeFirst(ctx, func(ctx context.Context) error {
-		// For a blocking command, rueidis connects within the deadline, and leaves the connection to the next Dedicate.
-		_, ofNew = replyOrFailure(ctx, c.client.Do(ctx, c.pingCommand(key).Blocking()))
-		if gate.IsAnswer(ofNew) && c.gate.Failure() != nil {
-			c.own.open()
-		}
-		c.finder.Note(key, ofNew)
-		return ofNew
-	}, func(ctx context.Context) error {
-		if !isRefused(ofNew) {
-			return ofNew
-		}
-		if err := c.pingServer(ctx, key, kind); err == nil || script.Line(err) != "" {
-			return err
-		}
-		return ofNew
-	})
+	// For a blocking command, rueidis connects within the deadline, and leaves the connection to the next Dedicate.
+	_, err := replyOrFailure(ctx, c.client.Do(ctx, c.pingCommand(key).Blocking()))
+	if gate.IsAnswer(err) && !isRefused(err) && c.gate.Failure() != nil {
+		c.own.open()
+	}
+	c.finder.Note(key, err)
+	if isRefused(err) && !gate.HasRunOut(ctx) {
+		return c.pingServer(ctx, key, kind)
+	}
+	return err
 }
 
 // isRefused reports whether a ping has got no connection. Those that the client has may still work.
 func isRefused(err error) bool {
 	line := script.Line(err)
-	return err != nil && (line == "" || strings.Contains(line, "max number of clients"))
+	return err != nil && (line == "" || strings.Contains(line, "max number of clients") || strings.HasPrefix(line, "WRONGPASS"))
 }
 
 // A commandBuilder is a command of rueidis that has all its words.

@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
+	"net"
 
 	"github.com/lockkeeper/lockkeeper/internal/core"
 	"github.com/lockkeeper/lockkeeper/internal/script"
@@ -73,6 +75,14 @@ func judge(err error) outcome {
 		return unknown
 	case errors.As(err, new(*FewReplicasError)):
 		return lacksReplicas
+	case isOfNetwork(err):
+		return failed
 	}
-	return failed
+	return unknown // the client itself refuses this request, for example in a hook of the application
+}
+
+// isOfNetwork also covers a deadline.
+func isOfNetwork(err error) bool {
+	isCut := errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, io.ErrClosedPipe) || script.Closed(err)
+	return isCut || errors.As(err, new(net.Error))
 }

@@ -3,6 +3,7 @@ package gate_test
 import (
 	"context"
 	"errors"
+	"io"
 	"net"
 	"slices"
 	"strings"
@@ -275,6 +276,23 @@ func TestWaitersGetTheErrorOfThePing(t *testing.T) {
 			})
 		})
 	}
+}
+
+// A hook of the application may refuse some keys, or all requests without a value in their context.
+func TestRefusalOfTheClientIsNoOutage(t *testing.T) {
+	withServer(t, 0, func(t *testing.T, s *server) {
+		refusal := errors.New("no tenant in the context")
+		s.change(func() { s.failure = refusal })
+		if err := s.send(t.Context(), "refused", time.Second); err != refusal || s.gate.Failure() != nil {
+			t.Errorf("after %v, the gate is closed for %v", err, s.gate.Failure())
+		}
+		s.change(func() { s.failure = io.EOF })
+		_ = s.send(t.Context(), "cut", time.Second)
+		s.change(func() { s.failure = refusal })
+		if err := s.send(t.Context(), "after the outage", time.Second); gate.IsUnsent(err) {
+			t.Errorf("a refused ping has kept the gate closed: %v", err)
+		}
+	})
 }
 
 func TestHungReplicaTakesFewConnections(t *testing.T) {

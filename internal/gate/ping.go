@@ -37,16 +37,19 @@ func (g *Gate) connectTime() time.Duration {
 }
 
 // ProbeFirst is for pings that would use up the idle connections of a pool if the server were only stalled. It calls
-// probe, which has to use a connection of its own. Unless that meets silence, pingIdle then gets the time that living
-// connections need: a server that refuses new connections may still answer on the others.
-func ProbeFirst(ctx context.Context, probe, pingIdle func(context.Context) error) error {
+// probe, which has to use a connection of its own. Once that has had an answer, checkIdle gets the time that living
+// connections need. A server that refuses new connections may still answer on the others, so then ping tries one.
+func ProbeFirst(ctx context.Context, probe, checkIdle, ping func(context.Context) error) error {
 	began := time.Now()
-	if err := probe(ctx); err != nil && HasRunOut(ctx) {
+	switch err := probe(ctx); {
+	case err != nil && HasRunOut(ctx):
 		return err
+	case err != nil:
+		return ping(ctx)
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 200*time.Millisecond+tripsToConnect*min(time.Since(began), time.Second))
 	defer cancel()
-	return pingIdle(ctx)
+	return checkIdle(ctx)
 }
 
 // watchLocked looks after the gate for as long as requests wait: it notices silence, and pings a server that has failed.
@@ -106,6 +109,10 @@ func (g *Gate) ping(kind PingKind, key string, began time.Time, timeout time.Dur
 		g.noteAnswerLocked(now)
 		g.admitLocked(now)
 	case hasTimedOut, g.answeredAt.After(began):
+	case judge(err) == unknown && !IsUnsent(err): // the client refuses pings, so the requests have to find out
+		g.closedBy.Store(nil)
+		g.inFlight, g.epoch = 0, g.epoch+1
+		g.admitLocked(now)
 	default:
 		g.closeLocked(err)
 		err = g.Failure()
