@@ -74,6 +74,11 @@ type Loaded struct {
 	Skipped    int    `json:"skipped"`    // their rows have only NULL, or a primary key that no key of the mapping can have
 	Unloadable int    `json:"unloadable"` // no value would give their rows, so they were left alone
 
+	// Lower and Higher say by how much the numbers of the keys that differ are below and above their rows, in sum. For
+	// counters, that shows which side has more to lose.
+	Lower  float64 `json:"lower,omitempty"`
+	Higher float64 `json:"higher,omitempty"`
+
 	Refusal     string       `json:"refusal,omitempty"`     // why no key of the mapping can be loaded
 	Differences []Difference `json:"differences,omitempty"` // some of the keys that differ or can't be loaded
 	Discarded   []Difference `json:"discarded,omitempty"`   // some of the replaced keys, with the values that they had
@@ -133,7 +138,7 @@ func (e *Engine) Load(ctx context.Context, s *SQL, o LoadOptions) (LoadResult, e
 			return Loaded{
 				Table: t.Table, Rows: t.Rows, Created: t.Created, Same: t.Same, Differ: t.Differ, Replaced: t.Replaced, Kept: t.Kept,
 				Skipped: t.Skipped, Unloadable: t.Unloadable, Refusal: t.Refusal, Differences: convertEach(t.Differences, exportDifference),
-				Discarded: convertEach(t.Discarded, exportDifference),
+				Discarded: convertEach(t.Discarded, exportDifference), Lower: t.Lower, Higher: t.Higher,
 			}
 		}),
 	}, err

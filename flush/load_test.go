@@ -29,6 +29,7 @@ func (w *world) wantLoad(o flush.LoadOptions, holdEnds bool, want flush.Loaded) 
 	result := w.load(o)
 	got := result.Tables[0]
 	want.Table, want.Differences, want.Discarded = got.Table, got.Differences, got.Discarded
+	want.Lower, want.Higher = got.Lower, got.Higher
 	if result.HoldEnded != holdEnds || len(got.Discarded) != min(5, got.Replaced) || !reflect.DeepEqual(got, want) {
 		w.t.Fatalf("the load did %+v\nwant %+v, and that the hold ends: %v", result, want, holdEnds)
 	}

@@ -33,6 +33,19 @@ func TestPowerCutIsReported(t *testing.T) {
 	w.wantLosses("redis_writes")
 }
 
+// To restore a snapshot, an operator starts Redis without its append-only file, and turns that on again.
+func TestRestoredSnapshotIsNoPowerCut(t *testing.T) {
+	t.Parallel()
+	server := redistest.Start(t)
+	w := newWorld(t, client(t, server.Addr()), leaderboard())
+	w.restartFromSnapshot(server, w.session())
+	w.do("CONFIG", "SET", "appendonly", "yes")
+	w.wantHold(w.session())
+	if t := w.load(flush.LoadOptions{DryRun: true}).Tables[0]; t.Lower != 90 || t.Higher != 0 {
+		w.t.Errorf("the dry run says %+v", t)
+	}
+}
+
 func (w *world) wantRestored(want flush.Gap) {
 	w.t.Helper()
 	worker := w.runWorker("halts", w.sink, nil)
@@ -54,6 +67,21 @@ func (w *world) loseCommits() {
 	w.pass()
 	restore()
 	w.do("RPUSH", "log", "d")
+}
+
+// The job has accepted one loss, and has written nothing since. That must not hide the next one.
+func TestEachLossOfEntriesIsCounted(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t, realRedis(t), logQueue())
+	w.cfg.AcceptRestored = true
+	w.loseCommits()
+	w.do("DEL", "log")
+	w.pass()
+	storetest.Exec(t, w.db, "DELETE FROM lockkeeper_taken")
+	w.pass()
+	if losses := w.readStatus().Losses; len(losses) != 1 || !strings.Contains(losses[0].Text, "up to 3 taken") || !strings.Contains(losses[0].Text, "up to 2 more") {
+		t.Errorf("the status reports the losses %+v", losses)
+	}
 }
 
 func TestRestoredDatabaseHaltsTakes(t *testing.T) {
@@ -145,6 +173,19 @@ func TestRemovedJobLeavesItsKeysToTheNext(t *testing.T) {
 	w.pass()
 	w.wantPauses()
 	w.rows(allViews, "110;200;300")
+}
+
+func TestRemovedJobStillProtectsItsRows(t *testing.T) {
+	t.Parallel()
+	old := newWorld(t, realRedis(t), viewTotals("views:{id}", true, true)).createPosts()
+	old.pass()
+	old.succeeds(old.rdb.Del(t.Context(), old.rdb.Keys(t.Context(), "*flush:{"+job+"}:*").Val()...).Err())
+	w := old.renamed("next")
+	w.edit(viewTotals("views:{id}", false, false))
+	w.do("INCR", "views:1")
+	w.pass()
+	w.wantPauses("post*")
+	w.rows(allViews, "100;200;300")
 }
 
 // A new name keeps the OID: https://www.postgresql.org/docs/current/sql-alterdatabase.html

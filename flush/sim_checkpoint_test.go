@@ -153,7 +153,7 @@ func (w *world) failOverToLaggingDatabase() {
 	w.keepBusy()
 	if w.cutDatabase() {
 		w.note("-", databaseLags, nil)
-		if k := w.takes; k != nil && k.wasRestored { // the loss may reach behind an earlier one, and then its size is unknown
+		if k := w.takes; k != nil && k.wasRestored { // this loss may add to an earlier one that no worker has seen yet
 			k.mayHalt = true
 		}
 		w.rollBackDatabase(w.events.backup)

@@ -121,6 +121,16 @@ func (s simSink) ReadPositions(context.Context, string) (map[int]string, error) 
 	})
 }
 
+func (s simSink) MovePositions(_ context.Context, _ string, moves []dialect.Move) error {
+	return s.ask("repair", func(db *simDB) error {
+		if db.locked != nil || db.items.position != moves[0].From {
+			return dialect.ErrMoved
+		}
+		db.items.position = moves[0].To
+		return nil
+	})
+}
+
 func (s simSink) ListParked(_ context.Context, _ string, afterID int64, _ bool) ([]dialect.ParkedEntry, error) {
 	return s.selectParked(func(id int64) bool { return id > afterID })
 }

@@ -16,17 +16,29 @@ import (
 type stamp struct {
 	series  string // stands for the generation, and for the ID before the first batch that the numbers count
 	at      int64  // when the batch was taken, in seconds by the clock of Redis
-	busy    int64  // seconds since the series began, with each rest shortened to longestRest
+	busy    int64  // for how many seconds batches have been taken since the last rest
+	rest    int64  // how many seconds that rest had; a rest is longer than FailoverLoss
 	entries int64  // at most so many were taken in the series, with those of this batch
 }
 
-// longestRest is what a time without batches adds to the size of a loss. A replica of an idle job is not far behind.
-const longestRest = 10 * time.Second
+const stampFormat = "%s %x %x %x %d"
 
 func parseStamp(id string) (s stamp, isStamped bool) {
 	_, text, _ := strings.Cut(id, ".")
-	_, err := fmt.Sscan(strings.ReplaceAll(text, ".", " "), &s.series, &s.at, &s.busy, &s.entries)
+	_, err := fmt.Sscanf(strings.ReplaceAll(text, ".", " "), stampFormat, &s.series, &s.at, &s.busy, &s.rest, &s.entries)
 	return s, err == nil
+}
+
+// busySince returns for how many seconds at most the batches after an earlier one were taken. A rest before the first of
+// them does not count, because the replica of an idle job is not behind.
+func (s stamp) busySince(earlier stamp) int64 {
+	if began := s.at - s.busy; earlier.at >= began-s.rest {
+		return s.at - max(began, earlier.at)
+	}
+	if earlier.at == 0 { // it has no stamp, so only the last rest is known
+		return s.busy + s.rest
+	}
+	return s.at - earlier.at
 }
 
 func generationOf(id string) string {
@@ -41,17 +53,19 @@ func countFrom(id, generation string) stamp {
 		return s
 	}
 	sum := sha256.Sum256([]byte(generation + " " + id))
-	return stamp{series: base32.StdEncoding.EncodeToString(sum[:])[:6], at: s.at}
+	return stamp{series: base32.StdEncoding.EncodeToString(sum[:])[:5], at: s.at}
 }
 
 // StampBatch adds a stamp to the ID of the batch that the database gets after another one. The script that takes the batch has to add
 // its entries to the last number.
 func StampBatch(id, previous string, now time.Time) string {
 	s := countFrom(previous, generationOf(id))
-	if s.entries > 0 {
-		s.busy += min(max(0, now.Unix()-s.at), int64(longestRest.Seconds()))
+	if pause := max(0, now.Unix()-s.at); s.entries == 0 || pause > int64(FailoverLoss.Seconds()) {
+		s.busy, s.rest = 0, pause
+	} else {
+		s.busy += pause
 	}
-	return fmt.Sprintf("%s.%s.%d.%d.%d", id, s.series, now.Unix(), s.busy, s.entries)
+	return id + "." + strings.ReplaceAll(fmt.Sprintf(stampFormat, s.series, now.Unix(), s.busy, s.rest, s.entries), " ", ".")
 }
 
 // A Mismatch is a slot whose staging log lacks the position of the database.
@@ -72,7 +86,7 @@ type Gap struct {
 	Older   string        // OlderDatabase or OlderRedis; "" if that is unknown, and then the numbers are too
 	Entries int64         // at most so many are lost, or are back
 	Lasts   time.Duration // at most, from the state of the older server to the last of these entries; 0 if that is unknown
-	Busy    time.Duration // about for how long these entries were taken, without long rests
+	Busy    time.Duration // the same, without a rest before the first of them
 	Until   time.Time     // when the last of them was taken
 
 	HasFailedOver bool // a replica has taken the database's place since then
@@ -94,13 +108,6 @@ func (m Mismatch) compare() (older string, from, to stamp) {
 	return "", stamp{}, stamp{}
 }
 
-// IsUnwritten reports whether the database is known to lack all batches that Redis still has. A restore may have been of
-// the positions alone, so only a failover proves that.
-func (m Mismatch) IsUnwritten(failedOverAt int64) bool {
-	g := MeasureGap([]Mismatch{m}, failedOverAt)
-	return g.Older == OlderDatabase && g.HasFailedOver
-}
-
 // MeasureGap adds up the mismatches of a job, of which there must be one. failedOverAt is Locations.FailedOverAt.
 func MeasureGap(mismatches []Mismatch, failedOverAt int64) Gap {
 	var g Gap
@@ -116,7 +123,7 @@ func MeasureGap(mismatches []Mismatch, failedOverAt int64) Gap {
 		olderAt, last = max(olderAt, from.at), max(last, to.at)
 		g.Older = older
 		g.Entries += to.entries - from.entries
-		g.Busy = max(g.Busy, time.Duration(to.busy-from.busy)*time.Second)
+		g.Busy = max(g.Busy, time.Duration(to.busySince(from))*time.Second)
 	}
 	g.Busy = max(g.Busy, time.Duration(last-first)*time.Second) // on a cluster, each slot may have had only one batch
 	if olderAt > 0 {

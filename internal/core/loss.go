@@ -87,7 +87,7 @@ func (e *LossEvidence) judgeGap() Verdict {
 	switch g := e.Gap; {
 	case g == nil:
 		return GoOn
-	case e.AcceptsRestored, g.Older == OlderDatabase && g.HasFailedOver && g.Busy <= FailoverLoss+2*longestRest:
+	case e.AcceptsRestored, g.Older == OlderDatabase && g.HasFailedOver && g.Busy <= 2*FailoverLoss: // Busy can begin one short pause too early
 		return Report
 	}
 	return HaltTakes

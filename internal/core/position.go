@@ -61,7 +61,7 @@ type Server struct {
 	RunID        string
 	StartedBy    int64  // it has started before this time, in microseconds
 	WasReplica   bool   // since its start
-	HasAOF       bool   // it keeps an append-only file, and so starts from that
+	HasAOF       bool   // it has started from an append-only file
 	Stream       string // see Position
 	FormerStream string // that of the primary whose place it has taken
 }
@@ -75,8 +75,11 @@ func ParseServer(info string, now int64) Server {
 	shorten := func(id string) string { return id[:min(len(id), StreamLength)] }
 	s := Server{
 		Eviction: ParseEviction(info), RunID: fields["run_id"], WasReplica: parseInt(fields["total_net_repl_input_bytes"]) > 0,
-		Stream: shorten(fields["master_replid"]), FormerStream: shorten(fields["master_replid2"]), HasAOF: fields["aof_enabled"] == "1",
+		Stream: shorten(fields["master_replid"]), FormerStream: shorten(fields["master_replid2"]),
 	}
+	// A server that has started from a snapshot writes its file anew when an operator turns that on.
+	isRewritten := cmp.Or(fields["aof_last_rewrite_time_sec"], "-1") != "-1" || fields["aof_rewrite_in_progress"] == "1" || fields["aof_rewrite_scheduled"] == "1"
+	s.HasAOF = fields["aof_enabled"] == "1" && !isRewritten
 	if uptime := fields["uptime_in_seconds"]; uptime != "" {
 		now = cmp.Or(parseInt(fields["server_time_usec"]), now)
 		s.StartedBy = (now/1e6 - parseInt(uptime) + 1) * 1e6 // the server counts whole seconds

@@ -264,7 +264,7 @@ func (p *Progress) judgeScans(scans []ScanFacts) {
 		if scan.Refused && !p.AwaitsLoad() {
 			p.addObstacle(ScanRefused, scan.Table, i)
 		}
-		if scan.Failed {
+		if scan.Failed && !p.AwaitsLoad() { // no scan runs that could end it
 			p.addObstacle(ScanFailed, scan.Table, i)
 		}
 		if scan.NothingFits {

@@ -29,8 +29,8 @@ func TestJudgeFlush(t *testing.T) {
 		{"pauses", FlushFacts{Pauses: []PauseFacts{{}, {"a", true}, {"b", false}}}, []Obstacle{{JobPaused, "", 0}, {MappingPaused, "b", 2}, {MappingRetried, "a", 1}}},
 		{"scans", FlushFacts{Members: []MemberFacts{scanner}}, []Obstacle{{ScanRefused, "c", 2}, {ScanFailed, "b", 1}, {NothingFits, "a", 0}}},
 		{"the scans of a former worker", FlushFacts{Epoch: 3, Members: []MemberFacts{scanner}}, nil},
-		{"a load hides a refused scan", FlushFacts{Loading: true, Members: []MemberFacts{scanner}}, []Obstacle{{Reason: Loading}, {ScanFailed, "b", 1}, {NothingFits, "a", 0}}},
-		{"so does an emptied Redis", FlushFacts{Emptied: true, Members: []MemberFacts{scanner}}, []Obstacle{{Reason: RedisEmptied}, {ScanFailed, "b", 1}, {NothingFits, "a", 0}}},
+		{"a load hides refused and failed scans", FlushFacts{Loading: true, Members: []MemberFacts{scanner}}, []Obstacle{{Reason: Loading}, {NothingFits, "a", 0}}},
+		{"so does an emptied Redis", FlushFacts{Emptied: true, Members: []MemberFacts{scanner}}, []Obstacle{{Reason: RedisEmptied}, {NothingFits, "a", 0}}},
 		{"the most urgent first", FlushFacts{Emptied: true, Loading: true, Restored: true, Lock: LockForeign, Pauses: []PauseFacts{{}}},
 			[]Obstacle{{Reason: RedisEmptied}, {Reason: Loading}, {Reason: Restored}, {Reason: ForeignLock}, {Reason: JobPaused}}},
 	} {

@@ -53,7 +53,7 @@ func (s *Flush) describeHalt(reason core.Reason) *State {
 		state.Text = fmt.Sprintf("%s (noticed at %s)", describeGap(s.Gap), s.Restored.Format(time.RFC3339))
 	}
 	if advice.written != "" {
-		state.Text += "; the application has gone on for " + advice.written + " since"
+		state.Text += "; the application has had " + advice.written + " to write since"
 	}
 	if reason == core.Restored {
 		state.Text += "; the job writes no counters or queues until you decide"
@@ -159,7 +159,7 @@ func (a haltAdvice) listWaysAfterEmptied() []string {
 		"fill nothing, which discards the values of each row as soon as the application writes its key: " + a.command("resume --accept-empty"),
 	}
 	if a.takes == SomeTake {
-		ways = append(ways, "after a load, the job stays halted if mappings with take have entries; then "+WayWithEntries(a.command))
+		ways = append(ways, "only after a complete load, if the job stays halted because mappings with take have entries: "+WayWithEntries(a.command))
 	}
 	return ways
 }
@@ -174,7 +174,8 @@ func (a haltAdvice) listWaysAfterRollback() []string {
 		secondStep = " and then, if the state is " + StateRestored + ", " + a.command("resume --accept-restored")
 	}
 	return []string{
-		"first count the keys that differ from their rows, which changes nothing: " + a.command("load --prefer database --dry-run"),
+		"first see which side has more to lose, since the times do not say how much was written; this changes nothing: " +
+			a.command("load --prefer database --dry-run"),
 		"keep the keys, which discards " + a.describeLostWrites() + " from the rows" + twice + ": " + a.command("resume --accept-empty"),
 		"keep the rows, which discards " + a.describeNewWrites() + " to keys that have rows" + twice + ": " + a.command("load --prefer database") + secondStep,
 	}

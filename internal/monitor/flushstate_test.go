@@ -97,7 +97,8 @@ func TestAdviceAfterARollbackNamesBothSteps(t *testing.T) {
 	}
 	got := NewFlush(FlushFile("f.yaml", 0), "job", s, lockkeeper.State{Held: true}, now).States[0].Lines(true)[1:]
 	want := []string{
-		"  - first count the keys that differ from their rows, which changes nothing: lockkeeper flush load --prefer database --dry-run -f f.yaml",
+		"  - first see which side has more to lose, since the times do not say how much was written; this changes nothing: " +
+			"lockkeeper flush load --prefer database --dry-run -f f.yaml",
 		"  - keep the keys, which discards the writes of up to 12s from the rows, and writes up to 7 taken entries a second time: " +
 			"lockkeeper flush resume --accept-empty -f f.yaml",
 		"  - keep the rows, which discards what the application has written since the loss (about 1h0m0s) to keys that have rows, and writes up to 7 " +

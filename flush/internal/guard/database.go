@@ -147,7 +147,7 @@ func (g *Guard) CheckDatabase(ctx context.Context, canWrite bool) error {
 }
 
 func (g *Guard) recordLocation(ctx context.Context, c ledger.Control, p core.Location, isProved, isCopy bool) {
-	_ = g.Job.Ledger.EditLocations(ctx, c, func(all core.Locations) core.Locations { // the next check tries again
+	_ = g.Job.Ledger.EditLocations(ctx, c, func(all core.Locations, _ time.Time) core.Locations { // the next check tries again
 		switch {
 		case isProved:
 			return all.WithOther(p)
@@ -167,8 +167,8 @@ func (g *Guard) recordCurrentLocation(ctx context.Context, c ledger.Control) (co
 	if err != nil {
 		return core.Locations{}, err
 	}
-	move := func(all core.Locations) core.Locations { return all.WithCurrent(location, false, c.ReadAt()) }
-	return move(c.Locations()), g.Job.Ledger.EditLocations(ctx, c, move)
+	move := func(all core.Locations, now time.Time) core.Locations { return all.WithCurrent(location, false, now) }
+	return move(c.Locations(), c.ReadAt()), g.Job.Ledger.EditLocations(ctx, c, move)
 }
 
 const (

@@ -16,7 +16,7 @@ func (g *Guard) HandleMismatches(ctx context.Context, c ledger.Control, mismatch
 	}
 	gap := core.MeasureGap(mismatches, locations.FailedOverAt)
 	if core.JudgeLoss(core.LossEvidence{Gap: &gap, AcceptsRestored: g.AcceptRestored}) == core.Report {
-		return false, g.Job.Ledger.ReportGap(ctx, c, describeGap(gap)+"; the job goes on")
+		return false, g.Job.Ledger.RecordLostEntries(ctx, gap.Entries, describeGap(gap)+"; the job has accepted that")
 	}
 	g.Job.Log.Error("Redis or the database has gone back in time, so the job takes nothing until you decide; flush status lists the ways on",
 		"loss", describeGap(gap))

@@ -38,24 +38,24 @@ const (
 	fieldProved     = "proved:"    // with the name of a mapping: a hash of the settings with which it has written its rows
 	fieldEntries    = "entries"    // the EntryCount
 	fieldRestored   = "restored"   // when a worker found that Redis or the database has gone back in time
-	fieldGeneration = "generation" // when that, or a loss, was last accepted
+	fieldGeneration = "generation" // when an operator has last accepted that, or a loss
 	fieldRequests   = "requests"   // any text: a new one says that there are requests for parked entries
 	fieldRewrite    = "rewrite"    // any text: a new one makes the worker forget which items it has written
 
-	fieldPosition   = "position"    // see Position
-	fieldAnchor     = "anchor:"     // with a slot: see Anchors
-	fieldAcceptedAt = "accepted-at" // see AcceptedAt
-	fieldCommit     = "commit"      // see LastCommit
-	fieldRewriteDue = "rewrite-due" // see IsRewriteDue
-	fieldLoss       = "loss:"       // with a kind: the time and the text of a Loss
-	fieldLocations  = "locations"   // see Locations
-	fieldChallenge  = "challenge"   // see Challenge
-	fieldAnswer     = "answer"
-	fieldGap        = "gap"                 // see Gap
-	fieldReported   = "reported-generation" // the last generation that a worker has begun, see ReportGap
-	fieldMeanings   = "meanings"            // see Meanings
-	fieldAcceptance = "accepted-change:"    // with the name of a mapping: see AcceptedChange
-	fieldStranded   = "stranded"            // see StrandedJobs
+	fieldPosition    = "position"    // see Position
+	fieldAnchor      = "anchor:"     // with a slot: see Anchors
+	fieldAcceptedAt  = "accepted-at" // see AcceptedAt
+	fieldCommit      = "commit"      // see LastCommit
+	fieldRewriteDue  = "rewrite-due" // see IsRewriteDue
+	fieldLoss        = "loss:"       // with a kind: the time and the text of a Loss
+	fieldLocations   = "locations"   // see Locations
+	fieldChallenge   = "challenge"   // see Challenge
+	fieldAnswer      = "answer"
+	fieldGap         = "gap"              // see Gap
+	fieldLostEntries = "lost-entries"     // see RecordLostEntries
+	fieldMeanings    = "meanings"         // see Meanings
+	fieldAcceptance  = "accepted-change:" // with the name of a mapping: see AcceptedChange
+	fieldStranded    = "stranded"         // see StrandedJobs
 )
 
 // watched are the fields on which the decisions of update depend.

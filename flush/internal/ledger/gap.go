@@ -10,9 +10,9 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
-// If the staging logs do not fit the database, the job takes nothing until a new generation begins.
+// If the staging logs do not fit the database, the job takes nothing until a new generation begins, or they fit again.
 
-// Generation returns a number that grows whenever it is accepted that Redis or the database has lost data.
+// Generation returns a number that grows whenever an operator accepts that Redis or the database has lost data.
 func (c Control) Generation() int64 { return script.Number(c.fields[fieldGeneration]) }
 
 func (c Control) beginGeneration() {
@@ -27,23 +27,6 @@ func (l *Ledger) AcceptRestored(ctx context.Context) error {
 		if c.HasGoneBack() {
 			c.acceptLoss()
 		}
-		return nil
-	})
-	return err
-}
-
-// ReportGap begins a new generation for a worker, and adds to Losses. Unlike an operator, a worker does not accept by that
-// that keys are older than their rows. It does nothing if the hash control has changed its generation, or has gone back,
-// since seen was read.
-func (l *Ledger) ReportGap(ctx context.Context, seen Control, text string) error {
-	_, err := l.update(ctx, func(c Control) error {
-		if c.Generation() != seen.Generation() || c.Database() != seen.Database() || c.LastCommit() != seen.LastCommit() {
-			return nil
-		}
-		c.fields[fieldAcceptedAt] = strconv.FormatInt(c.AcceptedAt(), 10)
-		c.beginGeneration()
-		c.fields[fieldReported] = c.fields[fieldGeneration]
-		c.recordLoss(LossOfEntries, text)
 		return nil
 	})
 	return err

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"strconv"
+	"time"
 
 	"github.com/lockkeeper/lockkeeper/internal/core"
 	"github.com/lockkeeper/lockkeeper/internal/script"
@@ -30,14 +31,14 @@ func (c Control) setLocations(all core.Locations) {
 }
 
 // EditLocations changes Locations. It sends nothing if the edit would not change those of seen.
-func (l *Ledger) EditLocations(ctx context.Context, seen Control, edit func(core.Locations) core.Locations) error {
-	text, _ := json.Marshal(edit(seen.Locations())) // texts can always be encoded
+func (l *Ledger) EditLocations(ctx context.Context, seen Control, edit func(all core.Locations, now time.Time) core.Locations) error {
+	text, _ := json.Marshal(edit(seen.Locations(), seen.ReadAt())) // texts can always be encoded
 	if string(text) == seen.fields[fieldLocations] {
 		return nil
 	}
 	_, err := l.update(ctx, func(c Control) error {
 		if c.Database() != "" {
-			c.setLocations(edit(c.Locations()))
+			c.setLocations(edit(c.Locations(), c.ReadAt()))
 		}
 		return nil
 	})

@@ -42,6 +42,22 @@ func (l *Ledger) RecordLoss(ctx context.Context, kind, text string) error {
 	return err
 }
 
+// RecordLostEntries is RecordLoss for taken entries. Its text also counts those of the losses that it replaces.
+func (l *Ledger) RecordLostEntries(ctx context.Context, entries int64, text string) error {
+	_, err := l.update(ctx, func(c Control) error {
+		total, said := entries, text
+		if slices.ContainsFunc(c.Losses(), func(loss Loss) bool { return loss.Kind == LossOfEntries }) {
+			earlier := script.Number(c.fields[fieldLostEntries])
+			total += earlier
+			said += "; earlier incidents of this kind have affected up to " + strconv.FormatInt(earlier, 10) + " more"
+		}
+		c.fields[fieldLostEntries] = strconv.FormatInt(total, 10)
+		c.recordLoss(LossOfEntries, said)
+		return nil
+	})
+	return err
+}
+
 // Losses returns the recent losses, the oldest first.
 func (c Control) Losses() (losses []Loss) {
 	for field, stored := range c.fields {

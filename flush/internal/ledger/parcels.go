@@ -86,7 +86,7 @@ func (l *Ledger) TakeParcels(ctx context.Context, takes []*Take, budget *source.
 		calls := make([]source.Call, len(shares))
 		for i, share := range shares {
 			t := takes[share.Index]
-			id := strconv.FormatInt(max(t.Generation, t.After.Generation()), 10) + "-" + rand.Text()[:12]
+			id := strconv.FormatInt(max(t.Generation, t.After.Generation()), 10) + "-" + rand.Text()[:10]
 			calls[i] = l.takeCall(t, ParcelID(core.StampBatch(id, string(t.Written), t.Now)), share)
 		}
 		return l.redis.EvalReplicated(ctx, takeScript, parcelsScript, calls)

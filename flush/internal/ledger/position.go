@@ -117,11 +117,7 @@ func (l *Ledger) AdvancePosition(ctx context.Context, a Advance) (core.Position,
 
 // AcceptedAt returns when an operator has last accepted that Redis lacks writes, in microseconds, or 0.
 func (c Control) AcceptedAt() int64 {
-	at := script.Number(c.fields[fieldAcceptedAt])
-	if c.fields[fieldGeneration] == c.fields[fieldReported] {
-		return at
-	}
-	return max(c.Generation(), at)
+	return max(c.Generation(), script.Number(c.fields[fieldAcceptedAt]))
 }
 
 // acceptPositions excuses all positions up to now. The clock may have gone back since the one that began a hold.

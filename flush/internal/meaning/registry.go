@@ -113,9 +113,10 @@ func (g *registry) inspect(ctx context.Context, other *otherJob) error {
 // hasRetired reports whether the job has nothing to do any more that this one would not do for it.
 func (o *otherJob) hasRetired() bool { return !o.isRunning && !o.hasLeftEntries }
 
-// yields reports whether a meaning of this job may replace one of the other job without an operator.
+// yields reports whether a meaning of this job may replace one of the other job without an operator. In the same
+// database, even a removed job has left rows with its meaning.
 func (o *otherJob) yields(now, theirs *Meaning) bool {
-	return o.hasRetired() && (o.isRemoved || slices.Contains(now.Accepts, o.name) || (o.hasOurDatabase && now.agreesWith(theirs)))
+	return o.hasRetired() && (slices.Contains(now.Accepts, o.name) || (o.hasOurDatabase && now.agreesWith(theirs)) || (!o.hasOurDatabase && o.isRemoved))
 }
 
 // findRivals returns the other jobs whose meanings are in the way of one, and the reasons.

@@ -4,7 +4,9 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"math"
 	"slices"
+	"strconv"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
@@ -24,11 +26,21 @@ const (
 type Loaded struct {
 	Table, Refusal                                                   string
 	Rows, Created, Same, Differ, Replaced, Kept, Skipped, Unloadable int
+	Lower, Higher                                                    float64
 	Differences, Discarded                                           []Difference
 }
 
 // IsComplete reports whether nothing is left to decide about the mapping.
 func (l *Loaded) IsComplete() bool { return l.Differ == 0 && l.Unloadable == 0 && l.Refusal == "" }
+
+// addNumbers adds a difference to Lower or Higher, if both of its values are numbers.
+func (l *Loaded) addNumbers(d *Difference) {
+	inRedis, err := strconv.ParseFloat(d.Redis, 64)
+	inRow, rowErr := strconv.ParseFloat(d.Database, 64)
+	if by := inRedis - inRow; err == nil && rowErr == nil && math.Abs(by) < 1e100 { // JSON has no NaN and no infinity
+		l.Lower, l.Higher = l.Lower+max(0, -by), l.Higher+max(0, by)
+	}
+}
 
 // A tableLoader loads the keys of one mapping.
 type tableLoader struct {
@@ -278,6 +290,9 @@ func (t *tableLoader) resolve(ctx context.Context, units []*unit, replace func(c
 	var marks []string
 	var valueless []ledger.Digest // a scan must not take these keys for deleted ones
 	for _, u := range units {
+		if u.difference != nil && t.preferenceFor(u.key.Key) == t.o.Prefer {
+			t.result.addNumbers(u.difference)
+		}
 		switch side := t.preferenceFor(u.key.Key); {
 		case u.difference == nil && u.item == nil && !u.value.Exists() && t.isHalted && t.route.DeletableShare() > 0:
 			valueless = append(valueless, ledger.Digest{Key: u.key.Key, Sum: ledger.SumForget})

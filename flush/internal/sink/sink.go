@@ -96,6 +96,19 @@ func (s *SQL) ReadPositions(ctx context.Context, job string) (map[int]string, er
 	return s.Tables.ReadPositions(ctx, s.DB, job)
 }
 
+// MovePositions moves positions in a transaction of their own, as dialect.DB.MovePositions does.
+func (s *SQL) MovePositions(ctx context.Context, job string, moves []dialect.Move) error {
+	tx, err := s.DB.BeginTx(ctx, nil)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = tx.Rollback() }() // it fails after the commit
+	if err := s.Tables.MovePositions(ctx, tx, job, moves); err != nil {
+		return err
+	}
+	return tx.Commit()
+}
+
 // ListParked returns the next parked entries, with the beginnings of their values.
 func (s *SQL) ListParked(ctx context.Context, job string, afterID int64, onlyWaiting bool) ([]dialect.ParkedEntry, error) {
 	return s.Tables.ListParked(ctx, s.DB, job, afterID, onlyWaiting, source.MaxKeys)

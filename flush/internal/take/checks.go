@@ -25,6 +25,7 @@ type Store interface {
 	CheckWrites(ctx context.Context, r *route.Route) error
 	IsBusy(err error) bool
 	ReadPositions(ctx context.Context, job string) (map[int]string, error)
+	MovePositions(ctx context.Context, job string, moves []dialect.Move) error
 	ListParked(ctx context.Context, job string, afterID int64, onlyWaiting bool) ([]dialect.ParkedEntry, error)
 	CountParked(ctx context.Context, job string, afterID int64) (counts map[string]int, lastID int64, err error)
 	ReadParked(ctx context.Context, job string, ids []int64) (entries []dialect.ParkedEntry, done int, err error)

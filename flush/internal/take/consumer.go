@@ -481,8 +481,8 @@ func (c *Consumer) synchronize(ctx context.Context, b *filling) error {
 	if err != nil {
 		return err
 	}
-	if mismatches, slot := c.findMismatches(slots, found, generation); mismatches != nil {
-		return c.handleUnlessEmptied(ctx, b, slot)
+	if mismatches, repairs := c.findMismatches(slots, found, generation); mismatches != nil {
+		return c.handleUnlessEmptied(ctx, b, repairs[0].Slot)
 	}
 	if err := j.Ledger.RecordGap(ctx, b.Control, nil); err != nil {
 		return err
@@ -545,11 +545,10 @@ func (c *Consumer) readOpenChains(ctx context.Context) (slots []int, found []led
 // addLeftParcels adds the items of the slots' chains that the database does not have.
 func (c *Consumer) addLeftParcels(ctx context.Context, b *filling, slots []int, found []ledger.Chain) error {
 	var left []ledger.ParcelRef
-	mayBeWritten := make(map[int]bool)
+	isOutsideChain := make(map[int]bool)
 	for i, slot := range slots {
 		ids, isInChain := c.positions[slot].Unwritten(found[i])
-		c.newest[slot] = found[i].Newest()
-		mayBeWritten[slot] = !isInChain && !newMismatch(c.positions[slot], found[i]).IsUnwritten(b.Control.Locations().FailedOverAt)
+		c.newest[slot], isOutsideChain[slot] = found[i].Newest(), !isInChain
 		if len(ids) == 0 {
 			delete(c.open, slot)
 		}
@@ -579,7 +578,7 @@ func (c *Consumer) addLeftParcels(ctx context.Context, b *filling, slots []int, 
 			switch isReady, err := c.isReady(ctx, b, row.Route); {
 			case err != nil:
 				return err
-			case mayBeWritten[parcel.Slot] && parcel.ID.Generation() < b.Control.Generation():
+			case isOutsideChain[parcel.Slot] && parcel.ID.Generation() < b.Control.Generation():
 				row.Refuse(&rows.BadValue{Reason: ledger.ReasonRestored})
 			case !isReady || isPaused:
 				row.AwaitMapping()

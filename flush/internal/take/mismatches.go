@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
+	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
 	"github.com/lockkeeper/lockkeeper/flush/internal/job"
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
@@ -17,19 +17,17 @@ import (
 // A MismatchHandler decides what happens when staging logs do not fit the database.
 type MismatchHandler func(ctx context.Context, c ledger.Control, mismatches []core.Mismatch) (isHalted bool, err error)
 
-func newMismatch(at batch.Position, chain ledger.Chain) core.Mismatch {
-	return core.Mismatch{Written: string(cmp.Or(at.Parcel, ledger.NoParcel)), Left: at.Left, Dropped: string(chain[0])}
-}
-
-// findMismatches returns the mismatches that no later generation has accepted, and the slot of one of them.
-func (c *Consumer) findMismatches(slots []int, found []ledger.Chain, generation int64) (list []core.Mismatch, slot int) {
+// findMismatches returns the mismatches that no later generation has accepted, and the moves after which the database
+// would fit the staging logs again.
+func (c *Consumer) findMismatches(slots []int, found []ledger.Chain, generation int64) (list []core.Mismatch, repairs []dialect.Move) {
 	for i, chain := range found {
 		at := c.positions[slots[i]]
 		if _, isInChain := at.Unwritten(chain); !isInChain && generation <= max(at.Parcel.Generation(), chain[0].Generation()) {
-			list, slot = append(list, newMismatch(at, chain)), slots[i]
+			list = append(list, core.Mismatch{Written: string(cmp.Or(at.Parcel, ledger.NoParcel)), Left: at.Left, Dropped: string(chain[0])})
+			repairs = append(repairs, dialect.Move{Slot: slots[i], From: at.String(), To: string(chain[0])})
 		}
 	}
-	return list, slot
+	return list, repairs
 }
 
 // LookForMismatches is for a job that has halted because Redis has gone back in time. It lets the status say whether
@@ -60,11 +58,12 @@ func (c *Consumer) handleUnlessEmptied(ctx context.Context, b *filling, slot int
 		}
 	}
 	err := c.handleMismatches(ctx, b.Control)
-	b.IsBusy = b.IsBusy || !c.IsHalted() // the next batch finds the new generation
+	b.IsBusy = b.IsBusy || !c.IsHalted() // the next batch finds the new positions
 	return err
 }
 
-// handleMismatches looks at all slots, because a new generation would accept the mismatches of all.
+// handleMismatches looks at all slots, so that one incident gets one verdict. If the job goes on, it repairs the
+// positions. A new generation would also accept the next loss, as long as no batch is written.
 func (c *Consumer) handleMismatches(ctx context.Context, control ledger.Control) error {
 	if c.IsHalted() && control.RestoredAt() > 0 && control.Generation() == c.haltedGeneration {
 		c.haltedAt = time.Now()
@@ -78,7 +77,7 @@ func (c *Consumer) handleMismatches(ctx context.Context, control ledger.Control)
 	if err != nil {
 		return err
 	}
-	mismatches, _ := c.findMismatches(slots, found, control.Generation())
+	mismatches, repairs := c.findMismatches(slots, found, control.Generation())
 	if mismatches == nil {
 		return nil
 	}
@@ -91,9 +90,16 @@ func (c *Consumer) handleMismatches(ctx context.Context, control ledger.Control)
 		return fmt.Errorf("%w: it has the epoch %d, and ours is %d", sqlfence.ErrFenced, claim.Epoch, c.epoch)
 	}
 	isHalted, err := c.handle(ctx, control, mismatches)
-	c.haltedAt = time.Time{}
-	if isHalted && err == nil {
+	switch {
+	case err != nil:
+		return err
+	case isHalted:
 		c.haltedAt, c.haltedGeneration = time.Now(), control.Generation()
+		return nil
 	}
-	return err
+	c.haltedAt = time.Time{}
+	for _, move := range repairs {
+		c.open[move.Slot] = true
+	}
+	return c.db.MovePositions(ctx, c.job.Name, repairs)
 }

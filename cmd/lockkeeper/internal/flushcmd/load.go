@@ -134,6 +134,9 @@ func loadedLines(result flush.LoadResult) []string {
 		if more := t.Differ + t.Unloadable - len(t.Differences); more > 0 {
 			lines = append(lines, fmt.Sprintf("and %d more of the table %s", more, t.Table))
 		}
+		if t.Lower+t.Higher > 0 {
+			lines = append(lines, fmt.Sprintf("in sum, the numbers of Redis are %.15g below the rows of %s, and %.15g above them", t.Lower, t.Table, t.Higher))
+		}
 		if t.Refusal != "" {
 			lines = append(lines, fmt.Sprintf("%s can't be loaded, because %s", t.Table, t.Refusal))
 		}
@@ -174,7 +177,7 @@ func describeDiffering(n int, result flush.LoadResult) string {
 	differ := text.Count(n, "key differs from its rows", "keys differ from their rows")
 	switch {
 	case result.GoneBack:
-		return fmt.Sprintf("%s, so the application has changed up to %d since the loss", differ, n)
+		return fmt.Sprintf("%s: up to %d have changed since the loss, and the others have only lost writes", differ, n)
 	case result.Halted:
 		return differ + ", as the application has written since the loss"
 	}
