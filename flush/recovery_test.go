@@ -1,6 +1,7 @@
 package flush_test
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
 	"strings"
@@ -109,10 +110,16 @@ func TestFailoverOfTheDatabaseIsReported(t *testing.T) {
 	w.succeeds(server.Restart())
 	w.db = w.place.Open(t)
 	w.sink = w.newSink(w.db)
+	w.do("DEL", "log")
 	w.pass()
-	w.rows(allLines, "a;d")
+	w.pass()
 	if losses := w.readStatus().Losses; len(losses) != 1 || !strings.Contains(losses[0].Text, "up to 2 taken entries") {
 		t.Errorf("the status reports the losses %+v", losses)
+	}
+
+	storetest.Exec(t, w.db, "DELETE FROM lockkeeper_taken") // that failover explains no later loss
+	if _, err := w.session().Pass(t.Context()); !errors.Is(err, flush.ErrRestored) {
+		t.Errorf("after a restore, the pass returned %v", err)
 	}
 }
 

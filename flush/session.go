@@ -143,7 +143,7 @@ func (s *Session) check(ctx context.Context, c ledger.Control) error {
 	}
 	rollbacks := s.tracker.Rollbacks()
 	err := s.tracker.Compare(limited, c, false)
-	if s.consumer != nil && s.tracker.Rollbacks() > rollbacks { // the database may lack taken entries too
+	if s.consumer != nil && (s.tracker.Rollbacks() > rollbacks || c.Locations().FailedOverAt != 0) { // the database may lack taken entries too
 		s.consumer.SynchronizeSoon()
 	}
 	if dropped := s.engine.guard.FindDroppedTables(limited); dropped != nil {

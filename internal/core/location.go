@@ -56,7 +56,7 @@ type Locations struct {
 	Others  []Location `json:"others,omitempty"` // that have had the same database: by other addresses, or on other servers
 	Copies  []Location `json:"copies,omitempty"` // that have lacked its writes, or that the job has moved away from
 
-	FailedOverAt int64 `json:"failed_over_at,omitempty"` // when a worker last found a replica in the place of the database, in microseconds
+	FailedOverAt int64 `json:"failed_over_at,omitempty"` // when a worker found a replica in the place of the database, in microseconds; 0 once its loss is known
 }
 
 // maxLocations limits each list of Locations.

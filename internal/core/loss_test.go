@@ -73,6 +73,7 @@ func TestJudgeLoss(t *testing.T) {
 		{"Redis fails over to a replica that was cut off for minutes", mirror.lacksWrites(promoted, 5*time.Minute), HaltJob},
 		{"the address leads to the replica of another primary", mirror.lacksWrites(otherPrimary, time.Second), HaltJob},
 		{"Redis restarts from its append-only file, and lacks a second", mirror.lacksWrites(fromAOF, time.Second), Report},
+		{"an operator has made that file of a snapshot", mirror.lacksWrites(fromAOF, 35*time.Second), HaltJob},
 		{"Redis restarts from the backup of an append-only file", mirror.lacksWrites(fromAOF, time.Hour), HaltJob},
 		{"Redis restarts from a snapshot", mirror.lacksWrites(fromSnapshot, time.Second), HaltJob},
 		{"the same, and an operator has accepted it", mirror.lacksWrites(fromSnapshot, time.Hour).accepted(), GoOn},

@@ -24,6 +24,9 @@ type Position struct {
 // three times as much can pass too.
 const FailoverLoss = 30 * time.Second
 
+// powerCutLoss is the time whose writes an append-only file with appendfsync everysec may lack, with a margin.
+const powerCutLoss = 5 * time.Second
+
 // StreamLength is how many characters of a replication ID a position keeps.
 const StreamLength = 12
 
@@ -95,7 +98,9 @@ func (s Server) HasLostLastWrites(found, expected Position) bool {
 	case found.At < expected.Floor:
 		return false
 	case !s.WasReplica && s.StartedBy > expected.At:
-		return s.HasAOF
+		// A restored snapshot can become such a file, so the loss has to be as small as that of a power cut.
+		isAfterRest := found.At == expected.Floor && expected.At-expected.NextFloor <= powerCutLoss.Microseconds()
+		return s.HasAOF && (isAfterRest || expected.At-found.At <= FailoverLoss.Microseconds())
 	}
 	return s.FormerStream == "" || expected.Stream == "" || s.FormerStream == expected.Stream
 }

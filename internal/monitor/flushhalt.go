@@ -192,7 +192,7 @@ func describeCostOfGap(gap *flush.Gap) string {
 }
 
 func (a haltAdvice) listWaysAfterRestore() []string {
-	goOn := "go on, which keeps all new entries, but " + describeCostOfGap(a.gap) + ": " + a.command("resume --accept-restored")
+	goOn := "go on, which " + describeCostOfGap(a.gap) + ", and parks those that were on their way for you to check: " + a.command("resume --accept-restored")
 	server, cost := "the server that has gone back", "what the application has written to that server since"
 	switch {
 	case a.gap == nil:

@@ -16,7 +16,7 @@ func (g *Guard) HandleMismatches(ctx context.Context, c ledger.Control, mismatch
 	}
 	gap := core.MeasureGap(mismatches, locations.FailedOverAt)
 	if core.JudgeLoss(core.LossEvidence{Gap: &gap, AcceptsRestored: g.AcceptRestored}) == core.Report {
-		return false, g.Job.Ledger.RecordLostEntries(ctx, gap.Entries, describeGap(gap)+"; the job has accepted that")
+		return false, g.Job.Ledger.RecordLostEntries(ctx, gap, describeGap(gap)+"; the job has accepted that")
 	}
 	g.Job.Log.Error("Redis or the database has gone back in time, so the job takes nothing until you decide; flush status lists the ways on",
 		"loss", describeGap(gap))
@@ -32,7 +32,7 @@ func describeGap(gap core.Gap) string {
 	case core.OlderDatabase:
 		return "the database has lost its last commits, with " + size
 	case core.OlderRedis:
-		return "Redis has gone back in time, and may again have " + size + ", which are written already"
+		return "Redis has lost its last writes, and may again have " + size + ", which are written already"
 	}
 	return "Redis or the database has gone back in time, so taken entries are lost or may be written twice"
 }

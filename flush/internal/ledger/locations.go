@@ -45,6 +45,20 @@ func (l *Ledger) EditLocations(ctx context.Context, seen Control, edit func(all 
 	return err
 }
 
+// EndFailover records that the database fits the staging logs after the failover that seen has. A later loss has another cause.
+func (l *Ledger) EndFailover(ctx context.Context, seen Control) error {
+	at := seen.Locations().FailedOverAt
+	if at == 0 {
+		return nil
+	}
+	return l.EditLocations(ctx, seen, func(all core.Locations, _ time.Time) core.Locations {
+		if all.FailedOverAt == at {
+			all.FailedOverAt = 0
+		}
+		return all
+	})
+}
+
 // Challenge returns the last number that a standby has asked the active worker to write into the database, and the last
 // one that a worker has written there.
 func (c Control) Challenge() (asked, answered int64) {

@@ -2,11 +2,13 @@ package ledger
 
 import (
 	"context"
+	"fmt"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
 
+	"github.com/lockkeeper/lockkeeper/internal/core"
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
@@ -42,16 +44,22 @@ func (l *Ledger) RecordLoss(ctx context.Context, kind, text string) error {
 	return err
 }
 
-// RecordLostEntries is RecordLoss for taken entries. Its text also counts those of the losses that it replaces.
-func (l *Ledger) RecordLostEntries(ctx context.Context, entries int64, text string) error {
+// RecordLostEntries is RecordLoss for taken entries. Its text also counts those of the losses that it replaces. A gap that
+// is recorded again, because its repair has failed, counts once.
+func (l *Ledger) RecordLostEntries(ctx context.Context, gap core.Gap, text string) error {
+	incident := fmt.Sprint(gap.Until.Unix(), "/", gap.Entries)
 	_, err := l.update(ctx, func(c Control) error {
-		total, said := entries, text
-		if slices.ContainsFunc(c.Losses(), func(loss Loss) bool { return loss.Kind == LossOfEntries }) {
-			earlier := script.Number(c.fields[fieldLostEntries])
-			total += earlier
-			said += "; earlier incidents of this kind have affected up to " + strconv.FormatInt(earlier, 10) + " more"
+		sum, last, _ := strings.Cut(c.fields[fieldLostEntries], " ")
+		earlier, said := int64(0), text
+		switch {
+		case !slices.ContainsFunc(c.Losses(), func(loss Loss) bool { return loss.Kind == LossOfEntries }):
+		case last == incident && gap.Older != "":
+			return nil
+		default:
+			earlier = script.Number(sum)
+			said += fmt.Sprintf("; earlier incidents of this kind have affected up to %d more", earlier)
 		}
-		c.fields[fieldLostEntries] = strconv.FormatInt(total, 10)
+		c.fields[fieldLostEntries] = fmt.Sprint(earlier+gap.Entries, " ", incident)
 		c.recordLoss(LossOfEntries, said)
 		return nil
 	})

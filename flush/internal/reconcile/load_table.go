@@ -33,12 +33,14 @@ type Loaded struct {
 // IsComplete reports whether nothing is left to decide about the mapping.
 func (l *Loaded) IsComplete() bool { return l.Differ == 0 && l.Unloadable == 0 && l.Refusal == "" }
 
-// addNumbers adds a difference to Lower or Higher, if both of its values are numbers.
-func (l *Loaded) addNumbers(d *Difference) {
-	inRedis, err := strconv.ParseFloat(d.Redis, 64)
-	inRow, rowErr := strconv.ParseFloat(d.Database, 64)
-	if by := inRedis - inRow; err == nil && rowErr == nil && math.Abs(by) < 1e100 { // JSON has no NaN and no infinity
-		l.Lower, l.Higher = l.Lower+max(0, -by), l.Higher+max(0, by)
+// addNumbers adds the differences between numbers to Lower and Higher.
+func (l *Loaded) addNumbers(list []Difference) {
+	for _, d := range list {
+		inRedis, err := strconv.ParseFloat(d.Redis, 64)
+		inRow, rowErr := strconv.ParseFloat(d.Database, 64)
+		if by := inRedis - inRow; err == nil && rowErr == nil && math.Abs(by) < 1e100 { // JSON has no NaN and no infinity
+			l.Lower, l.Higher = l.Lower+max(0, -by), l.Higher+max(0, by)
+		}
 	}
 }
 
@@ -277,6 +279,9 @@ func (t *tableLoader) compareExisting(ctx context.Context, e *existingRows) erro
 	for i, u := range e.units {
 		if list := compareRows(&e.Rows[i], u.stored, asInRedis); list != nil {
 			u.difference = &list[0]
+			if t.preferenceFor(u.key.Key) == t.o.Prefer {
+				t.result.addNumbers(list)
+			}
 		} else {
 			t.result.Same++
 		}
@@ -290,9 +295,6 @@ func (t *tableLoader) resolve(ctx context.Context, units []*unit, replace func(c
 	var marks []string
 	var valueless []ledger.Digest // a scan must not take these keys for deleted ones
 	for _, u := range units {
-		if u.difference != nil && t.preferenceFor(u.key.Key) == t.o.Prefer {
-			t.result.addNumbers(u.difference)
-		}
 		switch side := t.preferenceFor(u.key.Key); {
 		case u.difference == nil && u.item == nil && !u.value.Exists() && t.isHalted && t.route.DeletableShare() > 0:
 			valueless = append(valueless, ledger.Digest{Key: u.key.Key, Sum: ledger.SumForget})

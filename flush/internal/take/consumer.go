@@ -484,7 +484,7 @@ func (c *Consumer) synchronize(ctx context.Context, b *filling) error {
 	if mismatches, repairs := c.findMismatches(slots, found, generation); mismatches != nil {
 		return c.handleUnlessEmptied(ctx, b, repairs[0].Slot)
 	}
-	if err := j.Ledger.RecordGap(ctx, b.Control, nil); err != nil {
+	if err := errors.Join(j.Ledger.RecordGap(ctx, b.Control, nil), j.Ledger.EndFailover(ctx, b.Control)); err != nil {
 		return err
 	}
 	hasParked, err := c.syncParked(ctx, b)

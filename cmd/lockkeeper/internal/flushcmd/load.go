@@ -134,8 +134,12 @@ func loadedLines(result flush.LoadResult) []string {
 		if more := t.Differ + t.Unloadable - len(t.Differences); more > 0 {
 			lines = append(lines, fmt.Sprintf("and %d more of the table %s", more, t.Table))
 		}
+		if result.GoneBack && t.Created > 0 {
+			lines = append(lines, fmt.Sprintf("Redis lacks %s of %s altogether; without a load, the next write of each replaces its row. "+
+				"With --prefer redis, a load creates these, and keeps all others", text.Count(t.Created, "key", "keys"), t.Table))
+		}
 		if t.Lower+t.Higher > 0 {
-			lines = append(lines, fmt.Sprintf("in sum, the numbers of Redis are %.15g below the rows of %s, and %.15g above them", t.Lower, t.Table, t.Higher))
+			lines = append(lines, fmt.Sprintf("in sum, the numbers of the keys that exist are %.15g below the rows of %s, and %.15g above them", t.Lower, t.Table, t.Higher))
 		}
 		if t.Refusal != "" {
 			lines = append(lines, fmt.Sprintf("%s can't be loaded, because %s", t.Table, t.Refusal))
