@@ -98,9 +98,9 @@ func (s Server) HasLostLastWrites(found, expected Position) bool {
 	case found.At < expected.Floor:
 		return false
 	case !s.WasReplica && s.StartedBy > expected.At:
-		// A restored snapshot can become such a file, so the loss has to be as small as that of a power cut.
+		// A restored snapshot can become such a file, so the limit is tighter. A rest of up to FailoverLoss leaves no trace in the floors.
 		isAfterRest := found.At == expected.Floor && expected.At-expected.NextFloor <= powerCutLoss.Microseconds()
-		return s.HasAOF && (isAfterRest || expected.At-found.At <= FailoverLoss.Microseconds())
+		return s.HasAOF && (isAfterRest || expected.At-found.At <= (FailoverLoss+powerCutLoss).Microseconds())
 	}
 	return s.FormerStream == "" || expected.Stream == "" || s.FormerStream == expected.Stream
 }
