@@ -140,7 +140,7 @@ screenshots: deps-all ## dist/screenshots/: pictures of the web page with the de
 bench: deps ## benchmarks of a free lock, compared with the raw commands of the same client
 	cd lab && go test -run '^$$' -bench . -benchmem ./bench/...
 
-bench-peers: deps ## compare Lockkeeper with other lock libraries, about 13 minutes; ARGS=-quick takes 3
+bench-peers: deps ## compare Lockkeeper with other lock libraries, about 30 minutes; ARGS=-quick takes less
 	@$(call lab,bench)
 
 bench-flush: deps ## flushes from Redis into each database: speed, round trips, distance, cluster and memory beside their targets, up to 20 minutes; ARGS=-quick takes 5

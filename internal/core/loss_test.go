@@ -16,7 +16,7 @@ var (
 )
 
 // The rows have a position of this time, on a server with this stream. A failover may go back to the floor.
-var written = Position{Epoch: 1, At: 5000e6, Floor: 4960e6, Stream: "aaaaaaaaaaaa"}
+var written = Position{Epoch: 1, At: 5000e6, Floor: 4960e6, NextFloor: 4990e6, Stream: "aaaaaaaaaaaa"}
 
 // What servers say about their past.
 var (

@@ -99,8 +99,8 @@ func (s Server) HasLostLastWrites(found, expected Position) bool {
 		return false
 	case !s.WasReplica && s.StartedBy > expected.At:
 		// A restored snapshot can become such a file, so the limit is tighter. A rest of up to FailoverLoss leaves no trace in the floors.
-		isAfterRest := found.At == expected.Floor && expected.At-expected.NextFloor <= powerCutLoss.Microseconds()
-		return s.HasAOF && (isAfterRest || expected.At-found.At <= (FailoverLoss+powerCutLoss).Microseconds())
+		mayFollowRest := expected.At-expected.NextFloor <= powerCutLoss.Microseconds()
+		return s.HasAOF && (mayFollowRest || expected.At-found.At <= (FailoverLoss+powerCutLoss).Microseconds())
 	}
 	return s.FormerStream == "" || expected.Stream == "" || s.FormerStream == expected.Stream
 }

@@ -7,7 +7,7 @@
 // free port, and its own client processes, so that nothing is left over from the one before.
 // The server counts the requests. Each lock protects a counter: if it is wrong at the end,
 // the exit code is 1. The report ends with Lockkeeper's targets against the best of the
-// other libraries. A run takes about thirteen minutes, with -quick three.
+// other libraries. A run takes about thirty minutes, of which S12 takes seventeen.
 //
 //	S1      a free lock, one goroutine
 //	S1try   a try of a held lock, one goroutine
