@@ -135,7 +135,7 @@ func TestRestored(t *testing.T) {
 	s.CauseRestore()
 	s.Server.Do(t, "INCR", "likes:1")
 	for _, command := range []string{"resume", "now", "drain"} {
-		s.Flush(command).Want(t, cli.ExitFailed, "", "written twice or stay lost: lockkeeper flush resume --accept-restored")
+		s.Flush(command).Want(t, cli.ExitFailed, "", "for you to check: lockkeeper flush resume --accept-restored")
 	}
 	s.Flush("resume", "--accept-empty").Want(t, cli.ExitFailed, "", "--accept-restored")
 	s.Flush("resume", "--accept-restored", "--table=post").Want(t, cli.ExitUsage, "", "is for the whole job")
