@@ -20,39 +20,36 @@ type receipt struct {
 	stats Stats
 	parks bool
 
-	pager                                   *batch.Pager
-	pages                                   []batch.KeyPage
-	tails                                   []batch.Tail
-	writtenItems, parkedItems, waitingItems []*rows.Item // of pages
+	pager                                     *batch.Pager
+	pages                                     []batch.KeyPage
+	tails                                     []batch.Tail
+	writtenItems, parkedItems, forgottenItems []*rows.Item // of pages
 
 	takings take.Takings
 	broken  map[string]bool // see Session
 }
 
-// newReceipt prepares the acknowledgement of a written batch. It sends nothing. Later changes of the
-// session do not affect the result, because the next batch is written meanwhile.
-func (s *Session) newReceipt(b *batch.Batch, takings take.Takings) *receipt {
-	r := &receipt{
-		Ack: ledger.NewAck(&b.Page), stats: Stats{Keys: len(b.Marks), Missing: len(b.Skips)},
-		pager: b.Pager, waitingItems: b.WaitingItems, takings: takings, broken: maps.Clone(s.broken),
-	}
+// settleMarks adds to a receipt what becomes of the marks whose keys have no row, several rows, or rows that wait.
+func (s *Session) settleMarks(pending *pendingBatch, r *receipt) {
+	b := pending.Batch
+	r.pager, r.forgottenItems, r.takings, r.broken = b.Pager, b.Forgotten, pending.takings, maps.Clone(s.broken)
 	r.Commit = s.tracker.LastCommit()
-	s.noteWritten(r, b)
-	s.noteParked(r, b)
-
-	isPaused := make(map[string]bool)
-	for _, marks := range b.Deferred {
-		for _, m := range marks {
-			isPaused[m.Key] = true
+	for _, m := range b.Skips {
+		r.RemoveMark(m)
+	}
+	for _, taken := range s.engine.job.Routes {
+		for _, key := range b.MarksToTake[taken] {
+			r.RemoveMark(key.Mark)
 		}
 	}
-	s.noteWaiting(r, b, isPaused)
-	isDeferred := make(map[string]bool)
+	for _, key := range r.takings.Mended {
+		r.UnparkEntry(key, "")
+	}
+	s.noteParked(r, b)
+	s.noteWaiting(r, b, b.DeferredKeys())
+	isDeferred := b.DeferredKeys()
 	for _, marks := range b.Deferred {
 		r.stats.Held += len(marks)
-		for _, m := range marks {
-			isDeferred[m.Key] = true
-		}
 	}
 	for table, digests := range b.Digests {
 		b.Digests[table] = slices.DeleteFunc(digests, func(d ledger.Digest) bool { return isDeferred[d.Key] })
@@ -73,15 +70,12 @@ func (s *Session) newReceipt(b *batch.Batch, takings take.Takings) *receipt {
 			r.RemoveMark(page.Mark)
 		}
 	}
-	return r
 }
 
 // noteWaiting puts the marks aside whose keys have rows that wait. A key with several pages is first read to its end, so
 // that those rows do not hold up the others.
 func (s *Session) noteWaiting(r *receipt, b *batch.Batch, isPaused map[string]bool) {
-	for _, key := range b.BusyKeys {
-		s.busyKeys[key] = true
-	}
+	s.hasBusyMarks = s.hasBusyMarks || b.HasBusyRows
 	var marks []ledger.Mark
 	waitsInPages := make(map[string]bool)
 	for _, page := range b.Pages {
@@ -107,49 +101,15 @@ func (s *Session) noteWaiting(r *receipt, b *batch.Batch, isPaused map[string]bo
 			marks = append(marks, t.Mark)
 		}
 	}
-	for i := 0; i < len(b.Marks) && len(b.Waiting)+len(s.busyKeys) > 0; i++ {
-		key := b.Marks[i].Key
-		switch _, waits := b.Waiting[key]; {
-		case waitsInPages[key]:
-		case waits:
+	for i := 0; i < len(b.Marks) && len(b.Waiting) > 0; i++ {
+		if _, waits := b.Waiting[b.Marks[i].Key]; waits && !waitsInPages[b.Marks[i].Key] {
 			marks = append(marks, b.Marks[i])
-		default:
-			delete(s.busyKeys, key)
 		}
 	}
 	for _, m := range marks {
 		b.DeferMark(s.engine.job.Keys.Waiting, m)
 	}
 	s.deferred += len(b.Deferred[s.engine.job.Keys.Waiting])
-}
-
-func (s *Session) noteWritten(r *receipt, b *batch.Batch) {
-	for i := range b.Written {
-		row := &b.Written[i]
-		r.stats.countRow(row)
-		switch {
-		case row.Taken != nil:
-			continue
-		case row.Entry == "":
-			if _, waits := b.Waiting[row.Mark.Key]; !waits || !row.Route.DeletesEntries { // one of its deletes may wait
-				r.RemoveMark(row.Mark)
-			}
-		case row.IsRepeated:
-		case b.HasParked || s.parksLate: // the entry may have been parked before, and tried again
-			r.UnparkEntry(row.Mark.Key, row.Entry)
-		}
-		if row.Route.IsPaged && !row.IsRepeated {
-			r.writtenItems = append(r.writtenItems, row.Item)
-		}
-	}
-	for _, m := range b.Skips {
-		r.RemoveMark(m)
-	}
-	for _, taken := range s.engine.job.Routes {
-		for _, key := range b.MarksToTake[taken] {
-			r.RemoveMark(key.Mark)
-		}
-	}
 }
 
 func (s *Session) noteParked(r *receipt, b *batch.Batch) {
@@ -231,7 +191,7 @@ func (s *Session) sendAck(ctx context.Context, r *receipt) error {
 		return err
 	}
 	r.pager.Advance(r.pages, r.writtenItems, r.parkedItems)
-	r.pager.ForgetItems(r.waitingItems)
+	r.pager.ForgetItems(r.forgottenItems)
 	r.pager.AdvanceStreams(r.tails)
 	if s.consumer == nil {
 		return nil

@@ -9,7 +9,6 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
-	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 )
 
 const (
@@ -135,19 +134,17 @@ func (br *breaker) countParked(ctx context.Context, p *batch.Parking) error {
 	return br.pauseMapping(ctx, p.Table, fmt.Sprintf("%d of %d keys can't be written, such as %s; is the mapping right?", t.parked, t.keys, p.Describe()), false)
 }
 
-// noteWritten finds the mappings that have proved right, and records that for later workers.
-func (br *breaker) noteWritten(ctx context.Context, written []batch.Row) {
-	for r, rows := range batch.ByRoute(written) {
-		if br.isProved[r.Name] || r == route.Unmapped {
-			continue
-		}
-		for i := range rows {
-			if rows[i].IsForTable() && !rows[i].HasNoRow {
-				br.balances[r.Name]++
-			}
-		}
-		if br.balances[r.Name] > fewParked && !br.paused[r.Name] {
-			br.isProved[r.Name] = br.engine.job.Ledger.RecordProof(ctx, r.Name, r.Hash) == nil // the next row tries again
+func (br *breaker) countWritten(table string) {
+	if !br.isProved[table] {
+		br.balances[table]++
+	}
+}
+
+// recordProofs finds the mappings that have proved right, and records that for later workers.
+func (br *breaker) recordProofs(ctx context.Context) {
+	for _, r := range br.engine.job.Routes {
+		if !br.isProved[r.Name] && br.balances[r.Name] > fewParked && !br.paused[r.Name] {
+			br.isProved[r.Name] = br.engine.job.Ledger.RecordProof(ctx, r.Name, r.Hash) == nil // the next batch tries again
 		}
 	}
 }

@@ -8,7 +8,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
@@ -157,23 +156,6 @@ func (s *Stats) Add(o Stats) {
 	s.Changed += o.Changed
 	s.Taken += o.Taken
 	s.Dropped += o.Dropped
-}
-
-func (s *Stats) countRow(row *batch.Row) {
-	switch {
-	case !row.IsForTable():
-	case row.IsBusy, row.IsUnchanged && row.IsRepeated:
-	case row.HasNoRow && row.IsRepeated:
-	case row.HasNoRow:
-		s.Dropped++
-	case row.Taken != nil:
-		s.Upserts++
-		s.Taken++
-	case row.IsDelete:
-		s.Deletes++
-	default:
-		s.Upserts += max(1, len(row.Set))
-	}
 }
 
 // A Progress says how far a long operation is.

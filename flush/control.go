@@ -8,7 +8,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
 )
 
@@ -46,12 +45,12 @@ func exportPauses(stored map[string]ledger.Pause) []Pause {
 
 // PreviewPauses returns the pauses that a worker with these mappings would set because they change what their keys mean,
 // see Pause.ChangesMeaning. It writes nothing, and needs no database. Only with the sink of NewSQL does it find a mapping
-// whose first pass would delete most rows.
+// whose first pass would delete most rows, or erase a column.
 func (e *Engine) PreviewPauses(ctx context.Context) ([]Pause, error) {
-	return e.previewPauses(ctx, e.sink.rows)
+	return e.previewPauses(ctx, e.sink)
 }
 
-func (e *Engine) previewPauses(ctx context.Context, db batch.RowFinder) ([]Pause, error) {
+func (e *Engine) previewPauses(ctx context.Context, db resolvedSink) ([]Pause, error) {
 	c, err := e.job.Ledger.ReadControl(ctx)
 	if err != nil {
 		return nil, err

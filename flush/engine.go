@@ -6,7 +6,6 @@ import (
 	"fmt"
 
 	"github.com/lockkeeper/lockkeeper"
-	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
 	"github.com/lockkeeper/lockkeeper/flush/internal/guard"
 	"github.com/lockkeeper/lockkeeper/flush/internal/job"
@@ -96,8 +95,12 @@ func newEngine(conn lockkeeper.Conn, s resolvedSink, cfg Config, all route.Route
 	return e
 }
 
-func (e *Engine) newReviewer(db batch.RowFinder) *meaning.Reviewer {
-	return meaning.NewReviewer(e.job, db, e.cfg.Label, func(name string) *job.Job {
+func (e *Engine) newReviewer(db resolvedSink) *meaning.Reviewer {
+	tables := meaning.Tables{Rows: db.rows}
+	if db.tables != nil {
+		tables.CompareSample = e.reconciler(db.tables).CompareSample
+	}
+	return meaning.NewReviewer(e.job, tables, e.cfg.Label, func(name string) *job.Job {
 		cfg := e.cfg
 		cfg.Job = name
 		return newEngine(e.conn, resolvedSink{}, cfg, compileMappings(cfg.Mappings)).job

@@ -309,8 +309,8 @@ func pipelinedOnCluster(t *testing.T, c *cluster) {
 	const keys = 3000
 	w := newWorld(t, c.rdb, followed(nil))
 	conn := roundTripCounter{w.conn, new(atomic.Int64)}
-	s := w.begin(w.engine(conn, nil))
-	for _, points := range []int{1, 2} { // the first round loads the scripts, and writes the witnesses
+	s := w.begin(w.engine(conn, func(cfg *flush.Config) { cfg.Batch = 1000 })) // on a busy machine, the worker would choose smaller ones
+	for _, points := range []int{1, 2} {                                       // the first round loads the scripts, and writes the witnesses
 		conn.trips.Store(0)
 		if _, err := c.rdb.Pipelined(t.Context(), func(p redis.Pipeliner) error {
 			for id := range keys {

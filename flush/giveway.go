@@ -117,7 +117,7 @@ func (s *Session) planRetry(b *pendingBatch, row *batch.Row, again *batch.Retry)
 
 // hasBusyRows reports whether changes wait for rows that another transaction has locked.
 func (s *Session) hasBusyRows() bool {
-	return len(s.busyKeys) > 0 || (s.consumer != nil && s.consumer.HasBusyEntries())
+	return s.hasBusyMarks || (s.consumer != nil && s.consumer.HasBusyEntries())
 }
 
 // limitsFor returns the limits of a transaction.

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/flush"
+	"github.com/lockkeeper/lockkeeper/internal/sqltest"
 	"github.com/lockkeeper/lockkeeper/internal/store"
 	"github.com/lockkeeper/lockkeeper/internal/storetest"
 	"github.com/lockkeeper/lockkeeper/sqlfence"
@@ -392,7 +393,11 @@ func TestRowDecidesWhetherItIsWritten(t *testing.T) {
 			storetest.Exec(t, w.db, "DELETE FROM audit")
 		}
 		change(0, "player:1", "HSET", "points", "1", "doc", `{"b": 1,  "a": 2}`, "share", "0.1")
-		change(0, "player:1", "EXPIRE", "1000")
+		time.Sleep(2 * time.Millisecond)        // so that the clock has moved
+		change(1, "player:1", "EXPIRE", "1000") // the application's own mark sets the time
+		_, err := w.engine(w.conn, nil).Resync(t.Context(), "player", nil)
+		w.succeeds(err)
+		change(0, "best", "DEL") // a worker's mark does not
 		change(1, "player:1", "HSET", "points", "2")
 		change(1, "player:1", "HSET", "seen", "2020-01-01T00:00:00Z") // this is no value of the clock
 		change(0, "ranks:1", "ZADD", "1", "a", "2", "b", "3", "c")
@@ -455,6 +460,72 @@ func TestCommitIsDurable(t *testing.T) {
 		}
 		w.rows("SELECT * FROM log ORDER BY 1", "off on;remote_apply remote_apply")
 	}, m)
+}
+
+// The trigger makes each refusal as slow as it is on a busy machine.
+func TestRetriesOfRowsWithoutParentsAreRationed(t *testing.T) {
+	t.Parallel()
+	const orphans = 150
+	for name, takes := range map[string]bool{"marked": false, "taken": true} {
+		m := flush.Mapping{Keys: "child:{id}", Source: flush.Strings, Take: takes, Write: flush.Insert, Table: "child", Key: columnsOf("id int64"), Columns: columnsOf("parent int64")}
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			onPlaces(t, []string{"PostgreSQL"}, func(t *testing.T, w *world) {
+				w.execAll("CREATE TABLE parent (id bigint PRIMARY KEY)", "CREATE TABLE child (id bigint PRIMARY KEY, parent bigint REFERENCES parent (id))",
+					"CREATE FUNCTION slow() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN PERFORM pg_sleep(0.005); RETURN NULL; END'",
+					"CREATE TRIGGER slow BEFORE INSERT ON child FOR EACH STATEMENT EXECUTE FUNCTION slow()")
+				for id := range orphans {
+					w.change(fmt.Sprint("child:", id), "SET", "1")
+				}
+				failures, most := 0, 0
+				s := w.begin(w.engine(w.conn, func(cfg *flush.Config) {
+					cfg.Batch = 1000
+					cfg.Trace.Read = func(int) { failures = 0 }
+					cfg.Trace.Transaction = func(tx flush.TransactionTrace) {
+						if tx.Err != nil {
+							failures++
+							most = max(most, failures)
+						}
+					}
+				}))
+				w.passOf(s)
+				most = 0
+				w.await("some are tried again", func() bool {
+					w.passOf(s)
+					return most > 0
+				})
+				if most > orphans/2 {
+					t.Errorf("one batch has kept other rows waiting for %d refusals", most)
+				}
+				w.execAll("INSERT INTO parent VALUES (1)")
+				w.await("all are written", func() bool {
+					w.passOf(s)
+					return dump(t, w.db, "SELECT count(*) FROM child") == fmt.Sprint(orphans)
+				})
+			}, m)
+		})
+	}
+}
+
+// A Go program can pass a server that the binary refuses. SKIP LOCKED came with MariaDB 10.6:
+// https://jira.mariadb.org/browse/MDEV-13115 and https://canmydb.pages.dev/features/skip-locked/
+func TestMariaDBWithoutSkipLocked(t *testing.T) {
+	skipIfShort(t, "the tests that need a database server of their own")
+	t.Parallel()
+	server := sqltest.Start(t, sqltest.MariaDB, sqltest.Args("--version=10.5.9-MariaDB", "--general-log", "--log-output=TABLE"))
+	place := storetest.Place{Kind: sqlfence.MariaDB, URL: server.NewDatabase(t), Plain: true}
+	w := newWorldOn(t, place, realRedis(t), waysToCount()["copied"].Mapping)
+	w.createCounts()
+	app, err := w.db.BeginTx(t.Context(), nil)
+	w.succeeds(err)
+	_, err = app.ExecContext(t.Context(), "UPDATE counts SET note = 'held' WHERE id = 2")
+	w.succeeds(err)
+	w.do("HSET", "n", 1, 5, 2, 6, 3, 7)
+	w.runWorker("old", w.sink, nil)
+	w.awaitRows(allCounts, "5;0;7")
+	w.succeeds(app.Commit())
+	w.awaitRows(allCounts, "5;6;7")
+	w.rows("SELECT count(*) FROM mysql.general_log WHERE argument LIKE concat('%SKIP', ' LOCKED%')", "0")
 }
 
 // TestRowsWithoutParentsDoNotHoldUpOthers: every 50th of 3,000 members or entries refers to a missing row.

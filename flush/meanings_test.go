@@ -332,6 +332,85 @@ func TestTwoJobsForTheSameKeys(t *testing.T) {
 	first.wantPauses()
 }
 
+func TestTwoJobsForOtherFieldsOfAHash(t *testing.T) {
+	t.Parallel()
+	now := flush.Now
+	whole := func(table string, takes bool, columns ...string) flush.Mapping {
+		return flush.Mapping{Keys: "post:{id}", Take: takes, Table: table, Create: true, Key: columnsOf("id int64"),
+			Columns: append(columnsOf(columns...), flush.Column{Name: "at", Type: flush.Timestamp, Default: &now})}
+	}
+	each := func(table string, takes bool, name, part string) flush.Mapping {
+		return flush.Mapping{Keys: "post:{id}", Each: &flush.Each{Name: name}, Take: takes, Table: table, Create: true,
+			Key: columnsOf("id int64", part), Columns: columnsOf("n int64 value")}
+	}
+	for name, c := range map[string]struct {
+		first, second flush.Mapping
+		pauses        []string
+	}{
+		"both have a clock":   {whole("a", true, "views int64"), whole("b", false, "title text"), nil},
+		"a pattern is taken":  {each("a", true, "views:{day}", "day date"), whole("b", false, "title text"), nil},
+		"a type is taken":     {each("a", true, "{day}", "day date"), whole("b", false, "title text"), nil},
+		"a pattern is copied": {whole("a", true, "views int64"), each("b", false, "tag_{tag}", "tag text"), nil},
+		"a field fits":        {each("a", true, "views_{kind}", "kind text"), whole("b", false, "views_web int64"), []string{"b*"}},
+		"patterns overlap":    {each("a", true, "views:{day}", "day date"), each("b", false, "{name}", "name text"), []string{"b*"}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			first := newWorld(t, realRedis(t), c.first)
+			first.pass()
+			second := first.renamed("second")
+			second.edit(c.second)
+			second.pass()
+			second.wantPauses(c.pauses...)
+		})
+	}
+}
+
+func TestEditDoesNotEraseAColumn(t *testing.T) {
+	t.Parallel()
+	const all = "SELECT name, points FROM player ORDER BY id"
+	for _, source := range []flush.Source{flush.Hashes, flush.Documents} {
+		playersWith := func(columns ...string) flush.Mapping {
+			return flush.Mapping{Keys: "player:{id}", Source: source, Follow: true, Table: "player", Key: columnsOf("id int64"), Columns: columnsOf(columns...)}
+		}
+		onDatabases(t, func(t *testing.T, w *world) {
+			w.execAll("CREATE TABLE player (id bigint PRIMARY KEY, name text, score bigint, level bigint DEFAULT 1, note text)")
+			for id := range 3 {
+				if key := fmt.Sprint("player:", id); source == flush.Hashes {
+					w.do("HSET", key, "name", "p", "score", id)
+				} else {
+					w.do("SET", key, fmt.Sprintf(`{"name": "p", "score": %d}`, id))
+				}
+			}
+			w.pass()
+			w.edit(playersWith("points int64"))
+			w.pass() // the file comes before the migration
+			w.execAll("ALTER TABLE player RENAME COLUMN score TO points")
+			for _, m := range []flush.Mapping{playersWith("points int64"), playersWith("name text", "points int64")} {
+				w.edit(m)
+				pauses, err := w.engine(w.conn, nil).PreviewPauses(t.Context())
+				if err != nil || len(pauses) != 1 || !strings.Contains(pauses[0].Reason, "field:") {
+					t.Errorf("the preview has %+v, %v", pauses, err)
+				}
+				w.pass()
+				w.pass()
+				w.wantPauses("player*")
+				w.rows(all, "p 0;p 1;p 2")
+			}
+
+			w.edit(playersWith("name text", "points int64 score", "level int64", "note text"))
+			w.allPasses(w.session())
+			w.wantPauses()
+			w.rows(all, "p 0;p 1;p 2")
+
+			w.edit(playersWith("name text", "points int64"))
+			w.pass()
+			w.resume("player")
+			w.drain(w.session())
+			w.rows(all, "p -;p -;p -")
+		}, playersWith("name text", "score int64"))
+	}
+}
+
 func TestDropNeedsOneFoundRow(t *testing.T) {
 	t.Parallel()
 	m := viewTotals("views:{id}", true, true)

@@ -53,6 +53,7 @@ func (s *Session) Pass(ctx context.Context) (Stats, error) {
 			return Stats{}, err
 		}
 	}
+	s.cleanup.dueAt = time.Time{}
 	stats, err := s.pass(ctx, ctx)
 	for end := time.Now().Add(busyPatience); err == nil && s.hasBusyRows() && len(s.breaker.paused) == 0; {
 		if time.Now().After(end) {
@@ -121,6 +122,7 @@ func (s *Session) flushAll(ctx, work context.Context) error {
 func (s *Session) flushBatches(ctx, work context.Context, hasEnough func() bool) error {
 	b, err := s.readAlone(work) // steps 1 to 3
 	if err == nil {
+		s.unparkRemoved(work, b)
 		err = s.requeueMarks(work, &b.Page)
 	}
 	var previous *receipt                                                     // of the batch before b, until it is acknowledged
@@ -301,27 +303,23 @@ func (s *Session) writeBatch(ctx context.Context, b *pendingBatch) (*receipt, er
 	if b.takings.HasSynced {
 		s.waiting.ForgetEntries()
 	}
-	s.limitDrops(b)
+	b.LimitDrops(func(r *route.Route) int { return fewParked - s.dropped[r] })
 	began := time.Now()
+	retries := s.waiting.ChooseRetries(b.Rows, began)
 	others, busy := s.waiting.SplitOffBusy(b.Rows)
-	// Parcels that were left behind can have more items than a batch.
+	// Staged batches that were left behind can have more items than a batch.
 	for rows := range slices.Chunk(others, len(b.Rows)-b.takings.Items+b.Size) {
 		if err := s.writeRows(ctx, b, rows); err != nil {
 			return nil, err
 		}
 	}
 	s.sizer.NoteBatch(b.Size, b.isFull, time.Since(began))
+	s.waiting.Pace.NoteBatch(len(retries), len(b.Parks) > 0 || slices.ContainsFunc(retries, s.waiting.IsRefused), time.Since(began), time.Now())
 	if err := s.writeBusyRows(ctx, b, busy); err != nil {
 		return nil, err
 	}
-	if err := s.sortOutParked(ctx, b); err != nil {
-		return nil, err
-	}
-	s.breaker.noteWritten(ctx, b.Written)
-	s.warnOfUnits(b.Written)
-	s.warnOfNamesakes(b.Namesakes)
 	s.passIsDue = s.passIsDue || b.IsCut
-	return s.newReceipt(b.Batch, b.takings), nil
+	return s.settleBatch(ctx, b)
 }
 
 // requeueMarks brings back the marks that were put aside and may be flushed now. The next pass takes them.
@@ -344,6 +342,7 @@ func (s *Session) requeueMarks(ctx context.Context, p *ledger.Page) error {
 		}
 	}
 	s.passIsDue = s.passIsDue || p.HasStranded || resumed || len(sets) > 0
+	s.hasBusyMarks = s.hasBusyMarks && p.HasWaiting // otherwise this pass tries them all
 	if p.HasWaiting && s.isRequeueDue() {
 		if err := s.requeueWaiting(ctx); err != nil {
 			return err

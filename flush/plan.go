@@ -103,7 +103,7 @@ func (e *Engine) Plan(ctx context.Context, s *SQL, o PlanOptions) (*Plan, error)
 	if err != nil {
 		return nil, err
 	}
-	wouldPause, err := e.previewPauses(ctx, s.db)
+	wouldPause, err := e.previewPauses(ctx, resolveSink(s))
 	if err != nil {
 		return nil, err
 	}

@@ -48,10 +48,12 @@ type Session struct {
 	reportedCheck int64          // the last one that other processes were told of
 	rewriteDue    ledger.Control // says whether all keys have to be written again
 
-	dropped  map[string]int  // values without a row, by mapping
-	broken   map[string]bool // the mappings whose tables have refused all rows in this pass
-	busyKeys map[string]bool // marked keys with rows that another transaction has locked
-	parkLog  parkLog
+	hasBusyMarks bool // some of the marks that were put aside have rows that another transaction has locked
+
+	dropped map[*route.Route]int // values without a row
+	broken  map[string]bool      // the mappings whose tables have refused all rows in this pass
+	cleanup parkedCleanup
+	parkLog parkLog
 
 	unanswered []*receipt // with digests, and without an answer of Redis; see repeatAcks
 	parksLate  bool       // an acknowledgement that parks keys got no answer, and may still run after their entries are written
@@ -77,8 +79,8 @@ func (e *Engine) Begin(ctx context.Context, holder sqlfence.Holder) (*Session, e
 	s := &Session{
 		engine: e, term: term, write: writerOf(term, e.cfg.Mappings), number: sink.FirstNumber(), breaker: newBreaker(e), requeuedAt: time.Now(),
 		sizer: batch.NewSizer(e.cfg.Batch, largestBatchOf(e.job.Routes), e.hasGivenBatch), waiting: batch.NewWaitList(),
-		pager: batch.NewPager(c), wake: make(chan struct{}, 1), broken: make(map[string]bool), busyKeys: make(map[string]bool),
-		tracker: e.guard.NewTracker(term.Epoch()), reviewer: e.newReviewer(e.sink.rows), dropped: make(map[string]int),
+		pager: batch.NewPager(c), wake: make(chan struct{}, 1), broken: make(map[string]bool),
+		tracker: e.guard.NewTracker(term.Epoch()), reviewer: e.newReviewer(e.sink), dropped: make(map[*route.Route]int),
 	}
 	if err := s.checkFirst(ctx); err != nil {
 		return nil, err

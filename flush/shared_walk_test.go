@@ -190,7 +190,7 @@ func TestFixedKeysNeedNoWalk(t *testing.T) {
 	}
 }
 
-// The paused mapping has more keys than a walk keeps for it, so it is left behind, and has to find them again.
+// The paused mapping has more keys than a walk keeps for it, so it walks alone.
 func TestPausedBacklogHoldsUpNoOtherMapping(t *testing.T) {
 	t.Parallel()
 	const keys = 6000
@@ -207,14 +207,11 @@ func TestPausedBacklogHoldsUpNoOtherMapping(t *testing.T) {
 		w.succeeds(e.Now(t.Context()))
 		w.awaitRows("SELECT count(*), sum(n) FROM b", fmt.Sprint("100 ", 100*look))
 	}
-	if walks := counter.reset().walks; walks != 2 {
-		t.Errorf("%d walks for two looks", walks)
-	}
 	w.succeeds(e.Resume(t.Context(), "a"))
 	w.awaitScans()
 	w.rows("SELECT count(*), sum(n) FROM a", fmt.Sprint(keys, " ", keys))
-	if walks := counter.reset().walks; walks != 3 {
-		t.Errorf("%d walks, want one for the mapping that was left behind, and then one for the drain of each", walks)
+	if walks := counter.reset().walks; walks != 5 {
+		t.Errorf("%d walks, want one for each look, one for the large mapping, and one for the drain of each mapping", walks)
 	}
 }
 

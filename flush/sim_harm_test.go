@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
 	"github.com/lockkeeper/lockkeeper/internal/core"
@@ -146,7 +147,7 @@ func (w *world) checkMeaning(row *Row) {
 // countDrops is called when a worker learns that a transaction is committed.
 func (w *world) countDrops(s *slot, rows []Row) {
 	for i := range rows {
-		if origin := rows[i].origin; origin.IsForTable() && origin.HasNoRow && !origin.IsParkedForNoRow() {
+		if origin := rows[i].origin; origin.LacksRow() && origin.Result == batch.Dropped {
 			s.drops++
 		}
 	}

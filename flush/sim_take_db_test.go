@@ -246,7 +246,7 @@ func (w *world) runStatements(t *itemTables, rows []Row) (disorder string, err e
 func (w *world) checkItems(s *slot, rows []Row, seen map[int64]int64, step *dialect.CheckpointStep) {
 	for i := range rows {
 		row := &rows[i]
-		if !row.origin.IsForTable() || row.origin.HasNoRow || row.origin.IsBusy {
+		if !row.origin.IsForTable() || row.origin.Result != batch.Written {
 			continue
 		}
 		w.checkWriter(s, row.Mapping.Table, row.origin.Taken == nil)
@@ -301,14 +301,19 @@ func (w *world) applyItems(t *itemTables, rows []Row) (disorder string, err erro
 		if err := w.db.checkItem(a); err != nil {
 			return "", &TableError{row.origin.Route.Name, errors.Unwrap(err)}
 		}
-		row.origin.HasNoRow = (a == missingRow && !w.db.takes) || (a.table == "views" && row.Mapping.Key[0].Name == wrongColumn)
-		row.origin.MayNotDrop = row.origin.MayNotDrop && w.flaw != dropsWithoutRow
-		row.origin.IsBusy = !row.origin.HasNoRow && isBusy(a)
+		switch lacksRow := (a == missingRow && !w.db.takes) || (a.table == "views" && row.Mapping.Key[0].Name == wrongColumn); {
+		case lacksRow && w.flaw == dropsWithoutRow && row.origin.Route.DropsNoRow:
+			row.origin.Result = batch.Dropped
+		case lacksRow:
+			row.origin.Result = row.origin.IfMissing
+		case isBusy(a):
+			row.origin.Result = batch.Waiting
+		}
 		switch {
-		case row.origin.IsParkedForNoRow():
-		case row.origin.HasNoRow:
+		case row.origin.Result == batch.Parked:
+		case row.origin.Result == batch.Dropped:
 			t.totals[a] += n // the file asks to drop it, and countDrops judges that
-		case row.origin.IsBusy:
+		case row.origin.Result == batch.Waiting:
 			w.note("-", "a row is busy", a)
 		case row.Delete:
 			w.note("-", "an entry loses its row", a)

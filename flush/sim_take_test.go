@@ -14,7 +14,6 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
-	"github.com/lockkeeper/lockkeeper/flush/internal/scan"
 	"github.com/lockkeeper/lockkeeper/flush/internal/take"
 )
 
@@ -168,19 +167,32 @@ func (w *world) checkReceived(written amounts, when string) {
 	}
 }
 
-// checkDrain makes the sweep that a drain asks for. When it ends, the database has all that was written before it.
-func (w *world) checkDrain(ctx context.Context, s *slot, scans *scan.Term, r *route.Route) {
+// checkDrain asks for a scan as a drain does. When the worker has answered, the database has all that was written before.
+func (w *world) checkDrain(ctx context.Context, s *slot) {
 	k, before, losses := w.takes, amounts{}, 0
-	err := s.inTurn("drain "+r.Name, func() error {
-		before, losses = maps.Clone(k.written), len(w.events.losses)
-		maps.DeleteFunc(before, func(a account, _ int64) bool { return !strings.HasPrefix(r.Mapper.Keys.Text, a.table) })
-		return nil
+	var request int64
+	var wasRestored bool
+	err := s.inTurn("drain", func() (err error) {
+		before, losses, wasRestored = maps.Clone(k.written), len(w.events.losses), k.wasRestored
+		request, err = w.admin.job.Ledger.RequestScan(ctx)
+		return err
 	})
-	if err != nil || scans.Scan(ctx, route.Routes{r}, true).Err() != nil {
+	var report Member
+	for waits := 0; err == nil && report.ScanRequest < request && waits < 20; waits++ {
+		err = sleep(ctx, 2*tick+time.Millisecond) // no scan ends at this moment
+		s.engine.self.update(func(me *Member) { report = *me })
+	}
+	if err != nil || report.ScanRequest < request {
 		return
 	}
-	_ = s.inTurn("drained "+r.Name, func() error {
-		if losses == len(w.events.losses) && !k.mayRestore && !k.wasRestored && w.events.otherJob == nil {
+	maps.DeleteFunc(before, func(a account, _ int64) bool {
+		return !slices.ContainsFunc(s.engine.job.Routes, func(r *route.Route) bool {
+			hasFailed := slices.ContainsFunc(report.Scans, func(scan ScanResult) bool { return scan.Table == r.Name && scan.Trouble != "" })
+			return r.Take && strings.HasPrefix(r.Mapper.Keys.Text, a.table) && !hasFailed
+		})
+	})
+	_ = s.inTurn("drained", func() error {
+		if losses == len(w.events.losses) && !k.mayRestore && !wasRestored && !k.wasRestored && w.events.otherJob == nil {
 			w.checkReceived(before, "after a drain")
 		}
 		return nil

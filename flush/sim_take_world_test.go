@@ -8,8 +8,6 @@ import (
 	"strconv"
 	"sync"
 	"time"
-
-	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 )
 
 // This file has the producers and the faults of schedules in which workers take counters and a queue.
@@ -91,27 +89,24 @@ func newTakeWorldOf(seed uint64, f flaw, mappings []Mapping) *world {
 	return w
 }
 
-// startSweeps stands in for scan.Term.Start, whose goroutines send equal requests, which a seed can't put in order.
-func (w *world) startSweeps(ctx context.Context, s *slot, session *Session) (stop func()) {
-	ctx, cancel := context.WithCancel(ctx)
-	var sweeps sync.WaitGroup
+// startScans starts the scans of a term as Engine.Run does, and an operator who drains the job again and again.
+func (w *world) startScans(ctx context.Context, s *slot, session *Session) (stop func()) {
 	s.engine.self.setEpoch(session.Epoch())
-	scans := session.newScans()
-	for _, r := range s.engine.job.Routes.Filter(func(r *route.Route) bool { return r.IsPolled }) {
-		sweeps.Go(func() {
-			for n := 0; ctx.Err() == nil; n++ {
-				if r.Take && n%3 == 2 {
-					w.checkDrain(ctx, s, scans, r)
-				} else if scans.Scan(ctx, route.Routes{r}, false).Err() == nil && r.Take && s.db == nil && w.events.has(marksPileUp) {
-					return
-				}
-				_ = sleep(ctx, s.cfg.Interval) // the loop checks ctx
-			}
-		})
+	if w.takes == nil { // only the operator scans
+		return func() {}
 	}
+	ctx, cancel := context.WithCancel(ctx)
+	stopScans := session.newScans().Start(ctx)
+	var drains sync.WaitGroup
+	drains.Go(func() {
+		for !w.events.has(marksPileUp) && sleep(ctx, 3*s.cfg.Interval) == nil {
+			w.checkDrain(ctx, s)
+		}
+	})
 	return func() {
 		cancel()
-		sweeps.Wait()
+		stopScans()
+		drains.Wait()
 	}
 }
 

@@ -92,6 +92,14 @@ func (w *world) newEngine(s *slot, cfg Config) *Engine {
 	if s != nil {
 		cfg.Logger = slog.New(simLog{s})
 	}
+	if w.events.has(marksPileUp) { // see markIfFollowed
+		cfg.Mappings = convertEach(cfg.Mappings, func(m Mapping) Mapping {
+			if m.Take {
+				m.Scan = time.Hour
+			}
+			return m
+		})
+	}
 	e, err := New(&simConn{w, s}, simSink{w, s}, cfg)
 	if err != nil {
 		panic(err) // the test's own mappings are valid
@@ -247,7 +255,7 @@ func (w *world) ready() []*request {
 }
 
 func compareRequests(a, b *request) int {
-	return cmp.Or(cmp.Compare(a.slot.name, b.slot.name), cmp.Compare(a.what, b.what), slices.Compare(a.keys, b.keys), slices.Compare(a.args, b.args))
+	return cmp.Or(cmp.Compare(a.slot.name, b.slot.name), cmp.Compare(a.scan, b.scan), cmp.Compare(a.what, b.what), slices.Compare(a.keys, b.keys), slices.Compare(a.args, b.args))
 }
 
 // tick is the unit of simulated time. The engine's pauses after its first failures end at a tick, whatever

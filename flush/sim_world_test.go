@@ -7,12 +7,14 @@ import (
 	"log/slog"
 	"maps"
 	"math/rand/v2"
+	"runtime/pprof"
 	"slices"
 	"strings"
 	"sync"
 	"testing/synctest"
 
 	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/flush/internal/scan"
 	"github.com/lockkeeper/lockkeeper/internal/memredis"
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
@@ -142,6 +144,7 @@ func (s *slot) tableOf(key string) string {
 // A request is one call of a worker, and its progress.
 type request struct {
 	slot  *slot
+	scan  string // that has sent it, or ""; it puts equal requests in order
 	what  string
 	keys  []string
 	args  []string
@@ -237,14 +240,14 @@ type simConn struct {
 	slot  *slot
 }
 
-func (c *simConn) EvalSha(_ context.Context, sha string, keys, args []string) (any, error) {
+func (c *simConn) EvalSha(ctx context.Context, sha string, keys, args []string) (any, error) {
 	source, _ := c.world.sent.LoadOrStore(sha, sourcesBySHA()[sha])
-	return c.call(source.(string), false, keys, args)
+	return c.call(ctx, source.(string), false, keys, args)
 }
 
-func (c *simConn) Eval(_ context.Context, source string, keys, args []string) (any, error) {
+func (c *simConn) Eval(ctx context.Context, source string, keys, args []string) (any, error) {
 	c.world.sent.Store(memredis.Compile(source).SHA, source)
-	return c.call(source, true, keys, args)
+	return c.call(ctx, source, true, keys, args)
 }
 
 func (c *simConn) OneServer() bool { return true }
@@ -252,8 +255,9 @@ func (c *simConn) InProcess() bool { return true }
 
 func (c *simConn) Listen(context.Context, string, func(), func(string)) error { return errCut }
 
-func (c *simConn) call(source string, loads bool, keys, args []string) (any, error) {
+func (c *simConn) call(ctx context.Context, source string, loads bool, keys, args []string) (any, error) {
 	r := c.newRequest(source, loads, keys, args)
+	r.scan, _ = pprof.Label(ctx, scan.ProfileLabel)
 	if c.slot == nil {
 		r.steps[0]()
 	} else {
@@ -506,7 +510,7 @@ func (w *world) startTerm(s *slot) {
 			return err
 		}
 		s.isActive = true
-		defer w.startSweeps(ctx, s, session)()
+		defer w.startScans(ctx, s, session)()
 		return session.run(ctx, work)
 	})
 }

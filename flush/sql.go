@@ -179,13 +179,12 @@ func (t *sqlTerm) Write(ctx context.Context, number int64, rows []Row) error {
 	}
 	err := t.writer.Write(ctx, number, edited)
 	for _, origin := range origins {
-		origin.IsBusy = false
+		origin.Result = batch.Written
 	}
 	for i, origin := range origins {
-		origin.HasNoRow = edited[i].HasNoRow
-		origin.MayNotDrop = edited[i].MayNotDrop
-		origin.IsUnchanged = edited[i].IsUnchanged
-		origin.IsBusy = origin.IsBusy || edited[i].IsBusy
+		if origin.Result != batch.Waiting {
+			origin.Result = edited[i].Result
+		}
 	}
 	return err
 }

@@ -4,18 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
-	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
 	"github.com/lockkeeper/lockkeeper/flush/internal/job"
-	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
-	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 	"github.com/lockkeeper/lockkeeper/flush/internal/sink"
-	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
 
@@ -114,11 +109,6 @@ func (s *Session) noteCommitted(b *pendingBatch, rows []batch.Row, last attempt)
 	}
 	s.waiting.NoteCommitted(rows, time.Now())
 	b.NoteCommitted(rows)
-	for i := range rows {
-		if rows[i].HasNoRow && rows[i].Route.DropsNoRow {
-			s.dropped[rows[i].Route.Name]++
-		}
-	}
 }
 
 // handleFailure handles an error that the rows or their table may have caused.
@@ -162,7 +152,7 @@ func (s *Session) runTransaction(ctx context.Context, rows []batch.Row, limits s
 	if trace := s.engine.cfg.Trace.Transaction; trace != nil {
 		t := TransactionTrace{Took: took, Err: err, Tables: make(map[string]Stats)}
 		for i := range rows {
-			if !rows[i].IsForTable() || rows[i].IsParkedForNoRow() {
+			if !rows[i].IsForTable() || rows[i].Result == batch.Parked {
 				continue
 			}
 			stats := t.Tables[rows[i].Route.Name]
@@ -233,85 +223,6 @@ func (s *Session) handleRefusal(ctx context.Context, b *pendingBatch, row *batch
 	return s.breaker.countParked(ctx, &p)
 }
 
-// limitDrops keeps a mapping that has never found a row from dropping more than a few values: its key is probably wrong.
-func (s *Session) limitDrops(b *pendingBatch) {
-	counts := make(map[*route.Route]int)
-	for r, run := range batch.ByRoute(b.Rows) {
-		if r.DropsNoRow && !r.HasFoundRow.Load() && !b.Control.HasFoundRow(r.Name, r.Hash) {
-			counts[r] += len(run)
-		}
-	}
-	for i := 0; i < len(b.Rows) && len(counts) > 0; i++ {
-		r := b.Rows[i].Route
-		b.Rows[i].MayNotDrop = counts[r] > 0 && counts[r]+s.dropped[r.Name] > fewParked
-	}
-}
-
-// sortOutParked takes the committed rows that have not reached their tables out of the written ones. Missing rows
-// pause only a mapping that has never found one: any visitor can make an application count ids that do not exist.
-func (s *Session) sortOutParked(ctx context.Context, b *pendingBatch) (err error) {
-	s.noteFoundRows(ctx, b.Batch)
-	b.Written = slices.DeleteFunc(b.Written, func(row batch.Row) bool {
-		var p batch.Parking
-		counts := true
-		switch t := row.Taken; {
-		case t != nil:
-			entry, isParked := row.ParkedEntry()
-			mayRepeat := t.MayRepeat
-			t.MayRepeat = mayRepeat || (row.HasNoRow && row.MayNotDrop && row.Route.IgnoresOrder) // it is dropped once a row is found
-			if !isParked || s.noteParkedEntry(b, &row, &entry) {
-				return isParked
-			}
-			p = b.takings.Parks[len(b.takings.Parks)-1]
-			counts = p.IsNew && !t.Waits && !mayRepeat && row.Route != route.Unmapped && entry.Reason != ledger.ReasonRestored
-		case row.IsBusy:
-			return true
-		case row.IsParkedForNoRow() && !(row.MayNotDrop && row.Route.HasFoundRow.Load()):
-			p = row.Parking(row.NoRowReason())
-			b.Parks = append(b.Parks, p)
-		default:
-			return false
-		}
-		if err == nil && counts && !(row.HasNoRow && row.Route.HasFoundRow.Load()) {
-			err = s.breaker.countParked(ctx, &p)
-		}
-		return true
-	})
-	return err
-}
-
-// noteParkedEntry tells the consumer about a taken entry that the database has parked. It reports whether the entry
-// only waits for its row.
-func (s *Session) noteParkedEntry(b *pendingBatch, row *batch.Row, entry *dialect.ParkedEntry) (isBusy bool) {
-	t := row.Taken
-	again := t.NextRetry(entry)
-	if again != nil && again.IsBusy {
-		s.planRetry(b, row, again)
-		return true
-	}
-	if again != nil {
-		b.takings.Retries = append(b.takings.Retries, again)
-	}
-	p := batch.ParkingOf(entry)
-	p.IsNew = entry.ID == t.ID && (t.Retry == nil || t.Retry.IsBusy)
-	b.takings.Parks = append(b.takings.Parks, p)
-	return false
-}
-
-// noteFoundRows notes which mappings have found a row, in this batch or before, and records it for later workers.
-func (s *Session) noteFoundRows(ctx context.Context, b *batch.Batch) {
-	for r, run := range batch.ByRoute(b.Written) {
-		switch {
-		case r == route.Unmapped || r.Table.Write != dialect.Update:
-		case b.Control.HasFoundRow(r.Name, r.Hash):
-			r.HasFoundRow.Store(true)
-		case slices.ContainsFunc(run, func(row batch.Row) bool { return row.IsForTable() && !row.HasNoRow }):
-			r.HasFoundRow.Store(true)
-			_ = s.engine.job.Ledger.RecordFoundRow(ctx, r.Name, r.Hash) // if it fails, the next row tries again
-		}
-	}
-}
-
 // explainRefusal returns the column whose value the database has refused, if it is known, and the reason.
 func (s *Session) explainRefusal(ctx context.Context, row *batch.Row, class Class, err error) (column, why string) {
 	if tables := s.engine.sink.tables; tables != nil && class == BadRow {
@@ -343,36 +254,4 @@ func errorText(err error) string {
 		text = strings.ToValidUTF8(text[:maxReasonBytes], "") + "..."
 	}
 	return text
-}
-
-// warnOfUnits logs once for each column that its times are about 1970. The application probably
-// counts in another unit than the mapping.
-func (s *Session) warnOfUnits(rows []batch.Row) {
-	const message = "a time is stored as one of 1970; if the application counts in another unit, correct the type in the mapping and resync"
-	now := time.Now()
-	for i := range rows {
-		r, cells := rows[i].Route, rows[i].Cells
-		if len(rows[i].Set) > 0 {
-			cells = rows[i].Set[0]
-		}
-		for n := len(r.Table.Key); n < len(cells); n++ {
-			c := &r.Table.Columns[n-len(r.Table.Key)]
-			at, is := cells[n].(time.Time)
-			if !is || c.Type.Unit <= value.Seconds {
-				continue
-			}
-			if meant := c.Type.MeantUnit(at, now); meant != value.RFC3339 {
-				s.engine.job.WarnOnce(r.Name+" "+c.Name, message,
-					"table", r.Name, "column", c.Name, "key", rows[i].Mark.Key, "type", c.Type.String(), "likely", "timestamp("+meant.String()+")")
-			}
-		}
-	}
-}
-
-// warnOfNamesakes logs once for each column that its field is missing, but may be there under another name.
-func (s *Session) warnOfNamesakes(namesakes []batch.Parking) {
-	const message = "a column gets NULL or its default, although the key has something with a similar name; if that is the field, correct the mapping and resync"
-	for _, p := range namesakes {
-		s.engine.job.WarnOnce(p.Table+" "+p.Column, message, "table", p.Table, "column", p.Column, "key", p.Name(), "reason", p.Reason)
-	}
 }

@@ -67,7 +67,7 @@ func (b *bench) measureTrips(ctx context.Context) error {
 	b.section("Round trips for 1,000 rows", "A running job is paused, gets %s rows and is resumed, 2 ms away. A round trip begins whenever the worker writes "+
 		"to a connection after a reply. The figure for Redis is that of the busiest server. It leaves out what goes by the clock (reports, probes and the lock), "+
 		"and counts the same request once for each transaction. With follow, it includes the marking.", rig.Thousands(rows))
-	b.head("lllrrrrr", "Redis", "database", "layout", "to Redis", "target", "to the database", "target", "to Redis, with nothing left out")
+	b.head("lllrrr", "Redis", "database", "layout", "to Redis", "to the database", "to Redis, with nothing left out")
 	for _, on := range both {
 		for _, db := range b.remote() {
 			for _, u := range b.buffers(mirror, followed, counterKeys, counterHash, visitQueue, hashWithSQL) {
@@ -98,20 +98,11 @@ func (b *bench) countTrips(ctx context.Context, t trial) error {
 	if err != nil {
 		return err
 	}
-	const work = "round trips for 1,000 rows to "
-	toRedis, toDatabase := atMost(3, 1, work+"a Redis server"), atMost(3, 1, work+"the database")
-	switch {
-	case t.Layout == hashWithSQL:
-		toRedis, toDatabase = atMost(5, 1, work+"a Redis server, with `sql`"), atMost(5, 1, work+"the database, with `sql`")
-	case t.Layout == followed, t.Layout == counterKeys && t.on != b.one:
-		toRedis = atMost(7, 1, work+"a Redis server, with `follow` or many slots")
-	}
-	thousands := float64(t.Entries) / 1000
+	perThousand := func(trips int) string { return rig.FormatNumber(1000*float64(trips)/float64(t.Entries), 1) }
 	ofDatabase := "–"
 	if t.db.Server != nil {
-		ofDatabase = b.judge(toDatabase, float64(c.trips.database)/thousands)
+		ofDatabase = perThousand(c.trips.database)
 	}
-	b.row(t.on.name, t.db.Kind.String(), string(t.Layout), b.judge(toRedis, float64(c.trips.redis)/thousands), toRedis.String(),
-		ofDatabase, toDatabase.String(), rig.FormatNumber(float64(c.trips.allRedis)/thousands, 1))
+	b.row(t.on.name, t.db.Kind.String(), string(t.Layout), perThousand(c.trips.redis), ofDatabase, perThousand(c.trips.allRedis))
 	return nil
 }

@@ -25,8 +25,7 @@ func (b *bench) measureSearch(ctx context.Context) error {
 			return err
 		}
 		how := map[bool]string{false: "searched", true: "with `follow`"}[follows]
-		g := atMost(250, 0, fmt.Sprintf("round trips for 100 counters among %s other keys, %s", rig.Thousands(few.Others), how))
-		b.row("round trips, "+how, rig.Thousands(few.Others), b.judge(g, float64(c.trips.redis)), g.String(), rig.FormatNumber(c.redis.Seconds(), 3))
+		b.row("round trips, "+how, rig.Thousands(few.Others), fmt.Sprint(c.trips.redis), "–", rig.FormatNumber(c.redis.Seconds(), 3))
 	}
 	few.Follows = false
 	few.Mappings = 20

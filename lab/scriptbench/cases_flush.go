@@ -109,6 +109,7 @@ func chunkCases(l *limits) []benchCase {
 			keys: perKey(digestKeys, bulk), args: slices.Repeat([]string{"D"}, bulk), want: strconv.Itoa(bulk)},
 		{script: ledgerDir + "/lua/marked.lua", what: rig.Thousands(bulk) + " keys", fill: data(bulk),
 			keys: perKey([]string{k.Dirty, k.Versions, k.Parked, k.Changed, k.Deleted}, bulk), want: "[1 1"},
+		{script: ledgerDir + "/lua/present.lua", what: "one key", fill: data(1), keys: perKey(nil, 1), want: "1"},
 		{script: ledgerDir + "/lua/rewind.lua", what: rig.Thousands(chunk) + " streams", fill: [][]string{perKey([]string{"HSET", k.Cursors}, chunk, "1796078002000-1")},
 			keys: []string{k.Cursors}, args: perKey(nil, chunk, "0-0"), want: strconv.Itoa(chunk)},
 		{script: ledgerDir + "/lua/fields.lua", what: rig.Thousands(chunk) + " slots of a full table of parked keys", fill: parked,

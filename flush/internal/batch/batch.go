@@ -31,14 +31,15 @@ type Batch struct {
 	Pages       []KeyPage
 	MarksToTake map[*route.Route][]Key
 
-	Written      []Row             // those of Rows that the database has committed
-	WaitingItems []*rows.Item      // that the term has written before, and that wait now
-	BusyKeys     []string          // those of Waiting with rows that another transaction has locked
-	Waiting      map[string]string // keys with rows that wait; for a stream, with the first entry that waits
+	Committed   []Row             // those of Rows that a transaction has given an outcome
+	Forgotten   []*rows.Item      // that the worker has written before, and that wait or lose their rows now
+	Waiting     map[string]string // keys with rows that wait; for a stream, with the first entry that waits
+	HasBusyRows bool              // another transaction has locked some of these rows
 
-	tailsByKey map[string]*Tail // see tailOf
-	hasHolds   bool             // some entry of a stream waits
-	freeCells  []any            // one allocation serves many rows
+	mayDrop    map[*route.Route]bool // see LimitDrops
+	tailsByKey map[string]*Tail      // see tailOf
+	hasHolds   bool                  // some entry of a stream waits
+	freeCells  []any                 // one allocation serves many rows
 }
 
 // New returns an empty batch for a page of marks.
@@ -140,12 +141,18 @@ func (b *Batch) AddValue(r *route.Route, key Key, v *rows.Value) {
 	case r.DeletesRowsOf(key.Mark):
 		row.IsDelete = true
 	case r.ParksMissing && !key.IsDelete():
-		bad = &rows.BadValue{Reason: "the key is gone, and its deletion was not recorded"}
+		b.parkMark(r.Name, key.Mark, "the key is gone, and its deletion was not recorded")
+		return
 	default:
 		b.Skips = append(b.Skips, key.Mark)
 		return
 	}
 	b.addOrPark(&row, bad)
+}
+
+// parkMark parks a key for a reason that holds whether it exists or not.
+func (b *Batch) parkMark(table string, m ledger.Mark, reason string) {
+	b.Parks = append(b.Parks, Parking{Mark: m, Cause: ledger.Cause{Table: table, Reason: reason, Version: m.Version}})
 }
 
 // AddItem decides what becomes of an item that stays in Redis. entry is its name among the parked ones of its key.
@@ -172,11 +179,13 @@ func (b *Batch) convertItem(row *Row, it *rows.Item, parent []any) *rows.BadValu
 	return row.Convert(it, parent)
 }
 
-// ignoresClock reports whether the clock changes a column of the row only together with another one. A mapping
-// without other columns is there to record when its keys or items change.
+// ignoresClock reports whether the clock changes a column of the row only together with another one. The application's
+// mark is a reason by itself, but not for single entries of its key. A mapping without other columns is there to record
+// when its keys or entries change.
 func ignoresClock(row *Row) bool {
 	m := row.Route.Mapper
-	return m.WithoutClock != nil && !row.Route.IsCustom() && (row.IsRepeated || !m.HasOnlyClock())
+	isTouched := row.Item == nil && row.Mark.IsOfApplication()
+	return m.WithoutClock != nil && !row.Route.IsCustom() && !isTouched && (row.IsRepeated || !m.HasOnlyClock())
 }
 
 // EmptyRow returns the row of an item without its values.
@@ -226,17 +235,28 @@ func (b *Batch) addDigest(r *route.Route, m ledger.Mark, v *rows.Value) {
 // DeferMark puts a mark aside into a sorted set.
 func (b *Batch) DeferMark(set string, m ledger.Mark) { b.Deferred[set] = append(b.Deferred[set], m) }
 
-// NoteCommitted adds the rows of a transaction to Written, and defers those that have to be written later or again.
-func (b *Batch) NoteCommitted(list []Row) {
-	for i := range list {
-		if row := &list[i]; row.Taken == nil && (row.IsBusy || b.holdOn(row) == repeatLater) {
-			b.DeferRow(row, row.IsBusy)
+// DeferredKeys returns the keys whose marks are put aside.
+func (b *Batch) DeferredKeys() map[string]bool {
+	keys := make(map[string]bool)
+	for _, marks := range b.Deferred {
+		for _, m := range marks {
+			keys[m.Key] = true
 		}
 	}
-	if b.Written == nil {
-		b.Written = slices.Clip(list) // usually these are all
+	return keys
+}
+
+// NoteCommitted adds the rows of a transaction to Committed, and defers those that have to be written later or again.
+func (b *Batch) NoteCommitted(list []Row) {
+	for i := range list {
+		if row := &list[i]; row.Taken == nil && (row.Result == Waiting || b.holdOn(row) == repeatLater) {
+			b.DeferRow(row, row.Result == Waiting)
+		}
+	}
+	if b.Committed == nil {
+		b.Committed = slices.Clip(list) // usually these are all
 	} else {
-		b.Written = append(b.Written, list...)
+		b.Committed = append(b.Committed, list...)
 	}
 }
 
@@ -244,11 +264,9 @@ func (b *Batch) NoteCommitted(list []Row) {
 func (b *Batch) DeferRow(row *Row, isBusy bool) {
 	b.holdEntry(row, isBusy)
 	if row.IsRepeated {
-		b.WaitingItems = append(b.WaitingItems, row.Item)
+		b.Forgotten = append(b.Forgotten, row.Item)
 	}
-	if isBusy {
-		b.BusyKeys = append(b.BusyKeys, row.Mark.Key)
-	}
+	b.HasBusyRows = b.HasBusyRows || isBusy
 	first, waits := b.Waiting[row.Mark.Key]
 	if !waits || (row.Entry != "" && rows.CompareIDs(row.Entry, first) < 0) {
 		b.Waiting[row.Mark.Key] = row.Entry

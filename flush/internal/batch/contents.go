@@ -29,6 +29,7 @@ type seenPage struct {
 	before    *seenPage
 	keys      map[*route.Route][][]any
 	isUnknown map[*route.Route]bool // a bad entry hides which rows it has
+	hiding    map[string]bool       // the names of these entries
 }
 
 // notePage returns the pages of a key with one more. The result is nil if no mapping of the family needs them.
@@ -36,10 +37,12 @@ func notePage(before *seenPage, r *route.Route, items []rows.Item) *seenPage {
 	if !r.FamilyDeletesEntries() {
 		return nil
 	}
-	page := &seenPage{before: before, keys: make(map[*route.Route][][]any), isUnknown: make(map[*route.Route]bool)}
+	page := &seenPage{before: before, keys: make(map[*route.Route][][]any), isUnknown: make(map[*route.Route]bool), hiding: make(map[string]bool)}
 	for i := range items {
-		writer := r.WriterOf(items[i].Name)
-		if writer != nil && route.IsSerialized(items[i].Name) && writer.Mapper.CheckName(items[i].Name) != nil {
+		name := items[i].Name
+		writer := r.WriterOf(name)
+		if writer != nil && route.IsSerialized(name) && writer.Mapper.CheckName(name) != nil {
+			page.hiding[name] = true
 			for _, member := range r.Family { // the name also hides which mapping it belongs to
 				page.isUnknown[member] = true
 			}
@@ -47,11 +50,19 @@ func notePage(before *seenPage, r *route.Route, items []rows.Item) *seenPage {
 		if writer != nil && writer.DeletesEntries {
 			keys, areKnown := writer.Mapper.RowKeys(&items[i])
 			page.keys[writer] = append(page.keys[writer], keys...)
-			page.isUnknown[writer] = page.isUnknown[writer] || !areKnown
+			if !areKnown {
+				page.isUnknown[writer] = true
+				page.hiding[name] = true
+			}
 		}
 	}
 	return page
 }
+
+// holdsDeletes reports whether an entry of the page keeps its key from deleting rows. page may be nil.
+func (page *seenPage) holdsDeletes(it *rows.Item) bool { return page != nil && page.hiding[it.Name] }
+
+const reasonHoldsDeletes = "; it may stand for a row, so its key deletes no rows, and it is parked again after a drop: correct it, or remove it from Redis"
 
 // addContents notes the contents of a key that was read to its end. last is nil if the key does not exist.
 func (b *Batch) addContents(r *route.Route, m ledger.Mark, last *seenPage) {
@@ -141,7 +152,7 @@ func AddDeletes(ctx context.Context, j *job.Job, db RowFinder, b *Batch, r *rout
 		return err
 	}
 	for i := range deletes {
-		b.WaitingItems = append(b.WaitingItems, deletes[i].Item) // the pager has to forget them
+		b.Forgotten = append(b.Forgotten, deletes[i].Item)
 	}
 	at := slices.IndexFunc(b.Rows, func(row Row) bool { return row.Taken != nil || row.Route.Rank >= r.Rank })
 	if at < 0 {

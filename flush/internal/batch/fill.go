@@ -55,7 +55,7 @@ func routeMarks(j *job.Job, b *Batch) [][]Key {
 	for _, m := range b.Marks {
 		r, parts := j.Routes.Match(m.Key)
 		if r == nil {
-			b.Parks = append(b.Parks, NewParking("", m, "", &rows.BadValue{Reason: "no mapping fits this key"}))
+			b.parkMark("", m, "no mapping fits this key")
 		} else if _, paused := pauses[r.Name]; paused {
 			b.DeferMark(j.Keys.Held(r.Name), m)
 		} else if key, ok := b.ParseKey(r, m, parts); ok {

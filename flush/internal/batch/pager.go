@@ -20,25 +20,26 @@ func EntryName(it *rows.Item) string { return cmp.Or(url.PathEscape(it.Name), "%
 type Pager struct {
 	rewrite string // ledger.Control.LastRewrite when the pager was made
 	cache   rows.ItemCache
-	last    map[string]KeyPage // of the keys that have more pages
-	retried map[string]string  // the versions of the marks that stay only for rows that wait
+	last    map[string]KeyPage // of the keys that have more pages, or rows that wait
 	streams map[string]*streamProgress
 	readers map[*route.Route]*source.PageReader
 }
 
 // A KeyPage is the part of a key that a batch has read.
 type KeyPage struct {
-	Mark   ledger.Mark // as it was before the first page
-	Next   string      // "" after the last page
-	Waits  bool        // a row of this page or of an earlier one waits
-	digest rows.ItemDigest
-	seen   *seenPage
+	Mark  ledger.Mark // as it was before the first page
+	Next  string      // "" after the last page
+	Waits bool        // a row of this page or of an earlier one waits
+
+	isRetry bool // the key is read only for rows that wait
+	digest  rows.ItemDigest
+	seen    *seenPage
 }
 
 // NewPager returns a pager that has passed nothing on.
 func NewPager(c ledger.Control) *Pager {
 	return &Pager{
-		rewrite: c.LastRewrite(), last: make(map[string]KeyPage), retried: make(map[string]string),
+		rewrite: c.LastRewrite(), last: make(map[string]KeyPage),
 		streams: make(map[string]*streamProgress), readers: make(map[*route.Route]*source.PageReader),
 	}
 }
@@ -65,7 +66,6 @@ func (p *Pager) readPages(ctx context.Context, redis *source.Redis, b *Batch, r 
 			continue
 		}
 		delete(p.last, keys[i].Key)
-		delete(p.retried, keys[i].Key)
 		p.cache.ForgetKey(keys[i].Key)
 		b.addValues(r, keys[i:i+1], []rows.Value{{Type: pages[i].Type}})
 	}
@@ -74,24 +74,31 @@ func (p *Pager) readPages(ctx context.Context, redis *source.Redis, b *Batch, r 
 }
 
 func (p *Pager) addPage(b *Batch, r *route.Route, m ledger.Mark, page *source.ItemPage) {
-	before := cmp.Or(p.last[m.Key], KeyPage{Mark: m})
-	version, isRetried := p.retried[m.Key]
-	isKeyChanged := !isRetried || version != before.Mark.Version
+	now := p.last[m.Key]
+	if now.Next == "" {
+		now = KeyPage{Mark: m, isRetry: now.Waits && now.Mark.Version == m.Version}
+	}
+	now.Next = page.Next
+	now.digest = now.digest.Add(page.Items)
+	now.seen = notePage(now.seen, r, page.Items)
 	for i := range page.Items {
 		it := &page.Items[i]
 		writer := r.WriterOf(it.Name)
 		if writer == nil {
 			continue
 		}
-		if memory := p.cache.Recall(it); memory == rows.IsNew || (memory == rows.WasWritten && isKeyChanged && !writer.IsCustom()) {
+		memory, holdsDeletes := p.cache.Recall(it), now.seen.holdsDeletes(it)
+		if memory == rows.IsNew || holdsDeletes || (memory == rows.WasWritten && !now.isRetry && !writer.IsCustom()) {
 			row := b.EmptyRow(writer, m, it)
 			row.Entry = EntryName(it)
 			row.IsRepeated = memory == rows.WasWritten
 			b.addItemRow(&row, nil)
 		}
+		if last := len(b.Parks) - 1; holdsDeletes && last >= 0 && b.Parks[last].Item == it {
+			b.Parks[last].HoldsDeletes = true
+			b.Parks[last].Reason += reasonHoldsDeletes
+		}
 	}
-	now := KeyPage{Mark: before.Mark, Next: page.Next, Waits: before.Waits, digest: before.digest.Add(page.Items)}
-	now.seen = notePage(before.seen, r, page.Items)
 	b.Pages = append(b.Pages, now)
 	if page.Next != "" {
 		b.IsCut = true
@@ -119,14 +126,12 @@ func (p *Pager) Advance(pages []KeyPage, written, parked []*rows.Item) {
 		p.cache.Remember(it, true)
 	}
 	for _, page := range pages {
-		p.last[page.Mark.Key] = page
-		if page.Next != "" {
-			continue
+		if page.Next == "" {
+			page.seen = nil
 		}
-		delete(p.last, page.Mark.Key)
-		delete(p.retried, page.Mark.Key)
-		if page.Waits {
-			p.retried[page.Mark.Key] = page.Mark.Version
+		p.last[page.Mark.Key] = page
+		if page.Next == "" && !page.Waits {
+			delete(p.last, page.Mark.Key)
 		}
 	}
 }

@@ -19,9 +19,9 @@ type Parking struct {
 	IsNew bool       // it is a taken entry that operators have not seen before
 }
 
-// NewParking returns the parking of a key, or of one of its entries.
+// NewParking returns the parking of a key that Redis has, or of one of its entries.
 func NewParking(table string, m ledger.Mark, entry string, bad *rows.BadValue) Parking {
-	return Parking{Mark: m, Cause: ledger.Cause{Table: table, Column: bad.Column, Reason: bad.Reason, Entry: entry, Version: m.Version}}
+	return Parking{Mark: m, Cause: ledger.Cause{Table: table, Column: bad.Column, Reason: bad.Reason, Entry: entry, Version: m.Version, IsInRedis: true}}
 }
 
 // Name returns the name among parked keys.

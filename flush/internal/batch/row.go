@@ -2,7 +2,6 @@ package batch
 
 import (
 	"cmp"
-	"fmt"
 	"iter"
 	"slices"
 
@@ -29,13 +28,9 @@ type Row struct {
 	Item       *rows.Item // nil if the row comes from a whole key that stays in Redis
 	Taken      *Taken     // nil if the value is still in its key
 	IsRepeated bool       // the term has written the same item before
-	MayAppear  bool       // a change that waits may still make the row, so a missing one counts as busy
-	MayNotDrop bool       // no_row: drop does not apply, because the mapping has never found a row
 
-	// These are the results of the last transaction.
-	HasNoRow    bool // it has found no row to update
-	IsBusy      bool // another transaction had locked the row
-	IsUnchanged bool // the row had the values already
+	IfMissing Outcome // what becomes of the row if an update finds none: Waiting, Parked or Dropped
+	Result    Outcome // of the last transaction, if the row was for the table; see Outcome
 }
 
 // Convert gives a row with empty Cells the values of an item. parent is the parent key of an exact key.
@@ -48,14 +43,6 @@ func (r *Row) Convert(it *rows.Item, parent []any) (bad *rows.BadValue) {
 		r.Cells = r.Set[0]
 	}
 	return bad
-}
-
-// ClearResult forgets what a transaction has made of the row.
-func (r *Row) ClearResult() {
-	r.HasNoRow, r.IsBusy, r.IsUnchanged = false, false, false
-	if r.Taken != nil {
-		r.Taken.Sum = nil
-	}
 }
 
 // IsInSequence reports whether the row comes from a list or a stream, whose entries have an order.
@@ -108,83 +95,6 @@ func (r *Row) AppendCompared(compared [][]any) [][]any {
 // DescribeKey returns the key of the row for people.
 func (r *Row) DescribeKey() string { return r.Route.Mapper.DescribeKey(r.Cells) }
 
-// IsParkedForNoRow reports whether an update has not found the row, and its value is not dropped.
-func (r *Row) IsParkedForNoRow() bool { return r.HasNoRow && (!r.Route.DropsNoRow || r.MayNotDrop) }
-
-// NoRowReason returns the reason to park a row that an update has not found.
-func (r *Row) NoRowReason() *rows.BadValue {
-	if r.MayNotDrop {
-		return &rows.BadValue{Reason: fmt.Sprintf("the table %s has no row with %s, and the mapping has never found one, so it drops nothing: correct its key and retry",
-			r.Route.Table.Name, r.DescribeKey())}
-	}
-	return &rows.BadValue{Reason: fmt.Sprintf("the table %s has no row with %s: make the row and retry, set no_row: drop, or set write: upsert if the mapping has all that a new row needs",
-		r.Route.Table.Name, r.DescribeKey())}
-}
-
-// Parking returns the parking of a row whose value is still in its key.
-func (r *Row) Parking(bad *rows.BadValue) Parking {
-	p := NewParking(r.Route.Name, r.Mark, r.Entry, bad)
-	if (r.Route.IsPaged || r.IsDelete) && r.Item != nil {
-		p.Kind, p.Item = ledger.ItemEntry, r.Item
-		p.Field, p.Value = shownText(r.Item.Name), shownText(r.Item.Value)
-	}
-	return p
-}
-
-// Refuse makes the transaction park a taken item.
-func (r *Row) Refuse(bad *rows.BadValue) {
-	r.Taken.Cause = &ledger.Cause{Table: r.Route.Name, Column: bad.Column, Reason: bad.Reason}
-}
-
-// AwaitMapping parks a taken item until its mapping goes on, so that it does not hold up the parcels after it.
-func (r *Row) AwaitMapping() {
-	if r.IsForTable() {
-		r.Refuse(&rows.BadValue{Reason: ReasonWaits})
-		r.Taken.Waits = true
-	}
-}
-
-// AwaitRow parks a taken item until its row is free.
-func (r *Row) AwaitRow() {
-	r.Taken.Cause = &busyCause
-	r.Taken.Waits = true
-}
-
-// MayAddUp reports whether a transaction parks the row, and may add it to an entry that is parked for the same reason.
-// A code shows that the database has refused it, or that its row is busy.
-func (r *Row) MayAddUp() bool {
-	if r.Taken == nil {
-		return false
-	}
-	cause := r.Taken.Cause
-	return (r.IsBusy || r.IsParkedForNoRow() || (cause != nil && cause.Code != "")) && AddsUp(r.Route)
-}
-
-// IsForTable reports whether a row goes to the table of its mapping, and is not only parked or dropped.
-func (r *Row) IsForTable() bool {
-	return r.Taken == nil || (r.Taken.Cause == nil && (r.Taken.Retry == nil || !r.Taken.Retry.IsDrop))
-}
-
-// ParkedEntry returns the entry that a transaction parks for a taken item, or false if it parks none.
-func (r *Row) ParkedEntry() (dialect.ParkedEntry, bool) {
-	cause := r.Taken.Cause
-	switch {
-	case r.Taken.Sum != nil:
-		return *r.Taken.Sum, true
-	case cause != nil:
-	case r.IsBusy:
-		cause = &busyCause
-	case r.IsParkedForNoRow():
-		cause = &ledger.Cause{Reason: r.NoRowReason().Reason}
-	default:
-		return dialect.ParkedEntry{}, false
-	}
-	return dialect.ParkedEntry{
-		ID: r.Taken.ID, Mapping: r.Route.Name, Kind: r.Item.Kind, Key: r.Item.Key, Name: r.Item.Name, Value: r.Item.Text(),
-		Column: cause.Column, Reason: cause.Reason, Code: cause.Code, Waits: r.Taken.Waits || r.IsBusy,
-	}, true
-}
-
 // sortRows sorts the rows of exact keys by their parent keys, so that all transactions take locks in the same order.
 // Only entries of a stream have the same one. They keep the order of their stream.
 func sortRows(list []Row) {
@@ -230,21 +140,4 @@ func TakenSources(list []Row) (moves []dialect.Move, unparked []int64) {
 	}
 	slices.SortFunc(moves, func(a, b dialect.Move) int { return cmp.Compare(a.Slot, b.Slot) })
 	return moves, unparked
-}
-
-// ParkedEntries returns the entries that a transaction parks, after it has written the other rows.
-func ParkedEntries(list []Row) (entries []dialect.ParkedEntry) {
-	isListed := make(map[*dialect.ParkedEntry]bool)
-	for i := range list {
-		if list[i].Taken == nil || isListed[list[i].Taken.Sum] {
-			continue
-		}
-		if sum := list[i].Taken.Sum; sum != nil {
-			isListed[sum] = true
-		}
-		if entry, isParked := list[i].ParkedEntry(); isParked {
-			entries = append(entries, entry)
-		}
-	}
-	return entries
 }

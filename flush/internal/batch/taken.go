@@ -58,7 +58,6 @@ type Taken struct {
 	Retry *Retry // not nil for an item that comes from the parked entries instead
 
 	Cause     *ledger.Cause // why the item is parked instead of written, or nil
-	Waits     bool          // it is written as soon as its mapping goes on, or its row is free
 	MayRepeat bool          // it refers to a row that may still come
 
 	Sum *dialect.ParkedEntry // the entry that has the item, and perhaps older ones, if it is one that may add up

@@ -21,6 +21,8 @@ type WaitList struct {
 	refused  map[string]*refusedRow
 	troubles map[*route.Route]*trouble
 
+	Pace RetryPace // of the refused rows
+
 	hasDeferredConstraint bool // it may accept rows that wait only together, so they are tried together
 
 	skipsUntil time.Time // so long, transactions lock their rows ahead
@@ -42,12 +44,6 @@ type busyRow struct {
 	entries   []int64 // the taken entries that wait for the row, in ascending order
 }
 
-type refusedRow struct {
-	attempts  int
-	triedAt   time.Time
-	notBefore time.Time
-}
-
 // A trouble is a series of rows of one mapping that were all busy.
 type trouble struct {
 	rows       int
@@ -56,10 +52,6 @@ type trouble struct {
 }
 
 const (
-	// MaxAttempts is how often a row is tried that refers to a missing row, or that the database
-	// refuses for an unclear reason. Then it is parked.
-	MaxAttempts = 10
-
 	// WaitingDelay is the shortest time until rows that wait are tried again.
 	WaitingDelay = time.Second
 
@@ -78,16 +70,6 @@ func NewWaitList() *WaitList {
 		busy: make(map[string]*busyRow), entries: make(map[int64]*busyRow), blocked: make(map[*busyRow]bool),
 		refused: make(map[string]*refusedRow), troubles: make(map[*route.Route]*trouble),
 	}
-}
-
-// AttemptDelay returns the time until the next attempt of one of so many refused rows. The database does not say which
-// row of a transaction it refuses, so many rows get longer delays.
-func AttemptDelay(attempts, rows int) time.Duration {
-	const few, costOfRow = 20, 2 * time.Millisecond
-	if rows <= few {
-		return WaitingDelay
-	}
-	return max(min(WaitingDelay<<(attempts-1), maxDelay), time.Duration(rows)*costOfRow)
 }
 
 // Len returns how many rows wait.
@@ -114,11 +96,11 @@ func (l *WaitList) Admit(b *Batch, rows []Row, now time.Time, postpone func(*Row
 	passed := make(map[*busyRow]int) // so many of its first entries are in the transaction
 	for i := range rows {
 		row := &rows[i]
-		row.MayAppear = false
+		row.IfMissing = b.ifMissing(row.Route)
 		if row.IsForTable() && (b.holdOn(row) == waitLater || l.mustWait(row, now, passed)) && !postpone(row) {
 			continue
 		}
-		if row.Taken != nil && !row.Taken.Waits {
+		if row.Taken != nil && (row.IsForTable() || row.Outcome() != Waiting) {
 			if busy := l.entries[row.Taken.ID]; busy != nil {
 				passed[busy]++
 			}
@@ -127,7 +109,9 @@ func (l *WaitList) Admit(b *Batch, rows []Row, now time.Time, postpone func(*Row
 			if _, isKnown := makers[row.Route]; !isKnown {
 				makers[row.Route] = l.firstMaker(row.Route.Table.Name, now)
 			}
-			row.MayAppear = l.isEarlier(makers[row.Route], row)
+			if l.isEarlier(makers[row.Route], row) { // a change that waits may still make the row
+				row.IfMissing = Waiting
+			}
 		}
 		admitted = append(admitted, *row)
 	}
@@ -317,7 +301,7 @@ func (l *WaitList) awaitCause(row *Row, cause *busyRow, now time.Time) bool {
 func (l *WaitList) NoteRefusedCommit(rows []Row, now time.Time) {
 	l.hasDeferredConstraint = true
 	for i := range rows {
-		if rows[i].IsBusy && !rows[i].MayAppear {
+		if rows[i].Result == Waiting && rows[i].IfMissing != Waiting {
 			l.noteBusy(&rows[i], 0, now)
 		}
 	}
@@ -359,33 +343,16 @@ func (l *WaitList) isEarlier(cause *busyRow, row *Row) bool {
 	return own == nil || (own != cause && (own.since.IsZero() || !own.since.Before(cause.since)))
 }
 
-// NoteRefused counts an attempt of a row that may refer to a missing one. It reports whether the row gets another one.
-func (l *WaitList) NoteRefused(row *Row, now time.Time) (triesAgain bool) {
-	name := row.Name()
-	refused := cmp.Or(l.refused[name], &refusedRow{})
-	refused.attempts++
-	refused.triedAt = now
-	if refused.attempts >= MaxAttempts {
-		delete(l.refused, name)
-		return false
-	}
-	l.refused[name] = refused
-	if delay := AttemptDelay(refused.attempts, len(l.refused)); delay > WaitingDelay { // its mark waits that long anyway
-		refused.notBefore = now.Add(delay)
-	}
-	return true
-}
-
 // NoteCommitted updates the list after a transaction.
 func (l *WaitList) NoteCommitted(rows []Row, now time.Time) {
 	const costOfSkip = 200 * time.Microsecond
 	for i := range rows {
 		row := &rows[i]
-		if row.IsBusy {
+		if row.Result == Waiting {
 			l.skipsUntil = now.Add(cautionTime)
-			l.noteBusy(row, costOfSkip, now).isDependent = row.MayAppear
+			l.noteBusy(row, costOfSkip, now).isDependent = row.IfMissing == Waiting
 		}
-		if row.IsBusy || (row.Taken != nil && row.Taken.Waits) {
+		if row.Outcome() == Waiting {
 			l.NoteWaiting(row)
 			continue
 		}

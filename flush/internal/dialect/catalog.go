@@ -25,6 +25,8 @@ type tableInfo struct {
 	limits      statementLimits
 	references  []reference // only where writes wait
 
+	lacksSkipLocked bool // the server is a MariaDB before 10.6, which only a Go program can pass to the flush
+
 	// These are known after readIndexes.
 	hasIndexes       bool
 	primary          []string    // the columns of the primary key, in its order

@@ -6,6 +6,7 @@ import (
 	"database/sql"
 	"fmt"
 	"math"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -93,7 +94,10 @@ type mysqlSession struct {
 	narrowTexts bool // results are not in utf8mb4
 	maxPacket   int  // max_allowed_packet, or 0 if it is not known
 	prepares    bool // the driver prepares a statement with arguments, instead of putting them into its text
+	version     string
 }
+
+var mariaDBBeforeSkipLocked = regexp.MustCompile(`^10\.[0-5]\.`)
 
 // capacity returns limits with which a statement fits into a packet, also if the driver puts the arguments into its text.
 // There, a value can double, and an argument can take 40 bytes with its keywords. The servers accept 65,535 arguments.
@@ -107,6 +111,7 @@ func (s mysqlSession) capacity() capacity {
 func (s mysql) readSession(ctx context.Context, q Queryer, info *tableInfo) (err error) {
 	s.session, err = readMySQLSession(ctx, q)
 	info.server = s
+	info.lacksSkipLocked = mariaDBBeforeSkipLocked.MatchString(s.session.version)
 	return err
 }
 
@@ -115,7 +120,7 @@ func readMySQLSession(ctx context.Context, q Queryer) (session mysqlSession, err
 	err = query(ctx, q, func(rows *sql.Rows) error {
 		var mode, zone, client, connection, results sql.NullString
 		var limit uint64
-		if err := rows.Scan(new(any), &mode, &zone, &limit, &session.maxPacket, &client, &connection, &results); err != nil {
+		if err := rows.Scan(new(any), &session.version, &mode, &zone, &limit, &session.maxPacket, &client, &connection, &results); err != nil {
 			return err
 		}
 		names, _ := rows.Columns() // it fails only after the last row
@@ -137,7 +142,7 @@ func readMySQLSession(ctx context.Context, q Queryer) (session mysqlSession, err
 			return fmt.Errorf("the connection has the sql_mode EMPTY_STRING_IS_NULL, which would change texts: open the database with sql_mode='%s'", strictMode)
 		}
 		return nil
-	}, "SELECT ?, @@sql_mode, @@time_zone, @@sql_select_limit, @@max_allowed_packet, "+
+	}, "SELECT ?, @@version, @@sql_mode, @@time_zone, @@sql_select_limit, @@max_allowed_packet, "+
 		"@@character_set_client, @@character_set_connection, @@character_set_results LIMIT 1", 0)
 	return session, err
 }

@@ -1,7 +1,6 @@
 package draft
 
 import (
-	"cmp"
 	"regexp"
 	"slices"
 	"strconv"
@@ -25,7 +24,7 @@ func accepts(t value.Type, v string, inExactKey bool) bool {
 	case inExactKey:
 		_, err = t.Key(v)
 	case v == "":
-	case t.Kind != value.Bytes && value.RefuseRubyOrPHP(v) != nil:
+	case t.Kind != value.Bytes && value.RefuseAsText(v) != nil:
 		return false
 	case isCut(v) && t.Kind == value.JSON:
 		return v[0] == '{' || v[0] == '['
@@ -97,7 +96,7 @@ func (p *piece) refuseSerialized(columns tableColumns) error {
 }
 
 func explainSerialized(v string) error {
-	return cmp.Or(value.RefuseSerialized(v), value.RefuseRubyOrPHP(v))
+	return value.RefuseSerialized(v)
 }
 
 // misfits returns the values that a column of the type can't take.

@@ -64,21 +64,27 @@ func (l *Ledger) getFields(ctx context.Context, hash string, fields ...string) (
 // a field twice.
 func (l *Ledger) scanHash(ctx context.Context, hash string, f func(fields, values []string) error) error {
 	for cursor := "0"; ; {
-		v, err := l.redis.EvalList(ctx, fieldsScript, 2, []string{hash}, cursor, strconv.Itoa(source.MaxKeys))
+		fields, values, next, err := l.readHashPage(ctx, hash, cursor)
 		if err != nil {
 			return err
 		}
-		var fields, values []string
-		for list := script.Texts(v[1]); len(list) >= 2; list = list[2:] {
-			fields, values = append(fields, list[0]), append(values, list[1])
-		}
-		if err := f(fields, values); err != nil {
+		if err := f(fields, values); err != nil || next == "0" {
 			return err
 		}
-		if cursor = fmt.Sprint(v[0]); cursor == "0" {
-			return nil
-		}
+		cursor = next
 	}
+}
+
+// readHashPage returns some fields of a hash with their values, and the next cursor.
+func (l *Ledger) readHashPage(ctx context.Context, hash, cursor string) (fields, values []string, next string, err error) {
+	v, err := l.redis.EvalList(ctx, fieldsScript, 2, []string{hash}, cursor, strconv.Itoa(source.MaxKeys))
+	if err != nil {
+		return nil, nil, cursor, err
+	}
+	for list := script.Texts(v[1]); len(list) >= 2; list = list[2:] {
+		fields, values = append(fields, list[0]), append(values, list[1])
+	}
+	return fields, values, fmt.Sprint(v[0]), nil
 }
 
 func parseCount(reply any) int { return int(script.Number(reply)) }

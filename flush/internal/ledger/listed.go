@@ -53,11 +53,16 @@ func (l *Ledger) EachLeftListed(ctx context.Context, set string, visit func(keys
 	})
 }
 
-func (l *Ledger) markStaged(ctx context.Context, set string, keys, tokens []string) error {
-	if len(keys) == 0 {
-		return nil
+// markAnyway gives keys a new version without a look at them, as a mark of the application does.
+func (l *Ledger) markAnyway(ctx context.Context, keys []string) (err error) {
+	if len(keys) > 0 {
+		_, err = l.redis.Eval(ctx, notedScript, []string{l.keys.Dirty, l.keys.Versions, l.keys.Clock}, keys...)
 	}
-	if _, err := l.redis.Eval(ctx, notedScript, []string{l.keys.Dirty, l.keys.Versions, l.keys.Clock}, keys...); err != nil {
+	return err
+}
+
+func (l *Ledger) markStaged(ctx context.Context, set string, keys, tokens []string) error {
+	if err := l.markAnyway(ctx, keys); err != nil || len(keys) == 0 {
 		return err
 	}
 	args := []string{"unstage"}

@@ -39,6 +39,9 @@ type Mark struct {
 // IsDelete reports whether the mark records a delete, with D or with DU of intake.lua.
 func (m Mark) IsDelete() bool { return m.HasParkedDelete || strings.Contains(m.Version, opDelete) }
 
+// IsOfApplication reports whether the application itself has marked the key. The versions of a worker's marks begin with 0.
+func (m Mark) IsOfApplication() bool { return m.Version != "" && m.Version[0] != '0' }
+
 // A Marker changes keys of the application and marks them, in one step. It is safe for concurrent use.
 type Marker struct {
 	Conn    script.Runner

@@ -1,8 +1,10 @@
 package ledger
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
+	"net/url"
 	"slices"
 	"strings"
 	"time"
@@ -25,6 +27,9 @@ type Cause struct {
 	Value string `json:"value,omitempty"`
 
 	Unlisted int `json:"unlisted,omitempty"` // how many taken entries without a copy this one stands for
+
+	IsInRedis    bool `json:"in_redis,omitempty"`      // the cause goes when the key or entry leaves Redis
+	HoldsDeletes bool `json:"holds_deletes,omitempty"` // the entry keeps its key from deleting rows
 }
 
 // The kinds of entries, beside those of streams.
@@ -84,6 +89,42 @@ func (l *Ledger) EachParked(ctx context.Context, f func([]Parked) error) error {
 		}
 		return f(list)
 	})
+}
+
+// EntryName returns the field, member, position or ID of a parked entry that is not taken, or "" for a whole key.
+func (p *Parked) EntryName() string {
+	name, _ := url.PathUnescape(p.Entry) // it fails only for %, which stands for the empty name
+	return name
+}
+
+var presentScript = loadScript("present")
+
+// FindRemovedParked looks at some parked keys and entries, from a cursor on, and returns those whose cause has left Redis.
+// The cursor is "" at the beginning.
+func (l *Ledger) FindRemovedParked(ctx context.Context, cursor string) (removed []Parked, next string, err error) {
+	names, values, next, err := l.readHashPage(ctx, l.keys.Parked, cmp.Or(cursor, "0"))
+	var list []Parked
+	var calls []source.Call
+	for i := range names {
+		p := parseParked(names[i], values[i])
+		call := source.Call{Keys: []string{p.Key}}
+		if p.Entry != "" {
+			call.Args = []string{p.EntryName()}
+		}
+		if p.IsInRedis {
+			list, calls = append(list, p), append(calls, call)
+		}
+	}
+	if len(calls) == 0 {
+		return nil, next, err
+	}
+	replies, err := l.redis.EvalAll(ctx, presentScript, calls)
+	for i := 0; i < len(replies) && err == nil; i++ {
+		if replies[i] == int64(0) {
+			removed = append(removed, list[i])
+		}
+	}
+	return removed, next, err
 }
 
 // GetParked returns the parked keys with these names. It leaves out those that are not parked.
@@ -146,14 +187,21 @@ func (l *Ledger) markParked(ctx context.Context, list []Parked) (int, error) {
 }
 
 // DropParked forgets up to source.MaxKeys parked keys, unless they were parked again since they were read. It
-// returns how many it has forgotten.
+// returns how many it has forgotten. It marks the key of an entry that holds back deletes, so that the worker parks it again.
 func (l *Ledger) DropParked(ctx context.Context, list []Parked) (int, error) {
 	if _, err := l.storeRequests(ctx, actionDrop, list); err != nil {
 		return 0, err
 	}
 	args := []string{"drop"}
+	var holding []string
 	for _, p := range list {
 		args = append(args, ParkedName(p.Key, p.Entry), p.Stored)
+		if parseParked("", p.Stored).HoldsDeletes {
+			holding = append(holding, p.Key)
+		}
+	}
+	if err := l.markAnyway(ctx, holding); err != nil {
+		return 0, err
 	}
 	dropped, err := l.redis.Eval(ctx, pickScript, []string{l.keys.Parked}, args...)
 	return parseCount(dropped), err

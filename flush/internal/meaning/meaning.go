@@ -19,6 +19,9 @@ type Meaning struct {
 	Type    string   `json:"type,omitempty"`   // of the keys; "" if it is unknown
 	Fields  []string `json:"fields,omitempty"` // of a hash that is read whole, apart from those that find the row
 
+	NameTypes []string `json:"name_types,omitempty"` // of the parts of Names, or of the whole name; "" for any
+	Reads     []string `json:"reads,omitempty"`      // the fields and paths that the columns look for
+
 	Changed string `json:"changed,omitempty"` // the set from which the mapping removes the application's changes
 
 	IsTaken  bool     `json:"take,omitempty"`
@@ -48,7 +51,12 @@ func Of(r *route.Route) Meaning {
 	if r.Mapper.Kind() == rows.Hash {
 		fields, finding := r.Mapper.TakenFields()
 		m.Fields = slices.DeleteFunc(fields[finding:], r.Mapper.IsOnlyCarrier) // stats.a and stats.b may be unrelated
+		if own := without(m.Fields, r.Mapper.GeneratedFields()); len(own) > 0 {
+			m.Fields = own
+		}
 	}
+	m.NameTypes = r.Mapper.NameTypes()
+	m.Reads = r.Mapper.ReadFields()
 	if r.DeletesEntries {
 		m.OwnsEntries = describeOwned(r)
 	}
@@ -93,14 +101,40 @@ func (m *Meaning) isOfSameData(other *Meaning) bool {
 
 // findSharedKey returns a key whose data both meanings are about, or "".
 func (m *Meaning) findSharedKey(other *Meaning) string {
-	switch {
-	case m.Type != other.Type && m.Type != "" && other.Type != "":
-	case m.Fields != nil && other.Fields != nil && findShared(m.Fields, other.Fields) == "":
-	case m.Names != "" && other.Names != "" && findSharedName(m.parseNames(), other.parseNames()) == "":
-	default:
-		return findSharedName(m.parseKeys(), other.parseKeys())
+	if (m.Type != other.Type && m.Type != "" && other.Type != "") || !(m.readsNameOf(other) || other.readsNameOf(m)) {
+		return ""
 	}
-	return ""
+	return findSharedName(m.parseKeys(), other.parseKeys())
+}
+
+// readsNameOf reports whether the mapping reads a field or member of another one, or a sample of that one's pattern.
+func (m *Meaning) readsNameOf(other *Meaning) bool {
+	names := other.Fields
+	if names == nil {
+		names = []string{sampleOf(other.parseNames())}
+	}
+	return slices.ContainsFunc(names, m.readsName)
+}
+
+func (m *Meaning) readsName(name string) bool {
+	if m.Fields != nil {
+		return slices.Contains(m.Fields, name)
+	}
+	parts, fits := m.parseNames().Match(name)
+	for i := 0; fits && i < min(len(parts), len(m.NameTypes)); i++ {
+		if t, err := value.Parse(m.NameTypes[i]); err == nil && parts[i] != samplePart {
+			_, err = t.Convert(rows.Unwrap(parts[i]), value.Rules{Calendar: &value.Calendar{}})
+			fits = err == nil
+		}
+	}
+	return fits
+}
+
+// samplePart stands for any part of a name.
+const samplePart = "1"
+
+func sampleOf(p *rows.Pattern) string {
+	return p.Key(slices.Repeat([]string{samplePart}, len(p.Parts)))
 }
 
 // anyName is the pattern of a mapping that has none for its names.
@@ -120,7 +154,7 @@ func (m *Meaning) parseNames() *rows.Pattern {
 // findSharedName tries a sample of each pattern on the other one.
 func findSharedName(a, b *rows.Pattern) string {
 	for _, pair := range [][2]*rows.Pattern{{a, b}, {b, a}} {
-		sample := pair[0].Key(slices.Repeat([]string{"1"}, len(pair[0].Parts)))
+		sample := sampleOf(pair[0])
 		if _, fits := pair[1].Match(sample); fits {
 			return sample
 		}

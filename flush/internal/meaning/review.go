@@ -9,7 +9,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
 	"github.com/lockkeeper/lockkeeper/flush/internal/job"
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
@@ -21,16 +20,16 @@ type Reviewer struct {
 	label    string
 	registry registry
 
-	db         batch.RowFinder // may be nil
+	tables     Tables
 	objections map[*route.Route]objection
 
 	seen string // the meanings and the pauses after the last review
 }
 
 // NewReviewer returns the reviewer of a process with this label. openJob returns another job on the same Redis.
-func NewReviewer(j *job.Job, db batch.RowFinder, label string, openJob func(name string) *job.Job) *Reviewer {
+func NewReviewer(j *job.Job, tables Tables, label string, openJob func(name string) *job.Job) *Reviewer {
 	return &Reviewer{
-		job: j, label: label, db: db, objections: make(map[*route.Route]objection),
+		job: j, label: label, tables: tables, objections: make(map[*route.Route]objection),
 		registry: registry{job: j, openJob: openJob, jobs: make(map[string]*job.Job)},
 	}
 }
@@ -104,6 +103,7 @@ func (rv *Reviewer) decide(c ledger.Control) (review ledger.Review, active []Mea
 		existing, isPaused := pauses[r.Name]
 		switch {
 		case needed == nil:
+			delete(rv.objections, r)
 			after, active = after.with(now), append(active, now)
 			review.StrandedJobs = append(review.StrandedJobs, rv.registry.findStranded(&now)...)
 		case review.Pauses[r.Name] != nil: // an operator's pause ends first

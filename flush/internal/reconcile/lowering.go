@@ -3,19 +3,12 @@ package reconcile
 import (
 	"context"
 	"fmt"
-	"time"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
-)
-
-// The limits of the sample that WarnOfLowering compares.
-const (
-	loweringEntries = 100
-	loweringTime    = 2 * time.Second
 )
 
 // ReplacesNumbers reports whether a mapping can put an increment in the place of a total.
@@ -44,14 +37,13 @@ func (rc *Reconciler) WarnOfLowering(ctx context.Context, r *route.Route) string
 	if len(counts) == 0 {
 		return ""
 	}
-	list := rc.sampleRows(ctx, r)
-	ctx, cancel := context.WithTimeout(ctx, loweringTime)
-	defer cancel()
-	_ = rc.eachStored(ctx, r.Table, list, func(row *batch.Row, stored [][]any) {
+	keys := rc.findMarkedKeys(ctx, r)
+	if r.Scan > 0 || r.IsPolled {
+		keys = rc.Job.FindSomeKeys(ctx, r.Family[0], sampleEntries)
+	}
+	_ = rc.compareKeys(ctx, r, keys, func(row *batch.Row, stored []any) {
 		for place, count := range counts {
-			if len(stored) == 1 {
-				count.Compare(row.Mark.Key, stored[0][place], row.Cells[place])
-			}
+			count.Compare(row.Mark.Key, stored[place], row.Cells[place])
 		}
 	})
 	for place := range r.Mapper.Width() {
@@ -64,29 +56,4 @@ func (rc *Reconciler) WarnOfLowering(ctx context.Context, r *route.Route) string
 		}
 	}
 	return ""
-}
-
-// sampleRows returns the rows of some keys that a worker would find by itself, or that are marked.
-func (rc *Reconciler) sampleRows(ctx context.Context, r *route.Route) (list []batch.Row) {
-	ctx, cancel := context.WithTimeout(ctx, loweringTime)
-	defer cancel()
-	var keys []string
-	if r.Scan > 0 || r.IsPolled {
-		keys = rc.Job.FindSomeKeys(ctx, r.Family[0], loweringEntries)
-	} else {
-		page, _ := rc.Job.Ledger.ReadPage(ctx, rc.Job.Keys.Dirty, 0, loweringEntries)
-		for _, m := range page.Marks {
-			if owner, _ := rc.Job.Routes.Match(m.Key); owner == r.Family[0] {
-				keys = append(keys, m.Key)
-			}
-		}
-	}
-	_ = rc.eachPreview(ctx, r.Family[0], keys, func(v *preview) error {
-		list = append(list, v.rowsOf(r)...)
-		if len(list) >= loweringEntries {
-			return errEnough
-		}
-		return nil
-	})
-	return list
 }

@@ -130,7 +130,7 @@ func (r *Route) WriterOf(name string) *Route {
 
 // IsSerialized reports whether a name that fits no pattern has to be reported: it may hide one that would fit.
 func IsSerialized(name string) bool {
-	return !utf8.ValidString(name) || value.RefuseRubyOrPHP(name) != nil
+	return !utf8.ValidString(name) || value.NameSerializer(name) != ""
 }
 
 // DeletableShare returns the share of the keys whose rows one scan may delete. With Follow, DeletesMissing applies to

@@ -194,10 +194,11 @@ func (m *Mapper) convertCarried(c *placedColumn, from *carrier, text string) (an
 func (m *Mapper) HasOpenedField() bool { return m.hasOpenedField.Load() }
 
 // checkCarriers complains of a field that a column may be meant to look into, but that has no JSON. It may also be a
-// field of its own, as status is beside status.reason. So the complaint is only a warning if other columns have values.
+// field of its own, as status is beside status.reason. So the complaint is only a warning in a verbatim mapping, or if other
+// columns have values, unless a serializer evidently hides the column's value.
 func (m *Mapper) checkCarriers(it *Item) *BadValue {
 	var bad *BadValue
-	anyFound, isSerialized := false, false
+	anyFound, isHidden := false, false
 	for i := 0; i < len(m.inside) && m.named < len(m.Fields); i++ {
 		if m.hasFieldOrCarrier(it, i) {
 			anyFound = true
@@ -209,13 +210,14 @@ func (m *Mapper) checkCarriers(it *Item) *BadValue {
 			if text == "" || from.field < m.named || isJSON(text) {
 				continue
 			}
-			serialized := cmp.Or(value.RefuseSerialized(text), value.RefuseRubyOrPHP(text))
-			isSerialized = isSerialized || serialized != nil
+			serialized := value.RefuseSerialized(text)
+			first, _, _ := strings.Cut(from.path, ".")
+			isHidden = isHidden || (serialized != nil && (m.Path != "" || hasName(text, first)))
 			bad = c.Refuse(fmt.Errorf("it is missing, and in the field %s, %w", value.Show(m.Fields[from.field]), cmp.Or(serialized, checkJSON(text))))
 		}
 	}
 	if bad != nil {
-		bad.IsWarning = anyFound && !isSerialized
+		bad.IsWarning = (anyFound || m.quoting == Verbatim) && !isHidden
 	}
 	return bad
 }

@@ -49,6 +49,9 @@ type BadValue struct {
 
 	// IsWarning says that the row was made all the same, because the value only looks wrong.
 	IsWarning bool
+
+	column *Column // that has refused a name, or a part of a pattern; otherwise nil
+	text   string  // what it has refused
 }
 
 // Parks reports whether the value has no row. b may be nil.
@@ -93,7 +96,7 @@ func (c *Column) checkSerialized(text string) error {
 	if c.Type.Kind != value.Text || c.KeepsSerialized || slices.Contains(c.Nulls, text) {
 		return nil
 	}
-	return value.RefuseRubyOrPHP(text)
+	return value.RefuseAsText(text)
 }
 
 // convertField returns the column's value for a field as Redis has it, or why the field is not valid.

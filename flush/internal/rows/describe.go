@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
 func (s *Shape) describeField(field string) string {
@@ -56,6 +58,51 @@ func (m *Mapper) describeOrigin(c *placedColumn) string {
 		return c.Field + " of the field"
 	}
 	return m.describeField(c.Field)
+}
+
+// ReadFields returns the fields and paths that the columns look for.
+func (m *Mapper) ReadFields() (fields []string) {
+	for i := range m.Width() {
+		if c := m.placed(i); c.origin == fromInside && !c.IsGenerated {
+			fields = append(fields, c.Field)
+		}
+	}
+	return fields
+}
+
+// GeneratedFields returns those of Fields that are there only for columns which the worker fills.
+func (m *Mapper) GeneratedFields() []string {
+	read := m.ReadFields()
+	return slices.DeleteFunc(slices.Clone(m.Fields), func(field string) bool { return slices.Contains(read, field) || slices.Contains(read, Unwrap(field)) })
+}
+
+// NameTypes returns the type of each part of an item's name, or of the whole name without a pattern. "" stands for any.
+func (m *Mapper) NameTypes() (types []string) {
+	for _, c := range m.columns {
+		if c.origin == fromNamePart || (c.origin == fromName && m.Name == nil && m.IsEach) {
+			types = append(types, make([]string, max(0, c.index+1-len(types)))...)
+			types[c.index] = c.Type.String()
+		}
+	}
+	return types
+}
+
+// A Fallback is what a column gets in the place of its stored value if its field is missing.
+type Fallback struct {
+	Place int // of the column in a row
+	Field string
+	Value any // NULL or the default
+}
+
+// Fallbacks leaves out the columns that get the clock.
+func (m *Mapper) Fallbacks() (all []Fallback) {
+	for i := m.keyWidth; i < m.Width(); i++ {
+		c := m.placed(i)
+		if v, err := c.convertText("", false); err == nil && v != (value.Absent{}) && c.origin == fromInside && c.Now == nil && !c.IsGenerated {
+			all = append(all, Fallback{i, c.Field, v})
+		}
+	}
+	return all
 }
 
 // DescribeTaken says what leaves Redis, or returns "".

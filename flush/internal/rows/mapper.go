@@ -8,7 +8,6 @@ import (
 	"strconv"
 	"strings"
 	"sync/atomic"
-	"unicode/utf8"
 
 	"github.com/lockkeeper/lockkeeper/internal/setting"
 
@@ -309,7 +308,7 @@ func splitBy(match func(*Pattern, string) ([]string, bool), from origin, p *Patt
 	case p == nil:
 		return nil, true
 	case from == fromKeyPart || p.isWhole():
-	case !utf8.ValidString(text) && value.RefuseSerialized(text) != nil, value.RefuseRubyOrPHP(text) != nil:
+	case value.NameSerializer(text) != "":
 		return nil, false
 	default:
 		if plain := Evident.unwrap(text); plain != text {
@@ -333,7 +332,7 @@ func (m *Mapper) convertParts(from origin, p *Pattern, text string, row []any) *
 	}
 	parts, fits := splitText(from, p, text)
 	if !fits {
-		return &BadValue{Reason: cmp.Or(value.RefuseSerialized(text), value.RefuseRubyOrPHP(text), fmt.Errorf("%s does not fit the pattern %q", value.Show(text), p.Text)).Error()}
+		return &BadValue{Reason: cmp.Or(value.RefuseSerialized(text), fmt.Errorf("%s does not fit the pattern %q", value.Show(text), p.Text)).Error()}
 	}
 	return m.convertTexts(from, parts, from != fromKeyPart && p.isWhole(), row)
 }
@@ -359,7 +358,9 @@ func (m *Mapper) convertTexts(from origin, texts []string, mayBeWrapped bool, ro
 			err = fmt.Errorf("%s is not written in digits alone", value.Show(text)) // 12e3 may be the hexadecimal id of something else
 		}
 		if err != nil {
-			return c.Refuse(err)
+			bad := c.Refuse(err)
+			bad.column, bad.text = &c.Column, text
+			return bad
 		}
 		if row != nil {
 			row[i] = v

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"unicode"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
@@ -40,25 +41,33 @@ func (m *Mapper) RowKeys(it *Item) (keys [][]any, areKnown bool) {
 	}
 	key := make([]any, m.keyWidth)
 	if slices.ContainsFunc(keysOnly.columns, func(c placedColumn) bool { return m.isOfValue(c.origin) }) {
-		if keysOnly.Row(it, nil, key).Parks() {
+		if bad := keysOnly.Row(it, nil, key); bad.Parks() {
 			isOfMember := it.Kind == Set || (it.Kind == SortedSet && keysOnly.findColumn(fromScore, 0) < 0)
-			return nil, isOfMember && isPlainWord(it.Name)
+			return nil, isOfMember && !mayHideRow(it.Name, bad)
 		}
 		return [][]any{key}, true
 	}
 	for i := range key {
 		key[i] = m.Constant(i)
 	}
-	if cmp.Or(keysOnly.convertParts(fromKeyPart, m.Keys, it.Key, key), keysOnly.convertName(it.Name, key)) != nil {
-		return nil, isPlainWord(it.Name)
+	if bad := cmp.Or(keysOnly.convertParts(fromKeyPart, m.Keys, it.Key, key), keysOnly.convertName(it.Name, key)); bad != nil {
+		return nil, !mayHideRow(it.Name, bad)
 	}
 	return [][]any{key}, true
 }
 
-// isPlainWord reports whether a name that gives no key is evidently none, as a placeholder such as __empty__ is. Any other
-// one may be a new spelling of a name that has a row.
-func isPlainWord(name string) bool {
-	return !strings.ContainsFunc(name, func(r rune) bool { return r != '_' && r != '-' && (r < 'a' || r > 'z') && (r < 'A' || r > 'Z') })
+// mayHideRow reports whether a name that gives no key may be a new format of one that has a row. That is so if a valid key
+// stands in the refused text, as 7 does in user:7. If no single text is at fault, as in broken JSON, only a placeholder such
+// as __empty__ evidently has no row.
+func mayHideRow(name string, bad *BadValue) bool {
+	if bad.column == nil {
+		return strings.ContainsFunc(name, func(r rune) bool { return !unicode.IsLetter(r) && r != '_' && r != '-' })
+	}
+	words := strings.FieldsFunc(bad.text, func(r rune) bool { return !isInWord(r) && r != '.' && r != '-' })
+	return slices.ContainsFunc(words, func(word string) bool {
+		_, err := bad.column.convertText(word, true)
+		return err == nil
+	})
 }
 
 // MayOwn reports whether a row can belong to one of the mapping's keys.

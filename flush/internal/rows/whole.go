@@ -45,7 +45,7 @@ func (c *Column) encodeFields(fields []string) (string, error) {
 
 // checkMember returns why a JSON string can't have a text.
 func (c *Column) checkMember(text string) error {
-	if err := value.RefuseRubyOrPHP(text); err != nil && !c.KeepsSerialized {
+	if err := value.RefuseAsText(text); err != nil && !c.KeepsSerialized {
 		return err
 	}
 	if _, err := (value.Type{Kind: value.Text}).Convert(text, value.Rules{}); err != nil {

@@ -24,7 +24,7 @@ type takeScan struct {
 }
 
 // These limits say how far take scans get ahead of the consumer: enough for the batch that is acknowledged, the one that is
-// written, and the one that is filled. The walk is further ahead.
+// written, and the one that is filled.
 const (
 	maxTasksAhead = 3                                // of one scan
 	maxKeysAhead  = maxTasksAhead * visitKeysAtFirst // of all scans, although each may have one task

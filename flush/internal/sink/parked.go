@@ -130,7 +130,7 @@ func (w *Writer) readSums(ctx context.Context, tx *sql.Tx, list []batch.Row) (ma
 		if w.sums == nil {
 			return nil, errNoSumIndex
 		}
-		if id, isKnown := w.sums[placeOf(row.Item.Key, row.Item.Name, row.IsBusy || row.Taken.Waits)]; isKnown {
+		if id, isKnown := w.sums[placeOf(row.Item.Key, row.Item.Name, row.Outcome() == batch.Waiting)]; isKnown {
 			ids = append(ids, id)
 		}
 	}

@@ -32,7 +32,7 @@ type Consumer struct {
 	tasks      []*Task
 	paused     map[string]bool // the mappings that were seen paused in this pass
 	checked    map[string]bool // those that have passed their checks since their last pause
-	reported   map[string]bool // keys that are parked because they can't be taken
+	reported   map[string]bool // keys that are parked because they can't be taken; false if another worker has done that
 	slowChecks map[string]slowCheck
 	budgets    map[*route.Route]*source.Budget
 	inFlight   int   // batches with taken items that are not acknowledged
@@ -57,6 +57,10 @@ type Takings struct {
 	Parks     []batch.Parking  // of the same items, unless they only wait for their rows
 	Faults    map[string]error // why mappings have to be paused, by their names
 	Reports   []batch.Parking  // of keys that can't be taken
+	Mended    []string         // the keys of earlier Reports that can be taken now
+
+	retried   int // entries that the database has refused before
+	retriedAt time.Time
 
 	bytes    int
 	parcels  map[int]ledger.ParcelID // the newest one of each slot
@@ -100,6 +104,9 @@ func (c *Consumer) AcceptTasks() {
 	defer c.mu.Unlock()
 	c.tasks, c.inbox = append(c.tasks, c.inbox...), nil
 }
+
+// ForgetReport lets a key that can't be taken be parked again.
+func (c *Consumer) ForgetReport(key string) { delete(c.reported, key) }
 
 // SynchronizeSoon makes the next Fill compare Redis with the database.
 func (c *Consumer) SynchronizeSoon() { c.nextSync = time.Time{} }
@@ -252,10 +259,22 @@ func (c *Consumer) runTasks(ctx context.Context, b *filling) error {
 			return err
 		}
 		if task.isDone() && c.isInSync && !c.isPaused(task.Route) {
-			task.isInBatch, b.finished = true, append(b.finished, task)
+			c.finishTask(b, task)
 		}
 	}
 	return nil
+}
+
+// finishTask lets the batch end a task, and unpark the keys that could be taken this time.
+func (c *Consumer) finishTask(b *filling, task *Task) {
+	task.isInBatch = true
+	b.finished = append(b.finished, task)
+	for _, key := range slices.Sorted(maps.Keys(c.reported)) {
+		if task.hasTaken(key) {
+			b.Mended = append(b.Mended, key)
+			delete(c.reported, key)
+		}
+	}
 }
 
 func (c *Consumer) stepTask(ctx context.Context, b *filling, task *Task) error {
@@ -282,7 +301,6 @@ func (c *Consumer) stepTask(ctx context.Context, b *filling, task *Task) error {
 			c.reported[p.Mark.Key], b.Reports = true, append(b.Reports, p)
 		}
 	}
-	task.misfits = nil
 	if r := task.Route; err == nil && task.Found+task.Idle > 0 && !b.Control.HasFit(r.Name, r.Patterns) {
 		_ = c.job.Ledger.RecordFit(ctx, r.Name, r.Patterns) // only the status needs it, and the next step tries again
 	}

@@ -244,6 +244,10 @@ func (c *Consumer) removeCopies(ctx context.Context, b *filling, listed []int64)
 	err = c.job.Ledger.EachParked(ctx, func(copies []ledger.Parked) error {
 		ack := ledger.NewAck(&ledger.Page{Control: b.Control})
 		for _, p := range copies {
+			if r, _ := c.job.Routes.Match(p.Key); p.Entry == "" && r != nil && r.Take && len(c.reported) < maxReportedKeys {
+				wasReported := c.reported[p.Key]
+				c.reported[p.Key] = wasReported
+			}
 			id := script.Number(p.Entry)
 			if _, isListed := slices.BinarySearch(listed, id); p.Kind == ledger.TakenEntry && !isListed && (id != summaryID || counts[p.Key] == 0) {
 				ack.UnparkEntry(p.Key, p.Entry)

@@ -18,6 +18,7 @@ type retryList struct {
 	inBatch map[int64]bool  // a batch in flight has them
 	heldUp  map[string]bool // the mappings whose newer entries stay in Redis meanwhile
 	sweeps  []*sweep
+	pace    batch.RetryPace
 }
 
 // A sweep is an operator's request for the parked entries that a summary stands for. A retry includes the listed ones,
@@ -69,6 +70,7 @@ func (l *retryList) settle(t *Takings, now time.Time) {
 		delete(l.inBatch, request.ID)
 		l.sweeps = slices.DeleteFunc(l.sweeps, func(s *sweep) bool { return s.Request == request })
 	}
+	l.pace.NoteBatch(t.retried, len(t.Parks) > 0, now.Sub(t.retriedAt), now)
 	count := len(l.byID) + len(t.Retries)
 	for _, again := range t.Retries {
 		if again.Attempts > 0 {
@@ -135,8 +137,13 @@ func (c *Consumer) addRetries(ctx context.Context, b *filling) error {
 
 // chooseRetries returns the due entries of mappings that are ready, as many as the batch takes.
 func (c *Consumer) chooseRetries(ctx context.Context, b *filling) (ids []int64, err error) {
-	for _, id := range c.retries.dueIDs(time.Now()) {
+	b.retriedAt = time.Now()
+	quota := c.retries.pace.Quota(b.retriedAt)
+	for _, id := range c.retries.dueIDs(b.retriedAt) {
 		again, isReady := c.retries.byID[id], true
+		if again.Attempts > 0 && b.retried >= quota {
+			continue
+		}
 		if r, _ := c.job.Routes.Match(again.Key); r != nil && r.Take && !again.IsDrop {
 			isReady, err = c.isReady(ctx, b, r)
 			if err != nil {
@@ -145,6 +152,7 @@ func (c *Consumer) chooseRetries(ctx context.Context, b *filling) (ids []int64, 
 		}
 		if isReady {
 			ids = append(ids, id)
+			b.retried += min(1, again.Attempts)
 		}
 		if len(ids) == b.Size {
 			break

@@ -19,10 +19,11 @@ type Task struct {
 	ChecksChains bool          // the task also asks for the parcels that former workers have left in any slot
 	Done         chan struct{} // closed when the items are written or parked
 
+	keys      []string          // sorted
 	unread    source.ItemReader // the keys whose names are not picked yet
 	picks     []ledger.Pick
 	due       map[string]int  // for a list or stream that was begun, how many of its items the task still has to take
-	misfits   []batch.Parking // keys that have to be reported
+	misfits   []batch.Parking // keys that can't be taken
 	isInBatch bool            // a batch in flight has its last items
 	isGrouped bool            // see groupBySlot
 
@@ -37,7 +38,8 @@ func NewTask(r *route.Route, keys []string) *Task {
 	task := &Task{Route: r, Keys: len(keys), Done: make(chan struct{}), due: make(map[string]int)}
 	task.unread.Type = r.Mapper.Type
 	slices.Sort(keys)
-	for _, key := range slices.Compact(keys) { // a walk can find a key twice, which must not be taken twice
+	task.keys = slices.Compact(keys) // a walk can find a key twice, which must not be taken twice
+	for _, key := range task.keys {
 		switch bad := r.Mapper.CheckKey(key); {
 		case bad != nil:
 			task.ignore(key, bad)
@@ -63,7 +65,15 @@ func (task *Task) ignore(key string, bad *rows.BadValue) {
 
 func (task *Task) report(key string, bad *rows.BadValue) {
 	task.Found++
-	task.misfits = append(task.misfits, batch.NewParking(task.Route.Name, ledger.Mark{Key: key}, "", bad))
+	if len(task.misfits) < maxReportedKeys {
+		task.misfits = append(task.misfits, batch.NewParking(task.Route.Name, ledger.Mark{Key: key}, "", bad))
+	}
+}
+
+// hasTaken reports whether a task that is done has found nothing wrong with a key.
+func (task *Task) hasTaken(key string) bool {
+	_, isOwn := slices.BinarySearch(task.keys, key)
+	return isOwn && len(task.misfits) < maxReportedKeys && !slices.ContainsFunc(task.misfits, func(p batch.Parking) bool { return p.Mark.Key == key })
 }
 
 // pickNames picks the fields or members that fit a mapping.

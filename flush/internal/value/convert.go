@@ -46,7 +46,7 @@ type Rules struct {
 func (t Type) Convert(s string, r Rules) (any, error) {
 	v, err := t.convert(s, r)
 	if err != nil && t.Check() == nil {
-		return nil, cmp.Or(RefuseSerialized(s), RefuseRubyOrPHP(s), fmt.Errorf("%w: %s", err, t.hintValue(s, r)))
+		return nil, cmp.Or(RefuseSerialized(s), fmt.Errorf("%w: %s", err, t.hintValue(s, r)))
 	}
 	return v, err
 }
@@ -90,7 +90,7 @@ func toText(s string, replace bool) (any, error) {
 	switch {
 	case valid && !nul:
 		return s, nil
-	case replace && RefuseSerialized(s) == nil:
+	case replace && !isJava(s) && !isPickle(s):
 		return strings.ReplaceAll(strings.ToValidUTF8(s, "\uFFFD"), "\x00", "\uFFFD"), nil
 	case !valid:
 		return nil, fmt.Errorf("%s is not UTF-8", quote(s))

@@ -4,7 +4,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 )
@@ -119,17 +118,4 @@ func (t Type) hintTimestamp(s string, r Rules) string {
 		return "give the column a zone, such as zone: UTC, which also reads this format"
 	}
 	return r.offerType(hintAny)
-}
-
-// textPickle fits the beginning of pickle's protocols 0 and 1, which have no header: a dict, a list, an object, or
-// a whole text or number.
-var textPickle = regexp.MustCompile(`^(\([dl]p\d+\n|[}\]]q[\x00\x01]|c[\w.]+\n\w+\n[pq]|[SV].*\np\d+\n\.$|[ILF]-?[\d.]+L?\n\.$)`)
-
-// RefuseSerialized returns an error that names the format of a serialized object, and nil for any other text.
-func RefuseSerialized(s string) error {
-	format := nameJavaOrPython(s)
-	if format == "" {
-		return nil
-	}
-	return fmt.Errorf("%s is %s: let the application write text or JSON, or keep it whole with the type bytes", quote(s), format)
 }

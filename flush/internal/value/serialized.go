@@ -7,39 +7,47 @@ import (
 	"strings"
 )
 
-// NameSerializer returns the name of the format of a serialized object, and "" for any other text.
+// NameSerializer returns the name of the format of a serialized value, and "" for any other text.
 func NameSerializer(s string) string {
 	switch {
 	case isMarshal(s):
 		return "Ruby's Marshal"
-	case len(s) >= 2 && isSerializedByPHP(s):
+	case isSerializedByPHP(s):
 		return "PHP's serialize"
-	}
-	return nameJavaOrPython(s)
-}
-
-func nameJavaOrPython(s string) string {
-	switch {
-	case strings.HasPrefix(s, "\xac\xed\x00\x05"):
+	case isJava(s):
 		return "Java serialization"
-	case len(s) < 4 || s[len(s)-1] != '.':
-	case s[0] == 0x80 && s[1] >= 2 && s[1] <= 5, textPickle.MatchString(s):
+	case isPickle(s):
 		return "a Python pickle"
 	}
 	return ""
 }
 
-// RefuseRubyOrPHP returns an error that names the format of a value from one of these serializers, and nil for any
-// other text. Unlike those of Java and Python, their values are often valid texts.
-func RefuseRubyOrPHP(s string) error {
-	switch {
-	case len(s) < 2:
-	case s[0] <= 4 && isMarshal(s):
-		return fmt.Errorf("%s is Ruby's Marshal: let the application write text or JSON (in Rails with raw: true), or keep it whole with the type bytes", quote(s))
-	case (s[1] == ':' || s == "N;") && isSerializedByPHP(s):
-		return fmt.Errorf("%s is PHP's serialize: let the application write text or JSON, or keep it whole with the type bytes, or in a text with serialized: keep", quote(s))
+// RefuseSerialized returns an error that names the format of a serialized value, and nil for any other text.
+func RefuseSerialized(s string) error {
+	format := NameSerializer(s)
+	if format == "" {
+		return nil
+	}
+	return fmt.Errorf("%s is %s: let the application write text or JSON, or keep it whole with the type bytes", quote(s), format)
+}
+
+// RefuseAsText returns an error for the serialized values that a text would take for the value itself. Applications keep
+// PHP's arrays and objects in texts on purpose.
+func RefuseAsText(s string) error {
+	if isMarshal(s) || (isSerializedByPHP(s) && strings.IndexByte("aOCE", s[0]) < 0) {
+		return fmt.Errorf("%w, or in a text with serialized: keep", RefuseSerialized(s))
 	}
 	return nil
+}
+
+func isJava(s string) bool { return strings.HasPrefix(s, "\xac\xed\x00\x05") }
+
+// textPickle fits the beginning of pickle's protocols 0 and 1, which have no header: a dict, a list, an object, or
+// a whole text or number.
+var textPickle = regexp.MustCompile(`^(\([dl]p\d+\n|[}\]]q[\x00\x01]|c[\w.]+\n\w+\n[pq]|[SV].*\np\d+\n\.$|[ILF]-?[\d.]+L?\n\.$)`)
+
+func isPickle(s string) bool {
+	return len(s) >= 4 && s[len(s)-1] == '.' && ((s[0] == 0x80 && s[1] >= 2 && s[1] <= 5) || textPickle.MatchString(s))
 }
 
 // isMarshal looks for the version 4.8 and the letter of a type. The cache of Rails 7.0 puts a NUL before them, and that
@@ -64,6 +72,9 @@ const maxPHPDepth = 4096
 
 // isSerializedByPHP reports whether a text is exactly one value, with all lengths and counts right.
 func isSerializedByPHP(s string) bool {
+	if len(s) < 2 || (s[1] != ':' && s != "N;") {
+		return false
+	}
 	rest, ok := skipPHPValue(s, 0)
 	return ok && rest == "" && s[0] != 'r' && s[0] != 'R' // a reference needs a value before it
 }

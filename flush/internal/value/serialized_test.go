@@ -25,7 +25,7 @@ func TestRubyAndPHPAreNamed(t *testing.T) {
 		},
 	} {
 		for _, text := range texts {
-			if got := fmt.Sprint(RefuseRubyOrPHP(text)); !strings.Contains(got, format) {
+			if got := fmt.Sprint(RefuseSerialized(text)); !strings.Contains(got, format) {
 				t.Errorf("%.40q: got %s, want %s", text, got, format)
 			}
 		}

@@ -43,11 +43,7 @@ mean. Nothing is written.`,
 			if err := describe(j, a.Stdout); err != nil || !tables {
 				return err
 			}
-			if err := checkTables(c.Context(), a, j); err != nil {
-				return err
-			}
-			checkMeanings(a, c, j)
-			return nil
+			return checkTables(c.Context(), a, j)
 		},
 	}
 	c.Flags().BoolVar(&tables, "tables", false, "compare the tables of the database with the mappings too")
@@ -76,13 +72,14 @@ func checkTables(ctx context.Context, a *cli.App, j *flushfile.Definition) error
 	}
 	warnOfLosses(ctx, a, j, s)
 	_, err = fmt.Fprintln(a.Stdout, "\nthe tables fit their mappings")
+	checkMeanings(ctx, a, j, s)
 	return err
 }
 
 // checkMeanings announces the pauses that the file would cause. A check needs no Redis, so it only warns if it can't ask.
-func checkMeanings(a *cli.App, command *cobra.Command, j *flushfile.Definition) {
-	err := onConsoleOf(a, j, func(c *console) error {
-		ctx, cancel := context.WithTimeout(command.Context(), 2*time.Second)
+func checkMeanings(ctx context.Context, a *cli.App, j *flushfile.Definition, tables flush.Sink) {
+	err := onConsoleOf(a, j, tables, func(c *console) error {
+		ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 		defer cancel()
 		pauses, err := c.engine.PreviewPauses(ctx)
 		if err != nil || pauses == nil {
@@ -348,9 +345,6 @@ func migrate(ctx context.Context, a *cli.App, j *flushfile.Definition) error {
 		return fmt.Errorf("%s is migrated, but: %w", j.Target, err)
 	}
 	if err := s.CheckZones(ctx); err != nil {
-		if claim, _ := s.Current(ctx, j.Job); claim.Epoch == 0 { // a job that has run must go on as it is
-			return fmt.Errorf("%s is migrated, but: %w", j.Target, err)
-		}
 		a.Log.Warn("a column may get another time than was meant", "job", j.Job, "error", err)
 	}
 	if err := errors.Join(refused, s.CheckWrites(ctx)); err != nil { // flush run may have another user

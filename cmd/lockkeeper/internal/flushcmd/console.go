@@ -32,12 +32,12 @@ func onConsole(a *cli.App, c *cobra.Command, run func(context.Context, *console)
 	if err != nil {
 		return err
 	}
-	return onConsoleOf(a, j, func(k *console) error { return run(c.Context(), k) })
+	return onConsoleOf(a, j, noSink{}, func(k *console) error { return run(c.Context(), k) })
 }
 
-func onConsoleOf(a *cli.App, j *flushfile.Definition, run func(*console) error) error {
+func onConsoleOf(a *cli.App, j *flushfile.Definition, tables flush.Sink, run func(*console) error) error {
 	return a.OnConsole(j.TTL, func(k *cli.Console) error {
-		engine, err := flush.New(&blamedConn{k.Server.Conn.Conn}, noSink{}, engineConfig(a, j))
+		engine, err := flush.New(&blamedConn{k.Server.Conn.Conn}, tables, engineConfig(a, j))
 		if err != nil {
 			return err
 		}

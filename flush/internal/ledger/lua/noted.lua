@@ -7,6 +7,6 @@
 -- include: remark.lua
 redis.call('HDEL', KEYS[2], '') -- a full Redis 6.2 allows this write, and then all others of the script
 for i = 1, #ARGV do
-  remark(ARGV[i], redis.call('HGET', KEYS[2], ARGV[i]))
+  remark(ARGV[i], redis.call('HGET', KEYS[2], ARGV[i]), true)
 end
 return finish()

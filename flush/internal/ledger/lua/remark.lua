@@ -8,11 +8,13 @@ local marked = 0
 -- before. This pattern takes the one of this server.
 local ours = (redis.REDIS_VERSION_NUM or 0) >= 0x70200 and '^[^|]*' or '[^|]*$'
 
--- remark gives a key a new version, with the operation of a mark. Without a mark, the key has a new value.
-local function remark(key, mark)
+-- remark gives a key a new version, with the operation of a mark. Without a mark, the key has a new value. A version
+-- begins with 0 as long as only workers have marked the key.
+local function remark(key, mark, byApplication)
   last = math.max(us, last + 1)
   local version = string.format('%.0f', last)
-  redis.call('HSET', KEYS[2], key, version .. string.match(mark or 'U', '%D*$'))
+  local origin = byApplication and '' or string.match(mark or '0', '^0?')
+  redis.call('HSET', KEYS[2], key, origin .. version .. string.match(mark or 'U', '%D*$'))
   redis.call('ZADD', KEYS[1], 'NX', version, key)
   marked = marked + 1
 end

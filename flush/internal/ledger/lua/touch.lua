@@ -6,7 +6,7 @@
 --          exists or 0, and then the same
 -- Returns: how many were marked
 -- Keeps:   an existing mark keeps its version, so a recorded delete does not become a new value. It is in dirty afterwards,
---          wherever it was put aside.
+--          wherever it was put aside. A new version begins with 0, see remark.lua.
 local t = redis.call('TIME')
 local us = tonumber(t[1]) * 1000000 + tonumber(t[2])
 local last = tonumber(redis.call('GET', KEYS[3]) or 0) or 0
@@ -22,7 +22,7 @@ local function touch(key, there, op)
   elseif fits and not redis.call('ZSCORE', KEYS[1], key) then
     last = math.max(us, last + 1)
     local version = string.format('%.0f', last)
-    redis.call('HSET', KEYS[2], key, version .. string.upper(op))
+    redis.call('HSET', KEYS[2], key, '0' .. version .. string.upper(op))
     redis.call('ZADD', KEYS[1], 'NX', version, key)
     marked = marked + 1
   end

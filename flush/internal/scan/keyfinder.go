@@ -1,0 +1,104 @@
+package scan
+
+import (
+	"cmp"
+	"context"
+	"time"
+
+	"github.com/lockkeeper/lockkeeper/flush/internal/job"
+	"github.com/lockkeeper/lockkeeper/flush/internal/route"
+	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
+)
+
+// visitKeysAtFirst is about how many keys of a mapping a scan gets at once: enough for the largest batch. A take scan gets
+// twice as many each time, as far as its share of bytes allows. On a cluster, one script then takes several keys of a slot.
+const visitKeysAtFirst = 5000
+
+// A keyFinder finds the keys of one scan, by a shared walk or by one of its own.
+type keyFinder struct {
+	term        *Term
+	routes      route.Routes
+	isRequested bool        // an operator waits for the scan
+	shared      *sharedWalk // nil if the scan walks alone; it owns the fields below until it is done
+
+	kept       [][]string // by the index of their mapping, until the scan gets them
+	keptBytes  int
+	foundBytes int
+	isGivenUp  bool // by the shared walk
+	walkResult
+}
+
+// A walkResult says how a walk has ended.
+type walkResult struct {
+	err       error
+	took      time.Duration        // without the time in the scan
+	unmatched *route.UnmatchedKeys // nil if the walk has not counted
+}
+
+func (t *Term) walk(ctx context.Context, routes route.Routes, isRequested bool, restart func() error, visit job.Visit) (result walkResult) {
+	result.unmatched = t.prepareCount(ctx, routes, isRequested)
+	began := time.Now()
+	result.err = t.Job.WalkKeysWith(ctx, routes, job.WalkOptions{Restart: restart, Unmatched: result.unmatched}, func(i int, keys []string, share float64) error {
+		defer func(since time.Time) { result.took -= time.Since(since) }(time.Now())
+		return visit(i, keys, share)
+	})
+	result.took += time.Since(began)
+	return result
+}
+
+// visitKeys is a keySource. It also passes on what a failed walk has found.
+func (f *keyFinder) visitKeys(ctx context.Context, restart func() error, visit job.Visit) error {
+	if f.shared != nil {
+		if err := f.shared.await(ctx); err != nil {
+			return err
+		}
+		f.shared = nil // a paused scan must not keep the keys of the others in memory
+		if !f.isGivenUp {
+			return cmp.Or(f.passOn(visit), f.err)
+		}
+	}
+	maxKeys, maxBytes := visitKeysAtFirst, max(64<<10, f.term.shareOfBytes()/4)
+	startAgain := func() error {
+		f.foundBytes = 0
+		return cmp.Or(f.passOn(visit), restart())
+	}
+	f.walkResult = f.term.walk(ctx, f.routes, f.isRequested, startAgain, func(i int, keys []string, _ float64) error {
+		f.keepKeys(i, keys)
+		isFull := len(f.kept[i]) >= maxKeys
+		if !isFull && f.keptBytes < maxBytes {
+			return nil
+		}
+		if isFull && f.routes[0].Take {
+			maxKeys *= 2
+		}
+		return f.passOn(visit)
+	})
+	return cmp.Or(f.passOn(visit), f.err)
+}
+
+func (f *keyFinder) keepKeys(index int, keys []string) {
+	bytes := rows.TextSize(keys...)
+	if f.kept == nil {
+		f.kept = make([][]string, len(f.routes))
+	}
+	f.kept[index] = append(f.kept[index], keys...)
+	f.keptBytes += bytes
+	f.foundBytes += bytes
+}
+
+func (f *keyFinder) forgetKeys() { f.kept, f.keptBytes, f.foundBytes = nil, 0, 0 }
+
+// passOn calls visit with the keys that are kept.
+func (f *keyFinder) passOn(visit job.Visit) error {
+	kept := f.kept
+	f.kept, f.keptBytes = nil, 0
+	for i, keys := range kept {
+		if len(keys) == 0 {
+			continue
+		}
+		if err := visit(i, keys, -1); err != nil {
+			return err
+		}
+	}
+	return nil
+}
