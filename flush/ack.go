@@ -25,14 +25,14 @@ type receipt struct {
 	tails                                     []batch.Tail
 	writtenItems, parkedItems, forgottenItems []*rows.Item // of pages
 
-	takings take.Takings
-	broken  map[string]bool // see Session
+	taken  take.TakenBatch
+	broken map[string]bool // see Session
 }
 
 // settleMarks adds to a receipt what becomes of the marks whose keys have no row, several rows, or rows that wait.
 func (s *Session) settleMarks(pending *pendingBatch, r *receipt) {
 	b := pending.Batch
-	r.pager, r.forgottenItems, r.takings, r.broken = b.Pager, b.Forgotten, pending.takings, maps.Clone(s.broken)
+	r.pager, r.forgottenItems, r.taken, r.broken = b.Pager, b.Forgotten, pending.taken, maps.Clone(s.broken)
 	r.Commit = s.tracker.LastCommit()
 	for _, m := range b.Skips {
 		r.RemoveMark(m)
@@ -42,7 +42,7 @@ func (s *Session) settleMarks(pending *pendingBatch, r *receipt) {
 			r.RemoveMark(key.Mark)
 		}
 	}
-	for _, key := range r.takings.Mended {
+	for _, key := range r.taken.Mended {
 		r.UnparkEntry(key, "")
 	}
 	s.noteParked(r, b)
@@ -114,7 +114,7 @@ func (s *Session) noteWaiting(r *receipt, b *batch.Batch, isPaused map[string]bo
 
 func (s *Session) noteParked(r *receipt, b *batch.Batch) {
 	log := s.engine.job.Log
-	for i, p := range slices.Concat(b.Parks, r.takings.Reports) {
+	for i, p := range slices.Concat(b.Parks, r.taken.Reports) {
 		if i < len(b.Parks) && s.breaker.paused[p.Table] { // in the middle of the batch
 			b.DeferMark(s.engine.job.Keys.Held(p.Table), p.Mark)
 			continue
@@ -126,7 +126,7 @@ func (s *Session) noteParked(r *receipt, b *batch.Batch) {
 		}
 		s.parkLog.add(log, &p)
 	}
-	for _, p := range r.takings.Parks {
+	for _, p := range r.taken.Parks {
 		if !p.Waits { // the pause is logged
 			s.parkLog.add(log, &p)
 		}
@@ -196,8 +196,8 @@ func (s *Session) sendAck(ctx context.Context, r *receipt) error {
 	if s.consumer == nil {
 		return nil
 	}
-	r.stats.Parked += len(r.takings.Parks)
-	return s.consumer.Ack(ctx, &r.takings, r.broken)
+	r.stats.Parked += len(r.taken.Parks)
+	return s.consumer.Ack(ctx, &r.taken, r.broken)
 }
 
 // recordAck notes the outcome of sendAck.

@@ -27,7 +27,6 @@ func compileMappings(mappings []Mapping) route.Routes {
 	for i, r := range all {
 		r.Family = all.Filter(func(other *route.Route) bool { return other == r || mappings[other.Rank].sharesKeysWith(&mappings[i]) })
 		r.Family[0].DeletesMissing = r.Family[0].DeletesMissing || r.DeletesEntries
-		r.FittingSets = all.FindFittingSets(r)
 	}
 	return all
 }
@@ -73,6 +72,7 @@ func (m *Mapping) compile(sharesRows bool) *route.Route {
 	r.IsMirror, r.ReplacesSet, r.IsPaged = r.Table.IsMirror(), exactKey && r.Mapper.IsCollection(), r.Mapper.IsEach
 	r.HasPath = each.Path != ""
 	r.IsPolled = m.Scan == 0 && (m.Follow || m.Take || m.Changed != "" || r.Mapper.Keys.IsFixed())
+	r.IsSearched = m.Changed == "" || m.Take
 	return r
 }
 

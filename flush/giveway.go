@@ -40,12 +40,12 @@ func (s *Session) writeBusyRows(ctx context.Context, b *pendingBatch, groups [][
 func (s *Session) giveWay(ctx context.Context, b *pendingBatch, rows []batch.Row, failed attempt) error {
 	var at *TableError
 	switch {
-	case s.waiting.NoteConflict(rows, failed.limits.Caution, failed.took, time.Now()):
+	case s.waiting.NoteConflict(rows, failed.limits.LockPolicy, failed.took, time.Now()):
 		return s.writeRows(ctx, b, rows)
 	case len(rows) == 1 && !rows[0].IsForTable():
 		return failed.err
 	case len(rows) == 1:
-		s.waiting.NoteBlocked(&rows[0], failed.limits.Caution, failed.took, time.Now())
+		s.waiting.NoteBlocked(&rows[0], failed.limits.LockPolicy, failed.took, time.Now())
 		return s.writeLater(ctx, b, &rows[0])
 	case failed.took >= batch.SlowFailure && failed.limits.FirstWait == 0 && errors.As(failed.err, &at):
 		// Halving would keep the other rows locked that long, again and again.
@@ -112,7 +112,7 @@ func (s *Session) planRetry(b *pendingBatch, row *batch.Row, again *batch.Retry)
 	now, r := time.Now(), row.Route
 	again.NotBefore = s.waiting.NextTry(row, now)
 	again.HoldsUp = s.waiting.IsResting(r, now) || (!r.NamesOneRow() && row.IsInSequence() && r.Mapper.Keys.IsFixed())
-	b.takings.Retries = append(b.takings.Retries, again)
+	b.taken.Retries = append(b.taken.Retries, again)
 }
 
 // hasBusyRows reports whether changes wait for rows that another transaction has locked.
@@ -122,7 +122,7 @@ func (s *Session) hasBusyRows() bool {
 
 // limitsFor returns the limits of a transaction.
 func (s *Session) limitsFor(b *pendingBatch, rows []batch.Row) sink.Limits {
-	limits := sink.Limits{Caution: s.waiting.CautionFor(rows, time.Now())}
+	limits := sink.Limits{LockPolicy: s.waiting.LockPolicyFor(rows, time.Now())}
 	if !b.isUnsized {
 		limits.Deadline = s.sizer.Deadline(rows)
 	}

@@ -23,7 +23,7 @@ func (s *Session) settleBatch(ctx context.Context, b *pendingBatch) (*receipt, e
 		}
 	}
 	s.breaker.recordProofs(ctx)
-	s.warnOfSimilarFields(b.Namesakes)
+	s.warnOfSimilarFields(b.SimilarFields)
 	s.settleMarks(b, r)
 	return r, nil
 }
@@ -118,11 +118,11 @@ func (s *Session) listTaken(b *pendingBatch, row *batch.Row) batch.Parking {
 		return batch.Parking{}
 	}
 	if again != nil {
-		b.takings.Retries = append(b.takings.Retries, again)
+		b.taken.Retries = append(b.taken.Retries, again)
 	}
 	p := batch.ParkingOf(&entry)
 	p.IsNew = entry.ID == t.ID && (t.Retry == nil || t.Retry.IsBusy)
-	b.takings.Parks = append(b.takings.Parks, p)
+	b.taken.Parks = append(b.taken.Parks, p)
 	return p
 }
 

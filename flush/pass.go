@@ -30,7 +30,7 @@ import (
 // A pendingBatch is a batch between its read and its acknowledgement.
 type pendingBatch struct {
 	*batch.Batch
-	takings   take.Takings
+	taken     take.TakenBatch
 	position  string // of Redis, after the values were read; "" if the batch has only taken items
 	stop      error  // why the batch must not be written, or nil
 	hasNext   bool   // there are probably more marks
@@ -38,7 +38,7 @@ type pendingBatch struct {
 	isUnsized bool   // a deferred constraint may need its rows in one transaction, however long that takes
 }
 
-func (b *pendingBatch) isEmpty() bool { return len(b.Marks) == 0 && !b.takings.IsBusy }
+func (b *pendingBatch) isEmpty() bool { return len(b.Marks) == 0 && !b.taken.IsBusy }
 
 // Pass flushes until no key is dirty, and returns what it did. It stops at the first error. If another transaction has
 // locked some rows, it writes the others, and returns an error unless those become free within five seconds.
@@ -125,8 +125,8 @@ func (s *Session) flushBatches(ctx, work context.Context, hasEnough func() bool)
 		s.unparkRemoved(work, b)
 		err = s.requeueMarks(work, &b.Page)
 	}
-	var previous *receipt                                                     // of the batch before b, until it is acknowledged
-	for err == nil && b != nil && (ctx.Err() == nil || b.takings.Items > 0) { // what is taken is also written
+	var previous *receipt                                                   // of the batch before b, until it is acknowledged
+	for err == nil && b != nil && (ctx.Err() == nil || b.taken.Items > 0) { // what is taken is also written
 		if b.isEmpty() && previous != nil {
 			// Marks may have moved up since b was read: look again after the acknowledgement.
 			err = s.ackBatch(work, previous) // step 5
@@ -217,7 +217,7 @@ func (s *Session) readBatch(ctx context.Context, beingWritten []string, size int
 	if s.consumer != nil {
 		s.consumer.AcceptTasks()
 	}
-	page, err := e.job.Ledger.NextPage(ctx, len(beingWritten), min(size, MaxBatch)) // step 1
+	page, err := e.job.Ledger.NextPage(ctx, len(beingWritten), size) // step 1
 	if err != nil {
 		return nil, err
 	}
@@ -245,8 +245,8 @@ func (s *Session) readBatch(ctx context.Context, beingWritten []string, size int
 		err = s.readValues(ctx, b) // steps 2 and 3
 	}
 	if err == nil && s.consumer != nil {
-		b.Control = control                             // with AcceptEmpty, it may have a new generation
-		err = s.consumer.Fill(ctx, b.Batch, &b.takings) // steps 2 and 3
+		b.Control = control                           // with AcceptEmpty, it may have a new generation
+		err = s.consumer.Fill(ctx, b.Batch, &b.taken) // steps 2 and 3
 	}
 	if errors.Is(err, ErrPaused) {
 		b.stop, err = err, nil
@@ -254,11 +254,11 @@ func (s *Session) readBatch(ctx context.Context, beingWritten []string, size int
 			_ = s.consumer.LookForMismatches(ctx, control) // only the status needs it, and the next pass tries again
 		}
 	}
-	hasMoreMarks := len(page.Marks) == min(size, MaxBatch)
+	hasMoreMarks := len(page.Marks) == size
 	hasManyRows := 2*len(b.Rows) >= min(size, source.MaxItems) // otherwise large values have cut the batch
-	b.isFull = (hasMoreMarks && !b.IsCut) || (b.IsCut && hasManyRows) || b.takings.Items >= size
+	b.isFull = (hasMoreMarks && !b.IsCut) || (b.IsCut && hasManyRows) || b.taken.Items >= size
 	// Marks can have moved up meanwhile, so a batch that was read ahead may not be the last one.
-	b.hasNext = hasMoreMarks || b.IsCut || b.takings.IsBusy || len(beingWritten) > 0
+	b.hasNext = hasMoreMarks || b.IsCut || b.taken.IsBusy || len(beingWritten) > 0
 	return b, err
 }
 
@@ -294,13 +294,13 @@ func (s *Session) writeBatch(ctx context.Context, b *pendingBatch) (*receipt, er
 	if err := s.addDeletes(ctx, b); err != nil {
 		return nil, err
 	}
-	if err := s.breaker.countBatch(ctx, b.Batch, b.takings.Faults); err != nil {
+	if err := s.breaker.countBatch(ctx, b.Batch, b.taken.Faults); err != nil {
 		return nil, err
 	}
 	if traceRead := s.engine.cfg.Trace.Read; traceRead != nil {
 		traceRead(len(b.Marks))
 	}
-	if b.takings.HasSynced {
+	if b.taken.HasSynced {
 		s.waiting.ForgetEntries()
 	}
 	b.LimitDrops(func(r *route.Route) int { return fewParked - s.dropped[r] })
@@ -308,7 +308,7 @@ func (s *Session) writeBatch(ctx context.Context, b *pendingBatch) (*receipt, er
 	retries := s.waiting.ChooseRetries(b.Rows, began)
 	others, busy := s.waiting.SplitOffBusy(b.Rows)
 	// Staged batches that were left behind can have more items than a batch.
-	for rows := range slices.Chunk(others, len(b.Rows)-b.takings.Items+b.Size) {
+	for rows := range slices.Chunk(others, len(b.Rows)-b.taken.Items+b.Size) {
 		if err := s.writeRows(ctx, b, rows); err != nil {
 			return nil, err
 		}

@@ -83,11 +83,7 @@ func ackCases(l *limits) []benchCase {
 			keys: append([]string{k.Epoch, k.Dirty, k.Versions, k.Parked, k.Control}, aside()...), args: append([]string{"7", micros, "1"}, args...), want: want}
 	}
 	names := gather(nil, marked, func(i int) []string { return []string{fmt.Sprint("events:1 entry 1796078002000-", i), "", ""} })
-	plain := l.of(ledgerDir, "maxPlainAckMarks")
-	withoutParked := ack(rig.Thousands(plain)+" keys, while none is parked", plain, perKey(nil, plain, version, ""), fmt.Sprintf("[%d 0 0]", plain))
-	withoutParked.fill = marks(plain)
 	return []benchCase{
-		withoutParked,
 		ack(rig.Thousands(marked)+" keys", marked, perKey(nil, marked, version, ""), fmt.Sprintf("[%d 0 0]", marked)),
 		ack(rig.Thousands(marked)+" keys that can't be written", marked, perKey(nil, marked, version, why), fmt.Sprintf("[0 %d 0]", marked)),
 		ack(rig.Thousands(marked)+" entries of streams, while a key is parked", 512, names, fmt.Sprintf("[%d 0 0]", marked)),

@@ -20,7 +20,7 @@ import (
 // pipelineCases returns the largest pipelines of a flush, as if one primary had all slots.
 func pipelineCases(l *limits) []benchCase {
 	width, items, bytes := l.of(sourceDir, "maxLongScripts"), l.of(sourceDir, "MaxItems"), l.of(sourceDir, "maxRoundBytes")
-	short, sets := l.of(sourceDir, "MaxBulkKeys"), l.of(sourceDir, "usualPipelineBytes")/(20*(16+len(dataKey(0))))
+	short, sets := l.of(sourceDir, "MaxBulkKeys"), bytes/2/(20*(16+len(dataKey(0))))
 	share := func(n int) string { return fmt.Sprint(bytes/n, " ", 2*bytes/n) }
 	parcels := func(i int) string { return "{lockkeeper:" + strconv.Itoa(i) + "}:flush:bench:lk-parcels" }
 	each := func(n int, keysOf ...func(int) string) [][]string {

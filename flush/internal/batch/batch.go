@@ -17,13 +17,13 @@ type Batch struct {
 	Size  int  // how many marks, and how many taken items, it may have
 	IsCut bool // some values, or the rest of a stream, are left to the next batch
 
-	Rows      []Row
-	Parks     []Parking
-	Namesakes []Parking                  // of rows that lack a field, while their keys have something with a similar name
-	Skips     []ledger.Mark              // of missing keys whose rows are kept
-	Tails     []Tail                     // of streams
-	Deferred  map[string][]ledger.Mark   // marks to put aside, by the sorted set for them
-	Digests   map[string][]ledger.Digest // of the values that were read, by table
+	Rows          []Row
+	Parks         []Parking
+	SimilarFields []Parking                  // of rows that lack a field, while their keys have something with a similar name
+	Skips         []ledger.Mark              // of missing keys whose rows are kept
+	Tails         []Tail                     // of streams
+	Deferred      map[string][]ledger.Mark   // marks to put aside, by the sorted set for them
+	Digests       map[string][]ledger.Digest // of the values that were read, by table
 
 	Contents []Contents // of the keys whose surplus rows have to be deleted
 
@@ -39,7 +39,6 @@ type Batch struct {
 	mayDrop    map[*route.Route]bool // see LimitDrops
 	tailsByKey map[string]*Tail      // see tailOf
 	hasHolds   bool                  // some entry of a stream waits
-	freeCells  []any                 // one allocation serves many rows
 }
 
 // New returns an empty batch for a page of marks.
@@ -123,7 +122,7 @@ func (b *Batch) AddValue(r *route.Route, key Key, v *rows.Value) {
 		var it rows.Item
 		it, bad = r.Mapper.ValueItem(key.Key, v)
 		if bad == nil {
-			row.Cells = b.newCells(r)
+			row.Cells = newCells(r)
 			bad = b.convertItem(&row, &it, key.Parent)
 		}
 		if r.DeletesEntries && bad == nil {
@@ -173,7 +172,7 @@ func (b *Batch) convertItem(row *Row, it *rows.Item, parent []any) *rows.BadValu
 	case row.Route.HasPath:
 		row.WithoutClock, _ = m.WithoutClock.Rows(it)
 	default:
-		row.WithoutClock = [][]any{b.newCells(row.Route)}
+		row.WithoutClock = [][]any{newCells(row.Route)}
 		_ = m.WithoutClock.Row(it, parent, row.WithoutClock[0])
 	}
 	return row.Convert(it, parent)
@@ -190,18 +189,10 @@ func ignoresClock(row *Row) bool {
 
 // EmptyRow returns the row of an item without its values.
 func (b *Batch) EmptyRow(r *route.Route, m ledger.Mark, it *rows.Item) Row {
-	return Row{Route: r, Mark: m, Cells: b.newCells(r), Item: it}
+	return Row{Route: r, Mark: m, Cells: newCells(r), Item: it}
 }
 
-func (b *Batch) newCells(r *route.Route) []any {
-	width := len(r.Table.Key) + len(r.Table.Columns)
-	if len(b.freeCells) <= width {
-		b.freeCells = make([]any, 128*width+1)
-	}
-	cells := b.freeCells[:width:width]
-	b.freeCells = b.freeCells[width:]
-	return cells
-}
+func newCells(r *route.Route) []any { return make([]any, len(r.Table.Key)+len(r.Table.Columns)) }
 
 func (b *Batch) addOrPark(row *Row, bad *rows.BadValue) {
 	if bad.Parks() {
@@ -210,7 +201,7 @@ func (b *Batch) addOrPark(row *Row, bad *rows.BadValue) {
 	}
 	b.Rows = append(b.Rows, *row)
 	if bad != nil {
-		b.Namesakes = append(b.Namesakes, row.Parking(bad))
+		b.SimilarFields = append(b.SimilarFields, row.Parking(bad))
 	}
 }
 

@@ -183,16 +183,16 @@ func (l *WaitList) lockWaitOf(row *Row, now time.Time) time.Duration {
 	return min(time.Second<<min(busy.waits, 2), maxLockWait)
 }
 
-// A Caution says how a transaction treats the locks of the application.
-type Caution struct {
+// A LockPolicy says how a transaction treats the locks of the application.
+type LockPolicy struct {
 	SkipsBusy  bool          // see dialect.Locking
 	FirstWait  time.Duration // how long the first entry may wait
 	IsStarving bool          // see dialect.Locking
 }
 
-// CautionFor returns the caution for rows. Locking ahead costs time, so transactions do it only after a conflict.
-func (l *WaitList) CautionFor(rows []Row, now time.Time) Caution {
-	c := Caution{SkipsBusy: now.Before(l.skipsUntil)}
+// LockPolicyFor returns the policy for rows. Locking ahead costs time, so transactions do it only after a conflict.
+func (l *WaitList) LockPolicyFor(rows []Row, now time.Time) LockPolicy {
+	c := LockPolicy{SkipsBusy: now.Before(l.skipsUntil)}
 	first := &rows[0]
 	isAlone := len(rows) == 1 || len(l.busy) > 0 && first.target() == rows[len(rows)-1].target()
 	if (now.Before(l.waitsUntil) && l.findBusy(first) == nil) || (isAlone && l.IsStarving(first, now)) {
@@ -203,7 +203,7 @@ func (l *WaitList) CautionFor(rows []Row, now time.Time) Caution {
 }
 
 // NoteConflict notes that a transaction has failed at a lock. It reports whether the same rows get more caution now.
-func (l *WaitList) NoteConflict(rows []Row, c Caution, took time.Duration, now time.Time) (triesAgain bool) {
+func (l *WaitList) NoteConflict(rows []Row, c LockPolicy, took time.Duration, now time.Time) (triesAgain bool) {
 	const longWait = 300 * time.Millisecond
 	l.skipsUntil = now.Add(cautionTime)
 	if c.SkipsBusy {
@@ -215,12 +215,12 @@ func (l *WaitList) NoteConflict(rows []Row, c Caution, took time.Duration, now t
 		busy.waits++
 		busy.nextWait = now.Add(9 * took)
 	}
-	return c.FirstWait == 0 && took < SlowFailure && (!c.SkipsBusy || l.CautionFor(rows, now).FirstWait > 0)
+	return c.FirstWait == 0 && took < SlowFailure && (!c.SkipsBusy || l.LockPolicyFor(rows, now).FirstWait > 0)
 }
 
 // NoteBlocked notes that a row has failed at a lock in a transaction of its own. Its mapping rests after several such
 // rows in a row, or after one whose failure was slow.
-func (l *WaitList) NoteBlocked(row *Row, c Caution, took time.Duration, now time.Time) {
+func (l *WaitList) NoteBlocked(row *Row, c LockPolicy, took time.Duration, now time.Time) {
 	const manyRows, longSearch = 3, 250 * time.Millisecond
 	costOfRow, isSlow := 20*time.Millisecond, c.FirstWait == 0 && took >= SlowFailure
 	if isSlow {

@@ -15,32 +15,13 @@ type combinedRows struct {
 	places []int // for each row that has arrived, the one that it is a part of
 }
 
-// A sortedKey stands for a row while rows are sorted. Most keys begin with an integer, and a copy of that is
-// much faster to compare.
-type sortedKey struct {
-	first int64 // 0 unless all keys begin with an int64
-	row   int
-}
-
-// sortKeys returns the keys in their order, and equal ones in the order of their arrival.
-func (p *plan) sortKeys(keys [][]any) []sortedKey {
-	order := make([]sortedKey, len(keys))
-	areIntegers := len(p.table.Key) > 0 && !slices.ContainsFunc(keys, func(key []any) bool {
-		_, isInteger := key[0].(int64)
-		return !isInteger
-	})
+// sortKeys returns the indexes of the keys in their order, and those of equal ones in the order of their arrival.
+func (p *plan) sortKeys(keys [][]any) []int {
+	order := make([]int, len(keys))
 	for i := range order {
-		order[i].row = i
-		if areIntegers {
-			order[i].first = keys[i][0].(int64)
-		}
+		order[i] = i
 	}
-	slices.SortFunc(order, func(a, b sortedKey) int {
-		if a.first != b.first {
-			return cmp.Compare(a.first, b.first)
-		}
-		return cmp.Or(p.compareKeys(keys[a.row], keys[b.row]), a.row-b.row)
-	})
+	slices.SortFunc(order, func(a, b int) int { return cmp.Or(p.compareKeys(keys[a], keys[b]), a-b) })
 	return order
 }
 
@@ -58,10 +39,9 @@ func (p *plan) combineRows(rows, keys [][]any) (combinedRows, error) {
 	order := p.sortKeys(keys)
 	out := combinedRows{make([][]any, 0, len(rows)), make([]int, len(rows))}
 	isCopy := false
-	for n, key := range order {
-		i := key.row
+	for n, i := range order {
 		switch last := len(out.rows) - 1; {
-		case n == 0 || order[n-1].first != key.first || p.compareKeys(keys[order[n-1].row], keys[i]) != 0:
+		case n == 0 || p.compareKeys(keys[order[n-1]], keys[i]) != 0:
 			out.rows, isCopy = append(out.rows, rows[i]), false
 		case p.table.Write != Insert:
 			if !isCopy {

@@ -5,7 +5,6 @@ import (
 	"database/sql"
 	"fmt"
 	"reflect"
-	"slices"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
@@ -22,16 +21,6 @@ func ChangedColumns(stored, after []any) (changed []int) {
 
 // isSameStored compares two values that were read, which may be Unreadable.
 func isSameStored(a, b any) bool { return value.Equal(a, b) || reflect.DeepEqual(a, b) }
-
-// Respells reports whether a column of the table may format a value in another way than Redis, as TIME
-// has 09:30:00 for 09:30. It reports true while the columns are not known.
-func (db *DB) Respells(t *Table) bool {
-	p, err := db.cachedPlan(t)
-	if err != nil {
-		return false
-	}
-	return p.readAt.IsZero() || slices.ContainsFunc(p.fits[len(t.Key):], func(f fit) bool { return f.same != "" })
-}
 
 // Respell replaces a value that was read by the wanted one if the database says that its column only
 // formats it in another way. The rows of want and have are pairs with the same key.

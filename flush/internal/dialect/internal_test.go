@@ -110,18 +110,6 @@ func TestKeptIsBounded(t *testing.T) {
 			t.Fatalf("%d plans", len(db.plans))
 		}
 	}
-	p := newPlan(newTableInfo(mysql{}, &Table{Name: "t"}), nil)
-	for i := range 3 * maxTexts {
-		k := textKey{what: "x", rows: i}
-		for range 2 {
-			if got := p.cachedText(k, func() string { return fmt.Sprint(i) }); got != fmt.Sprint(i) {
-				t.Fatalf("%s for %d", got, i)
-			}
-		}
-		if len(p.texts) > maxTexts {
-			t.Fatalf("%d texts", len(p.texts))
-		}
-	}
 }
 
 // To write values in PostgreSQL's notation costs a few allocations per column, and none per

@@ -31,7 +31,7 @@ func (s mysql) insertRows(ctx context.Context, tx *sql.Tx, p *plan, rows [][]any
 	if s.session.prepares {
 		limit.arguments = min(limit.arguments, preparedArguments)
 	}
-	return s.sendRows(ctx, tx, p, rows, version, limit, string(existing), func(n int) string { return s.insertText(p, n, existing) })
+	return s.sendRows(ctx, tx, p, rows, version, limit, func(n int) string { return s.insertText(p, n, existing) })
 }
 
 func (s mysql) insertText(p *plan, rows int, existing onConflict) string {
@@ -229,7 +229,7 @@ func (s mysql) selectedColumns(p *plan) []string {
 }
 
 func (s mysql) listParents(ctx context.Context, q Queryer, p *plan, after []any, limit int, take func(*sql.Rows) error) error {
-	text := p.cachedText(textKey{what: "keys", width: len(after)}, func() string { return s.parentsText(p, len(after)) })
+	text := s.parentsText(p, len(after))
 	var args []any
 	for i := range after {
 		args = p.appendArguments(args, after[:i+1])

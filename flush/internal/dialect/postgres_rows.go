@@ -36,7 +36,7 @@ func (s postgres) insertText(p *plan, _ int, existing onConflict) string {
 }
 
 func (s postgres) insertRows(ctx context.Context, tx *sql.Tx, p *plan, rows [][]any, version int64, existing onConflict) (count int64, err error) {
-	text := p.cachedText(textKey{what: string(existing)}, func() string { return s.insertText(p, 0, existing) })
+	text := s.insertText(p, 0, existing)
 	return execArrays(ctx, tx, text, p.columns, rows, p.versionArgs(version))
 }
 
@@ -49,7 +49,7 @@ func (s postgres) updateText(p *plan, _ int) string {
 }
 
 func (s postgres) updateRows(ctx context.Context, tx *sql.Tx, p *plan, rows [][]any, version int64) (int64, error) {
-	text := p.cachedText(textKey{what: "update"}, func() string { return s.updateText(p, 0) })
+	text := s.updateText(p, 0)
 	return execArrays(ctx, tx, text, p.columns, rows, p.versionArgs(version))
 }
 
@@ -74,7 +74,7 @@ func (s postgres) deleteText(p *plan, width, _ int, except bool) string {
 
 func (s postgres) deleteRows(ctx context.Context, tx *sql.Tx, p *plan, parents [][]any, except int64) (count int64, err error) {
 	width := len(parents[0])
-	text := p.cachedText(textKey{what: "delete", width: width, flag: except != 0}, func() string { return s.deleteText(p, width, 0, except != 0) })
+	text := s.deleteText(p, width, 0, except != 0)
 	return execArrays(ctx, tx, text, p.columns[:width], parents, appendVersion(nil, except))
 }
 
@@ -117,7 +117,7 @@ func (s postgres) readText(p *plan, width, _ int, except bool) string {
 
 func (s postgres) readRows(ctx context.Context, q Queryer, p *plan, parents [][]any, except int64, take func(*sql.Rows) error) error {
 	width := len(parents[0])
-	text := p.cachedText(textKey{what: "read", width: width, flag: except != 0}, func() string { return s.readText(p, width, 0, except != 0) })
+	text := s.readText(p, width, 0, except != 0)
 	return forEachGroup(parents, len(parents), maxArrayBytes, func(parents [][]any) error {
 		return queryArrays(ctx, q, take, text, p.columns[:width], parents, appendVersion(nil, except)...)
 	})
@@ -139,7 +139,7 @@ func (s postgres) parentsText(p *plan, after int) string {
 }
 
 func (s postgres) listParents(ctx context.Context, q Queryer, p *plan, after []any, limit int, take func(*sql.Rows) error) error {
-	text := p.cachedText(textKey{what: "keys", width: len(after)}, func() string { return s.parentsText(p, len(after)) })
+	text := s.parentsText(p, len(after))
 	args := make([]any, 0, len(after)+1)
 	for i, v := range after {
 		b, err := appendBare(nil, p.columns[i].Type.Kind, value.ToWallClock(v, p.columns[i].StoredIn))
@@ -171,7 +171,7 @@ func (s postgres) lookUpText(p *plan, _ int, lock rowLock) string {
 }
 
 func (s postgres) lookUpRows(ctx context.Context, q Queryer, p *plan, keys [][]any, lock rowLock, take func(*sql.Rows) error) error {
-	text := p.cachedText(textKey{what: "look up " + string(lock)}, func() string { return s.lookUpText(p, 0, lock) })
+	text := s.lookUpText(p, 0, lock)
 	return queryArrays(ctx, q, take, text, p.table.Key, keys)
 }
 

@@ -29,7 +29,7 @@ func (sqlite) beginStatement(p *plan, verb string) string {
 }
 
 func (s sqlite) insertRows(ctx context.Context, tx *sql.Tx, p *plan, rows [][]any, version int64, existing onConflict) (count int64, err error) {
-	return s.sendRows(ctx, tx, p, rows, version, sqliteCapacity, string(existing), func(n int) string { return s.insertText(p, n, existing) })
+	return s.sendRows(ctx, tx, p, rows, version, sqliteCapacity, func(n int) string { return s.insertText(p, n, existing) })
 }
 
 func (s sqlite) insertText(p *plan, rows int, existing onConflict) string {
@@ -48,7 +48,7 @@ func (s sqlite) insertText(p *plan, rows int, existing onConflict) string {
 }
 
 func (s sqlite) updateRows(ctx context.Context, tx *sql.Tx, p *plan, rows [][]any, version int64) (int64, error) {
-	return s.sendRows(ctx, tx, p, rows, version, sqliteCapacity, "update", func(n int) string { return s.updateText(p, n) })
+	return s.sendRows(ctx, tx, p, rows, version, sqliteCapacity, func(n int) string { return s.updateText(p, n) })
 }
 
 // updateText has the version in the list, where it is the last column.
@@ -105,7 +105,7 @@ func (sqlite) readText(p *plan, width, parents int, except bool) string {
 }
 
 func (s sqlite) listParents(ctx context.Context, q Queryer, p *plan, after []any, limit int, take func(*sql.Rows) error) error {
-	text := p.cachedText(textKey{what: "keys", width: len(after)}, func() string { return s.parentsText(p, len(after)) })
+	text := s.parentsText(p, len(after))
 	return query(ctx, q, take, text, append(p.appendArguments(nil, after), limit)...)
 }
 
@@ -138,7 +138,7 @@ func (s sqlite) lookUpText(p *plan, keys int, _ rowLock) string {
 }
 
 func (s sqlite) lookUpRows(ctx context.Context, q Queryer, p *plan, keys [][]any, _ rowLock, take func(*sql.Rows) error) error {
-	text := p.cachedText(textKey{what: "look up", rows: len(keys)}, func() string { return s.lookUpText(p, len(keys), noLock) })
+	text := s.lookUpText(p, len(keys), noLock)
 	return query(ctx, q, take, text, p.flattenArguments(keys)...)
 }
 

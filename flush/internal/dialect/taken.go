@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/usersql"
 )
@@ -125,20 +124,12 @@ func (db *DB) MovePositions(ctx context.Context, tx *sql.Tx, job string, moves [
 	return nil
 }
 
-// capacityFor returns the limits of the statements for some moves. It asks the database only if they are many, as on a
-// cluster, and then once in maxPlanAge.
+// capacityFor returns the limits of the statements for some moves. It asks the database only if they are many, as on a cluster.
 func (db *DB) capacityFor(ctx context.Context, q Queryer, moves []Move) (capacity, error) {
 	if len(moves) <= maxListed {
 		return capacity{maxListed * moveWidth, maxStatementBytes}, nil
 	}
-	if last := db.positionCapacity.Load(); last != nil && time.Since(last.readAt) <= maxPlanAge {
-		return last.capacity, nil
-	}
-	limit, err := db.server.readPositionCapacity(ctx, q)
-	if err == nil {
-		db.positionCapacity.Store(&timedCapacity{limit, time.Now()})
-	}
-	return limit, err
+	return db.server.readPositionCapacity(ctx, q)
 }
 
 // changeExactly runs a statement, and returns ErrMoved unless it has changed so many rows.

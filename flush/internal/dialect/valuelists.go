@@ -13,11 +13,8 @@ type valueLists struct{ defaults }
 // maxParents limits the alternatives in one condition. From 1,000 on, a server may make a subquery of them.
 const maxParents = 100
 
-// sendRows runs statements that have plan.valuesText, for as many rows as fit. what names their texts in the cache.
-func (valueLists) sendRows(ctx context.Context, tx *sql.Tx, p *plan, rows [][]any, version int64, limit capacity, what string, write func(rows int) string) (int64, error) {
-	text := func(n int) string {
-		return p.cachedText(textKey{what: what, rows: n}, func() string { return write(n) })
-	}
+// sendRows runs statements that have plan.valuesText, for as many rows as fit.
+func (valueLists) sendRows(ctx context.Context, tx *sql.Tx, p *plan, rows [][]any, version int64, limit capacity, text func(rows int) string) (int64, error) {
 	stamp := p.versionArgs(version)
 	appendRow := func(args, row []any) []any { return append(p.appendWritten(args, row), stamp...) }
 	return execGroups(ctx, tx, rows, limit.rows(len(p.columns)+1), limit.bytes, text, appendRow)
@@ -25,17 +22,14 @@ func (valueLists) sendRows(ctx context.Context, tx *sql.Tx, p *plan, rows [][]an
 
 func (valueLists) deleteRows(ctx context.Context, tx *sql.Tx, p *plan, parents [][]any, except int64) (int64, error) {
 	width := len(parents[0])
-	text := func(n int) string {
-		return p.cachedText(textKey{"delete", width, n, except != 0}, func() string { return p.server.deleteText(p, width, n, except != 0) })
-	}
+	text := func(n int) string { return p.server.deleteText(p, width, n, except != 0) }
 	return execGroups(ctx, tx, parents, maxParents, maxStatementBytes, text, p.appendArguments, appendVersion(nil, except)...)
 }
 
 func (valueLists) readRows(ctx context.Context, q Queryer, p *plan, parents [][]any, except int64, take func(*sql.Rows) error) error {
 	width := len(parents[0])
 	return forEachGroup(parents, maxParents, maxStatementBytes, func(parents [][]any) error {
-		n := len(parents)
-		text := p.cachedText(textKey{"read", width, n, except != 0}, func() string { return p.server.readText(p, width, n, except != 0) })
+		text := p.server.readText(p, width, len(parents), except != 0)
 		return query(ctx, q, take, text, appendVersion(p.flattenArguments(parents), except)...)
 	})
 }

@@ -44,25 +44,21 @@ type Ack struct {
 	Deferred map[string][]Mark   // by sorted set: the marks to put aside
 	Commit   int64               // see Control.LastCommit; 0 if it is unknown
 
-	readAt    int64
-	marks     []string // arguments of ack.lua
-	cursors   []string // arguments of advance.lua
-	hasParked bool     // the job has parked keys, or gets some
+	readAt  int64
+	marks   []string // arguments of ack.lua
+	cursors []string // arguments of advance.lua
 }
 
 // NewAck returns an empty acknowledgement for the marks of a page.
 func NewAck(p *Page) Ack {
-	return Ack{readAt: p.Control.now, hasParked: p.HasParked, marks: make([]string, 0, 3*len(p.Marks))}
+	return Ack{readAt: p.Control.now, marks: make([]string, 0, 3*len(p.Marks))}
 }
 
 // RemoveMark removes a mark. If its key was parked, it is not any more.
 func (a *Ack) RemoveMark(m Mark) { a.marks = append(a.marks, m.Key, m.Version, "") }
 
-// UnparkEntry forgets that an entry of a stream was parked.
-func (a *Ack) UnparkEntry(stream, id string) {
-	a.hasParked = true
-	a.RemoveMark(Mark{Key: ParkedName(stream, id)})
-}
+// UnparkEntry forgets that an entry was parked, or with "" its whole key.
+func (a *Ack) UnparkEntry(key, entry string) { a.RemoveMark(Mark{Key: ParkedName(key, entry)}) }
 
 // Park removes a mark and parks its key. If the cause names an entry, Park parks that, and the stream keeps its mark.
 func (a *Ack) Park(m Mark, cause Cause) {
@@ -72,7 +68,6 @@ func (a *Ack) Park(m Mark, cause Cause) {
 	if cause.Entry != "" {
 		m.Version = ""
 	}
-	a.hasParked = true
 	text, _ := json.Marshal(cause) // texts can always be encoded
 	a.marks = append(a.marks, ParkedName(m.Key, cause.Entry), m.Version, string(text))
 }
@@ -107,11 +102,7 @@ func (l *Ledger) Acknowledge(ctx context.Context, epoch int64, a *Ack) (counts A
 	}
 	keys := append([]string{k.Epoch, k.Dirty, k.Versions, k.Parked, k.Control}, l.deferredSets...)
 	commit := strconv.FormatInt(a.Commit, 10)
-	marksAtOnce := maxPlainAckMarks
-	if a.hasParked {
-		marksAtOnce = maxAckMarks
-	}
-	replies, err := l.evalFenced(ctx, ackScript, keys, []string{ours, strconv.FormatInt(a.readAt, 10), commit}, a.marks, 3*marksAtOnce)
+	replies, err := l.evalFenced(ctx, ackScript, keys, []string{ours, strconv.FormatInt(a.readAt, 10), commit}, a.marks, 3*maxAckMarks)
 	for _, reply := range replies {
 		v, _ := reply.([]any)
 		if len(v) != 3 {
@@ -126,11 +117,8 @@ func (l *Ledger) Acknowledge(ctx context.Context, epoch int64, a *Ack) (counts A
 	return counts, err
 }
 
-// These limits say how many marks one request handles. Redis removes a mark five times as fast as it parks one.
-const (
-	maxAckMarks      = 1000
-	maxPlainAckMarks = 5000 // if nothing is parked
-)
+// maxAckMarks is how many marks one request handles.
+const maxAckMarks = 1000
 
 // evalFenced runs a script that does nothing if Redis has another epoch. It splits args into requests with at most
 // maxArgs of them. Each request begins with head, whose first argument is the epoch.

@@ -90,7 +90,7 @@ func (l *Ledger) TakeParcels(ctx context.Context, takes []*Take, budget *source.
 			calls[i] = l.takeCall(t, ParcelID(core.StampBatch(id, string(t.Written), t.Now)), share)
 		}
 		return l.redis.EvalReplicated(ctx, takeScript, parcelsScript, calls)
-	}, countedBytes)
+	})
 	for i := 0; err == nil && i < len(takes); i++ {
 		err = results[i].parse(replies[i])
 	}
@@ -123,13 +123,6 @@ func (l *Ledger) takeCall(t *Take, id ParcelID, share source.Share) source.Call 
 // takeReplyLength is how many values take.lua returns if it has looked at the keys.
 const takeReplyLength = 8
 
-func countedBytes(reply any) int {
-	if v, _ := reply.([]any); len(v) == takeReplyLength {
-		return parseCount(v[6])
-	}
-	return 0
-}
-
 // parse reads a reply of take.lua.
 func (t *Taken) parse(reply any) (err error) {
 	t.IsOutdated = reply == nil
@@ -141,7 +134,7 @@ func (t *Taken) parse(reply any) (err error) {
 		return source.UnexpectedReply(reply)
 	}
 	parcel, _ := v[0].(string)
-	id, _ := v[7].(string)
+	id, _ := v[6].(string)
 	*t = Taken{
 		ID: ParcelID(id), Bytes: len(parcel), Done: parseCount(v[1]), Left: parseCount(v[2]), Misfits: script.Texts(v[3]),
 		Idle: parseCount(v[4]), Holder: script.Texts(v[5]),

@@ -45,18 +45,21 @@ const (
 func Of(r *route.Route) Meaning {
 	m := Meaning{Mapping: r.Name, Keys: r.Mapper.Keys.Text, Type: r.Mapper.Type, IsTaken: r.Take, OwnsRows: r.OwnsRows && r.Mapper.Type != rows.Stream}
 	m.Changed = r.Changed
+	m.Reads = r.Mapper.ReadFields()
+	isRead := func(field string) bool {
+		return slices.Contains(m.Reads, field) || slices.Contains(m.Reads, rows.Unwrap(field))
+	}
 	if r.Mapper.Name != nil {
 		m.Names = r.Mapper.Name.Text
 	}
 	if r.Mapper.Kind() == rows.Hash {
 		fields, finding := r.Mapper.TakenFields()
-		m.Fields = slices.DeleteFunc(fields[finding:], r.Mapper.IsOnlyCarrier) // stats.a and stats.b may be unrelated
-		if own := without(m.Fields, r.Mapper.GeneratedFields()); len(own) > 0 {
-			m.Fields = own
+		m.Fields = fields[finding:]
+		if slices.ContainsFunc(m.Fields, isRead) { // two jobs may both have a clock, and stats.a and stats.b may be unrelated
+			m.Fields = slices.DeleteFunc(m.Fields, func(field string) bool { return !isRead(field) })
 		}
 	}
 	m.NameTypes = r.Mapper.NameTypes()
-	m.Reads = r.Mapper.ReadFields()
 	if r.DeletesEntries {
 		m.OwnsEntries = describeOwned(r)
 	}

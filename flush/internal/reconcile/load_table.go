@@ -213,7 +213,7 @@ func (t *tableLoader) encodeUnit(u *unit) *rows.BadValue {
 		}
 	}
 	flushed, noun := &t.scratch, "entry"
-	flushed.Rows, flushed.Parks, flushed.Namesakes = flushed.Rows[:0], nil, nil
+	flushed.Rows, flushed.Parks, flushed.SimilarFields = flushed.Rows[:0], nil, nil
 	if u.item != nil {
 		flushed.AddItem(t.route, u.key, u.item, "")
 	} else {

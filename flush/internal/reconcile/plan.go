@@ -151,7 +151,7 @@ func (p *planner) checkTake(ctx context.Context, r *route.Route) error {
 
 // isWalked reports whether a plan looks for the keys of a mapping itself, and needs no marks.
 func isWalked(r *route.Route) bool {
-	return (r.IsPolled && (r.Changed == "" || r.Take)) || r.Follow || (r.Scan > 0 && !r.IsMirror)
+	return (r.IsPolled && r.IsSearched) || r.Follow || (r.Scan > 0 && !r.IsMirror)
 }
 
 // planListed plans the keys that the application has listed for a mapping, as if they were marked.

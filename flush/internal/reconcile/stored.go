@@ -136,7 +136,7 @@ func rowID(t *dialect.Table, row []any) string { return rows.KeyID(row[:len(t.Ke
 
 // reformat replaces stored values by those of Redis, if the column's own type only has another format for them.
 func (rc *Reconciler) reformat(ctx context.Context, t *dialect.Table, list []batch.Row, stored [][][]any) error {
-	if t.Write == dialect.Insert || !rc.Sink.Tables.Respells(t) {
+	if t.Write == dialect.Insert || len(t.Columns) == 0 {
 		return nil
 	}
 	var want, have [][]any

@@ -31,9 +31,6 @@ type Route struct {
 	// Family has the routes that share the keys, this one among them. The first one finds and reads the keys.
 	Family Routes
 
-	// FittingSets are the job's sets of changes whose names fit the pattern. They are no keys of the mapping.
-	FittingSets []string
-
 	// The kind of the mapping follows from these facts, and from Mapper.ExactKey.
 	OwnsRows       bool // the rows of a key are deleted with it
 	WouldOwnRows   bool // it would if no other mapping made rows in its table
@@ -44,6 +41,7 @@ type Route struct {
 	IsPaged        bool // a key is read in pages, and each field, member or element gives a row of its own
 	HasPath        bool // a key, field, member or element gives a row for each element of an array or map in its JSON
 	IsPolled       bool // the worker looks for changes although the mapping has no Scan
+	IsSearched     bool // a scan goes through its keys, and not only through the set Changed
 	IgnoresOrder   bool // a value may be written after newer ones
 
 	// These are settings of flush.Mapping.

@@ -16,7 +16,7 @@ func (all Routes) Match(key string) (*Route, []string) {
 	for _, match := range []func(*rows.Pattern, string) ([]string, bool){(*rows.Pattern).MatchDirectly, (*rows.Pattern).MatchStretched} {
 		for _, r := range all {
 			parts, fits := r.matchBy(match, key)
-			if fits && slices.Contains(r.FittingSets, key) {
+			if fits && all.IsSetOfChanges(key) {
 				return nil, nil
 			}
 			if fits {
@@ -30,17 +30,6 @@ func (all Routes) Match(key string) (*Route, []string) {
 // IsSetOfChanges reports whether the application lists its changes in a key. Such a key belongs to no mapping.
 func (all Routes) IsSetOfChanges(key string) bool {
 	return slices.ContainsFunc(all, func(r *Route) bool { return r.Changed != "" && r.Changed == key })
-}
-
-// FindFittingSets returns the value for the FittingSets of a route.
-func (all Routes) FindFittingSets(r *Route) (sets []string) {
-	for _, other := range all {
-		_, fits := r.Mapper.Keys.Match(other.Changed)
-		if fits {
-			sets = append(sets, other.Changed)
-		}
-	}
-	return sets
 }
 
 // Filter returns the wanted routes.

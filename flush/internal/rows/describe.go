@@ -70,12 +70,6 @@ func (m *Mapper) ReadFields() (fields []string) {
 	return fields
 }
 
-// GeneratedFields returns those of Fields that are there only for columns which the worker fills.
-func (m *Mapper) GeneratedFields() []string {
-	read := m.ReadFields()
-	return slices.DeleteFunc(slices.Clone(m.Fields), func(field string) bool { return slices.Contains(read, field) || slices.Contains(read, Unwrap(field)) })
-}
-
 // NameTypes returns the type of each part of an item's name, or of the whole name without a pattern. "" stands for any.
 func (m *Mapper) NameTypes() (types []string) {
 	for _, c := range m.columns {

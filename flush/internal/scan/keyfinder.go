@@ -10,10 +10,6 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 )
 
-// visitKeysAtFirst is about how many keys of a mapping a scan gets at once: enough for the largest batch. A take scan gets
-// twice as many each time, as far as its share of bytes allows. On a cluster, one script then takes several keys of a slot.
-const visitKeysAtFirst = 5000
-
 // A keyFinder finds the keys of one scan, by a shared walk or by one of its own.
 type keyFinder struct {
 	term        *Term
@@ -57,19 +53,15 @@ func (f *keyFinder) visitKeys(ctx context.Context, restart func() error, visit j
 			return cmp.Or(f.passOn(visit), f.err)
 		}
 	}
-	maxKeys, maxBytes := visitKeysAtFirst, max(64<<10, f.term.shareOfBytes()/4)
+	maxBytes := max(64<<10, f.term.shareOfBytes()/4) // on a cluster, a script can then take several keys of a slot
 	startAgain := func() error {
 		f.foundBytes = 0
 		return cmp.Or(f.passOn(visit), restart())
 	}
 	f.walkResult = f.term.walk(ctx, f.routes, f.isRequested, startAgain, func(i int, keys []string, _ float64) error {
 		f.keepKeys(i, keys)
-		isFull := len(f.kept[i]) >= maxKeys
-		if !isFull && f.keptBytes < maxBytes {
+		if f.keptBytes < maxBytes {
 			return nil
-		}
-		if isFull && f.routes[0].Take {
-			maxKeys *= 2
 		}
 		return f.passOn(visit)
 	})

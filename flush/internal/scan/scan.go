@@ -75,7 +75,7 @@ func (s *tableScan) finish(began time.Time) {
 // and it is an error if their rows would have to be deleted.
 func (f *Finder) ScanOnce(ctx context.Context, wanted route.Routes, marksDeletes bool) (first Result, err error) {
 	var scans Scans
-	if walked := wanted.Filter(func(r *route.Route) bool { return r.Changed == "" || r.Take }); len(walked) > 0 || len(wanted) == 0 {
+	if walked := wanted.Filter(func(r *route.Route) bool { return r.IsSearched }); len(walked) > 0 || len(wanted) == 0 {
 		scans = f.scanRoutes(ctx, walked, marksDeletes, func(ctx context.Context, restart func() error, visit job.Visit) error {
 			return f.Job.WalkKeysWith(ctx, walked, job.WalkOptions{Restart: restart}, visit)
 		})

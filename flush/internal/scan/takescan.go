@@ -26,8 +26,8 @@ type takeScan struct {
 // These limits say how far take scans get ahead of the consumer: enough for the batch that is acknowledged, the one that is
 // written, and the one that is filled.
 const (
-	maxTasksAhead = 3                                // of one scan
-	maxKeysAhead  = maxTasksAhead * visitKeysAtFirst // of all scans, although each may have one task
+	maxTasksAhead = 3      // of one scan
+	maxKeysAhead  = 15_000 // of all scans, although each may have one task
 )
 
 // scanToTake makes a take scan. One that an operator waits for also covers parked entries to retry, and all parcels.

@@ -3,6 +3,7 @@ package source
 import (
 	"cmp"
 	"strconv"
+	"sync/atomic"
 )
 
 // One script stops reading when it has enough bytes. The scripts of a pipeline can't tell each other how much they have
@@ -18,11 +19,17 @@ const (
 )
 
 // A Budget limits the bytes that pipelines of one kind return, and learns how many scripts fit into one. The zero value
-// is ready. One goroutine at a time may use it.
-type Budget struct{ width int }
+// is ready, and is safe for concurrent use.
+type Budget struct{ width int32 }
 
 // Width returns how many scripts the next pipeline should have at most.
-func (b *Budget) Width() int { return cmp.Or(b.width, firstWidth) }
+func (b *Budget) Width() int { return cmp.Or(int(atomic.LoadInt32(&b.width)), firstWidth) }
+
+// noteRound learns from a pipeline of n requests, which needed so many bytes. The next one has at most maxWidth.
+func (b *Budget) noteRound(n, bytes, maxWidth int) {
+	fitting := n * (maxRoundBytes / 2) / max(1, bytes) // so a share is twice the mean
+	atomic.StoreInt32(&b.width, int32(max(1, min(fitting, max(b.Width(), 4*n), maxWidth))))
+}
 
 // A Share is the part of a budget for one script.
 type Share struct {
@@ -48,8 +55,8 @@ func IsOverShare(reply any) bool {
 
 // Send lets send run n scripts with equal shares, and then once more those that need larger ones, as far as a second
 // pipeline holds them. It returns the last reply of each. The replies have at most 4 × maxRoundBytes, and two values of
-// any size. bytesOf measures a reply.
-func (b *Budget) Send(n int, send func([]Share) ([]any, error), bytesOf func(reply any) int) ([]any, error) {
+// any size. Each reply of a script ends with the bytes that it has counted.
+func (b *Budget) Send(n int, send func([]Share) ([]any, error)) ([]any, error) {
 	shares := make([]Share, n)
 	for i := range shares {
 		shares[i] = Share{Index: i, Bytes: min(MaxScriptBytes, maxRoundBytes/n), isFirst: i == 0}
@@ -59,21 +66,19 @@ func (b *Budget) Send(n int, send func([]Share) ([]any, error), bytesOf func(rep
 		return nil, err
 	}
 	var larger []Share
-	wanted, left := 1, maxRoundBytes
+	wanted, left := 0, maxRoundBytes
 	for i, reply := range replies {
 		needed, isOver := reply.(int64)
-		if !isOver {
-			wanted += bytesOf(reply)
-			continue
+		if list, _ := reply.([]any); len(list) > 0 {
+			needed, _ = list[len(list)-1].(int64)
 		}
 		wanted += int(needed)
-		if larger == nil || int(needed) <= min(left, 2*MaxScriptBytes) {
+		if isOver && (larger == nil || int(needed) <= min(left, 2*MaxScriptBytes)) {
 			larger = append(larger, Share{Index: i, Bytes: min(MaxScriptBytes, int(needed)), isFirst: larger == nil})
 			left -= int(needed)
 		}
 	}
-	fitting := n * (maxRoundBytes / 2) / wanted // so a share is twice the mean
-	b.width = max(1, min(fitting, max(b.Width(), 4*n), maxLongScripts))
+	b.noteRound(n, wanted, maxLongScripts)
 	if larger == nil {
 		return replies, nil
 	}

@@ -49,7 +49,7 @@ func (p *PageReader) Read(ctx context.Context, r *Redis, keyType string, keys []
 			calls[i] = Call{key, pageArgs(keyType, key, cursors, max(1, min(share.Bytes/itemCost, maxItems/len(shares)+1)), share.Argument())}
 		}
 		return r.EvalAll(ctx, itemsScript, calls)
-	}, costOfPages)
+	})
 	var pages []ItemPage
 	for i := 0; err == nil && i < len(keys) && !IsOverShare(replies[i]); i++ {
 		var page []ItemPage
@@ -57,26 +57,6 @@ func (p *PageReader) Read(ctx context.Context, r *Redis, keyType string, keys []
 		pages = append(pages, page...)
 	}
 	return pages, err
-}
-
-// costOfPages measures a reply of items.lua as the script does.
-func costOfPages(reply any) (cost int) {
-	pages, _ := reply.([]any)
-	for _, page := range pages {
-		v, _ := page.([]any)
-		for i := 3; i < len(v); i++ {
-			texts := script.Texts(v[i])
-			items := len(texts)
-			if v[0] == rows.Hash || v[0] == rows.SortedSet {
-				items /= 2
-			}
-			cost += itemCost * items
-			for _, text := range texts {
-				cost += len(text)
-			}
-		}
-	}
-	return cost
 }
 
 // ReadSize returns a page without items.
@@ -137,9 +117,10 @@ func pageArgs(keyType string, keys []string, cursors map[string]string, maxItems
 // parsePages parses a reply of items.lua. A page gets room for about expectedItems.
 func parsePages(reply any, keys []string, cursors map[string]string, expectedItems int) ([]ItemPage, error) {
 	replies, _ := reply.([]any)
-	if len(replies) == 0 || len(replies) > len(keys) {
+	if len(replies) < 2 || len(replies) > len(keys)+1 {
 		return nil, UnexpectedReply(reply)
 	}
+	replies = replies[:len(replies)-1] // the last one is for a Budget
 	pages := make([]ItemPage, len(replies))
 	for i, reply := range replies {
 		v, _ := reply.([]any)
@@ -147,7 +128,8 @@ func parsePages(reply any, keys []string, cursors map[string]string, expectedIte
 			return nil, UnexpectedReply(reply)
 		}
 		p := &pages[i]
-		if p.Key = keys[i]; v[0] != "none" {
+		p.Key = keys[i]
+		if v[0] != "none" {
 			p.Type, _ = v[0].(string)
 		}
 		if len(v) < 3 {

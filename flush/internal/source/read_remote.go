@@ -6,31 +6,6 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 )
 
-const (
-	// maxPipelineBytes is how many bytes a pipeline reads if each value is as large as the largest so far.
-	maxPipelineBytes = 8 << 20
-
-	// usualPipelineBytes is how many it reads if the values are like the last ones. More would keep Redis busy for too long.
-	usualPipelineBytes = 256 << 10
-)
-
-// pipelineLength returns how many remote keys to read at once. Unlike the script, a pipeline can't stop after some
-// bytes. So it is long only after many values were read, and all of them were small.
-func (r *Reader) pipelineLength() int {
-	trusted := max(MaxInFlight, min(r.remoteKeys.Load(), maxPipelineBytes/max(1, r.remoteBytes.Load())))
-	return int(max(1, min(trusted, usualPipelineBytes/max(1, r.lastMeanBytes.Load()))))
-}
-
-func (r *Reader) noteRemote(values []rows.Value) {
-	largest := r.remoteBytes.Load()
-	for i := range values {
-		largest = max(largest, int64(rows.Size(values[i:i+1]...)))
-	}
-	r.remoteBytes.Store(largest)
-	r.remoteKeys.Add(int64(len(values)))
-	r.lastMeanBytes.Store(int64(rows.Size(values...) / len(values)))
-}
-
 // readByPipeline reads remote keys: hashes and strings with plain commands. The script reads the other types, and
 // the keys that are missing or have another type. readByPipeline stops before a key with many elements.
 func (r *Reader) readByPipeline(ctx context.Context, keys []string) (values []rows.Value, nextIsLarge bool, err error) {

@@ -38,8 +38,6 @@ type Consumer struct {
 	inFlight   int   // batches with taken items that are not acknowledged
 	lastID     int64 // of an item
 
-	conversions sync.WaitGroup
-
 	chains
 	retries     retryList
 	listing     listing
@@ -47,8 +45,8 @@ type Consumer struct {
 	nextSync    time.Time // see SyncInterval
 }
 
-// Takings are what a batch has from the consumer, beside rows.
-type Takings struct {
+// A TakenBatch is what a batch has from the consumer, beside rows.
+type TakenBatch struct {
 	IsBusy    bool // the consumer has made progress, or has more to do
 	HasSynced bool // all entries that wait come again, before any newer one
 	Items     int
@@ -67,10 +65,10 @@ type Takings struct {
 	finished []*Task
 }
 
-// A filling is a batch while the consumer adds to it.
-type filling struct {
+// A batchBuilder is a batch while the consumer adds to it.
+type batchBuilder struct {
 	*batch.Batch
-	*Takings
+	*TakenBatch
 	isSweeping bool            // an operator's request for all entries is not done
 	isSlow     map[string]bool // these mappings stay unready for the whole batch, so that no entry passes an older one
 }
@@ -125,8 +123,8 @@ func (c *Consumer) EndPass(hasFailed bool) {
 
 // Fill adds taken items to a batch: those of parcels that were left behind, or else parked ones that are tried
 // again, or else new ones.
-func (c *Consumer) Fill(ctx context.Context, to *batch.Batch, takings *Takings) (err error) {
-	b := &filling{Batch: to, Takings: takings, isSlow: make(map[string]bool)}
+func (c *Consumer) Fill(ctx context.Context, to *batch.Batch, taken *TakenBatch) (err error) {
+	b := &batchBuilder{Batch: to, TakenBatch: taken, isSlow: make(map[string]bool)}
 	for name := range b.Control.Pauses() {
 		c.paused[name], c.checked[name] = true, false
 	}
@@ -160,7 +158,7 @@ func (c *Consumer) Fill(ctx context.Context, to *batch.Batch, takings *Takings) 
 const maxTasks = 16
 
 // submitMarked makes tasks of marked keys. The batch removes their marks, because a new term begins with a scan.
-func (c *Consumer) submitMarked(b *filling) {
+func (c *Consumer) submitMarked(b *batchBuilder) {
 	for _, r := range c.job.Routes {
 		keys := b.MarksToTake[r]
 		if len(keys) == 0 {
@@ -205,7 +203,7 @@ type slowCheck struct {
 const firstPatience = 2 * time.Second
 
 // isReady reports whether items of a mapping may be taken and written. If a check fails, the batch pauses the mapping.
-func (c *Consumer) isReady(ctx context.Context, b *filling, r *route.Route) (bool, error) {
+func (c *Consumer) isReady(ctx context.Context, b *batchBuilder, r *route.Route) (bool, error) {
 	for _, r := range r.Family {
 		if c.checked[r.Name] || c.isPaused(r) {
 			continue
@@ -234,7 +232,7 @@ func (c *Consumer) isReady(ctx context.Context, b *filling, r *route.Route) (boo
 	return !c.isPaused(r), nil
 }
 
-func (c *Consumer) pauseMapping(b *filling, r *route.Route, fault error) {
+func (c *Consumer) pauseMapping(b *batchBuilder, r *route.Route, fault error) {
 	c.paused[r.Name], b.Faults[r.Name], b.IsBusy = true, fault, true
 }
 
@@ -242,8 +240,7 @@ func (c *Consumer) pauseMapping(b *filling, r *route.Route, fault error) {
 const maxTakeSteps = 32
 
 // runTasks takes items until the batch is full. The tasks take turns.
-func (c *Consumer) runTasks(ctx context.Context, b *filling) error {
-	defer c.conversions.Wait()
+func (c *Consumer) runTasks(ctx context.Context, b *batchBuilder) error {
 	for steps := 0; steps < maxTakeSteps && c.isInSync && b.Items < b.Size && b.bytes < batch.MaxBytes/4; steps++ {
 		i := slices.IndexFunc(c.tasks, func(task *Task) bool { return !task.isInBatch && !c.isPaused(task.Route) && !c.isHeldUp(task.Route) })
 		if i < 0 {
@@ -266,7 +263,7 @@ func (c *Consumer) runTasks(ctx context.Context, b *filling) error {
 }
 
 // finishTask lets the batch end a task, and unpark the keys that could be taken this time.
-func (c *Consumer) finishTask(b *filling, task *Task) {
+func (c *Consumer) finishTask(b *batchBuilder, task *Task) {
 	task.isInBatch = true
 	b.finished = append(b.finished, task)
 	for _, key := range slices.Sorted(maps.Keys(c.reported)) {
@@ -277,7 +274,7 @@ func (c *Consumer) finishTask(b *filling, task *Task) {
 	}
 }
 
-func (c *Consumer) stepTask(ctx context.Context, b *filling, task *Task) error {
+func (c *Consumer) stepTask(ctx context.Context, b *batchBuilder, task *Task) error {
 	if isReady, err := c.isReady(ctx, b, task.Route); !isReady {
 		return err
 	}
@@ -311,7 +308,7 @@ func (c *Consumer) stepTask(ctx context.Context, b *filling, task *Task) error {
 const maxReportedKeys = 1000
 
 // takePicks takes one parcel, or on a cluster one in each of several slots.
-func (c *Consumer) takePicks(ctx context.Context, b *filling, task *Task) error {
+func (c *Consumer) takePicks(ctx context.Context, b *batchBuilder, task *Task) error {
 	j := c.job
 	budget := cmp.Or(c.budgets[task.Route], &source.Budget{})
 	c.budgets[task.Route] = budget
@@ -327,7 +324,6 @@ func (c *Consumer) takePicks(ctx context.Context, b *filling, task *Task) error 
 	if err != nil {
 		return err
 	}
-	first := len(b.Rows)
 	for i := range results {
 		taken := &results[i]
 		c.isInSync, b.bytes = c.isInSync && !taken.IsOutdated, b.bytes+taken.Bytes
@@ -337,18 +333,12 @@ func (c *Consumer) takePicks(ctx context.Context, b *filling, task *Task) error 
 				"key", taken.Holder[0], "group", taken.Holder[1])
 		}
 	}
-	added := b.Rows[first:]
-	if slices.ContainsFunc(task.Route.Family, func(r *route.Route) bool { return r.HasPath }) {
-		convertTaken(added)
-	} else {
-		c.conversions.Go(func() { convertTaken(added) }) // while Redis makes the next parcel
-	}
 	task.advance(takes, results)
 	return nil
 }
 
-// addParcel adds empty rows for the last items of a parcel, and returns them. r is nil if their mapping is not known.
-func (c *Consumer) addParcel(b *filling, r *route.Route, slot int, id ledger.ParcelID, items []rows.Item) []batch.Row {
+// addParcel adds rows for the last items of a parcel, and returns them. r is nil if their mapping is not known.
+func (c *Consumer) addParcel(b *batchBuilder, r *route.Route, slot int, id ledger.ParcelID, items []rows.Item) []batch.Row {
 	if len(items) == 0 {
 		return nil
 	}
@@ -364,42 +354,32 @@ func (c *Consumer) addParcel(b *filling, r *route.Route, slot int, id ledger.Par
 	return b.Rows[len(b.Rows)-len(items):]
 }
 
-// addTaken adds an empty row for a taken item.
-func (c *Consumer) addTaken(b *filling, r *route.Route, it *rows.Item, taken *batch.Taken) {
+// addTaken adds the row of a taken item, with its values or with a reason to park it.
+func (c *Consumer) addTaken(b *batchBuilder, r *route.Route, it *rows.Item, taken *batch.Taken) {
 	if r == nil {
 		r, _ = c.job.Routes.Match(it.Key)
 	}
-	row := batch.Row{Route: route.Unmapped, Mark: ledger.Mark{Key: it.Key}, Item: it}
+	row, bad := batch.Row{Route: route.Unmapped, Mark: ledger.Mark{Key: it.Key}, Item: it}, errUnmapped
 	if r != nil && r.Take {
 		if len(r.Family) > 1 {
 			r, _ = r.TakerOf(it.Name)
 		}
 		row = b.EmptyRow(r, row.Mark, it)
+		bad = row.Convert(it, nil)
 	}
 	row.Taken = taken
+	if bad != nil && row.IsForTable() {
+		row.Refuse(bad)
+	}
 	b.Rows = append(b.Rows, row)
 	b.Items++
-}
-
-// convertTaken gives the rows of taken items their values, or a reason to park them. Without Route.HasPath, it changes
-// only what the rows point to, so they can be copied meanwhile.
-func convertTaken(list []batch.Row) {
-	for i := range list {
-		row, bad := &list[i], errUnmapped
-		if row.Route != route.Unmapped {
-			bad = row.Convert(row.Item, nil)
-		}
-		if bad != nil && row.IsForTable() {
-			row.Refuse(bad)
-		}
-	}
 }
 
 var errUnmapped = &rows.BadValue{Reason: "no mapping with take fits this key"}
 
 // Ack drops the parcels of a written batch, and ends its requests and tasks. broken has the mappings whose tables have
 // refused all rows. Operators learn of the entries that wait before their parcels go.
-func (c *Consumer) Ack(ctx context.Context, r *Takings, broken map[string]bool) error {
+func (c *Consumer) Ack(ctx context.Context, r *TakenBatch, broken map[string]bool) error {
 	if err := c.listBatch(ctx, r); err != nil {
 		return err
 	}
@@ -489,7 +469,7 @@ func (c *Consumer) compareChains(ctx context.Context, slots []int) error {
 
 // synchronize learns from the database and Redis what is left to do, and adds the parcels that are not written to a
 // batch. No other batch with taken items may be in flight. If the two do not fit together, the consumer halts.
-func (c *Consumer) synchronize(ctx context.Context, b *filling) error {
+func (c *Consumer) synchronize(ctx context.Context, b *batchBuilder) error {
 	j, generation := c.job, b.Control.Generation()
 	if time.Since(c.haltedAt) < job.CheckInterval && generation == c.haltedGeneration {
 		return nil
@@ -561,7 +541,7 @@ func (c *Consumer) readOpenChains(ctx context.Context) (slots []int, found []led
 }
 
 // addLeftParcels adds the items of the slots' chains that the database does not have.
-func (c *Consumer) addLeftParcels(ctx context.Context, b *filling, slots []int, found []ledger.Chain) error {
+func (c *Consumer) addLeftParcels(ctx context.Context, b *batchBuilder, slots []int, found []ledger.Chain) error {
 	var left []ledger.ParcelRef
 	isOutsideChain := make(map[int]bool)
 	for i, slot := range slots {
@@ -589,7 +569,6 @@ func (c *Consumer) addLeftParcels(ctx context.Context, b *filling, slots []int, 
 			items = items[max(0, len(items)-at.Left):]
 		}
 		added := c.addParcel(b, nil, parcel.Slot, parcel.ID, items)
-		convertTaken(added)
 		for i := range added {
 			row := &added[i]
 			isPaused, hasOlder := waitsForPause[row.Route.Name]

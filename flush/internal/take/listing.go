@@ -65,7 +65,7 @@ func (c *Consumer) addSummaries(ack *ledger.Ack) map[string]int {
 }
 
 // listBatch updates the copies after a written batch.
-func (c *Consumer) listBatch(ctx context.Context, t *Takings) error {
+func (c *Consumer) listBatch(ctx context.Context, t *TakenBatch) error {
 	l, ack := &c.listing, ledger.NewAck(&ledger.Page{})
 	isParkedAgain, hasUnlisted := make(map[int64]bool), false
 	for _, p := range t.Parks {
@@ -120,7 +120,7 @@ func (c *Consumer) recordCount(ctx context.Context) error {
 }
 
 // syncParked finds the parked entries to try again, and corrects their copies on Redis. It reports whether there are any.
-func (c *Consumer) syncParked(ctx context.Context, b *filling) (hasParked bool, err error) {
+func (c *Consumer) syncParked(ctx context.Context, b *batchBuilder) (hasParked bool, err error) {
 	began := time.Now()
 	c.listing = listing{lastListed: math.MaxInt64, unlisted: make(map[string]int), recorded: b.Control.EntryCount().Text()}
 	listed, err := c.showParked(ctx, b)
@@ -158,7 +158,7 @@ func (c *Consumer) retryOf(e *dialect.ParkedEntry) *batch.Retry {
 
 // showParked gives Redis the copies that it lacks, and returns the IDs of the entries that have one, in their order. It
 // makes all entries due that wait.
-func (c *Consumer) showParked(ctx context.Context, b *filling) (listed []int64, err error) {
+func (c *Consumer) showParked(ctx context.Context, b *batchBuilder) (listed []int64, err error) {
 	l := &c.listing
 	for after := int64(0); ; {
 		isFull := l.lastListed < math.MaxInt64
@@ -207,7 +207,7 @@ func (c *Consumer) countUnlisted(ctx context.Context, lastListed int64) error {
 }
 
 // addCopies leaves the copies that Redis has as they are, with their times and attempts.
-func (c *Consumer) addCopies(ctx context.Context, b *filling, parks []batch.Parking) error {
+func (c *Consumer) addCopies(ctx context.Context, b *batchBuilder, parks []batch.Parking) error {
 	names := make([]string, len(parks))
 	for i := range parks {
 		names[i] = parks[i].Name()
@@ -237,7 +237,7 @@ func (c *Consumer) isLost(p *ledger.Parked) bool {
 
 // removeCopies removes the copies of other entries than the listed ones, and writes the summaries. A worker of the first
 // releases leaves a copy of every entry, so one call removes only a part of them.
-func (c *Consumer) removeCopies(ctx context.Context, b *filling, listed []int64) (isComplete bool, err error) {
+func (c *Consumer) removeCopies(ctx context.Context, b *batchBuilder, listed []int64) (isComplete bool, err error) {
 	summaries := ledger.NewAck(&ledger.Page{Control: b.Control})
 	counts, removed := c.addSummaries(&summaries), 0
 	errEnough, lost := errors.New("the next call removes further copies"), 0

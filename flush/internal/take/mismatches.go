@@ -49,7 +49,7 @@ func (c *Consumer) LookForMismatches(ctx context.Context, control ledger.Control
 
 // handleUnlessEmptied calls handleMismatches, unless a slot lacks its parcels because its primary was emptied. That is a
 // loss of its own.
-func (c *Consumer) handleUnlessEmptied(ctx context.Context, b *filling, slot int) error {
+func (c *Consumer) handleUnlessEmptied(ctx context.Context, b *batchBuilder, slot int) error {
 	if slot != source.OwnSlot && b.Control.HasWitnesses() {
 		after, err := c.job.Ledger.HoldIfSlotIsLost(ctx, b.Control, []uint16{uint16(slot)}, c.job.Routes.OnlyTake())
 		if err != nil || after.IsOnHold() || after.Generation() != b.Control.Generation() {

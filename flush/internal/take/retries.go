@@ -64,7 +64,7 @@ func (l *retryList) dueIDs(now time.Time) (ids []int64) {
 }
 
 // settle removes the entries that a written batch has tried, and adds those that it has parked for later.
-func (l *retryList) settle(t *Takings, now time.Time) {
+func (l *retryList) settle(t *TakenBatch, now time.Time) {
 	for _, request := range t.Requests {
 		delete(l.byID, request.ID)
 		delete(l.inBatch, request.ID)
@@ -106,7 +106,7 @@ func (l *retryList) countBusy() map[string]ledger.BusyList {
 func (c *Consumer) HasBusyEntries() bool { return len(c.retries.countBusy())+len(c.slowChecks) > 0 }
 
 // addRetries adds the parked entries that are due, the oldest first.
-func (c *Consumer) addRetries(ctx context.Context, b *filling) error {
+func (c *Consumer) addRetries(ctx context.Context, b *batchBuilder) error {
 	ids, err := c.chooseRetries(ctx, b)
 	if err == nil && len(ids) == 0 && len(c.retries.sweeps) > 0 {
 		err = c.advanceSweeps(ctx, b)
@@ -126,7 +126,6 @@ func (c *Consumer) addRetries(ctx context.Context, b *filling) error {
 	for _, e := range entries {
 		c.addTaken(b, nil, batch.ItemOf(&e), &batch.Taken{ID: e.ID, Retry: c.retries.byID[e.ID]})
 	}
-	convertTaken(b.Rows[len(b.Rows)-len(entries):])
 	for _, id := range ids[:done] {
 		b.Requests = append(b.Requests, c.retries.byID[id].Request)
 		b.IsBusy = true
@@ -136,7 +135,7 @@ func (c *Consumer) addRetries(ctx context.Context, b *filling) error {
 }
 
 // chooseRetries returns the due entries of mappings that are ready, as many as the batch takes.
-func (c *Consumer) chooseRetries(ctx context.Context, b *filling) (ids []int64, err error) {
+func (c *Consumer) chooseRetries(ctx context.Context, b *batchBuilder) (ids []int64, err error) {
 	b.retriedAt = time.Now()
 	quota := c.retries.pace.Quota(b.retriedAt)
 	for _, id := range c.retries.dueIDs(b.retriedAt) {
@@ -162,7 +161,7 @@ func (c *Consumer) chooseRetries(ctx context.Context, b *filling) (ids []int64, 
 }
 
 // advanceSweeps makes retries of the next entries that the sweeps have left. A sweep ends in a batch after its last entries.
-func (c *Consumer) advanceSweeps(ctx context.Context, b *filling) error {
+func (c *Consumer) advanceSweeps(ctx context.Context, b *batchBuilder) error {
 	for _, s := range c.retries.sweeps {
 		if r, _ := c.job.Routes.Match(s.Key); s.isDone || (r != nil && !s.IsDrop && c.isPaused(r)) {
 			continue

@@ -1,6 +1,7 @@
 package take
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -118,25 +119,9 @@ func compareSpread(a, b int) int { return spreadOf(a) - spreadOf(b) }
 func (task *Task) groupBySlot(slotOf func(key string) int) {
 	if !task.isGrouped {
 		task.isGrouped = true
-		sortBySlot(task.picks, func(p ledger.Pick) int { return slotOf(p.Key) })
-		sortBySlot(task.unread.Keys, slotOf)
-	}
-}
-
-// sortBySlot sorts by spreadOf, and keeps the order within a slot.
-func sortBySlot[T any](list []T, slotOf func(T) int) {
-	const indexBits = 32
-	order := make([]int64, len(list))
-	for i := range list {
-		order[i] = int64(spreadOf(slotOf(list[i])))<<indexBits | int64(i)
-	}
-	if slices.IsSorted(order) {
-		return
-	}
-	slices.Sort(order)
-	before := slices.Clone(list)
-	for i := range list {
-		list[i] = before[order[i]&(1<<indexBits-1)]
+		bySlot := func(a, b string) int { return cmp.Or(compareSpread(slotOf(a), slotOf(b)), cmp.Compare(a, b)) }
+		slices.SortFunc(task.picks, func(a, b ledger.Pick) int { return bySlot(a.Key, b.Key) })
+		slices.SortFunc(task.unread.Keys, bySlot)
 	}
 }
 

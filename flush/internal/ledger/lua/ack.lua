@@ -14,7 +14,7 @@ if tonumber(ARGV[3]) > tonumber(redis.call('HGET', KEYS[5], 'commit') or 0) then
   redis.call('HSET', KEYS[5], 'commit', ARGV[3])
 end
 local some = redis.call('HLEN', KEYS[4]) > 0
-local done, parked, changed = 0, 0, 0
+local parked, changed = 0, 0
 
 local function park(key, why)
   local times, first = string.match(redis.call('HGET', KEYS[4], key) or '', '^(%d+) (%d+) ')
@@ -23,32 +23,27 @@ local function park(key, why)
   redis.call('HSET', KEYS[4], key, string.format('%d %s %s ', (times or 0) + 1, first or us, us) .. why)
 end
 
--- ack handles the keys of ARGV[first..last].
-local function ack(first, last)
-  local keys, gone = {}, {}
-  for i = first, last, 3 do
-    keys[#keys + 1] = ARGV[i]
-  end
-  local versions = redis.call('HMGET', KEYS[3], unpack(keys))
-  for i = 1, #keys do
-    local key, version, why = keys[i], ARGV[first + 3 * i - 2], ARGV[first + 3 * i - 1]
-    if (versions[i] or '') ~= version then
-      redis.call('ZADD', KEYS[2], 'XX', ARGV[2], key)
-      changed = changed + 1
-    else
-      gone[#gone + 1] = key
-      if why ~= '' then
-        park(key, why)
-        parked = parked + 1
-      elseif some then
-        redis.call('HDEL', KEYS[4], key)
-      end
+local keys, gone = {}, {}
+for i = 4, #ARGV, 3 do
+  keys[#keys + 1] = ARGV[i]
+end
+local versions = #keys > 0 and redis.call('HMGET', KEYS[3], unpack(keys))
+for i = 1, #keys do
+  local key, version, why = keys[i], ARGV[3 * i + 2], ARGV[3 * i + 3]
+  if (versions[i] or '') ~= version then
+    redis.call('ZADD', KEYS[2], 'XX', ARGV[2], key)
+    changed = changed + 1
+  else
+    gone[#gone + 1] = key
+    if why ~= '' then
+      park(key, why)
+      parked = parked + 1
+    elseif some then
+      redis.call('HDEL', KEYS[4], key)
     end
   end
-  if #gone == 0 then
-    return
-  end
-  done = done + #gone
+end
+if #gone > 0 then
   redis.call('HDEL', KEYS[3], unpack(gone))
   redis.call('ZREM', KEYS[2], unpack(gone))
   for i = 6, #KEYS do -- a key that was put aside, and has changed since
@@ -57,8 +52,4 @@ local function ack(first, last)
     end
   end
 end
-
-for first = 4, #ARGV, 6000 do -- Lua passes on at most 8,000 values
-  ack(first, math.min(first + 5999, #ARGV))
-end
-return {done - parked, parked, changed}
+return {#gone - parked, parked, changed}

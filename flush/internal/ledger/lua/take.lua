@@ -11,7 +11,7 @@
 -- Returns: nil if another parcel is the newest. The number of bytes if they are too many; then nothing is taken. Otherwise
 --          {parcel or '', how many keys are done, how many names or elements of the next key are left at most, {key that does
 --          not fit, why, ...}, how many counters or streams had nothing new, {stream, a group for which many of its entries
---          stay} or {}, how many bytes were counted, the ID}. Why is the type of the key, 'hash NAME' if it has
+--          stay} or {}, the ID, how many bytes were counted}. Why is the type of the key, 'hash NAME' if it has
 --          a mapped field only inside the name from a serializer, 'carrier LENGTH:NAME' and then its value if a serializer
 --          hides a column's value in a field, 'number LENGTH:NAME' and then its value if a counter is
 --          none, or 'group NAME' if a stream lacks the former group.
@@ -378,4 +378,4 @@ end
 for i = 1, #streams do
   trimStream(streams[i])
 end
-return {parcel, done, left, misfits, idle, holder, used, id}
+return {parcel, done, left, misfits, idle, holder, id, used}

@@ -5,7 +5,7 @@
 --          bytes, and after a space perhaps how many at most  4.. the cursor of each key, '0' at first
 -- Returns: for the first key, and for the next ones until there are enough items or bytes: {type}, or if that is the wanted
 --          one {type, size, next cursor or '0', {item, ...}, ...}. A field is followed by its value, a member by its score.
---          If there are too many bytes, with 128 more for each item, only their number.
+--          Then the number of bytes, with 128 more for each item; if they are too many, only that number.
 local bytes, ceiling = string.match(ARGV[3], '^(%d+) ?(%d*)$')
 local kind, items, cost = ARGV[1], tonumber(ARGV[2]), 0
 bytes, ceiling = tonumber(bytes), tonumber(ceiling)
@@ -43,4 +43,5 @@ for i = 1, #KEYS do
     break
   end
 end
+out[#out + 1] = cost
 return ceiling and cost > ceiling and cost or out
