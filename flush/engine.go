@@ -98,7 +98,7 @@ func newEngine(conn lockkeeper.Conn, s resolvedSink, cfg Config, all route.Route
 func (e *Engine) newReviewer(db resolvedSink) *meaning.Reviewer {
 	tables := meaning.Tables{Rows: db.rows}
 	if db.tables != nil {
-		tables.CompareSample = e.reconciler(db.tables).CompareSample
+		tables.ReadSample = e.reconciler(db.tables).ReadSample
 	}
 	return meaning.NewReviewer(e.job, tables, e.cfg.Label, func(name string) *job.Job {
 		cfg := e.cfg

@@ -411,6 +411,40 @@ func TestEditDoesNotEraseAColumn(t *testing.T) {
 	}
 }
 
+func TestRenamedColumnIsNoticedWithFewKeys(t *testing.T) {
+	t.Parallel()
+	playersWith := func(c flush.Column) flush.Mapping {
+		return flush.Mapping{Keys: "player:{id}", Table: "player", Key: columnsOf("id int64"), Columns: []flush.Column{{Name: "name", Type: flush.Text}, c}}
+	}
+	points := flush.Column{Name: "points", Type: flush.Int64}
+	for name, prepare := range map[string]func(w *world){
+		"the keys have expired": func(w *world) { w.do("DEL", "player:1", "player:2", "player:3") },
+		"most have the new field": func(w *world) {
+			w.do("HSET", "player:1", "points", 7)
+			w.do("HSET", "player:2", "points", 7)
+		},
+		"absent: keep is removed too early": func(w *world) {
+			w.edit(playersWith(flush.Column{Name: "points", Type: flush.Int64, Absent: flush.AbsentKeep}))
+			w.pass()
+			w.wantPauses()
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := newWorld(t, realRedis(t), playersWith(flush.Column{Name: "score", Type: flush.Int64}))
+			w.execAll("CREATE TABLE player (id bigint PRIMARY KEY, name text, score bigint)")
+			for _, key := range []string{"player:1", "player:2", "player:3"} {
+				w.set(key, "name", "p", "score", "7")
+			}
+			w.pass()
+			w.execAll("ALTER TABLE player RENAME COLUMN score TO points")
+			prepare(w)
+			w.edit(playersWith(points))
+			w.pass()
+			w.wantPauses("player*")
+		})
+	}
+}
+
 func TestDropNeedsOneFoundRow(t *testing.T) {
 	t.Parallel()
 	m := viewTotals("views:{id}", true, true)

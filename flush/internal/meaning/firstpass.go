@@ -19,10 +19,16 @@ import (
 
 // Tables are what a reviewer can ask the database. Both fields may be nil.
 type Tables struct {
-	Rows batch.RowFinder
+	Rows       batch.RowFinder
+	ReadSample func(ctx context.Context, r *route.Route) (Sample, error)
+}
 
-	// CompareSample calls visit with some entries of a mapping that have a row, and with that row.
-	CompareSample func(ctx context.Context, r *route.Route, visit func(cells, stored []any)) error
+// A Sample has some entries of a mapping, and some rows of its table.
+type Sample struct {
+	Entries  [][]any
+	Stored   [][]any  // the row of each entry, or nil
+	Rows     [][]any  // the first ones of the table
+	Defaults []string // the columns for which the table has one
 }
 
 // An objection is a reason to pause a mapping. An operator accepts its id, which leaves out numbers that may change.
@@ -41,7 +47,7 @@ func (rv *Reviewer) checkFirstPasses(ctx context.Context, rec record) {
 			continue
 		}
 		now := Of(r)
-		o := rv.judgeNewFields(ctx, r, rec.findReads(&now, rv.job.Routes))
+		o := rv.judgeNewFields(ctx, r, rec.findErasing(&now, rv.job.Routes))
 		if i := rec.find(&now); r.DeletesEntries && rv.tables.Rows != nil && (i < 0 || rec[i].OwnsEntries != now.OwnsEntries) {
 			o = o.join(rv.judgeDeletes(ctx, r, now.OwnsEntries))
 		}
@@ -59,71 +65,55 @@ func (o objection) join(other objection) objection {
 	return objection{id: o.id + other.id, reason: o.reason + "; also, " + other.reason, isUnsure: o.isUnsure && other.isUnsure}
 }
 
-// An erasure counts what a column would lose, because the keys lack its field.
-type erasure struct {
-	rows.Fallback
-	stored, erased int // values
-	last           any // that would be erased
-	areDistinct    bool
-	hasField       bool // some key has it
-}
-
-func (e *erasure) count(cell, before, after any) {
-	lacksField := value.Equal(cell, e.Value)
-	e.hasField = e.hasField || !lacksField
-	if before == nil || value.Equal(before, e.Value) {
-		return
-	}
-	e.stored++
-	if lacksField && !value.Equal(before, after) {
-		e.erased++
-		e.areDistinct = e.areDistinct || (e.last != nil && !value.Equal(e.last, before))
-		e.last = before
-	}
-}
-
-// judgeNewFields objects if an edit would erase most values of a column. Unless a new field replaces a former one, it
-// may be optional, or its column may be new, with the table's default in all rows.
+// judgeNewFields objects if an edit would erase the values of a column. former are the fields that could do so before.
 func (rv *Reviewer) judgeNewFields(ctx context.Context, r *route.Route, former []string) (all objection) {
-	var erasures []*erasure
-	for _, f := range r.Mapper.Fallbacks() {
-		if !slices.Contains(former, f.Field) {
-			erasures = append(erasures, &erasure{Fallback: f})
-		}
-	}
-	if former == nil || erasures == nil || rv.tables.CompareSample == nil || r.IsCustom() || len(r.Table.Key) == 0 || r.Table.Write == dialect.Insert {
+	added := slices.DeleteFunc(r.Mapper.Fallbacks(), func(f rows.Fallback) bool { return slices.Contains(former, f.Field) })
+	if former == nil || len(added) == 0 || rv.tables.ReadSample == nil || r.IsCustom() || len(r.Table.Key) == 0 || r.Table.Write == dialect.Insert {
 		return objection{}
 	}
-	err := rv.tables.CompareSample(ctx, r, func(cells, stored []any) {
-		after, err := r.Table.Predict(stored, cells)
-		for i := 0; i < len(erasures) && err == nil; i++ {
-			e := erasures[i]
-			e.count(cells[e.Place], stored[e.Place], after[e.Place])
-		}
-	})
-	unread := without(former, r.Mapper.ReadFields())
-	if err != nil && len(unread) > 0 {
-		return objection{id: "unread " + erasures[0].Field, isUnsure: true, reason: fmt.Sprintf(
-			"the worker can't tell yet whether the new field %s would erase values in the table %s, and tries again: %s", erasures[0].Field, r.Table.Name, err)}
+	removed := without(former, slices.Concat(r.Mapper.Fields, r.Mapper.ReadFields()))
+	sample, err := rv.tables.ReadSample(ctx, r)
+	if err != nil && len(removed) > 0 {
+		return objection{id: "unread " + added[0].Field, isUnsure: true, reason: fmt.Sprintf(
+			"the worker can't tell yet whether the new field %s would erase values in the table %s, and tries again: %s", added[0].Field, r.Table.Name, err)}
 	}
-	for _, e := range erasures {
-		if 2*e.erased > e.stored && (len(unread) > 0 || (e.areDistinct && !e.hasField)) {
-			all = all.join(e.object(r, unread))
+	remedy := "if the field has another name, give the column that name as its field:"
+	if len(removed) == 1 {
+		remedy = "if the column was renamed, give it field: " + removed[0]
+	}
+	for _, f := range added {
+		if column := r.Mapper.Column(f.Place).Name; err == nil && sample.wouldErase(f, slices.Contains(sample.Defaults, column), len(removed) > 0) {
+			all = all.join(objection{id: "erases " + column + " " + f.Field, reason: fmt.Sprintf(
+				"keys of %s lack the field %s, so the column %s of the table %s would lose its values; %s; "+
+					"to keep the values until the keys have the field, give it absent: keep", r.Mapper.Keys.Text, f.Field, column, r.Table.Name, remedy)})
 		}
 	}
 	return all
 }
 
-// object returns the objection. unread are the fields that the edit has removed.
-func (e *erasure) object(r *route.Route, unread []string) objection {
-	column, remedy := r.Mapper.Column(e.Place).Name, "if the field has another name, give the column that name as its field:"
-	if len(unread) == 1 {
-		remedy = "if the column was renamed, give it field: " + unread[0]
+// wouldErase judges a new field. One that replaces another may erase nothing. Any other may be optional, so it counts only if no
+// entry has it. A new column has nothing to lose, even if the table's default fills it.
+func (s *Sample) wouldErase(f rows.Fallback, hasDefault, isReplacement bool) bool {
+	var values []any
+	holdsValue := func(row []any) bool { return row != nil && row[f.Place] != nil && !value.Equal(row[f.Place], f.Value) }
+	for _, row := range slices.Concat(s.Stored, s.Rows) {
+		if holdsValue(row) {
+			values = append(values, row[f.Place])
+		}
 	}
-	return objection{id: "erases " + column + " " + e.Field, reason: fmt.Sprintf(
-		"the keys %s lack the field %s, so the column %s of the table %s would lose its values, %d of %d in a sample; %s; "+
-			"to keep the values until the keys have the field, give it absent: keep",
-		r.Mapper.Keys.Text, e.Field, column, r.Table.Name, e.erased, e.stored, remedy)}
+	if len(values) == 0 || (hasDefault && !slices.ContainsFunc(values, func(v any) bool { return !value.Equal(v, values[0]) })) {
+		return false
+	}
+	hasField, erases := false, false
+	for i, entry := range s.Entries {
+		lacksField := value.Equal(entry[f.Place], f.Value)
+		hasField = hasField || !lacksField
+		erases = erases || (lacksField && holdsValue(s.Stored[i]))
+	}
+	if isReplacement {
+		return erases || !hasField
+	}
+	return erases && !hasField
 }
 
 func (rv *Reviewer) judgeDeletes(ctx context.Context, r *route.Route, owned string) objection {

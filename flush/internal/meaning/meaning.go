@@ -20,7 +20,7 @@ type Meaning struct {
 	Fields  []string `json:"fields,omitempty"` // of a hash that is read whole, apart from those that find the row
 
 	NameTypes []string `json:"name_types,omitempty"` // of the parts of Names, or of the whole name; "" for any
-	Reads     []string `json:"reads,omitempty"`      // the fields and paths that the columns look for
+	Erasing   []string `json:"erasing,omitzero"`     // the fields and paths whose absence erases a value
 
 	Changed string `json:"changed,omitempty"` // the set from which the mapping removes the application's changes
 
@@ -45,9 +45,13 @@ const (
 func Of(r *route.Route) Meaning {
 	m := Meaning{Mapping: r.Name, Keys: r.Mapper.Keys.Text, Type: r.Mapper.Type, IsTaken: r.Take, OwnsRows: r.OwnsRows && r.Mapper.Type != rows.Stream}
 	m.Changed = r.Changed
-	m.Reads = r.Mapper.ReadFields()
+	m.Erasing = []string{}
+	for _, f := range r.Mapper.Fallbacks() {
+		m.Erasing = append(m.Erasing, f.Field)
+	}
+	read := r.Mapper.ReadFields()
 	isRead := func(field string) bool {
-		return slices.Contains(m.Reads, field) || slices.Contains(m.Reads, rows.Unwrap(field))
+		return slices.Contains(read, field) || slices.Contains(read, rows.Unwrap(field))
 	}
 	if r.Mapper.Name != nil {
 		m.Names = r.Mapper.Name.Text

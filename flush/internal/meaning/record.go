@@ -77,7 +77,7 @@ func (rec record) describeActive() string {
 	var texts []string
 	for _, m := range rec {
 		if m.Mapping != "" {
-			m.Mapping, m.Accepts, m.NameTypes, m.Reads = "", nil, nil, nil
+			m.Mapping, m.Accepts, m.NameTypes, m.Erasing = "", nil, nil, nil
 			texts = append(texts, record{m}.encode())
 		}
 	}
@@ -117,8 +117,8 @@ func (rec record) find(now *Meaning) int {
 	return slices.IndexFunc(rec, func(m Meaning) bool { return m.isOfSameData(now) && m.findSharedKey(now) != "" })
 }
 
-// findReads returns the fields that a mapping has read until now, or nil if that is unknown. An edit may have replaced them all.
-func (rec record) findReads(now *Meaning, routes route.Routes) []string {
+// findErasing returns the Erasing that a mapping has had until now, or nil if that is unknown. An edit may have replaced them all.
+func (rec record) findErasing(now *Meaning, routes route.Routes) []string {
 	i := rec.find(now)
 	for n := len(rec) - 1; i < 0 && n >= 0; n-- {
 		if rec[n].isOfSameData(now) && !slices.ContainsFunc(routes, func(r *route.Route) bool { return rec[n].sharesKeysWith(Of(r)) }) {
@@ -128,10 +128,10 @@ func (rec record) findReads(now *Meaning, routes route.Routes) []string {
 	switch {
 	case i < 0:
 		return nil
-	case rec[i].Reads == nil: // a released worker has recorded it
+	case rec[i].Erasing == nil: // a released worker has recorded it
 		return rec[i].Fields
 	}
-	return rec[i].Reads
+	return rec[i].Erasing
 }
 
 // describeChange says what a mapping would change, or returns "". Without a meaning for its very patterns, those count

@@ -43,7 +43,9 @@ func (rc *Reconciler) WarnOfLowering(ctx context.Context, r *route.Route) string
 	}
 	_ = rc.compareKeys(ctx, r, keys, func(row *batch.Row, stored []any) {
 		for place, count := range counts {
-			count.Compare(row.Mark.Key, stored[place], row.Cells[place])
+			if stored != nil {
+				count.Compare(row.Mark.Key, stored[place], row.Cells[place])
+			}
 		}
 	})
 	for place := range r.Mapper.Width() {

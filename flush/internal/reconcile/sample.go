@@ -1,23 +1,45 @@
 package reconcile
 
 import (
+	"cmp"
 	"context"
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
+	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
+	"github.com/lockkeeper/lockkeeper/flush/internal/meaning"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 )
 
 // The limits of a sample.
 const (
-	sampleEntries = 100
-	sampleTime    = 2 * time.Second
+	sampleEntries = 500
+	sampleTime    = 4 * time.Second
 )
 
-// CompareSample is that of meaning.Tables.
-func (rc *Reconciler) CompareSample(ctx context.Context, r *route.Route, visit func(cells, stored []any)) error {
+// ReadSample is that of meaning.Tables.
+func (rc *Reconciler) ReadSample(ctx context.Context, r *route.Route) (s meaning.Sample, err error) {
 	keys := append(rc.findMarkedKeys(ctx, r), rc.Job.FindSomeKeys(ctx, r.Family[0], sampleEntries)...)
-	return rc.compareKeys(ctx, r, keys, func(row *batch.Row, stored []any) { visit(row.Cells, stored) })
+	ctx, cancel := context.WithTimeout(ctx, sampleTime)
+	defer cancel()
+	entriesErr := rc.compareKeys(ctx, r, keys, func(row *batch.Row, stored []any) {
+		s.Entries = append(s.Entries, row.Cells)
+		s.Stored = append(s.Stored, stored)
+	})
+	rowsErr := rc.eachRowPage(ctx, r, func(page [][]any) error {
+		s.Rows = append(s.Rows, page...)
+		if len(s.Rows) >= sampleEntries {
+			return errEnough
+		}
+		return nil
+	})
+	outline, err := rc.Sink.Tables.ReadOutline(ctx, rc.Sink.DB, r.Table.Name)
+	for _, c := range cmp.Or(outline, &dialect.Outline{}).Columns {
+		if c.HasDefault {
+			s.Defaults = append(s.Defaults, c.Name)
+		}
+	}
+	return s, cmp.Or(entriesErr, unlessEnough(rowsErr), err)
 }
 
 // findMarkedKeys returns the keys of a mapping among the oldest marks, or none after an error.
@@ -31,7 +53,7 @@ func (rc *Reconciler) findMarkedKeys(ctx context.Context, r *route.Route) (keys 
 	return keys
 }
 
-// compareKeys calls visit with the first entries of some keys, as far as they have one row each, and with that row.
+// compareKeys calls visit with the first entries of some keys, and with the row of each or nil.
 func (rc *Reconciler) compareKeys(ctx context.Context, r *route.Route, keys []string, visit func(row *batch.Row, stored []any)) error {
 	ctx, cancel := context.WithTimeout(ctx, sampleTime)
 	defer cancel()
@@ -46,9 +68,10 @@ func (rc *Reconciler) compareKeys(ctx context.Context, r *route.Route, keys []st
 		}
 		seen += len(list)
 		return rc.eachStored(ctx, r.Table, list, func(row *batch.Row, stored [][]any) {
-			if len(stored) == 1 {
-				visit(row, stored[0])
+			if len(stored) == 0 {
+				stored = [][]any{nil}
 			}
+			visit(row, stored[0])
 		})
 	}))
 }

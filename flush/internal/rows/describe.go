@@ -92,7 +92,7 @@ type Fallback struct {
 func (m *Mapper) Fallbacks() (all []Fallback) {
 	for i := m.keyWidth; i < m.Width(); i++ {
 		c := m.placed(i)
-		if v, err := c.convertText("", false); err == nil && v != (value.Absent{}) && c.origin == fromInside && c.Now == nil && !c.IsGenerated {
+		if v, err := c.convertText("", false); err == nil && v != (value.Absent{}) && c.origin == fromInside && c.Now == nil && !c.IsGenerated && !c.IsMerged && !m.takesAllFields(c) {
 			all = append(all, Fallback{i, c.Field, v})
 		}
 	}
