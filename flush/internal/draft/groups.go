@@ -15,7 +15,7 @@ const (
 	fewWords    = 12      // more words at one place are ids
 	maxWords    = 200     // at one place while keys are added
 	maxRoots    = 2000    // the same for the first place, where a word is seldom an id
-	maxBranches = 100_000 // of the whole tree; keys that need further ones are only counted
+	maxBranches = 100_000 // of the whole tree; keys that need further ones are left out
 	maxKeyBytes = 1000
 )
 
@@ -71,26 +71,23 @@ func endOfToken(key string, start int) int {
 	return max(end, start+1)
 }
 
+// isID reports whether a token is a number, a hexadecimal id, or a long mixture of letters and digits.
 func isID(token string) bool {
-	const shortestHash = 12
-	numerals := 0
-	for i := range len(token) {
-		if token[i] >= '0' && token[i] <= '9' {
-			numerals++
-		}
+	const numerals, shortestHex, shortestMixture = "0123456789", 6, 12
+	switch inner := strings.TrimRight(token, numerals); {
+	case inner == "":
+		return true
+	case len(token) >= shortestHex && strings.Trim(token, numerals+"abcdefABCDEF") == "":
+		return len(token) > shortestHex || strings.ContainsAny(token, numerals) // facade is a word
+	default:
+		return len(token) >= shortestMixture && strings.ContainsAny(inner, numerals) && strings.IndexAny(token, numerals) < strings.LastIndexAny(token, numerals)
 	}
-	if numerals == len(token) || numerals == 0 || len(token) < shortestHash {
-		return numerals == len(token)
-	}
-	isMixed := strings.ContainsAny(strings.TrimRight(token, "0123456789"), "0123456789")
-	return numerals > 1 && isMixed || strings.Trim(token, "0123456789abcdef") == ""
 }
 
 // A keyTree groups keys by their forms, in bounded memory. Each branch is a segment of a form, up to its colon.
 type keyTree struct {
 	root     branch
 	branches int
-	skipped  int // keys that fit no group
 }
 
 type branch struct {
@@ -122,7 +119,6 @@ func openSegment(segment string) string {
 
 func (t *keyTree) add(key string) {
 	if len(key) > maxKeyBytes || t.branches > maxBranches || strings.Contains(key, wildcard) {
-		t.skipped++
 		return
 	}
 	at := &t.root

@@ -24,13 +24,16 @@ func TestKeysAreGrouped(t *testing.T) {
 		}
 		tree.add("player:" + letters(n) + ":score")
 	}
+	for _, id := range []string{"a3f9c2", "abc123", "5D41402A", "deadbeef", "507f1f77bcf"} {
+		tree.add("job_" + id)
+	}
 	tree.add("app:queue")
 	var got []string
 	for _, g := range tree.listGroups(&tree.root, "") {
 		got = append(got, fmt.Sprint(globOf(g.form), " ", g.keys))
 	}
 	slices.Sort(got)
-	want := []string{":1:views:* 20", "app:likes:* 20", "app:queue 1", "app:{*}:plays 20", "order:* 20", "player:*:score 20", "session:* 5000", "stats:*:* 20", "token_* 5000", "user* 20"}
+	want := []string{":1:views:* 20", "app:likes:* 20", "app:queue 1", "app:{*}:plays 20", "job_* 5", "order:* 20", "player:*:score 20", "session:* 5000", "stats:*:* 20", "token_* 5000", "user* 20"}
 	if !slices.Equal(got, want) || tree.branches > 1000 {
 		t.Errorf("%q in %d branches, want %q", got, tree.branches, want)
 	}
