@@ -4,6 +4,9 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
+	"strconv"
+	"strings"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/job"
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
@@ -54,8 +57,8 @@ type TablePlan struct {
 	Unmatched        int    `json:"unmatched,omitempty"`
 	UnmatchedExample string `json:"unmatched_example,omitempty"`
 
-	// Warnings say that the numbers in Redis would lower most stored ones, or that no key fits although one differs only
-	// by a prefix or by quotes. They are for people, and may change.
+	// Warnings say which fields Take would lose, that the numbers in Redis would lower most stored ones, or that no key
+	// fits although one differs only by a prefix or by quotes. They are for people, and may change.
 	Warnings []string `json:"warnings,omitempty"`
 
 	SQL     string `json:"sql"`               // the statements of a pass
@@ -168,6 +171,10 @@ func exportTablePlan(t reconcile.TablePlan) TablePlan {
 	for _, c := range t.Changes {
 		columns := convertEach(c.Columns, func(c reconcile.ColumnChange) ColumnChange { return ColumnChange(c) })
 		plan.Changes = append(plan.Changes, Change{Key: c.Key, Do: c.Do, Columns: columns, Entry: c.Entry, Row: c.Row})
+	}
+	if len(t.Lost) > 0 {
+		plan.Warnings = []string{fmt.Sprintf("these fields are lost, because take removes them from Redis and no column gets them: %s; "+
+			"to keep one, name it as the field of a column or value", strings.Join(convertEach(t.Lost, strconv.Quote), ", "))}
 	}
 	if t.Problem != nil {
 		plan.Problem = t.Problem.Error()

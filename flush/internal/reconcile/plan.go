@@ -40,6 +40,7 @@ type TablePlan struct {
 	Run, NoRow, Drop, Take, Stay                      int
 	Changes                                           []Change
 	Staying                                           []Staying
+	Lost                                              []string // the fields that would leave Redis, and that no column takes
 	Unmatched                                         route.Unmatched
 	HasMore                                           bool
 	Problem                                           error
@@ -47,6 +48,20 @@ type TablePlan struct {
 
 // isBlocked reports whether the mapping has a problem that a migration does not solve.
 func (t *TablePlan) isBlocked() bool { return t.Problem != nil && t.DDL == "" }
+
+// maxLost limits TablePlan.Lost, because the names of fields may be ids.
+const maxLost = 200
+
+// noteLost adds the unmapped fields of some taken entries.
+func (t *TablePlan) noteLost(taken []batch.Row) {
+	for _, row := range taken {
+		for _, name := range row.Route.Mapper.ListUnmapped(row.Item) {
+			if len(t.Lost) < maxLost && !slices.Contains(t.Lost, name) {
+				t.Lost = append(t.Lost, strings.Clone(name)) // it may be a part of a large value
+			}
+		}
+	}
+}
 
 // These types are those of package flush.
 type (
@@ -380,6 +395,9 @@ func (p *planner) planRows(ctx context.Context, list []batch.Row) error {
 		t := p.tables[r.Name]
 		if r.Take && !t.isBlocked() {
 			t.Take += len(run)
+		}
+		if r.Take {
+			t.noteLost(run)
 		}
 		if r.HasPath {
 			run = splitElements(run)

@@ -33,8 +33,9 @@ and says what would leave Redis and what would stay. It prepares your own statem
 shows their values, but does not run them. It can't tell which rows the database will refuse.
 It also counts the keys that begin like a pattern, but fit no mapping.
 
-It warns if the numbers in Redis would lower most of those in a column, and if no key fits a
-mapping although one differs only by a prefix or by quotes.`,
+It names the fields that take would lose, because no column gets them. It warns if the numbers
+in Redis would lower most of those in a column, and if no key fits a mapping although one
+differs only by a prefix or by quotes.`,
 		Example: `  lockkeeper flush plan -f players.yaml
   lockkeeper flush plan -f players.yaml --keys 1000 --changes 3
   lockkeeper flush plan -f players.yaml --json | jq .tables`,

@@ -1,0 +1,78 @@
+package rows
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/lockkeeper/lockkeeper/flush/internal/value"
+)
+
+// ListUnmapped returns the fields, paths and parts of an item's value that no column takes.
+func (m *Mapper) ListUnmapped(it *Item) (names []string) {
+	for _, part := range m.patterns()[fromValuePart].Parts {
+		if !slices.ContainsFunc(m.columns, func(c placedColumn) bool { return c.Field == part || c.origin == fromPayload }) {
+			names = append(names, part)
+		}
+	}
+	if m.Type == SortedSet && !slices.ContainsFunc(m.columns, func(c placedColumn) bool { return c.origin == fromScore }) {
+		names = append(names, "score")
+	}
+	if m.IsWhole {
+		return names
+	}
+	if m.IsJSON {
+		return append(names, m.listUnmappedOfDocument(it.payload())...)
+	}
+	for pair := range slices.Chunk(it.Fields, 2) {
+		names = append(names, m.listUnmappedAt(m.quoting.unwrap(pair[0]), pair[len(pair)-1])...)
+	}
+	return names
+}
+
+// listUnmappedOfDocument is ListUnmapped for a JSON text.
+func (m *Mapper) listUnmappedOfDocument(text string) (names []string) {
+	switch {
+	case m.Path == wholeField:
+		return m.listUnmappedAt(wholeField, text)
+	case slices.ContainsFunc(m.columns, takesDocument):
+		return nil
+	}
+	for r := m.readContainer(text); r.next(); {
+		names = append(names, m.listUnmappedAt(r.name, r.value)...)
+	}
+	return names
+}
+
+// takesDocument reports whether a column gets a whole JSON text.
+func takesDocument(c placedColumn) bool {
+	return c.origin == fromInside && (c.Field == wholeField || c.Field == "value" && c.Type.Kind == value.JSON)
+}
+
+// listUnmappedAt returns a path if no column takes anything of it, and otherwise the paths inside it that none takes.
+func (m *Mapper) listUnmappedAt(path, text string) (names []string) {
+	switch {
+	case m.Path != "" && path == m.Path:
+		for r := m.readContainer(text); r.next(); {
+			for _, name := range m.elements.listUnmappedOfDocument(r.value) {
+				names = append(names, strings.TrimPrefix(path+"."+name, ".."))
+			}
+		}
+	case slices.Contains(m.Fields[:m.named], path):
+	case slices.ContainsFunc(m.Fields, func(field string) bool { return strings.HasPrefix(field, path+".") }):
+		for r := m.readContainer(text); r.next(); {
+			names = append(names, m.listUnmappedAt(path+"."+r.name, r.value)...)
+		}
+	default:
+		return []string{path}
+	}
+	return names
+}
+
+// readContainer reads the members of an object or array. Any other text has none.
+func (m *Mapper) readContainer(text string) memberReader {
+	text, err := m.quoting.readJSON(text)
+	if err != nil {
+		return memberReader{}
+	}
+	return readMembers(m.quoting.openObject(m.quoting.openString(strings.TrimSpace(text))))
+}
