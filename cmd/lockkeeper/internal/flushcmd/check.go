@@ -120,7 +120,7 @@ func describe(j *flushfile.Definition, w io.Writer) error {
 			target += ", named " + d.Name
 		}
 		fmt.Fprintf(&b, "\n%s%s -> %s (%s)\n", m.Keys, sourceNote(m), target, tableNote(m, d))
-		for _, line := range append(columnLines(m, d)[1:], effectLines(m, d)...) {
+		for _, line := range slices.Concat(columnLines(m, d)[1:], effectLines(m, d), intervalLines(m, j.Interval)) {
 			b.WriteString("  " + line + "\n")
 		}
 	}
@@ -136,6 +136,22 @@ func warnOfMappings(a *cli.App, j *flushfile.Definition) {
 			a.Log.Warn(warning, "job", j.Job, "mapping", d.Name)
 		}
 	}
+}
+
+// intervalLines says that follow does not wait for an interval that the file sets.
+func intervalLines(m *flush.Mapping, interval time.Duration) []string {
+	if !m.Follow || interval == flush.DefaultInterval {
+		return nil
+	}
+	line := fmt.Sprintf("follow writes each change within a second, whatever interval says (%s)", interval)
+	switch {
+	case interval < flush.DefaultInterval:
+	case m.Take && m.Scan == 0:
+		line += "; to spare the database, remove follow"
+	default:
+		line += fmt.Sprintf("; to spare the database, replace follow with scan: {every: %s}", interval)
+	}
+	return []string{line}
 }
 
 func columnLines(m *flush.Mapping, d *flush.Description) []string {

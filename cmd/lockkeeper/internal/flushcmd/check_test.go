@@ -176,3 +176,11 @@ func TestPlanAndRunWarn(t *testing.T) {
 	worker.Says("set merge: add")
 	worker.Stop()
 }
+
+func TestCheckSaysThatFollowIgnoresTheInterval(t *testing.T) {
+	t.Parallel()
+	for settings, remedy := range map[string]string{"follow: true, take: true": "remove follow", "follow: true": "replace follow with scan: {every: 1m0s}"} {
+		file := clitest.WriteFile(t, "f.yaml", fileOf("v:{id}", settings, "type: text")+"interval: 60s\n")
+		clitest.Run(t, "flush", "check", "-f", file).Want(t, cli.ExitOK, "whatever interval says (1m0s); to spare the database, "+remedy, "")
+	}
+}
