@@ -31,6 +31,7 @@ type DraftOptions struct {
 // conn has to be a lockkeeper.Scanner.
 //
 // The error matches lockkeeper.ErrInvalid if Draft would have to guess, and lockkeeper.ErrUnavailable if it is from Redis.
+// With ErrInvalid, Draft may also return mappings, in which FILL_IN marks the places that only the user can fill.
 func Draft(ctx context.Context, conn lockkeeper.Conn, o DraftOptions) (table, mappings string, err error) {
 	options := draft.Options{Keys: o.Keys, Each: o.Each, Table: o.Table, Column: o.Column, Group: o.Group, As: draft.Meaning(o.As), Command: o.Command}
 	var db *draft.Database

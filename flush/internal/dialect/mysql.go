@@ -31,6 +31,7 @@ var mysqlFacts = facts{
 	types:        mysqlTypes,
 	versionTypes: []string{"bigint", "decimal"},
 	automaticID:  "BIGINT NOT NULL AUTO_INCREMENT",
+	newUUID:      "UUID()",
 	tableOptions: " ENGINE=InnoDB",
 
 	jobType: "VARBINARY(200)", positionType: "VARBINARY(80)", bytesType: "MEDIUMBLOB", timeType: "DATETIME(6)",

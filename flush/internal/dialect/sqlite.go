@@ -22,6 +22,8 @@ var sqliteFacts = facts{
 	types:       sqliteTypes,
 	automaticID: "INTEGER",
 
+	midnight: "datetime(%s)", comparableTime: "julianday(%s)",
+
 	jobType: "BLOB", positionType: "TEXT", bytesType: "BLOB", timeType: "TEXT",
 	now:           "strftime('%Y-%m-%dT%H:%M:%fZ', 'now')",
 	insertNewRows: "INSERT %s ON CONFLICT DO NOTHING",

@@ -22,8 +22,6 @@ type refusal struct {
 	error
 	offers   []offer
 	isChoice bool // the sample fits, and only the user knows which of the offers is meant
-
-	mayLackColumn bool // none of the offers may be meant
 }
 
 // An offer is another command.
@@ -51,10 +49,13 @@ var meanings = map[Meaning]string{
 	Copy:       "Redis is right: let the rows follow it",
 }
 
-// offeringMeanings adds a command for each of the meanings.
+// offeringMeanings adds a command for each of the meanings, unless the user has given one. Only the user knows what the
+// keys mean, and a file for another meaning can double or erase the numbers.
 func (r *refusal) offeringMeanings(o Options, list ...Meaning) *refusal {
 	for _, as := range list {
-		r.offering(o, meanings[as], func(o *Options) { o.As = as })
+		if o.As == "" {
+			r.offering(o, meanings[as], func(o *Options) { o.As = as })
+		}
 	}
 	return r
 }
@@ -64,31 +65,15 @@ type adviser struct {
 	sample *Sample
 	db     *Database
 	tried  []Options
-	drafts []*draft // of the last offer that works
-}
-
-// advise returns the refusal with the commands that print a file. If none of its own does, or is sure to be meant, it offers a new table.
-func advise(ctx context.Context, cause *refusal, r *Request, s *Sample, db *Database) error {
-	a := &adviser{sample: s, db: db, tried: []Options{r.Options}}
-	working := a.findWorking(ctx, cause, r.Options)
-	if working == nil || cause.mayLackColumn {
-		fresh := r.Options
-		fresh.Table, fresh.Column = r.TableName+"_from_redis", ""
-		a.tried = a.tried[:1]
-		working = append(working, a.keepWorking(ctx, []offer{{fresh, "make a new table; the file is also a start for one that you edit"}}, maxOfferDepth)...)
-	}
-	return withCommands(cause, working)
 }
 
 // findWorking returns the offers of a refusal that print a file. Without any, it tries whether the keys are increments,
 // which need neither a row of their own nor a column for each part.
-func (a *adviser) findWorking(ctx context.Context, cause *refusal, o Options) []offer {
-	working := a.keepWorking(ctx, cause.offers, 1)
-	if working == nil && (o.As == "" || o.As == Queue) {
-		a.tried = []Options{o}
-		return a.keepWorking(ctx, new(refusal).offeringMeanings(o, Increments).offers, 1)
+func findWorking(ctx context.Context, cause *refusal, o Options, s *Sample, db *Database) []offer {
+	if working := (&adviser{s, db, []Options{o}}).keepWorking(ctx, cause.offers, 1); working != nil {
+		return working
 	}
-	return working
+	return (&adviser{s, db, []Options{o}}).keepWorking(ctx, new(refusal).offeringMeanings(o, Increments).offers, 1)
 }
 
 func (a *adviser) keepWorking(ctx context.Context, offers []offer, depth int) (working []offer) {
@@ -98,14 +83,13 @@ func (a *adviser) keepWorking(ctx context.Context, offers []offer, depth int) (w
 		}
 		a.tried = append(a.tried, o.Options)
 		r, err := NewRequest(o.Options)
-		var drafts []*draft
 		if err == nil {
-			drafts, err = makeDrafts(ctx, r, a.sample, a.db)
+			_, err = makeDrafts(ctx, r, a.sample, a.db)
 		}
 		var next *refusal
 		switch {
 		case err == nil:
-			working, a.drafts = append(working, o), drafts
+			working = append(working, o)
 		case errors.As(err, &next) && depth < maxOfferDepth:
 			working = append(working, a.keepWorking(ctx, next.offers, depth+1)...)
 		}
@@ -125,8 +109,8 @@ func withCommands(cause *refusal, offers []offer) error {
 		}
 		lines.WriteString("\n  " + o.commandLine())
 	}
-	if len(offers) == 1 {
+	if offers[0].when == "" {
 		return refuse("%w\ntry this command:%s", cause, &lines)
 	}
-	return refuse("%w\nchoose one of these commands:%s", cause, &lines)
+	return refuse("%w\nrun a command only if the line above it is true:%s", cause, &lines)
 }

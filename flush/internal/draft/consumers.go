@@ -35,7 +35,7 @@ func (d *draft) chooseGroup(ctx context.Context) error {
 	case d.Group != "":
 		return d.offerGroups(refuse("%s has no consumer group %s", show(d.chosen[0].Name), show(d.Group)), groups)
 	}
-	isEmpty := d.isTableEmpty(ctx)
+	isEmpty := d.table == nil || !d.hasMoreRows(ctx, d.anyKey(), 0)
 	hasWrittenNothing := func(group string) bool {
 		return isEmpty && slices.ContainsFunc(d.chosen, func(k Key) bool { return slices.Contains(k.Advanced, group) })
 	}
@@ -76,24 +76,4 @@ func (d *draft) offerGroups(cause *refusal, groups []string) *refusal {
 		cause.offering(d.Options, show(group)+" has, and stops for good: leave out what it has acknowledged, and take its place", func(o *Options) { o.Group = group })
 	}
 	return cause
-}
-
-// isTableEmpty reports whether the table is known to have no rows.
-func (d *draft) isTableEmpty(ctx context.Context) bool {
-	if d.table == nil {
-		return true
-	}
-	ctx, cancel := context.WithTimeout(ctx, maxCompareTime)
-	defer cancel()
-	key := d.key
-	for _, c := range d.allColumns() {
-		if len(d.key) == 0 && slices.Contains(d.table.Primary, c.Name) {
-			key = append(key, column{name: c.Name, typ: c.Type})
-		}
-	}
-	if len(key) == 0 {
-		return false
-	}
-	stored, err := d.db.Tables.Keys(ctx, d.db.Pool, tableOf(d.TableName, key, nil), nil, 1)
-	return err == nil && len(stored) == 0
 }

@@ -26,20 +26,16 @@ func (d *draft) createColumns() {
 	for _, p := range d.parts {
 		add(ofParts, p.name, p.typeOfNewPart(), p)
 	}
-	if d.source == rows.List && !d.takes() && d.exceedsMirrorLimit() && len(d.parts) > 0 {
-		d.note("A list of more than %d elements will be parked: raise the setting limit.", mirrorLimit)
-	}
 	for _, f := range d.fields {
-		name, t := cmp.Or(snakeCase(f.name), "field"), f.inferType(f.origin == ofElement)
+		name := cmp.Or(snakeCase(f.name), "field")
 		if f.origin == ofPayload {
 			name = cmp.Or(d.Column, d.nameOfValue(), name)
 		}
-		switch unit := f.unitOfTimes(); {
+		t := f.typeOfValue(name)
+		switch {
 		case f.origin == ofElement && d.source == rows.Stream:
 			name, t = "entry_id", value.Type{Kind: value.Text}
-		case nameOfTime.MatchString(name) && unit != value.RFC3339 && t.Kind.IsNumber():
-			t = value.Type{Kind: value.Timestamp, Unit: unit}
-		case f.origin == ofPayload && d.source == rows.SortedSet:
+		case f.origin == ofPayload && d.source == rows.SortedSet && t.Kind != value.Timestamp:
 			t = value.Type{Kind: value.Float64}
 		}
 		add(&d.columns, name, t, f)

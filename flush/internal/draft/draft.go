@@ -1,6 +1,7 @@
 package draft
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -23,7 +24,6 @@ type draft struct {
 	chosen   []Key // of the sample, those of the most common type
 	source   string
 	isQuoted bool
-	isShare  bool // other mappings take the other names in the keys
 
 	hasSiblings bool // the request has a mapping for each of several columns
 
@@ -36,12 +36,19 @@ type draft struct {
 	stored       comparison // of the sample with the rows
 
 	write   string // "" for the default
-	deletes bool
+	missing string // the same
 	group   string // the consumer group whose place the flush takes
 	changed string // the application's set of changed ids
 
+	needsSQL              bool // no mapping with table can write the rows
+	lacksKey, lacksColumn bool // only the user can say which row an entry changes, or how
+
 	notes []string // what was left out or guessed, and why
+	gaps  []string // why the mapping has blanks
 }
+
+// blank marks a place that only the user can fill. No command accepts a file that still has one.
+const blank = "FILL_IN"
 
 // A column is a column of the mapping.
 type column struct {
@@ -50,32 +57,42 @@ type column struct {
 	from *piece // nil if the worker fills it
 
 	merge, fallback, constant string // the settings merge, default and constant
+	expression                string // the SQL for a value that is neither in Redis nor the worker's
 	comment                   string
+}
+
+// isBlank reports whether only the user can say what the column gets.
+func (c column) isBlank() bool { return c.merge == blank }
+
+// leaveBlank says why the mapping has a blank, and how to fill it.
+func (d *draft) leaveBlank(format string, args ...any) {
+	d.gaps = append(d.gaps, fmt.Sprintf(format, args...))
 }
 
 func (d *draft) note(format string, args ...any) {
 	d.notes = append(d.notes, fmt.Sprintf(format, args...))
 }
 
-// warn adds a note that comes first, about rows that the mapping may harm.
-func (d *draft) warn(format string, args ...any) {
-	d.notes = slices.Insert(d.notes, 0, "WARNING: "+fmt.Sprintf(format, args...))
-}
-
 // takes reports whether what is written leaves Redis.
 func (d *draft) takes() bool { return d.As == Increments || d.As == Queue }
 
-// Propose returns the setting "mappings" of a file. db may be nil.
+// losesFields reports whether the fields that no column takes leave Redis too. Those of a hash stay.
+func (d *draft) losesFields() bool {
+	return d.takes() && (d.source != rows.Hash || d.names.Pattern != nil)
+}
+
+// Propose returns the setting "mappings" of a file. db may be nil. If the mappings have blanks, it returns them with a
+// refusal.
 func Propose(ctx context.Context, r *Request, s *Sample, db *Database) (string, error) {
 	if len(s.Keys) == 0 {
 		return "", explainEmptySample(r, s)
 	}
 	drafts, err := makeDrafts(ctx, r, s, db)
 	var cause *refusal
-	switch {
-	case errors.As(err, &cause):
-		return "", advise(ctx, cause, r, s, db)
-	case err != nil:
+	if errors.As(err, &cause) {
+		err = withCommands(cause, findWorking(ctx, cause, r.Options, s, db))
+	}
+	if drafts == nil {
 		return "", err
 	}
 	if r.Table == "" {
@@ -87,8 +104,11 @@ func Propose(ctx context.Context, r *Request, s *Sample, db *Database) (string, 
 	p.line("mappings:", "")
 	for _, d := range drafts {
 		d.print(p)
+		if err == nil && len(d.gaps) > 0 {
+			err = refuse("%s", strings.Join(d.gaps, "\n"))
+		}
 	}
-	return p.String(), nil
+	return p.String(), err
 }
 
 // explainEmptySample says why no key fits.
@@ -116,10 +136,11 @@ func explainEmptySample(r *Request, s *Sample) error {
 	if s.TimedOut {
 		cause = refuse("a search of %s found no key that fits %s: check the pattern, or copy some keys to a smaller Redis and use that", maxSearch, show(r.Keys))
 	}
-	return withCommands(cause, []offer{{Options{Command: r.Command}, "list the patterns that Redis has"}})
+	return withCommands(cause, []offer{{Options{Command: r.Command}, "you want a list of the patterns that Redis has"}})
 }
 
-// makeDrafts returns one mapping, or one for each column if the names in Redis name several.
+// makeDrafts returns one mapping, or one for each column if the names in Redis name several. If no layout
+// fits the table, it returns a start for statements with the refusal.
 func makeDrafts(ctx context.Context, r *Request, s *Sample, db *Database) ([]*draft, error) {
 	table, err := db.readOutline(ctx, r.TableName)
 	if err != nil {
@@ -134,22 +155,24 @@ func makeDrafts(ctx context.Context, r *Request, s *Sample, db *Database) ([]*dr
 		return nil, err
 	}
 	var drafts []*draft
+	var misfit error
 	shares := whole.splitByColumns()
 	for _, share := range shares {
 		share.hasSiblings = len(shares) > 1
 		d, err := share.chooseLayout(ctx)
-		if err == nil {
-			err = d.applyMeaning(ctx)
+		if d == nil {
+			return nil, err
 		}
-		if err != nil {
+		misfit = cmp.Or(misfit, err)
+		if err := d.applyMeaning(ctx); err != nil {
 			return nil, err
 		}
 		drafts = append(drafts, d)
 	}
-	if r.As == Increments {
+	if r.As == Increments && misfit == nil {
 		return keepCounters(drafts)
 	}
-	return drafts, nil
+	return drafts, misfit
 }
 
 // chooseKeys keeps the keys of the most common type.
@@ -164,11 +187,6 @@ func (d *draft) chooseKeys() error {
 	if _, isKnown := rows.ShapeOf(d.source); !isKnown {
 		return refuse("%s is of the type %s: the flush reads only strings, hashes, sets, sorted sets, lists and streams", show(d.chosen[0].Name), show(d.source))
 	}
-	for _, k := range d.sample.Keys {
-		if k.Type != d.source && k.Name == byType[k.Type][0].Name {
-			d.note("Keys of the type %s, such as %s, fit the pattern too. They will be parked.", show(k.Type), show(k.Name))
-		}
-	}
 	if d.sample.Stray != "" {
 		d.note("Keys such as %s are left out, because a part takes no colon.", show(d.sample.Stray))
 	}
@@ -178,7 +196,7 @@ func (d *draft) chooseKeys() error {
 
 // checkSource refuses keys that can't have the meaning, or that need one.
 func (d *draft) checkSource() error {
-	isSequence, example := d.source == rows.List || d.source == rows.Stream, show(d.chosen[0].Name)
+	isSequence, example := d.chosen[0].isSequence(), show(d.chosen[0].Name)
 	switch owner := findLibrary(d.chosen); {
 	case owner != "" && d.takes():
 		return refuse("keys such as %s belong to %s, which would lose what the flush takes", example, owner)
@@ -187,8 +205,10 @@ func (d *draft) checkSource() error {
 	case d.each.Pattern != nil && (isSequence || d.source == rows.String):
 		return refuse("--each is for hashes, sets and sorted sets, and %s is a %s: leave it out", example, d.source).
 			offering(d.Options, "", func(o *Options) { o.Each = "" })
-	case isSequence && (d.As == Totals || d.As == "" && d.table != nil):
-		return refuse("%s is a %s, so init has to know what its elements mean", example, d.source).offeringMeanings(d.Options, Queue, Increments, Copy)
+	case isSequence && d.As == Totals:
+		return refuse("%s is a %s, and totals are in strings, hashes or sorted sets: check --keys", example, d.source)
+	case isSequence && d.As == "" && d.table != nil:
+		return refuse("%s is a %s, so init has to know what its elements mean: add --as", example, d.source).offeringMeanings(d.Options, Queue, Increments, Copy)
 	}
 	return nil
 }

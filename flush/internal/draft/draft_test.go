@@ -36,6 +36,9 @@ func sampleOf(text string) *Sample {
 	return s
 }
 
+// articles is the only table that gets a row.
+const articles = "id integer PRIMARY KEY, slug text UNIQUE, title text NOT NULL, views integer"
+
 // databaseOf returns a database with the table articles, for columns such as "id integer PRIMARY KEY". "" is no table.
 func databaseOf(t *testing.T, columns string) *Database {
 	if columns == "" {
@@ -48,13 +51,15 @@ func databaseOf(t *testing.T, columns string) *Database {
 	}
 	pool := place.Open(t)
 	storetest.Exec(t, pool, "CREATE TABLE articles ("+columns+")")
+	if strings.HasPrefix(columns, articles) {
+		storetest.Exec(t, pool, "INSERT INTO articles (id, slug, title) VALUES (7, 'hello', 'x')")
+	}
 	return &Database{Tables: tables, Pool: pool}
 }
 
 var comments = regexp.MustCompile(`(?m)(^|\s)# .*$`)
 
 func TestPropose(t *testing.T) {
-	const articles = "id integer PRIMARY KEY, slug text UNIQUE, title text NOT NULL, views integer"
 	const likes = "user_id integer, post_id integer, likes boolean, PRIMARY KEY (user_id, post_id)"
 	for _, c := range []struct {
 		name, keys, each, column, sample, table string
@@ -67,22 +72,21 @@ func TestPropose(t *testing.T) {
 		{name: "view_count", keys: "views:*", sample: "string views:7 3", table: "article_id integer PRIMARY KEY, view_count integer", want: `key: article_id: int64 columns: view_count: int64$`},
 		{name: "the very word", keys: "views:*", sample: "string views:7 3", table: articles + ", hits integer, view_count integer", want: `columns: views: int64$`},
 		{name: "no synonym", keys: "views:*", sample: "string views:7 3", table: "id integer PRIMARY KEY, hits integer, total_views integer", want: `columns: total_views: int64$`},
-		{name: "count", keys: "a:*:count", sample: "string a:7:count 3", table: articles + ", count integer", want: `columns: count: int64$`},
+		{name: "count", keys: "article:*:count", sample: "string article:7:count 3", table: articles + ", count integer", want: `columns: count: int64$`},
 		{name: "id and day", keys: "views:*:*", sample: "string views:20260102:7 3", table: "article_id integer, day date, views integer, PRIMARY KEY (article_id, day)",
 			want: `"views:{day}:{article_id}" .* day: "date\(yyyymmdd\)"`},
 		{name: "named unique key", keys: "user:*:views", sample: "string user:7:views 3", table: "id integer PRIMARY KEY, user_id integer UNIQUE, views integer", want: `key: user_id: int64 col`},
-		{name: "hash tag", keys: "a:{*}:views", sample: "string a:{7}:views 3", table: articles, want: `"a:{{{id}}}:views"`},
-		{name: "no index", keys: "v:{title}:views", sample: "string v:x:views 3", table: articles, want: `key: title: text`, note: "No unique index"},
+		{name: "hash tag", keys: "article:{*}:views", sample: "string article:{7}:views 3", table: articles, want: `"article:{{{id}}}:views"`},
+		{name: "no index", keys: "v:{title}:views", sample: "string v:x:views 3", table: articles, want: `key: title: text`},
 		{name: "chosen column", keys: "hits:*", column: "views", sample: "string hits:7 3", table: articles, want: `columns: views: int64$`},
-		{name: "some misfits", keys: "views:*", sample: "string views:1 3; string views:2 3; string views:all 6; set views:x 1", table: "id integer PRIMARY KEY, views integer",
-			want: `id: int64`, note: `"id" can't take 1 of 3 values`},
-		{name: "fields", keys: "article:*", sample: "hash article:7 id 8 viewCount 3 seenAt 1767225600000 price x total 1 other 1",
+		{name: "some misfits", keys: "views:*", sample: "string views:1 3; string views:2 3; string views:all 6; set views:x 1", table: "id integer PRIMARY KEY, views integer", want: `id: int64`},
+		{name: "fields", keys: "article:*", sample: "hash article:7 id 7 viewCount 3 seenAt 1767225600000 price x total 1 other 1",
 			table: "id integer PRIMARY KEY, view_count integer, seen_at timestamp, price real, total integer AS (1)", note: `no column: "id", "other", "price", "total"`,
 			want: `absent: keep key: id: int64 columns: view_count: {type: int64, field: viewCount} seen_at: {type: "timestamp\(ms\)", field: seenAt}$`},
 		{name: "two spellings", keys: "a:*", sample: "hash a:7 viewCount 3 view-count 4 Title x title y", table: "id integer PRIMARY KEY, view_count integer, title text", want: `columns: title: text$`},
-		{name: "paths", keys: "a:*", sample: `string a:7 {"address":{"city":"Rome"},"a.b":1}`, table: "id integer PRIMARY KEY, address_city text", note: `"a.b" is left out`,
+		{name: "paths", keys: "a:*", sample: `string a:7 {"address":{"city":"Rome"},"a.b":1}`, table: "id integer PRIMARY KEY, address_city text", note: `too many: "a.b"`,
 			want: `source: json .* address_city: {type: text, field: "address.city"}$`},
-		{name: "ids as fields", keys: "views", sample: "hash views post_7 1 post_8 2 total 3", table: articles, note: `"total" do not fit`,
+		{name: "ids as fields", keys: "views", sample: "hash views post_7 1 post_8 2 total 3", table: articles,
 			want: `each: {name: "post_{id}"} .* views: {type: int64, field: value}$`},
 		{name: "named pairs", keys: "likes", each: "{user_id}::{post_id}", sample: "hash likes 7::42 1", table: likes, want: `key: user_id: int64 post_id: int64 columns: likes: {type: bool`},
 		{name: "leaderboard", keys: "board", sample: "zset board ann 5", table: "player text PRIMARY KEY, score integer", want: `each: {name: "{player}"} .* score: int64$`},
@@ -93,7 +97,7 @@ func TestPropose(t *testing.T) {
 		{name: "new set", keys: "user:*:tags", sample: "set user:7:tags a b", want: `source: set follow: .* key: user_id: int64 columns: member: text$`},
 		{name: "addresses stay whole", keys: "hits", sample: "hash hits 10.0.0.1 1", want: `each: {name: "{name}"}`},
 		{name: "cut value", keys: "page:*", sample: "string page:7 " + strings.Repeat("€", maxBytes)[:maxBytes], want: `value: text$`},
-		{name: "text stays text", keys: "a:*", sample: "hash a:7 x\ntake:true 1 \xff\n 2", want: `x_take_true: {type: int64, field: "x\\ntake:true"}$`, note: `"\xff\n" is left out`},
+		{name: "text stays text", keys: "a:*", sample: "hash a:7 x\ntake:true 1 \xff\n 2", want: `x_take_true: {type: int64, field: "x\\ntake:true"}$`, note: `too many: "\xff\n"`},
 
 		{name: "no key", keys: "a:*", refusal: "no key fits"},
 		{name: "one string", keys: "a", sample: "string a 1", refusal: "has no id"},
@@ -107,6 +111,7 @@ func TestPropose(t *testing.T) {
 		{name: "other owner", keys: "user:*:views", sample: "string user:7:views 3", table: "tenant_id integer PRIMARY KEY, views integer", refusal: "find the row"},
 		{name: "two unique keys", keys: "views:*", sample: "string views:x 3", table: articles + ", url text UNIQUE", refusal: "--keys 'views:{url}'"},
 		{name: "pairs", keys: "likes", sample: "hash likes 7::42 1", table: likes, refusal: "--each '{post_id}::{user_id}'"},
+		{name: "an offer for some of the keys", keys: "a:*:*", sample: "string a:7:views 1; string a:7:x 2", table: articles, refusal: "--keys 'a:{id}:views'"},
 		{name: "no field", keys: "a:*", sample: "hash a:7 x 1", table: articles, refusal: "no field of"},
 		{name: "list", keys: "a:*", sample: "list a:7 x", table: articles, refusal: "what its elements mean"},
 	} {

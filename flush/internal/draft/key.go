@@ -3,7 +3,6 @@ package draft
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"slices"
 	"strconv"
 	"strings"
@@ -43,28 +42,19 @@ func (d *draft) findKey(ctx context.Context) error {
 	if len(choices) == 1 && d.As == Queue && d.isChance(ctx, choices[0]) {
 		choices = nil
 	}
+	plausible := slices.DeleteFunc(all, d.isFarFetched)
 	switch {
 	case len(choices) > 1:
 		cause := d.refuseKey("has several columns for the parts", choices)
 		cause.isChoice = true
 		return cause
 	case len(choices) == 1:
+		if doubt := d.doubtKey(ctx, choices[0], plausible); doubt != "" {
+			return d.refuseKey(doubt, plausible)
+		}
 		d.key, d.hasIndex = d.respellDays(ctx, choices[0].columns), choices[0].index >= 0
 	case d.As != Queue:
-		cause := d.refuseKey("has no columns that surely find the row for the parts", slices.DeleteFunc(all, d.isFarFetched))
-		if d.As != Increments && slices.ContainsFunc(d.parts, (*piece).isMonth) && slices.ContainsFunc(d.allColumns(), isDay) {
-			cause.error = fmt.Errorf("%w; a key that stays in Redis can't fill a date column with a month: its name needs the day", cause.error)
-		}
-		if slices.ContainsFunc(d.parts, (*piece).isCalendar) {
-			cause.offeringMeanings(d.Options, Increments)
-		}
-		if d.source == rows.List || d.source == rows.Stream {
-			cause.offeringMeanings(d.Options, Queue)
-		}
-		return cause
-	}
-	if len(d.key) > 0 && !d.hasIndex {
-		d.note("No unique index has the columns of the key. A key with several rows will be parked.")
+		return d.refuseKey("has no columns that surely find the row for the parts", plausible)
 	}
 	return nil
 }
@@ -96,22 +86,32 @@ func (d *draft) refuseKey(problem string, choices []keyChoice) *refusal {
 	cause := refuse("the table %s %s %s of %s; its unique keys are %s",
 		show(d.TableName), problem, cmp.Or(showAll(examples), "(none)"), show(d.chosen[0].Name), cmp.Or(strings.Join(indexes, ", "), "none"))
 	for _, choice := range choices[:min(len(choices), maxOffers)] {
-		var names, values []string
-		for i, p := range d.parts {
-			names = append(names, "part"+strconv.Itoa(i+1))
-			if n := slices.IndexFunc(choice.columns, func(c column) bool { return c.from == p }); n >= 0 {
-				names[i] = choice.columns[n].name
-				values = append(values, names[i]+" = "+show(p.values[0]))
+		var values []string
+		for _, c := range choice.columns {
+			if c.from != nil {
+				values = append(values, show(c.name)+" gets "+show(c.from.values[0]))
 			}
 		}
-		cause.offering(d.Options, strings.Join(values, " and "), func(o *Options) {
-			o.Keys = d.keys.spell(names)
-			if d.names.Pattern != nil {
-				o.Each = d.names.spell(names[len(d.keys.Parts):])
-			}
-		})
+		cause.offering(d.Options, strings.Join(values, " and "), d.namingParts(choice.columns))
 	}
 	return cause
+}
+
+// namingParts returns the change of a command that gives the parts the names of their columns.
+func (d *draft) namingParts(columns []column) func(*Options) {
+	var names []string
+	for i, p := range d.parts {
+		names = append(names, "part"+strconv.Itoa(i+1))
+		if n := slices.IndexFunc(columns, func(c column) bool { return c.from == p }); n >= 0 {
+			names[i] = columns[n].name
+		}
+	}
+	return func(o *Options) {
+		o.Keys = d.keys.spell(names)
+		if d.names.Pattern != nil {
+			o.Each = d.names.spell(names[len(d.keys.Parts):])
+		}
+	}
 }
 
 // keepBest returns the choices with the highest rank.
@@ -146,7 +146,8 @@ func (d *draft) rankByNames(choice keyChoice) []int {
 func (d *draft) rankByRows(ctx context.Context, choice keyChoice) []int {
 	var owned, conventional int
 	for _, c := range choice.columns {
-		owned += d.countOwners(ctx, c)
+		owners := d.compareOwners(ctx, c)
+		owned += 100 * owners.found / max(1, owners.found+owners.missing)
 		if c.from != nil && d.belongsToPerson(c) {
 			conventional++
 		}
@@ -157,7 +158,7 @@ func (d *draft) rankByRows(ctx context.Context, choice keyChoice) []int {
 	if choice.index == 0 {
 		conventional++
 	}
-	return []int{d.compare(ctx, choice.columns, nil).found, owned, conventional}
+	return []int{d.compare(ctx, choice.columns...).found, owned, conventional}
 }
 
 // belongsToPerson reports whether a part goes to the column of a person as it usually does: a cart is named after its
@@ -178,33 +179,40 @@ func (d *draft) isChance(ctx context.Context, choice keyChoice) bool {
 	if len(choice.columns) > 1 || choice.weakest > possible || choice.columns[0].from.origin == ofName {
 		return false
 	}
-	return d.source == rows.List || d.source == rows.Stream || d.isAutomatic(choice.columns[0].name) && d.compare(ctx, choice.columns, nil).found == 0
+	return d.chosen[0].isSequence() || d.isAutomatic(choice.columns[0].name) && d.compare(ctx, choice.columns...).found == 0
 }
 
-// isAutomatic reports whether the database can number a column.
+// isAutomatic reports whether the database can make the id of a row.
 func (d *draft) isAutomatic(name string) bool {
-	return slices.Equal(d.table.Primary, []string{name}) && !d.allColumns().named(name)[0].IsRequired && ownerOf(name) == ""
+	return d.isOwnID(name) && ownerOf(name) == "" && !d.allColumns().named(name)[0].IsRequired
 }
 
-// isNumbered reports whether a column is the primary key, and the database counts it up for each new row.
-func (d *draft) isNumbered(name string) bool {
-	c, owner := d.allColumns().named(name)[0], ownerOf(name)
-	return slices.Equal(d.table.Primary, []string{name}) && c.Type.Kind.IsNumber() && !c.IsRequired &&
-		(c.HasDefault || owner == "" || owner == lastOf(d.tableWords()))
+// isOwnID reports whether a column is the primary key, and not the id of another table's row.
+func (d *draft) isOwnID(name string) bool {
+	return slices.Equal(d.table.Primary, []string{name}) && (ownerOf(name) == "" || ownerOf(name) == lastOf(d.tableWords()))
+}
+
+// isNumbered reports whether a key is the primary one, and the database counts it up for each new row.
+func (d *draft) isNumbered(key ...column) bool {
+	if len(key) != 1 || !slices.Equal(d.table.Primary, []string{key[0].name}) {
+		return false
+	}
+	c := d.allColumns().named(key[0].name)[0]
+	return c.Type.Kind.IsNumber() && !c.IsRequired && (c.HasDefault || d.isOwnID(c.Name))
 }
 
 // numbersNewRows reports whether a queue would put its own ids into a key that the database numbers. These may be
 // those of other rows, now or later. Only entries that evidently change existing rows may use that key.
 func (d *draft) numbersNewRows(ctx context.Context, choice keyChoice) bool {
 	switch {
-	case d.As != Queue || len(choice.columns) != 1 || !d.isNumbered(choice.columns[0].name):
+	case d.As != Queue || !d.isNumbered(choice.columns...) || !d.isOwnID(choice.columns[0].name):
 		return false
 	case vocabulary(stems("updates changes edits patches")).hasAny(vocabulary(d.tableWords()).without(d.keyWords())):
 		return false
 	case d.chosen[0].isSequence() || choice.columns[0].from.origin > ofName:
 		return true
 	}
-	return !d.hasOneValue() && d.compare(ctx, choice.columns, nil).found == 0
+	return !d.hasOneValue() && d.compare(ctx, choice.columns...).found == 0
 }
 
 // isPartOfIndex reports whether a unique index has the columns and others, so that they can fit several rows.
@@ -218,6 +226,10 @@ func (d *draft) listIndexes() [][]string {
 	return slices.Concat([][]string{d.table.Primary}, d.table.Unique)
 }
 
+func (d *draft) isInIndex(c tableColumn) bool {
+	return slices.Contains(slices.Concat(d.listIndexes()...), c.Name)
+}
+
 // listKeyChoices returns each way to fill the columns of a unique index, and then those to find a row without one.
 func (d *draft) listKeyChoices() (choices []keyChoice) {
 	if len(d.parts) > maxParts {
@@ -229,7 +241,7 @@ func (d *draft) listKeyChoices() (choices []keyChoice) {
 		case isKnown:
 		case d.mayLeaveOutParts(choice.columns):
 			choices = append(choices, choice)
-		case d.As == Increments && choice.index >= 0 && choice.weakest > unlikely && !d.hasBetterPart(choice): // the user can give the other parts names
+		case d.As == Increments && choice.index >= 0 && choice.weakest > unlikely: // the user can give the other parts names
 			choice.weakest = unlikely
 			choices = append(choices, choice)
 		}
@@ -259,17 +271,6 @@ func (d *draft) listKeyChoices() (choices []keyChoice) {
 		add(choice)
 	})
 	return choices
-}
-
-// hasBetterPart reports whether a part that a choice leaves out suits one of its columns better.
-func (d *draft) hasBetterPart(choice keyChoice) bool {
-	for _, c := range choice.columns {
-		has := d.allColumns().named(c.name)[0]
-		if slices.ContainsFunc(d.parts, func(p *piece) bool { return !usesPiece(choice.columns, p) && d.affinityOf(p, has) > choice.weakest }) {
-			return true
-		}
-	}
-	return false
 }
 
 // maxAssignments limits the work for keys with many parts in a table with many columns.
@@ -360,10 +361,7 @@ func (d *draft) mayLeaveOutParts(key []column) bool {
 // needsNoIndex reports whether columns evidently find a row: the user has named them, or they are the ids and days in a
 // table that has only numbers and times besides.
 func (d *draft) needsNoIndex(key []column) bool {
-	if !slices.ContainsFunc(key, func(c column) bool { return !c.from.isNamed || fold(c.from.name) != fold(c.name) }) {
-		return true
-	}
-	return !d.isPartOfIndex(key) && !slices.ContainsFunc(d.allColumns(), func(c tableColumn) bool {
+	return areChosenByUser(key...) || !d.isPartOfIndex(key) && !slices.ContainsFunc(d.allColumns(), func(c tableColumn) bool {
 		isID := ownerOf(c.Name) != "" || isDay(c)
 		switch {
 		case hasColumn(key, c.Name):
@@ -379,9 +377,12 @@ func (d *draft) needsNoIndex(key []column) bool {
 func (d *draft) affinityOf(p *piece, c tableColumn) affinity {
 	_, fits := d.typeFor(p, c, true)
 	designatedColumns := d.designatedBy(p)
+	field := slices.IndexFunc(d.fields, func(f *piece) bool { return f.origin == ofFields && len(f.values) > 0 && fold(f.name) == fold(c.Name) })
 	switch {
 	case !fits, p.isNamed && len(d.allColumns().named(p.name)) > 0 && !slices.Contains(designatedColumns, c):
 		return unfit
+	case field >= 0 && !p.isNamed && !slices.Contains(p.values, d.fields[field].values[0]): // the field with the column's name wins
+		return unlikely
 	case slices.Contains(designatedColumns, c):
 		return designated
 	case len(designatedColumns) > 0:
@@ -392,6 +393,8 @@ func (d *draft) affinityOf(p *piece, c tableColumn) affinity {
 		return likely
 	case p.isCalendar(), isTime(c), isDay(c):
 		return unlikely
+	case field >= 0:
+		return likely
 	}
 	return d.affinityByWords(p, c)
 }
@@ -406,8 +409,7 @@ func (d *draft) designatedBy(p *piece) tableColumns {
 		return nil
 	}
 	return d.allColumns().filter(func(c tableColumn) bool {
-		isKey := slices.ContainsFunc(d.listIndexes(), func(index []string) bool { return slices.Contains(index, c.Name) })
-		return ownerOf(c.Name) == hint || isKey && slices.Equal(stems(c.Name), []string{hint})
+		return ownerOf(c.Name) == hint || d.isInIndex(c) && slices.Equal(stems(c.Name), []string{hint})
 	})
 }
 
@@ -424,22 +426,10 @@ func (d *draft) affinityByWords(p *piece, c tableColumn) affinity {
 		return likely
 	case owner != "" && len(d.parts) == 1 && slices.Contains(table, owner) && (isCount(table) || slices.Contains(table, "stat")):
 		return likely
-	case owner != "" && namesOther, isNumber && c.Type.Kind == value.Text && !isPrimary && owner == "":
+	case namesOther && (owner != "" || d.isNumbered(column{name: c.Name})), isNumber && c.Type.Kind == value.Text && !isPrimary && owner == "":
 		return unlikely
 	}
-	return d.affinityByField(p, c)
-}
-
-// affinityByField compares a part with the field that is named like a column, if there is one.
-func (d *draft) affinityByField(p *piece, c tableColumn) affinity {
-	i := slices.IndexFunc(d.fields, func(f *piece) bool { return f.origin == ofFields && len(f.values) > 0 && fold(f.name) == fold(c.Name) })
-	switch {
-	case i < 0:
-		return possible
-	case slices.Contains(p.values, d.fields[i].values[0]):
-		return likely
-	}
-	return unlikely
+	return possible
 }
 
 // respellDays keeps the digits of 20260102 for a column of texts if its rows have them so.
@@ -451,7 +441,7 @@ func (d *draft) respellDays(ctx context.Context, key []column) []column {
 			key[i].comment = "the column gets 2006-01-02; with the type text, it gets 20060102"
 		}
 	}
-	if !slices.Equal(verbatim, key) && d.compare(ctx, verbatim, nil).found > 0 {
+	if !slices.Equal(verbatim, key) && d.compare(ctx, verbatim...).found > 0 {
 		return verbatim
 	}
 	return key

@@ -21,9 +21,10 @@ type layout struct {
 	path   string  // of an array in the JSON whose elements are the rows
 }
 
-// chooseLayout returns the draft of the first layout that fits the table, or of a later one that finds more rows.
+// chooseLayout returns the draft of the first layout that fits the table, or of a later one that finds more rows. If
+// none fits, it returns a refusal with the best start for statements.
 func (d *draft) chooseLayout(ctx context.Context) (*draft, error) {
-	var best *draft
+	var best, start *draft
 	var firstErr error
 	for _, l := range d.listLayouts() {
 		trial := d.clone()
@@ -33,18 +34,26 @@ func (d *draft) chooseLayout(ctx context.Context) (*draft, error) {
 		switch {
 		case err == nil && (best == nil || trial.outranks(best)):
 			best = trial
-		case errors.As(err, &cause) && cause.isChoice && best == nil:
-			return nil, err
+		case errors.As(err, &cause) && cause.isChoice && best == nil && !trial.lacksColumn:
+			return trial, err
 		case firstErr == nil:
 			firstErr = err
 		case cause != nil && errors.As(firstErr, &first):
 			first.offers = append(first.offers, cause.offers...)
 		}
+		if trial.needsSQL && (start == nil || (trial.isJSON || !start.isJSON) && trial.countUsed() > start.countUsed()) {
+			start = trial
+		}
 	}
 	if best == nil {
-		return nil, firstErr
+		return start, firstErr
 	}
 	return best, nil
+}
+
+// countUsed returns how many parts and fields have a column.
+func (d *draft) countUsed() int {
+	return len(slices.DeleteFunc(slices.Concat(d.key, d.columns), func(c column) bool { return c.from == nil }))
 }
 
 // fill gives the draft its pieces and columns.
@@ -69,16 +78,8 @@ func (d *draft) outranks(earlier *draft) bool {
 	case d.values.Pattern != nil && earlier.values.Pattern == nil && d.names == earlier.names:
 		hasNumber := slices.ContainsFunc(d.columns, func(c column) bool { return c.from != nil && c.from.origin == ofValue && c.typ.Kind != value.Text })
 		return hasNumber && d.Column == ""
-	case (d.stored.found > 0) != (earlier.stored.found > 0):
-		return d.stored.found > 0
 	}
-	return earlier.cutsText() && !d.cutsText()
-}
-
-// cutsText reports whether a text column would get only the digits of a name such as sku_12.
-func (d *draft) cutsText() bool {
-	return d.table != nil && d.names.countParts() == 1 && strings.Join(d.names.Literals, "") != "" &&
-		slices.ContainsFunc(d.key, func(c column) bool { return c.from != nil && c.from.origin == ofName && c.typ.Kind == value.Text })
+	return d.stored.found > 0 && earlier.stored.found == 0
 }
 
 // listLayouts returns the ways to read the sample, the most likely first. A new table takes the first.
@@ -236,8 +237,9 @@ func (d *draft) splitKeys() []*draft {
 	for i := range d.keys.Parts {
 		byValue := make(map[string][]Key)
 		for _, k := range d.chosen {
-			parts, _ := d.keys.Match(k.Name)
-			byValue[parts[i]] = append(byValue[parts[i]], k)
+			if parts, fits := d.keys.Match(k.Name); fits { // an offer can have a narrower pattern than the sample
+				byValue[parts[i]] = append(byValue[parts[i]], k)
+			}
 		}
 		var shares []*draft
 		var others []string
@@ -279,7 +281,7 @@ func (d *draft) splitNames() []*draft {
 			continue
 		}
 		share := d.clone()
-		share.each, share.isShare = patternAround(strings.Split(form, wildcard), false), true
+		share.each = patternAround(strings.Split(form, wildcard), false)
 		shares, taken = append(shares, share), append(taken, found[0].Name)
 	}
 	if len(shares) < 2 {

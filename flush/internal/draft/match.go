@@ -1,6 +1,7 @@
 package draft
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"strings"
@@ -10,32 +11,38 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
-// matchColumns gives the parts and fields columns of an existing table, and compares the sample with its rows.
+// matchColumns gives the parts and fields columns of an existing table, and compares the sample with its rows. With a
+// refusal, it leaves the draft as a start for statements.
 func (d *draft) matchColumns(ctx context.Context) error {
-	if err := d.findKey(ctx); err != nil {
-		return err
-	}
+	keyErr := d.findKey(ctx)
+	d.lacksKey = keyErr != nil
 	d.matchParts()
-	var err error
+	var valueErr error
 	switch {
 	case d.values.Pattern != nil:
-		err = d.matchValueParts()
+		valueErr = d.matchValueParts()
 	case d.hasOneValue():
-		err = d.matchValue()
+		valueErr = d.matchValue()
 	case d.source != rows.Set || d.isJSON:
-		err = d.matchFields()
+		valueErr = d.matchFields()
 	}
+	if valueErr == nil && d.As == Increments && !d.hasSiblings && !slices.ContainsFunc(d.columns, func(c column) bool { return c.hasAmounts() }) {
+		valueErr = refuse("no column of the table %s gets a number of %s that could be added", show(d.TableName), show(d.chosen[0].Name))
+	}
+	d.lacksColumn = valueErr != nil
+	d.stored = d.compareWith(ctx, d.TableName, d.key, d.columns)
+	err := cmp.Or(keyErr, d.checkParts(ctx), valueErr)
 	if err != nil {
-		return err
+		d.needsSQL = true
+		d.leaveBlank("%s", err)
 	}
-	d.stored = d.compare(ctx, d.key, d.columns)
-	return nil
+	return err
 }
 
 // freeColumns returns those that a mapping can write, and that have no value yet.
 func (d *draft) freeColumns() tableColumns {
 	return d.allColumns().filter(func(c tableColumn) bool {
-		isKey := hasColumn(d.key, c.Name) || slices.Contains(d.table.Primary, c.Name) && (len(d.key) > 0 && !c.IsRequired || d.isAutomatic(c.Name) || d.isNumbered(c.Name))
+		isKey := hasColumn(d.key, c.Name) || slices.Contains(d.table.Primary, c.Name) && (len(d.key) > 0 && !c.IsRequired || d.isAutomatic(c.Name) || d.isNumbered(column{name: c.Name}))
 		return !c.IsComputed && c.Name != dialect.VersionColumn && dialect.CheckName("column", c.Name) == nil && !isKey && !hasColumn(d.columns, c.Name)
 	})
 }
@@ -67,10 +74,10 @@ const guessed = "check this: only the type fits"
 // matchParts gives columns to the parts of names that do not find the row.
 func (d *draft) matchParts() {
 	for _, p := range d.parts {
-		if d.isUsed(p) || p.origin == ofValue || d.As == Increments {
+		if d.isUsed(p) || p.origin == ofValue || d.As == Increments && !d.lacksKey {
 			continue
 		}
-		if !d.assign(p, d.freeColumns().filter(func(c tableColumn) bool { return d.affinityOf(p, c) >= likely }), "") && len(d.key) == 0 {
+		if !d.assign(p, d.freeColumns().filter(func(c tableColumn) bool { return d.affinityOf(p, c) >= likely && !d.isOwnID(c.Name) }), "") && d.appends() {
 			d.assign(p, d.freeColumns().filter(func(c tableColumn) bool { return ownerOf(c.Name) != "" && !d.isNamedByField(c) }), guessed)
 		}
 	}
@@ -90,9 +97,6 @@ func (d *draft) matchValue() error {
 	}
 	free := d.freeColumns()
 	choices := d.columnsForValue(from, free)
-	if err := from.refuseSerialized(choices); err != nil {
-		return err
-	}
 	if d.assign(from, choices, "") {
 		return nil
 	}
@@ -101,7 +105,9 @@ func (d *draft) matchValue() error {
 		return d.checkOnlyPresence(from)
 	}
 	cause := refuse("can't tell which column of the table %s gets the %s of %s, such as %s", show(d.TableName), from.name, show(d.chosen[0].Name), show(from.values[0]))
-	switch {
+	switch serialized := value.RefuseSerialized(from.values[0]); {
+	case serialized != nil:
+		return refuse("the value %w", serialized)
 	case len(choices) == 1:
 		t, _ := d.typeFor(from, choices[0], false)
 		cause = refuse("the column %s is of the type %s, which can't take values such as %s", show(choices[0].Name), show(choices[0].Declared), show(from.misfits(t, false)[0]))
@@ -111,9 +117,8 @@ func (d *draft) matchValue() error {
 	if natural := suitable.filter(from.suits); len(natural) > 0 {
 		suitable = natural
 	}
-	cause.mayLackColumn = d.Column == "" && len(choices) == 0
 	for _, c := range suitable {
-		cause.offering(d.Options, "if "+show(c.Name)+" is meant for it", func(o *Options) { o.Column = c.Name })
+		cause.offering(d.Options, show(c.Name)+" gets "+show(from.values[0])+" of "+show(d.entries[0].describe()), func(o *Options) { o.Column = c.Name })
 	}
 	return cause
 }
@@ -121,7 +126,7 @@ func (d *draft) matchValue() error {
 // checkOnlyPresence refuses to leave out a value that may say that there is no row, as 0 does for a like.
 func (d *draft) checkOnlyPresence(from *piece) error {
 	if slices.ContainsFunc(from.values, func(v string) bool { return slices.Contains([]string{"0", "-1", "false"}, strings.ToLower(v)) }) {
-		return refuse("%s has values such as 0, and the table %s has no column for them; if they mean that a row has to go, write a mapping with your own sql",
+		return refuse("%s has values such as 0, and the table %s has no column for them; if they mean that a row has to go, a statement has to delete it",
 			show(d.chosen[0].Name), show(d.TableName))
 	}
 	d.note("The table has no column for the %s, so each entry makes a row, whatever its %[1]s is.", from.name)
@@ -162,7 +167,7 @@ func (d *draft) isMeantFor(from *piece, c tableColumn) bool {
 		return true
 	case fold(c.Name) == "hits" && !isCount(subject), len(subject) > 0 && len(vocabulary(named).without(subject)) == 0:
 		return true
-	case len(d.key) == 0 && c.IsRequired:
+	case d.appends() && c.IsRequired:
 		return true
 	}
 	return !slices.ContainsFunc(d.freeColumns(), func(other tableColumn) bool { return other != c && !d.isClock(other) && !isMilestone(other) })
@@ -183,12 +188,12 @@ func (d *draft) columnsForType(from *piece, free tableColumns) tableColumns {
 			return narrower
 		}
 	}
-	if required := suitable.filter(func(c tableColumn) bool { return c.IsRequired }); len(required) == 1 && len(d.key) == 0 {
+	if required := suitable.filter(func(c tableColumn) bool { return c.IsRequired }); len(required) == 1 && d.appends() {
 		return required
 	}
 	if len(suitable) == 0 && from.inferType(false).Kind == value.Int64 {
 		return d.keepFitting(from, free).filter(func(c tableColumn) bool {
-			return c.Type.Kind == value.Bool || len(d.key) == 0 && ownerOf(c.Name) != ""
+			return c.Type.Kind == value.Bool || d.appends() && ownerOf(c.Name) != ""
 		})
 	}
 	return suitable
@@ -246,21 +251,22 @@ func (d *draft) matchFields() error {
 	}
 	d.matchLongerNames()
 	d.matchByType()
+	d.askForTime()
 	d.matchWhole()
-	var others []string
-	for _, f := range d.listSpareFields() {
-		others = append(others, f.name)
-	}
-	others = others[:min(len(others), maxFields)]
+	others := d.nameSpareFields()
 	hasOnlyKey := slices.ContainsFunc(d.key, func(c column) bool { return c.from != nil && c.from.origin == ofFields }) && (len(others) == 0 || len(d.key) > 1)
 	if len(d.columns) == 0 && !d.countsEntries() && !hasOnlyKey {
 		return refuse("no field of %s has the name and the type of a column of the table %s; the fields are %s, and the columns %s",
 			show(d.chosen[0].Name), show(d.TableName), showAll(others), showAll(d.freeColumns().names()))
 	}
-	if len(others) > 0 {
-		d.note("These fields get no column: %s. To write one, add COLUMN: {type: text, field: FIELD} to columns.", showAll(others))
-	}
 	return nil
+}
+
+func (d *draft) nameSpareFields() (names []string) {
+	for _, f := range d.listSpareFields() {
+		names = append(names, f.name)
+	}
+	return names[:min(len(names), maxFields)]
 }
 
 // listSpareFields returns the fields of which no column takes anything.
@@ -318,8 +324,7 @@ func takesElement(c tableColumn, element *piece) bool {
 	return c.Type.Kind == value.Text && slices.Contains(stems("entry stream message msg redis"), ownerOf(c.Name))
 }
 
-// matchByType pairs what is left where there is only one way: the time of an entry, its amount, and a column that each
-// new row needs.
+// matchByType pairs what is left where there is only one way: the time of an entry, and its amount.
 func (d *draft) matchByType() {
 	only := func(keep func(f *piece) bool) *piece {
 		if left := slices.DeleteFunc(d.listSpareFields(), func(f *piece) bool {
@@ -340,13 +345,20 @@ func (d *draft) matchByType() {
 	if f := only(func(f *piece) bool { return len(amounts.without(fillers.without(stems(f.name)))) == 0 }); f != nil && len(d.columns) == 0 {
 		d.assign(f, d.columnsForValue(f, d.freeColumns().filter(isPlainNumber)), guessed)
 	}
-	if d.As != Queue || len(d.columns) == 0 {
-		return
-	}
-	for _, c := range d.freeColumns().filter(func(c tableColumn) bool { return c.IsRequired && !isTime(c) }) {
-		if f := only(func(f *piece) bool { return f.suits(c) }); f != nil {
-			d.assign(f, tableColumns{c}, guessed)
-		}
+}
+
+// askForTime leaves a column blank that would get the time of the flush, although the entries of a queue have their own.
+func (d *draft) askForTime() {
+	times := slices.DeleteFunc(d.listSpareFields(), func(f *piece) bool { return !f.areTimes() })
+	clocks := d.freeColumns().filter(func(c tableColumn) bool {
+		return isTime(c) && (c.IsRequired || c.HasDefault || d.isClock(c)) && !changes.hasAny(stems(c.Name))
+	})
+	hasTime := slices.ContainsFunc(slices.Concat(d.key, d.columns), func(c column) bool { return c.isMoment() })
+	if d.As == Queue && len(times) > 0 && len(clocks) > 0 && !hasTime {
+		t, _ := d.typeFor(times[0], clocks[0], false)
+		d.columns = append(d.columns, column{name: clocks[0].Name, typ: t, from: times[0], merge: blank})
+		d.leaveBlank("can't tell whether the column %s gets the time of the entry: if so, write {type: %s, field: %s}, or in a statement :%s; the clock is {type: timestamp, constant: now}",
+			show(clocks[0].Name), scalar(t.String()), scalar(times[0].name), parameterName(times[0].name))
 	}
 }
 

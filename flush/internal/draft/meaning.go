@@ -20,14 +20,12 @@ const (
 
 // applyMeaning decides how the columns are written.
 func (d *draft) applyMeaning(ctx context.Context) error {
-	if lowering := d.stored.lowering(""); lowering != nil && d.As == "" {
-		cause := refuse("%s\ninit prints no file until you say what these numbers are", lowering).offeringMeanings(d.Options, Increments, Totals, Copy)
+	if i := slices.IndexFunc(d.columns, func(c column) bool { return d.stored.lowering(c.name) != nil }); i >= 0 && d.As == "" {
+		cause := refuse("%s\ninit prints no file until you say what these numbers are", d.stored.lowering(d.columns[i].name))
 		cause.isChoice = true
-		return cause
+		return cause.offeringMeanings(d.Options, Increments, Totals, Copy)
 	}
-	if err := d.chooseMerges(); err != nil {
-		return err
-	}
+	d.chooseMerges()
 	if err := d.chooseGroup(ctx); err != nil {
 		return err
 	}
@@ -35,13 +33,12 @@ func (d *draft) applyMeaning(ctx context.Context) error {
 	if d.table == nil {
 		return d.chooseWriteForNewTable()
 	}
-	if err := d.chooseWrite(ctx); err != nil {
-		return err
-	}
+	d.needsSQL = d.needsSQL || d.needsStatements()
+	d.chooseWrite(ctx)
 	d.chooseDeletes(ctx)
 	d.nameParts(d.namesInExistingTable)
 	d.addUnseenFields()
-	d.noteLeftovers()
+	d.noteLeftovers(ctx)
 	return nil
 }
 
@@ -51,11 +48,11 @@ func (c *column) isMoment() bool {
 }
 
 // chooseMerges says for each column how a value and the stored one become one.
-func (d *draft) chooseMerges() error {
+func (d *draft) chooseMerges() {
 	for i := range d.columns {
 		c := &d.columns[i]
 		switch isCounting := d.As == Increments || d.As == Totals; {
-		case len(d.key) == 0:
+		case d.appends(), c.isBlank():
 		case d.As == Queue:
 			d.chooseMergeInQueue(c)
 		case d.As == Increments && d.isCounter(c):
@@ -73,15 +70,21 @@ func (d *draft) chooseMerges() error {
 		case d.As == Totals && c.hasAmounts() && c.mergeByNames() == mergeMax:
 			c.merge = mergeMax
 		}
-		if c.merge == "" && c.typ.Kind.IsNumber() && len(d.key) > 0 && (d.takes() || d.As != Totals && d.stored.lowering(c.name) != nil) {
+		if c.merge == "" && c.typ.Kind.IsNumber() && len(d.key) > 0 && d.takes() {
 			c.merge = mergeReplace
 		}
-		d.noteEvidence(c)
+		d.checkNumbers(c)
 	}
-	if d.As == Increments && !d.adds() && !d.hasSiblings {
-		return d.refuseWithoutCounter()
-	}
-	return nil
+}
+
+// appends reports whether each entry becomes a new row.
+func (d *draft) appends() bool { return len(d.key) == 0 && !d.lacksKey }
+
+// needsStatements reports whether a column gets dates in a form that a mapping with table refuses.
+func (d *draft) needsStatements() bool {
+	return slices.ContainsFunc(slices.Concat(d.key, d.columns), func(c column) bool {
+		return c.getsDay() || c.from != nil && c.from.isCalendar() && d.spellsExactly(c.from) && len(c.from.misfits(c.typ, true)) > 0
+	})
 }
 
 // canFall reports whether the name or the sample shows that a total does not only grow.
@@ -110,72 +113,89 @@ func (d *draft) chooseWriteForNewTable() error {
 }
 
 // chooseWrite lets the mapping make rows if it can, and if the sample or the table shows that some will be missing.
-func (d *draft) chooseWrite(ctx context.Context) error {
+func (d *draft) chooseWrite(ctx context.Context) {
 	filled, lacking := d.fillNewRows()
-	obstacle := d.findObstacleToMirror(ctx)
-	needsRows := len(d.key) == 0 || len(d.columns) == 0
+	reason := d.explainUpdate(ctx, lacking)
+	d.write = upsert
 	switch {
-	case len(lacking) > 0 && needsRows:
-		return refuse("each new row of the table %s needs %s, for which %s has no value: in a file, give such a column a field or a constant",
-			show(d.TableName), showAll(lacking), show(d.chosen[0].Name))
-	case len(d.key) == 0:
+	case d.appends():
 		d.write = insert
-	case len(lacking) > 0:
-		d.write = update
-		d.noteMissingRows("The flush can't make them, because it has no value for " + showAll(lacking) + ".")
-	case obstacle != nil && !needsRows:
-		d.write = update
-		d.noteMissingRows("The flush can't make them, because " + text.Line(obstacle.Error()) + ".")
-	case !needsRows && d.As == Queue && len(d.key) == 1 && d.isNumbered(d.key[0].name):
-		d.write = update
-		d.noteMissingRows("The flush does not make them, because the database numbers the rows.")
-	case !needsRows && d.stored.missing > 0 && d.listLackingSubstance() != nil:
-		d.write = update
-		d.noteMissingRows("They may be deleted, and a new row would have no " + showAll(d.listLackingSubstance()) + "; write: upsert makes them nevertheless.")
-	case needsRows || d.stored.missing > 0 || d.belongsToKeys():
-		d.write = upsert
-	default:
+	case d.lacksKey && len(lacking) == 0 && len(filled) == 0 && !slices.ContainsFunc(d.parts, d.isUsed): // nothing else would identify a new row
+		lacking = d.allColumns().filter(func(c tableColumn) bool {
+			return !hasColumn(d.columns, c.Name) && (d.isOwnID(c.Name) || len(d.table.Primary) == 0)
+		}).names()
+	case d.needsSQL, len(d.columns) == 0: // a statement can't park a value that has no row
+		d.lacksColumn = d.lacksColumn || len(d.columns) == 0 && len(lacking) > 0 && len(d.key) == 1
+	case reason == "" && (d.stored.missing > 0 || d.belongsToKeys()):
+	case reason == "":
 		d.write = update
 		if len(filled) == 0 {
 			d.note("Each id in the sample has a row. To let the flush make the rows of new ids, set write: upsert before the first run.")
 		}
+	case d.stored.missing > d.stored.found, d.takes() && len(d.key) > 1 && d.stored.missing > 0:
+		d.needsSQL = true
+		lacking = slices.Concat(lacking, d.listLackingSubstance())
+	default:
+		d.write = update
+		d.note("The flush makes no rows, because %s. %d of %d ids in the sample have none. Such values are parked until the application has made the rows; no_row: drop forgets them instead.",
+			reason, d.stored.missing, d.stored.missing+d.stored.found)
 	}
 	if d.As == Queue && d.stored.found > 0 && len(d.columns) > 0 {
 		d.note("%d entries of the sample have the key of an existing row, and change that row.", d.stored.found)
 	}
-	if d.write == update {
-		return nil
+	if d.write != update {
+		d.completeNewRows(filled, distinct(lacking))
 	}
-	d.columns = append(d.columns, filled...)
+}
+
+// explainUpdate says why the mapping should make no rows, or returns "".
+func (d *draft) explainUpdate(ctx context.Context, lacking []string) string {
+	switch obstacle := d.findObstacleToMirror(ctx); {
+	case len(lacking) > 0:
+		return "it has no value for " + showAll(lacking)
+	case obstacle != nil:
+		return text.Line(obstacle.Error())
+	case d.As == Queue && d.isNumbered(d.key...):
+		return "the database numbers the rows"
+	case d.stored.missing > 0 && d.listLackingSubstance() != nil:
+		return "a missing row may be deleted, and a new one would have no " + showAll(d.listLackingSubstance())
+	}
+	return ""
+}
+
+// completeNewRows adds the columns that only a new row needs, and leaves blank those that only the user can fill.
+func (d *draft) completeNewRows(filled []column, lacking []string) {
+	for _, name := range lacking {
+		filled = append(filled, column{name: name, expression: blankFor(name), merge: mergeFirst})
+	}
+	for _, c := range filled {
+		d.columns = append(d.columns, c)
+		d.needsSQL = d.needsSQL || c.expression != ""
+		if c.expression == blankFor(c.name) {
+			d.leaveBlank("a new row of the table %s needs %s, for which init has no value", show(d.TableName), show(c.name))
+		}
+	}
 	for i := range d.columns {
 		c := &d.columns[i]
 		if c.merge == mergeAdd && c.from != nil && c.from.origin == ofFields && d.allColumns().named(c.name)[0].IsRequired {
 			c.fallback = "0"
 		}
-		if d.write == insert {
+		if d.write == insert && !c.isBlank() {
 			c.merge = ""
 		}
 	}
-	return nil
 }
 
 // listLackingSubstance returns the columns, such as title, that would stay empty in a new row of a table whose rows the
 // application makes. It returns nil if the keys seem to be the source of the rows: they have texts, and no row yet.
 func (d *draft) listLackingSubstance() []string {
 	hasText := slices.ContainsFunc(d.columns, func(c column) bool { return c.typ.Kind == value.Text || c.typ.Kind == value.JSON })
-	if len(d.key) != 1 || !d.isNumbered(d.key[0].name) && fold(d.key[0].name) != "id" || hasText && d.stored.found == 0 {
+	if len(d.key) != 1 || !d.isNumbered(d.key...) && fold(d.key[0].name) != "id" || hasText && d.stored.found == 0 {
 		return nil
 	}
 	return d.freeColumns().filter(func(c tableColumn) bool {
 		return !c.HasDefault && !isTime(c) && !isPlainNumber(c) && c.Type.Kind != value.Bool
 	}).names()
-}
-
-func (d *draft) noteMissingRows(why string) {
-	if d.stored.missing > 0 {
-		d.note("%d of %d ids in the sample have no row. %s Their values are parked until the application has made the rows; no_row: drop forgets them instead.",
-			d.stored.missing, d.stored.missing+d.stored.found, why)
-	}
 }
 
 // fillNewRows returns the columns that the worker can fill in a new row, and the names of those that only the
@@ -184,15 +204,24 @@ func (d *draft) fillNewRows() (filled []column, lacking []string) {
 	for _, c := range d.allColumns() {
 		named := stems(c.Name)
 		switch {
-		case hasColumn(d.key, c.Name) || hasColumn(d.columns, c.Name) || c.IsComputed || c.HasDefault:
+		case hasColumn(d.key, c.Name) || hasColumn(d.columns, c.Name) || c.IsComputed:
+		case d.lacksKey && !d.isOwnID(c.Name) && (ownerOf(c.Name) != "" || isDay(c) || d.isInIndex(c)):
+			lacking = append(lacking, c.Name)
+		case c.HasDefault || d.isNumbered(column{name: c.Name}):
+		case d.isOwnID(c.Name) && c.Type.Kind == value.UUID:
+			filled = append(filled, column{name: c.Name, expression: cmp.Or(d.db.Tables.NewUUID(), blankFor(c.Name)), merge: mergeFirst})
+		case d.isOwnID(c.Name):
+			filled = append(filled, column{name: c.Name, expression: blankFor(c.Name), merge: mergeFirst})
 		case isTime(c) && (c.IsRequired || d.isClock(c)) && changes.hasAny(named):
 			filled = append(filled, column{name: c.Name, typ: value.Type{Kind: value.Timestamp}, fallback: "now"})
 		case isTime(c) && (c.IsRequired && !vocabulary(stems("expires ends due starts birth")).hasAny(named) || d.isClock(c)):
 			filled = append(filled, column{name: c.Name, typ: value.Type{Kind: value.Timestamp}, fallback: "now", merge: mergeFirst})
+		case d.lacksColumn && d.appends():
+			lacking = append(lacking, c.Name)
 		case !c.IsRequired:
 		case isDay(c) && d.As == Queue:
 			filled = append(filled, column{name: c.Name, typ: value.Type{Kind: value.Date}, fallback: "now", merge: mergeFirst})
-		case c.Type.Kind == value.Int64 && isPlainNumber(c) && len(d.key) > 0 && !slices.Contains(named, "pric") && (isCount(named) || fillers.hasAny(named)):
+		case c.Type.Kind == value.Int64 && isPlainNumber(c) && !d.appends() && !slices.Contains(named, "pric") && (isCount(named) || fillers.hasAny(named)):
 			filled = append(filled, column{name: c.Name, typ: c.Type, constant: "0", merge: mergeFirst, comment: "only for a new row"})
 		default:
 			lacking = append(lacking, c.Name)
@@ -207,7 +236,9 @@ func (d *draft) belongsToKeys() bool {
 	if len(d.key) > 1 || d.key[0].typ.Kind == value.Date || d.As == Queue {
 		return true
 	}
-	hasOtherData := slices.ContainsFunc(d.freeColumns(), func(c tableColumn) bool { return !d.isClock(c) && !isPlainNumber(c) })
+	hasOtherData := slices.ContainsFunc(d.freeColumns(), func(c tableColumn) bool {
+		return !d.isClock(c) && !isPlainNumber(c) && !(d.takes() && d.isOwnID(c.Name))
+	})
 	return !hasOtherData && (fold(d.key[0].name) != "id" || d.As == Copy)
 }
 
@@ -224,23 +255,22 @@ func (d *draft) namesInExistingTable(p *piece) []string {
 	return nil
 }
 
-// noteLeftovers says which values and columns the mapping does not write.
-func (d *draft) noteLeftovers() {
-	for _, c := range slices.Concat(d.key, d.columns) {
-		if c.from == nil {
-			continue
-		}
-		if misfits := c.from.misfits(c.typ, false); len(misfits) > 0 {
-			d.note("The column %s can't take %d of %d values in the sample, such as %s. They will not be written.", show(c.name), len(misfits), len(c.from.values), show(misfits[0]))
+// noteLeftovers says which fields and columns the mapping does not write, and what the others may change.
+func (d *draft) noteLeftovers(ctx context.Context) {
+	if d.needsSQL || d.gaps != nil { // migrate can't read a blank, nor tell where a statement writes
+		typed := slices.DeleteFunc(slices.Concat(d.key, d.columns), func(c column) bool { return c.typ.Kind == 0 })
+		losses, _ := d.db.Tables.Losses(ctx, d.db.Pool, tableOf(d.TableName, nil, typed))
+		for _, loss := range losses {
+			d.note("WARNING: %s.", text.Line(loss))
 		}
 	}
-	if rest := d.freeColumns(); len(rest) > 0 && d.write == update {
-		d.note("These columns stay as they are: %s.", showAll(rest.names()))
-	} else if len(rest) > 0 {
-		d.note("These columns get no value: %s.", showAll(rest.names()))
+	if spare := d.nameSpareFields(); spare != nil && !d.losesFields() {
+		d.note("These fields stay in Redis, and get no column: %s. To write one, name it as the field of a column or value.", showAll(spare))
+	} else if spare != nil && d.gaps != nil { // the plan names those of a file that is ready
+		d.note("These fields are lost unless a column or statement gets them, because take removes them from Redis: %s.", showAll(spare))
 	}
-	if d.stored.err != nil {
-		d.note("init could not compare the sample with the rows, so read the output of flush plan before the first run: %s.", strconv.Quote(d.stored.err.Error()))
+	if rest := d.freeColumns(); len(rest) > 0 {
+		d.note("These columns get no value, and stay as they are: %s.", showAll(rest.names()))
 	}
 }
 

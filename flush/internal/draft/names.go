@@ -77,7 +77,7 @@ func (d *draft) nameParts(wishes func(part *piece) []string) {
 		taken = append(taken, "id")
 	}
 	for _, p := range slices.Concat(d.parts, d.fields) {
-		if p.isNamed || p.origin > ofValue && (d.table == nil || d.isUsed(p)) {
+		if p.isNamed || p.origin > ofValue && (d.table == nil || d.needsSQL || d.isUsed(p)) {
 			taken = append(taken, p.name)
 		}
 	}

@@ -1,6 +1,7 @@
 package draft
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 
@@ -81,28 +82,22 @@ func (d *draft) adds() bool {
 	return slices.ContainsFunc(d.columns, func(c column) bool { return c.merge == mergeAdd })
 }
 
-// refuseWithoutCounter says why increments have nothing to add.
-func (d *draft) refuseWithoutCounter() error {
-	why := ""
-	if i := slices.IndexFunc(d.columns, func(c column) bool { return c.hasAmounts() }); i >= 0 {
-		why = "; " + show(d.columns[i].name) + " is not named like a counter. If it is one, give it merge: add in the file of --as queue"
-	}
-	return refuse("no column gets a number of %s that could be added%s", show(d.chosen[0].Name), why).offeringMeanings(d.Options, Queue, Copy)
-}
-
 // keepCounters leaves out the mappings of increments that keep their keys but have no counter, because keep_keys allows
-// only counters.
+// only counters. If no column is named like one, it leaves the merges blank.
 func keepCounters(drafts []*draft) ([]*draft, error) {
-	if !slices.ContainsFunc(drafts, (*draft).adds) {
-		return nil, drafts[0].refuseWithoutCounter()
-	}
-	isLeftOut := func(d *draft) bool { return d.keepsKeys() && !d.adds() }
-	kept := slices.DeleteFunc(slices.Clone(drafts), isLeftOut)
-	for _, d := range drafts {
-		if isLeftOut(d) {
-			kept[0].note("Keys such as %s get no mapping: they are not named like counters, and keep_keys allows only counters. To copy them, add a mapping without take.",
-				show(d.chosen[0].Name))
+	isIdle := func(d *draft) bool { return !d.adds() && !slices.ContainsFunc(d.columns, column.isBlank) }
+	if !slices.ContainsFunc(drafts, func(d *draft) bool { return !isIdle(d) }) {
+		first := drafts[0]
+		i := slices.IndexFunc(first.columns, func(c column) bool { return c.hasAmounts() })
+		if i < 0 {
+			return nil, refuse("%s has no number that could be added", show(first.chosen[0].Name))
 		}
+		first.columns[i].merge = blank
+		first.leaveBlank("no column is named like a counter: give each one that counts merge: add, and the others merge: replace")
+	}
+	kept := slices.DeleteFunc(slices.Clone(drafts), func(d *draft) bool { return d.keepsKeys() && isIdle(d) })
+	if len(kept) < len(drafts) {
+		kept[0].note("Keys that are not named like counters get no mapping, because keep_keys allows only counters. To copy them, add a mapping without take.")
 	}
 	return kept, nil
 }
@@ -119,57 +114,44 @@ func (d *draft) chooseMergeInQueue(c *column) {
 		c.merge, c.comment = mergeAdd, why+"; write merge: replace if the last entry is right"
 		return
 	}
-	d.warn("An entry with the key of an existing row replaces its %s. If entries are amounts that add up, give that column merge: add. Otherwise the earlier amounts are lost.",
-		show(c.name))
+	if isNewRow := len(d.key) == 1 && d.isOwnID(d.key[0].name) && d.stored.found == 0; !isNewRow {
+		c.merge = blank
+		d.leaveBlank("can't tell whether an entry adds to the %s of its row: write merge: add for amounts that add up, or else merge: replace", show(c.name))
+	}
 }
 
 // explainAdding returns the evidence that the numbers of a queue for a column add up, or "".
 func (d *draft) explainAdding(c *column) string {
 	named, said := slices.Concat(stems(c.name), stems(c.from.name)), slices.Concat(d.keyWords(), d.tableWords())
-	owner := ownerOf(d.key[0].name)
-	isOwnID := len(d.key) == 1 && (owner == "" && d.key[0].typ.Kind != value.Date || owner == lastOf(d.tableWords())) // its entries are versions of one row
+	isOwnID := len(d.key) == 1 && d.key[0].typ.Kind != value.Date && slices.Contains([]string{"", lastOf(d.tableWords())}, ownerOf(d.key[0].name)) // its entries are versions of one row
 	isPeriod := func(k column) bool { return k.typ.Kind == value.Date || periods.hasAny(stems(k.name)) }
 	switch {
 	case deltas.hasAny(named):
 		return "it is named like a change"
-	case !quantities.hasAny(named) && !risingCounts.hasAny(named), snapshots.hasAny(slices.Concat(named, said)), d.stored.matches[c.name].isMost():
+	case !quantities.hasAny(named) && !risingCounts.hasAny(named), snapshots.hasAny(slices.Concat(named, said)), d.stored.numbers[c.name].AreMostEqual():
 		return ""
 	case slices.Contains(words(d.TableName), "state"): // its stem is that of stats
 		return ""
 	case slices.ContainsFunc(d.key, isPeriod), summaries.hasAny(d.tableWords()):
 		return "a row seems to be a total"
-	case !isOwnID && slices.ContainsFunc(d.listRows(d.key, nil), func(row sampleRow) bool { return row.isShared }):
+	case !isOwnID && !d.lacksKey && slices.ContainsFunc(d.listRows(d.key, nil), func(row sampleRow) bool { return row.isShared }):
 		return "entries of the sample share a row"
 	}
 	return ""
 }
 
-// noteEvidence says if the stored numbers of a column speak against the meaning that the user has given.
-func (d *draft) noteEvidence(c *column) {
-	switch lowering, same := d.stored.lowering(c.name), d.stored.matches[c.name]; {
-	case c.merge == mergeAdd && same.isMost():
-		d.warn("Redis has the same number as the column %s in %d of %d rows that were compared, such as %s. This file would double them. %s",
-			show(c.name), same.equal, same.compared, same.example, d.adviseAgainstDoubling())
-	case lowering == nil || c.merge == mergeAdd:
-	case c.merge == mergeMax:
-		d.note("With merge: max, the rows stay until Redis has counted past them. Without it, %s.", lowering)
-	case d.takes() || !d.isCounter(c): // --as increments would replace it too
+// checkNumbers leaves the merge of a column blank if its stored numbers contradict the meaning that the user has given.
+func (d *draft) checkNumbers(c *column) {
+	switch lowering := d.stored.lowering(c.name); {
+	case c.merge == mergeAdd && d.stored.numbers[c.name].AreMostEqual():
+		c.merge, c.comment = blank, "add, or replace if it is no counter"
+		d.leaveBlank("Redis has the same number as the column %s in most rows that were compared: adding may double them, so check what the application counts", show(c.name))
+	case lowering == nil || c.merge == mergeAdd || c.isBlank() || c.merge == mergeMax && !d.isCounter(c):
+	case d.takes() || !d.isCounter(c):
+		c.merge = cmp.Or(c.merge, mergeReplace)
 		d.note("As this file replaces them, %s.", lowering)
 	default:
-		d.warn("%s. If Redis counts only what the table lacks, run init with --as increments.", lowering)
+		c.merge, c.comment = blank, "replace if Redis is right, or max to keep the larger number"
+		d.leaveBlank("%s: check that Redis has whole numbers, and not only their latest changes", lowering)
 	}
-}
-
-// adviseAgainstDoubling offers --as totals only if no other number speaks against it.
-func (d *draft) adviseAgainstDoubling() string {
-	advice := "If that column is no counter, give it merge: replace."
-	if d.keepsKeys() {
-		advice = "If that column is no counter, give it merge: replace, and remove take and keep_keys."
-	}
-	if d.As != Increments || d.hasSiblings || d.stored.lowering("") != nil {
-		return advice
-	}
-	other := d.Options
-	other.As = Totals
-	return advice + " If all numbers in Redis are totals, run:\n" + other.commandLine()
 }

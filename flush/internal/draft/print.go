@@ -1,6 +1,7 @@
 package draft
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strconv"
@@ -9,10 +10,10 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
+	"github.com/lockkeeper/lockkeeper/internal/text"
 )
 
 const (
-	maxNotes      = 30
 	commentColumn = 36
 	lineWidth     = 110
 )
@@ -72,15 +73,20 @@ func (d *draft) print(p *page) {
 	} else if !d.keys.IsFixed() {
 		p.line("    follow: true", "the worker hears of changes from Redis")
 	}
-	p.line("    table: "+scalar(d.TableName), "")
-	d.printWrite(p)
-	d.printColumns(p, "key", d.key)
-	d.printColumns(p, "columns", d.columns)
-	if len(d.notes) > maxNotes {
-		d.notes = append(d.notes[:maxNotes], fmt.Sprintf("There are %d more such notes.", len(d.notes)-maxNotes))
+	if d.needsSQL {
+		p.line("    name: "+scalar(d.TableName+"-"+cmp.Or(snakeCase(strings.Join(d.spelledWords(), " ")), "sql")), "")
+		d.printStatements(p)
+	} else {
+		p.line("    table: "+scalar(d.TableName), "")
+		d.printWrite(p)
+		d.printColumns(p, "key", d.key)
+		d.printColumns(p, "columns", d.columns)
 	}
-	for _, text := range append(d.notes, d.advice()...) {
-		p.comment(text)
+	for _, gap := range d.gaps {
+		p.comment(blank + ": " + text.Line(gap) + ".")
+	}
+	for _, note := range append(d.notes, d.advice()...) {
+		p.comment(note)
 	}
 }
 
@@ -143,8 +149,8 @@ func (d *draft) printWrite(p *page) {
 	case upsert:
 		p.line("    write: upsert", fmt.Sprintf("missing rows are made: %d of %d in the sample", d.stored.missing, d.stored.missing+d.stored.found))
 	}
-	if d.deletes {
-		p.line("    missing: delete", "an entry that is removed or expires takes its row along")
+	if d.missing != "" {
+		p.line("    missing: "+d.missing, "with delete, an entry that is removed or expires takes its row along")
 	}
 	if d.table != nil && slices.ContainsFunc(d.columns, func(c column) bool { return c.from != nil && c.from.origin == ofFields }) {
 		p.line("    absent: keep", "a missing field leaves its column as it is")
@@ -157,11 +163,14 @@ func (d *draft) printColumns(p *page, heading string, columns []column) {
 	}
 	for _, c := range columns {
 		var more string
-		if c.from != nil && c.from.name != c.name && !(d.source == rows.String && c.from.origin == ofPayload) {
+		if c.from != nil && c.from.name != c.name && (d.needsSQL || d.source != rows.String || c.from.origin != ofPayload) {
 			more += ", field: " + scalar(c.from.name)
 		}
 		if c.from != nil && heading != "key" && c.typ.Kind != value.Text && c.typ.Kind != value.Bytes && slices.Contains(c.from.values, "") {
 			more += `, empty: "null"`
+		}
+		if heading == "columns" && d.write == insert && d.table != nil && c.from != nil && d.allColumns().named(c.name)[0].IsRequired {
+			more += ", required: true" // so that a plan knows what the database would refuse
 		}
 		for _, setting := range [][2]string{{"constant", c.constant}, {"default", c.fallback}, {"merge", c.merge}} {
 			if setting[1] != "" {
@@ -169,7 +178,9 @@ func (d *draft) printColumns(p *page, heading string, columns []column) {
 			}
 		}
 		settings := scalar(c.typ.String())
-		if more != "" {
+		if c.isBlank() && c.typ.Kind == value.Timestamp {
+			settings = blank
+		} else if more != "" {
 			settings = "{type: " + settings + more + "}"
 		}
 		p.line("      "+scalar(c.name)+": "+settings, c.comment)

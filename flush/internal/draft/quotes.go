@@ -22,16 +22,15 @@ var (
 // names or most values.
 func (d *draft) removeQuotes() {
 	d.isQuoted = areQuoted(d.listTexts(0)) || areQuoted(d.listTexts(1))
-	asText, asJSON := newUnwrapper(value.Text), newUnwrapper(value.JSON)
 	d.chosen = slices.Clone(d.chosen)
 	for i := range d.chosen {
 		pairs := slices.Clone(d.chosen[i].Pairs)
 		for n := range pairs {
 			if d.isQuoted {
-				pairs[n] = asText(pairs[n])
+				pairs[n] = rows.ReadQuoted(value.Text, pairs[n])
 			}
 			if strings.HasPrefix(pairs[n], "{") && !json.Valid([]byte(pairs[n])) { // such as Fastjson's {"n":1L}
-				pairs[n] = asJSON(pairs[n])
+				pairs[n] = rows.ReadQuoted(value.JSON, pairs[n])
 			}
 		}
 		d.chosen[i].Pairs = pairs
@@ -49,18 +48,4 @@ func areQuoted(texts []string) bool {
 		}
 	}
 	return balance > 0
-}
-
-// newUnwrapper returns a function that reads a text as a column of a mapping with quoted: true does. NULL becomes "".
-func newUnwrapper(kind value.Kind) func(string) string {
-	l := rows.Layout{Keys: &rows.Pattern{Literals: []string{""}}}
-	l.Shape, _ = rows.ShapeOf(rows.String)
-	mapper, _ := rows.NewMapper(l, nil, []rows.Column{{Name: "value", Type: value.Type{Kind: kind}, Quoting: rows.Quoted}})
-	return func(text string) string {
-		row := make([]any, 1)
-		if mapper.Row(&rows.Item{Kind: rows.String, Value: text}, nil, row) != nil {
-			return text
-		}
-		return value.Spell(row[0])
-	}
 }

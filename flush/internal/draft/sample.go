@@ -38,8 +38,6 @@ type Sample struct {
 	Stray       string           // a key that fits only if the parts take colons, or ""
 	Similar     route.SimilarKey // if no key fits
 	TimedOut    bool             // the search has not seen all of Redis
-
-	redis *reader // for further questions; nil if the sample is all that is known
 }
 
 // A Key is a key with some of its content.
@@ -60,8 +58,7 @@ func (redisError) Is(target error) bool { return target == lockkeeper.ErrUnavail
 
 // ReadSample reads some keys that fit the request.
 func ReadSample(ctx context.Context, conn lockkeeper.Conn, r *Request) (*Sample, error) {
-	redis := &reader{conn: conn}
-	s := &Sample{redis: redis}
+	redis, s := &reader{conn: conn}, &Sample{}
 	var err error
 	if r.keys.IsFixed() {
 		s.Keys, err = redis.readKeys(ctx, r.keys.Literals)
@@ -101,18 +98,6 @@ func (s *Sample) findKeys(ctx context.Context, redis *reader, p *rows.Pattern) (
 		return len(names) < maxKeys
 	})
 	return slices.Sorted(maps.Keys(names)), err
-}
-
-// hasKey reports whether Redis is known to have a key.
-func (s *Sample) hasKey(ctx context.Context, name string) bool {
-	if slices.ContainsFunc(s.Keys, func(k Key) bool { return k.Name == name }) {
-		return true
-	}
-	if s.redis == nil {
-		return false
-	}
-	keys, _ := s.redis.readKeys(ctx, []string{name})
-	return len(keys) > 0
 }
 
 // isOwnKey reports whether a key is Lockkeeper's. A flush with another prefix has its name in braces.

@@ -27,6 +27,8 @@ type entry struct {
 	outer            string   // the JSON around the array that has the value
 }
 
+func (e entry) describe() string { return strings.TrimSpace(e.key + " " + e.name) }
+
 // An origin says of what a piece is a piece.
 type origin int
 
@@ -46,11 +48,12 @@ type piece struct {
 	values  []string
 	entries []int    // the index of the entry of each value
 	before  []string // of a part: the words between the previous part and this one
+	prefix  string   // of a part: the text between the last colon and it
 	isNamed bool     // of a part: the user has chosen its name
 	isLast  bool     // of a part: no word follows it in its pattern
 	isText  bool     // of a path: JSON has it in quotes
 
-	types map[typeQuestion]typeAnswer // what typeFor has found
+	typings map[string]typing // what typeFor has found
 }
 
 func (p *piece) add(entry int, value string) {
@@ -71,7 +74,7 @@ func (d *draft) findPieces() error {
 	d.findEntries()
 	if len(d.entries) == 0 && d.names.Pattern != nil {
 		return refuse("no field or member of %s fits --each %s: one is %s", example, show(d.Each), show(strings.Join(d.chosen[0].Pairs[:min(1, len(d.chosen[0].Pairs))], ""))).
-			offering(d.Options, "let init find the pattern", func(o *Options) { o.Each = "" })
+			offering(d.Options, "", func(o *Options) { o.Each = "" })
 	}
 	d.addParts(d.keys, ofKey, func(e entry) string { return e.key })
 	d.addParts(d.names, ofName, func(e entry) string { return e.name })
@@ -82,7 +85,7 @@ func (d *draft) findPieces() error {
 	}
 	d.addFields()
 	switch {
-	case len(d.parts) == 0 && !d.takes() && d.path == "" && (d.source == rows.String || d.source == rows.JSON && d.table == nil):
+	case len(d.parts) == 0 && !d.takes() && d.table == nil && (d.source == rows.String || d.source == rows.JSON):
 		return refuse("%s is one string, and has no id that finds a row: write a * for the id in --keys", example)
 	case len(d.fields) == 0 && d.source != rows.Set && d.values.Pattern == nil:
 		return refuse("%s has no field that a column can take: let the application write some data first", example)
@@ -95,7 +98,6 @@ func (d *draft) findPieces() error {
 
 // findEntries cuts the keys into the entries of the layout. It leaves out names that do not fit their pattern.
 func (d *draft) findEntries() {
-	isNoted := d.isShare
 	for _, k := range d.chosen {
 		first := len(d.entries)
 		for pair := range slices.Chunk(k.Pairs, 2) {
@@ -113,10 +115,6 @@ func (d *draft) findEntries() {
 			case d.source == rows.List:
 				e.name = strconv.Itoa(len(d.entries) - first)
 			case d.names.Pattern != nil && !fits(d.names, e.name):
-				if !isNoted {
-					d.note("Names such as %s do not fit the pattern of each, and get no row.", show(e.name))
-				}
-				isNoted = true
 				continue
 			}
 			if len(d.entries)-first < max(maxEntries/len(d.chosen), 1) || d.source == rows.Stream {
@@ -140,6 +138,7 @@ func (d *draft) hasOneValue() bool {
 func (d *draft) addParts(p pattern, from origin, textOf func(entry) string) {
 	for i := range p.countParts() {
 		part := &piece{name: p.Parts[i], origin: from, isNamed: p.isNamed, before: words(p.Literals[i])}
+		part.prefix = p.Literals[i][strings.LastIndexByte(p.Literals[i], ':')+1:]
 		part.isLast = len(words(strings.Join(p.Literals[i+1:], " "))) == 0
 		for n, e := range d.entries {
 			if values, fits := p.Match(textOf(e)); fits {
@@ -193,18 +192,18 @@ func (d *draft) addFields() {
 		d.addField("value", ofPayload, valueOf)
 	}
 	fields := d.collectFields()
+	var leftOut []string
 	for _, name := range slices.Sorted(maps.Keys(fields)) {
 		isTaken := slices.ContainsFunc(slices.Concat(d.parts, d.fields), func(p *piece) bool { return p.name == name && (p.isNamed || p.origin > ofValue) })
-		switch {
-		case name == "" || len(name) > maxFieldBytes || !utf8.ValidString(name) || strings.Contains(name, unreachable):
-			d.note("The field %s is left out: a file can't name it.", show(strings.TrimSuffix(name, unreachable)))
-		case isTaken:
-			d.note("The field %s is left out: in a mapping, that name means the id of the key or entry.", show(name))
-		case len(d.fields) >= maxFields && d.table == nil:
-			d.note("The field %s is left out: there are too many.", show(name))
-		default:
+		isNameless := name == "" || len(name) > maxFieldBytes || !utf8.ValidString(name) || strings.Contains(name, unreachable)
+		if isTaken || isNameless || len(d.fields) >= maxFields && d.table == nil {
+			leftOut = append(leftOut, strings.TrimSuffix(name, unreachable))
+		} else {
 			d.fields = append(d.fields, fields[name])
 		}
+	}
+	if leftOut != nil {
+		d.note("This file can't name these fields, or has too many: %s. They are left out, and lost if take removes them.", showAll(leftOut[:min(len(leftOut), maxFields)]))
 	}
 }
 

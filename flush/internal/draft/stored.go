@@ -1,12 +1,12 @@
 package draft
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
 	"errors"
 	"fmt"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -67,41 +67,14 @@ func (db *Database) listTables(ctx context.Context) ([]string, error) {
 
 // A comparison is what the table has for the sample.
 type comparison struct {
-	found, missing int // distinct keys of rows
-	lowerings      []*value.Lowering
-	matches        map[string]match // by the names of the columns
-	err            error
+	found, missing int                        // distinct keys of rows
+	numbers        map[string]*value.Lowering // by the names of the columns
 }
 
-// A match counts the stored numbers of a column that Redis has too. If these are most of them, Redis has totals.
-type match struct {
-	compared, equal int
-	example         string
-}
-
-// count adds a row. Small numbers are left out, because they are often equal by chance.
-func (m match) count(name string, stored, sent any) match {
-	const smallest = 2
-	before, _ := strconv.ParseFloat(value.Spell(stored), 64)
-	after, _ := strconv.ParseFloat(value.Spell(sent), 64)
-	if before < smallest {
-		return m
-	}
-	m.compared++
-	if before == after {
-		m.equal, m.example = m.equal+1, value.Spell(stored)+" for "+show(name)
-	}
-	return m
-}
-
-func (m match) isMost() bool { return 2*m.equal > m.compared }
-
-// lowering returns the evidence if the sample would lower most numbers of a column, or of any with "". Otherwise it returns nil.
+// lowering returns the evidence if the sample would lower most numbers of a column. Otherwise it returns nil.
 func (c *comparison) lowering(column string) *value.Lowering {
-	for _, l := range c.lowerings {
-		if l.IsMost() && (column == "" || l.Column == column) {
-			return l
-		}
+	if l := c.numbers[column]; l != nil && l.IsMost() {
+		return l
 	}
 	return nil
 }
@@ -138,7 +111,7 @@ func (d *draft) listRows(key, others []column) (list []sampleRow) {
 			list[place].isShared = true
 		} else if !slices.ContainsFunc(cells[:len(key)], func(v any) bool { return v == nil }) {
 			places[id] = len(list)
-			list = append(list, sampleRow{name: strings.TrimSpace(d.entries[n].key + " " + d.entries[n].name), cells: cells})
+			list = append(list, sampleRow{name: d.entries[n].describe(), cells: cells})
 		}
 	}
 	return list
@@ -152,80 +125,93 @@ func tableOf(name string, key, others []column) *dialect.Table {
 		t.Key = append(t.Key, dialect.Column{Name: c.name, Type: c.typ, NotNull: true})
 	}
 	for _, c := range others {
-		t.Columns = append(t.Columns, dialect.Column{Name: c.name, Type: c.typ})
+		t.Columns = append(t.Columns, dialect.Column{Name: c.name, Type: c.typ, AssumesUTC: c.from != nil && c.typ.Unit == value.RFC3339})
 	}
-	if len(others) == 0 {
+	if len(key) == 0 || len(others) == 0 {
 		t.Write = dialect.Insert
 	}
 	return t
 }
 
-// compare looks up the rows of the sample by a key, and compares the numbers among the other columns.
-func (d *draft) compare(ctx context.Context, key, others []column) comparison {
-	return d.compareWith(ctx, d.TableName, key, others)
+// compare looks up the rows of the sample by a key.
+func (d *draft) compare(ctx context.Context, key ...column) comparison {
+	return d.compareWith(ctx, d.TableName, key, nil)
 }
 
+// compareWith does that in any table, and compares the numbers among the other columns.
 func (d *draft) compareWith(ctx context.Context, table string, key, others []column) (result comparison) {
 	numbers := slices.DeleteFunc(slices.Clone(others), func(c column) bool { return c.from == nil || !value.MayBeTotal(c.name, c.typ) })
 	list := d.listRows(key, numbers)
 	list = list[:min(len(list), maxCompared)]
-	if len(key) == 0 || len(list) == 0 {
+	if len(key) == 0 || len(list) == 0 || slices.ContainsFunc(key, column.isBlank) {
 		return result
 	}
 	var keys [][]any
 	for _, row := range list {
 		keys = append(keys, row.cells)
 	}
-	for _, c := range numbers {
-		result.lowerings = append(result.lowerings, &value.Lowering{Column: c.name})
-	}
 	ctx, cancel := context.WithTimeout(ctx, maxCompareTime)
 	defer cancel()
 	stored, err := d.db.Tables.LookUp(ctx, d.db.Pool, tableOf(table, key, numbers), keys, maxCompareBytes)
 	if err != nil {
-		return comparison{err: err}
+		return result // the trial of the file reports it
 	}
-	result.matches = make(map[string]match)
+	result.numbers = make(map[string]*value.Lowering)
+	for _, c := range numbers {
+		result.numbers[c.name] = &value.Lowering{Column: c.name}
+	}
 	for n, row := range stored {
 		if row == nil {
 			result.missing++
 			continue
 		}
 		result.found++
-		for i, l := range result.lowerings {
-			l.Compare(list[n].name, row[len(key)+i], list[n].cells[len(key)+i])
-			result.matches[l.Column] = result.matches[l.Column].count(list[n].name, row[len(key)+i], list[n].cells[len(key)+i])
+		for i, c := range numbers {
+			result.numbers[c.name].Compare(list[n].name, row[len(key)+i], list[n].cells[len(key)+i])
 		}
 	}
 	return result
 }
 
-// countOwners returns how many percent of the values for a column such as user_id are ids in the table of the users.
-func (d *draft) countOwners(ctx context.Context, c column) int {
+// hasMoreRows reports whether the table may have more than n values of a key.
+func (d *draft) hasMoreRows(ctx context.Context, key []column, n int) bool {
+	ctx, cancel := context.WithTimeout(ctx, maxCompareTime)
+	defer cancel()
+	stored, err := d.db.Tables.Keys(ctx, d.db.Pool, tableOf(d.TableName, key, nil), nil, n+1)
+	return err != nil || len(stored) > n
+}
+
+// anyKey returns a column by which rows can be listed.
+func (d *draft) anyKey() []column {
+	c := d.allColumns().named(cmp.Or(lastOf(d.table.Primary), d.allColumns()[0].Name))[0]
+	return []column{{name: c.Name, typ: cmp.Or(c.Type, value.Type{Kind: value.Text})}}
+}
+
+// compareOwners looks up the values for a column such as user_id in the table of the users, if there is one.
+func (d *draft) compareOwners(ctx context.Context, c column) (none comparison) {
 	owner := ownerOf(c.name)
 	if owner == "" || c.from == nil {
-		return 0
+		return none
 	}
 	names, _ := d.db.listTables(ctx) // without them, init asks the user
 	names = slices.DeleteFunc(slices.Clone(names), func(name string) bool { return lastOf(stems(name)) != owner || name == d.TableName })
 	if len(names) == 0 {
-		return 0
+		return none
 	}
 	name := slices.MinFunc(names, func(a, b string) int { return len(a) - len(b) })
 	outline, _ := d.db.readOutline(ctx, name)
 	if outline == nil || len(outline.Primary) != 1 {
-		return 0
+		return none
 	}
 	c.name = outline.Primary[0]
-	owners := d.compareWith(ctx, name, []column{c}, nil)
-	return 100 * owners.found / max(1, owners.found+owners.missing)
+	return d.compareWith(ctx, name, []column{c}, nil)
 }
 
 // findObstacleToMirror returns why the mapping can't make rows if that would turn it into a mirror, which owns its rows.
 func (d *draft) findObstacleToMirror(ctx context.Context) error {
 	hasOneRowPerKey := d.names.Pattern == nil && d.path == "" && d.source != rows.List
 	switch {
-	case d.takes() || !hasOneRowPerKey || slices.ContainsFunc(d.key, func(c column) bool { return c.from.origin == ofFields }):
+	case d.takes() || d.needsSQL || !hasOneRowPerKey || slices.ContainsFunc(d.key, func(c column) bool { return c.from.origin == ofFields }):
 		return nil
 	case !d.hasIndex:
 		return errors.New("no unique index has the columns of the key")

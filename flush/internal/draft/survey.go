@@ -14,7 +14,6 @@ import (
 
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
-	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 	"github.com/lockkeeper/lockkeeper/internal/text"
 )
 
@@ -40,8 +39,7 @@ type guess struct {
 	table string // "" if there is none
 	rank  []int
 
-	isVague      bool // only the first word of the table's name points to it
-	spellsNumber bool // a text column would get a number from the names of the keys
+	isVague bool // only the first word of the table's name points to it
 }
 
 // Survey groups the keys of Redis into patterns, and returns a line for each. db may be nil. The commands have the
@@ -77,7 +75,7 @@ func Survey(ctx context.Context, conn lockkeeper.Conn, o Options, db *Database) 
 	for i := range findings {
 		findings[i].chooseForm(limited, o, findings, db)
 	}
-	return listFindings(findings, seen, timedOut, db != nil), ctx.Err()
+	return listFindings(findings, o.As, seen, timedOut, db != nil), ctx.Err()
 }
 
 // readGroups reads some keys of the largest groups, until the time is half over. It leaves out what no pattern can name.
@@ -156,11 +154,11 @@ func (f *finding) chooseForm(ctx context.Context, o Options, all []finding, db *
 		}
 	}
 	wide := strings.Join(segments, ":")
-	if p, err := rows.ParsePattern(numberStars(globOf(wide))); err == nil && wide != f.form && (f.spellsNumber || f.table == "") {
+	if p, err := rows.ParsePattern(numberStars(globOf(wide))); err == nil && wide != f.form && (f.table == "" || f.rank[0] < 2) {
 		takesOthers := slices.ContainsFunc(all, func(other finding) bool {
 			return other.form != f.form && fits(pattern{Pattern: p}, other.sample[0].Name)
 		})
-		if g := try(wide); !takesOthers && g.table != "" && (f.table == "" || g.rank[0] >= f.rank[0]) {
+		if g := try(wide); !takesOthers && g.table != "" && (f.table == "" || g.rank[0] > f.rank[0]) {
 			f.guess = g
 		}
 	}
@@ -193,26 +191,21 @@ func guessTable(ctx context.Context, o Options, s *Sample, db *Database) guess {
 			drafts, err = makeDrafts(ctx, r, s, db)
 		}
 		var cause *refusal
-		fit, a := 0, &adviser{sample: s, db: db, drafts: drafts}
+		fit := 0
 		switch {
 		case err == nil && drafts[0].stored.found > 0, errors.As(err, &cause) && cause.isChoice:
 			fit = 3
 		case err == nil:
 			fit = 2
-		case cause != nil && !candidate.isVague && a.findWorking(ctx, cause, candidate.Options) != nil:
+		case drafts != nil && !candidate.isVague:
 			fit, candidate.As = 1, o.As
 		}
-		candidate.spellsNumber = a.drafts != nil && slices.ContainsFunc(a.drafts[0].key, column.spellsNumberOfKey)
 		candidate.rank = []int{min(fit, 2), candidate.rank[0] + fit}
 		if (fit > 0 || o.Table != "") && slices.Compare(candidate.rank, best.rank) > 0 {
 			best = candidate
 		}
 	}
 	return best
-}
-
-func (c column) spellsNumberOfKey() bool {
-	return c.from != nil && c.from.origin == ofKey && c.typ.Kind == value.Text && c.from.all(wholeID)
 }
 
 // listCandidates returns the tables that have the most words in common with the keys and their fields.
@@ -284,7 +277,7 @@ func listFieldNames(s *Sample) (names []string) {
 }
 
 // listFindings returns the text for people. Patterns with a table come first.
-func listFindings(findings []finding, seen int, timedOut, hasDatabase bool) string {
+func listFindings(findings []finding, given Meaning, seen int, timedOut, hasDatabase bool) string {
 	if seen == 0 {
 		return "Redis has no keys of an application. Check its URL and the number of its database, or let the application write some keys.\n"
 	}
@@ -312,7 +305,11 @@ func listFindings(findings []finding, seen int, timedOut, hasDatabase bool) stri
 	if !hasDatabase {
 		out.WriteString("With --database URL, init also looks for the table of each pattern.\n")
 	}
-	out.WriteString("Each command prints a file, for a new table unless it names one. Add --as to say what the keys mean:\n")
+	out.WriteString("Each command prints a file, for a new table unless it names one.\n")
+	if given != "" {
+		return out.String()
+	}
+	out.WriteString("Add --as to say what the keys mean:\n")
 	for _, as := range []Meaning{Increments, Totals, Queue, Copy} {
 		fmt.Fprintf(&out, "  --as %-11s %s\n", as, meanings[as])
 	}

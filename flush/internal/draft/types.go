@@ -40,6 +40,9 @@ func accepts(t value.Type, v string, inExactKey bool) bool {
 func convert(t value.Type, v string) (any, error) {
 	if t == (value.Type{Kind: value.Timestamp}) {
 		v = value.RespellHour(v)
+		if day, err := (value.Type{Kind: value.Date}).Convert(v, rules); err == nil && dayOrMonth.MatchString(v) { // see getsDay
+			v = value.Spell(day) + "T00:00"
+		}
 	}
 	return t.Convert(v, rules)
 }
@@ -55,10 +58,16 @@ var (
 	compactDay   = regexp.MustCompile(`^20\d\d(0[1-9]|1[0-2])[0-3]\d$`)
 	calendar     = regexp.MustCompile(`^20\d\d([-/_]?(0[1-9]|1[0-2])[-/_]?[0-3]\d([-T _]?[0-2]\d([0-5]\d)?)?|[-/_](0[1-9]|1[0-2]|W\d\d))$`)
 	dayAndTime   = regexp.MustCompile(`^\d{4}[-/]\d\d[-/]\d\d[T ]`)
+	dayOrMonth   = regexp.MustCompile(`^20\d\d(-\d\d|[-/]?\d\d[-/]?\d\d)$`)
 	yearAndMonth = regexp.MustCompile(`^20\d\d-\d\d$`)
 	year         = regexp.MustCompile(`^20\d\d$`)
 	month        = regexp.MustCompile(`^(0?[1-9]|1[0-2])$`)
 )
+
+// getsDay reports whether a column of times gets days or months. Only a statement can do that, with the type date.
+func (c column) getsDay() bool {
+	return c.typ.Kind == value.Timestamp && c.from != nil && c.from.all(dayOrMonth)
+}
 
 // isCalendar reports whether the values are days, hours, weeks or months.
 func (p *piece) isCalendar() bool { return p.all(calendar) }
@@ -84,19 +93,6 @@ func (p *piece) suits(c tableColumn) bool {
 	default:
 		return !isTime(c) && (c.Type.Kind == kind || c.Type.Kind == 0)
 	}
-}
-
-// refuseSerialized returns a refusal if a serializer has written the values, and no column takes bytes.
-func (p *piece) refuseSerialized(columns tableColumns) error {
-	if slices.ContainsFunc(columns, func(c tableColumn) bool { return c.Type.Kind == value.Bytes }) ||
-		slices.ContainsFunc(p.values, func(v string) bool { return explainSerialized(v) == nil }) {
-		return nil
-	}
-	return refuse("the value %w", explainSerialized(p.values[0]))
-}
-
-func explainSerialized(v string) error {
-	return value.RefuseSerialized(v)
 }
 
 // misfits returns the values that a column of the type can't take.
@@ -137,6 +133,15 @@ func (p *piece) inferType(inKey bool) value.Type {
 	return value.Type{Kind: value.Bytes}
 }
 
+// typeOfValue is inferType, but takes numbers with a name such as created_at for times.
+func (p *piece) typeOfValue(name string) value.Type {
+	t := p.inferType(p.origin == ofElement)
+	if unit := p.unitOfTimes(); unit != value.RFC3339 && t.Kind.IsNumber() && nameOfTime.MatchString(name) {
+		return value.Type{Kind: value.Timestamp, Unit: unit}
+	}
+	return t
+}
+
 // unitOfTimes returns the unit in which most values are times of the years 2001 to 2096, or RFC3339.
 func (p *piece) unitOfTimes() value.Unit {
 	if p.isCalendar() { // such as the hour 2026010215
@@ -156,34 +161,31 @@ func (p *piece) unitOfTimes() value.Unit {
 	return value.RFC3339
 }
 
-// typeFor returns the type with which a column takes the most values, and whether these are more than half.
-func (d *draft) typeFor(p *piece, c tableColumn, inKey bool) (best value.Type, fits bool) {
-	question := typeQuestion{c.Name, inKey}
-	answer, isKnown := p.types[question]
-	if !isKnown {
-		isExact := inKey && !d.takes() && d.names.Pattern == nil && p.origin == ofKey
-		best = slices.MinFunc(p.listTypes(c, inKey), func(a, b value.Type) int { return len(p.misfits(a, isExact)) - len(p.misfits(b, isExact)) })
-		misfits := len(p.misfits(best, isExact))
-		answer = typeAnswer{best, misfits == 0 || 2*misfits < len(p.values)}
-		if p.types == nil {
-			p.types = make(map[typeQuestion]typeAnswer)
-		}
-		p.types[question] = answer
-	}
-	return answer.best, answer.fits
+// A typing is the type with which a column takes the most values of a piece, and whether these are more than half.
+type typing struct {
+	best value.Type
+	fits bool
 }
 
-// A typeQuestion and a typeAnswer are the arguments and the results of typeFor.
-type (
-	typeQuestion struct {
-		column string
-		inKey  bool
+// typeFor returns the typing of a column, which it finds only once.
+func (d *draft) typeFor(p *piece, c tableColumn, inKey bool) (best value.Type, fits bool) {
+	question := c.Name + strconv.FormatBool(inKey)
+	if _, isKnown := p.typings[question]; !isKnown {
+		isExact := inKey && d.spellsExactly(p) && !p.isCalendar() // see needsStatements
+		best = slices.MinFunc(p.listTypes(c, inKey), func(a, b value.Type) int { return len(p.misfits(a, isExact)) - len(p.misfits(b, isExact)) })
+		misfits := len(p.misfits(best, isExact))
+		if p.typings == nil {
+			p.typings = make(map[string]typing)
+		}
+		p.typings[question] = typing{best, misfits == 0 || 2*misfits < len(p.values)}
 	}
-	typeAnswer struct {
-		best value.Type
-		fits bool
-	}
-)
+	return p.typings[question].best, p.typings[question].fits
+}
+
+// spellsExactly reports whether a mapping with table accepts only one spelling of a part, because its key stays in Redis.
+func (d *draft) spellsExactly(p *piece) bool {
+	return p.origin == ofKey && !d.takes() && d.names.Pattern == nil
+}
 
 // listTypes returns the types that a mapping can give a column, the most likely first.
 func (p *piece) listTypes(c tableColumn, inKey bool) []value.Type {

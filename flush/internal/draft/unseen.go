@@ -15,7 +15,7 @@ var ordinaryType = regexp.MustCompile(`(?i)^((tiny|small|medium|big)?int(eger)?|
 // only where a missing field changes nothing: for a column that stays NULL in a new row, and for a count that is added to.
 func (d *draft) addUnseenFields() {
 	hasFields := slices.ContainsFunc(d.columns, func(c column) bool { return c.from != nil && c.from.origin == ofFields && c.from.name != wholePath })
-	if !d.takes() || !hasFields {
+	if !d.takes() || !hasFields || d.lacksKey {
 		return
 	}
 	isZero := func(c column) bool { return d.As == Increments && c.constant == "0" } // see fillNewRows

@@ -27,6 +27,15 @@ var javaNumber = regexp.MustCompile(`^-?(\d+L|\d+\.\d+(E-?\d+)?[DF])$`)
 // Unwrap returns a text without the wrapping of a serializer, if that can mean nothing else.
 func Unwrap(text string) string { return Evident.unwrap(text) }
 
+// ReadQuoted returns a text as a column of a mapping with quoted: true reads it, or else unchanged. NULL becomes "".
+func ReadQuoted(kind value.Kind, text string) string {
+	v, err := (&Column{Type: value.Type{Kind: kind}, Quoting: Quoted}).convertField(text, true)
+	if err != nil {
+		return text
+	}
+	return value.Spell(v)
+}
+
 // unwrap returns the text or number that a serializer was given, and other texts unchanged.
 func (q Quoting) unwrap(text string) string {
 	if q == Verbatim || len(text) < 2 {

@@ -14,8 +14,8 @@ const maxLoweringExamples = 3
 type Lowering struct {
 	Column string
 
-	compared, lowered int
-	examples          []string
+	compared, lowered, equal int
+	examples                 []string
 }
 
 // MayBeTotal reports whether a column can hold a total. The id of another row is none.
@@ -31,6 +31,9 @@ func (l *Lowering) Compare(key string, stored, sent any) {
 		return
 	}
 	l.compared++
+	if after == before && before > 1 { // a first increment often meets a 1
+		l.equal++
+	}
 	const rounding = 1e-6 // of a column of small floats
 	if after >= before*(1-rounding) {
 		return
@@ -43,6 +46,9 @@ func (l *Lowering) Compare(key string, stored, sent any) {
 
 // IsMost reports whether more than half of the numbers would be lowered.
 func (l *Lowering) IsMost() bool { return 2*l.lowered > l.compared }
+
+// AreMostEqual reports whether more than half of the new values are the stored numbers, as totals are. l may be nil.
+func (l *Lowering) AreMostEqual() bool { return l != nil && 2*l.equal > l.compared }
 
 // String gives the evidence.
 func (l *Lowering) String() string {

@@ -34,15 +34,18 @@ With --keys, it compares up to 100 keys with the table. --as says what they mean
               count that only grows, such as views
   queue       entries wait to become rows: write them, and remove them from Redis
   copy        Redis is right: rows follow it, and a removed field or member loses its row,
-              unless the keys expire or the table has rows for keys that Redis lacks
+              unless the keys expire; init asks if the table has more than the sample
 
 Without --as, the file only copies values, and removes nothing from Redis or the table. If
 that would lower most numbers of a column, init prints no file.
 
 Ids and dates in the names go to a unique key, and fields to the columns of their names, also
 viewCount to view_count. Missing rows are made if that is possible, with the time for columns
-such as created_at. A table that does not exist gets create: true. If init can't tell
-something, it exits with 64 and prints the commands to choose from.
+such as created_at. A table that does not exist gets create: true.
+
+init tries its file as plan does, and adds the warnings of plan and migrate. If it can't tell
+something, or the rows contradict the file, it exits with 64. It then prints commands to choose
+from, or a start with sql, or both. A start can't run until you have replaced each FILL_IN.
 
 A * matches no colon. To name the parts yourself, write all of them as in a file:
 article:{slug}:views. A password of the database is left out of the file.`
@@ -103,9 +106,9 @@ func printDraft(ctx context.Context, a *cli.App, f initFlags) error {
 	switch {
 	case errors.Is(err, lockkeeper.ErrUnavailable):
 		return server.Explain(err)
-	case errors.Is(err, lockkeeper.ErrInvalid):
+	case errors.Is(err, lockkeeper.ErrInvalid) && mappings == "":
 		return err
-	case err != nil:
+	case err != nil && mappings == "":
 		return fmt.Errorf("%s: %w", target, err)
 	case f.Keys == "":
 		_, err = io.WriteString(a.Stdout, mappings)
@@ -115,16 +118,35 @@ func printDraft(ctx context.Context, a *cli.App, f initFlags) error {
 	if _, err := flush.NewProducer(server.Conn, "", job); err != nil {
 		return cli.Usagef("--job: %w", err)
 	}
-	text := headOfDraft(job, target) + mappings
-	if err := checkDraft(ctx, text, f); err != nil {
-		return err
+	text, doubt := headOfDraft(job, target)+mappings, err
+	if doubt == nil {
+		var comments string
+		comments, doubt = tryDraft(ctx, a, server.Conn, text, f)
+		text += comments
 	}
-	if strings.Contains(mappings, "\n    # WARNING: ") { // the file usually goes straight to the disk
+	return printFile(a, text, doubt)
+}
+
+// printFile prints the file. With a doubt, the file is one that can't run, and the command fails.
+func printFile(a *cli.App, text string, doubt error) error {
+	if doubt != nil {
+		if _, err := config.Parse([]byte(text), "draft"); err == nil { // it has no blank yet
+			text += "    FILL_IN: correct the mapping, and remove this line\n"
+		}
+		text = notReady + text
+		doubt = fmt.Errorf("%w\nthe printed file is only a start, and can't run until you have replaced each FILL_IN in it", doubt)
+	} else if strings.Contains(text, "\n    # WARNING: ") { // the file usually goes straight to the disk
 		a.Log.Warn("the file may not fit your data: read the WARNING in it before you run it")
 	}
-	_, err = io.WriteString(a.Stdout, text)
-	return err
+	_, err := io.WriteString(a.Stdout, text)
+	return cmp.Or(doubt, err)
 }
+
+const notReady = `# NOT READY. Replace each FILL_IN; the comments at the end of a mapping say what init does not know.
+# In sql, write an expression, such as :name for one of key and values, or a subquery.
+# An INSERT has to make the row that the condition looks for. If only the application makes the rows,
+# remove the INSERT; a value without a row is then dropped.
+`
 
 var (
 	partInPattern = regexp.MustCompile(`\{[A-Za-z_]\w*\*?\}`)
@@ -192,19 +214,4 @@ func headOfDraft(job string, target store.Database) string {
 		head += "# The password is not in this file: set " + cli.EnvDatabasePassword + " or " + cli.EnvDatabasePasswordFile + ".\n"
 	}
 	return head + "database: " + strconv.Quote(target.URLWithoutPassword()) + "\n"
-}
-
-// checkDraft makes the checks of flush check, and compares an existing table with its mapping.
-func checkDraft(ctx context.Context, text string, f initFlags) error {
-	file, err := config.Parse([]byte(text), "draft")
-	if err == nil && !file.Mappings[0].Create {
-		var sink *flush.SQL
-		if sink, err = flush.NewSQL(f.DB, f.Dialect, file.Mappings); err == nil {
-			err = sink.CheckTables(ctx)
-		}
-	}
-	if err != nil {
-		return cli.Usagef("the file that init would print does not work: %v", err)
-	}
-	return nil
 }

@@ -24,7 +24,7 @@ func TestInitAdviceWorks(t *testing.T) {
 		says string
 	}{
 		{application{name: "lower numbers", tables: articles, keys: "SET views:7 3", args: "--keys views:* --table articles",
-			query: "SELECT view_count FROM articles WHERE id = 7", want: "1003 or 1000 or 3"}, `1000 -> 3 for "views:7"`},
+			query: "SELECT view_count FROM articles WHERE id = 7", want: "1003 or 3 or 3"}, `1000 -> 3 for "views:7"`},
 		{application{name: "a prefix", tables: articles, keys: "SET :1:views:7 3", args: "--keys views:* --table articles --as increments",
 			query: articleCounts, want: "7 1003 10, 8 50 20"}, `":1:views:7" differs only by the prefix ":1:"`},
 		{application{name: "quotes", tables: articles, keys: `HSET "views" 7 3`, args: "--keys views --table articles --as increments",
@@ -37,8 +37,8 @@ func TestInitAdviceWorks(t *testing.T) {
 			query: "SELECT user_id FROM likes", want: "7 or 42"}, "several columns for the parts"},
 		{application{name: "a day without a column", tables: articles, keys: "SET views:2026-01-02:7 3", args: "--keys views:*:* --table articles",
 			query: articleCounts, want: "7 1003 10, 8 50 20"}, "find the row"},
-		{application{name: "a part without a column", tables: articles, keys: "SET shard:2:article:7:views 3", args: "--keys shard:*:article:*:views --table articles --as increments",
-			query: articleCounts, want: "7 1003 10, 8 50 20"}, "find the row"},
+		{application{name: "a part without a column", tables: articles, keys: "SET shard:8:article:7:views 3", args: "--keys shard:*:article:*:views --table articles --as increments",
+			query: articleCounts, want: "7 1000 10, 8 53 20 or 7 1003 10, 8 50 20"}, "find the row"},
 		{application{name: "a list", tables: "CREATE TABLE log (id SERIAL, line text)", keys: "RPUSH log a", args: "--keys log --table log",
 			query: "SELECT line FROM log", want: "a"}, "what its elements mean"},
 		{application{name: "a needless flag", tables: pairs, keys: "SADD likes:user:7 42", args: "--keys likes:user:* --table likes --column x",
@@ -46,13 +46,17 @@ func TestInitAdviceWorks(t *testing.T) {
 		{application{name: "another type", tables: articles, keys: "SET views:7 many", args: "--keys views:* --table articles --column likes",
 			query: "SELECT title FROM articles WHERE id = 7", want: "many"}, `can't take values such as "many"`},
 		{application{name: "only the type fits", tables: "CREATE TABLE users (id SERIAL, name text, age integer); INSERT INTO users VALUES (1, 'a', 30)",
-			keys: "SET attempts:1 3", args: "--keys attempts:* --table users --as increments", query: "SELECT age FROM users", want: "33 or 30"}, "which column"},
+			keys: "SET attempts:1 3", args: "--keys attempts:* --table users --as increments", query: "SELECT age FROM users", want: "33"}, "which column"},
 		{application{name: "which group", tables: orderEvents + "; INSERT INTO order_events (kind) VALUES ('a')", keys: "XADD e 1-1 kind a; XADD e 1-2 kind b; XGROUP CREATE e g1 1-1",
 			args: "--keys e --table order_events --as queue", query: "SELECT kind FROM order_events ORDER BY id", want: "a, a, b or a, b"}, "has written the rows so far"},
-		{application{name: "a value of PHP", tables: articles, keys: `SET title:7 s:1:"x";`, args: "--keys title:* --table articles",
-			query: "SELECT value FROM articles_from_redis", want: `s:1:"x";`}, "PHP"},
-		{application{name: "nothing fits", tables: articles, keys: "HSET a:7 color red", args: "--keys a:* --table articles",
-			query: "SELECT color FROM articles_from_redis", want: "red"}, "no field of"},
+		{application{name: "the id of a customer", tables: "CREATE TABLE quotas (id SERIAL, org_id integer NOT NULL, used integer); INSERT INTO quotas (org_id, used) VALUES (2, 20), (1, 10)",
+			keys: "SET quota:1:used 5", args: "--keys quota:*:used --table quotas --as increments", query: "SELECT used FROM quotas ORDER BY org_id", want: "10, 25 or 15, 20"}, `"org_id" may be meant`},
+		{application{name: "ids of no row", tables: "CREATE TABLE t (id SERIAL, views integer); INSERT INTO t VALUES (1, 100)", keys: "SET views:9 5",
+			args: "--keys views:* --table t --as increments", query: "SELECT views FROM t ORDER BY id", want: "100, 5"}, "lacks most of the rows"},
+		{application{name: "a cut id", tables: telemetry + "; INSERT INTO telemetry (device_id) VALUES ('device-01')", keys: `RPUSH t:device-01 {"celsius":3}`,
+			args: "--keys t:device-* --table telemetry --as queue", query: "SELECT device_id FROM telemetry WHERE celsius = 3", want: "device-01 or 01"}, `the whole "device-01"`},
+		{application{name: "rows refute the names", tables: "CREATE TABLE links (id SERIAL, code text UNIQUE, alias text UNIQUE, hits integer); INSERT INTO links VALUES (1, 'a', 'b', 5)",
+			keys: "SET code:b:hits 1", args: "--keys code:*:hits --table links --as increments", query: "SELECT hits FROM links ORDER BY id", want: "6 or 5, 1"}, "only in other columns"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
@@ -60,14 +64,14 @@ func TestInitAdviceWorks(t *testing.T) {
 			refusal := u.runInit(strings.Fields(c.args)...)
 			refusal.Want(t, cli.ExitUsage, "", c.says)
 			commands, wants := commandsIn(refusal.Stderr), strings.Split(c.want, " or ")
-			if len(commands) != len(wants) || refusal.Stdout != "" {
-				t.Fatalf("want %d commands, and no file:\n%s%s", len(wants), refusal.Stdout, refusal.Stderr)
+			if len(commands) != len(wants) || refusal.Stdout != "" && !strings.HasPrefix(refusal.Stdout, "# NOT READY") {
+				t.Fatalf("want %d commands, and no ready file:\n%s%s", len(wants), refusal.Stdout, refusal.Stderr)
 			}
 			for i, args := range commands {
 				if i > 0 {
 					u = c.install(t, onSQLite(t))
 				}
-				flushDraft(t, u.env, args...)
+				flushFile(t, u.env, strings.ReplaceAll(u.runInit(args...).Stdout, "merge: FILL_IN", "merge: replace"))
 				u.wantRows(c.query, wants[i])
 			}
 		})
@@ -79,7 +83,7 @@ func TestInitSaysWhatWouldDoHarm(t *testing.T) {
 	u := application{
 		tables: articles + "; CREATE TABLE comments (id SERIAL, body text); CREATE TABLE usage (user_id integer, month date, calls integer, PRIMARY KEY (user_id, month))",
 		keys: `RPUSH mails {"body":"x","properties":{"delivery_tag":"1"}}; HSET bull:mail:1 title x; RPUSH notes {"body":"x"}; PFADD uv:7 a; ` +
-			"MSET likes:7 1 likes:8 2 views:7 1000 views:8 50 usage:7:202612 5",
+			`MSET usage:7:202612 5 title:7 s:1:"x";`,
 	}.install(t, onSQLite(t))
 	list := u.runInit()
 	for _, line := range []string{`mails .* belong to Celery`, `bull:mail:\* .* belong to Bull`, `notes .* --keys notes\n`, `uv:\* .* count a HyperLogLog`} {
@@ -91,8 +95,7 @@ func TestInitSaysWhatWouldDoHarm(t *testing.T) {
 	run("--keys mails --table comments --as queue").Want(t, cli.ExitUsage, "", "belong to Celery")
 	run("--keys uv:* --as totals").Want(t, cli.ExitUsage, "", "is a HyperLogLog")
 	run("--keys usage:{user_id}:{other} --table usage --as increments").Want(t, cli.ExitUsage, "", "find the row")
-	run("--keys likes:* --table articles --as totals").Want(t, cli.ExitOK, "WARNING: the numbers in Redis would lower", "read the WARNING")
-	run("--keys views:* --table articles --as increments").Want(t, cli.ExitOK, "WARNING: Redis has the same number", "read the WARNING")
+	run("--keys title:* --table articles").Want(t, cli.ExitUsage, "", "PHP")
 }
 
 func TestFieldsThatTheSampleLacksArrive(t *testing.T) {

@@ -1,0 +1,172 @@
+package flushcmd
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
+	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
+	"github.com/lockkeeper/lockkeeper/internal/storetest"
+	"github.com/lockkeeper/lockkeeper/sqlfence"
+)
+
+const (
+	users      = "CREATE TABLE users (id SERIAL, login varchar(9) NOT NULL); INSERT INTO users (login) VALUES ('ann'), ('bob'); "
+	telemetry  = "CREATE TABLE telemetry (id SERIAL, device_id varchar(20) NOT NULL, celsius integer)"
+	auditTrail = "CREATE TABLE audit (id SERIAL, kind varchar(9), created_at timestamp NOT NULL)"
+)
+
+// usageRecords has the rows of the organizations 1 to 3 under other ids.
+func usageRecords(periodType, period string) string {
+	return "CREATE TABLE usage_records (id SERIAL, org_id integer NOT NULL, period_start " + periodType + " NOT NULL, quantity integer NOT NULL, UNIQUE (org_id, period_start)); " +
+		strings.ReplaceAll("INSERT INTO usage_records (org_id, period_start, quantity) VALUES (3, @, 70), (1, @, 1000), (2, @, 400)", "@", "'"+period+"'")
+}
+
+// fillBlanks runs init for a file that is not ready, and returns that with the replacements, which are pairs of texts.
+func (u *newUser) fillBlanks(args, says string, replacements ...string) string {
+	u.t.Helper()
+	r := u.runInit(strings.Fields(args)...)
+	u.t.Log(r.Stdout, r.Stderr)
+	r.Want(u.t, cli.ExitUsage, "# NOT READY", says)
+	clitest.RunIn(u.t, u.env, "flush", "check", "-f", clitest.WriteFile(u.t, "start.yaml", r.Stdout)).Want(u.t, cli.ExitUsage, "", "FILL_IN")
+	return strings.NewReplacer(replacements...).Replace(r.Stdout)
+}
+
+func TestInitStartWorksOnceFilled(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		application
+		says  string
+		fills []string
+	}{
+		{application{name: "a join", tables: users + "CREATE TABLE scores (user_id integer PRIMARY KEY, points integer NOT NULL); INSERT INTO scores VALUES (2, 10)",
+			keys: "MSET points:ann 3 points:bob 4", args: "--keys points:* --table scores --as increments", query: "SELECT * FROM scores ORDER BY 1", want: "1 3, 2 14"},
+			"find the row", []string{":FILL_IN_condition", "user_id = (SELECT id FROM users WHERE login = :key_part)", ":FILL_IN_user_id", "(SELECT id FROM users WHERE login = :key_part)"}},
+		{application{name: "the id of something else", tables: users + "CREATE TABLE scores (user_id integer PRIMARY KEY, points integer NOT NULL)",
+			keys: "SET points:901 3", args: "--keys points:* --table scores --as totals", query: "SELECT * FROM scores", want: "1 3"},
+			"look it up", []string{":FILL_IN_user_id", "(:user_id - 900)"}},
+		{application{name: "a key that may be the author", tables: "CREATE TABLE posts (id SERIAL, user_id integer, views integer); INSERT INTO posts VALUES (1, 2, 10), (2, 1, 20)",
+			keys: "HSET posts 1 15", args: "--keys posts --column views --table posts --as totals", query: "SELECT * FROM posts ORDER BY 1", want: "1 2 15, 2 1 20"},
+			`"user_id" may be meant`, []string{":FILL_IN_condition", "id = :key_part", ":FILL_IN_user_id", "0"}},
+		{application{name: "a text that may be the owner", tables: "CREATE TABLE quotas (id varchar(9) PRIMARY KEY, org_id varchar(9), calls integer)",
+			keys: "SET quota:acme:calls 3", args: "--keys quota:*:calls --table quotas --as increments", query: "SELECT * FROM quotas", want: "x acme 3"},
+			`"org_id" may be meant`, []string{":FILL_IN_condition", "org_id = :key_part", ":FILL_IN_org_id", ":key_part", ":FILL_IN_id", "'x'"}},
+		{application{name: "one string", tables: "CREATE TABLE stats (name varchar(9), total integer)", keys: "SET visits 3", args: "--keys visits --table stats --as totals",
+			query: "SELECT * FROM stats", want: "visits 3"}, "find the row", []string{":FILL_IN_condition", "name = 'visits'", ":FILL_IN_name", "'visits'"}},
+		{application{name: "a month without a row", tables: "CREATE TABLE bills (org_id integer, month date, calls integer, tier varchar(9) NOT NULL, PRIMARY KEY (org_id, month)); " +
+			"INSERT INTO bills VALUES (1, '2026-03-01', 5, 'a')", keys: "MSET calls:1:2026-03 6 calls:1:2026-04 1", args: "--keys calls:*:* --table bills --as totals",
+			query: "SELECT calls, tier FROM bills ORDER BY month", want: "6 a, 1 b"}, `needs "tier"`, []string{":FILL_IN_tier", "'b'"}},
+		{application{name: "a column without a value", tables: "CREATE TABLE visits (id SERIAL, site_id integer NOT NULL, url varchar(9))",
+			keys: `RPUSH visits {"url":"/a","site":{"n":5}}`, args: "--keys visits --table visits --as queue", query: "SELECT site_id, url FROM visits", want: "5 /a"},
+			`needs "site_id"`, []string{":FILL_IN_site_id", ":site_n"}},
+		{application{name: "most rows are missing", tables: articles, keys: "MSET views:1 3 views:2 4 views:7 5", args: "--keys views:{id} --table articles --as increments",
+			query: articleCounts, want: "1 3 0, 2 4 0, 7 1005 10, 8 50 20"}, `needs "title"`, []string{":FILL_IN_title", "'new'"}},
+		{application{name: "a computed value", tables: products, keys: "HSET sale:1 boxes 2 each 6", args: "--keys sale:{id} --table products --as increments",
+			query: "SELECT sold FROM products", want: "112"}, "no field of", []string{":FILL_IN_assignments", "sold = sold + :boxes * :each"}},
+		{application{name: "a time of the entry", tables: auditTrail, keys: `RPUSH audit {"kind":"a","fired":1767225600}`, args: "--keys audit --table audit --as queue",
+			query: "SELECT kind FROM audit WHERE created_at = '2026-01-01 00:00:00'", want: "a"},
+			`{type: "timestamp(s)", field: fired}`, []string{"created_at: FILL_IN", `created_at: {type: "timestamp(s)", field: fired}`}},
+		{application{name: "lower totals", tables: articles, keys: "MSET likes:7 1 likes:8 2", args: "--keys likes:* --table articles --as totals",
+			query: articleCounts, want: "7 1000 1, 8 50 2"}, "would lower", []string{"merge: FILL_IN", "merge: replace"}},
+		{application{name: "a field that equals its column", tables: "CREATE TABLE stats (id SERIAL, sold integer, shelf integer); INSERT INTO stats VALUES (1, 100, 3)",
+			keys: "HSET stats:1 sold 5 shelf 3", args: "--keys stats:* --table stats --as increments", query: "SELECT sold, shelf FROM stats", want: "105 3"},
+			"may double", []string{"merge: FILL_IN", "merge: replace"}},
+		{application{name: "amounts that may share a row", tables: orderLines + "; INSERT INTO order_lines (order_id, sku, qty) VALUES (1, 'a', 5)",
+			keys: `RPUSH q {"order_id":1,"sku":"a","qty":2,"gift":true}`, args: "--keys q --table order_lines --as queue", query: "SELECT qty FROM order_lines", want: "7"},
+			"merge: add for amounts", []string{"merge: FILL_IN", "merge: add"}},
+		{application{name: "a cart with notes", tables: carts + "(1, 'b', 1, 'gift')", keys: "HSET cart:1 a 1", args: "--keys cart:* --table cart_items --as copy",
+			query: "SELECT sku FROM cart_items", want: "a"}, `lose its "note"`, []string{"missing: FILL_IN", "missing: delete"}},
+		{application{name: "likers of only some posts", tables: likes + ", (2, 14)", keys: "SADD post:1:likers 12", args: "--keys post:*:likers --table likes --as copy",
+			query: "SELECT user_id FROM likes ORDER BY 1", want: "11, 12, 14"}, "has no entry", []string{"missing: FILL_IN", "missing: keep"}},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			t.Parallel()
+			onEachDatabase(t, func(t *testing.T, p storetest.Place) {
+				u := c.install(t, p)
+				flushFile(t, u.env, u.fillBlanks(c.args, c.says, c.fills...))
+				u.wantRows(c.query, c.want)
+			})
+		})
+	}
+}
+
+// PostgreSQL has gen_random_uuid (https://www.postgresql.org/docs/15/functions-uuid.html), and MariaDB has UUID. MySQL
+// has no type that says that a column has UUIDs, and SQLite has no function.
+func TestInitMakesAUUID(t *testing.T) {
+	t.Parallel()
+	onEachDatabase(t, func(t *testing.T, p storetest.Place) {
+		idType, args := "char(36)", "--keys progress:{user_id}:{video_id} --table progress --as queue"
+		if p.Kind == sqlfence.Postgres || p.Kind == sqlfence.MariaDB {
+			idType = "uuid"
+		}
+		u := application{
+			tables: "CREATE TABLE progress (id " + idType + " PRIMARY KEY, user_id integer NOT NULL, video_id integer NOT NULL, last_position integer NOT NULL DEFAULT 0, " +
+				"state varchar(9) NOT NULL DEFAULT 'new', UNIQUE (user_id, video_id)); INSERT INTO progress VALUES ('6f9619ff-8b86-4011-b42d-00cf4fc964ff', 1, 7, 100, 'old')",
+			keys: "HSET progress:1:7 last_position 340; HSET progress:2:7 last_position 15; HSET progress:3:7 state done",
+		}.install(t, p)
+		if idType == "uuid" {
+			flushDraft(t, u.env, strings.Fields(args)...)
+		} else {
+			flushFile(t, u.env, u.fillBlanks(args, `needs "id"`, ":FILL_IN_id", ":user_id"))
+		}
+		u.wantRows("SELECT user_id, last_position, state FROM progress ORDER BY 1", "1 340 old, 2 15 new, 3 0 done")
+	})
+}
+
+func TestInitKeepsTheMeaning(t *testing.T) {
+	t.Parallel()
+	u := application{tables: articles + "; " + carts + "(1, 'b', 1, NULL)", keys: "MSET views:2026-03:7 1200 likes:7 1 views:7 1000; RPUSH log a; HSET cart:1 a 1; HSET a:7 title x"}.install(t, onSQLite(t))
+	for _, args := range []string{
+		"--keys views:*:* --table articles --as totals", "--keys likes:* --table articles --as totals", "--keys log --table articles --as totals",
+		"--keys cart:* --table cart_items --as totals", "--keys views:* --table articles --as increments", "--keys a:* --table articles --as increments",
+		"--keys views:*:* --table articles --as queue", "--as copy",
+	} {
+		r, words := u.runInit(strings.Fields(args)...), strings.Fields(args)
+		if said := r.Stdout + r.Stderr; strings.Count(said, "--as ") != strings.Count(said, "--as "+words[len(words)-1]) {
+			t.Errorf("init %s advises another meaning:\n%s", args, said)
+		}
+	}
+}
+
+func TestInitAndPlanNameLostFields(t *testing.T) {
+	t.Parallel()
+	for keys, lost := range map[string]string{
+		`RPUSH q {"kind":"a","meta":{"x":1},"gone":null,"user":{"id":7,"name":"b"}}`: `"meta", "gone", "user.name";`,
+		`XADD q 1-1 kind a data {"user_id":7,"n":1} id 9`:                            `"data.n", "id";`,
+		`RPUSH q {"shop":1,"items":[{"kind":"a","user_id":7,"price":2}]}`:            `"shop", "items.price";`,
+	} {
+		u := application{tables: "CREATE TABLE t (id SERIAL, kind text, user_id integer)", keys: keys}.install(t, onSQLite(t))
+		want := "are lost, because take removes them from Redis and no column gets them: " + lost
+		file := u.runInit("--keys", "q", "--table", "t", "--as", "queue")
+		file.Want(t, cli.ExitOK, want, "read the WARNING")
+		clitest.RunIn(t, u.env, "flush", "plan", "-f", clitest.WriteFile(t, "f.yaml", file.Stdout)).Want(t, cli.ExitOK, want, "")
+	}
+}
+
+func TestInitNamesLostFieldsInAStart(t *testing.T) {
+	t.Parallel()
+	u := application{tables: auditTrail, keys: `RPUSH q {"kind":"a","fired":1767225600,"meta":null}`}.install(t, onSQLite(t))
+	u.runInit("--keys", "q", "--table", "audit", "--as", "queue").Want(t, cli.ExitUsage, "These fields are lost", "FILL_IN")
+}
+
+func TestInitTriesItsFile(t *testing.T) {
+	t.Parallel()
+	u := application{tables: "CREATE TABLE t (id SERIAL, a integer, b integer, c integer)", keys: `RPUSH q {"a":"x","b":1,"c":1} {"a":1,"b":"x","c":1} {"a":1,"b":1,"c":"x"}`}.install(t, onSQLite(t))
+	u.fillBlanks("--keys q --table t --as queue", "would park 3 of 3 entries")
+
+	u = application{tables: "CREATE TABLE t (id SERIAL, a integer NOT NULL, b integer)", keys: `RPUSH q {"a":1,"b":1} {"b":2} {"a":null,"b":3}`}.install(t, onSQLite(t))
+	u.fillBlanks("--keys q --table t --as queue", "would park 2 of 3 entries")
+}
+
+func TestInitWarnsOfTheTimeZone(t *testing.T) {
+	t.Parallel()
+	storetest.On(t, storetest.Installed(), func(t *testing.T, p storetest.Place) {
+		if p.Kind != sqlfence.Postgres {
+			t.Skip("only PostgreSQL has a zone for each database")
+		}
+		u := application{tables: auditTrail + "; " + usageRecords("timestamp", "2026-03-01"), keys: `RPUSH audit {"kind":"a"}; SET usage:1:2026-03 1050`}.install(t, p)
+		storetest.Exec(t, u.db, "ALTER DATABASE "+u.selectText("SELECT current_database()")+" SET timezone = 'Asia/Tokyo'")
+		u.runInit("--keys", "audit", "--table", "audit", "--as", "queue").Want(t, cli.ExitOK, "Asia/Tokyo", "read the WARNING")
+		u.runInit("--keys", "usage:*:*", "--table", "usage_records", "--as", "totals").Want(t, cli.ExitOK, "Asia/Tokyo", "read the WARNING")
+	})
+}

@@ -1,0 +1,101 @@
+package flushcmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
+	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/config"
+	"github.com/lockkeeper/lockkeeper/flush"
+	"github.com/lockkeeper/lockkeeper/internal/store"
+	"github.com/lockkeeper/lockkeeper/internal/text"
+)
+
+// The limits of the plan with which init tries its file.
+const (
+	trialEntries = 2000 // as many as a sample has
+	trialTime    = 10 * time.Second
+)
+
+// tryDraft does what check, migrate and plan would do with a file, and writes nothing. It returns their warnings as
+// comments for the file's end, and an error if the file is not ready.
+func tryDraft(ctx context.Context, a *cli.App, conn lockkeeper.Conn, draft string, f initFlags) (lines string, err error) {
+	var warnings []string
+	file, err := config.Parse([]byte(draft), "draft")
+	if err == nil && f.DB != nil {
+		warnings, err = tryMappings(ctx, a, conn, file, f)
+	}
+	for _, warning := range warnings {
+		lines += "    # WARNING: " + text.Line(warning) + "\n"
+	}
+	if err != nil {
+		return lines + "    # FILL_IN: " + text.Line(err.Error()) + "\n", cli.Usagef("the file does not work: %v", err)
+	}
+	return lines, nil
+}
+
+func tryMappings(ctx context.Context, a *cli.App, conn lockkeeper.Conn, file *config.File, f initFlags) (warnings []string, err error) {
+	sink, err := flush.NewSQL(f.DB, f.Dialect, file.Mappings)
+	if err != nil {
+		return nil, err
+	}
+	sink.Codes(store.ErrorCode)
+	descriptions, _ := flush.Describe(file.Mappings) // the file has passed its checks
+	for _, d := range descriptions {
+		warnings = append(warnings, d.Warnings...)
+	}
+	if !file.Mappings[0].Create {
+		if err := sink.CheckTables(ctx); err != nil {
+			return warnings, err
+		}
+		losses, _ := sink.Losses(ctx) // the tables were just read
+		effects, _ := sink.SideEffects(ctx)
+		warnings = slices.Concat(warnings, effects, losses)
+	}
+	cfg := file.Flush()
+	cfg.Prefix = a.KeyPrefix()
+	engine, err := flush.New(conn, sink, cfg)
+	if err != nil {
+		return warnings, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, trialTime)
+	defer cancel()
+	plan, err := engine.Plan(ctx, sink, flush.PlanOptions{Keys: trialEntries})
+	if err != nil {
+		warnings = append(warnings, "init could not finish its trial of this file, so read the output of flush plan before the first run: "+err.Error())
+	}
+	if plan == nil {
+		return warnings, nil
+	}
+	found, err := judgePlan(plan)
+	return append(warnings, found...), err
+}
+
+// judgePlan returns the warnings of a plan, and an error if a mapping would park most of its entries.
+func judgePlan(plan *flush.Plan) (warnings []string, err error) {
+	for _, t := range plan.Tables {
+		warnings = append(warnings, t.Warnings...)
+		if t.Problem != "" && t.DDL == "" {
+			warnings = append(warnings, t.Problem)
+		}
+		if len(t.Staying) > 0 {
+			first := t.Staying[0]
+			warnings = append(warnings, fmt.Sprintf("%s would get no row, and stay in Redis, such as %s: %s", countEntries(t.Stay), quoteEntry(first.Key, first.Entry), first.Reason))
+		}
+		all := t.Insert + t.Update + t.Same + t.Run + t.Drop + t.Park
+		parking := fmt.Sprintf("the mapping %s would park %d of %d entries", t.Table, t.Park, all)
+		if i := slices.IndexFunc(plan.Parked, func(p flush.Parked) bool { return p.Table == t.Table }); i >= 0 {
+			parking += fmt.Sprintf(", such as %s: %s", quoteEntry(plan.Parked[i].Name(), plan.Parked[i].Field), plan.Parked[i].Reason)
+		}
+		if 2*t.Park > all {
+			err = errors.Join(err, errors.New(parking))
+		} else if t.Park > 0 {
+			warnings = append(warnings, parking)
+		}
+	}
+	return warnings, err
+}
