@@ -204,7 +204,8 @@ func (w *world) flushRedis() {
 	w.redis.DeleteAll()
 	w.server.flushes++
 	isHarmless := w.admin.job.Routes.OnlyTake() && w.server.number == 1
-	w.events.mayHalt = w.events.mayHalt || !isHarmless || w.events.wasEdited // a new worker may have another file than the last one
+	mayDiffer := w.events.wasEdited || w.events.has(databaseFailsOver) || w.events.has(jobMoves) // a new worker's file or database, from the last one's
+	w.events.mayHalt = w.events.mayHalt || !isHarmless || mayDiffer
 	loss := w.noteLoss(0)
 	loss.mustHalt, loss.isFlush = !isHarmless, true
 	if k := w.takes; k != nil {

@@ -11,7 +11,7 @@
 //
 //	S1      a free lock, one goroutine
 //	S1try   a try of a held lock, one goroutine
-//	S2      free locks, 4, 64 and 512 goroutines
+//	S2      free locks, 4, 16, 64 and 512 goroutines
 //	S3      one lock, 64 goroutines of a process
 //	S4      one lock, 8 processes of 4 goroutines
 //	S4w     one lock, 8, 50 and 200 waiting clients

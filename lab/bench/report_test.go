@@ -154,7 +154,7 @@ func TestSelected(t *testing.T) {
 	}
 	for _, test := range []struct{ run, want string }{
 		{"", names(all)},
-		{"S1", "S1 "}, {"S2,S4", "S2-4 S2-64 S2-512 S4 "}, {"S2-512", "S2-512 "},
+		{"S1", "S1 "}, {"S2,S4", "S2-4 S2-16 S2-64 S2-512 S4 "}, {"S2-512", "S2-512 "},
 	} {
 		chosen, err := selected(all, list(test.run))
 		if err != nil || names(chosen) != test.want {

@@ -16,7 +16,7 @@ func freeScenarios(s settings) []scenario {
 			job{Goroutines: 1, Keys: 64, For: s.free}),
 		freeScenario(s, "S1try", "a failed try of a lock that another client holds, one goroutine", "p50",
 			job{Goroutines: 1, Keys: 64, For: s.free, Try: true, Others: 1}),
-		s2(4), s2(64), s2(512),
+		s2(4), s2(16), s2(64), s2(512),
 	}
 }
 
@@ -31,8 +31,12 @@ func freeScenario(s settings, name, title, main string, j job) scenario {
 	if j.takesTurnsWithRaw() {
 		columns = append(columns, column{"raw", "raw p50 µs", 1}, column{"added", "added µs", 1})
 	}
+	var systems []string
+	if !j.Try && j.Lock == (lockKind{}) {
+		systems = append(defaultSystems(), "scripts-goredis", "scripts-rueidis")
+	}
 	return scenario{
-		name: name, title: title, reps: s.reps, main: main, ratio: j.Goroutines > 1, columns: columns,
+		name: name, title: title, reps: s.reps, systems: systems, main: main, ratio: j.Goroutines > 1, columns: columns,
 		cell: func(ctx context.Context, b *bench, sys system) (sample, error) { return b.cycles(ctx, sys, j) },
 	}
 }

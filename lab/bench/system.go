@@ -121,7 +121,7 @@ type system struct {
 
 // systems returns all systems, in the order of the tables.
 func systems() []system {
-	return slices.Concat(rawSystems(), sortedSetSystems(), redsyncSystems(), redislockSystems(), rueidislockSystems(), lockkeeperSystems())
+	return slices.Concat(rawSystems(), scriptSystems(), sortedSetSystems(), redsyncSystems(), redislockSystems(), rueidislockSystems(), lockkeeperSystems())
 }
 
 // defaultSystems returns the names of the systems that take part unless others are named.

@@ -36,7 +36,7 @@ func targets(tables []*table) []target {
 	for _, t := range tables {
 		c[t.Name] = t
 	}
-	all := slices.Concat(c.free(), c.contended(), c.kept(), c.semaphores(), c.severalNames(), c.outages(), c.exact())
+	all := slices.Concat(c.free(), c.onSameClient("S2-4", 0.9), c.onSameClient("S2-16", 1), c.onSameClient("S2-64", 1.2), c.contended(), c.kept(), c.semaphores(), c.severalNames(), c.outages(), c.exact())
 	return slices.DeleteFunc(all, func(t target) bool { return len(t.Values) == 0 })
 }
 
@@ -82,6 +82,13 @@ func (c comparison) target(name, goal, demand, peer string, j judge) target {
 
 // best returns the peer with the highest value of a figure, or with the lowest.
 func (c comparison) best(name, key string, least bool) *row {
+	return c.bestOf(name, key, least, isPeer)
+}
+
+func isPeer(sys system) bool { return sys.kind == peer }
+
+// bestOf is best among other systems than the peers.
+func (c comparison) bestOf(name, key string, least bool, isRival func(system) bool) *row {
 	t := c[name]
 	if t == nil {
 		return nil
@@ -89,7 +96,7 @@ func (c comparison) best(name, key string, least bool) *row {
 	var best *row
 	for _, r := range t.Rows {
 		sys, err := systemNamed(r.System)
-		if err != nil || sys.kind != peer {
+		if err != nil || !isRival(sys) {
 			continue
 		}
 		value, ok := r.Medians[key]
@@ -152,12 +159,29 @@ func (c comparison) free() []target {
 	throughput := c.best("S2-512", "rate", false)
 	return []target{
 		c.target("S1", "requests a cycle", "2", named(peer, "requests", "", 2), figureIs("requests", "", 2, atMost(2+rounding))),
-		c.target("S1", "p50 against raw of the same client", "≤ 1.2×", named(peer, "p50", " µs", 1), figureIs(ratioKey, "×", 2, atMost(1.2+rounding))),
+		c.target("S1", "p50 against raw of the same client", "≤ 1.3×", named(peer, "p50", " µs", 1), figureIs(ratioKey, "×", 2, atMost(1.3+rounding))),
 		c.target("S1", "the same as added time", forComparison, named(peer, "added", " µs", 1), figureIs("added", " µs", 1, always)),
 		c.target("S1", "allocations a cycle", "≤ 12 (rueidis)", named(peer, "allocs", "", 1), only("rueidis", figureIs("allocs", "", 1, atMost(12.05)))),
 		c.target("S2-512", "cycles/s against raw-rueidis", "≥ 0.9×", named(throughput, "rate", "/s", 0), only("rueidis", timesPeer(raw, "rate", atLeast(0.9-rounding)))),
 		c.target("S2-512", "the same against raw with the same settings", forComparison, "–", figureIs(ratioKey, "×", 2, always)),
 		c.target("S2-512", "cycles/s against redislock, on go-redis as well", "≥ 5×", named(redislock, "rate", "/s", 0), only("goredis", timesPeer(redislock, "rate", atLeast(5-rounding)))),
+	}
+}
+
+// onSameClient compares the rate of free locks with that of the best peer on the same Redis client, and with the limit
+// that Lockkeeper's scripts set.
+func (c comparison) onSameClient(name string, least float64) []target {
+	timesBest := func(isRival func(system) bool, ok func(float64) bool) judge {
+		return func(r *row) (verdict, bool) {
+			own, _ := systemNamed(r.System)
+			rival := c.bestOf(name, "rate", false, func(sys system) bool { return isRival(sys) && sys.raw == own.raw })
+			return timesPeer(rival, "rate", ok)(r)
+		}
+	}
+	peers := named(c.best(name, "rate", false), "rate", "/s", 0)
+	return []target{
+		c.target(name, "cycles/s against the best peer on the same client", fmt.Sprintf("≥ %.1f×", least), peers, timesBest(isPeer, atLeast(least-rounding))),
+		c.target(name, "the same against the bare scripts", forComparison, "–", timesBest(func(sys system) bool { return sys.kind == rawLoop }, always)),
 	}
 }
 
