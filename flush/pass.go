@@ -217,7 +217,7 @@ func (s *Session) readBatch(ctx context.Context, beingWritten []string, size int
 	if s.consumer != nil {
 		s.consumer.AcceptTasks()
 	}
-	page, err := e.job.Ledger.NextPage(ctx, len(beingWritten), size) // step 1
+	page, err := e.job.Ledger.NextPage(ctx, len(beingWritten), min(size, MaxBatch)) // step 1
 	if err != nil {
 		return nil, err
 	}
@@ -254,7 +254,7 @@ func (s *Session) readBatch(ctx context.Context, beingWritten []string, size int
 			_ = s.consumer.LookForMismatches(ctx, control) // only the status needs it, and the next pass tries again
 		}
 	}
-	hasMoreMarks := len(page.Marks) == size
+	hasMoreMarks := len(page.Marks) == min(size, MaxBatch)
 	hasManyRows := 2*len(b.Rows) >= min(size, source.MaxItems) // otherwise large values have cut the batch
 	b.isFull = (hasMoreMarks && !b.IsCut) || (b.IsCut && hasManyRows) || b.taken.Items >= size
 	// Marks can have moved up meanwhile, so a batch that was read ahead may not be the last one.

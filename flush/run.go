@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"runtime"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -138,6 +139,11 @@ func isHopeless(err error) bool {
 		errors.Is(err, lockkeeper.ErrUnavailable)
 }
 
+// spareBytes are allocated, and never touched, while a process flushes. A worker has
+// little live memory, and each batch makes about 2 MiB of garbage. Without them, the
+// collector, which runs when the heap has doubled, would run after nearly every batch.
+const spareBytes = 8 << 20
+
 // Lead flushes under a lease until ctx ends, or the database refuses this term. Run calls
 // it while this process is elected.
 func (e *Engine) Lead(ctx context.Context, lease *lockkeeper.Lease) error {
@@ -157,7 +163,9 @@ func (e *Engine) Lead(ctx context.Context, lease *lockkeeper.Lease) error {
 	e.self.setEpoch(session.Epoch())
 	defer e.self.setEpoch(0)
 	stopScans := session.newScans().Start(ctx)
+	spare := make([]byte, spareBytes)
 	err = session.run(ctx, work)
+	runtime.KeepAlive(spare)
 	stopScans()
 	if e.cfg.Trace.Ended != nil {
 		e.cfg.Trace.Ended(err)

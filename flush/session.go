@@ -9,6 +9,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
+	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
 	"github.com/lockkeeper/lockkeeper/flush/internal/guard"
 	"github.com/lockkeeper/lockkeeper/flush/internal/job"
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
@@ -77,7 +78,7 @@ func (e *Engine) Begin(ctx context.Context, holder sqlfence.Holder) (*Session, e
 	}
 	s := &Session{
 		engine: e, term: term, write: writerOf(term, e.cfg.Mappings), number: sink.FirstNumber(), breaker: newBreaker(e), requeuedAt: time.Now(),
-		sizer: batch.NewSizer(e.cfg.Batch, MaxBatch, e.hasGivenBatch), waiting: batch.NewWaitList(),
+		sizer: batch.NewSizer(e.cfg.Batch, largestBatchOf(e.job.Routes), e.hasGivenBatch), waiting: batch.NewWaitList(),
 		pager: batch.NewPager(c), wake: make(chan struct{}, 1), broken: make(map[string]bool),
 		tracker: e.guard.NewTracker(term.Epoch()), reviewer: e.newReviewer(e.sink), dropped: make(map[*route.Route]int),
 	}
@@ -289,3 +290,14 @@ func (e *Engine) markScanned(ctx context.Context, r *route.Route) error {
 		return err
 	})
 }
+
+// largestBatchOf returns the size up to which batches grow. It is larger for queues, which lock no row of the application.
+func largestBatchOf(routes route.Routes) int {
+	if slices.ContainsFunc(routes, func(r *route.Route) bool { return !r.Take || r.IsCustom() || r.Table.Write != dialect.Insert }) {
+		return MaxBatch
+	}
+	return maxQueueBatch
+}
+
+// maxQueueBatch is as large as the worker's 80 MiB allow.
+const maxQueueBatch = 12_000

@@ -26,6 +26,11 @@ const (
 	// firstRows is the size of a mapping's first transaction, because a trigger or a statement can take any time.
 	firstRows = 8
 
+	// A transaction with at least manyRows may exceed its limit by the factor maxFill. The few rows beyond the limit
+	// would otherwise cost the round trips of another transaction.
+	manyRows = 1000
+	maxFill  = 1.2
+
 	// maxBatchTime is how long the rows of one batch may keep those of other mappings waiting.
 	maxBatchTime = time.Second
 )
@@ -59,6 +64,11 @@ func (z *Sizer) NoteFailedPass() { z.batch = min(z.batch, z.usual) }
 
 // Fit returns how many of the first rows fit into one transaction, and at least one.
 func (z *Sizer) Fit(rows []Row) int {
+	if len(rows) >= manyRows {
+		if _, fill := z.weigh(rows); fill <= maxFill {
+			return len(rows)
+		}
+	}
 	fill, n := 0.0, 0
 	for r, run := range ByRoute(rows) {
 		share := 1 / z.limitOf(r)

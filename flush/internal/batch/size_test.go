@@ -2,6 +2,7 @@ package batch
 
 import (
 	"math/rand/v2"
+	"slices"
 	"testing"
 	"time"
 
@@ -93,4 +94,15 @@ func TestGivenBatchShrinksOnlyAfterATimeout(t *testing.T) {
 	want("after a timeout", 50)
 	z.NoteTransaction(rows[:50], time.Second)
 	want("when the database is fast again", 100)
+}
+
+func TestSmallRestJoinsALargeTransaction(t *testing.T) {
+	z := NewSizer(500, 5000, false)
+	rows := slices.Repeat([]Row{{Route: &route.Route{}}}, 5000)
+	z.NoteTransaction(rows[:2000], 50*time.Millisecond) // so 4,000 rows take the 100 ms that the sizer aims at
+	for sent, want := range map[int]int{4500: 4500, 5000: 4000} {
+		if got := z.Fit(rows[:sent]); got != want {
+			t.Errorf("%d of %d rows fit, want %d", got, sent, want)
+		}
+	}
 }

@@ -38,6 +38,8 @@ type Consumer struct {
 	inFlight   int   // batches with taken items that are not acknowledged
 	lastID     int64 // of an item
 
+	conversions sync.WaitGroup
+
 	chains
 	retries     retryList
 	listing     listing
@@ -241,6 +243,7 @@ const maxTakeSteps = 32
 
 // runTasks takes items until the batch is full. The tasks take turns.
 func (c *Consumer) runTasks(ctx context.Context, b *batchBuilder) error {
+	defer c.conversions.Wait()
 	for steps := 0; steps < maxTakeSteps && c.isInSync && b.Items < b.Size && b.bytes < batch.MaxBytes/4; steps++ {
 		i := slices.IndexFunc(c.tasks, func(task *Task) bool { return !task.isInBatch && !c.isPaused(task.Route) && !c.isHeldUp(task.Route) })
 		if i < 0 {
@@ -324,6 +327,7 @@ func (c *Consumer) takePicks(ctx context.Context, b *batchBuilder, task *Task) e
 	if err != nil {
 		return err
 	}
+	first := len(b.Rows)
 	for i := range results {
 		taken := &results[i]
 		c.isInSync, b.bytes = c.isInSync && !taken.IsOutdated, b.bytes+taken.Bytes
@@ -333,11 +337,17 @@ func (c *Consumer) takePicks(ctx context.Context, b *batchBuilder, task *Task) e
 				"key", taken.Holder[0], "group", taken.Holder[1])
 		}
 	}
+	added := b.Rows[first:]
+	if slices.ContainsFunc(task.Route.Family, func(r *route.Route) bool { return r.HasPath }) {
+		convertTaken(added)
+	} else {
+		c.conversions.Go(func() { convertTaken(added) }) // beside the next take, which is worth a fifth of a queue's rate
+	}
 	task.advance(takes, results)
 	return nil
 }
 
-// addParcel adds rows for the last items of a parcel, and returns them. r is nil if their mapping is not known.
+// addParcel adds empty rows for the last items of a parcel, and returns them. r is nil if their mapping is not known.
 func (c *Consumer) addParcel(b *batchBuilder, r *route.Route, slot int, id ledger.ParcelID, items []rows.Item) []batch.Row {
 	if len(items) == 0 {
 		return nil
@@ -354,25 +364,35 @@ func (c *Consumer) addParcel(b *batchBuilder, r *route.Route, slot int, id ledge
 	return b.Rows[len(b.Rows)-len(items):]
 }
 
-// addTaken adds the row of a taken item, with its values or with a reason to park it.
+// addTaken adds an empty row for a taken item.
 func (c *Consumer) addTaken(b *batchBuilder, r *route.Route, it *rows.Item, taken *batch.Taken) {
 	if r == nil {
 		r, _ = c.job.Routes.Match(it.Key)
 	}
-	row, bad := batch.Row{Route: route.Unmapped, Mark: ledger.Mark{Key: it.Key}, Item: it}, errUnmapped
+	row := batch.Row{Route: route.Unmapped, Mark: ledger.Mark{Key: it.Key}, Item: it}
 	if r != nil && r.Take {
 		if len(r.Family) > 1 {
 			r, _ = r.TakerOf(it.Name)
 		}
 		row = b.EmptyRow(r, row.Mark, it)
-		bad = row.Convert(it, nil)
 	}
 	row.Taken = taken
-	if bad != nil && row.IsForTable() {
-		row.Refuse(bad)
-	}
 	b.Rows = append(b.Rows, row)
 	b.Items++
+}
+
+// convertTaken gives the rows of taken items their values, or a reason to park them. Without Route.HasPath, it changes
+// only what the rows point to, so they can be copied meanwhile.
+func convertTaken(list []batch.Row) {
+	for i := range list {
+		row, bad := &list[i], errUnmapped
+		if row.Route != route.Unmapped {
+			bad = row.Convert(row.Item, nil)
+		}
+		if bad != nil && row.IsForTable() {
+			row.Refuse(bad)
+		}
+	}
 }
 
 var errUnmapped = &rows.BadValue{Reason: "no mapping with take fits this key"}
@@ -569,6 +589,7 @@ func (c *Consumer) addLeftParcels(ctx context.Context, b *batchBuilder, slots []
 			items = items[max(0, len(items)-at.Left):]
 		}
 		added := c.addParcel(b, nil, parcel.Slot, parcel.ID, items)
+		convertTaken(added)
 		for i := range added {
 			row := &added[i]
 			isPaused, hasOlder := waitsForPause[row.Route.Name]

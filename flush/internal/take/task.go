@@ -1,7 +1,6 @@
 package take
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 
@@ -119,7 +118,7 @@ func compareSpread(a, b int) int { return spreadOf(a) - spreadOf(b) }
 func (task *Task) groupBySlot(slotOf func(key string) int) {
 	if !task.isGrouped {
 		task.isGrouped = true
-		bySlot := func(a, b string) int { return cmp.Or(compareSpread(slotOf(a), slotOf(b)), cmp.Compare(a, b)) }
+		bySlot := func(a, b string) int { return compareSpread(slotOf(a), slotOf(b)) }
 		slices.SortFunc(task.picks, func(a, b ledger.Pick) int { return bySlot(a.Key, b.Key) })
 		slices.SortFunc(task.unread.Keys, bySlot)
 	}
