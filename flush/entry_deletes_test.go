@@ -395,8 +395,8 @@ func TestEntryThatHidesItsRowStopsDeletes(t *testing.T) {
 	_, err := w.engine(w.conn, nil).DropParked(t.Context(), w.allParked()...)
 	w.succeeds(err)
 	w.allPasses(s)
-	w.parked("banned entry i:1%3B", "deletes no rows")
-	w.parked("cart:1 entry s:3:%22hat%22%3B", "deletes no rows")
+	w.parked("banned entry i:1%3B", "from deleting rows")
+	w.parked("cart:1 entry s:3:%22hat%22%3B", "from deleting rows")
 	w.do("SREM", "banned", "i:1;")
 	w.do("SADD", "banned", "user:3")
 	w.allPasses(s)
@@ -420,4 +420,18 @@ func TestNameThatCanHaveNoRowStopsNoDeletes(t *testing.T) {
 	w.allPasses(s)
 	w.rows(allBanned, "1")
 	w.status(0, 5)
+}
+
+func TestParkedCollectionComesBackAfterADrop(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t, realRedis(t), flush.Mapping{
+		Keys: "fans:{id}", Source: flush.Sets, Table: "fans", Create: true, Key: columnsOf("id int64"), Columns: columnsOf("member int64"),
+	})
+	w.change("fans:1", "SADD", "1", "12.5")
+	s := w.session()
+	w.allPasses(s)
+	_, err := w.engine(w.conn, nil).DropParked(t.Context(), w.allParked()...)
+	w.succeeds(err)
+	w.allPasses(s)
+	w.parked("fans:1", "keeps the key from deleting rows")
 }

@@ -347,12 +347,14 @@ func TestTwoJobsForOtherFieldsOfAHash(t *testing.T) {
 		first, second flush.Mapping
 		pauses        []string
 	}{
-		"both have a clock":   {whole("a", true, "views int64"), whole("b", false, "title text"), nil},
-		"a pattern is taken":  {each("a", true, "views:{day}", "day date"), whole("b", false, "title text"), nil},
-		"a type is taken":     {each("a", true, "{day}", "day date"), whole("b", false, "title text"), nil},
-		"a pattern is copied": {whole("a", true, "views int64"), each("b", false, "tag_{tag}", "tag text"), nil},
-		"a field fits":        {each("a", true, "views_{kind}", "kind text"), whole("b", false, "views_web int64"), []string{"b*"}},
-		"patterns overlap":    {each("a", true, "views:{day}", "day date"), each("b", false, "{name}", "name text"), []string{"b*"}},
+		"both have a clock":         {whole("a", true, "views int64"), whole("b", false, "title text"), nil},
+		"both take, with a clock":   {whole("a", true, "views int64"), whole("b", true, "likes int64"), nil},
+		"a clock's field is copied": {whole("a", true, "views int64"), whole("b", false, "seen timestamp at"), []string{"b*"}},
+		"a pattern is taken":        {each("a", true, "views:{day}", "day date"), whole("b", false, "title text"), nil},
+		"a type is taken":           {each("a", true, "{day}", "day date"), whole("b", false, "title text"), nil},
+		"a pattern is copied":       {whole("a", true, "views int64"), each("b", false, "tag_{tag}", "tag text"), nil},
+		"a field fits":              {each("a", true, "views_{kind}", "kind text"), whole("b", false, "views_web int64"), []string{"b*"}},
+		"patterns overlap":          {each("a", true, "views:{day}", "day date"), each("b", false, "{name}", "name text"), []string{"b*"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			first := newWorld(t, realRedis(t), c.first)
@@ -439,6 +441,13 @@ func TestRenamedColumnIsNoticedWithFewKeys(t *testing.T) {
 			w.execAll("ALTER TABLE player RENAME COLUMN score TO points")
 			prepare(w)
 			w.edit(playersWith(points))
+			w.pass()
+			w.wantPauses("player*")
+
+			withOtherKeys := playersWith(points)
+			withOtherKeys.Keys = "p:{id}"
+			w.edit(withOtherKeys)
+			w.pass()
 			w.pass()
 			w.wantPauses("player*")
 		})

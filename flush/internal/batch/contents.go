@@ -62,8 +62,6 @@ func notePage(before *seenPage, r *route.Route, items []rows.Item) *seenPage {
 // holdsDeletes reports whether an entry of the page keeps its key from deleting rows. page may be nil.
 func (page *seenPage) holdsDeletes(it *rows.Item) bool { return page != nil && page.hiding[it.Name] }
 
-const reasonHoldsDeletes = "; it may stand for a row, so its key deletes no rows, and it is parked again after a drop: correct it, or remove it from Redis"
-
 // addContents notes the contents of a key that was read to its end. last is nil if the key does not exist.
 func (b *Batch) addContents(r *route.Route, m ledger.Mark, last *seenPage) {
 	for _, member := range r.Family {

@@ -88,6 +88,9 @@ func (r *Row) NoRowReason() *rows.BadValue {
 func (r *Row) Parking(bad *rows.BadValue) Parking {
 	p := NewParking(r.Route.Name, r.Mark, r.Entry, bad)
 	p.IsInRedis = !r.IsDelete
+	if r.Entry == "" && !r.IsDelete && (r.Route.ReplacesSet || r.Route.DeletesEntries) {
+		p.noteHeldDeletes()
+	}
 	if (r.Route.IsPaged || r.IsDelete) && r.Item != nil {
 		p.Kind, p.Item = ledger.ItemEntry, r.Item
 		p.Field, p.Value = shownText(r.Item.Name), shownText(r.Item.Value)

@@ -95,8 +95,7 @@ func (p *Pager) addPage(b *Batch, r *route.Route, m ledger.Mark, page *source.It
 			b.addItemRow(&row, nil)
 		}
 		if last := len(b.Parks) - 1; holdsDeletes && last >= 0 && b.Parks[last].Item == it {
-			b.Parks[last].HoldsDeletes = true
-			b.Parks[last].Reason += reasonHoldsDeletes
+			b.Parks[last].noteHeldDeletes()
 		}
 	}
 	b.Pages = append(b.Pages, now)

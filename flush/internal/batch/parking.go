@@ -61,3 +61,9 @@ func shownText(text string) string {
 	}
 	return text + more
 }
+
+// noteHeldDeletes notes that the cause keeps a key from deleting rows.
+func (p *Parking) noteHeldDeletes() {
+	p.HoldsDeletes = true
+	p.Reason += "; this keeps the key from deleting rows, so it is parked again after a drop: correct it, or remove it from Redis"
+}

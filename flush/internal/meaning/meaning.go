@@ -14,12 +14,14 @@ import (
 // A Meaning says what a mapping makes of its keys. Redis stores it as JSON. Its methods do no I/O.
 type Meaning struct {
 	Mapping string   `json:"mapping,omitempty"` // its last name
+	Table   string   `json:"table,omitempty"`
 	Keys    string   `json:"keys"`
 	Names   string   `json:"names,omitempty"`  // the pattern of each
 	Type    string   `json:"type,omitempty"`   // of the keys; "" if it is unknown
 	Fields  []string `json:"fields,omitempty"` // of a hash that is read whole, apart from those that find the row
 
 	NameTypes []string `json:"name_types,omitempty"` // of the parts of Names, or of the whole name; "" for any
+	AlsoTaken []string `json:"also_taken,omitempty"` // the fields that take removes beside Fields, as that of a column with default: now
 	Erasing   []string `json:"erasing,omitzero"`     // the fields and paths whose absence erases a value
 
 	Changed string `json:"changed,omitempty"` // the set from which the mapping removes the application's changes
@@ -44,7 +46,7 @@ const (
 // Of returns the meaning of a mapping.
 func Of(r *route.Route) Meaning {
 	m := Meaning{Mapping: r.Name, Keys: r.Mapper.Keys.Text, Type: r.Mapper.Type, IsTaken: r.Take, OwnsRows: r.OwnsRows && r.Mapper.Type != rows.Stream}
-	m.Changed = r.Changed
+	m.Table, m.Changed = r.Table.Name, r.Changed
 	m.Erasing = []string{}
 	for _, f := range r.Mapper.Fallbacks() {
 		m.Erasing = append(m.Erasing, f.Field)
@@ -60,7 +62,10 @@ func Of(r *route.Route) Meaning {
 		fields, finding := r.Mapper.TakenFields()
 		m.Fields = fields[finding:]
 		if slices.ContainsFunc(m.Fields, isRead) { // two jobs may both have a clock, and stats.a and stats.b may be unrelated
-			m.Fields = slices.DeleteFunc(m.Fields, func(field string) bool { return !isRead(field) })
+			m.Fields = slices.DeleteFunc(slices.Clone(m.Fields), func(field string) bool { return !isRead(field) })
+		}
+		if r.Take {
+			m.AlsoTaken = without(fields[finding:], m.Fields)
 		}
 	}
 	m.NameTypes = r.Mapper.NameTypes()
@@ -116,7 +121,7 @@ func (m *Meaning) findSharedKey(other *Meaning) string {
 
 // readsNameOf reports whether the mapping reads a field or member of another one, or a sample of that one's pattern.
 func (m *Meaning) readsNameOf(other *Meaning) bool {
-	names := other.Fields
+	names := slices.Concat(other.Fields, other.AlsoTaken)
 	if names == nil {
 		names = []string{sampleOf(other.parseNames())}
 	}

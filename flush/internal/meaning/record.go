@@ -77,7 +77,8 @@ func (rec record) describeActive() string {
 	var texts []string
 	for _, m := range rec {
 		if m.Mapping != "" {
-			m.Mapping, m.Accepts, m.NameTypes, m.Erasing = "", nil, nil, nil
+			m.Mapping, m.Table = "", ""
+			m.Accepts, m.NameTypes, m.AlsoTaken, m.Erasing = nil, nil, nil, nil
 			texts = append(texts, record{m}.encode())
 		}
 	}
@@ -117,11 +118,16 @@ func (rec record) find(now *Meaning) int {
 	return slices.IndexFunc(rec, func(m Meaning) bool { return m.isOfSameData(now) && m.findSharedKey(now) != "" })
 }
 
-// findErasing returns the Erasing that a mapping has had until now, or nil if that is unknown. An edit may have replaced them all.
+// findErasing returns the Erasing that a mapping has had until now, or nil if that is unknown. An edit may have replaced them all,
+// and also the keys.
 func (rec record) findErasing(now *Meaning, routes route.Routes) []string {
 	i := rec.find(now)
 	for n := len(rec) - 1; i < 0 && n >= 0; n-- {
-		if rec[n].isOfSameData(now) && !slices.ContainsFunc(routes, func(r *route.Route) bool { return rec[n].sharesKeysWith(Of(r)) }) {
+		isInUse := slices.ContainsFunc(routes, func(r *route.Route) bool {
+			other := Of(r)
+			return rec.find(&other) == n
+		})
+		if !isInUse && (rec[n].isOfSameData(now) || rec[n].Table == now.Table) {
 			i = n
 		}
 	}
