@@ -11,26 +11,28 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
-// A requestContext is the context of one request: the caller's values, and a deadline. It makes a timer only
-// if the driver calls Done. Drivers that pass the deadline to the connection do not, which saves a
-// timer for each request.
+// A requestContext is the context of one request: the caller's values, and a deadline. It sets an alarm only
+// if the driver calls Done.
 type requestContext struct {
 	context.Context // the caller's, for its values
 	deadline        time.Time
+	idleAlarms      *sync.Pool
 
 	once  sync.Once
 	over  atomic.Bool // it has returned
-	ended chan struct{}
-	timer *time.Timer // closes ended; nil if Done was not called before it was over
+	ended <-chan struct{}
+	alarm *alarm // closes ended; nil if Done was not called before it was over
 }
 
 func (r *requestContext) Deadline() (time.Time, bool) { return r.deadline, true }
 
 func (r *requestContext) Done() <-chan struct{} {
 	r.once.Do(func() {
-		ended := make(chan struct{})
-		r.ended = ended
-		r.timer = time.AfterFunc(time.Until(r.deadline), func() { close(ended) })
+		r.alarm, _ = r.idleAlarms.Get().(*alarm)
+		if r.alarm == nil {
+			r.alarm = new(alarm)
+		}
+		r.ended = r.alarm.set(r.deadline)
 	})
 	if r.ended == nil {
 		ended := make(chan struct{})
@@ -44,7 +46,7 @@ func (r *requestContext) Done() <-chan struct{} {
 // ends without an error, and its goroutines may look after the request is over.
 func (r *requestContext) Err() error {
 	switch {
-	case !time.Now().Before(r.deadline):
+	case time.Until(r.deadline) <= 0:
 		return context.DeadlineExceeded
 	case r.over.Load():
 		return context.Canceled
@@ -89,12 +91,15 @@ func showsFailure(err error) bool {
 	return script.Line(err) != "" || dial != nil && !dial.Timeout()
 }
 
-// free ends the request and stops its timer.
+// free ends the request.
 func (r *requestContext) free() {
-	r.over.Store(true)
+	if r.over.Swap(true) {
+		return
+	}
 	r.once.Do(func() {})
-	if r.timer != nil && r.timer.Stop() {
-		close(r.ended) // for contexts that a driver has derived from it
+	if r.alarm != nil {
+		r.alarm.clear() // for contexts that a driver has derived from it
+		r.idleAlarms.Put(r.alarm)
 	}
 }
 

@@ -3,6 +3,7 @@ package lockkeeper
 import (
 	"context"
 	"errors"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -12,7 +13,7 @@ type key struct{}
 
 func newRequest(d time.Duration) (*requestContext, context.CancelFunc) {
 	parent, cancel := context.WithCancel(context.WithValue(context.Background(), key{}, "value"))
-	return &requestContext{Context: parent, deadline: time.Now().Add(d)}, cancel
+	return &requestContext{Context: parent, deadline: time.Now().Add(d), idleAlarms: new(sync.Pool)}, cancel
 }
 
 func TestRequestEndsAtItsDeadline(t *testing.T) {
@@ -40,7 +41,7 @@ func TestRequestAtTheCallersDeadline(t *testing.T) {
 		for early, want := range map[time.Duration]bool{0: true, 900 * time.Microsecond: true, 2 * time.Millisecond: false} {
 			ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 			at, _ := ctx.Deadline()
-			r := &requestContext{Context: ctx, deadline: at.Add(-early)}
+			r := &requestContext{Context: ctx, deadline: at.Add(-early), idleAlarms: new(sync.Pool)}
 			<-r.Done()
 			err := r.explainEnd(r.Err(), false)
 			if got := errors.Is(err, context.DeadlineExceeded); got != want || got && time.Now().Before(at) {
@@ -52,13 +53,35 @@ func TestRequestAtTheCallersDeadline(t *testing.T) {
 	})
 }
 
+func TestAlarmServesOneRequestAfterAnother(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var a alarm
+		for _, c := range []struct{ former, pause, next time.Duration }{
+			{former: time.Second, next: time.Minute},
+			{former: time.Minute, next: time.Second},
+			{former: time.Second, pause: time.Minute, next: time.Second},
+		} {
+			former := a.set(time.Now().Add(c.former))
+			a.clear()
+			<-former
+			time.Sleep(c.pause)
+			start := time.Now()
+			<-a.set(start.Add(c.next))
+			if took := time.Since(start); took != c.next {
+				t.Errorf("%+v: the channel was closed after %s", c, took)
+			}
+			a.clear()
+		}
+	})
+}
+
 func TestRequestNobodyAsksFor(t *testing.T) {
 	r, cancel := newRequest(time.Hour)
 	defer cancel()
 	r.free()
 	r.free()
-	if r.timer != nil {
-		t.Error("a timer was made")
+	if r.alarm != nil {
+		t.Error("an alarm was set")
 	}
 	// A driver that still uses the request after it returned sees it end.
 	select {

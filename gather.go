@@ -2,6 +2,7 @@ package lockkeeper
 
 import (
 	"context"
+	"runtime"
 	"slices"
 	"sync"
 	"time"
@@ -11,11 +12,15 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
-// While maxApart requests of one kind are on their way, new ones wait for an answer and then travel
-// together. So a few callers never wait for each other, and many share the cost of a request.
+// Most of the cost of a free lock is in the system calls of its requests. So requests of one kind that are made at the same
+// moment travel together, and the first of their callers sends them. They wait for an answer only while maxApart
+// others are on their way, so a few callers never pay a round trip for each other.
 const (
 	maxApart    = 4
 	maxTogether = 64 // if the locks are free, they take the server a quarter of a millisecond
+
+	// manyCallers is how many requests at a time make it worth a survey, without which they can't travel together.
+	manyCallers = 4
 
 	// maxGather is how long a request waits for the answers to others. Then it is sent all the same, because the
 	// others may be on dead connections. Requests whose bounds differ by more do not travel together.
@@ -33,137 +38,117 @@ type gatherer struct {
 	fits     func(a, b []string) bool            // requests with these arguments may travel together
 	pack     func(requests []*gathered) []string // the arguments of many
 
-	mu      sync.Mutex
-	sent    int         // requests on their way
-	waiting []*gathered // in the order of their calls
-	timer   *time.Timer // for the first that waits
-	armed   bool
-	idle    sync.Pool // of *gathered
+	mu        sync.Mutex
+	sent      int         // requests on their way
+	waiting   []*gathered // in the order of their calls
+	hasSender bool        // the caller of the first that waits is about to send it
+	timer     *time.Timer // for the first that waits
+	isArmed   bool
+	idle      sync.Pool // of *gathered
 }
 
-// A gathered request waits for others to be answered, and then for its own reply.
+// A gathered request waits until it is sent, and then for its own reply.
 type gathered struct {
 	keys, args []string
 	came       core.Instant
 	bound      core.Instant
 	priority   gate.Priority
-	reply      chan gatheredReply // gets one
+	reply      chan gatheredReply
 }
 
 // A gatheredReply is the reply for one lock.
 type gatheredReply struct {
-	value any
-	err   error
-	alone bool // the caller has to send its request by itself
-	next  bool // and takes the place of one that has been answered
+	value    any
+	err      error
+	isAlone  bool // the caller has to send its request by itself
+	isSender bool // the caller has to send the next batch
 }
 
 // run is transport.run for one lock.
 func (g *gatherer) run(ctx context.Context, bound core.Instant, keys, args []string) (any, error) {
 	t := g.transport
-	if !g.enabled || !g.isCommon(args) || t.layout.bySlot(false) || bound < t.clock.about().Add(2*maxGather) {
+	callers := t.gathering.Add(1)
+	defer t.gathering.Add(-1)
+	if callers == 1 || !g.enabled || !g.isCommon(args) || t.layout.bySlot(false) {
 		return t.run(ctx, g.one, bound, keys, args)
 	}
-	g.mu.Lock()
-	if g.sent < maxApart {
-		g.sent++
-		g.mu.Unlock()
-		defer g.answered()
-		return t.run(ctx, g.one, bound, keys, args)
-	}
-	if t.layout.survey.Known() != script.OnOneServer {
-		g.mu.Unlock()
+	now, isOnOneServer := t.clock.about(), t.layout.survey.Known() == script.OnOneServer
+	if !isOnOneServer && callers >= manyCallers {
 		t.startSurvey()
+	}
+	if !isOnOneServer || bound < now.Add(2*maxGather) {
 		return t.run(ctx, g.one, bound, keys, args)
 	}
 	r, _ := g.idle.Get().(*gathered)
 	if r == nil {
 		r = &gathered{reply: make(chan gatheredReply, 1)}
 	}
-	r.keys, r.args, r.came, r.bound, r.priority = keys, args, t.clock.about(), bound, gate.PriorityOf(ctx)
-	g.waiting = append(g.waiting, r)
-	g.armLocked(maxGather)
-	g.mu.Unlock()
-
+	defer g.idle.Put(r)
+	r.keys, r.args, r.came, r.bound, r.priority = keys, args, now, bound, gate.PriorityOf(ctx)
+	g.update(func() { g.waiting = append(g.waiting, r) })
 	reply := <-r.reply
-	g.idle.Put(r)
-	if reply.next {
-		defer g.answered()
+	if reply.isSender {
+		g.sendNext(ctx)
+		reply = <-r.reply
 	}
-	if reply.alone {
+	if reply.isAlone {
 		return t.run(ctx, g.one, bound, keys, args)
 	}
 	return reply.value, reply.err
 }
 
+// update calls change under the mutex, and then lets the first request that waits go if it may.
+func (g *gatherer) update(change func()) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	change()
+	if g.hasSender || len(g.waiting) == 0 {
+		return
+	}
+	first := g.waiting[0]
+	if g.sent >= maxApart {
+		if left := first.came.Add(maxGather).Sub(g.transport.clock.about()); left > 0 {
+			g.armLocked(left)
+			return
+		}
+	}
+	g.sent++
+	g.hasSender = true
+	first.reply <- gatheredReply{isSender: true}
+}
+
 // armLocked starts the timer unless it runs.
 func (g *gatherer) armLocked(d time.Duration) {
 	switch {
-	case g.armed:
+	case g.isArmed:
 		return
 	case g.timer == nil:
-		g.timer = time.AfterFunc(d, g.sendOverdue)
+		g.timer = time.AfterFunc(d, func() { g.update(func() { g.isArmed = false }) })
 	default:
 		g.timer.Reset(d)
 	}
-	g.armed = true
+	g.isArmed = true
 }
 
-// sendOverdue sends the requests that have waited long enough, beside those on their way.
-func (g *gatherer) sendOverdue() {
-	now := g.transport.clock.about()
-	var batches [][]*gathered
-	g.mu.Lock()
-	g.armed = false
-	for len(g.waiting) > 0 && now.Sub(g.waiting[0].came) >= maxGather {
-		g.sent++
-		batches = append(batches, g.takeBatchLocked())
-	}
-	if len(g.waiting) > 0 {
-		g.armLocked(maxGather - now.Sub(g.waiting[0].came))
-	}
-	g.mu.Unlock()
-	for _, batch := range batches {
-		g.sendBeside(batch)
-	}
-}
-
-// answered lets the next requests go when one has been answered.
-func (g *gatherer) answered() { g.sendBeside(g.next()) }
-
-// sendBeside sends a batch, and those that come after it, in a goroutine of the client. batch may be nil.
-func (g *gatherer) sendBeside(batch []*gathered) {
-	if batch == nil {
+// sendNext sends the first waiting request, whose context is ctx, and those that can travel with it.
+func (g *gatherer) sendNext(ctx context.Context) {
+	runtime.Gosched() // other callers that are ready to run can join, as those of one answer are
+	var batch []*gathered
+	g.update(func() { batch = g.takeBatchLocked() })
+	defer g.update(func() { g.sent-- })
+	if len(batch) > 1 {
+		g.send(batch)
 		return
 	}
-	started := g.transport.tasks.start(func() {
-		for next := batch; next != nil; next = g.next() {
-			g.send(next)
-		}
-	})
-	for next := batch; !started && next != nil; next = g.next() { // the client has been closed
-		for _, r := range next {
-			r.reply <- gatheredReply{err: ErrClosed}
-		}
-	}
+	r := batch[0]
+	value, err := g.transport.run(ctx, g.one, r.bound, r.keys, r.args)
+	r.reply <- gatheredReply{value: value, err: err}
 }
 
-// next returns the batch that takes the place of an answered request. If no request waits, or too many are on their way,
-// it returns nil and one less is on its way.
-func (g *gatherer) next() []*gathered {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	if len(g.waiting) == 0 || g.sent > maxApart {
-		g.sent--
-		return nil
-	}
-	return g.takeBatchLocked()
-}
-
-// takeBatchLocked removes the first waiting request, and those that can travel with it. A single request is sent by its
-// caller, and the result is nil.
-func (g *gatherer) takeBatchLocked() (batch []*gathered) {
+// takeBatchLocked removes the first waiting request, and those that can travel with it.
+func (g *gatherer) takeBatchLocked() []*gathered {
 	first := g.waiting[0]
+	batch := make([]*gathered, 0, min(len(g.waiting), maxTogether))
 	g.waiting = slices.DeleteFunc(g.waiting, func(r *gathered) bool {
 		isTaken := len(batch) < maxTogether && r.priority == first.priority && r.bound.Sub(first.bound).Abs() <= maxGather && g.fits(first.args, r.args)
 		if isTaken {
@@ -171,10 +156,7 @@ func (g *gatherer) takeBatchLocked() (batch []*gathered) {
 		}
 		return isTaken
 	})
-	if len(batch) == 1 {
-		first.reply <- gatheredReply{alone: true, next: true}
-		return nil
-	}
+	g.hasSender = false
 	return batch
 }
 
@@ -195,9 +177,9 @@ func (g *gatherer) send(batch []*gathered) {
 		err = unexpected(reply)
 	}
 	for i, r := range batch {
-		one := gatheredReply{err: err, alone: alone}
+		one := gatheredReply{err: err, isAlone: alone}
 		if err == nil {
-			one.value, one.alone = replies[i], replies[i] == nil
+			one.value, one.isAlone = replies[i], replies[i] == nil
 		}
 		r.reply <- one
 	}

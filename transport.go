@@ -2,6 +2,7 @@ package lockkeeper
 
 import (
 	"context"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -24,7 +25,10 @@ type transport struct {
 	layout   layout
 	link     link
 
+	idleAlarms sync.Pool // of *alarm
+
 	flights      atomic.Int32 // on their way
+	gathering    atomic.Int32 // calls of gatherer.run
 	patientTries atomic.Int32 // see maxPatientTries
 
 	// serverOffset is the server's time in microseconds at the origin of our clock, or up to a round trip more; 0
@@ -42,7 +46,7 @@ type response struct {
 // values. Cancelling would do more harm than good: a sent request can't be taken back, and the Redis
 // client would give up its connection.
 func (t *transport) run(ctx context.Context, s *script.Script, bound core.Instant, keys, args []string) (any, error) {
-	r := &requestContext{Context: ctx, deadline: t.clock.deadline(bound)}
+	r := &requestContext{Context: ctx, deadline: t.clock.deadline(bound), idleAlarms: &t.idleAlarms}
 	defer r.free()
 	sent := t.clock.about()
 	reply, err := s.Run(r, t.conn, &t.dialect, keys, args)

@@ -359,6 +359,36 @@ func TestGatheredRequestsExclude(t *testing.T) {
 	})
 }
 
+// A few callers share requests when they are ready at the same moment, and never wait for each other's answers.
+func TestFewCallersTravelTogetherWithoutWaiting(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		w := newServer().wire()
+		w.breaks(slow(0, ms))
+		g := newGate(w)
+		c := newClient(t, g, lockkeeper.Config{})
+		const cycles = 200
+		var callers sync.WaitGroup
+		for n := range 4 {
+			callers.Go(func() {
+				start := time.Now()
+				for range cycles {
+					if err := c.Mutex(fmt.Sprint("name:", n)).Do(t.Context(), func(context.Context, *lockkeeper.Lease) error { return nil }); err != nil {
+						t.Error(err)
+					}
+				}
+				const loadingScripts = 8 * ms
+				if took := time.Since(start); took > 2*cycles*ms+loadingScripts {
+					t.Errorf("%d requests of a millisecond took %s", 2*cycles, took)
+				}
+			})
+		}
+		callers.Wait()
+		if !slices.ContainsFunc(g.requests(), func(r sentRequest) bool { return r.locks > 1 }) {
+			t.Error("no requests have travelled together")
+		}
+	})
+}
+
 // On a cluster behind one address, the first refusal is the last: from then on, each lock has its own request.
 func TestGatheredRequestsOnACluster(t *testing.T) {
 	bubble(t, func(t *testing.T) {
