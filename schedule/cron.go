@@ -100,7 +100,11 @@ func (c *cron) parse() error {
 	}
 	for i, set := range []*uint64{&c.minutes, &c.hours, &c.days, &c.months, &c.weekdays} {
 		var err error
-		if *set, err = fields[i].parse(part[i]); err != nil {
+		*set, err = fields[i].parse(part[i])
+		if err != nil && set == &c.days && strings.ContainsAny(part[i], "Ll") {
+			err = fmt.Errorf("%w; for the last day of a month, write 28-31, and let the job end at once unless the next day is the 1st", err)
+		}
+		if err != nil {
 			return fmt.Errorf("cron %q: %w", c.expr, err)
 		}
 	}
