@@ -62,7 +62,11 @@ func (r *Reader) describe(ctx context.Context, keys ...string) ([]description, e
 	if len(keys) == 0 {
 		return nil, nil
 	}
-	reply, err := r.run(ctx, permittedScript, nil, keys)
+	// ElastiCache Serverless refuses a script without a key. A user may have rights only to the other library's keys.
+	reply, err := r.run(ctx, permittedScript, []string{r.locks.Prefix() + "foreign"}, keys)
+	if strings.HasPrefix(script.Line(err), "NOPERM") {
+		reply, err = r.run(ctx, permittedScript, nil, keys)
+	}
 	if err != nil {
 		return nil, err
 	}

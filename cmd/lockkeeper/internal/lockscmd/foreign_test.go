@@ -252,8 +252,25 @@ func TestRightsToForeignLocks(t *testing.T) {
 	s.lists("--foreign", "order:7 Redisson client 51355f03, thread 57")
 	wantNoDenial()
 
+	s.url = clitest.AsUser(t, server, "~job-lock:*", "+@all") // no right to Lockkeeper's own keys
+	s.lists("--foreign job-lock:*", "job-lock:default:report ShedLock web-3")
+
 	s.url = clitest.AsUser(t, server, "~*", "+@all", "-get", "-getrange")
 	s.run("ls --foreign").Want(t, cli.ExitUnavailable, "", "refuses")
+}
+
+// ElastiCache Serverless refuses a script without a key: https://github.com/django/channels_redis/issues/379
+func TestForeignLocksWhereScriptsNeedAKey(t *testing.T) {
+	t.Parallel()
+	s, server := startForeignStage(t)
+	service := redistest.Service{Command: func(words []string) []string {
+		if strings.HasPrefix(strings.ToUpper(words[0]), "EVAL") && words[2] == "0" {
+			return []string{"EVAL", "return redis.error_reply('ERR a script needs a key')", "0"}
+		}
+		return words
+	}}
+	s.url = "redis://" + service.Start(t, server)
+	s.lists("--foreign job-lock:*", "job-lock:default:report ShedLock web-3")
 }
 
 // The recipe of docs/reference/run.md holds a lock until its input ends, and its output ends with the lock.
