@@ -29,10 +29,10 @@ var notRun = map[string]string{
 	"sudo systemctl ":         "needs systemd as the first process; packaging/dist makes systemd read the units",
 	"journalctl ":             "the same",
 	"docker ":                 "needs an engine; packaging/dist builds the image and runs its program",
-	"kubectl ":                "needs a cluster; TestKubernetesManifest reads the manifest",
+	"kubectl ":                "needs a cluster; TestKubernetesManifest reads one manifest, and packaging/dist runs the other in the image",
 	"lockkeeper run -q NAME ": "holds the lock until its input ends; TestHoldThroughAPipe runs it",
 	"lab ----> ":              "a drawing",
-	"lockkeeper serve ":       "each service runs on two machines here, which share a port; TestServe runs it",
+	"lockkeeper serve --":     "each service runs on two machines here, which share a port; TestServe runs it",
 	"curl -u ann ":            "needs the password that a command before it has printed; TestActions sends the same",
 	"scrape_configs:":         "the configuration of Prometheus",
 	"g:lk1:":                  "the layout of a message",
@@ -49,17 +49,15 @@ var setRedis = []string{"docs/guides/flush.md", "docs/guides/run.md", "docs/guid
 // before has the commands that a reader has run before a block.
 var before = map[string]string{
 	// A copy of the source without git. Without cgo, Go has compiled most packages already.
-	"go run ./cmd/":                    "git clone --quiet https://github.com/lockkeeper/lockkeeper && cd lockkeeper && rm -rf .git && export CGO_ENABLED=0",
-	"make test":                        "export MAKEFLAGS=n", // .ci/run runs it: here, make only prints its commands
-	"go mod edit ":                     "cd $PAGE && { test -d lockkeeper || git clone --quiet https://github.com/lockkeeper/lockkeeper; } && mkdir jobs && cd jobs && go mod init example.com/jobs && export CGO_ENABLED=0",
-	"lockkeeper doctor ":               "redis-cli CONFIG SET appendonly yes && lockkeeper flush migrate -f players.yaml", // otherwise doctor reports these problems
-	"lockkeeper run nightly":           "cd $PAGE",
-	"lockkeeper flush run -f counters": "sqlite3 blog.db 'CREATE TABLE articles (id INTEGER PRIMARY KEY, views INTEGER)'",
-	"make build":                       "cd $PAGE && rm -rf lockkeeper && git clone --quiet https://github.com/lockkeeper/lockkeeper && cp *.yaml *.env lockkeeper && cd lockkeeper && export ARGS='-platforms linux/amd64'",
-	"sudo cp packaging":                "cd $PAGE/lockkeeper",
-	"lockkeeper schedule ls":           "lockkeeper schedule trigger -f nightly.yaml report --wait", // last night
-	"lockkeeper flush load ":           "lockkeeper flush migrate -f players.yaml && psql -h 127.0.0.1 -U lockkeeper game -c \"INSERT INTO player (id, name, lockkeeper_version) VALUES (7, 'Ann', 1)\"",
-	"mark = r.register_script":         "lockkeeper flush script >mark.lua",
+	"go run ./cmd/":            "git clone --quiet https://github.com/lockkeeper/lockkeeper && cd lockkeeper && rm -rf .git && export CGO_ENABLED=0",
+	"make test":                "export MAKEFLAGS=n", // .ci/run runs it: here, make only prints its commands
+	"go mod edit ":             "cd $PAGE && { test -d lockkeeper || git clone --quiet https://github.com/lockkeeper/lockkeeper; } && mkdir jobs && cd jobs && go mod init example.com/jobs && export CGO_ENABLED=0",
+	"lockkeeper doctor ":       "redis-cli CONFIG SET appendonly yes && lockkeeper flush migrate -f players.yaml", // otherwise doctor reports these problems
+	"lockkeeper run nightly":   "mkdir $PAGE/empty && cd $PAGE/empty && cp ../{chores,counters}.yaml .",
+	"make build":               "cd $PAGE && rm -rf lockkeeper && git clone --quiet https://github.com/lockkeeper/lockkeeper && cp *.yaml *.env lockkeeper && cd lockkeeper && export ARGS='-platforms linux/amd64'",
+	"sudo cp packaging":        "cd $PAGE/lockkeeper",
+	"lockkeeper schedule ls":   "lockkeeper schedule trigger -f nightly.yaml report --wait", // last night
+	"mark = r.register_script": "lockkeeper flush script >mark.lua",
 }
 
 // services are commands that run until a signal, and their output when they work.
@@ -98,12 +96,14 @@ func keys(table map[string]string) []string { return slices.Collect(maps.Keys(ta
 // A block is the text between two fences.
 type block struct {
 	page, language, text string
+	heading              string // of its section
 	file                 string // the file's name, if the text before the block has one
 	after                string // the block directly before it, with nothing in between
 }
 
 var (
 	fenced   = regexp.MustCompile("(?ms)^```(\\w*)\n(.*?)^```$")
+	heading  = regexp.MustCompile(`(?m)^#+ (.*)$`)
 	fileName = regexp.MustCompile("`([a-z]+\\.(?:yaml|env))`")
 )
 
@@ -114,10 +114,14 @@ func blocksOf(t *testing.T, page string) (all []block) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	text, end := string(data), 0
+	text, end, section := string(data), 0, ""
 	for _, at := range fenced.FindAllStringSubmatchIndex(text, -1) {
 		b := block{page: page, language: text[at[2]:at[3]], text: text[at[4]:at[5]]}
 		between := strings.TrimSpace(text[end:at[0]])
+		for _, match := range heading.FindAllStringSubmatch(between, -1) {
+			section = match[1]
+		}
+		b.heading = section
 		if between == "" {
 			b.after = all[len(all)-1].text
 		}
@@ -176,9 +180,12 @@ func TestDocuments(t *testing.T) {
 	}
 	for _, page := range pages {
 		t.Run(nameOf(page), func(t *testing.T) {
+			if slices.Contains(taskPages, page) {
+				followTasks(t, m, u, files, blocks[page])
+				return
+			}
 			r := newReader(t, m, u, files, page)
-			// Each page begins with an empty Redis. A job that the database remembers would halt.
-			r.must("psql -h 127.0.0.1 -U lockkeeper game -c 'DROP TABLE IF EXISTS lockkeeper_fence, player'")
+			r.forgetJobs()
 			for _, b := range blocks[page] {
 				if !slices.ContainsFunc(first, func(key string) bool { return strings.HasPrefix(b.text, key) }) {
 					r.try(b)
@@ -190,7 +197,7 @@ func TestDocuments(t *testing.T) {
 	if page != "" {
 		return // other pages use the other keys
 	}
-	for _, key := range slices.Concat(keys(notRun), keys(before), keys(services), keys(prints)) {
+	for _, key := range slices.Concat(keys(notRun), keys(before), keys(services), keys(prints), slices.Collect(maps.Keys(tasks))) {
 		if !u[key] {
 			t.Errorf("no page has a text that begins with %q", key)
 		}
@@ -247,6 +254,12 @@ func newReader(t *testing.T, m *machine, u used, files map[string]string, page s
 	return r
 }
 
+// forgetJobs drops the tables. Each reader begins with an empty Redis, so a job that the database remembers would halt.
+func (r *reader) forgetJobs() {
+	r.Helper()
+	r.must("psql -h 127.0.0.1 -U lockkeeper game -c 'DROP TABLE IF EXISTS lockkeeper_fence, lockkeeper_taken, lockkeeper_parked, player'")
+}
+
 var (
 	cronLine     = regexp.MustCompile(`(?m)^[\d*][\d*/,-]*(?: [\w*/,-]+){4} +(.*)\n`)
 	otherHost    = regexp.MustCompile(`[a-z]+\.example\.com`)
@@ -265,6 +278,8 @@ func (r *reader) try(b block) {
 		r.Fatalf("%s names %s: machine_test.go needs a server that stands for it", b.page, host)
 	}
 	switch cron := cronLine.FindStringSubmatch(text); {
+	case b.file != "" && strings.HasPrefix(text, "schedule: "): // no command of the page may name it
+		r.must("lockkeeper schedule check -f $PAGE/" + b.file)
 	case b.file != "": // the file exists already
 	case b.language == "sh":
 		for _, statement := range statements(text) {

@@ -57,7 +57,8 @@ func onOwnMachine(t *testing.T, pattern string) bool {
 // A machine has what the documents expect: servers, programs and folders.
 type machine struct {
 	*user
-	redis *redistest.Server
+	redis    *redistest.Server
+	database *sqltest.Server
 	// as maps the addresses and folders of the documents to those of the test. It is empty on a machine
 	// of its own.
 	as *strings.Replacer
@@ -82,14 +83,16 @@ func newMachine(t *testing.T) *machine {
 		for _, address := range []string{"redis.example.com:6379", "localhost:6379", "db:6379"} {
 			pairs = append(pairs, address, m.redis.Addr())
 		}
-		for _, folder := range []string{"/etc/bash_completion.d", "/etc/lockkeeper", "/etc/systemd/system", "/opt/", "/usr/bin/report", "/usr/local/"} {
+		pairs = append(pairs, "redis.example.com 6379", "127.0.0.1 "+strconv.Itoa(m.redis.Port()))
+		for _, folder := range []string{"/etc/bash_completion.d", "/etc/lockkeeper", "/etc/systemd/system", "/opt/", "/usr/bin/report", "/usr/bin/backup", "/usr/local/"} {
 			pairs = append(pairs, folder, root+folder)
 		}
 		m.as = strings.NewReplacer(pairs...)
 		m.script(filepath.Join(bin, "redis-cli"), fmt.Sprintf(`exec /usr/bin/redis-cli -p %d "$@"`, m.redis.Port()))
 	}
+	m.database = database
 	m.script(filepath.Join(bin, "sudo"), `exec "$@"`) // root needs no sudo, and may not have it
-	for _, path := range []string{"/usr/bin/report", "/opt/report/run.sh"} {
+	for _, path := range []string{"/usr/bin/report", "/usr/bin/backup", "/opt/report/run.sh"} {
 		m.script(m.as.Replace(path), "echo reported")
 	}
 	for _, folder := range []string{"/usr/local/bin", "/etc/bash_completion.d", "/etc/systemd/system"} {
