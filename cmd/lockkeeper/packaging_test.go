@@ -140,18 +140,24 @@ func manifests(t *testing.T, name string) map[string]manifest {
 
 func TestKubernetesManifest(t *testing.T) {
 	t.Parallel()
-	const name = "kubernetes/flush.yaml"
+	flush := checkManifest(t, "kubernetes/flush.yaml", 2)
+	if _, err := config.Parse([]byte(flush["players.yaml"]), "players.yaml"); err != nil {
+		t.Errorf("the file of the flush: %v", err)
+	}
+	checkManifest(t, "kubernetes/schedule.yaml", 3) // packaging/dist runs its file
+}
+
+// checkManifest checks a Deployment, and returns the files of its ConfigMap.
+func checkManifest(t *testing.T, name string, replicas int) map[string]string {
+	t.Helper()
 	checkVariables(t, name, readPackaging(t, name))
 	all := manifests(t, name)
-	deployment, file := all["Deployment"], all["ConfigMap"].Data["players.yaml"]
-	if _, err := config.Parse([]byte(file), "players.yaml"); err != nil {
-		t.Errorf("%s: its flush file: %v", name, err)
-	}
-	if deployment.Spec.Replicas != 2 || len(deployment.Spec.Template.Spec.Containers) != 1 {
+	deployment := all["Deployment"]
+	if deployment.Spec.Replicas != replicas || len(deployment.Spec.Template.Spec.Containers) != 1 {
 		t.Fatalf("%s: %+v", name, deployment)
 	}
 	if deployment.Spec.MinReadySeconds == 0 { // https://kubernetes.io/docs/concepts/workloads/controllers/deployment/#min-ready-seconds
-		t.Errorf("%s: without minReadySeconds, an update replaces both pods by ones that can't start", name)
+		t.Errorf("%s: without minReadySeconds, an update replaces all pods by ones that can't start", name)
 	}
 	container := deployment.Spec.Template.Spec.Containers[0]
 	if err := understand(container.Args); err != nil || len(container.Args) == 0 {
@@ -163,4 +169,5 @@ func TestKubernetesManifest(t *testing.T) {
 			t.Errorf("%s: %s is from a secret that is not there: %+v", name, env.Name, ref)
 		}
 	}
+	return all["ConfigMap"].Data
 }

@@ -2,17 +2,23 @@ package main
 
 import (
 	"crypto/x509"
+	"os/exec"
 	"strings"
 	"testing"
 )
 
-// checkImage builds the image without a network, and runs the demo in it.
+// checkImage builds the image without a network, and runs the demo and the pods of a schedule in it.
 func checkImage(t *testing.T, dist string) {
 	need(t, "hash buildah")
 	storage := t.TempDir()
+	prepare := func(args ...string) *exec.Cmd {
+		cmd := exec.CommandContext(t.Context(), "buildah", append([]string{"--root=" + storage + "/root", "--runroot=" + storage + "/run", "--storage-driver=vfs"}, args...)...)
+		cmd.Env = append(cmd.Environ(), "BUILDAH_ISOLATION=chroot")
+		return cmd
+	}
 	buildah := func(args ...string) string {
 		t.Helper()
-		return run(t, []string{"BUILDAH_ISOLATION=chroot"}, "buildah", append([]string{"--root=" + storage + "/root", "--runroot=" + storage + "/run", "--storage-driver=vfs"}, args...)...)
+		return mustRun(t, prepare(args...))
 	}
 	buildah("build", "--quiet", "--network=none", "--file=packaging/Dockerfile", "--tag=lockkeeper", dist)
 	container := buildah("from", "lockkeeper")
@@ -23,6 +29,7 @@ func checkImage(t *testing.T, dist string) {
 	if !strings.Contains(out, "0 differences") {
 		t.Errorf("the demo says\n%s", out)
 	}
+	checkPods(t, prepare, container)
 }
 
 func TestRootCertificates(t *testing.T) {

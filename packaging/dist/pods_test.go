@@ -1,0 +1,78 @@
+package main
+
+import (
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/lockkeeper/lockkeeper/internal/redistest"
+)
+
+// findAll returns the first group of each match in a file of the repository.
+func findAll(t *testing.T, file, pattern string) (found []string) {
+	t.Helper()
+	for _, match := range regexp.MustCompile(pattern).FindAllStringSubmatch(run(t, nil, "cat", file), -1) {
+		found = append(found, match[1])
+	}
+	if found == nil {
+		t.Fatalf("%s has nothing like %s", file, pattern)
+	}
+	return found
+}
+
+// checkPods does what a cluster would do with the manifest of a schedule: it starts three processes in a container of the
+// image, with the manifest's file and command. It then runs the manual's commands for kubectl exec.
+func checkPods(t *testing.T, buildah func(args ...string) *exec.Cmd, container string) {
+	const manifest, page = "packaging/kubernetes/schedule.yaml", "docs/operations/install.md"
+	config := t.TempDir()
+	file := findAll(t, manifest, `(?s)tasks\.yaml: \|\n(.*?\n)---`)[0]
+	if err := os.WriteFile(filepath.Join(config, "tasks.yaml"), []byte(file), 0o644); err != nil {
+		t.Fatal(err)
+	}
+	mustRun(t, buildah("copy", container, config, findAll(t, manifest, `mountPath: (.*)`)[0]))
+	server := redistest.Start(t)
+	inPod := func(words ...string) *exec.Cmd {
+		return buildah(slices.Concat([]string{"run", "--env", "LOCKKEEPER_REDIS=" + server.URL(), container, "--"}, words)...)
+	}
+
+	command := strings.Join(findAll(t, manifest, `(?:command|args): \[(.*?)\]`), ", ")
+	for range 3 {
+		startPod(t, inPod(strings.Split(command, ", ")...))
+	}
+	redistest.Until(t, "three pods have the schedule", func() bool {
+		return server.Do(t, "HLEN", "lockkeeper:schedule:{tasks}:members") == int64(3)
+	})
+	var history string
+	for _, line := range findAll(t, page, `kubectl exec deploy/lockkeeper-tasks -- (.*)`) {
+		history = mustRun(t, inPod(strings.Fields(line)...))
+	}
+	// The tick of the night may come meanwhile, so only triggered runs count.
+	if strings.Count(history, "trigger") != 1 || !strings.Contains(history, " ok ") {
+		t.Errorf("the history is\n%s", history)
+	}
+}
+
+// startPod runs a command until the test ends.
+func startPod(t *testing.T, cmd *exec.Cmd) {
+	t.Helper()
+	cmd.Stderr = t.Output()
+	cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) }
+	if err := cmd.Start(); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = cmd.Wait() }) // the test's context has ended it
+}
+
+func mustRun(t *testing.T, cmd *exec.Cmd) string {
+	t.Helper()
+	cmd.Stderr = t.Output()
+	out, err := cmd.Output()
+	if err != nil {
+		t.Fatalf("%s: %v\n%s", cmd, err, out)
+	}
+	return strings.TrimSpace(string(out))
+}

@@ -1,0 +1,74 @@
+# Three pods of which one runs each tick of a task. Insert your image, address, password and task, and run:
+# kubectl apply -f schedule.yaml
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: lockkeeper-tasks
+data:
+  tasks.yaml: |
+    schedule: tasks
+    timezone: UTC
+    jobs:
+      - name: report
+        cron: "30 2 * * *"
+        # Lockkeeper's image has no other program, and no shell. For your own task, add the binary to your image:
+        #   COPY --from=lockkeeper /lockkeeper /lockkeeper
+        run: [/lockkeeper, version]
+---
+apiVersion: v1
+kind: Secret
+metadata:
+  name: lockkeeper-tasks
+stringData:
+  redis-password: change-me
+---
+apiVersion: apps/v1
+kind: Deployment
+metadata:
+  name: lockkeeper-tasks
+  labels: &labels
+    app.kubernetes.io/name: lockkeeper
+    app.kubernetes.io/instance: tasks
+spec:
+  replicas: 3
+  # A new pod that exits because of a mistake in its file replaces no old one.
+  minReadySeconds: 30
+  selector:
+    matchLabels: *labels
+  template:
+    metadata:
+      labels: *labels
+    spec:
+      # After a stop, a run has the time of --finish, and then its grace of 10 s.
+      terminationGracePeriodSeconds: 75
+      automountServiceAccountToken: false
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: 65532
+        runAsGroup: 65532
+        seccompProfile:
+          type: RuntimeDefault
+      containers:
+        - name: schedule
+          image: registry.example.com/lockkeeper:v1
+          command: [/lockkeeper] # your own image has another entry point
+          args: [schedule, run, -f, /etc/lockkeeper/tasks.yaml, --finish, 1m]
+          env:
+            - name: LOCKKEEPER_REDIS
+              value: redis://redis.example.com:6379
+            - name: LOCKKEEPER_REDIS_PASSWORD
+              valueFrom:
+                secretKeyRef: {name: lockkeeper-tasks, key: redis-password}
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities:
+              drop: [ALL]
+          volumeMounts:
+            - name: config
+              mountPath: /etc/lockkeeper
+              readOnly: true
+      volumes:
+        - name: config
+          configMap:
+            name: lockkeeper-tasks
