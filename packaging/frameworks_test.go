@@ -79,6 +79,8 @@ var recipes = []recipe{{
 	migrate: []string{`schema()->create('articles', function ($t) { $t->id(); $t->bigInteger('views'); })`},
 	count:   "view(%d)", serialized: `Cache::put('views:9', 'five')`,
 	more: func(s *site, app *application) {
+		app.says(`Cache::lock('report', 3600)->get()`, "true")
+		s.findsHeld("laravel_database_laravel_cache:report")
 		s.keepsTables(func() {
 			app.must(fmt.Sprintf("schema(%q)->dropAllTables()", strings.TrimSpace(s.code[1].text)))
 			s.has("SELECT to_regclass('articles') IS NULL", "true")
@@ -238,6 +240,13 @@ func (s *site) flush(args ...string) string {
 		s.Fatalf("flush %s: %+v", args, result)
 	}
 	return result.Stdout
+}
+
+// findsHeld checks that a framework's lock keeps out a command in database 0, as docs/operations/locks.md says.
+func (s *site) findsHeld(key string) {
+	s.Helper()
+	args := []string{"run", "--redis", "redis://" + s.redis.Options().Addr, "--prefix", "", "--wait", "0", key, "--", "true"}
+	binarytest.Finish(s.T, binarytest.Command(s.T, nil, args...)).Want(s.T, 75, "", "a holder that is not Lockkeeper")
 }
 
 // work starts a worker, and waits until it has written what Redis has.

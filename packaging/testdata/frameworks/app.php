@@ -11,10 +11,11 @@ $app = new Illuminate\Container\Container;
 $app['config'] = [
     'cache.default' => 'redis',
     'cache.prefix' => 'laravel_cache',
-    'cache.stores.redis' => ['driver' => 'redis', 'connection' => 'cache'],
+    'cache.stores.redis' => ['driver' => 'redis', 'connection' => 'cache', 'lock_connection' => 'default'],
 ];
 $app['redis'] = new Illuminate\Redis\RedisManager($app, 'phpredis', [
     'options' => ['prefix' => 'laravel_database_'],
+    'default' => ['url' => dirname(getenv('REDIS_URL')) . '/0'],
     'cache' => ['url' => getenv('REDIS_URL')],
 ]);
 Cache::swap(new Illuminate\Cache\CacheManager($app));
