@@ -264,7 +264,7 @@ func (k *task) countInPostgres() {
 // system identifier, also between equal versions.
 const upgradeInPlace = `(set -e
 data=$(psql -At -h 127.0.0.1 -U lockkeeper game -c 'SHOW data_directory')
-bin=$(dirname "$(readlink /proc/$(head -1 $data/postmaster.pid)/exe)")
+bin=$(dirname "$(cut -d ' ' -f 1 $data/postmaster.opts)")
 owner="setpriv --reuid $(stat -c %u $data)"
 cd $data/..
 $owner $bin/pg_ctl stop --pgdata $data --mode fast --timeout 120
