@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -15,7 +16,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
 )
 
-// tree returns all commands that the help shows, but for help itself.
+// tree returns all commands and topics that the help shows, but for help itself.
 func tree(t *testing.T) []*cobra.Command {
 	t.Helper()
 	var all []*cobra.Command
@@ -23,7 +24,7 @@ func tree(t *testing.T) []*cobra.Command {
 	add = func(c *cobra.Command) {
 		all = append(all, c)
 		for _, sub := range c.Commands() {
-			if sub.IsAvailableCommand() {
+			if sub.IsAvailableCommand() || sub.IsAdditionalHelpTopicCommand() {
 				add(sub)
 			}
 		}
@@ -34,7 +35,7 @@ func tree(t *testing.T) []*cobra.Command {
 	return all
 }
 
-// Each command has its help in testdata: go test -run TestHelp -update writes it.
+// Each command and topic has its help in testdata: go test -run TestHelp -update writes it.
 func TestHelp(t *testing.T) {
 	t.Parallel()
 	var files []string
@@ -43,7 +44,7 @@ func TestHelp(t *testing.T) {
 		name := strings.Join(append([]string{"help"}, path...), "-") + ".txt"
 		files = append(files, filepath.Join("testdata", name))
 		r := clitest.Run(t, append(path, "--help")...)
-		r.Want(t, cli.ExitOK, "Usage:", "")
+		r.Want(t, cli.ExitOK, "\n", "")
 		clitest.Golden(t, name, r.Stdout)
 		for line := range strings.Lines(r.Stdout) {
 			if n := len([]rune(strings.TrimSuffix(line, "\n"))); n > 110 {
@@ -64,6 +65,57 @@ func TestHelp(t *testing.T) {
 		t.Errorf("without a command: %+v", bare)
 	}
 	clitest.Run(t, "help", "flush").Want(t, cli.ExitOK, "players.yaml", "")
+	clitest.Run(t, "man", "--help").Want(t, cli.ExitOK, "into a folder\n\nUsage:", "") // a hidden command has only its short text
+}
+
+// The help of each command begins with its purpose, its usage, its commands and an example, and has nothing between them.
+func TestHelpBeginsWithPurposeCommandsAndExample(t *testing.T) {
+	t.Parallel()
+	const maxPurposeLines = 4
+	for _, c := range tree(t) {
+		if !c.Runnable() {
+			continue
+		}
+		name := c.CommandPath()
+		page := clitest.Run(t, append([]string{"help"}, strings.Fields(name)[1:]...)...).Stdout
+		purpose, rest, _ := strings.Cut(page, "\n\nUsage:\n")
+		if strings.Count(purpose, "\n") >= maxPurposeLines || strings.Contains(purpose, "\n\n") || !strings.HasSuffix(purpose, ".") {
+			t.Errorf("%s does not begin with a short paragraph and its usage:\n%s", name, purpose)
+		}
+		lists, examples, _ := strings.Cut(rest, "\n\nExamples:\n")
+		if !strings.HasPrefix(examples, c.Example+"\n") {
+			t.Errorf("%s does not show its examples", name)
+		}
+		for _, list := range strings.Split(lists, "\n\n")[1:] {
+			if !listOfCommands.MatchString(list) {
+				t.Errorf("%s has this before its examples:\n%s", name, list)
+			}
+		}
+		for _, sub := range c.Commands() {
+			if !sub.Hidden && !strings.Contains(lists, "\n  "+sub.Name()+" ") {
+				t.Errorf("%s does not list %s before its examples", name, sub.Name())
+			}
+		}
+	}
+}
+
+var listOfCommands = regexp.MustCompile(`^.+:(\n  [a-z-]+  +[A-Z].+)+$`)
+
+// A long reference is a topic. lockkeeper help shows it, and each page that names a topic names one that exists.
+func TestHelpTopics(t *testing.T) {
+	t.Parallel()
+	const maxLines = 30
+	namedTopic := regexp.MustCompile(`lockkeeper\s+help\s+([a-z-]+)`)
+	for _, c := range tree(t) {
+		if !c.Runnable() {
+			clitest.Run(t, "help", c.Name()).Want(t, cli.ExitOK, c.Long, "")
+		} else if lines := strings.Count(c.Long, "\n") + 1; lines > maxLines {
+			t.Errorf("%s has %d lines of text: move its reference to a topic", c.CommandPath(), lines)
+		}
+		for _, match := range namedTopic.FindAllStringSubmatch(c.Long, -1) {
+			clitest.Run(t, "help", match[1]).Want(t, cli.ExitOK, "\n", "")
+		}
+	}
 }
 
 // Each command says in a line and at length what it does, and shows it.
@@ -77,7 +129,7 @@ func TestEveryCommandIsExplained(t *testing.T) {
 		if c.Long == "" || c.Long == c.Short {
 			t.Errorf("%s has no long text", name)
 		}
-		if !strings.Contains(c.Example, "  "+name) && !(c.HasSubCommands() && strings.Contains(c.Long, "  "+name)) {
+		if c.Runnable() && !strings.Contains(c.Example, "  "+name) {
 			t.Errorf("%s has no example of itself", name)
 		}
 		c.LocalFlags().VisitAll(func(flag *pflag.Flag) {
@@ -192,9 +244,10 @@ func TestEnvironmentOfGlobalFlags(t *testing.T) {
 		}
 	}
 	root := commands.Command()
+	listed := clitest.Run(t, "help", "environment").Stdout
 	root.PersistentFlags().VisitAll(func(flag *pflag.Flag) {
-		if !strings.Contains(root.UsageString(), "\n  "+cli.Variable(root, flag)+" ") {
-			t.Errorf("lockkeeper --help does not list %s", cli.Variable(root, flag))
+		if !strings.Contains(listed, "\n  "+cli.Variable(root, flag)+" ") {
+			t.Errorf("lockkeeper help environment does not list %s", cli.Variable(root, flag))
 		}
 	})
 }

@@ -25,6 +25,11 @@ var commands = cli.Program{Sections: []cli.Section{
 	{Title: "Work on one machine of many", Commands: []cli.Command{runcmd.Command, schedulecmd.Command, flushcmd.Command}},
 	{Title: "Locks", Commands: lockscmd.Commands()},
 	{Title: "To find out", Commands: []cli.Command{demo.Command, statuscmd.Command, servecmd.Command, doctor.Command, bench.Command}},
+	{Title: "Topics, for lockkeeper help TOPIC", Commands: []cli.Command{
+		cli.Topic("environment", "The URLs of Redis, and the environment variables", cli.EnvironmentHelp),
+		cli.Topic("flush-file", "The file of a flush, and its settings", flushcmd.FileHelp),
+		cli.Topic("schedule-file", "The file of a schedule, and its settings", schedulecmd.FileHelp),
+	}},
 	{Commands: []cli.Command{demo.WorkerCommand}},
 }}
 

@@ -36,7 +36,7 @@ var ourVariable = regexp.MustCompile(`\bLOCKKEEPER_[A-Z_]+`)
 func checkVariables(t *testing.T, where, text string) {
 	t.Helper()
 	root := commands.Command()
-	known := ourVariable.FindAllString(root.UsageString(), -1)
+	known := ourVariable.FindAllString(cli.EnvironmentHelp, -1)
 	var walk func(c *cobra.Command)
 	walk = func(c *cobra.Command) {
 		c.LocalNonPersistentFlags().VisitAll(func(flag *pflag.Flag) { known = append(known, cli.Variable(c, flag)) })

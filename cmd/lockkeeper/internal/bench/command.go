@@ -34,8 +34,9 @@ func newCommand(a *cli.App, run func(context.Context, Options) (*Result, error))
 	c := &cobra.Command{
 		Use:   "bench",
 		Short: "Measure how many locks, hand-offs and renewals a second your Redis can do",
-		Long: `Measure from this machine how fast locks are on a Redis server:
+		Long: `Measure from this machine how fast locks are on a Redis server.
 
+The benchmark has these steps:
   round trip   the smallest possible script, by one goroutine
   free lock    taken and released by one goroutine, and by many at a time
   hand-off     from a release to the next holder: among clients that want the same lock,

@@ -64,8 +64,8 @@ func NewApp(stdin io.Reader, stdout, stderr io.Writer, environ []string) *App {
 	return a
 }
 
-// environmentHelp explains the URL of Redis and the variables.
-const environmentHelp = `URLs of Redis, with rediss in place of redis for TLS:
+// EnvironmentHelp explains the URL of Redis and the variables.
+const EnvironmentHelp = `A URL says where Redis is, with rediss in place of redis for TLS:
   ` + formOneServer + `
   ` + formSentinel + `
   ` + formCluster + `
@@ -90,9 +90,7 @@ Environment variables, which a flag overrides:
   ` + EnvDatabase + `                      the database of a flush, instead of the file's
   ` + EnvDatabasePassword + `             its password, instead of the URL's
   ` + EnvDatabasePasswordFile + `        the file that has its password, instead of both
-  LOCKKEEPER_RUN_TTL                       --ttl of run; and so on, for each flag of each command
-
-`
+  LOCKKEEPER_RUN_TTL                       --ttl of run; and so on, for each flag of each command`
 
 // rootCommand makes the tree of commands.
 func (p Program) rootCommand(a *App) *cobra.Command {
@@ -101,14 +99,12 @@ func (p Program) rootCommand(a *App) *cobra.Command {
 		Short: "Locks on Redis, for work that one machine does at a time",
 		Long: `Lockkeeper lets one of many machines do the work while the others stand by. Its lock on
 Redis frees itself when the holder dies, goes to the process that has waited longest, and
-carries a fence that keeps a superseded holder from writing.`,
+carries a fence that keeps a superseded holder from writing.` + "\n\n" + exitHelp(),
 		Example: `  lockkeeper demo                              # watch it work, with faults; needs nothing
   lockkeeper run nightly-report -- ./report    # a command, on one machine at a time
   lockkeeper schedule run -f nightly.yaml      # cron for several machines
   lockkeeper flush run -f players.yaml         # changes in Redis become rows of a database
   lockkeeper doctor                            # is this Redis fit for it?`,
-		Annotations: map[string]string{footer: environmentHelp + `Exit codes:
-` + strings.TrimSuffix(exitHelp(), "\n")},
 		SilenceErrors:     true, // finish prints them
 		SilenceUsage:      true,
 		PersistentPreRunE: a.setUp,

@@ -25,24 +25,16 @@ const (
 
 // exitHelp explains the codes above.
 func exitHelp() string {
-	codes := []struct {
-		code    int
-		meaning string
-	}{
-		{ExitOK, "done; also when a signal ended a command that runs until then"},
-		{ExitFailed, "failed; the message says why"},
-		{ExitUsage, "the command line, the environment or a file is wrong; nothing was touched"},
-		{ExitUnavailable, "Redis or the database can't be reached, or refuses the request"},
-		{ExitTimeout, "timed out: the time of --timeout or --wait has passed"},
-		{ExitLost, "run: the lock was lost while the command was running"},
-		{child.CodeCannotRun, "run: the command can't be started; all other codes are its own"},
-		{child.CodeNotFound, "run: the command was not found"},
-	}
-	var b strings.Builder
-	for _, c := range codes {
-		fmt.Fprintf(&b, "  %-3d %s\n", c.code, c.meaning)
-	}
-	return b.String()
+	return fmt.Sprintf(`Exit codes:
+  %-3d done; also when a signal ended a command that runs until then
+  %-3d failed; the message says why
+  %-3d the command line, the environment or a file is wrong; nothing was touched
+  %-3d Redis or the database can't be reached, or refuses the request
+  %-3d timed out: the time of --timeout or --wait has passed
+  %-3d run: the lock was lost while the command was running
+  %-3d run: the command can't be started; all other codes are its own
+  %-3d run: the command was not found`,
+		ExitOK, ExitFailed, ExitUsage, ExitUnavailable, ExitTimeout, ExitLost, child.CodeCannotRun, child.CodeNotFound)
 }
 
 // A usageError is a mistake in the command line, the environment or a file.

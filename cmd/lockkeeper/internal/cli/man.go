@@ -30,13 +30,13 @@ func (a *App) manCommand() *cobra.Command {
 	}
 }
 
-// eachCommand calls f for a command and for all commands below it that the help shows.
+// eachCommand calls f for a command and for all commands and topics below it that the help shows.
 func eachCommand(c *cobra.Command, f func(*cobra.Command) error) error {
 	if err := f(c); err != nil {
 		return err
 	}
 	for _, sub := range c.Commands() {
-		if !sub.IsAvailableCommand() {
+		if !sub.IsAvailableCommand() && !sub.IsAdditionalHelpTopicCommand() {
 			continue
 		}
 		if err := eachCommand(sub, f); err != nil {
@@ -75,7 +75,7 @@ func page(c *cobra.Command, b build) string {
 	if c.HasAvailableSubCommands() {
 		p.WriteString(".SH COMMANDS\n")
 		for _, sub := range c.Commands() {
-			if sub.IsAvailableCommand() {
+			if sub.IsAvailableCommand() || sub.IsAdditionalHelpTopicCommand() {
 				fmt.Fprintf(&p, ".TP\n.B %s\n%s\n", roff(sub.Name()), roff(sub.Short))
 				related = append(related, pageName(sub))
 			}
@@ -85,13 +85,9 @@ func page(c *cobra.Command, b build) string {
 		title string
 		set   *pflag.FlagSet
 	}{{"OPTIONS", c.LocalFlags()}, {"GLOBAL OPTIONS", c.InheritedFlags()}} {
-		if flags.set.HasAvailableFlags() {
+		if c.Runnable() && flags.set.HasAvailableFlags() {
 			verbatim(&p, flags.title, flags.set.FlagUsagesWrapped(72))
 		}
-	}
-	if more := c.Annotations[footer]; more != "" {
-		p.WriteString(".SH ENVIRONMENT AND EXIT CODES\n")
-		prose(&p, more)
 	}
 	if len(related) > 0 {
 		fmt.Fprintf(&p, ".SH SEE ALSO\n%s(1)\n", roff(strings.Join(related, "(1), ")))

@@ -7,6 +7,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"text/template"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -14,49 +15,61 @@ import (
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/config"
 )
 
-// usageTemplate is the part of --help after a command's text. It is cobra's, except that lines fit a
-// terminal, and that groups, which do nothing alone, have no usage line of their own.
-const usageTemplate = `Usage:
-  {{if index .Annotations "runs"}}{{.UseLine}}
-  {{end}}{{if .HasAvailableSubCommands}}{{.CommandPath}} COMMAND{{else}}{{.UseLine}}{{end}}{{if .HasExample}}
+// helpTemplate lays out a page of help. What a reader needs first comes first: the purpose, which is the first paragraph
+// of a command's Long, its commands and its examples. The other paragraphs follow. A topic is only its text.
+const helpTemplate = `{{if not .Runnable}}{{.Long}}{{else}}{{.Purpose}}
 
-Examples:
-{{.Example}}{{end}}{{if .HasAvailableSubCommands}}
+Usage:
+  {{if index .Annotations "runs"}}{{.UseLine}}
+  {{end}}{{if .HasAvailableSubCommands}}{{.CommandPath}} COMMAND
 
 {{$all := .Commands}}{{range $group := .Groups}}{{.Title}}:{{range $all}}{{if eq .GroupID $group.ID}}
-  {{rpad .Name .NamePadding}}  {{.Short}}{{end}}{{end}}
+  {{printf "%-*s" .NamePadding .Name}}  {{.Short}}{{end}}{{end}}
 
-{{end}}{{if .Groups}}Others{{else}}Commands{{end}}:{{range $all}}{{if and (not .GroupID) (or .IsAvailableCommand (eq .Name "help"))}}
-  {{rpad .Name .NamePadding}}  {{.Short}}{{end}}{{end}}{{end}}{{if .HasAvailableLocalFlags}}
+{{end}}{{if .Groups}}Other commands{{else}}Commands{{end}}:{{range $all}}{{if and (not .GroupID) (or .IsAvailableCommand (eq .Name "help"))}}
+  {{printf "%-*s" .NamePadding .Name}}  {{.Short}}{{end}}{{end}}{{else}}{{.UseLine}}{{end}}{{with .Example}}
+
+Examples:
+{{.}}{{end}}{{with .Details}}
+
+{{.}}{{end}}{{if .HasAvailableLocalFlags}}
 
 Flags:
-{{.LocalFlags.FlagUsagesWrapped 100 | trimTrailingWhitespaces}}{{end}}{{if .HasAvailableInheritedFlags}}
+{{.LocalFlags.FlagUsagesWrapped 100 | trim}}{{end}}{{if .HasAvailableInheritedFlags}}
 
 Global flags:
-{{.InheritedFlags.FlagUsagesWrapped 100 | trimTrailingWhitespaces}}
-      --redis-...                  certificates and Sentinels: see lockkeeper --help{{end}}{{with index .Annotations "footer"}}
+{{.InheritedFlags.FlagUsagesWrapped 100}}      --redis-...                  certificates and Sentinels: see lockkeeper --help{{end}}{{if .HasAvailableSubCommands}}
 
-{{.}}{{end}}{{if .HasAvailableSubCommands}}
-
-{{.CommandPath}} COMMAND --help tells more about a command.{{end}}
+{{.CommandPath}} COMMAND --help tells more about a command.{{end}}{{end}}
 `
 
-// footer is the annotation with the text that follows the flags in the help.
-const footer = "footer"
+// printHelp prints the help of a command or a topic.
+func printHelp(c *cobra.Command, _ []string) {
+	for _, name := range rareFlags {
+		c.Root().PersistentFlags().Lookup(name).Hidden = c.HasParent()
+	}
+	for _, name := range []string{ReplicasFlag, FailoverPauseFlag, FenceTTLFlag} { // shown for the commands that hold locks
+		c.Root().PersistentFlags().Lookup(name).Hidden = c.HasParent() && c.Name() != "run"
+	}
+	purpose, details, _ := strings.Cut(cmp.Or(c.Long, c.Short), "\n\n")
+	page := struct {
+		*cobra.Command
+		Purpose, Details string
+	}{c, purpose, details}
+	funcs := template.FuncMap{"trim": func(text string) string { return strings.TrimRight(text, " \n") }}
+	if err := template.Must(template.New("help").Funcs(funcs).Parse(helpTemplate)).Execute(c.OutOrStdout(), page); err != nil {
+		c.PrintErrln(err)
+	}
+}
+
+// Topic makes a page of help that belongs to no command, for a reference that is too long for one.
+func Topic(name, short, text string) Command {
+	return func(*App) *cobra.Command { return &cobra.Command{Use: name, Short: short, Long: text} }
+}
 
 // furnish adds the standard parts of a program: help, --version, completion, a manual.
 func (a *App) furnish(root *cobra.Command) {
-	root.SetUsageTemplate(usageTemplate)
-	usage := root.UsageFunc()
-	root.SetUsageFunc(func(c *cobra.Command) error {
-		for _, name := range rareFlags {
-			root.PersistentFlags().Lookup(name).Hidden = c.HasParent()
-		}
-		for _, name := range []string{ReplicasFlag, FailoverPauseFlag, FenceTTLFlag} { // shown for the commands that hold locks
-			root.PersistentFlags().Lookup(name).Hidden = c.HasParent() && c.Name() != "run"
-		}
-		return usage(c)
-	})
+	root.SetHelpFunc(printHelp)
 	root.SetVersionTemplate("lockkeeper {{.Version}}\n")
 	root.Version = thisBuild().String()
 	root.AddCommand(a.completionCommand(), a.manCommand())
@@ -66,26 +79,22 @@ func (a *App) furnish(root *cobra.Command) {
 // explainHelp replaces the texts of cobra's command help, and makes it return an error for an unknown
 // command.
 func explainHelp(root *cobra.Command) {
-	root.InitDefaultHelpCmd() // only adds it if there are other commands
-	for _, c := range root.Commands() {
-		if c.Name() != "help" {
-			continue
+	root.InitDefaultHelpCmd()              // only adds it if there are other commands
+	c, _, _ := root.Find([]string{"help"}) // it was just added
+	c.Use = "help [COMMAND | TOPIC]"
+	c.Short = "Show the help of a command, or a topic"
+	c.Long = "Show the help of a command, as its flag --help does, or a topic that lockkeeper --help lists."
+	c.Example = "  lockkeeper help flush run\n  lockkeeper help flush-file"
+	c.Run = nil
+	c.RunE = func(_ *cobra.Command, args []string) error {
+		found, rest, err := root.Find(args)
+		if err == nil && found.HasSubCommands() {
+			err = found.ValidateArgs(rest)
 		}
-		c.Use = "help [COMMAND]"
-		c.Short = "Show the help of a command"
-		c.Long = "Show the help of a command, as its flag --help does."
-		c.Example = "  lockkeeper help flush run"
-		c.Run = nil
-		c.RunE = func(_ *cobra.Command, args []string) error {
-			found, rest, err := root.Find(args)
-			if err == nil && found.HasSubCommands() {
-				err = found.ValidateArgs(rest)
-			}
-			if err != nil {
-				return err
-			}
-			return found.Help()
+		if err != nil {
+			return err
 		}
+		return found.Help()
 	}
 }
 

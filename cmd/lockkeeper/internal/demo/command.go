@@ -21,12 +21,13 @@ func Command(a *cli.App) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "demo",
 		Short: "Watch workers take over from each other when one fails",
-		Long: `Start a writer that changes, creates and deletes keys in Redis all the time, and several
-worker processes. One worker is active, and brings the changes into SQLite. After a third
-of the time, the demo kills it. The demo stops the next active worker after it has read a
-batch and before it writes it, for longer than the TTL. When that worker continues, it does
-not know that it has lost its lock: it tries to write, and the database refuses. At the end,
-the writer stops, and the demo compares every key with its row.
+		Long: `Watch workers take over from each other when one fails, while they bring changes into SQLite.
+
+A writer changes, creates and deletes keys in Redis all the time, and one of several worker
+processes is active. After a third of the time, the demo kills it. The demo stops the next active
+worker after it has read a batch and before it writes it, for longer than the TTL. When that worker
+continues, it does not know that it has lost its lock: it tries to write, and the database refuses.
+At the end, the writer stops, and the demo compares every key with its row.
 
 The writer also counts page views in a hash. The workers take the counts, and add them to a
 column. Its sum has to equal the number of views, in spite of both faults.

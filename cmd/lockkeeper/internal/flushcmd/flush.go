@@ -14,8 +14,13 @@ func Command(a *cli.App) *cobra.Command {
 	c := cli.Group(&cobra.Command{
 		Use:   "flush",
 		Short: "Bring changes in Redis into a SQL database",
-		Long:  longHelp,
-		Example: `  lockkeeper flush check   -f players.yaml     # every mistake in the file at once
+		Long: `Bring changes in Redis into the rows of a SQL database. Start it on several machines: one
+process does the work, and the others stand by.
+
+A file such as players.yaml says which keys become which rows. lockkeeper help flush-file has an
+example, and explains the settings.`,
+		Example: `  lockkeeper flush init --keys 'player:*' > players.yaml
+  lockkeeper flush check   -f players.yaml     # every mistake in the file at once
   lockkeeper flush migrate -f players.yaml     # make the tables
   lockkeeper flush plan    -f players.yaml     # what would be done; nothing is written
   lockkeeper flush run     -f players.yaml     # on as many machines as you like
@@ -55,10 +60,8 @@ func addTableFlag(c *cobra.Command, table *string, what string) {
 	c.Flags().StringVar(table, "table", "", what)
 }
 
-const longHelp = `Bring changes in Redis into the rows of a SQL database. Start it on several machines: one
-process does the work, and the others stand by.
-
-A file says which keys become which rows; this is players.yaml:
+// FileHelp explains the file of a flush.
+const FileHelp = `The file of a flush says which keys become which rows; this is players.yaml:
 
   job: players                  # all processes of the job use the same name
   database: sqlite:players.db   # or ` + cli.EnvDatabase + ` in the environment

@@ -22,18 +22,18 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/store"
 )
 
-const initHelp = `Look at Redis and the database, and print a commented file. Nothing is written to either.
+const initHelp = `Look at Redis and the database, and print a commented file for a flush. Nothing is written to either.
 
 Without --keys, init searches for up to 10 seconds, and lists the patterns of the keys with
 their types, counts and likely tables. Each line has the command for the next step.
 
 With --keys, it compares up to 100 keys with the table. --as says what they mean:
 
-  increments  Redis counts what the table lacks: add the numbers, and remove them from Redis
+  increments  the table lacks what Redis counts: add the numbers, and remove them from Redis
   totals      the application reads the numbers from Redis: write them, and never lower a
               count that only grows, such as views
   queue       entries wait to become rows: write them, and remove them from Redis
-  copy        Redis is right: rows follow it, and a removed field or member loses its row,
+  copy        the keys are right: rows follow them, and a removed field or member loses its row,
               unless the keys expire; init asks if the table has more than the sample
 
 Without --as, the file only copies values, and removes nothing from Redis or the table. If

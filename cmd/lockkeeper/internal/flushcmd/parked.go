@@ -18,11 +18,11 @@ func parkedCommand(a *cli.App) *cobra.Command {
 	c := cli.Group(&cobra.Command{
 		Use:   "parked",
 		Short: "List, show, retry and drop the keys that can't be flushed",
-		Long: `A key whose value does not fit its row is parked: it is put aside with the reason, and the
-other keys go on. The next change of the key is flushed as usual, and ends the parking.
+		Long: `List, show, retry and drop parked keys. The worker parks a key whose value does not fit its
+row: it puts the key aside with the reason, and goes on with the others.
 
-With take, an entry that can't be written has left Redis. It is kept with its value in the
-table lockkeeper_parked, until you retry or drop it.
+The next change of the key is flushed as usual, and ends the parking. With take, an entry that can't
+be written has left Redis. The table lockkeeper_parked keeps it with its value, until you retry or drop it.
 
 The name of a parked key is the key itself. That of a field, member, element or entry is as in
 'orders:7 entry 1526919030474-0', and the key alone selects all of them. Names with special

@@ -20,7 +20,18 @@ func Command(a *cli.App) *cobra.Command {
 	c := cli.Group(&cobra.Command{
 		Use:   "schedule",
 		Short: "Run commands at their times, each on one of many machines",
-		Long:  longHelp,
+		Long: `Run commands at their times, on several machines as if they were one: one process runs each
+tick of a job, and machines may come, go and die.
+
+A file such as nightly.yaml says what runs when. lockkeeper help schedule-file has an example, and
+explains the settings. With --crontab FILE in place of -f, all commands take an existing crontab.
+
+lockkeeper status shows all schedules on this Redis, without their files. history, logs, trigger,
+stop, pause and resume also take a job as it names them, without -f: nightly/report.`,
+		Example: `  lockkeeper schedule check   -f nightly.yaml          # every mistake in the file at once
+  lockkeeper schedule run     -f nightly.yaml          # on as many machines as you like
+  lockkeeper schedule ls      -f nightly.yaml          # what runs next, and how it went
+  lockkeeper schedule history -f nightly.yaml report   # the last runs of one job`,
 	})
 	for _, sub := range []*cobra.Command{runCommand(a), checkCommand(a), lsCommand(a)} {
 		sub.Args = cli.NoArgs
@@ -209,10 +220,8 @@ func newScheduler(a *cli.App, locks *lockkeeper.Client, t timetable, c *crew) (*
 	return schedule.New(locks, schedule.Config{Name: t.Name, Runs: t.History, Now: a.Clock, Logger: a.Log}, jobs...)
 }
 
-const longHelp = `Run commands at their times, on several machines as if they were one: one process runs each
-tick of a job, and machines may come, go and die.
-
-A file says what runs when; this is nightly.yaml:
+// FileHelp explains the file of a schedule.
+const FileHelp = `The file of a schedule says what runs when; this is nightly.yaml:
 
   schedule: nightly             # all processes of the schedule use the same name
   timezone: Europe/Berlin       # in which cron is meant
@@ -246,17 +255,4 @@ A file says what runs when; this is nightly.yaml:
   history: 100, how many runs of a job are kept.
 
 A fixed local time comes once a day, also when clocks are changed. Ticks that come while
-the job is running, or while no machine is up, become one. A job never runs twice at a time.
-
-With --crontab FILE in place of -f, all commands take an existing crontab.
-
-Check it, start it on as many machines as you like, and look:
-
-  lockkeeper schedule check   -f nightly.yaml
-  lockkeeper schedule run     -f nightly.yaml
-  lockkeeper schedule ls      -f nightly.yaml
-  lockkeeper schedule history -f nightly.yaml report
-
-lockkeeper status shows all schedules on this Redis, without their files. history, logs, trigger,
-stop, pause and resume also take a job as it names them, without -f: nightly/report. schedule forget
-deletes a schedule that is gone for good.`
+the job is running, or while no machine is up, become one. A job never runs twice at a time.`

@@ -24,9 +24,9 @@ func Command(a *cli.App) *cobra.Command {
 		Use:   "serve",
 		Short: "Show everything on a web page, and answer monitors and programs over HTTP",
 		Long: `Serve the state of all schedules, flushes and locks on this Redis, until Ctrl-C: a web page for
-people, and checks, metrics and JSON for programs. The server finds them by their keys, and needs
-no file.
+people, and checks, metrics and JSON for programs.
 
+The server finds everything by its keys on Redis, and needs no file. It answers on these paths:
   /                              the web page
   /healthz                       200 while this process lives
   /readyz                        200 if Redis answers, and 503 if not
@@ -42,12 +42,11 @@ can reach. From another machine, use a tunnel: ssh -L 7575:127.0.0.1:7575 HOST
 
 With a file of users, the server can listen on any address, and some users may act: run a job
 now, stop a run and read its output, pause and resume, break a lock. Each line has a name, a
-bcrypt hash or a token, and look or act. This command adds one:
-
-  lockkeeper serve user ann --act >> users.txt`,
+bcrypt hash or a token, and look or act. serve user prints such a line.`,
 		Example: `  lockkeeper serve
   curl -f http://127.0.0.1:7575/check/schedule/nightly/report
   lockkeeper serve --lock-metrics 'report:*'
+  lockkeeper serve user ann --act >> users.txt
   lockkeeper serve --listen :7575 --host web-1 --users users.txt`,
 		Annotations: map[string]string{cli.Runs: "true"},
 		Args:        cli.NoArgs,
