@@ -38,7 +38,9 @@ const (
 )
 
 // A follower marks the keys that Redis reports as changed, during one term. Reports are only hints: the follower
-// notes each gap in them, and tells the scanners when a scan has to make up for one.
+// notes each gap in them, and tells the scanners when a scan has to make up for one. A gap begins with the term, when
+// source.Feed.Run returns, and when the names exceed maxReportedBytes. The scan at each DefaultRepairScan finds what no gap
+// has shown, such as the changes while notifications were off between two probes.
 type follower struct {
 	term   *Term
 	routes route.Routes

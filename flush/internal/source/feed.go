@@ -21,7 +21,9 @@ import (
 // probeInterval is how often a Feed checks that it still hears each primary.
 const probeInterval = time.Second
 
-// A Feed hears from each primary which keys change. It changes no setting of a server.
+// A Feed hears from each primary which keys change. It changes no setting of a server. A stopped worker can't fill the
+// server's memory, because Redis closes a subscription with 32 MiB of unread messages, unless client-output-buffer-limit
+// pubsub was lifted.
 type Feed struct {
 	Redis   *Redis
 	Mappers []*rows.Mapper
@@ -39,7 +41,8 @@ type Coverage struct {
 	MissesExpiredFields bool // of hashes
 }
 
-// Run listens until ctx ends, or until it may have missed a change. It always returns the reason.
+// Run listens until ctx ends, or until it may have missed a change: a connection breaks, a primary fails over, a slot
+// moves, or a primary does not report its probe. It always returns the reason.
 func (f *Feed) Run(ctx context.Context) error {
 	watcher, ok := f.Redis.conn.(lockkeeper.Watcher)
 	if !ok {
