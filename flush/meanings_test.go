@@ -446,6 +446,7 @@ func TestRenamedColumnIsNoticedWithFewKeys(t *testing.T) {
 
 			withOtherKeys := playersWith(points)
 			withOtherKeys.Keys = "p:{id}"
+			w.do("HSET", "p:1", "name", "p", "score", 7)
 			w.edit(withOtherKeys)
 			w.pass()
 			w.pass()
