@@ -37,13 +37,15 @@ func warnOfTraits(effects *warnings, p *plan) {
 	t := p.table
 	var others []string
 	for _, c := range p.unmappedColumns() {
-		others = append(others, c.name)
+		if !slices.Contains(p.primary, c.name) { // the id of a row is nothing that it could lack or lose
+			others = append(others, c.name)
+		}
 		if slices.Contains(p.traits[closedID], c.name) && t.IsMirror() {
 			effects.addf("each update of the table %q uses up a number of the column %q: give this user SELECT and INSERT on that column", t.Name, c.name)
 		}
 	}
 	if len(others) > 0 && !t.KeepsRows {
-		effects.addf("the table %q has columns that are not mapped (%s), but the flush makes and deletes whole rows: a new key or element inserts a row without their values, and a deleted one deletes its row with them; if the application owns these rows, set write: update, or %s",
+		effects.addf("the table %q has columns that are not mapped (%s), but the flush makes and deletes whole rows: a new key or element inserts a row without their values, and if the flush deletes a row, they go with it; if the application owns these rows, set write: update, or %s",
 			t.Name, list(others), ownTable)
 	}
 	if len(others) > 0 && t.DeletesSingly {

@@ -56,9 +56,11 @@ type column struct {
 	typ  value.Type
 	from *piece // nil if the worker fills it
 
-	merge, fallback, constant string // the settings merge, default and constant
-	expression                string // the SQL for a value that is neither in Redis nor the worker's
-	comment                   string
+	merge              value.Merge
+	fallback, constant string // the settings default and constant
+	expression         string // the SQL for a value that is neither in Redis nor the worker's
+	comment            string
+	mayGetClock        bool // only the user can say whether it gets the time of the entry or of the flush
 }
 
 // isBlank reports whether only the user can say what the column gets.
@@ -90,6 +92,9 @@ func Propose(ctx context.Context, r *Request, s *Sample, db *Database) (string, 
 	drafts, err := makeDrafts(ctx, r, s, db)
 	var cause *refusal
 	if errors.As(err, &cause) {
+		if s.Keys[0].Type == rows.Set && !cause.isChoice {
+			cause.error = fmt.Errorf("%w\nno mapping can write the size of a set: for that, let the application store the result of SCARD in a key of its own", cause.error)
+		}
 		err = withCommands(cause, findWorking(ctx, cause, r.Options, s, db))
 	}
 	if drafts == nil {

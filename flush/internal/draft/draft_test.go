@@ -9,6 +9,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
+	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 	"github.com/lockkeeper/lockkeeper/internal/storetest"
 )
 
@@ -140,9 +141,9 @@ func TestPropose(t *testing.T) {
 }
 
 func TestMergeByName(t *testing.T) {
-	for want, names := range map[string]string{
+	for want, names := range map[value.Merge]string{
 		"":           "views ratings rating_sum rating_count total_price status_200 level_ups rate_limited high_priority_count watch_min seconds",
-		mergeMax:     "max_online peakUsers high_score highscore best_score latency_max_ms",
+		value.Max:    "max_online peakUsers high_score highscore best_score latency_max_ms",
 		mergeReplace: "last_viewer viewer_id seen_at avg_rating price price_cents error_rate percent_done level status min_latency best_time",
 	} {
 		for name := range strings.FieldsSeq(names) {

@@ -17,7 +17,7 @@ func (d *draft) doubtKey(ctx context.Context, choice keyChoice, all []keyChoice)
 	own, id := d.compare(ctx, choice.columns...), choice.columns[0]
 	isNumbered := d.isNumbered(choice.columns...)
 	if isNumbered || len(choice.columns) == 1 && d.isOwnID(id.name) && id.from.origin <= ofName {
-		if rival := d.findRival(ctx, id, own.found); rival != "" {
+		if rival := d.findRival(ctx, id, own); rival != "" {
 			return fmt.Sprintf("has ids of its own in %s, so %s may be meant instead for the parts", show(id.name), show(rival))
 		}
 	}
@@ -34,14 +34,24 @@ func (d *draft) doubtKey(ctx context.Context, choice keyChoice, all []keyChoice)
 }
 
 // findRival returns another column that may have the ids for which the primary key has found some rows, or "". Small
-// numbers find rows by chance, so a unique number is always one.
-func (d *draft) findRival(ctx context.Context, id column, found int) string {
-	return lastOf(d.allColumns().filter(func(c tableColumn) bool {
+// numbers find rows by chance, so a unique number is always one. Any column but a count is one if it lacks hardly more
+// of the ids, or is too slow to tell.
+func (d *draft) findRival(ctx context.Context, id column, own comparison) string {
+	for _, c := range slices.Backward(d.allColumns()) {
 		t, fits := d.typeFor(id.from, c, true)
-		isUnique := d.isInIndex(c) && c.Type.Kind.IsNumber()
-		return fits && c.Name != id.name && !d.isNamedByField(c) &&
-			(isUnique || ownerOf(c.Name) != "" && 2*d.compare(ctx, column{name: c.Name, typ: t, from: id.from}).found >= found)
-	}).names())
+		if !fits || c.Name == id.name || d.isNamedByField(c) {
+			continue
+		}
+		other := column{name: c.Name, typ: t, from: id.from}
+		mayHaveIDs := (c.Type.Kind.IsNumber() || c.Type.Kind == value.Text && c.IsRequired) && !d.isForAmounts(c)
+		switch {
+		case d.isInIndex(c) && c.Type.Kind.IsNumber(),
+			ownerOf(c.Name) != "" && 2*d.compare(ctx, other).found >= own.found,
+			mayHaveIDs && own.found > 0 && d.compare(ctx, other).missing <= own.missing+own.found/4:
+			return c.Name
+		}
+	}
+	return ""
 }
 
 // areChosenByUser reports whether the user has named a part after each of the columns.
@@ -50,7 +60,7 @@ func areChosenByUser(columns ...column) bool {
 }
 
 // checkParts refuses to give a column a part of a name that may not be its whole value, or the id of something else.
-func (d *draft) checkParts(ctx context.Context) error {
+func (d *draft) checkParts(ctx context.Context) *refusal {
 	for _, list := range [][]column{d.key, d.columns} {
 		for i, c := range list {
 			if c.from == nil || c.from.origin > ofName || areChosenByUser(c) {
@@ -65,8 +75,19 @@ func (d *draft) checkParts(ctx context.Context) error {
 	return nil
 }
 
+// findsForeignRows reports whether a column begins the key, and most of its ids have rows that are not their entries.
+// That is to be expected only of what waits to be taken, and of a new day.
+func (d *draft) findsForeignRows(ctx context.Context, c column) bool {
+	mayBeNew := d.takes() || slices.ContainsFunc(d.parts, (*piece).isCalendar)
+	isParent := len(d.key) > 1 && c == d.key[0]
+	return isParent && !mayBeNew && d.stored.found < d.stored.missing && d.stored.found < d.compare(ctx, c).found
+}
+
 // doubtPart returns nil if nothing speaks against a part, or if the column has some of its values already.
 func (d *draft) doubtPart(ctx context.Context, c column) *refusal {
+	if d.findsForeignRows(ctx, c) {
+		return refuse("the column %s has ids such as %s, but their rows lack most entries of the sample: these may be the ids of something else, which a statement has to look up", show(c.name), show(c.from.values[0]))
+	}
 	p, owners := c.from, d.compareOwners(ctx, c)
 	isCut := c.typ.Kind == value.Text && len(words(p.prefix)) > 0 && !p.isCalendar()
 	if !isCut && (owners.found > 0 || owners.missing == 0) || d.compare(ctx, c).found > 0 {

@@ -12,11 +12,6 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
-const (
-	wholePath = "."  // leads to the whole value
-	outerPath = "$." // begins a path in the value around the elements of an array
-)
-
 // areObjects reports whether there are texts, all of them are JSON objects, and one has members.
 func areObjects(texts []string) bool {
 	return slices.ContainsFunc(texts, func(v string) bool { return strings.Contains(v, ":") }) &&
@@ -64,12 +59,10 @@ func (d *draft) listArrays(payloads []string) []string {
 	}
 	paths := make(map[string]bool)
 	for _, payload := range payloads {
-		var members map[string]json.RawMessage
-		if json.Unmarshal([]byte(payload), &members) != nil {
-			members = map[string]json.RawMessage{wholePath: json.RawMessage(payload)}
-		}
+		members := map[string]json.RawMessage{rows.WholeField: json.RawMessage(payload)}
+		_ = json.Unmarshal([]byte(payload), &members) // an array has none
 		for name, raw := range members {
-			if areObjects(elementsOf(raw)) && (name == wholePath || plainName.MatchString(name)) && len(paths) < maxOffers {
+			if areObjects(elementsOf(raw)) && (name == rows.WholeField || plainName.MatchString(name)) && len(paths) < maxOffers {
 				paths[name] = true
 			}
 		}
@@ -78,13 +71,10 @@ func (d *draft) listArrays(payloads []string) []string {
 }
 
 // elementsOf returns the elements of an array, or nil.
-func elementsOf(array []byte) (elements []string) {
+func elementsOf(array []byte) []string {
 	var list []json.RawMessage
 	_ = json.Unmarshal(array, &list)
-	for _, raw := range list[:min(len(list), maxElements)] {
-		elements = append(elements, string(raw))
-	}
-	return elements
+	return convertEach(list[:min(len(list), maxElements)], func(raw json.RawMessage) string { return string(raw) })
 }
 
 // expand returns an entry for each object in the array of the layout's path, or else the entry itself.
@@ -92,7 +82,7 @@ func (d *draft) expand(e entry) (entries []entry) {
 	if d.path == "" {
 		return []entry{e}
 	}
-	members := map[string]json.RawMessage{wholePath: json.RawMessage(e.value)}
+	members := map[string]json.RawMessage{rows.WholeField: json.RawMessage(e.value)}
 	_ = json.Unmarshal([]byte(e.value), &members) // an array has none
 	for position, element := range elementsOf(members[d.path]) {
 		if strings.HasPrefix(element, "{") {
@@ -105,7 +95,7 @@ func (d *draft) expand(e entry) (entries []entry) {
 // takesElements reports whether a column takes something from the elements of the array.
 func (d *draft) takesElements() bool {
 	return slices.ContainsFunc(slices.Concat(d.key, d.columns), func(c column) bool {
-		return c.from != nil && c.from.origin == ofFields && !strings.HasPrefix(c.from.name, outerPath)
+		return c.from != nil && c.from.origin == ofFields && !strings.HasPrefix(c.from.name, rows.OuterPrefix)
 	})
 }
 
@@ -116,7 +106,7 @@ func (d *draft) canTakeWhole() bool {
 
 // matchWhole gives the whole value to a column for JSON that no field names, unless the fields make it needless.
 func (d *draft) matchWhole() {
-	whole := &piece{name: wholePath, origin: ofFields, values: []string{"{}"}, entries: []int{0}}
+	whole := &piece{name: rows.WholeField, origin: ofFields, values: []string{"{}"}, entries: []int{0}}
 	columns := d.freeColumns().named(d.Column)
 	if d.Column == "" {
 		columns = d.freeColumns().filter(func(c tableColumn) bool {
@@ -130,5 +120,5 @@ func (d *draft) matchWhole() {
 
 // takesOnlyWhole reports whether no field of the value has a column of its own.
 func (d *draft) takesOnlyWhole() bool {
-	return len(d.columns) == 1 && d.columns[0].from != nil && d.columns[0].from.name == wholePath
+	return len(d.columns) == 1 && d.columns[0].from != nil && d.columns[0].from.name == rows.WholeField
 }

@@ -27,11 +27,10 @@ type keyChoice struct {
 	columns []column
 	index   int      // among the unique indexes, with 0 for the primary key; -1 without one
 	weakest affinity // of the columns
-	rank    []int    // see keepBest
 }
 
 // findKey chooses the columns that find a row. A queue may go without.
-func (d *draft) findKey(ctx context.Context) error {
+func (d *draft) findKey(ctx context.Context) *refusal {
 	all := d.listKeyChoices()
 	choices := slices.DeleteFunc(slices.Clone(all), func(c keyChoice) bool { return c.weakest == unlikely || d.numbersNewRows(ctx, c) })
 	choices = keepBest(choices, d.rankByNames)
@@ -62,22 +61,18 @@ func (d *draft) findKey(ctx context.Context) error {
 // isFarFetched reports whether a choice is not worth an offer: it has no index, and takes a count or a time for an id, a
 // date for a name, more than the primary key, or only a part of a unique key.
 func (d *draft) isFarFetched(choice keyChoice) bool {
-	if choice.index < 0 && d.isPartOfIndex(choice.columns) {
-		return true
-	}
-	return choice.index < 0 && slices.ContainsFunc(choice.columns, func(c column) bool {
+	isOdd := func(c column) bool {
 		has := d.allColumns().named(c.name)[0]
 		isText := has.Type.Kind == value.Text && ownerOf(has.Name) == ""
-		return c.from.isCalendar() != (isDay(has) || isTime(has)) || d.isAutomatic(c.name) || isCount(stems(c.name)) || isText && c.from.inferType(false).Kind.IsNumber()
-	})
+		return c.from.isCalendar() != (isDay(has) || isTime(has)) || d.isAutomatic(c.name) || d.isForAmounts(has) || isText && c.from.inferType(false).Kind.IsNumber()
+	}
+	return choice.index < 0 && (d.isPartOfIndex(choice.columns) || slices.ContainsFunc(choice.columns, isOdd))
 }
 
 // refuseKey offers a command for each choice, in which the parts have the names of their columns.
 func (d *draft) refuseKey(problem string, choices []keyChoice) *refusal {
-	var examples, indexes []string
-	for _, p := range d.parts {
-		examples = append(examples, p.values[0])
-	}
+	examples := convertEach(d.parts, func(p *piece) string { return p.values[0] })
+	var indexes []string
 	for _, index := range d.listIndexes() {
 		if len(index) > 0 {
 			indexes = append(indexes, "("+showAll(index)+")")
@@ -114,16 +109,18 @@ func (d *draft) namingParts(columns []column) func(*Options) {
 	}
 }
 
-// keepBest returns the choices with the highest rank.
-func keepBest(choices []keyChoice, rank func(keyChoice) []int) []keyChoice {
-	var best []int
-	for i := range choices {
-		choices[i].rank = rank(choices[i])
-		if slices.Compare(choices[i].rank, best) > 0 {
-			best = choices[i].rank
+// keepBest returns the items with the highest rank.
+func keepBest[T any](items []T, rankOf func(T) []int) (best []T) {
+	var highest []int
+	for _, item := range items {
+		switch rank := rankOf(item); slices.Compare(rank, highest) {
+		case 1:
+			best, highest = []T{item}, rank
+		case 0:
+			best = append(best, item)
 		}
 	}
-	return slices.DeleteFunc(choices, func(c keyChoice) bool { return !slices.Equal(c.rank, best) })
+	return best
 }
 
 // rankByNames prefers choices that leave out no part, then those that the names point to, and then those with an index.
@@ -342,12 +339,12 @@ func (d *draft) findKeyField(c tableColumn) *piece {
 }
 
 // mayLeaveOutParts reports whether a row can be found without the parts that are not among the columns. Increments of
-// several days add up, and a key whose value has the ids needs no other.
+// several days add up, their times have a latest one, and a key whose value has the ids needs no other.
 func (d *draft) mayLeaveOutParts(key []column) bool {
 	hasFields := slices.ContainsFunc(key, func(c column) bool { return c.from != nil && c.from.origin > ofValue })
 	return !slices.ContainsFunc(d.parts, func(p *piece) bool {
 		switch {
-		case usesPiece(key, p), p.origin == ofValue && len(key) > 0:
+		case usesPiece(key, p), p.origin == ofValue && len(key) > 0, d.isPeriodOfTimes(p):
 			return false
 		case d.As == Increments && (p.isCalendar() || p.isNamed && len(d.allColumns().named(p.name)) == 0):
 			return false
@@ -356,6 +353,17 @@ func (d *draft) mayLeaveOutParts(key []column) bool {
 		}
 		return p.origin == ofName && !hasFields || !hasFields && d.As != Queue
 	})
+}
+
+// isPeriodOfTimes reports whether a part only says from which day the values are, which are times for a column of times.
+func (d *draft) isPeriodOfTimes(p *piece) bool {
+	hasTimes := d.hasOneValue() && d.payload().areTimes()
+	return p.isCalendar() && hasTimes && slices.ContainsFunc(d.columnsForValue(d.payload(), d.freeColumns()), d.payload().suits)
+}
+
+// isForAmounts reports whether a column is a count, or the only one for the value. It then has no ids.
+func (d *draft) isForAmounts(c tableColumn) bool {
+	return isCount(stems(c.Name)) || d.hasOneValue() && slices.Equal(d.columnsForValue(d.payload(), d.freeColumns()), tableColumns{c})
 }
 
 // needsNoIndex reports whether columns evidently find a row: the user has named them, or they are the ids and days in a
@@ -387,7 +395,7 @@ func (d *draft) affinityOf(p *piece, c tableColumn) affinity {
 		return designated
 	case len(designatedColumns) > 0:
 		return unlikely
-	case p.isMonth() && isDay(c) && vocabulary(stems("day daily")).hasAny(slices.Concat(stems(c.Name), d.tableWords())):
+	case p.all(yearAndMonth) && isDay(c) && vocabulary(stems("day daily")).hasAny(slices.Concat(stems(c.Name), d.tableWords())):
 		return unlikely
 	case p.isCalendar() && (isDay(c) || isTime(c) || periods.hasAny(stems(c.Name)) || moments.hasAny(stems(c.Name))):
 		return likely

@@ -2,7 +2,6 @@ package draft
 
 import (
 	"context"
-	"errors"
 	"maps"
 	"regexp"
 	"slices"
@@ -25,28 +24,28 @@ type layout struct {
 // none fits, it returns a refusal with the best start for statements.
 func (d *draft) chooseLayout(ctx context.Context) (*draft, error) {
 	var best, start *draft
-	var firstErr error
+	var misfit *refusal // has the offers of all layouts, and the reason of the start or else of the first
 	for _, l := range d.listLayouts() {
 		trial := d.clone()
 		trial.layout = l
-		err := trial.fill(ctx)
-		var cause, first *refusal
+		cause := trial.fill(ctx)
 		switch {
-		case err == nil && (best == nil || trial.outranks(best)):
+		case cause == nil && (best == nil || trial.outranks(best)):
 			best = trial
-		case errors.As(err, &cause) && cause.isChoice && best == nil && !trial.lacksColumn:
-			return trial, err
-		case firstErr == nil:
-			firstErr = err
-		case cause != nil && errors.As(firstErr, &first):
-			first.offers = append(first.offers, cause.offers...)
+		case cause == nil:
+		case cause.isChoice && best == nil && !trial.lacksColumn:
+			return trial, cause
+		case misfit == nil:
+			misfit = cause
+		default:
+			misfit.offers = append(misfit.offers, cause.offers...)
 		}
 		if trial.needsSQL && (start == nil || (trial.isJSON || !start.isJSON) && trial.countUsed() > start.countUsed()) {
-			start = trial
+			start, misfit.error = trial, cause.error
 		}
 	}
 	if best == nil {
-		return start, firstErr
+		return start, misfit
 	}
 	return best, nil
 }
@@ -57,7 +56,7 @@ func (d *draft) countUsed() int {
 }
 
 // fill gives the draft its pieces and columns.
-func (d *draft) fill(ctx context.Context) error {
+func (d *draft) fill(ctx context.Context) *refusal {
 	if err := d.findPieces(); err != nil {
 		return err
 	}
@@ -133,12 +132,10 @@ func (d *draft) listNamePatterns() (patterns []pattern) {
 	switch {
 	case d.hasMembers(), d.table == nil && (hasIDs || d.keys.IsFixed()):
 		return patterns
-	case hasIDs:
+	case hasIDs, d.keys.IsFixed():
 		return append(patterns, pattern{})
-	case d.table != nil && slices.ContainsFunc(names, func(name string) bool { return len(d.allColumns().named(name)) > 0 }) && !d.keys.IsFixed():
+	case d.table != nil && slices.ContainsFunc(names, func(name string) bool { return len(d.allColumns().named(name)) > 0 }):
 		return []pattern{{}}
-	case d.keys.IsFixed():
-		return append(patterns, pattern{})
 	}
 	return slices.Insert(patterns, 0, pattern{})
 }
@@ -204,11 +201,7 @@ func literalsAroundIDs(names []string, tokens *regexp.Regexp) []string {
 // literalsBetweenParts returns the literals of texts that all have one separator equally often, as in ann|/home, or nil.
 func literalsBetweenParts(texts []string) []string {
 	for _, separator := range []string{"::", "|", "\t", ";", ",", "#", ":", "_"} {
-		var counts []int
-		for _, text := range texts {
-			counts = append(counts, strings.Count(text, separator))
-		}
-		counts = slices.Compact(counts)
+		counts := slices.Compact(convertEach(texts, func(text string) int { return strings.Count(text, separator) }))
 		if len(counts) == 1 && counts[0] > 0 && counts[0] < maxParts {
 			return slices.Concat([]string{""}, slices.Repeat([]string{separator}, counts[0]), []string{""})
 		}
@@ -269,10 +262,8 @@ func (p pattern) fix(i int, word string) pattern {
 
 // splitNames splits by the forms of the fields or members, if several of them name columns.
 func (d *draft) splitNames() []*draft {
-	var forms, taken, others []string
-	for _, name := range d.listTexts(0) {
-		forms = append(forms, formOfName(name, idOrWord))
-	}
+	forms := convertEach(d.listTexts(0), func(name string) string { return formOfName(name, idOrWord) })
+	var taken, others []string
 	var shares []*draft
 	for _, form := range distinct(forms) {
 		found := d.allColumns().filter(isPlainNumber).namedBy(stems(form), d.tableWords()).closestTo(words(form))

@@ -13,11 +13,11 @@ import (
 
 // matchColumns gives the parts and fields columns of an existing table, and compares the sample with its rows. With a
 // refusal, it leaves the draft as a start for statements.
-func (d *draft) matchColumns(ctx context.Context) error {
+func (d *draft) matchColumns(ctx context.Context) *refusal {
 	keyErr := d.findKey(ctx)
 	d.lacksKey = keyErr != nil
 	d.matchParts()
-	var valueErr error
+	var valueErr *refusal
 	switch {
 	case d.values.Pattern != nil:
 		valueErr = d.matchValueParts()
@@ -74,7 +74,7 @@ const guessed = "check this: only the type fits"
 // matchParts gives columns to the parts of names that do not find the row.
 func (d *draft) matchParts() {
 	for _, p := range d.parts {
-		if d.isUsed(p) || p.origin == ofValue || d.As == Increments && !d.lacksKey {
+		if d.isUsed(p) || p.origin == ofValue || d.As == Increments && !d.lacksKey || len(d.key) > 0 && d.isPeriodOfTimes(p) {
 			continue
 		}
 		if !d.assign(p, d.freeColumns().filter(func(c tableColumn) bool { return d.affinityOf(p, c) >= likely && !d.isOwnID(c.Name) }), "") && d.appends() {
@@ -90,8 +90,8 @@ func (d *draft) isNamedByField(c tableColumn) bool {
 }
 
 // matchValue gives the value or score the column that the user or the keys name, or else the only one that suits it.
-func (d *draft) matchValue() error {
-	from := d.fields[len(d.fields)-1]
+func (d *draft) matchValue() *refusal {
+	from := d.payload()
 	if d.isUsed(from) && d.countsEntries() { // the elements of a list are ids
 		return nil
 	}
@@ -124,7 +124,7 @@ func (d *draft) matchValue() error {
 }
 
 // checkOnlyPresence refuses to leave out a value that may say that there is no row, as 0 does for a like.
-func (d *draft) checkOnlyPresence(from *piece) error {
+func (d *draft) checkOnlyPresence(from *piece) *refusal {
 	if slices.ContainsFunc(from.values, func(v string) bool { return slices.Contains([]string{"0", "-1", "false"}, strings.ToLower(v)) }) {
 		return refuse("%s has values such as 0, and the table %s has no column for them; if they mean that a row has to go, a statement has to delete it",
 			show(d.chosen[0].Name), show(d.TableName))
@@ -205,7 +205,7 @@ func (d *draft) isClock(c tableColumn) bool {
 }
 
 // matchValueParts gives the parts of a value such as 84:10 the columns in the order of the table.
-func (d *draft) matchValueParts() error {
+func (d *draft) matchValueParts() *refusal {
 	parts := slices.DeleteFunc(slices.Clone(d.parts), func(p *piece) bool { return p.origin != ofValue || d.isUsed(p) })
 	free := d.freeColumns()
 	for _, columns := range []tableColumns{
@@ -227,7 +227,7 @@ func (d *draft) matchValueParts() error {
 }
 
 // matchFields gives each field the column of its name, or else one that means the same.
-func (d *draft) matchFields() error {
+func (d *draft) matchFields() *refusal {
 	fields := slices.DeleteFunc(slices.Clone(d.fields), d.isUsed)
 	byColumn := make(map[string][]*piece)
 	for _, f := range fields {
@@ -262,18 +262,16 @@ func (d *draft) matchFields() error {
 	return nil
 }
 
-func (d *draft) nameSpareFields() (names []string) {
-	for _, f := range d.listSpareFields() {
-		names = append(names, f.name)
-	}
+func (d *draft) nameSpareFields() []string {
+	names := namesOf(d.listSpareFields())
 	return names[:min(len(names), maxFields)]
 }
 
 // listSpareFields returns the fields of which no column takes anything.
 func (d *draft) listSpareFields() []*piece {
 	return slices.DeleteFunc(slices.Clone(d.fields), func(f *piece) bool {
-		return f.origin == ofElement || f.name == outerPath+d.path || slices.ContainsFunc(slices.Concat(d.key, d.columns), func(c column) bool {
-			return c.from == f || c.from != nil && c.from.origin == ofFields && (c.from.name == wholePath || strings.HasPrefix(c.from.name, f.name+".") || strings.HasPrefix(f.name, c.from.name+"."))
+		return f.origin == ofElement || f.name == rows.OuterPrefix+d.path || slices.ContainsFunc(slices.Concat(d.key, d.columns), func(c column) bool {
+			return c.from == f || c.from != nil && c.from.origin == ofFields && (c.from.name == rows.WholeField || strings.HasPrefix(c.from.name, f.name+".") || strings.HasPrefix(f.name, c.from.name+"."))
 		})
 	})
 }
@@ -284,7 +282,7 @@ func (d *draft) columnsForField(f *piece, columns tableColumns) tableColumns {
 		return columns.filter(func(c tableColumn) bool { return takesElement(c, f) })
 	}
 	table, steps := d.tableWords(), strings.Split(f.name, ".")
-	if f.name == outerPath+"id" { // that of an order, for its items
+	if f.name == rows.OuterPrefix+"id" { // that of an order, for its items
 		owners := slices.Concat(table[:max(0, len(table)-1)], d.keyWords())
 		return columns.filter(func(c tableColumn) bool { return slices.Contains(owners, ownerOf(c.Name)) })
 	}
@@ -296,7 +294,7 @@ func (d *draft) columnsForField(f *piece, columns tableColumns) tableColumns {
 		owner := ownerOf(name)
 		for _, found := range []tableColumns{
 			columns.filter(func(c tableColumn) bool { // the id of an event is not the number of its row
-				return fold(name) == "id" && d.As == Queue && ownerOf(c.Name) != "" && ownerOf(c.Name) == lastOf(table) && !d.hasField(c.Name)
+				return fold(name) == "id" && d.As == Queue && ownerOf(c.Name) != "" && ownerOf(c.Name) == lastOf(table) && !hasPiece(d.fields, c.Name)
 			}),
 			columns.meaning(name, table),
 			columns.filter(func(c tableColumn) bool { return ownerOf(c.Name) != "" && ownerOf(c.Name) == ownerOf(name+"_id") }),
@@ -312,8 +310,8 @@ func (d *draft) columnsForField(f *piece, columns tableColumns) tableColumns {
 	return nil
 }
 
-func (d *draft) hasField(name string) bool {
-	return slices.ContainsFunc(d.fields, func(f *piece) bool { return fold(f.name) == fold(name) })
+func hasPiece(pieces []*piece, name string) bool {
+	return slices.ContainsFunc(pieces, func(p *piece) bool { return fold(p.name) == fold(name) })
 }
 
 // takesElement reports whether a column is meant for the position in a list, or for the ID of a stream's entry.
@@ -356,7 +354,7 @@ func (d *draft) askForTime() {
 	hasTime := slices.ContainsFunc(slices.Concat(d.key, d.columns), func(c column) bool { return c.isMoment() })
 	if d.As == Queue && len(times) > 0 && len(clocks) > 0 && !hasTime {
 		t, _ := d.typeFor(times[0], clocks[0], false)
-		d.columns = append(d.columns, column{name: clocks[0].Name, typ: t, from: times[0], merge: blank})
+		d.columns = append(d.columns, column{name: clocks[0].Name, typ: t, from: times[0], merge: blank, mayGetClock: true})
 		d.leaveBlank("can't tell whether the column %s gets the time of the entry: if so, write {type: %s, field: %s}, or in a statement :%s; the clock is {type: timestamp, constant: now}",
 			show(clocks[0].Name), scalar(t.String()), scalar(times[0].name), parameterName(times[0].name))
 	}

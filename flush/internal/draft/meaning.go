@@ -56,26 +56,39 @@ func (d *draft) chooseMerges() {
 		case d.As == Queue:
 			d.chooseMergeInQueue(c)
 		case d.As == Increments && d.isCounter(c):
-			c.merge = mergeAdd
+			c.merge = value.Add
 		case isCounting && c.isMoment() && vocabulary(stems("created first")).hasAny(stems(c.name)):
-			c.merge = mergeFirst
+			c.merge = value.First
 		case isCounting && c.isMoment():
-			c.merge = mergeMax
+			c.merge = value.Max
 		case d.As == Totals && d.isCounter(c) && !d.canFall(c):
-			c.merge, c.comment = mergeMax, "it survives a key that starts again at 1; remove merge if it can fall"
+			c.merge, c.comment = value.Max, "it survives a key that starts again at 1; remove merge if it can fall"
 		case d.As == Totals && d.isCounter(c):
 			c.comment = "it may fall; merge: max would never lower it"
 		case d.As == Increments && c.hasAmounts():
 			c.merge, c.comment = c.mergeByNames(), "not named like a counter; write merge: add if it is one"
-		case d.As == Totals && c.hasAmounts() && c.mergeByNames() == mergeMax:
-			c.merge = mergeMax
+		case d.As == Totals && c.hasAmounts() && c.mergeByNames() == value.Max:
+			c.merge = value.Max
 		}
+		d.askForOrder(c)
 		if c.merge == "" && c.typ.Kind.IsNumber() && len(d.key) > 0 && d.takes() {
 			c.merge = mergeReplace
 		}
 		d.checkNumbers(c)
 	}
 }
+
+// askForOrder leaves the merge of a column blank if names that share a row can bring an older value after a newer one.
+func (d *draft) askForOrder(c *column) {
+	hasOlderValues := func(p *piece) bool { return d.isLeftOutOfKey(p) && (p.isCalendar() || c.isMoment()) }
+	if c.merge == "" && c.from != nil && len(d.key) > 0 && slices.ContainsFunc(d.parts, hasOlderValues) {
+		c.merge = blank
+		d.leaveBlank("several keys can set the %s of one row, and an older one may be written last: write merge: max to keep the latest time or the largest number, or merge: replace if any of them will do", show(c.name))
+	}
+}
+
+// isLeftOutOfKey reports whether names that differ only in a part have the same row.
+func (d *draft) isLeftOutOfKey(p *piece) bool { return p.origin != ofValue && !usesPiece(d.key, p) }
 
 // appends reports whether each entry becomes a new row.
 func (d *draft) appends() bool { return len(d.key) == 0 && !d.lacksKey }
@@ -166,18 +179,18 @@ func (d *draft) explainUpdate(ctx context.Context, lacking []string) string {
 // completeNewRows adds the columns that only a new row needs, and leaves blank those that only the user can fill.
 func (d *draft) completeNewRows(filled []column, lacking []string) {
 	for _, name := range lacking {
-		filled = append(filled, column{name: name, expression: blankFor(name), merge: mergeFirst})
+		filled = append(filled, column{name: name, expression: blankFor(name), merge: value.First})
 	}
 	for _, c := range filled {
 		d.columns = append(d.columns, c)
 		d.needsSQL = d.needsSQL || c.expression != ""
 		if c.expression == blankFor(c.name) {
-			d.leaveBlank("a new row of the table %s needs %s, for which init has no value", show(d.TableName), show(c.name))
+			d.leaveBlank("init has no value for %s in a new row of the table %s: give it one, or leave the column out if it may be empty", show(c.name), show(d.TableName))
 		}
 	}
 	for i := range d.columns {
 		c := &d.columns[i]
-		if c.merge == mergeAdd && c.from != nil && c.from.origin == ofFields && d.allColumns().named(c.name)[0].IsRequired {
+		if c.merge == value.Add && c.from != nil && c.from.origin == ofFields && d.allColumns().named(c.name)[0].IsRequired {
 			c.fallback = "0"
 		}
 		if d.write == insert && !c.isBlank() {
@@ -209,20 +222,20 @@ func (d *draft) fillNewRows() (filled []column, lacking []string) {
 			lacking = append(lacking, c.Name)
 		case c.HasDefault || d.isNumbered(column{name: c.Name}):
 		case d.isOwnID(c.Name) && c.Type.Kind == value.UUID:
-			filled = append(filled, column{name: c.Name, expression: cmp.Or(d.db.Tables.NewUUID(), blankFor(c.Name)), merge: mergeFirst})
+			filled = append(filled, column{name: c.Name, expression: cmp.Or(d.db.Tables.NewUUID(), blankFor(c.Name)), merge: value.First})
 		case d.isOwnID(c.Name):
-			filled = append(filled, column{name: c.Name, expression: blankFor(c.Name), merge: mergeFirst})
+			filled = append(filled, column{name: c.Name, expression: blankFor(c.Name), merge: value.First})
 		case isTime(c) && (c.IsRequired || d.isClock(c)) && changes.hasAny(named):
 			filled = append(filled, column{name: c.Name, typ: value.Type{Kind: value.Timestamp}, fallback: "now"})
 		case isTime(c) && (c.IsRequired && !vocabulary(stems("expires ends due starts birth")).hasAny(named) || d.isClock(c)):
-			filled = append(filled, column{name: c.Name, typ: value.Type{Kind: value.Timestamp}, fallback: "now", merge: mergeFirst})
+			filled = append(filled, column{name: c.Name, typ: value.Type{Kind: value.Timestamp}, fallback: "now", merge: value.First})
 		case d.lacksColumn && d.appends():
 			lacking = append(lacking, c.Name)
 		case !c.IsRequired:
 		case isDay(c) && d.As == Queue:
-			filled = append(filled, column{name: c.Name, typ: value.Type{Kind: value.Date}, fallback: "now", merge: mergeFirst})
+			filled = append(filled, column{name: c.Name, typ: value.Type{Kind: value.Date}, fallback: "now", merge: value.First})
 		case c.Type.Kind == value.Int64 && isPlainNumber(c) && !d.appends() && !slices.Contains(named, "pric") && (isCount(named) || fillers.hasAny(named)):
-			filled = append(filled, column{name: c.Name, typ: c.Type, constant: "0", merge: mergeFirst, comment: "only for a new row"})
+			filled = append(filled, column{name: c.Name, typ: c.Type, constant: "0", merge: value.First, comment: "only for a new row"})
 		default:
 			lacking = append(lacking, c.Name)
 		}

@@ -98,10 +98,16 @@ func show(text string) string {
 	return strconv.Quote(text)
 }
 
-func showAll(texts []string) string {
-	var shown []string
-	for _, text := range texts {
-		shown = append(shown, show(text))
+func showAll(texts []string) string { return strings.Join(convertEach(texts, show), ", ") }
+
+// convertEach converts the elements of a list. An empty one becomes nil.
+func convertEach[From, To any](list []From, convert func(From) To) (converted []To) {
+	for _, element := range list {
+		converted = append(converted, convert(element))
 	}
-	return strings.Join(shown, ", ")
+	return converted
+}
+
+func namesOf(pieces []*piece) []string {
+	return convertEach(pieces, func(p *piece) string { return p.name })
 }

@@ -8,13 +8,8 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
-// The values of the setting merge.
-const (
-	mergeAdd     = "add"
-	mergeMax     = "max"
-	mergeFirst   = "first"
-	mergeReplace = "replace"
-)
+// mergeReplace says in a file what the zero Merge does.
+const mergeReplace value.Merge = "replace"
 
 // These are whole words, not stems: rating is a state, and ratings are counted.
 var (
@@ -36,7 +31,7 @@ var (
 )
 
 // mergeByName returns how the numbers with a name become one if the name says that they are not added up, or else "".
-func mergeByName(name string) string {
+func mergeByName(name string) value.Merge {
 	all := words(name)
 	list := units.without(all)
 	if len(list) == 0 {
@@ -51,7 +46,7 @@ func mergeByName(name string) string {
 	case (first[0] == "high" || first[0] == "best") && sums.hasAny(list): // high_priority_count
 		return ""
 	case peaks.hasAny(first), peaks.hasAny(last):
-		return mergeMax
+		return value.Max
 	case states.hasAny(last) && !sums.hasAny(first):
 		return mergeReplace
 	}
@@ -59,7 +54,7 @@ func mergeByName(name string) string {
 }
 
 // mergeByNames is mergeByName for the names of a column and its field.
-func (c *column) mergeByNames() string {
+func (c *column) mergeByNames() value.Merge {
 	if merge := mergeByName(c.name); merge != "" || c.from == nil || c.from.origin != ofFields {
 		return merge
 	}
@@ -78,14 +73,11 @@ func (d *draft) isCounter(c *column) bool {
 	return c.hasAmounts() && (!isOneOfSeveral || c.mergeByNames() == "")
 }
 
-func (d *draft) adds() bool {
-	return slices.ContainsFunc(d.columns, func(c column) bool { return c.merge == mergeAdd })
-}
-
 // keepCounters leaves out the mappings of increments that keep their keys but have no counter, because keep_keys allows
 // only counters. If no column is named like one, it leaves the merges blank.
 func keepCounters(drafts []*draft) ([]*draft, error) {
-	isIdle := func(d *draft) bool { return !d.adds() && !slices.ContainsFunc(d.columns, column.isBlank) }
+	mayAdd := func(c column) bool { return c.merge == value.Add || c.isBlank() }
+	isIdle := func(d *draft) bool { return !slices.ContainsFunc(d.columns, mayAdd) }
 	if !slices.ContainsFunc(drafts, func(d *draft) bool { return !isIdle(d) }) {
 		first := drafts[0]
 		i := slices.IndexFunc(first.columns, func(c column) bool { return c.hasAmounts() })
@@ -111,7 +103,7 @@ func (d *draft) chooseMergeInQueue(c *column) {
 		return
 	}
 	if why := d.explainAdding(c); why != "" {
-		c.merge, c.comment = mergeAdd, why+"; write merge: replace if the last entry is right"
+		c.merge, c.comment = value.Add, why+"; write merge: replace if the last entry is right"
 		return
 	}
 	if isNewRow := len(d.key) == 1 && d.isOwnID(d.key[0].name) && d.stored.found == 0; !isNewRow {
@@ -143,10 +135,10 @@ func (d *draft) explainAdding(c *column) string {
 // checkNumbers leaves the merge of a column blank if its stored numbers contradict the meaning that the user has given.
 func (d *draft) checkNumbers(c *column) {
 	switch lowering := d.stored.lowering(c.name); {
-	case c.merge == mergeAdd && d.stored.numbers[c.name].AreMostEqual():
+	case c.merge == value.Add && d.stored.numbers[c.name].AreMostEqual():
 		c.merge, c.comment = blank, "add, or replace if it is no counter"
 		d.leaveBlank("Redis has the same number as the column %s in most rows that were compared: adding may double them, so check what the application counts", show(c.name))
-	case lowering == nil || c.merge == mergeAdd || c.isBlank() || c.merge == mergeMax && !d.isCounter(c):
+	case lowering == nil || c.merge == value.Add || c.isBlank() || c.merge == value.Max && !d.isCounter(c):
 	case d.takes() || !d.isCounter(c):
 		c.merge = cmp.Or(c.merge, mergeReplace)
 		d.note("As this file replaces them, %s.", lowering)

@@ -55,10 +55,7 @@ func (p *page) comment(text string) {
 
 // print adds the mapping to a page.
 func (d *draft) print(p *page) {
-	var names []string
-	for _, part := range d.parts {
-		names = append(names, part.name)
-	}
+	names := namesOf(d.parts)
 	p.line("  - keys: "+scalar(d.keys.spell(names)), fmt.Sprintf("such as %s; the sample has %d", show(d.chosen[0].Name), len(d.chosen)))
 	p.line("    source: "+d.source, "")
 	d.printEach(p, names[len(d.keys.Parts):])
@@ -72,6 +69,9 @@ func (d *draft) print(p *page) {
 		p.line("    changed: "+scalar(d.changed), "only the ids in this set are written, and they leave it")
 	} else if !d.keys.IsFixed() {
 		p.line("    follow: true", "the worker hears of changes from Redis")
+	}
+	if d.missing != "" {
+		p.line("    missing: "+d.missing, "what happens to the row of an entry that is removed or expires")
 	}
 	if d.needsSQL {
 		p.line("    name: "+scalar(d.TableName+"-"+cmp.Or(snakeCase(strings.Join(d.spelledWords(), " ")), "sql")), "")
@@ -149,9 +149,6 @@ func (d *draft) printWrite(p *page) {
 	case upsert:
 		p.line("    write: upsert", fmt.Sprintf("missing rows are made: %d of %d in the sample", d.stored.missing, d.stored.missing+d.stored.found))
 	}
-	if d.missing != "" {
-		p.line("    missing: "+d.missing, "with delete, an entry that is removed or expires takes its row along")
-	}
 	if d.table != nil && slices.ContainsFunc(d.columns, func(c column) bool { return c.from != nil && c.from.origin == ofFields }) {
 		p.line("    absent: keep", "a missing field leaves its column as it is")
 	}
@@ -172,13 +169,13 @@ func (d *draft) printColumns(p *page, heading string, columns []column) {
 		if heading == "columns" && d.write == insert && d.table != nil && c.from != nil && d.allColumns().named(c.name)[0].IsRequired {
 			more += ", required: true" // so that a plan knows what the database would refuse
 		}
-		for _, setting := range [][2]string{{"constant", c.constant}, {"default", c.fallback}, {"merge", c.merge}} {
+		for _, setting := range [][2]string{{"constant", c.constant}, {"default", c.fallback}, {"merge", string(c.merge)}} {
 			if setting[1] != "" {
 				more += ", " + setting[0] + ": " + setting[1]
 			}
 		}
 		settings := scalar(c.typ.String())
-		if c.isBlank() && c.typ.Kind == value.Timestamp {
+		if c.mayGetClock {
 			settings = blank
 		} else if more != "" {
 			settings = "{type: " + settings + more + "}"

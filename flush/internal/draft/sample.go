@@ -78,10 +78,7 @@ func ReadSample(ctx context.Context, conn lockkeeper.Conn, r *Request) (*Sample,
 
 // findKeys returns the names of keys that fit. The same search finds those that nearly fit.
 func (s *Sample) findKeys(ctx context.Context, redis *reader, p *rows.Pattern) ([]string, error) {
-	var glob []string
-	for _, literal := range route.SimilarPattern(p).Literals {
-		glob = append(glob, script.EscapeGlob(literal))
-	}
+	glob := convertEach(route.SimilarPattern(p).Literals, script.EscapeGlob)
 	names := make(map[string]bool)
 	var err error
 	s.TimedOut, err = redis.search(ctx, strings.Join(glob, "*"), maxSearch, func(name string) bool {

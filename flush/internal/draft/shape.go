@@ -61,15 +61,10 @@ func (p *piece) add(entry int, value string) {
 }
 
 // hint returns the word before a part, or "".
-func (p *piece) hint() string {
-	if len(p.before) == 0 {
-		return ""
-	}
-	return p.before[len(p.before)-1]
-}
+func (p *piece) hint() string { return lastOf(p.before) }
 
 // findPieces finds the entries of the layout, and their parts and fields.
-func (d *draft) findPieces() error {
+func (d *draft) findPieces() *refusal {
 	example := show(d.chosen[0].Name)
 	d.findEntries()
 	if len(d.entries) == 0 && d.names.Pattern != nil {
@@ -134,6 +129,9 @@ func (d *draft) hasOneValue() bool {
 	return !d.isJSON && d.values.Pattern == nil &&
 		(d.source == rows.String || d.source == rows.SortedSet || d.source == rows.List || (d.source == rows.Hash && d.names.Pattern != nil))
 }
+
+// payload returns the value or score of a draft that has one value.
+func (d *draft) payload() *piece { return d.fields[len(d.fields)-1] }
 
 func (d *draft) addParts(p pattern, from origin, textOf func(entry) string) {
 	for i := range p.countParts() {
@@ -221,7 +219,7 @@ func (d *draft) collectFields() fieldSet {
 			fields.addPaths(n, "", e.value, depth)
 		}
 		if strings.HasPrefix(e.outer, "{") {
-			fields.addPaths(n, outerPath, e.outer, depth)
+			fields.addPaths(n, rows.OuterPrefix, e.outer, depth)
 		}
 		for pair := range slices.Chunk(e.fields, 2) {
 			fields.named(pair[0]).add(n, pair[1])

@@ -49,9 +49,9 @@ func (d *draft) printStatements(p *page) {
 func (d *draft) sketchColumn(c column, params *[]column) dialect.SketchColumn {
 	isField := c.from != nil && c.from.origin == ofFields && !hasColumn(d.key, c.name)
 	s := dialect.SketchColumn{
-		Name: c.name, Value: cmp.Or(c.expression, c.constant), Kind: c.typ.Kind, Merge: value.Merge(c.merge), IsDay: c.getsDay(),
-		IsOptional: isField && c.merge != mergeAdd, IsOnlyInitial: c.from == nil && c.merge == mergeFirst || d.lacksKey && c.from != nil && c.from.origin <= ofName,
-		KeepsDefault: isField && len(d.key) > 0 && d.allColumns().named(c.name)[0].HasDefault && c.merge != mergeAdd && c.merge != mergeFirst && !c.isMoment(),
+		Name: c.name, Value: cmp.Or(c.expression, c.constant), Kind: c.typ.Kind, Merge: c.merge, IsDay: c.getsDay(),
+		IsOptional: isField && c.merge != value.Add, IsOnlyInitial: c.from == nil && c.merge == value.First || d.lacksKey && c.from != nil && c.from.origin <= ofName,
+		KeepsDefault: isField && len(d.key) > 0 && d.allColumns().named(c.name)[0].HasDefault && c.merge != value.Add && c.merge != value.First && !c.isMoment(),
 	}
 	if s.Value != "" {
 		return s
@@ -62,7 +62,7 @@ func (d *draft) sketchColumn(c column, params *[]column) dialect.SketchColumn {
 		param.constant = c.fallback
 	case s.IsDay:
 		param.typ = value.Type{Kind: value.Date}
-	case isField && c.merge == mergeAdd:
+	case isField && c.merge == value.Add:
 		param.fallback = "0"
 	}
 	s.Value = ":" + addParameter(params, param)
@@ -88,10 +88,7 @@ func addParameter(params *[]column, param column) string {
 	if param.from != nil {
 		param.name = param.from.name
 	}
-	var taken []string
-	for _, other := range *params {
-		taken = append(taken, other.name)
-	}
+	taken := convertEach(*params, func(c column) string { return c.name })
 	param.name = firstFree(taken, parameterName(param.name))
 	*params = append(*params, param)
 	return param.name

@@ -146,10 +146,7 @@ func (d *draft) compareWith(ctx context.Context, table string, key, others []col
 	if len(key) == 0 || len(list) == 0 || slices.ContainsFunc(key, column.isBlank) {
 		return result
 	}
-	var keys [][]any
-	for _, row := range list {
-		keys = append(keys, row.cells)
-	}
+	keys := convertEach(list, func(row sampleRow) []any { return row.cells })
 	ctx, cancel := context.WithTimeout(ctx, maxCompareTime)
 	defer cancel()
 	stored, err := d.db.Tables.LookUp(ctx, d.db.Pool, tableOf(table, key, numbers), keys, maxCompareBytes)

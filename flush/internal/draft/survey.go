@@ -216,11 +216,10 @@ func listCandidates(ctx context.Context, o Options, s *Sample, db *Database) (ca
 	said, fields := stems(o.Keys), listFieldNames(s)
 	deeds := listDeeds(said)
 	names, _ := db.listTables(ctx) // without them, there is no guess
-	names = slices.Clone(names)
 	inCommon := func(table string) int {
 		return len(stems(table)) - len(vocabulary(slices.Concat(said, deeds)).without(stems(table)))
 	}
-	slices.SortStableFunc(names, func(a, b string) int { return inCommon(b) - inCommon(a) })
+	names = slices.SortedStableFunc(slices.Values(names), func(a, b string) int { return inCommon(b) - inCommon(a) })
 	began := time.Now()
 	for _, name := range names {
 		if time.Since(began) > surveyGuesses/2 {

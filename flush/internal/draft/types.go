@@ -72,8 +72,6 @@ func (c column) getsDay() bool {
 // isCalendar reports whether the values are days, hours, weeks or months.
 func (p *piece) isCalendar() bool { return p.all(calendar) }
 
-func (p *piece) isMonth() bool { return p.all(yearAndMonth) }
-
 // isCalendarPart reports whether the values can be the year or the month that a column is named for.
 func (p *piece) isCalendarPart(c tableColumn) bool {
 	return fold(c.Name) == "year" && p.all(year) || fold(c.Name) == "month" && p.all(month) && len(p.before) == 0

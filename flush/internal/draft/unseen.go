@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
@@ -14,7 +15,9 @@ var ordinaryType = regexp.MustCompile(`(?i)^((tiny|small|medium|big)?int(eger)?|
 // addUnseenFields gives columns without a value the fields of their own names, which later entries may have. It does so
 // only where a missing field changes nothing: for a column that stays NULL in a new row, and for a count that is added to.
 func (d *draft) addUnseenFields() {
-	hasFields := slices.ContainsFunc(d.columns, func(c column) bool { return c.from != nil && c.from.origin == ofFields && c.from.name != wholePath })
+	hasFields := slices.ContainsFunc(d.columns, func(c column) bool {
+		return c.from != nil && c.from.origin == ofFields && c.from.name != rows.WholeField
+	})
 	if !d.takes() || !hasFields || d.lacksKey {
 		return
 	}
@@ -26,7 +29,7 @@ func (d *draft) addUnseenFields() {
 			continue
 		}
 		field := &piece{name: d.spellField(c.Name), origin: ofFields}
-		isTaken := slices.ContainsFunc(slices.Concat(d.parts, d.fields), func(p *piece) bool { return fold(p.name) == fold(c.Name) })
+		isTaken := hasPiece(slices.Concat(d.parts, d.fields), c.Name)
 		if isTaken || c.Type.Kind == 0 || !ordinaryType.MatchString(c.Declared) || !plainName.MatchString(field.name) || isMilestone(c) || d.isNamedByField(c) {
 			continue
 		}
@@ -37,7 +40,7 @@ func (d *draft) addUnseenFields() {
 				added.typ = d.typeOfTimes()
 			}
 		case d.As == Increments && isPlainNumber(c) && d.isNamedAsCount(c):
-			added.merge = mergeAdd
+			added.merge = value.Add
 			if d.write != update && !staysNull {
 				added.fallback = "0"
 			}

@@ -120,11 +120,8 @@ func (cs tableColumns) filter(keep func(c tableColumn) bool) tableColumns {
 	return slices.DeleteFunc(slices.Clone(cs), func(c tableColumn) bool { return !keep(c) })
 }
 
-func (cs tableColumns) names() (names []string) {
-	for _, c := range cs {
-		names = append(names, c.Name)
-	}
-	return names
+func (cs tableColumns) names() []string {
+	return convertEach(cs, func(c tableColumn) string { return c.Name })
 }
 
 // named returns the column with this name, or else those that have it in another spelling.
@@ -178,20 +175,13 @@ func (cs tableColumns) closestTo(said []string) tableColumns {
 
 // namedBy returns the columns whose words are all among those of a pattern. Columns with more words come first, and
 // then those that a later word names.
-func (cs tableColumns) namedBy(pattern, table []string) (best tableColumns) {
-	bestRank := 0
-	for _, c := range cs {
+func (cs tableColumns) namedBy(pattern, table []string) tableColumns {
+	named := cs.filter(func(c tableColumn) bool {
 		core := coreOf(c.Name, table)
-		if core == nil || len(vocabulary(pattern).without(core)) > 0 {
-			continue
-		}
-		rank := 100*len(core) + slices.Index(pattern, lastOf(core))
-		if rank > bestRank {
-			best, bestRank = nil, rank
-		}
-		if rank == bestRank {
-			best = append(best, c)
-		}
-	}
-	return best
+		return core != nil && len(vocabulary(pattern).without(core)) == 0
+	})
+	return keepBest(named, func(c tableColumn) []int {
+		core := coreOf(c.Name, table)
+		return []int{len(core), slices.Index(pattern, lastOf(core))}
+	})
 }

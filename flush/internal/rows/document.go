@@ -24,7 +24,7 @@ type pathStep struct {
 func newPathTree(paths []string) pathTree {
 	t := pathTree{steps: make([]pathStep, 1), ends: make([]int, len(paths))}
 	for i, path := range paths {
-		if path == wholeField {
+		if path == WholeField {
 			continue
 		}
 		for name := range strings.SplitSeq(path, ".") {

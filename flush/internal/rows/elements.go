@@ -15,7 +15,7 @@ import (
 // inner one reads each element as if it were a field of a hash with JSON in it.
 
 const (
-	outerPrefix = "$."    // begins a field of the value around the elements
+	OuterPrefix = "$."    // begins a field of the value around the elements
 	elementName = "$name" // the name of a member of a map, or the position in an array
 )
 
@@ -32,9 +32,9 @@ func newPathMapper(l Layout, key, columns []Column) (*Mapper, error) {
 	for i, c := range ofOuter {
 		field := cmp.Or(c.Field, c.Name)
 		_, _, isOuter := l.findOrigin(field)
-		switch path, hasPrefix := strings.CutPrefix(field, outerPrefix); {
+		switch path, hasPrefix := strings.CutPrefix(field, OuterPrefix); {
 		case hasPrefix:
-			ofOuter[i].Field = cmp.Or(path, wholeField)
+			ofOuter[i].Field = cmp.Or(path, WholeField)
 			ofOuter[i].isExplicit = true
 			isOuter = true
 		case len(field) > 1 && field[0] == '.':
@@ -134,5 +134,5 @@ func (it *Item) checkOuter(c *placedColumn) error {
 	if !isOutside {
 		return nil
 	}
-	return fmt.Errorf("it is missing, but the value around the elements has it: write field: %s%s for that one, or field: .%s for the element's", outerPrefix, c.Field, c.Field)
+	return fmt.Errorf("it is missing, but the value around the elements has it: write field: %s%s for that one, or field: .%s for the element's", OuterPrefix, c.Field, c.Field)
 }

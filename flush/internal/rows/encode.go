@@ -56,7 +56,7 @@ func (m *Mapper) Constant(i int) any {
 // wholeJSON returns the index of the column with the whole JSON, or -1.
 func (m *Mapper) wholeJSON() int {
 	return slices.IndexFunc(m.columns, func(c placedColumn) bool {
-		return c.origin == fromInside && c.Field == wholeField && (c.Type.Kind == value.JSON || m.takesAllFields(&c))
+		return c.origin == fromInside && c.Field == WholeField && (c.Type.Kind == value.JSON || m.takesAllFields(&c))
 	})
 }
 

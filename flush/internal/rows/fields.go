@@ -94,7 +94,7 @@ func (m *Mapper) checkEntryHasField(it *Item, others []string) *BadValue {
 func (m *Mapper) findNamesake(exists func(i int) bool, check func(c *placedColumn, noneFound bool) error) *BadValue {
 	noneFound, anyFound := true, false
 	for i, field := range m.Fields[:len(m.inside)] {
-		noneFound = noneFound && (field == wholeField || !exists(i))
+		noneFound = noneFound && (field == WholeField || !exists(i))
 		anyFound = anyFound || exists(i)
 	}
 	for i, column := range m.inside {

@@ -32,8 +32,8 @@ func (m *Mapper) ListUnmapped(it *Item) (names []string) {
 // listUnmappedOfDocument is ListUnmapped for a JSON text.
 func (m *Mapper) listUnmappedOfDocument(text string) (names []string) {
 	switch {
-	case m.Path == wholeField:
-		return m.listUnmappedAt(wholeField, text)
+	case m.Path == WholeField:
+		return m.listUnmappedAt(WholeField, text)
 	case slices.ContainsFunc(m.columns, takesDocument):
 		return nil
 	}
@@ -45,7 +45,7 @@ func (m *Mapper) listUnmappedOfDocument(text string) (names []string) {
 
 // takesDocument reports whether a column gets a whole JSON text.
 func takesDocument(c placedColumn) bool {
-	return c.origin == fromInside && (c.Field == wholeField || c.Field == "value" && c.Type.Kind == value.JSON)
+	return c.origin == fromInside && (c.Field == WholeField || c.Field == "value" && c.Type.Kind == value.JSON)
 }
 
 // listUnmappedAt returns a path if no column takes anything of it, and otherwise the paths inside it that none takes.

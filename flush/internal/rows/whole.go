@@ -9,12 +9,12 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
-// wholeField is the field of a column that takes a whole JSON text, hash or entry of a stream.
-const wholeField = "."
+// WholeField is the field of a column that takes a whole JSON text, hash or entry of a stream.
+const WholeField = "."
 
 // takesAllFields reports whether a column gets all fields of a hash or of a stream's entry as a JSON object.
 func (m *Mapper) takesAllFields(c *placedColumn) bool {
-	return c.origin == fromInside && !m.IsJSON && c.Field == wholeField && (c.Type.Kind == value.JSON || c.Type.Kind == value.Text)
+	return c.origin == fromInside && !m.IsJSON && c.Field == WholeField && (c.Type.Kind == value.JSON || c.Type.Kind == value.Text)
 }
 
 // sortFields returns a list of names and values in the order of the names, which is the same on every server.

@@ -51,6 +51,8 @@ func TestInitAdviceWorks(t *testing.T) {
 			args: "--keys e --table order_events --as queue", query: "SELECT kind FROM order_events ORDER BY id", want: "a, a, b or a, b"}, "has written the rows so far"},
 		{application{name: "the id of a customer", tables: "CREATE TABLE quotas (id SERIAL, org_id integer NOT NULL, used integer); INSERT INTO quotas (org_id, used) VALUES (2, 20), (1, 10)",
 			keys: "SET quota:1:used 5", args: "--keys quota:*:used --table quotas --as increments", query: "SELECT used FROM quotas ORDER BY org_id", want: "10, 25 or 15, 20"}, `"org_id" may be meant`},
+		{application{name: "the same ids in a plain column", tables: "CREATE TABLE quotas (id SERIAL, tenant integer NOT NULL, used integer); INSERT INTO quotas (tenant, used) VALUES (2, 20), (1, 10)",
+			keys: "SET quota:1:used 5", args: "--keys quota:*:used --table quotas --as increments", query: "SELECT used FROM quotas ORDER BY tenant", want: "10, 25 or 15, 20"}, `"tenant" may be meant`},
 		{application{name: "ids of no row", tables: "CREATE TABLE t (id SERIAL, views integer); INSERT INTO t VALUES (1, 100)", keys: "SET views:9 5",
 			args: "--keys views:* --table t --as increments", query: "SELECT views FROM t ORDER BY id", want: "100, 5"}, "lacks most of the rows"},
 		{application{name: "a cut id", tables: telemetry + "; INSERT INTO telemetry (device_id) VALUES ('device-01')", keys: `RPUSH t:device-01 {"celsius":3}`,

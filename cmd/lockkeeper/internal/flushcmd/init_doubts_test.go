@@ -13,6 +13,9 @@ import (
 const (
 	users      = "CREATE TABLE users (id SERIAL, login varchar(9) NOT NULL); INSERT INTO users (login) VALUES ('ann'), ('bob'); "
 	telemetry  = "CREATE TABLE telemetry (id SERIAL, device_id varchar(20) NOT NULL, celsius integer)"
+	lastSeen   = "CREATE TABLE users (id SERIAL, login varchar(9) NOT NULL, seen_at timestamp NULL); INSERT INTO users VALUES (1, 'ann', '2026-03-02 08:00:00'), (2, 'bob', NULL)"
+	dailySeen  = "HSET seen_at_2026-03-01 user_1 2026-03-01T08:00:00Z user_2 2026-03-01T09:00:00Z"
+	seenLast   = "SELECT login FROM users WHERE seen_at IN ('2026-03-02 08:00:00', '2026-03-01 09:00:00') ORDER BY id"
 	auditTrail = "CREATE TABLE audit (id SERIAL, kind varchar(9), created_at timestamp NOT NULL)"
 )
 
@@ -55,12 +58,12 @@ func TestInitStartWorksOnceFilled(t *testing.T) {
 			query: "SELECT * FROM stats", want: "visits 3"}, "find the row", []string{":FILL_IN_condition", "name = 'visits'", ":FILL_IN_name", "'visits'"}},
 		{application{name: "a month without a row", tables: "CREATE TABLE bills (org_id integer, month date, calls integer, tier varchar(9) NOT NULL, PRIMARY KEY (org_id, month)); " +
 			"INSERT INTO bills VALUES (1, '2026-03-01', 5, 'a')", keys: "MSET calls:1:2026-03 6 calls:1:2026-04 1", args: "--keys calls:*:* --table bills --as totals",
-			query: "SELECT calls, tier FROM bills ORDER BY month", want: "6 a, 1 b"}, `needs "tier"`, []string{":FILL_IN_tier", "'b'"}},
+			query: "SELECT calls, tier FROM bills ORDER BY month", want: "6 a, 1 b"}, `no value for "tier"`, []string{":FILL_IN_tier", "'b'"}},
 		{application{name: "a column without a value", tables: "CREATE TABLE visits (id SERIAL, site_id integer NOT NULL, url varchar(9))",
 			keys: `RPUSH visits {"url":"/a","site":{"n":5}}`, args: "--keys visits --table visits --as queue", query: "SELECT site_id, url FROM visits", want: "5 /a"},
-			`needs "site_id"`, []string{":FILL_IN_site_id", ":site_n"}},
+			`no value for "site_id"`, []string{":FILL_IN_site_id", ":site_n"}},
 		{application{name: "most rows are missing", tables: articles, keys: "MSET views:1 3 views:2 4 views:7 5", args: "--keys views:{id} --table articles --as increments",
-			query: articleCounts, want: "1 3 0, 2 4 0, 7 1005 10, 8 50 20"}, `needs "title"`, []string{":FILL_IN_title", "'new'"}},
+			query: articleCounts, want: "1 3 0, 2 4 0, 7 1005 10, 8 50 20"}, `no value for "title"`, []string{":FILL_IN_title", "'new'"}},
 		{application{name: "a computed value", tables: products, keys: "HSET sale:1 boxes 2 each 6", args: "--keys sale:{id} --table products --as increments",
 			query: "SELECT sold FROM products", want: "112"}, "no field of", []string{":FILL_IN_assignments", "sold = sold + :boxes * :each"}},
 		{application{name: "a time of the entry", tables: auditTrail, keys: `RPUSH audit {"kind":"a","fired":1767225600}`, args: "--keys audit --table audit --as queue",
@@ -76,6 +79,17 @@ func TestInitStartWorksOnceFilled(t *testing.T) {
 			"merge: add for amounts", []string{"merge: FILL_IN", "merge: add"}},
 		{application{name: "a cart with notes", tables: carts + "(1, 'b', 1, 'gift')", keys: "HSET cart:1 a 1", args: "--keys cart:* --table cart_items --as copy",
 			query: "SELECT sku FROM cart_items", want: "a"}, `lose its "note"`, []string{"missing: FILL_IN", "missing: delete"}},
+		{application{name: "the owner of a cart", tables: "CREATE TABLE cart_items (cart_id integer, sku varchar(9), quantity integer, PRIMARY KEY (cart_id, sku)); " +
+			"INSERT INTO cart_items VALUES (1, 'b', 1), (2, 'a', 1)", keys: "HSET cart:1 a 3; HSET cart:2 b 4", args: "--keys cart:* --table cart_items",
+			query: "SELECT * FROM cart_items ORDER BY 1", want: "1 b 4, 2 a 3"}, "lack most entries", []string{":FILL_IN_cart_id", "(3 - :cart_id)"}},
+		{application{name: "times of several days", tables: lastSeen, keys: dailySeen, args: "--keys seen_at_* --table users --as queue", query: seenLast, want: "ann, bob"},
+			"write merge: max", []string{"merge: FILL_IN", "merge: max"}},
+		{application{name: "a copy that needs statements", tables: "CREATE TABLE likes (post_id integer, user_id integer, via varchar(9) NOT NULL, PRIMARY KEY (post_id, user_id))",
+			keys: "SADD post:1:likers 12", args: "--keys post:*:likers --table likes --as copy", query: "SELECT * FROM likes", want: "1 12 web"},
+			"can't delete the row", []string{":FILL_IN_via", "'web'", "missing: FILL_IN", "missing: keep"}},
+		{application{name: "a copy that can only update", tables: "CREATE TABLE cart_items (user_id integer, sku varchar(9), quantity integer, via varchar(9) NOT NULL, PRIMARY KEY (user_id, sku)); " +
+			"INSERT INTO cart_items VALUES (1, 'a', 1, 'web')", keys: "HSET cart:1 a 2", args: "--keys cart:* --table cart_items --as copy", query: "SELECT quantity FROM cart_items", want: "2"},
+			"can't delete the row", []string{"missing: FILL_IN", "missing: keep"}},
 		{application{name: "likers of only some posts", tables: likes + ", (2, 14)", keys: "SADD post:1:likers 12", args: "--keys post:*:likers --table likes --as copy",
 			query: "SELECT user_id FROM likes ORDER BY 1", want: "11, 12, 14"}, "has no entry", []string{"missing: FILL_IN", "missing: keep"}},
 	} {
@@ -107,10 +121,26 @@ func TestInitMakesAUUID(t *testing.T) {
 		if idType == "uuid" {
 			flushDraft(t, u.env, strings.Fields(args)...)
 		} else {
-			flushFile(t, u.env, u.fillBlanks(args, `needs "id"`, ":FILL_IN_id", ":user_id"))
+			flushFile(t, u.env, u.fillBlanks(args, `no value for "id"`, ":FILL_IN_id", ":user_id"))
 		}
 		u.wantRows("SELECT user_id, last_position, state FROM progress ORDER BY 1", "1 340 old, 2 15 new, 3 0 done")
 	})
+}
+
+func TestInitTellsTheTruthAboutItsFile(t *testing.T) {
+	t.Parallel()
+	u := application{
+		tables: articles + "; CREATE TABLE bills (id SERIAL, org_id integer, period char(7), calls integer, UNIQUE (org_id, period)); " +
+			"CREATE TABLE posts (id SERIAL, user_id integer, views integer); INSERT INTO posts VALUES (1, 1, 10)",
+		keys: "SADD likes:7 11 12; MSET calls:1:2026-03 5 views:1 15",
+	}.install(t, onSQLite(t))
+	run := func(args string) clitest.Result { return u.runInit(strings.Fields(args + " --as totals")...) }
+	run("--keys likes:* --table articles").Want(t, cli.ExitUsage, "", "no mapping can write the size of a set")
+	run("--keys likes:{id} --table articles --column likes").Want(t, cli.ExitUsage, "", "no mapping can write the size of a set")
+	run("--keys views:* --table posts").Want(t, cli.ExitUsage, `init has no value for "user_id"`, "may be meant")
+	if r := run("--keys calls:*:* --table bills"); r.Code != cli.ExitOK || strings.Contains(r.Stdout, "WARNING") {
+		t.Errorf("want a file without a warning:\n%s%s", r.Stdout, r.Stderr)
+	}
 }
 
 func TestInitKeepsTheMeaning(t *testing.T) {
