@@ -20,8 +20,11 @@ lab = go build -C lab $(2) -o ../bin/$(1) ./$(1) && bin/$(1) $(ARGS)
 
 # Compiling all packages takes minutes for each set of flags and versions. So everything that does not need the race
 # detector has the flags of make build. With -trimpath, a new clone uses what another one has compiled.
+# Only make test and make demo keep the user's flags, to share what the README's go run has compiled.
+USER_GOFLAGS := $(GOFLAGS)
 export GOFLAGS += -trimpath
-vet lint test test-install test-plain-%: export CGO_ENABLED := 0
+vet lint test-install test-plain-%: export CGO_ENABLED := 0
+test demo: export GOFLAGS := $(USER_GOFLAGS)
 
 .DEFAULT_GOAL := help
 .PHONY: help deps deps-race deps-all vet lint test test-all test-short test-lab test-install build dist cross demo screenshots bench bench-peers bench-flush bench-scripts soak chaos-flush histories fuzz tidy tidy-check clean
@@ -50,30 +53,36 @@ lint: vet ## gofmt, go vet and staticcheck in every module
 #
 # Many tests wait, so more of them run at a time than two cores suggest. -vet=off: make lint vets them. -ldflags:
 # linking is faster without symbols for a debugger, and stack traces still have line numbers.
-gotest = CGO_ENABLED=0 go run -C lab gotest.tools/gotestsum --format-hide-empty-pkg --hide-summary=$(if $(SKIPPED),none,skipped) \
+gotest = $(if $(filter test-race-%,$@),CGO_ENABLED=0) go run -C lab gotest.tools/gotestsum --format-hide-empty-pkg --hide-summary=$(if $(SKIPPED),none,skipped) \
 	--post-run-command '../scripts/counts.sh $@' --raw-command -- \
 	env CGO_ENABLED=$(CGO_ENABLED) go test -C ../$(1) -json -vet=off -count=1 -p 4 -parallel 4 -timeout 30m -ldflags='-s -w'
 
 # The packages that take longest start first.
 ALL_PACKAGES := go list -e ./flush ./internal/locktest ./schedule ./...
-PACKAGES      = $$($(ALL_PACKAGES) | grep -Ev /packaging)
+PACKAGES      = $$($(ALL_PACKAGES) | grep -Ev '/packaging|/adapters|/cmd/lockkeeper/internal/|/internal/(dialect|memredis|store)$$')
 
-test: deps ## the lock, the schedule, the flush and the commands on real servers; SKIPPED=1 lists the skipped tests
-	@$(call gotest,.) -short $(PACKAGES)
+# These tests go through much data, many cases or all slots of a cluster, on paths that other tests take too. make test
+# and the race detector leave them to test-plain-bulk.
+BULK := Simulation(OfTake|OfEvents|OfStayingKeys|OfShapes|FindsFlaws(OfTake|OfEvents|OfStayingKeys|OfShapes)?|SeesPlants)
+BULK := $(BULK)|Existing(Columns|Tables)|HostileValues|TooLarge|LargeValues|Shapes|KeysOfOneRow|KeysBeyondColumn|WordsOfSQL
+BULK := $(BULK)|TakeOnA?Cluster|KeysOnCluster|WalkWhileSlotsMove|WalkAcrossARestart|StepsOfAWalk|Verify|Plan
+BULK := $(BULK)|BacklogNeedsFewRequests|PausedBacklogHoldsUpNoOtherMapping|TakeSurvivesEachTransaction|LoadOfEverySourceAndType
+BULK := $(BULK)|UnclearRefusal|TooManyParked|ManyParkedEntries|DropOfTheSummaryKeepsTheListedEntries
+BULK := Test($(BULK)|(LongLines|Scripts)AgreeInMemory|LsManyLocks|DatabasesDiffer|NoLocalTimeTwice|CronMatchesAReference)
+
+test: deps ## the lock, the schedule and the flush on real servers; SKIPPED=1 lists the skipped tests
+	@$(call gotest,.) -short -skip '^$(BULK)$$' $(PACKAGES)
 
 test-short: test
 
-test-all: deps-all lint ## lint, race detector, browser, packages, MySQL, Galera, the newest Redis and Valkey, failovers, upgrades, docs and the short tests of lab
+test-all: deps-all lint ## lint, race detector, commands, adapters, browser, packages, MySQL, Galera, the newest Redis and Valkey, failovers, upgrades, docs and lab's short tests
 	@$(MAKE) --no-print-directory --keep-going --jobs 2 test-race-root test-plain-root test-plain-bulk test-plain-lab test-race-lab test-plain-browser test-plain-drivers \
-		test-plain-redis test-plain-valkey
+		test-plain-redis test-plain-valkey test-plain-commands
 
 # make test-all runs the packages of PLAIN without the race detector, in a fraction of the CPU time: they have no
 # goroutines, or their tests mostly start programs. lab/pipe runs both ways. -short leaves the long suites of lab to
 # make test-lab.
 PLAIN := /internal/(core|memredis|repotest|dialect|rows|value)$$|/packaging|/lab/(oracle|bench|flushbench|scriptbench|browsertest)$$
-
-# These tests go through much data or all slots of a cluster, on paths that other tests take under the race detector. They run without it.
-BULK := Test(ExistingColumns|HostileValues|TooLarge|Simulation(OfTake|OfEvents|OfStayingKeys|OfShapes|FindsFlaws(OfTake|OfEvents|OfStayingKeys|OfShapes)?|SeesPlants)|Shapes|TakeOnA?Cluster|DatabasesDiffer|ManyParkedEntries|DropOfTheSummaryKeepsTheListedEntries|NoLocalTimeTwice|LsManyLocks)
 
 # SQLite is C that was translated to Go, and checking its pointers is slow. -race=false for it would be faster still,
 # but then the detector reports races on data that a sync.Map protects.
@@ -92,17 +101,20 @@ test-plain-root:
 test-plain-bulk:
 	@$(call gotest,.) -run '^$(BULK)$$' $$(grep -rlE --include='*_test.go' --exclude-dir=lab '^func $(BULK)\b' . | xargs dirname)
 
-# make test leaves out the failovers, MySQL and the other slow tests of the oldest drivers.
+# make test leaves out these packages, so here they meet the oldest dependencies.
 test-plain-drivers:
 	@$(call gotest,.) ./adapters/... ./internal/store
 
+test-plain-commands:
+	@$(call gotest,.) -short -skip '^$(BULK)$$' ./cmd/lockkeeper/internal/flushcmd ./cmd/lockkeeper/internal/...
+
 # The short tests of the lock, the schedule and the flush on the servers that make deps-all takes from conda-forge. The
-# simulations use no server, and SQLite stands for all databases.
+# simulations and miniredis use no server, and SQLite stands for all databases.
 test-plain-redis test-plain-valkey: NEWEST = $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/lockkeeper-tests/$*/bin/$*-server
 test-plain-redis test-plain-valkey: test-plain-%:
 	@if [ ! -x "$(NEWEST)" ]; then echo "make $@: skipped, because there is no $(NEWEST); make deps-all installs it with micromamba"; exit; fi; \
 	export LOCKKEEPER_REDIS_SERVER="$(NEWEST)"; \
-	$(call gotest,.) -short -skip '^TestSimulation|./^(PostgreSQL|MariaDB)' ./flush ./internal/locktest ./schedule . ./internal/script ./internal/replication && \
+	$(call gotest,.) -short -skip '^TestSimulation|./^(PostgreSQL|MariaDB|miniredis)' ./flush ./internal/locktest ./schedule . ./internal/script ./internal/replication && \
 	$(call gotest,.) -run '^TestClusterWithADatabaseNumber$$' ./cmd/lockkeeper
 
 test-race-lab:

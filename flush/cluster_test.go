@@ -18,8 +18,8 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/redistest"
 )
 
-// TestCluster: a job on a Redis Cluster of three primaries.
-func TestCluster(t *testing.T) {
+// TestKeysOnCluster: a job on a Redis Cluster of three primaries.
+func TestKeysOnCluster(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t)
 	for name, test := range map[string]func(*testing.T, *cluster){

@@ -2,6 +2,7 @@ package flush_test
 
 import (
 	"os"
+	"runtime/debug"
 	"slices"
 	"testing"
 	"time"
@@ -16,6 +17,7 @@ import (
 func TestMain(m *testing.M) {
 	logging.Disable() // go-redis logs to standard error when a test stops its server
 	flush.PrintStatus = printStatus
+	debug.SetGCPercent(400) // the tests make much garbage
 	os.Exit(m.Run())
 }
 
