@@ -54,7 +54,7 @@ func (p *RetryPace) NoteBatch(tried int, hasFailed bool, took time.Duration, now
 	if hasFailed {
 		p.quota = int(float64(tried) * min(2, ratio(longestTry, took)))
 	}
-	if hasFailed && took > longestTry/4 {
+	if hasFailed && tried >= fewRefused && took > longestTry/4 {
 		p.restsUntil = now.Add(3 * took)
 	}
 }
