@@ -7,10 +7,10 @@ import (
 	"strings"
 	"time"
 
-	"github.com/lockkeeper/lockkeeper/internal/setting"
-
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
+	"github.com/lockkeeper/lockkeeper/internal/setting"
 )
 
 // A Type is the type of a column's values. Values are checked and converted before
@@ -224,7 +224,7 @@ func (c *Column) tableColumn() dialect.Column {
 
 // checkChoice refuses a setting that is neither empty nor one of its choices.
 func checkChoice[T ~string](at setting.Place, name string, chosen T, choices ...T) error {
-	known := strings.Join(convertEach(choices, func(choice T) string { return string(choice) }), " or ")
+	known := strings.Join(lists.Map(choices, func(choice T) string { return string(choice) }), " or ")
 	return at.RefuseIf(chosen != "" && !slices.Contains(choices, chosen), "%s: %q is unknown: %s", name, chosen, known)
 }
 

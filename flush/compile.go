@@ -9,12 +9,12 @@ import (
 	"strings"
 	"time"
 
-	"github.com/lockkeeper/lockkeeper/internal/setting"
-
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
+	"github.com/lockkeeper/lockkeeper/internal/setting"
 )
 
 // compileMappings makes the routes of mappings that have passed their Check.
@@ -81,7 +81,7 @@ func (m *Mapping) bindFunc() func(context.Context, *sql.Tx, []string, [][]any) e
 	if m.Func == nil {
 		return nil
 	}
-	names, zones := m.columnNames(), convertEach(slices.Concat(m.rowColumns()), func(c Column) *time.Location { return c.storedZone() })
+	names, zones := m.columnNames(), lists.Map(slices.Concat(m.rowColumns()), func(c Column) *time.Location { return c.storedZone() })
 	return func(ctx context.Context, tx *sql.Tx, keys []string, rows [][]any) error {
 		entries := make([]Entry, len(rows))
 		for i, row := range rows {
@@ -164,10 +164,7 @@ func (m *Mapping) hasExactKey() bool {
 	if shape, _ := rows.ShapeOf(string(m.source())); shape.ElementField != "" && (m.write() != Upsert || slices.ContainsFunc(m.Columns, m.keepsValue)) {
 		return false
 	}
-	parts := make([]string, len(m.Key))
-	for i := range m.Key {
-		parts[i] = cmp.Or(m.Key[i].Field, m.Key[i].Name)
-	}
+	parts := lists.Map(m.Key, func(c Column) string { return cmp.Or(c.Field, c.Name) })
 	slices.Sort(parts)
 	slices.Sort(p.Parts)
 	return slices.Equal(slices.Compact(parts), p.Parts)
@@ -275,11 +272,8 @@ func (m *Mapping) namesOwner(c Column) bool {
 }
 
 // columnNames returns the names of rowColumns.
-func (m *Mapping) columnNames() (names []string) {
-	for _, c := range slices.Concat(m.rowColumns()) {
-		names = append(names, c.Name)
-	}
-	return names
+func (m *Mapping) columnNames() []string {
+	return lists.Map(slices.Concat(m.rowColumns()), func(c Column) string { return c.Name })
 }
 
 // takesElement reports whether a column takes the member, position or ID of an element.

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 )
 
 // A Pause says that a job, or the mapping of a table, is paused.
@@ -33,14 +34,10 @@ type Pause struct {
 
 // exportPauses returns pauses in the order of their names, that of the job first.
 func exportPauses(stored map[string]ledger.Pause) []Pause {
-	var list []Pause
-	for _, name := range slices.Sorted(maps.Keys(stored)) {
+	return lists.Map(slices.Sorted(maps.Keys(stored)), func(name string) Pause {
 		p := stored[name]
-		list = append(list, Pause{
-			Table: name, Reason: p.Reason, By: p.By, Since: p.Since, Auto: p.Auto || p.Change != "", Retries: p.Retries, ChangesMeaning: p.Change != "",
-		})
-	}
-	return list
+		return Pause{Table: name, Reason: p.Reason, By: p.By, Since: p.Since, Auto: p.Auto || p.Change != "", Retries: p.Retries, ChangesMeaning: p.Change != ""}
+	})
 }
 
 // PreviewPauses returns the pauses that a worker with these mappings would set because they change what their keys mean,
@@ -92,11 +89,8 @@ func (e *Engine) Resume(ctx context.Context, table string) error {
 			return cmp.Or(err, unknown)
 		}
 	}
-	var errs []error
-	for _, name := range slices.Compact(append(routes.Names(), table)) {
-		errs = append(errs, e.job.Ledger.ResumeTable(ctx, name))
-	}
-	return errors.Join(errs...)
+	names := slices.Compact(append(routes.Names(), table))
+	return errors.Join(lists.Map(names, func(name string) error { return e.job.Ledger.ResumeTable(ctx, name) })...)
 }
 
 // Now asks the active process for a pass at once. It is for jobs with long intervals.

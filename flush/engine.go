@@ -10,6 +10,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/guard"
 	"github.com/lockkeeper/lockkeeper/flush/internal/job"
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/meaning"
 	"github.com/lockkeeper/lockkeeper/flush/internal/reconcile"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
@@ -65,10 +66,7 @@ func NewObserver(conn lockkeeper.Conn, prefix, job string, tables ...string) (*E
 	if err := checkJob(job); err != nil {
 		return nil, err
 	}
-	var all route.Routes
-	for _, table := range tables {
-		all = append(all, &route.Route{Name: table, Table: &dialect.Table{Name: table}})
-	}
+	all := lists.Map(tables, func(table string) *route.Route { return &route.Route{Name: table, Table: &dialect.Table{Name: table}} })
 	return newEngine(conn, resolvedSink{}, Config{Job: job, Prefix: prefix}.withDefaults(), all), nil
 }
 
@@ -132,16 +130,4 @@ func forwardProgress(report func(Progress)) func(reconcile.Progress) {
 			report(Progress(p))
 		}
 	}
-}
-
-// convertEach converts the elements of a list. nil stays nil.
-func convertEach[From, To any](list []From, convert func(From) To) []To {
-	if list == nil {
-		return nil
-	}
-	converted := make([]To, len(list))
-	for i := range list {
-		converted[i] = convert(list[i])
-	}
-	return converted
 }

@@ -7,13 +7,13 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/meaning"
 	"github.com/lockkeeper/lockkeeper/flush/internal/reconcile"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 	"github.com/lockkeeper/lockkeeper/flush/internal/sink"
-
-	"github.com/lockkeeper/lockkeeper"
-	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
 )
 
 // A Prefer says which side counts for Engine.Load if a key exists and differs from its rows.
@@ -134,11 +134,11 @@ func (e *Engine) Load(ctx context.Context, s *SQL, o LoadOptions) (LoadResult, e
 	return LoadResult{
 		HoldEnded: found.HoldEnded, Unloaded: found.Unloaded, LeftOut: found.LeftOut, Untaken: found.Untaken,
 		Halted: found.IsAfterLoss, GoneBack: found.HasGoneBack,
-		Tables: convertEach(found.Tables, func(t reconcile.Loaded) Loaded {
+		Tables: lists.Map(found.Tables, func(t reconcile.Loaded) Loaded {
 			return Loaded{
 				Table: t.Table, Rows: t.Rows, Created: t.Created, Same: t.Same, Differ: t.Differ, Replaced: t.Replaced, Kept: t.Kept,
-				Skipped: t.Skipped, Unloadable: t.Unloadable, Refusal: t.Refusal, Differences: convertEach(t.Differences, exportDifference),
-				Discarded: convertEach(t.Discarded, exportDifference), Lower: t.Lower, Higher: t.Higher,
+				Skipped: t.Skipped, Unloadable: t.Unloadable, Refusal: t.Refusal, Differences: lists.Map(t.Differences, exportDifference),
+				Discarded: lists.Map(t.Discarded, exportDifference), Lower: t.Lower, Higher: t.Higher,
 			}
 		}),
 	}, err

@@ -9,10 +9,10 @@ import (
 	"unicode"
 	"unicode/utf8"
 
-	"github.com/lockkeeper/lockkeeper/internal/setting"
-
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
+	"github.com/lockkeeper/lockkeeper/internal/setting"
 )
 
 // Check returns everything that is wrong with the mapping, joined, or nil.
@@ -41,11 +41,7 @@ func (m *Mapping) Check() error {
 
 // checkEach returns what Check finds in each mapping, joined, or nil.
 func checkEach(mappings []Mapping) error {
-	var errs []error
-	for i := range mappings {
-		errs = append(errs, mappings[i].Check())
-	}
-	return errors.Join(errs...)
+	return errors.Join(lists.Map(mappings, func(m Mapping) error { return m.Check() })...)
 }
 
 // checkTarget checks the settings that say where the values go.

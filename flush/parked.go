@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
 )
 
@@ -73,22 +74,14 @@ func (e *Engine) EachParked(ctx context.Context, f func(Parked) bool) error {
 // GetParked returns the parked keys with these names. It leaves out those that are not parked.
 func (e *Engine) GetParked(ctx context.Context, names ...string) ([]Parked, error) {
 	list, err := e.job.Ledger.GetParked(ctx, names)
-	var found []Parked
-	for _, p := range list {
-		found = append(found, newParked(p))
-	}
-	return found, err
+	return lists.Map(list, newParked), err
 }
 
 // RetryParked marks parked keys again, as changed or deleted like before, and returns how many
 // it has marked. Each key stays parked until it is flushed. Keys that are marked already, or
 // no longer parked, are left alone.
 func (e *Engine) RetryParked(ctx context.Context, list ...Parked) (int, error) {
-	names := make([]string, len(list))
-	for i := range list {
-		names[i] = list[i].Name()
-	}
-	return e.job.Ledger.RetryParked(ctx, names)
+	return e.job.Ledger.RetryParked(ctx, lists.Map(list, func(p Parked) string { return p.Name() }))
 }
 
 // DropParked forgets parked keys, and returns how many. Their rows stay as they are, and a

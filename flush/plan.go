@@ -8,8 +8,10 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
 	"github.com/lockkeeper/lockkeeper/flush/internal/job"
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/reconcile"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 )
@@ -118,11 +120,9 @@ func (e *Engine) Plan(ctx context.Context, s *SQL, o PlanOptions) (*Plan, error)
 	}
 	plan := &Plan{
 		Keys: found.Keys, Unmapped: found.Unmapped, Entries: found.Entries, Pauses: status.Pauses, WouldPause: wouldPause,
-		Tables: convertEach(found.Tables, exportTablePlan),
+		Tables: lists.Map(found.Tables, exportTablePlan),
 	}
-	for _, p := range found.Parked {
-		plan.Parked = append(plan.Parked, newParked(ledger.Parked{Key: p.Mark.Key, Cause: p.Cause}))
-	}
+	plan.Parked = lists.Map(found.Parked, func(p batch.Parking) Parked { return newParked(ledger.Parked{Key: p.Mark.Key, Cause: p.Cause}) })
 	if err != nil {
 		return plan, err
 	}
@@ -166,15 +166,15 @@ func exportTablePlan(t reconcile.TablePlan) TablePlan {
 		Table: t.Table, Insert: t.Insert, Update: t.Update, Same: t.Same, Delete: t.Delete, Missing: t.Missing, Park: t.Park, Held: t.Held,
 		Run: t.Run, NoRow: t.NoRow, Drop: t.Drop, Take: t.Take, Stay: t.Stay, HasMore: t.HasMore, SQL: t.SQL, DDL: t.DDL,
 		Unmatched: t.Unmatched.Keys, UnmatchedExample: t.Unmatched.Example,
-		Staying: convertEach(t.Staying, func(s reconcile.Staying) Staying { return Staying(s) }),
+		Staying: lists.Map(t.Staying, func(s reconcile.Staying) Staying { return Staying(s) }),
 	}
 	for _, c := range t.Changes {
-		columns := convertEach(c.Columns, func(c reconcile.ColumnChange) ColumnChange { return ColumnChange(c) })
+		columns := lists.Map(c.Columns, func(c reconcile.ColumnChange) ColumnChange { return ColumnChange(c) })
 		plan.Changes = append(plan.Changes, Change{Key: c.Key, Do: c.Do, Columns: columns, Entry: c.Entry, Row: c.Row})
 	}
 	if len(t.Lost) > 0 {
 		plan.Warnings = []string{fmt.Sprintf("these fields are lost, because take removes them from Redis and no column gets them: %s; "+
-			"to keep one, name it as the field of a column or value", strings.Join(convertEach(t.Lost, strconv.Quote), ", "))}
+			"to keep one, name it as the field of a column or value", strings.Join(lists.Map(t.Lost, strconv.Quote), ", "))}
 	}
 	if t.Problem != nil {
 		plan.Problem = t.Problem.Error()

@@ -8,6 +8,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/job"
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 )
@@ -65,9 +66,7 @@ func (e *Engine) markAllKeys(ctx context.Context, table string, afterPart func(P
 	err = e.job.WalkKeysWith(ctx, routes, job.WalkOptions{Restart: restart}, func(i int, keys []string, share float64) error {
 		var starts []ledger.Position
 		if routes[i].Mapper.Type == rows.Stream {
-			for _, key := range keys {
-				starts = append(starts, ledger.Position{Stream: key})
-			}
+			starts = lists.Map(keys, func(key string) ledger.Position { return ledger.Position{Stream: key} })
 		}
 		if err := e.job.Ledger.RewindStreams(ctx, starts...); err != nil {
 			return err

@@ -8,6 +8,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/internal/core"
 )
 
@@ -164,7 +165,7 @@ type truthCopy struct {
 }
 
 func (t *truth) copy() truthCopy {
-	entries := convertEach(t.entries, func(e *entryTruth) entryTruth { return *e })
+	entries := lists.Map(t.entries, func(e *entryTruth) entryTruth { return *e })
 	return truthCopy{len(t.states), t.dropped == len(t.states), entries}
 }
 

@@ -11,11 +11,11 @@ import (
 	"strings"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
-	"github.com/lockkeeper/lockkeeper/flush/internal/route"
-	"github.com/lockkeeper/lockkeeper/flush/internal/take"
-
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
+	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
+	"github.com/lockkeeper/lockkeeper/flush/internal/take"
 	"github.com/lockkeeper/lockkeeper/internal/memredis"
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
@@ -80,7 +80,7 @@ func amountOf(e dialect.ParkedEntry) (account, int64) {
 func (s simSink) takeStore() take.Store { return s }
 
 func originsOf(rows []Row) []batch.Row {
-	return convertEach(rows, func(r Row) batch.Row { return *r.origin })
+	return lists.Map(rows, func(r Row) batch.Row { return *r.origin })
 }
 
 // inTurn runs f as a request of a process.

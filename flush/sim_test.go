@@ -14,9 +14,9 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
-
 	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/internal/memredis"
 )
 
@@ -93,7 +93,7 @@ func (w *world) newEngine(s *slot, cfg Config) *Engine {
 		cfg.Logger = slog.New(simLog{s})
 	}
 	if w.events.has(marksPileUp) { // see markIfFollowed
-		cfg.Mappings = convertEach(cfg.Mappings, func(m Mapping) Mapping {
+		cfg.Mappings = lists.Map(cfg.Mappings, func(m Mapping) Mapping {
 			if m.Take {
 				m.Scan = time.Hour
 			}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
 	"github.com/lockkeeper/lockkeeper/flush/internal/guard"
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 	"github.com/lockkeeper/lockkeeper/flush/internal/sink"
 	"github.com/lockkeeper/lockkeeper/flush/internal/take"
@@ -100,7 +101,7 @@ func exportRow(origin *batch.Row, mappings []Mapping) Row {
 	case parent == len(r.Table.Key):
 		row.Values = origin.Cells[parent:]
 	default:
-		row.Children = convertEach(origin.TableRows(), func(cells []any) []any { return cells[parent:] })
+		row.Children = lists.Map(origin.TableRows(), func(cells []any) []any { return cells[parent:] })
 	}
 	return row
 }
@@ -114,7 +115,7 @@ func (r *Row) appendImported(list []batch.Row) []batch.Row {
 	if r.Values != nil || (all == nil && !row.Route.IsMirror) {
 		all = [][]any{r.Values}
 	}
-	all = convertEach(all, func(cells []any) []any { return slices.Concat(r.Key, cells) })
+	all = lists.Map(all, func(cells []any) []any { return slices.Concat(r.Key, cells) })
 	switch {
 	case row.IsDelete:
 		return append(list, row)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/guard"
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/internal/core"
 )
 
@@ -98,7 +99,7 @@ func (e *Engine) Status(ctx context.Context) (Status, error) {
 		Polls:   e.job.Routes.Polls() || c.Mappings().Polls,
 
 		Rewriting:    c.IsRewriteDue(),
-		Losses:       convertEach(c.Losses(), func(l ledger.Loss) Loss { return Loss(l) }),
+		Losses:       lists.Map(c.Losses(), func(l ledger.Loss) Loss { return Loss(l) }),
 		StrandedJobs: c.StrandedJobs(),
 
 		scanRequest: c.ScanRequest(),
@@ -160,9 +161,7 @@ func (s *Status) addEntryCount(count ledger.EntryCount, now time.Time) {
 // judgeProgress says what is in the job's way, apart from its lock. monitor.JudgeProgress passes on the same facts.
 func (s *Status) judgeProgress() core.Progress {
 	facts := core.FlushFacts{Epoch: s.Epoch, Emptied: s.Emptied != nil, GoneBack: s.Emptied != nil && s.Emptied.GoneBack, Loading: s.Loading, Restored: !s.Restored.IsZero()}
-	for _, p := range s.Pauses {
-		facts.Pauses = append(facts.Pauses, core.PauseFacts{Table: p.Table, Retries: p.Retries})
-	}
+	facts.Pauses = lists.Map(s.Pauses, func(p Pause) core.PauseFacts { return core.PauseFacts{Table: p.Table, Retries: p.Retries} })
 	for _, m := range s.Members {
 		member := core.MemberFacts{Epoch: m.Epoch, Age: m.Age, IsReady: m.Ready, HasTrouble: m.Trouble != ""}
 		for _, scan := range m.Scans {

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/reconcile"
 )
 
@@ -82,11 +83,11 @@ func (e *Engine) Verify(ctx context.Context, s *SQL, o VerifyOptions) ([]Verifie
 	found, err := e.reconciler(s.db).Verify(ctx, routes, reconcile.VerifyOptions{
 		Sample: o.Sample, Differences: max(0, cmp.Or(o.Differences, 20)), Repair: o.Repair, Deletes: o.Deletes, Progress: forwardProgress(o.Progress),
 	})
-	return convertEach(found, func(v reconcile.Verified) Verified {
+	return lists.Map(found, func(v reconcile.Verified) Verified {
 		return Verified{
 			Table: v.Table, Keys: v.Keys, Rows: v.Rows, Same: v.Same, Differ: v.Differ, Orphans: v.Orphans, Pending: v.Pending, Parked: v.Parked,
 			Unreadable: v.Unreadable, Repaired: v.Repaired, Deleted: v.Deleted, TooMany: v.TooMany, Dropped: v.Dropped, KeepsRows: v.KeepsRows,
-			NotCompared: v.NotCompared, Differences: convertEach(v.Differences, exportDifference),
+			NotCompared: v.NotCompared, Differences: lists.Map(v.Differences, exportDifference),
 		}
 	}), err
 }

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strconv"
 
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
@@ -196,9 +197,5 @@ func (p *plan) encodeKey(row []any) string {
 
 // showKey returns the key of a row for people.
 func (p *plan) showKey(row []any) string {
-	parts := make([]string, len(p.table.Key))
-	for i := range parts {
-		parts[i] = value.Show(row[i])
-	}
-	return "(" + list(parts) + ")"
+	return "(" + list(lists.Map(row[:len(p.table.Key)], value.Show)) + ")"
 }

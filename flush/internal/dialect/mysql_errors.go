@@ -12,6 +12,7 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
@@ -125,10 +126,7 @@ func (s mysql) explainOtherKey(ctx context.Context, q Queryer, p *plan) string {
 	if err != nil || len(info.unique) == 0 {
 		return "the row of another key has the same values in a unique index"
 	}
-	names := make([]string, len(info.unique))
-	for i, index := range info.unique {
-		names[i] = fmt.Sprintf("%q on (%s)", index.name, list(index.columns))
-	}
+	names := lists.Map(info.unique, func(index indexInfo) string { return fmt.Sprintf("%q on (%s)", index.name, list(index.columns)) })
 	return "the row of another key has the same values in the unique index " + strings.Join(names, " or ") + ": correct one of them"
 }
 

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/usersql"
 )
 
@@ -108,10 +109,9 @@ func (s mysql) lockParents(ctx context.Context, tx *sql.Tx, p *plan, rows [][]an
 
 // parentKeys returns the distinct values that rows have for a foreign key, as the driver gets them.
 func (s mysql) parentKeys(p *plan, ref reference, rows [][]any) (keys [][]any) {
-	places := make([]int, len(ref.columns))
-	for n, name := range ref.columns {
-		places[n] = slices.IndexFunc(p.columns, func(c Column) bool { return s.isSameColumn(c.Name, name) })
-	}
+	places := lists.Map(ref.columns, func(name string) int {
+		return slices.IndexFunc(p.columns, func(c Column) bool { return s.isSameColumn(c.Name, name) })
+	})
 	if slices.Contains(places, -1) {
 		return nil
 	}

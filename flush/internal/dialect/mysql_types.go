@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
@@ -286,11 +287,8 @@ func (mysql) chooseConversion(t value.Type, c *columnInfo, base string) (f mysql
 // parseLabels returns the labels of a type such as enum('a','b'), in which a quote is doubled.
 func parseLabels(typ string) []string {
 	_, list, _ := strings.Cut(typ, "('")
-	var found []string
-	for label := range strings.SplitSeq(strings.TrimSuffix(list, "')"), "','") {
-		found = append(found, strings.ReplaceAll(label, "''", "'"))
-	}
-	return found
+	labels := strings.Split(strings.TrimSuffix(list, "')"), "','")
+	return lists.Map(labels, func(label string) string { return strings.ReplaceAll(label, "''", "'") })
 }
 
 func isNumeral(text string) bool {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
@@ -49,10 +50,7 @@ func (db *DB) ReadOutline(ctx context.Context, q Queryer, name string) (*Outline
 		}
 		return nil, nil
 	}
-	o := &Outline{Primary: info.primary}
-	for _, index := range info.unique {
-		o.Unique = append(o.Unique, index.columns)
-	}
+	o := &Outline{Primary: info.primary, Unique: lists.Map(info.unique, func(index indexInfo) []string { return index.columns })}
 	for _, c := range info.found {
 		o.Columns = append(o.Columns, OutlineColumn{
 			Name: c.name, Declared: c.typ, Type: c.nearest,

@@ -7,6 +7,7 @@ import (
 	"reflect"
 	"strings"
 
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
@@ -153,9 +154,7 @@ func (postgres) hintValues(ctx context.Context, q Queryer, c postgresType) strin
 	const maxLabels = 20
 	labels, _ := queryColumn[string](ctx, q, // without an answer the hint is shorter
 		`SELECT enumlabel::text FROM pg_enum WHERE enumtypid = to_regtype($1::text) ORDER BY enumsortorder`, strings.TrimSuffix(c.base, "[]"))
-	for i, label := range labels {
-		labels[i] = value.Show(label)
-	}
+	labels = lists.Map(labels, func(label string) string { return value.Show(label) })
 	if len(labels) > maxLabels {
 		labels = append(labels[:maxLabels], "...")
 	}

@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
@@ -177,10 +178,7 @@ func (s postgres) lookUpRows(ctx context.Context, q Queryer, p *plan, keys [][]a
 
 // listKeys begins with the column itself, which gives the list its collation.
 func (s postgres) listKeys(p *plan, i int, rows [][]any) (from, equal string, args []any, err error) {
-	values := make([][]any, len(rows))
-	for n, row := range rows {
-		values[n] = row[i : i+1]
-	}
+	values := lists.Map(rows, func(row []any) []any { return row[i : i+1] })
 	args, err = encodeArrays(p.columns[i:i+1], values)
 	return "SELECT 0 AS n, " + p.names[i] + " AS k FROM " + p.name + " WHERE false UNION ALL SELECT n - 1, " + s.fitOf(p, i).convert("v") +
 		" FROM unnest($1::" + s.sentType(p, i) + "[]) WITH ORDINALITY AS u(v, n)", "k", args, err
@@ -189,10 +187,7 @@ func (s postgres) listKeys(p *plan, i int, rows [][]any) (from, equal string, ar
 func (s postgres) compareValues(ctx context.Context, q Queryer, p *plan, i int, want [][]any) ([]bool, error) {
 	key := len(p.table.Key)
 	columns := append(slices.Clone(p.table.Key), p.columns[i])
-	rows := make([][]any, len(want))
-	for n, row := range want {
-		rows[n] = append(slices.Clone(row[:key]), row[i])
-	}
+	rows := lists.Map(want, func(row []any) []any { return append(slices.Clone(row[:key]), row[i]) })
 	args, err := encodeArrays(columns, rows)
 	if err != nil {
 		return nil, err

@@ -12,6 +12,7 @@ import (
 	"strings"
 	"sync/atomic"
 
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/usersql"
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
@@ -352,9 +353,7 @@ func (r *postgresRun) readParameterTypes(ctx context.Context, i int) (types []st
 WHERE statement = $1::text AND EXISTS (SELECT FROM pg_language WHERE lanname = 'plpgsql' AND has_language_privilege(oid, 'USAGE'))
   AND NOT EXISTS (SELECT FROM pg_proc WHERE proname IN ($2::text::name, lower($2::text)::name) AND prorettype <> 'void'::regtype)
 ORDER BY p.n`, r.sent[i], procedure)
-	for _, name := range names {
-		types = append(types, name.String)
-	}
+	types = lists.Map(names, func(name sql.NullString) string { return name.String })
 	return types, len(types) == max(1, len(one.Params)), err
 }
 

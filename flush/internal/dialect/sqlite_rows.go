@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
@@ -144,9 +145,7 @@ func (s sqlite) lookUpRows(ctx context.Context, q Queryer, p *plan, keys [][]any
 
 // listKeys begins with the column itself, which gives the list its collation.
 func (s sqlite) listKeys(p *plan, i int, rows [][]any) (from, equal string, args []any, err error) {
-	for _, row := range rows {
-		args = append(args, row[i])
-	}
+	args = lists.Map(rows, func(row []any) any { return row[i] })
 	return "SELECT " + p.qualifiedColumn(i) + " AS k, 0 AS n FROM " + p.name + " WHERE 0 UNION ALL SELECT * FROM (" + s.numberedValues(len(rows), 1) + ")",
 		"k" + s.collateKey(p, i), args, nil
 }

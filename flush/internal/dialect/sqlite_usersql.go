@@ -4,6 +4,7 @@ import (
 	"context"
 	"database/sql"
 
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/usersql"
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
@@ -16,9 +17,7 @@ type sqliteBinding struct {
 
 func (sqlite) bindStatements(_ context.Context, _ preparer, user *Statements, _ binding) (binding, error) {
 	b := &sqliteBinding{user: user}
-	for _, one := range user.parsed {
-		b.texts = append(b.texts, b.bindText(one))
-	}
+	b.texts = lists.Map(user.parsed, b.bindText)
 	return b, nil
 }
 

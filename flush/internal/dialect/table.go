@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
@@ -182,9 +183,6 @@ type Unreadable struct {
 // String shows the value, and that it is unreadable.
 func (u Unreadable) String() string { return u.Text + " (unreadable)" }
 
-func columnNames(columns []Column) (names []string) {
-	for _, c := range columns {
-		names = append(names, c.Name)
-	}
-	return names
+func columnNames(columns []Column) []string {
+	return lists.Map(columns, func(c Column) string { return c.Name })
 }

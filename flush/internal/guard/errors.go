@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
 
@@ -49,10 +50,7 @@ type DroppedError struct {
 }
 
 func (e *DroppedError) Error() string {
-	var lost []string
-	for _, table := range e.Tables {
-		lost = append(lost, contentOfTables[table])
-	}
+	lost := lists.Map(e.Tables, func(table string) string { return contentOfTables[table] })
 	what := "were dropped"
 	if e.IsRemade {
 		what = "were dropped and made again, or the whole database was"

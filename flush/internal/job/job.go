@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
@@ -72,13 +73,10 @@ func (j *Job) WalkKeys(ctx context.Context, wanted route.Routes, visit Visit) er
 
 // WalkKeysWith is WalkKeys with options.
 func (j *Job) WalkKeysWith(ctx context.Context, wanted route.Routes, o WalkOptions, visit Visit) error {
-	var patterns []*rows.Pattern
 	walked := wanted.Filter(func(r *route.Route) bool { return !r.Mapper.Keys.IsFixed() })
-	for _, r := range walked {
-		patterns = append(patterns, r.Mapper.Keys)
-	}
+	patterns := lists.Map(walked, func(r *route.Route) *rows.Pattern { return r.Mapper.Keys })
 	patterns = append(patterns, o.Unmatched.Patterns()...)
-	if err := j.visitFixedKeys(ctx, wanted, visit); err != nil || patterns == nil {
+	if err := j.visitFixedKeys(ctx, wanted, visit); err != nil || len(patterns) == 0 {
 		return err
 	}
 	indexOf := func(key string) int {

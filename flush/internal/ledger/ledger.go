@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"sync/atomic"
 
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
@@ -48,11 +49,8 @@ type Ledger struct {
 
 // New returns the ledger of a job whose mappings have these tables. It sends nothing.
 func New(redis *source.Redis, keys Keys, tables []string) *Ledger {
-	l := &Ledger{redis: redis, keys: keys, tables: tables, deferredSets: []string{keys.Waiting}, planting: make(chan struct{}, 1)}
-	for _, table := range tables {
-		l.deferredSets = append(l.deferredSets, keys.Held(table))
-	}
-	return l
+	deferredSets := append([]string{keys.Waiting}, lists.Map(tables, keys.Held)...)
+	return &Ledger{redis: redis, keys: keys, tables: tables, deferredSets: deferredSets, planting: make(chan struct{}, 1)}
 }
 
 // getFields returns the text of each of some fields of a hash, or nil for a missing one.

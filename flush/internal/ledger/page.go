@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strconv"
 
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
 )
@@ -131,13 +132,9 @@ func (l *Ledger) eachIntake(ctx context.Context, visit func(keys []string)) erro
 		if err != nil {
 			return err
 		}
-		var keys []string
 		for _, page := range pages {
-			for i := range page.Items {
-				keys = append(keys, page.Items[i].Name)
-			}
+			visit(lists.Map(page.Items, func(it rows.Item) string { return it.Name }))
 		}
-		visit(keys)
 	}
 	return nil
 }

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
 	"github.com/lockkeeper/lockkeeper/internal/core"
@@ -205,20 +206,14 @@ type Chain []ParcelID
 // Newest returns the last ID.
 func (c Chain) Newest() ParcelID { return c[len(c)-1] }
 
-func parseChain(reply any) (chain Chain) {
+func parseChain(reply any) Chain {
 	text, _ := reply.(string)
-	for id := range strings.SplitSeq(cmp.Or(text, string(NoParcel)), " ") {
-		chain = append(chain, ParcelID(id))
-	}
-	return chain
+	return lists.Map(strings.Split(cmp.Or(text, string(NoParcel)), " "), func(id string) ParcelID { return ParcelID(id) })
 }
 
 // ReadChains returns the chain of each slot. It writes nothing.
 func (l *Ledger) ReadChains(ctx context.Context, slots []int) ([]Chain, error) {
-	keys := make([]string, len(slots))
-	for i, slot := range slots {
-		keys[i] = l.parcelsKey(slot)
-	}
+	keys := lists.Map(slots, l.parcelsKey)
 	replies, err := l.redis.EvalEach(ctx, pickScript, keys, func(int) []string { return []string{"get", "ids"} })
 	chains := make([]Chain, len(replies))
 	for i, reply := range replies {
@@ -239,28 +234,18 @@ type ParcelRef struct {
 
 // DropParcels drops parcels that the database has, each in another slot, and all before them. It returns the chains.
 func (l *Ledger) DropParcels(ctx context.Context, written []ParcelRef) ([]Chain, error) {
-	return parseChains(l.redis.EvalAll(ctx, parcelsScript, l.dropCalls(written)))
+	replies, err := l.redis.EvalAll(ctx, parcelsScript, lists.Map(written, l.dropCall))
+	return lists.Map(replies, parseChain), err
 }
 
 // ConfirmChains is DropParcels, and returns when no failover can lose the other parcels. An empty ID drops nothing.
 func (l *Ledger) ConfirmChains(ctx context.Context, written []ParcelRef) ([]Chain, error) {
-	return parseChains(l.redis.EvalReplicated(ctx, parcelsScript, parcelsScript, l.dropCalls(written)))
+	replies, err := l.redis.EvalReplicated(ctx, parcelsScript, parcelsScript, lists.Map(written, l.dropCall))
+	return lists.Map(replies, parseChain), err
 }
 
-func (l *Ledger) dropCalls(written []ParcelRef) []source.Call {
-	calls := make([]source.Call, len(written))
-	for i, parcel := range written {
-		calls[i] = source.Call{Keys: []string{l.parcelsKey(parcel.Slot)}, Args: []string{string(parcel.ID)}}
-	}
-	return calls
-}
-
-func parseChains(replies []any, err error) ([]Chain, error) {
-	chains := make([]Chain, len(replies))
-	for i, reply := range replies {
-		chains[i] = parseChain(reply)
-	}
-	return chains, err
+func (l *Ledger) dropCall(parcel ParcelRef) source.Call {
+	return source.Call{Keys: []string{l.parcelsKey(parcel.Slot)}, Args: []string{string(parcel.ID)}}
 }
 
 // ReadParcels returns the items of parcels.

@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"slices"
 
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/internal/core"
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
@@ -54,10 +55,7 @@ func (l *Ledger) witnessKey(slot uint16) string { return l.redis.KeyInSlot(slot,
 
 // askSlots returns the witnesses of slots. With two values in swap, it sets those that have the second to the first.
 func (l *Ledger) askSlots(ctx context.Context, slots []uint16, swap ...string) ([]string, error) {
-	keys := make([]string, len(slots))
-	for i, slot := range slots {
-		keys[i] = l.witnessKey(slot)
-	}
+	keys := lists.Map(slots, l.witnessKey)
 	if swap == nil {
 		replies, err := l.redis.CommandEach(ctx, "GET", keys)
 		return script.Texts(replies), err

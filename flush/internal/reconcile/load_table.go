@@ -11,6 +11,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
@@ -269,10 +270,7 @@ func (e *existingRows) assign(u *unit) {
 // compareExisting sets the difference of each unit for which Redis lacks the values of the rows, and counts the others.
 // A counter below its row differs, even if merge: max keeps the row.
 func (t *tableLoader) compareExisting(ctx context.Context, e *existingRows) error {
-	stored := make([][][]any, len(e.units))
-	for i, u := range e.units {
-		stored[i] = u.stored
-	}
+	stored := lists.Map(e.units, func(u *unit) [][]any { return u.stored })
 	if err := t.reformat(ctx, t.route.Table, e.Rows, stored); err != nil {
 		return err
 	}
@@ -386,10 +384,7 @@ func (t *tableLoader) replaceKeys(ctx context.Context, units []*unit) error {
 // restoreKeys writes exact keys to Redis, and returns those that it has left alone because they exist. It stores the
 // digests too, so that the next scan does not write all rows again.
 func (t *tableLoader) restoreKeys(ctx context.Context, units []*unit, replace bool) (kept []*unit, err error) {
-	values := make([]source.Key, len(units))
-	for i, u := range units {
-		values[i] = t.restorer.NewKey(u.key.Key, &u.value)
-	}
+	values := lists.Map(units, func(u *unit) source.Key { return t.restorer.NewKey(u.key.Key, &u.value) })
 	written, err := t.restorer.Restore(ctx, values, replace)
 	if err != nil {
 		return nil, err
@@ -437,17 +432,9 @@ func (t *tableLoader) replaceItems(ctx context.Context, units []*unit) error {
 }
 
 func namesOf(units []*unit) []string {
-	names := make([]string, len(units))
-	for i, u := range units {
-		names[i] = u.key.Key
-	}
-	return names
+	return lists.Map(units, func(u *unit) string { return u.key.Key })
 }
 
 func itemsOf(units []*unit) []*rows.Item {
-	items := make([]*rows.Item, len(units))
-	for i, u := range units {
-		items[i] = u.item
-	}
-	return items
+	return lists.Map(units, func(u *unit) *rows.Item { return u.item })
 }

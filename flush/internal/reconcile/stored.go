@@ -11,6 +11,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
 	"github.com/lockkeeper/lockkeeper/flush/internal/guard"
 	"github.com/lockkeeper/lockkeeper/flush/internal/job"
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 	"github.com/lockkeeper/lockkeeper/flush/internal/sink"
@@ -78,10 +79,8 @@ func (rc *Reconciler) readStored(ctx context.Context, t *dialect.Table, list []b
 	if list[0].Set != nil && list[0].Route.HasPath {
 		return rc.lookUpElements(ctx, t, list)
 	}
-	keys, found := make([][]any, len(list)), make([][][]any, len(list))
-	for i := range list {
-		keys[i] = list[i].Key()
-	}
+	keys := lists.Map(list, func(row batch.Row) []any { return row.Key() })
+	found := make([][][]any, len(list))
 	if !list[0].Route.IsMirror {
 		stored, err := rc.Sink.Tables.LookUp(ctx, rc.Sink.DB, t, keys, maxStoredBytes)
 		for i := range stored {

@@ -6,6 +6,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
@@ -85,10 +86,8 @@ func (v *verifier) findSurplus(ctx context.Context, keys []string) (surplus []ba
 
 // selectSettledDeletes returns the deletes that a worker should have made by now, and counts those that are marked or parked.
 func (v *verifier) selectSettledDeletes(ctx context.Context, deletes []batch.Row) (settled []batch.Row, err error) {
-	keys, names := make([]string, len(deletes)), make([]string, len(deletes))
-	for i := range deletes {
-		keys[i], names[i] = deletes[i].Mark.Key, deletes[i].Name()
-	}
+	keys := lists.Map(deletes, func(row batch.Row) string { return row.Mark.Key })
+	names := lists.Map(deletes, func(row batch.Row) string { return row.Name() })
 	states, err := v.Job.Ledger.KeyStates(ctx, keys)
 	if err != nil {
 		return nil, err

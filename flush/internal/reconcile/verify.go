@@ -13,6 +13,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/guard"
 	"github.com/lockkeeper/lockkeeper/flush/internal/job"
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
@@ -81,11 +82,7 @@ func (rc *Reconciler) checkRepair(ctx context.Context, routes route.Routes, dele
 
 // runVerifiers walks through the keys once for all mappings.
 func (rc *Reconciler) runVerifiers(ctx context.Context, vs []*verifier) error {
-	var walked route.Routes
-	for _, v := range vs {
-		walked = append(walked, v.route)
-	}
-	walked = walked.Readers()
+	walked := route.Routes(lists.Map(vs, func(v *verifier) *route.Route { return v.route })).Readers()
 	restart := func() error {
 		for _, v := range vs {
 			*v.found = Verified{Table: v.found.Table, KeepsRows: v.found.KeepsRows, Repaired: v.found.Repaired}
@@ -421,10 +418,8 @@ func (v *verifier) judgeSuspects(ctx context.Context, suspects []suspect, cursor
 	if len(suspects) == 0 {
 		return nil
 	}
-	keys, names := make([]string, len(suspects)), make([]string, len(suspects))
-	for i, s := range suspects {
-		keys[i], names[i] = s.key, s.parkedName
-	}
+	keys := lists.Map(suspects, func(s suspect) string { return s.key })
+	names := lists.Map(suspects, func(s suspect) string { return s.parkedName })
 	keys = slices.Compact(slices.Sorted(slices.Values(keys)))
 	states, err := v.keyStates(ctx, keys)
 	if err != nil {
@@ -542,10 +537,7 @@ func (v *verifier) checkRows(ctx context.Context, keys [][]any) error {
 
 // withoutKey returns the rows whose keys neither exist nor are marked.
 func (v *verifier) withoutKey(ctx context.Context, rows []batch.Row) ([]batch.Row, error) {
-	names := make([]string, len(rows))
-	for i := range rows {
-		names[i] = rows[i].Mark.Key
-	}
+	names := lists.Map(rows, func(row batch.Row) string { return row.Mark.Key })
 	states, err := v.keyStates(ctx, names)
 	var missing []batch.Row
 	for i, state := range states {

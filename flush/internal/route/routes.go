@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 )
 
@@ -86,9 +87,5 @@ func (all Routes) ArePlainMirrors() bool {
 
 // Names returns the name of each route.
 func (all Routes) Names() []string {
-	names := make([]string, len(all))
-	for i, r := range all {
-		names[i] = r.Name
-	}
-	return names
+	return lists.Map(all, func(r *Route) string { return r.Name })
 }

@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
@@ -73,10 +74,7 @@ func (m *Mapper) PairRows(want, stored [][]any) (pairs, surplus [][]any) {
 		pairs[i] = byElement[id]
 		delete(byElement, id)
 	}
-	for _, id := range slices.Sorted(maps.Keys(byElement)) {
-		surplus = append(surplus, byElement[id])
-	}
-	return pairs, surplus
+	return pairs, lists.Map(slices.Sorted(maps.Keys(byElement)), func(id string) []any { return byElement[id] })
 }
 
 // elementID returns a text that tells the rows of a key apart.

@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 )
 
 // Field is the kind of an Item that is one field of a hash. The other kinds have the names of the types on Redis.
@@ -78,11 +80,7 @@ func (it *Item) fillEntry(text string) {
 
 // Text returns Value, or Fields in quotes.
 func (it *Item) Text() string {
-	quoted := make([]string, len(it.Fields))
-	for i, field := range it.Fields {
-		quoted[i] = strconv.Quote(field)
-	}
-	return cmp.Or(strings.Join(quoted, " "), it.Value)
+	return cmp.Or(strings.Join(lists.Map(it.Fields, strconv.Quote), " "), it.Value)
 }
 
 // SetText is the reverse of Text, for an item that has its Kind.

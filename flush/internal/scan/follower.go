@@ -10,6 +10,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/job"
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
@@ -75,9 +76,7 @@ func newFollower(t *Term) *follower {
 func (f *follower) listen(ctx context.Context) {
 	j := f.term.Job
 	feed := source.Feed{Redis: j.Redis, OnKey: f.noteKey}
-	for _, r := range f.routes {
-		feed.Mappers = append(feed.Mappers, r.Mapper)
-	}
+	feed.Mappers = lists.Map(f.routes, func(r *route.Route) *rows.Mapper { return r.Mapper })
 	logged := ""
 	for failures := 0; ; failures++ {
 		var grace time.Duration

@@ -11,6 +11,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/guard"
 	"github.com/lockkeeper/lockkeeper/flush/internal/job"
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
@@ -136,11 +137,7 @@ type Scans []tableScan
 
 // Err returns the errors of all scans.
 func (scans Scans) Err() error {
-	errs := make([]error, len(scans))
-	for i := range scans {
-		errs[i] = scans[i].err
-	}
-	return errors.Join(errs...)
+	return errors.Join(lists.Map(scans, func(s tableScan) error { return s.err })...)
 }
 
 // markChanged compares keys with their digests, and marks those that differ.
@@ -260,10 +257,7 @@ func (s *tableScan) recordGone(ctx context.Context, gone goneKeys) (err error) {
 			return err
 		}
 	}
-	var digests []ledger.Digest
-	for _, key := range slices.Concat(gone.fresh, gone.deleting) {
-		digests = append(digests, ledger.Digest{Key: key, Sum: sum})
-	}
+	digests := lists.Map(slices.Concat(gone.fresh, gone.deleting), func(key string) ledger.Digest { return ledger.Digest{Key: key, Sum: sum} })
 	for _, key := range gone.foreign {
 		digests = append(digests, ledger.Digest{Key: key, Sum: ledger.SumForget})
 	}

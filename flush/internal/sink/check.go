@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
@@ -85,11 +86,7 @@ func (s *SQL) Check(ctx context.Context) error {
 
 // CheckTables returns why the tables of the routes do not fit, joined, or nil.
 func (s *SQL) CheckTables(ctx context.Context) error {
-	var errs []error
-	for _, r := range s.Routes {
-		errs = append(errs, s.checkTable(ctx, r))
-	}
-	return errors.Join(errs...)
+	return errors.Join(lists.Map(s.Routes, func(r *route.Route) error { return s.checkTable(ctx, r) })...)
 }
 
 func (s *SQL) checkTable(ctx context.Context, r *route.Route) error {
@@ -116,11 +113,7 @@ func (s *SQL) CheckMappings(ctx context.Context) error {
 
 // CheckRights returns why the database would refuse all rows of a route although its table fits, joined, or nil.
 func (s *SQL) CheckRights(ctx context.Context) error {
-	var errs []error
-	for _, r := range s.tableRoutes() {
-		errs = append(errs, s.checkTableRights(ctx, r))
-	}
-	return errors.Join(errs...)
+	return errors.Join(lists.Map(s.tableRoutes(), func(r *route.Route) error { return s.checkTableRights(ctx, r) })...)
 }
 
 func (s *SQL) checkTableRights(ctx context.Context, r *route.Route) error {
@@ -132,11 +125,7 @@ func (s *SQL) checkTableRights(ctx context.Context, r *route.Route) error {
 
 // CheckZones returns what dialect.DB.CheckZones finds in the table of each route, joined.
 func (s *SQL) CheckZones(ctx context.Context) error {
-	var errs []error
-	for _, r := range s.tableRoutes() {
-		errs = append(errs, s.Tables.CheckZones(ctx, s.DB, r.Table))
-	}
-	return errors.Join(errs...)
+	return errors.Join(lists.Map(s.tableRoutes(), func(r *route.Route) error { return s.Tables.CheckZones(ctx, s.DB, r.Table) })...)
 }
 
 // CollectWarnings returns what a function says about the table of each route.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 	"github.com/lockkeeper/lockkeeper/internal/core"
 	"github.com/lockkeeper/lockkeeper/internal/script"
@@ -43,11 +44,8 @@ func (r *Redis) readOwnFingerprint(ctx context.Context) *fingerprint {
 func (r *Redis) readFingerprint(ctx context.Context) *fingerprint {
 	f := &fingerprint{}
 	f.ranges, _ = r.readSlotRanges(ctx)
-	var keys []string
-	for _, slot := range script.LastSlots(f.ranges) {
-		keys = append(keys, r.keyOfSlot(slot))
-	}
-	if keys == nil {
+	keys := lists.Map(script.LastSlots(f.ranges), r.keyOfSlot)
+	if len(keys) == 0 {
 		keys = []string{r.job.OwnKey}
 	}
 	f.primaries, _ = AskEach(keys, func(key string) (core.Migrations, error) {

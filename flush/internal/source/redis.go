@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/internal/core"
 	"github.com/lockkeeper/lockkeeper/internal/replication"
 	"github.com/lockkeeper/lockkeeper/internal/script"
@@ -125,10 +126,7 @@ func (r *Redis) EvalReplicated(ctx context.Context, s, touch *script.Script, cal
 		}
 		replies = append(replies, answers...)
 	}
-	keys := make([]string, len(calls))
-	for i := range calls {
-		keys[i] = calls[i].Keys[0]
-	}
+	keys := lists.Map(calls, func(c Call) string { return c.Keys[0] })
 	ctx, cancel := context.WithTimeout(ctx, replicatedTimeout)
 	defer cancel()
 	replies, err := replicas.AwaitAll(ctx, touch, keys, replies)

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 	"github.com/lockkeeper/lockkeeper/internal/backoff"
 	"github.com/lockkeeper/lockkeeper/internal/script"
@@ -118,17 +119,14 @@ func (r *Redis) walkOnce(ctx context.Context, patterns []*rows.Pattern, w *walke
 
 // globOf returns a pattern for SCAN that matches at least the keys of all the patterns.
 func globOf(patterns []*rows.Pattern) string {
-	literals := slices.Clone(patterns[0].Literals)
+	literals := patterns[0].Literals
 	if len(patterns) > 1 {
 		literals = []string{commonStart(patterns, beginningOf), ""}
 		if literals[0] == "" {
 			literals = []string{"", commonStart(patterns, firstTextOf), ""}
 		}
 	}
-	for i := range literals {
-		literals[i] = script.EscapeGlob(literals[i])
-	}
-	return strings.Join(literals, "*")
+	return strings.Join(lists.Map(literals, script.EscapeGlob), "*")
 }
 
 func beginningOf(p *rows.Pattern) string { return p.Literals[0] }

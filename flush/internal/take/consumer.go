@@ -13,6 +13,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
 	"github.com/lockkeeper/lockkeeper/flush/internal/job"
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
@@ -408,10 +409,7 @@ func (c *Consumer) Ack(ctx context.Context, r *TakenBatch, broken map[string]boo
 		return err
 	}
 	slots := slices.SortedFunc(maps.Keys(r.parcels), compareSpread)
-	written := make([]ledger.ParcelRef, len(slots))
-	for i, slot := range slots {
-		written[i] = ledger.ParcelRef{Slot: slot, ID: r.parcels[slot]}
-	}
+	written := lists.Map(slots, func(slot int) ledger.ParcelRef { return ledger.ParcelRef{Slot: slot, ID: r.parcels[slot]} })
 	chains, err := c.job.Ledger.DropParcels(ctx, written)
 	if err != nil {
 		return err

@@ -14,6 +14,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
 	"github.com/lockkeeper/lockkeeper/flush/internal/job"
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
@@ -208,10 +209,7 @@ func (c *Consumer) countUnlisted(ctx context.Context, lastListed int64) error {
 
 // addCopies leaves the copies that Redis has as they are, with their times and attempts.
 func (c *Consumer) addCopies(ctx context.Context, b *batchBuilder, parks []batch.Parking) error {
-	names := make([]string, len(parks))
-	for i := range parks {
-		names[i] = parks[i].Name()
-	}
+	names := lists.Map(parks, func(p batch.Parking) string { return p.Name() })
 	shown, err := c.job.Ledger.GetParked(ctx, names)
 	if err != nil {
 		return err
