@@ -13,6 +13,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
 	"github.com/lockkeeper/lockkeeper/flush/internal/scan"
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
+	"github.com/lockkeeper/lockkeeper/internal/backoff"
 	"github.com/lockkeeper/lockkeeper/internal/core"
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
@@ -140,6 +141,8 @@ const DefaultRepairScan = scan.DefaultRepairScan
 const (
 	// reportInterval is how often a process reports its state.
 	reportInterval = 2 * time.Second
+	// forgottenAfter is the age at which a report is removed.
+	forgottenAfter = 6 * MemberTimeout
 )
 
 // A reporter tells the other processes of a job about this one, and keeps their last reports.
@@ -158,37 +161,33 @@ type reporter struct {
 // startReports reports the state of this process until stop is called.
 func (r *reporter) startReports(ctx context.Context, label, config string) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
-	done := make(chan struct{})
+	id := rand.Text()[:12]
 	r.mu.Lock()
 	r.me = Member{
-		ID:      rand.Text()[:12],
+		ID:      id,
 		Label:   label,
 		Config:  config,
 		Started: time.Now().UTC().Truncate(time.Second),
 	}
 	r.mu.Unlock()
-	go func() {
-		defer close(done)
+	var reports sync.WaitGroup
+	reports.Go(func() {
 		for ctx.Err() == nil {
-			_ = r.sendReport(ctx, false) // the next report has the same news
-			select {
-			case <-ctx.Done():
-			case <-r.changed:
-			case <-time.After(reportInterval):
-			}
+			r.sendReport(ctx)
+			_ = backoff.Sleep(ctx, reportInterval, r.changed)
 		}
-	}()
+	})
 	return func() {
 		cancel()
-		<-done
+		reports.Wait()
 		leave, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
 		defer cancel()
-		_ = r.sendReport(leave, true) // if it fails, the others forget this process by its age
+		_, _ = r.ledger.ExchangeReports(leave, id, "", forgottenAfter) // if it fails, the others forget this process by its age
 	}
 }
 
 // sendReport writes the state of this process to Redis, and reads that of the others.
-func (r *reporter) sendReport(ctx context.Context, leaves bool) error {
+func (r *reporter) sendReport(ctx context.Context) {
 	r.mu.Lock()
 	me := r.me
 	me.ScanDelays = make(map[string]time.Duration)
@@ -199,21 +198,14 @@ func (r *reporter) sendReport(ctx context.Context, leaves bool) error {
 		me.ScanDelays[table] = max(0, time.Since(due))
 	}
 	r.mu.Unlock()
-	text, err := json.Marshal(me)
-	if err != nil {
-		return err
-	}
-	if leaves {
-		text = nil
-	}
-	reports, err := r.ledger.ExchangeReports(ctx, me.ID, string(text), 6*MemberTimeout)
-	if err != nil {
-		return err
+	text, _ := json.Marshal(me) // it has only texts, integers and valid times
+	reports, err := r.ledger.ExchangeReports(ctx, me.ID, string(text), forgottenAfter)
+	if err != nil { // the next report has the same news
+		return
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.others = parseMembers(reports)
-	return nil
 }
 
 func (r *reporter) reportSoon() {

@@ -110,9 +110,8 @@ func (e *Engine) standBy(ctx context.Context, election *lockkeeper.Election, lea
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	var leads atomic.Bool
-	watched := make(chan struct{})
-	go func() {
-		defer close(watched)
+	var watch sync.WaitGroup
+	watch.Go(func() {
 		for sleep(ctx, job.CheckInterval) == nil {
 			if leads.Load() {
 				continue
@@ -121,14 +120,14 @@ func (e *Engine) standBy(ctx context.Context, election *lockkeeper.Election, lea
 				cancel(err)
 			}
 		}
-	}()
+	})
 	err := election.Run(ctx, func(ctx context.Context, lease *lockkeeper.Lease) error {
 		leads.Store(true)
 		defer leads.Store(false)
 		return lead(ctx, lease)
 	})
 	cancel(nil)
-	<-watched
+	watch.Wait()
 	return err
 }
 
@@ -149,7 +148,12 @@ const spareBytes = 8 << 20
 func (e *Engine) Lead(ctx context.Context, lease *lockkeeper.Lease) error {
 	// The current batch is finished after ctx ends, but never beyond the lease.
 	work, cancel := lease.Bind(context.WithoutCancel(ctx))
-	defer finishSoon(ctx, work, cancel)()
+	defer cancel()
+	stopFinishing := context.AfterFunc(ctx, func() {
+		_ = sleep(work, finishTimeout)
+		cancel()
+	})
+	defer stopFinishing()
 	session, err := e.Begin(work, lease)
 	if err != nil {
 		level := slog.LevelWarn
@@ -183,25 +187,6 @@ func (e *Engine) Lead(ctx context.Context, lease *lockkeeper.Lease) error {
 		return nil
 	}
 	return err
-}
-
-// finishSoon ends work at most finishTimeout after ctx has ended. The function that it returns
-// ends work at once, and waits for the goroutine.
-func finishSoon(ctx, work context.Context, cancel context.CancelFunc) (end func()) {
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
-		select {
-		case <-ctx.Done():
-			_ = sleep(work, finishTimeout)
-			cancel()
-		case <-work.Done():
-		}
-	}()
-	return func() {
-		cancel()
-		<-done
-	}
 }
 
 // run makes passes until ctx ends, the lease behind work is lost, or the database refuses the
