@@ -135,19 +135,7 @@ func (s *SQL) Current(ctx context.Context, job string) (sqlfence.Row, error) {
 }
 
 // Class implements Sink.
-func (s *SQL) Class(err error) Class {
-	switch s.db.Classify(err) {
-	case dialect.BadRow:
-		return BadRow
-	case dialect.BadReference:
-		return BadReference
-	case dialect.BadSchema:
-		return BadSchema
-	case dialect.Unclear:
-		return Unclear
-	}
-	return Transient
-}
+func (s *SQL) Class(err error) Class { return Class(s.db.Classify(err)) }
 
 // Code returns the database's own code of an error, or "".
 func (s *SQL) Code(err error) string { return s.db.Code(err) }

@@ -1,6 +1,7 @@
 package dialect
 
 import (
+	"cmp"
 	"encoding/hex"
 	"fmt"
 	"math/rand/v2"
@@ -124,4 +125,10 @@ func TestArraysAllocate(t *testing.T) {
 	if allocs > 40 {
 		t.Errorf("%v allocations for 500 rows", allocs)
 	}
+}
+
+// String returns the name.
+func (c Class) String() string {
+	names := map[Class]string{BadRow: "bad row", BadReference: "bad reference", BadSchema: "bad schema", Unclear: "unclear"}
+	return cmp.Or(names[c], "transient")
 }
