@@ -129,7 +129,15 @@ func (l *Ledger) swapChanged(ctx context.Context, seen Control, fields map[strin
 
 // update lets edit change the fields, and stores the changes in one atomic step. It calls edit again if
 // another process has changed a watched field meanwhile. To remove a field, edit sets it to "".
-func (l *Ledger) update(ctx context.Context, edit func(Control) error) (Control, error) {
+func (l *Ledger) update(ctx context.Context, edit func(Control)) (Control, error) {
+	return l.tryUpdate(ctx, func(c Control) error {
+		edit(c)
+		return nil
+	})
+}
+
+// tryUpdate is update for an edit that can refuse.
+func (l *Ledger) tryUpdate(ctx context.Context, edit func(Control) error) (Control, error) {
 	c, err := l.ReadControl(ctx)
 	for swapped := false; err == nil && !swapped; {
 		next := Control{maps.Clone(c.fields), c.now}
@@ -151,6 +159,11 @@ func (l *Ledger) update(ctx context.Context, edit func(Control) error) (Control,
 		c, swapped, err = l.swapFields(ctx, expected, changes)
 	}
 	return c, err
+}
+
+// raiseField gives a field a larger number. It follows the server's clock, so it grows even if Redis loses the last one.
+func (c Control) raiseField(field string) {
+	c.fields[field] = strconv.FormatInt(max(c.now, script.Number(c.fields[field])+1), 10)
 }
 
 // RequestPass asks the active process for a pass at once.
@@ -180,13 +193,9 @@ func (l *Ledger) OperatorRequests(ctx context.Context) (string, error) {
 // ScanRequest returns the number of the last request for a scan, or 0.
 func (c Control) ScanRequest() int64 { return script.Number(c.fields[fieldScan]) }
 
-// RequestScan asks the active process for a scan, and returns the number of the request. Numbers
-// follow the server's clock, so they grow even if Redis loses the last one.
+// RequestScan asks the active process for a scan, and returns the number of the request.
 func (l *Ledger) RequestScan(ctx context.Context) (int64, error) {
-	c, err := l.update(ctx, func(c Control) error {
-		c.fields[fieldScan] = strconv.FormatInt(max(c.now, c.ScanRequest()+1), 10)
-		return nil
-	})
+	c, err := l.update(ctx, func(c Control) { c.raiseField(fieldScan) })
 	return c.ScanRequest(), err
 }
 

@@ -16,18 +16,17 @@ import (
 func (c Control) Generation() int64 { return script.Number(c.fields[fieldGeneration]) }
 
 func (c Control) beginGeneration() {
-	c.fields[fieldGeneration] = strconv.FormatInt(max(c.now, c.Generation()+1), 10)
+	c.raiseField(fieldGeneration)
 	c.fields[fieldRestored], c.fields[fieldGap] = "", ""
 }
 
 // AcceptRestored begins a new generation. It also ends the hold after a rollback of Redis.
 func (l *Ledger) AcceptRestored(ctx context.Context) error {
-	_, err := l.update(ctx, func(c Control) error {
+	_, err := l.update(ctx, func(c Control) {
 		c.beginGeneration()
 		if c.HasGoneBack() {
 			c.acceptLoss()
 		}
-		return nil
 	})
 	return err
 }

@@ -33,11 +33,10 @@ func (l *Ledger) ExcludeOldVersions(ctx context.Context, seen Control, excludes 
 	if seen.Database() == "" || strings.HasSuffix(seen.fields[fieldDatabase], needsNewVersion) == excludes {
 		return nil
 	}
-	_, err := l.update(ctx, func(c Control) error {
+	_, err := l.update(ctx, func(c Control) {
 		if c.fields[fieldDatabase] = c.Database(); excludes && c.Database() != "" {
 			c.fields[fieldDatabase] += needsNewVersion
 		}
-		return nil
 	})
 	return err
 }
@@ -128,7 +127,7 @@ var ErrCopy = errors.New("the database is a copy")
 // BindDatabase records the identity and the location of the job's database, unless Redis has another one that is not
 // replaced. It begins a hold if the job's keys are lost, see IsLost.
 func (l *Ledger) BindDatabase(ctx context.Context, b Binding) (Control, error) {
-	return l.update(ctx, func(c Control) error {
+	return l.tryUpdate(ctx, func(c Control) error {
 		locations := l.KnownLocations(c, b.Identity)
 		if c.isMissing(b.IsClaimed) {
 			if b.HasSeenKeys {
@@ -181,11 +180,10 @@ func (c Control) beginHold(record holdRecord) {
 // HoldForRollback begins a hold because a server lacks a position. It does nothing if an operator has accepted a loss
 // since seen was read.
 func (l *Ledger) HoldForRollback(ctx context.Context, seen Control, r *core.Rollback) (Control, error) {
-	return l.update(ctx, func(c Control) error {
+	return l.update(ctx, func(c Control) {
 		if c.AcceptedAt() == seen.AcceptedAt() && c.Database() != "" {
 			c.beginHold(holdRecord{Lacks: max(1, r.Expected.At), Lost: r.Lost(), LostAt: min(c.now, max(r.Expected.At, r.Server.StartedBy))})
 		}
-		return nil
 	})
 }
 
@@ -224,13 +222,12 @@ func (c Control) LostWrites() (lost time.Duration, at time.Time) {
 // AcceptLoss ends a hold and a load, and accepts a loss that no worker has noticed yet. An operator also accepts that
 // entries are written twice after a rollback.
 func (l *Ledger) AcceptLoss(ctx context.Context, isByOperator bool) (Control, error) {
-	return l.update(ctx, func(c Control) error {
+	return l.update(ctx, func(c Control) {
 		mayLackParcels := c.HasWitnesses() && c.fields[fieldRestored] == "" // the witnesses go, which would show an emptied primary
 		if isByOperator && (c.HasGoneBack() || mayLackParcels) {
 			c.beginGeneration()
 		}
 		c.acceptLoss()
-		return nil
 	})
 }
 
@@ -274,10 +271,7 @@ type LoadLease struct {
 // BeginLoad takes the lease, also from another load, which may have been killed.
 func (l *Ledger) BeginLoad(ctx context.Context) (*LoadLease, error) {
 	lease := &LoadLease{l, rand.Text()}
-	_, err := l.update(ctx, func(c Control) error {
-		lease.extend(c)
-		return nil
-	})
+	_, err := l.update(ctx, lease.extend)
 	return lease, err
 }
 
@@ -287,7 +281,7 @@ func (s *LoadLease) extend(c Control) {
 
 // update extends the lease, and edits the fields. During a hold no worker writes, so a late renewal is good too.
 func (s *LoadLease) update(ctx context.Context, edit func(Control)) (Control, error) {
-	return s.ledger.update(ctx, func(c Control) error {
+	return s.ledger.tryUpdate(ctx, func(c Control) error {
 		if !strings.HasPrefix(c.fields[fieldLoad], s.id) || (!c.IsLoading() && !c.IsOnHold()) {
 			return ErrLoadLost
 		}

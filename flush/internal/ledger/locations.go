@@ -36,11 +36,10 @@ func (l *Ledger) EditLocations(ctx context.Context, seen Control, edit func(all 
 	if string(text) == seen.fields[fieldLocations] {
 		return nil
 	}
-	_, err := l.update(ctx, func(c Control) error {
+	_, err := l.update(ctx, func(c Control) {
 		if c.Database() != "" {
 			c.setLocations(edit(c.Locations(), c.ReadAt()))
 		}
-		return nil
 	})
 	return err
 }
@@ -67,11 +66,7 @@ func (c Control) Challenge() (asked, answered int64) {
 
 // RequestAnswer sets a new challenge, and returns it.
 func (l *Ledger) RequestAnswer(ctx context.Context) (int64, error) {
-	c, err := l.update(ctx, func(c Control) error {
-		asked, _ := c.Challenge()
-		c.fields[fieldChallenge] = strconv.FormatInt(max(c.now, asked+1), 10)
-		return nil
-	})
+	c, err := l.update(ctx, func(c Control) { c.raiseField(fieldChallenge) })
 	asked, _ := c.Challenge()
 	return asked, err
 }

@@ -37,10 +37,7 @@ func (c Control) recordLoss(kind, text string) {
 
 // RecordLoss adds to Losses.
 func (l *Ledger) RecordLoss(ctx context.Context, kind, text string) error {
-	_, err := l.update(ctx, func(c Control) error {
-		c.recordLoss(kind, text)
-		return nil
-	})
+	_, err := l.update(ctx, func(c Control) { c.recordLoss(kind, text) })
 	return err
 }
 
@@ -48,20 +45,19 @@ func (l *Ledger) RecordLoss(ctx context.Context, kind, text string) error {
 // is recorded again, because its repair has failed, counts once.
 func (l *Ledger) RecordLostEntries(ctx context.Context, gap core.Gap, text string) error {
 	incident := fmt.Sprint(gap.Until.Unix(), "/", gap.Entries)
-	_, err := l.update(ctx, func(c Control) error {
+	_, err := l.update(ctx, func(c Control) {
 		sum, last, _ := strings.Cut(c.fields[fieldLostEntries], " ")
 		earlier, said := int64(0), text
 		switch {
 		case !slices.ContainsFunc(c.Losses(), func(loss Loss) bool { return loss.Kind == LossOfEntries }):
 		case last == incident && gap.Older != "":
-			return nil
+			return
 		default:
 			earlier = script.Number(sum)
 			said += fmt.Sprintf("; earlier incidents of this kind have affected up to %d more", earlier)
 		}
 		c.fields[fieldLostEntries] = fmt.Sprint(earlier+gap.Entries, " ", incident)
 		c.recordLoss(LossOfEntries, said)
-		return nil
 	})
 	return err
 }

@@ -100,22 +100,18 @@ func (l *Ledger) EndAutoPause(ctx context.Context, seen Control, name string) er
 
 // ResumeJob ends an operator's pause of the whole job. A hold stays.
 func (l *Ledger) ResumeJob(ctx context.Context) error {
-	_, err := l.update(ctx, func(c Control) error {
-		c.fields[fieldPause] = c.fields[fieldHold]
-		return nil
-	})
+	_, err := l.update(ctx, func(c Control) { c.fields[fieldPause] = c.fields[fieldHold] })
 	return err
 }
 
 // ResumeTable ends the pause of a table's mapping, and accepts the change that it waits for. It leaves it to the worker to
 // bring back the marks: otherwise the worker could put more aside afterwards.
 func (l *Ledger) ResumeTable(ctx context.Context, table string) error {
-	_, err := l.update(ctx, func(c Control) error {
+	_, err := l.update(ctx, func(c Control) {
 		if change := c.Pauses()[table].Change; change != "" {
 			c.fields[fieldAcceptance+table] = change
 		}
 		c.fields[fieldTablePause+table] = ""
-		return nil
 	})
 	return err
 }

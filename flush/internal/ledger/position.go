@@ -142,11 +142,10 @@ func (c Control) IsRewriteDue() bool { return c.fields[fieldRewriteDue] != "" }
 
 // RecordRewriteDue sets IsRewriteDue.
 func (l *Ledger) RecordRewriteDue(ctx context.Context) error {
-	_, err := l.update(ctx, func(c Control) error {
-		c.fields[fieldRewriteDue] = strconv.FormatInt(max(c.now, script.Number(c.fields[fieldRewriteDue])+1), 10)
+	_, err := l.update(ctx, func(c Control) {
+		c.raiseField(fieldRewriteDue)
 		c.recordLoss(LossOfCommits, "the database lacked changes that were written, so the job writes all keys of its mappings without take again; "+
 			"rows that it had deleted meanwhile are back")
-		return nil
 	})
 	return err
 }

@@ -120,12 +120,11 @@ func (c Control) HasWitnesses() bool { return c.fields[fieldWitnesses] != "" }
 // HoldForWitness begins a hold because a witness was found missing after seen was read. It does nothing if
 // an operator has ended a hold since then.
 func (l *Ledger) HoldForWitness(ctx context.Context, seen Control) (Control, error) {
-	return l.update(ctx, func(c Control) error {
+	return l.update(ctx, func(c Control) {
 		if c.fields[fieldWitnesses] == seen.fields[fieldWitnesses] {
 			c.beginHold(holdRecord{})
 			c.fields[fieldLoaded] = ""
 		}
-		return nil
 	})
 }
 
@@ -145,11 +144,10 @@ func (l *Ledger) handleLostSlot(ctx context.Context, seen Control, slot uint16, 
 	if core.JudgeLoss(core.LossEvidence{OnlyTakes: onlyTakes, MissingKeys: &missing}) == core.HaltJob {
 		return l.HoldForWitness(ctx, seen)
 	}
-	return l.update(ctx, func(c Control) error {
+	return l.update(ctx, func(c Control) {
 		if c.fields[fieldWitnesses] == seen.fields[fieldWitnesses] {
 			c.acceptFlush()
 		}
-		return nil
 	})
 }
 
