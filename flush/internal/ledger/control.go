@@ -2,7 +2,6 @@ package ledger
 
 import (
 	"context"
-	"encoding/json"
 	"maps"
 	"slices"
 	"strconv"
@@ -209,19 +208,11 @@ type Mappings struct {
 }
 
 // Mappings returns the mappings of the last term, or the zero value if it has recorded none.
-func (c Control) Mappings() Mappings {
-	var m Mappings
-	_ = json.Unmarshal([]byte(c.fields[fieldMappings]), &m) // an unreadable record counts as none
-	return m
-}
+func (c Control) Mappings() Mappings { return decodeRecord[Mappings](c.fields[fieldMappings]) }
 
 // RecordMappings records the mappings of this term.
 func (l *Ledger) RecordMappings(ctx context.Context, m Mappings) error {
-	text, err := json.Marshal(m)
-	if err != nil {
-		return err
-	}
-	return l.setControl(ctx, fieldMappings, string(text))
+	return l.setControl(ctx, fieldMappings, encodeRecord(m))
 }
 
 // HasFoundRow reports whether a mapping has ever found a row to update, with the settings that have this hash.

@@ -1,9 +1,6 @@
 package ledger
 
-import (
-	"context"
-	"encoding/json"
-)
+import "context"
 
 // An EntryCount is what the worker says about the entries of lockkeeper_parked that the hash parked does not show.
 type EntryCount struct {
@@ -24,15 +21,11 @@ func (n EntryCount) Text() string {
 	if n.Unlisted == 0 && len(n.Busy) == 0 {
 		return ""
 	}
-	text, _ := json.Marshal(n) // numbers and texts can always be encoded
-	return string(text)
+	return encodeRecord(n)
 }
 
 // EntryCount returns the last count of any worker.
-func (c Control) EntryCount() (n EntryCount) {
-	_ = json.Unmarshal([]byte(c.fields[fieldEntries]), &n) // an unreadable record counts as none
-	return n
-}
+func (c Control) EntryCount() EntryCount { return decodeRecord[EntryCount](c.fields[fieldEntries]) }
 
 // RecordEntryCount sets EntryCount.
 func (l *Ledger) RecordEntryCount(ctx context.Context, n EntryCount) error {

@@ -52,17 +52,16 @@ func (c Control) Gap() core.Gap {
 // RecordGap sets RestoredAt and Gap, or with nil clears them. It does nothing if a new generation has begun, or Redis was
 // emptied, since seen was read.
 func (l *Ledger) RecordGap(ctx context.Context, seen Control, gap *core.Gap) error {
-	var since string
-	var record []byte
+	var since, record string
 	if gap != nil {
 		at := cmp.Or(seen.RestoredAt(), seen.now)
 		since = strconv.FormatInt(at, 10)
-		record, _ = json.Marshal(gapRecord{*gap, at}) // it has only texts, numbers and a valid time
+		record = encodeRecord(gapRecord{*gap, at})
 	}
-	if since == seen.fields[fieldRestored] && string(record) == seen.fields[fieldGap] {
+	if since == seen.fields[fieldRestored] && record == seen.fields[fieldGap] {
 		return nil
 	}
 	expected := []string{fieldGeneration, seen.fields[fieldGeneration], fieldDatabase, seen.fields[fieldDatabase], fieldHold, seen.fields[fieldHold]}
-	_, _, err := l.swapFields(ctx, expected, []string{fieldRestored, since, fieldGap, string(record)})
+	_, _, err := l.swapFields(ctx, expected, []string{fieldRestored, since, fieldGap, record})
 	return err
 }

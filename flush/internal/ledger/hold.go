@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"crypto/rand"
-	"encoding/json"
 	"errors"
 	"slices"
 	"strconv"
@@ -143,7 +142,7 @@ func (l *Ledger) BindDatabase(ctx context.Context, b Binding) (Control, error) {
 		switch {
 		case b.Location == nil || c.Database() != b.Identity:
 		case b.IsAdopted || locations.Admits(*b.Location):
-			c.setLocations(locations.WithCurrent(*b.Location, b.IsAdopted, c.ReadAt()))
+			c.fields[fieldLocations] = encodeRecord(locations.WithCurrent(*b.Location, b.IsAdopted, c.ReadAt()))
 		default:
 			return ErrCopy
 		}
@@ -165,15 +164,11 @@ type holdRecord struct {
 
 const holdReason = "Redis has lost the job's data; run flush load or flush resume --accept-empty, with a version that has them"
 
-func (c Control) hold() (record holdRecord) {
-	_ = json.Unmarshal([]byte(c.fields[fieldHold]), &record) // a hold that was set by hand has no fields
-	return record
-}
+func (c Control) hold() holdRecord { return decodeRecord[holdRecord](c.fields[fieldHold]) }
 
 func (c Control) beginHold(record holdRecord) {
 	record.Reason, record.By, record.Since = holdReason, "lockkeeper", c.ReadAt()
-	text, _ := json.Marshal(record) // it has only texts and a valid time
-	c.fields[fieldHold] = cmp.Or(c.fields[fieldHold], string(text))
+	c.fields[fieldHold] = cmp.Or(c.fields[fieldHold], encodeRecord(record))
 	c.fields[fieldPause] = cmp.Or(c.fields[fieldPause], c.fields[fieldHold])
 }
 
@@ -256,11 +251,7 @@ func (c Control) IsLoading() bool {
 func (c Control) LoadEpoch() int64 { return script.Number(c.fields[fieldLoadEpoch]) }
 
 // LoadedTables returns the tables that were loaded during this hold.
-func (c Control) LoadedTables() []string {
-	var tables []string
-	_ = json.Unmarshal([]byte(c.fields[fieldLoaded]), &tables) // an unreadable list counts as empty
-	return tables
-}
+func (c Control) LoadedTables() []string { return decodeRecord[[]string](c.fields[fieldLoaded]) }
 
 // A LoadLease keeps the workers from writing while a load runs.
 type LoadLease struct {
@@ -304,8 +295,7 @@ func (s *LoadLease) RecordEpoch(ctx context.Context, epoch int64) (Control, erro
 
 // RecordLoaded records the tables that were loaded during the hold.
 func (s *LoadLease) RecordLoaded(ctx context.Context, tables []string) error {
-	text, _ := json.Marshal(tables) // texts can always be encoded
-	_, err := s.update(ctx, func(c Control) { c.fields[fieldLoaded] = string(text) })
+	_, err := s.update(ctx, func(c Control) { c.fields[fieldLoaded] = encodeRecord(tables) })
 	return err
 }
 

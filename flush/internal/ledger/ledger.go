@@ -3,6 +3,7 @@ package ledger
 import (
 	"context"
 	"embed"
+	"encoding/json"
 	"fmt"
 	"strconv"
 	"sync/atomic"
@@ -86,3 +87,15 @@ func (l *Ledger) readHashPage(ctx context.Context, hash, cursor string) (fields,
 }
 
 func parseCount(reply any) int { return int(script.Number(reply)) }
+
+// encodeRecord returns the JSON of a record. It has only texts, numbers and valid times, which can always be encoded.
+func encodeRecord(record any) string {
+	text, _ := json.Marshal(record)
+	return string(text)
+}
+
+// decodeRecord is the reverse of encodeRecord. An unreadable record, such as one that was set by hand, counts as none.
+func decodeRecord[T any](text string) (record T) {
+	_ = json.Unmarshal([]byte(text), &record)
+	return record
+}

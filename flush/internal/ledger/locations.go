@@ -2,7 +2,6 @@ package ledger
 
 import (
 	"context"
-	"encoding/json"
 	"strconv"
 	"time"
 
@@ -11,9 +10,8 @@ import (
 )
 
 // Locations returns what the job knows about the locations of its database.
-func (c Control) Locations() (all core.Locations) {
-	_ = json.Unmarshal([]byte(c.fields[fieldLocations]), &all) // an unreadable record counts as none
-	return all
+func (c Control) Locations() core.Locations {
+	return decodeRecord[core.Locations](c.fields[fieldLocations])
 }
 
 // KnownLocations is Locations for the database with this identity. If Redis has lost them, it returns those that this process
@@ -25,20 +23,14 @@ func (l *Ledger) KnownLocations(c Control, identity string) core.Locations {
 	return c.Locations()
 }
 
-func (c Control) setLocations(all core.Locations) {
-	text, _ := json.Marshal(all) // texts can always be encoded
-	c.fields[fieldLocations] = string(text)
-}
-
 // EditLocations changes Locations. It sends nothing if the edit would not change those of seen.
 func (l *Ledger) EditLocations(ctx context.Context, seen Control, edit func(all core.Locations, now time.Time) core.Locations) error {
-	text, _ := json.Marshal(edit(seen.Locations(), seen.ReadAt())) // texts can always be encoded
-	if string(text) == seen.fields[fieldLocations] {
+	if encodeRecord(edit(seen.Locations(), seen.ReadAt())) == seen.fields[fieldLocations] {
 		return nil
 	}
 	_, err := l.update(ctx, func(c Control) {
 		if c.Database() != "" {
-			c.setLocations(edit(c.Locations(), c.ReadAt()))
+			c.fields[fieldLocations] = encodeRecord(edit(c.Locations(), c.ReadAt()))
 		}
 	})
 	return err

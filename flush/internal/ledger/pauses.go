@@ -23,8 +23,7 @@ type Pause struct {
 
 func (p Pause) encode() string {
 	p.Since = p.Since.UTC().Truncate(time.Millisecond)
-	text, _ := json.Marshal(p) // it has only texts and a valid time
-	return string(text)
+	return encodeRecord(p)
 }
 
 func parsePause(text string) (p Pause) {
