@@ -48,10 +48,12 @@ func (j *Job) WalkListed(ctx context.Context, set string, visit func(Listed) err
 func (j *Job) FindListed(ctx context.Context, r *route.Route, keys []string) ([]bool, error) {
 	isListed := make([]bool, len(keys))
 	for form := range r.MembersOf("") {
-		found, err := j.Ledger.FindListed(ctx, r.Changed, keys, func(key string) [3]string {
+		var members []string
+		for _, key := range keys {
 			member := r.MembersOf(key)[form]
-			return [3]string{key, member, strconv.Quote(member)}
-		})
+			members = append(members, key, member, strconv.Quote(member))
+		}
+		found, err := j.Ledger.FindListed(ctx, r.Changed, members)
 		if err != nil {
 			return nil, err
 		}

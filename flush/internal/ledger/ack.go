@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"slices"
 	"strconv"
 	"strings"
 
@@ -96,13 +95,13 @@ func (l *Ledger) Acknowledge(ctx context.Context, epoch int64, a *Ack) (counts A
 		for _, m := range a.Deferred[set] {
 			args = append(args, m.Key, m.Version)
 		}
-		if _, err := l.evalFenced(ctx, holdScript, []string{k.Epoch, k.Dirty, k.Versions, set}, []string{ours}, args, 2*maxAckMarks); err != nil {
+		if _, err := l.evalInParts(ctx, holdScript, []string{k.Epoch, k.Dirty, k.Versions, set}, []string{ours}, args, 2*maxAckMarks); err != nil {
 			return counts, err
 		}
 	}
 	keys := append([]string{k.Epoch, k.Dirty, k.Versions, k.Parked, k.Control}, l.deferredSets...)
 	commit := strconv.FormatInt(a.Commit, 10)
-	replies, err := l.evalFenced(ctx, ackScript, keys, []string{ours, strconv.FormatInt(a.readAt, 10), commit}, a.marks, 3*maxAckMarks)
+	replies, err := l.evalInParts(ctx, ackScript, keys, []string{ours, strconv.FormatInt(a.readAt, 10), commit}, a.marks, 3*maxAckMarks)
 	for _, reply := range replies {
 		v, _ := reply.([]any)
 		if len(v) != 3 {
@@ -112,26 +111,10 @@ func (l *Ledger) Acknowledge(ctx context.Context, epoch int64, a *Ack) (counts A
 		counts.Changed += parseCount(v[2])
 	}
 	if err == nil {
-		_, err = l.evalFenced(ctx, advanceScript, []string{k.Epoch, k.Cursors, k.Control}, []string{ours, commit}, a.cursors, 3*maxAckMarks)
+		_, err = l.evalInParts(ctx, advanceScript, []string{k.Epoch, k.Cursors, k.Control}, []string{ours, commit}, a.cursors, 3*maxAckMarks)
 	}
 	return counts, err
 }
 
 // maxAckMarks is how many marks one request handles.
 const maxAckMarks = 1000
-
-// evalFenced runs a script that does nothing if Redis has another epoch. It splits args into requests with at most
-// maxArgs of them. Each request begins with head, whose first argument is the epoch.
-func (l *Ledger) evalFenced(ctx context.Context, s *script.Script, keys, head, args []string, maxArgs int) (replies []any, err error) {
-	for chunk := range slices.Chunk(args, maxArgs) {
-		reply, err := l.redis.Eval(ctx, s, keys, slices.Concat(head, chunk)...)
-		if err != nil {
-			return replies, err
-		}
-		if v, _ := reply.([]any); len(v) == 2 && v[0] == "fenced" {
-			return replies, &EpochError{fmt.Sprint(v[1]), head[0]}
-		}
-		replies = append(replies, reply)
-	}
-	return replies, nil
-}

@@ -44,18 +44,15 @@ func (l *Ledger) AnnounceDigests(ctx context.Context, table string) error {
 
 // RecordScanned compares what a scan has seen with the stored digests, and marks the keys that differ.
 func (l *Ledger) RecordScanned(ctx context.Context, table string, seen []Digest) (marked int, err error) {
-	for chunk := range slices.Chunk(seen, source.MaxKeys) {
-		args := make([]string, 0, 2*len(chunk))
-		for _, d := range chunk {
-			args = append(args, d.Key, d.Sum)
-		}
-		reply, err := l.redis.Eval(ctx, digestScript, l.digestKeys(table), args...)
-		if err != nil {
-			return marked, err
-		}
+	args := make([]string, 0, 2*len(seen))
+	for _, d := range seen {
+		args = append(args, d.Key, d.Sum)
+	}
+	replies, err := l.evalInParts(ctx, digestScript, l.digestKeys(table), nil, args, 2*source.MaxKeys)
+	for _, reply := range replies {
 		marked += parseCount(reply)
 	}
-	return marked, nil
+	return marked, err
 }
 
 // RecordWritten stores the digests of values that the database has. It does nothing if Redis has another

@@ -5,6 +5,7 @@ import (
 	"embed"
 	"encoding/json"
 	"fmt"
+	"slices"
 	"strconv"
 	"sync/atomic"
 
@@ -57,6 +58,35 @@ func New(redis *source.Redis, keys Keys, tables []string) *Ledger {
 // getFields returns the text of each of some fields of a hash, or nil for a missing one.
 func (l *Ledger) getFields(ctx context.Context, hash string, fields ...string) ([]any, error) {
 	return l.redis.EvalList(ctx, pickScript, len(fields), []string{hash}, append([]string{"get"}, fields...)...)
+}
+
+// evalInParts splits args into requests with at most maxArgs of them. Each request begins with head. A script that does
+// nothing if Redis has another epoch gets the epoch as the first argument of head.
+func (l *Ledger) evalInParts(ctx context.Context, s *script.Script, keys, head, args []string, maxArgs int) (replies []any, err error) {
+	for chunk := range slices.Chunk(args, maxArgs) {
+		reply, err := l.redis.Eval(ctx, s, keys, slices.Concat(head, chunk)...)
+		if err != nil {
+			return replies, err
+		}
+		if v, _ := reply.([]any); len(v) == 2 && v[0] == "fenced" {
+			return replies, &EpochError{fmt.Sprint(v[1]), head[0]}
+		}
+		replies = append(replies, reply)
+	}
+	return replies, nil
+}
+
+// askEachKey is evalInParts for a script that gets so many arguments for each data key, and answers with 1 or 0 for each.
+func (l *Ledger) askEachKey(ctx context.Context, s *script.Script, keys, head, args []string, argsPerKey, maxKeys int) (answers []bool, err error) {
+	replies, err := l.evalInParts(ctx, s, keys, head, args, argsPerKey*maxKeys)
+	for _, reply := range replies {
+		some, _ := script.Bools(reply, maxKeys) // the last part may be shorter
+		answers = append(answers, some...)
+	}
+	if err == nil && argsPerKey*len(answers) != len(args) {
+		return nil, source.UnexpectedReply(replies)
+	}
+	return answers, err
 }
 
 // scanHash calls f with all fields of a hash, about source.MaxKeys at a time, until f returns an error. It may pass

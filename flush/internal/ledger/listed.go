@@ -7,7 +7,6 @@ import (
 	"strconv"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
-	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
 // An application may list its changes in a set of its own. On a cluster, no script can use both that set and the marks.
@@ -73,24 +72,8 @@ func (l *Ledger) markStaged(ctx context.Context, set string, keys, tokens []stri
 	return err
 }
 
-// FindListed reports for each key whether it is on its way from a set to its mark. membersOf returns the members that
-// can stand for a key, the key itself first.
-func (l *Ledger) FindListed(ctx context.Context, set string, keys []string, membersOf func(key string) [3]string) (isListed []bool, err error) {
-	for chunk := range slices.Chunk(keys, source.MaxKeys) {
-		args := []string{"find"}
-		for _, key := range chunk {
-			members := membersOf(key)
-			args = append(args, members[:]...)
-		}
-		reply, err := l.redis.Eval(ctx, listedScript, l.listedKeys(set), args...)
-		if err != nil {
-			return nil, err
-		}
-		found, ok := script.Bools(reply, len(chunk))
-		if !ok {
-			return nil, source.UnexpectedReply(reply)
-		}
-		isListed = append(isListed, found...)
-	}
-	return isListed, nil
+// FindListed reports for each key whether it is on its way from a set to its mark. members has three that can stand for
+// each key, the key itself first.
+func (l *Ledger) FindListed(ctx context.Context, set string, members []string) ([]bool, error) {
+	return l.askEachKey(ctx, listedScript, l.listedKeys(set), []string{"find"}, members, 3, source.MaxKeys)
 }

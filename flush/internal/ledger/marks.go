@@ -170,31 +170,15 @@ func (l *Ledger) KeyStates(ctx context.Context, keys []string) ([]KeyState, erro
 
 // RecordedDeletes reports for each key whether its deletion is recorded and not yet flushed.
 func (l *Ledger) RecordedDeletes(ctx context.Context, keys []string) ([]bool, error) {
-	deleted := make([]bool, 0, len(keys))
-	for chunk := range slices.Chunk(keys, source.MaxBulkKeys) {
-		reply, err := l.redis.Eval(ctx, deletesScript, []string{l.keys.Versions, l.keys.Deleted}, chunk...)
-		if err != nil {
-			return nil, err
-		}
-		some, ok := script.Bools(reply, len(chunk))
-		if !ok {
-			return nil, source.UnexpectedReply(reply)
-		}
-		deleted = append(deleted, some...)
-	}
-	return deleted, nil
+	return l.askEachKey(ctx, deletesScript, []string{l.keys.Versions, l.keys.Deleted}, nil, keys, 1, source.MaxBulkKeys)
 }
 
 // ForgetChanges removes the marks, digests and reasons for parking of keys of one table.
 func (l *Ledger) ForgetChanges(ctx context.Context, table string, keys []string) error {
 	k := &l.keys
 	records := []string{k.Versions, k.Parked, k.Digests(table), k.Changed, k.Deleted, k.Dirty, k.Waiting, k.Held(table)}
-	for chunk := range slices.Chunk(keys, source.MaxKeys) {
-		if _, err := l.redis.Eval(ctx, forgetScript, records, chunk...); err != nil {
-			return err
-		}
-	}
-	return nil
+	_, err := l.evalInParts(ctx, forgetScript, records, nil, keys, source.MaxKeys)
+	return err
 }
 
 // Cursors returns the cursors of the job's streams.

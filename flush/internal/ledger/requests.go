@@ -3,7 +3,6 @@ package ledger
 import (
 	"context"
 	"crypto/rand"
-	"slices"
 	"strings"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
@@ -69,17 +68,14 @@ func (l *Ledger) ReadRequests(ctx context.Context) (requests []Request, err erro
 
 // RemoveRequests removes requests that are done, unless they were made again since they were read.
 func (l *Ledger) RemoveRequests(ctx context.Context, done []Request) error {
-	done = slices.DeleteFunc(slices.Clone(done), func(r Request) bool { return r.name == "" }) // the worker has made these itself
-	for chunk := range slices.Chunk(done, source.MaxKeys) {
-		args := []string{"drop"}
-		for _, r := range chunk {
+	var args []string
+	for _, r := range done {
+		if r.name != "" { // the worker has made the others itself
 			args = append(args, r.name, r.stored)
 		}
-		if _, err := l.redis.Eval(ctx, pickScript, []string{l.keys.Requests}, args...); err != nil {
-			return err
-		}
 	}
-	return nil
+	_, err := l.evalInParts(ctx, pickScript, []string{l.keys.Requests}, []string{"drop"}, args, 2*source.MaxKeys)
+	return err
 }
 
 // RequestRewrite makes the worker forget which fields, members, elements and entries it has written.
