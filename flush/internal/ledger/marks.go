@@ -88,16 +88,13 @@ func (l *Ledger) MarkDeleted(ctx context.Context, table string, keys []string) (
 
 // markKeys marks keys, each with an operation of touch.lua. Only opDelete needs the table, to remove the digest.
 func (l *Ledger) markKeys(ctx context.Context, table string, keys, ops []string) (marked int, err error) {
-	err = l.redis.EachRun(ctx, keys, func(run, exists []string) error {
-		keys, args := l.digestKeys(table), []string(nil)
-		if exists == nil {
-			keys, args = append(keys, run...), ops[:len(run)]
+	err = l.redis.EachRun(ctx, keys, func(local, remote []string) error {
+		args := slices.Clone(ops[:len(local)])
+		for i := range len(remote) / 2 {
+			args = append(args, remote[2*i], remote[2*i+1], ops[i])
 		}
-		for i := range exists {
-			args = append(args, run[i], exists[i], ops[i])
-		}
-		reply, err := l.redis.Eval(ctx, touchScript, keys, args...)
-		marked, ops = marked+parseCount(reply), ops[len(run):]
+		reply, err := l.redis.Eval(ctx, touchScript, append(l.digestKeys(table), local...), args...)
+		marked, ops = marked+parseCount(reply), ops[len(local)+len(remote)/2:]
 		return err
 	})
 	return marked, err
@@ -122,15 +119,8 @@ type Reported struct {
 
 // MarkReported gives a new version to those keys of a table that exist.
 func (l *Ledger) MarkReported(ctx context.Context, table string, keys []string, policy GonePolicy) (result Reported, err error) {
-	err = l.redis.EachRun(ctx, keys, func(run, exists []string) error {
-		keys, args := l.digestKeys(table), []string{string(policy)}
-		if exists == nil {
-			keys = append(keys, run...)
-		}
-		for i := range exists {
-			args = append(args, run[i], exists[i])
-		}
-		v, err := l.redis.EvalList(ctx, reportedScript, 3, keys, args...)
+	err = l.redis.EachRun(ctx, keys, func(local, remote []string) error {
+		v, err := l.redis.EvalList(ctx, reportedScript, 3, append(l.digestKeys(table), local...), append([]string{string(policy)}, remote...)...)
 		if err == nil {
 			result = Reported{result.Marked + parseCount(v[0]), append(result.Gone, script.Texts(v[2])...), parseCount(v[1])}
 		}
@@ -150,15 +140,9 @@ type KeyState struct {
 func (l *Ledger) KeyStates(ctx context.Context, keys []string) ([]KeyState, error) {
 	k := &l.keys
 	states := make([]KeyState, 0, len(keys))
-	err := l.redis.EachRun(ctx, keys, func(run, exists []string) error {
-		keys, args := []string{k.Dirty, k.Versions, k.Parked, k.Changed, k.Deleted}, []string(nil)
-		if exists == nil {
-			keys = append(keys, run...)
-		}
-		for i := range exists {
-			args = append(args, run[i], exists[i])
-		}
-		replies, err := l.redis.EvalList(ctx, markedScript, len(run), keys, args...)
+	err := l.redis.EachRun(ctx, keys, func(local, remote []string) error {
+		keys := append([]string{k.Dirty, k.Versions, k.Parked, k.Changed, k.Deleted}, local...)
+		replies, err := l.redis.EvalList(ctx, markedScript, len(local)+len(remote)/2, keys, remote...)
 		for _, reply := range replies {
 			bits := script.Number(reply)
 			states = append(states, KeyState{Exists: bits&1 != 0, Marked: bits&2 != 0, Parked: bits&4 != 0})

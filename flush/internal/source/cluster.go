@@ -81,30 +81,28 @@ func (r *Redis) firstRun(keys []string) (run []string, remote bool) {
 	return keys, remote
 }
 
-// EachRun splits keys for a script that also uses the job's own keys, and calls f for each part in turn. If exists
-// is nil, the script can use the keys. Otherwise they are remote, and exists has "1" or "0" for each.
-func (r *Redis) EachRun(ctx context.Context, keys []string, f func(keys, exists []string) error) error {
+// EachRun splits keys for a script that also uses the job's own keys, and calls f for each part in turn. Either the
+// script can use the keys, and they are in local. Or they are remote, and each is followed by "1" if it exists, or "0".
+func (r *Redis) EachRun(ctx context.Context, keys []string, f func(local, remote []string) error) error {
 	err := r.detectLayout(ctx)
 	for err == nil && len(keys) > 0 {
-		run, remote := r.firstRun(keys[:min(len(keys), MaxBulkKeys)])
-		var exists []string
-		if remote {
-			if exists, err = r.askExistence(ctx, run); err != nil {
-				break
-			}
+		run, isRemote := r.firstRun(keys[:min(len(keys), MaxBulkKeys)])
+		keys = keys[len(run):]
+		if !isRemote {
+			err = f(run, nil)
+			continue
 		}
-		keys, err = keys[len(run):], f(run, exists)
+		replies, askErr := r.CommandEach(ctx, "EXISTS", run)
+		if askErr != nil {
+			return askErr
+		}
+		var remote []string
+		for i, reply := range replies {
+			remote = append(remote, run[i], strconv.FormatInt(script.Number(reply), 10))
+		}
+		err = f(nil, remote)
 	}
 	return err
-}
-
-func (r *Redis) askExistence(ctx context.Context, keys []string) ([]string, error) {
-	replies, err := r.CommandEach(ctx, "EXISTS", keys)
-	exists := make([]string, len(replies))
-	for i, reply := range replies {
-		exists[i] = strconv.FormatInt(script.Number(reply), 10)
-	}
-	return exists, err
 }
 
 // MaxInFlight is how many remote keys are requested at the same time without a pipeline.

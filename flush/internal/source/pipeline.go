@@ -26,11 +26,11 @@ func (r *Redis) CommandEach(ctx context.Context, name string, keys []string) ([]
 
 // tryEach runs a command on each key. If the server refuses one, its reply is the error.
 func (r *Redis) tryEach(ctx context.Context, name string, keys []string, argsOf func(index int) []string) ([]any, error) {
+	head, commands := []string{name}, make([]lockkeeper.Command, len(keys))
+	for i, key := range keys {
+		commands[i] = lockkeeper.Command{Head: head, Key: key, Tail: argsOf(i)}
+	}
 	if pipeliner, ok := r.conn.(lockkeeper.Pipeliner); ok {
-		head, commands := []string{name}, make([]lockkeeper.Command, len(keys))
-		for i, key := range keys {
-			commands[i] = lockkeeper.Command{Head: head, Key: key, Tail: argsOf(i)}
-		}
 		return r.runPipeline(ctx, pipeliner, commands)
 	}
 	if len(keys) == 0 {
@@ -40,11 +40,7 @@ func (r *Redis) tryEach(ctx context.Context, name string, keys []string, argsOf 
 	if err != nil {
 		return nil, err
 	}
-	indexes := make([]int, len(keys))
-	for i := range indexes {
-		indexes[i] = i
-	}
-	return AskEach(indexes, func(i int) (any, error) { return r.tryCommand(ctx, conn, name, keys[i], argsOf(i)) })
+	return AskEach(commands, func(c lockkeeper.Command) (any, error) { return r.tryCommand(ctx, conn, name, c.Key, c.Tail) })
 }
 
 // tryCommand runs a plain command. If the server refuses it, the reply is the error.
