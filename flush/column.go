@@ -152,8 +152,8 @@ func (c *Column) check() []error {
 		c.at("invalid").RefuseIf(c.Replace && t.Kind != value.Text, "only in a text can bytes be replaced"),
 		c.at("empty").RefuseIf(!isKnownEmpty, "unknown policy %q for empty texts: value, null or park", c.Empty),
 		c.checkMerge(t),
-		c.checkZone(t),
-		c.checkStoredIn(t),
+		c.checkZone(c.Zone, t == value.Type{Kind: value.Timestamp}, "zone", "timezone"),
+		c.checkZone(c.StoredIn, t.Kind == value.Timestamp, "stored_in"),
 		c.at("serialized").RefuseIf(c.KeepSerialized && t.Kind != value.Text && t.Kind != value.JSON, "serialized has an effect only on a text, or on a whole hash"),
 		checkChoice(c.at("absent"), "absent", c.Absent, AbsentNull, AbsentKeep),
 	}
@@ -182,22 +182,14 @@ func (c *Column) checkMerge(t value.Type) error {
 		c.at("merge").RefuseIf(!value.Merge(c.Merge).Accepts(t.Kind), "merge: %s needs %s, not a %s", c.Merge, mergedTypes[c.Merge], c.Type))
 }
 
-func (c *Column) checkZone(t value.Type) error {
-	zone := c.at("zone", "timezone")
-	if c.Zone != "" && t != (value.Type{Kind: value.Timestamp}) && (t.Kind != value.Date || !c.usesClock()) {
-		return zone.Errorf("zone has no effect on the type %s: remove it, or use the type timestamp", c.Type)
+// checkZone checks a setting that names a zone. Whatever the type, it has an effect on a day from the clock.
+func (c *Column) checkZone(zone string, suitsType bool, names ...string) error {
+	at := c.at(names...)
+	if zone != "" && !suitsType && (c.tableType().Kind != value.Date || !c.usesClock()) {
+		return at.Errorf("%s has no effect on the type %s: remove it, or use the type timestamp", names[0], c.Type)
 	}
-	_, err := value.LoadZone(c.Zone)
-	return zone.RefuseIf(err != nil, "%w", err)
-}
-
-func (c *Column) checkStoredIn(t value.Type) error {
-	storedIn := c.at("stored_in")
-	if c.StoredIn != "" && t.Kind != value.Timestamp && (t.Kind != value.Date || !c.usesClock()) {
-		return storedIn.Errorf("stored_in has no effect on the type %s: remove it, or use the type timestamp", c.Type)
-	}
-	_, err := value.LoadZone(c.StoredIn)
-	return storedIn.RefuseIf(err != nil, "%w", err)
+	_, err := value.LoadZone(zone)
+	return at.RefuseIf(err != nil, "%w", err)
 }
 
 // storedZone returns the zone of a column that has passed its check, or nil for UTC.

@@ -28,11 +28,8 @@ func (m *Mapping) Check() error {
 			errs = append(errs, m.checkCounters(mapper)...)
 		}
 	}
-	switch m.Missing {
-	case "", Keep, Park, Delete:
-	default:
-		errs = append(errs, setting.Named("missing").Errorf("unknown policy %q for missing keys: keep, park or delete", m.Missing))
-	}
+	isKnownPolicy := slices.Contains([]Missing{"", Keep, Park, Delete}, m.Missing)
+	errs = append(errs, setting.Named("missing").RefuseIf(!isKnownPolicy, "unknown policy %q for missing keys: keep, park or delete", m.Missing))
 	if err := errors.Join(errs...); err != nil {
 		return fmt.Errorf("flush: mapping of %q: %w", m.Keys, err)
 	}
