@@ -85,12 +85,8 @@ func (c Config) withDefaults() Config {
 	c.Batch = cmp.Or(c.Batch, DefaultBatchOf(c.Mappings))
 	c.Interval = cmp.Or(c.Interval, DefaultInterval)
 	c.MaxParked = cmp.Or(c.MaxParked, DefaultMaxParked)
-	if c.Label == "" {
-		c.Label = script.DefaultLabel()
-	}
-	if c.Logger == nil {
-		c.Logger = slog.New(slog.DiscardHandler)
-	}
+	c.Label = cmp.Or(c.Label, script.DefaultLabel())
+	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	return c
 }
 

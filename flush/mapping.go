@@ -172,12 +172,7 @@ const (
 )
 
 // source returns the mapping's source, and Hashes for the zero value.
-func (m *Mapping) source() Source {
-	if m.Source == "" {
-		return Hashes
-	}
-	return m.Source
-}
+func (m *Mapping) source() Source { return cmp.Or(m.Source, Hashes) }
 
 const defaultLimit = 10_000
 
@@ -244,10 +239,7 @@ func (m *Mapping) absent() Absent {
 
 // hashMappings returns the same text for the same mappings. Redis stores it.
 func hashMappings(mappings ...Mapping) string {
-	text, err := json.Marshal(mappings)
-	if err != nil {
-		return "" // a mapping can always be encoded
-	}
+	text, _ := json.Marshal(mappings) // a mapping can always be encoded
 	sum := sha256.Sum256(text)
 	return hex.EncodeToString(sum[:6])
 }

@@ -341,10 +341,5 @@ func (r *reporter) recordCheck(err error) {
 func (r *reporter) standbyIsReady() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	for _, m := range r.others {
-		if m.ID != r.me.ID && m.Ready && m.Epoch == 0 && m.Age < MemberTimeout {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(r.others, func(m Member) bool { return m.ID != r.me.ID && m.Ready && m.Epoch == 0 && m.Age < MemberTimeout })
 }

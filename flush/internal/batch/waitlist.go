@@ -436,9 +436,7 @@ func (l *WaitList) ForgetOld(now time.Time) {
 			delete(l.blocked, busy)
 		}
 	}
-	for name, refused := range l.refused {
-		if refused.triedAt.Before(old) && refused.notBefore.Before(old) {
-			delete(l.refused, name)
-		}
-	}
+	maps.DeleteFunc(l.refused, func(_ string, refused *refusedRow) bool {
+		return refused.triedAt.Before(old) && refused.notBefore.Before(old)
+	})
 }

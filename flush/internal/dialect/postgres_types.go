@@ -101,10 +101,8 @@ func (s postgres) fitColumn(_ *tableInfo, c Column, has *columnInfo, inKey bool)
 // comparisonText returns fit.same for the expressions of a column and of the wanted value.
 func (s postgres) comparisonText(t value.Type, c postgresType, column, want string) string {
 	typ := c.base
-	for _, rounds := range []string{"numeric", "time", "interval"} {
-		if strings.HasPrefix(c.base, rounds) {
-			typ = c.full
-		}
+	if slices.ContainsFunc([]string{"numeric", "time", "interval"}, func(rounds string) bool { return strings.HasPrefix(c.base, rounds) }) {
+		typ = c.full
 	}
 	switch {
 	case c.base == "bpchar" && c.full != c.base: // the column cuts off spaces at the end

@@ -153,13 +153,11 @@ func (c *castSearch) tryCasts(ctx context.Context) error {
 }
 
 func isAboutTypes(err error) bool {
-	switch (postgres{}).guessCode(err) {
-	case "42P18", "42P08", // indeterminate_datatype, ambiguous_parameter
+	return slices.Contains([]string{
+		"42P18", "42P08", // indeterminate_datatype, ambiguous_parameter
 		"42883", "42725", // undefined_function, ambiguous_function: also for operators
-		"42804", "42846": // datatype_mismatch, cannot_coerce
-		return true
-	}
-	return false
+		"42804", "42846", // datatype_mismatch, cannot_coerce
+	}, postgres{}.guessCode(err))
 }
 
 // What a plan says about the default of a serial column, and about a write through postgres_fdw.

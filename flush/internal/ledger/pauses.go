@@ -3,6 +3,8 @@ package ledger
 import (
 	"context"
 	"encoding/json"
+	"maps"
+	"slices"
 	"strings"
 	"time"
 )
@@ -60,12 +62,7 @@ func (c Control) Pauses() map[string]Pause {
 
 // HasLastingPause reports whether the job or a mapping has a pause that a worker would not set again by itself.
 func (c Control) HasLastingPause() bool {
-	for _, p := range c.Pauses() {
-		if !p.Auto {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(slices.Collect(maps.Values(c.Pauses())), func(p Pause) bool { return !p.Auto })
 }
 
 // IsTablePaused reports whether the mapping of a table has a pause of its own.

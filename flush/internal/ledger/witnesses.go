@@ -227,12 +227,7 @@ func (l *Ledger) ForgetDigests(ctx context.Context) error { return l.forgetLostK
 func (l *Ledger) forgetLostKeys(ctx context.Context, witnesses Witnesses) error {
 	for _, table := range l.tables {
 		err := l.EachDigest(ctx, table, func(keys, _ []string) error {
-			var lost []Digest
-			for _, key := range keys {
-				if !witnesses.IsKept(key) {
-					lost = append(lost, Digest{Key: key, Sum: SumForget})
-				}
-			}
+			lost := lists.Map(slices.DeleteFunc(keys, witnesses.IsKept), func(key string) Digest { return Digest{Key: key, Sum: SumForget} })
 			_, err := l.RecordScanned(ctx, table, lost)
 			return err
 		})

@@ -9,9 +9,9 @@ import (
 	"strings"
 	"sync/atomic"
 
-	"github.com/lockkeeper/lockkeeper/internal/setting"
-
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
+	"github.com/lockkeeper/lockkeeper/internal/setting"
 )
 
 // A Mapper makes one row of each item, or with Path several. Any piece of an item can go into any column. It is safe for
@@ -83,9 +83,7 @@ func newMapper(l Layout, key, columns []Column) (*Mapper, error) {
 	if l.IsJSON {
 		m.paths = newPathTree(m.Fields)
 	} else if m.quoting == Quoted { // Redisson quotes the names, and Spring often only the values
-		for i := range m.inside {
-			m.Fields = append(m.Fields, quoteName(m.Fields[i]))
-		}
+		m.Fields = append(m.Fields, lists.Map(m.Fields, quoteName)...)
 	}
 	m.named = len(m.Fields)
 	if !l.IsJSON {

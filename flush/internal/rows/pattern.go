@@ -25,7 +25,6 @@ func ParsePattern(text string) (*Pattern, error) { return parsePattern("key", te
 // parsePattern begins its errors with the word for the setting.
 func parsePattern(word, text string) (*Pattern, error) {
 	p := &Pattern{Text: text}
-	seen := make(map[string]bool)
 	rest := text
 	for {
 		literal, after, found := cutPart(rest)
@@ -43,12 +42,11 @@ func parsePattern(word, text string) (*Pattern, error) {
 			return nil, fmt.Errorf("%s pattern %q: a { without its }", word, text)
 		case !plainName.MatchString(name):
 			return nil, fmt.Errorf("%s pattern %q: part {%s}: a name has only letters, digits and underscores", word, text, name)
-		case seen[name]:
+		case slices.Contains(p.Parts, name):
 			return nil, fmt.Errorf("%s pattern %q: part {%s} is there twice", word, text, name)
 		case len(p.Parts) > 0 && literal == "":
 			return nil, fmt.Errorf("%s pattern %q: nothing between two parts", word, text)
 		}
-		seen[name] = true
 		p.Parts = append(p.Parts, name)
 		p.colons = append(p.colons, colons)
 		p.stars = append(p.stars, colons)

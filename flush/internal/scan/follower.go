@@ -292,9 +292,4 @@ func (f *follower) whenChanged() <-chan struct{} {
 	return f.changed
 }
 
-func later(a, b time.Time) time.Time {
-	if a.After(b) {
-		return a
-	}
-	return b
-}
+func later(a, b time.Time) time.Time { return slices.MaxFunc([]time.Time{a, b}, time.Time.Compare) }

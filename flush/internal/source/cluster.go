@@ -1,6 +1,7 @@
 package source
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"strconv"
@@ -118,10 +119,8 @@ func AskEach[K, T any](keys []K, ask func(key K) (T, error)) ([]T, error) {
 			requests.Go(func() { answers[i], errs[i] = ask(keys[i]) })
 		}
 		requests.Wait()
-		for _, err := range errs[first:last] {
-			if err != nil {
-				return nil, err
-			}
+		if err := cmp.Or(errs[first:last]...); err != nil {
+			return nil, err
 		}
 	}
 	return answers, nil

@@ -151,12 +151,7 @@ func stepArgs(patterns []*rows.Pattern) []string {
 	args := []string{script.EscapeGlob(start) + "*", strconv.Itoa(walkSlots), strconv.Itoa(walkStepBytes)}
 	var pairs [][]string
 	for _, p := range patterns {
-		longest := ""
-		for _, literal := range p.Literals[1:] {
-			if len(literal) > len(longest) {
-				longest = literal
-			}
-		}
+		longest := slices.MaxFunc(append([]string{""}, p.Literals[1:]...), func(a, b string) int { return cmp.Compare(len(a), len(b)) })
 		if p.Literals[0] == start && longest == "" { // all keys that match the glob are wanted
 			return args
 		}
