@@ -61,13 +61,6 @@ func (s *streamProgress) withRemoved(read *rows.Tail, isFirst bool) []rows.Entry
 	return all
 }
 
-func sizeOfFields(fields []string) (bytes int) {
-	for _, text := range fields {
-		bytes += len(text) + 16
-	}
-	return bytes
-}
-
 // addTail makes rows of the entries of a stream. A bad entry does not hold up the next ones.
 func (b *Batch) addTail(r *route.Route, key Key, entries *rows.Tail) {
 	tail := Tail{Mark: key.Mark, Route: r, Before: entries.After, Last: entries.LastID(), HasMore: entries.HasMore, holds: make(map[string]hold)}
@@ -192,7 +185,7 @@ func (p *Pager) AdvanceStreams(tails []Tail) {
 			p.streams[t.Mark.Key] = s
 		}
 		for _, id := range t.tried {
-			s.bytes -= sizeOfFields(s.waiting[id])
+			s.bytes -= rows.TextSize(s.waiting[id]...)
 			delete(s.waiting, id)
 		}
 		for _, e := range t.waiting {
@@ -200,7 +193,7 @@ func (p *Pager) AdvanceStreams(tails []Tail) {
 				e.Fields = nil
 			}
 			s.waiting[e.ID] = e.Fields
-			s.bytes += sizeOfFields(e.Fields)
+			s.bytes += rows.TextSize(e.Fields...)
 		}
 		if rows.CompareIDs(t.Last, s.last) > 0 && !t.Route.IsCustom() { // the user's code gets all entries after the cursor again
 			s.last = t.Last

@@ -49,7 +49,5 @@ func SumItems(r *route.Route, older, later *rows.Item) (*rows.Item, bool) {
 }
 
 func isSameCell(a, b any) bool {
-	_, isAbsent := a.(value.Absent)
-	_, alsoAbsent := b.(value.Absent)
-	return value.Equal(a, b) || (isAbsent && alsoAbsent)
+	return value.Equal(a, b) || (a == value.Absent{} && b == value.Absent{})
 }

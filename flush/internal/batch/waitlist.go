@@ -285,10 +285,7 @@ func (l *WaitList) awaitCause(row *Row, cause *busyRow, now time.Time) bool {
 		return true
 	}
 	if !l.isEarlier(cause, row) {
-		if busy := l.findBusy(row); busy != nil && len(busy.entries) == 0 { // it is refused, and no longer busy
-			delete(l.busy, busy.target)
-			delete(l.blocked, busy)
-		}
+		l.forgetBusy(row) // it is refused, and no longer busy
 		return false
 	}
 	busy := l.noteBusy(row, costOfRow, now)
@@ -388,9 +385,13 @@ func (l *WaitList) forgetRow(row *Row) {
 	} else {
 		delete(l.refused, row.Name())
 	}
-	if !row.IsForTable() {
-		return
+	if row.IsForTable() {
+		l.forgetBusy(row)
 	}
+}
+
+// forgetBusy forgets that a row was busy, unless taken entries wait for it.
+func (l *WaitList) forgetBusy(row *Row) {
 	if busy := l.findBusy(row); busy != nil && len(busy.entries) == 0 {
 		delete(l.busy, busy.target)
 		delete(l.blocked, busy)

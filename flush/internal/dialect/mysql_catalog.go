@@ -143,13 +143,7 @@ func (mysql) readLocation(ctx context.Context, q Queryer, _ string) (p Location,
 	if err := query(ctx, q, scanInto(&p.Name), "SELECT coalesce(DATABASE(), '')"); err != nil {
 		return p, err
 	}
-	variables := make(map[string]string)
-	err = query(ctx, q, func(rows *sql.Rows) error {
-		var name, value string
-		err := rows.Scan(&name, &value)
-		variables[name] = value
-		return err
-	}, `SHOW GLOBAL VARIABLES WHERE Variable_name IN ('hostname', 'port', 'server_id', 'server_uuid', 'gtid_executed', 'gtid_slave_pos',
+	variables, err := queryMap[string, string](ctx, q, `SHOW GLOBAL VARIABLES WHERE Variable_name IN ('hostname', 'port', 'server_id', 'server_uuid', 'gtid_executed', 'gtid_slave_pos',
   'wsrep_on', 'wsrep_cluster_name', 'group_replication_group_name')`)
 	p.Lineage = cmp.Or(variables["server_uuid"], variables["server_id"])
 	p.Server = variables["hostname"] + ":" + variables["port"] + "/" + p.Lineage

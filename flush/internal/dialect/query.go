@@ -64,6 +64,18 @@ func queryColumn[T any](ctx context.Context, q Queryer, text string, args ...any
 	return values, err
 }
 
+// queryMap returns the values of a query that has two columns, by those of the first.
+func queryMap[K comparable, V any](ctx context.Context, q Queryer, text string, args ...any) (map[K]V, error) {
+	values := make(map[K]V)
+	return values, query(ctx, q, func(rows *sql.Rows) error {
+		var k K
+		var v V
+		err := rows.Scan(&k, &v)
+		values[k] = v
+		return err
+	}, text, args...)
+}
+
 func tryPrepare(ctx context.Context, q preparer, text string) error {
 	prepared, err := q.PrepareContext(ctx, text)
 	if err != nil {
@@ -129,8 +141,8 @@ func sumGroups(items [][]any, maxItems, maxBytes int, exec func(group [][]any) (
 	return count, err
 }
 
-// readHalves reads the two halves of items separately, and joins the results.
-func readHalves(items [][]any, read func(half [][]any) ([][]any, error)) ([][]any, error) {
+// ReadHalves reads the two halves of items separately, and joins the results.
+func ReadHalves(items [][]any, read func(half [][]any) ([][]any, error)) ([][]any, error) {
 	first, err := read(items[:len(items)/2])
 	if err != nil {
 		return nil, err

@@ -39,7 +39,7 @@ func (db *DB) Read(ctx context.Context, q Queryer, t *Table, parents [][]any, mo
 // readAround reads around the parents with a character that the database lacks. They have no rows.
 func (db *DB) readAround(ctx context.Context, q Queryer, t *Table, parents [][]any, maxBytes int, refusal error) ([][]any, error) {
 	if len(parents) > 1 {
-		return readHalves(parents, func(half [][]any) ([][]any, error) { return db.Read(ctx, q, t, half, maxBytes) })
+		return ReadHalves(parents, func(half [][]any) ([][]any, error) { return db.Read(ctx, q, t, half, maxBytes) })
 	}
 	err := db.withPlan(ctx, q, t, "read", func(q Queryer, p *plan) error {
 		_, err := readRows(ctx, q, p.onlyKeys, parents, 0, maxBytes)
@@ -86,7 +86,7 @@ func (db *DB) LookUp(ctx context.Context, q Queryer, t *Table, rows [][]any, max
 	if len(rows) == 1 { // no row has a key that its column refuses
 		return [][]any{nil}, nil
 	}
-	return readHalves(rows, func(half [][]any) ([][]any, error) { return db.LookUp(ctx, q, t, half, maxBytes) })
+	return ReadHalves(rows, func(half [][]any) ([][]any, error) { return db.LookUp(ctx, q, t, half, maxBytes) })
 }
 
 // readRows is Read for the columns of a plan, in any order, and without the rows of the version except.

@@ -68,14 +68,7 @@ func (db *DB) ProbeTaken(ctx context.Context, q Queryer, code func(error) string
 
 // ReadPositions returns the position of each slot of a job that has one.
 func (db *DB) ReadPositions(ctx context.Context, q Queryer, job string) (map[int]string, error) {
-	positions := make(map[int]string)
-	err := query(ctx, q, func(rows *sql.Rows) error {
-		var slot int
-		var position string
-		err := rows.Scan(&slot, &position)
-		positions[slot] = position
-		return err
-	}, db.server.rewritePlaceholders("SELECT slot, position FROM lockkeeper_taken WHERE job = ?"+unlimited), db.server.encodeBytes(job))
+	positions, err := queryMap[int, string](ctx, q, db.server.rewritePlaceholders("SELECT slot, position FROM lockkeeper_taken WHERE job = ?"+unlimited), db.server.encodeBytes(job))
 	if err != nil {
 		return nil, fmt.Errorf("read lockkeeper_taken: %w", err)
 	}
@@ -266,7 +259,8 @@ func (db *DB) ListParked(ctx context.Context, q Queryer, job string, afterID int
 // maxBytes, and at least one. It leaves out entries that do not exist.
 func (db *DB) ReadParked(ctx context.Context, q Queryer, job string, ids []int64, maxBytes int) (entries []ParkedEntry, done int, err error) {
 	for group := range slices.Chunk(ids, maxListed) {
-		sizes, err := readParkedSizes(ctx, db.server, q, job, group)
+		from, args := fromParked(db.server, job, group)
+		sizes, err := queryMap[int64, int](ctx, q, db.server.rewritePlaceholders("SELECT id, size"+from+" AND part = 0"+unlimited), args...)
 		if err != nil {
 			return nil, 0, fmt.Errorf("read lockkeeper_parked: %w", err)
 		}
@@ -287,18 +281,6 @@ func (db *DB) ReadParked(ctx context.Context, q Queryer, job string, ids []int64
 		}
 	}
 	return entries, done, nil
-}
-
-func readParkedSizes(ctx context.Context, s server, q Queryer, job string, ids []int64) (map[int64]int, error) {
-	sizes := make(map[int64]int, len(ids))
-	from, args := fromParked(s, job, ids)
-	return sizes, query(ctx, q, func(rows *sql.Rows) error {
-		var id int64
-		var bytes int
-		err := rows.Scan(&id, &bytes)
-		sizes[id] = bytes
-		return err
-	}, s.rewritePlaceholders("SELECT id, size"+from+" AND part = 0"+unlimited), args...)
 }
 
 // joinParts reads entries. selection has expressions for parkedTexts, and the clauses FROM and WHERE.

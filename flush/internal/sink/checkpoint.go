@@ -24,7 +24,12 @@ func (s *SQL) AdvanceCheckpoint(ctx context.Context, job string, known int64, ne
 }
 
 // CheckConnections runs the user's guard, which notices for example that the file of the database was replaced.
-func (s *SQL) CheckConnections() error { return s.guarded() }
+func (s *SQL) CheckConnections() error {
+	if s.Guard == nil {
+		return nil
+	}
+	return s.Guard()
+}
 
 // ReadLocation asks the database where it is. former is the job's last location.
 func (s *SQL) ReadLocation(ctx context.Context, former core.Location) (core.Location, error) {

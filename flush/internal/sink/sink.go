@@ -51,18 +51,11 @@ func (s *SQL) Current(ctx context.Context, job string) (sqlfence.Row, error) {
 
 // Claim gives the job to the holder.
 func (s *SQL) Claim(ctx context.Context, job string, holder sqlfence.Holder) (*sqlfence.Claim, error) {
-	if err := s.guarded(); err != nil {
+	if err := s.CheckConnections(); err != nil {
 		return nil, err
 	}
 	claim, err := s.Fence.Claim(ctx, resource(job), holder)
 	return claim, s.explain(ctx, err)
-}
-
-func (s *SQL) guarded() error {
-	if s.Guard == nil {
-		return nil
-	}
-	return s.Guard()
 }
 
 // explain puts the cause before an error that does not name it.

@@ -97,12 +97,7 @@ func (s *SQL) readKeys(ctx context.Context, r *route.Route, parents [][]any) ([]
 			return nil, nil
 		}
 	}
-	first, err := s.readKeys(ctx, r, parents[:len(parents)/2])
-	if err != nil {
-		return nil, err
-	}
-	second, err := s.readKeys(ctx, r, parents[len(parents)/2:])
-	return append(first, second...), err
+	return dialect.ReadHalves(parents, func(half [][]any) ([][]any, error) { return s.readKeys(ctx, r, half) })
 }
 
 // CountRows implements batch.RowFinder.
