@@ -7,10 +7,7 @@
 -- Returns: how many were marked
 -- Keeps:   an existing mark keeps its version, so a recorded delete does not become a new value. It is in dirty afterwards,
 --          wherever it was put aside. A new version begins with 0, see remark.lua.
-local t = redis.call('TIME')
-local us = tonumber(t[1]) * 1000000 + tonumber(t[2])
-local last = tonumber(redis.call('GET', KEYS[3]) or 0) or 0
-local marked = 0
+-- include: remark.lua
 local function touch(key, there, op)
   local fits = op == 'u' or op == 'd' or there == (op == 'U')
   if op == 'd' and there then
@@ -20,11 +17,7 @@ local function touch(key, there, op)
   if mark then
     redis.call('ZADD', KEYS[1], 'NX', string.match(mark, '^%d+') or 0, key)
   elseif fits and not redis.call('ZSCORE', KEYS[1], key) then
-    last = math.max(us, last + 1)
-    local version = string.format('%.0f', last)
-    redis.call('HSET', KEYS[2], key, '0' .. version .. string.upper(op))
-    redis.call('ZADD', KEYS[1], 'NX', version, key)
-    marked = marked + 1
+    remark(key, '0' .. string.upper(op))
   end
   if op == 'D' and fits then
     redis.call('HDEL', KEYS[4], key)
@@ -36,7 +29,4 @@ end
 for i = 1, #KEYS == 4 and #ARGV or 0, 3 do
   touch(ARGV[i], ARGV[i + 1] == '1', ARGV[i + 2])
 end
-if marked > 0 then
-  redis.call('SET', KEYS[3], string.format('%.0f', last))
-end
-return marked
+return finish()
