@@ -141,25 +141,26 @@ func sampleSlots(ctx context.Context, j *job.Job, after uint16) ([]int, error) {
 	return slots, nil
 }
 
-// parcelSlots returns all slots that can have parcels. Those with a position count even if no mapping has keys there now.
-func parcelSlots(ctx context.Context, j *job.Job, positions map[int]batch.Position) ([]int, error) {
+// readAllChains returns all slots that can have parcels, and their chains. Those with a position count even if no mapping
+// has keys there now.
+func readAllChains(ctx context.Context, j *job.Job, positions map[int]batch.Position) (slots []int, found []ledger.Chain, err error) {
 	isRemote, err := j.Redis.HasRemoteKeys(ctx)
-	slots := []int{source.OwnSlot}
+	if err != nil {
+		return nil, nil, err
+	}
+	slots = []int{source.OwnSlot}
 	for slot := range core.Slots {
 		if _, wasUsed := positions[slot]; isRemote || wasUsed {
 			slots = append(slots, slot)
 		}
 	}
-	return slots, err
+	found, err = j.Ledger.ReadChains(ctx, slots)
+	return slots, found, err
 }
 
 // HasParcels reports whether Redis has items that are taken, and may not be written yet.
 func HasParcels(ctx context.Context, j *job.Job) (bool, error) {
-	slots, err := parcelSlots(ctx, j, nil)
-	if err != nil {
-		return false, err
-	}
-	chains, err := j.Ledger.ReadChains(ctx, slots)
+	_, chains, err := readAllChains(ctx, j, nil)
 	return slices.ContainsFunc(chains, func(c ledger.Chain) bool { return len(c) > 1 }), err
 }
 

@@ -462,27 +462,24 @@ func (c *Consumer) probeChains(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, job.ControlInterval)
 	defer cancel()
 	slots, _ := sampleSlots(ctx, c.job, c.probedSlot)
-	_ = c.compareChains(ctx, slots)
+	found, _ := c.job.Ledger.ReadChains(ctx, slots)
+	c.compareChains(slots, found)
 	c.probedAt, c.probedSlot = time.Now(), uint16(max(0, slots[len(slots)-1]))
 }
 
 func (c *Consumer) compareAllChains(ctx context.Context) error {
-	slots, err := parcelSlots(ctx, c.job, c.positions)
-	if err != nil {
-		return err
-	}
-	return c.compareChains(ctx, slots)
+	slots, found, err := readAllChains(ctx, c.job, c.positions)
+	c.compareChains(slots, found)
+	return err
 }
 
 // compareChains opens the slots whose newest parcel is not the expected one.
-func (c *Consumer) compareChains(ctx context.Context, slots []int) error {
-	found, err := c.job.Ledger.ReadChains(ctx, slots)
+func (c *Consumer) compareChains(slots []int, found []ledger.Chain) {
 	for i, chain := range found {
 		if slot := slots[i]; chain.Newest() != c.newestOf(slot) || (len(chain) > 1 && !c.open[slot]) {
 			c.open[slot], c.isInSync = true, false
 		}
 	}
-	return err
 }
 
 // synchronize learns from the database and Redis what is left to do, and adds the parcels that are not written to a

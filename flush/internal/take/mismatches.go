@@ -69,11 +69,7 @@ func (c *Consumer) handleMismatches(ctx context.Context, control ledger.Control)
 		c.haltedAt = time.Now()
 		return nil
 	}
-	slots, err := parcelSlots(ctx, c.job, c.positions)
-	if err != nil {
-		return err
-	}
-	found, err := c.job.Ledger.ReadChains(ctx, slots)
+	slots, found, err := readAllChains(ctx, c.job, c.positions)
 	if err != nil {
 		return err
 	}
