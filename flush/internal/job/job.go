@@ -1,6 +1,7 @@
 package job
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -75,7 +76,8 @@ func (j *Job) WalkKeys(ctx context.Context, wanted route.Routes, visit Visit) er
 func (j *Job) WalkKeysWith(ctx context.Context, wanted route.Routes, o WalkOptions, visit Visit) error {
 	walked := wanted.Filter(func(r *route.Route) bool { return !r.Mapper.Keys.IsFixed() })
 	patterns := lists.Map(walked, func(r *route.Route) *rows.Pattern { return r.Mapper.Keys })
-	patterns = append(patterns, o.Unmatched.Patterns()...)
+	unmatched := cmp.Or(o.Unmatched, &route.UnmatchedKeys{})
+	patterns = append(patterns, unmatched.Patterns()...)
 	if err := j.visitFixedKeys(ctx, wanted, visit); err != nil || len(patterns) == 0 {
 		return err
 	}
@@ -87,7 +89,7 @@ func (j *Job) WalkKeysWith(ctx context.Context, wanted route.Routes, o WalkOptio
 		return slices.Index(walked, r)
 	}
 	restart := func() error {
-		o.Unmatched.Reset()
+		unmatched.Reset()
 		if o.Restart == nil {
 			return nil
 		}

@@ -17,7 +17,7 @@ type Unmatched struct {
 	Example string
 }
 
-// UnmatchedKeys counts for some mappings during a walk. A nil one counts nothing.
+// UnmatchedKeys counts for some mappings during a walk. The zero value counts nothing.
 type UnmatchedKeys struct {
 	candidates Routes // the longest beginning first
 	counted    Routes
@@ -57,9 +57,6 @@ func (r *Route) beginning() string { return r.Mapper.Keys.Literals[0] }
 
 // Patterns returns patterns for all keys that may count.
 func (u *UnmatchedKeys) Patterns() (patterns []*rows.Pattern) {
-	if u == nil {
-		return nil
-	}
 	for _, r := range u.counted {
 		patterns = append(patterns, &rows.Pattern{Literals: []string{r.beginning(), ""}})
 	}
@@ -71,9 +68,6 @@ func (u *UnmatchedKeys) Patterns() (patterns []*rows.Pattern) {
 
 // Add notes a key that fits no mapping.
 func (u *UnmatchedKeys) Add(key string) {
-	if u == nil {
-		return
-	}
 	u.noteSimilar(key)
 	i := slices.IndexFunc(u.candidates, func(r *Route) bool { return strings.HasPrefix(key, r.beginning()) })
 	if i < 0 || isOwnKey(key, u.candidates[i].OwnPrefix) {
@@ -94,11 +88,7 @@ func isOwnKey(key, prefix string) bool {
 }
 
 // Reset forgets all keys.
-func (u *UnmatchedKeys) Reset() {
-	if u != nil {
-		clear(u.found)
-	}
-}
+func (u *UnmatchedKeys) Reset() { clear(u.found) }
 
 // Of returns the count of a mapping.
 func (u *UnmatchedKeys) Of(r *Route) Unmatched { return u.found[r] }
