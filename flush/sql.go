@@ -3,8 +3,6 @@ package flush
 import (
 	"context"
 	"database/sql"
-	"errors"
-	"strconv"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
@@ -70,17 +68,7 @@ func (s *SQL) Codes(code func(error) string) { s.db.Code = code }
 
 // ErrorCode reads the code from errors with a method SQLState, as PostgreSQL's drivers have,
 // or Code, as modernc.org/sqlite has.
-func ErrorCode(err error) string {
-	var state interface{ SQLState() string }
-	if errors.As(err, &state) {
-		return state.SQLState()
-	}
-	var code interface{ Code() int }
-	if errors.As(err, &code) {
-		return strconv.Itoa(code.Code() & 0xff)
-	}
-	return ""
-}
+func ErrorCode(err error) string { return dialect.ReadCode(err) }
 
 // Migration returns the SQL that Migrate runs.
 func (s *SQL) Migration() string { return s.db.Migration() }

@@ -1,6 +1,8 @@
 package dialect
 
 import (
+	"cmp"
+
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
 
@@ -14,3 +16,6 @@ var servers = []struct {
 	{sqlfence.MariaDB, mysql{isMariaDB: true}},
 	{sqlfence.SQLite, sqlite{}},
 }
+
+// ReadCode is flush.ErrorCode. The drivers of MySQL have no method for the code, so guessCode only parses their texts.
+func ReadCode(err error) string { return cmp.Or(postgres{}.guessCode(err), sqlite{}.guessCode(err)) }
