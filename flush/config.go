@@ -105,7 +105,7 @@ func (c *Config) check() error {
 	if len(c.Mappings) == 0 {
 		errs = append(errs, errors.New("flush: no mappings"))
 	}
-	return errors.Join(append(errs, checkEach(c.Mappings), CheckMappings(c.Mappings))...)
+	return errors.Join(append(errs, errors.Join(checkEach(c.Mappings)...), CheckMappings(c.Mappings))...)
 }
 
 // A Trace is called at steps of an engine. Each function may be nil. The engine waits

@@ -24,10 +24,8 @@ type Description struct {
 
 // Describe returns a description of each mapping of a job, or what is wrong with them.
 func Describe(mappings []Mapping) ([]Description, error) {
-	for i := range mappings {
-		if err := mappings[i].Check(); err != nil {
-			return nil, err
-		}
+	if err := cmp.Or(checkEach(mappings)...); err != nil {
+		return nil, err
 	}
 	all := compileMappings(mappings)
 	descriptions := make([]Description, len(all))

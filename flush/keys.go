@@ -108,7 +108,7 @@ func checkJob(job string) error {
 // FurtherCommands returns the Redis commands that a worker needs for valid mappings, beyond those that
 // docs/operations/redis.md#rights lists for every worker. The names are in lower case.
 func FurtherCommands(mappings []Mapping) (commands []string) {
-	if slices.ContainsFunc(mappings, func(m Mapping) bool { return m.Check() != nil }) {
+	if cmp.Or(checkEach(mappings)...) != nil {
 		return nil
 	}
 	for _, r := range compileMappings(mappings) {

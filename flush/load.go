@@ -1,6 +1,7 @@
 package flush
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -95,10 +96,8 @@ func (o *LoadOptions) Check(mappings []Mapping) error {
 	if o.Expire != 0 && o.Expire < time.Millisecond {
 		return fmt.Errorf("flush: loaded keys can't expire after %s: the shortest TTL is 1ms", o.Expire)
 	}
-	for i := range mappings {
-		if err := mappings[i].Check(); err != nil {
-			return err
-		}
+	if err := cmp.Or(checkEach(mappings)...); err != nil {
+		return err
 	}
 	chosen, _ := compileMappings(mappings).Named(o.Table) // Load reports an unknown table
 	loaded := chosen.Filter((*route.Route).NeedsLoad)

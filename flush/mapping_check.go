@@ -18,10 +18,9 @@ import (
 // Check returns everything that is wrong with the mapping, joined, or nil.
 func (m *Mapping) Check() error {
 	errs := slices.Concat(m.checkTarget(), m.checkColumns(), m.checkOptions(), m.checkSourceOptions(), m.checkOwner(), m.checkNumbers())
-	switch shape, known := rows.ShapeOf(string(m.source())); {
-	case !known:
+	if shape, known := rows.ShapeOf(string(m.source())); !known {
 		errs = append(errs, setting.Named("source").Errorf("unknown source %q: hash, string, json, set, list, zset or stream", m.Source))
-	default:
+	} else {
 		mapper, err := m.newMapper(m.hasExactKey())
 		errs = append(append(errs, m.checkExactKey(shape)...), err)
 		if err == nil && m.KeepKeys && m.Take {
@@ -36,9 +35,9 @@ func (m *Mapping) Check() error {
 	return nil
 }
 
-// checkEach returns what Check finds in each mapping, joined, or nil.
-func checkEach(mappings []Mapping) error {
-	return errors.Join(lists.Map(mappings, func(m Mapping) error { return m.Check() })...)
+// checkEach returns the result of Check for each mapping.
+func checkEach(mappings []Mapping) []error {
+	return lists.Map(mappings, func(m Mapping) error { return m.Check() })
 }
 
 // checkTarget checks the settings that say where the values go.

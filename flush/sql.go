@@ -3,6 +3,7 @@ package flush
 import (
 	"context"
 	"database/sql"
+	"errors"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
@@ -29,7 +30,7 @@ func NewSQL(db *sql.DB, d sqlfence.Dialect, mappings []Mapping) (*SQL, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := checkEach(mappings); err != nil {
+	if err := errors.Join(checkEach(mappings)...); err != nil {
 		return nil, err
 	}
 	s := &SQL{&sink.SQL{
