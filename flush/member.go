@@ -241,11 +241,6 @@ func (r *reporter) RecordScanRequest(answered int64) {
 	r.update(func(me *Member) { me.ScanRequest = answered })
 }
 
-// recordCheckRequest notes the last request after which Redis and the database were compared.
-func (r *reporter) recordCheckRequest(answered int64) {
-	r.update(func(me *Member) { me.CheckRequest = max(1, answered) })
-}
-
 // RecordFollow notes how the process learns of changes.
 func (r *reporter) RecordFollow(state scan.FollowState) {
 	r.update(func(me *Member) { me.Follow = (*FollowState)(&state) })

@@ -197,7 +197,7 @@ func (s *Session) noteChecked(b *pendingBatch) {
 	}
 	if answered > s.reportedCheck && (b.stop != nil || !b.Control.IsRewriteDue()) {
 		s.reportedCheck = answered
-		s.engine.self.recordCheckRequest(answered)
+		s.engine.self.update(func(me *Member) { me.CheckRequest = answered })
 	}
 }
 

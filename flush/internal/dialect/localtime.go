@@ -29,11 +29,6 @@ func isSkipped(wall time.Time, zone *time.Location) bool {
 	return zone != nil && !value.Equal(value.ToWallClock(value.FromWallClock(wall, zone), zone), wall)
 }
 
-// withLocalTimes returns the rows of statements with a localTime for each parameter that has StoredIn.
-func withLocalTimes(params []Column, rows [][]any) [][]any {
-	return replaceTimes(params, rows, toLocal)
-}
-
 // withStorableTimes returns rows with the moments that they have after they were read back. When the clocks go back, two
 // moments have the same digits, and so the same row.
 func (p *plan) withStorableTimes(rows [][]any) [][]any {

@@ -228,18 +228,9 @@ func (s mysql) selectedColumns(p *plan) []string {
 	return names
 }
 
-func (s mysql) listParents(ctx context.Context, q Queryer, p *plan, after []any, limit int, take func(*sql.Rows) error) error {
-	text := s.parentsText(p, len(after))
-	var args []any
-	for i := range after {
-		args = p.appendArguments(args, after[:i+1])
-	}
-	return query(ctx, q, take, text, append(args, limit)...)
-}
-
-// parentsText compares column by column, because rows in parentheses do not use the index. The server
+// listParents compares column by column, because rows in parentheses do not use the index. The server
 // sorts an ENUM by the places in its list but compares it as a text, so CONCAT makes it a text.
-func (s mysql) parentsText(p *plan, after int) string {
+func (s mysql) listParents(ctx context.Context, q Queryer, p *plan, after []any, limit int, take func(*sql.Rows) error) error {
 	key := slices.Clone(p.keyColumns(p.table.Parent))
 	for i := range key {
 		if s.fitOf(p, i).byPlace {
@@ -250,13 +241,15 @@ func (s mysql) parentsText(p *plan, after int) string {
 	}
 	text := s.beginStatement(p, "SELECT") + "DISTINCT " + list(key) + " FROM " + p.name + p.whereKeyed()
 	var alternatives []string
+	var args []any
 	for i := range after {
+		args = p.appendArguments(args, after[:i+1])
 		alternatives = append(alternatives, "("+strings.Join(key[:i+1], " = ? AND ")+" > ?)")
 	}
-	if after > 0 {
+	if len(after) > 0 {
 		text += " AND (" + strings.Join(alternatives, " OR ") + ")"
 	}
-	return text + " ORDER BY " + list(key) + " LIMIT ?"
+	return query(ctx, q, take, text+" ORDER BY "+list(key)+" LIMIT ?", append(args, limit)...)
 }
 
 func (s mysql) lookUpText(p *plan, keys int, lock rowLock) string {

@@ -124,31 +124,24 @@ func (s postgres) readRows(ctx context.Context, q Queryer, p *plan, parents [][]
 	})
 }
 
-// parentsText uses GROUP BY: with DISTINCT, a key that is read as a text could only be sorted as a text.
-func (s postgres) parentsText(p *plan, after int) string {
-	parent := p.table.Parent
-	key := p.name + "." + strings.Join(p.keyColumns(parent), ", "+p.name+".")
-	text := "SELECT " + list(s.selectedColumns(p, parent)) + " FROM " + p.name + p.whereKeyed()
-	if after > 0 {
-		values := make([]string, after)
-		for i := range values {
-			values[i] = s.fitOf(p, i).convert(s.parameter(p, i))
-		}
-		text += " AND (" + key + ") > (" + list(values) + ")"
-	}
-	return text + " GROUP BY " + key + " ORDER BY " + key + " LIMIT $" + strconv.Itoa(after+1) + "::bigint"
-}
-
+// listParents uses GROUP BY: with DISTINCT, a key that is read as a text could only be sorted as a text.
 func (s postgres) listParents(ctx context.Context, q Queryer, p *plan, after []any, limit int, take func(*sql.Rows) error) error {
-	text := s.parentsText(p, len(after))
-	args := make([]any, 0, len(after)+1)
+	var values []string
+	var args []any
 	for i, v := range after {
 		b, err := appendBare(nil, p.columns[i].Type.Kind, value.ToWallClock(v, p.columns[i].StoredIn))
 		if err != nil {
 			return err
 		}
+		values = append(values, s.fitOf(p, i).convert(s.parameter(p, i)))
 		args = append(args, string(b))
 	}
+	key := p.name + "." + strings.Join(p.keyColumns(p.table.Parent), ", "+p.name+".")
+	text := "SELECT " + list(s.selectedColumns(p, p.table.Parent)) + " FROM " + p.name + p.whereKeyed()
+	if len(after) > 0 {
+		text += " AND (" + key + ") > (" + list(values) + ")"
+	}
+	text += " GROUP BY " + key + " ORDER BY " + key + " LIMIT $" + strconv.Itoa(len(after)+1) + "::bigint"
 	return query(ctx, q, take, text, append(args, limit)...)
 }
 

@@ -105,17 +105,12 @@ func (sqlite) readText(p *plan, width, parents int, except bool) string {
 	return "SELECT " + p.name + "." + strings.Join(p.names, ", "+p.name+".") + " " + p.fromParents(width, parents, except)
 }
 
+// listParents goes on after a time in the table's format. After another one, rows would be skipped or come again.
 func (s sqlite) listParents(ctx context.Context, q Queryer, p *plan, after []any, limit int, take func(*sql.Rows) error) error {
-	text := s.parentsText(p, len(after))
-	return query(ctx, q, take, text, append(p.appendArguments(nil, after), limit)...)
-}
-
-// parentsText goes on after a time in the table's format. After another one, rows would be skipped or come again.
-func (s sqlite) parentsText(p *plan, after int) string {
 	key := list(p.keyColumns(p.table.Parent))
 	text := "SELECT DISTINCT " + key + " FROM " + p.name + p.whereKeyed()
-	if after > 0 {
-		last := make([]string, after)
+	if len(after) > 0 {
+		last := make([]string, len(after))
 		for i := range last {
 			last[i] = "?" + strconv.Itoa(i+1)
 			if p.columns[i].Type.Kind == value.Timestamp {
@@ -125,7 +120,7 @@ func (s sqlite) parentsText(p *plan, after int) string {
 		}
 		text += " AND (" + key + ") > (" + list(last) + ")"
 	}
-	return text + " ORDER BY " + key + " LIMIT ?"
+	return query(ctx, q, take, text+" ORDER BY "+key+" LIMIT ?", append(p.appendArguments(nil, after), limit)...)
 }
 
 // lookUpText needs no lock, because the writers of SQLite do not overlap.

@@ -121,7 +121,7 @@ func (s *Statements) Run(ctx context.Context, tx *sql.Tx, rows [][]any, locking 
 			return fmt.Errorf("flush: sql: a row of %d values, not %d", len(row), len(s.params))
 		}
 	}
-	rows = withLocalTimes(s.params, rows)
+	rows = replaceTimes(s.params, rows, toLocal)
 	if b := s.bound.Load(); b != nil && time.Since(b.boundAt) <= maxPlanAge {
 		return b.run(ctx, tx, rows, locking)
 	}

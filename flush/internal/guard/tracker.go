@@ -160,7 +160,9 @@ func (t *Tracker) Compare(ctx context.Context, c ledger.Control, isFirst bool) e
 	t.epoch = max(t.epoch, t.position.Epoch)
 	if isFirst {
 		t.epoch = max(t.epoch, c.Position().Epoch)
-		err = t.readStream(ctx, c)
+		var server core.Server
+		server, err = t.guard.Job.Ledger.ReadServer(ctx, c, source.OwnSlot)
+		t.stream = server.Stream
 	} else {
 		_, err = t.guard.recordCurrentLocation(ctx, c)
 	}
@@ -172,12 +174,6 @@ func (t *Tracker) Compare(ctx context.Context, c ledger.Control, isFirst bool) e
 	}
 	err = t.compareServers(ctx, c)
 	t.isBehind = t.isBehind && err != nil
-	return err
-}
-
-func (t *Tracker) readStream(ctx context.Context, c ledger.Control) error {
-	server, err := t.guard.Job.Ledger.ReadServer(ctx, c, source.OwnSlot)
-	t.stream = server.Stream
 	return err
 }
 

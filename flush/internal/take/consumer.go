@@ -84,7 +84,8 @@ const SyncInterval = 30 * time.Second
 func NewConsumer(j *job.Job, db Database, epoch int64, handle MismatchHandler) *Consumer {
 	return &Consumer{
 		job: j, db: db, epoch: epoch, handle: handle, chains: chains{open: make(map[int]bool)},
-		paused: make(map[string]bool), checked: make(map[string]bool), reported: make(map[string]bool), retries: newRetryList(),
+		paused: make(map[string]bool), checked: make(map[string]bool), reported: make(map[string]bool),
+		retries:    retryList{byID: make(map[int64]*batch.Retry), inBatch: make(map[int64]bool), heldUp: make(map[string]bool)},
 		slowChecks: make(map[string]slowCheck), budgets: make(map[*route.Route]*source.Budget),
 	}
 }

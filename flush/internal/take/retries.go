@@ -32,10 +32,6 @@ type sweep struct {
 // maxBusyEntries is how many entries of a mapping may wait for their rows before the others stay in Redis.
 const maxBusyEntries = 50_000
 
-func newRetryList() retryList {
-	return retryList{byID: make(map[int64]*batch.Retry), inBatch: make(map[int64]bool), heldUp: make(map[string]bool)}
-}
-
 // addRequest notes what an operator has asked for. lastID is that of the newest entry.
 func (l *retryList) addRequest(request ledger.Request, lastID int64) {
 	if request.ID != summaryID {
