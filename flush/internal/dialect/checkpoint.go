@@ -36,18 +36,12 @@ func checkpointResource(job string) string { return "flush-checkpoint:" + job }
 func (db *DB) ReadCheckpoint(ctx context.Context, q Queryer, job string) (c Checkpoint, err error) {
 	text := db.server.rewritePlaceholders("SELECT fence, owner, epoch, claimed_at FROM lockkeeper_fence WHERE resource = ?")
 	err = query(ctx, q, scanInto(&c.Commit, &c.Position, &c.Proof, &c.Server), text, checkpointResource(job))
-	if err != nil {
-		return c, fmt.Errorf("read the job's checkpoint in lockkeeper_fence: %w", err)
-	}
-	return c, nil
+	return c, describeFailure("read the job's checkpoint in lockkeeper_fence", err)
 }
 
 // CreateCheckpoint gives a job the zero checkpoint, unless it has one.
 func (db *DB) CreateCheckpoint(ctx context.Context, q Queryer, job string) error {
-	if err := db.createResource(ctx, q, checkpointResource(job)); err != nil {
-		return fmt.Errorf("insert the job's checkpoint into lockkeeper_fence: %w", err)
-	}
-	return nil
+	return describeFailure("insert the job's checkpoint into lockkeeper_fence", db.createResource(ctx, q, checkpointResource(job)))
 }
 
 func (db *DB) createResource(ctx context.Context, q Queryer, resource string) error {
@@ -87,13 +81,10 @@ func (db *DB) AdvanceCheckpoint(ctx context.Context, q Queryer, job string, know
 	}
 	text := "UPDATE lockkeeper_fence SET " + strings.Join(columns, ", ") + " WHERE resource = ? AND fence >= ? AND fence < ?"
 	err := changeExactly(ctx, db.server, q, 1, text, append(args, checkpointResource(job), known, next.Commit))
-	switch {
-	case errors.Is(err, ErrMoved):
+	if errors.Is(err, ErrMoved) {
 		return ErrCheckpointMoved
-	case err != nil:
-		return fmt.Errorf("update the job's checkpoint in lockkeeper_fence: %w", err)
 	}
-	return nil
+	return describeFailure("update the job's checkpoint in lockkeeper_fence", err)
 }
 
 // FindMissingTables returns those of Lockkeeper's own tables that the database does not have.
@@ -116,8 +107,5 @@ func (db *DB) FindMissingTables(ctx context.Context, q Queryer, tables []string)
 // ReadLocation asks the database where it is. former is the lineage of the job's last location.
 func (db *DB) ReadLocation(ctx context.Context, q Queryer, former string) (Location, error) {
 	p, err := db.server.readLocation(ctx, q, former)
-	if err != nil {
-		return p, fmt.Errorf("ask the database for its server: %w", err)
-	}
-	return p, nil
+	return p, describeFailure("ask the database for its server", err)
 }

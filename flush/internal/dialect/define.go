@@ -72,10 +72,7 @@ func (db *DB) Check(t *Table) error {
 		}
 		seen[lower] = true
 	}
-	if err := errors.Join(errs...); err != nil {
-		return fmt.Errorf("flush: table %q: %w", t.Name, err)
-	}
-	return nil
+	return describeFailure(fmt.Sprintf("flush: table %q", t.Name), errors.Join(errs...))
 }
 
 // CreateTable returns the statement that creates the table if it does not exist, with a

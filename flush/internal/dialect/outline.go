@@ -28,10 +28,7 @@ type OutlineColumn struct {
 // ListTables returns the names of the tables, without views.
 func (db *DB) ListTables(ctx context.Context, q Queryer) ([]string, error) {
 	names, err := queryColumn[string](ctx, q, db.server.facts().tablesQuery)
-	if err != nil {
-		return nil, fmt.Errorf("list the tables: %w", err)
-	}
-	return names, nil
+	return names, describeFailure("list the tables", err)
 }
 
 // ReadOutline reads the catalog. It returns nil if there is no such table.

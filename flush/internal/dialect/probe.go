@@ -107,10 +107,7 @@ func probeRead(ctx context.Context, q Queryer, p *plan) error {
 		return nil
 	}
 	err := query(ctx, q, ignoreRow, "SELECT count(*) FROM (SELECT "+list(names)+" FROM "+p.name+" LIMIT 0) AS probe")
-	if err != nil {
-		return fmt.Errorf("read the table %q: %w", p.table.Name, err)
-	}
-	return nil
+	return describeFailure(fmt.Sprintf("read the table %q", p.table.Name), err)
 }
 
 // checkMissing returns an error for each column that the table lacks.

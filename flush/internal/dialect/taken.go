@@ -69,10 +69,7 @@ func (db *DB) ProbeTaken(ctx context.Context, q Queryer, code func(error) string
 // ReadPositions returns the position of each slot of a job that has one.
 func (db *DB) ReadPositions(ctx context.Context, q Queryer, job string) (map[int]string, error) {
 	positions, err := queryMap[int, string](ctx, q, db.server.rewritePlaceholders("SELECT slot, position FROM lockkeeper_taken WHERE job = ?"+unlimited), db.server.encodeBytes(job))
-	if err != nil {
-		return nil, fmt.Errorf("read lockkeeper_taken: %w", err)
-	}
-	return positions, nil
+	return positions, describeFailure("read lockkeeper_taken", err)
 }
 
 // A Move changes the position of a slot to another one. A position is printable ASCII of at most 80 bytes.
@@ -111,10 +108,7 @@ func (db *DB) MovePositions(ctx context.Context, tx *sql.Tx, job string, moves [
 		into, args := s.insertPositions(group)
 		return changeExactly(ctx, s, tx, len(group), fmt.Sprintf(s.facts().insertNewRows, into), args)
 	})
-	if err != nil {
-		return fmt.Errorf("insert into lockkeeper_taken: %w", err)
-	}
-	return nil
+	return describeFailure("insert into lockkeeper_taken", err)
 }
 
 // capacityFor returns the limits of the statements for some moves. It asks the database only if they are many, as on a cluster.
@@ -161,10 +155,7 @@ func (db *DB) ParkEntries(ctx context.Context, tx *sql.Tx, job string, entries [
 	return forEachGroup(parts, 50, maxParkBytes, func(parts [][]any) error {
 		row := "(" + repeated("?", len(parts[0])) + ", " + db.server.facts().now + ")"
 		text := "INSERT INTO lockkeeper_parked (" + parkedColumns + ") VALUES " + repeated(row, len(parts))
-		if err := changeExactly(ctx, db.server, tx, len(parts), text, slices.Concat(parts...)); err != nil {
-			return fmt.Errorf("insert into lockkeeper_parked: %w", err)
-		}
-		return nil
+		return describeFailure("insert into lockkeeper_parked", changeExactly(ctx, db.server, tx, len(parts), text, slices.Concat(parts...)))
 	})
 }
 
@@ -306,8 +297,5 @@ func joinParts(ctx context.Context, s server, q Queryer, selection string, args 
 		}
 		return nil
 	}, s.rewritePlaceholders("SELECT id, waits, "+selection+" ORDER BY id, part"+unlimited), args...)
-	if err != nil {
-		return nil, fmt.Errorf("read lockkeeper_parked: %w", err)
-	}
-	return entries, nil
+	return entries, describeFailure("read lockkeeper_parked", err)
 }
