@@ -13,14 +13,103 @@ import (
 // A server has the differences between the kinds of databases. Each embeds defaults.
 type server interface {
 	facts() *facts
-	namer
-	catalogReader
-	typeMatcher
-	rowWriter
-	rowReader
-	positionWriter
-	waitLimiter
-	errorReader
+
+	// These write names and arguments as the database needs them.
+	quote(name string) string
+	isSameColumn(a, b string) bool
+	rewritePlaceholders(text string) string // from question marks
+	encodeArgument(v any) any
+	encodeBytes(s string) any // for a column of facts.bytesType
+
+	// These ask the database about a table. Those that return only an error fill in info.
+	readSession(ctx context.Context, q Queryer, info *tableInfo) error // it may replace info.server
+	readColumns(ctx context.Context, q Queryer, info *tableInfo) error
+	readIndexes(ctx context.Context, q Queryer, info *tableInfo) error // it also finds what else is wrong
+	readZone(ctx context.Context, q Queryer) (localZone, error)
+	readLocation(ctx context.Context, q Queryer, former string) (Location, error) // see DB.ReadLocation
+
+	traitsQuery(info *tableInfo) (text string, args []any) // for rows of a trait and its text
+	// warningQueries are for the tables that lose rows with this one, and for the first column of each index.
+	warningQueries(info *tableInfo) (cascades, indexed string, args []any)
+
+	// findSimilarTable returns the name of another table that differs in capital letters only, or "".
+	findSimilarTable(ctx context.Context, q Queryer, name string) string
+	// checkTransactional refuses a table that may keep a write after a rollback, or lose it after a commit.
+	checkTransactional(ctx context.Context, q Queryer, name usersql.TableName) error
+	// checkRights has the database plan a statement that writes or reads rows, without running it.
+	checkRights(ctx context.Context, q Queryer, text string) error
+
+	// These relate the types of a mapping to those of the database.
+	checkTable(t *Table) error // against the limits of the database
+	columnType(t value.Type, inKey bool) string
+	columnConstraint(c Column) string
+	fitColumn(info *tableInfo, c Column, has *columnInfo, inKey bool) fit
+	findAmbiguity(info *tableInfo, t value.Type, has *columnInfo) ambiguity
+
+	// These change rows, and return the database's count of them. An upsert may count an updated row twice. Rows
+	// with the version except are left out, unless it is 0.
+	insertRows(ctx context.Context, tx *sql.Tx, p *plan, rows [][]any, version int64, existing onConflict) (count int64, err error)
+	updateRows(ctx context.Context, tx *sql.Tx, p *plan, rows [][]any, version int64) (count int64, err error)
+	deleteRows(ctx context.Context, tx *sql.Tx, p *plan, parents [][]any, except int64) (count int64, err error)
+	// findUndeletable returns a row that deleteRows has left because of a row policy, or nil.
+	findUndeletable(ctx context.Context, q Queryer, p *plan, parents [][]any, except int64) ([]any, error)
+	// adjustStrategy corrects p.strategy where the database needs more care than others, or less.
+	adjustStrategy(p *plan)
+
+	insertText(p *plan, rows int, existing onConflict) string
+	updateText(p *plan, rows int) string
+	deleteText(p *plan, width, parents int, except bool) string
+	mergeText(p *plan, i int, sent string) string // the new value of the i-th column, for the expression of a sent one
+
+	// These read rows, and have the database compare values.
+	readRows(ctx context.Context, q Queryer, p *plan, parents [][]any, except int64, take func(*sql.Rows) error) error
+	listParents(ctx context.Context, q Queryer, p *plan, after []any, limit int, take func(*sql.Rows) error) error
+	// lookUpRows finds the rows of up to maxMatched keys. Each has the index of its key, and the columns after the key.
+	lookUpRows(ctx context.Context, q Queryer, p *plan, keys [][]any, lock rowLock, take func(*sql.Rows) error) error
+	maxMatched(p *plan, lock rowLock) (keys, bytes int)
+	// returnsKey reports whether lookUpRows returns the key itself, which is one integer, in the place of its index.
+	returnsKey(p *plan) bool
+	// listKeys returns a query for the i-th values k of rows and their indexes n, and the expressions that are
+	// equal if the column takes two values as equal.
+	listKeys(p *plan, i int, rows [][]any) (from, equal string, args []any, err error)
+	// compareValues reports for each of want whether the row with its key has its i-th value. It uses fit.same.
+	compareValues(ctx context.Context, q Queryer, p *plan, i int, want [][]any) ([]bool, error)
+
+	readText(p *plan, width, parents int, except bool) string
+	lookUpText(p *plan, keys int, lock rowLock) string
+
+	// These have the statements for lockkeeper_taken. A move is a row of job, slot, new position and old position.
+	// The moves of a statement have one job, and ascending slots.
+	readPositionCapacity(ctx context.Context, q Queryer) (capacity, error)
+	updatePositions(moves [][]any) (text string, args []any)
+	// insertPositions returns the part of an INSERT that facts.insertNewRows lacks.
+	insertPositions(moves [][]any) (text string, args []any)
+
+	// These keep the statements of a write from waiting for the locks of others.
+	// limitWaits does the work of ApplySettings, and lets later statements wait so long, or with 0 as briefly as possible.
+	// A database without settings for one transaction uses tableInfo.limits instead.
+	limitWaits(ctx context.Context, tx *sql.Tx, wait time.Duration) error
+	reserveTable(ctx context.Context, tx *sql.Tx, quotedName string) error
+	// writesWait reports whether only a lookup can refuse to wait, so that rows always have to be locked ahead.
+	writesWait() bool
+
+	// These are for a database whose writes wait.
+	writtenTables(s *usersql.Statement) []usersql.TableName
+	readReferences(ctx context.Context, q Queryer, info *tableInfo) ([]reference, error)
+	// lockParents takes the locks that the foreign keys of rows need.
+	lockParents(ctx context.Context, tx *sql.Tx, p *plan, rows [][]any) error
+
+	// These understand the errors of the database and of its drivers.
+	// guessCode returns the code of an error as the usual drivers report it, or "". It only saves a useless attempt.
+	guessCode(err error) string
+	classify(err error, code string) Class
+	// lacksCharacter reports whether the database has refused a text that its encoding can't hold.
+	lacksCharacter(err error) bool
+
+	// These do the database's part of Cause, Explain and Refused.
+	findCause(ctx context.Context, q Queryer, err error, code string) string
+	explainRefusal(ctx context.Context, q Queryer, p *plan, rows [][]any, refusal error, code string) (column, why string)
+	findRefused(ctx context.Context, db *DB, q Queryer, t *Table, rows [][]any, code func(error) string) (column, why string)
 
 	// bindStatements fits the user's statements to the tables and settings. last is the previous result, or nil.
 	bindStatements(ctx context.Context, q preparer, user *Statements, last binding) (binding, error)
@@ -68,93 +157,10 @@ type facts struct {
 	unsendableMark    string   // a part of the error that the usual driver returns if it can't send an argument
 }
 
-// A namer writes names and arguments as the database needs them.
-type namer interface {
-	quote(name string) string
-	isSameColumn(a, b string) bool
-	rewritePlaceholders(text string) string // from question marks
-	encodeArgument(v any) any
-	encodeBytes(s string) any // for a column of facts.bytesType
-}
-
-// A catalogReader asks the database about a table. The methods that return only an error fill in info.
-type catalogReader interface {
-	readSession(ctx context.Context, q Queryer, info *tableInfo) error // it may replace info.server
-	readColumns(ctx context.Context, q Queryer, info *tableInfo) error
-	readIndexes(ctx context.Context, q Queryer, info *tableInfo) error // it also finds what else is wrong
-	readZone(ctx context.Context, q Queryer) (localZone, error)
-	readLocation(ctx context.Context, q Queryer, former string) (Location, error) // see DB.ReadLocation
-
-	traitsQuery(info *tableInfo) (text string, args []any) // for rows of a trait and its text
-	// warningQueries are for the tables that lose rows with this one, and for the first column of each index.
-	warningQueries(info *tableInfo) (cascades, indexed string, args []any)
-
-	// findSimilarTable returns the name of another table that differs in capital letters only, or "".
-	findSimilarTable(ctx context.Context, q Queryer, name string) string
-	// checkTransactional refuses a table that may keep a write after a rollback, or lose it after a commit.
-	checkTransactional(ctx context.Context, q Queryer, name usersql.TableName) error
-	// checkRights has the database plan a statement of a rowWriter or rowReader, without running it.
-	checkRights(ctx context.Context, q Queryer, text string) error
-}
-
 // A Location is a core.Location.
 type Location struct {
 	Name, ID, Schema, Server, Instance, Address, Lineage string
 	Ancestors                                            []string
-}
-
-// A typeMatcher relates the types of a mapping to those of the database.
-type typeMatcher interface {
-	checkTable(t *Table) error // against the limits of the database
-	columnType(t value.Type, inKey bool) string
-	columnConstraint(c Column) string
-	fitColumn(info *tableInfo, c Column, has *columnInfo, inKey bool) fit
-	findAmbiguity(info *tableInfo, t value.Type, has *columnInfo) ambiguity
-}
-
-// A rowWriter changes rows, and returns the database's count of them. An upsert may count an updated row twice. Rows
-// with the version except are left out, unless it is 0.
-type rowWriter interface {
-	insertRows(ctx context.Context, tx *sql.Tx, p *plan, rows [][]any, version int64, existing onConflict) (count int64, err error)
-	updateRows(ctx context.Context, tx *sql.Tx, p *plan, rows [][]any, version int64) (count int64, err error)
-	deleteRows(ctx context.Context, tx *sql.Tx, p *plan, parents [][]any, except int64) (count int64, err error)
-	// findUndeletable returns a row that deleteRows has left because of a row policy, or nil.
-	findUndeletable(ctx context.Context, q Queryer, p *plan, parents [][]any, except int64) ([]any, error)
-	// adjustStrategy corrects p.strategy where the database needs more care than others, or less.
-	adjustStrategy(p *plan)
-
-	insertText(p *plan, rows int, existing onConflict) string
-	updateText(p *plan, rows int) string
-	deleteText(p *plan, width, parents int, except bool) string
-	mergeText(p *plan, i int, sent string) string // the new value of the i-th column, for the expression of a sent one
-}
-
-// A rowReader reads rows, and has the database compare values.
-type rowReader interface {
-	readRows(ctx context.Context, q Queryer, p *plan, parents [][]any, except int64, take func(*sql.Rows) error) error
-	listParents(ctx context.Context, q Queryer, p *plan, after []any, limit int, take func(*sql.Rows) error) error
-	// lookUpRows finds the rows of up to maxMatched keys. Each has the index of its key, and the columns after the key.
-	lookUpRows(ctx context.Context, q Queryer, p *plan, keys [][]any, lock rowLock, take func(*sql.Rows) error) error
-	maxMatched(p *plan, lock rowLock) (keys, bytes int)
-	// returnsKey reports whether lookUpRows returns the key itself, which is one integer, in the place of its index.
-	returnsKey(p *plan) bool
-	// listKeys returns a query for the i-th values k of rows and their indexes n, and the expressions that are
-	// equal if the column takes two values as equal.
-	listKeys(p *plan, i int, rows [][]any) (from, equal string, args []any, err error)
-	// compareValues reports for each of want whether the row with its key has its i-th value. It uses fit.same.
-	compareValues(ctx context.Context, q Queryer, p *plan, i int, want [][]any) ([]bool, error)
-
-	readText(p *plan, width, parents int, except bool) string
-	lookUpText(p *plan, keys int, lock rowLock) string
-}
-
-// A positionWriter has the statements for lockkeeper_taken. A move is a row of job, slot, new position and old position.
-// The moves of a statement have one job, and ascending slots.
-type positionWriter interface {
-	readPositionCapacity(ctx context.Context, q Queryer) (capacity, error)
-	updatePositions(moves [][]any) (text string, args []any)
-	// insertPositions returns the part of an INSERT that facts.insertNewRows lacks.
-	insertPositions(moves [][]any) (text string, args []any)
 }
 
 // The places of the values in a move, and their number.
@@ -165,36 +171,6 @@ const (
 	moveFrom
 	moveWidth
 )
-
-// A waitLimiter keeps the statements of a write from waiting for the locks of others.
-type waitLimiter interface {
-	// limitWaits does the work of ApplySettings, and lets later statements wait so long, or with 0 as briefly as possible.
-	// A database without settings for one transaction uses tableInfo.limits instead.
-	limitWaits(ctx context.Context, tx *sql.Tx, wait time.Duration) error
-	reserveTable(ctx context.Context, tx *sql.Tx, quotedName string) error
-	// writesWait reports whether only a lookup can refuse to wait, so that rows always have to be locked ahead.
-	writesWait() bool
-
-	// These are for a database whose writes wait.
-	writtenTables(s *usersql.Statement) []usersql.TableName
-	readReferences(ctx context.Context, q Queryer, info *tableInfo) ([]reference, error)
-	// lockParents takes the locks that the foreign keys of rows need.
-	lockParents(ctx context.Context, tx *sql.Tx, p *plan, rows [][]any) error
-}
-
-// An errorReader understands the errors of the database and of its drivers.
-type errorReader interface {
-	// guessCode returns the code of an error as the usual drivers report it, or "". It only saves a useless attempt.
-	guessCode(err error) string
-	classify(err error, code string) Class
-	// lacksCharacter reports whether the database has refused a text that its encoding can't hold.
-	lacksCharacter(err error) bool
-
-	// These do the database's part of Cause, Explain and Refused.
-	findCause(ctx context.Context, q Queryer, err error, code string) string
-	explainRefusal(ctx context.Context, q Queryer, p *plan, rows [][]any, refusal error, code string) (column, why string)
-	findRefused(ctx context.Context, db *DB, q Queryer, t *Table, rows [][]any, code func(error) string) (column, why string)
-}
 
 // An onConflict says what an insert does if the row of a key exists.
 type onConflict string
