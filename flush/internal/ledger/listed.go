@@ -64,11 +64,11 @@ func (l *Ledger) markStaged(ctx context.Context, set string, keys, tokens []stri
 	if err := l.markAnyway(ctx, keys); err != nil || len(keys) == 0 {
 		return err
 	}
-	args := []string{"unstage"}
+	args := []string{"drop"}
 	for i, key := range keys {
 		args = append(args, key, tokens[i])
 	}
-	_, err := l.redis.Eval(ctx, listedScript, l.listedKeys(set), args...)
+	_, err := l.redis.Eval(ctx, pickScript, l.listedKeys(set)[:1], args...)
 	return err
 }
 

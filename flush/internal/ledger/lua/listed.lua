@@ -2,11 +2,10 @@
 -- flags:   allow-oom
 -- KEYS:    1 listed  2 the set
 -- ARGV:    1 'stage'  2 a token  3 the number of members  4.. the members, and then the keys that they stand for
---          or 1 'unstage'  2.. pairs of a key and its token
 --          or 1 'find'  2.. for each key three members that can stand for it, the key itself first
 -- Returns: for find, 1 for each key that is listed or staged, or 0
--- Keeps:   a changed key is always listed, staged or marked. It leaves the hash only with the token of the worker that has
---          marked it since.
+-- Keeps:   a changed key is always listed, staged or marked. It leaves the hash by pick, and only with the token of the
+--          worker that has marked it since.
 local found = {}
 if ARGV[1] == 'stage' then
   local lastMember = 3 + tonumber(ARGV[3])
@@ -15,12 +14,6 @@ if ARGV[1] == 'stage' then
     redis.call('HSET', KEYS[1], ARGV[i], ARGV[2])
   end
   redis.call('SREM', KEYS[2], unpack(ARGV, 4, lastMember))
-elseif ARGV[1] == 'unstage' then
-  for i = 2, #ARGV, 2 do
-    if redis.call('HGET', KEYS[1], ARGV[i]) == ARGV[i + 1] then
-      redis.call('HDEL', KEYS[1], ARGV[i])
-    end
-  end
 else
   for i = 2, #ARGV, 3 do
     local count = redis.call('HEXISTS', KEYS[1], ARGV[i])
