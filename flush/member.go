@@ -208,12 +208,7 @@ func (r *reporter) sendReport(ctx context.Context) {
 	r.others = parseMembers(reports)
 }
 
-func (r *reporter) reportSoon() {
-	select {
-	case r.changed <- struct{}{}:
-	default: // a report is due already, or Run has not begun
-	}
-}
+func (r *reporter) reportSoon() { signal(r.changed) }
 
 // update changes the state of this process, and reports it at once.
 func (r *reporter) update(change func(me *Member)) {
