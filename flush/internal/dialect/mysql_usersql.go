@@ -53,13 +53,9 @@ func (b *mysqlBinding) bindText(ctx context.Context, q Queryer, one *usersql.Sta
 
 func (b *mysqlBinding) writeText(one *usersql.Statement, settings []string) string {
 	prefix, hint := b.formatSettings(settings)
-	text := one.Rewrite(func(i int, t usersql.Token) string {
-		if i == one.Verb {
-			return t.Text + hint
-		}
-		if t.Kind != usersql.Param {
-			return t.Text
-		}
+	hinted := usersql.Statement{Tokens: slices.Clone(one.Tokens)}
+	hinted.Tokens[one.Verb].Text += hint
+	text := hinted.Rewrite(func(_ int, t usersql.Token) string {
 		switch typ := b.user.params[t.Param].Type; typ.Kind {
 		case value.Decimal, value.Timestamp, value.Date: // they are sent as texts, with which the server computes as floats
 			return " CAST(? AS " + b.columnType(typ, false) + ")"

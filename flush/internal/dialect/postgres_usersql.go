@@ -100,10 +100,7 @@ type castChoice []string
 // writeCasts returns the text for PostgreSQL, in which a parameter is prefix and its number. It pads the casts to a width.
 func writeCasts(s *usersql.Statement, prefix string, casts castChoice, width int) string {
 	n := 0
-	return s.Rewrite(func(_ int, t usersql.Token) string {
-		if t.Kind != usersql.Param {
-			return t.Text
-		}
+	return s.Rewrite(func(int, usersql.Token) string {
 		n++
 		return fmt.Sprintf("(%s%d%-*s)", prefix, n, width, casts[n-1])
 	})

@@ -25,9 +25,6 @@ func (sqlite) bindStatements(_ context.Context, _ preparer, user *Statements, _ 
 // which SQLite takes as larger than any number.
 func (b *sqliteBinding) bindText(one *usersql.Statement) string {
 	return one.Rewrite(func(i int, t usersql.Token) string {
-		if t.Kind != usersql.Param {
-			return t.Text
-		}
 		isCompared := one.At(i+1).Is("<", ">", "=", "!", "BETWEEN", "IN") || one.At(i-1).Is("<", ">") ||
 			(one.At(i-1).Is("=") && one.At(i-2).Is("<", ">")) || one.EnclosingFunction(i).Is("MAX", "MIN", "NULLIF")
 		if isCompared && b.user.params[t.Param].Type.Kind == value.Decimal {

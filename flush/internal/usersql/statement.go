@@ -128,12 +128,15 @@ func (s *Statement) Has(words ...string) bool {
 	return slices.ContainsFunc(s.Tokens, func(t Token) bool { return t.Is(words...) })
 }
 
-// Rewrite returns the statement with the result of format for each token.
-func (s *Statement) Rewrite(format func(i int, t Token) string) string {
+// Rewrite returns the statement with the result of format in the place of each parameter.
+func (s *Statement) Rewrite(format func(i int, param Token) string) string {
 	var b strings.Builder
 	for i, t := range s.Tokens {
+		if t.Kind == Param {
+			t.Text = format(i, t)
+		}
 		b.WriteString(t.before)
-		b.WriteString(format(i, t))
+		b.WriteString(t.Text)
 	}
 	return b.String()
 }
