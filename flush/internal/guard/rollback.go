@@ -91,7 +91,7 @@ func (g *Guard) haltForRollbacks(ctx context.Context, c ledger.Control, list []r
 // markLostPrimaries tells a load whose keys are older than their rows. If the hash control has gone back, so have its
 // records of the anchors. Then each primary counts that has restarted since.
 func (g *Guard) markLostPrimaries(ctx context.Context, c ledger.Control, list []rollback) error {
-	layout, isLost := g.Job.Ledger.ReadLayout(ctx), make(map[string]bool)
+	layout, isLost := g.Job.Redis.ReadPrimaries(ctx), make(map[string]bool)
 	isControlLost := false
 	for _, r := range list {
 		switch {

@@ -31,7 +31,7 @@ type Tracker struct {
 	position core.Position // the latest one that the database has or may get
 	isBehind bool          // a server has lacked its position
 	stream   string        // see core.Position; from before the values of the next batch were read
-	layout   ledger.Layout // nil unless the job has anchors
+	layout   []string      // the primary of each slot; nil unless the job has anchors
 	layoutAt time.Time
 
 	// These belong to the writes.
@@ -83,7 +83,7 @@ func (t *Tracker) findAnchors(ctx context.Context, c ledger.Control, slots []uin
 		return nil
 	}
 	if time.Since(t.layoutAt) > job.ControlInterval {
-		t.layout, t.layoutAt = t.guard.Job.Ledger.ReadLayout(ctx), time.Now()
+		t.layout, t.layoutAt = t.guard.Job.Redis.ReadPrimaries(ctx), time.Now()
 	}
 	chosen := make(map[string]int)
 	for _, slot := range slots {

@@ -3,12 +3,10 @@ package ledger
 import (
 	"context"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
-
 	"github.com/lockkeeper/lockkeeper/internal/core"
 )
 
@@ -91,26 +89,9 @@ func (l *Ledger) isReplantDue(values []string) bool {
 	return slices.Contains(values, witnessEvicted) && now-last > int64(replantInterval) && l.replantedAt.CompareAndSwap(last, now)
 }
 
-// neighbourSlots is how many slots in a row count as those of one primary, if the cluster does not name its primaries.
-const neighbourSlots = 256
-
-// A Layout names the primary of each slot.
-type Layout []string
-
-// ReadLayout returns the layout of a cluster.
-func (l *Ledger) ReadLayout(ctx context.Context) Layout {
-	primaries, _ := l.redis.ReadPrimaries(ctx) // a proxy does not tell
-	for slot := range primaries {
-		if primaries[slot] == "" {
-			primaries[slot] = strconv.Itoa(slot / neighbourSlots)
-		}
-	}
-	return primaries
-}
-
 // groupByPrimary returns the indexes of the slots that each primary has.
 func (l *Ledger) groupByPrimary(ctx context.Context, slots []uint16) map[string][]int {
-	layout, groups := l.ReadLayout(ctx), make(map[string][]int)
+	layout, groups := l.redis.ReadPrimaries(ctx), make(map[string][]int)
 	for i, slot := range slots {
 		groups[layout[slot]] = append(groups[layout[slot]], i)
 	}

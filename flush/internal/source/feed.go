@@ -1,12 +1,14 @@
 package source
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"maps"
 	"math/rand/v2"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -110,16 +112,22 @@ func (r *Redis) readSlotRanges(ctx context.Context) (ranges []script.SlotRange, 
 	return ranges, nil
 }
 
-// ReadPrimaries returns the ID of the primary of each slot.
-func (r *Redis) ReadPrimaries(ctx context.Context) ([]string, error) {
-	ranges, err := r.readSlotRanges(ctx)
+// neighbourSlots is how many slots in a row count as those of one primary, if the cluster does not name its primaries.
+const neighbourSlots = 256
+
+// ReadPrimaries names the primary of each slot.
+func (r *Redis) ReadPrimaries(ctx context.Context) []string {
+	ranges, _ := r.readSlotRanges(ctx) // a proxy does not tell
 	primaries := make([]string, core.Slots)
+	for slot := range primaries {
+		primaries[slot] = strconv.Itoa(slot / neighbourSlots)
+	}
 	for _, s := range ranges {
 		for slot := max(0, s.First); slot <= min(s.Last, core.Slots-1); slot++ {
-			primaries[slot] = s.Primary
+			primaries[slot] = cmp.Or(s.Primary, primaries[slot])
 		}
 	}
-	return primaries, err
+	return primaries
 }
 
 // probeKeys returns the name of a key on each primary. It draws the slots, because a probe fails in one that moves.
