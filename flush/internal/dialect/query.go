@@ -93,6 +93,19 @@ func execPrepared(ctx context.Context, tx *sql.Tx, text string, args []any) (sql
 	return prepared.ExecContext(ctx, args...)
 }
 
+// InTransaction calls f in a new transaction, and commits that unless f fails.
+func InTransaction(ctx context.Context, pool *sql.DB, f func(tx *sql.Tx) error) error {
+	tx, err := pool.BeginTx(ctx, nil)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = tx.Rollback() }() // it has no effect after the commit
+	if err := f(tx); err != nil {
+		return err
+	}
+	return tx.Commit()
+}
+
 // maxStatementBytes limits the values of a statement with a parameter for each. Servers accept 16 MiB by default, and
 // arguments in the text of a statement can grow to twice their length. One row can have more.
 const maxStatementBytes = 4 << 20

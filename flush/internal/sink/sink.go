@@ -91,15 +91,7 @@ func (s *SQL) ReadPositions(ctx context.Context, job string) (map[int]string, er
 
 // MovePositions moves positions in a transaction of their own, as dialect.DB.MovePositions does.
 func (s *SQL) MovePositions(ctx context.Context, job string, moves []dialect.Move) error {
-	tx, err := s.DB.BeginTx(ctx, nil)
-	if err != nil {
-		return err
-	}
-	defer func() { _ = tx.Rollback() }() // it fails after the commit
-	if err := s.Tables.MovePositions(ctx, tx, job, moves); err != nil {
-		return err
-	}
-	return tx.Commit()
+	return dialect.InTransaction(ctx, s.DB, func(tx *sql.Tx) error { return s.Tables.MovePositions(ctx, tx, job, moves) })
 }
 
 // ListParked returns the next parked entries, with the beginnings of their values.
