@@ -24,9 +24,7 @@ func (j *Job) ExplainNoKeys(ctx context.Context, r *route.Route) string {
 			hasKey = true
 			stop()
 		case owner == nil && advice == "":
-			if similar, isSimilar := route.FindSimilar(r.Mapper.Keys, key, r.OwnPrefix); isSimilar {
-				advice = r.AdviseSimilar(similar)
-			}
+			advice = r.AdviseSimilar(key)
 		}
 		return -1
 	}

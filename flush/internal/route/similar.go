@@ -76,11 +76,16 @@ func (s SimilarKey) Describe(pattern string) string {
 	return fmt.Sprintf("no key fits %q, but %q differs only by %s", pattern, s.Key, difference)
 }
 
-// AdviseSimilar describes a key that is similar to those of the mapping, and says what to change in the file.
-func (r *Route) AdviseSimilar(s SimilarKey) string {
+// AdviseSimilar describes a key that is similar to those of the mapping, and says what to change in the file. It returns ""
+// for other keys.
+func (r *Route) AdviseSimilar(key string) string {
 	pattern := r.Mapper.Keys.Text
-	if s.IsSerialized() {
+	switch s, isSimilar := FindSimilar(r.Mapper.Keys, key, r.OwnPrefix); {
+	case !isSimilar:
+		return ""
+	case s.IsSerialized():
 		return s.Describe(pattern)
+	default:
+		return fmt.Sprintf("%s: write keys: %q in the mapping", s.Describe(pattern), s.Wrap(pattern))
 	}
-	return fmt.Sprintf("%s: write keys: %q in the mapping", s.Describe(pattern), s.Wrap(pattern))
 }

@@ -41,18 +41,6 @@ func (u *UnmatchedKeys) LookForSimilar(r *Route) { u.keyless = append(u.keyless,
 // AdviceFor returns what AdviseSimilar says about the first such key, or "".
 func (u *UnmatchedKeys) AdviceFor(r *Route) string { return u.advice[r] }
 
-func (u *UnmatchedKeys) noteSimilar(key string) {
-	for _, r := range u.keyless {
-		if !strings.Contains(key, cmp.Or(r.Mapper.Keys.Literals...)) || u.advice[r] != "" {
-			continue
-		}
-		similar, isSimilar := FindSimilar(r.Mapper.Keys, key, r.OwnPrefix)
-		if isSimilar {
-			u.advice[r] = r.AdviseSimilar(similar)
-		}
-	}
-}
-
 func (r *Route) beginning() string { return r.Mapper.Keys.Literals[0] }
 
 // Patterns returns patterns for all keys that may count.
@@ -68,7 +56,11 @@ func (u *UnmatchedKeys) Patterns() (patterns []*rows.Pattern) {
 
 // Add notes a key that fits no mapping.
 func (u *UnmatchedKeys) Add(key string) {
-	u.noteSimilar(key)
+	for _, r := range u.keyless {
+		if strings.Contains(key, cmp.Or(r.Mapper.Keys.Literals...)) && u.advice[r] == "" {
+			u.advice[r] = r.AdviseSimilar(key)
+		}
+	}
 	i := slices.IndexFunc(u.candidates, func(r *Route) bool { return strings.HasPrefix(key, r.beginning()) })
 	if i < 0 || isOwnKey(key, u.candidates[i].OwnPrefix) {
 		return
