@@ -85,12 +85,8 @@ func (c Config) withDefaults() Config {
 	c.Batch = cmp.Or(c.Batch, DefaultBatchOf(c.Mappings))
 	c.Interval = cmp.Or(c.Interval, DefaultInterval)
 	c.MaxParked = cmp.Or(c.MaxParked, DefaultMaxParked)
-	if c.Label == "" {
-		c.Label = script.DefaultLabel()
-	}
-	if c.Logger == nil {
-		c.Logger = slog.New(slog.DiscardHandler)
-	}
+	c.Label = cmp.Or(c.Label, script.DefaultLabel())
+	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	return c
 }
 
@@ -109,7 +105,7 @@ func (c *Config) check() error {
 	if len(c.Mappings) == 0 {
 		errs = append(errs, errors.New("flush: no mappings"))
 	}
-	return errors.Join(append(errs, checkEach(c.Mappings), CheckMappings(c.Mappings))...)
+	return errors.Join(append(errs, errors.Join(checkEach(c.Mappings)...), CheckMappings(c.Mappings))...)
 }
 
 // A Trace is called at steps of an engine. Each function may be nil. The engine waits

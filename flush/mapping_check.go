@@ -9,43 +9,35 @@ import (
 	"unicode"
 	"unicode/utf8"
 
-	"github.com/lockkeeper/lockkeeper/internal/setting"
-
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
+	"github.com/lockkeeper/lockkeeper/internal/setting"
 )
 
 // Check returns everything that is wrong with the mapping, joined, or nil.
 func (m *Mapping) Check() error {
 	errs := slices.Concat(m.checkTarget(), m.checkColumns(), m.checkOptions(), m.checkSourceOptions(), m.checkOwner(), m.checkNumbers())
-	switch shape, known := rows.ShapeOf(string(m.source())); {
-	case !known:
+	if shape, known := rows.ShapeOf(string(m.source())); !known {
 		errs = append(errs, setting.Named("source").Errorf("unknown source %q: hash, string, json, set, list, zset or stream", m.Source))
-	default:
+	} else {
 		mapper, err := m.newMapper(m.hasExactKey())
 		errs = append(append(errs, m.checkExactKey(shape)...), err)
 		if err == nil && m.KeepKeys && m.Take {
 			errs = append(errs, m.checkCounters(mapper)...)
 		}
 	}
-	switch m.Missing {
-	case "", Keep, Park, Delete:
-	default:
-		errs = append(errs, setting.Named("missing").Errorf("unknown policy %q for missing keys: keep, park or delete", m.Missing))
-	}
+	isKnownPolicy := slices.Contains([]Missing{"", Keep, Park, Delete}, m.Missing)
+	errs = append(errs, setting.Named("missing").RefuseIf(!isKnownPolicy, "unknown policy %q for missing keys: keep, park or delete", m.Missing))
 	if err := errors.Join(errs...); err != nil {
 		return fmt.Errorf("flush: mapping of %q: %w", m.Keys, err)
 	}
 	return nil
 }
 
-// checkEach returns what Check finds in each mapping, joined, or nil.
-func checkEach(mappings []Mapping) error {
-	var errs []error
-	for i := range mappings {
-		errs = append(errs, mappings[i].Check())
-	}
-	return errors.Join(errs...)
+// checkEach returns the result of Check for each mapping.
+func checkEach(mappings []Mapping) []error {
+	return lists.Map(mappings, func(m Mapping) error { return m.Check() })
 }
 
 // checkTarget checks the settings that say where the values go.

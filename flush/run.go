@@ -33,6 +33,14 @@ const (
 // sleep waits, or returns the cause if ctx ends first.
 func sleep(ctx context.Context, d time.Duration) error { return backoff.Sleep(ctx, d, nil) }
 
+// signal wakes the goroutine that waits for a channel, unless a signal is there already.
+func signal(wake chan<- struct{}) {
+	select {
+	case wake <- struct{}{}:
+	default:
+	}
+}
+
 // Run stands by, and flushes whenever this process is elected, until ctx ends. Then it
 // finishes and acknowledges the current batch, and releases the lock. A process whose
 // database can't be reached or is not ready does not stand for election. Run returns
@@ -110,9 +118,8 @@ func (e *Engine) standBy(ctx context.Context, election *lockkeeper.Election, lea
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	var leads atomic.Bool
-	watched := make(chan struct{})
-	go func() {
-		defer close(watched)
+	var watch sync.WaitGroup
+	watch.Go(func() {
 		for sleep(ctx, job.CheckInterval) == nil {
 			if leads.Load() {
 				continue
@@ -121,14 +128,14 @@ func (e *Engine) standBy(ctx context.Context, election *lockkeeper.Election, lea
 				cancel(err)
 			}
 		}
-	}()
+	})
 	err := election.Run(ctx, func(ctx context.Context, lease *lockkeeper.Lease) error {
 		leads.Store(true)
 		defer leads.Store(false)
 		return lead(ctx, lease)
 	})
 	cancel(nil)
-	<-watched
+	watch.Wait()
 	return err
 }
 
@@ -149,7 +156,12 @@ const spareBytes = 8 << 20
 func (e *Engine) Lead(ctx context.Context, lease *lockkeeper.Lease) error {
 	// The current batch is finished after ctx ends, but never beyond the lease.
 	work, cancel := lease.Bind(context.WithoutCancel(ctx))
-	defer finishSoon(ctx, work, cancel)()
+	defer cancel()
+	stopFinishing := context.AfterFunc(ctx, func() {
+		_ = sleep(work, finishTimeout)
+		cancel()
+	})
+	defer stopFinishing()
 	session, err := e.Begin(work, lease)
 	if err != nil {
 		level := slog.LevelWarn
@@ -183,25 +195,6 @@ func (e *Engine) Lead(ctx context.Context, lease *lockkeeper.Lease) error {
 		return nil
 	}
 	return err
-}
-
-// finishSoon ends work at most finishTimeout after ctx has ended. The function that it returns
-// ends work at once, and waits for the goroutine.
-func finishSoon(ctx, work context.Context, cancel context.CancelFunc) (end func()) {
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
-		select {
-		case <-ctx.Done():
-			_ = sleep(work, finishTimeout)
-			cancel()
-		case <-work.Done():
-		}
-	}()
-	return func() {
-		cancel()
-		<-done
-	}
 }
 
 // run makes passes until ctx ends, the lease behind work is lost, or the database refuses the

@@ -4,7 +4,6 @@ import (
 	"context"
 	"database/sql"
 	"errors"
-	"strconv"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
@@ -31,7 +30,7 @@ func NewSQL(db *sql.DB, d sqlfence.Dialect, mappings []Mapping) (*SQL, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := checkEach(mappings); err != nil {
+	if err := errors.Join(checkEach(mappings)...); err != nil {
 		return nil, err
 	}
 	s := &SQL{&sink.SQL{
@@ -70,17 +69,7 @@ func (s *SQL) Codes(code func(error) string) { s.db.Code = code }
 
 // ErrorCode reads the code from errors with a method SQLState, as PostgreSQL's drivers have,
 // or Code, as modernc.org/sqlite has.
-func ErrorCode(err error) string {
-	var state interface{ SQLState() string }
-	if errors.As(err, &state) {
-		return state.SQLState()
-	}
-	var code interface{ Code() int }
-	if errors.As(err, &code) {
-		return strconv.Itoa(code.Code() & 0xff)
-	}
-	return ""
-}
+func ErrorCode(err error) string { return dialect.ReadCode(err) }
 
 // Migration returns the SQL that Migrate runs.
 func (s *SQL) Migration() string { return s.db.Migration() }
@@ -135,19 +124,7 @@ func (s *SQL) Current(ctx context.Context, job string) (sqlfence.Row, error) {
 }
 
 // Class implements Sink.
-func (s *SQL) Class(err error) Class {
-	switch s.db.Classify(err) {
-	case dialect.BadRow:
-		return BadRow
-	case dialect.BadReference:
-		return BadReference
-	case dialect.BadSchema:
-		return BadSchema
-	case dialect.Unclear:
-		return Unclear
-	}
-	return Transient
-}
+func (s *SQL) Class(err error) Class { return Class(s.db.Classify(err)) }
 
 // Code returns the database's own code of an error, or "".
 func (s *SQL) Code(err error) string { return s.db.Code(err) }

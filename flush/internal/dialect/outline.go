@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
@@ -27,10 +28,7 @@ type OutlineColumn struct {
 // ListTables returns the names of the tables, without views.
 func (db *DB) ListTables(ctx context.Context, q Queryer) ([]string, error) {
 	names, err := queryColumn[string](ctx, q, db.server.facts().tablesQuery)
-	if err != nil {
-		return nil, fmt.Errorf("list the tables: %w", err)
-	}
-	return names, nil
+	return names, describeFailure("list the tables", err)
 }
 
 // ReadOutline reads the catalog. It returns nil if there is no such table.
@@ -49,10 +47,7 @@ func (db *DB) ReadOutline(ctx context.Context, q Queryer, name string) (*Outline
 		}
 		return nil, nil
 	}
-	o := &Outline{Primary: info.primary}
-	for _, index := range info.unique {
-		o.Unique = append(o.Unique, index.columns)
-	}
+	o := &Outline{Primary: info.primary, Unique: lists.Map(info.unique, func(index indexInfo) []string { return index.columns })}
 	for _, c := range info.found {
 		o.Columns = append(o.Columns, OutlineColumn{
 			Name: c.name, Declared: c.typ, Type: c.nearest,

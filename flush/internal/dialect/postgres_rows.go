@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
@@ -123,31 +124,24 @@ func (s postgres) readRows(ctx context.Context, q Queryer, p *plan, parents [][]
 	})
 }
 
-// parentsText uses GROUP BY: with DISTINCT, a key that is read as a text could only be sorted as a text.
-func (s postgres) parentsText(p *plan, after int) string {
-	parent := p.table.Parent
-	key := p.name + "." + strings.Join(p.keyColumns(parent), ", "+p.name+".")
-	text := "SELECT " + list(s.selectedColumns(p, parent)) + " FROM " + p.name + p.whereKeyed()
-	if after > 0 {
-		values := make([]string, after)
-		for i := range values {
-			values[i] = s.fitOf(p, i).convert(s.parameter(p, i))
-		}
-		text += " AND (" + key + ") > (" + list(values) + ")"
-	}
-	return text + " GROUP BY " + key + " ORDER BY " + key + " LIMIT $" + strconv.Itoa(after+1) + "::bigint"
-}
-
+// listParents uses GROUP BY: with DISTINCT, a key that is read as a text could only be sorted as a text.
 func (s postgres) listParents(ctx context.Context, q Queryer, p *plan, after []any, limit int, take func(*sql.Rows) error) error {
-	text := s.parentsText(p, len(after))
-	args := make([]any, 0, len(after)+1)
+	var values []string
+	var args []any
 	for i, v := range after {
 		b, err := appendBare(nil, p.columns[i].Type.Kind, value.ToWallClock(v, p.columns[i].StoredIn))
 		if err != nil {
 			return err
 		}
+		values = append(values, s.fitOf(p, i).convert(s.parameter(p, i)))
 		args = append(args, string(b))
 	}
+	key := p.name + "." + strings.Join(p.keyColumns(p.table.Parent), ", "+p.name+".")
+	text := "SELECT " + list(s.selectedColumns(p, p.table.Parent)) + " FROM " + p.name + p.whereKeyed()
+	if len(after) > 0 {
+		text += " AND (" + key + ") > (" + list(values) + ")"
+	}
+	text += " GROUP BY " + key + " ORDER BY " + key + " LIMIT $" + strconv.Itoa(len(after)+1) + "::bigint"
 	return query(ctx, q, take, text, append(args, limit)...)
 }
 
@@ -177,10 +171,7 @@ func (s postgres) lookUpRows(ctx context.Context, q Queryer, p *plan, keys [][]a
 
 // listKeys begins with the column itself, which gives the list its collation.
 func (s postgres) listKeys(p *plan, i int, rows [][]any) (from, equal string, args []any, err error) {
-	values := make([][]any, len(rows))
-	for n, row := range rows {
-		values[n] = row[i : i+1]
-	}
+	values := lists.Map(rows, func(row []any) []any { return row[i : i+1] })
 	args, err = encodeArrays(p.columns[i:i+1], values)
 	return "SELECT 0 AS n, " + p.names[i] + " AS k FROM " + p.name + " WHERE false UNION ALL SELECT n - 1, " + s.fitOf(p, i).convert("v") +
 		" FROM unnest($1::" + s.sentType(p, i) + "[]) WITH ORDINALITY AS u(v, n)", "k", args, err
@@ -189,10 +180,7 @@ func (s postgres) listKeys(p *plan, i int, rows [][]any) (from, equal string, ar
 func (s postgres) compareValues(ctx context.Context, q Queryer, p *plan, i int, want [][]any) ([]bool, error) {
 	key := len(p.table.Key)
 	columns := append(slices.Clone(p.table.Key), p.columns[i])
-	rows := make([][]any, len(want))
-	for n, row := range want {
-		rows[n] = append(slices.Clone(row[:key]), row[i])
-	}
+	rows := lists.Map(want, func(row []any) []any { return append(slices.Clone(row[:key]), row[i]) })
 	args, err := encodeArrays(columns, rows)
 	if err != nil {
 		return nil, err

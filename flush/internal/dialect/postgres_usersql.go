@@ -12,6 +12,7 @@ import (
 	"strings"
 	"sync/atomic"
 
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/usersql"
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
@@ -99,10 +100,7 @@ type castChoice []string
 // writeCasts returns the text for PostgreSQL, in which a parameter is prefix and its number. It pads the casts to a width.
 func writeCasts(s *usersql.Statement, prefix string, casts castChoice, width int) string {
 	n := 0
-	return s.Rewrite(func(_ int, t usersql.Token) string {
-		if t.Kind != usersql.Param {
-			return t.Text
-		}
+	return s.Rewrite(func(int, usersql.Token) string {
 		n++
 		return fmt.Sprintf("(%s%d%-*s)", prefix, n, width, casts[n-1])
 	})
@@ -152,13 +150,11 @@ func (c *castSearch) tryCasts(ctx context.Context) error {
 }
 
 func isAboutTypes(err error) bool {
-	switch (postgres{}).guessCode(err) {
-	case "42P18", "42P08", // indeterminate_datatype, ambiguous_parameter
+	return slices.Contains([]string{
+		"42P18", "42P08", // indeterminate_datatype, ambiguous_parameter
 		"42883", "42725", // undefined_function, ambiguous_function: also for operators
-		"42804", "42846": // datatype_mismatch, cannot_coerce
-		return true
-	}
-	return false
+		"42804", "42846", // datatype_mismatch, cannot_coerce
+	}, postgres{}.guessCode(err))
 }
 
 // What a plan says about the default of a serial column, and about a write through postgres_fdw.
@@ -352,9 +348,7 @@ func (r *postgresRun) readParameterTypes(ctx context.Context, i int) (types []st
 WHERE statement = $1::text AND EXISTS (SELECT FROM pg_language WHERE lanname = 'plpgsql' AND has_language_privilege(oid, 'USAGE'))
   AND NOT EXISTS (SELECT FROM pg_proc WHERE proname IN ($2::text::name, lower($2::text)::name) AND prorettype <> 'void'::regtype)
 ORDER BY p.n`, r.sent[i], procedure)
-	for _, name := range names {
-		types = append(types, name.String)
-	}
+	types = lists.Map(names, func(name sql.NullString) string { return name.String })
 	return types, len(types) == max(1, len(one.Params)), err
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"database/sql"
 
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/usersql"
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
@@ -16,9 +17,7 @@ type sqliteBinding struct {
 
 func (sqlite) bindStatements(_ context.Context, _ preparer, user *Statements, _ binding) (binding, error) {
 	b := &sqliteBinding{user: user}
-	for _, one := range user.parsed {
-		b.texts = append(b.texts, b.bindText(one))
-	}
+	b.texts = lists.Map(user.parsed, b.bindText)
 	return b, nil
 }
 
@@ -26,9 +25,6 @@ func (sqlite) bindStatements(_ context.Context, _ preparer, user *Statements, _ 
 // which SQLite takes as larger than any number.
 func (b *sqliteBinding) bindText(one *usersql.Statement) string {
 	return one.Rewrite(func(i int, t usersql.Token) string {
-		if t.Kind != usersql.Param {
-			return t.Text
-		}
 		isCompared := one.At(i+1).Is("<", ">", "=", "!", "BETWEEN", "IN") || one.At(i-1).Is("<", ">") ||
 			(one.At(i-1).Is("=") && one.At(i-2).Is("<", ">")) || one.EnclosingFunction(i).Is("MAX", "MIN", "NULLIF")
 		if isCompared && b.user.params[t.Param].Type.Kind == value.Decimal {

@@ -31,7 +31,7 @@ type Tracker struct {
 	position core.Position // the latest one that the database has or may get
 	isBehind bool          // a server has lacked its position
 	stream   string        // see core.Position; from before the values of the next batch were read
-	layout   ledger.Layout // nil unless the job has anchors
+	layout   []string      // the primary of each slot; nil unless the job has anchors
 	layoutAt time.Time
 
 	// These belong to the writes.
@@ -83,7 +83,7 @@ func (t *Tracker) findAnchors(ctx context.Context, c ledger.Control, slots []uin
 		return nil
 	}
 	if time.Since(t.layoutAt) > job.ControlInterval {
-		t.layout, t.layoutAt = t.guard.Job.Ledger.ReadLayout(ctx), time.Now()
+		t.layout, t.layoutAt = t.guard.Job.Redis.ReadPrimaries(ctx), time.Now()
 	}
 	chosen := make(map[string]int)
 	for _, slot := range slots {
@@ -160,7 +160,9 @@ func (t *Tracker) Compare(ctx context.Context, c ledger.Control, isFirst bool) e
 	t.epoch = max(t.epoch, t.position.Epoch)
 	if isFirst {
 		t.epoch = max(t.epoch, c.Position().Epoch)
-		err = t.readStream(ctx, c)
+		var server core.Server
+		server, err = t.guard.Job.Ledger.ReadServer(ctx, c, source.OwnSlot)
+		t.stream = server.Stream
 	} else {
 		_, err = t.guard.recordCurrentLocation(ctx, c)
 	}
@@ -172,12 +174,6 @@ func (t *Tracker) Compare(ctx context.Context, c ledger.Control, isFirst bool) e
 	}
 	err = t.compareServers(ctx, c)
 	t.isBehind = t.isBehind && err != nil
-	return err
-}
-
-func (t *Tracker) readStream(ctx context.Context, c ledger.Control) error {
-	server, err := t.guard.Job.Ledger.ReadServer(ctx, c, source.OwnSlot)
-	t.stream = server.Stream
 	return err
 }
 

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"crypto/rand"
-	"encoding/json"
 	"errors"
 	"slices"
 	"strconv"
@@ -33,11 +32,10 @@ func (l *Ledger) ExcludeOldVersions(ctx context.Context, seen Control, excludes 
 	if seen.Database() == "" || strings.HasSuffix(seen.fields[fieldDatabase], needsNewVersion) == excludes {
 		return nil
 	}
-	_, err := l.update(ctx, func(c Control) error {
+	_, err := l.update(ctx, func(c Control) {
 		if c.fields[fieldDatabase] = c.Database(); excludes && c.Database() != "" {
 			c.fields[fieldDatabase] += needsNewVersion
 		}
-		return nil
 	})
 	return err
 }
@@ -128,7 +126,7 @@ var ErrCopy = errors.New("the database is a copy")
 // BindDatabase records the identity and the location of the job's database, unless Redis has another one that is not
 // replaced. It begins a hold if the job's keys are lost, see IsLost.
 func (l *Ledger) BindDatabase(ctx context.Context, b Binding) (Control, error) {
-	return l.update(ctx, func(c Control) error {
+	return l.tryUpdate(ctx, func(c Control) error {
 		locations := l.KnownLocations(c, b.Identity)
 		if c.isMissing(b.IsClaimed) {
 			if b.HasSeenKeys {
@@ -144,7 +142,7 @@ func (l *Ledger) BindDatabase(ctx context.Context, b Binding) (Control, error) {
 		switch {
 		case b.Location == nil || c.Database() != b.Identity:
 		case b.IsAdopted || locations.Admits(*b.Location):
-			c.setLocations(locations.WithCurrent(*b.Location, b.IsAdopted, c.ReadAt()))
+			c.fields[fieldLocations] = encodeRecord(locations.WithCurrent(*b.Location, b.IsAdopted, c.ReadAt()))
 		default:
 			return ErrCopy
 		}
@@ -166,26 +164,21 @@ type holdRecord struct {
 
 const holdReason = "Redis has lost the job's data; run flush load or flush resume --accept-empty, with a version that has them"
 
-func (c Control) hold() (record holdRecord) {
-	_ = json.Unmarshal([]byte(c.fields[fieldHold]), &record) // a hold that was set by hand has no fields
-	return record
-}
+func (c Control) hold() holdRecord { return decodeRecord[holdRecord](c.fields[fieldHold]) }
 
 func (c Control) beginHold(record holdRecord) {
 	record.Reason, record.By, record.Since = holdReason, "lockkeeper", c.ReadAt()
-	text, _ := json.Marshal(record) // it has only texts and a valid time
-	c.fields[fieldHold] = cmp.Or(c.fields[fieldHold], string(text))
+	c.fields[fieldHold] = cmp.Or(c.fields[fieldHold], encodeRecord(record))
 	c.fields[fieldPause] = cmp.Or(c.fields[fieldPause], c.fields[fieldHold])
 }
 
 // HoldForRollback begins a hold because a server lacks a position. It does nothing if an operator has accepted a loss
 // since seen was read.
 func (l *Ledger) HoldForRollback(ctx context.Context, seen Control, r *core.Rollback) (Control, error) {
-	return l.update(ctx, func(c Control) error {
+	return l.update(ctx, func(c Control) {
 		if c.AcceptedAt() == seen.AcceptedAt() && c.Database() != "" {
 			c.beginHold(holdRecord{Lacks: max(1, r.Expected.At), Lost: r.Lost(), LostAt: min(c.now, max(r.Expected.At, r.Server.StartedBy))})
 		}
-		return nil
 	})
 }
 
@@ -224,13 +217,12 @@ func (c Control) LostWrites() (lost time.Duration, at time.Time) {
 // AcceptLoss ends a hold and a load, and accepts a loss that no worker has noticed yet. An operator also accepts that
 // entries are written twice after a rollback.
 func (l *Ledger) AcceptLoss(ctx context.Context, isByOperator bool) (Control, error) {
-	return l.update(ctx, func(c Control) error {
+	return l.update(ctx, func(c Control) {
 		mayLackParcels := c.HasWitnesses() && c.fields[fieldRestored] == "" // the witnesses go, which would show an emptied primary
 		if isByOperator && (c.HasGoneBack() || mayLackParcels) {
 			c.beginGeneration()
 		}
 		c.acceptLoss()
-		return nil
 	})
 }
 
@@ -259,11 +251,7 @@ func (c Control) IsLoading() bool {
 func (c Control) LoadEpoch() int64 { return script.Number(c.fields[fieldLoadEpoch]) }
 
 // LoadedTables returns the tables that were loaded during this hold.
-func (c Control) LoadedTables() []string {
-	var tables []string
-	_ = json.Unmarshal([]byte(c.fields[fieldLoaded]), &tables) // an unreadable list counts as empty
-	return tables
-}
+func (c Control) LoadedTables() []string { return decodeRecord[[]string](c.fields[fieldLoaded]) }
 
 // A LoadLease keeps the workers from writing while a load runs.
 type LoadLease struct {
@@ -274,10 +262,7 @@ type LoadLease struct {
 // BeginLoad takes the lease, also from another load, which may have been killed.
 func (l *Ledger) BeginLoad(ctx context.Context) (*LoadLease, error) {
 	lease := &LoadLease{l, rand.Text()}
-	_, err := l.update(ctx, func(c Control) error {
-		lease.extend(c)
-		return nil
-	})
+	_, err := l.update(ctx, lease.extend)
 	return lease, err
 }
 
@@ -287,7 +272,7 @@ func (s *LoadLease) extend(c Control) {
 
 // update extends the lease, and edits the fields. During a hold no worker writes, so a late renewal is good too.
 func (s *LoadLease) update(ctx context.Context, edit func(Control)) (Control, error) {
-	return s.ledger.update(ctx, func(c Control) error {
+	return s.ledger.tryUpdate(ctx, func(c Control) error {
 		if !strings.HasPrefix(c.fields[fieldLoad], s.id) || (!c.IsLoading() && !c.IsOnHold()) {
 			return ErrLoadLost
 		}
@@ -310,8 +295,7 @@ func (s *LoadLease) RecordEpoch(ctx context.Context, epoch int64) (Control, erro
 
 // RecordLoaded records the tables that were loaded during the hold.
 func (s *LoadLease) RecordLoaded(ctx context.Context, tables []string) error {
-	text, _ := json.Marshal(tables) // texts can always be encoded
-	_, err := s.update(ctx, func(c Control) { c.fields[fieldLoaded] = string(text) })
+	_, err := s.update(ctx, func(c Control) { c.fields[fieldLoaded] = encodeRecord(tables) })
 	return err
 }
 

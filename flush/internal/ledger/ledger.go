@@ -3,10 +3,13 @@ package ledger
 import (
 	"context"
 	"embed"
+	"encoding/json"
 	"fmt"
+	"slices"
 	"strconv"
 	"sync/atomic"
 
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
@@ -48,16 +51,42 @@ type Ledger struct {
 
 // New returns the ledger of a job whose mappings have these tables. It sends nothing.
 func New(redis *source.Redis, keys Keys, tables []string) *Ledger {
-	l := &Ledger{redis: redis, keys: keys, tables: tables, deferredSets: []string{keys.Waiting}, planting: make(chan struct{}, 1)}
-	for _, table := range tables {
-		l.deferredSets = append(l.deferredSets, keys.Held(table))
-	}
-	return l
+	deferredSets := append([]string{keys.Waiting}, lists.Map(tables, keys.Held)...)
+	return &Ledger{redis: redis, keys: keys, tables: tables, deferredSets: deferredSets, planting: make(chan struct{}, 1)}
 }
 
 // getFields returns the text of each of some fields of a hash, or nil for a missing one.
 func (l *Ledger) getFields(ctx context.Context, hash string, fields ...string) ([]any, error) {
 	return l.redis.EvalList(ctx, pickScript, len(fields), []string{hash}, append([]string{"get"}, fields...)...)
+}
+
+// evalInParts splits args into requests with at most maxArgs of them. Each request begins with head. A script that does
+// nothing if Redis has another epoch gets the epoch as the first argument of head.
+func (l *Ledger) evalInParts(ctx context.Context, s *script.Script, keys, head, args []string, maxArgs int) (replies []any, err error) {
+	for chunk := range slices.Chunk(args, maxArgs) {
+		reply, err := l.redis.Eval(ctx, s, keys, slices.Concat(head, chunk)...)
+		if err != nil {
+			return replies, err
+		}
+		if v, _ := reply.([]any); len(v) == 2 && v[0] == "fenced" {
+			return replies, &EpochError{fmt.Sprint(v[1]), head[0]}
+		}
+		replies = append(replies, reply)
+	}
+	return replies, nil
+}
+
+// askEachKey is evalInParts for a script that gets so many arguments for each data key, and answers with 1 or 0 for each.
+func (l *Ledger) askEachKey(ctx context.Context, s *script.Script, keys, head, args []string, argsPerKey, maxKeys int) (answers []bool, err error) {
+	replies, err := l.evalInParts(ctx, s, keys, head, args, argsPerKey*maxKeys)
+	for _, reply := range replies {
+		some, _ := script.Bools(reply, maxKeys) // the last part may be shorter
+		answers = append(answers, some...)
+	}
+	if err == nil && argsPerKey*len(answers) != len(args) {
+		return nil, source.UnexpectedReply(replies)
+	}
+	return answers, err
 }
 
 // scanHash calls f with all fields of a hash, about source.MaxKeys at a time, until f returns an error. It may pass
@@ -88,3 +117,15 @@ func (l *Ledger) readHashPage(ctx context.Context, hash, cursor string) (fields,
 }
 
 func parseCount(reply any) int { return int(script.Number(reply)) }
+
+// encodeRecord returns the JSON of a record. It has only texts, numbers and valid times, which can always be encoded.
+func encodeRecord(record any) string {
+	text, _ := json.Marshal(record)
+	return string(text)
+}
+
+// decodeRecord is the reverse of encodeRecord. An unreadable record, such as one that was set by hand, counts as none.
+func decodeRecord[T any](text string) (record T) {
+	_ = json.Unmarshal([]byte(text), &record)
+	return record
+}

@@ -3,6 +3,8 @@ package ledger
 import (
 	"context"
 	"encoding/json"
+	"maps"
+	"slices"
 	"strings"
 	"time"
 )
@@ -23,8 +25,7 @@ type Pause struct {
 
 func (p Pause) encode() string {
 	p.Since = p.Since.UTC().Truncate(time.Millisecond)
-	text, _ := json.Marshal(p) // it has only texts and a valid time
-	return string(text)
+	return encodeRecord(p)
 }
 
 func parsePause(text string) (p Pause) {
@@ -61,12 +62,7 @@ func (c Control) Pauses() map[string]Pause {
 
 // HasLastingPause reports whether the job or a mapping has a pause that a worker would not set again by itself.
 func (c Control) HasLastingPause() bool {
-	for _, p := range c.Pauses() {
-		if !p.Auto {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(slices.Collect(maps.Values(c.Pauses())), func(p Pause) bool { return !p.Auto })
 }
 
 // IsTablePaused reports whether the mapping of a table has a pause of its own.
@@ -100,22 +96,18 @@ func (l *Ledger) EndAutoPause(ctx context.Context, seen Control, name string) er
 
 // ResumeJob ends an operator's pause of the whole job. A hold stays.
 func (l *Ledger) ResumeJob(ctx context.Context) error {
-	_, err := l.update(ctx, func(c Control) error {
-		c.fields[fieldPause] = c.fields[fieldHold]
-		return nil
-	})
+	_, err := l.update(ctx, func(c Control) { c.fields[fieldPause] = c.fields[fieldHold] })
 	return err
 }
 
 // ResumeTable ends the pause of a table's mapping, and accepts the change that it waits for. It leaves it to the worker to
 // bring back the marks: otherwise the worker could put more aside afterwards.
 func (l *Ledger) ResumeTable(ctx context.Context, table string) error {
-	_, err := l.update(ctx, func(c Control) error {
+	_, err := l.update(ctx, func(c Control) {
 		if change := c.Pauses()[table].Change; change != "" {
 			c.fields[fieldAcceptance+table] = change
 		}
 		c.fields[fieldTablePause+table] = ""
-		return nil
 	})
 	return err
 }

@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"slices"
 
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/internal/core"
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
@@ -54,10 +55,7 @@ func (l *Ledger) witnessKey(slot uint16) string { return l.redis.KeyInSlot(slot,
 
 // askSlots returns the witnesses of slots. With two values in swap, it sets those that have the second to the first.
 func (l *Ledger) askSlots(ctx context.Context, slots []uint16, swap ...string) ([]string, error) {
-	keys := make([]string, len(slots))
-	for i, slot := range slots {
-		keys[i] = l.witnessKey(slot)
-	}
+	keys := lists.Map(slots, l.witnessKey)
 	if swap == nil {
 		replies, err := l.redis.CommandEach(ctx, "GET", keys)
 		return script.Texts(replies), err
@@ -122,12 +120,11 @@ func (c Control) HasWitnesses() bool { return c.fields[fieldWitnesses] != "" }
 // HoldForWitness begins a hold because a witness was found missing after seen was read. It does nothing if
 // an operator has ended a hold since then.
 func (l *Ledger) HoldForWitness(ctx context.Context, seen Control) (Control, error) {
-	return l.update(ctx, func(c Control) error {
+	return l.update(ctx, func(c Control) {
 		if c.fields[fieldWitnesses] == seen.fields[fieldWitnesses] {
 			c.beginHold(holdRecord{})
 			c.fields[fieldLoaded] = ""
 		}
-		return nil
 	})
 }
 
@@ -147,11 +144,10 @@ func (l *Ledger) handleLostSlot(ctx context.Context, seen Control, slot uint16, 
 	if core.JudgeLoss(core.LossEvidence{OnlyTakes: onlyTakes, MissingKeys: &missing}) == core.HaltJob {
 		return l.HoldForWitness(ctx, seen)
 	}
-	return l.update(ctx, func(c Control) error {
+	return l.update(ctx, func(c Control) {
 		if c.fields[fieldWitnesses] == seen.fields[fieldWitnesses] {
 			c.acceptFlush()
 		}
-		return nil
 	})
 }
 
@@ -231,12 +227,7 @@ func (l *Ledger) ForgetDigests(ctx context.Context) error { return l.forgetLostK
 func (l *Ledger) forgetLostKeys(ctx context.Context, witnesses Witnesses) error {
 	for _, table := range l.tables {
 		err := l.EachDigest(ctx, table, func(keys, _ []string) error {
-			var lost []Digest
-			for _, key := range keys {
-				if !witnesses.IsKept(key) {
-					lost = append(lost, Digest{Key: key, Sum: SumForget})
-				}
-			}
+			lost := lists.Map(slices.DeleteFunc(keys, witnesses.IsKept), func(key string) Digest { return Digest{Key: key, Sum: SumForget} })
 			_, err := l.RecordScanned(ctx, table, lost)
 			return err
 		})

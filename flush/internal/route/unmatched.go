@@ -17,7 +17,7 @@ type Unmatched struct {
 	Example string
 }
 
-// UnmatchedKeys counts for some mappings during a walk. A nil one counts nothing.
+// UnmatchedKeys counts for some mappings during a walk. The zero value counts nothing.
 type UnmatchedKeys struct {
 	candidates Routes // the longest beginning first
 	counted    Routes
@@ -41,25 +41,10 @@ func (u *UnmatchedKeys) LookForSimilar(r *Route) { u.keyless = append(u.keyless,
 // AdviceFor returns what AdviseSimilar says about the first such key, or "".
 func (u *UnmatchedKeys) AdviceFor(r *Route) string { return u.advice[r] }
 
-func (u *UnmatchedKeys) noteSimilar(key string) {
-	for _, r := range u.keyless {
-		if !strings.Contains(key, cmp.Or(r.Mapper.Keys.Literals...)) || u.advice[r] != "" {
-			continue
-		}
-		similar, isSimilar := FindSimilar(r.Mapper.Keys, key, r.OwnPrefix)
-		if isSimilar {
-			u.advice[r] = r.AdviseSimilar(similar)
-		}
-	}
-}
-
 func (r *Route) beginning() string { return r.Mapper.Keys.Literals[0] }
 
 // Patterns returns patterns for all keys that may count.
 func (u *UnmatchedKeys) Patterns() (patterns []*rows.Pattern) {
-	if u == nil {
-		return nil
-	}
 	for _, r := range u.counted {
 		patterns = append(patterns, &rows.Pattern{Literals: []string{r.beginning(), ""}})
 	}
@@ -71,10 +56,11 @@ func (u *UnmatchedKeys) Patterns() (patterns []*rows.Pattern) {
 
 // Add notes a key that fits no mapping.
 func (u *UnmatchedKeys) Add(key string) {
-	if u == nil {
-		return
+	for _, r := range u.keyless {
+		if strings.Contains(key, cmp.Or(r.Mapper.Keys.Literals...)) && u.advice[r] == "" {
+			u.advice[r] = r.AdviseSimilar(key)
+		}
 	}
-	u.noteSimilar(key)
 	i := slices.IndexFunc(u.candidates, func(r *Route) bool { return strings.HasPrefix(key, r.beginning()) })
 	if i < 0 || isOwnKey(key, u.candidates[i].OwnPrefix) {
 		return
@@ -94,11 +80,7 @@ func isOwnKey(key, prefix string) bool {
 }
 
 // Reset forgets all keys.
-func (u *UnmatchedKeys) Reset() {
-	if u != nil {
-		clear(u.found)
-	}
-}
+func (u *UnmatchedKeys) Reset() { clear(u.found) }
 
 // Of returns the count of a mapping.
 func (u *UnmatchedKeys) Of(r *Route) Unmatched { return u.found[r] }

@@ -51,18 +51,11 @@ func (s *SQL) Current(ctx context.Context, job string) (sqlfence.Row, error) {
 
 // Claim gives the job to the holder.
 func (s *SQL) Claim(ctx context.Context, job string, holder sqlfence.Holder) (*sqlfence.Claim, error) {
-	if err := s.guarded(); err != nil {
+	if err := s.CheckConnections(); err != nil {
 		return nil, err
 	}
 	claim, err := s.Fence.Claim(ctx, resource(job), holder)
 	return claim, s.explain(ctx, err)
-}
-
-func (s *SQL) guarded() error {
-	if s.Guard == nil {
-		return nil
-	}
-	return s.Guard()
 }
 
 // explain puts the cause before an error that does not name it.
@@ -98,15 +91,7 @@ func (s *SQL) ReadPositions(ctx context.Context, job string) (map[int]string, er
 
 // MovePositions moves positions in a transaction of their own, as dialect.DB.MovePositions does.
 func (s *SQL) MovePositions(ctx context.Context, job string, moves []dialect.Move) error {
-	tx, err := s.DB.BeginTx(ctx, nil)
-	if err != nil {
-		return err
-	}
-	defer func() { _ = tx.Rollback() }() // it fails after the commit
-	if err := s.Tables.MovePositions(ctx, tx, job, moves); err != nil {
-		return err
-	}
-	return tx.Commit()
+	return dialect.InTransaction(ctx, s.DB, func(tx *sql.Tx) error { return s.Tables.MovePositions(ctx, tx, job, moves) })
 }
 
 // ListParked returns the next parked entries, with the beginnings of their values.

@@ -13,6 +13,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
 	"github.com/lockkeeper/lockkeeper/flush/internal/job"
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
@@ -83,7 +84,8 @@ const SyncInterval = 30 * time.Second
 func NewConsumer(j *job.Job, db Database, epoch int64, handle MismatchHandler) *Consumer {
 	return &Consumer{
 		job: j, db: db, epoch: epoch, handle: handle, chains: chains{open: make(map[int]bool)},
-		paused: make(map[string]bool), checked: make(map[string]bool), reported: make(map[string]bool), retries: newRetryList(),
+		paused: make(map[string]bool), checked: make(map[string]bool), reported: make(map[string]bool),
+		retries:    retryList{byID: make(map[int64]*batch.Retry), inBatch: make(map[int64]bool), heldUp: make(map[string]bool)},
 		slowChecks: make(map[string]slowCheck), budgets: make(map[*route.Route]*source.Budget),
 	}
 }
@@ -408,10 +410,7 @@ func (c *Consumer) Ack(ctx context.Context, r *TakenBatch, broken map[string]boo
 		return err
 	}
 	slots := slices.SortedFunc(maps.Keys(r.parcels), compareSpread)
-	written := make([]ledger.ParcelRef, len(slots))
-	for i, slot := range slots {
-		written[i] = ledger.ParcelRef{Slot: slot, ID: r.parcels[slot]}
-	}
+	written := lists.Map(slots, func(slot int) ledger.ParcelRef { return ledger.ParcelRef{Slot: slot, ID: r.parcels[slot]} })
 	chains, err := c.job.Ledger.DropParcels(ctx, written)
 	if err != nil {
 		return err
@@ -464,27 +463,24 @@ func (c *Consumer) probeChains(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, job.ControlInterval)
 	defer cancel()
 	slots, _ := sampleSlots(ctx, c.job, c.probedSlot)
-	_ = c.compareChains(ctx, slots)
+	found, _ := c.job.Ledger.ReadChains(ctx, slots)
+	c.compareChains(slots, found)
 	c.probedAt, c.probedSlot = time.Now(), uint16(max(0, slots[len(slots)-1]))
 }
 
 func (c *Consumer) compareAllChains(ctx context.Context) error {
-	slots, err := parcelSlots(ctx, c.job, c.positions)
-	if err != nil {
-		return err
-	}
-	return c.compareChains(ctx, slots)
+	slots, found, err := readAllChains(ctx, c.job, c.positions)
+	c.compareChains(slots, found)
+	return err
 }
 
 // compareChains opens the slots whose newest parcel is not the expected one.
-func (c *Consumer) compareChains(ctx context.Context, slots []int) error {
-	found, err := c.job.Ledger.ReadChains(ctx, slots)
+func (c *Consumer) compareChains(slots []int, found []ledger.Chain) {
 	for i, chain := range found {
 		if slot := slots[i]; chain.Newest() != c.newestOf(slot) || (len(chain) > 1 && !c.open[slot]) {
 			c.open[slot], c.isInSync = true, false
 		}
 	}
-	return err
 }
 
 // synchronize learns from the database and Redis what is left to do, and adds the parcels that are not written to a
