@@ -12,19 +12,22 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
-// Most of the cost of a free lock is in the system calls of its requests. So requests of one kind that are made at the same
-// moment travel together, and the first of their callers sends them. They wait for an answer only while maxApart
-// others are on their way, so a few callers never pay a round trip for each other.
+// Most of the cost of a free lock is in the system calls of its requests. So while a client has manyCallers, requests
+// of one kind that are made at the same moment travel together, and one of their callers sends them. They wait for an
+// answer only while maxApart other batches are on their way.
 const (
+	manyCallers = 8 // fewer gain nothing, because their threads then only wait for each other
 	maxApart    = 4
 	maxTogether = 64 // if the locks are free, they take the server a quarter of a millisecond
-
-	// manyCallers is how many requests at a time make it worth a survey, without which they can't travel together.
-	manyCallers = 4
 
 	// maxGather is how long a request waits for the answers to others. Then it is sent all the same, because the
 	// others may be on dead connections. Requests whose bounds differ by more do not travel together.
 	maxGather = 100 * time.Millisecond
+
+	// A caller yields its core so that others can join. If that takes longer than maxYield, the cores are busy with
+	// other work. Then nobody waits for that caller, and nobody yields for yieldPause times as long.
+	maxYield   = 5 * time.Millisecond
+	yieldPause = 50
 )
 
 // A gatherer sends the requests of one kind, acquire or release, for all locks of a client.
@@ -39,9 +42,10 @@ type gatherer struct {
 	pack     func(requests []*gathered) []string // the arguments of many
 
 	mu        sync.Mutex
-	sent      int         // requests on their way
-	waiting   []*gathered // in the order of their calls
-	hasSender bool        // the caller of the first that waits is about to send it
+	sent      int          // requests on their way
+	waiting   []*gathered  // in the order of their calls
+	yieldsTo  core.Instant // until when the requests wait for a caller that has yielded
+	nextYield core.Instant
 	timer     *time.Timer // for the first that waits
 	isArmed   bool
 	idle      sync.Pool // of *gathered
@@ -58,10 +62,10 @@ type gathered struct {
 
 // A gatheredReply is the reply for one lock.
 type gatheredReply struct {
-	value    any
-	err      error
-	isAlone  bool // the caller has to send its request by itself
-	isSender bool // the caller has to send the next batch
+	value   any
+	err     error
+	isAlone bool        // the caller has to send its request by itself
+	batch   []*gathered // the caller has to send it first, and then gets another reply
 }
 
 // run is transport.run for one lock.
@@ -69,14 +73,12 @@ func (g *gatherer) run(ctx context.Context, bound core.Instant, keys, args []str
 	t := g.transport
 	callers := t.gathering.Add(1)
 	defer t.gathering.Add(-1)
-	if callers == 1 || !g.enabled || !g.isCommon(args) || t.layout.bySlot(false) {
+	if callers < manyCallers || !g.enabled || !g.isCommon(args) || t.layout.bySlot(false) {
 		return t.run(ctx, g.one, bound, keys, args)
 	}
-	now, isOnOneServer := t.clock.about(), t.layout.survey.Known() == script.OnOneServer
-	if !isOnOneServer && callers >= manyCallers {
-		t.startSurvey()
-	}
-	if !isOnOneServer || bound < now.Add(2*maxGather) {
+	t.startSurvey()
+	now := t.clock.about()
+	if t.layout.survey.Known() != script.OnOneServer || bound < now.Add(2*maxGather) {
 		return t.run(ctx, g.one, bound, keys, args)
 	}
 	r, _ := g.idle.Get().(*gathered)
@@ -85,10 +87,11 @@ func (g *gatherer) run(ctx context.Context, bound core.Instant, keys, args []str
 	}
 	defer g.idle.Put(r)
 	r.keys, r.args, r.came, r.bound, r.priority = keys, args, now, bound, gate.PriorityOf(ctx)
-	g.update(func() { g.waiting = append(g.waiting, r) })
+	g.join(r)
 	reply := <-r.reply
-	if reply.isSender {
-		g.sendNext(ctx)
+	if reply.batch != nil {
+		g.send(ctx, reply.batch)
+		g.update(func() { g.sent-- })
 		reply = <-r.reply
 	}
 	if reply.isAlone {
@@ -97,24 +100,53 @@ func (g *gatherer) run(ctx context.Context, bound core.Instant, keys, args []str
 	return reply.value, reply.err
 }
 
-// update calls change under the mutex, and then lets the first request that waits go if it may.
+// join adds a request to those that wait. If it could go at once, its caller first lets the other callers run that are
+// ready, as those of one answer are.
+func (g *gatherer) join(r *gathered) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.waiting = append(g.waiting, r)
+	now := r.came
+	if len(g.waiting) == 1 && g.sent < maxApart && now >= g.nextYield {
+		g.yieldsTo, g.nextYield = now.Add(maxYield), core.Never
+		g.mu.Unlock()
+		runtime.Gosched()
+		now = g.transport.clock.about()
+		g.mu.Lock()
+		g.yieldsTo, g.nextYield = 0, 0
+		if took := now.Sub(r.came); took > maxYield {
+			g.nextYield = now.Add(yieldPause * took)
+		}
+	}
+	g.dispatchLocked(now, r)
+}
+
+// update calls change under the mutex, and then lets requests go.
 func (g *gatherer) update(change func()) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	change()
-	if g.hasSender || len(g.waiting) == 0 {
-		return
+	if len(g.waiting) > 0 {
+		g.dispatchLocked(g.transport.clock.about(), nil)
 	}
-	first := g.waiting[0]
-	if g.sent >= maxApart {
-		if left := first.came.Add(maxGather).Sub(g.transport.clock.about()); left > 0 {
+}
+
+// dispatchLocked gives each batch that may go to one of its callers, if possible to the one that is running.
+func (g *gatherer) dispatchLocked(now core.Instant, running *gathered) {
+	for len(g.waiting) > 0 {
+		left := g.waiting[0].came.Add(maxGather).Sub(now)
+		if left > 0 && (g.sent >= maxApart || now < g.yieldsTo) {
 			g.armLocked(left)
 			return
 		}
+		g.sent++
+		batch := g.takeBatchLocked()
+		sender := batch[len(batch)-1] // the first may have yielded
+		if slices.Contains(batch, running) {
+			sender = running
+		}
+		sender.reply <- gatheredReply{batch: batch}
 	}
-	g.sent++
-	g.hasSender = true
-	first.reply <- gatheredReply{isSender: true}
 }
 
 // armLocked starts the timer unless it runs.
@@ -130,21 +162,6 @@ func (g *gatherer) armLocked(d time.Duration) {
 	g.isArmed = true
 }
 
-// sendNext sends the first waiting request, whose context is ctx, and those that can travel with it.
-func (g *gatherer) sendNext(ctx context.Context) {
-	runtime.Gosched() // other callers that are ready to run can join, as those of one answer are
-	var batch []*gathered
-	g.update(func() { batch = g.takeBatchLocked() })
-	defer g.update(func() { g.sent-- })
-	if len(batch) > 1 {
-		g.send(batch)
-		return
-	}
-	r := batch[0]
-	value, err := g.transport.run(ctx, g.one, r.bound, r.keys, r.args)
-	r.reply <- gatheredReply{value: value, err: err}
-}
-
 // takeBatchLocked removes the first waiting request, and those that can travel with it.
 func (g *gatherer) takeBatchLocked() []*gathered {
 	first := g.waiting[0]
@@ -156,14 +173,18 @@ func (g *gatherer) takeBatchLocked() []*gathered {
 		}
 		return isTaken
 	})
-	g.hasSender = false
 	return batch
 }
 
-// send sends one request for the whole batch, and gives each caller its reply. The request has no
-// caller's context values.
-func (g *gatherer) send(batch []*gathered) {
+// send sends one request for the whole batch, and gives each caller its reply. ctx is that of the sender. A request for
+// several locks has no caller's context values.
+func (g *gatherer) send(ctx context.Context, batch []*gathered) {
 	t := g.transport
+	if r := batch[0]; len(batch) == 1 {
+		value, err := t.run(ctx, g.one, r.bound, r.keys, r.args)
+		r.reply <- gatheredReply{value: value, err: err}
+		return
+	}
 	keys := make([]string, 0, 4*len(batch))
 	bound := batch[0].bound
 	for _, r := range batch {

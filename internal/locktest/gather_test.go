@@ -359,8 +359,8 @@ func TestGatheredRequestsExclude(t *testing.T) {
 	})
 }
 
-// A few callers share requests when they are ready at the same moment, and never wait for each other's answers.
-func TestFewCallersTravelTogetherWithoutWaiting(t *testing.T) {
+// Callers share requests when they are ready at the same moment, although none of them has to wait for an answer.
+func TestCallersTravelTogetherWithoutWaiting(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		w := newServer().wire()
 		w.breaks(slow(0, ms))
@@ -368,7 +368,7 @@ func TestFewCallersTravelTogetherWithoutWaiting(t *testing.T) {
 		c := newClient(t, g, lockkeeper.Config{})
 		const cycles = 200
 		var callers sync.WaitGroup
-		for n := range 4 {
+		for n := range 8 {
 			callers.Go(func() {
 				start := time.Now()
 				for range cycles {

@@ -39,8 +39,8 @@ spec:
     metadata:
       labels: *labels
     spec:
-      # After a stop, a run has the time of --finish, and then its grace of 10 s.
-      terminationGracePeriodSeconds: 75
+      # After a stop, a run has the time of --finish, and then its grace of 10 s. on_failure, pings and the exit take up to 45 s.
+      terminationGracePeriodSeconds: 115
       automountServiceAccountToken: false
       securityContext:
         runAsNonRoot: true
