@@ -1,7 +1,9 @@
 package text
 
 import (
+	"cmp"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -138,4 +140,29 @@ func OrDash(s string) string {
 		return "-"
 	}
 	return s
+}
+
+// CompareNatural orders two numbers, or else two texts.
+func CompareNatural(a, b string) int {
+	x, errA := strconv.ParseFloat(a, 64)
+	y, errB := strconv.ParseFloat(b, 64)
+	if errA != nil || errB != nil {
+		return strings.Compare(a, b)
+	}
+	return cmp.Compare(x, y)
+}
+
+// FirstFree returns the first of the names that is not taken, or else the last one with a number.
+func FirstFree(taken []string, names ...string) string {
+	isFree := func(name string) bool {
+		return !slices.ContainsFunc(taken, func(other string) bool { return strings.EqualFold(name, other) })
+	}
+	if i := slices.IndexFunc(names, isFree); i >= 0 {
+		return names[i]
+	}
+	for n := 2; ; n++ {
+		if name := names[len(names)-1] + "_" + strconv.Itoa(n); isFree(name) {
+			return name
+		}
+	}
 }

@@ -89,6 +89,22 @@ func (db *DB) LookUp(ctx context.Context, q Queryer, t *Table, rows [][]any, max
 	return ReadHalves(rows, func(half [][]any) ([][]any, error) { return db.LookUp(ctx, q, t, half, maxBytes) })
 }
 
+// CountAmbiguous returns how many of the keys have several rows. With an error, it returns those that it has seen.
+func (db *DB) CountAmbiguous(ctx context.Context, q Queryer, t *Table, keys [][]any) (ambiguous int, err error) {
+	err = db.withPlan(ctx, q, t, "read", func(q Queryer, p *plan) error {
+		counts := make([]int, len(keys))
+		ambiguous = 0
+		return matchRows(ctx, q, p.lookupPlan(), keys, noLock, func(n int, _ []any) error {
+			counts[n]++
+			if counts[n] == 2 {
+				ambiguous++
+			}
+			return nil
+		})
+	})
+	return ambiguous, err
+}
+
 // readRows is Read for the columns of a plan, in any order, and without the rows of the version except.
 func readRows(ctx context.Context, q Queryer, p *plan, parents [][]any, except int64, maxBytes int) (out [][]any, err error) {
 	if len(parents) == 0 {

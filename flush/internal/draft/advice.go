@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 )
 
 // The limits of the commands that one refusal offers.
@@ -22,12 +23,18 @@ type refusal struct {
 	error
 	offers   []offer
 	isChoice bool // the sample fits, and only the user knows which of the offers is meant
+	hasRows  bool // existing rows have several parts of a name, so the layout is right
 }
 
 // An offer is another command.
 type offer struct {
 	Options
 	when string // in which case it is right; may be ""
+}
+
+// followedBy returns an offer that o leads to. It is right only if o is right too.
+func (o offer) followedBy(next offer) offer {
+	return offer{next.Options, strings.Trim(o.when+"; "+next.when, "; ")}
 }
 
 func (*refusal) Is(target error) bool { return target == lockkeeper.ErrInvalid }
@@ -90,8 +97,8 @@ func (a *adviser) keepWorking(ctx context.Context, offers []offer, depth int) (w
 		switch {
 		case err == nil:
 			working = append(working, o)
-		case errors.As(err, &next) && depth < maxOfferDepth:
-			working = append(working, a.keepWorking(ctx, next.offers, depth+1)...)
+		case errors.As(err, &next) && (depth < maxOfferDepth || next.isChoice):
+			working = append(working, a.keepWorking(ctx, lists.Map(next.offers, o.followedBy), depth+1)...)
 		}
 	}
 	return working

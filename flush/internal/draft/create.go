@@ -7,6 +7,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
+	"github.com/lockkeeper/lockkeeper/internal/text"
 )
 
 var nameOfTime = regexp.MustCompile(`(^|_)(at|time|timestamp|ts|seen)$`)
@@ -16,7 +17,7 @@ func (d *draft) createColumns() {
 	d.nameParts(d.namesInNewTable)
 	taken := []string{dialect.VersionColumn}
 	add := func(list *[]column, name string, t value.Type, from *piece) {
-		taken = append(taken, firstFree(taken, name))
+		taken = append(taken, text.FirstFree(taken, name))
 		*list = append(*list, column{name: taken[len(taken)-1], typ: t, from: from})
 	}
 	ofParts := &d.key

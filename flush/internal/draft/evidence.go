@@ -35,7 +35,7 @@ func (d *draft) doubtKey(ctx context.Context, choice keyChoice, all []keyChoice)
 
 // findRival returns another column that may have the ids for which the primary key has found some rows, or "". Small
 // numbers find rows by chance, so a unique number is always one. Any column but a count is one if it lacks hardly more
-// of the ids, or is too slow to tell.
+// of the ids, or is too slow to tell. One that both lacks and repeats ids is none if the primary key has them all.
 func (d *draft) findRival(ctx context.Context, id column, own comparison) string {
 	for _, c := range slices.Backward(d.allColumns()) {
 		t, fits := d.typeFor(id.from, c, true)
@@ -45,6 +45,7 @@ func (d *draft) findRival(ctx context.Context, id column, own comparison) string
 		other := column{name: c.Name, typ: t, from: id.from}
 		mayHaveIDs := (c.Type.Kind.IsNumber() || c.Type.Kind == value.Text && c.IsRequired) && !d.isForAmounts(c)
 		switch {
+		case !d.isInIndex(c) && mayHaveIDs && own.missing == 0 && d.compare(ctx, other).missing > 0 && d.countAmbiguous(ctx, other) > 0:
 		case d.isInIndex(c) && c.Type.Kind.IsNumber(),
 			ownerOf(c.Name) != "" && 2*d.compare(ctx, other).found >= own.found,
 			mayHaveIDs && own.found > 0 && d.compare(ctx, other).missing <= own.missing+own.found/4:
@@ -69,6 +70,21 @@ func (d *draft) checkParts(ctx context.Context) *refusal {
 			if cause := d.doubtPart(ctx, c); cause != nil {
 				list[i].merge = blank
 				return cause.offering(d.Options, show(c.name)+" gets only "+show(c.from.values[0]), d.namingParts(slices.Concat(d.key, d.columns)))
+			}
+		}
+	}
+	return d.checkOrder(ctx)
+}
+
+// checkOrder refuses a key that finds no row, although it would if two of its parts changed places.
+func (d *draft) checkOrder(ctx context.Context) *refusal {
+	for i, a := range d.key {
+		for j, b := range d.key[:i] {
+			swapped := slices.Clone(d.key)
+			swapped[i].from, swapped[j].from = b.from, a.from
+			if d.stored.found == 0 && areChosenByUser(a, b) && d.compare(ctx, swapped...).found > 0 {
+				d.key[i].merge, d.key[j].merge = blank, blank
+				return refuse("the sample has rows only if %s and %s change places: check their order in the pattern", show(b.name), show(a.name))
 			}
 		}
 	}

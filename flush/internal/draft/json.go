@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
@@ -74,7 +75,7 @@ func (d *draft) listArrays(payloads []string) []string {
 func elementsOf(array []byte) []string {
 	var list []json.RawMessage
 	_ = json.Unmarshal(array, &list)
-	return convertEach(list[:min(len(list), maxElements)], func(raw json.RawMessage) string { return string(raw) })
+	return lists.Map(list[:min(len(list), maxElements)], func(raw json.RawMessage) string { return string(raw) })
 }
 
 // expand returns an entry for each object in the array of the layout's path, or else the entry itself.

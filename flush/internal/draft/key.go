@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
@@ -29,31 +30,32 @@ type keyChoice struct {
 	weakest affinity // of the columns
 }
 
-// findKey chooses the columns that find a row. A queue may go without.
+// findKey chooses the columns that find a row. A queue may go without, unless its names are those of existing rows.
 func (d *draft) findKey(ctx context.Context) *refusal {
 	all := d.listKeyChoices()
 	choices := slices.DeleteFunc(slices.Clone(all), func(c keyChoice) bool { return c.weakest == unlikely || d.numbersNewRows(ctx, c) })
-	choices = keepBest(choices, d.rankByNames)
+	choices = lists.Best(choices, d.rankByNames)
 	choices = choices[:min(len(choices), maxOffers)]
 	if len(choices) > 1 {
-		choices = keepBest(choices, func(c keyChoice) []int { return d.rankByRows(ctx, c) })
+		choices = lists.Best(choices, func(c keyChoice) []int { return d.rankByRows(ctx, c) })
 	}
 	if len(choices) == 1 && d.As == Queue && d.isChance(ctx, choices[0]) {
 		choices = nil
 	}
 	plausible := slices.DeleteFunc(all, d.isFarFetched)
+	hasRowsWithoutIndex := func(c keyChoice) bool { return c.index < 0 && d.compare(ctx, c.columns...).found > 0 }
 	switch {
 	case len(choices) > 1:
-		cause := d.refuseKey("has several columns for the parts", choices)
+		cause := d.refuseKey(ctx, "has several columns for the parts", choices)
 		cause.isChoice = true
 		return cause
 	case len(choices) == 1:
 		if doubt := d.doubtKey(ctx, choices[0], plausible); doubt != "" {
-			return d.refuseKey(doubt, plausible)
+			return d.refuseKey(ctx, doubt, plausible)
 		}
 		d.key, d.hasIndex = d.respellDays(ctx, choices[0].columns), choices[0].index >= 0
-	case d.As != Queue:
-		return d.refuseKey("has no columns that surely find the row for the parts", plausible)
+	case d.As != Queue, slices.ContainsFunc(plausible[:min(len(plausible), maxOffers)], hasRowsWithoutIndex):
+		return d.refuseKey(ctx, "has no columns that surely find the row for the parts", plausible)
 	}
 	return nil
 }
@@ -70,8 +72,8 @@ func (d *draft) isFarFetched(choice keyChoice) bool {
 }
 
 // refuseKey offers a command for each choice, in which the parts have the names of their columns.
-func (d *draft) refuseKey(problem string, choices []keyChoice) *refusal {
-	examples := convertEach(d.parts, func(p *piece) string { return p.values[0] })
+func (d *draft) refuseKey(ctx context.Context, problem string, choices []keyChoice) *refusal {
+	examples := lists.Map(d.parts, func(p *piece) string { return p.values[0] })
 	var indexes []string
 	for _, index := range d.listIndexes() {
 		if len(index) > 0 {
@@ -81,6 +83,7 @@ func (d *draft) refuseKey(problem string, choices []keyChoice) *refusal {
 	cause := refuse("the table %s %s %s of %s; its unique keys are %s",
 		show(d.TableName), problem, cmp.Or(showAll(examples), "(none)"), show(d.chosen[0].Name), cmp.Or(strings.Join(indexes, ", "), "none"))
 	for _, choice := range choices[:min(len(choices), maxOffers)] {
+		cause.hasRows = cause.hasRows || len(choice.columns) > 1 && d.compare(ctx, choice.columns...).found > 0
 		var values []string
 		for _, c := range choice.columns {
 			if c.from != nil {
@@ -107,20 +110,6 @@ func (d *draft) namingParts(columns []column) func(*Options) {
 			o.Each = d.names.spell(names[len(d.keys.Parts):])
 		}
 	}
-}
-
-// keepBest returns the items with the highest rank.
-func keepBest[T any](items []T, rankOf func(T) []int) (best []T) {
-	var highest []int
-	for _, item := range items {
-		switch rank := rankOf(item); slices.Compare(rank, highest) {
-		case 1:
-			best, highest = []T{item}, rank
-		case 0:
-			best = append(best, item)
-		}
-	}
-	return best
 }
 
 // rankByNames prefers choices that leave out no part, then those that the names point to, and then those with an index.

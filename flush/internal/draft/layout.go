@@ -8,6 +8,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
@@ -33,7 +34,7 @@ func (d *draft) chooseLayout(ctx context.Context) (*draft, error) {
 		case cause == nil && (best == nil || trial.outranks(best)):
 			best = trial
 		case cause == nil:
-		case cause.isChoice && best == nil && !trial.lacksColumn:
+		case best == nil && (cause.hasRows || cause.isChoice && !trial.lacksColumn):
 			return trial, cause
 		case misfit == nil:
 			misfit = cause
@@ -201,7 +202,7 @@ func literalsAroundIDs(names []string, tokens *regexp.Regexp) []string {
 // literalsBetweenParts returns the literals of texts that all have one separator equally often, as in ann|/home, or nil.
 func literalsBetweenParts(texts []string) []string {
 	for _, separator := range []string{"::", "|", "\t", ";", ",", "#", ":", "_"} {
-		counts := slices.Compact(convertEach(texts, func(text string) int { return strings.Count(text, separator) }))
+		counts := slices.Compact(lists.Map(texts, func(text string) int { return strings.Count(text, separator) }))
 		if len(counts) == 1 && counts[0] > 0 && counts[0] < maxParts {
 			return slices.Concat([]string{""}, slices.Repeat([]string{separator}, counts[0]), []string{""})
 		}
@@ -262,7 +263,7 @@ func (p pattern) fix(i int, word string) pattern {
 
 // splitNames splits by the forms of the fields or members, if several of them name columns.
 func (d *draft) splitNames() []*draft {
-	forms := convertEach(d.listTexts(0), func(name string) string { return formOfName(name, idOrWord) })
+	forms := lists.Map(d.listTexts(0), func(name string) string { return formOfName(name, idOrWord) })
 	var taken, others []string
 	var shares []*draft
 	for _, form := range distinct(forms) {

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
@@ -20,8 +19,8 @@ const (
 
 // applyMeaning decides how the columns are written.
 func (d *draft) applyMeaning(ctx context.Context) error {
-	if i := slices.IndexFunc(d.columns, func(c column) bool { return d.stored.lowering(c.name) != nil }); i >= 0 && d.As == "" {
-		cause := refuse("%s\ninit prints no file until you say what these numbers are", d.stored.lowering(d.columns[i].name))
+	if i := slices.IndexFunc(d.columns, func(c column) bool { return d.stored.numbers[c.name].IsAny() }); i >= 0 && d.As == "" {
+		cause := refuse("%s\ninit prints no file until you say what these numbers are", d.stored.numbers[d.columns[i].name])
 		cause.isChoice = true
 		return cause.offeringMeanings(d.Options, Increments, Totals, Copy)
 	}
@@ -145,6 +144,9 @@ func (d *draft) chooseWrite(ctx context.Context) {
 		if len(filled) == 0 {
 			d.note("Each id in the sample has a row. To let the flush make the rows of new ids, set write: upsert before the first run.")
 		}
+	case !d.hasIndex && len(lacking) == 0 && slices.ContainsFunc(d.parts, (*piece).isCalendar): // each new day needs a row
+		d.needsSQL = true
+		d.note("Only statements can make the row of a new day, because %s.", reason)
 	case d.stored.missing > d.stored.found, d.takes() && len(d.key) > 1 && d.stored.missing > 0:
 		d.needsSQL = true
 		lacking = slices.Concat(lacking, d.listLackingSubstance())
@@ -158,6 +160,8 @@ func (d *draft) chooseWrite(ctx context.Context) {
 	}
 	if d.write != update {
 		d.completeNewRows(filled, distinct(lacking))
+	} else if n, all := d.countAmbiguous(ctx, d.key...), d.stored.found+d.stored.missing; n > 0 && 2*(n+d.stored.missing) > all {
+		d.leaveBlank("the mapping would park %d of %d ids, which have several rows or none: choose a key that finds one row", n+d.stored.missing, all)
 	}
 }
 
@@ -170,7 +174,7 @@ func (d *draft) explainUpdate(ctx context.Context, lacking []string) string {
 		return text.Line(obstacle.Error())
 	case d.As == Queue && d.isNumbered(d.key...):
 		return "the database numbers the rows"
-	case d.stored.missing > 0 && d.listLackingSubstance() != nil:
+	case d.stored.missing > 0 && len(d.listLackingSubstance()) > 0:
 		return "a missing row may be deleted, and a new one would have no " + showAll(d.listLackingSubstance())
 	}
 	return ""
@@ -277,9 +281,9 @@ func (d *draft) noteLeftovers(ctx context.Context) {
 			d.note("WARNING: %s.", text.Line(loss))
 		}
 	}
-	if spare := d.nameSpareFields(); spare != nil && !d.losesFields() {
+	if spare := d.nameSpareFields(); len(spare) > 0 && !d.losesFields() {
 		d.note("These fields stay in Redis, and get no column: %s. To write one, name it as the field of a column or value.", showAll(spare))
-	} else if spare != nil && d.gaps != nil { // the plan names those of a file that is ready
+	} else if len(spare) > 0 && d.gaps != nil { // the plan names those of a file that is ready
 		d.note("These fields are lost unless a column or statement gets them, because take removes them from Redis: %s.", showAll(spare))
 	}
 	if rest := d.freeColumns(); len(rest) > 0 {
@@ -296,7 +300,7 @@ func (d *draft) takesFromRight() bool {
 		balance := 0
 		for i := 1; i < len(p.values); i++ {
 			if d.entries[p.entries[i]].key == d.entries[p.entries[i-1]].key {
-				balance += compareNatural(p.values[i-1], p.values[i])
+				balance += text.CompareNatural(p.values[i-1], p.values[i])
 			}
 		}
 		if balance != 0 {
@@ -304,16 +308,6 @@ func (d *draft) takesFromRight() bool {
 		}
 	}
 	return false
-}
-
-// compareNatural orders two numbers, or else two texts.
-func compareNatural(a, b string) int {
-	x, errA := strconv.ParseFloat(a, 64)
-	y, errB := strconv.ParseFloat(b, 64)
-	if errA != nil || errB != nil {
-		return strings.Compare(a, b)
-	}
-	return cmp.Compare(x, y)
 }
 
 // chooseChangedSet finds the application's own set of the changed ids.

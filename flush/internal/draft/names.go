@@ -7,7 +7,9 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
+	"github.com/lockkeeper/lockkeeper/internal/text"
 )
 
 var (
@@ -41,21 +43,6 @@ func singular(name string) string {
 	return strings.TrimSuffix(name, "s")
 }
 
-// firstFree returns the first of the names that is not taken, or else the last one with a number.
-func firstFree(taken []string, names ...string) string {
-	isFree := func(name string) bool {
-		return !slices.ContainsFunc(taken, func(other string) bool { return strings.EqualFold(name, other) })
-	}
-	if i := slices.IndexFunc(names, isFree); i >= 0 {
-		return names[i]
-	}
-	for n := 2; ; n++ {
-		if name := names[len(names)-1] + "_" + strconv.Itoa(n); isFree(name) {
-			return name
-		}
-	}
-}
-
 // joinPattern returns the pattern that has these literals. Without names, the parts are numbered.
 func joinPattern(literals, names []string) string {
 	braces := strings.NewReplacer("{", "{{", "}", "}}")
@@ -84,7 +71,7 @@ func (d *draft) nameParts(wishes func(part *piece) []string) {
 	for _, p := range d.parts {
 		if !p.isNamed {
 			names := slices.DeleteFunc(wishes(p), func(name string) bool { return !plainName.MatchString(name) })
-			p.name = firstFree(taken, append(names, "key_part")...)
+			p.name = text.FirstFree(taken, append(names, "key_part")...)
 			taken = append(taken, p.name)
 		}
 	}
@@ -98,16 +85,8 @@ func show(text string) string {
 	return strconv.Quote(text)
 }
 
-func showAll(texts []string) string { return strings.Join(convertEach(texts, show), ", ") }
-
-// convertEach converts the elements of a list. An empty one becomes nil.
-func convertEach[From, To any](list []From, convert func(From) To) (converted []To) {
-	for _, element := range list {
-		converted = append(converted, convert(element))
-	}
-	return converted
-}
+func showAll(texts []string) string { return strings.Join(lists.Map(texts, show), ", ") }
 
 func namesOf(pieces []*piece) []string {
-	return convertEach(pieces, func(p *piece) string { return p.name })
+	return lists.Map(pieces, func(p *piece) string { return p.name })
 }

@@ -134,11 +134,11 @@ func (d *draft) explainAdding(c *column) string {
 
 // checkNumbers leaves the merge of a column blank if its stored numbers contradict the meaning that the user has given.
 func (d *draft) checkNumbers(c *column) {
-	switch lowering := d.stored.lowering(c.name); {
-	case c.merge == value.Add && d.stored.numbers[c.name].AreMostEqual():
+	switch lowering := d.stored.numbers[c.name]; {
+	case c.merge == value.Add && lowering.AreMostEqual():
 		c.merge, c.comment = blank, "add, or replace if it is no counter"
 		d.leaveBlank("Redis has the same number as the column %s in most rows that were compared: adding may double them, so check what the application counts", show(c.name))
-	case lowering == nil || c.merge == value.Add || c.isBlank() || c.merge == value.Max && !d.isCounter(c):
+	case !lowering.IsMost() || c.merge == value.Add || c.isBlank() || c.merge == value.Max && !d.isCounter(c):
 	case d.takes() || !d.isCounter(c):
 		c.merge = cmp.Or(c.merge, mergeReplace)
 		d.note("As this file replaces them, %s.", lowering)

@@ -13,6 +13,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 	"github.com/lockkeeper/lockkeeper/internal/script"
@@ -78,7 +79,7 @@ func ReadSample(ctx context.Context, conn lockkeeper.Conn, r *Request) (*Sample,
 
 // findKeys returns the names of keys that fit. The same search finds those that nearly fit.
 func (s *Sample) findKeys(ctx context.Context, redis *reader, p *rows.Pattern) ([]string, error) {
-	glob := convertEach(route.SimilarPattern(p).Literals, script.EscapeGlob)
+	glob := lists.Map(route.SimilarPattern(p).Literals, script.EscapeGlob)
 	names := make(map[string]bool)
 	var err error
 	s.TimedOut, err = redis.search(ctx, strings.Join(glob, "*"), maxSearch, func(name string) bool {

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 	"github.com/lockkeeper/lockkeeper/internal/text"
 )
@@ -88,8 +89,8 @@ func addParameter(params *[]column, param column) string {
 	if param.from != nil {
 		param.name = param.from.name
 	}
-	taken := convertEach(*params, func(c column) string { return c.name })
-	param.name = firstFree(taken, parameterName(param.name))
+	taken := lists.Map(*params, func(c column) string { return c.name })
+	param.name = text.FirstFree(taken, parameterName(param.name))
 	*params = append(*params, param)
 	return param.name
 }

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
@@ -69,14 +70,6 @@ func (db *Database) listTables(ctx context.Context) ([]string, error) {
 type comparison struct {
 	found, missing int                        // distinct keys of rows
 	numbers        map[string]*value.Lowering // by the names of the columns
-}
-
-// lowering returns the evidence if the sample would lower most numbers of a column. Otherwise it returns nil.
-func (c *comparison) lowering(column string) *value.Lowering {
-	if l := c.numbers[column]; l != nil && l.IsMost() {
-		return l
-	}
-	return nil
 }
 
 // A sampleRow is what an entry gives some columns.
@@ -146,7 +139,7 @@ func (d *draft) compareWith(ctx context.Context, table string, key, others []col
 	if len(key) == 0 || len(list) == 0 || slices.ContainsFunc(key, column.isBlank) {
 		return result
 	}
-	keys := convertEach(list, func(row sampleRow) []any { return row.cells })
+	keys := lists.Map(list, func(row sampleRow) []any { return row.cells })
 	ctx, cancel := context.WithTimeout(ctx, maxCompareTime)
 	defer cancel()
 	stored, err := d.db.Tables.LookUp(ctx, d.db.Pool, tableOf(table, key, numbers), keys, maxCompareBytes)
@@ -168,6 +161,15 @@ func (d *draft) compareWith(ctx context.Context, table string, key, others []col
 		}
 	}
 	return result
+}
+
+// countAmbiguous returns how many ids of the sample have several rows.
+func (d *draft) countAmbiguous(ctx context.Context, key ...column) int {
+	keys := lists.Map(d.listRows(key, nil), func(row sampleRow) []any { return row.cells })
+	ctx, cancel := context.WithTimeout(ctx, maxCompareTime)
+	defer cancel()
+	n, _ := d.db.Tables.CountAmbiguous(ctx, d.db.Pool, tableOf(d.TableName, key, nil), keys[:min(len(keys), maxCompared)]) // after an error, at least n
+	return n
 }
 
 // hasMoreRows reports whether the table may have more than n values of a key.
@@ -211,7 +213,7 @@ func (d *draft) findObstacleToMirror(ctx context.Context) error {
 	case d.takes() || d.needsSQL || !hasOneRowPerKey || slices.ContainsFunc(d.key, func(c column) bool { return c.from.origin == ofFields }):
 		return nil
 	case !d.hasIndex:
-		return errors.New("no unique index has the columns of the key")
+		return errors.New("no unique index has the columns of the key (for write: upsert, create a unique index, and run init again)")
 	}
 	t := tableOf(d.TableName, d.key, nil)
 	t.KeepsRows, t.Write = false, ""

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
@@ -121,7 +122,7 @@ func (cs tableColumns) filter(keep func(c tableColumn) bool) tableColumns {
 }
 
 func (cs tableColumns) names() []string {
-	return convertEach(cs, func(c tableColumn) string { return c.Name })
+	return lists.Map(cs, func(c tableColumn) string { return c.Name })
 }
 
 // named returns the column with this name, or else those that have it in another spelling.
@@ -180,7 +181,7 @@ func (cs tableColumns) namedBy(pattern, table []string) tableColumns {
 		core := coreOf(c.Name, table)
 		return core != nil && len(vocabulary(pattern).without(core)) == 0
 	})
-	return keepBest(named, func(c tableColumn) []int {
+	return lists.Best(named, func(c tableColumn) []int {
 		core := coreOf(c.Name, table)
 		return []int{len(core), slices.Index(pattern, lastOf(core))}
 	})

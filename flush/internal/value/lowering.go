@@ -44,8 +44,11 @@ func (l *Lowering) Compare(key string, stored, sent any) {
 	}
 }
 
-// IsMost reports whether more than half of the numbers would be lowered.
-func (l *Lowering) IsMost() bool { return 2*l.lowered > l.compared }
+// IsAny reports whether a number would be lowered. l may be nil.
+func (l *Lowering) IsAny() bool { return l != nil && l.lowered > 0 }
+
+// IsMost reports whether more than half of the numbers would be lowered. l may be nil.
+func (l *Lowering) IsMost() bool { return l != nil && 2*l.lowered > l.compared }
 
 // AreMostEqual reports whether more than half of the new values are the stored numbers, as totals are. l may be nil.
 func (l *Lowering) AreMostEqual() bool { return l != nil && 2*l.equal > l.compared }

@@ -200,3 +200,34 @@ func TestInitWarnsOfTheTimeZone(t *testing.T) {
 		u.runInit("--keys", "usage:*:*", "--table", "usage_records", "--as", "totals").Want(t, cli.ExitOK, "Asia/Tokyo", "read the WARNING")
 	})
 }
+
+func TestInitLetsTheRowsDecide(t *testing.T) {
+	t.Parallel()
+	pairs := application{keys: "HSET liked 71::1501 0 73::1503 1",
+		tables: "CREATE TABLE post_like (id varchar(32) PRIMARY KEY NOT NULL, post_id varchar(32) NOT NULL, user_id varchar(32) NOT NULL, status integer NOT NULL); " +
+			"INSERT INTO post_like VALUES ('a', '1501', '71', 1)"}
+	owned := application{keys: "HSET snippets_views 1 5 2 9 3 1",
+		tables: "CREATE TABLE snippets (id SERIAL, title text NOT NULL, views integer, owner_id integer); INSERT INTO snippets VALUES (1, 'a', 100, 2), (2, 'b', 4, 1), (3, 'c', 0, 1)"}
+	days := application{keys: "MSET 2026-12-24 30 2026-12-25 8",
+		tables: "CREATE TABLE counters (id SERIAL, date date, count integer); INSERT INTO counters VALUES (1, '2026-12-24', 30)"}
+	for _, c := range []struct {
+		name string
+		application
+		args       string
+		exit       int
+		file, says string
+	}{
+		{"one number of two falls", application{tables: articles, keys: "MSET likes:7 11 likes:8 2"}, "--keys likes:* --table articles", cli.ExitUsage, "", "in 1 of 2 rows"},
+		{"each option has all its conditions", pairs, "--keys liked --table post_like", cli.ExitUsage, "# NOT READY", `"user_id" gets "71" and "post_id" gets "1501"; `},
+		{"swapped parts", pairs, "--keys liked --each {post_id}::{user_id} --table post_like --column status", cli.ExitUsage, ":FILL_IN_post_id", "change places"},
+		{"a queue whose entry has a row", pairs, "--keys liked --table post_like --as queue", cli.ExitUsage, ":FILL_IN_condition", "{user_id}::{post_id}"},
+		{"days without an index", days, "--keys * --table counters --as totals", cli.ExitOK, "create a unique index", ""},
+		{"a key with several rows", owned, "--keys snippets_views --each {owner_id} --table snippets --as increments", cli.ExitUsage, "# NOT READY", "would park 2 of 3"},
+		{"a column that lacks and repeats ids", owned, "--keys snippets_views --table snippets --as increments", cli.ExitOK, `name: "{id}"`, ""},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			t.Parallel()
+			c.install(t, onSQLite(t)).runInit(strings.Fields(c.args)...).Want(t, c.exit, c.file, c.says)
+		})
+	}
+}
