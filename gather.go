@@ -2,6 +2,7 @@ package lockkeeper
 
 import (
 	"context"
+	"errors"
 	"runtime"
 	"slices"
 	"sync"
@@ -25,7 +26,7 @@ const (
 	maxGather = 100 * time.Millisecond
 
 	// A caller yields its core so that others can join. If that takes longer than maxYield, the cores are busy with
-	// other work. Then nobody waits for that caller, and nobody yields for yieldPause times as long.
+	// other work. Then later callers do not wait for it, and nobody yields for yieldPause times as long.
 	maxYield   = 5 * time.Millisecond
 	yieldPause = 50
 )
@@ -62,10 +63,11 @@ type gathered struct {
 
 // A gatheredReply is the reply for one lock.
 type gatheredReply struct {
-	value   any
-	err     error
-	isAlone bool        // the caller has to send its request by itself
-	batch   []*gathered // the caller has to send it first, and then gets another reply
+	value     any
+	err       error
+	isAlone   bool        // the caller has to send its request by itself
+	hasRunOut bool        // its batch has reached the earliest of their bounds
+	batch     []*gathered // the caller has to send it first, and then gets another reply
 }
 
 // run is transport.run for one lock.
@@ -85,17 +87,21 @@ func (g *gatherer) run(ctx context.Context, bound core.Instant, keys, args []str
 	if r == nil {
 		r = &gathered{reply: make(chan gatheredReply, 1)}
 	}
-	defer g.idle.Put(r)
 	r.keys, r.args, r.came, r.bound, r.priority = keys, args, now, bound, gate.PriorityOf(ctx)
 	g.join(r)
 	reply := <-r.reply
 	if reply.batch != nil {
 		g.send(ctx, reply.batch)
-		g.update(func() { g.sent-- })
 		reply = <-r.reply
 	}
+	g.idle.Put(r)
 	if reply.isAlone {
 		return t.run(ctx, g.one, bound, keys, args)
+	}
+	if late, isLate := reply.err.(*lateError); isLate && reply.hasRunOut { // it ends as a request of its own would
+		_ = t.clock.sleep(context.Background(), bound)
+		own := requestContext{Context: ctx, deadline: t.clock.deadline(bound)}
+		return nil, own.explainEnd(late.err, bound.Sub(now) < t.link.patience())
 	}
 	return reply.value, reply.err
 }
@@ -126,19 +132,20 @@ func (g *gatherer) update(change func()) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	change()
-	if len(g.waiting) > 0 {
-		g.dispatchLocked(g.transport.clock.about(), nil)
-	}
+	g.dispatchLocked(g.transport.clock.about(), nil)
 }
 
-// dispatchLocked gives each batch that may go to one of its callers, if possible to the one that is running.
+// dispatchLocked lets all waiting requests go if the first may. It gives each batch to one of its callers, if possible to
+// the one that is running.
 func (g *gatherer) dispatchLocked(now core.Instant, running *gathered) {
+	if len(g.waiting) == 0 {
+		return
+	}
+	if left := g.waiting[0].came.Add(maxGather).Sub(now); left > 0 && (g.sent >= maxApart || now < g.yieldsTo) {
+		g.armLocked(left)
+		return
+	}
 	for len(g.waiting) > 0 {
-		left := g.waiting[0].came.Add(maxGather).Sub(now)
-		if left > 0 && (g.sent >= maxApart || now < g.yieldsTo) {
-			g.armLocked(left)
-			return
-		}
 		g.sent++
 		batch := g.takeBatchLocked()
 		sender := batch[len(batch)-1] // the first may have yielded
@@ -176,15 +183,32 @@ func (g *gatherer) takeBatchLocked() []*gathered {
 	return batch
 }
 
-// send sends one request for the whole batch, and gives each caller its reply. ctx is that of the sender. A request for
-// several locks has no caller's context values.
+// send sends one request for the whole batch, and gives each caller its reply. ctx is that of the sender.
 func (g *gatherer) send(ctx context.Context, batch []*gathered) {
-	t := g.transport
+	var values []any
+	outcome := gatheredReply{err: errSenderExited}
+	defer func() {
+		for i, r := range batch {
+			one := outcome
+			if outcome.err == nil && len(batch) > 1 {
+				one.value, one.isAlone = values[i], values[i] == nil
+			}
+			r.reply <- one
+		}
+		g.update(func() { g.sent-- })
+	}()
 	if r := batch[0]; len(batch) == 1 {
-		value, err := t.run(ctx, g.one, r.bound, r.keys, r.args)
-		r.reply <- gatheredReply{value: value, err: err}
+		outcome.value, outcome.err = g.transport.run(ctx, g.one, r.bound, r.keys, r.args)
 		return
 	}
+	values, outcome = g.sendTogether(batch)
+}
+
+var errSenderExited = errors.New("a hook or the Conn has ended the goroutine that sent the request")
+
+// sendTogether returns a value for each request, and what they all have in common. The request has no caller's context values.
+func (g *gatherer) sendTogether(batch []*gathered) ([]any, gatheredReply) {
+	t := g.transport
 	keys := make([]string, 0, 4*len(batch))
 	bound := batch[0].bound
 	for _, r := range batch {
@@ -192,16 +216,13 @@ func (g *gatherer) send(ctx context.Context, batch []*gathered) {
 	}
 	reply, err := t.run(gate.WithPriority(t.tasks.ctx, batch[0].priority), g.many, bound, keys, g.pack(batch))
 	t.layout.splits(keys, err)
-	replies, _ := reply.([]any)
-	alone := err != nil && (classifyError(err).Panicked || script.Line(err) != "" && !core.RefusesAll(script.Line(err))) // it may concern one lock only
-	if err == nil && len(replies) != len(batch) {
-		err = unexpected(reply)
+	if err != nil {
+		mayConcernOne := classifyError(err).Panicked || script.Line(err) != "" && !core.RefusesAll(script.Line(err))
+		return nil, gatheredReply{err: err, isAlone: mayConcernOne, hasRunOut: t.clock.until(bound) < time.Millisecond}
 	}
-	for i, r := range batch {
-		one := gatheredReply{err: err, isAlone: alone}
-		if err == nil {
-			one.value, one.isAlone = replies[i], replies[i] == nil
-		}
-		r.reply <- one
+	values, _ := reply.([]any)
+	if len(values) != len(batch) {
+		return nil, gatheredReply{err: unexpected(reply)}
 	}
+	return values, gatheredReply{}
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"runtime"
 	"slices"
 	"strconv"
 	"strings"
@@ -197,6 +198,64 @@ func TestGatheredRequestWhileRedisHangs(t *testing.T) {
 		k.calls.Wait()
 		g.unlock()
 		k.must(k.locks.Mutex("last").Acquire(t.Context()))
+	})
+}
+
+// A call that has shared a request without an answer ends at its own deadline, with the error of its context.
+func TestGatheredRequestEndsWithItsOwnContext(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g, k := shutGate(t)
+		k.fill(g)
+		for i := range 10 {
+			k.calls.Go(func() {
+				ctx, cancel := context.WithTimeout(t.Context(), 300*ms+time.Duration(i)*5*ms)
+				defer cancel()
+				if _, err := k.locks.Mutex(fmt.Sprint("orders:", i)).Try(ctx); !errors.Is(err, context.DeadlineExceeded) {
+					t.Errorf("got %v, want the error of its context", err)
+				}
+			})
+		}
+		time.Sleep(400 * ms)
+		g.unlock()
+		k.calls.Wait()
+	})
+}
+
+// An exiting is a gate that ends the goroutine of its first request for several locks, as t.Fatal in a hook would.
+type exiting struct {
+	*gate
+	hasExited atomic.Bool
+}
+
+func (e *exiting) EvalSha(ctx context.Context, sha string, keys, args []string) (any, error) {
+	if len(keys) > 4 && !e.hasExited.Swap(true) {
+		runtime.Goexit()
+	}
+	return e.gate.EvalSha(ctx, sha, keys, args)
+}
+
+func TestGatheredRequestOutlivesItsSender(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		w := newServer().wire()
+		w.breaks(slow(0, ms))
+		conn := &exiting{gate: newGate(w)}
+		c := newClient(t, conn, lockkeeper.Config{})
+		var callers sync.WaitGroup
+		var finished atomic.Int32
+		for n := range 30 {
+			callers.Go(func() {
+				for i := range 30 {
+					if _, err := c.Mutex(fmt.Sprint("name:", n, ":", i)).Try(t.Context()); err != nil && !errors.Is(err, lockkeeper.ErrUnavailable) {
+						t.Error(err)
+					}
+				}
+				finished.Add(1)
+			})
+		}
+		callers.Wait()
+		if !conn.hasExited.Load() || finished.Load() < 29 {
+			t.Errorf("a sender has exited: %t; %d of 30 callers have finished", conn.hasExited.Load(), finished.Load())
+		}
 	})
 }
 
