@@ -147,8 +147,8 @@ func (d *draft) addParts(p pattern, from origin, textOf func(entry) string) {
 	}
 }
 
-// nameMembers gives the last word of the keys to their fields or members if it says what these are: post:7:tags and
-// followers:7 both have the ids of others.
+// nameMembers gives the last word of the keys to their fields or members if it says what these are, as in post:7:tags.
+// In tags:7, it may also say what 7 is, so the word then names neither.
 func (d *draft) nameMembers() {
 	if d.table == nil || d.names.countParts() != 1 || len(d.keys.Parts) == 0 || lastOf(d.names.Literals)+d.names.Literals[0] != "" {
 		return
@@ -161,6 +161,7 @@ func (d *draft) nameMembers() {
 	}
 	if owner.isLast && owner.hint() == last {
 		owner.before = owner.before[:len(owner.before)-1]
+		return
 	}
 	member.before = []string{last}
 }

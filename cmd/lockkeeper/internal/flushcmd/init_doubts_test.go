@@ -221,6 +221,8 @@ func TestInitLetsTheRowsDecide(t *testing.T) {
 		{"each option has all its conditions", pairs, "--keys liked --table post_like", cli.ExitUsage, "# NOT READY", `"user_id" gets "71" and "post_id" gets "1501"; `},
 		{"swapped parts", pairs, "--keys liked --each {post_id}::{user_id} --table post_like --column status", cli.ExitUsage, ":FILL_IN_post_id", "change places"},
 		{"a queue whose entry has a row", pairs, "--keys liked --table post_like --as queue", cli.ExitUsage, ":FILL_IN_condition", "{user_id}::{post_id}"},
+		{"a plural before the id", application{keys: "SADD reasons/1 1 2", tables: "CREATE TABLE links (reason_id integer, post_id integer, PRIMARY KEY (reason_id, post_id))"},
+			"--keys reasons/* --table links", cli.ExitUsage, "", "reasons/{reason_id}"},
 		{"days without an index", days, "--keys * --table counters --as totals", cli.ExitOK, "create a unique index", ""},
 		{"a key with several rows", owned, "--keys snippets_views --each {owner_id} --table snippets --as increments", cli.ExitUsage, "# NOT READY", "would park 2 of 3"},
 		{"a column that lacks and repeats ids", owned, "--keys snippets_views --table snippets --as increments", cli.ExitOK, `name: "{id}"`, ""},
