@@ -31,7 +31,6 @@ var notRun = map[string]string{
 	"docker ":                 "needs an engine; packaging/dist builds the image and runs its program",
 	"kubectl ":                "needs a cluster; TestKubernetesManifest reads one manifest, and packaging/dist runs the other in the image",
 	"lockkeeper run -q NAME ": "holds the lock until its input ends; TestHoldThroughAPipe runs it",
-	"lab ----> ":              "a drawing",
 	"lockkeeper serve --":     "each service runs on two machines here, which share a port; TestServe runs it",
 	"curl -u ann ":            "needs the password that a command before it has printed; TestActions sends the same",
 	"scrape_configs:":         "the configuration of Prometheus",
