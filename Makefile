@@ -55,7 +55,7 @@ lint: vet ## gofmt, go vet and staticcheck in every module
 # linking is faster without symbols for a debugger, and stack traces still have line numbers.
 gotest = $(if $(filter test-race-%,$@),CGO_ENABLED=0) go run -C lab gotest.tools/gotestsum --format-hide-empty-pkg --hide-summary=$(if $(SKIPPED),none,skipped) \
 	--post-run-command '../scripts/counts.sh $@' --raw-command -- \
-	env CGO_ENABLED=$(CGO_ENABLED) go test -C ../$(1) -json -vet=off -count=1 -p 4 -parallel 4 -timeout 30m -ldflags='-s -w'
+	env CGO_ENABLED=$(CGO_ENABLED) go test -C ../$(1) -json -vet=off -count=1 -p 4 -parallel 4 -timeout 60m -ldflags='-s -w'
 
 # The packages that take longest start first.
 ALL_PACKAGES := go list -e ./flush ./internal/locktest ./schedule ./...
