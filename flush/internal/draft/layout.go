@@ -58,7 +58,7 @@ func (d *draft) countUsed() int {
 
 // fill gives the draft its pieces and columns.
 func (d *draft) fill(ctx context.Context) *refusal {
-	if err := d.findPieces(); err != nil {
+	if err := d.findPieces(ctx); err != nil {
 		return err
 	}
 	if d.table == nil {

@@ -1,6 +1,7 @@
 package draft
 
 import (
+	"context"
 	"maps"
 	"slices"
 	"strconv"
@@ -64,7 +65,7 @@ func (p *piece) add(entry int, value string) {
 func (p *piece) hint() string { return lastOf(p.before) }
 
 // findPieces finds the entries of the layout, and their parts and fields.
-func (d *draft) findPieces() *refusal {
+func (d *draft) findPieces(ctx context.Context) *refusal {
 	example := show(d.chosen[0].Name)
 	d.findEntries()
 	if len(d.entries) == 0 && d.names.Pattern != nil {
@@ -74,7 +75,7 @@ func (d *draft) findPieces() *refusal {
 	d.addParts(d.keys, ofKey, func(e entry) string { return e.key })
 	d.addParts(d.names, ofName, func(e entry) string { return e.name })
 	d.addParts(d.values, ofValue, func(e entry) string { return e.value })
-	d.nameMembers()
+	d.nameMembers(ctx)
 	if d.isJSON && d.source == rows.String {
 		d.source = rows.JSON
 	}
@@ -147,9 +148,9 @@ func (d *draft) addParts(p pattern, from origin, textOf func(entry) string) {
 	}
 }
 
-// nameMembers gives the last word of the keys to their fields or members if it says what these are, as in post:7:tags.
-// In tags:7, it may also say what 7 is, so the word then names neither.
-func (d *draft) nameMembers() {
+// nameMembers gives the last word of the keys to their fields or members if it says what these are, as in post:7:tags and
+// followers:7. If there is a table tags, 7 in tags:7 may as well be one of its rows, so the word then names neither.
+func (d *draft) nameMembers(ctx context.Context) {
 	if d.table == nil || d.names.countParts() != 1 || len(d.keys.Parts) == 0 || lastOf(d.names.Literals)+d.names.Literals[0] != "" {
 		return
 	}
@@ -161,7 +162,9 @@ func (d *draft) nameMembers() {
 	}
 	if owner.isLast && owner.hint() == last {
 		owner.before = owner.before[:len(owner.before)-1]
-		return
+		if tables, _ := d.db.listTables(ctx); last != d.TableName && slices.Contains(tables, last) {
+			return
+		}
 	}
 	member.before = []string{last}
 }
