@@ -57,6 +57,9 @@ func (s *Scheduler) report(ctx context.Context) {
 		if refreshAt.Before(next) {
 			next = refreshAt
 		}
+		if !next.After(time.Now()) {
+			continue
+		}
 		select {
 		case <-s.heard: // a server that is back may have lost the report
 			reportAt, refreshAt = time.Time{}, time.Time{}

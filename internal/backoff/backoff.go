@@ -15,6 +15,9 @@ func Delay(failures int) time.Duration {
 
 // Sleep waits for d, or until wake gets a value; wake may be nil. If ctx ends first, Sleep returns the cause.
 func Sleep(ctx context.Context, d time.Duration, wake <-chan struct{}) error {
+	if d <= 0 { // timers that are due at once can crash the race detector in testing/synctest
+		return context.Cause(ctx)
+	}
 	timer := time.NewTimer(d)
 	defer timer.Stop()
 	select {

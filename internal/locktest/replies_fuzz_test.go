@@ -99,10 +99,12 @@ func (g *garbler) bend(reply any) any {
 func (g *garbler) answer(ctx context.Context, call call, run func() (any, error)) (any, error) {
 	sent := time.Now()
 	reply, right, late, err := g.think(run)
-	select {
-	case <-ctx.Done():
-		return nil, ctx.Err()
-	case <-time.After(late):
+	if late > 0 {
+		select {
+		case <-ctx.Done():
+			return nil, ctx.Err()
+		case <-time.After(late):
+		}
 	}
 	if err == nil {
 		g.mu.Lock()

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/internal/backoff"
 	"github.com/lockkeeper/lockkeeper/internal/script"
 	"github.com/lockkeeper/lockkeeper/lab/oracle"
 )
@@ -84,12 +85,7 @@ func (k *worker) length(ttl time.Duration) time.Duration {
 
 // until waits for d, or until the lease has ended.
 func (k *worker) until(h *hold, d time.Duration) {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-	case <-h.lease.Done():
-	}
+	_ = backoff.Sleep(context.Background(), d, h.lease.Done()) // this context never ends
 }
 
 // step records a piece of work if the lease is valid. Otherwise it returns false.
