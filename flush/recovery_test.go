@@ -85,6 +85,23 @@ func TestEachLossOfEntriesIsCounted(t *testing.T) {
 	}
 }
 
+// The IDs that earlier releases gave to batches do not tell how many entries are lost.
+func TestLossOfUnknownSizeIsNotCountedAsNone(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t, realRedis(t), logQueue())
+	w.cfg.AcceptRestored = true
+	w.do("RPUSH", "log", "a")
+	w.pass()
+	storetest.Exec(t, w.db, "UPDATE lockkeeper_taken SET position = '0-1'")
+	w.pass()
+	w.wantLosses("entries")
+	storetest.Exec(t, w.db, "DELETE FROM lockkeeper_taken")
+	w.pass()
+	if losses := w.readStatus().Losses; len(losses) != 1 || !strings.Contains(losses[0].Text, "an unknown number more") {
+		t.Errorf("the status reports the losses %+v", losses)
+	}
+}
+
 func TestRestoredDatabaseHaltsTakes(t *testing.T) {
 	t.Parallel()
 	onDatabases(t, func(t *testing.T, w *world) {

@@ -41,22 +41,32 @@ func (l *Ledger) RecordLoss(ctx context.Context, kind, text string) error {
 	return err
 }
 
+// unknownSum stands for the sum of lost entries once the size of an incident is unknown.
+const unknownSum = "?"
+
 // RecordLostEntries is RecordLoss for taken entries. Its text also counts those of the losses that it replaces. A gap that
 // is recorded again, because its repair has failed, counts once.
 func (l *Ledger) RecordLostEntries(ctx context.Context, gap core.Gap, text string) error {
 	incident := fmt.Sprint(gap.Until.Unix(), "/", gap.Entries)
 	_, err := l.update(ctx, func(c Control) {
-		sum, last, _ := strings.Cut(c.fields[fieldLostEntries], " ")
-		earlier, said := int64(0), text
+		earlier, last, _ := strings.Cut(c.fields[fieldLostEntries], " ")
+		said := text
 		switch {
 		case !slices.ContainsFunc(c.Losses(), func(loss Loss) bool { return loss.Kind == LossOfEntries }):
+			earlier = "0"
 		case last == incident && gap.Older != "":
 			return
+		case last == incident: // two gaps of unknown size look alike
+		case earlier == unknownSum:
+			said += "; earlier incidents of this kind have affected an unknown number more"
 		default:
-			earlier = script.Number(sum)
-			said += fmt.Sprintf("; earlier incidents of this kind have affected up to %d more", earlier)
+			said += "; earlier incidents of this kind have affected up to " + earlier + " more"
 		}
-		c.fields[fieldLostEntries] = fmt.Sprint(earlier+gap.Entries, " ", incident)
+		sum := unknownSum
+		if gap.Older != "" && earlier != unknownSum {
+			sum = strconv.FormatInt(script.Number(earlier)+gap.Entries, 10)
+		}
+		c.fields[fieldLostEntries] = sum + " " + incident
 		c.recordLoss(LossOfEntries, said)
 	})
 	return err
