@@ -10,8 +10,8 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
-// minSilence is how long a nearby server may leave all requests unanswered before its gate closes. It is less than
-// core.RequestFirst, so that the second request of a call does not follow the first one onto a dead connection.
+// minSilence is how long a nearby server may leave all requests unanswered before its gate closes. Up to a round trip of
+// 40 ms, it closes within core.RequestFirst, so that a call's second request does not follow the first onto a dead connection.
 const minSilence = 300 * time.Millisecond
 
 // A request on a new connection of go-redis takes up to tripsToConnect round trips. firstGuess stands for one before

@@ -6,7 +6,8 @@ const (
 	// peakPeriod is for how long a limit remembers the most requests that were on their way.
 	peakPeriod = 10 * time.Second
 
-	// While a gate catches up, catchUpExtra requests may exceed its limit, and the limit grows once in catchUpGrowth at most.
+	// While a gate catches up, catchUpExtra requests may exceed its limit, and the limit grows once in catchUpGrowth,
+	// unless maxDelay needs more.
 	catchUpExtra  = 2
 	catchUpGrowth = 50 * time.Millisecond
 
