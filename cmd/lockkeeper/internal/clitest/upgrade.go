@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -16,7 +17,7 @@ import (
 )
 
 // releases are the versions that Upgrade runs beside this one: commits or tags, separated by spaces.
-const releases = "c182d331062c e4841e22bb9a 7211ad763472"
+const releases = "c182d331062c e4841e22bb9a 7211ad763472 fea1057bde3a"
 
 // Upgrade runs a test in which processes of a released version and of this one work side by side on the same Redis and
 // database, as during an upgrade. The test runs twice for each release. In an upgrade, first is the released version; in
@@ -36,6 +37,12 @@ func Upgrade(t *testing.T, test func(t *testing.T, first, second Version)) {
 
 // A Version is the path of a binary; "" is this version.
 type Version string
+
+// IsBefore reports whether v is a release that came before the one with a commit.
+func (v Version) IsBefore(commit string) bool {
+	earlier, _, _ := strings.Cut(releases, commit)
+	return slices.ContainsFunc(strings.Fields(earlier), func(release string) bool { return strings.HasSuffix(string(v), release) })
+}
 
 // released builds a release from the history of this repository.
 func released(t *testing.T, commit string) Version {

@@ -32,7 +32,7 @@ func TestUpgradeFlush(t *testing.T) {
 	clitest.Upgrade(t, func(t *testing.T, first, second clitest.Version) {
 		t.Run("takeovers", func(t *testing.T) { testMixedFlush(t, first, second) })
 		t.Run("hold", func(t *testing.T) { testMixedHold(t, first, cmp.Or(first, second)) })
-		if first != "" && !strings.HasSuffix(string(first), "7211ad763472") { // the test goes both ways; that release has take
+		if first.IsBefore("7211ad763472") { // the test goes both ways; that release has take
 			t.Run("take", func(t *testing.T) { testMixedTake(t, first) })
 		}
 	})

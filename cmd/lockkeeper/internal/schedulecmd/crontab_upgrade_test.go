@@ -82,12 +82,15 @@ func TestUpgradeEqualLines(t *testing.T) {
 	clitest.Upgrade(t, testMixedEqualLines)
 }
 
-// testMixedEqualLines: the releases number equal lines by their position. Beside them, each task runs each tick once,
+// testMixedEqualLines: older releases number equal lines by their position. Beside them, each task runs each tick once,
 // and keeps its pause and its history. The test waits for the next full minute.
 func testMixedEqualLines(t *testing.T, first, second clitest.Version) {
 	release := first + second // the other one is ""
 	if !strings.Contains(release.Program(t, "schedule", "run", "--help").Stdout, "--crontab") {
 		return // this release has no crontabs
+	}
+	if !release.IsBefore("fea1057bde3a") {
+		return // this release names the lines as this version does
 	}
 	same, different, edited := newTaskStage(t, "* * * * *"), newTaskStage(t, "* * * * *"), newTaskStage(t, "* * * * *")
 	for _, s := range []*taskStage{different, edited} {
