@@ -19,11 +19,7 @@ type Listed struct {
 
 // WalkListed calls visit with all members that such a set has during the whole walk, some at a time.
 func (j *Job) WalkListed(ctx context.Context, set string, visit func(Listed) error) error {
-	for unread := (source.ItemReader{Type: rows.Set, Keys: []string{set}}); len(unread.Keys) > 0; {
-		pages, err := unread.NextPages(ctx, j.Redis)
-		if err != nil {
-			return err
-		}
+	return j.Redis.WalkPages(ctx, rows.Set, []string{set}, func(pages []source.ItemPage) error {
 		if found := pages[0].Type; found != "" && found != rows.Set {
 			return fmt.Errorf("flush: the key %q is a %s, and changed needs a set: correct its name, or use follow: true instead", set, found)
 		}
@@ -37,11 +33,8 @@ func (j *Job) WalkListed(ctx context.Context, set string, visit func(Listed) err
 			listed.Members = append(listed.Members, it.Name)
 			listed.Keys = append(listed.Keys, keys...)
 		}
-		if err := visit(listed); err != nil {
-			return err
-		}
-	}
-	return nil
+		return visit(listed)
+	})
 }
 
 // FindListed reports for each key of a mapping with Changed whether it is on its way from the set to its mark.

@@ -127,16 +127,12 @@ func (l *Ledger) EachMarked(ctx context.Context, visit func(keys []string)) erro
 
 // eachIntake calls visit with the keys that an application has put into a set in its own transaction.
 func (l *Ledger) eachIntake(ctx context.Context, visit func(keys []string)) error {
-	for unread := (source.ItemReader{Type: rows.Set, Keys: []string{l.keys.Changed, l.keys.Deleted}}); len(unread.Keys) > 0; {
-		pages, err := unread.NextPages(ctx, l.redis)
-		if err != nil {
-			return err
-		}
+	return l.redis.WalkPages(ctx, rows.Set, []string{l.keys.Changed, l.keys.Deleted}, func(pages []source.ItemPage) error {
 		for _, page := range pages {
 			visit(lists.Map(page.Items, func(it rows.Item) string { return it.Name }))
 		}
-	}
-	return nil
+		return nil
+	})
 }
 
 // RequeueMarks brings back all marks of sorted sets into which they were put aside.

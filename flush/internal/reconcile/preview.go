@@ -79,21 +79,14 @@ func (rc *Reconciler) previewValues(ctx context.Context, r *route.Route, keys []
 
 func (rc *Reconciler) previewPages(ctx context.Context, r *route.Route, keys []string, f func(*preview) error) error {
 	cursors := make(map[string]string)
-	for unread := (source.ItemReader{Type: r.Mapper.Type, Keys: keys}); len(unread.Keys) > 0; {
-		pages, err := unread.NextPages(ctx, rc.Job.Redis)
-		if err != nil {
-			return err
-		}
+	return rc.Job.Redis.WalkPages(ctx, r.Mapper.Type, keys, func(pages []source.ItemPage) error {
 		v := &preview{cursors: make(map[string]string)}
 		for _, page := range pages {
 			v.cursors[page.Key], cursors[page.Key] = cursors[page.Key], page.Next
 			v.addPage(r, &page)
 		}
-		if err := f(v); err != nil {
-			return err
-		}
-	}
-	return nil
+		return f(v)
+	})
 }
 
 // previewFromRight reads a list backwards. A page can be shorter than asked for, so it finds their length by trying.

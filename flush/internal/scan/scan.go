@@ -181,11 +181,7 @@ func (s *tableScan) digestValues(ctx context.Context, keys []string) (digests []
 func (s *tableScan) digestPages(ctx context.Context, keys []string) (digests []ledger.Digest, err error) {
 	mapper, sums := s.route.Mapper, make(map[string]rows.ItemDigest)
 	slices.Sort(keys)
-	for unread := (source.ItemReader{Type: mapper.Type, Keys: slices.Compact(keys)}); len(unread.Keys) > 0; {
-		pages, err := unread.NextPages(ctx, s.Job.Redis)
-		if err != nil {
-			return nil, err
-		}
+	err = s.Job.Redis.WalkPages(ctx, mapper.Type, slices.Compact(keys), func(pages []source.ItemPage) error {
 		for _, p := range pages {
 			s.noteNames(p.Items)
 			sums[p.Key] = sums[p.Key].Add(p.Items)
@@ -197,8 +193,9 @@ func (s *tableScan) digestPages(ctx context.Context, keys []string) (digests []l
 				digests = append(digests, ledger.Digest{Key: p.Key, Sum: sums[p.Key].String()})
 			}
 		}
-	}
-	return digests, nil
+		return nil
+	})
+	return digests, err
 }
 
 // noteNames finds out whether any of the scanned fields or members is written or parked.

@@ -77,6 +77,20 @@ type ItemReader struct {
 	cursors map[string]string
 }
 
+// WalkPages calls visit with all pages of some keys, a few at a time.
+func (r *Redis) WalkPages(ctx context.Context, keyType string, keys []string, visit func([]ItemPage) error) error {
+	for unread := (ItemReader{Type: keyType, Keys: keys}); len(unread.Keys) > 0; {
+		pages, err := unread.NextPages(ctx, r)
+		if err != nil {
+			return err
+		}
+		if err := visit(pages); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // NextPages reads the next pages. Keys must not be empty. After an error it can be called again.
 func (ir *ItemReader) NextPages(ctx context.Context, r *Redis) ([]ItemPage, error) {
 	pages, err := ir.Pages.Read(ctx, r, ir.Type, ir.Keys, ir.cursors)
