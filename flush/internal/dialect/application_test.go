@@ -158,7 +158,13 @@ func keepsFirstValue(a *app) {
 	for n, want := range [][]int{nil, {1, 3}} {
 		after, err := a.table.Predict(stored[n], a.parse(later)[n])
 		check(a.t, err)
-		same(a.t, "predicted changes", dialect.ChangedColumns(stored[n], after), want)
+		var changed []int
+		for i := range stored[n] {
+			if !dialect.IsSameRow(stored[n][i:i+1], after[i:i+1]) {
+				changed = append(changed, i)
+			}
+		}
+		same(a.t, "predicted changes", changed, want)
 	}
 	a.apply(later)
 	a.use(dialect.Update, 1, "k int64", "s text first")

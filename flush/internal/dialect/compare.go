@@ -5,19 +5,13 @@ import (
 	"database/sql"
 	"fmt"
 	"reflect"
+	"slices"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
-// ChangedColumns returns the indexes of the values that differ between a stored row and its prediction.
-func ChangedColumns(stored, after []any) (changed []int) {
-	for i := range stored {
-		if !isSameStored(stored[i], after[i]) {
-			changed = append(changed, i)
-		}
-	}
-	return changed
-}
+// IsSameRow reports whether two rows that were read or predicted have the same values.
+func IsSameRow(a, b []any) bool { return slices.EqualFunc(a, b, isSameStored) }
 
 // isSameStored compares two values that were read, which may be Unreadable.
 func isSameStored(a, b any) bool { return value.Equal(a, b) || reflect.DeepEqual(a, b) }

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
@@ -145,10 +146,7 @@ func lookUpRows(ctx context.Context, q Queryer, p *plan, rows [][]any, lock rowL
 // compares the keys. visit must not keep the slice stored.
 func matchRows(ctx context.Context, q Queryer, p *plan, rows [][]any, lock rowLock, visit func(n int, stored []any) error) error {
 	key := len(p.table.Key)
-	keys := make([][]any, len(rows))
-	for i, row := range rows {
-		keys[i] = row[:key]
-	}
+	keys := lists.Map(rows, func(row []any) []any { return row[:key] })
 	var start int
 	var place int64
 	stored, into := make([]any, len(p.columns)), []any{&place}

@@ -15,13 +15,10 @@ import (
 func (d *draft) printStatements(p *page) {
 	sketch := &dialect.Sketch{Table: d.TableName}
 	var params []column
-	for _, c := range d.key {
-		sketch.Key = append(sketch.Key, d.sketchColumn(c, &params))
-	}
+	sketchColumn := func(c column) dialect.SketchColumn { return d.sketchColumn(c, &params) }
+	sketch.Key = lists.Map(d.key, sketchColumn)
 	keyWidth := len(params)
-	for _, c := range d.columns {
-		sketch.Columns = append(sketch.Columns, d.sketchColumn(c, &params))
-	}
+	sketch.Columns = lists.Map(d.columns, sketchColumn)
 	if d.lacksKey {
 		sketch.Condition = ":" + blank + "_condition"
 	}

@@ -82,10 +82,7 @@ type sampleRow struct {
 
 // listRows returns the rows of the entries that have a key, and each key only once.
 func (d *draft) listRows(key, others []column) (list []sampleRow) {
-	all := make([][]any, len(d.entries))
-	for n := range all {
-		all[n] = make([]any, len(key)+len(others))
-	}
+	all := lists.Map(d.entries, func(entry) []any { return make([]any, len(key)+len(others)) })
 	for i, c := range slices.Concat(key, others) {
 		if c.from == nil {
 			for n := range all {

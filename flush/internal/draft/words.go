@@ -1,6 +1,7 @@
 package draft
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 
@@ -57,9 +58,7 @@ func stems(name string) (list []string) {
 				w = strings.TrimSuffix(w, ending)
 			}
 		}
-		if usual := synonyms[w]; usual != "" {
-			w = usual
-		}
+		w = cmp.Or(synonyms[w], w)
 		if strings.Trim(w, "0123456789") != "" {
 			list = append(list, w)
 		}

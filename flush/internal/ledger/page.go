@@ -30,11 +30,7 @@ type Page struct {
 
 // Keys returns the key of each mark.
 func (p *Page) Keys() []string {
-	keys := make([]string, len(p.Marks))
-	for i := range p.Marks {
-		keys[i] = p.Marks[i].Key
-	}
-	return keys
+	return lists.Map(p.Marks, func(m Mark) string { return m.Key })
 }
 
 // DropMarks leaves the marks of some keys to another page.

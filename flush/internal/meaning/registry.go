@@ -76,13 +76,10 @@ func (g *registry) read(ctx context.Context, c ledger.Control) error {
 }
 
 func (g *registry) sharesKeysWith(e entry) bool {
-	for _, r := range g.job.Routes {
+	return slices.ContainsFunc(g.job.Routes, func(r *route.Route) bool {
 		now := Of(r)
-		if slices.ContainsFunc(e.Meanings, now.sharesKeysWith) || slices.ContainsFunc(e.Meanings, now.sharesSetWith) {
-			return true
-		}
-	}
-	return false
+		return slices.ContainsFunc(e.Meanings, now.sharesKeysWith) || slices.ContainsFunc(e.Meanings, now.sharesSetWith)
+	})
 }
 
 func (m *Meaning) sharesKeysWith(other Meaning) bool { return m.findSharedKey(&other) != "" }

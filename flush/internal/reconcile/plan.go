@@ -465,7 +465,7 @@ func (p *planner) planRow(row *batch.Row, stored [][]any) {
 		count = &t.Same
 	case len(stored) == 0:
 		do, count = "insert", &t.Insert
-	case compareRows(row, stored, afterFlush) != nil, id != "" && dialect.ChangedColumns(stored[0], after) != nil: // or only the clock
+	case compareRows(row, stored, afterFlush) != nil, id != "" && !dialect.IsSameRow(stored[0], after): // or only the clock
 		do, count = "update", &t.Update
 	default:
 		count = &t.Same

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 )
 
@@ -44,14 +45,10 @@ func (u *UnmatchedKeys) AdviceFor(r *Route) string { return u.advice[r] }
 func (r *Route) beginning() string { return r.Mapper.Keys.Literals[0] }
 
 // Patterns returns patterns for all keys that may count.
-func (u *UnmatchedKeys) Patterns() (patterns []*rows.Pattern) {
-	for _, r := range u.counted {
-		patterns = append(patterns, &rows.Pattern{Literals: []string{r.beginning(), ""}})
-	}
-	for _, r := range u.keyless {
-		patterns = append(patterns, SimilarPattern(r.Mapper.Keys))
-	}
-	return patterns
+func (u *UnmatchedKeys) Patterns() []*rows.Pattern {
+	counted := lists.Map(u.counted, func(r *Route) *rows.Pattern { return &rows.Pattern{Literals: []string{r.beginning(), ""}} })
+	similar := lists.Map(u.keyless, func(r *Route) *rows.Pattern { return SimilarPattern(r.Mapper.Keys) })
+	return slices.Concat(counted, similar)
 }
 
 // Add notes a key that fits no mapping.

@@ -255,10 +255,8 @@ func (s *tableScan) recordGone(ctx context.Context, gone goneKeys) (err error) {
 		}
 	}
 	digests := lists.Map(slices.Concat(gone.fresh, gone.deleting), func(key string) ledger.Digest { return ledger.Digest{Key: key, Sum: sum} })
-	for _, key := range gone.foreign {
-		digests = append(digests, ledger.Digest{Key: key, Sum: ledger.SumForget})
-	}
-	s.result.Deleted, err = j.Ledger.RecordScanned(ctx, r.Name, digests)
+	foreign := lists.Map(gone.foreign, func(key string) ledger.Digest { return ledger.Digest{Key: key, Sum: ledger.SumForget} })
+	s.result.Deleted, err = j.Ledger.RecordScanned(ctx, r.Name, append(digests, foreign...))
 	return err
 }
 

@@ -13,6 +13,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
 	"github.com/lockkeeper/lockkeeper/flush/internal/job"
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
@@ -135,10 +136,8 @@ func sampleSlots(ctx context.Context, j *job.Job, after uint16) ([]int, error) {
 			slots = append(slots, j.Redis.SlotOf(r.Mapper.Keys.Key(nil)))
 		}
 	}
-	for _, slot := range ledger.SpreadSlots(after, 16) {
-		slots = append(slots, int(slot))
-	}
-	return slots, nil
+	spread := lists.Map(ledger.SpreadSlots(after, 16), func(slot uint16) int { return int(slot) })
+	return append(slots, spread...), nil
 }
 
 // readAllChains returns all slots that can have parcels, and their chains. Those with a position count even if no mapping
