@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/lockkeeper/lockkeeper/flush/internal/job"
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
 	"github.com/lockkeeper/lockkeeper/flush/internal/scan"
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
@@ -208,7 +209,7 @@ func (r *reporter) sendReport(ctx context.Context) {
 	r.others = parseMembers(reports)
 }
 
-func (r *reporter) reportSoon() { signal(r.changed) }
+func (r *reporter) reportSoon() { job.Signal(r.changed) }
 
 // update changes the state of this process, and reports it at once.
 func (r *reporter) update(change func(me *Member)) {

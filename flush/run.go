@@ -33,14 +33,6 @@ const (
 // sleep waits, or returns the cause if ctx ends first.
 func sleep(ctx context.Context, d time.Duration) error { return backoff.Sleep(ctx, d, nil) }
 
-// signal wakes the goroutine that waits for a channel, unless a signal is there already.
-func signal(wake chan<- struct{}) {
-	select {
-	case wake <- struct{}{}:
-	default:
-	}
-}
-
 // Run stands by, and flushes whenever this process is elected, until ctx ends. Then it
 // finishes and acknowledges the current batch, and releases the lock. A process whose
 // database can't be reached or is not ready does not stand for election. Run returns

@@ -163,7 +163,7 @@ func (s *Session) check(ctx context.Context, c ledger.Control) error {
 }
 
 func (s *Session) newScans() *scan.Term {
-	return &scan.Term{Finder: s.engine.finder, Consumer: s.consumer, Report: s.engine.self, Wake: func() { signal(s.wake) }}
+	return &scan.Term{Finder: s.engine.finder, Consumer: s.consumer, Report: s.engine.self, Wake: func() { job.Signal(s.wake) }}
 }
 
 // claimJob claims the job in the database, and installs the epoch of the claim on Redis.

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"regexp"
-	"slices"
 	"strings"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
@@ -109,21 +108,12 @@ func changesAsNumber(t value.Type) bool {
 // hasNumericAffinity reports whether SQLite gives a column of this declared type an affinity to numbers.
 func hasNumericAffinity(declared string) bool {
 	upper := strings.ToUpper(declared)
-	has := func(parts ...string) bool {
-		return slices.ContainsFunc(parts, func(part string) bool { return strings.Contains(upper, part) })
-	}
-	switch {
-	case has("INT"):
-		return true
-	case has("CHAR", "CLOB", "TEXT", "BLOB"), declared == "", upper == "ANY":
-		return false
-	}
-	return true
+	keepsTexts := containsAny(upper, "CHAR", "CLOB", "TEXT", "BLOB") || declared == "" || upper == "ANY"
+	return strings.Contains(upper, "INT") || !keepsTexts
 }
 
 // hasRealAffinity reports whether SQLite makes floats of the numbers in a column of this declared type.
 func hasRealAffinity(declared string) bool {
 	typ := strings.ToUpper(declared)
-	isFloat := slices.ContainsFunc([]string{"REAL", "FLOA", "DOUB"}, func(part string) bool { return strings.Contains(typ, part) })
-	return isFloat && hasNumericAffinity(typ) && !strings.Contains(typ, "INT")
+	return containsAny(typ, "REAL", "FLOA", "DOUB") && hasNumericAffinity(typ) && !strings.Contains(typ, "INT")
 }

@@ -48,6 +48,14 @@ type Job struct {
 	warned sync.Map // has the subject and the message of each warning that was logged
 }
 
+// Signal wakes the goroutine that waits for a channel, unless a signal is there already.
+func Signal(wake chan<- struct{}) {
+	select {
+	case wake <- struct{}{}:
+	default:
+	}
+}
+
 // WarnOnce logs a warning, unless it was logged for the same subject before.
 func (j *Job) WarnOnce(subject, message string, details ...any) {
 	if _, wasLogged := j.warned.LoadOrStore([2]string{subject, message}, true); !wasLogged {

@@ -2,7 +2,6 @@ package ledger
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"strconv"
 	"strings"
@@ -67,8 +66,7 @@ func (a *Ack) Park(m Mark, cause Cause) {
 	if cause.Entry != "" {
 		m.Version = ""
 	}
-	text, _ := json.Marshal(cause) // texts can always be encoded
-	a.marks = append(a.marks, ParkedName(m.Key, cause.Entry), m.Version, string(text))
+	a.marks = append(a.marks, ParkedName(m.Key, cause.Entry), m.Version, encodeRecord(cause))
 }
 
 // MoveCursor records the last entry of a stream that is in the database, if the cursor is still at from. With "" for
