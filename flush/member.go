@@ -300,16 +300,14 @@ func (r *reporter) recordPass(err error) {
 	switch {
 	case err == nil:
 		r.me.LastPass = time.Now().UTC().Truncate(time.Millisecond)
-		return
 	case errors.Is(err, ErrPaused), errors.Is(err, errLoadClaimed): // the status shows these already
-		return
 	case errors.Is(err, context.Canceled) && !errors.Is(err, sqlfence.ErrFenced): // the term is over, and nothing is broken
-		return
-	}
-	r.me.setTrouble(err)
-	r.refused = source.IsRefusal(err)
-	if errors.Is(err, sqlfence.ErrFenced) {
-		r.me.Refused++
+	default:
+		r.me.setTrouble(err)
+		r.refused = source.IsRefusal(err)
+		if errors.Is(err, sqlfence.ErrFenced) {
+			r.me.Refused++
+		}
 	}
 }
 

@@ -111,19 +111,15 @@ func (t Type) decimalFits() bool {
 // Check returns an error if Parse never returns this type, or nil.
 func (t Type) Check() error {
 	plain := Type{Kind: t.Kind, IsCompact: t.IsCompact && t.Kind == Date}
-	switch t.Kind {
-	case Decimal:
+	switch {
+	case t.Kind == Decimal && t.decimalFits():
 		plain.Precision, plain.Scale = t.Precision, t.Scale
-		if !t.decimalFits() {
-			return errInvalid(t)
-		}
-	case Timestamp:
+	case t.Kind == Timestamp && t.Unit >= RFC3339 && t.Unit <= Nanos:
 		plain.Unit = t.Unit
-		if t.Unit < RFC3339 || t.Unit > Nanos {
-			return errInvalid(t)
-		}
+	case t.Kind == Decimal, t.Kind < Text, t.Kind > JSON:
+		return errInvalid(t)
 	}
-	if t.Kind < Text || t.Kind > JSON || t != plain {
+	if t != plain {
 		return errInvalid(t)
 	}
 	return nil
