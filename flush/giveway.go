@@ -77,7 +77,7 @@ func (s *Session) dependsOnBusyRow(row *batch.Row, class Class, err error) bool 
 	switch tables := s.engine.sink.tables; {
 	case class == BadReference && (row.Route.IsCustom() || len(row.Route.Table.Key) > 0):
 		return s.waiting.AwaitsReference(row, time.Now())
-	case class == BadRow && tables != nil && tables.IsDuplicate(err):
+	case class == BadRow && tables != nil && tables.Tables.IsDuplicate(err, tables.Code):
 		return s.waiting.AwaitsUniqueValue(row, time.Now())
 	}
 	return false

@@ -83,7 +83,7 @@ func (g *Guard) haltForRollbacks(ctx context.Context, c ledger.Control, list []r
 		err = g.markLostPrimaries(ctx, c, list)
 	}
 	if last := list[len(list)-1]; err == nil && last.slot == source.OwnSlot && last.verdict == core.HaltJob {
-		err = g.Job.Ledger.ForgetDigests(ctx) // they have gone back too, and no longer describe the rows
+		err = g.Job.Ledger.ForgetDigests(ctx, nil) // they have gone back too, and no longer describe the rows
 	}
 	return after, err
 }

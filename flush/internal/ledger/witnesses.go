@@ -205,7 +205,7 @@ func (l *Ledger) PlantWitnesses(ctx context.Context, c Control, log *slog.Logger
 		return c, nil
 	}
 	if err == nil && slices.Contains(before, witnessKept) {
-		err = l.forgetLostKeys(ctx, before)
+		err = l.ForgetDigests(ctx, before)
 	}
 	if err != nil {
 		return c, err
@@ -219,12 +219,9 @@ func (l *Ledger) PlantWitnesses(ctx context.Context, c Control, log *slog.Logger
 	return l.ReadControl(ctx)
 }
 
-// ForgetDigests removes the digests of all keys, so that the next scans mark them.
-func (l *Ledger) ForgetDigests(ctx context.Context) error { return l.forgetLostKeys(ctx, nil) }
-
-// forgetLostKeys removes the digests of the keys in lost slots, after an operator has accepted the loss. Otherwise a
-// scan would take these keys for deleted ones.
-func (l *Ledger) forgetLostKeys(ctx context.Context, witnesses Witnesses) error {
+// ForgetDigests removes the digests of the keys in lost slots, after an operator has accepted the loss. Otherwise a
+// scan would take these keys for deleted ones. Without witnesses it removes all, so that the next scans mark their keys.
+func (l *Ledger) ForgetDigests(ctx context.Context, witnesses Witnesses) error {
 	for _, table := range l.tables {
 		err := l.EachDigest(ctx, table, func(keys, _ []string) error {
 			lost := lists.Map(slices.DeleteFunc(keys, witnesses.IsKept), func(key string) Digest { return Digest{Key: key, Sum: SumForget} })

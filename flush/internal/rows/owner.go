@@ -71,7 +71,7 @@ func mayHideRow(name string, bad *BadValue) bool {
 }
 
 // MayOwn reports whether a row can belong to one of the mapping's keys.
-func (m *Mapper) MayOwn(row []any) bool { return m.hasConstants(row[:m.OwnerWidth]) }
+func (m *Mapper) MayOwn(row []any) bool { return m.HasConstantsOf(row[:m.OwnerWidth]) }
 
 // EntryOf returns the name of the field or member that the key of a row stands for, or else a description of that key.
 func (m *Mapper) EntryOf(key []any) string {
@@ -84,11 +84,7 @@ func (m *Mapper) EntryOf(key []any) string {
 
 // HasConstantsOf reports whether a row has the constants of the mapping's key.
 func (m *Mapper) HasConstantsOf(row []any) bool {
-	return m.hasConstants(row[:min(len(row), m.keyWidth)])
-}
-
-func (m *Mapper) hasConstants(row []any) bool {
-	for i := range row {
+	for i := range min(len(row), m.keyWidth) {
 		if constant := m.Constant(i); constant != nil && !value.Equal(constant, row[i]) {
 			return false
 		}

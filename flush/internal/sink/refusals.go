@@ -24,9 +24,6 @@ func (s *SQL) Classify(err error) dialect.Class {
 // IsBusy reports whether a statement has failed at a lock of another transaction.
 func (s *SQL) IsBusy(err error) bool { return s.Tables.IsBusy(err, s.Code) }
 
-// IsDuplicate reports whether the database has refused a value that another row has in a unique index.
-func (s *SQL) IsDuplicate(err error) bool { return s.Tables.IsDuplicate(err, s.Code) }
-
 // HasGivenWay reports whether Write has given up on a lock of the application, and has written nothing. That can also
 // happen at the commit, which checks deferred foreign keys.
 func (s *SQL) HasGivenWay(err error) bool { return !errors.Is(err, errOwnTables) && s.IsBusy(err) }
