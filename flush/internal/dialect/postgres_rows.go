@@ -37,8 +37,7 @@ func (s postgres) insertText(p *plan, _ int, existing onConflict) string {
 }
 
 func (s postgres) insertRows(ctx context.Context, tx *sql.Tx, p *plan, rows [][]any, version int64, existing onConflict) (count int64, err error) {
-	text := s.insertText(p, 0, existing)
-	return execArrays(ctx, tx, text, p.columns, rows, p.versionArgs(version))
+	return execArrays(ctx, tx, s.insertText(p, 0, existing), p.columns, rows, p.versionArgs(version))
 }
 
 func (s postgres) updateText(p *plan, _ int) string {
@@ -50,8 +49,7 @@ func (s postgres) updateText(p *plan, _ int) string {
 }
 
 func (s postgres) updateRows(ctx context.Context, tx *sql.Tx, p *plan, rows [][]any, version int64) (int64, error) {
-	text := s.updateText(p, 0)
-	return execArrays(ctx, tx, text, p.columns, rows, p.versionArgs(version))
+	return execArrays(ctx, tx, s.updateText(p, 0), p.columns, rows, p.versionArgs(version))
 }
 
 // mergeText computes with money as with a number.
@@ -165,8 +163,7 @@ func (s postgres) lookUpText(p *plan, _ int, lock rowLock) string {
 }
 
 func (s postgres) lookUpRows(ctx context.Context, q Queryer, p *plan, keys [][]any, lock rowLock, take func(*sql.Rows) error) error {
-	text := s.lookUpText(p, 0, lock)
-	return queryArrays(ctx, q, take, text, p.table.Key, keys)
+	return queryArrays(ctx, q, take, s.lookUpText(p, 0, lock), p.table.Key, keys)
 }
 
 // listKeys begins with the column itself, which gives the list its collation.

@@ -94,7 +94,6 @@ func (db *DB) LookUp(ctx context.Context, q Queryer, t *Table, rows [][]any, max
 func (db *DB) CountAmbiguous(ctx context.Context, q Queryer, t *Table, keys [][]any) (ambiguous int, err error) {
 	err = db.withPlan(ctx, q, t, "read", func(q Queryer, p *plan) error {
 		counts := make([]int, len(keys))
-		ambiguous = 0
 		return matchRows(ctx, q, p.lookupPlan(), keys, noLock, func(n int, _ []any) error {
 			counts[n]++
 			if counts[n] == 2 {

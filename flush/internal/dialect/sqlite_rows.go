@@ -134,8 +134,7 @@ func (s sqlite) lookUpText(p *plan, keys int, _ rowLock) string {
 }
 
 func (s sqlite) lookUpRows(ctx context.Context, q Queryer, p *plan, keys [][]any, _ rowLock, take func(*sql.Rows) error) error {
-	text := s.lookUpText(p, len(keys), noLock)
-	return query(ctx, q, take, text, p.flattenArguments(keys)...)
+	return query(ctx, q, take, s.lookUpText(p, len(keys), noLock), p.flattenArguments(keys)...)
 }
 
 // listKeys begins with the column itself, which gives the list its collation.

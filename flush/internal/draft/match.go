@@ -151,7 +151,7 @@ func (d *draft) columnsForValue(from *piece, free tableColumns) tableColumns {
 		return named
 	}
 	suitable := d.columnsForType(from, free.filter(func(c tableColumn) bool { return !isMilestone(c) }))
-	if len(suitable) == 1 && !d.isMeantFor(from, suitable[0]) {
+	if len(suitable) == 1 && !d.isMeantFor(suitable[0]) {
 		return nil
 	}
 	return suitable
@@ -159,7 +159,7 @@ func (d *draft) columnsForValue(from *piece, free tableColumns) tableColumns {
 
 // isMeantFor reports whether more than its type says that a column is for a value: it has a generic name or the words of
 // the keys, each new row needs it, or the table has nothing else.
-func (d *draft) isMeantFor(from *piece, c tableColumn) bool {
+func (d *draft) isMeantFor(c tableColumn) bool {
 	named, table := stems(c.Name), vocabulary(d.tableWords())
 	subject := table.without(fillers.without(d.keyWords()))
 	switch {
