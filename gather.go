@@ -22,8 +22,11 @@ const (
 	maxTogether = 64 // if the locks are free, they take the server a quarter of a millisecond
 
 	// maxGather is how long a request waits for the answers to others. Then it is sent all the same, because the
-	// others may be on dead connections. Requests whose bounds differ by more do not travel together.
+	// others may be on dead connections.
 	maxGather = 100 * time.Millisecond
+
+	// A batch ends at the earliest of its bounds. They may differ by one part in boundShare of a request's time.
+	boundShare = 20
 
 	// A caller yields its core so that others can join. If that takes longer than maxYield, the cores are busy with
 	// other work. Then later callers do not wait for it, and nobody yields for yieldPause times as long.
@@ -172,9 +175,10 @@ func (g *gatherer) armLocked(d time.Duration) {
 // takeBatchLocked removes the first waiting request, and those that can travel with it.
 func (g *gatherer) takeBatchLocked() []*gathered {
 	first := g.waiting[0]
+	maxGap := min(maxGather, max(0, first.bound.Sub(first.came))/boundShare)
 	batch := make([]*gathered, 0, min(len(g.waiting), maxTogether))
 	g.waiting = slices.DeleteFunc(g.waiting, func(r *gathered) bool {
-		isTaken := len(batch) < maxTogether && r.priority == first.priority && r.bound.Sub(first.bound).Abs() <= maxGather && g.fits(first.args, r.args)
+		isTaken := len(batch) < maxTogether && r.priority == first.priority && r.bound.Sub(first.bound).Abs() <= maxGap && g.fits(first.args, r.args)
 		if isTaken {
 			batch = append(batch, r)
 		}

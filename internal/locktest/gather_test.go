@@ -208,7 +208,7 @@ func TestGatheredRequestEndsWithItsOwnContext(t *testing.T) {
 		k.fill(g)
 		for i := range 10 {
 			k.calls.Go(func() {
-				ctx, cancel := context.WithTimeout(t.Context(), 300*ms+time.Duration(i)*5*ms)
+				ctx, cancel := context.WithTimeout(t.Context(), 300*ms+time.Duration(i)*ms)
 				defer cancel()
 				if _, err := k.locks.Mutex(fmt.Sprint("orders:", i)).Try(ctx); !errors.Is(err, context.DeadlineExceeded) {
 					t.Errorf("got %v, want the error of its context", err)
@@ -216,6 +216,27 @@ func TestGatheredRequestEndsWithItsOwnContext(t *testing.T) {
 			})
 		}
 		time.Sleep(400 * ms)
+		g.unlock()
+		k.calls.Wait()
+	})
+}
+
+// Redis answers after the deadlines of some calls, and before those of the others.
+func TestGatheredRequestOutlastsEarlierDeadlines(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g, k := shutGate(t)
+		k.fill(g)
+		for i := range 10 {
+			k.calls.Go(func() {
+				timeout := []time.Duration{220 * ms, 310 * ms}[i%2]
+				ctx, cancel := context.WithTimeout(t.Context(), timeout)
+				defer cancel()
+				if _, err := k.locks.Mutex(fmt.Sprint("orders:", i)).Try(ctx); (err == nil) != (timeout == 310*ms) {
+					t.Errorf("a call with a timeout of %s got %v", timeout, err)
+				}
+			})
+		}
+		time.Sleep(260 * ms)
 		g.unlock()
 		k.calls.Wait()
 	})
