@@ -43,7 +43,7 @@ func (d *draft) matchColumns(ctx context.Context) *refusal {
 func (d *draft) freeColumns() tableColumns {
 	return d.allColumns().filter(func(c tableColumn) bool {
 		isKey := hasColumn(d.key, c.Name) || slices.Contains(d.table.Primary, c.Name) && (len(d.key) > 0 && !c.IsRequired || d.isAutomatic(c.Name) || d.isNumbered(column{name: c.Name}))
-		return !c.IsComputed && c.Name != dialect.VersionColumn && dialect.CheckName("column", c.Name) == nil && !isKey && !hasColumn(d.columns, c.Name)
+		return !c.IsComputed && dialect.CheckName("column", c.Name) == nil && !isKey && !hasColumn(d.columns, c.Name)
 	})
 }
 

@@ -179,7 +179,7 @@ func (d *draft) hasMoreRows(ctx context.Context, key []column, n int) bool {
 
 // anyKey returns a column by which rows can be listed.
 func (d *draft) anyKey() []column {
-	c := d.allColumns().named(cmp.Or(lastOf(d.table.Primary), d.allColumns()[0].Name))[0]
+	c := tableColumns(d.table.Columns).named(cmp.Or(lastOf(d.table.Primary), d.table.Columns[0].Name))[0]
 	return []column{{name: c.Name, typ: cmp.Or(c.Type, value.Type{Kind: value.Text})}}
 }
 

@@ -114,7 +114,10 @@ func isDay(c tableColumn) bool {
 
 type tableColumns []tableColumn
 
-func (d *draft) allColumns() tableColumns { return d.table.Columns }
+// allColumns returns the application's columns, which leaves out the one that the worker keeps for itself.
+func (d *draft) allColumns() tableColumns {
+	return tableColumns(d.table.Columns).filter(func(c tableColumn) bool { return c.Name != dialect.VersionColumn })
+}
 
 func (cs tableColumns) filter(keep func(c tableColumn) bool) tableColumns {
 	return slices.DeleteFunc(slices.Clone(cs), func(c tableColumn) bool { return !keep(c) })

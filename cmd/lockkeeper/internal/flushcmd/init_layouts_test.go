@@ -133,6 +133,8 @@ var applications = []application{
 		query: "SELECT kind FROM order_events", want: "paid"},
 	{name: "a queue with ids of its own", tables: "CREATE TABLE messages (id SERIAL, room_id integer NOT NULL, body varchar(9) NOT NULL); INSERT INTO messages (room_id, body) VALUES (9, 'old')",
 		keys: `RPUSH room:3:messages {"id":1,"body":"new"}`, query: "SELECT body FROM messages ORDER BY id", want: "old, new"},
+	{name: "a version that equals the id", tables: "CREATE TABLE page (id bigint PRIMARY KEY, hits bigint, lockkeeper_version bigint NOT NULL DEFAULT 0); INSERT INTO page VALUES (1, 5, 1)",
+		keys: "HSET page:1 hits 9", args: "--keys page:* --table page", query: "SELECT id, hits FROM page", want: "1 9"},
 	{name: "a field with a shorter name", tables: "CREATE TABLE logins (id SERIAL, user_id integer, ip_address varchar(20), revoked_at timestamp NULL)",
 		keys: `RPUSH logins {"userId":1,"ip":"::1","time":1767225600}`, query: "SELECT ip_address FROM logins WHERE revoked_at IS NULL", want: "::1"},
 	{name: "a row for each month", tables: "CREATE TABLE monthly_usage (user_id integer, month date, calls integer, PRIMARY KEY (user_id, month)); INSERT INTO monthly_usage VALUES (7, '2026-11-01', 100)",
