@@ -78,7 +78,7 @@ const busyPatience = 5 * time.Second
 // pass is Pass with two contexts. When ctx ends, pass returns after the current batch. The requests use work,
 // which ends with the lease.
 func (s *Session) pass(ctx, work context.Context) (Stats, error) {
-	s.passIsDue, s.total = false, Stats{}
+	s.passIsDue, s.total, s.seenRequests = false, Stats{}, ""
 	if !s.passFailed { // a pass after a failed one meets the same keys, and continues its counts
 		clear(s.breaker.tallies)
 	}
@@ -221,6 +221,7 @@ func (s *Session) readBatch(ctx context.Context, beingWritten []string, size int
 	if err != nil {
 		return nil, err
 	}
+	s.seenRequests = cmp.Or(s.seenRequests, page.Control.OperatorRequests())
 	if s.pager.IsOutdated(page.Control) {
 		s.pager = batch.NewPager(page.Control)
 	}

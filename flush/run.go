@@ -243,19 +243,19 @@ func (s *Session) run(ctx, work context.Context) error {
 
 // awaitPass waits for the next pass. It returns early if an operator asks for something, or Redis answers again.
 func (s *Session) awaitPass(ctx context.Context, d time.Duration) error {
-	before, failed := "", false
+	before, failed := s.seenRequests, false
 	for end := time.Now().Add(d); ; {
 		left := time.Until(end)
 		if left <= job.ControlInterval {
 			return backoff.Sleep(ctx, max(0, left), s.wake)
 		}
-		now, err := s.engine.job.Ledger.OperatorRequests(ctx)
+		now, err := s.engine.job.Ledger.ReadOperatorRequests(ctx)
 		switch {
 		case err != nil: // the next pass reports it
 			failed = true
 		case failed:
 			return nil
-		case before == "":
+		case before == "": // the pass has failed before it read them
 			before = now
 		case now != before:
 			return nil

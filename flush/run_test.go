@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -182,6 +183,38 @@ func TestRunFinishesTheBatch(t *testing.T) {
 	if h := w.holder(a.locks); h != "" {
 		t.Errorf("%q still holds the lock", h)
 	}
+}
+
+// TestRequestRightAfterAPass: a request that comes before an idle worker's first look for requests does not wait for
+// the interval.
+func TestRequestRightAfterAPass(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t, realRedis(t))
+	conn, looking, goOn := w.tap(), make(chan struct{}), make(chan struct{})
+	holdUp := sync.OnceFunc(func() {
+		close(looking)
+		select {
+		case <-goOn:
+		case <-t.Context().Done():
+		}
+	})
+	conn.before = func(_ step, args []string) error {
+		if slices.Contains(args, "step-down") {
+			holdUp()
+		}
+		return nil
+	}
+	e := w.engine(conn, func(cfg *flush.Config) { cfg.Interval = time.Hour })
+	locks := w.newLocks(lockkeeper.Config{})
+	var running sync.WaitGroup
+	running.Go(func() { _ = e.Run(t.Context(), locks) }) // it ends with the test
+	t.Cleanup(running.Wait)
+
+	<-looking
+	w.set("player:1", "points", "1")
+	w.succeeds(w.engine(w.conn, nil).Now(t.Context()))
+	close(goOn)
+	w.eventually(allPlayers, "1 - 1")
 }
 
 func TestRunDatabaseNotReady(t *testing.T) {

@@ -48,7 +48,8 @@ type Session struct {
 	reportedCheck int64          // the last one that other processes were told of
 	rewriteDue    ledger.Control // says whether all keys have to be written again
 
-	hasBusyMarks bool // some of the marks that were put aside have rows that another transaction has locked
+	seenRequests string // those of operators when the last pass began; a later one ends the pause after it
+	hasBusyMarks bool   // some of the marks that were put aside have rows that another transaction has locked
 
 	dropped map[*route.Route]int // values without a row
 	broken  map[string]bool      // the mappings whose tables have refused all rows in this pass

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
@@ -183,9 +184,17 @@ func (c Control) StepDown() (epoch int64, requested bool) {
 	return script.Number(c.fields[fieldStepDown]), c.fields[fieldStepDown] != ""
 }
 
+// requestFields have the requests that an idle worker has to answer.
+var requestFields = []string{fieldNow, fieldStepDown, fieldScan, fieldChallenge}
+
 // OperatorRequests returns a text that is never empty, and changes with each request that an idle worker has to answer.
-func (l *Ledger) OperatorRequests(ctx context.Context) (string, error) {
-	values, err := l.getFields(ctx, l.keys.Control, fieldNow, fieldStepDown, fieldScan, fieldChallenge)
+func (c Control) OperatorRequests() string {
+	return strings.Join(lists.Map(requestFields, func(name string) string { return c.fields[name] }), " ")
+}
+
+// ReadOperatorRequests returns Control.OperatorRequests without reading the whole hash.
+func (l *Ledger) ReadOperatorRequests(ctx context.Context) (string, error) {
+	values, err := l.getFields(ctx, l.keys.Control, requestFields...)
 	return strings.Join(script.Texts(values), " "), err
 }
 
