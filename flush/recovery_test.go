@@ -172,10 +172,13 @@ func TestAcceptRestoredTurnsNoRowBack(t *testing.T) {
 	t.Parallel()
 	w := rollBackBoth(t)
 	w.cfg.AcceptRestored = true
+	const positions = "SELECT position FROM lockkeeper_taken"
+	written := storetest.One[string](t, w.db, positions)
 	worker := w.runWorker("halts", w.sink, nil)
 	w.awaitStatus("it has accepted the entries", func(s flush.Status) bool { return len(s.Losses) > 0 })
 	worker.stop()
 	w.wantHold(w.session())
+	w.rows(positions, written) // an operator may still bring back the newer Redis
 	w.load(flush.LoadOptions{Prefer: flush.PreferDatabase})
 	w.pass()
 	w.rows(allPoints, "ann 100")

@@ -94,6 +94,9 @@ func (c *Consumer) handleMismatches(ctx context.Context, control ledger.Control)
 		return nil
 	}
 	c.haltedAt = time.Time{}
+	if control.HasGoneBack() { // an operator may still bring back the newer Redis, which fits the positions as they are
+		return nil
+	}
 	for _, move := range repairs {
 		c.open[move.Slot] = true
 	}
