@@ -23,17 +23,16 @@ func drainCommand(a *cli.App) *cobra.Command {
 	var timeout time.Duration
 	c := &cobra.Command{
 		Use:   "drain -f FILE",
-		Short: "Wait until every change is flushed",
-		Long: `Wait until no key waits to be flushed, and show the progress. The active process does the
-work, and makes no pauses meanwhile. Mappings with a scan are scanned first, so that all
-changes before the drain count. Keys that are parked do not count: they can't be flushed.
-For a mapping with take, it waits until all entries that Redis has now are written or parked.
+		Short: "Wait until the changes so far are flushed",
+		Long: `Wait until all changes from before the drain are written or parked, and show the progress.
+The application may go on writing: the drain does not wait for its later changes. The active
+process does the work, and makes no pauses meanwhile. Mappings with a scan are scanned first.
 
-Exits with 0 when nothing waits, with 75 when that takes longer than --timeout, and with
-1 at once if waiting is of no use: the job or a mapping is paused, Redis has lost the job's
-data, Redis or the database was restored, a scan fails or is refused, nothing in its keys fits
-a mapping, or no process is active. It waits for a mapping that is tried again by itself, such
-as one whose table is missing.`,
+Exits with 0 when none of these changes waits, with 75 when that takes longer than --timeout,
+and with 1 at once if waiting is of no use: the job or a mapping is paused, Redis has lost the
+job's data, Redis or the database was restored, a scan fails or is refused, nothing in its keys
+fits a mapping, or no process is active. It waits for a mapping that is tried again by itself,
+such as one whose table is missing.`,
 		Example: `  lockkeeper flush drain -f players.yaml
   lockkeeper flush drain -f players.yaml --timeout 1m`,
 		RunE: func(c *cobra.Command, _ []string) error {
@@ -44,14 +43,16 @@ as one whose table is missing.`,
 	return c
 }
 
-// A drainer waits until no key is left to flush.
+// A drainer waits until the changes from before its start are flushed.
 type drainer struct {
 	*console
-	bar    *cli.Gauge
-	most   int        // keys and entries that waited at the most
-	last   *jobStatus // nil before the first look
-	active time.Time  // when a process was last seen to be active
-	asked  time.Time  // when the active process was last asked for a pass
+	earlier *flush.Drain
+	left    flush.Undrained // as of the last look after the scans
+	bar     *cli.Gauge
+	most    int        // keys and entries that waited at the most
+	last    *jobStatus // nil before the first look
+	active  time.Time  // when a process was last seen to be active
+	asked   time.Time  // when the active process was last asked for a pass
 
 	scanned    bool // the scans have marked all earlier changes
 	isUnserved bool // see hasOtherWorker
@@ -95,7 +96,7 @@ func (d *drainer) printResult() error {
 		return fmt.Errorf("it can't be drained: %s; %s", state.Text, state.Do)
 	}
 	message := d.Job + " is drained: nothing waits"
-	if s.Polls {
+	if s.Polls || s.Dirty > 0 {
 		message += " that was there at the start"
 	}
 	if d.isUnserved { // no failure, because a deploy may drain the old worker with the new file
@@ -116,7 +117,11 @@ func (d *drainer) showProgress(ctx context.Context) (flush.Status, error) {
 		return s, err
 	}
 	d.last = newJobStatus(d.Definition, s, lock, time.Now())
-	if left := s.Dirty + d.last.Entries(); left > 0 {
+	left := s.Dirty + d.last.Entries()
+	if d.scanned {
+		left = d.left.Keys
+	}
+	if left > 0 {
 		d.most = max(d.most, left)
 		d.bar.Report(d.most-left, float64(d.most-left)/float64(d.most), drainNote(s))
 	}
@@ -126,9 +131,13 @@ func (d *drainer) showProgress(ctx context.Context) (flush.Status, error) {
 // startMost is how long a drain waits for the first report of a worker that was started just before it.
 const startMost = 2 * time.Second
 
-// run returns nil once no key waits.
-func (d *drainer) run(ctx context.Context) error {
+// run returns nil once no earlier change waits.
+func (d *drainer) run(ctx context.Context) (err error) {
 	began := time.Now()
+	d.earlier, err = d.engine.BeginDrain(ctx)
+	if err != nil {
+		return d.explain(err)
+	}
 	for {
 		s, err := d.showProgress(ctx)
 		if err != nil {
@@ -136,7 +145,7 @@ func (d *drainer) run(ctx context.Context) error {
 		}
 		progress := d.last.Progress()
 		halt := progress.LastingHalt(d.AcceptEmpty)
-		isUnwatched := s.Epoch == 0 || (progress.Worker < 0 && d.scanned && s.Dirty == 0)
+		isUnwatched := s.Epoch == 0 || (progress.Worker < 0 && d.scanned && d.left.Keys == 0)
 		if isUnwatched && s.Emptied == nil && d.isLossUnnoticed(ctx) {
 			halt = &core.Obstacle{Reason: guessLoss(s)}
 		}
@@ -147,7 +156,7 @@ func (d *drainer) run(ctx context.Context) error {
 			err = cli.Sleep(ctx, cli.PollInterval)
 		case !d.scanned:
 			err = d.awaitScans(ctx)
-		case s.Dirty == 0:
+		case d.left.Keys == 0:
 			d.isUnserved = d.hasOtherWorker(s, progress)
 			return nil
 		default:
@@ -166,12 +175,12 @@ func (d *drainer) hasOtherWorker(s flush.Status, progress core.Progress) bool {
 	return needsWorker && progress.Worker >= 0 && s.Members[progress.Worker].Config != s.Config
 }
 
-// awaitPass gives the active process a moment for the marked keys.
+// awaitPass gives the active process a moment for the marked keys, and counts them again.
 func (d *drainer) awaitPass(ctx context.Context, s flush.Status, progress core.Progress) error {
 	if progress.Vacancy() == nil {
 		d.active = time.Now()
 	}
-	pause := progress.LastingPause(func(table string) bool { return table == "" || countKeysPutAside(s, table) > 0 })
+	pause := progress.LastingPause(func(table string) bool { return table == "" || d.left.Held[table] > 0 })
 	obstacle := cmp.Or(pause, progress.LastingVacancy(time.Since(d.active), d.TTL))
 	if obstacle != nil {
 		return fmt.Errorf("it can't be drained: %s", d.explainObstacle(s, obstacle))
@@ -182,7 +191,12 @@ func (d *drainer) awaitPass(ctx context.Context, s flush.Status, progress core.P
 		}
 		d.asked = time.Now()
 	}
-	return cli.Sleep(ctx, cli.PollInterval)
+	if err := cli.Sleep(ctx, cli.PollInterval); err != nil {
+		return err
+	}
+	left, err := d.earlier.Remaining(ctx)
+	d.left = left
+	return d.explain(err)
 }
 
 // isLossUnnoticed asks the database whether it knows more of the job than Redis does. A drain does not need the
@@ -204,10 +218,10 @@ func (d *drainer) awaitScans(ctx context.Context) error {
 	var progress sync.WaitGroup
 	progress.Go(func() {
 		for cli.Sleep(scanning, time.Second/2) == nil {
-			_, _ = d.showProgress(scanning) // AwaitScans reports trouble with Redis
+			_, _ = d.showProgress(scanning) // Remaining reports trouble with Redis
 		}
 	})
-	err := d.engine.AwaitScans(ctx)
+	left, err := d.earlier.Remaining(ctx)
 	endScan()
 	progress.Wait()
 	var refused *flush.ScanRefusedError
@@ -220,14 +234,14 @@ func (d *drainer) awaitScans(ctx context.Context) error {
 	case errors.Is(err, flush.ErrScanFailed):
 		return fmt.Errorf("it can't be drained: %s; see %s", text.Line(strings.TrimPrefix(err.Error(), "flush: ")), d.Command("status"))
 	default:
-		d.scanned, d.active = err == nil, time.Now()
+		d.scanned, d.left, d.active = err == nil, left, time.Now()
 		return d.explain(err)
 	}
 }
 
 // explainObstacle says why keys will wait until an operator acts.
 func (d *drainer) explainObstacle(s flush.Status, o *core.Obstacle) string {
-	left := text.Count(s.Dirty, "key waits", "keys wait")
+	left := text.Count(d.left.Keys, "key waits", "keys wait")
 	switch o.Reason {
 	case core.JobPaused:
 		p := s.Pauses[o.Index]
@@ -235,21 +249,11 @@ func (d *drainer) explainObstacle(s flush.Status, o *core.Obstacle) string {
 	case core.MappingPaused:
 		p := s.Pauses[o.Index]
 		return fmt.Sprintf("the table %s is paused by %s (%s), and %s of it wait; go on with %s",
-			p.Table, text.Line(p.By), text.Line(p.Reason), text.Count(countKeysPutAside(s, p.Table), "key", "keys"), d.Command("resume --table "+p.Table))
+			p.Table, text.Line(p.By), text.Line(p.Reason), text.Count(d.left.Held[p.Table], "key", "keys"), d.Command("resume --table "+p.Table))
 	case core.ForeignLock:
 		return fmt.Sprintf("the lock of %s is held by something that is not Lockkeeper, and %s; see %s", d.Job, left, d.Command("status"))
 	}
 	return fmt.Sprintf("no process is active, and %s; start one with %s, or see %s", left, d.Command("run"), d.Command("status"))
-}
-
-// countKeysPutAside returns how many keys wait because their mapping is or was paused.
-func countKeysPutAside(s flush.Status, table string) int {
-	for _, h := range s.Held {
-		if h.Table == table {
-			return h.Keys
-		}
-	}
-	return 0
 }
 
 // drainNote names the reason that may keep the count from zero.

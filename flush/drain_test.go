@@ -1,0 +1,130 @@
+package flush_test
+
+import (
+	"errors"
+	"fmt"
+	"testing"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/lockkeeper/lockkeeper/flush"
+)
+
+// beginDrain begins a drain, and returns a function that compares how many keys it waits for.
+func (w *world) beginDrain() (wantRemaining func(keys int)) {
+	w.t.Helper()
+	d, err := w.engine(w.conn, nil).BeginDrain(w.t.Context())
+	if err != nil {
+		w.t.Fatal(err)
+	}
+	return func(keys int) {
+		w.t.Helper()
+		if left, err := d.Remaining(w.t.Context()); err != nil || left.Keys != keys {
+			w.t.Fatalf("the drain waits for %+v (%v), want %d keys", left, err, keys)
+		}
+	}
+}
+
+// passWhile makes a pass, and calls change after each batch is read, until that returns false. The pass then gets an error.
+func (w *world) passWhile(change func(batches int) bool) {
+	w.t.Helper()
+	batches, conn := 0, w.tap()
+	conn.before = func(s step, _ []string) error {
+		if s == page && batches < 0 {
+			return errors.New("the test ends the pass")
+		}
+		return nil
+	}
+	session := w.begin(w.engine(conn, func(c *flush.Config) {
+		c.Trace.Read = func(int) {
+			if batches >= 0 {
+				batches++
+			}
+			if batches > 0 && !change(batches) {
+				batches = -1
+			}
+		}
+	}))
+	_, _ = session.Pass(w.t.Context()) // the caller looks at what is left
+}
+
+func TestDrainWaitsOnlyForEarlierChanges(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t, realRedis(t))
+	w.set("player:1", "points", "1")
+	w.do("HSET", "player:2", "points", "1")
+	w.do("SADD", w.keys().Changed, "player:2")
+	wantRemaining := w.beginDrain()
+	wantRemaining(2)
+	w.passWhile(func(batches int) bool {
+		w.set("player:1", "points", "2")
+		w.set(fmt.Sprint("player:", 10+batches), "points", "2")
+		return false
+	})
+	w.do("SADD", w.keys().Changed, "player:2")
+	if s := w.readStatus(); s.Dirty < 3 {
+		t.Fatalf("only %d later changes wait", s.Dirty)
+	}
+	wantRemaining(0)
+	w.rows("SELECT id, score FROM player ORDER BY id", "1 1;2 1")
+}
+
+// The application changes a page that the worker has read, and the drain begins before the worker reads the last page.
+func TestDrainWaitsForAllPagesOfAKey(t *testing.T) {
+	t.Parallel()
+	const fields = 3000
+	w := newWorld(t, realRedis(t), flush.Mapping{
+		Keys: "scores:{game}", Each: &flush.Each{Name: "{id}"}, Table: "score", Create: true,
+		Key:     []flush.Column{{Name: "game", Type: flush.Int64}, {Name: "id", Type: flush.Int64}},
+		Columns: []flush.Column{{Name: "value", Type: flush.Int64}},
+	})
+	w.cfg.Batch = 500
+	setAll := func(value int) {
+		w.pipeline(func(p redis.Pipeliner) {
+			for id := range fields {
+				p.HSet(t.Context(), "scores:1", id, value)
+			}
+		})
+		w.set("scores:1", "0", fmt.Sprint(value))
+	}
+	setAll(1)
+	var wantRemaining func(int)
+	w.passWhile(func(batches int) bool {
+		if batches == 1 {
+			setAll(2)
+			wantRemaining = w.beginDrain()
+			wantRemaining(1)
+		}
+		return dump(t, w.db, "SELECT count(*) FROM score") != fmt.Sprint(fields)
+	})
+	w.rows("SELECT count(*), min(value) FROM score", fmt.Sprint(fields, " 1"))
+	wantRemaining(1)
+	w.allPasses(w.session())
+	wantRemaining(0)
+	w.rows("SELECT min(value) FROM score", "2")
+}
+
+func TestDrainDoesNotWaitForTheEndOfAStream(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t, realRedis(t), flush.Mapping{
+		Keys: "log:{id}", Source: flush.Streams, Table: "log", Create: true,
+		Key: []flush.Column{{Name: "id", Type: flush.Int64}}, Columns: []flush.Column{{Name: "entry", Field: "id", Type: flush.Text}, {Name: "n", Type: flush.Int64}},
+	})
+	add := func(entries int) {
+		w.pipeline(func(p redis.Pipeliner) {
+			for range entries - 1 {
+				p.XAdd(t.Context(), &redis.XAddArgs{Stream: "log:1", Values: []string{"n", "1"}})
+			}
+		})
+		if _, err := w.Do(t.Context(), "log:1", "XADD", "*", "n", "1"); err != nil {
+			t.Fatal(err)
+		}
+	}
+	add(10)
+	wantRemaining := w.beginDrain()
+	wantRemaining(1)
+	add(5000)
+	w.passWhile(func(int) bool { return false })
+	w.status(1, 0)
+	wantRemaining(0)
+}
