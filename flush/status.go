@@ -158,6 +158,21 @@ func (s *Status) addEntryCount(count ledger.EntryCount, now time.Time) {
 	}
 }
 
+// listScanned returns the mappings whose changes a running process finds by itself.
+func (s *Status) listScanned() []string {
+	progress := s.judgeProgress()
+	process := progress.Worker
+	if process < 0 {
+		process = progress.Candidate
+	}
+	if process < 0 || progress.AwaitsLoad() {
+		return nil
+	}
+	return slices.DeleteFunc(slices.Collect(maps.Keys(s.Members[process].ScanDelays)), func(table string) bool {
+		return slices.ContainsFunc(progress.Obstacles, func(o core.Obstacle) bool { return o.Table == table })
+	})
+}
+
 // judgeProgress says what is in the job's way, apart from its lock. monitor.JudgeProgress passes on the same facts.
 func (s *Status) judgeProgress() core.Progress {
 	facts := core.FlushFacts{Epoch: s.Epoch, Emptied: s.Emptied != nil, GoneBack: s.Emptied != nil && s.Emptied.GoneBack, Loading: s.Loading, Restored: !s.Restored.IsZero()}
@@ -170,6 +185,14 @@ func (s *Status) judgeProgress() core.Progress {
 		facts.Members = append(facts.Members, member)
 	}
 	return core.JudgeFlush(facts)
+}
+
+// IsReady reports whether Run has found that this process could work: it has reached the job's database, and that has
+// Lockkeeper's tables. A halt or a pause does not matter. It sends no request, so it suits a readiness probe.
+func (e *Engine) IsReady() bool {
+	e.self.mu.Lock()
+	defer e.self.mu.Unlock()
+	return e.self.me.Ready
 }
 
 // IsEmptied reports whether the job is halted, or will halt as soon as a worker notices that Redis has lost its data, or has

@@ -35,8 +35,8 @@ metadata:
     app.kubernetes.io/instance: players
 spec:
   replicas: 2 # one is active, the other stands by
-  # A pod without probes is ready as soon as it starts. An update waits this long before it stops an old pod,
-  # so a new one that exits because of a mistake in its file replaces none.
+  # An update stops an old pod only after a new one has been ready for this long. So a pod with a mistake in its
+  # file, or with a wrong address, replaces none.
   minReadySeconds: 30
   selector:
     matchLabels: *labels
@@ -64,9 +64,16 @@ spec:
       containers:
         - name: flush
           image: registry.example.com/lockkeeper:v1
-          args: [flush, run, -f, /etc/lockkeeper/players.yaml, --migrate]
-          # No probes: the process ends if it can't go on, and waits while Redis or the database is
-          # down. A restart would not help.
+          args: [flush, run, -f, /etc/lockkeeper/players.yaml, --migrate, --metrics, ":7576"]
+          # This port asks for no password, and shows the names of jobs and tables. A NetworkPolicy can keep
+          # other pods out.
+          ports:
+            - {name: metrics, containerPort: 7576}
+          # The pod is ready once it has reached Redis and the job's database, also while the job is halted.
+          # It has no liveness probe: the process waits while a server is down, and a restart would not help.
+          readinessProbe:
+            httpGet: {path: /readyz, port: metrics}
+            periodSeconds: 5
           env:
             - name: LOCKKEEPER_REDIS
               value: redis://redis.example.com:6379

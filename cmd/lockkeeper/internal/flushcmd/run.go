@@ -41,7 +41,10 @@ there, or say --allow-eviction, which is not possible for a job with take.
 
 A process whose database is not the one that the job was flushed into before does not
 work: its URL may be wrong. The same goes for a copy of that database. To move the job to a
-new database or to a copy, start one process with --adopt-database.`,
+new database or to a copy, start one process with --adopt-database.
+
+With --metrics, /readyz fails until the process has reached Redis and the job's database. It
+does not fail for a halt, so a rollout can bring a corrected file.`,
 		Example: `  lockkeeper flush run -f players.yaml
   lockkeeper flush run -f players.yaml --migrate
   lockkeeper flush run -f players.yaml --redis rediss://redis.example.com:6380/2 --log-format json`,
@@ -78,7 +81,8 @@ func runFlush(ctx context.Context, a *cli.App, j *flushfile.Definition, o runOpt
 	}
 	defer server.Close()
 	conn := server.WatchOutages(a.Log)
-	own, err := metrics.Listen(ctx, a.Log, o.metrics, conn, a.KeyPrefix())
+	probe := &readiness{WatchedConn: conn}
+	own, err := metrics.Listen(ctx, a.Log, o.metrics, probe, a.KeyPrefix())
 	if err != nil {
 		return err
 	}
@@ -100,9 +104,7 @@ func runFlush(ctx context.Context, a *cli.App, j *flushfile.Definition, o runOpt
 	}
 	ctx, refuse := context.WithCancelCause(ctx)
 	defer refuse(nil)
-	cfg := engineConfig(a, j)
-	cfg.AdoptDatabase = o.adopt
-	cfg.Trace.Transaction = own.Transactions(j.Job)
+	cfg := workerConfig(a, j, o, own)
 	cfg.Trace.Began = func(int64) {
 		if err := redisCheck.check(ctx); err != nil { // Redis did not answer before
 			refuse(err)
@@ -112,6 +114,7 @@ func runFlush(ctx context.Context, a *cli.App, j *flushfile.Definition, o runOpt
 	if err != nil {
 		return err
 	}
+	probe.engine.Store(engine)
 	a.Log.Info("started; stands by until it is elected", "job", j.Job, "redis", server.Address, "database", j.Target)
 	warned := startWarnings(ctx, a, j, s)
 	warnOfForeign(ctx, a, locks, j)
@@ -130,6 +133,14 @@ func runFlush(ctx context.Context, a *cli.App, j *flushfile.Definition, o runOpt
 		return nil
 	}
 	return server.Explain(err)
+}
+
+// workerConfig returns the settings of the engine of a worker.
+func workerConfig(a *cli.App, j *flushfile.Definition, o runOptions, own *metrics.Process) flush.Config {
+	cfg := engineConfig(a, j)
+	cfg.AdoptDatabase = o.adopt
+	cfg.Trace.Transaction = own.Transactions(j.Job)
+	return cfg
 }
 
 // openDatabase opens the database of a flush, and makes its tables if asked to.

@@ -1,0 +1,37 @@
+package flushcmd
+
+import (
+	"net/http"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
+	"github.com/lockkeeper/lockkeeper/internal/redistest"
+)
+
+// A rollout goes on only if the new pod is ready: https://kubernetes.io/docs/concepts/workloads/controllers/deployment/#min-ready-seconds
+func TestOnlyAWorkerThatCouldTakeOverIsReady(t *testing.T) {
+	t.Parallel()
+	s := newEmptiedStage(t, "")
+	works(s).Says(holdLog)
+	corrected := runs(s, clitest.WithMetrics...)
+	redistest.Until(t, "a standby of the halted job is ready", func() bool {
+		code, _ := corrected.Get("/readyz")
+		return code == http.StatusOK
+	})
+
+	file := clitest.ReadFile(t, s.File)
+	for database, says := range map[string]string{
+		"postgres://app@" + s.Server.Addr() + "/app?sslmode=disable": "waits for the database", // a wrong port
+		"sqlite:" + filepath.Join(t.TempDir(), "other.db"):           "not ready to become active",
+	} {
+		s.File = clitest.WriteFile(t, "wrong.yaml", strings.Replace(file, "sqlite:"+s.Database, database, 1))
+		wrong := clitest.Start(t, nil, s.Args("run", append([]string{"--migrate"}, clitest.WithMetrics...)...)...)
+		wrong.Says(says)
+		wrong.Get("/check/") // Redis answers this process
+		if code, body := wrong.Get("/readyz"); code != http.StatusServiceUnavailable {
+			t.Errorf("with %s, /readyz answers %d %s", database, code, body)
+		}
+	}
+}
