@@ -71,7 +71,7 @@ type Loaded struct {
 	Same       int    `json:"same"`       // exist, and have the values of their rows
 	Differ     int    `json:"differ"`     // differ from their rows, and need LoadOptions.Prefer
 	Replaced   int    `json:"replaced"`   // differed, and have the values of their rows now
-	Kept       int    `json:"kept"`       // differ, and are flushed: Redis is preferred, or their primary has lost nothing
+	Kept       int    `json:"kept"`       // differ, and are flushed: Redis is preferred, or has lost nothing of them
 	Skipped    int    `json:"skipped"`    // their rows have only NULL, or a primary key that no key of the mapping can have
 	Unloadable int    `json:"unloadable"` // no value would give their rows, so they were left alone
 
@@ -129,7 +129,13 @@ func (e *Engine) Load(ctx context.Context, s *SQL, o LoadOptions) (LoadResult, e
 	if err != nil {
 		return LoadResult{}, err
 	}
-	found, err := e.reconciler(s.db).Load(ctx, routes, e.loadOptions(s.db, o))
+	status, err := e.Status(ctx)
+	if err != nil {
+		return LoadResult{}, err
+	}
+	options := e.loadOptions(s.db, o)
+	options.IsFlushing, options.Scanned = status.judgeProgress().WritesAllMappings(), status.listScanned()
+	found, err := e.reconciler(s.db).Load(ctx, routes, options)
 	return LoadResult{
 		HoldEnded: found.HoldEnded, Unloaded: found.Unloaded, LeftOut: found.LeftOut, Untaken: found.Untaken,
 		Halted: found.IsAfterLoss, GoneBack: found.HasGoneBack,

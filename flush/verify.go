@@ -66,7 +66,7 @@ type Difference struct {
 }
 
 // Verify compares keys with their rows, field by field, while both may change: a marked key is no
-// difference, and a key that seems to differ is read again. Of streams, it only checks that the
+// difference, nor is a change that a running worker will find by a scan, and a key that seems to differ is read again. Of streams, it only checks that the
 // database has their entries. A key differs if flushing it would change its row, so with Max the row may be larger.
 // Some mappings can't be judged, see Verified.NotCompared.
 func (e *Engine) Verify(ctx context.Context, s *SQL, o VerifyOptions) ([]Verified, error) {
@@ -80,8 +80,13 @@ func (e *Engine) Verify(ctx context.Context, s *SQL, o VerifyOptions) ([]Verifie
 	if o.Sample < 0 || !(o.Deletes >= 0 && o.Deletes <= 1) || o.Deletes > 0 && !o.Repair {
 		return nil, errors.New("flush: verify: Sample can't be negative, and Deletes is a share from 0 to 1 that needs Repair")
 	}
+	status, err := e.Status(ctx)
+	if err != nil {
+		return nil, err
+	}
 	found, err := e.reconciler(s.db).Verify(ctx, routes, reconcile.VerifyOptions{
 		Sample: o.Sample, Differences: max(0, cmp.Or(o.Differences, 20)), Repair: o.Repair, Deletes: o.Deletes, Progress: forwardProgress(o.Progress),
+		Scanned: status.listScanned(),
 	})
 	return lists.Map(found, func(v reconcile.Verified) Verified {
 		return Verified{

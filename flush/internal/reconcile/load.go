@@ -28,6 +28,9 @@ type LoadOptions struct {
 	DryRun   bool
 	Progress func(Progress)
 
+	IsFlushing bool     // a worker was writing all mappings when the load began
+	Scanned    []string // see VerifyOptions
+
 	ClaimJob     func(ctx context.Context) (epoch int64, err error)
 	CheckWorkers func(ctx context.Context) error // fails if a process runs the job with other mappings
 }

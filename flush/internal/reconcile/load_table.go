@@ -52,6 +52,8 @@ type tableLoader struct {
 	restorer *source.Restorer
 	result   Loaded
 	scratch  batch.Batch // for the rows that a flush would make of one unit
+
+	isOnItsWay map[string]bool // see findChangesOnTheirWay
 }
 
 // A unit is what a load writes in one step: an exact key with all its rows, or otherwise one item.
@@ -66,7 +68,7 @@ type unit struct {
 }
 
 func loadTable(ctx context.Context, l *loader, r *route.Route) (Loaded, error) {
-	t := &tableLoader{loader: l, route: r, result: Loaded{Table: r.Name}, restorer: &source.Restorer{
+	t := &tableLoader{loader: l, route: r, result: Loaded{Table: r.Name}, isOnItsWay: make(map[string]bool), restorer: &source.Restorer{
 		Redis: l.Job.Redis, Mapper: r.Mapper, TTL: l.o.Expire, DeleteRecords: []string{l.Job.Keys.Versions, l.Job.Keys.Deleted},
 	}}
 	if err := t.findRefusal(ctx); err != nil || t.result.Refusal != "" {
@@ -287,8 +289,34 @@ func (t *tableLoader) compareExisting(ctx context.Context, e *existingRows) erro
 	return nil
 }
 
+// findChangesOnTheirWay notes the keys that differ only because the application has just changed them. If Redis has lost
+// nothing and a worker flushes, they need no decision.
+func (t *tableLoader) findChangesOnTheirWay(ctx context.Context, units []*unit) error {
+	if t.isHalted || !t.o.IsFlushing || t.o.Prefer != "" {
+		return nil
+	}
+	keys := slices.Compact(slices.Sorted(slices.Values(namesOf(slices.DeleteFunc(slices.Clone(units), func(u *unit) bool {
+		_, isKnown := t.isOnItsWay[u.key.Key]
+		return u.difference == nil || isKnown
+	})))))
+	v := &verifier{Reconciler: t.Reconciler, route: t.route, o: VerifyOptions{Scanned: t.o.Scanned}, expect: asInRedis, found: &Verified{}}
+	for chunk := range slices.Chunk(keys, source.MaxKeys) {
+		lasting, err := v.findLasting(ctx, chunk)
+		if err != nil {
+			return err
+		}
+		for _, key := range chunk {
+			t.isOnItsWay[key] = lasting[key] == nil
+		}
+	}
+	return nil
+}
+
 // resolve lets the preferred side count for the units that differ.
 func (t *tableLoader) resolve(ctx context.Context, units []*unit, replace func(context.Context, []*unit) error) error {
+	if err := t.findChangesOnTheirWay(ctx, units); err != nil {
+		return err
+	}
 	var replaced []*unit
 	var marks []string
 	var valueless []ledger.Digest // a scan must not take these keys for deleted ones
@@ -306,6 +334,8 @@ func (t *tableLoader) resolve(ctx context.Context, units []*unit, replace func(c
 		case side == PreferRedis:
 			t.result.Kept++
 			marks = append(marks, u.key.Key)
+		case t.isOnItsWay[u.key.Key]:
+			t.result.Kept++
 		default:
 			t.result.Differ++
 			t.note(*u.difference)

@@ -66,15 +66,12 @@ func (v *verifier) compareSurplus(ctx context.Context, keys []string) error {
 	if err != nil {
 		return err
 	}
-	keys = nil
 	for _, row := range after {
 		if isSettled[rows.KeyID(row.Cells)] {
-			v.found.Differ++
-			v.note(Difference{Key: row.Mark.Key, Entry: row.ItemName(), Table: v.route.Name, Redis: "no entry", Database: "a row"})
-			keys = append(keys, row.Mark.Key)
+			v.addFinding(row.Mark.Key, Difference{Key: row.Mark.Key, Entry: row.ItemName(), Table: v.route.Name, Redis: "no entry", Database: "a row"}).differ++
 		}
 	}
-	return v.repair(ctx, slices.Compact(keys))
+	return nil
 }
 
 func (v *verifier) findSurplus(ctx context.Context, keys []string) (surplus []batch.Row, err error) {

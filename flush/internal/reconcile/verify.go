@@ -25,6 +25,8 @@ type VerifyOptions struct {
 	Repair              bool
 	Deletes             float64
 	Progress            func(Progress)
+
+	Scanned []string // the mappings whose changes a worker finds by itself
 }
 
 // Verified is a flush.Verified.
@@ -44,6 +46,9 @@ type verifier struct {
 	found *Verified
 	gone  []string // keys of orphans
 
+	expect   expectation
+	findings findings // of the keys that are being compared
+
 	sampled []string // a random sample of keys, all with the same chance
 	seen    int      // keys from which the sample was taken
 }
@@ -60,7 +65,7 @@ func (rc *Reconciler) Verify(ctx context.Context, routes route.Routes, o VerifyO
 	for i, r := range routes {
 		all[i] = Verified{Table: r.Name, KeepsRows: !r.OwnsRows && !r.DeletesEntries, NotCompared: whyNotComparable(rc.Job.Routes, r)}
 		if all[i].NotCompared == "" {
-			vs = append(vs, &verifier{Reconciler: rc, route: r, o: o, found: &all[i]})
+			vs = append(vs, &verifier{Reconciler: rc, route: r, o: o, found: &all[i], expect: afterFlush})
 		}
 	}
 	return all, rc.runVerifiers(ctx, vs)
@@ -168,11 +173,11 @@ func (v *verifier) finish(ctx context.Context, progress func(share float64)) err
 // reads of Redis and of the database seems to differ once.
 const firstComparisons = 2
 
-// compare compares keys with their rows. It counts whole keys, unless they are read in pages.
+// findDifferences compares keys with their rows, and adds to the findings. It counts whole keys, unless they are read in pages.
 //
 // A difference counts if it is found before and after a moment in which its key has no mark. Only then has the worker
 // had its turn: a comparison alone can find a change that is written a moment later.
-func (v *verifier) compare(ctx context.Context, keys []string) error {
+func (v *verifier) findDifferences(ctx context.Context, keys []string) error {
 	if v.route.DeletesEntries {
 		if err := v.compareSurplus(ctx, keys); err != nil {
 			return err
@@ -206,33 +211,22 @@ func (v *verifier) compare(ctx context.Context, keys []string) error {
 		return nil
 	}
 	after, err := v.compareOnce(ctx, unmarked)
-	if err != nil {
-		return err
-	}
-	return v.reportLasting(ctx, before, after)
+	v.reportLasting(before, after)
+	return err
 }
 
 // reportLasting reports the keys that have differed in the same way in two comparisons. The others have changed meanwhile.
-func (v *verifier) reportLasting(ctx context.Context, before, after map[string]*mismatch) error {
-	var differ []string
-	var starts []ledger.Position
+func (v *verifier) reportLasting(before, after map[string]*mismatch) {
 	for _, key := range slices.Sorted(maps.Keys(after)) {
 		m := after[key]
 		if m.firstEntry != before[key].firstEntry || m.valuesHash != before[key].valuesHash {
 			v.found.Pending++
 			continue
 		}
-		differ = append(differ, key)
-		v.note(m.differences...)
-		if m.firstEntry != "" && v.o.Repair {
-			starts = append(starts, ledger.Position{Stream: key, ID: m.firstEntry})
-		}
+		f := v.addFinding(key, m.differences...)
+		f.differ++
+		f.firstEntry = m.firstEntry
 	}
-	v.found.Differ += len(differ)
-	if err := v.Job.Ledger.RewindStreams(ctx, starts...); err != nil {
-		return err
-	}
-	return v.repair(ctx, differ)
 }
 
 // A mismatch is what differs between a key and its rows.
@@ -269,7 +263,7 @@ func (v *verifier) compareOnce(ctx context.Context, names []string) (map[string]
 			parsed.Parks = append(parsed.Parks, read.Parks...)
 		}
 		return v.eachStored(ctx, r.Table, read.Rows, func(row *batch.Row, stored [][]any) {
-			list := compareRows(row, stored, afterFlush)
+			list := compareRows(row, stored, v.expect)
 			if list == nil && !isStream {
 				v.countSame(stored)
 			} else if list != nil {
@@ -315,23 +309,19 @@ func (v *verifier) selectSettled(ctx context.Context, names []string, parsed *ba
 	return keys, err
 }
 
-// reportUnreadable reports keys whose value can't become a row. If it marks them again, the worker parks them with the reason.
+// reportUnreadable reports keys whose value can't become a row, unless they have got it since the look at their marks.
 func (v *verifier) reportUnreadable(ctx context.Context, unreadable []batch.Parking) error {
-	keys := make([]string, len(unreadable))
-	for i := range unreadable {
-		keys[i] = unreadable[i].Mark.Key
-		v.note(describeParking(&unreadable[i]))
+	states, err := v.keyStates(ctx, lists.Map(unreadable, func(p batch.Parking) string { return p.Mark.Key }))
+	for i, state := range states {
+		switch {
+		case state.Marked:
+			v.found.Pending++
+		case state.Parked:
+			v.found.Parked++
+		default:
+			v.addFinding(unreadable[i].Mark.Key, describeParking(&unreadable[i])).unreadable++
+		}
 	}
-	v.found.Unreadable += len(keys)
-	return v.repair(ctx, keys)
-}
-
-func (v *verifier) repair(ctx context.Context, keys []string) error {
-	if !v.o.Repair {
-		return nil
-	}
-	n, err := v.Job.Ledger.MarkChanged(ctx, keys)
-	v.found.Repaired += n
 	return err
 }
 
@@ -353,8 +343,7 @@ type suspect struct {
 
 // comparePages compares the fields, members or elements of keys with their rows.
 func (v *verifier) comparePages(ctx context.Context, keys []string) error {
-	toRepair := make(map[string]bool)
-	err := unlessEnough(v.eachPreview(ctx, v.route.Family[0], keys, func(page *preview) error {
+	return unlessEnough(v.eachPreview(ctx, v.route.Family[0], keys, func(page *preview) error {
 		list := page.rowsOf(v.route)
 		if v.o.Sample > 0 {
 			list = list[:min(len(list), max(0, v.o.Sample-v.found.Keys))]
@@ -370,24 +359,17 @@ func (v *verifier) comparePages(ctx context.Context, keys []string) error {
 				suspects = append(suspects, suspect{p.Mark.Key, p.Name(), nil, []Difference{describeParking(&p)}})
 			}
 		}
-		if err := v.judgeSuspects(ctx, suspects, page.cursors, toRepair); err != nil || v.o.Sample == 0 || v.found.Keys < v.o.Sample {
+		if err := v.judgeSuspects(ctx, suspects, page.cursors); err != nil || v.o.Sample == 0 || v.found.Keys < v.o.Sample {
 			return err
 		}
 		return errEnough
 	}))
-	if err != nil || !v.o.Repair || len(toRepair) == 0 {
-		return err
-	}
-	if err := v.Job.Ledger.RequestRewrite(ctx); err != nil {
-		return err
-	}
-	return v.repair(ctx, slices.Sorted(maps.Keys(toRepair)))
 }
 
 // findSuspects counts the rows that the table has, and returns the others.
 func (v *verifier) findSuspects(ctx context.Context, list []batch.Row) (suspects []suspect, err error) {
 	err = v.eachStored(ctx, v.route.Table, list, func(row *batch.Row, stored [][]any) {
-		differences := compareRows(row, stored, afterFlush)
+		differences := compareRows(row, stored, v.expect)
 		if differences == nil {
 			v.countSame(stored)
 			return
@@ -414,7 +396,7 @@ func (v *verifier) keepSuspects(ctx context.Context, suspects []suspect) ([]susp
 
 // judgeSuspects counts as differences the suspects that are neither parked nor marked, and have not changed since
 // they were read at their cursors.
-func (v *verifier) judgeSuspects(ctx context.Context, suspects []suspect, cursors map[string]string, toRepair map[string]bool) error {
+func (v *verifier) judgeSuspects(ctx context.Context, suspects []suspect, cursors map[string]string) error {
 	if len(suspects) == 0 {
 		return nil
 	}
@@ -442,20 +424,16 @@ func (v *verifier) judgeSuspects(ctx context.Context, suspects []suspect, cursor
 		return err
 	}
 	for _, s := range suspects {
-		count := &v.found.Differ
 		switch i, _ := slices.BinarySearch(keys, s.key); {
 		case isParked[s.parkedName]:
 			v.found.Parked++
-			continue
 		case states[i].Marked, s.row != nil && hasChanged(s.row.Item):
 			v.found.Pending++
-			continue
 		case s.row == nil:
-			count = &v.found.Unreadable
+			v.addFinding(s.key, s.differences...).unreadable++
+		default:
+			v.addFinding(s.key, s.differences...).differ++
 		}
-		*count++
-		v.note(s.differences...)
-		toRepair[s.key] = true
 	}
 	return nil
 }
@@ -513,8 +491,11 @@ func (v *verifier) checkRows(ctx context.Context, keys [][]any) error {
 		}
 		rows = append(rows, batch.Row{Route: v.route, Cells: key, Mark: ledger.Mark{Key: v.route.Mapper.KeyName(key)}})
 	}
+	rows, err := v.withoutComingDeletes(ctx, rows)
+	if err != nil {
+		return err
+	}
 	for range 2 { // look twice: a key may be deleted after its row was read, and then its row goes too
-		var err error
 		rows, err = v.withoutKey(ctx, rows)
 		if err != nil {
 			return err

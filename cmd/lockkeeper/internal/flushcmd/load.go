@@ -32,7 +32,8 @@ A key that exists and differs from its rows is reported, and needs --prefer:
   database  the key gets the values of its rows, and loses what the application has written
   redis     the key stays, and is flushed: a counter that began again at 1 replaces its row
 While the application runs, look with --dry-run first, and load once with --prefer: a second
-load also finds the keys that the application has changed since the first.
+one would also discard what the application has written since the first. If the job works, a
+change that is on its way to its row needs no --prefer.
 
 Mappings with take or write: insert, and streams, need no load and are left out. A mapping
 whose keys do not follow from its rows is refused, and the job stays halted. It also stays

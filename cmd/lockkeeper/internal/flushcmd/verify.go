@@ -31,9 +31,11 @@ func verifyCommand(a *cli.App) *cobra.Command {
 		Use:   "verify -f FILE [--full | --sample N]",
 		Short: "Compare keys with their rows, and repair what differs",
 		Long: `Compare every key with its row, field by field, and look for rows whose key is not there;
-or with --sample only so many keys of each mapping, chosen at random. It can be done while
-the job works: a marked key that is not flushed yet is no difference. With a scan, run
-flush drain first: a change that no scan has seen yet is a difference.
+or with --sample only so many keys of each mapping, chosen at random.
+
+The application may go on writing, because a change that is on its way is no difference. That
+is a marked key, or one that a running worker will find with follow or a scan. To compare those
+too, run flush drain first.
 
 --repair marks the keys that differ, for the active process to flush them. Rows without a
 key are left alone, since the key may have expired; --deletes 5% has them deleted, unless

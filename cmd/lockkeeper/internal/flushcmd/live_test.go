@@ -1,0 +1,151 @@
+package flushcmd
+
+import (
+	"context"
+	"fmt"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
+	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
+	"github.com/lockkeeper/lockkeeper/flush"
+	"github.com/lockkeeper/lockkeeper/internal/redistest"
+)
+
+// A marking is a way in which a worker learns of changes. Each call of count adds 1 to the sum of the column n.
+type marking struct {
+	mapping string
+	count   func(ctx context.Context, s *clitest.Stage, id string) error
+}
+
+// command returns the count of an application that sends one command. ID stands for the id.
+func command(words string) func(context.Context, *clitest.Stage, string) error {
+	return func(ctx context.Context, s *clitest.Stage, id string) error {
+		var args []any
+		for word := range strings.FieldsSeq(strings.ReplaceAll(words, "ID", id)) {
+			args = append(args, word)
+		}
+		return s.Redis.Do(ctx, args...).Err()
+	}
+}
+
+// markedCommand is command for an application that marks its changes with the script.
+func markedCommand(words string) func(context.Context, *clitest.Stage, string) error {
+	return func(ctx context.Context, s *clitest.Stage, id string) error {
+		args := strings.Fields(strings.ReplaceAll(words, "ID", id))
+		_, err := s.App.Do(ctx, args[1], args[0], args[2:]...)
+		return err
+	}
+}
+
+// listedIn returns the count of an application that adds each changed key to a set.
+func listedIn(set string) func(context.Context, *clitest.Stage, string) error {
+	return func(ctx context.Context, s *clitest.Stage, id string) error {
+		_, err := s.Redis.TxPipelined(ctx, func(p redis.Pipeliner) error {
+			p.HIncrBy(ctx, "c:"+id, "n", 1)
+			return p.SAdd(ctx, set, "c:"+id).Err()
+		})
+		return err
+	}
+}
+
+func listMarkings() map[string]marking {
+	const (
+		hashes  = `keys: "c:{id}", key: {id: int64}, columns: {n: int64}`
+		fields  = `keys: c, each: {name: "{id}"}, key: {id: int64}, columns: {n: {type: int64, field: value}}`
+		streams = `keys: "c:{id}", source: stream, key: {id: int64}, columns: {entry: {type: text, field: id}, n: int64}`
+		taken   = `keys: "c:{id}", source: string, take: true, key: {id: int64}, columns: {n: {type: int64, merge: add}}`
+	)
+	return map[string]marking{
+		"script":            {hashes, markedCommand("HINCRBY c:ID n 1")},
+		"transaction":       {hashes, listedIn(flush.KeysOf("", "players").Changed)},
+		"changed":           {hashes + ", changed: dirty", listedIn("dirty")},
+		"follow":            {hashes + ", follow: true", command("HINCRBY c:ID n 1")},
+		"scan":              {hashes + ", scan: {every: 1h}", command("HINCRBY c:ID n 1")},
+		"fields":            {fields, command("HINCRBY c ID 1")},
+		"streams":           {streams, markedCommand("XADD c:ID * n 1")},
+		"streams with scan": {streams + ", scan: {every: 1h}", command("XADD c:ID * n 1")},
+		"take":              {taken + ", follow: true", command("INCR c:ID")},
+	}
+}
+
+// keepCounting lets the application count until stop is called. counted has the writes that Redis has confirmed.
+func keepCounting(s *clitest.Stage, m marking) (counted *atomic.Int64, stop func()) {
+	counted = new(atomic.Int64)
+	var isStopped atomic.Bool
+	var application sync.WaitGroup
+	application.Go(func() {
+		for !isStopped.Load() {
+			if err := m.count(context.Background(), s, strconv.FormatInt(counted.Load()%7, 10)); err != nil {
+				s.T.Error(err)
+				return
+			}
+			counted.Add(1)
+			time.Sleep(3 * time.Millisecond)
+		}
+	})
+	stop = func() {
+		isStopped.Store(true)
+		application.Wait()
+	}
+	s.T.Cleanup(stop)
+	return counted, stop
+}
+
+// TestCommandsEndBesideAnApplication: later changes neither delay a command nor fail it, and earlier ones count.
+func TestCommandsEndBesideAnApplication(t *testing.T) {
+	t.Parallel()
+	for name, m := range listMarkings() {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			s := clitest.NewStage(t, "")
+			s.File = clitest.WriteFile(t, "players.yaml", fmt.Sprintf("job: players\nttl: 1h\ndatabase: sqlite:%s\nmappings:\n  - {table: c, create: true, %s}\n", s.Database, m.mapping))
+			reports(s.Migrated())
+			counted, stop := keepCounting(s, m)
+			redistest.Until(t, "the application writes", func() bool { return counted.Load() > 20 })
+			drain := func() {
+				t.Helper()
+				earlier := counted.Load()
+				s.Flush("drain").Want(t, cli.ExitOK, "is drained", "")
+				if written, _ := strconv.ParseInt(rows(t, s.App.DB, "SELECT sum(n) FROM c"), 10, 64); written < earlier {
+					t.Errorf("the rows have %d of the %d counts from before the drain", written, earlier)
+				}
+			}
+			drain()
+			if name != "take" {
+				s.Flush("verify").Want(t, cli.ExitOK, "", "")
+				s.Flush("load", "--dry-run").Want(t, cli.ExitOK, "", "")
+				s.Flush("resync").Want(t, cli.ExitOK, "", "")
+			}
+			stop()
+			drain()
+			wantQuery(s, "SELECT sum(n) FROM c", fmt.Sprint(counted.Load()))
+			if name != "take" {
+				s.Exec("DELETE FROM c WHERE id = 1")
+				s.Flush("verify").Want(t, cli.ExitFailed, "database: no row", "")
+			}
+		})
+	}
+}
+
+func TestVerifyLeavesDeletesToTheScan(t *testing.T) {
+	t.Parallel()
+	s := clitest.NewStage(t, "").Migrated()
+	s.File = clitest.WriteFile(t, "scans.yaml", strings.Replace(clitest.ReadFile(t, s.File), "    key:", "    scan: {every: 1h, deletes: 100%}\n    key:", 1))
+	fill(s, 3)
+	worker := reports(s)
+	s.Flush("drain").Want(t, cli.ExitOK, "is drained", "")
+	s.Server.Do(t, "DEL", "player:1")
+	s.Server.Do(t, "HSET", "player:2", "points", "many")
+	s.Flush("verify").Want(t, cli.ExitOK, "1 key that waits to be flushed", "")
+	s.Exec("UPDATE player SET score = 9 WHERE id = 3")
+	s.Flush("load", "--dry-run").Want(t, cli.ExitFailed, "player:3", "1 key differs")
+	worker.Stop()
+	s.Flush("verify").Want(t, cli.ExitFailed, "player:1", "")
+}
