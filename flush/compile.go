@@ -40,7 +40,8 @@ func (m *Mapping) compile(sharesRows bool) *route.Route {
 		Hash: hashMappings(*m), Patterns: m.Keys + " " + each.Name, Func: m.bindFunc(),
 		OwnsRows: exactKey && !sharesRows && m.write() == Upsert, Verbatim: exactKey && m.isPlain(), IgnoresOrder: m.ignoresOrder(),
 		Take: m.Take, Follow: m.Follow, Changed: m.Changed, Group: m.Group, Create: m.Create, Scan: m.Scan, ScanDeletes: m.ScanDeletes, SQL: m.SQL,
-		DeletesMissing: m.Missing == Delete, ParksMissing: m.Missing == Park, DropsNoRow: m.NoRow == NoRowDrop, TakesFromRight: each.Oldest == Right,
+		DeletesMissing: m.Missing == Delete, ParksMissing: m.Missing == Park, TakesFromRight: each.Oldest == Right,
+		DropsNoRow: m.NoRow == NoRowDrop && m.write() == Update, DropsOrphans: m.NoRow == NoRowDrop && m.write() != Update,
 	}
 	r.DeletesEntries = m.deletesEntries()
 	ofRows := Mapping{Keys: m.Keys, Source: m.source(), Key: m.Key, Columns: m.Columns, Each: m.Each, Write: m.Write, Absent: m.Absent, SQL: m.SQL, Values: m.Values}

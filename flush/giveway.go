@@ -110,8 +110,10 @@ func (s *Session) postponeRow(b *pendingBatch, row *batch.Row) (isParked bool) {
 // planRetry has the consumer bring back a taken entry that waits for its row.
 func (s *Session) planRetry(b *pendingBatch, row *batch.Row, again *batch.Retry) {
 	now, r := time.Now(), row.Route
-	again.NotBefore = s.waiting.NextTry(row, now)
-	again.HoldsUp = s.waiting.IsResting(r, now) || (!r.NamesOneRow() && row.IsInSequence() && r.Mapper.Keys.IsFixed())
+	if !again.AwaitsParent() {
+		again.NotBefore = s.waiting.NextTry(row, now)
+		again.HoldsUp = s.waiting.IsResting(r, now) || (!r.NamesOneRow() && row.IsInSequence() && r.Mapper.Keys.IsFixed())
+	}
 	b.taken.Retries = append(b.taken.Retries, again)
 }
 

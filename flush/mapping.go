@@ -107,7 +107,8 @@ type Mapping struct {
 	// Write says which rows may be changed. The zero value is Upsert.
 	Write Write `json:",omitempty"`
 
-	// NoRow says what Update does if a row does not exist. The zero value is NoRowPark.
+	// NoRow says what becomes of a value if Update finds no row for it. With Upsert and Insert, it applies to a value whose
+	// foreign key refers to a missing row, after ten tries. The zero value is NoRowPark.
 	NoRow NoRow `json:",omitempty"`
 
 	// Absent is the default of Column.Absent. The zero value is AbsentNull, but AbsentKeep for hashes whose fields
@@ -293,7 +294,7 @@ const (
 	Insert Write = "insert" // make missing rows, and leave existing ones alone; without a Key, append
 )
 
-// A NoRow says what Update does with a value whose row does not exist.
+// A NoRow says what becomes of a value that needs a row which does not exist.
 type NoRow string
 
 // The policies for missing rows.

@@ -60,6 +60,9 @@ func (s *Session) settleRow(ctx context.Context, b *pendingBatch, row *batch.Row
 }
 
 func (s *Stats) countRow(row *batch.Row) {
+	if row.IsOrphan || (row.HadOrphans && row.Outcome() != batch.Waiting) {
+		s.Dropped++
+	}
 	switch outcome := row.Outcome(); {
 	case !row.IsForTable(), outcome == batch.Waiting, outcome == batch.Parked, row.IsRepeated && outcome != batch.Written:
 	case outcome == batch.Dropped:
@@ -77,7 +80,7 @@ func (s *Stats) countRow(row *batch.Row) {
 // ackRow tells Redis that nothing is left to do for a row. The consumer does that for taken entries.
 func (s *Session) ackRow(b *pendingBatch, row *batch.Row, r *receipt) {
 	switch {
-	case row.Taken != nil, row.IsRepeated:
+	case row.Taken != nil, row.IsRepeated && !row.IsOrphan:
 		return
 	case row.Entry == "":
 		if _, waits := b.Waiting[row.Mark.Key]; !waits || !row.Route.DeletesEntries { // one of its deletes may wait
@@ -86,7 +89,9 @@ func (s *Session) ackRow(b *pendingBatch, row *batch.Row, r *receipt) {
 	case b.HasParked || s.parksLate: // the entry may have been parked before, and tried again
 		r.UnparkEntry(row.Mark.Key, row.Entry)
 	}
-	if row.Route.IsPaged {
+	if row.Route.IsPaged && row.IsOrphan { // it is tried again only with a new value
+		r.parkedItems = append(r.parkedItems, row.Item)
+	} else if row.Route.IsPaged {
 		r.writtenItems = append(r.writtenItems, row.Item)
 	}
 }
@@ -126,14 +131,16 @@ func (s *Session) listTaken(b *pendingBatch, row *batch.Row) batch.Parking {
 	return p
 }
 
-// noteFoundRows notes which mappings have found a row, in this batch or before, and records it for later workers.
+// noteFoundRows notes which mappings have found a row or a parent, in this batch or before, and records it for later workers.
 func (s *Session) noteFoundRows(ctx context.Context, b *batch.Batch) {
 	for r, run := range batch.ByRoute(b.Committed) {
 		switch {
-		case r == route.Unmapped || r.Table.Write != dialect.Update:
+		case r == route.Unmapped || (r.Table.Write != dialect.Update && !r.DropsOrphans):
 		case b.Control.HasFoundRow(r.Name, r.Hash):
 			r.HasFoundRow.Store(true)
-		case slices.ContainsFunc(run, func(row batch.Row) bool { return row.IsForTable() && !row.LacksRow() }):
+		case slices.ContainsFunc(run, func(row batch.Row) bool {
+			return row.IsForTable() && !row.LacksRow() && (!r.DropsOrphans || len(row.TableRows()) > 0)
+		}):
 			r.HasFoundRow.Store(true)
 			_ = s.engine.job.Ledger.RecordFoundRow(ctx, r.Name, r.Hash) // if it fails, the next row tries again
 		}

@@ -211,7 +211,7 @@ func (s *Session) run(ctx, work context.Context) error {
 			failures, logged = 0, ""
 			if err == nil && s.passIsDue {
 				pause = 0
-			} else if s.hasBusyRows() {
+			} else if s.hasBusyRows() || s.hasOrphans() {
 				pause = min(pause, batch.WaitingDelay)
 			}
 		case errors.Is(err, sqlfence.ErrFenced), errors.Is(err, ErrSteppedDown), source.IsRefusal(err):

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
+	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
 	"github.com/lockkeeper/lockkeeper/flush/internal/job"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 	"github.com/lockkeeper/lockkeeper/flush/internal/sink"
@@ -113,7 +114,16 @@ func (s *Session) noteCommitted(b *pendingBatch, rows []batch.Row, last attempt)
 
 // handleFailure handles an error that the rows or their table may have caused.
 func (s *Session) handleFailure(ctx context.Context, b *pendingBatch, rows []batch.Row, err error) error {
-	switch class := s.classifyError(ctx, rows, err); class {
+	class := s.classifyError(ctx, rows, err)
+	if class == BadReference {
+		switch others, hasOrphans, err := s.settleOrphans(ctx, b, rows); {
+		case err != nil:
+			return err
+		case hasOrphans:
+			return s.writeRows(ctx, b, others)
+		}
+	}
+	switch class {
 	case BadRow, BadReference, Unclear:
 		if len(rows) == 1 {
 			return s.handleRefusal(ctx, b, &rows[0], class, err)
@@ -152,7 +162,7 @@ func (s *Session) runTransaction(ctx context.Context, rows []batch.Row, limits s
 	if trace := s.engine.cfg.Trace.Transaction; trace != nil {
 		t := TransactionTrace{Took: took, Err: err, Tables: make(map[string]Stats)}
 		for i := range rows {
-			if !rows[i].IsForTable() || rows[i].Result == batch.Parked {
+			if !(rows[i].IsForTable() || rows[i].IsOrphan) || rows[i].Result == batch.Parked {
 				continue
 			}
 			stats := t.Tables[rows[i].Route.Name]
@@ -209,6 +219,9 @@ func (s *Session) handleRefusal(ctx context.Context, b *pendingBatch, row *batch
 		return s.writeLater(ctx, b, row)
 	}
 	column, why := s.explainRefusal(ctx, row, class, err)
+	if class == BadReference && !row.IsDelete && !row.Route.IsCustom() && row.Route.Table.Write != dialect.Update && !row.Route.DropsOrphans {
+		why += "; if the row that it refers to is gone for good, set no_row: drop"
+	}
 	p := row.Parking(&rows.BadValue{Column: column, Reason: "the database refuses it: " + why})
 	p.Code = s.engine.sink.code(err)
 	if row.Taken != nil {

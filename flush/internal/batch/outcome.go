@@ -2,6 +2,7 @@ package batch
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
@@ -18,7 +19,7 @@ const (
 	Unchanged         // the table's row has the values already
 	Waiting           // the worker writes it later by itself
 	Parked            // it can't be written
-	Dropped           // it has no row and no_row: drop applies, or an operator has dropped it
+	Dropped           // it lacks its row or its parent and no_row: drop applies, or an operator has dropped it
 )
 
 // Outcome returns what the last transaction has made of the row.
@@ -26,7 +27,7 @@ func (r *Row) Outcome() Outcome {
 	switch {
 	case r.IsForTable():
 		return r.Result
-	case r.Taken.Cause == nil:
+	case r.IsOrphan, r.Taken.Cause == nil:
 		return Dropped
 	case r.Taken.Cause.Code == CodeBusy, r.Taken.Cause.Reason == ReasonWaits:
 		return Waiting
@@ -34,9 +35,9 @@ func (r *Row) Outcome() Outcome {
 	return Parked
 }
 
-// IsForTable reports whether a row goes to the table of its mapping. A taken item can get its outcome before that.
+// IsForTable reports whether a row goes to the table of its mapping. A taken item or an orphan can get its outcome before that.
 func (r *Row) IsForTable() bool {
-	return r.Taken == nil || (r.Taken.Cause == nil && (r.Taken.Retry == nil || !r.Taken.Retry.IsDrop))
+	return !r.IsOrphan && (r.Taken == nil || (r.Taken.Cause == nil && (r.Taken.Retry == nil || !r.Taken.Retry.IsDrop)))
 }
 
 // LacksRow reports whether the last transaction has parked or dropped the row, because it found none to update.
@@ -113,6 +114,27 @@ func (r *Row) AwaitMapping() {
 // AwaitRow parks a taken item until its row is free.
 func (r *Row) AwaitRow() { r.Taken.Cause = &busyCause }
 
+// AwaitParent parks a taken item until its next attempt to find the row that it refers to.
+func (r *Row) AwaitParent() { r.Taken.Cause = &parentCause }
+
+// DropOrphans drops the table rows that lack their parents. lacking is not "" for these.
+func (r *Row) DropOrphans(lacking []string) {
+	if !r.Route.ReplacesSet && !slices.Contains(lacking, "") { // the rows of a set's removed elements still have to go
+		r.IsOrphan = true
+		return
+	}
+	keepOthers := func(all [][]any) [][]any {
+		others := [][]any{}
+		for i, cells := range all {
+			if i >= len(lacking) || lacking[i] == "" {
+				others = append(others, cells)
+			}
+		}
+		return others
+	}
+	r.Set, r.WithoutClock, r.HadOrphans = keepOthers(r.Set), keepOthers(r.WithoutClock), true
+}
+
 // parkingCause returns why lockkeeper_parked gets a taken item, or nil if it does not.
 func (r *Row) parkingCause() *ledger.Cause {
 	switch {
@@ -127,13 +149,13 @@ func (r *Row) parkingCause() *ledger.Cause {
 }
 
 // MayAddUp reports whether a transaction parks the row, and may add it to an entry that is parked for the same reason.
-// A code shows that the database has refused it, or that its row is busy.
+// A code shows that the database has refused it, or that its row is busy. A sum would take the attempts of its first entry.
 func (r *Row) MayAddUp() bool {
 	if r.Taken == nil {
 		return false
 	}
 	cause := r.parkingCause()
-	return cause != nil && (r.IsForTable() || cause.Code != "") && AddsUp(r.Route)
+	return cause != nil && cause != &parentCause && (r.IsForTable() || cause.Code != "") && AddsUp(r.Route)
 }
 
 // ParkedEntry returns the entry that a transaction parks for a taken item, or false if it parks none.

@@ -88,7 +88,8 @@ func (l *WaitList) NoteRefused(row *Row, now time.Time) (triesAgain bool) {
 		return false
 	}
 	l.refused[name] = refused
-	if delay := AttemptDelay(refused.attempts, len(l.refused)); delay > WaitingDelay { // its mark waits that long anyway
+	// Its mark waits for WaitingDelay anyway. The attempts of orphans cost little, because a lookup finds them.
+	if delay := AttemptDelay(refused.attempts, len(l.refused)); delay > WaitingDelay && !row.Route.DropsOrphans {
 		refused.notBefore = now.Add(delay)
 	}
 	return true

@@ -29,6 +29,9 @@ type Row struct {
 	Taken      *Taken     // nil if the value is still in its key
 	IsRepeated bool       // the term has written the same item before
 
+	IsOrphan   bool // it is dropped, because it refers to a missing row
+	HadOrphans bool // some rows of Set are dropped for that reason
+
 	IfMissing Outcome // what becomes of the row if an update finds none: Waiting, Parked or Dropped
 	Result    Outcome // of the last transaction, if the row was for the table; see Outcome
 }

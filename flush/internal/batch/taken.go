@@ -71,6 +71,9 @@ const CodeBusy = "busy"
 
 var busyCause = ledger.Cause{Code: CodeBusy, Reason: "another transaction has locked its row or table; the worker writes it when that is free"}
 
+// parentCause has the same code, because the entry is no reason to call an operator either.
+var parentCause = ledger.Cause{Code: CodeBusy, Reason: "it refers to a missing row; the worker writes it if that comes soon, and otherwise drops it"}
+
 // ItemOf returns the item of a parked entry.
 func ItemOf(e *dialect.ParkedEntry) *rows.Item {
 	it := &rows.Item{Kind: e.Kind, Key: e.Key, Name: e.Name}
@@ -88,6 +91,9 @@ type Retry struct {
 	NotBefore time.Time
 }
 
+// AwaitsParent reports whether the entry waits for a missing row, and is dropped after its last attempt.
+func (r *Retry) AwaitsParent() bool { return r.IsBusy && r.Attempts > 0 }
+
 // RetryOf returns the retry of an entry that waits.
 func RetryOf(e *dialect.ParkedEntry) *Retry {
 	return &Retry{Request: ledger.Request{Key: e.Key, ID: e.ID}, WaitsFor: e.Mapping, IsBusy: e.Code == CodeBusy}
@@ -97,6 +103,10 @@ func RetryOf(e *dialect.ParkedEntry) *Retry {
 func (t *Taken) NextRetry(e *dialect.ParkedEntry) *Retry {
 	attempts := cmp.Or(t.Retry, &Retry{}).Attempts + 1
 	switch {
+	case t.Cause == &parentCause:
+		again := RetryOf(e)
+		again.Attempts = 1
+		return again
 	case e.Waits:
 		return RetryOf(e)
 	case t.MayRepeat && attempts < MaxAttempts:

@@ -350,7 +350,9 @@ func (l *WaitList) NoteCommitted(rows []Row, now time.Time) {
 			l.noteBusy(row, costOfSkip, now).isDependent = row.IfMissing == Waiting
 		}
 		if row.Outcome() == Waiting {
-			l.NoteWaiting(row)
+			if row.Taken == nil || row.Taken.Cause != &parentCause {
+				l.NoteWaiting(row)
+			}
 			continue
 		}
 		if row.IsForTable() {
@@ -377,6 +379,20 @@ func (l *WaitList) NoteWaiting(row *Row) {
 		busy.entries = slices.Insert(busy.entries, i, id)
 		l.entries[id] = busy
 	}
+}
+
+// NoteOrphan notes that a taken entry waits for a missing row. Later entries wait behind it only if their order matters.
+func (l *WaitList) NoteOrphan(row *Row) {
+	if row.Route.IgnoresOrder {
+		l.forgetRow(row)
+	} else {
+		l.NoteWaiting(row)
+	}
+}
+
+// MayMakeRows reports whether a change of a mapping waits for a lock, and may make a row then.
+func (l *WaitList) MayMakeRows(r *route.Route, now time.Time) bool {
+	return l.IsResting(r, now) || firstOf(maps.Keys(l.blocked), now, func(busy *busyRow) bool { return busy.route == r }) != nil
 }
 
 func (l *WaitList) forgetRow(row *Row) {

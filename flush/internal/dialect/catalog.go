@@ -55,8 +55,29 @@ type columnInfo struct {
 
 // A reference is a foreign key of the table.
 type reference struct {
-	name, parent           string // the latter is in quotes
+	name                   string
+	schema, parent         string // schema is "" if the name of the parent is enough to find it
 	columns, parentColumns []string
+}
+
+// readReferences returns the foreign keys of the table.
+func (info *tableInfo) readReferences(ctx context.Context, q Queryer) (found []reference, err error) {
+	text, args := info.server.referencesQuery(info)
+	err = query(ctx, q, func(rows *sql.Rows) error {
+		var ref reference
+		var column, parentColumn string
+		if err := rows.Scan(&ref.name, &column, &ref.schema, &ref.parent, &parentColumn); err != nil {
+			return err
+		}
+		if len(found) == 0 || found[len(found)-1].name != ref.name {
+			found = append(found, ref)
+		}
+		last := &found[len(found)-1]
+		last.columns = append(last.columns, column)
+		last.parentColumns = append(last.parentColumns, parentColumn)
+		return nil
+	}, text, args...)
+	return found, err
 }
 
 type indexInfo struct {
@@ -111,7 +132,7 @@ func (info *tableInfo) readCatalog(ctx context.Context, q Queryer) error {
 		err = info.readIndexes(ctx, q)
 	}
 	if err == nil && info.server.writesWait() {
-		info.references, err = info.server.readReferences(ctx, q, info)
+		info.references, err = info.readReferences(ctx, q)
 	}
 	if err == nil && info.followsApplication() {
 		info.localZone, err = info.server.readZone(ctx, q)

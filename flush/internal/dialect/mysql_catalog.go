@@ -168,3 +168,9 @@ func (mysql) readLocation(ctx context.Context, q Queryer, _ string) (p Location,
 	}
 	return p, err
 }
+
+func (s mysql) referencesQuery(info *tableInfo) (string, []any) {
+	return `SELECT CONSTRAINT_NAME, COLUMN_NAME, coalesce(nullif(REFERENCED_TABLE_SCHEMA, DATABASE()), ''), REFERENCED_TABLE_NAME, REFERENCED_COLUMN_NAME
+FROM information_schema.KEY_COLUMN_USAGE WHERE TABLE_SCHEMA = coalesce(?, DATABASE()) AND TABLE_NAME = ? AND REFERENCED_TABLE_NAME IS NOT NULL
+ORDER BY CONSTRAINT_NAME, ORDINAL_POSITION` + allRows, s.catalogArgs(info)
+}

@@ -57,28 +57,9 @@ func (s mysql) writtenTables(statement *usersql.Statement) []usersql.TableName {
 	return written
 }
 
-func (s mysql) readReferences(ctx context.Context, q Queryer, info *tableInfo) (found []reference, err error) {
-	quote := func(name string) string { return s.quote(strings.ReplaceAll(name, "`", "``")) }
-	err = query(ctx, q, func(rows *sql.Rows) error {
-		var name, column, schema, table, parentColumn string
-		if err := rows.Scan(&name, &column, &schema, &table, &parentColumn); err != nil {
-			return err
-		}
-		if len(found) == 0 || found[len(found)-1].name != name {
-			found = append(found, reference{name: name, parent: quote(schema) + "." + quote(table)})
-		}
-		last := &found[len(found)-1]
-		last.columns = append(last.columns, column)
-		last.parentColumns = append(last.parentColumns, quote(parentColumn))
-		return nil
-	}, `SELECT CONSTRAINT_NAME, COLUMN_NAME, REFERENCED_TABLE_SCHEMA, REFERENCED_TABLE_NAME, REFERENCED_COLUMN_NAME
-FROM information_schema.KEY_COLUMN_USAGE WHERE TABLE_SCHEMA = coalesce(?, DATABASE()) AND TABLE_NAME = ? AND REFERENCED_TABLE_NAME IS NOT NULL
-ORDER BY CONSTRAINT_NAME, ORDINAL_POSITION`+allRows, s.catalogArgs(info)...)
-	return found, err
-}
-
 // lockParents leaves a foreign key to the write if one of its columns is not mapped, or if the user may not read the parents.
 func (s mysql) lockParents(ctx context.Context, tx *sql.Tx, p *plan, rows [][]any) error {
+	quote := func(name string) string { return s.quote(strings.ReplaceAll(name, "`", "``")) }
 	refs := slices.Clone(p.references)
 	rand.Shuffle(len(refs), func(a, b int) { refs[a], refs[b] = refs[b], refs[a] })
 	for i, ref := range refs {
@@ -90,10 +71,14 @@ func (s mysql) lockParents(ctx context.Context, tx *sql.Tx, p *plan, rows [][]an
 			continue
 		}
 		keys := s.parentKeys(p, ref, rows)
+		parent := quote(ref.parent)
+		if ref.schema != "" {
+			parent = quote(ref.schema) + "." + parent
+		}
 		err := forEachGroup(keys, maxParents, maxStatementBytes, func(keys [][]any) error {
-			one := "(" + strings.Join(ref.parentColumns, " = ? AND ") + " = ?)"
+			one := "(" + strings.Join(lists.Map(ref.parentColumns, quote), " = ? AND ") + " = ?)"
 			_, hint := s.formatSettings(s.waitSettings(0), "INDEX(parent)", maxExecutionTime(max(p.limits.lockWait, time.Second)))
-			text := "SELECT" + hint + " 1 FROM " + ref.parent + " AS parent WHERE " + strings.Repeat(one+" OR ", len(keys)-1) + one
+			text := "SELECT" + hint + " 1 FROM " + parent + " AS parent WHERE " + strings.Repeat(one+" OR ", len(keys)-1) + one
 			return query(ctx, tx, ignoreRow, text+lock, slices.Concat(keys...)...)
 		})
 		switch code := s.guessCode(err); {
@@ -109,9 +94,7 @@ func (s mysql) lockParents(ctx context.Context, tx *sql.Tx, p *plan, rows [][]an
 
 // parentKeys returns the distinct values that rows have for a foreign key, as the driver gets them.
 func (s mysql) parentKeys(p *plan, ref reference, rows [][]any) (keys [][]any) {
-	places := lists.Map(ref.columns, func(name string) int {
-		return slices.IndexFunc(p.columns, func(c Column) bool { return s.isSameColumn(c.Name, name) })
-	})
+	places := p.placesOf(ref)
 	if slices.Contains(places, -1) {
 		return nil
 	}

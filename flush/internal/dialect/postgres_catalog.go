@@ -50,6 +50,16 @@ WHERE i.indrelid = to_regclass($1::text) AND i.indisunique AND i.indisvalid AND 
   AND k.n <= i.indnkeyatts ORDER BY c.relname, k.n`, info.name)
 }
 
+// referencesQuery leaves out the constraints that PostgreSQL derives from a foreign key, one for each partition of the parent.
+func (postgres) referencesQuery(info *tableInfo) (string, []any) {
+	return `SELECT c.conname::text, a.attname::text, CASE WHEN pg_table_is_visible(r.oid) THEN '' ELSE n.nspname::text END, r.relname::text, b.attname::text
+FROM pg_constraint c JOIN pg_class r ON r.oid = c.confrelid JOIN pg_namespace n ON n.oid = r.relnamespace
+  CROSS JOIN LATERAL unnest(c.conkey, c.confkey) WITH ORDINALITY AS k(own, theirs, n)
+  JOIN pg_attribute a ON a.attrelid = c.conrelid AND a.attnum = k.own JOIN pg_attribute b ON b.attrelid = r.oid AND b.attnum = k.theirs
+WHERE c.conrelid = to_regclass($1::text) AND c.contype = 'f'
+  AND NOT EXISTS (SELECT FROM pg_constraint o WHERE o.oid = c.conparentid AND o.conrelid = c.conrelid) ORDER BY c.conname, k.n`, []any{info.name}
+}
+
 // readZone needs a transaction. For set_config, NULL stands for the default.
 func (postgres) readZone(ctx context.Context, q Queryer) (zone localZone, err error) {
 	err = query(ctx, q, scanInto(&zone.name, new(string)), "SELECT set_config('TimeZone', NULL, true), set_config('TimeZone', 'UTC', true)")

@@ -29,6 +29,9 @@ type server interface {
 	readLocation(ctx context.Context, q Queryer, former string) (Location, error) // see DB.ReadLocation
 
 	traitsQuery(info *tableInfo) (text string, args []any) // for rows of a trait and its text
+	// referencesQuery has a row for each column of each foreign key, in their order: the name of the key, the column, and
+	// the schema, table and column of the parent.
+	referencesQuery(info *tableInfo) (text string, args []any)
 	// warningQueries are for the tables that lose rows with this one, and for the first column of each index.
 	warningQueries(info *tableInfo) (cascades, indexed string, args []any)
 
@@ -95,7 +98,6 @@ type server interface {
 
 	// These are for a database whose writes wait.
 	writtenTables(s *usersql.Statement) []usersql.TableName
-	readReferences(ctx context.Context, q Queryer, info *tableInfo) ([]reference, error)
 	// lockParents takes the locks that the foreign keys of rows need.
 	lockParents(ctx context.Context, tx *sql.Tx, p *plan, rows [][]any) error
 
@@ -205,10 +207,6 @@ func (defaults) writesWait() bool                                         { retu
 
 func (defaults) writtenTables(*usersql.Statement) []usersql.TableName       { return nil }
 func (defaults) lockParents(context.Context, *sql.Tx, *plan, [][]any) error { return nil }
-
-func (defaults) readReferences(context.Context, Queryer, *tableInfo) ([]reference, error) {
-	return nil, nil
-}
 
 func (defaults) checkTransactional(context.Context, Queryer, usersql.TableName) error { return nil }
 

@@ -128,3 +128,9 @@ func (sqlite) readLocation(ctx context.Context, q Queryer, former string) (Locat
 	}
 	return p, err
 }
+
+// referencesQuery takes the parent's primary key for a foreign key that names no columns.
+func (sqlite) referencesQuery(info *tableInfo) (string, []any) {
+	return `SELECT f.id, f."from", '', f."table", coalesce(f."to", (SELECT name FROM pragma_table_info(f."table") WHERE pk = f.seq + 1), '')
+FROM pragma_foreign_key_list(?1) AS f ORDER BY f.id, f.seq`, []any{info.table.Name}
+}

@@ -43,11 +43,13 @@ type Route struct {
 	IsPolled       bool // the worker looks for changes although the mapping has no Scan
 	IsSearched     bool // a scan goes through its keys, and not only through the set Changed
 	IgnoresOrder   bool // a value may be written after newer ones
+	DropsNoRow     bool // it only updates, and drops a value that finds no row
+	DropsOrphans   bool // it makes rows, and drops a value whose foreign key finds no parent row
 
 	// These are settings of flush.Mapping.
 	Take, Follow, Create         bool
 	DeletesMissing, ParksMissing bool
-	DropsNoRow, TakesFromRight   bool
+	TakesFromRight               bool
 	Changed, Group               string
 	Scan                         time.Duration
 	ScanDeletes                  float64

@@ -81,3 +81,26 @@ func sentRows(row *batch.Row) [][]any {
 	}
 	return row.TableRows()
 }
+
+// FindOrphans returns for each of the table rows of some rows the name of a table that lacks its parent, or "". It looks only
+// at the rows that a mapping with DropsOrphans writes. isComplete is as in dialect.DB.FindOrphans.
+func (s *SQL) FindOrphans(ctx context.Context, list []batch.Row) (lacking [][]string, isComplete bool) {
+	lacking, isComplete = make([][]string, len(list)), true
+	for _, r := range routesOf(list).Filter(func(r *route.Route) bool { return r.DropsOrphans }) {
+		var all [][]any
+		var indexes []int
+		for i := range list {
+			if row := &list[i]; row.Route == r && row.IsForTable() && !row.IsDelete {
+				all = append(all, row.TableRows()...)
+				indexes = append(indexes, i)
+			}
+		}
+		found, isKnown := s.Tables.FindOrphans(ctx, s.DB, r.Table, all)
+		for _, i := range indexes {
+			n := len(list[i].TableRows())
+			lacking[i], found = found[:n], found[n:]
+		}
+		isComplete = isComplete && isKnown
+	}
+	return lacking, isComplete
+}

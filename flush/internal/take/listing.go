@@ -151,6 +151,9 @@ func (c *Consumer) syncParked(ctx context.Context, b *batchBuilder) (hasParked b
 // retryOf returns the retry of an entry that waits. An edit may have given its mapping another name.
 func (c *Consumer) retryOf(e *dialect.ParkedEntry) *batch.Retry {
 	again := batch.RetryOf(e)
+	if known := c.retries.byID[e.ID]; known != nil && known.AwaitsParent() {
+		again.Attempts = known.Attempts
+	}
 	if r, _ := c.job.Routes.Match(e.Key); r != nil && len(r.Family) == 1 {
 		again.WaitsFor = r.Name
 	}

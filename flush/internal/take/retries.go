@@ -66,10 +66,12 @@ func (l *retryList) settle(t *TakenBatch, now time.Time) {
 		delete(l.inBatch, request.ID)
 		l.sweeps = slices.DeleteFunc(l.sweeps, func(s *sweep) bool { return s.Request == request })
 	}
-	l.pace.NoteBatch(t.retried, len(t.Parks) > 0, now.Sub(t.retriedAt), now)
+	l.pace.NoteBatch(t.retried, len(t.Parks) > 0 || slices.ContainsFunc(t.Retries, (*batch.Retry).AwaitsParent), now.Sub(t.retriedAt), now)
 	count := len(l.byID) + len(t.Retries)
 	for _, again := range t.Retries {
-		if again.Attempts > 0 {
+		if again.AwaitsParent() {
+			again.NotBefore = now.Add(batch.WaitingDelay)
+		} else if again.Attempts > 0 {
 			again.NotBefore = now.Add(batch.AttemptDelay(again.Attempts, count))
 		}
 		if l.byID[again.ID] == nil { // otherwise the batch has only added to the entry
@@ -86,6 +88,15 @@ func (l *retryList) forgetBatches() {
 	}
 }
 
+func (l *retryList) has(matches func(*batch.Retry) bool) bool {
+	for _, again := range l.byID {
+		if matches(again) {
+			return true
+		}
+	}
+	return false
+}
+
 // countBusy returns the entries that wait for their rows, by mapping.
 func (l *retryList) countBusy() map[string]ledger.BusyList {
 	lists := make(map[string]ledger.BusyList)
@@ -99,7 +110,12 @@ func (l *retryList) countBusy() map[string]ledger.BusyList {
 }
 
 // HasBusyEntries reports whether entries wait for rows or tables that another transaction has locked.
-func (c *Consumer) HasBusyEntries() bool { return len(c.retries.countBusy())+len(c.slowChecks) > 0 }
+func (c *Consumer) HasBusyEntries() bool {
+	return len(c.slowChecks) > 0 || c.retries.has(func(again *batch.Retry) bool { return again.IsBusy && !again.AwaitsParent() })
+}
+
+// HasOrphans reports whether entries wait for missing rows, until they are dropped.
+func (c *Consumer) HasOrphans() bool { return c.retries.has((*batch.Retry).AwaitsParent) }
 
 // addRetries adds the parked entries that are due, the oldest first.
 func (c *Consumer) addRetries(ctx context.Context, b *batchBuilder) error {

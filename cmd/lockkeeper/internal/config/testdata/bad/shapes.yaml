@@ -4,7 +4,7 @@ mappings:
     each: {name: "post_{id", oldest: top, value: JSON}
     table: post
     write: replace
-    no_row: park
+    no_row: keep
     absent: zero
     missing: delete
     key: {id: int64}

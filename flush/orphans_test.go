@@ -1,0 +1,138 @@
+package flush_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/lockkeeper/lockkeeper/flush"
+	"github.com/lockkeeper/lockkeeper/internal/storetest"
+	"github.com/lockkeeper/lockkeeper/sqlfence"
+)
+
+func lateEvents() flush.Mapping {
+	return flush.Mapping{
+		Keys: "events", Source: flush.Lists, Each: &flush.Each{Value: flush.EachJSON}, Take: true,
+		Table: "event", Write: flush.Insert, NoRow: flush.NoRowDrop, Columns: columnsOf("post int64", "n int64"),
+	}
+}
+
+// createChildren makes the table post with the rows 1 and 2, and tables that refer to it. Like Django, it defers the
+// foreign keys if the database can.
+func (w *world) createChildren(tables ...string) {
+	w.t.Helper()
+	deferred := " DEFERRABLE INITIALLY DEFERRED"
+	if w.place.IsMySQL() {
+		deferred = ""
+	}
+	w.execAll("CREATE TABLE post (id bigint PRIMARY KEY)", "INSERT INTO post VALUES (1), (2)")
+	for _, table := range tables {
+		w.execAll("CREATE TABLE " + table + ", FOREIGN KEY (post) REFERENCES post (id)" + deferred + ")")
+	}
+}
+
+func (w *world) awaitDropped(want int) {
+	w.t.Helper()
+	w.awaitStatus(fmt.Sprint(want, " entries are dropped, and none waits"), func(s flush.Status) bool {
+		return len(s.Members) > 0 && s.Members[0].Total.Dropped == want && s.Dirty+s.Busy == 0
+	})
+}
+
+// A burst of orphans takes a few transactions, and its good rows need not wait for the retries.
+func TestOrphansDoNotHoldUpAQueue(t *testing.T) {
+	t.Parallel()
+	onDatabases(t, func(t *testing.T, w *world) {
+		w.createChildren("event (post bigint, n bigint")
+		w.pipeline(func(p redis.Pipeliner) {
+			for i := range 3000 {
+				p.RPush(t.Context(), "events", fmt.Sprintf(`{"post":%d,"n":1}`, 100+i))
+			}
+			p.RPush(t.Context(), "events", `{"post":1,"n":2}`, `{"n":3}`)
+		})
+		transactions := 0
+		s := w.begin(w.engine(w.conn, func(cfg *flush.Config) { cfg.Trace.Transaction = func(flush.TransactionTrace) { transactions++ } }))
+		w.passOf(s)
+		w.rows("SELECT post, n FROM event ORDER BY n", "1 2;- 3")
+		if status := w.readStatus(); transactions > 1000 || status.Parked > 0 {
+			t.Errorf("%d transactions have parked %d entries", transactions, status.Parked)
+		}
+		if w.place.Kind != sqlfence.SQLite && testing.Short() {
+			return
+		}
+		w.execAll("INSERT INTO post VALUES (100)")
+		w.runWorker("next", w.sink, nil)
+		w.awaitDropped(2999)
+		w.rows("SELECT post, n FROM event ORDER BY n", "100 1;1 2;- 3")
+		w.rows("SELECT count(*) FROM lockkeeper_parked", "0")
+	}, lateEvents())
+}
+
+func TestEachKindOfMappingDropsOrphans(t *testing.T) {
+	t.Parallel()
+	id, post := columnsOf("id int64"), columnsOf("post int64")
+	mappings := []flush.Mapping{
+		{Keys: "whole:{id}", Follow: true, Table: "whole", Key: id, Columns: post},
+		{Keys: "saved:{id}", Source: flush.Sets, Follow: true, Table: "saved", Key: id, Columns: columnsOf("post int64 member")},
+		{Keys: "fields", Each: &flush.Each{Name: "{id}"}, Table: "fields", Key: id, Columns: post},
+		{Keys: "log:{id}", Source: flush.Streams, Follow: true, Table: "log", Key: id, Columns: append(columnsOf("entry text id"), post...)},
+		{Keys: "views:{post}", Source: flush.Strings, Take: true, Table: "views", Key: post, Columns: []flush.Column{{Name: "n", Type: flush.Int64, Merge: flush.Add}}},
+		{Keys: "latest", Source: flush.Lists, Each: &flush.Each{Value: flush.EachJSON}, Take: true, Table: "latest", Key: id, Columns: post},
+		{Keys: "carts", Source: flush.Lists, Each: &flush.Each{Value: flush.EachJSON, Path: "items"}, Take: true, Table: "cart", Write: flush.Insert, Columns: post},
+		{Keys: "reply:{id}", Follow: true, Table: "reply", Key: id, Columns: columnsOf("parent int64")},
+	}
+	for i := range mappings {
+		mappings[i].NoRow = flush.NoRowDrop
+	}
+	places := storetest.Kinds
+	if testing.Short() {
+		places = []string{"SQLite"}
+	}
+	onPlaces(t, places, func(t *testing.T, w *world) {
+		w.createChildren("whole (id bigint PRIMARY KEY, post bigint", "saved (id bigint, post bigint, PRIMARY KEY (id, post)",
+			"fields (id bigint PRIMARY KEY, post bigint", "log (id bigint, entry varchar(40), post bigint, PRIMARY KEY (id, entry)",
+			"views (post bigint PRIMARY KEY, n bigint", "latest (id bigint PRIMARY KEY, post bigint", "cart (post bigint")
+		w.execAll("CREATE TABLE reply (id bigint PRIMARY KEY, parent bigint, FOREIGN KEY (parent) REFERENCES reply (id))")
+		for i, post := range []int{9, 1} {
+			w.do("HSET", fmt.Sprint("whole:", i), "post", post)
+			w.do("SADD", "saved:1", post)
+			w.do("HSET", "fields", i, post)
+			w.do("XADD", "log:1", "*", "post", post)
+			w.do("INCR", fmt.Sprint("views:", post))
+			w.do("RPUSH", "latest", fmt.Sprintf(`{"id":1,"post":%d}`, post))
+			w.do("HSET", fmt.Sprint("reply:", i), "parent", post)
+		}
+		w.do("RPUSH", "carts", `{"items":[{"post":9},{"post":1}]}`)
+		w.runWorker("a", w.sink, nil)
+		w.awaitDropped(len(mappings))
+		for _, m := range mappings {
+			w.rows("SELECT "+map[bool]string{false: "post", true: "parent"}[m.Table == "reply"]+" FROM "+m.Table, "1")
+		}
+		w.status(0, 0)
+	}, mappings...)
+}
+
+// A mapping whose entries all lack their parents has probably got a wrong field. One whose parents only wait has not.
+func TestOrphansInDoubtAreKept(t *testing.T) {
+	t.Parallel()
+	other := lateEvents()
+	other.Keys, other.Table = "others", "other"
+	posts := flush.Mapping{Keys: "posts", Source: flush.Sets, Table: "post", Columns: columnsOf("id int64 member")}
+	w := newWorld(t, realRedis(t), posts, lateEvents(), other)
+	w.createChildren("event (post bigint, n bigint")
+	w.execAll("CREATE TABLE gone (id bigint PRIMARY KEY)", "CREATE TABLE other (post bigint REFERENCES gone, n bigint)")
+	w.succeeds(w.engine(w.conn, nil).Pause(t.Context(), flush.Pause{Table: "post"}))
+	w.do("SADD", "posts", 7)
+	w.do("RPUSH", "events", `{"post":7,"n":1}`)
+	for range 25 {
+		w.do("RPUSH", "others", `{"post":7,"n":1}`)
+	}
+	w.runWorker("a", w.sink, nil)
+	w.awaitStatus("the entries beyond the first 20 are parked", func(s flush.Status) bool { return s.Parked == 5 })
+	if reason := w.allParked()[0].Reason; !strings.Contains(reason, "has never written a row") {
+		t.Errorf("the reason is %q", reason)
+	}
+	w.resume("post")
+	w.awaitRows("SELECT post, n FROM event", "7 1")
+}
