@@ -10,6 +10,8 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/guard"
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
 	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
+	"github.com/lockkeeper/lockkeeper/flush/internal/reconcile"
+	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 	"github.com/lockkeeper/lockkeeper/internal/core"
 )
 
@@ -41,8 +43,18 @@ type Status struct {
 	Losses       []Loss   // of the last 24 hours, after which the job has gone on
 	StrandedJobs []string // former jobs of these keys that have left taken entries, and that no process runs
 
+	Mappings MappingCounts // of this engine; to an observer, those of the workers
+
 	scanRequest int64
 	busyEntries ledger.BusyList // the IDs of the entries in Busy
+}
+
+// MappingCounts say which kinds of mappings a job has. The ways to end a halt depend on them.
+type MappingCounts struct {
+	All        int `json:"all"` // 0 if nothing is known
+	Taking     int `json:"taking"`
+	NeedLoad   int `json:"need_load"`  // would harm their rows after Redis has lost their keys, see Engine.Load
+	Unloadable int `json:"unloadable"` // of NeedLoad, those whose keys do not follow from their rows
 }
 
 // A Held says how many changes of a mapping are put aside, because it is or was paused.
@@ -94,7 +106,6 @@ func (e *Engine) Status(ctx context.Context) (Status, error) {
 		Epoch:   stored.Epoch,
 		Pauses:  exportPauses(c.Pauses()),
 		Members: parseMembers(stored.Reports),
-		Config:  hashMappings(e.cfg.Mappings...),
 		Loading: c.IsLoading(),
 		Polls:   e.job.Routes.Polls() || c.Mappings().Polls,
 
@@ -109,9 +120,7 @@ func (e *Engine) Status(ctx context.Context) (Status, error) {
 		lost, at := c.LostWrites()
 		s.Emptied = &Emptied{c.HoldSince(), c.LoadedTables(), c.HasGoneBack(), lost.Seconds(), at}
 	}
-	if e.sink.Sink == nil && len(s.Members) > 0 {
-		s.Config = slices.MaxFunc(s.Members, func(a, b Member) int { return a.Started.Compare(b.Started) }).Config
-	}
+	e.describeMappings(&s, c.Mappings())
 	marks := stored.Dirty.Keys + s.Waiting
 	for i, held := range stored.Held {
 		if held.Keys > 0 {
@@ -137,6 +146,30 @@ func (e *Engine) Status(ctx context.Context) (Status, error) {
 	s.Stranded = max(0, stored.Versions-marks)
 	s.Dirty = marks + s.Unaged + s.Stranded
 	return s, nil
+}
+
+// describeMappings sets what a status says about the mappings. An observer has none, and goes by what the workers say.
+func (e *Engine) describeMappings(s *Status, recorded ledger.Mappings) {
+	s.Config = hashMappings(e.cfg.Mappings...)
+	if e.sink.Sink != nil {
+		s.Mappings = countMappings(e.job.Routes)
+		return
+	}
+	s.Mappings = MappingCounts{All: len(recorded.Tables), Taking: len(recorded.Taken), NeedLoad: len(recorded.Tables) - len(recorded.Taken)}
+	if len(s.Members) > 0 {
+		newest := slices.MaxFunc(s.Members, func(a, b Member) int { return a.Started.Compare(b.Started) })
+		s.Config = newest.Config
+	}
+}
+
+func countMappings(routes route.Routes) MappingCounts {
+	loaded := routes.Filter((*route.Route).NeedsLoad)
+	return MappingCounts{
+		All:        len(routes),
+		Taking:     len(routes.Filter(func(r *route.Route) bool { return r.Take })),
+		NeedLoad:   len(loaded),
+		Unloadable: len(loaded.Filter(func(r *route.Route) bool { return reconcile.WhyUnloadable(routes, r) != "" })),
+	}
 }
 
 // addEntryCount adds the taken entries that only the database has. Those that wait for their rows are a backlog.

@@ -3,6 +3,7 @@ package main
 import (
 	"encoding/json"
 	"errors"
+	"fmt"
 	"io"
 	"os"
 	"path/filepath"
@@ -99,8 +100,13 @@ type manifest struct {
 		Template struct {
 			Spec struct {
 				Containers []struct {
-					Args []string
-					Env  []struct {
+					Args  []string
+					Ports []struct {
+						Name          string
+						ContainerPort int
+					}
+					ReadinessProbe struct{ HTTPGet struct{ Path, Port string } }
+					Env            []struct {
 						Name      string
 						ValueFrom struct {
 							SecretKeyRef struct{ Name, Key string }
@@ -143,6 +149,11 @@ func TestKubernetesManifest(t *testing.T) {
 	flush := checkManifest(t, "kubernetes/flush.yaml", 2)
 	if _, err := config.Parse([]byte(flush["players.yaml"]), "players.yaml"); err != nil {
 		t.Errorf("the file of the flush: %v", err)
+	}
+	worker := manifests(t, "kubernetes/flush.yaml")["Deployment"].Spec.Template.Spec.Containers[0]
+	probe, port := worker.ReadinessProbe.HTTPGet, worker.Ports[0]
+	if probe.Path != "/readyz" || probe.Port != port.Name || !strings.Contains(strings.Join(worker.Args, " "), fmt.Sprint("--metrics :", port.ContainerPort)) {
+		t.Errorf("the readiness probe does not reach the worker: %+v", worker)
 	}
 	checkManifest(t, "kubernetes/schedule.yaml", 3) // packaging/dist runs its file
 }

@@ -225,6 +225,7 @@ func (c *Collector) Flush(ctx context.Context, job string) Reading[*Flush] {
 		}
 		f := NewFlush(FlushFile("", time.Minute), job, s, lock.State, time.Now())
 		f.inLine = lock.Length
+		f.ReadParkedCauses(ctx, e, maxParkedCauses)
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		if c.meters[job] == nil {
@@ -234,6 +235,9 @@ func (c *Collector) Flush(ctx context.Context, job string) Reading[*Flush] {
 		return f, nil
 	})
 }
+
+// maxParkedCauses is how many parked entries a Collector reads for the state of a job.
+const maxParkedCauses = 1000
 
 // prefix returns the prefix in the form that package flush needs.
 func (c *Collector) prefix() string { return cmp.Or(c.locks.Prefix(), lockkeeper.NoPrefix) }

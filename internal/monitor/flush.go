@@ -47,6 +47,9 @@ type Flush struct {
 	of      Origin
 	inLine  int    // processes that wait for the lock
 	refusal *State // see WithRefusal
+
+	mappings     flush.MappingCounts
+	parkedCauses parkedCauses
 }
 
 // A FlushHeld has the changes of a paused mapping, which wait apart from the others.
@@ -137,6 +140,7 @@ func copyFlush(s flush.Status, lock lockkeeper.State, now time.Time) *Flush {
 		Rewriting:     s.Rewriting,
 		Losses:        s.Losses,
 		StrandedJobs:  s.StrandedJobs,
+		mappings:      s.Mappings,
 	}
 	for _, b := range s.Backlogs {
 		status.Backlogs = append(status.Backlogs, FlushBacklog{b.Table, b.Entries, text.Seconds(b.Oldest)})

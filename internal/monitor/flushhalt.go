@@ -10,65 +10,89 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/text"
 )
 
-// This file has all that people are told about a halt: what was lost, and each way on with what it discards. The first
-// way never discards what the application has written since the loss.
+// This file has all that people are told about a halt after a loss: what was lost, and the choices that apply to the job.
+// No command appears twice, and the first one never discards what the application has written since the loss.
 
-// ExplainHalt says why a job has halted, and lists the ways on. It is for commands that refuse their work.
-func ExplainHalt(reason core.Reason, job string, command func(verb string) string, takes Takes) string {
-	what := map[core.Reason]string{
-		core.RedisEmptied:  "Redis has lost the data of %s, and the job changes no row until you decide",
-		core.RedisGoneBack: "Redis has gone back in time, and %s changes no row until you decide",
-		core.Restored:      "Redis or the database has gone back in time, and %s takes nothing until you decide",
-	}[reason]
-	return WithWays(fmt.Sprintf(what, job), haltAdvice{command: command, takes: takes}.listWays(reason)...)
+// SummarizeHalt says in one line why a job has halted. job names it.
+func SummarizeHalt(reason core.Reason, job string, gap *flush.Gap) string {
+	switch {
+	case reason == core.RedisEmptied:
+		return "Redis has lost its data, and " + job + " changes no row until you decide"
+	case reason == core.RedisGoneBack:
+		return "Redis has gone back in time, and " + job + " changes no row until you decide"
+	case gap == nil:
+		return "Redis or the database has gone back in time, and " + job + " takes nothing until you decide"
+	case gap.Older == core.OlderDatabase:
+		return "the database has gone back in time, and " + job + " takes nothing until you decide"
+	}
+	return "Redis has gone back in time, and " + job + " takes nothing until you decide"
 }
 
-// WithWays returns a message with each way on in a line of its own.
-func WithWays(message string, ways ...string) string {
-	message += ":"
-	for _, way := range ways {
-		message += "\n  - " + text.Line(way)
-	}
-	return message
+// ListChoices returns the ways to end a halt, also one that no worker has noticed yet. It is for commands that refuse their work.
+func ListChoices(reason core.Reason, s flush.Status, command func(verb string) string) []Choice {
+	h := halt{command: command, mappings: s.Mappings, emptied: s.Emptied, restored: s.Restored, gap: s.Gap, now: time.Now()}
+	return h.listChoices(reason)
 }
 
 func (s *Flush) describeHalt(reason core.Reason) *State {
-	advice := haltAdvice{command: s.of.Command, takes: s.of.Takes, gap: s.Gap, hasGap: !s.Restored.IsZero()}
-	state := &State{Name: StateEmptied, Do: "for the ways on: " + s.of.Command("status")}
-	switch reason {
-	case core.RedisEmptied:
-		advice.written = describeTime("at least", s.At.Sub(s.Emptied.Since))
-		state.Text = fmt.Sprintf("Redis has lost the job's data, with the changes that were not flushed (noticed at %s)", s.Emptied.Since.Format(time.RFC3339))
-	case core.RedisGoneBack:
-		advice.lost = describeTime("up to", text.FromSeconds(s.Emptied.LostSeconds))
-		advice.written = describeTime("at least", s.At.Sub(s.Emptied.Since))
-		if !s.Emptied.LostAt.IsZero() {
-			advice.written = describeTime("about", s.At.Sub(s.Emptied.LostAt))
-		}
-		state.Text = fmt.Sprintf("Redis has gone back in time, as after a start from a snapshot (noticed at %s); it lacks %s, which the rows have",
-			s.Emptied.Since.Format(time.RFC3339), advice.describeLostWrites())
-	default:
-		state.Name = StateRestored
-		advice.written = describeTime("at least", s.At.Sub(s.Restored))
-		state.Text = fmt.Sprintf("%s (noticed at %s)", describeGap(s.Gap), s.Restored.Format(time.RFC3339))
+	h := halt{command: s.of.Command, mappings: s.mappings, emptied: s.Emptied, restored: s.Restored, gap: s.Gap, now: s.At}
+	d := Decision{Summary: SummarizeHalt(reason, "the job", s.Gap), Details: h.listDetails(reason), Choices: h.listChoices(reason)}
+	state := &State{Name: StateEmptied, Text: d.Summary + ". " + strings.TrimSuffix(strings.Join(d.Details, " "), "."), Do: "for the ways on: " + s.of.Command("status")}
+	if reason != core.Restored {
+		return state.withDecision(d)
 	}
-	if advice.written != "" {
-		state.Text += "; the application has had " + advice.written + " to write since"
-	}
-	if reason == core.Restored {
-		state.Text += "; the job writes no counters or queues until you decide"
-	} else {
-		state.Text += "; the job changes no row until you decide"
-	}
-	if reason == core.RedisEmptied && len(s.Emptied.Loaded) > 0 {
-		state.Text += "; loaded so far: " + strings.Join(s.Emptied.Loaded, ", ")
-	}
-	if reason == core.Restored && s.Emptied != nil {
-		state.Do = "" // the ways of the whole job's halt cover this one
+	state.Name = StateRestored
+	if s.Emptied != nil { // the choices for the whole job cover this halt
+		state.Text, state.Do = d.Summary, ""
 		return state
 	}
-	state.Ways = advice.listWays(reason)
-	return state
+	return state.withDecision(d)
+}
+
+// A halt has the facts on which the choices depend.
+type halt struct {
+	command  func(verb string) string
+	mappings flush.MappingCounts
+	emptied  *flush.Emptied // nil unless a worker has noticed that
+	restored time.Time      // zero unless the mappings with take have halted
+	gap      *flush.Gap
+	now      time.Time
+}
+
+// mayTake reports whether the job has mappings with take, or is not known to have none.
+func mayTake(m flush.MappingCounts) bool { return m.All == 0 || m.Taking > 0 }
+
+// lacksKeys reports whether the rows of some mapping need keys that no load has filled in.
+func (h halt) lacksKeys() bool { return h.mappings.All == 0 || h.countLoaded() < h.mappings.NeedLoad }
+
+// canLoad reports whether a load would fill in some of these.
+func (h halt) canLoad() bool {
+	return h.mappings.All == 0 || h.countLoaded() < h.mappings.NeedLoad-h.mappings.Unloadable
+}
+
+func (h halt) countLoaded() int {
+	if h.emptied == nil {
+		return 0
+	}
+	return len(h.emptied.Loaded)
+}
+
+func (h halt) listDetails(reason core.Reason) []string {
+	if reason == core.Restored {
+		return []string{describeGap(h.gap), "A worker noticed it at " + h.restored.Format(time.RFC3339) + ". New entries wait in Redis."}
+	}
+	details := []string{"The changes that were not flushed are gone."}
+	if reason == core.RedisGoneBack {
+		details[0] = "It has probably started from a snapshot, and lacks " + h.describeLostWrites() + ", which the rows have."
+	}
+	details[0] += " A worker noticed it at " + h.emptied.Since.Format(time.RFC3339) + "."
+	if h.countLoaded() > 0 {
+		details = append(details, "These mappings are loaded so far: "+strings.Join(h.emptied.Loaded, ", ")+".")
+	}
+	if n := h.mappings.Unloadable; n > 0 {
+		details = append(details, fmt.Sprintf("A load can't restore the keys of %s, because they do not follow from the rows.", text.Count(n, "mapping", "mappings")))
+	}
+	return details
 }
 
 // describeTime returns "" for a time that is unknown.
@@ -82,11 +106,11 @@ func describeTime(bound string, d time.Duration) string {
 func describeGap(gap *flush.Gap) string {
 	switch {
 	case gap == nil:
-		return "Redis or the database has gone back in time, by an unknown time"
+		return "It is not known by how much."
 	case gap.Older == core.OlderDatabase:
-		return "the database has gone back in time, and lacks " + describeEntries(gap) + " that Redis no longer has"
+		return "It lacks " + describeEntries(gap) + " that Redis no longer has."
 	}
-	return "Redis has gone back in time, and may again have " + describeEntries(gap) + " that the database has already"
+	return "It may again have " + describeEntries(gap) + " that the database has already."
 }
 
 func describeEntries(gap *flush.Gap) string {
@@ -97,109 +121,134 @@ func describeEntries(gap *flush.Gap) string {
 	return entries
 }
 
-// Takes says which mappings of a job have take.
-type Takes int
-
-// A reader without a file has to assume that some mappings do.
-const (
-	SomeTake Takes = iota
-	NoneTakes
-	AllTake
-)
-
-// A haltAdvice has what the ways on depend on. Its texts are "" if they are unknown.
-type haltAdvice struct {
-	command func(verb string) string
-	takes   Takes
-	lost    string // for how long Redis has lost its writes
-	written string // for how long the application has written since
-	hasGap  bool   // the mappings with take have halted too
-	gap     *flush.Gap
-}
-
-func (a haltAdvice) listWays(reason core.Reason) []string {
-	switch reason {
-	case core.RedisEmptied:
-		return a.listWaysAfterEmptied()
-	case core.RedisGoneBack:
-		return a.listWaysAfterRollback()
-	}
-	return a.listWaysAfterRestore()
-}
-
-func (a haltAdvice) describeLostWrites() string {
-	if a.lost == "" {
-		return "the writes since its snapshot"
-	}
-	return "the writes of " + a.lost
-}
-
-func (a haltAdvice) describeNewWrites() string {
-	if a.written == "" {
-		return "what the application has written since the loss"
-	}
-	return "what the application has written since the loss (" + a.written + ")"
-}
-
-// WayWithEntries says how to end the halt after an emptied Redis for mappings with take.
-func WayWithEntries(command func(verb string) string) string {
-	return "go on with the entries that Redis has, which discards nothing (if Redis has started from a snapshot of the time before " +
-		"the job's first run, the entries of that snapshot count twice): " + command("resume --accept-empty")
-}
-
-func (a haltAdvice) listWaysAfterEmptied() []string {
-	if a.takes == AllTake {
-		return []string{WayWithEntries(a.command)}
-	}
-	ways := []string{
-		"first count the keys that the application has written since the loss, which changes nothing: " + a.command("load --dry-run"),
-		"fill Redis from the rows, which discards " + a.describeNewWrites() + " to keys that have rows: " + a.command("load --prefer database"),
-		"fill only the missing keys, which discards the rows' values of the other keys, such as the total of a counter that began again at 1: " +
-			a.command("load --prefer redis"),
-		"fill nothing, which discards the values of each row as soon as the application writes its key: " + a.command("resume --accept-empty"),
-	}
-	if a.takes == SomeTake {
-		ways = append(ways, "only after a complete load, if the job stays halted because mappings with take have entries: "+WayWithEntries(a.command))
-	}
-	return ways
-}
-
-func (a haltAdvice) listWaysAfterRollback() []string {
-	var twice, secondStep string
-	switch {
-	case a.hasGap:
-		twice = ", and " + describeCostOfGap(a.gap)
-		secondStep = " and then " + a.command("resume --accept-restored")
-	case a.takes != NoneTakes:
-		secondStep = " and then, if the state is " + StateRestored + ", " + a.command("resume --accept-restored")
-	}
-	return []string{
-		"first see which side has more to lose, since the times do not say how much was written; this changes nothing: " +
-			a.command("load --prefer database --dry-run"),
-		"keep the keys, which discards " + a.describeLostWrites() + " from the rows" + twice + ": " + a.command("resume --accept-empty"),
-		"keep the rows, which discards " + a.describeNewWrites() + " to keys that have rows" + twice + ": " + a.command("load --prefer database") + secondStep,
-	}
-}
-
 func describeCostOfGap(gap *flush.Gap) string {
 	switch {
 	case gap == nil:
-		return "accepts that some taken entries are written twice or stay lost"
+		return "writes some taken entries a second time, or leaves them lost"
 	case gap.Older == core.OlderDatabase:
 		return "leaves " + describeEntries(gap) + " lost"
 	}
 	return "writes " + describeEntries(gap) + " a second time"
 }
 
-func (a haltAdvice) listWaysAfterRestore() []string {
-	goOn := "go on, which " + describeCostOfGap(a.gap) + ", and parks those that were on their way for you to check: " + a.command("resume --accept-restored")
-	server, cost := "the server that has gone back", "what the application has written to that server since"
-	switch {
-	case a.gap == nil:
-	case a.gap.Older == core.OlderDatabase:
-		server, cost = "the database", "what others have written to the database since; the new entries wait in Redis"
-	default:
-		server, cost = "Redis", a.describeNewWrites()
+func (h halt) describeLostWrites() string {
+	if h.emptied == nil || h.emptied.LostSeconds <= 0 {
+		return "the writes since its snapshot"
 	}
-	return []string{goOn, "if you have a newer copy of " + server + ", restore that, and the job goes on by itself; this discards " + cost}
+	return "the writes of " + describeTime("up to", text.FromSeconds(h.emptied.LostSeconds))
+}
+
+func (h halt) describeNewWrites() string {
+	since := ""
+	switch {
+	case h.emptied != nil && !h.emptied.LostAt.IsZero():
+		since = describeTime("about", h.now.Sub(h.emptied.LostAt))
+	case h.emptied != nil:
+		since = describeTime("at least", h.now.Sub(h.emptied.Since))
+	case !h.restored.IsZero():
+		since = describeTime("at least", h.now.Sub(h.restored))
+	}
+	if since != "" {
+		since = " (" + since + ")"
+	}
+	return "what the application has written since the loss" + since
+}
+
+func (h halt) listChoices(reason core.Reason) []Choice {
+	switch {
+	case reason == core.RedisEmptied && !h.lacksKeys():
+		return []Choice{h.chooseWithoutLoad()}
+	case reason == core.RedisEmptied:
+		return h.listChoicesAfterEmptied()
+	case reason == core.RedisGoneBack && h.lacksKeys():
+		return h.listChoicesAfterRollback()
+	}
+	return h.listChoicesAfterRestore()
+}
+
+// ChooseEntries returns the way to end the halt after an emptied Redis, if only the entries to take are left.
+func ChooseEntries(command func(verb string) string) Choice {
+	return Choice{
+		"If Redis has started empty, go on with the entries that it has now.",
+		"This discards nothing. But if Redis has started from a snapshot from before the job's first run, the entries of that snapshot count twice.",
+		command("resume --accept-empty"),
+	}
+}
+
+func (h halt) chooseWithoutLoad() Choice {
+	if mayTake(h.mappings) {
+		return ChooseEntries(h.command)
+	}
+	return Choice{"No row of this job needs its key back, so go on as soon as Redis is well.", "This discards nothing.", h.command("resume --accept-empty")}
+}
+
+const changesNothing = "This changes nothing."
+
+func (h halt) listChoicesAfterEmptied() []Choice {
+	withoutLoad := Choice{
+		"If you have refilled Redis, or the application refills missing keys from the rows, go on without a load.",
+		"Any other key then replaces its row as soon as the application writes it, which discards the row's values.",
+		h.command("resume --accept-empty"),
+	}
+	if !h.canLoad() {
+		return []Choice{withoutLoad}
+	}
+	return []Choice{
+		{"If you do not know which keys the application has written since, look first.", changesNothing, h.command("load --dry-run")},
+		{
+			"If the application counts in its keys, or writes only some of their fields, fill Redis from the rows.",
+			"In keys that have rows, this discards " + h.describeNewWrites() + ".",
+			h.command("load --prefer database"),
+		},
+		{
+			"If the application always writes whole values, fill in only the missing keys.",
+			"This discards the rows' values of the other keys: a counter that began again at 1 replaces its total.",
+			h.command("load --prefer redis"),
+		},
+		withoutLoad,
+	}
+}
+
+func (h halt) listChoicesAfterRollback() []Choice {
+	var twice, nextHalt string
+	switch {
+	case !h.restored.IsZero():
+		twice = ", and " + describeCostOfGap(h.gap)
+		nextHalt = " The job then stays " + StateRestored + " until you accept that it " + describeCostOfGap(h.gap) + "."
+	case mayTake(h.mappings):
+		nextHalt = " If Redis has written entries again, the job then halts with " + StateRestored + "."
+	}
+	keepKeys := Choice{
+		"If the application has written more since the loss than Redis lacks, keep the keys.",
+		"This discards " + h.describeLostWrites() + " from the rows" + twice + ".",
+		h.command("resume --accept-empty"),
+	}
+	if !h.canLoad() {
+		keepKeys.When = "If you have corrected the keys yourself, or can do without the lost writes, keep the keys."
+		return []Choice{keepKeys}
+	}
+	return []Choice{
+		{"If you do not know which side has more to lose, look first.", changesNothing, h.command("load --dry-run --prefer database")},
+		keepKeys,
+		{
+			"If Redis lacks more than the application has written since, keep the rows.",
+			"In keys that have rows, this discards " + h.describeNewWrites() + "." + nextHalt,
+			h.command("load --prefer database"),
+		},
+	}
+}
+
+func (h halt) listChoicesAfterRestore() []Choice {
+	server, cost := "the server that has gone back", "what was written to that server since"
+	switch {
+	case h.gap == nil:
+	case h.gap.Older == core.OlderDatabase:
+		server, cost = "the database", "what others have written to the database since"
+	default:
+		server, cost = "Redis", h.describeNewWrites()
+	}
+	return []Choice{
+		{"If you have no newer copy of " + server + ", go on.", "This " + describeCostOfGap(h.gap) + ".", h.command("resume --accept-restored")},
+		{"If you have a newer copy, restore that. The job then goes on by itself, without a command.", "This discards " + cost + ".", ""},
+	}
 }

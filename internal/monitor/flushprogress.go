@@ -1,16 +1,12 @@
 package monitor
 
 import (
-	"cmp"
 	"fmt"
-	"regexp"
-	"strings"
 	"time"
 
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/internal/core"
-	"github.com/lockkeeper/lockkeeper/internal/script"
 	"github.com/lockkeeper/lockkeeper/internal/text"
 )
 
@@ -71,8 +67,7 @@ func (s *Flush) describeObstacle(o core.Obstacle) *State {
 		return newState(StatePaused, fmt.Sprintf("%s: %s; %s", p.describeStart(), text.Line(p.Reason), s.Remaining()), "to resume it: "+s.of.Command("resume"))
 	case core.StandbyTrouble:
 		p := &s.Processes[o.Index]
-		name, do := s.classifyTrouble(p.Trouble, p.troubleSource)
-		return newState(name, fmt.Sprintf("no process is active, and %s says: %s; %s", p.Label, text.Line(p.Trouble), s.Remaining()), do)
+		return s.describeTrouble(p, fmt.Sprintf("no process is active, and %s says: %s; %s", p.Label, text.Line(p.Trouble), s.Remaining()))
 	case core.Takeover:
 		return s.describeTakeover()
 	case core.NoProcess:
@@ -95,12 +90,11 @@ func (s *Flush) describeObstacle(o core.Obstacle) *State {
 }
 
 func (s *Flush) describeWorkerTrouble(p *FlushProcess) *State {
-	name, do := s.classifyTrouble(p.Trouble, p.troubleSource)
 	comfort := "nothing is lost, "
 	if p.troubleSource == core.TroubleOfDroppedTables {
 		comfort = ""
 	}
-	return newState(name, fmt.Sprintf("%s says: %s; %s%s", p.Label, text.Line(p.Trouble), comfort, s.Remaining()), do)
+	return s.describeTrouble(p, fmt.Sprintf("%s says: %s; %s%s", p.Label, text.Line(p.Trouble), comfort, s.Remaining()))
 }
 
 func (s *Flush) describeForeignLock() *State {
@@ -129,102 +123,10 @@ func (s *Flush) describeNoProcess() *State {
 	return newState(StateInactive, what, "start one: "+s.of.Command("run"))
 }
 
-func (p *FlushPause) describeStart() string {
-	return PausedBy(p.By, p.Since, text.FromSeconds(p.Seconds))
-}
-
-func (p *FlushPause) describeResume() string {
-	if p.ChangesMeaning {
-		return "to accept this change: "
-	}
-	return "to resume it: "
-}
-
-func (s *Flush) describePausedMappings() *State {
-	var list []string
-	var resume, repair string
-	for _, p := range s.Pauses {
-		if p.Table == "" {
-			continue
-		}
-		what := fmt.Sprintf("table %s was paused %s: %s", p.Table, p.describeStart(), text.Line(p.Reason))
-		if p.Retries {
-			what += " (the worker tries it again by itself)"
-			repair = s.suggestRepair(p.Reason)
-		} else if resume == "" {
-			resume = p.describeResume() + s.of.Command("resume --table "+p.Table)
-		}
-		list = append(list, what)
-	}
-	return newState(StateMapping, strings.Join(list, "; "), cmp.Or(resume, repair))
-}
-
-// deniedRight matches the codes of PostgreSQL, MariaDB and MySQL for a missing right. The message can be in any language.
-var deniedRight = regexp.MustCompile(`SQLSTATE 42501|Error (1142|1143|1370)\b`)
-
-const grantRedisRights = "give the user the rights that docs/operations/redis.md#rights lists"
-
-// suggestRepair returns the remedy for a mapping that the worker has paused. It goes by what the servers have said.
-func (s *Flush) suggestRepair(reason string) string {
-	switch {
-	case deniedRight.MatchString(reason):
-		return "grant the right that the database names; a trigger or function may need one on another table"
-	case script.Denied(reason):
-		return grantRedisRights
-	}
-	return "compare the tables with the file: " + s.of.Command("migrate")
-}
-
 func (s *Flush) describeNothingFits(scan flush.ScanResult) *State {
 	what := fmt.Sprintf("the mapping %s finds %s, but nothing there fits it, so it writes nothing", scan.Table, text.Count(scan.Keys, "key", "keys"))
 	if scan.WhyIgnored != "" {
 		what += " (" + text.Line(scan.WhyIgnored) + ")"
 	}
 	return newState(StateNothingFits, what, "compare its patterns and fields with the data: "+s.of.Command("plan"))
-}
-
-// classifyTrouble returns the state for the error that a process reports, and the remedy.
-func (s *Flush) classifyTrouble(trouble, source string) (name, do string) {
-	if source == "" {
-		source = guessTroubleSource(trouble)
-	}
-	switch {
-	case source == core.TroubleOfOtherDatabase:
-		return StateOther, "correct the database in its file; or, to move the job to this database, start the process once as " + s.of.Command("run --adopt-database")
-	case source == core.TroubleOfDroppedTables:
-		return StateDatabase, s.suggestForDroppedTables("run " + s.of.Command("migrate"))
-	case source == core.TroubleOfRemadeTables:
-		return StateOther, s.suggestForDroppedTables("start a process once as " + s.of.Command("run --adopt-database"))
-	case source != core.TroubleOfRedis:
-		return StateDatabase, ""
-	case script.Denied(trouble):
-		return StateRedis, grantRedisRights
-	}
-	return StateRedis, ""
-}
-
-func (s *Flush) suggestForDroppedTables(goOn string) string {
-	do := "keep your migration tool away from the tables lockkeeper_*, and restore them from a backup; or "
-	if s.Parked > 0 && s.Polls {
-		do += fmt.Sprintf("save what %s still shows of %d parked %s, and ", s.of.Command("parked ls"), s.Parked, s.ParkedNoun())
-	}
-	return do + goOn
-}
-
-// Released workers report their trouble without its source. These are their words, whatever the errors say today.
-const (
-	releasedOtherDatabase = "flush: this is another database than the one that the job was flushed into"
-	releasedRedis         = ": Redis: "
-	releasedPause         = "flush: the job is paused"
-)
-
-// guessTroubleSource returns the source of the trouble of a released worker.
-func guessTroubleSource(trouble string) string {
-	switch {
-	case strings.Contains(trouble, releasedOtherDatabase):
-		return core.TroubleOfOtherDatabase
-	case strings.Contains(trouble, releasedRedis):
-		return core.TroubleOfRedis
-	}
-	return core.TroubleOfDatabase
 }

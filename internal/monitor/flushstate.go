@@ -198,13 +198,6 @@ func (s *Flush) DescribeLoss(loss flush.Loss) string {
 	return text.Duration(max(0, s.At.Sub(loss.At))) + " ago, " + text.Line(loss.Text)
 }
 
-func (s *Flush) hasParked() *State {
-	if s.Parked == 0 {
-		return nil
-	}
-	return newFailure(StateParked, fmt.Sprintf("%d %s can't be written to the database", s.Parked, s.ParkedNoun()), "see the reasons: "+s.of.Command("parked ls"))
-}
-
 func (s *Flush) isBehind() *State {
 	progress := s.Progress()
 	if s.oldest() <= s.of.interval+behindAfter || progress.Vacancy() != nil || progress.AwaitsLoad() || progress.Halt() != nil || s.Rewriting {

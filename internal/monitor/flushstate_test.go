@@ -89,22 +89,3 @@ func TestOverviewPutsTheWorstFirst(t *testing.T) {
 		t.Errorf("the states are %q, want %q", names, want)
 	}
 }
-
-func TestAdviceAfterARollbackNamesBothSteps(t *testing.T) {
-	s := flush.Status{
-		Emptied:  &flush.Emptied{Since: now, GoneBack: true, LostSeconds: 12, LostAt: now.Add(-time.Hour)},
-		Restored: now, Gap: &flush.Gap{Older: "redis", Entries: 7},
-	}
-	got := NewFlush(FlushFile("f.yaml", 0), "job", s, lockkeeper.State{Held: true}, now).States[0].Lines(true)[1:]
-	want := []string{
-		"  - first see which side has more to lose, since the times do not say how much was written; this changes nothing: " +
-			"lockkeeper flush load --prefer database --dry-run -f f.yaml",
-		"  - keep the keys, which discards the writes of up to 12s from the rows, and writes up to 7 taken entries a second time: " +
-			"lockkeeper flush resume --accept-empty -f f.yaml",
-		"  - keep the rows, which discards what the application has written since the loss (about 1h0m0s) to keys that have rows, and writes up to 7 " +
-			"taken entries a second time: lockkeeper flush load --prefer database -f f.yaml and then lockkeeper flush resume --accept-restored -f f.yaml",
-	}
-	if !slices.Equal(got, want) {
-		t.Errorf("the ways on are\n%q, want\n%q", got, want)
-	}
-}

@@ -229,6 +229,11 @@ func (o *Overview) take(kind, name string, states []State) {
 			} else {
 				state.Text = text.QuoteName(name) + ": " + strings.TrimPrefix(state.Text, name+": ")
 			}
+			if state.Decision != nil {
+				named := *state.Decision
+				named.Summary = text.QuoteName(name) + ": " + named.Summary
+				state.Decision = &named
+			}
 			state.Kind, state.Of = kind, name
 			o.States = append(o.States, state)
 		}

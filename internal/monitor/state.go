@@ -15,8 +15,9 @@ type State struct {
 	Text string `json:"text"`         // in a sentence
 	Do   string `json:"do,omitempty"` // what to do; "" is nothing
 
-	// Ways are the ways to end a halt, each with what it discards.
-	Ways []string `json:"ways,omitempty"`
+	// Decision is nil unless a person has to choose a way on. Ways has its choices, each in one line.
+	Decision *Decision `json:"decision,omitempty"`
+	Ways     []string  `json:"ways,omitempty"`
 
 	Fails  bool   `json:"-"` // this state fails a check
 	IsHalt bool   `json:"-"` // a flush has halted until an operator decides about its data
@@ -47,25 +48,33 @@ func (s *State) Line() string {
 	return text.Line(line)
 }
 
-// Lines returns a state as it stands in a list, with a line for each way on.
+// Lines returns a state as it stands in a list, with the choices of its decision.
 func (s State) Lines(isFirst bool) []string {
 	also := "also "
 	if isFirst {
 		also = ""
 	}
-	if s.Ways == nil {
+	if s.Decision == nil {
 		return []string{also + s.Line()}
 	}
-	s.Do = ""
-	return strings.Split(WithWays(also+s.Line(), s.Ways...), "\n")
+	s.Text, s.Do = s.Decision.Summary, ""
+	return append([]string{also + s.Line()}, s.Decision.lines()...)
 }
 
 // StateLines returns states as lines for people, the most urgent one first.
 func StateLines(states []State) (lines []string) {
-	for i, s := range states {
-		lines = append(lines, s.Lines(i == 0)...)
+	for i := range states {
+		lines = AppendState(lines, states, i)
 	}
 	return lines
+}
+
+// AppendState appends the lines of one of some states. An empty line sets it apart from the choices of the state before.
+func AppendState(lines []string, states []State, i int) []string {
+	if i > 0 && states[i-1].Decision != nil {
+		lines = append(lines, "")
+	}
+	return append(lines, states[i].Lines(i == 0)...)
 }
 
 // The states that a flush and a schedule have in common.
@@ -96,6 +105,16 @@ type Origin struct {
 
 	Takes Takes // of the mappings in the file of a flush
 }
+
+// Takes says which mappings of a job have take.
+type Takes int
+
+// A reader without a file has to assume that some mappings do.
+const (
+	SomeTake Takes = iota
+	NoneTakes
+	AllTake
+)
 
 // ScheduleFile is the origin of a schedule.
 func ScheduleFile(file string) Origin { return Origin{group: "schedule", file: file} }

@@ -21,8 +21,6 @@ type Flush struct {
 	Job   string
 	Locks *lockkeeper.Client // on the same Redis as the Engine
 
-	Takes monitor.Takes
-
 	// Look returns the present state of the job, and of its lock. Its errors are explained
 	// already.
 	Look func(context.Context) (flush.Status, lockkeeper.State, error)
@@ -55,7 +53,7 @@ func (f *Flush) Now(ctx context.Context) (string, error) {
 	progress := monitor.JudgeProgress(s, lock)
 	halt := progress.Halt()
 	if halt != nil && halt.Reason.StopsWholeJob() {
-		return "", f.HaltError(halt.Reason)
+		return "", f.HaltError(s, halt.Reason)
 	}
 	if pause := progress.Find(core.JobPaused); pause != nil {
 		p := s.Pauses[pause.Index]
@@ -72,35 +70,35 @@ func (f *Flush) Now(ctx context.Context) (string, error) {
 		said += "; " + text.Count(s.Dirty, "key waits", "keys wait")
 	}
 	if halt != nil {
-		return "", refuse("%s, but %s", said, f.HaltError(halt.Reason))
+		return "", refuse("%s, but %s", said, f.HaltError(s, halt.Reason))
 	}
 	return said, nil
 }
 
 // HaltError returns the refusal for a job that has halted, with the ways to end the halt.
-func (f *Flush) HaltError(reason core.Reason) error {
-	return refuse("%s", monitor.ExplainHalt(reason, f.Job, f.Command, f.Takes))
+func (f *Flush) HaltError(s flush.Status, reason core.Reason) error {
+	return refuse("%s", monitor.WithChoices(monitor.SummarizeHalt(reason, f.Job, s.Gap), monitor.ListChoices(reason, s, f.Command)...))
 }
 
 // checkHaltToEnd reports whether the job has halted for the reason that an operator accepts. It refuses if the most
 // urgent halt is another one, which the request could end without saying so. Both requests end the halt after a
 // rollback of Redis.
-func (f *Flush) checkHaltToEnd(ctx context.Context, accepted core.Reason) (isHalted bool, err error) {
+func (f *Flush) checkHaltToEnd(ctx context.Context, accepted core.Reason) (s flush.Status, isHalted bool, err error) {
 	s, lock, err := f.Look(ctx)
 	if err != nil {
-		return false, err
+		return s, false, err
 	}
 	halt := monitor.JudgeProgress(s, lock).Halt()
 	if halt != nil && halt.Reason != accepted && halt.Reason != core.RedisGoneBack {
-		return false, f.HaltError(halt.Reason)
+		return s, false, f.HaltError(s, halt.Reason)
 	}
-	return halt != nil, nil
+	return s, halt != nil, nil
 }
 
 // AcceptRestored ends the halt after a restore, and the pause of the job. It accepts nothing in advance, because
 // that would also hide a restore of which the operator does not know.
 func (f *Flush) AcceptRestored(ctx context.Context) (string, error) {
-	isHalted, err := f.checkHaltToEnd(ctx, core.Restored)
+	_, isHalted, err := f.checkHaltToEnd(ctx, core.Restored)
 	if err != nil {
 		return "", err
 	}
@@ -111,12 +109,12 @@ func (f *Flush) AcceptRestored(ctx context.Context) (string, error) {
 		return "", err
 	}
 	return f.Job + " takes again: entries that are back in Redis are written a second time, and those that the database has lost stay lost; " +
-		"entries that were on their way are parked: see " + f.Command("parked ls"), nil
+		"if any may be written already, they are parked: see " + f.Command("status"), nil
 }
 
 // AcceptEmpty ends the halt of a job whose data Redis has lost, and the pause of the job.
 func (f *Flush) AcceptEmpty(ctx context.Context) (string, error) {
-	isHalted, err := f.checkHaltToEnd(ctx, core.RedisEmptied)
+	s, isHalted, err := f.checkHaltToEnd(ctx, core.RedisEmptied)
 	if err != nil {
 		return "", err
 	}
@@ -124,7 +122,7 @@ func (f *Flush) AcceptEmpty(ctx context.Context) (string, error) {
 		return "", err
 	}
 	said := f.Job + " goes on with what Redis has now"
-	if f.Takes != monitor.AllTake {
+	if s.Mappings.NeedLoad > 0 {
 		said += ": keys that the application writes replace their rows"
 	}
 	if !isHalted {
@@ -189,7 +187,7 @@ func (f *Flush) Resume(ctx context.Context, table string) (string, error) {
 		return "", err
 	}
 	if halt := monitor.JudgeProgress(s, lock).Halt(); halt != nil {
-		return "", refuse("%s has no pause now, but %s", f.part(table), f.HaltError(halt.Reason))
+		return "", refuse("%s has no pause now, but %s", f.part(table), f.HaltError(s, halt.Reason))
 	}
 	said, others := " was not paused", ""
 	for _, p := range s.Pauses {

@@ -69,9 +69,9 @@ func CountFurther(list []flush.Parked) (n int) {
 }
 
 // Retry passes a list to retry, which calls RetryParked, and describes the result. An entry that could be written
-// twice is tried only if the user has named it.
-func Retry(list []flush.Parked, isNamed bool, retry func([]flush.Parked) (int, error)) (string, error) {
-	safe := slices.DeleteFunc(slices.Clone(list), func(p flush.Parked) bool { return p.MayBeWritten && !isNamed })
+// twice is tried only if the user has chosen it.
+func Retry(list []flush.Parked, isChosen bool, retry func([]flush.Parked) (int, error)) (string, error) {
+	safe := slices.DeleteFunc(slices.Clone(list), func(p flush.Parked) bool { return p.MayBeWritten && !isChosen })
 	n, err := retry(safe)
 	said := text.Count(n, "key is marked again; it stays parked until it is flushed", "keys are marked again; each stays parked until it is flushed")
 	if slices.ContainsFunc(list, func(p flush.Parked) bool { return p.Taken || p.Field != "" }) {
@@ -80,7 +80,7 @@ func Retry(list []flush.Parked, isNamed bool, retry func([]flush.Parked) (int, e
 		said += fmt.Sprintf("; %s already", text.Count(marked, "was marked", "were marked"))
 	}
 	if left := len(list) - len(safe); left > 0 {
-		said += fmt.Sprintf("; %s before a restore: check the rows, and then retry or drop by name",
+		said += fmt.Sprintf("; %s before a restore: the status of the job has the command for those",
 			text.Count(left, "is left out, because it may have been written", "are left out, because they may have been written"))
 	}
 	return said, err

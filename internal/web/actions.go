@@ -160,10 +160,14 @@ func (h *handler) act(a *action) http.HandlerFunc {
 		if err != nil {
 			done = err.Error()
 		}
+		done, choices, _ := strings.Cut(done, "\n\n") // a page shows the choices of a halt already
 		done = text.Line(strings.ReplaceAll(done, "\n", ". "))
 		h.record(ctx, &monitor.Action{User: o.user, Action: a.name, Target: o.target, Reason: o.Reason, OK: err == nil, Result: done})
 		status := statusOfAction(err)
 		if !wantsPage(r) {
+			if choices != "" {
+				done += ". " + text.Line(strings.Join(strings.Fields(choices), " "))
+			}
 			writeJSON(w, status, result{err == nil, done})
 			return
 		}

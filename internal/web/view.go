@@ -18,7 +18,7 @@ import (
 // templates has the templates of all pages. The template "page" includes the one that page.Body names.
 var templates = template.Must(template.New("").Funcs(template.FuncMap{
 	"args": func(list ...any) []any { return list },
-	"mark": mark, "markOf": markOf, "linkOf": linkOf, "doOf": doOf, "outcome": markOfRun,
+	"mark": mark, "markOf": markOf, "linkOf": linkOf, "doOf": doOf, "summaryOf": summaryOf, "outcome": markOfRun,
 	"schedulePath": schedulePath, "jobPath": jobPath, "flushPath": flushPath,
 	"name": text.QuoteName, "line": text.Line, "count": text.Count, "thousands": text.Thousands, "rate": rate,
 	"span": span, "seconds": func(s float64) string { return span(text.FromSeconds(s)) }, "ms": milliseconds,
@@ -64,10 +64,18 @@ func linkOf(s monitor.State) string {
 	return ""
 }
 
+// summaryOf returns the line about a state.
+func summaryOf(s monitor.State) string {
+	if s.Decision != nil {
+		return s.Decision.Summary
+	}
+	return s.Text
+}
+
 // doOf returns the remedy for a state. It leaves out remedies such as "see ...", since the page
-// shows that already, and those that the link of the state leads to. A halt lists its ways instead.
+// shows that already, and those that the link of the state leads to. A decision lists its choices instead.
 func doOf(s monitor.State) string {
-	if strings.HasPrefix(s.Do, "see ") || linkOf(s) != "" || s.Ways != nil {
+	if strings.HasPrefix(s.Do, "see ") || linkOf(s) != "" || s.Decision != nil {
 		return ""
 	}
 	return s.Do

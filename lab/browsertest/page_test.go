@@ -203,6 +203,21 @@ func TestOutageInBrowser(t *testing.T) {
 }
 
 // The first page leads to the locks of other libraries, and the form and the links stay among them.
+func TestHaltOnAPhone(t *testing.T) {
+	tab := browse(t)
+	redis := redistest.Start(t)
+	worker := startFlush(t, redis, 1, "10ms")[0]
+	worker.Says("term began")
+	redis.Do(t, "FLUSHALL")
+	worker.Says("Redis has lost the job's data")
+	server := binarytest.Serve(t, redis.URL())
+	do(t, tab, chromedp.EmulateViewport(375, 700), chromedp.Navigate(server.URL+"/flush/players"))
+	sees(t, tab, "lockkeeper flush load --prefer database")
+	is(t, tab, "the page fits into 375 px", `document.documentElement.scrollWidth <= 375`)
+	is(t, tab, "the colours are readable", readable)
+	is(t, tab, "each of four choices has a command in one line", `[...document.querySelectorAll(".decision li code")].map((code) => code.getClientRects().length).join() === "1,1,1,1"`)
+}
+
 func TestForeignLocksInBrowser(t *testing.T) {
 	tab := browse(t)
 	redis := redistest.Start(t)

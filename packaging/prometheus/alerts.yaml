@@ -61,14 +61,14 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: Redis has lost the data of {{ $labels.name }}, and the job changes no row until you decide
-          description: "Fill Redis from the rows: lockkeeper flush load -f FILE. Or let new keys replace their rows: lockkeeper flush resume --accept-empty -f FILE"
+          description: "See your choices, and what each discards: lockkeeper flush status -f FILE"
           runbook_url: https://github.com/lockkeeper/lockkeeper/blob/main/docs/operations/flush.md#when-redis-loses-its-data
       - alert: LockkeeperRestored
         expr: lockkeeper_flush_restored == 1
         labels: {severity: critical}
         annotations:
           summary: Redis or the database of {{ $labels.name }} has gone back in time, and the job takes nothing until you decide
-          description: "Bring back the newer data. Or accept that some entries are written twice or stay lost: lockkeeper flush resume --accept-restored -f FILE"
+          description: "See your choices, and what each discards: lockkeeper flush status -f FILE"
           runbook_url: https://github.com/lockkeeper/lockkeeper/blob/main/docs/operations/flush.md#after-a-restore
       - alert: LockkeeperEntriesDoNotFit
         expr: lockkeeper_flush_nothing_fits == 1 or delta(lockkeeper_flush_ignored_entries[5m]) > 0
@@ -91,7 +91,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $value }} keys of {{ $labels.name }} can't be written to the database"
-          description: "See the reasons: lockkeeper flush parked ls -f FILE"
+          description: "If their rows are missing and that is normal, set no_row: drop in the mapping. See the reasons: lockkeeper flush parked ls -f FILE"
           runbook_url: https://github.com/lockkeeper/lockkeeper/blob/main/docs/operations/flush.md#parked-keys
       - alert: LockkeeperFlushStopped
         expr: lockkeeper_flush_active == 0

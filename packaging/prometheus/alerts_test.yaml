@@ -59,7 +59,7 @@ tests:
           - exp_labels: {severity: critical, name: players}
             exp_annotations:
               summary: Redis has lost the data of players, and the job changes no row until you decide
-              description: "Fill Redis from the rows: lockkeeper flush load -f FILE. Or let new keys replace their rows: lockkeeper flush resume --accept-empty -f FILE"
+              description: "See your choices, and what each discards: lockkeeper flush status -f FILE"
               runbook_url: https://github.com/lockkeeper/lockkeeper/blob/main/docs/operations/flush.md#when-redis-loses-its-data
       - alertname: LockkeeperScanFailing
         eval_time: 45s # the next scan may succeed

@@ -95,15 +95,22 @@ func loadTable(ctx context.Context, l *loader, r *route.Route) (Loaded, error) {
 	return t.result, err
 }
 
+// WhyUnloadable returns why the settings of a mapping rule out a load, or "". The load may find other reasons in the data.
+func WhyUnloadable(all route.Routes, r *route.Route) string {
+	if why := whyNotSoleWriter(all, r, func(*route.Route) bool { return false }); why != "" {
+		return why
+	}
+	if refusal := r.Mapper.CheckEncoding(); refusal != nil {
+		return refusal.Error()
+	}
+	return ""
+}
+
 // findRefusal sets the refusal of a mapping whose keys do not follow from its rows.
 func (t *tableLoader) findRefusal(ctx context.Context) error {
 	r := t.route
-	t.result.Refusal = whyNotSoleWriter(t.Job.Routes, r, func(*route.Route) bool { return false })
+	t.result.Refusal = WhyUnloadable(t.Job.Routes, r)
 	if t.result.Refusal != "" {
-		return nil
-	}
-	if refusal := r.Mapper.CheckEncoding(); refusal != nil {
-		t.result.Refusal = refusal.Error()
 		return nil
 	}
 	if err := t.checkCarriers(ctx); err != nil || t.result.Refusal != "" || r.Mapper.ExactKey {

@@ -29,7 +29,7 @@ within a second; flush drain waits for its end.`,
 func (c *console) operated() *operate.Flush {
 	return &operate.Flush{
 		Engine: c.engine, Locks: c.Locks, Hints: operate.Hints{Command: c.Command, Explain: c.explain},
-		Job: c.Job, Takes: c.Origin().Takes, Look: c.status, NamesOf: c.NamesOf,
+		Job: c.Job, Look: c.status, NamesOf: c.NamesOf,
 	}
 }
 

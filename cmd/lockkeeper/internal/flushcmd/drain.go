@@ -151,7 +151,7 @@ func (d *drainer) run(ctx context.Context) (err error) {
 		}
 		switch {
 		case halt != nil:
-			return fmt.Errorf("it can't be drained: %w", d.operated().HaltError(halt.Reason))
+			return fmt.Errorf("it can't be drained: %w", d.operated().HaltError(s, halt.Reason))
 		case s.Polls && !progress.HasReady && time.Since(began) < startMost:
 			err = cli.Sleep(ctx, cli.PollInterval)
 		case !d.scanned:

@@ -113,6 +113,8 @@ func TestParkedEntries(t *testing.T) {
 	s.Server.Do(t, "RPUSH", "log", "\x1b[2Jgrün", "\xff\xfe", "x"+strings.Repeat("ü", 600))
 	reports(s)
 	s.Flush("drain").Want(t, cli.ExitOK, "5 entries are parked", "")
+	s.Flush("status", "--check").Want(t, cli.ExitFailed, "set no_row: drop", "")
+	s.Flush("parked retry", "--in-doubt").Want(t, cli.ExitOK, "0 keys", "")
 	s.Flush("parked ls", "--table=post").Want(t, cli.ExitOK, "post_2  5      post:1", "")
 	for _, want := range []string{`value     \x1b[2Jgrün`, `value     "\xff\xfe"`, "üü...\ntaken     it has left Redis"} {
 		s.Flush("parked show", "log").Want(t, cli.ExitOK, want, "")
@@ -135,7 +137,7 @@ func TestRestored(t *testing.T) {
 	s.CauseRestore()
 	s.Server.Do(t, "INCR", "likes:1")
 	for _, command := range []string{"resume", "now", "drain"} {
-		s.Flush(command).Want(t, cli.ExitFailed, "", "for you to check: lockkeeper flush resume --accept-restored")
+		s.Flush(command).Want(t, cli.ExitFailed, "", "\n      lockkeeper flush resume --accept-restored")
 	}
 	s.Flush("resume", "--accept-empty").Want(t, cli.ExitFailed, "", "--accept-restored")
 	s.Flush("resume", "--accept-restored", "--table=post").Want(t, cli.ExitUsage, "", "is for the whole job")
@@ -146,7 +148,8 @@ func TestRestored(t *testing.T) {
 	s.Flush("drain").Want(t, cli.ExitOK, "1 entry is parked", "")
 	s.Flush("parked retry", "--all").Want(t, cli.ExitOK, "try 0 entries again", "")
 	wantQuery(s, postsQuery, "100 11")
-	s.Flush("parked retry", "views").Want(t, cli.ExitOK, "try 1 entry again", "")
+	s.Flush("status").Want(t, cli.ExitOK, "\n      lockkeeper flush parked retry --in-doubt -f "+s.File+"\n", "")
+	s.Flush("parked retry", "--in-doubt").Want(t, cli.ExitOK, "try 1 entry again", "")
 	s.Flush("drain").Want(t, cli.ExitOK, "at the start\n", "")
 	wantQuery(s, postsQuery, "107 11")
 }

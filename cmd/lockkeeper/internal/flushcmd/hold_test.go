@@ -67,7 +67,7 @@ func wantReply(s *clitest.Stage, want any, command ...string) {
 }
 
 func waysOut(s *clitest.Stage) string {
-	return ":\n  - first count the keys that the application has written since the loss, which changes nothing: lockkeeper flush load --dry-run -f " + s.File + "\n"
+	return "look first.\n  This changes nothing.\n      lockkeeper flush load --dry-run -f " + s.File + "\n"
 }
 
 // TestHold: every command names the ways out of a hold, and none but these ends it or marks a delete.
@@ -220,7 +220,7 @@ func TestHoldOfTake(t *testing.T) {
 	p.Signal(syscall.SIGTERM)
 	s.Server.Restart()
 	s.Server.Do(t, "SET", "likes:1", "5")
-	wayOut := "the entries of that snapshot count twice): lockkeeper flush resume --accept-empty -f " + s.File
+	wayOut := "the entries of that snapshot count twice.\n      lockkeeper flush resume --accept-empty -f " + s.File
 	s.Flush("load", "--dry-run", "--json").Want(t, cli.ExitFailed, `"ok": false`, wayOut)
 	s.Flush("load").Want(t, cli.ExitFailed, `such as those of "likes:1"`, wayOut)
 

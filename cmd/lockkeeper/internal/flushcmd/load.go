@@ -208,11 +208,19 @@ func (c *console) loadVerdict(result flush.LoadResult, dryRun bool) string {
 func (c *console) undecided(sum *flush.Loaded, result flush.LoadResult) error {
 	switch {
 	case sum.Differ > 0:
-		return errors.New(monitor.WithWays(describeDiffering(sum.Differ, result),
-			"keep the rows, which discards these values of Redis: "+c.Command("load --prefer database"),
-			"keep the keys, which discards these values of the database: "+c.Command("load --prefer redis")))
+		return errors.New(monitor.WithChoices(describeDiffering(sum.Differ, result),
+			monitor.Choice{
+				When:    "If the rows are right, as for counters that began again at 1, keep the rows.",
+				Cost:    "This discards these values of Redis.",
+				Command: c.Command("load --prefer database"),
+			},
+			monitor.Choice{
+				When:    "If the keys are right, because the application writes whole values, keep the keys.",
+				Cost:    "This discards these values of the database.",
+				Command: c.Command("load --prefer redis"),
+			}))
 	case result.Untaken != "" && result.Unloaded == nil:
-		return fmt.Errorf("a load does not end the halt of %s while Redis has entries to take; %s", c.Job, monitor.WayWithEntries(c.Command))
+		return errors.New(monitor.WithChoices("a load does not end the halt of "+c.Job+" while Redis has entries to take", monitor.ChooseEntries(c.Command)))
 	case sum.IsComplete():
 		return nil
 	case result.Unloaded == nil:

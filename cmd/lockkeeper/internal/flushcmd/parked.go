@@ -220,26 +220,28 @@ func unquoted(name string) (plain string, ok bool) {
 
 // A choice has the flags and names that select parked keys.
 type choice struct {
-	names []string
-	all   bool
-	table string
+	names   []string
+	all     bool
+	table   string
+	inDoubt bool
 }
 
 func (ch *choice) flags(c *cobra.Command) {
 	c.Flags().BoolVar(&ch.all, "all", false, "all of them")
 	addTableFlag(c, &ch.table, "all of the mappings with this name or `table`")
+	c.Flags().BoolVar(&ch.inDoubt, "in-doubt", false, "all that were on their way at a restore, and may be written already")
 }
 
 // check returns an error unless there is exactly one kind of selection.
 func (ch *choice) check(c *cobra.Command) error {
 	ways := 0
-	for _, way := range []bool{len(ch.names) > 0, ch.all, ch.table != ""} {
+	for _, way := range []bool{len(ch.names) > 0, ch.all, ch.table != "", ch.inDoubt} {
 		if way {
 			ways++
 		}
 	}
 	if ways != 1 {
-		return cli.Usagef("which keys? Either name them, or say --all, or --table TABLE: %s -f FILE NAME...", c.CommandPath())
+		return cli.Usagef("which keys? Either name them, or say --all, or --table TABLE, or --in-doubt: %s -f FILE NAME...", c.CommandPath())
 	}
 	return nil
 }
@@ -249,20 +251,21 @@ func (ch *choice) find(ctx context.Context, c *console) ([]flush.Parked, error) 
 	if len(ch.names) > 0 {
 		return c.parkedOf(ctx, ch.names)
 	}
-	return c.allParked(ctx, ch.table)
+	list, err := c.allParked(ctx, ch.table)
+	return slices.DeleteFunc(list, func(p flush.Parked) bool { return ch.inDoubt && !p.MayBeWritten }), err
 }
 
 func parkedRetryCommand(a *cli.App) *cobra.Command {
 	var ch choice
 	c := &cobra.Command{
-		Use:   "retry -f FILE NAME... | --all | --table TABLE",
+		Use:   "retry -f FILE NAME... | --all | --table TABLE | --in-doubt",
 		Short: "Try parked keys again",
 		Long: `Mark parked keys again, for the next pass to try them: after the value or the table was
 corrected. Each stays parked until it is flushed. A key that is changed by the
 application is tried without this, but a taken entry is not.
 
 --all and --table leave out the entries that were on their way at a restore, because these
-may be written already.`,
+may be written already. --in-doubt writes them, so some may count twice.`,
 		Example: `  lockkeeper flush parked retry -f players.yaml player:7
   lockkeeper flush parked retry -f players.yaml --table player`,
 		RunE: func(c *cobra.Command, names []string) error {
@@ -282,7 +285,7 @@ func (c *console) retryParked(ctx context.Context, ch *choice) error {
 	if err != nil {
 		return err
 	}
-	return c.say(operate.Retry(list, len(ch.names) > 0, func(list []flush.Parked) (int, error) {
+	return c.say(operate.Retry(list, len(ch.names) > 0 || ch.inDoubt, func(list []flush.Parked) (int, error) {
 		return c.inChunks(ctx, "retry", list, c.engine.RetryParked)
 	}))
 }
@@ -311,7 +314,7 @@ func parkedDropCommand(a *cli.App) *cobra.Command {
 	var ch choice
 	var yes bool
 	c := &cobra.Command{
-		Use:   "drop -f FILE NAME... | --all | --table TABLE",
+		Use:   "drop -f FILE NAME... | --all | --table TABLE | --in-doubt",
 		Short: "Forget parked keys, whose rows then stay as they are",
 		Long: `Forget parked keys: what could not be written is not written, and their rows stay as
 they are. The next change of a key is flushed as usual. A taken entry is no longer in Redis,

@@ -32,7 +32,7 @@ The first line begins with the most urgent state: OK, SCANNING, CATCHING UP, STA
 CONFIGURATION DIFFERS, PARKED KEYS, STRANDED KEYS, NOTHING FITS, SCAN FAILED, SCAN REFUSED,
 MAPPING PAUSED, OTHER DATABASE, WAITING FOR DATABASE, WAITING FOR REDIS, NO ACTIVE PROCESS,
 HELD BY ANOTHER PROGRAM, PAUSED, RESTORED, LOADING, REDIS EMPTIED or REDIS REFUSES WRITES.
-A halt then lists the ways on. Further states follow in lines that begin with "also". Only the
+A halt then lists your choices. Further states follow in lines that begin with "also". Only the
 active process sees what waits for a mapping with take or a fixed key, and reports it every two
 seconds. A note counts the keys that its scans find to begin like a pattern, but to fit no mapping.
 
@@ -73,6 +73,9 @@ a mapping is paused or fits nothing, a scan has failed or was refused, or keys a
 	return c
 }
 
+// maxParkedCauses is how many parked entries status reads for its advice. Redis lists no more taken ones.
+const maxParkedCauses = 10_000
+
 // look asks Redis for the status.
 func (c *console) look(ctx context.Context) (*jobStatus, error) {
 	s, lock, err := c.status(ctx)
@@ -80,6 +83,7 @@ func (c *console) look(ctx context.Context) (*jobStatus, error) {
 		return nil, err
 	}
 	status := newJobStatus(c.Definition, s, lock, time.Now())
+	status.ReadParkedCauses(ctx, c.engine, maxParkedCauses)
 	status.Flush = status.WithRefusal(monitor.ProbeWrites(ctx, c.Locks))
 	return status, nil
 }

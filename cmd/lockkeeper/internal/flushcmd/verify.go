@@ -171,7 +171,7 @@ func guessLoss(s flush.Status) core.Reason {
 // explainLoss returns the refusal for a job whose data Redis has lost, with the ways on.
 func (c *console) explainLoss(ctx context.Context) error {
 	s, _, _ := c.status(ctx) // without it, the advice is that for an emptied Redis
-	return c.operated().HaltError(guessLoss(s))
+	return c.operated().HaltError(s, guessLoss(s))
 }
 
 // openExisting opens the database, and never makes a file.

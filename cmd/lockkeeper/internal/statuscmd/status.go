@@ -64,7 +64,7 @@ const mostParked = 3
 func states(ctx context.Context, c *monitor.Collector, o *monitor.Overview) (lines []string) {
 	summary := o.Summary()
 	for i := range summary {
-		lines = append(lines, summary[i].Lines(i == 0)...)
+		lines = monitor.AppendState(lines, summary, i)
 		switch state := &summary[i]; state.Name {
 		case monitor.StateFailed:
 			lines = append(lines, cli.Indent(printed(o, state))...)

@@ -1,0 +1,85 @@
+package monitor
+
+import (
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/flush"
+)
+
+func judgeFlush(s flush.Status) *Flush {
+	return NewFlush(FlushFile("f.yaml", 0), "job", s, lockkeeper.State{Held: true}, now)
+}
+
+func TestHaltInATerminal(t *testing.T) {
+	t.Parallel()
+	f := judgeFlush(flush.Status{
+		Emptied:  &flush.Emptied{Since: now, GoneBack: true, LostSeconds: 12, LostAt: now.Add(-time.Hour)},
+		Restored: now, Gap: &flush.Gap{Older: "redis", Entries: 7},
+	})
+	const want = `REDIS EMPTIED: Redis has gone back in time, and the job changes no row until you decide
+  It has probably started from a snapshot, and lacks the writes of up to 12s, which the rows have. A worker noticed it at 2026-12-01T12:00:00Z.
+
+  If you do not know which side has more to lose, look first.
+  This changes nothing.
+      lockkeeper flush load --dry-run --prefer database -f f.yaml
+
+  If the application has written more since the loss than Redis lacks, keep the keys.
+  This discards the writes of up to 12s from the rows, and writes up to 7 taken entries a second time.
+      lockkeeper flush resume --accept-empty -f f.yaml
+
+  If Redis lacks more than the application has written since, keep the rows.
+  In keys that have rows, this discards what the application has written since the loss (about 1h0m0s). ` +
+		`The job then stays RESTORED until you accept that it writes up to 7 taken entries a second time.
+      lockkeeper flush load --prefer database -f f.yaml
+
+also RESTORED: Redis has gone back in time, and the job takes nothing until you decide`
+	if got := strings.Join(StateLines(f.States), "\n"); got != want {
+		t.Errorf("got\n%s\nwant\n%s", got, want)
+	}
+}
+
+func TestChoicesApplyToTheJob(t *testing.T) {
+	t.Parallel()
+	mirror, counter := flush.MappingCounts{All: 1, NeedLoad: 1}, flush.MappingCounts{All: 1, Taking: 1}
+	both, custom := flush.MappingCounts{All: 2, Taking: 1, NeedLoad: 1}, flush.MappingCounts{All: 1, NeedLoad: 1, Unloadable: 1}
+	emptied, loaded := &flush.Emptied{}, &flush.Emptied{Loaded: []string{"player"}}
+	trouble := func(source string) []flush.Member {
+		return []flush.Member{{Epoch: 1, Trouble: "no", TroubleSource: source}}
+	}
+	const loads = "load --dry-run, load --prefer database, load --prefer redis, resume --accept-empty"
+	for name, c := range map[string]struct {
+		status         flush.Status
+		commands, says string
+	}{
+		"unknown mappings":           {flush.Status{Emptied: emptied}, loads, ""},
+		"a mirror and a counter":     {flush.Status{Emptied: emptied, Mappings: both}, loads, ""},
+		"the same after the load":    {flush.Status{Emptied: loaded, Mappings: both}, "resume --accept-empty", "This discards nothing"},
+		"a counter":                  {flush.Status{Emptied: emptied, Mappings: counter}, "resume --accept-empty", "This discards nothing"},
+		"a stream":                   {flush.Status{Emptied: emptied, Mappings: flush.MappingCounts{All: 1}}, "resume --accept-empty", "This discards nothing"},
+		"statements":                 {flush.Status{Emptied: emptied, Mappings: custom}, "resume --accept-empty", "replaces its row"},
+		"a restore":                  {flush.Status{Restored: now, Mappings: counter}, "resume --accept-restored, ", ""},
+		"a mirror's other database":  {flush.Status{Members: trouble("other_database"), Mappings: mirror}, "run, run --adopt-database", ""},
+		"a counter's other database": {flush.Status{Members: trouble("other_database"), Mappings: counter}, "run, run --adopt-database", StateRestored},
+		"dropped tables":             {flush.Status{Members: trouble("dropped_tables"), Mappings: counter}, ", migrate", StateRestored},
+		"another meaning":            {flush.Status{Pauses: []flush.Pause{{Table: "t", Auto: true, ChangesMeaning: true}}}, "check --tables, resume --table t", ""},
+		"many parked keys":           {flush.Status{Pauses: []flush.Pause{{Table: "t", Auto: true}}}, "parked ls --table t, resume --table t", ""},
+		"a missing column":           {flush.Status{Pauses: []flush.Pause{{Table: "t", Auto: true, Retries: true}}}, "migrate", ""},
+	} {
+		state := judgeFlush(c.status).States[0]
+		var commands []string
+		for _, choice := range state.Decision.Choices {
+			commands = append(commands, strings.TrimSuffix(strings.TrimPrefix(choice.Command, "lockkeeper flush "), " -f f.yaml"))
+		}
+		lines := state.Lines(true)
+		says := func(text string) bool {
+			return slices.ContainsFunc(lines, func(line string) bool { return strings.Contains(line, text) })
+		}
+		if strings.Join(commands, ", ") != c.commands || !says(c.says) || len(lines[0]) > 110 || (c.status.Mappings == mirror && says(StateRestored)) {
+			t.Errorf("%s: want %s, and %q in\n%s", name, c.commands, c.says, strings.Join(lines, "\n"))
+		}
+	}
+}

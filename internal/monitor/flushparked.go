@@ -1,0 +1,69 @@
+package monitor
+
+import (
+	"context"
+	"fmt"
+	"strings"
+
+	"github.com/lockkeeper/lockkeeper/flush"
+	"github.com/lockkeeper/lockkeeper/internal/text"
+)
+
+// parkedCauses counts the parked entries for which the status has more advice than a look at their reasons.
+type parkedCauses struct {
+	read    int
+	inDoubt int // see flush.Parked.MayBeWritten
+	noRow   int // no_row: drop would have dropped them
+}
+
+// ReadParkedCauses looks at up to so many parked entries, and judges the job again. If it can't, only advice is missing.
+func (s *Flush) ReadParkedCauses(ctx context.Context, e *flush.Engine, most int) {
+	if s.Parked == 0 {
+		return
+	}
+	causes := &s.parkedCauses
+	_ = e.EachParked(ctx, func(p flush.Parked) bool {
+		causes.add(&p)
+		return causes.read < most
+	})
+	s.Judge()
+}
+
+const dropSetting = "no_row: drop"
+
+func (c *parkedCauses) add(p *flush.Parked) {
+	c.read++
+	switch {
+	case p.MayBeWritten:
+		c.inDoubt++
+	case strings.Contains(p.Reason, dropSetting):
+		c.noRow++
+	}
+}
+
+func (s *Flush) hasParked() *State {
+	if s.Parked == 0 {
+		return nil
+	}
+	causes, list := s.parkedCauses, s.of.Command("parked ls")
+	what := fmt.Sprintf("%d %s can't be written to the database", s.Parked, s.ParkedNoun())
+	if causes.noRow > 0 {
+		what += "; if missing rows are normal, as after a delete, set " + dropSetting + " in the mapping"
+	}
+	if causes.inDoubt == 0 {
+		return newFailure(StateParked, what, "see the reasons: "+list)
+	}
+	inDoubt := text.Count(causes.inDoubt, "entry was on its way", "entries were on their way")
+	if causes.read < s.Parked {
+		inDoubt = "at least " + inDoubt
+	}
+	d := Decision{Summary: inDoubt + " at a restore, and may be written already", Choices: []Choice{{
+		"Nobody can tell that from the rows. Unless a duplicate is worse than a gap, write them.",
+		"This discards nothing, but those that were written already then count twice.",
+		s.of.Command("parked retry --in-doubt"),
+	}}}
+	if causes.inDoubt < causes.read {
+		d.Details = []string{"Others are parked too: in all, " + what + "."}
+	}
+	return newFailure(StateParked, what+"; "+d.Summary, "to write those: "+d.Choices[0].Command).withDecision(d)
+}

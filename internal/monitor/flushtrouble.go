@@ -1,0 +1,109 @@
+package monitor
+
+import (
+	"cmp"
+	"fmt"
+	"strings"
+
+	"github.com/lockkeeper/lockkeeper/internal/core"
+	"github.com/lockkeeper/lockkeeper/internal/script"
+	"github.com/lockkeeper/lockkeeper/internal/text"
+)
+
+// describeTrouble returns the state for the error that a process reports. what describes it in full.
+func (s *Flush) describeTrouble(p *FlushProcess, what string) *State {
+	name, do := s.classifyTrouble(p.Trouble, p.troubleSource)
+	state := newState(name, what, do)
+	d := Decision{Details: []string{fmt.Sprintf("%s says: %s", p.Label, strings.TrimPrefix(text.Line(p.Trouble), "flush: "))}}
+	switch cmp.Or(p.troubleSource, guessTroubleSource(p.Trouble)) {
+	case core.TroubleOfOtherDatabase:
+		d.Summary, d.Choices = "a worker's database is not the job's, and nothing is written until you decide", s.listChoicesOfDatabase()
+	case core.TroubleOfDroppedTables:
+		d.Summary, d.Choices = "Lockkeeper's own tables were dropped, and nothing is written until they are back", s.listChoicesOfTables("migrate")
+	case core.TroubleOfRemadeTables:
+		d.Summary, d.Choices = "Lockkeeper's own tables were made anew, and nothing is written until you decide", s.listChoicesOfTables("run --adopt-database")
+	default:
+		return state
+	}
+	return state.withDecision(d)
+}
+
+func (s *Flush) listChoicesOfDatabase() []Choice {
+	return []Choice{
+		{"If the URL is a mistake, correct it, and start the worker again.", changesWait, s.of.Command("run")},
+		{
+			"If you have moved or restored the job's database there, start one worker with this flag, once.",
+			"This discards what only the former database has." + s.announceRestored("If this one lacks taken entries"),
+			s.of.Command("run --adopt-database"),
+		},
+	}
+}
+
+func (s *Flush) listChoicesOfTables(goOn string) []Choice {
+	cost := "This discards what the tables had."
+	if s.Parked > 0 && mayTake(s.mappings) {
+		cost = fmt.Sprintf("This discards %d parked %s, so first save what parked show still has of them.", s.Parked, s.ParkedNoun())
+	}
+	return []Choice{
+		{"If you have a backup, restore the tables lockkeeper_*, and keep your migration tool away from them. That needs no command.", changesWait, ""},
+		{"If you have no backup, go on with new tables.", cost + s.announceRestored("If the job has taken entries"), s.of.Command(goOn)},
+	}
+}
+
+// announceRestored returns a sentence about the halt that follows the move to an older database, if the job may take.
+func (s *Flush) announceRestored(condition string) string {
+	if !mayTake(s.mappings) {
+		return ""
+	}
+	return " " + condition + ", the job then halts with " + StateRestored + ", which resume --accept-restored ends."
+}
+
+// classifyTrouble returns the state for the error that a process reports, and the remedy.
+func (s *Flush) classifyTrouble(trouble, source string) (name, do string) {
+	if source == "" {
+		source = guessTroubleSource(trouble)
+	}
+	switch {
+	case source == core.TroubleOfOtherDatabase:
+		move := "to move the job to this database"
+		if mayTake(s.mappings) {
+			move += " (" + StateRestored + " follows if it lacks taken entries)"
+		}
+		return StateOther, "correct the database in its file; or, " + move + ", start the process once as " + s.of.Command("run --adopt-database")
+	case source == core.TroubleOfDroppedTables:
+		return StateDatabase, s.suggestForDroppedTables("run " + s.of.Command("migrate"))
+	case source == core.TroubleOfRemadeTables:
+		return StateOther, s.suggestForDroppedTables("start a process once as " + s.of.Command("run --adopt-database"))
+	case source != core.TroubleOfRedis:
+		return StateDatabase, ""
+	case script.Denied(trouble):
+		return StateRedis, grantRedisRights
+	}
+	return StateRedis, ""
+}
+
+func (s *Flush) suggestForDroppedTables(goOn string) string {
+	do := "keep your migration tool away from the tables lockkeeper_*, and restore them from a backup; or "
+	if s.Parked > 0 && s.Polls {
+		do += fmt.Sprintf("save what %s still shows of %d parked %s, and ", s.of.Command("parked ls"), s.Parked, s.ParkedNoun())
+	}
+	return do + goOn
+}
+
+// Released workers report their trouble without its source. These are their words, whatever the errors say today.
+const (
+	releasedOtherDatabase = "flush: this is another database than the one that the job was flushed into"
+	releasedRedis         = ": Redis: "
+	releasedPause         = "flush: the job is paused"
+)
+
+// guessTroubleSource returns the source of the trouble of a released worker.
+func guessTroubleSource(trouble string) string {
+	switch {
+	case strings.Contains(trouble, releasedOtherDatabase):
+		return core.TroubleOfOtherDatabase
+	case strings.Contains(trouble, releasedRedis):
+		return core.TroubleOfRedis
+	}
+	return core.TroubleOfDatabase
+}
