@@ -1,0 +1,68 @@
+package packaging_test
+
+import (
+	"context"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/lockkeeper/lockkeeper/internal/redistest"
+)
+
+// A liveApplication writes beside an operator's commands. Each write gives player 9 a point, and article 7 a view.
+type liveApplication struct {
+	t         *testing.T
+	confirmed atomic.Int64
+	isStopped atomic.Bool
+	writer    sync.WaitGroup
+}
+
+func newLiveApplication(t *testing.T) *liveApplication {
+	a := &liveApplication{t: t}
+	t.Cleanup(a.stop)
+	return a
+}
+
+// start lets the application write about 200 times a second, and waits for its first write.
+func (a *liveApplication) start(server *redistest.Server) {
+	a.t.Helper()
+	a.isStopped.Store(false)
+	a.writer.Go(func() {
+		ctx := context.Background() // a write that is cut short could not be counted
+		rdb := redis.NewClient(&redis.Options{Addr: server.Addr(), MaxRetries: -1, DialTimeout: patience, ReadTimeout: patience})
+		defer func() { _ = rdb.Close() }()
+		for !a.isStopped.Load() {
+			_, err := rdb.TxPipelined(ctx, func(p redis.Pipeliner) error {
+				p.HIncrBy(ctx, "player:9", "points", 1)
+				return p.Incr(ctx, "views:7").Err()
+			})
+			if err != nil {
+				a.t.Errorf("the application can't write: %v", err)
+				return
+			}
+			a.confirmed.Add(1)
+			time.Sleep(5 * time.Millisecond)
+		}
+	})
+	a.awaitWrites()
+}
+
+// stop returns after the last write.
+func (a *liveApplication) stop() {
+	a.isStopped.Store(true)
+	a.writer.Wait()
+}
+
+// count returns how many writes Redis has confirmed.
+func (a *liveApplication) count() int { return int(a.confirmed.Load()) }
+
+// awaitWrites returns the count after a write that has begun since the call.
+func (a *liveApplication) awaitWrites() int {
+	a.t.Helper()
+	enough := a.count() + 2
+	redistest.Until(a.t, "the application writes", func() bool { return a.count() >= enough })
+	return a.count()
+}
