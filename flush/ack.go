@@ -20,6 +20,8 @@ type receipt struct {
 	stats Stats
 	parks bool
 
+	unwritten []ledger.Parked // see findUnwritten
+
 	pager                                     *batch.Pager
 	pages                                     []batch.KeyPage
 	tails                                     []batch.Tail
@@ -33,7 +35,7 @@ type receipt struct {
 func (s *Session) settleMarks(pending *pendingBatch, r *receipt) {
 	b := pending.Batch
 	r.pager, r.forgottenItems, r.taken, r.broken = b.Pager, b.Forgotten, pending.taken, maps.Clone(s.broken)
-	r.Commit = s.tracker.LastCommit()
+	r.Commit, r.unwritten = s.tracker.LastCommit(), s.findUnwritten(b)
 	for _, m := range b.Skips {
 		r.RemoveMark(m)
 	}
@@ -184,6 +186,9 @@ func (s *Session) ackBatch(ctx context.Context, r *receipt) error {
 func (s *Session) sendAck(ctx context.Context, r *receipt) error {
 	if r == nil {
 		return nil
+	}
+	if err := s.engine.job.Ledger.RecordUnwritten(ctx, r.unwritten); err != nil {
+		return err
 	}
 	counts, err := s.engine.job.Acknowledge(ctx, s.Epoch(), &r.Ack)
 	r.stats.Add(Stats{Parked: counts.Parked, Changed: counts.Changed})

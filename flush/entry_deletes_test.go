@@ -398,10 +398,12 @@ func TestEntryThatHidesItsRowStopsDeletes(t *testing.T) {
 	w.parked("banned entry i:1%3B", "from deleting rows")
 	w.parked("cart:1 entry s:3:%22hat%22%3B", "from deleting rows")
 	w.do("SREM", "banned", "i:1;")
-	w.do("SADD", "banned", "user:3")
-	w.allPasses(s)
-	w.rows(allBanned, "1;2;3")
-	w.do("SREM", "banned", "user:3")
+	for _, respelled := range []string{"user:3", "user-3", "user3", "user.3", "3.0"} {
+		w.do("SADD", "banned", respelled)
+		w.allPasses(s)
+		w.rows(allBanned, "1;2;3")
+		w.do("SREM", "banned", respelled)
+	}
 	w.allPasses(s)
 	w.rows(allBanned, "2")
 	w.status(0, 1)
@@ -415,7 +417,7 @@ func TestNameThatCanHaveNoRowStopsNoDeletes(t *testing.T) {
 	w.do("SADD", "banned", 1, 5, 12)
 	s := w.session()
 	w.allPasses(s)
-	w.do("SADD", "banned", "12.5", "", "abc12", "<b>x y</b>", "99999999999999999999")
+	w.do("SADD", "banned", "12.5", "", "__none__", "<b>x y</b>", "99999999999999999999")
 	w.do("SREM", "banned", 5, 12)
 	w.allPasses(s)
 	w.rows(allBanned, "1")
@@ -434,4 +436,18 @@ func TestParkedCollectionComesBackAfterADrop(t *testing.T) {
 	w.succeeds(err)
 	w.allPasses(s)
 	w.parked("fans:1", "keeps the key from deleting rows")
+}
+
+func TestDroppedKeyOfAnotherTypeStaysDropped(t *testing.T) {
+	t.Parallel()
+	fans := flush.Mapping{Keys: "fans:{id}", Source: flush.Sets, Follow: true, Table: "fans", Create: true, Key: columnsOf("id text"), Columns: columnsOf("member int64")}
+	w := newWorld(t, realRedis(t), fans, bannedSet())
+	w.do("MSET", "fans:count", 1, "banned", 1)
+	s := w.session()
+	w.allPasses(s)
+	w.status(0, 2)
+	_, err := w.engine(w.conn, nil).DropParked(t.Context(), w.allParked()...)
+	w.succeeds(err)
+	w.allPasses(s)
+	w.status(0, 0)
 }

@@ -41,3 +41,33 @@ func TestParkedEntryGoesWithItsCause(t *testing.T) {
 		}
 	}, mappings...)
 }
+
+func TestVanishedParkedValueIsALoss(t *testing.T) {
+	t.Parallel()
+	id, n := columnsOf("id int64"), columnsOf("n int64")
+	w := newWorld(t, realRedis(t),
+		flush.Mapping{Keys: "whole:{id}", Source: flush.Strings, Table: "whole", Create: true, Key: id, Columns: n},
+		flush.Mapping{Keys: "deleted:{id}", Source: flush.Strings, Missing: flush.Delete, Table: "deleted", Create: true, Key: id, Columns: n},
+		flush.Mapping{Keys: "log:{id}", Source: flush.Streams, Table: "log", Create: true, Key: id, Columns: append(columnsOf("entry text id"), n...)},
+	)
+	for _, key := range []string{"whole:1", "whole:2", "whole:3", "whole:4", "deleted:1"} {
+		w.change(key, "SET", "bad")
+	}
+	w.change("log:1", "XADD", "1-1", "n", "bad")
+	s := w.session()
+	w.passOf(s)
+	w.remove("whole:1") // these three lose nothing
+	w.change("whole:2", "SET", "2")
+	w.do("DEL", "deleted:1")
+	w.passOf(s)
+	w.status(0, 3)
+	w.wantLosses()
+
+	w.do("DEL", "whole:3", "whole:4")
+	w.do("SADD", w.keys().Changed, "whole:4") // as follow marks a key that expires
+	w.change("log:1", "XADD", "MAXLEN", "1", "2-1", "n", "2")
+	w.passOf(s)
+	w.status(0, 0)
+	w.wantLosses("unwritten")
+	w.wantText(w.readStatus().Losses, "3 parked keys or entries have left Redis")
+}

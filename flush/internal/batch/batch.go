@@ -128,8 +128,9 @@ func (b *Batch) AddValue(r *route.Route, key Key, v *rows.Value) {
 		if r.DeletesEntries && bad == nil {
 			b.addContents(r, key.Mark, notePage(nil, r, []rows.Item{it}))
 		}
-	case v.Exists():
-		bad = r.Mapper.RefuseType(v.Type)
+	case v.Exists(): // it has no entries, and so holds back no delete
+		b.Parks = append(b.Parks, NewParking(r.Name, key.Mark, "", r.Mapper.RefuseType(v.Type)))
+		return
 	case r.Mapper.Type == rows.Stream: // its rows stay, and only its cursor is removed
 		b.addTail(r, key, &rows.Tail{})
 		return

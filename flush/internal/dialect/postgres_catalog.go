@@ -123,14 +123,18 @@ func (postgres) checkRights(ctx context.Context, q Queryer, text string) error {
 // new timeline when it is promoted: https://www.postgresql.org/docs/current/continuous-archiving.html#BACKUP-TIMELINES
 // Some services refuse these functions, and then only the name and the address tell databases apart.
 func (postgres) readLocation(ctx context.Context, q Queryer, _ string) (p Location, err error) {
-	const basics = `SELECT current_database(), (SELECT oid::text FROM pg_database WHERE datname = current_database()),
+	const basics = `SELECT current_database(), has_table_privilege('pg_catalog.pg_database', 'SELECT'),
   current_setting('port'), extract(epoch FROM pg_postmaster_start_time())::text,
   coalesce((SELECT relnamespace::regnamespace::text FROM pg_class WHERE oid = to_regclass('lockkeeper_fence')), ''),
   (SELECT count(*) = 2 FROM pg_proc WHERE proname IN ('pg_control_system', 'pg_current_wal_lsn') AND has_function_privilege(oid, 'EXECUTE'))
     AND NOT pg_is_in_recovery() AND to_regproc('aurora_version') IS NULL`
 	var port, started, system, walFile string
-	var tellsTimeline bool
-	if err := query(ctx, q, scanInto(&p.Name, &p.ID, &port, &started, &p.Schema, &tellsTimeline), basics); err != nil {
+	var tellsID, tellsTimeline bool
+	err = query(ctx, q, scanInto(&p.Name, &tellsID, &port, &started, &p.Schema, &tellsTimeline), basics)
+	if err == nil && tellsID { // a shared server may hide the list of its databases; then a new name counts as another database
+		err = query(ctx, q, scanInto(&p.ID), "SELECT oid::text FROM pg_catalog.pg_database WHERE datname = current_database()")
+	}
+	if err != nil {
 		return p, err
 	}
 	p.Instance = started + ":" + port

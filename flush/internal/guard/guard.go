@@ -70,7 +70,7 @@ func (g *Guard) NoticeLoss(ctx context.Context, c ledger.Control, slots []uint16
 // logLosses logs each loss once that the job goes on after.
 func (g *Guard) logLosses(c ledger.Control) {
 	for _, loss := range c.Losses() {
-		if c.ReadAt().Sub(loss.At) < time.Minute {
+		if c.ReadAt().Sub(loss.At) < time.Minute && loss.Kind != ledger.LossOfValues { // the parking of these is in the log
 			g.Job.WarnOnce(loss.At.String(), loss.Text)
 		}
 	}

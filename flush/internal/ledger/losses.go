@@ -19,6 +19,7 @@ const (
 	LossOfCommits = "database"
 	LossOfEntries = "entries"
 	LossOfParked  = "parked"
+	LossOfValues  = "unwritten"
 )
 
 // A Loss is a flush.Loss.
@@ -68,6 +69,28 @@ func (l *Ledger) RecordLostEntries(ctx context.Context, gap core.Gap, text strin
 		}
 		c.fields[fieldLostEntries] = sum + " " + incident
 		c.recordLoss(LossOfEntries, said)
+	})
+	return err
+}
+
+// RecordUnwritten is RecordLoss for parked keys and entries that have left Redis. Its text begins with their number, which
+// includes that of the loss that it replaces.
+func (l *Ledger) RecordUnwritten(ctx context.Context, list []Parked) error {
+	if len(list) == 0 {
+		return nil
+	}
+	_, err := l.update(ctx, func(c Control) {
+		count, last := len(list), &list[len(list)-1]
+		for _, loss := range c.Losses() {
+			if earlier, _, _ := strings.Cut(loss.Text, " "); loss.Kind == LossOfValues {
+				count += parseCount(earlier)
+			}
+		}
+		what := "parked keys or entries have left Redis, so their values were never written; the last one was"
+		if count == 1 {
+			what = "parked key or entry has left Redis, so its value was never written; it was"
+		}
+		c.recordLoss(LossOfValues, fmt.Sprintf("%d %s %.200q: %s", count, what, ParkedName(last.Key, last.Entry), last.Reason))
 	})
 	return err
 }

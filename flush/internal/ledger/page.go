@@ -25,6 +25,8 @@ type Page struct {
 	HeldTables  []string // the tables with marks that a pause has put aside
 	HasStranded bool     // some marks are in none of the sets that this ledger knows
 
+	Vanished []Parked // the marked keys that are parked, and have left Redis; see InheritParkedDeletes
+
 	hasIntake bool // some keys wait for a version
 }
 

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
@@ -100,31 +101,47 @@ func (p *Parked) EntryName() string {
 var presentScript = loadScript("present")
 
 // FindRemovedParked looks at some parked keys and entries, from a cursor on, and returns those whose cause has left Redis.
-// The cursor is "" at the beginning.
+// It leaves a marked key to its batch, which knows whether the application has deleted it. The cursor is "" at the beginning.
 func (l *Ledger) FindRemovedParked(ctx context.Context, cursor string) (removed []Parked, next string, err error) {
 	names, values, next, err := l.readHashPage(ctx, l.keys.Parked, cmp.Or(cursor, "0"))
-	var list []Parked
-	var calls []source.Call
-	for i := range names {
-		p := parseParked(names[i], values[i])
-		call := source.Call{Keys: []string{p.Key}}
-		if p.Entry != "" {
-			call.Args = []string{p.EntryName()}
-		}
-		if p.IsInRedis {
-			list, calls = append(list, p), append(calls, call)
-		}
-	}
-	if len(calls) == 0 {
+	if err != nil {
 		return nil, next, err
 	}
-	replies, err := l.redis.EvalAll(ctx, presentScript, calls)
+	list := make([]Parked, len(names))
+	for i := range names {
+		list[i] = parseParked(names[i], values[i])
+	}
+	list, err = l.selectRemoved(ctx, list)
+	if err != nil || len(list) == 0 {
+		return nil, next, err
+	}
+	versions, err := l.getFields(ctx, l.keys.Versions, lists.Map(list, func(p Parked) string { return p.Key })...)
+	for i, version := range versions {
+		if version == nil || list[i].Entry != "" {
+			removed = append(removed, list[i])
+		}
+	}
+	return removed, next, err
+}
+
+// selectRemoved returns those of some parked keys and entries whose cause has left Redis.
+func (l *Ledger) selectRemoved(ctx context.Context, list []Parked) (removed []Parked, err error) {
+	list = slices.DeleteFunc(slices.Clone(list), func(p Parked) bool { return !p.IsInRedis })
+	if len(list) == 0 {
+		return nil, nil
+	}
+	replies, err := l.redis.EvalAll(ctx, presentScript, lists.Map(list, func(p Parked) source.Call {
+		if p.Entry == "" {
+			return source.Call{Keys: []string{p.Key}}
+		}
+		return source.Call{Keys: []string{p.Key}, Args: []string{p.EntryName()}}
+	}))
 	for i := 0; i < len(replies) && err == nil; i++ {
 		if replies[i] == int64(0) {
 			removed = append(removed, list[i])
 		}
 	}
-	return removed, next, err
+	return removed, err
 }
 
 // GetParked returns the parked keys with these names. It leaves out those that are not parked.
@@ -208,6 +225,7 @@ func (l *Ledger) DropParked(ctx context.Context, list []Parked) (int, error) {
 }
 
 // InheritParkedDeletes adds the deletes of parked keys to their marks, because the scripts that mark can't see them.
+// It also sets Vanished.
 func (l *Ledger) InheritParkedDeletes(ctx context.Context, p *Page) error {
 	if !p.HasParked {
 		return nil
@@ -220,5 +238,6 @@ func (l *Ledger) InheritParkedDeletes(ctx context.Context, p *Page) error {
 	for i := range p.Marks {
 		p.Marks[i].HasParkedDelete = deleted[p.Marks[i].Key]
 	}
+	p.Vanished, _ = l.selectRemoved(ctx, found) // only a report needs it, and the read that follows meets the same trouble
 	return err
 }

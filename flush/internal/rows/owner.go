@@ -3,9 +3,8 @@ package rows
 import (
 	"cmp"
 	"fmt"
+	"regexp"
 	"slices"
-	"strings"
-	"unicode"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
@@ -56,19 +55,23 @@ func (m *Mapper) RowKeys(it *Item) (keys [][]any, areKnown bool) {
 	return [][]any{key}, true
 }
 
-// mayHideRow reports whether a name that gives no key may be a new format of one that has a row. That is so if a valid key
-// stands in the refused text, as 7 does in user:7. If no single text is at fault, as in broken JSON, only a placeholder such
-// as __empty__ evidently has no row.
+// mayHideRow reports whether a name that gives no key may be a new format of one that has a row, as user-7 is of 7. Only a
+// placeholder such as __empty__ can have no row, and a text that can't stand for a whole number.
 func mayHideRow(name string, bad *BadValue) bool {
-	if bad.column == nil {
-		return strings.ContainsFunc(name, func(r rune) bool { return !unicode.IsLetter(r) && r != '_' && r != '-' })
+	if c := bad.column; c != nil && (c.Type.Kind == value.Int64 || c.Type.Kind == value.Uint64) {
+		_, err := c.Type.Convert(bad.text, c.Rules)
+		if (err != nil && plainNumber.MatchString(bad.text)) || textWithoutDigits.MatchString(bad.text) {
+			return false
+		}
 	}
-	words := strings.FieldsFunc(bad.text, func(r rune) bool { return !isInWord(r) && r != '.' && r != '-' })
-	return slices.ContainsFunc(words, func(word string) bool {
-		_, err := bad.column.convertText(word, true)
-		return err == nil
-	})
+	return !placeholder.MatchString(name)
 }
+
+var (
+	placeholder       = regexp.MustCompile(`^[\pL_-]*$`)
+	plainNumber       = regexp.MustCompile(`^-?\d+(\.\d+)?$`)
+	textWithoutDigits = regexp.MustCompile(`^[ -/:-~]*$`)
+)
 
 // MayOwn reports whether a row can belong to one of the mapping's keys.
 func (m *Mapper) MayOwn(row []any) bool { return m.HasConstantsOf(row[:m.OwnerWidth]) }
