@@ -78,6 +78,8 @@ func (s simSink) AdvanceCheckpoint(_ context.Context, _ string, known int64, nex
 	})
 }
 
+func (simSink) HasIdentity(context.Context) (bool, error) { return true, nil }
+
 func (s simSink) ReadLocation(context.Context, core.Location) (p core.Location, err error) {
 	err = s.ask("location", func(db *simDB) error {
 		p = db.location

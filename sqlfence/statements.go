@@ -8,6 +8,8 @@ import (
 	"fmt"
 	"strconv"
 	"time"
+
+	"github.com/lockkeeper/lockkeeper/internal/core"
 )
 
 // statements are the SQL of one dialect for each step.
@@ -206,13 +208,11 @@ func (d Dialect) txOptions() *sql.TxOptions {
 	return nil
 }
 
-// identity is the resource whose owner is the identity of the database. It is never claimed.
-const identity = "lockkeeper: identity of this database"
-
 // Identity returns a random name that distinguishes this database from others. The first call creates
 // it in the table lockkeeper_fence. So it is the same for all processes that use the database, and
 // comes back with a backup.
 func (s *Store) Identity(ctx context.Context) (string, error) {
+	const identity = core.IdentityResource
 	for {
 		row, err := s.Current(ctx, identity)
 		if err != nil || row.Owner != "" {

@@ -9,6 +9,9 @@ import (
 // A copy of a database has the identity of the original. So a flush also remembers where its database is. While a worker
 // is active, a database elsewhere has to prove that it gets that worker's writes. Otherwise the locations alone decide.
 
+// IdentityResource is the row of lockkeeper_fence whose owner is the identity of the database. It is never claimed.
+const IdentityResource = "lockkeeper: identity of this database"
+
 // A Location says where a database is.
 type Location struct {
 	Name     string `json:"name,omitempty"`    // of the database on its server

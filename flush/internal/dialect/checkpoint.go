@@ -4,7 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
 	"strings"
+
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 )
 
 // A Checkpoint is what the database knows of a job's progress. It is a row of lockkeeper_fence, so it needs no migration
@@ -46,7 +50,7 @@ func (db *DB) CreateCheckpoint(ctx context.Context, q Queryer, job string) error
 
 func (db *DB) createResource(ctx context.Context, q Queryer, resource string) error {
 	const into = "INTO lockkeeper_fence (resource, fence, owner, epoch, claimed_at) VALUES (?, 0, '', 0, '')"
-	_, err := q.ExecContext(ctx, db.server.rewritePlaceholders(fmt.Sprintf(db.server.facts().insertNewRows, into)), resource)
+	_, err := q.ExecContext(ctx, db.server.rewritePlaceholders(fmt.Sprintf(db.server.facts().insertNewRows, into, "resource")), resource)
 	return err
 }
 
@@ -102,6 +106,27 @@ func (db *DB) FindMissingTables(ctx context.Context, q Queryer, tables []string)
 		}
 	}
 	return missing, nil
+}
+
+// ownKeys has the primary key of each of Lockkeeper's own tables.
+var ownKeys = map[string][]string{"lockkeeper_fence": {"resource"}, "lockkeeper_taken": {"job", "slot"}, "lockkeeper_parked": {"job", "id", "part"}}
+
+// CheckOwnKeys returns an error for each of Lockkeeper's own tables that exists without its key. It says nothing of a table
+// whose catalog it can't read.
+func (db *DB) CheckOwnKeys(ctx context.Context, q Queryer) error {
+	var errs []error
+	for _, name := range slices.Sorted(maps.Keys(ownKeys)) {
+		key := ownKeys[name]
+		info := newTableInfo(db.server, &Table{Name: name, Key: lists.Map(key, func(name string) Column { return Column{Name: name} })})
+		if db.server.readColumns(ctx, q, info) != nil || len(info.found) == 0 || info.found[0].isView || info.readIndexes(ctx, q) != nil {
+			continue
+		}
+		if len(info.keyIndex()) < len(key) {
+			errs = append(errs, fmt.Errorf("the table %[1]s lacks its primary key: if a restore is running, wait for its end; otherwise keep only one row for each (%[2]s), "+
+				"and run %[3]s", name, list(key), fmt.Sprintf(db.server.facts().addKey, name, list(key))))
+		}
+	}
+	return errors.Join(errs...)
 }
 
 // ReadLocation asks the database where it is. former is the lineage of the job's last location.

@@ -36,7 +36,8 @@ var mysqlFacts = facts{
 
 	jobType: "VARBINARY(200)", positionType: "VARBINARY(80)", bytesType: "MEDIUMBLOB", timeType: "DATETIME(6)",
 	now:           "UTC_TIMESTAMP(6)",
-	insertNewRows: "INSERT IGNORE %s",
+	insertNewRows: "INSERT IGNORE %[1]s",
+	addKey:        "ALTER TABLE %s ADD PRIMARY KEY (%s)",
 
 	countsOnlyChanges: true,
 	cannotLeaveRows:   true, // that needs the right to update them, or ignores other errors too

@@ -30,7 +30,8 @@ var postgresFacts = facts{
 
 	jobType: "BYTEA", positionType: "TEXT", bytesType: "BYTEA", timeType: "TIMESTAMPTZ",
 	now:           "now()",
-	insertNewRows: "INSERT %s ON CONFLICT DO NOTHING",
+	insertNewRows: "INSERT %s ON CONFLICT (%s) DO NOTHING",
+	addKey:        "ALTER TABLE %s ADD PRIMARY KEY (%s)",
 
 	applySettings: postgresSettings,
 	useLocalZone:  "SET LOCAL TimeZone TO DEFAULT",

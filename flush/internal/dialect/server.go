@@ -139,7 +139,8 @@ type facts struct {
 	// These are for lockkeeper_taken and lockkeeper_parked.
 	jobType, positionType, bytesType, timeType string
 	now                                        string // the expression for the present time
-	insertNewRows                              string // the format of an INSERT that skips existing rows, around its INTO and VALUES
+	insertNewRows                              string // the format of an INSERT that leaves rows out if their key exists, for the rest of it and the columns of the key
+	addKey                                     string // the format of the statement that gives a table a key, for its name and the columns
 
 	// These statements last until the end of a transaction. They are "" if the database has none that do.
 	applySettings string // keeps the defaults of a session from changing values

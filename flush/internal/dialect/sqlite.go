@@ -26,7 +26,8 @@ var sqliteFacts = facts{
 
 	jobType: "BLOB", positionType: "TEXT", bytesType: "BLOB", timeType: "TEXT",
 	now:           "strftime('%Y-%m-%dT%H:%M:%fZ', 'now')",
-	insertNewRows: "INSERT %s ON CONFLICT DO NOTHING",
+	insertNewRows: "INSERT %s ON CONFLICT (%s) DO NOTHING",
+	addKey:        "CREATE UNIQUE INDEX %[1]s_key ON %[1]s (%[2]s)",
 
 	hasOneWriter:      true,
 	otherCommitsQuery: "PRAGMA data_version",

@@ -106,7 +106,7 @@ func (db *DB) MovePositions(ctx context.Context, tx *sql.Tx, job string, moves [
 	}
 	err = forEachGroup(first, limit.rows(moveWidth), limit.bytes, func(group [][]any) error {
 		into, args := s.insertPositions(group)
-		return changeExactly(ctx, s, tx, len(group), fmt.Sprintf(s.facts().insertNewRows, into), args)
+		return changeExactly(ctx, s, tx, len(group), fmt.Sprintf(s.facts().insertNewRows, into, "job, slot"), args)
 	})
 	return describeFailure("insert into lockkeeper_taken", err)
 }

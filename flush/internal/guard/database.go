@@ -24,6 +24,7 @@ type Database struct {
 // A Store is a database that keeps checkpoints. sink.SQL describes the methods.
 type Store interface {
 	CheckConnections() error
+	HasIdentity(ctx context.Context) (bool, error)
 	ReadCheckpoint(ctx context.Context, job string) (dialect.Checkpoint, error)
 	AdvanceCheckpoint(ctx context.Context, job string, known int64, next dialect.Checkpoint) error
 	ReadLocation(ctx context.Context, former core.Location) (core.Location, error)
@@ -65,6 +66,9 @@ func (g *Guard) describeBinding(ctx context.Context, db Database, c ledger.Contr
 		return b, err
 	}
 	b.IsAdopted, b.HasSeenKeys = g.AdoptDatabase, c.Database() != ""
+	if b.Identity == noIdentity {
+		return b, checkIdentity(c, b)
+	}
 	b.IsClaimed, err = g.wasClaimed(ctx, db)
 	if err != nil || !b.IsClaimed || c.Database() != "" {
 		return b, err
@@ -79,7 +83,7 @@ func (g *Guard) describeBinding(ctx context.Context, db Database, c ledger.Contr
 
 // locate asks a database for its identity and its location.
 func (g *Guard) locate(ctx context.Context, db Database, c ledger.Control) (b ledger.Binding, err error) {
-	b.Identity, err = db.Identity(ctx)
+	b.Identity, err = g.readIdentity(ctx, db, c)
 	if err != nil || db.Store == nil {
 		return b, err
 	}
@@ -94,6 +98,20 @@ func (g *Guard) locate(ctx context.Context, db Database, c ledger.Control) (b le
 		location.Ancestors = nil
 	}
 	return b, err
+}
+
+// noIdentity stands for the identity of a database that has none.
+const noIdentity = "one without the rows of Lockkeeper"
+
+// readIdentity gives a database an identity only if the job may move there. The table of any other one may be empty because a
+// dump is about to fill it, which a row of ours would break.
+func (g *Guard) readIdentity(ctx context.Context, db Database, c ledger.Control) (string, error) {
+	if db.Store != nil && c.Database() != "" && !g.AdoptDatabase {
+		if hasIdentity, err := db.Store.HasIdentity(ctx); !hasIdentity {
+			return noIdentity, err
+		}
+	}
+	return db.Identity(ctx)
 }
 
 func checkIdentity(c ledger.Control, b ledger.Binding) error {

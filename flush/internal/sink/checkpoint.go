@@ -17,10 +17,16 @@ func (s *SQL) ReadCheckpoint(ctx context.Context, job string) (dialect.Checkpoin
 func (s *SQL) AdvanceCheckpoint(ctx context.Context, job string, known int64, next dialect.Checkpoint) error {
 	if known == 0 {
 		if err := s.Tables.CreateCheckpoint(ctx, s.DB, job); err != nil {
-			return s.explain(ctx, err)
+			return s.explain(ctx, s.blameOwnKeys(ctx, err))
 		}
 	}
-	return s.explain(ctx, s.Tables.AdvanceCheckpoint(ctx, s.DB, job, known, next))
+	return s.explain(ctx, s.blameOwnKeys(ctx, s.Tables.AdvanceCheckpoint(ctx, s.DB, job, known, next)))
+}
+
+// HasIdentity reports whether the database has an identity. Unlike sqlfence.Store.Identity, it writes nothing.
+func (s *SQL) HasIdentity(ctx context.Context) (bool, error) {
+	row, err := s.Fence.Current(ctx, core.IdentityResource)
+	return row.Owner != "", err
 }
 
 // CheckConnections runs the user's guard, which notices for example that the file of the database was replaced.

@@ -63,6 +63,9 @@ func (s *SQL) migrate(ctx context.Context) error {
 			}
 		}
 	}
+	if err := s.Tables.CheckOwnKeys(ctx, s.DB); err != nil {
+		return fmt.Errorf("flush: %w", err)
+	}
 	for _, r := range s.Routes {
 		probe := func() error { return s.Tables.Probe(ctx, s.DB, r.Table) }
 		if !r.Create || probe() == nil {

@@ -55,7 +55,18 @@ func (s *SQL) Claim(ctx context.Context, job string, holder sqlfence.Holder) (*s
 		return nil, err
 	}
 	claim, err := s.Fence.Claim(ctx, resource(job), holder)
-	return claim, s.explain(ctx, err)
+	return claim, s.explain(ctx, s.blameOwnKeys(ctx, err))
+}
+
+// blameOwnKeys adds to an error of Lockkeeper's own tables that one of them lacks its key, as it does during a restore.
+func (s *SQL) blameOwnKeys(ctx context.Context, err error) error {
+	if err == nil || errors.Is(err, sqlfence.ErrFenced) || (s.Classify(err) != dialect.BadSchema && !errors.Is(err, dialect.ErrCheckpointMoved)) {
+		return err
+	}
+	if cause := s.Tables.CheckOwnKeys(ctx, s.DB); cause != nil {
+		return fmt.Errorf("%s: %w", cause.Error(), err)
+	}
+	return err
 }
 
 // explain puts the cause before an error that does not name it.
