@@ -252,7 +252,7 @@ func TestFlushDBDoesNotHaltAJobThatOnlyTakes(t *testing.T) {
 	}
 	w.wantLosses("redis_emptied")
 
-	server.Restart() // it may have started from a snapshot that is older than the job
+	server.Restart() // a new worker knows only that the job was paused
 	w.wantHold(w.session())
 }
 

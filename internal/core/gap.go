@@ -75,6 +75,21 @@ type Mismatch struct {
 	Dropped string // the ID of the last batch that Redis has dropped; "0" if there is none
 }
 
+// IsTakenAfter reports whether the stamps show that a batch was taken after the last one that the database has. Then the
+// database can't have it. A batch that was taken before the job has moved to its database at movedAt may be in rows that have
+// come along.
+func IsTakenAfter(id, written string, movedAt time.Time) bool {
+	batch, isStamped := parseStamp(id)
+	last := countFrom(written, generationOf(id))
+	switch {
+	case !isStamped || batch.at <= movedAt.Unix():
+		return false
+	case batch.series == last.series:
+		return batch.entries > last.entries
+	}
+	return written == "0" || (last.at > 0 && (batch.at > last.at || parseInt(generationOf(id)) > parseInt(generationOf(written))))
+}
+
 // The servers that can have gone back in time. These texts are stored, and are part of the status.
 const (
 	OlderDatabase = "database" // it lacks entries that have left Redis

@@ -28,9 +28,10 @@ type LossEvidence struct {
 
 // MissingKeys is the evidence about a server that lacks the job's own keys, or the canary key of a slot.
 type MissingKeys struct {
-	AreEvicted   bool // the server's counts show that it has lost only single keys
-	AreFlushed   bool // the server has kept running, and has counted a new FLUSHDB or FLUSHALL
-	IsSetupKnown bool // the worker knows the meanings and the pauses that the keys had
+	AreEvicted      bool // the server's counts show that it has lost only single keys
+	AreFlushed      bool // the server has kept running, and has counted a new FLUSHDB or FLUSHALL
+	HasStartedEmpty bool // the server has restarted since it had the keys, and no server has loaded data meanwhile
+	IsSetupKnown    bool // the worker knows the meanings and the pauses that the keys had
 }
 
 // A Rollback is the evidence about a server that lacks the position that the rows have.
@@ -50,7 +51,7 @@ func (e *LossEvidence) judgeMissingKeys() Verdict {
 	switch m := e.MissingKeys; {
 	case m == nil, m.AreEvicted:
 		return GoOn
-	case e.OnlyTakes && m.AreFlushed && m.IsSetupKnown: // after a restart, a snapshot may have brought entries back
+	case e.OnlyTakes && (m.AreFlushed || m.HasStartedEmpty) && m.IsSetupKnown: // otherwise a snapshot may have brought entries back
 		return Report
 	}
 	return HaltJob

@@ -89,6 +89,8 @@ func TestJudgeLoss(t *testing.T) {
 		{"the application runs FLUSHDB under a mirror", mirror.lacksKeys(flushed), HaltJob},
 		{"the application runs FLUSHDB under counters", counters.lacksKeys(flushed), Report},
 		{"the same, and the file was edited", counters.lacksKeys(MissingKeys{AreFlushed: true}), HaltJob},
+		{"Redis has restarted without any data", counters.lacksKeys(MissingKeys{HasStartedEmpty: true, IsSetupKnown: true}), Report},
+		{"the same, under a mirror", mirror.lacksKeys(MissingKeys{HasStartedEmpty: true, IsSetupKnown: true}), HaltJob},
 
 		{"Redis has taken entries again that are written", counters.hasGap(entriesAreBack), HaltTakes},
 		{"the same, after a power cut under a mirror too", mirror.lacksWrites(fromAOF, time.Second).hasGap(entriesAreBack), HaltTakes},

@@ -61,12 +61,13 @@ func (p Position) Then(next Position) Position {
 // A Server is what a Redis server says about its past. A text is "" and a time 0 if it does not tell.
 type Server struct {
 	Eviction
-	RunID        string
-	StartedBy    int64  // it has started before this time, in microseconds
-	WasReplica   bool   // since its start
-	HasAOF       bool   // it has started from an append-only file
-	Stream       string // see Position
-	FormerStream string // that of the primary whose place it has taken
+	RunID            string
+	StartedBy        int64  // it has started before this time, in microseconds
+	WasReplica       bool   // since its start
+	HasAOF           bool   // it has started from an append-only file
+	HasLoadedNothing bool   // since its start, from a file or from another server; Redis before 7 does not tell
+	Stream           string // see Position
+	FormerStream     string // that of the primary whose place it has taken
 }
 
 // ServerSections are the sections of INFO that ParseServer needs.
@@ -83,6 +84,9 @@ func ParseServer(info string, now int64) Server {
 	// A server that has started from a snapshot writes its file anew when an operator turns that on.
 	isRewritten := cmp.Or(fields["aof_last_rewrite_time_sec"], "-1") != "-1" || fields["aof_rewrite_in_progress"] == "1" || fields["aof_rewrite_scheduled"] == "1"
 	s.HasAOF = fields["aof_enabled"] == "1" && !isRewritten
+	// The counts of keys leave out the commands of an append-only file, so the server must have found none.
+	hasNoCommands := fields["aof_enabled"] == "0" || (s.HasAOF && fields["aof_base_size"] == "0")
+	s.HasLoadedNothing = fields["rdb_last_load_keys_loaded"] == "0" && fields["rdb_last_load_keys_expired"] == "0" && hasNoCommands && !s.WasReplica
 	if uptime := fields["uptime_in_seconds"]; uptime != "" {
 		now = cmp.Or(parseInt(fields["server_time_usec"]), now)
 		s.StartedBy = (now/1e6 - parseInt(uptime) + 1) * 1e6 // the server counts whole seconds

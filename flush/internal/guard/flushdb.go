@@ -6,6 +6,7 @@ import (
 	"encoding/base64"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
 	"github.com/lockkeeper/lockkeeper/flush/internal/meaning"
@@ -72,8 +73,9 @@ func (g *Guard) readFlushEvidence(ctx context.Context, c ledger.Control, stored 
 }
 
 // gatherFlushEvidence finds out whether FLUSHDB or FLUSHALL has removed the job's keys on the very server that the database
-// knows. Unless this process remembers what was erased, that must be what it would write again: otherwise an edit or a pause
-// would go unnoticed. isCopy says that the database is a copy of the one that has worked with this very Redis.
+// knows, or whether Redis has restarted without data. Unless this process remembers what was erased, that must be what it would
+// write again: otherwise an edit or a pause would go unnoticed. isCopy says that the database is a copy of the one that has
+// worked with this very Redis.
 func (g *Guard) gatherFlushEvidence(ctx context.Context, db Database, c ledger.Control) (e core.LossEvidence, isCopy bool, err error) {
 	e.OnlyTakes = g.Job.Routes.OnlyTake()
 	if db.Store == nil || !e.OnlyTakes { // other jobs store no evidence
@@ -83,18 +85,31 @@ func (g *Guard) gatherFlushEvidence(ctx context.Context, db Database, c ledger.C
 	if err != nil {
 		return e, false, err
 	}
-	server, err := g.Job.Ledger.ReadServer(ctx, c, source.OwnSlot)
-	if err != nil || server.Flushes == "" {
+	server, isEmptyStart, err := g.Job.Ledger.ReadEmptyStart(ctx, c, source.OwnSlot)
+	if err != nil || (server.Flushes == "" && !isEmptyStart) {
 		return e, false, err
 	}
 	location, err := db.Store.ReadLocation(ctx, core.Location{})
 	before, now := parseFlushEvidence(checkpoint.Server), newFlushEvidence(server, meaning.DescribeWanted(g.Job.Routes), false, location)
-	if err != nil || now.server == "" || now.server != before.server || now.flushes == before.flushes {
+	if err != nil || now.server == "" {
 		return e, false, err
+	}
+	missing := &core.MissingKeys{AreFlushed: now.server == before.server && now.flushes != before.flushes}
+	if isEmptyStart && now.server != before.server {
+		missing.HasStartedEmpty, err = g.hasStartedSinceClaim(ctx, db, server)
 	}
 	remembers := g.Job.Ledger.RemembersControl()
 	hasMoved := now.byServer != before.byServer && now.byAddress != before.byAddress
 	mayHaveTakenOver := len(location.Ancestors) > 0
-	e.MissingKeys = &core.MissingKeys{AreFlushed: true, IsSetupKnown: remembers || (!hasMoved && now.setup == before.setup)}
-	return e, !remembers && hasMoved && !mayHaveTakenOver, nil
+	missing.IsSetupKnown = remembers || (!hasMoved && now.setup == before.setup)
+	e.MissingKeys = missing
+	return e, missing.AreFlushed && !remembers && hasMoved && !mayHaveTakenOver, err
+}
+
+// hasStartedSinceClaim tells a restarted server from one that has been running beside the job's own, as after a wrong URL.
+func (g *Guard) hasStartedSinceClaim(ctx context.Context, db Database, server core.Server) (bool, error) {
+	const clocksApart = time.Minute
+	claim, err := db.Current(ctx, g.Job.Name)
+	claimedAt, unreadable := time.Parse(time.RFC3339, claim.ClaimedAt)
+	return unreadable == nil && server.StartedBy > claimedAt.Add(-clocksApart).UnixMicro(), err
 }

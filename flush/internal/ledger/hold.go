@@ -79,7 +79,7 @@ func (l *Ledger) recoverControl(ctx context.Context, c Control, e core.LossEvide
 		if last.IsPaused() {
 			c.fields[fieldPause] = last.fields[fieldPause]
 		}
-		c.acceptFlush()
+		c.acceptEmptied(e.MissingKeys)
 	default:
 		c.restoreFields(last, fieldMeanings)
 		c.beginHold(holdRecord{})
@@ -99,11 +99,16 @@ func (c Control) restoreFields(from Control, prefixes ...string) {
 	}
 }
 
-// acceptFlush lets a job that only takes go on after a running server was emptied. Nothing that is written can come back.
-func (c Control) acceptFlush() {
+// acceptEmptied lets a job that only takes go on after a server was emptied, or has started empty. Nothing that is written
+// can come back.
+func (c Control) acceptEmptied(missing *core.MissingKeys) {
+	cause := "Redis has restarted without its data"
+	if missing.AreFlushed {
+		cause = "FLUSHDB or FLUSHALL has emptied Redis"
+	}
 	c.beginGeneration()
 	c.fields[fieldWitnesses] = "" // the worker sets all witnesses again
-	c.recordLoss(LossOfKeys, "FLUSHDB or FLUSHALL has emptied Redis, so the entries that were not written then are lost, "+
+	c.recordLoss(LossOfKeys, cause+", so the entries that were not written then are lost, "+
 		"as is a pause that no worker had seen; the job goes on, because it only takes")
 }
 
@@ -115,6 +120,14 @@ type Binding struct {
 	IsAdopted   bool              // it may replace another one
 	Evidence    core.LossEvidence // for the case that the job's keys are missing
 	HasSeenKeys bool              // they were not, so Evidence is empty
+}
+
+// fieldAdoptedAt has AdoptedAt, in microseconds.
+const fieldAdoptedAt = "adopted-at"
+
+// AdoptedAt returns when the job has last moved to a database with another identity, or the beginning of 1970.
+func (c Control) AdoptedAt() time.Time {
+	return time.UnixMicro(script.Number(c.fields[fieldAdoptedAt]))
 }
 
 // ErrOutdated means that Redis has lost the job's keys since a Binding was made.
@@ -135,6 +148,9 @@ func (l *Ledger) BindDatabase(ctx context.Context, b Binding) (Control, error) {
 			if err := l.recoverControl(ctx, c, b.Evidence); err != nil {
 				return err
 			}
+		}
+		if c.Database() != "" && c.Database() != b.Identity && b.IsAdopted {
+			c.raiseField(fieldAdoptedAt)
 		}
 		if c.Database() == "" || b.IsAdopted {
 			c.fields[fieldDatabase], c.fields[fieldAccepted] = b.Identity, ""

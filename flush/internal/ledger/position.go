@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
 	"github.com/lockkeeper/lockkeeper/internal/core"
@@ -72,6 +73,27 @@ func (l *Ledger) ReadAnchor(ctx context.Context, slot int) (core.Position, error
 func (l *Ledger) ReadServer(ctx context.Context, c Control, slot int) (core.Server, error) {
 	info, err := l.redis.ReadInfo(ctx, l.positionKey(slot), core.ServerSections...)
 	return core.ParseServer(info, c.now), err
+}
+
+// ReadEmptyStart returns what the server of a slot says about its past, and whether it has started without any data. On a
+// cluster, no other primary may have loaded data at about that time or later, because it could have old entries again.
+func (l *Ledger) ReadEmptyStart(ctx context.Context, c Control, slot int) (s core.Server, isEmptyStart bool, err error) {
+	const sameIncident = 10 * time.Minute
+	s, err = l.ReadServer(ctx, c, slot)
+	if err != nil || !s.HasLoadedNothing {
+		return s, false, err
+	}
+	if isRemote, err := l.redis.HasRemoteKeys(ctx); !isRemote {
+		return s, err == nil, err
+	}
+	slots := SpreadSlots(0, firstWitnesses)
+	for _, group := range l.groupByPrimary(ctx, slots) {
+		other, err := l.ReadServer(ctx, c, int(slots[group[0]]))
+		if err != nil || (!other.HasLoadedNothing && other.MayHaveRestartedSince(s.StartedBy-sameIncident.Microseconds())) {
+			return s, false, err
+		}
+	}
+	return s, true, nil
 }
 
 // ErrBehind means that a server lacks the position that it should have.

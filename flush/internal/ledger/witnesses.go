@@ -136,17 +136,17 @@ func (l *Ledger) MarkSlotsLost(ctx context.Context, slots []uint16) error {
 
 // handleLostSlot halts the job, or reports the loss.
 func (l *Ledger) handleLostSlot(ctx context.Context, seen Control, slot uint16, onlyTakes bool) (Control, error) {
-	e, err := l.askPrimary(ctx, slot)
+	e, isEmptyStart, err := l.ReadEmptyStart(ctx, seen, int(slot))
 	if err != nil {
 		return seen, err
 	}
-	missing := core.MissingKeys{AreFlushed: e.Flushes != "" && !slices.Contains(seen.harmlessFlushes(), e.Flushes), IsSetupKnown: true}
+	missing := core.MissingKeys{AreFlushed: e.Flushes != "" && !slices.Contains(seen.harmlessFlushes(), e.Flushes), HasStartedEmpty: isEmptyStart, IsSetupKnown: true}
 	if core.JudgeLoss(core.LossEvidence{OnlyTakes: onlyTakes, MissingKeys: &missing}) == core.HaltJob {
 		return l.HoldForWitness(ctx, seen)
 	}
 	return l.update(ctx, func(c Control) {
 		if c.fields[fieldWitnesses] == seen.fields[fieldWitnesses] {
-			c.acceptFlush()
+			c.acceptEmptied(&missing)
 		}
 	})
 }
