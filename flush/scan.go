@@ -176,3 +176,10 @@ func explainFailedScan(scans []ScanResult, progress core.Progress) error {
 // A ScanRefusedError is the error of Engine.AwaitScans after a scan with ScanResult.Refused, and has the Table, Keys and
 // Gone of that result. It matches ErrScanFailed.
 type ScanRefusedError = scan.RefusedError
+
+// ForgetScan takes the result of a mapping's last scan back, so that the status shows only that one is due.
+func (r *reporter) ForgetScan(table string) {
+	r.update(func(me *Member) {
+		me.Scans = slices.DeleteFunc(slices.Clone(me.Scans), func(s ScanResult) bool { return s.Table == table })
+	})
+}
