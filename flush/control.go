@@ -111,6 +111,6 @@ func (e *Engine) AcceptEmpty(ctx context.Context) error {
 }
 
 // AcceptRestored lets a job take again after ErrRestored. Entries that are back in their keys are written once more,
-// and those that the database has lost stay lost. Entries that were on their way are parked. If Redis has gone back in
-// time, it also does the work of AcceptEmpty.
+// and those that the database has lost stay lost. Entries that were on their way are written, or parked if the
+// database may have them. If Redis has gone back in time, it also does the work of AcceptEmpty.
 func (e *Engine) AcceptRestored(ctx context.Context) error { return e.job.Ledger.AcceptRestored(ctx) }

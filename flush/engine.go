@@ -96,7 +96,7 @@ func newEngine(conn lockkeeper.Conn, s resolvedSink, cfg Config, all route.Route
 func (e *Engine) newReviewer(db resolvedSink) *meaning.Reviewer {
 	tables := meaning.Tables{Rows: db.rows}
 	if db.tables != nil {
-		tables.ReadSample = e.reconciler(db.tables).ReadSample
+		tables.Samples = e.reconciler(db.tables)
 	}
 	return meaning.NewReviewer(e.job, tables, e.cfg.Label, func(name string) *job.Job {
 		cfg := e.cfg

@@ -508,3 +508,40 @@ func TestMarksOfTakenKeysOutlastAnOutage(t *testing.T) {
 	w.await("all marks are gone", func() bool { return w.passOf(s).Keys >= 0 && w.readStatus().Dirty == 0 })
 	w.rows(allViews, "101;201;300")
 }
+
+// A column takes views.today from a field of that name, or from the JSON in views. Only the latter removes views.
+func TestDottedFieldOfAnotherJob(t *testing.T) {
+	t.Parallel()
+	daily := flush.Mapping{Keys: "post:{id}", Take: true, Table: "daily", Create: true, Key: columnsOf("id int64"), Columns: columnsOf("n int64 views.today")}
+	totals := flush.Mapping{Keys: "post:{id}", Follow: true, Table: "totals", Create: true, Key: columnsOf("id int64"), Columns: columnsOf("views text")}
+	for _, isJSON := range []bool{false, true} {
+		mirror := newWorld(t, realRedis(t), totals)
+		taker := mirror.renamed("daily")
+		taker.edit(daily)
+		mirror.pass()
+		s := taker.session()
+		if isJSON {
+			taker.do("HSET", "post:1", "views", `{"today":3}`)
+			taker.passOf(s)
+			taker.wantPauses("daily*")
+			taker.wantReply(`{"today":3}`, "HGET", "post:1", "views")
+			continue
+		}
+		taker.do("HSET", "post:1", "views", 100, "views.today", 3)
+		taker.passOf(s)
+		mirror.pass()
+		taker.wantPauses()
+		mirror.wantPauses()
+		mirror.rows("SELECT n, views FROM daily, totals", "3 100")
+	}
+}
+
+func TestRenamedJobHasASuccessor(t *testing.T) {
+	t.Parallel()
+	for _, m := range []flush.Mapping{logQueue(), scannedPlayers()} {
+		old := newWorld(t, realRedis(t), m)
+		old.pass()
+		old.renamed("new").pass()
+		old.wantReply("1 new", "HGET", old.keys().Control, "successor")
+	}
+}

@@ -91,7 +91,8 @@ func (e *Engine) Begin(ctx context.Context, holder sqlfence.Holder) (*Session, e
 		e.cfg.Trace.Began(term.Epoch())
 	}
 	if e.sink.store != nil && (e.job.Routes.Takes() || c.HasTaken()) {
-		s.consumer = take.NewConsumer(e.job, take.Database{Store: e.sink.store, Check: e.sink.Check, Current: e.sink.database.Current}, term.Epoch(), e.guard.HandleMismatches)
+		db := take.Database{Store: e.sink.store, Check: e.sink.Check, Current: e.sink.database.Current}
+		s.consumer = take.NewConsumer(e.job, db, term.Epoch(), e.guard.HandleMismatches, s.reviewer.Inspect)
 	}
 	return s, nil
 }

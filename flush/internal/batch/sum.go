@@ -30,8 +30,8 @@ func SumItems(r *route.Route, older, later *rows.Item) (*rows.Item, bool) {
 	sum.Fields = slices.Clone(later.Fields)
 	for i := key; i < len(want); i++ {
 		switch {
-		case isSameCell(want[i], second[i]):
-		case isSameCell(want[i], first[i]):
+		case IsSameCell(want[i], second[i]):
+		case IsSameCell(want[i], first[i]):
 			m.CopyText(&sum, older, i)
 		default:
 			m.SetText(&sum, i, value.Spell(want[i]))
@@ -41,13 +41,14 @@ func SumItems(r *route.Route, older, later *rows.Item) (*rows.Item, bool) {
 		return nil, false
 	}
 	for i := range want {
-		if m.Column(i).Now == nil && !isSameCell(want[i], got[i]) {
+		if m.Column(i).Now == nil && !IsSameCell(want[i], got[i]) {
 			return nil, false
 		}
 	}
 	return &sum, true
 }
 
-func isSameCell(a, b any) bool {
+// IsSameCell is value.Equal, also for value.Absent.
+func IsSameCell(a, b any) bool {
 	return value.Equal(a, b) || (a == value.Absent{} && b == value.Absent{})
 }

@@ -90,6 +90,26 @@ func (db *DB) LookUp(ctx context.Context, q Queryer, t *Table, rows [][]any, max
 	return ReadHalves(rows, func(half [][]any) ([][]any, error) { return db.LookUp(ctx, q, t, half, maxBytes) })
 }
 
+// HasOnlyDefaults reports whether a table has rows, and a column has nothing in them but NULL and one default: that of the
+// table, or that of the mapping. It returns false if it can't tell.
+func (db *DB) HasOnlyDefaults(ctx context.Context, q Queryer, t *Table, column string, ofMapping any) bool {
+	p, err := db.renewPlan(ctx, q, t)
+	if err != nil || p.findColumn(column) == nil {
+		return false
+	}
+	name := p.server.quote(column)
+	values, err := queryColumn[string](ctx, q, "SELECT "+name+" FROM "+p.name+" WHERE "+name+" IS NOT NULL LIMIT 500")
+	if err != nil {
+		return false
+	}
+	if len(values) == 0 {
+		some, _ := queryColumn[int](ctx, q, "SELECT 1 FROM "+p.name+" LIMIT 1")
+		return len(some) > 0
+	}
+	isDefault := p.findColumn(column).hasDefault || (ofMapping != nil && !isAbsent(ofMapping) && values[0] == value.Spell(ofMapping))
+	return isDefault && len(slices.Compact(values)) == 1
+}
+
 // CountAmbiguous returns how many of the keys have several rows. With an error, it returns those that it has seen.
 func (db *DB) CountAmbiguous(ctx context.Context, q Queryer, t *Table, keys [][]any) (ambiguous int, err error) {
 	err = db.withPlan(ctx, q, t, "read", func(q Queryer, p *plan) error {

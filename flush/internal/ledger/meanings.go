@@ -3,6 +3,7 @@ package ledger
 import (
 	"context"
 	"maps"
+	"strconv"
 	"strings"
 )
 
@@ -14,6 +15,24 @@ func (c Control) AcceptedChange(name string) string { return c.fields[fieldAccep
 
 // StrandedJobs returns the former jobs of these keys that have left taken entries, and that no process runs.
 func (c Control) StrandedJobs() []string { return strings.Fields(c.fields[fieldStranded]) }
+
+// fieldSuccessor has the job's last epoch, and the name of the job that has taken its place.
+const fieldSuccessor = "successor"
+
+// Successor returns the job that has taken over all mappings of this one, or "". epoch is that of the job, because a new
+// term shows that it is still in use.
+func (c Control) Successor(epoch int64) string {
+	name, isCurrent := strings.CutPrefix(c.fields[fieldSuccessor], strconv.FormatInt(epoch, 10)+" ")
+	if !isCurrent {
+		return ""
+	}
+	return name
+}
+
+// RecordSuccessor sets Successor.
+func (l *Ledger) RecordSuccessor(ctx context.Context, name string, epoch int64) error {
+	return l.setControl(ctx, fieldSuccessor, strconv.FormatInt(epoch, 10)+" "+name)
+}
 
 // A Review is what a worker has found by comparing its mappings with the recorded meanings.
 type Review struct {

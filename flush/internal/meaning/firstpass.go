@@ -9,6 +9,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
+	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
@@ -17,10 +18,17 @@ import (
 // Only the data shows what some edits would do. A table may have rows that Redis has never had, and a column may have
 // values that no key has under its new field. Such a mapping gets its meaning only if its first pass would leave most of them.
 
-// Tables are what a reviewer can ask the database. Both fields may be nil.
+// Tables are what a reviewer can ask about the data. Both fields may be nil.
 type Tables struct {
-	Rows       batch.RowFinder
-	ReadSample func(ctx context.Context, r *route.Route) (Sample, error)
+	Rows    batch.RowFinder
+	Samples Sampler
+}
+
+// A Sampler reads some entries and rows of a mapping. reconcile.Reconciler describes the methods.
+type Sampler interface {
+	ReadSample(ctx context.Context, r *route.Route) (Sample, error)
+	ReadEntries(ctx context.Context, r *route.Route, keys []string) (entries []batch.Row, hasOthers bool, err error)
+	IsNewColumn(ctx context.Context, r *route.Route, f rows.Fallback) bool
 }
 
 // A Sample has some entries of a mapping, and some rows of its table.
@@ -39,15 +47,19 @@ type objection struct {
 }
 
 // checkFirstPasses updates the objections to the mappings that read new fields, and to those that have not deleted entries
-// since they were added.
-func (rv *Reviewer) checkFirstPasses(ctx context.Context, rec record) {
+// since they were added. looksAhead says that no take will follow, so that the reviewer has to search for entries itself.
+func (rv *Reviewer) checkFirstPasses(ctx context.Context, c ledger.Control, rec record, looksAhead bool) {
 	for _, r := range rv.job.Routes {
 		began := time.Now()
 		if began.Before(rv.objections[r].validUntil) {
 			continue
 		}
 		now := Of(r)
-		o := rv.judgeNewFields(ctx, r, rec.findErasing(&now, rv.job.Routes))
+		former := rec.findErasing(&now, rv.job.Routes)
+		if former == nil && r.Take && rec.find(&now) < 0 && !c.HasFit(r.Name, r.Patterns) { // the mapping is new
+			former = []string{}
+		}
+		o := rv.judgeEdit(ctx, r, newEdit(r, former), looksAhead || c.Pauses()[r.Name].Change != "")
 		if i := rec.find(&now); r.DeletesEntries && rv.tables.Rows != nil && (i < 0 || rec[i].OwnsEntries != now.OwnsEntries) {
 			o = o.join(rv.judgeDeletes(ctx, r, now.OwnsEntries))
 		}
@@ -65,27 +77,79 @@ func (o objection) join(other objection) objection {
 	return objection{id: o.id + other.id, reason: o.reason + "; also, " + other.reason, isUnsure: o.isUnsure && other.isUnsure}
 }
 
-// judgeNewFields objects if an edit would erase the values of a column. former are the fields that could do so before.
-func (rv *Reviewer) judgeNewFields(ctx context.Context, r *route.Route, former []string) (all objection) {
+// An edit has the new fields of a mapping, whose absence would erase or lose a value.
+type edit struct {
+	former  []string // the fields that could do so before; nil if they are unknown
+	added   []rows.Fallback
+	removed []string // those of former that the mapping no longer reads
+}
+
+func newEdit(r *route.Route, former []string) edit {
+	if former == nil {
+		return edit{}
+	}
 	added := slices.DeleteFunc(r.Mapper.Fallbacks(), func(f rows.Fallback) bool { return slices.Contains(former, f.Field) })
-	if former == nil || len(added) == 0 || rv.tables.ReadSample == nil || r.IsCustom() || len(r.Table.Key) == 0 || r.Table.Write == dialect.Insert {
+	return edit{former, added, without(former, slices.Concat(r.Mapper.Fields, r.Mapper.ReadFields()))}
+}
+
+// judgeEdit objects if an edit would erase the values of a column, or keep them from its new rows. A mapping with take that
+// has no entry to judge by gets an open question instead.
+func (rv *Reviewer) judgeEdit(ctx context.Context, r *route.Route, e edit, searches bool) objection {
+	delete(rv.questions, r)
+	if len(e.added) == 0 || rv.tables.Samples == nil {
 		return objection{}
 	}
-	removed := without(former, slices.Concat(r.Mapper.Fields, r.Mapper.ReadFields()))
-	sample, err := rv.tables.ReadSample(ctx, r)
-	if err != nil && len(removed) > 0 {
-		return objection{id: "unread " + added[0].Field, isUnsure: true, reason: fmt.Sprintf(
-			"the worker can't tell yet whether the new field %s would erase values in the table %s, and tries again: %s", added[0].Field, r.Table.Name, err)}
+	changesRows := !r.IsCustom() && len(r.Table.Key) > 0 && r.Table.Write != dialect.Insert
+	if changesRows && !r.Take {
+		return rv.judgeStoredRows(ctx, r, e)
 	}
-	remedy := "if the field has another name, give the column that name as its field:"
-	if len(removed) == 1 {
-		remedy = "if the column was renamed, give it field: " + removed[0]
+	entries, err := rv.gatherEntries(ctx, r, searches || !r.Take)
+	switch {
+	case err != nil:
+		return e.objectToUnread(r, err)
+	case len(entries) == 0 && r.Take:
+		rv.questions[r] = e
+		return objection{}
+	}
+	if o := rv.judgeNewRows(ctx, r, e, entries); o.reason != "" || !changesRows || len(e.former) == 0 {
+		return o
+	}
+	return rv.judgeStoredRows(ctx, r, e)
+}
+
+// objectToUnread objects to an edit that can't be judged, if it has replaced a field.
+func (e edit) objectToUnread(r *route.Route, err error) objection {
+	if len(e.removed) == 0 {
+		return objection{}
+	}
+	return objection{id: "unread " + e.added[0].Field, isUnsure: true, reason: fmt.Sprintf(
+		"the worker can't tell yet whether the new field %s would erase values in the table %s, and tries again: %s", e.added[0].Field, r.Table.Name, err)}
+}
+
+// adviseField says how a column gets its values back.
+func (e edit) adviseField() string {
+	if len(e.removed) == 1 {
+		return "if the column was renamed, give it field: " + e.removed[0]
+	}
+	return "if the field has another name, give the column that name as its field:"
+}
+
+// judgeStoredRows objects if an edit would erase values in the rows that exist.
+func (rv *Reviewer) judgeStoredRows(ctx context.Context, r *route.Route, e edit) (all objection) {
+	added := slices.DeleteFunc(slices.Clone(e.added), func(f rows.Fallback) bool { return f.Value == value.Absent{} || r.Mapper.Column(f.Place).IsMerged })
+	if len(added) == 0 {
+		return objection{}
+	}
+	sample, err := rv.tables.Samples.ReadSample(ctx, r)
+	if err != nil {
+		return e.objectToUnread(r, err)
 	}
 	for _, f := range added {
-		if column := r.Mapper.Column(f.Place).Name; err == nil && sample.wouldErase(f, slices.Contains(sample.Defaults, column), len(removed) > 0) {
+		column := r.Mapper.Column(f.Place).Name
+		if (len(sample.Entries) > 0 || !r.Take) && sample.wouldErase(f, slices.Contains(sample.Defaults, column), len(e.removed) > 0) {
 			all = all.join(objection{id: "erases " + column + " " + f.Field, reason: fmt.Sprintf(
 				"keys of %s lack the field %s, so the column %s of the table %s would lose its values; %s; "+
-					"to keep the values until the keys have the field, give it absent: keep", r.Mapper.Keys.Text, f.Field, column, r.Table.Name, remedy)})
+					"to keep the values until the keys have the field, give it absent: keep", r.Mapper.Keys.Text, f.Field, column, r.Table.Name, e.adviseField())})
 		}
 	}
 	return all

@@ -22,7 +22,10 @@ type Meaning struct {
 
 	NameTypes []string `json:"name_types,omitempty"` // of the parts of Names, or of the whole name; "" for any
 	AlsoTaken []string `json:"also_taken,omitempty"` // the fields that take removes beside Fields, as that of a column with default: now
-	Erasing   []string `json:"erasing,omitzero"`     // the fields and paths whose absence erases a value
+	Erasing   []string `json:"erasing,omitzero"`     // the fields and paths whose absence erases or loses a value
+
+	// OpensFields says that a column has got its value from the JSON inside a field. Until then, views.today leaves views alone.
+	OpensFields bool `json:"opens_fields,omitempty"`
 
 	Changed string `json:"changed,omitempty"` // the set from which the mapping removes the application's changes
 
@@ -65,7 +68,7 @@ func Of(r *route.Route) Meaning {
 			m.Fields = slices.DeleteFunc(slices.Clone(m.Fields), func(field string) bool { return !isRead(field) })
 		}
 		if r.Take {
-			m.AlsoTaken = without(fields[finding:], m.Fields)
+			m.AlsoTaken, m.OpensFields = without(fields[finding:], m.Fields), r.Mapper.HasOpenedField()
 		}
 	}
 	m.NameTypes = r.Mapper.NameTypes()
@@ -117,6 +120,15 @@ func (m *Meaning) findSharedKey(other *Meaning) string {
 		return ""
 	}
 	return findSharedName(m.parseKeys(), other.parseKeys())
+}
+
+// withoutUnopened returns the meaning without the fields that take would remove only if they had JSON inside.
+func (m *Meaning) withoutUnopened() *Meaning {
+	narrow := *m
+	narrow.AlsoTaken = slices.DeleteFunc(slices.Clone(m.AlsoTaken), func(carrier string) bool {
+		return !m.OpensFields && slices.ContainsFunc(m.Fields, func(field string) bool { return strings.HasPrefix(field, rows.Unwrap(carrier)+".") })
+	})
+	return &narrow
 }
 
 // readsNameOf reports whether the mapping reads a field or member of another one, or a sample of that one's pattern.
@@ -236,3 +248,9 @@ func (m *Meaning) describeConflict(job string, other *Meaning) string {
 
 // agreesWith reports whether a job with this meaning could take over from one with another.
 func (m *Meaning) agreesWith(other *Meaning) bool { return m.describeChange(other) == "" }
+
+// copiesAllOf reports whether a mapping without take writes all that another one has written.
+func (m *Meaning) copiesAllOf(other *Meaning) bool {
+	isAlike := !m.IsTaken && m.agreesWith(other) && m.isOfSameData(other) && m.Type == other.Type && m.Table == cmp.Or(other.Table, m.Table)
+	return isAlike && len(without(slices.Concat(other.Fields, other.Erasing), slices.Concat(m.Fields, m.Erasing))) == 0
+}

@@ -43,6 +43,7 @@ func (e entry) encode() string {
 type otherJob struct {
 	entry
 	name           string
+	epoch          int64
 	isRunning      bool
 	hasLeftEntries bool // it has taken entries that are not written, or are parked
 	hasOurDatabase bool
@@ -89,7 +90,7 @@ func (m *Meaning) sharesSetWith(other Meaning) bool {
 }
 
 func (m *Meaning) conflictsWith(other Meaning) bool {
-	return m.sharesSetWith(other) || ((m.IsTaken || other.IsTaken) && m.sharesKeysWith(other))
+	return m.sharesSetWith(other) || ((m.IsTaken || other.IsTaken) && m.withoutUnopened().findSharedKey(other.withoutUnopened()) != "")
 }
 
 func (g *registry) inspect(ctx context.Context, other *otherJob) error {
@@ -98,6 +99,7 @@ func (g *registry) inspect(ctx context.Context, other *otherJob) error {
 	}
 	j := g.jobs[other.name]
 	status, err := j.Ledger.ReadStatus(ctx)
+	other.epoch = status.Epoch
 	other.isRunning, other.isHalted = status.HasActiveWorker(), status.Control.IsOnHold()
 	other.isRemoved = err == nil && status.Epoch == 0 && status.Control.Database() == "" && len(status.Reports) == 0
 	if err != nil || other.isRunning {
@@ -114,6 +116,14 @@ func (o *otherJob) hasRetired() bool { return !o.isRunning && !o.hasLeftEntries 
 // database, even a removed job has left rows with its meaning.
 func (o *otherJob) yields(now, theirs *Meaning) bool {
 	return o.hasRetired() && (slices.Contains(now.Accepts, o.name) || (o.hasOurDatabase && now.agreesWith(theirs)) || (!o.hasOurDatabase && o.isRemoved))
+}
+
+// isReplacedBy reports whether a meaning that this job works with has taken the place of one of the other job.
+func (o *otherJob) isReplacedBy(now, theirs *Meaning) bool {
+	if now.conflictsWith(*theirs) {
+		return o.yields(now, theirs)
+	}
+	return o.hasRetired() && o.hasOurDatabase && !o.isHalted && now.copiesAllOf(theirs)
 }
 
 // findRivals returns the other jobs whose meanings are in the way of one, and the reasons.
@@ -159,7 +169,8 @@ func (g *registry) findPaused(active []Meaning) []Meaning {
 	})
 }
 
-// write registers the meanings that the job works with, and removes those that they have replaced.
+// write registers the meanings that the job works with, and removes those that they have replaced. A job that has none
+// left gets this one as its successor, so that no monitor misses its workers.
 func (g *registry) write(ctx context.Context, c ledger.Control, active []Meaning) {
 	if g.texts == nil {
 		return
@@ -167,13 +178,23 @@ func (g *registry) write(ctx context.Context, c ledger.Control, active []Meaning
 	err := g.job.Ledger.Register(ctx, g.job.Name, g.texts[g.job.Name], entry{c.Database(), slices.Concat(active, g.findPaused(active))}.encode())
 	for _, other := range g.others {
 		other.Meanings = slices.DeleteFunc(slices.Clone(other.Meanings), func(theirs Meaning) bool {
-			return slices.ContainsFunc(active, func(now Meaning) bool { return now.conflictsWith(theirs) && other.yields(&now, &theirs) })
+			return slices.ContainsFunc(active, func(now Meaning) bool { return other.isReplacedBy(&now, &theirs) })
 		})
 		if other.hasRetired() {
-			err = errors.Join(err, g.job.Ledger.Register(ctx, other.name, g.texts[other.name], other.encode()))
+			err = errors.Join(err, g.retire(ctx, &other))
 		}
 	}
 	if err != nil {
 		g.job.WarnOnce("", "the job could not tell other jobs which keys it has; it tries again", "error", err)
 	}
+}
+
+// retire registers the meanings that are left to a retired job.
+func (g *registry) retire(ctx context.Context, other *otherJob) error {
+	if len(other.Meanings) == 0 && other.hasOurDatabase && !other.isRemoved {
+		if err := g.jobs[other.name].Ledger.RecordSuccessor(ctx, g.job.Name, other.epoch); err != nil {
+			return err
+		}
+	}
+	return g.job.Ledger.Register(ctx, other.name, g.texts[other.name], other.encode())
 }

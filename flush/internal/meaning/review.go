@@ -22,6 +22,8 @@ type Reviewer struct {
 
 	tables     Tables
 	objections map[*route.Route]objection
+	questions  map[*route.Route]edit // that no entry has answered yet
+	evidence   map[*route.Route]evidence
 
 	seen string // the meanings and the pauses after the last review
 }
@@ -30,6 +32,7 @@ type Reviewer struct {
 func NewReviewer(j *job.Job, tables Tables, label string, openJob func(name string) *job.Job) *Reviewer {
 	return &Reviewer{
 		job: j, label: label, tables: tables, objections: make(map[*route.Route]objection),
+		questions: make(map[*route.Route]edit), evidence: make(map[*route.Route]evidence),
 		registry: registry{job: j, openJob: openJob, jobs: make(map[string]*job.Job)},
 	}
 }
@@ -53,7 +56,7 @@ func (rv *Reviewer) Review(ctx context.Context, c ledger.Control) (hasResumed bo
 	if err := rv.registry.read(ctx, c); err != nil {
 		return false, err
 	}
-	rv.checkFirstPasses(ctx, readRecord(c, rv.job.Routes))
+	rv.checkFirstPasses(ctx, c, readRecord(c, rv.job.Routes), false)
 	review, active := rv.decide(c)
 	isStored, err := rv.job.Ledger.RecordReview(ctx, c, review)
 	if !isStored {
@@ -77,7 +80,7 @@ func (rv *Reviewer) Preview(ctx context.Context, c ledger.Control) (map[string]l
 		return nil, err
 	}
 	rec, pauses := readRecord(c, rv.job.Routes), make(map[string]ledger.Pause)
-	rv.checkFirstPasses(ctx, rec)
+	rv.checkFirstPasses(ctx, c, rec, true)
 	maps.DeleteFunc(rv.objections, func(_ *route.Route, o objection) bool { return o.isUnsure }) // the table may be still to come
 	for _, r := range rv.job.Routes {
 		if _, p := rv.judge(c, rec, r); p != nil {
@@ -104,7 +107,12 @@ func (rv *Reviewer) decide(c ledger.Control) (review ledger.Review, active []Mea
 		switch {
 		case needed == nil:
 			delete(rv.objections, r)
-			after, active = after.with(now), append(active, now)
+			delete(rv.evidence, r)
+			active = append(active, now)
+			if e, isOpen := rv.questions[r]; isOpen { // the next worker has to ask again
+				now.Erasing = e.former
+			}
+			after = after.with(now)
 			review.StrandedJobs = append(review.StrandedJobs, rv.registry.findStranded(&now)...)
 		case review.Pauses[r.Name] != nil: // an operator's pause ends first
 		case isPaused && existing.Change == needed.Change:
@@ -124,6 +132,7 @@ func (rv *Reviewer) judge(c ledger.Control, rec record, r *route.Route) (Meaning
 	recorded := rec.find(&now)
 	if recorded >= 0 && now.agreesWith(&rec[recorded]) {
 		now.Accepts = rec[recorded].Accepts
+		now.OpensFields = now.OpensFields || (now.AlsoTaken != nil && rec[recorded].OpensFields)
 	}
 	rivals, reasons := rv.registry.findRivals(&now)
 	if recorded < 0 {

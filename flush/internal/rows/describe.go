@@ -85,18 +85,25 @@ func (m *Mapper) NameTypes() (types []string) {
 type Fallback struct {
 	Place int // of the column in a row
 	Field string
-	Value any // NULL or the default
+	Value any // NULL or the default; for a taken item also value.Absent
 }
 
-// Fallbacks leaves out the columns that get the clock.
+// Fallbacks leaves out the columns that get the clock, and unless the items are taken, those that keep their values.
 func (m *Mapper) Fallbacks() (all []Fallback) {
 	for i := m.keyWidth; i < m.Width(); i++ {
 		c := m.placed(i)
-		if v, err := c.convertText("", false); err == nil && v != (value.Absent{}) && c.origin == fromInside && c.Now == nil && !c.IsGenerated && !c.IsMerged && !m.takesAllFields(c) {
+		v, err := c.convertText("", false)
+		losesValue := m.IsTaken || (v != value.Absent{} && !c.IsMerged)
+		if err == nil && losesValue && c.origin == fromInside && c.Now == nil && !c.IsGenerated && !m.takesAllFields(c) {
 			all = append(all, Fallback{i, c.Field, v})
 		}
 	}
 	return all
+}
+
+// LeavesUnmapped reports whether a take leaves the value of a column in Redis if the column names another field.
+func (m *Mapper) LeavesUnmapped(place int) bool {
+	return m.IsTaken && m.Kind() == Hash && m.Path == "" && m.placed(place).carriers == nil
 }
 
 // DescribeTaken says what leaves Redis, or returns "".

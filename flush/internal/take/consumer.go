@@ -17,15 +17,17 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
+	"github.com/lockkeeper/lockkeeper/internal/core"
 )
 
 // A Consumer does the read and the acknowledgement of one term for mappings with Take. One goroutine at a time may use
 // it, and any may call Submit.
 type Consumer struct {
-	job    *job.Job
-	db     Database
-	epoch  int64
-	handle MismatchHandler
+	job     *job.Job
+	db      Database
+	epoch   int64
+	handle  MismatchHandler
+	inspect Inspector
 
 	mu    sync.Mutex
 	inbox []*Task
@@ -81,9 +83,9 @@ type batchBuilder struct {
 const SyncInterval = 30 * time.Second
 
 // NewConsumer returns the consumer of the term with this epoch.
-func NewConsumer(j *job.Job, db Database, epoch int64, handle MismatchHandler) *Consumer {
+func NewConsumer(j *job.Job, db Database, epoch int64, handle MismatchHandler, inspect Inspector) *Consumer {
 	return &Consumer{
-		job: j, db: db, epoch: epoch, handle: handle, chains: chains{open: make(map[int]bool)},
+		job: j, db: db, epoch: epoch, handle: handle, inspect: inspect, chains: chains{open: make(map[int]bool)},
 		paused: make(map[string]bool), checked: make(map[string]bool), reported: make(map[string]bool),
 		retries:    retryList{byID: make(map[int64]*batch.Retry), inBatch: make(map[int64]bool), heldUp: make(map[string]bool)},
 		slowChecks: make(map[string]slowCheck), budgets: make(map[*route.Route]*source.Budget),
@@ -287,6 +289,9 @@ func (c *Consumer) stepTask(ctx context.Context, b *batchBuilder, task *Task) er
 		err := c.compareAllChains(ctx)
 		task.ChecksChains, c.isInSync = err != nil, false // the next batch also looks at the database
 		return err
+	}
+	if !c.admitTask(ctx, task) {
+		return nil
 	}
 	task.groupBySlot(c.job.Redis.SlotOf)
 	if len(task.picks) == 0 && len(task.unread.Keys) > 0 {
@@ -559,15 +564,17 @@ func (c *Consumer) readOpenChains(ctx context.Context) (slots []int, found []led
 // addLeftParcels adds the items of the slots' chains that the database does not have.
 func (c *Consumer) addLeftParcels(ctx context.Context, b *batchBuilder, slots []int, found []ledger.Chain) error {
 	var left []ledger.ParcelRef
-	isOutsideChain := make(map[int]bool)
+	mayBeWritten := make(map[ledger.ParcelRef]bool)
 	for i, slot := range slots {
 		ids, isInChain := c.positions[slot].Unwritten(found[i])
-		c.newest[slot], isOutsideChain[slot] = found[i].Newest(), !isInChain
+		c.newest[slot] = found[i].Newest()
 		if len(ids) == 0 {
 			delete(c.open, slot)
 		}
 		for _, id := range ids {
-			left = append(left, ledger.ParcelRef{Slot: slot, ID: id})
+			parcel, written := ledger.ParcelRef{Slot: slot, ID: id}, cmp.Or(c.positions[slot].Parcel, ledger.NoParcel)
+			left = append(left, parcel)
+			mayBeWritten[parcel] = !isInChain && id.Generation() < b.Control.Generation() && !core.IsTakenAfter(string(id), string(written), b.Control.AdoptedAt())
 		}
 	}
 	itemsOf, err := c.job.Ledger.ReadParcels(ctx, left)
@@ -579,6 +586,7 @@ func (c *Consumer) addLeftParcels(ctx context.Context, b *batchBuilder, slots []
 		waitsForPause[again.WaitsFor] = waitsForPause[again.WaitsFor] || !again.IsBusy
 	}
 	delete(waitsForPause, "")
+	first := len(b.Rows)
 	for _, parcel := range left {
 		items := itemsOf[parcel]
 		if at := c.positions[parcel.Slot]; parcel.ID == at.Parcel {
@@ -592,7 +600,7 @@ func (c *Consumer) addLeftParcels(ctx context.Context, b *batchBuilder, slots []
 			switch isReady, err := c.isReady(ctx, b, row.Route); {
 			case err != nil:
 				return err
-			case isOutsideChain[parcel.Slot] && parcel.ID.Generation() < b.Control.Generation():
+			case mayBeWritten[parcel]:
 				row.Refuse(&rows.BadValue{Reason: ledger.ReasonRestored})
 			case !isReady || isPaused:
 				row.AwaitMapping()
@@ -601,5 +609,6 @@ func (c *Consumer) addLeftParcels(ctx context.Context, b *batchBuilder, slots []
 			}
 		}
 	}
+	c.admitTaken(ctx, b.Rows[first:])
 	return nil
 }

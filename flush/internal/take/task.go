@@ -19,13 +19,14 @@ type Task struct {
 	ChecksChains bool          // the task also asks for the parcels that former workers have left in any slot
 	Done         chan struct{} // closed when the items are written or parked
 
-	keys      []string          // sorted
-	unread    source.ItemReader // the keys whose names are not picked yet
-	picks     []ledger.Pick
-	due       map[string]int  // for a list or stream that was begun, how many of its items the task still has to take
-	misfits   []batch.Parking // keys that can't be taken
-	isInBatch bool            // a batch in flight has its last items
-	isGrouped bool            // see groupBySlot
+	keys       []string          // sorted
+	unread     source.ItemReader // the keys whose names are not picked yet
+	picks      []ledger.Pick
+	due        map[string]int  // for a list or stream that was begun, how many of its items the task still has to take
+	misfits    []batch.Parking // keys that can't be taken
+	isInBatch  bool            // a batch in flight has its last items
+	isGrouped  bool            // see groupBySlot
+	isAdmitted bool            // see Consumer.admitTask
 
 	Found      int    // items that were taken, and keys that were reported
 	Idle       int    // counters at 0, and streams without a new entry

@@ -1,0 +1,56 @@
+package reconcile
+
+import (
+	"context"
+	"slices"
+
+	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
+	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
+	"github.com/lockkeeper/lockkeeper/flush/internal/route"
+	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
+)
+
+// ReadEntries returns the rows of a mapping for the first entries of some keys. hasOthers says that the keys also have
+// something that would be parked or ignored, or that belongs to another mapping.
+func (rc *Reconciler) ReadEntries(ctx context.Context, r *route.Route, keys []string) (entries []batch.Row, hasOthers bool, err error) {
+	ctx, cancel := context.WithTimeout(ctx, sampleTime)
+	defer cancel()
+	if r.Take && r.Mapper.Kind() == rows.Hash && !r.Mapper.IsWhole {
+		entries, err = rc.readWholeHashes(ctx, r, keys[:min(len(keys), sampleEntries)])
+		return entries, true, err
+	}
+	seen := 0
+	err = rc.eachPreview(ctx, r.Family[0], keys, func(v *preview) error {
+		entries = append(entries, v.rowsOf(r)...)
+		seen += len(v.Rows) + len(v.Parks) + len(v.ignored)
+		if len(entries) >= sampleEntries || seen >= 10*sampleEntries {
+			return errEnough
+		}
+		return nil
+	})
+	return entries, seen > len(entries), unlessEnough(err)
+}
+
+// readWholeHashes is ReadEntries for hashes whose fields are taken. Their items also have the fields that a take would leave.
+func (rc *Reconciler) readWholeHashes(ctx context.Context, r *route.Route, keys []string) (entries []batch.Row, err error) {
+	values, err := rc.Job.Readers[r.Rank].ReadForRows(ctx, keys, batch.MaxBytes)
+	for i := range values {
+		if values[i].Type != rows.Hash {
+			continue
+		}
+		it := r.Mapper.ItemOf(keys[i], &values[i])
+		row := new(batch.Batch).EmptyRow(r, ledger.Mark{Key: keys[i]}, it)
+		if !row.Convert(it, nil).Parks() {
+			it.Fields = slices.Concat(it.Fields, values[i].OtherFields)
+			entries = append(entries, row)
+		}
+	}
+	return entries, err
+}
+
+// IsNewColumn reports whether the table of a mapping shows that a column is new, and not a renamed one.
+func (rc *Reconciler) IsNewColumn(ctx context.Context, r *route.Route, f rows.Fallback) bool {
+	ctx, cancel := context.WithTimeout(ctx, sampleTime)
+	defer cancel()
+	return !r.IsCustom() && rc.Sink.Tables.HasOnlyDefaults(ctx, rc.Sink.DB, r.Table, r.Mapper.Column(f.Place).Name, f.Value)
+}

@@ -1,0 +1,142 @@
+package flush_test
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+
+	"github.com/lockkeeper/lockkeeper/flush"
+)
+
+// An orderKind is a way in which orders with the fields n and amount reach their table.
+type orderKind struct {
+	mapping flush.Mapping // without its columns
+	push    func(w *world, n int)
+}
+
+func orderKinds() map[string]orderKind {
+	json := &flush.Each{Value: flush.EachJSON}
+	pushJSON := func(w *world, n int) { w.do("RPUSH", "orders", fmt.Sprintf(`{"n":%d,"amount":5,"debug":1}`, n)) }
+	addEntry := func(w *world, n int) { w.do("XADD", "orders", "*", "n", n, "amount", 5) }
+	return map[string]orderKind{
+		"list":       {flush.Mapping{Keys: "orders", Source: flush.Lists, Each: json, Take: true, Write: flush.Insert}, pushJSON},
+		"keyed list": {flush.Mapping{Keys: "orders", Source: flush.Lists, Each: json, Take: true, Key: columnsOf("id int64 n")}, pushJSON},
+		"stream":     {flush.Mapping{Keys: "orders", Source: flush.Streams, Take: true, Write: flush.Insert}, addEntry},
+		"path": {flush.Mapping{Keys: "orders", Source: flush.Lists, Each: &flush.Each{Value: flush.EachJSON, Path: "items"}, Take: true, Write: flush.Insert},
+			func(w *world, n int) { w.do("RPUSH", "orders", fmt.Sprintf(`{"items":[{"n":%d,"amount":5}]}`, n)) }},
+		"hash": {flush.Mapping{Keys: "order:{id}", Take: true, Key: columnsOf("id int64")},
+			func(w *world, n int) { w.do("HSET", fmt.Sprint("order:", n), "n", n, "amount", 5) }},
+		"kept hash": {flush.Mapping{Keys: "order:{id}", Follow: true, Write: flush.Insert, Key: columnsOf("id int64")},
+			func(w *world, n int) { w.do("HSET", fmt.Sprint("order:", n), "n", n, "amount", 5) }},
+	}
+}
+
+func (k orderKind) with(columns ...string) flush.Mapping {
+	m := k.mapping
+	m.Table, m.Columns = "orders", columnsOf(slices.Concat([]string{"n int64"}, columns)...)
+	return m
+}
+
+const createOrders = "CREATE TABLE orders (id bigint UNIQUE, n bigint, amount bigint)"
+
+func TestWrongFieldLosesNoValue(t *testing.T) {
+	t.Parallel()
+	for name, k := range orderKinds() {
+		t.Run(name, func(t *testing.T) {
+			w := newWorld(t, realRedis(t), k.with("amount int64"))
+			w.execAll(createOrders)
+			k.push(w, 1)
+			w.pass()
+			w.execAll("ALTER TABLE orders RENAME COLUMN amount TO cents")
+			w.edit(k.with("cents int64"))
+			if w.pass(); k.mapping.Take { // the worker starts while there is nothing to judge by
+				w.wantPauses()
+			}
+			s := w.session()
+			k.push(w, 2)
+			w.passOf(s)
+			w.wantPauses("orders*")
+			w.wantText(w.readStatus().Pauses, "field: amount")
+			w.rows("SELECT n, cents FROM orders", "1 5")
+
+			// It replaces no field, so the new column is optional.
+			w.execAll("ALTER TABLE orders ADD COLUMN coupon text")
+			w.edit(k.with("cents int64 amount", "coupon text"))
+			w.drain(w.session())
+			w.wantPauses()
+			w.rows("SELECT n, cents, coupon FROM orders ORDER BY n", "1 5 -;2 5 -")
+		})
+	}
+}
+
+func TestMisspeltFieldOfANewMapping(t *testing.T) {
+	t.Parallel()
+	for name, k := range orderKinds() {
+		if !k.mapping.Take {
+			continue
+		}
+		t.Run(name, func(t *testing.T) {
+			w := newWorld(t, realRedis(t), k.with("total int64 amuont"))
+			w.execAll(createOrders, "ALTER TABLE orders ADD COLUMN total bigint")
+			s := w.session()
+			w.passOf(s)
+			k.push(w, 1)
+			w.passOf(s)
+			w.wantPauses("orders*")
+			w.rows("SELECT count(*) FROM orders", "0")
+			w.resume("orders")
+			w.passOf(s)
+			w.rows("SELECT n, total FROM orders", "1 -")
+		})
+	}
+}
+
+// The migration comes first, so the old worker has taken entries that wait in lockkeeper_parked for the new one.
+func TestRenamedColumnLosesNoEntryThatIsTakenAlready(t *testing.T) {
+	t.Parallel()
+	k := orderKinds()["list"]
+	onDatabases(t, func(t *testing.T, w *world) {
+		w.execAll(createOrders)
+		s := w.session()
+		k.push(w, 1)
+		w.passOf(s)
+		w.execAll("ALTER TABLE orders RENAME COLUMN amount TO cents")
+		k.push(w, 2)
+		w.passOf(s)
+		w.rows("SELECT count(*) FROM lockkeeper_parked", "1")
+		w.edit(k.with("cents int64"))
+		w.allPasses(w.session())
+		w.wantPauses("orders*")
+		w.edit(k.with("cents int64 amount"))
+		w.allPasses(w.session())
+		w.rows("SELECT n, cents FROM orders ORDER BY n", "1 5;2 5")
+
+		// The table shows that this column is no renamed one.
+		w.execAll("ALTER TABLE orders ADD COLUMN coupon varchar(10) DEFAULT 'none'")
+		w.edit(k.with("coupon text"))
+		k.push(w, 3)
+		w.pass()
+		w.wantPauses()
+		w.rows("SELECT count(*) FROM orders", "3")
+	}, k.with("amount int64"))
+}
+
+func TestRenamedValueOfAStatement(t *testing.T) {
+	t.Parallel()
+	k := orderKinds()["list"]
+	adding := func(name string) flush.Mapping {
+		m := k.mapping
+		m.Name, m.Write, m.Values = "orders", "", columnsOf("n int64", name+" int64")
+		m.SQL = []string{"INSERT INTO orders (n, amount) VALUES (:n, :" + name + ")"}
+		return m
+	}
+	w := newWorld(t, realRedis(t), adding("amount"))
+	w.execAll(createOrders)
+	k.push(w, 1)
+	w.pass()
+	w.edit(adding("cents"))
+	k.push(w, 2)
+	w.pass()
+	w.wantPauses("orders*")
+	w.rows("SELECT n, amount FROM orders", "1 5")
+}
