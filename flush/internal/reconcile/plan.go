@@ -13,6 +13,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
 	"github.com/lockkeeper/lockkeeper/flush/internal/job"
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 	"github.com/lockkeeper/lockkeeper/flush/internal/take"
@@ -409,12 +410,36 @@ func (p *planner) planRows(ctx context.Context, list []batch.Row) error {
 				p.planRow(&run[i], nil)
 			}
 		default:
-			if err := p.eachStored(ctx, r.Table, run, p.planRow); err != nil {
+			unique, err := p.parkAmbiguous(ctx, r, run)
+			if err == nil {
+				err = p.eachStored(ctx, r.Table, unique, p.planRow)
+			}
+			if err != nil {
 				return err
 			}
 		}
 	}
 	return nil
+}
+
+// parkAmbiguous counts the entries that a worker would park because their keys have several rows, and returns the others.
+func (p *planner) parkAmbiguous(ctx context.Context, r *route.Route, list []batch.Row) (others []batch.Row, err error) {
+	if r.IsMirror || r.Table.Write == dialect.Insert || len(r.Table.Columns) == 0 { // these change no row that a key finds
+		return list, nil
+	}
+	keys := lists.Map(list, func(row batch.Row) []any { return row.Key() })
+	reasons, err := p.Sink.Tables.FindAmbiguous(ctx, p.Sink.DB, r.Table, keys)
+	if err != nil {
+		return nil, fmt.Errorf("flush: table %s: %w", r.Table.Name, err)
+	}
+	for i := range list {
+		if reason := reasons[i]; reason != nil {
+			p.countParking(plannedParking(&list[i], &rows.BadValue{Reason: reason.Error()}))
+		} else {
+			others = append(others, list[i])
+		}
+	}
+	return others, nil
 }
 
 // splitElements returns a row for each element of the entries of a mapping with a path.
