@@ -110,7 +110,7 @@ func (db *DB) Losses(ctx context.Context, q Queryer, t *Table) ([]string, error)
 		if f.column == nil || f.isHex {
 			continue
 		}
-		whats := []string{describeLoss(c.Type, f), p.describeZone(i)}
+		whats := []string{describeLoss(c.Type, f, i < len(t.Key) || !t.KeepsRows), p.describeZone(i)}
 		if i >= len(t.Key) && c.Type.Kind == value.Text {
 			whats = append(whats, describeMisreading(f.enforced))
 		}
@@ -128,8 +128,9 @@ func (db *DB) Losses(ctx context.Context, q Queryer, t *Table) ([]string, error)
 	return losses, nil
 }
 
-// describeLoss says what a column loses of the values of a type, or returns "".
-func describeLoss(t value.Type, f *fit) string {
+// describeLoss says what a column loses of the values of a type, or returns "". The fraction of a second matters only in a
+// key, where two times would share a row, and in a mirror, whose rows can fill Redis again.
+func describeLoss(t value.Type, f *fit, needsFractions bool) string {
 	typ := f.enforced
 	number := typ.fixedPoint()
 	hasSeconds := typ.family == datetimeFamily || typ.family == timeOfDayFamily
@@ -138,7 +139,7 @@ func describeLoss(t value.Type, f *fit) string {
 		return fmt.Sprintf("keeps times in steps of %s: a key with a time between them is parked", f.tick)
 	case t.Kind == value.Timestamp && typ.family == dateFamily:
 		return "keeps the day only: give it a type with the time"
-	case (t.Kind == value.Timestamp || t.Kind == value.Text) && hasSeconds && typ.size >= 0 && typ.size < 6:
+	case (t.Kind == value.Timestamp || t.Kind == value.Text) && needsFractions && hasSeconds && typ.size >= 0 && typ.size < 6:
 		return fmt.Sprintf("cuts or rounds seconds to %d digits after the point: give it 6 digits", typ.size)
 	case t.Kind == value.Float64 && number.precision > 0 && f.rounding.precision == 0:
 		return fmt.Sprintf("rounds numbers to %d digits after the point: give it more, or write its type in the mapping", number.scale)
