@@ -9,11 +9,13 @@ import (
 	"strings"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
+	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
 	"github.com/lockkeeper/lockkeeper/flush/internal/job"
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
 	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/reconcile"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
+	"github.com/lockkeeper/lockkeeper/internal/setting"
 )
 
 // PlanOptions limit the work of Engine.Plan.
@@ -130,6 +132,8 @@ func (e *Engine) Plan(ctx context.Context, s *SQL, o PlanOptions) (*Plan, error)
 		t := &plan.Tables[i]
 		var warning string
 		switch {
+		case errors.Is(found.Tables[i].Problem, dialect.ErrNoTable) && !r.Create:
+			t.Problem = cmp.Or(suggestTable(ctx, s, r.Table.Name), t.Problem)
 		case t.Update > 0 || t.HasMore:
 			warning = e.reconciler(s.db).WarnOfLowering(ctx, r)
 		case t.Insert+t.Same+t.Park+t.Run+t.Drop+t.Stay == 0:
@@ -140,6 +144,16 @@ func (e *Engine) Plan(ctx context.Context, s *SQL, o PlanOptions) (*Plan, error)
 		}
 	}
 	return plan, ctx.Err()
+}
+
+// suggestTable names the table that a misspelt name probably means, or returns "".
+func suggestTable(ctx context.Context, s *SQL, name string) string {
+	names, _ := s.db.Tables.ListTables(ctx, s.db.DB) // without them, the problem stays as it is
+	likely := setting.Similar(name, names)
+	if likely == "" || likely == name {
+		return ""
+	}
+	return fmt.Sprintf("there is no table %q, but %q: if that is meant, write table: %q in the mapping", name, likely, likely)
 }
 
 // warnOfNewMappings logs which of the mappings that have never run would lower most numbers of a column.

@@ -141,6 +141,9 @@ func (m *Mapper) Warnings(replaced []string, isSQL bool) (warnings []string) {
 		return nil
 	}
 	warn := func(format string, args ...any) { warnings = append(warnings, fmt.Sprintf(format, args...)) }
+	if advice := m.Keys.AdviseOnStar(); advice != "" {
+		warn("%s", advice)
+	}
 	key := m.columns[:m.keyWidth]
 	if unused := m.unusedParts(m.columns); unused != "" {
 		for _, c := range key {

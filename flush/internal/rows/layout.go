@@ -165,6 +165,8 @@ func (l *Layout) placeAnywhere(c *placedColumn) error {
 		c.origin = fromInside
 	case !isNamed && c.Default != nil:
 		c.origin = fromDefault
+	case l.Keys != nil && l.Keys.AdviseOnStar() != "":
+		return setting.Named("keys").Errorf("%s", l.Keys.AdviseOnStar())
 	default:
 		return setting.OfColumn(c.Name, "field").Errorf("there is no part or field %q: set field to %s", c.Field, strings.Join(l.knownFields(), " or "))
 	}

@@ -76,6 +76,19 @@ func ParseItemPattern(text string, isValue bool) (*Pattern, error) {
 // IsFixed reports whether the pattern is the name of one key.
 func (p *Pattern) IsFixed() bool { return len(p.Parts) == 0 }
 
+// AdviseOnStar says what to write if the name of one key has a *, which was probably meant as a wildcard. Otherwise it
+// returns "".
+func (p *Pattern) AdviseOnStar() string {
+	if !p.IsFixed() || !strings.Contains(p.Text, "*") {
+		return ""
+	}
+	meant := strings.Replace(p.Text, "*", "{id}", 1)
+	for n := 2; strings.Contains(meant, "*"); n++ {
+		meant = strings.Replace(meant, "*", fmt.Sprintf("{id%d}", n), 1)
+	}
+	return fmt.Sprintf("a * in keys is no wildcard, so %q is the name of one key: write keys: %q, with the name of a column in the braces", p.Text, meant)
+}
+
 // isWhole reports whether the pattern is one part, and nothing else.
 func (p *Pattern) isWhole() bool {
 	return len(p.Parts) == 1 && p.Literals[0] == "" && p.Literals[1] == ""
