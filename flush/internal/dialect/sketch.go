@@ -91,3 +91,6 @@ func (c SketchColumn) spellChange(stored string) string {
 func joinFilled(texts []string, separator string) string {
 	return strings.Join(slices.DeleteFunc(texts, func(text string) bool { return text == "" }), separator)
 }
+
+// SpellChange returns the expression with which an UPDATE of SpellSketch would set a column.
+func (db *DB) SpellChange(c SketchColumn) string { return c.spellChange(db.server.quote(c.Name)) }

@@ -1,29 +1,21 @@
 package draft
 
 import (
-	"context"
-	"errors"
 	"fmt"
-	"slices"
 	"strings"
 
 	"github.com/lockkeeper/lockkeeper"
-	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 )
 
-// The limits of the commands that one refusal offers.
-const (
-	maxOffers     = 6
-	maxTrials     = 24
-	maxOfferDepth = 2 // of hints that only lead to the next refusal
-)
+// maxOffers limits the options of one question.
+const maxOffers = 6
 
-// A refusal says why no mapping can be proposed, and what may help.
+// A refusal says why no file is ready, and which commands may help.
 type refusal struct {
-	error
-	offers   []offer
-	isChoice bool // the sample fits, and only the user knows which of the offers is meant
-	hasRows  bool // existing rows have several parts of a name, so the layout is right
+	reason string
+	offers []offer
+
+	needsStart bool // no command may be right, so init also prints a start for statements
 }
 
 // An offer is another command.
@@ -32,14 +24,33 @@ type offer struct {
 	when string // in which case it is right; may be ""
 }
 
-// followedBy returns an offer that o leads to. It is right only if o is right too.
-func (o offer) followedBy(next offer) offer {
-	return offer{next.Options, strings.Trim(o.when+"; "+next.when, "; ")}
+func refuse(format string, args ...any) *refusal {
+	return &refusal{reason: fmt.Sprintf(format, args...)}
 }
 
 func (*refusal) Is(target error) bool { return target == lockkeeper.ErrInvalid }
 
-func refuse(format string, args ...any) *refusal { return &refusal{error: fmt.Errorf(format, args...)} }
+func (r *refusal) Error() string {
+	if len(r.offers) == 0 {
+		return r.reason
+	}
+	var lines strings.Builder
+	for _, o := range r.offers {
+		if o.when != "" {
+			lines.WriteString("\n  # " + o.when)
+		}
+		lines.WriteString("\n  " + o.commandLine())
+	}
+	if r.offers[0].when == "" {
+		return r.reason + "\ntry this command:" + lines.String()
+	}
+	return r.reason + "\nrun a command only if the line above it is true:" + lines.String()
+}
+
+func (r *refusal) withStart() *refusal {
+	r.needsStart = true
+	return r
+}
 
 // offering adds the command that a function makes of the user's.
 func (r *refusal) offering(o Options, when string, change func(*Options)) *refusal {
@@ -67,57 +78,28 @@ func (r *refusal) offeringMeanings(o Options, list ...Meaning) *refusal {
 	return r
 }
 
-// An adviser tries offers on the sample that the user's command has read.
-type adviser struct {
-	sample *Sample
-	db     *Database
-	tried  []Options
-}
-
-// findWorking returns the offers of a refusal that print a file. Without any, it tries whether the keys are increments,
-// which need neither a row of their own nor a column for each part.
-func findWorking(ctx context.Context, cause *refusal, o Options, s *Sample, db *Database) []offer {
-	if working := (&adviser{s, db, []Options{o}}).keepWorking(ctx, cause.offers, 1); working != nil {
-		return working
-	}
-	return (&adviser{s, db, []Options{o}}).keepWorking(ctx, new(refusal).offeringMeanings(o, Increments).offers, 1)
-}
-
-func (a *adviser) keepWorking(ctx context.Context, offers []offer, depth int) (working []offer) {
-	for _, o := range offers {
-		if len(working) >= maxOffers || len(a.tried) > maxTrials || slices.Contains(a.tried, o.Options) {
-			continue
+// explainEmptySample says why no key fits.
+func explainEmptySample(r *Request, s *Sample) error {
+	switch {
+	case s.Similar.Key != "" && s.Similar.IsSerialized():
+		return refuse("%s", s.Similar.Describe(r.Keys))
+	case s.Similar.Key != "":
+		wrapped := s.Similar.Wrap(r.Keys)
+		if !r.keyPattern.isNamed {
+			wrapped = s.Similar.Prefix + r.Keys + s.Similar.Suffix
 		}
-		a.tried = append(a.tried, o.Options)
-		r, err := NewRequest(o.Options)
-		if err == nil {
-			_, err = makeDrafts(ctx, r, a.sample, a.db)
+		return refuse("%s", s.Similar.Describe(r.Keys)).offering(r.Options, "", func(o *Options) { o.Keys = wrapped })
+	case s.Stray != "":
+		longer := globOf(formOfKey(s.Stray))
+		cause := refuse("no key fits %s, because a part takes no colon: for keys such as %s, write a * for each part, or {id*} for one with colons", show(r.Keys), show(s.Stray))
+		if longer == r.Keys || !isGlob(longer) {
+			return cause
 		}
-		var next *refusal
-		switch {
-		case err == nil:
-			working = append(working, o)
-		case errors.As(err, &next) && (depth < maxOfferDepth || next.isChoice):
-			working = append(working, a.keepWorking(ctx, lists.Map(next.offers, o.followedBy), depth+1)...)
-		}
+		return cause.offering(r.Options, "", func(o *Options) { o.Keys = longer })
 	}
-	return working
-}
-
-// withCommands returns the refusal with a line for each command.
-func withCommands(cause *refusal, offers []offer) error {
-	if len(offers) == 0 {
-		return cause
+	cause := refuse("no key fits %s: check the pattern, whose only wildcard is *, and the URL of Redis; or let the application write some keys first", show(r.Keys))
+	if s.TimedOut {
+		cause = refuse("a search of %s found no key that fits %s: check the pattern, or copy some keys to a smaller Redis and use that", maxSearch, show(r.Keys))
 	}
-	var lines strings.Builder
-	for _, o := range offers {
-		if o.when != "" {
-			lines.WriteString("\n  # " + o.when)
-		}
-		lines.WriteString("\n  " + o.commandLine())
-	}
-	if offers[0].when == "" {
-		return refuse("%w\ntry this command:%s", cause, &lines)
-	}
-	return refuse("%w\nrun a command only if the line above it is true:%s", cause, &lines)
+	return cause.offering(r.Options, "you want a list of the patterns that Redis has", func(o *Options) { *o = Options{Command: o.Command} })
 }

@@ -1,14 +1,14 @@
 // Package draft does the work of the command flush init, and writes to neither Redis nor the database.
 //
-// Survey groups the keys of Redis into patterns (groups.go), and guesses their tables (survey.go). ReadSample looks at
-// the keys of one pattern, and Propose makes a mapping of them in these steps:
+// A line of its file is active only on evidence. A guess becomes a comment or a question. There are four steps:
 //
-//   - layout.go lists the ways in which the sample can be read, and shape.go cuts it into parts and fields.
-//   - create.go gives these the columns of a new table. For an existing table, key.go finds those that find a row, and
-//     match.go the others, by the words in their names (words.go).
-//   - stored.go compares the sample with the rows, and evidence.go lets these refute what the names point to.
-//   - meaning.go turns that and the user's Meaning into take, write and merge.
-//   - print.go writes the result as YAML, with statements.go if no mapping with table fits.
+//   - Sample. ReadSample reads some keys of a pattern. reading.go lists the ways to read them, and pieces.go cuts each
+//     way into parts and fields. table.go looks these up in the rows.
+//   - Propose. key.go, columns.go, merge.go and settings.go list the options for each line, with the evidence for each.
+//     A guess only puts them in order. For a new table, create.go proposes the columns.
+//   - Judge. The function judge turns each choice into a line. No other code makes a line active. draft.go calls it
+//     after each proposal, because the columns depend on the key, and their merges on the columns.
+//   - Print. print.go writes the lines as YAML, with statements.go if no mapping with table can write the rows.
 //
-// Where it would have to guess, it refuses, and leaves blanks. advice.go tries each command that a refusal offers.
+// Survey groups all keys of Redis into patterns (groups.go), and suggests a table for each (survey.go).
 package draft

@@ -9,7 +9,6 @@ import (
 
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
-	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 	"github.com/lockkeeper/lockkeeper/internal/storetest"
 )
 
@@ -64,33 +63,33 @@ func TestPropose(t *testing.T) {
 	const likes = "user_id integer, post_id integer, likes boolean, PRIMARY KEY (user_id, post_id)"
 	for _, c := range []struct {
 		name, keys, each, column, sample, table string
-		isDerived                               bool
+		isDerived, asks                         bool // asks: the first command of each question leads to the file
 		want, note, refusal                     string
 	}{
 		{name: "counter", keys: "article:*:views", sample: "string article:7:views 3", table: articles, note: `stay as they are: "slug", "title"`,
 			want: `keys: "article:{id}:views" source: string follow: true table: articles write: update key: id: int64 columns: views: int64$`},
 		{name: "by slug", keys: "app:views:*", sample: "string app:views:hello 3", table: articles, want: `"app:views:{slug}" .* key: slug: text columns: views: int64$`},
-		{name: "view_count", keys: "views:*", sample: "string views:7 3", table: "article_id integer PRIMARY KEY, view_count integer", want: `key: article_id: int64 columns: view_count: int64$`},
+		{name: "view_count", asks: true, keys: "views:*", sample: "string views:7 3", table: "article_id integer PRIMARY KEY, view_count integer", want: `key: article_id: int64 columns: view_count: int64$`},
 		{name: "the very word", keys: "views:*", sample: "string views:7 3", table: articles + ", hits integer, view_count integer", want: `columns: views: int64$`},
-		{name: "no synonym", keys: "views:*", sample: "string views:7 3", table: "id integer PRIMARY KEY, hits integer, total_views integer", want: `columns: total_views: int64$`},
+		{name: "no synonym", asks: true, keys: "views:*", sample: "string views:7 3", table: "id integer PRIMARY KEY, hits integer, total_views integer", want: `columns: total_views: int64$`},
 		{name: "count", keys: "article:*:count", sample: "string article:7:count 3", table: articles + ", count integer", want: `columns: count: int64$`},
-		{name: "id and day", keys: "views:*:*", sample: "string views:20260102:7 3", table: "article_id integer, day date, views integer, PRIMARY KEY (article_id, day)",
+		{name: "id and day", asks: true, keys: "views:*:*", sample: "string views:20260102:7 3", table: "article_id integer, day date, views integer, PRIMARY KEY (article_id, day)",
 			want: `"views:{day}:{article_id}" .* day: "date\(yyyymmdd\)"`},
 		{name: "named unique key", keys: "user:*:views", sample: "string user:7:views 3", table: "id integer PRIMARY KEY, user_id integer UNIQUE, views integer", want: `key: user_id: int64 col`},
 		{name: "hash tag", keys: "article:{*}:views", sample: "string article:{7}:views 3", table: articles, want: `"article:{{{id}}}:views"`},
 		{name: "no index", keys: "v:{title}:views", sample: "string v:x:views 3", table: articles, want: `key: title: text`},
 		{name: "chosen column", keys: "hits:*", column: "views", sample: "string hits:7 3", table: articles, want: `columns: views: int64$`},
-		{name: "some misfits", keys: "views:*", sample: "string views:1 3; string views:2 3; string views:all 6; set views:x 1", table: "id integer PRIMARY KEY, views integer", want: `id: int64`},
+		{name: "some misfits", asks: true, keys: "views:*", sample: "string views:1 3; string views:2 3; string views:all 6; set views:x 1", table: "id integer PRIMARY KEY, views integer", want: `id: int64`},
 		{name: "fields", keys: "article:*", sample: "hash article:7 id 7 viewCount 3 seenAt 1767225600000 price x total 1 other 1",
 			table: "id integer PRIMARY KEY, view_count integer, seen_at timestamp, price real, total integer AS (1)", note: `no column: "id", "other", "price", "total"`,
 			want: `absent: keep key: id: int64 columns: view_count: {type: int64, field: viewCount} seen_at: {type: "timestamp\(ms\)", field: seenAt}$`},
-		{name: "two spellings", keys: "a:*", sample: "hash a:7 viewCount 3 view-count 4 Title x title y", table: "id integer PRIMARY KEY, view_count integer, title text", want: `columns: title: text$`},
-		{name: "paths", keys: "a:*", sample: `string a:7 {"address":{"city":"Rome"},"a.b":1}`, table: "id integer PRIMARY KEY, address_city text", note: `too many: "a.b"`,
+		{name: "two spellings", asks: true, keys: "a:*", sample: "hash a:7 viewCount 3 view-count 4 Title x title y", table: "id integer PRIMARY KEY, view_count integer, title text", refusal: `what the column "view_count" gets`},
+		{name: "paths", asks: true, keys: "a:*", sample: `string a:7 {"address":{"city":"Rome"},"a.b":1}`, table: "id integer PRIMARY KEY, address_city text", note: `too many: "a.b"`,
 			want: `source: json .* address_city: {type: text, field: "address.city"}$`},
-		{name: "ids as fields", keys: "views", sample: "hash views post_7 1 post_8 2 total 3", table: articles,
+		{name: "ids as fields", asks: true, keys: "views", sample: "hash views post_7 1 post_8 2 total 3", table: articles,
 			want: `each: {name: "post_{id}"} .* views: {type: int64, field: value}$`},
 		{name: "named pairs", keys: "likes", each: "{user_id}::{post_id}", sample: "hash likes 7::42 1", table: likes, want: `key: user_id: int64 post_id: int64 columns: likes: {type: bool`},
-		{name: "leaderboard", keys: "board", sample: "zset board ann 5", table: "player text PRIMARY KEY, score integer", want: `each: {name: "{player}"} .* score: int64$`},
+		{name: "leaderboard", asks: true, keys: "board", sample: "zset board ann 5", table: "player text PRIMARY KEY, score integer", want: `each: {name: "{player}"} .* score: int64$`},
 
 		{name: "new hash", keys: "user:*", isDerived: true, sample: "hash user:7 zip 01234 n 1 f 1 on true createdAt 1767225600 raw \xff; hash user:8 n  f 1.5",
 			want: `table: user create: true key: id: int64 columns: created_at: {type: "timestamp\(s\)", field: createdAt} f: float64 "n": {type: int64, empty: "null"} "on": bool raw: bytes zip: text$`},
@@ -113,7 +112,7 @@ func TestPropose(t *testing.T) {
 		{name: "two unique keys", keys: "views:*", sample: "string views:x 3", table: articles + ", url text UNIQUE", refusal: "--keys 'views:{url}'"},
 		{name: "pairs", keys: "likes", sample: "hash likes 7::42 1", table: likes, refusal: "--each '{post_id}::{user_id}'"},
 		{name: "an offer for some of the keys", keys: "a:*:*", sample: "string a:7:views 1; string a:7:x 2", table: articles, refusal: "--keys 'a:{id}:views'"},
-		{name: "no field", keys: "a:*", sample: "hash a:7 x 1", table: articles, refusal: "no field of"},
+		{name: "no field", keys: "a:*", sample: "hash a:7 x y", table: articles, refusal: "no field of"},
 		{name: "list", keys: "a:*", sample: "list a:7 x", table: articles, refusal: "what its elements mean"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -121,11 +120,21 @@ func TestPropose(t *testing.T) {
 			if c.isDerived {
 				table = ""
 			}
-			r, err := NewRequest(Options{Keys: c.keys, Each: c.each, Table: table, Column: c.column})
-			if err != nil {
-				t.Fatal(err)
+			db := databaseOf(t, c.table)
+			propose := func(o Options) (string, error) {
+				r, err := NewRequest(o)
+				if err != nil {
+					t.Fatal(err)
+				}
+				return Propose(t.Context(), r, sampleOf(c.sample), db)
 			}
-			text, err := Propose(t.Context(), r, sampleOf(c.sample), databaseOf(t, c.table))
+			text, err := propose(Options{Keys: c.keys, Each: c.each, Table: table, Column: c.column})
+			if c.asks && err == nil {
+				t.Error("there is no question")
+			}
+			for question := (*refusal)(nil); c.asks && errors.As(err, &question) && len(question.offers) > 0; {
+				text, err = propose(question.offers[0].Options)
+			}
 			if c.refusal != "" || err != nil {
 				if c.refusal == "" || !errors.Is(err, lockkeeper.ErrInvalid) || !strings.Contains(err.Error(), c.refusal) {
 					t.Fatalf("error %v, want %q\n%s", err, c.refusal, text)
@@ -140,16 +149,37 @@ func TestPropose(t *testing.T) {
 	}
 }
 
-func TestMergeByName(t *testing.T) {
-	for want, names := range map[value.Merge]string{
-		"":           "views ratings rating_sum rating_count total_price status_200 level_ups rate_limited high_priority_count watch_min seconds",
-		value.Max:    "max_online peakUsers high_score highscore best_score latency_max_ms",
-		mergeReplace: "last_viewer viewer_id seen_at avg_rating price price_cents error_rate percent_done level status min_latency best_time",
+func TestCompareNames(t *testing.T) {
+	for pairs, isSame := range map[string]bool{
+		"views=view_count viewCount=view_count likes=likes_count last_seen=last_seen_at user=user_id user.id=user_id ratings=rating_count": true,
+		"rating=rating_count score=score_total rating_sum=rating_count views=unique_views name=user_name count=view_count id=user_id":      false,
 	} {
-		for name := range strings.FieldsSeq(names) {
-			if got := mergeByName(name); got != want {
-				t.Errorf("%s: %q, want %q", name, got, want)
+		for pair := range strings.FieldsSeq(pairs) {
+			if a, b, _ := strings.Cut(pair, "="); compareNames(a, b) > otherName != isSame || compareNames(a, b) != compareNames(b, a) {
+				t.Errorf("%s and %s: want %t", a, b, isSame)
 			}
+		}
+	}
+}
+
+func TestJudge(t *testing.T) {
+	said, named, doubted := evidence{isSaid: true}, evidence{isNamed: true}, evidence{isSaid: true, doubt: "x"}
+	agreed, byChance := evidence{agreeing: 5, byChance: 4}, evidence{agreeing: 4, byChance: 4}
+	for _, c := range []struct {
+		options []evidence
+		winner  int // -1 for none
+	}{
+		{nil, -1}, {[]evidence{{}}, -1}, {[]evidence{byChance}, -1}, {[]evidence{named, named}, -1}, {[]evidence{doubted, named}, -1},
+		{[]evidence{{}, agreed}, 1}, {[]evidence{agreed, named}, 1}, {[]evidence{named, said, agreed}, 1},
+	} {
+		var options []option[int]
+		for i, e := range c.options {
+			options = append(options, option[int]{value: i, evidence: e})
+		}
+		needed, optional := judge(choice[int]{options, "which"}), judge(choice[int]{options: options})
+		isAsked := needed.verdict == asked && !optional.isWritten()
+		if c.winner < 0 && !isAsked || c.winner >= 0 && (needed.verdict != active || optional.verdict != active || needed.assumed() != c.winner) {
+			t.Errorf("%+v: %+v and %+v, want the winner %d", c.options, needed, optional, c.winner)
 		}
 	}
 }

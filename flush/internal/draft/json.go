@@ -10,7 +10,6 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
-	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
 // areObjects reports whether there are texts, all of them are JSON objects, and one has members.
@@ -54,10 +53,7 @@ func (s fieldSet) addPaths(entry int, prefix, object string, depth int) {
 }
 
 // listArrays returns the paths of the arrays of objects in the values.
-func (d *draft) listArrays(payloads []string) []string {
-	if d.table == nil || d.Column != "" || d.source != rows.String && d.source != rows.List {
-		return nil
-	}
+func listArrays(payloads []string) []string {
 	paths := make(map[string]bool)
 	for _, payload := range payloads {
 		members := map[string]json.RawMessage{rows.WholeField: json.RawMessage(payload)}
@@ -78,48 +74,17 @@ func elementsOf(array []byte) []string {
 	return lists.Map(list[:min(len(list), maxElements)], func(raw json.RawMessage) string { return string(raw) })
 }
 
-// expand returns an entry for each object in the array of the layout's path, or else the entry itself.
-func (d *draft) expand(e entry) (entries []entry) {
-	if d.path == "" {
+// expand returns an entry for each object in the array at a path, or else the entry itself.
+func expand(e entry, path string) (entries []entry) {
+	if path == "" {
 		return []entry{e}
 	}
 	members := map[string]json.RawMessage{rows.WholeField: json.RawMessage(e.value)}
 	_ = json.Unmarshal([]byte(e.value), &members) // an array has none
-	for position, element := range elementsOf(members[d.path]) {
+	for position, element := range elementsOf(members[path]) {
 		if strings.HasPrefix(element, "{") {
 			entries = append(entries, entry{key: e.key, name: strconv.Itoa(position), value: element, outer: e.value})
 		}
 	}
 	return entries
-}
-
-// takesElements reports whether a column takes something from the elements of the array.
-func (d *draft) takesElements() bool {
-	return slices.ContainsFunc(slices.Concat(d.key, d.columns), func(c column) bool {
-		return c.from != nil && c.from.origin == ofFields && !strings.HasPrefix(c.from.name, rows.OuterPrefix)
-	})
-}
-
-// canTakeWhole reports whether a column can get all fields of an entry as JSON.
-func (d *draft) canTakeWhole() bool {
-	return d.table != nil && d.As != Increments && (d.isJSON || d.source == rows.Stream || d.source == rows.Hash && d.names.Pattern == nil)
-}
-
-// matchWhole gives the whole value to a column for JSON that no field names, unless the fields make it needless.
-func (d *draft) matchWhole() {
-	whole := &piece{name: rows.WholeField, origin: ofFields, values: []string{"{}"}, entries: []int{0}}
-	columns := d.freeColumns().named(d.Column)
-	if d.Column == "" {
-		columns = d.freeColumns().filter(func(c tableColumn) bool {
-			return whole.suits(c) && !d.isNamedByField(c) && (c.IsRequired || len(d.columns) == 0 || d.As == Queue && len(d.listSpareFields()) > 0)
-		})
-	}
-	if d.canTakeWhole() && d.assign(whole, columns, "the whole value") {
-		d.columns[len(d.columns)-1].typ = value.Type{Kind: value.JSON}
-	}
-}
-
-// takesOnlyWhole reports whether no field of the value has a column of its own.
-func (d *draft) takesOnlyWhole() bool {
-	return len(d.columns) == 1 && d.columns[0].from != nil && d.columns[0].from.name == rows.WholeField
 }

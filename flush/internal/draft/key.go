@@ -3,6 +3,7 @@ package draft
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"slices"
 	"strconv"
 	"strings"
@@ -12,442 +13,427 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
-// An affinity says how well a piece suits a column of the row's key.
-type affinity int
-
+// The limits of the search for a key.
 const (
-	unfit      affinity = iota // the column can't take the values
-	unlikely                   // the names speak against it, so only the user can choose it
-	possible                   // only the types fit
-	likely                     // a word or the form of the values points to the column
-	designated                 // the user or the word before the part names the column
+	maxAssignments = 2000 // of parts to columns
+	maxLookups     = 30
 )
 
-// A keyChoice is one way to find the row of an entry.
-type keyChoice struct {
-	columns []column
-	index   int      // among the unique indexes, with 0 for the primary key; -1 without one
-	weakest affinity // of the columns
+// A rowKey is one way to find the row of an entry. Without columns, each entry becomes a new row.
+type rowKey struct {
+	columns        []column
+	found, missing int  // how many of the sample's values have a row, and how many have none
+	isUnchecked    bool // the rows could not be looked up
+	isUnknown      bool // only the user's SQL can find the row
 }
 
-// findKey chooses the columns that find a row. A queue may go without, unless its names are those of existing rows.
-func (d *draft) findKey(ctx context.Context) *refusal {
-	all := d.listKeyChoices()
-	choices := slices.DeleteFunc(slices.Clone(all), func(c keyChoice) bool { return c.weakest == unlikely || d.numbersNewRows(ctx, c) })
-	choices = lists.Best(choices, d.rankByNames)
-	choices = choices[:min(len(choices), maxOffers)]
-	if len(choices) > 1 {
-		choices = lists.Best(choices, func(c keyChoice) []int { return d.rankByRows(ctx, c) })
-	}
-	if len(choices) == 1 && d.As == Queue && d.isChance(ctx, choices[0]) {
-		choices = nil
-	}
-	plausible := slices.DeleteFunc(all, d.isFarFetched)
-	hasRowsWithoutIndex := func(c keyChoice) bool { return c.index < 0 && d.compare(ctx, c.columns...).found > 0 }
-	switch {
-	case len(choices) > 1:
-		cause := d.refuseKey(ctx, "has several columns for the parts", choices)
-		cause.isChoice = true
-		return cause
-	case len(choices) == 1:
-		if doubt := d.doubtKey(ctx, choices[0], plausible); doubt != "" {
-			return d.refuseKey(ctx, doubt, plausible)
+func (k rowKey) appends() bool { return len(k.columns) == 0 && !k.isUnknown }
+
+// isCut reports whether a text column gets only the end of a word, such as the 01 of device-01.
+func (k rowKey) isCut() bool { return slices.ContainsFunc(k.columns, column.isCut) }
+
+func (c column) isCut() bool {
+	return c.from != nil && c.typ.Kind == value.Text && len(words(c.from.prefix)) > 0 && !c.from.isCalendar()
+}
+
+// hasWords reports whether a column gets ids that are neither numbers nor dates, and so hardly find a row by chance.
+func (c column) hasWords() bool {
+	return c.from != nil && !c.from.all(digitsOnly) && !c.from.isCalendar()
+}
+
+// isOwnID reports whether the key has the table's own id.
+func (k rowKey) isOwnID(t *table) bool {
+	return slices.ContainsFunc(k.columns, func(c column) bool { return t.isOwnID(c.name) })
+}
+
+// leavesOut returns the parts of names in which entries with the same row can differ.
+func (k rowKey) leavesOut(parts []*piece) []*piece {
+	return keep(parts, func(p *piece) bool { return p.origin != ofValue && !usesPiece(k.columns, p) })
+}
+
+// describe says what the columns get.
+func (k rowKey) describe() string {
+	return strings.Join(lists.Map(k.columns, func(c column) string {
+		if c.from == nil {
+			return show(c.name) + " gets the day of the flush, in UTC"
 		}
-		d.key, d.hasIndex = d.respellDays(ctx, choices[0].columns), choices[0].index >= 0
-	case d.As != Queue, slices.ContainsFunc(plausible[:min(len(plausible), maxOffers)], hasRowsWithoutIndex):
-		return d.refuseKey(ctx, "has no columns that surely find the row for the parts", plausible)
-	}
-	return nil
+		return show(c.name) + " gets " + show(c.from.values[0])
+	}), " and ")
 }
 
-// isFarFetched reports whether a choice is not worth an offer: it has no index, and takes a count or a time for an id, a
-// date for a name, more than the primary key, or only a part of a unique key.
-func (d *draft) isFarFetched(choice keyChoice) bool {
-	isOdd := func(c column) bool {
-		has := d.allColumns().named(c.name)[0]
-		isText := has.Type.Kind == value.Text && ownerOf(has.Name) == ""
-		return c.from.isCalendar() != (isDay(has) || isTime(has)) || d.isAutomatic(c.name) || d.isForAmounts(has) || isText && c.from.inferType(false).Kind.IsNumber()
-	}
-	return choice.index < 0 && (d.isPartOfIndex(choice.columns) || slices.ContainsFunc(choice.columns, isOdd))
-}
-
-// refuseKey offers a command for each choice, in which the parts have the names of their columns.
-func (d *draft) refuseKey(ctx context.Context, problem string, choices []keyChoice) *refusal {
-	examples := lists.Map(d.parts, func(p *piece) string { return p.values[0] })
-	var indexes []string
-	for _, index := range d.listIndexes() {
-		if len(index) > 0 {
-			indexes = append(indexes, "("+showAll(index)+")")
+// proposeKey lists the ways to find the row of an entry.
+func proposeKey(ctx context.Context, f facts) choice[rowKey] {
+	keys := head(sortByRank(listKeys(f), func(k rowKey) []int { return guessKeyByNames(f, k) }), maxLookups)
+	keys = lists.Map(keys, func(k rowKey) rowKey { return lookUpKey(ctx, f, k) })
+	keys = keep(keys, func(k rowKey) bool { return isWorthAnOffer(f, k) })
+	keys = sortByRank(keys, func(k rowKey) []int {
+		byNames := guessKeyByNames(f, k)
+		findsTexts := k.found > 0 && slices.ContainsFunc(k.columns, column.hasWords)
+		return slices.Concat([]int{oneIf(findsTexts), byNames[0], k.found, guessKeyByOwners(ctx, f, k)}, byNames[1:])
+	})
+	c := choice[rowKey]{question: fmt.Sprintf("can't tell which columns of the table %s find the row for %s", show(f.table.name), show(f.entries[0].describe()))}
+	var refuted string // why the user's own key can't be used
+	for _, k := range keys {
+		e := weighKey(ctx, f, k, keys)
+		if why := explainSeveralRows(ctx, f, k); why == "" {
+			c.options = append(c.options, option[rowKey]{k, e, k.describe()})
+		} else if e.isSaid {
+			refuted = why
 		}
 	}
-	cause := refuse("the table %s %s %s of %s; its unique keys are %s",
-		show(d.TableName), problem, cmp.Or(showAll(examples), "(none)"), show(d.chosen[0].Name), cmp.Or(strings.Join(indexes, ", "), "none"))
-	for _, choice := range choices[:min(len(choices), maxOffers)] {
-		cause.hasRows = cause.hasRows || len(choice.columns) > 1 && d.compare(ctx, choice.columns...).found > 0
-		var values []string
-		for _, c := range choice.columns {
-			if c.from != nil {
-				values = append(values, show(c.name)+" gets "+show(c.from.values[0]))
+	if refuted != "" && !slices.ContainsFunc(c.options, func(o option[rowKey]) bool { return o.isSaid }) {
+		return choice[rowKey]{question: "a key has to identify one row, but " + refuted}
+	}
+	if f.As == Queue {
+		appending := option[rowKey]{evidence: evidence{isSaid: len(c.options) == 0}, when: "each entry is a new row"}
+		hasOwnIDs := len(c.options) > 0 && c.options[0].value.isOwnID(f.table) && f.isSequence() && fold(c.options[0].value.columns[0].from.name) == "id"
+		c.options = slices.Insert(c.options, len(c.options)*oneIf(!hasOwnIDs), appending)
+	}
+	return c
+}
+
+// listKeys returns each way to give parts to columns. Fields can complete a unique index.
+func listKeys(f facts) (keys []rowKey) {
+	ids := f.parts
+	if f.source == rows.List && f.As == Increments && f.hasOneValue() { // the elements may be the ids
+		ids = append(slices.Clip(ids), f.payload())
+	}
+	seen := make(map[string]bool)
+	add := func(columns []column) {
+		k := rowKey{columns: columns}
+		id := fmt.Sprint(slices.Sorted(slices.Values(lists.Map(columns, func(c column) string { return fmt.Sprintf("%s %p", c.name, c.from) }))))
+		if len(columns) > 0 && !seen[id] && every(k.leavesOut(f.parts), func(p *piece) bool { return canLeaveOut(f, k, p) }) {
+			seen[id], keys = true, append(keys, k)
+		}
+	}
+	for _, index := range f.table.indexes {
+		columns := keep(f.table.columns, func(c tableColumn) bool { return slices.Contains(index, c.Name) })
+		for _, assigned := range assignParts(f, ids, columns) {
+			if len(columns) == len(index) {
+				add(completeIndex(f, assigned, columns))
 			}
 		}
-		cause.offering(d.Options, strings.Join(values, " and "), d.namingParts(choice.columns))
+	}
+	for _, assigned := range assignParts(f, ids, f.table.columns) {
+		add(assigned)
+	}
+	return keys
+}
+
+// assignParts returns each way to give some of the parts one of the columns each.
+func assignParts(f facts, parts []*piece, columns []tableColumn) [][]column {
+	ways := [][]column{nil}
+	for _, p := range head(parts, maxParts) {
+		var longer [][]column
+		for _, c := range keep(columns, func(c tableColumn) bool { return canIdentify(f, p, c) }) {
+			t, _ := typeFor(f, p, c, true)
+			for _, way := range keep(ways, func(way []column) bool { return !hasColumn(way, c.Name) }) {
+				longer = append(longer, append(slices.Clip(way), column{name: c.Name, typ: t, from: p}))
+			}
+		}
+		ways = append(head(longer, maxAssignments), ways...)
+	}
+	return ways
+}
+
+// canIdentify reports whether a column can have the values of a part as its ids.
+func canIdentify(f facts, p *piece, c tableColumn) bool {
+	_, fits := typeFor(f, p, c, true)
+	isNamedField := func(field *piece) bool {
+		return field.origin == ofFields && len(field.values) > 0 && fold(field.name) == fold(c.Name) && !slices.Contains(p.values, field.values[0])
+	}
+	switch said := f.table.named(p.name); {
+	case !fits || c.IsComputed && !f.table.isInIndex(c.Name):
+		return false
+	case p.isNamed && len(said) > 0:
+		return slices.Contains(said, c)
+	case slices.ContainsFunc(f.fields, isNamedField), c.Name == f.Column, p.all(yearAndMonth) && fold(c.Name) == "day":
+		return false
+	case isDay(c) || isTime(c):
+		return p.isCalendar() && (f.table.isInIndex(c.Name) || !isClock(c))
+	case f.table.isInIndex(c.Name):
+		return !p.isCalendar() || !f.table.isOwnID(c.Name)
+	}
+	isAmount := isPlainNumber(c) && (isNamedAsCount(c.Name) || slices.Contains(namedByPattern(f.literals(), f.table), c))
+	return !isAmount && (c.Type.Kind == 0 || slices.Contains([]value.Kind{value.Int64, value.Uint64, value.Text, value.UUID}, c.Type.Kind))
+}
+
+// completeIndex fills the other columns of an index from fields, or with the day of the flush. It returns nil if it can't.
+func completeIndex(f facts, key []column, index []tableColumn) []column {
+	for _, c := range keep(index, func(c tableColumn) bool { return !hasColumn(key, c.Name) }) {
+		likeness := func(p *piece) []int {
+			isAbout := fold(c.Name) == "id" && ownerOf(p.name) == lastOf(f.table.words) || fold(p.name) == "id" && ownerOf(c.Name) != "" && slices.Contains(slices.Concat(f.table.words, f.keyWords()), ownerOf(c.Name))
+			isAlike := guessLikeness(p.name[strings.LastIndexByte(p.name, '.')+1:], c.Name) > 1
+			return []int{compareNames(p.plainName(), c.Name), oneIf(isAbout), oneIf(isAlike)}
+		}
+		fields := lists.Best(keep(f.fields, func(p *piece) bool {
+			_, fits := typeFor(f, p, c, true)
+			isCopy := slices.ContainsFunc(f.parts, func(part *piece) bool { return slices.Equal(part.values, p.values) })
+			return p.origin != ofPayload && !isCopy && fits && 2*len(p.values) > len(f.entries) && !usesPiece(key, p) && slices.Max(likeness(p)) > 0
+		}), likeness)
+		added := column{name: c.Name}
+		switch {
+		case len(fields) > 0:
+			added.from = fields[len(fields)-1] // the paths around an array come first
+			added.typ, _ = typeFor(f, added.from, c, true)
+		case f.As == Increments && isDay(c) && !slices.ContainsFunc(f.parts, (*piece).isCalendar):
+			added.typ, added.fallback = value.Type{Kind: value.Date}, "now"
+		default:
+			return nil
+		}
+		key = append(slices.Clip(key), added)
+	}
+	return key
+}
+
+// canLeaveOut reports whether a row may be found without a part. Increments add up, times have a latest one, and a
+// value that has the ids needs no other.
+func canLeaveOut(f facts, k rowKey, p *piece) bool {
+	switch {
+	case p.isNamed && len(f.table.named(p.name)) > 0:
+		return f.As == Queue && p.origin == ofKey && f.table.isUnique(k.columns)
+	case slices.ContainsFunc(k.columns, func(c column) bool { return c.from != nil && c.from.origin == ofFields }):
+		return true
+	case f.As == Increments:
+		return p.origin == ofKey || p.isNamed || p.isCalendar()
+	}
+	return p.isCalendar() && f.hasOneValue() && f.payload().areTimes()
+}
+
+// lookUpKey counts the rows that a key finds. A text column keeps the digits of 20260102 if its rows have them so.
+func lookUpKey(ctx context.Context, f facts, k rowKey) rowKey {
+	list, isKnown := f.table.lookUp(ctx, f.entries, k.columns)
+	k.found, k.missing, k.isUnchecked = countFound(list), len(list)-countFound(list), !isKnown
+	if i := slices.IndexFunc(k.columns, func(c column) bool { return c.typ.IsCompact && f.table.declared(c).Type.Kind != value.Date }); i >= 0 {
+		verbatim := rowKey{columns: slices.Clone(k.columns)}
+		verbatim.columns[i].typ = value.Type{Kind: value.Text}
+		if verbatim = lookUpKey(ctx, f, verbatim); verbatim.found > k.found {
+			return verbatim
+		}
+	}
+	return k
+}
+
+// isWorthAnOffer reports whether more than the types of its columns speaks for a key. A queue can do without one.
+func isWorthAnOffer(f facts, k rowKey) bool {
+	isMeant := func(c column) bool { return isSaid(c) || isNamed(f, c) }
+	isID := func(c column) bool {
+		return isMeant(c) || f.table.isInIndex(c.name) || ownerOf(c.name) != "" || c.from.isCalendar() && hasAny(periods, stems(c.name))
+	}
+	isUnique := f.table.isUnique(k.columns)
+	switch {
+	case f.As == Queue && f.isSequence() && !isUnique:
+		return false
+	case every(k.columns, isSaid):
+		return true
+	case f.As == Queue && f.isSequence() && k.isOwnID(f.table) && k.columns[0].from.origin == ofKey && !isNamed(f, k.columns[0]):
+		return false
+	case len(k.columns) > 1 && k.isOwnID(f.table): // the id finds the row alone
+		return k.found > 0 && every(k.columns, func(c column) bool { return f.table.isOwnID(c.name) || isMeant(c) })
+	case k.found > 0:
+		return len(k.columns) == 1 || every(k.columns, func(c column) bool { return isID(c) || !c.typ.Kind.IsNumber() })
+	case f.As == Queue && (f.table.isNumbered(k.columns[0].name) || !isUnique && f.names.Pattern == nil):
+		return false
+	}
+	return every(k.columns, func(c column) bool { return isID(c) || k.isUnchecked && f.table.declared(c).IsRequired })
+}
+
+// isSaid reports whether the user has named a part after its column.
+func isSaid(c column) bool {
+	return c.from != nil && c.from.isNamed && fold(c.from.name) == fold(c.name)
+}
+
+// isNamed reports whether a column has the name of its field, or the word before its part: user_id for user:*.
+func isNamed(f facts, c column) bool {
+	switch p := c.from; {
+	case p == nil || c.isCut():
+		return false
+	case p.origin > ofValue:
+		return p.origin == ofFields && compareNames(p.plainName(), c.name) > otherName
+	case p.isCalendar():
+		return compareNames(p.hint, c.name) > otherName && hasAny(periods, stems(c.name))
+	case f.table.isOwnID(c.name):
+		return singular(p.hint) == lastOf(f.table.words) && !slices.Contains(neverFalling, singular(p.hint))
+	default:
+		return p.hint != "" && ownerOf(c.name) == singular(p.hint) || f.table.isInIndex(c.name) && compareNames(p.hint, c.name) > withSuffix
+	}
+}
+
+// weighKey returns the evidence for a key. Numbers find rows by chance, so most of them have to.
+func weighKey(ctx context.Context, f facts, k rowKey, all []rowKey) evidence {
+	isSaidOrField := func(c column) bool { return isSaid(c) || isNamed(f, c) && c.from.origin == ofFields }
+	e := evidence{
+		isSaid:  slices.ContainsFunc(k.columns, isSaid) && every(k.columns, isSaidOrField),
+		isNamed: every(k.columns, func(c column) bool { return isSaid(c) || isNamed(f, c) }),
+	}
+	if every(k.columns, func(c column) bool { return c.from != nil }) {
+		e.agreeing = k.found
+	}
+	if !slices.ContainsFunc(k.columns, column.hasWords) {
+		e.byChance = max(0, k.missing-1)
+	}
+	leftOut := keep(k.leavesOut(f.parts), func(p *piece) bool { return !p.isNamed && !p.isCalendar() && f.As == Increments })
+	switch {
+	case len(leftOut) > 0 && !every(k.columns, func(c column) bool { return c.from != nil && c.from.origin == ofFields }):
+		e.doubt = "no column gets the part " + show(leftOut[0].values[0])
+	case !e.isSaid:
+		e.doubt = doubtKey(ctx, f, k, e.isNamed, all)
+	}
+	return e
+}
+
+// doubtKey says what speaks against a key that the user has not chosen, or returns "".
+func doubtKey(ctx context.Context, f facts, k rowKey, isNamedKey bool, all []rowKey) string {
+	first, isOwnID := k.columns[0], k.isOwnID(f.table)
+	for _, other := range all {
+		rival := slices.IndexFunc(other.columns, func(c column) bool { return !slices.Contains(k.columns, c) })
+		if rival >= 0 && isRival(f, k, other, other.columns[rival], isNamedKey && !isOwnID) {
+			return show(other.columns[rival].name) + " may be meant instead"
+		}
+	}
+	switch {
+	case !f.table.isUnique(k.columns):
+		return "no unique index has just these columns"
+	case f.As == Queue && f.isSequence() && f.table.isNumbered(first.name):
+		return "the database numbers " + show(first.name) + ", and the ids of the entries may find its rows by chance"
+	case isOwnID && k.found < k.missing && first.from.origin < ofValue && !f.table.isEmpty(ctx):
+		return "the table lacks most of the rows"
+	case len(k.columns) == 1 && namesSomethingElse(ctx, f, first):
+		return "the word " + show(first.from.hint) + " may say that the ids are those of something else"
+	case len(k.columns) > 1 && !f.As.takes() && k.found < k.missing && !slices.ContainsFunc(f.parts, (*piece).isCalendar) &&
+		k.found < lookUpKey(ctx, f, rowKey{columns: k.columns[:1]}).found:
+		return "the rows with such a " + show(first.name) + " lack most entries of the sample, so the ids may be those of something else"
+	}
+	return ""
+}
+
+// isRival reports whether another key, with a column of its own, suits the rows about as well.
+func isRival(f facts, k, other rowKey, c column, isNamedKey bool) bool {
+	owner, isOwnID := ownerOf(c.name), k.isOwnID(f.table)
+	moreParts := len(k.leavesOut(f.parts)) - len(other.leavesOut(f.parts))
+	switch {
+	case isNamedKey:
+		return other.found > k.found && f.table.isUnique(other.columns)
+	case moreParts != 0:
+		return moreParts > 0
+	case other.isUnchecked:
+		return true
+	case isOwnID && c.from != nil && c.from.all(digitsOnly) && c.typ.Kind.IsNumber() && f.table.isInIndex(c.name):
+		return true
+	case owner != "" || f.table.isUnique(other.columns):
+		return 2*other.found >= k.found && (other.found > 0 || owner != "") || isOwnID && slices.Contains(slices.Concat(f.table.words, f.keyWords()), owner)
+	}
+	return 4*other.found >= 3*k.found
+}
+
+// namesSomethingElse reports whether the word before a part says whose id follows, and that is not the column's owner.
+func namesSomethingElse(ctx context.Context, f facts, c column) bool {
+	if c.from == nil || c.from.hint == "" || isNamed(f, c) {
+		return false
+	}
+	word := singular(c.from.hint)
+	isExplained := slices.Contains(f.table.words, word) || len(closestTo(word, f.table.columns)) > 0 && !slices.ContainsFunc(f.table.columns, func(c tableColumn) bool { return ownerOf(c.Name) == word })
+	return !isExplained && c.from.all(digitsOnly) && (!c.from.isLast || f.table.db.findTableOf(ctx, word) != nil)
+}
+
+// explainSeveralRows says why a key does not identify one row, or returns "".
+func explainSeveralRows(ctx context.Context, f facts, k rowKey) string {
+	if f.table.isUnique(k.columns) {
+		return ""
+	}
+	names := showAll(lists.Map(k.columns, func(c column) string { return c.name }))
+	for _, index := range f.table.indexes {
+		if every(k.columns, func(c column) bool { return slices.Contains(index, c.name) }) {
+			return fmt.Sprintf("%s can have several rows, because the unique index has %s", names, showAll(index))
+		}
+	}
+	for _, c := range f.table.columns {
+		kind := stems(c.Name)
+		isOfKey := func(id column) bool { return len(kind) > 1 && ownerOf(id.name) == kind[len(kind)-2] }
+		if lastOf(kind) == "type" && !hasColumn(k.columns, c.Name) && slices.ContainsFunc(k.columns, isOfKey) {
+			return fmt.Sprintf("%s can have a row for each %s", names, show(c.Name))
+		}
+	}
+	if f.table.hasDuplicates(ctx, f.entries, k.columns) {
+		return "several rows have the same " + names
+	}
+	return ""
+}
+
+// guessKeyByNames ranks a key by its names. Its first number counts more than the rows, and the others less.
+func guessKeyByNames(f facts, k rowKey) []int {
+	var named, hinted int
+	last := lastOf(words(strings.Join(f.keys.Literals, " ")))
+	for _, c := range keep(k.columns, func(c column) bool { return c.from != nil }) {
+		owner := ownerOf(c.name)
+		isPerson := slices.Contains(stems("user customer player"), owner)
+		switch isMember := c.from.origin == ofName; {
+		case len(k.columns) > 1 && owner+"s" == last && f.hasMembers(): // the members of followers:7 are the followers
+			named += 2 * oneIf(isMember)
+		case isSaid(c), isNamed(f, c) && !f.table.isOwnID(c.name), c.from.isCalendar() && hasAny(periods, stems(c.name)):
+			named += 2
+		case owner != "" && slices.Contains(f.table.words, owner) && len(k.columns) == 1:
+			named++
+		case isPerson && len(k.columns) > 1 && (slices.Index(f.parts, c.from) == 0) != f.hasMembers(), isNamed(f, c):
+			hinted++
+		}
+	}
+	return []int{named, -len(k.leavesOut(f.parts)), oneIf(f.table.isUnique(k.columns)), hinted}
+}
+
+// guessKeyByOwners counts the values of columns such as user_id that are ids in the table of the users.
+func guessKeyByOwners(ctx context.Context, f facts, k rowKey) (found int) {
+	for _, c := range k.columns {
+		if owners := f.table.db.findTableOf(ctx, ownerOf(c.name)); owners != nil && owners != f.table && len(owners.primary) == 1 && len(k.columns) > 1 {
+			c.name = owners.primary[0]
+			list, _ := owners.lookUp(ctx, f.entries, []column{c})
+			found += countFound(list)
+		}
+	}
+	return found
+}
+
+// askForKey offers a command for each option, in which the parts have the names of their columns. It returns nil if the
+// key is settled, or if only the file can take the answer.
+func askForKey(f facts, key line[rowKey]) *refusal {
+	canBeSaid := func(o option[rowKey]) bool {
+		return slices.ContainsFunc(o.value.columns, func(c column) bool { return c.from != nil && c.from.origin <= ofName }) &&
+			every(o.value.columns, func(c column) bool {
+				return c.from != nil && (c.from.origin <= ofName && plainName.MatchString(c.name) || c.from.origin == ofFields && isNamed(f, c))
+			})
+	}
+	if key.verdict == active || len(key.options) > 0 && (f.isShare || !canBeSaid(key.options[0])) {
+		return nil
+	}
+	indexes := lists.Map(f.table.indexes, func(index []string) string { return "(" + showAll(index) + ")" })
+	cause := refuse("%s; the table's unique keys are %s", key.question, cmp.Or(strings.Join(indexes, ", "), "none"))
+	for _, o := range head(key.options, maxOffers) {
+		if canBeSaid(o) {
+			cause.offering(f.Options, o.when, namingParts(f, o.value.columns))
+		}
+	}
+	if len(key.options) == 0 && slices.ContainsFunc(f.parts, (*piece).isCalendar) {
+		cause.offeringMeanings(f.Options, Increments)
+	}
+	if cause.needsStart = len(key.options) == 0 || every(f.parts, func(p *piece) bool { return p.isNamed || p.origin == ofValue }); !cause.needsStart {
+		cause.reason += "\nif a statement has to look up the row, give the parts names of your own, such as {name}, and init prints a start"
 	}
 	return cause
 }
 
 // namingParts returns the change of a command that gives the parts the names of their columns.
-func (d *draft) namingParts(columns []column) func(*Options) {
+func namingParts(f facts, columns []column) func(*Options) {
 	var names []string
-	for i, p := range d.parts {
+	for i, p := range f.parts {
 		names = append(names, "part"+strconv.Itoa(i+1))
 		if n := slices.IndexFunc(columns, func(c column) bool { return c.from == p }); n >= 0 {
 			names[i] = columns[n].name
 		}
 	}
 	return func(o *Options) {
-		o.Keys = d.keys.spell(names)
-		if d.names.Pattern != nil {
-			o.Each = d.names.spell(names[len(d.keys.Parts):])
+		o.Keys = f.keys.spell(names)
+		if f.names.Pattern != nil {
+			o.Each = f.names.spell(names[len(f.keys.Parts):])
 		}
 	}
-}
-
-// rankByNames prefers choices that leave out no part, then those that the names point to, and then those with an index.
-func (d *draft) rankByNames(choice keyChoice) []int {
-	var used, named, indexed int
-	for _, c := range choice.columns {
-		if c.from != nil && c.from.origin <= ofValue {
-			used++
-			named += int(d.affinityOf(c.from, d.allColumns().named(c.name)[0]) - possible)
-		}
-	}
-	if choice.index >= 0 {
-		indexed = 1
-	}
-	return []int{used, named, indexed}
-}
-
-// rankByRows prefers the choice that finds the most rows, and then the one whose ids are those of other tables. If
-// nothing is found, the id of another table is more likely than a number that the database gives to new rows.
-func (d *draft) rankByRows(ctx context.Context, choice keyChoice) []int {
-	var owned, conventional int
-	for _, c := range choice.columns {
-		owners := d.compareOwners(ctx, c)
-		owned += 100 * owners.found / max(1, owners.found+owners.missing)
-		if c.from != nil && d.belongsToPerson(c) {
-			conventional++
-		}
-		if len(choice.columns) == 1 && ownerOf(c.name) != "" {
-			conventional += 2
-		}
-	}
-	if choice.index == 0 {
-		conventional++
-	}
-	return []int{d.compare(ctx, choice.columns...).found, owned, conventional}
-}
-
-// belongsToPerson reports whether a part goes to the column of a person as it usually does: a cart is named after its
-// owner, and a leaderboard has its players as members.
-func (d *draft) belongsToPerson(c column) bool {
-	said := slices.Concat(d.keyWords(), d.tableWords())
-	switch {
-	case !slices.Contains(stems("user customer session player"), ownerOf(c.name)):
-		return false
-	case c.from.origin == ofKey:
-		return vocabulary(stems("cart basket wishlist inventory progress history")).hasAny(said)
-	}
-	return vocabulary(stems("leaderboard ranking board highscores")).hasAny(said)
-}
-
-// isChance reports whether a part fits the one column of a key only by its type, although a queue could also append.
-func (d *draft) isChance(ctx context.Context, choice keyChoice) bool {
-	if len(choice.columns) > 1 || choice.weakest > possible || choice.columns[0].from.origin == ofName {
-		return false
-	}
-	return d.chosen[0].isSequence() || d.isAutomatic(choice.columns[0].name) && d.compare(ctx, choice.columns...).found == 0
-}
-
-// isAutomatic reports whether the database can make the id of a row.
-func (d *draft) isAutomatic(name string) bool {
-	return d.isOwnID(name) && ownerOf(name) == "" && !d.allColumns().named(name)[0].IsRequired
-}
-
-// isOwnID reports whether a column is the primary key, and not the id of another table's row.
-func (d *draft) isOwnID(name string) bool {
-	return slices.Equal(d.table.Primary, []string{name}) && (ownerOf(name) == "" || ownerOf(name) == lastOf(d.tableWords()))
-}
-
-// isNumbered reports whether a key is the primary one, and the database counts it up for each new row.
-func (d *draft) isNumbered(key ...column) bool {
-	if len(key) != 1 || !slices.Equal(d.table.Primary, []string{key[0].name}) {
-		return false
-	}
-	c := d.allColumns().named(key[0].name)[0]
-	return c.Type.Kind.IsNumber() && !c.IsRequired && (c.HasDefault || d.isOwnID(c.Name))
-}
-
-// numbersNewRows reports whether a queue would put its own ids into a key that the database numbers. These may be
-// those of other rows, now or later. Only entries that evidently change existing rows may use that key.
-func (d *draft) numbersNewRows(ctx context.Context, choice keyChoice) bool {
-	switch {
-	case d.As != Queue || !d.isNumbered(choice.columns...) || !d.isOwnID(choice.columns[0].name):
-		return false
-	case vocabulary(stems("updates changes edits patches")).hasAny(vocabulary(d.tableWords()).without(d.keyWords())):
-		return false
-	case d.chosen[0].isSequence() || choice.columns[0].from.origin > ofName:
-		return true
-	}
-	return !d.hasOneValue() && d.compare(ctx, choice.columns...).found == 0
-}
-
-// isPartOfIndex reports whether a unique index has the columns and others, so that they can fit several rows.
-func (d *draft) isPartOfIndex(key []column) bool {
-	return slices.ContainsFunc(d.listIndexes(), func(index []string) bool {
-		return len(index) > len(key) && !slices.ContainsFunc(key, func(c column) bool { return !slices.Contains(index, c.name) })
-	})
-}
-
-func (d *draft) listIndexes() [][]string {
-	return slices.Concat([][]string{d.table.Primary}, d.table.Unique)
-}
-
-func (d *draft) isInIndex(c tableColumn) bool {
-	return slices.Contains(slices.Concat(d.listIndexes()...), c.Name)
-}
-
-// listKeyChoices returns each way to fill the columns of a unique index, and then those to find a row without one.
-func (d *draft) listKeyChoices() (choices []keyChoice) {
-	if len(d.parts) > maxParts {
-		return nil
-	}
-	add := func(choice keyChoice) {
-		isKnown := slices.ContainsFunc(choices, func(other keyChoice) bool { return slices.Equal(other.columns, choice.columns) })
-		switch {
-		case isKnown:
-		case d.mayLeaveOutParts(choice.columns):
-			choices = append(choices, choice)
-		case d.As == Increments && choice.index >= 0 && choice.weakest > unlikely: // the user can give the other parts names
-			choice.weakest = unlikely
-			choices = append(choices, choice)
-		}
-	}
-	for i, index := range d.listIndexes() {
-		columns := d.allColumns().filter(func(c tableColumn) bool { return slices.Contains(index, c.Name) })
-		if len(columns) == 0 || len(columns) != len(index) {
-			continue
-		}
-		d.assignParts(columns, func(choice keyChoice) {
-			choice.index = i
-			if d.completeKey(&choice, columns) {
-				add(choice)
-			}
-		})
-	}
-	if d.As == Queue && d.names.Pattern == nil {
-		return choices
-	}
-	d.assignParts(d.allColumns().filter(func(c tableColumn) bool { return !c.IsComputed }), func(choice keyChoice) {
-		if len(choice.columns) == 0 || choice.weakest == unfit || len(choice.columns) < len(d.parts) && d.isPartOfIndex(choice.columns) {
-			return
-		}
-		if !d.needsNoIndex(choice.columns) {
-			choice.weakest = unlikely
-		}
-		add(choice)
-	})
-	return choices
-}
-
-// maxAssignments limits the work for keys with many parts in a table with many columns.
-const maxAssignments = 2000
-
-// assignParts calls visit with each way to give some of the parts one of the columns each.
-func (d *draft) assignParts(columns tableColumns, visit func(keyChoice)) {
-	options := make([][]keyChoice, len(d.parts)) // each has one column
-	for i, p := range d.parts {
-		for _, c := range columns {
-			if a := d.affinityOf(p, c); a > unfit {
-				t, _ := d.typeFor(p, c, true)
-				options[i] = append(options[i], keyChoice{columns: []column{{name: c.Name, typ: t, from: p}}, weakest: a})
-			}
-		}
-		slices.SortStableFunc(options[i], func(a, b keyChoice) int { return int(b.weakest - a.weakest) })
-	}
-	left := maxAssignments
-	var assign func(i int, choice keyChoice)
-	assign = func(i int, choice keyChoice) {
-		if i == len(d.parts) {
-			left--
-			visit(choice)
-			return
-		}
-		for _, o := range options[i] {
-			if left > 0 && !hasColumn(choice.columns, o.columns[0].name) {
-				assign(i+1, keyChoice{columns: slices.Concat(choice.columns, o.columns), index: -1, weakest: min(choice.weakest, o.weakest)})
-			}
-		}
-		assign(i+1, choice)
-	}
-	assign(0, keyChoice{index: -1, weakest: designated})
-}
-
-// completeKey fills the other columns of an index from fields, or with today, and reports whether it could.
-func (d *draft) completeKey(choice *keyChoice, index tableColumns) bool {
-	for _, c := range index.filter(func(c tableColumn) bool { return !hasColumn(choice.columns, c.Name) }) {
-		added := column{name: c.Name, from: d.findKeyField(c)}
-		switch {
-		case added.from != nil:
-			added.typ, _ = d.typeFor(added.from, c, true)
-		case d.As == Increments && isDay(c) && !longPeriods.hasAny(stems(c.Name)) && !slices.ContainsFunc(d.parts, (*piece).isCalendar):
-			added.typ, added.fallback, added.comment = value.Type{Kind: value.Date}, "now", "the day of the flush, in UTC unless you add a zone"
-		default:
-			return false
-		}
-		choice.columns = append(slices.Clip(choice.columns), added)
-	}
-	return true
-}
-
-// findKeyField returns the field that nearly all entries have for a column of the key, or nil.
-func (d *draft) findKeyField(c tableColumn) *piece {
-	for _, f := range slices.Backward(d.fields) { // the paths around an array come last
-		_, fits := d.typeFor(f, c, true)
-		switch {
-		case !fits || 2*len(f.values) <= len(d.entries):
-		case f.origin == ofElement && takesElement(c, f):
-			return f
-		case f.origin == ofPayload && d.source == rows.List && d.As == Increments && d.affinityOf(f, c) >= possible:
-			return f
-		case f.origin != ofFields:
-		case slices.Equal(d.columnsForField(f, d.allColumns()).names(), []string{c.Name}):
-			return f
-		}
-	}
-	return nil
-}
-
-// mayLeaveOutParts reports whether a row can be found without the parts that are not among the columns. Increments of
-// several days add up, their times have a latest one, and a key whose value has the ids needs no other.
-func (d *draft) mayLeaveOutParts(key []column) bool {
-	hasFields := slices.ContainsFunc(key, func(c column) bool { return c.from != nil && c.from.origin > ofValue })
-	return !slices.ContainsFunc(d.parts, func(p *piece) bool {
-		switch {
-		case usesPiece(key, p), p.origin == ofValue && len(key) > 0, d.isPeriodOfTimes(p):
-			return false
-		case d.As == Increments && (p.isCalendar() || p.isNamed && len(d.allColumns().named(p.name)) == 0):
-			return false
-		case d.As == Increments && p.origin == ofKey && len(key) == 1 && slices.Equal(d.table.Primary, []string{key[0].name}) && len(d.designatedBy(p)) > 0:
-			return false // the row of an option has the id of its poll already
-		}
-		return p.origin == ofName && !hasFields || !hasFields && d.As != Queue
-	})
-}
-
-// isPeriodOfTimes reports whether a part only says from which day the values are, which are times for a column of times.
-func (d *draft) isPeriodOfTimes(p *piece) bool {
-	hasTimes := d.hasOneValue() && d.payload().areTimes()
-	return p.isCalendar() && hasTimes && slices.ContainsFunc(d.columnsForValue(d.payload(), d.freeColumns()), d.payload().suits)
-}
-
-// isForAmounts reports whether a column is a count, or the only one for the value. It then has no ids.
-func (d *draft) isForAmounts(c tableColumn) bool {
-	return isCount(stems(c.Name)) || d.hasOneValue() && slices.Equal(d.columnsForValue(d.payload(), d.freeColumns()), tableColumns{c})
-}
-
-// needsNoIndex reports whether columns evidently find a row: the user has named them, or they are the ids and days in a
-// table that has only numbers and times besides.
-func (d *draft) needsNoIndex(key []column) bool {
-	return areChosenByUser(key...) || !d.isPartOfIndex(key) && !slices.ContainsFunc(d.allColumns(), func(c tableColumn) bool {
-		isID := ownerOf(c.Name) != "" || isDay(c)
-		switch {
-		case hasColumn(key, c.Name):
-			return d.isAutomatic(c.Name) || !isID && (c.Type.Kind != value.Text || !c.IsRequired || isTime(c))
-		case d.isAutomatic(c.Name):
-			return false
-		}
-		return isID || !(isPlainNumber(c) || isTime(c) || c.Type.Kind == value.Bool)
-	})
-}
-
-// affinityOf says how well a part suits a column.
-func (d *draft) affinityOf(p *piece, c tableColumn) affinity {
-	_, fits := d.typeFor(p, c, true)
-	designatedColumns := d.designatedBy(p)
-	field := slices.IndexFunc(d.fields, func(f *piece) bool { return f.origin == ofFields && len(f.values) > 0 && fold(f.name) == fold(c.Name) })
-	switch {
-	case !fits, p.isNamed && len(d.allColumns().named(p.name)) > 0 && !slices.Contains(designatedColumns, c):
-		return unfit
-	case field >= 0 && !p.isNamed && !slices.Contains(p.values, d.fields[field].values[0]): // the field with the column's name wins
-		return unlikely
-	case slices.Contains(designatedColumns, c):
-		return designated
-	case len(designatedColumns) > 0:
-		return unlikely
-	case p.all(yearAndMonth) && isDay(c) && vocabulary(stems("day daily")).hasAny(slices.Concat(stems(c.Name), d.tableWords())):
-		return unlikely
-	case p.isCalendar() && (isDay(c) || isTime(c) || periods.hasAny(stems(c.Name)) || moments.hasAny(stems(c.Name))):
-		return likely
-	case p.isCalendar(), isTime(c), isDay(c):
-		return unlikely
-	case field >= 0:
-		return likely
-	}
-	return d.affinityByWords(p, c)
-}
-
-// designatedBy returns the columns that the name of a part or the word before it name: user_id for user:*.
-func (d *draft) designatedBy(p *piece) tableColumns {
-	if named := d.allColumns().named(p.name); p.isNamed && len(named) > 0 {
-		return named
-	}
-	hint := lastOf(stems(p.hint()))
-	if hint == "" || p.isCalendar() || hint == lastOf(d.tableWords()) && len(d.table.Primary) == 1 && len(d.parts) == 1 {
-		return nil
-	}
-	return d.allColumns().filter(func(c tableColumn) bool {
-		return ownerOf(c.Name) == hint || d.isInIndex(c) && slices.Equal(stems(c.Name), []string{hint})
-	})
-}
-
-// affinityByWords is affinityOf for a part that neither names a column nor is a date.
-func (d *draft) affinityByWords(p *piece, c tableColumn) affinity {
-	before, owner, table := stems(strings.Join(p.before, " ")), ownerOf(c.Name), d.tableWords()
-	isNumber, isPrimary := p.inferType(false).Kind == value.Int64, slices.Contains(d.table.Primary, c.Name)
-	// In user:*:views, the first word says whose id follows. In views:*, it may also name the value.
-	namesOther := len(d.parts) == 1 && !p.isLast && len(before) > 0 && !isCount(before) && !vocabulary(table).hasAny(before) && !slices.Contains(before, owner)
-	switch {
-	case owner != "" && slices.Contains(before, owner), p.isCalendarPart(c):
-		return likely
-	case isPrimary && len(d.table.Primary) == 1 && slices.Contains(before, lastOf(table)) && !isCount([]string{lastOf(table)}):
-		return likely
-	case owner != "" && len(d.parts) == 1 && slices.Contains(table, owner) && (isCount(table) || slices.Contains(table, "stat")):
-		return likely
-	case namesOther && (owner != "" || d.isNumbered(column{name: c.Name})), isNumber && c.Type.Kind == value.Text && !isPrimary && owner == "":
-		return unlikely
-	}
-	return possible
-}
-
-// respellDays keeps the digits of 20260102 for a column of texts if its rows have them so.
-func (d *draft) respellDays(ctx context.Context, key []column) []column {
-	verbatim := slices.Clone(key)
-	for i, c := range key {
-		if c.typ.IsCompact && d.allColumns().named(c.name)[0].Type.Kind != value.Date {
-			verbatim[i].typ = value.Type{Kind: value.Text}
-			key[i].comment = "the column gets 2006-01-02; with the type text, it gets 20060102"
-		}
-	}
-	if !slices.Equal(verbatim, key) && d.compare(ctx, verbatim...).found > 0 {
-		return verbatim
-	}
-	return key
-}
-
-func hasColumn(columns []column, name string) bool {
-	return slices.ContainsFunc(columns, func(c column) bool { return c.name == name })
-}
-
-func usesPiece(columns []column, p *piece) bool {
-	return slices.ContainsFunc(columns, func(c column) bool { return c.from == p })
 }

@@ -57,16 +57,12 @@ func joinPattern(literals, names []string) string {
 	return text
 }
 
-// nameParts names the parts that the user has not named. wishes returns the names for a part, the best first.
-func (d *draft) nameParts(wishes func(part *piece) []string) {
-	taken := []string{"value", "score", "member", "position"} // a part would hide these fields
+// nameParts names the parts that the user has not named. wishes returns the names for a part, the best first. A part
+// hides the field of its name, so it gets none of those that the file uses.
+func (d *reading) nameParts(usedFields []*piece, wishes func(part *piece) []string) {
+	taken := slices.Concat([]string{"value", "score", "member", "position"}, namesOf(usedFields), namesOf(keep(d.parts, func(p *piece) bool { return p.isNamed })))
 	if d.source == rows.Stream {
 		taken = append(taken, "id")
-	}
-	for _, p := range slices.Concat(d.parts, d.fields) {
-		if p.isNamed || p.origin > ofValue && (d.table == nil || d.needsSQL || d.isUsed(p)) {
-			taken = append(taken, p.name)
-		}
 	}
 	for _, p := range d.parts {
 		if !p.isNamed {

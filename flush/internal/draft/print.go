@@ -7,15 +7,21 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/lockkeeper/lockkeeper/flush/internal/route"
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 	"github.com/lockkeeper/lockkeeper/internal/text"
 )
 
+// blank marks a place that only the user can fill. No command accepts a file that still has one.
+const blank = "FILL_IN"
+
 const (
 	commentColumn = 36
 	lineWidth     = 110
+
+	ofMapping = "    " // the indents of lines
+	ofColumn  = "      "
 )
 
 // scalar returns valid UTF-8 as a text in YAML, which has all the escapes of Go.
@@ -27,178 +33,287 @@ func scalar(text string) string {
 }
 
 // A page is YAML. The user's texts reach it only through scalar and show.
-type page struct{ strings.Builder }
+type page struct {
+	strings.Builder
+	questions []string
+}
 
 func (p *page) line(setting, comment string) {
 	if comment != "" {
-		setting = fmt.Sprintf("%-*s # %s", commentColumn, setting, comment)
+		setting = fmt.Sprintf("%-*s  # %s", commentColumn-1, setting, comment)
 	}
 	p.WriteString(setting + "\n")
 }
 
 // comment wraps the first line of a text. The others are commands, which have to stay whole.
-func (p *page) comment(text string) {
+func (p *page) comment(indent, text string) {
 	text, commands, _ := strings.Cut(text, "\n")
-	line := "    #"
+	line := indent + "#"
 	for word := range strings.SplitSeq(text, " ") {
 		if len(line)+len(word) > lineWidth && !strings.HasSuffix(line, ":") {
 			p.line(line, "")
-			line = "    #  "
+			line = indent + "#  "
 		}
 		line += " " + word
 	}
 	p.line(line, "")
 	for command := range strings.Lines(commands) {
-		p.line("    #     "+strings.TrimSpace(command), "")
+		p.line(indent+"#     "+strings.TrimSpace(command), "")
 	}
 }
 
-// print adds the mapping to a page.
-func (d *draft) print(p *page) {
-	names := namesOf(d.parts)
-	p.line("  - keys: "+scalar(d.keys.spell(names)), fmt.Sprintf("such as %s; the sample has %d", show(d.chosen[0].Name), len(d.chosen)))
-	p.line("    source: "+d.source, "")
-	d.printEach(p, names[len(d.keys.Parts):])
-	if d.isQuoted {
+// ask prints the question of a blank, with the texts that can take its place.
+func (p *page) ask(indent, place string, c choice[string]) {
+	p.questions = append(p.questions, c.question)
+	p.comment(indent, "Question: "+c.question+".")
+	if len(c.options) > 0 {
+		p.line(indent+"# Replace "+place+" by one of these:", "")
+	}
+	for _, o := range c.options {
+		p.line(indent+"#   "+o.value, o.when)
+	}
+}
+
+// setting prints a line as it was judged.
+func (p *page) setting(indent, name string, l line[string]) {
+	switch l.verdict {
+	case active:
+		p.line(indent+name+": "+l.options[0].value, l.options[0].when)
+	case suggested:
+		p.line(indent+"# "+name+": "+l.options[0].value, l.options[0].when)
+	case asked:
+		p.line(indent+name+": "+blank, "")
+		p.ask(indent, blank, l.choice)
+	}
+}
+
+// spellLine returns a line whose options are texts. It leaves out those for which spell returns "".
+func spellLine[T any](l line[T], spell func(T) string) line[string] {
+	options := lists.Map(l.options, func(o option[T]) option[string] { return option[string]{spell(o.value), o.evidence, o.when} })
+	return line[string]{choice[string]{keep(options, func(o option[string]) bool { return o.value != "" }), l.question}, l.verdict}
+}
+
+// printMapping adds a mapping to a page.
+func printMapping(p *page, m *mapping) {
+	names := namesOf(m.parts)
+	p.line("  - keys: "+scalar(m.keys.spell(names)), fmt.Sprintf("such as %s; the sample has %d", show(m.chosen[0].Name), len(m.chosen)))
+	p.line("    source: "+m.source, "")
+	printEach(p, m, names[len(m.keys.Parts):])
+	if m.isQuoted {
 		p.line("    quoted: true", "a JSON serializer has written the texts")
 	}
-	if d.takes() {
-		d.printTake(p)
+	if m.As.takes() {
+		p.line("    take: true", "what is written leaves Redis")
 	}
-	if d.changed != "" {
-		p.line("    changed: "+scalar(d.changed), "only the ids in this set are written, and they leave it")
-	} else if !d.keys.IsFixed() {
+	p.setting(ofMapping, "keep_keys", m.keepKeys)
+	p.setting(ofMapping, "group", spellLine(m.group, scalar))
+	switch {
+	case m.changed.verdict == asked:
+		p.line("    changed: ["+blank+"]", "") // without the brackets, it would be the name of a set
+		p.ask(ofMapping, "["+blank+"]", m.changed.choice)
+	case m.keys.IsFixed():
+	case m.As == Increments:
+		p.line("    # follow: true", "writes each change at once; better in a large Redis, where a search is slow")
+	default:
 		p.line("    follow: true", "the worker hears of changes from Redis")
 	}
-	if d.missing != "" {
-		p.line("    missing: "+d.missing, "what happens to the row of an entry that is removed or expires")
-	}
-	if d.needsSQL {
-		p.line("    name: "+scalar(d.TableName+"-"+cmp.Or(snakeCase(strings.Join(d.spelledWords(), " ")), "sql")), "")
-		d.printStatements(p)
+	p.setting(ofMapping, "missing", m.missing)
+	if m.needsSQL {
+		p.line("    name: "+scalar(m.TableName+"-"+cmp.Or(snakeCase(strings.Join(m.literals(), " ")), "sql")), "")
+		printStatements(p, m)
 	} else {
-		p.line("    table: "+scalar(d.TableName), "")
-		d.printWrite(p)
-		d.printColumns(p, "key", d.key)
-		d.printColumns(p, "columns", d.columns)
+		printTable(p, m)
 	}
-	for _, gap := range d.gaps {
-		p.comment(blank + ": " + text.Line(gap) + ".")
+	if m.lostFields.verdict == asked {
+		p.line("    "+blank+": remove this line once you have added the columns that you want", "")
+		p.questions = append(p.questions, m.lostFields.question)
+		homes := lists.Map(m.lostFields.options, func(o option[string]) string { return o.value })
+		p.comment(ofMapping, "Question: "+m.lostFields.question+". These are guesses for lines of columns:\n"+strings.Join(homes, "\n"))
 	}
-	for _, note := range append(d.notes, d.advice()...) {
-		p.comment(note)
+	for _, note := range slices.Concat(m.notes, listLeftovers(m), advise(m)) {
+		p.comment(ofMapping, note)
 	}
 }
 
 // printEach prints the setting each. names are those of the parts of its patterns.
-func (d *draft) printEach(p *page, names []string) {
+func printEach(p *page, m *mapping, names []string) {
 	var settings []string
 	comment := "a row for each field or member"
-	if d.names.Pattern != nil {
-		settings = append(settings, "name: "+scalar(d.names.spell(names)))
+	if m.source == rows.List || m.path != "" {
+		comment = "a row for each element"
+	}
+	if m.names.Pattern != nil {
+		settings = append(settings, "name: "+scalar(m.names.spell(names)))
 	}
 	switch {
-	case d.values.Pattern != nil:
-		settings = append(settings, "value: "+scalar(d.values.spell(names[d.names.countParts():])))
-	case d.isJSON && d.source != rows.JSON:
+	case m.values.Pattern != nil:
+		settings = append(settings, "value: "+scalar(m.values.spell(names[m.names.countParts():])))
+	case m.isJSON && m.source != rows.JSON:
 		settings = append(settings, "value: json")
 	}
-	if d.path != "" {
-		settings, comment = append(settings, "path: "+scalar(d.path)), "a row for each element"
+	if m.path != "" {
+		settings = append(settings, "path: "+scalar(m.path))
 	}
-	switch {
-	case d.source == rows.List && d.takes() && d.takesFromRight():
-		settings, comment = append(settings, "oldest: right"), "the sample shows that the application calls LPUSH"
-	case d.source == rows.List && d.takes():
-		settings, comment = append(settings, "oldest: left"), "for RPUSH; write right if the application calls LPUSH"
-	case d.source == rows.List && d.table != nil && settings == nil:
-		p.line("    each: true", "a row for each element")
+	switch m.oldest.verdict {
+	case active:
+		settings, comment = append(settings, "oldest: "+m.oldest.assumed()), "the times in the sample show that "+m.oldest.options[0].when
+	case asked:
+		settings = append(settings, "oldest: "+blank)
+	case suggested:
+		comment += ", from the left; for LPUSH, set oldest: right"
 	}
 	if settings != nil {
 		p.line("    each: {"+strings.Join(settings, ", ")+"}", comment)
+	} else if m.source == rows.List && (m.table != nil || m.As.takes()) {
+		p.line("    each: true", comment)
+	}
+	if m.oldest.verdict == asked {
+		p.ask(ofMapping, blank, m.oldest.choice)
 	}
 }
 
-func (d *draft) printTake(p *page) {
-	p.line("    take: true", "what is written leaves Redis")
-	if d.keepsKeys() {
-		p.line("    keep_keys: true", "a framework's cache may need the key, so it stays with 0")
-	}
-	if d.group != "" {
-		p.line("    group: "+scalar(d.group), "what this group has acknowledged gets no row")
-	}
-}
-
-// keepsKeys reports whether the keys are counters in the cache of a framework, which may fail on a missing key.
-func (d *draft) keepsKeys() bool {
-	return d.As == Increments && d.source == rows.String && route.IsBehindFramework(d.keys.Pattern)
-}
-
-func (d *draft) printWrite(p *page) {
-	if d.table == nil {
+// printTable prints the settings of a mapping without statements.
+func printTable(p *page, m *mapping) {
+	p.line("    table: "+scalar(m.TableName), "")
+	if m.table == nil {
 		p.line("    create: true", "init has found no such table, so flush migrate makes it")
-		if d.names.Pattern == nil && d.source != rows.Stream && len(d.keys.Parts) > 0 && !d.takes() && d.changed == "" {
+		if m.names.Pattern == nil && m.source != rows.Stream && len(m.keys.Parts) > 0 && !m.As.takes() && !m.changed.isWritten() {
 			p.line("    # scan: {deletes: 5%}", "without this, a key that is deleted or expires keeps its rows")
 		}
 	}
-	switch d.write {
-	case update:
-		p.line("    write: update", "no row is made or deleted; a value without a row is parked")
-	case insert:
-		p.line("    write: insert", "each entry becomes a new row")
-	case upsert:
-		p.line("    write: upsert", fmt.Sprintf("missing rows are made: %d of %d in the sample", d.stored.missing, d.stored.missing+d.stored.found))
+	write := m.write.assumed()
+	p.setting(ofMapping, "write", m.write)
+	if write == update {
+		p.line("    # no_row: drop", "forgets such a value instead, as for a view of a deleted post")
+	} else if m.table != nil && slices.ContainsFunc(slices.Concat(m.rowKey().columns, assumedColumns(m.columns)), func(c column) bool { return ownerOf(c.name) != "" }) {
+		p.line("    # no_row: drop", "forgets an entry whose parent row is deleted, instead of parking it")
 	}
-	if d.table != nil && slices.ContainsFunc(d.columns, func(c column) bool { return c.from != nil && c.from.origin == ofFields }) {
+	if m.table != nil && slices.ContainsFunc(assumedColumns(m.columns), func(c column) bool { return c.from != nil && c.from.origin == ofFields }) {
 		p.line("    absent: keep", "a missing field leaves its column as it is")
+	}
+	if m.key.verdict == asked {
+		p.setting(ofMapping, "key", spellKey(m.key, write))
+	} else {
+		printColumns(p, "key", m.key.assumed().columns)
+	}
+	if slices.ContainsFunc(m.columns, line[column].isWritten) {
+		p.line("    columns:", "")
+	} else if len(m.columns) > 0 {
+		p.line("    # columns:", "")
+	}
+	for _, l := range m.columns {
+		p.setting(ofColumn, scalar(l.options[0].value.name), spellLine(l, func(c column) string {
+			isRequired := m.table != nil && c.from != nil && m.table.declared(c).IsRequired
+			switch {
+			case isRequired && write == insert: // so that a plan knows what the database would refuse
+				return spellColumn(c, "required: true")
+			case isRequired && write == upsert && c.merge == value.Add && c.from.origin == ofFields:
+				c.fallback = "0"
+			case c.from != nil && c.from.origin == ofPayload && m.source == rows.String:
+				c.from = &piece{name: c.name, values: c.from.values} // a string has only one value
+			}
+			return spellColumn(c)
+		}))
 	}
 }
 
-func (d *draft) printColumns(p *page, heading string, columns []column) {
+// spellKey returns the options of a question for the key, each on one line.
+func spellKey(key line[rowKey], write string) line[string] {
+	key.options = slices.Clone(head(key.options, maxOffers))
+	for i, o := range key.options {
+		if o.value.appends() && write != insert {
+			key.options[i].when += "; also set write: insert, and remove each merge"
+		} else if !o.value.appends() && write == insert {
+			key.options[i].when += "; also set write: update"
+		}
+	}
+	return spellLine(key, func(k rowKey) string {
+		return "{" + strings.Join(lists.Map(k.columns, func(c column) string { return scalar(c.name) + ": " + spellKeyColumn(c) }), ", ") + "}"
+	})
+}
+
+// printColumns prints a key or the values of statements, which have no questions of their own.
+func printColumns(p *page, heading string, columns []column) {
 	if len(columns) > 0 {
 		p.line("    "+heading+":", "")
 	}
+	spell := spellKeyColumn
+	if heading != "key" {
+		spell = func(c column) string { return spellColumn(c) }
+	}
 	for _, c := range columns {
-		var more string
-		if c.from != nil && c.from.name != c.name && (d.needsSQL || d.source != rows.String || c.from.origin != ofPayload) {
-			more += ", field: " + scalar(c.from.name)
-		}
-		if c.from != nil && heading != "key" && c.typ.Kind != value.Text && c.typ.Kind != value.Bytes && slices.Contains(c.from.values, "") {
-			more += `, empty: "null"`
-		}
-		if heading == "columns" && d.write == insert && d.table != nil && c.from != nil && d.allColumns().named(c.name)[0].IsRequired {
-			more += ", required: true" // so that a plan knows what the database would refuse
-		}
-		for _, setting := range [][2]string{{"constant", c.constant}, {"default", c.fallback}, {"merge", string(c.merge)}} {
-			if setting[1] != "" {
-				more += ", " + setting[0] + ": " + setting[1]
-			}
-		}
-		settings := scalar(c.typ.String())
-		if c.mayGetClock {
-			settings = blank
-		} else if more != "" {
-			settings = "{type: " + settings + more + "}"
-		}
-		p.line("      "+scalar(c.name)+": "+settings, c.comment)
+		p.line(ofColumn+scalar(c.name)+": "+spell(c), "")
 	}
 }
 
-// advice says what only the user can know, because the sample does not show it.
-func (d *draft) advice() []string {
-	other := d.Options
-	switch {
-	case d.takes():
-		return []string{"Before the first run, stop the application's own job for these keys. Otherwise both can write the same values."}
-	case d.As != "" || findLibrary(d.chosen) != "":
+// spellKeyColumn is spellColumn for a column that can't be NULL.
+func spellKeyColumn(c column) string {
+	if c.from != nil {
+		c.from = &piece{name: c.from.name}
+	}
+	return spellColumn(c)
+}
+
+// spellColumn returns the settings of a column.
+func spellColumn(c column, more ...string) string {
+	settings := []string{"type: " + scalar(c.typ.String())}
+	if c.from != nil && c.from.name != c.name {
+		settings = append(settings, "field: "+scalar(c.from.name))
+	}
+	if c.from != nil && c.typ.Kind != value.Text && c.typ.Kind != value.Bytes && slices.Contains(c.from.values, "") {
+		settings = append(settings, `empty: "null"`)
+	}
+	if c.constant != "" && !c.typ.Kind.IsNumber() {
+		c.constant = strconv.Quote(c.constant)
+	}
+	for _, setting := range [][2]string{{"constant", c.constant}, {"default", c.fallback}, {"merge", string(c.merge)}} {
+		if setting[1] != "" {
+			settings = append(settings, setting[0]+": "+setting[1])
+		}
+	}
+	if settings = append(settings, more...); len(settings) == 1 {
+		return scalar(c.typ.String())
+	}
+	return "{" + strings.Join(settings, ", ") + "}"
+}
+
+// listLeftovers says which fields and columns the mapping does not write.
+func listLeftovers(m *mapping) (notes []string) {
+	if m.table == nil {
 		return nil
-	case d.source == rows.List || d.source == rows.Stream:
+	}
+	key, columns := m.rowKey(), assumedColumns(m.columns)
+	spare := head(namesOf(keep(listSpare(m.facts, key, columns), func(p *piece) bool { return p.origin == ofFields })), maxFields)
+	if len(spare) > 0 && !m.losesFields() {
+		notes = append(notes, fmt.Sprintf("These fields stay in Redis, and get no column: %s. To write one, name it as the field of a column or value.", showAll(spare)))
+	} else if len(spare) > 0 && !m.isReady() { // the plan names those of a file that is ready
+		notes = append(notes, fmt.Sprintf("These fields are lost unless a column or statement gets them, because take removes them from Redis: %s.", showAll(spare)))
+	}
+	if rest := m.table.freeColumns(key.columns, columns); len(rest) > 0 {
+		note := fmt.Sprintf("These columns get no value, and stay as they are: %s.", showAll(columnNames(rest)))
+		if m.whole != nil {
+			note += " If entries outside the sample have a field for one of them, add it."
+		}
+		notes = append(notes, note)
+	}
+	return notes
+}
+
+// advise says what only the user can know, because the sample does not show it.
+func advise(m *mapping) []string {
+	other := m.Options
+	switch {
+	case m.As.takes():
+		return []string{"Before the first run, stop the application's own job for these keys. Otherwise both can write the same values."}
+	case m.As != "" || findLibrary(m.chosen) != "":
+		return nil
+	case m.isSequence():
 		other.As = Queue
-		return []string{"The rows are a copy of the " + d.source + ". If it is a queue that the flush should empty, run:\n" + other.commandLine()}
-	case !slices.ContainsFunc(d.columns, func(c column) bool { return c.from != nil && d.isCounter(&c) }) || d.isJSON || len(d.key) == 0:
+		return []string{"The rows are a copy of the " + m.source + ". If it is a queue that the flush should empty, run:\n" + text.Line(other.commandLine())}
+	case !slices.ContainsFunc(assumedColumns(m.columns), column.hasAmounts) || m.isJSON || len(m.rowKey().columns) == 0:
 		return nil
 	}
 	other.As = Increments
 	return []string{"A number in Redis replaces the one in its column, and stays in Redis. That is right for a total. " +
-		"If Redis counts only what is not yet in the table, use the file of this command instead:\n" + other.commandLine()}
+		"If Redis counts only what is not yet in the table, use the file of this command instead:\n" + text.Line(other.commandLine())}
 }

@@ -18,23 +18,23 @@ var (
 	sameInJSON = regexp.MustCompile(`^(|[-\d.E]+|true|false|null|(?s:[{[].*))$`)
 )
 
-// removeQuotes gives the draft the texts that a mapping with quoted: true reads, if a JSON serializer has written most
-// names or most values.
-func (d *draft) removeQuotes() {
-	d.isQuoted = areQuoted(d.listTexts(0)) || areQuoted(d.listTexts(1))
-	d.chosen = slices.Clone(d.chosen)
-	for i := range d.chosen {
-		pairs := slices.Clone(d.chosen[i].Pairs)
-		for n := range pairs {
-			if d.isQuoted {
-				pairs[n] = rows.ReadQuoted(value.Text, pairs[n])
+// removeQuotes returns the keys as a mapping reads them. It needs quoted: true if a JSON serializer has written most names
+// or most values.
+func removeQuotes(keys []Key) (plain []Key, isQuoted bool) {
+	isQuoted = areQuoted(listTexts(keys, 0)) || areQuoted(listTexts(keys, 1))
+	for _, k := range keys {
+		k.Pairs = slices.Clone(k.Pairs)
+		for n := range k.Pairs {
+			if isQuoted {
+				k.Pairs[n] = rows.ReadQuoted(value.Text, k.Pairs[n])
 			}
-			if strings.HasPrefix(pairs[n], "{") && !json.Valid([]byte(pairs[n])) { // such as Fastjson's {"n":1L}
-				pairs[n] = rows.ReadQuoted(value.JSON, pairs[n])
+			if strings.HasPrefix(k.Pairs[n], "{") && !json.Valid([]byte(k.Pairs[n])) { // such as Fastjson's {"n":1L}
+				k.Pairs[n] = rows.ReadQuoted(value.JSON, k.Pairs[n])
 			}
 		}
-		d.chosen[i].Pairs = pairs
+		plain = append(plain, k)
 	}
+	return plain, isQuoted
 }
 
 func areQuoted(texts []string) bool {

@@ -23,6 +23,9 @@ const (
 	Copy       Meaning = "copy"       // the present state, which the rows follow
 )
 
+// takes reports whether what is written leaves Redis.
+func (as Meaning) takes() bool { return as == Increments || as == Queue }
+
 // Options are the flags of flush init.
 type Options struct {
 	Keys, Each, Table, Column, Group string
@@ -47,7 +50,7 @@ type Request struct {
 	Options
 	TableName string // Options.Table, or one that is named after the keys
 
-	keys, each pattern // each has no Pattern without Options.Each
+	keyPattern, eachPattern pattern // the second has no Pattern without Options.Each
 }
 
 // A pattern is for the names of keys, for those of fields or members, or for values.
@@ -71,17 +74,17 @@ func NewRequest(o Options) (*Request, error) {
 	}
 	r := &Request{Options: o}
 	var err error
-	r.keys.isNamed, r.each.isNamed = !isGlob(o.Keys), !isGlob(o.Each)
-	r.keys.Pattern, err = rows.ParsePattern(numberStars(o.Keys))
+	r.keyPattern.isNamed, r.eachPattern.isNamed = !isGlob(o.Keys), !isGlob(o.Each)
+	r.keyPattern.Pattern, err = rows.ParsePattern(numberStars(o.Keys))
 	if err == nil {
-		r.each.Pattern, err = rows.ParseItemPattern(numberStars(o.Each), false)
+		r.eachPattern.Pattern, err = rows.ParseItemPattern(numberStars(o.Each), false)
 	}
 	if err != nil {
-		return nil, refuse("%w", err)
+		return nil, refuse("%v", err)
 	}
-	r.TableName = cmp.Or(o.Table, strings.TrimLeft(snakeCase(strings.Join(r.keys.Literals, "_")), "_0123456789"), "redis_keys")
+	r.TableName = cmp.Or(o.Table, strings.TrimLeft(snakeCase(strings.Join(r.keyPattern.Literals, "_")), "_0123456789"), "redis_keys")
 	if err := dialect.CheckTableName(r.TableName); err != nil {
-		return nil, refuse("%w: choose another with --table", err)
+		return nil, refuse("%v: choose another with --table", err)
 	}
 	return r, nil
 }
@@ -111,6 +114,18 @@ func (p pattern) spell(names []string) string {
 		return p.Text
 	}
 	return joinPattern(p.Literals, names)
+}
+
+// fix returns the pattern of keys with a word in the place of its i-th part.
+func (p pattern) fix(i int, word string) pattern {
+	literals := slices.Replace(slices.Clone(p.Literals), i, i+2, p.Literals[i]+word+p.Literals[i+1])
+	p.Pattern, _ = rows.ParsePattern(joinPattern(literals, slices.Delete(slices.Clone(p.Parts), i, i+1)))
+	return p
+}
+
+func (p pattern) fits(text string) bool {
+	_, fits := p.Match(text)
+	return fits
 }
 
 func (p pattern) countParts() int {

@@ -47,7 +47,6 @@ type Key struct {
 	Size       int64    // how many elements it has
 	Pairs      []string // name, value, ...; see lua/sample.lua
 	Groups     []string // the consumer groups of a stream
-	Advanced   []string // of these, those that have acknowledged entries
 	Expires    bool
 }
 
@@ -61,17 +60,17 @@ func (redisError) Is(target error) bool { return target == lockkeeper.ErrUnavail
 func ReadSample(ctx context.Context, conn lockkeeper.Conn, r *Request) (*Sample, error) {
 	redis, s := &reader{conn: conn}, &Sample{}
 	var err error
-	if r.keys.IsFixed() {
-		s.Keys, err = redis.readKeys(ctx, r.keys.Literals)
+	if r.keyPattern.IsFixed() {
+		s.Keys, err = redis.readKeys(ctx, r.keyPattern.Literals)
 		if _, canSearch := conn.(lockkeeper.Scanner); len(s.Keys) > 0 || err != nil || !canSearch {
 			return s, err
 		}
 	}
-	names, err := s.findKeys(ctx, redis, r.keys.Pattern)
+	names, err := s.findKeys(ctx, redis, r.keyPattern.Pattern)
 	if err == nil {
 		s.Keys, err = redis.readKeys(ctx, names)
 	}
-	if err == nil && len(s.Keys) > 0 && len(r.keys.Parts) == 1 && r.As != Increments && r.As != Queue {
+	if err == nil && len(s.Keys) > 0 && len(r.keyPattern.Parts) == 1 && !r.As.takes() {
 		s.ChangedSets, err = redis.findChangedSets(ctx)
 	}
 	return s, err
@@ -139,20 +138,17 @@ func (r *reader) readKeys(ctx context.Context, names []string) (keys []Key, err 
 			return nil, redisError{err}
 		}
 		list, _ := reply.([]any)
-		if len(list) != 6 {
+		if len(list) != 5 {
 			return nil, fmt.Errorf("unexpected reply from Redis: %v", reply)
 		}
 		if kind, _ := list[0].(string); kind != "none" {
-			keys = append(keys, Key{name, kind, script.Number(list[1]), script.Texts(list[2]), script.Texts(list[3]), script.Texts(list[4]), script.Number(list[5]) == 1})
+			keys = append(keys, Key{name, kind, script.Number(list[1]), script.Texts(list[2]), script.Texts(list[3]), script.Number(list[4]) == 1})
 		}
 	}
 	return keys, nil
 }
 
-// changedWords are in the names of the sets in which applications list their changes.
-var changedWords = vocabulary(stems("dirty changed modified updated pending unsaved sync to ids keys set"))
-
-// nameOfChanges fits such a name.
+// nameOfChanges fits the names of the sets in which applications list their changes.
 var nameOfChanges = regexp.MustCompile(`^\D*(?i:dirty|changed|modified|updated|pending|unsaved|sync)\D*$`)
 
 // findChangedSets looks for such sets for a moment, so it can miss them in a large Redis.

@@ -11,85 +11,138 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/text"
 )
 
-// printStatements prints the settings key, values and sql, which take the place of table and columns.
-func (d *draft) printStatements(p *page) {
-	sketch := &dialect.Sketch{Table: d.TableName}
-	var params []column
-	sketchColumn := func(c column) dialect.SketchColumn { return d.sketchColumn(c, &params) }
-	sketch.Key = lists.Map(d.key, sketchColumn)
-	keyWidth := len(params)
-	sketch.Columns = lists.Map(d.columns, sketchColumn)
-	if d.lacksKey {
-		sketch.Condition = ":" + blank + "_condition"
+// statements are the settings key, values and sql, while they are made.
+type statements struct {
+	*mapping
+	sketch     dialect.Sketch
+	parameters []column
+}
+
+// printStatements prints the settings that take the place of table and columns.
+func printStatements(p *page, m *mapping) {
+	s := &statements{mapping: m, sketch: dialect.Sketch{Table: m.TableName}}
+	s.sketch.Key = lists.Map(m.rowKey().columns, s.sketchColumn)
+	keyWidth := len(s.parameters)
+	questions := &page{}
+	for _, l := range keep(m.columns, line[column].isWritten) {
+		if l.verdict == active {
+			s.sketch.Columns = append(s.sketch.Columns, s.sketchColumn(l.assumed()))
+		} else {
+			questions.ask(ofMapping, blankFor(l.assumed().name), s.addBlank(l))
+		}
 	}
-	if d.lacksColumn {
-		sketch.Assignment = ":" + blank + "_assignments"
-	}
-	if !d.takes() {
+	s.addStart(questions)
+	if !m.As.takes() {
 		p.line("    repeatable: true", "the statements can get the same value again")
 	}
-	d.printColumns(p, "key", params[:keyWidth])
-	if len(d.gaps) > 0 {
-		d.addSpareValues(&params)
-	}
-	d.printColumns(p, "values", params[keyWidth:])
+	printColumns(p, "key", s.parameters[:keyWidth])
+	printColumns(p, "values", s.parameters[keyWidth:])
 	p.line("    sql:", "")
-	for _, statement := range d.db.Tables.SpellSketch(sketch) {
+	all := m.table.db.Tables.SpellSketch(&s.sketch)
+	hasNewRowValue := slices.ContainsFunc(s.sketch.Columns, func(c dialect.SketchColumn) bool { return c.IsOnlyInitial })
+	if write := m.write.assumed(); write != upsert && write != insert && !(m.lacksKey && hasNewRowValue) {
+		all = all[len(all)-1:]
+	}
+	for _, statement := range all {
 		if flat := strings.ReplaceAll(statement, "\n", " "); text.Line(flat) != flat {
 			p.line("      - "+scalar(statement), "")
 		} else {
 			p.line("      - |\n        "+strings.ReplaceAll(statement, "\n", "\n        "), "")
 		}
 	}
+	p.WriteString(questions.String())
+	p.questions = append(p.questions, questions.questions...)
 }
 
-// sketchColumn returns a column of the statements, and adds the parameter that it needs.
-func (d *draft) sketchColumn(c column, params *[]column) dialect.SketchColumn {
-	isField := c.from != nil && c.from.origin == ofFields && !hasColumn(d.key, c.name)
-	s := dialect.SketchColumn{
-		Name: c.name, Value: cmp.Or(c.expression, c.constant), Kind: c.typ.Kind, Merge: c.merge, IsDay: c.getsDay(),
-		IsOptional: isField && c.merge != value.Add, IsOnlyInitial: c.from == nil && c.merge == value.First || d.lacksKey && c.from != nil && c.from.origin <= ofName,
-		KeepsDefault: isField && len(d.key) > 0 && d.allColumns().named(c.name)[0].HasDefault && c.merge != value.Add && c.merge != value.First && !c.isMoment(),
+// addStart adds the blanks for which there are no options, and a parameter for each piece that the user may fill them
+// with. The fields of a taken hash would then leave Redis, so they get one only if no other has a column.
+func (s *statements) addStart(questions *page) {
+	if s.lacksKey {
+		s.sketch.Condition = ":" + blank + "_condition"
 	}
-	if s.Value != "" {
-		return s
+	if s.lacksValue {
+		s.sketch.Assignment = ":" + blank + "_assignments"
 	}
-	param := column{name: c.name, typ: c.typ, from: c.from}
-	switch {
-	case c.from == nil:
-		param.constant = c.fallback
-	case s.IsDay:
-		param.typ = value.Type{Kind: value.Date}
-	case isField && c.merge == value.Add:
-		param.fallback = "0"
+	if s.refusal != nil {
+		questions.ask(ofMapping, "", choice[string]{question: text.Line(s.refusal.reason)})
 	}
-	s.Value = ":" + addParameter(params, param)
-	if c.isBlank() {
-		s.Value = blankFor(c.name)
+	if s.key.verdict == asked && !s.lacksKey || s.write.verdict == asked {
+		questions.line("    "+blank+": check the statements, and remove this line", "")
+		questions.ask(ofMapping, "", choice[string]{question: cmp.Or(s.key.question, s.write.question)})
 	}
-	return s
-}
-
-// addSpareValues adds a parameter for each piece that no column takes, so that the user can fill the blanks with it.
-// The fields of a taken hash would then leave Redis, so they get one only if no other has a column.
-func (d *draft) addSpareValues(params *[]column) {
-	for _, p := range slices.Concat(d.parts, d.listSpareFields()) {
-		staysInHash := p.origin == ofFields && d.takes() && !d.losesFields() && !d.lacksColumn
-		if !usesPiece(*params, p) && !staysInHash && len(*params) < maxFields {
-			addParameter(params, column{typ: p.typeOfValue(snakeCase(p.name)), from: p, comment: "no statement uses it yet"})
+	if s.isReady() {
+		return
+	}
+	for _, p := range slices.Concat(s.parts, listSpare(s.facts, s.rowKey(), assumedColumns(s.columns))) {
+		staysInHash := p.origin == ofFields && s.As.takes() && !s.losesFields() && !s.lacksValue
+		if !usesPiece(s.parameters, p) && !staysInHash && len(s.parameters) < maxFields {
+			s.addParameter(column{typ: p.typeOfValue(snakeCase(p.name)), from: p})
 		}
 	}
 }
 
-// addParameter adds a parameter under a free name, which it returns.
-func addParameter(params *[]column, param column) string {
-	if param.from != nil {
-		param.name = param.from.name
+// addBlank adds a column whose value the user has to choose, and returns its options as SQL.
+func (s *statements) addBlank(l line[column]) choice[string] {
+	first := s.sketchColumn(l.assumed())
+	place := dialect.SketchColumn{Name: first.Name, Value: blankFor(first.Name), IsOnlyInitial: true}
+	if first.IsOnlyInitial || s.rowKey().appends() {
+		s.sketch.Columns = append(s.sketch.Columns, place)
+		return spellLine(l, func(c column) string { return strings.TrimPrefix(s.sketchColumn(c).Value, blank) }).choice
 	}
-	taken := lists.Map(*params, func(c column) string { return c.name })
-	param.name = text.FirstFree(taken, parameterName(param.name))
-	*params = append(*params, param)
-	return param.name
+	place.IsOnlyInitial, place.KeepsDefault = false, true
+	s.sketch.Columns = append(s.sketch.Columns, place)
+	if s.table.declared(l.assumed()).IsRequired { // the UPDATE that follows the INSERT gives it the chosen value
+		if first.IsOnlyInitial = true; first.Kind.IsNumber() {
+			first.Value = "0"
+		}
+		s.sketch.Columns = append(s.sketch.Columns, first)
+	}
+	return spellLine(l, func(c column) string { return s.table.db.Tables.SpellChange(s.sketchColumn(c)) }).choice
+}
+
+// sketchColumn returns a column of the statements, and adds the parameter that it needs.
+func (s *statements) sketchColumn(c column) dialect.SketchColumn {
+	key := s.rowKey().columns
+	isField := c.from != nil && c.from.origin == ofFields && !hasColumn(key, c.name)
+	sketch := dialect.SketchColumn{
+		Name: c.name, Value: c.expression, Kind: c.typ.Kind, Merge: c.merge, IsDay: c.getsDay(),
+		IsOptional: isField && c.merge != value.Add, IsOnlyInitial: c.merge == value.First,
+		KeepsDefault: isField && len(key) > 0 && s.table.declared(c).HasDefault && c.merge != value.Add && c.merge != value.First && !c.isMoment(),
+	}
+	parameter := column{name: c.name, typ: c.typ, from: c.from, constant: cmp.Or(c.constant, c.fallback)}
+	switch {
+	case c.expression != "":
+		return sketch
+	case c.constant != "" && c.typ.Kind.IsNumber():
+		sketch.Value = c.constant
+		return sketch
+	case c.constant != "" && c.typ.Kind == value.Text:
+		sketch.Value = "'" + c.constant + "'"
+		return sketch
+	case sketch.IsDay:
+		parameter.typ = value.Type{Kind: value.Date}
+	case isField && c.merge == value.Add:
+		parameter.fallback = "0"
+	}
+	sketch.Value = ":" + s.addParameter(parameter)
+	return sketch
+}
+
+// addParameter returns the name of a parameter, which it adds unless there is an equal one.
+func (s *statements) addParameter(parameter column) string {
+	if parameter.from != nil {
+		parameter.name = parameter.from.name
+	} else if parameter.constant == "now" {
+		parameter.name = "now"
+	}
+	for _, other := range s.parameters {
+		if other.from == parameter.from && other.typ == parameter.typ && other.constant == parameter.constant {
+			return other.name
+		}
+	}
+	parameter.name = text.FirstFree(lists.Map(s.parameters, func(c column) string { return c.name }), parameterName(parameter.name))
+	s.parameters = append(s.parameters, parameter)
+	return parameter.name
 }
 
 // parameterName returns a name that a statement can have after a colon.

@@ -14,6 +14,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
+	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 	"github.com/lockkeeper/lockkeeper/internal/text"
 )
 
@@ -23,23 +24,13 @@ const (
 	surveyGuesses = maxSearch - surveySearch
 	maxGroups     = 200 // that are looked into
 	maxListed     = 40
-	maxCandidates = 4 // tables that are tried for one pattern
 )
 
-// A finding is a pattern with some of its keys, and its next step.
+// A finding is a pattern with some of its keys, and the command for it.
 type finding struct {
 	group
 	sample []Key
-	guess
-}
-
-// A guess is the command for a pattern, with the table that the keys may belong to.
-type guess struct {
 	Options
-	table string // "" if there is none
-	rank  []int
-
-	isVague bool // only the first word of the table's name points to it
 }
 
 // Survey groups the keys of Redis into patterns, and returns a line for each. db may be nil. The commands have the
@@ -73,7 +64,7 @@ func Survey(ctx context.Context, conn lockkeeper.Conn, o Options, db *Database) 
 	}
 	findings = joinWords(findings)
 	for i := range findings {
-		findings[i].chooseForm(limited, o, findings, db)
+		findings[i].chooseCommand(limited, o, db)
 	}
 	return listFindings(findings, o.As, seen, timedOut, db != nil), ctx.Err()
 }
@@ -134,132 +125,82 @@ func alikeIn(form, kind string) func(finding) bool {
 
 // isOneRow reports whether the keys are strings, or hashes whose fields are no ids.
 func (f *finding) isOneRow() bool {
-	d := &draft{chosen: f.sample}
-	return f.sample[0].Type == rows.String || f.sample[0].Type == rows.Hash && literalsAroundIDs(d.listTexts(0), idOrWord) == nil
+	return f.sample[0].Type == rows.String || f.sample[0].Type == rows.Hash && literalsAroundIDs(listTexts(f.sample, 0), idOrWord) == nil
 }
 
-// chooseForm guesses the table for the finding's form, and for two others that may suit a table better.
-func (f *finding) chooseForm(ctx context.Context, o Options, all []finding, db *Database) {
-	try := func(form string) guess {
-		o.Keys = globOf(form)
-		return guessTable(ctx, o, &Sample{Keys: f.sample}, db)
+// chooseCommand guesses the table of a finding, and adapts the pattern to it.
+func (f *finding) chooseCommand(ctx context.Context, o Options, db *Database) {
+	f.Options = o
+	t, _ := db.readTable(ctx, o.Table) // the next step reports an error
+	if o.Table == "" {
+		t = guessTable(ctx, f.form, f.sample, db)
 	}
-	f.guess = try(f.form)
-
-	// The id in usage:key1 may be key1.
 	segments := strings.Split(f.form, ":")
-	for i := 1; i < len(segments); i++ {
-		if strings.Contains(segments[i], wildcard) && !strings.ContainsAny(segments[i], `{}"`) {
-			segments[i] = wildcard
+	if t != nil {
+		f.Table = t.name
+		if f.sample[0].isSequence() {
+			f.As = cmp.Or(o.As, Queue)
+		}
+		for i := 1; i < len(segments); i++ { // the id in usage:key1 may be key1
+			isWholeID := func(c tableColumn) bool {
+				return c.Type.Kind == value.Text && hasAny(stems(segments[i]), stems(c.Name))
+			}
+			if strings.Contains(segments[i], wildcard) && !strings.ContainsAny(segments[i], `{}"`) && slices.ContainsFunc(t.columns, isWholeID) {
+				segments[i] = wildcard
+			}
+		}
+		// The 1 in shop:1:views:7 may be the version that Django puts after its prefix.
+		hasVersion := every(f.sample, func(k Key) bool { return strings.HasPrefix(k.Name, segments[0]+":1:") })
+		isOwner := func(c tableColumn) bool { return ownerOf(c.Name) == singular(segments[0]) }
+		if hasVersion && strings.Count(f.form, wildcard) > 1 && len(stems(f.form)) > 1 && !slices.ContainsFunc(t.columns, isOwner) && !hasAny(t.words, stems(segments[0])) {
+			segments[1] = "1"
 		}
 	}
-	wide := strings.Join(segments, ":")
-	if p, err := rows.ParsePattern(numberStars(globOf(wide))); err == nil && wide != f.form && (f.table == "" || f.rank[0] < 2) {
-		takesOthers := slices.ContainsFunc(all, func(other finding) bool {
-			return other.form != f.form && fits(pattern{Pattern: p}, other.sample[0].Name)
-		})
-		if g := try(wide); !takesOthers && g.table != "" && (f.table == "" || g.rank[0] > f.rank[0]) {
-			f.guess = g
-		}
-	}
-
-	// The 1 in shop:1:views:7 may be the version that Django puts after its prefix.
-	prefix, rest, _ := strings.Cut(f.form, ":")
-	isOtherVersion := func(k Key) bool { return !strings.HasPrefix(k.Name, prefix+":1:") }
-	if rest, hasID := strings.CutPrefix(rest, wildcard+":"); hasID && strings.Contains(rest, wildcard) && !slices.ContainsFunc(f.sample, isOtherVersion) {
-		if g := try(prefix + ":1:" + rest); slices.Compare(g.rank, f.rank) > 0 {
-			f.guess = g
-		}
-	}
+	f.Keys = globOf(strings.Join(segments, ":"))
 }
 
-// guessTable returns the next command for a sample. It tries the tables whose names or columns the keys name.
-func guessTable(ctx context.Context, o Options, s *Sample, db *Database) guess {
-	best := guess{Options: o}
-	best.Table = ""
-	if findLibrary(s.Keys) != "" {
-		return best
+// guessTable returns the table that has the most words in common with a pattern and the fields of its keys, or nil.
+func guessTable(ctx context.Context, pattern string, keys []Key, db *Database) (best *table) {
+	if findLibrary(keys) != "" {
+		return nil
 	}
-	for _, candidate := range listCandidates(ctx, o, s, db) {
-		candidate.Table = candidate.table
-		if s.Keys[0].isSequence() {
-			candidate.As = cmp.Or(o.As, Queue)
+	said, fields := stems(pattern), listFieldNames(keys[0])
+	inCommon := func(table string) int {
+		return len(keep(stems(table), func(word string) bool { // likers may belong to likes
+			return slices.Contains(said, word) || slices.Contains(said, strings.TrimSuffix(word, "e")+"er")
+		}))
+	}
+	names, _ := db.listTables(ctx) // without them, there is no guess
+	began, highest := time.Now(), 0
+	for _, name := range sortByRank(names, func(name string) []int { return []int{inCommon(name)} }) {
+		t, _ := db.readTable(ctx, name)
+		if time.Since(began) > surveyGuesses/2 {
+			break
+		} else if t == nil {
+			continue
 		}
-		r, err := NewRequest(candidate.Options)
-		var drafts []*draft
-		if err == nil {
-			drafts, err = makeDrafts(ctx, r, s, db)
+		isSaid := func(c tableColumn) bool {
+			core := without(without(stems(c.Name), plainSuffixes), t.words)
+			return ownerOf(c.Name) == "" && len(core) > 0 && len(without(core, said)) == 0
 		}
-		var cause *refusal
-		fit := 0
-		switch {
-		case err == nil && drafts[0].stored.found > 0, errors.As(err, &cause) && cause.isChoice:
-			fit = 3
-		case err == nil:
-			fit = 2
-		case drafts != nil && !candidate.isVague:
-			fit, candidate.As = 1, o.As
+		score := 4*inCommon(name) + 3*oneIf(slices.ContainsFunc(t.columns, isSaid))
+		score += len(keep(t.columns, func(c tableColumn) bool { return slices.Contains(said, ownerOf(c.Name)) }))
+		matched := len(keep(fields, func(field string) bool { return len(closestTo(field, t.columns)) > 0 }))
+		if score > 0 || 2*matched >= len(fields) && (matched > 1 || !keys[0].isSequence()) {
+			score += 2 * matched
 		}
-		candidate.rank = []int{min(fit, 2), candidate.rank[0] + fit}
-		if (fit > 0 || o.Table != "") && slices.Compare(candidate.rank, best.rank) > 0 {
-			best = candidate
+		if score = 2*score - (len(t.words) - inCommon(name)); score > highest {
+			best, highest = t, score
 		}
 	}
 	return best
 }
 
-// listCandidates returns the tables that have the most words in common with the keys and their fields.
-func listCandidates(ctx context.Context, o Options, s *Sample, db *Database) (candidates []guess) {
-	if o.Table != "" {
-		return []guess{{Options: o, table: o.Table, rank: []int{0}}}
-	}
-	said, fields := stems(o.Keys), listFieldNames(s)
-	deeds := listDeeds(said)
-	names, _ := db.listTables(ctx) // without them, there is no guess
-	inCommon := func(table string) int {
-		return len(stems(table)) - len(vocabulary(slices.Concat(said, deeds)).without(stems(table)))
-	}
-	names = slices.SortedStableFunc(slices.Values(names), func(a, b string) int { return inCommon(b) - inCommon(a) })
-	began := time.Now()
-	for _, name := range names {
-		if time.Since(began) > surveyGuesses/2 {
-			break
-		}
-		outline, _ := db.readOutline(ctx, name)
-		if outline == nil {
-			continue
-		}
-		columns, table := tableColumns(outline.Columns), stems(name)
-		score := 4*inCommon(name) + 3*len(columns.filter(func(c tableColumn) bool { return ownerOf(c.Name) == "" }).namedBy(said, table))
-		matched := len(slices.DeleteFunc(slices.Clone(fields), func(field string) bool { return len(columns.meaning(field, table)) == 0 }))
-		if 2*matched >= len(fields) && (matched > 1 || !s.Keys[0].isSequence()) || score > 0 {
-			score += 2 * matched
-		}
-		isVague := score == 4*inCommon(name) && !slices.Contains(said, lastOf(table))
-		score += len(columns.filter(func(c tableColumn) bool { return ownerOf(c.Name) == lastOf(said) && len(said) > 0 }))
-		if score > 0 {
-			candidates = append(candidates, guess{Options: o, table: name, rank: []int{2*score - (len(table) - inCommon(name))}, isVague: isVague})
-		}
-	}
-	slices.SortStableFunc(candidates, func(a, b guess) int { return slices.Compare(b.rank, a.rank) })
-	return candidates[:min(len(candidates), maxCandidates)]
-}
-
-// listDeeds returns the stem of likes for that of likers.
-func listDeeds(said []string) (deeds []string) {
-	for _, stem := range said {
-		if deed, isDoer := strings.CutSuffix(stem, "er"); isDoer && len(deed) > 2 {
-			deeds = append(deeds, deed)
-		}
-	}
-	return deeds
-}
-
 func (k Key) isSequence() bool { return k.Type == rows.List || k.Type == rows.Stream }
 
 // listFieldNames returns some names of the fields in the first key, or in its JSON.
-func listFieldNames(s *Sample) (names []string) {
-	k, paths := s.Keys[0], make(fieldSet)
+func listFieldNames(k Key) (names []string) {
+	paths := make(fieldSet)
 	for pair := range slices.Chunk(k.Pairs[:min(len(k.Pairs), 2*fewWords)], 2) {
 		if areObjects(pair[1:]) {
 			paths.addPaths(0, "", pair[1], 1)
@@ -281,7 +222,7 @@ func listFindings(findings []finding, given Meaning, seen int, timedOut, hasData
 		return "Redis has no keys of an application. Check its URL and the number of its database, or let the application write some keys.\n"
 	}
 	slices.SortStableFunc(findings, func(a, b finding) int {
-		return cmp.Or(min(len(b.table), 1)-min(len(a.table), 1), b.keys-a.keys)
+		return cmp.Or(min(len(b.Table), 1)-min(len(a.Table), 1), b.keys-a.keys)
 	})
 	var out strings.Builder
 	lines, atLeast, listed := tabwriter.NewWriter(&out, 0, 0, 2, ' ', 0), "", 0
@@ -291,7 +232,7 @@ func listFindings(findings []finding, given Meaning, seen int, timedOut, hasData
 	fmt.Fprintln(lines, "PATTERN\tTYPE\tKEYS\tTABLE\tNEXT STEP")
 	for _, f := range findings[:min(len(findings), maxListed)] {
 		listed += f.keys
-		fmt.Fprintf(lines, "%s\t%s\t%s\t%s\t%s\n", f.Keys, text.Line(f.sample[0].Type), strconv.Itoa(f.keys)+atLeast, cmp.Or(f.table, "-"), f.nextStep())
+		fmt.Fprintf(lines, "%s\t%s\t%s\t%s\t%s\n", f.Keys, text.Line(f.sample[0].Type), strconv.Itoa(f.keys)+atLeast, cmp.Or(f.Table, "-"), f.nextStep())
 	}
 	_ = lines.Flush() // a strings.Builder takes everything
 	out.WriteString("\n")
@@ -323,7 +264,7 @@ func (f *finding) nextStep() string {
 		return "none: these keys belong to " + findLibrary(f.sample)
 	case f.sample[0].isHyperLogLog():
 		return "none: the flush can't count a HyperLogLog"
-	case f.table == "" && f.sample[0].Type == rows.String && !strings.Contains(f.form, wildcard):
+	case f.Table == "" && f.sample[0].Type == rows.String && !strings.Contains(f.form, wildcard):
 		return "none: one string has no id that finds a row"
 	}
 	return f.commandLine()

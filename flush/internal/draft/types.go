@@ -7,6 +7,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
+	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
@@ -60,22 +61,11 @@ var (
 	dayAndTime   = regexp.MustCompile(`^\d{4}[-/]\d\d[-/]\d\d[T ]`)
 	dayOrMonth   = regexp.MustCompile(`^20\d\d(-\d\d|[-/]?\d\d[-/]?\d\d)$`)
 	yearAndMonth = regexp.MustCompile(`^20\d\d-\d\d$`)
-	year         = regexp.MustCompile(`^20\d\d$`)
-	month        = regexp.MustCompile(`^(0?[1-9]|1[0-2])$`)
+	digitsOnly   = regexp.MustCompile(`^\d+$`)
 )
-
-// getsDay reports whether a column of times gets days or months. Only a statement can do that, with the type date.
-func (c column) getsDay() bool {
-	return c.typ.Kind == value.Timestamp && c.from != nil && c.from.all(dayOrMonth)
-}
 
 // isCalendar reports whether the values are days, hours, weeks or months.
 func (p *piece) isCalendar() bool { return p.all(calendar) }
-
-// isCalendarPart reports whether the values can be the year or the month that a column is named for.
-func (p *piece) isCalendarPart(c tableColumn) bool {
-	return fold(c.Name) == "year" && p.all(year) || fold(c.Name) == "month" && p.all(month) && len(p.before) == 0
-}
 
 func (p *piece) areTimes() bool { return p.unitOfTimes() != value.RFC3339 || p.all(dayAndTime) }
 
@@ -83,11 +73,11 @@ func (p *piece) areTimes() bool { return p.unitOfTimes() != value.RFC3339 || p.a
 func (p *piece) suits(c tableColumn) bool {
 	switch kind := p.inferType(false).Kind; {
 	case p.areTimes():
-		return isTime(c) || moments.hasAny(stems(c.Name))
+		return isTime(c) || slices.Contains(moments, lastOf(stems(c.Name)))
 	case kind.IsNumber():
 		return isPlainNumber(c)
 	case kind == value.JSON:
-		return c.Type.Kind == value.JSON || c.Type.Kind == value.Text && vocabulary(stems("data payload json body content value")).hasAny(stems(c.Name))
+		return c.Type.Kind == value.JSON || c.Type.Kind == value.Text && hasAny(stems("data payload json body content value"), stems(c.Name))
 	default:
 		return !isTime(c) && (c.Type.Kind == kind || c.Type.Kind == 0)
 	}
@@ -166,10 +156,10 @@ type typing struct {
 }
 
 // typeFor returns the typing of a column, which it finds only once.
-func (d *draft) typeFor(p *piece, c tableColumn, inKey bool) (best value.Type, fits bool) {
+func typeFor(f facts, p *piece, c tableColumn, inKey bool) (best value.Type, fits bool) {
 	question := c.Name + strconv.FormatBool(inKey)
 	if _, isKnown := p.typings[question]; !isKnown {
-		isExact := inKey && d.spellsExactly(p) && !p.isCalendar() // see needsStatements
+		isExact := inKey && spellsExactly(f, p) && !p.isCalendar() // see needsStatements
 		best = slices.MinFunc(p.listTypes(c, inKey), func(a, b value.Type) int { return len(p.misfits(a, isExact)) - len(p.misfits(b, isExact)) })
 		misfits := len(p.misfits(best, isExact))
 		if p.typings == nil {
@@ -181,8 +171,8 @@ func (d *draft) typeFor(p *piece, c tableColumn, inKey bool) (best value.Type, f
 }
 
 // spellsExactly reports whether a mapping with table accepts only one spelling of a part, because its key stays in Redis.
-func (d *draft) spellsExactly(p *piece) bool {
-	return p.origin == ofKey && !d.takes() && d.names.Pattern == nil
+func spellsExactly(f facts, p *piece) bool {
+	return p.origin == ofKey && !f.As.takes() && f.names.Pattern == nil
 }
 
 // listTypes returns the types that a mapping can give a column, the most likely first.
@@ -190,6 +180,8 @@ func (p *piece) listTypes(c tableColumn, inKey bool) []value.Type {
 	switch kind := c.Type.Kind; {
 	case isDay(c) && p.all(compactDay):
 		return []value.Type{{Kind: value.Date, IsCompact: true}}
+	case p.name == rows.WholeField && (kind == 0 || kind == value.Text):
+		return []value.Type{{Kind: value.JSON}}
 	case kind == value.Timestamp, isTime(c) && p.unitOfTimes() != value.RFC3339:
 		return []value.Type{{Kind: value.Timestamp, Unit: p.unitOfTimes()}}
 	case kind == 0:

@@ -1,83 +1,39 @@
 package draft
 
 import (
-	"cmp"
 	"slices"
 	"strings"
 
-	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
 	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
-// A vocabulary is a list of stems.
-type vocabulary []string
-
-func (v vocabulary) hasAny(stems []string) bool {
-	return slices.ContainsFunc(stems, func(s string) bool { return slices.Contains(v, s) })
-}
-
-// without returns the stems that the vocabulary lacks.
-func (v vocabulary) without(stems []string) []string {
-	return slices.DeleteFunc(slices.Clone(stems), func(s string) bool { return slices.Contains(v, s) })
-}
-
-// These words have a meaning in the names of keys, tables and columns.
+// These two lists can be evidence. All others only raise a question, or put its options in order.
 var (
-	fillers = vocabulary(stems("count counter cnt num number total sum times of n nr at on is"))
-	periods = vocabulary(stems("today yesterday daily day weekly week monthly month hourly hour yearly year period bucket"))
-	moments = vocabulary(stems("at time timestamp ts date datetime seen created updated modified"))
-	changes = vocabulary(stems("updated modified changed last"))
-	amounts = vocabulary(stems("delta increment incr diff change amount quantity value score"))
-
-	longPeriods = vocabulary(stems("week month quarter year"))
-
-	// generics name any value, and qualifiers add little to the name before or after them.
-	generics   = vocabulary(stems("value val amount quantity score points data payload body content time timestamp ts"))
-	qualifiers = vocabulary(stems("address addr code message msg text name ms millis seconds secs unit client remote http request"))
-
-	// risingCounts only grow, and fallingCounts can go down as well.
-	risingCounts  = vocabulary(stems("views clicks downloads plays impressions shares pulls requests searches logins uv"))
-	fallingCounts = vocabulary(stems("likes dislikes votes downvotes followers favorites stars collects bookmarks comments replies " +
-		"stock inventory balance credits coins gold gems money cash energy health points score rating rank quantity online price"))
+	plainSuffixes = stems("count cnt num total at id") // they leave the meaning of a name as it is
+	neverFalling  = stems("views pageviews pv visits hits clicks impressions downloads plays pulls")
 )
 
-// synonyms has the stem that stands for each of some others.
-var synonyms = map[string]string{
-	"pv": "view", "pageview": "view", "hit": "view", "visit": "view", "read": "view", "brows": "view",
-	"thumb": "lik", "prais": "lik", "digg": "lik", "fav": "favorit", "favourit": "favorit", "qty": "quantity",
-	"following": "follow", "followe": "follow", "fan": "follower",
+var (
+	moments    = stems("at time timestamp ts date datetime seen created updated modified")
+	periods    = stems("day date hour week month year period bucket")
+	milestones = stems("deleted removed archived revoked verified confirmed banned locked canceled cancelled expires published")
+	states     = stems("avg average mean percent ratio per last latest current first min status state type version level code " +
+		"price rate rating score rank position progress priority limit")
+	peaks = stems("max peak best highest highscore longest")
+)
+
+// stems returns the words of a name in the singular. Numbers are left out.
+func stems(name string) []string {
+	return lists.Map(keep(words(name), func(w string) bool { return strings.Trim(w, "0123456789") != "" }), singular)
 }
 
-// stems returns the words of a name in a form that is the same for likes, like and liked. Numbers are left out.
-func stems(name string) (list []string) {
-	for _, w := range words(name) {
-		w = singular(w)
-		for _, ending := range []string{"ed", "e"} {
-			if len(w) > len(ending)+2 {
-				w = strings.TrimSuffix(w, ending)
-			}
-		}
-		w = cmp.Or(synonyms[w], w)
-		if strings.Trim(w, "0123456789") != "" {
-			list = append(list, w)
-		}
-	}
-	return list
+func hasAny(list, others []string) bool {
+	return slices.ContainsFunc(others, func(word string) bool { return slices.Contains(list, word) })
 }
 
-func isCount(stems []string) bool { return risingCounts.hasAny(stems) || fallingCounts.hasAny(stems) }
-
-// ownerOf returns the stem of user for the column user_id, and "" for a column that has no id of another table.
-func ownerOf(column string) string {
-	s := stems(column)
-	switch {
-	case len(s) > 1 && slices.Contains([]string{"id", "uuid"}, s[len(s)-1]):
-		return s[len(s)-2]
-	case slices.Equal(s, []string{"uid"}):
-		return "user"
-	}
-	return ""
+func without(list, others []string) []string {
+	return keep(list, func(word string) bool { return !slices.Contains(others, word) })
 }
 
 func lastOf(list []string) string {
@@ -87,23 +43,131 @@ func lastOf(list []string) string {
 	return list[len(list)-1]
 }
 
-// A tableColumn is a column of the existing table.
-type tableColumn = dialect.OutlineColumn
+// How closely two names agree.
+const (
+	otherName    = iota
+	withSuffix   // views and view_count
+	otherNumber  // views and view
+	otherWriting // viewCount and view_count
+	sameName
+)
+
+// compareNames says how closely two names agree. The count of a state is something else than the state: rating_count
+// does not have the name rating.
+func compareNames(a, b string) int {
+	x, y := lists.Map(words(a), singular), lists.Map(words(b), singular)
+	if len(x) > len(y) {
+		x, y = y, x
+	}
+	isState := slices.Contains(states, lastOf(x)) && lastOf(y) != "id" && !strings.HasSuffix(a, "s") && !strings.HasSuffix(b, "s")
+	switch {
+	case a == b:
+		return sameName
+	case len(x) == 0:
+		return otherName
+	case fold(a) == fold(b):
+		return otherWriting
+	case strings.Join(x, "") == strings.Join(y, ""):
+		return otherNumber
+	case slices.Contains(plainSuffixes, lastOf(y)) && !isState && strings.Join(x, "") == strings.Join(y[:len(y)-1], ""):
+		return withSuffix
+	}
+	return otherName
+}
+
+// closestTo returns the columns that have a name, apart from spelling and a plain suffix, and of these the closest.
+func closestTo(name string, columns []tableColumn) []tableColumn {
+	named := keep(columns, func(c tableColumn) bool { return compareNames(name, c.Name) > otherName })
+	return lists.Best(named, func(c tableColumn) []int { return []int{compareNames(name, c.Name)} })
+}
+
+// namedByPattern returns the columns that the end of a pattern names: views for article:*:views and for views:post:*,
+// but neither for views:*:today nor for unique_views:*. The words of the table and of its ids say nothing of the value.
+func namedByPattern(literals []string, t *table) []tableColumn {
+	neutral := slices.Concat(t.words, lists.Map(t.columns, func(c tableColumn) string { return ownerOf(c.Name) }))
+	columns := keep(t.columns, func(c tableColumn) bool { return ownerOf(c.Name) == "" && !t.isInIndex(c.Name) })
+	var said []string
+	var starts []int // of the words with which a name can begin
+	for segment := range strings.SplitSeq(strings.Join(literals, ":"), ":") {
+		for i, w := range keep(words(segment), func(w string) bool { return len(stems(w)) > 0 }) {
+			if i == 0 || slices.Contains(neutral, singular(lastOf(said))) {
+				starts = append(starts, len(said))
+			}
+			said = append(said, w)
+		}
+	}
+	for end := len(said); end > 0; end-- {
+		for _, start := range keep(starts, func(start int) bool { return start < end }) {
+			if found := closestTo(strings.Join(said[start:end], "_"), columns); len(found) > 0 {
+				return found
+			}
+		}
+		if !slices.Contains(neutral, singular(said[end-1])) {
+			break
+		}
+	}
+	return nil
+}
+
+// guessLikeness says how much a name resembles that of a column: 3 if one has all words of the other, 2 for a short
+// form such as qty, 1 for a common word or a first letter, and otherwise 0.
+func guessLikeness(name, column string) int {
+	a, b := without(stems(name), plainSuffixes), without(stems(column), plainSuffixes)
+	switch {
+	case len(a) == 0 || len(b) == 0:
+		return 0
+	case len(without(a, b)) == 0, len(without(b, a)) == 0:
+		return 3
+	case len(a) == 1 && slices.ContainsFunc(b, func(word string) bool { return isShortFor(a[0], word) }):
+		return 1 + oneIf(len(a[0]) > 2)
+	}
+	return oneIf(hasAny(a, b))
+}
+
+// isShortFor reports whether a word begins like another, and has only letters of it, in their order.
+func isShortFor(short, long string) bool {
+	rest := long
+	for _, letter := range short {
+		var isFound bool
+		if _, rest, isFound = strings.Cut(rest, string(letter)); !isFound {
+			return false
+		}
+	}
+	return short != "" && short[0] == long[0]
+}
+
+// isNamedAsCount reports whether a name is a plural or ends like a count, and is no state: likes, but not last_likes.
+func isNamedAsCount(name string) bool {
+	all, last := stems(name), lastOf(words(name))
+	if slices.Contains([]string{"count", "cnt", "num", "total", "sum"}, last) {
+		all = all[:max(0, len(all)-2)] // rating_count
+	} else if singular(last) == last && !slices.Contains(neverFalling, last) {
+		return false
+	}
+	return !hasAny(states, all) && !hasAny(peaks, all)
+}
+
+// ownerOf returns the stem user for the column user_id, and "" for a column that has no id of another table.
+func ownerOf(column string) string {
+	s := stems(column)
+	switch {
+	case len(s) > 1 && slices.Contains([]string{"id", "uuid"}, lastOf(s)):
+		return s[len(s)-2]
+	case slices.Equal(s, []string{"uid"}):
+		return "user"
+	}
+	return ""
+}
 
 // isPlainNumber reports whether a column has numbers that are neither ids nor times.
 func isPlainNumber(c tableColumn) bool {
-	return (c.Type.Kind == 0 || c.Type.Kind.IsNumber()) && ownerOf(c.Name) == "" && fold(c.Name) != "id" && !moments.hasAny(stems(c.Name))
+	return (c.Type.Kind == 0 || c.Type.Kind.IsNumber()) && ownerOf(c.Name) == "" && fold(c.Name) != "id" && !slices.Contains(moments, lastOf(words(c.Name)))
 }
 
 // isTime reports whether a column takes times, also if it is declared as a text.
 func isTime(c tableColumn) bool {
 	isText := c.Type.Kind == 0 || c.Type.Kind == value.Text
-	return c.Type.Kind == value.Timestamp || isText && !isDay(c) && moments.hasAny([]string{lastOf(stems(c.Name))})
-}
-
-// isMilestone reports whether a value in a column changes what its row means, as one in deleted_at does.
-func isMilestone(c tableColumn) bool {
-	return vocabulary(stems("deleted removed discarded archived revoked verified confirmed banned suspended disabled locked canceled cancelled")).hasAny(stems(c.Name))
+	return c.Type.Kind == value.Timestamp || isText && !isDay(c) && slices.Contains(moments, lastOf(stems(c.Name)))
 }
 
 // isDay reports whether a column takes days, also if it is declared as a text.
@@ -112,79 +176,11 @@ func isDay(c tableColumn) bool {
 	return c.Type.Kind == value.Date || isText && slices.Contains([]string{"day", "date", "on"}, lastOf(words(c.Name)))
 }
 
-type tableColumns []tableColumn
-
-// allColumns returns the application's columns, which leaves out the one that the worker keeps for itself.
-func (d *draft) allColumns() tableColumns {
-	return tableColumns(d.table.Columns).filter(func(c tableColumn) bool { return c.Name != dialect.VersionColumn })
+// isClock reports whether a column seems to say when its row was made or changed.
+func isClock(c tableColumn) bool {
+	return isTime(c) && (isClockOfChanges(c) || hasAny(stems("created create inserted"), stems(c.Name)))
 }
 
-func (cs tableColumns) filter(keep func(c tableColumn) bool) tableColumns {
-	return slices.DeleteFunc(slices.Clone(cs), func(c tableColumn) bool { return !keep(c) })
-}
-
-func (cs tableColumns) names() []string {
-	return lists.Map(cs, func(c tableColumn) string { return c.Name })
-}
-
-// named returns the column with this name, or else those that have it in another spelling.
-func (cs tableColumns) named(name string) tableColumns {
-	if exact := cs.filter(func(c tableColumn) bool { return c.Name == name }); len(exact) > 0 {
-		return exact
-	}
-	folded := fold(name)
-	return cs.filter(func(c tableColumn) bool { return folded != "" && fold(c.Name) == folded })
-}
-
-// coreOf returns the stems that tell a column or field from the others of a table: view for article_view_count.
-func coreOf(name string, table []string) []string {
-	all := stems(name)
-	for _, core := range [][]string{vocabulary(table).without(fillers.without(all)), fillers.without(all)} {
-		if len(core) > 0 {
-			return core
-		}
-	}
-	return nil
-}
-
-// meaning returns the columns with a name, or else those whose names mean the same: view_count for views.
-func (cs tableColumns) meaning(name string, table []string) tableColumns {
-	if exact := cs.named(name); len(exact) > 0 {
-		return exact
-	}
-	core := coreOf(name, table)
-	return cs.filter(func(c tableColumn) bool { return core != nil && slices.Equal(coreOf(c.Name, table), core) }).closestTo(words(name))
-}
-
-// closestTo returns those of some columns with one meaning that have the very words that were said: for views, that is
-// views before view_count, that before total_views, and all before hits.
-func (cs tableColumns) closestTo(said []string) tableColumns {
-	isSaid := func(word string) bool {
-		return slices.ContainsFunc(said, func(other string) bool { return singular(other) == singular(word) })
-	}
-	for _, isClose := range []func(name []string) bool{
-		func(name []string) bool { return len(vocabulary(said).without(name)) == 0 },
-		func(name []string) bool {
-			return len(name) == 2 && isSaid(name[0]) && (name[1] == "count" || name[1] == "at")
-		},
-		func(name []string) bool { return slices.ContainsFunc(name, isSaid) },
-	} {
-		if closest := cs.filter(func(c tableColumn) bool { return isClose(words(c.Name)) }); len(closest) > 0 {
-			return closest
-		}
-	}
-	return cs
-}
-
-// namedBy returns the columns whose words are all among those of a pattern. Columns with more words come first, and
-// then those that a later word names.
-func (cs tableColumns) namedBy(pattern, table []string) tableColumns {
-	named := cs.filter(func(c tableColumn) bool {
-		core := coreOf(c.Name, table)
-		return core != nil && len(vocabulary(pattern).without(core)) == 0
-	})
-	return lists.Best(named, func(c tableColumn) []int {
-		core := coreOf(c.Name, table)
-		return []int{len(core), slices.Index(pattern, lastOf(core))}
-	})
+func isClockOfChanges(c tableColumn) bool {
+	return hasAny(stems("updated update modified"), stems(c.Name))
 }

@@ -30,22 +30,24 @@ their types, counts and likely tables. Each line has the command for the next st
 With --keys, it compares up to 100 keys with the table. --as says what they mean:
 
   increments  the table lacks what Redis counts: add the numbers, and remove them from Redis
-  totals      the application reads the numbers from Redis: write them, and never lower a
-              count that only grows, such as views
+  totals      the application reads the numbers from Redis: write them, and keep them there
   queue       entries wait to become rows: write them, and remove them from Redis
   copy        the keys are right: rows follow them, and a removed field or member loses its row,
               unless the keys expire; init asks if the table has more than the sample
 
 Without --as, the file only copies values, and removes nothing from Redis or the table. If
-that would lower most numbers of a column, init prints no file.
+that would lower a number, init prints no file.
 
-Ids and dates in the names go to a unique key, and fields to the columns of their names, also
-viewCount to view_count. Missing rows are made if that is possible, with the time for columns
-such as created_at. A table that does not exist gets create: true.
+A line of the file is active only on evidence: you have said it, a name in Redis is that of the
+column (also viewCount or views for view_count), or the rows agree with the sample. Other
+columns stay as they are. A table that does not exist gets create: true.
 
-init tries its file as plan does, and adds the warnings of plan and migrate. If it can't tell
-something, or the rows contradict the file, it exits with 64. It then prints commands to choose
-from, or a start with sql, or both. A start can't run until you have replaced each FILL_IN.
+Without evidence, init asks, and exits with 64. It then prints commands to choose from, or a
+file with FILL_IN in the place of each answer, and the options below it. The first option is
+the likeliest. Such a file can't run until you have replaced each FILL_IN.
+
+init tries a complete file as plan does. It shows on standard error what the file would do to
+some rows, and adds the warnings of plan and migrate.
 
 A * matches no colon. To name the parts yourself, write all of them as in a file:
 article:{slug}:views. A password of the database is left out of the file.`
@@ -94,6 +96,8 @@ func printDraft(ctx context.Context, a *cli.App, f initFlags) error {
 	}
 	if f.DB != nil {
 		defer func() { _ = f.DB.Close() }() // nothing was written
+	} else if target.Kind() != 0 && suggestDatabase(target) != "" {
+		a.Log.Warn(suggestDatabase(target))
 	}
 	server, err := a.Connect()
 	if err != nil {
@@ -118,7 +122,7 @@ func printDraft(ctx context.Context, a *cli.App, f initFlags) error {
 	if _, err := flush.NewProducer(server.Conn, "", job); err != nil {
 		return cli.Usagef("--job: %w", err)
 	}
-	text, doubt := headOfDraft(job, target)+mappings, err
+	text, doubt := headOfDraft(job, target)+paceOfDraft(f.As)+mappings, err
 	if doubt == nil {
 		var comments string
 		comments, doubt = tryDraft(ctx, a, server.Conn, text, f)
@@ -133,6 +137,9 @@ func printFile(a *cli.App, text string, doubt error) error {
 		if _, err := config.Parse([]byte(text), "draft"); err == nil { // it has no blank yet
 			text += "    FILL_IN: correct the mapping, and remove this line\n"
 		}
+		if strings.Contains(text, "\n    sql:\n") {
+			text = notReadySQL + text
+		}
 		text = notReady + text
 		doubt = fmt.Errorf("%w\nthe printed file is only a start, and can't run until you have replaced each FILL_IN in it", doubt)
 	} else if strings.Contains(text, "\n    # WARNING: ") { // the file usually goes straight to the disk
@@ -142,11 +149,23 @@ func printFile(a *cli.App, text string, doubt error) error {
 	return cmp.Or(doubt, err)
 }
 
-const notReady = `# NOT READY. Replace each FILL_IN; the comments at the end of a mapping say what init does not know.
-# In sql, write an expression, such as :name for one of key and values, or a subquery.
+const notReady = `# NOT READY. Replace each FILL_IN. The comments below it have the question, and the options, the likeliest first.
+# If you remove the line of a column, the flush leaves that column alone.
+`
+
+// notReadySQL follows notReady in a file with statements.
+const notReadySQL = `# In sql, write an expression, such as :name for one of key and values, or a subquery.
 # An INSERT has to make the row that the condition looks for. If only the application makes the rows,
 # remove the INSERT; a value without a row is then dropped.
 `
+
+// paceOfDraft returns the setting interval for increments. People count in Redis to spare their database.
+func paceOfDraft(meaning string) string {
+	if meaning != "increments" {
+		return ""
+	}
+	return "interval: 10s                        # a busy row costs one update in this time\n"
+}
 
 var (
 	partInPattern = regexp.MustCompile(`\{[A-Za-z_]\w*\*?\}`)

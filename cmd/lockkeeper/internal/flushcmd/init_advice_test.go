@@ -24,7 +24,7 @@ func TestInitAdviceWorks(t *testing.T) {
 		says string
 	}{
 		{application{name: "lower numbers", tables: articles, keys: "SET views:7 3", args: "--keys views:* --table articles",
-			query: "SELECT view_count FROM articles WHERE id = 7", want: "1003 or 3 or 3"}, `1000 -> 3 for "views:7"`},
+			query: "SELECT view_count FROM articles WHERE id = 7", want: "1003 or 1000 or 3"}, `1000 -> 3 for "views:7"`},
 		{application{name: "a prefix", tables: articles, keys: "SET :1:views:7 3", args: "--keys views:* --table articles --as increments",
 			query: articleCounts, want: "7 1003 10, 8 50 20"}, `":1:views:7" differs only by the prefix ":1:"`},
 		{application{name: "quotes", tables: articles, keys: `HSET "views" 7 3`, args: "--keys views --table articles --as increments",
@@ -34,13 +34,11 @@ func TestInitAdviceWorks(t *testing.T) {
 		{application{name: "which column", tables: articles, keys: "SET n:7 3", args: "--keys n:* --table articles --as increments",
 			query: articleCounts, want: "7 1003 10, 8 50 20 or 7 1000 13, 8 50 20"}, "which column"},
 		{application{name: "which ids", tables: pairs, keys: "HSET likes 7::42 1", args: "--keys likes --table likes",
-			query: "SELECT user_id FROM likes", want: "7 or 42"}, "several columns for the parts"},
+			query: "SELECT user_id FROM likes", want: "7 or 42"}, "find the row"},
 		{application{name: "a day without a column", tables: articles, keys: "SET views:2026-01-02:7 3", args: "--keys views:*:* --table articles",
 			query: articleCounts, want: "7 1003 10, 8 50 20"}, "find the row"},
 		{application{name: "a part without a column", tables: articles, keys: "SET shard:8:article:7:views 3", args: "--keys shard:*:article:*:views --table articles --as increments",
-			query: articleCounts, want: "7 1000 10, 8 53 20 or 7 1003 10, 8 50 20"}, "find the row"},
-		{application{name: "a list", tables: "CREATE TABLE log (id SERIAL, line text)", keys: "RPUSH log a", args: "--keys log --table log",
-			query: "SELECT line FROM log", want: "a"}, "what its elements mean"},
+			query: articleCounts, want: "7 1003 10, 8 50 20 or 7 1000 10, 8 53 20"}, "find the row"},
 		{application{name: "a needless flag", tables: pairs, keys: "SADD likes:user:7 42", args: "--keys likes:user:* --table likes --column x",
 			query: "SELECT user_id FROM likes", want: "7"}, "leave it out"},
 		{application{name: "another type", tables: articles, keys: "SET views:7 many", args: "--keys views:* --table articles --column likes",
@@ -54,11 +52,9 @@ func TestInitAdviceWorks(t *testing.T) {
 		{application{name: "the same ids in a plain column", tables: "CREATE TABLE quotas (id SERIAL, tenant integer NOT NULL, used integer); INSERT INTO quotas (tenant, used) VALUES (2, 20), (1, 10)",
 			keys: "SET quota:1:used 5", args: "--keys quota:*:used --table quotas --as increments", query: "SELECT used FROM quotas ORDER BY tenant", want: "10, 25 or 15, 20"}, `"tenant" may be meant`},
 		{application{name: "ids of no row", tables: "CREATE TABLE t (id SERIAL, views integer); INSERT INTO t VALUES (1, 100)", keys: "SET views:9 5",
-			args: "--keys views:* --table t --as increments", query: "SELECT views FROM t ORDER BY id", want: "100, 5"}, "lacks most of the rows"},
-		{application{name: "a cut id", tables: telemetry + "; INSERT INTO telemetry (device_id) VALUES ('device-01')", keys: `RPUSH t:device-01 {"celsius":3}`,
-			args: "--keys t:device-* --table telemetry --as queue", query: "SELECT device_id FROM telemetry WHERE celsius = 3", want: "device-01 or 01"}, `the whole "device-01"`},
+			args: "--keys views:* --table t --as increments", query: "SELECT views FROM t ORDER BY id", want: "100"}, "find the row"},
 		{application{name: "rows refute the names", tables: "CREATE TABLE links (id SERIAL, code text UNIQUE, alias text UNIQUE, hits integer); INSERT INTO links VALUES (1, 'a', 'b', 5)",
-			keys: "SET code:b:hits 1", args: "--keys code:*:hits --table links --as increments", query: "SELECT hits FROM links ORDER BY id", want: "6 or 5, 1"}, "only in other columns"},
+			keys: "SET code:b:hits 1", args: "--keys code:*:hits --table links --as increments", query: "SELECT hits FROM links ORDER BY id", want: "6 or 5, 1"}, `"alias" may be meant`},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
@@ -73,7 +69,8 @@ func TestInitAdviceWorks(t *testing.T) {
 				if i > 0 {
 					u = c.install(t, onSQLite(t))
 				}
-				flushFile(t, u.env, strings.ReplaceAll(u.runInit(args...).Stdout, "merge: FILL_IN", "merge: replace"))
+				file, _ := u.takeFirstOptions(args)
+				flushFile(t, u.env, file)
 				u.wantRows(c.query, wants[i])
 			}
 		})
@@ -95,27 +92,10 @@ func TestInitSaysWhatWouldDoHarm(t *testing.T) {
 	}
 	run := func(args string) clitest.Result { return u.runInit(strings.Fields(args)...) }
 	run("--keys mails --table comments --as queue").Want(t, cli.ExitUsage, "", "belong to Celery")
+	run("--keys notes --table comments").Want(t, cli.ExitUsage, "", "what its elements mean")
 	run("--keys uv:* --as totals").Want(t, cli.ExitUsage, "", "is a HyperLogLog")
-	run("--keys usage:{user_id}:{other} --table usage --as increments").Want(t, cli.ExitUsage, "", "find the row")
+	run("--keys usage:{user_id}:{other} --table usage --as increments").Want(t, cli.ExitUsage, "", "identify one row")
 	run("--keys title:* --table articles").Want(t, cli.ExitUsage, "", "PHP")
-}
-
-func TestFieldsThatTheSampleLacksArrive(t *testing.T) {
-	t.Parallel()
-	for later, app := range map[string]application{
-		`RPUSH logs {"urlPath":"/b","userId":4}`: {tables: "CREATE TABLE t (id SERIAL, url_path text, user_id integer)", keys: `RPUSH logs {"urlPath":"/a"}`,
-			args: "--keys logs --as queue", query: "SELECT url_path, user_id FROM t ORDER BY id", want: "/a , /b 4"},
-		"HSET t:2 shares 2": {tables: "CREATE TABLE t (id SERIAL, views integer NOT NULL, shares integer NOT NULL); INSERT INTO t VALUES (1, 10, 20), (2, 10, 20)", keys: "HSET t:1 views 3",
-			args: "--keys t:* --as increments", query: "SELECT views, shares FROM t ORDER BY id", want: "13 20, 10 22"},
-		"HSET t:2 shares 2 clicks 1": {tables: "CREATE TABLE t (post_id integer PRIMARY KEY, views integer NOT NULL, shares integer NOT NULL DEFAULT 0, clicks integer NOT NULL)",
-			keys: "HSET t:1 views 3", args: "--keys t:* --as increments", query: "SELECT views, shares, clicks FROM t ORDER BY post_id", want: "3 0 0, 0 2 1"},
-	} {
-		u := app.install(t, onSQLite(t))
-		file := u.runInit(strings.Fields(app.args + " --table t")...).Stdout
-		u.redis.Do(t, strings.Fields(later)...)
-		flushFile(t, u.env, file)
-		u.wantRows(app.query, app.want)
-	}
 }
 
 func TestTwoFilesForOneTable(t *testing.T) {

@@ -26,13 +26,14 @@ func usageRecords(periodType, period string) string {
 }
 
 // fillBlanks runs init for a file that is not ready, and returns that with the replacements, which are pairs of texts.
+// The other blanks get their first options.
 func (u *newUser) fillBlanks(args, says string, replacements ...string) string {
 	u.t.Helper()
 	r := u.runInit(strings.Fields(args)...)
 	u.t.Log(r.Stdout, r.Stderr)
 	r.Want(u.t, cli.ExitUsage, "# NOT READY", says)
 	clitest.RunIn(u.t, u.env, "flush", "check", "-f", clitest.WriteFile(u.t, "start.yaml", r.Stdout)).Want(u.t, cli.ExitUsage, "", "FILL_IN")
-	return strings.NewReplacer(replacements...).Replace(r.Stdout)
+	return fillFirstOptions(strings.NewReplacer(replacements...).Replace(r.Stdout))
 }
 
 func TestInitStartWorksOnceFilled(t *testing.T) {
@@ -46,52 +47,53 @@ func TestInitStartWorksOnceFilled(t *testing.T) {
 			keys: "MSET points:ann 3 points:bob 4", args: "--keys points:* --table scores --as increments", query: "SELECT * FROM scores ORDER BY 1", want: "1 3, 2 14"},
 			"find the row", []string{":FILL_IN_condition", "user_id = (SELECT id FROM users WHERE login = :key_part)", ":FILL_IN_user_id", "(SELECT id FROM users WHERE login = :key_part)"}},
 		{application{name: "the id of something else", tables: users + "CREATE TABLE scores (user_id integer PRIMARY KEY, points integer NOT NULL)",
-			keys: "SET points:901 3", args: "--keys points:* --table scores --as totals", query: "SELECT * FROM scores", want: "1 3"},
-			"look it up", []string{":FILL_IN_user_id", "(:user_id - 900)"}},
+			keys: "SET points:901 3", args: "--keys points:{account} --table scores --as totals", query: "SELECT * FROM scores", want: "1 3"},
+			"find the row", []string{":FILL_IN_condition", "user_id = :account - 900", ":FILL_IN_user_id", "(:account - 900)"}},
 		{application{name: "a key that may be the author", tables: "CREATE TABLE posts (id SERIAL, user_id integer, views integer); INSERT INTO posts VALUES (1, 2, 10), (2, 1, 20)",
-			keys: "HSET posts 1 15", args: "--keys posts --column views --table posts --as totals", query: "SELECT * FROM posts ORDER BY 1", want: "1 2 15, 2 1 20"},
-			`"user_id" may be meant`, []string{":FILL_IN_condition", "id = :key_part", ":FILL_IN_user_id", "0"}},
+			keys: "HSET posts 1 15", args: "--keys posts --each {n} --column views --table posts --as totals", query: "SELECT * FROM posts ORDER BY 1", want: "1 2 15, 2 1 20"},
+			`"user_id" may be meant`, []string{":FILL_IN_condition", "id = :n", ":FILL_IN_user_id", "0"}},
 		{application{name: "a text that may be the owner", tables: "CREATE TABLE quotas (id varchar(9) PRIMARY KEY, org_id varchar(9), calls integer)",
-			keys: "SET quota:acme:calls 3", args: "--keys quota:*:calls --table quotas --as increments", query: "SELECT * FROM quotas", want: "x acme 3"},
-			`"org_id" may be meant`, []string{":FILL_IN_condition", "org_id = :key_part", ":FILL_IN_org_id", ":key_part", ":FILL_IN_id", "'x'"}},
-		{application{name: "one string", tables: "CREATE TABLE stats (name varchar(9), total integer)", keys: "SET visits 3", args: "--keys visits --table stats --as totals",
+			keys: "SET quota:acme:calls 3", args: "--keys quota:{who}:calls --table quotas --as increments", query: "SELECT * FROM quotas", want: "x acme 3"},
+			"find the row", []string{":FILL_IN_condition", "org_id = :who", ":FILL_IN_org_id", ":who", ":FILL_IN_id", "'x'"}},
+		{application{name: "one string", tables: "CREATE TABLE stats (name varchar(9) PRIMARY KEY, visits integer)", keys: "SET visits 3", args: "--keys visits --table stats --as totals",
 			query: "SELECT * FROM stats", want: "visits 3"}, "find the row", []string{":FILL_IN_condition", "name = 'visits'", ":FILL_IN_name", "'visits'"}},
 		{application{name: "a month without a row", tables: "CREATE TABLE bills (org_id integer, month date, calls integer, tier varchar(9) NOT NULL, PRIMARY KEY (org_id, month)); " +
 			"INSERT INTO bills VALUES (1, '2026-03-01', 5, 'a')", keys: "MSET calls:1:2026-03 6 calls:1:2026-04 1", args: "--keys calls:*:* --table bills --as totals",
-			query: "SELECT calls, tier FROM bills ORDER BY month", want: "6 a, 1 b"}, `no value for "tier"`, []string{":FILL_IN_tier", "'b'"}},
+			query: "SELECT calls, tier FROM bills ORDER BY month", want: "6 a, 1 b"}, `needs a value for "tier"`, []string{"'-'", "'b'"}},
 		{application{name: "a column without a value", tables: "CREATE TABLE visits (id SERIAL, site_id integer NOT NULL, url varchar(9))",
 			keys: `RPUSH visits {"url":"/a","site":{"n":5}}`, args: "--keys visits --table visits --as queue", query: "SELECT site_id, url FROM visits", want: "5 /a"},
-			`no value for "site_id"`, []string{":FILL_IN_site_id", ":site_n"}},
+			`what the column "site_id" gets`, nil},
 		{application{name: "most rows are missing", tables: articles, keys: "MSET views:1 3 views:2 4 views:7 5", args: "--keys views:{id} --table articles --as increments",
-			query: articleCounts, want: "1 3 0, 2 4 0, 7 1005 10, 8 50 20"}, `no value for "title"`, []string{":FILL_IN_title", "'new'"}},
+			query: articleCounts, want: "7 1005 10, 8 50 20"}, "may make rows: 2 of 3", nil},
 		{application{name: "a computed value", tables: products, keys: "HSET sale:1 boxes 2 each 6", args: "--keys sale:{id} --table products --as increments",
-			query: "SELECT sold FROM products", want: "112"}, "no field of", []string{":FILL_IN_assignments", "sold = sold + :boxes * :each"}},
+			query: "SELECT sold FROM products", want: "112"}, "could be added", []string{":FILL_IN_assignments", "sold = sold + :boxes * :each"}},
 		{application{name: "a time of the entry", tables: auditTrail, keys: `RPUSH audit {"kind":"a","fired":1767225600}`, args: "--keys audit --table audit --as queue",
 			query: "SELECT kind FROM audit WHERE created_at = '2026-01-01 00:00:00'", want: "a"},
-			`{type: "timestamp(s)", field: fired}`, []string{"created_at: FILL_IN", `created_at: {type: "timestamp(s)", field: fired}`}},
+			`what the column "created_at" gets`, nil},
 		{application{name: "lower totals", tables: articles, keys: "MSET likes:7 1 likes:8 2", args: "--keys likes:* --table articles --as totals",
-			query: articleCounts, want: "7 1000 1, 8 50 2"}, "would lower", []string{"merge: FILL_IN", "merge: replace"}},
+			query: articleCounts, want: "7 1000 1, 8 50 2"}, "would lower", nil},
 		{application{name: "a field that equals its column", tables: "CREATE TABLE stats (id SERIAL, sold integer, shelf integer); INSERT INTO stats VALUES (1, 100, 3)",
 			keys: "HSET stats:1 sold 5 shelf 3", args: "--keys stats:* --table stats --as increments", query: "SELECT sold, shelf FROM stats", want: "105 3"},
-			"may double", []string{"merge: FILL_IN", "merge: replace"}},
+			`"shelf" add up`, nil},
 		{application{name: "amounts that may share a row", tables: orderLines + "; INSERT INTO order_lines (order_id, sku, qty) VALUES (1, 'a', 5)",
 			keys: `RPUSH q {"order_id":1,"sku":"a","qty":2,"gift":true}`, args: "--keys q --table order_lines --as queue", query: "SELECT qty FROM order_lines", want: "7"},
-			"merge: add for amounts", []string{"merge: FILL_IN", "merge: add"}},
-		{application{name: "a cart with notes", tables: carts + "(1, 'b', 1, 'gift')", keys: "HSET cart:1 a 1", args: "--keys cart:* --table cart_items --as copy",
-			query: "SELECT sku FROM cart_items", want: "a"}, `lose its "note"`, []string{"missing: FILL_IN", "missing: delete"}},
+			"may be an amount", nil},
+		{application{name: "a cart with notes", tables: carts + "(1, 'b', 1, 'gift')", keys: "HSET cart:1 a 1", args: "--keys cart:* --table cart_items --column quantity --as copy",
+			query: "SELECT sku FROM cart_items", want: "a"}, `lose its "note"`, []string{"#   keep", "#   delete"}},
 		{application{name: "the owner of a cart", tables: "CREATE TABLE cart_items (cart_id integer, sku varchar(9), quantity integer, PRIMARY KEY (cart_id, sku)); " +
-			"INSERT INTO cart_items VALUES (1, 'b', 1), (2, 'a', 1)", keys: "HSET cart:1 a 3; HSET cart:2 b 4", args: "--keys cart:* --table cart_items",
-			query: "SELECT * FROM cart_items ORDER BY 1", want: "1 b 4, 2 a 3"}, "lack most entries", []string{":FILL_IN_cart_id", "(3 - :cart_id)"}},
-		{application{name: "times of several days", tables: lastSeen, keys: dailySeen, args: "--keys seen_at_* --table users --as queue", query: seenLast, want: "ann, bob"},
-			"write merge: max", []string{"merge: FILL_IN", "merge: max"}},
-		{application{name: "a copy that needs statements", tables: "CREATE TABLE likes (post_id integer, user_id integer, via varchar(9) NOT NULL, PRIMARY KEY (post_id, user_id))",
-			keys: "SADD post:1:likers 12", args: "--keys post:*:likers --table likes --as copy", query: "SELECT * FROM likes", want: "1 12 web"},
-			"can't delete the row", []string{":FILL_IN_via", "'web'", "missing: FILL_IN", "missing: keep"}},
-		{application{name: "a copy that can only update", tables: "CREATE TABLE cart_items (user_id integer, sku varchar(9), quantity integer, via varchar(9) NOT NULL, PRIMARY KEY (user_id, sku)); " +
-			"INSERT INTO cart_items VALUES (1, 'a', 1, 'web')", keys: "HSET cart:1 a 2", args: "--keys cart:* --table cart_items --as copy", query: "SELECT quantity FROM cart_items", want: "2"},
-			"can't delete the row", []string{"missing: FILL_IN", "missing: keep"}},
+			"INSERT INTO cart_items VALUES (1, 'b', 1), (2, 'a', 1)", keys: "HSET cart:1 a 3; HSET cart:2 b 4", args: "--keys cart:{owner} --each {item} --table cart_items --column quantity",
+			query: "SELECT * FROM cart_items ORDER BY 1", want: "1 b 4, 2 a 3"}, "find the row",
+			[]string{":FILL_IN_condition", "cart_id = 3 - :owner AND sku = :item", ":FILL_IN_cart_id", "(3 - :owner)", ":FILL_IN_sku", ":item"}},
+		{application{name: "times of several days", tables: lastSeen, keys: dailySeen, args: "--keys seen_at_* --table users --as copy", query: seenLast, want: "ann, bob"},
+			"an older one may be written last", nil},
+		{application{name: "a copy with a constant", tables: "CREATE TABLE likes (post_id integer, user_id integer, via varchar(9) NOT NULL, PRIMARY KEY (post_id, user_id))",
+			keys: "SADD post:1:likers 12", args: "--keys post:{post_id}:likers --each {user_id} --table likes --as copy", query: "SELECT * FROM likes", want: "1 12 web"},
+			`needs a value for "via"`, []string{`"-"`, "web"}},
+		{application{name: "a copy that keeps a stored value", tables: "CREATE TABLE cart_items (user_id integer, sku varchar(9), quantity integer, via varchar(9) NOT NULL, PRIMARY KEY (user_id, sku)); " +
+			"INSERT INTO cart_items VALUES (1, 'a', 1, 'web')", keys: "HSET cart:1 a 2", args: "--keys cart:* --table cart_items --column quantity --as copy", query: "SELECT quantity, via FROM cart_items", want: "2 web"},
+			`needs a value for "via"`, nil},
 		{application{name: "likers of only some posts", tables: likes + ", (2, 14)", keys: "SADD post:1:likers 12", args: "--keys post:*:likers --table likes --as copy",
-			query: "SELECT user_id FROM likes ORDER BY 1", want: "11, 12, 14"}, "has no entry", []string{"missing: FILL_IN", "missing: keep"}},
+			query: "SELECT user_id FROM likes ORDER BY 1", want: "11, 12, 14"}, "has no entry", nil},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
@@ -119,9 +121,9 @@ func TestInitMakesAUUID(t *testing.T) {
 			keys: "HSET progress:1:7 last_position 340; HSET progress:2:7 last_position 15; HSET progress:3:7 state done",
 		}.install(t, p)
 		if idType == "uuid" {
-			flushDraft(t, u.env, strings.Fields(args)...)
+			flushFile(t, u.env, u.fillBlanks(args, `needs a value for "id"`))
 		} else {
-			flushFile(t, u.env, u.fillBlanks(args, `no value for "id"`, ":FILL_IN_id", ":user_id"))
+			flushFile(t, u.env, u.fillBlanks(args, `needs a value for "id"`, ":FILL_IN_id", ":user_id"))
 		}
 		u.wantRows("SELECT user_id, last_position, state FROM progress ORDER BY 1", "1 340 old, 2 15 new, 3 0 done")
 	})
@@ -137,8 +139,8 @@ func TestInitTellsTheTruthAboutItsFile(t *testing.T) {
 	run := func(args string) clitest.Result { return u.runInit(strings.Fields(args + " --as totals")...) }
 	run("--keys likes:* --table articles").Want(t, cli.ExitUsage, "", "no mapping can write the size of a set")
 	run("--keys likes:{id} --table articles --column likes").Want(t, cli.ExitUsage, "", "no mapping can write the size of a set")
-	run("--keys views:* --table posts").Want(t, cli.ExitUsage, `init has no value for "user_id"`, "may be meant")
-	if r := run("--keys calls:*:* --table bills"); r.Code != cli.ExitOK || strings.Contains(r.Stdout, "WARNING") {
+	run("--keys views:* --table posts").Want(t, cli.ExitUsage, "", "may be meant")
+	if r := u.runInit("--keys", "calls:{org_id}:{period}", "--table", "bills"); r.Code != cli.ExitOK || strings.Contains(r.Stdout, "WARNING") {
 		t.Errorf("want a file without a warning:\n%s%s", r.Stdout, r.Stderr)
 	}
 }
@@ -175,7 +177,7 @@ func TestInitAndPlanNameLostFields(t *testing.T) {
 
 func TestInitNamesLostFieldsInAStart(t *testing.T) {
 	t.Parallel()
-	u := application{tables: auditTrail, keys: `RPUSH q {"kind":"a","fired":1767225600,"meta":null}`}.install(t, onSQLite(t))
+	u := application{tables: auditTrail, keys: `RPUSH q {"kind":"a","fired":1767225600,"meta":true}`}.install(t, onSQLite(t))
 	u.runInit("--keys", "q", "--table", "audit", "--as", "queue").Want(t, cli.ExitUsage, "These fields are lost", "FILL_IN")
 }
 
@@ -194,10 +196,10 @@ func TestInitWarnsOfTheTimeZone(t *testing.T) {
 		if p.Kind != sqlfence.Postgres {
 			t.Skip("only PostgreSQL has a zone for each database")
 		}
-		u := application{tables: auditTrail + "; " + usageRecords("timestamp", "2026-03-01"), keys: `RPUSH audit {"kind":"a"}; SET usage:1:2026-03 1050`}.install(t, p)
+		u := application{tables: auditTrail + "; " + usageRecords("timestamp", "2026-03-01"), keys: `RPUSH audit {"kind":"a","created_at":"2026-01-01T00:00:00Z"}; SET usage:1:2026-03 1050`}.install(t, p)
 		storetest.Exec(t, u.db, "ALTER DATABASE "+u.selectText("SELECT current_database()")+" SET timezone = 'Asia/Tokyo'")
 		u.runInit("--keys", "audit", "--table", "audit", "--as", "queue").Want(t, cli.ExitOK, "Asia/Tokyo", "read the WARNING")
-		u.runInit("--keys", "usage:*:*", "--table", "usage_records", "--as", "totals").Want(t, cli.ExitOK, "Asia/Tokyo", "read the WARNING")
+		u.runInit("--keys", "usage:{org_id}:{period_start}", "--table", "usage_records", "--column", "quantity", "--as", "increments").Want(t, cli.ExitOK, "Asia/Tokyo", "read the WARNING")
 	})
 }
 
@@ -218,15 +220,14 @@ func TestInitLetsTheRowsDecide(t *testing.T) {
 		file, says string
 	}{
 		{"one number of two falls", application{tables: articles, keys: "MSET likes:7 11 likes:8 2"}, "--keys likes:* --table articles", cli.ExitUsage, "", "in 1 of 2 rows"},
-		{"each option has all its conditions", pairs, "--keys liked --table post_like", cli.ExitUsage, "# NOT READY", `"user_id" gets "71" and "post_id" gets "1501"; `},
-		{"swapped parts", pairs, "--keys liked --each {post_id}::{user_id} --table post_like --column status", cli.ExitUsage, ":FILL_IN_post_id", "change places"},
-		{"a queue whose entry has a row", pairs, "--keys liked --table post_like --as queue", cli.ExitUsage, ":FILL_IN_condition", "{user_id}::{post_id}"},
+		{"the rows show the order", pairs, "--keys liked --table post_like", cli.ExitUsage, "", `"user_id" gets "71" and "post_id" gets "1501"`},
+		{"a queue whose entry has a row", pairs, "--keys liked --table post_like --as queue", cli.ExitUsage, "", "{user_id}::{post_id}"},
 		{"a plural before the id", application{keys: "SADD reasons/1 1 2",
 			tables: "CREATE TABLE reasons (id SERIAL); CREATE TABLE links (reason_id integer, post_id integer, PRIMARY KEY (reason_id, post_id))"},
 			"--keys reasons/* --table links", cli.ExitUsage, "", "reasons/{reason_id}"},
-		{"days without an index", days, "--keys * --table counters --as totals", cli.ExitOK, "create a unique index", ""},
-		{"a key with several rows", owned, "--keys snippets_views --each {owner_id} --table snippets --as increments", cli.ExitUsage, "# NOT READY", "would park 2 of 3"},
-		{"a column that lacks and repeats ids", owned, "--keys snippets_views --table snippets --as increments", cli.ExitOK, `name: "{id}"`, ""},
+		{"days without an index", days, "--keys * --table counters --as totals", cli.ExitUsage, "", "no unique index"},
+		{"a key with several rows", owned, "--keys snippets_views --each {owner_id} --table snippets --as increments", cli.ExitUsage, "# NOT READY", "several rows have the same"},
+		{"a column that lacks and repeats ids", owned, "--keys snippets_views --table snippets --as increments", cli.ExitUsage, "", `"owner_id" may be meant`},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()

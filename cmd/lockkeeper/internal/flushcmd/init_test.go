@@ -5,6 +5,7 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -27,10 +28,12 @@ func flushDraft(t *testing.T, env []string, args ...string) string {
 	return r.Stdout
 }
 
+var intervalLine = regexp.MustCompile(`(?m)^interval: .*\n`)
+
 // flushFile runs migrate, run and drain for the text of a file. It returns the file's path, and the worker's log.
 func flushFile(t *testing.T, env []string, text string) (file, log string) {
 	t.Helper()
-	file = clitest.WriteFile(t, "job.yaml", text+"interval: 10ms\n")
+	file = clitest.WriteFile(t, "job.yaml", intervalLine.ReplaceAllString(text, "")+"interval: 10ms\n")
 	clitest.RunIn(t, env, "flush", "migrate", "-f", file).Want(t, cli.ExitOK, "is ready", "")
 	worker := clitest.Start(t, env, "flush", "run", "-f", file)
 	worker.Says("term began")

@@ -19,10 +19,11 @@ import (
 const (
 	trialEntries = 2000 // as many as a sample has
 	trialTime    = 10 * time.Second
+	trialChanges = 3 // of each mapping, which init shows
 )
 
 // tryDraft does what check, migrate and plan would do with a file, and writes nothing. It returns their warnings as
-// comments for the file's end, and an error if the file is not ready.
+// comments for the file's end, and an error if the file is not ready. It shows some changes on standard error.
 func tryDraft(ctx context.Context, a *cli.App, conn lockkeeper.Conn, draft string, f initFlags) (lines string, err error) {
 	var warnings []string
 	file, err := config.Parse([]byte(draft), "draft")
@@ -64,7 +65,7 @@ func tryMappings(ctx context.Context, a *cli.App, conn lockkeeper.Conn, file *co
 	}
 	ctx, cancel := context.WithTimeout(ctx, trialTime)
 	defer cancel()
-	plan, err := engine.Plan(ctx, sink, flush.PlanOptions{Keys: trialEntries})
+	plan, err := engine.Plan(ctx, sink, flush.PlanOptions{Keys: trialEntries, Changes: trialChanges})
 	if err != nil {
 		warnings = append(warnings, "init could not finish its trial of this file, so read the output of flush plan before the first run: "+err.Error())
 	}
@@ -72,7 +73,24 @@ func tryMappings(ctx context.Context, a *cli.App, conn lockkeeper.Conn, file *co
 		return warnings, nil
 	}
 	found, err := judgePlan(plan)
+	if err == nil {
+		err = cli.PrintLines(a.Stderr, trialLines(plan))
+	}
 	return append(warnings, found...), err
+}
+
+// trialLines shows what a file would do to some rows, so that a wrong column is seen at a glance.
+func trialLines(plan *flush.Plan) (lines []string) {
+	for i := range plan.Tables {
+		switch t := &plan.Tables[i]; {
+		case len(t.Changes) > 0:
+			lines = append(lines, "Nothing was written. This is what the file would do to "+text.Line(t.Table)+":")
+			lines = append(lines, changeLines(t)...)
+		case t.Same > 0:
+			lines = append(lines, fmt.Sprintf("Nothing was written. In %s, the rows of %s have their values already.", text.Line(t.Table), countEntries(t.Same)))
+		}
+	}
+	return lines
 }
 
 // judgePlan returns the warnings of a plan, and an error if a mapping would park most of its entries.

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -13,6 +14,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/flushfile"
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/internal/monitor"
+	"github.com/lockkeeper/lockkeeper/internal/setting"
 	"github.com/lockkeeper/lockkeeper/internal/store"
 	"github.com/lockkeeper/lockkeeper/internal/text"
 )
@@ -87,6 +89,9 @@ func (c *console) plan(ctx context.Context, o flush.PlanOptions, asJSON bool) er
 		}
 		return c.stopped(ctx, err, far)
 	}
+	if c.MissingFile() {
+		c.blameMissingFile(p)
+	}
 	if asJSON {
 		return cli.PrintJSON(c.Stdout, p)
 	}
@@ -117,6 +122,54 @@ func (c *console) openToRead(ctx context.Context) (s *flushfile.Sink, done func(
 		return nil, nil, err
 	}
 	return s, func() { s.Close(); remove() }, nil
+}
+
+// blameMissingFile tells for each table that the file of the database is missing, if its path seems misspelt.
+func (c *console) blameMissingFile(p *flush.Plan) {
+	advice := suggestDatabase(c.Target)
+	for i := range p.Tables {
+		switch t := &p.Tables[i]; {
+		case advice == "":
+		case t.DDL != "":
+			t.Warnings = append(t.Warnings, advice)
+		default:
+			t.Problem = advice
+		}
+	}
+}
+
+// suggestDatabase names the SQLite file that the path of a missing one probably means, or returns "".
+func suggestDatabase(target store.Database) string {
+	path, isFile := strings.CutPrefix(target.String(), "sqlite:")
+	likely := correctPath(filepath.Clean(path))
+	if !isFile || likely == "" || likely == filepath.Clean(path) {
+		return ""
+	}
+	return fmt.Sprintf("there is no file %q, but %q: if that is meant, name the database %s", path, likely, "sqlite:"+likely)
+}
+
+// correctPath returns the path if it exists, or else one with similar names that does, or "".
+func correctPath(path string) string {
+	if _, err := os.Stat(path); err == nil || filepath.Dir(path) == path {
+		return path
+	}
+	folder := correctPath(filepath.Dir(path))
+	entries, _ := os.ReadDir(folder) // what can't be read has no suggestion
+	var names []string
+	for _, entry := range entries {
+		names = append(names, entry.Name())
+	}
+	name := setting.Similar(filepath.Base(path), names)
+	for _, other := range names { // blog.sqlite3 for blog.db
+		stem := strings.TrimSuffix(filepath.Base(path), filepath.Ext(path))
+		if name == "" && slices.Contains([]string{".db", ".sqlite", ".sqlite3"}, strings.TrimPrefix(other, stem)) {
+			name = other
+		}
+	}
+	if name == "" {
+		return ""
+	}
+	return filepath.Join(folder, name)
 }
 
 // announcePauses returns a line for each mapping that would change what its keys mean.
@@ -188,6 +241,13 @@ func tablePlanLines(t *flush.TablePlan) []string {
 	if t.Unmatched > 0 {
 		lines = append(lines, "  "+monitor.DescribeUnmatched(t.Table, t.Unmatched, t.UnmatchedExample))
 	}
+	lines = append(lines, changeLines(t)...)
+	lines = append(lines, "  the SQL:")
+	return append(lines, indented(t.SQL)...)
+}
+
+// changeLines shows some changes of a table with their old and new values.
+func changeLines(t *flush.TablePlan) (lines []string) {
 	for i := range t.Changes {
 		ch := &t.Changes[i]
 		line := fmt.Sprintf("  %s %s", ch.Do, quoteEntry(ch.Key, ch.Entry))
@@ -202,8 +262,7 @@ func tablePlanLines(t *flush.TablePlan) []string {
 	if left := t.Insert + t.Update + t.Delete + t.Drop + t.Run - len(t.Changes); left > 0 {
 		lines = append(lines, fmt.Sprintf("  and %d more", left))
 	}
-	lines = append(lines, "  the SQL:")
-	return append(lines, indented(t.SQL)...)
+	return lines
 }
 
 func countEntries(n int) string { return text.Count(n, "entry", "entries") }

@@ -2,12 +2,12 @@
 -- flags:   no-writes
 -- KEYS:    1 a data key
 -- ARGV:    1 most elements  2 most bytes: a longer text is cut to these, and after these no more elements are read
--- Returns: {type, how many elements the key has, {name, value, ...}, {consumer group, ...},
---          {group that has acknowledged entries, ...}, 1 if the key expires}. A name is a field of a hash
---          or of a stream's entry, or a member. A value is also a score, an element of a list, or a string. What a type lacks
+-- Returns: {type, how many elements the key has, {name, value, ...}, {consumer group, ...}, 1 if the key expires}.
+--          A name is a field of a hash or of a stream's entry, or a member.
+--          A value is also a score, an element of a list, or a string. What a type lacks
 --          is ''. The fields of each entry of a stream follow a pair of '' and its ID.
 local key, most, bytes = KEYS[1], tonumber(ARGV[1]), tonumber(ARGV[2])
-local kind, size, out, groups, advanced, left = redis.call('TYPE', key)['ok'], 1, {}, {}, {}, bytes
+local kind, size, out, groups, left = redis.call('TYPE', key)['ok'], 1, {}, {}, bytes
 
 local function wantsMore() return #out < 2 * most and left > 0 end
 
@@ -67,10 +67,7 @@ elseif kind == 'stream' then
       group[pairs[n]] = pairs[n + 1]
     end
     groups[i] = group.name
-    if group['last-delivered-id'] ~= '0-0' and (group.pending == 0 or (group['entries-read'] or 0) > group.pending) then
-      advanced[#advanced + 1] = group.name
-    end
   end
 end
 local hasTTL, ttl = pcall(redis.call, 'PTTL', key)
-return {kind, size, out, groups, advanced, hasTTL and ttl >= 0 and 1 or 0}
+return {kind, size, out, groups, hasTTL and ttl >= 0 and 1 or 0}

@@ -1,8 +1,9 @@
 package draft
 
 import (
-	"context"
+	"fmt"
 	"maps"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -47,12 +48,12 @@ type piece struct {
 	name    string
 	origin  origin
 	values  []string
-	entries []int    // the index of the entry of each value
-	before  []string // of a part: the words between the previous part and this one
-	prefix  string   // of a part: the text between the last colon and it
-	isNamed bool     // of a part: the user has chosen its name
-	isLast  bool     // of a part: no word follows it in its pattern
-	isText  bool     // of a path: JSON has it in quotes
+	entries []int  // the index of the entry of each value
+	hint    string // of a part: the word before it, or ""
+	prefix  string // of a part: the text between the last colon and it
+	isNamed bool   // of a part: the user has chosen its name
+	isLast  bool   // of a part: no word follows it in its pattern
+	isText  bool   // of a path: JSON has it in quotes
 
 	typings map[string]typing // what typeFor has found
 }
@@ -61,39 +62,84 @@ func (p *piece) add(entry int, value string) {
 	p.entries, p.values = append(p.entries, entry), append(p.values, value)
 }
 
-// hint returns the word before a part, or "".
-func (p *piece) hint() string { return lastOf(p.before) }
+// envelope fits the beginning of a path that says nothing about the value at its end.
+var envelope = regexp.MustCompile(`^(\$\.)?((data|payload)\.)?`)
 
-// findPieces finds the entries of the layout, and their parts and fields.
-func (d *draft) findPieces(ctx context.Context) *refusal {
-	example := show(d.chosen[0].Name)
+// plainName returns the name of a field without that.
+func (p *piece) plainName() string { return envelope.ReplaceAllString(p.name, "") }
+
+// overlaps reports whether two pieces are the same, or one is inside the other.
+func (p *piece) overlaps(other *piece) bool {
+	isInside := p.name == rows.WholeField || strings.HasPrefix(p.name, other.name+".") || strings.HasPrefix(other.name, p.name+".")
+	return p == other || p.origin == ofFields && other.origin == ofFields && isInside
+}
+
+// describe names a piece for people, with one of its values.
+func (p *piece) describe() string {
+	switch {
+	case p.name == rows.WholeField:
+		return "the whole value as JSON"
+	case p.origin == ofFields:
+		return fmt.Sprintf("the field %s, such as %s", show(p.name), show(p.values[0]))
+	case len(words(p.prefix)) > 0:
+		return fmt.Sprintf("values such as %s, without the %s before them", show(p.values[0]), show(p.prefix))
+	}
+	return "values such as " + show(p.values[0])
+}
+
+// A reading is a selection that is cut into pieces by a layout.
+type reading struct {
+	selection
+	layout
+	entries []entry
+	parts   []*piece // of the key's name, then of the names of each, and then of its values
+	fields  []*piece // what other columns can take
+	whole   *piece   // all fields as JSON, or nil
+}
+
+// cutIntoPieces finds the entries of a layout, and their parts and fields.
+func cutIntoPieces(s selection, l layout, r *Request, t *table) (*reading, error) {
+	d, example := &reading{selection: s, layout: l}, show(s.chosen[0].Name)
 	d.findEntries()
 	if len(d.entries) == 0 && d.names.Pattern != nil {
-		return refuse("no field or member of %s fits --each %s: one is %s", example, show(d.Each), show(strings.Join(d.chosen[0].Pairs[:min(1, len(d.chosen[0].Pairs))], ""))).
-			offering(d.Options, "", func(o *Options) { o.Each = "" })
+		return nil, refuse("no field or member of %s fits --each %s: one is %s", example, show(r.Each), showAll(head(s.chosen[0].Pairs, 1))).
+			offering(r.Options, "", func(o *Options) { o.Each = "" })
 	}
 	d.addParts(d.keys, ofKey, func(e entry) string { return e.key })
 	d.addParts(d.names, ofName, func(e entry) string { return e.name })
 	d.addParts(d.values, ofValue, func(e entry) string { return e.value })
-	d.nameMembers(ctx)
 	if d.isJSON && d.source == rows.String {
 		d.source = rows.JSON
 	}
-	d.addFields()
-	switch {
-	case len(d.parts) == 0 && !d.takes() && d.table == nil && (d.source == rows.String || d.source == rows.JSON):
-		return refuse("%s is one string, and has no id that finds a row: write a * for the id in --keys", example)
-	case len(d.fields) == 0 && d.source != rows.Set && d.values.Pattern == nil:
-		return refuse("%s has no field that a column can take: let the application write some data first", example)
-	case d.Column != "" && !d.hasOneValue() && d.values.Pattern == nil && !d.canTakeWhole():
-		return refuse("--column is for keys with one value or score, and %s is a %s: leave it out", example, d.source).
-			offering(d.Options, "", func(o *Options) { o.Column = "" })
+	d.addFields(r.As, t == nil)
+	if t != nil && (d.isJSON || d.source == rows.Stream || d.source == rows.Hash && d.names.Pattern == nil) {
+		d.whole = &piece{name: rows.WholeField, origin: ofFields, values: []string{"{}"}, entries: []int{0}}
 	}
-	return nil
+	switch {
+	case len(d.parts) == 0 && r.As != Queue && t == nil && (d.source == rows.String || d.source == rows.JSON || r.As == Increments):
+		return nil, refuse("%s has no id that finds a row: write a * for the id in --keys", example)
+	case len(d.entries) == 0, len(d.fields) == 0 && d.source != rows.Set && d.values.Pattern == nil:
+		return nil, refuse("%s has no field that a column can take: let the application write some data first", example)
+	case r.Column != "" && !d.hasOneValue() && d.whole == nil:
+		return nil, refuse("--column is for keys with one value or score, and %s is a %s: leave it out", example, d.source).
+			offering(r.Options, "", func(o *Options) { o.Column = "" })
+	}
+	return d, nil
 }
 
+// literals returns the texts around the parts of the names.
+func (d *reading) literals() []string {
+	if d.names.Pattern == nil {
+		return d.keys.Literals
+	}
+	return slices.Concat(d.keys.Literals, d.names.Literals)
+}
+
+// keyWords returns the stems in these.
+func (d *reading) keyWords() []string { return stems(strings.Join(d.literals(), " ")) }
+
 // findEntries cuts the keys into the entries of the layout. It leaves out names that do not fit their pattern.
-func (d *draft) findEntries() {
+func (d *reading) findEntries() {
 	for _, k := range d.chosen {
 		first := len(d.entries)
 		for pair := range slices.Chunk(k.Pairs, 2) {
@@ -110,33 +156,28 @@ func (d *draft) findEntries() {
 				continue
 			case d.source == rows.List:
 				e.name = strconv.Itoa(len(d.entries) - first)
-			case d.names.Pattern != nil && !fits(d.names, e.name):
+			case d.names.Pattern != nil && !d.names.fits(e.name):
 				continue
 			}
 			if len(d.entries)-first < max(maxEntries/len(d.chosen), 1) || d.source == rows.Stream {
-				d.entries = append(d.entries, d.expand(e)...)
+				d.entries = append(d.entries, expand(e, d.path)...)
 			}
 		}
 	}
 }
 
-func fits(p pattern, text string) bool {
-	_, fits := p.Match(text)
-	return fits
-}
-
 // hasOneValue reports whether the value of a row has no name in Redis.
-func (d *draft) hasOneValue() bool {
+func (d *reading) hasOneValue() bool {
 	return !d.isJSON && d.values.Pattern == nil &&
 		(d.source == rows.String || d.source == rows.SortedSet || d.source == rows.List || (d.source == rows.Hash && d.names.Pattern != nil))
 }
 
-// payload returns the value or score of a draft that has one value.
-func (d *draft) payload() *piece { return d.fields[len(d.fields)-1] }
+// payload returns the value or score of a reading that has one value.
+func (d *reading) payload() *piece { return d.fields[len(d.fields)-1] }
 
-func (d *draft) addParts(p pattern, from origin, textOf func(entry) string) {
+func (d *reading) addParts(p pattern, from origin, textOf func(entry) string) {
 	for i := range p.countParts() {
-		part := &piece{name: p.Parts[i], origin: from, isNamed: p.isNamed, before: words(p.Literals[i])}
+		part := &piece{name: p.Parts[i], origin: from, isNamed: p.isNamed, hint: lastOf(words(p.Literals[i]))}
 		part.prefix = p.Literals[i][strings.LastIndexByte(p.Literals[i], ':')+1:]
 		part.isLast = len(words(strings.Join(p.Literals[i+1:], " "))) == 0
 		for n, e := range d.entries {
@@ -148,29 +189,8 @@ func (d *draft) addParts(p pattern, from origin, textOf func(entry) string) {
 	}
 }
 
-// nameMembers gives the last word of the keys to their fields or members if it says what these are, as in post:7:tags and
-// followers:7. If there is a table tags, 7 in tags:7 may as well be one of its rows, so the word then names neither.
-func (d *draft) nameMembers(ctx context.Context) {
-	if d.table == nil || d.names.countParts() != 1 || len(d.keys.Parts) == 0 || lastOf(d.names.Literals)+d.names.Literals[0] != "" {
-		return
-	}
-	said := words(strings.Join(d.keys.Literals, " "))
-	last, owner, member := lastOf(said), d.parts[len(d.keys.Parts)-1], d.parts[len(d.keys.Parts)]
-	isPlural := singular(last) != last || strings.HasSuffix(last, "ing")
-	if !isPlural || owner.isLast && isCount(stems(strings.Join(said[:len(said)-1], " "))) { // likes:posts:7 has no posts
-		return
-	}
-	if owner.isLast && owner.hint() == last {
-		owner.before = owner.before[:len(owner.before)-1]
-		if tables, _ := d.db.listTables(ctx); last != d.TableName && slices.Contains(tables, last) {
-			return
-		}
-	}
-	member.before = []string{last}
-}
-
 // addField adds a piece that every entry has.
-func (d *draft) addField(name string, from origin, textOf func(entry) string) {
+func (d *reading) addField(name string, from origin, textOf func(entry) string) {
 	field := &piece{name: name, origin: from}
 	for n, e := range d.entries {
 		field.add(n, textOf(e))
@@ -178,12 +198,12 @@ func (d *draft) addField(name string, from origin, textOf func(entry) string) {
 	d.fields = append(d.fields, field)
 }
 
-func (d *draft) addFields() {
+func (d *reading) addFields(as Meaning, isForNewTable bool) {
 	nameOf, valueOf := func(e entry) string { return e.name }, func(e entry) string { return e.value }
 	switch {
 	case d.source == rows.Stream:
 		d.addField("id", ofElement, nameOf)
-	case d.source == rows.List && !d.takes() && d.path == "":
+	case d.source == rows.List && !as.takes() && d.path == "":
 		d.addField("position", ofElement, nameOf)
 	case d.hasMembers() && d.names.Pattern == nil && !d.isJSON:
 		d.addField("member", ofElement, nameOf)
@@ -193,26 +213,27 @@ func (d *draft) addFields() {
 	} else if d.hasOneValue() {
 		d.addField("value", ofPayload, valueOf)
 	}
-	fields := d.collectFields()
+	fields := d.collectFields(isForNewTable)
 	var leftOut []string
 	for _, name := range slices.Sorted(maps.Keys(fields)) {
 		isTaken := slices.ContainsFunc(slices.Concat(d.parts, d.fields), func(p *piece) bool { return p.name == name && (p.isNamed || p.origin > ofValue) })
 		isNameless := name == "" || len(name) > maxFieldBytes || !utf8.ValidString(name) || strings.Contains(name, unreachable)
-		if isTaken || isNameless || len(d.fields) >= maxFields && d.table == nil {
+		if isTaken || isNameless || len(d.fields) >= maxFields && isForNewTable {
 			leftOut = append(leftOut, strings.TrimSuffix(name, unreachable))
 		} else {
 			d.fields = append(d.fields, fields[name])
 		}
 	}
 	if leftOut != nil {
-		d.note("This file can't name these fields, or has too many: %s. They are left out, and lost if take removes them.", showAll(leftOut[:min(len(leftOut), maxFields)]))
+		note := fmt.Sprintf("This file can't name these fields, or has too many: %s. They are left out, and lost if take removes them.", showAll(head(leftOut, maxFields)))
+		d.notes = append(slices.Clip(d.notes), note)
 	}
 }
 
 // collectFields returns the fields of the entries, and the paths into their JSON. A new table gets only the top level.
-func (d *draft) collectFields() fieldSet {
+func (d *reading) collectFields(isForNewTable bool) fieldSet {
 	fields, depth := make(fieldSet), maxDepth
-	if d.table == nil {
+	if isForNewTable {
 		depth = 1
 	}
 	for n, e := range d.entries {

@@ -1,0 +1,111 @@
+package flushcmd
+
+import (
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
+	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
+	"github.com/lockkeeper/lockkeeper/internal/storetest"
+)
+
+const counters = "CREATE TABLE counters (id SERIAL, owner_type varchar(9) NOT NULL, owner_id integer NOT NULL, views integer NOT NULL); " +
+	"INSERT INTO counters VALUES (1, 'User', 1, 100), (2, 'User', 2, 20)"
+
+func TestInitNeedsEvidence(t *testing.T) {
+	t.Parallel()
+	const (
+		essays = "CREATE TABLE posts (id SERIAL, body text NOT NULL, views integer, likes integer, updated_at timestamp); " +
+			"INSERT INTO posts VALUES (1, 'a', 10, 2, NULL), (2, 'b', 5, 1, NULL)"
+		people = "CREATE TABLE people (id SERIAL, town text, job text); INSERT INTO people VALUES (1, 'a', 'x'), (2, 'b', 'x'), (3, 'c', 'x'), (4, 'd', 'x'), (5, 'e', 'x')"
+		cities = "HSET p:1 city a; HSET p:2 city b; HSET p:3 city c; HSET p:4 city d; HSET p:5 city "
+		ticks  = "CREATE TABLE ticks (symbol text, trade_price real)"
+	)
+	for _, c := range []struct {
+		name, tables, keys, args string
+		exit                     int
+		has, lacks               string // of the file and the messages
+	}{
+		{"a required text", essays, "HSET post:1 views 14", "post:* --table posts --as totals", cli.ExitOK, "views: 10 -> 14", "body: "},
+		{"the clock", essays, "SET views:1 4", "views:* --table posts --as increments", cli.ExitOK, "# updated_at: {type: timestamp, default: now}", "\n      updated_at"},
+		{"the pace", essays, "SET views:1 4", "views:* --table posts --as increments", cli.ExitOK, "\ninterval: 10s", "\n    follow"},
+		{"deleted rows", essays, "SET views:1 4", "views:* --table posts --as increments", cli.ExitOK, "# no_row: drop", "upsert"},
+		{"another kind of views", essays, "SET unique_views:1 4", "unique_views:* --table posts --as increments", cli.ExitUsage, "--column views", "mappings"},
+		{"a total that can fall", essays, "MSET likes:1 3 likes:2 4", "likes:* --table posts --as totals", cli.ExitUsage, "likes: FILL_IN", "-> 3"},
+		{"keys that have never started again", essays, "HSET post:1 views 14 likes 3; HSET post:2 views 6 likes 1", "post:* --table posts --as totals", cli.ExitOK, "likes: 2 -> 3", "FILL_IN"},
+		{"keys that expire", essays, "HSET post:1 views 14 likes 3; HSET post:2 views 6 likes 1; EXPIRE post:2 86400", "post:* --table posts --as totals", cli.ExitUsage, "likes: FILL_IN", "-> 3"},
+		{"rows that agree", people, cities + "e", "p:* --table people --as copy", cli.ExitOK, "town: {type: text, field: city}", "job: {"},
+		{"a row that differs", people, cities + "f", "p:* --table people --as copy", cli.ExitUsage, "no field of", "field: city"},
+		{"a field that would be lost", ticks, `RPUSH q {"symbol":"a","p":1.5}`, "q --table ticks --as queue", cli.ExitUsage, "#     trade_price: {type: float64, field: p}", "\n      trade_price"},
+		{"several kinds of owners", counters, "SET views:2 1", "views:{owner_id} --table counters --as increments", cli.ExitUsage, `a row for each "owner_type"`, "table: counters"},
+		{"several rows outside the sample", "CREATE TABLE t (id SERIAL, n integer, views integer); INSERT INTO t VALUES (1, 1, 0), (2, 1, 0), (3, 2, 0)", "SET views:2 1",
+			"views:{n} --table t --as increments", cli.ExitUsage, "several rows have the same", "table: t"},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			t.Parallel()
+			r := application{tables: c.tables, keys: c.keys}.install(t, onSQLite(t)).runInit(strings.Fields("--keys " + c.args)...)
+			if said := r.Stdout + r.Stderr; r.Code != c.exit || !strings.Contains(said, c.has) || strings.Contains(said, c.lacks) {
+				t.Errorf("exit code %d, want %d with %q and without %q:\n%s", r.Code, c.exit, c.has, c.lacks, said)
+			}
+		})
+	}
+}
+
+func TestInitShowsTheEffectWithoutNeedlessWarnings(t *testing.T) {
+	t.Parallel()
+	onEachDatabase(t, func(t *testing.T, p storetest.Place) {
+		declared := "timestamp(0)"
+		if p.IsMySQL() {
+			declared = "datetime"
+		}
+		u := application{keys: "HSET post:7 views 3 last_seen 1767225600123"}.install(t, p)
+		storetest.Exec(t, u.db, "CREATE TABLE posts (id integer PRIMARY KEY, views integer, last_seen "+declared+")")
+		storetest.Exec(t, u.db, "INSERT INTO posts VALUES (7, 1000, NULL)")
+		r := u.runInit("--keys", "post:*", "--table", "posts", "--as", "increments")
+		r.Want(t, cli.ExitOK, "merge: add", "views: 1000 -> 1003")
+		if strings.Contains(r.Stdout, "seconds") || strings.Contains(r.Stdout, "->") {
+			t.Errorf("the file has a warning of fractions, or the effect:\n%s", r.Stdout)
+		}
+	})
+}
+
+func TestPlanParksAKeyWithSeveralRows(t *testing.T) {
+	t.Parallel()
+	onEachDatabase(t, func(t *testing.T, p storetest.Place) {
+		u := application{tables: counters + ", (3, 'Post', 1, 50)", keys: "MSET views:1:a 7 views:1:b 1 views:2:a 1"}.install(t, p)
+		const file = "job: f\nmax_parked: 100%\nmappings:\n  - {keys: 'views:{owner_id}:{n}', source: string, take: true, table: counters, write: update, " +
+			"key: {owner_id: int64}, columns: {views: {type: int64, merge: add}}}\n"
+		plan := clitest.RunIn(t, u.env, "flush", "plan", "-f", clitest.WriteFile(t, "f.yaml", file))
+		plan.Want(t, cli.ExitOK, "several rows have the key", "")
+		if !strings.Contains(strings.Join(strings.Fields(plan.Stdout), " "), "counters 0 1 0 0 0 2 0") {
+			t.Errorf("want one update and two parked entries:\n%s", plan.Stdout)
+		}
+		flushFile(t, u.env, file)
+		u.wantRows("SELECT views FROM counters ORDER BY id", "100, 21, 50")
+	})
+}
+
+func TestPlanCorrectsSlips(t *testing.T) {
+	t.Parallel()
+	p := onSQLite(t)
+	u := application{tables: "CREATE TABLE articles (id SERIAL, v integer)", keys: "SET v:1 1"}.install(t, p)
+	good := strings.Replace(fileOf("v:{id}", "take: true", "type: int64, merge: add"), "table: t", "table: articles", 1)
+	folder, name := filepath.Split(strings.TrimPrefix(p.URL, "sqlite:"))
+	for _, c := range []struct {
+		file, url string
+		exit      int
+		says      string
+	}{
+		{strings.Replace(good, "v:{id}", "v:*", 1), p.URL, cli.ExitUsage, `write keys: "v:{id}"`},
+		{strings.NewReplacer("v:{id}", "v:*", "string", "hash").Replace(good), p.URL, cli.ExitOK, "v:{id}"},
+		{strings.Replace(good, "articles", "artciles", 1), p.URL, cli.ExitOK, `write table: "articles"`},
+		{good, "sqlite:" + folder + "x" + name, cli.ExitOK, "name the database " + p.URL},
+		{good, "sqlite:" + folder + strings.TrimSuffix(name, ".db") + ".sqlite3", cli.ExitOK, "name the database " + p.URL},
+	} {
+		r := clitest.RunIn(t, []string{u.env[0], cli.EnvDatabase + "=" + c.url}, "flush", "plan", "-f", clitest.WriteFile(t, "f.yaml", c.file))
+		if said := r.Stdout + r.Stderr; r.Code != c.exit || !strings.Contains(said, c.says) || strings.Contains(said, "CREATE TABLE") {
+			t.Errorf("exit code %d, want %d with %q and without CREATE TABLE:\n%s", r.Code, c.exit, c.says, said)
+		}
+	}
+}

@@ -1,0 +1,356 @@
+package draft
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
+	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
+	"github.com/lockkeeper/lockkeeper/flush/internal/value"
+)
+
+// equalByChance is how many different values of a column can equal those of a field that has nothing to do with it.
+const equalByChance = 4
+
+// proposeColumns returns a choice for each column that a piece may belong to, in the order of the table.
+func proposeColumns(ctx context.Context, f facts, key rowKey) (choices []choice[column]) {
+	free := f.table.freeColumns(key.columns)
+	options := make(map[string][]option[column])
+	var unnamed []*piece
+	for _, p := range listValues(f, key) {
+		named, e := findNamedColumns(f, p)
+		if len(named) == 0 {
+			unnamed = append(unnamed, p)
+		}
+		for _, c := range keep(named, func(c tableColumn) bool { return slices.Contains(free, c) && fitsColumn(f, p, c) }) {
+			options[c.Name] = append(options[c.Name], offerPiece(f, p, c, e))
+		}
+	}
+	for name, list := range options { // of views and viewCount, the column view_count gets the latter
+		options[name] = lists.Best(list, func(o option[column]) []int {
+			return []int{oneIf(o.isSaid), compareNames(o.value.from.plainName(), name)}
+		})
+	}
+	isOpen := func(c tableColumn) bool { return options[c.Name] == nil }
+	hasNamed := len(options) > 0
+	for _, p := range unnamed {
+		isCovered := func(c tableColumn) bool {
+			return slices.ContainsFunc(options[c.Name], func(o option[column]) bool { return o.isNamed && o.value.from.overlaps(p) })
+		}
+		if slices.ContainsFunc(free, isCovered) {
+			continue
+		}
+		open := keep(free, func(c tableColumn) bool { return isOpen(c) && fitsColumn(f, p, c) })
+		agreeing, e := findAgreeingColumns(ctx, f, key, p, open)
+		if agreeing == nil && p.origin != ofPayload {
+			agreeing = guessColumns(f, key, p, unnamed, open, hasNamed)
+		}
+		for _, c := range agreeing {
+			options[c.Name] = append(options[c.Name], offerPiece(f, p, c, e))
+		}
+	}
+	for _, c := range keep(free, func(c tableColumn) bool { return !isOpen(c) }) {
+		if key.appends() && isTime(c) && !options[c.Name][0].isNamed {
+			options[c.Name] = append(options[c.Name], offerFiller(f, c, false))
+		}
+		choices = append(choices, choice[column]{options[c.Name], "can't tell what the column " + show(c.Name) + " gets"})
+	}
+	if len(choices) == 0 {
+		return proposeCount(f, key)
+	}
+	return choices
+}
+
+// listValues returns the pieces that the key leaves for other columns. The parts of increments only tell keys apart.
+func listValues(f facts, key rowKey) []*piece {
+	all := slices.Concat(keep(f.parts, func(p *piece) bool {
+		return p.origin == ofValue || f.As != Increments && !key.isUnknown && (key.appends() || !p.isCalendar() || p.isNamed)
+	}), f.fields)
+	if f.whole != nil && f.As != Increments && f.Column != "" {
+		all = append(all, f.whole)
+	}
+	return keep(all, func(p *piece) bool { return !usesPiece(key.columns, p) && len(p.values) > 0 })
+}
+
+// listSpare returns the pieces of which no column takes anything.
+func listSpare(f facts, key rowKey, columns []column) []*piece {
+	return keep(listValues(f, key), func(p *piece) bool {
+		isTaken := slices.ContainsFunc(slices.Concat(key.columns, columns), func(c column) bool { return c.from != nil && c.from.overlaps(p) })
+		return !isTaken && p != f.whole && p.origin != ofElement && p.name != rows.OuterPrefix+f.path
+	})
+}
+
+func fitsColumn(f facts, p *piece, c tableColumn) bool {
+	_, fits := typeFor(f, p, c, false)
+	return fits
+}
+
+func offerPiece(f facts, p *piece, c tableColumn, e evidence) option[column] {
+	t, _ := typeFor(f, p, c, false)
+	o := option[column]{value: column{name: c.Name, typ: t, from: p}, evidence: e}
+	if !e.isSaid && !e.isNamed || e.doubt != "" {
+		o.when = p.describe()
+	}
+	return o
+}
+
+// findNamedColumns returns the columns that the user or a name in Redis gives to a piece. The words value, score and
+// position are not in Redis, so they name nothing.
+func findNamedColumns(f facts, p *piece) (named []tableColumn, e evidence) {
+	isValue := p.origin == ofPayload || p == f.whole
+	switch {
+	case isValue && f.Column != "":
+		return f.table.named(f.Column), evidence{isSaid: true}
+	case p.isNamed && len(f.table.named(p.name)) > 0:
+		return f.table.named(p.name), evidence{isSaid: true}
+	case p.origin == ofPayload && !(f.source == rows.List && f.As == Increments):
+		named = namedByPattern(f.literals(), f.table)
+	case p.origin == ofFields:
+		named = closestTo(p.plainName(), f.table.columns)
+	case p.origin <= ofName:
+		named = keep(f.table.columns, func(c tableColumn) bool {
+			t, _ := typeFor(f, p, c, false)
+			isOfField := slices.ContainsFunc(f.fields, func(field *piece) bool {
+				return field.origin == ofFields && compareNames(field.name, c.Name) > withSuffix
+			})
+			return isNamed(f, column{name: c.Name, typ: t, from: p}) && !isOfField && !f.table.isOwnID(c.Name)
+		})
+	}
+	e.isNamed = len(named) > 0
+	if len(named) > 1 {
+		e.doubt = "the columns " + showAll(columnNames(named)) + " have the same name"
+	}
+	return named, e
+}
+
+// findAgreeingColumns returns the columns that have the values of a piece in each row that the key finds.
+func findAgreeingColumns(ctx context.Context, f facts, key rowKey, p *piece, open []tableColumn) (agreeing []tableColumn, e evidence) {
+	isCopyOfKey := slices.ContainsFunc(key.columns, func(c column) bool { return c.from != nil && slices.Equal(c.from.values, p.values) })
+	if key.found <= equalByChance || len(distinct(p.values)) <= equalByChance || isCopyOfKey || f.As == Increments || !f.table.isUnique(key.columns) {
+		return nil, e
+	}
+	for _, c := range keep(open, p.suits) {
+		list, _ := f.table.lookUp(ctx, f.entries, key.columns, offerPiece(f, p, c, e).value)
+		list = keep(list, func(row sampleRow) bool { return row.stored != nil && row.cells[len(key.columns)] != nil })
+		sent := lists.Map(list, func(row sampleRow) string { return value.Spell(row.cells[len(key.columns)]) })
+		stored := lists.Map(list, func(row sampleRow) string { return value.Spell(row.stored[len(key.columns)]) })
+		if len(list) > 0 && slices.Equal(sent, stored) {
+			agreeing, e = append(agreeing, c), evidence{agreeing: len(distinct(sent)), byChance: equalByChance}
+		}
+	}
+	if len(agreeing) > 1 {
+		e.doubt = "the columns " + showAll(columnNames(agreeing)) + " have the same values"
+	}
+	return agreeing, e
+}
+
+// guessColumns returns the column that is worth a question for a piece without evidence, or none.
+func guessColumns(f facts, key rowKey, p *piece, unnamed []*piece, open []tableColumn, hasNamed bool) []tableColumn {
+	suitable := sortByRank(keep(open, p.suits), func(c tableColumn) []int { return guessFit(f, p, c) })
+	alike := sortByRank(keep(open, func(c tableColumn) bool { return guessFit(f, p, c)[0] > 1 }), func(c tableColumn) []int { return guessFit(f, p, c) })
+	isOnly := func(is func(*piece) bool) bool { return is(p) && len(keep(unnamed, is)) == 1 }
+	switch {
+	case p.origin == ofValue: // the parts of 7|/home may be in the order of the columns
+		return head(keep(open, func(c tableColumn) bool { return !isClock(c) }), 1)
+	case len(alike) > 0:
+		return alike[:1]
+	case p.origin == ofElement:
+		return nil
+	case f.As == Queue && isOnly((*piece).areTimes):
+		return head(keep(suitable, func(c tableColumn) bool { return isTime(c) && !hasAny(milestones, stems(c.Name)) }), 1)
+	case !hasNamed && !key.appends() && isOnly(func(p *piece) bool { return p.origin == ofFields && p.inferType(false).Kind.IsNumber() }):
+		return head(suitable, 1)
+	}
+	return nil
+}
+
+// guessFit ranks the columns for a piece. Its first number says how much their names resemble each other.
+func guessFit(f facts, p *piece, c tableColumn) []int {
+	name := p.plainName()
+	switch {
+	case p.origin <= ofName:
+		name = p.hint
+	case p.origin == ofPayload, p == f.whole:
+		name = strings.Join(without(f.keyWords(), f.table.words), " ")
+	case fold(name) == "id" && ownerOf(c.Name) != "": // that of an order, for its items
+		return []int{3 * oneIf(slices.Contains(slices.Concat(f.table.words, f.keyWords()), ownerOf(c.Name)))}
+	case p.origin == ofElement && p.name == "id":
+		return []int{0}
+	}
+	likeness := guessLikeness(name, c.Name)
+	if ownerOf(name) != "" && ownerOf(c.Name) == "" || hasAny(milestones, without(stems(c.Name), stems(name))) {
+		likeness = min(likeness, 1)
+	}
+	isForKeys := slices.Contains(namedByPattern(f.literals(), f.table), c) || c.Name == f.Column
+	isGeneric := hasAny(stems("value amount quantity score points data payload body content total count"), stems(c.Name))
+	isKin := hasAny(neverFalling, stems(c.Name)) && hasAny(neverFalling, f.keyWords())
+	return append([]int{likeness}, rank(isForKeys, isKin, hasAny(f.table.words, stems(c.Name)), !isTime(c) || !isClockOfChanges(c), !isClock(c), c.IsRequired, isGeneric)...)
+}
+
+// proposeCount lets each entry of a list or stream count once, if it has only the id of its row.
+func proposeCount(f facts, key rowKey) (choices []choice[column]) {
+	if f.As != Increments || !f.isSequence() || len(key.columns) == 0 {
+		return nil
+	}
+	named, e := f.table.named(f.Column), evidence{isSaid: true}
+	if f.Column == "" {
+		named, e = namedByPattern(f.literals(), f.table), evidence{isNamed: true}
+	}
+	for _, p := range listSpare(f, key, nil) {
+		if p.inferType(false).Kind.IsNumber() && !p.areTimes() && ownerOf(p.name) == "" {
+			e.doubt = "the amount may be " + p.describe()
+		}
+	}
+	for _, c := range head(keep(named, isPlainNumber), 1) {
+		count := only(column{name: c.Name, typ: value.Type{Kind: value.Int64}, constant: "1"}, e, "each entry counts once")
+		count.question = "can't tell what the column " + show(c.Name) + " gets"
+		choices = append(choices, count)
+	}
+	return choices
+}
+
+// askForValue returns a refusal if no column gets the value of an entry. It offers the columns that can take it.
+func askForValue(f facts, key rowKey, columns []column) *refusal {
+	if f.table == nil {
+		return nil
+	}
+	free, example := f.table.freeColumns(key.columns, columns), show(f.chosen[0].Name)
+	p := f.whole
+	if f.hasOneValue() {
+		p = f.payload()
+	}
+	isRowOfKey := len(key.columns) > 1 || len(key.columns) == 1 && len(free) == 0 // such as a like
+	switch {
+	case f.As == Increments && !slices.ContainsFunc(columns, column.hasAmounts) && !f.isShare && (!f.hasOneValue() || len(columns) > 0):
+		return refuse("no column of the table %s gets a number of %s that could be added", show(f.table.name), example).withStart()
+	case p == nil && len(columns) == 0 && !isRowOfKey:
+		return refuse("no column of the table %s gets anything of %s", show(f.table.name), example).withStart()
+	case p == nil, len(columns) > 0 && usesPiece(slices.Concat(columns, key.columns), p):
+		return nil
+	case f.Column != "":
+	case p == f.whole && (len(columns) > 0 || isRowOfKey && len(listSpare(f, key, nil)) == 0):
+		return nil
+	case p != f.whole && len(key.columns) > 1 && every(free, isTime) && hasAny([]string{"0", "-1", "false"}, p.values):
+		return refuse("%s has values such as 0, and the table %s has no column for them; if they mean that a row has to go, a statement has to delete it", example, show(f.table.name)).withStart()
+	case p != f.whole && len(key.columns) > 1 && every(free, isTime) && !p.areTimes():
+		return nil
+	}
+	cause := explainMissingColumn(f, p, free)
+	fitting := keep(free, func(c tableColumn) bool { return fitsColumn(f, p, c) && (f.As != Increments || isPlainNumber(c)) })
+	if natural := keep(fitting, p.suits); len(natural) > 0 || p == f.whole {
+		fitting = natural
+	}
+	for _, c := range head(sortByRank(fitting, func(c tableColumn) []int { return guessFit(f, p, c) }), maxOffers) {
+		cause.offering(f.Options, show(c.Name)+" gets "+p.describe(), func(o *Options) { o.Column = c.Name })
+	}
+	cause.needsStart = p == f.whole || len(cause.offers) == 0
+	return cause
+}
+
+// explainMissingColumn says why no column gets a value.
+func explainMissingColumn(f facts, p *piece, free []tableColumn) *refusal {
+	named, _ := findNamedColumns(f, p)
+	named = keep(named, func(c tableColumn) bool { return slices.Contains(free, c) && !fitsColumn(f, p, c) })
+	switch serialized := value.RefuseSerialized(p.values[0]); {
+	case serialized != nil:
+		return refuse("the value %v", serialized)
+	case len(named) > 0:
+		t, _ := typeFor(f, p, named[0], false)
+		return refuse("the column %s is of the type %s, which can't take values such as %s", show(named[0].Name), show(named[0].Declared), show(p.misfits(t, false)[0]))
+	case f.Column != "":
+		return refuse("the table %s has no column %s beside its key", show(f.table.name), show(f.Column))
+	case p == f.whole:
+		return refuse("no field of %s has the name and the type of a column of the table %s; the fields are %s, and the columns %s",
+			show(f.chosen[0].Name), show(f.table.name), showAll(head(namesOf(f.fields), maxFields)), showAll(columnNames(free)))
+	}
+	return refuse("can't tell which column of the table %s gets the %s of %s", show(f.table.name), p.name, show(f.entries[0].describe()))
+}
+
+// proposeOtherColumns asks for the columns that a new row needs, and suggests the clock for those that may want it.
+func proposeOtherColumns(f facts, key rowKey, columns []column, write string) (choices []choice[column]) {
+	if f.table == nil {
+		return nil
+	}
+	makesRows := write == upsert || write == insert || key.isUnknown
+	spare := keep(listSpare(f, key, columns), func(*piece) bool { return !key.isUnknown })
+	for _, c := range f.table.freeColumns(key.columns, columns) {
+		mayIdentify := key.isUnknown && (ownerOf(c.Name) != "" || isDay(c) || f.table.isInIndex(c.Name))
+		isNeeded := makesRows && (c.IsRequired || mayIdentify || f.table.isOwnID(c.Name) && !c.HasDefault)
+		if !isNeeded && !(isClock(c) && (isClockOfChanges(c) || makesRows && !c.HasDefault)) {
+			continue
+		}
+		next := choice[column]{}
+		if isNeeded {
+			next.question = "a new row needs a value for " + show(c.Name)
+			candidates := keep(spare, func(p *piece) bool {
+				return fitsColumn(f, p, c) && (p.suits(c) || ownerOf(c.Name) != "") && !f.table.isOwnID(c.Name)
+			})
+			if f.whole != nil && f.As.takes() && f.whole.suits(c) {
+				candidates = append(candidates, f.whole)
+			}
+			for _, p := range head(sortByRank(candidates, func(p *piece) []int { return guessFit(f, p, c)[:1] }), maxOffers-1) {
+				next.options = append(next.options, offerPiece(f, p, c, evidence{}))
+			}
+		}
+		next.options = append(next.options, offerFiller(f, c, mayIdentify))
+		for i := range next.options {
+			if o := &next.options[i]; !key.appends() && !(o.value.fallback == "now" && isClockOfChanges(c)) {
+				o.value.merge, o.when = value.First, o.when+"; a stored value stays"
+			}
+		}
+		choices = append(choices, next)
+	}
+	return choices
+}
+
+// offerFiller returns what a column can get if Redis has nothing for it.
+func offerFiller(f facts, c tableColumn, mayIdentify bool) option[column] {
+	filled := column{name: c.Name, typ: cmp.Or(c.Type, value.Type{Kind: value.Text})}
+	when := "always this value, which you can change"
+	switch kind := filled.typ.Kind; {
+	case kind == value.UUID && ownerOf(c.Name) == "" && !mayIdentify || kind == value.UUID && f.table.isOwnID(c.Name):
+		filled.expression, when = cmp.Or(f.table.db.Tables.NewUUID(), blank), "a new UUID"
+	case mayIdentify, kind == value.UUID, f.table.isInIndex(c.Name) && f.table.isUnique([]column{filled}):
+		filled.expression = blank
+	case isDay(c):
+		filled.typ, filled.fallback, when = value.Type{Kind: value.Date}, "now", "the day of the flush"
+	case isTime(c):
+		filled.typ, filled.fallback, when = value.Type{Kind: value.Timestamp}, "now", "the time of the flush"
+	case kind == value.Bool:
+		filled.constant = "false"
+	case kind == value.JSON:
+		filled.constant = "{}"
+	case kind.IsNumber():
+		filled.constant = "0"
+	default:
+		filled.constant = "-"
+	}
+	return option[column]{value: filled, when: when}
+}
+
+// proposeLoss asks before take removes a value that no column gets, although one could.
+func proposeLoss(f facts, key rowKey, columns []column) choice[string] {
+	if f.table == nil || f.As != Queue || key.isUnknown {
+		return choice[string]{}
+	}
+	var homes []string
+	for _, p := range keep(listSpare(f, key, columns), func(p *piece) bool { return p.origin < ofFields || f.losesFields() }) {
+		isHome := func(c tableColumn) bool {
+			return fitsColumn(f, p, c) && (p.suits(c) || ownerOf(c.Name) != "" && p.origin <= ofName) && !hasAny(milestones, stems(c.Name))
+		}
+		if found := keep(f.table.freeColumns(key.columns, columns), isHome); len(found) > 0 && fold(p.name) != "id" {
+			best := sortByRank(found, func(c tableColumn) []int { return guessFit(f, p, c) })[0]
+			homes = append(homes, fmt.Sprintf("%s: %s", scalar(best.Name), spellColumn(offerPiece(f, p, best, evidence{}).value)))
+		}
+	}
+	if homes == nil {
+		return choice[string]{}
+	}
+	return choice[string]{
+		options:  lists.Map(head(homes, maxFields), func(home string) option[string] { return option[string]{value: home} }),
+		question: "take removes values from Redis that no column gets, although some columns could take them",
+	}
+}

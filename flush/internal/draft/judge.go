@@ -1,0 +1,113 @@
+package draft
+
+import (
+	"slices"
+
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
+)
+
+// Evidence is what shows that an option is right. The zero value belongs to a guess.
+type evidence struct {
+	isSaid  bool // the user has said it
+	isNamed bool // a name in Redis says it
+
+	agreeing int // how many stored rows agree with the sample
+	byChance int // how many could agree by chance
+
+	doubt string // what speaks against the option, as a clause
+}
+
+// An option is one way to write a line.
+type option[T any] struct {
+	value T
+	evidence
+	when string // in which case it is right, or what it does
+}
+
+// A choice has the options for one line, the most likely first.
+type choice[T any] struct {
+	options  []option[T]
+	question string // what to ask if no option has evidence; "" if the file works without the line
+}
+
+// A verdict says how a line appears in the file.
+type verdict int
+
+const (
+	omitted   verdict = iota
+	suggested         // as a comment
+	asked             // with a blank
+	active
+)
+
+// A line is a choice that has been judged. An active one has only the option that has won.
+type line[T any] struct {
+	choice[T]
+	verdict verdict
+}
+
+// judge makes a line active if one option has better evidence than all others, and nothing speaks against it. The
+// user's word is better than a name, and a name is better than rows that agree.
+func judge[T any](c choice[T]) line[T] {
+	weigh := func(o option[T]) []int { return rank(o.isSaid, o.isNamed, o.agreeing > o.byChance) }
+	best := lists.Best(c.options, weigh)
+	hasEvidence := len(best) > 0 && slices.Contains(weigh(best[0]), 1)
+	switch {
+	case hasEvidence && len(best) == 1 && best[0].doubt == "":
+		return line[T]{choice[T]{options: best}, active}
+	case c.question == "" && len(c.options) == 0:
+		return line[T]{}
+	case c.question == "":
+		return line[T]{c, suggested}
+	case hasEvidence && best[0].doubt != "":
+		c.question += ", because " + best[0].doubt
+	}
+	return line[T]{c, asked}
+}
+
+// isWritten reports whether the file has the line, be it with a blank.
+func (l line[T]) isWritten() bool { return l.verdict >= asked }
+
+// assumed returns the value on which later proposals build: that of an active line, or the first option of a question.
+func (l line[T]) assumed() (value T) {
+	if l.isWritten() && len(l.options) > 0 {
+		value = l.options[0].value
+	}
+	return value
+}
+
+// only returns a choice with one option.
+func only[T any](value T, e evidence, when string) choice[T] {
+	return choice[T]{options: []option[T]{{value, e, when}}}
+}
+
+// rank returns a 1 for each condition that holds, so that the earlier ones count more in a comparison.
+func rank(conditions ...bool) []int { return lists.Map(conditions, oneIf) }
+
+func oneIf(condition bool) int {
+	if condition {
+		return 1
+	}
+	return 0
+}
+
+// sortByRank puts the items with the highest rank first, and keeps the order of equal ones.
+func sortByRank[T any](items []T, rankOf func(T) []int) []T {
+	type ranked struct {
+		item T
+		rank []int
+	}
+	all := lists.Map(items, func(item T) ranked { return ranked{item, rankOf(item)} })
+	slices.SortStableFunc(all, func(a, b ranked) int { return slices.Compare(b.rank, a.rank) })
+	return lists.Map(all, func(r ranked) T { return r.item })
+}
+
+func keep[List ~[]T, T any](list List, isKept func(T) bool) List {
+	return slices.DeleteFunc(slices.Clone(list), func(item T) bool { return !isKept(item) })
+}
+
+func every[T any](list []T, holds func(T) bool) bool {
+	return !slices.ContainsFunc(list, func(item T) bool { return !holds(item) })
+}
+
+func head[T any](list []T, n int) []T { return list[:min(len(list), n)] }

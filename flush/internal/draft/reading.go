@@ -1,0 +1,272 @@
+package draft
+
+import (
+	"fmt"
+	"maps"
+	"regexp"
+	"slices"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
+	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
+	"github.com/lockkeeper/lockkeeper/flush/internal/value"
+)
+
+// A selection has the keys of the sample for which one mapping is made.
+type selection struct {
+	keys, each pattern // each has no Pattern unless the user or splitNames has given one
+	chosen     []Key
+	source     string
+	isQuoted   bool
+	isShare    bool // other mappings have other keys or names of the sample
+	notes      []string
+}
+
+// selectKeys keeps the keys of the most common type. It refuses those that can't have the meaning, or that need one.
+func selectKeys(r *Request, sample *Sample, t *table) (selection, error) {
+	s, byType := selection{keys: r.keyPattern, each: r.eachPattern}, make(map[string][]Key)
+	for _, k := range sample.Keys {
+		byType[k.Type] = append(byType[k.Type], k)
+		if len(byType[k.Type]) > len(s.chosen) {
+			s.chosen, s.source = byType[k.Type], k.Type
+		}
+	}
+	if sample.Stray != "" {
+		s.notes = append(s.notes, fmt.Sprintf("Keys such as %s are left out, because a part takes no colon.", show(sample.Stray)))
+	}
+	s.chosen, s.isQuoted = removeQuotes(s.chosen)
+	example, groups := show(s.chosen[0].Name), listGroups(s.chosen)
+	_, isKnown := rows.ShapeOf(s.source)
+	switch owner := findLibrary(s.chosen); {
+	case !isKnown:
+		return s, refuse("%s is of the type %s: the flush reads only strings, hashes, sets, sorted sets, lists and streams", example, show(s.source))
+	case owner != "" && r.As.takes():
+		return s, refuse("keys such as %s belong to %s, which would lose what the flush takes", example, owner)
+	case s.chosen[0].isHyperLogLog():
+		limit := example + " is a HyperLogLog, which the flush can't count: let the application store the result of PFCOUNT in a key of its own"
+		if r.As != "" && r.As != Copy || t != nil && every(t.columns, func(c tableColumn) bool { return c.Type.Kind != value.Bytes }) {
+			return s, refuse("%s", limit)
+		}
+		s.notes = append(s.notes, limit+". This file copies its bytes.")
+	case s.each.Pattern != nil && (s.isSequence() || s.source == rows.String):
+		return s, refuse("--each is for hashes, sets and sorted sets, and %s is a %s: leave it out", example, s.source).offering(r.Options, "", func(o *Options) { o.Each = "" })
+	case s.isSequence() && r.As == Totals:
+		return s, refuse("%s is a %s, and totals are in strings, hashes or sorted sets: check --keys", example, s.source)
+	case s.source == rows.Set && (r.As == Totals || r.As == Increments):
+		return s, refuse("%s is a set, and no mapping can write the size of a set: for that, let the application store the result of SCARD in a key of its own", example)
+	case s.isSequence() && r.As == "" && t != nil:
+		return s, refuse("%s is a %s, so init has to know what its elements mean: add --as", example, s.source).offeringMeanings(r.Options, Queue, Increments, Copy)
+	case r.Group != "" && (s.source != rows.Stream || !r.As.takes()):
+		return s, refuse("--group is for a stream with --as queue or --as increments: leave it out").offering(r.Options, "", func(o *Options) { o.Group = "" })
+	case r.Group != "" && r.Group != noGroup && !slices.Contains(groups, r.Group):
+		return s, refuse("%s has no consumer group %s", example, show(r.Group)).offering(r.Options, "", func(o *Options) { o.Group = "" })
+	}
+	return s, nil
+}
+
+func (s selection) isSequence() bool { return s.chosen[0].isSequence() }
+
+func (s selection) hasMembers() bool { return s.source == rows.Set || s.source == rows.SortedSet }
+
+func (s selection) expires() bool {
+	return slices.ContainsFunc(s.chosen, func(k Key) bool { return k.Expires })
+}
+
+// listTexts returns the names in some keys for 0, and their values for 1.
+func listTexts(keys []Key, side int) (texts []string) {
+	for _, k := range keys {
+		for pair := range slices.Chunk(k.Pairs, 2) {
+			texts = append(texts, pair[side])
+		}
+	}
+	return texts
+}
+
+// A layout is one way to read a selection.
+type layout struct {
+	names  pattern // has a Pattern if each field or member is a row
+	values pattern // has one if a value has several parts
+	isJSON bool    // the fields are paths
+	path   string  // of an array in the JSON whose elements are the rows
+}
+
+// listLayouts returns the ways to read a selection, the most likely first. A new table takes the first.
+func listLayouts(s selection, r *Request, t *table) (layouts []layout) {
+	for _, names := range listNamePatterns(s, r.As, t) {
+		var payloads []string
+		isEach := names.Pattern != nil
+		switch {
+		case s.hasMembers() && isEach:
+			payloads = listTexts(s.chosen, 0)
+		case s.source == rows.String, s.source == rows.List && (r.As.takes() || t != nil), s.source == rows.Hash && isEach:
+			payloads = listTexts(s.chosen, 1)
+		}
+		if areObjects(payloads) && (r.Column == "" || t != nil) {
+			asJSON := layout{isJSON: true}
+			if !s.hasMembers() {
+				asJSON.names = names
+			}
+			layouts = append(layouts, asJSON)
+		}
+		if t != nil && r.Column == "" && (s.source == rows.String || s.source == rows.List) {
+			layouts = append(layouts, lists.Map(listArrays(payloads), func(path string) layout { return layout{isJSON: true, path: path} })...)
+		}
+		layouts = append(layouts, layout{names: names})
+		canSplit := (s.source == rows.List || s.source == rows.Hash && isEach) && !areObjects(payloads) && r.Column == ""
+		if literals := literalsBetweenParts(payloads); literals != nil && canSplit && hasNumberPart(payloads[0], literals[1]) {
+			layouts = append(layouts, layout{names: names, values: patternAround(literals, true)})
+		}
+	}
+	if t == nil {
+		return layouts[:1]
+	}
+	return layouts
+}
+
+func hasNumberPart(text, separator string) bool {
+	return !dayAndTime.MatchString(text) && slices.ContainsFunc(strings.Split(text, separator), digitsOnly.MatchString)
+}
+
+// listNamePatterns returns the patterns that the fields or members may have. The zero value reads a key as a whole.
+func listNamePatterns(s selection, as Meaning, t *table) (patterns []pattern) {
+	isLarge := slices.ContainsFunc(s.chosen, func(k Key) bool { return k.Size > mirrorLimit })
+	switch {
+	case s.each.Pattern != nil:
+		return []pattern{s.each}
+	case s.source != rows.Hash && !s.hasMembers():
+		return []pattern{{}}
+	case s.hasMembers() && t == nil && !s.keys.IsFixed() && !isLarge && (as == "" || as == Copy):
+		return []pattern{{}}
+	}
+	names := listTexts(s.chosen, 0)
+	aroundIDs, aroundDigits := literalsAroundIDs(names, idOrWord), literalsAroundIDs(names, digits)
+	for _, literals := range [][]string{aroundIDs, {"", ""}, literalsBetweenParts(names), aroundDigits} {
+		if literals != nil && !slices.ContainsFunc(patterns, func(p pattern) bool { return slices.Equal(p.Literals, literals) }) {
+			patterns = append(patterns, patternAround(literals, false))
+		}
+	}
+	hasIDs := aroundIDs != nil || len(distinct(names)) > maxFields || aroundDigits != nil && strings.HasSuffix(aroundDigits[0], "-")
+	switch {
+	case s.hasMembers(), t == nil && (hasIDs || s.keys.IsFixed()):
+		return patterns
+	case hasIDs, s.keys.IsFixed():
+		return append(patterns, pattern{})
+	case t != nil && slices.ContainsFunc(names, func(name string) bool { return len(closestTo(name, t.columns)) > 0 }):
+		return []pattern{{}}
+	}
+	return slices.Insert(patterns, 0, pattern{})
+}
+
+const uuidOrDay = `[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}|\d{4}-\d\d-\d\d`
+
+var (
+	idOrWord = regexp.MustCompile(uuidOrDay + `|[\pL\d.@+-]+`)
+	digits   = regexp.MustCompile(uuidOrDay + `|\d+`)
+	wholeID  = regexp.MustCompile(`^(?:\d+|\d{4}-\d\d-\d\d|[0-9a-f-]{36})$`)
+)
+
+// formOfName returns a name with a wildcard for each of the tokens that is an id, or "" if no pattern can have that form.
+func formOfName(name string, tokens *regexp.Regexp) string {
+	if len(name) > maxFieldBytes || !utf8.ValidString(name) || strings.Contains(name, wildcard) {
+		return ""
+	}
+	form := tokens.ReplaceAllStringFunc(name, func(token string) string { return wholeID.ReplaceAllString(token, wildcard) })
+	if form == name || strings.Contains(form, wildcard+wildcard) {
+		return ""
+	}
+	return form
+}
+
+// literalsAroundIDs returns the text around the ids that most names have in common, as in post_7 or 7::42, or nil.
+func literalsAroundIDs(names []string, tokens *regexp.Regexp) []string {
+	counts := make(map[string]int)
+	for _, name := range names {
+		form := formOfName(name, tokens)
+		counts[form]++
+		if form != "" && counts[form] > len(names)/2 {
+			return strings.Split(form, wildcard)
+		}
+	}
+	return nil
+}
+
+// literalsBetweenParts returns the literals of texts that all have one separator equally often, as in ann|/home, or nil.
+func literalsBetweenParts(texts []string) []string {
+	for _, separator := range []string{"::", "|", "\t", ";", ",", "#", ":", "_"} {
+		counts := slices.Compact(lists.Map(texts, func(text string) int { return strings.Count(text, separator) }))
+		if len(counts) == 1 && counts[0] > 0 && counts[0] < maxParts {
+			return slices.Concat([]string{""}, slices.Repeat([]string{separator}, counts[0]), []string{""})
+		}
+	}
+	return nil
+}
+
+// splitByColumns returns a selection for each column that the names in Redis name, as article:7:views and
+// article:7:likes or the fields 7:views and 7:likes do. Otherwise it returns s alone.
+func splitByColumns(s selection, r *Request, t *table) []selection {
+	if t == nil || r.Column != "" {
+		return []selection{s}
+	}
+	shares, others := splitKeys(s, r.As, t)
+	if shares == nil && s.each.Pattern == nil && (s.source == rows.Hash || s.source == rows.SortedSet) {
+		shares, others = splitNames(s, t)
+	}
+	if shares == nil {
+		return []selection{s}
+	}
+	for i := range shares {
+		shares[i].isShare = len(shares) > 1
+	}
+	if len(others) > 0 {
+		shares[0].notes = append(slices.Clip(s.notes), fmt.Sprintf("Names with %s get no mapping, because they name no column that could take their numbers.", showAll(head(others, maxOffers))))
+	}
+	return shares
+}
+
+// splitKeys splits by the first part whose values mostly name columns. It also returns the values that do not.
+func splitKeys(s selection, as Meaning, t *table) (shares []selection, others []string) {
+	for i := range len(s.keys.Parts) * oneIf(len(s.keys.Parts) > 1) {
+		byValue := make(map[string][]Key)
+		for _, k := range s.chosen {
+			if parts, fits := s.keys.Match(k.Name); fits { // a survey can try a narrower pattern than that of its sample
+				byValue[parts[i]] = append(byValue[parts[i]], k)
+			}
+		}
+		shares, others = nil, nil
+		for _, word := range slices.Sorted(maps.Keys(byValue)) {
+			isState := s.keepsKeys(as) && hasAny(states, stems(word)) && !isNamedAsCount(word) // keep_keys allows only counters
+			if len(closestTo(word, keep(t.columns, isPlainNumber))) != 1 || isState || !utf8.ValidString(word) {
+				others = append(others, word)
+				continue
+			}
+			share := s
+			share.chosen, share.keys = byValue[word], s.keys.fix(i, word)
+			shares = append(shares, share)
+		}
+		if len(shares) > 0 && len(shares) >= len(others) {
+			return shares, others
+		}
+	}
+	return nil, nil
+}
+
+// splitNames splits by the forms of the fields or members, if several of them name columns.
+func splitNames(s selection, t *table) (shares []selection, others []string) {
+	var taken []tableColumn
+	forms := lists.Map(listTexts(s.chosen, 0), func(name string) string { return formOfName(name, idOrWord) })
+	for _, form := range without(distinct(forms), []string{""}) {
+		found := keep(namedByPattern(strings.Split(form, wildcard), t), isPlainNumber)
+		if len(found) != 1 || slices.Contains(taken, found[0]) {
+			others = append(others, globOf(form))
+			continue
+		}
+		share := s
+		share.each = patternAround(strings.Split(form, wildcard), false)
+		shares, taken = append(shares, share), append(taken, found[0])
+	}
+	if len(shares) < 2 {
+		return nil, nil
+	}
+	return shares, others
+}

@@ -1,0 +1,183 @@
+package draft
+
+import (
+	"context"
+	"fmt"
+	"regexp"
+	"slices"
+	"unicode/utf8"
+
+	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
+	"github.com/lockkeeper/lockkeeper/flush/internal/value"
+	"github.com/lockkeeper/lockkeeper/internal/text"
+)
+
+// The values of the setting write.
+const (
+	upsert = "upsert"
+	update = "update"
+	insert = "insert"
+)
+
+// proposeWrite decides whether the flush makes rows. A missing row may be one that the application has deleted, so the
+// flush makes it only if the table is empty, or if the names in Redis give all that a row consists of.
+func proposeWrite(ctx context.Context, f facts, key rowKey, columns []column) choice[string] {
+	switch {
+	case key.appends() && f.As.takes():
+		return only(insert, evidence{isSaid: true}, "each entry becomes a new row")
+	case f.table == nil, key.isUnknown:
+		return choice[string]{}
+	}
+	isOwnID, free := key.isOwnID(f.table), f.table.freeColumns(key.columns, columns)
+	isCombination := len(key.columns) > 1 || slices.ContainsFunc(key.columns, func(c column) bool { return c.from == nil || c.from.isCalendar() })
+	isWholeRow := every(free, func(c tableColumn) bool {
+		return isTime(c) || isPlainNumber(c) || f.table.isOwnID(c.Name) && f.As.takes()
+	})
+	counts := fmt.Sprintf("%d of %d ids in the sample have no row", key.missing, key.found+key.missing)
+	making := option[string]{upsert, evidence{isNamed: !isOwnID && (isCombination || isWholeRow)}, "missing rows are made; " + counts}
+	keeping := option[string]{update, evidence{agreeing: key.found, byChance: max(0, key.missing-1)}, "no row is made or deleted; a value without a row is parked"}
+	making.isSaid = key.found == 0 && f.table.isEmpty(ctx) // the user has named a table in which there is no row to change
+	c := choice[string]{[]option[string]{making, keeping}, "can't tell whether the flush may make rows: " + counts}
+	switch {
+	case len(columns) == 0 && len(key.columns) == 1 && len(free) > 0: // the value has no column yet
+		return choice[string]{}
+	case len(columns) == 0:
+		c.options = c.options[:1]
+	case isOwnID:
+		slices.Reverse(c.options)
+	}
+	return c
+}
+
+// needsStatements reports whether no mapping with table can write the rows.
+func needsStatements(ctx context.Context, f facts, key rowKey, columns []column, write string) bool {
+	if f.table == nil {
+		return false
+	}
+	isBeyondTable := func(c column) bool {
+		return c.expression != "" || c.getsDay() || c.from != nil && c.from.isCalendar() && spellsExactly(f, c.from) && len(c.from.misfits(c.typ, true)) > 0
+	}
+	isMirror := write == upsert && !f.As.takes() && f.names.Pattern == nil && f.path == "" && f.source != rows.List &&
+		every(key.columns, func(c column) bool { return c.from != nil && c.from.origin == ofKey })
+	return slices.ContainsFunc(slices.Concat(key.columns, columns), isBeyondTable) || isMirror && !f.table.canMirror(ctx, key.columns)
+}
+
+// proposeDeletes lets a removed field or member of a copy take its row along, if Redis evidently is the whole truth.
+func proposeDeletes(ctx context.Context, f facts, key rowKey, columns []column, canDelete bool) choice[string] {
+	isCollection := f.names.Pattern != nil || f.source == rows.List || f.path != ""
+	if f.table == nil || !isCollection || f.As != Copy || f.isShare || key.isUnknown || len(key.columns) == 1 && !canDelete {
+		return choice[string]{}
+	}
+	keeping := option[string]{value: "keep", when: "an entry that leaves Redis keeps its row"}
+	deleting := option[string]{"delete", evidence{isSaid: true}, "an entry that is removed or expires loses its row"}
+	const question = "can't tell whether an entry that leaves Redis loses its row"
+	switch others := keep(f.table.freeColumns(key.columns, columns), func(c tableColumn) bool { return !isClock(c) }); {
+	case !canDelete || len(key.leavesOut(f.parts)) > 0:
+		return choice[string]{[]option[string]{keeping}, "this mapping can't delete the row of an entry that leaves Redis; that needs table, write: upsert, and every part of the names in key"}
+	case f.expires():
+		return only("delete", evidence{}, "the keys expire, and all rows of a key would then be deleted")
+	case len(others) > 0:
+		deleting.doubt = "the row would lose its " + showAll(columnNames(others)) + ", which Redis does not have"
+	case f.table.hasMoreRows(ctx, key.columns, key.found):
+		deleting.doubt = "the table has rows for which the sample has no entry"
+	}
+	return choice[string]{[]option[string]{keeping, deleting}, question}
+}
+
+// proposeChangedSet asks about the application's own set of the changed ids, from which the worker would remove them.
+func proposeChangedSet(f facts, sets []Key) (c choice[string]) {
+	if f.As.takes() || len(f.keys.Parts) != 1 || f.names.Pattern != nil {
+		return c
+	}
+	for _, set := range sets {
+		isMember := func(k Key) bool {
+			parts, _ := f.keys.Match(k.Name)
+			return slices.Contains(set.Pairs, k.Name) || slices.Contains(set.Pairs, parts[0])
+		}
+		if slices.ContainsFunc(f.chosen, isMember) || len(f.chosen) == maxKeys && hasAny(f.keyWords(), stems(set.Name)) {
+			c.options = append(c.options, option[string]{value: scalar(set.Name), when: "only the ids in this set are written, and they leave it"})
+			c.question = "can't tell whether a set lists the changed ids; if none does, write follow: true in place of this line"
+		}
+	}
+	return c
+}
+
+// proposeOldest finds the end of a list at which the oldest entry is. That matters if a later one replaces its values.
+func proposeOldest(f facts, key rowKey, columns []column) (c choice[string]) {
+	if f.source != rows.List || !f.As.takes() {
+		return c
+	}
+	var rising, falling int
+	for _, p := range keep(slices.Concat(f.fields, f.parts), func(p *piece) bool { return p.origin != ofKey && p.areTimes() }) {
+		for i := 1; i < len(p.values); i++ {
+			if f.entries[p.entries[i]].key == f.entries[p.entries[i-1]].key {
+				order := text.CompareNatural(p.values[i-1], p.values[i])
+				rising, falling = rising+oneIf(order < 0), falling+oneIf(order > 0)
+			}
+		}
+	}
+	c.options = []option[string]{
+		{"left", evidence{agreeing: rising, byChance: falling}, "the application calls RPUSH"},
+		{"right", evidence{agreeing: falling, byChance: rising}, "the application calls LPUSH"},
+	}
+	if len(key.columns) > 0 && slices.ContainsFunc(columns, func(c column) bool { return c.from != nil && (c.merge == "" || c.merge == mergeReplace) }) {
+		c.question = "can't tell at which end of the list the oldest entry is, and the last one for a row wins"
+	}
+	return c
+}
+
+func proposeKeepKeys(f facts) choice[string] {
+	if !f.keepsKeys(f.As) {
+		return choice[string]{}
+	}
+	return only("true", evidence{isNamed: true}, "a framework's cache may need the key, so it stays with 0")
+}
+
+const (
+	ownGroup = "lockkeeper" // has the worker's position in a stream
+	noGroup  = "none"       // as Options.Group
+)
+
+var nameOfWriters = regexp.MustCompile(`(?i)db|database|sql|flush|writ|persist|stor|sav`)
+
+// listGroups returns the application's consumer groups that a file can name.
+func listGroups(keys []Key) (groups []string) {
+	for _, k := range keys {
+		groups = append(groups, k.Groups...)
+	}
+	return keep(distinct(groups), func(group string) bool { return group != ownGroup && group != "" && utf8.ValidString(group) })
+}
+
+// proposeGroup lists the consumer groups whose place the flush may take. A wrong one loses entries, and without the
+// right one, the entries that it has written get a second row.
+func proposeGroup(ctx context.Context, f facts) (c choice[string]) {
+	groups := listGroups(f.chosen)
+	if !f.As.takes() || len(groups) == 0 || f.Group == noGroup {
+		return c
+	}
+	c.question = fmt.Sprintf("can't tell whether a consumer group of %s has written the rows so far", show(f.chosen[0].Name))
+	c.options = []option[string]{{value: noGroup, when: "no group has: write all entries, and keep them until each group has read them"}}
+	for _, group := range groups {
+		c.options = append(c.options, option[string]{group, evidence{isSaid: group == f.Group}, show(group) + " has, and stops for good: leave out what it has acknowledged, and take its place"})
+	}
+	hasRows := f.table != nil && !f.table.isEmpty(ctx)
+	c.options = sortByRank(c.options, func(o option[string]) []int { return rank(hasRows && nameOfWriters.MatchString(o.value)) })
+	return c
+}
+
+// askForGroup offers a command for each option.
+func askForGroup(f facts, group line[string]) *refusal {
+	if group.verdict != asked {
+		return nil
+	}
+	cause := refuse("%s", group.question)
+	for _, g := range group.options {
+		cause.offering(f.Options, g.when, func(o *Options) { o.Group = g.value })
+	}
+	return cause
+}
+
+// getsDay reports whether a column of times gets days or months. Only a statement can do that, with the type date.
+func (c column) getsDay() bool {
+	return c.typ.Kind == value.Timestamp && c.from != nil && c.from.all(dayOrMonth)
+}

@@ -1,0 +1,258 @@
+package draft
+
+import (
+	"cmp"
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
+	"github.com/lockkeeper/lockkeeper/flush/internal/value"
+)
+
+// The limits of one comparison.
+const (
+	maxCompared     = 200
+	maxCompareBytes = 8 << 20
+	maxCompareTime  = 3 * time.Second // a column without an index can be slow
+)
+
+// A Database is the one that the rows are in. A nil one has no tables. Only one goroutine may use it.
+type Database struct {
+	Tables *dialect.DB
+	Pool   *sql.DB
+
+	names  []string
+	tables map[string]*table
+}
+
+// readTable returns nil if there is no such table.
+func (db *Database) readTable(ctx context.Context, name string) (*table, error) {
+	if db == nil || name == "" {
+		return nil, nil
+	}
+	if t, isKnown := db.tables[name]; isKnown {
+		return t, nil
+	}
+	outline, err := db.Tables.ReadOutline(ctx, db.Pool, name)
+	if outline == nil {
+		return nil, err
+	}
+	t := &table{db: db, name: name, words: stems(name[strings.Index(name, ".")+1:]), primary: outline.Primary}
+	t.columns = keep(outline.Columns, func(c tableColumn) bool { return c.Name != dialect.VersionColumn })
+	t.indexes = keep(slices.Concat([][]string{outline.Primary}, outline.Unique), func(index []string) bool { return len(index) > 0 })
+	if db.tables == nil {
+		db.tables = make(map[string]*table)
+	}
+	db.tables[name] = t
+	return t, nil
+}
+
+// listTables returns the names of the application's tables.
+func (db *Database) listTables(ctx context.Context) ([]string, error) {
+	switch {
+	case db == nil:
+		return nil, nil
+	case db.names != nil:
+		return db.names, nil
+	}
+	names, err := db.Tables.ListTables(ctx, db.Pool)
+	db.names = slices.DeleteFunc(names, func(name string) bool {
+		return strings.HasPrefix(name, "lockkeeper_") || strings.Contains(name, ".") || dialect.CheckTableName(name) != nil
+	})
+	return db.names, err
+}
+
+// findTableOf returns the table of the users for the stem user, or nil.
+func (db *Database) findTableOf(ctx context.Context, stem string) *table {
+	names, _ := db.listTables(ctx) // it only helps to put options in order
+	names = keep(names, func(name string) bool { return stem != "" && lastOf(stems(name)) == stem })
+	if len(names) == 0 {
+		return nil
+	}
+	t, _ := db.readTable(ctx, slices.MinFunc(names, func(a, b string) int { return len(a) - len(b) }))
+	return t
+}
+
+// A tableColumn is a column of an existing table.
+type tableColumn = dialect.OutlineColumn
+
+func columnNames(columns []tableColumn) []string {
+	return lists.Map(columns, func(c tableColumn) string { return c.Name })
+}
+
+// A table is one that exists.
+type table struct {
+	db      *Database
+	name    string
+	words   []string      // the stems in its name, without the schema
+	columns []tableColumn // without the one that the worker keeps for itself
+	primary []string
+	indexes [][]string // the unique ones, with the primary key
+
+	isSlow bool // a search without an index has run out of time
+}
+
+// named returns the column with this name, or else those that have it in another spelling.
+func (t *table) named(name string) []tableColumn {
+	if exact := keep(t.columns, func(c tableColumn) bool { return c.Name == name }); len(exact) > 0 {
+		return exact
+	}
+	folded := fold(name)
+	return keep(t.columns, func(c tableColumn) bool { return folded != "" && fold(c.Name) == folded })
+}
+
+// declared returns what the table says of a column that it has.
+func (t *table) declared(c column) tableColumn { return t.named(c.name)[0] }
+
+// freeColumns returns those that a mapping can write, and that are not taken.
+func (t *table) freeColumns(taken ...[]column) []tableColumn {
+	all := slices.Concat(taken...)
+	return keep(t.columns, func(c tableColumn) bool {
+		return !c.IsComputed && dialect.CheckName("column", c.Name) == nil && !hasColumn(all, c.Name) && !t.isNumbered(c.Name)
+	})
+}
+
+// isOwnID reports whether a column is the primary key, and has neither a name of its own nor the id of another table.
+func (t *table) isOwnID(name string) bool {
+	isID := fold(name) == "id" || fold(name) == "uuid" || ownerOf(name) != "" && ownerOf(name) == lastOf(t.words)
+	return slices.Equal(t.primary, []string{name}) && (isID || ownerOf(name) == "" && t.named(name)[0].Type.Kind.IsNumber())
+}
+
+// isNumbered reports whether a column is the table's own id, and the database counts it up for each new row.
+func (t *table) isNumbered(name string) bool {
+	c := t.named(name)[0]
+	return t.isOwnID(name) && c.Type.Kind.IsNumber() && !c.IsRequired
+}
+
+func (t *table) isInIndex(name string) bool {
+	return slices.ContainsFunc(t.indexes, func(index []string) bool { return slices.Contains(index, name) })
+}
+
+// isUnique reports whether a key has all columns of a unique index.
+func (t *table) isUnique(key []column) bool {
+	return slices.ContainsFunc(t.indexes, func(index []string) bool {
+		return every(index, func(name string) bool { return hasColumn(key, name) })
+	})
+}
+
+// describe returns the table for the dialect, which can only read it.
+func (t *table) describe(key, others []column) *dialect.Table {
+	d := &dialect.Table{Name: t.name, Parent: len(key), KeepsRows: true, Write: dialect.Update}
+	for _, c := range key {
+		c.typ.IsCompact = false
+		d.Key = append(d.Key, dialect.Column{Name: c.name, Type: c.typ, NotNull: true})
+	}
+	for _, c := range others {
+		d.Columns = append(d.Columns, dialect.Column{Name: c.name, Type: c.typ, AssumesUTC: c.from != nil && c.typ.Unit == value.RFC3339})
+	}
+	if len(key) == 0 || len(others) == 0 {
+		d.Write = dialect.Insert
+	}
+	return d
+}
+
+// A sampleRow is what an entry gives some columns, and what the table has in them.
+type sampleRow struct {
+	name           string // of the entry, for people
+	cells, stored  []any  // stored is nil if there is no row
+	hasMoreEntries bool   // a later entry has the same key
+}
+
+// listRows returns the rows of the first entries that have a key, and each key only once.
+func listRows(entries []entry, key []column, others ...column) (list []sampleRow) {
+	all := lists.Map(entries, func(entry) []any { return make([]any, len(key)+len(others)) })
+	for i, c := range slices.Concat(key, others) {
+		if c.from == nil {
+			for n := range all {
+				all[n][i] = c.typ.FromClock(time.Now(), nil)
+			}
+			continue
+		}
+		for place, n := range c.from.entries {
+			all[n][i], _ = convert(c.typ, c.from.values[place]) // a misfit counts as missing
+		}
+	}
+	places := make(map[string]int)
+	for n, cells := range all {
+		id := fmt.Sprintf("%#v", cells[:len(key)])
+		if place, isSeen := places[id]; isSeen {
+			list[place].hasMoreEntries = true
+		} else if every(cells[:len(key)], func(v any) bool { return v != nil }) {
+			places[id] = len(list)
+			list = append(list, sampleRow{name: entries[n].describe(), cells: cells})
+		}
+	}
+	return head(list, maxCompared)
+}
+
+func cellsOf(list []sampleRow) [][]any {
+	return lists.Map(list, func(row sampleRow) []any { return row.cells })
+}
+
+// lookUp returns the rows of the entries with what the table has for them. isKnown is false after an error, which the
+// trial of the file reports if it matters.
+func (t *table) lookUp(ctx context.Context, entries []entry, key []column, others ...column) (list []sampleRow, isKnown bool) {
+	list = listRows(entries, key, others...)
+	if len(key) == 0 || len(list) == 0 {
+		return nil, true
+	}
+	if t.isSlow && !t.isUnique(key) {
+		return list, false
+	}
+	ctx, cancel := context.WithTimeout(ctx, maxCompareTime)
+	defer cancel()
+	stored, err := t.db.Tables.LookUp(ctx, t.db.Pool, t.describe(key, others), cellsOf(list), maxCompareBytes)
+	if err != nil {
+		t.isSlow = t.isSlow || ctx.Err() != nil
+		return list, false
+	}
+	for n := range stored {
+		list[n].stored = stored[n]
+	}
+	return list, true
+}
+
+func countFound(list []sampleRow) int {
+	return len(keep(list, func(row sampleRow) bool { return row.stored != nil }))
+}
+
+// hasDuplicates reports whether a key finds several rows for one of the entries, or for one of its first stored values.
+func (t *table) hasDuplicates(ctx context.Context, entries []entry, key []column) bool {
+	ctx, cancel := context.WithTimeout(ctx, maxCompareTime)
+	defer cancel()
+	stored, _ := t.db.Tables.Keys(ctx, t.db.Pool, t.describe(key, nil), nil, maxCompared) // after an error, the sample has to do
+	stored = keep(stored, func(row []any) bool { return every(row, func(v any) bool { return v != nil }) })
+	return slices.ContainsFunc([][][]any{cellsOf(listRows(entries, key)), stored}, func(keys [][]any) bool {
+		reasons, _ := t.db.Tables.FindAmbiguous(ctx, t.db.Pool, t.describe(key, nil), keys)
+		return errors.Join(reasons...) != nil
+	})
+}
+
+// hasMoreRows reports whether the table may have more than n values of a key.
+func (t *table) hasMoreRows(ctx context.Context, key []column, n int) bool {
+	ctx, cancel := context.WithTimeout(ctx, maxCompareTime)
+	defer cancel()
+	stored, err := t.db.Tables.Keys(ctx, t.db.Pool, t.describe(key, nil), nil, n+1)
+	return err != nil || len(stored) > n
+}
+
+func (t *table) isEmpty(ctx context.Context) bool {
+	c := t.named(cmp.Or(lastOf(t.primary), t.columns[0].Name))[0]
+	return !t.hasMoreRows(ctx, []column{{name: c.Name, typ: cmp.Or(c.Type, value.Type{Kind: value.Text})}}, 0)
+}
+
+// canMirror reports whether a mapping that owns its rows can use a key.
+func (t *table) canMirror(ctx context.Context, key []column) bool {
+	d := t.describe(key, nil)
+	d.KeepsRows, d.Write = false, ""
+	isIndex := func(index []string) bool {
+		return len(index) == len(key) && every(index, func(name string) bool { return hasColumn(key, name) })
+	}
+	return slices.ContainsFunc(t.indexes, isIndex) && t.db.Tables.ProbeKeys(ctx, t.db.Pool, d) == nil
+}
