@@ -14,13 +14,13 @@
 #   redis> HINCRBY like_counts 7 -1
 # After the flush:
 #   sql> SELECT user_id, status, like_count FROM likes JOIN posts ON id = post_id => 42 0 10
-#   redis> EXISTS liked like_counts => 0
+#   redis> HGET liked 42::7 => 0
+#   redis> EXISTS like_counts => 0
 job: likes
 database: sqlite:app.db
 mappings:
   - keys: liked
-    each: {name: "{user_id}::{post_id}"}   # a row for each field
-    take: true
+    each: {name: "{user_id}::{post_id}"}   # a row for each field; no take, because the application reads them
     table: likes
     key: {user_id: int64, post_id: int64}
     columns:

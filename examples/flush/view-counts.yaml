@@ -11,12 +11,14 @@
 #   redis> EXISTS views:7 => 0
 job: views
 database: sqlite:app.db
+interval: 5s          # a busy row costs one update in this time
 mappings:
   - keys: "views:{id}"
     source: string
     take: true        # remove from Redis what is written
     table: articles
     write: update     # never make or delete a row
+    no_row: drop      # a view of a deleted article is forgotten
     key: {id: int64}
     columns:
       views: {type: int64, merge: add}
