@@ -58,8 +58,8 @@ type LoadResult struct {
 	// LeftOut has the names of the mappings that need no load, with the reasons.
 	LeftOut map[string]string `json:"left_out,omitempty"`
 
-	// Untaken is a key with entries that a mapping with Take would write, if the job is halted and Redis has one. Redis
-	// may have started from a snapshot, and the entries may be written already, so only Engine.AcceptEmpty ends the halt.
+	// Untaken is a key with entries that a mapping with Take would write, if the job is halted and Redis has one. Unless Redis
+	// shows that it has started without data, they may be from a snapshot and written already, so only Engine.AcceptEmpty ends the halt.
 	Untaken string `json:"untaken,omitempty"`
 }
 
@@ -115,7 +115,7 @@ func (o *LoadOptions) Check(mappings []Mapping) error {
 // Load fills Redis from the rows of the database. It creates the keys that are missing, so that flushing them
 // changes no row. Keys that exist and differ are only reported, unless o.Prefer says which side counts. Mappings
 // with Take or Insert, and streams, are left out. A mapping is refused if its keys do not follow from its rows.
-// When all mappings are complete, in one call or in several, a halt ends, unless Redis has entries to take; see
+// When all mappings are complete, in one call or in several, a halt ends, unless Redis has entries to take that may be old; see
 // ErrEmptied and LoadResult.Untaken.
 //
 // Workers may run: they write nothing until Load returns, or for 30 seconds after its process has died. Load can

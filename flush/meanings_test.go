@@ -542,6 +542,12 @@ func TestRenamedJobHasASuccessor(t *testing.T) {
 		old := newWorld(t, realRedis(t), m)
 		old.pass()
 		old.renamed("new").pass()
-		old.wantReply("1 new", "HGET", old.keys().Control, "successor")
+		if got := old.readStatus().Successor; got != "new" {
+			t.Errorf("the successor is %q", got)
+		}
+		old.set("player:1", "points", "1")
+		if got := old.readStatus().Successor; got != "" {
+			t.Errorf("the application still marks for the old job, and the successor is %q", got)
+		}
 	}
 }

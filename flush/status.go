@@ -35,13 +35,17 @@ type Status struct {
 
 	Polls    bool      // the job has mappings with Take or a fixed key, whose changes only the active process sees
 	Backlogs []Backlog // of the mappings with Take, as the active process reports them; Oldest covers them, Dirty does not
-	Busy     int       // of the entries in Backlogs, those that are taken, and wait for rows that another transaction has locked
+	Busy     int       // of the entries in Backlogs, those that are taken, and wait for rows that are locked or missing
 	Restored time.Time // since when the job takes nothing, see ErrRestored; zero if it is not halted
 	Gap      *Gap      // the size of that loss; nil if it is unknown
 
 	Rewriting    bool     // the database has gone back in time, and not all keys are marked again yet
 	Losses       []Loss   // of the last 24 hours, after which the job has gone on
 	StrandedJobs []string // former jobs of these keys that have left taken entries, and that no process runs
+
+	// Successor is the job that has taken over all mappings of this one, as after a rename. It is "" if this job has something
+	// left that the other one does not flush.
+	Successor string
 
 	Mappings MappingCounts // of this engine; to an observer, those of the workers
 
@@ -66,7 +70,7 @@ type Held struct {
 
 // A Loss says that Redis or the database has lost data, and that the job had no reason to halt.
 type Loss struct {
-	Kind string    `json:"kind"` // redis_writes, redis_emptied, database, entries or parked
+	Kind string    `json:"kind"` // redis_writes, redis_emptied, database, entries, parked or unwritten
 	At   time.Time `json:"at"`   // when a process noticed the last one of this kind, by the clock of Redis
 	Text string    `json:"text"`
 }
@@ -91,7 +95,7 @@ type Gap struct {
 	Seconds float64 `json:"seconds,omitempty"` // they were taken within this time; 0 if that is unknown
 }
 
-// Status reads the state of the job, in one round trip. Any process may call it.
+// Status reads the state of the job, usually in one round trip. Any process may call it.
 func (e *Engine) Status(ctx context.Context) (Status, error) {
 	stored, err := e.job.Ledger.ReadStatus(ctx)
 	if err != nil {
@@ -145,7 +149,20 @@ func (e *Engine) Status(ctx context.Context) (Status, error) {
 	}
 	s.Stranded = max(0, stored.Versions-marks)
 	s.Dirty = marks + s.Unaged + s.Stranded
-	return s, nil
+	s.Successor, err = e.findSuccessor(ctx, &s, c)
+	return s, err
+}
+
+// findSuccessor returns Status.Successor. The marks that a worker has left do not count: the successor's scans find these changes.
+func (e *Engine) findSuccessor(ctx context.Context, s *Status, c ledger.Control) (string, error) {
+	successor := c.Successor(s.Epoch)
+	if successor == "" || s.Parked+s.Unaged > 0 {
+		return "", nil
+	}
+	if isLeft, err := e.job.Ledger.HasMarksOfApplication(ctx); isLeft || err != nil {
+		return "", err
+	}
+	return successor, nil
 }
 
 // describeMappings sets what a status says about the mappings. An observer has none, and goes by what the workers say.

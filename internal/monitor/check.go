@@ -67,7 +67,7 @@ func (s *Flush) Check(maxAge time.Duration) Verdict {
 	if i := slices.IndexFunc(s.States, func(state State) bool { return state.Fails }); i >= 0 {
 		return Verdict{false, s.States[i].Line()}
 	}
-	if _, overdue := s.overdueScan(); max(s.oldest(), overdue) > maxAge {
+	if _, overdue := s.overdueScan(); max(s.oldest(), overdue) > maxAge && !s.IsReplaced() {
 		return Verdict{false, fmt.Sprintf("%s; the limit is %s", s.States[0].Line(), text.Duration(maxAge))}
 	}
 	return Verdict{true, s.States[0].Line()}

@@ -36,13 +36,14 @@ type Flush struct {
 
 	Polls    bool           `json:"polls,omitempty"`    // the job has mappings with take or a fixed key, whose changes are not in dirty
 	Backlogs []FlushBacklog `json:"backlogs,omitempty"` // of the mappings with take; missing without an active process
-	Busy     int            `json:"busy,omitempty"`     // entries of the backlogs that wait for rows that another transaction has locked
+	Busy     int            `json:"busy,omitempty"`     // entries of the backlogs that wait for rows that are locked or missing
 	Restored time.Time      `json:"restored,omitzero"`  // since when the job takes nothing, because Redis or the database has gone back in time
 	Gap      *flush.Gap     `json:"gap,omitempty"`      // how far they are apart, if that is known
 
 	Rewriting    bool         `json:"rewriting,omitempty"`     // the database has gone back in time, and not all keys are marked again yet
 	Losses       []flush.Loss `json:"losses,omitempty"`        // of the last 24 hours, after which the job has gone on
 	StrandedJobs []string     `json:"stranded_jobs,omitempty"` // former jobs of these keys that have left taken entries
+	Successor    string       `json:"successor,omitempty"`     // the job that has taken over all work of this one
 
 	of      Origin
 	inLine  int    // processes that wait for the lock
@@ -140,6 +141,7 @@ func copyFlush(s flush.Status, lock lockkeeper.State, now time.Time) *Flush {
 		Rewriting:     s.Rewriting,
 		Losses:        s.Losses,
 		StrandedJobs:  s.StrandedJobs,
+		Successor:     s.Successor,
 		mappings:      s.Mappings,
 	}
 	for _, b := range s.Backlogs {

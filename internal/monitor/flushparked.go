@@ -13,6 +13,7 @@ import (
 type parkedCauses struct {
 	read    int
 	inDoubt int // see flush.Parked.MayBeWritten
+	written int // of those, the ones that the database most likely has
 	noRow   int // no_row: drop would have dropped them
 }
 
@@ -29,13 +30,19 @@ func (s *Flush) ReadParkedCauses(ctx context.Context, e *flush.Engine, most int)
 	s.Judge()
 }
 
-const dropSetting = "no_row: drop"
+const (
+	dropSetting         = "no_row: drop"
+	codeProbablyWritten = "probably_written" // the database has entries that were taken later
+)
 
 func (c *parkedCauses) add(p *flush.Parked) {
 	c.read++
 	switch {
 	case p.MayBeWritten:
 		c.inDoubt++
+		if p.Code == codeProbablyWritten {
+			c.written++
+		}
 	case strings.Contains(p.Reason, dropSetting):
 		c.noRow++
 	}
@@ -62,8 +69,15 @@ func (s *Flush) hasParked() *State {
 		"This discards nothing, but those that were written already then count twice.",
 		s.of.Command("parked retry --in-doubt"),
 	}}}
+	if causes.written == causes.inDoubt {
+		d.Choices[0] = Choice{
+			"The database has later entries, so it most likely has these too. Unless a gap is worse than a duplicate, drop them.",
+			"This discards their only copy.",
+			s.of.Command("parked drop --in-doubt"),
+		}
+	}
 	if causes.inDoubt < causes.read {
 		d.Details = []string{"Others are parked too: in all, " + what + "."}
 	}
-	return newFailure(StateParked, what+"; "+d.Summary, "to write those: "+d.Choices[0].Command).withDecision(d)
+	return newFailure(StateParked, what+"; "+d.Summary, "for those: "+d.Choices[0].Command).withDecision(d)
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/flush"
+	"github.com/lockkeeper/lockkeeper/internal/core"
 	"github.com/lockkeeper/lockkeeper/internal/text"
 )
 
@@ -29,6 +30,7 @@ const (
 	StateBehind      = "CATCHING UP"
 	StateScanning    = "SCANNING"
 	StateNotReady    = "STANDBY NOT READY"
+	StateReplaced    = "REPLACED"
 	StateUnreachable = "NO ANSWER FROM REDIS" // with --watch only
 )
 
@@ -48,8 +50,17 @@ func (s *Flush) Judge() {
 	if len(s.States) == 0 {
 		s.States = []State{{Name: StateOK, Text: s.describeGoodState() + s.IgnoredNote() + s.describeLastLoss()}}
 	}
+	if s.IsReplaced() {
+		s.States = []State{{Name: StateReplaced, Text: "the job " + s.Successor + " has taken over all mappings, so this one needs no process"}}
+	}
 	s.States = PutFirst(s.refusal, s.States)
 	s.State = s.States[0].Name
+}
+
+// IsReplaced reports whether another job does the work of this one, as after a rename.
+func (s *Flush) IsReplaced() bool {
+	progress := s.Progress()
+	return s.Successor != "" && progress.Has(core.NoProcess) && progress.Halt() == nil
 }
 
 // describeGoodState describes a job without any trouble. A worker reports flushed keys some seconds late.
@@ -208,7 +219,7 @@ func (s *Flush) isBehind() *State {
 		behind += "; at this rate the backlog is gone in " + text.Duration(text.FromSeconds(s.Rates.EmptySeconds))
 	}
 	if s.Busy > 0 {
-		behind += "; " + text.Count(s.Busy, "entry waits", "entries wait") + " for rows that another transaction has locked"
+		behind += "; " + text.Count(s.Busy, "entry waits", "entries wait") + " for rows that are locked or missing"
 	}
 	return newState(StateBehind, behind, "")
 }

@@ -148,7 +148,7 @@ func (c *Collector) Overview(ctx context.Context) *Overview {
 	reads.Go(func() { schedules = c.Schedules(ctx) })
 	reads.Go(func() { flushes = c.Flushes(ctx) })
 	reads.Wait()
-	o.Schedules, o.Flushes, o.Locks = schedules.Value, flushes.Value, locks.Value
+	o.Schedules, o.Flushes, o.Locks = schedules.Value, slices.DeleteFunc(flushes.Value, (*Flush).IsReplaced), locks.Value
 	if o.Locks.List == nil {
 		o.Locks.List = []Lock{}
 	}

@@ -3,6 +3,7 @@ package ledger
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -150,6 +151,21 @@ func (l *Ledger) KeyStates(ctx context.Context, keys []string) ([]KeyState, erro
 		return err
 	})
 	return states, err
+}
+
+// HasMarksOfApplication reports whether the application itself has marked a key that is not flushed.
+func (l *Ledger) HasMarksOfApplication(ctx context.Context) (bool, error) {
+	errFound := errors.New("one mark is enough")
+	err := l.scanHash(ctx, l.keys.Versions, func(_, versions []string) error {
+		if slices.ContainsFunc(versions, func(version string) bool { return Mark{Version: version}.IsOfApplication() }) {
+			return errFound
+		}
+		return nil
+	})
+	if errors.Is(err, errFound) {
+		return true, nil
+	}
+	return false, err
 }
 
 // RecordedDeletes reports for each key whether its deletion is recorded and not yet flushed.

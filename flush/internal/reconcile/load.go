@@ -142,10 +142,17 @@ func (l *loader) countMissing(ctx context.Context, r *route.Route, parents [][]a
 	return err
 }
 
-// findUntaken returns a key from which a worker would take entries after the halt, or "".
+// findUntaken returns a key from which a worker would take entries after the halt that may be written already, or "".
 func (l *loader) findUntaken(ctx context.Context) (key string, err error) {
 	if !l.isHalted || l.hasGoneBack { // after a rollback, the consumer knows whether entries are back
 		return "", nil
+	}
+	c, err := l.Job.Ledger.ReadControl(ctx)
+	if err != nil {
+		return "", err
+	}
+	if _, isEmptyStart, err := l.Job.Ledger.ReadEmptyStart(ctx, c, source.OwnSlot); err != nil || isEmptyStart { // all entries are new
+		return "", err
 	}
 	return l.FindUntaken(ctx, l.Job.Routes.Filter(func(r *route.Route) bool { return r.Take }).Readers())
 }

@@ -262,7 +262,7 @@ func (v *verifier) compareOnce(ctx context.Context, names []string) (map[string]
 		if !isStream {
 			parsed.Parks = append(parsed.Parks, read.Parks...)
 		}
-		return v.eachStored(ctx, r.Table, read.Rows, func(row *batch.Row, stored [][]any) {
+		return v.eachStored(ctx, r.Table, v.withoutDropped(ctx, read.Rows), func(row *batch.Row, stored [][]any) {
 			list := compareRows(row, stored, v.expect)
 			if list == nil && !isStream {
 				v.countSame(stored)
@@ -325,6 +325,32 @@ func (v *verifier) reportUnreadable(ctx context.Context, unreadable []batch.Park
 	return err
 }
 
+// withoutDropped leaves out what a worker drops for lack of a parent row, and counts it.
+func (v *verifier) withoutDropped(ctx context.Context, list []batch.Row) (kept []batch.Row) {
+	if !v.route.DropsOrphans || len(list) == 0 {
+		return list
+	}
+	lacking, _ := v.Sink.FindOrphans(ctx, list) // a row whose parent is unknown is compared
+	for i, row := range list {
+		var complete [][]any
+		for n, cells := range row.TableRows() {
+			if lacking[i] == nil || lacking[i][n] == "" {
+				complete = append(complete, cells)
+			}
+		}
+		switch {
+		case len(complete) == len(row.TableRows()):
+		case len(complete) == 0:
+			v.found.Dropped++
+			continue
+		default:
+			row.Set = complete
+		}
+		kept = append(kept, row)
+	}
+	return kept
+}
+
 // countSame counts a key or entry that has no difference.
 func (v *verifier) countSame(stored [][]any) {
 	if len(stored) == 0 && v.route.DropsNoRow {
@@ -368,7 +394,7 @@ func (v *verifier) comparePages(ctx context.Context, keys []string) error {
 
 // findSuspects counts the rows that the table has, and returns the others.
 func (v *verifier) findSuspects(ctx context.Context, list []batch.Row) (suspects []suspect, err error) {
-	err = v.eachStored(ctx, v.route.Table, list, func(row *batch.Row, stored [][]any) {
+	err = v.eachStored(ctx, v.route.Table, v.withoutDropped(ctx, list), func(row *batch.Row, stored [][]any) {
 		differences := compareRows(row, stored, v.expect)
 		if differences == nil {
 			v.countSame(stored)

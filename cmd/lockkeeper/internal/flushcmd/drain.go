@@ -267,7 +267,7 @@ func drainNote(s flush.Status) string {
 		note += fmt.Sprintf(", %d wait for rows that are locked, or that they refer to", s.Waiting)
 	}
 	if s.Busy > 0 {
-		note += fmt.Sprintf(", %d wait for rows that are locked", s.Busy)
+		note += fmt.Sprintf(", %d wait for rows that are locked or missing", s.Busy)
 	}
 	if held > 0 {
 		note += fmt.Sprintf(", %d of paused tables", held)

@@ -210,6 +210,20 @@ func TestDrainScans(t *testing.T) {
 	s.Flush("status", "--check").Want(t, cli.ExitFailed, "SCAN FAILED: changes of the table player may not arrive", "")
 }
 
+// TestLoadEndsTheHaltBesideNewEntries: Redis has loaded no snapshot, so the application has written the entries since.
+func TestLoadEndsTheHaltBesideNewEntries(t *testing.T) {
+	t.Parallel()
+	s := clitest.NewStage(t, "").Taking(`  - {keys: "player:{id}", table: player, create: true, key: {id: int64}, columns: {name: text}}`)
+	worker := works(s)
+	worker.Stop()
+	s.Server.Restart()
+	s.Server.Do(t, "SET", "likes:1", "5")
+	runs(s).Says(holdLog)
+	s.Flush("load").Want(t, cli.ExitOK, "the halt of players has ended", "")
+	s.Flush("drain").Want(t, cli.ExitOK, "is drained", "")
+	wantQuery(s, postsQuery, "100 15")
+}
+
 // TestHoldOfTake: Redis starts from a snapshot from before the job's first run, with likes that are written.
 func TestHoldOfTake(t *testing.T) {
 	t.Parallel()
@@ -218,8 +232,10 @@ func TestHoldOfTake(t *testing.T) {
 	p := reports(s)
 	s.Flush("drain").Want(t, cli.ExitOK, "is drained", "")
 	p.Signal(syscall.SIGTERM)
-	s.Server.Restart()
+	s.Server.Do(t, "FLUSHALL")
 	s.Server.Do(t, "SET", "likes:1", "5")
+	s.Server.Do(t, "SAVE")
+	s.Server.Restart()
 	wayOut := "the entries of that snapshot count twice.\n      lockkeeper flush resume --accept-empty -f " + s.File
 	s.Flush("load", "--dry-run", "--json").Want(t, cli.ExitFailed, `"ok": false`, wayOut)
 	s.Flush("load").Want(t, cli.ExitFailed, `such as those of "likes:1"`, wayOut)

@@ -134,6 +134,42 @@ func TestCommandsEndBesideAnApplication(t *testing.T) {
 	}
 }
 
+func TestVerifyAcceptsDroppedOrphans(t *testing.T) {
+	t.Parallel()
+	s := clitest.NewStage(t, "")
+	s.File = clitest.WriteFile(t, "players.yaml", "job: players\ndatabase: sqlite:"+s.Database+`
+mappings: [{keys: "c:{id}", table: c, no_row: drop, key: {id: int64}, columns: {n: int64}}]`)
+	s.App = clitest.NewApplication(t, s.Redis, "", s.Database)
+	s.Exec(`CREATE TABLE post (id integer PRIMARY KEY); INSERT INTO post VALUES (1);
+		CREATE TABLE c (id integer PRIMARY KEY REFERENCES post, n integer)`)
+	s.Flush("migrate").Want(t, cli.ExitOK, "", "")
+	s.Server.Do(t, "HSET", "c:2", "n", "1")
+	s.Flush("verify").Want(t, cli.ExitOK, "1 entry has no row, which no_row: drop allows", "")
+	s.Server.Do(t, "HSET", "c:1", "n", "1")
+	s.Flush("verify").Want(t, cli.ExitFailed, "c:1", "")
+}
+
+func TestRenamedJobRaisesNoAlarm(t *testing.T) {
+	t.Parallel()
+	s := clitest.NewStage(t, "")
+	m := listMarkings()["follow"]
+	start := func(job string) *clitest.Process {
+		s.File = clitest.WriteFile(t, "f.yaml", fmt.Sprintf("job: %s\nttl: 1h\ndatabase: sqlite:%s\nmappings: [{table: c, create: true, %s}]", job, s.Database, m.mapping))
+		return reports(s, "--migrate")
+	}
+	former := start("old")
+	keepCounting(s, m)
+	s.Flush("drain").Want(t, cli.ExitOK, "is drained", "")
+	s.Flush("pause", "--reason=rename").Want(t, cli.ExitOK, "", "")
+	until(s, "the old job has marks that it will not flush", func(j *jobStatus) bool { return j.Dirty == 7 })
+	former.Stop()
+	oldFile := s.File
+	start("new")
+	s.Flush("drain").Want(t, cli.ExitOK, "is drained", "")
+	s.File = oldFile
+	s.Flush("status", "--check", "--max-age=1ms").Want(t, cli.ExitOK, "REPLACED: the job new ", "")
+}
+
 func TestVerifyLeavesDeletesToTheScan(t *testing.T) {
 	t.Parallel()
 	s := clitest.NewStage(t, "").Migrated()

@@ -36,9 +36,9 @@ one would also discard what the application has written since the first. If the 
 change that is on its way to its row needs no --prefer.
 
 Mappings with take or write: insert, and streams, need no load and are left out. A mapping
-whose keys do not follow from its rows is refused, and the job stays halted. It also stays
-halted while Redis has entries for take, because a snapshot from before the job's first run can
-have entries that are written already; flush resume --accept-empty goes on with them.
+whose keys do not follow from its rows is refused, and the job stays halted. Unless Redis has
+started empty, it also stays halted while there are entries for take, because these may be from a
+snapshot and written already; flush resume --accept-empty goes on with them.
 
 The rows do not have TTLs, unmapped fields, or the original format of values.
 KEPT counts keys that differ and are flushed. SKIPPED counts rows that need no key: they have

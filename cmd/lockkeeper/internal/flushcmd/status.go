@@ -31,7 +31,7 @@ processes that could take over. It asks Redis, and not the database.
 The first line begins with the most urgent state: OK, SCANNING, CATCHING UP, STANDBY NOT READY,
 CONFIGURATION DIFFERS, PARKED KEYS, STRANDED KEYS, NOTHING FITS, SCAN FAILED, SCAN REFUSED,
 MAPPING PAUSED, OTHER DATABASE, WAITING FOR DATABASE, WAITING FOR REDIS, NO ACTIVE PROCESS,
-HELD BY ANOTHER PROGRAM, PAUSED, RESTORED, LOADING, REDIS EMPTIED or REDIS REFUSES WRITES.
+HELD BY ANOTHER PROGRAM, PAUSED, RESTORED, LOADING, REDIS EMPTIED, REDIS REFUSES WRITES or REPLACED.
 A halt then lists your choices. Further states follow in lines that begin with "also". Only the
 active process sees what waits for a mapping with take or a fixed key, and reports it every two
 seconds. A note counts the keys that its scans find to begin like a pattern, but to fit no mapping.
@@ -118,7 +118,7 @@ func (s *jobStatus) lines(now time.Time) []string {
 		}
 	}
 	if s.Busy > 0 {
-		lines = append(lines, fmt.Sprintf("        %d for rows that another transaction has locked", s.Busy))
+		lines = append(lines, fmt.Sprintf("        %d for rows that are locked or missing", s.Busy))
 	}
 	if r := s.Rates; r != nil {
 		lines = append(lines, "rates   "+r.String())

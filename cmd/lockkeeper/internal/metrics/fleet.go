@@ -203,6 +203,9 @@ func (out sender) schedule(s *monitor.Schedule) {
 
 func (f *Fleet) collectFlush(out sender, s *monitor.Flush) {
 	out.flag(flushOK, s.Check(monitor.DefaultMaxAge).OK, s.Job)
+	if s.IsReplaced() { // no alert misses its process, and none takes the job for lost
+		return
+	}
 	out.gauge(flushOldest, s.OldestSeconds, s.Job)
 	out.gauge(flushDirty, float64(s.Dirty), s.Job)
 	out.gauge(flushParked, float64(s.Parked), s.Job)

@@ -49,6 +49,21 @@ func TestHoldIsShown(t *testing.T) {
 	p.AwaitAnswer("/metrics", http.StatusOK, `lockkeeper_flush_emptied{name="players"} 0`)
 }
 
+func TestRenamedJobIsNotMissed(t *testing.T) {
+	t.Parallel()
+	s := clitest.NewStage(t, "").Migrated()
+	former := clitest.Start(t, nil, s.Args("run")...)
+	former.Says("term began")
+	former.Stop()
+	s.File = clitest.WriteFile(t, "game.yaml", strings.Replace(clitest.ReadFile(t, s.File), "job: players", "job: game", 1))
+	clitest.Start(t, nil, s.Args("run")...).Says("term began")
+	p := clitest.Serve(t, s.Server.URL())
+	p.AwaitAnswer("/check/", http.StatusOK, "OK")
+	if metrics := p.AwaitAnswer("/metrics", http.StatusOK, `lockkeeper_flush_ok{name="players"} 1`); strings.Contains(metrics, `_active{name="players"}`) {
+		t.Error(metrics)
+	}
+}
+
 func TestFailingScanIsShown(t *testing.T) {
 	t.Parallel()
 	s := clitest.NewStage(t, "").Migrated()
