@@ -151,7 +151,8 @@ func (l *loader) findUntaken(ctx context.Context) (key string, err error) {
 	if err != nil {
 		return "", err
 	}
-	if _, isEmptyStart, err := l.Job.Ledger.ReadEmptyStart(ctx, c, source.OwnSlot); err != nil || isEmptyStart { // all entries are new
+	server, isEmptyStart, err := l.Job.Ledger.ReadEmptyStart(ctx, c, source.OwnSlot)
+	if err != nil || (isEmptyStart && server.Flushes == "") { // after FLUSHALL, an operator may have imported old keys
 		return "", err
 	}
 	return l.FindUntaken(ctx, l.Job.Routes.Filter(func(r *route.Route) bool { return r.Take }).Readers())
