@@ -18,50 +18,48 @@ const equalByChance = 4
 // proposeColumns returns a choice for each column that a piece may belong to, in the order of the table.
 func proposeColumns(ctx context.Context, f facts, key rowKey) (choices []choice[column]) {
 	free := f.table.freeColumns(key.columns)
-	options := make(map[string][]option[column])
-	var unnamed []*piece
-	for _, p := range listValues(f, key) {
-		named, e := findNamedColumns(f, p)
-		if len(named) == 0 {
-			unnamed = append(unnamed, p)
-		}
-		for _, c := range keep(named, func(c tableColumn) bool { return slices.Contains(free, c) && fitsColumn(f, p, c) }) {
-			options[c.Name] = append(options[c.Name], offerPiece(f, p, c, e))
-		}
-	}
-	for name, list := range options { // of views and viewCount, the column view_count gets the latter
-		options[name] = lists.Best(list, func(o option[column]) []int {
-			return []int{oneIf(o.isSaid), compareNames(o.value.from.plainName(), name)}
-		})
-	}
-	isOpen := func(c tableColumn) bool { return options[c.Name] == nil }
+	options, unnamed := offerByNames(f, listValues(f, key), free)
 	hasNamed := len(options) > 0
 	for _, p := range unnamed {
-		isCovered := func(c tableColumn) bool {
-			return slices.ContainsFunc(options[c.Name], func(o option[column]) bool { return o.isNamed && o.value.from.overlaps(p) })
+		open := keep(free, func(c tableColumn) bool { return options[c.Name] == nil && fitsColumn(f, p, c) })
+		found, e := findAgreeingColumns(ctx, f, key, p, open)
+		if found == nil && p.origin != ofPayload {
+			found = guessColumns(f, key, p, unnamed, open, hasNamed)
 		}
-		if slices.ContainsFunc(free, isCovered) {
-			continue
-		}
-		open := keep(free, func(c tableColumn) bool { return isOpen(c) && fitsColumn(f, p, c) })
-		agreeing, e := findAgreeingColumns(ctx, f, key, p, open)
-		if agreeing == nil && p.origin != ofPayload {
-			agreeing = guessColumns(f, key, p, unnamed, open, hasNamed)
-		}
-		for _, c := range agreeing {
-			options[c.Name] = append(options[c.Name], offerPiece(f, p, c, e))
+		for _, c := range found {
+			options[c.Name] = []option[column]{offerPiece(f, p, c, e)}
+			if key.appends() && isTime(c) {
+				options[c.Name] = append(options[c.Name], offerFiller(f, c, false))
+			}
 		}
 	}
-	for _, c := range keep(free, func(c tableColumn) bool { return !isOpen(c) }) {
-		if key.appends() && isTime(c) && !options[c.Name][0].isNamed {
-			options[c.Name] = append(options[c.Name], offerFiller(f, c, false))
-		}
+	for _, c := range keep(free, func(c tableColumn) bool { return options[c.Name] != nil }) {
 		choices = append(choices, choice[column]{options[c.Name], "can't tell what the column " + show(c.Name) + " gets"})
 	}
 	if len(choices) == 0 {
 		return proposeCount(f, key)
 	}
 	return choices
+}
+
+// offerByNames returns the options of each column that pieces name, and the pieces that have nothing to do with these.
+func offerByNames(f facts, pieces []*piece, free []tableColumn) (options map[string][]option[column], unnamed []*piece) {
+	options = make(map[string][]option[column])
+	var placed []*piece
+	for _, p := range pieces {
+		named, e := findNamedColumns(f, p)
+		if len(named) > 0 {
+			placed = append(placed, p)
+		}
+		for _, c := range keep(named, func(c tableColumn) bool { return slices.Contains(free, c) && fitsColumn(f, p, c) }) {
+			options[c.Name] = lists.Best(append(options[c.Name], offerPiece(f, p, c, e)), func(o option[column]) []int {
+				return []int{oneIf(o.isSaid), compareNames(o.value.from.plainName(), c.Name)} // viewCount before views, for view_count
+			})
+		}
+	}
+	return options, keep(pieces, func(p *piece) bool {
+		return !slices.ContainsFunc(placed, func(other *piece) bool { return other == p || other != f.whole && other.overlaps(p) })
+	})
 }
 
 // listValues returns the pieces that the key leaves for other columns. The parts of increments only tell keys apart.
@@ -119,6 +117,10 @@ func findNamedColumns(f facts, p *piece) (named []tableColumn, e evidence) {
 			return isNamed(f, column{name: c.Name, typ: t, from: p}) && !isOfField && !f.table.isOwnID(c.Name)
 		})
 	}
+	named = keep(named, func(c tableColumn) bool { // 5 comments are no comment, and a flag published is no published_at
+		isExact := fold(p.plainName()) == fold(c.Name) && p.origin == ofFields || slices.Contains(words(strings.Join(f.literals(), " ")), fold(c.Name))
+		return p.origin <= ofName || isExact || p.suits(c)
+	})
 	e.isNamed = len(named) > 0
 	if len(named) > 1 {
 		e.doubt = "the columns " + showAll(columnNames(named)) + " have the same name"
@@ -149,8 +151,11 @@ func findAgreeingColumns(ctx context.Context, f facts, key rowKey, p *piece, ope
 
 // guessColumns returns the column that is worth a question for a piece without evidence, or none.
 func guessColumns(f facts, key rowKey, p *piece, unnamed []*piece, open []tableColumn, hasNamed bool) []tableColumn {
-	suitable := sortByRank(keep(open, p.suits), func(c tableColumn) []int { return guessFit(f, p, c) })
-	alike := sortByRank(keep(open, func(c tableColumn) bool { return guessFit(f, p, c)[0] > 1 }), func(c tableColumn) []int { return guessFit(f, p, c) })
+	ranked := sortByFit(f, p, open)
+	suitable := keep(ranked, p.suits)
+	alike := keep(ranked, func(c tableColumn) bool {
+		return guessFit(f, p, c)[0] > 1 && (p.suits(c) || ownerOf(c.Name) != "" || c.Type.Kind == value.Bool)
+	})
 	isOnly := func(is func(*piece) bool) bool { return is(p) && len(keep(unnamed, is)) == 1 }
 	switch {
 	case p.origin == ofValue: // the parts of 7|/home may be in the order of the columns
@@ -165,6 +170,10 @@ func guessColumns(f facts, key rowKey, p *piece, unnamed []*piece, open []tableC
 		return head(suitable, 1)
 	}
 	return nil
+}
+
+func sortByFit(f facts, p *piece, columns []tableColumn) []tableColumn {
+	return sortByRank(columns, func(c tableColumn) []int { return guessFit(f, p, c) })
 }
 
 // guessFit ranks the columns for a piece. Its first number says how much their names resemble each other.
@@ -243,7 +252,7 @@ func askForValue(f facts, key rowKey, columns []column) *refusal {
 	if natural := keep(fitting, p.suits); len(natural) > 0 || p == f.whole {
 		fitting = natural
 	}
-	for _, c := range head(sortByRank(fitting, func(c tableColumn) []int { return guessFit(f, p, c) }), maxOffers) {
+	for _, c := range head(sortByFit(f, p, fitting), maxOffers) {
 		cause.offering(f.Options, show(c.Name)+" gets "+p.describe(), func(o *Options) { o.Column = c.Name })
 	}
 	cause.needsStart = p == f.whole || len(cause.offers) == 0
@@ -339,10 +348,11 @@ func proposeLoss(f facts, key rowKey, columns []column) choice[string] {
 	var homes []string
 	for _, p := range keep(listSpare(f, key, columns), func(p *piece) bool { return p.origin < ofFields || f.losesFields() }) {
 		isHome := func(c tableColumn) bool {
-			return fitsColumn(f, p, c) && (p.suits(c) || ownerOf(c.Name) != "" && p.origin <= ofName) && !hasAny(milestones, stems(c.Name))
+			isAlike := p.suits(c) || ownerOf(c.Name) != "" && p.origin <= ofName
+			return fold(p.plainName()) == fold(c.Name) || isAlike && fitsColumn(f, p, c) && !hasAny(milestones, stems(c.Name))
 		}
 		if found := keep(f.table.freeColumns(key.columns, columns), isHome); len(found) > 0 && fold(p.name) != "id" {
-			best := sortByRank(found, func(c tableColumn) []int { return guessFit(f, p, c) })[0]
+			best := sortByFit(f, p, found)[0]
 			homes = append(homes, fmt.Sprintf("%s: %s", scalar(best.Name), spellColumn(offerPiece(f, p, best, evidence{}).value)))
 		}
 	}

@@ -85,9 +85,10 @@ func proposeKey(ctx context.Context, f facts) choice[rowKey] {
 		return choice[rowKey]{question: "a key has to identify one row, but " + refuted}
 	}
 	if f.As == Queue {
-		appending := option[rowKey]{evidence: evidence{isSaid: len(c.options) == 0}, when: "each entry is a new row"}
-		hasOwnIDs := len(c.options) > 0 && c.options[0].value.isOwnID(f.table) && f.isSequence() && fold(c.options[0].value.columns[0].from.name) == "id"
-		c.options = slices.Insert(c.options, len(c.options)*oneIf(!hasOwnIDs), appending)
+		c.options = append(c.options, option[rowKey]{evidence: evidence{isSaid: len(c.options) == 0}, when: "each entry is a new row"})
+		if first := c.options[0].value; f.isSequence() && first.isOwnID(f.table) && fold(first.columns[0].from.name) == "id" {
+			slices.Reverse(c.options) // the id of an entry is seldom that of a row
+		}
 	}
 	return c
 }
@@ -162,14 +163,14 @@ func canIdentify(f facts, p *piece, c tableColumn) bool {
 func completeIndex(f facts, key []column, index []tableColumn) []column {
 	for _, c := range keep(index, func(c tableColumn) bool { return !hasColumn(key, c.Name) }) {
 		likeness := func(p *piece) []int {
-			isAbout := fold(c.Name) == "id" && ownerOf(p.name) == lastOf(f.table.words) || fold(p.name) == "id" && ownerOf(c.Name) != "" && slices.Contains(slices.Concat(f.table.words, f.keyWords()), ownerOf(c.Name))
-			isAlike := guessLikeness(p.name[strings.LastIndexByte(p.name, '.')+1:], c.Name) > 1
-			return []int{compareNames(p.plainName(), c.Name), oneIf(isAbout), oneIf(isAlike)}
+			isOfTable := fold(c.Name) == "id" && ownerOf(p.name) == lastOf(f.table.words) // task_id for the id of tasks
+			return []int{compareNames(p.plainName(), c.Name), oneIf(isOfTable), oneIf(guessFit(f, p, c)[0] > 1)}
 		}
 		fields := lists.Best(keep(f.fields, func(p *piece) bool {
 			_, fits := typeFor(f, p, c, true)
+			isCommon := 2*len(p.values) > len(f.entries)
 			isCopy := slices.ContainsFunc(f.parts, func(part *piece) bool { return slices.Equal(part.values, p.values) })
-			return p.origin != ofPayload && !isCopy && fits && 2*len(p.values) > len(f.entries) && !usesPiece(key, p) && slices.Max(likeness(p)) > 0
+			return p.origin != ofPayload && !isCopy && fits && isCommon && !usesPiece(key, p) && slices.Max(likeness(p)) > 0
 		}), likeness)
 		added := column{name: c.Name}
 		switch {
@@ -287,53 +288,48 @@ func doubtKey(ctx context.Context, f facts, k rowKey, isNamedKey bool, all []row
 	first, isOwnID := k.columns[0], k.isOwnID(f.table)
 	for _, other := range all {
 		rival := slices.IndexFunc(other.columns, func(c column) bool { return !slices.Contains(k.columns, c) })
-		if rival >= 0 && isRival(f, k, other, other.columns[rival], isNamedKey && !isOwnID) {
+		if rival >= 0 && isRival(f, k, other, other.columns[rival].name, isNamedKey && !isOwnID) {
 			return show(other.columns[rival].name) + " may be meant instead"
 		}
 	}
+	lacksMost := k.found < k.missing
+	mayBeNew := f.As.takes() || slices.ContainsFunc(f.parts, (*piece).isCalendar)
 	switch {
 	case !f.table.isUnique(k.columns):
 		return "no unique index has just these columns"
 	case f.As == Queue && f.isSequence() && f.table.isNumbered(first.name):
 		return "the database numbers " + show(first.name) + ", and the ids of the entries may find its rows by chance"
-	case isOwnID && k.found < k.missing && first.from.origin < ofValue && !f.table.isEmpty(ctx):
-		return "the table lacks most of the rows"
+	case lacksMost && (isOwnID && first.from.origin < ofValue || len(k.columns) > 1 && !mayBeNew) && !f.table.isEmpty(ctx):
+		return "the table lacks most of the rows, so the ids may be those of something else"
 	case len(k.columns) == 1 && namesSomethingElse(ctx, f, first):
 		return "the word " + show(first.from.hint) + " may say that the ids are those of something else"
-	case len(k.columns) > 1 && !f.As.takes() && k.found < k.missing && !slices.ContainsFunc(f.parts, (*piece).isCalendar) &&
-		k.found < lookUpKey(ctx, f, rowKey{columns: k.columns[:1]}).found:
-		return "the rows with such a " + show(first.name) + " lack most entries of the sample, so the ids may be those of something else"
 	}
 	return ""
 }
 
-// isRival reports whether another key, with a column of its own, suits the rows about as well.
-func isRival(f facts, k, other rowKey, c column, isNamedKey bool) bool {
-	owner, isOwnID := ownerOf(c.name), k.isOwnID(f.table)
+// isRival reports whether another key, which has another column, may be meant as well. Small ids are in many columns, so
+// rows speak for a key only if no rival finds half as many.
+func isRival(f facts, k, other rowKey, name string, isNamedKey bool) bool {
 	moreParts := len(k.leavesOut(f.parts)) - len(other.leavesOut(f.parts))
 	switch {
 	case isNamedKey:
 		return other.found > k.found && f.table.isUnique(other.columns)
 	case moreParts != 0:
 		return moreParts > 0
-	case other.isUnchecked:
-		return true
-	case isOwnID && c.from != nil && c.from.all(digitsOnly) && c.typ.Kind.IsNumber() && f.table.isInIndex(c.name):
-		return true
-	case owner != "" || f.table.isUnique(other.columns):
-		return 2*other.found >= k.found && (other.found > 0 || owner != "") || isOwnID && slices.Contains(slices.Concat(f.table.words, f.keyWords()), owner)
 	}
-	return 4*other.found >= 3*k.found
+	hasNumbers := f.table.named(name)[0].Type.Kind.IsNumber()
+	isSubject := slices.Contains(slices.Concat(f.table.words, f.keyWords()), ownerOf(name)) || hasNumbers && f.table.isInIndex(name)
+	return other.isUnchecked || isSubject && k.isOwnID(f.table) || 2*other.found >= k.found && (other.found > 0 || ownerOf(name) != "")
 }
 
-// namesSomethingElse reports whether the word before a part says whose id follows, and that is not the column's owner.
+// namesSomethingElse reports whether the word before a number says whose id it is, and that is not the column's owner.
 func namesSomethingElse(ctx context.Context, f facts, c column) bool {
-	if c.from == nil || c.from.hint == "" || isNamed(f, c) {
+	if c.from == nil || c.from.hint == "" || c.hasWords() || isNamed(f, c) {
 		return false
 	}
 	word := singular(c.from.hint)
-	isExplained := slices.Contains(f.table.words, word) || len(closestTo(word, f.table.columns)) > 0 && !slices.ContainsFunc(f.table.columns, func(c tableColumn) bool { return ownerOf(c.Name) == word })
-	return !isExplained && c.from.all(digitsOnly) && (!c.from.isLast || f.table.db.findTableOf(ctx, word) != nil)
+	namesValue := slices.ContainsFunc(closestTo(word, f.table.columns), func(c tableColumn) bool { return ownerOf(c.Name) == "" })
+	return !namesValue && !slices.Contains(f.table.words, word) && (!c.from.isLast || f.table.db.findTableOf(ctx, word) != nil)
 }
 
 // explainSeveralRows says why a key does not identify one row, or returns "".
@@ -415,7 +411,8 @@ func askForKey(f facts, key line[rowKey]) *refusal {
 	if len(key.options) == 0 && slices.ContainsFunc(f.parts, (*piece).isCalendar) {
 		cause.offeringMeanings(f.Options, Increments)
 	}
-	if cause.needsStart = len(key.options) == 0 || every(f.parts, func(p *piece) bool { return p.isNamed || p.origin == ofValue }); !cause.needsStart {
+	cause.needsStart = len(key.options) == 0 || every(f.parts, func(p *piece) bool { return p.isNamed || p.origin == ofValue })
+	if !cause.needsStart {
 		cause.reason += "\nif a statement has to look up the row, give the parts names of your own, such as {name}, and init prints a start"
 	}
 	return cause

@@ -10,7 +10,6 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
-	"github.com/lockkeeper/lockkeeper/internal/text"
 )
 
 // blank marks a place that only the user can fill. No command accepts a file that still has one.
@@ -130,7 +129,7 @@ func printMapping(p *page, m *mapping) {
 		homes := lists.Map(m.lostFields.options, func(o option[string]) string { return o.value })
 		p.comment(ofMapping, "Question: "+m.lostFields.question+". These are guesses for lines of columns:\n"+strings.Join(homes, "\n"))
 	}
-	for _, note := range slices.Concat(m.notes, listLeftovers(m), advise(m)) {
+	for _, note := range slices.Concat(m.notes, listNotes(m)) {
 		p.comment(ofMapping, note)
 	}
 }
@@ -277,43 +276,26 @@ func spellColumn(c column, more ...string) string {
 	return "{" + strings.Join(settings, ", ") + "}"
 }
 
-// listLeftovers says which fields and columns the mapping does not write.
-func listLeftovers(m *mapping) (notes []string) {
-	if m.table == nil {
-		return nil
-	}
-	key, columns := m.rowKey(), assumedColumns(m.columns)
-	spare := head(namesOf(keep(listSpare(m.facts, key, columns), func(p *piece) bool { return p.origin == ofFields })), maxFields)
-	if len(spare) > 0 && !m.losesFields() {
-		notes = append(notes, fmt.Sprintf("These fields stay in Redis, and get no column: %s. To write one, name it as the field of a column or value.", showAll(spare)))
-	} else if len(spare) > 0 && !m.isReady() { // the plan names those of a file that is ready
-		notes = append(notes, fmt.Sprintf("These fields are lost unless a column or statement gets them, because take removes them from Redis: %s.", showAll(spare)))
-	}
-	if rest := m.table.freeColumns(key.columns, columns); len(rest) > 0 {
-		note := fmt.Sprintf("These columns get no value, and stay as they are: %s.", showAll(columnNames(rest)))
-		if m.whole != nil {
-			note += " If entries outside the sample have a field for one of them, add it."
+// listNotes says which fields and columns the mapping does not write, and what the sample can't show.
+func listNotes(m *mapping) (notes []string) {
+	add := func(format string, names []string) {
+		if len(names) > 0 {
+			notes = append(notes, fmt.Sprintf(format, showAll(head(names, maxFields))))
 		}
-		notes = append(notes, note)
+	}
+	if key, columns := m.rowKey(), assumedColumns(m.columns); m.table != nil {
+		spare := namesOf(keep(listSpare(m.facts, key, columns), func(p *piece) bool { return p.origin == ofFields }))
+		if !m.losesFields() {
+			add("These fields stay in Redis, and get no column: %s. To write one, name it as the field of a column or value.", spare)
+		} else if !m.isReady() { // the plan names those of a file that is ready
+			add("These fields are lost unless a column or statement gets them, because take removes them from Redis: %s.", spare)
+		}
+		add("These columns get no value, and stay as they are: %s. Add those for which Redis has values that the sample lacks.", columnNames(m.table.freeColumns(key.columns, columns)))
+	}
+	if m.As.takes() {
+		return append(notes, "Before the first run, stop the application's own job for these keys. Otherwise both can write the same values.")
+	} else if m.As == "" {
+		return append(notes, "The values stay in Redis, and replace those in the rows. If they are increments or a queue, run init again with --as.")
 	}
 	return notes
-}
-
-// advise says what only the user can know, because the sample does not show it.
-func advise(m *mapping) []string {
-	other := m.Options
-	switch {
-	case m.As.takes():
-		return []string{"Before the first run, stop the application's own job for these keys. Otherwise both can write the same values."}
-	case m.As != "" || findLibrary(m.chosen) != "":
-		return nil
-	case m.isSequence():
-		other.As = Queue
-		return []string{"The rows are a copy of the " + m.source + ". If it is a queue that the flush should empty, run:\n" + text.Line(other.commandLine())}
-	case !slices.ContainsFunc(assumedColumns(m.columns), column.hasAmounts) || m.isJSON || len(m.rowKey().columns) == 0:
-		return nil
-	}
-	other.As = Increments
-	return []string{"A number in Redis replaces the one in its column, and stays in Redis. That is right for a total. " +
-		"If Redis counts only what is not yet in the table, use the file of this command instead:\n" + text.Line(other.commandLine())}
 }

@@ -2,11 +2,13 @@ package draft
 
 import (
 	"cmp"
+	"fmt"
 	"regexp"
 	"slices"
 	"strings"
 	"unicode/utf8"
 
+	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 	"github.com/lockkeeper/lockkeeper/internal/text"
@@ -133,4 +135,101 @@ func (p pattern) countParts() int {
 		return 0
 	}
 	return len(p.Parts)
+}
+
+// maxOffers limits the options of one question.
+const maxOffers = 6
+
+// A refusal says why no file is ready, and which commands may help.
+type refusal struct {
+	reason string
+	offers []offer
+
+	needsStart bool // no command may be right, so init also prints a start for statements
+}
+
+// An offer is another command.
+type offer struct {
+	Options
+	when string // in which case it is right; may be ""
+}
+
+func refuse(format string, args ...any) *refusal {
+	return &refusal{reason: fmt.Sprintf(format, args...)}
+}
+
+func (*refusal) Is(target error) bool { return target == lockkeeper.ErrInvalid }
+
+func (r *refusal) Error() string {
+	if len(r.offers) == 0 {
+		return r.reason
+	}
+	var lines strings.Builder
+	for _, o := range r.offers {
+		if o.when != "" {
+			lines.WriteString("\n  # " + o.when)
+		}
+		lines.WriteString("\n  " + o.commandLine())
+	}
+	if r.offers[0].when == "" {
+		return r.reason + "\ntry this command:" + lines.String()
+	}
+	return r.reason + "\nrun a command only if the line above it is true:" + lines.String()
+}
+
+func (r *refusal) withStart() *refusal {
+	r.needsStart = true
+	return r
+}
+
+// offering adds the command that a function makes of the user's.
+func (r *refusal) offering(o Options, when string, change func(*Options)) *refusal {
+	change(&o)
+	r.offers = append(r.offers, offer{o, when})
+	return r
+}
+
+// meanings says when each Meaning is right.
+var meanings = map[Meaning]string{
+	Increments: "Redis counts what the table lacks: add it, and remove it from Redis",
+	Totals:     "the application reads its totals from Redis: keep them there",
+	Queue:      "entries wait to become rows: write them, and remove them from Redis",
+	Copy:       "Redis is right: let the rows follow it",
+}
+
+// offeringMeanings adds a command for each of the meanings, unless the user has given one. Only the user knows what the
+// keys mean, and a file for another meaning can double or erase the numbers.
+func (r *refusal) offeringMeanings(o Options, list ...Meaning) *refusal {
+	for _, as := range list {
+		if o.As == "" {
+			r.offering(o, meanings[as], func(o *Options) { o.As = as })
+		}
+	}
+	return r
+}
+
+// explainEmptySample says why no key fits.
+func explainEmptySample(r *Request, s *Sample) error {
+	switch {
+	case s.Similar.Key != "" && s.Similar.IsSerialized():
+		return refuse("%s", s.Similar.Describe(r.Keys))
+	case s.Similar.Key != "":
+		wrapped := s.Similar.Wrap(r.Keys)
+		if !r.keyPattern.isNamed {
+			wrapped = s.Similar.Prefix + r.Keys + s.Similar.Suffix
+		}
+		return refuse("%s", s.Similar.Describe(r.Keys)).offering(r.Options, "", func(o *Options) { o.Keys = wrapped })
+	case s.Stray != "":
+		longer := globOf(formOfKey(s.Stray))
+		cause := refuse("no key fits %s, because a part takes no colon: for keys such as %s, write a * for each part, or {id*} for one with colons", show(r.Keys), show(s.Stray))
+		if longer == r.Keys || !isGlob(longer) {
+			return cause
+		}
+		return cause.offering(r.Options, "", func(o *Options) { o.Keys = longer })
+	}
+	cause := refuse("no key fits %s: check the pattern, whose only wildcard is *, and the URL of Redis; or let the application write some keys first", show(r.Keys))
+	if s.TimedOut {
+		cause = refuse("a search of %s found no key that fits %s: check the pattern, or copy some keys to a smaller Redis and use that", maxSearch, show(r.Keys))
+	}
+	return cause.offering(r.Options, "you want a list of the patterns that Redis has", func(o *Options) { *o = Options{Command: o.Command} })
 }

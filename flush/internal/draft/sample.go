@@ -166,3 +166,43 @@ func (r *reader) findChangedSets(ctx context.Context) ([]Key, error) {
 	keys, _ := r.readKeys(ctx, distinct(names)) // the user may have rights only for the keys of the pattern
 	return slices.DeleteFunc(keys, func(k Key) bool { return k.Type != rows.Set }), nil
 }
+
+// A library is a broker or a session store. It needs its keys, so nothing may take them.
+type library struct {
+	name    string
+	keys    *regexp.Regexp
+	members []string // of the JSON of its messages, whose queues can have any name
+}
+
+var libraries = []library{
+	{"Celery", regexp.MustCompile(`_kombu\.binding\.|celery-task(set)?-meta-|(^|:)(celery(\x06\x16\d)?|unacked(_index|_mutex)?)$`), []string{"body", "properties", "delivery_tag"}},
+	{"Bull", regexp.MustCompile(`(^|:)\{?bull(mq)?\}?:[^:\d][^:]*:`), nil},
+	{"Sidekiq", regexp.MustCompile(`(^|:)sidekiq:|^queues$|^stat:(processed|failed)(:[\d-]+)?$`), []string{"class", "jid"}},
+	{"Resque", regexp.MustCompile(`(^|:)resque:`), nil},
+	{"RQ", regexp.MustCompile(`(^|:)rq:(queues?|job|workers?|wip|finished|failed|deferred|scheduled|canceled|results|executions?)(:|$)`), nil},
+	{"Laravel's queues", regexp.MustCompile(`queues:[^:]+:(notify|delayed|reserved)$|_horizon:`), []string{"job", "maxTries"}},
+	{"asynq", regexp.MustCompile(`(^|:)asynq:`), nil},
+	{"a session store", regexp.MustCompile(`spring:session:|django\.contrib\.sessions|PHPREDIS_SESSION:|(^|:)(rack:session|_session_id|session:2:):`), []string{"cookie", "originalMaxAge"}},
+}
+
+// findLibrary returns the name of the library to which one of the keys belongs, or "".
+func findLibrary(keys []Key) string {
+	for _, l := range libraries {
+		if slices.ContainsFunc(keys, l.owns) {
+			return l.name
+		}
+	}
+	return ""
+}
+
+func (l library) owns(k Key) bool {
+	isMessage := func(text string) bool {
+		return strings.HasPrefix(text, "{") && !slices.ContainsFunc(l.members, func(name string) bool { return !strings.Contains(text, `"`+name+`":`) })
+	}
+	return l.keys.MatchString(k.Name) || l.members != nil && slices.ContainsFunc(k.Pairs[:min(len(k.Pairs), 2)], isMessage)
+}
+
+// isHyperLogLog reports whether a string was made by PFADD.
+func (k Key) isHyperLogLog() bool {
+	return k.Type == rows.String && len(k.Pairs) == 2 && (strings.HasPrefix(k.Pairs[1], "HYLL\x00") || strings.HasPrefix(k.Pairs[1], "HYLL\x01"))
+}
