@@ -5,7 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"iter"
+	"strings"
 	"time"
+
+	"github.com/lockkeeper/lockkeeper/internal/core"
 )
 
 // An Election keeps one of many processes active and the others standing by. It is
@@ -18,6 +21,9 @@ type Election struct{ lock *Lock }
 func (c *Client) Election(name string, opts ...Option) *Election {
 	lock := c.Mutex(name, opts...)
 	lock.maxWait, lock.failsOnTooFew = 0, false
+	if strings.HasPrefix(name, core.FlushLockPrefix) {
+		lock.scripts = &c.scripts.flushWorker
+	}
 	return &Election{lock: lock}
 }
 

@@ -30,6 +30,8 @@ var (
 type grantScripts struct {
 	acquire, acquires, release, releases, raise, breaks *script.Script
 	share, unshare, transfer, acquireAll                *script.Script
+
+	acquireWhenFull *script.Script // acquire for the worker of a flush, which alone can free the memory of a full server
 }
 
 var defaultScripts = loadGrantScripts(DefaultFenceTTL, 0, "")
@@ -44,17 +46,21 @@ func loadGrantScripts(fenceTTL, pause time.Duration, keyHead string) *grantScrip
 		}
 		part = strings.NewReplacer("PAUSE", strconv.FormatInt(pause.Microseconds(), 10), "KEY_HEAD", string(escaped)).Replace(whole)
 	}
-	load := func(name string) *script.Script {
+	fill := func(name string) string {
 		text := strings.Replace(script.Text(luaFiles, name), whole, part, 1)
 		if pause > 0 {
 			text = script.WithFlag(text, "allow-cross-slot-keys")
 		}
-		return script.New(strings.ReplaceAll(text, "FENCE_TTL", strconv.FormatInt(fenceTTL.Milliseconds(), 10)))
+		return strings.ReplaceAll(text, "FENCE_TTL", strconv.FormatInt(fenceTTL.Milliseconds(), 10))
 	}
+	load := func(name string) *script.Script { return script.New(fill(name)) }
+	// Redis 6.2 knows no flags. When it is full, it allows this write, which changes nothing, and then all others of the script.
+	const harmlessWrite = "redis.pcall('HDEL', KEYS[4], '')\n"
 	return &grantScripts{
 		acquire: load("acquire"), acquires: load("acquires"), release: load("release"),
 		releases: load("releases"), raise: load("raise"), breaks: load("break"),
 		share: load("share"), unshare: load("unshare"), transfer: load("transfer"), acquireAll: load("acquireall"),
+		acquireWhenFull: script.New(harmlessWrite + script.WithFlag(fill("acquire"), "allow-oom")),
 	}
 }
 
@@ -68,8 +74,8 @@ type lockScripts struct {
 // clientScripts are the scripts for the settings of one client.
 type clientScripts struct {
 	*grantScripts
-	mutex, sharer lockScripts
-	pauseKeys     pauseKeys
+	mutex, sharer, flushWorker lockScripts
+	pauseKeys                  pauseKeys
 }
 
 func newClientScripts(t *transport, cfg *Config) *clientScripts {
@@ -81,6 +87,7 @@ func newClientScripts(t *transport, cfg *Config) *clientScripts {
 		s.grantScripts = loadGrantScripts(cfg.FenceTTL, cfg.FailoverPause, s.pauseKeys.head)
 	}
 	s.sharer = lockScripts{acquire: gatherer{transport: t, one: s.share}, release: gatherer{transport: t, one: s.unshare}, keyCount: 6}
+	s.flushWorker = lockScripts{acquire: gatherer{transport: t, one: s.acquireWhenFull}, release: gatherer{transport: t, one: s.release}, keyCount: 4}
 	s.mutex.keyCount = 4
 	enabled := t.hasOneAddress() && cfg.FailoverPause == 0
 	s.mutex.acquire = gatherer{
