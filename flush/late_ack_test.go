@@ -49,7 +49,7 @@ type lateAck struct {
 }
 
 func (c *lateAck) EvalSha(ctx context.Context, sha string, keys, args []string) (any, error) {
-	if c.step(keys) != ack || c.send != nil {
+	if c.step(keys, args) != ack || c.send != nil {
 		return c.Conn.EvalSha(ctx, sha, keys, args)
 	}
 	c.send = func() { _, _ = c.Conn.EvalSha(context.WithoutCancel(ctx), sha, keys, args) }

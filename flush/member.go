@@ -142,6 +142,8 @@ const DefaultRepairScan = scan.DefaultRepairScan
 const (
 	// reportInterval is how often a process reports its state.
 	reportInterval = 2 * time.Second
+	// othersEvery says that a process reads the reports of the others with each fourth one of its own. It needs them only after long trouble.
+	othersEvery = 4
 	// forgottenAfter is the age at which a report is removed.
 	forgottenAfter = 6 * MemberTimeout
 )
@@ -173,8 +175,8 @@ func (r *reporter) startReports(ctx context.Context, label, config string) (stop
 	r.mu.Unlock()
 	var reports sync.WaitGroup
 	reports.Go(func() {
-		for ctx.Err() == nil {
-			r.sendReport(ctx)
+		for sent := 0; ctx.Err() == nil; sent++ {
+			r.sendReport(ctx, sent%othersEvery == 0)
 			_ = backoff.Sleep(ctx, reportInterval, r.changed)
 		}
 	})
@@ -187,8 +189,8 @@ func (r *reporter) startReports(ctx context.Context, label, config string) (stop
 	}
 }
 
-// sendReport writes the state of this process to Redis, and reads that of the others.
-func (r *reporter) sendReport(ctx context.Context) {
+// sendReport writes the state of this process to Redis, and reads that of the others if asked to or in trouble.
+func (r *reporter) sendReport(ctx context.Context, readsOthers bool) {
 	r.mu.Lock()
 	me := r.me
 	me.ScanDelays = make(map[string]time.Duration)
@@ -200,8 +202,12 @@ func (r *reporter) sendReport(ctx context.Context) {
 	}
 	r.mu.Unlock()
 	text, _ := json.Marshal(me) // it has only texts, integers and valid times
-	reports, err := r.ledger.ExchangeReports(ctx, me.ID, string(text), forgottenAfter)
-	if err != nil { // the next report has the same news
+	var maxAge time.Duration
+	if readsOthers || me.Trouble != "" {
+		maxAge = forgottenAfter
+	}
+	reports, err := r.ledger.ExchangeReports(ctx, me.ID, string(text), maxAge)
+	if err != nil || maxAge == 0 { // the next report has the same news
 		return
 	}
 	r.mu.Lock()

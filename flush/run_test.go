@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
-	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -198,8 +197,8 @@ func TestRequestRightAfterAPass(t *testing.T) {
 		case <-t.Context().Done():
 		}
 	})
-	conn.before = func(_ step, args []string) error {
-		if slices.Contains(args, "step-down") {
+	conn.before = func(s step, _ []string) error {
+		if s == poll {
 			holdUp()
 		}
 		return nil

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"io"
 	"log/slog"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -189,6 +190,41 @@ func TestFailedScanLeavesTheStatusWithTheOutage(t *testing.T) {
 		status, err := observer.Status(t.Context())
 		if err != nil || len(status.Members) != 1 || len(status.Members[0].Scans) != 1 || status.Members[0].Scans[0].Trouble != "" {
 			t.Errorf("the status has %+v: %v", status.Members, err)
+		}
+	})
+}
+
+// TestIdleWorkerPollsOnce: the passes and the scans of a worker share one read of the hash control each second, and a
+// request for a scan is still answered within that second.
+func TestIdleWorkerPollsOnce(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		conn := lockkeepertest.NewMemory()
+		var reads, scans atomic.Int64
+		conn.SetHook(func(_ context.Context, call lockkeepertest.Call, run func() (any, error)) (any, error) {
+			reply, err := run()
+			if err == nil && slices.Contains(call.Keys, KeysOf("", "job").Control) {
+				reads.Add(1)
+			}
+			if call.Script == "walk" {
+				scans.Add(1)
+			}
+			return reply, err
+		})
+		defer runLonely(t, conn, lockkeepertest.NewMemory(), &lonelySink{epochs: new(atomic.Int64), scan: time.Hour}, nil)()
+		time.Sleep(10*time.Second + time.Second/2)
+		reads.Store(0)
+		time.Sleep(time.Minute)
+		if n := reads.Load(); n > 75 { // a check every 5 s reads it too
+			t.Errorf("%d reads in a minute", n)
+		}
+		scans.Store(0)
+		if _, err := conn.Eval(t.Context(), "return redis.call('HSET', KEYS[1], 'scan', '1')", []string{KeysOf("", "job").Control}, nil); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(job.ControlInterval)
+		if scans.Load() == 0 {
+			t.Error("no scan has begun within a second of the request")
 		}
 	})
 }

@@ -428,6 +428,7 @@ const (
 	page    step = "page"    // read marks
 	read    step = "read"    // read values
 	ack     step = "ack"
+	poll    step = "poll" // for the requests of operators
 	other   step = "other"
 )
 
@@ -443,8 +444,10 @@ type tap struct {
 // OneServer saves the engine the request that finds out whether this is a cluster.
 func (c *tap) OneServer() bool { return true }
 
-func (c *tap) step(keys []string) step {
+func (c *tap) step(keys, args []string) step {
 	switch {
+	case len(keys) == 1 && keys[0] == c.keys.Control && len(args) == 0:
+		return poll
 	case len(keys) == 0, strings.HasSuffix(keys[0], ":lk-registry"):
 		return other
 	case len(keys) == 1 && keys[0] == c.keys.Epoch:
@@ -461,14 +464,14 @@ func (c *tap) step(keys []string) step {
 
 func (c *tap) EvalSha(ctx context.Context, sha string, keys, args []string) (any, error) {
 	if c.before != nil {
-		if err := c.before(c.step(keys), args); err != nil {
+		if err := c.before(c.step(keys, args), args); err != nil {
 			return nil, err
 		}
 	}
 	reply, err := c.Conn.EvalSha(ctx, sha, keys, args)
 	var notLoaded *lockkeeper.ReplyError
 	if c.after != nil && !errors.As(err, &notLoaded) {
-		if err := c.after(c.step(keys)); err != nil {
+		if err := c.after(c.step(keys, args)); err != nil {
 			return nil, err
 		}
 	}

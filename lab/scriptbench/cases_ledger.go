@@ -21,6 +21,8 @@ func ledgerCases(l *limits) []benchCase {
 	scanned := slices.Clip(append(marks(chunk), perKey([]string{"HSET", k.Digests("player")}, chunk, "?3210fedcba9876543210")))
 	pauses := gather(nil, mappings, func(i int) []string { return []string{"pause:table_" + strconv.Itoa(i), why} })
 	return []benchCase{
+		{script: ledgerDir + "/lua/poll.lua", what: "a job with " + rig.Thousands(mappings) + " pauses", keys: []string{k.Control},
+			fill: [][]string{append([]string{"HSET", k.Control}, pauses...)}, want: "[pause:"},
 		{script: ledgerDir + "/lua/control.lua", what: "a change that expects " + rig.Thousands(mappings) + " pauses", keys: []string{k.Control},
 			fill: [][]string{append([]string{"HSET", k.Control}, pauses...)},
 			args: slices.Concat([]string{strconv.Itoa(len(pauses))}, pauses, []string{"pause", why}), want: "[1"},

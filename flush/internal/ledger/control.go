@@ -5,10 +5,8 @@ import (
 	"maps"
 	"slices"
 	"strconv"
-	"strings"
 	"time"
 
-	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
@@ -109,6 +107,7 @@ func (l *Ledger) rememberControl(c Control) Control {
 	if c.Database() != "" {
 		l.lastControl.Store(&c)
 	}
+	l.noteRequests(c)
 	return c
 }
 
@@ -182,20 +181,6 @@ func (l *Ledger) RequestStepDown(ctx context.Context, epoch int64) error {
 // StepDown returns the epoch that was last asked to end, and false if none was.
 func (c Control) StepDown() (epoch int64, requested bool) {
 	return script.Number(c.fields[fieldStepDown]), c.fields[fieldStepDown] != ""
-}
-
-// requestFields have the requests that an idle worker has to answer.
-var requestFields = []string{fieldNow, fieldStepDown, fieldScan, fieldChallenge}
-
-// OperatorRequests returns a text that is never empty, and changes with each request that an idle worker has to answer.
-func (c Control) OperatorRequests() string {
-	return strings.Join(lists.Map(requestFields, func(name string) string { return c.fields[name] }), " ")
-}
-
-// ReadOperatorRequests returns Control.OperatorRequests without reading the whole hash.
-func (l *Ledger) ReadOperatorRequests(ctx context.Context) (string, error) {
-	values, err := l.getFields(ctx, l.keys.Control, requestFields...)
-	return strings.Join(script.Texts(values), " "), err
 }
 
 // ScanRequest returns the number of the last request for a scan, or 0.

@@ -47,12 +47,15 @@ type Ledger struct {
 	replantedAt     atomic.Int64            // in Unix nanoseconds; see isReplantDue
 	witnessesDenied atomic.Bool             // the user of Redis may not write the witnesses
 	planting        chan struct{}           // full while a goroutine writes them
+
+	seenRequests atomic.Pointer[seenRequests]
+	newRequests  chan struct{}
 }
 
 // New returns the ledger of a job whose mappings have these tables. It sends nothing.
 func New(redis *source.Redis, keys Keys, tables []string) *Ledger {
 	deferredSets := append([]string{keys.Waiting}, lists.Map(tables, keys.Held)...)
-	return &Ledger{redis: redis, keys: keys, tables: tables, deferredSets: deferredSets, planting: make(chan struct{}, 1)}
+	return &Ledger{redis: redis, keys: keys, tables: tables, deferredSets: deferredSets, planting: make(chan struct{}, 1), newRequests: make(chan struct{}, 1)}
 }
 
 // getFields returns the text of each of some fields of a hash, or nil for a missing one.

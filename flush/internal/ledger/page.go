@@ -81,7 +81,7 @@ func (l *Ledger) ReadPage(ctx context.Context, set string, skip, count int) (Pag
 		return Page{}, source.UnexpectedReply(v)
 	}
 	p := Page{
-		Marks: make([]Mark, len(names)), Control: parseControl(v[0], v[4]),
+		Marks: make([]Mark, len(names)), Control: l.rememberControl(parseControl(v[0], v[4])),
 		hasIntake: parseCount(v[1]) > 0, HasParked: parseCount(v[2]) > 0, HasWaiting: parseCount(deferred[0]) > 0,
 	}
 	stranded := parseCount(v[7]) - parseCount(deferred[0])

@@ -74,7 +74,7 @@ func (s *Status) HasActiveWorker() bool {
 }
 
 // ExchangeReports stores the report of a process, or removes it if text is "". It removes the reports that are older
-// than maxAge, and returns all others.
+// than maxAge, and returns all others. With a maxAge of 0, it leaves the others alone.
 func (l *Ledger) ExchangeReports(ctx context.Context, id, text string, maxAge time.Duration) ([]Report, error) {
 	v, err := l.redis.EvalList(ctx, memberScript, 2, []string{l.keys.Members}, id, text, strconv.FormatInt(maxAge.Microseconds(), 10))
 	if err != nil {
