@@ -85,6 +85,9 @@ func (l *Lock) acquire(ctx context.Context, mode acquireMode) (*Lease, error) {
 	if err != nil {
 		l.explainOwnHold(ctx, err)
 	}
+	if l.c.cfg.FailoverPause != 0 && (err == nil || errors.Is(err, ErrHeld)) {
+		l.c.checkPause()
+	}
 	if isTraced {
 		l.traceAcquire(AcquireTrace{Context: ctx, Name: l.name, Wait: mode.waits, Took: time.Since(start), Lease: lease, Err: err})
 	}

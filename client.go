@@ -32,6 +32,7 @@ type Client struct {
 	confirmTime      atomic.Int64  // how long the replicas usually take for a grant
 	lateWakeUps      atomic.Uint64 // of the keeper
 	nextSlotsWarning atomic.Int64  // a core.Instant, see Lock.warnOfOtherSlots
+	isPauseChecked   atomic.Bool   // see checkPause
 
 	mu           sync.Mutex
 	closed       bool

@@ -12,7 +12,7 @@ require (
 	github.com/go-sql-driver/mysql v1.10.2 // GHSA-9qjq-77h9-895w: a truncated greeting, which comes before TLS, crashes the process
 	github.com/gomodule/redigo v1.9.2 // Pool.TestOnBorrowContext
 	github.com/google/uuid v1.6.0
-	github.com/jackc/pgx/v5 v5.7.4
+	github.com/jackc/pgx/v5 v5.12.0 // GHSA-95fj-3fxw-g62g: before, a server can get around channel_binding=require
 	github.com/prometheus/client_golang v1.20.5
 	github.com/redis/go-redis/v9 v9.20.0 // 9.19 hangs for ever when it leaves a silent Sentinel; earlier ones lack options or can deadlock while they connect
 	github.com/redis/rueidis v1.0.77 // SentinelOption.TopologyRefreshInterval, without which a silent Sentinel costs all leases
@@ -42,7 +42,7 @@ require (
 	github.com/inconshreveable/mousetrap v1.1.0 // indirect
 	github.com/jackc/pgpassfile v1.0.0 // indirect
 	github.com/jackc/pgservicefile v0.0.0-20240606120523-5a60cdf6a761 // indirect
-	github.com/jackc/puddle/v2 v2.2.2 // indirect
+	github.com/jackc/puddle/v2 v2.2.3 // indirect
 	github.com/jonboulle/clockwork v0.5.0 // indirect
 	github.com/klauspost/compress v1.20.2 // indirect; GO-2026-6865: a panic in the zstd code, which promhttp uses
 	github.com/mattn/go-isatty v0.0.20 // indirect

@@ -63,9 +63,8 @@ func (l *layout) splits(keys []string, err error) bool {
 // isRefusal reports whether err may mean that the keys of a request are in several slots: a CROSSSLOT
 // error of the server, or a panic of rueidis or valkey-go.
 func (l *layout) isRefusal(err error) bool {
-	var reply *ReplyError
-	if errors.As(err, &reply) {
-		return reply.Code == "CROSSSLOT"
+	if line := script.Line(err); line != "" {
+		return script.IsCrossSlot(line)
 	}
 	var panicked *script.PanicError
 	return errors.As(err, &panicked) && l.state.Load() != layoutSingle

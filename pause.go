@@ -1,12 +1,15 @@
 package lockkeeper
 
 import (
+	"context"
+	"errors"
 	"slices"
 	"strconv"
 	"strings"
 	"sync"
 
 	"github.com/lockkeeper/lockkeeper/internal/core"
+	"github.com/lockkeeper/lockkeeper/internal/replication"
 )
 
 // pauseSuffix ends the keys of lua/pause.lua.
@@ -62,4 +65,22 @@ func (p *pauseKeys) numberFor(slot uint16) int {
 			p.numbers[hit] = p.tried
 		}
 	}
+}
+
+// checkPause asks the server once, in the background, whether it tells scripts enough for the pause. It is called after
+// an acquire that the server has answered.
+func (c *Client) checkPause() {
+	if c.isPauseChecked.Swap(true) {
+		return
+	}
+	c.tasks.startAwaited(func() {
+		ctx, cancel := context.WithTimeout(c.tasks.ctx, core.MaxTry)
+		defer cancel()
+		err := c.transport.replicas.CheckIdentity(ctx, c.scripts.pauseKeys.key(0))
+		if errors.Is(err, replication.ErrNoIdentity) {
+			c.cfg.Logger.Warn("the failover pause does not notice a failover, so a lock can get a second holder then", "error", err)
+		} else if err != nil {
+			c.isPauseChecked.Store(false) // the next acquire asks again
+		}
+	})
 }

@@ -5,6 +5,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/internal/core"
 	"github.com/lockkeeper/lockkeeper/internal/replication"
+	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
 // A ReplyError is an error that the Redis server itself answered.
@@ -13,8 +14,8 @@ type ReplyError struct {
 	Message string // the whole line, with the code
 }
 
-// NewReplyError finds the code in the server's error line; adapters call it. It is the first
-// word, except that Redis 6.2 puts other words before the error of a command in a script.
+// NewReplyError finds the code in the server's error line; adapters call it. It is the first word, except that
+// Redis 6.2 puts other words before the error of a command in a script, and some services put ERR before a code.
 func NewReplyError(line string) *ReplyError {
 	return &ReplyError{Code: core.Code(line), Message: line}
 }
@@ -60,11 +61,11 @@ func (e *ReplyError) Advice() string {
 	case e.Message == replication.Replaced:
 		return ""
 	case e.Code != "ERR":
-	case strings.Contains(e.Message, "user executing the script can't"), strings.Contains(e.Message, "ACL failure in script"):
-		return advice["NOPERM"] // the texts for a command in a script, up to Redis 7.0 and from 7.2 on
-	case strings.Contains(e.Message, "unauthenticated"):
-		return advice["NOAUTH"] // the text for a request with more than ten words
-	case strings.Contains(e.Message, "unknown command") && strings.Contains(strings.ToLower(e.Message), "evalsha"):
+	case script.Denied(e.Message):
+		return advice["NOPERM"]
+	case script.NeedsLogin(e.Message):
+		return advice["NOAUTH"]
+	case script.LacksCommand(e.Message) && strings.Contains(strings.ToLower(e.Message), "evalsha"):
 		return "a Sentinel runs no scripts: use a client for Sentinel, such as redis.NewFailoverClient; other servers must allow EVALSHA"
 	}
 	return advice[e.Code]

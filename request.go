@@ -153,7 +153,7 @@ func classifyError(err error) core.Reply {
 	if core.Classify(reply.Code, reply.Message) == core.Transient {
 		answer = core.Trouble
 	}
-	return core.Reply{Answer: answer, NoEffect: core.NoEffect(reply.Code, reply.Message), Stale: reply.Code == "READONLY"}
+	return core.Reply{Answer: answer, NoEffect: core.NoEffect(reply.Code, reply.Message), Stale: script.IsReadOnly(reply.Message)}
 }
 
 // longSilence is how long a request must be unanswered to count as trouble with Redis. Before that, the

@@ -40,7 +40,7 @@ local function hears(wake, owner)
   if type(info) == 'table' then -- a right is missing, or scripts can't ask, as on Redis Software and Redis Cloud
     return not string.find(info.err, 'section (', 1, true) -- a server without this section is no cluster
   end
-  return string.find(info, 'cluster_enabled:1', 1, true) ~= nil
+  return not string.find(info, 'cluster_enabled:0', 1, true)
 end
 
 -- handoff gives the lock to the first owner of the line that lives, and tells its client. It returns the owner, its

@@ -8,7 +8,6 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
@@ -134,8 +133,7 @@ func (g *gatherer) send(batch []*gathered) gatheredReply {
 	}
 	reply, err := g.eval(context.Background(), g.many, keys, args...)
 	replies, _ := reply.([]any)
-	var refused *lockkeeper.ReplyError
-	if errors.As(err, &refused) && refused.Code == "CROSSSLOT" {
+	if script.IsCrossSlot(script.Line(err)) {
 		g.s.asksAlone.Store(true)
 	}
 	switch {

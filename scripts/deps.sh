@@ -23,6 +23,7 @@ c_headers       | libc6-dev       | go test -race
 others='
 galera          | galera-4        | the tests start a cluster of MariaDB servers
 twemproxy       | nutcracker      | the tests put a proxy that shards in front of Redis
+pooler          | pgbouncer       | the tests put a pooler in front of PostgreSQL
 git             | git             | the tests build earlier releases, and install from a clone
 man             | man-db          | the tests read the manual in the deb
 bash_completion | bash-completion | the tests complete a command with the deb
@@ -86,6 +87,10 @@ galera() {
 
 twemproxy() {
 	command -v nutcracker || command -v /usr/sbin/nutcracker
+}
+
+pooler() {
+	command -v pgbouncer || command -v /usr/sbin/pgbouncer
 }
 
 nginx_server() {

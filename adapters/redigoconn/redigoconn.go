@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"iter"
-	"strings"
 	"time"
 
 	"github.com/gomodule/redigo/redis"
@@ -150,13 +149,8 @@ func isSmall(args []any) bool {
 	return size <= 8<<10
 }
 
-// isFromReplica reports whether the server gave an answer that a primary never gives. Servers before
-// Redis 7 wrap the errors of scripts, so that the code comes later in the text.
+// isFromReplica reports whether the server gave an answer that a primary never gives.
 func isFromReplica(err error) bool {
 	var sent redis.Error
-	if !errors.As(err, &sent) {
-		return false
-	}
-	line := string(sent)
-	return strings.Contains(line, "READONLY ") || strings.HasPrefix(line, "MASTERDOWN ") || strings.HasPrefix(line, "LOADING ")
+	return errors.As(err, &sent) && script.IsNoPrimary(string(sent))
 }

@@ -2,11 +2,11 @@ package rueidisconn
 
 import (
 	"context"
-	"strings"
 	"sync/atomic"
 	"time"
 
 	"github.com/redis/rueidis"
+	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
 // ownIdle is how long an own connection without requests stays open.
@@ -96,5 +96,5 @@ func (c *Conn) CloseIdleConnections() {
 // leadsNowhere reports whether a connection gives no answer, or leads to a replica.
 func leadsNowhere(result rueidis.RedisResult) bool {
 	reply, isReply := rueidis.IsRedisErr(result.Error())
-	return result.NonRedisError() != nil || isReply && strings.HasPrefix(reply.Error(), "READONLY")
+	return result.NonRedisError() != nil || isReply && script.IsReadOnly(reply.Error())
 }

@@ -37,7 +37,7 @@ func (c *Conn) servers(ctx context.Context) ([]*Conn, error) {
 		if err != nil {
 			return nil, err
 		}
-		if parts, _ := role.([]any); len(parts) > 0 && parts[0] == "master" {
+		if parts, _ := role.([]any); len(parts) == 0 || parts[0] != "slave" { // a server that does not tell may have keys
 			servers = append(servers, server)
 		}
 	}

@@ -16,12 +16,12 @@ func TestCertificates(t *testing.T) {
 	ls := func(more ...string) clitest.Result {
 		return clitest.Run(t, append([]string{"ls", "--redis", server.URL()}, more...)...)
 	}
-	ls().Want(t, cli.ExitUnavailable, "", "does this machine know its authority (--redis-ca-file)")
+	ls().Want(t, cli.ExitUnavailable, "", "name the file of its authority with --redis-ca-file")
 	ls("--redis-ca-file", ca, "--redis-server-name", "example.com").Want(t, cli.ExitUnavailable, "", "is that its name (--redis-server-name)?")
 	ls("--redis-ca-file", ca, "--redis-server-name", "localhost").Want(t, cli.ExitOK, "", "")
 
 	server.Do(t, "CONFIG", "SET", "tls-auth-clients", "yes")
-	ls("--redis-ca-file", ca).Want(t, cli.ExitUnavailable, "", "it wants a certificate of this client: --redis-cert-file")
+	ls("--redis-ca-file", ca).Want(t, cli.ExitUnavailable, "", "wants a certificate of this client: name it with --redis-cert-file")
 	ls("--redis-ca-file", ca, "--redis-cert-file", cert, "--redis-key-file", key).Want(t, cli.ExitOK, "", "")
 
 	ls("--redis-ca-file", key).Want(t, cli.ExitUsage, "", "has no certificate in PEM form")

@@ -46,10 +46,14 @@ var inScript = regexp.MustCompile(`^(?:ERR Error running script \(call to \w+\):
 // OfCommand removes the server's words about the script from an error line.
 func OfCommand(line string) string { return line[len(inScript.FindString(line)):] }
 
-// Code returns the code of an error line.
+// Code returns the code of an error line. Some services put ERR before it.
 func Code(line string) string {
 	own := OfCommand(line)
-	code, _, _ := strings.Cut(own, " ")
+	code, rest, _ := strings.Cut(own, " ")
+	second, _, _ := strings.Cut(rest, " ")
+	if _, isCode := classes[second]; isCode && code == "ERR" {
+		return second
+	}
 	if len(own) < len(line) && (len(code) < 2 || code != strings.ToUpper(code)) {
 		return "ERR" // a sentence without a code
 	}
@@ -61,7 +65,7 @@ func Classify(code, line string) Class {
 	if c, known := classes[code]; known {
 		return c.class
 	}
-	if tooManyClients(line) {
+	if HasTooManyClients(line) {
 		return Transient
 	}
 	return Refused
@@ -70,7 +74,12 @@ func Classify(code, line string) Class {
 // NoEffect reports whether an error reply proves that the script did not write
 // anything. NOPERM does not: it may come from the script's second command.
 func NoEffect(code, line string) bool {
-	return classes[code].noEffect || tooManyClients(line) || strings.Contains(line, "unauthenticated")
+	return classes[code].noEffect || HasTooManyClients(line) || NeedsLogin(line)
+}
+
+// NeedsLogin reports whether the server wants a password. For a request with more than ten words, that has no code.
+func NeedsLogin(line string) bool {
+	return Code(line) == "NOAUTH" || strings.Contains(line, "unauthenticated")
 }
 
 // RefusesAll reports whether an error reply says that the server would refuse every request for a lock now.
@@ -79,11 +88,13 @@ func RefusesAll(line string) bool {
 	case "LOADING", "BUSY", "MASTERDOWN", "READONLY":
 		return true
 	}
-	return tooManyClients(line)
+	return HasTooManyClients(line)
 }
 
-// tooManyClients recognises the refusal of a new connection, which has no code.
-func tooManyClients(line string) bool { return strings.Contains(line, "max number of clients reached") }
+// HasTooManyClients recognises the refusal of a new connection, which has no code.
+func HasTooManyClients(line string) bool {
+	return strings.Contains(line, "max number of clients reached")
+}
 
 // A WriteRefusal is why a server refuses all writes, although it answers reads.
 type WriteRefusal int

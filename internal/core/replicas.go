@@ -17,6 +17,8 @@ type Primary struct {
 	// LacksOffsets says that the server does not tell how far each replica is, or how long it has been silent. Only
 	// the number that WAIT returns shows that they have a write.
 	LacksOffsets bool
+
+	HidesReplicas bool // the server does not even tell how many it has
 }
 
 // A Replica is one that is connected to the primary.
@@ -52,7 +54,7 @@ func ParsePrimary(runID, info string) Primary {
 func ParsePlainPrimary(info string) Primary { return parseReplication(info).withoutOffsets() }
 
 func parseReplication(info string) (p Primary) {
-	connected, hasOffset := 0, false
+	connected, hasOffset, isCluster := -1, false, false
 	for line := range strings.Lines(info) {
 		name, value, _ := strings.Cut(strings.TrimSpace(line), ":")
 		switch {
@@ -62,13 +64,19 @@ func parseReplication(info string) (p Primary) {
 			p.Offset, hasOffset = parseInt(value), true
 		case name == "connected_slaves":
 			connected = int(parseInt(value))
+		case name == "cluster_enabled":
+			isCluster = value == "1"
 		case strings.HasPrefix(name, "slave") && strings.Contains(value, "state="):
 			p.Replicas = append(p.Replicas, parseReplica(value))
 			p.LacksOffsets = p.LacksOffsets || !strings.Contains(value, "offset=")
 		}
 	}
-	// Dragonfly can hide the lines. Redis does not, but also counts connections that move a slot.
-	if !hasOffset && len(p.Replicas) == 0 && connected > 0 {
+	switch {
+	case len(p.Replicas) > 0:
+		p.LacksOffsets = p.LacksOffsets || !hasOffset
+	case connected < 0:
+		p.HidesReplicas = true
+	case connected > 0 && !(isCluster && hasOffset): // a service can hide the lines; a cluster also counts connections that move a slot
 		p.LacksOffsets = true
 		p.Replicas = slices.Repeat([]Replica{{Addr: "without an address", Online: true}}, connected)
 	}

@@ -5,7 +5,6 @@ import (
 	"context"
 	"embed"
 	"errors"
-	"strings"
 	"sync"
 	"time"
 
@@ -64,7 +63,7 @@ func (r *Reader) describe(ctx context.Context, keys ...string) ([]description, e
 	}
 	// ElastiCache Serverless refuses a script without a key. A user may have rights only to the other library's keys.
 	reply, err := r.run(ctx, permittedScript, []string{r.locks.Prefix() + "foreign"}, keys)
-	if strings.HasPrefix(script.Line(err), "NOPERM") {
+	if script.Denied(script.Line(err)) {
 		reply, err = r.run(ctx, permittedScript, nil, keys)
 	}
 	if err != nil {
@@ -98,20 +97,14 @@ func (r *Reader) fill(ctx context.Context, page []*description) error {
 	var requests sync.WaitGroup
 	for i, d := range page {
 		requests.Go(func() {
-			var reply *lockkeeper.ReplyError
 			errs[i] = r.fillTogether(ctx, page[i:i+1])
-			if errors.As(errs[i], &reply) && isKeyDenied(reply) {
+			if script.DeniesKey(script.Line(errs[i])) {
 				d.isDenied, errs[i] = true, nil
 			}
 		})
 	}
 	requests.Wait()
 	return cmp.Or(errs...)
-}
-
-// isKeyDenied recognises how a server before Redis 7 refuses a key.
-func isKeyDenied(reply *lockkeeper.ReplyError) bool {
-	return reply.Code == "NOPERM" && strings.Contains(reply.Message, "keys used as arguments")
 }
 
 func (r *Reader) fillTogether(ctx context.Context, page []*description) error {

@@ -1,12 +1,16 @@
 package locktest_test
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
+	"regexp"
 	"strconv"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/lockkeeper/lockkeeper"
@@ -68,6 +72,43 @@ func TestPauseAfterAPromotion(t *testing.T) {
 			t.Errorf("a lock that is held: %v", held)
 		}
 		passPause(t, s)
+	})
+}
+
+// behindService runs a test on a server that hides some fields of INFO.
+func behindService(t *testing.T, server *redistest.Server, hidden []string, test func(*testing.T, *real)) {
+	addr := redistest.Restrictions{HiddenInfo: hidden}.Service().Start(t, server)
+	synctest.Test(t, func(t *testing.T) { test(t, &real{server, new(redistest.Bridge).Conn(t, addr)}) })
+}
+
+// Without the id of the data, the pause goes by the process.
+func TestPauseWithoutAReplicationID(t *testing.T) {
+	t.Parallel()
+	primary, replica := redistest.StartReplicated(t)
+	behindService(t, primary, redistest.ReplicationInfo, passPause)
+	const key = "{lockkeeper:0}:lk-server"
+	value := primary.Do(t, "GET", key).(string)
+	if regexp.MustCompile(`^[0-9a-f]+:[0-9a-f]+:`).MatchString(value) {
+		t.Errorf("release 0.5 reads %q, and then fails for the missing id", value)
+	}
+	redistest.Until(t, "the replica has the key", func() bool { return replica.Try("GET", key) == value && replica.Try("EXISTS", ordersKey) == int64(0) })
+	replica.Do(t, "REPLICAOF", "NO", "ONE")
+	behindService(t, replica, redistest.ReplicationInfo, passPause)
+}
+
+// Without any id, locks are granted after the first pause, and the log says once that the pause misses failovers.
+func TestPauseWithoutAnyID(t *testing.T) {
+	t.Parallel()
+	behindService(t, redistest.Start(t), append([]string{"run_id"}, redistest.ReplicationInfo...), func(t *testing.T, s *real) {
+		passPause(t, s)
+		var log bytes.Buffer
+		c := newClient(t, s.conn, lockkeeper.Config{FailoverPause: pause, Logger: slog.New(slog.NewTextHandler(&log, nil))})
+		for range 2 {
+			mustRelease(t, mustTry(t, c.Mutex("orders")))
+		}
+		if err := c.Close(t.Context()); err != nil || strings.Count(log.String(), "does not notice a failover") != 1 {
+			t.Errorf("%v; the log is %s", err, &log)
+		}
 	})
 }
 

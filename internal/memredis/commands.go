@@ -120,7 +120,7 @@ func readTime(s *Server, _ []string) any {
 }
 
 func defaultInfo() string {
-	return "run_id:" + ID + "\r\nmaster_replid:" + ID + "\r\nmaster_replid2:0000000000\r\ncluster_enabled:0\r\n"
+	return "run_id:" + ID + "\r\nmaster_replid:" + ID + "\r\nmaster_replid2:0000000000\r\nconnected_slaves:0\r\ncluster_enabled:0\r\n"
 }
 
 func countSubscribers(s *Server, args []string) any {

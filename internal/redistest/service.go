@@ -2,36 +2,56 @@ package redistest
 
 import (
 	"bufio"
+	"crypto/tls"
 	"fmt"
 	"io"
 	"net"
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 )
 
-// A Service makes a real server answer as the documentation of another product says. Either function may be nil.
+// A Service makes a real server answer as the documentation of another product says. Each function may be nil.
 type Service struct {
 	// Command returns the command that the server gets in the place of the client's.
 	Command func(words []string) []string
 
 	// Text returns what the client gets in the place of a string in a reply.
 	Text func(text string) string
+
+	// Error does the same for the line of an error.
+	Error func(line string) string
+
+	TLS            bool // with a certificate of an authority of its own
+	MaxConnections int  // 0 is no limit
 }
 
 // Start returns the address of the service in front of a server, and stops it when the test ends.
 func (s Service) Start(tb testing.TB, server *Server) (addr string) {
 	tb.Helper()
 	listener := listen(tb)
+	if s.TLS {
+		listener = tls.NewListener(listener, serverConfig(tb))
+	}
 	var links sync.WaitGroup
+	var open atomic.Int64
 	links.Go(func() {
 		for {
 			client, err := listener.Accept()
 			if err != nil {
 				return
 			}
-			links.Go(func() { s.serve(client, server.Addr()) })
+			links.Go(func() {
+				defer client.Close()
+				defer open.Add(-1)
+				if n := open.Add(1); s.MaxConnections > 0 && n > int64(s.MaxConnections) {
+					_, _ = io.WriteString(client, "-ERR max number of clients reached\r\n")
+					return
+				}
+				s.serve(client, server.Addr())
+			})
 		}
 	})
 	tb.Cleanup(func() {
@@ -42,7 +62,6 @@ func (s Service) Start(tb testing.TB, server *Server) (addr string) {
 }
 
 func (s Service) serve(client net.Conn, target string) {
-	defer client.Close()
 	server, err := net.DialTimeout("tcp", target, patience)
 	if err != nil {
 		return
@@ -97,6 +116,9 @@ func (s Service) passReplies(server *bufio.Reader, conn io.Writer) {
 			text := s.Text(string(body[:size]))
 			line = fmt.Sprintf("%c%d\r\n%s\r\n", line[0], len(text), text)
 		}
+		if s.Error != nil && line[0] == '-' {
+			line = s.Error(line)
+		}
 		if _, err := io.WriteString(client, line); err != nil {
 			return
 		}
@@ -112,11 +134,5 @@ func WithPolicy(policy string) Service {
 // WithoutInfoInScripts returns a service that answers INFO, but not in a script, as Redis Cloud and Redis Software do:
 // https://redis.io/docs/latest/operate/rs/references/compatibility/commands/server/
 func WithoutInfoInScripts() Service {
-	hide := strings.NewReplacer("'INFO'", "'NOINFO'")
-	return Service{Command: func(words []string) []string {
-		if strings.EqualFold(words[0], "EVAL") {
-			words[1] = hide.Replace(words[1]) // so the server never knows the hash of such a script
-		}
-		return words
-	}}
+	return Restrictions{RefusedInScripts: []string{"INFO"}}.Service()
 }

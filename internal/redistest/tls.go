@@ -61,6 +61,18 @@ func certificates(tb testing.TB, dir string) ([]string, *tls.Config) {
 	}, &tls.Config{RootCAs: pool, ServerName: "localhost", MinVersion: tls.VersionTLS12}
 }
 
+// serverConfig returns the settings of a server with a new certificate.
+func serverConfig(tb testing.TB) *tls.Config {
+	tb.Helper()
+	dir := tb.TempDir()
+	certificates(tb, dir)
+	pair, err := tls.LoadX509KeyPair(filepath.Join(dir, "server.crt"), filepath.Join(dir, "server.key"))
+	if err != nil {
+		tb.Fatalf("redistest: %v", err)
+	}
+	return &tls.Config{Certificates: []tls.Certificate{pair}}
+}
+
 func newKey(tb testing.TB) *ecdsa.PrivateKey {
 	tb.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)

@@ -34,6 +34,7 @@ var ErrNoWaitRight = fmt.Errorf("%w: the Redis user needs the right +wait", ErrC
 
 var (
 	errReplaced    = fmt.Errorf("%w: another server is taking over", ErrNotReplicated)
+	errHidden      = fmt.Errorf("%w: the server does not tell whether it has any (INFO replication lacks connected_slaves)", ErrCantWait)
 	errUnconfirmed = fmt.Errorf("%w: WAIT counts fewer of them than INFO lists", ErrCantWait)
 )
 
@@ -195,14 +196,33 @@ func CheckReplicas(ctx context.Context, conn script.Runner, key string, withSent
 	return plan.replicas, cmp.Or(err, plan.cant)
 }
 
+// ErrNoIdentity means that scripts can't tell a server from the one that takes its place.
+var ErrNoIdentity = errors.New("the server tells scripts neither its master_replid nor its run_id")
+
+// CheckIdentity returns ErrNoIdentity if that is so for the server of a key.
+func (r *Replicas) CheckIdentity(ctx context.Context, key string) error {
+	_, primary, err := r.send(ctx, script.Probe, []string{key}, nil, waitPlan{})
+	switch {
+	case err != nil && !errors.Is(err, ErrCantWait):
+		return err
+	case primary.RunID == "" && primary.DataID == "":
+		return ErrNoIdentity
+	}
+	return nil
+}
+
 // makePlan asks the server. With needsProof, the replicas of a server without offsets have to confirm a write.
 func (r *Replicas) makePlan(ctx context.Context, key string, needsProof bool) (plan waitPlan, err error) {
 	_, primary, err := r.send(ctx, script.Probe, []string{key}, nil, plan)
 	if errors.Is(err, ErrCantWait) && !r.needsRunID {
 		info, plainErr := script.PlainInfo(ctx, r.conn, "replication")
-		if plainErr == nil {
+		switch plain := core.ParsePlainPrimary(info); {
+		case plainErr != nil:
+		case plain.HidesReplicas:
+			err = errHidden
+		default:
 			plan.plainInfo = true
-			primary, err = core.ParsePlainPrimary(info), nil
+			primary, err = plain, nil
 		}
 	}
 	if err == nil && primary.Live() > 0 {
@@ -279,8 +299,14 @@ func (r *Replicas) send(ctx context.Context, s *script.Script, keys, args []stri
 	info, _ := parts[0].(string)
 	runID, told := parts[1].(string)
 	switch {
-	case told, strings.Contains(info, "section ("): // a server without this section has no replicas
-		return parts[2], core.ParsePrimary(runID, info).AfterWait(have), nil
+	case told:
+		p = core.ParsePrimary(runID, info).AfterWait(have)
+		if p.HidesReplicas {
+			err = errHidden
+		}
+		return parts[2], p, err
+	case strings.Contains(info, "section ("): // a server without this section has no replicas
+		return parts[2], p, nil
 	case script.Denied(info):
 		return parts[2], p, fmt.Errorf("%w: the Redis user needs the right +info", ErrCantWait)
 	}

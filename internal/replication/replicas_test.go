@@ -94,10 +94,12 @@ func likeDragonfly(line string) redistest.Service {
 }
 
 var servicesWithoutOffsets = map[string]redistest.Service{
-	"no INFO in scripts": redistest.WithoutInfoInScripts(),
-	"one entry behind":   likeDragonfly("slave0:ip=127.0.0.1,port=1,state=online,lag=1"),
-	"six entries behind": likeDragonfly("slave0:ip=127.0.0.1,port=1,state=stable_sync,lag=6"),
-	"a hidden replica":   likeDragonfly(""),
+	"no INFO in scripts":         redistest.WithoutInfoInScripts(),
+	"one entry behind":           likeDragonfly("slave0:ip=127.0.0.1,port=1,state=online,lag=1"),
+	"six entries behind":         likeDragonfly("slave0:ip=127.0.0.1,port=1,state=stable_sync,lag=6"),
+	"only the count":             redistest.Restrictions{HiddenInfo: []string{`slave\d`}}.Service(),
+	"only the replicas' offsets": redistest.Restrictions{HiddenInfo: []string{"master_repl_offset"}}.Service(),
+	"a hidden replica":           likeDragonfly(""),
 }
 
 func TestReplicasWithoutOffsetsHaveTheWrites(t *testing.T) {
@@ -115,6 +117,17 @@ func TestReplicasWithoutOffsetsHaveTheWrites(t *testing.T) {
 	}
 	if keys := primary.Do(t, "DBSIZE"); keys != int64(len(servicesWithoutOffsets)) {
 		t.Errorf("the server has %v keys", keys)
+	}
+}
+
+// A server that does not tell the number of its replicas may have some.
+func TestHiddenReplicasAreNotNone(t *testing.T) {
+	t.Parallel()
+	conn := redistest.NewConn(redistest.Restrictions{HiddenInfo: redistest.ReplicationInfo}.Service().Start(t, redistest.Start(t)))
+	defer conn.Close()
+	reply, err := replication.NewReplicas(plainConn{conn}).Run(t.Context(), increment, []string{"k"}, nil)
+	if reply != int64(1) || !errors.Is(err, replication.ErrCantWait) {
+		t.Errorf("got %v, %v", reply, err)
 	}
 }
 

@@ -3,7 +3,6 @@ package script
 import (
 	"context"
 	"errors"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -77,7 +76,7 @@ func gone(err error) bool {
 		return false
 	}
 	answer := Line(err)
-	return answer == "" || strings.HasPrefix(answer, "READONLY")
+	return answer == "" || IsReadOnly(answer)
 }
 
 // Found returns a channel that is closed when a request is answered after the server had gone. A
@@ -102,7 +101,7 @@ func (f *Finder) Elsewhere(ask func() (any, error)) bool {
 		return false
 	}
 	reply, err := ask()
-	if answer := Line(err); strings.HasPrefix(answer, "NOPERM") || strings.HasPrefix(answer, "ERR unknown ") {
+	if answer := Line(err); Denied(answer) || LacksCommand(answer) {
 		f.unasked.Store(true) // the server may log each question that a user has no right to ask
 	}
 	list, _ := reply.([]any)

@@ -98,11 +98,3 @@ func decimal(s string) (int64, bool) {
 	n, err := strconv.ParseInt(s, 10, 64)
 	return n, err == nil && n > 0 && s == strconv.FormatInt(n, 10)
 }
-
-// Denied reports whether the words of a server say that the user lacks a right. Of a command
-// in a script it does not say NOPERM: Redis up to 7.0 has the first of these texts, from 7.2
-// on, as Valkey, the second.
-func Denied(text string) bool {
-	return strings.Contains(text, "NOPERM") ||
-		strings.Contains(text, "user executing the script") || strings.Contains(text, "ACL failure in script")
-}

@@ -114,7 +114,7 @@ func (s *Script) form(old bool) *form {
 
 func (f *form) run(ctx context.Context, r Runner, keys, args []string) (any, error) {
 	reply, err := r.EvalSha(ctx, f.sha, keys, args)
-	if err != nil && strings.HasPrefix(Line(err), "NOSCRIPT") {
+	if err != nil && IsScriptUnknown(Line(err)) {
 		return r.Eval(ctx, f.src, keys, args)
 	}
 	return reply, err

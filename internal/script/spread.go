@@ -8,7 +8,6 @@ import (
 	"errors"
 	mathrand "math/rand/v2"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -54,7 +53,7 @@ func (s *Survey) sampleServers(ctx context.Context) (Spread, error) {
 	reply, err := s.identify(ctx, firstKey)
 	first, isNamed := reply.(string)
 	switch {
-	case strings.Contains(Line(err), "CROSSSLOT"):
+	case IsCrossSlot(Line(err)):
 		return InSlots, nil
 	case Denied(Line(err)):
 		return SpreadUnknown, nil
@@ -94,7 +93,28 @@ func (s *Survey) identify(ctx context.Context, key string) (name any, err error)
 	defer Recover(&err)
 	ctx, cancel := context.WithTimeout(ctx, sampleTimeout)
 	defer cancel()
-	return s.conn.Eval(ctx, identifySource, []string{key, s.nameKey}, []string{rand.Text()})
+	offered := rand.Text()
+	name, err = s.conn.Eval(ctx, identifySource, []string{key, s.nameKey}, []string{offered})
+	if name == offered {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.namedBy = append(s.namedBy, key)
+	}
+	return name, err
+}
+
+// deleteNames deletes the names that identify has left on servers. If that fails, their TTL does.
+func (s *Survey) deleteNames(ctx context.Context) {
+	defer Recover(new(error))
+	ctx, cancel := context.WithTimeout(ctx, sampleTimeout)
+	defer cancel()
+	s.mu.Lock()
+	keys := s.namedBy
+	s.namedBy = nil
+	s.mu.Unlock()
+	for _, key := range keys {
+		_, _ = s.conn.Eval(ctx, identifySource, []string{key, s.nameKey}, []string{""})
+	}
 }
 
 // confirmShards checks that it is the key that has led two samples to different servers. During a failover it is the
@@ -121,6 +141,7 @@ type Survey struct {
 	agreed int
 
 	mu      sync.Mutex
+	namedBy []string      // a key for each server that has got its name from this survey
 	running chan struct{} // closed at the end of the search in progress; nil without one
 	err     error         // of the last search
 	next    time.Time     // a search that found nothing out is not repeated before
@@ -151,7 +172,11 @@ func (s *Survey) Find(ctx context.Context) (Spread, error) {
 	}
 	s.mu.Unlock()
 	if searches {
-		s.finishSearch(s.sampleServers(ctx))
+		found, err := s.sampleServers(ctx)
+		if err == nil { // otherwise the next search goes on with the same names
+			s.deleteNames(ctx)
+		}
+		s.finishSearch(found, err)
 	} else if running != nil {
 		select {
 		case <-running:
@@ -173,10 +198,4 @@ func (s *Survey) finishSearch(found Spread, err error) {
 	if err == nil {
 		s.next = time.Now().Add(time.Minute)
 	}
-}
-
-// IsSlotMoving reports whether a cluster has refused a request, without running it, because its slot is being moved
-// and one node does not have all of its keys. A request with a single key still works.
-func IsSlotMoving(err error) bool {
-	return err != nil && (strings.HasPrefix(Line(err), "TRYAGAIN ") || strings.HasPrefix(Line(err), "ASK "))
 }

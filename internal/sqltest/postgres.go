@@ -135,6 +135,9 @@ func (p *postgres) command(s *Server) *exec.Cmd {
 		// With the minimal level, CREATE DATABASE does not write the whole database to the log.
 		settings = append(settings, "fsync=off", "full_page_writes=off", "wal_level=minimal", "max_wal_senders=0", "wal_init_zero=off")
 	}
+	if s.socket {
+		settings = append(settings, "unix_socket_directories="+s.SocketFolder())
+	}
 	if s.tls {
 		settings = append(settings, "ssl=on", "ssl_cert_file="+s.CertFile(), "ssl_key_file="+s.keyFile())
 	}

@@ -77,6 +77,7 @@ type Server struct {
 	args    []string
 	shared  bool
 	tls     bool
+	socket  bool
 	files   map[string]string // files in the server's data before its first start
 
 	databases atomic.Int64
@@ -101,6 +102,12 @@ func Durable() Option { return func(s *Server) { s.durable = true } }
 func Args(args ...string) Option {
 	return func(s *Server) { s.args = append(s.args, args...) }
 }
+
+// Socket makes PostgreSQL listen at a socket too, as MariaDB always does.
+func Socket() Option { return func(s *Server) { s.socket = true } }
+
+// SocketFolder returns the folder of the server's socket. That of MariaDB has the name socket.
+func (s *Server) SocketFolder() string { return s.folder.path }
 
 // Port makes the server use this port, for a test that has the machine to itself.
 func Port(port int) Option { return func(s *Server) { s.port = port } }

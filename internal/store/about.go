@@ -7,33 +7,30 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/jackc/pgx/v5"
+
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
 
-// About returns the name and version of the database, such as "PostgreSQL 15.8", or "" if it does not
-// tell. idleForever means that it never ends the transaction of a stopped client: that is so behind a
-// pooler, where this package can't set the limits of a session.
-func (d Database) About(ctx context.Context, db *sql.DB) (version string, idleForever bool) {
+// Version returns the name and version of the database, such as "PostgreSQL 15.8", or "" if it does not tell.
+func (d Database) Version(ctx context.Context, db *sql.DB) string {
 	query, name := "SELECT VERSION()", "MySQL "
 	switch d.kind {
 	case sqlfence.SQLite:
 		query, name = "SELECT sqlite_version()", "SQLite "
 	case sqlfence.Postgres:
 		query, name = "SHOW server_version", "PostgreSQL "
-		var limit string
-		err := db.QueryRowContext(ctx, "SHOW idle_in_transaction_session_timeout").Scan(&limit)
-		idleForever = err == nil && limit == "0"
 	}
 	var text string
 	if err := db.QueryRowContext(ctx, query).Scan(&text); err != nil {
-		return "", idleForever
+		return ""
 	}
 	number, rest, _ := strings.Cut(text, "-")
 	if strings.Contains(strings.ToLower(rest), "mariadb") {
 		name = "MariaDB "
 	}
 	number, _, _ = strings.Cut(number, " ")
-	return name + number, idleForever
+	return name + number
 }
 
 // A LooseSetting is a setting with which the server can lose commits in a crash, and which no session can override.
@@ -41,8 +38,25 @@ type LooseSetting struct {
 	Now, Safe string // as NAME = VALUE
 }
 
-// LooseSettings returns the server's loose settings, as far as it tells.
-func (d Database) LooseSettings(ctx context.Context, db *sql.DB) (found []LooseSetting) {
+// Settings are those of a server on which the flush relies, and which this package can't always set.
+type Settings struct {
+	IdleForever    bool // the server never ends the transaction of a stopped client, as is usual behind a pooler
+	HidesIdleLimit bool
+
+	Loose  []LooseSetting
+	Hidden []string // the names of those that may be loose, and that the server does not tell
+}
+
+// LimitsForRole returns the statements that give a user of PostgreSQL the limits of a session, also behind a pooler.
+func LimitsForRole(user string) (statements []string) {
+	for _, name := range []string{"idle_in_transaction_session_timeout", "lock_timeout", "statement_timeout"} {
+		statements = append(statements, "ALTER ROLE "+pgx.Identifier{user}.Sanitize()+" SET "+name+" = "+postgresParams(usual)[name])
+	}
+	return statements
+}
+
+// ReadSettings asks the server for its settings.
+func (d Database) ReadSettings(ctx context.Context, db *sql.DB) (found Settings) {
 	// See https://www.postgresql.org/docs/current/non-durability.html and
 	// https://dev.mysql.com/doc/refman/8.4/en/innodb-parameters.html#sysvar_innodb_flush_log_at_trx_commit.
 	type setting struct {
@@ -53,6 +67,9 @@ func (d Database) LooseSettings(ctx context.Context, db *sql.DB) (found []LooseS
 	switch d.kind {
 	case sqlfence.SQLite:
 	case sqlfence.Postgres:
+		var limit string
+		found.HidesIdleLimit = db.QueryRowContext(ctx, "SHOW idle_in_transaction_session_timeout").Scan(&limit) != nil
+		found.IdleForever = limit == "0"
 		settings = []setting{{"fsync", "SHOW fsync", []string{"on"}}}
 	default: // MariaDB's 3 syncs more often than 1
 		settings = []setting{{"innodb_flush_log_at_trx_commit", "SELECT @@innodb_flush_log_at_trx_commit", []string{"1", "3"}},
@@ -60,8 +77,11 @@ func (d Database) LooseSettings(ctx context.Context, db *sql.DB) (found []LooseS
 	}
 	for _, s := range settings {
 		var value string
-		if db.QueryRowContext(ctx, s.query).Scan(&value) == nil && !slices.Contains(s.safe, value) {
-			found = append(found, LooseSetting{s.name + " = " + value, s.name + " = " + s.safe[0]})
+		switch err := db.QueryRowContext(ctx, s.query).Scan(&value); {
+		case err != nil:
+			found.Hidden = append(found.Hidden, s.name)
+		case !slices.Contains(s.safe, value):
+			found.Loose = append(found.Loose, LooseSetting{s.name + " = " + value, s.name + " = " + s.safe[0]})
 		}
 	}
 	return found

@@ -9,7 +9,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/store"
 )
 
-// TestAbout: each database tells its version, and About notices sessions without limits, as behind a pooler.
+// TestAbout: each database tells its version, and ReadSettings notices sessions without limits, as behind a pooler.
 func TestAbout(t *testing.T) {
 	postgres := sqltest.Shared(t, sqltest.Postgres).NewDatabase(t)
 	tests := []struct {
@@ -35,11 +35,11 @@ func TestAbout(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer db.Close()
-		version, idleForever := d.About(t.Context(), db)
-		if !regexp.MustCompile(tt.version).MatchString(version) || idleForever != tt.idleForever {
-			t.Errorf("%s: %q, %t", d, version, idleForever)
+		version, settings := d.Version(t.Context(), db), d.ReadSettings(t.Context(), db)
+		if !regexp.MustCompile(tt.version).MatchString(version) || settings.IdleForever != tt.idleForever || settings.Hidden != nil {
+			t.Errorf("%s: %q, %+v", d, version, settings)
 		}
-		loose := d.LooseSettings(t.Context(), db) // the servers of the tests do not wait for the disk
+		loose := settings.Loose // the servers of the tests do not wait for the disk
 		if (len(loose) == 0) != strings.HasPrefix(tt.url, "sqlite:") {
 			t.Errorf("%s has the loose settings %v", d, loose)
 		}

@@ -8,16 +8,14 @@
 // SQLite takes sqlite:PATH, sqlite:///absolute/path, or a bare path that ends in .db or .sqlite. Only
 // one machine can use the file: SQLite's write-ahead log does not work on a network file system.
 //
-// PostgreSQL takes postgres:// or postgresql:// and has two options: sslmode, as in libpq, and
-// pooler=true for a pooler that shares its sessions by transaction, such as PgBouncer. Such a pooler
-// refuses this package's session settings, so set them for the role:
-//
-//	ALTER ROLE app SET idle_in_transaction_session_timeout = '5s';
-//	ALTER ROLE app SET lock_timeout = '5s';
-//	ALTER ROLE app SET statement_timeout = '60s';
+// PostgreSQL takes what psql takes, and pgx interprets it. Open notices a pooler such as PgBouncer, and then
+// does without prepared statements and without the settings of a session that the pooler refuses.
 //
 // MySQL and MariaDB take mysql:// or mariadb://, which mean the same, because the package asks the
-// server. The option is tls: true, skip-verify, preferred or false.
+// server.
+//
+// Both also take what frameworks add to a URL. docs/reference/databases.md#connect lists the options. Any
+// other option is refused by name, so that none for security is ignored.
 //
 // A URL can contain a password, so no error repeats one. Errors name the kind of database, the path of
 // a file, or the user, host and database.

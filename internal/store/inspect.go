@@ -30,22 +30,3 @@ func (d Database) OpenToInspect(ctx context.Context) (*sql.DB, sqlfence.Dialect,
 	name := url.URL{Scheme: "file", OmitHost: true, Path: path, RawQuery: "mode=rw&_error_rc=1&_pragma=busy_timeout(5000)&_pragma=query_only(1)"}
 	return sql.OpenDB(&fileConnector{first: name.String(), later: name.String()}), d.kind, nil
 }
-
-// URLWithoutPassword is String with the options of the URL, such as the one that demands TLS.
-func (d Database) URLWithoutPassword() string {
-	options := url.Values{}
-	switch {
-	case d.server.tls == "":
-	case d.kind == sqlfence.Postgres:
-		options.Set("sslmode", d.server.tls)
-	default:
-		options.Set("tls", d.server.tls)
-	}
-	if d.server.pooler {
-		options.Set("pooler", "true")
-	}
-	if len(options) == 0 {
-		return d.String()
-	}
-	return d.String() + "?" + options.Encode()
-}

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
 	"errors"
@@ -46,13 +47,21 @@ func mysqlParams(kind sqlfence.Dialect, l limits) map[string]string {
 }
 
 // mysqlConfig returns the settings of connections that do not depend on the server.
-func (d Database) mysqlConfig() *mysql.Config {
-	s := d.server
+func (d Database) mysqlConfig() (*mysql.Config, error) {
+	s, o := d.server, &d.server.mysql
 	cfg := mysql.NewConfig()
-	cfg.User, cfg.Passwd, cfg.DBName = s.user, s.password, s.name
-	cfg.Net, cfg.Addr = "tcp", s.address()
-	cfg.TLSConfig = s.tls
-	cfg.Timeout = firstConnect
+	cfg.User, cfg.Passwd, cfg.DBName = s.user, d.password, s.name
+	cfg.Net, cfg.Addr = "tcp", s.addresses[0]
+	if o.socket != "" {
+		cfg.Net = "unix"
+	}
+	var err error
+	if cfg.TLS, err = o.tlsConfig(); err != nil {
+		return nil, fmt.Errorf("database %s: %w", d, err)
+	}
+	cfg.AllowFallbackToPlaintext = o.tlsMode == tlsPreferred
+	cfg.AllowCleartextPasswords = o.allowsCleartext
+	cfg.Timeout, cfg.ReadTimeout, cfg.WriteTimeout = cmp.Or(o.connectTimeout, firstConnect), o.readTimeout, o.writeTimeout
 	cfg.Collation = "utf8mb4_bin" // of texts in statements; both servers have it
 	cfg.Logger = &mysql.NopLogger{}
 	cfg.ConnectionAttributes = "program_name:lockkeeper"
@@ -63,17 +72,20 @@ func (d Database) mysqlConfig() *mysql.Config {
 	cfg.MaxAllowedPacket = 0
 	// A server that has become a replica refuses writes on its old connections: replace them.
 	cfg.RejectReadOnly = true
-	if s.passwordSource != nil {
+	if d.passwordSource != nil {
 		_ = cfg.Apply(mysql.BeforeConnect(func(_ context.Context, next *mysql.Config) error { // this option has no error
-			next.Passwd = s.passwordSource.Password()
+			next.Passwd = d.passwordSource.Password()
 			return nil
 		}))
 	}
-	return cfg
+	return cfg, nil
 }
 
 func (d Database) prepareMySQL(kind sqlfence.Dialect) (*sql.DB, error) {
-	cfg := d.mysqlConfig()
+	cfg, err := d.mysqlConfig()
+	if err != nil {
+		return nil, err
+	}
 	cfg.Params = mysqlParams(kind, d.limits)
 	connector, err := mysql.NewConnector(cfg)
 	if err != nil {
@@ -100,7 +112,11 @@ func (d Database) openMySQL(ctx context.Context) (*sql.DB, sqlfence.Dialect, err
 // whichMySQL asks the server whether it is MySQL or MariaDB. They speak the same protocol, but differ
 // in the settings of a session.
 func (d Database) whichMySQL(ctx context.Context) (kind sqlfence.Dialect, err error) {
-	connector, err := mysql.NewConnector(d.mysqlConfig())
+	cfg, err := d.mysqlConfig()
+	if err != nil {
+		return 0, err
+	}
+	connector, err := mysql.NewConnector(cfg)
 	if err != nil {
 		return 0, fmt.Errorf("database %s: %w", d, err)
 	}

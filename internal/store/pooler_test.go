@@ -10,7 +10,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/store"
 )
 
-// TestRefusedSettings: a pooler refuses the settings of a session, PgBouncer with 08P01 and Amazon's RDS Proxy
+// TestRefusedSettings: a pooler refuses even the user's own settings of a session, PgBouncer with 08P01 and Amazon's RDS Proxy
 // with 0A000 (https://github.com/mithrandyr/SimplySql/issues/66).
 func TestRefusedSettings(t *testing.T) {
 	for _, code := range []string{"08P01", "0A000"} {
@@ -22,13 +22,13 @@ func TestRefusedSettings(t *testing.T) {
 		wg.Go(func() {
 			for conn, err := l.Accept(); err == nil; conn, err = l.Accept() {
 				_, _ = conn.Read(make([]byte, 4096)) // the request to start a session
-				fields := "SFATAL\x00C" + code + "\x00Mlock_timeout\x00\x00"
+				fields := "SFATAL\x00C" + code + "\x00Munsupported startup parameter: options\x00\x00"
 				_, _ = conn.Write(append(binary.BigEndian.AppendUint32([]byte{'E'}, uint32(4+len(fields))), fields...))
 				_ = conn.Close()
 			}
 		})
 		_, _, err = store.Open(t.Context(), "postgres://u@"+l.Addr().String()+"/d?sslmode=disable")
-		if err == nil || !strings.Contains(err.Error(), "add ?pooler=true") || store.ErrorCode(err) != code {
+		if err == nil || !strings.Contains(err.Error(), "behind a pooler set it with ALTER ROLE") || store.ErrorCode(err) != code {
 			t.Errorf("%s: %v", code, err)
 		}
 		_ = l.Close()

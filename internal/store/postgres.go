@@ -1,14 +1,16 @@
 package store
 
 import (
+	"cmp"
 	"context"
+	"crypto/tls"
 	"database/sql"
 	"errors"
 	"fmt"
-	"net/url"
-	"os"
+	"maps"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -32,101 +34,137 @@ func postgresParams(l limits) map[string]string {
 	}
 }
 
-// postgresConfig returns the settings of connections. If the URL lacks something, such as the file of
-// the authority's certificate, it comes from libpq's environment variables.
-func (d Database) postgresConfig() (*pgx.ConnConfig, error) {
-	s := d.server
-	query := url.Values{}
-	if s.tls != "" {
-		query.Set("sslmode", s.tls)
-	}
-	for _, demand := range loginDemands {
-		if value := os.Getenv(demand.variable); value != "" && !slices.Contains(demand.lenient, value) {
-			query.Set(demand.option, value)
-		}
-	}
-	u := url.URL{Scheme: "postgres", User: url.User(s.user), Host: s.address(), Path: "/" + s.name, RawQuery: query.Encode()}
-	if s.password != "" {
-		u.User = url.UserPassword(s.user, s.password)
-	}
-	cfg, err := pgx.ParseConfig(u.String())
+// A route says what a connection leaves out, because a pooler stands before the server. A pooler gives each transaction
+// another session, which lacks the statements that were prepared in the last one. And it refuses or ignores most
+// settings of a session: https://www.pgbouncer.org/features.html
+type route struct {
+	withoutPrepared, withoutLimits, withoutSearchPath bool
+}
+
+func (o *postgresOptions) firstRoute() route {
+	return route{withoutPrepared: o.isPooler, withoutLimits: o.isPooler}
+}
+
+// refusesSetting reports whether a login has failed for a setting of the session: at the server (42704, 22023), at
+// PgBouncer (08P01, which it has for other failures too), or at RDS Proxy (0A000).
+func refusesSetting(err error) bool {
+	code := ErrorCode(err)
+	return slices.Contains([]string{"42704", "22023", "0A000"}, code) || code == "08P01" && strings.Contains(err.Error(), "startup parameter")
+}
+
+// postgresConfig returns the settings of connections. What the URL lacks comes from libpq's environment variables.
+func (d Database) postgresConfig(via route) (*pgx.ConnConfig, error) {
+	o := &d.server.postgres
+	cfg, err := o.parse()
 	if err != nil {
-		return nil, fmt.Errorf("database %s: %w", d, err) // pgx leaves the password out
+		return nil, fmt.Errorf("database %s: the driver refuses the URL: %s", d, causeOf(err))
 	}
-	if err := completeEnvironment(cfg); err != nil {
-		return nil, fmt.Errorf("database %s: %w", d, err)
+	cfg.Password = cmp.Or(d.password, cfg.Password)
+	if len(d.server.addresses) > 1 {
+		cfg.ConnectTimeout = cmp.Or(cfg.ConnectTimeout, hostTimeout)
 	}
-	cfg.RuntimeParams["application_name"] = "lockkeeper"
+	cfg.RuntimeParams["application_name"] = cmp.Or(o.forDriver.get("application_name"), "lockkeeper")
 	cfg.RuntimeParams["client_encoding"] = "UTF8" // poolers accept this one
 	// Without this, a replica would refuse only the first write.
 	cfg.ValidateConnect = pgconn.ValidateConnectTargetSessionAttrsReadWrite
-	// A service file could select the simple protocol, in which older versions of pgx can misplace a value (GO-2026-5004).
-	if cfg.DefaultQueryExecMode == pgx.QueryExecModeSimpleProtocol {
+	// A service file could select the simple protocol, which puts values into the text of a statement.
+	if via.withoutPrepared || cfg.DefaultQueryExecMode == pgx.QueryExecModeSimpleProtocol {
 		cfg.DefaultQueryExecMode = pgx.QueryExecModeExec
 	}
-	if s.pooler {
-		// A statement prepared in one session does not exist in the next, and a pooler refuses most
-		// session settings: set them for the role.
-		cfg.DefaultQueryExecMode = pgx.QueryExecModeExec
-		return cfg, nil
+	if !via.withoutLimits {
+		maps.Copy(cfg.RuntimeParams, postgresParams(d.limits))
+		maps.Copy(cfg.RuntimeParams, o.limits)
 	}
-	for name, value := range postgresParams(d.limits) {
-		cfg.RuntimeParams[name] = value
+	if o.searchPath != "" && !via.withoutSearchPath {
+		cfg.RuntimeParams["search_path"] = o.searchPath
 	}
 	return cfg, nil
 }
 
-// loginDemands are the variables of libpq that make a login stricter, and that the oldest pgx in go.mod does not read:
-// https://www.postgresql.org/docs/current/libpq-envars.html.
-var loginDemands = []struct {
-	variable, option string
-	lenient          []string // values that demand nothing
-}{
-	{"PGCHANNELBINDING", "channel_binding", []string{"disable", "prefer"}},
-	{"PGREQUIREAUTH", "require_auth", nil},
-	{"PGSSLCERTMODE", "sslcertmode", []string{"allow"}},
-	{"PGSSLNEGOTIATION", "sslnegotiation", []string{"postgres"}},
-}
-
-// completeEnvironment makes sure that no version of pgx silently ignores a variable of libpq. It adds the settings
-// of the session, and refuses a demand that pgx can't meet.
-func completeEnvironment(cfg *pgx.ConnConfig) error {
-	for variable, param := range map[string]string{"PGOPTIONS": "options", "PGTZ": "timezone"} {
-		if value := os.Getenv(variable); value != "" && cfg.RuntimeParams[param] == "" {
-			cfg.RuntimeParams[param] = value
+// parse lets pgx read the URL and its files, and adds what pgx would leave undone.
+func (o *postgresOptions) parse() (*pgx.ConnConfig, error) {
+	cfg, err := pgx.ParseConfig(o.head + o.forDriver.query())
+	if err != nil {
+		return nil, err
+	}
+	checksNothing := cfg.TLSConfig != nil && cfg.TLSConfig.InsecureSkipVerify && cfg.TLSConfig.VerifyPeerCertificate == nil
+	if checksNothing && o.forDriver.get("sslrootcert") != "" { // with sslmode=prefer, pgx does not use the file
+		if cfg, err = pgx.ParseConfig(o.head + o.forDriver.with(option{"sslmode", "verify-ca"}).query()); err != nil {
+			return nil, err
 		}
 	}
-	for _, demand := range loginDemands {
-		// pgx takes an option that it does not know for a setting of the session.
-		if _, unknown := cfg.RuntimeParams[demand.option]; unknown {
-			return fmt.Errorf("the PostgreSQL driver in this build does not support %s (%s): use a binary from make build or make dist",
-				demand.variable, demand.option)
+	for _, attempt := range append(cfg.Fallbacks, &pgconn.FallbackConfig{TLSConfig: cfg.TLSConfig}) {
+		if o.needsTLS13 && attempt.TLSConfig != nil {
+			attempt.TLSConfig.MinVersion = tls.VersionTLS13
 		}
 	}
-	return nil
+	return cfg, nil
 }
 
-func (d Database) preparePostgres() (*sql.DB, error) {
-	cfg, err := d.postgresConfig()
+func (d Database) preparePostgres(via route) (*sql.DB, error) {
+	cfg, err := d.postgresConfig(via)
 	if err != nil {
 		return nil, err
 	}
 	setPassword := func(_ context.Context, next *pgx.ConnConfig) error {
-		if d.server.passwordSource != nil {
-			next.Password = d.server.passwordSource.Password()
+		if d.passwordSource != nil {
+			next.Password = d.passwordSource.Password()
 		}
 		return nil
 	}
 	return limitPool(stdlib.OpenDB(*cfg, stdlib.OptionBeforeConnect(setPassword)), time.Minute), nil
 }
 
+// openPostgres connects, and leaves out one thing after the other until the connection suits what is behind the address.
 func (d Database) openPostgres(ctx context.Context) (*sql.DB, error) {
-	db, err := d.preparePostgres()
+	o := &d.server.postgres
+	for via := o.firstRoute(); ; {
+		db, err := d.preparePostgres(via)
+		if err != nil {
+			return nil, err
+		}
+		found, err := readSession(ctx, db, o.searchPath)
+		switch {
+		case refusesSetting(err) && !via.withoutLimits:
+			via.withoutPrepared, via.withoutLimits = true, true
+		case refusesSetting(err) && !via.withoutSearchPath && o.searchPath != "":
+			via.withoutSearchPath = true
+		case err != nil:
+			return nil, errors.Join(d.explain(err), db.Close())
+		case !found.hasSearchPath:
+			return nil, errors.Join(fmt.Errorf("database %s: the pooler does not pass on the schema of the URL: connect without the pooler, or run "+
+				"ALTER ROLE %s SET search_path = %s and let the pooler reconnect", d, pgx.Identifier{d.server.user}.Sanitize(), o.searchPath), db.Close())
+		case found.isPooled && !via.withoutPrepared:
+			via.withoutPrepared = true
+		default:
+			return db, nil
+		}
+		_ = db.Close() // it has written nothing
+	}
+}
+
+// A session is what a new connection finds.
+type session struct {
+	isPooled      bool // the ID from the login is not that of the server's process, so a pooler has made it up
+	hasSearchPath bool // it has the wanted one, or one that leads to the same schema
+}
+
+func readSession(ctx context.Context, db *sql.DB, searchPath string) (found session, err error) {
+	conn, err := db.Conn(ctx)
 	if err != nil {
-		return nil, err
+		return found, err
 	}
-	if err := db.PingContext(ctx); err != nil {
-		return nil, errors.Join(d.explain(err), db.Close())
+	defer conn.Close()
+	var path, schema sql.NullString
+	if err := conn.QueryRowContext(ctx, "SELECT current_setting('search_path'), current_schema()", pgx.QueryExecModeExec).Scan(&path, &schema); err != nil {
+		return found, err
 	}
-	return db, nil
+	found.hasSearchPath = slices.Contains([]string{"", path.String, schema.String, pgx.Identifier{schema.String}.Sanitize()}, searchPath)
+	var process uint32
+	_ = conn.QueryRowContext(ctx, "SELECT pg_backend_pid()", pgx.QueryExecModeExec).Scan(&process) // a server that hides it counts as a pooler
+	err = conn.Raw(func(driverConn any) error {
+		found.isPooled = process != driverConn.(*stdlib.Conn).Conn().PgConn().PID()
+		return nil
+	})
+	return found, err
 }

@@ -1,95 +1,74 @@
 package store
 
 import (
-	"context"
-	"crypto/tls"
-	"crypto/x509"
-	"database/sql"
-	"database/sql/driver"
 	"errors"
 	"fmt"
-	"io"
-	"net"
 	"net/url"
-	"slices"
-	"strconv"
+	"regexp"
 	"strings"
-	"syscall"
 	"time"
-
-	"github.com/go-sql-driver/mysql"
 
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
 
-// A server has the parts of a URL that names a database on the network.
+// A server is a database on the network, as its URL describes it.
 type server struct {
-	scheme   string
-	user     string
-	password string
-	host     string
-	port     int
-	name     string // of the database
-	tls      string // sslmode of PostgreSQL, tls of MySQL; "" is the driver's default
-	pooler   bool   // PostgreSQL is behind a pooler that shares sessions
+	scheme      string
+	user        string
+	addresses   []string      // host:port, or the path of a socket; only PostgreSQL can have several
+	name        string        // of the database
+	options     options       // as the user has written them, without those for the fields above and the password
+	connectTime time.Duration // that the URL allows for trying all addresses
 
-	passwordSource PasswordSource // replaces the password; nil is none
+	postgres postgresOptions
+	mysql    mysqlOptions
 }
 
-func (s server) address() string { return net.JoinHostPort(s.host, strconv.Itoa(s.port)) }
-
-func (s server) String() string {
-	u := url.URL{Scheme: s.scheme, User: url.User(s.user), Host: s.address(), Path: s.name}
-	return u.String()
+// String returns the URL without the password and the options.
+func (s *server) String() string {
+	hosts := make([]string, len(s.addresses))
+	for i, address := range s.addresses {
+		hosts[i] = strings.NewReplacer("%", "%25", "/", "%2F", " ", "%20").Replace(address)
+		if strings.HasPrefix(address, "/") { // only the last colon of a socket can begin a port
+			hosts[i] = strings.Replace(hosts[i], ":", "%3A", max(0, strings.Count(address, ":")-1))
+		}
+	}
+	path := url.URL{Path: "/" + s.name}
+	return s.scheme + "://" + url.User(s.user).String() + "@" + strings.Join(hosts, ",") + path.EscapedPath()
 }
 
-// usual are the limits of a session.
-var usual = limits{idle: 5 * time.Second, lock: 5 * time.Second, mysqlLock: time.Second, statement: time.Minute}
+// urlParts are the pieces of a URL, decoded but not yet interpreted. Any of them can be empty.
+type urlParts struct {
+	scheme, user, password string
+	hosts                  string // as written: with commas, ports and escapes
+	name                   string
+	options                options
+}
 
 // parseServer reads the URL of a server. Errors repeat no part of it except the names of options: the
 // text before them may be a password with a mistake.
-func parseServer(kind sqlfence.Dialect, text string) (Database, error) {
-	u, err := url.Parse(text)
+func parseServer(kind sqlfence.Dialect, text string, split func(string) (urlParts, error)) (Database, error) {
+	parts, err := split(text)
+	if err == nil {
+		err = parts.moveLoginOutOfOptions()
+	}
 	if err != nil {
-		return Database{}, fmt.Errorf("%w: it can't be read: write %s; in a name or a password "+
-			"anything but letters, digits and -._~ is written as %%XX", ErrURL, form(kind))
+		return Database{}, fmt.Errorf("%w: %w: write %s", ErrURL, err, form(kind))
 	}
-	name := strings.TrimPrefix(u.Path, "/")
-	port, hasPort := defaultPort(kind), u.Port() != ""
-	if hasPort {
-		port, _ = strconv.Atoi(u.Port()) // a port with too many digits is out of range
+	read := readMySQL
+	if kind == sqlfence.Postgres {
+		read = readPostgres
 	}
-	var problem string
+	s, err := read(parts)
 	switch {
-	case u.User.Username() == "":
-		problem = "no user"
-	case u.Hostname() == "":
-		problem = "no host"
-	case strings.Contains(u.Host, ","):
-		problem = "several hosts"
-	case port < 1 || port > 65535:
-		problem = "the port is not between 1 and 65535"
-	case name == "":
-		problem = "no database name"
-	case strings.Contains(u.EscapedPath()[1:], "/"):
-		problem = "more than one name after the host"
-	case strings.ContainsRune(u.User.Username()+name, 0):
-		problem = "a name with a zero byte"
-	case u.Fragment != "":
-		problem = "a # has to be written as %23"
-	}
-	if problem != "" {
-		return Database{}, fmt.Errorf("%w: %s: write %s", ErrURL, problem, form(kind))
-	}
-	password, _ := u.User.Password()
-	d := Database{kind: kind, limits: usual, server: server{
-		scheme: strings.ToLower(u.Scheme), user: u.User.Username(), password: password,
-		host: u.Hostname(), port: port, name: name,
-	}}
-	if err := d.server.options(kind, u.RawQuery); err != nil {
+	case errors.As(err, new(*optionError)) && parts.options.mayHidePassword():
+		return Database{}, fmt.Errorf("%w: an option after the ? is wrong; %s", ErrURL, escapeHint)
+	case errors.As(err, new(*optionError)):
 		return Database{}, fmt.Errorf("%w: %w", ErrURL, err)
+	case err != nil:
+		return Database{}, fmt.Errorf("%w: %w: write %s", ErrURL, err, form(kind))
 	}
-	return d, nil
+	return Database{kind: kind, limits: usual, server: s, password: parts.password}, nil
 }
 
 func form(kind sqlfence.Dialect) string {
@@ -102,141 +81,123 @@ func form(kind sqlfence.Dialect) string {
 	return "mysql://USER:PASSWORD@HOST:PORT/DATABASE"
 }
 
-func defaultPort(kind sqlfence.Dialect) int {
-	if kind == sqlfence.Postgres {
-		return 5432
+// trimPasted removes the spaces and the quotes that come along when a URL is copied from a console or a .env file.
+func trimPasted(text string) string {
+	text = strings.TrimSpace(text)
+	for _, quote := range []string{`"`, `'`} {
+		if len(text) > 1 && strings.HasPrefix(text, quote) && strings.HasSuffix(text, quote) {
+			return text[1 : len(text)-1]
+		}
 	}
-	return 3306
+	return text
 }
 
-var (
-	sslModes  = []string{"disable", "allow", "prefer", "require", "verify-ca", "verify-full"}
-	tlsModes  = []string{"false", "preferred", "skip-verify", "true"}
-	yesAndNo  = []string{"true", "false"}
-	ofServers = map[sqlfence.Dialect]map[string][]string{
-		sqlfence.Postgres: {"sslmode": sslModes, "pooler": yesAndNo},
-		sqlfence.MySQL:    {"tls": tlsModes},
-		sqlfence.MariaDB:  {"tls": tlsModes},
+// schemes has the scheme that Lockkeeper shows for each one that it reads.
+var schemes = map[string]string{
+	"postgres": "postgres", "postgresql": "postgresql", "pgsql": "postgres", "postgis": "postgres",
+	"mysql": "mysql", "mysql2": "mysql", "trilogy": "mysql", "mariadb": "mariadb",
+}
+
+// cutScheme returns the scheme of a server's URL without the name of a driver, as in jdbc:mysql or postgresql+psycopg2,
+// or "" for any other scheme.
+func cutScheme(text string) (scheme, rest string) {
+	scheme, rest, _ = strings.Cut(strings.TrimPrefix(text, "jdbc:"), ":")
+	scheme, _, _ = strings.Cut(strings.ToLower(scheme), "+")
+	return schemes[scheme], rest
+}
+
+// kindOfScheme returns the kind of server that a URL names, or 0.
+func kindOfScheme(text string) sqlfence.Dialect {
+	switch scheme, _ := cutScheme(text); scheme {
+	case "":
+		return 0
+	case "mysql":
+		return sqlfence.MySQL
+	case "mariadb":
+		return sqlfence.MariaDB
 	}
+	return sqlfence.Postgres
+}
+
+const escapeHint = "in a name or a password anything but letters, digits and -._~ is written as %XX"
+
+var errUnreadable = errors.New("it can't be read (" + escapeHint + ")")
+
+// splitURL cuts a URL into its pieces. Package net/url can't, because it knows neither several hosts nor a socket.
+// The password ends at the last @ before the path, so it may contain an @, for which libpq would end it early.
+func splitURL(text string) (p urlParts, err error) {
+	p.scheme, text = cutScheme(text)
+	text, hasSlashes := strings.CutPrefix(text, "//")
+	authority, _, _ := strings.Cut(text, "/")
+	at := strings.LastIndexByte(authority, '@')
+	p.user, p.password, _ = strings.Cut(authority[:max(at, 0)], ":")
+	text, query, _ := strings.Cut(strings.TrimSuffix(text[at+1:], "#"), "?")
+	p.hosts, p.name, _ = strings.Cut(text, "/")
+	switch {
+	case !hasSlashes, strings.Contains(p.name, "@") && (at < 0 || strings.Contains(p.name, "/")): // a password may have a /
+		return p, errUnreadable
+	case strings.Contains(p.name, "/"):
+		return p, errors.New("more than one name after the host")
+	case strings.Contains(text+query, "#"):
+		return p, errors.New("a # has to be written as %23")
+	}
+	for pair := range strings.SplitSeq(query, "&") {
+		if name, value, _ := strings.Cut(pair, "="); pair != "" {
+			p.options = append(p.options, option{name, value})
+		}
+	}
+	pieces := []*string{&p.user, &p.password, &p.name}
+	for i := range p.options {
+		pieces = append(pieces, &p.options[i].name, &p.options[i].value)
+	}
+	for _, piece := range pieces {
+		if *piece, err = url.PathUnescape(*piece); err != nil {
+			return p, errUnreadable
+		}
+	}
+	if strings.ContainsRune(p.user+p.name, 0) {
+		return p, errors.New("a name with a zero byte")
+	}
+	return p, nil
+}
+
+// The form "host=db dbname=app" of libpq:
+// https://www.postgresql.org/docs/current/libpq-connect.html#LIBPQ-CONNSTRING-KEYWORD-VALUE
+var (
+	keywordStart = regexp.MustCompile(`^[a-z_]+\s*=`)
+	keywordPair  = regexp.MustCompile(`(?s)^(\w+)\s*=\s*(?:'((?:[^'\\]|\\.)*)'|((?:[^'\s\\]|\\.)(?:[^\s\\]|\\.)*)|$)\s*`)
+	escapedByte  = regexp.MustCompile(`(?s)\\(.)`)
 )
 
-// options reads the options after the ?.
-func (s *server) options(kind sqlfence.Dialect, query string) error {
-	values, err := url.ParseQuery(query)
-	if err != nil {
-		return errors.New("the options after ? can't be read")
+// splitKeywords cuts that form into its options.
+func splitKeywords(text string) (urlParts, error) {
+	p := urlParts{scheme: "postgres"}
+	for text != "" {
+		pair := keywordPair.FindStringSubmatch(text)
+		if pair == nil {
+			return p, errors.New("it is no list of NAME=VALUE (a value with a space stands in single quotes)")
+		}
+		p.options = append(p.options, option{pair[1], escapedByte.ReplaceAllString(pair[2]+pair[3], "$1")})
+		text = text[len(pair[0]):]
 	}
-	known := ofServers[kind]
-	for option, given := range values {
-		allowed, ok := known[option]
-		switch {
-		case !ok:
-			names := make([]string, 0, len(known))
-			for name := range known {
-				names = append(names, name)
-			}
-			slices.Sort(names)
-			return fmt.Errorf("unknown option %q; %s has %s", option, kind, strings.Join(names, ", "))
-		case len(given) > 1:
-			return fmt.Errorf("the option %s is there twice", option)
-		case !slices.Contains(allowed, given[0]):
-			return fmt.Errorf("the option %s is one of %s", option, strings.Join(allowed, ", "))
-		case option == "pooler":
-			s.pooler = given[0] == "true"
-		default:
-			s.tls = given[0]
+	return p, nil
+}
+
+// moveLoginOutOfOptions lets the options for the user, the password and the database replace these parts, as in libpq.
+func (p *urlParts) moveLoginOutOfOptions() error {
+	for _, o := range p.options {
+		switch o.name {
+		case "user":
+			p.user = o.value
+		case "password":
+			p.password = o.value
+		case "dbname", "database":
+			p.name = o.value
+		}
+		if strings.ContainsRune(o.name+o.value, 0) {
+			return errors.New("an option with a zero byte")
 		}
 	}
+	p.options = p.options.without("user", "password", "dbname", "database")
 	return nil
-}
-
-// limitPool limits the connections to a server. The pool closes idle ones before the server does.
-func limitPool(db *sql.DB, idle time.Duration) *sql.DB {
-	db.SetMaxOpenConns(conns)
-	db.SetMaxIdleConns(conns)
-	db.SetConnMaxIdleTime(idle * 3 / 5)
-	return db
-}
-
-// explain adds the reason for a failed connection, and what to do.
-func (d Database) explain(err error) error {
-	return fmt.Errorf("database %s: %s: %w", d, d.reason(err), err)
-}
-
-func (d Database) reason(err error) string {
-	const login = "the server refuses the user or the password: check both, and from where the user may connect"
-	switch ErrorCode(err) {
-	case "3159":
-		return "the server demands TLS: add ?tls=true"
-	case "1045": // also from a MariaDB that demands TLS
-		if d.server.tls == "" || d.server.tls == "false" {
-			return login + "; if the server demands TLS, add ?tls=true"
-		}
-		return login
-	case "28P01", "28000", "1698":
-		return login
-	case "3D000", "1049":
-		return "the server has no such database: create it"
-	case "1044", "42501":
-		return "the user has no right to the database: grant it"
-	case "53300", "1040", "1203", "1226":
-		return "the server has too many connections: raise its limit, or close others"
-	case "57P03":
-		return "the server is starting or stopping: try again in a moment"
-	case "42704", "08P01", "0A000": // the last one is from RDS Proxy
-		return "the server refuses a setting of the session: behind a pooler, add ?pooler=true"
-	case "":
-		return d.reasonOfNetwork(err)
-	}
-	return "the server refuses the connection"
-}
-
-// IsDown reports whether Open has failed for a reason that can pass while the URL stays: the server can't be reached,
-// is starting or stopping, or has no free connection.
-func IsDown(err error) bool {
-	switch ErrorCode(err) {
-	case "57P03", "53300", "1040", "1053":
-		return true
-	case "":
-		isCut := errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, driver.ErrBadConn) || errors.Is(err, mysql.ErrInvalidConn)
-		var failed *net.OpError
-		isOfNetwork := errors.As(err, &failed) && failed.Op != "remote error" // that is a refusal of TLS
-		return isCut || isOfNetwork || errors.As(err, new(*net.DNSError)) || errors.Is(err, context.DeadlineExceeded)
-	}
-	return false
-}
-
-func (d Database) reasonOfNetwork(err error) string {
-	var (
-		unknown  *net.DNSError
-		badCert  *tls.CertificateVerificationError
-		badName  x509.HostnameError
-		noTLS    tls.RecordHeaderError
-		ofSystem syscall.Errno
-	)
-	text := err.Error()
-	switch {
-	case errors.Is(err, context.Canceled):
-		return "interrupted"
-	case errors.As(err, &unknown):
-		return "the name of the host can't be resolved: check it"
-	case errors.As(err, &badCert), errors.As(err, &badName):
-		return "the server's certificate is not trusted: check its authority and its name"
-	case errors.Is(err, syscall.ECONNREFUSED):
-		return "nothing listens there: check host and port, and whether the server runs"
-	case errors.Is(err, context.DeadlineExceeded), errors.Is(err, syscall.ETIMEDOUT), isTimeout(err):
-		return "no answer in time: check host and port, and whether a firewall is in between"
-	case strings.Contains(text, "read only connection"): // from pgx, which may have tried TLS before
-		return "the database is read-only here: name the primary, not a replica, or end its read-only mode (default_transaction_read_only)"
-	case errors.As(err, &noTLS), errors.Is(err, mysql.ErrNoTLS), strings.Contains(text, "refused TLS"):
-		return "the server does not speak TLS, which the URL asks for: set it up there, or ask for none"
-	case errors.As(err, &ofSystem):
-		return "the server can't be reached"
-	}
-	return "can't be connected to"
-}
-
-func isTimeout(err error) bool {
-	var e net.Error
-	return errors.As(err, &e) && e.Timeout()
 }

@@ -42,43 +42,30 @@ func TestParseServers(t *testing.T) {
 		}
 	}
 	bad := map[string]string{
-		"postgres:":                                                   "no user",
-		"postgres://":                                                 "no user",
-		"postgres://host/db":                                          "no user",
-		"postgres://:secret@host/db":                                  "no user",
-		"postgres://u:secret@/db":                                     "no host",
-		"postgres:///db?host=/tmp":                                    "no user",
-		"postgres://u:secret@a,b/db":                                  "several hosts",
-		"postgres://u:secret@a:1,b:2/db":                              "several hosts",
-		"postgres://u:secret@host":                                    "no database name",
-		"postgres://u:secret@host/":                                   "no database name",
-		"postgres://u:secret@host/?sslmode=x":                         "no database name",
-		"postgres://u:secret@host/secret/secret":                      "more than one name",
-		"postgres://u:secret@host:0/db":                               "port",
-		"postgres://u:secret@host:65536/db":                           "port",
-		"postgres://u:secret@host:99999999999999/db":                  "port",
-		"postgres://u:secret@host:secret/db":                          "can't be read",
-		"postgres://u:sec#ret@host/db":                                "can't be read",
-		"postgres://u:12#ret@host/db":                                 "no user",
-		"postgres://u:12/secret@host/db":                              "no user",
-		"postgres://u:12?secret@host/db":                              "no user",
-		"postgres://u:secret/1@host/db":                               "can't be read",
-		"postgres://u:sec%ret@host/db":                                "can't be read",
-		"postgres://u:secret@host/db#frag":                            "%23",
-		"postgres://u:secret@host/d%00b":                              "zero byte",
-		"postgres://u:secret@host/db?sslmode=secret":                  "the option sslmode is one of disable, allow, prefer",
-		"postgres://u:secret@host/db?sslmode=":                        "the option sslmode is one of",
-		"postgres://u:secret@host/db?pooler=secret":                   "the option pooler is one of true, false",
-		"postgres://u:secret@host/db?sslmod=require":                  `unknown option "sslmod"; PostgreSQL has pooler, sslmode`,
-		"postgres://u:secret@host/db?tls=true":                        `unknown option "tls"`,
-		"postgres://u:secret@host/db?sslmode=require&sslmode=require": "there twice",
-		"postgres://u:secret@host/db?a;b":                             "options after ? can't be read",
-		"mysql://u:secret@tcp(host:3306)/db":                          "can't be read",
-		"mysql://u:secret@host":                                       "no database name: write mysql://USER",
-		"mariadb://u:secret@host":                                     "no database name: write mariadb://USER",
-		"mysql://u:secret@host/db?tls=secret":                         "the option tls is one of false, preferred, skip-verify, true",
-		"mysql://u:secret@host/db?sslmode=require":                    `unknown option "sslmode"; MySQL has tls`,
-		"mariadb://u:secret@host/db?parseTime=secret":                 `unknown option "parseTime"; MariaDB has tls`,
+		"postgres:":                                  "can't be read",
+		"postgres://u:secret@host/?sslmode=x":        `"sslmode" is one of`,
+		"postgres://u:secret@host/secret/secret":     "more than one name",
+		"postgres://u:secret@host:0/db":              "port",
+		"postgres://u:secret@host:65536/db":          "port",
+		"postgres://u:secret@host:99999999999999/db": "port",
+		"postgres://u:secret@host:secret/db":         "can't be read",
+		"postgres://u:12/secret@host/db":             "can't be read",
+		"postgres://u:secret/1@host/db":              "can't be read",
+		"postgres://u:sec%ret@host/db":               "can't be read",
+		"postgres://u:secret@host/db#frag":           "%23",
+		"postgres://u:secret@host/d%00b":             "zero byte",
+		"postgres://u:secret@host/db?sslmode=secret": `"sslmode" is one of disable, allow, prefer`,
+		"postgres://u:secret@host/db?sslmode=":       `"sslmode" is one of`,
+		"postgres://u:secret@host/db?pooler=secret":  `"pooler" is one of true, false`,
+		"postgres://u:secret@host/db?sslmod=require": `"sslmod" is misspelt`,
+		"postgres://u:secret@host/db?tls=true":       `"tls" is misspelt`,
+		"postgres://u:secret@host/db?a;b":            `"a;b" is misspelt`,
+		"mysql://u:secret@host":                      "no database name: write mysql://USER",
+		"mariadb://u:secret@host":                    "no database name: write mariadb://USER",
+		"mysql://u:secret@host/db?tls=secret":        `"tls" is one of false, preferred, skip-verify, true`,
+		"mysql://:secret@host/db":                    "no user",
+		"mysql://u:secret@/db":                       "no host",
+		"mysql://u:secret@a,b/db":                    "several hosts",
 	}
 	for text, want := range bad {
 		d, err := store.Parse(text)
@@ -352,15 +339,17 @@ func TestPassword(t *testing.T) {
 				t.Fatal(err)
 			}
 			e, err := store.Parse(full)
-			if err != nil || e != d.WithPassword(password) {
-				t.Fatalf("the two ways differ: %v", err)
-			}
-			opened, _, err := e.Open(t.Context())
 			if err != nil {
 				t.Fatal(err)
 			}
-			if err := opened.Close(); err != nil {
-				t.Error(err)
+			for _, way := range []store.Database{e, d.WithPassword(password)} {
+				opened, _, err := way.Open(t.Context())
+				if err != nil {
+					t.Fatal(err)
+				}
+				if err := opened.Close(); err != nil {
+					t.Error(err)
+				}
 			}
 			if _, _, err := d.Open(t.Context()); err == nil {
 				t.Error("opened without a password")

@@ -34,35 +34,38 @@ type limits struct {
 	mysqlLock time.Duration // takes the place of lock on MySQL, where a write of the flush can't ask for less
 }
 
+// usual are the limits of a session.
+var usual = limits{idle: 5 * time.Second, lock: 5 * time.Second, mysqlLock: time.Second, statement: time.Minute}
+
 // A Database is a database that a URL names. The zero value is none.
 type Database struct {
 	kind   sqlfence.Dialect
-	path   string // of the SQLite file
-	server server // of the others
+	path   string  // of the SQLite file
+	server *server // of the others; it never changes
 	limits limits
+
+	password       string
+	passwordSource PasswordSource // replaces the password; nil is none
 }
 
 // forms are the valid forms of a URL, for error messages.
 const forms = "sqlite:PATH, postgres://USER@HOST/DATABASE, mysql://USER@HOST/DATABASE or mariadb://USER@HOST/DATABASE"
 
-// Parse reads a URL. It connects to nothing. Its errors match ErrURL.
+// Parse reads a URL. It connects to nothing, and needs none of the files that the URL names. Its errors match ErrURL.
 func Parse(url string) (Database, error) {
-	scheme, rest, found := strings.Cut(url, ":")
-	if !found {
-		if strings.HasSuffix(url, ".db") || strings.HasSuffix(url, ".sqlite") {
-			return sqliteFile(url)
-		}
-		scheme = ""
-	}
-	switch strings.ToLower(scheme) {
-	case "sqlite":
+	scheme, rest, hasScheme := strings.Cut(url, ":")
+	isFile := !hasScheme && (strings.HasSuffix(url, ".db") || strings.HasSuffix(url, ".sqlite"))
+	pasted := trimPasted(url)
+	switch {
+	case strings.EqualFold(scheme, "sqlite") && hasScheme:
 		return sqliteFile(rest)
-	case "postgres", "postgresql":
-		return parseServer(sqlfence.Postgres, url)
-	case "mysql":
-		return parseServer(sqlfence.MySQL, url)
-	case "mariadb":
-		return parseServer(sqlfence.MariaDB, url)
+	case keywordStart.MatchString(pasted) && (!isFile || strings.Contains(pasted, "dbname=")):
+		return parseServer(sqlfence.Postgres, pasted, splitKeywords)
+	case isFile:
+		return sqliteFile(url)
+	}
+	if kind := kindOfScheme(pasted); kind != 0 {
+		return parseServer(kind, pasted, splitURL)
 	}
 	if url == "" {
 		return Database{}, fmt.Errorf("%w: empty; write %s", ErrURL, forms)
@@ -82,9 +85,13 @@ func Open(ctx context.Context, url string) (*sql.DB, sqlfence.Dialect, error) {
 
 // Open connects to the database and checks that it is usable. It also returns the kind, which is MySQL
 // or MariaDB whatever the URL says. An SQLite file is created if it is missing. Open takes 15 seconds
-// at most. The caller closes the database.
+// at most, unless the URL allows more. The caller closes the database.
 func (d Database) Open(ctx context.Context) (*sql.DB, sqlfence.Dialect, error) {
-	ctx, cancel := context.WithTimeout(ctx, firstConnect)
+	patience := firstConnect
+	if d.server != nil {
+		patience = max(patience, d.server.connectTime)
+	}
+	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
 	db, kind, err := d.open(ctx)
 	if err != nil {
@@ -114,7 +121,7 @@ func (d Database) Prepare() (*sql.DB, error) {
 	case sqlfence.SQLite:
 		return d.prepareSQLite()
 	case sqlfence.Postgres:
-		return d.preparePostgres()
+		return d.preparePostgres(d.server.postgres.firstRoute())
 	case sqlfence.MySQL, sqlfence.MariaDB:
 		return d.prepareMySQL(d.kind)
 	}
@@ -136,7 +143,7 @@ func (d Database) WithLimits(idle, lock time.Duration) Database {
 // environment. It has no effect for SQLite.
 func (d Database) WithPassword(password string) Database {
 	if d.kind != sqlfence.SQLite {
-		d.server.password = password
+		d.password = password
 	}
 	return d
 }
@@ -148,13 +155,13 @@ type PasswordSource interface {
 
 // WithPasswordSource returns the database with a password that each new connection asks for.
 func (d Database) WithPasswordSource(source PasswordSource) Database {
-	d.server.passwordSource = source
+	d.passwordSource = source
 	return d
 }
 
 // HasPassword reports whether the database has a password, from its URL or from elsewhere.
 func (d Database) HasPassword() bool {
-	return d.server.password != "" || d.server.passwordSource != nil
+	return d.password != "" || d.passwordSource != nil
 }
 
 // LogValue returns the database's name for logs, without a password.
@@ -162,7 +169,7 @@ func (d Database) LogValue() slog.Value { return slog.StringValue(d.String()) }
 
 // String names the database to people, without a password.
 func (d Database) String() string {
-	if d.kind == sqlfence.SQLite || d.kind == 0 {
+	if d.server == nil {
 		return "sqlite:" + d.path
 	}
 	return d.server.String()
@@ -170,10 +177,34 @@ func (d Database) String() string {
 
 // Address names the database on the network, whoever the user is. It returns "" for a file.
 func (d Database) Address() string {
-	if d.kind == sqlfence.SQLite || d.kind == 0 {
+	if d.server == nil {
 		return ""
 	}
-	return d.server.address() + "/" + d.server.name
+	return strings.Join(d.server.addresses, ",") + "/" + d.server.name
+}
+
+// User returns the name of the user at the server, or "" for a file.
+func (d Database) User() string {
+	if d.server == nil {
+		return ""
+	}
+	return d.server.user
+}
+
+// URLWithoutPassword is String with the options of the URL, such as the one that demands TLS.
+func (d Database) URLWithoutPassword() string {
+	if d.server == nil {
+		return d.String()
+	}
+	return d.String() + d.server.options.without("sslpassword").query()
+}
+
+// limitPool limits the connections to a server. The pool closes idle ones before the server does.
+func limitPool(db *sql.DB, idle time.Duration) *sql.DB {
+	db.SetMaxOpenConns(conns)
+	db.SetMaxIdleConns(conns)
+	db.SetConnMaxIdleTime(idle * 3 / 5)
+	return db
 }
 
 // ErrorCode returns the database's code for an error: the SQLSTATE of PostgreSQL such as "23505", the

@@ -31,19 +31,19 @@ func TestParse(t *testing.T) {
 		}
 	}
 	bad := map[string]string{
-		"":                                   "empty",
-		"players":                            "unknown kind",
-		"players.txt":                        "unknown kind",
-		"oracle://u:secret@host/db":          "unknown kind",
-		"sqlite:":                            "no file",
-		"sqlite://players.db":                "absolute path",
-		"sqlite::memory:":                    "lost with the process",
-		"sqlite:players.db?synchronous=off":  "options after ?",
-		"sqlite:folder/":                     "is a folder",
-		"://u:secret@host":                   "unknown kind",
-		"\x00://u:secret@host":               "unknown kind",
-		"u:secret@tcp(host:3306)/db":         "unknown kind",
-		"host=h user=u password=secret db=x": "unknown kind",
+		"":                                  "empty",
+		"players":                           "unknown kind",
+		"players.txt":                       "unknown kind",
+		"oracle://u:secret@host/db":         "unknown kind",
+		"sqlite:":                           "no file",
+		"sqlite://players.db":               "absolute path",
+		"sqlite::memory:":                   "lost with the process",
+		"sqlite:players.db?synchronous=off": "options after ?",
+		"sqlite:folder/":                    "is a folder",
+		"://u:secret@host":                  "unknown kind",
+		"\x00://u:secret@host":              "unknown kind",
+		"u:secret@tcp(host:3306)/db":        "unknown kind",
+		"Host=h;Password=secret":            "unknown kind",
 	}
 	for url, want := range bad {
 		_, err := store.Parse(url)

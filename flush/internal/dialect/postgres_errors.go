@@ -87,7 +87,8 @@ func (postgres) findCause(_ context.Context, _ Queryer, _ error, code string) st
 	case "25006": // read_only_sql_transaction
 		return readOnlyCause
 	case "26000", "42P05": // invalid_sql_statement_name, duplicate_prepared_statement
-		return "a pooler between changes the session with each transaction, and prepared statements stay behind: add ?pooler=true to the URL"
+		return "a pooler between changes the session with each transaction, and prepared statements stay behind: add ?pooler=true to the URL, " +
+			"or in your own program with pgx, ?default_query_exec_mode=exec"
 	}
 	return ""
 }

@@ -52,6 +52,12 @@ func (db *DB) ProbeTaken(ctx context.Context, q Queryer, code func(error) string
 	} {
 		for _, text := range []string{"INSERT INTO " + t.name + " (" + t.columns + ") SELECT " + t.columns + " FROM " + t.name, t.change} {
 			if err := query(ctx, q, ignoreRow, "EXPLAIN "+text+" WHERE 1 = 0"); err != nil {
+				if cause := db.Cause(ctx, q, err, code(err)); cause != "" {
+					return fmt.Errorf("check the table %s: %s: %w", t.name, cause, err)
+				}
+				if db.Classify(err, code) == Transient { // that says nothing about the table
+					return fmt.Errorf("check the table %s: %w", t.name, err)
+				}
 				hint := "it can be made with\n" + db.CreateTaken()[i]
 				if db.LacksRight(code(err)) {
 					hint = fmt.Sprintf("after the migration, grant them: GRANT SELECT, INSERT, %s ON %s TO <user>", t.right, t.name)

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
@@ -163,6 +164,9 @@ func (t *Tracker) Compare(ctx context.Context, c ledger.Control, isFirst bool) e
 		var server core.Server
 		server, err = t.guard.Job.Ledger.ReadServer(ctx, c, source.OwnSlot)
 		t.stream = server.Stream
+		if unseen := server.Unseen(); err == nil && unseen != nil {
+			t.guard.Job.WarnOnce("", "Redis hides a part of INFO from scripts, so the worker can't notice "+strings.Join(unseen, "; nor "))
+		}
 	} else {
 		_, err = t.guard.recordCurrentLocation(ctx, c)
 	}

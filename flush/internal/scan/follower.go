@@ -65,7 +65,7 @@ type followedScan struct {
 
 // newFollower returns nil if no mapping has Follow.
 func newFollower(t *Term) *follower {
-	followed := t.Job.Routes.Filter(func(r *route.Route) bool { return r.Follow }).Readers()
+	followed := followedRoutes(t.Job)
 	if followed == nil {
 		return nil
 	}
@@ -74,11 +74,41 @@ func newFollower(t *Term) *follower {
 	return f
 }
 
+func followedRoutes(j *job.Job) route.Routes {
+	return j.Routes.Filter(func(r *route.Route) bool { return r.Follow }).Readers()
+}
+
+func newFeed(j *job.Job, onKey func(key string)) *source.Feed {
+	mappers := lists.Map(followedRoutes(j), func(r *route.Route) *rows.Mapper { return r.Mapper })
+	return &source.Feed{Redis: j.Redis, Mappers: mappers, OnKey: onKey}
+}
+
+// TryFollow is flush.TryFollow.
+func TryFollow(ctx context.Context, j *job.Job) (FollowState, error) {
+	state := FollowState{Method: FollowsByScan}
+	if followedRoutes(j) == nil {
+		return state, errors.New("flush: no mapping has Follow")
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	feed := newFeed(j, func(string) {})
+	feed.OnLive = func(c source.Coverage) {
+		state.Method = c.Method
+		if c.MissesExpiredFields {
+			state.Unheard = unheardFields
+		}
+		cancel()
+	}
+	if err := feed.Run(ctx); state.Method == FollowsByScan {
+		return state, err
+	}
+	return state, nil
+}
+
 // listen keeps the subscriptions until ctx ends.
 func (f *follower) listen(ctx context.Context) {
 	j := f.term.Job
-	feed := source.Feed{Redis: j.Redis, OnKey: f.noteKey}
-	feed.Mappers = lists.Map(f.routes, func(r *route.Route) *rows.Mapper { return r.Mapper })
+	feed := newFeed(j, f.noteKey)
 	logged := ""
 	for failures := 0; ; failures++ {
 		var grace time.Duration

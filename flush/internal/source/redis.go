@@ -307,9 +307,8 @@ func (r *Redis) refuseShards(ctx context.Context) error {
 // IsCrossSlot reports whether a request was refused because its keys are in several slots: by
 // the server, or by rueidis and valkey-go, which panic.
 func IsCrossSlot(err error) bool {
-	var reply *lockkeeper.ReplyError
-	if errors.As(err, &reply) {
-		return strings.Contains(reply.Message, "CROSSSLOT") // Redis Enterprise puts ERR before it
+	if line := script.Line(err); line != "" {
+		return script.IsCrossSlot(line)
 	}
 	var panicked *script.PanicError
 	return errors.As(err, &panicked) && strings.Contains(fmt.Sprint(panicked.Value), "key slots")

@@ -9,6 +9,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/adapters/goredisconn"
+	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
 // A meter is a Conn that counts requests. It ends the run if none gets a usable answer for some time, since
@@ -48,14 +49,14 @@ func (m *meter) Eval(ctx context.Context, src string, keys, args []string) (any,
 	return m.send(ctx, m.Conn.Eval, src, keys, args)
 }
 
-type eval func(ctx context.Context, script string, keys, args []string) (any, error)
+type eval func(ctx context.Context, source string, keys, args []string) (any, error)
 
-func (m *meter) send(ctx context.Context, f eval, script string, keys, args []string) (any, error) {
+func (m *meter) send(ctx context.Context, f eval, source string, keys, args []string) (any, error) {
 	m.requests.Add(1)
 	if log := m.renewals.Load(); log != nil {
-		return log.send(ctx, f, script, keys, args)
+		return log.send(ctx, f, source, keys, args)
 	}
-	reply, err := f(ctx, script, keys, args)
+	reply, err := f(ctx, source, keys, args)
 	switch {
 	case err != nil && isTrouble(err):
 		m.fails(err, time.Now())
@@ -81,7 +82,7 @@ func (m *meter) fails(err error, now time.Time) {
 func isTrouble(err error) bool {
 	var reply *lockkeeper.ReplyError
 	if errors.As(err, &reply) {
-		return reply.Code != "NOSCRIPT" && reply.Transient()
+		return !script.IsScriptUnknown(reply.Message) && reply.Transient()
 	}
 	return !errors.Is(err, context.Canceled)
 }
@@ -100,7 +101,7 @@ type renewalLog struct {
 
 func newRenewalLog() *renewalLog { return &renewalLog{turn: make(chan struct{}, 1)} }
 
-func (l *renewalLog) send(ctx context.Context, f eval, script string, keys, args []string) (any, error) {
+func (l *renewalLog) send(ctx context.Context, f eval, source string, keys, args []string) (any, error) {
 	select {
 	case l.turn <- struct{}{}:
 	case <-ctx.Done():
@@ -108,7 +109,7 @@ func (l *renewalLog) send(ctx context.Context, f eval, script string, keys, args
 	}
 	defer func() { <-l.turn }()
 	begun := time.Now()
-	reply, err := f(ctx, script, keys, args)
+	reply, err := f(ctx, source, keys, args)
 	var refused *lockkeeper.ReplyError
 	switch {
 	case err == nil:
@@ -116,7 +117,7 @@ func (l *renewalLog) send(ctx context.Context, f eval, script string, keys, args
 		l.took.add(took)
 		l.busy += took
 		l.renewed += len(keys)
-	case errors.As(err, &refused) && (refused.Code == "NOSCRIPT" || refused.Code == "CROSSSLOT"): // the client sends the batch again, with the whole script or by slot
+	case errors.As(err, &refused) && (script.IsScriptUnknown(refused.Message) || script.IsCrossSlot(refused.Message)): // the client sends the batch again, with the whole script or by slot
 	default:
 		l.failed++
 		l.err = err

@@ -6,12 +6,9 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
-	"io"
 	"net"
 	"slices"
-	"strings"
 	"sync"
-	"syscall"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -39,6 +36,7 @@ type Server struct {
 
 	*target
 	flags               *redisFlags
+	connections         *connections
 	sentinelLogin       login
 	sentinelTimeout     time.Duration // for an answer of a Sentinel
 	sentinelDialTimeout time.Duration
@@ -122,12 +120,14 @@ func (a *App) Connect() (*Server, error) {
 		o.ReadTimeout = cmp.Or(o.ReadTimeout, serverTimeout)
 		o.WriteTimeout = cmp.Or(o.WriteTimeout, serverTimeout)
 	}
+	s.connections = newConnections(o.ConnMaxIdleTime)
 	switch t.topology {
 	case Cluster:
 		s.Redis = s.newClusterClient(s.several().Cluster())
 	case Sentinel:
 		s.Redis = s.newFailoverClient(s.several().Failover())
 	default:
+		o.Dialer = s.connections.track(redis.NewDialer(o))
 		s.Redis = redis.NewClient(o)
 	}
 	s.Conn = &Conn{goredisconn.New(s.Redis), o.ReadTimeout, s.sentinelConfig()}
@@ -151,6 +151,7 @@ func (s *Server) several() *redis.UniversalOptions {
 // newClusterClient makes a client for a cluster. go-redis has no option for the numbered databases of Valkey 9, so
 // the client of each node selects the database.
 func (s *Server) newClusterClient(o *redis.ClusterOptions) *redis.ClusterClient {
+	o.Dialer = s.connections.track(redis.NewDialer(s.server))
 	o.NewClient = func(node *redis.Options) *redis.Client {
 		node.DB = s.server.DB
 		return redis.NewClient(node)
@@ -160,7 +161,7 @@ func (s *Server) newClusterClient(o *redis.ClusterOptions) *redis.ClusterClient 
 
 // newFailoverClient makes a client that asks Sentinels for the primary.
 func (s *Server) newFailoverClient(o *redis.FailoverOptions) *redis.Client {
-	o.Dialer = s.dialer()
+	o.Dialer = s.connections.track(s.dialer())
 	client := redis.NewFailoverClient(o)
 	// The client has one set of timeouts for servers and Sentinels. By now it has copied them for the
 	// servers; it reads them again for each connection to a Sentinel.
@@ -189,7 +190,7 @@ func (s *Server) logInAtSentinel(ctx context.Context, conn *redis.Conn) error {
 
 // dialer returns the function that connects to a server or a Sentinel. A context with less time ends it
 // sooner.
-func (s *Server) dialer() func(ctx context.Context, network, address string) (net.Conn, error) {
+func (s *Server) dialer() dialFunc {
 	plain, config := &net.Dialer{Timeout: max(s.sentinelDialTimeout, serverTimeout)}, s.server.TLSConfig
 	if config == nil {
 		return plain.DialContext
@@ -203,6 +204,7 @@ func (s *Server) Topology() Topology { return s.topology }
 // Options returns the options for every server. Their address is the URL's.
 func (s *Server) Options() *redis.Options {
 	o := *s.server
+	o.Dialer = nil // another client has connections of its own
 	return &o
 }
 
@@ -253,8 +255,7 @@ func (s *Server) IsPart(ctx context.Context, prefix string) bool {
 	}
 	for _, tag := range []string{"{a}", "{b}", "{c}"} {
 		_, err := s.Conn.Eval(ctx, "return 0", []string{prefix + tag}, nil)
-		var reply *lockkeeper.ReplyError
-		if errors.As(err, &reply) && strings.HasPrefix(reply.Message, "MOVED ") {
+		if script.IsMoved(script.Line(err)) {
 			return true
 		}
 	}
@@ -273,141 +274,4 @@ func (s *Server) WarnOfPart(ctx context.Context, a *App) {
 // NewLocks makes a lock client on a connection to the server.
 func (a *App) NewLocks(conn lockkeeper.Conn, ttl time.Duration) (*lockkeeper.Client, error) {
 	return lockkeeper.New(conn, a.LockConfig(conn, lockkeeper.Config{TTL: ttl, Logger: a.Log}))
-}
-
-// Explain returns an error that says in one sentence what Redis did, where it is, and how to fix it.
-func (s *Server) Explain(err error) error {
-	if err == nil || errors.Is(err, lockkeeper.ErrInvalid) {
-		return err
-	}
-	var reply *lockkeeper.ReplyError
-	var wrong error
-	answered := false
-	if errors.As(err, &reply) && strings.Contains(reply.Message, "unknown command") || s.topology != OneServer {
-		wrong, answered = s.askHosts()
-	}
-	if wrong != nil {
-		return Unavailable(wrong)
-	}
-	if reply != nil {
-		return Unavailable(fmt.Errorf("the Redis server at %s refuses: %w%s", s.Address, reply, s.remedy(reply)))
-	}
-	if s.lacksTLS() {
-		return Unavailable(fmt.Errorf("no answer from Redis at %s: %w", s.Address, errNoTLS))
-	}
-	return Unavailable(fmt.Errorf("no answer from Redis at %s: %w; %s", s.Address, NetworkError(err), s.question(err, answered)))
-}
-
-// NoAnswer returns the error for a request without an answer so far.
-func (s *Server) NoAnswer(after time.Duration) error {
-	if s.lacksTLS() {
-		return Unavailable(fmt.Errorf("no answer from Redis at %s: %w", s.Address, errNoTLS))
-	}
-	answered := false
-	if s.topology != OneServer {
-		_, answered = s.askHosts()
-	}
-	return Unavailable(fmt.Errorf("no answer from Redis at %s within %s; %s", s.Address, after, s.question(context.DeadlineExceeded, answered)))
-}
-
-var errNoTLS = errors.New("the server does not speak TLS; write the URL with redis instead of rediss")
-
-// lacksTLS reports whether the URL asks for TLS, but the server answers a PING without it. A server
-// without TLS never answers a client that starts TLS.
-func (s *Server) lacksTLS() bool {
-	return s.server.TLSConfig != nil && s.answersPlain("PING")
-}
-
-// refusesHello reports whether the address answers, but not to HELLO, with which go-redis begins each connection.
-func (s *Server) refusesHello() bool { return s.answersPlain("PING") && !s.answersPlain("HELLO") }
-
-// answersPlain reports whether a command gets any reply on a new connection without TLS.
-func (s *Server) answersPlain(command string) bool {
-	conn, err := net.DialTimeout(cmp.Or(s.server.Network, "tcp"), s.server.Addr, serverTimeout)
-	if err != nil {
-		return false
-	}
-	defer func() { _ = conn.Close() }() // an error of Close changes nothing
-	_ = conn.SetDeadline(time.Now().Add(max(s.server.ReadTimeout, serverTimeout)))
-	if _, err := fmt.Fprintf(conn, "*1\r\n$%d\r\n%s\r\n", len(command), command); err != nil {
-		return false
-	}
-	reply := make([]byte, 1)
-	_, err = io.ReadFull(conn, reply)
-	return err == nil && strings.Contains("+-*", string(reply)) // a server with TLS sends an alert instead
-}
-
-// wantsCertificate reports whether a request has failed because the server wants a certificate of the client. With
-// TLS 1.3 the server says so after the client's handshake, and closes the connection. If the client's first write
-// comes later than that, it fails without the reason, so a second connection only reads.
-func (s *Server) wantsCertificate(err error) bool {
-	var failed *net.OpError
-	if errors.As(err, &failed) && failed.Op == "write" && !failed.Timeout() {
-		conn, dialErr := s.dialer()(context.Background(), "tcp", s.server.Addr)
-		if dialErr != nil {
-			return false
-		}
-		defer func() { _ = conn.Close() }() // an error of Close changes nothing
-		_ = conn.SetDeadline(time.Now().Add(serverTimeout))
-		_, err = conn.Read(make([]byte, 1))
-	}
-	return err != nil && strings.Contains(err.Error(), "certificate required")
-}
-
-// question suggests a reason for an error of the network. answered is whether one of several hosts in the
-// URL has answered since.
-func (s *Server) question(err error, answered bool) string {
-	var timeout net.Error
-	var untrusted *tls.CertificateVerificationError
-	late := strings.Contains(err.Error(), context.DeadlineExceeded.Error()) || errors.As(err, &timeout) && timeout.Timeout()
-	withTLS := s.server.TLSConfig != nil
-	switch {
-	case errors.As(err, &untrusted):
-		return "does this machine know its authority (--" + caFlag + "), and is that its name (--" + certNameFlag + ")?"
-	case withTLS && s.wantsCertificate(err):
-		return "it wants a certificate of this client: --" + certFlag
-	case answered:
-		return "the primary does not answer; a failover may be under way"
-	case (errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET)) && !withTLS && s.refusesHello():
-		return "it answers PING but hangs up on HELLO, as a proxy such as twemproxy does: give --redis the address of a Redis server"
-	case errors.Is(err, io.EOF) && !withTLS:
-		return "has it just ended, or does it want TLS (rediss://)?"
-	case s.topology == Sentinel:
-		return "none of the Sentinels answers"
-	case s.topology == Cluster:
-		return "none of the nodes in the URL answers"
-	case late:
-		return "is it too busy, or is a firewall in between?"
-	}
-	return "is it running, and is --redis right?"
-}
-
-// remedy returns the flags or variables that fix an error of the server.
-func (s *Server) remedy(reply *lockkeeper.ReplyError) string {
-	switch {
-	case reply.Code == "NOAUTH" || strings.Contains(reply.Message, "unauthenticated"):
-		return "; set " + envPassword + ", or use --redis-password-file"
-	case reply.Code == "WRONGPASS":
-		return "; see " + envPassword + " and --redis-password-file"
-	case s.topology == OneServer && strings.HasPrefix(reply.Message, "MOVED "):
-		return "; it is a node of a cluster: use --redis " + s.otherURL(Cluster, s.server.Addr)
-	case s.topology == OneServer && strings.Contains(reply.Message, "unknown command"):
-		return "; if it is a Sentinel: use --redis " + s.otherURL(Sentinel, s.server.Addr) + "/NAME"
-	case s.topology == Cluster && strings.Contains(reply.Message, "SELECT is not allowed"):
-		return "; this cluster has only the database 0: leave the number out of the URL"
-	case s.topology == Cluster && strings.Contains(reply.Message, "DB index is out of range"):
-		return "; check the number in the URL, and the setting cluster-databases of the servers"
-	case s.topology == Cluster && strings.Contains(reply.Message, "cluster support disabled"):
-		return "; it is no cluster: use --redis " + s.otherURL(OneServer, s.server.Addr)
-	}
-	return ""
-}
-
-// NetworkError returns the network error inside an error, or the error itself.
-func NetworkError(err error) error {
-	var op *net.OpError
-	if errors.As(err, &op) {
-		return op
-	}
-	return err
 }

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"io"
 	"strings"
 	"testing"
 	"time"
@@ -29,7 +30,7 @@ func TestProxyThatRefusesHello(t *testing.T) {
 	if err := s.Explain(s.Redis.Ping(t.Context()).Err()); err == nil || !strings.Contains(err.Error(), "proxy") {
 		t.Errorf("got %v", err)
 	}
-	if connectTo(t, server.URL()+"?read_timeout=1m").refusesHello() {
+	if connectTo(t, server.URL()+"?read_timeout=1m").findMistake(io.EOF) != "" {
 		t.Error("a Redis server counts as a proxy")
 	}
 }

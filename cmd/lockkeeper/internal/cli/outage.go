@@ -11,6 +11,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/internal/gate"
+	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
 // While Redis does not answer, the log repeats that every tellEvery, and after tellOften every
@@ -86,7 +87,7 @@ func (c *WatchedConn) Ready() error {
 // the lock would wait for ever.
 func (c *WatchedConn) refused(err error) error {
 	var reply *lockkeeper.ReplyError
-	if c.server.topology == OneServer && errors.As(err, &reply) && reply.Code == "MOVED" {
+	if c.server.topology == OneServer && errors.As(err, &reply) && script.IsMoved(reply.Message) {
 		return &lockkeeper.ReplyError{Code: "ERR", Message: reply.Message}
 	}
 	return err
@@ -126,11 +127,13 @@ func (c *WatchedConn) heard(sent time.Time, err error) error {
 			doing = cmp.Or(c.doing, doing)
 		}
 		c.told = now
-		cause := NetworkError(err)
-		if !c.answered && c.server.lacksTLS() { // no successful request has to wait for this check
-			cause = errNoTLS
+		details := []any{"redis", c.server.Address, "error", NetworkError(err)}
+		if reply == nil {
+			if advice := c.server.findMistake(err); advice != "" {
+				details = append(details, "advice", advice)
+			}
 		}
-		c.log.Warn("Redis gives no usable answer; "+doing, "redis", c.server.Address, "error", cause)
+		c.log.Warn("Redis gives no usable answer; "+doing, details...)
 	}
 	return err
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
 // A Retrier carries the reads of a waiting command through outages of Redis. Use it once Redis has answered the
@@ -70,7 +71,7 @@ func (s *Server) isSetUpWrong(err error) bool {
 	var ofSentinel redis.Error
 	switch {
 	case errors.As(err, &reply):
-		return s.topology == OneServer && reply.Code == "MOVED"
+		return s.topology == OneServer && script.IsMoved(reply.Message)
 	case errors.As(err, &ofSentinel):
 		return !lockkeeper.NewReplyError(ofSentinel.Error()).Transient()
 	}

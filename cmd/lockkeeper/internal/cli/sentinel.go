@@ -11,6 +11,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/internal/script"
 	"github.com/lockkeeper/lockkeeper/internal/text"
 )
 
@@ -112,7 +113,7 @@ func (s *Server) askForPrimary(address string) (wrong error, answered bool) {
 			what += "; it knows " + strings.Join(known, ", ")
 		}
 		return errors.New(what), true
-	case errors.As(err, &reply) && strings.Contains(reply.Error(), "unknown command"):
+	case errors.As(err, &reply) && script.LacksCommand(reply.Error()):
 		kind := OneServer
 		_ = s.ask(address, s.login, func(c *redis.SentinelClient) error {
 			if strings.Contains(info(c, "cluster"), "cluster_enabled:1") {

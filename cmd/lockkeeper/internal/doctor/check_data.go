@@ -77,19 +77,24 @@ func checkWrites(f *Facts) []Finding {
 		return bad(Serious, "Redis can't write its append-only file, and refuses all writes (MISCONF)", why, "see the log of Redis; most likely the disk is full")
 	case f.Info["rdb_last_bgsave_status"] != "err":
 		return fine("Redis can write to its disk")
-	case f.Config["stop-writes-on-bgsave-error"] == "no" || f.Config != nil && f.Config["save"] == "":
+	case f.Config["stop-writes-on-bgsave-error"] == "no" || f.savesNothing() || f.Trials.Lock.hasWorked():
 		return bad(Warning, "the last snapshot has failed", "a restart loses everything that was written since the previous snapshot", "see the log of Redis; most likely the disk is full")
 	}
 	return bad(Serious, "the last snapshot has failed, and Redis refuses all writes (MISCONF)", why, "see the log of Redis; most likely the disk is full", "BGSAVE")
+}
+
+// savesNothing reports whether the server is known to write no snapshots.
+func (f *Facts) savesNothing() bool {
+	save, isKnown := f.Config["save"]
+	return isKnown && save == ""
 }
 
 // checkPersistence reports the writes that a restart or a crash loses.
 func checkPersistence(f *Facts) []Finding {
 	lost := f.harm("a lost lock is free while its holder still works, for up to a third of its TTL",
 		"a lost change never reaches the database")
-	save, known := f.Config["save"]
 	switch {
-	case f.Info["aof_enabled"] == "", f.Info["aof_enabled"] == "1" && f.Config == nil:
+	case f.Info["aof_enabled"] == "", f.Info["aof_enabled"] == "1" && f.Config["appendfsync"] == "":
 		return nil
 	case f.Info["aof_enabled"] == "1" && f.Config["appendfsync"] == "always":
 		return fine("each write is on the disk before Redis answers")
@@ -98,7 +103,7 @@ func checkPersistence(f *Facts) []Finding {
 	case f.Info["aof_enabled"] == "1":
 		return bad(Note, "if its machine crashes, Redis loses the writes of up to a second or two (appendfsync everysec)", lost,
 			"for most uses that is good enough; with appendfsync always, each write waits for the disk", "CONFIG SET appendfsync always")
-	case known && save == "":
+	case f.savesNothing():
 		level := Warning
 		if f.Flush {
 			level = Serious
@@ -111,6 +116,10 @@ func checkPersistence(f *Facts) []Finding {
 func checkReplicas(f *Facts) []Finding {
 	if f.Info["role"] != "master" {
 		return nil
+	}
+	if !f.Info.tellsReplicas() {
+		return bad(Note, "the server does not name its replicas",
+			"after a failover to a late one, locks that it has not received are free while their holders still work", "watch them with the service's own tools")
 	}
 	var findings []Finding
 	online := int64(0)

@@ -2,10 +2,10 @@ package doctor
 
 import (
 	"errors"
-	"net/url"
 	"regexp"
-	"strconv"
 	"strings"
+
+	"github.com/lockkeeper/lockkeeper/internal/store"
 )
 
 func checkDatabase(f *Facts) []Finding {
@@ -67,13 +67,13 @@ func checkSessions(f *Facts) []Finding {
 	switch {
 	case d == nil || d.Open != nil:
 		return nil
-	case d.IdleForever:
-		role := "USER"
-		if u, err := url.Parse(d.Name); err == nil {
-			role = strconv.Quote(u.User.Username())
-		}
+	case d.Settings.IdleForever:
 		return bad(Warning, "the database never ends an idle transaction (idle_in_transaction_session_timeout 0)",
-			"a worker that stops in the middle of a transaction keeps its rows locked, and the next worker waits for them", "set it for the user of the flush", "ALTER ROLE "+role+" SET idle_in_transaction_session_timeout = '5s'")
+			"a worker that stops in the middle of a transaction keeps its rows locked, and the next worker waits for them",
+			"set the limits for the user of the flush; a pooler applies them to its new sessions", store.LimitsForRole(d.User)...)
+	case d.Settings.HidesIdleLimit:
+		return bad(Note, "the database does not say whether it ends an idle transaction",
+			"if it does not, a worker that stops in the middle of one keeps its rows locked", "see the settings of the service")
 	}
 	return fine("the database ends idle transactions")
 }
@@ -83,11 +83,14 @@ func checkCommits(f *Facts) []Finding {
 	switch {
 	case d == nil || d.Open != nil:
 		return nil
-	case len(d.Loose) == 0:
+	case len(d.Settings.Loose) == 0 && len(d.Settings.Hidden) > 0:
+		return bad(Note, "the database does not say whether it has each commit on its disk ("+strings.Join(d.Settings.Hidden, ", ")+")",
+			"if it loses commits in a crash, Redis has forgotten those changes", "see the settings of the service")
+	case len(d.Settings.Loose) == 0:
 		return fine("the database has each commit of the flush on its disk")
 	}
 	var now, safe []string
-	for _, setting := range d.Loose {
+	for _, setting := range d.Settings.Loose {
 		now = append(now, setting.Now)
 		safe = append(safe, setting.Safe)
 	}

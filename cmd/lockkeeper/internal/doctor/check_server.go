@@ -68,6 +68,9 @@ func checkCluster(f *Facts) []Finding {
 	ms, known := f.setting("cluster-node-timeout")
 	timeout := time.Duration(ms) * time.Millisecond
 	switch {
+	case f.Topology != cli.Cluster && f.HasAllKeys && broken == "":
+		return bad(Note, "this server is the only primary of a cluster", "if the cluster gets another one, locks that belong to that are refused (MOVED)",
+			"say so in the URL", "lockkeeper doctor --redis "+f.url("-cluster", f.Server))
 	case f.Topology != cli.Cluster:
 		what := "this server is a node of a cluster"
 		if broken != "" {
@@ -76,10 +79,13 @@ func checkCluster(f *Facts) []Finding {
 		return bad(Serious, what, "locks that belong to another node are refused (MOVED)", "say so in the URL", "lockkeeper doctor --redis "+f.url("-cluster", f.Server))
 	case broken != "":
 		return bad(Serious, "the cluster "+broken, "no lock of the other slots can be taken or renewed", "bring back the nodes that have these slots", "CLUSTER NODES")
-	case f.Topology == cli.Cluster && len(f.Replicas) == 0:
+	case f.Info.tellsReplicas() && len(f.Replicas) == 0:
 		return withoutReplica("a primary of the cluster")
 	case known && f.isSlow(clusterNotices, timeout):
 		return f.slowFailover(clusterNotices, timeout, "CONFIG SET cluster-node-timeout")
+	}
+	if f.Cluster["cluster_slots_ok"] == "" {
+		return nil
 	}
 	return fine("all slots are served")
 }
@@ -175,10 +181,13 @@ func (f *Facts) missingCommands() []Finding {
 			}
 		}
 		names := strings.ToUpper(strings.ReplaceAll(strings.Join(l.rights, ", "), "+", ""))
-		findings = append(findings, bad(l.level, "this server has no "+names+": disabled, or renamed", l.why, "")...)
+		findings = append(findings, bad(l.level, "this server has no "+names+": disabled, or renamed, or not allowed in scripts", l.why, "")...)
 	}
 	if len(findings) > 0 {
-		findings[0].Fix = "remove their rename-command lines from redis.conf, and restart Redis; an ACL can limit a command to some users instead. Lockkeeper can't use a service that does not offer these commands"
+		findings[0].Fix = "on your own server, remove their rename-command lines from redis.conf, and restart Redis; an ACL can limit a command to some users instead"
+		if findings[0].Level == Serious {
+			findings[0].Fix += ". Lockkeeper can't use a service that does not offer these commands"
+		}
 	}
 	return findings
 }
@@ -204,7 +213,7 @@ func checkPassword(f *Facts) []Finding {
 			level = Serious
 		}
 		return bad(level, "Redis asks for no password, also from other machines", why, "set one, here and in all clients", "CONFIG SET requirepass PASSWORD")
-	case f.Config == nil:
+	case f.Config["protected-mode"] == "":
 		return nil
 	case f.Config["protected-mode"] == "no" && !isLocal:
 		return bad(Warning, "Redis asks for no password, and other machines may connect (protected-mode no)", why,
@@ -233,5 +242,24 @@ func checkSettings(f *Facts) []Finding {
 		return bad(Note, "CONFIG is refused: the doctor could not check how Redis saves its data, how many replicas it requires, its timeouts and its buffers", why,
 			"use a Redis user with these rights, or look into the settings of the service", rights.Grant(f.User, []string{"+config|get", "+slowlog|get"}))
 	}
+	if hidden := f.hiddenFacts(); len(hidden) > 0 {
+		return bad(Note, "the server does not tell "+strings.Join(hidden, ", ")+", so the doctor could not check these", "some managed services hide them",
+			"look into the settings of the service")
+	}
 	return fine("all settings could be read")
+}
+
+// hiddenFacts returns the fields of INFO and the settings whose absence silences a check.
+func (f *Facts) hiddenFacts() (names []string) {
+	for _, field := range []string{"redis_version", "role", "used_memory", "maxmemory", "aof_enabled", "rdb_last_bgsave_status", "connected_clients"} {
+		if f.Info[field] == "" {
+			names = append(names, field)
+		}
+	}
+	for _, name := range []string{"appendfsync", "save", "min-replicas-to-write", "timeout", "tcp-keepalive", "client-output-buffer-limit", "lua-time-limit"} {
+		if _, isTold := f.Config[name]; !isTold {
+			names = append(names, name)
+		}
+	}
+	return names
 }

@@ -61,12 +61,14 @@ func (f *Facts) takeEviction() []Finding {
 
 func (f *Facts) takePersistence() []Finding {
 	const holds = "the job notices that, and takes nothing until flush resume --accept-restored, which writes them twice"
-	switch save, known := f.Config["save"]; {
-	case f.Info["aof_enabled"] == "1" && f.Config != nil && f.Config["appendfsync"] != "always":
+	switch sync := f.Config["appendfsync"]; {
+	case f.Info["aof_enabled"] == "", f.Info["aof_enabled"] == "1" && sync == "":
+		return bad(Note, "the server does not say whether a crash can bring back entries that are written", "if so, "+holds, "look into the settings of the service")
+	case f.Info["aof_enabled"] == "1" && sync != "always":
 		return bad(Note, "a crash of the machine can bring back the entries that were written last", holds, "", "CONFIG SET appendfsync always")
 	case f.Info["aof_enabled"] != "0":
 		return nil
-	case known && save == "":
+	case f.savesNothing():
 		return bad(Warning, "a restart of Redis loses the entries that are not written yet", "flush load can't bring them back", "", "CONFIG SET appendonly yes")
 	}
 	return bad(Warning, "after a crash, the last snapshot brings back entries that are written", holds, "", "CONFIG SET appendonly yes")
@@ -75,19 +77,18 @@ func (f *Facts) takePersistence() []Finding {
 func (f *Facts) takeReplicas() (findings []Finding) {
 	const why = "a failover could bring back entries that are written; so a worker without the right pauses the mappings with take, or warns"
 	const risk = "a failover can bring back entries that are written, and then the job halts"
-	connected, _ := f.Info.number("connected_slaves")
 	switch grant := rights.Grant(f.User, []string{"+wait"}); {
 	case f.LacksWait && len(f.Replicas) > 0:
 		findings = bad(Serious, "the user "+f.User+" can't wait until the replicas know what is taken", why, "allow WAIT on every server", grant)
-	case f.LacksWait:
+	case f.LacksWait && f.Info.tellsReplicas():
 		findings = bad(Note, "the user "+f.User+" can't send WAIT, which take needs as soon as the server has a replica", why, "", grant)
 	case f.WaitDoubt == nil:
 	case !errors.Is(f.WaitDoubt, replication.ErrCantWait):
 		findings = bad(Note, "the doctor could not try whether a worker can wait for replicas: "+oneLine(f.WaitDoubt), "if it can't, "+risk, "solve that, and ask again")
-	case connected > 0 || len(f.Replicas) > 0:
-		findings = bad(Warning, "a worker "+oneLine(f.WaitDoubt), risk, "see the replicas' logs, and use a server that allows WAIT, and INFO in scripts")
+	case !f.Info.tellsReplicas() || len(f.Replicas) > 0:
+		findings = bad(Warning, "a worker "+oneLine(f.WaitDoubt), risk, "see the replicas' logs, and use a server that allows WAIT, and names its replicas in INFO")
 	default:
-		findings = bad(Note, "a worker "+oneLine(f.WaitDoubt), "as soon as the server has a replica, "+risk, "use a server that allows WAIT, and INFO in scripts")
+		findings = bad(Note, "a worker "+oneLine(f.WaitDoubt), "as soon as the server has a replica, "+risk, "use a server that allows WAIT, and names its replicas in INFO")
 	}
 	for _, r := range f.Replicas {
 		if r.State != "online" || r.Lag > 10 {

@@ -130,9 +130,9 @@ func primaryOf(views []SentinelView) string {
 func checkTopology(f *Facts) []Finding {
 	const why = "a primary grants a lock before its replicas know of it: after a failover, another process can get a lock that is still held. " +
 		"The first holder notices the loss at its next renewal, within a third of the TTL; until then, only the fence stops its writes"
-	const fix = "have the store that the work writes to check the fence, or use a service that loses no write in a failover"
+	const fix = checkTheFence + ", or use a service that loses no write in a failover"
 	replicas := plural(int64(len(f.Replicas)), "replica", "replicas")
-	if f.Info["role"] == "" {
+	if !f.Info.tellsReplicas() {
 		replicas = "an unknown number of replicas"
 	}
 	switch f.Topology {
@@ -241,7 +241,7 @@ func checkSentinels(f *Facts) []Finding {
 	}
 	if unlinked := f.findUnlinkedReplicas(); len(unlinked) > 0 {
 		findings = append(findings, unlinked...)
-	} else if f.Info["role"] != "" && len(f.Replicas) == 0 {
+	} else if f.Info.tellsReplicas() && len(f.Replicas) == 0 {
 		findings = append(findings, withoutReplica("the primary")...)
 	}
 	if answers > 0 && f.isSlow(sentinelNotices, slowest.DownAfter) {
@@ -264,7 +264,7 @@ func (f *Facts) findUnlinkedReplicas() (findings []Finding) {
 	for _, v := range f.Sentinels {
 		views = append(views, v.Watched)
 	}
-	if f.Info["role"] != "master" || views.Replace(primary) {
+	if f.Info["role"] != "master" || !f.Info.tellsReplicas() || views.Replace(primary) {
 		return nil
 	}
 	for _, addr := range slices.Compact(slices.Sorted(slices.Values(views.Lacking(primary, false)))) {

@@ -24,6 +24,7 @@ var checks = []struct {
 	{"cluster", checkCluster},
 	{"version", checkVersion},
 	{"rights", checkRights},
+	{"lock", checkLock},
 	{"eviction", checkEviction},
 	{"memory", checkMemory},
 	{"writes", checkWrites},

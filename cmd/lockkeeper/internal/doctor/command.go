@@ -40,8 +40,9 @@ clocks, latency, keys. The worst problem comes first, each with its reason and w
 that fixes it. With the file of a flush, the doctor also checks the rights of the flush and its
 database; with the file of a schedule, or a crontab, the rights of the schedule.
 
-The doctor changes nothing on Redis, and takes about a second. It says so if it may not read
-something, such as the settings of a managed service.
+The doctor takes, renews and releases a lock under a random name, and tries a setting before it
+advises it. It leaves nothing behind on Redis, and takes a few seconds. It says so if it may not
+read or try something, such as the settings of a managed service.
 docs/operations/redis.md#doctor lists the checks.
 
 Exits with 0 if no problem is serious, with 1 if one is, and with 69 if Redis can't be reached.`,
@@ -81,21 +82,39 @@ func run(a *cli.App, c *cobra.Command, f *doctorFlags) error {
 	}
 	if j != nil {
 		patient.Takes = len(j.NamesWithTake("")) > 0
-		patient.Follow = newFollow(j.Mappings, a.Prefix, s.Topology() == cli.Cluster)
 	}
 	facts, err := lookAtAll(c.Context(), s, patient)
+	if err == nil {
+		addCommonFacts(c.Context(), a, s, j, f, facts)
+	}
 	switch {
 	case c.Context().Err() != nil:
 		return errors.New("interrupted")
 	case err != nil:
 		return s.Explain(err)
-	case j != nil:
-		facts[0].Database = lookAtDatabase(c.Context(), a, j, s)
-	}
-	for _, server := range facts { // otherwise the finding would name one of them
-		server.CronFile = f.cronFile
 	}
 	return printReport(a, Judge(facts...), f.json)
+}
+
+// addCommonFacts makes the trials, and looks at the database. All servers get the results, since otherwise a finding
+// would name one of them.
+func addCommonFacts(ctx context.Context, a *cli.App, s *cli.Server, j *flushfile.Definition, f *doctorFlags, facts []*Facts) {
+	var trials Trials
+	var follow Follow
+	if first := facts[0]; !first.Info.isSentinel() {
+		mayHaveReplicas := len(first.Replicas) > 0 || !first.Info.tellsReplicas()
+		trials = tryLocks(ctx, s.Conn, a.LockConfig(s.Conn, lockkeeper.Config{TTL: f.ttl}), mayHaveReplicas)
+		first.HasAllKeys = trials.Lock.hasWorked() && !s.IsPart(ctx, a.Prefix)
+	}
+	if j != nil {
+		cfg := j.Flush()
+		cfg.Prefix = a.KeyPrefix()
+		follow = tryFollow(ctx, s.Conn, cfg, a.Prefix, s.Topology() == cli.Cluster)
+		facts[0].Database = lookAtDatabase(ctx, a, j, s)
+	}
+	for _, server := range facts {
+		server.Trials, server.Follow, server.CronFile = trials, follow, f.cronFile
+	}
 }
 
 // doctorFile reads the file of -f or --crontab, if there is one, and sets the flags that follow from it. It
@@ -217,8 +236,7 @@ func lookAtDatabase(ctx context.Context, a *cli.App, j *flushfile.Definition, s 
 		return d
 	}
 	defer sink.Close()
-	d.Version, d.IdleForever = j.Target.About(ctx, sink.DB)
-	d.Loose = j.Target.LooseSettings(ctx, sink.DB)
+	d.Version, d.User, d.Settings = j.Target.Version(ctx, sink.DB), j.Target.User(), j.Target.ReadSettings(ctx, sink.DB)
 	if d.Fence = sink.SQL.Check(ctx); d.Fence == nil {
 		d.Tables = sink.CheckMappings(ctx)
 		d.Other = otherDatabase(ctx, a, j, s, sink)

@@ -93,6 +93,7 @@ func TestDoctorOfReplicas(t *testing.T) {
 		return strings.Contains(primary.Do(t, "INFO", "replication").(string), "state=online")
 	})
 	wantFinding(t, diagnose(t, cli.ExitOK, "--redis", primary.URL()), "replicas", doctor.Warning, "CONFIG SET min-replicas-to-write 1")
+	wantFinding(t, diagnose(t, cli.ExitFailed, "--redis", primary.URL(), "--replicas", "2"), "lock", doctor.Serious, "of 2 replicas have the lock")
 	wantFinding(t, diagnose(t, cli.ExitFailed, "--redis", replica.URL()), "role", doctor.Serious, "lockkeeper doctor --redis "+primary.URL())
 }
 
@@ -101,7 +102,8 @@ func TestDoctorOfACluster(t *testing.T) {
 	server := redistest.Start(t, redistest.Args("--cluster-enabled", "yes"))
 	r := diagnose(t, cli.ExitFailed, "--redis", server.URL())
 	wantFinding(t, r, "cluster", doctor.Serious, "serves 0 of its 16384 slots (state fail)")
-	wantWell(t, r, "cluster", "persistence", "failover")
+	wantFinding(t, r, "lock", doctor.Serious, "CLUSTERDOWN")
+	wantWell(t, r, "cluster", "lock", "persistence", "failover")
 }
 
 // TestDoctorOfRights: a user with the least rights lacks none, and the doctor says what it could not read.
@@ -243,9 +245,36 @@ func TestDoctorOfTLS(t *testing.T) {
 	t.Parallel()
 	secure, plain := redistest.Start(t, redistest.TLS()), redistest.Start(t)
 	_, _ = x509.SystemCertPool() // loads the certificates now: on a busy machine, that can take as long as a request may
-	clitest.Run(t, "doctor", "--redis", "redis://"+secure.Addr()).Want(t, cli.ExitUnavailable, "", "does it want TLS (rediss://)?")
-	clitest.Run(t, "doctor", "--redis", secure.URL()).Want(t, cli.ExitUnavailable, "", "does this machine know its authority")
+	clitest.Run(t, "doctor", "--redis", "redis://"+secure.Addr()).Want(t, cli.ExitUnavailable, "", "rediss")
+	clitest.Run(t, "doctor", "--redis", secure.URL()).Want(t, cli.ExitUnavailable, "", "with --redis-ca-file, and with")
 	clitest.Run(t, "doctor", "--redis", "rediss://"+plain.Addr()).Want(t, cli.ExitUnavailable, "", "the server does not speak TLS; write the URL with redis instead of rediss")
+}
+
+// TestWaitingCommandNamesTheWayOut: the log of a command that waits has the doctor's advice.
+func TestWaitingCommandNamesTheWayOut(t *testing.T) {
+	t.Parallel()
+	secure, plain := redistest.Start(t, redistest.TLS()), redistest.Start(t)
+	for url, advice := range map[string]string{
+		"redis://" + secure.Addr():                     "write the URL with rediss instead",
+		"redis-cluster://" + secure.Addr():             "write the URL with rediss instead",
+		"rediss://" + plain.Addr():                     "write the URL with redis instead",
+		secure.URL():                                   "or add ?skip_verify=true to the URL, which checks nothing",
+		"rediss-sentinel://" + secure.Addr() + "/main": "its authority with --redis-ca-file",
+	} {
+		clitest.Start(t, nil, "run", "report", "--redis", url, "--", "true").Says(advice)
+	}
+}
+
+// TestDoctorOfAReader: a user who may only read gets a report, and the doctor advises nothing that it could not try.
+func TestDoctorOfAReader(t *testing.T) {
+	t.Parallel()
+	server := redistest.Start(t)
+	r := diagnose(t, cli.ExitFailed, "--redis", clitest.AsUser(t, server, "~*", "&*", "+@all", "-@write"))
+	wantFinding(t, r, "lock", doctor.Note, "could try neither a lock nor a failover pause")
+	wantFinding(t, r, "persistence", doctor.Warning, "loses everything")
+	if said := fmt.Sprint(r); strings.Contains(said, "--failover-pause") || server.Do(t, "DBSIZE") != int64(0) {
+		t.Errorf("the keys are %q, and the doctor says %s", server.Do(t, "KEYS", "*"), said)
+	}
 }
 
 func TestDoctorAdvisesNoLoadOfWhatIsTaken(t *testing.T) {

@@ -21,21 +21,24 @@ type Facts struct {
 	Use     rights.Use    // the rights that the Redis user needs
 	User    string        // of Redis
 	Follow  Follow
+	Trials  Trials
+	Unseen  []string // see core.Server.Unseen
 
 	WaitDoubt       error // why a worker with take may not wait for replicas, or nil
 	NoChannelRights bool  // the server is Redis 6.0
 
-	Topology  cli.Topology
-	IsSharded bool           // a proxy spreads the keys over several servers
-	Sentinels []SentinelView // of the Sentinels in the URL
-	Primary   string         // the Sentinels' name for the primary
+	Topology   cli.Topology
+	IsSharded  bool           // a proxy spreads the keys over several servers
+	HasAllKeys bool           // the one node in the URL has sent no key on to another one
+	Sentinels  []SentinelView // of the Sentinels in the URL
+	Primary    string         // the Sentinels' name for the primary
 
 	SentinelUser string // "" is the default user
 
 	Locks     cli.LockFlags
 	TTLGiven  bool // by --ttl
 	HasFile   bool // of a schedule or a flush, which has a TTL
-	LacksWait bool // the user needs WAIT, and can't send it
+	LacksWait bool // the user needs WAIT, and lacks the right
 
 	CronFile string // from which this machine's cron runs the commands of the crontab too; "" is none
 
@@ -138,19 +141,19 @@ type Orphan struct {
 
 // A Database is the one of a flush. Its errors name the cause and the fix.
 type Database struct {
-	Name        string               // without a password
-	Version     string               // such as PostgreSQL 15.4, or "" if unknown
-	Open        error                // why the database can't be used, or nil
-	Fence       error                // the fault in Lockkeeper's own tables, or nil
-	Tables      error                // the faults in the tables of the mappings, or nil
-	Other       string               // the identity of the job's previous database, if that is another one
-	Network     string               // the network file system that has the SQLite file, or ""
-	IdleForever bool                 // the database never ends an idle transaction
-	Loose       []store.LooseSetting // with which it can lose commits
-	Migrate     string               // the command that makes the tables
-	DataLost    bool                 // Redis has lost the job's data
-	Load        string               // the command that fills Redis from the rows
-	AcceptEmpty string               // the command that ends the hold instead, if all mappings have take; otherwise ""
+	Name        string // without a password
+	Version     string // such as PostgreSQL 15.4, or "" if unknown
+	Open        error  // why the database can't be used, or nil
+	Fence       error  // the fault in Lockkeeper's own tables, or nil
+	Tables      error  // the faults in the tables of the mappings, or nil
+	Other       string // the identity of the job's previous database, if that is another one
+	Network     string // the network file system that has the SQLite file, or ""
+	User        string
+	Settings    store.Settings
+	Migrate     string // the command that makes the tables
+	DataLost    bool   // Redis has lost the job's data
+	Load        string // the command that fills Redis from the rows
+	AcceptEmpty string // the command that ends the hold instead, if all mappings have take; otherwise ""
 
 	AcceptRestored string // the command that ends the hold after a restore; "" without such a hold
 }

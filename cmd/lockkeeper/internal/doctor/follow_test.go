@@ -22,7 +22,7 @@ func TestDoctorOfFollow(t *testing.T) {
 	args := []string{"--redis", clitest.AsUser(t, s.Server, strings.Fields(rule)[5:]...), "-f", s.File}
 	wantFollows := func(method string) {
 		t.Helper()
-		wantFinding(t, diagnose(t, cli.ExitOK, args...), "follow", doctor.OK, "")
+		wantFinding(t, diagnose(t, cli.ExitOK, args...), "follow", doctor.OK, "would follow by "+method)
 		worker := clitest.Start(t, nil, append([]string{"flush", "run"}, args...)...)
 		worker.Says("method=" + method)
 		worker.Signal(syscall.SIGTERM)
@@ -35,7 +35,7 @@ func TestDoctorOfFollow(t *testing.T) {
 	change("+psubscribe", "-client", "+config|get")
 	wantFollows("notifications")
 	change("-sadd")
-	wantFinding(t, diagnose(t, cli.ExitOK, args...), "follow", doctor.Warning, "the test write needs +sadd")
+	wantFinding(t, diagnose(t, cli.ExitOK, args...), "follow", doctor.Warning, "a worker would scan")
 	change("+sadd", "resetchannels", "&lockkeeper:wake:*")
 	wantFinding(t, diagnose(t, cli.ExitOK, args...), "follow", doctor.Warning, "ACL SETUSER locks &* +psubscribe +client|id +client|tracking +sadd")
 }

@@ -33,6 +33,12 @@ func (i Info) isSentinel() bool { return i["sentinel_masters"] != "" }
 
 func (i Info) isReplica() bool { return i["role"] == "slave" || i["role"] == "replica" }
 
+// tellsReplicas reports whether the list of replicas is complete. A service may hide the lines, or even their number.
+func (i Info) tellsReplicas() bool {
+	connected, isKnown := i.number("connected_slaves")
+	return i["slave0"] != "" || isKnown && connected == 0
+}
+
 // replicas returns the replicas of a primary, as the primary describes them.
 func (i Info) replicas() []Replica {
 	var list []Replica

@@ -2,6 +2,7 @@ package doctor
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"fmt"
 	"os"
@@ -17,6 +18,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/rights"
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/internal/core"
+	"github.com/lockkeeper/lockkeeper/internal/replication"
 	"github.com/lockkeeper/lockkeeper/internal/store"
 )
 
@@ -30,7 +32,7 @@ func healthy() *Facts {
 			"maxmemory": "104857600", "maxmemory_policy": "noeviction", "used_memory": "1048576", "total_system_memory": "8589934592", "evicted_keys": "0",
 			"aof_enabled": "1", "aof_last_write_status": "ok", "rdb_last_bgsave_status": "ok", "latest_fork_usec": "300",
 			"connected_clients": "10", "maxclients": "10000", "db0": "keys=7,expires=7,avg_ttl=9000",
-			"slave0": "ip=10.0.0.2,port=6379,state=online,offset=100,lag=0",
+			"connected_slaves": "1", "slave0": "ip=10.0.0.2,port=6379,state=online,offset=100,lag=0",
 		},
 		Config: map[string]string{
 			"appendfsync": "always", "save": "3600 1", "min-replicas-to-write": "1", "min-replicas-max-lag": "10", "timeout": "0", "tcp-keepalive": "300",
@@ -41,10 +43,11 @@ func healthy() *Facts {
 		Clock:    Clock{Known: true, Ahead: 2 * time.Millisecond, Error: time.Millisecond},
 		Latency:  Latency{N: 50, Median: 200 * time.Microsecond, Most: 3 * time.Millisecond},
 		Rights:   Rights{Known: true},
+		Trials:   Trials{Lock: Trial{IsTried: true}, Pause: Trial{IsTried: true}, Replica: Trial{IsTried: true}},
 		Locks:    cli.LockFlags{FailoverPause: time.Minute},
 		Replicas: []Replica{{Address: "10.0.0.2:6379", State: "online", Clock: Clock{Known: true, Ahead: 4 * time.Millisecond, Error: time.Millisecond}}},
 		Keys:     Keys{Known: true, Seen: 7, Total: 7, Locks: 3},
-		Database: &Database{Name: "postgres://flusher@db:5432/game", Version: "PostgreSQL 15.8", Migrate: "lockkeeper flush migrate -f players.yaml"},
+		Database: &Database{Name: "postgres://flusher@db:5432/game", Version: "PostgreSQL 15.8", User: "flusher", Migrate: "lockkeeper flush migrate -f players.yaml"},
 	}
 }
 
@@ -66,15 +69,30 @@ var sick = []struct {
 	{"topology", Note, "Sentinel: a primary at 10.0.0.1:6379 with 1 replica", func(f *Facts) { underSentinels(f) }},
 	{"topology", Note, "each lock is on one of its primaries", func(f *Facts) { f.Topology = cli.Cluster }},
 	{"take", Note, "as soon as the server has a replica", func(f *Facts) {
-		f.Takes, f.LacksWait, f.Replicas, f.Config["min-replicas-to-write"] = true, true, nil, "0"
+		removeReplica(f)
+		f.Takes, f.LacksWait, f.Config["min-replicas-to-write"] = true, true, "0"
 	}},
-	{"follow", Note, "can't see whether they are on", func(f *Facts) { followsWithoutTracking(f, flush.Hashes) }},
+	{"follow", Warning, "switch keyspace notifications on", func(f *Facts) { followsWithoutTracking(f, flush.Hashes) }},
+	{"follow", Note, "could not finish", func(f *Facts) {
+		f.Follow = Follow{Sources: []flush.Source{flush.Hashes}, Err: context.DeadlineExceeded}
+	}},
+	{"lock", Serious, "could not renew a test lock: ERR no", func(f *Facts) { f.Trials.Lock = refusedTrial("renew", "ERR no") }},
+	{"lock", Warning, "passing trouble", func(f *Facts) { f.Trials.Lock.Err = context.DeadlineExceeded }},
+	{"failover", Serious, "leave the flag out", func(f *Facts) { f.Trials.Pause = refusedTrial("take", "ERR no INFO") }},
+	{"failover", Serious, "ACL SETUSER locks +info", func(f *Facts) { f.Trials.Pause = refusedTrial("take", "ERR ACL failure in script") }},
+	{"failover", Serious, "does not notice a failover", func(f *Facts) { f.Trials.Pause.Doubt = replication.ErrNoIdentity }},
+	{"failover", Note, "could not try whether a failover pause works", func(f *Facts) { f.Trials = Trials{} }},
+	{"failover", Note, "can't notice this; nor that", func(f *Facts) { f.Unseen = []string{"this", "that"} }},
+	{"replicas", Note, "does not name its replicas", func(f *Facts) { f.Replicas = nil; delete(f.Info, "slave0") }},
+	{"cluster", Note, "the only primary", func(f *Facts) { f.Info["cluster_enabled"], f.HasAllKeys = "1", true }},
+	{"settings", Note, "does not tell aof_enabled, appendfsync", func(f *Facts) { delete(f.Info, "aof_enabled"); delete(f.Config, "appendfsync") }},
+	{"commits", Note, "does not say", func(f *Facts) { f.Database.Settings.Hidden = []string{"fsync"} }},
 	{"follow", Warning, "notify-keyspace-events Exgz", func(f *Facts) {
 		followsWithoutTracking(f, flush.SortedSets)
 		f.Config["notify-keyspace-events"] = "Ex"
 	}},
 	{"follow", Warning, "notify-keyspace-events Kghx", func(f *Facts) {
-		followsWithoutTracking(f, flush.Hashes)
+		f.Follow = Follow{Sources: []flush.Source{flush.Hashes}, State: flush.FollowState{Method: "notifications", Unheard: "expired fields"}}
 		f.Config["notify-keyspace-events"], f.Info["valkey_version"] = "Kgh", "9.1.0"
 	}},
 	{"take", Note, "could not try", func(f *Facts) { f.Takes, f.WaitDoubt = true, errors.New("timeout") }},
@@ -91,7 +109,7 @@ var sick = []struct {
 			f.Sentinels[i].NoQuorum, f.Sentinels[i].Others = errors.New("NOQUORUM"), 1
 		}
 	}},
-	{"sentinel", Warning, "the primary has no replica", func(f *Facts) { underSentinels(f); f.Replicas, f.Config["min-replicas-to-write"] = nil, "0" }},
+	{"sentinel", Warning, "the primary has no replica", func(f *Facts) { underSentinels(f); removeReplica(f); f.Config["min-replicas-to-write"] = "0" }},
 	{"sentinel", Warning, "no more than 2 Sentinels", func(f *Facts) { underSentinels(f)[0].Others = 1 }},
 	{"sentinel", Warning, "SENTINEL SET main down-after-milliseconds 500", func(f *Facts) { underSentinels(f)[1].DownAfter = time.Second }},
 	{"sentinel", Warning, "give locks a TTL of 9s or more", func(f *Facts) { underSentinels(f); f.TTL = 8 * time.Second }},
@@ -105,8 +123,8 @@ var sick = []struct {
 	{"failover", Serious, "5s is shorter than the TTL of 10s", func(f *Facts) { f.Locks.FailoverPause, f.HasFile = 5*time.Second, true }},
 	{"failover", Note, "--failover-pause 42s", func(f *Facts) { f.Locks.FailoverPause = 5 * time.Second }},
 	{"topology", Note, "with an unknown number of replicas", func(f *Facts) { underSentinels(f); f.Info, f.Replicas = nil, nil }},
-	{"failover", Serious, "no lock can be taken", func(f *Facts) { f.LacksWait, f.Locks.Replicas = true, 1 }},
-	{"failover", Serious, "--replicas is 2, but the server has 1 replica", func(f *Facts) { f.Locks.Replicas = 2 }},
+	{"lock", Serious, "ACL SETUSER locks +wait", func(f *Facts) { f.LacksWait, f.Locks.Replicas, f.Trials.Lock = true, 1, refusedTrial("take", "NOPERM") }},
+	{"lock", Serious, "lower the number", func(f *Facts) { f.Trials.Lock.Err = &replication.TooFewError{} }},
 	{"role", Serious, "both a primary", func(f *Facts) { f.Info["role"] = "active-replica" }},
 	{"cluster", Serious, "a node of a cluster", func(f *Facts) { f.Info["cluster_enabled"] = "1" }},
 	{"cluster", Serious, "serves 10000 of its 16384 slots (state fail)", func(f *Facts) {
@@ -116,7 +134,8 @@ var sick = []struct {
 		f.Info["cluster_enabled"], f.Cluster, f.Topology = "1", Info{"cluster_state": "ok", "cluster_slots_ok": "10000"}, cli.Cluster
 	}},
 	{"cluster", Warning, "has no replica", func(f *Facts) {
-		f.Info["cluster_enabled"], f.Topology, f.Replicas, f.Config["min-replicas-to-write"] = "1", cli.Cluster, nil, "0"
+		removeReplica(f)
+		f.Info["cluster_enabled"], f.Topology, f.Config["min-replicas-to-write"] = "1", cli.Cluster, "0"
 	}},
 	{"cluster", Warning, "CONFIG SET cluster-node-timeout 1000", func(f *Facts) {
 		f.Info["cluster_enabled"], f.Topology, f.Config["cluster-node-timeout"] = "1", cli.Cluster, "2000"
@@ -148,7 +167,7 @@ var sick = []struct {
 	{"memory", Warning, "95.0 MiB of 100.0 MiB", func(f *Facts) { f.Info["used_memory"] = "99614720" }},
 	{"memory", Serious, "refuses new locks (OOM)", func(f *Facts) { f.Info["used_memory"] = "104857600" }},
 	{"memory", Warning, "7.5 GiB of the 8.0 GiB", func(f *Facts) { f.Info["used_memory"], f.Info["maxmemory"] = "8053063680", "0" }},
-	{"writes", Serious, "MISCONF", func(f *Facts) { f.Info["rdb_last_bgsave_status"] = "err" }},
+	{"writes", Serious, "MISCONF", func(f *Facts) { f.Info["rdb_last_bgsave_status"], f.Trials = "err", Trials{} }},
 	{"writes", Serious, "append-only file", func(f *Facts) { f.Info["aof_last_write_status"] = "err" }},
 	{"writes", Warning, "snapshot has failed", func(f *Facts) {
 		f.Info["rdb_last_bgsave_status"], f.Config["stop-writes-on-bgsave-error"] = "err", "no"
@@ -161,7 +180,7 @@ var sick = []struct {
 	{"replicas", Warning, "CONFIG SET min-replicas-to-write 1", func(f *Facts) { f.Config["min-replicas-to-write"] = "0" }},
 	{"replicas", Warning, "add a second replica first", func(f *Facts) { f.Config["min-replicas-to-write"] = "0" }},
 	{"failover", Note, "also after each planned failover", func(f *Facts) { underSentinels(f); f.Locks.FailoverPause = 0 }},
-	{"replicas", Serious, "wants 1 replica, and has 0 (NOREPLICAS)", func(f *Facts) { f.Replicas = nil }},
+	{"replicas", Serious, "wants 1 replica, and has 0 (NOREPLICAS)", removeReplica},
 	{"replicas", Warning, "not up to date (wait_bgsave)", func(f *Facts) {
 		f.Replicas = append(f.Replicas, Replica{Address: "10.0.0.3:6379", State: "wait_bgsave"})
 	}},
@@ -208,13 +227,25 @@ var sick = []struct {
 	{"database", Serious, "another database before, ABC", func(f *Facts) { f.Database.Other = "ABC" }},
 	{"tables", Serious, "flush migrate -f players.yaml", func(f *Facts) { f.Database.Fence = errors.New("no table") }},
 	{"tables", Serious, "one; two", func(f *Facts) { f.Database.Tables = errors.Join(errors.New("one"), errors.New("two")) }},
-	{"commits", Warning, "set fsync = on", func(f *Facts) { f.Database.Loose = []store.LooseSetting{{Now: "fsync = off", Safe: "fsync = on"}} }},
-	{"sessions", Warning, `ALTER ROLE "flusher" SET`, func(f *Facts) { f.Database.IdleForever = true }},
+	{"commits", Warning, "set fsync = on", func(f *Facts) {
+		f.Database.Settings.Loose = []store.LooseSetting{{Now: "fsync = off", Safe: "fsync = on"}}
+	}},
+	{"sessions", Warning, `ALTER ROLE "flusher" SET`, func(f *Facts) { f.Database.Settings.IdleForever = true }},
 	{"crontab", Warning, "from /etc/cron.d/reports", func(f *Facts) { f.CronFile = "/etc/cron.d/reports" }},
 }
 
 func followsWithoutTracking(f *Facts, source flush.Source) {
-	f.Follow = Follow{Sources: []flush.Source{source}, Tracking: lockkeeper.NewReplyError("ERR unknown command")}
+	f.Follow = Follow{Sources: []flush.Source{source}, Err: errors.New("keyspace notifications are off; CLIENT TRACKING fails: ERR unknown command")}
+}
+
+func refusedTrial(step, line string) Trial {
+	return Trial{IsTried: true, Step: step, Err: lockkeeper.NewReplyError(line)}
+}
+
+// removeReplica leaves a server that says that it has none.
+func removeReplica(f *Facts) {
+	f.Replicas, f.Info["connected_slaves"] = nil, "0"
+	delete(f.Info, "slave0")
 }
 
 func TestHealthy(t *testing.T) {
@@ -237,15 +268,6 @@ func TestHealthy(t *testing.T) {
 	}
 	if r.Verdict != OK {
 		t.Errorf("the verdict is %s", r.Verdict)
-	}
-}
-
-func TestFailoverPauseNeedsInfo(t *testing.T) {
-	t.Parallel()
-	f := healthy()
-	f.Rights.Missing = []string{"+info"}
-	if got := checkFailover(f)[0]; got.Level != Serious || !slices.Contains(got.Commands, "ACL SETUSER locks +info") {
-		t.Errorf("got %+v", got)
 	}
 }
 
@@ -373,7 +395,7 @@ func TestReplicaWithoutALink(t *testing.T) {
 		f := healthy()
 		f.Info["run_id"] = "p"
 		if !tt.linked {
-			f.Replicas = nil
+			removeReplica(f)
 		}
 		for i := range underSentinels(f) {
 			f.Sentinels[i].Watched = core.View{Primary: core.Watched{"ip": "10.0.0.1", "port": "6379", "runid": "p"}, Replicas: []core.Watched{{

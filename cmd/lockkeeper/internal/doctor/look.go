@@ -17,6 +17,7 @@ import (
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/rights"
+	"github.com/lockkeeper/lockkeeper/internal/core"
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
@@ -33,7 +34,6 @@ type Patient struct {
 	Use      rights.Use
 	Flush    bool
 	Takes    bool // the flush has mappings with take
-	Follow   Follow
 	Locks    cli.LockFlags
 	TTLGiven bool
 	HasFile  bool
@@ -88,7 +88,7 @@ func Look(ctx context.Context, p Patient) (*Facts, error) {
 	defer cancel()
 	for _, look := range []func(context.Context, *Facts) error{
 		p.network, p.config, p.cluster, p.latency, p.slowest, p.rights, p.channelRights, p.tryWait, p.keys, p.replicas, p.findShards,
-		p.follow, p.waitAsWorker,
+		p.unseen, p.waitAsWorker,
 	} {
 		_ = p.ask(looking, func(ctx context.Context) error { return look(ctx, f) })
 		if ctx.Err() != nil {
@@ -121,6 +121,27 @@ func (p *Patient) findShards(ctx context.Context, f *Facts) error {
 	return err
 }
 
+// infoScript returns the sections of INFO in ARGV, as far as the server tells them to a script.
+const infoScript = `
+local text = ''
+for _, section in ipairs(ARGV) do
+  local info = redis.pcall('INFO', section)
+  text = text .. (type(info) == 'string' and info or '')
+end
+return text`
+
+// unseen reads INFO as the worker of a flush does.
+func (p *Patient) unseen(ctx context.Context, f *Facts) error {
+	if !p.Flush {
+		return nil
+	}
+	reply, err := p.Node.Eval(ctx, infoScript, p.scriptKeys, core.ServerSections)
+	if text, isText := reply.(string); isText {
+		f.Unseen = core.ParseServer(text, time.Now().UnixMicro()).Unseen()
+	}
+	return err
+}
+
 // ask limits the time of a request.
 func (p *Patient) ask(ctx context.Context, request func(context.Context) error) error {
 	ctx, cancel := context.WithTimeout(ctx, askMost)
@@ -134,8 +155,8 @@ func isHopeless(err error) bool {
 	if !errors.As(err, &reply) {
 		return err != nil
 	}
-	return slices.Contains([]string{"NOAUTH", "WRONGPASS", "DENIED", "LOADING", "BUSY"}, reply.Code) ||
-		strings.Contains(reply.Message, "unauthenticated") || strings.Contains(reply.Message, "max number of clients")
+	return slices.Contains([]string{"WRONGPASS", "DENIED", "LOADING", "BUSY"}, reply.Code) ||
+		script.NeedsLogin(reply.Message) || core.HasTooManyClients(reply.Message)
 }
 
 func (p *Patient) network(ctx context.Context, f *Facts) error {
@@ -223,7 +244,7 @@ func trialName() string { return "doctor:" + strings.ToLower(rand.Text()[:10]) }
 // channelRights finds out whether the server has rights to channels. They came with Redis 6.2, and so did HELLO without
 // arguments, which also a user without INFO may send: https://redis.io/docs/latest/commands/hello/
 func (p *Patient) channelRights(ctx context.Context, f *Facts) error {
-	if f.Info != nil {
+	if f.Info["redis_version"] != "" {
 		f.NoChannelRights = strings.HasPrefix(f.Info["redis_version"], "6.0.")
 		return nil
 	}

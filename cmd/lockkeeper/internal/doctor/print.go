@@ -25,7 +25,7 @@ func (r *Report) Print(w io.Writer, width int, colour bool) error {
 	for i := range r.Findings {
 		f := &r.Findings[i]
 		if f.Level == OK {
-			fine = append(fine, f.Check)
+			fine = append(fine, strings.TrimSpace(f.Check+" "+f.brief))
 			continue
 		}
 		p.finding(f)

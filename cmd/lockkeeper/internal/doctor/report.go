@@ -29,6 +29,8 @@ type Finding struct {
 	Why      string   `json:"why,omitempty"`
 	Fix      string   `json:"fix,omitempty"`      // in words
 	Commands []string `json:"commands,omitempty"` // to paste: in capitals for redis-cli or psql, others for a shell
+
+	brief string // follows the name of a check that is OK, in the text of the report
 }
 
 // A Report has the findings of all checks. Its JSON is part of the program's interface.

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -209,6 +210,10 @@ func startWarnings(ctx context.Context, a *cli.App, j *flushfile.Definition, s *
 func warnOfTables(ctx context.Context, a *cli.App, j *flushfile.Definition, s *flushfile.Sink) {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
+	if j.Target.ReadSettings(ctx, s.DB).IdleForever {
+		a.Log.Warn("a pooler keeps the time limits from the database, so a worker that stops in a transaction keeps its rows locked",
+			"job", j.Job, "run", strings.Join(store.LimitsForRole(j.Target.User()), "; "))
+	}
 	if err := s.CheckMappings(ctx); err != nil && ctx.Err() == nil {
 		a.Log.Warn("a table does not fit its mapping", "job", j.Job, "error", err, "see", j.Command("migrate"))
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/internal/foreign"
 	"github.com/lockkeeper/lockkeeper/internal/monitor"
+	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
 // Commands returns the commands about locks, whichever program has taken them.
@@ -83,7 +84,7 @@ func (c *console) explain(ctx context.Context, err error) error {
 		return nil
 	case ctx.Err() != nil:
 		return errors.New("interrupted")
-	case errors.As(err, &reply) && reply.Code == "NOPERM" && strings.Contains(reply.Message, "key"):
+	case errors.As(err, &reply) && script.DeniesKey(reply.Message):
 		if c.isForeign {
 			return cli.Unavailable(fmt.Errorf("%w; it needs a right to the library's keys, such as ~job-lock:*", c.Server.Explain(err)))
 		}

@@ -50,7 +50,7 @@ type Lack struct {
 // and the channel for the trials. If there is an error, the lack may be incomplete.
 func Missing(ctx context.Context, conn lockkeeper.Conn, use Use, name string) (Lack, error) {
 	t := &trial{conn: conn, use: use, name: name}
-	if _, err := conn.Eval(ctx, "return 1", []string{example(use.Keys[0], name)}, nil); err != nil && !isKeyRefused(err) {
+	if _, err := conn.Eval(ctx, "return 1", []string{example(use.Keys[0], name)}, nil); err != nil && !script.DeniesKey(script.Line(err)) {
 		if match := refusedCommand.FindStringSubmatch(err.Error()); match != nil { // not always eval: a new connection may begin with SELECT
 			t.noteError(strings.ToLower(match[1]), err)
 		}
@@ -100,7 +100,7 @@ func (t *trial) noteError(command string, err error) {
 // noteMessage does so with the message of an error, or "".
 func (t *trial) noteMessage(command, text string) {
 	switch {
-	case unknownCommand.MatchString(text):
+	case script.LacksCommand(text):
 		t.lack.Gone = addOnce(t.lack.Gone, "+"+command)
 	case !script.Denied(text):
 	case strings.Contains(text, "channel"):
@@ -196,22 +196,11 @@ func example(pattern, text string) string {
 	return b.String()
 }
 
-// isKeyRefused reports whether the user may run the command, but not on its key.
-func isKeyRefused(err error) bool {
-	return Refused(err) && strings.Contains(err.Error(), "permissions to access")
-}
-
 // Refused reports whether the server refused a request because the user lacks a right.
 func Refused(err error) bool {
 	var reply *lockkeeper.ReplyError
 	return errors.As(err, &reply) && script.Denied(reply.Message)
 }
 
-var (
-	// unknownCommand matches the error for a command that the server does not have. To a script, some servers
-	// answer with their name: Unknown Redis command.
-	unknownCommand = regexp.MustCompile(`(?i)\bunknown (\w+ )?command\b`)
-
-	// refusedCommand finds the name of the command in such an error, or in a refusal, outside of scripts.
-	refusedCommand = regexp.MustCompile("(?i)(?:the|unknown command) ['`]([^'`]+)['`]")
-)
+// refusedCommand finds the name of a command that the server lacks or refuses, in an error outside of scripts.
+var refusedCommand = regexp.MustCompile("(?i)(?:the|unknown command) ['`]([^'`]+)['`]")

@@ -319,7 +319,8 @@ type clientLogFilter struct {
 func (h clientLogFilter) Handle(ctx context.Context, record slog.Record) error {
 	for attr := range record.Attrs {
 		err, _ := attr.Value.Any().(error)
-		if attr.Key == "slots" || errors.Is(err, replication.ErrCantWait) || (!h.quiet && errors.Is(err, replication.ErrNotReplicated)) {
+		isUnprotected := errors.Is(err, replication.ErrCantWait) || errors.Is(err, replication.ErrNoIdentity)
+		if attr.Key == "slots" || isUnprotected || (!h.quiet && errors.Is(err, replication.ErrNotReplicated)) {
 			return h.Handler.Handle(ctx, record)
 		}
 	}

@@ -1,0 +1,181 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/internal/script"
+)
+
+// Explain returns an error that says in one sentence what Redis did, where it is, and how to fix it.
+func (s *Server) Explain(err error) error {
+	if err == nil || errors.Is(err, lockkeeper.ErrInvalid) {
+		return err
+	}
+	var reply *lockkeeper.ReplyError
+	var wrong error
+	answered := false
+	if errors.As(err, &reply) && script.LacksCommand(reply.Message) || s.topology != OneServer {
+		wrong, answered = s.askHosts()
+	}
+	if wrong != nil {
+		return Unavailable(wrong)
+	}
+	if reply != nil {
+		return Unavailable(fmt.Errorf("the Redis server at %s refuses: %w%s", s.Address, reply, s.remedy(reply)))
+	}
+	advice := cmp.Or(s.findMistake(err), s.question(err, answered))
+	return Unavailable(fmt.Errorf("no answer from Redis at %s: %w; %s", s.Address, NetworkError(err), advice))
+}
+
+// NoAnswer returns the error for a request without an answer so far.
+func (s *Server) NoAnswer(after time.Duration) error {
+	if advice := s.findMistake(context.DeadlineExceeded); advice != "" {
+		return Unavailable(fmt.Errorf("no answer from Redis at %s; %s", s.Address, advice))
+	}
+	answered := false
+	if s.topology != OneServer {
+		_, answered = s.askHosts()
+	}
+	return Unavailable(fmt.Errorf("no answer from Redis at %s within %s; %s", s.Address, after, s.question(context.DeadlineExceeded, answered)))
+}
+
+const untrustedAdvice = "the server's certificate is not trusted: name the file of its authority with --" + caFlag +
+	", and with --" + certNameFlag + " the name in it if that is not the host's; or add ?skip_verify=true to the URL, " +
+	"which checks nothing, so that anybody on the network could pose as the server"
+
+// findMistake returns the setting that keeps a request without an answer from the server, with the way out, or "". The
+// errors of the client seldom tell, so it tries other ways to connect, until a server has answered once. These send no
+// password, and take a few seconds at most.
+func (s *Server) findMistake(err error) string {
+	config := s.server.TLSConfig
+	isHungUp := errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET)
+	switch {
+	case errors.As(err, new(*tls.CertificateVerificationError)):
+		return untrustedAdvice
+	case config != nil && s.wantsCertificate(err):
+		return "the server wants a certificate of this client: name it with --" + certFlag
+	case s.connections == nil || s.connections.hasAnswered.Load():
+	case config != nil && s.answersPlain("PING"): // a server without TLS never answers a client that starts TLS
+		return "the server does not speak TLS; write the URL with redis instead of rediss"
+	case config != nil && s.topology != OneServer && errors.As(s.shakeHands(config), new(*tls.CertificateVerificationError)):
+		return untrustedAdvice
+	case config == nil && isHungUp && s.answersPlain("PING"):
+		if !s.answersPlain("HELLO") { // go-redis begins each connection with it
+			return "it answers PING but hangs up on HELLO, as a proxy such as twemproxy does: give --redis the address of a Redis server"
+		}
+	case config == nil && s.speaksTLS():
+		return "the server wants TLS; write the URL with rediss instead of redis"
+	}
+	return ""
+}
+
+// shakeHands begins TLS with the first host of the URL, and hangs up.
+func (s *Server) shakeHands(config *tls.Config) error {
+	dialer := &net.Dialer{Timeout: min(max(s.server.ReadTimeout, serverTimeout), oneServerTimeout)}
+	conn, err := tls.DialWithDialer(dialer, cmp.Or(s.server.Network, "tcp"), s.server.Addr, config)
+	if err == nil {
+		_ = conn.Close() // an error of Close changes nothing
+	}
+	return err
+}
+
+// speaksTLS reports whether the first host of the URL answers with a certificate, trusted or not.
+func (s *Server) speaksTLS() bool {
+	errSeen := errors.New("the server has sent a certificate")
+	host, _, _ := net.SplitHostPort(s.server.Addr)
+	err := s.shakeHands(&tls.Config{ServerName: host, InsecureSkipVerify: true, VerifyConnection: func(tls.ConnectionState) error { return errSeen }})
+	return errors.Is(err, errSeen)
+}
+
+// answersPlain reports whether a command gets any reply on a new connection without TLS.
+func (s *Server) answersPlain(command string) bool {
+	conn, err := net.DialTimeout(cmp.Or(s.server.Network, "tcp"), s.server.Addr, serverTimeout)
+	if err != nil {
+		return false
+	}
+	defer func() { _ = conn.Close() }() // an error of Close changes nothing
+	_ = conn.SetDeadline(time.Now().Add(max(s.server.ReadTimeout, serverTimeout)))
+	if _, err := fmt.Fprintf(conn, "*1\r\n$%d\r\n%s\r\n", len(command), command); err != nil {
+		return false
+	}
+	reply := make([]byte, 1)
+	_, err = io.ReadFull(conn, reply)
+	return err == nil && startsReply(reply[0])
+}
+
+// wantsCertificate reports whether a request has failed because the server wants a certificate of the client. With
+// TLS 1.3 the server says so after the client's handshake, and closes the connection. If the client's first write
+// comes later than that, it fails without the reason, so a second connection only reads.
+func (s *Server) wantsCertificate(err error) bool {
+	var failed *net.OpError
+	if errors.As(err, &failed) && failed.Op == "write" && !failed.Timeout() {
+		conn, dialErr := s.dialer()(context.Background(), "tcp", s.server.Addr)
+		if dialErr != nil {
+			return false
+		}
+		defer func() { _ = conn.Close() }() // an error of Close changes nothing
+		_ = conn.SetDeadline(time.Now().Add(serverTimeout))
+		_, err = conn.Read(make([]byte, 1))
+	}
+	return err != nil && strings.Contains(err.Error(), "certificate required")
+}
+
+// question suggests a reason for an error of the network. answered is whether one of several hosts in the
+// URL has answered since.
+func (s *Server) question(err error, answered bool) string {
+	var timeout net.Error
+	late := strings.Contains(err.Error(), context.DeadlineExceeded.Error()) || errors.As(err, &timeout) && timeout.Timeout()
+	switch {
+	case answered:
+		return "the primary does not answer; a failover may be under way"
+	case errors.Is(err, io.EOF) && s.server.TLSConfig == nil:
+		return "has it just ended, or does it want TLS (rediss://)?"
+	case s.topology == Sentinel:
+		return "none of the Sentinels answers"
+	case s.topology == Cluster:
+		return "none of the nodes in the URL answers"
+	case late:
+		return "is it too busy, or is a firewall in between?"
+	}
+	return "is it running, and is --redis right?"
+}
+
+// remedy returns the flags or variables that fix an error of the server.
+func (s *Server) remedy(reply *lockkeeper.ReplyError) string {
+	switch {
+	case script.NeedsLogin(reply.Message):
+		return "; set " + envPassword + ", or use --redis-password-file"
+	case reply.Code == "WRONGPASS":
+		return "; see " + envPassword + " and --redis-password-file"
+	case s.topology == OneServer && script.IsMoved(reply.Message):
+		return "; it is a node of a cluster: use --redis " + s.otherURL(Cluster, s.server.Addr)
+	case s.topology == OneServer && script.LacksCommand(reply.Message) && !strings.Contains(reply.Message, "script"):
+		return "; if it is a Sentinel: use --redis " + s.otherURL(Sentinel, s.server.Addr) + "/NAME"
+	case s.topology == Cluster && strings.Contains(reply.Message, "SELECT is not allowed"):
+		return "; this cluster has only the database 0: leave the number out of the URL"
+	case s.topology == Cluster && strings.Contains(reply.Message, "DB index is out of range"):
+		return "; check the number in the URL, and the setting cluster-databases of the servers"
+	case s.topology == Cluster && strings.Contains(reply.Message, "cluster support disabled"):
+		return "; it is no cluster: use --redis " + s.otherURL(OneServer, s.server.Addr)
+	}
+	return ""
+}
+
+// NetworkError returns the network error inside an error, or the error itself.
+func NetworkError(err error) error {
+	var op *net.OpError
+	if errors.As(err, &op) {
+		return op
+	}
+	return err
+}

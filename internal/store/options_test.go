@@ -1,0 +1,177 @@
+package store_test
+
+import (
+	"errors"
+	"fmt"
+	"net"
+	"net/url"
+	"strings"
+	"testing"
+
+	"github.com/lockkeeper/lockkeeper/internal/sqltest"
+	"github.com/lockkeeper/lockkeeper/internal/store"
+	"github.com/lockkeeper/lockkeeper/internal/storetest"
+)
+
+// TestParsePasted: each form leads to its address, and URLWithoutPassword means the same. The forms of libpq are from
+// https://www.postgresql.org/docs/current/libpq-connect.html#LIBPQ-CONNSTRING.
+func TestParsePasted(t *testing.T) {
+	t.Setenv("PGPORT", "7777")
+	for text, address := range map[string]string{
+		"postgres://u:secret@h/db":     "h:5432/db", // as in the releases, whatever PGPORT is
+		"postgres://u:secret@h/a b#":   "h:5432/a b",
+		"postgres://u:se?c#ret@h:1/db": "h:1/db",
+		" 'postgresql://u:secret@h/db?sslmode=require&channel_binding=require'\n":         "h:5432/db",
+		"postgresql://u@h/db?sslmode=verify-full&sslrootcert=/not/on/this/machine":        "h:5432/db",
+		"postgresql://u@h:1,[::1]:2/db?target_session_attrs=read-write&connect_timeout=3": "h:1,[::1]:2/db",
+		"postgresql://u:secret@/db?host=/cloudsql/project:region:name":                    "/cloudsql/project:region:name:7777/db",
+		"postgresql://u@%2Frun%2Fpostgresql:5433/db":                                      "/run/postgresql:5433/db",
+		"postgresql://u@h:1": "h:1/u",
+		"postgresql://h:1/db?user=me@corp&password=secret&sslpassword=secret":                                      "h:1/db",
+		`host=h port = 1 user=u password='sec ret\'' dbname=app.db sslmode=require`:                                "h:1/app.db",
+		"postgresql+psycopg2://u:secret@h:6543/db?pgbouncer=true&connection_limit=1&schema=Shop":                   "h:6543/db",
+		"jdbc:postgresql://h:1/db?user=u&password=secret&ssl=true&currentSchema=a,b":                               "h:1/db",
+		"postgres://u@h/db?options=endpoint%3Dep-1%20-c%20statement_timeout%3D30s&keepalives=1&gssencmode=disable": "h:5432/db",
+		"mysql://u:secret@h:1/db?ssl-mode=REQUIRED":                                                                "h:1/db",
+		"mysql+pymysql://u:secret@h/db?charset=utf8mb4&ssl_ca=/no/ca.pem&connect_timeout=10":                       "h:3306/db",
+		"mysql2://u:secret@localhost/db?socket=/tmp/mysql.sock&encoding=utf8mb4&pool=5&reconnect=true":             "/tmp/mysql.sock/db",
+		"mysql://u@/db?unix_socket=/cloudsql/a:b:c":                                                                "/cloudsql/a:b:c/db",
+		`mysql://u:secret@h/db?ssl={"rejectUnauthorized":true}`:                                                    "h:3306/db",
+		"mysql://u:secret@tcp(h:1)/db?parseTime=true&loc=UTC&timeout=5s&readTimeout=1m":                            "h:1/db",
+	} {
+		d, err := store.Parse(text)
+		if err != nil || d.Address() != address || d.HasPassword() != strings.Contains(text, "ret") {
+			t.Errorf("Parse(%q) has the address %q, %v; want %q", text, d.Address(), err, address)
+			continue
+		}
+		again, err := store.Parse(d.URLWithoutPassword())
+		if err != nil || again.Address() != address || again.URLWithoutPassword() != d.URLWithoutPassword() || strings.Contains(d.URLWithoutPassword(), "ret") {
+			t.Errorf("%q without its password is %q: %v", text, d.URLWithoutPassword(), err)
+		}
+	}
+}
+
+func TestRefusedOptions(t *testing.T) {
+	const postgres, mysql = "postgres://u:secret@h/db?", "mysql://u:secret@h/db?"
+	for text, want := range map[string]string{
+		postgres + "sslmod=require":                                `"sslmod" is misspelt`,
+		postgres + "sslcrl=revoked.pem":                            `"sslcrl" is misspelt, or Lockkeeper does not support it`,
+		postgres + "requirepeer=postgres":                          `"requirepeer"`,
+		postgres + "gssencmode=require":                            "GSSAPI",
+		postgres + "channel_binding=secret":                        `"channel_binding" has a value`,
+		postgres + "sslmode=require&sslmode=disable":               "there twice",
+		postgres + "target_session_attrs=standby":                  "the flush writes",
+		postgres + "statement_timeout=0":                           "would undo a limit",
+		postgres + "options=-c%20lock_timeout%3D1h":                `"lock_timeout" would undo a limit`,
+		postgres + "options=--client-encoding%3DLATIN1":            "has to name UTF-8",
+		postgres + "options=-c+default_transaction_read_only%3Don": "from writing",
+		postgres + "default_query_exec_mode=simple_protocol":       "into the text of statements",
+		"postgres://u:1/a?secret=x@h/db":                           "an option after the ? is wrong",
+		"host=h password=sec ret dbname=db":                        "single quotes",
+		"host=h password='secret":                                  "single quotes",
+		"host=h password=secret db=x":                              `"db" is misspelt`,
+		"service=nowhere password=secret":                          "refuses the service",
+		mysql + "ssl-mod=REQUIRED":                                 `"ssl-mod" is misspelt`,
+		mysql + "ssl-mode=secret":                                  "is one of DISABLED",
+		mysql + "ssl-mode=DISABLED&ssl-ca=ca.pem":                  "switches TLS off",
+		mysql + "ssl-cert=client.pem":                              "comes with ssl-key",
+		mysql + "ssl-crl=revoked.pem":                              `"ssl-crl"`,
+		mysql + "charset=latin1":                                   "has to name UTF-8",
+		mysql + "sql_mode=ANSI":                                    "would undo a setting",
+		mysql + "loc=Local":                                        "would undo UTC",
+		mysql + "timeout=soon":                                     "a time such as 10s",
+	} {
+		_, err := store.Parse(text)
+		if !errors.Is(err, store.ErrURL) || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "secret") {
+			t.Errorf("Parse(%q): %v; want ErrURL with %q, and without the password", text, err, want)
+		}
+	}
+}
+
+// wantAnswer opens a URL, and compares the result of a query, or else the error, with a text.
+func wantAnswer(t *testing.T, text, query, want string) {
+	t.Helper()
+	db, _, err := store.Open(t.Context(), text)
+	if err != nil {
+		if !strings.Contains(err.Error(), want) || len(want) < 12 {
+			t.Errorf("%s: %v; want %q", text, err, want)
+		}
+		return
+	}
+	defer db.Close()
+	for range 3 { // a statement that is prepared fails the second time behind a pooler
+		if got := storetest.One[string](t, db, query); got != want {
+			t.Errorf("%s: %q, want %q", text, got, want)
+		}
+	}
+}
+
+func TestPostgresOptionsTakeEffect(t *testing.T) {
+	server := sqltest.Start(t, sqltest.Postgres, sqltest.TLS(), sqltest.Socket())
+	base, _, _ := strings.Cut(server.NewDatabase(t), "?")
+	name := base[strings.LastIndexByte(base, '/')+1:]
+	if err := server.Exec(t.Context(), name, `CREATE ROLE guarded LOGIN PASSWORD 'p w'; CREATE SCHEMA "Shop"`); err != nil {
+		t.Fatal(err)
+	}
+	silent, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer silent.Close()
+	otherAuthority := sqltest.Start(t, sqltest.MariaDB, sqltest.TLS()).CertFile()
+	const tls = "SELECT coalesce(version, 'none') FROM pg_stat_ssl WHERE pid = pg_backend_pid()"
+	guarded := strings.Replace(base, "lockkeeper@", "guarded:p%20w@", 1)
+	for _, tt := range []struct{ text, query, want string }{
+		{base + "?schema=Shop", "SELECT current_schema()", "Shop"},
+		{base + "?options=-c%20work_mem%3D5MB%20-c%20lock_timeout%3D2s", "SELECT current_setting('work_mem') || current_setting('lock_timeout')", "5MB2s"},
+		{base + "?options=-c%20work_men%3D5MB", "", "the server refuses a setting"},
+		{base + "?application_name=mine", "SHOW application_name", "mine"},
+		{base + "?sslmode=verify-full&ssl_min_protocol_version=TLSv1.3&sslrootcert=" + server.CertFile(), tls, "TLSv1.3"},
+		{base + "?sslrootcert=" + otherAuthority, tls, "name the file of its authority with sslrootcert=FILE; or write sslmode=require"},
+		{base + "?sslmode=disable&ssl=true", tls, "TLSv1.3"},
+		{base + "?sslmode=verify-full&sslrootcert=/no/ca.pem", tls, "/no/ca.pem: no such file"},
+		{guarded + "?sslmode=require&channel_binding=require", tls, "TLSv1.3"},
+		{base + "?sslmode=require&channel_binding=require", tls, "needs TLS and a login by SCRAM"},
+		{fmt.Sprintf("host=127.0.0.1 port=%d dbname=%s user=guarded password='p w'", server.Port(), name), "SELECT current_user", "guarded"},
+		{fmt.Sprintf("postgres://lockkeeper@%s:%d/%s", url.PathEscape(server.SocketFolder()), server.Port(), name), tls, "none"},
+		{"postgres://lockkeeper@/db?host=" + t.TempDir(), "", "there is no such socket"},
+		{fmt.Sprintf("postgres://lockkeeper@%s,%s/%s", silent.Addr(), server.Addr(), name), "SELECT current_database()", name},
+	} {
+		wantAnswer(t, tt.text, tt.query, tt.want)
+	}
+}
+
+func TestMySQLOptionsTakeEffect(t *testing.T) {
+	server := sqltest.Start(t, sqltest.MariaDB, sqltest.TLS())
+	base := server.NewDatabase(t)
+	if err := server.Exec(t.Context(), "", "GRANT ALL ON *.* TO lockkeeper@localhost IDENTIFIED BY 'lockkeeper'"); err != nil {
+		t.Fatal(err)
+	}
+	otherAuthority := sqltest.Start(t, sqltest.Postgres, sqltest.TLS()).CertFile()
+	const tls = "SELECT IF(variable_value = '', 'plain', 'TLS') FROM information_schema.session_status WHERE variable_name = 'SSL_CIPHER'"
+	const untrusted = "name the file of its authority with ssl-ca=FILE; or write ssl-mode=REQUIRED"
+	for options, want := range map[string]string{
+		"ssl-mode=DISABLED": "plain", "ssl-mode=PREFERRED": "TLS", "ssl-mode=REQUIRED": "TLS", "useSSL=true": "TLS",
+		"ssl-mode=VERIFY_CA": untrusted, "sslaccept=strict": untrusted, "ssl-mode=REQUIRED&ssl-ca=" + otherAuthority: untrusted,
+		"ssl-ca=" + server.CertFile(): "TLS", "ssl-mode=VERIFY_IDENTITY&ssl-ca=" + server.CertFile(): "TLS",
+		"ssl-ca=/no/ca.pem": "/no/ca.pem: no such file", "socket=" + server.SocketFolder() + "/socket": "plain",
+	} {
+		wantAnswer(t, base+"?"+options, tls, want)
+	}
+	wantAnswer(t, base+"?charset=utf8", "SELECT @@character_set_client", "utf8mb4")
+	wantAnswer(t, base+"?socket=/no/socket", "", "there is no such socket")
+}
+
+// TestPoolerIsNoticed: a URL works behind a pooler that refuses the settings of a session, and behind one that ignores
+// them. Neither may lead the flush into another schema.
+func TestPoolerIsNoticed(t *testing.T) {
+	server := sqltest.Shared(t, sqltest.Postgres)
+	direct := server.NewDatabase(t)
+	for _, settings := range [][]string{nil, {sqltest.IgnoresSettings}} {
+		pooled := strings.Replace(direct, server.Addr(), sqltest.StartPooler(t, server, settings...), 1)
+		for _, options := range []string{"", "&pgbouncer=true", "&schema=public"} {
+			wantAnswer(t, pooled+options, "SELECT current_schema()", "public")
+		}
+		wantAnswer(t, pooled+"&schema=shop", "", `ALTER ROLE "lockkeeper" SET search_path = "shop"`)
+	}
+}
