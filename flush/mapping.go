@@ -108,7 +108,7 @@ type Mapping struct {
 	Write Write `json:",omitempty"`
 
 	// NoRow says what becomes of a value if Update finds no row for it. With Upsert and Insert, it applies to a value whose
-	// foreign key refers to a missing row, after ten tries. The zero value is NoRowPark.
+	// foreign key refers to a missing row, after some retries. The zero value is NoRowPark.
 	NoRow NoRow `json:",omitempty"`
 
 	// Absent is the default of Column.Absent. The zero value is AbsentNull, but AbsentKeep for hashes whose fields

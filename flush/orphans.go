@@ -16,15 +16,17 @@ import (
 )
 
 // An orphan is an entry that refers to a missing row, in a mapping with NoRowDrop that makes rows. It waits for that row
-// during batch.MaxAttempts attempts, as a backlog and not as a parked entry. Then it is dropped.
-
-// unknownTable stands for the table of a parent that only the database's refusal has shown to be missing.
-const unknownTable = "?"
+// during up to batch.MaxAttempts attempts, as a backlog and not as a parked entry. Then it is dropped.
 
 // settleOrphans deals with the orphans among rows that a foreign key has refused. It returns the rows that a transaction
 // still has to write, park or drop.
 func (s *Session) settleOrphans(ctx context.Context, b *pendingBatch, list []batch.Row) (others []batch.Row, hasOrphans bool, err error) {
-	lacking := s.findOrphans(ctx, list)
+	if s.engine.sink.tables == nil {
+		return nil, false, nil
+	}
+	limited, cancel := context.WithTimeout(ctx, job.WriteTimeout)
+	defer cancel()
+	lacking := s.engine.sink.tables.FindRefusedOrphans(limited, list)
 	mayCome := make(map[[2]string]bool) // by the names of the mapping and of the parent's table
 	for i := range lacking {
 		row, stays := list[i], true
@@ -34,7 +36,7 @@ func (s *Session) settleOrphans(ctx context.Context, b *pendingBatch, list []bat
 			if _, isKnown := mayCome[pair]; !isKnown {
 				mayCome[pair] = s.isBehindWith(b, parent, row.Route)
 			}
-			if s.countAttempt(&row, mayCome[pair]) {
+			if s.countAttempt(b, &row, mayCome[pair]) {
 				stays = s.postponeOrphan(b, &row, mayCome[pair])
 			} else if stays, err = s.dropOrphan(ctx, b, &row, lacking[i]); err != nil {
 				return nil, true, err
@@ -47,25 +49,10 @@ func (s *Session) settleOrphans(ctx context.Context, b *pendingBatch, list []bat
 	return others, hasOrphans, nil
 }
 
-// findOrphans returns what sink.SQL.FindOrphans does. If that can't tell, the refusal of a single row is evidence enough.
-func (s *Session) findOrphans(ctx context.Context, list []batch.Row) [][]string {
-	tables := s.engine.sink.tables
-	if tables == nil {
-		return nil
-	}
-	ctx, cancel := context.WithTimeout(ctx, job.WriteTimeout)
-	defer cancel()
-	lacking, isComplete := tables.FindOrphans(ctx, list)
-	if !isComplete && len(list) == 1 && len(lacking[0]) == 1 && !list[0].Route.ReplacesSet {
-		lacking[0][0] = cmp.Or(lacking[0][0], unknownTable)
-	}
-	return lacking
-}
-
 // isBehindWith reports whether another mapping than child makes rows in a table, and has changes that it has not written yet.
 func (s *Session) isBehindWith(b *pendingBatch, table string, child *route.Route) bool {
 	return slices.ContainsFunc(s.engine.job.Routes, func(r *route.Route) bool {
-		isOfTable := table == unknownTable || r.IsCustom() || strings.EqualFold(r.Table.Name[strings.Index(r.Table.Name, ".")+1:], table[strings.Index(table, ".")+1:])
+		isOfTable := table == dialect.SomeTable || r.IsCustom() || strings.EqualFold(r.Table.Name[strings.Index(r.Table.Name, ".")+1:], table[strings.Index(table, ".")+1:])
 		hasBacklog := len(b.Marks) >= min(b.Size, MaxBatch) && slices.ContainsFunc(b.Rows, func(row batch.Row) bool { return row.Route == r })
 		return r != child && isOfTable && r.Table.Write != dialect.Update &&
 			(hasBacklog || s.breaker.paused[r.Name] || s.waiting.MayMakeRows(r, time.Now()) || s.engine.self.BacklogOf(r.Name).Entries > 0)
@@ -73,14 +60,14 @@ func (s *Session) isBehindWith(b *pendingBatch, table string, child *route.Route
 }
 
 // countAttempt reports whether an orphan gets another attempt. None counts while the job itself may still write the parent.
-func (s *Session) countAttempt(row *batch.Row, mayCome bool) (triesAgain bool) {
+func (s *Session) countAttempt(b *pendingBatch, row *batch.Row, mayCome bool) (triesAgain bool) {
 	switch t := row.Taken; {
 	case mayCome:
 		return true
 	case t == nil:
 		return s.waiting.NoteRefused(row, time.Now())
 	default:
-		return t.Retry == nil || !t.Retry.IsBusy || t.Retry.Attempts+1 < batch.MaxAttempts
+		return t.Retry == nil || !t.Retry.IsBusy || !t.Retry.IsLastAttempt(b.Control.ReadAt())
 	}
 }
 

@@ -69,6 +69,29 @@ func TestOrphansDoNotHoldUpAQueue(t *testing.T) {
 	}, lateEvents())
 }
 
+// No lookup can tell whether an earlier row of the same transaction is the parent.
+func TestOrphansInTheirOwnTable(t *testing.T) {
+	t.Parallel()
+	replies := lateEvents()
+	replies.Columns = columnsOf("id int64", "parent int64")
+	onDatabases(t, func(t *testing.T, w *world) {
+		deferred := map[bool]string{true: " DEFERRABLE INITIALLY DEFERRED"}[w.place.Kind == sqlfence.Postgres]
+		w.execAll("CREATE TABLE event (id bigint PRIMARY KEY, parent bigint, FOREIGN KEY (parent) REFERENCES event (id)"+deferred+")", "INSERT INTO event VALUES (0, NULL)")
+		w.pipeline(func(p redis.Pipeliner) {
+			for i := range 300 {
+				p.RPush(t.Context(), "events", fmt.Sprintf(`{"id":%d,"parent":%d}`, 1000+i, 5000+i%100))
+			}
+			p.RPush(t.Context(), "events", `{"id":1,"parent":0}`)
+		})
+		transactions := 0
+		w.passOf(w.begin(w.engine(w.conn, func(cfg *flush.Config) { cfg.Trace.Transaction = func(flush.TransactionTrace) { transactions++ } })))
+		w.rows("SELECT id FROM event ORDER BY id", "0;1")
+		if transactions > 300 {
+			t.Errorf("the worker has needed %d transactions", transactions)
+		}
+	}, replies)
+}
+
 func TestEachKindOfMappingDropsOrphans(t *testing.T) {
 	t.Parallel()
 	id, post := columnsOf("id int64"), columnsOf("post int64")

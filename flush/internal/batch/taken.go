@@ -94,6 +94,14 @@ type Retry struct {
 // AwaitsParent reports whether the entry waits for a missing row, and is dropped after its last attempt.
 func (r *Retry) AwaitsParent() bool { return r.IsBusy && r.Attempts > 0 }
 
+// IsLastAttempt reports whether an entry that lacks its parent again has waited long enough. Many such entries get fewer
+// attempts, because these take only a share of the time. now is the time of Redis.
+func (r *Retry) IsLastAttempt(now time.Time) bool {
+	const fewestAttempts = 3
+	isOld := now.Sub(time.UnixMicro(r.ID)) >= MaxAttempts*WaitingDelay
+	return r.Attempts+1 >= MaxAttempts || (isOld && r.Attempts >= fewestAttempts)
+}
+
 // RetryOf returns the retry of an entry that waits.
 func RetryOf(e *dialect.ParkedEntry) *Retry {
 	return &Retry{Request: ledger.Request{Key: e.Key, ID: e.ID}, WaitsFor: e.Mapping, IsBusy: e.Code == CodeBusy}

@@ -1,25 +1,33 @@
 package dialect
 
 import (
+	"cmp"
 	"context"
+	"database/sql"
+	"fmt"
 	"math"
 	"slices"
+	"strconv"
 	"strings"
+	"time"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 )
 
-// A database does not say which rows of a transaction refer to missing ones. To find many of them by halving would take two
-// transactions for each, so the worker looks their parents up.
+// A database does not say which rows of a transaction refer to missing ones. To find many of them by halving would take three
+// transactions for each. So the worker looks their parents up, or tries the rows in a transaction that it rolls back.
 
 // A foreignKey says how the parents of a table's rows are looked up.
 type foreignKey struct {
 	parent *Table // has the referred columns as its key; nil if they can't be looked up
-	places []int  // of their values in a row of the table
+	places []int  // of their values in a row of the table; -1 for a column that is not mapped
 }
 
-// FindOrphans returns for each of rows the name of a table that lacks its parent, or "". isComplete is false if the
-// database may miss a parent that FindOrphans can't look up.
+// SomeTable stands for the table of a parent that only the database's refusal has shown to be missing.
+const SomeTable = "?"
+
+// FindOrphans returns for each of rows the name of a table that lacks its parent, or "". It only reads. isComplete is false
+// if the database may miss a parent that FindOrphans can't look up.
 func (db *DB) FindOrphans(ctx context.Context, q Queryer, t *Table, rows [][]any) (lacking []string, isComplete bool) {
 	lacking = make([]string, len(rows))
 	keys, err := db.foreignKeysOf(ctx, q, t)
@@ -28,6 +36,74 @@ func (db *DB) FindOrphans(ctx context.Context, q Queryer, t *Table, rows [][]any
 		isComplete = key.parent != nil && db.lookUpParents(ctx, q, key, rows, lacking) && isComplete
 	}
 	return lacking, isComplete
+}
+
+// TryRows is FindOrphans for parents that can't be looked up. It writes one of the rows that have the same parents, and undoes
+// that. After any other trouble, it returns what it has found so far.
+func (db *DB) TryRows(ctx context.Context, pool *sql.DB, t *Table, rows [][]any, code func(error) string) (lacking []string) {
+	keys, _ := db.foreignKeysOf(ctx, pool, t) // without them, each row is tried
+	var places []int
+	for _, key := range keys {
+		places = append(places, key.places...)
+	}
+	var tried [][]any
+	trialOf, indexes := make([]int, len(rows)), make(map[string]int)
+	for i, row := range rows {
+		id := strconv.Itoa(i)
+		if len(places) > 0 && !slices.Contains(places, -1) {
+			id = fmt.Sprintf("%#v", lists.Map(places, func(place int) any { return row[place] }))
+		}
+		if _, isKnown := indexes[id]; !isKnown {
+			indexes[id] = len(tried)
+			tried = append(tried, row)
+		}
+		trialOf[i] = indexes[id]
+	}
+	var found []string
+	for err := error(nil); err == nil && len(found) < len(tried); {
+		var more []string
+		more, err = db.trySomeRows(ctx, pool, t, tried[len(found):], code)
+		found = append(found, more...)
+	}
+	found = append(found, make([]string, len(tried)-len(found))...)
+	return lists.Map(trialOf, func(n int) string { return found[n] })
+}
+
+// trySomeRows is TryRows for as many of the first rows as one short transaction can judge. It tries more of them at a time
+// while they succeed.
+func (db *DB) trySomeRows(ctx context.Context, pool *sql.DB, t *Table, rows [][]any, code func(error) string) (lacking []string, err error) {
+	const savepoint, longest = "SAVEPOINT lockkeeper_trial", 200 * time.Millisecond
+	tx, err := pool.BeginTx(ctx, nil)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = tx.Rollback() }() // a connection that fails here is closed, which undoes the rows too
+	err = cmp.Or(db.LimitWaits(ctx, tx, false), db.ReserveTable(ctx, tx, t))
+	if text := db.server.facts().checkAtOnce; text != "" && err == nil {
+		_, err = tx.ExecContext(ctx, text)
+	}
+	next := savepoint
+	for began, step := time.Now(), 1; err == nil && len(lacking) < len(rows) && time.Since(began) < longest; {
+		if _, err := tx.ExecContext(ctx, next); err != nil {
+			return lacking, err
+		}
+		some := rows[len(lacking):min(len(rows), len(lacking)+step)]
+		_, refusal := db.Apply(ctx, tx, t, Changes{Rows: some}, 0, Locking{})
+		next = "ROLLBACK TO " + savepoint
+		switch {
+		case refusal == nil:
+			lacking, step, next = append(lacking, make([]string, len(some))...), 2*step, savepoint
+		case !slices.Contains([]Class{BadReference, BadRow}, db.Classify(refusal, code)):
+			err = refusal
+		case len(some) > 1:
+			step = len(some) / 2
+		case db.Classify(refusal, code) == BadReference:
+			lacking = append(lacking, SomeTable)
+		default:
+			lacking = append(lacking, "")
+		}
+	}
+	return lacking, err
 }
 
 // lookUpParents fills in lacking for one foreign key, and reports whether it could. A key with NULL needs no parent.
@@ -86,12 +162,12 @@ func (db *DB) foreignKeysOf(ctx context.Context, q Queryer, t *Table) ([]foreign
 	return keys, nil
 }
 
-// foreignKeyOf leaves a key to the database if one of its columns is not mapped, or if it refers to its own table: then an
+// foreignKeyOf allows no lookup of a key if one of its columns is not mapped, or if it refers to its own table: then an
 // earlier row of the same transaction may be the parent.
 func (p *plan) foreignKeyOf(ref reference) foreignKey {
 	name, places := strings.TrimPrefix(ref.schema+"."+ref.parent, "."), p.placesOf(ref)
 	if slices.Contains(places, -1) || strings.EqualFold(ref.parent, p.table.Name[strings.Index(p.table.Name, ".")+1:]) {
-		return foreignKey{}
+		return foreignKey{places: places}
 	}
 	parent := &Table{Name: name, Parent: len(places), Write: Update, KeepsRows: true}
 	for i, place := range places {

@@ -35,6 +35,7 @@ var postgresFacts = facts{
 
 	applySettings: postgresSettings,
 	useLocalZone:  "SET LOCAL TimeZone TO DEFAULT",
+	checkAtOnce:   "SET CONSTRAINTS ALL IMMEDIATE",
 
 	missingRightCodes: []string{"42501"},
 	busyCodes:         []string{"55P03", "40P01"}, // lock_not_available, deadlock_detected

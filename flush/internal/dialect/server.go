@@ -145,6 +145,7 @@ type facts struct {
 	// These statements last until the end of a transaction. They are "" if the database has none that do.
 	applySettings string // keeps the defaults of a session from changing values
 	useLocalZone  string // switches to the database's own time zone
+	checkAtOnce   string // ends the deferring of constraints
 
 	countsOnlyChanges bool // the count of an update leaves out rows that had their values already
 	cannotLeaveRows   bool // an insert with leaveRow fails if a row exists

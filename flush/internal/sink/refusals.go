@@ -1,6 +1,7 @@
 package sink
 
 import (
+	"cmp"
 	"context"
 	"errors"
 
@@ -83,9 +84,35 @@ func sentRows(row *batch.Row) [][]any {
 }
 
 // FindOrphans returns for each of the table rows of some rows the name of a table that lacks its parent, or "". It looks only
-// at the rows that a mapping with DropsOrphans writes. isComplete is as in dialect.DB.FindOrphans.
+// at the rows that a mapping with DropsOrphans writes, and writes nothing. isComplete is as in dialect.DB.FindOrphans.
 func (s *SQL) FindOrphans(ctx context.Context, list []batch.Row) (lacking [][]string, isComplete bool) {
-	lacking, isComplete = make([][]string, len(list)), true
+	isComplete = true
+	lacking = findPerRoute(list, func(r *route.Route, all [][]any) []string {
+		found, isKnown := s.Tables.FindOrphans(ctx, s.DB, r.Table, all)
+		isComplete = isComplete && isKnown
+		return found
+	})
+	return lacking, isComplete
+}
+
+// FindRefusedOrphans is FindOrphans after a foreign key has refused the rows. If no lookup shows the cause, the refusal of a
+// single row is evidence enough, and several are tried.
+func (s *SQL) FindRefusedOrphans(ctx context.Context, list []batch.Row) [][]string {
+	return findPerRoute(list, func(r *route.Route, all [][]any) []string {
+		lacking, isComplete := s.Tables.FindOrphans(ctx, s.DB, r.Table, all)
+		switch {
+		case isComplete, cmp.Or(lacking...) != "":
+			return lacking
+		case len(list) == 1 && len(all) == 1 && !r.ReplacesSet: // a set also deletes rows, to which others may refer
+			return []string{dialect.SomeTable}
+		}
+		return s.Tables.TryRows(ctx, s.DB, r.Table, all, s.Code)
+	})
+}
+
+// findPerRoute calls find with the table rows of each mapping with DropsOrphans, and returns its results by row.
+func findPerRoute(list []batch.Row, find func(r *route.Route, all [][]any) []string) [][]string {
+	results := make([][]string, len(list))
 	for _, r := range routesOf(list).Filter(func(r *route.Route) bool { return r.DropsOrphans }) {
 		var all [][]any
 		var indexes []int
@@ -95,12 +122,11 @@ func (s *SQL) FindOrphans(ctx context.Context, list []batch.Row) (lacking [][]st
 				indexes = append(indexes, i)
 			}
 		}
-		found, isKnown := s.Tables.FindOrphans(ctx, s.DB, r.Table, all)
+		found := find(r, all)
 		for _, i := range indexes {
 			n := len(list[i].TableRows())
-			lacking[i], found = found[:n], found[n:]
+			results[i], found = found[:n], found[n:]
 		}
-		isComplete = isComplete && isKnown
 	}
-	return lacking, isComplete
+	return results
 }
