@@ -75,19 +75,31 @@ type Mismatch struct {
 	Dropped string // the ID of the last batch that Redis has dropped; "0" if there is none
 }
 
-// IsTakenAfter reports whether the stamps show that a batch was taken after the last one that the database has. Then the
-// database can't have it. A batch that was taken before the job has moved to its database at movedAt may be in rows that have
-// come along.
-func IsTakenAfter(id, written string, movedAt time.Time) bool {
+// A Presence says whether a database has the entries of a staged batch whose log does not fit its position.
+type Presence int
+
+// The presences.
+const (
+	Unwritten       Presence = iota // the batch was taken after the last one that the database has
+	ProbablyWritten                 // the database has a later batch of the same series
+	PerhapsWritten
+)
+
+// JudgePresence compares a batch with the last one that the database has. The job has moved to that database at movedAt, and
+// the rows of an earlier batch may have come along without their position.
+func JudgePresence(id, written string, movedAt time.Time) Presence {
 	batch, isStamped := parseStamp(id)
 	last := countFrom(written, generationOf(id))
+	isLater := batch.at > last.at || parseInt(generationOf(id)) > parseInt(generationOf(written))
 	switch {
+	case isStamped && batch.series == last.series && batch.entries <= last.entries:
+		return ProbablyWritten
 	case !isStamped || batch.at <= movedAt.Unix():
-		return false
-	case batch.series == last.series:
-		return batch.entries > last.entries
+		return PerhapsWritten
+	case batch.series == last.series, written == "0", last.at > 0 && isLater:
+		return Unwritten
 	}
-	return written == "0" || (last.at > 0 && (batch.at > last.at || parseInt(generationOf(id)) > parseInt(generationOf(written))))
+	return PerhapsWritten
 }
 
 // The servers that can have gone back in time. These texts are stored, and are part of the status.

@@ -160,3 +160,24 @@ func TestMeasureGap(t *testing.T) {
 		}
 	}
 }
+
+func TestJudgePresence(t *testing.T) {
+	const early, late, nextGeneration = "5-a.SERIE.10.0.0.3", "5-b.SERIE.20.0.0.7", "6-c.OTHER.20.0.0.1"
+	for _, c := range []struct {
+		event, id, written string
+		movedAt            int64
+		want               Presence
+	}{
+		{"the database is restored", late, early, 0, Unwritten},
+		{"its backup is from before the first batch", late, "0", 0, Unwritten},
+		{"its backup is from before an accepted loss", nextGeneration, late, 0, Unwritten},
+		{"Redis is restored", early, late, 0, ProbablyWritten},
+		{"its snapshot is from before an accepted loss", late, nextGeneration, 0, PerhapsWritten},
+		{"the own tables are made again", late, "0", 0x21, PerhapsWritten},
+		{"an early release has taken the batch", "5-d", early, 0, PerhapsWritten},
+	} {
+		if got := JudgePresence(c.id, c.written, time.Unix(c.movedAt, 0)); got != c.want {
+			t.Errorf("%s: got %d, want %d", c.event, got, c.want)
+		}
+	}
+}

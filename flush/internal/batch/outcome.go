@@ -104,6 +104,14 @@ func (r *Row) Refuse(bad *rows.BadValue) {
 	r.Taken.Cause = &ledger.Cause{Table: r.Route.Name, Column: bad.Column, Reason: bad.Reason}
 }
 
+// Doubt makes the transaction park a taken item that the database may have already.
+func (r *Row) Doubt(isProbablyWritten bool) {
+	r.Refuse(&rows.BadValue{Reason: ledger.ReasonRestored})
+	if isProbablyWritten {
+		r.Taken.Cause.Code = CodeProbablyWritten
+	}
+}
+
 // AwaitMapping parks a taken item until its mapping goes on, so that it does not hold up the staged batches after it.
 func (r *Row) AwaitMapping() {
 	if r.IsForTable() {
@@ -155,7 +163,7 @@ func (r *Row) MayAddUp() bool {
 		return false
 	}
 	cause := r.parkingCause()
-	return cause != nil && cause != &parentCause && (r.IsForTable() || cause.Code != "") && AddsUp(r.Route)
+	return cause != nil && cause != &parentCause && cause.Code != CodeProbablyWritten && (r.IsForTable() || cause.Code != "") && AddsUp(r.Route)
 }
 
 // ParkedEntry returns the entry that a transaction parks for a taken item, or false if it parks none.

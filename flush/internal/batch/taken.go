@@ -69,6 +69,9 @@ const ReasonWaits = "its mapping is paused; the worker writes it when the mappin
 // CodeBusy is the code of an entry that is parked only until its row is free. Operators see such entries as a backlog.
 const CodeBusy = "busy"
 
+// CodeProbablyWritten is the code of an entry in doubt that has come back with an older Redis.
+const CodeProbablyWritten = "probably_written"
+
 var busyCause = ledger.Cause{Code: CodeBusy, Reason: "another transaction has locked its row or table; the worker writes it when that is free"}
 
 // parentCause has the same code, because the entry is no reason to call an operator either.

@@ -564,7 +564,7 @@ func (c *Consumer) readOpenChains(ctx context.Context) (slots []int, found []led
 // addLeftParcels adds the items of the slots' chains that the database does not have.
 func (c *Consumer) addLeftParcels(ctx context.Context, b *batchBuilder, slots []int, found []ledger.Chain) error {
 	var left []ledger.ParcelRef
-	mayBeWritten := make(map[ledger.ParcelRef]bool)
+	presences := make(map[ledger.ParcelRef]core.Presence)
 	for i, slot := range slots {
 		ids, isInChain := c.positions[slot].Unwritten(found[i])
 		c.newest[slot] = found[i].Newest()
@@ -574,7 +574,9 @@ func (c *Consumer) addLeftParcels(ctx context.Context, b *batchBuilder, slots []
 		for _, id := range ids {
 			parcel, written := ledger.ParcelRef{Slot: slot, ID: id}, cmp.Or(c.positions[slot].Parcel, ledger.NoParcel)
 			left = append(left, parcel)
-			mayBeWritten[parcel] = !isInChain && id.Generation() < b.Control.Generation() && !core.IsTakenAfter(string(id), string(written), b.Control.AdoptedAt())
+			if !isInChain && id.Generation() < b.Control.Generation() {
+				presences[parcel] = core.JudgePresence(string(id), string(written), b.Control.AdoptedAt())
+			}
 		}
 	}
 	itemsOf, err := c.job.Ledger.ReadParcels(ctx, left)
@@ -600,8 +602,8 @@ func (c *Consumer) addLeftParcels(ctx context.Context, b *batchBuilder, slots []
 			switch isReady, err := c.isReady(ctx, b, row.Route); {
 			case err != nil:
 				return err
-			case mayBeWritten[parcel]:
-				row.Refuse(&rows.BadValue{Reason: ledger.ReasonRestored})
+			case presences[parcel] != core.Unwritten:
+				row.Doubt(presences[parcel] == core.ProbablyWritten)
 			case !isReady || isPaused:
 				row.AwaitMapping()
 			case hasOlder && row.IsForTable():
