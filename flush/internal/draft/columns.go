@@ -184,10 +184,8 @@ func guessFit(f facts, p *piece, c tableColumn) []int {
 		name = p.hint
 	case p.origin == ofPayload, p == f.whole:
 		name = strings.Join(without(f.keyWords(), f.table.words), " ")
-	case fold(name) == "id" && ownerOf(c.Name) != "": // that of an order, for its items
+	case fold(name) == "id" && p.origin == ofFields && ownerOf(c.Name) != "": // that of an order, for its items
 		return []int{3 * oneIf(slices.Contains(slices.Concat(f.table.words, f.keyWords()), ownerOf(c.Name)))}
-	case p.origin == ofElement && p.name == "id":
-		return []int{0}
 	}
 	likeness := guessLikeness(name, c.Name)
 	if ownerOf(name) != "" && ownerOf(c.Name) == "" || hasAny(milestones, without(stems(c.Name), stems(name))) {
@@ -297,6 +295,9 @@ func proposeOtherColumns(f facts, key rowKey, columns []column, write string) (c
 			candidates := keep(spare, func(p *piece) bool {
 				return fitsColumn(f, p, c) && (p.suits(c) || ownerOf(c.Name) != "") && !f.table.isOwnID(c.Name)
 			})
+			if f.source == rows.Stream && c.Type.Kind == value.Text && f.table.isInIndex(c.Name) {
+				candidates = append(candidates, f.fields[0]) // the ID of the entry
+			}
 			if f.whole != nil && f.As.takes() && f.whole.suits(c) {
 				candidates = append(candidates, f.whole)
 			}
@@ -353,6 +354,7 @@ func proposeLoss(f facts, key rowKey, columns []column) choice[string] {
 		}
 		if found := keep(f.table.freeColumns(key.columns, columns), isHome); len(found) > 0 && fold(p.name) != "id" {
 			best := sortByFit(f, p, found)[0]
+			columns = append(slices.Clip(columns), column{name: best.Name})
 			homes = append(homes, fmt.Sprintf("%s: %s", scalar(best.Name), spellColumn(offerPiece(f, p, best, evidence{}).value)))
 		}
 	}

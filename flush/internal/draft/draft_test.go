@@ -151,7 +151,7 @@ func TestPropose(t *testing.T) {
 
 func TestCompareNames(t *testing.T) {
 	for pairs, isSame := range map[string]bool{
-		"views=view_count viewCount=view_count likes=likes_count last_seen=last_seen_at user.id=user_id ratings=rating_count":                      true,
+		"views=view_count viewNum=view_count viewCount=view_count likes=likes_count last_seen=last_seen_at user.id=user_id ratings=rating_count":   true,
 		"rating=rating_count score=score_total rating_sum=rating_count views=unique_views name=user_name count=view_count id=user_id user=user_id": false,
 	} {
 		for pair := range strings.FieldsSeq(pairs) {

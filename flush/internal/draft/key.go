@@ -170,7 +170,7 @@ func completeIndex(f facts, key []column, index []tableColumn) []column {
 			_, fits := typeFor(f, p, c, true)
 			isCommon := 2*len(p.values) > len(f.entries)
 			isCopy := slices.ContainsFunc(f.parts, func(part *piece) bool { return slices.Equal(part.values, p.values) })
-			return p.origin != ofPayload && !isCopy && fits && isCommon && !usesPiece(key, p) && slices.Max(likeness(p)) > 0
+			return (p.origin == ofFields || p.name == "position") && !isCopy && fits && isCommon && !usesPiece(key, p) && slices.Max(likeness(p)) > 0
 		}), likeness)
 		added := column{name: c.Name}
 		switch {
@@ -370,7 +370,9 @@ func guessKeyByNames(f facts, k rowKey) []int {
 			named += 2
 		case owner != "" && slices.Contains(f.table.words, owner) && len(k.columns) == 1:
 			named++
-		case isPerson && len(k.columns) > 1 && (slices.Index(f.parts, c.from) == 0) != f.hasMembers(), isNamed(f, c):
+		case f.table.isUnique(k.columns) && (isNamed(f, c) || owner != "" && len(f.parts) == 1): // rather site_id than a number of the table's own
+			named++
+		case isPerson && len(k.columns) > 1 && (slices.Index(f.parts, c.from) == 0) != f.hasMembers():
 			hinted++
 		}
 	}
@@ -398,15 +400,14 @@ func askForKey(f facts, key line[rowKey]) *refusal {
 				return c.from != nil && (c.from.origin <= ofName && plainName.MatchString(c.name) || c.from.origin == ofFields && isNamed(f, c))
 			})
 	}
-	if key.verdict == active || len(key.options) > 0 && (f.isShare || !canBeSaid(key.options[0])) {
+	options := keep(head(key.options, maxOffers), func(o option[rowKey]) bool { return !o.value.appends() || f.names.Pattern == nil })
+	if key.verdict == active || len(options) > 0 && (f.isShare || !every(options, canBeSaid)) {
 		return nil
 	}
 	indexes := lists.Map(f.table.indexes, func(index []string) string { return "(" + showAll(index) + ")" })
 	cause := refuse("%s; the table's unique keys are %s", key.question, cmp.Or(strings.Join(indexes, ", "), "none"))
-	for _, o := range head(key.options, maxOffers) {
-		if canBeSaid(o) {
-			cause.offering(f.Options, o.when, namingParts(f, o.value.columns))
-		}
+	for _, o := range options {
+		cause.offering(f.Options, o.when, namingParts(f, o.value.columns))
 	}
 	if len(key.options) == 0 && slices.ContainsFunc(f.parts, (*piece).isCalendar) {
 		cause.offeringMeanings(f.Options, Increments)

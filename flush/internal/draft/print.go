@@ -191,7 +191,8 @@ func printTable(p *page, m *mapping) {
 		p.line("    absent: keep", "a missing field leaves its column as it is")
 	}
 	if m.key.verdict == asked {
-		p.setting(ofMapping, "key", spellKey(m.key, write))
+		p.line("    key: {"+blank+"}", "")
+		p.ask(ofMapping, "{"+blank+"}", spellKey(m.key, write).choice)
 	} else {
 		printColumns(p, "key", m.key.assumed().columns)
 	}

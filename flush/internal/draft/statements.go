@@ -68,7 +68,7 @@ func (s *statements) addStart(questions *page) {
 	}
 	if s.key.verdict == asked && !s.lacksKey || s.write.verdict == asked {
 		questions.line("    "+blank+": check the statements, and remove this line", "")
-		questions.ask(ofMapping, "", choice[string]{question: cmp.Or(s.key.question, s.write.question)})
+		questions.ask(ofMapping, "", choice[string]{question: cmp.Or(s.key.question, s.write.question) + "; the statements assume that " + s.key.options[0].when})
 	}
 	if s.isReady() {
 		return

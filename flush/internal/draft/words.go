@@ -15,16 +15,17 @@ import (
 
 // These two lists can be evidence. All others only raise a question, or put its options in order.
 var (
-	plainSuffixes = stems("count cnt num total at") // they leave the meaning of a name as it is
+	plainSuffixes = append(stems("total at"), countSuffixes...) // they leave the meaning of a name as it is
 	neverFalling  = stems("views pageviews pv visits hits clicks impressions downloads plays pulls")
 )
 
 var (
-	fillers    = append(stems("id"), plainSuffixes...)
-	moments    = stems("at time timestamp ts date datetime seen created updated modified")
-	periods    = stems("day date hour week month year period bucket")
-	milestones = stems("deleted removed archived revoked verified confirmed banned locked canceled cancelled expires published")
-	states     = stems("avg average mean percent ratio per last latest current first min status state type version level code " +
+	countSuffixes = stems("count cnt num")
+	fillers       = append(stems("id"), plainSuffixes...)
+	moments       = stems("at time timestamp ts date datetime seen created updated modified")
+	periods       = stems("day date hour week month year period bucket")
+	milestones    = stems("deleted removed archived revoked verified confirmed banned locked canceled cancelled expires published")
+	states        = stems("avg average mean percent ratio per last latest current first min status state type version level code " +
 		"price rate rating score rank position progress priority limit")
 	peaks = stems("max peak best highest highscore longest")
 )
@@ -75,6 +76,8 @@ func compareNames(a, b string) int {
 		return otherWriting
 	case strings.Join(x, "") == strings.Join(y, ""):
 		return otherNumber
+	case len(x) > 1 && len(without([]string{lastOf(x), lastOf(y)}, countSuffixes)) == 0 && slices.Equal(x[:len(x)-1], y[:len(y)-1]):
+		return withSuffix
 	case slices.Contains(plainSuffixes, lastOf(y)) && !isState && strings.Join(x, "") == strings.Join(y[:len(y)-1], ""):
 		return withSuffix
 	}
@@ -124,7 +127,8 @@ func guessLikeness(name, column string) int {
 		return 0
 	case len(without(a, b)) == 0, len(without(b, a)) == 0:
 		return 3
-	case len(a) == 1 && slices.ContainsFunc(b, func(word string) bool { return isShortFor(a[0], word) }):
+	case len(a) == 1 && slices.ContainsFunc(append(b, strings.Join(b, "")), func(word string) bool { return isShortFor(a[0], word) }),
+		len(a) == 1 && len(b) == 1 && len(b[0]) > 2 && isShortFor(b[0], a[0]):
 		return 1 + oneIf(len(a[0]) > 2)
 	}
 	return oneIf(hasAny(a, b))

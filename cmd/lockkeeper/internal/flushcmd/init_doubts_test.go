@@ -60,6 +60,11 @@ func TestInitStartWorksOnceFilled(t *testing.T) {
 		{application{name: "a month without a row", tables: "CREATE TABLE bills (org_id integer, month date, calls integer, tier varchar(9) NOT NULL, PRIMARY KEY (org_id, month)); " +
 			"INSERT INTO bills VALUES (1, '2026-03-01', 5, 'a')", keys: "MSET calls:1:2026-03 6 calls:1:2026-04 1", args: "--keys calls:*:* --table bills --as totals",
 			query: "SELECT calls, tier FROM bills ORDER BY month", want: "6 a, 1 b"}, `needs a value for "tier"`, []string{"'-'", "'b'"}},
+		{application{name: "a day that the keys lack", tables: "CREATE TABLE daily (id SERIAL, site_id integer NOT NULL, day date NOT NULL, pv integer NOT NULL, UNIQUE (site_id, day)); " +
+			"INSERT INTO daily (site_id, day, pv) VALUES (5, '2026-01-01', 30)", keys: "MSET pv:1 3 pv:5 4", args: "--keys pv:* --table daily --as increments",
+			query: "SELECT site_id, pv FROM daily ORDER BY day, site_id", want: "5 30, 1 3, 5 4"}, "find the row", nil},
+		{application{name: "the ID of an entry", tables: "CREATE TABLE hits (id varchar(20) PRIMARY KEY NOT NULL, url text)", keys: "XADD hits 1-1 url a",
+			args: "--keys hits --table hits --as queue", query: "SELECT * FROM hits", want: "1-1 a"}, `needs a value for "id"`, nil},
 		{application{name: "a column without a value", tables: "CREATE TABLE visits (id SERIAL, site_id integer NOT NULL, url varchar(9))",
 			keys: `RPUSH visits {"url":"/a","site":{"n":5}}`, args: "--keys visits --table visits --as queue", query: "SELECT site_id, url FROM visits", want: "5 /a"},
 			`what the column "site_id" gets`, nil},
