@@ -110,21 +110,6 @@ func (db *DB) HasOnlyDefaults(ctx context.Context, q Queryer, t *Table, column s
 	return isDefault && len(slices.Compact(values)) == 1
 }
 
-// CountAmbiguous returns how many of the keys have several rows. With an error, it returns those that it has seen.
-func (db *DB) CountAmbiguous(ctx context.Context, q Queryer, t *Table, keys [][]any) (ambiguous int, err error) {
-	err = db.withPlan(ctx, q, t, "read", func(q Queryer, p *plan) error {
-		counts := make([]int, len(keys))
-		return matchRows(ctx, q, p.lookupPlan(), keys, noLock, func(n int, _ []any) error {
-			counts[n]++
-			if counts[n] == 2 {
-				ambiguous++
-			}
-			return nil
-		})
-	})
-	return ambiguous, err
-}
-
 // readRows is Read for the columns of a plan, in any order, and without the rows of the version except.
 func readRows(ctx context.Context, q Queryer, p *plan, parents [][]any, except int64, maxBytes int) (out [][]any, err error) {
 	if len(parents) == 0 {
@@ -150,7 +135,7 @@ func lookUpRows(ctx context.Context, q Queryer, p *plan, rows [][]any, lock rowL
 	stored := make([][]any, len(rows))
 	return stored, matchRows(ctx, q, p.lookupPlan(), rows, lock, func(n int, row []any) error {
 		if stored[n] != nil && lock == updateLock {
-			return fmt.Errorf("%w %s: add the columns that tell them apart to key, or use sql with a WHERE that picks the row, such as deleted_at IS NULL", errSeveralRows, p.showKey(row))
+			return refuseSeveralRows(p, row)
 		}
 		stored[n] = slices.Clone(row)
 		maxBytes -= sizeOf(row)

@@ -12,7 +12,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/config"
+	"github.com/lockkeeper/lockkeeper/internal/setting"
 )
 
 // helpTemplate lays out a page of help. What a reader needs first comes first: the purpose, which is the first paragraph
@@ -130,7 +130,7 @@ func similarFlag(c *cobra.Command, err error) string {
 			known = append(known, flag.Name)
 		}
 	})
-	return config.Similar(name, known)
+	return setting.Similar(name, known)
 }
 
 // Variable returns the environment variable that replaces a flag: LOCKKEEPER_REDIS for the global

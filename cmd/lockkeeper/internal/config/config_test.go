@@ -187,18 +187,6 @@ func TestIsSchedule(t *testing.T) {
 	}
 }
 
-func TestSimilar(t *testing.T) {
-	known := []string{"keys", "table", "columns", "job"}
-	for word, want := range map[string]string{
-		"collumns": "columns", "Table": "table", "tabel": "table", "key": "keys", "jobs": "job",
-		"": "", "x": "", "abc": "", "database": "", "ob": "job",
-	} {
-		if got := Similar(word, known); got != want {
-			t.Errorf("Similar(%q) = %q, want %q", word, got, want)
-		}
-	}
-}
-
 func TestShare(t *testing.T) {
 	for text, want := range map[string]float64{"5%": 0.05, "0%": 0, "100%": 1, "0.1%": 0.001, "2.5%": 0.025, "1e1%": 0.1} {
 		if got, err := Share(text); err != nil || got != want {

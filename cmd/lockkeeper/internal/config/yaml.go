@@ -13,6 +13,7 @@ import (
 	"go.yaml.in/yaml/v4/plugin/loaderlimits"
 
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/textfile"
+	"github.com/lockkeeper/lockkeeper/internal/setting"
 )
 
 // maxEntries is how many jobs or mappings a file can have.
@@ -167,7 +168,7 @@ func (r *reader) need(n *node, entries map[string]entry, format string, names ..
 }
 
 func suggestion(name string, known []string) string {
-	if best := Similar(name, known); best != "" {
+	if best := setting.Similar(name, known); best != "" {
 		return fmt.Sprintf("; did you mean %q?", best)
 	}
 	return "; known here: " + strings.Join(known, ", ")
