@@ -51,6 +51,9 @@ type Member struct {
 	// Backlogs has one element for each mapping with Take, while the process is active.
 	Backlogs []Backlog `json:"backlogs,omitempty"`
 
+	// Mappings is the zero value for processes of older versions.
+	Mappings MappingCounts `json:"mappings,omitzero"`
+
 	// Follow is nil unless the process is active and a mapping has Follow.
 	Follow *FollowState `json:"follow,omitempty"`
 }

@@ -43,6 +43,7 @@ func (e *Engine) Run(ctx context.Context, locks *lockkeeper.Client, opts ...lock
 	}
 	stop := e.self.startReports(ctx, e.cfg.Label, hashMappings(e.cfg.Mappings...))
 	defer stop()
+	e.self.update(func(me *Member) { me.Mappings = countMappings(e.job.Routes) })
 	election := locks.Election(LockName(e.cfg.Job), opts...)
 	logged := "" // why this process is not ready
 	var warnOnce sync.Once

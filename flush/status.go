@@ -175,7 +175,7 @@ func (e *Engine) describeMappings(s *Status, recorded ledger.Mappings) {
 	s.Mappings = MappingCounts{All: len(recorded.Tables), Taking: len(recorded.Taken), NeedLoad: len(recorded.Tables) - len(recorded.Taken)}
 	if len(s.Members) > 0 {
 		newest := slices.MaxFunc(s.Members, func(a, b Member) int { return a.Started.Compare(b.Started) })
-		s.Config = newest.Config
+		s.Config, s.Mappings = newest.Config, cmp.Or(newest.Mappings, s.Mappings)
 	}
 }
 

@@ -102,19 +102,7 @@ type Origin struct {
 	flags string // flags of a command; "" is -f with the file
 
 	interval time.Duration // how long a flush rests when no key waits
-
-	Takes Takes // of the mappings in the file of a flush
 }
-
-// Takes says which mappings of a job have take.
-type Takes int
-
-// A reader without a file has to assume that some mappings do.
-const (
-	SomeTake Takes = iota
-	NoneTakes
-	AllTake
-)
 
 // ScheduleFile is the origin of a schedule.
 func ScheduleFile(file string) Origin { return Origin{group: "schedule", file: file} }

@@ -70,14 +70,7 @@ func Parse(a *cli.App, name string, text []byte) (*Definition, error) {
 
 // Origin returns the source of the job's settings.
 func (j *Definition) Origin() monitor.Origin {
-	origin := monitor.FlushFile(j.Name, j.Interval)
-	switch {
-	case j.OnlyTakes():
-		origin.Takes = monitor.AllTake
-	case !slices.ContainsFunc(j.Mappings, func(m flush.Mapping) bool { return m.Take }):
-		origin.Takes = monitor.NoneTakes
-	}
-	return origin
+	return monitor.FlushFile(j.Name, j.Interval)
 }
 
 // OnlyTakes reports whether all mappings have take.

@@ -64,6 +64,22 @@ func TestRenamedJobIsNotMissed(t *testing.T) {
 	}
 }
 
+// The page has no file, so the worker has to tell it that a load can't restore the keys of a mapping with quoted.
+func TestPageOffersNoLoadThatWouldBeRefused(t *testing.T) {
+	t.Parallel()
+	s := clitest.NewStage(t, "")
+	s.File = clitest.WriteFile(t, "words.yaml", "job: players\ndatabase: sqlite:"+s.Database+`
+mappings: [{keys: words, each: {name: "{word}"}, quoted: true, table: words, create: true, key: {word: text}, columns: {value: text}}]`)
+	worker := clitest.Start(t, nil, s.Args("run", "--migrate")...)
+	worker.Says("term began")
+	s.Server.Do(t, "FLUSHALL")
+	worker.Says("Redis has lost the job's data")
+	page := clitest.Serve(t, s.Server.URL()).AwaitAnswer("/flush/players", http.StatusOK, "restore the keys of 1 mapping")
+	if strings.Contains(page, "flush load") {
+		t.Error(page)
+	}
+}
+
 func TestFailingScanIsShown(t *testing.T) {
 	t.Parallel()
 	s := clitest.NewStage(t, "").Migrated()
