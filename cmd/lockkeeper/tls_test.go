@@ -17,7 +17,8 @@ func TestCertificates(t *testing.T) {
 		return clitest.Run(t, append([]string{"ls", "--redis", server.URL()}, more...)...)
 	}
 	ls().Want(t, cli.ExitUnavailable, "", "name the file of its authority with --redis-ca-file")
-	ls("--redis-ca-file", ca, "--redis-server-name", "example.com").Want(t, cli.ExitUnavailable, "", "is that its name (--redis-server-name)?")
+	ls("--redis-ca-file", ca, "--redis-server-name", "example.com").Want(t, cli.ExitUnavailable, "", "with --redis-server-name the name in it")
+	clitest.Run(t, "ls", "--redis", server.URL()+"?skip_verify=true", "--redis-ca-file", ca).Want(t, cli.ExitOK, "", "no certificate is checked")
 	ls("--redis-ca-file", ca, "--redis-server-name", "localhost").Want(t, cli.ExitOK, "", "")
 
 	server.Do(t, "CONFIG", "SET", "tls-auth-clients", "yes")

@@ -3,6 +3,7 @@ package store
 import (
 	"context"
 	"database/sql"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -85,6 +86,20 @@ func (d Database) ReadSettings(ctx context.Context, db *sql.DB) (found Settings)
 		}
 	}
 	return found
+}
+
+// IgnoredVariables returns the variables of libpq for security that are set, and that pgx does not read. They are not
+// refused as the same options in a URL are, because releases run with them.
+func (d Database) IgnoredVariables() (names []string) {
+	if d.kind != sqlfence.Postgres {
+		return nil
+	}
+	for _, name := range []string{"PGGSSENCMODE", "PGREQUIRESSL", "PGREQUIREPEER", "PGSSLCRL", "PGSSLCRLDIR", "PGSSLMINPROTOCOLVERSION", "PGSSLMAXPROTOCOLVERSION"} {
+		if !slices.Contains([]string{"", "disable", "prefer", "0", "TLSv1.2"}, os.Getenv(name)) {
+			names = append(names, name)
+		}
+	}
+	return names
 }
 
 // NetworkFileSystem returns the kind of network file system that has the SQLite file, such as nfs, or

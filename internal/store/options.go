@@ -98,9 +98,12 @@ func (list options) checkRepeats() error {
 	return nil
 }
 
-// mayHidePassword reports whether the options may be the end of a password with a ? in it, and the host after that.
-func (list options) mayHidePassword() bool {
-	return slices.ContainsFunc(list, func(o option) bool { return strings.Contains(o.name+o.value, "@") })
+// mayBeInPassword reports whether the name of an option may be a piece of a password with a ? or an & in it.
+func (list options) mayBeInPassword(name string) bool {
+	at := slices.IndexFunc(list, func(o option) bool { return o.name == name })
+	password := slices.IndexFunc(list, func(o option) bool { return strings.HasSuffix(o.name, "password") })
+	followsPassword := password >= 0 && at > password && list[at].value == ""
+	return followsPassword || slices.ContainsFunc(list[max(at, 0):], func(o option) bool { return o.name != "user" && strings.Contains(o.name+o.value, "@") })
 }
 
 // query returns the options as the end of a URL, sorted by name.

@@ -66,7 +66,12 @@ func TestRefusedOptions(t *testing.T) {
 		postgres + "options=--client-encoding%3DLATIN1":            "has to name UTF-8",
 		postgres + "options=-c+default_transaction_read_only%3Don": "from writing",
 		postgres + "default_query_exec_mode=simple_protocol":       "into the text of statements",
-		"postgres://u:1/a?secret=x@h/db":                           "an option after the ? is wrong",
+		"postgres://u:1/a?secret=x@h/db":                           "may be a piece of the password",
+		"postgres://h/db?user=u&password=a&secret":                 "may be a piece of the password",
+		"host=h;port=1;password=secret":                            "stands inside another part",
+		"host=h dbname= password=secret":                           "stands inside another part",
+		"dbname=postgres://u:secret@h/db host=h":                   "stands inside another part",
+		"mysql://u@h/db&password=secret":                           "stands inside another part",
 		"host=h password=sec ret dbname=db":                        "single quotes",
 		"host=h password='secret":                                  "single quotes",
 		"host=h password=secret db=x":                              `"db" is misspelt`,
@@ -85,6 +90,15 @@ func TestRefusedOptions(t *testing.T) {
 		if !errors.Is(err, store.ErrURL) || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "secret") {
 			t.Errorf("Parse(%q): %v; want ErrURL with %q, and without the password", text, err, want)
 		}
+	}
+}
+
+func TestIgnoredVariablesAreNamed(t *testing.T) {
+	t.Setenv("PGGSSENCMODE", "disable")
+	t.Setenv("PGSSLCRL", "revoked.pem")
+	d, err := store.Parse("postgres://u@h/db")
+	if got := d.IgnoredVariables(); err != nil || fmt.Sprint(got) != "[PGSSLCRL]" {
+		t.Errorf("got %v, %v", got, err)
 	}
 }
 
@@ -128,6 +142,7 @@ func TestPostgresOptionsTakeEffect(t *testing.T) {
 		{base + "?application_name=mine", "SHOW application_name", "mine"},
 		{base + "?sslmode=verify-full&ssl_min_protocol_version=TLSv1.3&sslrootcert=" + server.CertFile(), tls, "TLSv1.3"},
 		{base + "?sslrootcert=" + otherAuthority, tls, "name the file of its authority with sslrootcert=FILE; or write sslmode=require"},
+		{"jdbc:" + base + "?ssl=true", tls, "the server's certificate is not trusted"},
 		{base + "?sslmode=disable&ssl=true", tls, "TLSv1.3"},
 		{base + "?sslmode=verify-full&sslrootcert=/no/ca.pem", tls, "/no/ca.pem: no such file"},
 		{guarded + "?sslmode=require&channel_binding=require", tls, "TLSv1.3"},

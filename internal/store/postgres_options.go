@@ -39,6 +39,10 @@ func readPostgres(parts urlParts) (*server, error) {
 		return nil, err
 	}
 	o := postgresOptions{limits: make(map[string]string)}
+	if parts.isJDBC && parts.options.get("ssl") == "true" && parts.options.get("sslmode") == "" {
+		// Unlike libpq, that driver then checks the certificate: https://jdbc.postgresql.org/documentation/ssl/
+		parts.options = parts.options.with(option{"sslmode", "verify-full"})
+	}
 	for _, given := range parts.options {
 		if err := o.add(given); err != nil {
 			return nil, err

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/url"
 	"regexp"
+	"slices"
 	"strings"
 	"time"
 
@@ -43,14 +44,19 @@ type urlParts struct {
 	hosts                  string // as written: with commas, ports and escapes
 	name                   string
 	options                options
+	isJDBC                 bool
 }
 
 // parseServer reads the URL of a server. Errors repeat no part of it except the names of options: the
 // text before them may be a password with a mistake.
 func parseServer(kind sqlfence.Dialect, text string, split func(string) (urlParts, error)) (Database, error) {
 	parts, err := split(text)
+	given := parts.options
 	if err == nil {
 		err = parts.moveLoginOutOfOptions()
+	}
+	if err == nil && parts.hasStrayPassword() {
+		err = errors.New("a password or a URL stands inside another part (options are separated by & after a ?, or else by spaces, and each needs a value)")
 	}
 	if err != nil {
 		return Database{}, fmt.Errorf("%w: %w: write %s", ErrURL, err, form(kind))
@@ -60,10 +66,11 @@ func parseServer(kind sqlfence.Dialect, text string, split func(string) (urlPart
 		read = readPostgres
 	}
 	s, err := read(parts)
+	var refused *optionError
 	switch {
-	case errors.As(err, new(*optionError)) && parts.options.mayHidePassword():
-		return Database{}, fmt.Errorf("%w: an option after the ? is wrong; %s", ErrURL, escapeHint)
-	case errors.As(err, new(*optionError)):
+	case errors.As(err, &refused) && given.mayBeInPassword(refused.name):
+		return Database{}, fmt.Errorf("%w: an option is wrong, and its name may be a piece of the password: check the spelling of each; %s", ErrURL, escapeHint)
+	case refused != nil:
 		return Database{}, fmt.Errorf("%w: %w", ErrURL, err)
 	case err != nil:
 		return Database{}, fmt.Errorf("%w: %w: write %s", ErrURL, err, form(kind))
@@ -126,6 +133,7 @@ var errUnreadable = errors.New("it can't be read (" + escapeHint + ")")
 // splitURL cuts a URL into its pieces. Package net/url can't, because it knows neither several hosts nor a socket.
 // The password ends at the last @ before the path, so it may contain an @, for which libpq would end it early.
 func splitURL(text string) (p urlParts, err error) {
+	p.isJDBC = strings.HasPrefix(text, "jdbc:")
 	p.scheme, text = cutScheme(text)
 	text, hasSlashes := strings.CutPrefix(text, "//")
 	authority, _, _ := strings.Cut(text, "/")
@@ -200,4 +208,12 @@ func (p *urlParts) moveLoginOutOfOptions() error {
 	}
 	p.options = p.options.without("user", "password", "dbname", "database")
 	return nil
+}
+
+var strayPassword = regexp.MustCompile(`(?i)(password|pwd)\s*=|://`)
+
+// hasStrayPassword reports whether a wrong separator has left a password in a part that messages show.
+func (p *urlParts) hasStrayPassword() bool {
+	return strayPassword.MatchString(p.user+" "+p.hosts+" "+p.name) ||
+		slices.ContainsFunc(p.options.without("sslpassword"), func(o option) bool { return strayPassword.MatchString(o.value) })
 }

@@ -93,6 +93,9 @@ func (a *App) Connect() (*Server, error) {
 	if err = cmp.Or(err, a.Locks.check()); err != nil {
 		return nil, err
 	}
+	if a.redis.caFile != "" && t.server.TLSConfig.InsecureSkipVerify {
+		a.Log.Warn("with skip_verify in the URL of Redis, no certificate is checked; remove it, so that --" + caFlag + " counts")
+	}
 	s := &Server{target: t, Address: t.String(), flags: &a.redis}
 	sentinelPassword := textfile.Password(a.Env[envSentinelPassword])
 	s.sentinelLogin, err = newLogin(a.redis.sentinelUser, sentinelPassword, sentinelPasswordFlag, a.redis.sentinelPasswordFile)

@@ -65,6 +65,9 @@ func Parse(a *cli.App, name string, text []byte) (*Definition, error) {
 	}
 	j.Target, j.passwordErr = WithPassword(a, j.Target)
 	j.HasDatabase = true
+	if ignored := j.Target.IgnoredVariables(); ignored != nil {
+		a.Log.Warn("the PostgreSQL driver does not read these variables, so they protect nothing; use sslmode=verify-full", "variables", ignored)
+	}
 	return j, nil
 }
 
