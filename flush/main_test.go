@@ -3,7 +3,6 @@ package flush_test
 import (
 	"os"
 	"runtime/debug"
-	"slices"
 	"testing"
 	"time"
 
@@ -21,10 +20,6 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-func printStatus(s flush.Status, mappings []flush.Mapping) []string {
-	origin := monitor.FlushFile("sim.yaml", time.Second)
-	if !slices.ContainsFunc(mappings, func(m flush.Mapping) bool { return !m.Take }) {
-		origin.Takes = monitor.AllTake
-	}
-	return monitor.StateLines(monitor.NewFlush(origin, "sim", s, lockkeeper.State{Held: true}, time.Now()).States)
+func printStatus(s flush.Status) []string {
+	return monitor.StateLines(monitor.NewFlush(monitor.FlushFile("sim.yaml", time.Second), "sim", s, lockkeeper.State{Held: true}, time.Now()).States)
 }

@@ -10,7 +10,7 @@ import (
 // This file has the operator, who comes at any time after a halt, and knows only what the status prints.
 
 // PrintStatus returns the states as flush status prints them. TestMain sets it, because package monitor imports this one.
-var PrintStatus func(s Status, mappings []Mapping) []string
+var PrintStatus func(s Status) []string
 
 // misadvised is the kind of failure in which the advice of the status loses more than the event, and does not say so.
 const misadvised = "MISADVISED"
@@ -24,7 +24,7 @@ func (w *world) followStatus() bool {
 	if status.Emptied == nil && status.Restored.IsZero() {
 		return false
 	}
-	lines := PrintStatus(status, w.admin.cfg.Mappings)
+	lines := PrintStatus(status)
 	commands := w.judgeAdvice(lines)
 	switch i := slices.IndexFunc(commands, func(command string) bool { return strings.HasPrefix(command, "resume ") }); {
 	case i < 0:
