@@ -2,6 +2,7 @@ package flush_test
 
 import (
 	"fmt"
+	"net/url"
 	"strings"
 	"testing"
 
@@ -158,4 +159,26 @@ func TestOrphansInDoubtAreKept(t *testing.T) {
 	}
 	w.resume("post")
 	w.awaitRows("SELECT post, n FROM event", "7 1")
+}
+
+// The tenant of a shared server may read neither the list of its databases nor the parents of its rows.
+func TestOrphansWithFewRights(t *testing.T) {
+	t.Parallel()
+	onPlaces(t, []string{"PostgreSQL"}, func(t *testing.T, w *world) {
+		w.createChildren("event (post bigint, n bigint")
+		u, err := url.Parse(w.place.URL)
+		w.succeeds(err)
+		role := "tenant_" + u.Path[1:]
+		w.execAll("CREATE ROLE "+role+" LOGIN", "REVOKE SELECT ON pg_database FROM PUBLIC", "GRANT ALL ON event, lockkeeper_fence, lockkeeper_taken, lockkeeper_parked TO "+role)
+		u.User = url.User(role)
+		place := w.place
+		place.URL = u.String()
+		w.sink = w.newSink(place.Open(t))
+		w.do("RPUSH", "events", `{"post":7,"n":1}`, `{"post":7,"n":2}`, `{"post":1,"n":3}`, `{"post":8,"n":4}`)
+		w.pass()
+		w.rows("SELECT post, n FROM event", "1 3")
+		if s := w.readStatus(); s.Busy != 3 || s.Parked != 0 {
+			t.Errorf("%d entries wait, and %d are parked", s.Busy, s.Parked)
+		}
+	}, lateEvents())
 }

@@ -351,3 +351,16 @@ func (s *sayings) contains(want string) bool {
 	defer s.mu.Unlock()
 	return bytes.Contains(s.text, []byte(want))
 }
+
+func TestWorkerIsElectedOnAFullRedis(t *testing.T) {
+	t.Parallel()
+	counters := viewKeys()
+	counters.Follow = true
+	w := newWorld(t, client(t, redistest.Start(t).Addr()), logQueue(), counters).createPosts()
+	w.do("RPUSH", "log", "a")
+	w.do("INCR", "views:monday:1")
+	w.do("CONFIG", "SET", "maxmemory", "1")
+	w.runWorker("a", w.sink, nil)
+	w.awaitRows(allLines, "a")
+	w.awaitRows(allViews, "101;200;300")
+}

@@ -194,6 +194,35 @@ func TestFailedScanLeavesTheStatusWithTheOutage(t *testing.T) {
 	})
 }
 
+func TestFailedScanLeavesTheStatusDuringTheNextOne(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		conn := lockkeepertest.NewMemory()
+		var walks atomic.Int64
+		conn.SetHook(func(_ context.Context, call lockkeepertest.Call, run func() (any, error)) (any, error) {
+			switch {
+			case call.Script != "walk":
+			case walks.Add(1) == 1:
+				return nil, errors.New("the connection is broken")
+			default:
+				time.Sleep(3 * time.Second)
+			}
+			return run()
+		})
+		defer runLonely(t, conn, lockkeepertest.NewMemory(), &lonelySink{epochs: new(atomic.Int64), scan: time.Minute}, nil)()
+		observer, _ := NewObserver(conn, "", "job")
+		for _, step := range []struct {
+			after time.Duration
+			scans int
+		}{{time.Second / 2, 1}, {2 * time.Second, 0}} {
+			time.Sleep(step.after)
+			if status, err := observer.Status(t.Context()); err != nil || len(status.Members[0].Scans) != step.scans {
+				t.Errorf("the status has %+v, %v; want %d scans", status.Members, err, step.scans)
+			}
+		}
+	})
+}
+
 // TestIdleWorkerPollsOnce: the passes and the scans of a worker share one read of the hash control each second, and a
 // request for a scan is still answered within that second.
 func TestIdleWorkerPollsOnce(t *testing.T) {
