@@ -140,3 +140,30 @@ func TestRenamedValueOfAStatement(t *testing.T) {
 	w.wantPauses("orders*")
 	w.rows("SELECT n, amount FROM orders", "1 5")
 }
+
+// The first entries have the optional field under neither name, and the one that has it is beyond the sample.
+func TestRenamedOptionalColumn(t *testing.T) {
+	t.Parallel()
+	k := orderKinds()["list"]
+	for _, field := range []string{"amount", "cents"} {
+		w := newWorld(t, realRedis(t), k.with("amount int64"))
+		w.execAll(createOrders)
+		k.push(w, 1)
+		w.pass()
+		w.execAll("ALTER TABLE orders RENAME COLUMN amount TO cents")
+		w.edit(k.with("cents int64"))
+		w.do("RPUSH", "orders", `{"n":2}`)
+		w.pass()
+		w.wantPauses()
+		w.sendMany(6000, func(int) []any { return []any{"RPUSH", "orders", `{"n":3}`} })
+		w.do("RPUSH", "orders", `{"n":4,"`+field+`":5}`)
+		w.allPasses(w.session())
+		if field == "amount" {
+			w.wantPauses("orders*")
+			w.edit(k.with("cents int64 amount"))
+			w.allPasses(w.session())
+		}
+		w.wantPauses()
+		w.rows("SELECT count(*), sum(cents) FROM orders", "6003 10")
+	}
+}

@@ -92,7 +92,7 @@ func (e *Engine) Begin(ctx context.Context, holder sqlfence.Holder) (*Session, e
 	}
 	if e.sink.store != nil && (e.job.Routes.Takes() || c.HasTaken()) {
 		db := take.Database{Store: e.sink.store, Check: e.sink.Check, Current: e.sink.database.Current}
-		s.consumer = take.NewConsumer(e.job, db, term.Epoch(), e.guard.HandleMismatches, s.reviewer.Inspect)
+		s.consumer = take.NewConsumer(e.job, db, term.Epoch(), e.guard.HandleMismatches, s.reviewer)
 	}
 	return s, nil
 }

@@ -27,7 +27,7 @@ type Tables struct {
 // A Sampler reads some entries and rows of a mapping. reconcile.Reconciler describes the methods.
 type Sampler interface {
 	ReadSample(ctx context.Context, r *route.Route) (Sample, error)
-	ReadEntries(ctx context.Context, r *route.Route, keys []string) (entries []batch.Row, hasOthers bool, err error)
+	ReadEntries(ctx context.Context, r *route.Route, keys []string) ([]batch.Row, error)
 	IsNewColumn(ctx context.Context, r *route.Route, f rows.Fallback) bool
 }
 
@@ -92,8 +92,8 @@ func newEdit(r *route.Route, former []string) edit {
 	return edit{former, added, without(former, slices.Concat(r.Mapper.Fields, r.Mapper.ReadFields()))}
 }
 
-// judgeEdit objects if an edit would erase the values of a column, or keep them from its new rows. A mapping with take that
-// has no entry to judge by gets an open question instead.
+// judgeEdit objects if an edit would erase the values of a column, or keep them from its new rows. For a mapping with
+// take, it leaves a question about the fields that it can't judge yet.
 func (rv *Reviewer) judgeEdit(ctx context.Context, r *route.Route, e edit, searches bool) objection {
 	delete(rv.questions, r)
 	if len(e.added) == 0 || rv.tables.Samples == nil {
@@ -104,17 +104,24 @@ func (rv *Reviewer) judgeEdit(ctx context.Context, r *route.Route, e edit, searc
 		return rv.judgeStoredRows(ctx, r, e)
 	}
 	entries, err := rv.gatherEntries(ctx, r, searches || !r.Take)
-	switch {
-	case err != nil:
+	if err != nil {
 		return e.objectToUnread(r, err)
-	case len(entries) == 0 && r.Take:
-		rv.questions[r] = e
-		return objection{}
 	}
-	if o := rv.judgeNewRows(ctx, r, e, entries); o.reason != "" || !changesRows || len(e.former) == 0 {
+	if r.Take {
+		rv.questions[r] = edit{e.former, e.findUnanswered(r, entries), e.removed}
+	}
+	if o := rv.judgeNewRows(ctx, r, e, entries); o.reason != "" || !changesRows || len(e.former) == 0 || len(entries) == 0 {
 		return o
 	}
 	return rv.judgeStoredRows(ctx, r, e)
+}
+
+// keepOpen returns the Erasing with which the next review finds the same question.
+func (e edit) keepOpen(erasing []string) []string {
+	answered := slices.DeleteFunc(slices.Clone(erasing), func(field string) bool {
+		return slices.ContainsFunc(e.added, func(f rows.Fallback) bool { return f.Field == field })
+	})
+	return append(answered, e.removed...)
 }
 
 // objectToUnread objects to an edit that can't be judged, if it has replaced a field.

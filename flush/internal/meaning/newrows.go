@@ -9,46 +9,48 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
-	"github.com/lockkeeper/lockkeeper/flush/internal/take"
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
-// A wrong field erases nothing in a new row, but a taken value has no other copy. Only the entries show such a field, and a
-// queue is often empty when its worker starts. So the question stays open until the consumer meets the first entries.
+// A wrong field erases nothing in a new row, but a taken value has no other copy. Only the entries show such a field. A queue
+// is often empty when its worker starts, and its first entries may lack an optional field under both names. So the question
+// stays open until the consumer meets entries that answer it.
 
-// An evidence says where the consumer has met entries of a mapping with an open question.
+// An evidence says where the consumer has met such entries.
 type evidence struct {
 	keys      []string
-	taken     []batch.Row // that have left their keys, and are not written yet
-	isPending bool        // no review has judged them yet
+	taken     []sampledEntry // that have left their keys, and are not written yet
+	isPending bool           // no review has judged them yet
 }
 
-// maxEvidence is how many taken entries a reviewer keeps.
-const maxEvidence = 500
+// searchedKeys is how many keys a reviewer looks for.
+const searchedKeys = 500
 
-// Inspect is a take.Inspector. It asks for a review as soon as a mapping with an open question has entries.
-func (rv *Reviewer) Inspect(ctx context.Context, r *route.Route, keys []string, taken []batch.Row) take.Verdict {
-	e, isOpen := rv.questions[r]
-	if !isOpen {
-		return take.GoOn
+// HasQuestion implements take.Inspector.
+func (rv *Reviewer) HasQuestion(r *route.Route) bool { return len(rv.questions[r].added) > 0 }
+
+// AdmitsKeys implements take.Inspector. It asks for a review if the entries of the keys answer the question.
+func (rv *Reviewer) AdmitsKeys(ctx context.Context, r *route.Route, keys []string) bool {
+	if rv.evidence[r].isPending {
+		return false
 	}
-	if !rv.evidence[r].isPending {
-		if len(taken) == 0 {
-			entries, hasOthers, err := rv.tables.Samples.ReadEntries(ctx, r, keys)
-			switch {
-			case err != nil || len(listEntries(r, entries)) > 0:
-			case hasOthers || len(e.removed) == 0:
-				return take.GoOn
-			default: // an entry that came before the take would pass unseen
-				return take.Skip
-			}
-		} else if len(listEntries(r, taken)) == 0 {
-			return take.GoOn
-		}
-		rv.evidence[r] = evidence{keys, slices.Clone(taken[:min(len(taken), maxEvidence)]), true}
+	found, err := rv.tables.Samples.ReadEntries(ctx, r, keys)
+	e, entries := rv.questions[r], listEntries(r, found)
+	if err == nil && len(e.findUnanswered(r, entries)) == len(e.added) {
+		return true
 	}
-	rv.seen = ""
-	return take.Wait
+	rv.evidence[r], rv.seen = evidence{keys: keys, isPending: true}, ""
+	return false
+}
+
+// AdmitsTaken implements take.Inspector. It asks for a review if one of the entries may lose a value.
+func (rv *Reviewer) AdmitsTaken(r *route.Route, taken []batch.Row) bool {
+	e, entries := rv.questions[r], listEntries(r, taken)
+	if !slices.ContainsFunc(e.added, func(f rows.Fallback) bool { return e.examine(r, f, entries).isHarmful() }) {
+		return true
+	}
+	rv.evidence[r], rv.seen = evidence{taken: entries, isPending: true}, ""
+	return false
 }
 
 // A sampledEntry is a row that an entry would get.
@@ -78,37 +80,58 @@ func (rv *Reviewer) gatherEntries(ctx context.Context, r *route.Route, searches 
 	met.isPending = false
 	rv.evidence[r] = met
 	keys := met.keys
-	if searches || met.taken != nil {
-		keys = slices.Concat(keys, rv.job.FindSomeKeys(ctx, r.Family[0], maxEvidence))
+	if searches {
+		keys = slices.Concat(keys, rv.job.FindSomeKeys(ctx, r.Family[0], searchedKeys))
 	}
 	if len(keys) == 0 {
-		return listEntries(r, met.taken), nil
+		return met.taken, nil
 	}
-	found, _, err := rv.tables.Samples.ReadEntries(ctx, r, keys)
-	return listEntries(r, slices.Concat(met.taken, found)), err
+	found, err := rv.tables.Samples.ReadEntries(ctx, r, keys)
+	return slices.Concat(met.taken, listEntries(r, found)), err
 }
 
-// judgeNewRows objects if entries lack a new field that has taken the place of another one, or that seems to be misspelt. Any
-// other new field may be optional.
+// A finding is what some entries say about a new field.
+type finding struct {
+	hasField  bool   // one of them has it
+	hasFormer bool   // one lacks it, and has a field that the edit has removed
+	meant     string // none has it, but one has this field, whose name is nearly the same or that of the column
+}
+
+func (f finding) isHarmful() bool { return f.hasFormer || f.meant != "" }
+
+func (e edit) examine(r *route.Route, f rows.Fallback, entries []sampledEntry) (found finding) {
+	lacking := slices.DeleteFunc(slices.Clone(entries), func(entry sampledEntry) bool { return !batch.IsSameCell(entry.cells[f.Place], f.Value) })
+	found.hasField = len(lacking) < len(entries)
+	found.hasFormer = findUnmapped(lacking, func(name string) bool {
+		return slices.ContainsFunc(e.removed, func(former string) bool { return strings.HasPrefix(former+".", name+".") })
+	}) != ""
+	if column := r.Mapper.Column(f.Place).Name; !found.hasField {
+		found.meant = findUnmapped(lacking, func(name string) bool { return name != f.Field && (name == column || isMisspelt(f.Field, name)) })
+	}
+	return found
+}
+
+// findUnanswered returns the new fields about which some entries say nothing. One that has replaced no other may be optional,
+// so any entry answers for it.
+func (e edit) findUnanswered(r *route.Route, entries []sampledEntry) []rows.Fallback {
+	return slices.DeleteFunc(slices.Clone(e.added), func(f rows.Fallback) bool {
+		found := e.examine(r, f, entries)
+		return len(entries) > 0 && (len(e.removed) == 0 || r.Mapper.LeavesUnmapped(f.Place) || found.hasField || found.isHarmful())
+	})
+}
+
+// judgeNewRows objects if entries lack a new field that has taken the place of another one, or that seems to be misspelt. A
+// mapping without take can't leave the question open, so there an entry has to have such a replacement.
 func (rv *Reviewer) judgeNewRows(ctx context.Context, r *route.Route, e edit, entries []sampledEntry) (all objection) {
 	for _, f := range e.added {
-		column := r.Mapper.Column(f.Place).Name
-		lacking := slices.DeleteFunc(slices.Clone(entries), func(entry sampledEntry) bool {
-			return !batch.IsSameCell(entry.cells[f.Place], f.Value)
-		})
-		isInNone := len(lacking) == len(entries)
-		hasFormer := findUnmapped(lacking, func(name string) bool {
-			return slices.ContainsFunc(e.removed, func(former string) bool { return strings.HasPrefix(former+".", name+".") })
-		}) != ""
-		meant := findUnmapped(lacking, func(name string) bool { return name != f.Field && (name == column || isMisspelt(f.Field, name)) })
-		remedy := e.adviseField()
-		switch {
-		case isInNone && meant != "":
-			remedy = fmt.Sprintf("if their field %s is meant, give the column that name as its field:", value.Show(meant))
-		case len(e.removed) == 0, !hasFormer && (!isInNone || r.Mapper.LeavesUnmapped(f.Place)), rv.tables.Samples.IsNewColumn(ctx, r, f):
+		found, remedy := e.examine(r, f, entries), e.adviseField()
+		isUnproved := !r.Take && len(e.removed) > 0 && !found.hasField
+		if found.meant != "" {
+			remedy = fmt.Sprintf("if their field %s is meant, give the column that name as its field:", value.Show(found.meant))
+		} else if !(found.hasFormer || isUnproved) || rv.tables.Samples.IsNewColumn(ctx, r, f) {
 			continue
 		}
-		all = all.join(objection{id: "loses " + column + " " + f.Field, reason: describeLostValues(r, f, remedy)})
+		all = all.join(objection{id: "loses " + r.Mapper.Column(f.Place).Name + " " + f.Field, reason: describeLostValues(r, f, remedy)})
 	}
 	return all
 }

@@ -109,8 +109,8 @@ func (rv *Reviewer) decide(c ledger.Control) (review ledger.Review, active []Mea
 			delete(rv.objections, r)
 			delete(rv.evidence, r)
 			active = append(active, now)
-			if e, isOpen := rv.questions[r]; isOpen { // the next worker has to ask again
-				now.Erasing = e.former
+			if rv.HasQuestion(r) {
+				now.Erasing = rv.questions[r].keepOpen(now.Erasing)
 			}
 			after = after.with(now)
 			review.StrandedJobs = append(review.StrandedJobs, rv.registry.findStranded(&now)...)

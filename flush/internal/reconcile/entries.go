@@ -10,14 +10,12 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 )
 
-// ReadEntries returns the rows of a mapping for the first entries of some keys. hasOthers says that the keys also have
-// something that would be parked or ignored, or that belongs to another mapping.
-func (rc *Reconciler) ReadEntries(ctx context.Context, r *route.Route, keys []string) (entries []batch.Row, hasOthers bool, err error) {
+// ReadEntries returns the rows of a mapping for the first entries of some keys.
+func (rc *Reconciler) ReadEntries(ctx context.Context, r *route.Route, keys []string) (entries []batch.Row, err error) {
 	ctx, cancel := context.WithTimeout(ctx, sampleTime)
 	defer cancel()
 	if r.Take && r.Mapper.Kind() == rows.Hash && !r.Mapper.IsWhole {
-		entries, err = rc.readWholeHashes(ctx, r, keys[:min(len(keys), sampleEntries)])
-		return entries, true, err
+		return rc.readWholeHashes(ctx, r, keys[:min(len(keys), sampleEntries)])
 	}
 	seen := 0
 	err = rc.eachPreview(ctx, r.Family[0], keys, func(v *preview) error {
@@ -28,7 +26,7 @@ func (rc *Reconciler) ReadEntries(ctx context.Context, r *route.Route, keys []st
 		}
 		return nil
 	})
-	return entries, seen > len(entries), unlessEnough(err)
+	return entries, unlessEnough(err)
 }
 
 // readWholeHashes is ReadEntries for hashes whose fields are taken. Their items also have the fields that a take would leave.

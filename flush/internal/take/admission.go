@@ -8,41 +8,33 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 )
 
-// An Inspector may look at entries before a new or edited mapping writes them: at those that some keys have, or at taken ones.
-type Inspector func(ctx context.Context, r *route.Route, keys []string, taken []batch.Row) Verdict
+// An Inspector looks at entries before a new or edited mapping writes them. If it does not admit them, a check comes before
+// the next batch, and may pause the mapping.
+type Inspector interface {
+	// HasQuestion reports whether the inspector wants to see the entries of a mapping.
+	HasQuestion(r *route.Route) bool
 
-// A Verdict is the answer of an Inspector.
-type Verdict int
+	// AdmitsKeys looks at the first entries of some keys.
+	AdmitsKeys(ctx context.Context, r *route.Route, keys []string) bool
 
-// The verdicts, the mildest first.
-const (
-	GoOn Verdict = iota
-	Skip         // the keys have nothing to take
-	Wait         // a check has to come first, which may pause the mapping
-)
+	// AdmitsTaken looks at entries that have left their keys.
+	AdmitsTaken(r *route.Route, taken []batch.Row) bool
+}
 
 // admitTask reports whether the items of a task may be taken now.
 func (c *Consumer) admitTask(ctx context.Context, task *Task) bool {
-	if task.isAdmitted {
-		return true
-	}
-	verdict := GoOn
-	for _, r := range task.Route.Family {
-		verdict = max(verdict, c.inspect(ctx, r, task.keys, nil))
-	}
-	if verdict == Skip {
-		task.picks, task.unread.Keys = nil, nil
-		task.Idle++
-	}
-	task.isAdmitted = verdict == GoOn
+	task.isAdmitted = task.isAdmitted || !slices.ContainsFunc(task.Route.Family, func(r *route.Route) bool {
+		return c.inspector.HasQuestion(r) && !c.inspector.AdmitsKeys(ctx, r, task.keys)
+	})
 	return task.isAdmitted
 }
 
-// admitTaken is admitTask for items that were taken earlier. Those that have to wait are parked until their mapping goes on.
-func (c *Consumer) admitTaken(ctx context.Context, list []batch.Row) {
-	for _, r := range c.job.Routes {
+// admitTaken covers the items that admitTask has not seen: earlier ones, later ones, and those beyond its sample. If they have
+// to wait, they are parked until their mapping goes on.
+func (c *Consumer) admitTaken(list []batch.Row) {
+	for _, r := range c.job.Routes.Filter(c.inspector.HasQuestion) {
 		due := slices.DeleteFunc(slices.Clone(list), func(row batch.Row) bool { return row.Route != r || !row.IsForTable() })
-		if len(due) > 0 && c.inspect(ctx, r, nil, due) == Wait {
+		if len(due) > 0 && !c.inspector.AdmitsTaken(r, due) {
 			for i := range due {
 				due[i].AwaitMapping()
 			}

@@ -23,11 +23,11 @@ import (
 // A Consumer does the read and the acknowledgement of one term for mappings with Take. One goroutine at a time may use
 // it, and any may call Submit.
 type Consumer struct {
-	job     *job.Job
-	db      Database
-	epoch   int64
-	handle  MismatchHandler
-	inspect Inspector
+	job       *job.Job
+	db        Database
+	epoch     int64
+	handle    MismatchHandler
+	inspector Inspector
 
 	mu    sync.Mutex
 	inbox []*Task
@@ -83,9 +83,9 @@ type batchBuilder struct {
 const SyncInterval = 30 * time.Second
 
 // NewConsumer returns the consumer of the term with this epoch.
-func NewConsumer(j *job.Job, db Database, epoch int64, handle MismatchHandler, inspect Inspector) *Consumer {
+func NewConsumer(j *job.Job, db Database, epoch int64, handle MismatchHandler, inspector Inspector) *Consumer {
 	return &Consumer{
-		job: j, db: db, epoch: epoch, handle: handle, inspect: inspect, chains: chains{open: make(map[int]bool)},
+		job: j, db: db, epoch: epoch, handle: handle, inspector: inspector, chains: chains{open: make(map[int]bool)},
 		paused: make(map[string]bool), checked: make(map[string]bool), reported: make(map[string]bool),
 		retries:    retryList{byID: make(map[int64]*batch.Retry), inBatch: make(map[int64]bool), heldUp: make(map[string]bool)},
 		slowChecks: make(map[string]slowCheck), budgets: make(map[*route.Route]*source.Budget),
@@ -153,6 +153,7 @@ func (c *Consumer) Fill(ctx context.Context, to *batch.Batch, taken *TakenBatch)
 		}
 	}
 	if b.Items > 0 {
+		c.admitTaken(b.Rows[len(b.Rows)-b.Items:])
 		c.inFlight++
 		b.IsBusy = true
 	}
@@ -588,7 +589,6 @@ func (c *Consumer) addLeftParcels(ctx context.Context, b *batchBuilder, slots []
 		waitsForPause[again.WaitsFor] = waitsForPause[again.WaitsFor] || !again.IsBusy
 	}
 	delete(waitsForPause, "")
-	first := len(b.Rows)
 	for _, parcel := range left {
 		items := itemsOf[parcel]
 		if at := c.positions[parcel.Slot]; parcel.ID == at.Parcel {
@@ -611,6 +611,5 @@ func (c *Consumer) addLeftParcels(ctx context.Context, b *batchBuilder, slots []
 			}
 		}
 	}
-	c.admitTaken(ctx, b.Rows[first:])
 	return nil
 }

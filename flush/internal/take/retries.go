@@ -139,7 +139,6 @@ func (c *Consumer) addRetries(ctx context.Context, b *batchBuilder) error {
 		c.addTaken(b, nil, batch.ItemOf(&e), &batch.Taken{ID: e.ID, Retry: c.retries.byID[e.ID]})
 	}
 	convertTaken(b.Rows[len(b.Rows)-len(entries):])
-	c.admitTaken(ctx, b.Rows[len(b.Rows)-len(entries):])
 	for _, id := range ids[:done] {
 		b.Requests = append(b.Requests, c.retries.byID[id].Request)
 		b.IsBusy = true
