@@ -61,19 +61,20 @@ func (p *FlushPause) summarize() string {
 const changesWait = "This discards nothing: the changes wait in Redis meanwhile."
 
 func (s *Flush) listChoicesOfPause(p *FlushPause) []Choice {
-	resume := s.of.Command("resume --table " + p.Table)
+	table := text.ShellWord(p.Table)
+	resume := s.of.Command("resume --table " + table)
 	switch {
 	case p.ChangesMeaning:
 		return []Choice{
-			{"If this is a mistake, correct the file or stop the other job, check the file, and restart the workers.", changesWait, s.of.Command("check --tables")},
-			{"If you want exactly this, accept it.", "The worker then does to the rows what is described above, and you can't undo that.", resume},
+			{"If this is a mistake, correct it, check the file, and restart the workers.", changesWait, s.of.Command("check --tables")},
+			{"If you want this change, and have prepared the data for it, accept it.", "The worker then writes the rows as described above, and you can't get back what that discards.", resume},
 		}
 	case p.Retries:
 		repair, command, _ := strings.Cut(s.suggestRepair(p.Reason), ": ")
 		return []Choice{{"The worker goes on by itself once the cause is gone, so " + repair + ".", changesWait, command}}
 	}
 	return []Choice{
-		{"If the mapping is wrong, read the reasons, correct the file, and restart the workers.", changesWait, s.of.Command("parked ls --table " + p.Table)},
+		{"If the mapping is wrong, read the reasons, correct the file, and restart the workers.", changesWait, s.of.Command("parked ls --table " + table)},
 		{"If the mapping is right and the values are bad, go on.", "This discards nothing: the worker parks the bad values.", resume},
 	}
 }

@@ -45,8 +45,8 @@ func (s *Flush) listChoicesOfTables(goOn string) []Choice {
 		cost = fmt.Sprintf("This discards %d parked %s, so first save what parked show still has of them.", s.Parked, s.ParkedNoun())
 	}
 	return []Choice{
-		{"If you have a backup, restore the tables lockkeeper_*, and keep your migration tool away from them. That needs no command.", changesWait, ""},
-		{"If you have no backup, go on with new tables.", cost + s.announceRestored("If the job has taken entries"), s.of.Command(goOn)},
+		{"If a restore is running, wait for its end. Otherwise restore the tables lockkeeper_* from a backup, and keep your migration tool away from them. The job then goes on by itself.", changesWait, ""},
+		{"If no restore is running and you have no backup, go on with new tables.", cost + s.announceRestored("If the job has taken entries"), s.of.Command(goOn)},
 	}
 }
 
