@@ -196,6 +196,9 @@ func effectLines(m *flush.Mapping, d *flush.Description) (lines []string) {
 	case d.Write == flush.Insert:
 		lines = append(lines, "inserts rows, and leaves existing ones alone")
 	}
+	if d.Write != flush.Update && m.NoRow == flush.NoRowDrop {
+		lines = append(lines, "a new row whose parent row is gone is dropped")
+	}
 	if m.Quoted {
 		lines = append(lines, "reads names and values without their JSON quotes")
 	}

@@ -91,7 +91,7 @@ const FileHelp = `The file of a flush says which keys become which rows; this is
     source   hash, string, json, set, list, zset or stream: what the keys are
     each     a row for every field, member or element: {name: "{user}::{post}"}, {value: json}
     write    upsert, update (never makes or deletes a row) or insert (never changes one)
-    no_row   park or drop: a value for which update finds no row
+    no_row   park or drop: a value for which update finds no row, or a new row whose parent is gone
     sql      your own statements instead of a table, with a name, and :parameters from values
     quoted   true: a JSON serializer has written the texts, as in Spring and Redisson
     missing  keep, park or delete: the row of a key that disappeared without a recorded delete

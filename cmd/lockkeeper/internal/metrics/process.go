@@ -160,7 +160,7 @@ func newProcess(locks *lockkeeper.Client) *Process {
 		runs:                    prometheus.NewCounterVec(counter("schedule_runs_total", "Runs that have ended on this process, by outcome; a run with retries counts once."), []string{"schedule", "name", "outcome"}),
 		flushRows:               prometheus.NewCounterVec(counter("flush_rows_total", "Rows that this process has written, by op: upsert or delete."), []string{"name", "table", "op"}),
 		flushTaken:              prometheus.NewCounterVec(counter("flush_taken_entries_total", "Entries that this process has taken from Redis and written."), []string{"name", "table"}),
-		flushDropped:            prometheus.NewCounterVec(counter("flush_dropped_values_total", "Values that this process has dropped for lack of a row (no_row: drop)."), []string{"name", "table"}),
+		flushDropped:            prometheus.NewCounterVec(counter("flush_dropped_values_total", "Values that this process has dropped for lack of a row or its parent (no_row: drop)."), []string{"name", "table"}),
 		flushTransactionSeconds: prometheus.NewHistogramVec(seconds("flush_transaction", "Time that a transaction of the database took."), []string{"name"}),
 	}
 	p.MustRegister(p.leader, p.leases, p.lost, p.late, p.renewals, p.renewalSeconds, p.wait, p.runs, p.flushRows, p.flushTaken, p.flushDropped, p.flushTransactionSeconds)

@@ -1,0 +1,25 @@
+package monitor
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/lockkeeper/lockkeeper/flush"
+)
+
+func TestOneCommandForEntriesInDoubt(t *testing.T) {
+	t.Parallel()
+	unknown, written := flush.Parked{MayBeWritten: true}, flush.Parked{MayBeWritten: true, Code: "probably_written"}
+	for want, parked := range map[string][]flush.Parked{
+		"parked drop --in-doubt":  {written, written, {Reason: "no number"}},
+		"parked retry --in-doubt": {written, unknown}, // a drop could destroy the only copy of an entry that is not written
+	} {
+		f := judgeFlush(flush.Status{Parked: len(parked)})
+		for i := range parked {
+			f.parkedCauses.add(&parked[i])
+		}
+		if got := strings.Join(f.hasParked().Lines(true), "\n"); !strings.Contains(got, want) || strings.Count(got, "lockkeeper flush") != 1 {
+			t.Errorf("want only %s in\n%s", want, got)
+		}
+	}
+}
