@@ -1,6 +1,7 @@
 package flush
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"slices"
@@ -159,25 +160,23 @@ func (d *Drain) limitOf(key string) int64 {
 	return d.began
 }
 
-// countWrittenStreams counts the streams among some keys whose earlier entries are written. A stream keeps its mark, and
-// the time of that, while later entries wait.
+// countWrittenStreams counts the streams among some keys that have got later entries, and whose earlier ones are written.
+// A stream keeps its mark, and the time of that, while any entry waits.
 func (d *Drain) countWrittenStreams(ctx context.Context, keys []string) (written int, err error) {
 	j := d.engine.job
 	streams := slices.DeleteFunc(keys, func(key string) bool {
 		r, _ := j.Routes.Match(key)
 		return r == nil || r.Mapper.Type != rows.Stream
 	})
-	unknown := slices.DeleteFunc(slices.Clone(streams), func(key string) bool { return d.streamEnds[key] != "" })
-	ends, err := j.Ledger.ReadStreamEnds(ctx, unknown)
+	ends, err := j.Ledger.ReadStreamEnds(ctx, streams)
 	if err != nil {
 		return 0, err
 	}
-	for i, end := range ends {
-		d.streamEnds[unknown[i]] = end
-	}
 	cursors, err := j.Ledger.ReadCursors(ctx, streams)
 	for i, cursor := range cursors {
-		if end := d.streamEnds[streams[i]]; end != "" && cursor != "" && rows.CompareIDs(cursor, end) >= 0 {
+		earlier := cmp.Or(d.streamEnds[streams[i]], ends[i])
+		d.streamEnds[streams[i]] = earlier
+		if ends[i] != earlier && cursor != "" && rows.CompareIDs(cursor, earlier) >= 0 {
 			written++
 		}
 	}

@@ -127,4 +127,10 @@ func TestDrainDoesNotWaitForTheEndOfAStream(t *testing.T) {
 	w.passWhile(func(int) bool { return false })
 	w.status(1, 0)
 	wantRemaining(0)
+
+	w.allPasses(w.session())
+	if _, err := w.Do(t.Context(), "log:1", "XDEL", "0-1"); err != nil {
+		t.Fatal(err)
+	}
+	w.beginDrain()(1) // without later entries, a drain leaves no mark
 }
