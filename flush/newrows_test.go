@@ -91,6 +91,17 @@ func TestMisspeltFieldOfANewMapping(t *testing.T) {
 	}
 }
 
+func TestMisspeltStepOfAPath(t *testing.T) {
+	t.Parallel()
+	for _, path := range []string{"prce.net.amount", "price.nte.amount", "price.net.amuont"} {
+		w := newWorld(t, realRedis(t), orderKinds()["list"].with("amount int64 "+path))
+		w.execAll(createOrders)
+		w.do("RPUSH", "orders", `{"n":1,"price":{"net":{"amount":5}}}`)
+		w.pass()
+		w.wantPauses("orders*")
+	}
+}
+
 // The migration comes first, so the old worker has taken entries that wait in lockkeeper_parked for the new one.
 func TestRenamedColumnLosesNoEntryThatIsTakenAlready(t *testing.T) {
 	t.Parallel()

@@ -106,7 +106,9 @@ func (e edit) examine(r *route.Route, f rows.Fallback, entries []sampledEntry) (
 		return slices.ContainsFunc(e.removed, func(former string) bool { return strings.HasPrefix(former+".", name+".") })
 	}) != ""
 	if column := r.Mapper.Column(f.Place).Name; !found.hasField {
-		found.meant = findUnmapped(lacking, func(name string) bool { return name != f.Field && (name == column || isMisspelt(f.Field, name)) })
+		found.meant = findUnmapped(lacking, func(name string) bool {
+			return name != f.Field && (name == column || isMisspelt(f.Field, name) || isMisspelt(cutPath(f.Field, name), name))
+		})
 	}
 	return found
 }
@@ -127,7 +129,7 @@ func (rv *Reviewer) judgeNewRows(ctx context.Context, r *route.Route, e edit, en
 		found, remedy := e.examine(r, f, entries), e.adviseField()
 		isUnproved := !r.Take && len(e.removed) > 0 && !found.hasField
 		if found.meant != "" {
-			remedy = fmt.Sprintf("if their field %s is meant, give the column that name as its field:", value.Show(found.meant))
+			remedy = fmt.Sprintf("if their %s is meant, correct the column's field:", value.Show(found.meant))
 		} else if !(found.hasFormer || isUnproved) || rv.tables.Samples.IsNewColumn(ctx, r, f) {
 			continue
 		}
@@ -152,6 +154,12 @@ func findUnmapped(entries []sampledEntry, matches func(name string) bool) string
 		}
 	}
 	return ""
+}
+
+// cutPath returns as many steps of a path as another one has. An object of which no column takes anything is unmapped as a whole.
+func cutPath(path, other string) string {
+	steps := strings.Split(path, ".")
+	return strings.Join(steps[:min(len(steps), 1+strings.Count(other, "."))], ".")
 }
 
 // isMisspelt reports whether two names differ by a slip of the pen: two letters are swapped, or one is missing or wrong, or a
