@@ -124,7 +124,7 @@ func (r *Replicas) run(ctx context.Context, s *script.Script, keys, args []strin
 		return reply, plan.cant
 	}
 	reply, primary, err := r.send(ctx, s, keys, args, plan)
-	if err != nil && script.Line(err) == "" { // silence says nothing against the plan, and a new one takes two round trips
+	if err != nil && script.Line(err) == "" && !errors.Is(err, ErrCantWait) { // silence says nothing against the plan, and a new one takes two round trips
 		return nil, err
 	}
 	if err == nil && !need.allows(primary) {

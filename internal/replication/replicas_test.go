@@ -5,6 +5,7 @@ import (
 	"errors"
 	"regexp"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -128,6 +129,27 @@ func TestHiddenReplicasAreNotNone(t *testing.T) {
 	reply, err := replication.NewReplicas(plainConn{conn}).Run(t.Context(), increment, []string{"k"}, nil)
 	if reply != int64(1) || !errors.Is(err, replication.ErrCantWait) {
 		t.Errorf("got %v, %v", reply, err)
+	}
+}
+
+// A script has run even if its server has stopped naming its replicas since the last one, so its reply counts.
+func TestReplicasBecomeHidden(t *testing.T) {
+	t.Parallel()
+	var hides atomic.Bool
+	hide := redistest.Restrictions{HiddenInfo: redistest.ReplicationInfo}.Service().Text
+	conn := redistest.NewConn(redistest.Service{Text: func(text string) string {
+		if hides.Load() {
+			return hide(text)
+		}
+		return text
+	}}.Start(t, redistest.Start(t)))
+	defer conn.Close()
+	r := replication.NewReplicas(plainConn{conn})
+	for run := range int64(3) {
+		hides.Store(run > 0)
+		if reply, err := r.Run(t.Context(), increment, []string{"k"}, nil); reply != run+1 || errors.Is(err, replication.ErrCantWait) != (run > 0) {
+			t.Errorf("run %d returned %v, %v", run, reply, err)
+		}
 	}
 }
 

@@ -54,7 +54,7 @@ func (d Database) reason(err error) string {
 		return d.reasonOfNetwork(err)
 	}
 	if refusesSetting(err) {
-		return "the server refuses a setting of the session: remove it from the URL or from PGOPTIONS, and behind a pooler set it with ALTER ROLE"
+		return "the server refuses a setting of the session: remove it from the URL, from PGOPTIONS or from the service file, and behind a pooler set it with ALTER ROLE"
 	}
 	return "the server refuses the connection"
 }

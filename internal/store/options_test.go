@@ -139,6 +139,8 @@ func TestPostgresOptionsTakeEffect(t *testing.T) {
 		{base + "?schema=Shop", "SELECT current_schema()", "Shop"},
 		{base + "?options=-c%20work_mem%3D5MB%20-c%20lock_timeout%3D2s", "SELECT current_setting('work_mem') || current_setting('lock_timeout')", "5MB2s"},
 		{base + "?options=-c%20work_men%3D5MB", "", "the server refuses a setting"},
+		{base + "?schema=shop", "", `there is no schema "shop"`},
+		{base + "?sslcert=" + server.CertFile(), "", "belongs in sslrootcert"},
 		{base + "?application_name=mine", "SHOW application_name", "mine"},
 		{base + "?sslmode=verify-full&ssl_min_protocol_version=TLSv1.3&sslrootcert=" + server.CertFile(), tls, "TLSv1.3"},
 		{base + "?sslrootcert=" + otherAuthority, tls, "name the file of its authority with sslrootcert=FILE; or write sslmode=require"},

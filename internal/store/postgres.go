@@ -56,6 +56,9 @@ func refusesSetting(err error) bool {
 func (d Database) postgresConfig(via route) (*pgx.ConnConfig, error) {
 	o := &d.server.postgres
 	cfg, err := o.parse()
+	if err != nil && o.forDriver.get("sslcert") != "" && o.forDriver.get("sslkey") == "" {
+		return nil, fmt.Errorf("database %s: %s; sslcert names the client's certificate, and the file of an authority belongs in sslrootcert", d, causeOf(err))
+	}
 	if err != nil {
 		return nil, fmt.Errorf("database %s: the driver refuses the URL: %s", d, causeOf(err))
 	}
@@ -134,6 +137,8 @@ func (d Database) openPostgres(ctx context.Context) (*sql.DB, error) {
 		case !found.hasSearchPath:
 			return nil, errors.Join(fmt.Errorf("database %s: the pooler does not pass on the schema of the URL: connect without the pooler, or run "+
 				"ALTER ROLE %s SET search_path = %s and let the pooler reconnect", d, pgx.Identifier{d.server.user}.Sanitize(), o.searchPath), db.Close())
+		case o.searchPath != "" && !found.hasSchema:
+			return nil, errors.Join(fmt.Errorf("database %s: there is no schema %s that the user may use: correct the URL, or create the schema and grant USAGE", d, o.searchPath), db.Close())
 		case found.isPooled && !via.withoutPrepared:
 			via.withoutPrepared = true
 		default:
@@ -147,6 +152,7 @@ func (d Database) openPostgres(ctx context.Context) (*sql.DB, error) {
 type session struct {
 	isPooled      bool // the ID from the login is not that of the server's process, so a pooler has made it up
 	hasSearchPath bool // it has the wanted one, or one that leads to the same schema
+	hasSchema     bool // some schema of its search path exists
 }
 
 func readSession(ctx context.Context, db *sql.DB, searchPath string) (found session, err error) {
@@ -160,6 +166,7 @@ func readSession(ctx context.Context, db *sql.DB, searchPath string) (found sess
 		return found, err
 	}
 	found.hasSearchPath = slices.Contains([]string{"", path.String, schema.String, pgx.Identifier{schema.String}.Sanitize()}, searchPath)
+	found.hasSchema = schema.Valid
 	var process uint32
 	_ = conn.QueryRowContext(ctx, "SELECT pg_backend_pid()", pgx.QueryExecModeExec).Scan(&process) // a server that hides it counts as a pooler
 	err = conn.Raw(func(driverConn any) error {

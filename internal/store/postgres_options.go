@@ -138,7 +138,7 @@ func (o *postgresOptions) add(given option) error {
 	case "keepalives", "keepalivesidle", "keepalivesinterval", "keepalivescount", "tcpusertimeout", "sockettimeout",
 		"fallbackapplicationname", "loadbalancehosts", "sslcompression": // hints for which pgx and this package have their own choices
 	case "targetsessionattrs":
-		if !slices.Contains([]string{"any", "read-write", "primary"}, given.value) {
+		if !slices.Contains([]string{"any", "read-write", "primary", "prefer-standby"}, given.value) {
 			return given.refuse("has to allow the primary, because the flush writes: write read-write, or leave the option out")
 		}
 	case "defaultqueryexecmode":

@@ -159,8 +159,10 @@ func (s *Server) remedy(reply *lockkeeper.ReplyError) string {
 		return "; see " + envPassword + " and --redis-password-file"
 	case s.topology == OneServer && script.IsMoved(reply.Message):
 		return "; it is a node of a cluster: use --redis " + s.otherURL(Cluster, s.server.Addr)
+	case script.LacksCommand(reply.Message) && strings.Contains(strings.ToLower(reply.Message), "wait"):
+		return "; it can't wait for replicas: leave --" + ReplicasFlag + " out"
 	case s.topology == OneServer && script.LacksCommand(reply.Message) && !strings.Contains(reply.Message, "script"):
-		return "; if it is a Sentinel: use --redis " + s.otherURL(Sentinel, s.server.Addr) + "/NAME"
+		return "; if it is a Sentinel: use --redis " + s.otherURL(Sentinel, s.server.Addr+"/NAME")
 	case s.topology == Cluster && strings.Contains(reply.Message, "SELECT is not allowed"):
 		return "; this cluster has only the database 0: leave the number out of the URL"
 	case s.topology == Cluster && strings.Contains(reply.Message, "DB index is out of range"):

@@ -2,6 +2,7 @@ package cli
 
 import (
 	"cmp"
+	"crypto/tls"
 	"net"
 	"net/url"
 	"regexp"
@@ -228,4 +229,19 @@ var badValue = regexp.MustCompile(`^redis: invalid ([a-z]+_[a-z_]+) (number|dura
 func unreadable(topology Topology) error {
 	return Usagef("the URL of Redis can't be read; its form is %s. "+
 		"In a password write %%2F for /, %%23 for #, %%3F for ? and %%40 for @, or set "+envPassword+" instead", forms[topology])
+}
+
+// FormatURL returns a URL to paste, for a server that is reached with these settings for TLS.
+func FormatURL(kind Topology, address string, config *tls.Config) string {
+	scheme := "redis"
+	if config != nil {
+		scheme = "rediss"
+	}
+	if kind != OneServer {
+		scheme += "-" + string(kind)
+	}
+	if config != nil && config.InsecureSkipVerify {
+		return "'" + scheme + "://" + address + "?skip_verify=true'"
+	}
+	return scheme + "://" + address
 }

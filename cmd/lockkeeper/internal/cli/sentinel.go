@@ -139,7 +139,7 @@ func (s *Server) askServer(address string) (wrong error, answered bool) {
 		if known := primariesIn(text); len(known) == 1 {
 			name = url.PathEscape(known[0])
 		}
-		wrong = fmt.Errorf("%s is a Sentinel: use --redis %s/%s", address, s.otherURL(Sentinel, address), name)
+		wrong = fmt.Errorf("%s is a Sentinel: use --redis %s", address, s.otherURL(Sentinel, address+"/"+name))
 		return nil
 	})
 	var reply redis.Error
@@ -148,14 +148,7 @@ func (s *Server) askServer(address string) (wrong error, answered bool) {
 
 // otherURL returns the URL of an address for another topology.
 func (s *Server) otherURL(kind Topology, address string) string {
-	scheme := "redis"
-	if s.server.TLSConfig != nil {
-		scheme = "rediss"
-	}
-	if kind != OneServer {
-		scheme += "-" + string(kind)
-	}
-	return scheme + "://" + address
+	return FormatURL(kind, address, s.server.TLSConfig)
 }
 
 // info returns a section of INFO, or "" if the user may not ask for it.

@@ -114,7 +114,7 @@ func checkPersistence(f *Facts) []Finding {
 }
 
 func checkReplicas(f *Facts) []Finding {
-	if f.Info["role"] != "master" {
+	if !f.Info.mayBePrimary() {
 		return nil
 	}
 	if !f.Info.tellsReplicas() {

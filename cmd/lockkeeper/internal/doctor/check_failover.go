@@ -103,7 +103,7 @@ const checkTheFence = "have the store that the work writes to check the fence"
 // describeLossOfLocks names the event that can lose held locks, or returns "" if the doctor knows of none.
 func (f *Facts) describeLossOfLocks() string {
 	switch {
-	case f.Info["role"] != "master":
+	case !f.Info.mayBePrimary():
 		return ""
 	case !f.Info.tellsReplicas():
 		return "a failover of the service can lose locks that are held"

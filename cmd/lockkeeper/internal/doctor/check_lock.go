@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"slices"
 	"sync"
 	"time"
 
@@ -45,7 +46,7 @@ const trialTime = 10 * time.Second
 func tryLocks(ctx context.Context, conn lockkeeper.Conn, cfg lockkeeper.Config, mayHaveReplicas bool) (all Trials) {
 	cfg.FailoverPause = 0
 	all.Lock = tryLock(ctx, conn, cfg)
-	if !all.Lock.hasWorked() { // the user may be unable to delete the key of a pause
+	if !all.Lock.hasWorked() {
 		return all
 	}
 	all.Pause = tryPause(ctx, conn, cfg)
@@ -116,7 +117,7 @@ func runTrial(ctx context.Context, conn lockkeeper.Conn, cfg lockkeeper.Config, 
 func deleteKeys(ctx context.Context, conn lockkeeper.Conn, keys ...string) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), askMost)
 	defer cancel()
-	_, _ = conn.Eval(ctx, "return redis.call('DEL', unpack(KEYS))", keys, nil) // a user who can't delete has hardly written
+	_, _ = conn.Eval(ctx, "return redis.call('DEL', unpack(KEYS))", keys, nil) // the trial has shown any trouble
 }
 
 // A doubtLog keeps the first protection of which a lock client logs that it is off.
@@ -146,13 +147,23 @@ func (l *doubtLog) first() error {
 	return l.doubt
 }
 
+// canDelete reports whether a trial could remove its keys again.
+func (f *Facts) canDelete() bool {
+	return !slices.Contains(slices.Concat(f.Rights.Missing, f.Rights.Gone), "+del")
+}
+
+func (f *Facts) lacksWaitForReplicas() bool { return f.LacksWait && f.Locks.Replicas > 0 }
+
 // checkLock reports the trial with the user's settings.
 func checkLock(f *Facts) []Finding {
 	t := f.Trials.Lock
-	if !t.IsTried {
+	switch {
+	case !f.canDelete(), script.Denied(script.Line(t.Err)) && len(f.Rights.Missing) > 0 && !f.lacksWaitForReplicas():
+		return bad(Note, "the doctor could try neither a lock nor a failover pause, because the user "+f.User+" lacks rights",
+			"the other checks only read, so they can miss a command that the server refuses", "run the doctor as the user that takes the locks")
+	case !t.IsTried:
 		return nil
-	}
-	if t.Err == nil {
+	case t.Err == nil:
 		return fine("a test lock was taken, renewed and released")
 	}
 	what := "the doctor could not " + t.Step + " a test lock: " + oneLine(t.Err)
@@ -160,11 +171,10 @@ func checkLock(f *Facts) []Finding {
 	switch {
 	case errors.As(t.Err, new(*replication.TooFewError)):
 		return bad(Serious, what, "with this number in --"+cli.ReplicasFlag+", no lock can be taken", "bring the replicas back, or lower the number")
-	case f.LacksWait && f.Locks.Replicas > 0:
+	case f.lacksWaitForReplicas():
 		return bad(Serious, what, "with --"+cli.ReplicasFlag+", no lock can be taken", "allow WAIT on every server, or leave the flag out", rights.Grant(f.User, []string{"+wait"}))
-	case script.Denied(script.Line(t.Err)) && len(f.Rights.Missing) > 0:
-		return bad(Note, "the doctor could try neither a lock nor a failover pause, because the user "+f.User+" lacks rights",
-			"the other checks only read, so they can miss a command that the server refuses", "run the doctor as the user that takes the locks")
+	case t.isRefused() && f.Locks.Replicas > 0 && script.LacksCommand(script.Line(t.Err)):
+		return bad(Serious, what, why, "if that command is WAIT, leave --"+cli.ReplicasFlag+" out")
 	case t.isRefused():
 		return bad(Serious, what, why, "remove the cause that the server names; if it is a limit of the service, Lockkeeper can't run there")
 	}

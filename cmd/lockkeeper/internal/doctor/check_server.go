@@ -1,6 +1,7 @@
 package doctor
 
 import (
+	"crypto/tls"
 	"fmt"
 	"slices"
 	"strings"
@@ -21,18 +22,18 @@ func checkSentinel(f *Facts) []Finding {
 	var commands []string
 	for i := 0; f.Info[fmt.Sprint("master", i)] != ""; i++ {
 		name := pairs(f.Info[fmt.Sprint("master", i)])["name"]
-		commands = append(commands, "lockkeeper doctor --redis "+f.url("-sentinel", f.Server+"/"+name))
+		commands = append(commands, "lockkeeper doctor --redis "+f.url(cli.Sentinel, f.Server+"/"+name))
 	}
 	return bad(Serious, "this is a Sentinel, not a server that keeps keys",
 		"Sentinel knows which server is the primary; there are no locks on it", "say so in the URL, and list the other Sentinels too", commands...)
 }
 
-// url returns the URL of another server that is reached like this one, or of -sentinel or -cluster.
-func (f *Facts) url(kind, address string) string {
-	if f.Network.TLS {
-		return "rediss" + kind + "://" + address
+// url returns the URL of another server that is reached like this one.
+func (f *Facts) url(kind cli.Topology, address string) string {
+	if !f.Network.TLS {
+		return cli.FormatURL(kind, address, nil)
 	}
-	return "redis" + kind + "://" + address
+	return cli.FormatURL(kind, address, &tls.Config{InsecureSkipVerify: f.Network.SkipsVerify})
 }
 
 func checkRole(f *Facts) []Finding {
@@ -42,7 +43,7 @@ func checkRole(f *Facts) []Finding {
 	case f.Info.isReplica():
 		primary := f.Info["master_host"] + ":" + f.Info["master_port"]
 		return bad(Serious, "this is a replica, of "+primary,
-			"a replica refuses writes: no lock can be taken there", "use the primary", "lockkeeper doctor --redis "+f.url("", primary))
+			"a replica refuses writes: no lock can be taken there", "use the primary", "lockkeeper doctor --redis "+f.url(cli.OneServer, primary))
 	case f.Info["role"] == "active-replica":
 		return bad(Serious, "this server and another one are both a primary (active-replica)",
 			"each of them grants a lock without asking the other: two processes have it", "set active-replica no on both, and make one the replica")
@@ -70,13 +71,13 @@ func checkCluster(f *Facts) []Finding {
 	switch {
 	case f.Topology != cli.Cluster && f.HasAllKeys && broken == "":
 		return bad(Note, "this server is the only primary of a cluster", "if the cluster gets another one, locks that belong to that are refused (MOVED)",
-			"say so in the URL", "lockkeeper doctor --redis "+f.url("-cluster", f.Server))
+			"say so in the URL", "lockkeeper doctor --redis "+f.url(cli.Cluster, f.Server))
 	case f.Topology != cli.Cluster:
 		what := "this server is a node of a cluster"
 		if broken != "" {
 			what += ", which " + broken
 		}
-		return bad(Serious, what, "locks that belong to another node are refused (MOVED)", "say so in the URL", "lockkeeper doctor --redis "+f.url("-cluster", f.Server))
+		return bad(Serious, what, "locks that belong to another node are refused (MOVED)", "say so in the URL", "lockkeeper doctor --redis "+f.url(cli.Cluster, f.Server))
 	case broken != "":
 		return bad(Serious, "the cluster "+broken, "no lock of the other slots can be taken or renewed", "bring back the nodes that have these slots", "CLUSTER NODES")
 	case f.Info.tellsReplicas() && len(f.Replicas) == 0:
@@ -224,6 +225,9 @@ func checkPassword(f *Facts) []Finding {
 
 func checkEncryption(f *Facts) []Finding {
 	switch {
+	case f.Network.SkipsVerify:
+		return bad(Note, "the connection is encrypted, but the server's certificate is not checked (skip_verify)",
+			"anybody on the network could pose as the server, and get the password", "if the service has the file of its authority, name it with --redis-ca-file instead")
 	case f.Network.TLS:
 		return fine("TLS")
 	case f.Network.Local:
@@ -235,18 +239,22 @@ func checkEncryption(f *Facts) []Finding {
 
 func checkSettings(f *Facts) []Finding {
 	const why = "some managed services refuse it to all users, others allow it to users with the right"
-	switch {
-	case f.Info == nil:
+	if f.Info == nil {
 		return bad(Note, "INFO is refused: the doctor could not make most checks", why, "use a Redis user with these rights", rights.Grant(f.User, []string{"+info", "+config|get", "+slowlog|get"}))
-	case f.Config == nil:
-		return bad(Note, "CONFIG is refused: the doctor could not check how Redis saves its data, how many replicas it requires, its timeouts and its buffers", why,
+	}
+	var findings []Finding
+	if f.Config == nil {
+		findings = bad(Note, "CONFIG is refused: the doctor could not check how Redis saves its data, how many replicas it requires, its timeouts and its buffers", why,
 			"use a Redis user with these rights, or look into the settings of the service", rights.Grant(f.User, []string{"+config|get", "+slowlog|get"}))
 	}
 	if hidden := f.hiddenFacts(); len(hidden) > 0 {
-		return bad(Note, "the server does not tell "+strings.Join(hidden, ", ")+", so the doctor could not check these", "some managed services hide them",
-			"look into the settings of the service")
+		findings = append(findings, bad(Note, "the server does not tell "+strings.Join(hidden, ", ")+", so the doctor could not check these",
+			"some managed services hide them", "look into the settings of the service")...)
 	}
-	return fine("all settings could be read")
+	if findings == nil {
+		return fine("all settings could be read")
+	}
+	return findings
 }
 
 // hiddenFacts returns the fields of INFO and the settings whose absence silences a check.
@@ -257,7 +265,7 @@ func (f *Facts) hiddenFacts() (names []string) {
 		}
 	}
 	for _, name := range []string{"appendfsync", "save", "min-replicas-to-write", "timeout", "tcp-keepalive", "client-output-buffer-limit", "lua-time-limit"} {
-		if _, isTold := f.Config[name]; !isTold {
+		if _, isTold := f.Config[name]; f.Config != nil && !isTold {
 			names = append(names, name)
 		}
 	}

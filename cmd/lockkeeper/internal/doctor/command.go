@@ -101,7 +101,7 @@ func run(a *cli.App, c *cobra.Command, f *doctorFlags) error {
 func addCommonFacts(ctx context.Context, a *cli.App, s *cli.Server, j *flushfile.Definition, f *doctorFlags, facts []*Facts) {
 	var trials Trials
 	var follow Follow
-	if first := facts[0]; !first.Info.isSentinel() {
+	if first := facts[0]; !first.Info.isSentinel() && first.canDelete() {
 		mayHaveReplicas := len(first.Replicas) > 0 || !first.Info.tellsReplicas()
 		trials = tryLocks(ctx, s.Conn, a.LockConfig(s.Conn, lockkeeper.Config{TTL: f.ttl}), mayHaveReplicas)
 		first.HasAllKeys = trials.Lock.hasWorked() && !s.IsPart(ctx, a.Prefix)

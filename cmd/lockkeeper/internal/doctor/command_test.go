@@ -269,11 +269,13 @@ func TestWaitingCommandNamesTheWayOut(t *testing.T) {
 func TestDoctorOfAReader(t *testing.T) {
 	t.Parallel()
 	server := redistest.Start(t)
-	r := diagnose(t, cli.ExitFailed, "--redis", clitest.AsUser(t, server, "~*", "&*", "+@all", "-@write"))
-	wantFinding(t, r, "lock", doctor.Note, "could try neither a lock nor a failover pause")
-	wantFinding(t, r, "persistence", doctor.Warning, "loses everything")
-	if said := fmt.Sprint(r); strings.Contains(said, "--failover-pause") || server.Do(t, "DBSIZE") != int64(0) {
-		t.Errorf("the keys are %q, and the doctor says %s", server.Do(t, "KEYS", "*"), said)
+	for _, lacks := range []string{"-@write", "-set", "-del"} {
+		r := diagnose(t, cli.ExitFailed, "--redis", clitest.AsUser(t, server, "~*", "&*", "+@all", lacks))
+		wantFinding(t, r, "lock", doctor.Note, "could try neither a lock nor a failover pause")
+		wantFinding(t, r, "persistence", doctor.Warning, "loses everything")
+		if said := fmt.Sprint(r); strings.Contains(said, "--failover-pause") || server.Do(t, "DBSIZE") != int64(0) {
+			t.Errorf("with %s, the keys are %q, and the doctor says %s", lacks, server.Do(t, "KEYS", "*"), said)
+		}
 	}
 }
 

@@ -64,6 +64,8 @@ type Network struct {
 	Public bool // the server has a public IP address
 	TLS    bool
 	Open   bool // without a password
+
+	SkipsVerify bool // of the certificate
 }
 
 // A Clock compares the clock of a server with this machine's.

@@ -33,6 +33,9 @@ func (i Info) isSentinel() bool { return i["sentinel_masters"] != "" }
 
 func (i Info) isReplica() bool { return i["role"] == "slave" || i["role"] == "replica" }
 
+// mayBePrimary is also true for a server that answers INFO without its role.
+func (i Info) mayBePrimary() bool { return i != nil && (i["role"] == "master" || i["role"] == "") }
+
 // tellsReplicas reports whether the list of replicas is complete. A service may hide the lines, or even their number.
 func (i Info) tellsReplicas() bool {
 	connected, isKnown := i.number("connected_slaves")

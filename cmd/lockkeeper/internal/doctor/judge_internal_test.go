@@ -84,6 +84,10 @@ var sick = []struct {
 	{"failover", Note, "could not try whether a failover pause works", func(f *Facts) { f.Trials = Trials{} }},
 	{"failover", Note, "can't notice this; nor that", func(f *Facts) { f.Unseen = []string{"this", "that"} }},
 	{"replicas", Note, "does not name its replicas", func(f *Facts) { f.Replicas = nil; delete(f.Info, "slave0") }},
+	{"failover", Note, "a crash of the primary", func(f *Facts) { f.Locks.FailoverPause = 0; delete(f.Info, "role") }},
+	{"role", Serious, "'rediss://10.0.0.1:1?skip_verify=true'", func(f *Facts) {
+		f.Info["role"], f.Info["master_host"], f.Info["master_port"], f.Network.SkipsVerify = "slave", "10.0.0.1", "1", true
+	}},
 	{"cluster", Note, "the only primary", func(f *Facts) { f.Info["cluster_enabled"], f.HasAllKeys = "1", true }},
 	{"settings", Note, "does not tell aof_enabled, appendfsync", func(f *Facts) { delete(f.Info, "aof_enabled"); delete(f.Config, "appendfsync") }},
 	{"commits", Note, "does not say", func(f *Facts) { f.Database.Settings.Hidden = []string{"fsync"} }},

@@ -162,6 +162,7 @@ func isHopeless(err error) bool {
 func (p *Patient) network(ctx context.Context, f *Facts) error {
 	o := p.Server
 	f.Network = Network{Local: o.Network == "unix", TLS: o.TLSConfig != nil, Open: o.Password == "" && o.CredentialsProvider == nil}
+	f.Network.SkipsVerify = o.TLSConfig != nil && o.TLSConfig.InsecureSkipVerify
 	host, _, err := net.SplitHostPort(o.Addr)
 	if err != nil || f.Network.Local {
 		return err
