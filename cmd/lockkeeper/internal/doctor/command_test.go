@@ -282,6 +282,8 @@ func TestDoctorOfAReader(t *testing.T) {
 func TestDoctorAdvisesNoLoadOfWhatIsTaken(t *testing.T) {
 	t.Parallel()
 	s := clitest.NewStage(t, "").Taking("")
+	s.Server.Do(t, "SET", "likes:1", "5")
+	s.Server.Do(t, "SAVE") // the restart brings this entry back, and none of the job's own keys
 	worker := clitest.Start(t, nil, s.Args("run")...)
 	worker.Says("term began")
 	worker.Signal(syscall.SIGTERM)
