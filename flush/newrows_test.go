@@ -178,3 +178,31 @@ func TestRenamedOptionalColumn(t *testing.T) {
 		w.rows("SELECT count(*), sum(cents) FROM orders", "6003 10")
 	}
 }
+
+func TestJobAndColumnRenamedTogether(t *testing.T) {
+	t.Parallel()
+	k := orderKinds()["list"]
+	old := newWorld(t, realRedis(t), k.with("amount int64"))
+	old.execAll(createOrders)
+	k.push(old, 1)
+	old.pass()
+	old.execAll("ALTER TABLE orders RENAME COLUMN amount TO cents")
+	w := old.renamed("new")
+	w.edit(k.with("cents int64"))
+	w.pass()
+	k.push(w, 2)
+	w.pass()
+	w.wantPauses("orders*")
+}
+
+func TestWorkingMappingIsNotNewAfterALoss(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t, realRedis(t), orderKinds()["list"].with("amount int64"))
+	w.execAll(createOrders)
+	w.do("RPUSH", "orders", `{"n":1,"amount":5}`)
+	w.pass()
+	w.do("FLUSHDB")
+	w.do("RPUSH", "orders", `{"n":2,"amounts":[]}`)
+	w.pass()
+	w.rows("SELECT n FROM orders ORDER BY n", "1;2")
+}

@@ -3,15 +3,12 @@ package flush
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
-	"slices"
-	"strings"
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
-	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
 	"github.com/lockkeeper/lockkeeper/flush/internal/job"
-	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 )
 
@@ -20,25 +17,23 @@ import (
 
 // settleOrphans deals with the orphans among rows that a foreign key has refused. It returns the rows that a transaction
 // still has to write, park or drop.
-func (s *Session) settleOrphans(ctx context.Context, b *pendingBatch, list []batch.Row) (others []batch.Row, hasOrphans bool, err error) {
+func (s *Session) settleOrphans(ctx context.Context, b *pendingBatch, list []batch.Row, refusal error) (others []batch.Row, hasOrphans bool, err error) {
 	if s.engine.sink.tables == nil {
 		return nil, false, nil
 	}
-	limited, cancel := context.WithTimeout(ctx, job.WriteTimeout)
+	ctx, cancel := context.WithTimeout(ctx, job.WriteTimeout)
 	defer cancel()
-	lacking := s.engine.sink.tables.FindRefusedOrphans(limited, list)
-	mayCome := make(map[[2]string]bool) // by the names of the mapping and of the parent's table
+	lacking := s.engine.sink.tables.FindRefusedOrphans(ctx, list, refusal)
+	searches := make(map[[2]string]*parentSearch) // by the names of the mapping and of the parent's table
 	for i := range lacking {
 		row, stays := list[i], true
-		if parent := cmp.Or(lacking[i]...); parent != "" {
-			hasOrphans = true
-			pair := [2]string{row.Route.Name, parent}
-			if _, isKnown := mayCome[pair]; !isKnown {
-				mayCome[pair] = s.isBehindWith(b, parent, row.Route)
+		if table := cmp.Or(lacking[i]...); table != "" {
+			pair := [2]string{row.Route.Name, table}
+			if searches[pair] == nil {
+				searches[pair] = s.newParentSearch(ctx, b, row.Route, table)
 			}
-			if s.countAttempt(b, &row, mayCome[pair]) {
-				stays = s.postponeOrphan(b, &row, mayCome[pair])
-			} else if stays, err = s.dropOrphan(ctx, b, &row, lacking[i]); err != nil {
+			stays, err = s.settleOrphan(ctx, b, &row, lacking[i], searches[pair])
+			if err != nil {
 				return nil, true, err
 			}
 		}
@@ -46,17 +41,33 @@ func (s *Session) settleOrphans(ctx context.Context, b *pendingBatch, list []bat
 			others = append(others, row)
 		}
 	}
-	return others, hasOrphans, nil
+	for _, search := range searches {
+		err = errors.Join(err, search.markParents(ctx))
+	}
+	return others, len(searches) > 0, err
 }
 
-// isBehindWith reports whether another mapping than child makes rows in a table, and has changes that it has not written yet.
-func (s *Session) isBehindWith(b *pendingBatch, table string, child *route.Route) bool {
-	return slices.ContainsFunc(s.engine.job.Routes, func(r *route.Route) bool {
-		isOfTable := table == dialect.SomeTable || r.IsCustom() || strings.EqualFold(r.Table.Name[strings.Index(r.Table.Name, ".")+1:], table[strings.Index(table, ".")+1:])
-		hasBacklog := len(b.Marks) >= min(b.Size, MaxBatch) && slices.ContainsFunc(b.Rows, func(row batch.Row) bool { return row.Route == r })
-		return r != child && isOfTable && r.Table.Write != dialect.Update &&
-			(hasBacklog || s.breaker.paused[r.Name] || s.waiting.MayMakeRows(r, time.Now()) || s.engine.self.BacklogOf(r.Name).Entries > 0)
-	})
+// settleOrphan lets an orphan wait, or drops or parks it. It reports whether a transaction has to do that.
+func (s *Session) settleOrphan(ctx context.Context, b *pendingBatch, row *batch.Row, lacking []string, search *parentSearch) (stays bool, err error) {
+	search.addOrphan(ctx, row, lacking)
+	if s.countAttempt(b, row, search.isBehind) {
+		return s.postponeOrphan(b, row, search.isBehind), nil
+	}
+	fate, err := search.fate()
+	r := row.Route
+	switch {
+	case err != nil:
+		return false, err
+	case fate.mayCome:
+		return s.postponeOrphan(b, row, true), nil
+	case fate.parkedBy != "":
+		return s.parkOrphan(ctx, b, row, fmt.Sprintf("a parked key or entry of the mapping %s may make it, so nothing is dropped: deal with those, and retry", fate.parkedBy))
+	case !r.HasFoundRow.Load() && !b.Control.HasFoundRow(r.Name, r.Hash) && s.dropped[r] >= fewParked:
+		return s.parkOrphan(ctx, b, row, fmt.Sprintf("the mapping has never written a row into the table %s, so it drops nothing: correct the fields of its foreign keys and retry", r.Table.Name))
+	}
+	s.dropped[r]++
+	row.DropOrphans(lacking)
+	return true, nil
 }
 
 // countAttempt reports whether an orphan gets another attempt. None counts while the job itself may still write the parent.
@@ -93,17 +104,9 @@ func (s *Session) postponeOrphan(b *pendingBatch, row *batch.Row, mayCome bool) 
 	return false
 }
 
-// dropOrphan drops the rows of an entry that lack their parents. A mapping that has never written a row drops only a few
-// entries, and parks the others, because one of its fields is probably wrong. dropOrphan reports whether a transaction has to do that.
-func (s *Session) dropOrphan(ctx context.Context, b *pendingBatch, row *batch.Row, lacking []string) (stays bool, err error) {
-	r := row.Route
-	if r.HasFoundRow.Load() || b.Control.HasFoundRow(r.Name, r.Hash) || s.dropped[r] < fewParked {
-		s.dropped[r]++
-		row.DropOrphans(lacking)
-		return true, nil
-	}
-	bad := &rows.BadValue{Reason: fmt.Sprintf("it refers to a missing row, and the mapping has never written a row into the table %s, "+
-		"so it drops nothing: correct the fields of its foreign keys and retry", r.Table.Name)}
+// parkOrphan parks an orphan whose drop is in doubt. It reports whether a transaction has to do that.
+func (s *Session) parkOrphan(ctx context.Context, b *pendingBatch, row *batch.Row, doubt string) (stays bool, err error) {
+	bad := &rows.BadValue{Reason: "it refers to a missing row, and " + doubt}
 	if row.Taken != nil {
 		row.Refuse(bad)
 		return true, nil

@@ -5,6 +5,7 @@ import (
 	"net/url"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/redis/go-redis/v9"
 
@@ -181,4 +182,67 @@ func TestOrphansWithFewRights(t *testing.T) {
 			t.Errorf("%d entries wait, and %d are parked", s.Busy, s.Parked)
 		}
 	}, lateEvents())
+}
+
+// Each parent is only late. The entry for the table other is a real orphan, whose drop shows that the attempts are over.
+func TestLateParentsLoseNoEntry(t *testing.T) {
+	t.Parallel()
+	skipIfShort(t, "the other tests that wait for all attempts")
+	posts := flush.Mapping{Keys: "post:{id}", Scan: time.Hour, Table: "post", Key: columnsOf("id int64"), Columns: columnsOf("likes int64")}
+	for name, delay := range map[string]func(w *world) (end func()){
+		"a long transaction": func(w *world) func() {
+			tx := w.hold("INSERT INTO post VALUES (7, 1)")
+			return func() { w.succeeds(tx.Commit()) }
+		},
+		"another job": func(w *world) func() {
+			other := w.renamed("posts").withMappings(flush.Mapping{Keys: "posts", Source: flush.Sets, Table: "post", Columns: columnsOf("id int64 member")})
+			other.pass()
+			return func() { w.do("SADD", "posts", 7); other.pass() }
+		},
+		"the next scan": func(w *world) func() {
+			w.do("HSET", "post:7", "likes", 1)
+			return func() {}
+		},
+		"a parked key": func(w *world) func() {
+			w.do("HSET", "post:7", "likes", "many")
+			return func() {
+				w.await("the entry is parked too", func() bool { return len(w.allParked()) == 2 })
+				w.do("HSET", "post:7", "likes", 1)
+				w.retry(w.allParked()...)
+			}
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			witness := lateEvents()
+			witness.Keys, witness.Table = "others", "other"
+			w := newWorldOn(t, storetest.NewPlace(t, "PostgreSQL"), realRedis(t), posts, lateEvents(), witness)
+			w.createChildren("event (post bigint, n bigint")
+			w.execAll("ALTER TABLE post ADD likes bigint", "CREATE TABLE gone (id bigint PRIMARY KEY)", "CREATE TABLE other (post bigint REFERENCES gone, n bigint)")
+			w.runWorker("a", w.sink, nil)
+			w.awaitScans()
+			end := delay(w)
+			w.do("RPUSH", "events", `{"post":7,"n":1}`)
+			w.awaitStatus("the entry is taken", func(flush.Status) bool { return w.do("LLEN", "events") == int64(0) })
+			w.do("RPUSH", "others", `{"post":9,"n":1}`)
+			w.awaitStatus("the real orphan is dropped", func(s flush.Status) bool { return s.Members[0].Total.Dropped > 0 })
+			end()
+			w.awaitRows("SELECT post FROM event", "7")
+		})
+	}
+}
+
+// Neither a default without its parent nor the change of a row that exists is a late event.
+func TestOtherRefusalsAreNoOrphans(t *testing.T) {
+	t.Parallel()
+	latest := lateEvents()
+	latest.Keys, latest.Table, latest.Write, latest.Key, latest.Columns = "latest", "latest", "", columnsOf("id int64"), columnsOf("post int64")
+	onDatabases(t, func(t *testing.T, w *world) {
+		w.createChildren("event (post bigint, n bigint, tenant bigint DEFAULT 0, FOREIGN KEY (tenant) REFERENCES post (id)", "latest (id bigint PRIMARY KEY, post bigint")
+		w.execAll("INSERT INTO latest VALUES (1, 1)")
+		w.do("RPUSH", "events", `{"post":1,"n":1}`)
+		w.do("RPUSH", "latest", `{"id":1,"post":7}`)
+		w.pass()
+		w.status(0, 2)
+	}, lateEvents(), latest)
 }

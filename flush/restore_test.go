@@ -134,3 +134,27 @@ func TestEmptyRestartOfAPrimary(t *testing.T) {
 	}
 	w.wantLosses("redis_emptied")
 }
+
+func TestTableThatADumpReplacesLater(t *testing.T) {
+	t.Parallel()
+	onPlaces(t, []string{"MariaDB"}, func(t *testing.T, w *world) {
+		w.pass()
+		restore := w.backUp("lockkeeper_fence")
+		w.set("player:1", "name", "Ann")
+		w.pass()
+		restore()
+		s := w.session()
+		w.allPasses(s)
+		birth := "SELECT CAST(CREATE_TIME AS CHAR) FROM information_schema.TABLES WHERE TABLE_SCHEMA = DATABASE() AND TABLE_NAME = 'player'"
+		before := dump(t, w.db, birth)
+		w.await("the table is made in a later second", func() bool {
+			w.execAll("DROP TABLE player")
+			w.succeeds(w.sink.Migrate(t.Context()))
+			return dump(t, w.db, birth) != before
+		})
+		w.await("the key is written once more", func() bool {
+			w.passOf(s)
+			return dump(t, w.db, allPlayers) == "1 Ann -"
+		})
+	})
+}

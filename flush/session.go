@@ -1,6 +1,7 @@
 package flush
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"maps"
@@ -13,6 +14,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/guard"
 	"github.com/lockkeeper/lockkeeper/flush/internal/job"
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/meaning"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 	"github.com/lockkeeper/lockkeeper/flush/internal/scan"
@@ -56,6 +58,9 @@ type Session struct {
 	cleanup parkedCleanup
 	parkLog parkLog
 
+	parentWriters map[string]map[string]time.Time // by table, since when each open transaction is known; see parentSearch
+	births        map[string]string               // see noticeRemadeTables
+
 	unanswered []*receipt // with digests, and without an answer of Redis; see repeatAcks
 	parksLate  bool       // an acknowledgement that parks keys got no answer, and may still run after their entries are written
 }
@@ -82,6 +87,7 @@ func (e *Engine) Begin(ctx context.Context, holder sqlfence.Holder) (*Session, e
 		sizer: batch.NewSizer(e.cfg.Batch, largestBatchOf(e.job.Routes), e.hasGivenBatch), waiting: batch.NewWaitList(),
 		pager: batch.NewPager(c), wake: make(chan struct{}, 1), broken: make(map[string]bool),
 		tracker: e.guard.NewTracker(term.Epoch()), reviewer: e.newReviewer(e.sink), dropped: make(map[*route.Route]int),
+		parentWriters: make(map[string]map[string]time.Time), births: make(map[string]string),
 	}
 	if err := s.checkFirst(ctx); err != nil {
 		return nil, err
@@ -110,7 +116,7 @@ func (s *Session) checkFirst(ctx context.Context) error {
 		case err != nil:
 		case checks > 0 && !s.reviewer.IsDue(c):
 			s.checkedAt, s.rewriteDue = time.Now(), c
-			if err := s.tracker.RecordSetup(ctx, c); err != nil {
+			if err := cmp.Or(s.tracker.RecordSetup(ctx, c), s.noticeRemadeTables(ctx, c)); err != nil {
 				return err
 			}
 			return s.engine.adoptMappings(ctx, c)
@@ -156,11 +162,35 @@ func (s *Session) check(ctx context.Context, c ledger.Control) error {
 	if err != nil && (isNeeded || errors.Is(err, sqlfence.ErrFenced)) {
 		return err
 	}
+	if err := s.noticeRemadeTables(limited, c); err != nil {
+		return err
+	}
 	hasResumed, err := s.reviewer.Review(ctx, c)
 	if err != nil {
 		return err
 	}
 	s.checkedAt, s.checkRequest, s.passIsDue = time.Now(), max(s.checkRequest, c.ScanRequest()), s.passIsDue || hasResumed
+	return nil
+}
+
+// noticeRemadeTables has all keys written again if a table is made anew soon after the database has gone back in time. A dump
+// of MariaDB may have restored Lockkeeper's own tables long before that one.
+func (s *Session) noticeRemadeTables(ctx context.Context, c ledger.Control) error {
+	e := s.engine
+	if e.sink.tables == nil {
+		return nil
+	}
+	kept := e.job.Routes.Filter(func(r *route.Route) bool { return !r.Take && !r.IsCustom() })
+	births, _ := e.sink.tables.Tables.ReadBirths(ctx, e.sink.tables.DB, lists.Map(kept, func(r *route.Route) string { return r.Table.Name })) // the next check asks again
+	hasGoneBack := slices.ContainsFunc(c.Losses(), func(loss ledger.Loss) bool { return loss.Kind == ledger.LossOfCommits })
+	for table, birth := range births {
+		if before, isKnown := s.births[table]; isKnown && before != birth && hasGoneBack {
+			if err := e.guard.RequestRewrite(ctx); err != nil {
+				return err
+			}
+		}
+	}
+	maps.Copy(s.births, births)
 	return nil
 }
 

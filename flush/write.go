@@ -116,7 +116,7 @@ func (s *Session) noteCommitted(b *pendingBatch, rows []batch.Row, last attempt)
 func (s *Session) handleFailure(ctx context.Context, b *pendingBatch, rows []batch.Row, err error) error {
 	class := s.classifyError(ctx, rows, err)
 	if class == BadReference {
-		switch others, hasOrphans, err := s.settleOrphans(ctx, b, rows); {
+		switch others, hasOrphans, err := s.settleOrphans(ctx, b, rows, err); {
 		case err != nil:
 			return err
 		case hasOrphans:

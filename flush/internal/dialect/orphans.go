@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"math"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -19,9 +18,13 @@ import (
 
 // A foreignKey says how the parents of a table's rows are looked up.
 type foreignKey struct {
+	name   string
 	parent *Table // has the referred columns as its key; nil if they can't be looked up
 	places []int  // of their values in a row of the table; -1 for a column that is not mapped
 }
+
+// isMapped reports whether entries choose the parent. Otherwise a missing one is a fault of the table, and drops no entry.
+func (k foreignKey) isMapped() bool { return !slices.Contains(k.places, -1) }
 
 // SomeTable stands for the table of a parent that only the database's refusal has shown to be missing.
 const SomeTable = "?"
@@ -31,28 +34,103 @@ const SomeTable = "?"
 func (db *DB) FindOrphans(ctx context.Context, q Queryer, t *Table, rows [][]any) (lacking []string, isComplete bool) {
 	lacking = make([]string, len(rows))
 	keys, err := db.foreignKeysOf(ctx, q, t)
-	isComplete = err == nil && len(keys) > 0 // a view has none of its own
+	isComplete = err == nil
 	for _, key := range keys {
-		isComplete = key.parent != nil && db.lookUpParents(ctx, q, key, rows, lacking) && isComplete
+		if key.isMapped() {
+			isComplete = key.parent != nil && db.lookUpParents(ctx, q, key, rows, lacking) && isComplete
+		}
 	}
 	return lacking, isComplete
+}
+
+// ExcuseStoredRows clears lacking for the rows that the table has. Their change is refused, which is no late event.
+func (db *DB) ExcuseStoredRows(ctx context.Context, q Queryer, t *Table, rows [][]any, lacking []string) {
+	var orphans [][]any
+	var indexes []int
+	for i := 0; i < len(rows) && len(t.Key) > 0; i++ {
+		if lacking[i] != "" {
+			orphans, indexes = append(orphans, rows[i]), append(indexes, i)
+		}
+	}
+	if len(orphans) == 0 {
+		return
+	}
+	stored, err := db.LookUp(ctx, q, t, orphans, math.MaxInt)
+	hasRow := make(map[string]bool) // a lookup may find a row for only one of two equal keys
+	for n := 0; n < len(orphans) && err == nil; n++ {
+		if stored[n] != nil {
+			hasRow[fmt.Sprintf("%#v", orphans[n][:len(t.Key)])] = true
+		}
+	}
+	for n, i := range indexes {
+		if err != nil || hasRow[fmt.Sprintf("%#v", orphans[n][:len(t.Key)])] {
+			lacking[i] = ""
+		}
+	}
+}
+
+// BlamesEntry reports whether a refusal comes from a foreign key whose columns are all mapped, and not from another one or
+// from a trigger.
+func (db *DB) BlamesEntry(ctx context.Context, q Queryer, t *Table, refusal error) bool {
+	keys, _ := db.foreignKeysOf(ctx, q, t) // without them, no entry is blamed
+	return db.namesMappedKey(keys, refusal)
+}
+
+func (db *DB) namesMappedKey(keys []foreignKey, refusal error) bool {
+	if db.server.facts().namesNoConstraint {
+		return len(keys) > 0 && !slices.ContainsFunc(keys, func(k foreignKey) bool { return !k.isMapped() })
+	}
+	return slices.ContainsFunc(keys, func(k foreignKey) bool { return k.isMapped() && hasMark(refusal, k.name) })
+}
+
+// ParentOf returns the values that a row has for some columns of a parent table, or nil if no foreign key refers to just these.
+func (db *DB) ParentOf(ctx context.Context, q Queryer, t *Table, row []any, parent string, columns []Column) []any {
+	keys, _ := db.foreignKeysOf(ctx, q, t) // without them, no parent is known
+	for _, key := range keys {
+		if key.parent == nil || key.parent.Name != parent || len(key.places) != len(columns) {
+			continue
+		}
+		var values []any
+		for _, wanted := range columns {
+			i := slices.IndexFunc(key.parent.Key, func(c Column) bool {
+				return db.server.isSameColumn(c.Name, wanted.Name) && c.Type.Kind == wanted.Type.Kind
+			})
+			if i >= 0 && row[key.places[i]] != nil && !isAbsent(row[key.places[i]]) {
+				values = append(values, row[key.places[i]])
+			}
+		}
+		if len(values) == len(columns) {
+			return values
+		}
+	}
+	return nil
+}
+
+// ListWriters names the open transactions of others that have written to a table. It returns none if a foreign key waits for
+// them anyway, or if the database does not tell.
+func (db *DB) ListWriters(ctx context.Context, q Queryer, table string) []string {
+	text := db.server.facts().writersQuery
+	if text == "" || table == SomeTable {
+		return nil
+	}
+	writers, _ := queryColumn[string](ctx, q, text, newTableInfo(db.server, &Table{Name: table}).name)
+	return writers
 }
 
 // TryRows is FindOrphans for parents that can't be looked up. It writes one of the rows that have the same parents, and undoes
 // that. After any other trouble, it returns what it has found so far.
 func (db *DB) TryRows(ctx context.Context, pool *sql.DB, t *Table, rows [][]any, code func(error) string) (lacking []string) {
-	keys, _ := db.foreignKeysOf(ctx, pool, t) // without them, each row is tried
+	keys, _ := db.foreignKeysOf(ctx, pool, t) // without them, no row is an orphan
 	var places []int
 	for _, key := range keys {
-		places = append(places, key.places...)
+		if key.isMapped() {
+			places = append(places, key.places...)
+		}
 	}
 	var tried [][]any
 	trialOf, indexes := make([]int, len(rows)), make(map[string]int)
 	for i, row := range rows {
-		id := strconv.Itoa(i)
-		if len(places) > 0 && !slices.Contains(places, -1) {
-			id = fmt.Sprintf("%#v", lists.Map(places, func(place int) any { return row[place] }))
-		}
+		id := fmt.Sprintf("%#v", lists.Map(places, func(place int) any { return row[place] }))
 		if _, isKnown := indexes[id]; !isKnown {
 			indexes[id] = len(tried)
 			tried = append(tried, row)
@@ -62,7 +140,7 @@ func (db *DB) TryRows(ctx context.Context, pool *sql.DB, t *Table, rows [][]any,
 	var found []string
 	for err := error(nil); err == nil && len(found) < len(tried); {
 		var more []string
-		more, err = db.trySomeRows(ctx, pool, t, tried[len(found):], code)
+		more, err = db.trySomeRows(ctx, pool, t, keys, tried[len(found):], code)
 		found = append(found, more...)
 	}
 	found = append(found, make([]string, len(tried)-len(found))...)
@@ -71,7 +149,7 @@ func (db *DB) TryRows(ctx context.Context, pool *sql.DB, t *Table, rows [][]any,
 
 // trySomeRows is TryRows for as many of the first rows as one short transaction can judge. It tries more of them at a time
 // while they succeed.
-func (db *DB) trySomeRows(ctx context.Context, pool *sql.DB, t *Table, rows [][]any, code func(error) string) (lacking []string, err error) {
+func (db *DB) trySomeRows(ctx context.Context, pool *sql.DB, t *Table, keys []foreignKey, rows [][]any, code func(error) string) (lacking []string, err error) {
 	const savepoint, longest = "SAVEPOINT lockkeeper_trial", 200 * time.Millisecond
 	tx, err := pool.BeginTx(ctx, nil)
 	if err != nil {
@@ -97,7 +175,7 @@ func (db *DB) trySomeRows(ctx context.Context, pool *sql.DB, t *Table, rows [][]
 			err = refusal
 		case len(some) > 1:
 			step = len(some) / 2
-		case db.Classify(refusal, code) == BadReference:
+		case db.Classify(refusal, code) == BadReference && db.namesMappedKey(keys, refusal):
 			lacking = append(lacking, SomeTable)
 		default:
 			lacking = append(lacking, "")
@@ -166,15 +244,15 @@ func (db *DB) foreignKeysOf(ctx context.Context, q Queryer, t *Table) ([]foreign
 // earlier row of the same transaction may be the parent.
 func (p *plan) foreignKeyOf(ref reference) foreignKey {
 	name, places := strings.TrimPrefix(ref.schema+"."+ref.parent, "."), p.placesOf(ref)
-	if slices.Contains(places, -1) || strings.EqualFold(ref.parent, p.table.Name[strings.Index(p.table.Name, ".")+1:]) {
-		return foreignKey{places: places}
+	if slices.Contains(places, -1) || p.table.HasName(name) {
+		return foreignKey{name: ref.name, places: places}
 	}
 	parent := &Table{Name: name, Parent: len(places), Write: Update, KeepsRows: true}
 	for i, place := range places {
 		own := p.columns[place]
 		parent.Key = append(parent.Key, Column{Name: ref.parentColumns[i], Type: own.Type, NotNull: true, StoredIn: own.StoredIn})
 	}
-	return foreignKey{parent, places}
+	return foreignKey{ref.name, parent, places}
 }
 
 // placesOf returns where a row has each column of a foreign key, or -1.

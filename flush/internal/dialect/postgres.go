@@ -43,6 +43,9 @@ var postgresFacts = facts{
 	timeoutCodes:      []string{"57014"},          // query_canceled
 	unsendableMark:    "failed to encode args[",   // pgx
 
+	// A foreign key does not see a parent that is not committed yet, and does not wait for it.
+	writersQuery: `SELECT virtualtransaction FROM pg_locks WHERE relation = to_regclass($1::text) AND mode = 'RowExclusiveLock'`,
+
 	tablesQuery: `SELECT relname::text FROM pg_class WHERE relkind IN ('r', 'p') AND NOT relispartition
   AND relnamespace <> 'pg_catalog'::regnamespace AND pg_table_is_visible(oid) ORDER BY 1`,
 }

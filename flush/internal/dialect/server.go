@@ -150,7 +150,10 @@ type facts struct {
 	countsOnlyChanges bool // the count of an update leaves out rows that had their values already
 	cannotLeaveRows   bool // an insert with leaveRow fails if a row exists
 	hasOneWriter      bool // a statement that could write waits for every other transaction that writes
+	namesNoConstraint bool // the refusal by a foreign key does not say which one it is
 
+	writersQuery      string // see ListWriters
+	birthsQuery       string // see ReadBirths
 	otherCommitsQuery string // see CountOtherCommits
 	tablesQuery       string // for the names of the tables that a mapping can name without a schema
 

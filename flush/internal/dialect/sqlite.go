@@ -30,6 +30,7 @@ var sqliteFacts = facts{
 	addKey:        "CREATE UNIQUE INDEX %[1]s_key ON %[1]s (%[2]s)",
 
 	hasOneWriter:      true,
+	namesNoConstraint: true,
 	otherCommitsQuery: "PRAGMA data_version",
 	unsendableMark:    "sqlite: invalid driver.Value", // modernc.org/sqlite
 

@@ -3,6 +3,7 @@ package dialect
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
@@ -51,6 +52,11 @@ type Column struct {
 	NamesStoredZone bool           // the mapping says which zone that is, even if it is UTC
 	AssumesUTC      bool           // its times in Redis may lack a zone, and the mapping names none
 	IdleZone        string         // the zone for times in Redis, if it is meant to get only the clock
+}
+
+// HasName reports whether a name, with or without a schema, may be that of the table.
+func (t *Table) HasName(name string) bool {
+	return strings.EqualFold(t.Name[strings.Index(t.Name, ".")+1:], name[strings.Index(name, ".")+1:])
 }
 
 // IsMirror reports whether each write sets or deletes whole rows, whatever they had before.

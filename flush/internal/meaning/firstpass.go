@@ -56,8 +56,8 @@ func (rv *Reviewer) checkFirstPasses(ctx context.Context, c ledger.Control, rec 
 		}
 		now := Of(r)
 		former := rec.findErasing(&now, rv.job.Routes)
-		if former == nil && r.Take && rec.find(&now) < 0 && !c.HasFit(r.Name, r.Patterns) { // the mapping is new
-			former = []string{}
+		if former == nil && r.Take && rec.find(&now) < 0 {
+			former = rv.findFormerOfNew(c, r, &now)
 		}
 		o := rv.judgeEdit(ctx, r, newEdit(r, former), looksAhead || c.Pauses()[r.Name].Change != "")
 		if i := rec.find(&now); r.DeletesEntries && rv.tables.Rows != nil && (i < 0 || rec[i].OwnsEntries != now.OwnsEntries) {
@@ -68,6 +68,18 @@ func (rv *Reviewer) checkFirstPasses(ctx context.Context, c ledger.Control, rec 
 		}
 		rv.objections[r] = o
 	}
+}
+
+// findFormerOfNew is record.findErasing for a mapping with take that the job has no record of. It may come from another job, and
+// after a loss it may have worked for years.
+func (rv *Reviewer) findFormerOfNew(c ledger.Control, r *route.Route, now *Meaning) []string {
+	if erasing, isInherited := rv.registry.findErasing(now); isInherited {
+		return erasing
+	}
+	if c.HasFit(r.Name, r.Patterns) || (c.Meanings() == "" && (c.IsOnHold() || c.Generation() > 0)) {
+		return nil
+	}
+	return []string{}
 }
 
 func (o objection) join(other objection) objection {

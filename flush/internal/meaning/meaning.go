@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
@@ -26,6 +27,8 @@ type Meaning struct {
 
 	// OpensFields says that a column has got its value from the JSON inside a field. Until then, views.today leaves views alone.
 	OpensFields bool `json:"opens_fields,omitempty"`
+
+	OnlyUpdates bool `json:"only_updates,omitempty"` // the mapping makes no rows
 
 	Changed string `json:"changed,omitempty"` // the set from which the mapping removes the application's changes
 
@@ -49,7 +52,7 @@ const (
 // Of returns the meaning of a mapping.
 func Of(r *route.Route) Meaning {
 	m := Meaning{Mapping: r.Name, Keys: r.Mapper.Keys.Text, Type: r.Mapper.Type, IsTaken: r.Take, OwnsRows: r.OwnsRows && r.Mapper.Type != rows.Stream}
-	m.Table, m.Changed = r.Table.Name, r.Changed
+	m.Table, m.Changed, m.OnlyUpdates = r.Table.Name, r.Changed, r.Table.Write == dialect.Update
 	m.Erasing = []string{}
 	for _, f := range r.Mapper.Fallbacks() {
 		m.Erasing = append(m.Erasing, f.Field)

@@ -1,6 +1,7 @@
 package meaning
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -92,19 +93,21 @@ func (rv *Reviewer) gatherEntries(ctx context.Context, r *route.Route, searches 
 
 // A finding is what some entries say about a new field.
 type finding struct {
-	hasField  bool   // one of them has it
-	hasFormer bool   // one lacks it, and has a field that the edit has removed
-	meant     string // none has it, but one has this field, whose name is nearly the same or that of the column
+	hasField bool   // one of them has it
+	former   string // one lacks it, and has this field, which the edit has removed
+	meant    string // none has it, but one has this field, whose name is nearly the same or that of the column
 }
 
-func (f finding) isHarmful() bool { return f.hasFormer || f.meant != "" }
+func (f finding) isHarmful() bool { return f.former != "" || f.meant != "" }
 
 func (e edit) examine(r *route.Route, f rows.Fallback, entries []sampledEntry) (found finding) {
 	lacking := slices.DeleteFunc(slices.Clone(entries), func(entry sampledEntry) bool { return !batch.IsSameCell(entry.cells[f.Place], f.Value) })
 	found.hasField = len(lacking) < len(entries)
-	found.hasFormer = findUnmapped(lacking, func(name string) bool {
-		return slices.ContainsFunc(e.removed, func(former string) bool { return strings.HasPrefix(former+".", name+".") })
-	}) != ""
+	for _, former := range e.removed {
+		if findUnmapped(lacking, func(name string) bool { return strings.HasPrefix(former+".", name+".") }) != "" {
+			found.former = cmp.Or(found.former, former)
+		}
+	}
 	if column := r.Mapper.Column(f.Place).Name; !found.hasField {
 		found.meant = findUnmapped(lacking, func(name string) bool {
 			return name != f.Field && (name == column || isMisspelt(f.Field, name) || isMisspelt(cutPath(f.Field, name), name))
@@ -127,10 +130,13 @@ func (e edit) findUnanswered(r *route.Route, entries []sampledEntry) []rows.Fall
 func (rv *Reviewer) judgeNewRows(ctx context.Context, r *route.Route, e edit, entries []sampledEntry) (all objection) {
 	for _, f := range e.added {
 		found, remedy := e.examine(r, f, entries), e.adviseField()
+		if found.former != "" {
+			remedy = edit{removed: []string{found.former}}.adviseField()
+		}
 		isUnproved := !r.Take && len(e.removed) > 0 && !found.hasField
 		if found.meant != "" {
 			remedy = fmt.Sprintf("if their %s is meant, correct the column's field:", value.Show(found.meant))
-		} else if !(found.hasFormer || isUnproved) || rv.tables.Samples.IsNewColumn(ctx, r, f) {
+		} else if (found.former == "" && !isUnproved) || rv.tables.Samples.IsNewColumn(ctx, r, f) {
 			continue
 		}
 		all = all.join(objection{id: "loses " + r.Mapper.Column(f.Place).Name + " " + f.Field, reason: describeLostValues(r, f, remedy)})
@@ -162,24 +168,30 @@ func cutPath(path, other string) string {
 	return strings.Join(steps[:min(len(steps), 1+strings.Count(other, "."))], ".")
 }
 
-// isMisspelt reports whether two names differ by a slip of the pen: two letters are swapped, or one is missing or wrong, or a
-// long name lacks two inner ones. Short names and numbers differ that little on purpose.
+// isMisspelt reports whether two names differ by a slip of the pen in one word: two letters are swapped, or one is missing or
+// wrong, or a long word lacks two inner ones. Numbers, short words and first letters differ that little on purpose, as in
+// user_id and user_ip.
 func isMisspelt(a, b string) bool {
 	if len(a) > len(b) {
 		a, b = b, a
 	}
-	size, hasSameEnds := len(b), a != "" && a[0] == b[0] && a[len(a)-1] == b[len(b)-1]
-	for a != "" && a[0] == b[0] {
-		a, b = a[1:], b[1:]
+	start, end := 0, 0 // so many bytes are the same at the beginning and at the end
+	for start < len(a) && a[start] == b[start] {
+		start++
 	}
-	for a != "" && a[len(a)-1] == b[len(b)-1] {
-		a, b = a[:len(a)-1], b[:len(b)-1]
+	for start+end < len(a) && a[len(a)-1-end] == b[len(b)-1-end] {
+		end++
 	}
+	const lowerCase = "abcdefghijklmnopqrstuvwxyz"
+	before := start - len(strings.TrimRight(b[:start], lowerCase))
+	after := end - len(strings.TrimLeft(b[len(b)-end:], lowerCase))
+	a, b = a[start:len(a)-end], b[start:len(b)-end]
+	word := before + len(b) + after
 	switch {
-	case size < 4, strings.ContainsAny(a+b, "0123456789"):
+	case word < 3, strings.ContainsAny(a+b, "0123456789"):
 		return false
 	case len(a) == len(b):
-		return (len(a) == 1 && size > 4) || (len(a) == 2 && a[0] == b[1] && a[1] == b[0])
+		return (len(a) == 1 && word > 4 && before > 0) || (len(a) == 2 && a[0] == b[1] && a[1] == b[0])
 	}
-	return a == "" && (len(b) == 1 || (len(b) == 2 && size > 5 && hasSameEnds))
+	return a == "" && ((len(b) == 1 && word > 3) || (len(b) == 2 && word > 5 && before > 0 && after > 0))
 }

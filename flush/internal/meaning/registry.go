@@ -7,7 +7,9 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"time"
 
+	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
 	"github.com/lockkeeper/lockkeeper/flush/internal/job"
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
@@ -93,15 +95,62 @@ func (m *Meaning) conflictsWith(other Meaning) bool {
 	return m.sharesSetWith(other) || ((m.IsTaken || other.IsTaken) && m.withoutUnopened().findSharedKey(other.withoutUnopened()) != "")
 }
 
-func (g *registry) inspect(ctx context.Context, other *otherJob) error {
-	if g.jobs[other.name] == nil {
-		g.jobs[other.name] = g.openJob(other.name)
+func (g *registry) open(name string) *job.Job {
+	if g.jobs[name] == nil {
+		g.jobs[name] = g.openJob(name)
 	}
-	j := g.jobs[other.name]
+	return g.jobs[name]
+}
+
+// isRemoved reports whether an operator has deleted the keys of a job.
+func isRemoved(s *ledger.Status) bool {
+	return s.Epoch == 0 && s.Control.Database() == "" && len(s.Reports) == 0
+}
+
+// isBehindWith reports whether another job makes rows in a table of this database, and is stopped, paused, halted or late.
+func (g *registry) isBehindWith(ctx context.Context, c ledger.Control, table string) bool {
+	const late = 5 * time.Second
+	for name, text := range g.texts {
+		var other entry
+		if name == g.job.Name || json.Unmarshal([]byte(text), &other) != nil || other.Database != c.Database() {
+			continue
+		}
+		makers := slices.DeleteFunc(other.Meanings, func(m Meaning) bool {
+			return m.OnlyUpdates || (table != dialect.SomeTable && !(&dialect.Table{Name: m.Table}).HasName(table))
+		})
+		if len(makers) == 0 {
+			continue
+		}
+		s, err := g.open(name).Ledger.ReadStatus(ctx)
+		if err == nil && isRemoved(&s) {
+			continue
+		}
+		isPaused := s.Control.IsPaused() || slices.ContainsFunc(makers, func(m Meaning) bool { return s.Control.IsTablePaused(m.Mapping) })
+		if !s.HasActiveWorker() || isPaused || s.Control.IsOnHold() || s.Control.RestoredAt() > 0 || max(s.Dirty.Oldest, s.Waiting.Oldest) > late {
+			return true
+		}
+	}
+	return false
+}
+
+// findErasing returns the Erasing of the job that has taken the keys of a new mapping until now, if there is one.
+func (g *registry) findErasing(now *Meaning) (erasing []string, isInherited bool) {
+	for _, other := range g.others {
+		for _, theirs := range other.Meanings {
+			if other.hasOurDatabase && theirs.IsTaken && now.isOfSameData(&theirs) && now.sharesKeysWith(theirs) {
+				return theirs.Erasing, true
+			}
+		}
+	}
+	return nil, false
+}
+
+func (g *registry) inspect(ctx context.Context, other *otherJob) error {
+	j := g.open(other.name)
 	status, err := j.Ledger.ReadStatus(ctx)
 	other.epoch = status.Epoch
 	other.isRunning, other.isHalted = status.HasActiveWorker(), status.Control.IsOnHold()
-	other.isRemoved = err == nil && status.Epoch == 0 && status.Control.Database() == "" && len(status.Reports) == 0
+	other.isRemoved = err == nil && isRemoved(&status)
 	if err != nil || other.isRunning {
 		return err
 	}

@@ -74,6 +74,11 @@ func (rv *Reviewer) Review(ctx context.Context, c ledger.Control) (hasResumed bo
 	return hasResumed, nil
 }
 
+// IsOtherJobBehind reports whether another job has still to make rows in a table. It may run beside the methods of take.Inspector.
+func (rv *Reviewer) IsOtherJobBehind(ctx context.Context, c ledger.Control, table string) bool {
+	return rv.registry.isBehindWith(ctx, c, table)
+}
+
 // Preview returns the pauses that Review would set, by the names of their mappings. It writes nothing.
 func (rv *Reviewer) Preview(ctx context.Context, c ledger.Control) (map[string]ledger.Pause, error) {
 	if err := rv.registry.read(ctx, c); err != nil {
@@ -108,11 +113,10 @@ func (rv *Reviewer) decide(c ledger.Control) (review ledger.Review, active []Mea
 		case needed == nil:
 			delete(rv.objections, r)
 			delete(rv.evidence, r)
-			active = append(active, now)
 			if rv.HasQuestion(r) {
 				now.Erasing = rv.questions[r].keepOpen(now.Erasing)
 			}
-			after = after.with(now)
+			after, active = after.with(now), append(active, now)
 			review.StrandedJobs = append(review.StrandedJobs, rv.registry.findStranded(&now)...)
 		case review.Pauses[r.Name] != nil: // an operator's pause ends first
 		case isPaused && existing.Change == needed.Change:

@@ -84,10 +84,10 @@ func sentRows(row *batch.Row) [][]any {
 }
 
 // FindOrphans returns for each of the table rows of some rows the name of a table that lacks its parent, or "". It looks only
-// at the rows that a mapping with DropsOrphans writes, and writes nothing. isComplete is as in dialect.DB.FindOrphans.
+// at the new rows of mappings with DropsOrphans, and writes nothing. isComplete is as in dialect.DB.FindOrphans.
 func (s *SQL) FindOrphans(ctx context.Context, list []batch.Row) (lacking [][]string, isComplete bool) {
 	isComplete = true
-	lacking = findPerRoute(list, func(r *route.Route, all [][]any) []string {
+	lacking = s.findNewOrphans(ctx, list, func(r *route.Route, all [][]any) []string {
 		found, isKnown := s.Tables.FindOrphans(ctx, s.DB, r.Table, all)
 		isComplete = isComplete && isKnown
 		return found
@@ -97,11 +97,11 @@ func (s *SQL) FindOrphans(ctx context.Context, list []batch.Row) (lacking [][]st
 
 // FindRefusedOrphans is FindOrphans after a foreign key has refused the rows. If no lookup shows the cause, the refusal of a
 // single row is evidence enough, and several are tried.
-func (s *SQL) FindRefusedOrphans(ctx context.Context, list []batch.Row) [][]string {
-	return findPerRoute(list, func(r *route.Route, all [][]any) []string {
+func (s *SQL) FindRefusedOrphans(ctx context.Context, list []batch.Row, refusal error) [][]string {
+	return s.findNewOrphans(ctx, list, func(r *route.Route, all [][]any) []string {
 		lacking, isComplete := s.Tables.FindOrphans(ctx, s.DB, r.Table, all)
 		switch {
-		case isComplete, cmp.Or(lacking...) != "":
+		case isComplete, cmp.Or(lacking...) != "", !s.Tables.BlamesEntry(ctx, s.DB, r.Table, refusal):
 			return lacking
 		case len(list) == 1 && len(all) == 1 && !r.ReplacesSet: // a set also deletes rows, to which others may refer
 			return []string{dialect.SomeTable}
@@ -110,8 +110,8 @@ func (s *SQL) FindRefusedOrphans(ctx context.Context, list []batch.Row) [][]stri
 	})
 }
 
-// findPerRoute calls find with the table rows of each mapping with DropsOrphans, and returns its results by row.
-func findPerRoute(list []batch.Row, find func(r *route.Route, all [][]any) []string) [][]string {
+// findNewOrphans calls find with the table rows of each mapping with DropsOrphans, and returns its results for new rows.
+func (s *SQL) findNewOrphans(ctx context.Context, list []batch.Row, find func(r *route.Route, all [][]any) []string) [][]string {
 	results := make([][]string, len(list))
 	for _, r := range routesOf(list).Filter(func(r *route.Route) bool { return r.DropsOrphans }) {
 		var all [][]any
@@ -123,6 +123,7 @@ func findPerRoute(list []batch.Row, find func(r *route.Route, all [][]any) []str
 			}
 		}
 		found := find(r, all)
+		s.Tables.ExcuseStoredRows(ctx, s.DB, r.Table, all, found)
 		for _, i := range indexes {
 			n := len(list[i].TableRows())
 			results[i], found = found[:n], found[n:]

@@ -1,0 +1,105 @@
+package flush
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
+	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
+	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
+	"github.com/lockkeeper/lockkeeper/flush/internal/route"
+)
+
+// A parentSearch finds out whether the missing parents in one table are gone, or only late. A drop can't be undone.
+type parentSearch struct {
+	session *Session
+	table   string       // may be dialect.SomeTable
+	makers  route.Routes // the other mappings of the job that may make rows there
+
+	isBehind bool                        // one of the makers has changes that it has not written yet
+	fate     func() (parentsFate, error) // asks only once, for the orphans that have had their attempts
+	unmarked map[string]bool             // the keys that the parents would have, if only a scan finds those
+}
+
+// A parentsFate says what speaks against a drop.
+type parentsFate struct {
+	mayCome  bool   // a long transaction or another job may still make the parents
+	parkedBy string // a maker that has parked something, or ""
+}
+
+func (s *Session) newParentSearch(ctx context.Context, b *pendingBatch, child *route.Route, table string) *parentSearch {
+	p := &parentSearch{session: s, table: table, unmarked: make(map[string]bool)}
+	p.makers = s.engine.job.Routes.Filter(func(r *route.Route) bool {
+		return r != child && r.Table.Write != dialect.Update && (table == dialect.SomeTable || r.IsCustom() || r.Table.HasName(table))
+	})
+	p.isBehind = slices.ContainsFunc(p.makers, func(r *route.Route) bool {
+		hasBacklog := len(b.Marks) >= min(b.Size, MaxBatch) && slices.ContainsFunc(b.Rows, func(row batch.Row) bool { return row.Route == r })
+		return hasBacklog || s.breaker.paused[r.Name] || s.waiting.MayMakeRows(r, time.Now()) || s.engine.self.BacklogOf(r.Name).Entries > 0
+	})
+	hasLongWriter := p.watchWriters(ctx)
+	p.fate = sync.OnceValues(func() (fate parentsFate, err error) {
+		fate.mayCome = hasLongWriter || s.reviewer.IsOtherJobBehind(ctx, b.Control, table)
+		if !fate.mayCome && len(p.makers) > 0 {
+			fate.parkedBy, err = p.findParked(ctx)
+		}
+		return fate, err
+	})
+	return p
+}
+
+// watchWriters reports whether a transaction that writes to the table has been open during most of an orphan's attempts.
+func (p *parentSearch) watchWriters(ctx context.Context) (hasLongWriter bool) {
+	const long = batch.MaxAttempts * batch.WaitingDelay / 2
+	s, seen := p.session, make(map[string]time.Time)
+	for _, writer := range s.engine.sink.tables.Tables.ListWriters(ctx, s.engine.sink.tables.DB, p.table) {
+		since, isKnown := s.parentWriters[p.table][writer]
+		if !isKnown {
+			since = time.Now()
+		}
+		seen[writer] = since
+		hasLongWriter = hasLongWriter || time.Since(since) >= long
+	}
+	s.parentWriters[p.table] = seen
+	return hasLongWriter
+}
+
+// findParked returns the name of a maker that has parked something, or "".
+func (p *parentSearch) findParked(ctx context.Context) (name string, err error) {
+	errFound := errors.New("one is enough")
+	err = p.session.engine.job.Ledger.EachParked(ctx, func(list []ledger.Parked) error {
+		if i := slices.IndexFunc(list, func(parked ledger.Parked) bool { return slices.Contains(p.makers.Names(), parked.Table) }); i >= 0 {
+			name = list[i].Table
+			return errFound
+		}
+		return nil
+	})
+	if name != "" {
+		return name, nil
+	}
+	return "", err
+}
+
+// addOrphan notes the keys that the parents of an entry would have in the mappings that wait for a scan.
+func (p *parentSearch) addOrphan(ctx context.Context, row *batch.Row, lacking []string) {
+	tables := p.session.engine.sink.tables
+	for _, r := range p.makers.Filter(func(r *route.Route) bool { return r.Scan > 0 && !r.Follow && r.Mapper.ExactKey }) {
+		for i, cells := range row.TableRows() {
+			if lacking[i] != p.table {
+				continue
+			}
+			if parent := tables.Tables.ParentOf(ctx, tables.DB, row.Route.Table, cells, p.table, r.Table.Key[:r.Table.Parent]); parent != nil {
+				p.unmarked[r.Mapper.KeyName(parent)] = true
+			}
+		}
+	}
+}
+
+// markParents marks those of these keys that exist, so that their rows come before the next scan.
+func (p *parentSearch) markParents(ctx context.Context) error {
+	_, err := p.session.engine.job.Ledger.MarkChanged(ctx, slices.Sorted(maps.Keys(p.unmarked)))
+	return err
+}
