@@ -120,6 +120,11 @@ func (e *Engine) Status(ctx context.Context) (Status, error) {
 		scanRequest: c.ScanRequest(),
 	}
 	s.StepDown, _ = c.StepDown()
+	for i, m := range s.Members {
+		if m.Trouble == ErrSteppedDown.Error() { // the process is well, and soon stands for election again
+			s.Members[i].Trouble, s.Members[i].TroubleSource = "", ""
+		}
+	}
 	if c.IsOnHold() {
 		lost, at := c.LostWrites()
 		s.Emptied = &Emptied{c.HoldSince(), c.LoadedTables(), c.HasGoneBack(), lost.Seconds(), at}

@@ -80,7 +80,7 @@ func (k *task) createData() {
 	k.Helper()
 	k.forgetJobs()
 	k.must("export LOCKKEEPER_DATABASE_PASSWORD=secret && rm -f *.db*")
-	k.must(`sed -i '1i ttl: 1h\ninterval: 100ms' players.yaml views.yaml`) // a busy machine must not end a worker's term
+	k.must(`sed -i -e '/^interval:/d' -e '1i ttl: 1h\ninterval: 100ms' players.yaml views.yaml`) // a busy machine must not end a worker's term
 	k.must("sqlite3 blog.db 'CREATE TABLE articles (id INTEGER PRIMARY KEY, views INTEGER); INSERT INTO articles VALUES (7, 1000)'")
 	k.redis("HSET player:7 name Ann points 12")
 }
@@ -315,18 +315,16 @@ func acceptRestore(k *task) {
 func replaceDroppedTables(k *task) {
 	k.work("players")
 	k.postgres("DROP TABLE lockkeeper_fence")
-	k.awaitState("players", "lockkeeper flush migrate")
-	k.stop()
-	k.must("lockkeeper flush migrate -f players.yaml")
-	k.start("players")
-	k.awaitState("players", "OTHER DATABASE")
-	k.stop()
-	k.serve("lockkeeper flush run -f players.yaml --adopt-database", "epoch=", 1)
+	const goOn = "lockkeeper flush run --migrate --adopt-database -f players.yaml"
+	k.awaitState("players", goOn)
+	k.serve(goOn, "", 1)
+	k.awaitState("players", "OK: ")
 	count := k.finish("players")
 	k.wantCount(k.postgres(pointsQuery), count)
 }
 
 func retryParked(k *task) {
+	k.must("sed -i /no_row/d views.yaml")
 	k.redis("INCRBY views:8 5")
 	k.work("views")
 	k.awaitState("views", "no_row: drop")

@@ -89,6 +89,9 @@ func (h halt) listDetails(reason core.Reason) []string {
 	if h.countLoaded() > 0 {
 		details = append(details, "These mappings are loaded so far: "+strings.Join(h.emptied.Loaded, ", ")+".")
 	}
+	if reason == core.RedisEmptied && h.canLoad() && mayTake(h.mappings) {
+		details = append(details, "After a load, entries to take may still keep the job halted. The load then names one last step, which discards nothing.")
+	}
 	if n := h.mappings.Unloadable; n > 0 {
 		details = append(details, fmt.Sprintf("A load can't restore the keys of %s, because they do not follow from the rows.", text.Count(n, "mapping", "mappings")))
 	}

@@ -56,7 +56,7 @@ func TestChoicesApplyToTheJob(t *testing.T) {
 		commands, says string
 	}{
 		"unknown mappings":           {flush.Status{Emptied: emptied}, loads, ""},
-		"a mirror and a counter":     {flush.Status{Emptied: emptied, Mappings: both}, loads, ""},
+		"a mirror and a counter":     {flush.Status{Emptied: emptied, Mappings: both}, loads, "one last step"},
 		"the same after the load":    {flush.Status{Emptied: loaded, Mappings: both}, "resume --accept-empty", "This discards nothing"},
 		"a counter":                  {flush.Status{Emptied: emptied, Mappings: counter}, "resume --accept-empty", "This discards nothing"},
 		"a stream":                   {flush.Status{Emptied: emptied, Mappings: flush.MappingCounts{All: 1}}, "resume --accept-empty", "This discards nothing"},
@@ -64,7 +64,7 @@ func TestChoicesApplyToTheJob(t *testing.T) {
 		"a restore":                  {flush.Status{Restored: now, Mappings: counter}, "resume --accept-restored, ", ""},
 		"a mirror's other database":  {flush.Status{Members: trouble("other_database"), Mappings: mirror}, "run, run --adopt-database", ""},
 		"a counter's other database": {flush.Status{Members: trouble("other_database"), Mappings: counter}, "run, run --adopt-database", StateRestored},
-		"dropped tables":             {flush.Status{Members: trouble("dropped_tables"), Mappings: counter}, ", migrate", StateRestored},
+		"dropped tables":             {flush.Status{Members: trouble("dropped_tables"), Mappings: counter}, ", run --migrate --adopt-database", StateRestored},
 		"another meaning":            {flush.Status{Pauses: []flush.Pause{{Table: "t", Auto: true, ChangesMeaning: true}}}, "check --tables, resume --table t", ""},
 		"many parked keys":           {flush.Status{Pauses: []flush.Pause{{Table: "t", Auto: true}}}, "parked ls --table t, resume --table t", ""},
 		"a missing column":           {flush.Status{Pauses: []flush.Pause{{Table: "t", Auto: true, Retries: true}}}, "migrate", ""},

@@ -19,7 +19,7 @@ func (s *Flush) describeTrouble(p *FlushProcess, what string) *State {
 	case core.TroubleOfOtherDatabase:
 		d.Summary, d.Choices = "a worker's database is not the job's, and nothing is written until you decide", s.listChoicesOfDatabase()
 	case core.TroubleOfDroppedTables:
-		d.Summary, d.Choices = "Lockkeeper's own tables were dropped, and nothing is written until they are back", s.listChoicesOfTables("migrate")
+		d.Summary, d.Choices = "Lockkeeper's own tables were dropped, and nothing is written until they are back", s.listChoicesOfTables(remakeTables)
 	case core.TroubleOfRemadeTables:
 		d.Summary, d.Choices = "Lockkeeper's own tables were made anew, and nothing is written until you decide", s.listChoicesOfTables("run --adopt-database")
 	default:
@@ -27,6 +27,9 @@ func (s *Flush) describeTrouble(p *FlushProcess, what string) *State {
 	}
 	return state.withDecision(d)
 }
+
+// remakeTables does in one step what would otherwise be two halts: new tables look like another database.
+const remakeTables = "run --migrate --adopt-database"
 
 func (s *Flush) listChoicesOfDatabase() []Choice {
 	return []Choice{
@@ -46,7 +49,7 @@ func (s *Flush) listChoicesOfTables(goOn string) []Choice {
 	}
 	return []Choice{
 		{"If a restore is running, wait for its end. Otherwise restore the tables lockkeeper_* from a backup, and keep your migration tool away from them. The job then goes on by itself.", changesWait, ""},
-		{"If no restore is running and you have no backup, go on with new tables.", cost + s.announceRestored("If the job has taken entries"), s.of.Command(goOn)},
+		{"If no restore is running and you have no backup, go on with new tables: start one worker like this, once.", cost + s.announceRestored("If the job has taken entries"), s.of.Command(goOn)},
 	}
 }
 
@@ -71,7 +74,7 @@ func (s *Flush) classifyTrouble(trouble, source string) (name, do string) {
 		}
 		return StateOther, "correct the database in its file; or, " + move + ", start the process once as " + s.of.Command("run --adopt-database")
 	case source == core.TroubleOfDroppedTables:
-		return StateDatabase, s.suggestForDroppedTables("run " + s.of.Command("migrate"))
+		return StateDatabase, s.suggestForDroppedTables("start a process once as " + s.of.Command(remakeTables))
 	case source == core.TroubleOfRemadeTables:
 		return StateOther, s.suggestForDroppedTables("start a process once as " + s.of.Command("run --adopt-database"))
 	case source != core.TroubleOfRedis:

@@ -170,6 +170,18 @@ func TestRenamedJobRaisesNoAlarm(t *testing.T) {
 	s.Flush("status", "--check", "--max-age=1ms").Want(t, cli.ExitOK, "REPLACED: the job new ", "")
 }
 
+func TestStepDownRaisesNoAlarm(t *testing.T) {
+	t.Parallel()
+	s := clitest.NewStage(t, "").Taking("")
+	worker := works(s)
+	s.Flush("step-down").Want(t, cli.ExitOK, "has stepped down", "")
+	worker.Says("term ended")
+	until(s, "the worker reports that its term is over", func(j *jobStatus) bool { return len(j.Processes) == 1 && j.Processes[0].Epoch != 1 })
+	s.Flush("status", "--check").Want(t, cli.ExitOK, "", "")
+	s.Server.Do(t, "INCR", "likes:1")
+	s.Flush("drain").Want(t, cli.ExitOK, "is drained", "")
+}
+
 func TestVerifyLeavesDeletesToTheScan(t *testing.T) {
 	t.Parallel()
 	s := clitest.NewStage(t, "").Migrated()
