@@ -109,7 +109,7 @@ func (e *Engine) Status(ctx context.Context) (Status, error) {
 		Parked:  stored.Parked,
 		Epoch:   stored.Epoch,
 		Pauses:  exportPauses(c.Pauses()),
-		Members: parseMembers(stored.Reports),
+		Members: withoutStepDowns(parseMembers(stored.Reports)),
 		Loading: c.IsLoading(),
 		Polls:   e.job.Routes.Polls() || c.Mappings().Polls,
 
@@ -120,11 +120,6 @@ func (e *Engine) Status(ctx context.Context) (Status, error) {
 		scanRequest: c.ScanRequest(),
 	}
 	s.StepDown, _ = c.StepDown()
-	for i, m := range s.Members {
-		if m.Trouble == ErrSteppedDown.Error() { // the process is well, and soon stands for election again
-			s.Members[i].Trouble, s.Members[i].TroubleSource = "", ""
-		}
-	}
 	if c.IsOnHold() {
 		lost, at := c.LostWrites()
 		s.Emptied = &Emptied{c.HoldSince(), c.LoadedTables(), c.HasGoneBack(), lost.Seconds(), at}
@@ -156,6 +151,16 @@ func (e *Engine) Status(ctx context.Context) (Status, error) {
 	s.Dirty = marks + s.Unaged + s.Stranded
 	s.Successor, err = e.findSuccessor(ctx, &s, c)
 	return s, err
+}
+
+// withoutStepDowns takes the trouble from processes that have only stepped down. They soon stand for election again.
+func withoutStepDowns(members []Member) []Member {
+	for i := range members {
+		if members[i].Trouble == ErrSteppedDown.Error() {
+			members[i].setTrouble(nil)
+		}
+	}
+	return members
 }
 
 // findSuccessor returns Status.Successor. The marks that a worker has left do not count: the successor's scans find these changes.

@@ -66,7 +66,8 @@ type Difference struct {
 }
 
 // Verify compares keys with their rows, field by field, while both may change: a marked key is no
-// difference, nor is a change that a running worker will find by a scan, and a key that seems to differ is read again. Of streams, it only checks that the
+// difference, and a key that seems to differ is read again. A change that a running worker will find by itself is
+// no difference either, if it follows the keys, or if they keep changing during the call. Of streams, it only checks that the
 // database has their entries. A key differs if flushing it would change its row, so with Max the row may be larger.
 // Some mappings can't be judged, see Verified.NotCompared.
 func (e *Engine) Verify(ctx context.Context, s *SQL, o VerifyOptions) ([]Verified, error) {

@@ -2,9 +2,11 @@ package reconcile
 
 import (
 	"context"
+	"hash/maphash"
 	"maps"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
@@ -14,7 +16,8 @@ import (
 )
 
 // If the worker finds the changes of a mapping by itself, a key has no mark between its change and the next scan or report.
-// It differs from its row meanwhile, although nothing is wrong. Its digest tells the two cases apart.
+// It differs from its row meanwhile, although nothing is wrong. Its digest tells that from a wrong row. Nothing tells when it has
+// changed, so such a key counts as a difference only if the application leaves the mapping's keys alone during the comparison.
 
 // A finding is what is wrong with the rows of a key that has no mark.
 type finding struct {
@@ -81,24 +84,102 @@ func (v *verifier) repair(ctx context.Context, lasting findings) error {
 	return err
 }
 
-// findLasting sets the findings of some keys, and returns those that no worker is about to end. Such a key differs between
-// two moments in which it has the value that was last flushed.
+// findLasting sets the findings of some keys, and returns those that are not due to changes on their way.
 func (v *verifier) findLasting(ctx context.Context, keys []string) (findings, error) {
 	v.findings = make(findings)
 	if err := v.findDifferences(ctx, keys); err != nil || len(v.findings) == 0 || !v.isScanned() {
 		return v.findings, err
 	}
-	before, err := v.readFlushed(ctx, v.findings.keys())
+	wrong, err := v.findWrongRows(ctx, v.findings.keys())
+	if err != nil || len(wrong) == len(v.findings) {
+		return wrong, err
+	}
+	if isLive, err := v.isLive(ctx); isLive || err != nil {
+		return wrong, err
+	}
+	return v.findAgain(ctx, v.findings.keys())
+}
+
+// findWrongRows returns the findings of the keys that differ between two moments in which they have the value that was last flushed.
+func (v *verifier) findWrongRows(ctx context.Context, keys []string) (findings, error) {
+	before, err := v.readFlushed(ctx, keys)
 	if err != nil || len(before) == 0 {
 		return nil, err
 	}
-	again := &verifier{Reconciler: v.Reconciler, route: v.route, expect: v.expect, found: &Verified{}, findings: make(findings)}
-	if err := again.findDifferences(ctx, slices.Sorted(maps.Keys(before))); err != nil {
+	wrong, err := v.findAgain(ctx, slices.Sorted(maps.Keys(before)))
+	if err != nil {
 		return nil, err
 	}
-	after, err := v.readFlushed(ctx, again.findings.keys())
-	maps.DeleteFunc(again.findings, func(key string, _ *finding) bool { return after[key] != before[key] })
-	return again.findings, err
+	after, err := v.readFlushed(ctx, wrong.keys())
+	maps.DeleteFunc(wrong, func(key string, _ *finding) bool { return after[key] != before[key] })
+	return wrong, err
+}
+
+// findAgain compares keys once more, and counts nothing.
+func (v *verifier) findAgain(ctx context.Context, keys []string) (findings, error) {
+	again := &verifier{Reconciler: v.Reconciler, route: v.route, expect: v.expect, found: &Verified{}, findings: make(findings)}
+	return again.findings, again.findDifferences(ctx, keys)
+}
+
+// An activity says whether the application writes the keys of a mapping.
+type activity int
+
+const (
+	unwatched activity = iota
+	quiet
+	live
+)
+
+// A mapping is quiet if so many of its keys stay the same for so long.
+const (
+	watchedKeys = 100_000
+	watchTime   = 2 * time.Second
+	watchRest   = 100 * time.Millisecond
+)
+
+// isLive reports whether a change that no worker has seen may have come after the start of the comparison. With Follow
+// it has, because a worker learns of each at once. Otherwise isLive watches the keys, once.
+func (v *verifier) isLive(ctx context.Context) (bool, error) {
+	if v.route.Family[0].Follow || v.activity != unwatched {
+		return v.activity != quiet, nil
+	}
+	first, err := v.sumUpKeys(ctx)
+	last := first
+	for began := time.Now(); err == nil && last == first && time.Since(began) < watchTime; {
+		select {
+		case <-ctx.Done():
+			return false, context.Cause(ctx)
+		case <-time.After(watchRest):
+		}
+		last, err = v.sumUpKeys(ctx)
+	}
+	v.activity = quiet
+	if last != first {
+		v.activity = live
+	}
+	return v.activity == live, err
+}
+
+// sumUpKeys returns a number that changes with the keys of the findings, and with the first watchedKeys of the mapping.
+func (v *verifier) sumUpKeys(ctx context.Context) (sum uint64, err error) {
+	seen := 0
+	add := func(_ int, keys []string, _ float64) error {
+		keys = slices.Compact(slices.Sorted(slices.Values(keys)))
+		present, err := v.readPresent(ctx, keys)
+		for i := range present {
+			sum += maphash.Comparable(mismatchSeed, [2]string{keys[i], present[i]})
+		}
+		seen += len(keys)
+		if err == nil && seen >= watchedKeys {
+			return errEnough
+		}
+		return err
+	}
+	if err := add(0, v.findings.keys(), 0); err != nil {
+		return sum, unlessEnough(err)
+	}
+	err = v.Job.WalkKeys(ctx, v.route.Family[:1], add)
+	return sum, unlessEnough(err)
 }
 
 // isScanned reports whether a worker will find a key of the mapping that has changed without a mark.
@@ -109,18 +190,16 @@ func (v *verifier) isScanned() bool {
 
 // readFlushed returns those of the keys that have not changed since they were flushed, with their digests or cursors.
 func (v *verifier) readFlushed(ctx context.Context, keys []string) (map[string]string, error) {
-	records := v.Job.Ledger
-	readPresent, readStored := v.readDigests, func(ctx context.Context, keys []string) ([]string, error) {
-		return records.ReadDigests(ctx, v.route.Family[0].Name, keys)
-	}
-	if v.route.Mapper.Type == rows.Stream {
-		readPresent, readStored = records.ReadStreamEnds, records.ReadCursors
-	}
-	present, err := readPresent(ctx, keys)
+	present, err := v.readPresent(ctx, keys)
 	if err != nil {
 		return nil, err
 	}
-	stored, err := readStored(ctx, keys)
+	var stored []string
+	if v.route.Mapper.Type == rows.Stream {
+		stored, err = v.Job.Ledger.ReadCursors(ctx, keys)
+	} else {
+		stored, err = v.Job.Ledger.ReadDigests(ctx, v.route.Family[0].Name, keys)
+	}
 	flushed := make(map[string]string)
 	for i, sum := range stored {
 		if sum != "" && slices.Contains(strings.Split(present[i], "|"), sum) { // a sorted set has two digests
@@ -130,9 +209,12 @@ func (v *verifier) readFlushed(ctx context.Context, keys []string) (map[string]s
 	return flushed, err
 }
 
-// readDigests returns the digest that a scan would give each key, or "" if it does not exist.
-func (v *verifier) readDigests(ctx context.Context, keys []string) (digests []string, err error) {
+// readPresent returns the digest that a scan would give each key, or for a stream its last ID. It is "" for a missing key.
+func (v *verifier) readPresent(ctx context.Context, keys []string) (digests []string, err error) {
 	r := v.route.Family[0]
+	if r.Mapper.Type == rows.Stream {
+		return v.Job.Ledger.ReadStreamEnds(ctx, keys)
+	}
 	if r.IsPaged {
 		return v.readDigestsOfPages(ctx, keys)
 	}
@@ -168,17 +250,23 @@ func (v *verifier) readDigestsOfPages(ctx context.Context, keys []string) ([]str
 	return lists.Map(keys, func(key string) string { return digests[key] }), err
 }
 
-// withoutComingDeletes leaves out the rows that a worker deletes by itself if their keys are gone, because it knows these.
-// An operator who asks for deletes does not want to wait for that.
-func (v *verifier) withoutComingDeletes(ctx context.Context, list []batch.Row) (others []batch.Row, err error) {
-	if !v.isScanned() || v.route.DeletableShare() == 0 || v.o.Deletes > 0 {
-		return list, nil
+// withoutComingDeletes leaves out the rows whose keys have gone without a mark, if a worker is about to delete them and
+// the application is writing. An operator who asks for deletes does not want to wait for that.
+func (v *verifier) withoutComingDeletes(ctx context.Context, orphans []batch.Row) (others []batch.Row, err error) {
+	if len(orphans) == 0 || !v.isScanned() || v.route.DeletableShare() == 0 || v.o.Deletes > 0 {
+		return orphans, nil
 	}
-	digests, err := v.Job.Ledger.ReadDigests(ctx, v.route.Family[0].Name, lists.Map(list, func(row batch.Row) string { return row.Mark.Key }))
+	digests, err := v.Job.Ledger.ReadDigests(ctx, v.route.Family[0].Name, lists.Map(orphans, func(row batch.Row) string { return row.Mark.Key }))
 	for i, digest := range digests {
 		if digest == "" {
-			others = append(others, list[i])
+			others = append(others, orphans[i])
 		}
 	}
-	return others, err
+	if err != nil || len(others) == len(orphans) {
+		return others, err
+	}
+	if isLive, err := v.isLive(ctx); isLive || err != nil {
+		return others, err
+	}
+	return orphans, nil
 }

@@ -53,7 +53,9 @@ type tableLoader struct {
 	result   Loaded
 	scratch  batch.Batch // for the rows that a flush would make of one unit
 
-	isOnItsWay map[string]bool // see findChangesOnTheirWay
+	// These are for findChangesOnTheirWay.
+	verifier   *verifier
+	isOnItsWay map[string]bool
 }
 
 // A unit is what a load writes in one step: an exact key with all its rows, or otherwise one item.
@@ -71,6 +73,7 @@ func loadTable(ctx context.Context, l *loader, r *route.Route) (Loaded, error) {
 	t := &tableLoader{loader: l, route: r, result: Loaded{Table: r.Name}, isOnItsWay: make(map[string]bool), restorer: &source.Restorer{
 		Redis: l.Job.Redis, Mapper: r.Mapper, TTL: l.o.Expire, DeleteRecords: []string{l.Job.Keys.Versions, l.Job.Keys.Deleted},
 	}}
+	t.verifier = &verifier{Reconciler: l.Reconciler, route: r, o: VerifyOptions{Scanned: l.o.Scanned}, expect: asInRedis, found: &Verified{}}
 	if err := t.findRefusal(ctx); err != nil || t.result.Refusal != "" {
 		return t.result, err
 	}
@@ -306,9 +309,8 @@ func (t *tableLoader) findChangesOnTheirWay(ctx context.Context, units []*unit) 
 		_, isKnown := t.isOnItsWay[u.key.Key]
 		return u.difference == nil || isKnown
 	})))))
-	v := &verifier{Reconciler: t.Reconciler, route: t.route, o: VerifyOptions{Scanned: t.o.Scanned}, expect: asInRedis, found: &Verified{}}
 	for chunk := range slices.Chunk(keys, source.MaxKeys) {
-		lasting, err := v.findLasting(ctx, chunk)
+		lasting, err := t.verifier.findLasting(ctx, chunk)
 		if err != nil {
 			return err
 		}

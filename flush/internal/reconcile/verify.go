@@ -48,6 +48,7 @@ type verifier struct {
 
 	expect   expectation
 	findings findings // of the keys that are being compared
+	activity activity
 
 	sampled []string // a random sample of keys, all with the same chance
 	seen    int      // keys from which the sample was taken
@@ -517,16 +518,10 @@ func (v *verifier) checkRows(ctx context.Context, keys [][]any) error {
 		}
 		rows = append(rows, batch.Row{Route: v.route, Cells: key, Mark: ledger.Mark{Key: v.route.Mapper.KeyName(key)}})
 	}
-	rows, err := v.withoutComingDeletes(ctx, rows)
-	if err != nil {
-		return err
-	}
-	for range 2 { // look twice: a key may be deleted after its row was read, and then its row goes too
-		rows, err = v.withoutKey(ctx, rows)
-		if err != nil {
-			return err
-		}
-		rows, err = v.withRow(ctx, rows)
+	// Look twice: a key may be deleted after its row was read, and then its row goes too.
+	for _, keep := range []func(context.Context, []batch.Row) ([]batch.Row, error){v.withoutKey, v.withRow, v.withoutComingDeletes, v.withoutKey, v.withRow} {
+		var err error
+		rows, err = keep(ctx, rows)
 		if err != nil {
 			return err
 		}

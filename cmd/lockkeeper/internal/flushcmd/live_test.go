@@ -182,18 +182,21 @@ func TestStepDownRaisesNoAlarm(t *testing.T) {
 	s.Flush("drain").Want(t, cli.ExitOK, "is drained", "")
 }
 
-func TestVerifyLeavesDeletesToTheScan(t *testing.T) {
+// On a quiet Redis, a change that no scan has seen is from before the start. Beside an application, it may be a later one.
+func TestChangesThatNoScanHasSeen(t *testing.T) {
 	t.Parallel()
 	s := clitest.NewStage(t, "").Migrated()
 	s.File = clitest.WriteFile(t, "scans.yaml", strings.Replace(clitest.ReadFile(t, s.File), "    key:", "    scan: {every: 1h, deletes: 100%}\n    key:", 1))
 	fill(s, 3)
-	worker := reports(s)
+	reports(s)
 	s.Flush("drain").Want(t, cli.ExitOK, "is drained", "")
 	s.Server.Do(t, "DEL", "player:1")
 	s.Server.Do(t, "HSET", "player:2", "points", "many")
-	s.Flush("verify").Want(t, cli.ExitOK, "1 key that waits to be flushed", "")
+	quiet := s.Flush("verify")
+	quiet.Want(t, cli.ExitFailed, "player:1", "")
+	quiet.Want(t, cli.ExitFailed, "player:2", "")
+	keepCounting(s, marking{count: command("HINCRBY player:10ID points 1")})
+	s.Flush("verify").Want(t, cli.ExitOK, "to be flushed", "")
 	s.Exec("UPDATE player SET score = 9 WHERE id = 3")
 	s.Flush("load", "--dry-run").Want(t, cli.ExitFailed, "player:3", "1 key differs")
-	worker.Stop()
-	s.Flush("verify").Want(t, cli.ExitFailed, "player:1", "")
 }

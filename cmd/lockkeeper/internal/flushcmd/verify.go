@@ -34,8 +34,8 @@ func verifyCommand(a *cli.App) *cobra.Command {
 or with --sample only so many keys of each mapping, chosen at random.
 
 The application may go on writing, because a change that is on its way is no difference. That
-is a marked key, or one that a running worker will find with follow or a scan. To compare those
-too, run flush drain first.
+is a marked key, or one that a running worker follows. With a scan, a change that it has not
+seen yet is a difference only if the mapping's keys rest for two seconds: run flush drain first.
 
 --repair marks the keys that differ, for the active process to flush them. Rows without a
 key are left alone, since the key may have expired; --deletes 5% has them deleted, unless
