@@ -5,8 +5,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/redis/rueidis"
 	"github.com/lockkeeper/lockkeeper/internal/script"
+	"github.com/redis/rueidis"
 )
 
 // ownIdle is how long an own connection without requests stays open.
