@@ -15,7 +15,7 @@ import (
 
 // IgnoresSettings makes a pooler accept the settings of a login, and drop them.
 const IgnoresSettings = "ignore_startup_parameters = idle_in_transaction_session_timeout, lock_timeout, statement_timeout, tcp_user_timeout, " +
-	"tcp_keepalives_idle, tcp_keepalives_interval, tcp_keepalives_count, search_path"
+	"tcp_keepalives_idle, tcp_keepalives_interval, tcp_keepalives_count, search_path, options"
 
 // StartPooler puts PgBouncer in transaction mode before a PostgreSQL, and returns its address. Each transaction finds a
 // session without prepared statements. settings are further lines of https://www.pgbouncer.org/config.html.

@@ -84,7 +84,7 @@ func (o *mysqlOptions) readAddress(hosts string) (string, error) {
 // add takes in an option.
 func (o *mysqlOptions) add(given option) (err error) {
 	switch given.key() {
-	case "tls", "ssl", "sslmode", "sslaccept", "usessl", "requiressl", "sslverifycert", "sslverifyidentity", "verifyservercertificate":
+	case "tls", "ssl", "sslmode", "sslaccept", "usessl", "requiressl", "sslverifycert", "sslverifyidentity", "sslcheckhostname", "verifyservercertificate":
 		return o.addTLSMode(given)
 	case "sslca", "sslrootcert":
 		o.caFile = given.value

@@ -34,7 +34,8 @@ var tlsModes = map[string]tlsMode{
 var tlsSwitches = map[string]struct{ off, on tlsMode }{
 	"tls": {tlsDisabled, tlsVerifyIdentity}, "ssl": {tlsDisabled, tlsVerifyIdentity},
 	"usessl": {tlsDisabled, tlsRequired}, "requiressl": {tlsUnset, tlsRequired},
-	"sslverifycert": {tlsUnset, tlsVerifyCA}, "verifyservercertificate": {tlsUnset, tlsVerifyCA}, "sslverifyidentity": {tlsUnset, tlsVerifyIdentity},
+	"sslverifycert": {tlsUnset, tlsVerifyCA}, "verifyservercertificate": {tlsUnset, tlsVerifyCA},
+	"sslverifyidentity": {tlsUnset, tlsVerifyIdentity}, "sslcheckhostname": {tlsUnset, tlsVerifyIdentity},
 }
 
 // addTLSMode takes in an option that names a mode. If there are several, the strictest counts.

@@ -137,7 +137,7 @@ func TestPostgresOptionsTakeEffect(t *testing.T) {
 	guarded := strings.Replace(base, "lockkeeper@", "guarded:p%20w@", 1)
 	for _, tt := range []struct{ text, query, want string }{
 		{base + "?schema=Shop", "SELECT current_schema()", "Shop"},
-		{base + "?options=-c%20work_mem%3D5MB%20-c%20lock_timeout%3D2s", "SELECT current_setting('work_mem') || current_setting('lock_timeout')", "5MB2s"},
+		{base + "?options=-c%20work_mem%3D5120kB%20-c%20lock_timeout%3D2s", "SELECT current_setting('work_mem') || current_setting('lock_timeout')", "5MB2s"},
 		{base + "?options=-c%20work_men%3D5MB", "", "the server refuses a setting"},
 		{base + "?schema=shop", "", `there is no schema "shop"`},
 		{base + "?sslcert=" + server.CertFile(), "", "belongs in sslrootcert"},
@@ -180,7 +180,7 @@ func TestMySQLOptionsTakeEffect(t *testing.T) {
 }
 
 // TestPoolerIsNoticed: a URL works behind a pooler that refuses the settings of a session, and behind one that ignores
-// them. Neither may lead the flush into another schema.
+// them. Neither may lead the flush into another schema, or drop what a row policy needs.
 func TestPoolerIsNoticed(t *testing.T) {
 	server := sqltest.Shared(t, sqltest.Postgres)
 	direct := server.NewDatabase(t)
@@ -189,6 +189,11 @@ func TestPoolerIsNoticed(t *testing.T) {
 		for _, options := range []string{"", "&pgbouncer=true", "&schema=public"} {
 			wantAnswer(t, pooled+options, "SELECT current_schema()", "public")
 		}
-		wantAnswer(t, pooled+"&schema=shop", "", `ALTER ROLE "lockkeeper" SET search_path = "shop"`)
+		wantAnswer(t, pooled+"&schema=shop", "", "does not pass on the setting search_path")
+		want := "the server refuses a setting"
+		if settings != nil {
+			want = "does not pass on the setting app.tenant"
+		}
+		wantAnswer(t, pooled+"&options=-c%20app.tenant%3D42", "", want)
 	}
 }

@@ -59,6 +59,9 @@ func (d Database) postgresConfig(via route) (*pgx.ConnConfig, error) {
 	if err != nil && o.forDriver.get("sslcert") != "" && o.forDriver.get("sslkey") == "" {
 		return nil, fmt.Errorf("database %s: %s; sslcert names the client's certificate, and the file of an authority belongs in sslrootcert", d, causeOf(err))
 	}
+	if err != nil && strings.Contains(err.Error(), "failed to parse private key") {
+		return nil, fmt.Errorf("database %s: %s; the driver can't read an ENCRYPTED PRIVATE KEY: decrypt it with openssl pkey", d, causeOf(err))
+	}
 	if err != nil {
 		return nil, fmt.Errorf("database %s: the driver refuses the URL: %s", d, causeOf(err))
 	}
@@ -126,7 +129,7 @@ func (d Database) openPostgres(ctx context.Context) (*sql.DB, error) {
 		if err != nil {
 			return nil, err
 		}
-		found, err := readSession(ctx, db, o.searchPath)
+		found, err := readSession(ctx, db, o)
 		switch {
 		case refusesSetting(err) && !via.withoutLimits:
 			via.withoutPrepared, via.withoutLimits = true, true
@@ -134,9 +137,9 @@ func (d Database) openPostgres(ctx context.Context) (*sql.DB, error) {
 			via.withoutSearchPath = true
 		case err != nil:
 			return nil, errors.Join(d.explain(err), db.Close())
-		case !found.hasSearchPath:
-			return nil, errors.Join(fmt.Errorf("database %s: the pooler does not pass on the schema of the URL: connect without the pooler, or run "+
-				"ALTER ROLE %s SET search_path = %s and let the pooler reconnect", d, pgx.Identifier{d.server.user}.Sanitize(), o.searchPath), db.Close())
+		case found.dropped != "":
+			return nil, errors.Join(fmt.Errorf("database %s: the pooler does not pass on the setting %s of the URL: connect without the pooler, "+
+				"or give the flush a role of its own, and set it for that with ALTER ROLE", d, found.dropped), db.Close())
 		case o.searchPath != "" && !found.hasSchema:
 			return nil, errors.Join(fmt.Errorf("database %s: there is no schema %s that the user may use: correct the URL, or create the schema and grant USAGE", d, o.searchPath), db.Close())
 		case found.isPooled && !via.withoutPrepared:
@@ -150,12 +153,12 @@ func (d Database) openPostgres(ctx context.Context) (*sql.DB, error) {
 
 // A session is what a new connection finds.
 type session struct {
-	isPooled      bool // the ID from the login is not that of the server's process, so a pooler has made it up
-	hasSearchPath bool // it has the wanted one, or one that leads to the same schema
-	hasSchema     bool // some schema of its search path exists
+	isPooled  bool   // the ID from the login is not that of the server's process, so a pooler has made it up
+	hasSchema bool   // some schema of its search path exists
+	dropped   string // the name of a setting of the URL that has not arrived, or ""
 }
 
-func readSession(ctx context.Context, db *sql.DB, searchPath string) (found session, err error) {
+func readSession(ctx context.Context, db *sql.DB, o *postgresOptions) (found session, err error) {
 	conn, err := db.Conn(ctx)
 	if err != nil {
 		return found, err
@@ -165,8 +168,18 @@ func readSession(ctx context.Context, db *sql.DB, searchPath string) (found sess
 	if err := conn.QueryRowContext(ctx, "SELECT current_setting('search_path'), current_schema()", pgx.QueryExecModeExec).Scan(&path, &schema); err != nil {
 		return found, err
 	}
-	found.hasSearchPath = slices.Contains([]string{"", path.String, schema.String, pgx.Identifier{schema.String}.Sanitize()}, searchPath)
 	found.hasSchema = schema.Valid
+	if !slices.Contains([]string{"", path.String, schema.String, pgx.Identifier{schema.String}.Sanitize()}, o.searchPath) {
+		found.dropped = "search_path"
+	}
+	for _, setting := range o.settings {
+		// The server spells both values. The change ends with the statement; a setting that only a login can make has an error.
+		var hasArrived bool
+		const compare = "SELECT coalesce(current_setting($1, true), '') = set_config($1, $2, true)"
+		if conn.QueryRowContext(ctx, compare, pgx.QueryExecModeExec, setting.name, setting.value).Scan(&hasArrived) == nil && !hasArrived {
+			found.dropped = setting.name
+		}
+	}
 	var process uint32
 	_ = conn.QueryRowContext(ctx, "SELECT pg_backend_pid()", pgx.QueryExecModeExec).Scan(&process) // a server that hides it counts as a pooler
 	err = conn.Raw(func(driverConn any) error {

@@ -23,6 +23,7 @@ type postgresOptions struct {
 	isPooler   bool
 	searchPath string            // "" is the role's own
 	limits     map[string]string // the settings of postgresParams that the URL makes stricter
+	settings   options           // the other settings of the session in the option "options"
 	needsTLS13 bool
 }
 
@@ -220,6 +221,7 @@ func (o *postgresOptions) addServerArguments(given option) error {
 		if isTaken {
 			return ""
 		}
+		o.settings = o.settings.with(option{strings.ReplaceAll(setting.name, "-", "_"), setting.value})
 		return argument
 	})
 	if rest = strings.TrimSpace(rest); rest != "" {

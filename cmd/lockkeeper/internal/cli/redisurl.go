@@ -216,6 +216,9 @@ func parseOptions(topology Topology, rawURL string) (*redis.Options, error) {
 	switch {
 	case unknown && (strings.Contains(query, "@") || strings.Contains(query, "%40")): // the ? may be in a password
 		return nil, Usagef("the URL of Redis has an unknown option after the ?")
+	case unknown && strings.HasPrefix(names, "ssl"):
+		return nil, Usagef("the URL of Redis has an unknown option after the ?: %s; leave it out: rediss:// asks for TLS, --%s names an authority, "+
+			"and ?skip_verify=true checks no certificate", text.Line(names), caFlag)
 	case unknown:
 		return nil, Usagef("the URL of Redis has an unknown option after the ?: %s", text.Line(names))
 	}

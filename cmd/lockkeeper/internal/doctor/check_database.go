@@ -70,7 +70,7 @@ func checkSessions(f *Facts) []Finding {
 	case d.Settings.IdleForever:
 		return bad(Warning, "the database never ends an idle transaction (idle_in_transaction_session_timeout 0)",
 			"a worker that stops in the middle of a transaction keeps its rows locked, and the next worker waits for them",
-			"set the limits for the user of the flush; a pooler applies them to its new sessions", store.LimitsForRole(d.User)...)
+			"give the flush a role of its own, and set the limits for that: they apply to every new session of the role, also to those of an application", store.LimitsForRole(d.User)...)
 	case d.Settings.HidesIdleLimit:
 		return bad(Note, "the database does not say whether it ends an idle transaction",
 			"if it does not, a worker that stops in the middle of one keeps its rows locked", "see the settings of the service")

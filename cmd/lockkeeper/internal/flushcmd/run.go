@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -211,8 +210,8 @@ func warnOfTables(ctx context.Context, a *cli.App, j *flushfile.Definition, s *f
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
 	if j.Target.ReadSettings(ctx, s.DB).IdleForever {
-		a.Log.Warn("a pooler keeps the time limits from the database, so a worker that stops in a transaction keeps its rows locked",
-			"job", j.Job, "run", strings.Join(store.LimitsForRole(j.Target.User()), "; "))
+		a.Log.Warn("a pooler keeps the time limits from the database, so a worker that stops in a transaction keeps its rows locked; "+
+			"give the flush a role of its own, and set the limits for that as lockkeeper doctor -f shows", "job", j.Job)
 	}
 	if err := s.CheckMappings(ctx); err != nil && ctx.Err() == nil {
 		a.Log.Warn("a table does not fit its mapping", "job", j.Job, "error", err, "see", j.Command("migrate"))
