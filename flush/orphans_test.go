@@ -35,10 +35,11 @@ func (w *world) createChildren(tables ...string) {
 	}
 }
 
+// awaitDropped accepts more, because a key that a scan marks again is dropped again.
 func (w *world) awaitDropped(want int) {
 	w.t.Helper()
 	w.awaitStatus(fmt.Sprint(want, " entries are dropped, and none waits"), func(s flush.Status) bool {
-		return len(s.Members) > 0 && s.Members[0].Total.Dropped == want && s.Dirty+s.Busy == 0
+		return len(s.Members) > 0 && s.Members[0].Total.Dropped >= want && s.Dirty+s.Busy == 0
 	})
 }
 
@@ -66,6 +67,9 @@ func TestOrphansDoNotHoldUpAQueue(t *testing.T) {
 		w.execAll("INSERT INTO post VALUES (100)")
 		w.runWorker("next", w.sink, nil)
 		w.awaitDropped(2999)
+		if dropped := w.readStatus().Members[0].Total.Dropped; dropped != 2999 {
+			t.Errorf("the worker has counted %d dropped entries", dropped)
+		}
 		w.rows("SELECT post, n FROM event ORDER BY n", "100 1;1 2;- 3")
 		w.rows("SELECT count(*) FROM lockkeeper_parked", "0")
 	}, lateEvents())

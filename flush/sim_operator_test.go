@@ -45,13 +45,15 @@ func (w *world) followStatus() bool {
 // by its promise: with --prefer database, it erases what the application has written since the loss.
 func (w *world) judgeAdvice(lines []string) (commands []string) {
 	hasNewWrites := slices.ContainsFunc(w.events.losses, func(l *redisLoss) bool { return !l.isAccepted && w.counter > l.upTo })
+	choice := "" // the lines since the last command
 	for _, line := range lines {
+		choice += " " + strings.TrimSpace(line)
 		for _, match := range printedCommand.FindAllStringSubmatch(line, -1) {
 			erases := hasNewWrites && match[1] == "load --prefer database"
-			if erases && (commands == nil || !strings.Contains(line, "discards what the application has written")) {
-				w.fail("%s: this advice erases the writes since the loss: %s", misadvised, line)
+			if erases && (commands == nil || !strings.Contains(choice, "discards what the application has written")) {
+				w.fail("%s: this advice erases the writes since the loss: %s", misadvised, choice)
 			}
-			commands = append(commands, match[1])
+			commands, choice = append(commands, match[1]), ""
 		}
 	}
 	return commands
