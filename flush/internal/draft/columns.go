@@ -34,6 +34,9 @@ func proposeColumns(ctx context.Context, f facts, key rowKey) (choices []choice[
 		}
 	}
 	for _, c := range keep(free, func(c tableColumn) bool { return options[c.Name] != nil }) {
+		if first := &options[c.Name][0]; first.isNamed && isOfOtherKind(ctx, f, key, first.value) {
+			first.doubt = "Redis has numbers where the rows have words"
+		}
 		choices = append(choices, choice[column]{options[c.Name], "can't tell what the column " + show(c.Name) + " gets"})
 	}
 	if len(choices) == 0 {
@@ -105,7 +108,7 @@ func findNamedColumns(f facts, p *piece) (named []tableColumn, e evidence) {
 	case p.isNamed && len(f.table.named(p.name)) > 0:
 		return f.table.named(p.name), evidence{isSaid: true}
 	case p.origin == ofPayload && !(f.source == rows.List && f.As == Increments):
-		named = namedByPattern(f.literals(), f.table)
+		named = f.namedColumns()
 	case p.origin == ofFields:
 		named = closestTo(p.plainName(), f.table.columns)
 	case p.origin <= ofName:
@@ -128,6 +131,15 @@ func findNamedColumns(f facts, p *piece) (named []tableColumn, e evidence) {
 	return named, e
 }
 
+// isOfOtherKind reports whether a column would get numbers, although none of the rows that were compared has one.
+func isOfOtherKind(ctx context.Context, f facts, key rowKey, c column) bool {
+	if c.typ.Kind != value.Text || !c.from.all(digitsOnly) {
+		return false
+	}
+	_, stored := f.table.spellPairs(ctx, f.entries, key.columns, c)
+	return len(stored) > 1 && !slices.ContainsFunc(stored, digits.MatchString)
+}
+
 // findAgreeingColumns returns the columns that have the values of a piece in each row that the key finds.
 func findAgreeingColumns(ctx context.Context, f facts, key rowKey, p *piece, open []tableColumn) (agreeing []tableColumn, e evidence) {
 	isCopyOfKey := slices.ContainsFunc(key.columns, func(c column) bool { return c.from != nil && slices.Equal(c.from.values, p.values) })
@@ -135,11 +147,8 @@ func findAgreeingColumns(ctx context.Context, f facts, key rowKey, p *piece, ope
 		return nil, e
 	}
 	for _, c := range keep(open, p.suits) {
-		list, _ := f.table.lookUp(ctx, f.entries, key.columns, offerPiece(f, p, c, e).value)
-		list = keep(list, func(row sampleRow) bool { return row.stored != nil && row.cells[len(key.columns)] != nil })
-		sent := lists.Map(list, func(row sampleRow) string { return value.Spell(row.cells[len(key.columns)]) })
-		stored := lists.Map(list, func(row sampleRow) string { return value.Spell(row.stored[len(key.columns)]) })
-		if len(list) > 0 && slices.Equal(sent, stored) {
+		sent, stored := f.table.spellPairs(ctx, f.entries, key.columns, offerPiece(f, p, c, e).value)
+		if len(sent) > 0 && slices.Equal(sent, stored) {
 			agreeing, e = append(agreeing, c), evidence{agreeing: len(distinct(sent)), byChance: equalByChance}
 		}
 	}
@@ -191,10 +200,11 @@ func guessFit(f facts, p *piece, c tableColumn) []int {
 	if ownerOf(name) != "" && ownerOf(c.Name) == "" || hasAny(milestones, without(stems(c.Name), stems(name))) {
 		likeness = min(likeness, 1)
 	}
-	isForKeys := slices.Contains(namedByPattern(f.literals(), f.table), c) || c.Name == f.Column
-	isGeneric := hasAny(stems("value amount quantity score points data payload body content total count"), stems(c.Name))
+	forKeys, _ := namedByPattern(f.literals(), f.table)
+	isForKeys := slices.Contains(forKeys, c) || c.Name == f.Column
+	isGeneric := hasAny(generics, stems(c.Name))
 	isKin := hasAny(neverFalling, stems(c.Name)) && hasAny(neverFalling, f.keyWords())
-	return append([]int{likeness}, rank(isForKeys, isKin, hasAny(f.table.words, stems(c.Name)), !isTime(c) || !isClockOfChanges(c), !isClock(c), c.IsRequired, isGeneric)...)
+	return append([]int{likeness}, rank(isKin, isForKeys, hasAny(f.table.words, stems(c.Name)), !isTime(c) || !isClockOfChanges(c), !isClock(c), c.IsRequired, isGeneric)...)
 }
 
 // proposeCount lets each entry of a list or stream count once, if it has only the id of its row.
@@ -204,7 +214,7 @@ func proposeCount(f facts, key rowKey) (choices []choice[column]) {
 	}
 	named, e := f.table.named(f.Column), evidence{isSaid: true}
 	if f.Column == "" {
-		named, e = namedByPattern(f.literals(), f.table), evidence{isNamed: true}
+		named, e = f.namedColumns(), evidence{isNamed: true}
 	}
 	for _, p := range listSpare(f, key, nil) {
 		if p.inferType(false).Kind.IsNumber() && !p.areTimes() && ownerOf(p.name) == "" {
@@ -316,6 +326,9 @@ func proposeOtherColumns(f facts, key rowKey, columns []column, write string) (c
 	return choices
 }
 
+// anyText is offered for a column that needs a text, which the user can change.
+const anyText = "-"
+
 // offerFiller returns what a column can get if Redis has nothing for it.
 func offerFiller(f facts, c tableColumn, mayIdentify bool) option[column] {
 	filled := column{name: c.Name, typ: cmp.Or(c.Type, value.Type{Kind: value.Text})}
@@ -336,7 +349,7 @@ func offerFiller(f facts, c tableColumn, mayIdentify bool) option[column] {
 	case kind.IsNumber():
 		filled.constant = "0"
 	default:
-		filled.constant = "-"
+		filled.constant = anyText
 	}
 	return option[column]{value: filled, when: when}
 }

@@ -25,6 +25,14 @@ func (f facts) losesFields() bool {
 	return f.As.takes() && (f.source != rows.Hash || f.names.Pattern != nil)
 }
 
+// namedColumns returns those that the patterns name for the value, if no word of them raises a doubt.
+func (f facts) namedColumns() []tableColumn {
+	if named, isSure := namedByPattern(f.literals(), f.table); isSure {
+		return named
+	}
+	return nil
+}
+
 // A column is a column of the table with what it gets.
 type column struct {
 	name  string
@@ -79,7 +87,11 @@ func Propose(ctx context.Context, r *Request, s *Sample, db *Database) (string, 
 		if likely := guessTable(ctx, r.Keys+" "+r.Table, s.Keys, db); likely != nil {
 			other := r.Options
 			other.Table = likely.name
-			first.notes = append(first.notes, fmt.Sprintf("The existing table %s may be meant. For that, run:\n%s", show(likely.name), other.commandLine()))
+			note := fmt.Sprintf("The existing table %s may be meant. For that, run:\n%s", show(likely.name), other.commandLine())
+			if r.Table != "" { // its name may be misspelt
+				note = "WARNING: " + note
+			}
+			first.notes = append(first.notes, note)
 		}
 	}
 	var cause *refusal

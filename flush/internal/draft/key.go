@@ -4,9 +4,11 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"math"
 	"slices"
 	"strconv"
 	"strings"
+	"unicode/utf8"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
@@ -54,7 +56,10 @@ func (k rowKey) leavesOut(parts []*piece) []*piece {
 // describe says what the columns get.
 func (k rowKey) describe() string {
 	return strings.Join(lists.Map(k.columns, func(c column) string {
-		if c.from == nil {
+		switch {
+		case c.constant != "":
+			return show(c.name) + " is " + show(c.constant)
+		case c.from == nil:
 			return show(c.name) + " gets the day of the flush, in UTC"
 		}
 		return show(c.name) + " gets " + show(c.from.values[0])
@@ -64,12 +69,12 @@ func (k rowKey) describe() string {
 // proposeKey lists the ways to find the row of an entry.
 func proposeKey(ctx context.Context, f facts) choice[rowKey] {
 	keys := head(sortByRank(listKeys(f), func(k rowKey) []int { return guessKeyByNames(f, k) }), maxLookups)
-	keys = lists.Map(keys, func(k rowKey) rowKey { return lookUpKey(ctx, f, k) })
+	keys = lists.Map(addKinds(ctx, f, keys), func(k rowKey) rowKey { return lookUpKey(ctx, f, k) })
 	keys = keep(keys, func(k rowKey) bool { return isWorthAnOffer(f, k) })
 	keys = sortByRank(keys, func(k rowKey) []int {
 		byNames := guessKeyByNames(f, k)
 		findsTexts := k.found > 0 && slices.ContainsFunc(k.columns, column.hasWords)
-		return slices.Concat([]int{oneIf(findsTexts), byNames[0], k.found, guessKeyByOwners(ctx, f, k)}, byNames[1:])
+		return slices.Concat([]int{oneIf(findsTexts), oneIf(len(keys) > 1 && hasCloseNumbers(ctx, f, k)), byNames[0], k.found, guessKeyByOwners(ctx, f, k)}, byNames[1:])
 	})
 	c := choice[rowKey]{question: fmt.Sprintf("can't tell which columns of the table %s find the row for %s", show(f.table.name), show(f.entries[0].describe()))}
 	var refuted string // why the user's own key can't be used
@@ -81,7 +86,10 @@ func proposeKey(ctx context.Context, f facts) choice[rowKey] {
 			refuted = why
 		}
 	}
-	if refuted != "" && !slices.ContainsFunc(c.options, func(o option[rowKey]) bool { return o.isSaid }) {
+	isRemedy := func(o option[rowKey]) bool {
+		return o.isSaid || slices.ContainsFunc(o.value.columns, func(c column) bool { return c.constant != "" })
+	}
+	if refuted != "" && !slices.ContainsFunc(c.options, isRemedy) {
 		return choice[rowKey]{question: "a key has to identify one row, but " + refuted}
 	}
 	if f.As == Queue {
@@ -121,6 +129,31 @@ func listKeys(f facts) (keys []rowKey) {
 	return keys
 }
 
+// findKindColumn returns the name of a column such as owner_type for a key that has only owner_id, or "".
+func findKindColumn(t *table, k rowKey) string {
+	for _, id := range keep(k.columns, func(c column) bool { return ownerOf(c.name) != "" }) {
+		for _, c := range t.columns {
+			if strings.HasSuffix(fold(c.Name), ownerOf(id.name)+"type") && !hasColumn(k.columns, c.Name) {
+				return c.Name
+			}
+		}
+	}
+	return ""
+}
+
+// addKinds adds a key for each kind of owner that the rows have.
+func addKinds(ctx context.Context, f facts, keys []rowKey) []rowKey {
+	for _, k := range keep(keys, func(k rowKey) bool { return findKindColumn(f.table, k) != "" }) {
+		kind := column{name: findKindColumn(f.table, k), typ: value.Type{Kind: value.Text}}
+		for _, row := range f.table.listStored(ctx, []column{kind}, maxOffers) {
+			if kind.constant = value.Spell(row[0]); kind.constant != "" && utf8.ValidString(kind.constant) {
+				keys = append(keys, rowKey{columns: append(slices.Clip(k.columns), kind)})
+			}
+		}
+	}
+	return keys
+}
+
 // assignParts returns each way to give some of the parts one of the columns each.
 func assignParts(f facts, parts []*piece, columns []tableColumn) [][]column {
 	ways := [][]column{nil}
@@ -155,7 +188,7 @@ func canIdentify(f facts, p *piece, c tableColumn) bool {
 	case f.table.isInIndex(c.Name):
 		return !p.isCalendar() || !f.table.isOwnID(c.Name)
 	}
-	isAmount := isPlainNumber(c) && (isNamedAsCount(c.Name) || slices.Contains(namedByPattern(f.literals(), f.table), c))
+	isAmount := isPlainNumber(c) && (isNamedAsCount(c.Name) || slices.Contains(f.namedColumns(), c))
 	return !isAmount && (c.Type.Kind == 0 || slices.Contains([]value.Kind{value.Int64, value.Uint64, value.Text, value.UUID}, c.Type.Kind))
 }
 
@@ -219,7 +252,7 @@ func lookUpKey(ctx context.Context, f facts, k rowKey) rowKey {
 func isWorthAnOffer(f facts, k rowKey) bool {
 	isMeant := func(c column) bool { return isSaid(c) || isNamed(f, c) }
 	isID := func(c column) bool {
-		return isMeant(c) || f.table.isInIndex(c.name) || ownerOf(c.name) != "" || c.from.isCalendar() && hasAny(periods, stems(c.name))
+		return c.from == nil || isMeant(c) || f.table.isInIndex(c.name) || ownerOf(c.name) != "" || c.from.isCalendar() && hasAny(periods, stems(c.name))
 	}
 	isUnique := f.table.isUnique(k.columns)
 	switch {
@@ -277,6 +310,8 @@ func weighKey(ctx context.Context, f facts, k rowKey, all []rowKey) evidence {
 	switch {
 	case len(leftOut) > 0 && !every(k.columns, func(c column) bool { return c.from != nil && c.from.origin == ofFields }):
 		e.doubt = "no column gets the part " + show(leftOut[0].values[0])
+	case findKindColumn(f.table, k) != "":
+		e.doubt = "the column " + show(findKindColumn(f.table, k)) + " may say whose id it is"
 	case !e.isSaid:
 		e.doubt = doubtKey(ctx, f, k, e.isNamed, all)
 	}
@@ -289,7 +324,7 @@ func doubtKey(ctx context.Context, f facts, k rowKey, isNamedKey bool, all []row
 	for _, other := range all {
 		rival := slices.IndexFunc(other.columns, func(c column) bool { return !slices.Contains(k.columns, c) })
 		if rival >= 0 && isRival(f, k, other, other.columns[rival].name, isNamedKey && !isOwnID) {
-			return show(other.columns[rival].name) + " may be meant instead"
+			return describeRivals(first.name, other.columns[rival].name)
 		}
 	}
 	lacksMost := k.found < k.missing
@@ -301,10 +336,17 @@ func doubtKey(ctx context.Context, f facts, k rowKey, isNamedKey bool, all []row
 		return "the database numbers " + show(first.name) + ", and the ids of the entries may find its rows by chance"
 	case lacksMost && (isOwnID && first.from.origin < ofValue || len(k.columns) > 1 && !mayBeNew) && !f.table.isEmpty(ctx):
 		return "the table lacks most of the rows, so the ids may be those of something else"
-	case len(k.columns) == 1 && namesSomethingElse(ctx, f, first):
+	case len(k.columns) == 1 && namesSomethingElse(f, first):
 		return "the word " + show(first.from.hint) + " may say that the ids are those of something else"
 	}
 	return ""
+}
+
+func describeRivals(name, rival string) string {
+	if name == rival {
+		return "the parts may be in another order"
+	}
+	return "both " + show(name) + " and " + show(rival) + " may be meant"
 }
 
 // isRival reports whether another key, which has another column, may be meant as well. Small ids are in many columns, so
@@ -323,13 +365,13 @@ func isRival(f facts, k, other rowKey, name string, isNamedKey bool) bool {
 }
 
 // namesSomethingElse reports whether the word before a number says whose id it is, and that is not the column's owner.
-func namesSomethingElse(ctx context.Context, f facts, c column) bool {
+func namesSomethingElse(f facts, c column) bool {
 	if c.from == nil || c.from.hint == "" || c.hasWords() || isNamed(f, c) {
 		return false
 	}
 	word := singular(c.from.hint)
 	namesValue := slices.ContainsFunc(closestTo(word, f.table.columns), func(c tableColumn) bool { return ownerOf(c.Name) == "" })
-	return !namesValue && !slices.Contains(f.table.words, word) && (!c.from.isLast || f.table.db.findTableOf(ctx, word) != nil)
+	return !namesValue && !slices.Contains(f.table.words, word) && (!c.from.isLast || slices.Contains(f.table.neighbours, word))
 }
 
 // explainSeveralRows says why a key does not identify one row, or returns "".
@@ -343,12 +385,8 @@ func explainSeveralRows(ctx context.Context, f facts, k rowKey) string {
 			return fmt.Sprintf("%s can have several rows, because the unique index has %s", names, showAll(index))
 		}
 	}
-	for _, c := range f.table.columns {
-		kind := stems(c.Name)
-		isOfKey := func(id column) bool { return len(kind) > 1 && ownerOf(id.name) == kind[len(kind)-2] }
-		if lastOf(kind) == "type" && !hasColumn(k.columns, c.Name) && slices.ContainsFunc(k.columns, isOfKey) {
-			return fmt.Sprintf("%s can have a row for each %s", names, show(c.Name))
-		}
+	if kind := findKindColumn(f.table, k); kind != "" {
+		return fmt.Sprintf("%s can have a row for each %s", names, show(kind))
 	}
 	if f.table.hasDuplicates(ctx, f.entries, k.columns) {
 		return "several rows have the same " + names
@@ -360,6 +398,9 @@ func explainSeveralRows(ctx context.Context, f facts, k rowKey) string {
 func guessKeyByNames(f facts, k rowKey) []int {
 	var named, hinted int
 	last := lastOf(words(strings.Join(f.keys.Literals, " ")))
+	for _, c := range keep(k.columns, func(c column) bool { return c.constant != "" }) {
+		named += 1 + oneIf(hasAny(f.keyWords(), stems(c.constant)))
+	}
 	for _, c := range keep(k.columns, func(c column) bool { return c.from != nil }) {
 		owner := ownerOf(c.name)
 		isPerson := slices.Contains(stems("user customer player"), owner)
@@ -377,6 +418,32 @@ func guessKeyByNames(f facts, k rowKey) []int {
 		}
 	}
 	return []int{named, -len(k.leavesOut(f.parts)), oneIf(f.table.isUnique(k.columns)), hinted}
+}
+
+// hasCloseNumbers reports whether most rows that a key finds have about the totals of the sample, in any one column.
+func hasCloseNumbers(ctx context.Context, f facts, k rowKey) bool {
+	if f.As.takes() || k.found < 2 {
+		return false
+	}
+	for _, p := range keep(f.fields, func(p *piece) bool { return p.all(digitsOnly) }) {
+		columns := f.table.freeColumns(k.columns)
+		if p.origin != ofPayload {
+			columns = closestTo(p.plainName(), columns)
+		}
+		for _, c := range keep(columns, isPlainNumber) {
+			sent, stored := f.table.spellPairs(ctx, f.entries, k.columns, offerPiece(f, p, c, evidence{}).value)
+			near := 0
+			for i := range sent {
+				a, _ := strconv.ParseFloat(sent[i], 64)
+				b, _ := strconv.ParseFloat(stored[i], 64)
+				near += oneIf(math.Abs(a-b) <= a/10)
+			}
+			if 2*near > len(sent) && len(distinct(sent)) > equalByChance {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 // guessKeyByOwners counts the values of columns such as user_id that are ids in the table of the users.

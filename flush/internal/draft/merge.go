@@ -14,7 +14,7 @@ import (
 // mergeReplace says in a file what the zero Merge does.
 const mergeReplace value.Merge = "replace"
 
-const onlyChanges = "check that Redis has whole numbers, and not only their latest changes"
+const onlyChanges = "check that the key finds the right rows, and that Redis has whole numbers and not only their latest changes"
 
 // isMoment reports whether a column gets a time, also as a number.
 func (c column) isMoment() bool {
@@ -38,27 +38,24 @@ func (c column) neverFalls() bool {
 // storedNumbers say how the numbers of the sample compare with those in the rows.
 type storedNumbers struct {
 	byColumn map[string]*value.Lowering
-	unbroken int // rows that show that their key has never started again, because a count that only grows is not lower in Redis
+	ahead    map[string]int // how many rows were compared, for a column in which Redis is ahead of each
+
+	isUnbroken bool // the keys do not expire, and a count that only grows shows that none has started again
 }
 
-func compareNumbers(ctx context.Context, f facts, key rowKey, columns []column) (s storedNumbers) {
-	numbers := keep(columns, func(c column) bool { return c.from != nil && c.hasAmounts() })
-	if f.table == nil || len(numbers) == 0 {
-		return s
-	}
-	list, _ := f.table.lookUp(ctx, f.entries, key.columns, numbers...)
-	list = keep(list, func(row sampleRow) bool { return row.stored != nil })
-	s.byColumn = make(map[string]*value.Lowering)
-	for i, c := range numbers {
-		lowering, place := &value.Lowering{Column: c.name}, len(key.columns)+i
+func compareNumbers(ctx context.Context, f facts, key rowKey, columns []column) storedNumbers {
+	s := storedNumbers{byColumn: make(map[string]*value.Lowering), ahead: make(map[string]int)}
+	for _, c := range keep(columns, func(c column) bool { return f.table != nil && c.from != nil && c.hasAmounts() }) {
+		list, _ := f.table.lookUp(ctx, f.entries, key.columns, c)
+		list = keep(list, func(row sampleRow) bool { return row.stored != nil })
+		lowering, place := &value.Lowering{Column: c.name}, len(key.columns)
 		for _, row := range list {
 			lowering.Compare(row.name, row.stored[place], row.cells[place])
 		}
 		s.byColumn[c.name] = lowering
-		if c.neverFalls() && !lowering.IsAny() && !f.expires() {
-			s.unbroken = len(keep(list, func(row sampleRow) bool {
-				return row.stored[place] != nil && row.cells[place] != nil && value.Spell(row.stored[place]) != "0"
-			}))
+		if !lowering.IsAny() && every(list, func(row sampleRow) bool { return value.Spell(row.stored[place]) != value.Spell(row.cells[place]) }) {
+			s.ahead[c.name] = len(list)
+			s.isUnbroken = s.isUnbroken || c.neverFalls() && !f.expires()
 		}
 	}
 	return s
@@ -95,8 +92,14 @@ func proposeMerge(f facts, key rowKey, source option[column], s storedNumbers) c
 			[]option[column]{with(value.Max, evidence{}, "the latest time stays"), with("", evidence{}, "any of the times will do")},
 			"several keys can set the " + show(c.name) + " of one row, and an older one may be written last",
 		}
+	case !c.hasAmounts() && f.table != nil && c.from.origin == ofFields && (f.As == Increments || f.As == Totals):
+		other := only(c, evidence{}, "no count, so it may be an old copy of the row, which it would overwrite")
+		if f.losesFields() || len(s.byColumn) == 0 {
+			other.question = "can't tell whether the column " + show(c.name) + " gets a value that is no count"
+		}
+		return other
 	case !c.hasAmounts():
-	case f.As == Totals:
+	case f.As == Totals, f.As == "" && key.found > 0 && (isNamedAsCount(c.name) || f.expires()):
 		return proposeMergeOfTotal(c, s, with)
 	case f.As.takes():
 		return proposeMergeOfTaken(f, key, c, lowering, with)
@@ -115,10 +118,10 @@ type merger func(value.Merge, evidence, string) option[column]
 // proposeMergeOfTotal has no safe default: max hides a fall, and without it a key that starts again resets the row.
 func proposeMergeOfTotal(c column, s storedNumbers, with merger) choice[column] {
 	options := []option[column]{
-		with(mergeReplace, evidence{agreeing: s.unbroken, byChance: 1}, "it can fall; a key that is lost and starts again resets the row"),
+		with(mergeReplace, evidence{agreeing: s.ahead[c.name] * oneIf(s.isUnbroken), byChance: 1}, "it can fall; a key that is lost and starts again resets the row"),
 		with(value.Max, evidence{isNamed: c.neverFalls()}, "it only grows; the row survives a key that starts again at 1"),
 	}
-	if hasAny(slices.Concat(neverFalling, peaks), stems(c.name)) {
+	if hasAny(slices.Concat(neverFalling, peaks), stems(c.name)) || s.byColumn[c.name].IsMost() {
 		slices.Reverse(options)
 	}
 	question := "can't tell whether the total in " + show(c.name) + " can fall"
@@ -167,7 +170,7 @@ func withMerges(f facts, key rowKey, sources []option[column], s storedNumbers) 
 		merges := judge(proposeMerge(f, key, source, s)).options
 		options = append(options, lists.Map(merges, func(o option[column]) option[column] {
 			if o.when != source.when {
-				o.when = source.when + "; " + o.when
+				o.when = strings.TrimPrefix(source.when+"; "+o.when, "; ")
 			}
 			return o
 		})...)

@@ -296,7 +296,7 @@ func listNotes(m *mapping) (notes []string) {
 	if m.As.takes() {
 		return append(notes, "Before the first run, stop the application's own job for these keys. Otherwise both can write the same values.")
 	} else if m.As == "" {
-		return append(notes, "The values stay in Redis, and replace those in the rows. If they are increments or a queue, run init again with --as.")
+		return append(notes, "The values stay in Redis, and the rows follow them. If they are increments or a queue, run init again with --as.")
 	}
 	return notes
 }

@@ -256,8 +256,8 @@ func splitNames(s selection, t *table) (shares []selection, others []string) {
 	var taken []tableColumn
 	forms := lists.Map(listTexts(s.chosen, 0), func(name string) string { return formOfName(name, idOrWord) })
 	for _, form := range without(distinct(forms), []string{""}) {
-		found := keep(namedByPattern(strings.Split(form, wildcard), t), isPlainNumber)
-		if len(found) != 1 || slices.Contains(taken, found[0]) {
+		found, _ := namedByPattern(strings.Split(form, wildcard), t)
+		if len(found) != 1 || !isPlainNumber(found[0]) || slices.Contains(taken, found[0]) {
 			others = append(others, globOf(form))
 			continue
 		}

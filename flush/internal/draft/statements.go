@@ -116,8 +116,8 @@ func (s *statements) sketchColumn(c column) dialect.SketchColumn {
 	case c.constant != "" && c.typ.Kind.IsNumber():
 		sketch.Value = c.constant
 		return sketch
-	case c.constant != "" && c.typ.Kind == value.Text:
-		sketch.Value = "'" + c.constant + "'"
+	case c.constant == anyText:
+		sketch.Value = "'" + anyText + "'"
 		return sketch
 	case sketch.IsDay:
 		parameter.typ = value.Type{Kind: value.Date}

@@ -46,6 +46,8 @@ func (db *Database) readTable(ctx context.Context, name string) (*table, error) 
 	t := &table{db: db, name: name, words: stems(name[strings.Index(name, ".")+1:]), primary: outline.Primary}
 	t.columns = keep(outline.Columns, func(c tableColumn) bool { return c.Name != dialect.VersionColumn })
 	t.indexes = keep(slices.Concat([][]string{outline.Primary}, outline.Unique), func(index []string) bool { return len(index) > 0 })
+	names, _ := db.listTables(ctx) // without them, init has one doubt less
+	t.neighbours = lists.Map(names, func(name string) string { return lastOf(stems(name)) })
 	if db.tables == nil {
 		db.tables = make(map[string]*table)
 	}
@@ -95,7 +97,8 @@ type table struct {
 	primary []string
 	indexes [][]string // the unique ones, with the primary key
 
-	isSlow bool // a search without an index has run out of time
+	neighbours []string // the last stem in the name of each table
+	isSlow     bool     // a search without an index has run out of time
 }
 
 // named returns the column with this name, or else those that have it in another spelling.
@@ -170,7 +173,10 @@ func listRows(entries []entry, key []column, others ...column) (list []sampleRow
 	for i, c := range slices.Concat(key, others) {
 		if c.from == nil {
 			for n := range all {
-				all[n][i] = c.typ.FromClock(time.Now(), nil)
+				all[n][i] = c.constant
+				if c.constant == "" {
+					all[n][i] = c.typ.FromClock(time.Now(), nil)
+				}
 			}
 			continue
 		}
@@ -222,16 +228,30 @@ func countFound(list []sampleRow) int {
 	return len(keep(list, func(row sampleRow) bool { return row.stored != nil }))
 }
 
-// hasDuplicates reports whether a key finds several rows for one of the entries, or for one of its first stored values.
-func (t *table) hasDuplicates(ctx context.Context, entries []entry, key []column) bool {
+// listStored returns the first values of a key that the table has, or none after an error.
+func (t *table) listStored(ctx context.Context, key []column, most int) [][]any {
 	ctx, cancel := context.WithTimeout(ctx, maxCompareTime)
 	defer cancel()
-	stored, _ := t.db.Tables.Keys(ctx, t.db.Pool, t.describe(key, nil), nil, maxCompared) // after an error, the sample has to do
-	stored = keep(stored, func(row []any) bool { return every(row, func(v any) bool { return v != nil }) })
-	return slices.ContainsFunc([][][]any{cellsOf(listRows(entries, key)), stored}, func(keys [][]any) bool {
-		reasons, _ := t.db.Tables.FindAmbiguous(ctx, t.db.Pool, t.describe(key, nil), keys)
-		return errors.Join(reasons...) != nil
-	})
+	stored, _ := t.db.Tables.Keys(ctx, t.db.Pool, t.describe(key, nil), nil, most)
+	return keep(stored, func(row []any) bool { return every(row, func(v any) bool { return v != nil }) })
+}
+
+// hasDuplicates reports whether a key finds several rows for one of the entries, or for one of its first stored values.
+func (t *table) hasDuplicates(ctx context.Context, entries []entry, key []column) bool {
+	keys := slices.Concat(cellsOf(listRows(entries, key)), t.listStored(ctx, key, maxCompared))
+	ctx, cancel := context.WithTimeout(ctx, maxCompareTime)
+	defer cancel()
+	reasons, _ := t.db.Tables.FindAmbiguous(ctx, t.db.Pool, t.describe(key, nil), keys) // the trial of the file reports an error
+	return errors.Join(reasons...) != nil
+}
+
+// spellPairs returns the values that the entries give a column, and those that their rows have.
+func (t *table) spellPairs(ctx context.Context, entries []entry, key []column, c column) (sent, stored []string) {
+	list, _ := t.lookUp(ctx, entries, key, c)
+	for _, row := range keep(list, func(row sampleRow) bool { return row.stored != nil && row.cells[len(key)] != nil }) {
+		sent, stored = append(sent, value.Spell(row.cells[len(key)])), append(stored, value.Spell(row.stored[len(key)]))
+	}
+	return sent, stored
 }
 
 // hasMoreRows reports whether the table may have more than n values of a key.

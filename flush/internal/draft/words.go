@@ -22,6 +22,7 @@ var (
 var (
 	countSuffixes = stems("count cnt num")
 	fillers       = append(stems("id"), plainSuffixes...)
+	generics      = stems("value amount quantity score points data payload body content total count")
 	moments       = stems("at time timestamp ts date datetime seen created updated modified")
 	periods       = stems("day date hour week month year period bucket")
 	milestones    = stems("deleted removed archived revoked verified confirmed banned locked canceled cancelled expires published")
@@ -92,8 +93,9 @@ func closestTo(name string, columns []tableColumn) []tableColumn {
 
 // namedByPattern returns the columns that the end of a pattern names: views for article:*:views and for views:post:*,
 // but neither for views:*:today nor for unique_views:*. The words of the table and of its ids say nothing of the value.
-func namedByPattern(literals []string, t *table) []tableColumn {
-	neutral := slices.Concat(t.words, lists.Map(t.columns, func(c tableColumn) string { return ownerOf(c.Name) }))
+// isSure is false if an earlier word may change the meaning, as in post:comment:likes:*.
+func namedByPattern(literals []string, t *table) (named []tableColumn, isSure bool) {
+	neutral := slices.Concat(t.words, stems("stats counters"), lists.Map(t.columns, func(c tableColumn) string { return ownerOf(c.Name) }))
 	columns := keep(t.columns, func(c tableColumn) bool { return ownerOf(c.Name) == "" && !t.isInIndex(c.Name) })
 	var said []string
 	var starts []int // of the words with which a name can begin
@@ -107,15 +109,28 @@ func namedByPattern(literals []string, t *table) []tableColumn {
 	}
 	for end := len(said); end > 0; end-- {
 		for _, start := range keep(starts, func(start int) bool { return start < end }) {
-			if found := closestTo(strings.Join(said[start:end], "_"), columns); len(found) > 0 {
-				return found
+			name := strings.Join(said[start:end], "_")
+			if found := closestTo(name, columns); len(found) > 0 {
+				return found, isOnlyNamespace(lists.Map(said[:start], singular), name, neutral, t)
 			}
 		}
 		if !slices.Contains(neutral, singular(said[end-1])) {
 			break
 		}
 	}
-	return nil
+	return nil, false
+}
+
+// isOnlyNamespace reports whether the words before a name leave its meaning as it is. Unknown ones can only be a prefix
+// of the application. They may name neither a column nor a table, and a name such as count needs them to mean anything.
+func isOnlyNamespace(before []string, name string, neutral []string, t *table) bool {
+	for i, word := range before {
+		isMeaningful := len(closestTo(word, t.columns)) > 0 || hasAny(slices.Concat(t.neighbours, neverFalling), []string{word})
+		if !slices.Contains(neutral, word) && (isMeaningful || hasAny(t.words, before[:i]) || len(without(stems(name), generics)) == 0) {
+			return false
+		}
+	}
+	return true
 }
 
 // guessLikeness says how much a name resembles that of a column: 3 if one has all words of the other, 2 for a short

@@ -35,8 +35,8 @@ With --keys, it compares up to 100 keys with the table. --as says what they mean
   copy        the keys are right: rows follow them, and a removed field or member loses its row,
               unless the keys expire; init asks if the table has more than the sample
 
-Without --as, the file only copies values, and removes nothing from Redis or the table. If
-that would lower a number, init prints no file.
+Without --as, the file removes nothing from Redis or the table, and treats counts as totals.
+If it would lower a number, init prints no file.
 
 A line of the file is active only on evidence: you have said it, a name in Redis is that of the
 column (also viewCount or views for view_count), or the rows agree with the sample. Other
@@ -142,12 +142,15 @@ func printFile(a *cli.App, text string, doubt error) error {
 		}
 		text = notReady + text
 		doubt = fmt.Errorf("%w\nthe printed file is only a start, and can't run until you have replaced each FILL_IN in it", doubt)
-	} else if strings.Contains(text, "\n    # WARNING: ") { // the file usually goes straight to the disk
-		a.Log.Warn("the file may not fit your data: read the WARNING in it before you run it")
+	} else if warnings := warningInFile.FindAllString(text, -1); warnings != nil { // the file usually goes straight to the disk
+		fmt.Fprintf(a.Stderr, "The file may not fit your data, so read the WARNING before you run it:\n%s", strings.Join(warnings, ""))
 	}
 	_, err := io.WriteString(a.Stdout, text)
 	return cmp.Or(doubt, err)
 }
+
+// warningInFile fits the comment of a warning with its further lines.
+var warningInFile = regexp.MustCompile(`(?m)^    # WARNING: .*\n(    #  .*\n)*`)
 
 const notReady = `# NOT READY. Replace each FILL_IN. The comments below it have the question, and the options, the likeliest first.
 # If you remove the line of a column, the flush leaves that column alone.

@@ -76,7 +76,7 @@ func TestInitStartWorksOnceFilled(t *testing.T) {
 			query: "SELECT kind FROM audit WHERE created_at = '2026-01-01 00:00:00'", want: "a"},
 			`what the column "created_at" gets`, nil},
 		{application{name: "lower totals", tables: articles, keys: "MSET likes:7 1 likes:8 2", args: "--keys likes:* --table articles --as totals",
-			query: articleCounts, want: "7 1000 1, 8 50 2"}, "would lower", nil},
+			query: articleCounts, want: "7 1000 10, 8 50 20"}, "would lower", nil},
 		{application{name: "a field that equals its column", tables: "CREATE TABLE stats (id SERIAL, sold integer, shelf integer); INSERT INTO stats VALUES (1, 100, 3)",
 			keys: "HSET stats:1 sold 5 shelf 3", args: "--keys stats:* --table stats --as increments", query: "SELECT sold, shelf FROM stats", want: "105 3"},
 			`"shelf" add up`, nil},

@@ -65,7 +65,7 @@ func tryMappings(ctx context.Context, a *cli.App, conn lockkeeper.Conn, file *co
 	}
 	ctx, cancel := context.WithTimeout(ctx, trialTime)
 	defer cancel()
-	plan, err := engine.Plan(ctx, sink, flush.PlanOptions{Keys: trialEntries, Changes: trialChanges})
+	plan, err := engine.Plan(ctx, sink, flush.PlanOptions{Keys: trialEntries, Changes: trialEntries})
 	if err != nil {
 		warnings = append(warnings, "init could not finish its trial of this file, so read the output of flush plan before the first run: "+err.Error())
 	}
@@ -85,12 +85,27 @@ func trialLines(plan *flush.Plan) (lines []string) {
 		switch t := &plan.Tables[i]; {
 		case len(t.Changes) > 0:
 			lines = append(lines, "Nothing was written. This is what the file would do to "+text.Line(t.Table)+":")
+			t.Changes = pickChanges(t.Changes)
 			lines = append(lines, changeLines(t)...)
 		case t.Same > 0:
 			lines = append(lines, fmt.Sprintf("Nothing was written. In %s, the rows of %s have their values already.", text.Line(t.Table), countEntries(t.Same)))
 		}
 	}
 	return lines
+}
+
+// pickChanges returns the first changes, and the first one of each other column.
+func pickChanges(all []flush.Change) (picked []flush.Change) {
+	isShown := make(map[string]bool)
+	for _, change := range all {
+		if len(picked) < trialChanges || slices.ContainsFunc(change.Columns, func(c flush.ColumnChange) bool { return !isShown[c.Column] }) {
+			picked = append(picked, change)
+		}
+		for _, c := range change.Columns {
+			isShown[c.Column] = true
+		}
+	}
+	return picked
 }
 
 // judgePlan returns the warnings of a plan, and an error if a mapping would park most of its entries.

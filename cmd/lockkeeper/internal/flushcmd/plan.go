@@ -1,6 +1,7 @@
 package flushcmd
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"os"
@@ -124,16 +125,16 @@ func (c *console) openToRead(ctx context.Context) (s *flushfile.Sink, done func(
 	return s, func() { s.Close(); remove() }, nil
 }
 
-// blameMissingFile tells for each table that the file of the database is missing, if its path seems misspelt.
+// blameMissingFile tells for each table that the file of the database is missing, unless the mapping makes its table
+// and no other file seems meant.
 func (c *console) blameMissingFile(p *flush.Plan) {
 	advice := suggestDatabase(c.Target)
 	for i := range p.Tables {
 		switch t := &p.Tables[i]; {
-		case advice == "":
-		case t.DDL != "":
+		case t.DDL == "":
+			t.Problem = cmp.Or(advice, fmt.Sprintf("database %s: there is no such file; check its path", c.Target))
+		case advice != "":
 			t.Warnings = append(t.Warnings, advice)
-		default:
-			t.Problem = advice
 		}
 	}
 }
@@ -141,7 +142,7 @@ func (c *console) blameMissingFile(p *flush.Plan) {
 // suggestDatabase names the SQLite file that the path of a missing one probably means, or returns "".
 func suggestDatabase(target store.Database) string {
 	path, isFile := strings.CutPrefix(target.String(), "sqlite:")
-	likely := correctPath(filepath.Clean(path))
+	likely := cmp.Or(correctPath(filepath.Clean(path)), correctPath(filepath.Base(path)))
 	if !isFile || likely == "" || likely == filepath.Clean(path) {
 		return ""
 	}
