@@ -118,7 +118,13 @@ func (d Database) preparePostgres(via route) (*sql.DB, error) {
 		}
 		return nil
 	}
-	return limitPool(stdlib.OpenDB(*cfg, stdlib.OptionBeforeConnect(setPassword)), time.Minute), nil
+	checkSession := func(ctx context.Context, conn *pgx.Conn) error {
+		if err := d.server.postgres.checkSession(ctx, conn); err != nil {
+			return errors.Join(err, conn.Close(ctx))
+		}
+		return nil
+	}
+	return limitPool(stdlib.OpenDB(*cfg, stdlib.OptionBeforeConnect(setPassword), stdlib.OptionAfterConnect(checkSession)), time.Minute), nil
 }
 
 // openPostgres connects, and leaves out one thing after the other until the connection suits what is behind the address.
@@ -129,20 +135,17 @@ func (d Database) openPostgres(ctx context.Context) (*sql.DB, error) {
 		if err != nil {
 			return nil, err
 		}
-		found, err := readSession(ctx, db, o)
+		isPooled, err := isBehindPooler(ctx, db)
 		switch {
 		case refusesSetting(err) && !via.withoutLimits:
 			via.withoutPrepared, via.withoutLimits = true, true
 		case refusesSetting(err) && !via.withoutSearchPath && o.searchPath != "":
 			via.withoutSearchPath = true
+		case errors.As(err, new(sessionError)):
+			return nil, errors.Join(fmt.Errorf("database %s: %w", d, err), db.Close())
 		case err != nil:
 			return nil, errors.Join(d.explain(err), db.Close())
-		case found.dropped != "":
-			return nil, errors.Join(fmt.Errorf("database %s: the pooler does not pass on the setting %s of the URL: connect without the pooler, "+
-				"or give the flush a role of its own, and set it for that with ALTER ROLE", d, found.dropped), db.Close())
-		case o.searchPath != "" && !found.hasSchema:
-			return nil, errors.Join(fmt.Errorf("database %s: there is no schema %s that the user may use: correct the URL, or create the schema and grant USAGE", d, o.searchPath), db.Close())
-		case found.isPooled && !via.withoutPrepared:
+		case isPooled && !via.withoutPrepared:
 			via.withoutPrepared = true
 		default:
 			return db, nil
@@ -151,40 +154,59 @@ func (d Database) openPostgres(ctx context.Context) (*sql.DB, error) {
 	}
 }
 
-// A session is what a new connection finds.
-type session struct {
-	isPooled  bool   // the ID from the login is not that of the server's process, so a pooler has made it up
-	hasSchema bool   // some schema of its search path exists
-	dropped   string // the name of a setting of the URL that has not arrived, or ""
-}
-
-func readSession(ctx context.Context, db *sql.DB, o *postgresOptions) (found session, err error) {
+// isBehindPooler connects, and reports whether the ID from the login is not that of the server's process: a pooler
+// makes one up.
+func isBehindPooler(ctx context.Context, db *sql.DB) (isPooled bool, err error) {
 	conn, err := db.Conn(ctx)
 	if err != nil {
-		return found, err
+		return false, err
 	}
 	defer conn.Close()
-	var path, schema sql.NullString
-	if err := conn.QueryRowContext(ctx, "SELECT current_setting('search_path'), current_schema()", pgx.QueryExecModeExec).Scan(&path, &schema); err != nil {
-		return found, err
+	var process uint32
+	err = conn.QueryRowContext(ctx, "SELECT pg_backend_pid()", pgx.QueryExecModeExec).Scan(&process)
+	if err != nil && ErrorCode(err) != "42501" { // a server that hides the function counts as a pooler
+		return false, err
 	}
-	found.hasSchema = schema.Valid
-	if !slices.Contains([]string{"", path.String, schema.String, pgx.Identifier{schema.String}.Sanitize()}, o.searchPath) {
-		found.dropped = "search_path"
-	}
+	err = conn.Raw(func(driverConn any) error {
+		isPooled = process != driverConn.(*stdlib.Conn).Conn().PgConn().PID()
+		return nil
+	})
+	return isPooled, err
+}
+
+// A sessionError says that a session is not as the URL demands.
+type sessionError string
+
+func (e sessionError) Error() string { return string(e) }
+
+func droppedSetting(name string) error {
+	return sessionError("a pooler does not pass on the setting " + name + " of the URL: connect without the pooler, " +
+		"or give the flush a role of its own, and set it for that with ALTER ROLE")
+}
+
+// checkSession makes sure that the settings of the URL have arrived. Each new connection is checked, because a pooler
+// can appear at an address at any time.
+func (o *postgresOptions) checkSession(ctx context.Context, conn *pgx.Conn) error {
 	for _, setting := range o.settings {
 		// The server spells both values. The change ends with the statement; a setting that only a login can make has an error.
 		var hasArrived bool
 		const compare = "SELECT coalesce(current_setting($1, true), '') = set_config($1, $2, true)"
-		if conn.QueryRowContext(ctx, compare, pgx.QueryExecModeExec, setting.name, setting.value).Scan(&hasArrived) == nil && !hasArrived {
-			found.dropped = setting.name
+		if conn.QueryRow(ctx, compare, pgx.QueryExecModeExec, setting.name, setting.value).Scan(&hasArrived) == nil && !hasArrived {
+			return droppedSetting(setting.name)
 		}
 	}
-	var process uint32
-	_ = conn.QueryRowContext(ctx, "SELECT pg_backend_pid()", pgx.QueryExecModeExec).Scan(&process) // a server that hides it counts as a pooler
-	err = conn.Raw(func(driverConn any) error {
-		found.isPooled = process != driverConn.(*stdlib.Conn).Conn().PgConn().PID()
+	if o.searchPath == "" {
 		return nil
-	})
-	return found, err
+	}
+	var path, schema string
+	err := conn.QueryRow(ctx, "SELECT current_setting('search_path'), coalesce(current_schema(), '')", pgx.QueryExecModeExec).Scan(&path, &schema)
+	switch {
+	case err != nil:
+		return err
+	case !slices.Contains([]string{path, schema, pgx.Identifier{schema}.Sanitize()}, o.searchPath):
+		return droppedSetting("search_path")
+	case schema == "":
+		return sessionError("there is no schema " + o.searchPath + " that the user may use: correct the URL, or create the schema and grant USAGE")
+	}
+	return nil
 }

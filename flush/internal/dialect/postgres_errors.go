@@ -82,7 +82,10 @@ func errorField(err error, name string) string {
 	return ""
 }
 
-func (postgres) findCause(_ context.Context, _ Queryer, _ error, code string) string {
+func (postgres) findCause(_ context.Context, _ Queryer, err error, code string) string {
+	if hasMark(err, "unsupported startup parameter") {
+		return "a pooler between refuses the settings of a session: add ?pooler=true to the URL, and restart the worker"
+	}
 	switch code {
 	case "25006": // read_only_sql_transaction
 		return readOnlyCause
