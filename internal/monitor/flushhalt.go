@@ -251,7 +251,7 @@ func (h halt) listChoicesAfterRestore() []Choice {
 		server, cost = "Redis", h.describeNewWrites()
 	}
 	return []Choice{
-		{"If you have no newer copy of " + server + ", go on.", "This " + describeCostOfGap(h.gap) + ".", h.command("resume --accept-restored")},
+		{"If you have no newer copy of " + server + ", go on, but only after a running restore has ended.", "This " + describeCostOfGap(h.gap) + ".", h.command("resume --accept-restored")},
 		{"If you have a newer copy, restore that. The job then goes on by itself, without a command.", "This discards " + cost + ".", ""},
 	}
 }

@@ -61,7 +61,7 @@ func TestChoicesApplyToTheJob(t *testing.T) {
 		"a counter":                  {flush.Status{Emptied: emptied, Mappings: counter}, "resume --accept-empty", "This discards nothing"},
 		"a stream":                   {flush.Status{Emptied: emptied, Mappings: flush.MappingCounts{All: 1}}, "resume --accept-empty", "This discards nothing"},
 		"statements":                 {flush.Status{Emptied: emptied, Mappings: custom}, "resume --accept-empty", "replaces its row"},
-		"a restore":                  {flush.Status{Restored: now, Mappings: counter}, "resume --accept-restored, ", ""},
+		"a restore":                  {flush.Status{Restored: now, Mappings: counter}, "resume --accept-restored, ", "after a running restore has ended"},
 		"a mirror's other database":  {flush.Status{Members: trouble("other_database"), Mappings: mirror}, "run, run --adopt-database", ""},
 		"a counter's other database": {flush.Status{Members: trouble("other_database"), Mappings: counter}, "run, run --adopt-database", StateRestored},
 		"dropped tables":             {flush.Status{Members: trouble("dropped_tables"), Mappings: counter}, ", run --migrate --adopt-database", StateRestored},
