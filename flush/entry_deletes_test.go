@@ -422,14 +422,6 @@ func TestNameThatCanHaveNoRowStopsNoDeletes(t *testing.T) {
 	w.allPasses(s)
 	w.rows(allBanned, "1")
 	w.status(0, 5)
-
-	w.do("DEL", "banned")
-	w.do("SADD", "banned", "ann", "bob")
-	w.allPasses(s)
-	w.rows(allBanned, "1")
-	w.do("SREM", "banned", "bob")
-	w.allPasses(s)
-	w.rows(allBanned, "")
 }
 
 func TestParkedCollectionComesBackAfterADrop(t *testing.T) {

@@ -38,7 +38,6 @@ func notePage(before *seenPage, r *route.Route, items []rows.Item) *seenPage {
 		return nil
 	}
 	page := &seenPage{before: before, keys: make(map[*route.Route][][]any), isUnknown: make(map[*route.Route]bool), hiding: make(map[string]bool)}
-	strays := make(map[*route.Route][]string) // the names that can have no row
 	for i := range items {
 		name := items[i].Name
 		writer := r.WriterOf(name)
@@ -53,16 +52,6 @@ func notePage(before *seenPage, r *route.Route, items []rows.Item) *seenPage {
 			page.keys[writer] = append(page.keys[writer], keys...)
 			if !areKnown {
 				page.isUnknown[writer] = true
-				page.hiding[name] = true
-			} else if len(keys) == 0 && !writer.HasPath {
-				strays[writer] = append(strays[writer], name)
-			}
-		}
-	}
-	for writer, names := range strays {
-		if before == nil && len(names) > 1 && len(page.keys[writer]) == 0 { // one may be a placeholder, but these have replaced the ids
-			page.isUnknown[writer] = true
-			for _, name := range names {
 				page.hiding[name] = true
 			}
 		}
