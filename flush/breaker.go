@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
@@ -112,7 +113,7 @@ func (br *breaker) countBatch(ctx context.Context, b *batch.Batch, faults map[st
 
 // countParked counts a parked key, and pauses its mapping if there are too many.
 func (br *breaker) countParked(ctx context.Context, p *batch.Parking) error {
-	if br.isProved[p.Table] {
+	if br.isProved[p.Table] || strings.HasPrefix(p.Reason, reasonParkedParent) {
 		return nil
 	}
 	br.balances[p.Table]--

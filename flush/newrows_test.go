@@ -60,8 +60,8 @@ func TestWrongFieldLosesNoValue(t *testing.T) {
 			w.rows("SELECT n, cents FROM orders", "1 5")
 
 			// It replaces no field, so the new column is optional.
-			w.execAll("ALTER TABLE orders ADD COLUMN coupon text")
-			w.edit(k.with("cents int64 amount", "coupon text"))
+			w.execAll("ALTER TABLE orders ADD COLUMN coupon text", "ALTER TABLE orders ADD COLUMN debugs text")
+			w.edit(k.with("cents int64 amount", "coupon text", "debugs text"))
 			w.drain(w.session())
 			w.wantPauses()
 			w.rows("SELECT n, cents, coupon FROM orders ORDER BY n", "1 5 -;2 5 -")

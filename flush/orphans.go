@@ -15,6 +15,9 @@ import (
 // An orphan is an entry that refers to a missing row, in a mapping with NoRowDrop that makes rows. It waits for that row
 // during up to batch.MaxAttempts attempts, as a backlog and not as a parked entry. Then it is dropped.
 
+// reasonParkedParent begins the reason of an orphan that is parked through no fault of its mapping.
+const reasonParkedParent = "it refers to a missing row, and a parked key or entry of "
+
 // settleOrphans deals with the orphans among rows that a foreign key has refused. It returns the rows that a transaction
 // still has to write, park or drop.
 func (s *Session) settleOrphans(ctx context.Context, b *pendingBatch, list []batch.Row, refusal error) (others []batch.Row, hasOrphans bool, err error) {
@@ -53,17 +56,19 @@ func (s *Session) settleOrphan(ctx context.Context, b *pendingBatch, row *batch.
 	if s.countAttempt(b, row, search.isBehind) {
 		return s.postponeOrphan(b, row, search.isBehind), nil
 	}
-	fate, err := search.fate()
+	makers, err := search.describeMakers()
+	scannedBy := b.Control.ReadAt().Add(-batch.MaxAttempts*batch.WaitingDelay - min(makers.ScanDelay, maxScanWait))
+	awaitsScan := makers.ScanDelay > 0 && row.Taken != nil && row.Taken.ID > scannedBy.UnixMicro()
 	r := row.Route
 	switch {
 	case err != nil:
 		return false, err
-	case fate.mayCome:
+	case makers.AreBehind, awaitsScan:
 		return s.postponeOrphan(b, row, true), nil
-	case fate.parkedBy != "":
-		return s.parkOrphan(ctx, b, row, fmt.Sprintf("a parked key or entry of the mapping %s may make it, so nothing is dropped: deal with those, and retry", fate.parkedBy))
+	case makers.ParkedBy != "":
+		return s.parkOrphan(ctx, b, row, reasonParkedParent+makers.ParkedBy+" may make it, so nothing is dropped: deal with those, and retry")
 	case !r.HasFoundRow.Load() && !b.Control.HasFoundRow(r.Name, r.Hash) && s.dropped[r] >= fewParked:
-		return s.parkOrphan(ctx, b, row, fmt.Sprintf("the mapping has never written a row into the table %s, so it drops nothing: correct the fields of its foreign keys and retry", r.Table.Name))
+		return s.parkOrphan(ctx, b, row, fmt.Sprintf("it refers to a missing row, and the mapping has never written a row into the table %s, so it drops nothing: correct the fields of its foreign keys and retry", r.Table.Name))
 	}
 	s.dropped[r]++
 	row.DropOrphans(lacking)
@@ -105,8 +110,8 @@ func (s *Session) postponeOrphan(b *pendingBatch, row *batch.Row, mayCome bool) 
 }
 
 // parkOrphan parks an orphan whose drop is in doubt. It reports whether a transaction has to do that.
-func (s *Session) parkOrphan(ctx context.Context, b *pendingBatch, row *batch.Row, doubt string) (stays bool, err error) {
-	bad := &rows.BadValue{Reason: "it refers to a missing row, and " + doubt}
+func (s *Session) parkOrphan(ctx context.Context, b *pendingBatch, row *batch.Row, reason string) (stays bool, err error) {
+	bad := &rows.BadValue{Reason: reason}
 	if row.Taken != nil {
 		row.Refuse(bad)
 		return true, nil

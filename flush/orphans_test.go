@@ -203,6 +203,12 @@ func TestLateParentsLoseNoEntry(t *testing.T) {
 			other.pass()
 			return func() { w.do("SADD", "posts", 7); other.pass() }
 		},
+		"the scan of another job": func(w *world) func() {
+			other := w.renamed("posts").withMappings(flush.Mapping{Keys: "posts", Source: flush.Sets, Scan: time.Hour, Table: "post", Columns: columnsOf("id int64 member")})
+			other.runWorker("b", other.sink, nil)
+			other.awaitScans()
+			return func() { w.do("SADD", "posts", 7); other.awaitScans() }
+		},
 		"the next scan": func(w *world) func() {
 			w.do("HSET", "post:7", "likes", 1)
 			return func() {}

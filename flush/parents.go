@@ -11,6 +11,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
+	"github.com/lockkeeper/lockkeeper/flush/internal/meaning"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 )
 
@@ -20,16 +21,13 @@ type parentSearch struct {
 	table   string       // may be dialect.SomeTable
 	makers  route.Routes // the other mappings of the job that may make rows there
 
-	isBehind bool                        // one of the makers has changes that it has not written yet
-	fate     func() (parentsFate, error) // asks only once, for the orphans that have had their attempts
-	unmarked map[string]bool             // the keys that the parents would have, if only a scan finds those
+	isBehind       bool                           // one of the makers has changes that it has not written yet
+	describeMakers func() (meaning.Makers, error) // also those of other jobs, and long transactions; it asks only once, for the orphans that have had their attempts
+	unmarked       map[string]bool                // the keys that the parents would have, if only a scan finds those
 }
 
-// A parentsFate says what speaks against a drop.
-type parentsFate struct {
-	mayCome  bool   // a long transaction or another job may still make the parents
-	parkedBy string // a maker that has parked something, or ""
-}
+// maxScanWait limits how long an orphan waits for a scan. A mapping with rarer scans probably has marks too.
+const maxScanWait = 5 * time.Minute
 
 func (s *Session) newParentSearch(ctx context.Context, b *pendingBatch, child *route.Route, table string) *parentSearch {
 	p := &parentSearch{session: s, table: table, unmarked: make(map[string]bool)}
@@ -41,12 +39,17 @@ func (s *Session) newParentSearch(ctx context.Context, b *pendingBatch, child *r
 		return hasBacklog || s.breaker.paused[r.Name] || s.waiting.MayMakeRows(r, time.Now()) || s.engine.self.BacklogOf(r.Name).Entries > 0
 	})
 	hasLongWriter := p.watchWriters(ctx)
-	p.fate = sync.OnceValues(func() (fate parentsFate, err error) {
-		fate.mayCome = hasLongWriter || s.reviewer.IsOtherJobBehind(ctx, b.Control, table)
-		if !fate.mayCome && len(p.makers) > 0 {
-			fate.parkedBy, err = p.findParked(ctx)
+	p.describeMakers = sync.OnceValues(func() (meaning.Makers, error) {
+		all := s.reviewer.DescribeMakers(ctx, b.Control, table)
+		all.AreBehind = all.AreBehind || hasLongWriter
+		for _, r := range p.makers.Filter(func(r *route.Route) bool { return !r.Mapper.ExactKey }) { // see markParents for the others
+			all.ScanDelay = max(all.ScanDelay, r.ScanDelay())
 		}
-		return fate, err
+		name, err := p.findParked(ctx)
+		if name != "" {
+			all.ParkedBy = "the mapping " + name
+		}
+		return all, err
 	})
 	return p
 }
@@ -69,6 +72,9 @@ func (p *parentSearch) watchWriters(ctx context.Context) (hasLongWriter bool) {
 
 // findParked returns the name of a maker that has parked something, or "".
 func (p *parentSearch) findParked(ctx context.Context) (name string, err error) {
+	if len(p.makers) == 0 {
+		return "", nil
+	}
 	errFound := errors.New("one is enough")
 	err = p.session.engine.job.Ledger.EachParked(ctx, func(list []ledger.Parked) error {
 		if i := slices.IndexFunc(list, func(parked ledger.Parked) bool { return slices.Contains(p.makers.Names(), parked.Table) }); i >= 0 {
@@ -86,7 +92,7 @@ func (p *parentSearch) findParked(ctx context.Context) (name string, err error) 
 // addOrphan notes the keys that the parents of an entry would have in the mappings that wait for a scan.
 func (p *parentSearch) addOrphan(ctx context.Context, row *batch.Row, lacking []string) {
 	tables := p.session.engine.sink.tables
-	for _, r := range p.makers.Filter(func(r *route.Route) bool { return r.Scan > 0 && !r.Follow && r.Mapper.ExactKey }) {
+	for _, r := range p.makers.Filter(func(r *route.Route) bool { return r.ScanDelay() > 0 && r.Mapper.ExactKey }) {
 		for i, cells := range row.TableRows() {
 			if lacking[i] != p.table {
 				continue

@@ -62,6 +62,7 @@ func (w *world) runTakes() {
 		for i := range k.mappings {
 			w.produceItems(&k.mappings[i])
 		}
+		w.note("-", "now", w.admin.Now(context.Background())) // a scan that a jump of the clock has made slow rests long
 		w.settleTakes()
 	}
 	w.checkReceived(k.written, "at the end")

@@ -44,7 +44,8 @@ var postgresFacts = facts{
 	unsendableMark:    "failed to encode args[",   // pgx
 
 	// A foreign key does not see a parent that is not committed yet, and does not wait for it.
-	writersQuery: `SELECT virtualtransaction FROM pg_locks WHERE relation = to_regclass($1::text) AND mode = 'RowExclusiveLock'`,
+	writersQuery: `SELECT virtualtransaction FROM pg_locks WHERE mode = 'RowExclusiveLock'
+  AND relation IN (SELECT to_regclass($1::text) UNION SELECT relid FROM pg_partition_tree(to_regclass($1::text)))`,
 
 	tablesQuery: `SELECT relname::text FROM pg_class WHERE relkind IN ('r', 'p') AND NOT relispartition
   AND relnamespace <> 'pg_catalog'::regnamespace AND pg_table_is_visible(oid) ORDER BY 1`,

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
@@ -28,7 +29,8 @@ type Meaning struct {
 	// OpensFields says that a column has got its value from the JSON inside a field. Until then, views.today leaves views alone.
 	OpensFields bool `json:"opens_fields,omitempty"`
 
-	OnlyUpdates bool `json:"only_updates,omitempty"` // the mapping makes no rows
+	OnlyUpdates bool          `json:"only_updates,omitempty"` // the mapping makes no rows
+	ScanDelay   time.Duration `json:"scan_delay,omitempty"`   // see route.Route.ScanDelay
 
 	Changed string `json:"changed,omitempty"` // the set from which the mapping removes the application's changes
 
@@ -53,7 +55,7 @@ const (
 func Of(r *route.Route) Meaning {
 	m := Meaning{Mapping: r.Name, Keys: r.Mapper.Keys.Text, Type: r.Mapper.Type, IsTaken: r.Take, OwnsRows: r.OwnsRows && r.Mapper.Type != rows.Stream}
 	m.Table, m.Changed, m.OnlyUpdates = r.Table.Name, r.Changed, r.Table.Write == dialect.Update
-	m.Erasing = []string{}
+	m.ScanDelay, m.Erasing = r.ScanDelay(), []string{}
 	for _, f := range r.Mapper.Fallbacks() {
 		m.Erasing = append(m.Erasing, f.Field)
 	}

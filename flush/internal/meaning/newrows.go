@@ -110,7 +110,8 @@ func (e edit) examine(r *route.Route, f rows.Fallback, entries []sampledEntry) (
 	}
 	if column := r.Mapper.Column(f.Place).Name; !found.hasField {
 		found.meant = findUnmapped(lacking, func(name string) bool {
-			return name != f.Field && (name == column || isMisspelt(f.Field, name) || isMisspelt(cutPath(f.Field, name), name))
+			isOnlyAdded := len(e.former) > 0 && len(e.removed) == 0 && f.Field == column // a new column, without a field: to misspell
+			return name != f.Field && !isOnlyAdded && (name == column || isMisspelt(f.Field, name) || isMisspelt(cutPath(f.Field, name), name))
 		})
 	}
 	return found

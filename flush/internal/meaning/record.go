@@ -79,7 +79,7 @@ func (rec record) describeActive() string {
 		if m.Mapping != "" {
 			m.Mapping, m.Table = "", ""
 			m.Accepts, m.NameTypes, m.AlsoTaken, m.Erasing = nil, nil, nil, nil
-			m.OpensFields, m.OnlyUpdates = false, false
+			m.OpensFields, m.OnlyUpdates, m.ScanDelay = false, false, 0
 			texts = append(texts, record{m}.encode())
 		}
 	}

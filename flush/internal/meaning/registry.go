@@ -107,8 +107,15 @@ func isRemoved(s *ledger.Status) bool {
 	return s.Epoch == 0 && s.Control.Database() == "" && len(s.Reports) == 0
 }
 
-// isBehindWith reports whether another job makes rows in a table of this database, and is stopped, paused, halted or late.
-func (g *registry) isBehindWith(ctx context.Context, c ledger.Control, table string) bool {
+// Makers describes the mappings that make rows in a table.
+type Makers struct {
+	AreBehind bool          // one is stopped, paused, halted or late
+	ParkedBy  string        // names one that may have parked such a row, or is ""
+	ScanDelay time.Duration // the longest one
+}
+
+// describeMakers looks at the other jobs of this database.
+func (g *registry) describeMakers(ctx context.Context, c ledger.Control, table string) (all Makers) {
 	const late = 5 * time.Second
 	for name, text := range g.texts {
 		var other entry
@@ -127,10 +134,16 @@ func (g *registry) isBehindWith(ctx context.Context, c ledger.Control, table str
 		}
 		isPaused := s.Control.IsPaused() || slices.ContainsFunc(makers, func(m Meaning) bool { return s.Control.IsTablePaused(m.Mapping) })
 		if !s.HasActiveWorker() || isPaused || s.Control.IsOnHold() || s.Control.RestoredAt() > 0 || max(s.Dirty.Oldest, s.Waiting.Oldest) > late {
-			return true
+			all.AreBehind = true
+		}
+		if s.Parked > 0 {
+			all.ParkedBy = "the job " + name
+		}
+		for _, m := range makers {
+			all.ScanDelay = max(all.ScanDelay, m.ScanDelay)
 		}
 	}
-	return false
+	return all
 }
 
 // findErasing returns the Erasing of the job that has taken the keys of a new mapping until now, if there is one.

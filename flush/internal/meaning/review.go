@@ -74,9 +74,9 @@ func (rv *Reviewer) Review(ctx context.Context, c ledger.Control) (hasResumed bo
 	return hasResumed, nil
 }
 
-// IsOtherJobBehind reports whether another job has still to make rows in a table. It may run beside the methods of take.Inspector.
-func (rv *Reviewer) IsOtherJobBehind(ctx context.Context, c ledger.Control, table string) bool {
-	return rv.registry.isBehindWith(ctx, c, table)
+// DescribeMakers describes the mappings of other jobs for a table. It may run beside the methods of take.Inspector.
+func (rv *Reviewer) DescribeMakers(ctx context.Context, c ledger.Control, table string) Makers {
+	return rv.registry.describeMakers(ctx, c, table)
 }
 
 // Preview returns the pauses that Review would set, by the names of their mappings. It writes nothing.

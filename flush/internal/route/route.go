@@ -78,6 +78,14 @@ func (r *Route) HasDigests(c ledger.Control) bool {
 	return r.Mapper.Type != rows.Stream && (r.Scan > 0 || (r.IsPolled && r.Changed == "") || c.HasDigests(r.Name))
 }
 
+// ScanDelay returns how long a change that nothing marks waits for the next scan, or 0 if the worker hears of it or polls.
+func (r *Route) ScanDelay() time.Duration {
+	if r.Follow || r.Changed != "" {
+		return 0
+	}
+	return r.Scan
+}
+
 // StaysWhenTaken reports whether a key is still there when all its items are taken.
 func (r *Route) StaysWhenTaken() bool { return r.Mapper.KeepsKeys || r.Mapper.Type == rows.Stream }
 
