@@ -143,18 +143,15 @@ func TestTableThatADumpReplacesLater(t *testing.T) {
 		w.set("player:1", "name", "Ann")
 		w.pass()
 		restore()
-		s := w.session()
-		w.allPasses(s)
-		birth := "SELECT CAST(CREATE_TIME AS CHAR) FROM information_schema.TABLES WHERE TABLE_SCHEMA = DATABASE() AND TABLE_NAME = 'player'"
-		before := dump(t, w.db, birth)
-		w.await("the table is made in a later second", func() bool {
-			w.execAll("DROP TABLE player")
+		w.succeeds(w.engine(w.conn, nil).AcceptRestored(t.Context()))
+		w.allPasses(w.session())
+		w.await("the table of the queue is made some seconds later", func() bool {
+			w.execAll("DROP TABLE player, log")
 			w.succeeds(w.sink.Migrate(t.Context()))
-			return dump(t, w.db, birth) != before
+			return w.do("TIME").([]any)[0].(string) > fmt.Sprint(w.readStatus().Losses[0].At.Unix()+4)
 		})
-		w.await("the key is written once more", func() bool {
-			w.passOf(s)
-			return dump(t, w.db, allPlayers) == "1 Ann -"
-		})
-	})
+		w.runWorker("next", w.sink, nil)
+		w.awaitRows(allPlayers, "1 Ann -")
+		w.awaitStatus("the loss of entries is reported too", func(s flush.Status) bool { return len(s.Losses) == 2 })
+	}, players(), logQueue())
 }

@@ -1,7 +1,6 @@
 package flush
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"maps"
@@ -20,6 +19,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/scan"
 	"github.com/lockkeeper/lockkeeper/flush/internal/sink"
 	"github.com/lockkeeper/lockkeeper/flush/internal/take"
+	"github.com/lockkeeper/lockkeeper/internal/core"
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
 
@@ -59,7 +59,6 @@ type Session struct {
 	parkLog parkLog
 
 	parentWriters map[string]map[string]time.Time // by table, since when each open transaction is known; see parentSearch
-	births        map[string]string               // see noticeRemadeTables
 
 	unanswered []*receipt // with digests, and without an answer of Redis; see repeatAcks
 	parksLate  bool       // an acknowledgement that parks keys got no answer, and may still run after their entries are written
@@ -87,7 +86,7 @@ func (e *Engine) Begin(ctx context.Context, holder sqlfence.Holder) (*Session, e
 		sizer: batch.NewSizer(e.cfg.Batch, largestBatchOf(e.job.Routes), e.hasGivenBatch), waiting: batch.NewWaitList(),
 		pager: batch.NewPager(c), wake: make(chan struct{}, 1), broken: make(map[string]bool),
 		tracker: e.guard.NewTracker(term.Epoch()), reviewer: e.newReviewer(e.sink), dropped: make(map[*route.Route]int),
-		parentWriters: make(map[string]map[string]time.Time), births: make(map[string]string),
+		parentWriters: make(map[string]map[string]time.Time),
 	}
 	if err := s.checkFirst(ctx); err != nil {
 		return nil, err
@@ -116,7 +115,7 @@ func (s *Session) checkFirst(ctx context.Context) error {
 		case err != nil:
 		case checks > 0 && !s.reviewer.IsDue(c):
 			s.checkedAt, s.rewriteDue = time.Now(), c
-			if err := cmp.Or(s.tracker.RecordSetup(ctx, c), s.noticeRemadeTables(ctx, c)); err != nil {
+			if err := s.tracker.RecordSetup(ctx, c); err != nil {
 				return err
 			}
 			return s.engine.adoptMappings(ctx, c)
@@ -173,24 +172,28 @@ func (s *Session) check(ctx context.Context, c ledger.Control) error {
 	return nil
 }
 
-// noticeRemadeTables has all keys written again if a table is made anew soon after the database has gone back in time. A dump
-// of MariaDB may have restored Lockkeeper's own tables long before that one.
+// noticeRemadeTables looks for tables that were made anew after the job had dealt with a restore. A dump of MariaDB may restore
+// Lockkeeper's own tables long before them. The job then writes all keys once more, or reports the loss of taken entries.
 func (s *Session) noticeRemadeTables(ctx context.Context, c ledger.Control) error {
 	e := s.engine
-	if e.sink.tables == nil {
+	rewrittenAt, acceptedAt := c.RestoreTimes()
+	if e.sink.tables == nil || c.IsRewriteDue() || (rewrittenAt.IsZero() && acceptedAt.IsZero()) {
 		return nil
 	}
-	kept := e.job.Routes.Filter(func(r *route.Route) bool { return !r.Take && !r.IsCustom() })
-	births, _ := e.sink.tables.Tables.ReadBirths(ctx, e.sink.tables.DB, lists.Map(kept, func(r *route.Route) string { return r.Table.Name })) // the next check asks again
-	hasGoneBack := slices.ContainsFunc(c.Losses(), func(loss ledger.Loss) bool { return loss.Kind == ledger.LossOfCommits })
-	for table, birth := range births {
-		if before, isKnown := s.births[table]; isKnown && before != birth && hasGoneBack {
-			if err := e.guard.RequestRewrite(ctx); err != nil {
-				return err
-			}
+	routes := e.job.Routes.Filter(func(r *route.Route) bool { return !r.IsCustom() })
+	ages, _ := e.sink.tables.Tables.ReadAges(ctx, e.sink.tables.DB, lists.Map(routes, func(r *route.Route) string { return r.Table.Name })) // the next check asks again
+	for _, r := range routes {
+		age, isKnown := ages[r.Table.Name]
+		madeAt := c.ReadAt().Add(-time.Duration(age) * time.Second) // give or take a second
+		switch {
+		case !isKnown:
+		case !r.Take && !rewrittenAt.IsZero() && madeAt.Add(time.Second).After(rewrittenAt):
+			return e.guard.RequestRewrite(ctx)
+		case r.Take && !acceptedAt.IsZero() && madeAt.Add(-time.Second).After(acceptedAt):
+			return e.job.Ledger.RecordLostEntries(ctx, core.Gap{}, "the table "+r.Table.Name+" was altered or made anew after the job had accepted a loss; "+
+				"if a dump has replaced it, the taken entries that were written meanwhile are lost too")
 		}
 	}
-	maps.Copy(s.births, births)
 	return nil
 }
 

@@ -108,13 +108,13 @@ func (db *DB) FindMissingTables(ctx context.Context, q Queryer, tables []string)
 	return missing, nil
 }
 
-// ReadBirths returns when each of some tables was made, if a dump of this database restores one table after the other.
-func (db *DB) ReadBirths(ctx context.Context, q Queryer, tables []string) (map[string]string, error) {
-	format := db.server.facts().birthsQuery
+// ReadAges returns how many seconds ago each of some tables was made, if a dump of this database restores one table after the other.
+func (db *DB) ReadAges(ctx context.Context, q Queryer, tables []string) (map[string]int64, error) {
+	format := db.server.facts().agesQuery
 	if format == "" || len(tables) == 0 {
 		return nil, nil
 	}
-	return queryMap[string, string](ctx, q, fmt.Sprintf(format, repeated("?", len(tables))), lists.Map(tables, func(name string) any { return name })...)
+	return queryMap[string, int64](ctx, q, fmt.Sprintf(format, repeated("?", len(tables))), lists.Map(tables, func(name string) any { return name })...)
 }
 
 // ownKeys has the primary key of each of Lockkeeper's own tables.

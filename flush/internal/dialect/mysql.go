@@ -48,7 +48,7 @@ var mysqlFacts = facts{
 	timeoutCodes:      []string{"1969", "3024"},                 // max_statement_time, max_execution_time
 	unsendableMark:    "packet for query is too large",          // go-sql-driver/mysql, for a value above max_allowed_packet
 
-	birthsQuery: `SELECT TABLE_NAME, CAST(CREATE_TIME AS CHAR) FROM information_schema.TABLES
+	agesQuery: `SELECT TABLE_NAME, TIMESTAMPDIFF(SECOND, CREATE_TIME, NOW()) FROM information_schema.TABLES
 WHERE TABLE_SCHEMA = DATABASE() AND CREATE_TIME IS NOT NULL AND TABLE_NAME IN (%s)` + allRows,
 
 	tablesQuery: `SELECT TABLE_NAME FROM information_schema.TABLES

@@ -153,7 +153,7 @@ type facts struct {
 	namesNoConstraint bool // the refusal by a foreign key does not say which one it is
 
 	writersQuery      string // see ListWriters
-	birthsQuery       string // see ReadBirths
+	agesQuery         string // see ReadAges
 	otherCommitsQuery string // see CountOtherCommits
 	tablesQuery       string // for the names of the tables that a mapping can name without a schema
 

@@ -95,6 +95,23 @@ func (l *Ledger) RecordUnwritten(ctx context.Context, list []Parked) error {
 	return err
 }
 
+// RestoreTimes returns when the job has last begun to write all keys again, and when it has last accepted that taken entries
+// may be lost. A time is zero if it is not recent.
+func (c Control) RestoreTimes() (rewrittenAt, acceptedAt time.Time) {
+	if ageAt(c.now, c.Generation()) < lossShownFor {
+		acceptedAt = time.UnixMicro(c.Generation())
+	}
+	for _, loss := range c.Losses() {
+		switch {
+		case loss.Kind == LossOfCommits:
+			rewrittenAt = loss.At
+		case loss.Kind == LossOfEntries && loss.At.After(acceptedAt):
+			acceptedAt = loss.At
+		}
+	}
+	return rewrittenAt, acceptedAt
+}
+
 // Losses returns the recent losses, the oldest first.
 func (c Control) Losses() (losses []Loss) {
 	for field, stored := range c.fields {
