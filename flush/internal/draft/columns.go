@@ -73,7 +73,9 @@ func listValues(f facts, key rowKey) []*piece {
 	if f.whole != nil && f.As != Increments && f.Column != "" {
 		all = append(all, f.whole)
 	}
-	return keep(all, func(p *piece) bool { return !usesPiece(key.columns, p) && len(p.values) > 0 })
+	return keep(all, func(p *piece) bool { // a field that is null in the whole sample has only its name, and must erase nothing
+		return !usesPiece(key.columns, p) && (len(p.values) > 0 || key.appends() && len(f.table.named(p.plainName())) > 0)
+	})
 }
 
 // listSpare returns the pieces of which no column takes anything.
@@ -256,7 +258,8 @@ func askForValue(f facts, key rowKey, columns []column) *refusal {
 		return nil
 	}
 	cause := explainMissingColumn(f, p, free)
-	fitting := keep(free, func(c tableColumn) bool { return fitsColumn(f, p, c) && (f.As != Increments || isPlainNumber(c)) })
+	isCounted := f.As == Increments || f.As == Totals && !p.areTimes()
+	fitting := keep(free, func(c tableColumn) bool { return fitsColumn(f, p, c) && (!isCounted || isPlainNumber(c)) })
 	if natural := keep(fitting, p.suits); len(natural) > 0 || p == f.whole {
 		fitting = natural
 	}

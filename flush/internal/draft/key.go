@@ -48,6 +48,10 @@ func (k rowKey) isOwnID(t *table) bool {
 	return slices.ContainsFunc(k.columns, func(c column) bool { return t.isOwnID(c.name) })
 }
 
+func (k rowKey) hasConstant() bool {
+	return slices.ContainsFunc(k.columns, func(c column) bool { return c.constant != "" })
+}
+
 // leavesOut returns the parts of names in which entries with the same row can differ.
 func (k rowKey) leavesOut(parts []*piece) []*piece {
 	return keep(parts, func(p *piece) bool { return p.origin != ofValue && !usesPiece(k.columns, p) })
@@ -87,7 +91,7 @@ func proposeKey(ctx context.Context, f facts) choice[rowKey] {
 		}
 	}
 	isRemedy := func(o option[rowKey]) bool {
-		return o.isSaid || slices.ContainsFunc(o.value.columns, func(c column) bool { return c.constant != "" })
+		return o.isSaid || o.value.hasConstant()
 	}
 	if refuted != "" && !slices.ContainsFunc(c.options, isRemedy) {
 		return choice[rowKey]{question: "a key has to identify one row, but " + refuted}
@@ -131,7 +135,7 @@ func listKeys(f facts) (keys []rowKey) {
 
 // findKindColumn returns the name of a column such as owner_type for a key that has only owner_id, or "".
 func findKindColumn(t *table, k rowKey) string {
-	for _, id := range keep(k.columns, func(c column) bool { return ownerOf(c.name) != "" }) {
+	for _, id := range keep(k.columns, func(c column) bool { return ownerOf(c.name) != "" && !t.isOwnID(c.name) }) {
 		for _, c := range t.columns {
 			if strings.HasSuffix(fold(c.Name), ownerOf(id.name)+"type") && !hasColumn(k.columns, c.Name) {
 				return c.Name
@@ -229,7 +233,7 @@ func canLeaveOut(f facts, k rowKey, p *piece) bool {
 	case slices.ContainsFunc(k.columns, func(c column) bool { return c.from != nil && c.from.origin == ofFields }):
 		return true
 	case f.As == Increments:
-		return p.origin == ofKey || p.isNamed || p.isCalendar()
+		return p.origin == ofKey || p.isNamed || p.isCalendar() || f.names.countParts() > 1 && f.table.isUnique(k.columns)
 	}
 	return p.isCalendar() && f.hasOneValue() && f.payload().areTimes()
 }
@@ -310,7 +314,7 @@ func weighKey(ctx context.Context, f facts, k rowKey, all []rowKey) evidence {
 	switch {
 	case len(leftOut) > 0 && !every(k.columns, func(c column) bool { return c.from != nil && c.from.origin == ofFields }):
 		e.doubt = "no column gets the part " + show(leftOut[0].values[0])
-	case findKindColumn(f.table, k) != "":
+	case findKindColumn(f.table, k) != "" && (!e.isSaid || slices.ContainsFunc(all, rowKey.hasConstant)):
 		e.doubt = "the column " + show(findKindColumn(f.table, k)) + " may say whose id it is"
 	case !e.isSaid:
 		e.doubt = doubtKey(ctx, f, k, e.isNamed, all)
@@ -399,7 +403,7 @@ func guessKeyByNames(f facts, k rowKey) []int {
 	var named, hinted int
 	last := lastOf(words(strings.Join(f.keys.Literals, " ")))
 	for _, c := range keep(k.columns, func(c column) bool { return c.constant != "" }) {
-		named += 1 + oneIf(hasAny(f.keyWords(), stems(c.constant)))
+		named += oneIf(k.found > 0) + 2*oneIf(hasAny(f.keyWords(), stems(c.constant)))
 	}
 	for _, c := range keep(k.columns, func(c column) bool { return c.from != nil }) {
 		owner := ownerOf(c.name)

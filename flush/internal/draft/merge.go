@@ -117,8 +117,9 @@ type merger func(value.Merge, evidence, string) option[column]
 
 // proposeMergeOfTotal has no safe default: max hides a fall, and without it a key that starts again resets the row.
 func proposeMergeOfTotal(c column, s storedNumbers, with merger) choice[column] {
+	areLikes := compareNames(c.name, "likes") > otherName // they surely can fall, so only a lost key speaks against replace
 	options := []option[column]{
-		with(mergeReplace, evidence{agreeing: s.ahead[c.name] * oneIf(s.isUnbroken), byChance: 1}, "it can fall; a key that is lost and starts again resets the row"),
+		with(mergeReplace, evidence{agreeing: s.ahead[c.name] * oneIf(s.isUnbroken && areLikes), byChance: 1}, "it can fall; a key that is lost and starts again resets the row"),
 		with(value.Max, evidence{isNamed: c.neverFalls()}, "it only grows; the row survives a key that starts again at 1"),
 	}
 	if hasAny(slices.Concat(neverFalling, peaks), stems(c.name)) || s.byColumn[c.name].IsMost() {

@@ -83,6 +83,8 @@ func (p *piece) describe() string {
 	switch {
 	case p.name == rows.WholeField:
 		return "the whole value as JSON"
+	case len(p.values) == 0:
+		return "the field " + show(p.name) + ", which is null in the sample"
 	case p.origin == ofFields:
 		return fmt.Sprintf("the field %s, such as %s", show(p.name), show(p.values[0]))
 	case len(words(p.prefix)) > 0:
