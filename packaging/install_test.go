@@ -100,7 +100,7 @@ require (
 	github.com/go-co-op/gocron/v2 v2.16.1
 	github.com/go-sql-driver/mysql v1.10.2
 	github.com/gomodule/redigo v1.9.2
-	github.com/jackc/pgx/v5 v5.7.4
+	github.com/jackc/pgx/v5 v5.12.0
 	github.com/klauspost/compress v1.20.2
 	github.com/prometheus/client_golang v1.20.5
 	github.com/redis/go-redis/v9 v9.20.0
