@@ -43,6 +43,7 @@ type LooseSetting struct {
 type Settings struct {
 	IdleForever    bool // the server never ends the transaction of a stopped client, as is usual behind a pooler
 	HidesIdleLimit bool
+	Dropped        []string // the names of the settings in PGOPTIONS that a pooler has not passed on
 
 	Loose  []LooseSetting
 	Hidden []string // the names of those that may be loose, and that the server does not tell
@@ -70,7 +71,7 @@ func (d Database) ReadSettings(ctx context.Context, db *sql.DB) (found Settings)
 	case sqlfence.Postgres:
 		var limit string
 		found.HidesIdleLimit = db.QueryRowContext(ctx, "SHOW idle_in_transaction_session_timeout").Scan(&limit) != nil
-		found.IdleForever = limit == "0"
+		found.IdleForever, found.Dropped = limit == "0", d.findDroppedVariables(ctx, db)
 		settings = []setting{{"fsync", "SHOW fsync", []string{"on"}}}
 	default: // MariaDB's 3 syncs more often than 1
 		settings = []setting{{"innodb_flush_log_at_trx_commit", "SELECT @@innodb_flush_log_at_trx_commit", []string{"1", "3"}},
@@ -86,6 +87,23 @@ func (d Database) ReadSettings(ctx context.Context, db *sql.DB) (found Settings)
 		}
 	}
 	return found
+}
+
+// findDroppedVariables returns Settings.Dropped. Unlike those of a URL, such settings are not refused, because releases
+// run with them.
+func (d Database) findDroppedVariables(ctx context.Context, db *sql.DB) (names []string) {
+	if d.server.postgres.forDriver.get("options") != "" { // that replaces the variable
+		return nil
+	}
+	for _, match := range serverArgument.FindAllStringSubmatch(os.Getenv("PGOPTIONS"), -1) {
+		name, value := strings.ReplaceAll(match[1], "-", "_"), escapedByte.ReplaceAllString(match[2], "$1")
+		_, isOurs := postgresParams(usual)[name]
+		var isSame bool
+		if !isOurs && name != "application_name" && db.QueryRowContext(ctx, compareSetting, name, value).Scan(&isSame) == nil && !isSame {
+			names = append(names, name)
+		}
+	}
+	return names
 }
 
 // IgnoredVariables returns the variables of libpq for security that are set, and that pgx does not read. They are not

@@ -57,6 +57,7 @@ func TestRefusedOptions(t *testing.T) {
 		postgres + "sslmod=require":                                `"sslmod" is misspelt`,
 		postgres + "sslcrl=revoked.pem":                            `"sslcrl" is misspelt, or Lockkeeper does not support it`,
 		postgres + "requirepeer=postgres":                          `"requirepeer"`,
+		postgres + "schema=a&options=-c%20search_path%3Db":         "names other schemas",
 		postgres + "gssencmode=require":                            "GSSAPI",
 		postgres + "channel_binding=secret":                        `"channel_binding" has a value`,
 		postgres + "sslmode=require&sslmode=disable":               "there twice",
@@ -141,6 +142,8 @@ func TestPostgresOptionsTakeEffect(t *testing.T) {
 		{base + "?options=-c%20work_men%3D5MB", "", "the server refuses a setting"},
 		{base + "?schema=shop", "", `there is no schema "shop"`},
 		{base + "?sslcert=" + server.CertFile(), "", "belongs in sslrootcert"},
+		{base + "?options=-c%20application_name%3Dmine%20-c%20role%3Dguarded", "SELECT current_setting('application_name') || current_user", "mineguarded"},
+		{base + "?search_path=%22Shop%22,public", "SELECT current_schema()", "Shop"},
 		{base + "?application_name=mine", "SHOW application_name", "mine"},
 		{base + "?sslmode=verify-full&ssl_min_protocol_version=TLSv1.3&sslrootcert=" + server.CertFile(), tls, "TLSv1.3"},
 		{base + "?sslrootcert=" + otherAuthority, tls, "name the file of its authority with sslrootcert=FILE; or write sslmode=require"},
@@ -195,5 +198,28 @@ func TestPoolerIsNoticed(t *testing.T) {
 			want = "does not pass on the setting app.tenant"
 		}
 		wantAnswer(t, pooled+"&options=-c%20app.tenant%3D42", "", want)
+	}
+}
+
+// What another client has left in a session of a pooler is no setting of ours, and a dropped PGOPTIONS is named.
+func TestSettingsThatAPoolerDrops(t *testing.T) {
+	server := sqltest.Shared(t, sqltest.Postgres)
+	pooler := sqltest.StartPooler(t, server, sqltest.IgnoresSettings, "server_reset_query_always = 0", "default_pool_size = 1")
+	pooled := strings.Replace(server.NewDatabase(t), server.Addr(), pooler, 1)
+	wantAnswer(t, pooled, "SELECT set_config('app.tenant', '42', false)", "42")
+	wantAnswer(t, pooled+"&options=-c%20app.tenant%3D42", "", "does not pass on the setting app.tenant")
+
+	t.Setenv("PGOPTIONS", "-c app.tenant=42 -c work_mem=4MB")
+	d, err := store.Parse(pooled)
+	if err != nil {
+		t.Fatal(err)
+	}
+	db, _, err := d.Open(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer db.Close()
+	if dropped := d.ReadSettings(t.Context(), db).Dropped; fmt.Sprint(dropped) != "[app.tenant]" {
+		t.Errorf("got %q", dropped)
 	}
 }

@@ -184,14 +184,17 @@ func droppedSetting(name string) error {
 		"or give the flush a role of its own, and set it for that with ALTER ROLE")
 }
 
+// compareSetting asks whether sessions begin with a value. NULL stands for the one from the login, the role or the
+// database: the current value may be one that another client of a pooler has left behind. The server spells both values,
+// and the changes end with the statement. A setting that only a login can make gives an error.
+const compareSetting = "SELECT coalesce(set_config($1, NULL, true), '') = set_config($1, $2, true)"
+
 // checkSession makes sure that the settings of the URL have arrived. Each new connection is checked, because a pooler
 // can appear at an address at any time.
 func (o *postgresOptions) checkSession(ctx context.Context, conn *pgx.Conn) error {
 	for _, setting := range o.settings {
-		// The server spells both values. The change ends with the statement; a setting that only a login can make has an error.
-		var hasArrived bool
-		const compare = "SELECT coalesce(current_setting($1, true), '') = set_config($1, $2, true)"
-		if conn.QueryRow(ctx, compare, pgx.QueryExecModeExec, setting.name, setting.value).Scan(&hasArrived) == nil && !hasArrived {
+		var isSame bool
+		if conn.QueryRow(ctx, compareSetting, pgx.QueryExecModeExec, setting.name, setting.value).Scan(&isSame) == nil && !isSame {
 			return droppedSetting(setting.name)
 		}
 	}
@@ -199,11 +202,12 @@ func (o *postgresOptions) checkSession(ctx context.Context, conn *pgx.Conn) erro
 		return nil
 	}
 	var path, schema string
-	err := conn.QueryRow(ctx, "SELECT current_setting('search_path'), coalesce(current_schema(), '')", pgx.QueryExecModeExec).Scan(&path, &schema)
+	err := conn.QueryRow(ctx, "SELECT set_config('search_path', NULL, true), coalesce(current_schema(), '')", pgx.QueryExecModeExec).Scan(&path, &schema)
+	plain := strings.NewReplacer(" ", "", `"`, "").Replace
 	switch {
 	case err != nil:
 		return err
-	case !slices.Contains([]string{path, schema, pgx.Identifier{schema}.Sanitize()}, o.searchPath):
+	case !slices.Contains([]string{plain(path), plain(schema)}, plain(o.searchPath)):
 		return droppedSetting("search_path")
 	case schema == "":
 		return sessionError("there is no schema " + o.searchPath + " that the user may use: correct the URL, or create the schema and grant USAGE")

@@ -127,9 +127,9 @@ func (o *postgresOptions) add(given option) error {
 		return err
 	case "supa", "workaround": // marks in the URLs that Vercel gets from Supabase
 	case "schema":
-		o.searchPath = pgx.Identifier{given.value}.Sanitize()
+		return o.setSearchPath(given, pgx.Identifier{given.value}.Sanitize())
 	case "searchpath", "currentschema", "schemasearchpath":
-		o.searchPath = given.value
+		return o.setSearchPath(given, given.value)
 	case "options":
 		return o.addServerArguments(given)
 	case "applicationname":
@@ -156,6 +156,14 @@ func (o *postgresOptions) add(given option) error {
 		}
 		o.pass(given.name, given.value)
 	}
+	return nil
+}
+
+func (o *postgresOptions) setSearchPath(given option, path string) error {
+	if o.searchPath != "" && strings.Trim(o.searchPath, `"`) != strings.Trim(path, `"`) {
+		return given.refuse("names other schemas than an earlier option: leave one of the two out")
+	}
+	o.searchPath = path
 	return nil
 }
 
@@ -212,8 +220,8 @@ func (o *postgresOptions) addServerArguments(given option) error {
 	rest := serverArgument.ReplaceAllStringFunc(arguments, func(argument string) string {
 		match := serverArgument.FindStringSubmatch(argument)
 		setting := option{match[1], escapedByte.ReplaceAllString(match[2], "$1")}
-		if setting.key() == "searchpath" {
-			o.searchPath = setting.value
+		if key := setting.key(); key == "searchpath" || key == "applicationname" {
+			refusal = cmp.Or(refusal, o.add(setting))
 			return ""
 		}
 		isTaken, err := o.addSetting(setting)

@@ -67,6 +67,9 @@ func checkSessions(f *Facts) []Finding {
 	switch {
 	case d == nil || d.Open != nil:
 		return nil
+	case d.Settings.Dropped != nil:
+		return bad(Warning, "settings of PGOPTIONS do not reach the database: "+strings.Join(d.Settings.Dropped, ", "),
+			"the worker may see other tables or rows than you expect", "connect without the pooler, or give the flush a role of its own, and set them for that with ALTER ROLE")
 	case d.Settings.IdleForever:
 		return bad(Warning, "the database never ends an idle transaction (idle_in_transaction_session_timeout 0)",
 			"a worker that stops in the middle of a transaction keeps its rows locked, and the next worker waits for them",

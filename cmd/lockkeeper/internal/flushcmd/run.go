@@ -209,7 +209,12 @@ func startWarnings(ctx context.Context, a *cli.App, j *flushfile.Definition, s *
 func warnOfTables(ctx context.Context, a *cli.App, j *flushfile.Definition, s *flushfile.Sink) {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
-	if j.Target.ReadSettings(ctx, s.DB).IdleForever {
+	settings := j.Target.ReadSettings(ctx, s.DB)
+	if settings.Dropped != nil {
+		a.Log.Warn("settings of PGOPTIONS do not reach the database, so the worker may see other tables or rows; behind a pooler, set them for the flush's role",
+			"job", j.Job, "settings", settings.Dropped)
+	}
+	if settings.IdleForever {
 		a.Log.Warn("a pooler keeps the time limits from the database, so a worker that stops in a transaction keeps its rows locked; "+
 			"give the flush a role of its own, and set the limits for that as lockkeeper doctor -f shows", "job", j.Job)
 	}
