@@ -235,20 +235,6 @@ func TestStepDownEndsATerm(t *testing.T) {
 	w.want(w.pass(), flush.Stats{Keys: 1, Upserts: 1})
 }
 
-func TestStepDownIsNoTrouble(t *testing.T) {
-	t.Parallel()
-	w := newWorld(t, realRedis(t))
-	w.runWorker("a", w.sink, nil)
-	w.awaitStatus("the worker is active", func(s flush.Status) bool { return len(s.Members) > 0 && s.Members[0].Epoch == 1 })
-	w.succeeds(w.engine(w.conn, nil).StepDown(t.Context(), 1))
-	w.awaitStatus("the term ends", func(s flush.Status) bool {
-		if s.Members[0].Trouble != "" {
-			t.Fatalf("the worker reports %q", s.Members[0].Trouble)
-		}
-		return s.Members[0].Epoch != 1
-	})
-}
-
 // TestResyncOfAStream writes all of its entries again.
 func TestResyncOfAStream(t *testing.T) {
 	t.Parallel()

@@ -202,9 +202,7 @@ func (s *Session) run(ctx, work context.Context) error {
 		pause := e.cfg.Interval
 		began := time.Now()
 		_, err := s.pass(ctx, work)
-		if !errors.Is(err, ErrSteppedDown) { // an operator's request is no trouble
-			e.self.recordPass(err)
-		}
+		e.self.recordPass(err)
 		isHalted = e.guard.LogHalt(isHalted, err)
 		switch {
 		case err == nil || errors.Is(err, ErrPaused):
