@@ -61,7 +61,7 @@ func TestUsage(t *testing.T) {
 		{args: []string{"flush", "status", "-f", players, "--redis-password-file", "/nowhere/pw"}, want: "--redis-password-file /nowhere/pw: no such file"},
 		{args: []string{"flush", "status", "-f", players, "--redis-password-file", empty}, want: "is empty"},
 		{args: []string{"flush", "status", "-f", players, "--prefix", strings.Repeat("x", 600)}, want: "at most 512"},
-		{args: []string{"flush", "check", "-f", players}, env: []string{"LOCKKEEPER_DATABASE=postgres://u:secret@h"}, want: "LOCKKEEPER_DATABASE: database URL: no database name"},
+		{args: []string{"flush", "check", "-f", players}, env: []string{"LOCKKEEPER_DATABASE=mysql://u:secret@h"}, want: "LOCKKEEPER_DATABASE: database URL: no database name"},
 		{args: []string{"flush", "run", "redis://u:secret@h"}, want: "takes no arguments, and got a URL"},
 		{args: []string{"redis://u:secret@h"}, want: "unknown command a URL"},
 		{args: []string{"flush", "status", "-f", players, "--redis-password", "secret"}, want: "unknown flag: --redis-password"},
