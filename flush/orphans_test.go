@@ -39,7 +39,7 @@ func (w *world) createChildren(tables ...string) {
 func (w *world) awaitDropped(want int) {
 	w.t.Helper()
 	w.awaitStatus(fmt.Sprint(want, " entries are dropped, and none waits"), func(s flush.Status) bool {
-		return len(s.Members) > 0 && s.Members[0].Total.Dropped >= want && s.Dirty+s.Busy == 0
+		return len(s.Members) > 0 && s.Members[0].Total.Dropped >= want && s.Dirty+s.Waiting+s.Busy == 0
 	})
 }
 
@@ -134,7 +134,7 @@ func TestEachKindOfMappingDropsOrphans(t *testing.T) {
 		}
 		w.do("RPUSH", "carts", `{"items":[{"post":9},{"post":1}]}`)
 		w.runWorker("a", w.sink, nil)
-		w.awaitDropped(len(mappings))
+		w.awaitDropped(len(mappings) - 1) // in a transaction of their own, the second entry of latest replaces the first
 		for _, m := range mappings {
 			w.rows("SELECT "+map[bool]string{false: "post", true: "parent"}[m.Table == "reply"]+" FROM "+m.Table, "1")
 		}
