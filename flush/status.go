@@ -109,7 +109,7 @@ func (e *Engine) Status(ctx context.Context) (Status, error) {
 		Parked:  stored.Parked,
 		Epoch:   stored.Epoch,
 		Pauses:  exportPauses(c.Pauses()),
-		Members: withoutStepDowns(parseMembers(stored.Reports)),
+		Members: parseMembers(stored.Reports),
 		Loading: c.IsLoading(),
 		Polls:   e.job.Routes.Polls() || c.Mappings().Polls,
 
@@ -151,16 +151,6 @@ func (e *Engine) Status(ctx context.Context) (Status, error) {
 	s.Dirty = marks + s.Unaged + s.Stranded
 	s.Successor, err = e.findSuccessor(ctx, &s, c)
 	return s, err
-}
-
-// withoutStepDowns takes the trouble from processes that have only stepped down. They soon stand for election again.
-func withoutStepDowns(members []Member) []Member {
-	for i := range members {
-		if members[i].Trouble == ErrSteppedDown.Error() {
-			members[i].setTrouble(nil)
-		}
-	}
-	return members
 }
 
 // findSuccessor returns Status.Successor. The marks that a worker has left do not count: the successor's scans find these changes.
@@ -238,7 +228,7 @@ func (s *Status) judgeProgress() core.Progress {
 	facts := core.FlushFacts{Epoch: s.Epoch, Emptied: s.Emptied != nil, GoneBack: s.Emptied != nil && s.Emptied.GoneBack, Loading: s.Loading, Restored: !s.Restored.IsZero()}
 	facts.Pauses = lists.Map(s.Pauses, func(p Pause) core.PauseFacts { return core.PauseFacts{Table: p.Table, Retries: p.Retries} })
 	for _, m := range s.Members {
-		member := core.MemberFacts{Epoch: m.Epoch, Age: m.Age, IsReady: m.Ready, HasTrouble: m.Trouble != ""}
+		member := core.MemberFacts{Epoch: m.Epoch, Age: m.Age, IsReady: m.Ready, HasTrouble: m.Trouble != "" && m.Trouble != ErrSteppedDown.Error()}
 		for _, scan := range m.Scans {
 			member.Scans = append(member.Scans, core.ScanFacts{Table: scan.Table, Failed: scan.Trouble != "", Refused: scan.Refused, NothingFits: scan.NothingFits})
 		}

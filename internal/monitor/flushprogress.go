@@ -33,7 +33,8 @@ func (s *Flush) Progress() core.Progress {
 	}
 	for i := range s.Processes {
 		p := &s.Processes[i]
-		member := core.MemberFacts{Epoch: p.Epoch, Age: text.FromSeconds(p.SaidSeconds), IsReady: p.Ready, HasTrouble: p.Trouble != ""}
+		hasTrouble := p.Trouble != "" && p.Trouble != flush.ErrSteppedDown.Error() // such a process soon stands for election again
+		member := core.MemberFacts{Epoch: p.Epoch, Age: text.FromSeconds(p.SaidSeconds), IsReady: p.Ready, HasTrouble: hasTrouble}
 		for _, scan := range p.Scans {
 			member.Scans = append(member.Scans, core.ScanFacts{Table: scan.Table, Failed: scan.Trouble != "", Refused: scan.Refused, NothingFits: scan.NothingFits})
 		}
