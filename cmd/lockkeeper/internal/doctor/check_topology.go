@@ -38,7 +38,7 @@ type SentinelView struct {
 // lookAtAll reads the facts of each primary, and asks the Sentinels. p has the settings that are the
 // same for all servers.
 func lookAtAll(ctx context.Context, s *cli.Server, p Patient) ([]*Facts, error) {
-	p.Address, p.Conn, p.Topology = s.Address, s.Conn, s.Topology()
+	p.Address, p.Topology = s.Address, s.Topology()
 	if p.Topology == cli.Sentinel || p.Locks.Replicas > 0 {
 		p.Use = p.Use.And(rights.Use{Commands: []string{"wait"}})
 	}

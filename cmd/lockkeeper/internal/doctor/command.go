@@ -76,16 +76,18 @@ func run(a *cli.App, c *cobra.Command, f *doctorFlags) error {
 		return err
 	}
 	defer s.Close()
+	conn := &tidyConn{Conn: s.Conn}
+	defer conn.deleteNameKeys(c.Context())
 	patient := Patient{
 		Prefix: a.Prefix, TTL: f.ttl, Use: use(a, s, j, f.schedule), Flush: j != nil, Locks: a.Locks, TTLGiven: c.Flags().Changed("ttl"),
-		HasFile: f.hasFile,
+		HasFile: f.hasFile, Conn: conn,
 	}
 	if j != nil {
 		patient.Takes = len(j.NamesWithTake("")) > 0
 	}
 	facts, err := lookAtAll(c.Context(), s, patient)
 	if err == nil {
-		addCommonFacts(c.Context(), a, s, j, f, facts)
+		addCommonFacts(c.Context(), a, s, conn, j, f, facts)
 	}
 	switch {
 	case c.Context().Err() != nil:
@@ -98,19 +100,19 @@ func run(a *cli.App, c *cobra.Command, f *doctorFlags) error {
 
 // addCommonFacts makes the trials, and looks at the database. All servers get the results, since otherwise a finding
 // would name one of them.
-func addCommonFacts(ctx context.Context, a *cli.App, s *cli.Server, j *flushfile.Definition, f *doctorFlags, facts []*Facts) {
+func addCommonFacts(ctx context.Context, a *cli.App, s *cli.Server, conn lockkeeper.Conn, j *flushfile.Definition, f *doctorFlags, facts []*Facts) {
 	var trials Trials
 	var follow Follow
 	if first := facts[0]; !first.Info.isSentinel() && first.canDelete() {
 		mayHaveReplicas := len(first.Replicas) > 0 || !first.Info.tellsReplicas()
-		trials = tryLocks(ctx, s.Conn, a.LockConfig(s.Conn, lockkeeper.Config{TTL: f.ttl}), mayHaveReplicas)
+		trials = tryLocks(ctx, conn, a.LockConfig(s.Conn, lockkeeper.Config{TTL: f.ttl}), mayHaveReplicas)
 		first.HasAllKeys = trials.Lock.hasWorked() && !s.IsPart(ctx, a.Prefix)
 	}
 	if j != nil {
 		cfg := j.Flush()
 		cfg.Prefix = a.KeyPrefix()
-		follow = tryFollow(ctx, s.Conn, cfg, a.Prefix, s.Topology() == cli.Cluster)
-		facts[0].Database = lookAtDatabase(ctx, a, j, s)
+		follow = tryFollow(ctx, conn, cfg, a.Prefix, s.Topology() == cli.Cluster)
+		facts[0].Database = lookAtDatabase(ctx, a, j, conn)
 	}
 	for _, server := range facts {
 		server.Trials, server.Follow, server.CronFile = trials, follow, f.cronFile
@@ -220,7 +222,7 @@ func printReport(a *cli.App, r *Report, asJSON bool) error {
 }
 
 // lookAtDatabase returns the facts about the database of a flush.
-func lookAtDatabase(ctx context.Context, a *cli.App, j *flushfile.Definition, s *cli.Server) *Database {
+func lookAtDatabase(ctx context.Context, a *cli.App, j *flushfile.Definition, conn lockkeeper.Conn) *Database {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
 	d := &Database{Name: j.Target.String(), Migrate: j.Command("migrate"), Load: j.Command("load --dry-run"), Network: j.Target.NetworkFileSystem()}
@@ -239,10 +241,10 @@ func lookAtDatabase(ctx context.Context, a *cli.App, j *flushfile.Definition, s 
 	d.Version, d.User, d.Settings = j.Target.Version(ctx, sink.DB), j.Target.User(), j.Target.ReadSettings(ctx, sink.DB)
 	if d.Fence = sink.SQL.Check(ctx); d.Fence == nil {
 		d.Tables = sink.CheckMappings(ctx)
-		d.Other = otherDatabase(ctx, a, j, s, sink)
+		d.Other = otherDatabase(ctx, a, j, conn, sink)
 		cfg := j.Flush()
 		cfg.Prefix = a.KeyPrefix()
-		if engine, err := flush.New(s.Conn, sink, cfg); err == nil {
+		if engine, err := flush.New(conn, sink, cfg); err == nil {
 			d.DataLost, _ = engine.IsEmptied(ctx, sink.SQL) // the check "rights" reports a missing right
 			if status, err := engine.Status(ctx); err == nil && !status.Restored.IsZero() {
 				d.AcceptRestored = j.Command("resume --accept-restored")
@@ -254,8 +256,8 @@ func lookAtDatabase(ctx context.Context, a *cli.App, j *flushfile.Definition, s 
 
 // otherDatabase returns the identity of the database that the job was flushed into before, if
 // that is another one.
-func otherDatabase(ctx context.Context, a *cli.App, j *flushfile.Definition, s *cli.Server, sink *flushfile.Sink) string {
-	reply, err := s.Conn.Eval(ctx, "return redis.call('HGET', KEYS[1], 'database')", []string{flush.KeysOf(a.KeyPrefix(), j.Job).Control}, nil)
+func otherDatabase(ctx context.Context, a *cli.App, j *flushfile.Definition, conn lockkeeper.Conn, sink *flushfile.Sink) string {
+	reply, err := conn.Eval(ctx, "return redis.call('HGET', KEYS[1], 'database')", []string{flush.KeysOf(a.KeyPrefix(), j.Job).Control}, nil)
 	known, _ := reply.(string)
 	known, _, _ = strings.Cut(known, " (") // a remark keeps released versions from a job with newer settings
 	if err != nil || known == "" {
