@@ -67,7 +67,7 @@ BULK := Simulation(OfTake|OfEvents|OfStayingKeys|OfShapes|FindsFlaws(OfTake|OfEv
 BULK := $(BULK)|Existing(Columns|Tables)|HostileValues|TooLarge|LargeValues|Shapes|KeysOfOneRow|KeysBeyondColumn|WordsOfSQL
 BULK := $(BULK)|TakeOnA?Cluster|KeysOnCluster|WalkWhileSlotsMove|WalkAcrossARestart|StepsOfAWalk|Verify|Plan
 BULK := $(BULK)|BacklogNeedsFewRequests|PausedBacklogHoldsUpNoOtherMapping|TakeSurvivesEachTransaction|LoadOfEverySourceAndType
-BULK := $(BULK)|UnclearRefusal|TooManyParked|ManyParkedEntries|DropOfTheSummaryKeepsTheListedEntries
+BULK := $(BULK)|OrphansDoNotHoldUpAQueue|Services|UnclearRefusal|TooManyParked|ManyParkedEntries|DropOfTheSummaryKeepsTheListedEntries
 BULK := Test($(BULK)|(LongLines|Scripts)AgreeInMemory|LsManyLocks|DatabasesDiffer|NoLocalTimeTwice|CronMatchesAReference)
 
 test: deps ## the lock, the schedule and the flush on real servers; SKIPPED=1 lists the skipped tests
