@@ -26,6 +26,7 @@ type dialFunc = func(ctx context.Context, network, address string) (net.Conn, er
 // connections are those of one Redis client.
 type connections struct {
 	spareTime   time.Duration
+	hasDialed   atomic.Bool // the client has tried to connect; bench has clients of its own instead
 	hasAnswered atomic.Bool // a server has sent a reply, so the settings for TLS suit it
 
 	mu   sync.Mutex
@@ -45,6 +46,7 @@ func newConnections(poolIdleTime time.Duration) *connections {
 // track returns a function that adds the connections of dial to the set.
 func (all *connections) track(dial dialFunc) dialFunc {
 	return func(ctx context.Context, network, address string) (net.Conn, error) {
+		all.hasDialed.Store(true)
 		conn, err := dial(ctx, network, address)
 		if err != nil {
 			return nil, err

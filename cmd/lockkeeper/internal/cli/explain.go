@@ -73,7 +73,7 @@ func (s *Server) findMistake(err error) string {
 		if !s.answersPlain("HELLO") { // go-redis begins each connection with it
 			return "it answers PING but hangs up on HELLO, as a proxy such as twemproxy does: give --redis the address of a Redis server"
 		}
-	case config == nil && s.speaksTLS():
+	case config == nil && s.connections.hasDialed.Load() && s.speaksTLS():
 		return "the server wants TLS; write the URL with rediss instead of redis"
 	}
 	return ""
