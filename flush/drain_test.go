@@ -3,6 +3,7 @@ package flush_test
 import (
 	"errors"
 	"fmt"
+	"sync/atomic"
 	"testing"
 
 	"github.com/redis/go-redis/v9"
@@ -29,19 +30,18 @@ func (w *world) beginDrain() (wantRemaining func(keys int)) {
 func (w *world) passWhile(change func(batches int) bool) {
 	w.t.Helper()
 	batches, conn := 0, w.tap()
+	var isOver atomic.Bool // the worker reads ahead in another goroutine
 	conn.before = func(s step, _ []string) error {
-		if s == page && batches < 0 {
+		if s == page && isOver.Load() {
 			return errors.New("the test ends the pass")
 		}
 		return nil
 	}
 	session := w.begin(w.engine(conn, func(c *flush.Config) {
 		c.Trace.Read = func(int) {
-			if batches >= 0 {
-				batches++
-			}
-			if batches > 0 && !change(batches) {
-				batches = -1
+			batches++
+			if !isOver.Load() && !change(batches) {
+				isOver.Store(true)
 			}
 		}
 	}))
