@@ -1,6 +1,7 @@
 package flushfile
 
 import (
+	"reflect"
 	"testing"
 
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
@@ -17,7 +18,7 @@ func TestPasswordFromTheEnvironment(t *testing.T) {
 		return j
 	}
 	want := parse("secret").Target
-	if got := parse("secret\r\n").Target; got != want || got == parse("other").Target {
+	if got := parse("secret\r\n").Target; !reflect.DeepEqual(got, want) || reflect.DeepEqual(got, parse("other").Target) {
 		t.Errorf("%+v, want %+v", got, want)
 	}
 }
