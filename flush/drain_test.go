@@ -1,10 +1,14 @@
 package flush_test
 
 import (
+	"context"
+	"database/sql"
 	"errors"
 	"fmt"
+	"slices"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/redis/go-redis/v9"
 
@@ -133,4 +137,34 @@ func TestDrainDoesNotWaitForTheEndOfAStream(t *testing.T) {
 		t.Fatal(err)
 	}
 	w.beginDrain()(1) // without later entries, a drain leaves no mark
+}
+
+// The application pushes three entries for each one that the worker writes.
+func TestDrainEndsUnderOverload(t *testing.T) {
+	t.Parallel()
+	const earlier = 1000
+	rdb, goOn := realRedis(t), make(chan struct{})
+	var written atomic.Int64
+	w := newWorld(t, rdb, flush.Mapping{
+		Keys: "log", Source: flush.Lists, Take: true, Name: "log", Values: columnsOf("line text"),
+		Func: func(ctx context.Context, _ *sql.Tx, entries []flush.Entry) error {
+			written.Add(int64(len(entries)))
+			select {
+			case <-goOn:
+			case <-ctx.Done():
+			}
+			return rdb.RPush(ctx, "log", slices.Repeat([]string{"later"}, 3*len(entries))).Err()
+		},
+	})
+	w.succeeds(rdb.RPush(t.Context(), "log", slices.Repeat([]string{"earlier"}, earlier)).Err())
+	worker := w.runWorker("a", w.sink, func(c *flush.Config) { c.Interval, c.Batch = time.Hour, 10 })
+	w.await("the worker writes", func() bool { return written.Load() > 0 })
+	drained := make(chan error, 1)
+	go func() { drained <- w.engine(w.conn, nil).AwaitScans(t.Context()) }()
+	w.await("the worker has seen the request", func() bool { return worker.said.contains("scan begins again") })
+	close(goOn)
+	w.succeeds(<-drained)
+	if n := written.Load(); n < earlier || n > 2*earlier {
+		t.Errorf("the drain has waited for %d entries, of which %d came before it", n, earlier)
+	}
 }

@@ -3,6 +3,7 @@ package scan
 import (
 	"cmp"
 	"context"
+	"errors"
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/job"
@@ -21,7 +22,14 @@ type takeScan struct {
 	shownAt time.Time
 	found   int // see take.Task
 	idle    int
+
+	isRequested bool  // an operator waits for the scan
+	lastRequest int64 // Term.lastRequest at its beginning
 }
+
+// errSuperseded ends a slow take scan when an operator asks for a new one. If that began only afterwards, the operator would
+// also wait for all entries that have come meanwhile.
+var errSuperseded = errors.New("an operator has asked for a new scan")
 
 // These limits say how far take scans get ahead of the consumer: enough for the batch that is acknowledged, the one that is
 // written, and the one that is filled.
@@ -34,6 +42,7 @@ const (
 func (t *Term) scanToTake(ctx context.Context, r *route.Route, isRequested bool, visitKeys keySource) tableScan {
 	j := t.Job
 	w := &takeScan{tableScan: tableScan{Finder: t.Finder, route: r, result: Result{Table: r.Name}}, term: t, began: time.Now(), shownAt: time.Now()}
+	w.isRequested, w.lastRequest = isRequested, t.lastRequest.Load()
 	restart := func() error { // the keys that are left in Redis come again
 		err := w.awaitTasks(ctx, 0)
 		w.result.Keys, w.result.Ignored, w.result.WhyIgnored = 0, 0, ""
@@ -54,7 +63,9 @@ func (t *Term) scanToTake(ctx context.Context, r *route.Route, isRequested bool,
 		c, err = j.Ledger.ReadControl(ctx)
 		w.result.NothingFits = err == nil && !c.HasFit(r.Name, r.Patterns)
 	}
-	t.Report.RecordBacklog(w.lastBacklog(ctx))
+	if !errors.Is(err, errSuperseded) {
+		t.Report.RecordBacklog(w.lastBacklog(ctx))
+	}
 	if w.idle > 0 { // the looks at what has not changed count as a load on Redis
 		w.waited = time.Duration(float64(w.waited) * float64(w.found) / float64(w.found+w.idle))
 	}
@@ -84,11 +95,23 @@ func (w *takeScan) awaitTasks(ctx context.Context, n int) error {
 			w.idle += task.Idle
 			w.result.Ignored, w.result.WhyIgnored = w.result.Ignored+task.Ignored, cmp.Or(w.result.WhyIgnored, task.WhyIgnored)
 		case <-time.After(job.ControlInterval):
+			if !w.isRequested && w.term.lastRequest.Load() != w.lastRequest {
+				w.Job.Log.Info("scan begins again, because a command waits for the present entries", "table", w.route.Name)
+				w.withdrawTasks()
+				return errSuperseded
+			}
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}
 	}
 	return nil
+}
+
+func (w *takeScan) withdrawTasks() {
+	for _, task := range w.tasks {
+		task.Withdraw()
+	}
+	w.tasks = nil
 }
 
 // showBacklog reports what a long take scan has left to do.

@@ -107,6 +107,7 @@ func (c *Consumer) AcceptTasks() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.tasks, c.inbox = append(c.tasks, c.inbox...), nil
+	c.tasks = slices.DeleteFunc(c.tasks, func(task *Task) bool { return task.isWithdrawn.Load() })
 }
 
 // ForgetReport lets a key that can't be taken be parked again.
@@ -352,6 +353,7 @@ func (c *Consumer) takePicks(ctx context.Context, b *batchBuilder, task *Task) e
 		c.conversions.Go(func() { convertTaken(added) }) // beside the next take, which is worth a fifth of a queue's rate
 	}
 	task.advance(takes, results)
+	countDown(c.tasks, results)
 	return nil
 }
 

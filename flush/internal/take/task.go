@@ -3,6 +3,8 @@ package take
 import (
 	"fmt"
 	"slices"
+	"sync"
+	"sync/atomic"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
@@ -28,6 +30,8 @@ type Task struct {
 	isGrouped  bool            // see groupBySlot
 	isAdmitted bool            // see Consumer.admitTask
 
+	isWithdrawn atomic.Bool
+
 	Found      int    // items that were taken, and keys that were reported
 	Idle       int    // counters at 0, and streams without a new entry
 	Ignored    int    // keys and names that do not fit, and stay in Redis
@@ -52,6 +56,9 @@ func NewTask(r *route.Route, keys []string) *Task {
 	}
 	return task
 }
+
+// Withdraw lets the consumer forget the task. The items that it has not taken stay in Redis. Any goroutine may call it.
+func (task *Task) Withdraw() { task.isWithdrawn.Store(true) }
 
 func (task *Task) isDone() bool {
 	return len(task.picks) == 0 && len(task.unread.Keys) == 0 && !task.ChecksChains
@@ -166,21 +173,45 @@ func (task *Task) advance(takes []*ledger.Take, results []ledger.Taken) {
 		for pair := range slices.Chunk(taken.Misfits, 2) {
 			task.report(pair[0], task.Route.Mapper.RefuseMisfit(pair[1]))
 		}
+		for _, pick := range takes[i].Picks[:taken.Done] {
+			delete(task.due, pick.Key)
+		}
 		picks := takes[i].Picks[taken.Done:]
 		switch {
 		case taken.Left == 0:
 		case picks[0].Names != nil:
 			picks[0].Names = picks[0].Names[len(picks[0].Names)-taken.Left:]
-		case task.due[picks[0].Key] == 0:
-			task.due[picks[0].Key] = taken.Left
-		default: // a key that was begun is the first pick of its slot, so it has given all items
-			task.due[picks[0].Key] -= len(taken.Items)
-			if task.due[picks[0].Key] <= 0 {
-				picks = picks[1:]
-			}
+		case task.due[picks[0].Key] == 0: // countDown will subtract the items of this take
+			task.due[picks[0].Key] = taken.Left + countItems(results[i : i+1])[picks[0].Key]
 		}
 		rest = append(rest, picks...)
 	}
 	task.picks = task.picks[sent-len(rest):]
 	copy(task.picks, rest)
+}
+
+// countDown subtracts taken items from what the tasks have due of their lists and streams, whichever task has taken them.
+// Otherwise a task would take as many later items as the others have taken earlier ones.
+func countDown(tasks []*Task, results []ledger.Taken) {
+	counts := sync.OnceValue(func() map[string]int { return countItems(results) })
+	for _, task := range tasks {
+		for key := range task.due {
+			task.due[key] -= counts()[key]
+			if task.due[key] <= 0 {
+				delete(task.due, key)
+				task.picks = slices.DeleteFunc(task.picks, func(pick ledger.Pick) bool { return pick.Key == key })
+			}
+		}
+	}
+}
+
+// countItems returns how many items were taken from each key.
+func countItems(results []ledger.Taken) map[string]int {
+	counts := make(map[string]int)
+	for _, taken := range results {
+		for i := range taken.Items {
+			counts[taken.Items[i].Key]++
+		}
+	}
+	return counts
 }

@@ -1,0 +1,29 @@
+package take
+
+import (
+	"slices"
+	"testing"
+
+	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
+	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
+)
+
+// With follow, a drain's task shares its queue with those for marks. The queue never gets shorter here.
+func TestTasksOfOneQueueShareTheirProgress(t *testing.T) {
+	const length, step = 100, 10
+	var tasks []*Task
+	for range 4 {
+		tasks = append(tasks, &Task{picks: []ledger.Pick{{Key: "queue"}}, due: make(map[string]int)})
+	}
+	taken := 0
+	for turn := 0; !tasks[0].isDone() && taken <= length; turn++ {
+		task := tasks[turn%len(tasks)]
+		results := []ledger.Taken{{Items: slices.Repeat([]rows.Item{{Key: "queue"}}, step), Left: length - step}}
+		task.advance([]*ledger.Take{{Picks: slices.Clone(task.picks)}}, results)
+		countDown(tasks, results)
+		taken += step
+	}
+	if taken != length || tasks[1].isDone() {
+		t.Errorf("the first task has seen %d of %d entries go, and the second one has the picks %v", taken, length, tasks[1].picks)
+	}
+}
