@@ -206,3 +206,40 @@ func TestWorkingMappingIsNotNewAfterALoss(t *testing.T) {
 	w.pass()
 	w.rows("SELECT n FROM orders ORDER BY n", "1;2")
 }
+
+// No record says which field the column had, so only its rows tell a wrong field from an optional one.
+func TestColumnRenamedWithoutARecord(t *testing.T) {
+	t.Parallel()
+	k := orderKinds()["list"]
+	for name, forget := range map[string]func(w *world){
+		"a new job": func(*world) {},
+		"an emptied Redis": func(w *world) {
+			k.push(w, 0)
+			w.pass()
+			w.do("FLUSHDB")
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			onDatabases(t, func(t *testing.T, w *world) {
+				w.execAll("CREATE TABLE orders (n bigint PRIMARY KEY, amount bigint, coupon bigint)")
+				for n := 1; n <= 20; n++ {
+					w.execAll(fmt.Sprintf("INSERT INTO orders VALUES (%d, %[1]d, NULLIF(%[1]d, 7))", n))
+				}
+				forget(w)
+				w.execAll("ALTER TABLE orders RENAME COLUMN amount TO cents")
+				w.edit(k.with("cents int64", "coupon int64"))
+				_, _ = w.session().Pass(t.Context()) // it may halt
+				w.acceptEmpty()
+				w.pass() // the question outlasts this worker
+				k.push(w, 21)
+				w.pass()
+				w.wantPauses("orders*")
+				w.wantText(w.readStatus().Pauses, "amount")
+				w.edit(k.with("cents int64 amount", "coupon int64"))
+				w.allPasses(w.session())
+				w.wantPauses()
+				w.rows("SELECT cents, coupon FROM orders WHERE n = 21", "5 -")
+			}, k.with("amount int64", "coupon int64"))
+		})
+	}
+}

@@ -29,6 +29,7 @@ type Sampler interface {
 	ReadSample(ctx context.Context, r *route.Route) (Sample, error)
 	ReadEntries(ctx context.Context, r *route.Route, keys []string) ([]batch.Row, error)
 	IsNewColumn(ctx context.Context, r *route.Route, f rows.Fallback) bool
+	IsAlwaysFilled(ctx context.Context, r *route.Route, f rows.Fallback) bool
 }
 
 // A Sample has some entries of a mapping, and some rows of its table.
@@ -55,11 +56,7 @@ func (rv *Reviewer) checkFirstPasses(ctx context.Context, c ledger.Control, rec 
 			continue
 		}
 		now := Of(r)
-		former := rec.findErasing(&now, rv.job.Routes)
-		if former == nil && r.Take && rec.find(&now) < 0 {
-			former = rv.findFormerOfNew(c, r, &now)
-		}
-		o := rv.judgeEdit(ctx, r, newEdit(r, former), looksAhead || c.Pauses()[r.Name].Change != "")
+		o := rv.judgeEdit(ctx, r, rv.findEdit(c, rec, r, &now), looksAhead || c.Pauses()[r.Name].Change != "")
 		if i := rec.find(&now); r.DeletesEntries && rv.tables.Rows != nil && (i < 0 || rec[i].OwnsEntries != now.OwnsEntries) {
 			o = o.join(rv.judgeDeletes(ctx, r, now.OwnsEntries))
 		}
@@ -70,16 +67,26 @@ func (rv *Reviewer) checkFirstPasses(ctx context.Context, c ledger.Control, rec 
 	}
 }
 
-// findFormerOfNew is record.findErasing for a mapping with take that the job has no record of. It may come from another job, and
-// after a loss it may have worked for years.
-func (rv *Reviewer) findFormerOfNew(c ledger.Control, r *route.Route, now *Meaning) []string {
-	if erasing, isInherited := rv.registry.findErasing(now); isInherited {
-		return erasing
+// findEdit compares a mapping with the record. One with take that the record lacks may be new, or come from another job. After
+// a loss of Redis it may also have worked for years.
+func (rv *Reviewer) findEdit(c ledger.Control, rec record, r *route.Route, now *Meaning) edit {
+	i := rec.find(now)
+	recorded := newEdit(r, rec.findErasing(now, rv.job.Routes))
+	afterLoss := edit{added: r.Mapper.Fallbacks(), isAfterLoss: true}
+	inherited, isInherited := rv.registry.findErasing(now)
+	switch {
+	case r.Take && i >= 0 && rec[i].IsUnchecked && len(recorded.added) == 0:
+		return afterLoss
+	case !r.Take || i >= 0 || recorded.former != nil:
+		return recorded
+	case isInherited:
+		return newEdit(r, inherited)
+	case c.HasFit(r.Name, r.Patterns):
+		return edit{}
+	case c.Meanings() == "" && (c.IsOnHold() || c.Generation() > 0):
+		return afterLoss
 	}
-	if c.HasFit(r.Name, r.Patterns) || (c.Meanings() == "" && (c.IsOnHold() || c.Generation() > 0)) {
-		return nil
-	}
-	return []string{}
+	return newEdit(r, []string{})
 }
 
 func (o objection) join(other objection) objection {
@@ -94,6 +101,8 @@ type edit struct {
 	former  []string // the fields that could do so before; nil if they are unknown
 	added   []rows.Fallback
 	removed []string // those of former that the mapping no longer reads
+
+	isAfterLoss bool // Redis has lost the record, so any field may be new, and probably none is
 }
 
 func newEdit(r *route.Route, former []string) edit {
@@ -101,7 +110,7 @@ func newEdit(r *route.Route, former []string) edit {
 		return edit{}
 	}
 	added := slices.DeleteFunc(r.Mapper.Fallbacks(), func(f rows.Fallback) bool { return slices.Contains(former, f.Field) })
-	return edit{former, added, without(former, slices.Concat(r.Mapper.Fields, r.Mapper.ReadFields()))}
+	return edit{former: former, added: added, removed: without(former, slices.Concat(r.Mapper.Fields, r.Mapper.ReadFields()))}
 }
 
 // judgeEdit objects if an edit would erase the values of a column, or keep them from its new rows. For a mapping with
@@ -120,7 +129,9 @@ func (rv *Reviewer) judgeEdit(ctx context.Context, r *route.Route, e edit, searc
 		return e.objectToUnread(r, err)
 	}
 	if r.Take {
-		rv.questions[r] = edit{e.former, e.findUnanswered(r, entries), e.removed}
+		open := e
+		open.added = e.findUnanswered(r, entries)
+		rv.questions[r] = open
 	}
 	if o := rv.judgeNewRows(ctx, r, e, entries); o.reason != "" || !changesRows || len(e.former) == 0 || len(entries) == 0 {
 		return o
@@ -128,12 +139,16 @@ func (rv *Reviewer) judgeEdit(ctx context.Context, r *route.Route, e edit, searc
 	return rv.judgeStoredRows(ctx, r, e)
 }
 
-// keepOpen returns the Erasing with which the next review finds the same question.
-func (e edit) keepOpen(erasing []string) []string {
-	answered := slices.DeleteFunc(slices.Clone(erasing), func(field string) bool {
+// keepOpen changes a meaning so that the next review finds the same question.
+func (e edit) keepOpen(m *Meaning) {
+	if e.isAfterLoss {
+		m.IsUnchecked = true
+		return
+	}
+	answered := slices.DeleteFunc(slices.Clone(m.Erasing), func(field string) bool {
 		return slices.ContainsFunc(e.added, func(f rows.Fallback) bool { return f.Field == field })
 	})
-	return append(answered, e.removed...)
+	m.Erasing = append(answered, e.removed...)
 }
 
 // objectToUnread objects to an edit that can't be judged, if it has replaced a field.

@@ -26,6 +26,8 @@ type Meaning struct {
 	AlsoTaken []string `json:"also_taken,omitempty"` // the fields that take removes beside Fields, as that of a column with default: now
 	Erasing   []string `json:"erasing,omitzero"`     // the fields and paths whose absence erases or loses a value
 
+	IsUnchecked bool `json:"unchecked,omitempty"` // no entry has been compared with Erasing since Redis lost the record
+
 	// OpensFields says that a column has got its value from the JSON inside a field. Until then, views.today leaves views alone.
 	OpensFields bool `json:"opens_fields,omitempty"`
 

@@ -47,7 +47,7 @@ func (rv *Reviewer) AdmitsKeys(ctx context.Context, r *route.Route, keys []strin
 // AdmitsTaken implements take.Inspector. It asks for a review if one of the entries may lose a value.
 func (rv *Reviewer) AdmitsTaken(r *route.Route, taken []batch.Row) bool {
 	e, entries := rv.questions[r], listEntries(r, taken)
-	if !slices.ContainsFunc(e.added, func(f rows.Fallback) bool { return e.examine(r, f, entries).isHarmful() }) {
+	if !slices.ContainsFunc(e.added, func(f rows.Fallback) bool { return e.examine(r, f, entries).isSuspect() }) {
 		return true
 	}
 	rv.evidence[r], rv.seen = evidence{taken: entries, isPending: true}, ""
@@ -96,9 +96,10 @@ type finding struct {
 	hasField bool   // one of them has it
 	former   string // one lacks it, and has this field, which the edit has removed
 	meant    string // none has it, but one has this field, whose name is nearly the same or that of the column
+	unused   string // none has it, no record tells what the mapping read before, and one has this field, which no column takes
 }
 
-func (f finding) isHarmful() bool { return f.former != "" || f.meant != "" }
+func (f finding) isSuspect() bool { return f.former != "" || f.meant != "" || f.unused != "" }
 
 func (e edit) examine(r *route.Route, f rows.Fallback, entries []sampledEntry) (found finding) {
 	lacking := slices.DeleteFunc(slices.Clone(entries), func(entry sampledEntry) bool { return !batch.IsSameCell(entry.cells[f.Place], f.Value) })
@@ -108,7 +109,10 @@ func (e edit) examine(r *route.Route, f rows.Fallback, entries []sampledEntry) (
 			found.former = cmp.Or(found.former, former)
 		}
 	}
-	if column := r.Mapper.Column(f.Place).Name; !found.hasField {
+	if !found.hasField && r.Take && len(e.former) == 0 && f.Value == nil && !r.Mapper.Column(f.Place).IsMerged {
+		found.unused = findUnmapped(lacking, func(name string) bool { return name != f.Field })
+	}
+	if column := r.Mapper.Column(f.Place).Name; !found.hasField && !e.isAfterLoss {
 		found.meant = findUnmapped(lacking, func(name string) bool {
 			isOnlyAdded := len(e.former) > 0 && len(e.removed) == 0 && f.Field == column // a new column, without a field: to misspell
 			return name != f.Field && !isOnlyAdded && (name == column || isMisspelt(f.Field, name) || isMisspelt(cutPath(f.Field, name), name))
@@ -122,12 +126,13 @@ func (e edit) examine(r *route.Route, f rows.Fallback, entries []sampledEntry) (
 func (e edit) findUnanswered(r *route.Route, entries []sampledEntry) []rows.Fallback {
 	return slices.DeleteFunc(slices.Clone(e.added), func(f rows.Fallback) bool {
 		found := e.examine(r, f, entries)
-		return len(entries) > 0 && (len(e.removed) == 0 || r.Mapper.LeavesUnmapped(f.Place) || found.hasField || found.isHarmful())
+		return len(entries) > 0 && (len(e.removed) == 0 || r.Mapper.LeavesUnmapped(f.Place) || found.hasField || found.isSuspect())
 	})
 }
 
-// judgeNewRows objects if entries lack a new field that has taken the place of another one, or that seems to be misspelt. A
-// mapping without take can't leave the question open, so there an entry has to have such a replacement.
+// judgeNewRows objects if entries lack a new field that has taken the place of another one, that seems to be misspelt, or
+// that is not optional by the table's rows. A mapping without take can't leave the question open, so there an entry has to have
+// such a replacement.
 func (rv *Reviewer) judgeNewRows(ctx context.Context, r *route.Route, e edit, entries []sampledEntry) (all objection) {
 	for _, f := range e.added {
 		found, remedy := e.examine(r, f, entries), e.adviseField()
@@ -135,9 +140,12 @@ func (rv *Reviewer) judgeNewRows(ctx context.Context, r *route.Route, e edit, en
 			remedy = edit{removed: []string{found.former}}.adviseField()
 		}
 		isUnproved := !r.Take && len(e.removed) > 0 && !found.hasField
-		if found.meant != "" {
+		switch {
+		case found.meant != "":
 			remedy = fmt.Sprintf("if their %s is meant, correct the column's field:", value.Show(found.meant))
-		} else if (found.former == "" && !isUnproved) || rv.tables.Samples.IsNewColumn(ctx, r, f) {
+		case found.unused != "" && rv.tables.Samples.IsAlwaysFilled(ctx, r, f):
+			remedy = fmt.Sprintf("the latest rows all have a value there, and the entries have fields that no column takes, such as %s; %s", value.Show(found.unused), remedy)
+		case found.former == "" && !isUnproved, rv.tables.Samples.IsNewColumn(ctx, r, f):
 			continue
 		}
 		all = all.join(objection{id: "loses " + r.Mapper.Column(f.Place).Name + " " + f.Field, reason: describeLostValues(r, f, remedy)})

@@ -67,7 +67,9 @@ func RestoreRecord(ctx context.Context, records *ledger.Ledger, routes route.Rou
 
 func newRecord(routes route.Routes) (rec record) {
 	for _, r := range routes {
-		rec = rec.with(Of(r))
+		m := Of(r)
+		m.IsUnchecked = r.Take
+		rec = rec.with(m)
 	}
 	return rec
 }
@@ -79,7 +81,7 @@ func (rec record) describeActive() string {
 		if m.Mapping != "" {
 			m.Mapping, m.Table = "", ""
 			m.Accepts, m.NameTypes, m.AlsoTaken, m.Erasing = nil, nil, nil, nil
-			m.OpensFields, m.OnlyUpdates, m.ScanDelay = false, false, 0
+			m.OpensFields, m.OnlyUpdates, m.IsUnchecked, m.ScanDelay = false, false, false, 0
 			texts = append(texts, record{m}.encode())
 		}
 	}

@@ -114,7 +114,7 @@ func (rv *Reviewer) decide(c ledger.Control) (review ledger.Review, active []Mea
 			delete(rv.objections, r)
 			delete(rv.evidence, r)
 			if rv.HasQuestion(r) {
-				now.Erasing = rv.questions[r].keepOpen(now.Erasing)
+				rv.questions[r].keepOpen(&now)
 			}
 			after, active = after.with(now), append(active, now)
 			review.StrandedJobs = append(review.StrandedJobs, rv.registry.findStranded(&now)...)
