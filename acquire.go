@@ -1,9 +1,9 @@
 package lockkeeper
 
 import (
+	"cmp"
 	"context"
 	"errors"
-	"time"
 
 	"github.com/lockkeeper/lockkeeper/internal/core"
 )
@@ -43,8 +43,8 @@ func (l *Lock) Acquire(ctx context.Context) (*Lease, error) {
 //
 // Do returns nil only if fn returned nil and the lock was held until then. If the
 // lease was lost, the error matches ErrLost, and fn's error as well. A release that
-// Redis did not answer is no error: the work was done under the lock, and the TTL
-// frees it.
+// Redis did not answer is no error: the work was done under the lock, and the release
+// goes on in the background. [Lease.Release] says how long Do waits for it.
 func (l *Lock) Do(ctx context.Context, fn func(ctx context.Context, lease *Lease) error) error {
 	if fn == nil {
 		return invalidf("nil function")
@@ -76,22 +76,38 @@ func (l *Lock) acquire(ctx context.Context, mode acquireMode) (*Lease, error) {
 		return nil, ErrClosed
 	}
 	defer l.c.tasks.endWork()
-	var start time.Time
-	isTraced := l.c.cfg.Trace != nil && l.parts == nil // All traces each of its locks
-	if isTraced {
-		start = time.Now()
-	}
+	began := l.c.clock.about()
 	lease, err := l.obtain(ctx, l, mode)
 	if err != nil {
+		err = l.blameOutage(ctx, err, began)
 		l.explainOwnHold(ctx, err)
 	}
 	if l.c.cfg.FailoverPause != 0 && (err == nil || errors.Is(err, ErrHeld)) {
-		l.c.checkPause()
+		l.c.checkPause(ctx)
 	}
-	if isTraced {
-		l.traceAcquire(AcquireTrace{Context: ctx, Name: l.name, Wait: mode.waits, Took: time.Since(start), Lease: lease, Err: err})
+	if l.c.cfg.Trace != nil && l.parts == nil { // All traces each of its locks
+		l.traceAcquire(AcquireTrace{Context: ctx, Name: l.name, Wait: mode.waits, Took: l.c.clock.about().Sub(began), Lease: lease, Err: err})
 	}
 	return lease, err
+}
+
+// blameOutage returns the error of a call that has begun at began. Its last step may have had too little time to show a
+// failure of Redis, because an outage had used up the rest, or had only just begun.
+func (l *Lock) blameOutage(ctx context.Context, err error, began core.Instant) error {
+	if !isCutOff(err) || errors.Is(err, ErrUnavailable) {
+		return err
+	}
+	locks := l.parts
+	if locks == nil {
+		locks = []*Lock{l}
+	}
+	for _, lock := range locks {
+		if failure := l.c.transport.failureSince(lock.keys[0], began); failure != nil {
+			cause := cmp.Or(ended(ctx), context.DeadlineExceeded) // a request can notice the deadline before ctx does
+			return acquireError(l.name, cause, nil, failure)
+		}
+	}
+	return err
 }
 
 // traceAcquire calls Trace.Grant if the call has got a lease, and then Trace.Acquire.
@@ -126,7 +142,7 @@ func (l *Lease) run(ctx context.Context, fn func(ctx context.Context, lease *Lea
 		case lost == nil && errors.Is(rerr, ErrLost):
 			lost = rerr
 		case errors.Is(rerr, ErrUnavailable):
-			l.lock.c.cfg.Logger.Warn("lock not released; its TTL frees it", "error", rerr)
+			l.lock.c.cfg.Logger.Warn("lock not released yet; a retry or its TTL frees it", "error", rerr)
 		}
 		err = joinLoss(err, lost)
 	}()

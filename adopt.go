@@ -44,7 +44,7 @@ func (c *Client) Adopt(ctx context.Context, ticket string, opts ...Option) (*Lea
 
 // parseTicket returns the locks of a ticket as one lock of All.
 func (c *Client) parseTicket(ticket string, opts []Option) (*Lock, error) {
-	opts = append(slices.Clip(opts), option(func(l *Lock) { l.isReentrant = false }))
+	opts = append(slices.Clip(opts), option(func(l *Lock) { l.isReentrant, l.source = false, ticketSource{} }))
 	var locks []*Lock
 	for part := range strings.SplitSeq(strings.TrimSpace(ticket), ",") {
 		match := ticketPart.FindStringSubmatch(part)
@@ -111,7 +111,7 @@ func handToCaller(parts []*Lease) error {
 // freeTicket releases the locks of a ticket that no call can adopt any more, because one of them is gone.
 func freeTicket(ctx context.Context, locks []*Lock, adopted []*Lease) {
 	for _, l := range locks[len(adopted):] {
-		lineSource{}.undoAcquire(l, l.source.(ticketSource).owner, core.Loose{})
+		lineSource{}.undoAcquire(ctx, l, l.source.(ticketSource).owner, core.Loose{})
 	}
 	locks[0].c.abandonParts(ctx, adopted)
 }
@@ -147,22 +147,22 @@ func (s ticketSource) sendAcquire(ctx context.Context, l *Lock, bound core.Insta
 	return reply, err
 }
 
-func (s ticketSource) undoAcquire(l *Lock, owner string, loose core.Loose) {
-	s.startRestore(l, owner, loose)
+func (s ticketSource) undoAcquire(ctx context.Context, l *Lock, owner string, loose core.Loose) {
+	s.startRestore(ctx, l, owner, loose)
 }
 
 func (s ticketSource) giveBack(ctx context.Context, lease *Lease) {
 	_ = lease.detachHold(errReleased) // a lost lease may still have its key
 	h := lease.hold
-	restored := s.startRestore(lease.lock, h.core.Owner, h.core.Loose)
+	restored := s.startRestore(ctx, lease.lock, h.core.Owner, h.core.Loose)
 	_ = backoff.Sleep(context.WithoutCancel(ctx), maxWithdrawal, restored) // the undo goes on by itself
 }
 
 // startRestore starts an undo that gives the hold of an owner back to the ticket. It returns a channel that is closed
 // when that has succeeded, or has failed for the first time.
-func (s ticketSource) startRestore(l *Lock, owner string, loose core.Loose) <-chan struct{} {
+func (s ticketSource) startRestore(ctx context.Context, l *Lock, owner string, loose core.Loose) <-chan struct{} {
 	c := l.c
-	u := newUndo(l, owner, loose, 0)
+	u := newUndo(ctx, l, owner, loose, 0)
 	u.send = func(ctx context.Context, bound core.Instant) (any, error) {
 		args := []string{s.owner, l.ttl, ticketLabel(l), "0", u.owner, "0", "restore"}
 		return c.transport.runReplicated(ctx, replication.Need{OnlyPrimary: true}, c.scripts.transfer, bound, l.transferKeys(), args)

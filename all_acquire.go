@@ -48,7 +48,7 @@ func (l *Lock) takeFreeParts(ctx context.Context, mode acquireMode) (parts []*Le
 		if err != nil && classifyError(err).Answer == core.NoAnswer {
 			loose = core.Loose{Count: 1, Bound: bound, NotAfter: notAfter, Only: true}
 		}
-		c.withdrawRequests(requests, loose)
+		c.withdrawRequests(ctx, requests, loose)
 		return nil, nil, err
 	}
 	parts, err = l.beginHolds(ctx, mode, requests, grants, start)
@@ -112,7 +112,7 @@ func (l *Lock) reachesAllParts(ctx context.Context) bool {
 	c, t := l.c, l.c.transport
 	keyOf := func(i int) string { return l.parts[i].keys[0] }
 	if t.hasOneAddress() && !t.reachesAll(len(l.parts), keyOf) {
-		if surveyed := t.startSurvey(); surveyed != nil {
+		if surveyed := t.startSurvey(ctx); surveyed != nil {
 			now := c.clock.now()
 			_ = backoff.Sleep(ctx, min(maxSurveyWait, c.clock.deadlineOf(ctx).Sub(now)/4), surveyed) // the next step notices the end of ctx
 		}
@@ -146,11 +146,11 @@ func readGrants(requests []acquireRequest, reply any, now core.Instant) []core.G
 }
 
 // withdrawRequests gives back whatever these requests have taken.
-func (c *Client) withdrawRequests(requests []acquireRequest, loose core.Loose) {
+func (c *Client) withdrawRequests(ctx context.Context, requests []acquireRequest, loose core.Loose) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for i := range requests {
-		c.withdrawLocked(newUndo(requests[i].lock, requests[i].Owner, loose, 0))
+		c.withdrawLocked(newUndo(ctx, requests[i].lock, requests[i].Owner, loose, 0))
 	}
 }
 
@@ -160,9 +160,9 @@ func (l *Lock) beginHolds(ctx context.Context, mode acquireMode, requests []acqu
 	now := c.clock.now()
 	parts := make([]*Lease, len(requests))
 	for i := range requests {
-		part, err := requests[i].beginHold(mode, grants[i], now, core.Loose{})
+		part, err := requests[i].beginHold(ctx, mode, grants[i], now, core.Loose{})
 		if err != nil {
-			c.withdrawRequests(requests[i+1:], core.Loose{})
+			c.withdrawRequests(ctx, requests[i+1:], core.Loose{})
 			_ = releaseParts(ctx, parts[:i]) // the TTL frees a lock whose release fails
 			return nil, err
 		}

@@ -12,7 +12,7 @@ func releaseParts(ctx context.Context, parts []*Lease) error {
 	releases := make([]release, len(parts))
 	plain := make([]*release, 0, len(parts)) // that need nothing but the deletion of their key
 	for i, part := range parts {
-		releases[i] = part.beginRelease()
+		releases[i] = part.beginRelease(ctx)
 		if r := &releases[i]; r.needsServer && r.next.Owner == "" && r.usedFence() == 0 {
 			plain = append(plain, r)
 		}
@@ -45,14 +45,15 @@ func sendReleasesTogether(ctx context.Context, releases []*release) {
 	}
 	n := len(releases)
 	keys, owners := make([]string, 2*n), make([]string, n)
-	until := core.Never
+	machine, _ := releases[0].newMachine(ctx)
+	until := machine.Until()
 	for i, r := range releases {
 		h := r.lease.hold
 		keys[i], keys[n+i], owners[i] = h.lock.keys[0], h.lock.keys[2], h.core.Owner
 		until = min(until, h.core.Lease.Until())
 	}
-	machine, now := core.NewRelease(until), t.clock.now()
-	reply, err := t.run(ctx, releaseAllScript, t.link.stretchBound(now, machine.Start(now).Until, until), keys, trimRepeats(owners, 1))
+	now := t.clock.now()
+	reply, err := t.run(ctx, releaseAllScript, t.link.stretchBound(now, min(until, machine.Start(now).Until), until), keys, trimRepeats(owners, 1))
 	if err != nil && classifyError(err).Answer != core.NoAnswer { // the script has deleted nothing
 		return
 	}

@@ -9,8 +9,9 @@ import (
 
 // A call is one acquisition of one lock. The client's mutex guards it until it has its lease or its error.
 type call struct {
-	lock *Lock
-	mode acquireMode
+	lock       *Lock
+	mode       acquireMode
+	background backgroundContext
 
 	mutexLine *line // nil for a sharer
 	joined    core.Instant
@@ -22,6 +23,10 @@ type call struct {
 	lease *Lease
 	err   error
 	turn  Lease // lease points to it: one allocation for both
+}
+
+func (l *Lock) newCall(ctx context.Context, mode acquireMode) call {
+	return call{lock: l, mode: mode, background: *l.c.tasks.withValuesOf(ctx)}
 }
 
 // A firstCall is a call with the line and the hold that the first call for a key needs, in one allocation.
@@ -52,7 +57,7 @@ func (l *Lock) waitInLine(ctx context.Context, mode acquireMode) (*Lease, error)
 		c.mu.Unlock()
 		return nil, ErrClosed
 	case ln == nil:
-		first := &firstCall{call: call{lock: l, mode: mode}}
+		first := &firstCall{call: l.newCall(ctx, mode)}
 		a, ln = &first.call, &first.line
 		ln.open(l, l.keys[0], c.newMutexOwner)
 		ln.spare = &first.hold
@@ -60,7 +65,8 @@ func (l *Lock) waitInLine(ctx context.Context, mode acquireMode) (*Lease, error)
 		defer c.mu.Unlock()
 		return nil, queueFullError(l.name, ln.holder(now), ln.core.Len())
 	default:
-		a = &call{lock: l, mode: mode}
+		a = new(call)
+		*a = l.newCall(ctx, mode)
 	}
 	a.waiter = core.Waiter{Call: a, Kind: l.kind}
 	if ln.core.Join(now, &a.waiter).Ask {
@@ -198,7 +204,7 @@ func (a *call) result(ctx context.Context) (*Lease, error) {
 	return nil, acquireError(a.lock.name, ended(ctx), held, nil)
 }
 
-func (a *call) wantedLock() *Lock { return a.lock }
+func (a *call) waitingCall() *call { return a }
 
 // accept begins the call's turn with a hold.
 func (a *call) accept(h *hold, now core.Instant, wasContended bool) {
@@ -215,7 +221,7 @@ func (a *call) accept(h *hold, now core.Instant, wasContended bool) {
 	} else {
 		c.keeper.Limit(&h.core.Lease, now, longest)
 	}
-	h.turn = l
+	h.turn, h.background = l, &a.background
 	c.wakeKeeper(now)
 	a.lease, a.isTooLate = l, a.hasGivenUp()
 	a.wake()

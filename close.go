@@ -16,6 +16,9 @@ const closeGrace = time.Second
 // that of a deferred Close after a signal, Close takes a second at most. The TTL frees the locks that
 // could not be released, and the log names those for which Redis gave no answer. The Conn stays open. A
 // second Close waits as well.
+//
+// If Redis does not answer, Close tries each release for about 10 s from its start, also one that Release has left to the
+// background.
 func (c *Client) Close(ctx context.Context) error {
 	if ctx.Err() != nil {
 		var cancel context.CancelFunc
@@ -80,8 +83,9 @@ func (c *Client) beginClose() (leases, unused []*Lease, first bool) {
 
 // releaseAll gives back the locks of these leases.
 func (c *Client) releaseAll(ctx context.Context, leases []*Lease) {
+	began := c.clock.now()
 	_ = forEach(leases, func(_ int, lease *Lease) error {
-		r := release{lease: lease, began: c.clock.now()}
+		r := release{lease: lease, began: began, isOfClose: true}
 		if err := r.send(ctx); errors.Is(err, ErrUnavailable) {
 			c.cfg.Logger.Warn("lock not released at close; its TTL frees it", "error", err)
 		}

@@ -88,7 +88,7 @@ type Watch struct {
 
 // OneServer is an optional interface of a Conn that can tell whether it sends all keys to one address. If it
 // does, and Lockkeeper has found no proxy that shards there, requests can travel together while at least
-// eight calls use the client. The context of such a request has no values, since it belongs to no single caller.
+// eight calls use the client. The context of such a request has the values of one of its callers.
 type OneServer interface {
 	OneServer() bool
 }

@@ -32,7 +32,7 @@
 //   - No client renews or deletes the hold of another. Each hold has a random owner of
 //     its own.
 //   - If the outcome of a request is unknown, the client gives back in the background a lock that it
-//     may have taken. A release is retried, and ignores the cancellation of its context.
+//     may have taken. A release is sent even if its context has ended, and goes on in the background if it fails.
 //   - Waiters keep waiting while Redis is down, and "held by another" ([ErrHeld]) is never confused
 //     with "Redis gave no usable answer" ([ErrUnavailable]).
 //

@@ -31,7 +31,7 @@ func startFlight(ctx context.Context, r acquireRequest, waits bool, limit core.I
 		close(f.ended)
 		if f.response.err == nil && f.request.lock.c.isClosed() {
 			// During Close, the undo of the owner hurries, and may have ended before this answer.
-			tasks.runWhenIdle(f.undo)
+			tasks.runWhenIdle(func() { f.undo(ctx) })
 		}
 	})
 	if !isStarted {
@@ -42,9 +42,9 @@ func startFlight(ctx context.Context, r acquireRequest, waits bool, limit core.I
 }
 
 // undo gives back whatever the flight has taken. Its owner must not be in use.
-func (f *flight) undo() {
+func (f *flight) undo(ctx context.Context) {
 	l := f.request.lock
-	l.source.undoAcquire(l, f.request.Owner, core.Loose{})
+	l.source.undoAcquire(ctx, l, f.request.Owner, core.Loose{})
 }
 
 // isAnswered reports whether a flight has ended with a reply, an error of the server, or the loss of its ticket.

@@ -81,7 +81,7 @@ func (g *gatherer) run(ctx context.Context, bound core.Instant, keys, args []str
 	if callers < manyCallers || !g.enabled || !g.isCommon(args) || t.layout.bySlot(false) {
 		return t.run(ctx, g.one, bound, keys, args)
 	}
-	t.startSurvey()
+	t.startSurvey(ctx)
 	now := t.clock.about()
 	if t.layout.survey.Known() != script.OnOneServer || bound < now.Add(2*maxGather) {
 		return t.run(ctx, g.one, bound, keys, args)
@@ -205,20 +205,21 @@ func (g *gatherer) send(ctx context.Context, batch []*gathered) {
 		outcome.value, outcome.err = g.transport.run(ctx, g.one, r.bound, r.keys, r.args)
 		return
 	}
-	values, outcome = g.sendTogether(batch)
+	values, outcome = g.sendTogether(ctx, batch)
 }
 
 var errSenderExited = errors.New("a hook or the Conn has ended the goroutine that sent the request")
 
-// sendTogether returns a value for each request, and what they all have in common. The request has no caller's context values.
-func (g *gatherer) sendTogether(batch []*gathered) ([]any, gatheredReply) {
+// sendTogether returns a value for each request, and what they all have in common. The request has the context
+// values of its sender, and with them the priority of the batch.
+func (g *gatherer) sendTogether(ctx context.Context, batch []*gathered) ([]any, gatheredReply) {
 	t := g.transport
 	keys := make([]string, 0, 4*len(batch))
 	bound := batch[0].bound
 	for _, r := range batch {
 		keys, bound = append(keys, r.keys...), min(bound, r.bound)
 	}
-	reply, err := t.run(gate.WithPriority(t.tasks.ctx, batch[0].priority), g.many, bound, keys, g.pack(batch))
+	reply, err := t.run(t.tasks.withValuesOf(ctx), g.many, bound, keys, g.pack(batch))
 	t.layout.splits(keys, err)
 	if err != nil {
 		mayConcernOne := classifyError(err).Panicked || script.Line(err) != "" && !core.RefusesAll(script.Line(err))

@@ -20,6 +20,8 @@ type line struct {
 	spare *hold       // for the first hold
 	retry *backlogged // nil until a request has had to wait in a backlog
 
+	background context.Context // of the call for which it has asked last
+
 	isContended bool         // the lock has had a holder since the line began, whether or not an answer has named one
 	heldUntil   core.Instant // when the last hold of the process has ended, unless an outage has ended it
 
@@ -45,7 +47,7 @@ func (a answer) newer(b answer) answer {
 
 // A lineWaiter is what waits in a line, as core.Waiter.Call. Its methods need the client's mutex.
 type lineWaiter interface {
-	wantedLock() *Lock
+	waitingCall() *call
 
 	// accept takes the next turn with a hold. wasContended means that the lock had other holders during the wait.
 	accept(h *hold, now core.Instant, wasContended bool)
@@ -56,7 +58,7 @@ type lineWaiter interface {
 
 // open makes an empty line. newOwner returns the owner for each place that it takes on the server.
 func (ln *line) open(l *Lock, id string, newOwner func() string) {
-	ln.lock, ln.id = l, id
+	ln.lock, ln.id, ln.background = l, id, l.c.tasks.ctx
 	ln.core = core.NewLine(newOwner, rand.Float64())
 	ln.core.Of = ln
 	l.c.lines[id] = ln
@@ -66,8 +68,9 @@ func (ln *line) open(l *Lock, id string, newOwner func() string) {
 // caller sends it itself.
 func (ln *line) nextRequest(now core.Instant, isDirect bool, until core.Instant) acquireRequest {
 	c := ln.lock.c
-	lock := ln.core.First().Call.(lineWaiter).wantedLock()
-	r := acquireRequest{Request: ln.core.Request(now, isDirect), lock: lock, isSubscribed: c.listener.isLive}
+	first := ln.core.First().Call.(lineWaiter).waitingCall()
+	ln.background = &first.background
+	r := acquireRequest{Request: ln.core.Request(now, isDirect), lock: first.lock, isSubscribed: c.listener.isLive}
 	if !isDirect {
 		r.Bound = c.transport.link.stretchBound(now, r.Bound, r.Kind.Terms.Until(now))
 	}
@@ -84,7 +87,8 @@ func (ln *line) ask(now core.Instant) {
 	c, key := ln.lock.c, ln.lock.keys[0]
 	if !ln.core.HasTrouble() && c.transport.gateOf(key).Failure() == nil {
 		r := ln.nextRequest(now, false, core.Never)
-		c.tasks.startAwaited(func() { ln.sendRequest(c.tasks.ctx, &r) }) // Close has to undo what the request takes
+		ctx := ln.background
+		c.tasks.startAwaited(func() { ln.sendRequest(ctx, &r) }) // Close has to undo what the request takes
 		return
 	}
 	if ln.retry == nil {
@@ -97,7 +101,8 @@ func (ln *line) ask(now core.Instant) {
 // prepareRetry implements backlogged.prepare.
 func (ln *line) prepareRetry(now core.Instant) func() bool {
 	r := ln.nextRequest(now, false, core.Never)
-	return func() bool { return ln.sendRequest(gate.WithPriority(ln.lock.c.tasks.ctx, gate.Backlog), &r) }
+	ctx := gate.WithPriority(ln.background, gate.Backlog)
+	return func() bool { return ln.sendRequest(ctx, &r) }
 }
 
 // sendRequest sends a request and handles its result. It needs no mutex.
@@ -115,7 +120,7 @@ func (ln *line) sendRequest(ctx context.Context, r *acquireRequest) (hasFailed b
 func (ln *line) handleResult(now core.Instant, r *acquireRequest, result acquireResult) {
 	move, isCurrent := ln.core.Replied(now, r.Request, result.Reply)
 	if !isCurrent {
-		ln.lock.c.handleStaleReply(ln.lock, r.Owner, result.Reply)
+		ln.lock.c.handleStaleReply(ln.background, ln.lock, r.Owner, result.Reply)
 		return
 	}
 	ln.applyAnswer(now, move, r, result)
@@ -185,7 +190,7 @@ func (ln *line) apply(now core.Instant, m core.Move) {
 		ln.ask(now)
 	}
 	if m.Drop {
-		c.withdrawLocked(newUndo(ln.lock, m.Place.Owner, m.Place.Loose, 0))
+		c.withdrawLocked(newUndo(ln.background, ln.lock, m.Place.Owner, m.Place.Loose, 0))
 	}
 	c.keeper.Watch(&ln.core)
 	if ln.core.IsEmpty() && c.lines[ln.id] == ln {
@@ -200,10 +205,10 @@ func (ln *line) askAsSuccessor(now core.Instant, former core.Place) {
 	c := ln.lock.c
 	r := ln.nextRequest(now, false, core.Never)
 	r.isSuccessor = true
-	u := newUndo(ln.lock, former.Owner, former.Loose, 0)
+	u := newUndo(ln.background, ln.lock, former.Owner, former.Loose, 0)
 	u.endWithdrawal = c.withdrawals.begin(ln.lock.keys[0], now).end
 	c.tasks.startAwaited(func() {
-		ln.sendRequest(c.tasks.ctx, &r)
+		ln.sendRequest(&u.background, &r)
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		c.startUndoLocked(u)
@@ -224,7 +229,7 @@ func (ln *line) serve(now core.Instant, w *core.Waiter) {
 	if ln.retry != nil { // a backlog gets its grants faster than the replicas can confirm them
 		h.priority, ln.retry = gate.Backlog, nil
 	}
-	h.start(ln, waiter.wantedLock())
+	h.start(ln, waiter.waitingCall().lock)
 	waiter.accept(h, now, wasContended)
 }
 
@@ -241,7 +246,7 @@ func (ln *line) rejectAll(errorFor func(*Lock) error) {
 	for w := ln.core.First(); w != nil; w = ln.core.First() {
 		ln.core.Leave(w)
 		waiter := w.Call.(lineWaiter)
-		waiter.reject(errorFor(waiter.wantedLock()))
+		waiter.reject(errorFor(waiter.waitingCall().lock))
 	}
 }
 
@@ -258,7 +263,7 @@ func (ln *line) holder(now core.Instant) *HeldError {
 func (ln *line) lastAnswer(now core.Instant) answer {
 	t, silence := ln.lock.c.transport, now.Sub(ln.sent)
 	switch failure := t.gateOf(ln.lock.keys[0]).Failure(); {
-	case !ln.core.IsAsking():
+	case !ln.core.IsAsking() && !ln.core.IsReleasing():
 	case failure != nil:
 		return answer{ln.holder(now), failure, now}
 	case ln.retry != nil && ln.retry.task.IsWaiting() && ln.last.err != nil: // the wait in the backlog is no silence

@@ -42,7 +42,7 @@ func (k *link) noteReply(sent, now core.Instant, err error) {
 		k.streak.Store(0)
 		return
 	}
-	took, pause := now.Sub(sent), now.Sub(core.Instant(k.answered.Load()))
+	took, pause := now.Sub(sent), now.Sub(k.lastAnswer())
 	if usual := int64(min(took.Truncate(time.Millisecond), 2*k.expectedRoundTrip())); usual != k.roundTrip.Load() || k.lastTrip.Load() == int64(firstGuess) {
 		k.roundTrip.Store(usual) // one slow answer changes little
 		k.lastTrip.Store(int64(took))
@@ -62,6 +62,12 @@ func (k *link) noteReply(sent, now core.Instant, err error) {
 		k.streak.Add(1)
 	}
 }
+
+// lastAnswer returns about when the last answer came.
+func (k *link) lastAnswer() core.Instant { return core.Instant(k.answered.Load()) }
+
+// slowness returns how long the last answer took if that was slow, and otherwise 0.
+func (k *link) slowness() time.Duration { return time.Duration(k.delay.Load()) }
 
 // expectedRoundTrip returns how long the next request will probably take.
 func (k *link) expectedRoundTrip() time.Duration {
@@ -84,13 +90,13 @@ func (k *link) patience() time.Duration {
 // isBusy reports whether quick answers keep coming. Then silence means a dead connection, and a flight would
 // slow down each request for nothing.
 func (k *link) isBusy(now core.Instant) bool {
-	return k.streak.Load() >= busyStreak && now.Sub(core.Instant(k.answered.Load())) <= quickAnswer
+	return k.streak.Load() >= busyStreak && now.Sub(k.lastAnswer()) <= quickAnswer
 }
 
 // isSlow reports whether the last answer took half of the time that the first request of a call has.
-func (k *link) isSlow() bool { return time.Duration(k.delay.Load()) > core.RequestFirst/2 }
+func (k *link) isSlow() bool { return k.slowness() > core.RequestFirst/2 }
 
 // stretchBound gives a request that is sent now the time that it needs on a slow link, but not beyond limit.
 func (k *link) stretchBound(now, bound, limit core.Instant) core.Instant {
-	return max(bound, min(limit, now.Add(tripsToConnect*time.Duration(k.delay.Load()))))
+	return max(bound, min(limit, now.Add(tripsToConnect*k.slowness())))
 }

@@ -118,7 +118,7 @@ func (c *Client) receive(message string) {
 			ln.isContended = true
 			ln.apply(now, move)
 			if sharing.isSharer && grant.Others { // a writer's release serves only the first of the line
-				c.serveLineLocked(key)
+				c.serveLineLocked(ln.background, key)
 			}
 			return
 		}
@@ -128,7 +128,7 @@ func (c *Client) receive(message string) {
 	}
 	// No call waits for the lock any more. One may even have had it for several turns, and lost it,
 	// before this message came.
-	c.undoLocked(c.lockOfKey(key, sharing), owner, core.Loose{}, grant.Last)
+	c.undoLocked(c.tasks.ctx, c.lockOfKey(key, sharing), owner, core.Loose{}, grant.Last)
 }
 
 // blockOfFences is how many fences a hand-off reserves, see give in lua/handoff.lua.

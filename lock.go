@@ -57,7 +57,7 @@ type source interface {
 	sendAcquire(ctx context.Context, l *Lock, bound core.Instant, args []string) (any, error)
 
 	// undoAcquire gives back, in the background, whatever the requests of an owner have taken or may still take.
-	undoAcquire(l *Lock, owner string, loose core.Loose)
+	undoAcquire(ctx context.Context, l *Lock, owner string, loose core.Loose)
 
 	// giveBack ends a lease that no caller has got. If it fails, the TTL frees the lock.
 	giveBack(ctx context.Context, lease *Lease)

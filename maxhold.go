@@ -46,11 +46,11 @@ func (l *Lease) endOverlong() {
 	}
 	defer c.tasks.endWork()
 	c.mu.Lock()
-	family := l.familyLocked(nil)
+	family, ctx := l.familyLocked(nil), l.hold.background
 	c.mu.Unlock()
 	for _, lease := range family {
-		r := lease.beginRelease()
+		r := lease.beginRelease(ctx)
 		r.isTraced = false // its own Release is still to come, and reports the loss
-		_ = r.finish(c.tasks.ctx)
+		_ = r.finish(ctx)
 	}
 }

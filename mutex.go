@@ -42,6 +42,9 @@ func (c *Client) preparePlainLock() {
 
 // complete derives from the kind and the options how the lock is obtained, and what its requests need.
 func (l *Lock) complete() {
+	if l.source == (lineSource{}) { // a ticket needs the whole TTL, to outlast an outage during Adopt
+		l.kind.Terms = l.kind.Terms.Limited(l.maxHold)
+	}
 	terms := l.kind.Terms
 	l.kind.Label = l.label
 	l.kind.WholeMargin = (l.c.cfg.Margin > 0 || l.maxHold > 0) && terms.HandOff().Margin < terms.Margin

@@ -44,7 +44,11 @@ func WithMaxWait(d time.Duration) Option {
 }
 
 // WithMaxHold limits each lease to d from its grant on. Then the lease is lost, even if Redis works, and the
-// work has the margin to stop. 0 is no limit. For the locks of All, the time begins with the last grant.
+// work has the margin to stop. After the margin the client frees the lock, also without a Release. The margin is a tenth
+// of the TTL unless Config.Margin is set. 0 is no limit. For the locks of All, the time begins with the last grant.
+//
+// If the holder dies, its key expires a few seconds after the limit and the margin, or after the TTL if that is sooner. A
+// TTL up to the default, and that of an adopted lock, always run out in full.
 func WithMaxHold(d time.Duration) Option {
 	return option(func(l *Lock) {
 		if d < 0 {

@@ -69,12 +69,12 @@ func (p *pauseKeys) numberFor(slot uint16) int {
 
 // checkPause asks the server once, in the background, whether it tells scripts enough for the pause. It is called after
 // an acquire that the server has answered.
-func (c *Client) checkPause() {
+func (c *Client) checkPause(ctx context.Context) {
 	if c.isPauseChecked.Swap(true) {
 		return
 	}
 	c.tasks.startAwaited(func() {
-		ctx, cancel := context.WithTimeout(c.tasks.ctx, core.MaxTry)
+		ctx, cancel := context.WithTimeout(c.tasks.withValuesOf(ctx), core.MaxTry)
 		defer cancel()
 		err := c.transport.replicas.CheckIdentity(ctx, c.scripts.pauseKeys.key(0))
 		if errors.Is(err, replication.ErrNoIdentity) {

@@ -33,7 +33,8 @@ func (l *Lease) RaiseFence(ctx context.Context, seen Fence) error {
 	}
 	c := l.lock.c
 	c.mu.Lock()
-	bound := l.hold.core.Lease.Bound(c.clock.now())
+	now, validity := c.clock.now(), &l.hold.core.Lease
+	bound := c.transport.link.stretchBound(now, validity.BoundWithin(now, core.MaxTry), validity.BoundWithin(now, core.MaxRetry))
 	l.hold.mayBeRaised = true
 	c.mu.Unlock()
 	reply, err := l.hold.sendRaise(ctx, min(bound, c.clock.deadlineOf(ctx)), seen)

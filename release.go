@@ -10,9 +10,12 @@ import (
 )
 
 // Release gives the lock back. The work must have ended before, because the lease and its contexts end
-// at once. Release blocks until the server has answered, and retries after failures, but not beyond the
-// lease's deadline. Then the key expires within the margin, and the error matches ErrUnavailable.
-// Cancelling ctx does not stop a release, since others wait for the lock; ctx only carries values.
+// at once. Release waits for the server's answer, and retries after failures until ctx or the lease ends, for 9 s at
+// most. Then the error matches ErrUnavailable, and the client goes on with the release in the background, unless Redis
+// has refused it or the Redis client is closed.
+//
+// A context that has ended does not prevent a release, since others wait for the lock. Release then still has 1.5 s
+// from its start for two requests, and cancelling does not interrupt one that is on its way, which has a second.
 //
 // The error matches ErrLost if the lease was lost before. A second Release does
 // nothing; it returns nil, or the loss.
@@ -25,7 +28,7 @@ func (l *Lease) Release(ctx context.Context) error {
 	if l.parts != nil {
 		return releaseParts(ctx, l.parts)
 	}
-	r := l.beginRelease()
+	r := l.beginRelease(ctx)
 	return r.finish(ctx)
 }
 
@@ -35,6 +38,7 @@ type release struct {
 	lease       *Lease
 	began       core.Instant
 	isTraced    bool
+	isOfClose   bool
 	needsServer bool
 	isPassed    bool  // another call of this process uses the lock
 	err         error // the result, if it is known without the server
@@ -44,7 +48,7 @@ type release struct {
 }
 
 // beginRelease ends the lease, and passes the lock to the next call of this process if it may.
-func (l *Lease) beginRelease() release {
+func (l *Lease) beginRelease(ctx context.Context) release {
 	c, h := l.lock.c, l.hold
 	now := c.clock.now()
 	r := release{lease: l, began: now}
@@ -63,7 +67,7 @@ func (l *Lease) beginRelease() release {
 		r.isPassed = isFirst && r.err == nil
 	case end != core.NotEnded && end != core.Withdrawn:
 		// The lease ends before the key does: free the key for others if it is still there.
-		c.undoLocked(h.lock, h.core.Owner, h.core.Loose, h.core.Used())
+		c.startUndoLocked(h.newUndoLocked(ctx, h.core.Loose))
 		r.err = why
 		if why == errReleased { // it has ended in the meantime
 			r.err = l.lostError(end)
@@ -91,6 +95,9 @@ func (r *release) endTurnLocked() {
 		return
 	}
 	c.keeper.Drop(&h.core.Lease)
+	if h.line != nil {
+		h.line.sent = r.began
+	}
 	if waitsAgain {
 		h.line.heldUntil = r.began
 		r.next = h.line.nextRequest(r.began, false, h.core.Lease.Until())
@@ -113,44 +120,74 @@ func (r *release) finish(ctx context.Context) error {
 	return err
 }
 
+// newMachine returns the state machine of the release, and the time that it has even if ctx has ended.
+func (r *release) newMachine(ctx context.Context) (machine core.Release, graceEnd core.Instant) {
+	h, t := r.lease.hold, r.lease.lock.c.transport
+	began := r.began
+	if answered := t.link.lastAnswer(); answered > began && t.gateOf(h.lock.keys[0]).Failure() == nil {
+		began = answered // it has stood behind other releases of All or Close, and has not waited for a failure
+	}
+	graceEnd = began.Add(core.ReleaseGrace + t.link.slowness())
+	machine = core.NewRelease(min(h.core.Lease.Until(), began.Add(core.MaxRetry), max(graceEnd, t.clock.deadlineOf(ctx))))
+	if ctx.Err() != nil {
+		machine.Hurry(graceEnd)
+	}
+	return machine, graceEnd
+}
+
 // send carries out the steps that core.Release decides.
 func (r *release) send(ctx context.Context) error {
 	l, h, c := r.lease, r.lease.hold, r.lease.lock.c
-	defer h.undoUnanswered()
-	until := h.core.Lease.Until()
-	machine := core.NewRelease(until)
-	step := machine.Start(r.began)
+	defer h.undoUnanswered(ctx)
+	machine, graceEnd := r.newMachine(ctx)
+	now := c.clock.about()
+	step := machine.Start(now)
 	var last error
 	for isFirst := true; ; isFirst = false {
 		switch step.Do {
 		case core.Send:
-			deleted, err := r.sendOnce(ctx, c.transport.link.stretchBound(c.clock.about(), step.Until, until), isFirst)
+			deleted, err := r.sendOnce(ctx, c.transport.link.stretchBound(now, step.Until, machine.Until()), isFirst)
 			if err == nil {
 				step = machine.Done(deleted)
 				continue
 			}
-			last = err
 			if classifyError(err).Answer == core.Rejected {
 				return unavailable("release", l.lock.name, err)
 			}
+			if last == nil || !isCutOff(err) {
+				last = err
+			}
 			step = machine.Failed(c.clock.now(), noEffect(err))
 		case core.Sleep:
-			_ = c.clock.sleep(context.Background(), step.Until) // not beyond the end of the lease
-			step = machine.Resume(c.clock.now())
+			if c.clock.sleep(ctx, step.Until) != nil {
+				machine.Hurry(graceEnd)
+			}
+			now = c.clock.now()
+			step = machine.Resume(now)
 		case core.Freed:
-			h.releaseOnSuccessor()
+			h.releaseOnSuccessor(ctx)
 			return nil
 		case core.NotOur:
 			return l.markTaken()
 		default:
-			c.mu.Lock()
-			if h.turn.lock.maxHold > 0 { // the key may outlive such a lease by most of its TTL
-				c.undoLocked(h.lock, h.core.Owner, core.Loose{}, h.core.Used())
-			}
-			c.mu.Unlock()
+			r.continueInBackground(ctx)
 			return &UnavailableError{Op: "release", Name: l.lock.name, Err: last}
 		}
 	}
+}
+
+// continueInBackground leaves the release to an undo. Close waits for that as long as Release would have without a context.
+func (r *release) continueInBackground(ctx context.Context) {
+	h, c := r.lease.hold, r.lease.lock.c
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if r.isOfClose && h.turn.lock.maxHold == 0 { // it has had all its time; a limit may have cut it short
+		return
+	}
+	u := h.newUndoLocked(ctx, core.Loose{})
+	u.used = digits(r.usedFence())
+	u.insistsUntil = min(h.core.Lease.Until(), r.began.Add(core.MaxRetry))
+	c.startUndoLocked(u)
 }
 
 // usedFence returns the last fence that the hold has used if the server can't know it, or 0.
@@ -205,12 +242,12 @@ func (r *release) sendOnce(ctx context.Context, bound core.Instant, isFirst bool
 }
 
 // undoUnanswered ends a release. Requests of the owner without an answer may still run later, and are undone.
-func (h *hold) undoUnanswered() {
+func (h *hold) undoUnanswered(ctx context.Context) {
 	c := h.lock.c
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	delete(c.releasing, h.id())
 	if h.core.Loose.Count > 0 {
-		c.undoLocked(h.lock, h.core.Owner, h.core.Loose, h.core.Used())
+		c.undoLocked(ctx, h.lock, h.core.Owner, h.core.Loose, h.core.Used())
 	}
 }

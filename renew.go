@@ -41,8 +41,9 @@ func (c *Client) renewAll(leases []*core.Lease) {
 
 // startRenewalLocked renews a batch in the background. While its server fails, it waits in a backlog.
 func (c *Client) startRenewalLocked(batch []*core.Lease) {
+	ctx := batch[0].Holder.(*hold).background
 	send := func() bool {
-		_ = c.renew(c.tasks.ctx, batch) // each lease keeps its error
+		_ = c.renew(ctx, batch, core.Never) // each lease keeps its error
 		return false
 	}
 	key := batch[0].Holder.(*hold).lock.keys[0]
@@ -79,23 +80,27 @@ func (r *renewal) add(h *hold, more, ttl string) {
 	r.script, r.keys, r.args = reshareScript, append(r.keys, keys[:]...), append(r.args, h.core.Owner+strconv.Itoa(h.core.Slot)+":"+more, ttl)
 }
 
-// renew renews a batch in one request. An error concerns the whole batch and is no loss: the leases
+// renew renews a batch in one request, which ends by limit. An error concerns the whole batch and is no loss: the leases
 // stand until their time.
-func (c *Client) renew(ctx context.Context, batch []*core.Lease) error {
+func (c *Client) renew(ctx context.Context, batch []*core.Lease, limit core.Instant) error {
 	r := renewal{keys: make([]string, 0, len(batch)), args: make([]string, 0, 2*len(batch))}
 	asked := make([]core.Terms, len(batch))
 	sent := c.clock.now()
 	bound := sent
+	var ttl string
 	c.mu.Lock()
 	for i, l := range batch {
 		h := l.Holder.(*hold)
-		r.add(h, "", h.ttl)
-		asked[i] = l.Terms()
+		asked[i] = l.RenewalTerms(sent, h.turn.lock.kind.Terms.Margin, c.cfg.margin)
+		if i == 0 || asked[i] != asked[i-1] {
+			ttl = millis(asked[i].TTL)
+		}
+		r.add(h, "", ttl)
 		bound = max(bound, c.transport.link.stretchBound(sent, l.Bound(sent), l.Until()))
 	}
 	c.mu.Unlock()
 
-	bound = min(bound, c.clock.deadlineOf(ctx))
+	bound = min(bound, limit)
 	reply, err := c.sendRenewal(ctx, bound, r)
 	if len(batch) == 1 && r.script == reshareScript && script.IsSlotMoving(err) {
 		reply, err = c.renewKeyByKey(ctx, bound, r)
@@ -160,7 +165,8 @@ func (c *Client) renewed(batch []*core.Lease, asked []core.Terms, sent core.Inst
 		}
 		l.Holder.(*hold).renewErr = err
 		if isMissing := outcome == core.NotOurs && i > 0; isMissing || isMoving {
-			c.tasks.start(func() { c.renewAlone(l, isMissing) })
+			ctx := l.Holder.(*hold).background
+			c.tasks.start(func() { c.renewAlone(ctx, l, isMissing) })
 			continue
 		}
 		if end := c.keeper.Renewal(l, asked[i], sent, now, outcome); end != core.NotEnded && end != core.Withdrawn {
@@ -175,14 +181,14 @@ func (c *Client) renewed(batch []*core.Lease, asked []core.Terms, sent core.Inst
 }
 
 // renewAlone renews one lease of a batch. wasMissing means that the server of the batch did not have its lock.
-func (c *Client) renewAlone(l *core.Lease, wasMissing bool) {
+func (c *Client) renewAlone(ctx context.Context, l *core.Lease, wasMissing bool) {
 	isKept := func() bool {
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		return l.End() == core.NotEnded
 	}
-	if isKept() && c.renew(c.tasks.ctx, []*core.Lease{l}) == nil && wasMissing && isKept() {
-		c.transport.startSurvey() // the batch may have gone to a shard, or to the other server of a failover
+	if isKept() && c.renew(ctx, []*core.Lease{l}, core.Never) == nil && wasMissing && isKept() {
+		c.transport.startSurvey(ctx) // the batch may have gone to a shard, or to the other server of a failover
 	}
 }
 
@@ -215,6 +221,7 @@ func renewOutcomes(reply any, n int) ([]core.Outcome, error) {
 // Extend renews the lease at once with a new TTL, in one round trip, and later renewals use this TTL
 // too. It is for work that is about to be busy for long. A shorter TTL does not shorten the time that
 // the server has granted. The TTL follows the rules of Config.TTL, and can't exceed a Config.FailoverPause.
+// Under WithMaxHold, Extend keeps the lock for no longer than that limit and the margin, which does not grow.
 //
 // It returns an error that matches ErrLost if the lease is over, and
 // ErrUnavailable if Redis gave no usable answer in time; the lease then stands as
@@ -224,11 +231,17 @@ func (l *Lease) Extend(ctx context.Context, ttl time.Duration) error {
 	if err := l.lock.c.cfg.checkTTL(ttl); err != nil {
 		return err
 	}
+	clock := l.lock.c.clock
+	return l.extend(ctx, ttl, min(clock.deadlineOf(ctx), clock.now().Add(core.MaxRetry)))
+}
+
+// extend is Extend with a valid TTL. It ends by limit.
+func (l *Lease) extend(ctx context.Context, ttl time.Duration, limit core.Instant) error {
 	if err := l.Err(); err != nil {
 		return err
 	}
 	if l.parts != nil {
-		return forEach(l.parts, func(_ int, part *Lease) error { return part.Extend(ctx, ttl) })
+		return forEach(l.parts, func(_ int, part *Lease) error { return part.extend(ctx, ttl, limit) })
 	}
 	if err := notStarted(ctx); err != nil {
 		return unavailable("extend", l.lock.name, err)
@@ -241,10 +254,10 @@ func (l *Lease) Extend(ctx context.Context, ttl time.Duration) error {
 	}
 	h := l.hold.core
 	h.ChangeTerms(core.Terms{TTL: ttl, Margin: c.cfg.margin(ttl)})
-	l.hold.ttl = millis(ttl)
 	c.keeper.Change(&h.Lease, h.Kind.Terms)
 	c.mu.Unlock()
-	err := c.renew(ctx, []*core.Lease{&h.Lease})
+	limit = min(limit, c.transport.link.stretchBound(c.clock.now(), c.clock.boundOf(ctx), limit))
+	err := c.renew(ctx, []*core.Lease{&h.Lease}, limit)
 	if lost := l.Err(); lost != nil {
 		return lost
 	}

@@ -150,7 +150,7 @@ func (l *Lease) confirm(ctx context.Context, until core.Instant) error {
 	known := h.confirmed && h.replicas >= l.lock.replicas
 	fence := ""
 	if now := c.clock.now(); c.cfg.Sentinel == nil {
-		until = min(until, c.transport.link.stretchBound(now, h.core.Lease.Bound(now), h.core.Lease.Until()))
+		until = min(until, c.transport.link.stretchBound(now, h.core.Lease.BoundWithin(now, 2*core.MaxTry), h.core.Lease.Until()))
 	} else if !h.confirmed { // a new primary may have handed the lock to the same owner, with another fence
 		fence = digits(h.core.FirstFence()) + ":"
 	}
@@ -200,7 +200,7 @@ const maxSwitch = 2500 * time.Millisecond
 
 // releaseOnSuccessor repeats a release in the background, with Config.Sentinel. If the first one has gone
 // to a former primary, the new one would keep the lock for its whole TTL.
-func (h *hold) releaseOnSuccessor() {
+func (h *hold) releaseOnSuccessor(ctx context.Context) {
 	c := h.lock.c
 	if c.cfg.Sentinel == nil {
 		return
@@ -209,7 +209,7 @@ func (h *hold) releaseOnSuccessor() {
 	defer c.mu.Unlock()
 	args := []string{h.core.Owner, digits(h.core.Used())}
 	c.tasks.startAwaited(func() {
-		ctx := gate.WithPriority(c.tasks.ctx, h.priority)
+		ctx := gate.WithPriority(c.tasks.withValuesOf(ctx), h.priority)
 		// The Redis client may close the connection as it changes the server. In the end, the TTL frees the lock.
 		for bound := c.clock.now().Add(maxSwitch); c.clock.now() < bound; {
 			_, err := c.transport.runReplicated(ctx, replication.Need{OnlyPrimary: true}, h.lock.scripts.release.one, bound, h.lock.scriptKeys(), args)

@@ -144,6 +144,8 @@ func classifyError(err error) core.Reply {
 	}
 	var reply *ReplyError
 	switch hasPanicked := errors.As(err, new(*script.PanicError)); {
+	case errors.Is(err, script.ErrClientClosed):
+		return core.Reply{Answer: core.Rejected, NoEffect: gate.IsUnsent(err)}
 	case gate.IsUnsent(err):
 		return core.Reply{Answer: core.Unsent, NoEffect: true, Panicked: hasPanicked, Stale: script.Closed(err)}
 	case !errors.As(err, &reply):

@@ -63,7 +63,7 @@ func obtainShared(ctx context.Context, l *Lock, mode acquireMode) (*Lease, error
 		defer c.mu.Unlock()
 		return nil, queueFullError(l.name, q.lastAnswer(now).held, n)
 	}
-	a := &queuedCall{call: call{lock: l, mode: mode}, came: now}
+	a := &queuedCall{call: l.newCall(ctx, mode), came: now}
 	q.entries[&a.call] = q.calls.PushBack(a)
 	if len(q.places) < q.maxPlaces {
 		a.sendFirstRequest(ctx, &q.addPlace(&a.call, now).line, now)
@@ -194,7 +194,7 @@ func (p *sharerPlace) nextOwner() string {
 	return p.line.id
 }
 
-func (p *sharerPlace) wantedLock() *Lock { return p.call.lock }
+func (p *sharerPlace) waitingCall() *call { return p.call }
 
 func (p *sharerPlace) accept(h *hold, now core.Instant, wasContended bool) {
 	q := p.queue

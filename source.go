@@ -13,10 +13,10 @@ func (lineSource) sendAcquire(ctx context.Context, l *Lock, bound core.Instant, 
 	return l.scripts.acquire.run(ctx, bound, l.scriptKeys(), args)
 }
 
-func (lineSource) undoAcquire(l *Lock, owner string, loose core.Loose) {
+func (lineSource) undoAcquire(ctx context.Context, l *Lock, owner string, loose core.Loose) {
 	l.c.mu.Lock()
 	defer l.c.mu.Unlock()
-	l.c.undoLocked(l, owner, loose, 0)
+	l.c.undoLocked(ctx, l, owner, loose, 0)
 }
 
 func (lineSource) giveBack(ctx context.Context, lease *Lease) { _ = lease.Release(ctx) }

@@ -125,3 +125,21 @@ func (t *tasks) stop() {
 	defer t.mu.Unlock()
 	t.cancel()
 }
+
+// withValuesOf returns the context for requests that the client sends for a call in the background.
+func (t *tasks) withValuesOf(caller context.Context) *backgroundContext {
+	return &backgroundContext{Context: t.ctx, caller: caller}
+}
+
+// A backgroundContext ends with its client, and has the values of a caller's context, for the hooks of the Redis client.
+type backgroundContext struct {
+	context.Context
+	caller context.Context
+}
+
+func (b *backgroundContext) Value(key any) any {
+	if own := b.Context.Value(key); own != nil { // package context finds the cause of the end in this way
+		return own
+	}
+	return b.caller.Value(key)
+}

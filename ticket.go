@@ -29,7 +29,7 @@ var ticketPart = regexp.MustCompile(`^([\w-]+)\.(` + ticketClient + `\.(?:\d+_)?
 // The contexts of the lease end, as for Release, so send the ticket with another context than the one that Do has
 // passed to its function. A later Release does nothing, and Do returns the result of that function.
 //
-// Pass retries until ctx or the lease ends. If the error matches ErrUnavailable or ErrLost, there is no
+// Pass retries until ctx or the lease ends, for 9 s at most. If the error matches ErrUnavailable or ErrLost, there is no
 // ticket, the lease is over, and the lock is given back. A lease that Reentrant shares among calls can't be passed.
 func (l *Lease) Pass(ctx context.Context, ttl time.Duration) (ticket string, err error) {
 	c, leases := l.lock.c, l.singles()
@@ -48,7 +48,7 @@ func (l *Lease) Pass(ctx context.Context, ttl time.Duration) (ticket string, err
 		return "", err
 	}
 	defer c.tasks.endWork()
-	deadline := c.clock.deadlineOf(ctx)
+	deadline := min(c.clock.deadlineOf(ctx), c.clock.now().Add(core.MaxRetry))
 	ctx, cancel := outliveLease(ctx)
 	defer cancel()
 	owners, sent, parts := make([]string, len(leases)), make([]core.Loose, len(leases)), make([]string, len(leases))
@@ -59,11 +59,13 @@ func (l *Lease) Pass(ctx context.Context, ttl time.Duration) (ticket string, err
 		return err
 	})
 	for i, lease := range leases {
-		lease.hold.undoUnanswered()
+		lease.hold.undoUnanswered(ctx)
 		if h := lease.hold; err != nil {
 			c.mu.Lock()
-			c.undoLocked(h.lock, h.core.Owner, core.Loose{}, h.core.Used())
-			c.undoLocked(h.lock, owners[i], sent[i], 0)
+			c.startUndoLocked(h.newUndoLocked(ctx, core.Loose{}))
+			ofTicket := newUndo(ctx, h.lock, owners[i], sent[i], 0)
+			ofTicket.ttl = max(ofTicket.ttl, ttl)
+			c.startUndoLocked(ofTicket)
 			c.mu.Unlock()
 		}
 	}

@@ -2,6 +2,7 @@ package lockkeeper
 
 import (
 	"context"
+	"errors"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -25,7 +26,8 @@ type transport struct {
 	layout   layout
 	link     link
 
-	idleAlarms sync.Pool // of *alarm
+	lastFailure atomic.Pointer[failure]
+	idleAlarms  sync.Pool // of *alarm
 
 	flights      atomic.Int32 // on their way
 	gathering    atomic.Int32 // calls of gatherer.run
@@ -34,6 +36,13 @@ type transport struct {
 	// serverOffset is the server's time in microseconds at the origin of our clock, or up to a round trip more; 0
 	// while it is unknown.
 	serverOffset atomic.Int64
+}
+
+// A failure is a request that a server could not serve.
+type failure struct {
+	err    error
+	at     core.Instant
+	server *gate.Gate // nil if the Conn has no gates
 }
 
 // A response is the result of one request.
@@ -52,7 +61,30 @@ func (t *transport) run(ctx context.Context, s *script.Script, bound core.Instan
 	reply, err := s.Run(r, t.conn, &t.dialect, keys, args)
 	now := t.clock.about()
 	t.link.noteReply(sent, now, err)
-	return reply, r.explainEnd(err, now.Sub(sent) < t.link.patience())
+	if err == nil {
+		return reply, nil
+	}
+	wasShort := now.Sub(sent) < t.link.patience()
+	hadNoTime := wasShort && errors.Is(err, context.DeadlineExceeded)
+	if !hadNoTime && len(keys) > 0 && classifyError(err).Answer.IsFailure() {
+		t.lastFailure.Store(&failure{err: script.HideContextError(err), at: now, server: t.gateOf(keys[0])})
+	}
+	return reply, r.explainEnd(err, wasShort)
+}
+
+// failureSince returns why the server of a key has given no usable answers at some time since began, or nil.
+func (t *transport) failureSince(key string, began core.Instant) error {
+	server, patience := t.gateOf(key), t.link.patience()
+	if last := t.lastFailure.Load(); last != nil && last.at >= began && last.server == server {
+		return last.err
+	}
+	if err := server.FailureSince(t.clock.deadline(began), patience); err != nil {
+		return err
+	}
+	if t.clock.about().Sub(max(began, t.link.lastAnswer())) >= patience {
+		return gate.ErrSilent
+	}
+	return nil
 }
 
 // runReplicated is run with a wait for replicas. Unlike a single request, that also ends when ctx does.
@@ -62,7 +94,11 @@ func (t *transport) runReplicated(ctx context.Context, need replication.Need, s 
 	defer cancel()
 	sent := t.clock.about()
 	reply, err := t.replicas.Ensure(ctx, need, s, keys, args)
-	return reply, r.explainEnd(err, t.clock.about().Sub(sent) < t.link.patience())
+	now := t.clock.about()
+	if err == nil {
+		t.link.answered.Store(int64(now))
+	}
+	return reply, r.explainEnd(err, now.Sub(sent) < t.link.patience())
 }
 
 // gateOf returns the gate of the server that has a key, or nil if the Conn has no gates.
@@ -96,7 +132,7 @@ func (t *transport) serverTime(i core.Instant) int64 {
 
 // startSurvey finds out in the background whether all locks are on one server, unless that is known. It returns a
 // channel that is closed when the survey has ended, or nil if it has started none.
-func (t *transport) startSurvey() <-chan struct{} {
+func (t *transport) startSurvey(ctx context.Context) <-chan struct{} {
 	l := &t.layout
 	if l.survey.Known() != script.SpreadUnknown || l.isSurveying.Swap(true) {
 		return nil
@@ -104,7 +140,7 @@ func (t *transport) startSurvey() <-chan struct{} {
 	ended := make(chan struct{})
 	t.tasks.start(func() {
 		defer l.isSurveying.Store(false)
-		found, _ := l.survey.Find(gate.WithPriority(t.tasks.ctx, gate.Urgent)) // the requests for locks return the errors
+		found, _ := l.survey.Find(gate.WithPriority(t.tasks.withValuesOf(ctx), gate.Urgent)) // the requests for locks return the errors
 		close(ended)
 		if found == script.SpreadUnknown {
 			_ = backoff.Sleep(t.tasks.ctx, time.Second, nil)

@@ -45,10 +45,10 @@ func (l *Lock) try(ctx context.Context, mode acquireMode) (*Lease, error) {
 			continue
 		}
 		if step == core.Obtained {
-			return r.beginHold(mode, result.Grant, now, machine.Loose())
+			return r.beginHold(ctx, mode, result.Grant, now, machine.Loose())
 		}
 		if needsUndo {
-			l.source.undoAcquire(l, owner, machine.Loose())
+			l.source.undoAcquire(ctx, l, owner, machine.Loose())
 		}
 		if c.isClosed() {
 			return nil, ErrClosed
@@ -59,15 +59,15 @@ func (l *Lock) try(ctx context.Context, mode acquireMode) (*Lease, error) {
 
 // beginHold makes the lease for a request that was granted without a wait. Later calls stand in line behind it, unless
 // it is a sharer, or this process already has a line for the key. loose are the owner's requests without an answer.
-func (r *acquireRequest) beginHold(mode acquireMode, grant core.Grant, now core.Instant, loose core.Loose) (*Lease, error) {
+func (r *acquireRequest) beginHold(ctx context.Context, mode acquireMode, grant core.Grant, now core.Instant, loose core.Loose) (*Lease, error) {
 	l, c := r.lock, r.lock.c
-	first := &firstCall{call: call{lock: l, mode: mode}}
+	first := &firstCall{call: l.newCall(ctx, mode)}
 	first.hold.core = core.NewHold(r.Owner, r.Kind, r.Sent, grant)
 	first.hold.core.Loose = loose
 	c.mu.Lock()
 	if c.closed {
 		c.mu.Unlock()
-		l.source.undoAcquire(l, r.Owner, loose)
+		l.source.undoAcquire(ctx, l, r.Owner, loose)
 		return nil, ErrClosed
 	}
 	defer c.mu.Unlock()

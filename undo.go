@@ -2,6 +2,7 @@ package lockkeeper
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/internal/core"
@@ -15,15 +16,19 @@ const maxUndos = 10_000
 // An undo gives back the lock or the place in the line that an owner has or may still get. core.Undo decides when it
 // asks, and the backlog of its server sends the requests. The client's mutex guards it.
 type undo struct {
-	lock    *Lock
-	owner   string
-	used    string // the last fence that the owner has used, if the server can't know it
-	loose   core.Loose
-	machine core.Undo
-	request *backlogged
+	background backgroundContext
+	lock       *Lock
+	owner      string
+	used       string // the last fence that the owner has used, if the server can't know it
+	loose      core.Loose
+	machine    core.Undo
+	request    *backlogged
 
 	// send sends one request, and returns a reply as lua/release.lua has it.
 	send func(ctx context.Context, bound core.Instant) (any, error)
+
+	ttl          time.Duration // for which the server may keep what the owner has
+	insistsUntil core.Instant  // until then, a failure does not make Close give it up
 
 	endWithdrawal func() // see Client.withdrawLocked
 }
@@ -36,9 +41,10 @@ type undos struct {
 	warnedAt core.Instant
 }
 
-// newUndo describes an undo by a release. used is the last fence that the owner has used, or 0.
-func newUndo(l *Lock, owner string, loose core.Loose, used uint64) *undo {
+// newUndo describes an undo by a release. ctx only gives it values. used is the last fence that the owner has used, or 0.
+func newUndo(ctx context.Context, l *Lock, owner string, loose core.Loose, used uint64) *undo {
 	u := &undo{lock: l, owner: owner, used: digits(used), loose: loose, endWithdrawal: func() {}}
+	u.background, u.ttl = *l.c.tasks.withValuesOf(ctx), l.kind.Terms.TTL
 	u.send, u.request = u.sendRelease, newBacklogged(u.prepare)
 	return u
 }
@@ -46,8 +52,8 @@ func newUndo(l *Lock, owner string, loose core.Loose, used uint64) *undo {
 func (u *undo) id() lockOwner { return lockOwner{u.lock.keys[0], u.owner} }
 
 // undoLocked starts an undo by a release. c.mu must be held.
-func (c *Client) undoLocked(l *Lock, owner string, loose core.Loose, used uint64) {
-	c.startUndoLocked(newUndo(l, owner, loose, used))
+func (c *Client) undoLocked(ctx context.Context, l *Lock, owner string, loose core.Loose, used uint64) {
+	c.startUndoLocked(newUndo(ctx, l, owner, loose, used))
 }
 
 // withdrawLocked starts an undo that a later Try of this client waits for. It returns a channel that is closed when the
@@ -70,7 +76,7 @@ func (c *Client) startUndoLocked(u *undo) {
 	if u.loose.Count > 0 {
 		c.undos.ofLoose[u.id()] = u
 	}
-	u.machine = core.NewUndo(now, u.loose, u.lock.kind.Terms.TTL)
+	u.machine = core.NewUndo(now, u.loose, u.ttl)
 	u.schedule(now)
 }
 
@@ -84,7 +90,7 @@ func (c *Client) countLeftOutLocked(now core.Instant) {
 }
 
 // handleStaleReply handles the reply to a request whose owner is not in use any more. c.mu must be held.
-func (c *Client) handleStaleReply(l *Lock, owner string, r core.Reply) {
+func (c *Client) handleStaleReply(ctx context.Context, l *Lock, owner string, r core.Reply) {
 	id := lockOwner{l.keys[0], owner}
 	u := c.undos.ofLoose[id]
 	switch {
@@ -96,7 +102,7 @@ func (c *Client) handleStaleReply(l *Lock, owner string, r core.Reply) {
 		}
 	case (r.Answer == core.Granted || r.Answer == core.Held) && !c.isReleasing(id):
 		// The undo ran first: the owner may have the lock, or a place in the line, since then.
-		c.undoLocked(l, owner, core.Loose{}, r.Grant.Last)
+		c.undoLocked(ctx, l, owner, core.Loose{}, r.Grant.Last)
 	}
 }
 
@@ -109,9 +115,9 @@ func (c *Client) isReleasing(id lockOwner) bool {
 
 // serveLineLocked lets the sharers at the head of a line in. The script unshare does that whenever it runs, so the
 // client sends it for an owner that does not exist.
-func (c *Client) serveLineLocked(key string) {
+func (c *Client) serveLineLocked(ctx context.Context, key string) {
 	owner := script.ValueMark + c.id + ".0~0:"
-	c.undoLocked(c.lockOfKey(key, sharingOf(owner)), owner, core.Loose{}, 0)
+	c.undoLocked(ctx, c.lockOfKey(key, sharingOf(owner)), owner, core.Loose{}, 0)
 }
 
 func (u *undo) schedule(due core.Instant) {
@@ -122,15 +128,15 @@ func (u *undo) schedule(due core.Instant) {
 func (u *undo) prepare(now core.Instant) func() bool {
 	c := u.lock.c
 	step := u.machine.Resume(now)
-	if step.Do != core.Send || u.request.backlog.isGivenUp {
+	if step.Do != core.Send || u.request.backlog.isGivenUp && now >= u.insistsUntil {
 		u.end()
 		return nil
 	}
-	ctx := c.tasks.ctx
+	var ctx context.Context = &u.background
 	if u.machine.IsAfterFailure() {
 		ctx = gate.WithPriority(ctx, gate.Backlog)
 	}
-	bound := c.transport.link.stretchBound(now, step.Until, now.Add(u.lock.kind.Terms.TTL))
+	bound := c.transport.link.stretchBound(now, step.Until, now.Add(min(u.ttl, core.MaxRetry)))
 	return func() bool {
 		reply, err := u.send(ctx, bound)
 		u.handleResponse(now, response{reply, err})
@@ -146,15 +152,22 @@ func (u *undo) handleResponse(sent core.Instant, got response) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	now := c.clock.now()
-	if c.closed {
+	if c.closed && now >= u.insistsUntil {
 		u.machine.Hurry()
 	}
 	var step core.GiveBack
 	if err != nil {
 		u.endWithdrawal() // a Try has to find out by itself whether Redis works
-		step = u.machine.Failed(now)
-	} else {
+	}
+	switch {
+	case err == nil:
 		step = u.machine.Done(now, deleted, serverTime)
+	case errors.Is(err, script.ErrClientClosed):
+		step.Do = core.Leave
+	case classifyError(err).Answer == core.Rejected:
+		step = u.machine.Refused(now)
+	default:
+		step = u.machine.Failed(now)
 	}
 	if step.Do != core.Sleep {
 		u.end()
@@ -179,7 +192,7 @@ func (u *undo) sendRelease(ctx context.Context, bound core.Instant) (any, error)
 	if v, _ := reply.([]any); len(v) == 2 && v[1] == "shared" { // the sharers behind this writer may enter now
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		c.serveLineLocked(l.keys[0])
+		c.serveLineLocked(ctx, l.keys[0])
 	}
 	return reply, err
 }

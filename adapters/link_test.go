@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -29,6 +30,8 @@ type link struct {
 	redistest.Bridge
 	delay      atomic.Int64 // of each request, and of connecting
 	made, dead atomic.Int32 // connections; the first ones lose all requests
+	oneDead    atomic.Int32 // the number of a further connection that does
+	resets     atomic.Bool  // dead connections answer a request with a reset
 	refuses    atomic.Bool  // new connections
 }
 
@@ -56,7 +59,9 @@ func (c linkConn) Write(b []byte) (int, error) {
 		return 0, err // it is closed
 	}
 	switch delay, late := time.Duration(c.link.delay.Load()), slices.Clone(b); {
-	case c.number <= c.link.dead.Load():
+	case c.number <= c.link.dead.Load() && c.link.resets.Load():
+		return 0, &net.OpError{Op: "write", Err: syscall.ECONNRESET}
+	case c.number <= c.link.dead.Load(), c.number == c.link.oneDead.Load():
 	case delay == 0:
 		return c.Conn.Write(b)
 	default:

@@ -68,18 +68,26 @@ func (c *Conn) isPunctual(time.Duration, int) bool {
 }
 
 // pingServer implements gate.Client.Ping. go-redis makes a new connection only when it has no idle one, and those may all
-// be dead. So a repeated ping tries them all at once, as soon as the server answers on another one.
+// be dead. So after one has failed, a short ping tries them all at once, as soon as the server answers on another one.
 func (c *Conn) pingServer(ctx context.Context, key string, kind gate.PingKind) error {
-	server := c.serverOf(key)
+	server, reason := c.serverOf(key), c.Gate(key).Failure()
+	mayBeCut := kind == gate.RepeatedPing || kind == gate.FirstPing && script.Line(reason) == "" && !gate.IsUnsent(reason)
 	switch {
 	case server == nil:
 		return c.pingOnce(ctx, "") // the gate is for all servers, so any may answer
-	case kind != gate.RepeatedPing || server.PoolStats().IdleConns == 0:
+	case !mayBeCut || server.PoolStats().IdleConns == 0:
 		return c.pingOnce(ctx, key)
+	}
+	checkIdle := func(limited context.Context) error {
+		err := c.pingAtOnce(limited, key, int(server.PoolStats().IdleConns)+1)
+		if err == nil || script.Line(err) != "" {
+			return err
+		}
+		return c.pingOnce(ctx, key) // the dead connections may have filled the pool
 	}
 	return gate.ProbeFirst(ctx,
 		func(ctx context.Context) error { return probe(ctx, server.Options()) },
-		func(ctx context.Context) error { return c.pingAtOnce(ctx, key, int(server.PoolStats().IdleConns)+1) },
+		checkIdle,
 		func(ctx context.Context) error { return c.pingOnce(ctx, key) })
 }
 

@@ -213,8 +213,12 @@ func sendRequest(ctx context.Context, r *request) (any, error) {
 	if err == nil {
 		err = c.checkShard(r.key) // the ring may have changed its mind since
 	}
-	if err != nil && c.replaced(ctx, r.key, err) {
+	mayHaveLeft := err == redis.ErrClosed && !c.OneServer() // go-redis closes the client of a node that has left
+	if mayHaveLeft || err != nil && c.replaced(ctx, r.key, err) {
 		err = c.process(ctx, r)
+	}
+	if err == redis.ErrClosed { // a wrapped one may be of the client for a Sentinel
+		return nil, &gate.UnsentError{Err: failure(ctx, err), Failure: script.ErrClientClosed}
 	}
 	if err != nil {
 		err = failure(ctx, err)

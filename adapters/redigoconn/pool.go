@@ -28,6 +28,9 @@ func (c *Conn) borrow(ctx context.Context) (redis.Conn, error) {
 	if errors.Is(err, redis.ErrPoolExhausted) {
 		return nil, &gate.UnsentError{Err: failure(ctx, err)}
 	}
+	if err != nil && err.Error() == "redigo: get on closed pool" { // redigo has no variable for it
+		return nil, &gate.UnsentError{Err: failure(ctx, err), Failure: script.ErrClientClosed}
+	}
 	if err != nil {
 		return nil, failure(ctx, err)
 	}

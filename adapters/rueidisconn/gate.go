@@ -62,8 +62,7 @@ func (c *Conn) pingOnNewConnection(ctx context.Context, key string, kind gate.Pi
 	if kind == gate.PatientPing { // each connection costs rueidis a megabyte
 		return c.pingServer(ctx, key, kind)
 	}
-	// For a blocking command, rueidis connects within the deadline, and leaves the connection to the next Dedicate.
-	_, err := replyOrFailure(ctx, c.client.Do(ctx, c.pingCommand(key).Blocking()))
+	err := c.prepareOwnConnection(ctx, key)
 	if gate.IsAnswer(err) && !isRefused(err) && c.gate.Failure() != nil {
 		c.own.open()
 	}
@@ -71,6 +70,21 @@ func (c *Conn) pingOnNewConnection(ctx context.Context, key string, kind gate.Pi
 	if isRefused(err) && !gate.HasRunOut(ctx) {
 		return c.pingServer(ctx, key, kind)
 	}
+	return err
+}
+
+// leaveSharedConnections implements gate.Client.Bypass. Rueidis picks a shared connection at random, and keeps a dead one
+// for ClientOption.ConnWriteTimeout.
+func (c *Conn) leaveSharedConnections(ctx context.Context, key string) {
+	if !c.own.isOpen() && c.prepareOwnConnection(ctx, key) == nil {
+		c.own.open()
+	}
+}
+
+// prepareOwnConnection sends a ping as a blocking command. For such a one, rueidis connects within the deadline, and leaves
+// the connection to the next Dedicate.
+func (c *Conn) prepareOwnConnection(ctx context.Context, key string) error {
+	_, err := replyOrFailure(ctx, c.client.Do(ctx, c.pingCommand(key).Blocking()))
 	return err
 }
 

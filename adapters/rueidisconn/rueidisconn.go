@@ -2,6 +2,8 @@ package rueidisconn
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -50,7 +52,7 @@ func New(client rueidis.Client) *Conn {
 	switch client.Mode() {
 	case rueidis.ClientModeStandalone:
 		c.own = &ownConn{client: client}
-		described.Ping = c.pingOnNewConnection
+		described.Ping, described.Bypass = c.pingOnNewConnection, c.leaveSharedConnections
 	case rueidis.ClientModeCluster:
 		// Rueidis picks a random node for a look. One that connects to the silent node lasts as
 		// long as ClientOption.Dialer.Timeout, and the others must not wait for it.
@@ -111,8 +113,17 @@ func sendRequest(ctx context.Context, r request) (any, error) {
 		result = c.redirected(ctx, r.cmd.Pin())
 	}
 	value, err := replyOrFailure(ctx, result)
+	if errors.Is(err, rueidis.ErrClosing) && c.isClosed(ctx, r.key) {
+		return nil, fmt.Errorf("%w: %w", err, script.ErrClientClosed)
+	}
 	c.finder.Note(r.key, err)
 	return value, err
+}
+
+// isClosed reports whether the client is closed. Rueidis has the same error for a single connection that is closed, as in
+// a failover, but the next request gets another one then.
+func (c *Conn) isClosed(ctx context.Context, key string) bool {
+	return errors.Is(c.client.Do(ctx, c.pingCommand(key).Build()).NonRedisError(), rueidis.ErrClosing)
 }
 
 // doOnConnection runs a command on the client's shared connections or, after a failure, on the Conn's own.

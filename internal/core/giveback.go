@@ -10,7 +10,7 @@ const (
 	Sleep              // wait until Until, then send again
 	Freed              // the owner does not have the lock any more; done
 	NotOur             // Release only: the server says that the owner did not have the lock
-	Leave              // no answer in time; the TTL frees the lock
+	Leave              // no answer in time: an Undo follows a Release, and the TTL an Undo
 )
 
 // A GiveBack is a command to the root package.
@@ -27,22 +27,46 @@ const (
 	undoAround = 10 * time.Millisecond // past the bound of the lost request
 )
 
+// ReleaseGrace is the time that a release has even if its caller has none: enough for a second request if the first one
+// meets a dead connection.
+const ReleaseGrace = backMost + RequestFirst
+
+// An undo ends after so many answers that have not settled it, however long the TTL is.
+const (
+	maxMisses   = int(2 * time.Minute / backPause) // TCP assumes that no segment lives for longer
+	maxRefusals = int(2 * waitTTL / backPause)
+)
+
 // A Release gives a lock back, and retries after failures. If a retry finds that the owner does not
 // have the lock, an earlier request without an answer has released it.
 type Release struct {
-	until    Instant // the end of belief; after it there is nothing to give back
-	unsure   bool
-	failures int
+	until     Instant // the caller waits no longer
+	isHurried bool
+	unsure    bool
+	failures  int
 }
 
-// NewRelease describes the release of a lease whose belief ends at until.
+// NewRelease describes the release of a lease whose caller waits until then.
 func NewRelease(until Instant) Release { return Release{until: until} }
+
+// Until returns when the caller stops waiting.
+func (r *Release) Until() Instant { return r.until }
+
+// Hurry means that the caller's context has ended. The release ends by until, and after its second failure.
+func (r *Release) Hurry(until Instant) { r.until, r.isHurried = min(r.until, until), true }
 
 // Start returns the first step.
 func (r *Release) Start(now Instant) GiveBack { return r.send(now) }
 
 // Resume returns the step after a Sleep.
-func (r *Release) Resume(now Instant) GiveBack { return r.send(now) }
+func (r *Release) Resume(now Instant) GiveBack {
+	if r.isOver(now) {
+		return GiveBack{Do: Leave}
+	}
+	return r.send(now)
+}
+
+func (r *Release) isOver(at Instant) bool { return at >= r.until || r.isHurried && r.failures > 1 }
 
 func (r *Release) send(now Instant) GiveBack {
 	return GiveBack{Do: Send, Until: min(r.until, now.Add(backMost))}
@@ -61,7 +85,7 @@ func (r *Release) Failed(now Instant, noEffect bool) GiveBack {
 	r.unsure = r.unsure || !noEffect
 	pause := backoff(r.failures, backFirst, backPause)
 	r.failures++
-	if at := now.Add(pause); at < r.until {
+	if at := now.Add(pause); !r.isOver(at) {
 		return GiveBack{Do: Sleep, Until: at}
 	}
 	return GiveBack{Do: Leave}
@@ -78,6 +102,7 @@ type Undo struct {
 	expired  Instant // by then a key that it took is gone
 	failures int
 	misses   int
+	refusals int
 	hurry    bool
 	sending  bool // a request is on its way
 	stale    bool // its answer proves nothing: it may have run before a loose request that was answered since
@@ -114,7 +139,7 @@ func (u *Undo) Done(now Instant, deleted bool, server int64) GiveBack {
 		return GiveBack{Do: Freed} // the loose request has run
 	}
 	if u.loose.NotAfter == 0 || deleted {
-		if u.hurry {
+		if u.hurry || u.misses >= maxMisses {
 			return GiveBack{Do: Leave}
 		}
 		u.misses++
@@ -150,6 +175,15 @@ func (u *Undo) Failed(now Instant) GiveBack {
 	pause := backoff(u.failures, backFirst, backPause)
 	u.failures++
 	return u.sleep(now, pause)
+}
+
+// Refused is Failed for an error that only an operator can mend.
+func (u *Undo) Refused(now Instant) GiveBack {
+	u.refusals++
+	if u.refusals >= maxRefusals {
+		return GiveBack{Do: Leave}
+	}
+	return u.Failed(now)
 }
 
 func (u *Undo) sleep(now Instant, d time.Duration) GiveBack {

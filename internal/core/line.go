@@ -128,6 +128,9 @@ func (l *Line) IsEmpty() bool { return l.state == empty }
 // IsAsking reports whether a request is on its way.
 func (l *Line) IsAsking() bool { return l.state == asking }
 
+// IsReleasing reports whether the first request of a release is on its way.
+func (l *Line) IsReleasing() bool { return l.state == giving }
+
 // Len returns how many calls wait.
 func (l *Line) Len() int { return l.n }
 
@@ -359,7 +362,7 @@ func (l *Line) adaptGrant(now Instant, q Request, g Grant) Move {
 	kind := l.first.Kind
 	granted := kind.shortTerms(q.Kind.Terms.TTL)
 	lease := NewLease(kind.Terms, granted, q.Sent)
-	if l.place.hasAskedAgain && lease.until.Sub(now) >= granted.TTL/3 {
+	if l.place.hasAskedAgain && lease.until.Sub(now) >= min(granted.TTL/3, kind.Terms.renewInterval()) {
 		lease.due = min(lease.due, now.Add(min(soon, granted.TTL/10)))
 		return l.deliver(now, kind, lease, g)
 	}

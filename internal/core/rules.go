@@ -9,6 +9,12 @@ const (
 	MinEvery      = 100 * time.Millisecond // between two ticks of a job
 )
 
+// A TTL above waitTTL makes no wait and no pause longer than this one does. It is the default TTL.
+const waitTTL = 10 * time.Second
+
+// MaxRetry is how long a call on a lease retries at most: as long as a lease with the default TTL can last.
+const MaxRetry = waitTTL - waitTTL/10
+
 // RenewInterval returns the longest time from a grant or a renewal to the next renewal.
 func RenewInterval(ttl time.Duration) time.Duration { return ttl / 3 }
 

@@ -36,6 +36,19 @@ func (t Terms) believed() time.Duration { return t.TTL - t.Margin }
 // the request, which may be long before the reply arrives. So belief must not count from the reply.
 func (t Terms) Until(sent Instant) Instant { return sent.Add(t.TTL - t.Margin) }
 
+// renewInterval is RenewInterval, or less if a limit on the hold has left little more of the TTL than the margin.
+func (t Terms) renewInterval() time.Duration { return min(RenewInterval(t.TTL), t.believed()/2) }
+
+// Limited returns the terms of a lock that is held for longest at most; 0 is no limit. A long TTL is cut to what such a
+// hold needs, so that the limit also frees the lock of a dead holder. The limit counts from the answer, which may be slow.
+// Whole seconds let calls with similar limits pass the lock on.
+func (t Terms) Limited(longest time.Duration) Terms {
+	if longest > 0 && longest < t.TTL && t.TTL > waitTTL {
+		t.TTL = min(t.TTL, (longest + requestMost + t.Margin).Round(time.Second))
+	}
+	return t
+}
+
 // HandOff returns the terms of a hand-off. Its TTL is short, because the next process may have died
 // unnoticed. But it is long enough for a live one, which has asked within the last Poll, to rely on the
 // lock without asking again. The first renewal brings the whole TTL and margin.

@@ -30,6 +30,10 @@ type Client struct {
 	// none.
 	Ping func(ctx context.Context, key string, kind PingKind) error
 
+	// Bypass keeps later requests off a dead connection that the client would go on using. The gate calls it, one call at a
+	// time, if a request has no answer although later ones have. It may be nil.
+	Bypass func(ctx context.Context, key string)
+
 	// IsPunctual reports whether the client would end a request at its deadline. quiet is the time since the server's
 	// last answer, and answers is their number since its last failure. Nil stands for always.
 	IsPunctual func(quiet time.Duration, answers int) bool
@@ -61,6 +65,12 @@ type Gate struct {
 	quietSince time.Time // the last answer, or the first request after a time without any
 	busySince  time.Time // the first request after a time without any
 	roundTrip  roundTrip
+
+	lastFailure error // why the gate was last closed
+	reopenedAt  time.Time
+
+	rounds      rounds
+	isBypassing bool
 
 	isWatched bool // see watchLocked
 	pings     pings
@@ -95,10 +105,28 @@ func (g *Gate) Failure() error {
 	return nil
 }
 
+// FailureSince is Failure for any moment since a time. It also counts a silence that is too short to close the gate, if
+// that has lasted for patience and the time to connect.
+func (g *Gate) FailureSince(since time.Time, patience time.Duration) error {
+	if g == nil {
+		return nil
+	}
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	switch {
+	case g.Failure() != nil, g.reopenedAt.After(since):
+		return g.lastFailure
+	case g.inFlight > 0 && g.answers > 0 && time.Since(g.quietSince) >= patience+tripsToConnect*g.roundTrip.longest():
+		return ErrSilent
+	}
+	return nil
+}
+
 // A pass lets one request be sent.
 type pass struct {
 	sent       time.Time
 	epoch      int
+	round      int
 	answeredAt time.Time // of the gate, when the request was sent
 	extendTo   time.Time // the request's deadline if that of its caller is too soon; otherwise zero
 	isPunctual bool
@@ -117,7 +145,7 @@ func (g *Gate) enter(ctx context.Context, key string) (pass, error) {
 		defer g.mu.Unlock()
 		return g.issuePassLocked(now, deadline), nil
 	}
-	w := &waiter{key: key, came: now, deadline: deadline, decided: make(chan struct{})}
+	w := &waiter{ctx: ctx, key: key, came: now, deadline: deadline, decided: make(chan struct{})}
 	g.waiting.push(w, priority)
 	g.noticeBacklogLocked(now)
 	g.admitLocked(now)
@@ -149,7 +177,7 @@ func (g *Gate) unsent(ctx context.Context, lack error) error {
 }
 
 // leave records the outcome of a request.
-func (g *Gate) leave(p pass, err error) {
+func (g *Gate) leave(ctx context.Context, key string, p pass, err error) {
 	now := time.Now()
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -160,6 +188,9 @@ func (g *Gate) leave(p pass, err error) {
 		g.roundTrip.note(p.sent, now)
 		g.noteAnswerLocked(now)
 		g.lack = nil
+		if g.client.Bypass != nil && g.rounds.hasOvertaken(p.round, now, g.silence()/2) {
+			g.startBypassLocked(ctx, key)
+		}
 		if g.isCatchingUp(now) {
 			g.limit.catchUp(now, g.waiting.countNew(), g.roundTrip.usual())
 		} else {
@@ -170,11 +201,33 @@ func (g *Gate) leave(p pass, err error) {
 		g.lack = err
 		g.catchUp(now)
 	case failed:
-		if p.answeredAt.Equal(g.answeredAt) { // otherwise only its own connection has failed
+		if p.answeredAt.Equal(g.answeredAt) {
 			g.closeLocked(err)
+		} else if now.Sub(p.sent) >= g.silence() { // only its own connection has failed
+			g.startBypassLocked(ctx, key)
 		}
 	}
 	g.admitLocked(now)
+}
+
+// startBypassLocked calls Client.Bypass in the background, with the key and the context values of a request.
+func (g *Gate) startBypassLocked(ctx context.Context, key string) {
+	if g.client.Bypass == nil || g.isBypassing || g.Failure() != nil {
+		return
+	}
+	g.isBypassing = true
+	limited, cancel := context.WithTimeout(context.WithoutCancel(ctx), g.connectTime())
+	go func() {
+		defer cancel()
+		_ = script.Catch(func() error { // the requests return a panic of the client
+			g.client.Bypass(limited, key)
+			return nil
+		})
+		<-limited.Done() // a failure is not repeated any sooner
+		g.mu.Lock()
+		defer g.mu.Unlock()
+		g.isBypassing = false
+	}()
 }
 
 // silence returns how long the server may leave all requests unanswered. They may all be on new connections.
@@ -228,7 +281,7 @@ func (g *Gate) issuePassLocked(now, deadline time.Time) pass {
 		g.quietSince, g.busySince = now, now
 	}
 	g.inFlight++
-	p := pass{sent: now, epoch: g.epoch, answeredAt: g.answeredAt}
+	p := pass{sent: now, epoch: g.epoch, round: g.rounds.join(), answeredAt: g.answeredAt}
 	p.isPunctual = g.client.IsPunctual == nil || g.client.IsPunctual(now.Sub(g.answeredAt), g.answers)
 	if needed := minSilence + 2*g.roundTrip.longest(); !deadline.IsZero() && deadline.Sub(now) < needed {
 		p.extendTo = now.Add(max(needed, g.connectTime()))
@@ -237,6 +290,7 @@ func (g *Gate) issuePassLocked(now, deadline time.Time) pass {
 }
 
 func (g *Gate) returnPassLocked(p pass) {
+	g.rounds.leave(p.round)
 	if p.epoch == g.epoch {
 		g.inFlight--
 	}
@@ -252,13 +306,14 @@ func (g *Gate) noticeSilenceLocked(now time.Time) {
 func (g *Gate) closeLocked(reason error) {
 	reason = script.HideContextError(reason) // other calls report it
 	g.closedBy.Store(&reason)
-	g.answers = 0
+	g.answers, g.lastFailure = 0, reason
 }
 
 // noteAnswerLocked opens the gate.
 func (g *Gate) noteAnswerLocked(now time.Time) {
 	wasConnecting := g.answeredAt.IsZero() && g.Failure() == ErrSilent // on a slow link, that looks like silence
 	if g.Failure() != nil && !wasConnecting {
+		g.reopenedAt = now
 		if now.Sub(g.quietSince) >= g.silence() {
 			g.waiting.moveToBacklog()
 		}

@@ -77,20 +77,20 @@ func (g *Gate) startPingsLocked(now time.Time) {
 	}
 	if g.pings.hasTimedOut && !g.pings.hasPatient {
 		g.pings.hasPatient = true
-		go g.ping(PatientPing, g.waiting.latestKey(), now, maxPing)
+		go g.ping(PatientPing, g.waiting.latest(), now, maxPing)
 	}
 	if !g.pings.hasShort {
 		g.pings.hasShort = true
-		go g.ping(kind, g.waiting.latestKey(), now, g.connectTime())
+		go g.ping(kind, g.waiting.latest(), now, g.connectTime())
 	}
 }
 
 // ping opens the gate if the server answers. Otherwise the requests that were waiting at its start get its error, as they
-// would have got it themselves. A short ping that runs out of time proves nothing.
-func (g *Gate) ping(kind PingKind, key string, began time.Time, timeout time.Duration) {
-	ctx, cancel := context.WithDeadline(context.Background(), began.Add(timeout))
+// would have got it themselves. A short ping that runs out of time proves nothing. It has the key and the context values of w.
+func (g *Gate) ping(kind PingKind, w *waiter, began time.Time, timeout time.Duration) {
+	ctx, cancel := context.WithDeadline(WithPriority(context.WithoutCancel(w.ctx), Normal), began.Add(timeout))
 	defer cancel()
-	err := script.OrLeave(ctx, func() error { return g.client.Ping(ctx, key, kind) }) // a client may ignore ctx while it connects
+	err := script.OrLeave(ctx, func() error { return g.client.Ping(ctx, w.key, kind) }) // a client may ignore ctx while it connects
 	now := time.Now()
 	g.mu.Lock()
 	defer g.mu.Unlock()

@@ -31,6 +31,7 @@ func PriorityOf(ctx context.Context) Priority {
 
 // A waiter is a request that the gate has not admitted yet.
 type waiter struct {
+	ctx      context.Context
 	key      string
 	came     time.Time
 	deadline time.Time // zero if there is none
@@ -101,8 +102,8 @@ func (q *queues) rejectUpTo(came time.Time, err error) {
 	}
 }
 
-// latestKey returns the key of the last waiter with the highest priority. There must be a waiter.
-func (q *queues) latestKey() string {
+// latest returns the last waiter with the highest priority. There must be a waiter.
+func (q *queues) latest() *waiter {
 	last := cmp.Or(q.byPriority[Urgent].Back(), q.byPriority[Normal].Back(), q.byPriority[Backlog].Back())
-	return last.Value.(*waiter).key
+	return last.Value.(*waiter)
 }

@@ -15,17 +15,17 @@ func Send[Request any](ctx context.Context, g *Gate, key string, r Request, send
 		return nil, err
 	}
 	if !p.extendTo.IsZero() || !p.isPunctual && ctx.Done() != nil {
-		return sendAside(ctx, g, p, r, send)
+		return sendAside(ctx, g, key, p, r, send)
 	}
 	err = errPanicked
-	defer func() { g.leave(p, err) }()
+	defer func() { g.leave(ctx, key, p, err) }()
 	return send(ctx, r)
 }
 
 var errPanicked = new(script.PanicError)
 
 // sendAside sends a request in a goroutine, which keeps its place among the requests on their way until it ends.
-func sendAside[Request any](ctx context.Context, g *Gate, p pass, r Request, send func(context.Context, Request) (any, error)) (any, error) {
+func sendAside[Request any](ctx context.Context, g *Gate, key string, p pass, r Request, send func(context.Context, Request) (any, error)) (any, error) {
 	var reply any
 	ended := make(chan error, 1)
 	go func() {
@@ -39,7 +39,7 @@ func sendAside[Request any](ctx context.Context, g *Gate, p pass, r Request, sen
 			reply, err = send(ctx, r)
 			return err
 		})
-		g.leave(p, err)
+		g.leave(ctx, key, p, err)
 		ended <- err
 	}()
 	select {

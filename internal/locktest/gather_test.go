@@ -139,9 +139,9 @@ func (yes) EvalSha(_ context.Context, _ string, keys, args []string) (any, error
 	return replies, nil
 }
 
-// Requests that have waited for others travel in one request, which has no caller's context values. A
+// Requests that have waited for others travel in one request, which has the context values of one caller. A
 // request for one lock has those of its caller.
-func TestGatheredRequestHasNoCallersValues(t *testing.T) {
+func TestGatheredRequestHasACallersValues(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g, k := shutGate(t)
 		k.fill(g)
@@ -156,8 +156,8 @@ func TestGatheredRequestHasNoCallersValues(t *testing.T) {
 				t.Errorf("request %d has %d locks and the value %v, want 1 and %s", i, r.locks, r.value, want)
 			}
 		}
-		if all := g.requests(); len(all) != len(apart)+1 || all[len(apart)] != (sentRequest{10, nil}) {
-			t.Errorf("%d requests apart, and then %+v; want one for 10 locks, without a value", len(apart), all[len(apart):])
+		if all := g.requests(); len(all) != len(apart)+1 || all[len(apart)].locks != 10 || all[len(apart)].value == nil {
+			t.Errorf("%d requests apart, and then %+v; want one for 10 locks, with a value", len(apart), all[len(apart):])
 		}
 	})
 }

@@ -11,6 +11,9 @@ import (
 	"time"
 )
 
+// ErrClientClosed is in the error of a request whose Redis client the application has closed. Asking again can't help.
+var ErrClientClosed = errors.New("close the Redis client only after the client of Lockkeeper")
+
 // ContextError makes the error of a Redis client match that of ctx when, and only when, ctx is over.
 // A client can notice the deadline a moment before ctx does. It can also fail with the error of
 // another context: that of its own limit for a dial, or of another call on the same connection.
