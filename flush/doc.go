@@ -1,5 +1,14 @@
 // Package flush writes counters, queues and other data in Redis to a SQL database.
 //
+// A program needs a dozen names:
+//
+//   - [Mapping] and [Column] say which keys go to which table, with the constants of [Source], [Write], [Type] and [Merge].
+//   - [NewSQL] wraps the database, and [SQL.Migrate] creates Lockkeeper's own tables in it.
+//   - [New] makes an engine from a [Config], and [Engine.Run] flushes until its context ends.
+//   - [Engine.Status] says how the job is doing.
+//
+// Most of the others serve the tools: see "The other names" below.
+//
 // An application counts views with INCR views:7. This adds the counts to the column views of its table
 // articles, each increment exactly once:
 //
@@ -13,8 +22,11 @@
 //	}}
 //	sink, err := flush.NewSQL(db, sqlfence.Postgres, mappings)
 //	err = sink.Migrate(ctx) // creates Lockkeeper's own tables
-//	engine, err := flush.New(locks.Conn(), sink, flush.Config{Job: "views", Mappings: mappings})
+//	prefix := cmp.Or(locks.Prefix(), lockkeeper.NoPrefix) // that of the lock client
+//	engine, err := flush.New(locks.Conn(), sink, flush.Config{Job: "views", Prefix: prefix, Mappings: mappings})
 //	err = engine.Run(ctx, locks) // in every process: one works, and the others stand by
+//
+// Config.Interval says how often Run writes. Do not call [Session.Pass] from a schedule instead.
 //
 // The examples also show a queue, a mirror, [Engine.Plan] and [Engine.Load]. The package uses database/sql and
 // imports no driver. docs/guides/flush.md is the guide, and docs/operations/flush.md is for operators.
@@ -65,6 +77,24 @@
 // until [Engine.Load] has filled Redis from the rows, or [Engine.AcceptEmpty] is called. If Redis or the database is
 // restored from older data, the job stops taking ([ErrRestored]).
 //
-// Engine also has the methods for operators: Status, Plan, Pause and Resume, Now, StepDown, Verify, Resync, and those
-// for parked keys.
+// # The other names
+//
+// Some programs need a few more:
+//
+//   - further settings of a mapping: [Each], [Absent], [Empty], [End], [Missing], [NoRow], and [WriteFunc] with [Entry];
+//   - to mark changes: [Producer], [MarkScript] and [KeysOf];
+//   - for metrics: [Trace] and [Stats];
+//   - to end a halt: [Engine.Load], [Engine.Resync], [Engine.AcceptEmpty] and [Engine.AcceptRestored];
+//   - for a store of their own: [Sink], [Term], [Change] and [Class];
+//   - for a test, or an election of their own: [Engine.Begin], [Session] and [Engine.Lead].
+//
+// The rest serves the lockkeeper command and its web page, together with the types of its options and results:
+//
+//   - init, check and plan: [Draft], [Describe], [CheckMappings], [Names], [DefaultBatchOf], [Engine.Plan] and
+//     [Engine.PreviewPauses];
+//   - migrate and doctor: [TryFollow], [FurtherCommands], [SQL.Migration], [SQL.Losses], [SQL.SideEffects], and the methods
+//     of SQL that begin with Check;
+//   - status: [NewObserver], [LockName], [ErrorCode], and the parts of [Status], such as [Member] and [Backlog];
+//   - an operator's commands: [Engine.Pause], [Engine.Resume], [Engine.Now], [Engine.Scan], [Engine.StepDown],
+//     [Engine.Verify], [Engine.BeginDrain], and the methods for [Parked] keys.
 package flush

@@ -36,11 +36,12 @@ func sleep(ctx context.Context, d time.Duration) error { return backoff.Sleep(ct
 // Run stands by, and flushes whenever this process is elected, until ctx ends. Then it
 // finishes and acknowledges the current batch, and releases the lock. A process whose
 // database can't be reached or is not ready does not stand for election. Run returns
-// ctx's error, or an error that waiting can't mend.
+// ctx's error, or an error that waiting can't mend. It logs a warning if Config.Prefix is not that of locks.
 func (e *Engine) Run(ctx context.Context, locks *lockkeeper.Client, opts ...lockkeeper.Option) error {
 	if err := e.checkSink(); err != nil {
 		return err
 	}
+	e.warnOfOtherPrefix(locks)
 	stop := e.self.startReports(ctx, e.cfg.Label, hashMappings(e.cfg.Mappings...))
 	defer stop()
 	e.self.update(func(me *Member) { me.Mappings = countMappings(e.job.Routes) })

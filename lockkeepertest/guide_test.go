@@ -3,6 +3,7 @@ package lockkeepertest_test
 // This file has the code of docs/guides/library.md and docs/reference/library.md, and runs it.
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
 	"errors"
@@ -141,7 +142,10 @@ func flushViews(ctx context.Context, locks *lockkeeper.Client, db *sql.DB, diale
 	if err := sink.Migrate(ctx); err != nil { // creates Lockkeeper's own tables
 		return err
 	}
-	engine, err := flush.New(locks.Conn(), sink, flush.Config{Job: "views", Mappings: mappings, Logger: slog.Default()})
+	engine, err := flush.New(locks.Conn(), sink, flush.Config{
+		Job: "views", Mappings: mappings, Interval: time.Second, Logger: slog.Default(),
+		Prefix: cmp.Or(locks.Prefix(), lockkeeper.NoPrefix), // that of the lock client
+	})
 	if err != nil {
 		return err
 	}

@@ -1,6 +1,6 @@
 package main
 
-// This file has the code with which docs/reference/library.md moves from another lock library, and runs it beside
+// This file has the code with which docs/guides/moving.md moves from another lock library, and runs it beside
 // that library.
 
 import (

@@ -1,0 +1,27 @@
+package flush
+
+import (
+	"cmp"
+
+	"github.com/lockkeeper/lockkeeper"
+)
+
+// warnOfOtherPrefix warns if the job's lock and its state have different prefixes. Such a job works, and its state has to
+// stay where it is.
+func (e *Engine) warnOfOtherPrefix(locks *lockkeeper.Client) {
+	ofState, ofLock := cmp.Or(e.cfg.Prefix, lockkeeper.DefaultPrefix), cmp.Or(locks.Prefix(), lockkeeper.NoPrefix)
+	if ofState == ofLock {
+		return
+	}
+	e.job.Log.Warn("flush.Config.Prefix is not the prefix of the lock client, so the job's status is wrong under both. "+
+		"The job's state does not move with that setting: keep it, and give Run a lock client with the same prefix. "+
+		"See docs/reference/library.md#a-flush-with-two-prefixes",
+		"flush_prefix", describePrefix(ofState), "lock_prefix", describePrefix(ofLock))
+}
+
+func describePrefix(prefix string) string {
+	if prefix == lockkeeper.NoPrefix {
+		return "lockkeeper.NoPrefix"
+	}
+	return prefix
+}
