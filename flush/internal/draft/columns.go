@@ -3,7 +3,6 @@ package draft
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"slices"
 	"strings"
 
@@ -18,19 +17,23 @@ const equalByChance = 4
 // proposeColumns returns a choice for each column that a piece may belong to, in the order of the table.
 func proposeColumns(ctx context.Context, f facts, key rowKey) (choices []choice[column]) {
 	free := f.table.freeColumns(key.columns)
-	options, unnamed := offerByNames(f, listValues(f, key), free)
+	options, unnamed := make(map[string][]option[column]), listValues(f, key)
+	for _, p := range listValues(f, key) {
+		named, e := findNamedColumns(f, p)
+		for _, c := range keep(named, func(c tableColumn) bool { return slices.Contains(free, c) && fitsColumn(p, c) }) {
+			options[c.Name] = append(options[c.Name], offerPiece(p, c, e))
+		}
+		unnamed = keep(unnamed, func(other *piece) bool { return len(named) == 0 || !p.overlaps(other) })
+	}
 	hasNamed := len(options) > 0
 	for _, p := range unnamed {
-		open := keep(free, func(c tableColumn) bool { return options[c.Name] == nil && fitsColumn(f, p, c) })
+		open := keep(free, func(c tableColumn) bool { return options[c.Name] == nil && fitsColumn(p, c) })
 		found, e := findAgreeingColumns(ctx, f, key, p, open)
 		if found == nil && p.origin != ofPayload {
 			found = guessColumns(f, key, p, unnamed, open, hasNamed)
 		}
 		for _, c := range found {
-			options[c.Name] = []option[column]{offerPiece(f, p, c, e)}
-			if key.appends() && isTime(c) {
-				options[c.Name] = append(options[c.Name], offerFiller(f, c, false))
-			}
+			options[c.Name] = []option[column]{offerPiece(p, c, e)}
 		}
 	}
 	for _, c := range keep(free, func(c tableColumn) bool { return options[c.Name] != nil }) {
@@ -43,26 +46,6 @@ func proposeColumns(ctx context.Context, f facts, key rowKey) (choices []choice[
 		return proposeCount(f, key)
 	}
 	return choices
-}
-
-// offerByNames returns the options of each column that pieces name, and the pieces that have nothing to do with these.
-func offerByNames(f facts, pieces []*piece, free []tableColumn) (options map[string][]option[column], unnamed []*piece) {
-	options = make(map[string][]option[column])
-	var placed []*piece
-	for _, p := range pieces {
-		named, e := findNamedColumns(f, p)
-		if len(named) > 0 {
-			placed = append(placed, p)
-		}
-		for _, c := range keep(named, func(c tableColumn) bool { return slices.Contains(free, c) && fitsColumn(f, p, c) }) {
-			options[c.Name] = lists.Best(append(options[c.Name], offerPiece(f, p, c, e)), func(o option[column]) []int {
-				return []int{oneIf(o.isSaid), compareNames(o.value.from.plainName(), c.Name)} // viewCount before views, for view_count
-			})
-		}
-	}
-	return options, keep(pieces, func(p *piece) bool {
-		return !slices.ContainsFunc(placed, func(other *piece) bool { return other == p || other != f.whole && other.overlaps(p) })
-	})
 }
 
 // listValues returns the pieces that the key leaves for other columns. The parts of increments only tell keys apart.
@@ -86,14 +69,8 @@ func listSpare(f facts, key rowKey, columns []column) []*piece {
 	})
 }
 
-func fitsColumn(f facts, p *piece, c tableColumn) bool {
-	_, fits := typeFor(f, p, c, false)
-	return fits
-}
-
-func offerPiece(f facts, p *piece, c tableColumn, e evidence) option[column] {
-	t, _ := typeFor(f, p, c, false)
-	o := option[column]{value: column{name: c.Name, typ: t, from: p}, evidence: e}
+func offerPiece(p *piece, c tableColumn, e evidence) option[column] {
+	o := option[column]{value: p.into(c, false), evidence: e}
 	if !e.isSaid && !e.isNamed || e.doubt != "" {
 		o.when = p.describe()
 	}
@@ -115,11 +92,7 @@ func findNamedColumns(f facts, p *piece) (named []tableColumn, e evidence) {
 		named = closestTo(p.plainName(), f.table.columns)
 	case p.origin <= ofName:
 		named = keep(f.table.columns, func(c tableColumn) bool {
-			t, _ := typeFor(f, p, c, false)
-			isOfField := slices.ContainsFunc(f.fields, func(field *piece) bool {
-				return field.origin == ofFields && compareNames(field.name, c.Name) > withSuffix
-			})
-			return isNamed(f, column{name: c.Name, typ: t, from: p}) && !isOfField && !f.table.isOwnID(c.Name)
+			return isNamed(f, p.into(c, false)) && !f.table.isOwnID(c.Name) && !slices.ContainsFunc(f.fields, func(field *piece) bool { return fold(field.name) == fold(c.Name) })
 		})
 	}
 	named = keep(named, func(c tableColumn) bool { // 5 comments are no comment, and a flag published is no published_at
@@ -138,8 +111,8 @@ func isOfOtherKind(ctx context.Context, f facts, key rowKey, c column) bool {
 	if c.typ.Kind != value.Text || !c.from.all(digitsOnly) {
 		return false
 	}
-	_, stored := f.table.spellPairs(ctx, f.entries, key.columns, c)
-	return len(stored) > 1 && !slices.ContainsFunc(stored, digits.MatchString)
+	compared := f.table.compare(ctx, f.entries, key.columns, c)
+	return len(compared) > 1 && every(compared, func(row comparison) bool { return !digits.MatchString(row.stored) })
 }
 
 // findAgreeingColumns returns the columns that have the values of a piece in each row that the key finds.
@@ -149,8 +122,9 @@ func findAgreeingColumns(ctx context.Context, f facts, key rowKey, p *piece, ope
 		return nil, e
 	}
 	for _, c := range keep(open, p.suits) {
-		sent, stored := f.table.spellPairs(ctx, f.entries, key.columns, offerPiece(f, p, c, e).value)
-		if len(sent) > 0 && slices.Equal(sent, stored) {
+		compared := f.table.compare(ctx, f.entries, key.columns, p.into(c, false))
+		sent := lists.Map(compared, func(row comparison) string { return row.sent })
+		if len(sent) > 0 && every(compared, func(row comparison) bool { return row.sent == row.stored }) {
 			agreeing, e = append(agreeing, c), evidence{agreeing: len(distinct(sent)), byChance: equalByChance}
 		}
 	}
@@ -162,10 +136,10 @@ func findAgreeingColumns(ctx context.Context, f facts, key rowKey, p *piece, ope
 
 // guessColumns returns the column that is worth a question for a piece without evidence, or none.
 func guessColumns(f facts, key rowKey, p *piece, unnamed []*piece, open []tableColumn, hasNamed bool) []tableColumn {
-	ranked := sortByFit(f, p, open)
+	ranked := sortByFit(f, p, keep(open, func(c tableColumn) bool { return !hasAny(milestones, stems(c.Name)) }))
 	suitable := keep(ranked, p.suits)
 	alike := keep(ranked, func(c tableColumn) bool {
-		return guessFit(f, p, c)[0] > 1 && (p.suits(c) || ownerOf(c.Name) != "" || c.Type.Kind == value.Bool)
+		return guessFit(f, p, c)[0] > 1 && (p.suits(c) && ownerOf(p.name) == "" || ownerOf(c.Name) != "" || c.Type.Kind == value.Bool)
 	})
 	isOnly := func(is func(*piece) bool) bool { return is(p) && len(keep(unnamed, is)) == 1 }
 	switch {
@@ -173,11 +147,9 @@ func guessColumns(f facts, key rowKey, p *piece, unnamed []*piece, open []tableC
 		return head(keep(open, func(c tableColumn) bool { return !isClock(c) }), 1)
 	case len(alike) > 0:
 		return alike[:1]
-	case p.origin == ofElement:
-		return nil
 	case f.As == Queue && isOnly((*piece).areTimes):
-		return head(keep(suitable, func(c tableColumn) bool { return isTime(c) && !hasAny(milestones, stems(c.Name)) }), 1)
-	case !hasNamed && !key.appends() && isOnly(func(p *piece) bool { return p.origin == ofFields && p.inferType(false).Kind.IsNumber() }):
+		return head(keep(suitable, isTime), 1)
+	case !hasNamed && !key.appends() && isOnly(func(p *piece) bool { return p.origin == ofFields && p.kind().IsNumber() }):
 		return head(suitable, 1)
 	}
 	return nil
@@ -195,18 +167,9 @@ func guessFit(f facts, p *piece, c tableColumn) []int {
 		name = p.hint
 	case p.origin == ofPayload, p == f.whole:
 		name = strings.Join(without(f.keyWords(), f.table.words), " ")
-	case fold(name) == "id" && p.origin == ofFields && ownerOf(c.Name) != "": // that of an order, for its items
-		return []int{3 * oneIf(slices.Contains(slices.Concat(f.table.words, f.keyWords()), ownerOf(c.Name)))}
 	}
-	likeness := guessLikeness(name, c.Name)
-	if ownerOf(name) != "" && ownerOf(c.Name) == "" || hasAny(milestones, without(stems(c.Name), stems(name))) {
-		likeness = min(likeness, 1)
-	}
-	forKeys, _ := namedByPattern(f.literals(), f.table)
-	isForKeys := slices.Contains(forKeys, c) || c.Name == f.Column
-	isGeneric := hasAny(generics, stems(c.Name))
 	isKin := hasAny(neverFalling, stems(c.Name)) && hasAny(neverFalling, f.keyWords())
-	return append([]int{likeness}, rank(isKin, isForKeys, hasAny(f.table.words, stems(c.Name)), !isTime(c) || !isClockOfChanges(c), !isClock(c), c.IsRequired, isGeneric)...)
+	return append([]int{guessLikeness(name, c.Name)}, rank(isKin, hasAny(f.keyWords(), stems(c.Name)), !isClock(c), c.IsRequired, hasAny(generics, stems(c.Name)))...)
 }
 
 // proposeCount lets each entry of a list or stream count once, if it has only the id of its row.
@@ -219,7 +182,7 @@ func proposeCount(f facts, key rowKey) (choices []choice[column]) {
 		named, e = f.namedColumns(), evidence{isNamed: true}
 	}
 	for _, p := range listSpare(f, key, nil) {
-		if p.inferType(false).Kind.IsNumber() && !p.areTimes() && ownerOf(p.name) == "" {
+		if p.kind().IsNumber() && !p.areTimes() && ownerOf(p.name) == "" {
 			e.doubt = "the amount may be " + p.describe()
 		}
 	}
@@ -233,9 +196,6 @@ func proposeCount(f facts, key rowKey) (choices []choice[column]) {
 
 // askForValue returns a refusal if no column gets the value of an entry. It offers the columns that can take it.
 func askForValue(f facts, key rowKey, columns []column) *refusal {
-	if f.table == nil {
-		return nil
-	}
 	free, example := f.table.freeColumns(key.columns, columns), show(f.chosen[0].Name)
 	p := f.whole
 	if f.hasOneValue() {
@@ -257,9 +217,9 @@ func askForValue(f facts, key rowKey, columns []column) *refusal {
 	case p != f.whole && len(key.columns) > 1 && every(free, isTime) && !p.areTimes():
 		return nil
 	}
-	cause := explainMissingColumn(f, p, free)
+	cause := explainMissingColumn(f, p)
 	isCounted := f.As == Increments || f.As == Totals && !p.areTimes()
-	fitting := keep(free, func(c tableColumn) bool { return fitsColumn(f, p, c) && (!isCounted || isPlainNumber(c)) })
+	fitting := keep(free, func(c tableColumn) bool { return fitsColumn(p, c) && (!isCounted || isPlainNumber(c)) })
 	if natural := keep(fitting, p.suits); len(natural) > 0 || p == f.whole {
 		fitting = natural
 	}
@@ -271,66 +231,52 @@ func askForValue(f facts, key rowKey, columns []column) *refusal {
 }
 
 // explainMissingColumn says why no column gets a value.
-func explainMissingColumn(f facts, p *piece, free []tableColumn) *refusal {
+func explainMissingColumn(f facts, p *piece) *refusal {
 	named, _ := findNamedColumns(f, p)
-	named = keep(named, func(c tableColumn) bool { return slices.Contains(free, c) && !fitsColumn(f, p, c) })
 	switch serialized := value.RefuseSerialized(p.values[0]); {
 	case serialized != nil:
 		return refuse("the value %v", serialized)
-	case len(named) > 0:
-		t, _ := typeFor(f, p, named[0], false)
-		return refuse("the column %s is of the type %s, which can't take values such as %s", show(named[0].Name), show(named[0].Declared), show(p.misfits(t, false)[0]))
+	case len(named) > 0 && !fitsColumn(p, named[0]):
+		return refuse("the column %s is of the type %s, which can't take %s", show(named[0].Name), show(named[0].Declared), p.describe())
 	case f.Column != "":
 		return refuse("the table %s has no column %s beside its key", show(f.table.name), show(f.Column))
 	case p == f.whole:
-		return refuse("no field of %s has the name and the type of a column of the table %s; the fields are %s, and the columns %s",
-			show(f.chosen[0].Name), show(f.table.name), showAll(head(namesOf(f.fields), maxFields)), showAll(columnNames(free)))
+		return refuse("no field of %s has the name and the type of a column of the table %s", show(f.chosen[0].Name), show(f.table.name))
 	}
 	return refuse("can't tell which column of the table %s gets the %s of %s", show(f.table.name), p.name, show(f.entries[0].describe()))
 }
 
-// proposeOtherColumns asks for the columns that a new row needs, and suggests the clock for those that may want it.
+// proposeOtherColumns asks for the columns that a new row needs. To others, it suggests what take would lose, or the clock.
 func proposeOtherColumns(f facts, key rowKey, columns []column, write string) (choices []choice[column]) {
-	if f.table == nil {
-		return nil
-	}
 	makesRows := write == upsert || write == insert || key.isUnknown
-	spare := keep(listSpare(f, key, columns), func(*piece) bool { return !key.isUnknown })
 	for _, c := range f.table.freeColumns(key.columns, columns) {
 		mayIdentify := key.isUnknown && (ownerOf(c.Name) != "" || isDay(c) || f.table.isInIndex(c.Name))
 		isNeeded := makesRows && (c.IsRequired || mayIdentify || f.table.isOwnID(c.Name) && !c.HasDefault)
-		if !isNeeded && !(isClock(c) && (isClockOfChanges(c) || makesRows && !c.HasDefault)) {
-			continue
+		candidates := keep(listSpare(f, key, columns), func(p *piece) bool {
+			isLost := f.As == Queue && (p.origin < ofFields || f.losesFields()) && fold(p.name) != "id" && !hasAny(milestones, stems(c.Name))
+			isAlike := fitsColumn(p, c) && (p.suits(c) || ownerOf(c.Name) != "" && (isNeeded || p.origin <= ofName)) && !f.table.isOwnID(c.Name)
+			return !key.isUnknown && (isNeeded || isLost) && (isAlike || fold(p.plainName()) == fold(c.Name))
+		})
+		if isNeeded && f.source == rows.Stream && c.Type.Kind == value.Text && f.table.isInIndex(c.Name) {
+			candidates = append(candidates, f.fields[0]) // the ID of the entry
 		}
-		next := choice[column]{}
+		candidates = head(sortByRank(candidates, func(p *piece) []int { return guessFit(f, p, c) }), maxOffers-1)
+		next := choice[column]{options: lists.Map(candidates, func(p *piece) option[column] { return offerPiece(p, c, evidence{}) })}
 		if isNeeded {
 			next.question = "a new row needs a value for " + show(c.Name)
-			candidates := keep(spare, func(p *piece) bool {
-				return fitsColumn(f, p, c) && (p.suits(c) || ownerOf(c.Name) != "") && !f.table.isOwnID(c.Name)
-			})
-			if f.source == rows.Stream && c.Type.Kind == value.Text && f.table.isInIndex(c.Name) {
-				candidates = append(candidates, f.fields[0]) // the ID of the entry
-			}
-			if f.whole != nil && f.As.takes() && f.whole.suits(c) {
-				candidates = append(candidates, f.whole)
-			}
-			for _, p := range head(sortByRank(candidates, func(p *piece) []int { return guessFit(f, p, c)[:1] }), maxOffers-1) {
-				next.options = append(next.options, offerPiece(f, p, c, evidence{}))
-			}
 		}
-		next.options = append(next.options, offerFiller(f, c, mayIdentify))
-		for i := range next.options {
-			if o := &next.options[i]; !key.appends() && !(o.value.fallback == "now" && isClockOfChanges(c)) {
-				o.value.merge, o.when = value.First, o.when+"; a stored value stays"
+		if isNeeded || isClock(c) && (isClockOfChanges(c) || makesRows && !c.HasDefault) {
+			next.options = append(next.options, offerFiller(f, c, mayIdentify))
+		}
+		for i, o := range next.options {
+			if !key.appends() && !(o.value.fallback == "now" && isClockOfChanges(c)) {
+				next.options[i] = o.value.merging(value.First, o.when+"; a stored value stays")
 			}
 		}
 		choices = append(choices, next)
 	}
-	return choices
+	return keep(choices, func(c choice[column]) bool { return len(c.options) > 0 })
 }
-
-// anyText is offered for a column that needs a text, which the user can change.
-const anyText = "-"
 
 // offerFiller returns what a column can get if Redis has nothing for it.
 func offerFiller(f facts, c tableColumn, mayIdentify bool) option[column] {
@@ -352,33 +298,7 @@ func offerFiller(f facts, c tableColumn, mayIdentify bool) option[column] {
 	case kind.IsNumber():
 		filled.constant = "0"
 	default:
-		filled.constant = anyText
+		filled.constant = "-"
 	}
 	return option[column]{value: filled, when: when}
-}
-
-// proposeLoss asks before take removes a value that no column gets, although one could.
-func proposeLoss(f facts, key rowKey, columns []column) choice[string] {
-	if f.table == nil || f.As != Queue || key.isUnknown {
-		return choice[string]{}
-	}
-	var homes []string
-	for _, p := range keep(listSpare(f, key, columns), func(p *piece) bool { return p.origin < ofFields || f.losesFields() }) {
-		isHome := func(c tableColumn) bool {
-			isAlike := p.suits(c) || ownerOf(c.Name) != "" && p.origin <= ofName
-			return fold(p.plainName()) == fold(c.Name) || isAlike && fitsColumn(f, p, c) && !hasAny(milestones, stems(c.Name))
-		}
-		if found := keep(f.table.freeColumns(key.columns, columns), isHome); len(found) > 0 && fold(p.name) != "id" {
-			best := sortByFit(f, p, found)[0]
-			columns = append(slices.Clip(columns), column{name: best.Name})
-			homes = append(homes, fmt.Sprintf("%s: %s", scalar(best.Name), spellColumn(offerPiece(f, p, best, evidence{}).value)))
-		}
-	}
-	if homes == nil {
-		return choice[string]{}
-	}
-	return choice[string]{
-		options:  lists.Map(head(homes, maxFields), func(home string) option[string] { return option[string]{value: home} }),
-		question: "take removes values from Redis that no column gets, although some columns could take them",
-	}
 }

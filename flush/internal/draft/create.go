@@ -18,7 +18,7 @@ func proposeNewTable(f facts) (key choice[rowKey], columns []choice[column]) {
 	taken, named := []string{dialect.VersionColumn}, evidence{isNamed: true}
 	newColumn := func(name string, t value.Type, from *piece) column {
 		taken = append(taken, text.FirstFree(taken, name))
-		return column{name: lastOf(taken), typ: t, from: from}
+		return column{name: lastOf(taken), typ: t, from: from, isKey: from.origin <= ofName}
 	}
 	var k rowKey
 	for _, p := range f.parts {

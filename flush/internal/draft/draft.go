@@ -25,12 +25,12 @@ func (f facts) losesFields() bool {
 	return f.As.takes() && (f.source != rows.Hash || f.names.Pattern != nil)
 }
 
-// namedColumns returns those that the patterns name for the value, if no word of them raises a doubt.
+// namedColumns returns those that the patterns name for the value.
 func (f facts) namedColumns() []tableColumn {
-	if named, isSure := namedByPattern(f.literals(), f.table); isSure {
-		return named
+	if f.column != "" {
+		return f.table.named(f.column)
 	}
-	return nil
+	return namedByPattern(f.literals(), f.table)
 }
 
 // A column is a column of the table with what it gets.
@@ -39,6 +39,7 @@ type column struct {
 	typ   value.Type
 	from  *piece // nil if the worker or the database fills it
 	merge value.Merge
+	isKey bool // so it can't be NULL
 
 	fallback, constant string // the settings default and constant
 	expression         string // the SQL for a value that only the database can make
@@ -63,7 +64,7 @@ type mapping struct {
 	key     line[rowKey]
 	columns []line[column]
 
-	write, missing, changed, oldest, group, keepKeys, lostFields line[string]
+	write, missing, changed, oldest, group, keepKeys, take line[string]
 
 	lacksKey, lacksValue bool     // only the user's SQL can say which row an entry changes, or how
 	canTakeValue         bool     // a column gets the value, or could
@@ -87,11 +88,7 @@ func Propose(ctx context.Context, r *Request, s *Sample, db *Database) (string, 
 		if likely := guessTable(ctx, r.Keys+" "+r.Table, s.Keys, db); likely != nil {
 			other := r.Options
 			other.Table = likely.name
-			note := fmt.Sprintf("The existing table %s may be meant. For that, run:\n%s", show(likely.name), other.commandLine())
-			if r.Table != "" { // its name may be misspelt
-				note = "WARNING: " + note
-			}
-			first.notes = append(first.notes, note)
+			first.notes = append(first.notes, fmt.Sprintf("WARNING: The existing table %s may be meant. For that, run:\n%s", show(likely.name), other.commandLine()))
 		}
 	}
 	var cause *refusal
@@ -127,6 +124,16 @@ func makeMappings(ctx context.Context, r *Request, s *Sample, db *Database) (map
 	if err != nil {
 		return nil, err
 	}
+	if all.isSequence() && r.As == "" && t != nil {
+		canWork := func(as Meaning) bool {
+			other := *r
+			other.As = as
+			tried, err := makeMappings(ctx, &other, s, db)
+			return as == Queue || err == nil && len(tried[0].key.options) > 0 && tried[0].canTakeValue
+		}
+		return nil, refuse("%s is a %s, so init has to know what its elements mean: add --as", show(all.chosen[0].Name), all.source).
+			offeringMeanings(r.Options, keep([]Meaning{Queue, Increments, Copy}, canWork)...)
+	}
 	for _, share := range splitByColumns(all, r, t) {
 		var candidates []*mapping
 		var misfit error
@@ -153,22 +160,19 @@ func makeMappings(ctx context.Context, r *Request, s *Sample, db *Database) (map
 // decide proposes and judges each line of a mapping.
 func decide(ctx context.Context, f facts, changedSets []Key) *mapping {
 	m := &mapping{facts: f, notes: slices.Clone(f.notes)}
-	var sources []choice[column]
-	var noKey *refusal
+	var noKey, noValue *refusal
 	if f.table == nil {
-		var key choice[rowKey]
-		key, sources = proposeNewTable(f)
-		m.key = judge(key)
+		key, sources := proposeNewTable(f)
+		m.key, m.columns = judge(key), lists.Map(sources, judge)
 	} else {
 		m.key = judge(proposeKey(ctx, f))
 		noKey = askForKey(f, m.key)
 		m.lacksKey = noKey != nil
-		sources = proposeColumns(ctx, f, m.rowKey())
+		m.columns = lists.Map(proposeColumns(ctx, f, m.rowKey()), judge)
+		noValue = askForValue(f, m.rowKey(), assumedColumns(m.columns))
+		m.lacksValue = noValue != nil
 	}
 	key := m.rowKey()
-	m.columns = lists.Map(sources, judge)
-	noValue := askForValue(f, key, assumedColumns(m.columns))
-	m.lacksValue = noValue != nil
 	stored := compareNumbers(ctx, f, key, assumedColumns(m.columns))
 	for i, source := range m.columns {
 		if source.verdict == active {
@@ -179,14 +183,14 @@ func decide(ctx context.Context, f facts, changedSets []Key) *mapping {
 		}
 	}
 	m.write = judge(proposeWrite(ctx, f, key, assumedColumns(m.columns)))
-	write := m.write.assumed()
-	m.columns = append(m.columns, lists.Map(proposeOtherColumns(f, key, assumedColumns(m.columns), write), judge)...)
-	columns := assumedColumns(m.columns)
-	m.needsSQL = m.lacksKey || m.lacksValue || needsStatements(ctx, f, key, columns, write)
-	m.lostFields = judge(proposeLoss(f, key, columns))
-	m.missing = judge(proposeDeletes(ctx, f, key, columns, write == upsert && !m.needsSQL))
+	if write := m.write.assumed(); f.table != nil {
+		m.columns = append(m.columns, lists.Map(proposeOtherColumns(f, key, assumedColumns(m.columns), write), judge)...)
+		m.needsSQL = m.lacksKey || m.lacksValue || needsStatements(ctx, f, key, assumedColumns(m.columns), write)
+		m.missing = judge(proposeDeletes(ctx, f, key, assumedColumns(m.columns), write == upsert && !m.needsSQL))
+	}
+	m.take = judge(proposeTake(f, m.columns))
 	m.changed = judge(proposeChangedSet(f, changedSets))
-	m.oldest = judge(proposeOldest(f, key, columns))
+	m.oldest = judge(proposeOldest(f, key, assumedColumns(m.columns)))
 	m.keepKeys = judge(proposeKeepKeys(f))
 	m.group = judge(proposeGroup(ctx, f))
 	m.refusal = cmp.Or(noKey, noValue, askForMeaning(f, stored), askForGroup(f, m.group))
@@ -219,7 +223,7 @@ func (m *mapping) rankFit() []int {
 // isReady reports whether the user has no question to answer.
 func (m *mapping) isReady() bool {
 	verdicts := append(lists.Map(m.columns, func(l line[column]) verdict { return l.verdict }),
-		m.key.verdict, m.write.verdict, m.missing.verdict, m.changed.verdict, m.oldest.verdict, m.lostFields.verdict)
+		m.key.verdict, m.write.verdict, m.missing.verdict, m.changed.verdict, m.oldest.verdict, m.take.verdict)
 	return m.refusal == nil && !slices.Contains(verdicts, asked)
 }
 
@@ -242,9 +246,6 @@ func (m *mapping) namePartsAfterColumns() {
 	m.nameParts(used, func(p *piece) []string {
 		if i := slices.IndexFunc(columns, func(c column) bool { return c.from == p }); i >= 0 {
 			return []string{columns[i].name}
-		}
-		if p.isCalendar() && !hasColumn(columns, "day") {
-			return []string{"day"}
 		}
 		return nil
 	})

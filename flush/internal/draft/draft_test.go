@@ -68,7 +68,7 @@ func TestPropose(t *testing.T) {
 	}{
 		{name: "counter", keys: "article:*:views", sample: "string article:7:views 3", table: articles, note: `stay as they are: "slug", "title"`,
 			want: `keys: "article:{id}:views" source: string follow: true table: articles write: update key: id: int64 columns: views: {type: int64, merge: max}$`},
-		{name: "by slug", keys: "app:views:*", sample: "string app:views:hello 3", table: articles, want: `"app:views:{slug}" .* key: slug: text columns: views: {type: int64, merge: max}$`},
+		{name: "by slug", asks: true, keys: "app:views:*", sample: "string app:views:hello 3", table: articles, want: `"app:views:{slug}" .* key: slug: text columns: views: {type: int64, merge: max}$`},
 		{name: "view_count", asks: true, keys: "views:*", sample: "string views:7 3", table: "article_id integer PRIMARY KEY, view_count integer", want: `key: article_id: int64 columns: view_count: int64$`},
 		{name: "the very word", keys: "views:*", sample: "string views:7 3", table: articles + ", hits integer, view_count integer", want: `columns: views: {type: int64, merge: max}$`},
 		{name: "no synonym", asks: true, keys: "views:*", sample: "string views:7 3", table: "id integer PRIMARY KEY, hits integer, total_views integer", want: `columns: total_views: int64$`},
@@ -77,8 +77,8 @@ func TestPropose(t *testing.T) {
 			want: `"views:{day}:{article_id}" .* day: "date\(yyyymmdd\)"`},
 		{name: "named unique key", keys: "user:*:views", sample: "string user:7:views 3", table: "id integer PRIMARY KEY, user_id integer UNIQUE, views integer", want: `key: user_id: int64 col`},
 		{name: "hash tag", keys: "article:{*}:views", sample: "string article:{7}:views 3", table: articles, want: `"article:{{{id}}}:views"`},
-		{name: "no index", keys: "v:{title}:views", sample: "string v:x:views 3", table: articles, want: `key: title: text`},
-		{name: "chosen column", keys: "hits:*", column: "views", sample: "string hits:7 3", table: articles, want: `columns: views: {type: int64, merge: max}$`},
+		{name: "no index", asks: true, keys: "v:{title}:views", sample: "string v:x:views 3", table: articles, want: `key: title: text`},
+		{name: "chosen column", asks: true, keys: "hits:*", column: "views", sample: "string hits:7 3", table: articles, want: `columns: views: {type: int64, merge: max}$`},
 		{name: "some misfits", asks: true, keys: "views:*", sample: "string views:1 3; string views:2 3; string views:all 6; set views:x 1", table: "id integer PRIMARY KEY, views integer", want: `id: int64`},
 		{name: "fields", keys: "article:*", sample: "hash article:7 id 7 viewCount 3 seenAt 1767225600000 price x total 1 other 1",
 			table: "id integer PRIMARY KEY, view_count integer, seen_at timestamp, price real, total integer AS (1)", note: `no column: "id", "other", "price", "total"`,
@@ -87,15 +87,15 @@ func TestPropose(t *testing.T) {
 		{name: "paths", asks: true, keys: "a:*", sample: `string a:7 {"address":{"city":"Rome"},"a.b":1}`, table: "id integer PRIMARY KEY, address_city text", note: `too many: "a.b"`,
 			want: `source: json .* address_city: {type: text, field: "address.city"}$`},
 		{name: "ids as fields", asks: true, keys: "views", sample: "hash views post_7 1 post_8 2 total 3", table: articles,
-			want: `each: {name: "post_{id}"} .* views: {type: int64, field: value, merge: max}$`},
+			want: `each: name: "post_{id}" .* views: {type: int64, field: value, merge: max}$`},
 		{name: "named pairs", keys: "likes", each: "{user_id}::{post_id}", sample: "hash likes 7::42 1", table: likes, want: `key: user_id: int64 post_id: int64 columns: likes: {type: bool`},
-		{name: "leaderboard", asks: true, keys: "board", sample: "zset board ann 5", table: "player text PRIMARY KEY, score integer", want: `each: {name: "{player}"} .* score: int64$`},
+		{name: "leaderboard", asks: true, keys: "board", sample: "zset board ann 5", table: "player text PRIMARY KEY, score integer", want: `each: name: "{player}" .* score: int64$`},
 
 		{name: "new hash", keys: "user:*", isDerived: true, sample: "hash user:7 zip 01234 n 1 f 1 on true createdAt 1767225600 raw \xff; hash user:8 n  f 1.5",
 			want: `table: user create: true key: id: int64 columns: created_at: {type: "timestamp\(s\)", field: createdAt} f: float64 "n": {type: int64, empty: "null"} "on": bool raw: bytes zip: text$`},
 		{name: "new JSON", keys: "u:*", sample: `string u:007 {"zip":"12345","tags":[1],"id":1}`, want: `key: u_id: text columns: id: int64 tags: json zip: text$`},
 		{name: "new set", keys: "user:*:tags", sample: "set user:7:tags a b", want: `source: set follow: .* key: user_id: int64 columns: member: text$`},
-		{name: "addresses stay whole", keys: "hits", sample: "hash hits 10.0.0.1 1", want: `each: {name: "{name}"}`},
+		{name: "addresses stay whole", keys: "hits", sample: "hash hits 10.0.0.1 1", want: `each: name: "{name}"`},
 		{name: "cut value", keys: "page:*", sample: "string page:7 " + strings.Repeat("€", maxBytes)[:maxBytes], want: `value: text$`},
 		{name: "text stays text", keys: "a:*", sample: "hash a:7 x\ntake:true 1 \xff\n 2", want: `x_take_true: {type: int64, field: "x\\ntake:true"}$`, note: `too many: "\xff\n"`},
 
@@ -112,7 +112,7 @@ func TestPropose(t *testing.T) {
 		{name: "two unique keys", keys: "views:*", sample: "string views:x 3", table: articles + ", url text UNIQUE", refusal: "--keys 'views:{url}'"},
 		{name: "pairs", keys: "likes", sample: "hash likes 7::42 1", table: likes, refusal: "--each '{post_id}::{user_id}'"},
 		{name: "an offer for some of the keys", keys: "a:*:*", sample: "string a:7:views 1; string a:7:x 2", table: articles, refusal: "--keys 'a:{id}:views'"},
-		{name: "no field", keys: "a:*", sample: "hash a:7 x y", table: articles, refusal: "no field of"},
+		{name: "no field", keys: "a:{id}", sample: "hash a:7 x y", table: articles, refusal: "no field of"},
 		{name: "list", keys: "a:*", sample: "list a:7 x", table: articles, refusal: "what its elements mean"},
 	} {
 		t.Run(c.name, func(t *testing.T) {

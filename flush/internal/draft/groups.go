@@ -1,6 +1,7 @@
 package draft
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 	"strings"
@@ -9,13 +10,13 @@ import (
 // wildcard stands for an id in the form of a name.
 const wildcard = "\x00"
 
-// The limits of a keyTree.
+// The limits of a census.
 const (
 	maxExamples = 5
 	fewWords    = 12      // more words at one place are ids
 	maxWords    = 200     // at one place while keys are added
 	maxRoots    = 2000    // the same for the first place, where a word is seldom an id
-	maxBranches = 100_000 // of the whole tree; keys that need further ones are left out
+	maxBranches = 100_000 // of all forms; keys that need further ones are left out
 	maxKeyBytes = 1000
 )
 
@@ -84,129 +85,92 @@ func isID(token string) bool {
 	}
 }
 
-// A keyTree groups keys by their forms, in bounded memory. Each branch is a segment of a form, up to its colon.
-type keyTree struct {
-	root     branch
-	branches int
-}
-
-type branch struct {
-	children map[string]*branch
-	isOpen   bool // a new word goes to the child with the wildcard
-	keys     int  // that end here or below
-	examples []string
-}
-
-// cutSegment cuts a form after its first colon. One without colons is cut after its first word.
-func cutSegment(form string, isFirst bool) (segment, rest string) {
-	i := strings.IndexByte(form, ':')
-	if i < 0 && isFirst {
-		i = strings.IndexAny(form, "_-./#|")
-	}
-	if i < 0 {
-		return form, ""
-	}
-	return form[:i+1], form[i+1:]
-}
-
-// openSegment returns the segment that stands for all words at its place.
-func openSegment(segment string) string {
-	if strings.HasSuffix(segment, ":") {
-		return wildcard + ":"
-	}
-	return wildcard
-}
-
-func (t *keyTree) add(key string) {
-	if len(key) > maxKeyBytes || t.branches > maxBranches || strings.Contains(key, wildcard) {
-		return
-	}
-	at := &t.root
-	for rest := formOfKey(key); rest != ""; {
-		var segment string
-		segment, rest = cutSegment(rest, at == &t.root)
-		at.keys++
-		if len(at.children) > maxRoots || len(at.children) > maxWords && at != &t.root {
-			t.open(at)
-		}
-		if at.isOpen && at.children[segment] == nil {
-			segment = openSegment(segment)
-		}
-		at = t.childOf(at, segment)
-	}
-	at.keys++
-	if len(at.examples) < maxExamples {
-		at.examples = append(at.examples, key)
-	}
-}
-
-func (t *keyTree) childOf(b *branch, segment string) *branch {
-	if b.children == nil {
-		b.children = make(map[string]*branch)
-	}
-	if b.children[segment] == nil {
-		b.children[strings.Clone(segment)] = &branch{}
-		t.branches++
-	}
-	return b.children[segment]
-}
-
-// open takes the words below a branch for ids, except those that many of its keys have.
-func (t *keyTree) open(b *branch) {
-	b.isOpen = true
-	for _, segment := range slices.Sorted(maps.Keys(b.children)) {
-		child := b.children[segment]
-		isCommon := child.keys > maxExamples && child.keys > b.keys/fewWords && !strings.Contains(segment, wildcard)
-		if segment != openSegment(segment) && !isCommon {
-			delete(b.children, segment)
-			t.merge(t.childOf(b, openSegment(segment)), child)
-		}
-	}
-}
-
-func (t *keyTree) merge(into, from *branch) {
-	t.branches--
-	into.keys += from.keys
-	into.isOpen = into.isOpen || from.isOpen
-	into.examples = append(into.examples, from.examples[:min(len(from.examples), maxExamples-len(into.examples))]...)
-	for segment, child := range from.children {
-		t.merge(t.childOf(into, segment), child)
-	}
-}
-
 // A group has the keys of one form.
 type group struct {
 	form     string
 	keys     int
 	examples []string
+	sample   []Key // the examples, once they are read
 }
 
-// listGroups returns the groups below a branch, whose form begins with prefix.
-func (t *keyTree) listGroups(b *branch, prefix string) (groups []group) {
-	if b != &t.root && (b.isOpen || len(b.children) > fewWords && b.hasAlikeChildren()) {
-		t.open(b)
+func (g group) plus(form string, other group) group {
+	return group{form, g.keys + other.keys, head(append(g.examples, other.examples...), maxExamples), append(g.sample, other.sample...)}
+}
+
+// splitForm cuts a form after each colon. One without colons is cut after its first word.
+func splitForm(form string) []string {
+	if i := strings.IndexAny(form, "_-./#|"); i >= 0 && !strings.Contains(form, ":") {
+		return []string{form[:i+1], form[i+1:]}
 	}
-	own := b.keys
-	for _, segment := range slices.Sorted(maps.Keys(b.children)) {
-		own -= b.children[segment].keys
-		groups = append(groups, t.listGroups(b.children[segment], prefix+segment)...)
+	return strings.SplitAfter(form, ":")
+}
+
+// openSegment returns the segment that stands for all words at its place.
+func openSegment(segment string) string {
+	return wildcard + segment[len(strings.TrimSuffix(segment, ":")):]
+}
+
+// A census groups keys by their forms, in bounded memory.
+type census struct {
+	groups   map[string]group
+	branches map[string]int // how many different segments follow each beginning of a form
+}
+
+func newCensus() census { return census{make(map[string]group), make(map[string]int)} }
+
+func (c census) add(key string) {
+	if len(key) > maxKeyBytes || len(c.branches) > maxBranches || strings.Contains(key, wildcard) {
+		return
 	}
-	if own > 0 {
-		groups = append(groups, group{prefix, own, b.examples})
+	var form string
+	for _, segment := range splitForm(formOfKey(key)) {
+		switch _, isKnown := c.branches[form+segment]; {
+		case isKnown:
+		case c.branches[form] > maxRoots, c.branches[form] > maxWords && form != "":
+			segment = openSegment(segment)
+		default:
+			c.branches[form]++
+			c.branches[form+segment] = 0
+		}
+		form += segment
+	}
+	c.groups[form] = c.groups[form].plus(form, group{keys: 1, examples: []string{key}})
+}
+
+// listGroups takes many words at one place for ids, as in user:ann:score, except those that many of the keys have.
+// It needs more of them before an id, because app:views:7 and app:likes:7 have no pattern in common.
+func (c census) listGroups() []group {
+	return joinWords(slices.Collect(maps.Values(c.groups)), func(g group, alike []group, before, after string) bool {
+		hasMany := len(alike) > 4*fewWords || len(alike) > fewWords && !strings.HasPrefix(after, wildcard) || c.branches[before] > maxWords
+		isRare := g.keys <= maxExamples || len(alike) > 1 && g.keys <= fewWords*alike[len(alike)/2].keys
+		return hasMany && isRare && (before != "" || c.branches[""] > maxRoots)
+	})
+}
+
+// joinWords puts a wildcard in the place of each word that isID accepts, and joins the groups that then have one form.
+// isID gets the groups that differ only in that word, and the texts around it. The largest groups come first.
+func joinWords(groups []group, isID func(g group, alike []group, before, after string) bool) []group {
+	bySize := func(a, b group) int { return cmp.Or(b.keys-a.keys, strings.Compare(a.form, b.form)) }
+	slices.SortFunc(groups, bySize)
+	for place := range maxParts {
+		type widerForm struct{ before, segment, after string }
+		byForm, joined := make(map[widerForm][]group), make(map[string]group)
+		for _, g := range groups {
+			var wider widerForm // the zero value is for forms that end earlier
+			if s := splitForm(g.form); place < len(s) {
+				wider = widerForm{strings.Join(s[:place], ""), openSegment(s[place]), strings.Join(s[place+1:], "")}
+			}
+			byForm[wider] = append(byForm[wider], g)
+		}
+		for wider, alike := range byForm {
+			for _, g := range alike {
+				if wider.segment != "" && isID(g, alike, wider.before, wider.after) {
+					g.form = wider.before + wider.segment + wider.after
+				}
+				joined[g.form] = joined[g.form].plus(g.form, g)
+			}
+		}
+		groups = slices.SortedFunc(maps.Values(joined), bySize)
 	}
 	return groups
-}
-
-// hasAlikeChildren reports whether most words below a branch go on in the same way, and not with an id. So user:ann:score
-// and user:bob:score have a pattern in common, and app:views:7 and app:likes:7 do not.
-func (b *branch) hasAlikeChildren() bool {
-	counts := make(map[string]int)
-	for _, child := range b.children {
-		next := strings.Join(slices.Sorted(maps.Keys(child.children)), " ")
-		counts[next]++
-		if counts[next] > len(b.children)/2 && (!strings.HasPrefix(next, wildcard) || len(b.children) > 4*fewWords) {
-			return true
-		}
-	}
-	return false
 }

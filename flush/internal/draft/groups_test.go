@@ -13,28 +13,28 @@ func letters(n int) string {
 }
 
 func TestKeysAreGrouped(t *testing.T) {
-	tree := &keyTree{}
+	forms := newCensus()
 	for n := range 5000 {
-		tree.add("session:" + letters(n))
-		tree.add(fmt.Sprintf("token_%016x", uint64(n+1)*0x9e3779b97f4a7c15|0x1a1a<<48))
+		forms.add("session:" + letters(n))
+		forms.add(fmt.Sprintf("token_%016x", uint64(n+1)*0x9e3779b97f4a7c15|0x1a1a<<48))
 	}
 	for n := range 20 {
 		for _, format := range []string{":1:views:%d", "app:likes:%d", "app:{%d}:plays", "stats:2026-01-02:%d", "user%d", "order:6f9619ff-8b86-d011-b42d-00cf4fc964%02d"} {
-			tree.add(fmt.Sprintf(format, n))
+			forms.add(fmt.Sprintf(format, n))
 		}
-		tree.add("player:" + letters(n) + ":score")
+		forms.add("player:" + letters(n) + ":score")
 	}
 	for _, id := range []string{"a3f9c2", "abc123", "5D41402A", "deadbeef", "507f1f77bcf"} {
-		tree.add("job_" + id)
+		forms.add("job_" + id)
 	}
-	tree.add("app:queue")
+	forms.add("app:queue")
 	var got []string
-	for _, g := range tree.listGroups(&tree.root, "") {
+	for _, g := range forms.listGroups() {
 		got = append(got, fmt.Sprint(globOf(g.form), " ", g.keys))
 	}
 	slices.Sort(got)
 	want := []string{":1:views:* 20", "app:likes:* 20", "app:queue 1", "app:{*}:plays 20", "job_* 5", "order:* 20", "player:*:score 20", "session:* 5000", "stats:*:* 20", "token_* 5000", "user* 20"}
-	if !slices.Equal(got, want) || tree.branches > 1000 {
-		t.Errorf("%q in %d branches, want %q", got, tree.branches, want)
+	if !slices.Equal(got, want) || len(forms.branches) > 1000 {
+		t.Errorf("%q in %d branches, want %q", got, len(forms.branches), want)
 	}
 }

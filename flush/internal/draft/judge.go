@@ -81,6 +81,14 @@ func only[T any](value T, e evidence, when string) choice[T] {
 	return choice[T]{options: []option[T]{{value, e, when}}}
 }
 
+// either returns a choice between two options.
+func either[T any](a, b option[T], isFirstLikelier bool, question string) choice[T] {
+	if !isFirstLikelier {
+		a, b = b, a
+	}
+	return choice[T]{[]option[T]{a, b}, question}
+}
+
 // rank returns a 1 for each condition that holds, so that the earlier ones count more in a comparison.
 func rank(conditions ...bool) []int { return lists.Map(conditions, oneIf) }
 

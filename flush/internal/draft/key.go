@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"math"
 	"slices"
 	"strconv"
 	"strings"
@@ -25,6 +24,7 @@ const (
 type rowKey struct {
 	columns        []column
 	found, missing int  // how many of the sample's values have a row, and how many have none
+	near           int  // how many of these rows have about the total that Redis has
 	isUnchecked    bool // the rows could not be looked up
 	isUnknown      bool // only the user's SQL can find the row
 }
@@ -48,10 +48,6 @@ func (k rowKey) isOwnID(t *table) bool {
 	return slices.ContainsFunc(k.columns, func(c column) bool { return t.isOwnID(c.name) })
 }
 
-func (k rowKey) hasConstant() bool {
-	return slices.ContainsFunc(k.columns, func(c column) bool { return c.constant != "" })
-}
-
 // leavesOut returns the parts of names in which entries with the same row can differ.
 func (k rowKey) leavesOut(parts []*piece) []*piece {
 	return keep(parts, func(p *piece) bool { return p.origin != ofValue && !usesPiece(k.columns, p) })
@@ -72,33 +68,22 @@ func (k rowKey) describe() string {
 
 // proposeKey lists the ways to find the row of an entry.
 func proposeKey(ctx context.Context, f facts) choice[rowKey] {
-	keys := head(sortByRank(listKeys(f), func(k rowKey) []int { return guessKeyByNames(f, k) }), maxLookups)
+	likelihood := func(k rowKey) []int { return guessKey(f, k) }
+	keys := head(sortByRank(listKeys(f), likelihood), maxLookups)
 	keys = lists.Map(addKinds(ctx, f, keys), func(k rowKey) rowKey { return lookUpKey(ctx, f, k) })
-	keys = keep(keys, func(k rowKey) bool { return isWorthAnOffer(f, k) })
-	keys = sortByRank(keys, func(k rowKey) []int {
-		byNames := guessKeyByNames(f, k)
-		findsTexts := k.found > 0 && slices.ContainsFunc(k.columns, column.hasWords)
-		return slices.Concat([]int{oneIf(findsTexts), oneIf(len(keys) > 1 && hasCloseNumbers(ctx, f, k)), byNames[0], k.found, guessKeyByOwners(ctx, f, k)}, byNames[1:])
-	})
+	keys = sortByRank(keep(keys, func(k rowKey) bool { return isWorthAnOffer(f, k) }), likelihood)
 	c := choice[rowKey]{question: fmt.Sprintf("can't tell which columns of the table %s find the row for %s", show(f.table.name), show(f.entries[0].describe()))}
-	var refuted string // why the user's own key can't be used
 	for _, k := range keys {
 		e := weighKey(ctx, f, k, keys)
 		if why := explainSeveralRows(ctx, f, k); why == "" {
 			c.options = append(c.options, option[rowKey]{k, e, k.describe()})
-		} else if e.isSaid {
-			refuted = why
+		} else if e.isSaid && findKindColumn(f.table, k) == "" && every(c.options, func(o option[rowKey]) bool { return !o.isSaid }) {
+			return choice[rowKey]{question: "a key has to identify one row, but " + why}
 		}
-	}
-	isRemedy := func(o option[rowKey]) bool {
-		return o.isSaid || o.value.hasConstant()
-	}
-	if refuted != "" && !slices.ContainsFunc(c.options, isRemedy) {
-		return choice[rowKey]{question: "a key has to identify one row, but " + refuted}
 	}
 	if f.As == Queue {
 		c.options = append(c.options, option[rowKey]{evidence: evidence{isSaid: len(c.options) == 0}, when: "each entry is a new row"})
-		if first := c.options[0].value; f.isSequence() && first.isOwnID(f.table) && fold(first.columns[0].from.name) == "id" {
+		if first := c.options[0].value; f.isSequence() && first.isOwnID(f.table) && ownerOf(first.columns[0].from.name) == "" {
 			slices.Reverse(c.options) // the id of an entry is seldom that of a row
 		}
 	}
@@ -164,9 +149,8 @@ func assignParts(f facts, parts []*piece, columns []tableColumn) [][]column {
 	for _, p := range head(parts, maxParts) {
 		var longer [][]column
 		for _, c := range keep(columns, func(c tableColumn) bool { return canIdentify(f, p, c) }) {
-			t, _ := typeFor(f, p, c, true)
 			for _, way := range keep(ways, func(way []column) bool { return !hasColumn(way, c.Name) }) {
-				longer = append(longer, append(slices.Clip(way), column{name: c.Name, typ: t, from: p}))
+				longer = append(longer, append(slices.Clip(way), p.into(c, true)))
 			}
 		}
 		ways = append(head(longer, maxAssignments), ways...)
@@ -176,12 +160,11 @@ func assignParts(f facts, parts []*piece, columns []tableColumn) [][]column {
 
 // canIdentify reports whether a column can have the values of a part as its ids.
 func canIdentify(f facts, p *piece, c tableColumn) bool {
-	_, fits := typeFor(f, p, c, true)
 	isNamedField := func(field *piece) bool {
 		return field.origin == ofFields && len(field.values) > 0 && fold(field.name) == fold(c.Name) && !slices.Contains(p.values, field.values[0])
 	}
 	switch said := f.table.named(p.name); {
-	case !fits || c.IsComputed && !f.table.isInIndex(c.Name):
+	case !fitsKey(f, p, c) || c.IsComputed && !f.table.isInIndex(c.Name):
 		return false
 	case p.isNamed && len(said) > 0:
 		return slices.Contains(said, c)
@@ -204,22 +187,18 @@ func completeIndex(f facts, key []column, index []tableColumn) []column {
 			return []int{compareNames(p.plainName(), c.Name), oneIf(isOfTable), oneIf(guessFit(f, p, c)[0] > 1)}
 		}
 		fields := lists.Best(keep(f.fields, func(p *piece) bool {
-			_, fits := typeFor(f, p, c, true)
 			isCommon := 2*len(p.values) > len(f.entries)
 			isCopy := slices.ContainsFunc(f.parts, func(part *piece) bool { return slices.Equal(part.values, p.values) })
-			return (p.origin == ofFields || p.name == "position") && !isCopy && fits && isCommon && !usesPiece(key, p) && slices.Max(likeness(p)) > 0
+			return (p.origin == ofFields || p.name == "position") && !isCopy && fitsKey(f, p, c) && isCommon && !usesPiece(key, p) && slices.Max(likeness(p)) > 0
 		}), likeness)
-		added := column{name: c.Name}
 		switch {
 		case len(fields) > 0:
-			added.from = fields[len(fields)-1] // the paths around an array come first
-			added.typ, _ = typeFor(f, added.from, c, true)
+			key = append(slices.Clip(key), fields[len(fields)-1].into(c, true)) // the paths around an array come first
 		case f.As == Increments && isDay(c) && !slices.ContainsFunc(f.parts, (*piece).isCalendar):
-			added.typ, added.fallback = value.Type{Kind: value.Date}, "now"
+			key = append(slices.Clip(key), column{name: c.Name, typ: value.Type{Kind: value.Date}, fallback: "now"})
 		default:
 			return nil
 		}
-		key = append(slices.Clip(key), added)
 	}
 	return key
 }
@@ -241,7 +220,13 @@ func canLeaveOut(f facts, k rowKey, p *piece) bool {
 // lookUpKey counts the rows that a key finds. A text column keeps the digits of 20260102 if its rows have them so.
 func lookUpKey(ctx context.Context, f facts, k rowKey) rowKey {
 	list, isKnown := f.table.lookUp(ctx, f.entries, k.columns)
-	k.found, k.missing, k.isUnchecked = countFound(list), len(list)-countFound(list), !isKnown
+	k.found = len(keep(list, func(row sampleRow) bool { return row.stored != nil }))
+	k.missing, k.isUnchecked = len(list)-k.found, !isKnown
+	if f.hasOneValue() && !f.As.takes() && k.found > equalByChance {
+		for _, c := range head(sortByFit(f, f.payload(), keep(f.table.freeColumns(k.columns), isPlainNumber)), 1) {
+			k.near = len(keep(f.table.compare(ctx, f.entries, k.columns, f.payload().into(c, false)), comparison.isNear))
+		}
+	}
 	if i := slices.IndexFunc(k.columns, func(c column) bool { return c.typ.IsCompact && f.table.declared(c).Type.Kind != value.Date }); i >= 0 {
 		verbatim := rowKey{columns: slices.Clone(k.columns)}
 		verbatim.columns[i].typ = value.Type{Kind: value.Text}
@@ -264,8 +249,6 @@ func isWorthAnOffer(f facts, k rowKey) bool {
 		return false
 	case every(k.columns, isSaid):
 		return true
-	case f.As == Queue && f.isSequence() && k.isOwnID(f.table) && k.columns[0].from.origin == ofKey && !isNamed(f, k.columns[0]):
-		return false
 	case len(k.columns) > 1 && k.isOwnID(f.table): // the id finds the row alone
 		return k.found > 0 && every(k.columns, func(c column) bool { return f.table.isOwnID(c.name) || isMeant(c) })
 	case k.found > 0:
@@ -314,68 +297,38 @@ func weighKey(ctx context.Context, f facts, k rowKey, all []rowKey) evidence {
 	switch {
 	case len(leftOut) > 0 && !every(k.columns, func(c column) bool { return c.from != nil && c.from.origin == ofFields }):
 		e.doubt = "no column gets the part " + show(leftOut[0].values[0])
-	case findKindColumn(f.table, k) != "" && (!e.isSaid || slices.ContainsFunc(all, rowKey.hasConstant)):
-		e.doubt = "the column " + show(findKindColumn(f.table, k)) + " may say whose id it is"
 	case !e.isSaid:
 		e.doubt = doubtKey(ctx, f, k, e.isNamed, all)
 	}
 	return e
 }
 
-// doubtKey says what speaks against a key that the user has not chosen, or returns "".
+// doubtKey says what speaks against a key that the user has not chosen, or returns "". Small ids are in many columns, so
+// a key without a name needs to be the only one that may be meant.
 func doubtKey(ctx context.Context, f facts, k rowKey, isNamedKey bool, all []rowKey) string {
 	first, isOwnID := k.columns[0], k.isOwnID(f.table)
-	for _, other := range all {
-		rival := slices.IndexFunc(other.columns, func(c column) bool { return !slices.Contains(k.columns, c) })
-		if rival >= 0 && isRival(f, k, other, other.columns[rival].name, isNamedKey && !isOwnID) {
-			return describeRivals(first.name, other.columns[rival].name)
+	for _, other := range keep(all, func(other rowKey) bool { return len(other.leavesOut(f.parts)) <= len(k.leavesOut(f.parts)) }) {
+		for _, c := range keep(other.columns, func(c column) bool { return !slices.Contains(k.columns, c) }) {
+			isID := other.isUnchecked || 2*other.found >= max(k.found, 1) || isOwnID && c.typ == first.typ && (ownerOf(c.name) != "" || f.table.isInIndex(c.name))
+			if other.found > k.found || isID && (isOwnID || !isNamedKey) {
+				return "another key with " + show(c.name) + " may be meant"
+			}
 		}
 	}
-	lacksMost := k.found < k.missing
 	mayBeNew := f.As.takes() || slices.ContainsFunc(f.parts, (*piece).isCalendar)
 	switch {
 	case !f.table.isUnique(k.columns):
 		return "no unique index has just these columns"
+	case findKindColumn(f.table, k) != "":
+		return "the column " + show(findKindColumn(f.table, k)) + " may say whose id it is"
 	case f.As == Queue && f.isSequence() && f.table.isNumbered(first.name):
 		return "the database numbers " + show(first.name) + ", and the ids of the entries may find its rows by chance"
-	case lacksMost && (isOwnID && first.from.origin < ofValue || len(k.columns) > 1 && !mayBeNew) && !f.table.isEmpty(ctx):
+	case k.found < k.missing && (isOwnID && first.from.origin < ofValue || len(k.columns) > 1 && !mayBeNew) && !f.table.isEmpty(ctx):
 		return "the table lacks most of the rows, so the ids may be those of something else"
-	case len(k.columns) == 1 && namesSomethingElse(f, first):
+	case len(k.columns) == 1 && !isNamedKey && first.from != nil && !first.hasWords() && !f.table.hasWord(first.from.hint):
 		return "the word " + show(first.from.hint) + " may say that the ids are those of something else"
 	}
 	return ""
-}
-
-func describeRivals(name, rival string) string {
-	if name == rival {
-		return "the parts may be in another order"
-	}
-	return "both " + show(name) + " and " + show(rival) + " may be meant"
-}
-
-// isRival reports whether another key, which has another column, may be meant as well. Small ids are in many columns, so
-// rows speak for a key only if no rival finds half as many.
-func isRival(f facts, k, other rowKey, name string, isNamedKey bool) bool {
-	moreParts := len(k.leavesOut(f.parts)) - len(other.leavesOut(f.parts))
-	switch {
-	case isNamedKey:
-		return other.found > k.found && f.table.isUnique(other.columns)
-	case moreParts != 0:
-		return moreParts > 0
-	}
-	hasNumbers := f.table.named(name)[0].Type.Kind.IsNumber()
-	isSubject := slices.Contains(slices.Concat(f.table.words, f.keyWords()), ownerOf(name)) || hasNumbers && f.table.isInIndex(name)
-	return other.isUnchecked || isSubject && k.isOwnID(f.table) || 2*other.found >= k.found && (other.found > 0 || ownerOf(name) != "")
-}
-
-// namesSomethingElse reports whether the word before a number says whose id it is, and that is not the column's owner.
-func namesSomethingElse(f facts, c column) bool {
-	if c.from == nil || c.from.hint == "" || c.hasWords() || isNamed(f, c) {
-		return false
-	}
-	word := singular(c.from.hint)
-	namesValue := slices.ContainsFunc(closestTo(word, f.table.columns), func(c tableColumn) bool { return ownerOf(c.Name) == "" })
-	return !namesValue && !slices.Contains(f.table.words, word) && (!c.from.isLast || slices.Contains(f.table.neighbours, word))
 }
 
 // explainSeveralRows says why a key does not identify one row, or returns "".
@@ -398,68 +351,24 @@ func explainSeveralRows(ctx context.Context, f facts, k rowKey) string {
 	return ""
 }
 
-// guessKeyByNames ranks a key by its names. Its first number counts more than the rows, and the others less.
-func guessKeyByNames(f facts, k rowKey) []int {
+// guessKey ranks a key by its names and its rows.
+func guessKey(f facts, k rowKey) []int {
 	var named, hinted int
-	last := lastOf(words(strings.Join(f.keys.Literals, " ")))
-	for _, c := range keep(k.columns, func(c column) bool { return c.constant != "" }) {
-		named += oneIf(k.found > 0) + 2*oneIf(hasAny(f.keyWords(), stems(c.constant)))
-	}
-	for _, c := range keep(k.columns, func(c column) bool { return c.from != nil }) {
-		owner := ownerOf(c.name)
-		isPerson := slices.Contains(stems("user customer player"), owner)
-		switch isMember := c.from.origin == ofName; {
-		case len(k.columns) > 1 && owner+"s" == last && f.hasMembers(): // the members of followers:7 are the followers
-			named += 2 * oneIf(isMember)
+	for _, c := range k.columns {
+		switch owner := ownerOf(c.name); {
+		case c.from == nil:
+			named += 2 * oneIf(hasAny(f.keyWords(), stems(c.constant)))
+		case len(k.columns) > 1 && f.hasMembers() && owner+"s" == lastOf(words(strings.Join(f.keys.Literals, " "))):
+			named += 2 * oneIf(c.from.origin == ofName) // the members of followers:7 are the followers
 		case isSaid(c), isNamed(f, c) && !f.table.isOwnID(c.name), c.from.isCalendar() && hasAny(periods, stems(c.name)):
 			named += 2
-		case owner != "" && slices.Contains(f.table.words, owner) && len(k.columns) == 1:
+		case isNamed(f, c), slices.Contains(f.table.words, owner), owner != "" && f.table.isUnique(k.columns): // rather site_id than the table's own id
 			named++
-		case f.table.isUnique(k.columns) && (isNamed(f, c) || owner != "" && len(f.parts) == 1): // rather site_id than a number of the table's own
-			named++
-		case isPerson && len(k.columns) > 1 && (slices.Index(f.parts, c.from) == 0) != f.hasMembers():
-			hinted++
 		}
+		hinted += oneIf(ownerOf(c.name) == "user" && (slices.Index(f.parts, c.from) == 0) != f.hasMembers())
 	}
-	return []int{named, -len(k.leavesOut(f.parts)), oneIf(f.table.isUnique(k.columns)), hinted}
-}
-
-// hasCloseNumbers reports whether most rows that a key finds have about the totals of the sample, in any one column.
-func hasCloseNumbers(ctx context.Context, f facts, k rowKey) bool {
-	if f.As.takes() || k.found < 2 {
-		return false
-	}
-	for _, p := range keep(f.fields, func(p *piece) bool { return p.all(digitsOnly) }) {
-		columns := f.table.freeColumns(k.columns)
-		if p.origin != ofPayload {
-			columns = closestTo(p.plainName(), columns)
-		}
-		for _, c := range keep(columns, isPlainNumber) {
-			sent, stored := f.table.spellPairs(ctx, f.entries, k.columns, offerPiece(f, p, c, evidence{}).value)
-			near := 0
-			for i := range sent {
-				a, _ := strconv.ParseFloat(sent[i], 64)
-				b, _ := strconv.ParseFloat(stored[i], 64)
-				near += oneIf(math.Abs(a-b) <= a/10)
-			}
-			if 2*near > len(sent) && len(distinct(sent)) > equalByChance {
-				return true
-			}
-		}
-	}
-	return false
-}
-
-// guessKeyByOwners counts the values of columns such as user_id that are ids in the table of the users.
-func guessKeyByOwners(ctx context.Context, f facts, k rowKey) (found int) {
-	for _, c := range k.columns {
-		if owners := f.table.db.findTableOf(ctx, ownerOf(c.name)); owners != nil && owners != f.table && len(owners.primary) == 1 && len(k.columns) > 1 {
-			c.name = owners.primary[0]
-			list, _ := owners.lookUp(ctx, f.entries, []column{c})
-			found += countFound(list)
-		}
-	}
-	return found
+	findsWords := k.found > 0 && slices.ContainsFunc(k.columns, column.hasWords)
+	return []int{oneIf(findsWords), oneIf(k.near > max(equalByChance, k.found/2)), named, k.found, -len(k.leavesOut(f.parts)), oneIf(f.table.isUnique(k.columns)), hinted}
 }
 
 // askForKey offers a command for each option, in which the parts have the names of their columns. It returns nil if the

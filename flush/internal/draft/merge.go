@@ -2,6 +2,7 @@ package draft
 
 import (
 	"context"
+	"maps"
 	"slices"
 	"strings"
 
@@ -35,27 +36,21 @@ func (c column) neverFalls() bool {
 	return len(name) == 1 && slices.Contains(neverFalling, name[0]) && !slices.ContainsFunc(c.from.values, func(v string) bool { return strings.HasPrefix(v, "-") })
 }
 
-// storedNumbers say how the numbers of the sample compare with those in the rows.
-type storedNumbers struct {
-	byColumn map[string]*value.Lowering
-	ahead    map[string]int // how many rows were compared, for a column in which Redis is ahead of each
-
-	isUnbroken bool // the keys do not expire, and a count that only grows shows that none has started again
+// merging returns the option that a column has a merge.
+func (c column) merging(merge value.Merge, when string) option[column] {
+	c.merge = merge
+	return option[column]{value: c, when: when}
 }
 
+// storedNumbers say for each column how the numbers of the sample compare with those in the rows.
+type storedNumbers map[string]*value.Lowering
+
 func compareNumbers(ctx context.Context, f facts, key rowKey, columns []column) storedNumbers {
-	s := storedNumbers{byColumn: make(map[string]*value.Lowering), ahead: make(map[string]int)}
+	s := make(storedNumbers)
 	for _, c := range keep(columns, func(c column) bool { return f.table != nil && c.from != nil && c.hasAmounts() }) {
-		list, _ := f.table.lookUp(ctx, f.entries, key.columns, c)
-		list = keep(list, func(row sampleRow) bool { return row.stored != nil })
-		lowering, place := &value.Lowering{Column: c.name}, len(key.columns)
-		for _, row := range list {
-			lowering.Compare(row.name, row.stored[place], row.cells[place])
-		}
-		s.byColumn[c.name] = lowering
-		if !lowering.IsAny() && every(list, func(row sampleRow) bool { return value.Spell(row.stored[place]) != value.Spell(row.cells[place]) }) {
-			s.ahead[c.name] = len(list)
-			s.isUnbroken = s.isUnbroken || c.neverFalls() && !f.expires()
+		s[c.name] = &value.Lowering{Column: c.name}
+		for _, row := range f.table.compare(ctx, f.entries, key.columns, c) {
+			s[c.name].Compare(row.name, row.stored, row.sent)
 		}
 	}
 	return s
@@ -63,106 +58,63 @@ func compareNumbers(ctx context.Context, f facts, key rowKey, columns []column) 
 
 // askForMeaning returns a refusal if numbers without a meaning would lower stored ones.
 func askForMeaning(f facts, s storedNumbers) *refusal {
-	if f.As != "" || f.table == nil {
-		return nil
-	}
-	for _, c := range f.table.columns {
-		if lowering := s.byColumn[c.Name]; lowering.IsAny() {
+	for _, name := range slices.Sorted(maps.Keys(s)) {
+		if lowering := s[name]; lowering.IsAny() && f.As == "" {
 			return refuse("%s\ninit prints no file until you say what these numbers are", lowering).offeringMeanings(f.Options, Increments, Totals, Copy)
 		}
 	}
 	return nil
 }
 
-// proposeMerge lists the ways in which the value of a column and the stored one can become one.
+// proposeMerge lists the ways in which the value of a column and the stored one can become one. A total has no safe
+// default: max hides a fall, and without it a key that starts again resets the row.
 func proposeMerge(f facts, key rowKey, source option[column], s storedNumbers) choice[column] {
-	c := source.value
-	with := func(merge value.Merge, e evidence, when string) option[column] {
-		c.merge = merge
-		return option[column]{c, e, when}
-	}
-	isOutOfOrder := slices.ContainsFunc(key.leavesOut(f.parts), func(p *piece) bool { return p.isCalendar() || c.isMoment() })
-	lowering := s.byColumn[c.name]
+	c, lowering := source.value, s[source.value.name]
+	replace := c.merging(mergeReplace, "it can fall; a key that is lost and starts again resets the row")
+	larger := c.merging(value.Max, "it only grows; a smaller value leaves the row as it is")
+	isLastTime := c.isMoment() && c.neverFalls() && f.As != "" && f.As != Copy
 	switch {
 	case key.appends():
-	case c.isMoment() && c.neverFalls() && f.As != "" && f.As != Copy:
-		source = with(value.Max, evidence{isNamed: true}, "an earlier time leaves the row as it is")
-	case c.isMoment() && isOutOfOrder && !key.isUnknown:
-		return choice[column]{
-			[]option[column]{with(value.Max, evidence{}, "the latest time stays"), with("", evidence{}, "any of the times will do")},
-			"several keys can set the " + show(c.name) + " of one row, and an older one may be written last",
-		}
+	case isLastTime, c.isMoment() && !key.isUnknown && len(key.leavesOut(f.parts)) > 0:
+		larger.isNamed = isLastTime
+		return either(larger, c.merging("", "any of the times will do"), true, "several keys can set the "+show(c.name)+" of one row, and an older one may be written last")
 	case !c.hasAmounts() && f.table != nil && c.from.origin == ofFields && (f.As == Increments || f.As == Totals):
 		other := only(c, evidence{}, "no count, so it may be an old copy of the row, which it would overwrite")
-		if f.losesFields() || len(s.byColumn) == 0 {
+		if len(s) == 0 {
 			other.question = "can't tell whether the column " + show(c.name) + " gets a value that is no count"
 		}
 		return other
 	case !c.hasAmounts():
-	case f.As == Totals, f.As == "" && key.found > 0 && (isNamedAsCount(c.name) || f.expires()):
-		return proposeMergeOfTotal(c, s, with)
 	case f.As.takes():
-		return proposeMergeOfTaken(f, key, c, lowering, with)
+		return proposeMergeOfTaken(f, key, c, lowering)
 	case lowering.IsMost():
-		return choice[column]{
-			[]option[column]{with(mergeReplace, evidence{}, "Redis is right"), with(value.Max, evidence{}, "the larger number stays")},
-			lowering.String() + "; " + onlyChanges,
-		}
+		return either(replace, larger, f.As == Copy, lowering.String()+"; "+onlyChanges)
+	case f.As == Totals, f.As == "" && key.found > 0 && (isNamedAsCount(c.name) || f.expires()):
+		larger.isNamed = c.neverFalls()
+		return either(larger, replace, hasAny(slices.Concat(neverFalling, peaks), stems(c.name)), "can't tell whether the total in "+show(c.name)+" can fall")
 	}
 	return choice[column]{options: []option[column]{source}}
 }
 
-// A merger returns the option that a column has a merge.
-type merger func(value.Merge, evidence, string) option[column]
-
-// proposeMergeOfTotal has no safe default: max hides a fall, and without it a key that starts again resets the row.
-func proposeMergeOfTotal(c column, s storedNumbers, with merger) choice[column] {
-	areLikes := compareNames(c.name, "likes") > otherName // they surely can fall, so only a lost key speaks against replace
-	options := []option[column]{
-		with(mergeReplace, evidence{agreeing: s.ahead[c.name] * oneIf(s.isUnbroken && areLikes), byChance: 1}, "it can fall; a key that is lost and starts again resets the row"),
-		with(value.Max, evidence{isNamed: c.neverFalls()}, "it only grows; the row survives a key that starts again at 1"),
-	}
-	if hasAny(slices.Concat(neverFalling, peaks), stems(c.name)) || s.byColumn[c.name].IsMost() {
-		slices.Reverse(options)
-	}
-	question := "can't tell whether the total in " + show(c.name) + " can fall"
-	if lowering := s.byColumn[c.name]; lowering.IsMost() {
-		options[0].evidence, options[1].evidence, question = evidence{}, evidence{}, lowering.String()+"; "+onlyChanges
-	}
-	return choice[column]{options, question}
-}
-
 // proposeMergeOfTaken decides whether a number is added. The user has said so of increments, unless a value has several
 // numbers, of which some may be prices or states. The entries of a queue replace a row, unless a number may be an amount.
-func proposeMergeOfTaken(f facts, key rowKey, c column, lowering *value.Lowering, with merger) choice[column] {
-	names := stems(c.name)
-	if c.from != nil && c.from.origin == ofFields {
-		names = append(names, stems(c.from.name)...)
-	}
-	isState := hasAny(slices.Concat(states, peaks), names) && !isNamedAsCount(c.name)
+func proposeMergeOfTaken(f facts, key rowKey, c column, lowering *value.Lowering) choice[column] {
+	add, replace := c.merging(value.Add, "each number is added to the stored one"), c.merging(mergeReplace, "the last number replaces the stored one")
 	isOnlyNumber := !f.isShare && (c.from == nil || c.from.origin == ofPayload)
-	add := with(value.Add, evidence{isSaid: f.As == Increments && (isOnlyNumber || isNamedAsCount(c.name))}, "each number is added to the stored one")
-	replace := with(mergeReplace, evidence{isSaid: f.As == Queue}, "the last number replaces the stored one")
-	larger := with(value.Max, evidence{}, "the larger number stays")
-	sharesRows := slices.ContainsFunc(listRows(f.entries, key.columns), func(row sampleRow) bool { return row.hasMoreEntries })
-	isSummary := slices.ContainsFunc(key.columns, func(k column) bool { return k.typ.Kind == value.Date || hasAny(periods, stems(k.name)) })
-	mayAddUp := f.As == Increments || isSummary || sharesRows || key.found > 0 || hasAny(stems("delta increment"), names)
-	if !isState && (mayAddUp || f.table != nil && !key.isOwnID(f.table)) {
+	add.isSaid, replace.isSaid = f.As == Increments && (isOnlyNumber || isNamedAsCount(c.name)), f.As == Queue
+	if !hasAny(states, stems(c.name)) || isNamedAsCount(c.name) {
 		replace.doubt = "it may be an amount"
 	}
 	if lowering.AreMostEqual() {
-		add.doubt, isState = "Redis has the same number as most rows that were compared, which adding may double", true
+		add.doubt = "Redis has the same number as most rows that were compared, which adding may double"
 	}
-	options := []option[column]{replace, add, larger}
-	switch {
-	case f.keepsKeys(f.As):
-		options = []option[column]{add}
-	case hasAny(peaks, names):
-		options = []option[column]{larger, replace, add}
-	case !isState && mayAddUp:
-		options = []option[column]{add, replace, larger}
+	mayAddUp := f.As == Increments || key.found > 0 || f.isSequence() && len(key.columns) > 1
+	merges := either(add, replace, mayAddUp && replace.doubt != "" && add.doubt == "", "can't tell whether the numbers for "+show(c.name)+" add up")
+	merges.options = slices.Insert(merges.options, 2*oneIf(!hasAny(peaks, stems(c.name))), c.merging(value.Max, "the larger number stays"))
+	if f.keepsKeys(f.As) {
+		merges.options = []option[column]{add}
 	}
-	return choice[column]{options, "can't tell whether the numbers for " + show(c.name) + " add up"}
+	return merges
 }
 
 // withMerges returns each option of a question once for each merge that it may have.

@@ -56,10 +56,9 @@ type piece struct {
 	hint    string // of a part: the word before it, or ""
 	prefix  string // of a part: the text between the last colon and it
 	isNamed bool   // of a part: the user has chosen its name
-	isLast  bool   // of a part: no word follows it in its pattern
 	isText  bool   // of a path: JSON has it in quotes
 
-	typings map[string]typing // what typeFor has found
+	inferred value.Kind // what kind has found
 }
 
 func (p *piece) add(entry int, value string) {
@@ -185,7 +184,6 @@ func (d *reading) addParts(p pattern, from origin, textOf func(entry) string) {
 	for i := range p.countParts() {
 		part := &piece{name: p.Parts[i], origin: from, isNamed: p.isNamed, hint: lastOf(words(p.Literals[i]))}
 		part.prefix = p.Literals[i][strings.LastIndexByte(p.Literals[i], ':')+1:]
-		part.isLast = len(words(strings.Join(p.Literals[i+1:], " "))) == 0
 		for n, e := range d.entries {
 			if values, fits := p.Match(textOf(e)); fits {
 				part.add(n, values[i])
@@ -320,25 +318,26 @@ func (s fieldSet) addPaths(entry int, prefix, object string, depth int) {
 }
 
 // listArrays returns the paths of the arrays of objects in the values.
-func listArrays(payloads []string) []string {
-	paths := make(map[string]bool)
+func listArrays(payloads []string) (paths []string) {
 	for _, payload := range payloads {
-		members := map[string]json.RawMessage{rows.WholeField: json.RawMessage(payload)}
-		_ = json.Unmarshal([]byte(payload), &members) // an array has none
-		for name, raw := range members {
-			if areObjects(elementsOf(raw)) && (name == rows.WholeField || plainName.MatchString(name)) && len(paths) < maxOffers {
-				paths[name] = true
-			}
-		}
+		paths = slices.AppendSeq(paths, maps.Keys(findArrays(payload)))
 	}
-	return slices.Sorted(maps.Keys(paths))
+	return head(distinct(paths), maxOffers)
 }
 
-// elementsOf returns the elements of an array, or nil.
-func elementsOf(array []byte) []string {
-	var list []json.RawMessage
-	_ = json.Unmarshal(array, &list)
-	return lists.Map(list[:min(len(list), maxElements)], func(raw json.RawMessage) string { return string(raw) })
+// findArrays returns the first elements of each array of objects in a value, by its path.
+func findArrays(payload string) map[string][]string {
+	arrays, members := make(map[string][]string), map[string]json.RawMessage{rows.WholeField: json.RawMessage(payload)}
+	_ = json.Unmarshal([]byte(payload), &members) // an array has none
+	for name, member := range members {
+		var list []json.RawMessage
+		_ = json.Unmarshal(member, &list) // only an array has elements
+		elements := lists.Map(head(list, maxElements), func(raw json.RawMessage) string { return string(raw) })
+		if areObjects(elements) && (name == rows.WholeField || plainName.MatchString(name)) {
+			arrays[name] = elements
+		}
+	}
+	return arrays
 }
 
 // expand returns an entry for each object in the array at a path, or else the entry itself.
@@ -346,12 +345,8 @@ func expand(e entry, path string) (entries []entry) {
 	if path == "" {
 		return []entry{e}
 	}
-	members := map[string]json.RawMessage{rows.WholeField: json.RawMessage(e.value)}
-	_ = json.Unmarshal([]byte(e.value), &members) // an array has none
-	for position, element := range elementsOf(members[path]) {
-		if strings.HasPrefix(element, "{") {
-			entries = append(entries, entry{key: e.key, name: strconv.Itoa(position), value: element, outer: e.value})
-		}
+	for position, element := range findArrays(e.value)[path] {
+		entries = append(entries, entry{key: e.key, name: strconv.Itoa(position), value: element, outer: e.value})
 	}
 	return entries
 }
@@ -384,14 +379,6 @@ func removeQuotes(keys []Key) (plain []Key, isQuoted bool) {
 }
 
 func areQuoted(texts []string) bool {
-	balance := 0
-	for _, text := range texts {
-		switch {
-		case serializedAsJSON.MatchString(text):
-			balance++
-		case !sameInJSON.MatchString(text):
-			balance--
-		}
-	}
-	return balance > 0
+	plain := keep(texts, func(text string) bool { return !serializedAsJSON.MatchString(text) && !sameInJSON.MatchString(text) })
+	return len(keep(texts, serializedAsJSON.MatchString)) > len(plain)
 }

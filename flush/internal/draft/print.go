@@ -101,9 +101,7 @@ func printMapping(p *page, m *mapping) {
 	if m.isQuoted {
 		p.line("    quoted: true", "a JSON serializer has written the texts")
 	}
-	if m.As.takes() {
-		p.line("    take: true", "what is written leaves Redis")
-	}
+	p.setting(ofMapping, "take", m.take)
 	p.setting(ofMapping, "keep_keys", m.keepKeys)
 	p.setting(ofMapping, "group", spellLine(m.group, scalar))
 	switch {
@@ -123,12 +121,6 @@ func printMapping(p *page, m *mapping) {
 	} else {
 		printTable(p, m)
 	}
-	if m.lostFields.verdict == asked {
-		p.line("    "+blank+": remove this line once you have added the columns that you want", "")
-		p.questions = append(p.questions, m.lostFields.question)
-		homes := lists.Map(m.lostFields.options, func(o option[string]) string { return o.value })
-		p.comment(ofMapping, "Question: "+m.lostFields.question+". These are guesses for lines of columns:\n"+strings.Join(homes, "\n"))
-	}
 	for _, note := range slices.Concat(m.notes, listNotes(m)) {
 		p.comment(ofMapping, note)
 	}
@@ -136,39 +128,25 @@ func printMapping(p *page, m *mapping) {
 
 // printEach prints the setting each. names are those of the parts of its patterns.
 func printEach(p *page, m *mapping, names []string) {
-	var settings []string
-	comment := "a row for each field or member"
-	if m.source == rows.List || m.path != "" {
-		comment = "a row for each element"
+	isJSON := m.isJSON && m.source != rows.JSON
+	if m.names.Pattern != nil || m.values.Pattern != nil || isJSON || m.path != "" || m.oldest.isWritten() {
+		p.line("    each:", "a row for each field, member or element")
+	} else if m.source == rows.List && (m.table != nil || m.As.takes()) {
+		p.line("    each: true", "a row for each element, from the left; for LPUSH, write {oldest: right}")
+		return
 	}
 	if m.names.Pattern != nil {
-		settings = append(settings, "name: "+scalar(m.names.spell(names)))
+		p.line(ofColumn+"name: "+scalar(m.names.spell(names)), "")
 	}
-	switch {
-	case m.values.Pattern != nil:
-		settings = append(settings, "value: "+scalar(m.values.spell(names[m.names.countParts():])))
-	case m.isJSON && m.source != rows.JSON:
-		settings = append(settings, "value: json")
+	if m.values.Pattern != nil {
+		p.line(ofColumn+"value: "+scalar(m.values.spell(names[m.names.countParts():])), "")
+	} else if isJSON {
+		p.line(ofColumn+"value: json", "")
 	}
 	if m.path != "" {
-		settings = append(settings, "path: "+scalar(m.path))
+		p.line(ofColumn+"path: "+scalar(m.path), "")
 	}
-	switch m.oldest.verdict {
-	case active:
-		settings, comment = append(settings, "oldest: "+m.oldest.assumed()), "the times in the sample show that "+m.oldest.options[0].when
-	case asked:
-		settings = append(settings, "oldest: "+blank)
-	case suggested:
-		comment += ", from the left; for LPUSH, set oldest: right"
-	}
-	if settings != nil {
-		p.line("    each: {"+strings.Join(settings, ", ")+"}", comment)
-	} else if m.source == rows.List && (m.table != nil || m.As.takes()) {
-		p.line("    each: true", comment)
-	}
-	if m.oldest.verdict == asked {
-		p.ask(ofMapping, blank, m.oldest.choice)
-	}
+	p.setting(ofColumn, "oldest", m.oldest)
 }
 
 // printTable prints the settings of a mapping without statements.
@@ -228,7 +206,7 @@ func spellKey(key line[rowKey], write string) line[string] {
 		}
 	}
 	return spellLine(key, func(k rowKey) string {
-		return "{" + strings.Join(lists.Map(k.columns, func(c column) string { return scalar(c.name) + ": " + spellKeyColumn(c) }), ", ") + "}"
+		return "{" + strings.Join(lists.Map(k.columns, func(c column) string { return scalar(c.name) + ": " + spellColumn(c) }), ", ") + "}"
 	})
 }
 
@@ -237,21 +215,9 @@ func printColumns(p *page, heading string, columns []column) {
 	if len(columns) > 0 {
 		p.line("    "+heading+":", "")
 	}
-	spell := spellKeyColumn
-	if heading != "key" {
-		spell = func(c column) string { return spellColumn(c) }
-	}
 	for _, c := range columns {
-		p.line(ofColumn+scalar(c.name)+": "+spell(c), "")
+		p.line(ofColumn+scalar(c.name)+": "+spellColumn(c), "")
 	}
-}
-
-// spellKeyColumn is spellColumn for a column that can't be NULL.
-func spellKeyColumn(c column) string {
-	if c.from != nil {
-		c.from = &piece{name: c.from.name}
-	}
-	return spellColumn(c)
 }
 
 // spellColumn returns the settings of a column.
@@ -260,7 +226,7 @@ func spellColumn(c column, more ...string) string {
 	if c.from != nil && c.from.name != c.name {
 		settings = append(settings, "field: "+scalar(c.from.name))
 	}
-	if c.from != nil && c.typ.Kind != value.Text && c.typ.Kind != value.Bytes && slices.Contains(c.from.values, "") {
+	if c.from != nil && !c.isKey && c.typ.Kind != value.Text && c.typ.Kind != value.Bytes && slices.Contains(c.from.values, "") {
 		settings = append(settings, `empty: "null"`)
 	}
 	if c.constant != "" && !c.typ.Kind.IsNumber() {

@@ -15,11 +15,12 @@ import (
 
 // A selection has the keys of the sample for which one mapping is made.
 type selection struct {
-	keys, each pattern // each has no Pattern unless the user or splitNames has given one
+	keys, each pattern // each has no Pattern unless the user or listSplits has given one
 	chosen     []Key
 	source     string
 	isQuoted   bool
-	isShare    bool // other mappings have other keys or names of the sample
+	isShare    bool   // other mappings have other keys or names of the sample
+	column     string // the one that tells these keys or names from the others, or ""
 	notes      []string
 }
 
@@ -55,8 +56,6 @@ func selectKeys(r *Request, sample *Sample, t *table) (selection, error) {
 		return s, refuse("%s is a %s, and totals are in strings, hashes or sorted sets: check --keys", example, s.source)
 	case s.source == rows.Set && (r.As == Totals || r.As == Increments):
 		return s, refuse("%s is a set, and no mapping can write the size of a set: for that, let the application store the result of SCARD in a key of its own", example)
-	case s.isSequence() && r.As == "" && t != nil:
-		return s, refuse("%s is a %s, so init has to know what its elements mean: add --as", example, s.source).offeringMeanings(r.Options, Queue, Increments, Copy)
 	case r.Group != "" && (s.source != rows.Stream || !r.As.takes()):
 		return s, refuse("--group is for a stream with --as queue or --as increments: leave it out").offering(r.Options, "", func(o *Options) { o.Group = "" })
 	case r.Group != "" && r.Group != noGroup && !slices.Contains(groups, r.Group):
@@ -208,65 +207,54 @@ func splitByColumns(s selection, r *Request, t *table) []selection {
 	if t == nil || r.Column != "" {
 		return []selection{s}
 	}
-	shares, others := splitKeys(s, r.As, t)
-	if shares == nil && s.each.Pattern == nil && (s.source == rows.Hash || s.source == rows.SortedSet) {
-		shares, others = splitNames(s, t)
-	}
-	if shares == nil {
-		return []selection{s}
-	}
-	for i := range shares {
-		shares[i].isShare = len(shares) > 1
-	}
-	if len(others) > 0 {
-		shares[0].notes = append(slices.Clip(s.notes), fmt.Sprintf("Names with %s get no mapping, because they name no column that could take their numbers.", showAll(head(others, maxOffers))))
-	}
-	return shares
-}
-
-// splitKeys splits by the first part whose values mostly name columns. It also returns the values that do not.
-func splitKeys(s selection, as Meaning, t *table) (shares []selection, others []string) {
-	for i := range len(s.keys.Parts) * oneIf(len(s.keys.Parts) > 1) {
-		byValue := make(map[string][]Key)
-		for _, k := range s.chosen {
-			if parts, fits := s.keys.Match(k.Name); fits { // a survey can try a narrower pattern than that of its sample
-				byValue[parts[i]] = append(byValue[parts[i]], k)
+	for _, byName := range listSplits(s) {
+		var shares []selection
+		var taken, others []string
+		for _, name := range slices.Sorted(maps.Keys(byName)) {
+			named := keep(namedByPattern([]string{name}, t), isPlainNumber)
+			isState := s.keepsKeys(r.As) && hasAny(states, stems(name)) && !isNamedAsCount(name) // keep_keys allows only counters
+			if len(named) != 1 || isState || slices.Contains(taken, named[0].Name) {
+				others = append(others, name)
+			} else {
+				shares, taken = append(shares, byName[name]), append(taken, named[0].Name)
 			}
 		}
-		shares, others = nil, nil
-		for _, word := range slices.Sorted(maps.Keys(byValue)) {
-			isState := s.keepsKeys(as) && hasAny(states, stems(word)) && !isNamedAsCount(word) // keep_keys allows only counters
-			if len(closestTo(word, keep(t.columns, isPlainNumber))) != 1 || isState || !utf8.ValidString(word) {
-				others = append(others, word)
-				continue
-			}
-			share := s
-			share.chosen, share.keys = byValue[word], s.keys.fix(i, word)
-			shares = append(shares, share)
-		}
-		if len(shares) > 0 && len(shares) >= len(others) {
-			return shares, others
-		}
-	}
-	return nil, nil
-}
-
-// splitNames splits by the forms of the fields or members, if several of them name columns.
-func splitNames(s selection, t *table) (shares []selection, others []string) {
-	var taken []tableColumn
-	forms := lists.Map(listTexts(s.chosen, 0), func(name string) string { return formOfName(name, idOrWord) })
-	for _, form := range without(distinct(forms), []string{""}) {
-		found, _ := namedByPattern(strings.Split(form, wildcard), t)
-		if len(found) != 1 || !isPlainNumber(found[0]) || slices.Contains(taken, found[0]) {
-			others = append(others, globOf(form))
+		if len(shares) == 0 || len(shares) == 1 && len(others) > 1 {
 			continue
 		}
-		share := s
-		share.each = patternAround(strings.Split(form, wildcard), false)
-		shares, taken = append(shares, share), append(taken, found[0])
+		for i := range shares {
+			shares[i].isShare = len(shares) > 1
+			shares[i].column = taken[i]
+		}
+		if others != nil {
+			shares[0].notes = append(slices.Clip(s.notes), fmt.Sprintf("Names with %s get no mapping, because they name no column that could take their numbers.", showAll(head(others, maxOffers))))
+		}
+		return shares
 	}
-	if len(shares) < 2 {
-		return nil, nil
+	return []selection{s}
+}
+
+// listSplits returns the ways to split a selection: by the values of each part, and by the forms of the fields or members.
+func listSplits(s selection) (splits []map[string]selection) {
+	for i := range len(s.keys.Parts) * oneIf(len(s.keys.Parts) > 1) {
+		byWord := make(map[string]selection)
+		for _, k := range s.chosen {
+			if parts, fits := s.keys.Match(k.Name); fits && utf8.ValidString(parts[i]) {
+				share := s
+				share.chosen, share.keys = append(byWord[parts[i]].chosen, k), s.keys.fix(i, parts[i])
+				byWord[parts[i]] = share
+			}
+		}
+		splits = append(splits, byWord)
 	}
-	return shares, others
+	forms := without(distinct(lists.Map(listTexts(s.chosen, 0), func(name string) string { return formOfName(name, idOrWord) })), []string{""})
+	if len(forms) < 2 || s.each.Pattern != nil || s.source != rows.Hash && s.source != rows.SortedSet {
+		return splits
+	}
+	byForm := make(map[string]selection)
+	for _, form := range forms {
+		s.each = patternAround(strings.Split(form, wildcard), false)
+		byForm[globOf(form)] = s
+	}
+	return append(splits, byForm)
 }

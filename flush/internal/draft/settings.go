@@ -19,6 +19,19 @@ const (
 	insert = "insert"
 )
 
+// proposeTake asks before values leave Redis that a column gets only in a comment.
+func proposeTake(f facts, columns []line[column]) choice[string] {
+	if !f.As.takes() {
+		return choice[string]{}
+	}
+	for _, l := range columns {
+		if p := l.options[0].value.from; l.verdict == suggested && p != nil && (p.origin < ofFields || f.losesFields()) && !usesPiece(assumedColumns(columns), p) {
+			return choice[string]{question: "take removes values from Redis that no column gets: " + p.describe() + "; add the columns that you want, and then write take: true"}
+		}
+	}
+	return only("true", evidence{isSaid: true}, "what is written leaves Redis")
+}
+
 // proposeWrite decides whether the flush makes rows. A missing row may be one that the application has deleted, so the
 // flush makes it only if the table is empty, or if the names in Redis give all that a row consists of.
 func proposeWrite(ctx context.Context, f facts, key rowKey, columns []column) choice[string] {
@@ -37,25 +50,20 @@ func proposeWrite(ctx context.Context, f facts, key rowKey, columns []column) ch
 	making := option[string]{upsert, evidence{isNamed: !isOwnID && (isCombination || isWholeRow)}, "missing rows are made; " + counts}
 	keeping := option[string]{update, evidence{agreeing: key.found, byChance: max(0, key.missing-1)}, "no row is made or deleted; a value without a row is parked"}
 	making.isSaid = key.found == 0 && f.table.isEmpty(ctx) // the user has named a table in which there is no row to change
-	c := choice[string]{[]option[string]{making, keeping}, "can't tell whether the flush may make rows: " + counts}
+	c := either(keeping, making, isOwnID, "can't tell whether the flush may make rows: "+counts)
 	switch {
 	case len(columns) == 0 && len(key.columns) == 1 && len(free) > 0: // the value has no column yet
 		return choice[string]{}
 	case len(columns) == 0:
-		c.options = c.options[:1]
-	case isOwnID:
-		slices.Reverse(c.options)
+		c.options = []option[string]{making}
 	}
 	return c
 }
 
 // needsStatements reports whether no mapping with table can write the rows.
 func needsStatements(ctx context.Context, f facts, key rowKey, columns []column, write string) bool {
-	if f.table == nil {
-		return false
-	}
 	isBeyondTable := func(c column) bool {
-		return c.expression != "" || c.getsDay() || c.from != nil && c.from.isCalendar() && spellsExactly(f, c.from) && len(c.from.misfits(c.typ, true)) > 0
+		return c.expression != "" || c.getsDay() || c.from != nil && c.from.isCalendar() && spellsExactly(f, c.from) && !c.from.fits(c.typ, true)
 	}
 	isMirror := write == upsert && !f.As.takes() && f.names.Pattern == nil && f.path == "" && f.source != rows.List &&
 		every(key.columns, func(c column) bool { return c.from != nil && c.from.origin == ofKey })
@@ -65,7 +73,7 @@ func needsStatements(ctx context.Context, f facts, key rowKey, columns []column,
 // proposeDeletes lets a removed field or member of a copy take its row along, if Redis evidently is the whole truth.
 func proposeDeletes(ctx context.Context, f facts, key rowKey, columns []column, canDelete bool) choice[string] {
 	isCollection := f.names.Pattern != nil || f.source == rows.List || f.path != ""
-	if f.table == nil || !isCollection || f.As != Copy || f.isShare || key.isUnknown || len(key.columns) == 1 && !canDelete {
+	if !isCollection || f.As != Copy || f.isShare || key.isUnknown || len(key.columns) == 1 && !canDelete {
 		return choice[string]{}
 	}
 	keeping := option[string]{value: "keep", when: "an entry that leaves Redis keeps its row"}
@@ -117,7 +125,7 @@ func proposeOldest(f facts, key rowKey, columns []column) (c choice[string]) {
 		}
 	}
 	c.options = []option[string]{
-		{"left", evidence{agreeing: rising, byChance: falling}, "the application calls RPUSH"},
+		{"left", evidence{agreeing: rising, byChance: falling}, "the application calls RPUSH; LPUSH needs oldest: right"},
 		{"right", evidence{agreeing: falling, byChance: rising}, "the application calls LPUSH"},
 	}
 	if len(key.columns) > 0 && slices.ContainsFunc(columns, func(c column) bool { return c.from != nil && (c.merge == "" || c.merge == mergeReplace) }) {

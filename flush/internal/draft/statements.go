@@ -109,15 +109,9 @@ func (s *statements) sketchColumn(c column) dialect.SketchColumn {
 		IsOptional: isField && c.merge != value.Add, IsOnlyInitial: c.merge == value.First,
 		KeepsDefault: isField && len(key) > 0 && s.table.declared(c).HasDefault && c.merge != value.Add && c.merge != value.First && !c.isMoment(),
 	}
-	parameter := column{name: c.name, typ: c.typ, from: c.from, constant: cmp.Or(c.constant, c.fallback)}
+	parameter := column{name: c.name, typ: c.typ, from: c.from, isKey: c.isKey, constant: cmp.Or(c.constant, c.fallback)}
 	switch {
 	case c.expression != "":
-		return sketch
-	case c.constant != "" && c.typ.Kind.IsNumber():
-		sketch.Value = c.constant
-		return sketch
-	case c.constant == anyText:
-		sketch.Value = "'" + anyText + "'"
 		return sketch
 	case sketch.IsDay:
 		parameter.typ = value.Type{Kind: value.Date}
@@ -132,11 +126,9 @@ func (s *statements) sketchColumn(c column) dialect.SketchColumn {
 func (s *statements) addParameter(parameter column) string {
 	if parameter.from != nil {
 		parameter.name = parameter.from.name
-	} else if parameter.constant == "now" {
-		parameter.name = "now"
 	}
 	for _, other := range s.parameters {
-		if other.from == parameter.from && other.typ == parameter.typ && other.constant == parameter.constant {
+		if other.from == parameter.from && other.typ == parameter.typ && (other.from != nil || other.name == parameterName(parameter.name)) {
 			return other.name
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -13,6 +14,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 	"github.com/lockkeeper/lockkeeper/internal/text"
@@ -29,7 +31,6 @@ const (
 // A finding is a pattern with some of its keys, and the command for it.
 type finding struct {
 	group
-	sample []Key
 	Options
 }
 
@@ -44,10 +45,10 @@ func Survey(ctx context.Context, conn lockkeeper.Conn, o Options, db *Database) 
 	if _, err := db.listTables(ctx); err != nil {
 		return "", err
 	}
-	redis, tree, seen := &reader{conn: conn}, &keyTree{}, 0
+	redis, forms, seen := &reader{conn: conn}, newCensus(), 0
 	timedOut, err := redis.search(ctx, "*", surveySearch, func(name string) bool {
 		if !isOwnKey(name) {
-			tree.add(name)
+			forms.add(name)
 			seen++
 		}
 		return true
@@ -57,80 +58,49 @@ func Survey(ctx context.Context, conn lockkeeper.Conn, o Options, db *Database) 
 	}
 	limited, cancel := context.WithTimeout(ctx, surveyGuesses)
 	defer cancel()
-	groups := tree.listGroups(&tree.root, "")
-	findings, err := readGroups(limited, redis, groups)
+	groups, err := readGroups(limited, redis, forms.listGroups())
 	if err != nil {
 		return "", err
 	}
-	findings = joinWords(findings)
-	for i := range findings {
-		findings[i].chooseCommand(limited, o, db)
-	}
+	findings := lists.Map(joinWords(groups, isIDOfRow), func(g group) finding { return chooseCommand(limited, g, o, db) })
 	return listFindings(findings, o.As, seen, timedOut, db != nil), ctx.Err()
 }
 
 // readGroups reads some keys of the largest groups, until the time is half over. It leaves out what no pattern can name.
-func readGroups(ctx context.Context, redis *reader, groups []group) (findings []finding, err error) {
+func readGroups(ctx context.Context, redis *reader, groups []group) (read []group, err error) {
 	groups = slices.DeleteFunc(groups, func(g group) bool {
 		return !utf8.ValidString(g.form) || strings.Contains(g.form, "*") || strings.Contains(g.form, wildcard+wildcard) || text.Line(globOf(g.form)) != globOf(g.form)
 	})
-	slices.SortStableFunc(groups, func(a, b group) int { return b.keys - a.keys })
 	began := time.Now()
 	for _, g := range groups[:min(len(groups), maxGroups)] {
 		if time.Since(began) > surveyGuesses/2 {
 			break
 		}
-		keys, err := redis.readKeys(ctx, distinct(g.examples))
+		g.sample, err = redis.readKeys(ctx, distinct(g.examples))
 		var reply *lockkeeper.ReplyError
 		switch {
-		case err == nil && len(keys) > 0:
-			findings = append(findings, finding{group: g, sample: keys})
-		case err != nil && !errors.As(err, &reply) && findings == nil: // a reply can be a missing right for only these keys
+		case err == nil && len(g.sample) > 0:
+			read = append(read, g)
+		case err != nil && !errors.As(err, &reply) && read == nil: // a reply can be a missing right for only these keys
 			return nil, err
 		}
 	}
-	return findings, nil
+	return read, nil
 }
 
-// joinWords joins keys that differ in one word, if each has the value of one row: views:hello and views:bye.
-func joinWords(findings []finding) []finding {
-	for i := 0; i < len(findings); i++ {
-		segments := strings.Split(findings[i].form, ":")
-		for place := len(segments) - 1; place > 0 && findings[i].isOneRow() && findings[i].keys == 1; place-- {
-			form := strings.Join(slices.Replace(slices.Clone(segments), place, place+1, wildcard), ":")
-			joined, isAlike := findings[i], alikeIn(form, findings[i].sample[0].Type)
-			joined.form = form
-			for _, other := range findings[i+1:] {
-				if isAlike(other) {
-					joined.keys, joined.sample = joined.keys+other.keys, slices.Concat(joined.sample, other.sample)
-				}
-			}
-			if joined.keys > 1 && strings.Count(form, wildcard) == 1 && len(stems(form)) > 0 {
-				findings = slices.Concat(findings[:i], []finding{joined}, slices.DeleteFunc(findings[i+1:], isAlike))
-			}
-		}
+// isIDOfRow reports whether single keys that differ in one word have the value of a row each: views:hello and views:bye.
+func isIDOfRow(g group, alike []group, before, after string) bool {
+	isOneRow := func(other group) bool {
+		kind := other.sample[0].Type
+		return kind == g.sample[0].Type && (kind == rows.String || kind == rows.Hash && literalsAroundIDs(listTexts(other.sample, 0), idOrWord) == nil)
 	}
-	return findings
-}
-
-// alikeIn returns a test for whether a finding has the type, and fits a form with one wildcard.
-func alikeIn(form, kind string) func(finding) bool {
-	before, after, _ := strings.Cut(form, wildcard)
-	return func(f finding) bool {
-		word, hasBefore := strings.CutPrefix(f.form, before)
-		word, hasAfter := strings.CutSuffix(word, after)
-		return hasBefore && hasAfter && !strings.Contains(word, ":") && f.sample[0].Type == kind && f.isOneRow()
-	}
-}
-
-// isOneRow reports whether the keys are strings, or hashes whose fields are no ids.
-func (f *finding) isOneRow() bool {
-	return f.sample[0].Type == rows.String || f.sample[0].Type == rows.Hash && literalsAroundIDs(listTexts(f.sample, 0), idOrWord) == nil
+	isInside := strings.HasSuffix(before, ":") && len(stems(before)) > 0 && !strings.Contains(before+after, wildcard)
+	return g.keys == 1 && isInside && isOneRow(g) && len(keep(alike, isOneRow)) > 1
 }
 
 // chooseCommand guesses the table of a finding, and adapts the pattern to it.
-func (f *finding) chooseCommand(ctx context.Context, o Options, db *Database) {
-	f.Options = o
+func chooseCommand(ctx context.Context, g group, o Options, db *Database) finding {
+	f := finding{g, o}
 	t, _ := db.readTable(ctx, o.Table) // the next step reports an error
 	if o.Table == "" {
 		t = guessTable(ctx, f.form, f.sample, db)
@@ -157,39 +127,32 @@ func (f *finding) chooseCommand(ctx context.Context, o Options, db *Database) {
 		}
 	}
 	f.Keys = globOf(strings.Join(segments, ":"))
+	return f
 }
+
+// memberName fits the name of a member in JSON.
+var memberName = regexp.MustCompile(`"\w+":`)
 
 // guessTable returns the table that has the most words in common with a pattern and the fields of its keys, or nil.
 func guessTable(ctx context.Context, pattern string, keys []Key, db *Database) (best *table) {
-	if findLibrary(keys) != "" {
-		return nil
-	}
-	said, fields := stems(pattern), listFieldNames(keys[0])
-	inCommon := func(table string) int {
-		return len(keep(stems(table), func(word string) bool { // likers may belong to likes
-			return slices.Contains(said, word) || slices.Contains(said, strings.TrimSuffix(word, "e")+"er")
-		}))
-	}
-	names, _ := db.listTables(ctx) // without them, there is no guess
-	began, highest := time.Now(), 0
-	for _, name := range sortByRank(names, func(name string) []int { return []int{inCommon(name)} }) {
+	said := slices.Concat(stems(pattern), stems(strings.NewReplacer("likers", "likes", "voters", "votes", "ers", "").Replace(pattern))) // followers may be in follows
+	texts := head(keys[0].Pairs, 2*fewWords)
+	fields := distinct(append(head(listTexts(keys[:1], 0), fewWords), memberName.FindAllString(strings.Join(texts, " "), fewWords)...))
+	names, _ := db.listTables(ctx)  // without them, there is no guess
+	began, highest := time.Now(), 2 // one field in common says nothing
+	for _, name := range sortByRank(names, func(name string) []int { return rank(hasAny(said, stems(name))) }) {
 		t, _ := db.readTable(ctx, name)
-		if time.Since(began) > surveyGuesses/2 {
+		if time.Since(began) > surveyGuesses/2 || findLibrary(keys) != "" {
 			break
 		} else if t == nil {
 			continue
 		}
+		unsaid := len(without(t.words, said))
 		isSaid := func(c tableColumn) bool {
-			core := without(without(stems(c.Name), plainSuffixes), t.words)
-			return ownerOf(c.Name) == "" && len(core) > 0 && len(without(core, said)) == 0
+			return ownerOf(c.Name) == "" && guessLikeness(strings.Join(without(said, t.words), " "), c.Name) > 1
 		}
-		score := 4*inCommon(name) + 3*oneIf(slices.ContainsFunc(t.columns, isSaid))
-		score += len(keep(t.columns, func(c tableColumn) bool { return slices.Contains(said, ownerOf(c.Name)) }))
-		matched := len(keep(fields, func(field string) bool { return len(closestTo(field, t.columns)) > 0 }))
-		if score > 0 || 2*matched >= len(fields) && (matched > 1 || !keys[0].isSequence()) {
-			score += 2 * matched
-		}
-		if score = 2*score - (len(t.words) - inCommon(name)); score > highest {
+		matched := keep(fields, func(field string) bool { return fold(field) != "id" && closestTo(field, t.columns) != nil })
+		if score := 8*(len(t.words)-unsaid) + 6*oneIf(slices.ContainsFunc(t.columns, isSaid)) + 3*len(matched) - unsaid; score > highest {
 			best, highest = t, score
 		}
 	}
@@ -197,24 +160,6 @@ func guessTable(ctx context.Context, pattern string, keys []Key, db *Database) (
 }
 
 func (k Key) isSequence() bool { return k.Type == rows.List || k.Type == rows.Stream }
-
-// listFieldNames returns some names of the fields in the first key, or in its JSON.
-func listFieldNames(k Key) (names []string) {
-	paths := make(fieldSet)
-	for pair := range slices.Chunk(k.Pairs[:min(len(k.Pairs), 2*fewWords)], 2) {
-		if areObjects(pair[1:]) {
-			paths.addPaths(0, "", pair[1], 1)
-		} else if k.Type == rows.Hash || k.Type == rows.Stream {
-			paths.named(pair[0])
-		}
-	}
-	for name := range paths {
-		if fold(name) != "id" && len(stems(name)) > 0 {
-			names = append(names, name)
-		}
-	}
-	return names
-}
 
 // listFindings returns the text for people. Patterns with a table come first.
 func listFindings(findings []finding, given Meaning, seen int, timedOut, hasDatabase bool) string {

@@ -6,7 +6,9 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -46,8 +48,6 @@ func (db *Database) readTable(ctx context.Context, name string) (*table, error) 
 	t := &table{db: db, name: name, words: stems(name[strings.Index(name, ".")+1:]), primary: outline.Primary}
 	t.columns = keep(outline.Columns, func(c tableColumn) bool { return c.Name != dialect.VersionColumn })
 	t.indexes = keep(slices.Concat([][]string{outline.Primary}, outline.Unique), func(index []string) bool { return len(index) > 0 })
-	names, _ := db.listTables(ctx) // without them, init has one doubt less
-	t.neighbours = lists.Map(names, func(name string) string { return lastOf(stems(name)) })
 	if db.tables == nil {
 		db.tables = make(map[string]*table)
 	}
@@ -70,17 +70,6 @@ func (db *Database) listTables(ctx context.Context) ([]string, error) {
 	return db.names, err
 }
 
-// findTableOf returns the table of the users for the stem user, or nil.
-func (db *Database) findTableOf(ctx context.Context, stem string) *table {
-	names, _ := db.listTables(ctx) // it only helps to put options in order
-	names = keep(names, func(name string) bool { return stem != "" && lastOf(stems(name)) == stem })
-	if len(names) == 0 {
-		return nil
-	}
-	t, _ := db.readTable(ctx, slices.MinFunc(names, func(a, b string) int { return len(a) - len(b) }))
-	return t
-}
-
 // A tableColumn is a column of an existing table.
 type tableColumn = dialect.OutlineColumn
 
@@ -96,9 +85,7 @@ type table struct {
 	columns []tableColumn // without the one that the worker keeps for itself
 	primary []string
 	indexes [][]string // the unique ones, with the primary key
-
-	neighbours []string // the last stem in the name of each table
-	isSlow     bool     // a search without an index has run out of time
+	isSlow  bool       // a search without an index has run out of time
 }
 
 // named returns the column with this name, or else those that have it in another spelling.
@@ -133,6 +120,11 @@ func (t *table) isNumbered(name string) bool {
 	return t.isOwnID(name) && c.Type.Kind.IsNumber() && !c.IsRequired
 }
 
+// hasWord reports whether a word is "", in the name of the table, or the name of a column.
+func (t *table) hasWord(word string) bool {
+	return word == "" || slices.Contains(t.words, singular(word)) || closestTo(word, t.columns) != nil
+}
+
 func (t *table) isInIndex(name string) bool {
 	return slices.ContainsFunc(t.indexes, func(index []string) bool { return slices.Contains(index, name) })
 }
@@ -162,9 +154,8 @@ func (t *table) describe(key, others []column) *dialect.Table {
 
 // A sampleRow is what an entry gives some columns, and what the table has in them.
 type sampleRow struct {
-	name           string // of the entry, for people
-	cells, stored  []any  // stored is nil if there is no row
-	hasMoreEntries bool   // a later entry has the same key
+	name          string // of the entry, for people
+	cells, stored []any  // stored is nil if there is no row
 }
 
 // listRows returns the rows of the first entries that have a key, and each key only once.
@@ -184,13 +175,10 @@ func listRows(entries []entry, key []column, others ...column) (list []sampleRow
 			all[n][i], _ = convert(c.typ, c.from.values[place]) // a misfit counts as missing
 		}
 	}
-	places := make(map[string]int)
+	isSeen := make(map[string]bool)
 	for n, cells := range all {
-		id := fmt.Sprintf("%#v", cells[:len(key)])
-		if place, isSeen := places[id]; isSeen {
-			list[place].hasMoreEntries = true
-		} else if every(cells[:len(key)], func(v any) bool { return v != nil }) {
-			places[id] = len(list)
+		if id := fmt.Sprintf("%#v", cells[:len(key)]); !isSeen[id] && every(cells[:len(key)], func(v any) bool { return v != nil }) {
+			isSeen[id] = true
 			list = append(list, sampleRow{name: entries[n].describe(), cells: cells})
 		}
 	}
@@ -224,10 +212,6 @@ func (t *table) lookUp(ctx context.Context, entries []entry, key []column, other
 	return list, true
 }
 
-func countFound(list []sampleRow) int {
-	return len(keep(list, func(row sampleRow) bool { return row.stored != nil }))
-}
-
 // listStored returns the first values of a key that the table has, or none after an error.
 func (t *table) listStored(ctx context.Context, key []column, most int) [][]any {
 	ctx, cancel := context.WithTimeout(ctx, maxCompareTime)
@@ -245,13 +229,23 @@ func (t *table) hasDuplicates(ctx context.Context, entries []entry, key []column
 	return errors.Join(reasons...) != nil
 }
 
-// spellPairs returns the values that the entries give a column, and those that their rows have.
-func (t *table) spellPairs(ctx context.Context, entries []entry, key []column, c column) (sent, stored []string) {
+// A comparison has the value that an entry gives a column, and the one that its row has.
+type comparison struct{ name, sent, stored string }
+
+// isNear reports whether two numbers differ by less than a tenth.
+func (c comparison) isNear() bool {
+	sent, _ := strconv.ParseFloat(c.sent, 64)
+	stored, _ := strconv.ParseFloat(c.stored, 64)
+	return math.Abs(sent-stored) < sent/10
+}
+
+// compare returns a comparison for each entry that has both a value and a row.
+func (t *table) compare(ctx context.Context, entries []entry, key []column, c column) []comparison {
 	list, _ := t.lookUp(ctx, entries, key, c)
-	for _, row := range keep(list, func(row sampleRow) bool { return row.stored != nil && row.cells[len(key)] != nil }) {
-		sent, stored = append(sent, value.Spell(row.cells[len(key)])), append(stored, value.Spell(row.stored[len(key)]))
-	}
-	return sent, stored
+	list = keep(list, func(row sampleRow) bool { return row.stored != nil && row.cells[len(key)] != nil })
+	return lists.Map(list, func(row sampleRow) comparison {
+		return comparison{row.name, value.Spell(row.cells[len(key)]), value.Spell(row.stored[len(key)])}
+	})
 }
 
 // hasMoreRows reports whether the table may have more than n values of a key.

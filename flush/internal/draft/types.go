@@ -7,7 +7,6 @@ import (
 	"strings"
 	"unicode/utf8"
 
-	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
@@ -71,7 +70,7 @@ func (p *piece) areTimes() bool { return p.unitOfTimes() != value.RFC3339 || p.a
 
 // suits reports whether the values are of the kind that a column is for. A text column takes a number, but is not for it.
 func (p *piece) suits(c tableColumn) bool {
-	switch kind := p.inferType(false).Kind; {
+	switch kind := p.kind(); {
 	case p.areTimes():
 		return isTime(c) || slices.Contains(moments, lastOf(stems(c.Name)))
 	case kind.IsNumber():
@@ -83,9 +82,10 @@ func (p *piece) suits(c tableColumn) bool {
 	}
 }
 
-// misfits returns the values that a column of the type can't take.
-func (p *piece) misfits(t value.Type, inExactKey bool) []string {
-	return slices.DeleteFunc(slices.Clone(p.values), func(v string) bool { return accepts(t, v, inExactKey) })
+// fits reports whether a type takes more than half of the first values. The trial of the file reads all of them.
+func (p *piece) fits(t value.Type, inExactKey bool) bool {
+	values := head(p.values, maxKeys)
+	return len(values) == 0 || 2*len(keep(values, func(v string) bool { return accepts(t, v, inExactKey) })) > len(values)
 }
 
 // evidentTypes are the types that a value shows by its spelling. A number with a leading zero is a text.
@@ -121,6 +121,19 @@ func (p *piece) inferType(inKey bool) value.Type {
 	return value.Type{Kind: value.Bytes}
 }
 
+// kind returns the kind of the inferred type, which it finds only once.
+func (p *piece) kind() value.Kind {
+	if p.inferred == 0 {
+		p.inferred = p.inferType(false).Kind
+	}
+	return p.inferred
+}
+
+// into returns a column that gets the piece.
+func (p *piece) into(c tableColumn, inKey bool) column {
+	return column{name: c.Name, typ: typeFor(p, c, inKey), from: p, isKey: inKey}
+}
+
 // typeOfValue is inferType, but takes numbers with a name such as created_at for times.
 func (p *piece) typeOfValue(name string) value.Type {
 	t := p.inferType(p.origin == ofElement)
@@ -136,38 +149,23 @@ func (p *piece) unitOfTimes() value.Unit {
 		return value.RFC3339
 	}
 	for unit, scale := value.Seconds, 1.0; unit <= value.Nanos; unit, scale = unit+1, scale*1000 {
-		times := 0
-		for _, v := range p.values {
-			if n, _ := strconv.ParseFloat(v, 64); n >= 1e9*scale && n < 4e9*scale {
-				times++
-			}
+		isTime := func(v string) bool {
+			n, _ := strconv.ParseFloat(v, 64)
+			return n >= 1e9*scale && n < 4e9*scale
 		}
-		if times > len(p.values)/2 {
+		if values := head(p.values, maxKeys); 2*len(keep(values, isTime)) > len(values) {
 			return unit
 		}
 	}
 	return value.RFC3339
 }
 
-// A typing is the type with which a column takes the most values of a piece, and whether these are more than half.
-type typing struct {
-	best value.Type
-	fits bool
-}
+// fitsColumn reports whether a column can take a piece.
+func fitsColumn(p *piece, c tableColumn) bool { return p.fits(typeFor(p, c, false), false) }
 
-// typeFor returns the typing of a column, which it finds only once.
-func typeFor(f facts, p *piece, c tableColumn, inKey bool) (best value.Type, fits bool) {
-	question := c.Name + strconv.FormatBool(inKey)
-	if _, isKnown := p.typings[question]; !isKnown {
-		isExact := inKey && spellsExactly(f, p) && !p.isCalendar() // see needsStatements
-		best = slices.MinFunc(p.listTypes(c, inKey), func(a, b value.Type) int { return len(p.misfits(a, isExact)) - len(p.misfits(b, isExact)) })
-		misfits := len(p.misfits(best, isExact))
-		if p.typings == nil {
-			p.typings = make(map[string]typing)
-		}
-		p.typings[question] = typing{best, misfits == 0 || 2*misfits < len(p.values)}
-	}
-	return p.typings[question].best, p.typings[question].fits
+// fitsKey is fitsColumn for a column of the key.
+func fitsKey(f facts, p *piece, c tableColumn) bool {
+	return p.fits(typeFor(p, c, true), spellsExactly(f, p) && !p.isCalendar()) // see needsStatements
 }
 
 // spellsExactly reports whether a mapping with table accepts only one spelling of a part, because its key stays in Redis.
@@ -175,25 +173,19 @@ func spellsExactly(f facts, p *piece) bool {
 	return p.origin == ofKey && !f.As.takes() && f.names.Pattern == nil
 }
 
-// listTypes returns the types that a mapping can give a column, the most likely first.
-func (p *piece) listTypes(c tableColumn, inKey bool) []value.Type {
+// typeFor returns the type with which a column gets a piece.
+func typeFor(p *piece, c tableColumn, inKey bool) value.Type {
 	switch kind := c.Type.Kind; {
 	case isDay(c) && p.all(compactDay):
-		return []value.Type{{Kind: value.Date, IsCompact: true}}
-	case p.name == rows.WholeField && (kind == 0 || kind == value.Text):
-		return []value.Type{{Kind: value.JSON}}
+		return value.Type{Kind: value.Date, IsCompact: true}
 	case kind == value.Timestamp, isTime(c) && p.unitOfTimes() != value.RFC3339:
-		return []value.Type{{Kind: value.Timestamp, Unit: p.unitOfTimes()}}
-	case kind == 0:
-		return []value.Type{p.inferType(inKey)}
-	case kind == value.Int64 && p.inferType(inKey).Kind == value.Bool:
-		return []value.Type{{Kind: value.Bool}}
-	case kind == value.Int64:
-		return []value.Type{c.Type, {Kind: value.Uint64}}
+		return value.Type{Kind: value.Timestamp, Unit: p.unitOfTimes()}
+	case kind == 0, kind == value.Int64 && p.kind() == value.Bool, kind == value.Text && p.origin == ofFields && p.kind() == value.JSON:
+		return p.inferType(inKey)
+	case kind == value.Int64 && p.kind() == value.Text && p.all(digitsOnly) && !every(p.values, func(v string) bool { return accepts(c.Type, v, false) }):
+		return value.Type{Kind: value.Uint64}
 	case inKey && (kind == value.Decimal || kind == value.Float64):
-		return []value.Type{{Kind: value.Int64}}
-	case kind == value.Text && p.origin == ofFields && !p.isText && p.inferType(false).Kind == value.JSON:
-		return []value.Type{{Kind: value.JSON}}
+		return value.Type{Kind: value.Int64}
 	}
-	return []value.Type{c.Type}
+	return c.Type
 }

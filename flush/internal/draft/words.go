@@ -55,8 +55,7 @@ func lastOf(list []string) string {
 const (
 	otherName    = iota
 	withSuffix   // views and view_count
-	otherNumber  // views and view
-	otherWriting // viewCount and view_count
+	otherWriting // viewCount and view_count, or view and views
 	sameName
 )
 
@@ -73,10 +72,8 @@ func compareNames(a, b string) int {
 		return sameName
 	case len(x) == 0:
 		return otherName
-	case fold(a) == fold(b):
-		return otherWriting
 	case strings.Join(x, "") == strings.Join(y, ""):
-		return otherNumber
+		return otherWriting
 	case len(x) > 1 && len(without([]string{lastOf(x), lastOf(y)}, countSuffixes)) == 0 && slices.Equal(x[:len(x)-1], y[:len(y)-1]):
 		return withSuffix
 	case slices.Contains(plainSuffixes, lastOf(y)) && !isState && strings.Join(x, "") == strings.Join(y[:len(y)-1], ""):
@@ -91,74 +88,33 @@ func closestTo(name string, columns []tableColumn) []tableColumn {
 	return lists.Best(named, func(c tableColumn) []int { return []int{compareNames(name, c.Name)} })
 }
 
-// namedByPattern returns the columns that the end of a pattern names: views for article:*:views and for views:post:*,
-// but neither for views:*:today nor for unique_views:*. The words of the table and of its ids say nothing of the value.
-// isSure is false if an earlier word may change the meaning, as in post:comment:likes:*.
-func namedByPattern(literals []string, t *table) (named []tableColumn, isSure bool) {
-	neutral := slices.Concat(t.words, stems("stats counters"), lists.Map(t.columns, func(c tableColumn) string { return ownerOf(c.Name) }))
+// frameworkPrefix fits what Django and Laravel put before the application's own name of a key.
+var frameworkPrefix = regexp.MustCompile(`^[^:]*(:1:|[_-]database[_-])`)
+
+// namedByPattern returns the columns that some words of a pattern name, if all others are those of the table or of its
+// ids. So article:*:views names views. Any further word may change the meaning, as in daily:views:* or views:*:today.
+func namedByPattern(literals []string, t *table) []tableColumn {
+	neutral := slices.Concat(t.words, stems("stats counters"), lists.Map(columnNames(t.columns), ownerOf))
 	columns := keep(t.columns, func(c tableColumn) bool { return ownerOf(c.Name) == "" && !t.isInIndex(c.Name) })
-	var said []string
-	var starts []int // of the words with which a name can begin
-	for segment := range strings.SplitSeq(strings.Join(literals, ":"), ":") {
-		for i, w := range keep(words(segment), func(w string) bool { return len(stems(w)) > 0 }) {
-			if i == 0 || slices.Contains(neutral, singular(lastOf(said))) {
-				starts = append(starts, len(said))
-			}
-			said = append(said, w)
-		}
-	}
+	said := words(frameworkPrefix.ReplaceAllString(strings.Join(literals, " "), ""))
 	for end := len(said); end > 0; end-- {
-		for _, start := range keep(starts, func(start int) bool { return start < end }) {
-			name := strings.Join(said[start:end], "_")
-			if found := closestTo(name, columns); len(found) > 0 {
-				return found, isOnlyNamespace(lists.Map(said[:start], singular), name, neutral, t)
+		for start := range end {
+			others := lists.Map(slices.Concat(said[:start], said[end:]), singular)
+			if named := closestTo(strings.Join(said[start:end], "_"), columns); named != nil && len(without(others, neutral)) == 0 {
+				return named
 			}
 		}
-		if !slices.Contains(neutral, singular(said[end-1])) {
-			break
-		}
 	}
-	return nil, false
+	return nil
 }
 
-// isOnlyNamespace reports whether the words before a name leave its meaning as it is. Unknown ones can only be a prefix
-// of the application. They may name neither a column nor a table, and a name such as count needs them to mean anything.
-func isOnlyNamespace(before []string, name string, neutral []string, t *table) bool {
-	for i, word := range before {
-		isMeaningful := len(closestTo(word, t.columns)) > 0 || hasAny(slices.Concat(t.neighbours, neverFalling), []string{word})
-		if !slices.Contains(neutral, word) && (isMeaningful || hasAny(t.words, before[:i]) || len(without(stems(name), generics)) == 0) {
-			return false
-		}
-	}
-	return true
-}
-
-// guessLikeness says how much a name resembles that of a column: 3 if one has all words of the other, 2 for a short
-// form such as qty, 1 for a common word or a first letter, and otherwise 0.
+// guessLikeness returns 2 if one of two names has all words of the other, 1 if they have one in common, and otherwise 0.
 func guessLikeness(name, column string) int {
 	a, b := without(stems(name), fillers), without(stems(column), fillers)
-	switch {
-	case len(a) == 0 || len(b) == 0:
+	if !hasAny(a, b) {
 		return 0
-	case len(without(a, b)) == 0, len(without(b, a)) == 0:
-		return 3
-	case len(a) == 1 && slices.ContainsFunc(append(b, strings.Join(b, "")), func(word string) bool { return isShortFor(a[0], word) }),
-		len(a) == 1 && len(b) == 1 && len(b[0]) > 2 && isShortFor(b[0], a[0]):
-		return 1 + oneIf(len(a[0]) > 2)
 	}
-	return oneIf(hasAny(a, b))
-}
-
-// isShortFor reports whether a word begins like another, and has only letters of it, in their order.
-func isShortFor(short, long string) bool {
-	rest := long
-	for _, letter := range short {
-		var isFound bool
-		if _, rest, isFound = strings.Cut(rest, string(letter)); !isFound {
-			return false
-		}
-	}
-	return short != "" && short[0] == long[0]
+	return 1 + oneIf(len(without(a, b)) == 0 || len(without(b, a)) == 0)
 }
 
 // isNamedAsCount reports whether a name is a plural or ends like a count, and is no state: likes, but not last_likes.

@@ -59,7 +59,7 @@ func TestInitStartWorksOnceFilled(t *testing.T) {
 			query: "SELECT * FROM stats", want: "visits 3"}, "find the row", []string{":FILL_IN_condition", "name = 'visits'", ":FILL_IN_name", "'visits'"}},
 		{application{name: "a month without a row", tables: "CREATE TABLE bills (org_id integer, month date, calls integer, tier varchar(9) NOT NULL, PRIMARY KEY (org_id, month)); " +
 			"INSERT INTO bills VALUES (1, '2026-03-01', 5, 'a')", keys: "MSET calls:1:2026-03 6 calls:1:2026-04 1", args: "--keys calls:*:* --table bills --as totals",
-			query: "SELECT calls, tier FROM bills ORDER BY month", want: "6 a, 1 b"}, `needs a value for "tier"`, []string{"'-'", "'b'"}},
+			query: "SELECT calls, tier FROM bills ORDER BY month", want: "6 a, 1 b"}, `needs a value for "tier"`, []string{`"-"`, "b"}},
 		{application{name: "a day that the keys lack", tables: "CREATE TABLE daily (id SERIAL, site_id integer NOT NULL, day date NOT NULL, pv integer NOT NULL, UNIQUE (site_id, day)); " +
 			"INSERT INTO daily (site_id, day, pv) VALUES (5, '2026-01-01', 30)", keys: "MSET pv:1 3 pv:5 4", args: "--keys pv:* --table daily --as increments",
 			query: "SELECT site_id, pv FROM daily ORDER BY day, site_id", want: "5 30, 1 3, 5 4"}, "find the row", nil},
