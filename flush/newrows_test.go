@@ -93,7 +93,7 @@ func TestMisspeltFieldOfANewMapping(t *testing.T) {
 
 func TestMisspeltStepOfAPath(t *testing.T) {
 	t.Parallel()
-	for _, path := range []string{"prce.net.amount", "price.nte.amount", "price.net.amuont"} {
+	for _, path := range []string{"prce.net.amount", "price.nte.amount", "price.nt.amount", "price.net.amuont"} {
 		w := newWorld(t, realRedis(t), orderKinds()["list"].with("amount int64 "+path))
 		w.execAll(createOrders)
 		w.do("RPUSH", "orders", `{"n":1,"price":{"net":{"amount":5}}}`)
@@ -242,4 +242,23 @@ func TestColumnRenamedWithoutARecord(t *testing.T) {
 			}, k.with("amount int64", "coupon int64"))
 		})
 	}
+}
+
+// The first entries lack the optional field, and have another one that no column takes.
+func TestMisspeltFieldThatComesLate(t *testing.T) {
+	t.Parallel()
+	k := orderKinds()["list"]
+	w := newWorld(t, realRedis(t), k.with("amount int64 amuont"))
+	w.execAll(createOrders)
+	w.sendMany(6000, func(int) []any { return []any{"RPUSH", "orders", `{"n":1}`} })
+	w.do("RPUSH", "orders", `{"n":2,"debug":1}`)
+	w.allPasses(w.session())
+	w.wantPauses()
+	w.rows("SELECT count(*) FROM orders", "6001")
+	k.push(w, 3)
+	w.pass()
+	w.wantPauses("orders*")
+	w.edit(k.with("amount int64"))
+	w.allPasses(w.session())
+	w.rows("SELECT count(*), sum(amount) FROM orders", "6002 5")
 }

@@ -103,6 +103,8 @@ type edit struct {
 	removed []string // those of former that the mapping no longer reads
 
 	isAfterLoss bool // Redis has lost the record, so any field may be new, and probably none is
+
+	mayBeNull []int // the places of the columns for which the table has not ruled that out
 }
 
 func newEdit(r *route.Route, former []string) edit {
@@ -129,6 +131,7 @@ func (rv *Reviewer) judgeEdit(ctx context.Context, r *route.Route, e edit, searc
 		return e.objectToUnread(r, err)
 	}
 	if r.Take {
+		e.mayBeNull = rv.findNullable(ctx, r, e, entries)
 		open := e
 		open.added = e.findUnanswered(r, entries)
 		rv.questions[r] = open

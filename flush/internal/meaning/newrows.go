@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"unicode"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
@@ -37,7 +38,7 @@ func (rv *Reviewer) AdmitsKeys(ctx context.Context, r *route.Route, keys []strin
 	}
 	found, err := rv.tables.Samples.ReadEntries(ctx, r, keys)
 	e, entries := rv.questions[r], listEntries(r, found)
-	if err == nil && len(e.findUnanswered(r, entries)) == len(e.added) {
+	if err == nil && len(e.findUnanswered(r, entries)) == len(e.added) && !e.suspects(r, entries) {
 		return true
 	}
 	rv.evidence[r], rv.seen = evidence{keys: keys, isPending: true}, ""
@@ -47,7 +48,7 @@ func (rv *Reviewer) AdmitsKeys(ctx context.Context, r *route.Route, keys []strin
 // AdmitsTaken implements take.Inspector. It asks for a review if one of the entries may lose a value.
 func (rv *Reviewer) AdmitsTaken(r *route.Route, taken []batch.Row) bool {
 	e, entries := rv.questions[r], listEntries(r, taken)
-	if !slices.ContainsFunc(e.added, func(f rows.Fallback) bool { return e.examine(r, f, entries).isSuspect() }) {
+	if !e.suspects(r, entries) {
 		return true
 	}
 	rv.evidence[r], rv.seen = evidence{taken: entries, isPending: true}, ""
@@ -101,6 +102,22 @@ type finding struct {
 
 func (f finding) isSuspect() bool { return f.former != "" || f.meant != "" || f.unused != "" }
 
+// suspects reports whether one of some entries may lose a value.
+func (e edit) suspects(r *route.Route, entries []sampledEntry) bool {
+	return slices.ContainsFunc(e.added, func(f rows.Fallback) bool { return e.examine(r, f, entries).isSuspect() })
+}
+
+// findNullable returns the value for edit.mayBeNull. It asks the table only about the columns that some entries put in doubt.
+func (rv *Reviewer) findNullable(ctx context.Context, r *route.Route, e edit, entries []sampledEntry) []int {
+	e.mayBeNull = rv.mayBeNull[r]
+	for _, f := range e.added {
+		if e.examine(r, f, entries).unused != "" && !rv.tables.Samples.IsAlwaysFilled(ctx, r, f) {
+			rv.mayBeNull[r] = append(rv.mayBeNull[r], f.Place)
+		}
+	}
+	return rv.mayBeNull[r]
+}
+
 func (e edit) examine(r *route.Route, f rows.Fallback, entries []sampledEntry) (found finding) {
 	lacking := slices.DeleteFunc(slices.Clone(entries), func(entry sampledEntry) bool { return !batch.IsSameCell(entry.cells[f.Place], f.Value) })
 	found.hasField = len(lacking) < len(entries)
@@ -109,24 +126,26 @@ func (e edit) examine(r *route.Route, f rows.Fallback, entries []sampledEntry) (
 			found.former = cmp.Or(found.former, former)
 		}
 	}
-	if !found.hasField && r.Take && len(e.former) == 0 && f.Value == nil && !r.Mapper.Column(f.Place).IsMerged {
+	isExpected := f.Value == nil && !r.Mapper.Column(f.Place).IsMerged && !slices.Contains(e.mayBeNull, f.Place)
+	if !found.hasField && r.Take && len(e.former) == 0 && isExpected {
 		found.unused = findUnmapped(lacking, func(name string) bool { return name != f.Field })
 	}
 	if column := r.Mapper.Column(f.Place).Name; !found.hasField && !e.isAfterLoss {
 		found.meant = findUnmapped(lacking, func(name string) bool {
 			isOnlyAdded := len(e.former) > 0 && len(e.removed) == 0 && f.Field == column // a new column, without a field: to misspell
-			return name != f.Field && !isOnlyAdded && (name == column || isMisspelt(f.Field, name) || isMisspelt(cutPath(f.Field, name), name))
+			return name != f.Field && !isOnlyAdded && (name == column || isMisspelt(f.Field, name) || isMisspeltStep(f.Field, name))
 		})
 	}
 	return found
 }
 
-// findUnanswered returns the new fields about which some entries say nothing. One that has replaced no other may be optional,
-// so any entry answers for it.
+// findUnanswered returns the new fields about which some entries say nothing. Any entry answers for one that has replaced no
+// other, and that can't be misspelt because it is the name of its column.
 func (e edit) findUnanswered(r *route.Route, entries []sampledEntry) []rows.Fallback {
 	return slices.DeleteFunc(slices.Clone(e.added), func(f rows.Fallback) bool {
 		found := e.examine(r, f, entries)
-		return len(entries) > 0 && (len(e.removed) == 0 || r.Mapper.LeavesUnmapped(f.Place) || found.hasField || found.isSuspect())
+		isOptional := len(e.removed) == 0 && (e.isAfterLoss || f.Field == r.Mapper.Column(f.Place).Name)
+		return len(entries) > 0 && (isOptional || r.Mapper.LeavesUnmapped(f.Place) || found.hasField || found.isSuspect())
 	})
 }
 
@@ -143,7 +162,7 @@ func (rv *Reviewer) judgeNewRows(ctx context.Context, r *route.Route, e edit, en
 		switch {
 		case found.meant != "":
 			remedy = fmt.Sprintf("if their %s is meant, correct the column's field:", value.Show(found.meant))
-		case found.unused != "" && rv.tables.Samples.IsAlwaysFilled(ctx, r, f):
+		case found.unused != "":
 			remedy = fmt.Sprintf("the latest rows all have a value there, and the entries have fields that no column takes, such as %s; %s", value.Show(found.unused), remedy)
 		case found.former == "" && !isUnproved, rv.tables.Samples.IsNewColumn(ctx, r, f):
 			continue
@@ -171,10 +190,20 @@ func findUnmapped(entries []sampledEntry, matches func(name string) bool) string
 	return ""
 }
 
-// cutPath returns as many steps of a path as another one has. An object of which no column takes anything is unmapped as a whole.
-func cutPath(path, other string) string {
-	steps := strings.Split(path, ".")
-	return strings.Join(steps[:min(len(steps), 1+strings.Count(other, "."))], ".")
+// isMisspeltStep reports whether a path seems to mean an object, which is unmapped as a whole if no column takes anything of it.
+// An entry has few objects, so even a short name counts if the path lacks one of its letters.
+func isMisspeltStep(path, object string) bool {
+	steps, depth := strings.Split(path, "."), 1+strings.Count(object, ".")
+	if len(steps) <= depth {
+		return false
+	}
+	start := strings.Join(steps[:depth], ".")
+	for i, letter := range object {
+		if unicode.IsLetter(letter) && object[:i]+object[i+1:] == start {
+			return true
+		}
+	}
+	return isMisspelt(start, object)
 }
 
 // isMisspelt reports whether two names differ by a slip of the pen in one word: two letters are swapped, or one is missing or
