@@ -78,6 +78,7 @@ func (s *Session) settleMarks(pending *pendingBatch, r *receipt) {
 // that those rows do not hold up the others.
 func (s *Session) noteWaiting(r *receipt, b *batch.Batch, isPaused map[string]bool) {
 	s.hasBusyMarks = s.hasBusyMarks || b.HasBusyRows
+	r.WaitingSince = b.DateWaitingMarks()
 	var marks []ledger.Mark
 	waitsInPages := make(map[string]bool)
 	for _, page := range b.Pages {
@@ -85,6 +86,7 @@ func (s *Session) noteWaiting(r *receipt, b *batch.Batch, isPaused map[string]bo
 		page.Waits = page.Waits || waits
 		waitsInPages[page.Mark.Key] = page.Waits
 		if isPaused[page.Mark.Key] {
+			delete(r.WaitingSince, page.Mark.Key)
 			continue
 		}
 		r.pages = append(r.pages, page)
@@ -96,6 +98,7 @@ func (s *Session) noteWaiting(r *receipt, b *batch.Batch, isPaused map[string]bo
 		_, waits := b.Waiting[t.Mark.Key]
 		waitsInPages[t.Mark.Key] = waits || t.IsAhead()
 		if isPaused[t.Mark.Key] || s.breaker.paused[t.Route.Name] {
+			delete(r.WaitingSince, t.Mark.Key)
 			continue
 		}
 		r.tails = append(r.tails, t)

@@ -168,3 +168,45 @@ func TestDrainEndsUnderOverload(t *testing.T) {
 		t.Errorf("the drain has waited for %d entries, of which %d came before it", n, earlier)
 	}
 }
+
+// At any time some entry of the key waits for its parent, but none for long.
+func TestDrainEndsWhileLaterEntriesWait(t *testing.T) {
+	t.Parallel()
+	for name, kind := range map[string]struct {
+		mapping flush.Mapping
+		command func(post string) []string
+	}{
+		"hash": {flush.Mapping{Each: &flush.Each{Name: "{entry}"}, Key: columnsOf("id int64", "entry text"), Columns: columnsOf("post int64")},
+			func(post string) []string { return []string{"HSET", post, post} }},
+		"stream": {flush.Mapping{Source: flush.Streams, Key: columnsOf("id int64"), Columns: columnsOf("entry text id", "post int64")},
+			func(post string) []string { return []string{"XADD", "*", "post", post} }},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			m := kind.mapping
+			m.Keys, m.Table = "log:{id}", "log"
+			w := newWorld(t, realRedis(t), m)
+			w.createChildren("log (id bigint, entry varchar(40), post bigint, PRIMARY KEY (id, entry)")
+			s := w.session()
+			addOrphan := func(post int) {
+				command := kind.command(fmt.Sprint(post))
+				w.change("log:1", command[0], command[1:]...)
+				w.passOf(s)
+			}
+			addOrphan(10)
+			addOrphan(11)
+			addOrphan(12)
+			d, err := w.engine(w.conn, nil).BeginDrain(t.Context())
+			w.succeeds(err)
+			for post := 13; post < 23; post++ {
+				w.execAll(fmt.Sprintf("INSERT INTO post VALUES (%d)", post-3))
+				addOrphan(post)
+				left, err := d.Remaining(t.Context())
+				if err != nil || (post < 15 && left.Keys == 0) || (post == 22 && left.Keys > 0) {
+					t.Errorf("with the parents up to %d, the drain waits for %+v (%v)", post-3, left, err)
+				}
+			}
+			w.rows("SELECT count(*) FROM log", "10")
+		})
+	}
+}

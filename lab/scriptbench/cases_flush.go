@@ -66,7 +66,7 @@ func batchCases(l *limits) []benchCase {
 			fill: [][]string{perKey([]string{"SADD", k.Deleted}, intake), append([]string{"SADD", k.Changed}, perKey(nil, 2*intake)[intake:]...)},
 			keys: []string{k.Dirty, k.Versions, k.Clock, k.Changed, k.Deleted}, args: []string{strconv.Itoa(intake)}, want: strconv.Itoa(intake + intake/2)},
 		{script: ledgerDir + "/lua/hold.lua", what: rig.Thousands(marked) + " keys", fill: marks(batch), keys: []string{k.Epoch, k.Dirty, k.Versions, k.Waiting},
-			args: perKey([]string{"7"}, marked, version), want: strconv.Itoa(marked)},
+			args: perKey([]string{"7"}, marked, version, version[:len(version)-1]), want: strconv.Itoa(marked)},
 		{script: ledgerDir + "/lua/advance.lua", what: rig.Thousands(marked) + " streams", fill: marks(1), keys: []string{k.Epoch, k.Cursors, k.Control},
 			args: perKey([]string{"7", "1"}, marked, "", "1796078002000-1"), want: "1"},
 		{script: ledgerDir + "/lua/position.lua", what: "one server", keys: []string{k.Control}, args: []string{"0", "0", "7", "0", ""}, want: "["},

@@ -39,13 +39,15 @@ type Batch struct {
 	mayDrop    map[*route.Route]bool // see LimitDrops
 	tailsByKey map[string]*Tail      // see tailOf
 	hasHolds   bool                  // some entry of a stream waits
+
+	waitingEntries map[string][]string // by their keys
 }
 
 // New returns an empty batch for a page of marks.
 func New(page ledger.Page, p *Pager) *Batch {
 	return &Batch{
 		Page: page, Pager: p, Deferred: make(map[string][]ledger.Mark), Digests: make(map[string][]ledger.Digest),
-		Waiting: make(map[string]string), MarksToTake: make(map[*route.Route][]Key),
+		Waiting: make(map[string]string), MarksToTake: make(map[*route.Route][]Key), waitingEntries: make(map[string][]string),
 	}
 }
 
@@ -72,6 +74,7 @@ type Tail struct {
 	Last    string // ID of the last entry that was read; "" if the stream is gone
 	HasMore bool   // there are probably more entries
 
+	times    waitTimes
 	progress *streamProgress // nil unless an entry of an earlier batch has had to wait
 	tried    []string        // the IDs of the entries that have become rows, if there is a progress
 	waiting  []rows.Entry    // those that wait
@@ -255,6 +258,7 @@ func (b *Batch) NoteCommitted(list []Row) {
 // DeferRow notes that a row has to be tried again later, so that its key keeps its mark. isBusy says that it waits for a lock.
 func (b *Batch) DeferRow(row *Row, isBusy bool) {
 	b.holdEntry(row, isBusy)
+	b.waitingEntries[row.Mark.Key] = append(b.waitingEntries[row.Mark.Key], row.Entry)
 	if row.IsRepeated {
 		b.Forgotten = append(b.Forgotten, row.Item)
 	}

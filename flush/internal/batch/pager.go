@@ -34,6 +34,7 @@ type KeyPage struct {
 	isRetry bool // the key is read only for rows that wait
 	digest  rows.ItemDigest
 	seen    *seenPage
+	times   waitTimes
 }
 
 // NewPager returns a pager that has passed nothing on.
@@ -76,7 +77,7 @@ func (p *Pager) readPages(ctx context.Context, redis *source.Redis, b *Batch, r 
 func (p *Pager) addPage(b *Batch, r *route.Route, m ledger.Mark, page *source.ItemPage) {
 	now := p.last[m.Key]
 	if now.Next == "" {
-		now = KeyPage{Mark: m, isRetry: now.Waits && now.Mark.Version == m.Version}
+		now = KeyPage{Mark: m, isRetry: now.Waits && now.Mark.Version == m.Version, times: now.times}
 	}
 	now.Next = page.Next
 	now.digest = now.digest.Add(page.Items)

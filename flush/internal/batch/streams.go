@@ -21,6 +21,7 @@ type streamProgress struct {
 	bytes   int                 // of these fields
 	next    string              // the round goes on after this ID; "" between two rounds
 	holds   map[string]hold     // of this round, by Row.target
+	times   waitTimes
 }
 
 // A hold is what an entry that waits means for the later entries for its row.
@@ -73,6 +74,7 @@ func (b *Batch) addTail(r *route.Route, key Key, entries *rows.Tail) {
 		b.hasHolds = true
 	}
 	if tail.progress != nil {
+		tail.times = tail.progress.times
 		all = tail.progress.withRemoved(entries, !tail.IsAhead())
 	}
 	for _, e := range all {
@@ -198,7 +200,7 @@ func (p *Pager) AdvanceStreams(tails []Tail) {
 		if rows.CompareIDs(t.Last, s.last) > 0 && !t.Route.IsCustom() { // the user's code gets all entries after the cursor again
 			s.last = t.Last
 		}
-		s.next, s.holds = "", nil
+		s.next, s.holds, s.times = "", nil, t.times
 		if readsOn {
 			s.next, s.holds = t.Last, t.holds
 		}

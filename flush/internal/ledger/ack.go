@@ -42,6 +42,8 @@ type Ack struct {
 	Deferred map[string][]Mark   // by sorted set: the marks to put aside
 	Commit   int64               // see Control.LastCommit; 0 if it is unknown
 
+	WaitingSince map[string]int64 // for some keys whose rows wait, a time in microseconds before which all their changes are flushed
+
 	readAt  int64
 	marks   []string // arguments of ack.lua
 	cursors []string // arguments of advance.lua
@@ -91,9 +93,9 @@ func (l *Ledger) Acknowledge(ctx context.Context, epoch int64, a *Ack) (counts A
 	for _, set := range l.deferredSets {
 		var args []string
 		for _, m := range a.Deferred[set] {
-			args = append(args, m.Key, m.Version)
+			args = append(args, m.Key, m.Version, strconv.FormatInt(a.WaitingSince[m.Key], 10))
 		}
-		if _, err := l.evalInParts(ctx, holdScript, []string{k.Epoch, k.Dirty, k.Versions, set}, []string{ours}, args, 2*maxAckMarks); err != nil {
+		if _, err := l.evalInParts(ctx, holdScript, []string{k.Epoch, k.Dirty, k.Versions, set}, []string{ours}, args, 3*maxAckMarks); err != nil {
 			return counts, err
 		}
 	}

@@ -1,0 +1,63 @@
+package batch
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+)
+
+// waitTimes tell since when the entries of one key wait. The key keeps its mark while any of them does, which is for good if new
+// ones keep coming. So the mark has to move on to the time of the oldest, or the job would seem to fall behind.
+//
+// The worker reads such a key in rounds. An entry that did not wait in the last round has changed after that one began. All
+// times are those of Redis in microseconds, and 0 is unknown.
+type waitTimes struct {
+	began, lastBegan int64            // this round and the last one
+	since, lastSince map[string]int64 // by the entries that wait in them
+}
+
+// notePart adds the entries that wait in a part of the key.
+func (w *waitTimes) notePart(readAt int64, entries []string) {
+	w.began = cmp.Or(w.began, readAt)
+	if w.since == nil && len(entries) > 0 {
+		w.since = make(map[string]int64)
+	}
+	for _, entry := range entries {
+		since, hasWaited := w.lastSince[entry]
+		if !hasWaited {
+			since = w.lastBegan
+		}
+		w.since[entry] = since
+	}
+}
+
+// endRound returns a time before which all changes of the key are flushed, or 0. isWhole says that the round has seen all entries.
+func (w *waitTimes) endRound(isWhole bool) int64 {
+	_, hasUnnamed := w.since[""] // it stands for deletes that are not known yet
+	if !isWhole || hasUnnamed || len(w.since) == 0 {
+		*w = waitTimes{}
+		return 0
+	}
+	*w = waitTimes{lastBegan: w.began, lastSince: w.since}
+	return slices.Min(slices.Collect(maps.Values(w.lastSince)))
+}
+
+// DateWaitingMarks returns the new times of the marks whose keys a written batch has read to their ends. It must be called only once.
+func (b *Batch) DateWaitingMarks() map[string]int64 {
+	times, readAt := make(map[string]int64), b.Control.ReadAt().UnixMicro()
+	for i := range b.Pages {
+		page := &b.Pages[i]
+		page.times.notePart(readAt, b.waitingEntries[page.Mark.Key])
+		if page.Next == "" {
+			times[page.Mark.Key] = page.times.endRound(true)
+		}
+	}
+	for i := range b.Tails {
+		tail := &b.Tails[i]
+		tail.times.notePart(readAt, b.waitingEntries[tail.Mark.Key])
+		if len(tail.times.since) > 0 && !tail.ReadsOn() {
+			times[tail.Mark.Key] = tail.times.endRound(!tail.HasMore && !tail.Route.IsCustom())
+		}
+	}
+	return times
+}
