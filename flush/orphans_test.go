@@ -256,3 +256,18 @@ func TestOtherRefusalsAreNoOrphans(t *testing.T) {
 		w.status(0, 2)
 	}, lateEvents(), latest)
 }
+
+// A plain SELECT does not see the parent. One with READ UNCOMMITTED does: https://mariadb.com/kb/en/set-transaction/
+func TestUncommittedParentBesideAnOrphan(t *testing.T) {
+	t.Parallel()
+	skipIfShort(t, "the other tests that wait for all attempts")
+	onPlaces(t, []string{"MariaDB"}, func(t *testing.T, w *world) {
+		w.createChildren("event (post bigint, n bigint")
+		tx := w.hold("INSERT INTO post VALUES (7)")
+		w.do("RPUSH", "events", `{"post":9,"n":1}`, `{"post":7,"n":2}`)
+		w.runWorker("a", w.sink, nil)
+		w.awaitStatus("the real orphan is dropped", func(s flush.Status) bool { return len(s.Members) > 0 && s.Members[0].Total.Dropped > 0 })
+		w.succeeds(tx.Commit())
+		w.awaitRows("SELECT post, n FROM event", "7 2")
+	}, lateEvents())
+}

@@ -28,6 +28,8 @@ var mysqlFacts = facts{
 		BacktickQuotes: true, BackslashEscapes: true, CommittingCalls: true,
 	},
 
+	readsUncommitted: true,
+
 	types:        mysqlTypes,
 	versionTypes: []string{"bigint", "decimal"},
 	automaticID:  "BIGINT NOT NULL AUTO_INCREMENT",

@@ -31,13 +31,13 @@ const SomeTable = "?"
 
 // FindOrphans returns for each of rows the name of a table that lacks its parent, or "". It only reads. isComplete is false
 // if the database may miss a parent that FindOrphans can't look up.
-func (db *DB) FindOrphans(ctx context.Context, q Queryer, t *Table, rows [][]any) (lacking []string, isComplete bool) {
+func (db *DB) FindOrphans(ctx context.Context, pool *sql.DB, t *Table, rows [][]any) (lacking []string, isComplete bool) {
 	lacking = make([]string, len(rows))
-	keys, err := db.foreignKeysOf(ctx, q, t)
+	keys, err := db.foreignKeysOf(ctx, pool, t)
 	isComplete = err == nil
 	for _, key := range keys {
 		if key.isMapped() {
-			isComplete = key.parent != nil && db.lookUpParents(ctx, q, key, rows, lacking) && isComplete
+			isComplete = key.parent != nil && db.lookUpParents(ctx, pool, key, rows, lacking) && isComplete
 		}
 	}
 	return lacking, isComplete
@@ -185,8 +185,8 @@ func (db *DB) trySomeRows(ctx context.Context, pool *sql.DB, t *Table, keys []fo
 }
 
 // lookUpParents fills in lacking for one foreign key, and reports whether it could. A key with NULL needs no parent.
-func (db *DB) lookUpParents(ctx context.Context, q Queryer, key foreignKey, rows [][]any, lacking []string) bool {
-	p, err := db.currentPlan(ctx, q, key.parent)
+func (db *DB) lookUpParents(ctx context.Context, pool *sql.DB, key foreignKey, rows [][]any, lacking []string) bool {
+	p, err := db.currentPlan(ctx, pool, key.parent)
 	if err != nil || len(p.found) == 0 || p.hasTrait(rowPolicy) { // a policy hides rows that a foreign key finds
 		return false
 	}
@@ -203,23 +203,45 @@ func (db *DB) lookUpParents(ctx context.Context, q Queryer, key foreignKey, rows
 		}
 		rowsOf[id] = append(rowsOf[id], i)
 	}
-	for len(wanted) > 0 { // a lookup may find a row for only one of the keys that its column takes as equal
-		stored, err := db.LookUp(ctx, q, key.parent, wanted, math.MaxInt)
-		if err != nil {
-			return false
-		}
-		found, _, missing := splitByStored(wanted, stored)
-		wanted = missing
-		if len(found) == 0 {
-			break
-		}
+	missing, err := db.findMissing(ctx, pool, key.parent, wanted)
+	if err == nil && len(missing) > 0 && db.server.facts().readsUncommitted {
+		missing, err = db.withoutUncommitted(ctx, pool, key.parent, missing)
 	}
-	for _, values := range wanted {
+	if err != nil {
+		return false
+	}
+	for _, values := range missing {
 		for _, i := range rowsOf[p.encodeKey(values)] {
 			lacking[i] = key.parent.Name
 		}
 	}
 	return true
+}
+
+// findMissing returns those of some keys that have no row.
+func (db *DB) findMissing(ctx context.Context, q Queryer, t *Table, keys [][]any) ([][]any, error) {
+	for len(keys) > 0 { // a lookup may find a row for only one of the keys that its column takes as equal
+		stored, err := db.LookUp(ctx, q, t, keys, math.MaxInt)
+		if err != nil {
+			return nil, err
+		}
+		found, _, missing := splitByStored(keys, stored)
+		keys = missing
+		if len(found) == 0 {
+			break
+		}
+	}
+	return keys, nil
+}
+
+// withoutUncommitted leaves out the keys of rows that an open transaction has inserted. A foreign key would wait for these.
+func (db *DB) withoutUncommitted(ctx context.Context, pool *sql.DB, t *Table, keys [][]any) ([][]any, error) {
+	tx, err := pool.BeginTx(ctx, &sql.TxOptions{Isolation: sql.LevelReadUncommitted})
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = tx.Rollback() }() // it has only read
+	return db.findMissing(ctx, tx, t, keys)
 }
 
 // foreignKeysOf asks the database once for each plan of a table.

@@ -151,6 +151,7 @@ type facts struct {
 	cannotLeaveRows   bool // an insert with leaveRow fails if a row exists
 	hasOneWriter      bool // a statement that could write waits for every other transaction that writes
 	namesNoConstraint bool // the refusal by a foreign key does not say which one it is
+	readsUncommitted  bool // a transaction can see the rows that open ones have inserted
 
 	writersQuery      string // see ListWriters
 	agesQuery         string // see ReadAges
