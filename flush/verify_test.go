@@ -517,3 +517,19 @@ func TestVerifyFindsTheRowOfAMerge(t *testing.T) {
 		t.Errorf("%+v", found)
 	}
 }
+
+// The delete gets its mark between the comparison and the repair.
+func TestRepairOfADeleteOnItsWay(t *testing.T) {
+	t.Parallel()
+	w, _ := flushedAnn(t)
+	w.do("DEL", "player:1")
+	markAtTheEnd := func(p flush.Progress) {
+		if p.Share == 1 {
+			w.remove("player:1")
+		}
+	}
+	v := w.verify(flush.VerifyOptions{Repair: true, Deletes: 1, Progress: markAtTheEnd})["player"]
+	if v.Orphans != 0 || v.Pending != 1 {
+		t.Errorf("%+v", v)
+	}
+}

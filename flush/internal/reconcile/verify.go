@@ -577,6 +577,9 @@ func (v *verifier) deleteOrphans(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
+		changed := len(chunk) - n // these have got a mark or a new value since they were compared
+		v.found.Orphans -= changed
+		v.found.Pending += changed
 	}
 	return nil
 }
