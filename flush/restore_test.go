@@ -109,6 +109,25 @@ func TestEmptyRestartOfAJobThatOnlyTakes(t *testing.T) {
 	}
 }
 
+func TestEmptyRestartAcceptsNoRestore(t *testing.T) {
+	t.Parallel()
+	for _, isSameProcess := range []bool{true, false} {
+		server := redistest.Start(t)
+		w := newWorld(t, client(t, server.Addr()), logQueue())
+		w.loseCommits()
+		w.wantRestored(flush.Gap{Older: "database", Entries: 2})
+		e := w.engine(w.conn, nil)
+		_, _ = w.begin(e).Pass(t.Context()) // it finds the halt
+		server.Restart()
+		if !isSameProcess {
+			e = w.engine(w.conn, nil)
+		}
+		w.do("RPUSH", "log", "e")
+		w.wantHold(w.begin(e))
+		w.rows(allLines, "a")
+	}
+}
+
 func TestEmptyRestartOfAPrimary(t *testing.T) {
 	t.Parallel()
 	skipIfShort(t, "the other tests that write a witness to each slot")

@@ -19,7 +19,7 @@ import (
 type flushEvidence struct {
 	server  string // stands for the process of Redis; "" if that does not tell
 	flushes string // stands for its calls of FLUSHDB and FLUSHALL
-	setup   string // stands for the meanings and the pauses, which these calls would erase
+	setup   string // stands for the meanings, the pauses and a halt after a restore, which these calls would erase
 
 	// These stand for the location of the database. A restart or a new URL changes one of them, and a copy has neither.
 	byServer, byAddress string
@@ -60,7 +60,7 @@ func parseFlushEvidence(text string) (e flushEvidence) {
 func (g *Guard) readFlushEvidence(ctx context.Context, c ledger.Control, stored string) (string, error) {
 	server, err := g.Job.Ledger.ReadServer(ctx, c, source.OwnSlot)
 	describe := func(c ledger.Control) string {
-		return newFlushEvidence(server, meaning.DescribeRecorded(c), c.HasLastingPause(), c.Locations().Current).encode()
+		return newFlushEvidence(server, meaning.DescribeRecorded(c), c.HasLastingPause() || c.RestoredAt() > 0, c.Locations().Current).encode()
 	}
 	if err != nil || describe(c) == stored {
 		return stored, err
@@ -74,7 +74,7 @@ func (g *Guard) readFlushEvidence(ctx context.Context, c ledger.Control, stored 
 
 // gatherFlushEvidence finds out whether FLUSHDB or FLUSHALL has removed the job's keys on the very server that the database
 // knows, or whether Redis has restarted without data. Unless this process remembers what was erased, that must be what it would
-// write again: otherwise an edit or a pause would go unnoticed. isCopy says that the database is a copy of the one that has
+// write again: otherwise an edit, a pause or a restore would go unnoticed. isCopy says that the database is a copy of the one that has
 // worked with this very Redis.
 func (g *Guard) gatherFlushEvidence(ctx context.Context, db Database, c ledger.Control) (e core.LossEvidence, isCopy bool, err error) {
 	e.OnlyTakes = g.Job.Routes.OnlyTake()
@@ -101,7 +101,7 @@ func (g *Guard) gatherFlushEvidence(ctx context.Context, db Database, c ledger.C
 	remembers := g.Job.Ledger.RemembersControl()
 	hasMoved := now.byServer != before.byServer && now.byAddress != before.byAddress
 	mayHaveTakenOver := len(location.Ancestors) > 0
-	missing.IsSetupKnown = remembers || (!hasMoved && now.setup == before.setup)
+	missing.IsSetupKnown = !g.Job.Ledger.RemembersRestore() && (remembers || (!hasMoved && now.setup == before.setup))
 	e.MissingKeys = missing
 	return e, missing.AreFlushed && !remembers && hasMoved && !mayHaveTakenOver, err
 }

@@ -90,6 +90,12 @@ func (l *Ledger) recoverControl(ctx context.Context, c Control, e core.LossEvide
 // RemembersControl reports whether this process has read the hash control before it was lost.
 func (l *Ledger) RemembersControl() bool { return l.lastControl.Load() != nil }
 
+// RemembersRestore reports whether the lost hash control had a restore that no operator has accepted.
+func (l *Ledger) RemembersRestore() bool {
+	last := l.lastControl.Load()
+	return last != nil && last.RestoredAt() > 0
+}
+
 // restoreFields fills in the missing fields whose names have one of the prefixes.
 func (c Control) restoreFields(from Control, prefixes ...string) {
 	for name, value := range from.fields {
