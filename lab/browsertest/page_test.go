@@ -202,7 +202,6 @@ func TestOutageInBrowser(t *testing.T) {
 	is(t, tab, "the first line no longer says OK", `document.querySelector("h1").innerText.startsWith("NO ANSWER FROM THE SERVER")`)
 }
 
-// The first page leads to the locks of other libraries, and the form and the links stay among them.
 func TestHaltOnAPhone(t *testing.T) {
 	tab := browse(t)
 	redis := redistest.Start(t)
@@ -218,6 +217,7 @@ func TestHaltOnAPhone(t *testing.T) {
 	is(t, tab, "each of four choices has a command in one line", `[...document.querySelectorAll(".decision li code")].map((code) => code.getClientRects().length).join() === "1,1,1,1"`)
 }
 
+// The first page leads to the locks of other libraries, and the form and the links stay among them.
 func TestForeignLocksInBrowser(t *testing.T) {
 	tab := browse(t)
 	redis := redistest.Start(t)
