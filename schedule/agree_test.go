@@ -5,11 +5,12 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"math"
 	"math/rand/v2"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/lockkeeper/lockkeeper/schedule/internal/cron"
 )
 
 // A released is a When as in the first version, whose processes neither keep nor read marks.
@@ -206,33 +207,6 @@ func TestRunAtAnotherTimeIsTold(t *testing.T) {
 	})
 }
 
-// The zones that a process reports are enough to compute its ticks.
-func TestToldZones(t *testing.T) {
-	rnd := rand.New(rand.NewPCG(1, 2))
-	for _, name := range []string{"Europe/Berlin", "America/New_York", "Australia/Lord_Howe", "Africa/Casablanca", "Asia/Tokyo", "Antarctica/Troll"} {
-		place := zone(t, name)
-		for range 50 {
-			now := time.Unix(rnd.Int64N(40*365*day), 0)
-			c := Cron(fmt.Sprintf("%d %s * * *", rnd.IntN(60), []string{"1", "2", "3", "*", "*/6"}[rnd.IntN(5)]), place).(*cron)
-			there := *c
-			there.zone = c.zoneAt(now)
-			if !there.zone.check() {
-				t.Fatalf("%s at %s: %v", name, now, there.zone)
-			}
-			for at := now; at.Before(now.Add(390 * 24 * time.Hour)); at = c.Next(at) {
-				if a, b := c.Next(at), there.Next(at); !a.Equal(b) {
-					t.Fatalf("%s, told at %s: %s comes after %s, not %s", c, now, a, at, b)
-				}
-			}
-		}
-	}
-	for _, bad := range []offsets{nil, {1}, {1, 2, 3}, {5, 0, 5, 1}, {5, 0, 4, 1}, {0, 1 << 40}, {0, -1 << 62}, {0, math.MinInt64}} {
-		if bad.check() {
-			t.Errorf("%v passes", bad)
-		}
-	}
-}
-
 // With any databases and any live machine, no local time runs twice, and the ticks continue.
 func TestNoLocalTimeTwice(t *testing.T) {
 	berlin, london := zone(t, "Europe/Berlin"), zone(t, "Europe/London")
@@ -253,10 +227,10 @@ func TestNoLocalTimeTwice(t *testing.T) {
 					_ = p.locks.Close(t.Context())
 				}
 			}()
-			crons := make(map[*process]*cron)
+			crons := make(map[*process]*cron.Expr)
 			for i := range 3 {
-				here := Cron(expr, town(0)).(*cron) // both places have the same name
-				here.zone = Cron(expr, places[rnd.IntN(len(places))]).(*cron).zoneAt(time.Now())
+				here := Cron(expr, town(0)).(*cron.Expr) // both places have the same name
+				here = here.With(cron.Parse(expr, places[rnd.IntN(len(places))]).OffsetsAt(time.Now()))
 				when := When(here)
 				if i == 2 && choice < 2 { // these ticks are far apart, so a process of the first version may take part
 					when = released{here}
@@ -286,7 +260,7 @@ func TestNoLocalTimeTwice(t *testing.T) {
 				if !ran || err != nil {
 					t.Fatalf("seed %d: %+v is not run: %v", seed, w, err)
 				}
-				local := crons[p].local(w.number / 1000)
+				local := crons[p].LocalTime(w.number / 1000)
 				lines = append(lines, fmt.Sprintf("%s: %s is %s", p.name, w.scheduled.Format(time.DateTime), time.Unix(local, 0).UTC().Format("Mon 15:04")))
 				if local <= last {
 					t.Fatalf("seed %d: a local time twice:\n%s", seed, strings.Join(lines[max(0, len(lines)-5):], "\n"))

@@ -15,7 +15,7 @@ import (
 	"unicode"
 
 	"github.com/lockkeeper/lockkeeper"
-	"github.com/lockkeeper/lockkeeper/internal/core"
+	"github.com/lockkeeper/lockkeeper/schedule/internal/cron"
 )
 
 // CatchUp says what happens to missed ticks: no process lived or could reach Redis, the job was still
@@ -137,8 +137,10 @@ func (j Job) Check() error {
 	switch w := j.When.(type) {
 	case nil:
 		errs = append(errs, errors.New("it has no When: use Every or Cron"))
-	case interface{ check() error }:
-		errs = append(errs, w.check())
+	case every:
+		errs = append(errs, w.Check())
+	case *cron.Expr:
+		errs = append(errs, w.Check())
 	}
 	if j.Run == nil {
 		errs = append(errs, errors.New("it has no Run"))
@@ -213,74 +215,6 @@ func hashOf(jobs []Job) string {
 	return hex.EncodeToString(h.Sum(nil)[:6])
 }
 
-// A When returns the instants at which a job runs: its ticks. Every process of a job must have the same
-// When, because a tick is known by its instant; a tick of Cron is known by its local time.
-type When interface {
-	// Next returns the first tick after an instant, or the zero time if there is none. It depends on
-	// nothing but that instant, and returns at once.
-	Next(after time.Time) time.Time
-
-	// String describes the ticks, for people to read and for processes to compare.
-	String() string
-}
-
-type every time.Duration
-
-// Every runs a job at all multiples of d since 1970-01-01 00:00:00 UTC, no matter when its processes
-// started: an hour means every full hour, UTC. d is at least 100 ms, in whole milliseconds; New refuses
-// other values.
-func Every(d time.Duration) When { return every(d) }
-
-func (e every) Next(after time.Time) time.Time {
-	ms := time.Duration(e).Milliseconds()
-	if ms <= 0 {
-		return time.Time{}
-	}
-	return time.UnixMilli((floorDiv(after.UnixMilli(), ms) + 1) * ms).UTC()
-}
-
-func (e every) String() string { return "every " + time.Duration(e).String() }
-
-func (e every) check() error {
-	d := time.Duration(e)
-	switch {
-	case d < core.MinEvery:
-		return fmt.Errorf("every %s: it must be at least %s", d, core.MinEvery)
-	case d%time.Millisecond != 0:
-		return fmt.Errorf("every %s: ticks are in whole milliseconds", d)
-	}
-	return nil
-}
-
-// floorDiv rounds down, also below 0.
-func floorDiv(a, b int64) int64 {
-	q := a / b
-	if a%b < 0 {
-		q--
-	}
-	return q
-}
-
-// latest returns the last tick after an instant that is not later than now, or the zero time. It does not
-// walk through all ticks of a long time without runs.
-func latest(w When, after, now time.Time) time.Time {
-	from := after
-	for back := time.Minute; now.Add(-back).After(after); back *= 2 {
-		if first := w.Next(now.Add(-back)); !first.IsZero() && !first.After(now) {
-			from = now.Add(-back)
-			break
-		}
-	}
-	var last time.Time
-	for {
-		next := w.Next(from)
-		if next.IsZero() || next.After(now) || !next.After(from) { // the last case is a When that breaks its contract
-			return last
-		}
-		last, from = next, next
-	}
-}
-
 // The kinds of runs, as the scripts name them.
 const (
 	tick    = "tick"
@@ -310,7 +244,7 @@ type work struct {
 	scheduled time.Time
 	at        time.Time        // when to begin, by the clock of this process
 	fence     lockkeeper.Fence // of the lease that claimed it
-	mark      mark             // of a claimed tick, if its job has a time zone
+	mark      cron.Mark        // of a claimed tick, if its job has a time zone
 
 	id   string // of the attempt that was claimed, see Run.ID
 	stop *Stop  // the request to stop the run, once this process has heard of it

@@ -2,7 +2,6 @@ package schedule
 
 import (
 	"errors"
-	"strings"
 	"time"
 
 	"github.com/lockkeeper/lockkeeper"
@@ -40,31 +39,6 @@ func (r *runner) observed(found look, members []Member) *runner {
 		j.MinHold = max(j.MinHold, time.Duration(m.rests[r.Name])*time.Millisecond)
 	}
 	return &runner{Job: j, s: r.s}
-}
-
-// A foreignWhen is the text of another program's own When.
-type foreignWhen string
-
-func (foreignWhen) Next(time.Time) time.Time { return time.Time{} }
-func (w foreignWhen) String() string         { return string(w) }
-
-// parseWhen turns the String of a When back into a When.
-func parseWhen(text string) When {
-	kind, rest, _ := strings.Cut(text, " ")
-	switch kind {
-	case "every":
-		if d, err := time.ParseDuration(rest); err == nil && every(d).check() == nil {
-			return Every(d)
-		}
-	case "cron":
-		at := strings.LastIndex(rest, " ")
-		if location, err := time.LoadLocation(rest[at+1:]); err == nil && at > 0 {
-			if c := Cron(rest[:at], location); c.(*cron).err == nil {
-				return c
-			}
-		}
-	}
-	return foreignWhen(text)
 }
 
 // rests returns the MinHold, in ms, of jobs that skip ticks because of it.

@@ -5,6 +5,8 @@ import (
 	"encoding/json"
 	"errors"
 	"time"
+
+	"github.com/lockkeeper/lockkeeper/schedule/internal/cron"
 )
 
 // saying is the report of a process about itself.
@@ -14,9 +16,9 @@ type saying struct {
 	Now   int64  `json:"now"`
 	Hash  string `json:"hash"`
 
-	Unable map[string]string  `json:"unable,omitempty"`
-	Zones  map[string]offsets `json:"zones,omitempty"`
-	Rests  map[string]int64   `json:"rests,omitempty"` // the MinHold of jobs that skip ticks because of it, in ms
+	Unable map[string]string       `json:"unable,omitempty"`
+	Zones  map[string]cron.Offsets `json:"zones,omitempty"`
+	Rests  map[string]int64        `json:"rests,omitempty"` // the MinHold of jobs that skip ticks because of it, in ms
 }
 
 // reportEvery is how often a process reports itself, and reportAgain how long after a report that Redis has

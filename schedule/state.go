@@ -12,6 +12,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/core"
 	"github.com/lockkeeper/lockkeeper/internal/replication"
 	"github.com/lockkeeper/lockkeeper/internal/script"
+	"github.com/lockkeeper/lockkeeper/schedule/internal/cron"
 )
 
 //go:embed lua/*.lua
@@ -130,9 +131,9 @@ type state struct {
 
 	output string // see work.outputNote
 
-	begun    int64 // the latest tick for which a run has begun, in ms
-	mark     mark  // of the last tick, if its job has a time zone
-	unmarked bool  // Redis does not have the mark yet
+	begun    int64     // the latest tick for which a run has begun, in ms
+	mark     cron.Mark // of the last tick, if its job has a time zone
+	unmarked bool      // Redis does not have the mark yet
 }
 
 // join reads the state of a job, for a process that runs it. A last tick without a mark gets one.
@@ -140,14 +141,14 @@ func (s *Scheduler) join(ctx context.Context, r *runner) (state, error) {
 	if err := s.checkTags(ctx); err != nil {
 		return state{}, err
 	}
-	st, err := s.joinWith(ctx, r, mark{})
+	st, err := s.joinWith(ctx, r, cron.Mark{})
 	if err == nil && st.unmarked {
 		st, err = s.joinWith(ctx, r, st.mark)
 	}
 	return st, err
 }
 
-func (s *Scheduler) joinWith(ctx context.Context, r *runner, found mark) (state, error) {
+func (s *Scheduler) joinWith(ctx context.Context, r *runner, found cron.Mark) (state, error) {
 	begins := "1"
 	if r.joined.Load() {
 		begins = "0"

@@ -12,6 +12,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/internal/script"
+	"github.com/lockkeeper/lockkeeper/schedule/internal/cron"
 )
 
 // A Run is one run of a job, in progress or in the history. All times but Scheduled are the server's.
@@ -288,7 +289,7 @@ func (r *runner) status(ctx context.Context, members []Member) (JobStatus, error
 	}
 	j.Unstoppable = j.Current() != nil && j.Current().Fence != st.stoppable
 	ranBy := "another machine"
-	if j.Latest != nil && j.Latest.Scheduled.UnixMilli() == st.mark.tick {
+	if j.Latest != nil && j.Latest.Scheduled.UnixMilli() == st.mark.Tick {
 		ranBy = j.Latest.Who
 	}
 	views, unseen := r.views(members, st)
@@ -325,8 +326,8 @@ type Member struct {
 	// Unable maps the jobs that it leaves to others to the reasons.
 	Unable map[string]string `json:"unable,omitempty"`
 
-	zones map[string]offsets // from its time zone database; nil if it reports none, or needs none
-	rests map[string]int64   // see saying.Rests
+	zones map[string]cron.Offsets // from its time zone database; nil if it reports none, or needs none
+	rests map[string]int64        // see saying.Rests
 }
 
 // refresh reads the jobs in turn, to find changes that no message told this process of, such as a pause.

@@ -14,6 +14,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/backoff"
 	"github.com/lockkeeper/lockkeeper/internal/replication"
 	"github.com/lockkeeper/lockkeeper/internal/script"
+	"github.com/lockkeeper/lockkeeper/schedule/internal/cron"
 )
 
 // Outcome is how a run has ended.
@@ -88,7 +89,7 @@ func (r *runner) turn(ctx, bound context.Context, lease *lockkeeper.Lease) (ran 
 func (r *runner) claim(ctx context.Context, lease *lockkeeper.Lease, w *work) (bool, error) {
 	w.fence = lease.Fence() // the run may raise it
 	if c := r.zoned(); c != nil && w.kind == tick {
-		w.mark = c.markOf(w.number, mark{})
+		w.mark = c.MarkOf(w.number, cron.Mark{})
 	}
 	kind := "guarded"
 	if r.Leader {
@@ -107,7 +108,7 @@ func (r *runner) claim(ctx context.Context, lease *lockkeeper.Lease, w *work) (b
 				return false, fmt.Errorf("schedule: job %q: %w: %s", r.Name, lockkeeper.ErrLost, script.NotOurs)
 			}
 			if v[0] == "run" && w.kind == tick && !r.Leader {
-				r.learn(max(w.number, w.mark.last))
+				r.learn(max(w.number, w.mark.Last))
 			}
 			if v[0] == "run" && len(v) > 1 {
 				w.id, _ = v[1].(string)
@@ -251,7 +252,7 @@ func (r *runner) finish(bound context.Context, w work, outcome Outcome, problem 
 	if r.Leader && w.stop == nil && (again || outcome == Stopped || outcome == Lost) {
 		done = "0"
 	} else if w.kind == tick {
-		r.learn(max(w.number, w.mark.last))
+		r.learn(max(w.number, w.mark.Last))
 	}
 	over, ended := time.Now().Add(tellMost), false
 	for failures := 0; ; failures++ {

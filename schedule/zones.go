@@ -1,78 +1,16 @@
 package schedule
 
 import (
-	"fmt"
 	"math"
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/lockkeeper/lockkeeper/schedule/internal/cron"
 )
 
-// offsets are a place's offsets in a time zone database: an instant, the offset from UTC from then on,
-// and so on for each change of the clocks; all in s.
-type offsets []int64
-
-const (
-	// zoneBefore and zoneAfter are how much of a zone processes report, in s. zoneBefore is also how long
-	// a tick is reported that ran at another machine's time.
-	zoneBefore = 3 * day
-	zoneAfter  = 400 * day
-
-	// mostCompared is how many ticks are compared to find one that differs between machines.
-	mostCompared = 1500
-)
-
-// zoneAt returns the offsets in this process's database. The result is the same for a whole day.
-func (c *cron) zoneAt(now time.Time) offsets {
-	today := floorDiv(now.Unix(), day) * day
-	p := c.periodAt(today - zoneBefore)
-	z := offsets{today - zoneBefore, p.offset}
-	for !p.last && p.end < today+zoneAfter {
-		start := p.end
-		p = c.periodAt(start)
-		z = append(z, start, p.offset)
-	}
-	return z
-}
-
-// check reports whether the zone that another process reported is valid.
-func (z offsets) check() bool {
-	for i := 0; i+1 < len(z); i += 2 {
-		if i > 0 && z[i] <= z[i-2] || z[i+1] > int64(mostOffset/time.Second) || z[i+1] < -int64(mostOffset/time.Second) {
-			return false
-		}
-	}
-	return len(z) >= 2 && len(z)%2 == 0
-}
-
-func (z offsets) periodAt(at int64) period {
-	i := 0
-	for i+2 < len(z) && z[i+2] <= at {
-		i += 2
-	}
-	p := period{start: min(at, z[i]), offset: z[i+1], last: i+2 == len(z)}
-	if !p.last {
-		p.end = z[i+2]
-	}
-	return p
-}
-
-// differsFrom returns the first instant, from at on, at which the offsets differ.
-func (z offsets) differsFrom(other offsets, at int64) int64 {
-	for {
-		a, b := z.periodAt(at), other.periodAt(at)
-		switch {
-		case a.offset != b.offset:
-			return at
-		case a.last && b.last:
-			return math.MaxInt64
-		case b.last || !a.last && a.end < b.end:
-			at = a.end
-		default:
-			at = b.end
-		}
-	}
-}
+// mostCompared is how many ticks are compared to find one that differs between machines.
+const mostCompared = 1500
 
 // An Instant is the time of a tick on some machines.
 type Instant struct {
@@ -91,10 +29,10 @@ func (i Instant) String() string {
 
 // A view is a time zone as in the databases of some processes.
 type view struct {
-	zone offsets
-	job  *Job      // the job in that zone
-	cron *cron     // of the job
-	done time.Time // all ticks until then count as done
+	zone cron.Offsets
+	job  *Job       // the job in that zone
+	cron *cron.Expr // of the job
+	done time.Time  // all ticks until then count as done
 	who  []string
 }
 
@@ -120,8 +58,8 @@ func (r *runner) views(members []Member, st state) (views []*view, unseen []stri
 		return nil, nil
 	}
 	for _, m := range members {
-		z := m.zones[c.location.String()]
-		if !z.check() {
+		z := m.zones[c.Location().String()]
+		if !z.IsValid() {
 			if m.Hash == r.s.hash {
 				unseen = append(unseen, m.Label)
 			}
@@ -130,9 +68,9 @@ func (r *runner) views(members []Member, st state) (views []*view, unseen []stri
 		i := slices.IndexFunc(views, func(v *view) bool { return slices.Equal(v.zone, z) })
 		if i < 0 {
 			i = len(views)
-			there, job := *c, r.Job
-			there.zone, job.When = z, &there
-			views = append(views, &view{zone: z, job: &job, cron: &there, done: job.done(st)})
+			there, job := c.With(z), r.Job
+			job.When = there
+			views = append(views, &view{zone: z, job: &job, cron: there, done: job.done(st)})
 		}
 		views[i].who = append(views[i].who, m.Label)
 	}
@@ -143,12 +81,12 @@ func (r *runner) views(members []Member, st state) (views []*view, unseen []stri
 func nextApart(now time.Time, views []*view) []Instant {
 	from := int64(math.MaxInt64)
 	for i := 1; i < len(views); i++ {
-		from = min(from, views[0].zone.differsFrom(views[i].zone, now.Unix()))
+		from = min(from, views[0].zone.DiffersFrom(views[i].zone, now.Unix()))
 	}
 	if from == math.MaxInt64 {
 		return nil
 	}
-	at := time.Unix(max(now.Unix(), from-2*day), 0)
+	at := time.Unix(max(now.Unix(), from-2*cron.Day), 0)
 	for range mostCompared {
 		var list []Instant
 		for _, v := range views {
@@ -165,7 +103,7 @@ func nextApart(now time.Time, views []*view) []Instant {
 			list[i].Who = append(list[i].Who, v.who...)
 		}
 		slices.SortFunc(list, func(a, b Instant) int { return a.At.Compare(b.At) })
-		if at = list[0].At; at.IsZero() || at.Unix() > now.Unix()+zoneAfter-2*day {
+		if at = list[0].At; at.IsZero() || at.Unix() > now.Unix()+cron.ZoneAfter-2*cron.Day {
 			return nil
 		}
 		if len(list) > 1 {
@@ -178,13 +116,12 @@ func nextApart(now time.Time, views []*view) []Instant {
 // lastApart returns the instants of the last tick if some views have it at another instant than that of
 // its run, or nil.
 func lastApart(st state, ranBy string, views []*view) []Instant {
-	at := st.mark.tick / 1000
 	for _, v := range views {
-		local := at + v.zone.periodAt(at).offset
-		if at < v.zone[0] || st.mark.last != st.last || local == st.mark.local || v.cron.everyHour && v.cron.isTick(at) {
+		due, isOther := v.cron.OtherInstant(st.mark)
+		if !isOther || st.mark.Last != st.last {
 			continue
 		}
-		list := []Instant{{At: time.Unix(at, 0).UTC(), Who: []string{ranBy}}, {At: time.Unix(at+st.mark.local-local, 0).UTC(), Who: v.who}}
+		list := []Instant{{At: time.Unix(st.mark.Tick/1000, 0).UTC(), Who: []string{ranBy}}, {At: due, Who: v.who}}
 		slices.SortFunc(list, func(a, b Instant) int { return a.At.Compare(b.At) })
 		return list
 	}
@@ -210,11 +147,11 @@ func (r *runner) nextTick(now time.Time, views []*view, st state) (next time.Tim
 }
 
 // zones returns the offsets of the jobs' places in this process's database.
-func (s *Scheduler) zones() map[string]offsets {
-	zones := make(map[string]offsets)
+func (s *Scheduler) zones() map[string]cron.Offsets {
+	zones := make(map[string]cron.Offsets)
 	for _, r := range s.jobs {
-		if c := r.zoned(); c != nil && zones[c.location.String()] == nil {
-			zones[c.location.String()] = c.zoneAt(s.cfg.Now())
+		if c := r.zoned(); c != nil && zones[c.Location().String()] == nil {
+			zones[c.Location().String()] = c.OffsetsAt(s.cfg.Now())
 		}
 	}
 	return zones
@@ -235,115 +172,35 @@ func (r *runner) checkZones(now time.Time, members []Member, st state) {
 	r.apart = list != nil
 }
 
-// Machines may have different versions of the time zone database, and so different instants for one local
-// time. Redis therefore keeps the local time of the last tick too: it is the same for all machines.
-
-// A mark describes the last tick that counts as done, if its job has a time zone.
-type mark struct {
-	last  int64 // the job's last tick as stored, in ms: ahead of the real tick, see markOf
-	tick  int64 // when the tick was due on the machine that ran it, in ms
-	local int64 // its local time, in s
-}
-
-func (m mark) String() string {
-	if m == (mark{}) {
-		return ""
-	}
-	return fmt.Sprintf("%d %d %d", m.last, m.tick, m.local)
-}
-
-func parseMark(text string) (m mark) {
-	if n, err := fmt.Sscanf(text, "%d %d %d", &m.last, &m.tick, &m.local); n != 3 || err != nil {
-		return mark{}
-	}
-	return m
-}
-
-// mostApart is the largest difference between two databases' instants for one local time. Only places
-// that have moved across the date line have changed their clocks by more.
-const mostApart = 3 * 60 * minute
-
-// changes are the usual differences between two versions of a time zone, the most common first.
-var changes = []int64{60 * minute, -60 * minute, 30 * minute, -30 * minute, 120 * minute, -120 * minute, mostApart, -mostApart}
-
 // zoned returns the job's cron expression if a time zone database decides when it runs, or nil.
-func (j *Job) zoned() *cron {
-	if c, ok := j.When.(*cron); ok && c.err == nil && c.location != time.UTC {
+func (j *Job) zoned() *cron.Expr {
+	if c, ok := j.When.(*cron.Expr); ok && c.Check() == nil && c.Location() != time.UTC {
 		return c
 	}
 	return nil
-}
-
-// markOf returns the mark of a tick that runs at an instant, in ms. before is the mark of the same
-// process's last tick, if known. A process that reads no marks uses only the last tick, and may have the
-// same local time later. So the last tick is set ahead, by at most half the time to the next one.
-func (c *cron) markOf(tick int64, before mark) mark {
-	at := tick / 1000
-	local := c.localOf(at, before)
-	ahead := int64(mostApart)
-	if next, ok := c.fit(local+1, local+2*mostApart); ok {
-		ahead = min(ahead, (next-local)/2)
-	}
-	if next := c.nextAfter(time.Unix(at, 0), local); !next.IsZero() {
-		ahead = min(ahead, (next.Unix()-at)/2)
-	}
-	return mark{last: tick + 1000*ahead, tick: tick, local: local}
-}
-
-// local returns the local time at an instant.
-func (c *cron) local(at int64) int64 { return at + c.periodAt(at).offset }
-
-// isTick reports whether the job runs at an instant, by this process's database.
-func (c *cron) isTick(at int64) bool { return c.Next(time.Unix(at-1, 0)).Unix() == at }
-
-// localOf returns the local time of a tick that runs at an instant, perhaps by another machine's
-// database. That database may still differ as it did at the last tick. If that time does not fit, and the
-// instant is no tick here, localOf tries the usual differences, and then the next tick.
-func (c *cron) localOf(at int64, before mark) int64 {
-	local := c.local(at)
-	if change := before.local - c.local(before.tick/1000); before != (mark{}) {
-		if _, ok := c.fit(local+change, local+change+1); ok {
-			return local + change
-		}
-	}
-	if c.isTick(at) {
-		return local
-	}
-	for _, change := range changes {
-		if _, ok := c.fit(local+change, local+change+1); ok {
-			return local + change
-		}
-	}
-	if next := c.Next(time.Unix(at, 0)).Unix(); next > at && next <= at+mostApart {
-		return c.local(next)
-	}
-	return local
 }
 
 // done returns the time up to which all ticks count as done, by this process's time zone database.
 func (j *Job) done(st state) time.Time {
 	last := time.UnixMilli(st.last).UTC()
 	c := j.zoned()
-	if c == nil || st.mark == (mark{}) || st.mark.last != st.last || c.everyHour && c.isTick(st.mark.tick/1000) {
+	if c == nil || st.mark == (cron.Mark{}) || st.mark.Last != st.last {
 		return last
 	}
-	if next := c.nextAfter(last, st.mark.local); !next.IsZero() {
-		return next.Add(-time.Second).UTC()
-	}
-	return last
+	return c.DoneUntil(st.mark)
 }
 
 // readMark reads the local time of the last tick. A tick from a process that keeps no marks gets its mark
 // here; unmarked then says that Redis does not have it yet.
 func (j *Job) readMark(st *state, fields map[string]string) {
-	st.mark = parseMark(fields["local"])
+	st.mark = cron.ParseMark(fields["local"])
 	c := j.zoned()
-	if c == nil || st.mark.last == st.last || st.begun != st.last || fields["when"] != j.When.String() {
+	if c == nil || st.mark.Last == st.last || st.begun != st.last || fields["when"] != j.When.String() {
 		return
 	}
-	st.mark, st.unmarked = c.markOf(st.last, st.mark), !j.Leader
+	st.mark, st.unmarked = c.MarkOf(st.last, st.mark), !j.Leader
 	if j.Leader { // the leader runs all ticks: a last tick set ahead must not hide the next one
-		st.mark.last = st.last
+		st.mark.Last = st.last
 	}
-	st.last = st.mark.last
+	st.last = st.mark.Last
 }

@@ -1,4 +1,4 @@
-package schedule
+package cron
 
 import (
 	"fmt"
@@ -7,19 +7,6 @@ import (
 	"strings"
 	"time"
 )
-
-// inWords describes a When in plain words; "" for a program's own When.
-func inWords(w When) string {
-	switch w := w.(type) {
-	case every:
-		return w.String()
-	case *cron:
-		if w.err == nil {
-			return w.words()
-		}
-	}
-	return ""
-}
 
 // Sets that restrict nothing.
 const (
@@ -32,7 +19,8 @@ const (
 // maxNamedTimes is up to how many times of a day are listed one by one.
 const maxNamedTimes = 4
 
-func (c *cron) words() string {
+// Words describes a valid expression in plain words.
+func (c *Expr) Words() string {
 	days := c.dayWords()
 	if bits.OnesCount64(c.minutes)*bits.OnesCount64(c.hours) > maxNamedTimes {
 		return phrase(c.oftenWords(), days)
@@ -50,7 +38,7 @@ func (c *cron) words() string {
 }
 
 // oftenWords describes the times of a day for a job with more than maxNamedTimes.
-func (c *cron) oftenWords() string {
+func (c *Expr) oftenWords() string {
 	hours, minutes := numbers(c.hours), numbers(c.minutes)
 	isAlways := c.hours == allHours
 	span := " from " + clock(hours[0], minutes[0]) + " to " + clock(hours[len(hours)-1], minutes[len(minutes)-1])
@@ -75,7 +63,7 @@ func (c *cron) oftenWords() string {
 }
 
 // dayWords describes the days on which a job runs; "" is every day.
-func (c *cron) dayWords() string {
+func (c *Expr) dayWords() string {
 	var weekdays, days, months string
 	if week := c.weekdays & allWeekdays; week != allWeekdays {
 		week = week&^1 | week&1<<7 // from Monday to Sunday

@@ -1,4 +1,4 @@
-package schedule
+package cron
 
 import (
 	"testing"
@@ -25,14 +25,8 @@ func TestInWords(t *testing.T) {
 		"0 6 13 * FRI":          "at 06:00 on day 13 of the month and on Friday",
 		"0 6 */2 * FRI":         "at 06:00 on day 1, 3, 5, 7, 9, 11, 13, 15, 17, 19, 21, 23, 25, 27, 29 and 31 of the month if it is Friday",
 	} {
-		if got := inWords(Cron(expr, time.UTC)); got != want {
+		if got := Parse(expr, time.UTC).Words(); got != want {
 			t.Errorf("%s: got %q, want %q", expr, got, want)
 		}
-	}
-	if got := inWords(Every(90 * time.Second)); got != "every 1m30s" {
-		t.Errorf("every 90 s: %q", got)
-	}
-	if got := inWords(foreignWhen("full moon")); got != "" {
-		t.Errorf("a program's own: %q", got)
 	}
 }

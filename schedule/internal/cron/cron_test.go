@@ -1,4 +1,4 @@
-package schedule
+package cron
 
 import (
 	"fmt"
@@ -10,17 +10,8 @@ import (
 	_ "time/tzdata" // the tests need these zones on any machine
 )
 
-func zone(t testing.TB, name string) *time.Location {
-	t.Helper()
-	loc, err := time.LoadLocation(name)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return loc
-}
-
 // ticks returns the ticks in [from, to).
-func ticks(t testing.TB, w When, from, to time.Time) (list []time.Time) {
+func ticks(t testing.TB, w *Expr, from, to time.Time) (list []time.Time) {
 	t.Helper()
 	for at := w.Next(from.Add(-1)); !at.IsZero() && at.Before(to); at = w.Next(at) {
 		if len(list) > 0 && !at.After(list[len(list)-1]) {
@@ -60,7 +51,7 @@ func TestClockChanges(t *testing.T) {
 			loc := zone(t, tt.zone)
 			from, _ := time.ParseInLocation(time.DateOnly, tt.from, loc)
 			to, _ := time.ParseInLocation(time.DateOnly, tt.to, loc)
-			w := Cron(tt.expr, loc)
+			w := Parse(tt.expr, loc)
 			var got []string
 			for _, at := range ticks(t, w, from.Add(-time.Hour), to.AddDate(0, 0, 1)) {
 				if local := at.Format(time.DateOnly); local >= tt.from && local <= tt.to {
@@ -75,7 +66,7 @@ func TestClockChanges(t *testing.T) {
 	ny := zone(t, "America/New_York")
 	for date, want := range map[int]int{1: 24, 2: 25, 3: 24} { // hourly, where a day has 25 hours
 		from := time.Date(2025, 11, date, 0, 0, 0, 0, ny)
-		if got := len(ticks(t, Cron("@hourly", ny), from, time.Date(2025, 11, date+1, 0, 0, 0, 0, ny))); got != want {
+		if got := len(ticks(t, Parse("@hourly", ny), from, time.Date(2025, 11, date+1, 0, 0, 0, 0, ny))); got != want {
 			t.Errorf("@hourly has %d ticks on 2 November %d, want %d", got, date, want)
 		}
 	}
@@ -94,7 +85,7 @@ func TestOnceALocalDay(t *testing.T) {
 		from, to := time.Date(2006, 1, 1, 0, 0, 0, 0, loc), time.Date(2026, 1, 1, 0, 0, 0, 0, loc)
 		dates := localDays(from, to)
 		for _, clock := range []struct{ h, m int }{{0, 0}, {0, 30}, {1, 30}, {2, 15}, {2, 45}, {23, 30}} {
-			w := Cron(fmt.Sprintf("%d %d * * *", clock.m, clock.h), loc)
+			w := Parse(fmt.Sprintf("%d %d * * *", clock.m, clock.h), loc)
 			count := make(map[string]int)
 			for _, at := range ticks(t, w, from, to) {
 				count[at.Format(time.DateOnly)]++
@@ -243,8 +234,8 @@ func TestCronMatchesAReference(t *testing.T) {
 	for n := range 96 {
 		loc := zone(t, zones[n%len(zones)])
 		expr, r := randomCron(rnd)
-		w := Cron(expr, loc)
-		if w.(*cron).err != nil {
+		w := Parse(expr, loc)
+		if w.err != nil {
 			continue // 31 February
 		}
 		from := time.Date(1990+rnd.IntN(45), time.Month(1+rnd.IntN(12)), 1+rnd.IntN(28), 0, 0, 0, 0, time.UTC)
@@ -281,7 +272,7 @@ func FuzzCron(f *testing.F) {
 		f.Add(expr, uint8(0), int64(1741500000))
 	}
 	f.Fuzz(func(t *testing.T, expr string, where uint8, at int64) {
-		w := Cron(expr, zone(t, zones[int(where)%len(zones)])).(*cron)
+		w := Parse(expr, zone(t, zones[int(where)%len(zones)]))
 		from := time.Unix(at%4e9, at%1e9)
 		next := w.Next(from)
 		if w.err != nil {
@@ -297,7 +288,7 @@ func FuzzCron(f *testing.F) {
 		if again := w.Next(between); !again.Equal(next) {
 			t.Errorf("%s: from %s comes %s, from %s before it %s", w, from, next, between, again)
 		}
-		if got := latest(w, from, next); !got.Equal(next) {
+		if got := w.Next(next.Add(-1)); !got.Equal(next) || !w.Next(next).After(next) {
 			t.Errorf("%s: the latest from %s to %s is %s", w, from, next, got)
 		}
 	})
@@ -318,14 +309,14 @@ func TestCronFields(t *testing.T) {
 		"0 0 31 2 MON":       "2026-02-02 2026-02-09 2026-02-16 2026-02-23 2027-02-01", // or a Monday
 		" 0  0 1 jan,DEC * ": "2025-12-01 2026-01-01 2026-12-01 2027-01-01 2027-12-01",
 	} {
-		w, at := Cron(expr, time.UTC), time.Date(2025, 5, 31, 12, 0, 0, 0, time.UTC)
+		w, at := Parse(expr, time.UTC), time.Date(2025, 5, 31, 12, 0, 0, 0, time.UTC)
 		var got []string
 		for range 5 {
 			at = w.Next(at)
 			got = append(got, at.Format(time.DateOnly))
 		}
 		if got := strings.Join(got, " "); got != want {
-			t.Errorf("%q (%v): got  %s\nwant %s", expr, w.(*cron).err, got, want)
+			t.Errorf("%q (%v): got  %s\nwant %s", expr, w.err, got, want)
 		}
 	}
 }
@@ -362,73 +353,23 @@ func TestCronErrors(t *testing.T) {
 		"@reboot":         "not known",
 		"@every 5m":       "not known",
 	} {
-		err := Cron(expr, time.UTC).(*cron).err
+		err := Parse(expr, time.UTC).err
 		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: got %v; want %q in it", expr, err, want)
 		}
 	}
 	for _, loc := range []*time.Location{nil, time.Local} {
-		if err := Cron("* * * * *", loc).(*cron).err; err == nil || !strings.Contains(err.Error(), "zone") {
+		if err := Parse("* * * * *", loc).err; err == nil || !strings.Contains(err.Error(), "zone") {
 			t.Errorf("location %v: got %v", loc, err)
 		}
 	}
 }
 
-func TestEvery(t *testing.T) {
-	at := time.Date(2025, 6, 1, 12, 34, 56, 789, time.UTC)
-	for d, want := range map[time.Duration]string{
-		time.Hour:              "13:00:00.000",
-		7 * time.Second:        "12:35:00.000",
-		250 * time.Millisecond: "12:34:56.250",
-	} {
-		if got := Every(d).Next(at).Format("15:04:05.000"); got != want {
-			t.Errorf("every %s: got %s, want %s", d, got, want)
-		}
+func zone(t testing.TB, name string) *time.Location {
+	t.Helper()
+	loc, err := time.LoadLocation(name)
+	if err != nil {
+		t.Fatal(err)
 	}
-	if got := Every(time.Hour).Next(time.Unix(-1, 0)); got.Unix() != 0 {
-		t.Errorf("before 1970: got %s", got)
-	}
-	for _, d := range []time.Duration{0, -time.Hour, time.Millisecond, time.Second + 1} {
-		if err := every(d).check(); err == nil {
-			t.Errorf("every %s is accepted", d)
-		}
-	}
+	return loc
 }
-
-// Even after a long time, latest does not walk through all ticks.
-func TestLatest(t *testing.T) {
-	now := time.Date(2025, 6, 1, 12, 34, 56, 0, time.UTC)
-	calls := 0
-	for _, w := range []When{Every(100 * time.Millisecond), Every(time.Hour), Cron("*/5 3 * * *", time.UTC), Cron("0 0 1 1 *", time.UTC)} {
-		counted := counting{w, &calls}
-		got := latest(counted, now.AddDate(-10, 0, 0), now)
-		if got.IsZero() || got.After(now) || !w.Next(got).After(now) {
-			t.Errorf("%s: got %s", w, got)
-		}
-		if got := latest(counted, got, now); !got.IsZero() {
-			t.Errorf("%s: got %s after the last", w, got)
-		}
-	}
-	if calls > 2000 {
-		t.Errorf("%d calls", calls)
-	}
-	if got := latest(stuck{}, now.Add(-time.Hour), now); !got.IsZero() {
-		t.Errorf("of a When that goes back: got %s", got)
-	}
-}
-
-type counting struct {
-	When
-	calls *int
-}
-
-func (c counting) Next(after time.Time) time.Time {
-	*c.calls++
-	return c.When.Next(after)
-}
-
-// stuck breaks the contract of a When: it goes back.
-type stuck struct{}
-
-func (stuck) Next(after time.Time) time.Time { return after.Add(-time.Minute) }
-func (stuck) String() string                 { return "stuck" }
