@@ -9,13 +9,14 @@ import (
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/internal/backoff"
 	"github.com/lockkeeper/lockkeeper/internal/core"
+	"github.com/lockkeeper/lockkeeper/schedule/internal/jobstore"
 )
 
 // attempts does a claimed run, and repeats it after a failure as often as the job allows. It records the
 // end of each attempt on Redis, and tells Ended the end of the last one.
 func (r *runner) attempts(ctx, bound context.Context, lease *lockkeeper.Lease, w work) error {
 	for n := 1; ; n++ {
-		t := Tick{Job: r.Name, Scheduled: w.scheduled, Triggered: w.kind == trigger, Attempt: n, Lease: lease}
+		t := Tick{Job: r.Name, Scheduled: w.scheduled, Triggered: w.Kind == jobstore.Trigger, Attempt: n, Lease: lease}
 		outcome, problem := r.attempt(ctx, bound, lease, &w, t)
 		if outcome == Hanging {
 			return errNoProgress
@@ -24,13 +25,13 @@ func (r *runner) attempts(ctx, bound context.Context, lease *lockkeeper.Lease, w
 		again := n <= r.Retries && !isUnable && w.stop == nil && (outcome == Failed || outcome == TimedOut)
 		err := r.finish(bound, w, outcome, problem, again)
 		if err == nil && again {
-			fence := w.fence
+			fence := w.Fence
 			if again, err = r.retry(bound, lease, &w); again {
 				continue
 			}
 			switch {
 			case w.stop != nil:
-				w.fence = fence
+				w.Fence = fence
 				outcome, problem = afterStop(w.stop, outcome, problem)
 				err = r.finish(bound, w, Stopped, fmt.Errorf("%w before attempt %d of %d", &StopError{*w.stop}, n+1, r.Retries+1), false)
 			case bound.Err() != nil:
@@ -47,7 +48,7 @@ func (r *runner) attempts(ctx, bound context.Context, lease *lockkeeper.Lease, w
 
 // attempt runs the job once, and logs the outcome.
 func (r *runner) attempt(ctx, bound context.Context, lease *lockkeeper.Lease, w *work, t Tick) (Outcome, error) {
-	log := r.s.cfg.Logger.With("schedule", r.s.cfg.Name, "job", r.Name, "scheduled", w.scheduled, "fence", w.fence)
+	log := r.cfg.Logger.With("schedule", r.cfg.Name, "job", r.Name, "scheduled", w.scheduled, "fence", w.Fence)
 	log.Debug("run begins")
 	began := time.Now()
 	outcome, err := r.perform(ctx, bound, lease, w, t)
@@ -88,7 +89,7 @@ func (r *runner) retry(bound context.Context, lease *lockkeeper.Lease, w *work) 
 	if err := r.awaitRetry(bound, w); err != nil || w.stop != nil {
 		return false, nil
 	}
-	w.failed = w.fence
+	w.failed = w.Fence
 	for failures := 0; ; failures++ {
 		err := lease.RaiseFence(bound, w.failed)
 		if err == nil {
@@ -97,7 +98,7 @@ func (r *runner) retry(bound context.Context, lease *lockkeeper.Lease, w *work) 
 			}
 			return again, err
 		}
-		if isRefusal(err) || errors.Is(err, lockkeeper.ErrLost) {
+		if jobstore.IsRefusal(err) || errors.Is(err, lockkeeper.ErrLost) {
 			return false, err
 		}
 		if rest(bound, backoff.Delay(failures)) != nil {
@@ -111,15 +112,15 @@ func (r *runner) retry(bound context.Context, lease *lockkeeper.Lease, w *work) 
 func (r *runner) awaitRetry(bound context.Context, w *work) error {
 	defer r.awaited.Store(nil)
 	for until := time.Now().Add(r.RetryPause); ; {
-		if st, err := r.s.join(bound, r); err == nil {
-			if w.stop = st.stopOf(w.name()); w.stop != nil {
+		if st, err := r.join(bound); err == nil {
+			if w.stop = (*Stop)(st.StopOf(w.RunName)); w.stop != nil {
 				return nil
 			}
-			if st.request != nil && st.request.number != w.hurried {
-				w.hurried = st.request.number
+			if st.Request != nil && st.Request.Name().Number != w.hurried {
+				w.hurried = st.Request.Name().Number
 				return nil
 			}
-			next := r.Job.next(st, r.s.cfg.Now())
+			next := r.Job.next(st, r.cfg.Now())
 			r.awaited.Store(&next) // refresh wakes this goroutine when the work changes
 		}
 		left := time.Until(until)
@@ -137,12 +138,4 @@ func (r *runner) tell(t Tick, outcome Outcome, err error) {
 	if r.Ended != nil {
 		r.Ended(t, outcome, err)
 	}
-}
-
-// fenceOrNone returns a fence as a script's argument, and "" for 0.
-func fenceOrNone(f lockkeeper.Fence) string {
-	if f == 0 {
-		return ""
-	}
-	return f.String()
 }

@@ -8,6 +8,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/lockkeeper/lockkeeper/schedule/internal/jobstore"
 )
 
 // A fleet is five processes whose clocks are off by up to 3 s, on a slow network. At any time one of them
@@ -91,7 +93,7 @@ func (f *fleet) start(slot int) {
 	p = newProcess(f.t, f.server, fmt.Sprint("process ", f.serial), f.span(6*time.Second)-3*time.Second,
 		Job{Name: "guarded", When: Every(fleetEvery), Run: run},
 		Job{Name: "leader", When: Every(fleetEvery), Run: run, Leader: true})
-	p.s.cfg.Runs = 10_000
+	p.s.store = jobstore.New(p.locks, testSchedule, MaxRuns)
 	alive := p.conn.before
 	lag := func(ctx context.Context, name string) error {
 		if err := alive(ctx, name); err != nil {

@@ -1,7 +1,6 @@
 package schedule
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -9,6 +8,7 @@ import (
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/internal/backoff"
+	"github.com/lockkeeper/lockkeeper/schedule/internal/jobstore"
 )
 
 // A job with a FormerName shares its ticks with processes that know only that name. It claims each tick
@@ -18,39 +18,12 @@ import (
 // formerRunsRead is how many runs of the former job are searched for a tick. Triggered runs may follow it.
 const formerRunsRead = 20
 
-func (j *Job) checkFormerName() error {
-	switch {
-	case j.FormerName == "":
-		return nil
-	case j.FormerName == j.Name:
-		return errors.New("its former name is its name")
-	case j.Leader || j.Retries > 0 || j.MinHold > 0:
-		return errors.New("a job with a former name can't have Leader, Retries or MinHold")
-	}
-	return checkName("former name", j.FormerName, "{}")
-}
-
-// indexFormerNames fills byFormerName, and refuses a former name that another job has or had.
-func (s *Scheduler) indexFormerNames() error {
-	s.byFormerName = make(map[string]*runner)
-	for _, r := range s.jobs {
-		if r.FormerName == "" {
-			continue
-		}
-		if other := cmp.Or(s.job(r.FormerName), s.byFormerName[r.FormerName]); other != nil && other != r {
-			return fmt.Errorf("schedule: job %q: its former name belongs to the job %q too", r.Name, other.Name)
-		}
-		s.byFormerName[r.FormerName] = r
-	}
-	return nil
-}
-
 // linkFormer makes the runner claim its ticks under the former name of its job too, if it has one.
 func (r *runner) linkFormer() {
 	if r.FormerName == "" || r.Run == nil {
 		return
 	}
-	r.former = newRunner(r.s, Job{Name: r.FormerName, When: r.When, Run: r.Run})
+	r.former = newRunner(r.shared, Job{Name: r.FormerName, When: r.When, Run: r.Run})
 	r.Run = r.runUnderFormerName
 }
 
@@ -60,37 +33,35 @@ func (r *runner) followFormer(ctx context.Context) error {
 	if r.former == nil {
 		return nil
 	}
-	if err := r.s.checkTags(ctx); err != nil {
+	if err := r.store.CheckTags(ctx); err != nil {
 		return err
 	}
 	former, err := r.former.look(ctx, 1, 0)
-	if err != nil || former.last == 0 {
+	if err != nil || former.Last == 0 {
 		return err
 	}
 	own, err := r.look(ctx, 1, 0)
 	if err != nil {
 		return err
 	}
-	if own.last == 0 && former.when == r.When.String() {
-		r.learn(former.last) // so that a tick is caught up that fell between the old process and this one
+	if own.Last == 0 && former.When == r.When.String() {
+		r.learn(former.Last) // so that a tick is caught up that fell between the old process and this one
 	}
 	switch {
-	case former.paused != nil && own.paused == nil:
-		return sharePause(ctx, r.former, *former.paused, r, own.state)
-	case former.paused == nil && own.paused != nil:
-		return sharePause(ctx, r, *own.paused, r.former, former.state)
+	case former.Paused != nil && own.Paused == nil:
+		return sharePause(ctx, r.former, *former.Paused, r, own.State)
+	case former.Paused == nil && own.Paused != nil:
+		return sharePause(ctx, r, *own.Paused, r.former, former.State)
 	}
 	return nil
 }
 
 // sharePause gives the pause of one name to the other name, or ends it if the other was resumed later.
-func sharePause(ctx context.Context, paused *runner, p Pause, other *runner, st state) (err error) {
-	if st.since != st.new && st.since >= p.Since.UnixMilli() {
-		_, err = paused.control(ctx, "resume", nil)
-	} else {
-		_, err = other.control(ctx, "pause", p)
+func sharePause(ctx context.Context, paused *runner, p jobstore.Pause, other *runner, st jobstore.State) error {
+	if st.Since != st.New && st.Since >= p.Since.UnixMilli() {
+		return paused.store.Resume(ctx, paused.Name)
 	}
-	return err
+	return other.store.Pause(ctx, other.Name, p)
 }
 
 // runUnderFormerName runs the job while it holds the lock of the former name, unless the tick has run under
@@ -101,7 +72,7 @@ func (r *runner) runUnderFormerName(ctx context.Context, t Tick) error {
 	if err != nil {
 		return err
 	}
-	if found.last == 0 {
+	if found.Last == 0 {
 		return former.Run(ctx, t)
 	}
 	lease, err := former.lock.Acquire(ctx)
@@ -140,27 +111,27 @@ func (r *runner) runIfLeftOut(ctx context.Context, t Tick) error {
 	if err != nil {
 		return err
 	}
-	hasTick := func(run Run) bool { return !run.Triggered && !run.Scheduled.Before(t.Scheduled) }
-	i := slices.IndexFunc(found.runs, hasTick)
+	hasTick := func(run jobstore.Run) bool { return run.Kind == jobstore.Tick && !run.Scheduled().Before(t.Scheduled) }
+	i := slices.IndexFunc(found.Runs, hasTick)
 	switch {
-	case found.running != nil && hasTick(*found.running):
-		return fmt.Errorf("%s began this tick under the former name %s, and died or lost the lock", found.running.Who, r.Name)
-	case i >= 0 && found.runs[i].Outcome == OK:
-		return fmt.Errorf("%w by %s under the former name %s", ErrDone, found.runs[i].Who, r.Name)
+	case found.Running != nil && hasTick(*found.Running):
+		return fmt.Errorf("%s began this tick under the former name %s, and died or lost the lock", found.Running.Who, r.Name)
+	case i >= 0 && Outcome(found.Runs[i].Outcome) == OK:
+		return fmt.Errorf("%w by %s under the former name %s", ErrDone, found.Runs[i].Who, r.Name)
 	case i >= 0:
-		run := found.runs[i]
+		run := found.Runs[i]
 		return fmt.Errorf("%s ran this tick under the former name %s, with the outcome %s: %s", run.Who, r.Name, run.Outcome, run.Error)
-	case found.paused == nil && !time.UnixMilli(found.since).Before(t.Scheduled):
+	case found.Paused == nil && !time.UnixMilli(found.Since).Before(t.Scheduled):
 		return r.Run(ctx, t)
 	}
 	return fmt.Errorf("the tick was not run here, because it is paused or counts as done under the former name %s", r.Name)
 }
 
 // lookPatiently reads the job, and waits for Redis until ctx ends: a tick is claimed already, and would be lost.
-func (r *runner) lookPatiently(ctx context.Context) (look, error) {
+func (r *runner) lookPatiently(ctx context.Context) (jobstore.Look, error) {
 	for failures := 0; ; failures++ {
 		found, err := r.look(ctx, formerRunsRead, 0)
-		if err == nil || isRefusal(err) || rest(ctx, backoff.Delay(failures)) != nil {
+		if err == nil || jobstore.IsRefusal(err) || rest(ctx, backoff.Delay(failures)) != nil {
 			return found, err
 		}
 	}

@@ -7,7 +7,6 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
-	"hash/fnv"
 	"io"
 	"slices"
 	"strings"
@@ -170,6 +169,18 @@ func (j Job) Check() error {
 	return errors.Join(errs...)
 }
 
+func (j *Job) checkFormerName() error {
+	switch {
+	case j.FormerName == "":
+		return nil
+	case j.FormerName == j.Name:
+		return errors.New("its former name is its name")
+	case j.Leader || j.Retries > 0 || j.MinHold > 0:
+		return errors.New("a job with a former name can't have Leader, Retries or MinHold")
+	}
+	return checkName("former name", j.FormerName, "{}")
+}
+
 // checkName refuses names that can't be part of a key.
 func checkName(what, name, not string) error {
 	if name == "" || len(name) > 100 || strings.ContainsAny(name, not) || strings.ContainsFunc(name, func(r rune) bool {
@@ -187,20 +198,6 @@ func (j *Job) maxHold() time.Duration {
 	return j.MaxHold
 }
 
-// delay returns the jitter of a tick.
-func (j *Job) delay(tick time.Time) time.Duration {
-	most := j.Jitter
-	if next := j.When.Next(tick); most > 0 && !next.IsZero() {
-		most = min(most, next.Sub(tick))
-	}
-	if most <= 0 {
-		return 0
-	}
-	h := fnv.New64a()
-	fmt.Fprintf(h, "%s %d", j.Name, tick.UnixMilli())
-	return time.Duration(h.Sum64() % uint64(most))
-}
-
 // hashOf returns a short hash of all settings that must be the same on all machines.
 func hashOf(jobs []Job) string {
 	h := sha256.New()
@@ -213,116 +210,4 @@ func hashOf(jobs []Job) string {
 		}
 	}
 	return hex.EncodeToString(h.Sum(nil)[:6])
-}
-
-// The kinds of runs, as the scripts name them.
-const (
-	tick    = "tick"
-	trigger = "trigger"
-)
-
-const (
-	// earlyMost is how far a tick may be ahead of the server's clock when it runs. A machine whose clock
-	// is further ahead must not use up future ticks.
-	earlyMost = 10 * time.Second
-
-	// settleMost is how long processes can report the ticks that they know after Redis has come back
-	// empty. Only then does a tick run that may have run before. Every process looks within lookEvery, so
-	// it reports in time.
-	settleMost = 15 * time.Second
-
-	// lookEvery is how often a process looks for changes that no message told it of, and maxRefreshed at
-	// how many jobs each time.
-	lookEvery    = 5 * time.Second
-	maxRefreshed = 500
-)
-
-// A work is the next run of a job, and its time. The zero value is no run.
-type work struct {
-	kind      string
-	number    int64 // of a tick, its time in ms; of a request, its own
-	scheduled time.Time
-	at        time.Time        // when to begin, by the clock of this process
-	fence     lockkeeper.Fence // of the lease that claimed it
-	mark      cron.Mark        // of a claimed tick, if its job has a time zone
-
-	id   string // of the attempt that was claimed, see Run.ID
-	stop *Stop  // the request to stop the run, once this process has heard of it
-
-	printed *outputBuffer // by the attempt; nil until it has ended
-	output  Absence       // why Redis would have no output of the attempt; "" until it has ended
-
-	failed  lockkeeper.Fence // of the last attempt, if this one repeats it; or 0
-	hurried int64            // the number of the last request that has ended a pause between attempts; or 0
-}
-
-// differs reports whether a process that waits for w should wait for other work.
-func (w work) differs(other work) bool {
-	return w.kind != other.kind || w.number != other.number || w.at.Sub(other.at).Abs() > time.Second
-}
-
-func (w *work) due(now time.Time) bool { return w.kind != "" && !w.at.After(now) }
-
-// next returns the next run of a job in this state.
-func (j *Job) next(st state, now time.Time) work {
-	w := j.nextTick(st, now)
-	if st.request != nil {
-		w = work{kind: trigger, number: st.request.number, scheduled: st.request.At, at: now}
-	}
-	server := st.now / 1000
-	wait := time.Duration(0)
-	if st.started <= server { // else the server's clock has gone back
-		wait = j.MinHold - time.Duration(server-st.started)*time.Millisecond
-	}
-	if w.kind == tick {
-		wait = max(wait, time.Duration(w.number-server)*time.Millisecond-earlyMost)
-		if st.back <= server && w.number <= st.back+earlyMost.Milliseconds() {
-			wait = max(wait, settleMost-time.Duration(server-st.back)*time.Millisecond)
-		}
-	}
-	if rested := now.Add(wait + time.Millisecond); wait > 0 && rested.After(w.at) {
-		w.at = rested
-	}
-	return w
-}
-
-// nextTick returns the tick that is due, or the next one. Of several missed ticks it returns the latest.
-func (j *Job) nextTick(st state, now time.Time) work {
-	if st.paused != nil {
-		return work{}
-	}
-	done := j.done(st)
-	last := j.tickAt(latest(j.When, done, now))
-	if last.kind != "" && last.at.After(now) { // its jitter is not over; is there one before it?
-		if before := j.tickAt(latest(j.When, done, last.scheduled.Add(-1))); j.counts(before, now) {
-			return before
-		}
-		return last
-	}
-	if last.kind == "" && j.Leader && st.begun > st.last { // a run was cut short; other machines may have its tick earlier, see mark
-		if last = j.tickAt(time.UnixMilli(st.begun)); last.at.After(now) {
-			return last
-		}
-	}
-	if j.counts(last, now) {
-		return last
-	}
-	if now.After(done) {
-		done = now
-	}
-	return j.tickAt(j.When.Next(done))
-}
-
-// counts reports whether w is a tick that must still run.
-func (j *Job) counts(w work, now time.Time) bool {
-	return w.kind != "" && (j.CatchUp == CatchUpOne || now.Sub(w.at) < lateMost)
-}
-
-// tickAt returns the work of a tick, or none for the zero time.
-func (j *Job) tickAt(at time.Time) work {
-	if at.IsZero() {
-		return work{}
-	}
-	ms := at.Add(time.Millisecond - 1).UnixMilli() // up: the next one must come after it
-	return work{kind: tick, number: ms, scheduled: at.UTC(), at: at.Add(j.delay(at))}
 }

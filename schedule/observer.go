@@ -1,9 +1,6 @@
 package schedule
 
 import (
-	"errors"
-	"time"
-
 	"github.com/lockkeeper/lockkeeper"
 )
 
@@ -22,63 +19,4 @@ func NewObserver(locks *lockkeeper.Client, name string, jobs ...string) (*Schedu
 	}
 	s.observes = true
 	return s, nil
-}
-
-var errObserver = errors.New("schedule: an observer has no jobs to run")
-
-// observed returns the job as described by Redis and by the processes that run it.
-func (r *runner) observed(found look, members []Member) *runner {
-	told := r.told.Load()
-	if told == nil || (*told).String() != found.when {
-		when := parseWhen(found.when)
-		told = &when
-		r.told.Store(told)
-	}
-	j := Job{Name: r.Name, When: *told, Leader: found.holder != nil && found.running == nil && found.retry.at.IsZero()}
-	for _, m := range members {
-		j.MinHold = max(j.MinHold, time.Duration(m.rests[r.Name])*time.Millisecond)
-	}
-	return &runner{Job: j, s: r.s}
-}
-
-// rests returns the MinHold, in ms, of jobs that skip ticks because of it.
-func (s *Scheduler) rests() map[string]int64 {
-	rests := make(map[string]int64)
-	for _, r := range s.jobs {
-		if r.MinHold > 0 {
-			next := r.When.Next(s.cfg.Now())
-			if after := r.When.Next(next); after.Sub(next) < r.MinHold {
-				rests[r.Name] = r.MinHold.Milliseconds()
-			}
-		}
-	}
-	return rests
-}
-
-// due returns the tick before the last one, or zero. Ticks during a run don't count, unless the run takes
-// three times as long as the last successful one. With a MinHold, the two ticks are at least that far
-// apart.
-func (j *Job) due(s *JobStatus, st state) time.Time {
-	from, now := max(st.new, st.since, st.back), time.UnixMicro(st.now)
-	if s.Paused != nil || from == 0 {
-		return time.Time{}
-	}
-	since := time.UnixMilli(from)
-	if run := s.Running; run != nil && (s.Succeeded == nil || now.Sub(run.Started) < 3*s.Succeeded.Ended.Sub(s.Succeeded.Started)) {
-		now = run.Started
-	}
-	due := j.lastButOne(since, now)
-	if due.IsZero() {
-		return due
-	}
-	return due.UTC()
-}
-
-// lastButOne returns the tick before the last one in a period, or zero.
-func (j *Job) lastButOne(since, now time.Time) time.Time {
-	last := latest(j.When, since, now)
-	if last.IsZero() {
-		return last
-	}
-	return latest(j.When, since, last.Add(-max(time.Millisecond, j.MinHold)))
 }

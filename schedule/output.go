@@ -4,35 +4,10 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strconv"
-	"strings"
 	"unicode/utf8"
 
-	"github.com/lockkeeper/lockkeeper/internal/core"
+	"github.com/lockkeeper/lockkeeper/schedule/internal/jobstore"
 )
-
-// The limits of the output that Redis keeps.
-const (
-	// MaxOutput is how many of the last bytes of a run's output are kept.
-	MaxOutput = 64 << 10
-
-	// MaxOutputRuns is how many runs of a job keep their output in Redis. Runs without output don't count.
-	MaxOutputRuns = 10
-
-	// MaxOutputMemory is how much of Redis's memory the output of a schedule takes at most. Beyond it the
-	// output of the oldest runs is deleted, and that of a job's latest run last.
-	MaxOutputMemory = 16 << 20
-)
-
-// outputBlock is the size of the pieces in which Redis keeps output, so that an addition rewrites little.
-// With the header of a string, a piece fits into 4 KiB.
-const outputBlock = 4000
-
-// outputKey returns the key of the hash with the output of a schedule's runs. It ends like the state of a
-// job, because the releases take a key with any new name for a lock.
-func outputKey(prefix, schedule string) string {
-	return prefix + core.ScheduleLockPrefix + schedule + "}:state"
-}
 
 // An Output is a part of what a run has written to Tick.Output.
 type Output struct {
@@ -51,44 +26,12 @@ type Output struct {
 	Absence Absence
 }
 
-// An Absence is the reason why Redis has no output of a run.
-type Absence string
-
-// The reasons why Redis has no output of a run.
-const (
-	OutputEmpty       Absence = "empty"       // the run has written nothing
-	OutputDiscarded   Absence = "discarded"   // its job has DiscardOutput
-	OutputGone        Absence = "gone"        // it has written something, which Redis has deleted or never got
-	OutputUnsupported Absence = "unsupported" // its process has a version of Lockkeeper that sends no output
-)
-
-// absenceOf returns why Redis would have no output of an attempt that has ended.
-func (j *Job) absenceOf(b *outputBuffer) Absence {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	switch {
-	case j.DiscardOutput:
-		return OutputDiscarded
-	case b.end() == 0:
-		return OutputEmpty
-	}
-	return OutputGone
-}
-
-// outputNote returns ID ABSENCE for the job's state, or "" if the attempt did not begin.
-func (w *work) outputNote() string {
-	if w.output == "" {
-		return ""
-	}
-	return w.id + " " + string(w.output)
-}
-
 // absenceOf returns why Redis has no output of a run, or "" if it can't tell.
-func (st *state) absenceOf(run *Run) Absence {
-	if absence, found := strings.CutPrefix(st.output, run.ID+" "); found {
+func absenceOf(st jobstore.State, run *jobstore.Run) Absence {
+	if absence, found := st.AbsenceOf(run.ID); found {
 		return Absence(absence)
 	}
-	if run.Fence > st.stoppable { // the versions that send output are those that hear a stop
+	if run.Fence > st.Stoppable { // the versions that send output are those that hear a stop
 		return OutputUnsupported
 	}
 	return ""
@@ -111,23 +54,17 @@ func (s *Scheduler) Output(ctx context.Context, job, run string, offset int64) (
 	if err != nil {
 		return Output{}, err
 	}
-	reply, err := s.eval(ctx, readOutputScript, []string{outputKey(s.locks.Prefix(), s.cfg.Name)},
-		strconv.Itoa(outputBlock), job, found.ID, strconv.FormatInt(offset, 10))
+	from, text, err := s.store.ReadOutput(ctx, job, found.ID, offset)
 	if err != nil {
 		return Output{}, err
 	}
-	v, ok := reply.([]any)
-	if !ok || len(v) != 2 {
-		return Output{}, unexpected(reply)
-	}
-	text, _ := v[1].(string)
-	out := cutOutput(found, number(v[0]), text, offset)
+	out := cutOutput(*runOf(job, &found), from, text, offset)
 	if offset == 0 && text == "" {
 		now, err := r.look(ctx, 1, 0)
 		if err != nil {
 			return Output{}, err
 		}
-		if out.Absence = now.absenceOf(&found); found.Outcome == "" && out.Absence == OutputGone { // it has ended since
+		if out.Absence = absenceOf(now.State, &found); found.Outcome == "" && out.Absence == OutputGone { // it has ended since
 			out.Absence = ""
 		}
 	}
@@ -161,36 +98,35 @@ func (s *Scheduler) DeleteOutput(ctx context.Context, job string) error {
 	if _, err := s.findJob(job); err != nil {
 		return err
 	}
-	_, err := s.eval(ctx, deleteOutputScript, []string{outputKey(s.locks.Prefix(), s.cfg.Name)}, strconv.Itoa(outputBlock), job)
-	return err
+	return s.store.DeleteOutput(ctx, job)
 }
 
 // findRun returns the attempt with an ID, or for "" the latest one. One whose process has died is Lost.
-func (r *runner) findRun(ctx context.Context, id string) (Run, error) {
+func (r *runner) findRun(ctx context.Context, id string) (jobstore.Run, error) {
 	for _, n := range []int{2, mostRead} { // most callers want one of the latest
 		found, err := r.look(ctx, n, 0)
 		if err != nil {
-			return Run{}, err
+			return jobstore.Run{}, err
 		}
-		runs := found.runs
-		if run := found.running; run != nil {
-			if !found.holder.has(run) {
-				run.Outcome = Lost
+		runs := found.Runs
+		if run := found.Running; run != nil {
+			if !found.Holder.Has(run) {
+				run.Outcome = string(Lost)
 			}
 			runs = slices.Insert(runs, 0, *run)
 		}
-		if id == "" && len(runs) > 1 && runs[0].Fence == runs[1].Fence && runs[0].name() == runs[1].name() {
+		if id == "" && len(runs) > 1 && runs[0].Attempt == runs[1].Attempt {
 			runs = runs[1:] // the first one is no attempt: it records a stop during the pause after one
 		}
-		if i := slices.IndexFunc(runs, func(run Run) bool { return id == "" || run.ID == id }); i >= 0 {
+		if i := slices.IndexFunc(runs, func(run jobstore.Run) bool { return id == "" || run.ID == id }); i >= 0 {
 			return runs[i], nil
 		}
-		if len(found.runs) < n {
+		if len(found.Runs) < n {
 			break
 		}
 	}
 	if id == "" {
-		return Run{}, fmt.Errorf("%w: %q has not run yet", ErrNoRun, r.Name)
+		return jobstore.Run{}, fmt.Errorf("%w: %q has not run yet", ErrNoRun, r.Name)
 	}
-	return Run{}, fmt.Errorf("%w: %q is not among the latest runs of %q", ErrNoRun, id, r.Name)
+	return jobstore.Run{}, fmt.Errorf("%w: %q is not among the latest runs of %q", ErrNoRun, id, r.Name)
 }

@@ -7,14 +7,12 @@ import (
 	"fmt"
 	"io"
 	"math/rand/v2"
-	"strconv"
 	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
 
-	"github.com/lockkeeper/lockkeeper/internal/redistest"
-	"github.com/lockkeeper/lockkeeper/internal/script"
+	"github.com/lockkeeper/lockkeeper/schedule/internal/jobstore"
 )
 
 // A reader that follows a run gets each byte at its offset within a second, whatever the sizes of the writes,
@@ -43,7 +41,7 @@ func TestOutputFollowsARun(t *testing.T) {
 		w, all, seen := <-writers, []byte(nil), Output{}
 		for i := range 60 {
 			for range 1 + rnd.IntN(3) {
-				p := make([]byte, []int{1, 50, outputBlock, 30_000, 200_000}[rnd.IntN(5)])
+				p := make([]byte, []int{1, 50, jobstore.OutputBlock, 30_000, 200_000}[rnd.IntN(5)])
 				for j := range p {
 					p[j] = byte(rnd.IntN(128))
 				}
@@ -122,51 +120,6 @@ func TestOutputIsCutBetweenCharacters(t *testing.T) {
 		if got := cutOutput(Run{Outcome: tt.outcome}, 100, tt.text, tt.offset); got.Text != tt.want || got.Next != tt.next {
 			t.Errorf("%+v: got %q, next %d", tt, got.Text, got.Next)
 		}
-	}
-}
-
-// On a real server the hash stays within its limit as MEMORY USAGE counts it, for large outputs and for many
-// small ones. Busy jobs do not push out the only run of a rare one.
-func TestOutputMemory(t *testing.T) {
-	t.Parallel()
-	const limit = 1 << 20
-	server, id := redistest.Start(t), time.Now().UnixMicro()
-	eval := func(lua *script.Script, args ...string) any {
-		return server.Do(t, append([]string{"EVAL", lua.Source(), "1", "output", strconv.Itoa(outputBlock)}, args...)...)
-	}
-	add := func(job string, id int64, size int) {
-		eval(appendOutputScript, strconv.Itoa(limit), strconv.Itoa(MaxOutputRuns), millis(stateLife), job, fmt.Sprint(id), "0", "0", strings.Repeat("x", size))
-	}
-	runsOf := func(job string) int {
-		ids, _ := server.Do(t, "HGET", "output", "job "+job).(string)
-		return len(strings.Fields(ids))
-	}
-	for _, tt := range []struct{ jobs, runs, size int }{{5, 40, MaxOutput}, {200, 400, 2050}, {300, 700, 1}} {
-		add("expired", id-(stateLife+time.Hour).Microseconds(), 10)
-		add("rare", id, 10)
-		name := func(i int) string { return fmt.Sprintf("%0100d", i%tt.jobs) }
-		for i := range tt.runs {
-			id++
-			add(name(i), id, tt.size)
-		}
-		if used := server.Do(t, "MEMORY", "USAGE", "output", "SAMPLES", "0").(int64); used > limit || used < limit/2 {
-			t.Errorf("%+v: Redis uses %d bytes, and the limit is %d", tt, used, limit)
-		}
-		if runsOf("rare") != 1 || runsOf("expired") != 0 {
-			t.Errorf("%+v: %d runs of the rare job, and %d of the expired one", tt, runsOf("rare"), runsOf("expired"))
-		}
-		for i := range tt.jobs {
-			eval(deleteOutputScript, name(i))
-		}
-		if eval(deleteOutputScript, "rare"); server.Do(t, "EXISTS", "output") != int64(0) {
-			t.Fatalf("%+v: without runs the hash has %q", tt, server.Do(t, "HKEYS", "output"))
-		}
-	}
-	for i := range int64(MaxOutputRuns + 5) {
-		add("busy", id+i, 10)
-	}
-	if n, fields := runsOf("busy"), server.Do(t, "HLEN", "output"); n != MaxOutputRuns || fields != int64(4*n+6) {
-		t.Errorf("%d runs in %d fields", n, fields)
 	}
 }
 

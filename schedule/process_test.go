@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/schedule/internal/jobstore"
 )
 
 // A process is one machine of a fleet: a client and a scheduler with their own connection.
@@ -204,3 +205,9 @@ func (l *aLog) String() string {
 }
 
 func (l *aLog) logger() *slog.Logger { return slog.New(slog.NewTextHandler(l, nil)) }
+
+// tickWork returns the work of the tick with this number.
+func tickWork(number int64) *work {
+	w := newWork(jobstore.RunName{Kind: jobstore.Tick, Number: number}, time.Time{}, time.Time{})
+	return &w
+}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/internal/redistest"
+	"github.com/lockkeeper/lockkeeper/schedule/internal/jobstore"
 )
 
 // rights are the rights that docs/operations/redis.md#rights lists.
@@ -139,15 +140,15 @@ func TestEachRightIsNeeded(t *testing.T) {
 				_, err := r.next(ctx)
 				errs := []error{err}
 				// An unfinished run makes the next claim use all its commands.
-				server.Do(t, "HSET", r.keys.state, "last", "1", "run", "1 tick 2 3 a", "started", "1")
-				w := work{kind: tick, number: 10}
+				server.Do(t, "HSET", r.store.Keys(r.Name).State, "last", "1", "run", "1 tick 2 3 a", "started", "1")
+				w := *tickWork(10)
 				_, err = r.claim(ctx, lease, &w)
 				errs = append(errs, err, r.finish(ctx, w, OK, nil, false))
 				_, err = s.Status(ctx)
 				return errors.Join(append(errs, err)...)
 			})
 			var refused *lockkeeper.ReplyError
-			if !errors.As(err, &refused) || !isRefusal(err) {
+			if !errors.As(err, &refused) || !jobstore.IsRefusal(err) {
 				t.Errorf("without %s: %v", right, err)
 			}
 			_ = locks.Close(t.Context())

@@ -2,24 +2,14 @@ package schedule
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/schedule/internal/cron"
+	"github.com/lockkeeper/lockkeeper/schedule/internal/jobstore"
 )
-
-// saying is the report of a process about itself.
-type saying struct {
-	Label string `json:"label"`
-	Since int64  `json:"since"` // in us
-	Now   int64  `json:"now"`
-	Hash  string `json:"hash"`
-
-	Unable map[string]string       `json:"unable,omitempty"`
-	Zones  map[string]cron.Offsets `json:"zones,omitempty"`
-	Rests  map[string]int64        `json:"rests,omitempty"` // the MinHold of jobs that skip ticks because of it, in ms
-}
 
 // reportEvery is how often a process reports itself, and reportAgain how long after a report that Redis has
 // not answered: until it has reported, the process seems to be dead.
@@ -32,22 +22,23 @@ const (
 func (s *Scheduler) report(ctx context.Context) {
 	since := s.cfg.Now().UnixMicro()
 	differs, wrong := false, false
-	var members []Member
+	var members []jobstore.Member
 	forgotten := false // Redis may have lost the jobs
 	var reportAt, refreshAt time.Time
 	for ctx.Err() == nil {
 		if !time.Now().Before(reportAt) {
 			reportAt = time.Now().Add(reportEvery)
-			text, _ := json.Marshal(saying{s.cfg.Label, since, s.cfg.Now().UnixMicro(), s.hash, s.unable(), s.zones(), s.rests()}) // every field can be JSON
-			_, all, known, err := s.members(ctx, s.id, string(text))
+			roster, err := s.store.Report(ctx, s.id, jobstore.Report{
+				Label: s.cfg.Label, Since: since, Now: s.cfg.Now().UnixMicro(), Hash: s.hash, Unable: s.unable(), Zones: s.zones(), Rests: s.rests(),
+			})
 			switch {
 			case err == nil:
-				members, forgotten = all, forgotten || !known
+				members, forgotten = roster.Members, forgotten || !roster.WasKnown
 				differs, wrong = s.compare(members, differs), s.checkClock(members, wrong)
-				if !known {
+				if !roster.WasKnown {
 					refreshAt = time.Time{}
 				}
-			case !isRefusal(err):
+			case !jobstore.IsRefusal(err):
 				reportAt = time.Now().Add(reportAgain)
 			}
 		}
@@ -71,7 +62,7 @@ func (s *Scheduler) report(ctx context.Context) {
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
 	defer cancel()
-	_, _, _, _ = s.members(ctx, s.id, "") // after an error, the report expires some seconds later
+	_ = s.store.Leave(ctx, s.id) // after an error, the report expires some seconds later
 }
 
 // unable returns the jobs that this process can't run, with the reasons.
@@ -83,4 +74,104 @@ func (s *Scheduler) unable() map[string]string {
 		}
 	}
 	return jobs
+}
+
+// rests returns the MinHold, in ms, of jobs that skip ticks because of it.
+func (s *Scheduler) rests() map[string]int64 {
+	rests := make(map[string]int64)
+	for _, r := range s.jobs {
+		if r.MinHold > 0 {
+			next := r.When.Next(s.cfg.Now())
+			if after := r.When.Next(next); after.Sub(next) < r.MinHold {
+				rests[r.Name] = r.MinHold.Milliseconds()
+			}
+		}
+	}
+	return rests
+}
+
+// zones returns the offsets of the jobs' places in this process's database.
+func (s *Scheduler) zones() map[string]cron.Offsets {
+	zones := make(map[string]cron.Offsets)
+	for _, r := range s.jobs {
+		if c := r.zoned(); c != nil && zones[c.Location().String()] == nil {
+			zones[c.Location().String()] = c.OffsetsAt(s.cfg.Now())
+		}
+	}
+	return zones
+}
+
+// compare warns of processes with other jobs if there were none before.
+func (s *Scheduler) compare(members []jobstore.Member, before bool) bool {
+	var others []string
+	for _, m := range members {
+		if m.Hash != s.hash {
+			others = append(others, m.Label)
+		}
+	}
+	if len(others) > 0 && !before {
+		s.cfg.Logger.Warn("processes of this schedule have other jobs or settings", "schedule", s.cfg.Name, "processes", strings.Join(others, ", "))
+	}
+	return len(others) > 0
+}
+
+// checkClock warns when the clock of this process begins to be far from the server's: the process then
+// runs ticks late, or waits for the server's clock.
+func (s *Scheduler) checkClock(members []jobstore.Member, before bool) bool {
+	i := slices.IndexFunc(members, func(m jobstore.Member) bool { return m.ID == s.id })
+	wrong := i >= 0 && members[i].Ahead().Abs() > earlyMost
+	if wrong && !before {
+		s.cfg.Logger.Warn("the clock of this machine, or of the Redis server, is wrong", "schedule", s.cfg.Name, "ahead", members[i].Ahead())
+	}
+	return wrong
+}
+
+// refresh reads the jobs in turn, to find changes that no message told this process of, such as a pause.
+// It also sends Redis the ticks that this process knows, in case Redis has lost them; after such a loss
+// it reads all jobs. Without a subscription it always reads all. It also warns of machines with other
+// times.
+func (s *Scheduler) refresh(ctx context.Context, members []jobstore.Member, all bool) error {
+	now := s.cfg.Now()
+	for _, r := range s.jobs {
+		if w := r.awaited.Load(); w != nil && w.due(now.Add(-time.Second)) { // the wall clock was set
+			nudge(r.wake)
+		}
+	}
+	n := len(s.jobs)
+	switch {
+	case all, !s.isListening.Load():
+	case s.store.AsksAlone(): // a cluster can lose some of the jobs
+		n = min(n, max(maxRefreshed, (n+1)/2))
+	default:
+		n = min(n, maxRefreshed)
+	}
+	jobs := make([]*runner, n)
+	for i := range jobs {
+		jobs[i] = s.jobs[(s.refreshed+i)%len(s.jobs)]
+	}
+	s.refreshed += n
+	return s.forEach(jobs, func(_ int, r *runner) error {
+		if !r.joined.Load() {
+			return nil
+		}
+		st, err := r.join(ctx)
+		if err != nil {
+			nudge(r.wake) // the runner's own request fails too, or shows that the job can go on
+			if jobstore.IsRefusal(err) {
+				return nil // the refusal may concern only this job
+			}
+			return err
+		}
+		r.checkZones(time.UnixMicro(st.Now), members, st)
+		if w := r.awaited.Load(); w != nil && r.Job.next(st, s.cfg.Now()).differs(*w) {
+			nudge(r.wake)
+		}
+		if r.former != nil && st.Paused != nil { // a process with the former name may have come since, and lack the pause
+			nudge(r.wake)
+		}
+		if run := st.Running; run != nil && run.Who == s.cfg.Label && st.StopOf(run.RunName) != nil {
+			nudge(r.wake)
+		}
+		return nil
+	})
 }

@@ -10,13 +10,14 @@ import (
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/internal/backoff"
 	"github.com/lockkeeper/lockkeeper/internal/replication"
+	"github.com/lockkeeper/lockkeeper/schedule/internal/cron"
+	"github.com/lockkeeper/lockkeeper/schedule/internal/jobstore"
 )
 
 // A runner runs one job in this process.
 type runner struct {
 	Job
-	s        *Scheduler
-	keys     keys
+	*shared
 	lock     *lockkeeper.Lock
 	election *lockkeeper.Election
 	wake     chan struct{} // gets a value when the job may have new work
@@ -38,26 +39,17 @@ type runner struct {
 	inFailoverPause atomic.Bool // the last Try has met one
 }
 
-func newRunner(s *Scheduler, j Job) *runner {
-	name, label := LockName(s.cfg.Name, j.Name), lockkeeper.WithLabel(s.cfg.Label)
+func newRunner(s *shared, j Job) *runner {
+	name, label := jobstore.LockName(s.cfg.Name, j.Name), lockkeeper.WithLabel(s.cfg.Label)
 	r := &runner{
 		Job:      j,
-		s:        s,
-		keys:     keysOf(s.locks.Prefix(), s.cfg.Name, j.Name),
+		shared:   s,
 		lock:     s.locks.Mutex(name, label),
 		election: s.locks.Election(name, label),
 		wake:     make(chan struct{}, 1),
 	}
 	r.linkFormer()
 	return r
-}
-
-// nudge wakes the goroutine that waits on wake, or the next one that waits.
-func nudge(wake chan struct{}) {
-	select {
-	case wake <- struct{}{}:
-	default:
-	}
 }
 
 const (
@@ -80,7 +72,7 @@ func (r *runner) run(ctx context.Context) error {
 	for failures := 0; ctx.Err() == nil; {
 		if !r.isAble() {
 			if !r.joined.Load() { // so that operators see the job, and its ticks count as missed
-				_, _ = r.s.join(ctx, r)
+				_, _ = r.join(ctx)
 			}
 			_ = rest(ctx, lookEvery) // the loop sees the end of ctx
 			continue
@@ -91,7 +83,7 @@ func (r *runner) run(ctx context.Context) error {
 		case err == nil:
 			failures = 0
 			continue
-		case errors.Is(err, lockkeeper.ErrClosed), errors.Is(err, lockkeeper.ErrInvalid), !joined && isRefusal(err):
+		case errors.Is(err, lockkeeper.ErrClosed), errors.Is(err, lockkeeper.ErrInvalid), !joined && jobstore.IsRefusal(err):
 			return err
 		case ctx.Err() != nil:
 			return nil
@@ -99,8 +91,8 @@ func (r *runner) run(ctx context.Context) error {
 			continue
 		case errors.Is(err, lockkeeper.ErrLost):
 			r.log("lock lost", err)
-		case errors.Is(err, lockkeeper.ErrUnavailable) && !isRefusal(err) && !errors.Is(err, errUntold) && !errors.Is(err, replication.ErrNotReplicated):
-			r.s.cfg.Logger.Debug("a job waits for Redis", "schedule", r.s.cfg.Name, "job", r.Name, "error", err)
+		case errors.Is(err, lockkeeper.ErrUnavailable) && !jobstore.IsRefusal(err) && !errors.Is(err, errUntold) && !errors.Is(err, replication.ErrNotReplicated):
+			r.cfg.Logger.Debug("a job waits for Redis", "schedule", r.cfg.Name, "job", r.Name, "error", err)
 		default:
 			r.log("it can't go on here; trying again", err)
 		}
@@ -129,18 +121,18 @@ func (r *runner) isAble() bool {
 	if before == nil && why == "" || before != nil && *before == why {
 		return why == ""
 	}
-	log := r.s.cfg.Logger.With("schedule", r.s.cfg.Name, "job", r.Name)
+	log := r.cfg.Logger.With("schedule", r.cfg.Name, "job", r.Name)
 	if why == "" {
 		log.Info("this machine can run a job now")
 	} else {
 		log.Warn("this machine can't run a job, and leaves it to others", "error", why)
 	}
-	nudge(r.s.heard) // report it to the other processes
+	nudge(r.heard) // report it to the other processes
 	return why == ""
 }
 
 func (r *runner) log(what string, err error) {
-	r.s.cfg.Logger.Warn("job: "+what, "schedule", r.s.cfg.Name, "job", r.Name, "error", err)
+	r.cfg.Logger.Warn("job: "+what, "schedule", r.cfg.Name, "job", r.Name, "error", err)
 }
 
 // guard waits for the next run, and does it if this process is the first.
@@ -149,7 +141,7 @@ func (r *runner) guard(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if !w.due(r.s.cfg.Now()) {
+	if !w.due(r.cfg.Now()) {
 		return r.rest(ctx, w)
 	}
 	lease, err := r.take(ctx, w)
@@ -180,12 +172,12 @@ func (r *runner) take(ctx context.Context, w work) (*lockkeeper.Lease, error) {
 		return lease, err
 	}
 	// Most processes learn here that the holder of the lock is running this very tick.
-	if w, err = r.next(ctx); err != nil || !w.due(r.s.cfg.Now()) {
+	if w, err = r.next(ctx); err != nil || !w.due(r.cfg.Now()) {
 		return nil, err
 	}
-	if w.kind == tick && r.CatchUp == CatchUpNone {
+	if w.Kind == jobstore.Tick && r.CatchUp == CatchUpNone {
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, w.at.Add(lateMost).Sub(r.s.cfg.Now()))
+		ctx, cancel = context.WithTimeout(ctx, w.at.Add(lateMost).Sub(r.cfg.Now()))
 		defer cancel()
 	}
 	lease, err = r.lock.Acquire(ctx)
@@ -200,19 +192,19 @@ func (r *runner) logFailoverPause(err error) {
 	var held *lockkeeper.HeldError
 	isPaused := errors.As(err, &held) && held.Paused
 	if wasPaused := r.inFailoverPause.Swap(isPaused); isPaused && !wasPaused {
-		r.s.cfg.Logger.Info("a job waits for the end of the failover pause", "schedule", r.s.cfg.Name, "job", r.Name, "left", held.Left)
+		r.cfg.Logger.Info("a job waits for the end of the failover pause", "schedule", r.cfg.Name, "job", r.Name, "left", held.Left)
 	}
 }
 
 // stand stands for election, and runs the job while this process leads.
 func (r *runner) stand(ctx context.Context) error {
 	if !r.joined.Load() { // before there is a leader, so that a tick without one counts as missed
-		if _, err := r.s.join(ctx, r); err != nil {
+		if _, err := r.join(ctx); err != nil {
 			return err
 		}
 	}
 	return r.election.Run(ctx, func(bound context.Context, lease *lockkeeper.Lease) error {
-		r.s.cfg.Logger.Info("leads a job", "schedule", r.s.cfg.Name, "job", r.Name, "fence", lease.Fence())
+		r.cfg.Logger.Info("leads a job", "schedule", r.cfg.Name, "job", r.Name, "fence", lease.Fence())
 		return r.lead(ctx, bound, lease)
 	})
 }
@@ -242,11 +234,11 @@ func (r *runner) next(ctx context.Context) (work, error) {
 	if err := r.followFormer(ctx); err != nil {
 		return work{}, err
 	}
-	st, err := r.s.join(ctx, r)
+	st, err := r.join(ctx)
 	if err != nil {
 		return work{}, err
 	}
-	return r.Job.next(st, r.s.cfg.Now()), nil
+	return r.Job.next(st, r.cfg.Now()), nil
 }
 
 // rest waits until w is due, or the state may have changed. refresh finds changes that no message told
@@ -255,11 +247,43 @@ func (r *runner) rest(ctx context.Context, w work) error {
 	r.awaited.Store(&w)
 	defer r.awaited.Store(nil)
 	d := time.Hour
-	if w.kind != "" {
-		d = min(d, w.at.Sub(r.s.cfg.Now()))
+	if w.Kind != "" {
+		d = min(d, w.at.Sub(r.cfg.Now()))
 	}
 	return backoff.Sleep(ctx, d, r.wake)
 }
 
-// rest sleeps, or returns ctx's error.
-func rest(ctx context.Context, d time.Duration) error { return backoff.Sleep(ctx, d, nil) }
+// join reads the state of the job, for a process that runs it. A last tick without a mark gets one.
+func (r *runner) join(ctx context.Context) (jobstore.State, error) {
+	st, needsMark, err := r.joinWith(ctx, cron.Mark{})
+	if needsMark {
+		st, _, err = r.joinWith(ctx, st.Mark)
+	}
+	return st, err
+}
+
+func (r *runner) joinWith(ctx context.Context, mark cron.Mark) (st jobstore.State, needsMark bool, err error) {
+	st, err = r.store.Join(ctx, r.Name, jobstore.Join{When: r.When.String(), Begins: !r.joined.Load(), LastTick: r.known.Load(), Settle: settleMost, Mark: mark})
+	if err != nil {
+		return st, false, err
+	}
+	needsMark = r.addMark(&st)
+	r.joined.Store(true)
+	if st.Last != st.New || st.Now/1000-st.New >= settleMost.Milliseconds() { // else another process may still know a later tick
+		r.learn(st.Last)
+	}
+	return st, needsMark, nil
+}
+
+// learn notes that a tick and all before it count as done.
+func (r *runner) learn(tick int64) {
+	for known := r.known.Load(); tick > known && !r.known.CompareAndSwap(known, tick); known = r.known.Load() {
+	}
+}
+
+// look reads the job, and n of its runs after skipping the latest ones, as many as later says.
+func (r *runner) look(ctx context.Context, n, later int) (jobstore.Look, error) {
+	found, err := r.store.Look(ctx, r.Name, n, later)
+	r.addMark(&found.State)
+	return found, err
+}

@@ -3,100 +3,30 @@ package schedule
 import (
 	"cmp"
 	"context"
-	"crypto/rand"
 	"errors"
 	"fmt"
-	"log/slog"
-	"strings"
 	"sync"
 	"sync/atomic"
-	"time"
-	"unicode"
 
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/internal/backoff"
-	"github.com/lockkeeper/lockkeeper/internal/core"
-	"github.com/lockkeeper/lockkeeper/internal/replication"
-	"github.com/lockkeeper/lockkeeper/internal/script"
+	"github.com/lockkeeper/lockkeeper/schedule/internal/jobstore"
 )
 
 // ErrNoJob is returned for a job that the schedule does not have.
 var ErrNoJob = errors.New("schedule: no such job")
 
-// Config says how a Scheduler works.
-type Config struct {
-	// Name names the schedule: all processes with the same name and prefix share its jobs. 1 to 100 bytes
-	// without braces, slashes, white space and control characters.
-	Name string
-
-	// Label names this process to people. "" is the host's name and the process's number. At most 256
-	// bytes, without control characters.
-	Label string
-
-	// Runs is how many runs of each job are kept in its history. 0 is 100; at most 10,000.
-	Runs int
-
-	// Now is the wall clock of this process and decides when a tick is due. nil is time.Now.
-	Now func() time.Time
-
-	// Logger gets runs, failures, and processes with other jobs. An unreachable Redis is logged at level
-	// Debug, once for each job and request: the owner of the connection can log it once for all. nil logs
-	// nothing.
-	Logger *slog.Logger
-}
-
-func (c Config) withDefaults() Config {
-	if c.Label == "" {
-		c.Label = script.DefaultLabel()
-	}
-	if c.Runs == 0 {
-		c.Runs = core.DefaultRuns
-	}
-	if c.Now == nil {
-		c.Now = time.Now
-	}
-	if c.Logger == nil {
-		c.Logger = slog.New(slog.DiscardHandler)
-	}
-	return c
-}
-
-// MaxRuns is the largest Config.Runs.
-const MaxRuns = 10_000
-
-func (c *Config) check() error {
-	errs := []error{checkName("schedule: name", c.Name, "{}/")}
-	if len(c.Label) > core.MaxLabelBytes || strings.ContainsFunc(c.Label, unicode.IsControl) {
-		errs = append(errs, fmt.Errorf("schedule: label %q: at most %d bytes, without control characters", c.Label, core.MaxLabelBytes))
-	}
-	if c.Runs < 1 || c.Runs > MaxRuns {
-		errs = append(errs, fmt.Errorf("schedule: %d runs in the history: 1 to %d", c.Runs, MaxRuns))
-	}
-	return errors.Join(errs...)
-}
+// LockName returns the name of a job's lock.
+func LockName(schedule, job string) string { return jobstore.LockName(schedule, job) }
 
 // A Scheduler runs the jobs of a schedule together with the other processes of that schedule. It is safe
 // for concurrent use, but only one Run at a time.
 type Scheduler struct {
-	locks   *lockkeeper.Client
-	conn    lockkeeper.Conn
-	cfg     Config
-	jobs    []*runner
-	byName  map[string]*runner
-	dialect script.Dialect
-	id      string // among the members
-	hash    string // of the jobs
+	*shared
 	running atomic.Bool
-	heard   chan struct{} // wakes report: the subscription is there, perhaps again
 
-	joins, claims, finishes, looks gatherer
-
-	uploader uploader
-
-	// asksAlone is true if the server does not take several jobs in one request, as on a cluster.
-	asksAlone atomic.Bool
-	shards    shards
-
+	jobs         []*runner
+	byName       map[string]*runner
 	byFormerName map[string]*runner
 
 	observes bool // it has only the names of the jobs
@@ -117,31 +47,13 @@ func newScheduler(locks *lockkeeper.Client, cfg Config, jobs []Job, check func(J
 	}
 	cfg = cfg.withDefaults()
 	errs := []error{cfg.check()}
-	s := &Scheduler{
-		locks: locks,
-		conn:  locks.Conn(),
-		cfg:   cfg,
-		id:    rand.Text()[:13],
-		hash:  hashOf(jobs),
-		heard: make(chan struct{}, 1),
-
-		byName: make(map[string]*runner, len(jobs)),
-	}
-	s.joins = gatherer{s: s, eval: s.eval, one: joinScript, many: joinsScript}
-	s.claims = gatherer{s: s, eval: s.evalFor(locks.Replicas().ForGrant()), one: claimScript, many: claimsScript}
-	s.finishes = gatherer{s: s, eval: s.evalFor(replication.Need{Urgent: true}), one: finishScript, many: finishesScript}
-	s.looks = gatherer{s: s, eval: s.eval, one: lookScript, many: looksScript}
-	s.uploader = uploader{s: s, wake: make(chan struct{}, 1)}
-	conn, ok := s.conn.(lockkeeper.OneServer)
-	s.asksAlone.Store(!ok || !conn.OneServer())
-	s.shards.ofAll = script.NewSurvey(s.conn, locks.Prefix(), script.Samples)
-	s.shards.ofTag = script.NewSurvey(s.conn, membersKey(locks.Prefix(), cfg.Name)+":", tagSamples)
+	s := &Scheduler{shared: newShared(locks, cfg, jobs), byName: make(map[string]*runner, len(jobs))}
 	for _, j := range jobs {
 		errs = append(errs, check(j))
 		if s.job(j.Name) != nil {
 			errs = append(errs, fmt.Errorf("schedule: job %q: there are two of this name", j.Name))
 		}
-		r := newRunner(s, j)
+		r := newRunner(s.shared, j)
 		s.jobs, s.byName[j.Name] = append(s.jobs, r), r
 	}
 	errs = append(errs, s.indexFormerNames())
@@ -149,6 +61,26 @@ func newScheduler(locks *lockkeeper.Client, cfg Config, jobs []Job, check func(J
 		return nil, err
 	}
 	return s, nil
+}
+
+// indexFormerNames fills byFormerName, and refuses a former name that another job has or had.
+func (s *Scheduler) indexFormerNames() error {
+	s.byFormerName = make(map[string]*runner)
+	for _, r := range s.jobs {
+		if r.FormerName == "" {
+			continue
+		}
+		if other := cmp.Or(s.job(r.FormerName), s.byFormerName[r.FormerName]); other != nil && other != r {
+			return fmt.Errorf("schedule: job %q: its former name belongs to the job %q too", r.Name, other.Name)
+		}
+		s.byFormerName[r.FormerName] = r
+	}
+	return nil
+}
+
+// forEach calls f for several jobs at a time, so that their requests travel together. It stops at the first error.
+func (s *Scheduler) forEach(jobs []*runner, f func(i int, r *runner) error) error {
+	return s.store.ForEach(len(jobs), func(i int) error { return f(i, jobs[i]) })
 }
 
 // job returns the job of a name, or nil.
@@ -161,6 +93,8 @@ func (s *Scheduler) findJob(name string) (*runner, error) {
 	}
 	return nil, fmt.Errorf("%w: %q in %q", ErrNoJob, name, s.cfg.Name)
 }
+
+var errObserver = errors.New("schedule: an observer has no jobs to run")
 
 // errRunning is returned by a second Run.
 var errRunning = errors.New("schedule: it runs already")
@@ -187,7 +121,7 @@ func (s *Scheduler) Run(ctx context.Context) error {
 		})
 	}
 	wg.Go(func() {
-		_ = s.checkTags(work) // the jobs wait for it and report its error; the process should not show up without them
+		_ = s.store.CheckTags(work) // the jobs wait for it and report its error; the process should not show up without them
 		s.report(work)
 	})
 	wg.Go(func() { s.listen(work) })
@@ -207,7 +141,7 @@ func (s *Scheduler) Run(ctx context.Context) error {
 // processes look every few seconds.
 func (s *Scheduler) listen(ctx context.Context) {
 	for failures := 0; ctx.Err() == nil; failures++ {
-		err := script.Listen(ctx, s.conn, channelOf(s.locks.Prefix(), s.cfg.Name), func() {
+		err := s.store.Listen(ctx, func() {
 			failures = 0
 			s.isListening.Store(true)
 			nudge(s.heard)
@@ -220,17 +154,11 @@ func (s *Scheduler) listen(ctx context.Context) {
 			}
 		})
 		s.isListening.Store(false)
-		if isRefusal(err) && failures == 0 {
+		if jobstore.IsRefusal(err) && failures == 0 {
 			s.cfg.Logger.Warn("can't subscribe; triggers and pauses are seen some seconds late", "schedule", s.cfg.Name, "error", err)
 		}
 		if rest(ctx, backoff.Delay(failures)) != nil {
 			return
 		}
 	}
-}
-
-// isRefusal reports whether Redis has refused a request for a reason that waiting can't mend.
-func isRefusal(err error) bool {
-	var reply *lockkeeper.ReplyError
-	return errors.As(err, &reply) && !reply.Transient()
 }

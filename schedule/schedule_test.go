@@ -253,40 +253,6 @@ func TestHistoryIsBounded(t *testing.T) {
 	})
 }
 
-// Jitter is the same on all machines, and differs from tick to tick and from job to job.
-func TestJitter(t *testing.T) {
-	j, k := Job{Name: "j", When: Every(ten), Jitter: 5 * time.Second}, Job{Name: "k", When: Every(ten), Jitter: time.Hour}
-	var sums [2]time.Duration
-	seen := make(map[time.Duration]bool)
-	for i := range 1000 {
-		at := time.Unix(int64(i)*10, 0)
-		for n, job := range []*Job{&j, &k} {
-			d := job.delay(at)
-			if d < 0 || d >= min(job.Jitter, ten) || d != job.delay(at) {
-				t.Fatalf("job %s: delay %s", job.Name, d)
-			}
-			sums[n] += d
-			seen[d] = true
-		}
-	}
-	if a, b := sums[0]/1000, sums[1]/1000; a < 2300*time.Millisecond || a > 2700*time.Millisecond || b < 4700*time.Millisecond || b > 5300*time.Millisecond || len(seen) < 1990 {
-		t.Errorf("on average %s and %s, %d different", a, b, len(seen))
-	}
-	bubble(t, func(t *testing.T, server *fakeServer, l *logbook) {
-		a := startProcess(t, server, "a", 0, l.job("x", j, 0))
-		b := startProcess(t, server, "b", 0, l.job("x", j, 0))
-		time.Sleep(100 * time.Second)
-		want := ""
-		for i := 1; i < 10; i++ {
-			at := l.start.Add(time.Duration(i) * ten)
-			want += fmt.Sprintf(", x %s@%s", time.Duration(i)*ten, (time.Duration(i)*ten + j.delay(at)).Round(100*time.Millisecond))
-		}
-		l.want(t, want[2:])
-		a.stop()
-		b.stop()
-	})
-}
-
 func TestTriggerPauseResume(t *testing.T) {
 	for _, leader := range []bool{false, true} {
 		for _, deaf := range []bool{false, true} { // deaf: no process may subscribe
@@ -419,7 +385,7 @@ func TestMembersComeBack(t *testing.T) {
 		}
 		a.start()
 		time.Sleep(time.Second)
-		server.do(t, "HDEL", membersKey(a.locks.Prefix(), testSchedule), a.s.id)
+		server.do(t, "HDEL", "lockkeeper:schedule:{nightly}:members", a.s.id)
 		(<-cuts)()
 		time.Sleep(time.Second)
 		if st, err := a.s.Status(t.Context()); err != nil || len(st.Members) != 1 {
@@ -548,7 +514,7 @@ func TestClaim(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			ok, err := r.claim(t.Context(), lease, &work{kind: tick, number: number})
+			ok, err := r.claim(t.Context(), lease, tickWork(number))
 			if err := errors.Join(err, lease.Release(t.Context())); err != nil {
 				return err.Error()
 			}
@@ -562,8 +528,8 @@ func TestClaim(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		server.Del(r.keys.lock)
-		if ok, err := r.claim(t.Context(), lease, &work{kind: tick, number: 40}); ok || !errors.Is(err, lockkeeper.ErrLost) {
+		server.Del(r.store.Keys(r.Name).Lock)
+		if ok, err := r.claim(t.Context(), lease, tickWork(40)); ok || !errors.Is(err, lockkeeper.ErrLost) {
 			t.Errorf("without the lock: %t, %v", ok, err)
 		}
 		_ = lease.Release(t.Context())
@@ -802,62 +768,13 @@ func TestNewChecks(t *testing.T) {
 	}
 }
 
-// next returns the next run for a state and a time.
-func TestNext(t *testing.T) {
-	at := func(s float64) time.Time {
-		return time.Unix(1_000_000, 0).Add(time.Duration(s * float64(time.Second)))
-	}
-	ms := func(s float64) int64 { return at(s).UnixMilli() }
-	jittered := Job{Name: "j", When: Every(ten), Jitter: 9 * time.Second}
-	late := jittered.delay(at(20)).Seconds() // the jitter of the tick at 20 s
-	for _, tt := range []struct {
-		name string
-		job  Job
-		st   state
-		now  float64
-		want float64 // the tick
-		due  bool
-	}{
-		{"the next one", Job{When: Every(ten)}, state{last: ms(0)}, 5, 10, false},
-		{"it is due", Job{When: Every(ten)}, state{last: ms(0)}, 10, 10, true},
-		{"the latest that was missed", Job{When: Every(ten)}, state{last: ms(0)}, 59, 50, true},
-		{"a slow clock", Job{When: Every(ten)}, state{last: ms(10)}, 7, 20, false},
-		{"not caught up", Job{When: Every(ten), CatchUp: CatchUpNone}, state{last: ms(0)}, 15, 20, false},
-		{"a bit late", Job{When: Every(ten), CatchUp: CatchUpNone}, state{last: ms(0)}, 14.9, 10, true},
-		{"the jitter is not over", jittered, state{last: ms(10)}, 20 + late - 0.01, 20, false},
-		{"the jitter is over", jittered, state{last: ms(10)}, 20 + late + 0.01, 20, true},
-		{"one before it was missed", jittered, state{last: ms(0)}, 20 + late - 0.01, 10, true},
-		{"it rests", Job{When: Every(ten), MinHold: 30 * time.Second}, state{last: ms(10), started: ms(10), now: 1000 * ms(25)}, 25, 20, false},
-		{"it has rested", Job{When: Every(ten), MinHold: 10 * time.Second}, state{last: ms(10), started: ms(10), now: 1000 * ms(25)}, 25, 20, true},
-		{"the server's clock went back", Job{When: Every(ten), MinHold: 30 * time.Second}, state{last: ms(10), started: ms(100), now: 1000 * ms(25)}, 25, 20, true},
-		{"too far ahead of the server", Job{When: Every(ten)}, state{last: ms(10), now: 1000 * ms(9)}, 20.5, 20, false},
-		{"not too far", Job{When: Every(ten)}, state{last: ms(10), now: 1000 * ms(10.5)}, 20.5, 20, true},
-	} {
-		if tt.st.now == 0 {
-			tt.st.now = 1000 * ms(tt.now)
-		}
-		w := tt.job.next(tt.st, at(tt.now))
-		if w.kind != tick || !w.scheduled.Equal(at(tt.want)) || w.due(at(tt.now)) != tt.due {
-			t.Errorf("%s: %+v, due %t", tt.name, w, w.due(at(tt.now)))
-		}
-		tt.st.paused = &Pause{}
-		if w := tt.job.next(tt.st, at(tt.now)); w.kind != "" {
-			t.Errorf("%s, but paused: %+v", tt.name, w)
-		}
-		tt.st.request = &Request{number: 7, At: at(1)}
-		if w := tt.job.next(tt.st, at(tt.now)); w.kind != trigger || w.number != 7 || !w.scheduled.Equal(at(1)) {
-			t.Errorf("%s, but triggered: %+v", tt.name, w)
-		}
-	}
-}
-
 // History reads a long history in several requests, and returns all of it.
 func TestLongHistory(t *testing.T) {
 	bubble(t, func(t *testing.T, server *fakeServer, l *logbook) {
 		p := newProcess(t, server, "a", 0, l.job("a", Job{Name: "report", When: Every(time.Hour)}, 0))
 		defer func() { _ = p.locks.Close(t.Context()) }()
 		const kept = 2*mostRead + 100
-		key := p.s.jobs[0].keys.runs
+		key := p.s.jobs[0].store.Keys(p.s.jobs[0].Name).Runs
 		for i := range kept {
 			server.do(t, "LPUSH", key, fmt.Sprintf("%d tick 1000 5 6 ok a", i+1))
 		}

@@ -12,9 +12,6 @@ import (
 
 const testSchedule = "nightly"
 
-// plurals are the scripts for several jobs.
-var plurals = map[string]string{"join": "joins", "claim": "claims", "finish": "finishes", "look": "looks"}
-
 // A fakeServer is a server in memory to which each process has its own connection.
 type fakeServer struct{ *lockkeepertest.Memory }
 
@@ -95,3 +92,6 @@ func (c *fakeConn) Listen(ctx context.Context, channel string, ready func(), mes
 	}
 	return err
 }
+
+// plurals are the scripts for several jobs.
+var plurals = map[string]string{"join": "joins", "claim": "claims", "finish": "finishes", "look": "looks"}

@@ -44,8 +44,8 @@ func TestJobsBehindTwemproxy(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, r := range s.jobs {
-			if n, err := conn.Do(t.Context(), "EXISTS", r.keys.state); n != int64(1) {
-				t.Fatalf("%s: EXISTS answers %v, %v", r.keys.state, n, err)
+			if n, err := conn.Do(t.Context(), "EXISTS", r.store.Keys(r.Name).State); n != int64(1) {
+				t.Fatalf("%s: EXISTS answers %v, %v", r.store.Keys(r.Name).State, n, err)
 			}
 		}
 	}

@@ -1,40 +1,14 @@
 package schedule
 
 import (
-	"cmp"
 	"context"
-	"encoding/json"
 	"fmt"
 	"slices"
-	"strconv"
-	"strings"
 	"time"
 
 	"github.com/lockkeeper/lockkeeper"
-	"github.com/lockkeeper/lockkeeper/internal/script"
-	"github.com/lockkeeper/lockkeeper/schedule/internal/cron"
+	"github.com/lockkeeper/lockkeeper/schedule/internal/jobstore"
 )
-
-// A Run is one run of a job, in progress or in the history. All times but Scheduled are the server's.
-type Run struct {
-	Job       string           `json:"job"`
-	ID        string           `json:"id"`        // unique among the job's runs and their attempts
-	Scheduled time.Time        `json:"scheduled"` // the tick, or the time of the trigger
-	Triggered bool             `json:"triggered,omitempty"`
-	Started   time.Time        `json:"started"`
-	Ended     time.Time        `json:"ended,omitzero"` // zero while it runs; if its process died, when the next claim found that out
-	Who       string           `json:"who"`            // the label of its process
-	Fence     lockkeeper.Fence `json:"fence,string"`
-	Outcome   Outcome          `json:"outcome,omitempty"` // "" while it runs
-	Error     string           `json:"error,omitempty"`   // at most about 1000 bytes of it
-}
-
-// IsEndKnown reports whether Ended is when the run has ended. It is false for a run in progress, and for a lost
-// run whose process never reported its end. The history has no error for such a run, except a request to stop it.
-func (r *Run) IsEndKnown() bool {
-	isUnreported := r.Outcome == Lost && (r.Error == "" || isStopNote(r.Error))
-	return !r.Ended.IsZero() && !isUnreported
-}
 
 // A Status is the status of a schedule.
 type Status struct {
@@ -52,21 +26,6 @@ type Holder struct {
 	Who   string           `json:"who"`          // its label; "" if the lock's value is not Lockkeeper's
 	Fence lockkeeper.Fence `json:"fence,string"` // 0 if Who is ""
 	Since time.Time        `json:"since,omitzero"`
-}
-
-// holderOf reads the value of a lock.
-func holderOf(value string) *Holder {
-	v, ours := script.ParseValue(value)
-	if !ours {
-		return &Holder{}
-	}
-	return &Holder{Who: v.Label, Fence: lockkeeper.Fence(v.Fence), Since: time.UnixMicro(v.Since).UTC()}
-}
-
-// has reports whether a run belongs to this lease, and not to an earlier one. The fence of a lease can be
-// raised during a run.
-func (h *Holder) has(run *Run) bool {
-	return h != nil && h.Fence > 0 && (run.Fence >= h.Fence || !run.Started.Before(h.Since))
 }
 
 // A JobStatus is the status of one job.
@@ -158,10 +117,21 @@ func (j *JobStatus) IsRepeated() bool {
 // Status returns the status of the schedule, with the jobs that this process has. It sends one request
 // for the processes, and one for up to a hundred jobs, or one for each job on a cluster.
 func (s *Scheduler) Status(ctx context.Context) (Status, error) {
-	status := Status{Schedule: s.cfg.Name}
-	var err error
-	if status.Time, status.Members, _, err = s.members(ctx, "", ""); err != nil {
+	roster, err := s.store.Members(ctx)
+	if err != nil {
 		return Status{}, err
+	}
+	status := Status{Schedule: s.cfg.Name, Time: roster.Now, Members: []Member{}}
+	for _, m := range roster.Members {
+		status.Members = append(status.Members, Member{
+			ID:     m.ID,
+			Label:  m.Label,
+			Since:  time.UnixMicro(m.Since).UTC(),
+			Seen:   time.UnixMicro(m.Seen).UTC(),
+			Hash:   m.Hash,
+			Ahead:  m.Ahead(),
+			Unable: m.Unable,
+		})
 	}
 	hash := s.hash
 	if s.observes && len(status.Members) > 0 { // an observer has no jobs to compare
@@ -174,7 +144,7 @@ func (s *Scheduler) Status(ctx context.Context) (Status, error) {
 	}
 	status.Jobs = make([]JobStatus, len(s.jobs))
 	err = s.forEach(s.jobs, func(i int, r *runner) (err error) {
-		status.Jobs[i], err = r.status(ctx, status.Members)
+		status.Jobs[i], err = r.status(ctx, roster.Members)
 		return err
 	})
 	if err != nil {
@@ -195,10 +165,13 @@ func (s *Scheduler) History(ctx context.Context, job string, n int) ([]Run, erro
 	var all []Run
 	for from := 0; len(all) < n; from += mostRead {
 		found, err := r.look(ctx, min(n, mostRead), from)
-		if err != nil || len(found.runs) == 0 {
+		if err != nil || len(found.Runs) == 0 {
 			return all, err
 		}
-		runs := found.runs
+		runs := make([]Run, len(found.Runs))
+		for i := range runs {
+			runs[i] = *runOf(job, &found.Runs[i])
+		}
 		// A run that ends between two requests shifts the list, so some runs come twice.
 		before := all[max(0, len(all)-mostRead):]
 		runs = slices.DeleteFunc(runs, func(run Run) bool { return slices.Contains(before, run) })
@@ -210,103 +183,55 @@ func (s *Scheduler) History(ctx context.Context, job string, n int) ([]Run, erro
 // mostRead is how many runs one request reads: Redis answers no other client meanwhile.
 const mostRead = 500
 
-// A look is all that Redis has of a job.
-type look struct {
-	state
-	holder *Holder
-	runs   []Run
-	good   *Run      // the last successful run
-	bad    *Run      // see JobStatus.EarlierFailure
-	seen   time.Time // when a process last reported that it has the job
-}
-
-// look reads a job, and n of its runs after skipping the latest ones, as many as later says.
-func (r *runner) look(ctx context.Context, n, later int) (found look, err error) {
-	keys, args := []string{r.keys.lock, r.keys.state, r.keys.runs}, []string{strconv.Itoa(n), strconv.Itoa(later)}
-	ask := r.s.looks.run
-	if n > 1 { // a history fills a request
-		ask = r.s.looks.runAlone
-	}
-	reply, err := ask(ctx, keys, args...)
-	if err != nil {
-		return found, err
-	}
-	v, ok := reply.([]any)
-	if !ok || len(v) != 7 {
-		return found, unexpected(reply)
-	}
-	found.state = r.parseState(v[0], v[2])
-	if value, held := v[1].(string); held {
-		found.holder = holderOf(value)
-	}
-	list, _ := v[3].([]any)
-	for _, item := range list {
-		text, _ := item.(string)
-		if run := parseRun(r.Name, text, true); run != nil {
-			found.runs = append(found.runs, *run)
-		}
-	}
-	if text, ok := v[4].(string); ok {
-		found.good = parseRun(r.Name, text, true)
-	}
-	if text, ok := v[6].(string); ok {
-		found.bad = parseRun(r.Name, text, true)
-	}
-	if left := number(v[5]); left > 0 {
-		found.seen = time.UnixMicro(found.now).Add(time.Duration(left)*time.Millisecond - stateLife).UTC()
-	}
-	return found, nil
-}
-
-func (r *runner) status(ctx context.Context, members []Member) (JobStatus, error) {
+func (r *runner) status(ctx context.Context, members []jobstore.Member) (JobStatus, error) {
 	found, err := r.look(ctx, 1, 0)
 	if err != nil {
 		return JobStatus{}, err
 	}
-	st, holder := found.state, found.holder
-	if r.s.observes {
+	st, holder := found.State, found.Holder
+	if r.When == nil { // an observer has only the name
 		r = r.observed(found, members)
 	}
-	j := JobStatus{Name: r.Name, When: r.When.String(), Words: inWords(r.When), Leader: r.Leader, Paused: st.paused, Request: st.request, Holder: holder, Succeeded: found.good, Seen: found.seen}
-	if len(found.runs) > 0 {
-		j.Latest = &found.runs[0]
+	j := JobStatus{
+		Name: r.Name, When: r.When.String(), Words: inWords(r.When), Leader: r.Leader,
+		Paused: (*Pause)(st.Paused), Request: (*Request)(st.Request), Holder: (*Holder)(holder), Succeeded: runOf(r.Name, found.Succeeded), Seen: found.Seen,
 	}
-	if st.running != nil && holder.has(st.running) {
-		j.Running = st.running
-		j.Overruns = !r.lastButOne(st.running.Started, time.UnixMicro(st.now)).IsZero()
+	if len(found.Runs) > 0 {
+		j.Latest = runOf(r.Name, &found.Runs[0])
+	}
+	if st.Running != nil && holder.Has(st.Running) {
+		j.Running = runOf(r.Name, st.Running)
+		j.Overruns = !r.lastButOne(st.Running.Started, time.UnixMicro(st.Now)).IsZero()
 	} else {
-		j.Interrupted = st.running
+		j.Interrupted = runOf(r.Name, st.Running)
 	}
 	j.Due = r.due(&j, st)
-	if j.Latest != nil && j.Latest.Fence == st.retry.fence && holder.has(j.Latest) { // else its process has died
-		j.Retry = st.retry.at
+	if j.Latest != nil && j.Latest.Fence == st.Retry.Fence && holder.Has(&found.Runs[0]) { // else its process has died
+		j.Retry = st.Retry.At
 	}
 	if j.IsRepeated() {
-		j.EarlierFailure = found.bad
+		j.EarlierFailure = runOf(r.Name, found.Failed)
 	}
-	if st.running != nil {
-		j.Stop = st.stopOf(st.running.name())
+	if st.Running != nil {
+		j.Stop = (*Stop)(st.StopOf(st.Running.RunName))
 	}
-	j.Unstoppable = j.Current() != nil && j.Current().Fence != st.stoppable
+	j.Unstoppable = j.Current() != nil && j.Current().Fence != st.Stoppable
 	ranBy := "another machine"
-	if j.Latest != nil && j.Latest.Scheduled.UnixMilli() == st.mark.Tick {
+	if j.Latest != nil && j.Latest.Scheduled.UnixMilli() == st.Mark.Tick {
 		ranBy = j.Latest.Who
 	}
 	views, unseen := r.views(members, st)
-	instants := r.instants(time.UnixMicro(st.now), views, unseen, st, ranBy)
+	instants := r.instants(time.UnixMicro(st.Now), views, unseen, st, ranBy)
 	if instants != nil {
 		j.Instants = &instants
 	}
-	st.request = nil
-	if st.last == 0 { // no process has joined the job yet
-		st.last = st.now / 1000
+	st.Request = nil
+	if st.Last == 0 { // no process has joined the job yet
+		st.Last = st.Now / 1000
 	}
-	j.Next = r.nextTick(time.UnixMicro(st.now), views, st)
+	j.Next = r.nextTick(time.UnixMicro(st.Now), views, st)
 	return j, nil
 }
-
-// forgotten is how long after its last report a process counts as dead.
-const forgotten = 30 * time.Second
 
 // A Member is a process that runs the schedule.
 type Member struct {
@@ -325,120 +250,47 @@ type Member struct {
 
 	// Unable maps the jobs that it leaves to others to the reasons.
 	Unable map[string]string `json:"unable,omitempty"`
-
-	zones map[string]cron.Offsets // from its time zone database; nil if it reports none, or needs none
-	rests map[string]int64        // see saying.Rests
 }
 
-// refresh reads the jobs in turn, to find changes that no message told this process of, such as a pause.
-// It also sends Redis the ticks that this process knows, in case Redis has lost them; after such a loss
-// it reads all jobs. Without a subscription it always reads all. It also warns of machines with other
-// times.
-func (s *Scheduler) refresh(ctx context.Context, members []Member, all bool) error {
-	now := s.cfg.Now()
-	for _, r := range s.jobs {
-		if w := r.awaited.Load(); w != nil && w.due(now.Add(-time.Second)) { // the wall clock was set
-			nudge(r.wake)
-		}
+// due returns the tick before the last one, or zero. Ticks during a run don't count, unless the run takes
+// three times as long as the last successful one. With a MinHold, the two ticks are at least that far
+// apart.
+func (j *Job) due(s *JobStatus, st jobstore.State) time.Time {
+	from, now := max(st.New, st.Since, st.Back), time.UnixMicro(st.Now)
+	if s.Paused != nil || from == 0 {
+		return time.Time{}
 	}
-	n := len(s.jobs)
-	switch {
-	case all, !s.isListening.Load():
-	case s.asksAlone.Load(): // a cluster can lose some of the jobs
-		n = min(n, max(maxRefreshed, (n+1)/2))
-	default:
-		n = min(n, maxRefreshed)
+	since := time.UnixMilli(from)
+	if run := s.Running; run != nil && (s.Succeeded == nil || now.Sub(run.Started) < 3*s.Succeeded.Ended.Sub(s.Succeeded.Started)) {
+		now = run.Started
 	}
-	jobs := make([]*runner, n)
-	for i := range jobs {
-		jobs[i] = s.jobs[(s.refreshed+i)%len(s.jobs)]
+	due := j.lastButOne(since, now)
+	if due.IsZero() {
+		return due
 	}
-	s.refreshed += n
-	return s.forEach(jobs, func(_ int, r *runner) error {
-		if !r.joined.Load() {
-			return nil
-		}
-		st, err := s.join(ctx, r)
-		if err != nil {
-			nudge(r.wake) // the runner's own request fails too, or shows that the job can go on
-			if isRefusal(err) {
-				return nil // the refusal may concern only this job
-			}
-			return err
-		}
-		r.checkZones(time.UnixMicro(st.now), members, st)
-		if w := r.awaited.Load(); w != nil && r.Job.next(st, s.cfg.Now()).differs(*w) {
-			nudge(r.wake)
-		}
-		if r.former != nil && st.paused != nil { // a process with the former name may have come since, and lack the pause
-			nudge(r.wake)
-		}
-		if run := st.running; run != nil && run.Who == s.cfg.Label && st.stopOf(run.name()) != nil {
-			nudge(r.wake)
-		}
-		return nil
-	})
+	return due.UTC()
 }
 
-// compare warns of processes with other jobs if there were none before.
-func (s *Scheduler) compare(members []Member, before bool) bool {
-	var others []string
+// lastButOne returns the tick before the last one in a period, or zero.
+func (j *Job) lastButOne(since, now time.Time) time.Time {
+	last := latest(j.When, since, now)
+	if last.IsZero() {
+		return last
+	}
+	return latest(j.When, since, last.Add(-max(time.Millisecond, j.MinHold)))
+}
+
+// observed returns the job as described by Redis and by the processes that run it.
+func (r *runner) observed(found jobstore.Look, members []jobstore.Member) *runner {
+	told := r.told.Load()
+	if told == nil || (*told).String() != found.When {
+		when := parseWhen(found.When)
+		told = &when
+		r.told.Store(told)
+	}
+	j := Job{Name: r.Name, When: *told, Leader: found.Holder != nil && found.Running == nil && found.Retry.At.IsZero()}
 	for _, m := range members {
-		if m.Hash != s.hash {
-			others = append(others, m.Label)
-		}
+		j.MinHold = max(j.MinHold, time.Duration(m.Rests[r.Name])*time.Millisecond)
 	}
-	if len(others) > 0 && !before {
-		s.cfg.Logger.Warn("processes of this schedule have other jobs or settings", "schedule", s.cfg.Name, "processes", strings.Join(others, ", "))
-	}
-	return len(others) > 0
-}
-
-// checkClock warns when the clock of this process begins to be far from the server's: the process then
-// runs ticks late, or waits for the server's clock.
-func (s *Scheduler) checkClock(members []Member, before bool) bool {
-	i := slices.IndexFunc(members, func(m Member) bool { return m.ID == s.id })
-	wrong := i >= 0 && members[i].Ahead.Abs() > earlyMost
-	if wrong && !before {
-		s.cfg.Logger.Warn("the clock of this machine, or of the Redis server, is wrong", "schedule", s.cfg.Name, "ahead", members[i].Ahead)
-	}
-	return wrong
-}
-
-// members reports this process, unless id is "", and returns all reports. known is true if Redis knew
-// this process before.
-func (s *Scheduler) members(ctx context.Context, id, text string) (now time.Time, members []Member, known bool, err error) {
-	reply, err := s.eval(ctx, memberScript, []string{membersKey(s.locks.Prefix(), s.cfg.Name)}, id, text, millis(forgotten))
-	if err != nil {
-		return now, nil, false, err
-	}
-	v, ok := reply.([]any)
-	if !ok || len(v) != 3 {
-		return now, nil, false, unexpected(reply)
-	}
-	list, _ := v[1].([]any)
-	members = []Member{}
-	for i := 0; i+1 < len(list); i += 2 {
-		id, _ := list[i].(string)
-		text, _ := list[i+1].(string)
-		us, text, _ := strings.Cut(text, " ")
-		var say saying
-		if json.Unmarshal([]byte(text), &say) != nil {
-			continue
-		}
-		members = append(members, Member{
-			ID:    id,
-			Label: say.Label,
-			Since: time.UnixMicro(say.Since).UTC(),
-			Seen:  time.UnixMicro(number(us)).UTC(),
-			Hash:  say.Hash,
-			Ahead: time.Duration(say.Now-number(us)) * time.Microsecond,
-
-			Unable: say.Unable,
-			zones:  say.Zones,
-			rests:  say.Rests,
-		})
-	}
-	slices.SortFunc(members, func(a, b Member) int { return cmp.Or(cmp.Compare(a.Label, b.Label), cmp.Compare(a.ID, b.ID)) })
-	return time.UnixMicro(number(v[0])).UTC(), members, v[2] == int64(1), nil
+	return &runner{Job: j, shared: r.shared}
 }

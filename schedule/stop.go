@@ -2,11 +2,7 @@ package schedule
 
 import (
 	"cmp"
-	"context"
-	"encoding/json"
 	"errors"
-	"fmt"
-	"strconv"
 	"strings"
 	"time"
 	"unicode"
@@ -67,102 +63,3 @@ type StopError struct{ Stop }
 
 func (e *StopError) Error() string      { return e.String() }
 func (*StopError) Is(target error) bool { return target == ErrStopped }
-
-// Stop asks the process that has a run to end it, and does not wait for that. run is the ID of any attempt
-// of the run, see JobStatus.Current. The process hears of the request at once, or within seconds, and ends
-// the context of the run with a StopError. No further attempt begins, and no leader repeats the run, even
-// if its process dies. Other ticks and requests of the job run as usual. The history names By and Reason.
-//
-// The error matches ErrNoRun if that run is over, and ErrUnstoppable if its process can't hear the request.
-// Nothing has changed then.
-func (s *Scheduler) Stop(ctx context.Context, job, run string, stop Stop) error {
-	r, err := s.findJob(job)
-	if err != nil {
-		return err
-	}
-	if run == "" {
-		return fmt.Errorf("%w: Stop needs the ID of a run", ErrNoRun)
-	}
-	meant, err := r.findRun(ctx, run)
-	if err != nil {
-		return err
-	}
-	stop.At = time.Time{}
-	details, _ := json.Marshal(stop) // every field can be JSON
-	name := meant.name()
-	reply, err := s.eval(ctx, stopScript, []string{r.keys.state}, name.kind, strconv.FormatInt(name.number, 10), string(details), stop.String(),
-		meant.Who, channelOf(s.locks.Prefix(), s.cfg.Name), job, millis(stateLife))
-	switch {
-	case err != nil, reply == "asked":
-		return err
-	case reply == "over":
-		return fmt.Errorf("%w: the run %s of %q is over", ErrNoRun, run, job)
-	case reply == "deaf":
-		return fmt.Errorf("%w: %s", ErrUnstoppable, meant.Who)
-	}
-	return unexpected(reply)
-}
-
-// A runName is what all attempts of a run have in common.
-type runName struct {
-	kind   string
-	number int64
-}
-
-func (w *work) name() runName { return runName{w.kind, w.number} }
-
-func (r *Run) name() runName {
-	if r.Triggered {
-		return runName{trigger, r.Scheduled.UnixMicro()}
-	}
-	return runName{tick, r.Scheduled.UnixMilli()}
-}
-
-// parseStop reads KIND NUMBER US JSON, and ignores the line after it. It returns nil for any other text.
-func parseStop(text string) (runName, *Stop) {
-	text, _, _ = strings.Cut(text, "\n")
-	part, stop := strings.SplitN(text, " ", 4), &Stop{}
-	if len(part) != 4 || json.Unmarshal([]byte(part[3]), stop) != nil {
-		return runName{}, nil
-	}
-	stop.At = time.UnixMicro(number(part[2])).UTC()
-	return runName{part[0], number(part[1])}, stop
-}
-
-// stopOf returns the request to stop a run, or nil.
-func (st *state) stopOf(run runName) *Stop {
-	if st.stopped != run {
-		return nil
-	}
-	return st.stop
-}
-
-// readStop asks Redis whether an operator has stopped a run. After an error it returns nil: refresh wakes
-// the runner again.
-func (r *runner) readStop(ctx context.Context, w *work) *Stop {
-	st, err := r.s.join(ctx, r)
-	if err != nil {
-		return nil
-	}
-	if st.stopOf(w.name()) == nil && r.former != nil { // operators see the run under its former name too
-		if found, err := r.former.look(ctx, 1, 0); err == nil {
-			st = found.state
-		}
-	}
-	return st.stopOf(w.name())
-}
-
-// afterStop returns the outcome and the error of a run that an operator has asked to stop. A run that has
-// done its work nevertheless stays a success.
-func afterStop(stop *Stop, outcome Outcome, err error) (Outcome, error) {
-	cause := &StopError{*stop}
-	switch {
-	case outcome == OK && err == nil:
-		return OK, fmt.Errorf("%w, although %w", ErrDone, cause)
-	case outcome == OK:
-		return OK, fmt.Errorf("%w; %w", cause, err)
-	case errors.Is(err, ErrStopped):
-		return Stopped, err
-	}
-	return Stopped, fmt.Errorf("%w: %w", cause, err)
-}

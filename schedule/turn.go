@@ -6,28 +6,14 @@ import (
 	"fmt"
 	"io"
 	"runtime/debug"
-	"strconv"
 	"strings"
 	"time"
 
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/internal/backoff"
 	"github.com/lockkeeper/lockkeeper/internal/replication"
-	"github.com/lockkeeper/lockkeeper/internal/script"
 	"github.com/lockkeeper/lockkeeper/schedule/internal/cron"
-)
-
-// Outcome is how a run has ended.
-type Outcome string
-
-// The outcomes of runs.
-const (
-	OK       Outcome = "ok"      // Run returned nil
-	Failed   Outcome = "failed"  // it returned an error, or panicked
-	TimedOut Outcome = "timeout" // Timeout or MaxHold ended it
-	Stopped  Outcome = "stopped" // an operator stopped it, or its process was stopped, before the work was done
-	Lost     Outcome = "lost"    // the lock was lost before the work was done, or the process died
-	Hanging  Outcome = "hanging" // Run had not returned after MaxHold; the process gave up the job
+	"github.com/lockkeeper/lockkeeper/schedule/internal/jobstore"
 )
 
 var (
@@ -69,7 +55,7 @@ func (r *runner) turn(ctx, bound context.Context, lease *lockkeeper.Lease) (ran 
 	if err != nil {
 		return false, err
 	}
-	if !w.due(r.s.cfg.Now()) {
+	if !w.due(r.cfg.Now()) {
 		if r.Leader {
 			err = r.rest(bound, w)
 		}
@@ -87,40 +73,31 @@ func (r *runner) turn(ctx, bound context.Context, lease *lockkeeper.Lease) (ran 
 // claim records the start of a run on Redis. It repeats a request with an unknown outcome: otherwise a
 // tick could be claimed and never run.
 func (r *runner) claim(ctx context.Context, lease *lockkeeper.Lease, w *work) (bool, error) {
-	w.fence = lease.Fence() // the run may raise it
-	if c := r.zoned(); c != nil && w.kind == tick {
-		w.mark = c.MarkOf(w.number, cron.Mark{})
+	w.Fence = lease.Fence() // the run may raise it
+	if c := r.zoned(); c != nil && w.Kind == jobstore.Tick {
+		w.mark = c.MarkOf(w.Number, cron.Mark{})
 	}
-	kind := "guarded"
-	if r.Leader {
-		kind = "leader"
+	claim := jobstore.Claim{
+		Attempt: w.Attempt, Owner: lease.Owner(), Who: r.cfg.Label, Leader: r.Leader, Mark: w.mark, Failed: w.failed,
+		MinHold: r.MinHold, MaxEarly: earlyMost, MaxLost: mostLost,
 	}
 	for failures := 0; ; failures++ {
-		reply, err := r.s.claims.run(ctx, []string{r.keys.lock, r.keys.state, r.keys.runs},
-			lease.Owner(), w.fence.String(), w.kind, strconv.FormatInt(w.number, 10), kind, millis(r.MinHold), millis(earlyMost),
-			r.s.cfg.Label, strconv.Itoa(r.s.cfg.Runs), millis(stateLife), strconv.Itoa(mostLost), w.mark.String(), fenceOrNone(w.failed))
-		if err == nil {
-			v, ok := reply.([]any)
-			if !ok || len(v) == 0 {
-				return false, unexpected(reply)
+		id, err := r.store.Claim(ctx, r.Name, claim)
+		if id != "" {
+			if w.Kind == jobstore.Tick && !r.Leader {
+				r.learn(max(w.Number, w.mark.Last))
 			}
-			if v[0] == "lost" {
-				return false, fmt.Errorf("schedule: job %q: %w: %s", r.Name, lockkeeper.ErrLost, script.NotOurs)
-			}
-			if v[0] == "run" && w.kind == tick && !r.Leader {
-				r.learn(max(w.number, w.mark.Last))
-			}
-			if v[0] == "run" && len(v) > 1 {
-				w.id, _ = v[1].(string)
-				w.output = ""
-			}
-			return v[0] == "run", nil
+			w.id, w.output = id, ""
+			return true, nil
+		}
+		if !errors.Is(err, lockkeeper.ErrUnavailable) {
+			return false, err
 		}
 		if errors.Is(err, replication.ErrNotReplicated) { // the server has the claim, so no other process would run the tick
 			failures = 1
 		}
 		answered := errors.As(err, new(*lockkeeper.ReplyError))
-		if isRefusal(err) || (answered && failures == 0) || failures+1 >= mostClaims || rest(ctx, backoff.Delay(failures)) != nil {
+		if jobstore.IsRefusal(err) || (answered && failures == 0) || failures+1 >= mostClaims || rest(ctx, backoff.Delay(failures)) != nil {
 			return false, err
 		}
 	}
@@ -136,7 +113,7 @@ func (r *runner) perform(ctx, bound context.Context, lease *lockkeeper.Lease, w 
 	defer cancel()
 	work, stop := context.WithCancelCause(limited)
 	defer stop(nil)
-	output, stopped := &outputBuffer{uploader: &r.s.uploader, job: r.Name, run: w.id}, make(chan struct{})
+	output, stopped := &outputBuffer{uploader: &r.uploader, job: r.Name, run: w.id}, make(chan struct{})
 	t.Output, t.Stopped = output, stopped
 	if r.DiscardOutput {
 		t.Output = io.Discard
@@ -217,7 +194,7 @@ func (r *runner) call(ctx context.Context, t Tick, done chan<- error) {
 	defer func() {
 		if p := recover(); p != nil {
 			err = fmt.Errorf("panic: %v", p)
-			r.s.cfg.Logger.Error("a job has panicked", "schedule", r.s.cfg.Name, "job", r.Name, "panic", p, "stack", string(debug.Stack()))
+			r.cfg.Logger.Error("a job has panicked", "schedule", r.cfg.Name, "job", r.Name, "panic", p, "stack", string(debug.Stack()))
 		}
 		done <- err
 	}()
@@ -245,21 +222,19 @@ func outcomeOf(ctx, work context.Context, err error) Outcome {
 // begun since. again is true if this process repeats the run.
 func (r *runner) finish(bound context.Context, w work, outcome Outcome, problem error, again bool) error {
 	ctx := context.WithoutCancel(bound)
-	done, pause := "1", ""
-	if again {
-		pause = millis(r.RetryPause)
+	end := jobstore.Finish{
+		Attempt: w.Attempt, ID: w.id, Outcome: string(outcome), Error: shorten(problem), Absence: string(w.output), Mark: w.mark,
+		IsDone:    !r.Leader || w.stop != nil || !again && outcome != Stopped && outcome != Lost,
+		IsRetried: again, RetryPause: r.RetryPause,
 	}
-	if r.Leader && w.stop == nil && (again || outcome == Stopped || outcome == Lost) {
-		done = "0"
-	} else if w.kind == tick {
-		r.learn(max(w.number, w.mark.Last))
+	if end.IsDone && w.Kind == jobstore.Tick {
+		r.learn(max(w.Number, w.mark.Last))
 	}
 	over, ended := time.Now().Add(tellMost), false
 	for failures := 0; ; failures++ {
-		reply, err := r.s.finishes.run(ctx, []string{r.keys.state, r.keys.runs}, w.fence.String(), w.kind,
-			strconv.FormatInt(w.number, 10), string(outcome), shorten(problem), done, strconv.Itoa(r.s.cfg.Runs), millis(stateLife), w.mark.String(), pause, w.outputNote())
+		isRecorded, err := r.store.Finish(ctx, r.Name, end)
 		if err == nil {
-			if reply != int64(1) {
+			if !isRecorded {
 				r.log("the end of a run was told too late", errSuperseded)
 			}
 			return nil
@@ -267,7 +242,7 @@ func (r *runner) finish(bound context.Context, w work, outcome Outcome, problem 
 		if bound.Err() != nil && !ended {
 			over, ended = time.Now().Add(finishMost), true
 		}
-		if isRefusal(err) || time.Now().After(over) {
+		if jobstore.IsRefusal(err) || time.Now().After(over) {
 			return fmt.Errorf("%w: %w", errUntold, err)
 		}
 		_ = rest(ctx, min(backoff.Delay(failures), time.Second)) // ctx never ends
@@ -287,4 +262,19 @@ func shorten(err error) string {
 		text = strings.ToValidUTF8(text[:mostError], "") + " ..."
 	}
 	return text
+}
+
+// readStop asks Redis whether an operator has stopped a run. After an error it returns nil: refresh wakes
+// the runner again.
+func (r *runner) readStop(ctx context.Context, w *work) *Stop {
+	st, err := r.join(ctx)
+	if err != nil {
+		return nil
+	}
+	if st.StopOf(w.RunName) == nil && r.former != nil { // operators see the run under its former name too
+		if found, err := r.former.look(ctx, 1, 0); err == nil {
+			st = found.State
+		}
+	}
+	return (*Stop)(st.StopOf(w.RunName))
 }

@@ -3,9 +3,10 @@ package schedule
 import (
 	"context"
 	"slices"
-	"strconv"
 	"sync"
 	"time"
+
+	"github.com/lockkeeper/lockkeeper/schedule/internal/jobstore"
 )
 
 const (
@@ -27,8 +28,9 @@ const (
 // An uploader sends the output of a scheduler's runs to Redis. It has one request in flight, and a run adds
 // little more than MaxOutput to it, so no amount of output takes the connections that renewals need.
 type uploader struct {
-	s    *Scheduler
-	wake chan struct{} // gets a value when a run has new output, or has ended
+	store *jobstore.Store
+	cfg   *Config
+	wake  chan struct{} // gets a value when a run has new output, or has ended
 
 	mu     sync.Mutex
 	unsent []*outputBuffer // those with bytes that Redis does not have
@@ -41,7 +43,7 @@ type outputBuffer struct {
 
 	mu       sync.Mutex
 	bytes    []byte
-	start    int64         // the offset of bytes, a multiple of outputBlock
+	start    int64         // the offset of bytes, a multiple of jobstore.OutputBlock
 	sent     int64         // the offset up to which Redis has the output
 	failures int           // of requests since the run has ended
 	isQueued bool          // the uploader has it, in unsent or in a request
@@ -73,7 +75,7 @@ func (b *outputBuffer) end() int64 { return b.start + int64(len(b.bytes)) }
 // firstKept returns the offset of the first block that is kept of an output with this length.
 func firstKept(length int64) int64 { return blockStart(max(0, length-MaxOutput)) }
 
-func blockStart(offset int64) int64 { return offset - offset%outputBlock }
+func blockStart(offset int64) int64 { return offset - offset%jobstore.OutputBlock }
 
 // close sends the rest of the output, and waits until Redis has it, a request has failed, or
 // maxUploadWait has passed. Later writes are dropped. Another call starts over, also with output that was given up.
@@ -99,13 +101,13 @@ func (b *outputBuffer) close() {
 	}
 }
 
-// unsentBlocks returns the script's arguments for the bytes that Redis does not have, and the offset of their end.
-func (b *outputBuffer) unsentBlocks() (args []string, end int64) {
+// unsentBlocks returns the bytes that Redis does not have.
+func (b *outputBuffer) unsentBlocks() jobstore.Blocks {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	keep := firstKept(b.end())
 	from := max(keep, blockStart(b.sent))
-	return []string{b.job, b.run, strconv.FormatInt(keep, 10), strconv.FormatInt(from, 10), string(b.bytes[from-b.start:])}, b.end()
+	return jobstore.Blocks{Job: b.job, Run: b.run, Keep: keep, From: from, Text: string(b.bytes[from-b.start:])}
 }
 
 // recordUpload notes the result of a request that had the output up to end. The output of a run that has
@@ -120,7 +122,7 @@ func (b *outputBuffer) recordUpload(end int64, err error) {
 	if hasEnded && err != nil {
 		b.failures++
 	}
-	givesUp := hasEnded && (isRefusal(err) || b.failures >= maxUploadTries)
+	givesUp := hasEnded && (jobstore.IsRefusal(err) || b.failures >= maxUploadTries)
 	if b.isQueued = b.sent < b.end() && !givesUp; b.isQueued {
 		b.uploader.enqueue(b)
 	}
@@ -183,10 +185,10 @@ func (u *uploader) run(ctx context.Context) {
 			continue
 		}
 		err := u.upload(ctx, due)
-		if isRefusal(err) && !isFailing {
-			u.s.cfg.Logger.Warn("Redis refuses the output of runs; the runs go on", "schedule", u.s.cfg.Name, "error", err)
+		if jobstore.IsRefusal(err) && !isFailing {
+			u.cfg.Logger.Warn("Redis refuses the output of runs; the runs go on", "schedule", u.cfg.Name, "error", err)
 		}
-		if isFailing = isRefusal(err); err != nil && !isFailing {
+		if isFailing = jobstore.IsRefusal(err); err != nil && !isFailing {
 			_ = rest(ctx, uploadEvery) // the loop sees the end of ctx
 		}
 	}
@@ -194,21 +196,33 @@ func (u *uploader) run(ctx context.Context) {
 
 // upload sends the new output of some runs. After an error, the remaining runs get that error too.
 func (u *uploader) upload(ctx context.Context, buffers []*outputBuffer) (err error) {
-	keys := []string{outputKey(u.s.locks.Prefix(), u.s.cfg.Name)}
 	for len(buffers) > 0 {
-		args := []string{strconv.Itoa(outputBlock), strconv.Itoa(MaxOutputMemory), strconv.Itoa(MaxOutputRuns), millis(stateLife)}
-		var ends []int64
-		for size := 0; len(ends) < min(len(buffers), maxUploadRuns) && size < maxUploadBytes; {
-			blocks, end := buffers[len(ends)].unsentBlocks()
-			args, ends, size = append(args, blocks...), append(ends, end), size+len(blocks[len(blocks)-1])
+		var list []jobstore.Blocks
+		for size := 0; len(list) < min(len(buffers), maxUploadRuns) && size < maxUploadBytes; {
+			blocks := buffers[len(list)].unsentBlocks()
+			list = append(list, blocks)
+			size += len(blocks.Text)
 		}
 		if err == nil {
-			_, err = u.s.eval(ctx, appendOutputScript, keys, args...)
+			err = u.store.AppendOutput(ctx, jobstore.OutputLimits{Memory: MaxOutputMemory, Runs: MaxOutputRuns}, list)
 		}
-		for i, end := range ends {
-			buffers[i].recordUpload(end, err)
+		for i, blocks := range list {
+			buffers[i].recordUpload(blocks.From+int64(len(blocks.Text)), err)
 		}
-		buffers = buffers[len(ends):]
+		buffers = buffers[len(list):]
 	}
 	return err
+}
+
+// absenceOf returns why Redis would have no output of an attempt that has ended.
+func (j *Job) absenceOf(b *outputBuffer) Absence {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	switch {
+	case j.DiscardOutput:
+		return OutputDiscarded
+	case b.end() == 0:
+		return OutputEmpty
+	}
+	return OutputGone
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/schedule/internal/cron"
+	"github.com/lockkeeper/lockkeeper/schedule/internal/jobstore"
 )
 
 // mostCompared is how many ticks are compared to find one that differs between machines.
@@ -39,7 +40,7 @@ type view struct {
 // instants returns the instants of the next tick that differs between machines, the earliest first. If
 // there is none, it returns those of the last tick, if that ran at an instant that other machines don't
 // have for it; or nil. ranBy is the label of the process that ran that tick.
-func (r *runner) instants(now time.Time, views []*view, unseen []string, st state, ranBy string) []Instant {
+func (r *runner) instants(now time.Time, views []*view, unseen []string, st jobstore.State, ranBy string) []Instant {
 	list := nextApart(now, views)
 	switch {
 	case list == nil:
@@ -52,15 +53,15 @@ func (r *runner) instants(now time.Time, views []*view, unseen []string, st stat
 
 // views returns the different zones of the processes that have the same jobs, and the processes whose
 // zone is unknown.
-func (r *runner) views(members []Member, st state) (views []*view, unseen []string) {
+func (r *runner) views(members []jobstore.Member, st jobstore.State) (views []*view, unseen []string) {
 	c := r.zoned()
 	if c == nil {
 		return nil, nil
 	}
 	for _, m := range members {
-		z := m.zones[c.Location().String()]
+		z := m.Zones[c.Location().String()]
 		if !z.IsValid() {
-			if m.Hash == r.s.hash {
+			if m.Hash == r.hash {
 				unseen = append(unseen, m.Label)
 			}
 			continue
@@ -115,13 +116,13 @@ func nextApart(now time.Time, views []*view) []Instant {
 
 // lastApart returns the instants of the last tick if some views have it at another instant than that of
 // its run, or nil.
-func lastApart(st state, ranBy string, views []*view) []Instant {
+func lastApart(st jobstore.State, ranBy string, views []*view) []Instant {
 	for _, v := range views {
-		due, isOther := v.cron.OtherInstant(st.mark)
-		if !isOther || st.mark.Last != st.last {
+		due, isOther := v.cron.OtherInstant(st.Mark)
+		if !isOther || st.Mark.Last != st.Last {
 			continue
 		}
-		list := []Instant{{At: time.Unix(st.mark.Tick/1000, 0).UTC(), Who: []string{ranBy}}, {At: due, Who: v.who}}
+		list := []Instant{{At: time.Unix(st.Mark.Tick/1000, 0).UTC(), Who: []string{ranBy}}, {At: due, Who: v.who}}
 		slices.SortFunc(list, func(a, b Instant) int { return a.At.Compare(b.At) })
 		return list
 	}
@@ -130,7 +131,7 @@ func lastApart(st state, ranBy string, views []*view) []Instant {
 
 // nextTick returns the next tick, at the earliest time that any machine has for it; zero if there is
 // none. If no machine has reported its zone, this process's zone counts.
-func (r *runner) nextTick(now time.Time, views []*view, st state) (next time.Time) {
+func (r *runner) nextTick(now time.Time, views []*view, st jobstore.State) (next time.Time) {
 	var jobs []*Job
 	for _, v := range views {
 		jobs = append(jobs, v.job)
@@ -139,26 +140,15 @@ func (r *runner) nextTick(now time.Time, views []*view, st state) (next time.Tim
 		jobs = []*Job{&r.Job}
 	}
 	for _, j := range jobs {
-		if w := j.next(st, now); w.kind != "" && (next.IsZero() || w.scheduled.Before(next)) {
+		if w := j.next(st, now); w.Kind != "" && (next.IsZero() || w.scheduled.Before(next)) {
 			next = w.scheduled
 		}
 	}
 	return next
 }
 
-// zones returns the offsets of the jobs' places in this process's database.
-func (s *Scheduler) zones() map[string]cron.Offsets {
-	zones := make(map[string]cron.Offsets)
-	for _, r := range s.jobs {
-		if c := r.zoned(); c != nil && zones[c.Location().String()] == nil {
-			zones[c.Location().String()] = c.OffsetsAt(s.cfg.Now())
-		}
-	}
-	return zones
-}
-
 // checkZones warns when machines begin to have different times for a job.
-func (r *runner) checkZones(now time.Time, members []Member, st state) {
+func (r *runner) checkZones(now time.Time, members []jobstore.Member, st jobstore.State) {
 	views, unseen := r.views(members, st)
 	list := r.instants(now, views, unseen, st, "another machine")
 	if list != nil && !r.apart {
@@ -166,41 +156,8 @@ func (r *runner) checkZones(now time.Time, members []Member, st state) {
 		for _, i := range list {
 			times = append(times, i.String())
 		}
-		r.s.cfg.Logger.Warn("machines have different times for a job, as their time zone databases differ; update tzdata everywhere, or set ZONEINFO, and restart",
-			"schedule", r.s.cfg.Name, "job", r.Name, "times", strings.Join(times, ", "))
+		r.cfg.Logger.Warn("machines have different times for a job, as their time zone databases differ; update tzdata everywhere, or set ZONEINFO, and restart",
+			"schedule", r.cfg.Name, "job", r.Name, "times", strings.Join(times, ", "))
 	}
 	r.apart = list != nil
-}
-
-// zoned returns the job's cron expression if a time zone database decides when it runs, or nil.
-func (j *Job) zoned() *cron.Expr {
-	if c, ok := j.When.(*cron.Expr); ok && c.Check() == nil && c.Location() != time.UTC {
-		return c
-	}
-	return nil
-}
-
-// done returns the time up to which all ticks count as done, by this process's time zone database.
-func (j *Job) done(st state) time.Time {
-	last := time.UnixMilli(st.last).UTC()
-	c := j.zoned()
-	if c == nil || st.mark == (cron.Mark{}) || st.mark.Last != st.last {
-		return last
-	}
-	return c.DoneUntil(st.mark)
-}
-
-// readMark reads the local time of the last tick. A tick from a process that keeps no marks gets its mark
-// here; unmarked then says that Redis does not have it yet.
-func (j *Job) readMark(st *state, fields map[string]string) {
-	st.mark = cron.ParseMark(fields["local"])
-	c := j.zoned()
-	if c == nil || st.mark.Last == st.last || st.begun != st.last || fields["when"] != j.When.String() {
-		return
-	}
-	st.mark, st.unmarked = c.MarkOf(st.last, st.mark), !j.Leader
-	if j.Leader { // the leader runs all ticks: a last tick set ahead must not hide the next one
-		st.mark.Last = st.last
-	}
-	st.last = st.mark.Last
 }

@@ -18,6 +18,9 @@ const (
 	fullHistory = 100 // runs; the default of Config.Runs
 )
 
+// jobstore is the package with the scripts of schedules.
+const jobstore = "schedule/internal/jobstore"
+
 func scheduleCases(l *limits) []benchCase {
 	problem := strings.Repeat("e", l.of("schedule", "mostError"))
 	read, keys := l.of("schedule", "mostRead"), []string{"lock", "state", "runs"}
@@ -32,7 +35,7 @@ func scheduleCases(l *limits) []benchCase {
 	for i := range unable {
 		unable[i] = fmt.Sprintf(`"job-%d":"%s"`, i, problem)
 	}
-	together := l.of("schedule", "maxTogether")
+	together := l.of(jobstore, "MaxTogether")
 	var jobs [][]string // like job, each with a full history
 	for i := range together {
 		n := strconv.Itoa(i)
@@ -42,7 +45,7 @@ func scheduleCases(l *limits) []benchCase {
 	}
 	// each returns a case for several jobs with these arguments.
 	each := func(name string, keys []string, want string, args ...string) benchCase {
-		return benchCase{script: "schedule/lua/" + name + ".lua", what: fmt.Sprintf("%d jobs, each with %d runs that failed", together, fullHistory), fill: jobs, want: want,
+		return benchCase{script: jobstore + "/lua/" + name + ".lua", what: fmt.Sprintf("%d jobs, each with %d runs that failed", together, fullHistory), fill: jobs, want: want,
 			keys: gather(nil, together, func(i int) (of []string) {
 				for _, key := range keys {
 					of = append(of, key+strconv.Itoa(i))
@@ -53,19 +56,19 @@ func scheduleCases(l *limits) []benchCase {
 	}
 	says := `{"label":"` + label + `","unable":{` + strings.Join(unable, ",") + "}}"
 	return append(outputCases(l), []benchCase{
-		{script: "schedule/lua/claim.lua", what: "a run after one that was lost, " + history, fill: append(job, []string{"HSET", "state", "trigger", "7 {}"}),
+		{script: jobstore + "/lua/claim.lua", what: "a run after one that was lost, " + history, fill: append(job, []string{"HSET", "state", "trigger", "7 {}"}),
 			keys: keys, args: []string{owner(0), "2", "trigger", "7", "guarded", "0", "5000", label, strconv.Itoa(mostRuns), life, "3", "", ""}, want: "[run"},
-		{script: "schedule/lua/finish.lua", what: "a run that failed, " + history, fill: job, keys: keys[1:],
+		{script: jobstore + "/lua/finish.lua", what: "a run that failed, " + history, fill: job, keys: keys[1:],
 			args: []string{"1", "tick", "1796078002000", "failed", problem, "1", strconv.Itoa(mostRuns), life, "", ""}, want: "1"},
-		{script: "schedule/lua/control.lua", what: "the pause of a job", fill: job, keys: keys[1:2],
+		{script: jobstore + "/lua/control.lua", what: "the pause of a job", fill: job, keys: keys[1:2],
 			args: []string{"pause", `{"reason":"` + problem + `"}`, "lockkeeper:wake:schedule:s", "job", life}, want: "1"},
-		{script: "schedule/lua/stop.lua", what: "a run in progress", fill: append(job, []string{"HSET", "state", "stoppable", "1"}), keys: keys[1:2],
+		{script: jobstore + "/lua/stop.lua", what: "a run in progress", fill: append(job, []string{"HSET", "state", "stoppable", "1"}), keys: keys[1:2],
 			args: []string{"tick", "1796078002000", `{"reason":"` + problem + `"}`, problem, label, "lockkeeper:wake:schedule:s", "job", life}, want: "asked"},
-		{script: "schedule/lua/join.lua", what: "a job that is paused and runs", fill: job, keys: keys[1:],
+		{script: jobstore + "/lua/join.lua", what: "a job that is paused and runs", fill: job, keys: keys[1:],
 			args: []string{"every 1m0s", "1", life, "0", "60000", ""}, want: "[1"},
-		{script: "schedule/lua/look.lua", what: rig.Thousands(read) + " runs of " + history, fill: job, keys: keys, args: []string{strconv.Itoa(read), "0"}, want: "[1",
+		{script: jobstore + "/lua/look.lua", what: rig.Thousands(read) + " runs of " + history, fill: job, keys: keys, args: []string{strconv.Itoa(read), "0"}, want: "[1",
 			plain: [][]string{{"LRANGE", "runs", "0", strconv.Itoa(read - 1)}}},
-		{script: "schedule/lua/member.lua", what: fmt.Sprintf("%d processes, each with %d jobs that it can't run", processes, unableJobs),
+		{script: jobstore + "/lua/member.lua", what: fmt.Sprintf("%d processes, each with %d jobs that it can't run", processes, unableJobs),
 			fill: [][]string{gather([]string{"HSET", "members"}, processes, func(i int) []string { return []string{strconv.Itoa(i), forever + " " + says} })},
 			keys: []string{"members"}, args: []string{"me", says, "30000"}, want: "[1", plain: [][]string{{"HGETALL", "members"}}},
 		each("joins", keys[1:], "[[1", "every 1m0s", "1", life, "0", "60000", ""),
@@ -78,7 +81,7 @@ func scheduleCases(l *limits) []benchCase {
 
 // outputCases are the cases of the scripts for the output of runs.
 func outputCases(l *limits) []benchCase {
-	block, size, runs := l.of("schedule", "outputBlock"), l.of("schedule", "MaxOutput"), l.of("schedule", "MaxOutputRuns")
+	block, size, runs := l.of(jobstore, "OutputBlock"), l.of("schedule", "MaxOutput"), l.of("schedule", "MaxOutputRuns")
 	fill, ids := []string{"HSET", "output", "size", strconv.Itoa(l.of("schedule", "MaxOutputMemory"))}, make([]string, runs)
 	for i := range ids {
 		ids[i] = forever + strconv.Itoa(i)
@@ -93,12 +96,12 @@ func outputCases(l *limits) []benchCase {
 	each := l.of("schedule", "maxUploadBytes") / together
 	keys, blockArg := []string{"output"}, strconv.Itoa(block)
 	return []benchCase{
-		{script: "schedule/lua/appendoutput.lua", what: fmt.Sprintf("%d new runs with %s bytes each", together, rig.Thousands(each)), fill: full, keys: keys, want: "1",
+		{script: jobstore + "/lua/appendoutput.lua", what: fmt.Sprintf("%d new runs with %s bytes each", together, rig.Thousands(each)), fill: full, keys: keys, want: "1",
 			args: gather([]string{blockArg, strconv.Itoa(l.of("schedule", "MaxOutputMemory")), strconv.Itoa(runs), "7776000000"}, together, func(i int) []string {
 				return []string{"job", forever + strconv.Itoa(runs+i), "0", "0", strings.Repeat("x", each)}
 			})},
-		{script: "schedule/lua/readoutput.lua", what: rig.Thousands(size) + " bytes", fill: full, keys: keys, args: []string{blockArg, "job", ids[0], "0"}, want: "[0 x"},
-		{script: "schedule/lua/deleteoutput.lua", what: fmt.Sprintf("%d runs with %s bytes each", runs, rig.Thousands(size)), fill: full, keys: keys,
+		{script: jobstore + "/lua/readoutput.lua", what: rig.Thousands(size) + " bytes", fill: full, keys: keys, args: []string{blockArg, "job", ids[0], "0"}, want: "[0 x"},
+		{script: jobstore + "/lua/deleteoutput.lua", what: fmt.Sprintf("%d runs with %s bytes each", runs, rig.Thousands(size)), fill: full, keys: keys,
 			args: []string{blockArg, "job"}, want: strconv.Itoa(runs)},
 	}
 }

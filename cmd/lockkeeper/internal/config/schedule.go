@@ -9,13 +9,12 @@ import (
 	_ "time/tzdata" // a container may have no time zones
 
 	"github.com/lockkeeper/lockkeeper"
-	"github.com/lockkeeper/lockkeeper/internal/core"
 	"github.com/lockkeeper/lockkeeper/schedule"
 )
 
 // Defaults and limits of the file of a schedule.
 const (
-	DefaultHistory = core.DefaultRuns
+	DefaultHistory = schedule.DefaultRuns
 	DefaultGrace   = 10 * time.Second
 
 	DefaultRetryPause = time.Minute

@@ -1,4 +1,4 @@
-package schedule
+package jobstore
 
 import (
 	"context"
@@ -13,20 +13,20 @@ import (
 
 const (
 	// While maxApart requests of one kind are in flight, further ones wait and then travel together. One
-	// request has at most maxTogether jobs: Redis answers no other client meanwhile.
+	// request has at most MaxTogether jobs: Redis answers no other client meanwhile.
 	maxApart    = 4
-	maxTogether = 100
+	MaxTogether = 100
 
-	// maxAside is how many jobs forEach handles at a time on a server that takes several jobs in one
+	// maxAside is how many jobs ForEach handles at a time on a server that takes several jobs in one
 	// request: enough to fill the next requests. maxAsideAlone is the same for other servers.
-	maxAside      = 2 * (maxApart + 1) * maxTogether
+	maxAside      = 2 * (maxApart + 1) * MaxTogether
 	maxAsideAlone = 100
 )
 
 // A gatherer sends the requests of one kind for all jobs. It has no goroutine: after a reply, the caller
 // that has waited longest sends the next request, for all waiting callers.
 type gatherer struct {
-	s         *Scheduler
+	s         *Store
 	eval      script.Eval
 	one, many *script.Script // for one job, and for several
 
@@ -51,7 +51,7 @@ type gatheredReply struct {
 // errAlone is the error of a job that needs a request of its own.
 var errAlone = errors.New("schedule: this job needs a request of its own")
 
-// run is Scheduler.eval for one job.
+// run is Store.eval for one job.
 func (g *gatherer) run(ctx context.Context, keys []string, args ...string) (any, error) {
 	if g.s.asksAlone.Load() {
 		return g.runAlone(ctx, keys, args...)
@@ -106,7 +106,7 @@ func (g *gatherer) await(ctx context.Context, r *gathered) gatheredReply {
 func (g *gatherer) answered() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	n := min(len(g.waiting), maxTogether)
+	n := min(len(g.waiting), MaxTogether)
 	if n == 0 {
 		g.sent--
 		return
@@ -137,7 +137,7 @@ func (g *gatherer) send(batch []*gathered) gatheredReply {
 		g.s.asksAlone.Store(true)
 	}
 	switch {
-	case isRefusal(err): // the refusal may concern only one job
+	case IsRefusal(err): // the refusal may concern only one job
 		err = errAlone
 	case err == nil && len(replies) != len(batch):
 		err = unexpected(reply)
@@ -157,9 +157,9 @@ func (g *gatherer) send(batch []*gathered) gatheredReply {
 	return gatheredReply{}
 }
 
-// forEach calls f for several jobs at a time, so that their requests travel together. It stops at the
+// ForEach calls f for several jobs at a time, so that their requests travel together. It stops at the
 // first error.
-func (s *Scheduler) forEach(jobs []*runner, f func(i int, r *runner) error) error {
+func (s *Store) ForEach(jobs int, f func(i int) error) error {
 	aside := maxAside
 	if s.asksAlone.Load() {
 		aside = maxAsideAlone
@@ -167,10 +167,10 @@ func (s *Scheduler) forEach(jobs []*runner, f func(i int, r *runner) error) erro
 	var next atomic.Int64
 	var failure atomic.Pointer[error]
 	var wg sync.WaitGroup
-	for range min(aside, len(jobs)) {
+	for range min(aside, jobs) {
 		wg.Go(func() {
-			for i := int(next.Add(1)) - 1; i < len(jobs) && failure.Load() == nil; i = int(next.Add(1)) - 1 {
-				if err := f(i, jobs[i]); err != nil {
+			for i := int(next.Add(1)) - 1; i < jobs && failure.Load() == nil; i = int(next.Add(1)) - 1 {
+				if err := f(i); err != nil {
 					failure.CompareAndSwap(nil, &err)
 				}
 			}

@@ -1,4 +1,4 @@
-package schedule
+package jobstore
 
 import (
 	"fmt"
@@ -209,7 +209,7 @@ func TestKeysOfAJobAreInOneSlot(t *testing.T) {
 	for _, prefix := range []string{"", "lockkeeper:", "{mine}:"} {
 		k := keysOf(prefix, "nightly", "a/report")
 		var slots []any
-		for _, key := range []string{k.lock, k.state, k.runs} {
+		for _, key := range []string{k.Lock, k.State, k.Runs} {
 			slots = append(slots, server.Do(t, "CLUSTER", "KEYSLOT", key))
 		}
 		if slots[0] != slots[1] || slots[1] != slots[2] {
@@ -217,3 +217,6 @@ func TestKeysOfAJobAreInOneSlot(t *testing.T) {
 		}
 	}
 }
+
+// plurals are the scripts for several jobs.
+var plurals = map[string]string{"join": "joins", "claim": "claims", "finish": "finishes", "look": "looks"}

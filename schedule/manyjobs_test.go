@@ -12,6 +12,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/internal/redistest"
+	"github.com/lockkeeper/lockkeeper/schedule/internal/jobstore"
 )
 
 // A slowConn delays requests, so that others have to wait for them.
@@ -52,7 +53,7 @@ func manyJobs(t *testing.T, server *redistest.Server, n int, run func(context.Co
 }
 
 func (s *Scheduler) joinAll(ctx context.Context) error {
-	return s.forEach(s.jobs, func(_ int, r *runner) error { _, err := s.join(ctx, r); return err })
+	return s.forEach(s.jobs, func(_ int, r *runner) error { _, err := r.join(ctx); return err })
 }
 
 func TestManyJobsNeedFewRequests(t *testing.T) {
@@ -66,16 +67,16 @@ func TestManyJobsNeedFewRequests(t *testing.T) {
 			do   func() error
 			most int64 // the first few requests go alone, and the first batches are small
 		}{
-			{"a process that begins", func() error { return s.joinAll(ctx) }, n/maxTogether + 20},
+			{"a process that begins", func() error { return s.joinAll(ctx) }, n/jobstore.MaxTogether + 20},
 			{"the status", func() error {
 				st, err := s.Status(ctx)
 				if err == nil && (len(st.Jobs) != n || st.Jobs[n-1].Name != s.jobs[n-1].Name || st.Jobs[n-1].Next.IsZero()) {
 					err = fmt.Errorf("%d jobs, the last is %+v", len(st.Jobs), st.Jobs[n-1])
 				}
 				return err
-			}, n/maxTogether + 20},
-			{"a look at some", func() error { return s.refresh(ctx, nil, false) }, maxRefreshed/maxTogether + 15},
-			{"a look at all", func() error { return s.refresh(ctx, nil, true) }, n/maxTogether + 20},
+			}, n/jobstore.MaxTogether + 20},
+			{"a look at some", func() error { return s.refresh(ctx, nil, false) }, maxRefreshed/jobstore.MaxTogether + 15},
+			{"a look at all", func() error { return s.refresh(ctx, nil, true) }, n/jobstore.MaxTogether + 20},
 		} {
 			before := conn.Requests()
 			if err := c.do(); err != nil {
@@ -98,8 +99,8 @@ func TestManyJobsRunAtOnce(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, r := range s.jobs {
-			server.Do(t, "HSET", r.keys.state, "last", "1")
-			server.Do(t, "HDEL", r.keys.state, "new")
+			server.Do(t, "HSET", r.store.Keys(r.Name).State, "last", "1")
+			server.Do(t, "HDEL", r.store.Keys(r.Name).State, "new")
 		}
 		lease, err := s.jobs[0].lock.Try(t.Context()) // locks travel together once the client knows the server's time
 		if err != nil || lease.Release(t.Context()) != nil {
@@ -130,8 +131,8 @@ func TestManyJobsOnACluster(t *testing.T) {
 	onServer(t, redistest.StartCluster(t, 1, 0)[0], func(t *testing.T, server *redistest.Server) {
 		const n = 100
 		s, conn := manyJobs(t, server, n, func(context.Context, Tick) error { return nil })
-		if err := s.joinAll(t.Context()); err != nil || !s.asksAlone.Load() {
-			t.Fatalf("%v; each job has its own request: %t", err, s.asksAlone.Load())
+		if err := s.joinAll(t.Context()); err != nil || !s.store.AsksAlone() {
+			t.Fatalf("%v; each job has its own request: %t", err, s.store.AsksAlone())
 		}
 		before := conn.Requests()
 		st, err := s.Status(t.Context())
@@ -149,10 +150,10 @@ func TestBrokenJobAmongMany(t *testing.T) {
 	onServer(t, redistest.Start(t), func(t *testing.T, server *redistest.Server) {
 		s, _ := manyJobs(t, server, 50, func(context.Context, Tick) error { return nil })
 		broken := s.jobs[20]
-		server.Do(t, "SET", broken.keys.state, "x")
+		server.Do(t, "SET", broken.store.Keys(broken.Name).State, "x")
 		var failed atomic.Int64
 		_ = s.forEach(s.jobs, func(_ int, r *runner) error {
-			if _, err := s.join(t.Context(), r); (err != nil) != (r == broken) {
+			if _, err := r.join(t.Context()); (err != nil) != (r == broken) {
 				t.Errorf("%s: %v", r.Name, err)
 			} else if err != nil {
 				failed.Add(1)

@@ -1,4 +1,4 @@
-package schedule
+package jobstore
 
 import (
 	"context"
@@ -21,7 +21,7 @@ const tagSamples = 16
 
 // mayCombine reports whether the requests of n jobs may travel together. It finds that out only after as many
 // requests have gone alone as the search takes, so that a short look at a few jobs does not wait for it.
-func (s *Scheduler) mayCombine(n int) bool {
+func (s *Store) mayCombine(n int) bool {
 	spread := s.shards.ofAll.Known()
 	if spread == script.SpreadUnknown && s.shards.missed.Add(int64(n)) >= script.Samples {
 		spread, _ = s.shards.ofAll.Find(context.Background()) // the jobs' own requests return the errors
@@ -32,8 +32,8 @@ func (s *Scheduler) mayCombine(n int) bool {
 	return spread == script.OnOneServer
 }
 
-// checkTags returns an error if the keys of one job can be on different servers.
-func (s *Scheduler) checkTags(ctx context.Context) error {
+// CheckTags returns an error if the keys of one job can be on different servers.
+func (s *Store) CheckTags(ctx context.Context) error {
 	if conn, ok := s.conn.(lockkeeper.OneServer); ok && !conn.OneServer() {
 		return nil // clients of clusters and rings go by hash tags
 	}
@@ -42,7 +42,7 @@ func (s *Scheduler) checkTags(ctx context.Context) error {
 		return s.unavailable(err)
 	case spread == script.OnSeveralServers:
 		return fmt.Errorf("%w: schedule %q: a proxy spreads the keys of one job over several servers: let it go by hash tags "+
-			`(hash_tag: "{}" for twemproxy), or connect to one server`, lockkeeper.ErrInvalid, s.cfg.Name)
+			`(hash_tag: "{}" for twemproxy), or connect to one server`, lockkeeper.ErrInvalid, s.schedule)
 	}
 	return nil
 }

@@ -260,7 +260,7 @@ func TestNoLocalTimeTwice(t *testing.T) {
 				if !ran || err != nil {
 					t.Fatalf("seed %d: %+v is not run: %v", seed, w, err)
 				}
-				local := crons[p].LocalTime(w.number / 1000)
+				local := crons[p].LocalTime(w.Number / 1000)
 				lines = append(lines, fmt.Sprintf("%s: %s is %s", p.name, w.scheduled.Format(time.DateTime), time.Unix(local, 0).UTC().Format("Mon 15:04")))
 				if local <= last {
 					t.Fatalf("seed %d: a local time twice:\n%s", seed, strings.Join(lines[max(0, len(lines)-5):], "\n"))

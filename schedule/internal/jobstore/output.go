@@ -1,0 +1,60 @@
+package jobstore
+
+import (
+	"context"
+	"slices"
+	"strconv"
+
+	"github.com/lockkeeper/lockkeeper/internal/script"
+)
+
+// OutputBlock is the size of the pieces in which Redis keeps output, so that an addition rewrites little.
+// With the header of a string, a piece fits into 4 KiB.
+const OutputBlock = 4000
+
+// Blocks are new output of an attempt. Both offsets are multiples of OutputBlock.
+type Blocks struct {
+	Job, Run string
+	Keep     int64 // the first offset to keep
+	From     int64 // the offset of Text
+	Text     string
+}
+
+// OutputLimits say how much output Redis keeps.
+type OutputLimits struct {
+	Memory int // in bytes, for the schedule
+	Runs   int // of each job
+}
+
+// AppendOutput adds what some attempts have printed, in one request.
+func (s *Store) AppendOutput(ctx context.Context, limits OutputLimits, list []Blocks) error {
+	args := []string{strconv.Itoa(limits.Memory), strconv.Itoa(limits.Runs), millis(stateLife)}
+	for _, b := range list {
+		args = append(args, b.Job, b.Run, digits(b.Keep), digits(b.From), b.Text)
+	}
+	_, err := s.evalOutput(ctx, appendOutputScript, args...)
+	return err
+}
+
+// ReadOutput returns the output of an attempt from the block that has an offset, or from the first one that is kept.
+func (s *Store) ReadOutput(ctx context.Context, job, run string, offset int64) (from int64, text string, err error) {
+	reply, err := s.evalOutput(ctx, readOutputScript, job, run, digits(offset))
+	if err != nil {
+		return 0, "", err
+	}
+	v := script.Texts(reply)
+	if len(v) != 2 {
+		return 0, "", unexpected(reply)
+	}
+	return number(v[0]), v[1], nil
+}
+
+// DeleteOutput deletes the output of a job's runs.
+func (s *Store) DeleteOutput(ctx context.Context, job string) error {
+	_, err := s.evalOutput(ctx, deleteOutputScript, job)
+	return err
+}
+
+func (s *Store) evalOutput(ctx context.Context, lua *script.Script, args ...string) (any, error) {
+	return s.eval(ctx, lua, []string{outputKey(s.locks.Prefix(), s.schedule)}, slices.Insert(args, 0, strconv.Itoa(OutputBlock))...)
+}

@@ -1,0 +1,90 @@
+package jobstore
+
+import (
+	"strings"
+	"time"
+
+	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/schedule/internal/cron"
+)
+
+// State is the state of a job on Redis.
+type State struct {
+	Now   int64     // of the server, in us
+	Last  int64     // the last tick that counts as done, in ms
+	Mark  cron.Mark // of the last tick, if its job has a time zone
+	Begun int64     // the latest tick for which a run has begun, in ms
+	When  string
+
+	// These times are in ms of the server.
+	Started int64 // when the last run began
+	New     int64 // when the server first heard of the job
+	Since   int64 // since when the job is expected to run as it does now
+	Back    int64 // when the server learned that it had lost the job
+
+	Paused    *Pause
+	Request   *Request
+	Running   *Run
+	Retry     Retry
+	Stoppable lockkeeper.Fence // of the last run whose process looks for requests to stop
+
+	stop    *Stop
+	stopped RunName // the run that stop is about
+	output  string  // ID ABSENCE of the last attempt that has ended
+}
+
+// A Retry is the time of the next attempt after a failed run, and the failed run's fence.
+type Retry struct {
+	Fence lockkeeper.Fence
+	At    time.Time
+}
+
+// StopOf returns the request to stop a run, or nil.
+func (st *State) StopOf(run RunName) *Stop {
+	if st.stopped != run {
+		return nil
+	}
+	return st.stop
+}
+
+// AbsenceOf returns the reason that an attempt has left for missing output, if it is the last one that has ended.
+func (st *State) AbsenceOf(id string) (absence string, found bool) {
+	return strings.CutPrefix(st.output, id+" ")
+}
+
+// parseState reads the fields of a job. An unreadable field, such as one set by hand, counts as missing.
+func parseState(now, fields any) State {
+	list, _ := fields.([]any)
+	m := make(map[string]string, len(list)/2)
+	for i := 0; i+1 < len(list); i += 2 {
+		name, _ := list[i].(string)
+		m[name], _ = list[i+1].(string)
+	}
+	st := State{
+		Now:       number(now),
+		Last:      number(m["last"]),
+		Mark:      cron.ParseMark(m["local"]),
+		Begun:     max(parseAttempt(m["run"]).tick(), parseAttempt(m["ended"]).tick()),
+		When:      m["when"],
+		Started:   number(m["started"]),
+		New:       number(m["new"]),
+		Since:     number(m["since"]),
+		Back:      number(m["back"]),
+		Stoppable: lockkeeper.Fence(number(m["stoppable"])),
+		output:    m["output"],
+	}
+	st.stopped, st.stop = parseStop(m["stop"])
+	if text, ok := m["pause"]; ok {
+		st.Paused = parsePause(text)
+	}
+	if text, ok := m["trigger"]; ok {
+		st.Request = parseRequest(text)
+	}
+	if fence, at, ok := strings.Cut(m["retry"], " "); ok {
+		st.Retry = Retry{lockkeeper.Fence(number(fence)), time.UnixMilli(number(at)).UTC()}
+	}
+	if text, ok := m["run"]; ok {
+		st.Running = parseRun(text, false)
+	}
+	return st
+}

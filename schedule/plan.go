@@ -1,0 +1,165 @@
+package schedule
+
+import (
+	"fmt"
+	"hash/fnv"
+	"time"
+
+	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/schedule/internal/cron"
+	"github.com/lockkeeper/lockkeeper/schedule/internal/jobstore"
+)
+
+const (
+	// earlyMost is how far a tick may be ahead of the server's clock when it runs. A machine whose clock
+	// is further ahead must not use up future ticks.
+	earlyMost = 10 * time.Second
+
+	// settleMost is how long processes can report the ticks that they know after Redis has come back
+	// empty. Only then does a tick run that may have run before. Every process looks within lookEvery, so
+	// it reports in time.
+	settleMost = 15 * time.Second
+
+	// lookEvery is how often a process looks for changes that no message told it of, and maxRefreshed at
+	// how many jobs each time.
+	lookEvery    = 5 * time.Second
+	maxRefreshed = 500
+)
+
+// A work is the next run of a job, and its time. The zero value is no run.
+type work struct {
+	jobstore.Attempt // its fence is 0 until it is claimed
+	scheduled        time.Time
+	at               time.Time // when to begin, by the clock of this process
+	mark             cron.Mark // of a claimed tick, if its job has a time zone
+
+	id   string // of the attempt that was claimed, see Run.ID
+	stop *Stop  // the request to stop the run, once this process has heard of it
+
+	printed *outputBuffer // by the attempt; nil until it has ended
+	output  Absence       // why Redis would have no output of the attempt; "" until it has ended
+
+	failed  lockkeeper.Fence // of the last attempt, if this one repeats it; or 0
+	hurried int64            // the number of the last request that has ended a pause between attempts; or 0
+}
+
+func newWork(name jobstore.RunName, scheduled, at time.Time) work {
+	return work{Attempt: jobstore.Attempt{RunName: name}, scheduled: scheduled, at: at}
+}
+
+// differs reports whether a process that waits for w should wait for other work.
+func (w work) differs(other work) bool {
+	return w.RunName != other.RunName || w.at.Sub(other.at).Abs() > time.Second
+}
+
+func (w *work) due(now time.Time) bool { return w.Kind != "" && !w.at.After(now) }
+
+// next returns the next run of a job in this state.
+func (j *Job) next(st jobstore.State, now time.Time) work {
+	w := j.nextTick(st, now)
+	if st.Request != nil {
+		w = newWork(st.Request.Name(), st.Request.At, now)
+	}
+	server := st.Now / 1000
+	wait := time.Duration(0)
+	if st.Started <= server { // else the server's clock has gone back
+		wait = j.MinHold - time.Duration(server-st.Started)*time.Millisecond
+	}
+	if w.Kind == jobstore.Tick {
+		wait = max(wait, time.Duration(w.Number-server)*time.Millisecond-earlyMost)
+		if st.Back <= server && w.Number <= st.Back+earlyMost.Milliseconds() {
+			wait = max(wait, settleMost-time.Duration(server-st.Back)*time.Millisecond)
+		}
+	}
+	if rested := now.Add(wait + time.Millisecond); wait > 0 && rested.After(w.at) {
+		w.at = rested
+	}
+	return w
+}
+
+// nextTick returns the tick that is due, or the next one. Of several missed ticks it returns the latest.
+func (j *Job) nextTick(st jobstore.State, now time.Time) work {
+	if st.Paused != nil {
+		return work{}
+	}
+	done := j.done(st)
+	last := j.tickAt(latest(j.When, done, now))
+	if last.Kind != "" && last.at.After(now) { // its jitter is not over; is there one before it?
+		if before := j.tickAt(latest(j.When, done, last.scheduled.Add(-1))); j.counts(before, now) {
+			return before
+		}
+		return last
+	}
+	if last.Kind == "" && j.Leader && st.Begun > st.Last { // a run was cut short; other machines may have its tick earlier, see mark
+		if last = j.tickAt(time.UnixMilli(st.Begun)); last.at.After(now) {
+			return last
+		}
+	}
+	if j.counts(last, now) {
+		return last
+	}
+	if now.After(done) {
+		done = now
+	}
+	return j.tickAt(j.When.Next(done))
+}
+
+// counts reports whether w is a tick that must still run.
+func (j *Job) counts(w work, now time.Time) bool {
+	return w.Kind != "" && (j.CatchUp == CatchUpOne || now.Sub(w.at) < lateMost)
+}
+
+// tickAt returns the work of a tick, or none for the zero time.
+func (j *Job) tickAt(at time.Time) work {
+	if at.IsZero() {
+		return work{}
+	}
+	ms := at.Add(time.Millisecond - 1).UnixMilli() // up: the next one must come after it
+	return newWork(jobstore.RunName{Kind: jobstore.Tick, Number: ms}, at.UTC(), at.Add(j.delay(at)))
+}
+
+// delay returns the jitter of a tick.
+func (j *Job) delay(tick time.Time) time.Duration {
+	most := j.Jitter
+	if next := j.When.Next(tick); most > 0 && !next.IsZero() {
+		most = min(most, next.Sub(tick))
+	}
+	if most <= 0 {
+		return 0
+	}
+	h := fnv.New64a()
+	fmt.Fprintf(h, "%s %d", j.Name, tick.UnixMilli())
+	return time.Duration(h.Sum64() % uint64(most))
+}
+
+// zoned returns the job's cron expression if a time zone database decides when it runs, or nil.
+func (j *Job) zoned() *cron.Expr {
+	if c, ok := j.When.(*cron.Expr); ok && c.Check() == nil && c.Location() != time.UTC {
+		return c
+	}
+	return nil
+}
+
+// done returns the time up to which all ticks count as done, by this process's time zone database.
+func (j *Job) done(st jobstore.State) time.Time {
+	last := time.UnixMilli(st.Last).UTC()
+	c := j.zoned()
+	if c == nil || st.Mark == (cron.Mark{}) || st.Mark.Last != st.Last {
+		return last
+	}
+	return c.DoneUntil(st.Mark)
+}
+
+// addMark gives the last tick a mark if it is from a process that keeps none. It reports whether Redis should get it.
+func (j *Job) addMark(st *jobstore.State) bool {
+	c := j.zoned()
+	if c == nil || st.Mark.Last == st.Last || st.Begun != st.Last || st.When != j.When.String() {
+		return false
+	}
+	st.Mark = c.MarkOf(st.Last, st.Mark)
+	if j.Leader { // the leader runs all ticks: a last tick set ahead must not hide the next one
+		st.Mark.Last = st.Last
+	}
+	st.Last = st.Mark.Last
+	return !j.Leader
+}

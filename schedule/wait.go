@@ -1,0 +1,19 @@
+package schedule
+
+import (
+	"context"
+	"time"
+
+	"github.com/lockkeeper/lockkeeper/internal/backoff"
+)
+
+// nudge wakes the goroutine that waits on wake, or the next one that waits.
+func nudge(wake chan struct{}) {
+	select {
+	case wake <- struct{}{}:
+	default:
+	}
+}
+
+// rest sleeps, or returns ctx's error.
+func rest(ctx context.Context, d time.Duration) error { return backoff.Sleep(ctx, d, nil) }
