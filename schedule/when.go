@@ -26,6 +26,9 @@ type When interface {
 // these but a number with a step (*/15, 8-18/2), or a list of these with commas. @hourly, @daily or @midnight,
 // @weekly, @monthly, @yearly or @annually stand for an expression.
 //
+// L is the last day of the month. As a day of the week, TUE#2 or 2#2 is the second Tuesday of the month, and FRI#L
+// its last Friday. These can stand in lists, but not in ranges.
+//
 // If neither day field begins with *, a day that fits one of them is enough, as in POSIX. Otherwise it
 // must fit both.
 //

@@ -2,7 +2,7 @@ package cron
 
 import (
 	"fmt"
-	"math/bits"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -35,6 +35,21 @@ var fields = [5]field{
 	{"month", 1, 12, "JANFEBMARAPRMAYJUNJULAUGSEPOCTNOVDEC"},
 	{"day of the week", 0, 7, "SUNMONTUEWEDTHUFRISAT"}, // 0 and 7 are Sunday
 }
+
+// The fields of days, which take more than numbers.
+var dayOfMonth, dayOfWeek = &fields[2], &fields[4]
+
+// lastDay is L in the set of the days of the month, which has no day 0.
+const lastDay = 1 << 0
+
+// maxWeek is how often a month can have one day of the week, and lastWeek stands for the last of them.
+const (
+	maxWeek  = 5
+	lastWeek = maxWeek + 1
+)
+
+// nthWeekday returns the bit of an item such as TUE#2 in the set of the days of the week. It is above the plain days.
+func nthWeekday(day time.Weekday, week int) uint64 { return 1 << (8*week + int(day)) }
 
 // shorthands are expressions with a name.
 var shorthands = map[string]string{
@@ -89,14 +104,11 @@ func (c *Expr) parse() error {
 	for i, set := range []*uint64{&c.minutes, &c.hours, &c.days, &c.months, &c.weekdays} {
 		var err error
 		*set, err = fields[i].parse(part[i])
-		if err != nil && set == &c.days && strings.ContainsAny(part[i], "Ll") {
-			err = fmt.Errorf("%w; for the last day of a month, write 28-31, and let the job end at once unless the next day is the 1st", err)
-		}
 		if err != nil {
 			return fmt.Errorf("cron %q: %w", c.expr, err)
 		}
 	}
-	c.weekdays |= c.weekdays >> 7 // 7 is Sunday, and so is 0
+	c.weekdays |= c.weekdays >> 7 & 1 // 7 is Sunday, and so is 0
 	c.everyHour = part[1][0] == '*'
 	c.eitherOfTwo = part[2][0] != '*' && part[4][0] != '*'
 	if !c.possible() {
@@ -108,7 +120,7 @@ func (c *Expr) parse() error {
 // parse reads a list.
 func (f *field) parse(text string) (set uint64, err error) {
 	for item := range strings.SplitSeq(text, ",") {
-		some, err := f.item(item)
+		some, err := f.parseItem(item)
 		if err != nil {
 			return 0, fmt.Errorf("%s %q: %w; allowed are %s", f.name, text, err, f.allowed())
 		}
@@ -118,14 +130,40 @@ func (f *field) parse(text string) (set uint64, err error) {
 }
 
 func (f *field) allowed() string {
+	switch f {
+	case dayOfMonth:
+		return "1-31, lists, ranges and steps, and L for the last day"
+	case dayOfWeek:
+		return "0-7, SUN-SAT, lists, ranges and steps, TUE#2 for the second Tuesday, and FRI#L for the last Friday"
+	}
 	if f.names != "" {
 		return fmt.Sprintf("%d-%d, %s-%s, lists, ranges and steps", f.min, f.max, f.names[:3], f.names[len(f.names)-3:])
 	}
 	return fmt.Sprintf("%d-%d, lists, ranges and steps", f.min, f.max)
 }
 
-// item reads *, a number or a range, with or without a step.
-func (f *field) item(text string) (set uint64, err error) {
+// parseItem reads one item of a list.
+func (f *field) parseItem(text string) (set uint64, err error) {
+	name, weekText, hasWeek := strings.Cut(text, "#")
+	switch {
+	case f == dayOfMonth && strings.EqualFold(text, "L"):
+		return lastDay, nil
+	case f != dayOfWeek || !hasWeek:
+		return f.parseRange(text)
+	}
+	day, err := f.number(name)
+	if err != nil {
+		return 0, err
+	}
+	week := slices.Index([]string{"1", "2", "3", "4", "5", "L"}, strings.ToUpper(weekText)) + 1
+	if week == 0 {
+		return 0, fmt.Errorf("%q after # is neither a number from 1 to %d nor L", weekText, maxWeek)
+	}
+	return nthWeekday(time.Weekday(day%7), week), nil
+}
+
+// parseRange reads *, a number or a range, with or without a step.
+func (f *field) parseRange(text string) (set uint64, err error) {
 	span, stepText, hasStep := strings.Cut(text, "/")
 	fromText, toText, isRange := strings.Cut(span, "-")
 	from, to := f.min, f.max
@@ -197,19 +235,8 @@ func (f *field) number(text string) (int, error) {
 	return n, nil
 }
 
-// daysIn has the most days of each month.
-var daysIn = [13]int{0, 31, 29, 31, 30, 31, 30, 31, 31, 30, 31, 30, 31}
-
-// possible reports whether any day fits. In the 400 years after which the calendar repeats, each date,
-// even 29 February, falls on each day of the week. So only a date that no month has never comes.
+// possible reports whether any day fits. 28 years have each date on each day of the week, in both kinds of years.
 func (c *Expr) possible() bool {
-	if c.eitherOfTwo { // every day of the week comes
-		return true
-	}
-	for m := 1; m <= 12; m++ {
-		if c.months>>m&1 == 1 && bits.TrailingZeros64(c.days) <= daysIn[m] {
-			return true
-		}
-	}
-	return false
+	_, fits := c.fit(0, 28*366*Day)
+	return fits
 }

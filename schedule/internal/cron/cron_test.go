@@ -127,14 +127,22 @@ func localDays(from, to time.Time) (dates []string) {
 // A reference knows only the calendar: it looks at each minute of real time.
 type reference struct {
 	min, hour, dom, month, dow map[int]bool
-	everyHour, either          bool
+	nth                        map[[2]int]bool // by the day of the week and its count in the month; 0 is the last
+	everyHour, either, lastDay bool
 }
 
 func (r *reference) fits(year int, month time.Month, date, h, m int) bool {
 	weekday := int(time.Date(year, month, date, 0, 0, 0, 0, time.UTC).Weekday())
-	d := r.dom[date] && r.dow[weekday]
+	length := time.Date(year, month+1, 0, 0, 0, 0, 0, time.UTC).Day()
+	count := 0
+	for d := date; d > 0; d -= 7 {
+		count++
+	}
+	dom := r.dom[date] || r.lastDay && date == length
+	dow := r.dow[weekday] || r.nth[[2]int{weekday, count}] || r.nth[[2]int{weekday, 0}] && date+7 > length
+	d := dom && dow
 	if r.either {
-		d = r.dom[date] || r.dow[weekday]
+		d = dom || dow
 	}
 	return r.min[m] && r.hour[h] && r.month[int(month)] && d
 }
@@ -177,7 +185,7 @@ func (r *reference) walk(from, to time.Time, loc *time.Location) (list []time.Ti
 
 // randomCron returns an expression and its reference.
 func randomCron(rnd *rand.Rand) (string, *reference) {
-	r := &reference{}
+	r := &reference{nth: make(map[[2]int]bool)}
 	var text [5]string
 	star := [5]bool{}
 	for i, f := range []struct {
@@ -207,6 +215,15 @@ func randomCron(rnd *rand.Rand) (string, *reference) {
 			from := f.min + rnd.IntN(f.max-f.min+1)
 			if i == 1 && rnd.IntN(2) == 0 {
 				from = rnd.IntN(4) // the hours in which clocks change
+			}
+			if i == 2 && rnd.IntN(4) == 0 {
+				items, r.lastDay = append(items, "L"), true
+				continue
+			}
+			if count := rnd.IntN(18); i == 4 && count <= 5 {
+				items = append(items, fmt.Sprintf("%d#%c", from, "L12345"[count]))
+				r.nth[[2]int{from, count}] = true
+				continue
 			}
 			to := from + rnd.IntN(f.max-from+1)
 			switch step := 1 + rnd.IntN(5); rnd.IntN(3) {
@@ -241,6 +258,12 @@ func TestCronMatchesAReference(t *testing.T) {
 		from := time.Date(1990+rnd.IntN(45), time.Month(1+rnd.IntN(12)), 1+rnd.IntN(28), 0, 0, 0, 0, time.UTC)
 		if _, end := from.In(loc).ZoneBounds(); n%4 > 0 && !end.IsZero() {
 			from = end.Add(-time.Duration(rnd.IntN(2*24*60)) * time.Minute)
+		}
+		for day := from.Unix() / Day; day < from.Unix()/Day+4*366; day++ { // three days seldom have the end of a month
+			year, month, date := time.Unix(day*Day, 0).UTC().Date()
+			if want := r.fits(year, month, date, numbers(w.hours)[0], numbers(w.minutes)[0]); w.fitsDay(day) != want {
+				t.Fatalf("%s: %d %s %d fits the reference: %t", w, date, month, year, want)
+			}
 		}
 		from = from.Truncate(time.Minute)
 		to := from.Add(72 * time.Hour)
@@ -305,6 +328,9 @@ func TestCronFields(t *testing.T) {
 		"0 0 * * */3":        "2025-06-01 2025-06-04 2025-06-07 2025-06-08 2025-06-11",
 		"0 0 29 2 *":         "2028-02-29 2032-02-29 2036-02-29 2040-02-29 2044-02-29",
 		"0 0 29 FEB */7":     "2032-02-29 2060-02-29 2088-02-29 2128-02-29 2156-02-29", // on a Sunday
+		"0 0 l 2 *":          "2026-02-28 2027-02-28 2028-02-29 2029-02-28 2030-02-28",
+		"0 0 * * TUE#2":      "2025-06-10 2025-07-08 2025-08-12 2025-09-09 2025-10-14",
+		"0 0 * 2 7#5":        "2032-02-29 2060-02-29 2088-02-29 2128-02-29 2156-02-29",
 		"0 0 31 * *":         "2025-07-31 2025-08-31 2025-10-31 2025-12-31 2026-01-31",
 		"0 0 31 2 MON":       "2026-02-02 2026-02-09 2026-02-16 2026-02-23 2027-02-01", // or a Monday
 		" 0  0 1 jan,DEC * ": "2025-12-01 2026-01-01 2026-12-01 2027-01-01 2027-12-01",
@@ -343,8 +369,13 @@ func TestCronErrors(t *testing.T) {
 		"-1 * * * *":      `"" is not a number`,
 		"+1 * * * *":      `"+1" is not a number`,
 		"1.5 * * * *":     `"1.5" is not a number`,
-		"* * L * *":       `"L" is not a number; allowed are 1-31, lists, ranges and steps; for the last day of a month, write 28-31`,
-		"* * 15,last * *": "for the last day of a month, write 28-31",
+		"* * 15,last * *": "and L for the last day",
+		"* * L-3 * *":     `"L" is not a number`,
+		"L * * * *":       `"L" is not a number`,
+		"* * * * 5L":      "FRI#L for the last Friday",
+		"* * * * TUE#6":   `"6" after # is neither`,
+		"* * * * 1-3#2":   `"1-3" is not a number`,
+		"0 0 */31 * 2#2":  "no day fits",
 		"* * ? * *":       `"?" is not a number`,
 		"0 0 31 2 *":      "no day fits",
 		"0 0 30,31 2 *":   "no day fits",

@@ -52,8 +52,8 @@ func (c *Expr) instant(at int64) time.Time { return time.Unix(at, 0).In(c.locati
 // skips reports whether a gap in local time, from one time to another, contains a time after done that
 // fits. Days that the calendar leaves out don't count.
 func (c *Expr) skips(from, to, done int64) bool {
-	lastDay, nextDay := FloorDiv(from-1, Day), FloorDiv(to, Day)
-	_, before := c.fit(max(from, done+1), min(to, (lastDay+1)*Day))
+	dayBefore, nextDay := FloorDiv(from-1, Day), FloorDiv(to, Day)
+	_, before := c.fit(max(from, done+1), min(to, (dayBefore+1)*Day))
 	_, after := c.fit(max(from, nextDay*Day, done+1), to)
 	return before || after
 }
@@ -95,8 +95,15 @@ func (c *Expr) fitsDay(today int64) bool {
 	if c.months>>date.Month()&1 == 0 {
 		return false
 	}
-	ofMonth := c.days>>date.Day()&1 == 1
-	ofWeek := c.weekdays>>date.Weekday()&1 == 1
+	asDay := uint64(1) << date.Day()
+	asWeekday := 1<<date.Weekday() | nthWeekday(date.Weekday(), (date.Day()+6)/7)
+	if date.Add(24*time.Hour).Day() == 1 {
+		asDay |= lastDay
+	}
+	if date.Add(7*24*time.Hour).Month() != date.Month() {
+		asWeekday |= nthWeekday(date.Weekday(), lastWeek)
+	}
+	ofMonth, ofWeek := c.days&asDay != 0, c.weekdays&asWeekday != 0
 	if c.eitherOfTwo {
 		return ofMonth || ofWeek
 	}

@@ -64,14 +64,7 @@ func (c *Expr) oftenWords() string {
 
 // dayWords describes the days on which a job runs; "" is every day.
 func (c *Expr) dayWords() string {
-	var weekdays, days, months string
-	if week := c.weekdays & allWeekdays; week != allWeekdays {
-		week = week&^1 | week&1<<7 // from Monday to Sunday
-		weekdays = "on " + ranges(numbers(week), func(n int) string { return time.Weekday(n % 7).String() })
-	}
-	if c.days != allDays {
-		days = "on day " + ranges(numbers(c.days), strconv.Itoa) + " of the month"
-	}
+	weekdays, days, months := c.weekdayWords(), c.dateWords(), ""
 	if c.months != allMonths {
 		months = "in " + ranges(numbers(c.months), func(n int) string { return time.Month(n).String() })
 	}
@@ -82,6 +75,43 @@ func (c *Expr) dayWords() string {
 		return phrase(days+" and "+weekdays, months)
 	}
 	return phrase(days+" if it is "+strings.TrimPrefix(weekdays, "on "), months)
+}
+
+// weekdayWords describes the days of the week; "" is all.
+func (c *Expr) weekdayWords() string {
+	week := c.weekdays & allWeekdays
+	if week == allWeekdays {
+		return ""
+	}
+	var parts []string
+	if week != 0 {
+		week = week&^1 | week&1<<7 // from Monday to Sunday
+		parts = append(parts, ranges(numbers(week), func(n int) string { return time.Weekday(n % 7).String() }))
+	}
+	for i, ordinal := range [lastWeek]string{"first", "second", "third", "fourth", "fifth", "last"} {
+		for day := range time.Saturday + 1 {
+			if c.weekdays&nthWeekday(day, i+1) != 0 {
+				parts = append(parts, fmt.Sprintf("the %s %s of the month", ordinal, day))
+			}
+		}
+	}
+	return "on " + enumerate(parts)
+}
+
+// dateWords describes the days of the month; "" is all.
+func (c *Expr) dateWords() string {
+	dates := c.days & allDays
+	if dates == allDays {
+		return ""
+	}
+	var parts []string
+	if dates != 0 {
+		parts = append(parts, "day "+ranges(numbers(dates), strconv.Itoa))
+	}
+	if c.days&lastDay != 0 {
+		parts = append(parts, "the last day")
+	}
+	return "on " + enumerate(parts) + " of the month"
 }
 
 func clock(hour, minute int) string { return fmt.Sprintf("%02d:%02d", hour, minute) }

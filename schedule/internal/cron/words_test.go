@@ -10,6 +10,8 @@ func TestInWords(t *testing.T) {
 		"30 2 * * MON-FRI":      "at 02:30 on Monday to Friday",
 		"0 4 * * 0":             "at 04:00 on Sunday",
 		"0 4 * * 6,7":           "at 04:00 on Saturday and Sunday",
+		"0 4 15,L * *":          "at 04:00 on day 15 and the last day of the month",
+		"0 4 * * MON,TUE#2":     "at 04:00 on Monday and the second Tuesday of the month",
 		"@daily":                "at 00:00 every day",
 		"@hourly":               "every hour",
 		"5 * * * *":             "at minute 5 of every hour",

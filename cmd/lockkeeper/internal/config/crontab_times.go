@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"crypto/sha256"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"regexp"
 	"slices"
@@ -82,10 +83,23 @@ func (r *crontabReader) newTicks(times []string) schedule.When {
 	return schedule.Cron(strings.Join(times, " "), r.Location)
 }
 
-// checkCron returns the error of schedule.Cron for an expression, or nil.
+// checkCron returns the error of schedule.Cron for an expression, or nil. It also refuses L and #, which cron does not
+// know, and does not offer them.
 func checkCron(times []string) error {
-	return runnable(schedule.Job{When: schedule.Cron(strings.Join(times, " "), time.UTC)}).Check()
+	for i := 2; i < len(times); i += 2 { // the fields of days
+		if strings.ContainsAny(times[i], "Ll#") {
+			return fmt.Errorf("%s %q: cron knows neither L nor #; a schedule file takes L for the last day of a month, and TUE#2", timeFields[i].name, times[i])
+		}
+	}
+	err := runnable(schedule.Job{When: schedule.Cron(strings.Join(times, " "), time.UTC)}).Check()
+	if err == nil {
+		return nil
+	}
+	return errors.New(beyondCron.ReplaceAllString(err.Error(), "$1"))
 }
+
+// beyondCron fits the end of a list of allowed values.
+var beyondCron = regexp.MustCompile(`(ranges and steps),.*`)
 
 // check returns the error of schedule.Cron for a text as this field, or nil.
 func (f timeField) check(text string) error {
