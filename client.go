@@ -4,6 +4,7 @@ import (
 	"crypto/rand"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/lockkeeper/lockkeeper/internal/core"
 	"github.com/lockkeeper/lockkeeper/internal/gate"
@@ -108,6 +109,9 @@ func (c *Client) Conn() Conn { return c.transport.conn }
 
 // Prefix returns the text before each name in a lock's key; "" if there is none.
 func (c *Client) Prefix() string { return c.cfg.Prefix }
+
+// TTL returns the TTL of the locks that have none of their own: Config.TTL, or its default.
+func (c *Client) TTL() time.Duration { return c.cfg.TTL }
 
 // Replicas is for the packages schedule and flush, whose own writes follow Config.Sentinel and
 // Config.Replicas too. Its result is internal, and not part of the stable API.

@@ -1,6 +1,7 @@
 package schedule
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -22,28 +23,65 @@ func (r *runner) attempts(ctx, bound context.Context, lease *lockkeeper.Lease, w
 			return errNoProgress
 		}
 		isUnable := outcome == Failed && !r.isAble()
-		again := n <= r.Retries && !isUnable && w.stop == nil && (outcome == Failed || outcome == TimedOut)
-		err := r.finish(bound, w, outcome, problem, again)
-		if err == nil && again {
+		again := n <= r.Retries && !isUnable && w.stop == nil && outcome.isFailure() && !errors.As(problem, new(elsewhereError))
+		err := r.finish(bound, &w, outcome, problem, again)
+		if again {
 			fence := w.Fence
-			if again, err = r.retry(bound, lease, &w); again {
-				continue
+			if err == nil {
+				if again, err = r.retry(bound, lease, &w); again {
+					continue
+				}
 			}
-			switch {
-			case w.stop != nil:
-				w.Fence = fence
+			w.Fence = fence
+			if w.stop != nil {
 				outcome, problem = afterStop(w.stop, outcome, problem)
-				err = r.finish(bound, w, Stopped, fmt.Errorf("%w before attempt %d of %d", &StopError{*w.stop}, n+1, r.Retries+1), false)
-			case bound.Err() != nil:
-				outcome = outcomeOf(ctx, bound, problem)
+				err = r.finish(bound, &w, Stopped, fmt.Errorf("%w before attempt %d of %d", &StopError{*w.stop}, n+1, r.Retries+1), false)
+			} else {
+				outcome = outcomeWithoutRetry(ctx, bound, outcome, problem, err)
+				err = cmp.Or(err, r.finish(bound, &w, outcome, problem, false)) // it calls the retry off
 			}
 		}
-		r.tell(t, outcome, problem)
-		if err == nil && isUnable {
-			err = errUnable
+		resigns := r.conclude(bound, w, t, outcome, problem)
+		switch {
+		case err == nil && isUnable:
+			return errUnable
+		case err == nil && resigns:
+			return errFailedHere
 		}
 		return err
 	}
+}
+
+// outcomeWithoutRetry returns the outcome of a failed run whose next attempt does not begin. err is that of Redis.
+func outcomeWithoutRetry(ctx, bound context.Context, outcome Outcome, problem, err error) Outcome {
+	switch {
+	case bound.Err() != nil:
+		return outcomeOf(ctx, bound, problem)
+	case err != nil:
+		return Lost
+	}
+	return outcome
+}
+
+// conclude tells Ended the outcome of a run, unless another process has told of it. After a failure, the next run is
+// for another process; resigns is true if a leader has to resign for that.
+func (r *runner) conclude(bound context.Context, w work, t Tick, outcome Outcome, problem error) (resigns bool) {
+	if errors.As(problem, new(elsewhereError)) || w.isReported && outcome.isCutShort() {
+		return false
+	}
+	if r.Leader && outcome.isCutShort() && (!w.isOpen || outcome == Stopped && r.isRemoved(bound)) {
+		problem = notRepeatedError{problem}
+	}
+	r.tell(t, outcome, problem)
+	if outcome == OK {
+		r.failure = failure{}
+	}
+	if !outcome.isFailure() {
+		return false
+	}
+	r.failure = failure{w.RunName, r.cfg.Now()}
+	r.updateRoster(bound)
+	return r.Leader && r.ablePeers(r.Name).exist
 }
 
 // attempt runs the job once, and logs the outcome.

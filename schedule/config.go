@@ -25,6 +25,11 @@ type Config struct {
 	// Runs is how many runs of each job are kept in its history. 0 is 100; at most 10,000.
 	Runs int
 
+	// RunTTL is the TTL of a guarded job's lock during a run, if it is longer than the client's, so that the run survives
+	// a longer outage of Redis. It shrinks to the client's TTL as the next tick comes near, so a crash delays no tick
+	// further. It can't exceed the client's FailoverPause. A leader always has the client's TTL.
+	RunTTL time.Duration
+
 	// Now is the wall clock of this process and decides when a tick is due. nil is time.Now.
 	Now func() time.Time
 
@@ -60,6 +65,9 @@ func (c *Config) check() error {
 	errs := []error{checkName("schedule: name", c.Name, "{}/")}
 	if len(c.Label) > core.MaxLabelBytes || strings.ContainsFunc(c.Label, unicode.IsControl) {
 		errs = append(errs, fmt.Errorf("schedule: label %q: at most %d bytes, without control characters", c.Label, core.MaxLabelBytes))
+	}
+	if c.RunTTL < 0 {
+		errs = append(errs, fmt.Errorf("schedule: run TTL %s: it can't be negative", c.RunTTL))
 	}
 	if c.Runs < 1 || c.Runs > MaxRuns {
 		errs = append(errs, fmt.Errorf("schedule: %d runs in the history: 1 to %d", c.Runs, MaxRuns))

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/internal/backoff"
 	"github.com/lockkeeper/lockkeeper/schedule/internal/jobstore"
 )
@@ -23,37 +24,37 @@ func (r *runner) linkFormer() {
 	if r.FormerName == "" || r.Run == nil {
 		return
 	}
-	r.former = newRunner(r.shared, Job{Name: r.FormerName, When: r.When, Run: r.Run})
+	r.former = newRunner(r.shared, Job{Name: r.FormerName, When: r.When, Run: r.Run, Leader: r.Leader, CatchUp: r.CatchUp})
 	r.Run = r.runUnderFormerName
 }
 
 // followFormer carries the state of the former job over: its last tick while this job is new, and in
-// both directions the latest pause or resumption.
-func (r *runner) followFormer(ctx context.Context) error {
+// both directions the latest pause or resumption. It returns that state.
+func (r *runner) followFormer(ctx context.Context) (jobstore.State, error) {
 	if r.former == nil {
-		return nil
+		return jobstore.State{}, nil
 	}
 	if err := r.store.CheckTags(ctx); err != nil {
-		return err
+		return jobstore.State{}, err
 	}
 	former, err := r.former.look(ctx, 1, 0)
 	if err != nil || former.Last == 0 {
-		return err
+		return former.State, err
 	}
 	own, err := r.look(ctx, 1, 0)
 	if err != nil {
-		return err
+		return former.State, err
 	}
 	if own.Last == 0 && former.When == r.When.String() {
-		r.learn(former.Last) // so that a tick is caught up that fell between the old process and this one
+		r.memory.learnTick(former.Last, former.Mark) // so that a tick is caught up that fell between the old process and this one
 	}
 	switch {
 	case former.Paused != nil && own.Paused == nil:
-		return sharePause(ctx, r.former, *former.Paused, r, own.State)
+		err = sharePause(ctx, r.former, *former.Paused, r, own.State)
 	case former.Paused == nil && own.Paused != nil:
-		return sharePause(ctx, r, *own.Paused, r.former, former.State)
+		err = sharePause(ctx, r, *own.Paused, r.former, former.State)
 	}
-	return nil
+	return former.State, err
 }
 
 // sharePause gives the pause of one name to the other name, or ends it if the other was resumed later.
@@ -63,6 +64,17 @@ func sharePause(ctx context.Context, paused *runner, p jobstore.Pause, other *ru
 	}
 	return other.store.Pause(ctx, other.Name, p)
 }
+
+// leadUnderBothNames is lead for a job with a former name. It waits until no process leads under that name.
+func (r *runner) leadUnderBothNames(ctx, bound context.Context, lease *lockkeeper.Lease) error {
+	return r.former.election.Run(bound, func(bound context.Context, formerLease *lockkeeper.Lease) error {
+		r.formerLease = formerLease
+		return r.lead(ctx, bound, lease)
+	})
+}
+
+// An elsewhereError is the failure of a tick that another process ran under the former name. Ended has heard of it.
+type elsewhereError struct{ error }
 
 // runUnderFormerName runs the job while it holds the lock of the former name, unless the tick has run under
 // that name. If Redis knows nothing of that name, no process has it, and the job just runs.
@@ -75,6 +87,9 @@ func (r *runner) runUnderFormerName(ctx context.Context, t Tick) error {
 	if found.Last == 0 {
 		return former.Run(ctx, t)
 	}
+	if r.Leader {
+		return r.runWithFormerLock(ctx, r.formerLease, t)
+	}
 	lease, err := former.lock.Acquire(ctx)
 	if cause := context.Cause(ctx); err != nil && errors.Is(cause, ErrStopped) {
 		return fmt.Errorf("%w; it was only waiting for a run under its former name %s, which goes on", cause, former.Name)
@@ -83,12 +98,22 @@ func (r *runner) runUnderFormerName(ctx context.Context, t Tick) error {
 		return fmt.Errorf("the lock of its former name %s: %w", former.Name, err)
 	}
 	defer func() { _ = lease.Release(context.WithoutCancel(ctx)) }() // after an error, its TTL frees it
+	defer r.lengthenTTL(ctx, lease, r.When.Next(t.Scheduled))()
+	if err := r.reportLoss(ctx, former, lease); err != nil {
+		former.log("its last run could not be read", err)
+	}
+	return r.runWithFormerLock(ctx, lease, t)
+}
+
+// runWithFormerLock claims a tick under the former name, runs the job, and records the end there.
+func (r *runner) runWithFormerLock(ctx context.Context, lease *lockkeeper.Lease, t Tick) error {
+	former := r.former
 	bound, cancel := lease.Bind(ctx)
 	defer cancel()
-	if t.Triggered {
+	w := former.tickAt(t.Scheduled)
+	if t.Triggered || t.Attempt > 1 && r.formerRun == w.RunName {
 		return former.Run(bound, t)
 	}
-	w := former.tickAt(t.Scheduled)
 	isClaimed, err := former.claim(bound, lease, &w)
 	if err != nil {
 		return fmt.Errorf("the claim under its former name %s: %w", former.Name, err)
@@ -96,8 +121,14 @@ func (r *runner) runUnderFormerName(ctx context.Context, t Tick) error {
 	if !isClaimed {
 		return former.runIfLeftOut(bound, t)
 	}
+	r.formerRun = w.RunName
 	problem := former.Run(bound, t)
-	if err := former.finish(bound, w, outcomeOf(ctx, bound, problem), problem, false); err != nil {
+	var stop *StopError
+	if errors.As(context.Cause(bound), &stop) {
+		w.stop = &stop.Stop
+	}
+	w.following = r.tickAt(r.When.Next(t.Scheduled)).at
+	if err := former.finish(bound, &w, outcomeOf(ctx, bound, problem), problem, false); err != nil {
 		former.log("the end of a run was not told", err)
 	}
 	return problem
@@ -115,12 +146,12 @@ func (r *runner) runIfLeftOut(ctx context.Context, t Tick) error {
 	i := slices.IndexFunc(found.Runs, hasTick)
 	switch {
 	case found.Running != nil && hasTick(*found.Running):
-		return fmt.Errorf("%s began this tick under the former name %s, and died or lost the lock", found.Running.Who, r.Name)
+		return elsewhereError{fmt.Errorf("%s began this tick under the former name %s, and died or lost the lock", found.Running.Who, r.Name)}
 	case i >= 0 && Outcome(found.Runs[i].Outcome) == OK:
 		return fmt.Errorf("%w by %s under the former name %s", ErrDone, found.Runs[i].Who, r.Name)
 	case i >= 0:
 		run := found.Runs[i]
-		return fmt.Errorf("%s ran this tick under the former name %s, with the outcome %s: %s", run.Who, r.Name, run.Outcome, run.Error)
+		return elsewhereError{fmt.Errorf("%s ran this tick under the former name %s, with the outcome %s: %s", run.Who, r.Name, run.Outcome, run.Error)}
 	case found.Paused == nil && !time.UnixMilli(found.Since).Before(t.Scheduled):
 		return r.Run(ctx, t)
 	}

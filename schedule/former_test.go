@@ -20,13 +20,20 @@ func TestFormerNameSharesTicks(t *testing.T) {
 		oldAhead      time.Duration
 		runs, history string
 	}{
-		{time.Second, "a 1m0s@59s, a 2m0s@1m59s", "b failed (a ran this tick under the former name old, with the outcome failed: no disk), b ok (done by a under the former name old)"},
+		{time.Second, "a 1m0s@59s, a 2m0s@1m59s", "b ok (done by a under the former name old), b failed (a ran this tick under the former name old, with the outcome failed: no disk)"},
 		{-time.Second, "b 1m0s@1m0s, b 2m0s@2m0s", "b ok, b ok"},
 	} {
 		bubble(t, func(t *testing.T, server *fakeServer, l *logbook) {
 			b := startProcess(t, server, "b", 0, l.job("b", renamedJob, 5*time.Second))
 			time.Sleep(time.Second) // the old process comes second, as when a machine goes back
-			job, _ := failing(l, "a", oldJob, 1)
+			job := l.job("a", oldJob, time.Second)
+			work := job.Run
+			job.Run = func(ctx context.Context, t Tick) error {
+				if err := work(ctx, t); err != nil || t.Scheduled.Minute() == 1 {
+					return err
+				}
+				return errors.New("no disk")
+			}
 			a := startProcess(t, server, "a", tt.oldAhead, job)
 			time.Sleep(150 * time.Second)
 			l.want(t, tt.runs)
@@ -150,7 +157,7 @@ func TestUnusedFormerNameStoresNothing(t *testing.T) {
 
 func TestBadFormerName(t *testing.T) {
 	t.Parallel()
-	for _, j := range []Job{{FormerName: "a"}, {FormerName: "b c"}, {FormerName: "b", Leader: true}, {FormerName: "b", Retries: 1}, {FormerName: "b", MinHold: time.Second}} {
+	for _, j := range []Job{{FormerName: "a"}, {FormerName: "b c"}} {
 		j.Name, j.When, j.Run = "a", Every(time.Hour), func(context.Context, Tick) error { return errors.ErrUnsupported }
 		if err := j.Check(); err == nil || !strings.Contains(err.Error(), "former name") {
 			t.Errorf("%+v: %v", j, err)

@@ -43,7 +43,7 @@ type Job struct {
 
 	// FormerName is the name that the job had before, and that other processes may still use; "" is none. Each
 	// tick then runs once under both names together, and a pause of one name holds for both. The history
-	// stays with the former name. Such a job can't have Leader, Retries or MinHold.
+	// stays with the former name. A leader with the former name keeps the job until it ends.
 	FormerName string
 
 	// When returns the instants at which the job runs, see Every and Cron.
@@ -64,6 +64,9 @@ type Job struct {
 	// the leader dies, stops or loses the lock during a run, the next leader runs the tick again, with
 	// CatchUpOne: at least once, or the latest tick in its place if more have come by then. Without
 	// Leader, the first process at a tick runs it, at most once, whatever happens.
+	//
+	// After a run has failed for good, another process gets the next one, if there is one: a leader resigns, and
+	// the process of a guarded job gives the others a head start.
 	Leader bool
 
 	// CatchUp says what happens to missed ticks.
@@ -91,8 +94,11 @@ type Job struct {
 	RetryPause time.Duration
 
 	// Ended, if it is not nil, is called with the outcome of a run after its last attempt. With Leader,
-	// the next leader repeats a run that is Stopped or Lost, unless err matches ErrStopped. The job waits
-	// until Ended returns.
+	// the next leader repeats a run that is Stopped or Lost, unless err matches ErrStopped or ErrNotRepeated. The
+	// job waits until Ended returns.
+	//
+	// If a process dies during a run that is not repeated, one other process calls Ended with Lost, soon after the lock has
+	// expired. Tick.Lease is then its own lease. It does the same for a run that a leader has left to be repeated in vain.
 	Ended func(t Tick, outcome Outcome, err error)
 
 	// Jitter delays each tick by a random part of it that is the same on all machines, and shorter than
@@ -175,8 +181,6 @@ func (j *Job) checkFormerName() error {
 		return nil
 	case j.FormerName == j.Name:
 		return errors.New("its former name is its name")
-	case j.Leader || j.Retries > 0 || j.MinHold > 0:
-		return errors.New("a job with a former name can't have Leader, Retries or MinHold")
 	}
 	return checkName("former name", j.FormerName, "{}")
 }

@@ -20,6 +20,10 @@ const (
 	// it reports in time.
 	settleMost = 15 * time.Second
 
+	// mostLost is after how many unfinished runs in a row a leader's tick counts as done: the tick may be
+	// what kills the processes.
+	mostLost = 5
+
 	// lookEvery is how often a process looks for changes that no message told it of, and maxRefreshed at
 	// how many jobs each time.
 	lookEvery    = 5 * time.Second
@@ -33,8 +37,17 @@ type work struct {
 	at               time.Time // when to begin, by the clock of this process
 	mark             cron.Mark // of a claimed tick, if its job has a time zone
 
+	following time.Time // when the first tick after this run is due; zero if there is none
+
+	// These are about the job's last run, under its name and its former name; see Job.unsettled.
+	unsettled, unsettledFormer jobstore.Attempt
+	age                        time.Duration
+
 	id   string // of the attempt that was claimed, see Run.ID
 	stop *Stop  // the request to stop the run, once this process has heard of it
+
+	isOpen     bool // the attempt has ended, but its tick does not count as done
+	isReported bool // another process has reported the attempt as lost
 
 	printed *outputBuffer // by the attempt; nil until it has ended
 	output  Absence       // why Redis would have no output of the attempt; "" until it has ended
@@ -49,7 +62,14 @@ func newWork(name jobstore.RunName, scheduled, at time.Time) work {
 
 // differs reports whether a process that waits for w should wait for other work.
 func (w work) differs(other work) bool {
-	return w.RunName != other.RunName || w.at.Sub(other.at).Abs() > time.Second
+	return w.RunName != other.RunName || w.unsettled != other.unsettled || w.at.Sub(other.at).Abs() > time.Second
+}
+
+// postpone lets the run begin only after a wait.
+func (w *work) postpone(now time.Time, wait time.Duration) {
+	if rested := now.Add(wait + time.Millisecond); wait > 0 && rested.After(w.at) {
+		w.at = rested
+	}
 }
 
 func (w *work) due(now time.Time) bool { return w.Kind != "" && !w.at.After(now) }
@@ -57,24 +77,57 @@ func (w *work) due(now time.Time) bool { return w.Kind != "" && !w.at.After(now)
 // next returns the next run of a job in this state.
 func (j *Job) next(st jobstore.State, now time.Time) work {
 	w := j.nextTick(st, now)
+	following := w.at
 	if st.Request != nil {
 		w = newWork(st.Request.Name(), st.Request.At, now)
+	} else if w.Kind != "" {
+		following = j.tickAt(j.When.Next(w.scheduled)).at
 	}
+	w.following = following
 	server := st.Now / 1000
-	wait := time.Duration(0)
-	if st.Started <= server { // else the server's clock has gone back
-		wait = j.MinHold - time.Duration(server-st.Started)*time.Millisecond
-	}
+	wait := j.restLeft(st)
 	if w.Kind == jobstore.Tick {
 		wait = max(wait, time.Duration(w.Number-server)*time.Millisecond-earlyMost)
 		if st.Back <= server && w.Number <= st.Back+earlyMost.Milliseconds() {
 			wait = max(wait, settleMost-time.Duration(server-st.Back)*time.Millisecond)
 		}
 	}
-	if rested := now.Add(wait + time.Millisecond); wait > 0 && rested.After(w.at) {
-		w.at = rested
-	}
+	w.postpone(now, wait)
+	w.unsettled = j.unsettled(st, now)
+	w.age = time.Duration(server-st.Started) * time.Millisecond
 	return w
+}
+
+// restLeft returns how much of MinHold is left.
+func (j *Job) restLeft(st jobstore.State) time.Duration {
+	age := time.Duration(st.Now/1000-st.Started) * time.Millisecond
+	if age < 0 || st.Started == 0 { // the server's clock has gone back, or there was no run
+		return 0
+	}
+	return j.MinHold - age
+}
+
+// unsettled returns the attempt that needs an alarm unless its process still has the lock, or none. Its run has no
+// final outcome, no process has reported it, and none will repeat it.
+func (j *Job) unsettled(st jobstore.State, now time.Time) jobstore.Attempt {
+	last, isUnfinished := st.Unfinished()
+	if !isUnfinished || last == st.Reported {
+		return jobstore.Attempt{}
+	}
+	isOutdated := st.Running != nil && st.Running.Started.UnixMilli() < st.Started // it has come back with a snapshot
+	isGivenUp := st.Running != nil && st.Lost+1 >= mostLost
+	if isOutdated || !isGivenUp && j.nextTick(st, now).RunName == last.RunName {
+		return jobstore.Attempt{}
+	}
+	return last
+}
+
+// canRepeat reports whether the next leader would repeat a run that is cut short now.
+func (j *Job) canRepeat(w work, now time.Time) bool {
+	if !j.Leader || w.Kind != jobstore.Tick || w.stop != nil {
+		return false
+	}
+	return j.counts(j.tickAt(w.scheduled), now) && (w.following.IsZero() || w.following.After(now))
 }
 
 // nextTick returns the tick that is due, or the next one. Of several missed ticks it returns the latest.

@@ -143,7 +143,7 @@ func TestEachRightIsNeeded(t *testing.T) {
 				server.Do(t, "HSET", r.store.Keys(r.Name).State, "last", "1", "run", "1 tick 2 3 a", "started", "1")
 				w := *tickWork(10)
 				_, err = r.claim(ctx, lease, &w)
-				errs = append(errs, err, r.finish(ctx, w, OK, nil, false))
+				errs = append(errs, err, r.finish(ctx, &w, OK, nil, false))
 				_, err = s.Status(ctx)
 				return errors.Join(append(errs, err)...)
 			})

@@ -24,6 +24,7 @@ func (s *Scheduler) report(ctx context.Context) {
 	differs, wrong := false, false
 	var members []jobstore.Member
 	forgotten := false // Redis may have lost the jobs
+	wasAway := false   // the last report got no answer
 	var reportAt, refreshAt time.Time
 	for ctx.Err() == nil {
 		if !time.Now().Before(reportAt) {
@@ -33,18 +34,24 @@ func (s *Scheduler) report(ctx context.Context) {
 			})
 			switch {
 			case err == nil:
+				s.roster.Store(&roster)
 				members, forgotten = roster.Members, forgotten || !roster.WasKnown
 				differs, wrong = s.compare(members, differs), s.checkClock(members, wrong)
-				if !roster.WasKnown {
+				if !roster.WasKnown || wasAway {
 					refreshAt = time.Time{}
 				}
+				wasAway = false
 			case !jobstore.IsRefusal(err):
+				wasAway = true
 				reportAt = time.Now().Add(reportAgain)
 			}
 		}
 		if !time.Now().Before(refreshAt) {
 			forgotten = s.refresh(ctx, members, forgotten) != nil
 			refreshAt = time.Now().Add(lookEvery)
+			if forgotten { // find out soon when Redis is back
+				reportAt = time.Now().Add(reportAgain)
+			}
 		}
 		next := reportAt
 		if refreshAt.Before(next) {
@@ -56,6 +63,9 @@ func (s *Scheduler) report(ctx context.Context) {
 		select {
 		case <-s.heard: // a server that is back may have lost the report
 			reportAt, refreshAt = time.Time{}, time.Time{}
+		case <-s.changed:
+			stale := slices.DeleteFunc(slices.Clone(s.jobs), func(r *runner) bool { return !r.isStale.Swap(false) })
+			forgotten = s.readJobs(ctx, members, stale) != nil || forgotten
 		case <-time.After(time.Until(next)):
 		case <-ctx.Done():
 		}
@@ -139,7 +149,7 @@ func (s *Scheduler) refresh(ctx context.Context, members []jobstore.Member, all 
 	}
 	n := len(s.jobs)
 	switch {
-	case all, !s.isListening.Load():
+	case all, time.Since(s.store.LastOutage().Ended) < lookEvery, !s.isListening.Load():
 	case s.store.AsksAlone(): // a cluster can lose some of the jobs
 		n = min(n, max(maxRefreshed, (n+1)/2))
 	default:
@@ -150,6 +160,11 @@ func (s *Scheduler) refresh(ctx context.Context, members []jobstore.Member, all 
 		jobs[i] = s.jobs[(s.refreshed+i)%len(s.jobs)]
 	}
 	s.refreshed += n
+	return s.readJobs(ctx, members, jobs)
+}
+
+// readJobs joins some jobs, and wakes the runners that have new work.
+func (s *Scheduler) readJobs(ctx context.Context, members []jobstore.Member, jobs []*runner) error {
 	return s.forEach(jobs, func(_ int, r *runner) error {
 		if !r.joined.Load() {
 			return nil

@@ -100,3 +100,18 @@ func afterStop(stop *Stop, outcome Outcome, err error) (Outcome, error) {
 	}
 	return Stopped, fmt.Errorf("%w: %w", cause, err)
 }
+
+// isCutShort reports whether something other than the run itself has ended it.
+func (o Outcome) isCutShort() bool { return o == Stopped || o == Lost }
+
+// isFailure reports whether the run has failed by itself.
+func (o Outcome) isFailure() bool { return o == Failed || o == TimedOut }
+
+// ErrNotRepeated is matched by the error that Job.Ended gets for the lost run of another process, and for a leader's
+// run that was cut short and that no next leader repeats.
+var ErrNotRepeated = errors.New("schedule: no process repeats the run")
+
+// A notRepeatedError matches ErrNotRepeated, and has the text of its cause.
+type notRepeatedError struct{ error }
+
+func (e notRepeatedError) Unwrap() []error { return []error{e.error, ErrNotRepeated} }

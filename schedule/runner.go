@@ -24,11 +24,15 @@ type runner struct {
 	joined   atomic.Bool   // Redis knows of the job
 	apart    bool          // machines have different times for it; only report uses this
 
-	former *runner // of the job's FormerName; nil is none
+	former      *runner           // of the job's FormerName; nil is none
+	formerLease *lockkeeper.Lease // a leader has the lock of that name for its whole term
+	formerRun   jobstore.RunName  // the last one that this process has claimed under that name
 
-	// known is the last done tick that this process knows, in ms, for a Redis that has lost it; 0 is
-	// none.
-	known atomic.Int64
+	memory    memory
+	mayBeLost atomic.Bool      // the last state had an unsettled attempt
+	isStale   atomic.Bool      // a message has come, and refresh has not read the job since
+	reported  jobstore.Attempt // the last loss that this process has handled
+	failure   failure          // of this process's last run
 
 	awaited atomic.Pointer[work] // the work for which the process waits; nil while it does not wait
 
@@ -71,10 +75,7 @@ func (r *runner) run(ctx context.Context) error {
 	}
 	for failures := 0; ctx.Err() == nil; {
 		if !r.isAble() {
-			if !r.joined.Load() { // so that operators see the job, and its ticks count as missed
-				_, _ = r.join(ctx)
-			}
-			_ = rest(ctx, lookEvery) // the loop sees the end of ctx
+			r.standAside(ctx)
 			continue
 		}
 		joined := r.joined.Load()
@@ -88,6 +89,10 @@ func (r *runner) run(ctx context.Context) error {
 		case ctx.Err() != nil:
 			return nil
 		case errors.Is(err, errUnable): // isAble has logged it
+			continue
+		case errors.Is(err, errFailedHere):
+			r.cfg.Logger.Info("leaves a job to another process, because its run has failed here", "schedule", r.cfg.Name, "job", r.Name)
+			_ = rest(ctx, raceRest) // the loop sees the end of ctx
 			continue
 		case errors.Is(err, lockkeeper.ErrLost):
 			r.log("lock lost", err)
@@ -106,6 +111,17 @@ func (r *runner) run(ctx context.Context) error {
 		failures++
 	}
 	return nil
+}
+
+// standAside passes some time for a process that can't run the job. It can still report a lost run.
+func (r *runner) standAside(ctx context.Context) {
+	if !r.joined.Load() { // so that operators see the job, and its ticks count as missed
+		_, _ = r.join(ctx)
+	}
+	if r.mayBeLost.Load() {
+		_, _ = r.watchLock(ctx, r) // the next call tries again
+	}
+	_ = rest(ctx, lookEvery) // the caller sees the end of ctx
 }
 
 // isAble reports whether this process can run the job, and logs when that changes.
@@ -142,7 +158,11 @@ func (r *runner) guard(ctx context.Context) error {
 		return err
 	}
 	if !w.due(r.cfg.Now()) {
-		return r.rest(ctx, w)
+		wait, err := r.watch(ctx, w)
+		if err != nil {
+			return err
+		}
+		return r.rest(ctx, w, wait)
 	}
 	lease, err := r.take(ctx, w)
 	if lease == nil {
@@ -154,13 +174,17 @@ func (r *runner) guard(ctx context.Context) error {
 	bound, cancel := lease.Bind(ctx)
 	ran, err := r.turn(ctx, bound, lease)
 	cancel()
-	if rerr := lease.Release(ctx); rerr != nil && !errors.Is(rerr, lockkeeper.ErrLost) {
-		r.log("lock not released; its TTL frees it", rerr)
-	}
+	r.release(ctx, lease)
 	if err == nil && !ran {
 		return rest(ctx, raceRest)
 	}
 	return err
+}
+
+func (r *runner) release(ctx context.Context, lease *lockkeeper.Lease) {
+	if err := lease.Release(ctx); err != nil && !errors.Is(err, lockkeeper.ErrLost) {
+		r.log("lock not released; its TTL frees it", err)
+	}
 }
 
 // take takes the job's lock for a run that is due. It returns nil if the run is no longer due: another
@@ -199,12 +223,15 @@ func (r *runner) logFailoverPause(err error) {
 // stand stands for election, and runs the job while this process leads.
 func (r *runner) stand(ctx context.Context) error {
 	if !r.joined.Load() { // before there is a leader, so that a tick without one counts as missed
-		if _, err := r.join(ctx); err != nil {
+		if _, err := r.next(ctx); err != nil {
 			return err
 		}
 	}
 	return r.election.Run(ctx, func(bound context.Context, lease *lockkeeper.Lease) error {
 		r.cfg.Logger.Info("leads a job", "schedule", r.cfg.Name, "job", r.Name, "fence", lease.Fence())
+		if r.former != nil {
+			return r.leadUnderBothNames(ctx, bound, lease)
+		}
 		return r.lead(ctx, bound, lease)
 	})
 }
@@ -218,7 +245,7 @@ func (r *runner) lead(ctx, bound context.Context, lease *lockkeeper.Lease) error
 			failures = 0
 			continue
 		case bound.Err() != nil:
-		case errors.Is(err, errNoProgress), errors.Is(err, errUntold), errors.Is(err, errUnable), failures+1 >= resignAfter:
+		case errors.Is(err, errNoProgress), errors.Is(err, errUntold), errors.Is(err, errUnable), errors.Is(err, errFailedHere), failures+1 >= resignAfter:
 			return fmt.Errorf("resigned as the leader: %w", err)
 		}
 		failures++
@@ -231,54 +258,65 @@ func (r *runner) lead(ctx, bound context.Context, lease *lockkeeper.Lease) error
 
 // next reads the job's state from Redis, and returns the next run.
 func (r *runner) next(ctx context.Context) (work, error) {
-	if err := r.followFormer(ctx); err != nil {
+	former, err := r.followFormer(ctx)
+	if err != nil {
 		return work{}, err
 	}
 	st, err := r.join(ctx)
 	if err != nil {
 		return work{}, err
 	}
-	return r.Job.next(st, r.cfg.Now()), nil
+	now := r.cfg.Now()
+	w := r.Job.next(st, now)
+	if r.former != nil {
+		w.postpone(now, r.restLeft(former))
+		w.unsettledFormer = r.unsettled(former, now)
+	}
+	if !r.Leader && w.due(now) {
+		w.postpone(now, r.failure.headStartLeft(&r.Job, w, st, now, r.ablePeers(r.Name)))
+	}
+	return w, nil
 }
 
-// rest waits until w is due, or the state may have changed. refresh finds changes that no message told
+// rest waits up to d until w is due, or the state may have changed. refresh finds changes that no message told
 // r.wake of.
-func (r *runner) rest(ctx context.Context, w work) error {
+func (r *runner) rest(ctx context.Context, w work, d time.Duration) error {
 	r.awaited.Store(&w)
 	defer r.awaited.Store(nil)
-	d := time.Hour
 	if w.Kind != "" {
 		d = min(d, w.at.Sub(r.cfg.Now()))
 	}
 	return backoff.Sleep(ctx, d, r.wake)
 }
 
-// join reads the state of the job, for a process that runs it. A last tick without a mark gets one.
+// join reads the state of the job, for a process that runs it, and gives Redis what it lacks.
 func (r *runner) join(ctx context.Context) (jobstore.State, error) {
 	st, needsMark, err := r.joinWith(ctx, cron.Mark{})
 	if needsMark {
 		st, _, err = r.joinWith(ctx, st.Mark)
 	}
+	if end, isMissing := r.memory.missingEnd(st); isMissing {
+		if _, err := r.store.Finish(ctx, r.Name, end); err != nil {
+			return st, err
+		}
+		st, _, err = r.joinWith(ctx, cron.Mark{})
+	}
 	return st, err
 }
 
 func (r *runner) joinWith(ctx context.Context, mark cron.Mark) (st jobstore.State, needsMark bool, err error) {
-	st, err = r.store.Join(ctx, r.Name, jobstore.Join{When: r.When.String(), Begins: !r.joined.Load(), LastTick: r.known.Load(), Settle: settleMost, Mark: mark})
+	st, err = r.store.Join(ctx, r.Name, jobstore.Join{When: r.When.String(), Begins: !r.joined.Load(), Known: r.memory.recall(), Settle: settleMost, Mark: mark})
 	if err != nil {
 		return st, false, err
 	}
+	if st.IsSwitchRestored {
+		r.cfg.Logger.Warn("Redis had lost the pause of a job, or its end, and this process has restored it", "schedule", r.cfg.Name, "job", r.Name, "paused", st.Paused != nil)
+	}
 	needsMark = r.addMark(&st)
 	r.joined.Store(true)
-	if st.Last != st.New || st.Now/1000-st.New >= settleMost.Milliseconds() { // else another process may still know a later tick
-		r.learn(st.Last)
-	}
+	r.memory.learn(st)
+	r.mayBeLost.Store(r.unsettled(st, r.cfg.Now()) != jobstore.Attempt{})
 	return st, needsMark, nil
-}
-
-// learn notes that a tick and all before it count as done.
-func (r *runner) learn(tick int64) {
-	for known := r.known.Load(); tick > known && !r.known.CompareAndSwap(known, tick); known = r.known.Load() {
-	}
 }
 
 // look reads the job, and n of its runs after skipping the latest ones, as many as later says.
@@ -287,3 +325,6 @@ func (r *runner) look(ctx context.Context, n, later int) (jobstore.Look, error) 
 	r.addMark(&found.State)
 	return found, err
 }
+
+// mostRead is how many runs one request reads: Redis answers no other client meanwhile.
+const mostRead = 500

@@ -151,6 +151,10 @@ func (s *Scheduler) listen(ctx context.Context) {
 		}, func(name string) {
 			if r := cmp.Or(s.job(name), s.byFormerName[name]); r != nil {
 				nudge(r.wake)
+				if r.awaited.Load() == nil { // a standby has to know of a pause and its end too
+					r.isStale.Store(true)
+					nudge(s.changed)
+				}
 			}
 		})
 		s.isListening.Store(false)

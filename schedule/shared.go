@@ -1,7 +1,10 @@
 package schedule
 
 import (
+	"context"
 	"crypto/rand"
+	"sync/atomic"
+	"time"
 
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/schedule/internal/jobstore"
@@ -16,17 +19,48 @@ type shared struct {
 	id       string        // among the members
 	hash     string        // of the jobs
 	heard    chan struct{} // wakes report: the subscription is there, perhaps again
+	changed  chan struct{} // wakes report: a job is stale
+
+	roster     atomic.Pointer[jobstore.Roster] // as it was read last
+	rosterRead atomic.Int64                    // when updateRoster last asked, in s
 }
 
 func newShared(locks *lockkeeper.Client, cfg Config, jobs []Job) *shared {
 	s := &shared{
-		cfg:   cfg,
-		locks: locks,
-		store: jobstore.New(locks, cfg.Name, cfg.Runs),
-		id:    rand.Text()[:13],
-		hash:  hashOf(jobs),
-		heard: make(chan struct{}, 1),
+		cfg:     cfg,
+		locks:   locks,
+		store:   jobstore.New(locks, cfg.Name, cfg.Runs),
+		id:      rand.Text()[:13],
+		hash:    hashOf(jobs),
+		changed: make(chan struct{}, 1),
+		heard:   make(chan struct{}, 1),
 	}
 	s.uploader = uploader{store: s.store, cfg: &s.cfg, wake: make(chan struct{}, 1)}
+	s.roster.Store(&jobstore.Roster{})
 	return s
+}
+
+// updateRoster reads the live processes, at most once a second. After an error, the last ones count.
+func (s *shared) updateRoster(ctx context.Context) {
+	if now := time.Now().Unix(); s.rosterRead.Swap(now) == now {
+		return
+	}
+	if roster, err := s.store.Members(ctx); err == nil {
+		s.roster.Store(&roster)
+	}
+}
+
+// ablePeers describes the other live processes, apart from those that say that they can't run a job.
+func (s *shared) ablePeers(job string) (p peers) {
+	var own, slowest time.Duration
+	for _, m := range s.roster.Load().Members {
+		switch {
+		case m.ID == s.id:
+			own = m.Ahead()
+		case m.Unable[job] == "" && (!p.exist || m.Ahead() < slowest):
+			p.exist, slowest = true, m.Ahead()
+		}
+	}
+	p.behind = max(0, own-slowest)
+	return p
 }

@@ -180,9 +180,6 @@ func (s *Scheduler) History(ctx context.Context, job string, n int) ([]Run, erro
 	return all, nil
 }
 
-// mostRead is how many runs one request reads: Redis answers no other client meanwhile.
-const mostRead = 500
-
 func (r *runner) status(ctx context.Context, members []jobstore.Member) (JobStatus, error) {
 	found, err := r.look(ctx, 1, 0)
 	if err != nil {

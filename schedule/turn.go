@@ -21,6 +21,7 @@ var (
 	errMaxHold    = errors.New("schedule: the run has had the job for as long as it may")
 	errNoProgress = errors.New("schedule: the run does not return")
 	errUnable     = errors.New("schedule: this process can't run the job")
+	errFailedHere = errors.New("schedule: the run has failed in this process")
 	errUntold     = errors.New("schedule: the end of a run could not be told")
 	errGone       = errors.New("schedule: Run has ended its goroutine")
 	errSuperseded = errors.New("schedule: another run has begun since, or Redis has forgotten it")
@@ -35,10 +36,6 @@ const (
 	tellMost   = 30 * time.Second
 	finishMost = 5 * time.Second
 
-	// mostLost is after how many unfinished runs in a row a leader's tick counts as done: the tick may be
-	// what kills the processes.
-	mostLost = 5
-
 	// stopPoll is how often a process that is shutting down asks whether its runs are to be stopped. It has no
 	// subscription any more.
 	stopPoll = time.Second
@@ -51,13 +48,13 @@ const (
 // ends when the process is to stop, bound also when the lease ends. ran is false if there was nothing to
 // do after all.
 func (r *runner) turn(ctx, bound context.Context, lease *lockkeeper.Lease) (ran bool, err error) {
-	w, err := r.next(bound)
+	w, err := r.settle(bound, lease)
 	if err != nil {
 		return false, err
 	}
 	if !w.due(r.cfg.Now()) {
 		if r.Leader {
-			err = r.rest(bound, w)
+			err = r.rest(bound, w, maxRest)
 		}
 		return false, err
 	}
@@ -67,7 +64,28 @@ func (r *runner) turn(ctx, bound context.Context, lease *lockkeeper.Lease) (ran 
 		}
 		return false, err
 	}
+	if !r.Leader {
+		defer r.lengthenTTL(bound, lease, w.following)()
+	}
 	return true, r.attempts(ctx, bound, lease, w)
+}
+
+// settle reports the job's last run if it is lost, and returns the next one, for the process that has the job.
+func (r *runner) settle(bound context.Context, lease *lockkeeper.Lease) (work, error) {
+	w, err := r.next(bound)
+	if err == nil && r.isInDoubt(w) {
+		if err := rest(bound, r.reconnectLeft()); err != nil {
+			return w, err
+		}
+		w, err = r.next(bound)
+	}
+	if err == nil && w.unsettled != (jobstore.Attempt{}) {
+		err = r.reportLoss(bound, r, lease)
+	}
+	if err == nil && w.unsettledFormer != (jobstore.Attempt{}) && r.Leader {
+		err = r.reportLoss(bound, r.former, lease)
+	}
+	return w, err
 }
 
 // claim records the start of a run on Redis. It repeats a request with an unknown outcome: otherwise a
@@ -84,8 +102,8 @@ func (r *runner) claim(ctx context.Context, lease *lockkeeper.Lease, w *work) (b
 	for failures := 0; ; failures++ {
 		id, err := r.store.Claim(ctx, r.Name, claim)
 		if id != "" {
-			if w.Kind == jobstore.Tick && !r.Leader {
-				r.learn(max(w.Number, w.mark.Last))
+			if w.Kind == jobstore.Trigger || !r.Leader {
+				r.memory.learnDone(w.RunName, w.mark)
 			}
 			w.id, w.output = id, ""
 			return true, nil
@@ -130,12 +148,15 @@ func (r *runner) perform(ctx, bound context.Context, lease *lockkeeper.Lease, w 
 	if returned {
 		return outcome, err
 	}
-	if err := r.finish(bound, *w, Hanging, errNoProgress, false); err != nil {
+	if err := r.finish(bound, w, Hanging, errNoProgress, false); err != nil {
 		r.log("the end of a run was not told", err)
 	}
 	r.log("a run hangs, and the job is given up", errNoProgress)
 	if err := lease.Release(ctx); err != nil {
 		r.log("lock not released; its TTL frees it", err)
+	}
+	if r.formerLease != nil {
+		r.release(ctx, r.formerLease)
 	}
 	r.tell(t, Hanging, errNoProgress)
 	return Hanging, <-done
@@ -220,21 +241,23 @@ func outcomeOf(ctx, work context.Context, err error) Outcome {
 // finish records a run's end on Redis, and retries for a while: otherwise a leader's tick runs again. It
 // does so even if the process is to stop or the lock was lost: the report counts unless another run has
 // begun since. again is true if this process repeats the run.
-func (r *runner) finish(bound context.Context, w work, outcome Outcome, problem error, again bool) error {
+func (r *runner) finish(bound context.Context, w *work, outcome Outcome, problem error, again bool) error {
 	ctx := context.WithoutCancel(bound)
+	w.isOpen = again && r.Leader || outcome.isCutShort() && r.canRepeat(*w, r.cfg.Now())
 	end := jobstore.Finish{
 		Attempt: w.Attempt, ID: w.id, Outcome: string(outcome), Error: shorten(problem), Absence: string(w.output), Mark: w.mark,
-		IsDone:    !r.Leader || w.stop != nil || !again && outcome != Stopped && outcome != Lost,
+		IsDone:    !w.isOpen,
 		IsRetried: again, RetryPause: r.RetryPause,
 	}
-	if end.IsDone && w.Kind == jobstore.Tick {
-		r.learn(max(w.Number, w.mark.Last))
+	if !again {
+		r.memory.learnEnd(end)
 	}
 	over, ended := time.Now().Add(tellMost), false
 	for failures := 0; ; failures++ {
-		isRecorded, err := r.store.Finish(ctx, r.Name, end)
+		receipt, err := r.store.Finish(ctx, r.Name, end)
 		if err == nil {
-			if !isRecorded {
+			w.isReported = receipt == jobstore.ReportedLost
+			if receipt == jobstore.Superseded {
 				r.log("the end of a run was told too late", errSuperseded)
 			}
 			return nil

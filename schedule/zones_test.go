@@ -267,7 +267,7 @@ func TestNoLocalTimeTwice(t *testing.T) {
 				}
 				last = local
 				runs++
-				if err := errors.Join(r.finish(t.Context(), w, OK, nil, false), lease.Release(t.Context())); err != nil {
+				if err := errors.Join(r.finish(t.Context(), &w, OK, nil, false), lease.Release(t.Context())); err != nil {
 					t.Fatal(err)
 				}
 			}

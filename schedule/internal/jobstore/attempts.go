@@ -60,8 +60,18 @@ type Finish struct {
 	RetryPause     time.Duration
 }
 
+// A Receipt is the answer to a Finish.
+type Receipt int64
+
+// The answers to a Finish.
+const (
+	Superseded Receipt = iota // another attempt has begun since, or Redis has forgotten this one
+	Recorded
+	ReportedLost // another process has reported the attempt as lost
+)
+
 // Finish records the end of an attempt, unless another one has begun since. Repeating the request is harmless.
-func (s *Store) Finish(ctx context.Context, job string, f Finish) (isRecorded bool, err error) {
+func (s *Store) Finish(ctx context.Context, job string, f Finish) (Receipt, error) {
 	var pause, output string
 	if f.IsRetried {
 		pause = millis(f.RetryPause)
@@ -72,5 +82,11 @@ func (s *Store) Finish(ctx context.Context, job string, f Finish) (isRecorded bo
 	k := s.Keys(job)
 	reply, err := s.finishes.run(ctx, []string{k.State, k.Runs}, f.Fence.String(), string(f.Kind), digits(f.Number), f.Outcome, f.Error,
 		flag(f.IsDone), strconv.Itoa(s.history), millis(stateLife), f.Mark.String(), pause, output)
+	return Receipt(number(reply)), err
+}
+
+// ReportLoss reports whether this process is the one that has to tell of an unfinished attempt.
+func (s *Store) ReportLoss(ctx context.Context, job string, a Attempt, process string) (isChosen bool, err error) {
+	reply, err := s.eval(ctx, reportLossScript, []string{s.Keys(job).State}, a.Fence.String(), string(a.Kind), digits(a.Number), process, millis(stateLife))
 	return reply == int64(1), err
 }

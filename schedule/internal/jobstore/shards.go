@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"sync/atomic"
+	"time"
 
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/internal/script"
@@ -39,6 +40,7 @@ func (s *Store) CheckTags(ctx context.Context) error {
 	}
 	switch spread, err := s.shards.ofTag.Find(ctx); {
 	case err != nil:
+		s.outages.noteResult(time.Now(), err)
 		return s.unavailable(err)
 	case spread == script.OnSeveralServers:
 		return fmt.Errorf("%w: schedule %q: a proxy spreads the keys of one job over several servers: let it go by hash tags "+

@@ -28,15 +28,45 @@ type State struct {
 	Retry     Retry
 	Stoppable lockkeeper.Fence // of the last run whose process looks for requests to stop
 
+	Switch           Switch
+	IsSwitchRestored bool // this Join has given Redis a pause back, or the end of one
+
+	Ended    Attempt // the last attempt whose end is recorded
+	Reported Attempt // the last attempt that a process has reported as lost
+	Lost     int     // how many of a leader's runs in a row were found without an end
+
+	cut     Attempt // it has ended, and was left for a leader to repeat
 	stop    *Stop
 	stopped RunName // the run that stop is about
 	output  string  // ID ABSENCE of the last attempt that has ended
+}
+
+// A Switch is the last pause of a job, or the end of that pause.
+type Switch struct{ field, pause string }
+
+// IsAfter reports whether s has happened after another one.
+func (s Switch) IsAfter(other Switch) bool {
+	at, _, _ := strings.Cut(s.field, " ")
+	otherAt, _, _ := strings.Cut(other.field, " ")
+	return number(at) > number(otherAt)
 }
 
 // A Retry is the time of the next attempt after a failed run, and the failed run's fence.
 type Retry struct {
 	Fence lockkeeper.Fence
 	At    time.Time
+}
+
+// Unfinished returns the last attempt if its run has no final outcome yet: the attempt is in progress, waits for its
+// retry, or was cut short.
+func (st *State) Unfinished() (a Attempt, found bool) {
+	switch {
+	case st.Running != nil:
+		return st.Running.Attempt, true
+	case st.Ended != Attempt{} && (st.Retry.Fence == st.Ended.Fence || st.cut == st.Ended):
+		return st.Ended, true
+	}
+	return Attempt{}, false
 }
 
 // StopOf returns the request to stop a run, or nil.
@@ -71,6 +101,11 @@ func parseState(now, fields any) State {
 		Since:     number(m["since"]),
 		Back:      number(m["back"]),
 		Stoppable: lockkeeper.Fence(number(m["stoppable"])),
+		Switch:    Switch{m["switched"], m["pause"]},
+		Ended:     parseAttempt(m["ended"]),
+		Reported:  parseAttempt(m["reported"]),
+		Lost:      int(number(m["lost"])),
+		cut:       parseAttempt(m["cut"]),
 		output:    m["output"],
 	}
 	st.stopped, st.stop = parseStop(m["stop"])

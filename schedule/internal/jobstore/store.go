@@ -28,6 +28,7 @@ type Store struct {
 	schedule string
 	history  int // how many runs of each job are kept
 	dialect  script.Dialect
+	outages  outageLog
 
 	joins, claims, finishes, looks gatherer
 
@@ -58,7 +59,17 @@ func (s *Store) AsksAlone() bool { return s.asksAlone.Load() }
 
 // Listen calls changed with the job of each operator's request, until ctx or the subscription ends.
 func (s *Store) Listen(ctx context.Context, ready func(), changed func(job string)) error {
-	return script.Listen(ctx, s.conn, s.channel(), ready, changed)
+	var wasReady atomic.Bool
+	err := script.Listen(ctx, s.conn, s.channel(), func() {
+		if wasReady.Swap(true) { // the client has subscribed again by itself
+			s.outages.noteFailure(time.Now())
+		}
+		ready()
+	}, changed)
+	if wasReady.Load() && ctx.Err() == nil { // a quick restart of Redis fails no request
+		s.outages.noteFailure(time.Now())
+	}
+	return err
 }
 
 func (s *Store) channel() string { return channelOf(s.locks.Prefix(), s.schedule) }
@@ -67,7 +78,9 @@ func (s *Store) channel() string { return channelOf(s.locks.Prefix(), s.schedule
 func (s *Store) eval(ctx context.Context, lua *script.Script, keys []string, args ...string) (any, error) {
 	ctx, cancel := context.WithTimeout(ctx, evalMost)
 	defer cancel()
+	sent := time.Now()
 	reply, err := lua.Run(ctx, s.conn, &s.dialect, keys, args)
+	s.outages.noteResult(sent, err)
 	if err != nil {
 		return nil, s.unavailable(err)
 	}

@@ -123,7 +123,9 @@ func (p *pipes) haveEnded() bool {
 // can go on writing. It reports whether there was one.
 func (p *pipes) abandon() (wereOpen bool) {
 	for _, r := range p.readers {
-		_ = r.SetReadDeadline(time.Now()) // fails for one that is closed
+		if errors.Is(r.SetReadDeadline(time.Now()), os.ErrNoDeadline) { // as on Windows; it also fails for one that is closed
+			_ = r.Close()
+		}
 	}
 	<-p.ended
 	for _, r := range p.readers {

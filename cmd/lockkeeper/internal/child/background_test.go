@@ -21,6 +21,7 @@ func TestBackgroundWaitsForTasks(t *testing.T) {
 	signal, background, hasEnded := filepath.Join(t.TempDir(), "go"), child.NewBackground(), false
 	command := marked(`timeout 600 sh -c 'until [ -e `+signal+` ]; do sleep 0.05; done; echo late' & exit 3`, &out)
 	command.Stderr, command.Background, command.OutputEnded = nil, background, func() { hasEnded = true }
+	command.KeepsTasks = true
 	code, err := command.Run(t.Context())
 	if err := os.WriteFile(signal, nil, 0o600); err != nil {
 		t.Fatal(err)
@@ -35,7 +36,7 @@ func TestBackgroundGetsNoTasksOfAStoppedCommand(t *testing.T) {
 	t.Parallel()
 	started, background := filepath.Join(t.TempDir(), "started"), child.NewBackground()
 	command := shell(`(trap '' TERM; : > `+started+`; sleep 600) & wait`, nil)
-	command.Background, command.Grace = background, 0
+	command.Background, command.KeepsTasks, command.Grace = background, true, 0
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan struct{})
 	go func() {

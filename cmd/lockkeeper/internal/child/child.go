@@ -51,10 +51,12 @@ type Command struct {
 	// must end too. It gets their names, where the system provides them.
 	Leftover func(names []string)
 
-	// Background, if it is not nil, takes over the processes that the command leaves behind when it ends by
-	// itself, so they are not told to end. They may write to Stdout and Stderr after Run has returned.
-	// OutputEnded, if it is not nil, is called after their last write.
+	// Background, if it is not nil, copies the output of processes that outlive the command, such as those that setsid has
+	// started. They may write to Stdout and Stderr after Run has returned. OutputEnded, if it is not nil, is called after
+	// their last write. With KeepsTasks, it also takes over the other processes that the command leaves behind when it
+	// ends by itself, so they are not told to end.
 	Background  *Background
+	KeepsTasks  bool
 	OutputEnded func()
 
 	// Signals are passed on to the group. It may be nil.
@@ -78,7 +80,7 @@ const reapEvery = 10 * time.Second
 
 // Run runs the command and waits until it and all processes that it has started have ended. When ctx
 // ends, Run tells them to end (SIGTERM), and kills them after the grace. It does the same with processes
-// that the command has left behind, soon after its end, unless there is a Background. A command that stops
+// that the command has left behind, soon after its end, unless it KeepsTasks. A command that stops
 // itself, or ignores SIGTERM, does not block Run.
 //
 // It returns the exit code as a shell does: 128 and the signal's number for a command that a
@@ -277,7 +279,7 @@ func (a *attendant) noteExit(code int) {
 // endLeftovers tells the processes that the command has left behind to end. It returns false if they are for
 // the Background instead.
 func (a *attendant) endLeftovers() bool {
-	if a.leftTasks = a.Background != nil && !a.ending; a.leftTasks {
+	if a.leftTasks = a.Background != nil && a.KeepsTasks && !a.ending; a.leftTasks {
 		return false
 	}
 	if a.Leftover != nil && !a.ending {

@@ -6,6 +6,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/config"
 )
 
 // The flags for the settings that all clients of a lock should share.
@@ -16,7 +17,7 @@ const (
 )
 
 // DefaultRunTTL is the TTL of lockkeeper run, and the longest default.
-const DefaultRunTTL = 30 * time.Second
+const DefaultRunTTL = config.DefaultRunTTL
 
 // LockFlags are the values of these flags.
 type LockFlags struct {

@@ -38,7 +38,7 @@ func ParseCrontab(text []byte, filename string, o Crontab) (*Schedule, error) {
 	if bytes.IndexByte(text, 0) >= 0 { // cron takes all other bytes, in any encoding
 		return nil, &Errors{File: filename, List: []Error{*textfile.CheckEncoding(text)}}
 	}
-	s := &Schedule{File: filename, Name: o.Name, TTL: lockkeeper.DefaultTTL, History: DefaultHistory, Crontab: &o}
+	s := &Schedule{File: filename, Name: o.Name, TTL: lockkeeper.DefaultTTL, RunTTL: DefaultRunTTL, History: DefaultHistory, Crontab: &o}
 	r := &crontabReader{reader: reader{file: filename}, Crontab: o, schedule: s, machineZone: o.Location}
 	for i, line := range strings.Split(string(text), "\n") {
 		r.number, r.line = i+1, line

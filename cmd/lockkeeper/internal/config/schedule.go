@@ -17,6 +17,8 @@ const (
 	DefaultHistory = schedule.DefaultRuns
 	DefaultGrace   = 10 * time.Second
 
+	DefaultRunTTL = 30 * time.Second // of the lock of a command, also under lockkeeper run
+
 	DefaultRetryPause = time.Minute
 	maxRetries        = 100
 
@@ -29,7 +31,8 @@ type Schedule struct {
 	File    string // its name
 	Name    string
 	TTL     time.Duration
-	History int // runs that are kept of each job
+	RunTTL  time.Duration // of guarded runs, see schedule.Config; 0 if the file sets a TTL
+	History int           // runs that are kept of each job
 	Jobs    []Command
 
 	Crontab *Crontab // the settings with which a crontab was read; nil for YAML
@@ -66,7 +69,7 @@ func ParseSchedule(text []byte, filename string) (*Schedule, error) {
 		r.fail(nil, "the file of a flush, and not of a schedule; see lockkeeper flush --help")
 		return nil, r.err()
 	}
-	s := &Schedule{File: filename, TTL: lockkeeper.DefaultTTL, History: DefaultHistory}
+	s := &Schedule{File: filename, TTL: lockkeeper.DefaultTTL, RunTTL: DefaultRunTTL, History: DefaultHistory}
 	if root := r.parse(text); root != nil {
 		r.schedule(s, root)
 	}
@@ -105,7 +108,7 @@ func (r *reader) schedule(s *Schedule, root *node) {
 				}
 			}
 		case "ttl":
-			s.TTL = r.duration(e, MinCommandTTL)
+			s.TTL, s.RunTTL = r.duration(e, MinCommandTTL), 0
 		case "history":
 			s.History = r.integer(e, 1, schedule.MaxRuns)
 		case "jobs":
@@ -140,7 +143,7 @@ func (r *reader) jobs(s *Schedule, e entry, defaults *Command) {
 
 // job reads one job, and returns it with the place of its name.
 func (r *reader) job(n *node, defaults *Command) (c Command, name *node) {
-	o := r.object(n, "a job", "name", "cron", "every", "timezone", "run", "shell", "leader", "catch_up",
+	o := r.object(n, "a job", "name", "former_name", "cron", "every", "timezone", "run", "shell", "leader", "catch_up",
 		"timeout", "grace", "min_hold", "max_hold", "jitter", "env", "dir", "retries", "retry_pause", "on_failure", "ping", "keep_output")
 	c = *defaults
 	r.sharedSettings(&c, o)
@@ -179,6 +182,10 @@ func (r *reader) job(n *node, defaults *Command) (c Command, name *node) {
 		case "dir":
 			c.Dir, _ = r.text(e)
 		}
+	}
+	if e, ok := o["former_name"]; ok {
+		c.FormerName, _ = r.text(e)
+		r.tryJob(e, schedule.Job{Name: c.Name, FormerName: c.FormerName})
 	}
 	r.when(&c, n, o)
 	r.what(&c, n, o)

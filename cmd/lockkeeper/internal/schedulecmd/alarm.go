@@ -50,7 +50,7 @@ func (c *crew) ended(job *config.Command, tick schedule.Tick, outcome schedule.O
 	case outcome == schedule.OK:
 		c.ping(job, "", "")
 		return
-	case job.Leader && (outcome == schedule.Stopped || outcome == schedule.Lost) && !errors.Is(problem, schedule.ErrStopped):
+	case job.Leader && (outcome == schedule.Stopped || outcome == schedule.Lost) && !errors.Is(problem, schedule.ErrNotRepeated):
 		return
 	}
 	c.ping(job, "fail", strings.ToValidUTF8(problem.Error(), "\uFFFD")) // the service keeps no other text
@@ -91,7 +91,10 @@ func (c *crew) runOnFailure(ctx context.Context, job *config.Command, env []stri
 	stdout, stderr := newStream(c.App, c.out, job.Name, stdout, last), newStream(c.App, c.out, job.Name, stderr, last)
 	defer stdout.close()
 	defer stderr.close()
-	command := child.Command{Args: job.OnFailure, Env: env, Dir: job.Dir, Stdout: stdout, Stderr: stderr, Grace: time.Second}
+	command := child.Command{
+		Args: job.OnFailure, Env: env, Dir: job.Dir, Stdout: stdout, Stderr: stderr, Grace: time.Second,
+		Background: c.background, OutputEnded: closeStreams(stdout, stderr),
+	}
 	began := time.Now()
 	code, err := command.Run(ctx)
 	switch {

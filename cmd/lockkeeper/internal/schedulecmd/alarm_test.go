@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -217,4 +218,28 @@ func TestOutbox(t *testing.T) {
 			t.Errorf("got %v", done)
 		}
 	})
+}
+
+// A survivor reports the run of a killed process, long before the next tick.
+func TestScheduleReportsALostRun(t *testing.T) {
+	t.Parallel()
+	service := newPingService(t)
+	f := newFleet(t, `  - name: mails
+    every: 100000h
+    shell: echo begun >> OUT; exec sleep 600
+    ping: `+service.URL+`/mails
+    on_failure: [sh, -c, 'echo alarm >> OUT']
+ttl: 1h
+`)
+	first := f.runs()
+	f.schedule("trigger", "mails").Want(t, 0, "", "")
+	f.writes("begun")
+	service.of(t, "/mails/start", 1)
+	first.Signal(syscall.SIGKILL)
+	f.server.Do(t, "DEL", "lockkeeper:schedule:{nightly/mails}")
+	f.runs()
+	f.writes("alarm")
+	if pings := service.of(t, "/mails/fail", 1); len(pings) != 1 || !strings.Contains(pings[0], "died or lost the lock") {
+		t.Errorf("the service got %q", pings)
+	}
 }

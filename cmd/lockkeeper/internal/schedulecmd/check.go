@@ -43,6 +43,9 @@ func (t timetable) describe(now time.Time) []string {
 			row("next", t.nextTicks(j, now))
 			row("runs", text.Line(cli.ShellLine(j.Args)))
 			row("where", kindOf(j))
+			if j.FormerName != "" && j.Line == nil {
+				row("former name", j.FormerName)
+			}
 			if j.Stdin != "" {
 				row("input", text.ShellWord(j.Stdin))
 			}
@@ -65,8 +68,15 @@ func (t timetable) describe(now time.Time) []string {
 			lines = append(lines, "  "+line)
 		}
 	}
+	if t.Crontab != nil {
+		lines = append(lines, "", editAdvice)
+	}
 	return lines
 }
+
+const editAdvice = `An edited line is a new job, and a tick runs twice while some machines have the old line.
+To edit a line safely, restart all machines between two of its ticks. If the ticks are too
+close for that, first pause the old job with lockkeeper schedule pause, and let its run end.`
 
 // nextTicks shows the next three times of a job.
 func (t timetable) nextTicks(j *config.Command, now time.Time) string {

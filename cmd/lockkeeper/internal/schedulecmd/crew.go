@@ -38,7 +38,7 @@ type crew struct {
 	// it.
 	lostGrace time.Duration
 
-	background *child.Background // has the tasks that lines of a crontab leave behind
+	background *child.Background // has the tasks that commands leave behind
 
 	pings, alarms *outbox // alarms are the commands of on_failure
 	count         func(job string, outcome schedule.Outcome)
@@ -59,9 +59,7 @@ func (c *crew) run(ctx context.Context, job *config.Command, tick schedule.Tick)
 	command := child.Command{
 		Args: job.Args, Env: c.jobEnv(job, tick), Mark: tick.Lease.Owner(), Dir: job.Dir, User: job.Account,
 		Stdout: io.MultiWriter(tick.Output, stdout), Stderr: io.MultiWriter(tick.Output, stderr), Grace: job.Grace,
-	}
-	if job.Line != nil {
-		command.Background, command.OutputEnded = c.background, func() { stdout.close(); stderr.close() }
+		Background: c.background, KeepsTasks: job.Line != nil, OutputEnded: closeStreams(stdout, stderr),
 	}
 	if job.Stdin != "" {
 		command.Stdin = strings.NewReader(job.Stdin)

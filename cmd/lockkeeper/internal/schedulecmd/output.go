@@ -112,6 +112,14 @@ func (s *jobStream) close() {
 	}
 }
 
+// closeStreams returns a function that closes both streams of a command.
+func closeStreams(stdout, stderr *jobStream) func() {
+	return func() {
+		stdout.close()
+		stderr.close()
+	}
+}
+
 // A tail keeps the last lines of both streams.
 type tail struct {
 	mu    sync.Mutex

@@ -119,7 +119,6 @@ func runSchedule(ctx context.Context, a *cli.App, t timetable, o runOptions) err
 		a.Log.Warn("not everything has ended", "error", err)
 	}
 	crew.pings.close(pingsAtStop)
-	crew.alarms.close(alarmsAtStop)
 	if ctx.Err() != nil {
 		a.Log.Info("stopped", "schedule", t.Name)
 		return nil
@@ -127,7 +126,7 @@ func runSchedule(ctx context.Context, a *cli.App, t timetable, o runOptions) err
 	return server.Explain(err)
 }
 
-// runJobs calls run, which ends with ctx, and then waits for background tasks for the rest of --finish.
+// runJobs calls run, which ends with ctx, and then waits for on_failure, and for background tasks for the rest of --finish.
 func (c *crew) runJobs(ctx context.Context, run func() error) error {
 	running, stopped := context.WithCancel(ctx)
 	finishing, finished := context.WithCancel(context.WithoutCancel(ctx))
@@ -141,8 +140,9 @@ func (c *crew) runJobs(ctx context.Context, run func() error) error {
 	})
 	err := run()
 	stopped()
+	c.alarms.close(alarmsAtStop) // their commands can leave tasks too
 	if left := c.background.Close(finishing); left > 0 {
-		c.Log.Warn("background tasks of crontab lines are still running, and their output is dropped from now on; --finish waits for them", "schedule", c.schedule, "runs", left)
+		c.Log.Warn("background tasks are still running, and their output is dropped from now on; --finish waits for them", "schedule", c.schedule, "runs", left)
 	}
 	finished()
 	helpers.Wait()
@@ -228,6 +228,9 @@ func (t timetable) leaderLocks() (names []string) {
 	for i := range t.Jobs {
 		if t.Jobs[i].Leader {
 			names = append(names, schedule.LockName(t.Name, t.Jobs[i].Name))
+			if former := t.Jobs[i].FormerName; former != "" {
+				names = append(names, schedule.LockName(t.Name, former))
+			}
 		}
 	}
 	return names

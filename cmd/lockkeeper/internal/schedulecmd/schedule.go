@@ -217,7 +217,11 @@ func newScheduler(a *cli.App, locks *lockkeeper.Client, t timetable, c *crew) (*
 		jobs[i].Able = func() error { return findProgramOf(job) }
 		jobs[i].Ended = func(t schedule.Tick, o schedule.Outcome, err error) { c.ended(job, t, o, withPrivateOutput(err)) }
 	}
-	return schedule.New(locks, schedule.Config{Name: t.Name, Runs: t.History, Now: a.Clock, Logger: a.Log}, jobs...)
+	runTTL := t.RunTTL
+	if pause := a.Locks.FailoverPause; pause > 0 { // no lock may outlast it
+		runTTL = min(runTTL, pause)
+	}
+	return schedule.New(locks, schedule.Config{Name: t.Name, Runs: t.History, RunTTL: runTTL, Now: a.Clock, Logger: a.Log}, jobs...)
 }
 
 // FileHelp explains the file of a schedule.
@@ -237,6 +241,8 @@ const FileHelp = `The file of a schedule says what runs when; this is nightly.ya
 
   leader: true   if a machine dies or stops during a run, the next machine repeats the run, or
                  runs the next tick instead. Without it, each tick is begun once at most
+  cron           also takes L for the last day of the month, and TUE#2 for its second Tuesday
+  former_name    the name before a renaming, so that old and new processes run each tick once
   catch_up       one (the default) runs the latest of the ticks that were missed; none drops
                  them
   timeout        a command that takes longer is ended: SIGTERM, and after the grace SIGKILL
@@ -244,7 +250,7 @@ const FileHelp = `The file of a schedule says what runs when; this is nightly.ya
   min_hold       the least time between the starts of two runs, on all machines
   max_hold       after this time another machine may run the job, even if the run has not ended
   retries        how often a command that failed is repeated, each time after the retry_pause (1m)
-  on_failure     a command, as a list, that runs after the last attempt has failed
+  on_failure     a command, as a list, that runs after the last attempt has failed or was lost
   ping           the URL of a check at healthchecks.io or a similar service, which hears of each run
   keep_output    false keeps the command's output out of Redis; also at the top, for all jobs
   jitter         delays each tick by up to this time, by the same on all machines
@@ -252,7 +258,8 @@ const FileHelp = `The file of a schedule says what runs when; this is nightly.ya
   timezone       of this job alone
 
   Of the file: ttl: 10s, after which other machines take over the jobs of a dead one, and
-  history: 100, how many runs of a job are kept.
+  history: 100, how many runs of a job are kept. Without ttl, a run of a job without a leader
+  has 30s while its next tick is far away, so that it survives a restart of Redis.
 
 A fixed local time comes once a day, also when clocks are changed. Ticks that come while
 the job is running, or while no machine is up, become one. A job never runs twice at a time.`

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"math"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -481,4 +482,21 @@ func TestScheduleLeavesJobToOthers(t *testing.T) {
 	a.Says("this machine can run a job now")
 	b.Signal(syscall.SIGTERM)
 	f.writes("again")
+}
+
+// A task that setsid has started can print after its run has ended.
+func TestScheduleKeepsADetachedTask(t *testing.T) {
+	if _, err := exec.LookPath("setsid"); err != nil {
+		t.Skip("this system has no setsid")
+	}
+	t.Parallel()
+	f := newFleet(t, `  - name: export
+    every: 100000h
+    shell: setsid sh -c 'echo begun >> OUT; while [ -e OUT -a ! -e OUT.go ]; do sleep 0.2; done; echo halfway; echo done >> OUT' & until [ -s OUT ]; do sleep 0.1; done
+  - {name: go, every: 100000h, shell: touch OUT.go}
+`)
+	f.runs()
+	f.schedule("trigger", "export", "--wait").Want(t, 0, "", "")
+	f.schedule("trigger", "go").Want(t, 0, "", "")
+	f.writes("done")
 }

@@ -6,13 +6,26 @@
 --          10 in how many ms the failed run is repeated, or ''  11 the field 'output', or ''
 -- Returns: 1  recorded
 --          0  another run has begun since, and has recorded this one as lost
+--          2  either of these, but another process has reported the run as lost
 -- Keeps:   only the run that was claimed last can finish, and only once: repeating the request is harmless. If an
 --          operator has asked to stop the run, the history says so even if the process has not heard of it, and no
---          retry is planned.
+--          retry is planned. A second request without a retry calls the planned one off. 'cut' names a run that has
+--          ended, but does not count as done.
 local id = ARGV[1] .. ' ' .. ARGV[2] .. ' ' .. ARGV[3] .. ' '
 local run = redis.call('HGET', KEYS[1], 'run') or ''
+local isReported = string.sub(redis.call('HGET', KEYS[1], 'reported') or '', 1, #id) == id
 if string.sub(run, 1, #id) ~= id then
-  return redis.call('HGET', KEYS[1], 'ended') == id and redis.call('PEXPIRE', KEYS[1], ARGV[8]) or 0 -- a write for WAIT
+  if redis.call('HGET', KEYS[1], 'ended') ~= id then
+    return isReported and 2 or 0
+  end
+  if ARGV[10] == '' then
+    redis.call('HDEL', KEYS[1], 'retry')
+  end
+  if ARGV[6] == '1' then
+    redis.call('HDEL', KEYS[1], 'cut')
+  end
+  redis.call('PEXPIRE', KEYS[1], ARGV[8]) -- a write for WAIT
+  return isReported and 2 or 1
 end
 local t = redis.call('TIME')
 local head, who = string.match(run, '^(%d+ %a+ %d+ %d+) (.*)$')
@@ -38,9 +51,12 @@ redis.call('HSET', KEYS[1], 'ended', id)
 if (ARGV[11] or '') ~= '' then
   redis.call('HSET', KEYS[1], 'output', ARGV[11])
 end
-redis.call('HDEL', KEYS[1], 'run', 'lost', 'retry')
+redis.call('HDEL', KEYS[1], 'run', 'lost', 'retry', 'cut')
+if ARGV[6] == '0' then
+  redis.call('HSET', KEYS[1], 'cut', id)
+end
 if ARGV[10] ~= '' and not isStopped then
   redis.call('HSET', KEYS[1], 'retry', ARGV[1] .. ' ' .. string.format('%.0f', t[1] * 1000 + math.floor(t[2] / 1000) + ARGV[10]))
 end
 redis.call('PEXPIRE', KEYS[1], ARGV[8])
-return 1
+return isReported and 2 or 1

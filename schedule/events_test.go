@@ -1,0 +1,257 @@
+package schedule
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/lockkeeper/lockkeeper/internal/script"
+)
+
+// A stage has three processes with one job, whose ticks are at 1m and 2m and whose runs take 20 s. The job itself writes
+// the log by which an event is judged.
+type stage struct {
+	t        *testing.T
+	server   *fakeServer
+	job      Job
+	all      []*process // those that live
+	killed   []*process
+	snapshot []string                // the fields of the job's state
+	isDown   atomic.Bool             // no process reaches Redis
+	cutOff   atomic.Pointer[process] // this one does not
+	broken   sync.Map                // has the processes whose runs fail
+
+	mu   sync.Mutex
+	last *process           // has begun the latest run
+	log  map[int64][]string // by tick
+}
+
+// at sleeps until a second of the bubble.
+func (s *stage) at(second int) {
+	time.Sleep(time.Until(fleetStart.Add(time.Duration(second) * time.Second)))
+}
+
+func (s *stage) write(p *process, t Tick, word string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if p.dead.Load() {
+		return
+	}
+	if word == "run" {
+		s.last = p
+	}
+	s.log[t.Scheduled.Unix()] = append(s.log[t.Scheduled.Unix()], word)
+}
+
+// String returns the log, with a bar between two ticks.
+func (s *stage) String() string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	var ticks []string
+	for _, tick := range slices.Sorted(maps.Keys(s.log)) {
+		ticks = append(ticks, strings.Join(s.log[tick], " "))
+	}
+	return strings.Join(ticks, " | ")
+}
+
+// start starts a process. The earlier ones have faster clocks, so they win a guarded tick and the election.
+func (s *stage) start() {
+	var p *process
+	job := s.job
+	job.Run = func(ctx context.Context, t Tick) error {
+		s.write(p, t, "run")
+		if _, isBroken := s.broken.Load(p); isBroken {
+			return errors.New("no script")
+		}
+		err := rest(ctx, 20*time.Second)
+		if err == nil {
+			s.write(p, t, "ok")
+		}
+		return err
+	}
+	job.Ended = func(t Tick, outcome Outcome, err error) {
+		isRepeated := job.Leader && (outcome == Lost || outcome == Stopped) && !errors.Is(err, ErrNotRepeated)
+		if outcome != OK && !isRepeated && t.Lease.Fence() > 0 {
+			s.write(p, t, "ALARM")
+		}
+	}
+	p = newProcess(s.t, s.server, fmt.Sprint("p", time.Now().UnixMilli()), time.Duration(3-len(s.all))*50*time.Millisecond, job)
+	p.s.cfg.RunTTL = 30 * time.Second
+	alive := p.conn.before
+	p.conn.before = func(ctx context.Context, name string) error {
+		if s.isDown.Load() || s.cutOff.Load() == p {
+			return errors.New("connection refused")
+		}
+		return alive(ctx, name)
+	}
+	s.all = append(s.all, p.start())
+	time.Sleep(100 * time.Millisecond)
+}
+
+// takeBusy removes the process of the latest run from the stage.
+func (s *stage) takeBusy() *process {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.all = slices.DeleteFunc(s.all, func(p *process) bool { return p == s.last })
+	return s.last
+}
+
+func (s *stage) must(err error) {
+	if err != nil {
+		s.t.Error(err)
+	}
+}
+
+// A step is a part of an event. steps has them by their seconds.
+type (
+	step  func(*stage)
+	steps map[int]step
+)
+
+func killBusy(s *stage) {
+	p := s.takeBusy()
+	p.kill()
+	s.killed = append(s.killed, p)
+}
+
+func stopBusy(s *stage)     { s.takeBusy().stop() }
+func breakFirst(s *stage)   { s.broken.Store(s.all[0], true) }
+func breakSecond(s *stage)  { s.broken.Store(s.all[1], true) }
+func cutOffFirst(s *stage)  { s.cutOff.Store(s.all[0]) }
+func silenceRedis(s *stage) { s.isDown.Store(true) }
+func emptyRedis(s *stage)   { s.server.Flush() }
+func pauseJob(s *stage)     { s.must(s.all[1].s.Pause(s.t.Context(), s.job.Name, Pause{})) }
+func resumeJob(s *stage)    { s.must(s.all[1].s.Resume(s.t.Context(), s.job.Name)) }
+
+func triggerJob(s *stage) {
+	_, err := s.all[1].s.Trigger(s.t.Context(), s.job.Name, Request{})
+	s.must(err)
+}
+
+func heal(s *stage) {
+	s.isDown.Store(false)
+	s.cutOff.Store(nil)
+}
+
+const stageState = "lockkeeper:schedule:{nightly/report}:state"
+
+func saveSnapshot(s *stage) {
+	fields, err := s.server.Eval(s.t.Context(), "return redis.call('HGETALL', KEYS[1])", []string{stageState}, nil)
+	s.must(err)
+	s.snapshot = script.Texts(fields)
+}
+
+// loadSnapshot restarts Redis from a snapshot, whose locks have expired.
+func loadSnapshot(s *stage) {
+	synctest.Wait()
+	s.server.Flush()
+	s.server.do(s.t, "HSET", stageState, s.snapshot...)
+	s.server.BreakSubscriptions()
+}
+
+// deploy returns a step that replaces all processes but the first with ones that have an edited job.
+func deploy(edit func(*Job)) step {
+	return func(s *stage) {
+		edit(&s.job)
+		s.all[1].stop()
+		s.all[2].stop()
+		s.all = s.all[:1]
+		s.start()
+		s.start()
+	}
+}
+
+// wantLog returns a step that checks the log so far, for both kinds of jobs.
+func wantLog(guarded, leader string) step {
+	return func(s *stage) {
+		want := guarded
+		if s.job.Leader {
+			want = cmp.Or(leader, guarded)
+		}
+		if got := s.String(); got != want {
+			s.t.Errorf("at %s: got %q, want %q", time.Since(fleetStart), got, want)
+		}
+	}
+}
+
+// Whatever happens, a tick that has begun ends in one success or one alarm, and no finished tick runs again.
+func TestOrdinaryEvents(t *testing.T) {
+	t.Parallel()
+	const well, alarmed, repeated = "run ok | run ok", "run ALARM | run ok", "run run ok | run ok"
+	rename := deploy(func(j *Job) { j.Name, j.FormerName = "renamed", "report" })
+	retrying := Job{Retries: 1, RetryPause: ten}
+	for _, tt := range []struct {
+		event           string
+		job             Job
+		steps           steps
+		guarded, leader string // the log; "" for a leader is the same
+	}{
+		{"a machine dies", Job{}, steps{65: killBusy, 92: wantLog("run ALARM", "run run")}, alarmed, repeated},
+		{"it dies shortly before the next tick", Job{}, steps{36: triggerJob, 49: killBusy, 61: wantLog("run ALARM | run", "")}, "run ALARM | " + well, ""},
+		{"it dies, and nothing is caught up", Job{CatchUp: CatchUpNone}, steps{65: killBusy}, alarmed, ""},
+		{"it dies in a pause", Job{}, steps{62: pauseJob, 65: killBusy}, "run ALARM", ""},
+		{"it dies between attempts", retrying, steps{1: breakFirst, 65: killBusy}, alarmed, repeated},
+		{"it is stopped", Job{}, steps{65: stopBusy}, alarmed, repeated},
+		{"it is stopped between attempts", retrying, steps{1: breakFirst, 65: stopBusy}, alarmed, repeated},
+		{"it is stopped in a triggered run", Job{}, steps{20: triggerJob, 25: stopBusy}, "run ALARM | " + well, ""},
+		{"it is stopped, and nothing is caught up", Job{CatchUp: CatchUpNone}, steps{70: stopBusy}, alarmed, ""},
+		{"a pause ends the attempts", retrying, steps{1: breakFirst, 65: pauseJob}, "run ALARM", ""},
+		{"it lacks the script", Job{}, steps{1: breakFirst}, alarmed, ""},
+		{"two lack the script", Job{}, steps{1: breakFirst, 2: breakSecond, 205: heal}, "run ALARM | " + alarmed, ""},
+
+		{"Redis is silent for ten seconds", Job{}, steps{62: silenceRedis, 72: heal}, well, repeated},
+		{"it is away until long after a run", Job{}, steps{79: silenceRedis, 117: heal}, well, ""},
+		{"it is away across a tick", Job{}, steps{50: silenceRedis, 70: heal}, well, ""},
+		{"it is emptied in a run", Job{}, steps{62: emptyRedis}, alarmed, repeated},
+		{"it starts from a snapshot", Job{}, steps{50: saveSnapshot, 81: loadSnapshot}, well, ""},
+		{"the snapshot has a run", Job{}, steps{70: saveSnapshot, 100: loadSnapshot}, well, ""},
+		{"its process has ended since", Job{}, steps{70: saveSnapshot, 90: stopBusy, 100: loadSnapshot}, well, ""},
+		{"the snapshot has a request", Job{}, steps{65: triggerJob, 70: saveSnapshot, 110: loadSnapshot}, "run ok | " + well, ""},
+		{"the snapshot lacks a pause", Job{}, steps{20: saveSnapshot, 31: pauseJob, 32: loadSnapshot, 100: resumeJob}, "run ok", ""},
+		{"the snapshot has an ended pause", Job{}, steps{20: pauseJob, 30: saveSnapshot, 71: resumeJob, 72: loadSnapshot}, "run ok", ""},
+		{"it is emptied in a pause", Job{}, steps{31: pauseJob, 32: emptyRedis, 100: resumeJob}, "run ok", ""},
+		{"the pause is ended right then", Job{}, steps{20: pauseJob, 71: emptyRedis, 72: resumeJob}, "run ok", ""},
+		{"one process has missed its end", Job{}, steps{16: pauseJob, 20: cutOffFirst, 25: resumeJob, 31: emptyRedis, 32: heal}, well, ""},
+
+		{"a deploy renames the job", Job{}, steps{30: rename, 100: stopBusy}, well, ""},
+		{"it renames a job with retries", retrying, steps{1: breakFirst, 30: rename}, "run run ALARM | run ok", ""},
+		{"the last old process dies", Job{}, steps{30: rename, 65: killBusy}, alarmed, repeated},
+		{"it dies in the deploy", Job{}, steps{62: rename, 65: killBusy}, alarmed, repeated},
+		{"a new process dies", Job{}, steps{30: rename, 100: stopBusy, 125: killBusy, 170: heal}, "run ok | run ALARM", "run ok | run run ok"},
+		{"a deploy changes the times", Job{}, steps{62: deploy(func(j *Job) { j.When = Every(2 * time.Minute) }), 65: stopBusy}, alarmed, ""},
+		{"a deploy removes the job", Job{}, steps{62: deploy(func(j *Job) { j.Name = "other" }), 65: stopBusy}, alarmed, ""},
+	} {
+		for kind, isLeader := range map[string]bool{"guarded": false, "leader": true} {
+			t.Run(tt.event+"/"+kind, func(t *testing.T) {
+				bubble(t, func(t *testing.T, server *fakeServer, _ *logbook) {
+					s := &stage{t: t, server: server, job: tt.job, log: make(map[int64][]string)}
+					s.job.Name, s.job.When, s.job.Leader = "report", Every(time.Minute), isLeader
+					for range 3 {
+						s.start()
+					}
+					for _, second := range slices.Sorted(maps.Keys(tt.steps)) {
+						s.at(second)
+						tt.steps[second](s)
+					}
+					s.at(155)
+					wantLog(tt.guarded, tt.leader)(s)
+					for _, p := range s.all {
+						p.stop()
+					}
+					for _, p := range s.killed {
+						p.bury()
+					}
+				})
+			})
+		}
+	}
+}

@@ -1,0 +1,19 @@
+-- Part of join and control.
+-- KEYS[1] is the state of a job. Its field 'switched' is 'US paused' or 'US resumed'. US grows with each change.
+local function readSwitched(text)
+  local at, how = string.match(text or '', '^(%d+) (%a+)$')
+  return tonumber(at or '0'), how == 'paused'
+end
+
+local function setSwitched(before, us, isPaused)
+  redis.call('HSET', KEYS[1], 'switched', string.format('%.0f', math.max(before + 1, tonumber(us))) .. (isPaused and ' paused' or ' resumed'))
+end
+
+-- resume ends a pause as of a time in ms. The ticks until then count as done.
+local function resume(ms)
+  redis.call('HDEL', KEYS[1], 'pause')
+  redis.call('HSET', KEYS[1], 'since', string.format('%.0f', ms))
+  if (tonumber(redis.call('HGET', KEYS[1], 'last') or '') or 0) < ms then
+    redis.call('HSET', KEYS[1], 'last', string.format('%.0f', ms))
+  end
+end

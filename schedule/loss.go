@@ -1,0 +1,148 @@
+package schedule
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"time"
+
+	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/schedule/internal/jobstore"
+)
+
+// A process that has the lock of a job, and finds a run without a final outcome, knows that this run is lost. A leader
+// gets that lock anyway. The processes of a guarded job watch the lock during another process's run.
+
+const (
+	// watchAfter is the age of a run from which other processes watch its lock. Most runs are over by then.
+	watchAfter = 2 * time.Second
+
+	// reconnectTime is how long other processes get after an outage to tell Redis what they know.
+	reconnectTime = 3 * time.Second
+
+	// maxRest is how long an idle runner goes without reading its job itself.
+	maxRest = time.Hour
+)
+
+// watch reports the job's last run if it is lost, and returns when to look again.
+func (r *runner) watch(ctx context.Context, w work) (time.Duration, error) {
+	var none jobstore.Attempt
+	switch {
+	case w.unsettled != none && w.age >= 0 && w.age < watchAfter:
+		return watchAfter - w.age, nil
+	case w.unsettled != none:
+		return r.watchLock(ctx, r)
+	case w.unsettledFormer != none:
+		return r.watchLock(ctx, r.former)
+	}
+	return maxRest, nil
+}
+
+// watchLock is watch for one name of the job: named is r, or r.former.
+func (r *runner) watchLock(ctx context.Context, named *runner) (time.Duration, error) {
+	lock, err := r.locks.Inspect(ctx, jobstore.LockName(r.cfg.Name, named.Name))
+	if err != nil || lock.Held {
+		return max(lock.Left+raceRest, time.Second), err
+	}
+	lease, err := named.lock.Try(ctx)
+	if errors.Is(err, lockkeeper.ErrHeld) {
+		return time.Second, nil
+	}
+	if err != nil {
+		return 0, err
+	}
+	defer r.release(ctx, lease)
+	bound, cancel := lease.Bind(ctx)
+	defer cancel()
+	if err := rest(bound, r.reconnectLeft()); err != nil {
+		return 0, err
+	}
+	return raceRest, r.reportLoss(bound, named, lease)
+}
+
+// reconnectLeft returns how much of reconnectTime is left after the last outage.
+func (r *runner) reconnectLeft() time.Duration {
+	return max(0, time.Until(r.store.LastOutage().Ended.Add(reconnectTime)))
+}
+
+// isInDoubt reports whether another process may know better than Redis after an outage: the end of the last run, or
+// that a tick from before the outage has run. It is false for a tick that a wait would drop.
+func (r *runner) isInDoubt(w work) bool {
+	now := r.cfg.Now()
+	if r.reconnectLeft() == 0 || w.due(now) && r.CatchUp == CatchUpNone {
+		return false
+	}
+	wasDue := w.Kind == jobstore.Tick && now.Sub(w.at) > time.Since(r.store.LastOutage().Began)+raceRest
+	return wasDue || w.unsettled != jobstore.Attempt{}
+}
+
+// reportLoss tells the log and Ended of an unsettled run, unless another process does. The caller has the lock of
+// named, which is r or r.former.
+func (r *runner) reportLoss(ctx context.Context, named *runner, lease *lockkeeper.Lease) error {
+	found, err := named.look(ctx, min(r.Retries+1, mostRead), 0)
+	lost := r.unsettled(found.State, r.cfg.Now())
+	if err != nil || lost == (jobstore.Attempt{}) {
+		return err
+	}
+	if end, isMissing := named.memory.missingEnd(found.State); isMissing && end.IsDone {
+		_, err := r.store.Finish(ctx, named.Name, end)
+		return err
+	}
+	if !r.isChosenToReport(ctx, named, lost) || named.memory.isOver(lost.RunName) {
+		return nil
+	}
+	if named.former != nil { // the run may have begun under both names
+		former, _ := r.former.look(ctx, 1, 0) // after an error, two alarms are better than none
+		if twin, _ := former.Unfinished(); twin.RunName == lost.RunName && !r.isChosenToReport(ctx, r.former, twin) {
+			return nil
+		}
+	}
+	attempts, outcome, problem := describeLoss(found, lost)
+	r.cfg.Logger.Error("a run is lost, and no process repeats it", "schedule", r.cfg.Name, "job", r.Name, "scheduled", lost.Scheduled(), "error", problem)
+	t := Tick{Job: r.Name, Scheduled: lost.Scheduled(), Triggered: lost.Kind == jobstore.Trigger, Attempt: attempts, Lease: lease, Output: io.Discard}
+	r.tell(t, outcome, notRepeatedError{problem})
+	return nil
+}
+
+// isChosenToReport asks Redis which process reports a loss. Without an answer this one does, but only once: Redis may
+// have chosen it, and then no other process would.
+func (r *runner) isChosenToReport(ctx context.Context, named *runner, lost jobstore.Attempt) bool {
+	isChosen, err := r.store.ReportLoss(context.WithoutCancel(ctx), named.Name, lost, r.id)
+	isNew := named.reported != lost
+	named.reported = lost
+	return isNew && (isChosen || err != nil)
+}
+
+// describeLoss returns how many attempts a lost run has had, and what became of the last one.
+func describeLoss(found jobstore.Look, lost jobstore.Attempt) (attempts int, _ Outcome, _ error) {
+	for attempts < len(found.Runs) && found.Runs[attempts].RunName == lost.RunName {
+		attempts++
+	}
+	switch {
+	case found.Running != nil:
+		return attempts + 1, Lost, fmt.Errorf("%s died or lost the lock during the run", found.Running.Who)
+	case attempts == 0:
+		return 1, Lost, errors.New("the run was cut short")
+	}
+	last := found.Runs[0]
+	if outcome := Outcome(last.Outcome); outcome.isCutShort() {
+		return attempts, outcome, fmt.Errorf("the run was cut short on %s, and is not repeated: %s", last.Who, last.Error)
+	}
+	return attempts, Lost, fmt.Errorf("%s ended or lost the lock before it could repeat %s", last.Who, last.Error)
+}
+
+// isRemoved reports whether a deploy has removed a leader's job, so that no process is left to repeat or report its
+// run: other processes live, but all have other jobs or settings, and none stands by for this one.
+func (r *runner) isRemoved(ctx context.Context) bool {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
+	defer cancel()
+	roster, err := r.store.Members(ctx)
+	others := slices.DeleteFunc(roster.Members, func(m jobstore.Member) bool { return m.ID == r.id })
+	if err != nil || len(others) == 0 || slices.ContainsFunc(others, func(m jobstore.Member) bool { return m.Hash == r.hash }) {
+		return false
+	}
+	line, err := r.locks.Queue(ctx, jobstore.LockName(r.cfg.Name, r.Name), 1)
+	return err == nil && len(line.Waiters) == 0
+}
