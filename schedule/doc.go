@@ -17,7 +17,7 @@
 // A job is guarded unless it sets Leader: the first process at a tick runs it. The server remembers the
 // last tick that began, by its scheduled time, so a process whose clock is seconds late does not run it
 // again. A tick runs at most once, whatever happens. If its process dies during the run, the work is not
-// done.
+// done, and another process tells Job.Ended. Config.RunTTL lets a run survive a longer outage of Redis.
 //
 // With Job.Leader one process is elected and runs all ticks. When it stops, a standby takes over within
 // milliseconds; when it dies, within the TTL of the client's locks and a second. The server remembers the
@@ -54,6 +54,6 @@
 //
 // Redis keeps two small keys for a job beside its lock, in the same cluster slot: a hash, and a list of its
 // last runs. They expire 90 days after the last process. If Redis loses them, live processes restore which
-// ticks have run. A schedule also has a hash for its processes, and one for the output of its runs.
+// ticks have run, and pauses. A schedule also has a hash for its processes, and one for the output of its runs.
 // docs/internals/protocol.md describes the keys, and docs/operations/redis.md#rights the rights needed.
 package schedule

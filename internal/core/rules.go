@@ -5,7 +5,6 @@ import "time"
 // Defaults and limits that several packages need, and that are not part of the public API.
 const (
 	MaxLabelBytes = 256                    // of the label of a process
-	DefaultRuns   = 100                    // in the history of a job
 	MinEvery      = 100 * time.Millisecond // between two ticks of a job
 )
 
