@@ -56,8 +56,8 @@ func listValues(f facts, key rowKey) []*piece {
 	if f.whole != nil && f.As != Increments && f.Column != "" {
 		all = append(all, f.whole)
 	}
-	return keep(all, func(p *piece) bool { // a field that is null in the whole sample has only its name, and must erase nothing
-		return !usesPiece(key.columns, p) && (len(p.values) > 0 || key.appends() && len(f.table.named(p.plainName())) > 0)
+	return keep(all, func(p *piece) bool { // a field that is null in the whole sample has only its name
+		return !usesPiece(key.columns, p) && (len(p.values) > 0 || len(f.table.named(p.plainName())) > 0)
 	})
 }
 
@@ -136,18 +136,21 @@ func findAgreeingColumns(ctx context.Context, f facts, key rowKey, p *piece, ope
 
 // guessColumns returns the column that is worth a question for a piece without evidence, or none.
 func guessColumns(f facts, key rowKey, p *piece, unnamed []*piece, open []tableColumn, hasNamed bool) []tableColumn {
-	ranked := sortByFit(f, p, keep(open, func(c tableColumn) bool { return !hasAny(milestones, stems(c.Name)) }))
+	open = keep(open, func(c tableColumn) bool {
+		return !hasAny(milestones, stems(c.Name)) && (key.appends() || !isClock(c) || isClockOfChanges(c))
+	})
+	ranked := sortByFit(f, p, open)
 	suitable := keep(ranked, p.suits)
 	alike := keep(ranked, func(c tableColumn) bool {
 		return guessFit(f, p, c)[0] > 1 && (p.suits(c) && ownerOf(p.name) == "" || ownerOf(c.Name) != "" || c.Type.Kind == value.Bool)
 	})
 	isOnly := func(is func(*piece) bool) bool { return is(p) && len(keep(unnamed, is)) == 1 }
 	switch {
-	case p.origin == ofValue: // the parts of 7|/home may be in the order of the columns
-		return head(keep(open, func(c tableColumn) bool { return !isClock(c) }), 1)
+	case p.origin == ofValue && !p.areTimes(): // the parts of 7|/home may be in the order of the columns
+		return head(keep(open, func(c tableColumn) bool { return !isTime(c) }), 1)
 	case len(alike) > 0:
 		return alike[:1]
-	case f.As == Queue && isOnly((*piece).areTimes):
+	case p.origin == ofValue, f.As == Queue && isOnly((*piece).areTimes):
 		return head(keep(suitable, isTime), 1)
 	case !hasNamed && !key.appends() && isOnly(func(p *piece) bool { return p.origin == ofFields && p.kind().IsNumber() }):
 		return head(suitable, 1)
@@ -225,6 +228,9 @@ func askForValue(f facts, key rowKey, columns []column) *refusal {
 	}
 	for _, c := range head(sortByFit(f, p, fitting), maxOffers) {
 		cause.offering(f.Options, show(c.Name)+" gets "+p.describe(), func(o *Options) { o.Column = c.Name })
+	}
+	if len(fitting) > maxOffers {
+		cause.reason += "; --column also takes those that are not listed"
 	}
 	cause.needsStart = p == f.whole || len(cause.offers) == 0
 	return cause

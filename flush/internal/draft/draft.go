@@ -176,7 +176,7 @@ func decide(ctx context.Context, f facts, changedSets []Key) *mapping {
 	stored := compareNumbers(ctx, f, key, assumedColumns(m.columns))
 	for i, source := range m.columns {
 		if source.verdict == active {
-			m.columns[i] = judge(proposeMerge(f, key, source.options[0], stored))
+			m.columns[i] = judge(doubtNulls(f, key, proposeMerge(f, key, source.options[0], stored)))
 			m.evident = append(m.evident, source.assumed().from)
 		} else {
 			m.columns[i].options = withMerges(f, key, source.options, stored)
@@ -244,7 +244,7 @@ func (m *mapping) namePartsAfterColumns() {
 	columns := slices.Concat(m.rowKey().columns, assumedColumns(m.columns))
 	used := keep(m.fields, func(p *piece) bool { return !m.isReady() && fold(p.name) != "id" || usesPiece(columns, p) })
 	m.nameParts(used, func(p *piece) []string {
-		if i := slices.IndexFunc(columns, func(c column) bool { return c.from == p }); i >= 0 {
+		if i := slices.IndexFunc(columns, func(c column) bool { return c.from == p }); i >= 0 && (columns[i].isKey || slices.Contains(m.evident, p)) {
 			return []string{columns[i].name}
 		}
 		return nil

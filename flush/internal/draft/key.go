@@ -82,7 +82,7 @@ func proposeKey(ctx context.Context, f facts) choice[rowKey] {
 		}
 	}
 	if f.As == Queue {
-		c.options = append(c.options, option[rowKey]{evidence: evidence{isSaid: len(c.options) == 0}, when: "each entry is a new row"})
+		c.options = append(c.options, option[rowKey]{evidence: evidence{isSaid: len(c.options) == 0 && (f.names.countParts() < 2 || f.names.isNamed)}, when: "each entry is a new row"})
 		if first := c.options[0].value; f.isSequence() && first.isOwnID(f.table) && ownerOf(first.columns[0].from.name) == "" {
 			slices.Reverse(c.options) // the id of an entry is seldom that of a row
 		}
@@ -92,7 +92,7 @@ func proposeKey(ctx context.Context, f facts) choice[rowKey] {
 
 // listKeys returns each way to give parts to columns. Fields can complete a unique index.
 func listKeys(f facts) (keys []rowKey) {
-	ids := f.parts
+	ids := keep(f.parts, func(p *piece) bool { return p.origin != ofValue || f.names.Pattern == nil })
 	if f.source == rows.List && f.As == Increments && f.hasOneValue() { // the elements may be the ids
 		ids = append(slices.Clip(ids), f.payload())
 	}
@@ -362,7 +362,7 @@ func guessKey(f facts, k rowKey) []int {
 			named += 2 * oneIf(c.from.origin == ofName) // the members of followers:7 are the followers
 		case isSaid(c), isNamed(f, c) && !f.table.isOwnID(c.name), c.from.isCalendar() && hasAny(periods, stems(c.name)):
 			named += 2
-		case isNamed(f, c), slices.Contains(f.table.words, owner), owner != "" && f.table.isUnique(k.columns): // rather site_id than the table's own id
+		case isNamed(f, c), owner != "" && slices.Contains(f.table.words, stems(c.name)[0]), owner != "" && f.table.isUnique(k.columns): // rather site_id than the table's own id
 			named++
 		}
 		hinted += oneIf(ownerOf(c.name) == "user" && (slices.Index(f.parts, c.from) == 0) != f.hasMembers())

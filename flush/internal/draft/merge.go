@@ -56,11 +56,18 @@ func compareNumbers(ctx context.Context, f facts, key rowKey, columns []column) 
 	return s
 }
 
-// askForMeaning returns a refusal if numbers without a meaning would lower stored ones.
+// askForMeaning returns a refusal if the user has not said what the numbers are, and the rows do not show it.
 func askForMeaning(f facts, s storedNumbers) *refusal {
+	const question = "init prints no file until you say what these numbers are"
 	for _, name := range slices.Sorted(maps.Keys(s)) {
-		if lowering := s[name]; lowering.IsAny() && f.As == "" {
-			return refuse("%s\ninit prints no file until you say what these numbers are", lowering).offeringMeanings(f.Options, Increments, Totals, Copy)
+		switch lowering := s[name]; {
+		case f.As != "":
+		case lowering.IsMost():
+			return refuse("%s\n%s", lowering, question).offeringMeanings(f.Options, Increments, Totals, Copy)
+		case lowering.IsAny():
+			return refuse("%s\n%s", lowering, question).offeringMeanings(f.Options, Totals, Increments, Copy)
+		case (f.hasOneValue() || isNamedAsCount(name)) && !lowering.AreMostEqual() && (lowering.HasCompared() || f.expires()):
+			return refuse("the rows do not show whether Redis has totals or increments for %s\n%s", show(name), question).offeringMeanings(f.Options, Totals, Increments, Copy)
 		}
 	}
 	return nil
@@ -117,10 +124,22 @@ func proposeMergeOfTaken(f facts, key rowKey, c column, lowering *value.Lowering
 	return merges
 }
 
+// doubtNulls asks before a null in JSON erases a stored value, because it may only mean that the entry has none.
+func doubtNulls(f facts, key rowKey, merges choice[column]) choice[column] {
+	c := judge(merges).assumed()
+	if f.table == nil || key.appends() || c.from == nil || !c.from.hasNull || c.merge == value.Add || c.merge == value.Max {
+		return merges
+	}
+	keeping, erasing := c.merging(value.First, "a stored value stays, also if Redis has another"), c.merging(c.merge, "each value replaces the stored one, and null erases it")
+	asking := either(erasing, keeping, f.As == Copy && len(c.from.values) > 0, "can't tell whether a null in Redis erases the stored "+show(c.name))
+	asking.options = append(asking.options, keep(merges.options, func(o option[column]) bool { return o.value.merge != c.merge })...)
+	return asking
+}
+
 // withMerges returns each option of a question once for each merge that it may have.
 func withMerges(f facts, key rowKey, sources []option[column], s storedNumbers) (options []option[column]) {
 	for _, source := range sources {
-		merges := judge(proposeMerge(f, key, source, s)).options
+		merges := judge(doubtNulls(f, key, proposeMerge(f, key, source, s))).options
 		options = append(options, lists.Map(merges, func(o option[column]) option[column] {
 			if o.when != source.when {
 				o.when = strings.TrimPrefix(source.when+"; "+o.when, "; ")

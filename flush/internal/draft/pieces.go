@@ -56,6 +56,7 @@ type piece struct {
 	hint    string // of a part: the word before it, or ""
 	prefix  string // of a part: the text between the last colon and it
 	isNamed bool   // of a part: the user has chosen its name
+	hasNull bool   // of a path: it is null in some entry
 	isText  bool   // of a path: JSON has it in quotes
 
 	inferred value.Kind // what kind has found
@@ -305,6 +306,7 @@ func (s fieldSet) addPaths(entry int, prefix, object string, depth int) {
 		var text string
 		switch {
 		case string(raw) == "null":
+			field.hasNull = true
 		case json.Unmarshal(raw, &text) == nil:
 			field.add(entry, text)
 			field.isText = true

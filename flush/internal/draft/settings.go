@@ -33,7 +33,7 @@ func proposeTake(f facts, columns []line[column]) choice[string] {
 }
 
 // proposeWrite decides whether the flush makes rows. A missing row may be one that the application has deleted, so the
-// flush makes it only if the table is empty, or if the names in Redis give all that a row consists of.
+// flush makes it only if the table is empty, or if each row is for a combination, such as a day and a page.
 func proposeWrite(ctx context.Context, f facts, key rowKey, columns []column) choice[string] {
 	switch {
 	case key.appends() && f.As.takes():
@@ -47,10 +47,13 @@ func proposeWrite(ctx context.Context, f facts, key rowKey, columns []column) ch
 		return isTime(c) || isPlainNumber(c) || f.table.isOwnID(c.Name) && f.As.takes()
 	})
 	counts := fmt.Sprintf("%d of %d ids in the sample have no row", key.missing, key.found+key.missing)
-	making := option[string]{upsert, evidence{isNamed: !isOwnID && (isCombination || isWholeRow)}, "missing rows are made; " + counts}
+	making := option[string]{upsert, evidence{isNamed: !isOwnID && isCombination}, "missing rows are made; " + counts}
 	keeping := option[string]{update, evidence{agreeing: key.found, byChance: max(0, key.missing-1)}, "no row is made or deleted; a value without a row is parked"}
+	if !isOwnID && isWholeRow && key.missing > 0 {
+		keeping.doubt = "the old job may have made them"
+	}
 	making.isSaid = key.found == 0 && f.table.isEmpty(ctx) // the user has named a table in which there is no row to change
-	c := either(keeping, making, isOwnID, "can't tell whether the flush may make rows: "+counts)
+	c := either(keeping, making, isOwnID || !isWholeRow && key.found > 0, "can't tell whether the flush may make rows: "+counts)
 	switch {
 	case len(columns) == 0 && len(key.columns) == 1 && len(free) > 0: // the value has no column yet
 		return choice[string]{}

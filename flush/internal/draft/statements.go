@@ -106,7 +106,7 @@ func (s *statements) sketchColumn(c column) dialect.SketchColumn {
 	isField := c.from != nil && c.from.origin == ofFields && !hasColumn(key, c.name)
 	sketch := dialect.SketchColumn{
 		Name: c.name, Value: c.expression, Kind: c.typ.Kind, Merge: c.merge, IsDay: c.getsDay(),
-		IsOptional: isField && c.merge != value.Add, IsOnlyInitial: c.merge == value.First,
+		IsOptional: isField && c.merge != value.Add, IsOnlyInitial: c.merge == value.First && !(isField && c.from.hasNull),
 		KeepsDefault: isField && len(key) > 0 && s.table.declared(c).HasDefault && c.merge != value.Add && c.merge != value.First && !c.isMoment(),
 	}
 	parameter := column{name: c.name, typ: c.typ, from: c.from, isKey: c.isKey, constant: cmp.Or(c.constant, c.fallback)}

@@ -44,6 +44,9 @@ func (l *Lowering) Compare(key string, stored, sent any) {
 	}
 }
 
+// HasCompared reports whether a row had a number above zero.
+func (l *Lowering) HasCompared() bool { return l.compared > 0 }
+
 // IsAny reports whether a number would be lowered. l may be nil.
 func (l *Lowering) IsAny() bool { return l != nil && l.lowered > 0 }
 

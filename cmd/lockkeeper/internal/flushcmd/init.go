@@ -35,8 +35,8 @@ With --keys, it compares up to 100 keys with the table. --as says what they mean
   copy        the keys are right: rows follow them, and a removed field or member loses its row,
               unless the keys expire; init asks if the table has more than the sample
 
-Without --as, the file removes nothing from Redis or the table, and treats counts as totals.
-If it would lower a number, init prints no file.
+Without --as, the file removes nothing from Redis or the table. If it would lower a number,
+or if the counts differ from most stored ones, init prints no file, and asks what they mean.
 
 A line of the file is active only on evidence: you have said it, a name in Redis is that of the
 column (also viewCount or views for view_count), or the rows agree with the sample. Other

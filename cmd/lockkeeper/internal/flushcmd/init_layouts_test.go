@@ -134,7 +134,7 @@ var applications = []application{
 		query: "SELECT kind FROM order_events", want: "paid"},
 	{name: "a queue with ids of its own", asks: true, tables: "CREATE TABLE messages (id SERIAL, room_id integer NOT NULL, body varchar(9) NOT NULL); INSERT INTO messages (room_id, body) VALUES (9, 'old')",
 		keys: `RPUSH room:3:messages {"id":1,"body":"new"}`, query: "SELECT body FROM messages ORDER BY id", want: "old, new"},
-	{name: "a version that equals the id", tables: "CREATE TABLE page (id bigint PRIMARY KEY, hits bigint, lockkeeper_version bigint NOT NULL DEFAULT 0); INSERT INTO page VALUES (1, 5, 1)",
+	{name: "a version that equals the id", asks: true, tables: "CREATE TABLE page (id bigint PRIMARY KEY, hits bigint, lockkeeper_version bigint NOT NULL DEFAULT 0); INSERT INTO page VALUES (1, 5, 1)",
 		keys: "HSET page:1 hits 9", args: "--keys page:* --table page", query: "SELECT id, hits FROM page", want: "1 9"},
 	{name: "a field with a shorter name", asks: true, tables: "CREATE TABLE logins (id SERIAL, user_id integer, ip_address varchar(20), revoked_at timestamp NULL)",
 		keys: `RPUSH logins {"userId":1,"ip":"::1","time":1767225600}`, query: "SELECT ip_address FROM logins WHERE revoked_at IS NULL", want: "::1"},
@@ -167,6 +167,12 @@ var applications = []application{
 	{name: "the whole id in a field", tables: telemetry, keys: `RPUSH device-01 {"device_id":"device-01","celsius":3}`, args: "--keys device-* --table telemetry --as queue",
 		query: "SELECT device_id FROM telemetry", want: "device-01"},
 	{name: "the whole id in the name", asks: true, tables: telemetry, keys: `RPUSH telemetry:device-01 {"celsius":3}`, query: "SELECT device_id FROM telemetry", want: "device-01"},
+	{name: "nulls in a queue of updates", asks: true, tables: "CREATE TABLE history (user_id integer PRIMARY KEY, agent varchar(9), ended varchar(9), note varchar(9)); INSERT INTO history VALUES (1, 'a', 'May', 'x'), (2, 'a', NULL, 'y')",
+		keys:  `RPUSH history {"user_id":1,"agent":"b","ended":null,"note":null} {"user_id":2,"agent":"b","ended":"June","note":null}`,
+		query: "SELECT * FROM history ORDER BY 1", want: "1 b May x, 2 b June y", note: "note: {type: text, merge: first}"},
+	{name: "pairs with a state and a time", asks: true, tables: "CREATE TABLE user_likes (id SERIAL, created_at timestamp NULL, updated_at timestamp NULL, deleted_at timestamp NULL, user_id integer, answer_id integer, status integer); " +
+		"INSERT INTO user_likes (user_id, answer_id, status) VALUES (3, 9, 1)", keys: "HSET user_like_record 3:9 0:1767225600 4:8 1:1767225600", args: "--as queue",
+		query: "SELECT user_id, answer_id, status FROM user_likes WHERE deleted_at IS NULL AND updated_at = '2026-01-01 00:00:00' ORDER BY 1", want: "3 9 0, 4 8 1"},
 	{name: "a new table of counters", keys: "HSET plays:20260102 7 3", args: "--as increments", query: "SELECT id, value FROM plays WHERE day = '2026-01-02'", want: "7 3", left: "EXISTS plays:20260102 = 0"},
 	{name: "a new table for a queue", keys: `RPUSH events {"path":"/"} {"path":"/"}`, args: "--as queue", query: "SELECT path FROM events", want: "/, /"},
 }

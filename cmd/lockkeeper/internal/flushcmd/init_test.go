@@ -58,7 +58,7 @@ func TestInitFillsAnExistingTable(t *testing.T) {
 		server.Do(t, "HSET", "meta:a", "price", "1.25", "isHot", "true", "seenAt", "1767225600", "other", "x")
 		server.Do(t, "HSET", "meta:b", "title", "Later")
 
-		flushDraft(t, env, "--keys", "article:*:views", "--table", "articles", "--database", p.URL)
+		flushDraft(t, env, "--keys", "article:*:views", "--table", "articles", "--as", "totals", "--database", p.URL)
 		flushDraft(t, env, "--keys", "meta:*", "--table", "articles", "--database", p.URL, "--job", "meta")
 		if got := rows(t, db, `SELECT id FROM articles
 			WHERE (title = 'Hello' AND view_count = 30 AND price = 1.25 AND is_hot AND seen_at = '2026-01-01 00:00:00')
