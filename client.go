@@ -48,6 +48,9 @@ type Client struct {
 	releasing    map[lockOwner]struct{} // owners whose release is being tried again
 	listener     listener
 
+	pendingReleases map[string][]*pendingRelease // by key
+	inMargin        map[*hold]struct{}           // that have reached their WithMaxHold, and are not freed yet
+
 	nextOutageWarning core.Instant
 }
 
@@ -83,21 +86,23 @@ func New(conn Conn, cfg Config) (*Client, error) {
 	t.link.start(conn)
 	t.layout.prepareSurveys(conn, cfg.Prefix)
 	c := &Client{
-		cfg:          cfg,
-		hasLogger:    hasLogger,
-		id:           rand.Text()[:13],
-		clock:        t.clock,
-		tasks:        t.tasks,
-		transport:    t,
-		scripts:      newClientScripts(t, &cfg),
-		ended:        make(chan struct{}),
-		asleep:       core.Never,
-		nudge:        make(chan struct{}, 1),
-		lines:        make(map[string]*line),
-		sharerQueues: make(map[sharerQueueKey]*sharerQueue),
-		backlogs:     make(map[backlogKey]*backlog),
-		undos:        undos{ofLoose: make(map[lockOwner]*undo)},
-		releasing:    make(map[lockOwner]struct{}),
+		cfg:             cfg,
+		hasLogger:       hasLogger,
+		id:              rand.Text()[:13],
+		clock:           t.clock,
+		tasks:           t.tasks,
+		transport:       t,
+		scripts:         newClientScripts(t, &cfg),
+		ended:           make(chan struct{}),
+		asleep:          core.Never,
+		nudge:           make(chan struct{}, 1),
+		lines:           make(map[string]*line),
+		sharerQueues:    make(map[sharerQueueKey]*sharerQueue),
+		backlogs:        make(map[backlogKey]*backlog),
+		undos:           undos{ofLoose: make(map[lockOwner]*undo)},
+		pendingReleases: make(map[string][]*pendingRelease),
+		inMargin:        make(map[*hold]struct{}),
+		releasing:       make(map[lockOwner]struct{}),
 	}
 	c.preparePlainLock()
 	c.newMutexOwner = c.plain.newOwner

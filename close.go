@@ -4,11 +4,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 )
 
 // closeGrace is the time limit of Close if its context had already ended.
 const closeGrace = time.Second
+
+const notReleasedAtClose = "lock not released at close; its TTL frees it"
 
 // Close ends the client. Waits return ErrClosed, and contexts of leases end with ErrClosed as the
 // cause. Close waits for the bodies of Do and Election.Run, releases all locks, and joins every
@@ -17,12 +20,13 @@ const closeGrace = time.Second
 // could not be released, and the log names those for which Redis gave no answer. The Conn stays open. A
 // second Close waits as well.
 //
-// If Redis does not answer, Close tries each release for about 10 s from its start, also one that Release has left to the
-// background.
+// If Redis does not answer, Close tries for about 10 s, also for the releases that go on in the background. If such a
+// Release has just stopped waiting because of its context, Close has the rest of its 9 s even if ctx had ended before.
 func (c *Client) Close(ctx context.Context) error {
 	if ctx.Err() != nil {
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeoutCause(context.WithoutCancel(ctx), closeGrace, ended(ctx))
+		grace := max(closeGrace, c.clock.until(c.releasesOwedUntil()))
+		ctx, cancel = context.WithTimeoutCause(context.WithoutCancel(ctx), grace, ended(ctx))
 		defer cancel()
 	}
 	leases, unused, first := c.beginClose()
@@ -50,6 +54,7 @@ func (c *Client) awaitClose(ctx context.Context) error {
 		return nil
 	case <-ctx.Done():
 		c.tasks.stop()
+		c.dropPendingReleases()
 		return fmt.Errorf("lockkeeper: close: not all work has ended: %w", ended(ctx))
 	}
 }
@@ -74,10 +79,16 @@ func (c *Client) beginClose() (leases, unused []*Lease, first bool) {
 		leases = l.Holder.(*hold).turn.familyLocked(leases)
 	}
 	for _, lease := range leases {
-		if !lease.released && !lease.isScoped && lease.markReleasedLocked() {
+		if lease.markClosedLocked() {
 			unused = append(unused, lease)
 		}
 	}
+	for h := range c.inMargin {
+		if slices.ContainsFunc(h.turn.familyLocked(nil), (*Lease).markClosedLocked) {
+			h.startPendingReleaseLocked(h.background, now, h.core.Used())
+		}
+	}
+	c.insistOnReleasesLocked(now)
 	return leases, unused, true
 }
 
@@ -87,7 +98,7 @@ func (c *Client) releaseAll(ctx context.Context, leases []*Lease) {
 	_ = forEach(leases, func(_ int, lease *Lease) error {
 		r := release{lease: lease, began: began, isOfClose: true}
 		if err := r.send(ctx); errors.Is(err, ErrUnavailable) {
-			c.cfg.Logger.Warn("lock not released at close; its TTL frees it", "error", err)
+			c.cfg.Logger.Warn(notReleasedAtClose, "error", err)
 		}
 		return nil
 	})

@@ -57,6 +57,7 @@ func (h *hold) freeAfterMarginLocked(now core.Instant) {
 		return
 	}
 	c := h.lock.c
+	c.inMargin[h] = struct{}{}
 	left := h.core.Lease.Until().Sub(now) + h.turn.lock.kind.Terms.Margin
 	h.marginTimer = time.AfterFunc(left, func() {
 		c.mu.Lock()
@@ -69,6 +70,7 @@ func (h *hold) freeAfterMarginLocked(now core.Instant) {
 func (h *hold) newUndoLocked(ctx context.Context, loose core.Loose) *undo {
 	if h.marginTimer != nil {
 		h.marginTimer.Stop()
+		delete(h.lock.c.inMargin, h)
 	}
 	u := newUndo(ctx, h.lock, h.core.Owner, loose, h.core.Used())
 	u.ttl = max(u.ttl, h.core.Lease.KeyLife(h.lock.c.clock.now()))

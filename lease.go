@@ -317,6 +317,11 @@ func (l *Lease) markReleasedLocked() (isLast bool) {
 	return false
 }
 
+// markClosedLocked is markReleasedLocked for Close, which leaves the lease of Do to its call.
+func (l *Lease) markClosedLocked() (isLast bool) {
+	return !l.released && !l.isScoped && l.markReleasedLocked()
+}
+
 func (l *Lease) hasInnerLocked() bool { return l.nest != nil && len(l.nest.inner) > 0 }
 
 // traceLoss calls Trace.Lose.

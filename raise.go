@@ -33,8 +33,7 @@ func (l *Lease) RaiseFence(ctx context.Context, seen Fence) error {
 	}
 	c := l.lock.c
 	c.mu.Lock()
-	now, validity := c.clock.now(), &l.hold.core.Lease
-	bound := c.transport.link.stretchBound(now, validity.BoundWithin(now, core.MaxTry), validity.BoundWithin(now, core.MaxRetry))
+	bound := l.hold.core.Lease.BoundWithin(c.clock.now(), core.MaxRetry)
 	l.hold.mayBeRaised = true
 	c.mu.Unlock()
 	reply, err := l.hold.sendRaise(ctx, min(bound, c.clock.deadlineOf(ctx)), seen)

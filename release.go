@@ -176,7 +176,7 @@ func (r *release) send(ctx context.Context) error {
 	}
 }
 
-// continueInBackground leaves the release to an undo. Close waits for that as long as Release would have without a context.
+// continueInBackground leaves the release to an undo.
 func (r *release) continueInBackground(ctx context.Context) {
 	h, c := r.lease.hold, r.lease.lock.c
 	c.mu.Lock()
@@ -184,10 +184,7 @@ func (r *release) continueInBackground(ctx context.Context) {
 	if r.isOfClose && h.turn.lock.maxHold == 0 { // it has had all its time; a limit may have cut it short
 		return
 	}
-	u := h.newUndoLocked(ctx, core.Loose{})
-	u.used = digits(r.usedFence())
-	u.insistsUntil = min(h.core.Lease.Until(), r.began.Add(core.MaxRetry))
-	c.startUndoLocked(u)
+	h.startPendingReleaseLocked(ctx, r.began, r.usedFence())
 }
 
 // usedFence returns the last fence that the hold has used if the server can't know it, or 0.

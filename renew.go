@@ -96,7 +96,11 @@ func (c *Client) renew(ctx context.Context, batch []*core.Lease, limit core.Inst
 			ttl = millis(asked[i].TTL)
 		}
 		r.add(h, "", ttl)
-		bound = max(bound, c.transport.link.stretchBound(sent, l.Bound(sent), l.Until()))
+		own := l.Bound(sent)
+		if limit != core.Never { // a caller has only this request
+			own = l.BoundWithin(sent, core.MaxRetry)
+		}
+		bound = max(bound, c.transport.link.stretchBound(sent, own, l.Until()))
 	}
 	c.mu.Unlock()
 
@@ -221,10 +225,10 @@ func renewOutcomes(reply any, n int) ([]core.Outcome, error) {
 // Extend renews the lease at once with a new TTL, in one round trip, and later renewals use this TTL
 // too. It is for work that is about to be busy for long. A shorter TTL does not shorten the time that
 // the server has granted. The TTL follows the rules of Config.TTL, and can't exceed a Config.FailoverPause.
-// Under WithMaxHold, Extend keeps the lock for no longer than that limit and the margin, which does not grow.
+// Under WithMaxHold, Extend keeps the lock for no longer than that limit and the margin with which the lease began.
 //
 // It returns an error that matches ErrLost if the lease is over, and
-// ErrUnavailable if Redis gave no usable answer in time; the lease then stands as
+// ErrUnavailable if Redis gave no usable answer within a quarter of ttl, or 9 s; the lease then stands as
 // before, and the next renewal asks for the new TTL.
 func (l *Lease) Extend(ctx context.Context, ttl time.Duration) error {
 	ttl = roundTTL(ttl)
@@ -256,7 +260,6 @@ func (l *Lease) extend(ctx context.Context, ttl time.Duration, limit core.Instan
 	h.ChangeTerms(core.Terms{TTL: ttl, Margin: c.cfg.margin(ttl)})
 	c.keeper.Change(&h.Lease, h.Kind.Terms)
 	c.mu.Unlock()
-	limit = min(limit, c.transport.link.stretchBound(c.clock.now(), c.clock.boundOf(ctx), limit))
 	err := c.renew(ctx, []*core.Lease{&h.Lease}, limit)
 	if lost := l.Err(); lost != nil {
 		return lost

@@ -19,6 +19,7 @@ func (l *Lock) try(ctx context.Context, mode acquireMode) (*Lease, error) {
 	}
 	owner := l.newOwner()
 	var overdue *flight
+	var hasHurried bool // a release of this client that an outage had held up
 	for isFirst := true; ; isFirst = false {
 		r := acquireRequest{lock: l, Request: core.Request{Owner: owner, Kind: l.kind, Sent: now, Bound: machine.Bound(now)}}
 		r.notAfter = t.serverTime(machine.Until())
@@ -42,6 +43,11 @@ func (l *Lock) try(ctx context.Context, mode acquireMode) (*Lease, error) {
 			defer t.patientTries.Add(-1)
 		}
 		if mayAskAgain {
+			continue
+		}
+		if result.Answer == core.Held && !hasHurried && c.hurryReleases(l.keys[0], now) {
+			c.withdrawals.await(ctx, c.clock, l.keys[0], now.Add(machine.Until().Sub(now)/2))
+			now, hasHurried = c.clock.now(), true
 			continue
 		}
 		if step == core.Obtained {

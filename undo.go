@@ -30,6 +30,7 @@ type undo struct {
 	ttl          time.Duration // for which the server may keep what the owner has
 	insistsUntil core.Instant  // until then, a failure does not make Close give it up
 
+	atEnd         func(isFreed bool)
 	endWithdrawal func() // see Client.withdrawLocked
 }
 
@@ -43,7 +44,7 @@ type undos struct {
 
 // newUndo describes an undo by a release. ctx only gives it values. used is the last fence that the owner has used, or 0.
 func newUndo(ctx context.Context, l *Lock, owner string, loose core.Loose, used uint64) *undo {
-	u := &undo{lock: l, owner: owner, used: digits(used), loose: loose, endWithdrawal: func() {}}
+	u := &undo{lock: l, owner: owner, used: digits(used), loose: loose, atEnd: func(bool) {}, endWithdrawal: func() {}}
 	u.background, u.ttl = *l.c.tasks.withValuesOf(ctx), l.kind.Terms.TTL
 	u.send, u.request = u.sendRelease, newBacklogged(u.prepare)
 	return u
@@ -69,6 +70,7 @@ func (c *Client) startUndoLocked(u *undo) {
 	now := c.clock.now()
 	if c.undos.count >= maxUndos {
 		u.endWithdrawal()
+		u.atEnd(false)
 		c.countLeftOutLocked(now)
 		return
 	}
@@ -129,7 +131,7 @@ func (u *undo) prepare(now core.Instant) func() bool {
 	c := u.lock.c
 	step := u.machine.Resume(now)
 	if step.Do != core.Send || u.request.backlog.isGivenUp && now >= u.insistsUntil {
-		u.end()
+		u.end(false)
 		return nil
 	}
 	var ctx context.Context = &u.background
@@ -170,13 +172,14 @@ func (u *undo) handleResponse(sent core.Instant, got response) {
 		step = u.machine.Failed(now)
 	}
 	if step.Do != core.Sleep {
-		u.end()
+		u.end(step.Do == core.Freed)
 		return
 	}
 	u.schedule(step.Until)
 }
 
-func (u *undo) end() {
+func (u *undo) end(isFreed bool) {
+	u.atEnd(isFreed)
 	u.endWithdrawal()
 	all := &u.lock.c.undos
 	all.count--

@@ -2,6 +2,8 @@ package locktest_test
 
 import (
 	"context"
+	"log/slog"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -96,13 +98,56 @@ func TestReleaseOfAnExtendedLeaseOutlastsItsFirstTTL(t *testing.T) {
 }
 
 func TestCloseFinishesARelease(t *testing.T) {
+	for name, c := range map[string]struct{ timeout, outage time.Duration }{
+		"after a signal": {0, 5 * time.Second},
+		"with time":      {time.Minute, 14 * time.Second},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withEachKindAndLongTTL(t, func(t *testing.T, p *port) {
+				ctx, lease := withTimeout(t, c.timeout), mustTry(t, p.lock())
+				p.wire.breaks(fails(errNetwork))
+				time.AfterFunc(c.outage, func() { p.wire.breaks(nil) })
+				wantErr(t, lease.Release(ctx), lockkeeper.ErrUnavailable)
+				wantErr(t, p.client.Close(ctx), nil)
+				wantKey(t, p.server, portKey, false)
+			})
+		})
+	}
+}
+
+func TestCloseNamesAReleaseThatItGivesUp(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		w, log := newServer().wire(), new(logBuffer)
+		c := newClient(t, w, lockkeeper.Config{TTL: longTTL, Logger: slog.New(slog.NewTextHandler(log, nil))})
+		lease := mustTry(t, c.Mutex("orders"))
+		w.breaks(hangs)
+		wantErr(t, lease.Release(t.Context()), lockkeeper.ErrUnavailable)
+		start := time.Now()
+		closes(t, c)
+		wantTookAtMost(t, "Close", start, 11*time.Second)
+		if !strings.Contains(log.String(), "name=orders") {
+			t.Errorf("the log is %q", log)
+		}
+	})
+}
+
+func TestCloseFreesALockInItsMargin(t *testing.T) {
+	withEachKindAndLongTTL(t, func(t *testing.T, p *port) {
+		mustTry(t, p.lock(lockkeeper.WithMaxHold(time.Second)))
+		time.Sleep(2 * time.Second)
+		closes(t, p.client)
+		wantKey(t, p.server, portKey, false)
+	})
+}
+
+func TestTryAfterAFailedRelease(t *testing.T) {
 	withEachKindAndLongTTL(t, func(t *testing.T, p *port) {
 		lease := mustTry(t, p.lock())
 		p.wire.breaks(fails(errNetwork))
-		wantErr(t, lease.Release(withTimeout(t, 0)), lockkeeper.ErrUnavailable)
-		time.AfterFunc(5*time.Second, func() { p.wire.breaks(nil) })
-		closes(t, p.client)
-		wantKey(t, p.server, portKey, false)
+		wantErr(t, lease.Release(t.Context()), lockkeeper.ErrUnavailable)
+		settled(3 * time.Second)
+		p.wire.breaks(nil)
+		mustTry(t, p.lock())
 	})
 }
 
@@ -118,9 +163,9 @@ func TestNoWaitGrowsWithTheTTL(t *testing.T) {
 			start = time.Now()
 		}
 		for range 3 {
-			check("Extend", 3*time.Second, lease.Extend(ctx, longTTL))
+			check("Extend", belief, lease.Extend(ctx, longTTL))
 		}
-		check("RaiseFence", 3*time.Second, lease.Of("{t}a").RaiseFence(ctx, 1))
+		check("RaiseFence", belief, lease.Of("{t}a").RaiseFence(ctx, 1))
 		check("Exec", 3*time.Second, errOf(lease.Of("{t}a").Exec(ctx, "GET", "{t}x")))
 		check("Pass", belief, errOf(lease.Pass(ctx, longTTL)))
 		closes(t, p.client)

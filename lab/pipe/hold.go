@@ -22,7 +22,8 @@ type hold struct {
 	lost  bool        // the lease was lost before its release
 	until oracle.Time // the lease's deadline when the work ended
 
-	extended bool
+	extended  bool
+	isHurried bool // its release has a context that has ended
 
 	watch func() // stops watching for the end of the lease
 }
@@ -236,6 +237,9 @@ func (h *hold) ends(now oracle.Time) { h.over, h.To = true, now }
 // soon is the longest pause before a failed request is repeated.
 const soon = 100 * time.Millisecond
 
+// hurriedRelease is the time that Lease.Release has with a context that has ended.
+const hurriedRelease = 1500 * time.Millisecond
+
 // gaveBack records the result of a release, and the results that were allowed.
 func (w *world) gaveBack(c *call, h *hold, err error) {
 	c.checkMaxHold(h)
@@ -257,6 +261,8 @@ func (w *world) gaveBack(c *call, h *hold, err error) {
 	case left <= 0:
 		a.Allowed = []string{"released", "lost", "unavailable"}
 	case h.owner.refused, h.owner.tries > 1 && w.harmed(c.p.name, h.To, a.At):
+		a.Allowed = []string{"released", "unavailable"}
+	case h.isHurried && a.At-h.To >= oracle.Time(hurriedRelease-soon) && w.harmed(c.p.name, h.To, a.At): // one slow request can use up its time
 		a.Allowed = []string{"released", "unavailable"}
 	case left < oracle.Time(soon): // no time is left for another try
 		a.Allowed = []string{"released", "unavailable"}

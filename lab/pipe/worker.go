@@ -162,6 +162,7 @@ func (k *worker) release(c *call, h *hold, lease *lockkeeper.Lease) {
 	defer cancel()
 	if k.rng.IntN(4) == 0 {
 		cancel() // this must not stop the release
+		h.isHurried = true
 	}
 	h.finish(k.w)
 	k.w.gaveBack(c, h, lease.Release(ctx))
