@@ -75,6 +75,7 @@ func (t *Term) scanToTake(ctx context.Context, r *route.Route, isRequested bool,
 }
 
 func (w *takeScan) submit(ctx context.Context, task *take.Task) error {
+	task.IsAwaited = w.isRequested
 	w.tasks = append(w.tasks, task)
 	w.term.Consumer.Submit(task)
 	w.term.Wake()

@@ -247,16 +247,15 @@ func (c *Consumer) pauseMapping(b *batchBuilder, r *route.Route, fault error) {
 // maxTakeSteps is how many rounds of requests fill one batch.
 const maxTakeSteps = 32
 
-// runTasks takes items until the batch is full. The tasks take turns.
+// runTasks takes items until the batch is full.
 func (c *Consumer) runTasks(ctx context.Context, b *batchBuilder) error {
 	defer c.conversions.Wait()
 	for steps := 0; steps < maxTakeSteps && c.isInSync && b.Items < b.Size && b.bytes < batch.MaxBytes/4; steps++ {
-		i := slices.IndexFunc(c.tasks, func(task *Task) bool { return !task.isInBatch && !c.isPaused(task.Route) && !c.isHeldUp(task.Route) })
-		if i < 0 {
+		task := c.nextTask()
+		if task == nil {
 			break
 		}
-		task := c.tasks[i]
-		c.tasks, b.IsBusy = append(slices.Delete(c.tasks, i, i+1), task), true
+		b.IsBusy = true
 		switch err := c.stepTask(ctx, b, task); {
 		case source.IsRefusal(err): // other mappings go on
 			c.isInSync = false
@@ -269,6 +268,21 @@ func (c *Consumer) runTasks(ctx context.Context, b *batchBuilder) error {
 		}
 	}
 	return nil
+}
+
+// nextTask returns the task whose turn it is, or nil. One that a command waits for gets the turns of its mapping's other tasks.
+func (c *Consumer) nextTask() *Task {
+	i := slices.IndexFunc(c.tasks, func(task *Task) bool { return !task.isInBatch && !c.isPaused(task.Route) && !c.isHeldUp(task.Route) })
+	if i < 0 {
+		return nil
+	}
+	task := c.tasks[i]
+	c.tasks = append(slices.Delete(c.tasks, i, i+1), task)
+	awaited := slices.IndexFunc(c.tasks, func(other *Task) bool { return other.IsAwaited && !other.isInBatch && other.Route == task.Route })
+	if awaited < 0 || task.IsAwaited {
+		return task
+	}
+	return c.tasks[awaited]
 }
 
 // finishTask lets the batch end a task, and unpark the keys that could be taken this time.

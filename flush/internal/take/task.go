@@ -19,6 +19,7 @@ type Task struct {
 	Route        *route.Route
 	Keys         int
 	ChecksChains bool          // the task also asks for the parcels that former workers have left in any slot
+	IsAwaited    bool          // a command waits for it
 	Done         chan struct{} // closed when the items are written or parked
 
 	keys       []string          // sorted
