@@ -262,3 +262,29 @@ func TestMisspeltFieldThatComesLate(t *testing.T) {
 	w.allPasses(w.session())
 	w.rows("SELECT count(*), sum(amount) FROM orders", "6002 5")
 }
+
+func TestFieldBeyondTheSampleIsNotMisspelt(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t, realRedis(t), orderKinds()["list"].with("amount int64 price"))
+	w.execAll(createOrders)
+	w.sendMany(6000, func(int) []any { return []any{"RPUSH", "orders", `{"n":1}`} })
+	w.do("RPUSH", "orders", `{"n":2,"price":5}`)
+	w.allPasses(w.session())
+	w.do("RPUSH", "orders", `{"n":3,"prices":[]}`)
+	w.pass()
+	w.wantPauses()
+	w.rows("SELECT count(*), sum(amount) FROM orders", "6002 5")
+}
+
+func TestFieldIsReplacedBeforeAnEntryHasIt(t *testing.T) {
+	t.Parallel()
+	k := orderKinds()["list"]
+	w := newWorld(t, realRedis(t), k.with("amount int64 price"))
+	w.execAll(createOrders, "INSERT INTO orders VALUES (0, 0, 5)")
+	w.do("RPUSH", "orders", `{"n":1}`)
+	w.pass()
+	w.edit(k.with("amount int64"))
+	w.do("RPUSH", "orders", `{"n":2,"price":5}`)
+	w.pass()
+	w.wantPauses("orders*")
+}

@@ -151,7 +151,7 @@ func (e edit) keepOpen(m *Meaning) {
 	answered := slices.DeleteFunc(slices.Clone(m.Erasing), func(field string) bool {
 		return slices.ContainsFunc(e.added, func(f rows.Fallback) bool { return f.Field == field })
 	})
-	m.Erasing = append(answered, e.removed...)
+	m.FormerErasing = append(answered, e.removed...)
 }
 
 // objectToUnread objects to an edit that can't be judged, if it has replaced a field.

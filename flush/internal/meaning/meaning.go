@@ -26,7 +26,8 @@ type Meaning struct {
 	AlsoTaken []string `json:"also_taken,omitempty"` // the fields that take removes beside Fields, as that of a column with default: now
 	Erasing   []string `json:"erasing,omitzero"`     // the fields and paths whose absence erases or loses a value
 
-	IsUnchecked bool `json:"unchecked,omitempty"` // no entry has been compared with Erasing since Redis lost the record
+	FormerErasing []string `json:"former_erasing,omitzero"` // Erasing before an edit, while no entry has shown that the edit is right
+	IsUnchecked   bool     `json:"unchecked,omitempty"`     // no entry has been compared with Erasing since Redis lost the record
 
 	// OpensFields says that a column has got its value from the JSON inside a field. Until then, views.today leaves views alone.
 	OpensFields bool `json:"opens_fields,omitempty"`
@@ -260,4 +261,15 @@ func (m *Meaning) agreesWith(other *Meaning) bool { return m.describeChange(othe
 func (m *Meaning) copiesAllOf(other *Meaning) bool {
 	isAlike := !m.IsTaken && m.agreesWith(other) && m.isOfSameData(other) && m.Type == other.Type && m.Table == cmp.Or(other.Table, m.Table)
 	return isAlike && len(without(slices.Concat(other.Fields, other.Erasing), slices.Concat(m.Fields, m.Erasing))) == 0
+}
+
+// erasingBefore returns the fields with which those of a later meaning have to be compared.
+func (m *Meaning) erasingBefore(now *Meaning) []string {
+	if m.FormerErasing == nil {
+		return m.Erasing
+	}
+	if replaced := without(m.FormerErasing, m.Erasing); len(replaced) > 0 { // the entries may still have these
+		return m.FormerErasing
+	}
+	return append(slices.Clone(m.FormerErasing), without(m.Erasing, slices.Concat(m.FormerErasing, now.Erasing))...)
 }

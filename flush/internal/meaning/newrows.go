@@ -21,7 +21,7 @@ import (
 // An evidence says where the consumer has met such entries.
 type evidence struct {
 	keys      []string
-	taken     []sampledEntry // that have left their keys, and are not written yet
+	taken     []sampledEntry // that have left their keys
 	isPending bool           // no review has judged them yet
 }
 
@@ -36,23 +36,29 @@ func (rv *Reviewer) AdmitsKeys(ctx context.Context, r *route.Route, keys []strin
 	if rv.evidence[r].isPending {
 		return false
 	}
+	if rv.isSampled[r] { // a second read of each key would halve the rate, and AdmitsTaken loses no value either
+		return true
+	}
 	found, err := rv.tables.Samples.ReadEntries(ctx, r, keys)
 	e, entries := rv.questions[r], listEntries(r, found)
 	if err == nil && len(e.findUnanswered(r, entries)) == len(e.added) && !e.suspects(r, entries) {
+		rv.isSampled[r] = len(entries) > 0
 		return true
 	}
 	rv.evidence[r], rv.seen = evidence{keys: keys, isPending: true}, ""
 	return false
 }
 
-// AdmitsTaken implements take.Inspector. It asks for a review if one of the entries may lose a value.
+// AdmitsTaken implements take.Inspector. It asks for a review if the entries answer the question, and holds them back if one may
+// lose a value.
 func (rv *Reviewer) AdmitsTaken(r *route.Route, taken []batch.Row) bool {
 	e, entries := rv.questions[r], listEntries(r, taken)
-	if !e.suspects(r, entries) {
-		return true
+	isSuspect := e.suspects(r, entries)
+	isAnswer := !rv.evidence[r].isPending && len(e.findUnanswered(r, entries)) < len(e.added)
+	if isSuspect || isAnswer {
+		rv.evidence[r], rv.seen = evidence{taken: entries, isPending: true}, ""
 	}
-	rv.evidence[r], rv.seen = evidence{taken: entries, isPending: true}, ""
-	return false
+	return !isSuspect
 }
 
 // A sampledEntry is a row that an entry would get.
@@ -182,7 +188,10 @@ func describeLostValues(r *route.Route, f rows.Fallback, remedy string) string {
 
 // findUnmapped returns the first unmapped name of some entries that matches, or "".
 func findUnmapped(entries []sampledEntry, matches func(name string) bool) string {
-	for _, entry := range entries {
+	for n, entry := range entries {
+		if n > 0 && slices.Equal(entry.unmapped, entries[n-1].unmapped) {
+			continue
+		}
 		if i := slices.IndexFunc(entry.unmapped, matches); i >= 0 {
 			return entry.unmapped[i]
 		}

@@ -80,7 +80,7 @@ func (rec record) describeActive() string {
 	for _, m := range rec {
 		if m.Mapping != "" {
 			m.Mapping, m.Table = "", ""
-			m.Accepts, m.NameTypes, m.AlsoTaken, m.Erasing = nil, nil, nil, nil
+			m.Accepts, m.NameTypes, m.AlsoTaken, m.Erasing, m.FormerErasing = nil, nil, nil, nil, nil
 			m.OpensFields, m.OnlyUpdates, m.IsUnchecked, m.ScanDelay = false, false, false, 0
 			texts = append(texts, record{m}.encode())
 		}
@@ -140,7 +140,7 @@ func (rec record) findErasing(now *Meaning, routes route.Routes) []string {
 	case rec[i].Erasing == nil: // a released worker has recorded it
 		return rec[i].Fields
 	}
-	return rec[i].Erasing
+	return rec[i].erasingBefore(now)
 }
 
 // describeChange says what a mapping would change, or returns "". Without a meaning for its very patterns, those count

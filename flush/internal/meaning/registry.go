@@ -151,7 +151,7 @@ func (g *registry) findErasing(now *Meaning) (erasing []string, isInherited bool
 	for _, other := range g.others {
 		for _, theirs := range other.Meanings {
 			if other.hasOurDatabase && theirs.IsTaken && now.isOfSameData(&theirs) && now.sharesKeysWith(theirs) {
-				return theirs.Erasing, true
+				return theirs.erasingBefore(now), true
 			}
 		}
 	}

@@ -25,6 +25,7 @@ type Reviewer struct {
 	questions  map[*route.Route]edit // that no entry has answered yet
 	evidence   map[*route.Route]evidence
 	mayBeNull  map[*route.Route][]int // see edit
+	isSampled  map[*route.Route]bool  // AdmitsKeys has seen entries
 
 	seen string // the meanings and the pauses after the last review
 }
@@ -33,7 +34,8 @@ type Reviewer struct {
 func NewReviewer(j *job.Job, tables Tables, label string, openJob func(name string) *job.Job) *Reviewer {
 	return &Reviewer{
 		job: j, label: label, tables: tables, objections: make(map[*route.Route]objection),
-		questions: make(map[*route.Route]edit), evidence: make(map[*route.Route]evidence), mayBeNull: make(map[*route.Route][]int),
+		questions: make(map[*route.Route]edit), evidence: make(map[*route.Route]evidence),
+		mayBeNull: make(map[*route.Route][]int), isSampled: make(map[*route.Route]bool),
 		registry: registry{job: j, openJob: openJob, jobs: make(map[string]*job.Job)},
 	}
 }
