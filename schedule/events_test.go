@@ -170,6 +170,13 @@ func deploy(edit func(*Job)) step {
 	}
 }
 
+// wantSuccess checks that operators see a success as the last run.
+func wantSuccess(s *stage) {
+	if status, err := s.all[0].s.Status(s.t.Context()); err != nil || status.Jobs[0].LastRun().Outcome != OK {
+		s.t.Errorf("the status is %+v, %v", status.Jobs, err)
+	}
+}
+
 // wantLog returns a step that checks the log so far, for both kinds of jobs.
 func wantLog(guarded, leader string) step {
 	return func(s *stage) {
@@ -212,9 +219,14 @@ func TestOrdinaryEvents(t *testing.T) {
 		{"it is away until long after a run", Job{}, steps{79: silenceRedis, 117: heal}, well, ""},
 		{"it is away across a tick", Job{}, steps{50: silenceRedis, 70: heal}, well, ""},
 		{"it is emptied in a run", Job{}, steps{62: emptyRedis}, alarmed, repeated},
+		{"the next tick comes before a repeat", Job{}, steps{62: silenceRedis, 108: emptyRedis, 109: heal, 160: heal}, well, alarmed},
+		{"the same with a snapshot", Job{}, steps{50: saveSnapshot, 66: silenceRedis, 121: loadSnapshot, 122: heal}, well, alarmed},
 		{"it starts from a snapshot", Job{}, steps{50: saveSnapshot, 81: loadSnapshot}, well, ""},
 		{"the snapshot has a run", Job{}, steps{70: saveSnapshot, 100: loadSnapshot}, well, ""},
-		{"its process has ended since", Job{}, steps{70: saveSnapshot, 90: stopBusy, 100: loadSnapshot}, well, ""},
+		{"its process has ended since", Job{}, steps{70: saveSnapshot, 90: stopBusy, 100: loadSnapshot, 110: wantSuccess}, well, ""},
+		{"its loss was reported", Job{}, steps{62: saveSnapshot, 65: killBusy, 105: loadSnapshot}, alarmed, repeated},
+		{"Redis dies with the machine", Job{}, steps{50: saveSnapshot, 66: killBusy, 67: loadSnapshot}, alarmed, repeated},
+		{"it is emptied right after a run", Job{}, steps{80: emptyRedis}, well, ""},
 		{"the snapshot has a request", Job{}, steps{65: triggerJob, 70: saveSnapshot, 110: loadSnapshot}, "run ok | " + well, ""},
 		{"the snapshot lacks a pause", Job{}, steps{20: saveSnapshot, 31: pauseJob, 32: loadSnapshot, 100: resumeJob}, "run ok", ""},
 		{"the snapshot has an ended pause", Job{}, steps{20: pauseJob, 30: saveSnapshot, 71: resumeJob, 72: loadSnapshot}, "run ok", ""},
@@ -223,10 +235,14 @@ func TestOrdinaryEvents(t *testing.T) {
 		{"one process has missed its end", Job{}, steps{16: pauseJob, 20: cutOffFirst, 25: resumeJob, 31: emptyRedis, 32: heal}, well, ""},
 
 		{"a deploy renames the job", Job{}, steps{30: rename, 100: stopBusy}, well, ""},
+		{"it does so shortly before a tick", Job{CatchUp: CatchUpNone}, steps{112: rename, 114: stopBusy}, well, ""},
+		{"the new name is paused", Job{}, steps{30: rename, 40: pauseJob, 100: resumeJob}, "run ok", ""},
+		{"new processes restart in an old one's run", Job{}, steps{30: rename, 65: rename}, well, ""},
 		{"it renames a job with retries", retrying, steps{1: breakFirst, 30: rename}, "run run ALARM | run ok", ""},
 		{"the last old process dies", Job{}, steps{30: rename, 65: killBusy}, alarmed, repeated},
 		{"it dies in the deploy", Job{}, steps{62: rename, 65: killBusy}, alarmed, repeated},
 		{"a new process dies", Job{}, steps{30: rename, 100: stopBusy, 125: killBusy, 170: heal}, "run ok | run ALARM", "run ok | run run ok"},
+		{"a new one is stopped between attempts", retrying, steps{30: rename, 100: stopBusy, 101: breakFirst, 125: stopBusy}, "run ok | run ALARM", "run ok | run run ok"},
 		{"a deploy changes the times", Job{}, steps{62: deploy(func(j *Job) { j.When = Every(2 * time.Minute) }), 65: stopBusy}, alarmed, ""},
 		{"a deploy removes the job", Job{}, steps{62: deploy(func(j *Job) { j.Name = "other" }), 65: stopBusy}, alarmed, ""},
 	} {

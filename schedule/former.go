@@ -24,7 +24,7 @@ func (r *runner) linkFormer() {
 	if r.FormerName == "" || r.Run == nil {
 		return
 	}
-	r.former = newRunner(r.shared, Job{Name: r.FormerName, When: r.When, Run: r.Run, Leader: r.Leader, CatchUp: r.CatchUp})
+	r.former = newRunner(r.shared, Job{Name: r.FormerName, When: r.When, Run: r.Run, Leader: r.Leader, CatchUp: r.CatchUp, RetryPause: r.RetryPause})
 	r.Run = r.runUnderFormerName
 }
 
@@ -73,8 +73,10 @@ func (r *runner) leadUnderBothNames(ctx, bound context.Context, lease *lockkeepe
 	})
 }
 
-// An elsewhereError is the failure of a tick that another process ran under the former name. Ended has heard of it.
+// An elsewhereError is the result of a tick that was left to a process with the former name, which tells Ended.
 type elsewhereError struct{ error }
+
+func (e elsewhereError) Unwrap() error { return e.error }
 
 // runUnderFormerName runs the job while it holds the lock of the former name, unless the tick has run under
 // that name. If Redis knows nothing of that name, no process has it, and the job just runs.
@@ -95,7 +97,7 @@ func (r *runner) runUnderFormerName(ctx context.Context, t Tick) error {
 		return fmt.Errorf("%w; it was only waiting for a run under its former name %s, which goes on", cause, former.Name)
 	}
 	if err != nil {
-		return fmt.Errorf("the lock of its former name %s: %w", former.Name, err)
+		return former.explainWait(ctx, t, err)
 	}
 	defer func() { _ = lease.Release(context.WithoutCancel(ctx)) }() // after an error, its TTL frees it
 	defer r.lengthenTTL(ctx, lease, r.When.Next(t.Scheduled))()
@@ -105,13 +107,22 @@ func (r *runner) runUnderFormerName(ctx context.Context, t Tick) error {
 	return r.runWithFormerLock(ctx, lease, t)
 }
 
-// runWithFormerLock claims a tick under the former name, runs the job, and records the end there.
+// explainWait returns the result of a run that has not got the lock of this former name.
+func (r *runner) explainWait(ctx context.Context, t Tick, err error) error {
+	found, _ := r.look(context.WithoutCancel(ctx), 1, 0) // without an answer, the tick may be lost
+	if !t.Triggered && found.Begun >= t.Scheduled.UnixMilli() {
+		return elsewhereError{fmt.Errorf("%w by another process, which has begun it under the former name %s", ErrDone, r.Name)}
+	}
+	return fmt.Errorf("the lock of its former name %s: %w", r.Name, err)
+}
+
+// runWithFormerLock claims a tick under the former name, and runs the job.
 func (r *runner) runWithFormerLock(ctx context.Context, lease *lockkeeper.Lease, t Tick) error {
 	former := r.former
 	bound, cancel := lease.Bind(ctx)
 	defer cancel()
 	w := former.tickAt(t.Scheduled)
-	if t.Triggered || t.Attempt > 1 && r.formerRun == w.RunName {
+	if t.Triggered || !r.Leader && t.Attempt > 1 && r.claimedUnderFormerName(w.RunName) != nil {
 		return former.Run(bound, t)
 	}
 	isClaimed, err := former.claim(bound, lease, &w)
@@ -121,17 +132,32 @@ func (r *runner) runWithFormerLock(ctx context.Context, lease *lockkeeper.Lease,
 	if !isClaimed {
 		return former.runIfLeftOut(bound, t)
 	}
-	r.formerRun = w.RunName
+	r.formerWork.Store(&w)
 	problem := former.Run(bound, t)
-	var stop *StopError
-	if errors.As(context.Cause(bound), &stop) {
-		w.stop = &stop.Stop
-	}
-	w.following = r.tickAt(r.When.Next(t.Scheduled)).at
-	if err := former.finish(bound, &w, outcomeOf(ctx, bound, problem), problem, false); err != nil {
-		former.log("the end of a run was not told", err)
+	if !r.Leader { // a leader keeps the lock, and its tick may stay open, so finish records its end
+		r.finishUnderFormerName(bound, w, outcomeOf(ctx, bound, problem), problem, false)
 	}
 	return problem
+}
+
+// claimedUnderFormerName returns this process's claim of a run under the former name, or nil.
+func (r *runner) claimedUnderFormerName(run jobstore.RunName) *work {
+	if w := r.formerWork.Load(); w != nil && w.RunName == run {
+		return w
+	}
+	return nil
+}
+
+// finishUnderFormerName is finish for the former name, if the run was claimed there.
+func (r *runner) finishUnderFormerName(bound context.Context, w work, outcome Outcome, problem error, again bool) {
+	claimed := r.claimedUnderFormerName(w.RunName)
+	if claimed == nil {
+		return
+	}
+	w.Attempt, w.output = claimed.Attempt, ""
+	if err := r.former.finish(bound, &w, outcome, problem, again); err != nil {
+		r.former.log("the end of a run was not told", err)
+	}
 }
 
 // runIfLeftOut handles a tick that can't be claimed under this former name. It returns the result of the run
@@ -155,7 +181,7 @@ func (r *runner) runIfLeftOut(ctx context.Context, t Tick) error {
 	case found.Paused == nil && !time.UnixMilli(found.Since).Before(t.Scheduled):
 		return r.Run(ctx, t)
 	}
-	return fmt.Errorf("the tick was not run here, because it is paused or counts as done under the former name %s", r.Name)
+	return elsewhereError{fmt.Errorf("the tick was not run here, because it is paused or counts as done under the former name %s", r.Name)}
 }
 
 // lookPatiently reads the job, and waits for Redis until ctx ends: a tick is claimed already, and would be lost.

@@ -59,7 +59,7 @@ func TestFormerNameAcrossRestarts(t *testing.T) {
 			want      string
 		}{
 			{oldJob, 70 * time.Second, 60 * time.Second, "old 1m0s@1m0s"},
-			{renamedJob, 60 * time.Second, 0, "new 2m0s@2m25s, new 3m0s@3m0s"},
+			{renamedJob, 60 * time.Second, 0, "new 2m0s@2m10s, new 3m0s@3m0s"},
 			{oldJob, 60 * time.Second, 0, "old 4m0s@4m0s"},
 			{renamedJob, 60 * time.Second, 0, "new 5m0s@5m0s"},
 		} {

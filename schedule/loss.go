@@ -16,9 +16,6 @@ import (
 // gets that lock anyway. The processes of a guarded job watch the lock during another process's run.
 
 const (
-	// watchAfter is the age of a run from which other processes watch its lock. Most runs are over by then.
-	watchAfter = 2 * time.Second
-
 	// reconnectTime is how long other processes get after an outage to tell Redis what they know.
 	reconnectTime = 3 * time.Second
 
@@ -30,8 +27,8 @@ const (
 func (r *runner) watch(ctx context.Context, w work) (time.Duration, error) {
 	var none jobstore.Attempt
 	switch {
-	case w.unsettled != none && w.age >= 0 && w.age < watchAfter:
-		return watchAfter - w.age, nil
+	case w.unsettled != none && w.watchIn > 0:
+		return w.watchIn, nil
 	case w.unsettled != none:
 		return r.watchLock(ctx, r)
 	case w.unsettledFormer != none:
@@ -75,7 +72,7 @@ func (r *runner) isInDoubt(w work) bool {
 		return false
 	}
 	wasDue := w.Kind == jobstore.Tick && now.Sub(w.at) > time.Since(r.store.LastOutage().Began)+raceRest
-	return wasDue || w.unsettled != jobstore.Attempt{}
+	return wasDue || w.isForgotten || w.unsettled != jobstore.Attempt{}
 }
 
 // reportLoss tells the log and Ended of an unsettled run, unless another process does. The caller has the lock of
@@ -90,11 +87,14 @@ func (r *runner) reportLoss(ctx context.Context, named *runner, lease *lockkeepe
 		_, err := r.store.Finish(ctx, named.Name, end)
 		return err
 	}
-	if !r.isChosenToReport(ctx, named, lost) || named.memory.isOver(lost.RunName) {
+	if !r.isChosenToReport(ctx, named, lost) || named.memory.isSettled(lost) {
 		return nil
 	}
 	if named.former != nil { // the run may have begun under both names
 		former, _ := r.former.look(ctx, 1, 0) // after an error, two alarms are better than none
+		if isRunByAnother(former, found.Running) {
+			return nil
+		}
 		if twin, _ := former.Unfinished(); twin.RunName == lost.RunName && !r.isChosenToReport(ctx, r.former, twin) {
 			return nil
 		}
@@ -104,6 +104,15 @@ func (r *runner) reportLoss(ctx context.Context, named *runner, lease *lockkeepe
 	t := Tick{Job: r.Name, Scheduled: lost.Scheduled(), Triggered: lost.Kind == jobstore.Trigger, Attempt: attempts, Lease: lease, Output: io.Discard}
 	r.tell(t, outcome, notRepeatedError{problem})
 	return nil
+}
+
+// isRunByAnother reports whether the process of a run has only waited for one that has its tick under the former name.
+func isRunByAnother(former jobstore.Look, run *jobstore.Run) bool {
+	twin := former.Running
+	if twin == nil && len(former.Runs) > 0 {
+		twin = &former.Runs[0]
+	}
+	return run != nil && twin != nil && twin.RunName == run.RunName && twin.Who != run.Who
 }
 
 // isChosenToReport asks Redis which process reports a loss. Without an answer this one does, but only once: Redis may

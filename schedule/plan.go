@@ -24,6 +24,9 @@ const (
 	// what kills the processes.
 	mostLost = 5
 
+	// watchAfter is the age of a run from which other processes watch its lock. Most runs are over by then.
+	watchAfter = 2 * time.Second
+
 	// lookEvery is how often a process looks for changes that no message told it of, and maxRefreshed at
 	// how many jobs each time.
 	lookEvery    = 5 * time.Second
@@ -41,7 +44,8 @@ type work struct {
 
 	// These are about the job's last run, under its name and its former name; see Job.unsettled.
 	unsettled, unsettledFormer jobstore.Attempt
-	age                        time.Duration
+	isForgotten                bool          // this process saw it begin, but Redis does not have it
+	watchIn                    time.Duration // how long its lock needs no watching
 
 	id   string // of the attempt that was claimed, see Run.ID
 	stop *Stop  // the request to stop the run, once this process has heard of it
@@ -94,7 +98,12 @@ func (j *Job) next(st jobstore.State, now time.Time) work {
 	}
 	w.postpone(now, wait)
 	w.unsettled = j.unsettled(st, now)
-	w.age = time.Duration(server-st.Started) * time.Millisecond
+	if age := time.Duration(server-st.Started) * time.Millisecond; age >= 0 {
+		w.watchIn = watchAfter - age
+	}
+	if st.Started <= st.Back && st.Back <= server { // the run was restored, and its process may still report its end
+		w.watchIn = settleMost - time.Duration(server-st.Back)*time.Millisecond
+	}
 	return w
 }
 
@@ -114,9 +123,8 @@ func (j *Job) unsettled(st jobstore.State, now time.Time) jobstore.Attempt {
 	if !isUnfinished || last == st.Reported {
 		return jobstore.Attempt{}
 	}
-	isOutdated := st.Running != nil && st.Running.Started.UnixMilli() < st.Started // it has come back with a snapshot
 	isGivenUp := st.Running != nil && st.Lost+1 >= mostLost
-	if isOutdated || !isGivenUp && j.nextTick(st, now).RunName == last.RunName {
+	if !isGivenUp && j.nextTick(st, now).RunName == last.RunName {
 		return jobstore.Attempt{}
 	}
 	return last

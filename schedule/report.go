@@ -181,6 +181,9 @@ func (s *Scheduler) readJobs(ctx context.Context, members []jobstore.Member, job
 		if w := r.awaited.Load(); w != nil && r.Job.next(st, s.cfg.Now()).differs(*w) {
 			nudge(r.wake)
 		}
+		if r.Leader && r.awaited.Load() == nil { // a leader with the former name has to get a pause too
+			_, _ = r.followFormer(ctx) // the next refresh tries again
+		}
 		if r.former != nil && st.Paused != nil { // a process with the former name may have come since, and lack the pause
 			nudge(r.wake)
 		}

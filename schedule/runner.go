@@ -24,9 +24,9 @@ type runner struct {
 	joined   atomic.Bool   // Redis knows of the job
 	apart    bool          // machines have different times for it; only report uses this
 
-	former      *runner           // of the job's FormerName; nil is none
-	formerLease *lockkeeper.Lease // a leader has the lock of that name for its whole term
-	formerRun   jobstore.RunName  // the last one that this process has claimed under that name
+	former      *runner              // of the job's FormerName; nil is none
+	formerLease *lockkeeper.Lease    // a leader has the lock of that name for its whole term
+	formerWork  atomic.Pointer[work] // the last one that this process has claimed under that name
 
 	memory    memory
 	mayBeLost atomic.Bool      // the last state had an unsettled attempt
@@ -268,6 +268,7 @@ func (r *runner) next(ctx context.Context) (work, error) {
 	}
 	now := r.cfg.Now()
 	w := r.Job.next(st, now)
+	w.isForgotten = r.memory.lacksBegunTick(st)
 	if r.former != nil {
 		w.postpone(now, r.restLeft(former))
 		w.unsettledFormer = r.unsettled(former, now)
@@ -315,7 +316,7 @@ func (r *runner) joinWith(ctx context.Context, mark cron.Mark) (st jobstore.Stat
 	needsMark = r.addMark(&st)
 	r.joined.Store(true)
 	r.memory.learn(st)
-	r.mayBeLost.Store(r.unsettled(st, r.cfg.Now()) != jobstore.Attempt{})
+	r.mayBeLost.Store(r.unsettled(st, r.cfg.Now()) != jobstore.Attempt{} && r.Job.next(st, r.cfg.Now()).watchIn <= 0)
 	return st, needsMark, nil
 }
 

@@ -242,6 +242,9 @@ func outcomeOf(ctx, work context.Context, err error) Outcome {
 // does so even if the process is to stop or the lock was lost: the report counts unless another run has
 // begun since. again is true if this process repeats the run.
 func (r *runner) finish(bound context.Context, w *work, outcome Outcome, problem error, again bool) error {
+	if r.Leader {
+		r.finishUnderFormerName(bound, *w, outcome, problem, again)
+	}
 	ctx := context.WithoutCancel(bound)
 	w.isOpen = again && r.Leader || outcome.isCutShort() && r.canRepeat(*w, r.cfg.Now())
 	end := jobstore.Finish{

@@ -21,6 +21,7 @@ type Known struct {
 	Done    cron.Mark // the last tick that counts as done; without a time zone, it has no local time
 	Started int64     // see State
 	Switch  Switch
+	Running *Run  // of the tick that is done, if it had no end
 	Taken   int64 // the number of the last request for which a run has begun
 }
 
@@ -35,7 +36,7 @@ func (s *Store) Join(ctx context.Context, job string, j Join) (State, error) {
 	}
 	k := s.Keys(job)
 	reply, err := s.joins.run(ctx, []string{k.State, k.Runs}, j.When, flag(j.Begins), millis(stateLife), digits(j.Known.Done.Last), millis(j.Settle), j.Mark.String(),
-		doneMark, digits(j.Known.Started), j.Known.Switch.field, j.Known.Switch.pause, digits(j.Known.Taken))
+		doneMark, digits(j.Known.Started), j.Known.Switch.field, j.Known.Switch.pause, digits(j.Known.Taken), formatRunning(j.Known.Running))
 	if err != nil {
 		return State{}, err
 	}

@@ -64,6 +64,14 @@ type Run struct {
 	Outcome, Error string
 }
 
+// formatRunning returns a run in progress as the scripts write it, and "" for nil.
+func formatRunning(r *Run) string {
+	if r == nil {
+		return ""
+	}
+	return strings.Join([]string{r.Fence.String(), string(r.Kind), digits(r.Number), r.ID, r.Who}, " ")
+}
+
 // parseRun reads a run as the scripts write it: FENCE KIND NUMBER STARTED WHO. A run that has ended is
 // FENCE KIND NUMBER STARTED ENDED OUTCOME WHO, with the error on the next lines.
 func parseRun(text string, ended bool) *Run {

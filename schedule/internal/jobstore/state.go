@@ -32,6 +32,7 @@ type State struct {
 	IsSwitchRestored bool // this Join has given Redis a pause back, or the end of one
 
 	Ended    Attempt // the last attempt whose end is recorded
+	Outcome  string  // of Ended; "" if a release has recorded it
 	Reported Attempt // the last attempt that a process has reported as lost
 	Lost     int     // how many of a leader's runs in a row were found without an end
 
@@ -107,6 +108,9 @@ func parseState(now, fields any) State {
 		Lost:      int(number(m["lost"])),
 		cut:       parseAttempt(m["cut"]),
 		output:    m["output"],
+	}
+	if outcome, ok := strings.CutPrefix(m["outcome"], m["ended"]); ok {
+		st.Outcome = outcome
 	}
 	st.stopped, st.stop = parseStop(m["stop"])
 	if text, ok := m["pause"]; ok {

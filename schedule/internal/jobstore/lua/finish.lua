@@ -10,12 +10,27 @@
 -- Keeps:   only the run that was claimed last can finish, and only once: repeating the request is harmless. If an
 --          operator has asked to stop the run, the history says so even if the process has not heard of it, and no
 --          retry is planned. A second request without a retry calls the planned one off. 'cut' names a run that has
---          ended, but does not count as done.
+--          ended, but does not count as done, also if Redis has lost its claim.
 local id = ARGV[1] .. ' ' .. ARGV[2] .. ' ' .. ARGV[3] .. ' '
 local run = redis.call('HGET', KEYS[1], 'run') or ''
 local isReported = string.sub(redis.call('HGET', KEYS[1], 'reported') or '', 1, #id) == id
+local isOpen = ARGV[2] == 'tick' and (tonumber(redis.call('HGET', KEYS[1], 'last') or '') or 0) < tonumber(ARGV[3])
+local function noteIfDone()
+  if isOpen and ARGV[6] == '1' then
+    redis.call('HSET', KEYS[1], 'last', string.match(ARGV[9], '^%d+') or ARGV[3])
+    if ARGV[9] ~= '' then
+      redis.call('HSET', KEYS[1], 'local', ARGV[9])
+    end
+  end
+end
+
 if string.sub(run, 1, #id) ~= id then
-  if redis.call('HGET', KEYS[1], 'ended') ~= id then
+  local ended = redis.call('HGET', KEYS[1], 'ended') or ''
+  if ended ~= id then
+    if isOpen and ARGV[6] == '0' and run == '' and tonumber(string.match(ended, ' tick (%d+)') or '0') < tonumber(ARGV[3]) then
+      redis.call('HSET', KEYS[1], 'ended', id, 'cut', id)
+      redis.call('PEXPIRE', KEYS[1], ARGV[8])
+    end
     return isReported and 2 or 0
   end
   if ARGV[10] == '' then
@@ -24,6 +39,7 @@ if string.sub(run, 1, #id) ~= id then
   if ARGV[6] == '1' then
     redis.call('HDEL', KEYS[1], 'cut')
   end
+  noteIfDone()
   redis.call('PEXPIRE', KEYS[1], ARGV[8]) -- a write for WAIT
   return isReported and 2 or 1
 end
@@ -41,13 +57,8 @@ end
 redis.call('LPUSH', KEYS[2], entry)
 redis.call('LTRIM', KEYS[2], 0, ARGV[7] - 1)
 redis.call('PEXPIRE', KEYS[2], ARGV[8])
-if ARGV[2] == 'tick' and ARGV[6] == '1' and (tonumber(redis.call('HGET', KEYS[1], 'last') or '') or 0) < tonumber(ARGV[3]) then
-  redis.call('HSET', KEYS[1], 'last', string.match(ARGV[9], '^%d+') or ARGV[3])
-  if ARGV[9] ~= '' then
-    redis.call('HSET', KEYS[1], 'local', ARGV[9])
-  end
-end
-redis.call('HSET', KEYS[1], 'ended', id)
+noteIfDone()
+redis.call('HSET', KEYS[1], 'ended', id, 'outcome', id .. ARGV[4])
 if (ARGV[11] or '') ~= '' then
   redis.call('HSET', KEYS[1], 'output', ARGV[11])
 end

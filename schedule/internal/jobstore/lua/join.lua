@@ -7,6 +7,7 @@
 --          6 the mark of the last tick if Redis has none, or '': the new 'last', the tick, and its local time
 --          7 the mark of the tick in 4, or ''  8 the field 'started' as the process knows it
 --          9 the latest 'switched' that it knows, or ''  10 the pause of that time  11 the last request that it saw taken
+--          12 the field 'run' if the process saw the tick in 4 without an end, or ''
 -- Returns: {us, {field, value, ...}, 1 if a pause or its end was restored, else 0}
 -- Keeps:   a new job, or one with a new When, has nothing to catch up: all ticks before now count as done.
 --          Processes restore a job that Redis has lost; the latest tick that any of them knows is the last one.
@@ -49,9 +50,13 @@ if isBehind then
   end
   if tonumber(ARGV[8]) > (tonumber(was['started'] or '') or 0) then
     redis.call('HSET', KEYS[1], 'started', ARGV[8])
+    redis.call('HDEL', KEYS[1], 'run', 'retry', 'cut') -- a later run has begun
+    if ARGV[12] ~= '' then
+      redis.call('HSET', KEYS[1], 'run', ARGV[12])
+    end
   end
-  if not last then
-    redis.call('HSET', KEYS[1], 'when', ARGV[1], 'back', ms)
+  if not last then -- a process that begins has its tick from the job's former name, so no other has to report
+    redis.call('HSET', KEYS[1], 'when', ARGV[1], 'back', ARGV[2] == '1' and string.format('%.0f', ms - life) or ms)
   end
 elseif new and known > 0 and known < new and ms - new < life then -- a process that did not know the job joined first
   redis.call('HDEL', KEYS[1], 'new')
