@@ -98,3 +98,18 @@ func TestReportAfterOutage(t *testing.T) {
 		p.stop()
 	})
 }
+
+// Redis is emptied during the first run of a job that is only seconds old.
+func TestRedisForgetsAFirstRun(t *testing.T) {
+	bubble(t, func(t *testing.T, server *fakeServer, l *logbook) {
+		time.Sleep(58 * time.Second)
+		a := startProcess(t, server, "a", 0, l.job("a", Job{Name: "report", When: Every(time.Minute), Leader: true}, ten))
+		time.Sleep(4 * time.Second)
+		server.Flush()
+		time.Sleep(40 * time.Second)
+		if got := l.take(); strings.Count(got, "a 1m0s@") != 2 {
+			t.Errorf("the run was not repeated once: %s", got)
+		}
+		a.stop()
+	})
+}

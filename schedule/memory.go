@@ -79,6 +79,9 @@ func (m *memory) learnEnd(end jobstore.Finish) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.end = end
+	if m.known.Done.Last == 0 && end.Kind == jobstore.Tick { // to an empty Redis, the job would be new, and this tick done
+		m.known.Done = cron.Mark{Last: end.Number - 1, Tick: end.Number - 1}
+	}
 }
 
 func (m *memory) recall() jobstore.Known {
