@@ -37,6 +37,7 @@ type Client struct {
 
 	mu           sync.Mutex
 	closed       bool
+	closedAt     core.Instant
 	keeper       core.Keeper
 	keeping      bool // the keeper's goroutine runs
 	asleep       core.Instant

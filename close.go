@@ -70,6 +70,7 @@ func (c *Client) beginClose() (leases, unused []*Lease, first bool) {
 	c.closed = true
 	c.tasks.refuseCalls()
 	now := c.clock.now()
+	c.closedAt = now
 	for _, ln := range c.lines {
 		ln.apply(now, ln.core.Close())
 		ln.rejectAll(func(*Lock) error { return ErrClosed })
@@ -85,10 +86,10 @@ func (c *Client) beginClose() (leases, unused []*Lease, first bool) {
 	}
 	for h := range c.inMargin {
 		if slices.ContainsFunc(h.turn.familyLocked(nil), (*Lease).markClosedLocked) {
-			h.startPendingReleaseLocked(h.background, now, h.core.Used())
+			h.startPendingReleaseLocked(h.background, h.core.Loose)
 		}
 	}
-	c.insistOnReleasesLocked(now)
+	c.insistOnReleasesLocked()
 	return leases, unused, true
 }
 

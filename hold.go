@@ -62,7 +62,7 @@ func (h *hold) freeAfterMarginLocked(now core.Instant) {
 	h.marginTimer = time.AfterFunc(left, func() {
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		c.startUndoLocked(h.newUndoLocked(h.background, h.core.Loose))
+		h.startPendingReleaseLocked(h.background, h.core.Loose)
 	})
 }
 

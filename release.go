@@ -67,7 +67,11 @@ func (l *Lease) beginRelease(ctx context.Context) release {
 		r.isPassed = isFirst && r.err == nil
 	case end != core.NotEnded && end != core.Withdrawn:
 		// The lease ends before the key does: free the key for others if it is still there.
-		c.startUndoLocked(h.newUndoLocked(ctx, h.core.Loose))
+		if end == core.HeldMost {
+			h.startPendingReleaseLocked(ctx, h.core.Loose)
+		} else {
+			c.startUndoLocked(h.newUndoLocked(ctx, h.core.Loose))
+		}
 		r.err = why
 		if why == errReleased { // it has ended in the meantime
 			r.err = l.lostError(end)
@@ -184,7 +188,8 @@ func (r *release) continueInBackground(ctx context.Context) {
 	if r.isOfClose && h.turn.lock.maxHold == 0 { // it has had all its time; a limit may have cut it short
 		return
 	}
-	h.startPendingReleaseLocked(ctx, r.began, r.usedFence())
+	p := h.startPendingReleaseLocked(ctx, core.Loose{})
+	p.used, p.owedUntil = digits(r.usedFence()), min(h.core.Lease.Until(), r.began.Add(core.MaxRetry))
 }
 
 // usedFence returns the last fence that the hold has used if the server can't know it, or 0.

@@ -3,6 +3,7 @@ package lockkeeper
 import (
 	"context"
 	"slices"
+	"time"
 
 	"github.com/lockkeeper/lockkeeper/internal/core"
 )
@@ -11,17 +12,24 @@ import (
 // than for other undos, and Try does not take it for another holder. The client's mutex guards it.
 type pendingRelease struct {
 	*undo
-	validUntil core.Instant // after that, the key expires within the margin
-	owedUntil  core.Instant // its caller would have waited until then, if its context had not ended
+	usefulUntil core.Instant // after that, the key expires within a second
+	owedUntil   core.Instant // its caller would have waited until then, if its context had not ended
 }
 
-// startPendingReleaseLocked goes on in the background with the release of a hold, which has begun at began. c.mu must be held.
-func (h *hold) startPendingReleaseLocked(ctx context.Context, began core.Instant, usedFence uint64) {
-	c, key, validUntil := h.lock.c, h.lock.keys[0], h.core.Lease.Proven()
-	p := &pendingRelease{h.newUndoLocked(ctx, core.Loose{}), validUntil, min(validUntil, began.Add(core.MaxRetry))}
-	p.used, p.insistsUntil, p.atEnd = digits(usedFence), p.owedUntil, p.remove
+// startPendingReleaseLocked releases a hold in the background. c.mu must be held.
+func (h *hold) startPendingReleaseLocked(ctx context.Context, loose core.Loose) *pendingRelease {
+	c, key := h.lock.c, h.lock.keys[0]
+	p := &pendingRelease{undo: h.newUndoLocked(ctx, loose), usefulUntil: h.core.Lease.Proven().Add(h.core.Kind.Terms.Margin - time.Second)}
+	p.atEnd = p.remove
 	c.pendingReleases[key] = append(c.pendingReleases[key], p)
+	p.insist()
 	c.startUndoLocked(p.undo)
+	return p
+}
+
+// insist gives the release as much time as those that Close begins itself. Before Close, it has no effect.
+func (p *pendingRelease) insist() {
+	p.insistsUntil = min(p.usefulUntil, p.lock.c.closedAt.Add(core.MaxRetry))
 }
 
 func (p *pendingRelease) remove(isFreed bool) {
@@ -35,11 +43,11 @@ func (p *pendingRelease) remove(isFreed bool) {
 	}
 }
 
-// insistOnReleasesLocked gives the pending releases as much time as those that Close begins now.
-func (c *Client) insistOnReleasesLocked(now core.Instant) {
+// insistOnReleasesLocked calls insist for the releases that are pending when Close begins.
+func (c *Client) insistOnReleasesLocked() {
 	for _, ofKey := range c.pendingReleases {
 		for _, p := range ofKey {
-			p.insistsUntil = min(p.validUntil, now.Add(core.MaxRetry))
+			p.insist()
 		}
 	}
 }

@@ -62,7 +62,7 @@ func (l *Lease) Pass(ctx context.Context, ttl time.Duration) (ticket string, err
 		lease.hold.undoUnanswered(ctx)
 		if h := lease.hold; err != nil {
 			c.mu.Lock()
-			c.startUndoLocked(h.newUndoLocked(ctx, core.Loose{}))
+			h.startPendingReleaseLocked(ctx, core.Loose{})
 			ofTicket := newUndo(ctx, h.lock, owners[i], sent[i], 0)
 			ofTicket.ttl = max(ofTicket.ttl, ttl)
 			c.startUndoLocked(ofTicket)

@@ -140,6 +140,18 @@ func TestCloseFreesALockInItsMargin(t *testing.T) {
 	})
 }
 
+func TestCloseFinishesAReleaseAfterMaxHold(t *testing.T) {
+	withEachKindAndLongTTL(t, func(t *testing.T, p *port) {
+		lease := mustTry(t, p.lock(lockkeeper.WithMaxHold(time.Second)))
+		time.Sleep(10 * time.Second)
+		p.wire.breaks(fails(errNetwork))
+		time.AfterFunc(3*time.Second, func() { p.wire.breaks(nil) })
+		wantErr(t, lease.Release(t.Context()), lockkeeper.ErrLost)
+		closes(t, p.client)
+		wantKey(t, p.server, portKey, false)
+	})
+}
+
 func TestTryAfterAFailedRelease(t *testing.T) {
 	withEachKindAndLongTTL(t, func(t *testing.T, p *port) {
 		lease := mustTry(t, p.lock())
@@ -169,7 +181,7 @@ func TestNoWaitGrowsWithTheTTL(t *testing.T) {
 		check("Exec", 3*time.Second, errOf(lease.Of("{t}a").Exec(ctx, "GET", "{t}x")))
 		check("Pass", belief, errOf(lease.Pass(ctx, longTTL)))
 		closes(t, p.client)
-		wantTookAtMost(t, "Close", start, 10*time.Second)
+		wantTookAtMost(t, "Close", start, 11*time.Second)
 	})
 }
 
