@@ -253,6 +253,8 @@ func isWorthAnOffer(f facts, k rowKey) bool {
 		return k.found > 0 && every(k.columns, func(c column) bool { return f.table.isOwnID(c.name) || isMeant(c) })
 	case k.found > 0:
 		return len(k.columns) == 1 || every(k.columns, func(c column) bool { return isID(c) || !c.typ.Kind.IsNumber() })
+	case f.As == Queue && len(f.entries) > len(f.chosen) && every(k.columns, func(c column) bool { return c.from != nil && c.from.origin == ofKey && !isMeant(c) }):
+		return false // the entries of a key would overwrite each other
 	case f.As == Queue && (f.table.isNumbered(k.columns[0].name) || !isUnique && f.names.Pattern == nil):
 		return false
 	}
@@ -392,9 +394,9 @@ func askForKey(f facts, key line[rowKey]) *refusal {
 	if len(key.options) == 0 && slices.ContainsFunc(f.parts, (*piece).isCalendar) {
 		cause.offeringMeanings(f.Options, Increments)
 	}
-	cause.needsStart = len(key.options) == 0 || every(f.parts, func(p *piece) bool { return p.isNamed || p.origin == ofValue })
+	cause.needsStart = len(options) == 0 || every(f.parts, func(p *piece) bool { return p.isNamed || p.origin == ofValue })
 	if !cause.needsStart {
-		cause.reason += "\nif a statement has to look up the row, give the parts names of your own, such as {name}, and init prints a start"
+		cause.reason += "\nif a statement has to look up the row, give the parts in --keys and --each names of your own, such as {name}, and init prints a start"
 	}
 	return cause
 }
