@@ -113,3 +113,30 @@ func TestRedisForgetsAFirstRun(t *testing.T) {
 		a.stop()
 	})
 }
+
+// A process that has waited for the lock gets it from an emptied Redis. It leaves the end of the run to its process.
+func TestRedisForgetsARunThatSucceeds(t *testing.T) {
+	bubble(t, func(t *testing.T, server *fakeServer, _ *logbook) {
+		job := Job{Name: "report", When: Every(time.Minute)}
+		job.Run = func(context.Context, Tick) error { return rest(t.Context(), 19*time.Second) }
+		job.Ended = func(_ Tick, outcome Outcome, err error) {
+			if outcome != OK {
+				t.Errorf("%s: %v", outcome, err)
+			}
+		}
+		a := newProcess(t, server, "a", 50*time.Millisecond, job)
+		a.conn.before = func(ctx context.Context, name string) error {
+			if name == "claim" { // so b finds the lock taken, and the tick due
+				return rest(ctx, 100*time.Millisecond)
+			}
+			return nil
+		}
+		a.start()
+		b := startProcess(t, server, "b", 0, job)
+		time.Sleep(68 * time.Second)
+		server.Flush()
+		time.Sleep(40 * time.Second)
+		a.stop()
+		b.stop()
+	})
+}

@@ -79,7 +79,8 @@ func (r *runner) settle(bound context.Context, lease *lockkeeper.Lease) (work, e
 		}
 		w, err = r.next(bound)
 	}
-	if err == nil && w.unsettled != (jobstore.Attempt{}) {
+	canWait := !r.Leader && w.watchIn > 0 && !w.due(r.cfg.Now()) // watch comes back to it
+	if err == nil && w.unsettled != (jobstore.Attempt{}) && !canWait {
 		err = r.reportLoss(bound, r, lease)
 	}
 	if err == nil && w.unsettledFormer != (jobstore.Attempt{}) && r.Leader {
