@@ -32,8 +32,12 @@ func (c column) neverFalls() bool {
 	if c.isMoment() {
 		return hasAny(stems("last seen updated"), stems(c.name))
 	}
-	name := without(stems(c.name), plainSuffixes)
-	return len(name) == 1 && slices.Contains(neverFalling, name[0]) && !slices.ContainsFunc(c.from.values, func(v string) bool { return strings.HasPrefix(v, "-") })
+	return isNamedAsGrowing(c.name) && !slices.ContainsFunc(c.from.values, func(v string) bool { return strings.HasPrefix(v, "-") })
+}
+
+func isNamedAsGrowing(column string) bool {
+	name := without(stems(column), plainSuffixes)
+	return len(name) == 1 && slices.Contains(neverFalling, name[0])
 }
 
 // merging returns the option that a column has a merge.
@@ -54,6 +58,16 @@ func compareNumbers(ctx context.Context, f facts, key rowKey, columns []column) 
 		}
 	}
 	return s
+}
+
+// countUnbrokenKeys returns how many keys have never started again, as a count that only grows shows for all that were compared.
+func (s storedNumbers) countUnbrokenKeys() (count int) {
+	for name, lowering := range s {
+		if isNamedAsGrowing(name) {
+			count = max(count, lowering.CountIfAllAhead())
+		}
+	}
+	return count
 }
 
 // askForMeaning returns a refusal if the user has not said what the numbers are, and the rows do not show it.
@@ -98,6 +112,9 @@ func proposeMerge(f facts, key rowKey, source option[column], s storedNumbers) c
 		return either(replace, larger, f.As == Copy, lowering.String()+"; "+onlyChanges)
 	case f.As == Totals, f.As == "" && key.found > 0 && (isNamedAsCount(c.name) || f.expires()):
 		larger.isNamed = c.neverFalls()
+		if compareNames(c.name, "likes") > otherName && !f.expires() && lowering.CountIfAllAhead() > 0 { // max would hide their falls
+			replace.agreeing, replace.byChance = s.countUnbrokenKeys(), 1
+		}
 		return either(larger, replace, hasAny(slices.Concat(neverFalling, peaks), stems(c.name)), "can't tell whether the total in "+show(c.name)+" can fall")
 	}
 	return choice[column]{options: []option[column]{source}}

@@ -14,8 +14,8 @@ const maxLoweringExamples = 3
 type Lowering struct {
 	Column string
 
-	compared, lowered, equal int
-	examples                 []string
+	compared, lowered, equal, raised int
+	examples                         []string
 }
 
 // MayBeTotal reports whether a column can hold a total. The id of another row is none.
@@ -31,6 +31,9 @@ func (l *Lowering) Compare(key string, stored, sent any) {
 		return
 	}
 	l.compared++
+	if after > before {
+		l.raised++
+	}
 	if after == before && before > 1 { // a first increment often meets a 1
 		l.equal++
 	}
@@ -55,6 +58,14 @@ func (l *Lowering) IsMost() bool { return l != nil && 2*l.lowered > l.compared }
 
 // AreMostEqual reports whether more than half of the new values are the stored numbers, as totals are. l may be nil.
 func (l *Lowering) AreMostEqual() bool { return l != nil && 2*l.equal > l.compared }
+
+// CountIfAllAhead returns how many rows were compared if each new value is ahead of its stored number, and otherwise 0. l may be nil.
+func (l *Lowering) CountIfAllAhead() int {
+	if l == nil || l.raised < l.compared {
+		return 0
+	}
+	return l.raised
+}
 
 // String gives the evidence.
 func (l *Lowering) String() string {
