@@ -104,7 +104,7 @@ type edit struct {
 
 	isAfterLoss bool // Redis has lost the record, so any field may be new, and probably none is
 
-	mayBeNull []int // the places of the columns for which the table has not ruled that out
+	mayBeNull []int // the places of the columns that the reviewer has looked up, and has not found always filled
 }
 
 func newEdit(r *route.Route, former []string) edit {

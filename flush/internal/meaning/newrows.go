@@ -36,7 +36,7 @@ func (rv *Reviewer) AdmitsKeys(ctx context.Context, r *route.Route, keys []strin
 	if rv.evidence[r].isPending {
 		return false
 	}
-	if rv.isSampled[r] { // a second read of each key would halve the rate, and AdmitsTaken loses no value either
+	if rv.isSampled[r] { // AdmitsTaken judges the later entries, so that the worker reads no key twice
 		return true
 	}
 	found, err := rv.tables.Samples.ReadEntries(ctx, r, keys)
@@ -189,7 +189,7 @@ func describeLostValues(r *route.Route, f rows.Fallback, remedy string) string {
 // findUnmapped returns the first unmapped name of some entries that matches, or "".
 func findUnmapped(entries []sampledEntry, matches func(name string) bool) string {
 	for n, entry := range entries {
-		if n > 0 && slices.Equal(entry.unmapped, entries[n-1].unmapped) {
+		if n > 0 && slices.Equal(entry.unmapped, entries[n-1].unmapped) { // most entries have the same fields
 			continue
 		}
 		if i := slices.IndexFunc(entry.unmapped, matches); i >= 0 {

@@ -27,8 +27,8 @@ type takeScan struct {
 	lastRequest int64 // Term.lastRequest at its beginning
 }
 
-// errSuperseded ends a slow take scan when an operator asks for a new one. If that began only afterwards, the operator would
-// also wait for all entries that have come meanwhile.
+// errSuperseded ends a slow take scan when an operator asks for a new one. If the new scan had to wait for the slow one,
+// it would also cover all entries that have come meanwhile.
 var errSuperseded = errors.New("an operator has asked for a new scan")
 
 // These limits say how far take scans get ahead of the consumer: enough for the batch that is acknowledged, the one that is
