@@ -222,7 +222,7 @@ func (g *gatherer) sendTogether(ctx context.Context, batch []*gathered) ([]any, 
 	reply, err := t.run(t.tasks.withValuesOf(ctx), g.many, bound, keys, g.pack(batch))
 	t.layout.splits(keys, err)
 	if err != nil {
-		mayConcernOne := classifyError(err).Panicked || script.Line(err) != "" && !core.RefusesAll(script.Line(err))
+		mayConcernOne := classifyError(err).Panicked || script.Line(err) != "" && !script.RefusesAll(script.Line(err))
 		return nil, gatheredReply{err: err, isAlone: mayConcernOne, hasRunOut: t.clock.until(bound) < time.Millisecond}
 	}
 	values, _ := reply.([]any)

@@ -48,8 +48,8 @@ func (l *layout) splits(keys []string, err error) bool {
 	if err != nil && !refused || err == nil && l.state.Load() != layoutUnknown {
 		return false
 	}
-	first := core.Slot(keys[0])
-	if !slices.ContainsFunc(keys, func(key string) bool { return core.Slot(key) != first }) {
+	first := script.Slot(keys[0])
+	if !slices.ContainsFunc(keys, func(key string) bool { return script.Slot(key) != first }) {
 		return false
 	}
 	if refused {

@@ -36,7 +36,7 @@ func (c *Client) runListener() {
 		}
 		c.setLive(false, err)
 		var refused *ReplyError
-		if errors.As(err, &refused) && core.Classify(refused.Code, refused.Message) == core.Refused {
+		if errors.As(err, &refused) && script.Classify(refused.Code, refused.Message) == script.Refused {
 			pause = listenRefused
 		}
 		if c.clock.sleep(c.tasks.ctx, c.clock.now().Add(pause)) != nil {

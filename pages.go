@@ -7,7 +7,6 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/lockkeeper/lockkeeper/internal/core"
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
@@ -22,7 +21,7 @@ func readPage[T any](ctx context.Context, c *Client, keys []string, read func(ke
 	if bySlot {
 		slots := make(map[uint16][]string)
 		for _, key := range keys {
-			slots[core.Slot(key)] = append(slots[core.Slot(key)], key)
+			slots[script.Slot(key)] = append(slots[script.Slot(key)], key)
 		}
 		list, err = readGroups(slices.Collect(maps.Values(slots)), read)
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/internal/core"
 	"github.com/lockkeeper/lockkeeper/internal/replication"
+	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
 // pauseSuffix ends the keys of lua/pause.lua.
@@ -45,7 +46,7 @@ func (p *pauseKeys) appendTo(keys []string) []string {
 	}
 	number := 0
 	if !p.oneServer && core.HashTag(p.head) == "" { // a tag in the prefix puts all keys in one slot
-		number = p.numberFor(core.Slot(keys[0]))
+		number = p.numberFor(script.Slot(keys[0]))
 	}
 	return append(slices.Clip(keys), p.key(number))
 }
@@ -60,7 +61,7 @@ func (p *pauseKeys) numberFor(slot uint16) int {
 		if number, found := p.numbers[slot]; found {
 			return number
 		}
-		hit := core.Slot(p.key(p.tried))
+		hit := script.Slot(p.key(p.tried))
 		if _, found := p.numbers[hit]; !found {
 			p.numbers[hit] = p.tried
 		}

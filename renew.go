@@ -28,7 +28,7 @@ func (c *Client) renewAll(leases []*core.Lease) {
 	for _, l := range leases {
 		r := request{ttl: l.Terms().TTL, isSharer: l.Holder.(*hold).lock.sharing.isSharer}
 		if c.transport.layout.bySlot(l.IsOverdue()) {
-			r.slot = core.Slot(l.Holder.(*hold).lock.keys[0])
+			r.slot = script.Slot(l.Holder.(*hold).lock.keys[0])
 		}
 		requests[r] = append(requests[r], l)
 	}

@@ -3,7 +3,6 @@ package lockkeeper
 import (
 	"strings"
 
-	"github.com/lockkeeper/lockkeeper/internal/core"
 	"github.com/lockkeeper/lockkeeper/internal/replication"
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
@@ -17,12 +16,12 @@ type ReplyError struct {
 // NewReplyError finds the code in the server's error line; adapters call it. It is the first word, except that
 // Redis 6.2 puts other words before the error of a command in a script, and some services put ERR before a code.
 func NewReplyError(line string) *ReplyError {
-	return &ReplyError{Code: core.Code(line), Message: line}
+	return &ReplyError{Code: script.Code(line), Message: line}
 }
 
 // Error returns the server's message, followed by the remedy if one is known.
 func (e *ReplyError) Error() string {
-	message := core.OfCommand(e.Message)
+	message := script.OfCommand(e.Message)
 	if advice := e.Advice(); advice != "" {
 		return message + " (" + advice + ")"
 	}
@@ -74,7 +73,7 @@ func (e *ReplyError) Advice() string {
 // Transient reports whether the same request may succeed later without any change by an
 // operator: the server is loading, busy, full, or not the primary now.
 func (e *ReplyError) Transient() bool {
-	return core.Classify(e.Code, e.Message) == core.Transient
+	return script.Classify(e.Code, e.Message) == script.Transient
 }
 
 // noEffect reports whether err proves that the script wrote nothing.

@@ -152,10 +152,10 @@ func classifyError(err error) core.Reply {
 		return core.Reply{Answer: core.NoAnswer, Panicked: hasPanicked, Stale: script.Closed(err)}
 	}
 	answer := core.Rejected
-	if core.Classify(reply.Code, reply.Message) == core.Transient {
+	if script.Classify(reply.Code, reply.Message) == script.Transient {
 		answer = core.Trouble
 	}
-	return core.Reply{Answer: answer, NoEffect: core.NoEffect(reply.Code, reply.Message), Stale: script.IsReadOnly(reply.Message)}
+	return core.Reply{Answer: answer, NoEffect: script.NoEffect(reply.Code, reply.Message), Stale: script.IsReadOnly(reply.Message)}
 }
 
 // longSilence is how long a request must be unanswered to count as trouble with Redis. Before that, the

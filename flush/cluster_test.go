@@ -14,8 +14,8 @@ import (
 
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/flush"
-	"github.com/lockkeeper/lockkeeper/internal/core"
 	"github.com/lockkeeper/lockkeeper/internal/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
 // TestKeysOnCluster: a job on a Redis Cluster of three primaries.
@@ -71,7 +71,7 @@ type cluster struct {
 }
 
 // node returns the node that had the slot of a key at the start.
-func (c *cluster) node(key string) int { return int(core.Slot(key)) * 3 / 16384 }
+func (c *cluster) node(key string) int { return int(script.Slot(key)) * 3 / 16384 }
 
 // tagged is players for keys with the hash tag of the job.
 func tagged() flush.Mapping {
@@ -184,7 +184,7 @@ func scannedOnCluster(t *testing.T, c *cluster) {
 // not know it yet, so their old node sends every client to the new one.
 func (c *cluster) move(t *testing.T, key string, f func()) {
 	t.Helper()
-	slot := strconv.Itoa(int(core.Slot(key)))
+	slot := strconv.Itoa(int(script.Slot(key)))
 	from, to := c.nodes[c.node(key)], c.nodes[(c.node(key)+1)%3]
 	ids := []string{from.Do(t, "CLUSTER", "MYID").(string), to.Do(t, "CLUSTER", "MYID").(string)}
 	to.Do(t, "CLUSTER", "SETSLOT", slot, "IMPORTING", ids[0])
@@ -327,7 +327,7 @@ func (c checkingConn) Pipeline(ctx context.Context, commands []lockkeeper.Comman
 func checkedByClient(t *testing.T, c *cluster) {
 	w := newWorld(t, c.rdb)
 	conn := checkingConn{w.conn, func(keys []string) error {
-		if slices.ContainsFunc(keys, func(key string) bool { return core.Slot(key) != core.Slot(keys[0]) }) {
+		if slices.ContainsFunc(keys, func(key string) bool { return script.Slot(key) != script.Slot(keys[0]) }) {
 			panic("multi key command with different key slots are not allowed")
 		}
 		return nil

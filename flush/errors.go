@@ -6,7 +6,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/guard"
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
-	"github.com/lockkeeper/lockkeeper/internal/core"
+	"github.com/lockkeeper/lockkeeper/internal/flushstate"
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
 
@@ -54,23 +54,23 @@ func describeTrouble(err error) (text, troubleSource string) {
 	case err == nil:
 		return "", ""
 	case errors.As(err, &dropped) && dropped.IsRemade:
-		return err.Error(), core.TroubleOfRemadeTables
+		return err.Error(), flushstate.TroubleOfRemadeTables
 	case errors.As(err, &dropped):
-		return err.Error(), core.TroubleOfDroppedTables
+		return err.Error(), flushstate.TroubleOfDroppedTables
 	case errors.Is(err, ErrOtherDatabase):
-		return err.Error(), core.TroubleOfOtherDatabase
+		return err.Error(), flushstate.TroubleOfOtherDatabase
 	case errors.As(err, &request):
-		return err.Error(), core.TroubleOfRedis
+		return err.Error(), flushstate.TroubleOfRedis
 	}
-	return err.Error(), core.TroubleOfDatabase
+	return err.Error(), flushstate.TroubleOfDatabase
 }
 
 // haltError returns the error of a job that has halted.
-func haltError(reason core.Reason) error {
+func haltError(reason flushstate.Reason) error {
 	switch reason {
-	case core.RedisEmptied, core.RedisGoneBack:
+	case flushstate.RedisEmptied, flushstate.RedisGoneBack:
 		return ErrEmptied
-	case core.Restored:
+	case flushstate.Restored:
 		return ErrRestored
 	}
 	return ErrPaused

@@ -11,6 +11,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
 	"github.com/lockkeeper/lockkeeper/internal/core"
+	"github.com/lockkeeper/lockkeeper/internal/flushstate"
 )
 
 // LockName returns the name of a job's election. Its key shares the cluster slot of
@@ -67,7 +68,7 @@ func KeysOf(prefix, job string) Keys {
 		Members:  base + "members",
 		prefix:   cmp.Or(prefix, base),
 		base:     base,
-		registry: core.FlushRegistryKey(prefix),
+		registry: flushstate.RegistryKey(prefix),
 	}
 }
 

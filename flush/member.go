@@ -15,7 +15,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/scan"
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
 	"github.com/lockkeeper/lockkeeper/internal/backoff"
-	"github.com/lockkeeper/lockkeeper/internal/core"
+	"github.com/lockkeeper/lockkeeper/internal/flushstate"
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
 
@@ -68,7 +68,7 @@ type Backlog struct {
 }
 
 // MemberTimeout is the Member.Age from which on a process no longer counts as running.
-const MemberTimeout = core.MemberTimeout
+const MemberTimeout = flushstate.MemberTimeout
 
 // A ScanResult is the result of one scan of all keys of a mapping, see Mapping.Scan.
 type ScanResult struct {

@@ -15,8 +15,8 @@ import (
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/adapters/goredisconn"
 	"github.com/lockkeeper/lockkeeper/flush"
-	"github.com/lockkeeper/lockkeeper/internal/core"
 	"github.com/lockkeeper/lockkeeper/internal/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
 // A pipelineTap counts the requests that read or take keys of the application, and lets a test act inside the pipelines that take.
@@ -202,7 +202,7 @@ func TestFaultsInsideAPipeline(t *testing.T) {
 		var once sync.Once
 		conn.inside = func(rest []lockkeeper.Command) {
 			once.Do(func() {
-				due <- slices.MaxFunc(rest, func(a, b lockkeeper.Command) int { return int(core.Slot(a.Key)) - int(core.Slot(b.Key)) }).Key
+				due <- slices.MaxFunc(rest, func(a, b lockkeeper.Command) int { return int(script.Slot(a.Key)) - int(script.Slot(b.Key)) }).Key
 				<-due
 			})
 		}

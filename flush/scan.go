@@ -11,7 +11,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 	"github.com/lockkeeper/lockkeeper/flush/internal/scan"
 	"github.com/lockkeeper/lockkeeper/flush/internal/take"
-	"github.com/lockkeeper/lockkeeper/internal/core"
+	"github.com/lockkeeper/lockkeeper/internal/flushstate"
 )
 
 // Scan compares all keys of one table's mapping with their digests, and marks those that differ, see
@@ -93,7 +93,7 @@ func (e *Engine) checkNothingToTake(ctx context.Context, taken route.Routes) err
 
 // explainStall returns why scans will not end until an operator acts, or nil. Of all scans, only those of mappings
 // with Take wait for a pause.
-func (e *Engine) explainStall(s *Status, progress core.Progress) error {
+func (e *Engine) explainStall(s *Status, progress flushstate.Progress) error {
 	if halt := progress.LastingHalt(e.cfg.AcceptEmpty); halt != nil {
 		return haltError(halt.Reason)
 	}
@@ -162,8 +162,8 @@ func checkNoRewrite(s *Status) error {
 }
 
 // explainFailedScan returns the error of the first of the worker's scans that has failed or was refused, or nil.
-func explainFailedScan(scans []ScanResult, progress core.Progress) error {
-	failed, refused := progress.Find(core.ScanFailed), progress.Find(core.ScanRefused)
+func explainFailedScan(scans []ScanResult, progress flushstate.Progress) error {
+	failed, refused := progress.Find(flushstate.ScanFailed), progress.Find(flushstate.ScanRefused)
 	switch {
 	case failed != nil:
 		return fmt.Errorf("%w: table %s: %s", ErrScanFailed, failed.Table, scans[failed.Index].Trouble)

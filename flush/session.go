@@ -19,7 +19,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/scan"
 	"github.com/lockkeeper/lockkeeper/flush/internal/sink"
 	"github.com/lockkeeper/lockkeeper/flush/internal/take"
-	"github.com/lockkeeper/lockkeeper/internal/core"
+	"github.com/lockkeeper/lockkeeper/internal/flushstate"
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
 
@@ -190,7 +190,7 @@ func (s *Session) noticeRemadeTables(ctx context.Context, c ledger.Control) erro
 		case !r.Take && !rewrittenAt.IsZero() && madeAt.Add(time.Second).After(rewrittenAt):
 			return e.guard.RequestRewrite(ctx)
 		case r.Take && !acceptedAt.IsZero() && madeAt.Add(-time.Second).After(acceptedAt):
-			return e.job.Ledger.RecordLostEntries(ctx, core.Gap{}, "the table "+r.Table.Name+" was altered or made anew after the job had accepted a loss; "+
+			return e.job.Ledger.RecordLostEntries(ctx, flushstate.Gap{}, "the table "+r.Table.Name+" was altered or made anew after the job had accepted a loss; "+
 				"if a dump has replaced it, the taken entries that were written meanwhile are lost too")
 		}
 	}

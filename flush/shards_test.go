@@ -12,8 +12,8 @@ import (
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/adapters/goredisconn"
 	"github.com/lockkeeper/lockkeeper/flush"
-	"github.com/lockkeeper/lockkeeper/internal/core"
 	"github.com/lockkeeper/lockkeeper/internal/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
 // A worker would take the keys of other shards for deleted. Keys with the hash tag of the job are on one shard.
@@ -63,7 +63,7 @@ func TestMarksWhileTheSlotMoves(t *testing.T) {
 	w.passOf(s)
 	w.set(taggedKey+"0", "points", "2") // now all keys of the script exist
 
-	slot := strconv.Itoa(int(core.Slot(taggedKey)))
+	slot := strconv.Itoa(int(script.Slot(taggedKey)))
 	from, to := c.nodes[c.node(taggedKey)], c.nodes[(c.node(taggedKey)+1)%3]
 	to.Do(t, "CLUSTER", "SETSLOT", slot, "IMPORTING", from.Do(t, "CLUSTER", "MYID").(string))
 	from.Do(t, "CLUSTER", "SETSLOT", slot, "MIGRATING", to.Do(t, "CLUSTER", "MYID").(string))

@@ -9,7 +9,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
 	"github.com/lockkeeper/lockkeeper/flush/internal/guard"
-	"github.com/lockkeeper/lockkeeper/internal/core"
+	"github.com/lockkeeper/lockkeeper/internal/flushstate"
 )
 
 // This file has the checkpoint and the location of the simulated database, and the events that happen to it.
@@ -80,7 +80,7 @@ func (s simSink) AdvanceCheckpoint(_ context.Context, _ string, known int64, nex
 
 func (simSink) HasIdentity(context.Context) (bool, error) { return true, nil }
 
-func (s simSink) ReadLocation(context.Context, core.Location) (p core.Location, err error) {
+func (s simSink) ReadLocation(context.Context, flushstate.Location) (p flushstate.Location, err error) {
 	err = s.ask("location", func(db *simDB) error {
 		p = db.location
 		return nil
@@ -107,10 +107,10 @@ func (db *simDB) applyStep(step *dialect.CheckpointStep) {
 }
 
 // newLocation returns the location of a database on a server that has nothing to do with any other one.
-func (w *world) newLocation() core.Location {
+func (w *world) newLocation() flushstate.Location {
 	w.events.servers++
 	name := fmt.Sprint("db-", w.events.servers)
-	return core.Location{Name: "app", Server: name, Instance: name, Address: name, Lineage: name}
+	return flushstate.Location{Name: "app", Server: name, Instance: name, Address: name, Lineage: name}
 }
 
 // A dbBackup is the database at some time, with what the oracle knew of it then.

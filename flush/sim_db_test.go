@@ -11,7 +11,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
 	"github.com/lockkeeper/lockkeeper/flush/internal/sink"
-	"github.com/lockkeeper/lockkeeper/internal/core"
+	"github.com/lockkeeper/lockkeeper/internal/flushstate"
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
 
@@ -28,7 +28,7 @@ type simDB struct {
 	items  itemTables
 
 	checkpoint dialect.Checkpoint
-	location   core.Location
+	location   flushstate.Location
 	isAway     bool
 }
 

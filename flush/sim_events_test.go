@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/job"
-	"github.com/lockkeeper/lockkeeper/internal/core"
+	"github.com/lockkeeper/lockkeeper/internal/flushstate"
 )
 
 // This file draws the ordinary events of a year in production between the faults of a schedule.
@@ -72,8 +72,8 @@ type simEvents struct {
 	servers        int // of databases, so far
 	losses         []*redisLoss
 	written        []writtenValue
-	newestPosition core.Position // that a worker has got from Redis
-	formerPosition core.Position // the same, when the present server became the primary
+	newestPosition flushstate.Position // that a worker has got from Redis
+	formerPosition flushstate.Position // the same, when the present server became the primary
 
 	file, oldFile []Mapping
 	wasEdited     bool
@@ -161,7 +161,7 @@ func (w *world) drawEvent() {
 	case n < 19 && w.events.has(staleFailover):
 		w.runFor(tick)
 		w.note("-", "minutes pass", nil)
-		w.now += 4 * core.FailoverLoss.Microseconds()
+		w.now += 4 * flushstate.FailoverLoss.Microseconds()
 	case n < 30:
 		w.db.isAway = false
 	}

@@ -9,7 +9,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
 	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
-	"github.com/lockkeeper/lockkeeper/internal/core"
+	"github.com/lockkeeper/lockkeeper/internal/flushstate"
 )
 
 // This file judges what the events do: no row is harmed before an operator accepts that, a loss is reported, and
@@ -59,10 +59,10 @@ func (w *world) findReads(l *redisLoss) (times []int64) {
 	return times
 }
 
-// needsOperator reports whether a loss is more than that of an ordinary failover, see core.FailoverLoss.
+// needsOperator reports whether a loss is more than that of an ordinary failover, see flushstate.FailoverLoss.
 func (w *world) needsOperator(l *redisLoss) bool {
 	times := w.findReads(l)
-	return !l.isAccepted && (l.mustHalt || (times != nil && slices.Max(times)-slices.Min(times) > 3*core.FailoverLoss.Microseconds()))
+	return !l.isAccepted && (l.mustHalt || (times != nil && slices.Max(times)-slices.Min(times) > 3*flushstate.FailoverLoss.Microseconds()))
 }
 
 // checkOverwrite is called when a value of a mirror is committed over an old one.
@@ -74,7 +74,7 @@ func (w *world) checkOverwrite(name string, old, value int, step *dialect.Checkp
 	}
 	readAt := w.now
 	if step != nil {
-		readAt = core.ParsePosition(step.Next.Position).At
+		readAt = flushstate.ParsePosition(step.Next.Position).At
 	}
 	w.events.written = append(w.events.written, writtenValue{value, readAt})
 }
@@ -85,7 +85,7 @@ func (w *world) checkHaltsHaveCauses(script string) {
 		return
 	}
 	fields := w.redis.Peek(w.keys.Control).Fields
-	if p := core.ParsePosition(fields["position"]); w.events.newestPosition.IsBehind(p) {
+	if p := flushstate.ParsePosition(fields["position"]); w.events.newestPosition.IsBehind(p) {
 		w.events.newestPosition = p
 	}
 	for name, text := range fields {

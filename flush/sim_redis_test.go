@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/lockkeeper/lockkeeper/internal/core"
+	"github.com/lockkeeper/lockkeeper/internal/flushstate"
 	"github.com/lockkeeper/lockkeeper/internal/memredis"
 )
 
@@ -140,7 +140,7 @@ func (w *world) failOverToStale() {
 // failOver promotes the replica. Replies that the old primary has sent still arrive.
 func (w *world) failOver() {
 	w.note("-", ordinaryFailover, nil)
-	if w.now-w.replica.at >= core.FailoverLoss.Microseconds() { // it would not be an ordinary one
+	if w.now-w.replica.at >= flushstate.FailoverLoss.Microseconds() { // it would not be an ordinary one
 		w.replicate()
 	}
 	w.changeServer(simServer{former: w.server.number, startedAt: longAgo, wasReplica: true}, w.replica.server)
@@ -161,7 +161,7 @@ func (w *world) failOverAsPlanned() {
 // dealt with in these data, nothing shows any more that it was harmless, and the job may halt.
 func (w *world) changeServer(next simServer, kept *memredis.Server) {
 	e, fields := &w.events, kept.Peek(w.keys.Control).Fields
-	if core.ParsePosition(fields["position"]).IsBehind(e.formerPosition) || (w.server.flushes > 0 && fields["database"] == "") {
+	if flushstate.ParsePosition(fields["position"]).IsBehind(e.formerPosition) || (w.server.flushes > 0 && fields["database"] == "") {
 		e.mayHalt = true
 	}
 	e.formerPosition = e.newestPosition

@@ -12,7 +12,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/reconcile"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
-	"github.com/lockkeeper/lockkeeper/internal/core"
+	"github.com/lockkeeper/lockkeeper/internal/flushstate"
 )
 
 // A Status is the state of a job on Redis.
@@ -219,22 +219,22 @@ func (s *Status) listScanned() []string {
 		return nil
 	}
 	return slices.DeleteFunc(slices.Collect(maps.Keys(s.Members[process].ScanDelays)), func(table string) bool {
-		return slices.ContainsFunc(progress.Obstacles, func(o core.Obstacle) bool { return o.Table == table })
+		return slices.ContainsFunc(progress.Obstacles, func(o flushstate.Obstacle) bool { return o.Table == table })
 	})
 }
 
 // judgeProgress says what is in the job's way, apart from its lock. monitor.JudgeProgress passes on the same facts.
-func (s *Status) judgeProgress() core.Progress {
-	facts := core.FlushFacts{Epoch: s.Epoch, Emptied: s.Emptied != nil, GoneBack: s.Emptied != nil && s.Emptied.GoneBack, Loading: s.Loading, Restored: !s.Restored.IsZero()}
-	facts.Pauses = lists.Map(s.Pauses, func(p Pause) core.PauseFacts { return core.PauseFacts{Table: p.Table, Retries: p.Retries} })
+func (s *Status) judgeProgress() flushstate.Progress {
+	facts := flushstate.FlushFacts{Epoch: s.Epoch, Emptied: s.Emptied != nil, GoneBack: s.Emptied != nil && s.Emptied.GoneBack, Loading: s.Loading, Restored: !s.Restored.IsZero()}
+	facts.Pauses = lists.Map(s.Pauses, func(p Pause) flushstate.PauseFacts { return flushstate.PauseFacts{Table: p.Table, Retries: p.Retries} })
 	for _, m := range s.Members {
-		member := core.MemberFacts{Epoch: m.Epoch, Age: m.Age, IsReady: m.Ready, HasTrouble: m.Trouble != "" && m.Trouble != ErrSteppedDown.Error()}
+		member := flushstate.MemberFacts{Epoch: m.Epoch, Age: m.Age, IsReady: m.Ready, HasTrouble: m.Trouble != "" && m.Trouble != ErrSteppedDown.Error()}
 		for _, scan := range m.Scans {
-			member.Scans = append(member.Scans, core.ScanFacts{Table: scan.Table, Failed: scan.Trouble != "", Refused: scan.Refused, NothingFits: scan.NothingFits})
+			member.Scans = append(member.Scans, flushstate.ScanFacts{Table: scan.Table, Failed: scan.Trouble != "", Refused: scan.Refused, NothingFits: scan.NothingFits})
 		}
 		facts.Members = append(facts.Members, member)
 	}
-	return core.JudgeFlush(facts)
+	return flushstate.JudgeFlush(facts)
 }
 
 // IsReady reports whether Run has found that this process could work: it has reached the job's database, and that has

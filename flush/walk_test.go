@@ -13,8 +13,8 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/lockkeeper/lockkeeper/flush"
-	"github.com/lockkeeper/lockkeeper/internal/core"
 	"github.com/lockkeeper/lockkeeper/internal/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
 // TestOneWalk: one walk through Redis finds the keys of many mappings.
@@ -148,7 +148,7 @@ func (c *disturbedConn) Scan(ctx context.Context, match string) iter.Seq2[string
 
 // moveKeys begins to move the slot of a key, and moves n of its keys. finish moves the rest.
 func moveKeys(t *testing.T, c *redistest.Cluster, key string, to *redistest.Server, n int) (finish func()) {
-	from, slot := c.Primary(key), strconv.Itoa(int(core.Slot(key)))
+	from, slot := c.Primary(key), strconv.Itoa(int(script.Slot(key)))
 	to.Do(t, "CLUSTER", "SETSLOT", slot, "IMPORTING", from.Do(t, "CLUSTER", "MYID").(string))
 	from.Do(t, "CLUSTER", "SETSLOT", slot, "MIGRATING", to.Do(t, "CLUSTER", "MYID").(string))
 	for _, key := range from.Do(t, "CLUSTER", "GETKEYSINSLOT", slot, strconv.Itoa(n)).([]any) {
@@ -204,7 +204,7 @@ func TestWalkWhileSlotsMove(t *testing.T) {
 		}
 	})
 	t.Run("an atomic migration", func(t *testing.T) {
-		slot := strconv.Itoa(int(core.Slot("{e}")))
+		slot := strconv.Itoa(int(script.Slot("{e}")))
 		help := fmt.Sprint(nodes[0].Do(t, "COMMAND", "INFO", "cluster"))
 		if !strings.Contains(help, "syncslots") {
 			t.Skip("optional: this needs Redis 8.4 or Valkey 9")

@@ -9,7 +9,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/internal/backoff"
-	"github.com/lockkeeper/lockkeeper/internal/core"
+	"github.com/lockkeeper/lockkeeper/internal/schedulerules"
 	"github.com/lockkeeper/lockkeeper/schedule/internal/jobstore"
 )
 
@@ -115,9 +115,9 @@ func (r *runner) attempt(ctx, bound context.Context, lease *lockkeeper.Lease, w 
 // ofAttempt adds the number of the attempt to an error. A success after a failure gets a message too.
 func ofAttempt(n, most int, err error) error {
 	if err == nil {
-		return fmt.Errorf("%w in %s", ErrDone, core.FormatAttempt(n, most))
+		return fmt.Errorf("%w in %s", ErrDone, schedulerules.FormatAttempt(n, most))
 	}
-	return fmt.Errorf("%s: %w", core.FormatAttempt(n, most), err)
+	return fmt.Errorf("%s: %w", schedulerules.FormatAttempt(n, most), err)
 }
 
 // retry waits for the next attempt, and claims it. The attempt has a fence of its own, so anything left

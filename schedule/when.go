@@ -5,7 +5,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/lockkeeper/lockkeeper/internal/core"
+	"github.com/lockkeeper/lockkeeper/internal/schedulerules"
 	"github.com/lockkeeper/lockkeeper/schedule/internal/cron"
 )
 
@@ -61,8 +61,8 @@ func (e every) String() string { return "every " + time.Duration(e).String() }
 func (e every) Check() error {
 	d := time.Duration(e)
 	switch {
-	case d < core.MinEvery:
-		return fmt.Errorf("every %s: it must be at least %s", d, core.MinEvery)
+	case d < schedulerules.MinEvery:
+		return fmt.Errorf("every %s: it must be at least %s", d, schedulerules.MinEvery)
 	case d%time.Millisecond != 0:
 		return fmt.Errorf("every %s: ticks are in whole milliseconds", d)
 	}

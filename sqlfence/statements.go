@@ -9,7 +9,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/lockkeeper/lockkeeper/internal/core"
+	"github.com/lockkeeper/lockkeeper/internal/flushstate"
 )
 
 // statements are the SQL of one dialect for each step.
@@ -212,7 +212,7 @@ func (d Dialect) txOptions() *sql.TxOptions {
 // it in the table lockkeeper_fence. So it is the same for all processes that use the database, and
 // comes back with a backup.
 func (s *Store) Identity(ctx context.Context) (string, error) {
-	const identity = core.IdentityResource
+	const identity = flushstate.IdentityResource
 	for {
 		row, err := s.Current(ctx, identity)
 		if err != nil || row.Owner != "" {

@@ -9,7 +9,6 @@ import (
 
 	"github.com/redis/rueidis"
 
-	"github.com/lockkeeper/lockkeeper/internal/core"
 	"github.com/lockkeeper/lockkeeper/internal/gate"
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
@@ -21,7 +20,7 @@ func (c *Conn) Gate(key string) *gate.Gate {
 	if ranges == nil || key == "" {
 		return c.gate
 	}
-	slot := int64(core.Slot(key))
+	slot := int64(script.Slot(key))
 	i, _ := slices.BinarySearchFunc(*ranges, slot, func(r script.SlotRange, slot int64) int { return cmp.Compare(r.Last, slot) })
 	if i == len(*ranges) {
 		return c.gate

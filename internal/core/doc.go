@@ -1,4 +1,4 @@
-// Package core holds every decision of Lockkeeper as pure state machines: events go in as method calls,
+// Package core holds every decision of the lock as pure state machines: events go in as method calls,
 // commands come out as return values. It starts no goroutine, reads no clock and does no I/O. So a
 // simulation can drive the production decisions through millions of faults, and a test can put any
 // event at any instant. The root package gives the machines the time, and carries out their commands.
@@ -14,7 +14,7 @@
 //   - [Undo]: giving back the lock or the place in the line that an owner may have;
 //   - [Release]: giving a lock back, with retries after failures.
 //
-// [JudgeFlush] needs no state: it says whether a flush job can make progress.
+// defaults.go has the times by which they decide: the margin, the interval of renewals, the polls and the retries.
 //
 // None of the types is safe for concurrent use: the root package guards them with its mutex.
 package core

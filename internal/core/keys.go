@@ -55,31 +55,3 @@ func HashTag(key string) string {
 	}
 	return tag
 }
-
-// Slots is the number of hash slots of a Redis Cluster.
-const Slots = 16384
-
-// Slot returns the hash slot of a key in a Redis Cluster, where the keys of one request
-// must have the same: the CRC16 (XMODEM) of the key or its hash tag, modulo Slots.
-func Slot(key string) uint16 {
-	if tag := HashTag(key); tag != "" {
-		key = tag
-	}
-	var crc uint16
-	for i := range len(key) {
-		crc ^= uint16(key[i]) << 8
-		for range 8 {
-			carry := crc >> 15
-			crc = crc<<1 ^ carry*0x1021
-		}
-	}
-	return crc % Slots
-}
-
-// FlushRegistryKey returns the key that all flush jobs with a prefix share. It has a brace, so no list of locks contains it.
-func FlushRegistryKey(prefix string) string {
-	if strings.Contains(prefix, "{") {
-		return prefix + "flush:lk-registry"
-	}
-	return "{" + prefix + "flush}:lk-registry"
-}

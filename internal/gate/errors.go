@@ -7,7 +7,6 @@ import (
 	"io"
 	"net"
 
-	"github.com/lockkeeper/lockkeeper/internal/core"
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
@@ -67,7 +66,7 @@ func judge(err error) outcome {
 		return answered
 	}
 	switch line := script.Line(err); {
-	case line != "" && core.RefusesAll(line):
+	case line != "" && script.RefusesAll(line):
 		return failed
 	case line != "":
 		return answered

@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/lockkeeper/lockkeeper"
-	"github.com/lockkeeper/lockkeeper/internal/core"
 	"github.com/lockkeeper/lockkeeper/internal/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
 // The client computes the same slot for a key as the server.
@@ -24,8 +24,8 @@ func TestSlotsAreThoseOfRedis(t *testing.T) {
 		"", "123456789", "lockkeeper:orders", "{lockkeeper:orders}:lk-fence", "{user1000}.following", "foo{}{bar}", "foo{{bar}}zap",
 		"foo{bar}{zap}", "{}", "a}b{c", "a}b{c}", "{", "\xff\x00é",
 	} {
-		if want := server.Do(t, "CLUSTER", "KEYSLOT", key); int64(core.Slot(key)) != want {
-			t.Errorf("slot of %q: %d, want %v", key, core.Slot(key), want)
+		if want := server.Do(t, "CLUSTER", "KEYSLOT", key); int64(script.Slot(key)) != want {
+			t.Errorf("slot of %q: %d, want %v", key, script.Slot(key), want)
 		}
 	}
 }
@@ -33,7 +33,7 @@ func TestSlotsAreThoseOfRedis(t *testing.T) {
 // inOneSlot reports whether a cluster would take a request.
 func inOneSlot(c call) bool {
 	for _, key := range c.Keys {
-		if core.Slot(key) != core.Slot(c.Keys[0]) {
+		if script.Slot(key) != script.Slot(c.Keys[0]) {
 			return false
 		}
 	}

@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/lockkeeper/lockkeeper"
-	"github.com/lockkeeper/lockkeeper/internal/core"
 	"github.com/lockkeeper/lockkeeper/internal/redistest"
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
@@ -101,7 +100,7 @@ func TestRequestsCombineOnceOneServerIsProven(t *testing.T) {
 
 // Leases last if one request can't reach all their keys, and the one whose key is gone ends.
 func TestLeasesOnTwoServers(t *testing.T) {
-	other := func(key string) bool { return core.Slot(strings.ReplaceAll(key, "{", ""))%2 == 1 }
+	other := func(key string) bool { return script.Slot(strings.ReplaceAll(key, "{", ""))%2 == 1 }
 	for name, refusal := range map[string]string{
 		"a proxy that shards": "", "a moving slot": "TRYAGAIN Multiple keys request during rehashing of slot",
 	} {

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/lockkeeper/lockkeeper/internal/core"
+	"github.com/lockkeeper/lockkeeper/internal/schedulerules"
 	"github.com/lockkeeper/lockkeeper/internal/text"
 	"github.com/lockkeeper/lockkeeper/schedule"
 )
@@ -127,5 +127,5 @@ func IsRetry(history []schedule.Run, i int) bool {
 	if i+1 < len(history) && history[i+1].Triggered == run.Triggered && history[i+1].Scheduled.Equal(run.Scheduled) {
 		return true
 	}
-	return core.ParseAttempt(run.Error) > 1
+	return schedulerules.ParseAttempt(run.Error) > 1
 }

@@ -6,7 +6,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/flush"
-	"github.com/lockkeeper/lockkeeper/internal/core"
+	"github.com/lockkeeper/lockkeeper/internal/flushstate"
 	"github.com/lockkeeper/lockkeeper/internal/text"
 )
 
@@ -100,10 +100,10 @@ type FlushProcess struct {
 
 // The roles of a process.
 const (
-	RoleActive  = string(core.RoleActive)
-	RoleStandby = string(core.RoleStandby)
-	RoleFormer  = string(core.RoleFormer)
-	RoleSilent  = string(core.RoleSilent)
+	RoleActive  = string(flushstate.RoleActive)
+	RoleStandby = string(flushstate.RoleStandby)
+	RoleFormer  = string(flushstate.RoleFormer)
+	RoleSilent  = string(flushstate.RoleSilent)
 )
 
 // NewFlush returns the state of a job, with the states that apply.
@@ -223,7 +223,7 @@ func (p *FlushProcess) Is() string {
 func (s *Flush) CanPass() bool { return !s.IsPaused() && !s.Progress().AwaitsLoad() }
 
 // IsPaused reports whether the whole job is paused.
-func (s *Flush) IsPaused() bool { return s.Progress().Has(core.JobPaused) }
+func (s *Flush) IsPaused() bool { return s.Progress().Has(flushstate.JobPaused) }
 
 // Standbys returns how many processes could take over. The processes of a program with its own
 // loop report nothing, but they wait for the lock.

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/flush"
-	"github.com/lockkeeper/lockkeeper/internal/core"
+	"github.com/lockkeeper/lockkeeper/internal/flushstate"
 	"github.com/lockkeeper/lockkeeper/internal/text"
 )
 
@@ -14,31 +14,31 @@ import (
 // No command appears twice, and the first one never discards what the application has written since the loss.
 
 // SummarizeHalt says in one line why a job has halted. job names it.
-func SummarizeHalt(reason core.Reason, job string, gap *flush.Gap) string {
+func SummarizeHalt(reason flushstate.Reason, job string, gap *flush.Gap) string {
 	switch {
-	case reason == core.RedisEmptied:
+	case reason == flushstate.RedisEmptied:
 		return "Redis has lost its data, and " + job + " changes no row until you decide"
-	case reason == core.RedisGoneBack:
+	case reason == flushstate.RedisGoneBack:
 		return "Redis has gone back in time, and " + job + " changes no row until you decide"
 	case gap == nil:
 		return "Redis or the database has gone back in time, and " + job + " takes nothing until you decide"
-	case gap.Older == core.OlderDatabase:
+	case gap.Older == flushstate.OlderDatabase:
 		return "the database has gone back in time, and " + job + " takes nothing until you decide"
 	}
 	return "Redis has gone back in time, and " + job + " takes nothing until you decide"
 }
 
 // ListChoices returns the ways to end a halt, also one that no worker has noticed yet. It is for commands that refuse their work.
-func ListChoices(reason core.Reason, s flush.Status, command func(verb string) string) []Choice {
+func ListChoices(reason flushstate.Reason, s flush.Status, command func(verb string) string) []Choice {
 	h := halt{command: command, mappings: s.Mappings, emptied: s.Emptied, restored: s.Restored, gap: s.Gap, now: time.Now()}
 	return h.listChoices(reason)
 }
 
-func (s *Flush) describeHalt(reason core.Reason) *State {
+func (s *Flush) describeHalt(reason flushstate.Reason) *State {
 	h := halt{command: s.of.Command, mappings: s.mappings, emptied: s.Emptied, restored: s.Restored, gap: s.Gap, now: s.At}
 	d := Decision{Summary: SummarizeHalt(reason, "the job", s.Gap), Details: h.listDetails(reason), Choices: h.listChoices(reason)}
 	state := &State{Name: StateEmptied, Text: d.Summary + ". " + strings.TrimSuffix(strings.Join(d.Details, " "), "."), Do: "for the ways on: " + s.of.Command("status")}
-	if reason != core.Restored {
+	if reason != flushstate.Restored {
 		return state.withDecision(d)
 	}
 	state.Name = StateRestored
@@ -77,19 +77,19 @@ func (h halt) countLoaded() int {
 	return len(h.emptied.Loaded)
 }
 
-func (h halt) listDetails(reason core.Reason) []string {
-	if reason == core.Restored {
+func (h halt) listDetails(reason flushstate.Reason) []string {
+	if reason == flushstate.Restored {
 		return []string{describeGap(h.gap), "A worker noticed it at " + h.restored.Format(time.RFC3339) + ". New entries wait in Redis."}
 	}
 	details := []string{"The changes that were not flushed are gone."}
-	if reason == core.RedisGoneBack {
+	if reason == flushstate.RedisGoneBack {
 		details[0] = "It has probably started from a snapshot, and lacks " + h.describeLostWrites() + ", which the rows have."
 	}
 	details[0] += " A worker noticed it at " + h.emptied.Since.Format(time.RFC3339) + "."
 	if h.countLoaded() > 0 {
 		details = append(details, "These mappings are loaded so far: "+strings.Join(h.emptied.Loaded, ", ")+".")
 	}
-	if reason == core.RedisEmptied && h.canLoad() && mayTake(h.mappings) {
+	if reason == flushstate.RedisEmptied && h.canLoad() && mayTake(h.mappings) {
 		details = append(details, "After a load, entries to take may still keep the job halted. The load then names one last step, which discards nothing.")
 	}
 	if n := h.mappings.Unloadable; n > 0 {
@@ -110,7 +110,7 @@ func describeGap(gap *flush.Gap) string {
 	switch {
 	case gap == nil:
 		return "It is not known by how much."
-	case gap.Older == core.OlderDatabase:
+	case gap.Older == flushstate.OlderDatabase:
 		return "It lacks " + describeEntries(gap) + " that Redis no longer has."
 	}
 	return "It may again have " + describeEntries(gap) + " that the database has already."
@@ -128,7 +128,7 @@ func describeCostOfGap(gap *flush.Gap) string {
 	switch {
 	case gap == nil:
 		return "writes some taken entries a second time, or leaves them lost"
-	case gap.Older == core.OlderDatabase:
+	case gap.Older == flushstate.OlderDatabase:
 		return "leaves " + describeEntries(gap) + " lost"
 	}
 	return "writes " + describeEntries(gap) + " a second time"
@@ -157,13 +157,13 @@ func (h halt) describeNewWrites() string {
 	return "what the application has written since the loss" + since
 }
 
-func (h halt) listChoices(reason core.Reason) []Choice {
+func (h halt) listChoices(reason flushstate.Reason) []Choice {
 	switch {
-	case reason == core.RedisEmptied && !h.lacksKeys():
+	case reason == flushstate.RedisEmptied && !h.lacksKeys():
 		return []Choice{h.chooseWithoutLoad()}
-	case reason == core.RedisEmptied:
+	case reason == flushstate.RedisEmptied:
 		return h.listChoicesAfterEmptied()
-	case reason == core.RedisGoneBack && h.lacksKeys():
+	case reason == flushstate.RedisGoneBack && h.lacksKeys():
 		return h.listChoicesAfterRollback()
 	}
 	return h.listChoicesAfterRestore()
@@ -245,7 +245,7 @@ func (h halt) listChoicesAfterRestore() []Choice {
 	server, cost := "the server that has gone back", "what was written to that server since"
 	switch {
 	case h.gap == nil:
-	case h.gap.Older == core.OlderDatabase:
+	case h.gap.Older == flushstate.OlderDatabase:
 		server, cost = "the database", "what others have written to the database since"
 	default:
 		server, cost = "Redis", h.describeNewWrites()

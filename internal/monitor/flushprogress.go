@@ -6,41 +6,41 @@ import (
 
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/flush"
-	"github.com/lockkeeper/lockkeeper/internal/core"
+	"github.com/lockkeeper/lockkeeper/internal/flushstate"
 	"github.com/lockkeeper/lockkeeper/internal/text"
 )
 
-// core.JudgeFlush decides what is in the way of a job. This file gives it the facts, and puts its answer into words.
+// flushstate.JudgeFlush decides what is in the way of a job. This file gives it the facts, and puts its answer into words.
 
 // JudgeProgress says what is in the way of a job with this status and this lock.
-func JudgeProgress(s flush.Status, lock lockkeeper.State) core.Progress {
+func JudgeProgress(s flush.Status, lock lockkeeper.State) flushstate.Progress {
 	return copyFlush(s, lock, time.Time{}).Progress()
 }
 
 // Progress says what is in the way of the job. Package flush passes on the same facts for Engine.AwaitScans.
-func (s *Flush) Progress() core.Progress {
-	facts := core.FlushFacts{Epoch: s.Epoch, Emptied: s.Emptied != nil, GoneBack: s.Emptied != nil && s.Emptied.GoneBack, Loading: s.Loading, Restored: !s.Restored.IsZero()}
+func (s *Flush) Progress() flushstate.Progress {
+	facts := flushstate.FlushFacts{Epoch: s.Epoch, Emptied: s.Emptied != nil, GoneBack: s.Emptied != nil && s.Emptied.GoneBack, Loading: s.Loading, Restored: !s.Restored.IsZero()}
 	switch {
 	case s.Active == nil:
-		facts.Lock = core.LockFree
+		facts.Lock = flushstate.LockFree
 	case s.Active.Foreign:
-		facts.Lock = core.LockForeign
+		facts.Lock = flushstate.LockForeign
 	default:
-		facts.Lock = core.LockHeld
+		facts.Lock = flushstate.LockHeld
 	}
 	for _, p := range s.Pauses {
-		facts.Pauses = append(facts.Pauses, core.PauseFacts{Table: p.Table, Retries: p.Retries})
+		facts.Pauses = append(facts.Pauses, flushstate.PauseFacts{Table: p.Table, Retries: p.Retries})
 	}
 	for i := range s.Processes {
 		p := &s.Processes[i]
 		hasTrouble := p.Trouble != "" && p.Trouble != flush.ErrSteppedDown.Error() // such a process soon stands for election again
-		member := core.MemberFacts{Epoch: p.Epoch, Age: text.FromSeconds(p.SaidSeconds), IsReady: p.Ready, HasTrouble: hasTrouble}
+		member := flushstate.MemberFacts{Epoch: p.Epoch, Age: text.FromSeconds(p.SaidSeconds), IsReady: p.Ready, HasTrouble: hasTrouble}
 		for _, scan := range p.Scans {
-			member.Scans = append(member.Scans, core.ScanFacts{Table: scan.Table, Failed: scan.Trouble != "", Refused: scan.Refused, NothingFits: scan.NothingFits})
+			member.Scans = append(member.Scans, flushstate.ScanFacts{Table: scan.Table, Failed: scan.Trouble != "", Refused: scan.Refused, NothingFits: scan.NothingFits})
 		}
 		facts.Members = append(facts.Members, member)
 	}
-	return core.JudgeFlush(facts)
+	return flushstate.JudgeFlush(facts)
 }
 
 // describeObstacles returns one state for each kind of obstacle, the most urgent first.
@@ -57,34 +57,34 @@ func (s *Flush) describeObstacles() []State {
 	return states
 }
 
-func (s *Flush) describeObstacle(o core.Obstacle) *State {
+func (s *Flush) describeObstacle(o flushstate.Obstacle) *State {
 	switch o.Reason {
-	case core.Loading:
+	case flushstate.Loading:
 		return newState(StateLoading, "flush load is filling Redis from the rows, and the workers wait for it; "+s.Remaining(), "")
-	case core.ForeignLock:
+	case flushstate.ForeignLock:
 		return s.describeForeignLock()
-	case core.JobPaused:
+	case flushstate.JobPaused:
 		p := s.Pauses[o.Index]
 		return newState(StatePaused, fmt.Sprintf("%s: %s; %s", p.describeStart(), text.Line(p.Reason), s.Remaining()), "to resume it: "+s.of.Command("resume"))
-	case core.StandbyTrouble:
+	case flushstate.StandbyTrouble:
 		p := &s.Processes[o.Index]
 		return s.describeTrouble(p, fmt.Sprintf("no process is active, and %s says: %s; %s", p.Label, text.Line(p.Trouble), s.Remaining()))
-	case core.Takeover:
+	case flushstate.Takeover:
 		return s.describeTakeover()
-	case core.NoProcess:
+	case flushstate.NoProcess:
 		return s.describeNoProcess()
-	case core.WorkerTrouble:
+	case flushstate.WorkerTrouble:
 		return s.describeWorkerTrouble(&s.Processes[o.Index])
-	case core.MappingPaused, core.MappingRetried:
+	case flushstate.MappingPaused, flushstate.MappingRetried:
 		return s.describePausedMappings()
-	case core.ScanRefused:
+	case flushstate.ScanRefused:
 		scan := s.Scans()[o.Index]
 		return s.of.DescribeRefusedScan(scan.Table, scan.Keys, scan.Gone)
-	case core.ScanFailed:
+	case flushstate.ScanFailed:
 		scan := s.Scans()[o.Index]
 		_, do := s.classifyTrouble(scan.Trouble, scan.TroubleSource)
 		return newState(StateScanFailed, fmt.Sprintf("changes of the table %s may not arrive; %s says: %s", scan.Table, s.Worker().Label, text.Line(scan.Trouble)), do)
-	case core.NothingFits:
+	case flushstate.NothingFits:
 		return s.describeNothingFits(s.Scans()[o.Index])
 	}
 	return s.describeHalt(o.Reason)
@@ -92,7 +92,7 @@ func (s *Flush) describeObstacle(o core.Obstacle) *State {
 
 func (s *Flush) describeWorkerTrouble(p *FlushProcess) *State {
 	comfort := "nothing is lost, "
-	if p.troubleSource == core.TroubleOfDroppedTables {
+	if p.troubleSource == flushstate.TroubleOfDroppedTables {
 		comfort = ""
 	}
 	return s.describeTrouble(p, fmt.Sprintf("%s says: %s; %s%s", p.Label, text.Line(p.Trouble), comfort, s.Remaining()))

@@ -5,7 +5,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/flush"
-	"github.com/lockkeeper/lockkeeper/internal/core"
+	"github.com/lockkeeper/lockkeeper/internal/flushstate"
 )
 
 func TestEveryReasonHasWords(t *testing.T) {
@@ -16,9 +16,9 @@ func TestEveryReasonHasWords(t *testing.T) {
 		Members: []flush.Member{{Epoch: 1, Scans: []flush.ScanResult{{Table: "player"}}}},
 	}
 	s := NewFlush(FlushFile("p.yaml", 0), "players", status, lockkeeper.State{Held: true}, now)
-	for reason := range core.ReasonCount {
-		state := s.describeObstacle(core.Obstacle{Reason: reason})
-		if state.Name == "" || state.Text == "" || (reason.IsHalt() && len(state.Ways) == 0 && reason != core.Restored) {
+	for reason := range flushstate.ReasonCount {
+		state := s.describeObstacle(flushstate.Obstacle{Reason: reason})
+		if state.Name == "" || state.Text == "" || (reason.IsHalt() && len(state.Ways) == 0 && reason != flushstate.Restored) {
 			t.Errorf("reason %d has the state %+v", reason, state)
 		}
 	}

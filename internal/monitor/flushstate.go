@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/flush"
-	"github.com/lockkeeper/lockkeeper/internal/core"
+	"github.com/lockkeeper/lockkeeper/internal/flushstate"
 	"github.com/lockkeeper/lockkeeper/internal/text"
 )
 
@@ -60,7 +60,7 @@ func (s *Flush) Judge() {
 // IsReplaced reports whether another job does the work of this one, as after a rename.
 func (s *Flush) IsReplaced() bool {
 	progress := s.Progress()
-	return s.Successor != "" && progress.Has(core.NoProcess) && progress.Halt() == nil
+	return s.Successor != "" && progress.Has(flushstate.NoProcess) && progress.Halt() == nil
 }
 
 // describeGoodState describes a job without any trouble. A worker reports flushed keys some seconds late.

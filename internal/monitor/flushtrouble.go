@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/lockkeeper/lockkeeper/internal/core"
+	"github.com/lockkeeper/lockkeeper/internal/flushstate"
 	"github.com/lockkeeper/lockkeeper/internal/script"
 	"github.com/lockkeeper/lockkeeper/internal/text"
 )
@@ -16,11 +16,11 @@ func (s *Flush) describeTrouble(p *FlushProcess, what string) *State {
 	state := newState(name, what, do)
 	d := Decision{Details: []string{fmt.Sprintf("%s says: %s", p.Label, strings.TrimPrefix(text.Line(p.Trouble), "flush: "))}}
 	switch cmp.Or(p.troubleSource, guessTroubleSource(p.Trouble)) {
-	case core.TroubleOfOtherDatabase:
+	case flushstate.TroubleOfOtherDatabase:
 		d.Summary, d.Choices = "a worker's database is not the job's, and nothing is written until you decide", s.listChoicesOfDatabase()
-	case core.TroubleOfDroppedTables:
+	case flushstate.TroubleOfDroppedTables:
 		d.Summary, d.Choices = "Lockkeeper's own tables were dropped, and nothing is written until they are back", s.listChoicesOfTables(remakeTables)
-	case core.TroubleOfRemadeTables:
+	case flushstate.TroubleOfRemadeTables:
 		d.Summary, d.Choices = "Lockkeeper's own tables were made anew, and nothing is written until you decide", s.listChoicesOfTables("run --adopt-database")
 	default:
 		return state
@@ -67,17 +67,17 @@ func (s *Flush) classifyTrouble(trouble, source string) (name, do string) {
 		source = guessTroubleSource(trouble)
 	}
 	switch {
-	case source == core.TroubleOfOtherDatabase:
+	case source == flushstate.TroubleOfOtherDatabase:
 		move := "to move the job to this database"
 		if mayTake(s.mappings) {
 			move += " (" + StateRestored + " follows if it lacks taken entries)"
 		}
 		return StateOther, "correct the database in its file; or, " + move + ", start the process once as " + s.of.Command("run --adopt-database")
-	case source == core.TroubleOfDroppedTables:
+	case source == flushstate.TroubleOfDroppedTables:
 		return StateDatabase, s.suggestForDroppedTables("start a process once as " + s.of.Command(remakeTables))
-	case source == core.TroubleOfRemadeTables:
+	case source == flushstate.TroubleOfRemadeTables:
 		return StateOther, s.suggestForDroppedTables("start a process once as " + s.of.Command("run --adopt-database"))
-	case source != core.TroubleOfRedis:
+	case source != flushstate.TroubleOfRedis:
 		return StateDatabase, ""
 	case script.Denied(trouble):
 		return StateRedis, grantRedisRights
@@ -104,9 +104,9 @@ const (
 func guessTroubleSource(trouble string) string {
 	switch {
 	case strings.Contains(trouble, releasedOtherDatabase):
-		return core.TroubleOfOtherDatabase
+		return flushstate.TroubleOfOtherDatabase
 	case strings.Contains(trouble, releasedRedis):
-		return core.TroubleOfRedis
+		return flushstate.TroubleOfRedis
 	}
-	return core.TroubleOfDatabase
+	return flushstate.TroubleOfDatabase
 }

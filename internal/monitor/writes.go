@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/lockkeeper/lockkeeper"
-	"github.com/lockkeeper/lockkeeper/internal/core"
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
@@ -27,11 +26,11 @@ const probeTimeout = 3 * time.Second
 var probeName = rand.Text() + ":lk-probe"
 
 // wordsOfRefusals has the cause and the remedy of each refusal.
-var wordsOfRefusals = map[core.WriteRefusal]struct{ cause, do string }{
-	core.CantSave:       {"can't save to its disk (MISCONF)", "see the log of Redis; most likely the disk is full"},
-	core.OutOfMemory:    {"has reached maxmemory (OOM)", "raise maxmemory, or free memory"},
-	core.TooFewReplicas: {"has fewer replicas than min-replicas-to-write (NOREPLICAS)", "bring the replicas back, or lower that setting"},
-	core.IsReplica:      {"is a replica (READONLY)", "connect to the primary, or promote this server"},
+var wordsOfRefusals = map[script.WriteRefusal]struct{ cause, do string }{
+	script.CantSave:       {"can't save to its disk (MISCONF)", "see the log of Redis; most likely the disk is full"},
+	script.OutOfMemory:    {"has reached maxmemory (OOM)", "raise maxmemory, or free memory"},
+	script.TooFewReplicas: {"has fewer replicas than min-replicas-to-write (NOREPLICAS)", "bring the replicas back, or lower that setting"},
+	script.IsReplica:      {"is a replica (READONLY)", "connect to the primary, or promote this server"},
 }
 
 // ProbeWrites returns a state if Redis, or a primary of a cluster, refuses all writes. It changes no data. It returns
@@ -44,7 +43,7 @@ func probeWrites(ctx context.Context, locks *lockkeeper.Client, dialect *script.
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 	keys := probeKeys(ctx, locks)
-	refusals := make([]core.WriteRefusal, len(keys))
+	refusals := make([]script.WriteRefusal, len(keys))
 	var probes sync.WaitGroup
 	for i, key := range keys {
 		probes.Go(func() {
@@ -54,17 +53,17 @@ func probeWrites(ctx context.Context, locks *lockkeeper.Client, dialect *script.
 			if errors.As(err, &refusal) {
 				line = refusal.Line()
 			}
-			refusals[i] = core.JudgeWriteRefusal(line)
+			refusals[i] = script.JudgeWriteRefusal(line)
 		})
 	}
 	probes.Wait()
-	i := slices.IndexFunc(refusals, func(r core.WriteRefusal) bool { return r != core.NoWriteRefusal })
+	i := slices.IndexFunc(refusals, func(r script.WriteRefusal) bool { return r != script.NoWriteRefusal })
 	if i < 0 {
 		return nil
 	}
 	server := "the server"
 	if len(keys) > 1 {
-		server = "the primary of slot " + strconv.Itoa(int(core.Slot(keys[i])))
+		server = "the primary of slot " + strconv.Itoa(int(script.Slot(keys[i])))
 	}
 	words := wordsOfRefusals[refusals[i]]
 	return newFailure(StateNoWrites, server+" "+words.cause+", so no lock can be taken there", words.do)
@@ -82,7 +81,7 @@ func probeKeys(ctx context.Context, locks *lockkeeper.Client) []string {
 	}
 	keys := make([]string, len(slots))
 	for i, slot := range slots {
-		keys[i] = tagOfSlot(prefix, slot%core.Slots) + probeName
+		keys[i] = tagOfSlot(prefix, slot%script.Slots) + probeName
 	}
 	return keys
 }
@@ -91,7 +90,7 @@ func probeKeys(ctx context.Context, locks *lockkeeper.Client) []string {
 func tagOfSlot(prefix string, slot uint16) string {
 	for n := 0; ; n++ {
 		tag := "{" + prefix + strconv.Itoa(n) + "}"
-		if core.Slot(tag) == slot {
+		if script.Slot(tag) == slot {
 			return tag
 		}
 	}

@@ -9,7 +9,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/flush"
-	"github.com/lockkeeper/lockkeeper/internal/core"
+	"github.com/lockkeeper/lockkeeper/internal/flushstate"
 	"github.com/lockkeeper/lockkeeper/internal/monitor"
 	"github.com/lockkeeper/lockkeeper/internal/text"
 )
@@ -55,7 +55,7 @@ func (f *Flush) Now(ctx context.Context) (string, error) {
 	if halt != nil && halt.Reason.StopsWholeJob() {
 		return "", f.HaltError(s, halt.Reason)
 	}
-	if pause := progress.Find(core.JobPaused); pause != nil {
+	if pause := progress.Find(flushstate.JobPaused); pause != nil {
 		p := s.Pauses[pause.Index]
 		return "", refuse("%s was paused %s: nothing is flushed until %s", f.Job, monitor.PausedBy(p.By, p.Since, time.Since(p.Since)), f.Command("resume"))
 	}
@@ -76,20 +76,20 @@ func (f *Flush) Now(ctx context.Context) (string, error) {
 }
 
 // HaltError returns the refusal for a job that has halted, with the ways to end the halt.
-func (f *Flush) HaltError(s flush.Status, reason core.Reason) error {
+func (f *Flush) HaltError(s flush.Status, reason flushstate.Reason) error {
 	return refuse("%s", monitor.WithChoices(monitor.SummarizeHalt(reason, f.Job, s.Gap), monitor.ListChoices(reason, s, f.Command)...))
 }
 
 // checkHaltToEnd reports whether the job has halted for the reason that an operator accepts. It refuses if the most
 // urgent halt is another one, which the request could end without saying so. Both requests end the halt after a
 // rollback of Redis.
-func (f *Flush) checkHaltToEnd(ctx context.Context, accepted core.Reason) (s flush.Status, isHalted bool, err error) {
+func (f *Flush) checkHaltToEnd(ctx context.Context, accepted flushstate.Reason) (s flush.Status, isHalted bool, err error) {
 	s, lock, err := f.Look(ctx)
 	if err != nil {
 		return s, false, err
 	}
 	halt := monitor.JudgeProgress(s, lock).Halt()
-	if halt != nil && halt.Reason != accepted && halt.Reason != core.RedisGoneBack {
+	if halt != nil && halt.Reason != accepted && halt.Reason != flushstate.RedisGoneBack {
 		return s, false, f.HaltError(s, halt.Reason)
 	}
 	return s, halt != nil, nil
@@ -98,7 +98,7 @@ func (f *Flush) checkHaltToEnd(ctx context.Context, accepted core.Reason) (s flu
 // AcceptRestored ends the halt after a restore, and the pause of the job. It accepts nothing in advance, because
 // that would also hide a restore of which the operator does not know.
 func (f *Flush) AcceptRestored(ctx context.Context) (string, error) {
-	_, isHalted, err := f.checkHaltToEnd(ctx, core.Restored)
+	_, isHalted, err := f.checkHaltToEnd(ctx, flushstate.Restored)
 	if err != nil {
 		return "", err
 	}
@@ -114,7 +114,7 @@ func (f *Flush) AcceptRestored(ctx context.Context) (string, error) {
 
 // AcceptEmpty ends the halt of a job whose data Redis has lost, and the pause of the job.
 func (f *Flush) AcceptEmpty(ctx context.Context) (string, error) {
-	s, isHalted, err := f.checkHaltToEnd(ctx, core.RedisEmptied)
+	s, isHalted, err := f.checkHaltToEnd(ctx, flushstate.RedisEmptied)
 	if err != nil {
 		return "", err
 	}

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/lockkeeper/lockkeeper/internal/core"
+	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
 const clusterSlots = 16384
@@ -90,7 +90,7 @@ func (c *Cluster) Primary(key string) *Server {
 		nodes := running(c.Servers)
 		ports := make(map[int64]bool)
 		for _, node := range nodes {
-			ports[node.ownerOf(int64(core.Slot(key)))] = true
+			ports[node.ownerOf(int64(script.Slot(key)))] = true
 		}
 		i := slices.IndexFunc(nodes, func(s *Server) bool { return ports[int64(s.peerPort())] })
 		if len(ports) != 1 || i < 0 {
@@ -130,7 +130,7 @@ func (c *Cluster) Heal() {
 // keyOf returns a key whose slot a node had at the start.
 func (c *Cluster) keyOf(node int) string {
 	for i := 0; ; i++ {
-		if key := strconv.Itoa(i); int(core.Slot(key))*3/clusterSlots == node {
+		if key := strconv.Itoa(i); int(script.Slot(key))*3/clusterSlots == node {
 			return key
 		}
 	}
@@ -164,7 +164,7 @@ func (c *Cluster) MoveSlot(key string, to *Server) {
 // MoveSlotInTwoSteps is MoveSlot with a stop: it moves the keys that isFirst selects, calls between, and moves the rest.
 func (c *Cluster) MoveSlotInTwoSteps(key string, to *Server, isFirst func(key string) bool, between func()) {
 	c.tb.Helper()
-	from, slot := c.Primary(key), strconv.Itoa(int(core.Slot(key)))
+	from, slot := c.Primary(key), strconv.Itoa(int(script.Slot(key)))
 	fromID, toID := from.Do(c.tb, "CLUSTER", "MYID").(string), to.Do(c.tb, "CLUSTER", "MYID").(string)
 	to.Do(c.tb, "CLUSTER", "SETSLOT", slot, "IMPORTING", fromID)
 	from.Do(c.tb, "CLUSTER", "SETSLOT", slot, "MIGRATING", toID)

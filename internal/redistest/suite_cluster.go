@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/lockkeeper/lockkeeper"
-	"github.com/lockkeeper/lockkeeper/internal/core"
+	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
 // ClusterSuite checks that clients keep their locks and hand them over on a Redis Cluster. open
@@ -77,7 +77,7 @@ func (c *cluster) client(t *testing.T, node int) *lockkeeper.Client {
 func (c *cluster) nameOn(node, n int) string {
 	for i := 0; ; i++ {
 		name := fmt.Sprintf("lock-%d-%d", n, i)
-		if int(core.Slot(lockkeeper.DefaultPrefix+name))*3/clusterSlots == node {
+		if int(script.Slot(lockkeeper.DefaultPrefix+name))*3/clusterSlots == node {
 			return name
 		}
 	}

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/internal/backoff"
-	"github.com/lockkeeper/lockkeeper/internal/core"
 	"github.com/lockkeeper/lockkeeper/internal/gate"
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
@@ -42,15 +41,15 @@ func (r *Replicas) Close() {
 // A Need says which replicas must have a write, besides those that the Sentinels could promote.
 type Need struct {
 	AtLeast int
-	Urgent  bool // see core.Views.Lacking
+	Urgent  bool // see Views.Lacking
 
 	// OnlyPrimary waits for no replica: it is enough that the Sentinels are not replacing the server.
 	OnlyPrimary bool
 
-	runID, dataID string // of the server that has to run the script, see core.Primary; "" is any
+	runID, dataID string // of the server that has to run the script, see Primary; "" is any
 }
 
-func (n Need) allows(p core.Primary) bool {
+func (n Need) allows(p Primary) bool {
 	return (n.runID == "" || n.runID == p.RunID) && (n.dataID == "" || n.dataID == p.DataID)
 }
 
@@ -114,7 +113,7 @@ func (r *Replicas) guessPlan(ctx context.Context, key string) {
 		return
 	}
 	if views, err := r.sentinels.ask(ctx); err == nil {
-		r.keepPlan(key, waitPlan{replicas: core.CountUp(views[0].Replicas)})
+		r.keepPlan(key, waitPlan{replicas: CountUp(views[0].Replicas)})
 	}
 }
 

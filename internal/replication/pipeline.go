@@ -9,7 +9,6 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/lockkeeper/lockkeeper/internal/core"
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
@@ -42,7 +41,7 @@ func (r *Replicas) AwaitAll(ctx context.Context, touch *script.Script, keys []st
 		inner[i] = parts[1]
 		id, mayHaveReplicas := parts[0].(string)
 		// The highest slots come again and again, so their plans are known. redis-cli moves the lowest ones first.
-		if other, has := keyByServer[id]; mayHaveReplicas && (!has || core.Slot(keys[i]) > core.Slot(other)) {
+		if other, has := keyByServer[id]; mayHaveReplicas && (!has || script.Slot(keys[i]) > script.Slot(other)) {
 			keyByServer[id] = keys[i]
 		}
 	}

@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/internal/backoff"
-	"github.com/lockkeeper/lockkeeper/internal/core"
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
@@ -154,7 +153,7 @@ func (r *Replicas) slotOf(key string) uint16 {
 	if conn, ok := r.conn.(interface{ OneServer() bool }); ok && conn.OneServer() {
 		return 0
 	}
-	return core.Slot(key)
+	return script.Slot(key)
 }
 
 func (r *Replicas) keepPlan(key string, plan waitPlan) {
@@ -216,7 +215,7 @@ func (r *Replicas) makePlan(ctx context.Context, key string, needsProof bool) (p
 	_, primary, err := r.send(ctx, script.Probe, []string{key}, nil, plan)
 	if errors.Is(err, ErrCantWait) && !r.needsRunID {
 		info, plainErr := script.PlainInfo(ctx, r.conn, "replication")
-		switch plain := core.ParsePlainPrimary(info); {
+		switch plain := ParsePlainPrimary(info); {
 		case plainErr != nil:
 		case plain.HidesReplicas:
 			err = errHidden
@@ -242,7 +241,7 @@ func (r *Replicas) makePlan(ctx context.Context, key string, needsProof bool) (p
 }
 
 // tryWait finds out whether WAIT can be sent. A refusal after a real script would hide its reply.
-func (r *Replicas) tryWait(ctx context.Context, key string, p core.Primary) (err error) {
+func (r *Replicas) tryWait(ctx context.Context, key string, p Primary) (err error) {
 	defer script.Recover(&err)
 	waiter, ok := r.conn.(Waiter)
 	if !ok {
@@ -254,7 +253,7 @@ func (r *Replicas) tryWait(ctx context.Context, key string, p core.Primary) (err
 		return err
 	case script.Denied(answer) && !p.LacksOffsets:
 		return ErrNoWaitRight
-	case script.Denied(answer), core.Code(answer) == "ERR" && !wasNotRun(err):
+	case script.Denied(answer), script.Code(answer) == "ERR" && !wasNotRun(err):
 		return fmt.Errorf("%w: the server refuses WAIT: %s", ErrCantWait, answer)
 	}
 	return nil // the script meets the same trouble, or gets around it
@@ -262,7 +261,7 @@ func (r *Replicas) tryWait(ctx context.Context, key string, p core.Primary) (err
 
 func wasNotRun(err error) bool {
 	answer := script.Line(err)
-	return answer != "" && core.NoEffect(core.Code(answer), answer)
+	return answer != "" && script.NoEffect(script.Code(answer), answer)
 }
 
 // runAndWait runs a script, followed by WAIT unless the plan has no replicas.
@@ -279,14 +278,14 @@ func (r *Replicas) runAndWait(ctx context.Context, s *script.Script, keys, args 
 }
 
 // send is runAndWait, and also returns what the server has said of its replicas before the writes.
-func (r *Replicas) send(ctx context.Context, s *script.Script, keys, args []string, plan waitPlan) (reply any, p core.Primary, err error) {
+func (r *Replicas) send(ctx context.Context, s *script.Script, keys, args []string, plan waitPlan) (reply any, p Primary, err error) {
 	if plan.plainInfo {
 		info, err := script.PlainInfo(ctx, r.conn, "replication")
 		if err != nil {
 			return nil, p, err
 		}
 		reply, have, err := r.runAndWait(ctx, s, keys, args, plan)
-		return reply, core.ParsePlainPrimary(info).AfterWait(have), err
+		return reply, ParsePlainPrimary(info).AfterWait(have), err
 	}
 	reply, have, err := r.runAndWait(ctx, s.Inside(wrapper), keys, args, plan)
 	if err != nil {
@@ -300,7 +299,7 @@ func (r *Replicas) send(ctx context.Context, s *script.Script, keys, args []stri
 	runID, told := parts[1].(string)
 	switch {
 	case told:
-		p = core.ParsePrimary(runID, info).AfterWait(have)
+		p = ParsePrimary(runID, info).AfterWait(have)
 		if p.HidesReplicas {
 			err = errHidden
 		}
@@ -322,7 +321,7 @@ func waitTimeout(ctx context.Context, longest time.Duration, parts int) time.Dur
 }
 
 // confirm asks the server until no replica lacks the writes of the script that has returned written.
-func (r *Replicas) confirm(ctx context.Context, key string, plan waitPlan, written core.Primary, need Need) (core.Primary, error) {
+func (r *Replicas) confirm(ctx context.Context, key string, plan waitPlan, written Primary, need Need) (Primary, error) {
 	now, began := written, time.Now()
 	for pause := time.Duration(0); ; pause = pollEvery {
 		lacking, err := r.findLacking(ctx, now, need)
@@ -349,7 +348,7 @@ func (r *Replicas) confirm(ctx context.Context, key string, plan waitPlan, writt
 
 // poll asks the server about its replicas again. Without offsets, that takes another WAIT, and so another write: WAIT
 // covers only those of its own connection.
-func (r *Replicas) poll(ctx context.Context, key string, plan waitPlan, last core.Primary) (p core.Primary, err error) {
+func (r *Replicas) poll(ctx context.Context, key string, plan waitPlan, last Primary) (p Primary, err error) {
 	if !last.LacksOffsets {
 		_, p, err = r.send(ctx, script.Probe, []string{key}, nil, waitPlan{})
 		return p, err
@@ -363,8 +362,8 @@ func (r *Replicas) poll(ctx context.Context, key string, plan waitPlan, last cor
 }
 
 // explainLacking returns the error for a replica that lacks a write of p.
-func explainLacking(p core.Primary, addr string) error {
-	if slices.ContainsFunc(p.Replicas, func(r core.Replica) bool { return r.Addr == addr }) {
+func explainLacking(p Primary, addr string) error {
+	if slices.ContainsFunc(p.Replicas, func(r Replica) bool { return r.Addr == addr }) {
 		return fmt.Errorf("%w: the replica %s does not have it", ErrNotReplicated, addr)
 	}
 	return fmt.Errorf("%w: the replica %s does not have it, and has no link to the primary; "+
@@ -380,7 +379,7 @@ func explainReplaced(addr string) error {
 }
 
 // findLacking returns the replicas that still have to get a write.
-func (r *Replicas) findLacking(ctx context.Context, p core.Primary, need Need) ([]string, error) {
+func (r *Replicas) findLacking(ctx context.Context, p Primary, need Need) ([]string, error) {
 	if r.sentinels == nil || r.sentinels.recent().AllHaveWrite(p) {
 		return p.Lacking(), nil
 	}

@@ -11,7 +11,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/lockkeeper/lockkeeper/internal/core"
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
@@ -29,7 +28,7 @@ type sentinelLink struct {
 }
 
 type sentinelAnswer struct {
-	view core.View
+	view View
 	err  error
 }
 
@@ -62,7 +61,7 @@ func (l *sentinelLink) ask(ctx context.Context) sentinelAnswer {
 			return sentinelAnswer{err: l.explain(string(refusal))}
 		}
 	}
-	return sentinelAnswer{view: core.View{Replicas: watchedList(replies[0]), Primary: watched(replies[1]), Peers: watchedList(replies[2])}}
+	return sentinelAnswer{view: View{Replicas: watchedList(replies[0]), Primary: watched(replies[1]), Peers: watchedList(replies[2])}}
 }
 
 func (l *sentinelLink) explain(refusal string) error {
@@ -71,7 +70,7 @@ func (l *sentinelLink) explain(refusal string) error {
 		return fmt.Errorf("%w: the user at the Sentinels needs the rights +sentinel|master +sentinel|replicas", ErrCantWait)
 	case strings.Contains(refusal, "subcommand"):
 		return fmt.Errorf("%w: the Sentinel at %s answers: %s", ErrCantWait, l.addr, refusal)
-	case core.Classify(core.Code(refusal), refusal) == core.Transient:
+	case script.Classify(script.Code(refusal), refusal) == script.Transient:
 		return errors.New(refusal)
 	}
 	return fmt.Errorf("%w %q: %s answers: %s; check the address, the name and the password", ErrSentinelRefuses, l.cfg.Name, l.addr, refusal)
@@ -161,15 +160,15 @@ func readReplies(in *bufio.Reader, n int) (replies []any, err error) {
 	return replies, nil
 }
 
-func watched(reply any) core.Watched {
-	w, texts := make(core.Watched), script.Texts(reply)
+func watched(reply any) Watched {
+	w, texts := make(Watched), script.Texts(reply)
 	for i := 1; i < len(texts); i += 2 {
 		w[texts[i-1]] = texts[i]
 	}
 	return w
 }
 
-func watchedList(reply any) (all []core.Watched) {
+func watchedList(reply any) (all []Watched) {
 	list, _ := reply.([]any)
 	for _, item := range list {
 		all = append(all, watched(item))

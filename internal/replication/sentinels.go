@@ -10,8 +10,6 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
-
-	"github.com/lockkeeper/lockkeeper/internal/core"
 )
 
 // SentinelConfig has the fields of lockkeeper.Sentinel.
@@ -46,7 +44,7 @@ type sentinels struct {
 // A round has the answers to the questions that were sent at one time.
 type round struct {
 	began, ended time.Time
-	views        core.Views
+	views        Views
 }
 
 func newSentinels(cfg SentinelConfig) *sentinels {
@@ -68,7 +66,7 @@ func (s *sentinels) addLink(addr string) {
 }
 
 // discover adds the Sentinels that the configuration lacks, and reports whether there were any.
-func (s *sentinels) discover(views core.Views) bool {
+func (s *sentinels) discover(views Views) bool {
 	known := len(s.links)
 	for _, v := range views {
 		for _, peer := range v.Peers {
@@ -89,7 +87,7 @@ func (s *sentinels) close() {
 }
 
 // recent returns the last answers unless they are too old.
-func (s *sentinels) recent() core.Views {
+func (s *sentinels) recent() Views {
 	if last := s.last.Load(); time.Since(last.ended) < viewLife {
 		return last.views
 	}
@@ -98,7 +96,7 @@ func (s *sentinels) recent() core.Views {
 
 // ask returns answers to questions that were sent after its call; callers that wait share one round. If
 // no Sentinel answers, the last answers stand: the work goes on while the same replicas follow.
-func (s *sentinels) ask(ctx context.Context) (core.Views, error) {
+func (s *sentinels) ask(ctx context.Context) (Views, error) {
 	called := time.Now()
 	select {
 	case s.turn <- struct{}{}:
@@ -133,7 +131,7 @@ func (s *sentinels) ask(ctx context.Context) (core.Views, error) {
 }
 
 // askAll asks the Sentinels side by side. The error is for the case that there is no view.
-func (s *sentinels) askAll(ctx context.Context) (views core.Views, err error) {
+func (s *sentinels) askAll(ctx context.Context) (views Views, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	links := slices.DeleteFunc(slices.Clone(s.links), func(l *sentinelLink) bool { return time.Since(l.failed) < silentRest })

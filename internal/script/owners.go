@@ -3,8 +3,6 @@ package script
 import (
 	"slices"
 	"strconv"
-
-	"github.com/lockkeeper/lockkeeper/internal/core"
 )
 
 // SlotOwners returns those primaries of a cluster that have slots. From v9.24 on, go-redis lists the others too, and a
@@ -12,10 +10,10 @@ import (
 // fails, all primaries stay, so that the caller leaves none out unnoticed.
 func SlotOwners[Node comparable](primaries []Node, ownerOf func(key string) (Node, error)) []Node {
 	unseen := slices.Clone(primaries)
-	var isAsked [core.Slots]bool
-	for i, asked := 0, 0; asked < core.Slots && len(unseen) > 0; i++ {
+	var isAsked [Slots]bool
+	for i, asked := 0, 0; asked < Slots && len(unseen) > 0; i++ {
 		key := strconv.Itoa(i)
-		if slot := core.Slot(key); !isAsked[slot] {
+		if slot := Slot(key); !isAsked[slot] {
 			isAsked[slot] = true
 			asked++
 			owner, err := ownerOf(key)

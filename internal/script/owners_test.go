@@ -5,7 +5,6 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/lockkeeper/lockkeeper/internal/core"
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
@@ -20,7 +19,7 @@ func TestSlotOwners(t *testing.T) {
 		{"small", nil, primaries[1:]}, {"large", nil, primaries[1:2]}, {"promoted", nil, primaries}, {"large", errors.New("unhealthy"), primaries},
 	} {
 		got := script.SlotOwners(primaries, func(key string) (string, error) {
-			if core.Slot(key) == core.Slots-1 {
+			if script.Slot(key) == script.Slots-1 {
 				return tt.last, tt.err
 			}
 			return "large", nil

@@ -3,40 +3,36 @@ package script
 import (
 	"regexp"
 	"strings"
-
-	"github.com/lockkeeper/lockkeeper/internal/core"
 )
 
-// Each kind of error that a server answers is recognised by one function of this file. Servers and services differ in
+// Each kind of error that a server answers is recognised by one function of this file or of error_class.go.
+// Servers and services differ in
 // their words, so no other code looks at them. The functions get the error's line, which is "" for any other error.
 
 // IsCrossSlot reports whether the keys of a request are in several hash slots.
-func IsCrossSlot(line string) bool { return core.Code(line) == "CROSSSLOT" }
+func IsCrossSlot(line string) bool { return Code(line) == "CROSSSLOT" }
 
 // IsMoved reports whether the server is a node of a cluster, and another node has the key.
-func IsMoved(line string) bool { return core.Code(line) == "MOVED" }
+func IsMoved(line string) bool { return Code(line) == "MOVED" }
 
 // IsSlotMoving reports whether a cluster has refused a request, without running it, because its slot is being moved
 // and one node does not have all of its keys. A request with a single key still works.
 func IsSlotMoving(err error) bool {
-	code := core.Code(Line(err))
+	code := Code(Line(err))
 	return code == "TRYAGAIN" || code == "ASK"
 }
 
 // IsReadOnly reports whether the server has refused a write because it is a replica.
-func IsReadOnly(line string) bool { return core.Code(line) == "READONLY" }
+func IsReadOnly(line string) bool { return Code(line) == "READONLY" }
 
 // IsNoPrimary is IsReadOnly, and also true for a server that can't serve as the primary yet.
 func IsNoPrimary(line string) bool {
-	code := core.Code(line)
+	code := Code(line)
 	return IsReadOnly(line) || code == "MASTERDOWN" || code == "LOADING"
 }
 
 // IsScriptUnknown reports whether the server has no script with the hash of EVALSHA.
-func IsScriptUnknown(line string) bool { return core.Code(line) == "NOSCRIPT" }
-
-// NeedsLogin reports whether the server wants a password, and has got none.
-func NeedsLogin(line string) bool { return core.NeedsLogin(line) }
+func IsScriptUnknown(line string) bool { return Code(line) == "NOSCRIPT" }
 
 // Denied reports whether the words of a server say that the user lacks a right. Of a command
 // in a script it does not say NOPERM: Redis up to 7.0 has the first of these texts, from 7.2
@@ -48,7 +44,7 @@ func Denied(text string) bool {
 
 // DeniesKey reports whether the user may run the command, but not on one of the keys that the request names.
 func DeniesKey(line string) bool {
-	return core.Code(line) == "NOPERM" && strings.Contains(line, "permissions to access") && strings.Contains(line, " key")
+	return Code(line) == "NOPERM" && strings.Contains(line, "permissions to access") && strings.Contains(line, " key")
 }
 
 // unknownCommand matches the words of Redis, also those for a script and for a subcommand, and those with which services

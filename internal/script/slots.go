@@ -3,7 +3,29 @@ package script
 import (
 	"cmp"
 	"slices"
+
+	"github.com/lockkeeper/lockkeeper/internal/core"
 )
+
+// Slots is the number of hash slots of a Redis Cluster.
+const Slots = 16384
+
+// Slot returns the hash slot of a key in a Redis Cluster, where the keys of one request
+// must have the same: the CRC16 (XMODEM) of the key or its hash tag, modulo Slots.
+func Slot(key string) uint16 {
+	if tag := core.HashTag(key); tag != "" {
+		key = tag
+	}
+	var crc uint16
+	for i := range len(key) {
+		crc ^= uint16(key[i]) << 8
+		for range 8 {
+			carry := crc >> 15
+			crc = crc<<1 ^ carry*0x1021
+		}
+	}
+	return crc % Slots
+}
 
 // A SlotRange is a range of slots with its primary.
 type SlotRange struct {

@@ -165,7 +165,7 @@ type facts struct {
 	unsendableMark    string   // a part of the error that the usual driver returns if it can't send an argument
 }
 
-// A Location is a core.Location.
+// A Location is a flushstate.Location.
 type Location struct {
 	Name, ID, Schema, Server, Instance, Address, Lineage string
 	Ancestors                                            []string

@@ -10,7 +10,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
 	"github.com/lockkeeper/lockkeeper/internal/backoff"
-	"github.com/lockkeeper/lockkeeper/internal/core"
+	"github.com/lockkeeper/lockkeeper/internal/flushstate"
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
 
@@ -27,7 +27,7 @@ type Store interface {
 	HasIdentity(ctx context.Context) (bool, error)
 	ReadCheckpoint(ctx context.Context, job string) (dialect.Checkpoint, error)
 	AdvanceCheckpoint(ctx context.Context, job string, known int64, next dialect.Checkpoint) error
-	ReadLocation(ctx context.Context, former core.Location) (core.Location, error)
+	ReadLocation(ctx context.Context, former flushstate.Location) (flushstate.Location, error)
 	FindMissingTables(ctx context.Context, tables []string) ([]string, error)
 }
 
@@ -94,7 +94,7 @@ func (g *Guard) locate(ctx context.Context, db Database, c ledger.Control) (b le
 		return b, err
 	}
 	checkpoint, err := db.Store.ReadCheckpoint(ctx, g.Job.Name)
-	if core.IsOldCopy(core.ParsePosition(checkpoint.Position), c.Position(), c.LastCommit()-checkpoint.Commit) {
+	if flushstate.IsOldCopy(flushstate.ParsePosition(checkpoint.Position), c.Position(), c.LastCommit()-checkpoint.Commit) {
 		location.Ancestors = nil
 	}
 	return b, err
@@ -125,7 +125,7 @@ func checkIdentity(c ledger.Control, b ledger.Binding) error {
 	}
 }
 
-func copyError(locations core.Locations, ours core.Location) error {
+func copyError(locations flushstate.Locations, ours flushstate.Location) error {
 	return fmt.Errorf("%w: this one (%s) is a copy of it (%s)", ErrOtherDatabase, ours, locations.Current)
 }
 
@@ -164,8 +164,8 @@ func (g *Guard) CheckDatabase(ctx context.Context, canWrite bool) error {
 	return nil
 }
 
-func (g *Guard) recordLocation(ctx context.Context, c ledger.Control, p core.Location, isProved, isCopy bool) {
-	_ = g.Job.Ledger.EditLocations(ctx, c, func(all core.Locations, _ time.Time) core.Locations { // the next check tries again
+func (g *Guard) recordLocation(ctx context.Context, c ledger.Control, p flushstate.Location, isProved, isCopy bool) {
+	_ = g.Job.Ledger.EditLocations(ctx, c, func(all flushstate.Locations, _ time.Time) flushstate.Locations { // the next check tries again
 		switch {
 		case isProved:
 			return all.WithOther(p)
@@ -177,15 +177,17 @@ func (g *Guard) recordLocation(ctx context.Context, c ledger.Control, p core.Loc
 }
 
 // recordCurrentLocation follows a restart or a failover of the active worker's database.
-func (g *Guard) recordCurrentLocation(ctx context.Context, c ledger.Control) (core.Locations, error) {
+func (g *Guard) recordCurrentLocation(ctx context.Context, c ledger.Control) (flushstate.Locations, error) {
 	if g.Database.Store == nil {
-		return core.Locations{}, nil
+		return flushstate.Locations{}, nil
 	}
 	location, err := g.Database.Store.ReadLocation(ctx, c.Locations().Current)
 	if err != nil {
-		return core.Locations{}, err
+		return flushstate.Locations{}, err
 	}
-	move := func(all core.Locations, now time.Time) core.Locations { return all.WithCurrent(location, false, now) }
+	move := func(all flushstate.Locations, now time.Time) flushstate.Locations {
+		return all.WithCurrent(location, false, now)
+	}
 	return move(c.Locations(), c.ReadAt()), g.Job.Ledger.EditLocations(ctx, c, move)
 }
 

@@ -11,7 +11,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
 	"github.com/lockkeeper/lockkeeper/flush/internal/meaning"
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
-	"github.com/lockkeeper/lockkeeper/internal/core"
+	"github.com/lockkeeper/lockkeeper/internal/flushstate"
 )
 
 // flushEvidence is what the database of a job that only takes keeps, so that a worker can tell whether missing keys are
@@ -25,7 +25,7 @@ type flushEvidence struct {
 	byServer, byAddress string
 }
 
-func newFlushEvidence(s core.Server, meanings string, isPaused bool, at core.Location) flushEvidence {
+func newFlushEvidence(s flushstate.Server, meanings string, isPaused bool, at flushstate.Location) flushEvidence {
 	return flushEvidence{
 		server:    s.RunID[:min(6, len(s.RunID))],
 		flushes:   shortHash(s.Flushes),
@@ -76,7 +76,7 @@ func (g *Guard) readFlushEvidence(ctx context.Context, c ledger.Control, stored 
 // knows, or whether Redis has restarted without data. Unless this process remembers what was erased, that must be what it would
 // write again: otherwise an edit, a pause or a restore would go unnoticed. isCopy says that the database is a copy of the one that has
 // worked with this very Redis.
-func (g *Guard) gatherFlushEvidence(ctx context.Context, db Database, c ledger.Control) (e core.LossEvidence, isCopy bool, err error) {
+func (g *Guard) gatherFlushEvidence(ctx context.Context, db Database, c ledger.Control) (e flushstate.LossEvidence, isCopy bool, err error) {
 	e.OnlyTakes = g.Job.Routes.OnlyTake()
 	if db.Store == nil || !e.OnlyTakes { // other jobs store no evidence
 		return e, false, nil
@@ -89,12 +89,12 @@ func (g *Guard) gatherFlushEvidence(ctx context.Context, db Database, c ledger.C
 	if err != nil || (server.Flushes == "" && !isEmptyStart) {
 		return e, false, err
 	}
-	location, err := db.Store.ReadLocation(ctx, core.Location{})
+	location, err := db.Store.ReadLocation(ctx, flushstate.Location{})
 	before, now := parseFlushEvidence(checkpoint.Server), newFlushEvidence(server, meaning.DescribeWanted(g.Job.Routes), false, location)
 	if err != nil || now.server == "" {
 		return e, false, err
 	}
-	missing := &core.MissingKeys{AreFlushed: now.server == before.server && now.flushes != before.flushes}
+	missing := &flushstate.MissingKeys{AreFlushed: now.server == before.server && now.flushes != before.flushes}
 	if isEmptyStart && now.server != before.server {
 		missing.HasStartedEmpty, err = g.hasStartedSinceClaim(ctx, db, server)
 	}
@@ -107,7 +107,7 @@ func (g *Guard) gatherFlushEvidence(ctx context.Context, db Database, c ledger.C
 }
 
 // hasStartedSinceClaim tells a restarted server from one that has been running beside the job's own, as after a wrong URL.
-func (g *Guard) hasStartedSinceClaim(ctx context.Context, db Database, server core.Server) (bool, error) {
+func (g *Guard) hasStartedSinceClaim(ctx context.Context, db Database, server flushstate.Server) (bool, error) {
 	const clocksApart = time.Minute
 	claim, err := db.Current(ctx, g.Job.Name)
 	claimedAt, unreadable := time.Parse(time.RFC3339, claim.ClaimedAt)

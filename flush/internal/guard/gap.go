@@ -5,17 +5,17 @@ import (
 	"fmt"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
-	"github.com/lockkeeper/lockkeeper/internal/core"
+	"github.com/lockkeeper/lockkeeper/internal/flushstate"
 )
 
 // HandleMismatches reports the loss that staging logs show, or halts the mappings with take.
-func (g *Guard) HandleMismatches(ctx context.Context, c ledger.Control, mismatches []core.Mismatch) (isHalted bool, err error) {
+func (g *Guard) HandleMismatches(ctx context.Context, c ledger.Control, mismatches []flushstate.Mismatch) (isHalted bool, err error) {
 	locations, err := g.recordCurrentLocation(ctx, c) // no check may have noticed a failover yet
 	if err != nil {
 		return false, err
 	}
-	gap := core.MeasureGap(mismatches, locations.FailedOverAt)
-	if core.JudgeLoss(core.LossEvidence{Gap: &gap, AcceptsRestored: g.AcceptRestored}) == core.Report {
+	gap := flushstate.MeasureGap(mismatches, locations.FailedOverAt)
+	if flushstate.JudgeLoss(flushstate.LossEvidence{Gap: &gap, AcceptsRestored: g.AcceptRestored}) == flushstate.Report {
 		return false, g.Job.Ledger.RecordLostEntries(ctx, gap, describeGap(gap)+"; the job has accepted that")
 	}
 	g.Job.Log.Error("Redis or the database has gone back in time, so the job takes nothing until you decide; flush status lists the ways on",
@@ -23,15 +23,15 @@ func (g *Guard) HandleMismatches(ctx context.Context, c ledger.Control, mismatch
 	return true, g.Job.Ledger.RecordGap(ctx, c, &gap)
 }
 
-func describeGap(gap core.Gap) string {
+func describeGap(gap flushstate.Gap) string {
 	size := fmt.Sprintf("up to %d taken entries", gap.Entries)
 	if gap.Lasts > 0 {
 		size += fmt.Sprintf(", from at most %s", gap.Lasts)
 	}
 	switch gap.Older {
-	case core.OlderDatabase:
+	case flushstate.OlderDatabase:
 		return "the database has lost its last commits, with " + size
-	case core.OlderRedis:
+	case flushstate.OlderRedis:
 		return "Redis has lost its last writes, and may again have " + size + ", which are written already"
 	}
 	return "Redis or the database has gone back in time, so taken entries are lost or may be written twice"

@@ -8,7 +8,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/job"
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
-	"github.com/lockkeeper/lockkeeper/internal/core"
+	"github.com/lockkeeper/lockkeeper/internal/flushstate"
 )
 
 // A Guard protects one job. It is safe for concurrent use.
@@ -78,7 +78,7 @@ func (g *Guard) logLosses(c ledger.Control) {
 
 // RequestRewrite records that the database has gone back in time, if the job has keys that it can write again.
 func (g *Guard) RequestRewrite(ctx context.Context) error {
-	if core.JudgeLoss(core.LossEvidence{OnlyTakes: g.Job.Routes.OnlyTake(), LacksCommits: true}) == core.GoOn {
+	if flushstate.JudgeLoss(flushstate.LossEvidence{OnlyTakes: g.Job.Routes.OnlyTake(), LacksCommits: true}) == flushstate.GoOn {
 		return nil
 	}
 	return g.Job.Ledger.RecordRewriteDue(ctx)

@@ -10,28 +10,29 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/meaning"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
-	"github.com/lockkeeper/lockkeeper/internal/core"
+	"github.com/lockkeeper/lockkeeper/internal/flushstate"
+	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
 // A rollback is a server that lacks the position that it should have.
 type rollback struct {
-	core.Rollback
+	flushstate.Rollback
 	slot    int // of its anchor, or source.OwnSlot
-	verdict core.Verdict
+	verdict flushstate.Verdict
 }
 
 // findRollbacks compares the servers with the position that the database has, and with the anchors. It leaves a primary
 // that does not answer to the batches that need it.
-func (g *Guard) findRollbacks(ctx context.Context, c ledger.Control, written core.Position) (list []rollback, err error) {
+func (g *Guard) findRollbacks(ctx context.Context, c ledger.Control, written flushstate.Position) (list []rollback, err error) {
 	anchors := c.Anchors()
 	for _, slot := range slices.Sorted(maps.Keys(anchors)) {
 		found, err := g.Job.Ledger.ReadAnchor(ctx, slot)
 		if err == nil && found.IsBehind(anchors[slot]) {
-			list = append(list, rollback{slot: slot, Rollback: core.Rollback{Found: found, Expected: anchors[slot], IsOfAnchor: true}})
+			list = append(list, rollback{slot: slot, Rollback: flushstate.Rollback{Found: found, Expected: anchors[slot], IsOfAnchor: true}})
 		}
 	}
 	if c.Position().IsBehind(written) {
-		list = append(list, rollback{slot: source.OwnSlot, Rollback: core.Rollback{Found: c.Position(), Expected: written}})
+		list = append(list, rollback{slot: source.OwnSlot, Rollback: flushstate.Rollback{Found: c.Position(), Expected: written}})
 	}
 	for i := range list {
 		r := &list[i]
@@ -44,13 +45,13 @@ func (g *Guard) findRollbacks(ctx context.Context, c ledger.Control, written cor
 			return nil, err
 		}
 		needsLoad := slices.ContainsFunc(g.Job.Routes, (*route.Route).NeedsLoad) || meaning.WouldChange(c, g.Job.Routes)
-		r.verdict = core.JudgeLoss(core.LossEvidence{NeedsLoad: needsLoad, Rollback: &r.Rollback})
+		r.verdict = flushstate.JudgeLoss(flushstate.LossEvidence{NeedsLoad: needsLoad, Rollback: &r.Rollback})
 	}
 	return list, nil
 }
 
 // describeLostWrites returns the report of a rollback that halts nothing.
-func describeLostWrites(r *core.Rollback) string {
+func describeLostWrites(r *flushstate.Rollback) string {
 	size := ""
 	if lost := r.Lost(); lost > 0 {
 		size = ", those of at most " + (lost.Truncate(time.Second) + time.Second).String()
@@ -60,7 +61,7 @@ func describeLostWrites(r *core.Rollback) string {
 }
 
 func findHalt(list []rollback) int {
-	return slices.IndexFunc(list, func(r rollback) bool { return r.verdict == core.HaltJob })
+	return slices.IndexFunc(list, func(r rollback) bool { return r.verdict == flushstate.HaltJob })
 }
 
 // haltForRollbacks halts the job if one of the rollbacks calls for it, and returns the hash control as it is afterwards.
@@ -82,7 +83,7 @@ func (g *Guard) haltForRollbacks(ctx context.Context, c ledger.Control, list []r
 	if c.HasWitnesses() {
 		err = g.markLostPrimaries(ctx, c, list)
 	}
-	if last := list[len(list)-1]; err == nil && last.slot == source.OwnSlot && last.verdict == core.HaltJob {
+	if last := list[len(list)-1]; err == nil && last.slot == source.OwnSlot && last.verdict == flushstate.HaltJob {
 		err = g.Job.Ledger.ForgetDigests(ctx, nil) // they have gone back too, and no longer describe the rows
 	}
 	return after, err
@@ -95,10 +96,10 @@ func (g *Guard) markLostPrimaries(ctx context.Context, c ledger.Control, list []
 	isControlLost := false
 	for _, r := range list {
 		switch {
-		case r.verdict != core.HaltJob:
+		case r.verdict != flushstate.HaltJob:
 		case r.slot == source.OwnSlot:
 			isControlLost = true
-			isLost[layout[core.Slot(g.Job.Keys.Control)]] = true
+			isLost[layout[script.Slot(g.Job.Keys.Control)]] = true
 		default:
 			isLost[layout[r.slot]] = true
 		}
@@ -134,7 +135,7 @@ func (g *Guard) readRollbacks(ctx context.Context, db Database, c ledger.Control
 	if err != nil {
 		return nil, err
 	}
-	return g.findRollbacks(ctx, c, core.ParsePosition(checkpoint.Position))
+	return g.findRollbacks(ctx, c, flushstate.ParsePosition(checkpoint.Position))
 }
 
 // HaltIfGoneBack halts the job if Redis has gone back in time, and returns the hash control as it is afterwards.

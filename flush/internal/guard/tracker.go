@@ -13,7 +13,8 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/job"
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
-	"github.com/lockkeeper/lockkeeper/internal/core"
+	"github.com/lockkeeper/lockkeeper/internal/flushstate"
+	"github.com/lockkeeper/lockkeeper/internal/script"
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
 
@@ -28,11 +29,11 @@ type Tracker struct {
 	claim int64 // the epoch of the term
 
 	// These belong to the reads.
-	epoch    int64         // of new positions
-	position core.Position // the latest one that the database has or may get
-	isBehind bool          // a server has lacked its position
-	stream   string        // see core.Position; from before the values of the next batch were read
-	layout   []string      // the primary of each slot; nil unless the job has anchors
+	epoch    int64               // of new positions
+	position flushstate.Position // the latest one that the database has or may get
+	isBehind bool                // a server has lacked its position
+	stream   string              // see flushstate.Position; from before the values of the next batch were read
+	layout   []string            // the primary of each slot; nil unless the job has anchors
 	layoutAt time.Time
 
 	// These belong to the writes.
@@ -98,15 +99,15 @@ func (t *Tracker) findAnchors(ctx context.Context, c ledger.Control, slots []uin
 	return slices.Sorted(maps.Values(chosen))
 }
 
-func (t *Tracker) advanceAnchors(ctx context.Context, c ledger.Control, slots []int) (map[int]core.Position, error) {
+func (t *Tracker) advanceAnchors(ctx context.Context, c ledger.Control, slots []int) (map[int]flushstate.Position, error) {
 	expected := c.Anchors()
-	positions, err := source.AskEach(slots, func(slot int) (core.Position, error) {
+	positions, err := source.AskEach(slots, func(slot int) (flushstate.Position, error) {
 		p, _, err := t.guard.Job.Ledger.AdvancePosition(ctx, ledger.Advance{
 			Slot: slot, Epoch: max(t.epoch, expected[slot].Epoch), Expected: expected[slot], After: c.AcceptedAt(),
 		})
 		return p, err
 	})
-	anchors := make(map[int]core.Position, len(positions))
+	anchors := make(map[int]flushstate.Position, len(positions))
 	for i, p := range positions {
 		anchors[slots[i]] = p
 	}
@@ -151,7 +152,7 @@ func (t *Tracker) Compare(ctx context.Context, c ledger.Control, isFirst bool) e
 	if err != nil {
 		return err
 	}
-	t.position = core.ParsePosition(checkpoint.Position)
+	t.position = flushstate.ParsePosition(checkpoint.Position)
 	if c.Position().IsBehind(t.position) { // another worker may have moved both positions on since c was read
 		c, err = t.guard.Job.Ledger.ReadControl(ctx)
 		if err != nil {
@@ -161,7 +162,7 @@ func (t *Tracker) Compare(ctx context.Context, c ledger.Control, isFirst bool) e
 	t.epoch = max(t.epoch, t.position.Epoch)
 	if isFirst {
 		t.epoch = max(t.epoch, c.Position().Epoch)
-		var server core.Server
+		var server flushstate.Server
 		server, err = t.guard.Job.Ledger.ReadServer(ctx, c, source.OwnSlot)
 		t.stream = server.Stream
 		if unseen := server.Unseen(); err == nil && unseen != nil {
@@ -268,13 +269,13 @@ func (t *Tracker) compareServers(ctx context.Context, c ledger.Control) error {
 		_, err := g.haltForRollbacks(ctx, c, list)
 		return err
 	}
-	if i := slices.IndexFunc(list, func(r rollback) bool { return r.verdict == core.Report }); i >= 0 {
+	if i := slices.IndexFunc(list, func(r rollback) bool { return r.verdict == flushstate.Report }); i >= 0 {
 		err := g.Job.Ledger.RecordLoss(ctx, ledger.LossOfWrites, describeLostWrites(&list[i].Rollback))
 		if err != nil {
 			return err
 		}
 	}
-	anchors := make(map[int]core.Position)
+	anchors := make(map[int]flushstate.Position)
 	for _, r := range list {
 		next, _, err := g.Job.Ledger.AdvancePosition(ctx, ledger.Advance{
 			Slot: r.slot, Epoch: max(t.epoch, r.Expected.Epoch), Expected: r.Expected, After: c.AcceptedAt(), IsForced: true,
@@ -291,11 +292,11 @@ func (t *Tracker) compareServers(ctx context.Context, c ledger.Control) error {
 }
 
 // spreadAnchors gives each primary one anchor, also after slots have moved. It adds its changes to anchors.
-func (t *Tracker) spreadAnchors(ctx context.Context, c ledger.Control, anchors map[int]core.Position) {
+func (t *Tracker) spreadAnchors(ctx context.Context, c ledger.Control, anchors map[int]flushstate.Position) {
 	if t.guard.Job.Routes.OnlyTake() || !c.HasWitnesses() {
 		return
 	}
-	known, wanted := c.Anchors(), t.findAnchors(ctx, c, ledger.SpreadSlots(0, core.Slots))
+	known, wanted := c.Anchors(), t.findAnchors(ctx, c, ledger.SpreadSlots(0, script.Slots))
 	for _, slot := range wanted {
 		if _, exists := known[slot]; !exists {
 			added, _ := t.advanceAnchors(ctx, c, []int{slot}) // a primary that does not answer gets its anchor later

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
-	"github.com/lockkeeper/lockkeeper/internal/core"
+	"github.com/lockkeeper/lockkeeper/internal/flushstate"
 )
 
 // A server that may evict any key also evicts the keys by which the job notices a loss. That is no reason to halt.
@@ -15,13 +15,13 @@ import (
 // loss, or they may have come with their slots from another primary.
 
 // ReadEviction returns what the server of a slot says about evicting keys. isTold is false if it refuses to tell a script.
-func (l *Ledger) ReadEviction(ctx context.Context, slot int) (e core.Eviction, isTold bool, err error) {
+func (l *Ledger) ReadEviction(ctx context.Context, slot int) (e flushstate.Eviction, isTold bool, err error) {
 	return l.readEvictionAt(ctx, l.parcelsKey(slot))
 }
 
-func (l *Ledger) readEvictionAt(ctx context.Context, key string) (e core.Eviction, isTold bool, err error) {
+func (l *Ledger) readEvictionAt(ctx context.Context, key string) (e flushstate.Eviction, isTold bool, err error) {
 	info, err := l.redis.ReadInfo(ctx, key, "memory", "stats", "commandstats")
-	return core.ParseEviction(info), info != "", err
+	return flushstate.ParseEviction(info), info != "", err
 }
 
 // isControlEvicted reports whether the hash control is missing only because it was evicted. last is its last known state.
@@ -30,7 +30,7 @@ func (l *Ledger) isControlEvicted(ctx context.Context, last Control) (bool, erro
 	return e.MayLoseAnyKey() && e.IsNearlyFull && e.HasOnlyEvicted(last.harmlessFlushes()...), err
 }
 
-// harmlessFlushes returns core.Eviction.Flushes of each primary, from the time when the witnesses were written.
+// harmlessFlushes returns flushstate.Eviction.Flushes of each primary, from the time when the witnesses were written.
 func (c Control) harmlessFlushes() []string { return strings.Fields(c.fields[fieldFlushes]) }
 
 // ReadFlushes returns what the primaries have counted of FLUSHALL and FLUSHDB, for ConfirmWitnesses.
@@ -50,7 +50,7 @@ func (l *Ledger) ReadFlushes(ctx context.Context) (string, error) {
 }
 
 // askPrimary is ReadEviction with the rights that the witnesses need.
-func (l *Ledger) askPrimary(ctx context.Context, slot uint16) (core.Eviction, error) {
+func (l *Ledger) askPrimary(ctx context.Context, slot uint16) (flushstate.Eviction, error) {
 	e, _, err := l.readEvictionAt(ctx, l.witnessKey(slot))
 	return e, err
 }

@@ -6,7 +6,7 @@ import (
 	"encoding/json"
 	"strconv"
 
-	"github.com/lockkeeper/lockkeeper/internal/core"
+	"github.com/lockkeeper/lockkeeper/internal/flushstate"
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
@@ -36,22 +36,22 @@ func (c Control) RestoredAt() int64 { return script.Number(c.fields[fieldRestore
 
 // A gapRecord names its halt, because earlier releases end and begin halts without a look at it.
 type gapRecord struct {
-	core.Gap
+	flushstate.Gap
 	RestoredAt int64
 }
 
 // Gap returns what is known about the halt of RestoredAt.
-func (c Control) Gap() core.Gap {
+func (c Control) Gap() flushstate.Gap {
 	var record gapRecord
 	if json.Unmarshal([]byte(c.fields[fieldGap]), &record) != nil || record.RestoredAt != c.RestoredAt() {
-		return core.Gap{}
+		return flushstate.Gap{}
 	}
 	return record.Gap
 }
 
 // RecordGap sets RestoredAt and Gap, or with nil clears them. It does nothing if a new generation has begun, or Redis was
 // emptied, since seen was read.
-func (l *Ledger) RecordGap(ctx context.Context, seen Control, gap *core.Gap) error {
+func (l *Ledger) RecordGap(ctx context.Context, seen Control, gap *flushstate.Gap) error {
 	var since, record string
 	if gap != nil {
 		at := cmp.Or(seen.RestoredAt(), seen.now)

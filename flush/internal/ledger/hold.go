@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/lockkeeper/lockkeeper/internal/core"
+	"github.com/lockkeeper/lockkeeper/internal/flushstate"
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
@@ -42,23 +42,23 @@ func (l *Ledger) ExcludeOldVersions(ctx context.Context, seen Control, excludes 
 
 // IsLost reports whether Redis has lost the job's own keys so that the job has to halt, and no process has dealt with
 // that yet. e is what the caller knows about missing keys.
-func (l *Ledger) IsLost(ctx context.Context, c Control, claimed bool, e core.LossEvidence) (bool, error) {
+func (l *Ledger) IsLost(ctx context.Context, c Control, claimed bool, e flushstate.LossEvidence) (bool, error) {
 	if !c.isMissing(claimed) {
 		return false, nil
 	}
 	verdict, last, err := l.judgeMissingControl(ctx, e)
-	return err == nil && (verdict == core.HaltJob || (verdict == core.GoOn && last.IsOnHold())), err
+	return err == nil && (verdict == flushstate.HaltJob || (verdict == flushstate.GoOn && last.IsOnHold())), err
 }
 
 // judgeMissingControl returns the verdict, and the hash control as this process has last read it.
-func (l *Ledger) judgeMissingControl(ctx context.Context, e core.LossEvidence) (verdict core.Verdict, last Control, err error) {
-	missing := *cmp.Or(e.MissingKeys, &core.MissingKeys{})
+func (l *Ledger) judgeMissingControl(ctx context.Context, e flushstate.LossEvidence) (verdict flushstate.Verdict, last Control, err error) {
+	missing := *cmp.Or(e.MissingKeys, &flushstate.MissingKeys{})
 	e.MissingKeys = &missing
 	if remembered := l.lastControl.Load(); remembered != nil { // another process can't know whether the hash had a halt or a pause
 		last = *remembered
 		missing.AreEvicted, err = l.isControlEvicted(ctx, last)
 	}
-	return core.JudgeLoss(e), last, err
+	return flushstate.JudgeLoss(e), last, err
 }
 
 func (c Control) isMissing(claimed bool) bool {
@@ -67,14 +67,14 @@ func (c Control) isMissing(claimed bool) bool {
 
 // recoverControl gives a missing hash control its fields back if it was evicted, and otherwise begins a hold, unless the
 // loss is harmless.
-func (l *Ledger) recoverControl(ctx context.Context, c Control, e core.LossEvidence) error {
+func (l *Ledger) recoverControl(ctx context.Context, c Control, e flushstate.LossEvidence) error {
 	switch verdict, last, err := l.judgeMissingControl(ctx, e); {
 	case err != nil:
 		return err
-	case verdict == core.GoOn:
+	case verdict == flushstate.GoOn:
 		c.restoreFields(last, "")
 		c.acceptPositions()
-	case verdict == core.Report:
+	case verdict == flushstate.Report:
 		c.restoreFields(last, fieldMeanings, fieldMappings, fieldTablePause, fieldFound, fieldProved, fieldFits)
 		if last.IsPaused() {
 			c.fields[fieldPause] = last.fields[fieldPause]
@@ -107,7 +107,7 @@ func (c Control) restoreFields(from Control, prefixes ...string) {
 
 // acceptEmptied lets a job that only takes go on after a server was emptied, or has started empty. Nothing that is written
 // can come back.
-func (c Control) acceptEmptied(missing *core.MissingKeys) {
+func (c Control) acceptEmptied(missing *flushstate.MissingKeys) {
 	cause := "Redis has restarted without its data"
 	if missing.AreFlushed {
 		cause = "FLUSHDB or FLUSHALL has emptied Redis"
@@ -121,11 +121,11 @@ func (c Control) acceptEmptied(missing *core.MissingKeys) {
 // A Binding says to which database a worker wants to bind the job.
 type Binding struct {
 	Identity    string
-	Location    *core.Location    // nil if the sink does not know it
-	IsClaimed   bool              // the database has a claim of the job
-	IsAdopted   bool              // it may replace another one
-	Evidence    core.LossEvidence // for the case that the job's keys are missing
-	HasSeenKeys bool              // they were not, so Evidence is empty
+	Location    *flushstate.Location    // nil if the sink does not know it
+	IsClaimed   bool                    // the database has a claim of the job
+	IsAdopted   bool                    // it may replace another one
+	Evidence    flushstate.LossEvidence // for the case that the job's keys are missing
+	HasSeenKeys bool                    // they were not, so Evidence is empty
 }
 
 // fieldAdoptedAt has AdoptedAt, in microseconds.
@@ -180,7 +180,7 @@ type holdRecord struct {
 
 	// These are set if Redis has gone back in time.
 	Lacks  int64         `json:"lacks,omitempty"`   // the time of the position that it lacks
-	Lost   time.Duration `json:"lost,omitempty"`    // see core.Rollback.Lost
+	Lost   time.Duration `json:"lost,omitempty"`    // see flushstate.Rollback.Lost
 	LostAt int64         `json:"lost_at,omitempty"` // about when it has begun to take writes again
 }
 
@@ -196,7 +196,7 @@ func (c Control) beginHold(record holdRecord) {
 
 // HoldForRollback begins a hold because a server lacks a position. It does nothing if an operator has accepted a loss
 // since seen was read.
-func (l *Ledger) HoldForRollback(ctx context.Context, seen Control, r *core.Rollback) (Control, error) {
+func (l *Ledger) HoldForRollback(ctx context.Context, seen Control, r *flushstate.Rollback) (Control, error) {
 	return l.update(ctx, func(c Control) {
 		if c.AcceptedAt() == seen.AcceptedAt() && c.Database() != "" {
 			c.beginHold(holdRecord{Lacks: max(1, r.Expected.At), Lost: r.Lost(), LostAt: min(c.now, max(r.Expected.At, r.Server.StartedBy))})

@@ -5,18 +5,18 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/lockkeeper/lockkeeper/internal/core"
+	"github.com/lockkeeper/lockkeeper/internal/flushstate"
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
 // Locations returns what the job knows about the locations of its database.
-func (c Control) Locations() core.Locations {
-	return decodeRecord[core.Locations](c.fields[fieldLocations])
+func (c Control) Locations() flushstate.Locations {
+	return decodeRecord[flushstate.Locations](c.fields[fieldLocations])
 }
 
 // KnownLocations is Locations for the database with this identity. If Redis has lost them, it returns those that this process
 // has last read, so that a copy does not take the job then.
-func (l *Ledger) KnownLocations(c Control, identity string) core.Locations {
+func (l *Ledger) KnownLocations(c Control, identity string) flushstate.Locations {
 	if last := l.lastControl.Load(); c.Database() == "" && last != nil && last.Database() == identity {
 		return last.Locations()
 	}
@@ -24,7 +24,7 @@ func (l *Ledger) KnownLocations(c Control, identity string) core.Locations {
 }
 
 // EditLocations changes Locations. It sends nothing if the edit would not change those of seen.
-func (l *Ledger) EditLocations(ctx context.Context, seen Control, edit func(all core.Locations, now time.Time) core.Locations) error {
+func (l *Ledger) EditLocations(ctx context.Context, seen Control, edit func(all flushstate.Locations, now time.Time) flushstate.Locations) error {
 	if encodeRecord(edit(seen.Locations(), seen.ReadAt())) == seen.fields[fieldLocations] {
 		return nil
 	}
@@ -42,7 +42,7 @@ func (l *Ledger) EndFailover(ctx context.Context, seen Control) error {
 	if at == 0 {
 		return nil
 	}
-	return l.EditLocations(ctx, seen, func(all core.Locations, _ time.Time) core.Locations {
+	return l.EditLocations(ctx, seen, func(all flushstate.Locations, _ time.Time) flushstate.Locations {
 		if all.FailedOverAt == at {
 			all.FailedOverAt = 0
 		}

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/lockkeeper/lockkeeper/internal/core"
+	"github.com/lockkeeper/lockkeeper/internal/flushstate"
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
@@ -47,7 +47,7 @@ const unknownSum = "?"
 
 // RecordLostEntries is RecordLoss for taken entries. Its text also counts those of the losses that it replaces. A gap that
 // is recorded again, because its repair has failed, counts once.
-func (l *Ledger) RecordLostEntries(ctx context.Context, gap core.Gap, text string) error {
+func (l *Ledger) RecordLostEntries(ctx context.Context, gap flushstate.Gap, text string) error {
 	incident := fmt.Sprint(gap.Until.Unix(), "/", gap.Entries)
 	_, err := l.update(ctx, func(c Control) {
 		earlier, last, _ := strings.Cut(c.fields[fieldLostEntries], " ")

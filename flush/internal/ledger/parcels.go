@@ -13,7 +13,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
-	"github.com/lockkeeper/lockkeeper/internal/core"
+	"github.com/lockkeeper/lockkeeper/internal/flushstate"
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
@@ -26,7 +26,7 @@ var (
 	untakenScript = loadScript("untaken")
 )
 
-// A ParcelID is a generation, a dash, a random text and the stamp of core.StampBatch. The generation is
+// A ParcelID is a generation, a dash, a random text and the stamp of flushstate.StampBatch. The generation is
 // Control.Generation at the time of the take. An ID has up to 74 bytes, so that a position fits into its column.
 type ParcelID string
 
@@ -88,7 +88,7 @@ func (l *Ledger) TakeParcels(ctx context.Context, takes []*Take, budget *source.
 		for i, share := range shares {
 			t := takes[share.Index]
 			id := strconv.FormatInt(max(t.Generation, t.After.Generation()), 10) + "-" + rand.Text()[:10]
-			calls[i] = l.takeCall(t, ParcelID(core.StampBatch(id, string(t.Written), t.Now)), share)
+			calls[i] = l.takeCall(t, ParcelID(flushstate.StampBatch(id, string(t.Written), t.Now)), share)
 		}
 		return l.redis.EvalReplicated(ctx, takeScript, parcelsScript, calls)
 	})

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
-	"github.com/lockkeeper/lockkeeper/internal/core"
+	"github.com/lockkeeper/lockkeeper/internal/flushstate"
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
@@ -28,23 +28,25 @@ func (l *Ledger) positionKey(slot int) string {
 }
 
 // Position returns the position of the server that has the hash control.
-func (c Control) Position() core.Position { return core.ParsePosition(c.fields[fieldPosition]) }
+func (c Control) Position() flushstate.Position {
+	return flushstate.ParsePosition(c.fields[fieldPosition])
+}
 
 // Anchors returns the position that each anchor must have, by its slot.
-func (c Control) Anchors() map[int]core.Position {
-	anchors := make(map[int]core.Position)
+func (c Control) Anchors() map[int]flushstate.Position {
+	anchors := make(map[int]flushstate.Position)
 	for field, text := range c.fields {
 		if slot, isAnchor := strings.CutPrefix(field, fieldAnchor); isAnchor {
-			anchors[parseCount(slot)] = core.ParsePosition(text)
+			anchors[parseCount(slot)] = flushstate.ParsePosition(text)
 		}
 	}
 	return anchors
 }
 
-func anchorFields(anchors map[int]core.Position) (fieldsAndValues []string) {
+func anchorFields(anchors map[int]flushstate.Position) (fieldsAndValues []string) {
 	for _, slot := range slices.Sorted(maps.Keys(anchors)) {
 		text := ""
-		if anchors[slot] != (core.Position{}) {
+		if anchors[slot] != (flushstate.Position{}) {
 			text = anchors[slot].String()
 		}
 		fieldsAndValues = append(fieldsAndValues, fieldAnchor+strconv.Itoa(slot), text)
@@ -53,7 +55,7 @@ func anchorFields(anchors map[int]core.Position) (fieldsAndValues []string) {
 }
 
 // RecordAnchors sets some of Anchors. The zero position removes one.
-func (l *Ledger) RecordAnchors(ctx context.Context, anchors map[int]core.Position) error {
+func (l *Ledger) RecordAnchors(ctx context.Context, anchors map[int]flushstate.Position) error {
 	if len(anchors) == 0 {
 		return nil
 	}
@@ -61,23 +63,23 @@ func (l *Ledger) RecordAnchors(ctx context.Context, anchors map[int]core.Positio
 }
 
 // ReadAnchor returns the position that an anchor has.
-func (l *Ledger) ReadAnchor(ctx context.Context, slot int) (core.Position, error) {
+func (l *Ledger) ReadAnchor(ctx context.Context, slot int) (flushstate.Position, error) {
 	values, err := l.getFields(ctx, l.positionKey(slot), fieldPosition)
 	if err != nil {
-		return core.Position{}, err
+		return flushstate.Position{}, err
 	}
-	return core.ParsePosition(script.Texts(values)[0]), nil
+	return flushstate.ParsePosition(script.Texts(values)[0]), nil
 }
 
 // ReadServer returns what the server of a slot says about its past. c is a recent state of the hash control.
-func (l *Ledger) ReadServer(ctx context.Context, c Control, slot int) (core.Server, error) {
-	info, err := l.redis.ReadInfo(ctx, l.positionKey(slot), core.ServerSections...)
-	return core.ParseServer(info, c.now), err
+func (l *Ledger) ReadServer(ctx context.Context, c Control, slot int) (flushstate.Server, error) {
+	info, err := l.redis.ReadInfo(ctx, l.positionKey(slot), flushstate.ServerSections...)
+	return flushstate.ParseServer(info, c.now), err
 }
 
 // ReadEmptyStart returns what the server of a slot says about its past, and whether it has started without any data. On a
 // cluster, no other primary may have loaded data at about that time or later, because it could have old entries again.
-func (l *Ledger) ReadEmptyStart(ctx context.Context, c Control, slot int) (s core.Server, isEmptyStart bool, err error) {
+func (l *Ledger) ReadEmptyStart(ctx context.Context, c Control, slot int) (s flushstate.Server, isEmptyStart bool, err error) {
 	const sameIncident = 10 * time.Minute
 	s, err = l.ReadServer(ctx, c, slot)
 	if err != nil || !s.HasLoadedNothing {
@@ -103,20 +105,20 @@ var ErrBehind = errors.New("flush: Redis lacks its last position")
 type Advance struct {
 	Slot     int
 	Epoch    int64
-	Expected core.Position
+	Expected flushstate.Position
 	After    int64 // the new position is later than this time
 	IsForced bool  // the position moves although the server lacks the expected one
 
-	Stream string // see core.Position; a server with another one only tells it, and keeps its position; "" for any
+	Stream string // see flushstate.Position; a server with another one only tells it, and keeps its position; "" for any
 
-	Anchors map[int]core.Position // to record in the same step; only for source.OwnSlot
+	Anchors map[int]flushstate.Position // to record in the same step; only for source.OwnSlot
 }
 
 // AdvancePosition returns the position that the server has afterwards, and for source.OwnSlot the hash control.
-func (l *Ledger) AdvancePosition(ctx context.Context, a Advance) (core.Position, Control, error) {
+func (l *Ledger) AdvancePosition(ctx context.Context, a Advance) (flushstate.Position, Control, error) {
 	required := a.Expected
 	if a.IsForced {
-		required = core.Position{}
+		required = flushstate.Position{}
 	}
 	var args []string
 	for _, n := range []int64{required.Epoch, required.At, a.Epoch, max(a.After, a.Expected.At)} {
@@ -133,7 +135,7 @@ func (l *Ledger) AdvancePosition(ctx context.Context, a Advance) (core.Position,
 		return a.Expected, c, ErrBehind
 	}
 	stream, _ := v[0].(string)
-	found.Stream = stream[:min(len(stream), core.StreamLength)]
+	found.Stream = stream[:min(len(stream), flushstate.StreamLength)]
 	return a.Expected.Then(found), c, nil
 }
 

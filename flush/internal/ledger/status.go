@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
-	"github.com/lockkeeper/lockkeeper/internal/core"
+	"github.com/lockkeeper/lockkeeper/internal/flushstate"
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
@@ -69,7 +69,7 @@ func (l *Ledger) ReadStatus(ctx context.Context) (Status, error) {
 func (s *Status) HasActiveWorker() bool {
 	return slices.ContainsFunc(s.Reports, func(r Report) bool {
 		var member struct{ Epoch int64 }
-		return json.Unmarshal([]byte(r.Text), &member) == nil && member.Epoch > 0 && member.Epoch >= s.Epoch && r.Age < core.MemberTimeout
+		return json.Unmarshal([]byte(r.Text), &member) == nil && member.Epoch > 0 && member.Epoch >= s.Epoch && r.Age < flushstate.MemberTimeout
 	})
 }
 

@@ -7,7 +7,7 @@ import (
 	"slices"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
-	"github.com/lockkeeper/lockkeeper/internal/core"
+	"github.com/lockkeeper/lockkeeper/internal/flushstate"
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
@@ -30,7 +30,7 @@ type Witnesses []string
 func (w Witnesses) HasMissing() bool { return slices.Contains(w, witnessMissing) }
 
 // IsKept reports whether the slot of a key is known to have lost nothing.
-func (w Witnesses) IsKept(key string) bool { return len(w) > 0 && isIntact(w[core.Slot(key)]) }
+func (w Witnesses) IsKept(key string) bool { return len(w) > 0 && isIntact(w[script.Slot(key)]) }
 
 func isIntact(witness string) bool { return witness == witnessKept || witness == witnessEvicted }
 
@@ -42,7 +42,7 @@ const SpreadStep = 10125
 func SpreadSlots(after uint16, n int) []uint16 {
 	slots := make([]uint16, n)
 	for i := range slots {
-		after = (after + SpreadStep) % core.Slots
+		after = (after + SpreadStep) % script.Slots
 		slots[i] = after
 	}
 	return slots
@@ -75,7 +75,7 @@ func (l *Ledger) judgeSlots(ctx context.Context, c Control, slots []uint16, swap
 
 // judgeAllSlots is judgeSlots for each slot, in the order of SpreadSlots.
 func (l *Ledger) judgeAllSlots(ctx context.Context, c Control, swap ...string) (Witnesses, error) {
-	slots := SpreadSlots(0, core.Slots)
+	slots := SpreadSlots(0, script.Slots)
 	answers, err := l.judgeSlots(ctx, c, slots, swap...)
 	bySlot := make(Witnesses, len(answers))
 	for i := range answers {
@@ -140,8 +140,8 @@ func (l *Ledger) handleLostSlot(ctx context.Context, seen Control, slot uint16, 
 	if err != nil {
 		return seen, err
 	}
-	missing := core.MissingKeys{AreFlushed: e.Flushes != "" && !slices.Contains(seen.harmlessFlushes(), e.Flushes), HasStartedEmpty: isEmptyStart, IsSetupKnown: true}
-	if core.JudgeLoss(core.LossEvidence{OnlyTakes: onlyTakes, MissingKeys: &missing}) == core.HaltJob {
+	missing := flushstate.MissingKeys{AreFlushed: e.Flushes != "" && !slices.Contains(seen.harmlessFlushes(), e.Flushes), HasStartedEmpty: isEmptyStart, IsSetupKnown: true}
+	if flushstate.JudgeLoss(flushstate.LossEvidence{OnlyTakes: onlyTakes, MissingKeys: &missing}) == flushstate.HaltJob {
 		return l.HoldForWitness(ctx, seen)
 	}
 	return l.update(ctx, func(c Control) {
@@ -164,7 +164,7 @@ func (l *Ledger) HoldIfSlotIsLost(ctx context.Context, seen Control, slots []uin
 	if err != nil || !l.isReplantDue(found) {
 		return seen, err
 	}
-	all := SpreadSlots(0, core.Slots)
+	all := SpreadSlots(0, script.Slots)
 	found, err = l.judgeSlots(ctx, seen, all)
 	if err == nil {
 		_ = l.replantEvicted(ctx, seen, all, found) // the caller's slots are intact, and a later call tries again

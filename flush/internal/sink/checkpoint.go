@@ -5,7 +5,7 @@ import (
 	"context"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
-	"github.com/lockkeeper/lockkeeper/internal/core"
+	"github.com/lockkeeper/lockkeeper/internal/flushstate"
 )
 
 // ReadCheckpoint returns the checkpoint of a job, or the zero value.
@@ -25,7 +25,7 @@ func (s *SQL) AdvanceCheckpoint(ctx context.Context, job string, known int64, ne
 
 // HasIdentity reports whether the database has an identity. Unlike sqlfence.Store.Identity, it writes nothing.
 func (s *SQL) HasIdentity(ctx context.Context) (bool, error) {
-	row, err := s.Fence.Current(ctx, core.IdentityResource)
+	row, err := s.Fence.Current(ctx, flushstate.IdentityResource)
 	return row.Owner != "", err
 }
 
@@ -38,10 +38,10 @@ func (s *SQL) CheckConnections() error {
 }
 
 // ReadLocation asks the database where it is. former is the job's last location.
-func (s *SQL) ReadLocation(ctx context.Context, former core.Location) (core.Location, error) {
+func (s *SQL) ReadLocation(ctx context.Context, former flushstate.Location) (flushstate.Location, error) {
 	p, err := s.Tables.ReadLocation(ctx, s.DB, former.Lineage)
 	p.Address = cmp.Or(p.Address, s.Address)
-	return core.Location(p), err
+	return flushstate.Location(p), err
 }
 
 // FindMissingTables returns those of Lockkeeper's own tables that the database does not have.

@@ -9,14 +9,13 @@ import (
 	"sync"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
-	"github.com/lockkeeper/lockkeeper/internal/core"
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
 // KeyOutsideSlot returns a key that matches the pattern and is in another slot than ownKey, or "" if there is none.
 func KeyOutsideSlot(p *rows.Pattern, ownKey string) string {
 	for _, part := range []string{"1", "2", "3"} { // one may be in the slot by chance
-		if key := p.Key(slices.Repeat([]string{part}, len(p.Parts))); core.Slot(key) != core.Slot(ownKey) {
+		if key := p.Key(slices.Repeat([]string{part}, len(p.Parts))); script.Slot(key) != script.Slot(ownKey) {
 			return key
 		}
 	}
@@ -29,9 +28,9 @@ func (r *Redis) KeyInSlot(slot uint16, suffix string) string {
 	prefix := strings.ReplaceAll(strings.ReplaceAll(r.job.Prefix, "{", ""), "}", "")
 	tag := func(n int32) string { return "{" + prefix + strconv.Itoa(int(n)) + "}" }
 	r.tagsOnce.Do(func() {
-		r.tagNumbers = make([]int32, core.Slots)
-		for n, found := int32(1), 0; found < core.Slots; n++ {
-			if slot := core.Slot(tag(n)); r.tagNumbers[slot] == 0 {
+		r.tagNumbers = make([]int32, script.Slots)
+		for n, found := int32(1), 0; found < script.Slots; n++ {
+			if slot := script.Slot(tag(n)); r.tagNumbers[slot] == 0 {
 				r.tagNumbers[slot] = n
 				found++
 			}
@@ -47,7 +46,7 @@ func (r *Redis) HasRemoteKeys(ctx context.Context) (bool, error) {
 }
 
 func (r *Redis) isRemote(key string) bool {
-	return r.layout.Load() == layoutCluster && core.Slot(key) != r.ownSlot
+	return r.layout.Load() == layoutCluster && script.Slot(key) != r.ownSlot
 }
 
 // OwnSlot stands for the slot of the job's own keys, and on one server for all keys.
@@ -56,7 +55,7 @@ const OwnSlot = -1
 // SlotOf returns the slot of a remote key that was found or read, or OwnSlot.
 func (r *Redis) SlotOf(key string) int {
 	if r.isRemote(key) {
-		return int(core.Slot(key))
+		return int(script.Slot(key))
 	}
 	return OwnSlot
 }
@@ -66,7 +65,7 @@ func (r *Redis) RemoteSlots(keys []string) []uint16 {
 	var slots []uint16
 	for _, key := range keys {
 		if r.isRemote(key) {
-			slots = append(slots, core.Slot(key))
+			slots = append(slots, script.Slot(key))
 		}
 	}
 	slices.Sort(slots)

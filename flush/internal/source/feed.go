@@ -16,7 +16,6 @@ import (
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 	"github.com/lockkeeper/lockkeeper/internal/backoff"
-	"github.com/lockkeeper/lockkeeper/internal/core"
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
@@ -121,12 +120,12 @@ const neighbourSlots = 256
 // ReadPrimaries names the primary of each slot.
 func (r *Redis) ReadPrimaries(ctx context.Context) []string {
 	ranges, _ := r.readSlotRanges(ctx) // a proxy does not tell
-	primaries := make([]string, core.Slots)
+	primaries := make([]string, script.Slots)
 	for slot := range primaries {
 		primaries[slot] = strconv.Itoa(slot / neighbourSlots)
 	}
 	for _, s := range ranges {
-		for slot := max(0, s.First); slot <= min(s.Last, core.Slots-1); slot++ {
+		for slot := max(0, s.First); slot <= min(s.Last, script.Slots-1); slot++ {
 			primaries[slot] = cmp.Or(s.Primary, primaries[slot])
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 	"github.com/lockkeeper/lockkeeper/internal/core"
+	"github.com/lockkeeper/lockkeeper/internal/flushstate"
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
@@ -16,7 +17,7 @@ import (
 // A fingerprint says where the keys of a cluster are. It leaves out what a server does not tell.
 type fingerprint struct {
 	ranges    []script.SlotRange
-	primaries []core.Migrations
+	primaries []flushstate.Migrations
 	isMoving  bool // the only slot that is watched is half moved
 }
 
@@ -37,7 +38,7 @@ func (r *Redis) areInOwnSlot(patterns []*rows.Pattern) bool {
 func (r *Redis) readOwnFingerprint(ctx context.Context) *fingerprint {
 	_, err := r.runScript(ctx, slotsScript, []string{r.job.OwnKey + ":lk-probe", r.job.OwnKey + ":other:lk-probe"})
 	info, _ := r.ReadInfo(ctx, r.job.OwnKey, "server") // the scan reports a server that is down
-	return &fingerprint{primaries: []core.Migrations{{RunID: core.ParseMigrations(info).RunID}}, isMoving: script.IsSlotMoving(err)}
+	return &fingerprint{primaries: []flushstate.Migrations{{RunID: flushstate.ParseMigrations(info).RunID}}, isMoving: script.IsSlotMoving(err)}
 }
 
 // readFingerprint watches all primaries. Without the right to CLUSTER SLOTS, it knows only that of the job's own slot.
@@ -48,15 +49,17 @@ func (r *Redis) readFingerprint(ctx context.Context) *fingerprint {
 	if len(keys) == 0 {
 		keys = []string{r.job.OwnKey}
 	}
-	f.primaries, _ = AskEach(keys, func(key string) (core.Migrations, error) {
+	f.primaries, _ = AskEach(keys, func(key string) (flushstate.Migrations, error) {
 		info, _ := r.ReadInfo(ctx, key, "server", "commandstats") // the scan reports a server that is down
-		return core.ParseMigrations(info), nil
+		return flushstate.ParseMigrations(info), nil
 	})
 	return f
 }
 
 // keyOfSlot returns a name that does not exist, and that the rights to the witnesses cover.
-func (r *Redis) keyOfSlot(slot uint16) string { return r.KeyInSlot(slot%core.Slots, "walk:lk-witness") }
+func (r *Redis) keyOfSlot(slot uint16) string {
+	return r.KeyInSlot(slot%script.Slots, "walk:lk-witness")
+}
 
 // halfMoved has the result of findImporters for a fingerprint.
 type halfMoved struct {
@@ -68,14 +71,14 @@ type halfMoved struct {
 // do not know it as a primary. Only the redirection of a missing key shows it, so the search asks for one in every
 // slot, and is repeated only after keys have moved.
 func (r *Redis) findImporters(ctx context.Context, f *fingerprint) ([]string, error) {
-	if f.ranges == nil || !slices.ContainsFunc(f.primaries, func(m core.Migrations) bool { return m.HasSent }) {
+	if f.ranges == nil || !slices.ContainsFunc(f.primaries, func(m flushstate.Migrations) bool { return m.HasSent }) {
 		return nil, nil
 	}
 	last := r.halfMoved.Load()
 	if last != nil && last.at.isUnchanged(f) {
 		return last.keys, nil
 	}
-	keys := make([]string, core.Slots)
+	keys := make([]string, script.Slots)
 	for slot := range keys {
 		keys[slot] = r.keyOfSlot(uint16(slot))
 	}
@@ -93,8 +96,8 @@ func (r *Redis) findImporters(ctx context.Context, f *fingerprint) ([]string, er
 		if err != nil {
 			return nil, err
 		}
-		importer := core.ParseMigrations(info)
-		if !slices.ContainsFunc(known, func(m core.Migrations) bool { return m.RunID == importer.RunID }) {
+		importer := flushstate.ParseMigrations(info)
+		if !slices.ContainsFunc(known, func(m flushstate.Migrations) bool { return m.RunID == importer.RunID }) {
 			known = append(known, importer)
 			found.keys = append(found.keys, keys[slot])
 		}

@@ -16,6 +16,7 @@ import (
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/internal/core"
+	"github.com/lockkeeper/lockkeeper/internal/flushstate"
 	"github.com/lockkeeper/lockkeeper/internal/replication"
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
@@ -83,7 +84,7 @@ func NewRedis(conn lockkeeper.Conn, job Job) *Redis {
 	} else if core.HashTag(prefix) != "" {
 		prefix = job.OutsideKey + ":"
 	}
-	r := &Redis{conn: conn, job: job, ownSlot: core.Slot(job.OwnKey), survey: script.NewSurvey(conn, prefix, script.Samples)}
+	r := &Redis{conn: conn, job: job, ownSlot: script.Slot(job.OwnKey), survey: script.NewSurvey(conn, prefix, script.Samples)}
 	r.replicas.Store(replication.NewReplicas(conn))
 	return r
 }
@@ -170,11 +171,11 @@ func (r *Redis) ReadInfo(ctx context.Context, key string, sections ...string) (s
 }
 
 // AskEviction asks for the eviction policy without a script. The policy is "" if that fails.
-func (r *Redis) AskEviction(ctx context.Context) core.Eviction {
+func (r *Redis) AskEviction(ctx context.Context) flushstate.Eviction {
 	ctx, cancel := context.WithTimeout(ctx, RequestTimeout)
 	defer cancel()
 	info, _ := script.PlainInfo(ctx, r.conn, "memory") // EvalReplicated warns of a server without INFO
-	return core.ParseEviction(info)
+	return flushstate.ParseEviction(info)
 }
 
 // EvalList runs a script that returns a list of n values.

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
-	"github.com/lockkeeper/lockkeeper/internal/core"
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
@@ -144,7 +143,7 @@ func (r *Restorer) restoreSmall(ctx context.Context, keys []Key, replace bool) (
 // restoreLarge builds the first key under another name, and then renames it.
 func (r *Restorer) restoreLarge(ctx context.Context, keys []Key, replace bool) ([]bool, error) {
 	key := keys[0]
-	names := []string{key.name, r.Redis.KeyInSlot(core.Slot(key.name), "lk-load:"+rand.Text())}
+	names := []string{key.name, r.Redis.KeyInSlot(script.Slot(key.name), "lk-load:"+rand.Text())}
 	for step, rest := "first", key.args; len(rest) > 0; step = "next" {
 		n := fittingArgs(rest)
 		if n == len(rest) {

@@ -17,7 +17,8 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
-	"github.com/lockkeeper/lockkeeper/internal/core"
+	"github.com/lockkeeper/lockkeeper/internal/flushstate"
+	"github.com/lockkeeper/lockkeeper/internal/script"
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
 
@@ -117,8 +118,8 @@ func FindEviction(ctx context.Context, j *job.Job) (fault, err error) {
 
 // warnOfEviction warns once of a policy that is not known to spare taken entries. It is no fault, because jobs of
 // earlier releases run on such servers.
-func warnOfEviction(j *job.Job, eviction core.Eviction) {
-	isUnknown := eviction.Scope == core.EvictsUnknown && eviction.Policy != ""
+func warnOfEviction(j *job.Job, eviction flushstate.Eviction) {
+	isUnknown := eviction.Scope == flushstate.EvictsUnknown && eviction.Policy != ""
 	if isUnknown || eviction.LosesAnyKey() {
 		j.WarnOnce("", "Redis may evict entries that are taken and not yet written; turn eviction off", "policy", eviction.Policy)
 	}
@@ -148,7 +149,7 @@ func readAllChains(ctx context.Context, j *job.Job, positions map[int]batch.Posi
 		return nil, nil, err
 	}
 	slots = []int{source.OwnSlot}
-	for slot := range core.Slots {
+	for slot := range script.Slots {
 		if _, wasUsed := positions[slot]; isRemote || wasUsed {
 			slots = append(slots, slot)
 		}

@@ -17,7 +17,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
-	"github.com/lockkeeper/lockkeeper/internal/core"
+	"github.com/lockkeeper/lockkeeper/internal/flushstate"
 )
 
 // A Consumer does the read and the acknowledgement of one term for mappings with Take. One goroutine at a time may use
@@ -581,7 +581,7 @@ func (c *Consumer) readOpenChains(ctx context.Context) (slots []int, found []led
 // addLeftParcels adds the items of the slots' chains that the database does not have.
 func (c *Consumer) addLeftParcels(ctx context.Context, b *batchBuilder, slots []int, found []ledger.Chain) error {
 	var left []ledger.ParcelRef
-	presences := make(map[ledger.ParcelRef]core.Presence)
+	presences := make(map[ledger.ParcelRef]flushstate.Presence)
 	for i, slot := range slots {
 		ids, isInChain := c.positions[slot].Unwritten(found[i])
 		c.newest[slot] = found[i].Newest()
@@ -592,7 +592,7 @@ func (c *Consumer) addLeftParcels(ctx context.Context, b *batchBuilder, slots []
 			parcel, written := ledger.ParcelRef{Slot: slot, ID: id}, cmp.Or(c.positions[slot].Parcel, ledger.NoParcel)
 			left = append(left, parcel)
 			if !isInChain && id.Generation() < b.Control.Generation() {
-				presences[parcel] = core.JudgePresence(string(id), string(written), b.Control.AdoptedAt())
+				presences[parcel] = flushstate.JudgePresence(string(id), string(written), b.Control.AdoptedAt())
 			}
 		}
 	}
@@ -618,8 +618,8 @@ func (c *Consumer) addLeftParcels(ctx context.Context, b *batchBuilder, slots []
 			switch isReady, err := c.isReady(ctx, b, row.Route); {
 			case err != nil:
 				return err
-			case presences[parcel] != core.Unwritten:
-				row.Doubt(presences[parcel] == core.ProbablyWritten)
+			case presences[parcel] != flushstate.Unwritten:
+				row.Doubt(presences[parcel] == flushstate.ProbablyWritten)
 			case !isReady || isPaused:
 				row.AwaitMapping()
 			case hasOlder && row.IsForTable():

@@ -10,20 +10,20 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/job"
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
-	"github.com/lockkeeper/lockkeeper/internal/core"
+	"github.com/lockkeeper/lockkeeper/internal/flushstate"
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
 
 // A MismatchHandler decides what happens when staging logs do not fit the database.
-type MismatchHandler func(ctx context.Context, c ledger.Control, mismatches []core.Mismatch) (isHalted bool, err error)
+type MismatchHandler func(ctx context.Context, c ledger.Control, mismatches []flushstate.Mismatch) (isHalted bool, err error)
 
 // findMismatches returns the mismatches that no later generation has accepted, and the moves after which the database
 // would fit the staging logs again.
-func (c *Consumer) findMismatches(slots []int, found []ledger.Chain, generation int64) (list []core.Mismatch, repairs []dialect.Move) {
+func (c *Consumer) findMismatches(slots []int, found []ledger.Chain, generation int64) (list []flushstate.Mismatch, repairs []dialect.Move) {
 	for i, chain := range found {
 		at := c.positions[slots[i]]
 		if _, isInChain := at.Unwritten(chain); !isInChain && generation <= max(at.Parcel.Generation(), chain[0].Generation()) {
-			list = append(list, core.Mismatch{Written: string(cmp.Or(at.Parcel, ledger.NoParcel)), Left: at.Left, Dropped: string(chain[0])})
+			list = append(list, flushstate.Mismatch{Written: string(cmp.Or(at.Parcel, ledger.NoParcel)), Left: at.Left, Dropped: string(chain[0])})
 			repairs = append(repairs, dialect.Move{Slot: slots[i], From: at.String(), To: string(chain[0])})
 		}
 	}

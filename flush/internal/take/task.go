@@ -11,7 +11,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
-	"github.com/lockkeeper/lockkeeper/internal/core"
+	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
 // A Task asks the consumer for all items that some keys of a mapping have now. Its methods do no I/O.
@@ -118,7 +118,7 @@ func spreadOf(slot int) int {
 	if slot == source.OwnSlot {
 		return slot
 	}
-	return slot * ledger.SpreadStep % core.Slots
+	return slot * ledger.SpreadStep % script.Slots
 }
 
 func compareSpread(a, b int) int { return spreadOf(a) - spreadOf(b) }

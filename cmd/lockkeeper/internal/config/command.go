@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/lockkeeper/lockkeeper"
-	"github.com/lockkeeper/lockkeeper/internal/core"
+	"github.com/lockkeeper/lockkeeper/internal/schedulerules"
 	"github.com/lockkeeper/lockkeeper/schedule"
 )
 
@@ -21,7 +21,7 @@ func (r *reader) when(c *Command, n *node, o map[string]entry) {
 		return
 	}
 	if !isCron {
-		if d := r.duration(e, core.MinEvery); d > 0 {
+		if d := r.duration(e, schedulerules.MinEvery); d > 0 {
 			c.When = schedule.Every(d)
 		}
 		return

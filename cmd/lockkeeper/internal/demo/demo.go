@@ -18,7 +18,7 @@ import (
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/flush"
-	"github.com/lockkeeper/lockkeeper/internal/core"
+	"github.com/lockkeeper/lockkeeper/internal/flushstate"
 	"github.com/lockkeeper/lockkeeper/internal/store"
 )
 
@@ -359,7 +359,7 @@ func (s *show) clean(ctx context.Context) error {
 	if s.locks == nil { // so no worker has run
 		return nil
 	}
-	err := s.server.Redis.HDel(ctx, core.FlushRegistryKey(s.locks.Prefix()), s.job).Err()
+	err := s.server.Redis.HDel(ctx, flushstate.RegistryKey(s.locks.Prefix()), s.job).Err()
 	if err != nil && !strings.HasPrefix(err.Error(), "NOPERM") { // without the right, the workers have not written there either
 		return fmt.Errorf("remove this run from the list of jobs: %w", err)
 	}

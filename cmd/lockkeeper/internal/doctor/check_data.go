@@ -5,7 +5,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/lockkeeper/lockkeeper/internal/core"
+	"github.com/lockkeeper/lockkeeper/internal/flushstate"
 )
 
 const turnEvictionOff = "make sure that eviction is off in the settings of the server or the service"
@@ -19,19 +19,19 @@ func checkEviction(f *Facts) []Finding {
 	evicted, _ := f.Info.number("evicted_keys")
 	why := "an evicted lock is free while its holder still works: two processes have it"
 	switch {
-	case e.Scope == core.EvictsNothing:
+	case e.Scope == flushstate.EvictsNothing:
 		return fine("no key is evicted (%s)", e.Policy)
 	case e.Policy == "":
 		return bad(Note, "the server does not say whether it evicts keys", why, turnEvictionOff)
-	case e.Scope == core.EvictsUnknown && evicted > 0:
+	case e.Scope == flushstate.EvictsUnknown && evicted > 0:
 		return bad(Serious, "the server has evicted "+plural(evicted, "key", "keys")+", by a policy that Lockkeeper does not know ("+e.Policy+")",
 			f.harm(why, "an evicted change never reaches the database"), turnEvictionOff)
-	case e.Scope == core.EvictsUnknown:
+	case e.Scope == flushstate.EvictsUnknown:
 		return bad(Warning, "the server may evict any key, by a policy that Lockkeeper does not know ("+e.Policy+")",
 			f.harm(why, "an evicted change never reaches the database"), turnEvictionOff)
 	case !e.Limited:
 		return bad(Note, "locks would be evicted if there were a maxmemory (maxmemory-policy "+e.Policy+")", why, "", command)
-	case e.Scope == core.EvictsAnyKey:
+	case e.Scope == flushstate.EvictsAnyKey:
 		return bad(Serious, "when its memory is full, Redis evicts any key (maxmemory-policy "+e.Policy+")",
 			f.harm(why, "an evicted change never reaches the database"), "keep locks on a server that is no cache", command)
 	}
@@ -47,7 +47,7 @@ func checkMemory(f *Facts) []Finding {
 	limit, hasLimit := f.Info.number("maxmemory")
 	machine, _ := f.Info.number("total_system_memory")
 	scope := f.Info.Eviction().Scope
-	isCache := scope == core.EvictsKeysWithTTL || scope == core.EvictsAnyKey
+	isCache := scope == flushstate.EvictsKeysWithTTL || scope == flushstate.EvictsAnyKey
 	switch {
 	case !known || !hasLimit:
 		return nil

@@ -9,7 +9,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/rights"
-	"github.com/lockkeeper/lockkeeper/internal/core"
+	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
 func checkSentinel(f *Facts) []Finding {
@@ -63,8 +63,8 @@ func checkCluster(f *Facts) []Finding {
 		return fine("no cluster")
 	}
 	broken := ""
-	if ok, known := f.Cluster.number("cluster_slots_ok"); known && (f.Cluster["cluster_state"] != "ok" || ok < core.Slots) {
-		broken = fmt.Sprintf("serves %d of its %d slots (state %s)", ok, core.Slots, f.Cluster["cluster_state"])
+	if ok, known := f.Cluster.number("cluster_slots_ok"); known && (f.Cluster["cluster_state"] != "ok" || ok < script.Slots) {
+		broken = fmt.Sprintf("serves %d of its %d slots (state %s)", ok, script.Slots, f.Cluster["cluster_state"])
 	}
 	ms, known := f.setting("cluster-node-timeout")
 	timeout := time.Duration(ms) * time.Millisecond

@@ -8,7 +8,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/rights"
-	"github.com/lockkeeper/lockkeeper/internal/core"
+	"github.com/lockkeeper/lockkeeper/internal/flushstate"
 	"github.com/lockkeeper/lockkeeper/internal/replication"
 )
 
@@ -46,13 +46,13 @@ func (f *Facts) takeEviction() []Finding {
 	case e.Policy == "":
 		return bad(Note, "the server does not say whether it can evict entries that are taken and not yet written",
 			"an evicted entry never reaches the database", turnEvictionOff)
-	case e.Scope == core.EvictsUnknown:
+	case e.Scope == flushstate.EvictsUnknown:
 		return bad(Warning, "the server may evict entries that are taken and not yet written, by a policy that Lockkeeper does not know ("+e.Policy+")",
 			"an evicted entry never reaches the database; flush run warns, and works", turnEvictionOff)
 	case e.LosesAnyKey():
 		return bad(Serious, "Redis could evict entries that are taken and not yet written (maxmemory-policy "+e.Policy+")",
 			"flush run refuses this server, also with --allow-eviction", "", command)
-	case e.Limited && e.Scope == core.EvictsKeysWithTTL:
+	case e.Limited && e.Scope == flushstate.EvictsKeysWithTTL:
 		return bad(Note, "Redis can evict counters and queues that have a TTL (maxmemory-policy "+e.Policy+")",
 			"what is evicted before it is taken never reaches the database", "give these keys no TTL", command)
 	}

@@ -17,6 +17,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/rights"
 	"github.com/lockkeeper/lockkeeper/internal/core"
+	"github.com/lockkeeper/lockkeeper/internal/replication"
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
@@ -32,7 +33,7 @@ type SentinelView struct {
 
 	HidesReplicas bool // the user lacks a right that lockkeeper.Config.Sentinel needs
 
-	Watched core.View // the primary and its replicas
+	Watched replication.View // the primary and its replicas
 }
 
 // lookAtAll reads the facts of each primary, and asks the Sentinels. p has the settings that are the
@@ -255,12 +256,12 @@ func checkSentinels(f *Facts) []Finding {
 
 // findUnlinkedReplicas names the replicas for which a grant would still wait when all connected ones have it.
 func (f *Facts) findUnlinkedReplicas() (findings []Finding) {
-	primary := core.Primary{RunID: f.Info["run_id"]}
+	primary := replication.Primary{RunID: f.Info["run_id"]}
 	for _, r := range f.Replicas {
 		addr := strings.NewReplacer("[", "", "]", "").Replace(r.Address) // core has no brackets around IPv6
-		primary.Replicas = append(primary.Replicas, core.Replica{Addr: addr, Online: r.State == "online", HasWrite: r.State == "online"})
+		primary.Replicas = append(primary.Replicas, replication.Replica{Addr: addr, Online: r.State == "online", HasWrite: r.State == "online"})
 	}
-	var views core.Views
+	var views replication.Views
 	for _, v := range f.Sentinels {
 		views = append(views, v.Watched)
 	}

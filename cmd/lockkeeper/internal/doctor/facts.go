@@ -22,7 +22,7 @@ type Facts struct {
 	User    string        // of Redis
 	Follow  Follow
 	Trials  Trials
-	Unseen  []string // see core.Server.Unseen
+	Unseen  []string // see flushstate.Server.Unseen
 
 	WaitDoubt       error // why a worker with take may not wait for replicas, or nil
 	NoChannelRights bool  // the server is Redis 6.0

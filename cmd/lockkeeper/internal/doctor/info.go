@@ -6,7 +6,8 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/lockkeeper/lockkeeper/internal/core"
+	"github.com/lockkeeper/lockkeeper/internal/flushstate"
+	"github.com/lockkeeper/lockkeeper/internal/replication"
 )
 
 // Info has the fields of INFO or CLUSTER INFO by name. It is nil if the command is refused.
@@ -48,7 +49,7 @@ func (i Info) replicas() []Replica {
 	for n := 0; i["slave"+strconv.Itoa(n)] != ""; n++ {
 		fields := pairs(i["slave"+strconv.Itoa(n)])
 		r := Replica{Address: fields["ip"] + ":" + fields["port"], State: fields["state"], Lag: -1}
-		if core.IsOnline(r.State) {
+		if replication.IsOnline(r.State) {
 			r.State = "online"
 		}
 		if strings.Contains(fields["ip"], ":") {
@@ -120,6 +121,6 @@ func (i Info) product() string {
 }
 
 // Eviction returns the policy from INFO, which many users may read without the right to CONFIG.
-func (i Info) Eviction() core.Eviction {
-	return core.NewEviction(i["maxmemory_policy"], i["maxmemory"])
+func (i Info) Eviction() flushstate.Eviction {
+	return flushstate.NewEviction(i["maxmemory_policy"], i["maxmemory"])
 }

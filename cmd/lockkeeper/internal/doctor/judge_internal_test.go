@@ -17,7 +17,6 @@ import (
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/rights"
 	"github.com/lockkeeper/lockkeeper/flush"
-	"github.com/lockkeeper/lockkeeper/internal/core"
 	"github.com/lockkeeper/lockkeeper/internal/replication"
 	"github.com/lockkeeper/lockkeeper/internal/store"
 )
@@ -402,7 +401,7 @@ func TestReplicaWithoutALink(t *testing.T) {
 			removeReplica(f)
 		}
 		for i := range underSentinels(f) {
-			f.Sentinels[i].Watched = core.View{Primary: core.Watched{"ip": "10.0.0.1", "port": "6379", "runid": "p"}, Replicas: []core.Watched{{
+			f.Sentinels[i].Watched = replication.View{Primary: replication.Watched{"ip": "10.0.0.1", "port": "6379", "runid": "p"}, Replicas: []replication.Watched{{
 				"ip": "10.0.0.2", "port": "6379", "runid": "r", "flags": tt.flags, "slave-priority": tt.priority, "down-after-milliseconds": "500",
 				"master-host": "10.0.0.1", "master-port": "6379", "master-link-status": "err", "master-link-down-time": "1000",
 			}}}

@@ -17,7 +17,7 @@ import (
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/rights"
-	"github.com/lockkeeper/lockkeeper/internal/core"
+	"github.com/lockkeeper/lockkeeper/internal/flushstate"
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
@@ -135,9 +135,9 @@ func (p *Patient) unseen(ctx context.Context, f *Facts) error {
 	if !p.Flush {
 		return nil
 	}
-	reply, err := p.Node.Eval(ctx, infoScript, p.scriptKeys, core.ServerSections)
+	reply, err := p.Node.Eval(ctx, infoScript, p.scriptKeys, flushstate.ServerSections)
 	if text, isText := reply.(string); isText {
-		f.Unseen = core.ParseServer(text, time.Now().UnixMicro()).Unseen()
+		f.Unseen = flushstate.ParseServer(text, time.Now().UnixMicro()).Unseen()
 	}
 	return err
 }
@@ -156,7 +156,7 @@ func isHopeless(err error) bool {
 		return err != nil
 	}
 	return slices.Contains([]string{"WRONGPASS", "DENIED", "LOADING", "BUSY"}, reply.Code) ||
-		script.NeedsLogin(reply.Message) || core.HasTooManyClients(reply.Message)
+		script.NeedsLogin(reply.Message) || script.HasTooManyClients(reply.Message)
 }
 
 func (p *Patient) network(ctx context.Context, f *Facts) error {

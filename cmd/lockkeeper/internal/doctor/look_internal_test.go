@@ -17,8 +17,8 @@ import (
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/rights"
 	"github.com/lockkeeper/lockkeeper/flush"
-	"github.com/lockkeeper/lockkeeper/internal/core"
 	"github.com/lockkeeper/lockkeeper/internal/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
 // TestCompare: the true difference is within the bounds, however long the requests take.
@@ -130,7 +130,7 @@ func (c keyedConn) Eval(_ context.Context, src string, keys, args []string) (any
 	switch {
 	case len(keys) == 0:
 		return nil, lockkeeper.NewReplyError("ERR Lua scripts without any input keys are not supported.")
-	case core.Slot(keys[0])%2 == 1:
+	case script.Slot(keys[0])%2 == 1:
 		return c.other.Eval(context.Background(), src, keys, args)
 	}
 	return c.Conn.Eval(context.Background(), src, keys, args)

@@ -14,7 +14,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/flush"
-	"github.com/lockkeeper/lockkeeper/internal/core"
+	"github.com/lockkeeper/lockkeeper/internal/flushstate"
 	"github.com/lockkeeper/lockkeeper/internal/monitor"
 	"github.com/lockkeeper/lockkeeper/internal/text"
 )
@@ -147,7 +147,7 @@ func (d *drainer) run(ctx context.Context) (err error) {
 		halt := progress.LastingHalt(d.AcceptEmpty)
 		isUnwatched := s.Epoch == 0 || (progress.Worker < 0 && d.scanned && d.left.Keys == 0)
 		if isUnwatched && s.Emptied == nil && d.isLossUnnoticed(ctx) {
-			halt = &core.Obstacle{Reason: guessLoss(s)}
+			halt = &flushstate.Obstacle{Reason: guessLoss(s)}
 		}
 		switch {
 		case halt != nil:
@@ -170,13 +170,13 @@ func (d *drainer) run(ctx context.Context) (err error) {
 
 // hasOtherWorker reports whether the file has mappings whose changes only the active process sees, and that process has
 // other ones. Its scans would then say nothing about the file's keys.
-func (d *drainer) hasOtherWorker(s flush.Status, progress core.Progress) bool {
+func (d *drainer) hasOtherWorker(s flush.Status, progress flushstate.Progress) bool {
 	needsWorker := slices.ContainsFunc(d.Mappings, func(m flush.Mapping) bool { return m.Take || m.Follow || !strings.Contains(m.Keys, "{") })
 	return needsWorker && progress.Worker >= 0 && s.Members[progress.Worker].Config != s.Config
 }
 
 // awaitPass gives the active process a moment for the marked keys, and counts them again.
-func (d *drainer) awaitPass(ctx context.Context, s flush.Status, progress core.Progress) error {
+func (d *drainer) awaitPass(ctx context.Context, s flush.Status, progress flushstate.Progress) error {
 	if progress.Vacancy() == nil {
 		d.active = time.Now()
 	}
@@ -240,17 +240,17 @@ func (d *drainer) awaitScans(ctx context.Context) error {
 }
 
 // explainObstacle says why keys will wait until an operator acts.
-func (d *drainer) explainObstacle(s flush.Status, o *core.Obstacle) string {
+func (d *drainer) explainObstacle(s flush.Status, o *flushstate.Obstacle) string {
 	left := text.Count(d.left.Keys, "key waits", "keys wait")
 	switch o.Reason {
-	case core.JobPaused:
+	case flushstate.JobPaused:
 		p := s.Pauses[o.Index]
 		return fmt.Sprintf("%s is paused by %s (%s), and %s; go on with %s", d.Job, text.Line(p.By), text.Line(p.Reason), left, d.Command("resume"))
-	case core.MappingPaused:
+	case flushstate.MappingPaused:
 		p := s.Pauses[o.Index]
 		return fmt.Sprintf("the table %s is paused by %s (%s), and %s of it wait; go on with %s",
 			p.Table, text.Line(p.By), text.Line(p.Reason), text.Count(d.left.Held[p.Table], "key", "keys"), d.Command("resume --table "+p.Table))
-	case core.ForeignLock:
+	case flushstate.ForeignLock:
 		return fmt.Sprintf("the lock of %s is held by something that is not Lockkeeper, and %s; see %s", d.Job, left, d.Command("status"))
 	}
 	return fmt.Sprintf("no process is active, and %s; start one with %s, or see %s", left, d.Command("run"), d.Command("status"))

@@ -17,7 +17,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/metrics"
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/internal/backoff"
-	"github.com/lockkeeper/lockkeeper/internal/core"
+	"github.com/lockkeeper/lockkeeper/internal/flushstate"
 	"github.com/lockkeeper/lockkeeper/internal/store"
 )
 
@@ -319,11 +319,11 @@ func (m *serverCheck) judge(info doctor.Info) error {
 	switch e := info.Eviction(); {
 	case e.Policy == "":
 		m.warn(silentOnEviction)
-	case e.Scope == core.EvictsUnknown: // no refusal, because jobs of earlier releases run on such servers
+	case e.Scope == flushstate.EvictsUnknown: // no refusal, because jobs of earlier releases run on such servers
 		m.warn("Redis may evict changes that are not flushed, by a policy that Lockkeeper does not know; turn eviction off", "policy", e.Policy)
-	case e.Scope == core.EvictsKeysWithTTL && e.Limited:
+	case e.Scope == flushstate.EvictsKeysWithTTL && e.Limited:
 		m.warn("Redis may evict keys that have a TTL, flushed or not; set maxmemory-policy noeviction", "policy", e.Policy)
-	case e.Scope != core.EvictsAnyKey:
+	case e.Scope != flushstate.EvictsAnyKey:
 	case e.Limited && len(m.job.NamesWithTake("")) > 0:
 		return cli.Unavailable(fmt.Errorf("the Redis server at %s may evict entries that are taken and not yet written (maxmemory-policy %s): "+
 			"mappings with take need noeviction or a volatile policy", m.server.Address, e.Policy))

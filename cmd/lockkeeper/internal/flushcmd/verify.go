@@ -14,7 +14,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/config"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/flushfile"
 	"github.com/lockkeeper/lockkeeper/flush"
-	"github.com/lockkeeper/lockkeeper/internal/core"
+	"github.com/lockkeeper/lockkeeper/internal/flushstate"
 	"github.com/lockkeeper/lockkeeper/internal/text"
 )
 
@@ -161,11 +161,11 @@ func (c *console) isDataLost(ctx context.Context, s *flushfile.Sink) (bool, erro
 }
 
 // guessLoss tells an emptied Redis from one that has gone back in time, also before a worker has noticed either.
-func guessLoss(s flush.Status) core.Reason {
+func guessLoss(s flush.Status) flushstate.Reason {
 	if (s.Emptied == nil && s.Epoch > 0) || (s.Emptied != nil && s.Emptied.GoneBack) {
-		return core.RedisGoneBack
+		return flushstate.RedisGoneBack
 	}
-	return core.RedisEmptied
+	return flushstate.RedisEmptied
 }
 
 // explainLoss returns the refusal for a job whose data Redis has lost, with the ways on.

@@ -1,4 +1,4 @@
-package core
+package flushstate
 
 // Unseen says what a flush can't notice on a server that hides fields of INFO from scripts, one phrase for each field.
 // The job then goes on with the protections that remain.

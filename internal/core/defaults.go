@@ -2,11 +2,8 @@ package core
 
 import "time"
 
-// Defaults and limits that several packages need, and that are not part of the public API.
-const (
-	MaxLabelBytes = 256                    // of the label of a process
-	MinEvery      = 100 * time.Millisecond // between two ticks of a job
-)
+// MaxLabelBytes is the length of the longest label of a process.
+const MaxLabelBytes = 256
 
 // A TTL above waitTTL makes no wait and no pause longer than this one does. It is the default TTL.
 const waitTTL = 10 * time.Second

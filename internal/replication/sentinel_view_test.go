@@ -1,15 +1,15 @@
-package core_test
+package replication_test
 
 import (
 	"strings"
 	"testing"
 
-	"github.com/lockkeeper/lockkeeper/internal/core"
+	"github.com/lockkeeper/lockkeeper/internal/replication"
 )
 
 // watched returns a healthy replica of h:1, with the fields of SENTINEL REPLICAS in Redis 7.0.
-func watched(changes string) core.Watched {
-	w := make(core.Watched)
+func watched(changes string) replication.Watched {
+	w := make(replication.Watched)
 	for pair := range strings.FieldsSeq("ip=h flags=slave slave-priority=100 slave-repl-offset=500 down-after-milliseconds=1000 " +
 		"master-host=h master-port=1 master-link-status=ok " + changes) {
 		name, value, _ := strings.Cut(pair, "=")
@@ -19,14 +19,14 @@ func watched(changes string) core.Watched {
 }
 
 // primary returns a server whose replica h:2 has a write at offset 900000, and perhaps a second replica.
-func primary(second string) core.Primary {
+func primary(second string) replication.Primary {
 	info := "slave0:ip=h,port=2,state=online,offset=900100,lag=0\r\nslave1:ip=h,port=3," + second + "\r\nmaster_repl_offset:900100\r\n"
-	p, _ := core.ParsePrimary("one", info).After(core.Primary{Offset: 900000})
+	p, _ := replication.ParsePrimary("one", info).After(replication.Primary{Offset: 900000})
 	return p
 }
 
-func view(primary, second string) core.View {
-	return core.View{Primary: watched("port=1 runid=one " + primary), Replicas: []core.Watched{watched("port=2 runid=two"), watched("port=3 runid=three " + second)}}
+func view(primary, second string) replication.View {
+	return replication.View{Primary: watched("port=1 runid=one " + primary), Replicas: []replication.Watched{watched("port=2 runid=two"), watched("port=3 runid=three " + second)}}
 }
 
 // https://redis.io/docs/latest/operate/oss_and_stack/management/sentinel/#replica-selection-and-priority
@@ -59,7 +59,7 @@ func TestWhichReplicaIsWaitedFor(t *testing.T) {
 		{"has lost its link and ranks last", gone, broken + "slave-repl-offset=400", false, false},
 		{"has lost its link long ago", gone, broken + "master-link-down-time=11000", false, false},
 	} {
-		views, p := core.Views{view("", c.atSentinel)}, primary(c.atPrimary)
+		views, p := replication.Views{view("", c.atSentinel)}, primary(c.atPrimary)
 		if grant, renewal := views.Lacking(p, false), views.Lacking(p, true); (grant != nil) != c.grant || (renewal != nil) != c.renewal {
 			t.Errorf("a replica that %s: a grant waits for %v, and a renewal for %v", c.name, grant, renewal)
 		}
@@ -71,7 +71,7 @@ func TestWhichReplicaIsWaitedFor(t *testing.T) {
 
 func TestWhichServerIsReplaced(t *testing.T) {
 	for name, c := range map[string]struct {
-		other    core.View
+		other    replication.View
 		old, new bool
 	}{
 		"agrees":                       {view("", ""), false, true},
@@ -82,23 +82,23 @@ func TestWhichServerIsReplaced(t *testing.T) {
 		"has asked the former primary": {view("config-epoch=1 runid=", "runid=one"), true, false},
 		"knows the new primary's id":   {view("config-epoch=1 runid=three", ""), true, false},
 	} {
-		views := core.Views{view("", ""), c.other}
-		if a, b := views.Replace(core.Primary{RunID: "one"}), views.Replace(core.Primary{RunID: "three"}); a != c.old || b != c.new {
+		views := replication.Views{view("", ""), c.other}
+		if a, b := views.Replace(replication.Primary{RunID: "one"}), views.Replace(replication.Primary{RunID: "three"}); a != c.old || b != c.new {
 			t.Errorf("if the second Sentinel %s, the old primary is refused: %t, and the new one: %t", name, a, b)
 		}
 	}
 }
 
 func TestNewPrimaryIsRecalled(t *testing.T) {
-	views := core.Views{view("port=3 runid=", "port=1 runid=")}
-	views.Recall(core.Views{view("", "")})
-	if views.Replace(core.Primary{RunID: "three"}) || !views.Replace(core.Primary{RunID: "one"}) {
+	views := replication.Views{view("port=3 runid=", "port=1 runid=")}
+	views.Recall(replication.Views{view("", "")})
+	if views.Replace(replication.Primary{RunID: "three"}) || !views.Replace(replication.Primary{RunID: "one"}) {
 		t.Errorf("the primary is %v", views[0].Primary)
 	}
 }
 
 func TestFailedPromotionStopsNoWork(t *testing.T) {
-	if (core.Views{view("", "flags=slave,promoted")}).Replace(primary("state=online,offset=900100")) {
+	if (replication.Views{view("", "flags=slave,promoted")}).Replace(primary("state=online,offset=900100")) {
 		t.Error("a replica that has the write counts as promoted")
 	}
 }
@@ -106,8 +106,8 @@ func TestFailedPromotionStopsNoWork(t *testing.T) {
 func TestUnheardSentinelMayHavePromotedTheFormerPrimary(t *testing.T) {
 	for peer, waits := range map[string]bool{"flags=sentinel": true, "flags=s_down,sentinel": false} {
 		v := view("", "master-host=? master-link-status=err")
-		v.Peers = []core.Watched{watched(peer)}
-		if lacking := (core.Views{v}).Lacking(primary(""), false); (lacking != nil) != waits {
+		v.Peers = []replication.Watched{watched(peer)}
+		if lacking := (replication.Views{v}).Lacking(primary(""), false); (lacking != nil) != waits {
 			t.Errorf("%s: a grant waits for %v", peer, lacking)
 		}
 	}
