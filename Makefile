@@ -61,17 +61,9 @@ gotest = $(if $(filter test-race-%,$@),CGO_ENABLED=0) go run -C lab gotest.tools
 ALL_PACKAGES := go list -e ./flush ./internal/locktest ./schedule ./...
 PACKAGES      = $$($(ALL_PACKAGES) | grep -Ev '/packaging|/adapters|/cmd/lockkeeper/internal/|/internal/(dialect|memredis|store)$$')
 
-# These tests go through much data, many cases or all slots of a cluster, on paths that other tests take too. make test
-# and the race detector leave them to test-plain-bulk.
-BULK := Simulation(OfTake|OfEvents|OfStayingKeys|OfShapes|FindsFlaws(OfTake|OfEvents|OfStayingKeys|OfShapes)?|SeesPlants)
-BULK := $(BULK)|Existing(Columns|Tables)|HostileValues|TooLarge|LargeValues|Shapes|KeysOfOneRow|KeysBeyondColumn|WordsOfSQL
-BULK := $(BULK)|TakeOnA?Cluster|KeysOnCluster|WalkWhileSlotsMove|WalkAcrossARestart|StepsOfAWalk|Verify|Plan
-BULK := $(BULK)|BacklogNeedsFewRequests|PausedBacklogHoldsUpNoOtherMapping|TakeSurvivesEachTransaction|LoadOfEverySourceAndType
-BULK := $(BULK)|OrphansDoNotHoldUpAQueue|Services|UnclearRefusal|TooManyParked|ManyParkedEntries|DropOfTheSummaryKeepsTheListedEntries
-BULK := Test($(BULK)|(LongLines|Scripts)AgreeInMemory|LsManyLocks|DatabasesDiffer|NoLocalTimeTwice|CronMatchesAReference)
-
+# A test that is too long for this says so itself, with package internal/testcost.
 test: deps ## the lock, the schedule and the flush on real servers; SKIPPED=1 lists the skipped tests
-	@$(call gotest,.) -short -skip '^$(BULK)$$' $(PACKAGES)
+	@$(call gotest,.) -short $(PACKAGES)
 
 test-short: test
 
@@ -93,27 +85,27 @@ test-race-%: export GORACE := atexit_sleep_ms=0
 
 # The race detector runs with the current dependencies. make test and the other runs in the root have the oldest.
 test-race-root:
-	@$(call gotest,.) $(CURRENT) $(RACE) -skip '^$(BULK)$$' $$($(ALL_PACKAGES) | grep -Ev '$(PLAIN)')
+	@$(call gotest,.) $(CURRENT) $(RACE) $$($(ALL_PACKAGES) | grep -Ev '$(PLAIN)')
 
 test-plain-root:
 	@$(call gotest,.) $$($(ALL_PACKAGES) | grep -E '$(PLAIN)')
 
 test-plain-bulk:
-	@$(call gotest,.) -run '^$(BULK)$$' $$(grep -rlE --include='*_test.go' --exclude-dir=lab '^func $(BULK)\b' . | xargs dirname)
+	@$(call gotest,.) $$(scripts/bulk-tests.sh)
 
 # make test leaves out these packages, so here they meet the oldest dependencies.
 test-plain-drivers:
 	@$(call gotest,.) ./adapters/... ./internal/store
 
 test-plain-commands:
-	@$(call gotest,.) -short -skip '^$(BULK)$$' ./cmd/lockkeeper/internal/flushcmd ./cmd/lockkeeper/internal/...
+	@$(call gotest,.) -short ./cmd/lockkeeper/internal/flushcmd ./cmd/lockkeeper/internal/...
 
 # The short tests of the lock, the schedule and the flush on the servers that make deps-all takes from conda-forge. The
 # simulations and miniredis use no server, and SQLite stands for all databases.
 test-plain-redis test-plain-valkey: NEWEST = $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/lockkeeper-tests/$*/bin/$*-server
 test-plain-redis test-plain-valkey: test-plain-%:
 	@if [ ! -x "$(NEWEST)" ]; then echo "make $@: skipped, because there is no $(NEWEST); make deps-all installs it with micromamba"; exit; fi; \
-	export LOCKKEEPER_REDIS_SERVER="$(NEWEST)"; \
+	export LOCKKEEPER_REDIS_SERVER="$(NEWEST)" LOCKKEEPER_BULK=1; \
 	$(call gotest,.) -short -skip '^TestSimulation|./^(PostgreSQL|MariaDB|miniredis)' ./flush ./internal/locktest ./schedule/... . ./internal/script ./internal/replication && \
 	$(call gotest,.) -run '^TestClusterWithADatabaseNumber$$' ./cmd/lockkeeper
 

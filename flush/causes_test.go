@@ -9,13 +9,14 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/sqltest"
 	"github.com/lockkeeper/lockkeeper/internal/store"
 	"github.com/lockkeeper/lockkeeper/internal/storetest"
+	"github.com/lockkeeper/lockkeeper/internal/testcost"
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
 
 // TestServerInAnotherLanguage: the code of an error tells its cause. Our own words name a missing table, a
 // missing right and a read-only server.
 func TestServerInAnotherLanguage(t *testing.T) {
-	skipIfShort(t, "the tests that need a database server of their own")
+	testcost.Long(t, "the tests that need a database server of their own")
 	for kind, dialect := range map[sqltest.Kind]sqlfence.Dialect{sqltest.MariaDB: sqlfence.MariaDB, sqltest.MySQL: sqlfence.MySQL} {
 		t.Run(kind.String(), func(t *testing.T) {
 			server := sqltest.Start(t, kind, sqltest.Args("--lc-messages=ru_RU"))

@@ -16,10 +16,12 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/internal/redistest"
 	"github.com/lockkeeper/lockkeeper/internal/script"
+	"github.com/lockkeeper/lockkeeper/internal/testcost"
 )
 
 // TestKeysOnCluster: a job on a Redis Cluster of three primaries.
 func TestKeysOnCluster(t *testing.T) {
+	testcost.Bulk(t)
 	t.Parallel()
 	c := startCluster(t)
 	for name, test := range map[string]func(*testing.T, *cluster){
@@ -46,6 +48,7 @@ func TestKeysOnCluster(t *testing.T) {
 }
 
 func TestTakeOnCluster(t *testing.T) {
+	testcost.Bulk(t)
 	t.Parallel()
 	takenByAWorker(t, startCluster(t).rdb)
 }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/internal/storetest"
+	"github.com/lockkeeper/lockkeeper/internal/testcost"
 )
 
 // A hostile is a line of testdata/hostile.txt.
@@ -122,6 +123,7 @@ func (h *hostile) key() string {
 // TestHostileValues: all databases store the same for any value on Redis, and a parked key does not hold
 // up the others.
 func TestHostileValues(t *testing.T) {
+	testcost.Bulk(t)
 	t.Parallel()
 	list := slices.DeleteFunc(readHostile(t), func(h hostile) bool { return testing.Short() && len(h.value) > 1<<20 })
 	var mappings []flush.Mapping
@@ -281,7 +283,8 @@ func plain(t *testing.T, typ string, v any) string {
 
 // TestTooLarge: a value that is larger than a packet of the server parks only its own key.
 func TestTooLarge(t *testing.T) {
-	skipIfShort(t, "the tests with many megabytes")
+	testcost.Bulk(t)
+	testcost.Long(t, "the tests with many megabytes")
 	t.Parallel()
 	onPlaces(t, []string{"MariaDB", "MySQL"}, tooLarge, hostileMapping("bytes"))
 }

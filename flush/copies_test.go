@@ -10,6 +10,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/internal/sqltest"
 	"github.com/lockkeeper/lockkeeper/internal/storetest"
+	"github.com/lockkeeper/lockkeeper/internal/testcost"
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
 
@@ -62,7 +63,7 @@ func TestCopyIsNotTheJobsDatabase(t *testing.T) {
 // On another server, a copy can have the same name and address as the original. It shows by the writes that it lacks.
 func TestStandbyProvesItsDatabase(t *testing.T) {
 	t.Parallel()
-	skipIfShort(t, "a second server")
+	testcost.Long(t, "a second server")
 	newPlace := func() storetest.Place {
 		return storetest.Place{Kind: sqlfence.Postgres, URL: sqltest.Start(t, sqltest.Postgres).NewDatabase(t)}
 	}
@@ -95,7 +96,7 @@ func TestRestartedOrMovedDatabaseNeedsNoOperator(t *testing.T) {
 		w.pass()
 	})
 	t.Run("PostgreSQL", func(t *testing.T) {
-		skipIfShort(t, "the restart of a server")
+		testcost.Long(t, "the restart of a server")
 		server := sqltest.Start(t, sqltest.Postgres)
 		w := newWorldOn(t, storetest.Place{Kind: sqlfence.Postgres, URL: server.NewDatabase(t)}, realRedis(t))
 		w.sink.SetAddress("direct")

@@ -8,6 +8,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/internal/sqltest"
 	"github.com/lockkeeper/lockkeeper/internal/storetest"
+	"github.com/lockkeeper/lockkeeper/internal/testcost"
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
 
@@ -101,7 +102,7 @@ func TestMySQLDefaults(t *testing.T) {
 
 // TestInitConnect: MariaDB runs init_connect after the handshake, for users who are no administrators.
 func TestInitConnect(t *testing.T) {
-	skipIfShort(t, "the tests that need a database server of their own")
+	testcost.Long(t, "the tests that need a database server of their own")
 	server := sqltest.Start(t, sqltest.MariaDB, sqltest.Args("--init-connect=SET NAMES latin1, autocommit = 0, sql_select_limit = 1, sql_mode = 'EMPTY_STRING_IS_NULL'"))
 	p := storetest.Place{Kind: sqlfence.MariaDB, URL: server.NewDatabase(t)}
 	w := newWorldOn(t, p, embeddedRedis(t), oldMapping("old", flush.Int64, "v", flush.Text))

@@ -17,6 +17,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/redistest"
 	"github.com/lockkeeper/lockkeeper/internal/sqltest"
 	"github.com/lockkeeper/lockkeeper/internal/storetest"
+	"github.com/lockkeeper/lockkeeper/internal/testcost"
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
 
@@ -245,7 +246,7 @@ func (t forgetfulTerm) Write(ctx context.Context, number int64, rows []flush.Row
 // TestHeldUpInTransaction: a worker is suspended in its transaction. The next worker waits only until
 // the database ends the idle session.
 func TestHeldUpInTransaction(t *testing.T) {
-	skipIfShort(t, "the tests that wait for a timeout")
+	testcost.Long(t, "the tests that wait for a timeout")
 	t.Parallel()
 	onPlaces(t, servers, func(t *testing.T, w *world) {
 		t.Parallel()
@@ -284,7 +285,7 @@ func TestHeldUpInTransaction(t *testing.T) {
 
 // TestServerKilled: a database that crashes while workers use it, and comes back.
 func TestServerKilled(t *testing.T) {
-	skipIfShort(t, "the tests that need a database server of their own")
+	testcost.Long(t, "the tests that need a database server of their own")
 	t.Parallel()
 	for _, kind := range []sqltest.Kind{sqltest.Postgres, sqltest.MariaDB} {
 		t.Run(kind.String(), func(t *testing.T) {

@@ -11,6 +11,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/internal/store"
 	"github.com/lockkeeper/lockkeeper/internal/storetest"
+	"github.com/lockkeeper/lockkeeper/internal/testcost"
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
 
@@ -24,6 +25,7 @@ func oldMapping(table string, key flush.Type, column string, typ flush.Type) flu
 
 // TestExistingTables: rows are written to, changed in and deleted from tables of other programs.
 func TestExistingTables(t *testing.T) {
+	testcost.Bulk(t)
 	t.Parallel()
 	for _, c := range []struct {
 		what, place string
@@ -196,6 +198,7 @@ func TestTableDoesNotFit(t *testing.T) {
 // TestKeysOfOneRow: a key column can have one row for different keys. The check names it with a remedy. It is
 // still written, but no row of an existing key is deleted. After the remedy each key has its row.
 func TestKeysOfOneRow(t *testing.T) {
+	testcost.Bulk(t)
 	t.Parallel()
 	type column struct {
 		declared string
@@ -305,6 +308,7 @@ func (w *world) wantNoScanDeletes(table, id, want string) {
 // TestKeysBeyondColumn: a key that its column can't have parks alone. Verify still works, and so does the
 // delete of the key.
 func TestKeysBeyondColumn(t *testing.T) {
+	testcost.Bulk(t)
 	t.Parallel()
 	for _, c := range []struct {
 		place, tables string

@@ -8,6 +8,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/internal/storetest"
+	"github.com/lockkeeper/lockkeeper/internal/testcost"
 )
 
 // An oldColumn is a column of a table that is older than Lockkeeper.
@@ -175,6 +176,7 @@ CREATE DOMAIN positive AS integer CHECK (VALUE > 0); CREATE DOMAIN short AS varc
 // TestExistingColumns: values are written to columns of the database's own types, and compared with them. A
 // value that a column refuses parks only its own key.
 func TestExistingColumns(t *testing.T) {
+	testcost.Bulk(t)
 	t.Parallel()
 	columns := map[string][]oldColumn{"PostgreSQL": oldPostgres, "PostgreSQL behind a pooler": oldPostgres, "MariaDB": oldMariaDB, "MySQL": oldMySQL, "SQLite": oldSQLite}
 	storetest.On(t, append([]string{"PostgreSQL behind a pooler"}, storetest.Kinds...), func(t *testing.T, p storetest.Place) {

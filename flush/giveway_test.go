@@ -15,6 +15,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/sqltest"
 	"github.com/lockkeeper/lockkeeper/internal/store"
 	"github.com/lockkeeper/lockkeeper/internal/storetest"
+	"github.com/lockkeeper/lockkeeper/internal/testcost"
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
 
@@ -198,7 +199,7 @@ func TestDeferredConstraintGetsTheWholeBatch(t *testing.T) {
 // TestPassReportsBusyRows covers deletes and sets too, and databases whose default isolation is stricter than ours.
 func TestPassReportsBusyRows(t *testing.T) {
 	t.Parallel()
-	skipIfShort(t, "tests that wait for five seconds")
+	testcost.Long(t, "tests that wait for five seconds")
 	tags := flush.Mapping{Keys: "tags:{id}", Source: flush.Sets, Table: "tag", Create: true, Key: players().Key,
 		Columns: []flush.Column{{Name: "member", Type: flush.Text}}}
 	onPlaces(t, append(storetest.Variants[1:], servers...), func(t *testing.T, w *world) {
@@ -510,7 +511,7 @@ func TestRetriesOfRowsWithoutParentsAreRationed(t *testing.T) {
 // A Go program can pass a server that the binary refuses. SKIP LOCKED came with MariaDB 10.6:
 // https://jira.mariadb.org/browse/MDEV-13115 and https://canmydb.pages.dev/features/skip-locked/
 func TestMariaDBWithoutSkipLocked(t *testing.T) {
-	skipIfShort(t, "the tests that need a database server of their own")
+	testcost.Long(t, "the tests that need a database server of their own")
 	t.Parallel()
 	server := sqltest.Start(t, sqltest.MariaDB, sqltest.Args("--version=10.5.9-MariaDB", "--general-log", "--log-output=TABLE"))
 	place := storetest.Place{Kind: sqlfence.MariaDB, URL: server.NewDatabase(t), Plain: true}
@@ -599,6 +600,7 @@ func TestIncrementsForAMissingRowAddUp(t *testing.T) {
 }
 
 func TestDropOfTheSummaryKeepsTheListedEntries(t *testing.T) {
+	testcost.Bulk(t)
 	t.Parallel()
 	w := newWorld(t, realRedis(t), waysToCount()["added"].Mapping)
 	w.createCounts()
@@ -659,8 +661,9 @@ func TestSumThatGrowsAfterItWasReadIsWrittenWhole(t *testing.T) {
 
 // TestManyParkedEntries: Redis and the log get only some of them, and a request for all reaches the others too.
 func TestManyParkedEntries(t *testing.T) {
+	testcost.Bulk(t)
 	t.Parallel()
-	skipIfShort(t, "tests with many entries")
+	testcost.Long(t, "tests with many entries")
 	const entries, listed = 12_000, 10_000
 	onDatabases(t, func(t *testing.T, w *world) {
 		w.createCounts()

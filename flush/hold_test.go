@@ -12,6 +12,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/internal/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/testcost"
 )
 
 func (w *world) acceptEmpty() {
@@ -100,7 +101,7 @@ func TestAcceptEmptyInTheConfig(t *testing.T) {
 
 // emptiedOnCluster empties a primary without the job's own keys, and then the one with them.
 func emptiedOnCluster(t *testing.T, c *cluster) {
-	skipIfShort(t, "the other tests that write a witness to each slot")
+	testcost.Long(t, "the other tests that write a witness to each slot")
 	w := newWorld(t, c.rdb, scannedPlayers())
 	for i := range 30 {
 		w.do("HSET", fmt.Sprint("player:", i), "name", "Ann", "points", 1000)
@@ -153,7 +154,7 @@ func emptiedOnCluster(t *testing.T, c *cluster) {
 
 // emptiedWhilePlanting empties a primary while a load, before the job's first term, writes the witnesses.
 func emptiedWhilePlanting(t *testing.T, c *cluster) {
-	skipIfShort(t, "the other tests that write a witness to each slot")
+	testcost.Long(t, "the other tests that write a witness to each slot")
 	w := newWorld(t, c.rdb, scannedPlayers())
 	var requests atomic.Int64
 	conn := checkingConn{w.conn, func([]string) error {
@@ -278,7 +279,7 @@ func TestEvictedControl(t *testing.T) {
 // evictingCluster lets a primary evict most of its witnesses. The job goes on, also after a change of the policy, until
 // that primary is really emptied.
 func evictingCluster(t *testing.T, c *cluster) {
-	skipIfShort(t, "the other tests that write a witness to each slot")
+	testcost.Long(t, "the other tests that write a witness to each slot")
 	w := newWorld(t, c.rdb, scannedPlayers()) // after a FLUSHALL, which is no loss for this job
 	s := w.session()
 	w.scanAndPass(s)

@@ -13,6 +13,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/flush"
+	"github.com/lockkeeper/lockkeeper/internal/testcost"
 )
 
 // A meter is a Conn that measures scripts, because Redis answers no other client while one runs. It
@@ -85,6 +86,7 @@ func (m commandMeter) Command(ctx context.Context, name, key string, args ...str
 // TestLargeValues: a script reads at most one large value, and none if the Conn can read it with a
 // command. Both ways find the same values.
 func TestLargeValues(t *testing.T) {
+	testcost.Bulk(t)
 	t.Parallel()
 	const elements, size = 1500, 200 << 10
 	ms := sources()

@@ -11,6 +11,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/internal/storetest"
+	"github.com/lockkeeper/lockkeeper/internal/testcost"
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
 
@@ -76,6 +77,7 @@ func (w *world) loadAndFlushAgain() {
 }
 
 func TestLoadOfEverySourceAndType(t *testing.T) {
+	testcost.Bulk(t)
 	t.Parallel()
 	seven := "7"
 	typed := flush.Mapping{Keys: "typed:{id}", Table: "typed", Create: true, Key: []flush.Column{{Name: "id", Type: flush.Bytes}},

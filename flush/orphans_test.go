@@ -11,6 +11,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/internal/storetest"
+	"github.com/lockkeeper/lockkeeper/internal/testcost"
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
 
@@ -45,6 +46,7 @@ func (w *world) awaitDropped(want int) {
 
 // A burst of orphans takes a few transactions, and its good rows need not wait for the retries.
 func TestOrphansDoNotHoldUpAQueue(t *testing.T) {
+	testcost.Bulk(t)
 	t.Parallel()
 	onDatabases(t, func(t *testing.T, w *world) {
 		w.createChildren("event (post bigint, n bigint")
@@ -191,7 +193,7 @@ func TestOrphansWithFewRights(t *testing.T) {
 // Each parent is only late. The entry for the table other is a real orphan, whose drop shows that the attempts are over.
 func TestLateParentsLoseNoEntry(t *testing.T) {
 	t.Parallel()
-	skipIfShort(t, "the other tests that wait for all attempts")
+	testcost.Long(t, "the other tests that wait for all attempts")
 	posts := flush.Mapping{Keys: "post:{id}", Scan: time.Hour, Table: "post", Key: columnsOf("id int64"), Columns: columnsOf("likes int64")}
 	for name, delay := range map[string]func(w *world) (end func()){
 		"a long transaction": func(w *world) func() {
@@ -260,7 +262,7 @@ func TestOtherRefusalsAreNoOrphans(t *testing.T) {
 // A plain SELECT does not see the parent. One with READ UNCOMMITTED does: https://mariadb.com/kb/en/set-transaction/
 func TestUncommittedParentBesideAnOrphan(t *testing.T) {
 	t.Parallel()
-	skipIfShort(t, "the other tests that wait for all attempts")
+	testcost.Long(t, "the other tests that wait for all attempts")
 	onPlaces(t, []string{"MariaDB"}, func(t *testing.T, w *world) {
 		w.createChildren("event (post bigint, n bigint")
 		tx := w.hold("INSERT INTO post VALUES (7)")

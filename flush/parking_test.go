@@ -12,6 +12,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/internal/redistest"
 	"github.com/lockkeeper/lockkeeper/internal/storetest"
+	"github.com/lockkeeper/lockkeeper/internal/testcost"
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
 
@@ -328,6 +329,7 @@ func TestPauseByHand(t *testing.T) {
 
 // TestTooManyParked: many bad rows show that the mapping is wrong.
 func TestTooManyParked(t *testing.T) {
+	testcost.Bulk(t)
 	t.Parallel()
 	w := newWorld(t, realRedis(t), strictPlayers())
 	storetest.Exec(t, w.db, strictTable)
@@ -504,6 +506,7 @@ func TestParentNeverComes(t *testing.T) {
 // TestUnclearRefusal: the database refuses a row with a code that does not blame the row. The row does not hold
 // up others. It is parked after ten attempts, but not while the database refuses every write.
 func TestUnclearRefusal(t *testing.T) {
+	testcost.Bulk(t)
 	t.Parallel()
 	onDatabases(t, func(t *testing.T, w *world) {
 		code, words := "XX000", "not this one"

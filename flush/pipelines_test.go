@@ -17,6 +17,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/internal/redistest"
 	"github.com/lockkeeper/lockkeeper/internal/script"
+	"github.com/lockkeeper/lockkeeper/internal/testcost"
 )
 
 // A pipelineTap counts the requests that read or take keys of the application, and lets a test act inside the pipelines that take.
@@ -93,6 +94,7 @@ const dataTotals = "SELECT count(*), min(n), max(n) FROM data"
 
 // With a given batch, the number of requests does not depend on the machine's speed.
 func TestBacklogNeedsFewRequests(t *testing.T) {
+	testcost.Bulk(t)
 	t.Parallel()
 	const entries = 5000
 	tenFields := func(i int) []any { return []any{"HINCRBY", "data:" + strconv.Itoa(i/10), i, 1} }
@@ -137,7 +139,7 @@ func flushAll(ctx context.Context, rdb redis.UniversalClient) error {
 // Small values make the pipelines wide. Large values after them must not make them large.
 func TestWidePipelinesKeepTheirBudget(t *testing.T) {
 	t.Parallel()
-	skipIfShort(t, "much data")
+	testcost.Long(t, "much data")
 	texts := []flush.Column{{Name: "n", Type: flush.Text}}
 	strs, fields := dataCounters(), dataFields()
 	strs.Columns, fields.Columns = texts, texts
@@ -173,7 +175,7 @@ func TestWidePipelinesKeepTheirBudget(t *testing.T) {
 
 func TestFaultsInsideAPipeline(t *testing.T) {
 	t.Parallel()
-	skipIfShort(t, "failovers")
+	testcost.Long(t, "failovers")
 	c := redistest.StartFailoverCluster(t)
 	rdb := redis.NewClusterClient(&redis.ClusterOptions{Addrs: c.Addrs(), ContextTimeoutEnabled: true})
 	t.Cleanup(func() { _ = rdb.Close() })
@@ -225,7 +227,7 @@ func TestFaultsInsideAPipeline(t *testing.T) {
 // The worker writes no row before the replicas of all primaries have the parcels, and waits once for a pipeline.
 func TestPipelineWaitsForReplicas(t *testing.T) {
 	t.Parallel()
-	skipIfShort(t, "replicas")
+	testcost.Long(t, "replicas")
 	c := redistest.StartFailoverCluster(t)
 	rdb := redis.NewClusterClient(&redis.ClusterOptions{Addrs: c.Addrs(), ContextTimeoutEnabled: true, ReadTimeout: watchdog})
 	t.Cleanup(func() { _ = rdb.Close() })

@@ -14,6 +14,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/internal/storetest"
+	"github.com/lockkeeper/lockkeeper/internal/testcost"
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
 
@@ -243,7 +244,8 @@ func TestSimulation(t *testing.T) {
 
 // TestSimulationSeesPlants removes one protection at a time.
 func TestSimulationSeesPlants(t *testing.T) {
-	skipIfShort(t, "the planted mistakes")
+	testcost.Bulk(t)
+	testcost.Long(t, "the planted mistakes")
 	t.Parallel()
 	t.Run("acknowledge without comparing", func(t *testing.T) {
 		diverged, _ := simulate(t, newWorld(t, realRedis(t)), 1000, func(s *simulation) { s.plantAck = true })

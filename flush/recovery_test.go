@@ -11,6 +11,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/redistest"
 	"github.com/lockkeeper/lockkeeper/internal/sqltest"
 	"github.com/lockkeeper/lockkeeper/internal/storetest"
+	"github.com/lockkeeper/lockkeeper/internal/testcost"
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
 
@@ -118,7 +119,7 @@ func TestRestoredDatabaseHaltsTakes(t *testing.T) {
 // A recovery ends with a new timeline, as a promotion does: https://www.postgresql.org/docs/current/continuous-archiving.html#BACKUP-TIMELINES
 func TestFailoverOfTheDatabaseIsReported(t *testing.T) {
 	t.Parallel()
-	skipIfShort(t, "the restart of a server")
+	testcost.Long(t, "the restart of a server")
 	server := sqltest.Start(t, sqltest.Postgres, sqltest.Durable(), sqltest.Args("-c", "restore_command=false"))
 	w := newWorldOn(t, storetest.Place{Kind: sqlfence.Postgres, URL: server.NewDatabase(t)}, realRedis(t), logQueue())
 	w.loseCommits()
@@ -218,7 +219,7 @@ func TestRemovedJobStillProtectsItsRows(t *testing.T) {
 // A new name keeps the OID: https://www.postgresql.org/docs/current/sql-alterdatabase.html
 func TestRenamedDatabaseNeedsNoOperator(t *testing.T) {
 	t.Parallel()
-	skipIfShort(t, "a server of its own")
+	testcost.Long(t, "a server of its own")
 	server := sqltest.Start(t, sqltest.Postgres)
 	url, err := server.CreateDatabase(t.Context(), "before")
 	if err != nil {

@@ -9,6 +9,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/internal/redistest"
 	"github.com/lockkeeper/lockkeeper/internal/storetest"
+	"github.com/lockkeeper/lockkeeper/internal/testcost"
 )
 
 // mariadb-dump makes a table, and fills it with a later statement. A row that a worker adds in between ends the restore.
@@ -130,7 +131,7 @@ func TestEmptyRestartAcceptsNoRestore(t *testing.T) {
 
 func TestEmptyRestartOfAPrimary(t *testing.T) {
 	t.Parallel()
-	skipIfShort(t, "the other tests that write a witness to each slot")
+	testcost.Long(t, "the other tests that write a witness to each slot")
 	c := startCluster(t)
 	w := newWorld(t, c.rdb, logQueue())
 	w.do("RPUSH", "log", "a")

@@ -11,6 +11,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/internal/redistest"
 	"github.com/lockkeeper/lockkeeper/internal/storetest"
+	"github.com/lockkeeper/lockkeeper/internal/testcost"
 )
 
 // leaderboard writes all members of a sorted set whenever one of them changes.
@@ -299,7 +300,7 @@ func TestCopyDoesNotTakeTheJobAfterFlushDB(t *testing.T) {
 
 func TestIdleWorkerNoticesRestoredEntries(t *testing.T) {
 	t.Parallel()
-	skipIfShort(t, "the wait for the worker's check")
+	testcost.Long(t, "the wait for the worker's check")
 	w := newWorld(t, realRedis(t), viewTotals("views:{id}", true, true), players()).createPosts()
 	w.do("INCR", "views:1")
 	s := w.session()
@@ -322,7 +323,7 @@ func TestIdleWorkerNoticesRestoredEntries(t *testing.T) {
 
 func TestRollbackOfOnePrimary(t *testing.T) {
 	t.Parallel()
-	skipIfShort(t, "the restarts of a cluster")
+	testcost.Long(t, "the restarts of a cluster")
 	c := startCluster(t)
 	m := players()
 	m.Follow = true
@@ -359,7 +360,7 @@ func TestRollbackOfOnePrimary(t *testing.T) {
 
 func TestFlushOfOnePrimaryDoesNotHaltAJobThatOnlyTakes(t *testing.T) {
 	t.Parallel()
-	skipIfShort(t, "the losses of a cluster")
+	testcost.Long(t, "the losses of a cluster")
 	c := startCluster(t)
 	w := newWorld(t, c.rdb, viewKeys()).createPosts()
 	for round, node := range c.nodes {

@@ -18,6 +18,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/internal/redistest"
 	"github.com/lockkeeper/lockkeeper/internal/storetest"
+	"github.com/lockkeeper/lockkeeper/internal/testcost"
 )
 
 // A worker is one process of a job, simulated in this process: a lock client and a running
@@ -265,7 +266,7 @@ func TestRunClaimFails(t *testing.T) {
 }
 
 func TestRunRedisComesAndGoes(t *testing.T) {
-	skipIfShort(t, "the tests that wait for a timeout")
+	testcost.Long(t, "the tests that wait for a timeout")
 	t.Parallel()
 	server := redistest.Start(t, redistest.Args("--appendonly", "yes", "--appendfsync", "always"))
 	w := newWorld(t, client(t, server.Addr()))

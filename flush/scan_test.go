@@ -9,6 +9,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/internal/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/testcost"
 )
 
 func scannedPlayers() flush.Mapping {
@@ -103,7 +104,7 @@ func TestAwaitScans(t *testing.T) {
 
 // A cluster of one node refuses keys of several slots, as a proxy with the Enterprise policy does.
 func TestOneAddressWithSlots(t *testing.T) {
-	skipIfShort(t, "the other tests that write a witness to each slot")
+	testcost.Long(t, "the other tests that write a witness to each slot")
 	t.Parallel()
 	w := newWorld(t, client(t, redistest.StartCluster(t, 1, 0)[0].Addr()), scannedPlayers())
 	for i := range 10 {

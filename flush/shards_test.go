@@ -14,6 +14,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/internal/redistest"
 	"github.com/lockkeeper/lockkeeper/internal/script"
+	"github.com/lockkeeper/lockkeeper/internal/testcost"
 )
 
 // A worker would take the keys of other shards for deleted. Keys with the hash tag of the job are on one shard.
@@ -49,9 +50,7 @@ func TestJobOnShards(t *testing.T) {
 // on a key that the script has deleted. Writes and deletes get their marks all the same.
 func TestMarksWhileTheSlotMoves(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("make test-all moves a slot")
-	}
+	testcost.Long(t, "the move of a slot")
 	c := &cluster{nodes: redistest.StartCluster(t, 3, 0)}
 	c.rdb = redis.NewClusterClient(&redis.ClusterOptions{Addrs: []string{c.nodes[0].Addr()}, ReadTimeout: watchdog, DialTimeout: watchdog})
 	defer c.rdb.Close()

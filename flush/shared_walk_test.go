@@ -15,6 +15,7 @@ import (
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/internal/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/testcost"
 )
 
 // walkCounts say what walks have cost.
@@ -157,7 +158,7 @@ func TestAllKindsOfScansShareAWalk(t *testing.T) {
 	}
 	t.Run("one server", func(t *testing.T) { test(t, realRedis(t)) })
 	t.Run("a cluster", func(t *testing.T) {
-		skipIfShort(t, "the other tests that write a witness to each slot")
+		testcost.Long(t, "the other tests that write a witness to each slot")
 		c := redistest.ClusterOf(t, redistest.StartCluster(t, 3, 0))
 		rdb := redis.NewClusterClient(&redis.ClusterOptions{Addrs: c.Addrs(), ContextTimeoutEnabled: true, ReadTimeout: watchdog, DialTimeout: watchdog})
 		t.Cleanup(func() { _ = rdb.Close() })
@@ -192,6 +193,7 @@ func TestFixedKeysNeedNoWalk(t *testing.T) {
 
 // The paused mapping has more keys than a walk keeps for it, so it walks alone.
 func TestPausedBacklogHoldsUpNoOtherMapping(t *testing.T) {
+	testcost.Bulk(t)
 	t.Parallel()
 	const keys = 6000
 	mappings, prefix := counterMappings(2), strings.Repeat("a", 2000)
@@ -216,6 +218,7 @@ func TestPausedBacklogHoldsUpNoOtherMapping(t *testing.T) {
 }
 
 func TestStepsOfAWalk(t *testing.T) {
+	testcost.Bulk(t)
 	t.Parallel()
 	const others = 44_000
 	w := newWorld(t, realRedis(t), counterMappings(20)...)

@@ -4,10 +4,13 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/lockkeeper/lockkeeper/internal/testcost"
 )
 
 // TestSimulationOfEvents reads the same variables as TestSimulation.
 func TestSimulationOfEvents(t *testing.T) {
+	testcost.Bulk(t)
 	t.Parallel()
 	n, seed := fromEnv("LOCKKEEPER_SIM_SCHEDULES", 400), fromEnv("LOCKKEEPER_SIM_SEED", 1)
 	if testing.Short() {
@@ -85,6 +88,7 @@ func eventWorldsOf(tables string, kinds ...string) func(uint64, flaw) *world {
 
 // TestSimulationFindsFlawsOfEvents takes out one safeguard at a time, and wants the harm that an event then does.
 func TestSimulationFindsFlawsOfEvents(t *testing.T) {
+	testcost.Bulk(t)
 	t.Parallel()
 	for _, c := range []struct {
 		name     string

@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/lockkeeper/lockkeeper/internal/testcost"
 )
 
 // A flaw is a mistake that is planted in a script, a producer or the database. "" means no mistake.
@@ -64,6 +66,7 @@ func (f flaw) plantIn(name, source string) string {
 
 // TestSimulationFindsFlaws plants one flaw at a time. The simulator has to find it within a number of schedules.
 func TestSimulationFindsFlaws(t *testing.T) {
+	testcost.Bulk(t)
 	t.Parallel()
 	flaws := []flaw{noFence, fenceBefore, replyBeforeCommit, intakeNotAtomic, markNotAtomic, forgetsClaim}
 	for _, f := range append(flaws, slices.Sorted(maps.Keys(scriptFlaws))...) {

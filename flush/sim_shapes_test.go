@@ -15,6 +15,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
+	"github.com/lockkeeper/lockkeeper/internal/testcost"
 )
 
 // This file has the schedules in which values are inside JSON, and in which removed entries lose their rows.
@@ -168,6 +169,7 @@ func (s simSink) CountRows(context.Context, *route.Route, int) (count int, err e
 
 // TestSimulationOfShapes reads the same variables as TestSimulation.
 func TestSimulationOfShapes(t *testing.T) {
+	testcost.Bulk(t)
 	t.Parallel()
 	n, seed := fromEnv("LOCKKEEPER_SIM_SCHEDULES", 45), fromEnv("LOCKKEEPER_SIM_SEED", 1)
 	if testing.Short() {
@@ -187,10 +189,9 @@ const (
 )
 
 func TestSimulationFindsFlawsOfShapes(t *testing.T) {
+	testcost.Bulk(t)
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("make test-all takes out the safeguards")
-	}
+	testcost.Long(t, "the simulations without safeguards")
 	for f, c := range map[flaw]struct{ table, harm string }{
 		keepsSurplus: {"seen", diverged}, deletesAllRows: {"seen", harmed}, noPosition: {"queue", doubled}, noParking: {"hits", lost},
 	} {

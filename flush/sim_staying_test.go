@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/internal/memredis"
+	"github.com/lockkeeper/lockkeeper/internal/testcost"
 )
 
 // This file has the schedules in which keys stay although they are taken, and in which the application lists its changes.
@@ -123,6 +124,7 @@ func (w *world) checkKeptKeys() {
 
 // TestSimulationOfStayingKeys reads the same variables as TestSimulation.
 func TestSimulationOfStayingKeys(t *testing.T) {
+	testcost.Bulk(t)
 	t.Parallel()
 	n, seed := fromEnv("LOCKKEEPER_SIM_SCHEDULES", 45), fromEnv("LOCKKEEPER_SIM_SEED", 1)
 	if testing.Short() {
@@ -142,10 +144,9 @@ const (
 )
 
 func TestSimulationFindsFlawsOfStayingKeys(t *testing.T) {
+	testcost.Bulk(t)
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("make test-all takes out the safeguards")
-	}
+	testcost.Long(t, "the simulations without safeguards")
 	for _, c := range []struct {
 		table string
 		flaw  flaw

@@ -15,6 +15,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 	"github.com/lockkeeper/lockkeeper/flush/internal/take"
+	"github.com/lockkeeper/lockkeeper/internal/testcost"
 )
 
 // The kinds of failures.
@@ -226,6 +227,7 @@ var (
 
 // TestSimulationOfTake reads the same variables as TestSimulation.
 func TestSimulationOfTake(t *testing.T) {
+	testcost.Bulk(t)
 	t.Parallel()
 	n, seed := fromEnv("LOCKKEEPER_SIM_SCHEDULES", 60), fromEnv("LOCKKEEPER_SIM_SEED", 1)
 	if testing.Short() {
@@ -268,10 +270,9 @@ const (
 // TestSimulationFindsFlawsOfTake wants the harm that each safeguard is there to prevent. Where that is a hold, the
 // hold is a second safeguard, which keeps the flaw from doubling or hiding anything.
 func TestSimulationFindsFlawsOfTake(t *testing.T) {
+	testcost.Bulk(t)
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("make test-all takes out the safeguards")
-	}
+	testcost.Long(t, "the simulations without safeguards")
 	for f, harm := range map[flaw]string{
 		noWaitAfterTake: needlessHold, noWaitAfterList: needlessHold, noPosition: doubled, positionApart: doubled, noSwap: doubled,
 		noNewestCheck: lost, noParcel: lost, dropWithoutID: needlessHold, dropBeforeCommit: needlessHold, noHold: doubled,

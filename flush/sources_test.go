@@ -11,6 +11,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/internal/storetest"
+	"github.com/lockkeeper/lockkeeper/internal/testcost"
 )
 
 // sources has a mapping of every source, and one whose key has two parts.
@@ -413,6 +414,7 @@ func TestRunScans(t *testing.T) {
 // TestWordsOfSQL: names that are keywords of SQL, have capital letters, or are as long as
 // possible.
 func TestWordsOfSQL(t *testing.T) {
+	testcost.Bulk(t)
 	t.Parallel()
 	long := strings.Repeat("x", 63)
 	m := flush.Mapping{Keys: "order:{from}:{User}", Table: "order", Create: true,

@@ -15,6 +15,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/internal/redistest"
 	"github.com/lockkeeper/lockkeeper/internal/storetest"
+	"github.com/lockkeeper/lockkeeper/internal/testcost"
 )
 
 // viewCounts adds the fields of one hash to a column of existing rows.
@@ -131,6 +132,7 @@ func TestTakeParksAndRetries(t *testing.T) {
 // TestTakeSurvivesEachTransaction: a pass fails before and after each transaction, also in the middle of a parcel
 // with a refused row. The same term goes on, or a new one.
 func TestTakeSurvivesEachTransaction(t *testing.T) {
+	testcost.Bulk(t)
 	t.Parallel()
 	eachWorld(t, func(t *testing.T, w *world) {
 		w.createPosts().cfg.Batch = 4
@@ -331,7 +333,7 @@ func TestNothingIsTakenAfterAMistake(t *testing.T) {
 
 func TestTakeWaitsForReplicas(t *testing.T) {
 	t.Parallel()
-	skipIfShort(t, "replicas")
+	testcost.Long(t, "replicas")
 	primary, replica := redistest.StartReplicated(t)
 	w := newWorld(t, client(t, primary.Addr()), logQueue())
 	w.do("RPUSH", "log", "a")

@@ -13,6 +13,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/internal/storetest"
+	"github.com/lockkeeper/lockkeeper/internal/testcost"
 )
 
 func (w *world) verify(o flush.VerifyOptions) map[string]flush.Verified {
@@ -66,6 +67,7 @@ func (w *world) fillAll(n int) *flush.Session {
 
 // TestVerify plants every kind of difference, in the database and on Redis.
 func TestVerify(t *testing.T) {
+	testcost.Bulk(t)
 	t.Parallel()
 	onDatabases(t, func(t *testing.T, w *world) {
 		const n = 12
@@ -315,6 +317,7 @@ func (w *world) everything() string {
 
 // TestPlan: a plan says what a pass would do, and changes nothing.
 func TestPlan(t *testing.T) {
+	testcost.Bulk(t)
 	t.Parallel()
 	onDatabases(t, func(t *testing.T, w *world) {
 		const n = 12

@@ -15,6 +15,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/internal/redistest"
 	"github.com/lockkeeper/lockkeeper/internal/script"
+	"github.com/lockkeeper/lockkeeper/internal/testcost"
 )
 
 // TestOneWalk: one walk through Redis finds the keys of many mappings.
@@ -79,7 +80,7 @@ func TestOneWalk(t *testing.T) {
 // TestVerifyHoldsABatch: verify holds the values of only one batch at a time. The test measures the heap, so
 // no other test may run at the same time.
 func TestVerifyHoldsABatch(t *testing.T) {
-	skipIfShort(t, "the tests with many megabytes")
+	testcost.Long(t, "the tests with many megabytes")
 	const keys, size = 30, 1 << 20
 	w := newWorld(t, realRedis(t))
 	for i := range keys {
@@ -159,6 +160,7 @@ func moveKeys(t *testing.T, c *redistest.Cluster, key string, to *redistest.Serv
 
 // TestWalkWhileSlotsMove: a walk finds the keys that move to a node that it has passed, and a plan counts each once.
 func TestWalkWhileSlotsMove(t *testing.T) {
+	testcost.Bulk(t)
 	t.Parallel()
 	nodes := redistest.StartCluster(t, 2, 1)
 	c := redistest.ClusterOf(t, nodes)
@@ -236,6 +238,7 @@ func TestWalkWhileSlotsMove(t *testing.T) {
 
 // TestWalkAcrossARestart: the cursor of a scan means nothing to the next process of the server.
 func TestWalkAcrossARestart(t *testing.T) {
+	testcost.Bulk(t)
 	t.Parallel()
 	const keys = 6000
 	server := redistest.Start(t)

@@ -49,13 +49,6 @@ func onPlaces(t *testing.T, names []string, test func(t *testing.T, w *world), m
 	storetest.On(t, names, func(t *testing.T, p storetest.Place) { test(t, newWorldOn(t, p, realRedis(t), mappings...)) })
 }
 
-func skipIfShort(t *testing.T, what string) {
-	t.Helper()
-	if testing.Short() {
-		t.Skip("make test-all runs ", what)
-	}
-}
-
 // sampleIfShort returns every fifth case under -short, and otherwise all.
 func sampleIfShort[T any](cases []T) (sample []T) {
 	for i, c := range cases {

@@ -9,14 +9,14 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/lockkeeper/lockkeeper/internal/testcost"
 )
 
 // need skips a test under -short. It also skips it if one of these commands fails, except in CI.
 func need(t *testing.T, commands ...string) {
 	t.Helper()
-	if testing.Short() {
-		t.Skip("make test-all installs the program and runs the commands of the documents")
-	}
+	testcost.Long(t, "the installation, and the commands of the manual")
 	for _, command := range commands {
 		if out, err := exec.Command("bash", "-c", command).CombinedOutput(); err != nil {
 			giveUp := t.Skipf

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lockkeeper/lockkeeper/internal/testcost"
 	"github.com/lockkeeper/lockkeeper/schedule/internal/cron"
 )
 
@@ -22,6 +23,7 @@ func town(hours float64) *time.Location { return time.FixedZone("Test/Town", int
 // Machines whose databases have different instants for one local time run each tick once, even beside
 // machines of the first version, no matter which machine is earlier.
 func TestDatabasesDiffer(t *testing.T) {
+	testcost.Bulk(t)
 	type report struct {
 		expr   string
 		ticks  int // from 0:59 to 3:41 UTC
@@ -209,6 +211,7 @@ func TestRunAtAnotherTimeIsTold(t *testing.T) {
 
 // With any databases and any live machine, no local time runs twice, and the ticks continue.
 func TestNoLocalTimeTwice(t *testing.T) {
+	testcost.Bulk(t)
 	berlin, london := zone(t, "Europe/Berlin"), zone(t, "Europe/London")
 	seeds := uint64(40)
 	if testing.Short() {

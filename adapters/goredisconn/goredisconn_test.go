@@ -16,6 +16,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/internal/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/testcost"
 	"github.com/lockkeeper/lockkeeper/lockkeepertest"
 )
 
@@ -81,8 +82,8 @@ func TestSuite(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			if testing.Short() && name != "default" {
-				t.Skip("make test-all runs the other options")
+			if name != "default" {
+				testcost.Long(t, "the other options")
 			}
 			redistest.Suite(t, func(t *testing.T, to redistest.Target) lockkeeper.Conn {
 				opts := options(to)
@@ -98,9 +99,7 @@ type opaque struct{ redis.UniversalClient }
 
 func TestSuiteUnknownClient(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("make test-all runs the other clients")
-	}
+	testcost.Long(t, "the other clients")
 	redistest.Suite(t, func(t *testing.T, to redistest.Target) lockkeeper.Conn {
 		return newUnpinged(opaque{connect(t, options(to))})
 	})
@@ -108,9 +107,7 @@ func TestSuiteUnknownClient(t *testing.T) {
 
 func TestSuiteRing(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("make test-all runs the other clients")
-	}
+	testcost.Long(t, "the other clients")
 	redistest.Suite(t, func(t *testing.T, to redistest.Target) lockkeeper.Conn {
 		ring := redis.NewRing(&redis.RingOptions{
 			Addrs:    map[string]string{"one": to.Addr},

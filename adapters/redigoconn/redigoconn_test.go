@@ -13,6 +13,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/internal/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/testcost"
 	"github.com/lockkeeper/lockkeeper/lockkeepertest"
 )
 
@@ -88,8 +89,8 @@ func TestSuite(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			if testing.Short() && name != "default" {
-				t.Skip("make test-all runs the other options")
+			if name != "default" {
+				testcost.Long(t, "the other options")
 			}
 			redistest.Suite(t, func(t *testing.T, to redistest.Target) lockkeeper.Conn {
 				pool := connect(t, to)

@@ -14,6 +14,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/internal/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/testcost"
 	"github.com/lockkeeper/lockkeeper/lockkeepertest"
 )
 
@@ -76,8 +77,8 @@ func TestSuite(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			if testing.Short() && name != "default" {
-				t.Skip("make test-all runs the other options")
+			if name != "default" {
+				testcost.Long(t, "the other options")
 			}
 			redistest.Suite(t, func(t *testing.T, to redistest.Target) lockkeeper.Conn {
 				opts := options(to)

@@ -18,6 +18,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/sqltest"
 	"github.com/lockkeeper/lockkeeper/internal/store"
 	"github.com/lockkeeper/lockkeeper/internal/storetest"
+	"github.com/lockkeeper/lockkeeper/internal/testcost"
 )
 
 // A standIn is a real server with the restrictions of a service. It stands for a Redis or for a database.
@@ -147,7 +148,8 @@ type rental struct {
 
 // TestServices runs the README's lock, schedule and flush, and the doctor, on each stand-in.
 func TestServices(t *testing.T) {
-	clitest.SkipIfShort(t, "the stand-ins for services")
+	testcost.Bulk(t)
+	clitest.testcost.Long(t, "the stand-ins for services")
 	t.Parallel()
 	for _, s := range standIns {
 		t.Run(s.name, func(t *testing.T) {

@@ -12,7 +12,7 @@ import (
 
 // TestWitnessesAreNoLocks: a flush has a key in each slot of a cluster. No command takes it for a lock or a job.
 func TestWitnessesAreNoLocks(t *testing.T) {
-	clitest.SkipIfShort(t, "the flush on a cluster")
+	clitest.testcost.Long(t, "the flush on a cluster")
 	t.Parallel()
 	nodes := redistest.StartCluster(t, 3, 0)
 	env := []string{"LOCKKEEPER_REDIS=" + clitest.ClusterURL(nodes[0])}

@@ -40,14 +40,6 @@ func Context(t *testing.T) context.Context {
 	return ctx
 }
 
-// SkipIfShort leaves a test to make test-all. what names the test's kind, such as "the upgrades".
-func SkipIfShort(t *testing.T, what string) {
-	t.Helper()
-	if testing.Short() {
-		t.Skip("make test-all runs " + what)
-	}
-}
-
 // NeedProgram returns the path of a program. Without it the test is skipped, or fails if CI=true.
 func NeedProgram(t *testing.T, name string) string {
 	t.Helper()

@@ -16,6 +16,7 @@ import (
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/internal/redistest"
 	"github.com/lockkeeper/lockkeeper/internal/script"
+	"github.com/lockkeeper/lockkeeper/internal/testcost"
 	"github.com/lockkeeper/lockkeeper/lockkeepertest"
 )
 
@@ -431,6 +432,7 @@ func (p *pair) noString(lock string) {
 }
 
 func TestScriptsAgreeInMemory(t *testing.T) {
+	testcost.Bulk(t)
 	t.Parallel()
 	w := newTwin(t)
 	seeds := uint64(40) // make fuzz plays more
@@ -450,6 +452,7 @@ func TestScriptsAgreeInMemory(t *testing.T) {
 // A line is read in pieces, up to 1024 places. The live waiter stands just before and just after the
 // end of each piece.
 func TestLongLinesAgreeInMemory(t *testing.T) {
+	testcost.Bulk(t)
 	t.Parallel()
 	w := newTwin(t)
 	for _, dead := range []int{1, 2, 63, 64, 65, 1023, 1024} {

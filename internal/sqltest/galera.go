@@ -9,15 +9,15 @@ import (
 	"strings"
 	"sync"
 	"testing"
+
+	"github.com/lockkeeper/lockkeeper/internal/testcost"
 )
 
 // StartGalera runs a MariaDB Galera cluster for one test alone: nodes with the same data
 // that all take writes. A node can be paused, but not restarted.
 func StartGalera(tb testing.TB, nodes int) []*Server {
 	tb.Helper()
-	if testing.Short() {
-		tb.Skip("make test-all runs the tests on Galera")
-	}
+	testcost.Long(tb, "the tests on Galera")
 	cluster, err := runGalera(tb.Context(), nodes)
 	if err != nil {
 		giveUp(tb, MariaDB, err)

@@ -11,6 +11,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/lockkeeper/lockkeeper/internal/testcost"
 )
 
 // IgnoresSettings makes a pooler accept the settings of a login, and drop them.
@@ -21,9 +23,7 @@ const IgnoresSettings = "ignore_startup_parameters = idle_in_transaction_session
 // session without prepared statements. settings are further lines of https://www.pgbouncer.org/config.html.
 func StartPooler(tb testing.TB, server *Server, settings ...string) (addr string) {
 	tb.Helper()
-	if testing.Short() {
-		tb.Skip("make test-all runs PgBouncer")
-	}
+	testcost.Long(tb, "PgBouncer")
 	bouncer := program("/usr/sbin/pgbouncer", "pgbouncer")
 	if _, err := exec.LookPath(bouncer); err != nil {
 		giveUp(tb, Postgres, fmt.Errorf("%w: pgbouncer, which make deps-all installs", ErrNotInstalled))

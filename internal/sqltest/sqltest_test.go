@@ -14,6 +14,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/lockkeeper/lockkeeper/internal/testcost"
 )
 
 // TestMain lets the test binary act as another process that starts a server and dies.
@@ -36,9 +38,7 @@ func TestMain(m *testing.M) {
 }
 
 func each(t *testing.T, f func(t *testing.T, kind Kind)) {
-	if testing.Short() {
-		t.Skip("make test-all checks how servers start and end")
-	}
+	testcost.Long(t, "the start and the end of servers")
 	for _, kind := range []Kind{Postgres, MariaDB, MySQL} {
 		t.Run(kind.String(), func(t *testing.T) {
 			t.Parallel()

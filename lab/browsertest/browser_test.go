@@ -16,6 +16,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/internal/binarytest"
 	"github.com/lockkeeper/lockkeeper/internal/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/testcost"
 )
 
 // Names of this machine, the only ones that the browser of the tests knows. It treats http://locks.test like a server
@@ -28,7 +29,7 @@ const (
 // browse starts a browser with an empty profile, and opens a tab.
 func browse(t *testing.T) context.Context {
 	t.Helper()
-	binarytest.SkipIfShort(t, "the browser")
+	testcost.Long(t, "the browser")
 	options := []chromedp.ExecAllocatorOption{
 		chromedp.ExecPath(binarytest.NeedProgram(t, "chromium")),
 		chromedp.UserDataDir(t.TempDir()),

@@ -17,6 +17,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/internal/binarytest"
 	"github.com/lockkeeper/lockkeeper/internal/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/testcost"
 )
 
 // nginxSettings are the usual ways to pass requests on, by the path at which the test's nginx has each:
@@ -113,7 +114,7 @@ func TestBehindNginx(t *testing.T) {
 
 // nginx passes each event on at once, although it buffers answers by default.
 func TestEventsBehindNginx(t *testing.T) {
-	binarytest.SkipIfShort(t, "nginx")
+	testcost.Long(t, "nginx")
 	f := binarytest.NewFleet(t, redistest.Start(t))
 	port := startNginx(t, binarytest.Serve(t, f.Server.URL()))
 	if _, err := f.Locks.Mutex("orders").Try(binarytest.Context(t)); err != nil {

@@ -10,14 +10,14 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/lockkeeper/lockkeeper/internal/testcost"
 )
 
 // need skips a test under -short. It also skips it if one of these commands fails, except in CI.
 func need(t *testing.T, commands ...string) {
 	t.Helper()
-	if testing.Short() {
-		t.Skip("make test-all builds and checks the packages")
-	}
+	testcost.Long(t, "the build of the packages")
 	for _, command := range commands {
 		if out, err := exec.Command("bash", "-c", command).CombinedOutput(); err != nil {
 			giveUp := t.Skipf

@@ -9,6 +9,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
 	"github.com/lockkeeper/lockkeeper/internal/sqltest"
 	"github.com/lockkeeper/lockkeeper/internal/storetest"
+	"github.com/lockkeeper/lockkeeper/internal/testcost"
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
 
@@ -21,9 +22,7 @@ func TestDefaultsReadTheLocalClock(t *testing.T) {
 	})
 	for kind, server := range map[sqlfence.Dialect]sqltest.Kind{sqlfence.MariaDB: sqltest.MariaDB, sqlfence.MySQL: sqltest.MySQL} {
 		t.Run(kind.String(), func(t *testing.T) {
-			if testing.Short() {
-				t.Skip("it needs a server of its own")
-			}
+			testcost.Long(t, "the tests that need a server of their own")
 			server := sqltest.Start(t, server, sqltest.Args("--default-time-zone=+09:00"))
 			for _, isPlain := range []bool{false, true} {
 				readsLocalClock(openApp(t, storetest.Place{Kind: kind, URL: server.NewDatabase(t), Plain: isPlain}))

@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/lockkeeper/lockkeeper/internal/testcost"
 )
 
 func parse(t testing.TB, name string) Type {
@@ -25,6 +27,7 @@ var allTypes = []string{
 // Each hostile value is accepted by exactly the listed types, with the listed results. Text and bytes accept
 // nearly all values, so the list has only those that they refuse.
 func TestHostileValues(t *testing.T) {
+	testcost.Bulk(t)
 	epoch := time.Unix(0, 0).UTC()
 	for _, test := range []struct {
 		name, value string

@@ -8,6 +8,8 @@ import (
 	"testing"
 	"time"
 	_ "time/tzdata" // the tests need these zones on any machine
+
+	"github.com/lockkeeper/lockkeeper/internal/testcost"
 )
 
 // ticks returns the ticks in [from, to).
@@ -246,6 +248,7 @@ func randomCron(rnd *rand.Rand) (string, *reference) {
 
 // Cron matches the reference around clock changes, and at any other time.
 func TestCronMatchesAReference(t *testing.T) {
+	testcost.Bulk(t)
 	rnd := rand.New(rand.NewPCG(1, 7))
 	compared := 0
 	for n := range 96 {

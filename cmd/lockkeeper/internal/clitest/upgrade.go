@@ -14,6 +14,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/internal/binarytest"
 	"github.com/lockkeeper/lockkeeper/internal/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/testcost"
 )
 
 // releases are the versions that Upgrade runs beside this one: commits or tags, separated by spaces.
@@ -23,7 +24,7 @@ const releases = "c182d331062c e4841e22bb9a 7211ad763472 fea1057bde3a"
 // database, as during an upgrade. The test runs twice for each release. In an upgrade, first is the released version; in
 // a downgrade, it is this one.
 func Upgrade(t *testing.T, test func(t *testing.T, first, second Version)) {
-	SkipIfShort(t, "the upgrades")
+	testcost.Long(t, "the upgrades")
 	redistest.Program(t) // without Redis, building the releases would be in vain
 	for _, release := range strings.Fields(releases) {
 		t.Run(release, func(t *testing.T) {

@@ -10,6 +10,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/doctor"
 	"github.com/lockkeeper/lockkeeper/internal/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/testcost"
 )
 
 const pagedMappings = `  - {keys: fans, source: set, take: true, table: fan, create: true, each: {name: "{id}"}, key: {id: int64}}
@@ -114,7 +115,8 @@ func TestDoctorTriesToWait(t *testing.T) {
 
 // TestTakeOnACluster: fixed names and take need no scan, and the printed rights cover the parcels of a prefix with braces.
 func TestTakeOnACluster(t *testing.T) {
-	clitest.SkipIfShort(t, "a cluster")
+	testcost.Bulk(t)
+	clitest.testcost.Long(t, "a cluster")
 	t.Parallel()
 	s := clitest.NewStage(t, "", redistest.Args("--cluster-enabled", "yes")).Taking(pagedMappings)
 	slots := []string{"CLUSTER", "ADDSLOTS"}

@@ -21,7 +21,7 @@ import (
 // TestFlushOnACluster: the commands work with keys that can be marked or are scanned, and refuse
 // others before they touch anything.
 func TestFlushOnACluster(t *testing.T) {
-	clitest.SkipIfShort(t, "the flush on a cluster")
+	clitest.testcost.Long(t, "the flush on a cluster")
 	t.Parallel()
 	nodes := redistest.StartCluster(t, 3, 0)
 	env := []string{"LOCKKEEPER_REDIS=" + clitest.ClusterURL(nodes[:2]...)}

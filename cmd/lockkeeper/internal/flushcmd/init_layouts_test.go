@@ -321,7 +321,7 @@ func TestInitFindsTheJob(t *testing.T) {
 	for i, app := range applications {
 		t.Run(app.name, func(t *testing.T) {
 			if i%4 != 0 {
-				clitest.SkipIfShort(t, "three of four layouts")
+				clitest.testcost.Long(t, "three of four layouts")
 			}
 			t.Parallel()
 			onEachDatabase(t, func(t *testing.T, p storetest.Place) {

@@ -78,7 +78,7 @@ func TestInitLeavesOtherColumnsAlone(t *testing.T) {
 		for seed := range uint64(3) {
 			t.Run(fmt.Sprint(app.name, "/seed ", seed), func(t *testing.T) {
 				if seed > 0 || i%4 != 3 {
-					clitest.SkipIfShort(t, "most layouts and seeds")
+					clitest.testcost.Long(t, "most layouts and seeds")
 				}
 				t.Parallel()
 				kinds := storetest.Installed()

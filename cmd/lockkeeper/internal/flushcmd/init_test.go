@@ -69,7 +69,7 @@ func TestInitFillsAnExistingTable(t *testing.T) {
 }
 
 func TestInitCreatesTables(t *testing.T) {
-	clitest.SkipIfShort(t, "init with every source")
+	clitest.testcost.Long(t, "init with every source")
 	t.Parallel()
 	const hostile = "a\"b\n    take: true # ${HOME} \u2028\t{x}"
 	for _, c := range []struct {
@@ -146,7 +146,7 @@ func TestInitLeavesOutThePassword(t *testing.T) {
 }
 
 func TestInitOnACluster(t *testing.T) {
-	clitest.SkipIfShort(t, "init on a cluster")
+	clitest.testcost.Long(t, "init on a cluster")
 	t.Parallel()
 	nodes := redistest.StartCluster(t, 3, 0)
 	for _, node := range nodes {

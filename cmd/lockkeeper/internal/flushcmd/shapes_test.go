@@ -15,11 +15,13 @@ import (
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
 	"github.com/lockkeeper/lockkeeper/internal/redistest"
 	"github.com/lockkeeper/lockkeeper/internal/storetest"
+	"github.com/lockkeeper/lockkeeper/internal/testcost"
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
 
 // TestShapes flushes the layouts of real programs into tables such as theirs.
 func TestShapes(t *testing.T) {
+	testcost.Bulk(t)
 	t.Parallel()
 	for _, shape := range strings.Split(clitest.ReadFile(t, filepath.Join("testdata", "shapes.txt")), "\n== ")[1:] {
 		name, text, _ := strings.Cut(shape, "\n")

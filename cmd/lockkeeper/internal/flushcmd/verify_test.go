@@ -20,9 +20,11 @@ import (
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/config"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/flushfile"
 	"github.com/lockkeeper/lockkeeper/flush"
+	"github.com/lockkeeper/lockkeeper/internal/testcost"
 )
 
 func TestVerify(t *testing.T) {
+	testcost.Bulk(t)
 	t.Parallel()
 	s := clitest.NewStage(t, "")
 	s.Flush("verify").Want(t, cli.ExitUnavailable, "", "there is no such file; lockkeeper flush migrate -f "+s.File+" makes it\n")
@@ -154,6 +156,7 @@ func (c *scriptCounter) Write(requests []byte) (int, error) {
 }
 
 func TestPlan(t *testing.T) {
+	testcost.Bulk(t)
 	t.Parallel()
 	s := clitest.NewStage(t, "")
 	temporary := t.TempDir()

@@ -143,7 +143,7 @@ func TestForeignLocks(t *testing.T) {
 		testForeignLocks(s)
 	})
 	t.Run("cluster", func(t *testing.T) {
-		clitest.SkipIfShort(t, "the tests on a cluster")
+		clitest.testcost.Long(t, "the tests on a cluster")
 		t.Parallel()
 		nodes := redistest.StartCluster(t, 2, 0)
 		rdb := redis.NewClusterClient(&redis.ClusterOptions{Addrs: []string{nodes[0].Addr()}})

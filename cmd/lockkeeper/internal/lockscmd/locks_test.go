@@ -21,6 +21,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
 	"github.com/lockkeeper/lockkeeper/internal/monitor"
 	"github.com/lockkeeper/lockkeeper/internal/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/testcost"
 )
 
 // A lockStage is a Redis server with processes that hold locks and wait for them.
@@ -163,7 +164,8 @@ func TestLs(t *testing.T) {
 
 // TestLsManyLocks: more locks than are sorted at a time are listed, each once, and without KEYS.
 func TestLsManyLocks(t *testing.T) {
-	clitest.SkipIfShort(t, "the tests with many keys")
+	testcost.Bulk(t)
+	clitest.testcost.Long(t, "the tests with many keys")
 	t.Parallel()
 	s := newLockStage(t)
 	const locks = maxRun + 5000

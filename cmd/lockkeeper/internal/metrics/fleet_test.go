@@ -29,7 +29,7 @@ import (
 // promtool runs Prometheus's own checks. It is in Debian's package prometheus.
 func promtool(t *testing.T, stdin string, args ...string) {
 	t.Helper()
-	clitest.SkipIfShort(t, "promtool")
+	clitest.testcost.Long(t, "promtool")
 	cmd := exec.CommandContext(t.Context(), clitest.NeedProgram(t, "promtool"), args...)
 	cmd.Dir, cmd.Stdin = "../../../../packaging/prometheus", strings.NewReader(stdin)
 	if out, err := cmd.CombinedOutput(); err != nil {

@@ -280,7 +280,7 @@ func TestRunLosesItsKey(t *testing.T) {
 
 // TestRunLosesRedis: the command ends before another process can get the lock.
 func TestRunLosesRedis(t *testing.T) {
-	clitest.SkipIfShort(t, "the tests that wait for a whole TTL")
+	clitest.testcost.Long(t, "the tests that wait for a whole TTL")
 	t.Parallel()
 	server := redistest.Start(t)
 	proxy := redistest.NewProxy(t, server.Addr())

@@ -85,7 +85,7 @@ func TestRunInTheBackground(t *testing.T) {
 // TestRunStoppedForTooLong: a command whose lock was lost while it was stopped does nothing
 // more.
 func TestRunStoppedForTooLong(t *testing.T) {
-	clitest.SkipIfShort(t, "the tests that wait for a whole TTL")
+	clitest.testcost.Long(t, "the tests that wait for a whole TTL")
 	t.Parallel()
 	server := redistest.Start(t)
 	w := clitest.NewTerminal(t, server)

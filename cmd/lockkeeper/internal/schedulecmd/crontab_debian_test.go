@@ -19,7 +19,7 @@ import (
 
 // TestAgainstDebianCron gives the same generated crontabs to Debian's cron and to ParseCrontab.
 func TestAgainstDebianCron(t *testing.T) {
-	clitest.SkipIfShort(t, "the comparison with Debian's cron")
+	clitest.testcost.Long(t, "the comparison with Debian's cron")
 	t.Parallel()
 	t.Run("times", testTimesAgainstCron)
 	t.Run("commands", testCommandsAgainstCron)

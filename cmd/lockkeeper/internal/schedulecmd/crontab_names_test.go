@@ -247,7 +247,7 @@ func TestCrontabKeepsNames(t *testing.T) {
 // A process restores records that Redis has lost. If another process was faster, it takes the names of that one, and
 // its running command goes on.
 func TestCrontabAfterALossOfData(t *testing.T) {
-	clitest.SkipIfShort(t, "the wait for the next look at the records")
+	clitest.testcost.Long(t, "the wait for the next look at the records")
 	t.Parallel()
 	const key = "lockkeeper:crontab:{sync}:lk-jobs:lk-places"
 	s := newTaskStage(t, "0 0 1 1 *")

@@ -47,7 +47,7 @@ func scenarioOf(t *testing.T) scenario {
 // leader is done; twice only if its process was killed or lost the lock before it could tell. TestFleet
 // of package schedule has the same in simulated time, with more of everything.
 func TestScheduleFleet(t *testing.T) {
-	clitest.SkipIfShort(t, "the fleet of processes")
+	clitest.testcost.Long(t, "the fleet of processes")
 	t.Parallel()
 	sc := scenarioOf(t)
 	var jobs strings.Builder

@@ -12,6 +12,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
 	"github.com/lockkeeper/lockkeeper/internal/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/testcost"
 )
 
 // touch creates the file for which a job waits.
@@ -122,9 +123,7 @@ func TestLogs(t *testing.T) {
 		testLogs(t, clitest.AsUser(t, redistest.Start(t), rights...))
 	})
 	t.Run("cluster", func(t *testing.T) {
-		if testing.Short() {
-			t.Skip("slow: starts a cluster")
-		}
+		testcost.Long(t, "the tests on a cluster")
 		t.Parallel()
 		testLogs(t, clitest.ClusterURL(redistest.StartCluster(t, 2, 0)...))
 	})

@@ -181,7 +181,7 @@ func TestScheduleWithoutRedis(t *testing.T) {
 // When Redis is lost, a running command ends before another process can get its lock. Everything
 // continues when Redis is back.
 func TestScheduleLosesRedis(t *testing.T) {
-	clitest.SkipIfShort(t, "the tests that wait for a whole TTL")
+	clitest.testcost.Long(t, "the tests that wait for a whole TTL")
 	t.Parallel()
 	f := newFleet(t, `  - {name: long, every: 24h, leader: true, shell: "trap 'echo told >> OUT; exit 9' TERM; echo began >> OUT; while :; do sleep 0.1; done"}
   - {name: deaf, every: 24h, grace: 10m, shell: "trap '' TERM; echo deaf >> OUT; while :; do sleep 0.1; done"}
