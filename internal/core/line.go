@@ -21,7 +21,7 @@ func (k Kind) shortTerms(ttl time.Duration) Terms {
 	if k.WholeMargin || ttl >= k.Terms.TTL {
 		return Terms{TTL: min(ttl, k.Terms.TTL), Margin: k.Terms.Margin}
 	}
-	return Terms{TTL: ttl, Margin: min(k.Terms.Margin, max(handOffMargin, ttl/4))}
+	return Terms{TTL: ttl, Margin: min(k.Terms.Margin, max(maxHandOffMargin, ttl/4))}
 }
 
 // A Place is an owner's place in the line on the server, from the owner's first request until it has
@@ -235,14 +235,16 @@ type Request struct {
 
 // LateBound returns until when a grant for a request is worth waiting for after Bound: half of the belief must be
 // left for a renewal over the same slow link.
-func (q Request) LateBound() Instant { return q.Sent.Add(min(requestMost, q.Kind.Terms.believed()/2)) }
+func (q Request) LateBound() Instant {
+	return q.Sent.Add(min(maxRequestTime, q.Kind.Terms.validity()/2))
+}
 
 // Request returns the request for an Ask, to be sent now. At least one call must wait. direct means
 // that a caller sends it itself, and can't leave meanwhile. Call Asked after it.
 func (l *Line) Request(now Instant, direct bool) Request {
 	k := l.first.Kind
 	if limit := l.place.ttlLimit; limit > 0 {
-		if short := k.shortTerms(limit); short.believed() > short.TTL/3 {
+		if short := k.shortTerms(limit); short.validity() > short.TTL/3 {
 			k.Terms = short
 		}
 	}
@@ -428,12 +430,12 @@ func (l *Line) Granted(now Instant, owner string, g Grant) (Move, bool) {
 		return l.Resume(), true
 	}
 	granted := Terms{TTL: l.place.grant, Margin: kind.Terms.HandOff().Margin}
-	if granted.TTL < kind.Terms.HandOff().TTL && granted.believed() < granted.TTL/2 { // the margin uses up an earlier call's TTL
+	if granted.TTL < kind.Terms.HandOff().TTL && granted.validity() < granted.TTL/2 { // the margin uses up an earlier call's TTL
 		return l.Resume(), true
 	}
 	lease := NewLease(kind.Terms, granted, l.place.proof)
 	old := g.Server < l.place.heldAt || g.Fence <= l.place.heldFence
-	if old || lease.until.Sub(now) < granted.believed()/3 {
+	if old || lease.until.Sub(now) < granted.validity()/3 {
 		if l.place.missed++; l.place.missed >= mostMissed {
 			l.place.missed, l.place.Since = 0, 0
 		}

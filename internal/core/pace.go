@@ -2,30 +2,8 @@ package core
 
 import "time"
 
-// How a waiter paces itself. A message or the end of the holder's TTL normally comes
-// first.
-const (
-	handOffMost   = 3 * time.Second // and a margin
-	handOffMargin = time.Second     // the largest margin of a hand-off
-	pollMost      = time.Second
-	pollLeast     = 50 * time.Millisecond
-	pollDeaf      = 200 * time.Millisecond // a process without a subscription finds a hand-off by asking
-	pastExpiry    = time.Millisecond       // the server rounds the time left down
-	perPlace      = 5 * time.Millisecond   // the first of the line asks first
-
-	retryFirst = 25 * time.Millisecond // after the first trouble with the server
-	retryMost  = time.Second
-
-	// requestMost bounds one request. A grant that comes later than its own
-	// belief would be useless, so the TTL bounds it too.
-	requestMost = 3 * time.Second
-	// RequestFirst bounds the first request of a wait. A caller that gives up has to wait for it, see
-	// Lock.Acquire.
-	RequestFirst = 500 * time.Millisecond
-)
-
 // requestLimit returns how long a request to acquire a lock may take.
-func (t Terms) requestLimit() time.Duration { return min(requestMost, t.believed()) }
+func (t Terms) requestLimit() time.Duration { return min(maxRequestTime, t.validity()) }
 
 // A process that is far back in the line asks less often: half as often behind 64 others, and so
 // on, so that ten thousand waiters cost the server little. join.lua has the same
@@ -47,7 +25,7 @@ type pace struct {
 func (p *pace) untilFree(r Reply, t Terms) time.Duration {
 	poll := t.Poll()
 	if r.IsUnsubscribed {
-		poll = min(poll, pollDeaf)
+		poll = min(poll, unsubscribedPoll)
 	}
 	poll = p.spread(poll * time.Duration(min(1+r.Before/slowEvery, slowMost)))
 	if r.Left < 0 {
@@ -57,7 +35,7 @@ func (p *pace) untilFree(r Reply, t Terms) time.Duration {
 }
 
 func (p *pace) trouble() time.Duration {
-	d := backoff(p.troubles, retryFirst, retryMost)
+	d := backoff(p.troubles, minRetryPause, maxRetryPause)
 	p.troubles++
 	return p.spread(d)
 }

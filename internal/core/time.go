@@ -29,22 +29,22 @@ type Terms struct {
 	Margin time.Duration // taken off for clock-rate error and for stopping work
 }
 
-// believed returns for how long a hold may be relied on.
-func (t Terms) believed() time.Duration { return t.TTL - t.Margin }
+// validity returns for how long a hold may be relied on.
+func (t Terms) validity() time.Duration { return t.TTL - t.Margin }
 
 // Until returns the end of belief for a request sent at that instant. The server starts the TTL when it runs
 // the request, which may be long before the reply arrives. So belief must not count from the reply.
 func (t Terms) Until(sent Instant) Instant { return sent.Add(t.TTL - t.Margin) }
 
 // renewInterval is RenewInterval, or less if a limit on the hold has left little more of the TTL than the margin.
-func (t Terms) renewInterval() time.Duration { return min(RenewInterval(t.TTL), t.believed()/2) }
+func (t Terms) renewInterval() time.Duration { return min(RenewInterval(t.TTL), t.validity()/2) }
 
 // Limited returns the terms of a lock that is held for longest at most; 0 is no limit. A long TTL is cut to what such a
 // hold needs, so that the limit also frees the lock of a dead holder. The limit counts from the answer, which may be slow.
 // Whole seconds let calls with similar limits pass the lock on.
 func (t Terms) Limited(longest time.Duration) Terms {
 	if longest > 0 && longest < t.TTL && t.TTL > waitTTL {
-		t.TTL = min(t.TTL, (longest + requestMost + t.Margin).Round(time.Second))
+		t.TTL = min(t.TTL, (longest + maxRequestTime + t.Margin).Round(time.Second))
 	}
 	return t
 }
@@ -53,18 +53,9 @@ func (t Terms) Limited(longest time.Duration) Terms {
 // unnoticed. But it is long enough for a live one, which has asked within the last Poll, to rely on the
 // lock without asking again. The first renewal brings the whole TTL and margin.
 func (t Terms) HandOff() Terms {
-	margin := min(t.Margin, handOffMargin)
-	return Terms{TTL: min(t.TTL, margin+handOffMost), Margin: margin}
+	margin := min(t.Margin, maxHandOffMargin)
+	return Terms{TTL: min(t.TTL, margin+maxHandOffValidity), Margin: margin}
 }
-
-// Poll returns how often a waiter near the head of the line asks, give or take a quarter. Normally a
-// message comes first; a poll finds out if that was lost.
-func (t Terms) Poll() time.Duration {
-	return min(pollMost, max(t.HandOff().believed()/3, pollLeast))
-}
-
-// PlaceLease returns how long a place near the head lives without a new request.
-func (t Terms) PlaceLease() time.Duration { return 3*t.Poll() + time.Second }
 
 // backoff doubles from first with each failure, up to most.
 func backoff(failures int, first, most time.Duration) time.Duration {

@@ -58,7 +58,7 @@ const (
 )
 
 // MaxTry is how long an attempt lasts at most.
-const MaxTry = requestMost
+const MaxTry = maxRequestTime
 
 // NewTry describes an attempt that begins now, and ends at until at the latest.
 func NewTry(terms Terms, now, until Instant) Try {
