@@ -149,7 +149,7 @@ type rental struct {
 // TestServices runs the README's lock, schedule and flush, and the doctor, on each stand-in.
 func TestServices(t *testing.T) {
 	testcost.Bulk(t)
-	clitest.testcost.Long(t, "the stand-ins for services")
+	testcost.Long(t, "the stand-ins for services")
 	t.Parallel()
 	for _, s := range standIns {
 		t.Run(s.name, func(t *testing.T) {

@@ -8,11 +8,12 @@ import (
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
 	"github.com/lockkeeper/lockkeeper/internal/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/testcost"
 )
 
 // TestWitnessesAreNoLocks: a flush has a key in each slot of a cluster. No command takes it for a lock or a job.
 func TestWitnessesAreNoLocks(t *testing.T) {
-	clitest.testcost.Long(t, "the flush on a cluster")
+	testcost.Long(t, "the flush on a cluster")
 	t.Parallel()
 	nodes := redistest.StartCluster(t, 3, 0)
 	env := []string{"LOCKKEEPER_REDIS=" + clitest.ClusterURL(nodes[0])}

@@ -5,7 +5,7 @@
 //
 // The machines are:
 //
-//   - [Keeper]: when each [Lease] of a client is renewed, when belief in it ends, and
+//   - [Keeper]: when each [Lease] of a client is renewed, when its validity ends, and
 //     when each line has to ask;
 //   - [Line]: the calls of this process that wait for a key, first come first served, with one place in
 //     the line on the server for all of them. With its [Hold], it decides which call has the next turn

@@ -33,7 +33,7 @@ type Place struct {
 
 	looseBefore Loose // the same without the last request
 
-	// Belief in a hand-off starts at proof, if the message is newer than the last answer "held". proof
+	// The validity of a hand-off starts at proof, if the message is newer than the last answer "held". proof
 	// is when the request with that answer was sent, or else the owner's first request. The server gave
 	// the answer at heldAt, in us of its clock, when the holder had heldFence.
 	proof     Instant
@@ -46,7 +46,7 @@ type Place struct {
 
 	there  bool // the server has said that it has the place, or the lock
 	before int  // how many were before it, at the last answer
-	missed int  // hand-offs that came too late to be believed
+	missed int  // hand-offs that came too late to be relied on
 	wanted bool // another process waits for this owner
 
 	hasAskedAgain bool // after a grant with the terms of a call that had left
@@ -233,7 +233,7 @@ type Request struct {
 	Bound Instant // it is given up then
 }
 
-// LateBound returns until when a grant for a request is worth waiting for after Bound: half of the belief must be
+// LateBound returns until when a grant for a request is worth waiting for after Bound: half of the validity must be
 // left for a renewal over the same slow link.
 func (q Request) LateBound() Instant {
 	return q.Sent.Add(min(maxRequestTime, q.Kind.Terms.validity()/2))
@@ -287,7 +287,7 @@ func (l *Line) Replied(now Instant, q Request, r Reply) (Move, bool) {
 }
 
 // RepliedLate handles the answer to a request for which Replied has got NoAnswer. It takes only a grant that can
-// still be believed, and only if the server has said nothing else about the place since.
+// still be relied on, and only if the server has said nothing else about the place since.
 func (l *Line) RepliedLate(now Instant, q Request, r Reply) (m Move, taken bool) {
 	if r.Answer != Granted || l.place.Owner != q.Owner || l.place.there || now >= q.Kind.Terms.Until(q.Sent) {
 		return Move{}, false
@@ -414,7 +414,7 @@ const soon = 100 * time.Millisecond
 //
 // The message does not prove that the owner has the lock now. It may be late, and even be about a
 // missed hand-off after which the server answered "held". A newer hand-off happened after Place.proof,
-// and belief counts from there. If too little of it is left, the line asks again.
+// and validity counts from there. If too little of it is left, the line asks again.
 func (l *Line) Granted(now Instant, owner string, g Grant) (Move, bool) {
 	if l.hold != nil && l.hold.Owner == owner {
 		return Move{}, true // already known

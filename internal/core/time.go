@@ -32,8 +32,8 @@ type Terms struct {
 // validity returns for how long a hold may be relied on.
 func (t Terms) validity() time.Duration { return t.TTL - t.Margin }
 
-// Until returns the end of belief for a request sent at that instant. The server starts the TTL when it runs
-// the request, which may be long before the reply arrives. So belief must not count from the reply.
+// Until returns the end of validity for a request sent at that instant. The server starts the TTL when it runs
+// the request, which may be long before the reply arrives. So validity must not count from the reply.
 func (t Terms) Until(sent Instant) Instant { return sent.Add(t.TTL - t.Margin) }
 
 // renewInterval is RenewInterval, or less if a limit on the hold has left little more of the TTL than the margin.

@@ -114,7 +114,7 @@ func (t *Try) Replied(now, sent Instant, r Reply) (do Do, undo bool) {
 		if now < t.terms.Until(sent) {
 			return Obtained, false
 		}
-		// The lock was granted, but belief in it may be over by now.
+		// The lock was granted, but its validity may be over by now.
 		return Fail, true
 	case Held:
 		return Fail, undo

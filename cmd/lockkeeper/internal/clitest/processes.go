@@ -24,7 +24,6 @@ var (
 	Redis        = binarytest.Redis
 	WriteFile    = binarytest.WriteFile
 	NeedProgram  = binarytest.NeedProgram
-	SkipIfShort  = binarytest.SkipIfShort
 )
 
 // WithMetrics has the flags that a process needs for Get and Measures.

@@ -20,6 +20,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/demo"
 	"github.com/lockkeeper/lockkeeper/internal/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/testcost"
 )
 
 func TestMain(m *testing.M) {
@@ -167,7 +168,7 @@ func TestDemoServesUntilInterrupted(t *testing.T) {
 
 // A server that may evict any key can't have the view counter, and the rest of the show works there.
 func TestDemoOnACache(t *testing.T) {
-	clitest.testcost.Long(t, "the variants of the demo")
+	testcost.Long(t, "the variants of the demo")
 	t.Parallel()
 	server := redistest.Start(t, redistest.Args("--maxmemory", "100mb", "--maxmemory-policy", "allkeys-lru"))
 	if s := run(t, app(server.URL()), options(&syncBuffer{})); !strings.Contains(s.Views.Skipped, "allkeys-lru") {
@@ -176,7 +177,7 @@ func TestDemoOnACache(t *testing.T) {
 }
 
 func TestDemoOnARealServer(t *testing.T) {
-	clitest.testcost.Long(t, "the variants of the demo")
+	testcost.Long(t, "the variants of the demo")
 	t.Parallel()
 	server := redistest.Start(t)
 	server.Do(t, "SET", "somebody:else", "1")
@@ -196,7 +197,7 @@ func TestDemoOnARealServer(t *testing.T) {
 }
 
 func TestDemoWithInput(t *testing.T) {
-	clitest.testcost.Long(t, "the variants of the demo")
+	testcost.Long(t, "the variants of the demo")
 	t.Parallel()
 	dir := t.TempDir()
 	input, db := filepath.Join(dir, "in.jsonl"), filepath.Join(dir, "out.db")
@@ -251,7 +252,7 @@ func wantNothingProved(t *testing.T, s *demo.Summary, failure string) {
 }
 
 func TestDemoWithoutItsRedis(t *testing.T) {
-	clitest.testcost.Long(t, "the variants of the demo")
+	testcost.Long(t, "the variants of the demo")
 	t.Parallel()
 	server := redistest.Start(t)
 	screen := &syncBuffer{}

@@ -116,7 +116,7 @@ func TestDoctorTriesToWait(t *testing.T) {
 // TestTakeOnACluster: fixed names and take need no scan, and the printed rights cover the parcels of a prefix with braces.
 func TestTakeOnACluster(t *testing.T) {
 	testcost.Bulk(t)
-	clitest.testcost.Long(t, "a cluster")
+	testcost.Long(t, "a cluster")
 	t.Parallel()
 	s := clitest.NewStage(t, "", redistest.Args("--cluster-enabled", "yes")).Taking(pagedMappings)
 	slots := []string{"CLUSTER", "ADDSLOTS"}

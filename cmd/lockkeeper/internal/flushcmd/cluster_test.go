@@ -16,12 +16,13 @@ import (
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/internal/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/testcost"
 )
 
 // TestFlushOnACluster: the commands work with keys that can be marked or are scanned, and refuse
 // others before they touch anything.
 func TestFlushOnACluster(t *testing.T) {
-	clitest.testcost.Long(t, "the flush on a cluster")
+	testcost.Long(t, "the flush on a cluster")
 	t.Parallel()
 	nodes := redistest.StartCluster(t, 3, 0)
 	env := []string{"LOCKKEEPER_REDIS=" + clitest.ClusterURL(nodes[:2]...)}

@@ -14,6 +14,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
 	"github.com/lockkeeper/lockkeeper/internal/redistest"
 	"github.com/lockkeeper/lockkeeper/internal/storetest"
+	"github.com/lockkeeper/lockkeeper/internal/testcost"
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
 
@@ -321,7 +322,7 @@ func TestInitFindsTheJob(t *testing.T) {
 	for i, app := range applications {
 		t.Run(app.name, func(t *testing.T) {
 			if i%4 != 0 {
-				clitest.testcost.Long(t, "three of four layouts")
+				testcost.Long(t, "three of four layouts")
 			}
 			t.Parallel()
 			onEachDatabase(t, func(t *testing.T, p storetest.Place) {

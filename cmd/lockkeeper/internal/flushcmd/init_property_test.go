@@ -11,6 +11,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
 	"github.com/lockkeeper/lockkeeper/internal/storetest"
+	"github.com/lockkeeper/lockkeeper/internal/testcost"
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
 
@@ -78,7 +79,7 @@ func TestInitLeavesOtherColumnsAlone(t *testing.T) {
 		for seed := range uint64(3) {
 			t.Run(fmt.Sprint(app.name, "/seed ", seed), func(t *testing.T) {
 				if seed > 0 || i%4 != 3 {
-					clitest.testcost.Long(t, "most layouts and seeds")
+					testcost.Long(t, "most layouts and seeds")
 				}
 				t.Parallel()
 				kinds := storetest.Installed()

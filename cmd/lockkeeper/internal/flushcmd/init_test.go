@@ -14,6 +14,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/redistest"
 	"github.com/lockkeeper/lockkeeper/internal/store"
 	"github.com/lockkeeper/lockkeeper/internal/storetest"
+	"github.com/lockkeeper/lockkeeper/internal/testcost"
 )
 
 // flushDraft runs init, migrate, run and drain, as a new user does. It returns the text of the file.
@@ -69,7 +70,7 @@ func TestInitFillsAnExistingTable(t *testing.T) {
 }
 
 func TestInitCreatesTables(t *testing.T) {
-	clitest.testcost.Long(t, "init with every source")
+	testcost.Long(t, "init with every source")
 	t.Parallel()
 	const hostile = "a\"b\n    take: true # ${HOME} \u2028\t{x}"
 	for _, c := range []struct {
@@ -146,7 +147,7 @@ func TestInitLeavesOutThePassword(t *testing.T) {
 }
 
 func TestInitOnACluster(t *testing.T) {
-	clitest.testcost.Long(t, "init on a cluster")
+	testcost.Long(t, "init on a cluster")
 	t.Parallel()
 	nodes := redistest.StartCluster(t, 3, 0)
 	for _, node := range nodes {

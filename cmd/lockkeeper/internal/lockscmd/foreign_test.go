@@ -18,6 +18,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
 	"github.com/lockkeeper/lockkeeper/internal/monitor"
 	"github.com/lockkeeper/lockkeeper/internal/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/testcost"
 )
 
 const (
@@ -143,7 +144,7 @@ func TestForeignLocks(t *testing.T) {
 		testForeignLocks(s)
 	})
 	t.Run("cluster", func(t *testing.T) {
-		clitest.testcost.Long(t, "the tests on a cluster")
+		testcost.Long(t, "the tests on a cluster")
 		t.Parallel()
 		nodes := redistest.StartCluster(t, 2, 0)
 		rdb := redis.NewClusterClient(&redis.ClusterOptions{Addrs: []string{nodes[0].Addr()}})

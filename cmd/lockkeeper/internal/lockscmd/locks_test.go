@@ -165,7 +165,7 @@ func TestLs(t *testing.T) {
 // TestLsManyLocks: more locks than are sorted at a time are listed, each once, and without KEYS.
 func TestLsManyLocks(t *testing.T) {
 	testcost.Bulk(t)
-	clitest.testcost.Long(t, "the tests with many keys")
+	testcost.Long(t, "the tests with many keys")
 	t.Parallel()
 	s := newLockStage(t)
 	const locks = maxRun + 5000

@@ -24,12 +24,13 @@ import (
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/metrics"
 	"github.com/lockkeeper/lockkeeper/internal/monitor"
 	"github.com/lockkeeper/lockkeeper/internal/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/testcost"
 )
 
 // promtool runs Prometheus's own checks. It is in Debian's package prometheus.
 func promtool(t *testing.T, stdin string, args ...string) {
 	t.Helper()
-	clitest.testcost.Long(t, "promtool")
+	testcost.Long(t, "promtool")
 	cmd := exec.CommandContext(t.Context(), clitest.NeedProgram(t, "promtool"), args...)
 	cmd.Dir, cmd.Stdin = "../../../../packaging/prometheus", strings.NewReader(stdin)
 	if out, err := cmd.CombinedOutput(); err != nil {

@@ -19,6 +19,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
 	"github.com/lockkeeper/lockkeeper/internal/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/testcost"
 )
 
 func TestRunUsage(t *testing.T) {
@@ -280,7 +281,7 @@ func TestRunLosesItsKey(t *testing.T) {
 
 // TestRunLosesRedis: the command ends before another process can get the lock.
 func TestRunLosesRedis(t *testing.T) {
-	clitest.testcost.Long(t, "the tests that wait for a whole TTL")
+	testcost.Long(t, "the tests that wait for a whole TTL")
 	t.Parallel()
 	server := redistest.Start(t)
 	proxy := redistest.NewProxy(t, server.Addr())

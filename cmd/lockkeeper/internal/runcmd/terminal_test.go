@@ -6,6 +6,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
 	"github.com/lockkeeper/lockkeeper/internal/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/testcost"
 )
 
 // TestRunOnTerminals: two people use one lock.
@@ -85,7 +86,7 @@ func TestRunInTheBackground(t *testing.T) {
 // TestRunStoppedForTooLong: a command whose lock was lost while it was stopped does nothing
 // more.
 func TestRunStoppedForTooLong(t *testing.T) {
-	clitest.testcost.Long(t, "the tests that wait for a whole TTL")
+	testcost.Long(t, "the tests that wait for a whole TTL")
 	t.Parallel()
 	server := redistest.Start(t)
 	w := clitest.NewTerminal(t, server)

@@ -15,11 +15,12 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/config"
+	"github.com/lockkeeper/lockkeeper/internal/testcost"
 )
 
 // TestAgainstDebianCron gives the same generated crontabs to Debian's cron and to ParseCrontab.
 func TestAgainstDebianCron(t *testing.T) {
-	clitest.testcost.Long(t, "the comparison with Debian's cron")
+	testcost.Long(t, "the comparison with Debian's cron")
 	t.Parallel()
 	t.Run("times", testTimesAgainstCron)
 	t.Run("commands", testCommandsAgainstCron)

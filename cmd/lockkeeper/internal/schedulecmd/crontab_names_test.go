@@ -14,6 +14,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/config"
 	"github.com/lockkeeper/lockkeeper/internal/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/testcost"
 )
 
 // equalLines returns a crontab in which each | is the same line, and each other word sets a variable.
@@ -247,7 +248,7 @@ func TestCrontabKeepsNames(t *testing.T) {
 // A process restores records that Redis has lost. If another process was faster, it takes the names of that one, and
 // its running command goes on.
 func TestCrontabAfterALossOfData(t *testing.T) {
-	clitest.testcost.Long(t, "the wait for the next look at the records")
+	testcost.Long(t, "the wait for the next look at the records")
 	t.Parallel()
 	const key = "lockkeeper:crontab:{sync}:lk-jobs:lk-places"
 	s := newTaskStage(t, "0 0 1 1 *")

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
+	"github.com/lockkeeper/lockkeeper/internal/testcost"
 	"github.com/lockkeeper/lockkeeper/schedule"
 )
 
@@ -47,7 +48,7 @@ func scenarioOf(t *testing.T) scenario {
 // leader is done; twice only if its process was killed or lost the lock before it could tell. TestFleet
 // of package schedule has the same in simulated time, with more of everything.
 func TestScheduleFleet(t *testing.T) {
-	clitest.testcost.Long(t, "the fleet of processes")
+	testcost.Long(t, "the fleet of processes")
 	t.Parallel()
 	sc := scenarioOf(t)
 	var jobs strings.Builder

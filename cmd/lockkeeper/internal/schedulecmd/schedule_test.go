@@ -20,6 +20,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
 	"github.com/lockkeeper/lockkeeper/internal/monitor"
 	"github.com/lockkeeper/lockkeeper/internal/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/testcost"
 	"github.com/lockkeeper/lockkeeper/schedule"
 )
 
@@ -181,7 +182,7 @@ func TestScheduleWithoutRedis(t *testing.T) {
 // When Redis is lost, a running command ends before another process can get its lock. Everything
 // continues when Redis is back.
 func TestScheduleLosesRedis(t *testing.T) {
-	clitest.testcost.Long(t, "the tests that wait for a whole TTL")
+	testcost.Long(t, "the tests that wait for a whole TTL")
 	t.Parallel()
 	f := newFleet(t, `  - {name: long, every: 24h, leader: true, shell: "trap 'echo told >> OUT; exit 9' TERM; echo began >> OUT; while :; do sleep 0.1; done"}
   - {name: deaf, every: 24h, grace: 10m, shell: "trap '' TERM; echo deaf >> OUT; while :; do sleep 0.1; done"}
