@@ -15,8 +15,6 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
-
-	"github.com/lockkeeper/lockkeeper/internal/testcost"
 )
 
 // patience limits each wait for a server. Even a loaded machine needs far less.
@@ -175,7 +173,7 @@ func Installed(kind Kind) bool {
 }
 
 // skipIfShort skips a test on MySQL under -short.
-func testcost.Long(tb testing.TB, kind Kind) {
+func skipIfShort(tb testing.TB, kind Kind) {
 	tb.Helper()
 	if kind == MySQL && testing.Short() {
 		tb.Skip("make test-all runs the tests on MySQL")
@@ -198,7 +196,7 @@ func find(kind Kind) (engine, error) {
 // test has failed, the end of the server's log is printed.
 func Start(tb testing.TB, kind Kind, opts ...Option) *Server {
 	tb.Helper()
-	testcost.Long(tb, kind)
+	skipIfShort(tb, kind)
 	s, err := Run(tb.Context(), kind, opts...)
 	if err != nil {
 		giveUp(tb, kind, err)

@@ -4,8 +4,6 @@ import (
 	"context"
 	"sync"
 	"testing"
-
-	"github.com/lockkeeper/lockkeeper/internal/testcost"
 )
 
 // shared are the servers that the tests of this process share. The variable is global because the
@@ -28,7 +26,7 @@ func runShared(kind Kind) (*Server, error) {
 // it. It can't be killed or stopped, and ends with the process.
 func Shared(tb testing.TB, kind Kind) *Server {
 	tb.Helper()
-	testcost.Long(tb, kind)
+	skipIfShort(tb, kind)
 	start, ok := shared[kind]
 	if !ok {
 		tb.Fatalf("sqltest: unknown %s", kind)
