@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"time"
 
 	"github.com/lockkeeper/lockkeeper/internal/core"
 )
@@ -60,6 +61,53 @@ func (l *Lock) Do(ctx context.Context, fn func(ctx context.Context, lease *Lease
 	return lease.run(ctx, fn)
 }
 
+// run runs fn under the lease, and releases it however fn ends.
+func (l *Lease) run(ctx context.Context, fn func(ctx context.Context, lease *Lease) error) (err error) {
+	bound, cancel := l.Bind(ctx)
+	defer func() {
+		lost := l.Err() // before the release, which ends it too
+		cancel()
+		rerr := l.Release(ctx)
+		if lost == errPassed {
+			lost = nil
+		}
+		switch {
+		case lost == nil && errors.Is(rerr, ErrLost):
+			lost = rerr
+		case errors.Is(rerr, ErrUnavailable):
+			l.lock.c.cfg.Logger.Warn("lock not released yet; a retry or its TTL frees it", "error", rerr)
+		}
+		err = joinLoss(err, lost)
+	}()
+	return fn(bound, l)
+}
+
+// joinLoss adds the loss of the lease to the work's error, unless that contains it already.
+func joinLoss(err, lost error) error {
+	if lost == nil || errors.Is(err, lost) {
+		return err
+	}
+	if err == nil {
+		return lost
+	}
+	return errors.Join(err, lost)
+}
+
+// An acquireMode says how one call acquires a lock.
+type acquireMode struct {
+	waits         bool
+	isScoped      bool         // the call releases the lease itself, also when the client closes
+	defersMaxHold bool         // the time of WithMaxHold begins only with Lease.startMaxHold
+	until         core.Instant // a call that does not wait ends then at the latest
+
+	// reserve is the time that the call needs after its grant. It leaves the line that long before its deadline.
+	// Otherwise, under overload, each grant would go to the oldest call, which has no time left to use it.
+	reserve time.Duration
+}
+
+// An obtainFunc gets a lease of a lock. Each kind of lock has its own, and options such as Reentrant wrap it.
+type obtainFunc func(ctx context.Context, l *Lock, mode acquireMode) (*Lease, error)
+
 func (l *Lock) acquire(ctx context.Context, mode acquireMode) (*Lease, error) {
 	if l.err != nil {
 		return nil, l.err
@@ -110,16 +158,6 @@ func (l *Lock) blameOutage(ctx context.Context, err error, began core.Instant) e
 	return err
 }
 
-// traceAcquire calls Trace.Grant if the call has got a lease, and then Trace.Acquire.
-func (l *Lock) traceAcquire(result AcquireTrace) {
-	if result.Lease != nil {
-		result.Lease.traceGrant()
-	}
-	if trace := l.c.cfg.Trace; trace.Acquire != nil {
-		trace.Acquire(result)
-	}
-}
-
 // obtainExclusive is the obtainFunc of a mutex.
 func obtainExclusive(ctx context.Context, l *Lock, mode acquireMode) (*Lease, error) {
 	if mode.waits {
@@ -128,34 +166,317 @@ func obtainExclusive(ctx context.Context, l *Lock, mode acquireMode) (*Lease, er
 	return l.try(ctx, mode)
 }
 
-// run runs fn under the lease, and releases it however fn ends.
-func (l *Lease) run(ctx context.Context, fn func(ctx context.Context, lease *Lease) error) (err error) {
-	bound, cancel := l.Bind(ctx)
-	defer func() {
-		lost := l.Err() // before the release, which ends it too
-		cancel()
-		rerr := l.Release(ctx)
-		if lost == errPassed {
-			lost = nil
-		}
+// maxPatientTries is how many calls of Try may ask again at a time. Further ones end after their first request.
+const maxPatientTries = 2000
+
+// try takes a lock without waiting. It carries out the steps that core.Try decides.
+func (l *Lock) try(ctx context.Context, mode acquireMode) (*Lease, error) {
+	c, t := l.c, l.c.transport
+	now := c.clock.about()
+	machine := core.NewTry(l.kind.Terms, now, min(mode.until, c.clock.deadlineOf(ctx)))
+	if c.withdrawals.await(ctx, c.clock, l.keys[0], now.Add(machine.Until().Sub(now)/2)) {
+		now = c.clock.now()
+	}
+	owner := l.newOwner()
+	var overdue *flight
+	var hasHurried bool // a release of this client that an outage had held up
+	for isFirst := true; ; isFirst = false {
+		r := acquireRequest{lock: l, Request: core.Request{Owner: owner, Kind: l.kind, Sent: now, Bound: machine.Bound(now)}}
+		r.notAfter = t.serverTime(machine.Until())
+		machine.Asked(r.notAfter)
+		r.Bound = t.link.stretchBound(now, r.Bound, machine.Until())
+		var got response
 		switch {
-		case lost == nil && errors.Is(rerr, ErrLost):
-			lost = rerr
-		case errors.Is(rerr, ErrUnavailable):
-			l.lock.c.cfg.Logger.Warn("lock not released yet; a retry or its TTL frees it", "error", rerr)
+		case isFirst:
+			got, overdue = r.sendPatiently(ctx, false, machine.Until())
+		case overdue != nil:
+			got, overdue = r.sendBeside(ctx, overdue)
+		default:
+			got = r.send(ctx, false)
 		}
-		err = joinLoss(err, lost)
-	}()
-	return fn(bound, l)
+		result := r.readResponse(got)
+		now = c.clock.now()
+		step, needsUndo := machine.Replied(now, r.Sent, result.Reply)
+		mayAskAgain := step == core.Ask && ended(ctx) == nil && !c.isClosed()
+		if mayAskAgain && isFirst {
+			mayAskAgain = t.patientTries.Add(1) <= maxPatientTries
+			defer t.patientTries.Add(-1)
+		}
+		if mayAskAgain {
+			continue
+		}
+		if result.Answer == core.Held && !hasHurried && c.hurryReleases(l.keys[0], now) {
+			c.withdrawals.await(ctx, c.clock, l.keys[0], now.Add(machine.Until().Sub(now)/2))
+			now, hasHurried = c.clock.now(), true
+			continue
+		}
+		if step == core.Obtained {
+			return r.beginHold(ctx, mode, result.Grant, now, machine.Loose())
+		}
+		if needsUndo {
+			l.source.undoAcquire(ctx, l, owner, machine.Loose())
+		}
+		if c.isClosed() {
+			return nil, ErrClosed
+		}
+		return nil, acquireError(l.name, ended(ctx), result.held, result.err)
+	}
 }
 
-// joinLoss adds the loss of the lease to the work's error, unless that contains it already.
-func joinLoss(err, lost error) error {
-	if lost == nil || errors.Is(err, lost) {
-		return err
+// beginHold makes the lease for a request that was granted without a wait. Later calls stand in line behind it, unless
+// it is a sharer, or this process already has a line for the key. loose are the owner's requests without an answer.
+func (r *acquireRequest) beginHold(ctx context.Context, mode acquireMode, grant core.Grant, now core.Instant, loose core.Loose) (*Lease, error) {
+	l, c := r.lock, r.lock.c
+	first := &firstCall{call: l.newCall(ctx, mode)}
+	first.hold.core = core.NewHold(r.Owner, r.Kind, r.Sent, grant)
+	first.hold.core.Loose = loose
+	c.mu.Lock()
+	if c.closed {
+		c.mu.Unlock()
+		l.source.undoAcquire(ctx, l, r.Owner, loose)
+		return nil, ErrClosed
 	}
-	if err == nil {
-		return lost
+	defer c.mu.Unlock()
+	if _, hasLine := c.lines[l.keys[0]]; hasLine || l.sharing.isSharer {
+		first.hold.start(nil, l)
+	} else {
+		first.line.open(l, l.keys[0], c.newMutexOwner)
+		first.line.core.Take(now, first.hold.core)
+		first.line.isContended = true
+		first.hold.start(&first.line, l)
 	}
-	return errors.Join(err, lost)
+	first.accept(&first.hold, now, false)
+	return first.lease, nil
+}
+
+// waitInLine acquires a mutex. The call waits in the line that its process has for the key.
+func (l *Lock) waitInLine(ctx context.Context, mode acquireMode) (*Lease, error) {
+	c := l.c
+	now := c.clock.about()
+	c.mu.Lock()
+	ln := c.lines[l.keys[0]]
+	var a *call
+	switch {
+	case c.closed:
+		c.mu.Unlock()
+		return nil, ErrClosed
+	case ln == nil:
+		first := &firstCall{call: l.newCall(ctx, mode)}
+		a, ln = &first.call, &first.line
+		ln.open(l, l.keys[0], c.newMutexOwner)
+		ln.spare = &first.hold
+	case ln.core.Len() >= c.cfg.MaxQueue:
+		defer c.mu.Unlock()
+		return nil, queueFullError(l.name, ln.holder(now), ln.core.Len())
+	default:
+		a = new(call)
+		*a = l.newCall(ctx, mode)
+	}
+	a.waiter = core.Waiter{Call: a, Kind: l.kind}
+	if ln.core.Join(now, &a.waiter).Ask {
+		a.sendFirstRequest(ctx, ln, now)
+	}
+	a.mutexLine, a.joined = ln, now
+	return a.awaitAndUnlock(ctx, mutexRoom{a})
+}
+
+// A call is one acquisition of one lock. The client's mutex guards it until it has its lease or its error.
+type call struct {
+	lock       *Lock
+	mode       acquireMode
+	background backgroundContext
+
+	mutexLine *line // nil for a sharer
+	joined    core.Instant
+	waiter    core.Waiter
+	ready     chan struct{}   // gets a value when lease or err is set; nil until the caller waits
+	ctxDone   <-chan struct{} // of the caller's context; nil until the caller waits
+	isTooLate bool            // the context had ended when the lock came
+
+	lease *Lease
+	err   error
+	turn  Lease // lease points to it: one allocation for both
+}
+
+func (l *Lock) newCall(ctx context.Context, mode acquireMode) call {
+	return call{lock: l, mode: mode, background: *l.c.tasks.withValuesOf(ctx)}
+}
+
+// A firstCall is a call with the line and the hold that the first call for a key needs, in one allocation.
+type firstCall struct {
+	call
+	line line
+	hold hold
+}
+
+// sendFirstRequest sends the first request of a line in the caller's goroutine, which saves two switches between
+// goroutines. The keeper sends the later ones. The client's mutex must be held, and is released meanwhile.
+func (a *call) sendFirstRequest(ctx context.Context, ln *line, now core.Instant) {
+	c := a.lock.c
+	if c.transport.isSlowOrDown(a.lock.keys[0]) { // the caller must be able to leave before the answer
+		ln.apply(now, core.Move{Ask: true})
+		return
+	}
+	deadline := c.clock.deadlineOf(ctx)
+	r := ln.nextRequest(now, true, deadline)
+	c.mu.Unlock()
+	got, overdue := r.sendPatiently(ctx, true, min(deadline, r.LateBound()))
+	result := r.readResponse(got)
+	isCancelled := ctx.Err() == context.Canceled
+	now = c.clock.now()
+	c.mu.Lock()
+	ln.handleResult(now, &r, result)
+	a.isTooLate = isCancelled
+	if overdue != nil {
+		c.tasks.start(func() { ln.awaitLateGrant(overdue) })
+	}
+}
+
+// awaitAndUnlock waits until the call is served, or ctx has ended. The client's mutex must be held, and is released.
+func (a *call) awaitAndUnlock(ctx context.Context, room waitingRoom) (*Lease, error) {
+	c := a.lock.c
+	if a.isServed() {
+		c.mu.Unlock()
+		return a.result(ctx)
+	}
+	a.ready, a.ctxDone = make(chan struct{}, 1), ctx.Done()
+	if room.lastAnswer(c.clock.about()).err == nil { // otherwise the next answer shows whether there is a holder to wait for
+		c.listen()
+	}
+	c.mu.Unlock()
+	a.lock.noteWait(ctx)
+	for lastChance := a.lastChance(ctx); ; lastChance = nil {
+		select {
+		case <-a.ready:
+			return a.result(ctx)
+		case <-a.ctxDone:
+		case <-lastChance:
+		}
+		c.mu.Lock()
+		if a.isServed() {
+			c.mu.Unlock()
+			return a.result(ctx)
+		}
+		now := c.clock.now()
+		last := room.lastAnswer(now)
+		leaves := a.hasGivenUp() || (last.held != nil && last.err == nil)
+		if leaves {
+			room.leave(a, now)
+		}
+		c.mu.Unlock()
+		if leaves {
+			return nil, a.errorAtEnd(ctx, room, last)
+		}
+	}
+}
+
+// errorAtEnd returns the error of a call that has left its line. If it has left before its deadline, it waits for that,
+// and reports an outage that has begun meanwhile.
+func (a *call) errorAtEnd(ctx context.Context, room waitingRoom, last answer) error {
+	c := a.lock.c
+	if !a.hasGivenUp() {
+		<-a.ctxDone
+		c.mu.Lock()
+		last.err = room.lastAnswer(c.clock.now()).err
+		c.mu.Unlock()
+	}
+	return acquireError(a.lock.name, ended(ctx), last.held, last.err)
+}
+
+// lastChance returns a channel that gets a value when a grant would be of no use any more, or nil.
+func (a *call) lastChance(ctx context.Context) <-chan time.Time {
+	if a.mode.reserve == 0 {
+		return nil
+	}
+	deadline, ok := ctx.Deadline()
+	if !ok {
+		return nil
+	}
+	left := time.Until(deadline)
+	return time.After(left - min(a.mode.reserve, left/2))
+}
+
+func (a *call) isServed() bool { return a.lease != nil || a.err != nil }
+
+// hasGivenUp reports whether the context of a waiting call has ended.
+func (a *call) hasGivenUp() bool {
+	select {
+	case <-a.ctxDone:
+		return true
+	default:
+		return false
+	}
+}
+
+// result returns what a served call has got. A lease that has come too late is given back.
+func (a *call) result(ctx context.Context) (*Lease, error) {
+	if a.lease == nil || !a.isTooLate {
+		return a.lease, a.err
+	}
+	a.lease.abandon(ctx, 0)
+	var held *HeldError
+	if a.lease.wasContended {
+		held = &HeldError{Name: a.lock.name}
+	}
+	return nil, acquireError(a.lock.name, ended(ctx), held, nil)
+}
+
+func (a *call) waitingCall() *call { return a }
+
+// accept begins the call's turn with a hold.
+func (a *call) accept(h *hold, now core.Instant, wasContended bool) {
+	c, l := a.lock.c, &a.turn
+	*l = Lease{lock: a.lock, hold: h, isScoped: a.mode.isScoped, wasContended: wasContended, turn: h.core.Turns(), began: now}
+	l.fence.Store(h.core.Fence())
+	longest := a.lock.maxHold
+	if a.mode.defersMaxHold {
+		longest = 0
+	}
+	if h.turn == nil {
+		h.core.Lease.Limit(now, longest)
+		c.keeper.Hold(&h.core.Lease)
+	} else {
+		c.keeper.Limit(&h.core.Lease, now, longest)
+	}
+	h.turn, h.background = l, &a.background
+	c.wakeKeeper(now)
+	a.lease, a.isTooLate = l, a.hasGivenUp()
+	a.wake()
+}
+
+func (a *call) reject(err error) {
+	a.err = err
+	a.wake()
+}
+
+// wake wakes the call's goroutine, if it waits.
+func (a *call) wake() {
+	if a.ready != nil {
+		a.ready <- struct{}{} // never blocks: each call gets one value
+	}
+}
+
+// A waitingRoom is where a call waits inside its process. Its methods need the client's mutex.
+type waitingRoom interface {
+	// lastAnswer returns the holder of the lock, and why Redis has given no usable answer, as far as they are known.
+	lastAnswer(now core.Instant) answer
+
+	// leave removes a call that has neither its lease nor an error.
+	leave(a *call, now core.Instant)
+}
+
+// A mutexRoom is the line of a mutex as the waitingRoom of a call.
+type mutexRoom struct{ *call }
+
+func (r mutexRoom) lastAnswer(now core.Instant) answer {
+	last := r.mutexLine.lastAnswer(now)
+	if last.held == nil && r.mutexLine.heldUntil > r.joined { // the call has waited behind its own process, which is asking again
+		last.held = &HeldError{Name: r.lock.name}
+	}
+	return last
+}
+
+func (r mutexRoom) leave(a *call, now core.Instant) {
+	move, _ := r.mutexLine.core.Leave(&a.waiter)
+	r.mutexLine.apply(now, move)
 }

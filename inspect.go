@@ -1,15 +1,19 @@
 package lockkeeper
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"hash/maphash"
 	"iter"
+	"maps"
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
+	"unicode"
 
 	"github.com/lockkeeper/lockkeeper/internal/core"
 	"github.com/lockkeeper/lockkeeper/internal/script"
@@ -23,192 +27,37 @@ type State struct {
 	Left   time.Duration // until it is free unless renewed; negative: it has no TTL
 }
 
-// Inspect asks the server for the holder of a lock, in one round trip. The answer may be out of date
-// when it arrives: don't base a decision on it.
-func (c *Client) Inspect(ctx context.Context, name string) (State, error) {
-	keys, err := keysOf(c.cfg.Prefix, name)
-	if err != nil {
-		return State{}, err
-	}
-	states, err := c.states(ctx, keys[:1])
-	if err != nil {
-		return State{}, unavailable("inspect", name, err)
-	}
-	return states[0], nil
+// A Holder describes the holder of a lock, as stored in the lock's value.
+type Holder struct {
+	Owner   string    // the hold's own random token; "" for a foreign holder
+	Fence   Fence     // 0 for a foreign holder
+	Since   time.Time // server time of the grant; zero for a foreign holder
+	Label   string    // its name for people, from Config.Label or WithLabel
+	Foreign bool      // the value is not ours: a plain SET, or another library
+
+	Reader bool // it holds a Shared lock
+	Slots  int  // the n with which it holds a Semaphore; 0 for other kinds
+	Slot   int  // see Lease.Slot
+
+	// Group is the number of holders if a Semaphore or a Shared lock has had several at a time since it was free.
+	// Then this Holder stands for all of them, and Queue.Holds has each one. It may count dead holders. Above
+	// 900 holders, the number can be too small, except in a HeldError.
+	Group int
 }
 
-// states reads the locks with these keys in one request.
-func (c *Client) states(ctx context.Context, keys []string) ([]State, error) {
-	if c.isClosed() {
-		return nil, ErrClosed
-	}
-	if err := notStarted(ctx); err != nil {
-		return nil, err
-	}
-	reply, err := c.transport.run(ctx, stateScript, c.clock.boundOf(ctx), keys, nil)
-	if err != nil {
-		return nil, err
-	}
-	v, ok := reply.([]any)
-	if !ok || len(v) != 1+2*len(keys) {
-		return nil, unexpected(reply)
-	}
-	states := make([]State, len(keys))
-	for i, key := range keys {
-		states[i] = c.stateOf(key, v[1+2*i], v[2+2*i])
-	}
-	return states, nil
-}
-
-// stateOf reads a lock's value and the milliseconds that it has left.
-func (c *Client) stateOf(key string, value, left any) State {
-	s := State{Name: strings.TrimPrefix(key, c.cfg.Prefix)}
-	if value, held := value.(string); held {
-		s.Held, s.Holder = true, parseHolder(value)
-		s.Left = time.Duration(number(left)) * time.Millisecond
-	}
-	return s
-}
-
-// List yields the locks whose name matches a glob pattern of Redis ("*" is all), in no order. Locks of
-// foreign clients are included. List needs a Conn that is a Scanner, does not block the server, and may
-// miss a lock that is taken or released meanwhile. The first error ends it.
-func (c *Client) List(ctx context.Context, match string) iter.Seq2[State, error] {
-	read := func(page []string) ([]State, error) { return c.states(ctx, page) }
-	return listed(ctx, c, match, read, func(s *State) bool { return s.Held })
-}
-
-// listed yields the locks that match and are held, as read returns them.
-func listed[T any](ctx context.Context, c *Client, match string, read func(page []string) ([]T, error), held func(*T) bool) iter.Seq2[T, error] {
-	return func(yield func(T, error) bool) {
-		var none T
-		for page, err := range c.pages(ctx, match) {
-			if err != nil {
-				yield(none, err)
-				return
-			}
-			list, err := readPage(ctx, c, page, read, held)
-			if err != nil {
-				yield(none, unavailable("list", page[0], err))
-				return
-			}
-			for i := range list {
-				if held(&list[i]) && !yield(list[i], nil) {
-					return
-				}
-			}
-		}
-	}
-}
-
-// A recent remembers the hashes of the latest keys, at least maxRecent of them. If a scan repeats a
-// key, it does so soon.
-type recent struct {
-	seed          maphash.Seed
-	latest, older map[uint64]struct{}
-}
-
-const maxRecent = 1 << 17
-
-// add reports whether a key is new.
-func (r *recent) add(key string) bool {
-	hash := maphash.String(r.seed, key)
-	_, isLatest := r.latest[hash]
-	if _, isOlder := r.older[hash]; isLatest || isOlder {
-		return false
-	}
-	if len(r.latest) == maxRecent {
-		r.older, r.latest = r.latest, make(map[uint64]struct{}, maxRecent)
-	}
-	r.latest[hash] = struct{}{}
-	return true
-}
-
-// pages yields the keys of the matching locks, some at a time and each once. The first error ends it. A
-// page is valid until the next one.
-func (c *Client) pages(ctx context.Context, match string) iter.Seq2[[]string, error] {
-	return func(yield func([]string, error) bool) {
-		if c.isClosed() {
-			yield(nil, ErrClosed)
-			return
-		}
-		if err := notStarted(ctx); err != nil {
-			yield(nil, unavailable("list", match, err))
-			return
-		}
-		scanner, ok := c.transport.conn.(Scanner)
-		if !ok {
-			yield(nil, invalidf("this Conn is not a Scanner, so it can't list"))
-			return
-		}
-		seen := recent{seed: maphash.MakeSeed(), latest: make(map[uint64]struct{})}
-		var page []string
-		for key, err := range script.Scan(ctx, scanner, script.EscapeGlob(c.cfg.Prefix)+match) {
-			if err != nil {
-				yield(nil, unavailable("list", match, err))
-				return
-			}
-			if core.IsDerived(key) || strings.HasSuffix(key, pauseSuffix) || !seen.add(key) {
-				continue
-			}
-			if page = append(page, key); len(page) == 100 {
-				if !yield(page, nil) {
-					return
-				}
-				page = page[:0]
-			}
-		}
-		if len(page) > 0 {
-			yield(page, nil)
-		}
-	}
-}
-
-// Break takes a lock away from its holder, if the hold still has this fence: an operator
-// breaks the hold that Inspect has shown, never a later one. The holder's context ends at
-// its next renewal, at a third of its TTL. Until then two processes may believe that they
-// hold the lock, and only a fence that the store checks keeps the old one from writing.
-//
-// If a Semaphore or a Shared lock has several holders, the fence of one of Queue.Holds ends only that hold, and
-// the fence of their group ends all.
-//
-// The error matches ErrNotHeld if the lock is free, and ErrHeld if its fence is another
-// one or its holder is foreign.
-func (c *Client) Break(ctx context.Context, name string, fence Fence) error {
-	keys, err := keysOf(c.cfg.Prefix, name)
+// String returns the holder in words.
+func (h Holder) String() string {
 	switch {
-	case err != nil:
-		return err
-	case !fence.Valid():
-		return invalidf("fence 0 is no fence: name the one that Inspect shows")
-	case c.isClosed():
-		return ErrClosed
+	case h.Foreign:
+		return "a holder that is not Lockkeeper"
+	case h.Owner == "":
+		return "nobody"
+	case h.Group == 1:
+		return "1 holder"
+	case h.Group > 1:
+		return fmt.Sprintf("%d holders", h.Group)
 	}
-	if err := notStarted(ctx); err != nil {
-		return unavailable("break", name, err)
-	}
-	reply, err := c.transport.run(ctx, c.scripts.breaks, c.clock.boundOf(ctx), c.scripts.pauseKeys.appendTo(keys[:]), []string{fence.String()})
-	if err != nil {
-		return unavailable("break", name, err)
-	}
-	if reply == int64(1) {
-		return nil
-	}
-	v, ok := reply.([]any)
-	if !ok || len(v) != 3 {
-		return unavailable("break", name, unexpected(reply))
-	}
-	value, held := v[0].(string)
-	if !held {
-		return fmt.Errorf("%w: %q is free", ErrNotHeld, name)
-	}
-	holder, left := parseHolder(value), time.Duration(number(v[1]))*time.Millisecond
-	if holder.Group > 0 {
-		if isBroken, err := c.breakHold(ctx, keys[0], fence); isBroken || err != nil {
-			return unavailable("break", name, err)
-		}
-	}
-	return &HeldError{Name: name, Holder: holder, Left: left, Err: errors.New("this is not the hold to break")}
+	return quoteIfUnsafe(h.Label) + " (fence " + h.Fence.String() + ")"
 }
 
 // A Queue has the holder of a lock and the processes that wait for it, at one instant.
@@ -229,9 +78,33 @@ type Waiter struct {
 	Left  time.Duration // until its place expires unless it asks again; 0: it has expired, and the waiter is passed over
 }
 
-// mostWaiters is how many places one request may read. That takes the server some milliseconds, in
-// which it answers no other client.
-const mostWaiters = 1000
+// A Hold is one holder of a Semaphore or a Shared lock.
+type Hold struct {
+	Holder Holder
+	Left   time.Duration // until the hold ends unless it is renewed
+}
+
+// Inspect asks the server for the holder of a lock, in one round trip. The answer may be out of date
+// when it arrives: don't base a decision on it.
+func (c *Client) Inspect(ctx context.Context, name string) (State, error) {
+	keys, err := keysOf(c.cfg.Prefix, name)
+	if err != nil {
+		return State{}, err
+	}
+	states, err := c.states(ctx, keys[:1])
+	if err != nil {
+		return State{}, unavailable("inspect", name, err)
+	}
+	return states[0], nil
+}
+
+// List yields the locks whose name matches a glob pattern of Redis ("*" is all), in no order. Locks of
+// foreign clients are included. List needs a Conn that is a Scanner, does not block the server, and may
+// miss a lock that is taken or released meanwhile. The first error ends it.
+func (c *Client) List(ctx context.Context, match string) iter.Seq2[State, error] {
+	read := func(page []string) ([]State, error) { return c.states(ctx, page) }
+	return listed(ctx, c, match, read, func(s *State) bool { return s.Held })
+}
 
 // Queue asks the server for the holder of a lock and the processes that wait for it, in one round trip.
 // It returns the first waiters, up to most, which may be 0 to 1000; Length counts all. A lock with several holders
@@ -288,6 +161,103 @@ func (c *Client) QueuesOf(ctx context.Context, names ...string) ([]Queue, error)
 	return all, nil
 }
 
+// Break takes a lock away from its holder, if the hold still has this fence: an operator
+// breaks the hold that Inspect has shown, never a later one. The holder's context ends at
+// its next renewal, at a third of its TTL. Until then two processes may believe that they
+// hold the lock, and only a fence that the store checks keeps the old one from writing.
+//
+// If a Semaphore or a Shared lock has several holders, the fence of one of Queue.Holds ends only that hold, and
+// the fence of their group ends all.
+//
+// The error matches ErrNotHeld if the lock is free, and ErrHeld if its fence is another
+// one or its holder is foreign.
+func (c *Client) Break(ctx context.Context, name string, fence Fence) error {
+	keys, err := keysOf(c.cfg.Prefix, name)
+	switch {
+	case err != nil:
+		return err
+	case !fence.Valid():
+		return invalidf("fence 0 is no fence: name the one that Inspect shows")
+	case c.isClosed():
+		return ErrClosed
+	}
+	if err := notStarted(ctx); err != nil {
+		return unavailable("break", name, err)
+	}
+	reply, err := c.transport.run(ctx, c.scripts.breaks, c.clock.boundOf(ctx), c.scripts.pauseKeys.appendTo(keys[:]), []string{fence.String()})
+	if err != nil {
+		return unavailable("break", name, err)
+	}
+	if reply == int64(1) {
+		return nil
+	}
+	v, ok := reply.([]any)
+	if !ok || len(v) != 3 {
+		return unavailable("break", name, unexpected(reply))
+	}
+	value, held := v[0].(string)
+	if !held {
+		return fmt.Errorf("%w: %q is free", ErrNotHeld, name)
+	}
+	holder, left := parseHolder(value), time.Duration(number(v[1]))*time.Millisecond
+	if holder.Group > 0 {
+		if isBroken, err := c.breakHold(ctx, keys[0], fence); isBroken || err != nil {
+			return unavailable("break", name, err)
+		}
+	}
+	return &HeldError{Name: name, Holder: holder, Left: left, Err: errors.New("this is not the hold to break")}
+}
+
+// breakHold ends the hold with this fence in a lock's group. It reports whether there was one.
+func (c *Client) breakHold(ctx context.Context, key string, fence Fence) (bool, error) {
+	holds, err := c.readHolds(ctx, key, MaxSlots)
+	i := slices.IndexFunc(holds, func(h Hold) bool { return h.Holder.Fence == fence })
+	if i < 0 {
+		return false, err
+	}
+	l := c.lockOfKey(key, sharing{isSharer: true})
+	args := []string{script.ValueMark + holds[i].Holder.Owner + ":", "", fence.String()}
+	reply, err := c.transport.run(ctx, l.scripts.release.one, c.clock.boundOf(ctx), l.scriptKeys(), args)
+	return reply == int64(1), err
+}
+
+// states reads the locks with these keys in one request.
+func (c *Client) states(ctx context.Context, keys []string) ([]State, error) {
+	if c.isClosed() {
+		return nil, ErrClosed
+	}
+	if err := notStarted(ctx); err != nil {
+		return nil, err
+	}
+	reply, err := c.transport.run(ctx, stateScript, c.clock.boundOf(ctx), keys, nil)
+	if err != nil {
+		return nil, err
+	}
+	v, ok := reply.([]any)
+	if !ok || len(v) != 1+2*len(keys) {
+		return nil, unexpected(reply)
+	}
+	states := make([]State, len(keys))
+	for i, key := range keys {
+		states[i] = c.stateOf(key, v[1+2*i], v[2+2*i])
+	}
+	return states, nil
+}
+
+// stateOf reads a lock's value and the milliseconds that it has left.
+func (c *Client) stateOf(key string, value, left any) State {
+	s := State{Name: strings.TrimPrefix(key, c.cfg.Prefix)}
+	if value, held := value.(string); held {
+		s.Held, s.Holder = true, parseHolder(value)
+		s.Left = time.Duration(number(left)) * time.Millisecond
+	}
+	return s
+}
+
+// mostWaiters is how many places one request may read. That takes the server some milliseconds, in
+// which it answers no other client.
+const mostWaiters = 1000
+
 // queues reads the locks with these keys, and the first waiters of each, in one request.
 func (c *Client) queues(ctx context.Context, locks []string, most int) ([]Queue, error) {
 	if c.isClosed() {
@@ -328,17 +298,6 @@ func (c *Client) queues(ctx context.Context, locks []string, most int) ([]Queue,
 	return queues, nil
 }
 
-// addHolds fills in Queue.Holds. A group needs a request of its own.
-func (c *Client) addHolds(ctx context.Context, q *Queue) (err error) {
-	switch {
-	case q.Holder.Group > 0:
-		q.Holds, err = c.readHolds(ctx, c.cfg.Prefix+q.Name, maxHolds)
-	case q.Holder.isSharer():
-		q.Holds = []Hold{{q.Holder, q.Left}}
-	}
-	return err
-}
-
 // parseWaiter reads an owner, the start of its wait, and its place, which is DEADLINE:GRANT:LENGTH:WAKE
 // and the label. LENGTH is that of WAKE. See join.lua.
 func parseWaiter(v []any, us int64) Waiter {
@@ -354,4 +313,200 @@ func parseWaiter(v []any, us int64) Waiter {
 	}
 	w.Left = max(0, time.Duration(number(part[0])-us)*time.Microsecond)
 	return w
+}
+
+// addHolds fills in Queue.Holds. A group needs a request of its own.
+func (c *Client) addHolds(ctx context.Context, q *Queue) (err error) {
+	switch {
+	case q.Holder.Group > 0:
+		q.Holds, err = c.readHolds(ctx, c.cfg.Prefix+q.Name, maxHolds)
+	case q.Holder.isSharer():
+		q.Holds = []Hold{{q.Holder, q.Left}}
+	}
+	return err
+}
+
+// maxHolds is how many holders of one lock a Queue has.
+const maxHolds = 1000
+
+// readHolds returns the members of a lock's group, by slot and then by fence.
+func (c *Client) readHolds(ctx context.Context, key string, most int) ([]Hold, error) {
+	keys := c.lockOfKey(key, sharing{isSharer: true}).holdKeys()
+	reply, err := c.transport.run(ctx, holdersScript, c.clock.boundOf(ctx), keys[:], []string{strconv.Itoa(most)})
+	if err != nil {
+		return nil, err
+	}
+	texts := script.Texts(reply)
+	if len(texts)%2 != 1 {
+		return nil, unexpected(reply)
+	}
+	now := time.UnixMicro(number(texts[0])).Truncate(time.Millisecond)
+	var holds []Hold
+	for pair := range slices.Chunk(texts[1:], 2) {
+		end, rest, _ := strings.Cut(pair[1], ":")
+		slot, rest, _ := strings.Cut(rest, ":")
+		h := Hold{parseHolder(script.ValueMark + pair[0] + ":" + rest), time.UnixMilli(number(end)).Sub(now)}
+		if h.Holder.Slot = int(number(slot)); h.Left >= 0 && !h.Holder.Foreign {
+			holds = append(holds, h)
+		}
+	}
+	slices.SortFunc(holds, func(a, b Hold) int {
+		return cmp.Or(a.Holder.Slot-b.Holder.Slot, cmp.Compare(a.Holder.Fence, b.Holder.Fence))
+	})
+	return holds, nil
+}
+
+func (h Holder) isSharer() bool { return h.Reader || h.Slots > 0 }
+
+// quoteIfUnsafe returns a label as it may be printed. Any client, in any language, can have written it.
+func quoteIfUnsafe(label string) string {
+	if strings.ContainsFunc(label, isObeyed) {
+		return strconv.Quote(label)
+	}
+	return label
+}
+
+// isObeyed reports whether a terminal obeys a character instead of showing it: control characters, and
+// marks that change the direction of a text.
+func isObeyed(r rune) bool { return unicode.IsControl(r) || unicode.Is(unicode.Bidi_Control, r) }
+
+// parseHolder reads a lock's value.
+func parseHolder(value string) Holder {
+	v, ours := script.ParseValue(value)
+	if !ours {
+		return Holder{Foreign: true}
+	}
+	s := sharingOf(v.Owner)
+	h := Holder{Owner: v.Owner, Fence: Fence(v.Fence), Since: time.UnixMicro(v.Since), Label: v.Label, Reader: s.isReader(), Slots: s.slots}
+	if rest, ok := strings.CutPrefix(v.Label, groupLabel+" "); ok && s.isSharer && strings.HasPrefix(v.Owner, "*") {
+		slots, _, _ := strings.Cut(rest, " ")
+		h.Group, h.Label = max(1, strings.Count(slots, "1")), groupLabel
+	}
+	return h
+}
+
+// groupLabel begins the label of a lock with several holders, see lua/hold.lua.
+const groupLabel = "several holders"
+
+// listed yields the locks that match and are held, as read returns them.
+func listed[T any](ctx context.Context, c *Client, match string, read func(page []string) ([]T, error), held func(*T) bool) iter.Seq2[T, error] {
+	return func(yield func(T, error) bool) {
+		var none T
+		for page, err := range c.pages(ctx, match) {
+			if err != nil {
+				yield(none, err)
+				return
+			}
+			list, err := readPage(ctx, c, page, read, held)
+			if err != nil {
+				yield(none, unavailable("list", page[0], err))
+				return
+			}
+			for i := range list {
+				if held(&list[i]) && !yield(list[i], nil) {
+					return
+				}
+			}
+		}
+	}
+}
+
+// pages yields the keys of the matching locks, some at a time and each once. The first error ends it. A
+// page is valid until the next one.
+func (c *Client) pages(ctx context.Context, match string) iter.Seq2[[]string, error] {
+	return func(yield func([]string, error) bool) {
+		if c.isClosed() {
+			yield(nil, ErrClosed)
+			return
+		}
+		if err := notStarted(ctx); err != nil {
+			yield(nil, unavailable("list", match, err))
+			return
+		}
+		scanner, ok := c.transport.conn.(Scanner)
+		if !ok {
+			yield(nil, invalidf("this Conn is not a Scanner, so it can't list"))
+			return
+		}
+		seen := recent{seed: maphash.MakeSeed(), latest: make(map[uint64]struct{})}
+		var page []string
+		for key, err := range script.Scan(ctx, scanner, script.EscapeGlob(c.cfg.Prefix)+match) {
+			if err != nil {
+				yield(nil, unavailable("list", match, err))
+				return
+			}
+			if core.IsDerived(key) || strings.HasSuffix(key, pauseSuffix) || !seen.add(key) {
+				continue
+			}
+			if page = append(page, key); len(page) == 100 {
+				if !yield(page, nil) {
+					return
+				}
+				page = page[:0]
+			}
+		}
+		if len(page) > 0 {
+			yield(page, nil)
+		}
+	}
+}
+
+// A recent remembers the hashes of the latest keys, at least maxRecent of them. If a scan repeats a
+// key, it does so soon.
+type recent struct {
+	seed          maphash.Seed
+	latest, older map[uint64]struct{}
+}
+
+const maxRecent = 1 << 17
+
+// add reports whether a key is new.
+func (r *recent) add(key string) bool {
+	hash := maphash.String(r.seed, key)
+	_, isLatest := r.latest[hash]
+	if _, isOlder := r.older[hash]; isLatest || isOlder {
+		return false
+	}
+	if len(r.latest) == maxRecent {
+		r.older, r.latest = r.latest, make(map[uint64]struct{}, maxRecent)
+	}
+	r.latest[hash] = struct{}{}
+	return true
+}
+
+// readPage reads the locks with these keys in one request. If that is not possible, it sends one for each slot, or
+// one for each lock.
+func readPage[T any](ctx context.Context, c *Client, keys []string, read func(keys []string) ([]T, error), held func(*T) bool) (list []T, err error) {
+	bySlot := c.transport.layout.bySlot(false)
+	if !bySlot {
+		list, err = read(keys)
+		bySlot = c.transport.layout.splits(keys, err)
+	}
+	if bySlot {
+		slots := make(map[uint16][]string)
+		for _, key := range keys {
+			slots[script.Slot(key)] = append(slots[script.Slot(key)], key)
+		}
+		list, err = readGroups(slices.Collect(maps.Values(slots)), read)
+	}
+	byLock := script.IsSlotMoving(err)
+	if !bySlot && len(list) > 1 && slices.ContainsFunc(list[1:], func(lock T) bool { return !held(&lock) }) {
+		spread, _ := c.transport.layout.survey.Find(ctx) // a lock that seems free may be on another server
+		byLock = spread != script.OnOneServer
+	}
+	if byLock {
+		return readGroups(slices.Collect(slices.Chunk(keys, 1)), read)
+	}
+	return list, err
+}
+
+// readGroups sends one request for each group of keys, side by side.
+func readGroups[T any](groups [][]string, read func(keys []string) ([]T, error)) ([]T, error) {
+	var requests sync.WaitGroup
+	lists, errs := make([][]T, len(groups)), make([]error, len(groups))
+	for i, keys := range groups {
+		requests.Go(func() { lists[i], errs[i] = read(keys) })
+	}
+	requests.Wait()
+	return slices.Concat(lists...), cmp.Or(errs...)
 }

@@ -9,15 +9,11 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/lockkeeper/lockkeeper/internal/backoff"
 	"github.com/lockkeeper/lockkeeper/internal/core"
+	"github.com/lockkeeper/lockkeeper/internal/gate"
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
-
-// errReleased is Err of a lease that was released.
-var errReleased = fmt.Errorf("%w: the lease was released", ErrNotHeld)
-
-// errPassed is Err of a lease that was passed on.
-var errPassed = fmt.Errorf("%w: the lease was passed on", ErrNotHeld)
 
 // A Lease is one hold of a lock. The client renews it until it is released or
 // lost. All methods are safe for concurrent use.
@@ -106,14 +102,6 @@ func (l *Lease) Of(name string) *Lease {
 	return l.parts[i]
 }
 
-// singles returns the leases of each name.
-func (l *Lease) singles() []*Lease {
-	if l.parts == nil {
-		return []*Lease{l}
-	}
-	return l.parts
-}
-
 // Deadline returns when the lease ends unless a renewal succeeds. The key expires later, by the margin
 // at least.
 func (l *Lease) Deadline() time.Time {
@@ -135,16 +123,6 @@ func (l *Lease) Done() <-chan struct{} {
 	return l.doneLocked()
 }
 
-func (l *Lease) doneLocked() <-chan struct{} {
-	if l.done == nil {
-		l.done = make(chan struct{})
-		if l.err != nil {
-			close(l.done)
-		}
-	}
-	return l.done
-}
-
 // Err returns nil while the lease may be relied on. After that it returns a *LostError, or an error
 // that matches ErrNotHeld (released) or ErrClosed. It checks the clock itself, so the first call after
 // a pause of the process notices a loss.
@@ -153,6 +131,60 @@ func (l *Lease) Err() error {
 		return l.checkParts()
 	}
 	return l.errAt(l.lock.c.clock.now())
+}
+
+// Bind returns a context that ends when parent does, or when the lease is over,
+// with Err as its cause. Several contexts can be bound. Calling cancel frees it and
+// does not touch the lease. A lock that is Reentrant finds the lease in this context.
+func (l *Lease) Bind(parent context.Context) (context.Context, context.CancelFunc) {
+	inner, cancel := context.WithCancelCause(parent)
+	b := &boundContext{Context: inner, lease: l, cancel: cancel}
+	if err := l.Err(); err != nil {
+		cancel(err)
+		return b, func() {}
+	}
+	c := l.lock.c
+	c.mu.Lock()
+	if err := l.err; err != nil { // it ended after the call of Err
+		c.mu.Unlock()
+		cancel(err)
+		return b, func() {}
+	}
+	if l.bound == nil {
+		l.bound = make(map[*context.CancelCauseFunc]struct{})
+	}
+	l.bound[&b.cancel] = struct{}{}
+	c.mu.Unlock()
+	return b, func() {
+		c.mu.Lock()
+		delete(l.bound, &b.cancel)
+		c.mu.Unlock()
+		cancel(context.Canceled)
+	}
+}
+
+// errReleased is Err of a lease that was released.
+var errReleased = fmt.Errorf("%w: the lease was released", ErrNotHeld)
+
+// errPassed is Err of a lease that was passed on.
+var errPassed = fmt.Errorf("%w: the lease was passed on", ErrNotHeld)
+
+// singles returns the leases of each name.
+func (l *Lease) singles() []*Lease {
+	if l.parts == nil {
+		return []*Lease{l}
+	}
+	return l.parts
+}
+
+func (l *Lease) doneLocked() <-chan struct{} {
+	if l.done == nil {
+		l.done = make(chan struct{})
+		if l.err != nil {
+			close(l.done)
+		}
+	}
+	return l.done
 }
 
 // checkParts is Err for the lease of All.
@@ -256,17 +288,6 @@ func (l *Lease) markTaken() error {
 	return err
 }
 
-// maxGiveBack is how long a call waits for the release of a lease that it does not return.
-const maxGiveBack = 100 * time.Millisecond
-
-// abandon gives back a lease that its call does not get. It waits for that until a time, and goes on in the background.
-func (l *Lease) abandon(ctx context.Context, until core.Instant) {
-	c, key := l.lock.c, l.lock.keys[0]
-	until = min(until, c.clock.now().Add(maxGiveBack))
-	c.startWithdrawal([]string{key}, func() { l.lock.source.giveBack(ctx, l) })
-	c.withdrawals.await(ctx, c.clock, key, until)
-}
-
 // heldErrorLocked describes a lease of this process to the calls that wait for it.
 func (l *Lease) heldErrorLocked(now core.Instant) *HeldError {
 	h, s := l.hold.core, l.hold.lock.sharing
@@ -280,76 +301,148 @@ func (l *Lease) heldErrorLocked(now core.Instant) *HeldError {
 	}
 }
 
-// A nest has the inner leases of a lease. The client's mutex guards it.
-type nest struct {
-	inner map[*Lease]struct{} // that are not released, or have inner leases themselves
-	turn  chan struct{}       // has a value while one of them has its turn; nil if they take no turns
-}
-
-func (n *nest) endTurn() {
-	if n.turn != nil {
-		<-n.turn
-	}
-}
-
-// familyLocked appends the lease and all its inner leases.
-func (l *Lease) familyLocked(to []*Lease) []*Lease {
-	to = append(to, l)
-	if l.nest != nil {
-		for inner := range l.nest.inner {
-			to = inner.familyLocked(to)
-		}
-	}
-	return to
-}
-
-// markReleasedLocked records the first release of a lease. It reports whether that was the last lease of the turn, so
-// that the lock has to be given back.
-func (l *Lease) markReleasedLocked() (isLast bool) {
-	l.released = true
-	for ; l.released && !l.hasInnerLocked(); l = l.outer {
-		if l.outer == nil {
-			return true
-		}
-		delete(l.outer.nest.inner, l)
-		l.outer.nest.endTurn()
-	}
-	return false
-}
-
-// markClosedLocked is markReleasedLocked for Close, which leaves the lease of Do to its call.
-func (l *Lease) markClosedLocked() (isLast bool) {
-	return !l.released && !l.isScoped && l.markReleasedLocked()
-}
-
-func (l *Lease) hasInnerLocked() bool { return l.nest != nil && len(l.nest.inner) > 0 }
-
-// traceLoss calls Trace.Lose.
-func (l *Lease) traceLoss(err error) {
-	if trace := l.lock.c.cfg.Trace; trace != nil && trace.Lose != nil {
-		trace.Lose(LoseTrace{Lease: l, Err: err})
-	}
-}
-
-// traceGrant calls Trace.Grant.
-func (l *Lease) traceGrant() {
+// callAtEnd has f called when the lease is over, or now if it is. It replaces an earlier function.
+func (l *Lease) callAtEnd(f func(error)) {
 	c := l.lock.c
-	trace := c.cfg.Trace
 	c.mu.Lock()
-	l.granted = true
-	over := l.err != nil
+	err := l.err
+	l.atEnd = f
 	c.mu.Unlock()
-	if trace.Grant != nil {
-		trace.Grant(GrantTrace{Lease: l, Passed: l.turn > 0 || l.outer != nil})
-	}
-	if over { // it has ended before Grant was called
-		l.traceEnd()
+	if err != nil {
+		f(err)
 	}
 }
 
-// traceEnd calls Trace.End.
-func (l *Lease) traceEnd() {
-	if trace := l.lock.c.cfg.Trace; trace != nil && trace.End != nil {
-		trace.End(EndTrace{Lease: l})
+// boundKey is the key for which a boundContext returns itself.
+type boundKey struct{}
+
+// boundContext checks the lease's clock in each call of Err. So after SIGSTOP and SIGCONT, the work's
+// next check notices a loss, even before the keeper has run.
+type boundContext struct {
+	context.Context
+	lease  *Lease
+	cancel context.CancelCauseFunc
+}
+
+func (b *boundContext) Value(key any) any {
+	if key == (boundKey{}) {
+		return b
 	}
+	return b.Context.Value(key)
+}
+
+func (b *boundContext) Err() error {
+	if err := b.Context.Err(); err != nil {
+		return err
+	}
+	if err := b.lease.Err(); err != nil {
+		b.cancel(err) // the goroutine that found the loss may not have done so yet
+	}
+	return b.Context.Err()
+}
+
+// A hold is a lock that this process has. The calls of the process take turns with it, each with a
+// Lease of its own. The client's mutex guards it.
+type hold struct {
+	core      *core.Hold
+	line      *line // nil if the lock was taken outside a line
+	lock      *Lock // whose key it is
+	turn      *Lease
+	confirmed bool  // a call has waited for the replicas
+	replicas  int   // how many replicas are known to have it
+	renewErr  error // of the last renewal, if that failed
+
+	background  *backgroundContext // of the call that has the turn
+	marginTimer *time.Timer        // see freeAfterMarginLocked
+
+	priority    gate.Priority // of its waits for replicas
+	mayBeRaised bool          // a request has asked for another fence
+}
+
+// start completes a hold that core has created.
+func (h *hold) start(ln *line, l *Lock) {
+	h.line, h.lock = ln, l
+	h.core.Lease.Holder = h
+}
+
+func (h *hold) id() lockOwner { return lockOwner{h.lock.keys[0], h.core.Owner} }
+
+// lose ends a hold before its time. The current turn is lost, and the calls that wait for the next one
+// have to ask the server.
+func (h *hold) lose(end core.End, now core.Instant) {
+	c := h.lock.c
+	c.mu.Lock()
+	c.keeper.Drop(&h.core.Lease)
+	if end == core.HeldMost {
+		h.freeAfterMarginLocked(now)
+	}
+	l := h.turn
+	if h.line != nil {
+		h.line.dropHold(now, h)
+	}
+	c.mu.Unlock()
+	l.loseFamily(end)
+}
+
+// startMaxHold begins the time of WithMaxHold for a lease whose call has deferred it, and for an inner lease.
+func (l *Lease) startMaxHold() {
+	c, longest := l.lock.c, l.lock.maxHold
+	if longest == 0 {
+		return
+	}
+	now := c.clock.now()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if l.outer == nil {
+		if validity := &l.hold.core.Lease; validity.End() == core.NotEnded {
+			c.keeper.Limit(validity, now, longest)
+			c.wakeKeeper(now)
+		}
+		return
+	}
+	done := l.doneLocked()
+	c.tasks.start(func() {
+		timer := time.NewTimer(longest)
+		defer timer.Stop()
+		select {
+		case <-timer.C:
+			l.endOverlong()
+		case <-done:
+		case <-c.tasks.ctx.Done():
+		}
+	})
+}
+
+// endOverlong ends an inner lease at its WithMaxHold. After the margin it counts as released, as the key of another
+// lease would expire then. Otherwise work that hangs would keep its turn and the lock for ever.
+func (l *Lease) endOverlong() {
+	c := l.lock.c
+	l.loseFamily(core.HeldMost)
+	if backoff.Sleep(c.tasks.ctx, l.lock.kind.Terms.Margin, nil) != nil || !c.tasks.beginCall() {
+		return
+	}
+	defer c.tasks.endWork()
+	c.mu.Lock()
+	family, ctx := l.familyLocked(nil), l.hold.background
+	c.mu.Unlock()
+	for _, lease := range family {
+		r := lease.beginRelease(ctx)
+		r.isTraced = false // its own Release is still to come, and reports the loss
+		_ = r.finish(ctx)
+	}
+}
+
+// freeAfterMarginLocked frees the lock of a hold that has reached its WithMaxHold, once the work has had the margin to stop.
+func (h *hold) freeAfterMarginLocked(now core.Instant) {
+	if h.marginTimer != nil {
+		return
+	}
+	c := h.lock.c
+	c.inMargin[h] = struct{}{}
+	left := h.core.Lease.Until().Sub(now) + h.turn.lock.kind.Terms.Margin
+	h.marginTimer = time.AfterFunc(left, func() {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		h.startPendingReleaseLocked(h.background, h.core.Loose)
+	})
 }

@@ -1,9 +1,7 @@
 package lockkeeper
 
 import (
-	"context"
 	"crypto/rand"
-	"strconv"
 	"strings"
 	"time"
 
@@ -36,52 +34,65 @@ type Lock struct {
 	err           error   // an invalid name or option; the first use returns it
 }
 
-// An obtainFunc gets a lease of a lock. Each kind of lock has its own, and options such as Reentrant wrap it.
-type obtainFunc func(ctx context.Context, l *Lock, mode acquireMode) (*Lease, error)
+// Mutex describes a lock that at most one holder has at a time. Its key is prefix
+// + name, a plain string: a client in any language that uses SET key value NX PX
+// on it excludes us and is excluded by us.
+//
+// The name is not empty and has at most 512 bytes with the prefix. Braces are allowed as a Redis
+// Cluster hash tag only: "{user:7}:cart", not "a}b". An invalid name or option is an error that matches
+// ErrInvalid at the first use, before anything is sent.
+func (c *Client) Mutex(name string, opts ...Option) *Lock { return c.newLock(name, sharing{}, opts) }
 
-// An acquireMode says how one call acquires a lock.
-type acquireMode struct {
-	waits         bool
-	isScoped      bool         // the call releases the lease itself, also when the client closes
-	defersMaxHold bool         // the time of WithMaxHold begins only with Lease.startMaxHold
-	until         core.Instant // a call that does not wait ends then at the latest
-
-	// reserve is the time that the call needs after its grant. It leaves the line that long before its deadline.
-	// Otherwise, under overload, each grant would go to the oldest call, which has no time left to use it.
-	reserve time.Duration
-}
-
-// A source is where a lock comes from. A grant that no caller gets goes back there.
-type source interface {
-	// sendAcquire sends an acquire request with the arguments of lua/acquire.lua.
-	sendAcquire(ctx context.Context, l *Lock, bound core.Instant, args []string) (any, error)
-
-	// undoAcquire gives back, in the background, whatever the requests of an owner have taken or may still take.
-	undoAcquire(ctx context.Context, l *Lock, owner string, loose core.Loose)
-
-	// giveBack ends a lease that no caller has got. If it fails, the TTL frees the lock.
-	giveBack(ctx context.Context, lease *Lease)
-}
-
-// placeArgs has the argument with which a lock's requests ask for a place in the line, see lua/join.lua.
-type placeArgs struct {
-	newcomer     placeArg
-	formerHolder placeArg // the line is never full for a process that has just released the lock
-}
-
-// A placeArg differs by whether the client is subscribed to its messages.
-type placeArg struct{ subscribed, unsubscribed string }
-
-func newPlaceArg(t core.Terms, maxQueue int, wakePrefix string) placeArg {
-	head := millis(t.PlaceLease()) + ":" + millis(t.HandOff().TTL) + ":" + strconv.Itoa(maxQueue)
-	return placeArg{subscribed: head + ":1:" + wakePrefix, unsubscribed: head + ":0:" + wakePrefix}
-}
-
-func (p placeArg) text(isSubscribed bool) string {
-	if isSubscribed {
-		return p.subscribed
+func (c *Client) newLock(name string, s sharing, opts []Option) *Lock {
+	l := new(Lock)
+	*l = c.plain
+	l.name = name
+	keys, err := keysOf(c.cfg.Prefix, name)
+	copy(l.keys[:], keys[:])
+	l.err = err
+	l.setSharing(s)
+	for _, o := range opts {
+		if o != nil {
+			o.apply(l)
+		}
 	}
-	return p.unsubscribed
+	if len(opts) > 0 || s.isSharer {
+		l.complete()
+	}
+	return l
+}
+
+// preparePlainLock describes the client's mutex without a name and options, which every lock begins as.
+func (c *Client) preparePlainLock() {
+	l := Lock{c: c, scripts: &c.scripts.mutex, source: lineSource{}, label: c.cfg.Label, replicas: c.cfg.Replicas}
+	l.kind.Terms = core.Terms{TTL: c.cfg.TTL, Margin: c.cfg.margin(c.cfg.TTL)}
+	l.complete()
+	c.plain = l
+}
+
+// complete derives from the kind and the options how the lock is obtained, and what its requests need.
+func (l *Lock) complete() {
+	if l.source == (lineSource{}) { // a ticket needs the whole TTL, to outlast an outage during Adopt
+		l.kind.Terms = l.kind.Terms.Limited(l.maxHold)
+	}
+	terms := l.kind.Terms
+	l.kind.Label = l.label
+	l.kind.WholeMargin = (l.c.cfg.Margin > 0 || l.maxHold > 0) && terms.HandOff().Margin < terms.Margin
+	if terms != l.c.plain.kind.Terms {
+		l.ttl = millis(terms.TTL)
+		l.place.newcomer = newPlaceArg(terms, l.c.cfg.MaxQueue, l.c.wakePrefix())
+		l.place.formerHolder = newPlaceArg(terms, 0, l.c.wakePrefix())
+	}
+	l.obtain = obtainExclusive
+	if l.sharing.isSharer {
+		l.obtain = obtainShared
+	}
+	if l.needsReplicas() {
+		l.obtain = withReplicas(l.obtain)
+	}
+	if l.isReentrant {
+		l.obtain = withReentry(l.obtain)
+	}
 }
 
 // fail keeps the first error.
@@ -90,9 +101,6 @@ func (l *Lock) fail(err error) {
 		l.err = err
 	}
 }
-
-// needsReplicas reports whether a grant counts only once replicas have it.
-func (l *Lock) needsReplicas() bool { return l.replicas > 0 || l.c.cfg.Sentinel != nil }
 
 // lockOfKey describes a lock by its key alone.
 func (c *Client) lockOfKey(key string, s sharing) *Lock {
@@ -109,6 +117,31 @@ func (l *Lock) setSharing(s sharing) {
 		l.sharing, l.scripts = s, &l.c.scripts.sharer
 		l.keys[4], l.keys[5] = core.GroupKeys(l.keys[2])
 	}
+}
+
+// keysOf returns the keys of a name, all in one cluster slot: the lock, its fence
+// counter, its line, and the places there.
+func keysOf(prefix, name string) (keys [4]string, err error) {
+	key := prefix + name
+	switch {
+	case name == "":
+		return keys, invalidf("empty name")
+	case len(key) > maxNameBytes:
+		return keys, invalidf("name of %d bytes with its prefix: at most %d", len(key), maxNameBytes)
+	case core.IsDerived(key):
+		return keys, invalidf("name %q: names that end in %s, %s or %s are reserved", name, core.FenceSuffix, core.LineSuffix, core.PlacesSuffix)
+	case strings.ContainsAny(key, "{}") && core.HashTag(key) == "":
+		return keys, invalidf("name %q: braces must form a hash tag, as in \"{user:7}:cart\"", name)
+	case isTag(key):
+		return keys, invalidf("name %q: a key that is a hash tag and nothing else would share its line with the key %q", name, key[1:len(key)-1])
+	}
+	return core.LockKeys(key), nil
+}
+
+// isTag reports whether the key is a hash tag and nothing else. Its derived keys would be those of the
+// name between the braces. A prefix without braces rules that out.
+func isTag(key string) bool {
+	return key[0] == '{' && strings.IndexByte(key, '}') == len(key)-1
 }
 
 // scriptKeys returns the lock's keys as its scripts take them.
@@ -138,28 +171,3 @@ type lockOwner struct{ key, owner string }
 
 // bareOwner returns an owner without the text around it in a lock's value.
 func bareOwner(owner string) string { return owner[len(script.ValueMark) : len(owner)-1] }
-
-// keysOf returns the keys of a name, all in one cluster slot: the lock, its fence
-// counter, its line, and the places there.
-func keysOf(prefix, name string) (keys [4]string, err error) {
-	key := prefix + name
-	switch {
-	case name == "":
-		return keys, invalidf("empty name")
-	case len(key) > maxNameBytes:
-		return keys, invalidf("name of %d bytes with its prefix: at most %d", len(key), maxNameBytes)
-	case core.IsDerived(key):
-		return keys, invalidf("name %q: names that end in %s, %s or %s are reserved", name, core.FenceSuffix, core.LineSuffix, core.PlacesSuffix)
-	case strings.ContainsAny(key, "{}") && core.HashTag(key) == "":
-		return keys, invalidf("name %q: braces must form a hash tag, as in \"{user:7}:cart\"", name)
-	case isTag(key):
-		return keys, invalidf("name %q: a key that is a hash tag and nothing else would share its line with the key %q", name, key[1:len(key)-1])
-	}
-	return core.LockKeys(key), nil
-}
-
-// isTag reports whether the key is a hash tag and nothing else. Its derived keys would be those of the
-// name between the braces. A prefix without braces rules that out.
-func isTag(key string) bool {
-	return key[0] == '{' && strings.IndexByte(key, '}') == len(key)-1
-}

@@ -2,6 +2,8 @@ package lockkeeper
 
 import (
 	"context"
+	"errors"
+	"log/slog"
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/internal/core"
@@ -117,4 +119,105 @@ func (l *Lease) applyOptions(ctx context.Context, mode acquireMode) (*Lease, err
 		l.startMaxHold()
 	}
 	return l, nil
+}
+
+// leaseIn returns the innermost lease of this lock that a context holds, or nil.
+func (l *Lock) leaseIn(ctx context.Context) *Lease {
+	for {
+		b, _ := ctx.Value(boundKey{}).(*boundContext)
+		if b == nil {
+			return nil
+		}
+		if own := b.lease.Of(l.name); own != nil && own.lock.c == l.c && own.Err() == nil {
+			return own
+		}
+		ctx = b.Context
+	}
+}
+
+// A nest has the inner leases of a lease. The client's mutex guards it.
+type nest struct {
+	inner map[*Lease]struct{} // that are not released, or have inner leases themselves
+	turn  chan struct{}       // has a value while one of them has its turn; nil if they take no turns
+}
+
+func (n *nest) endTurn() {
+	if n.turn != nil {
+		<-n.turn
+	}
+}
+
+// familyLocked appends the lease and all its inner leases.
+func (l *Lease) familyLocked(to []*Lease) []*Lease {
+	to = append(to, l)
+	if l.nest != nil {
+		for inner := range l.nest.inner {
+			to = inner.familyLocked(to)
+		}
+	}
+	return to
+}
+
+// markReleasedLocked records the first release of a lease. It reports whether that was the last lease of the turn, so
+// that the lock has to be given back.
+func (l *Lease) markReleasedLocked() (isLast bool) {
+	l.released = true
+	for ; l.released && !l.hasInnerLocked(); l = l.outer {
+		if l.outer == nil {
+			return true
+		}
+		delete(l.outer.nest.inner, l)
+		l.outer.nest.endTurn()
+	}
+	return false
+}
+
+// markClosedLocked is markReleasedLocked for Close, which leaves the lease of Do to its call.
+func (l *Lease) markClosedLocked() (isLast bool) {
+	return !l.released && !l.isScoped && l.markReleasedLocked()
+}
+
+func (l *Lease) hasInnerLocked() bool { return l.nest != nil && len(l.nest.inner) > 0 }
+
+// noteWait reports that a call begins to wait.
+func (l *Lock) noteWait(ctx context.Context) {
+	c := l.c
+	if trace := c.cfg.Trace; trace != nil && trace.Wait != nil {
+		trace.Wait(WaitTrace{Name: l.name})
+	}
+	if l.isReentrant {
+		return
+	}
+	own := l.leaseIn(ctx)
+	if own == nil {
+		return
+	}
+	logger := c.cfg.Logger
+	if !c.hasLogger { // the call keeps other processes out too, and nothing else would tell why
+		logger = slog.Default()
+	}
+	logger.Warn("a call waits for a lock that its own context holds, and may wait for ever"+l.hintFor(own), "name", l.name)
+}
+
+// excludesMore reports whether a lease of the same name is too weak for a call of this lock.
+func (l *Lock) excludesMore(outer *Lease) bool {
+	return l.sharing.tolerance() < outer.lock.sharing.tolerance()
+}
+
+// hintFor returns the advice for a call that waits for the lease of its own context.
+func (l *Lock) hintFor(own *Lease) string {
+	if l.excludesMore(own) {
+		return ": release the outer lease first"
+	}
+	return ": give the inner call the option lockkeeper.Reentrant"
+}
+
+// explainOwnHold marks the error of a call whose own context holds the lock.
+func (l *Lock) explainOwnHold(ctx context.Context, err error) {
+	var held *HeldError
+	if !l.isReentrant && l.parts == nil && errors.As(err, &held) {
+		if own := l.leaseIn(ctx); own != nil {
+			held.Own, held.hint = true, l.hintFor(own)
+		}
+	}
 }

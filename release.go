@@ -4,7 +4,9 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"slices"
 	"strconv"
+	"time"
 
 	"github.com/lockkeeper/lockkeeper/internal/core"
 )
@@ -252,4 +254,115 @@ func (h *hold) undoUnanswered(ctx context.Context) {
 	if h.core.Loose.Count > 0 {
 		c.undoLocked(ctx, h.lock, h.core.Owner, h.core.Loose, h.core.Used())
 	}
+}
+
+// maxGiveBack is how long a call waits for the release of a lease that it does not return.
+const maxGiveBack = 100 * time.Millisecond
+
+// abandon gives back a lease that its call does not get. It waits for that until a time, and goes on in the background.
+func (l *Lease) abandon(ctx context.Context, until core.Instant) {
+	c, key := l.lock.c, l.lock.keys[0]
+	until = min(until, c.clock.now().Add(maxGiveBack))
+	c.startWithdrawal([]string{key}, func() { l.lock.source.giveBack(ctx, l) })
+	c.withdrawals.await(ctx, c.clock, key, until)
+}
+
+// A pendingRelease is an undo for a lock that is known to be held. Its key may have minutes left, so Close tries harder
+// than for other undos, and Try does not take it for another holder. The client's mutex guards it.
+type pendingRelease struct {
+	*undo
+	usefulUntil core.Instant // after that, the key expires within a second
+	owedUntil   core.Instant // its caller would have waited until then, if its context had not ended
+}
+
+// startPendingReleaseLocked releases a hold in the background. c.mu must be held.
+func (h *hold) startPendingReleaseLocked(ctx context.Context, loose core.Loose) *pendingRelease {
+	c, key := h.lock.c, h.lock.keys[0]
+	p := &pendingRelease{undo: h.newUndoLocked(ctx, loose), usefulUntil: h.core.Lease.Proven().Add(h.core.Kind.Terms.Margin - time.Second)}
+	p.atEnd = p.remove
+	c.pendingReleases[key] = append(c.pendingReleases[key], p)
+	p.insist()
+	c.startUndoLocked(p.undo)
+	return p
+}
+
+// insist gives the release as much time as those that Close begins itself. Before Close, it has no effect.
+func (p *pendingRelease) insist() {
+	p.insistsUntil = min(p.usefulUntil, p.lock.c.closedAt.Add(core.MaxRetry))
+}
+
+func (p *pendingRelease) remove(isFreed bool) {
+	c, key := p.lock.c, p.lock.keys[0]
+	c.pendingReleases[key] = slices.DeleteFunc(c.pendingReleases[key], func(other *pendingRelease) bool { return other == p })
+	if len(c.pendingReleases[key]) == 0 {
+		delete(c.pendingReleases, key)
+	}
+	if !isFreed && c.closed {
+		c.cfg.Logger.Warn(notReleasedAtClose, "name", p.lock.name)
+	}
+}
+
+// insistOnReleasesLocked calls insist for the releases that are pending when Close begins.
+func (c *Client) insistOnReleasesLocked() {
+	for _, ofKey := range c.pendingReleases {
+		for _, p := range ofKey {
+			p.insist()
+		}
+	}
+}
+
+// releasesOwedUntil returns the latest owedUntil of the pending releases.
+func (c *Client) releasesOwedUntil() (until core.Instant) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, ofKey := range c.pendingReleases {
+		for _, p := range ofKey {
+			until = max(until, p.owedUntil)
+		}
+	}
+	return until
+}
+
+// dropPendingReleases logs the releases that are left when Close gives up.
+func (c *Client) dropPendingReleases() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, ofKey := range c.pendingReleases {
+		for _, p := range slices.Clone(ofKey) {
+			p.remove(false)
+			p.atEnd = func(bool) {}
+		}
+	}
+}
+
+// hurryReleases sends the pending releases of a lock now, as withdrawals. It reports whether there are any.
+func (c *Client) hurryReleases(key string, now core.Instant) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, p := range c.pendingReleases[key] {
+		p.endWithdrawal() // an earlier Try then asks again
+		p.endWithdrawal = c.withdrawals.begin(key, now).end
+		if p.request.task.IsWaiting() {
+			p.schedule(0)
+		}
+	}
+	return len(c.pendingReleases[key]) > 0
+}
+
+// newUndoLocked describes the release of the hold in the background.
+func (h *hold) newUndoLocked(ctx context.Context, loose core.Loose) *undo {
+	if h.marginTimer != nil {
+		h.marginTimer.Stop()
+		delete(h.lock.c.inMargin, h)
+	}
+	u := newUndo(ctx, h.lock, h.core.Owner, loose, h.core.Used())
+	u.ttl = max(u.ttl, h.core.Lease.KeyLife(h.lock.c.clock.now()))
+	u.send = func(ctx context.Context, bound core.Instant) (any, error) {
+		reply, err := u.sendRelease(ctx, bound)
+		if reply == int64(1) {
+			h.releaseOnSuccessor(ctx)
+		}
+		return reply, err
+	}
+	return u
 }

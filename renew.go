@@ -13,6 +13,127 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
+// Extend renews the lease at once with a new TTL, in one round trip, and later renewals use this TTL
+// too. It is for work that is about to be busy for long. A shorter TTL does not shorten the time that
+// the server has granted. The TTL follows the rules of Config.TTL, and can't exceed a Config.FailoverPause.
+// Under WithMaxHold, Extend keeps the lock for no longer than that limit and the margin with which the lease began.
+//
+// It returns an error that matches ErrLost if the lease is over, and
+// ErrUnavailable if Redis gave no usable answer within a quarter of ttl, or 9 s; the lease then stands as
+// before, and the next renewal asks for the new TTL.
+func (l *Lease) Extend(ctx context.Context, ttl time.Duration) error {
+	ttl = roundTTL(ttl)
+	if err := l.lock.c.cfg.checkTTL(ttl); err != nil {
+		return err
+	}
+	clock := l.lock.c.clock
+	return l.extend(ctx, ttl, min(clock.deadlineOf(ctx), clock.now().Add(core.MaxRetry)))
+}
+
+// extend is Extend with a valid TTL. It ends by limit.
+func (l *Lease) extend(ctx context.Context, ttl time.Duration, limit core.Instant) error {
+	if err := l.Err(); err != nil {
+		return err
+	}
+	if l.parts != nil {
+		return forEach(l.parts, func(_ int, part *Lease) error { return part.extend(ctx, ttl, limit) })
+	}
+	if err := notStarted(ctx); err != nil {
+		return unavailable("extend", l.lock.name, err)
+	}
+	c := l.lock.c
+	c.mu.Lock()
+	if l.err != nil { // the hold may be the next call's by now
+		defer c.mu.Unlock()
+		return l.err
+	}
+	h := l.hold.core
+	h.ChangeTerms(core.Terms{TTL: ttl, Margin: c.cfg.margin(ttl)})
+	c.keeper.Change(&h.Lease, h.Kind.Terms)
+	c.mu.Unlock()
+	err := c.renew(ctx, []*core.Lease{&h.Lease}, limit)
+	if lost := l.Err(); lost != nil {
+		return lost
+	}
+	return unavailable("extend", l.lock.name, err)
+}
+
+// runKeeper is the keeper's goroutine: it ends leases whose belief is over, sends renewals,
+// and makes lines ask when they are due. It never waits for the network, so no call can
+// delay a loss.
+func (c *Client) runKeeper() {
+	timer := time.NewTimer(0)
+	defer timer.Stop()
+	for {
+		c.mu.Lock()
+		now := c.clock.look()
+		late := now.Sub(c.asleep)
+		renew, ended := c.keeper.Tick(now)
+		for due := c.keeper.DueLine(now); due != nil; due = c.keeper.DueLine(now) {
+			due.Of.(*line).apply(now, due.Resume())
+		}
+		wake := c.keeper.Rest(now)
+		c.asleep = wake
+		c.mu.Unlock()
+
+		for _, l := range ended {
+			l.Holder.(*hold).lose(l.End(), now)
+		}
+		c.renewAll(renew)
+		c.noteLate(late)
+
+		sleep := time.Hour
+		if wake != core.Never {
+			sleep = c.clock.until(wake) // the steps above took time
+		}
+		timer.Reset(sleep)
+		select {
+		case <-timer.C:
+		case <-c.nudge:
+		case <-c.tasks.ctx.Done():
+			return
+		}
+	}
+}
+
+// wakeKeeper wakes the keeper if it would sleep for too long. Taking a lock that is
+// released again at once must not cost a wake-up. c.mu must be held.
+func (c *Client) wakeKeeper(now core.Instant) {
+	wake := c.keeper.Wake(now)
+	if !c.keeping && wake != core.Never {
+		c.keeping = c.tasks.start(c.runKeeper)
+	}
+	if wake >= c.asleep {
+		return
+	}
+	c.asleep = min(c.asleep, max(wake, now)) // one nudge is enough; work that comes overdue does not make the keeper late
+	select {
+	case c.nudge <- struct{}{}:
+	default:
+	}
+}
+
+// lateFrom is the delay from which on a wake-up of the keeper counts as late. Leases can spare more
+// than that, but it shows that the process gets too little CPU.
+const (
+	lateFrom = 50 * time.Millisecond
+	lateTold = 500 * time.Millisecond // later than this is logged
+)
+
+// noteLate counts a wake-up that came late.
+func (c *Client) noteLate(by time.Duration) {
+	if by < lateFrom {
+		return
+	}
+	n := c.lateWakeUps.Add(1)
+	if by >= lateTold {
+		c.cfg.Logger.Warn("the keeper was woken late: this process gets too little CPU, or was stopped", "by", by, "times", n)
+	}
+	if trace := c.cfg.Trace; trace != nil && trace.Late != nil {
+		trace.Late(by)
+	}
+}
+
 // renewAll sends the renewals, many in a request, each request in a goroutine that Close joins. Leases
 // share a request only if they need the same script and have the same TTL, because its timeout is a part of the TTL. If a
 // request may have keys of one slot only, they must be in the same slot too.
@@ -220,49 +341,4 @@ func renewOutcomes(reply any, n int) ([]core.Outcome, error) {
 		}
 	}
 	return outcomes, nil
-}
-
-// Extend renews the lease at once with a new TTL, in one round trip, and later renewals use this TTL
-// too. It is for work that is about to be busy for long. A shorter TTL does not shorten the time that
-// the server has granted. The TTL follows the rules of Config.TTL, and can't exceed a Config.FailoverPause.
-// Under WithMaxHold, Extend keeps the lock for no longer than that limit and the margin with which the lease began.
-//
-// It returns an error that matches ErrLost if the lease is over, and
-// ErrUnavailable if Redis gave no usable answer within a quarter of ttl, or 9 s; the lease then stands as
-// before, and the next renewal asks for the new TTL.
-func (l *Lease) Extend(ctx context.Context, ttl time.Duration) error {
-	ttl = roundTTL(ttl)
-	if err := l.lock.c.cfg.checkTTL(ttl); err != nil {
-		return err
-	}
-	clock := l.lock.c.clock
-	return l.extend(ctx, ttl, min(clock.deadlineOf(ctx), clock.now().Add(core.MaxRetry)))
-}
-
-// extend is Extend with a valid TTL. It ends by limit.
-func (l *Lease) extend(ctx context.Context, ttl time.Duration, limit core.Instant) error {
-	if err := l.Err(); err != nil {
-		return err
-	}
-	if l.parts != nil {
-		return forEach(l.parts, func(_ int, part *Lease) error { return part.extend(ctx, ttl, limit) })
-	}
-	if err := notStarted(ctx); err != nil {
-		return unavailable("extend", l.lock.name, err)
-	}
-	c := l.lock.c
-	c.mu.Lock()
-	if l.err != nil { // the hold may be the next call's by now
-		defer c.mu.Unlock()
-		return l.err
-	}
-	h := l.hold.core
-	h.ChangeTerms(core.Terms{TTL: ttl, Margin: c.cfg.margin(ttl)})
-	c.keeper.Change(&h.Lease, h.Kind.Terms)
-	c.mu.Unlock()
-	err := c.renew(ctx, []*core.Lease{&h.Lease}, limit)
-	if lost := l.Err(); lost != nil {
-		return lost
-	}
-	return unavailable("extend", l.lock.name, err)
 }

@@ -21,6 +21,12 @@ type acquireRequest struct {
 	isSuccessor  bool  // its owner takes the place of another one of this process, so the line is not full for it
 }
 
+// A response is the result of one request.
+type response struct {
+	reply any
+	err   error
+}
+
 // An acquireResult is the outcome of an acquireRequest.
 type acquireResult struct {
 	core.Reply
@@ -125,18 +131,6 @@ func (r *acquireRequest) readRefusal(word string, v []any) acquireResult {
 	return acquireResult{Reply: reply, held: held}
 }
 
-// warnOfOtherSlots logs that another caller has a different n for a semaphore, once a minute at most.
-func (l *Lock) warnOfOtherSlots(theirs int) {
-	if theirs == 0 || l.sharing.slots == 0 || theirs == l.sharing.slots {
-		return
-	}
-	c := l.c
-	now := c.clock.about()
-	if next := c.nextSlotsWarning.Load(); int64(now) >= next && c.nextSlotsWarning.CompareAndSwap(next, int64(now.Add(time.Minute))) {
-		c.cfg.Logger.Warn("callers disagree on the number of slots; the largest number limits the holders", "name", l.name, "slots", l.sharing.slots, "other", theirs)
-	}
-}
-
 // classifyError returns what the error of an acquire request means for the lock.
 func classifyError(err error) core.Reply {
 	if _, isLost := err.(*LostError); isLost { // the source does not have the lock any more
@@ -170,3 +164,144 @@ func ranOutOfTime(ctx context.Context, err error, took time.Duration) bool {
 	}
 	return ctx.Err() != nil && took < longSilence && !showsFailure(err)
 }
+
+// noEffect reports whether err proves that the script wrote nothing.
+func noEffect(err error) bool {
+	return err != nil && classifyError(err).NoEffect
+}
+
+// placeArgs has the argument with which a lock's requests ask for a place in the line, see lua/join.lua.
+type placeArgs struct {
+	newcomer     placeArg
+	formerHolder placeArg // the line is never full for a process that has just released the lock
+}
+
+// A placeArg differs by whether the client is subscribed to its messages.
+type placeArg struct{ subscribed, unsubscribed string }
+
+func newPlaceArg(t core.Terms, maxQueue int, wakePrefix string) placeArg {
+	head := millis(t.PlaceLease()) + ":" + millis(t.HandOff().TTL) + ":" + strconv.Itoa(maxQueue)
+	return placeArg{subscribed: head + ":1:" + wakePrefix, unsubscribed: head + ":0:" + wakePrefix}
+}
+
+func (p placeArg) text(isSubscribed bool) string {
+	if isSubscribed {
+		return p.subscribed
+	}
+	return p.unsubscribed
+}
+
+// A source is where a lock comes from. A grant that no caller gets goes back there.
+type source interface {
+	// sendAcquire sends an acquire request with the arguments of lua/acquire.lua.
+	sendAcquire(ctx context.Context, l *Lock, bound core.Instant, args []string) (any, error)
+
+	// undoAcquire gives back, in the background, whatever the requests of an owner have taken or may still take.
+	undoAcquire(ctx context.Context, l *Lock, owner string, loose core.Loose)
+
+	// giveBack ends a lease that no caller has got. If it fails, the TTL frees the lock.
+	giveBack(ctx context.Context, lease *Lease)
+}
+
+// lineSource is the usual source of a lock: it is free, or the line on the server hands it over.
+type lineSource struct{}
+
+func (lineSource) sendAcquire(ctx context.Context, l *Lock, bound core.Instant, args []string) (any, error) {
+	return l.scripts.acquire.run(ctx, bound, l.scriptKeys(), args)
+}
+
+func (lineSource) undoAcquire(ctx context.Context, l *Lock, owner string, loose core.Loose) {
+	l.c.mu.Lock()
+	defer l.c.mu.Unlock()
+	l.c.undoLocked(ctx, l, owner, loose, 0)
+}
+
+func (lineSource) giveBack(ctx context.Context, lease *Lease) { _ = lease.Release(ctx) }
+
+// A flight is an acquire request in a goroutine, so that it can go on while its caller sends another.
+type flight struct {
+	request  acquireRequest
+	response response // valid once ended is closed
+	ended    chan struct{}
+}
+
+// maxFlights limits the first requests of a client that go on beyond their bound.
+const maxFlights = 64
+
+// sendPatiently sends a request, and returns by its bound. Without an answer, the request goes on until limit, as
+// the returned flight.
+func (r *acquireRequest) sendPatiently(ctx context.Context, waits bool, limit core.Instant) (response, *flight) {
+	t := r.lock.c.transport
+	if limit <= r.Bound || t.link.isBusy(r.Sent) || t.flights.Load() >= maxFlights || t.gateOf(r.lock.keys[0]).Failure() != nil {
+		return r.send(ctx, waits), nil
+	}
+	f := startFlight(ctx, *r, waits, limit)
+	timer := time.NewTimer(t.clock.until(r.Bound))
+	defer timer.Stop()
+	select {
+	case <-f.ended:
+		return f.response, nil
+	case <-timer.C:
+		return response{err: &lateError{context.DeadlineExceeded}}, f
+	}
+}
+
+// sendBeside sends a request of Try while an earlier one is overdue, and returns the first answer. It sets r to the
+// request that was answered. It returns the overdue flight if that is still on its way.
+func (r *acquireRequest) sendBeside(ctx context.Context, overdue *flight) (response, *flight) {
+	f := startFlight(ctx, *r, false, r.Bound)
+	select {
+	case <-overdue.ended:
+	case <-f.ended:
+		if f.isAnswered() || script.Closed(f.response.err) || r.lock.c.clock.now().Sub(r.Sent) >= quickAnswer {
+			return f.response, overdue
+		}
+		select { // there is no second connection
+		case <-overdue.ended:
+		case <-ctx.Done():
+			return f.response, overdue
+		}
+	}
+	if !overdue.isAnswered() {
+		<-f.ended
+		return f.response, nil
+	}
+	*r = overdue.request
+	return overdue.response, nil
+}
+
+// startFlight sends a request, and gives it up only at limit.
+func startFlight(ctx context.Context, r acquireRequest, waits bool, limit core.Instant) *flight {
+	r.Bound = limit
+	f := &flight{request: r, ended: make(chan struct{})}
+	tasks, flights := r.lock.c.tasks, &r.lock.c.transport.flights
+	flights.Add(1)
+	isStarted := tasks.startAwaited(func() {
+		f.response = f.request.send(ctx, waits)
+		flights.Add(-1)
+		close(f.ended)
+		if f.response.err == nil && f.request.lock.c.isClosed() {
+			// During Close, the undo of the owner hurries, and may have ended before this answer.
+			tasks.runWhenIdle(func() { f.undo(ctx) })
+		}
+	})
+	if !isStarted {
+		f.response.err = ErrClosed
+		close(f.ended)
+	}
+	return f
+}
+
+// undo gives back whatever the flight has taken. Its owner must not be in use.
+func (f *flight) undo(ctx context.Context) {
+	l := f.request.lock
+	l.source.undoAcquire(ctx, l, f.request.Owner, core.Loose{})
+}
+
+// isAnswered reports whether a flight has ended with a reply, an error of the server, or the loss of its ticket.
+func (f *flight) isAnswered() bool {
+	return f.response.err == nil || script.Line(f.response.err) != "" || errors.Is(f.response.err, ErrLost)
+}
+
+// number reads an integer of a reply; 0 is never a valid one here.
+func number(reply any) int64 { return script.Number(reply) }

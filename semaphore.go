@@ -1,5 +1,20 @@
 package lockkeeper
 
+import (
+	"container/list"
+	"context"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/lockkeeper/lockkeeper/internal/core"
+	"github.com/lockkeeper/lockkeeper/internal/script"
+)
+
+// MaxSlots is the largest n of a Semaphore, and how many readers can hold a Shared lock at a time.
+const MaxSlots = 10_000
+
 // Semaphore describes a lock that at most n hold at a time, from 1 to MaxSlots. Each holder has a lease, a fence
 // and a [Lease.Slot] of its own. Callers are served in the order in which they came, and the slot of a dead holder
 // is free again after its TTL. The Mutex of the same name excludes all holders.
@@ -24,4 +39,271 @@ func (c *Client) Semaphore(name string, n int, opts ...Option) *Lock {
 // A reader can't become a writer without a release. Name and options follow the rules of Mutex.
 func (c *Client) Shared(name string, opts ...Option) *Lock {
 	return c.newLock(name, sharing{isSharer: true}, opts)
+}
+
+// A sharing says with whom an owner shares its lock. The zero value is that of a mutex.
+type sharing struct {
+	isSharer bool
+	slots    int // 0 for a reader
+}
+
+func (s sharing) isReader() bool { return s.isSharer && s.slots == 0 }
+
+// tolerance orders the kinds: the smaller it is, the more others an owner excludes. For a semaphore it is n, and
+// for a mutex 0.
+func (s sharing) tolerance() int {
+	if s.isReader() {
+		return MaxSlots + 1
+	}
+	return s.slots
+}
+
+// ownerEnd returns the last characters of an owner in a lock's value, see lua/hold.lua.
+func (s sharing) ownerEnd() string {
+	if !s.isSharer {
+		return ":"
+	}
+	return "~" + strconv.Itoa(s.slots) + ":"
+}
+
+// sharingOf reads the end of an owner, with or without the colon.
+func sharingOf(owner string) sharing {
+	_, digits, found := strings.Cut(strings.TrimSuffix(owner, ":"), "~")
+	if !found {
+		return sharing{}
+	}
+	n, err := strconv.ParseUint(digits, 10, 31)
+	return sharing{isSharer: err == nil, slots: int(n)}
+}
+
+// warnOfOtherSlots logs that another caller has a different n for a semaphore, once a minute at most.
+func (l *Lock) warnOfOtherSlots(theirs int) {
+	if theirs == 0 || l.sharing.slots == 0 || theirs == l.sharing.slots {
+		return
+	}
+	c := l.c
+	now := c.clock.about()
+	if next := c.nextSlotsWarning.Load(); int64(now) >= next && c.nextSlotsWarning.CompareAndSwap(next, int64(now.Add(time.Minute))) {
+		c.cfg.Logger.Warn("callers disagree on the number of slots; the largest number limits the holders", "name", l.name, "slots", l.sharing.slots, "other", theirs)
+	}
+}
+
+// obtainShared is the obtainFunc of a semaphore and of a reader.
+func obtainShared(ctx context.Context, l *Lock, mode acquireMode) (*Lease, error) {
+	if !mode.waits {
+		return l.try(ctx, mode)
+	}
+	c := l.c
+	now := c.clock.now()
+	c.mu.Lock()
+	if c.closed {
+		c.mu.Unlock()
+		return nil, ErrClosed
+	}
+	q := c.sharerQueueOf(l)
+	if n := q.calls.Len(); n >= c.cfg.MaxQueue {
+		defer c.mu.Unlock()
+		return nil, queueFullError(l.name, q.lastAnswer(now).held, n)
+	}
+	a := &queuedCall{call: l.newCall(ctx, mode), came: now}
+	q.entries[&a.call] = q.calls.PushBack(a)
+	if len(q.places) < q.maxPlaces {
+		a.sendFirstRequest(ctx, &q.addPlace(&a.call, now).line, now)
+	}
+	return a.awaitAndUnlock(ctx, q)
+}
+
+// A sharerQueue has the calls of this process that wait for one semaphore or as readers of one lock, in their order.
+// It keeps a place in the line on the server for each of its first calls. The places belong to the queue: when a call
+// leaves, the later ones move up, and whichever place gets the lock, it goes to the first call. The client's mutex
+// guards it.
+type sharerQueue struct {
+	c         *Client
+	key       sharerQueueKey
+	calls     list.List // of *queuedCall
+	entries   map[*call]*list.Element
+	places    []*sharerPlace // the first is for the first call, and so on
+	maxPlaces int
+	since     int64  // the server time in us with which the last place has joined the line
+	former    answer // the last holder that a place which is gone has learned of, or has become
+}
+
+// maxPlaces limits the places that one process has in the line of a shared lock. Each place costs the server polls.
+const maxPlaces = 64
+
+type sharerQueueKey struct {
+	key   string
+	slots int
+}
+
+type queuedCall struct {
+	call
+	came core.Instant
+}
+
+// A sharerPlace is a line with one waiter, which stands for whichever call the place is for.
+type sharerPlace struct {
+	queue  *sharerQueue
+	call   *call
+	line   line
+	waiter *core.Waiter
+
+	hasOwner bool // the id of the line is in use as an owner
+}
+
+// sharerQueueOf returns the queue for a lock, which may be a new one. c.mu must be held.
+func (c *Client) sharerQueueOf(l *Lock) *sharerQueue {
+	key := sharerQueueKey{l.keys[0], l.sharing.slots}
+	if q := c.sharerQueues[key]; q != nil {
+		return q
+	}
+	// If all holders release at once, they are faster than the requests for new places, and a later call of another
+	// process would be served. Spare places prevent that. A short line has no room for them.
+	holders := l.sharing.tolerance()
+	spares := min(holders, c.cfg.MaxQueue/100)
+	q := &sharerQueue{c: c, key: key, entries: make(map[*call]*list.Element), maxPlaces: min(holders+spares, maxPlaces)}
+	c.sharerQueues[key] = q
+	return q
+}
+
+// addPlace makes a place for a call. The caller has to send its first request.
+func (q *sharerQueue) addPlace(a *call, now core.Instant) *sharerPlace {
+	p := &sharerPlace{queue: q, call: a}
+	p.waiter = &core.Waiter{Call: p, Kind: a.lock.kind}
+	p.line.open(a.lock, a.lock.newOwner(), p.nextOwner)
+	p.line.core.Join(now, p.waiter)
+	q.places = append(q.places, p)
+	return p
+}
+
+func (q *sharerQueue) leave(a *call, now core.Instant) {
+	q.calls.Remove(q.entries[a])
+	delete(q.entries, a)
+	q.assignPlaces(now)
+}
+
+// assignPlaces gives the first calls a place each, and gives up the places that no call needs.
+func (q *sharerQueue) assignPlaces(now core.Instant) {
+	used := 0
+	for e := q.calls.Front(); e != nil && used < q.maxPlaces; e = e.Next() {
+		a := e.Value.(*queuedCall)
+		if used < len(q.places) {
+			q.places[used].assign(&a.call, now)
+		} else {
+			q.addLatePlace(a, now)
+		}
+		used++
+	}
+	unused := q.places[used:]
+	q.places = slices.Clip(q.places[:used])
+	for _, p := range unused {
+		if p.line.last.err == nil {
+			q.former = q.former.newer(p.line.last)
+		}
+		move, _ := p.line.core.Leave(p.waiter)
+		p.line.apply(now, move)
+	}
+	if used == 0 {
+		delete(q.c.sharerQueues, q.key)
+	}
+}
+
+// addLatePlace makes a place for a call that has waited here. It joins the line on the server as if it had waited
+// there from the start, and behind the earlier places of the queue.
+func (q *sharerQueue) addLatePlace(a *queuedCall, now core.Instant) {
+	if since := q.c.transport.serverTime(a.came); since != 0 {
+		q.since = max(q.since+1, since)
+	}
+	p := q.addPlace(&a.call, now)
+	p.line.core.Backdate(q.since)
+	p.line.apply(now, core.Move{Ask: true})
+}
+
+// nextCall returns the call that gets the grant of a place: the first one that waits for such a hold. A call that
+// still waits for the answer to its first request is about to get a grant of its own. If the call of the place
+// has given up, only the next one may have the grant: a later one would overtake it. Otherwise the grant is given back.
+func (q *sharerQueue) nextCall(p *sharerPlace) *call {
+	isBehind := false
+	for e, n := q.calls.Front(), 0; e != nil && n < maxPlaces; e, n = e.Next(), n+1 {
+		a := &e.Value.(*queuedCall).call
+		isWaiting := !a.hasGivenUp() && (a.ready != nil || a == p.call)
+		if isWaiting && a.lock.kind == p.waiter.Kind {
+			return a
+		}
+		if isWaiting && isBehind {
+			break
+		}
+		isBehind = isBehind || a == p.call
+	}
+	return p.call
+}
+
+func (q *sharerQueue) removePlace(p *sharerPlace) {
+	q.places = slices.DeleteFunc(q.places, func(other *sharerPlace) bool { return other == p })
+}
+
+func (q *sharerQueue) lastAnswer(now core.Instant) answer {
+	var last answer
+	for _, p := range q.places {
+		last = last.newer(p.line.lastAnswer(now))
+	}
+	return last.newer(q.former)
+}
+
+// assign makes the place that of another call. If that wants another TTL or label, the line asks again.
+func (p *sharerPlace) assign(a *call, now core.Instant) {
+	p.call = a
+	if a.lock.kind == p.waiter.Kind {
+		return
+	}
+	former := p.waiter
+	p.waiter = &core.Waiter{Call: p, Kind: a.lock.kind}
+	p.line.core.Join(now, p.waiter)
+	move, _ := p.line.core.Leave(former)
+	p.line.apply(now, move)
+}
+
+// nextOwner returns an owner for the place. Messages find the line of a sharer by its owner.
+func (p *sharerPlace) nextOwner() string {
+	if ln, lines := &p.line, p.queue.c.lines; p.hasOwner {
+		delete(lines, ln.id)
+		ln.id = ln.lock.newOwner()
+		lines[ln.id] = ln
+	}
+	p.hasOwner = true
+	return p.line.id
+}
+
+func (p *sharerPlace) waitingCall() *call { return p.call }
+
+func (p *sharerPlace) accept(h *hold, now core.Instant, wasContended bool) {
+	q := p.queue
+	a := q.nextCall(p)
+	a.accept(h, now, wasContended || q.former.held != nil)
+	if q.calls.Len() > 1 {
+		q.former = answer{held: a.lease.heldErrorLocked(now), at: now}
+	}
+	q.removePlace(p)
+	q.leave(a, now)
+}
+
+// reject ends the call that the place is for. When the client closes, it ends all calls.
+func (p *sharerPlace) reject(err error) {
+	q := p.queue
+	q.removePlace(p)
+	if !q.c.closed {
+		p.call.reject(err)
+		q.leave(p.call, q.c.clock.now())
+		return
+	}
+	for q.calls.Len() > 0 {
+		q.calls.Remove(q.calls.Front()).(*queuedCall).reject(err)
+	}
+}
+
+// serveLineLocked lets the sharers at the head of a line in. The script unshare does that whenever it runs, so the
+// client sends it for an owner that does not exist.
+func (c *Client) serveLineLocked(ctx context.Context, key string) {
+	owner := script.ValueMark + c.id + ".0~0:"
+	c.undoLocked(ctx, c.lockOfKey(key, sharingOf(owner)), owner, core.Loose{}, 0)
 }

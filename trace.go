@@ -75,3 +75,43 @@ type ReleaseTrace struct {
 
 // An EndTrace is a lease that is over.
 type EndTrace struct{ Lease *Lease }
+
+// traceAcquire calls Trace.Grant if the call has got a lease, and then Trace.Acquire.
+func (l *Lock) traceAcquire(result AcquireTrace) {
+	if result.Lease != nil {
+		result.Lease.traceGrant()
+	}
+	if trace := l.c.cfg.Trace; trace.Acquire != nil {
+		trace.Acquire(result)
+	}
+}
+
+// traceGrant calls Trace.Grant.
+func (l *Lease) traceGrant() {
+	c := l.lock.c
+	trace := c.cfg.Trace
+	c.mu.Lock()
+	l.granted = true
+	over := l.err != nil
+	c.mu.Unlock()
+	if trace.Grant != nil {
+		trace.Grant(GrantTrace{Lease: l, Passed: l.turn > 0 || l.outer != nil})
+	}
+	if over { // it has ended before Grant was called
+		l.traceEnd()
+	}
+}
+
+// traceLoss calls Trace.Lose.
+func (l *Lease) traceLoss(err error) {
+	if trace := l.lock.c.cfg.Trace; trace != nil && trace.Lose != nil {
+		trace.Lose(LoseTrace{Lease: l, Err: err})
+	}
+}
+
+// traceEnd calls Trace.End.
+func (l *Lease) traceEnd() {
+	if trace := l.lock.c.cfg.Trace; trace != nil && trace.End != nil {
+		trace.End(EndTrace{Lease: l})
+	}
+}

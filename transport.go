@@ -45,12 +45,6 @@ type failure struct {
 	server *gate.Gate // nil if the Conn has no gates
 }
 
-// A response is the result of one request.
-type response struct {
-	reply any
-	err   error
-}
-
 // run runs a script in a request of its own, which ends at bound at the latest. ctx only gives it
 // values. Cancelling would do more harm than good: a sent request can't be taken back, and the Redis
 // client would give up its connection.
@@ -182,6 +176,3 @@ func (t *transport) close() {
 
 // maxRequestWords is how many arguments ElastiCache Serverless allows in one request, here with the command's name.
 const maxRequestWords = 3999
-
-// number reads an integer of a reply; 0 is never a valid one here.
-func number(reply any) int64 { return script.Number(reply) }

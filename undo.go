@@ -3,15 +3,16 @@ package lockkeeper
 import (
 	"context"
 	"errors"
+	"slices"
+	"sync"
+	"sync/atomic"
 	"time"
 
+	"github.com/lockkeeper/lockkeeper/internal/backoff"
 	"github.com/lockkeeper/lockkeeper/internal/core"
 	"github.com/lockkeeper/lockkeeper/internal/gate"
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
-
-// maxUndos limits the undos of a client. The TTL frees the locks of further ones.
-const maxUndos = 10_000
 
 // An undo gives back the lock or the place in the line that an owner has or may still get. core.Undo decides when it
 // asks, and the backlog of its server sends the requests. The client's mutex guards it.
@@ -34,6 +35,9 @@ type undo struct {
 	endWithdrawal func() // see Client.withdrawLocked
 }
 
+// maxUndos limits the undos of a client. The TTL frees the locks of further ones.
+const maxUndos = 10_000
+
 // undos are those of a client that have not ended.
 type undos struct {
 	count    int
@@ -55,15 +59,6 @@ func (u *undo) id() lockOwner { return lockOwner{u.lock.keys[0], u.owner} }
 // undoLocked starts an undo by a release. c.mu must be held.
 func (c *Client) undoLocked(ctx context.Context, l *Lock, owner string, loose core.Loose, used uint64) {
 	c.startUndoLocked(newUndo(ctx, l, owner, loose, used))
-}
-
-// withdrawLocked starts an undo that a later Try of this client waits for. It returns a channel that is closed when the
-// undo has succeeded, or has failed for the first time. c.mu must be held.
-func (c *Client) withdrawLocked(u *undo) <-chan struct{} {
-	w := c.withdrawals.begin(u.lock.keys[0], c.clock.now())
-	u.endWithdrawal = w.end
-	c.startUndoLocked(u)
-	return w.ended
 }
 
 func (c *Client) startUndoLocked(u *undo) {
@@ -113,13 +108,6 @@ func (c *Client) handleStaleReply(ctx context.Context, l *Lock, owner string, r 
 func (c *Client) isReleasing(id lockOwner) bool {
 	_, giving := c.releasing[id]
 	return giving
-}
-
-// serveLineLocked lets the sharers at the head of a line in. The script unshare does that whenever it runs, so the
-// client sends it for an owner that does not exist.
-func (c *Client) serveLineLocked(ctx context.Context, key string) {
-	owner := script.ValueMark + c.id + ".0~0:"
-	c.undoLocked(ctx, c.lockOfKey(key, sharingOf(owner)), owner, core.Loose{}, 0)
 }
 
 func (u *undo) schedule(due core.Instant) {
@@ -215,4 +203,211 @@ func readRelease(reply any, requestErr error) (deleted bool, serverTime int64, e
 		}
 	}
 	return false, 0, unexpected(reply)
+}
+
+type withdrawal struct {
+	until core.Instant
+	ended chan struct{}
+	end   func() // is called, once or more, when the withdrawal has succeeded or failed
+}
+
+// maxWithdrawal is how long after its start a withdrawal holds up a Try.
+const maxWithdrawal = 500 * time.Millisecond
+
+// withdrawals knows what calls that have returned without a lease still have on the server: a place in a line, or a
+// grant that came too late. A later Try of the client waits until that is gone, so that it does not fail because of
+// it. The zero value is ready, and is safe for concurrent use.
+type withdrawals struct {
+	count atomic.Int32 // spares Try the mutex
+
+	mu    sync.Mutex
+	byKey map[string][]*withdrawal
+}
+
+// begin records a withdrawal from a lock.
+func (ws *withdrawals) begin(key string, now core.Instant) *withdrawal {
+	w := &withdrawal{until: now.Add(maxWithdrawal), ended: make(chan struct{})}
+	w.end = sync.OnceFunc(func() { ws.remove(key, w) })
+	ws.mu.Lock()
+	defer ws.mu.Unlock()
+	if ws.byKey == nil {
+		ws.byKey = make(map[string][]*withdrawal)
+	}
+	ws.byKey[key] = append(ws.byKey[key], w)
+	ws.count.Add(1)
+	return w
+}
+
+func (ws *withdrawals) remove(key string, w *withdrawal) {
+	ws.mu.Lock()
+	defer ws.mu.Unlock()
+	close(w.ended)
+	ws.count.Add(-1)
+	ws.byKey[key] = slices.DeleteFunc(ws.byKey[key], func(other *withdrawal) bool { return other == w })
+	if len(ws.byKey[key]) == 0 {
+		delete(ws.byKey, key)
+	}
+}
+
+// await waits for the withdrawals from a lock that have begun by now, but not beyond until. It reports whether there
+// were any.
+func (ws *withdrawals) await(ctx context.Context, clock *clock, key string, until core.Instant) bool {
+	if ws.count.Load() == 0 {
+		return false
+	}
+	ws.mu.Lock()
+	begun := slices.Clone(ws.byKey[key])
+	ws.mu.Unlock()
+	for _, w := range begun {
+		_ = backoff.Sleep(ctx, clock.until(min(until, w.until)), w.ended) // the caller notices the end of ctx
+	}
+	return len(begun) > 0
+}
+
+// withdrawLocked starts an undo that a later Try of this client waits for. It returns a channel that is closed when the
+// undo has succeeded, or has failed for the first time. c.mu must be held.
+func (c *Client) withdrawLocked(u *undo) <-chan struct{} {
+	w := c.withdrawals.begin(u.lock.keys[0], c.clock.now())
+	u.endWithdrawal = w.end
+	c.startUndoLocked(u)
+	return w.ended
+}
+
+// startWithdrawal runs giveBack in the background, as a withdrawal from the locks with these keys.
+func (c *Client) startWithdrawal(keys []string, giveBack func()) {
+	now := c.clock.now()
+	begun := make([]*withdrawal, len(keys))
+	for i, key := range keys {
+		begun[i] = c.withdrawals.begin(key, now)
+	}
+	end := func() {
+		for _, w := range begun {
+			w.end()
+		}
+	}
+	isStarted := c.tasks.startAwaited(func() {
+		defer end()
+		giveBack()
+	})
+	if !isStarted { // Close has given up, so the TTL frees the locks
+		end()
+	}
+}
+
+// A backlog sends the requests of one kind that have piled up for one server, as core.Backlog decides. It has one
+// goroutine, and one for each request on its way. The client's mutex guards it.
+type backlog struct {
+	c     *Client
+	key   backlogKey
+	core  core.Backlog
+	nudge chan struct{} // wakes its goroutine
+
+	isGivenUp bool // a request has failed since Close began
+}
+
+type backlogKey struct {
+	kind   backlogKind
+	server *gate.Gate // nil if the Conn has no gates
+}
+
+type backlogKind int
+
+const (
+	undoBacklog    backlogKind = iota
+	lineBacklog                // requests of lines whose last one has failed
+	renewalBacklog             // renewals that came due while the gate was closed
+)
+
+// A backlogged request waits in a backlog without a goroutine.
+type backlogged struct {
+	task    core.Task
+	backlog *backlog
+
+	// prepare is called with the client's mutex when it is the request's turn. It returns the function that sends the
+	// request and reports a failure, or nil if nothing has to be sent any more.
+	prepare func(now core.Instant) (send func() (hasFailed bool))
+}
+
+func newBacklogged(prepare func(core.Instant) func() bool) *backlogged {
+	r := &backlogged{prepare: prepare}
+	r.task = core.NewTask(r)
+	return r
+}
+
+// scheduleLocked puts a request into the backlog for the server of a key. c.mu must be held.
+func (c *Client) scheduleLocked(r *backlogged, kind backlogKind, key string, due core.Instant) {
+	r.cancelLocked()
+	r.backlog = c.backlogLocked(backlogKey{kind, c.transport.gateOf(key)})
+	r.backlog.core.Schedule(&r.task, due)
+	r.backlog.wake()
+}
+
+// cancelLocked takes the request out of its backlog, if it still waits there. r may be nil.
+func (r *backlogged) cancelLocked() {
+	if r != nil && r.task.IsWaiting() {
+		r.backlog.core.Remove(&r.task)
+		r.backlog.wake()
+	}
+}
+
+// backlogLocked returns a backlog, which may be a new one. After Close has given up, a new one sends nothing.
+func (c *Client) backlogLocked(key backlogKey) *backlog {
+	if b := c.backlogs[key]; b != nil {
+		return b
+	}
+	b := &backlog{c: c, key: key, core: core.NewBacklog(1), nudge: make(chan struct{}, 1)}
+	c.backlogs[key] = b
+	if key.kind == renewalBacklog { // the gate holds them back, and one dead connection must not cost all leases
+		b.core = core.NewBacklog(core.MaxSending)
+		c.tasks.start(b.run)
+		return b
+	}
+	c.tasks.startAwaited(b.run) // Close has to undo what the requests take
+	return b
+}
+
+func (b *backlog) wake() {
+	select {
+	case b.nudge <- struct{}{}:
+	default:
+	}
+}
+
+// run sends the requests until none is left, or Close gives up.
+func (b *backlog) run() {
+	for {
+		pause, isDone := b.sendDue()
+		if isDone || backoff.Sleep(b.c.tasks.ctx, pause, b.nudge) != nil {
+			return
+		}
+	}
+}
+
+// sendDue starts the requests whose turn it is. It returns the time until the next one.
+func (b *backlog) sendDue() (pause time.Duration, isDone bool) {
+	c := b.c
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	now := c.clock.now()
+	task, wake := b.core.Next(now)
+	for ; task != nil; task, wake = b.core.Next(now) {
+		if send := task.Of.(*backlogged).prepare(now); send != nil {
+			b.core.Sent()
+			c.tasks.start(func() { b.noteEnd(send()) })
+		}
+	}
+	if b.core.IsDone(now) {
+		delete(c.backlogs, b.key)
+		return 0, true
+	}
+	return wake.Sub(now), false
+}
+
+func (b *backlog) noteEnd(hasFailed bool) {
+	c := b.c
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	b.core.Ended(c.clock.now(), hasFailed)
+	b.isGivenUp = b.isGivenUp || hasFailed && c.closed
+	b.wake()
 }
