@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/internal/core"
+	"github.com/lockkeeper/lockkeeper/internal/tasks"
+	"github.com/lockkeeper/lockkeeper/internal/transport"
 )
 
 // Try takes the lock if it is free, in one round trip, and does not wait. If the lock is held, the
@@ -50,10 +52,10 @@ func (l *Lock) Do(ctx context.Context, fn func(ctx context.Context, lease *Lease
 	if fn == nil {
 		return invalidf("nil function")
 	}
-	if !l.c.tasks.beginCall() {
+	if !l.c.tasks.BeginCall() {
 		return ErrClosed
 	}
-	defer l.c.tasks.endWork()
+	defer l.c.tasks.EndWork()
 	lease, err := l.acquire(ctx, acquireMode{waits: true, isScoped: true, until: core.Never})
 	if err != nil {
 		return err
@@ -120,11 +122,11 @@ func (l *Lock) acquire(ctx context.Context, mode acquireMode) (*Lease, error) {
 	if err := notStarted(ctx); err != nil {
 		return nil, unavailable("acquire", l.name, err)
 	}
-	if !l.c.tasks.beginCall() {
+	if !l.c.tasks.BeginCall() {
 		return nil, ErrClosed
 	}
-	defer l.c.tasks.endWork()
-	began := l.c.clock.about()
+	defer l.c.tasks.EndWork()
+	began := l.c.clock.NowOrEarlier()
 	lease, err := l.obtain(ctx, l, mode)
 	if err != nil {
 		err = l.blameOutage(ctx, err, began)
@@ -134,7 +136,7 @@ func (l *Lock) acquire(ctx context.Context, mode acquireMode) (*Lease, error) {
 		l.c.checkPause(ctx)
 	}
 	if l.c.cfg.Trace != nil && l.parts == nil { // All traces each of its locks
-		l.traceAcquire(AcquireTrace{Context: ctx, Name: l.name, Wait: mode.waits, Took: l.c.clock.about().Sub(began), Lease: lease, Err: err})
+		l.traceAcquire(AcquireTrace{Context: ctx, Name: l.name, Wait: mode.waits, Took: l.c.clock.NowOrEarlier().Sub(began), Lease: lease, Err: err})
 	}
 	return lease, err
 }
@@ -142,7 +144,7 @@ func (l *Lock) acquire(ctx context.Context, mode acquireMode) (*Lease, error) {
 // blameOutage returns the error of a call that has begun at began. Its last step may have had too little time to show a
 // failure of Redis, because an outage had used up the rest, or had only just begun.
 func (l *Lock) blameOutage(ctx context.Context, err error, began core.Instant) error {
-	if !isCutOff(err) || errors.Is(err, ErrUnavailable) {
+	if !transport.IsCutOff(err) || errors.Is(err, ErrUnavailable) {
 		return err
 	}
 	locks := l.parts
@@ -150,7 +152,7 @@ func (l *Lock) blameOutage(ctx context.Context, err error, began core.Instant) e
 		locks = []*Lock{l}
 	}
 	for _, lock := range locks {
-		if failure := l.c.transport.failureSince(lock.keys[0], began); failure != nil {
+		if failure := l.c.health.FailureSince(lock.keys[0], began); failure != nil {
 			cause := cmp.Or(ended(ctx), context.DeadlineExceeded) // a request can notice the deadline before ctx does
 			return acquireError(l.name, cause, nil, failure)
 		}
@@ -171,20 +173,20 @@ const maxPatientTries = 2000
 
 // try takes a lock without waiting. It carries out the steps that core.Try decides.
 func (l *Lock) try(ctx context.Context, mode acquireMode) (*Lease, error) {
-	c, t := l.c, l.c.transport
-	now := c.clock.about()
-	machine := core.NewTry(l.kind.Terms, now, min(mode.until, c.clock.deadlineOf(ctx)))
+	c := l.c
+	now := c.clock.NowOrEarlier()
+	machine := core.NewTry(l.kind.Terms, now, min(mode.until, c.clock.DeadlineOf(ctx)))
 	if c.withdrawals.await(ctx, c.clock, l.keys[0], now.Add(machine.Until().Sub(now)/2)) {
-		now = c.clock.now()
+		now = c.clock.Now()
 	}
 	owner := l.newOwner()
 	var overdue *flight
 	var hasHurried bool // a release of this client that an outage had held up
 	for isFirst := true; ; isFirst = false {
 		r := acquireRequest{lock: l, Request: core.Request{Owner: owner, Kind: l.kind, Sent: now, Bound: machine.Bound(now)}}
-		r.notAfter = t.serverTime(machine.Until())
+		r.notAfter = c.transport.ServerTime(machine.Until())
 		machine.Asked(r.notAfter)
-		r.Bound = t.link.stretchBound(now, r.Bound, machine.Until())
+		r.Bound = c.health.StretchBound(now, r.Bound, machine.Until())
 		var got response
 		switch {
 		case isFirst:
@@ -195,19 +197,19 @@ func (l *Lock) try(ctx context.Context, mode acquireMode) (*Lease, error) {
 			got = r.send(ctx, false)
 		}
 		result := r.readResponse(got)
-		now = c.clock.now()
+		now = c.clock.Now()
 		step, needsUndo := machine.Replied(now, r.Sent, result.Reply)
 		mayAskAgain := step == core.Ask && ended(ctx) == nil && !c.isClosed()
 		if mayAskAgain && isFirst {
-			mayAskAgain = t.patientTries.Add(1) <= maxPatientTries
-			defer t.patientTries.Add(-1)
+			mayAskAgain = c.patientTries.Add(1) <= maxPatientTries
+			defer c.patientTries.Add(-1)
 		}
 		if mayAskAgain {
 			continue
 		}
 		if result.Answer == core.Held && !hasHurried && c.hurryReleases(l.keys[0], now) {
 			c.withdrawals.await(ctx, c.clock, l.keys[0], now.Add(machine.Until().Sub(now)/2))
-			now, hasHurried = c.clock.now(), true
+			now, hasHurried = c.clock.Now(), true
 			continue
 		}
 		if step == core.Obtained {
@@ -252,7 +254,7 @@ func (r *acquireRequest) beginHold(ctx context.Context, mode acquireMode, grant 
 // waitInLine acquires a mutex. The call waits in the line that its process has for the key.
 func (l *Lock) waitInLine(ctx context.Context, mode acquireMode) (*Lease, error) {
 	c := l.c
-	now := c.clock.about()
+	now := c.clock.NowOrEarlier()
 	c.mu.Lock()
 	ln := c.lines[l.keys[0]]
 	var a *call
@@ -284,7 +286,7 @@ func (l *Lock) waitInLine(ctx context.Context, mode acquireMode) (*Lease, error)
 type call struct {
 	lock       *Lock
 	mode       acquireMode
-	background backgroundContext
+	background tasks.Context
 
 	mutexLine *line // nil for a sharer
 	joined    core.Instant
@@ -299,7 +301,7 @@ type call struct {
 }
 
 func (l *Lock) newCall(ctx context.Context, mode acquireMode) call {
-	return call{lock: l, mode: mode, background: *l.c.tasks.withValuesOf(ctx)}
+	return call{lock: l, mode: mode, background: *l.c.tasks.WithValuesOf(ctx)}
 }
 
 // A firstCall is a call with the line and the hold that the first call for a key needs, in one allocation.
@@ -313,22 +315,22 @@ type firstCall struct {
 // goroutines. The keeper sends the later ones. The client's mutex must be held, and is released meanwhile.
 func (a *call) sendFirstRequest(ctx context.Context, ln *line, now core.Instant) {
 	c := a.lock.c
-	if c.transport.isSlowOrDown(a.lock.keys[0]) { // the caller must be able to leave before the answer
+	if c.health.IsSlowOrDown(a.lock.keys[0]) { // the caller must be able to leave before the answer
 		ln.apply(now, core.Move{Ask: true})
 		return
 	}
-	deadline := c.clock.deadlineOf(ctx)
+	deadline := c.clock.DeadlineOf(ctx)
 	r := ln.nextRequest(now, true, deadline)
 	c.mu.Unlock()
 	got, overdue := r.sendPatiently(ctx, true, min(deadline, r.LateBound()))
 	result := r.readResponse(got)
 	isCancelled := ctx.Err() == context.Canceled
-	now = c.clock.now()
+	now = c.clock.Now()
 	c.mu.Lock()
 	ln.handleResult(now, &r, result)
 	a.isTooLate = isCancelled
 	if overdue != nil {
-		c.tasks.start(func() { ln.awaitLateGrant(overdue) })
+		c.tasks.Start(func() { ln.awaitLateGrant(overdue) })
 	}
 }
 
@@ -340,7 +342,7 @@ func (a *call) awaitAndUnlock(ctx context.Context, room waitingRoom) (*Lease, er
 		return a.result(ctx)
 	}
 	a.ready, a.ctxDone = make(chan struct{}, 1), ctx.Done()
-	if room.lastAnswer(c.clock.about()).err == nil { // otherwise the next answer shows whether there is a holder to wait for
+	if room.lastAnswer(c.clock.NowOrEarlier()).err == nil { // otherwise the next answer shows whether there is a holder to wait for
 		c.listen()
 	}
 	c.mu.Unlock()
@@ -357,7 +359,7 @@ func (a *call) awaitAndUnlock(ctx context.Context, room waitingRoom) (*Lease, er
 			c.mu.Unlock()
 			return a.result(ctx)
 		}
-		now := c.clock.now()
+		now := c.clock.Now()
 		last := room.lastAnswer(now)
 		leaves := a.hasGivenUp() || (last.held != nil && last.err == nil)
 		if leaves {
@@ -377,7 +379,7 @@ func (a *call) errorAtEnd(ctx context.Context, room waitingRoom, last answer) er
 	if !a.hasGivenUp() {
 		<-a.ctxDone
 		c.mu.Lock()
-		last.err = room.lastAnswer(c.clock.now()).err
+		last.err = room.lastAnswer(c.clock.Now()).err
 		c.mu.Unlock()
 	}
 	return acquireError(a.lock.name, ended(ctx), last.held, last.err)

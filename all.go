@@ -15,6 +15,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/backoff"
 	"github.com/lockkeeper/lockkeeper/internal/core"
 	"github.com/lockkeeper/lockkeeper/internal/gate"
+	"github.com/lockkeeper/lockkeeper/internal/transport"
 )
 
 // All describes several locks that a caller holds together or not at all. They may be of any kind, each with its own
@@ -66,7 +67,7 @@ const maxAll = 1000
 // obtainAll is the obtainFunc of All.
 func obtainAll(ctx context.Context, l *Lock, mode acquireMode) (*Lease, error) {
 	mode.defersMaxHold = true
-	began := l.c.clock.now()
+	began := l.c.clock.Now()
 	parts, busy, err := l.takeFreeParts(ctx, mode)
 	switch {
 	case parts != nil:
@@ -89,7 +90,7 @@ func obtainAll(ctx context.Context, l *Lock, mode acquireMode) (*Lease, error) {
 			return nil, lost
 		}
 		l.c.cfg.Logger.Info("a lock was lost during the wait for the others, so the wait begins again", "name", l.name, "error", lost)
-		_ = l.c.clock.sleep(ctx, l.c.clock.now().Add(confirmRest)) // the next attempt reports the end of ctx
+		_ = l.c.clock.SleepUntil(ctx, l.c.clock.Now().Add(confirmRest)) // the next attempt reports the end of ctx
 	}
 }
 
@@ -100,18 +101,18 @@ func (l *Lock) acquireParts(parent context.Context, mode acquireMode, busy *Lock
 	defer cancel(nil)
 	parts = make([]*Lease, 0, len(l.parts))
 	for i, lock := range l.parts {
-		began := l.c.clock.about()
+		began := l.c.clock.NowOrEarlier()
 		mode.reserve = 0
 		if later := l.parts[i+1:]; len(later) > 0 { // a free lock takes one round trip, and one that is handed over up to three
-			mode.reserve = time.Duration(len(later)) * (3*l.c.transport.link.expectedRoundTrip() + later[0].confirmReserve())
+			mode.reserve = time.Duration(len(later)) * (3*l.c.health.RoundTrip(later[0].keys[0]) + later[0].confirmReserve())
 		}
 		var part *Lease
 		part, err = lock.acquire(ctx, mode)
 		if err != nil {
-			if isCutOff(err) && parent.Err() != nil { // the call as a whole has started
+			if transport.IsCutOff(err) && parent.Err() != nil { // the call as a whole has started
 				err = acquireError(lock.name, ended(parent), nil, nil)
 			}
-			err = explainTimeout(parent, err, parts, busy, l.c.clock.now().Sub(began))
+			err = explainTimeout(parent, err, parts, busy, l.c.clock.Now().Sub(began))
 			break
 		}
 		parts = append(parts, part)
@@ -154,7 +155,7 @@ func (c *Client) abandonParts(ctx context.Context, parts []*Lease) {
 		return
 	}
 	ctx = context.WithoutCancel(ctx)
-	until := c.clock.now().Add(maxGiveBack)
+	until := c.clock.Now().Add(maxGiveBack)
 	keys := make([]string, len(parts))
 	for i, part := range parts {
 		keys[i] = part.lock.keys[0]
@@ -180,21 +181,21 @@ const maxSurveyWait = 100 * time.Millisecond
 // takeFreeParts takes all locks of All with one request, if they are free and have no waiters. Otherwise it returns
 // no leases, but a lock that is in the way if it knows one, or an error if the request had no usable answer.
 func (l *Lock) takeFreeParts(ctx context.Context, mode acquireMode) (parts []*Lease, busy *Lock, err error) {
-	c, t := l.c, l.c.transport
-	if len(l.parts) < 2 || t.isSlowOrDown(l.parts[0].keys[0]) || slices.ContainsFunc(l.parts, (*Lock).needsReplicas) {
+	c := l.c
+	if len(l.parts) < 2 || c.health.IsSlowOrDown(l.parts[0].keys[0]) || slices.ContainsFunc(l.parts, (*Lock).needsReplicas) {
 		return nil, nil, nil
 	}
 	if isInUse, held := l.partsInUse(); isInUse || !l.reachesAllParts(ctx) {
 		return nil, held, nil
 	}
-	start, now := time.Now(), c.clock.about()
-	bound := min(c.clock.deadlineOf(ctx), now.Add(core.RequestFirst))
-	notAfter := t.serverTime(bound)
+	start, now := time.Now(), c.clock.NowOrEarlier()
+	bound := min(c.clock.DeadlineOf(ctx), now.Add(core.RequestFirst))
+	notAfter := c.transport.ServerTime(bound)
 	requests := l.requestsForParts(now)
 	keys, args := packAcquireAll(requests, notAfter)
 	keys = c.scripts.pauseKeys.appendTo(keys)
-	reply, err := t.run(ctx, c.scripts.acquireAll, bound, keys, args)
-	t.layout.splits(keys, err)
+	reply, err := c.transport.Run(ctx, c.scripts.acquireAll, bound, keys, args)
+	c.layout.MustSplit(keys, err)
 	if gate.IsUnsent(err) {
 		return nil, nil, err
 	}
@@ -204,7 +205,7 @@ func (l *Lock) takeFreeParts(ctx context.Context, mode acquireMode) (parts []*Le
 	if n, _ := reply.(int64); n < -1 && n >= -1-int64(len(l.parts)) {
 		return nil, l.parts[-n-2], nil
 	}
-	grants := readGrants(requests, reply, c.clock.now())
+	grants := readGrants(requests, reply, c.clock.Now())
 	if grants == nil {
 		var loose core.Loose
 		if err != nil && classifyError(err).Answer == core.NoAnswer {
@@ -271,15 +272,15 @@ func (l *Lock) partsInUse() (isInUse bool, held *Lock) {
 
 // reachesAllParts reports whether one request can reach all locks of All.
 func (l *Lock) reachesAllParts(ctx context.Context) bool {
-	c, t := l.c, l.c.transport
+	c := l.c
 	keyOf := func(i int) string { return l.parts[i].keys[0] }
-	if t.hasOneAddress() && !t.reachesAll(len(l.parts), keyOf) {
-		if surveyed := t.startSurvey(ctx); surveyed != nil {
-			now := c.clock.now()
-			_ = backoff.Sleep(ctx, min(maxSurveyWait, c.clock.deadlineOf(ctx).Sub(now)/4), surveyed) // the next step notices the end of ctx
+	if c.layout.HasOneAddress() && !c.layout.ReachesAll(len(l.parts), keyOf) {
+		if surveyed := c.layout.StartSurvey(ctx); surveyed != nil {
+			now := c.clock.Now()
+			_ = backoff.Sleep(ctx, min(maxSurveyWait, c.clock.DeadlineOf(ctx).Sub(now)/4), surveyed) // the next step notices the end of ctx
 		}
 	}
-	return t.reachesAll(len(l.parts), keyOf) && ctx.Err() == nil
+	return c.layout.ReachesAll(len(l.parts), keyOf) && ctx.Err() == nil
 }
 
 // readGrants reads a reply of lua/acquireall.lua. It returns nil unless each lock is granted, and still valid now.
@@ -319,7 +320,7 @@ func (c *Client) withdrawRequests(ctx context.Context, requests []acquireRequest
 // beginHolds makes the leases for the locks that one request has taken.
 func (l *Lock) beginHolds(ctx context.Context, mode acquireMode, requests []acquireRequest, grants []core.Grant, start time.Time) ([]*Lease, error) {
 	c := l.c
-	now := c.clock.now()
+	now := c.clock.Now()
 	parts := make([]*Lease, len(requests))
 	for i := range requests {
 		part, err := requests[i].beginHold(ctx, mode, grants[i], now, core.Loose{})
@@ -374,8 +375,8 @@ func sendReleasesTogether(ctx context.Context, releases []*release) {
 	if len(releases) < 2 {
 		return
 	}
-	t := releases[0].lease.lock.c.transport
-	if !t.reachesAll(len(releases), func(i int) string { return releases[i].lease.lock.keys[0] }) {
+	c := releases[0].lease.lock.c
+	if !c.layout.ReachesAll(len(releases), func(i int) string { return releases[i].lease.lock.keys[0] }) {
 		return
 	}
 	n := len(releases)
@@ -387,8 +388,8 @@ func sendReleasesTogether(ctx context.Context, releases []*release) {
 		keys[i], keys[n+i], owners[i] = h.lock.keys[0], h.lock.keys[2], h.core.Owner
 		until = min(until, h.core.Lease.Until())
 	}
-	now := t.clock.now()
-	reply, err := t.run(ctx, releaseAllScript, t.link.stretchBound(now, min(until, machine.Start(now).Until), until), keys, trimRepeats(owners, 1))
+	now := c.clock.Now()
+	reply, err := c.transport.Run(ctx, releaseAllScript, c.health.StretchBound(now, min(until, machine.Start(now).Until), until), keys, trimRepeats(owners, 1))
 	if err != nil && classifyError(err).Answer != core.NoAnswer { // the script has deleted nothing
 		return
 	}

@@ -10,9 +10,11 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/lockkeeper/lockkeeper/internal/clock"
 	"github.com/lockkeeper/lockkeeper/internal/core"
-	"github.com/lockkeeper/lockkeeper/internal/gate"
 	"github.com/lockkeeper/lockkeeper/internal/replication"
+	"github.com/lockkeeper/lockkeeper/internal/tasks"
+	"github.com/lockkeeper/lockkeeper/internal/transport"
 )
 
 // A Client holds locks on one Redis server or cluster. It is safe for concurrent use, and a process
@@ -20,12 +22,16 @@ import (
 // and makes waiters ask in time, and the listener gets messages, from the first wait on. Short
 // goroutines send requests. Close joins them all.
 type Client struct {
+	conn        Conn
 	cfg         Config
 	hasLogger   bool   // the caller has set Config.Logger
 	id          string // each owner begins with it, and the name of the client's channel ends with it
-	clock       *clock
-	tasks       *tasks
-	transport   *transport
+	clock       *clock.Clock
+	tasks       *tasks.Group
+	transport   *transport.Transport
+	health      *transport.Health
+	layout      *transport.Layout
+	replicas    *replication.Replicas
 	scripts     *clientScripts
 	withdrawals withdrawals
 	watches     replicaWatches
@@ -34,6 +40,8 @@ type Client struct {
 	plain         Lock // a mutex without a name and options
 	newMutexOwner func() string
 
+	flights          atomic.Int32  // see maxFlights
+	patientTries     atomic.Int32  // see maxPatientTries
 	confirmTime      atomic.Int64  // how long the replicas usually take for a grant
 	lateWakeUps      atomic.Uint64 // of the keeper
 	nextSlotsWarning atomic.Int64  // a core.Instant, see Lock.warnOfOtherSlots
@@ -65,6 +73,10 @@ func New(conn Conn, cfg Config) (*Client, error) {
 	if conn == nil {
 		return nil, invalidf("nil Conn")
 	}
+	return newClient(conn, cfg, clock.New(isInProcess(conn)))
+}
+
+func newClient(conn Conn, cfg Config, clk *clock.Clock) (*Client, error) {
 	hasLogger := cfg.Logger != nil
 	cfg, err := cfg.withDefaults()
 	if err != nil {
@@ -79,17 +91,22 @@ func New(conn Conn, cfg Config) (*Client, error) {
 			cfg.Logger.Warn("a failover can cost leases, because the Redis client waits too long", "ttl", cfg.TTL, "advice", advice)
 		}
 	}
-	t := &transport{conn: conn, clock: newClock(conn), tasks: newTasks(), replicas: replicas}
-	t.router, _ = conn.(gate.Router)
-	t.link.start(conn)
-	t.layout.prepareSurveys(conn, cfg.Prefix)
+	group := tasks.New()
+	t := transport.New(transport.Config{
+		Conn: conn, Prefix: cfg.Prefix, Clock: clk, Tasks: group, Replicas: replicas, IsServerInProcess: isInProcess(conn),
+		IsFailure: func(err error) bool { return classifyError(err).Answer.IsFailure() },
+	})
 	c := &Client{
+		conn:            conn,
 		cfg:             cfg,
 		hasLogger:       hasLogger,
 		id:              rand.Text()[:13],
-		clock:           t.clock,
-		tasks:           t.tasks,
+		clock:           clk,
+		tasks:           group,
 		transport:       t,
+		health:          t.Health(),
+		layout:          t.Layout(),
+		replicas:        replicas,
 		scripts:         newClientScripts(t, &cfg),
 		ended:           make(chan struct{}),
 		asleep:          core.Never,
@@ -108,7 +125,7 @@ func New(conn Conn, cfg Config) (*Client, error) {
 }
 
 // Conn returns the client's connection, for packages that keep other keys beside the locks.
-func (c *Client) Conn() Conn { return c.transport.conn }
+func (c *Client) Conn() Conn { return c.conn }
 
 // Prefix returns the text before each name in a lock's key; "" if there is none.
 func (c *Client) Prefix() string { return c.cfg.Prefix }
@@ -118,7 +135,7 @@ func (c *Client) TTL() time.Duration { return c.cfg.TTL }
 
 // Replicas is for the packages schedule and flush, whose own writes follow Config.Sentinel and
 // Config.Replicas too. Its result is internal, and not part of the stable API.
-func (c *Client) Replicas() *replication.Replicas { return c.transport.replicas }
+func (c *Client) Replicas() *replication.Replicas { return c.replicas }
 
 // Close ends the client. Waits return ErrClosed, and contexts of leases end with ErrClosed as the
 // cause. Close waits for the bodies of Do and Election.Run, releases all locks, and joins every
@@ -132,7 +149,7 @@ func (c *Client) Replicas() *replication.Replicas { return c.transport.replicas 
 func (c *Client) Close(ctx context.Context) error {
 	if ctx.Err() != nil {
 		var cancel context.CancelFunc
-		grace := max(closeGrace, c.clock.until(c.releasesOwedUntil()))
+		grace := max(closeGrace, c.clock.Until(c.releasesOwedUntil()))
 		ctx, cancel = context.WithTimeoutCause(context.WithoutCancel(ctx), grace, ended(ctx))
 		defer cancel()
 	}
@@ -146,10 +163,8 @@ func (c *Client) Close(ctx context.Context) error {
 	go func() { // outlives Close only if a body does not return or the server does not answer
 		defer close(c.ended)
 		c.releaseAll(ctx, unused)
-		c.tasks.finishWork()
-		c.tasks.stop()
-		c.tasks.goroutines.Wait()
-		c.transport.close()
+		c.tasks.Finish()
+		c.transport.Close()
 	}()
 	return c.awaitClose(ctx)
 }
@@ -165,7 +180,7 @@ func (c *Client) awaitClose(ctx context.Context) error {
 	case <-c.ended:
 		return nil
 	case <-ctx.Done():
-		c.tasks.stop()
+		c.tasks.Stop()
 		c.dropPendingReleases()
 		return fmt.Errorf("lockkeeper: close: not all work has ended: %w", ended(ctx))
 	}
@@ -180,8 +195,8 @@ func (c *Client) beginClose() (leases, unused []*Lease, first bool) {
 		return nil, nil, false
 	}
 	c.closed = true
-	c.tasks.refuseCalls()
-	now := c.clock.now()
+	c.tasks.RefuseCalls()
+	now := c.clock.Now()
 	c.closedAt = now
 	for _, ln := range c.lines {
 		ln.apply(now, ln.core.Close())
@@ -207,7 +222,7 @@ func (c *Client) beginClose() (leases, unused []*Lease, first bool) {
 
 // releaseAll gives back the locks of these leases.
 func (c *Client) releaseAll(ctx context.Context, leases []*Lease) {
-	began := c.clock.now()
+	began := c.clock.Now()
 	_ = forEach(leases, func(_ int, lease *Lease) error {
 		r := release{lease: lease, began: began, isOfClose: true}
 		if err := r.send(ctx); errors.Is(err, ErrUnavailable) {

@@ -180,3 +180,9 @@ func (e *ReplyError) Advice() string {
 func (e *ReplyError) Transient() bool {
 	return script.Classify(e.Code, e.Message) == script.Transient
 }
+
+// isInProcess reports whether the server of a Conn runs inside this process.
+func isInProcess(conn Conn) bool {
+	in, ok := conn.(interface{ InProcess() bool })
+	return ok && in.InProcess()
+}

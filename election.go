@@ -48,7 +48,7 @@ func (e *Election) Run(ctx context.Context, lead func(ctx context.Context, lease
 			term = lease
 			return lead(ctx, lease)
 		})
-		if c := e.lock.c; term == nil && errors.Is(err, ErrQueueFull) && c.clock.sleep(ctx, c.clock.now().Add(observeEvery)) == nil {
+		if c := e.lock.c; term == nil && errors.Is(err, ErrQueueFull) && c.clock.SleepUntil(ctx, c.clock.Now().Add(observeEvery)) == nil {
 			continue
 		}
 		if term == nil && ctx.Err() != nil {
@@ -105,7 +105,7 @@ func (e *Election) Observe(ctx context.Context) iter.Seq2[Holder, error] {
 				}
 			}
 			c := e.lock.c
-			if c.clock.sleep(ctx, c.clock.now().Add(observeEvery)) != nil {
+			if c.clock.SleepUntil(ctx, c.clock.Now().Add(observeEvery)) != nil {
 				return
 			}
 		}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/internal/core"
 	"github.com/lockkeeper/lockkeeper/internal/script"
+	"github.com/lockkeeper/lockkeeper/internal/transport"
 )
 
 // maxExecArgs stays well below the 8000 values that Lua can pass to a function.
@@ -48,12 +49,12 @@ func (l *Lease) Exec(ctx context.Context, command, key string, args ...string) (
 		}
 		c := l.lock.c
 		keys = append(keys, key)
-		room := maxRequestWords - len([]string{"EVALSHA", "hash", "number of keys"}) - len(keys) - len(proofs)
-		reply, err := c.transport.run(ctx, execScript, min(bound, c.clock.boundOf(ctx)), keys, slices.Concat(proofs, packCommand(command, args, room)))
+		room := transport.MaxRequestWords - len([]string{"EVALSHA", "hash", "number of keys"}) - len(keys) - len(proofs)
+		reply, err := c.transport.Run(ctx, execScript, min(bound, c.boundOf(ctx)), keys, slices.Concat(proofs, packCommand(command, args, room)))
 		isCurrent := l.endWrite(proofs, err == nil || noEffect(err))
 		v, _ := reply.([]any)
 		switch {
-		case isCutOff(err) && !noEffect(err): // the caller has to learn that the command may have run
+		case transport.IsCutOff(err) && !noEffect(err): // the caller has to learn that the command may have run
 			return nil, &UnavailableError{Op: op, Name: l.lock.name, Err: err}
 		case err != nil:
 			return nil, unavailable(op, l.lock.name, err)
@@ -108,7 +109,7 @@ func (l *Lease) checkOneServer(ctx context.Context, key string) error {
 	if other < 0 {
 		return nil
 	}
-	found, err := l.lock.c.transport.layout.surveyOfAll.Find(ctx)
+	found, err := l.lock.c.layout.FindSpreadOfAllKeys(ctx)
 	var panicked *script.PanicError // rueidis, on a cluster
 	if found == script.OnOneServer || (err != nil && !errors.As(err, &panicked)) {
 		return err

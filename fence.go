@@ -41,10 +41,10 @@ func (l *Lease) RaiseFence(ctx context.Context, seen Fence) error {
 	}
 	c := l.lock.c
 	c.mu.Lock()
-	bound := l.hold.core.Lease.BoundWithin(c.clock.now(), core.MaxRetry)
+	bound := l.hold.core.Lease.BoundWithin(c.clock.Now(), core.MaxRetry)
 	l.hold.mayBeRaised = true
 	c.mu.Unlock()
-	reply, err := l.hold.sendRaise(ctx, min(bound, c.clock.deadlineOf(ctx)), seen)
+	reply, err := l.hold.sendRaise(ctx, min(bound, c.clock.DeadlineOf(ctx)), seen)
 	if err != nil {
 		return unavailable(op, l.lock.name, err)
 	}
@@ -74,9 +74,9 @@ const maxRaise = Fence(1 << 52)
 func (h *hold) sendRaise(ctx context.Context, bound core.Instant, seen Fence) (any, error) {
 	l, c, owner := h.lock, h.lock.c, h.core.Owner
 	if !l.sharing.isSharer {
-		return c.transport.run(ctx, c.scripts.raise, bound, l.keys[:2], []string{owner, seen.String()})
+		return c.transport.Run(ctx, c.scripts.raise, bound, l.keys[:2], []string{owner, seen.String()})
 	}
-	reply, err := c.transport.run(ctx, c.scripts.transfer, bound, l.scriptKeys(), []string{owner, l.ttl, "", "0", owner, seen.String()})
+	reply, err := c.transport.Run(ctx, c.scripts.transfer, bound, l.scriptKeys(), []string{owner, l.ttl, "", "0", owner, seen.String()})
 	if v, _ := reply.([]any); len(v) == 4 {
 		return v[1], err
 	}

@@ -184,7 +184,7 @@ func (c *Client) Break(ctx context.Context, name string, fence Fence) error {
 	if err := notStarted(ctx); err != nil {
 		return unavailable("break", name, err)
 	}
-	reply, err := c.transport.run(ctx, c.scripts.breaks, c.clock.boundOf(ctx), c.scripts.pauseKeys.appendTo(keys[:]), []string{fence.String()})
+	reply, err := c.transport.Run(ctx, c.scripts.breaks, c.boundOf(ctx), c.scripts.pauseKeys.appendTo(keys[:]), []string{fence.String()})
 	if err != nil {
 		return unavailable("break", name, err)
 	}
@@ -217,7 +217,7 @@ func (c *Client) breakHold(ctx context.Context, key string, fence Fence) (bool, 
 	}
 	l := c.lockOfKey(key, sharing{isSharer: true})
 	args := []string{script.ValueMark + holds[i].Holder.Owner + ":", "", fence.String()}
-	reply, err := c.transport.run(ctx, l.scripts.release.one, c.clock.boundOf(ctx), l.scriptKeys(), args)
+	reply, err := c.transport.Run(ctx, l.scripts.release.Script(), c.boundOf(ctx), l.scriptKeys(), args)
 	return reply == int64(1), err
 }
 
@@ -229,7 +229,7 @@ func (c *Client) states(ctx context.Context, keys []string) ([]State, error) {
 	if err := notStarted(ctx); err != nil {
 		return nil, err
 	}
-	reply, err := c.transport.run(ctx, stateScript, c.clock.boundOf(ctx), keys, nil)
+	reply, err := c.transport.Run(ctx, stateScript, c.boundOf(ctx), keys, nil)
 	if err != nil {
 		return nil, err
 	}
@@ -271,7 +271,7 @@ func (c *Client) queues(ctx context.Context, locks []string, most int) ([]Queue,
 		all := core.LockKeys(key)
 		keys = append(keys, all[0], all[2], all[3])
 	}
-	reply, err := c.transport.run(ctx, lineScript, c.clock.boundOf(ctx), keys, []string{strconv.Itoa(most)})
+	reply, err := c.transport.Run(ctx, lineScript, c.boundOf(ctx), keys, []string{strconv.Itoa(most)})
 	if err != nil {
 		return nil, err
 	}
@@ -332,7 +332,7 @@ const maxHolds = 1000
 // readHolds returns the members of a lock's group, by slot and then by fence.
 func (c *Client) readHolds(ctx context.Context, key string, most int) ([]Hold, error) {
 	keys := c.lockOfKey(key, sharing{isSharer: true}).holdKeys()
-	reply, err := c.transport.run(ctx, holdersScript, c.clock.boundOf(ctx), keys[:], []string{strconv.Itoa(most)})
+	reply, err := c.transport.Run(ctx, holdersScript, c.boundOf(ctx), keys[:], []string{strconv.Itoa(most)})
 	if err != nil {
 		return nil, err
 	}
@@ -423,7 +423,7 @@ func (c *Client) pages(ctx context.Context, match string) iter.Seq2[[]string, er
 			yield(nil, unavailable("list", match, err))
 			return
 		}
-		scanner, ok := c.transport.conn.(Scanner)
+		scanner, ok := c.conn.(Scanner)
 		if !ok {
 			yield(nil, invalidf("this Conn is not a Scanner, so it can't list"))
 			return
@@ -477,10 +477,10 @@ func (r *recent) add(key string) bool {
 // readPage reads the locks with these keys in one request. If that is not possible, it sends one for each slot, or
 // one for each lock.
 func readPage[T any](ctx context.Context, c *Client, keys []string, read func(keys []string) ([]T, error), held func(*T) bool) (list []T, err error) {
-	bySlot := c.transport.layout.bySlot(false)
+	bySlot := c.layout.NeedsOneSlot(false)
 	if !bySlot {
 		list, err = read(keys)
-		bySlot = c.transport.layout.splits(keys, err)
+		bySlot = c.layout.MustSplit(keys, err)
 	}
 	if bySlot {
 		slots := make(map[uint16][]string)
@@ -491,7 +491,7 @@ func readPage[T any](ctx context.Context, c *Client, keys []string, read func(ke
 	}
 	byLock := script.IsSlotMoving(err)
 	if !bySlot && len(list) > 1 && slices.ContainsFunc(list[1:], func(lock T) bool { return !held(&lock) }) {
-		spread, _ := c.transport.layout.survey.Find(ctx) // a lock that seems free may be on another server
+		spread, _ := c.layout.FindSpread(ctx) // a lock that seems free may be on another server
 		byLock = spread != script.OnOneServer
 	}
 	if byLock {

@@ -13,6 +13,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/core"
 	"github.com/lockkeeper/lockkeeper/internal/gate"
 	"github.com/lockkeeper/lockkeeper/internal/script"
+	"github.com/lockkeeper/lockkeeper/internal/tasks"
 )
 
 // A Lease is one hold of a lock. The client renews it until it is released or
@@ -112,7 +113,7 @@ func (l *Lease) Deadline() time.Time {
 	for _, lease := range l.singles() {
 		until = min(until, lease.hold.core.Lease.Until())
 	}
-	return c.clock.at(until)
+	return c.clock.WallTime(until)
 }
 
 // Done returns a channel that is closed when the lease is over: lost or released.
@@ -130,7 +131,7 @@ func (l *Lease) Err() error {
 	if l.parts != nil {
 		return l.checkParts()
 	}
-	return l.errAt(l.lock.c.clock.now())
+	return l.errAt(l.lock.c.clock.Now())
 }
 
 // Bind returns a context that ends when parent does, or when the lease is over,
@@ -267,7 +268,7 @@ func (l *Lease) lostError(end core.End) error {
 // endTaken ends the lease: before its release, the server said that the owner does not have the lock.
 func (l *Lease) endTaken() error {
 	c := l.lock.c
-	now := c.clock.now()
+	now := c.clock.Now()
 	c.mu.Lock()
 	end := c.keeper.Taken(&l.hold.core.Lease)
 	c.mu.Unlock()
@@ -294,7 +295,7 @@ func (l *Lease) heldErrorLocked(now core.Instant) *HeldError {
 	return &HeldError{
 		Name: l.lock.name,
 		Holder: Holder{
-			Owner: l.Owner(), Fence: l.Fence(), Label: h.Kind.Label, Since: l.lock.c.clock.at(l.began),
+			Owner: l.Owner(), Fence: l.Fence(), Label: h.Kind.Label, Since: l.lock.c.clock.WallTime(l.began),
 			Reader: s.isReader(), Slots: s.slots, Slot: h.Slot,
 		},
 		Left: max(0, h.Lease.Until().Sub(now)+h.Kind.Terms.Margin),
@@ -352,8 +353,8 @@ type hold struct {
 	replicas  int   // how many replicas are known to have it
 	renewErr  error // of the last renewal, if that failed
 
-	background  *backgroundContext // of the call that has the turn
-	marginTimer *time.Timer        // see freeAfterMarginLocked
+	background  *tasks.Context // of the call that has the turn
+	marginTimer *time.Timer    // see freeAfterMarginLocked
 
 	priority    gate.Priority // of its waits for replicas
 	mayBeRaised bool          // a request has asked for another fence
@@ -390,7 +391,7 @@ func (l *Lease) startMaxHold() {
 	if longest == 0 {
 		return
 	}
-	now := c.clock.now()
+	now := c.clock.Now()
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if l.outer == nil {
@@ -401,14 +402,14 @@ func (l *Lease) startMaxHold() {
 		return
 	}
 	done := l.doneLocked()
-	c.tasks.start(func() {
+	c.tasks.Start(func() {
 		timer := time.NewTimer(longest)
 		defer timer.Stop()
 		select {
 		case <-timer.C:
 			l.endOverlong()
 		case <-done:
-		case <-c.tasks.ctx.Done():
+		case <-c.tasks.Context().Done():
 		}
 	})
 }
@@ -418,10 +419,10 @@ func (l *Lease) startMaxHold() {
 func (l *Lease) endOverlong() {
 	c := l.lock.c
 	l.loseFamily(core.HeldMost)
-	if backoff.Sleep(c.tasks.ctx, l.lock.kind.Terms.Margin, nil) != nil || !c.tasks.beginCall() {
+	if backoff.Sleep(c.tasks.Context(), l.lock.kind.Terms.Margin, nil) != nil || !c.tasks.BeginCall() {
 		return
 	}
-	defer c.tasks.endWork()
+	defer c.tasks.EndWork()
 	c.mu.Lock()
 	family, ctx := l.familyLocked(nil), l.hold.background
 	c.mu.Unlock()

@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/lockkeeper/lockkeeper/internal/clock"
 	"github.com/lockkeeper/lockkeeper/internal/core"
 )
 
@@ -51,15 +52,12 @@ func (g *grantor) Listen(ctx context.Context, _ string, _ func(), _ func(string)
 // suspended returns a machine, and a lease with a TTL of 10 s and its context on it.
 func suspended(t *testing.T) (*sleeper, *Lease, context.Context) {
 	t.Helper()
-	c, err := New(new(grantor), Config{})
+	s := &sleeper{start: time.Now()}
+	c, err := newClient(new(grantor), Config{}, clock.NewOn(clock.Machine{SinceBoot: s.read, WallNanos: s.wall}))
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = c.Close(context.Background()) })
-	s := &sleeper{start: time.Now()}
-	c.clock = &clock{origin: s.start, read: s.read, wall: s.wall}
-	c.transport.clock = c.clock
-	c.clock.boot, _ = s.read()
 	lease, err := c.Mutex("orders").Try(t.Context())
 	if err != nil {
 		t.Fatal(err)
@@ -97,7 +95,7 @@ func TestSuspendEndsALeaseWithinHalfAMargin(t *testing.T) {
 				ctx, cancel := lease.Bind(t.Context())
 				defer cancel()
 				time.Sleep(120 * time.Millisecond)
-				s.suspend(8900 * time.Millisecond) // 20 ms past belief, 980 before the key expires
+				s.suspend(8900 * time.Millisecond) // 20 ms past its validity, 980 before the key expires
 				resumed := time.Now()
 				select {
 				case <-ctx.Done():
@@ -157,86 +155,6 @@ func TestSuspendBelowBelief(t *testing.T) {
 	})
 }
 
-func TestClockNeverGoesBack(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		s := &sleeper{start: time.Now()}
-		c := clock{origin: s.start, read: s.read, wall: s.wall}
-		c.boot, _ = s.read()
-		time.Sleep(time.Second)
-		if got := c.now(); got != core.Instant(time.Second) {
-			t.Errorf("now is %s", time.Duration(got))
-		}
-		s.suspend(-500 * time.Millisecond) // the other clock is behind: it does not count
-		if got := c.now(); got != core.Instant(time.Second) {
-			t.Errorf("now is %s", time.Duration(got))
-		}
-		s.suspend(time.Second)
-		if got := c.now(); got != core.Instant(1500*time.Millisecond) {
-			t.Errorf("now is %s", time.Duration(got))
-		}
-		if got := c.at(core.Instant(2 * time.Second)); !got.Equal(time.Now().Add(500 * time.Millisecond)) {
-			t.Errorf("2 s is in %s", time.Until(got))
-		}
-		c.read = func() (time.Duration, bool) { return 0, false } // the system has no such clock any more
-		if got := c.look(); got != core.Instant(time.Second) {
-			t.Errorf("now is %s", time.Duration(got))
-		}
-	})
-}
-
-// The clock asks the system only after a suspension or a change of the time, which move the wall clock
-// and Go's clock apart.
-func TestClockAsksTheSystemRarely(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		s := &sleeper{start: time.Now()}
-		asked, set := 0, int64(0)
-		c := clock{origin: s.start, wall: func(t time.Time) int64 { return s.wall(t) + set }}
-		c.read = func() (time.Duration, bool) { asked++; return s.read() }
-		c.boot, _ = s.read()
-		c.apart.Store(c.wall(c.origin))
-		look := func(want core.Instant, questions int) {
-			t.Helper()
-			asked = 0
-			for range 3 {
-				if got := c.now(); got != want {
-					t.Errorf("now is %s, want %s", time.Duration(got), time.Duration(want))
-				}
-			}
-			if asked != questions {
-				t.Errorf("asked %d times, want %d", asked, questions)
-			}
-		}
-		time.Sleep(time.Second)
-		look(core.Instant(time.Second), 0)
-		s.suspend(time.Minute)
-		look(core.Instant(61*time.Second), 1)
-		set = -int64(time.Hour)
-		look(core.Instant(61*time.Second), 1)
-		time.Sleep(time.Second)
-		look(core.Instant(62*time.Second), 0)
-	})
-}
-
-// A server in the same process is suspended together with the client.
-func TestInProcessServerNeedsNoOtherClock(t *testing.T) {
-	c := newClock(struct {
-		Conn
-		inProcess
-	}{})
-	if c.boot != 0 {
-		t.Error("the clock reads the system's although the server is in the same process")
-	}
-	if boot, ok := sinceBoot(); ok {
-		if c := newClock(new(grantor)); c.boot < boot {
-			t.Error("the clock does not read the system's although the server is elsewhere")
-		}
-	}
-}
-
-type inProcess struct{}
-
-func (inProcess) InProcess() bool { return true }
-
 // A goroutine has found out that the lease is over, but has not ended its contexts yet. Their Err
 // already returns the loss.
 func TestBoundContextDoesNotWaitForTheKeeper(t *testing.T) {
@@ -251,63 +169,4 @@ func TestBoundContextDoesNotWaitForTheKeeper(t *testing.T) {
 			t.Errorf("err %v, cause %v", ctx.Err(), context.Cause(ctx))
 		}
 	})
-}
-
-// On a busy machine, the process can pause between its reads of the two clocks.
-func TestPauseBetweenTwoClocksIsNoSuspension(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		s := &sleeper{start: time.Now()}
-		c := clock{origin: time.Now(), wall: s.wall}
-		c.boot, _ = s.read()
-		c.read = func() (time.Duration, bool) {
-			time.Sleep(time.Second) // before the second clock is read
-			defer time.Sleep(time.Second)
-			return s.read()
-		}
-		now := c.now()
-		old := core.Instant(time.Since(c.origin)).Sub(now)
-		if left := time.Until(c.deadline(now.Add(10 * time.Second))); left != 10*time.Second-old {
-			t.Errorf("a deadline in 10 s has %s left, %s later", left, old)
-		}
-	})
-}
-
-// The client is closed after a call was counted and before it joins the line.
-func TestAcquireBesideClose(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c, err := New(new(grantor), Config{})
-		if err != nil {
-			t.Fatal(err)
-		}
-		c.beginClose()
-		for _, mode := range []acquireMode{{until: core.Never}, {waits: true, until: core.Never}} {
-			if lease, err := obtainExclusive(t.Context(), c.Mutex("orders"), mode); err != ErrClosed || lease != nil {
-				t.Errorf("%+v: got %v, %v; want ErrClosed", mode, lease, err)
-			}
-		}
-		c.tasks.stop()
-	})
-}
-
-// A context ends between two looks at it: its own error is still visible.
-func TestContextEndsInBetween(t *testing.T) {
-	inner, cancel := context.WithCancelCause(t.Context())
-	cancel(errors.New("gave up"))
-	if err := ended(&endsLate{Context: inner}); !errors.Is(err, context.Canceled) {
-		t.Errorf("got %v", err)
-	}
-}
-
-// endsLate is a context that has not ended at the first look.
-type endsLate struct {
-	context.Context
-	asked bool
-}
-
-func (c *endsLate) Err() error {
-	if !c.asked {
-		c.asked = true
-		return nil
-	}
-	return c.Context.Err()
 }

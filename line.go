@@ -11,6 +11,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/core"
 	"github.com/lockkeeper/lockkeeper/internal/gate"
 	"github.com/lockkeeper/lockkeeper/internal/script"
+	"github.com/lockkeeper/lockkeeper/internal/transport"
 )
 
 // A line is one place of this process in the line on the server, with those that wait for it. A mutex has one for all
@@ -61,7 +62,7 @@ type lineWaiter interface {
 
 // open makes an empty line. newOwner returns the owner for each place that it takes on the server.
 func (ln *line) open(l *Lock, id string, newOwner func() string) {
-	ln.lock, ln.id, ln.background = l, id, l.c.tasks.ctx
+	ln.lock, ln.id, ln.background = l, id, l.c.tasks.Context()
 	ln.core = core.NewLine(newOwner, rand.Float64())
 	ln.core.Of = ln
 	l.c.lines[id] = ln
@@ -75,10 +76,10 @@ func (ln *line) nextRequest(now core.Instant, isDirect bool, until core.Instant)
 	ln.background = &first.background
 	r := acquireRequest{Request: ln.core.Request(now, isDirect), lock: first.lock, isSubscribed: c.listener.isLive}
 	if !isDirect {
-		r.Bound = c.transport.link.stretchBound(now, r.Bound, r.Kind.Terms.Until(now))
+		r.Bound = c.health.StretchBound(now, r.Bound, r.Kind.Terms.Until(now))
 	}
 	r.Bound = min(r.Bound, until)
-	r.notAfter = c.transport.serverTime(r.Bound)
+	r.notAfter = c.transport.ServerTime(r.Bound)
 	ln.core.Asked(r.Bound, r.notAfter)
 	ln.sent = now
 	return r
@@ -88,10 +89,10 @@ func (ln *line) nextRequest(now core.Instant, isDirect bool, until core.Instant)
 // failure, the request waits in a backlog instead.
 func (ln *line) ask(now core.Instant) {
 	c, key := ln.lock.c, ln.lock.keys[0]
-	if !ln.core.HasTrouble() && c.transport.gateOf(key).Failure() == nil {
+	if !ln.core.HasTrouble() && c.health.Failure(key) == nil {
 		r := ln.nextRequest(now, false, core.Never)
 		ctx := ln.background
-		c.tasks.startAwaited(func() { ln.sendRequest(ctx, &r) }) // Close has to undo what the request takes
+		c.tasks.StartAwaited(func() { ln.sendRequest(ctx, &r) }) // Close has to undo what the request takes
 		return
 	}
 	if ln.retry == nil {
@@ -112,7 +113,7 @@ func (ln *line) prepareRetry(now core.Instant) func() bool {
 func (ln *line) sendRequest(ctx context.Context, r *acquireRequest) (hasFailed bool) {
 	c := ln.lock.c
 	result := r.readResponse(r.send(ctx, true))
-	now := c.clock.now()
+	now := c.clock.Now()
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	ln.handleResult(now, r, result)
@@ -137,7 +138,7 @@ func (ln *line) applyAnswer(now core.Instant, move core.Move, r *acquireRequest,
 	case h != nil && h.Owner == r.Owner:
 	case result.Answer == core.Granted && now < r.Kind.Terms.Until(r.Sent): // the line asks again for another call's TTL
 		ln.last.err = nil
-	case result.held != nil || result.err != nil && !isCutOff(result.err):
+	case result.held != nil || result.err != nil && !transport.IsCutOff(result.err):
 		ln.last = answer{result.held, result.err, now}
 	}
 	ln.apply(now, move)
@@ -169,7 +170,7 @@ func (ln *line) awaitLateGrant(f *flight) {
 	result := f.request.readResponse(f.response)
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	now := c.clock.now()
+	now := c.clock.Now()
 	if move, isTaken := ln.core.RepliedLate(now, f.request.Request, result.Reply); isTaken {
 		ln.apply(now, move)
 	}
@@ -210,7 +211,7 @@ func (ln *line) askAsSuccessor(now core.Instant, former core.Place) {
 	r.isSuccessor = true
 	u := newUndo(ln.background, ln.lock, former.Owner, former.Loose, 0)
 	u.endWithdrawal = c.withdrawals.begin(ln.lock.keys[0], now).end
-	c.tasks.startAwaited(func() {
+	c.tasks.StartAwaited(func() {
 		ln.sendRequest(&u.background, &r)
 		c.mu.Lock()
 		defer c.mu.Unlock()
@@ -264,13 +265,13 @@ func (ln *line) holder(now core.Instant) *HeldError {
 
 // lastAnswer returns the holder of the lock, and why there is no usable answer, as far as they are known.
 func (ln *line) lastAnswer(now core.Instant) answer {
-	t, silence := ln.lock.c.transport, now.Sub(ln.sent)
-	switch failure := t.gateOf(ln.lock.keys[0]).Failure(); {
+	c, silence := ln.lock.c, now.Sub(ln.sent)
+	switch failure := c.health.Failure(ln.lock.keys[0]); {
 	case !ln.core.IsAsking() && !ln.core.IsReleasing():
 	case failure != nil:
 		return answer{ln.holder(now), failure, now}
 	case ln.retry != nil && ln.retry.task.IsWaiting() && ln.last.err != nil: // the wait in the backlog is no silence
-	case silence >= max(longSilence, t.link.patience()):
+	case silence >= max(longSilence, c.health.Patience()):
 		return answer{ln.holder(now), fmt.Errorf("no answer for %s", silence), now}
 	}
 	return answer{ln.holder(now), ln.last.err, ln.last.at}
@@ -296,7 +297,7 @@ const (
 // listen starts the subscription if need be. c.mu must be held.
 func (c *Client) listen() {
 	if !c.listener.isStarted {
-		c.listener.isStarted = c.tasks.start(c.runListener)
+		c.listener.isStarted = c.tasks.Start(c.runListener)
 	}
 }
 
@@ -304,11 +305,11 @@ func (c *Client) listen() {
 func (c *Client) runListener() {
 	pause := listenFirst
 	for {
-		err := script.Listen(c.tasks.ctx, c.transport.conn, c.wakePrefix()+c.id, func() {
+		err := script.Listen(c.tasks.Context(), c.conn, c.wakePrefix()+c.id, func() {
 			pause = listenFirst
 			c.setLive(true, nil)
 		}, c.receive)
-		if c.tasks.ctx.Err() != nil {
+		if c.tasks.Context().Err() != nil {
 			return
 		}
 		c.setLive(false, err)
@@ -316,7 +317,7 @@ func (c *Client) runListener() {
 		if errors.As(err, &refused) && script.Classify(refused.Code, refused.Message) == script.Refused {
 			pause = listenRefused
 		}
-		if c.clock.sleep(c.tasks.ctx, c.clock.now().Add(pause)) != nil {
+		if c.clock.SleepUntil(c.tasks.Context(), c.clock.Now().Add(pause)) != nil {
 			return
 		}
 		pause = min(2*pause, listenMost)
@@ -339,7 +340,7 @@ func (c *Client) setLive(live bool, err error) {
 	if c.closed || live == was {
 		return
 	}
-	now := c.clock.now()
+	now := c.clock.Now()
 	for _, ln := range c.lines {
 		if h := ln.core.Hold(); h != nil {
 			h.NoteUnsubscribed() // earlier messages may have been missed
@@ -377,7 +378,7 @@ func (c *Client) receive(message string) {
 	if fence <= 0 {
 		return
 	}
-	now := c.clock.now()
+	now := c.clock.Now()
 	grant := core.Grant{
 		Fence: uint64(fence), Last: uint64(fence) + blockOfFences - 1,
 		Server: number(part[1]), Others: part[2] != "0", IsSubscribed: true,
@@ -405,7 +406,7 @@ func (c *Client) receive(message string) {
 	}
 	// No call waits for the lock any more. One may even have had it for several turns, and lost it,
 	// before this message came.
-	c.undoLocked(c.tasks.ctx, c.lockOfKey(key, sharing), owner, core.Loose{}, grant.Last)
+	c.undoLocked(c.tasks.Context(), c.lockOfKey(key, sharing), owner, core.Loose{}, grant.Last)
 }
 
 // blockOfFences is how many fences a hand-off reserves, see give in lua/handoff.lua.

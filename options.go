@@ -71,7 +71,7 @@ func WithMaxHold(d time.Duration) Option {
 // The Conn has to be a ReplicaWaiter, as those of the adapters are.
 func WithReplicas(n int) Option {
 	return option(func(l *Lock) {
-		l.fail(checkReplicas(l.c.transport.conn, n))
+		l.fail(checkReplicas(l.c.conn, n))
 		l.replicas, l.failsOnTooFew = n, true
 	})
 }

@@ -74,10 +74,10 @@ func (c *Client) checkPause(ctx context.Context) {
 	if c.isPauseChecked.Swap(true) {
 		return
 	}
-	c.tasks.startAwaited(func() {
-		ctx, cancel := context.WithTimeout(c.tasks.withValuesOf(ctx), core.MaxTry)
+	c.tasks.StartAwaited(func() {
+		ctx, cancel := context.WithTimeout(c.tasks.WithValuesOf(ctx), core.MaxTry)
 		defer cancel()
-		err := c.transport.replicas.CheckIdentity(ctx, c.scripts.pauseKeys.key(0))
+		err := c.replicas.CheckIdentity(ctx, c.scripts.pauseKeys.key(0))
 		if errors.Is(err, replication.ErrNoIdentity) {
 			c.cfg.Logger.Warn("the failover pause does not notice a failover, so a lock can get a second holder then", "error", err)
 		} else if err != nil {

@@ -84,7 +84,7 @@ func (l *Lease) awaitTurn(ctx context.Context, inner *Lock, wait bool) (bool, er
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	held := l.heldErrorLocked(c.clock.now())
+	held := l.heldErrorLocked(c.clock.Now())
 	held.Own, held.hint = true, ", and another inner call has its turn: if that one is the caller, it has to pass down the context of its own lease"
 	return false, acquireError(inner.name, ended(ctx), held, nil)
 }

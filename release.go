@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/internal/core"
+	"github.com/lockkeeper/lockkeeper/internal/transport"
 )
 
 // Release gives the lock back. The work must have ended before, because the lease and its contexts end
@@ -52,7 +53,7 @@ type release struct {
 // beginRelease ends the lease, and passes the lock to the next call of this process if it may.
 func (l *Lease) beginRelease(ctx context.Context) release {
 	c, h := l.lock.c, l.hold
-	now := c.clock.now()
+	now := c.clock.Now()
 	r := release{lease: l, began: now}
 	why := l.errAt(now)
 	if why == nil {
@@ -109,7 +110,7 @@ func (r *release) endTurnLocked() {
 		r.next = h.line.nextRequest(r.began, false, h.core.Lease.Until())
 	}
 	r.needsServer = true
-	c.tasks.beginWork()
+	c.tasks.BeginWork()
 }
 
 // finish releases the lock on the server if that is needed, and returns the result of Release.
@@ -117,24 +118,24 @@ func (r *release) finish(ctx context.Context) error {
 	c := r.lease.lock.c
 	err := r.err
 	if r.needsServer {
-		defer c.tasks.endWork()
+		defer c.tasks.EndWork()
 		err = cmp.Or(r.err, r.send(ctx))
 	}
 	if r.isTraced && c.cfg.Trace.Release != nil {
-		c.cfg.Trace.Release(ReleaseTrace{Context: ctx, Lease: r.lease, Passed: r.isPassed, Took: c.clock.now().Sub(r.began), Err: err})
+		c.cfg.Trace.Release(ReleaseTrace{Context: ctx, Lease: r.lease, Passed: r.isPassed, Took: c.clock.Now().Sub(r.began), Err: err})
 	}
 	return err
 }
 
 // newMachine returns the state machine of the release, and the time that it has even if ctx has ended.
 func (r *release) newMachine(ctx context.Context) (machine core.Release, graceEnd core.Instant) {
-	h, t := r.lease.hold, r.lease.lock.c.transport
+	h, c := r.lease.hold, r.lease.lock.c
 	began := r.began
-	if answered := t.link.lastAnswer(); answered > began && t.gateOf(h.lock.keys[0]).Failure() == nil {
+	if answered := c.health.LastAnswer(); answered > began && c.health.Failure(h.lock.keys[0]) == nil {
 		began = answered // it has stood behind other releases of All or Close, and has not waited for a failure
 	}
-	graceEnd = began.Add(core.ReleaseGrace + t.link.slowness())
-	machine = core.NewRelease(min(h.core.Lease.Until(), began.Add(core.MaxRetry), max(graceEnd, t.clock.deadlineOf(ctx))))
+	graceEnd = began.Add(core.ReleaseGrace + c.health.Slowness())
+	machine = core.NewRelease(min(h.core.Lease.Until(), began.Add(core.MaxRetry), max(graceEnd, c.clock.DeadlineOf(ctx))))
 	if ctx.Err() != nil {
 		machine.Hurry(graceEnd)
 	}
@@ -146,13 +147,13 @@ func (r *release) send(ctx context.Context) error {
 	l, h, c := r.lease, r.lease.hold, r.lease.lock.c
 	defer h.undoUnanswered(ctx)
 	machine, graceEnd := r.newMachine(ctx)
-	now := c.clock.about()
+	now := c.clock.NowOrEarlier()
 	step := machine.Start(now)
 	var last error
 	for isFirst := true; ; isFirst = false {
 		switch step.Do {
 		case core.Send:
-			deleted, err := r.sendOnce(ctx, c.transport.link.stretchBound(now, step.Until, machine.Until()), isFirst)
+			deleted, err := r.sendOnce(ctx, c.health.StretchBound(now, step.Until, machine.Until()), isFirst)
 			if err == nil {
 				step = machine.Done(deleted)
 				continue
@@ -160,15 +161,15 @@ func (r *release) send(ctx context.Context) error {
 			if classifyError(err).Answer == core.Rejected {
 				return unavailable("release", l.lock.name, err)
 			}
-			if last == nil || !isCutOff(err) {
+			if last == nil || !transport.IsCutOff(err) {
 				last = err
 			}
-			step = machine.Failed(c.clock.now(), noEffect(err))
+			step = machine.Failed(c.clock.Now(), noEffect(err))
 		case core.Sleep:
-			if c.clock.sleep(ctx, step.Until) != nil {
+			if c.clock.SleepUntil(ctx, step.Until) != nil {
 				machine.Hurry(graceEnd)
 			}
-			now = c.clock.now()
+			now = c.clock.Now()
 			step = machine.Resume(now)
 		case core.Freed:
 			h.releaseOnSuccessor(ctx)
@@ -198,7 +199,7 @@ func (r *release) continueInBackground(ctx context.Context) {
 func (r *release) usedFence() uint64 {
 	l, c := r.lease, r.lease.lock.c
 	used := l.hold.core.Used()
-	if c.clock.about().Sub(l.began) > c.cfg.FenceTTL/2 { // the counter may be gone, and the server's clock set back
+	if c.clock.NowOrEarlier().Sub(l.began) > c.cfg.FenceTTL/2 { // the counter may be gone, and the server's clock set back
 		used = max(used, uint64(l.Fence()))
 	}
 	return used
@@ -218,9 +219,9 @@ func (r *release) sendOnce(ctx context.Context, bound core.Instant, isFirst bool
 			args = append(args, next.Owner, next.lock.ttl, next.lock.label, strconv.FormatInt(next.notAfter, 10))
 			args = next.appendPlace(args, next.lock.place.formerHolder)
 		}
-		got.reply, got.err = h.lock.scripts.release.run(ctx, bound, h.lock.scriptKeys(), args)
+		got.reply, got.err = h.lock.scripts.release.Run(ctx, bound, h.lock.scriptKeys(), args)
 	}
-	now := c.clock.now()
+	now := c.clock.Now()
 	var result acquireResult
 	switch v, _ := got.reply.([]any); {
 	case got.err != nil:
@@ -262,7 +263,7 @@ const maxGiveBack = 100 * time.Millisecond
 // abandon gives back a lease that its call does not get. It waits for that until a time, and goes on in the background.
 func (l *Lease) abandon(ctx context.Context, until core.Instant) {
 	c, key := l.lock.c, l.lock.keys[0]
-	until = min(until, c.clock.now().Add(maxGiveBack))
+	until = min(until, c.clock.Now().Add(maxGiveBack))
 	c.startWithdrawal([]string{key}, func() { l.lock.source.giveBack(ctx, l) })
 	c.withdrawals.await(ctx, c.clock, key, until)
 }
@@ -356,7 +357,7 @@ func (h *hold) newUndoLocked(ctx context.Context, loose core.Loose) *undo {
 		delete(h.lock.c.inMargin, h)
 	}
 	u := newUndo(ctx, h.lock, h.core.Owner, loose, h.core.Used())
-	u.ttl = max(u.ttl, h.core.Lease.KeyLife(h.lock.c.clock.now()))
+	u.ttl = max(u.ttl, h.core.Lease.KeyLife(h.lock.c.clock.Now()))
 	u.send = func(ctx context.Context, bound core.Instant) (any, error) {
 		reply, err := u.sendRelease(ctx, bound)
 		if reply == int64(1) {

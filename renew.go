@@ -26,8 +26,8 @@ func (l *Lease) Extend(ctx context.Context, ttl time.Duration) error {
 	if err := l.lock.c.cfg.checkTTL(ttl); err != nil {
 		return err
 	}
-	clock := l.lock.c.clock
-	return l.extend(ctx, ttl, min(clock.deadlineOf(ctx), clock.now().Add(core.MaxRetry)))
+	c := l.lock.c
+	return l.extend(ctx, ttl, min(c.clock.DeadlineOf(ctx), c.clock.Now().Add(core.MaxRetry)))
 }
 
 // extend is Extend with a valid TTL. It ends by limit.
@@ -66,7 +66,7 @@ func (c *Client) runKeeper() {
 	defer timer.Stop()
 	for {
 		c.mu.Lock()
-		now := c.clock.look()
+		now := c.clock.Sync()
 		late := now.Sub(c.asleep)
 		renew, ended := c.keeper.Tick(now)
 		for due := c.keeper.DueLine(now); due != nil; due = c.keeper.DueLine(now) {
@@ -84,13 +84,13 @@ func (c *Client) runKeeper() {
 
 		sleep := time.Hour
 		if wake != core.Never {
-			sleep = c.clock.until(wake) // the steps above took time
+			sleep = c.clock.Until(wake) // the steps above took time
 		}
 		timer.Reset(sleep)
 		select {
 		case <-timer.C:
 		case <-c.nudge:
-		case <-c.tasks.ctx.Done():
+		case <-c.tasks.Context().Done():
 			return
 		}
 	}
@@ -101,7 +101,7 @@ func (c *Client) runKeeper() {
 func (c *Client) wakeKeeper(now core.Instant) {
 	wake := c.keeper.Wake(now)
 	if !c.keeping && wake != core.Never {
-		c.keeping = c.tasks.start(c.runKeeper)
+		c.keeping = c.tasks.Start(c.runKeeper)
 	}
 	if wake >= c.asleep {
 		return
@@ -148,7 +148,7 @@ func (c *Client) renewAll(leases []*core.Lease) {
 	defer c.mu.Unlock()
 	for _, l := range leases {
 		r := request{ttl: l.Terms().TTL, isSharer: l.Holder.(*hold).lock.sharing.isSharer}
-		if c.transport.layout.bySlot(l.IsOverdue()) {
+		if c.layout.NeedsOneSlot(l.IsOverdue()) {
 			r.slot = script.Slot(l.Holder.(*hold).lock.keys[0])
 		}
 		requests[r] = append(requests[r], l)
@@ -168,9 +168,9 @@ func (c *Client) startRenewalLocked(batch []*core.Lease) {
 		return false
 	}
 	key := batch[0].Holder.(*hold).lock.keys[0]
-	failure := c.transport.gateOf(key).Failure()
+	failure := c.health.Failure(key)
 	if failure == nil {
-		c.tasks.start(func() { send() })
+		c.tasks.Start(func() { send() })
 		return
 	}
 	for _, l := range batch {
@@ -182,7 +182,7 @@ func (c *Client) startRenewalLocked(batch []*core.Lease) {
 			return nil
 		}
 		return send
-	}), renewalBacklog, key, min(c.clock.about(), batch[0].Until().Add(-batch[0].Terms().TTL))) // the oldest lease goes first
+	}), renewalBacklog, key, min(c.clock.NowOrEarlier(), batch[0].Until().Add(-batch[0].Terms().TTL))) // the oldest lease goes first
 }
 
 // A renewal is a request for renew.lua, or for reshare.lua.
@@ -206,7 +206,7 @@ func (r *renewal) add(h *hold, more, ttl string) {
 func (c *Client) renew(ctx context.Context, batch []*core.Lease, limit core.Instant) error {
 	r := renewal{keys: make([]string, 0, len(batch)), args: make([]string, 0, 2*len(batch))}
 	asked := make([]core.Terms, len(batch))
-	sent := c.clock.now()
+	sent := c.clock.Now()
 	bound := sent
 	var ttl string
 	c.mu.Lock()
@@ -221,7 +221,7 @@ func (c *Client) renew(ctx context.Context, batch []*core.Lease, limit core.Inst
 		if limit != core.Never { // a caller has only this request
 			own = l.BoundWithin(sent, core.MaxRetry)
 		}
-		bound = max(bound, c.transport.link.stretchBound(sent, own, l.Until()))
+		bound = max(bound, c.health.StretchBound(sent, own, l.Until()))
 	}
 	c.mu.Unlock()
 
@@ -230,7 +230,7 @@ func (c *Client) renew(ctx context.Context, batch []*core.Lease, limit core.Inst
 	if len(batch) == 1 && r.script == reshareScript && script.IsSlotMoving(err) {
 		reply, err = c.renewKeyByKey(ctx, bound, r)
 	}
-	if c.transport.layout.splits(r.keys, err) {
+	if c.layout.MustSplit(r.keys, err) {
 		c.renewAll(batch)
 		return err
 	}
@@ -240,7 +240,7 @@ func (c *Client) renew(ctx context.Context, batch []*core.Lease, limit core.Inst
 	}
 	c.renewed(batch, asked, sent, outcomes, err)
 	if trace := c.cfg.Trace; trace != nil && trace.Renew != nil {
-		trace.Renew(RenewTrace{Leases: len(batch), Took: c.clock.now().Sub(sent), Err: err})
+		trace.Renew(RenewTrace{Leases: len(batch), Took: c.clock.Now().Sub(sent), Err: err})
 	}
 	return err
 }
@@ -250,9 +250,9 @@ func (c *Client) renew(ctx context.Context, batch []*core.Lease, limit core.Inst
 func (c *Client) sendRenewal(ctx context.Context, bound core.Instant, r renewal) (any, error) {
 	ctx = gate.WithPriority(ctx, gate.Urgent)
 	if c.cfg.Sentinel == nil {
-		return c.transport.run(ctx, r.script, bound, r.keys, r.args)
+		return c.transport.Run(ctx, r.script, bound, r.keys, r.args)
 	}
-	return c.transport.runReplicated(ctx, replication.Need{Urgent: true}, r.script, bound, r.keys, r.args)
+	return c.transport.RunReplicated(ctx, replication.Need{Urgent: true}, r.script, bound, r.keys, r.args)
 }
 
 // renewKeyByKey renews the hold of one sharer while a cluster moves its slot, and refuses requests with several keys.
@@ -281,7 +281,7 @@ func (c *Client) renewKeyByKey(ctx context.Context, bound core.Instant, r renewa
 func (c *Client) renewed(batch []*core.Lease, asked []core.Terms, sent core.Instant, outcomes []core.Outcome, err error) {
 	var lost []*core.Lease
 	isMoving := len(batch) > 1 && script.IsSlotMoving(err)
-	now := c.clock.now()
+	now := c.clock.Now()
 	c.mu.Lock()
 	for i, l := range batch {
 		outcome := core.Unsure
@@ -291,7 +291,7 @@ func (c *Client) renewed(batch []*core.Lease, asked []core.Terms, sent core.Inst
 		l.Holder.(*hold).renewErr = err
 		if isMissing := outcome == core.NotOurs && i > 0; isMissing || isMoving {
 			ctx := l.Holder.(*hold).background
-			c.tasks.start(func() { c.renewAlone(ctx, l, isMissing) })
+			c.tasks.Start(func() { c.renewAlone(ctx, l, isMissing) })
 			continue
 		}
 		if end := c.keeper.Renewal(l, asked[i], sent, now, outcome); end != core.NotEnded && end != core.Withdrawn {
@@ -313,7 +313,7 @@ func (c *Client) renewAlone(ctx context.Context, l *core.Lease, wasMissing bool)
 		return l.End() == core.NotEnded
 	}
 	if isKept() && c.renew(ctx, []*core.Lease{l}, core.Never) == nil && wasMissing && isKept() {
-		c.transport.startSurvey(ctx) // the batch may have gone to a shard, or to the other server of a failover
+		c.layout.StartSurvey(ctx) // the batch may have gone to a shard, or to the other server of a failover
 	}
 }
 

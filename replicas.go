@@ -12,6 +12,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/core"
 	"github.com/lockkeeper/lockkeeper/internal/gate"
 	"github.com/lockkeeper/lockkeeper/internal/replication"
+	"github.com/lockkeeper/lockkeeper/internal/transport"
 )
 
 // needsReplicas reports whether a grant counts only once replicas have it.
@@ -28,7 +29,7 @@ func withReplicas(obtain obtainFunc) obtainFunc {
 		defer l.c.watches.leave(l.keys[0])
 		lease, err := l.obtainReplicated(ctx, obtain, unconfirmed, watch)
 		if held, ok := err.(*HeldError); ok && mode.waits && held.mayBeOwnGrant(l.c.id) {
-			if outage := watch.outage(l.c.clock.now(), unconfirmed.reserve); outage != nil {
+			if outage := watch.outage(l.c.clock.Now(), unconfirmed.reserve); outage != nil {
 				return nil, acquireError(l.name, ended(ctx), nil, outage)
 			}
 		}
@@ -45,9 +46,9 @@ const confirmRest = 100 * time.Millisecond
 // endOfCall returns when a call that begins now has to return.
 func (c *Client) endOfCall(ctx context.Context, mode acquireMode) core.Instant {
 	if mode.waits {
-		return c.clock.deadlineOf(ctx)
+		return c.clock.DeadlineOf(ctx)
 	}
-	return min(mode.until, c.clock.deadlineOf(ctx), c.clock.now().Add(core.MaxTry))
+	return min(mode.until, c.clock.DeadlineOf(ctx), c.clock.Now().Add(core.MaxTry))
 }
 
 // confirmReserve returns the time to keep for the wait for replicas, see acquireMode.reserve.
@@ -55,7 +56,7 @@ func (l *Lock) confirmReserve() time.Duration {
 	if !l.needsReplicas() {
 		return 0
 	}
-	return 2 * min(longSilence, max(time.Duration(l.c.confirmTime.Load()), l.c.transport.link.expectedRoundTrip()))
+	return 2 * min(longSilence, max(time.Duration(l.c.confirmTime.Load()), l.c.health.RoundTrip(l.keys[0])))
 }
 
 // obtainReplicated calls obtain until the replicas have a grant. It gives back each grant that they lack.
@@ -65,7 +66,7 @@ func (l *Lock) obtainReplicated(ctx context.Context, obtain obtainFunc, mode acq
 	var lackedAt core.Instant
 	// The end of the wait can cut off a request to a healthy server. Then the replicas are still the reason.
 	explain := func(err error) error {
-		if lacked != nil && ended(ctx) != nil && c.clock.now().Sub(lackedAt) < core.MaxTry && (errors.Is(err, ErrUnavailable) || isCutOff(err)) {
+		if lacked != nil && ended(ctx) != nil && c.clock.Now().Sub(lackedAt) < core.MaxTry && (errors.Is(err, ErrUnavailable) || transport.IsCutOff(err)) {
 			return acquireError(l.name, ended(ctx), nil, lacked)
 		}
 		return err
@@ -75,23 +76,23 @@ func (l *Lock) obtainReplicated(ctx context.Context, obtain obtainFunc, mode acq
 		if err != nil {
 			return nil, explain(err)
 		}
-		granted := c.clock.now()
+		granted := c.clock.Now()
 		watch.begin(granted)
 		err = lease.confirmGrant(ctx, until)
-		took := c.clock.now().Sub(granted)
-		watch.end(granted.Add(took), err, lease.wasContended && took < longSilence, c.transport.link.hadTimeToAnswer(took))
+		took := c.clock.Now().Sub(granted)
+		watch.end(granted.Add(took), err, lease.wasContended && took < longSilence, c.health.HadTimeToAnswer(took))
 		if err == nil {
 			return lease, nil
 		}
 		lease.abandon(ctx, until)
-		again := c.clock.now().Add(confirmRest)
+		again := c.clock.Now().Add(confirmRest)
 		if mode.waits && again >= until && errors.As(err, new(*replication.TooFewError)) {
 			<-ctx.Done() // the deadline has cut the wait for the replicas short, so it is what ends the call
 		}
 		switch {
 		case c.isClosed():
 			return nil, ErrClosed
-		case lease.wasContended && lacked == nil && ranOutOfTime(ctx, err, c.clock.now().Sub(granted)): // other holders have used up its time
+		case lease.wasContended && lacked == nil && ranOutOfTime(ctx, err, c.clock.Now().Sub(granted)): // other holders have used up its time
 			return nil, &HeldError{Name: l.name, Err: ended(ctx)}
 		case !mode.waits && (!errors.Is(err, errGrantGone) || again >= until), l.endsWait(err):
 			return nil, acquireError(l.name, ended(ctx), nil, err)
@@ -99,9 +100,9 @@ func (l *Lock) obtainReplicated(ctx context.Context, obtain obtainFunc, mode acq
 			if lacked == nil {
 				c.cfg.Logger.Warn("a lock waits for replicas", "name", l.name, "error", err)
 			}
-			lacked, lackedAt = err, c.clock.now()
+			lacked, lackedAt = err, c.clock.Now()
 		}
-		if c.clock.sleep(ctx, again) != nil || ctx.Err() != nil {
+		if c.clock.SleepUntil(ctx, again) != nil || ctx.Err() != nil {
 			return nil, explain(acquireError(l.name, ended(ctx), nil, err))
 		}
 	}
@@ -125,10 +126,10 @@ func (l *Lease) confirmGrant(ctx context.Context, until core.Instant) error {
 	switch {
 	case patient != nil && c.cfg.Sentinel != nil:
 		return l.confirmPatiently(patient)
-	case c.transport.link.isSlow():
+	case c.health.IsSlow():
 		// The grant can use up the time of Try. A confirmation that is cut off costs the connection, and the next Try
 		// would fail in the same way. confirm has a limit of its own.
-		return l.confirm(ctx, c.clock.deadlineOf(ctx))
+		return l.confirm(ctx, c.clock.DeadlineOf(ctx))
 	}
 	return l.confirm(ctx, until)
 }
@@ -137,13 +138,13 @@ func (l *Lease) confirmGrant(ctx context.Context, until core.Instant) error {
 // asked again, it could take its own late release for another holder.
 func (l *Lease) confirmPatiently(ctx context.Context) error {
 	c := l.lock.c
-	until := c.clock.now().Add(replication.MaxConfirm)
+	until := c.clock.Now().Add(replication.MaxConfirm)
 	for {
 		err := l.confirm(ctx, until)
-		again := c.clock.now().Add(confirmRest)
+		again := c.clock.Now().Add(confirmRest)
 		isReplicaLate := errors.Is(err, replication.ErrNotReplicated) && !errors.As(err, new(*replication.TooFewError))
 		hasTime := again.Add(core.MaxTry) < until // an attempt that is cut off would hide the reason
-		if !isReplicaLate || !hasTime || c.clock.sleep(ctx, again) != nil {
+		if !isReplicaLate || !hasTime || c.clock.SleepUntil(ctx, again) != nil {
 			return err
 		}
 	}
@@ -155,19 +156,19 @@ func (l *Lease) confirm(ctx context.Context, until core.Instant) error {
 	c.mu.Lock()
 	known := h.confirmed && h.replicas >= l.lock.replicas
 	fence := ""
-	if now := c.clock.now(); c.cfg.Sentinel == nil {
-		until = min(until, c.transport.link.stretchBound(now, h.core.Lease.BoundWithin(now, 2*core.MaxTry), h.core.Lease.Until()))
+	if now := c.clock.Now(); c.cfg.Sentinel == nil {
+		until = min(until, c.health.StretchBound(now, h.core.Lease.BoundWithin(now, 2*core.MaxTry), h.core.Lease.Until()))
 	} else if !h.confirmed { // a new primary may have handed the lock to the same owner, with another fence
 		fence = digits(h.core.FirstFence()) + ":"
 	}
-	until = min(until, h.core.Lease.Until(), c.clock.now().Add(2*core.MaxTry))
+	until = min(until, h.core.Lease.Until(), c.clock.Now().Add(2*core.MaxTry))
 	c.mu.Unlock()
 	if !known {
 		if err := l.renewOnReplicas(ctx, fence, until); err != nil {
 			return err
 		}
 	}
-	now := c.clock.now()
+	now := c.clock.Now()
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if lease := &h.core.Lease; lease.End() != core.NotEnded || now >= lease.Until() {
@@ -186,11 +187,11 @@ func (l *Lease) renewOnReplicas(ctx context.Context, fence string, until core.In
 	need := replication.Need{AtLeast: l.lock.replicas}
 	var r renewal
 	r.add(l.hold, fence, l.hold.lock.ttl)
-	sent := c.clock.now()
-	reply, err := c.transport.runReplicated(gate.WithPriority(ctx, l.hold.priority), need, r.script, until, r.keys, r.args)
+	sent := c.clock.Now()
+	reply, err := c.transport.RunReplicated(gate.WithPriority(ctx, l.hold.priority), need, r.script, until, r.keys, r.args)
 	if err == nil {
-		usual := max(time.Duration(c.confirmTime.Load()), c.transport.link.expectedRoundTrip())
-		c.confirmTime.Store(int64(min(c.clock.now().Sub(sent), usual+usual/4))) // one slow answer changes little
+		usual := max(time.Duration(c.confirmTime.Load()), c.health.RoundTrip(l.lock.keys[0]))
+		c.confirmTime.Store(int64(min(c.clock.Now().Sub(sent), usual+usual/4))) // one slow answer changes little
 	}
 	if err == nil && number(reply) != 1 {
 		_ = l.endTaken() // the caller never gets this lease
@@ -214,12 +215,12 @@ func (h *hold) releaseOnSuccessor(ctx context.Context) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	args := []string{h.core.Owner, digits(h.core.Used())}
-	c.tasks.startAwaited(func() {
-		ctx := gate.WithPriority(c.tasks.withValuesOf(ctx), h.priority)
+	c.tasks.StartAwaited(func() {
+		ctx := gate.WithPriority(c.tasks.WithValuesOf(ctx), h.priority)
 		// The Redis client may close the connection as it changes the server. In the end, the TTL frees the lock.
-		for bound := c.clock.now().Add(maxSwitch); c.clock.now() < bound; {
-			_, err := c.transport.runReplicated(ctx, replication.Need{OnlyPrimary: true}, h.lock.scripts.release.one, bound, h.lock.scriptKeys(), args)
-			if err == nil || h.lock.endsWait(err) || backoff.Sleep(c.tasks.ctx, confirmRest, nil) != nil {
+		for bound := c.clock.Now().Add(maxSwitch); c.clock.Now() < bound; {
+			_, err := c.transport.RunReplicated(ctx, replication.Need{OnlyPrimary: true}, h.lock.scripts.release.Script(), bound, h.lock.scriptKeys(), args)
+			if err == nil || h.lock.endsWait(err) || backoff.Sleep(c.tasks.Context(), confirmRest, nil) != nil {
 				return
 			}
 		}

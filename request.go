@@ -10,6 +10,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/core"
 	"github.com/lockkeeper/lockkeeper/internal/gate"
 	"github.com/lockkeeper/lockkeeper/internal/script"
+	"github.com/lockkeeper/lockkeeper/internal/transport"
 )
 
 // An acquireRequest is one request to acquire a lock.
@@ -80,7 +81,7 @@ func (r *acquireRequest) readResponse(got response) acquireResult {
 		case (len(v) == 4 || len(v) == 5 || len(v) == 6 && r.lock.sharing.isSharer) && (word == "held" || word == "full" || word == "paused"):
 			return r.readRefusal(word, v)
 		case len(v) == 2 && word == "late":
-			r.lock.c.transport.noteServerTime(r.Sent, number(v[1]))
+			r.lock.c.transport.NoteServerTime(r.Sent, number(v[1]))
 			return acquireResult{Reply: core.Reply{Answer: core.Late}, err: errLate}
 		case len(v) >= 4 && word == "slot":
 			if len(v) > 4 {
@@ -102,7 +103,7 @@ var (
 )
 
 func (r *acquireRequest) readGrant(fence, serverTime int64, grant core.Grant) acquireResult {
-	r.lock.c.transport.noteServerTime(r.Sent, serverTime)
+	r.lock.c.transport.NoteServerTime(r.Sent, serverTime)
 	if fence <= 0 {
 		return acquireResult{Reply: core.Reply{Answer: core.Rejected}, err: errors.New("the server granted the lock without a fence")}
 	}
@@ -114,7 +115,7 @@ func (r *acquireRequest) readRefusal(word string, v []any) acquireResult {
 	value, _ := v[1].(string)
 	left := time.Duration(number(v[2])) * time.Millisecond
 	serverTime := number(v[3])
-	r.lock.c.transport.noteServerTime(r.Sent, serverTime)
+	r.lock.c.transport.NoteServerTime(r.Sent, serverTime)
 	held := &HeldError{Name: r.lock.name, Holder: parseHolder(value), Left: left, Paused: word == "paused"}
 	r.lock.warnOfOtherSlots(held.Holder.Slots)
 	reply := core.Reply{Answer: core.Held, Left: left, Server: serverTime, Fence: uint64(held.Holder.Fence), IsUnsubscribed: !r.isSubscribed}
@@ -162,7 +163,7 @@ func ranOutOfTime(ctx context.Context, err error, took time.Duration) bool {
 	if deadline, ok := ctx.Deadline(); ok && time.Until(deadline) < time.Millisecond {
 		<-ctx.Done() // a request can notice the deadline a moment before ctx does
 	}
-	return ctx.Err() != nil && took < longSilence && !showsFailure(err)
+	return ctx.Err() != nil && took < longSilence && !transport.ShowsFailure(err)
 }
 
 // noEffect reports whether err proves that the script wrote nothing.
@@ -207,7 +208,7 @@ type source interface {
 type lineSource struct{}
 
 func (lineSource) sendAcquire(ctx context.Context, l *Lock, bound core.Instant, args []string) (any, error) {
-	return l.scripts.acquire.run(ctx, bound, l.scriptKeys(), args)
+	return l.scripts.acquire.Run(ctx, bound, l.scriptKeys(), args)
 }
 
 func (lineSource) undoAcquire(ctx context.Context, l *Lock, owner string, loose core.Loose) {
@@ -231,18 +232,18 @@ const maxFlights = 64
 // sendPatiently sends a request, and returns by its bound. Without an answer, the request goes on until limit, as
 // the returned flight.
 func (r *acquireRequest) sendPatiently(ctx context.Context, waits bool, limit core.Instant) (response, *flight) {
-	t := r.lock.c.transport
-	if limit <= r.Bound || t.link.isBusy(r.Sent) || t.flights.Load() >= maxFlights || t.gateOf(r.lock.keys[0]).Failure() != nil {
+	c := r.lock.c
+	if limit <= r.Bound || !c.health.MayAnswerLate(r.lock.keys[0], r.Sent) || c.flights.Load() >= maxFlights {
 		return r.send(ctx, waits), nil
 	}
 	f := startFlight(ctx, *r, waits, limit)
-	timer := time.NewTimer(t.clock.until(r.Bound))
+	timer := time.NewTimer(c.clock.Until(r.Bound))
 	defer timer.Stop()
 	select {
 	case <-f.ended:
 		return f.response, nil
 	case <-timer.C:
-		return response{err: &lateError{context.DeadlineExceeded}}, f
+		return response{err: transport.ErrNoAnswer}, f
 	}
 }
 
@@ -253,7 +254,7 @@ func (r *acquireRequest) sendBeside(ctx context.Context, overdue *flight) (respo
 	select {
 	case <-overdue.ended:
 	case <-f.ended:
-		if f.isAnswered() || script.Closed(f.response.err) || r.lock.c.clock.now().Sub(r.Sent) >= quickAnswer {
+		if f.isAnswered() || script.Closed(f.response.err) || r.lock.c.clock.Now().Sub(r.Sent) >= transport.QuickAnswer {
 			return f.response, overdue
 		}
 		select { // there is no second connection
@@ -274,15 +275,15 @@ func (r *acquireRequest) sendBeside(ctx context.Context, overdue *flight) (respo
 func startFlight(ctx context.Context, r acquireRequest, waits bool, limit core.Instant) *flight {
 	r.Bound = limit
 	f := &flight{request: r, ended: make(chan struct{})}
-	tasks, flights := r.lock.c.tasks, &r.lock.c.transport.flights
-	flights.Add(1)
-	isStarted := tasks.startAwaited(func() {
+	c := r.lock.c
+	c.flights.Add(1)
+	isStarted := c.tasks.StartAwaited(func() {
 		f.response = f.request.send(ctx, waits)
-		flights.Add(-1)
+		c.flights.Add(-1)
 		close(f.ended)
-		if f.response.err == nil && f.request.lock.c.isClosed() {
+		if f.response.err == nil && c.isClosed() {
 			// During Close, the undo of the owner hurries, and may have ended before this answer.
-			tasks.runWhenIdle(func() { f.undo(ctx) })
+			c.tasks.RunWhenIdle(func() { f.undo(ctx) })
 		}
 	})
 	if !isStarted {
@@ -305,3 +306,8 @@ func (f *flight) isAnswered() bool {
 
 // number reads an integer of a reply; 0 is never a valid one here.
 func number(reply any) int64 { return script.Number(reply) }
+
+// boundOf returns when the client gives up a request that belongs to no lease.
+func (c *Client) boundOf(ctx context.Context) core.Instant {
+	return min(c.clock.Now().Add(3*time.Second), c.clock.DeadlineOf(ctx))
+}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/internal/script"
+	"github.com/lockkeeper/lockkeeper/internal/transport"
 )
 
 //go:embed lua/*.lua
@@ -67,7 +68,7 @@ func loadGrantScripts(fenceTTL, pause time.Duration, keyHead string) *grantScrip
 // lockScripts are the scripts of one kind of lock. Each Lock points to its own, so the code that
 // acquires and releases needs to know no kinds.
 type lockScripts struct {
-	acquire, release gatherer
+	acquire, release *transport.Batcher
 	keyCount         int // how many of the lock's keys they take
 }
 
@@ -78,50 +79,52 @@ type clientScripts struct {
 	pauseKeys                  pauseKeys
 }
 
-func newClientScripts(t *transport, cfg *Config) *clientScripts {
+func newClientScripts(t *transport.Transport, cfg *Config) *clientScripts {
 	s := &clientScripts{
 		grantScripts: defaultScripts,
-		pauseKeys:    pauseKeys{enabled: cfg.FailoverPause != 0, head: pauseKeyHead(cfg.Prefix), oneServer: t.hasOneAddress()},
+		pauseKeys:    pauseKeys{enabled: cfg.FailoverPause != 0, head: pauseKeyHead(cfg.Prefix), oneServer: t.Layout().HasOneAddress()},
 	}
 	if cfg.FenceTTL != DefaultFenceTTL || cfg.FailoverPause != 0 {
 		s.grantScripts = loadGrantScripts(cfg.FenceTTL, cfg.FailoverPause, s.pauseKeys.head)
 	}
-	s.sharer = lockScripts{acquire: gatherer{transport: t, one: s.share}, release: gatherer{transport: t, one: s.unshare}, keyCount: 6}
-	s.flushWorker = lockScripts{acquire: gatherer{transport: t, one: s.acquireWhenFull}, release: gatherer{transport: t, one: s.release}, keyCount: 4}
-	s.mutex.keyCount = 4
-	enabled := t.hasOneAddress() && cfg.FailoverPause == 0
-	s.mutex.acquire = gatherer{
-		transport: t, enabled: enabled, one: s.acquire, many: s.acquires,
-		isCommon: func(args []string) bool { return args[3] != "0" && len(args) < 6 },
-		fits:     func(a, b []string) bool { return slices.Equal(a[1:3], b[1:3]) && slices.Equal(a[4:], b[4:]) },
-		pack:     packAcquires,
+	var acquires, releases *transport.BatchRule
+	if cfg.FailoverPause == 0 {
+		acquires = &transport.BatchRule{
+			Script:  s.acquires,
+			Accepts: func(args []string) bool { return args[3] != "0" && len(args) < 6 },
+			Fits:    func(a, b []string) bool { return slices.Equal(a[1:3], b[1:3]) && slices.Equal(a[4:], b[4:]) },
+			Pack:    packAcquires,
+		}
+		releases = &transport.BatchRule{
+			Script:  s.releases,
+			Accepts: func(args []string) bool { return len(args) == 2 && args[1] == "" },
+			Fits:    func(_, _ []string) bool { return true },
+			Pack:    packReleases,
+		}
 	}
-	s.mutex.release = gatherer{
-		transport: t, enabled: enabled, one: s.release, many: s.releases,
-		isCommon: func(args []string) bool { return len(args) == 2 && args[1] == "" },
-		fits:     func(_, _ []string) bool { return true },
-		pack:     packReleases,
-	}
+	s.mutex = lockScripts{acquire: t.NewBatcher(s.acquire, acquires), release: t.NewBatcher(s.release, releases), keyCount: 4}
+	s.sharer = lockScripts{acquire: t.NewBatcher(s.share, nil), release: t.NewBatcher(s.unshare, nil), keyCount: 6}
+	s.flushWorker = lockScripts{acquire: t.NewBatcher(s.acquireWhenFull, nil), release: t.NewBatcher(s.release, nil), keyCount: 4}
 	return s
 }
 
-func packAcquires(requests []*gathered) []string {
-	first := requests[0].args // owner, TTL, label, not after, and a place for a caller that waits
+func packAcquires(requests [][]string) []string {
+	first := requests[0] // owner, TTL, label, not after, and a place for a caller that waits
 	args := append(make([]string, 0, 4+len(requests)), first[1], first[2], first[3], "")
 	if len(first) > 4 {
 		args[3] = first[4]
 	}
 	for _, r := range requests {
-		args[2] = min(args[2], r.args[3]) // the earliest: microseconds have 16 digits until the year 2286
-		args = append(args, r.args[0])
+		args[2] = min(args[2], r[3]) // the earliest: microseconds have 16 digits until the year 2286
+		args = append(args, r[0])
 	}
 	return args
 }
 
-func packReleases(requests []*gathered) []string {
+func packReleases(requests [][]string) []string {
 	args := make([]string, len(requests))
 	for i, r := range requests {
-		args[i] = r.args[0]
+		args[i] = r[0]
 	}
 	return args
 }

@@ -82,7 +82,7 @@ func (l *Lock) warnOfOtherSlots(theirs int) {
 		return
 	}
 	c := l.c
-	now := c.clock.about()
+	now := c.clock.NowOrEarlier()
 	if next := c.nextSlotsWarning.Load(); int64(now) >= next && c.nextSlotsWarning.CompareAndSwap(next, int64(now.Add(time.Minute))) {
 		c.cfg.Logger.Warn("callers disagree on the number of slots; the largest number limits the holders", "name", l.name, "slots", l.sharing.slots, "other", theirs)
 	}
@@ -94,7 +94,7 @@ func obtainShared(ctx context.Context, l *Lock, mode acquireMode) (*Lease, error
 		return l.try(ctx, mode)
 	}
 	c := l.c
-	now := c.clock.now()
+	now := c.clock.Now()
 	c.mu.Lock()
 	if c.closed {
 		c.mu.Unlock()
@@ -211,7 +211,7 @@ func (q *sharerQueue) assignPlaces(now core.Instant) {
 // addLatePlace makes a place for a call that has waited here. It joins the line on the server as if it had waited
 // there from the start, and behind the earlier places of the queue.
 func (q *sharerQueue) addLatePlace(a *queuedCall, now core.Instant) {
-	if since := q.c.transport.serverTime(a.came); since != 0 {
+	if since := q.c.transport.ServerTime(a.came); since != 0 {
 		q.since = max(q.since+1, since)
 	}
 	p := q.addPlace(&a.call, now)
@@ -293,7 +293,7 @@ func (p *sharerPlace) reject(err error) {
 	q.removePlace(p)
 	if !q.c.closed {
 		p.call.reject(err)
-		q.leave(p.call, q.c.clock.now())
+		q.leave(p.call, q.c.clock.Now())
 		return
 	}
 	for q.calls.Len() > 0 {

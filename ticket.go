@@ -43,8 +43,8 @@ func (l *Lease) Pass(ctx context.Context, ttl time.Duration) (ticket string, err
 	if err := c.beginPass(leases); err != nil {
 		return "", err
 	}
-	defer c.tasks.endWork()
-	deadline := min(c.clock.deadlineOf(ctx), c.clock.now().Add(core.MaxRetry))
+	defer c.tasks.EndWork()
+	deadline := min(c.clock.DeadlineOf(ctx), c.clock.Now().Add(core.MaxRetry))
 	ctx, cancel := outliveLease(ctx)
 	defer cancel()
 	owners, sent, parts := make([]string, len(leases)), make([]core.Loose, len(leases)), make([]string, len(leases))
@@ -85,10 +85,10 @@ func (c *Client) Adopt(ctx context.Context, ticket string, opts ...Option) (*Lea
 	if err != nil {
 		return nil, err
 	}
-	if !c.tasks.beginCall() {
+	if !c.tasks.BeginCall() {
 		return nil, ErrClosed
 	}
-	defer c.tasks.endWork()
+	defer c.tasks.EndWork()
 	parts, err := adoptParts(ctx, all.parts)
 	if err != nil {
 		return nil, err
@@ -124,13 +124,13 @@ func outliveLease(ctx context.Context) (context.Context, context.CancelFunc) {
 // ticket ends, so that a failed Adopt can restore it.
 func (l *Lock) newTicketOwner(ttl time.Duration) string {
 	token := rand.Text()
-	if end := l.c.transport.serverTime(l.c.clock.now().Add(ttl)); end != 0 {
+	if end := l.c.transport.ServerTime(l.c.clock.Now().Add(ttl)); end != 0 {
 		token = strconv.FormatInt(end/1000, 10) + "_" + token
 	}
 	return script.ValueMark + ticketClient + "." + token + l.sharing.ownerEnd()
 }
 
-// beginPass takes the leases from their caller, so that no Release gives them back. Close waits until tasks.endWork is called.
+// beginPass takes the leases from their caller, so that no Release gives them back. Close waits until tasks.EndWork is called.
 func (c *Client) beginPass(leases []*Lease) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -148,7 +148,7 @@ func (c *Client) beginPass(leases []*Lease) error {
 		l.released = true
 		c.releasing[l.hold.id()] = struct{}{}
 	}
-	c.tasks.beginWork()
+	c.tasks.BeginWork()
 	return nil
 }
 
@@ -157,7 +157,7 @@ func (c *Client) beginPass(leases []*Lease) error {
 func (l *Lease) detachHold(reason error) error {
 	c, h := l.lock.c, l.hold
 	why := l.finish(reason)
-	now := c.clock.now()
+	now := c.clock.Now()
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	l.released = true
@@ -170,7 +170,7 @@ func (l *Lease) detachHold(reason error) error {
 
 // passTo ends a lease, and gives its hold to the owner of a ticket. It returns the requests that may still run.
 func (l *Lease) passTo(ctx context.Context, owner string, ttl time.Duration, deadline core.Instant) (loose core.Loose, err error) {
-	c, t, h := l.lock.c, l.lock.c.transport, l.hold
+	c, h := l.lock.c, l.hold
 	if why := l.detachHold(errPassed); why != errPassed {
 		return loose, why
 	}
@@ -178,9 +178,9 @@ func (l *Lease) passTo(ctx context.Context, owner string, ttl time.Duration, dea
 	until, used := min(h.core.Lease.Until(), deadline), max(h.core.Used(), h.core.Fence())
 	c.mu.Unlock()
 	for failures := 0; ; failures++ {
-		now := c.clock.now()
-		bound := t.link.stretchBound(now, min(until, now.Add(time.Second)), until)
-		notAfter := t.serverTime(bound)
+		now := c.clock.Now()
+		bound := c.health.StretchBound(now, min(until, now.Add(time.Second)), until)
+		notAfter := c.transport.ServerTime(bound)
 		args := []string{owner, millis(ttl), ticketLabel(l.lock), strconv.FormatInt(notAfter, 10), h.core.Owner, digits(used)}
 		reply, err := l.lock.sendPass(ctx, bound, args)
 		if err == nil && reply == int64(0) {
@@ -194,8 +194,8 @@ func (l *Lease) passTo(ctx context.Context, owner string, ttl time.Duration, dea
 		case core.Granted:
 			return loose, nil
 		}
-		again := c.clock.now().Add(backoff.Delay(failures))
-		if l.lock.endsWait(result.err) || result.Answer == core.Rejected || again >= until || c.clock.sleep(ctx, again) != nil {
+		again := c.clock.Now().Add(backoff.Delay(failures))
+		if l.lock.endsWait(result.err) || result.Answer == core.Rejected || again >= until || c.clock.SleepUntil(ctx, again) != nil {
 			return loose, &UnavailableError{Op: "pass", Name: l.lock.name, Err: result.err} // the lease is over, unlike after notStarted
 		}
 	}
@@ -214,9 +214,9 @@ func (l *Lock) transferKeys() []string {
 func (l *Lock) sendPass(ctx context.Context, bound core.Instant, args []string) (any, error) {
 	c := l.c
 	if l.needsReplicas() {
-		return c.transport.runReplicated(ctx, replication.Need{AtLeast: l.replicas}, c.scripts.transfer, bound, l.transferKeys(), args)
+		return c.transport.RunReplicated(ctx, replication.Need{AtLeast: l.replicas}, c.scripts.transfer, bound, l.transferKeys(), args)
 	}
-	return c.transport.run(ctx, c.scripts.transfer, bound, l.transferKeys(), args)
+	return c.transport.Run(ctx, c.scripts.transfer, bound, l.transferKeys(), args)
 }
 
 // parseTicket returns the locks of a ticket as one lock of All.
@@ -297,8 +297,8 @@ func freeTicket(ctx context.Context, locks []*Lock, adopted []*Lease) {
 // lock last, because an adopter that gets that lock must find all the others.
 func restoreTicket(ctx context.Context, locks []*Lock, adopted []*Lease) {
 	c, firstKey := locks[0].c, locks[0].keys[0]
-	now := c.clock.now()
-	until := min(now.Add(maxWithdrawal), max(now.Add(maxGiveBack), c.clock.deadlineOf(ctx)))
+	now := c.clock.Now()
+	until := min(now.Add(maxWithdrawal), max(now.Add(maxGiveBack), c.clock.DeadlineOf(ctx)))
 	ctx = context.WithoutCancel(ctx)
 	if len(adopted) > 0 {
 		c.startWithdrawal([]string{firstKey}, func() {
@@ -317,7 +317,7 @@ func restoreTicket(ctx context.Context, locks []*Lock, adopted []*Lease) {
 type ticketSource struct{ owner string }
 
 func (s ticketSource) sendAcquire(ctx context.Context, l *Lock, bound core.Instant, args []string) (any, error) {
-	reply, err := l.c.transport.run(ctx, l.c.scripts.transfer, bound, l.transferKeys(), append(args, s.owner, "0"))
+	reply, err := l.c.transport.Run(ctx, l.c.scripts.transfer, bound, l.transferKeys(), append(args, s.owner, "0"))
 	if err == nil && reply == int64(0) {
 		return nil, &LostError{Name: l.name, Reason: "its ticket has expired or was adopted before, or the lock was broken"}
 	}
@@ -342,7 +342,7 @@ func (s ticketSource) startRestore(ctx context.Context, l *Lock, owner string, l
 	u := newUndo(ctx, l, owner, loose, 0)
 	u.send = func(ctx context.Context, bound core.Instant) (any, error) {
 		args := []string{s.owner, l.ttl, ticketLabel(l), "0", u.owner, "0", "restore"}
-		return c.transport.runReplicated(ctx, replication.Need{OnlyPrimary: true}, c.scripts.transfer, bound, l.transferKeys(), args)
+		return c.transport.RunReplicated(ctx, replication.Need{OnlyPrimary: true}, c.scripts.transfer, bound, l.transferKeys(), args)
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()

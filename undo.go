@@ -9,15 +9,18 @@ import (
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/internal/backoff"
+	"github.com/lockkeeper/lockkeeper/internal/clock"
 	"github.com/lockkeeper/lockkeeper/internal/core"
 	"github.com/lockkeeper/lockkeeper/internal/gate"
 	"github.com/lockkeeper/lockkeeper/internal/script"
+	"github.com/lockkeeper/lockkeeper/internal/tasks"
+	"github.com/lockkeeper/lockkeeper/internal/transport"
 )
 
 // An undo gives back the lock or the place in the line that an owner has or may still get. core.Undo decides when it
 // asks, and the backlog of its server sends the requests. The client's mutex guards it.
 type undo struct {
-	background backgroundContext
+	background tasks.Context
 	lock       *Lock
 	owner      string
 	used       string // the last fence that the owner has used, if the server can't know it
@@ -49,7 +52,7 @@ type undos struct {
 // newUndo describes an undo by a release. ctx only gives it values. used is the last fence that the owner has used, or 0.
 func newUndo(ctx context.Context, l *Lock, owner string, loose core.Loose, used uint64) *undo {
 	u := &undo{lock: l, owner: owner, used: digits(used), loose: loose, atEnd: func(bool) {}, endWithdrawal: func() {}}
-	u.background, u.ttl = *l.c.tasks.withValuesOf(ctx), l.kind.Terms.TTL
+	u.background, u.ttl = *l.c.tasks.WithValuesOf(ctx), l.kind.Terms.TTL
 	u.send, u.request = u.sendRelease, newBacklogged(u.prepare)
 	return u
 }
@@ -62,7 +65,7 @@ func (c *Client) undoLocked(ctx context.Context, l *Lock, owner string, loose co
 }
 
 func (c *Client) startUndoLocked(u *undo) {
-	now := c.clock.now()
+	now := c.clock.Now()
 	if c.undos.count >= maxUndos {
 		u.endWithdrawal()
 		u.atEnd(false)
@@ -95,7 +98,7 @@ func (c *Client) handleStaleReply(ctx context.Context, l *Lock, owner string, r 
 	case u != nil:
 		u.machine.Answered()
 		if u.request.task.IsWaiting() {
-			u.schedule(c.clock.now())
+			u.schedule(c.clock.Now())
 		}
 	case (r.Answer == core.Granted || r.Answer == core.Held) && !c.isReleasing(id):
 		// The undo ran first: the owner may have the lock, or a place in the line, since then.
@@ -126,7 +129,7 @@ func (u *undo) prepare(now core.Instant) func() bool {
 	if u.machine.IsAfterFailure() {
 		ctx = gate.WithPriority(ctx, gate.Backlog)
 	}
-	bound := c.transport.link.stretchBound(now, step.Until, now.Add(min(u.ttl, core.MaxRetry)))
+	bound := c.health.StretchBound(now, step.Until, now.Add(min(u.ttl, core.MaxRetry)))
 	return func() bool {
 		reply, err := u.send(ctx, bound)
 		u.handleResponse(now, response{reply, err})
@@ -138,10 +141,10 @@ func (u *undo) prepare(now core.Instant) func() bool {
 func (u *undo) handleResponse(sent core.Instant, got response) {
 	c := u.lock.c
 	deleted, serverTime, err := readRelease(got.reply, got.err)
-	c.transport.noteServerTime(sent, serverTime)
+	c.transport.NoteServerTime(sent, serverTime)
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	now := c.clock.now()
+	now := c.clock.Now()
 	if c.closed && now >= u.insistsUntil {
 		u.machine.Hurry()
 	}
@@ -179,7 +182,7 @@ func (u *undo) end(isFreed bool) {
 // sendRelease gives up whatever the owner has: the lock or a place in the line. It needs no mutex.
 func (u *undo) sendRelease(ctx context.Context, bound core.Instant) (any, error) {
 	l, c := u.lock, u.lock.c
-	reply, err := l.scripts.release.run(ctx, bound, l.scriptKeys(), []string{u.owner, u.used})
+	reply, err := l.scripts.release.Run(ctx, bound, l.scriptKeys(), []string{u.owner, u.used})
 	if v, _ := reply.([]any); len(v) == 2 && v[1] == "shared" { // the sharers behind this writer may enter now
 		c.mu.Lock()
 		defer c.mu.Unlock()
@@ -251,7 +254,7 @@ func (ws *withdrawals) remove(key string, w *withdrawal) {
 
 // await waits for the withdrawals from a lock that have begun by now, but not beyond until. It reports whether there
 // were any.
-func (ws *withdrawals) await(ctx context.Context, clock *clock, key string, until core.Instant) bool {
+func (ws *withdrawals) await(ctx context.Context, clk *clock.Clock, key string, until core.Instant) bool {
 	if ws.count.Load() == 0 {
 		return false
 	}
@@ -259,7 +262,7 @@ func (ws *withdrawals) await(ctx context.Context, clock *clock, key string, unti
 	begun := slices.Clone(ws.byKey[key])
 	ws.mu.Unlock()
 	for _, w := range begun {
-		_ = backoff.Sleep(ctx, clock.until(min(until, w.until)), w.ended) // the caller notices the end of ctx
+		_ = backoff.Sleep(ctx, clk.Until(min(until, w.until)), w.ended) // the caller notices the end of ctx
 	}
 	return len(begun) > 0
 }
@@ -267,7 +270,7 @@ func (ws *withdrawals) await(ctx context.Context, clock *clock, key string, unti
 // withdrawLocked starts an undo that a later Try of this client waits for. It returns a channel that is closed when the
 // undo has succeeded, or has failed for the first time. c.mu must be held.
 func (c *Client) withdrawLocked(u *undo) <-chan struct{} {
-	w := c.withdrawals.begin(u.lock.keys[0], c.clock.now())
+	w := c.withdrawals.begin(u.lock.keys[0], c.clock.Now())
 	u.endWithdrawal = w.end
 	c.startUndoLocked(u)
 	return w.ended
@@ -275,7 +278,7 @@ func (c *Client) withdrawLocked(u *undo) <-chan struct{} {
 
 // startWithdrawal runs giveBack in the background, as a withdrawal from the locks with these keys.
 func (c *Client) startWithdrawal(keys []string, giveBack func()) {
-	now := c.clock.now()
+	now := c.clock.Now()
 	begun := make([]*withdrawal, len(keys))
 	for i, key := range keys {
 		begun[i] = c.withdrawals.begin(key, now)
@@ -285,7 +288,7 @@ func (c *Client) startWithdrawal(keys []string, giveBack func()) {
 			w.end()
 		}
 	}
-	isStarted := c.tasks.startAwaited(func() {
+	isStarted := c.tasks.StartAwaited(func() {
 		defer end()
 		giveBack()
 	})
@@ -307,7 +310,7 @@ type backlog struct {
 
 type backlogKey struct {
 	kind   backlogKind
-	server *gate.Gate // nil if the Conn has no gates
+	server transport.Server
 }
 
 type backlogKind int
@@ -337,7 +340,7 @@ func newBacklogged(prepare func(core.Instant) func() bool) *backlogged {
 // scheduleLocked puts a request into the backlog for the server of a key. c.mu must be held.
 func (c *Client) scheduleLocked(r *backlogged, kind backlogKind, key string, due core.Instant) {
 	r.cancelLocked()
-	r.backlog = c.backlogLocked(backlogKey{kind, c.transport.gateOf(key)})
+	r.backlog = c.backlogLocked(backlogKey{kind, c.health.ServerOf(key)})
 	r.backlog.core.Schedule(&r.task, due)
 	r.backlog.wake()
 }
@@ -359,10 +362,10 @@ func (c *Client) backlogLocked(key backlogKey) *backlog {
 	c.backlogs[key] = b
 	if key.kind == renewalBacklog { // the gate holds them back, and one dead connection must not cost all leases
 		b.core = core.NewBacklog(core.MaxSending)
-		c.tasks.start(b.run)
+		c.tasks.Start(b.run)
 		return b
 	}
-	c.tasks.startAwaited(b.run) // Close has to undo what the requests take
+	c.tasks.StartAwaited(b.run) // Close has to undo what the requests take
 	return b
 }
 
@@ -377,7 +380,7 @@ func (b *backlog) wake() {
 func (b *backlog) run() {
 	for {
 		pause, isDone := b.sendDue()
-		if isDone || backoff.Sleep(b.c.tasks.ctx, pause, b.nudge) != nil {
+		if isDone || backoff.Sleep(b.c.tasks.Context(), pause, b.nudge) != nil {
 			return
 		}
 	}
@@ -388,12 +391,12 @@ func (b *backlog) sendDue() (pause time.Duration, isDone bool) {
 	c := b.c
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	now := c.clock.now()
+	now := c.clock.Now()
 	task, wake := b.core.Next(now)
 	for ; task != nil; task, wake = b.core.Next(now) {
 		if send := task.Of.(*backlogged).prepare(now); send != nil {
 			b.core.Sent()
-			c.tasks.start(func() { b.noteEnd(send()) })
+			c.tasks.Start(func() { b.noteEnd(send()) })
 		}
 	}
 	if b.core.IsDone(now) {
@@ -407,7 +410,7 @@ func (b *backlog) noteEnd(hasFailed bool) {
 	c := b.c
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	b.core.Ended(c.clock.now(), hasFailed)
+	b.core.Ended(c.clock.Now(), hasFailed)
 	b.isGivenUp = b.isGivenUp || hasFailed && c.closed
 	b.wake()
 }

@@ -1,4 +1,4 @@
-package lockkeeper
+package clock
 
 import (
 	"syscall"

@@ -1,6 +1,6 @@
 //go:build !linux
 
-package lockkeeper
+package clock
 
 import "time"
 

@@ -14,13 +14,6 @@ import (
 // 40 ms, it closes within core.RequestFirst, so that a call's second request does not follow the first onto a dead connection.
 const minSilence = 300 * time.Millisecond
 
-// A request on a new connection of go-redis takes up to tripsToConnect round trips. firstGuess stands for one before
-// the first answers.
-const (
-	tripsToConnect = 5
-	firstGuess     = 20 * time.Millisecond
-)
-
 // A Client is what a gate has to know about a Redis client.
 type Client struct {
 	Name string        // of the adapter, for errors
@@ -64,7 +57,7 @@ type Gate struct {
 	answeredAt time.Time // zero before the first answer
 	quietSince time.Time // the last answer, or the first request after a time without any
 	busySince  time.Time // the first request after a time without any
-	roundTrip  roundTrip
+	roundTrip  RoundTrip
 
 	lastFailure error // why the gate was last closed
 	reopenedAt  time.Time
@@ -116,10 +109,21 @@ func (g *Gate) FailureSince(since time.Time, patience time.Duration) error {
 	switch {
 	case g.Failure() != nil, g.reopenedAt.After(since):
 		return g.lastFailure
-	case g.inFlight > 0 && g.answers > 0 && time.Since(g.quietSince) >= patience+tripsToConnect*g.roundTrip.longest():
+	case g.inFlight > 0 && g.answers > 0 && time.Since(g.quietSince) >= patience+TripsToConnect*g.roundTrip.longest():
 		return ErrSilent
 	}
 	return nil
+}
+
+// TimeToAnswer returns how long a new request will probably take: a round trip, and the wait behind others at the gate.
+func (g *Gate) TimeToAnswer() time.Duration {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	trip := g.roundTrip.Usual()
+	if g.Failure() != nil || g.inFlight == 0 {
+		return trip
+	}
+	return trip + trip*time.Duration(g.waiting.countNew())/time.Duration(g.inFlight)
 }
 
 // A pass lets one request be sent.
@@ -185,14 +189,14 @@ func (g *Gate) leave(ctx context.Context, key string, p pass, err error) {
 	g.returnPassLocked(p)
 	switch judge(err) {
 	case answered:
-		g.roundTrip.note(p.sent, now)
+		g.roundTrip.Note(p.sent, now)
 		g.noteAnswerLocked(now)
 		g.lack = nil
 		if g.client.Bypass != nil && g.rounds.hasOvertaken(p.round, now, g.silence()/2) {
 			g.startBypassLocked(ctx, key)
 		}
 		if g.isCatchingUp(now) {
-			g.limit.catchUp(now, g.waiting.countNew(), g.roundTrip.usual())
+			g.limit.catchUp(now, g.waiting.countNew(), g.roundTrip.Usual())
 		} else {
 			g.limit.follow(now, inFlight+g.waiting.countNew())
 		}
@@ -231,7 +235,7 @@ func (g *Gate) startBypassLocked(ctx context.Context, key string) {
 }
 
 // silence returns how long the server may leave all requests unanswered. They may all be on new connections.
-func (g *Gate) silence() time.Duration { return minSilence + tripsToConnect*g.roundTrip.usual() }
+func (g *Gate) silence() time.Duration { return minSilence + TripsToConnect*g.roundTrip.Usual() }
 
 // catchUp records that requests have piled up in a failure. The gate catches up until none has been seen for a while.
 func (g *Gate) catchUp(now time.Time) {
@@ -259,7 +263,7 @@ func (g *Gate) hasRoomLocked(now time.Time, isNew bool) bool {
 	}
 	// While no request can have had its answer yet, a healthy server would have as many at a time.
 	isCatchingUp := g.isCatchingUp(now)
-	isBurst := isNew && !isCatchingUp && now.Sub(g.busySince) < cmp.Or(g.roundTrip.usual(), firstGuess)
+	isBurst := isNew && !isCatchingUp && now.Sub(g.busySince) < cmp.Or(g.roundTrip.Usual(), FirstGuess)
 	return isBurst || g.limit.allows(g.inFlight, isCatchingUp)
 }
 
@@ -269,7 +273,7 @@ func (g *Gate) admitLocked(now time.Time) {
 		g.noticeBacklogLocked(now)
 		w := g.waiting.pop()
 		// Under overload, each request would otherwise be sent just too late for its caller.
-		if isTooLate := !w.deadline.IsZero() && w.deadline.Sub(now) <= g.roundTrip.usual(); !isTooLate {
+		if isTooLate := !w.deadline.IsZero() && w.deadline.Sub(now) <= g.roundTrip.Usual(); !isTooLate {
 			w.pass = g.issuePassLocked(now, w.deadline)
 			close(w.decided)
 		}

@@ -33,7 +33,7 @@ type pings struct {
 
 // connectTime returns the time for a request that may need a new connection.
 func (g *Gate) connectTime() time.Duration {
-	return 500*time.Millisecond + tripsToConnect*g.roundTrip.usual()
+	return 500*time.Millisecond + TripsToConnect*g.roundTrip.Usual()
 }
 
 // ProbeFirst is for pings that would use up the idle connections of a pool if the server were only stalled. It calls
@@ -47,7 +47,7 @@ func ProbeFirst(ctx context.Context, probe, checkIdle, ping func(context.Context
 	case err != nil:
 		return ping(ctx)
 	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 200*time.Millisecond+tripsToConnect*min(time.Since(began), time.Second))
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 200*time.Millisecond+TripsToConnect*min(time.Since(began), time.Second))
 	defer cancel()
 	return checkIdle(ctx)
 }
@@ -105,7 +105,7 @@ func (g *Gate) ping(kind PingKind, w *waiter, began time.Time, timeout time.Dura
 	case IsAnswer(err):
 		g.epoch++ // the requests on their way may be on dead connections
 		g.inFlight = 0
-		g.roundTrip.note(began, now)
+		g.roundTrip.Note(began, now)
 		g.noteAnswerLocked(now)
 		g.admitLocked(now)
 	case hasTimedOut, g.answeredAt.After(began):

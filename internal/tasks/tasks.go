@@ -1,145 +1,153 @@
-package lockkeeper
+package tasks
 
 import (
 	"context"
 	"sync"
 )
 
-// tasks has the goroutines of a client, and counts the work that Close waits for. It is safe for concurrent use.
-type tasks struct {
-	ctx        context.Context // ends when Close stops the goroutines
+// A Group has the goroutines of a client, and counts the work that Finish waits for. It is safe for concurrent use.
+type Group struct {
+	ctx        context.Context // ends with Stop
 	cancel     context.CancelFunc
 	goroutines sync.WaitGroup
 
 	mu        sync.Mutex
 	isClosing bool
 	pending   int           // calls, their work in the background, and the functions of Do
-	idle      chan struct{} // closed when nothing is pending; nil unless Close waits for that
-	deferred  []func()      // see runWhenIdle
+	idle      chan struct{} // closed when nothing is pending; nil unless Finish waits for that
+	deferred  []func()      // see RunWhenIdle
 }
 
-func newTasks() *tasks {
-	t := new(tasks)
-	t.ctx, t.cancel = context.WithCancel(context.Background())
-	return t
+// New returns a group without any work.
+func New() *Group {
+	g := new(Group)
+	g.ctx, g.cancel = context.WithCancel(context.Background())
+	return g
 }
 
-// start runs f in a goroutine that Close stops and joins. It returns false if Close has done so already.
-func (t *tasks) start(f func()) bool {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if t.ctx.Err() != nil {
+// Start runs f in a goroutine that Finish stops and joins. It returns false if the group has stopped.
+func (g *Group) Start(f func()) bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if g.ctx.Err() != nil {
 		return false
 	}
-	t.goroutines.Go(f)
+	g.goroutines.Go(f)
 	return true
 }
 
-// startAwaited is start for a function that Close lets finish before it stops the other goroutines.
-func (t *tasks) startAwaited(f func()) bool {
-	t.beginWork()
-	isStarted := t.start(func() {
-		defer t.endWork()
+// StartAwaited is Start for a function that Finish lets finish before it stops the other goroutines.
+func (g *Group) StartAwaited(f func()) bool {
+	g.BeginWork()
+	isStarted := g.Start(func() {
+		defer g.EndWork()
 		f()
 	})
 	if !isStarted {
-		t.endWork()
+		g.EndWork()
 	}
 	return isStarted
 }
 
-// beginCall is beginWork for a new call. It returns false if the client is closed.
-func (t *tasks) beginCall() bool {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if t.isClosing {
+// BeginCall is BeginWork for a new call. It returns false after RefuseCalls.
+func (g *Group) BeginCall() bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if g.isClosing {
 		return false
 	}
-	t.pending++
+	g.pending++
 	return true
 }
 
-// beginWork makes Close wait until endWork is called.
-func (t *tasks) beginWork() {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.pending++
+// BeginWork makes Finish wait until EndWork is called.
+func (g *Group) BeginWork() {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.pending++
 }
 
-func (t *tasks) endWork() {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.pending--
-	if t.pending == 0 && t.idle != nil {
-		close(t.idle)
-		t.idle = nil
+// EndWork ends what BeginWork or BeginCall has begun.
+func (g *Group) EndWork() {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.pending--
+	if g.pending == 0 && g.idle != nil {
+		close(g.idle)
+		g.idle = nil
 	}
 }
 
-// refuseCalls makes beginCall return false from now on.
-func (t *tasks) refuseCalls() {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.isClosing = true
+// RefuseCalls makes BeginCall return false from now on.
+func (g *Group) RefuseCalls() {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.isClosing = true
 }
 
-// runWhenIdle has f called by finishWork, when all calls have ended. Unless the client is closing, it does nothing.
-func (t *tasks) runWhenIdle(f func()) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if t.isClosing {
-		t.deferred = append(t.deferred, f)
+// RunWhenIdle has f called by Finish, when all calls have ended. Before RefuseCalls, it does nothing.
+func (g *Group) RunWhenIdle(f func()) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if g.isClosing {
+		g.deferred = append(g.deferred, f)
 	}
 }
 
-// finishWork waits for all pending work. Only the first Close calls it.
-func (t *tasks) finishWork() {
-	t.awaitIdle()
-	t.mu.Lock()
-	deferred := t.deferred
-	t.mu.Unlock()
+// Finish waits for all pending work, and then stops and joins the goroutines. It may be called only once.
+func (g *Group) Finish() {
+	g.awaitIdle()
+	g.mu.Lock()
+	deferred := g.deferred
+	g.mu.Unlock()
 	for _, f := range deferred {
 		f()
 	}
-	t.awaitIdle()
+	g.awaitIdle()
+	g.Stop()
+	g.goroutines.Wait()
 }
 
 // awaitIdle waits until nothing is pending. A WaitGroup would not do, because work may begin during the wait, such as
 // the undo of a request that took a lock late.
-func (t *tasks) awaitIdle() {
-	t.mu.Lock()
-	if t.pending == 0 {
-		t.mu.Unlock()
+func (g *Group) awaitIdle() {
+	g.mu.Lock()
+	if g.pending == 0 {
+		g.mu.Unlock()
 		return
 	}
 	idle := make(chan struct{})
-	t.idle = idle
-	t.mu.Unlock()
+	g.idle = idle
+	g.mu.Unlock()
 	<-idle
 }
 
-// stop tells the goroutines to end. It takes the mutex, as start does, so that no goroutine is added while Close waits
+// Stop tells the goroutines to end. It takes the mutex, as Start does, so that no goroutine is added while Finish waits
 // for the last one.
-func (t *tasks) stop() {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.cancel()
+func (g *Group) Stop() {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.cancel()
 }
 
-// withValuesOf returns the context for requests that the client sends for a call in the background.
-func (t *tasks) withValuesOf(caller context.Context) *backgroundContext {
-	return &backgroundContext{Context: t.ctx, caller: caller}
+// Context returns the context of the goroutines, which Stop ends.
+func (g *Group) Context() context.Context { return g.ctx }
+
+// WithValuesOf returns the context for requests that the client sends for a call in the background.
+func (g *Group) WithValuesOf(caller context.Context) *Context {
+	return &Context{Context: g.ctx, caller: caller}
 }
 
-// A backgroundContext ends with its client, and has the values of a caller's context, for the hooks of the Redis client.
-type backgroundContext struct {
+// A Context ends when its group stops, and has the values of a caller's context, for the hooks of the Redis client.
+type Context struct {
 	context.Context
 	caller context.Context
 }
 
-func (b *backgroundContext) Value(key any) any {
-	if own := b.Context.Value(key); own != nil { // package context finds the cause of the end in this way
+// Value returns the caller's value for a key.
+func (c *Context) Value(key any) any {
+	if own := c.Context.Value(key); own != nil { // package context finds the cause of the end in this way
 		return own
 	}
-	return b.caller.Value(key)
+	return c.caller.Value(key)
 }

@@ -1,8 +1,9 @@
-package lockkeeper
+package transport
 
 import (
 	"context"
 	"errors"
+	"fmt"
 	"runtime"
 	"slices"
 	"sync"
@@ -15,15 +16,15 @@ import (
 
 // Most of the cost of a free lock is in the system calls of its requests. So while a client has manyCallers, requests
 // of one kind that are made at the same moment travel together, and one of their callers sends them. They wait for an
-// answer only while maxApart other batches are on their way.
+// answer only while maxBatchesInFlight other batches are on their way.
 const (
-	manyCallers = 8 // fewer gain nothing, because their threads then only wait for each other
-	maxApart    = 4
-	maxTogether = 64 // if the locks are free, they take the server a quarter of a millisecond
+	manyCallers        = 8 // fewer gain nothing, because their threads then only wait for each other
+	maxBatchesInFlight = 4
+	maxBatchSize       = 64 // if the locks are free, they take the server a quarter of a millisecond
 
-	// maxGather is how long a request waits for the answers to others. Then it is sent all the same, because the
+	// maxBatchWait is how long a request waits for the answers to others. Then it is sent all the same, because the
 	// others may be on dead connections.
-	maxGather = 100 * time.Millisecond
+	maxBatchWait = 100 * time.Millisecond
 
 	// A batch ends at the earliest of its bounds. They may differ by one part in boundShare of a request's time.
 	boundShare = 20
@@ -34,151 +35,168 @@ const (
 	yieldPause = 50
 )
 
-// A gatherer sends the requests of one kind, acquire or release, for all locks of a client.
-type gatherer struct {
-	transport *transport
-	one       *script.Script // for one lock
-	many      *script.Script // the same for several locks
-	enabled   bool           // the Conn has one address for all locks
+// A BatchRule says how several requests for one script become one request for another.
+type BatchRule struct {
+	// Script gets the keys of all requests. It returns a list with a reply for each, or nil for one that it has left out.
+	Script *script.Script
 
-	isCommon func(args []string) bool            // many can do the same as one with these arguments
-	fits     func(a, b []string) bool            // requests with these arguments may travel together
-	pack     func(requests []*gathered) []string // the arguments of many
+	Accepts func(args []string) bool       // Script can do the work of a request with these arguments
+	Fits    func(a, b []string) bool       // requests with these arguments may be in one batch
+	Pack    func(args [][]string) []string // makes the arguments of Script from those of the requests
+}
+
+// A Batcher sends all requests of a client for one script, in batches where that is faster.
+type Batcher struct {
+	transport *Transport
+	single    *script.Script
+	rule      *BatchRule // nil if each request goes alone
 
 	mu        sync.Mutex
-	sent      int          // requests on their way
-	waiting   []*gathered  // in the order of their calls
-	yieldsTo  core.Instant // until when the requests wait for a caller that has yielded
-	nextYield core.Instant
-	timer     *time.Timer // for the first that waits
-	isArmed   bool
-	idle      sync.Pool // of *gathered
+	inFlight  int               // batches on their way
+	waiting   []*batchedRequest // in the order of their calls
+	yieldEnd  core.Instant      // until when the requests wait for a caller that has yielded
+	nextYield core.Instant      // no caller yields before then
+	timer     *time.Timer       // ends the wait of the first request after maxBatchWait
+	isArmed   bool              // the timer runs
+	idle      sync.Pool         // of *batchedRequest
 }
 
-// A gathered request waits until it is sent, and then for its own reply.
-type gathered struct {
-	keys, args []string
-	came       core.Instant
-	bound      core.Instant
-	priority   gate.Priority
-	reply      chan gatheredReply
-}
-
-// A gatheredReply is the reply for one lock.
-type gatheredReply struct {
-	value     any
-	err       error
-	isAlone   bool        // the caller has to send its request by itself
-	hasRunOut bool        // its batch has reached the earliest of their bounds
-	batch     []*gathered // the caller has to send it first, and then gets another reply
-}
-
-// run is transport.run for one lock.
-func (g *gatherer) run(ctx context.Context, bound core.Instant, keys, args []string) (any, error) {
-	t := g.transport
-	callers := t.gathering.Add(1)
-	defer t.gathering.Add(-1)
-	if callers < manyCallers || !g.enabled || !g.isCommon(args) || t.layout.bySlot(false) {
-		return t.run(ctx, g.one, bound, keys, args)
+// NewBatcher returns a batcher for a script. Without a rule, or if the Conn has several addresses, it makes no batches.
+func (t *Transport) NewBatcher(single *script.Script, rule *BatchRule) *Batcher {
+	if !t.layout.HasOneAddress() {
+		rule = nil
 	}
-	t.startSurvey(ctx)
-	now := t.clock.about()
-	if t.layout.survey.Known() != script.OnOneServer || bound < now.Add(2*maxGather) {
-		return t.run(ctx, g.one, bound, keys, args)
+	return &Batcher{transport: t, single: single, rule: rule}
+}
+
+// Script returns the script for a single request.
+func (b *Batcher) Script() *script.Script { return b.single }
+
+// Run is Transport.Run for the batcher's script.
+func (b *Batcher) Run(ctx context.Context, bound core.Instant, keys, args []string) (any, error) {
+	t := b.transport
+	callers := t.batchCallers.Add(1)
+	defer t.batchCallers.Add(-1)
+	if callers < manyCallers || b.rule == nil || !b.rule.Accepts(args) || t.layout.NeedsOneSlot(false) {
+		return t.Run(ctx, b.single, bound, keys, args)
 	}
-	r, _ := g.idle.Get().(*gathered)
+	t.layout.StartSurvey(ctx)
+	now := t.clock.NowOrEarlier()
+	if !t.layout.isOneServer() || bound < now.Add(2*maxBatchWait) {
+		return t.Run(ctx, b.single, bound, keys, args)
+	}
+	r, _ := b.idle.Get().(*batchedRequest)
 	if r == nil {
-		r = &gathered{reply: make(chan gatheredReply, 1)}
+		r = &batchedRequest{reply: make(chan batchedReply, 1)}
 	}
 	r.keys, r.args, r.came, r.bound, r.priority = keys, args, now, bound, gate.PriorityOf(ctx)
-	g.join(r)
+	b.join(r)
 	reply := <-r.reply
 	if reply.batch != nil {
-		g.send(ctx, reply.batch)
+		b.send(ctx, reply.batch)
 		reply = <-r.reply
 	}
-	g.idle.Put(r)
-	if reply.isAlone {
-		return t.run(ctx, g.one, bound, keys, args)
+	b.idle.Put(r)
+	if reply.mustGoAlone {
+		return t.Run(ctx, b.single, bound, keys, args)
 	}
-	if late, isLate := reply.err.(*lateError); isLate && reply.hasRunOut { // it ends as a request of its own would
-		_ = t.clock.sleep(context.Background(), bound)
-		own := requestContext{Context: ctx, deadline: t.clock.deadline(bound)}
-		return nil, own.explainEnd(late.err, bound.Sub(now) < t.link.patience())
+	if late, isLate := reply.err.(*noAnswerError); isLate && reply.hasRunOut { // it ends as a request of its own would
+		_ = t.clock.SleepUntil(context.Background(), bound)
+		return nil, explainEnd(ctx, t.clock.AsDeadline(bound), late.err, t.health.isTooShortToJudge(now, bound))
 	}
 	return reply.value, reply.err
 }
 
+// A batchedRequest waits until it is sent, and then for its own reply.
+type batchedRequest struct {
+	keys, args []string
+	came       core.Instant
+	bound      core.Instant
+	priority   gate.Priority
+	reply      chan batchedReply
+
+	argsOfBatch [][]string // a buffer for BatchRule.Pack, which is used again with the request
+}
+
+// A batchedReply gives a caller its result, or tells it to send something.
+type batchedReply struct {
+	value       any
+	err         error
+	mustGoAlone bool              // the caller has to send its request by itself
+	hasRunOut   bool              // its batch has reached the earliest of their bounds
+	batch       []*batchedRequest // the caller has to send it first, and then gets another reply
+}
+
 // join adds a request to those that wait. If it could go at once, its caller first lets the other callers run that are
 // ready, as those of one answer are.
-func (g *gatherer) join(r *gathered) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	g.waiting = append(g.waiting, r)
+func (b *Batcher) join(r *batchedRequest) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.waiting = append(b.waiting, r)
 	now := r.came
-	if len(g.waiting) == 1 && g.sent < maxApart && now >= g.nextYield {
-		g.yieldsTo, g.nextYield = now.Add(maxYield), core.Never
-		g.mu.Unlock()
+	if len(b.waiting) == 1 && b.inFlight < maxBatchesInFlight && now >= b.nextYield {
+		b.yieldEnd, b.nextYield = now.Add(maxYield), core.Never
+		b.mu.Unlock()
 		runtime.Gosched()
-		now = g.transport.clock.about()
-		g.mu.Lock()
-		g.yieldsTo, g.nextYield = 0, 0
+		now = b.transport.clock.NowOrEarlier()
+		b.mu.Lock()
+		b.yieldEnd, b.nextYield = 0, 0
 		if took := now.Sub(r.came); took > maxYield {
-			g.nextYield = now.Add(yieldPause * took)
+			b.nextYield = now.Add(yieldPause * took)
 		}
 	}
-	g.dispatchLocked(now, r)
+	b.dispatchLocked(now, r)
 }
 
 // update calls change under the mutex, and then lets requests go.
-func (g *gatherer) update(change func()) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
+func (b *Batcher) update(change func()) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
 	change()
-	g.dispatchLocked(g.transport.clock.about(), nil)
+	b.dispatchLocked(b.transport.clock.NowOrEarlier(), nil)
 }
 
 // dispatchLocked lets all waiting requests go if the first may. It gives each batch to one of its callers, if possible to
 // the one that is running.
-func (g *gatherer) dispatchLocked(now core.Instant, running *gathered) {
-	if len(g.waiting) == 0 {
+func (b *Batcher) dispatchLocked(now core.Instant, running *batchedRequest) {
+	if len(b.waiting) == 0 {
 		return
 	}
-	if left := g.waiting[0].came.Add(maxGather).Sub(now); left > 0 && (g.sent >= maxApart || now < g.yieldsTo) {
-		g.armLocked(left)
+	if left := b.waiting[0].came.Add(maxBatchWait).Sub(now); left > 0 && (b.inFlight >= maxBatchesInFlight || now < b.yieldEnd) {
+		b.armLocked(left)
 		return
 	}
-	for len(g.waiting) > 0 {
-		g.sent++
-		batch := g.takeBatchLocked()
+	for len(b.waiting) > 0 {
+		b.inFlight++
+		batch := b.takeBatchLocked()
 		sender := batch[len(batch)-1] // the first may have yielded
 		if slices.Contains(batch, running) {
 			sender = running
 		}
-		sender.reply <- gatheredReply{batch: batch}
+		sender.reply <- batchedReply{batch: batch}
 	}
 }
 
 // armLocked starts the timer unless it runs.
-func (g *gatherer) armLocked(d time.Duration) {
+func (b *Batcher) armLocked(d time.Duration) {
 	switch {
-	case g.isArmed:
+	case b.isArmed:
 		return
-	case g.timer == nil:
-		g.timer = time.AfterFunc(d, func() { g.update(func() { g.isArmed = false }) })
+	case b.timer == nil:
+		b.timer = time.AfterFunc(d, func() { b.update(func() { b.isArmed = false }) })
 	default:
-		g.timer.Reset(d)
+		b.timer.Reset(d)
 	}
-	g.isArmed = true
+	b.isArmed = true
 }
 
 // takeBatchLocked removes the first waiting request, and those that can travel with it.
-func (g *gatherer) takeBatchLocked() []*gathered {
-	first := g.waiting[0]
-	maxGap := min(maxGather, max(0, first.bound.Sub(first.came))/boundShare)
-	batch := make([]*gathered, 0, min(len(g.waiting), maxTogether))
-	g.waiting = slices.DeleteFunc(g.waiting, func(r *gathered) bool {
-		isTaken := len(batch) < maxTogether && r.priority == first.priority && r.bound.Sub(first.bound).Abs() <= maxGap && g.fits(first.args, r.args)
+func (b *Batcher) takeBatchLocked() []*batchedRequest {
+	first := b.waiting[0]
+	maxGap := min(maxBatchWait, max(0, first.bound.Sub(first.came))/boundShare)
+	batch := make([]*batchedRequest, 0, min(len(b.waiting), maxBatchSize))
+	b.waiting = slices.DeleteFunc(b.waiting, func(r *batchedRequest) bool {
+		isTaken := len(batch) < maxBatchSize && r.priority == first.priority && r.bound.Sub(first.bound).Abs() <= maxGap && b.rule.Fits(first.args, r.args)
 		if isTaken {
 			batch = append(batch, r)
 		}
@@ -188,46 +206,49 @@ func (g *gatherer) takeBatchLocked() []*gathered {
 }
 
 // send sends one request for the whole batch, and gives each caller its reply. ctx is that of the sender.
-func (g *gatherer) send(ctx context.Context, batch []*gathered) {
+func (b *Batcher) send(ctx context.Context, batch []*batchedRequest) {
 	var values []any
-	outcome := gatheredReply{err: errSenderExited}
+	outcome := batchedReply{err: errSenderExited}
 	defer func() {
 		for i, r := range batch {
 			one := outcome
 			if outcome.err == nil && len(batch) > 1 {
-				one.value, one.isAlone = values[i], values[i] == nil
+				one.value, one.mustGoAlone = values[i], values[i] == nil
 			}
 			r.reply <- one
 		}
-		g.update(func() { g.sent-- })
+		b.update(func() { b.inFlight-- })
 	}()
 	if r := batch[0]; len(batch) == 1 {
-		outcome.value, outcome.err = g.transport.run(ctx, g.one, r.bound, r.keys, r.args)
+		outcome.value, outcome.err = b.transport.Run(ctx, b.single, r.bound, r.keys, r.args)
 		return
 	}
-	values, outcome = g.sendTogether(ctx, batch)
+	values, outcome = b.sendTogether(ctx, batch)
 }
 
 var errSenderExited = errors.New("a hook or the Conn has ended the goroutine that sent the request")
 
 // sendTogether returns a value for each request, and what they all have in common. The request has the context
 // values of its sender, and with them the priority of the batch.
-func (g *gatherer) sendTogether(ctx context.Context, batch []*gathered) ([]any, gatheredReply) {
-	t := g.transport
+func (b *Batcher) sendTogether(ctx context.Context, batch []*batchedRequest) ([]any, batchedReply) {
+	t := b.transport
 	keys := make([]string, 0, 4*len(batch))
-	bound := batch[0].bound
+	args, bound := batch[0].argsOfBatch[:0], batch[0].bound
 	for _, r := range batch {
-		keys, bound = append(keys, r.keys...), min(bound, r.bound)
+		keys = append(keys, r.keys...)
+		args = append(args, r.args)
+		bound = min(bound, r.bound)
 	}
-	reply, err := t.run(t.tasks.withValuesOf(ctx), g.many, bound, keys, g.pack(batch))
-	t.layout.splits(keys, err)
+	batch[0].argsOfBatch = args
+	reply, err := t.Run(t.tasks.WithValuesOf(ctx), b.rule.Script, bound, keys, b.rule.Pack(args))
+	t.layout.MustSplit(keys, err) // after a refusal, there are no more batches
 	if err != nil {
-		mayConcernOne := classifyError(err).Panicked || script.Line(err) != "" && !script.RefusesAll(script.Line(err))
-		return nil, gatheredReply{err: err, isAlone: mayConcernOne, hasRunOut: t.clock.until(bound) < time.Millisecond}
+		mayConcernOne := errors.As(err, new(*script.PanicError)) || script.Line(err) != "" && !script.RefusesAll(script.Line(err))
+		return nil, batchedReply{err: err, mustGoAlone: mayConcernOne, hasRunOut: t.clock.Until(bound) < time.Millisecond}
 	}
 	values, _ := reply.([]any)
 	if len(values) != len(batch) {
-		return nil, gatheredReply{err: unexpected(reply)}
+		return nil, batchedReply{err: fmt.Errorf("unexpected reply %v (%T)", reply, reply)}
 	}
-	return values, gatheredReply{}
+	return values, batchedReply{}
 }

@@ -1,10 +1,11 @@
-package lockkeeper
+package transport
 
 import (
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/lockkeeper/lockkeeper/internal/clock"
 	"github.com/lockkeeper/lockkeeper/internal/core"
 )
 
@@ -13,16 +14,16 @@ import (
 func TestCallerThatHasYieldedHoldsUpNobody(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		for _, fits := range []bool{true, false} {
-			clock := &clock{origin: time.Now()}
-			request := func(label string) *gathered {
-				return &gathered{args: []string{label}, came: clock.about(), reply: make(chan gatheredReply, 1)}
+			clock := clock.New(true)
+			request := func(label string) *batchedRequest {
+				return &batchedRequest{args: []string{label}, came: clock.NowOrEarlier(), reply: make(chan batchedReply, 1)}
 			}
-			g := &gatherer{transport: &transport{clock: clock}, fits: func(a, b []string) bool { return fits || a[0] == b[0] }}
-			g.waiting = []*gathered{request("first")}
-			g.yieldsTo, g.nextYield = clock.about().Add(maxYield), core.Never
+			b := &Batcher{transport: &Transport{clock: clock}, rule: &BatchRule{Fits: func(a, b []string) bool { return fits || a[0] == b[0] }}}
+			b.waiting = []*batchedRequest{request("first")}
+			b.yieldEnd, b.nextYield = clock.NowOrEarlier().Add(maxYield), core.Never
 			time.Sleep(maxYield)
 			later := request("later")
-			g.join(later)
+			b.join(later)
 			if len(later.reply) == 0 || (<-later.reply).batch == nil {
 				t.Errorf("fits is %t: the later caller may not send its request", fits)
 			}

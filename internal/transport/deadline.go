@@ -1,25 +1,21 @@
-package lockkeeper
+package transport
 
 import (
 	"context"
-	"errors"
 	"sync"
 	"sync/atomic"
 	"time"
-
-	"github.com/lockkeeper/lockkeeper/internal/gate"
-	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
 // A requestContext is the context of one request: the caller's values, and a deadline. It sets an alarm only
-// if the driver calls Done.
+// if the Redis client calls Done.
 type requestContext struct {
 	context.Context // the caller's, for its values
 	deadline        time.Time
 	idleAlarms      *sync.Pool
 
 	once  sync.Once
-	over  atomic.Bool // it has returned
+	over  atomic.Bool // the request has returned
 	ended <-chan struct{}
 	alarm *alarm // closes ended; nil if Done was not called before it was over
 }
@@ -54,43 +50,6 @@ func (r *requestContext) Err() error {
 	return nil
 }
 
-// explainEnd returns the error of a request for its caller. It hides a context error that comes from the request's own
-// bound, because callers use errors.Is to find out whether their context ended. wasShort means that the request has ended
-// too soon to show a failure of Redis.
-func (r *requestContext) explainEnd(err error, wasShort bool) error {
-	if err == nil {
-		return nil
-	}
-	theirs := r.Context.Err()
-	// If the request ends at their deadline, the driver may notice that a moment earlier. Callers then see the
-	// error only after their deadline.
-	if at, ok := r.Context.Deadline(); theirs == nil && ok && !r.deadline.Before(at.Add(-time.Millisecond)) {
-		theirs = context.DeadlineExceeded
-		if errors.Is(err, theirs) {
-			time.Sleep(min(time.Until(at), time.Millisecond))
-		}
-	}
-	for _, own := range []error{context.DeadlineExceeded, context.Canceled} {
-		if own != theirs && errors.Is(err, own) {
-			return &lateError{err}
-		}
-	}
-	if wasShort && errors.Is(err, theirs) && !showsFailure(err) {
-		return &cutOffError{err}
-	}
-	return err
-}
-
-// showsFailure reports whether the error of a request that has run out of time has a reason besides that.
-func showsFailure(err error) bool {
-	var unsent *gate.UnsentError
-	if errors.As(err, &unsent) {
-		return unsent.Failure != nil
-	}
-	dial := script.DialError(err)
-	return script.Line(err) != "" || dial != nil && !dial.Timeout()
-}
-
 // free ends the request.
 func (r *requestContext) free() {
 	if r.over.Swap(true) {
@@ -98,23 +57,61 @@ func (r *requestContext) free() {
 	}
 	r.once.Do(func() {})
 	if r.alarm != nil {
-		r.alarm.clear() // for contexts that a driver has derived from it
+		r.alarm.clear() // for contexts that a Redis client has derived from it
 		r.idleAlarms.Put(r.alarm)
 	}
 }
 
-// A lateError means that a request has reached its bound. It is a timeout for package net, and hides
-// the context error behind it.
-type lateError struct{ err error }
+// An alarm closes a channel at a deadline, for one request after another. Its timer is left running between them, because
+// starting a timer often wakes another thread, which costs more than the rest of a request's work in this package.
+type alarm struct {
+	mu       sync.Mutex
+	ended    chan struct{} // nil once it is closed
+	deadline time.Time
+	timer    *time.Timer
+	firesAt  time.Time // zero unless the timer runs
+}
 
-func (e *lateError) Error() string { return "no answer in time (" + e.err.Error() + ")" }
+// set returns a channel that is closed at the deadline, or by clear.
+func (a *alarm) set(deadline time.Time) <-chan struct{} {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.ended, a.deadline = make(chan struct{}), deadline
+	if a.firesAt.IsZero() || a.firesAt.After(deadline) {
+		a.startTimerLocked()
+	}
+	return a.ended
+}
 
-func (*lateError) Timeout() bool { return true }
+func (a *alarm) startTimerLocked() {
+	a.firesAt = a.deadline
+	if a.timer == nil {
+		a.timer = time.AfterFunc(time.Until(a.deadline), a.fire)
+		return
+	}
+	a.timer.Reset(time.Until(a.deadline))
+}
 
-func (*lateError) Temporary() bool { return true }
+func (a *alarm) fire() {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.firesAt = time.Time{}
+	if a.ended != nil && time.Until(a.deadline) > 0 {
+		a.startTimerLocked()
+		return
+	}
+	a.clearLocked()
+}
 
-// As still finds the reason why a request was not sent.
-func (e *lateError) As(target any) bool {
-	_, wantsUnsent := target.(**gate.UnsentError)
-	return wantsUnsent && errors.As(e.err, target)
+func (a *alarm) clear() {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.clearLocked()
+}
+
+func (a *alarm) clearLocked() {
+	if a.ended != nil {
+		close(a.ended)
+		a.ended = nil
+	}
 }

@@ -1,4 +1,4 @@
-package lockkeeper
+package transport
 
 import (
 	"context"
@@ -43,7 +43,7 @@ func TestRequestAtTheCallersDeadline(t *testing.T) {
 			at, _ := ctx.Deadline()
 			r := &requestContext{Context: ctx, deadline: at.Add(-early), idleAlarms: new(sync.Pool)}
 			<-r.Done()
-			err := r.explainEnd(r.Err(), false)
+			err := explainEnd(ctx, r.deadline, r.Err(), false)
 			if got := errors.Is(err, context.DeadlineExceeded); got != want || got && time.Now().Before(at) {
 				t.Errorf("%s early: %v, %s before the deadline", early, err, time.Until(at))
 			}
@@ -112,19 +112,5 @@ func TestRequestAsAParent(t *testing.T) {
 		stop()
 		cancelChild()
 		cancel()
-	}
-}
-
-func TestNumber(t *testing.T) {
-	for _, tt := range []struct {
-		reply any
-		want  int64
-	}{
-		{int64(7), 7}, {"7", 7}, {"1796062911501180", 1796062911501180},
-		{nil, 0}, {"", 0}, {"x", 0}, {"99999999999999999999", 0}, {[]any{int64(7)}, 0}, {7, 0},
-	} {
-		if got := number(tt.reply); got != tt.want {
-			t.Errorf("number(%#v) is %d, want %d", tt.reply, got, tt.want)
-		}
 	}
 }

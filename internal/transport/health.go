@@ -1,102 +1,180 @@
-package lockkeeper
+package transport
 
 import (
+	"context"
+	"errors"
+	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/lockkeeper/lockkeeper/internal/clock"
 	"github.com/lockkeeper/lockkeeper/internal/core"
+	"github.com/lockkeeper/lockkeeper/internal/gate"
+	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
-// A link is what a client has learned about how long answers take. Requests get more time on a slow link, and a call
-// blames Redis only if it has waited for longer than an answer takes. It is safe for concurrent use.
-type link struct {
-	roundTrip atomic.Int64 // how long answers usually take, in whole milliseconds so that it seldom changes
-	lastTrip  atomic.Int64 // how long the answer took that last changed roundTrip, which rises only slowly
-	delay     atomic.Int64 // how long the last answer took, if that was slow
-	answered  atomic.Int64 // about when it came
-	streak    atomic.Int32 // quick answers in a row, each soon after the one before
+// Health says how the servers of a client are doing. The lock asks nothing else about that. Requests get more time on a
+// slow link, and a call blames Redis only if it has waited for longer than an answer takes.
+//
+// An adapter has a gate for each server, which measures the round trip and closes in a failure. Health goes by that gate,
+// and adds the last answer and the last failure of this client. It measures the round trip only for a Conn without gates.
+type Health struct {
+	clock     *clock.Clock
+	gates     gate.Router // nil if the Conn has none
+	isFailure func(error) bool
+
+	// A busy client seldom changes these, so that its cores do not compete for them.
+	lastAnswerAt   atomic.Int64 // a core.Instant, up to 10 ms too early
+	lastAnswerTook atomic.Int64 // a time.Duration, to within a millisecond; it includes any wait at the gate
+	quickAnswers   atomic.Int32 // in a row, each soon after the one before, up to busyAfter
+	lastFailure    atomic.Pointer[failure]
+
+	mu          sync.Mutex
+	withoutGate gate.RoundTrip
+}
+
+// A Server identifies one server of a Conn. If the Conn has no gates, all its servers count as one.
+type Server struct{ gate *gate.Gate }
+
+// A failure is a request that a server could not serve.
+type failure struct {
+	err    error
+	at     core.Instant
+	server Server
 }
 
 const (
-	quickAnswer    = 100 * time.Millisecond
-	busyStreak     = 16
-	tripsToConnect = 5 // round trips for a request on a new connection of go-redis
+	// QuickAnswer is the longest time that an answer takes unless the link or the server is slow.
+	QuickAnswer = 100 * time.Millisecond
 
-	firstGuess = 20 * time.Millisecond // of a round trip
-	maxJitter  = 40 * time.Millisecond // by which a busy machine may delay an answer
+	busyAfter = 16                    // quick answers in a row
+	maxJitter = 40 * time.Millisecond // by which a busy machine may delay an answer
 
 	// maxPatience holds however slow the answers have been, because a hung replica makes them slow too.
 	maxPatience = 750 * time.Millisecond
 )
 
-// start prepares the link of a new client.
-func (k *link) start(conn Conn) {
-	if !isInProcess(conn) {
-		k.lastTrip.Store(int64(firstGuess))
+func newHealth(cfg Config) *Health {
+	h := &Health{clock: cfg.Clock, isFailure: cfg.IsFailure}
+	h.gates, _ = cfg.Conn.(gate.Router)
+	if !cfg.IsServerInProcess {
+		h.lastAnswerTook.Store(int64(gate.FirstGuess))
+	}
+	return h
+}
+
+// ServerOf returns the server that has a key.
+func (h *Health) ServerOf(key string) Server {
+	if h.gates == nil {
+		return Server{}
+	}
+	return Server{h.gates.Gate(key)}
+}
+
+// Failure returns why the server of a key gets no requests now, or nil. It is always nil for a Conn without gates.
+func (h *Health) Failure(key string) error { return h.ServerOf(key).gate.Failure() }
+
+// FailureSince returns why the server of a key has given no usable answers at some time since began, or nil.
+func (h *Health) FailureSince(key string, began core.Instant) error {
+	server, patience := h.ServerOf(key), h.Patience()
+	if last := h.lastFailure.Load(); last != nil && last.at >= began && last.server == server {
+		return last.err
+	}
+	if err := server.gate.FailureSince(h.clock.AsDeadline(began), patience); err != nil {
+		return err
+	}
+	if h.clock.NowOrEarlier().Sub(max(began, h.LastAnswer())) >= patience {
+		return gate.ErrSilent
+	}
+	return nil
+}
+
+// LastAnswer returns about when the last answer came.
+func (h *Health) LastAnswer() core.Instant { return core.Instant(h.lastAnswerAt.Load()) }
+
+// RoundTrip returns how long the next request for a key will probably take, rounded up to milliseconds.
+func (h *Health) RoundTrip(key string) time.Duration {
+	if g := h.ServerOf(key).gate; g != nil {
+		return roundUp(g.TimeToAnswer())
+	}
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return roundUp(h.withoutGate.Usual())
+}
+
+// Patience returns how long a request must be unanswered to show that Redis has failed.
+func (h *Health) Patience() time.Duration {
+	return min(maxJitter+gate.TripsToConnect*roundUp(h.lastTook()), maxPatience)
+}
+
+// HadTimeToAnswer reports whether a request that was cut off after took would usually have had its answer.
+func (h *Health) HadTimeToAnswer(took time.Duration) bool { return took > 2*roundUp(h.lastTook()) }
+
+// MayAnswerLate reports whether it is worth waiting for a request beyond its bound. It is not if the server is known to
+// have failed, or if quick answers keep coming, because silence then means a dead connection and not a slow link.
+func (h *Health) MayAnswerLate(key string, now core.Instant) bool {
+	isBusy := h.quickAnswers.Load() >= busyAfter && now.Sub(h.LastAnswer()) <= QuickAnswer
+	return !isBusy && h.Failure(key) == nil
+}
+
+// Slowness returns how long the last answer took if that was more than QuickAnswer, and otherwise 0.
+func (h *Health) Slowness() time.Duration {
+	if took := h.lastTook(); took > QuickAnswer {
+		return took
+	}
+	return 0
+}
+
+// IsSlow reports whether the last answer took half of the time that the first request of a call has.
+func (h *Health) IsSlow() bool { return h.Slowness() > core.RequestFirst/2 }
+
+// IsSlowOrDown reports whether a request for a key is unlikely to be answered within core.RequestFirst.
+func (h *Health) IsSlowOrDown(key string) bool { return h.IsSlow() || h.Failure(key) != nil }
+
+// StretchBound gives a request that is sent now the time that it needs on a slow link, but not beyond limit.
+func (h *Health) StretchBound(now, bound, limit core.Instant) core.Instant {
+	return max(bound, min(limit, now.Add(gate.TripsToConnect*h.Slowness())))
+}
+
+// noteAnswer records a request that has succeeded.
+func (h *Health) noteAnswer(sent, now core.Instant) {
+	took, pause := now.Sub(sent), now.Sub(h.LastAnswer())
+	if roundUp(took) != roundUp(h.lastTook()) {
+		h.lastAnswerTook.Store(int64(took))
+	}
+	if pause > QuickAnswer/10 {
+		h.lastAnswerAt.Store(int64(now))
+	}
+	if took > QuickAnswer || pause > QuickAnswer {
+		h.quickAnswers.Store(0)
+	} else if h.quickAnswers.Load() < busyAfter {
+		h.quickAnswers.Add(1)
+	}
+	if h.gates == nil {
+		h.mu.Lock()
+		defer h.mu.Unlock()
+		h.withoutGate.Note(h.clock.AsDeadline(sent), h.clock.AsDeadline(now))
 	}
 }
 
-// noteReply records the outcome of a request. A busy client seldom writes here.
-func (k *link) noteReply(sent, now core.Instant, err error) {
-	if err != nil {
-		k.streak.Store(0)
-		return
-	}
-	took, pause := now.Sub(sent), now.Sub(k.lastAnswer())
-	if usual := int64(min(took.Truncate(time.Millisecond), 2*k.expectedRoundTrip())); usual != k.roundTrip.Load() || k.lastTrip.Load() == int64(firstGuess) {
-		k.roundTrip.Store(usual) // one slow answer changes little
-		k.lastTrip.Store(int64(took))
-	}
-	if pause > quickAnswer/10 {
-		k.answered.Store(int64(now))
-	}
-	switch {
-	case took > quickAnswer:
-		k.delay.Store(int64(took))
-		k.streak.Store(0)
-	case pause > quickAnswer:
-		k.delay.Store(0)
-		k.streak.Store(0)
-	case k.streak.Load() < busyStreak:
-		k.delay.Store(0)
-		k.streak.Add(1)
+// noteReplicatedAnswer records a request that has also waited for replicas, so that its duration says nothing of the link.
+func (h *Health) noteReplicatedAnswer(now core.Instant) { h.lastAnswerAt.Store(int64(now)) }
+
+// noteError records a request that has ended with an error.
+func (h *Health) noteError(keys []string, sent, now core.Instant, err error) {
+	h.quickAnswers.Store(0)
+	hadNoTime := h.isTooShortToJudge(sent, now) && errors.Is(err, context.DeadlineExceeded)
+	if !hadNoTime && len(keys) > 0 && h.isFailure(err) {
+		h.lastFailure.Store(&failure{err: script.HideContextError(err), at: now, server: h.ServerOf(keys[0])})
 	}
 }
 
-// lastAnswer returns about when the last answer came.
-func (k *link) lastAnswer() core.Instant { return core.Instant(k.answered.Load()) }
+// isTooShortToJudge reports whether a healthy server may leave a request unanswered from sent to end.
+func (h *Health) isTooShortToJudge(sent, end core.Instant) bool { return end.Sub(sent) < h.Patience() }
 
-// slowness returns how long the last answer took if that was slow, and otherwise 0.
-func (k *link) slowness() time.Duration { return time.Duration(k.delay.Load()) }
+func (h *Health) lastTook() time.Duration { return time.Duration(h.lastAnswerTook.Load()) }
 
-// expectedRoundTrip returns how long the next request will probably take.
-func (k *link) expectedRoundTrip() time.Duration {
-	return time.Duration(k.roundTrip.Load()) + time.Millisecond
-}
-
-// longestRoundTrip is expectedRoundTrip, or more if the link may just have become slower.
-func (k *link) longestRoundTrip() time.Duration {
-	return max(k.expectedRoundTrip(), time.Duration(k.lastTrip.Load()))
-}
-
-// hadTimeToAnswer reports whether a request that was cut off after took would usually have had its answer.
-func (k *link) hadTimeToAnswer(took time.Duration) bool { return took > 2*k.longestRoundTrip() }
-
-// patience returns how long a request must be unanswered to show that Redis has failed.
-func (k *link) patience() time.Duration {
-	return min(maxJitter+tripsToConnect*k.longestRoundTrip(), maxPatience)
-}
-
-// isBusy reports whether quick answers keep coming. Then silence means a dead connection, and a flight would
-// slow down each request for nothing.
-func (k *link) isBusy(now core.Instant) bool {
-	return k.streak.Load() >= busyStreak && now.Sub(k.lastAnswer()) <= quickAnswer
-}
-
-// isSlow reports whether the last answer took half of the time that the first request of a call has.
-func (k *link) isSlow() bool { return k.slowness() > core.RequestFirst/2 }
-
-// stretchBound gives a request that is sent now the time that it needs on a slow link, but not beyond limit.
-func (k *link) stretchBound(now, bound, limit core.Instant) core.Instant {
-	return max(bound, min(limit, now.Add(tripsToConnect*k.slowness())))
+// roundUp returns d in whole milliseconds, and at least one.
+func roundUp(d time.Duration) time.Duration {
+	return (d - 1).Truncate(time.Millisecond) + time.Millisecond
 }

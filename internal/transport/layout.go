@@ -1,51 +1,70 @@
-package lockkeeper
+package transport
 
 import (
+	"context"
 	"errors"
 	"slices"
 	"sync/atomic"
+	"time"
 
+	"github.com/lockkeeper/lockkeeper/internal/backoff"
 	"github.com/lockkeeper/lockkeeper/internal/core"
+	"github.com/lockkeeper/lockkeeper/internal/gate"
 	"github.com/lockkeeper/lockkeeper/internal/script"
+	"github.com/lockkeeper/lockkeeper/internal/tasks"
 )
 
-// A layout is what a client has learned about the place of its locks. On a Redis Cluster, the keys of a
-// request must be in one hash slot; a single server takes any. The first request for several slots
-// finds out which it is. A proxy that shards takes any keys too, and only the survey tells it from a single server.
-type layout struct {
-	state       atomic.Int32
-	survey      *script.Survey
-	surveyOfAll *script.Survey // also of keys without the prefix
-	isSurveying atomic.Bool    // in the background
+// A Layout is what a client has learned about where its keys are. There are three cases:
+//
+//   - A single server takes any keys in one request.
+//   - A Redis Cluster refuses a request whose keys are in several hash slots. The first such request shows that.
+//   - A proxy that shards takes any keys, but runs the script on the server of the first one. Only a survey, which asks
+//     many random keys for their server, tells it from a single server.
+type Layout struct {
+	conn  script.Runner
+	tasks *tasks.Group
+
+	severalSlots atomic.Int32   // slotsUntried, slotsAccepted or slotsRefused
+	survey       *script.Survey // of the keys with the client's prefix
+	surveyOfAll  *script.Survey // also of keys without the prefix
+	isSurveying  atomic.Bool    // in the background
 }
 
-func (l *layout) prepareSurveys(conn Conn, prefix string) {
-	l.survey = script.NewSurvey(conn, prefix, script.Samples)
-	l.surveyOfAll = l.survey
-	if core.HashTag(prefix) != "" { // such keys are on one server, however many there are
-		l.surveyOfAll = script.NewSurvey(conn, "", script.Samples)
-	}
-}
-
+// What the server has done with a request for keys of several slots.
 const (
-	layoutUnknown int32 = iota
-	layoutSingle
-	layoutCluster
+	slotsUntried int32 = iota
+	slotsAccepted
+	slotsRefused
 )
 
-// bySlot reports whether a request should have the keys of one slot only. overdue means that the last
+func newLayout(cfg Config) *Layout {
+	survey := script.NewSurvey(cfg.Conn, cfg.Prefix, script.Samples)
+	l := &Layout{conn: cfg.Conn, tasks: cfg.Tasks, survey: survey, surveyOfAll: survey}
+	if core.HashTag(cfg.Prefix) != "" { // such keys are on one server, however many there are
+		l.surveyOfAll = script.NewSurvey(cfg.Conn, "", script.Samples)
+	}
+	return l
+}
+
+// HasOneAddress reports whether the Conn sends all keys to one address. A proxy that shards may be there.
+func (l *Layout) HasOneAddress() bool {
+	conn, ok := l.conn.(interface{ OneServer() bool })
+	return ok && conn.OneServer()
+}
+
+// NeedsOneSlot reports whether a request should have the keys of one slot only. overdue means that the last
 // request for such a key got no usable answer. Unless there is one server, that may be because it went
 // to the server of another key.
-func (l *layout) bySlot(overdue bool) bool {
-	state := l.state.Load()
-	return state == layoutCluster || (overdue && (state == layoutUnknown || l.survey.Known() == script.OnSeveralServers))
+func (l *Layout) NeedsOneSlot(overdue bool) bool {
+	state := l.severalSlots.Load()
+	return state == slotsRefused || (overdue && (state == slotsUntried || l.survey.Known() == script.OnSeveralServers))
 }
 
-// splits learns from the outcome of a request for these keys. It reports whether the request has to be
+// MustSplit learns from the outcome of a request for these keys. It reports whether the request has to be
 // repeated slot by slot.
-func (l *layout) splits(keys []string, err error) bool {
+func (l *Layout) MustSplit(keys []string, err error) bool {
 	refused := l.isRefusal(err)
-	if err != nil && !refused || err == nil && l.state.Load() != layoutUnknown {
+	if err != nil && !refused || err == nil && l.severalSlots.Load() != slotsUntried {
 		return false
 	}
 	first := script.Slot(keys[0])
@@ -53,19 +72,65 @@ func (l *layout) splits(keys []string, err error) bool {
 		return false
 	}
 	if refused {
-		l.state.Store(layoutCluster)
+		l.severalSlots.Store(slotsRefused)
 	} else {
-		l.state.CompareAndSwap(layoutUnknown, layoutSingle)
+		l.severalSlots.CompareAndSwap(slotsUntried, slotsAccepted)
 	}
 	return refused
 }
 
+// wordsPerLock is how many keys and arguments a request for several locks has for each, at most.
+const wordsPerLock = 6
+
+// ReachesAll reports whether one script is known to reach n locks, whose keys keyOf returns.
+func (l *Layout) ReachesAll(n int, keyOf func(i int) string) bool {
+	if l.HasOneAddress() && l.isOneServer() && !l.NeedsOneSlot(false) {
+		return true
+	}
+	tag := core.HashTag(keyOf(0))
+	for i := range n {
+		if core.HashTag(keyOf(i)) != tag {
+			return false
+		}
+	}
+	return tag != "" && wordsPerLock*(n+1) <= MaxRequestWords
+}
+
+// StartSurvey finds out in the background whether all locks are on one server, unless that is known. It returns a
+// channel that is closed when the survey has ended, or nil if it has started none.
+func (l *Layout) StartSurvey(ctx context.Context) <-chan struct{} {
+	if l.survey.Known() != script.SpreadUnknown || l.isSurveying.Swap(true) {
+		return nil
+	}
+	ended := make(chan struct{})
+	l.tasks.Start(func() {
+		defer l.isSurveying.Store(false)
+		found, _ := l.survey.Find(gate.WithPriority(l.tasks.WithValuesOf(ctx), gate.Urgent)) // the requests for locks return the errors
+		close(ended)
+		if found == script.SpreadUnknown {
+			_ = backoff.Sleep(l.tasks.Context(), time.Second, nil)
+		}
+	})
+	return ended
+}
+
+// FindSpread returns on how many servers the keys with the client's prefix are. It waits for a survey if that is unknown.
+func (l *Layout) FindSpread(ctx context.Context) (script.Spread, error) { return l.survey.Find(ctx) }
+
+// FindSpreadOfAllKeys is FindSpread for keys with any prefix.
+func (l *Layout) FindSpreadOfAllKeys(ctx context.Context) (script.Spread, error) {
+	return l.surveyOfAll.Find(ctx)
+}
+
+// isOneServer reports whether a survey has found all keys with the client's prefix on one server.
+func (l *Layout) isOneServer() bool { return l.survey.Known() == script.OnOneServer }
+
 // isRefusal reports whether err may mean that the keys of a request are in several slots: a CROSSSLOT
 // error of the server, or a panic of rueidis or valkey-go.
-func (l *layout) isRefusal(err error) bool {
+func (l *Layout) isRefusal(err error) bool {
 	if line := script.Line(err); line != "" {
 		return script.IsCrossSlot(line)
 	}
 	var panicked *script.PanicError
-	return errors.As(err, &panicked) && l.state.Load() != layoutSingle
+	return errors.As(err, &panicked) && l.severalSlots.Load() != slotsAccepted
 }
