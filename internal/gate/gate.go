@@ -10,10 +10,6 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
-// minSilence is how long a nearby server may leave all requests unanswered before its gate closes. Up to a round trip of
-// 40 ms, it closes within core.RequestFirst, so that a call's second request does not follow the first onto a dead connection.
-const minSilence = 300 * time.Millisecond
-
 // A Client is what a gate has to know about a Redis client.
 type Client struct {
 	Name string        // of the adapter, for errors
@@ -85,45 +81,6 @@ func New(client Client) *Gate {
 		g.closeLocked(ErrSilent)
 	}
 	return g
-}
-
-// Failure returns why the gate is closed. It returns nil if the gate is open or nil.
-func (g *Gate) Failure() error {
-	if g == nil {
-		return nil
-	}
-	if err := g.closedBy.Load(); err != nil {
-		return *err
-	}
-	return nil
-}
-
-// FailureSince is Failure for any moment since a time. It also counts a silence that is too short to close the gate, if
-// that has lasted for patience and the time to connect.
-func (g *Gate) FailureSince(since time.Time, patience time.Duration) error {
-	if g == nil {
-		return nil
-	}
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	switch {
-	case g.Failure() != nil, g.reopenedAt.After(since):
-		return g.lastFailure
-	case g.inFlight > 0 && g.answers > 0 && time.Since(g.quietSince) >= patience+TripsToConnect*g.roundTrip.longest():
-		return ErrSilent
-	}
-	return nil
-}
-
-// TimeToAnswer returns how long a new request will probably take: a round trip, and the wait behind others at the gate.
-func (g *Gate) TimeToAnswer() time.Duration {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	trip := g.roundTrip.Usual()
-	if g.Failure() != nil || g.inFlight == 0 {
-		return trip
-	}
-	return trip + trip*time.Duration(g.waiting.countNew())/time.Duration(g.inFlight)
 }
 
 // A pass lets one request be sent.
@@ -214,29 +171,6 @@ func (g *Gate) leave(ctx context.Context, key string, p pass, err error) {
 	g.admitLocked(now)
 }
 
-// startBypassLocked calls Client.Bypass in the background, with the key and the context values of a request.
-func (g *Gate) startBypassLocked(ctx context.Context, key string) {
-	if g.client.Bypass == nil || g.isBypassing || g.Failure() != nil {
-		return
-	}
-	g.isBypassing = true
-	limited, cancel := context.WithTimeout(context.WithoutCancel(ctx), g.connectTime())
-	go func() {
-		defer cancel()
-		_ = script.Catch(func() error { // the requests return a panic of the client
-			g.client.Bypass(limited, key)
-			return nil
-		})
-		<-limited.Done() // a failure is not repeated any sooner
-		g.mu.Lock()
-		defer g.mu.Unlock()
-		g.isBypassing = false
-	}()
-}
-
-// silence returns how long the server may leave all requests unanswered. They may all be on new connections.
-func (g *Gate) silence() time.Duration { return minSilence + TripsToConnect*g.roundTrip.Usual() }
-
 // catchUp records that requests have piled up in a failure. The gate catches up until none has been seen for a while.
 func (g *Gate) catchUp(now time.Time) {
 	until := now.Add(g.silence())
@@ -298,33 +232,4 @@ func (g *Gate) returnPassLocked(p pass) {
 	if p.epoch == g.epoch {
 		g.inFlight--
 	}
-}
-
-// noticeSilenceLocked closes the gate if the requests on their way have had no answer for too long.
-func (g *Gate) noticeSilenceLocked(now time.Time) {
-	if g.inFlight > 0 && g.Failure() == nil && now.Sub(g.quietSince) >= g.silence() {
-		g.closeLocked(ErrSilent)
-	}
-}
-
-func (g *Gate) closeLocked(reason error) {
-	reason = script.HideContextError(reason) // other calls report it
-	g.closedBy.Store(&reason)
-	g.answers, g.lastFailure = 0, reason
-}
-
-// noteAnswerLocked opens the gate.
-func (g *Gate) noteAnswerLocked(now time.Time) {
-	wasConnecting := g.answeredAt.IsZero() && g.Failure() == ErrSilent // on a slow link, that looks like silence
-	if g.Failure() != nil && !wasConnecting {
-		g.reopenedAt = now
-		if now.Sub(g.quietSince) >= g.silence() {
-			g.waiting.moveToBacklog()
-		}
-		g.catchUp(now)
-	}
-	g.closedBy.Store(nil)
-	g.pings.hasTimedOut = false
-	g.answers++
-	g.answeredAt, g.quietSince = now, now
 }

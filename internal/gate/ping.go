@@ -31,11 +31,6 @@ type pings struct {
 	hasTimedOut          bool // the last short one
 }
 
-// connectTime returns the time for a request that may need a new connection.
-func (g *Gate) connectTime() time.Duration {
-	return 500*time.Millisecond + TripsToConnect*g.roundTrip.Usual()
-}
-
 // ProbeFirst is for pings that would use up the idle connections of a pool if the server were only stalled. It calls
 // probe, which has to use a connection of its own. Once that has had an answer, checkIdle gets the time that living
 // connections need. A server that refuses new connections may still answer on the others, so then ping tries one.

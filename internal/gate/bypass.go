@@ -1,6 +1,31 @@
 package gate
 
-import "time"
+import (
+	"context"
+	"time"
+
+	"github.com/lockkeeper/lockkeeper/internal/script"
+)
+
+// startBypassLocked calls Client.Bypass in the background, with the key and the context values of a request.
+func (g *Gate) startBypassLocked(ctx context.Context, key string) {
+	if g.client.Bypass == nil || g.isBypassing || g.Failure() != nil {
+		return
+	}
+	g.isBypassing = true
+	limited, cancel := context.WithTimeout(context.WithoutCancel(ctx), g.connectTime())
+	go func() {
+		defer cancel()
+		_ = script.Catch(func() error { // the requests return a panic of the client
+			g.client.Bypass(limited, key)
+			return nil
+		})
+		<-limited.Done() // a failure is not repeated any sooner
+		g.mu.Lock()
+		defer g.mu.Unlock()
+		g.isBypassing = false
+	}()
+}
 
 // rounds finds requests that later ones have overtaken, without a timer or a list. It divides time into rounds, and counts
 // the requests of the last two that are still on their way.
