@@ -98,11 +98,11 @@ func (m *machine) tick() error {
 // again. After the end of the first machine, the other one goes on with the next tick.
 func TestLateClock(t *testing.T) {
 	inMemory(t, func(t *testing.T, server *lockkeepertest.Memory) {
-		punctual, late := newMachine(t, server), newMachine(t, server)
+		withDeadlines, late := newMachine(t, server), newMachine(t, server)
 		const lateness = 5 * time.Second
 		time.Sleep(time.Minute)
 		for range 3 {
-			if err := punctual.tick(); err != nil {
+			if err := withDeadlines.tick(); err != nil {
 				t.Fatal(err)
 			}
 			time.Sleep(lateness)
@@ -111,12 +111,12 @@ func TestLateClock(t *testing.T) {
 			}
 			time.Sleep(time.Minute - lateness)
 		}
-		time.Sleep(lateness) // the punctual machine has ended
+		time.Sleep(lateness) // the withDeadlines machine has ended
 		if err := late.tick(); err != nil {
 			t.Error(err)
 		}
 		time.Sleep(time.Minute - lateness)
-		if err := punctual.tick(); err != nil && !errors.Is(err, lockkeeper.ErrHeld) {
+		if err := withDeadlines.tick(); err != nil && !errors.Is(err, lockkeeper.ErrHeld) {
 			t.Error(err)
 		}
 	})

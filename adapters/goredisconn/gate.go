@@ -55,15 +55,15 @@ func (c *Conn) noteSlots() {
 
 // describeServer describes the client of one server to its gate. server is nil if it is unknown.
 func (c *Conn) describeServer(server *redis.Client) gate.Client {
-	described := gate.Client{Name: "goredisconn", Conn: c, Ping: c.pingServer, IsPunctual: c.isPunctual}
+	described := gate.Client{Name: "goredisconn", Conn: c, Ping: c.pingServer, EndsOnTime: c.endsOnTime}
 	if server != nil {
 		described.PoolSize = server.Options().PoolSize
 	}
 	return described
 }
 
-// isPunctual implements gate.Client.IsPunctual. While no server answers, go-redis may be connecting to one that never will.
-func (c *Conn) isPunctual(time.Duration, int) bool {
+// endsOnTime implements gate.Client.EndsOnTime. While no server answers, go-redis may be connecting to one that never will.
+func (c *Conn) endsOnTime(time.Duration, int) bool {
 	return !c.leave && (c.finder.Look == nil || !c.finder.Lost())
 }
 
@@ -136,7 +136,7 @@ func (c *Conn) pingOnce(ctx context.Context, key string) error {
 // processPing sends a ping to its server directly, because the clients of clusters and rings ignore its deadline.
 func (c *Conn) processPing(ctx context.Context, r *request) error {
 	if server := c.serverOf(r.key); server != nil && !c.OneServer() {
-		return punctualIfAllowed(server).Process(ctx, r)
+		return withDeadlinesIfAllowed(server).Process(ctx, r)
 	}
 	return c.sender.Process(ctx, r)
 }

@@ -17,7 +17,7 @@ import (
 // has nothing to close: the connections belong to the client, which the caller closes after Lockkeeper.
 type Conn struct {
 	rdb redis.UniversalClient
-	// sender sends single requests: rdb, or a punctual client over its pool.
+	// sender sends single requests: rdb, or a client over its pool that respects deadlines.
 	sender redis.UniversalClient
 	// leave is set for a client that may stay in a call after the context's deadline. Then the Conn
 	// returns, and the call ends on its own.
@@ -67,9 +67,9 @@ func New(rdb redis.UniversalClient) *Conn {
 	switch {
 	case opts.ContextTimeoutEnabled:
 	case withTimeoutKeepsHooks():
-		c.sender = punctual(client)
+		c.sender = withDeadlines(client)
 	default:
-		client.AddHook(deadlineHook{punctual(client)})
+		client.AddHook(deadlineHook{withDeadlines(client)})
 	}
 	c.leave = false
 	return c
@@ -83,10 +83,10 @@ func newPlainConn(rdb redis.UniversalClient, ping time.Duration) *Conn {
 	return c
 }
 
-// punctual returns a client over the same pool that respects the deadlines of contexts. Only
+// withDeadlines returns a client over the same pool that respects the deadlines of contexts. Only
 // WithTimeout makes a client with its own options on the pool of another. go-redis reads the options at
 // each call, so they can be changed before the first one. TestSuite fails if that changes.
-func punctual(rdb *redis.Client) *redis.Client {
+func withDeadlines(rdb *redis.Client) *redis.Client {
 	own := rdb.WithTimeout(rdb.Options().ReadTimeout)
 	opts := own.Options()
 	opts.WriteTimeout = rdb.Options().WriteTimeout
@@ -95,12 +95,12 @@ func punctual(rdb *redis.Client) *redis.Client {
 	return own
 }
 
-// punctualIfAllowed is punctual, unless the options of the client forbid deadlines.
-func punctualIfAllowed(rdb *redis.Client) *redis.Client {
+// withDeadlinesIfAllowed is withDeadlines, unless the options of the client forbid deadlines.
+func withDeadlinesIfAllowed(rdb *redis.Client) *redis.Client {
 	if opts := rdb.Options(); opts.ReadTimeout < 0 || opts.WriteTimeout < 0 {
 		return rdb
 	}
-	return punctual(rdb)
+	return withDeadlines(rdb)
 }
 
 // withTimeoutKeepsHooks reports whether a client from WithTimeout has the hooks of the original one, as it does

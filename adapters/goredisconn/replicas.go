@@ -58,5 +58,5 @@ func (c *Conn) primary(ctx context.Context, key string) (client *redis.Client, e
 	default:
 		return nil, fmt.Errorf("%T can't wait for replicas", rdb)
 	}
-	return punctualIfAllowed(client), nil
+	return withDeadlinesIfAllowed(client), nil
 }

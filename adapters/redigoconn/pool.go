@@ -15,9 +15,9 @@ import (
 // provenFor is how long an answer proves that the pool has a recently used connection.
 const provenFor = time.Second
 
-// isPunctual implements gate.Client.IsPunctual. The application's functions that dial or test a connection may ignore the
+// endsOnTime implements gate.Client.EndsOnTime. The application's functions that dial or test a connection may ignore the
 // context.
-func (c *Conn) isPunctual(quiet time.Duration, answers int) bool {
+func (c *Conn) endsOnTime(quiet time.Duration, answers int) bool {
 	p := c.pool
 	return answers > 0 && quiet < provenFor && p.TestOnBorrow == nil && p.TestOnBorrowContext == nil && p.MaxConnLifetime == 0 && p.IdleCount() > 0
 }

@@ -36,7 +36,7 @@ var (
 // of the pool. The next request dials, and finds the current primary.
 func New(pool *redis.Pool) *Conn {
 	c := &Conn{pool: pool, ping: pingEvery}
-	c.gate = gate.New(gate.Client{Name: "redigoconn", Conn: c, Ping: c.pingServer, IsPunctual: c.isPunctual, PoolSize: pool.MaxActive})
+	c.gate = gate.New(gate.Client{Name: "redigoconn", Conn: c, Ping: c.pingServer, EndsOnTime: c.endsOnTime, PoolSize: pool.MaxActive})
 	return c
 }
 

@@ -32,7 +32,7 @@ func (c *Conn) Gate(key string) *gate.Gate {
 const sharedRequests = 256
 
 func (c *Conn) describeServer() gate.Client {
-	return gate.Client{Name: "rueidisconn", Conn: c, Ping: c.pingServer, IsPunctual: isPunctual, Shared: sharedRequests, IsInDoubt: c.finder.Lost()}
+	return gate.Client{Name: "rueidisconn", Conn: c, Ping: c.pingServer, EndsOnTime: endsOnTime, Shared: sharedRequests, IsInDoubt: c.finder.Lost()}
 }
 
 const (
@@ -44,8 +44,8 @@ const (
 	warmStreak = 64
 )
 
-// isPunctual implements gate.Client.IsPunctual.
-func isPunctual(quiet time.Duration, answers int) bool {
+// endsOnTime implements gate.Client.EndsOnTime.
+func endsOnTime(quiet time.Duration, answers int) bool {
 	return quiet < provenFor && answers >= warmStreak
 }
 

@@ -23,9 +23,9 @@ type Client struct {
 	// time, if a request has no answer although later ones have. It may be nil.
 	Bypass func(ctx context.Context, key string)
 
-	// IsPunctual reports whether the client would end a request at its deadline. quiet is the time since the server's
+	// EndsOnTime reports whether the client would end a request at its deadline. quiet is the time since the server's
 	// last answer, and answers is their number since its last failure. Nil stands for always.
-	IsPunctual func(quiet time.Duration, answers int) bool
+	EndsOnTime func(quiet time.Duration, answers int) bool
 
 	Shared   int // how many requests fit on the connections that the client has from its start
 	PoolSize int // how many requests can be on their way at most; 0 is any number
@@ -35,19 +35,21 @@ type Client struct {
 
 // A Gate admits the requests for one server. It is safe for concurrent use.
 type Gate struct {
-	client   Client
-	waits    *Gate                 // for requests that wait for replicas, see EvalWait
-	closedBy atomic.Pointer[error] // nil while the gate is open
+	client      Client
+	replicaGate *Gate                 // for requests that wait for replicas, see EvalWait
+	closedBy    atomic.Pointer[error] // nil while the gate is open
 
-	// catchUpUntil is until when the gate counts as catching up, or nil. waits shares it.
+	// catchUpUntil is until when the gate works off requests that have piled up in a failure, or nil. Meanwhile its
+	// limit grows only slowly. replicaGate shares it.
 	catchUpUntil *atomic.Pointer[time.Time]
 
 	mu       sync.Mutex
 	limit    limit
 	inFlight int
-	epoch    int // grows when the requests on their way stop counting
+	epoch    int // grows when inFlight is reset after a failure, so that older requests do not count
 	waiting  queues
-	lack     error // see EvalWait
+
+	fewReplicas error // of the last answer, if WAIT has counted too few replicas
 
 	answers    int       // since the last failure
 	answeredAt time.Time // zero before the first answer
@@ -58,8 +60,8 @@ type Gate struct {
 	lastFailure error // why the gate was last closed
 	reopenedAt  time.Time
 
-	rounds      rounds
-	isBypassing bool
+	rounds      rounds // finds a request that later ones have overtaken
+	isBypassing bool   // a call of Client.Bypass is going on
 
 	isWatched bool // see watchLocked
 	pings     pings
@@ -68,15 +70,15 @@ type Gate struct {
 // New returns the gate of a server.
 func New(client Client) *Gate {
 	catchUpUntil := new(atomic.Pointer[time.Time])
-	waits := &Gate{limit: newLimit(1, client.PoolSize), catchUpUntil: catchUpUntil, client: Client{
+	replicaGate := &Gate{limit: newLimit(1, client.PoolSize), catchUpUntil: catchUpUntil, client: Client{
 		Name: client.Name,
 		Ping: func(ctx context.Context, key string, _ PingKind) error {
 			_, err := client.Conn.Eval(ctx, script.PingSource, []string{key}, nil)
 			return err
 		},
-		IsPunctual: func(time.Duration, int) bool { return false },
+		EndsOnTime: func(time.Duration, int) bool { return false },
 	}}
-	g := &Gate{client: client, waits: waits, limit: newLimit(client.Shared, client.PoolSize), catchUpUntil: catchUpUntil}
+	g := &Gate{client: client, replicaGate: replicaGate, limit: newLimit(client.Shared, client.PoolSize), catchUpUntil: catchUpUntil}
 	if client.IsInDoubt {
 		g.closeLocked(ErrSilent)
 	}
@@ -86,11 +88,11 @@ func New(client Client) *Gate {
 // A pass lets one request be sent.
 type pass struct {
 	sent       time.Time
-	epoch      int
-	round      int
+	epoch      int       // see Gate.epoch
+	round      int       // see rounds
 	answeredAt time.Time // of the gate, when the request was sent
 	extendTo   time.Time // the request's deadline if that of its caller is too soon; otherwise zero
-	isPunctual bool
+	endsOnTime bool      // see Client.EndsOnTime
 }
 
 // enter waits until a request may be sent. Unless it returns an error, the caller has to call leave.
@@ -125,14 +127,14 @@ func (g *Gate) enter(ctx context.Context, key string) (pass, error) {
 		g.returnPassLocked(w.pass)
 		g.admitLocked(time.Now())
 	}
-	return pass{}, g.unsent(ctx, g.lack)
+	return pass{}, g.unsent(ctx, g.fewReplicas)
 }
 
 // unsent returns the error of a request whose context has ended at the gate.
-func (g *Gate) unsent(ctx context.Context, lack error) error {
+func (g *Gate) unsent(ctx context.Context, fewReplicas error) error {
 	err := &UnsentError{Err: script.ContextError(ctx, g.client.Name, ctx.Err()), Failure: g.Failure()}
 	if err.Failure == nil {
-		err.Failure = lack
+		err.Failure = fewReplicas
 	}
 	return err
 }
@@ -148,8 +150,8 @@ func (g *Gate) leave(ctx context.Context, key string, p pass, err error) {
 	case answered:
 		g.roundTrip.Note(p.sent, now)
 		g.noteAnswerLocked(now)
-		g.lack = nil
-		if g.client.Bypass != nil && g.rounds.hasOvertaken(p.round, now, g.silence()/2) {
+		g.fewReplicas = nil
+		if g.client.Bypass != nil && g.rounds.hasOvertaken(p.round, now, g.maxSilence()/2) {
 			g.startBypassLocked(ctx, key)
 		}
 		if g.isCatchingUp(now) {
@@ -159,12 +161,12 @@ func (g *Gate) leave(ctx context.Context, key string, p pass, err error) {
 		}
 	case lacksReplicas:
 		g.noteAnswerLocked(now)
-		g.lack = err
+		g.fewReplicas = err
 		g.catchUp(now)
 	case failed:
-		if p.answeredAt.Equal(g.answeredAt) {
+		if p.answeredAt.Equal(g.answeredAt) { // no other request has had an answer either
 			g.closeLocked(err)
-		} else if now.Sub(p.sent) >= g.silence() { // only its own connection has failed
+		} else if now.Sub(p.sent) >= g.maxSilence() { // only its own connection has failed
 			g.startBypassLocked(ctx, key)
 		}
 	}
@@ -173,7 +175,7 @@ func (g *Gate) leave(ctx context.Context, key string, p pass, err error) {
 
 // catchUp records that requests have piled up in a failure. The gate catches up until none has been seen for a while.
 func (g *Gate) catchUp(now time.Time) {
-	until := now.Add(g.silence())
+	until := now.Add(g.maxSilence())
 	g.catchUpUntil.Store(&until)
 }
 
@@ -189,8 +191,10 @@ func (g *Gate) noticeBacklogLocked(now time.Time) {
 	}
 }
 
+// smallBacklog is how many repeated or undoing requests may wait without a sign that requests have piled up.
 const smallBacklog = 4
 
+// hasRoomLocked reports whether one more request may be sent now. isNew means that its priority is not Backlog.
 func (g *Gate) hasRoomLocked(now time.Time, isNew bool) bool {
 	if g.Failure() != nil || !g.limit.fitsPool(g.inFlight) {
 		return false
@@ -220,8 +224,8 @@ func (g *Gate) issuePassLocked(now, deadline time.Time) pass {
 	}
 	g.inFlight++
 	p := pass{sent: now, epoch: g.epoch, round: g.rounds.join(), answeredAt: g.answeredAt}
-	p.isPunctual = g.client.IsPunctual == nil || g.client.IsPunctual(now.Sub(g.answeredAt), g.answers)
-	if needed := minSilence + 2*g.roundTrip.longest(); !deadline.IsZero() && deadline.Sub(now) < needed {
+	p.endsOnTime = g.client.EndsOnTime == nil || g.client.EndsOnTime(now.Sub(g.answeredAt), g.answers)
+	if needed := nearbySilence + 2*g.roundTrip.longest(); !deadline.IsZero() && deadline.Sub(now) < needed {
 		p.extendTo = now.Add(max(needed, g.connectTime()))
 	}
 	return p

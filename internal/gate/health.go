@@ -73,12 +73,12 @@ func (r *RoundTrip) longest() time.Duration { return max(r.last, r.before) }
 // Usual returns the estimate. It is 0 until there are two samples.
 func (r *RoundTrip) Usual() time.Duration { return min(r.last, r.before) }
 
-// minSilence is how long a nearby server may leave all requests unanswered before its gate closes. Up to a round trip of
+// nearbySilence is how long a nearby server may leave all requests unanswered before its gate closes. Up to a round trip of
 // 40 ms, it closes within core.RequestFirst, so that a call's second request does not follow the first onto a dead connection.
-const minSilence = 300 * time.Millisecond
+const nearbySilence = 300 * time.Millisecond
 
-// silence returns how long the server may leave all requests unanswered. They may all be on new connections.
-func (g *Gate) silence() time.Duration { return minSilence + TripsToConnect*g.roundTrip.Usual() }
+// maxSilence returns how long the server may leave all requests unanswered. They may all be on new connections.
+func (g *Gate) maxSilence() time.Duration { return nearbySilence + TripsToConnect*g.roundTrip.Usual() }
 
 // connectTime returns the time for a request that may need a new connection.
 func (g *Gate) connectTime() time.Duration {
@@ -87,7 +87,7 @@ func (g *Gate) connectTime() time.Duration {
 
 // noticeSilenceLocked closes the gate if the requests on their way have had no answer for too long.
 func (g *Gate) noticeSilenceLocked(now time.Time) {
-	if g.inFlight > 0 && g.Failure() == nil && now.Sub(g.quietSince) >= g.silence() {
+	if g.inFlight > 0 && g.Failure() == nil && now.Sub(g.quietSince) >= g.maxSilence() {
 		g.closeLocked(ErrSilent)
 	}
 }
@@ -103,7 +103,7 @@ func (g *Gate) noteAnswerLocked(now time.Time) {
 	wasConnecting := g.answeredAt.IsZero() && g.Failure() == ErrSilent // on a slow link, that looks like silence
 	if g.Failure() != nil && !wasConnecting {
 		g.reopenedAt = now
-		if now.Sub(g.quietSince) >= g.silence() {
+		if now.Sub(g.quietSince) >= g.maxSilence() {
 			g.waiting.moveToBacklog()
 		}
 		g.catchUp(now)

@@ -14,7 +14,7 @@ func Send[Request any](ctx context.Context, g *Gate, key string, r Request, send
 	if err != nil {
 		return nil, err
 	}
-	if !p.extendTo.IsZero() || !p.isPunctual && ctx.Done() != nil {
+	if !p.extendTo.IsZero() || !p.endsOnTime && ctx.Done() != nil {
 		return sendAside(ctx, g, key, p, r, send)
 	}
 	err = errPanicked
@@ -58,7 +58,7 @@ func (g *Gate) EvalWait(ctx context.Context, key string, replicas int, send func
 		reply any
 		have  int
 	}
-	value, err := Send(ctx, g.waits, key, replicas, func(ctx context.Context, replicas int) (any, error) {
+	value, err := Send(ctx, g.replicaGate, key, replicas, func(ctx context.Context, replicas int) (any, error) {
 		reply, have, err := send(ctx)
 		if err == nil && have < replicas {
 			err = &FewReplicasError{have}
