@@ -8,6 +8,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/adapters/goredisconn"
 	"github.com/lockkeeper/lockkeeper/flush"
+	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
 	"github.com/lockkeeper/lockkeeper/internal/redistest"
 	"github.com/lockkeeper/lockkeeper/internal/store"
 	"github.com/lockkeeper/lockkeeper/internal/storetest"
@@ -28,7 +29,7 @@ func BenchmarkFlush(b *testing.B) {
 				b.Fatal(err)
 			}
 			defer func() { _ = db.Close() }()
-			mappings := []flush.Mapping{players()}
+			mappings := []flush.Mapping{flushtest.Players()}
 			sink, err := flush.NewSQL(db, sqlfence.SQLite, mappings)
 			if err != nil {
 				b.Fatal(err)
@@ -36,7 +37,7 @@ func BenchmarkFlush(b *testing.B) {
 			if err := sink.Migrate(b.Context()); err != nil {
 				b.Fatal(err)
 			}
-			engine, err := flush.New(conn, sink, flush.Config{Job: job, Mappings: mappings, Batch: batch})
+			engine, err := flush.New(conn, sink, flush.Config{Job: flushtest.JobName, Mappings: mappings, Batch: batch})
 			if err != nil {
 				b.Fatal(err)
 			}
@@ -50,7 +51,7 @@ func BenchmarkFlush(b *testing.B) {
 					for i := range keys {
 						key := fmt.Sprintf("player:%d", i)
 						p.HSet(b.Context(), key, "name", "Ann", "points", i)
-						p.ZAdd(b.Context(), flush.KeysOf("", job).Dirty, redis.Z{Score: 1, Member: key})
+						p.ZAdd(b.Context(), flush.KeysOf("", flushtest.JobName).Dirty, redis.Z{Score: 1, Member: key})
 					}
 					return nil
 				})

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/lockkeeper/lockkeeper/flush"
+	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
 	"github.com/lockkeeper/lockkeeper/internal/sqltest"
 	"github.com/lockkeeper/lockkeeper/internal/store"
 	"github.com/lockkeeper/lockkeeper/internal/storetest"
@@ -39,7 +40,7 @@ func serverInAnotherLanguage(t *testing.T, p storetest.Place) {
 		t.Fatal(err)
 	}
 	defer func() { _ = db.Close() }()
-	sink, err := flush.NewSQL(db, p.Kind, []flush.Mapping{players()})
+	sink, err := flush.NewSQL(db, p.Kind, []flush.Mapping{flushtest.Players()})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -53,7 +54,7 @@ func serverInAnotherLanguage(t *testing.T, p storetest.Place) {
 		t.Fatal(err)
 	}
 	storetest.Exec(t, admin, "SET GLOBAL read_only = 1")
-	_, err = sink.Claim(t.Context(), job, storetest.NewHolder(1))
+	_, err = sink.Claim(t.Context(), flushtest.JobName, storetest.NewHolder(1))
 	wantError(t, "a claim on a read-only server", err, "name the primary, not a replica")
 	wantError(t, "a check of a read-only server", sink.Check(t.Context()), "flush: the database is read-only here")
 	storetest.Exec(t, admin, "SET GLOBAL read_only = 0")
@@ -80,24 +81,24 @@ func wantError(t *testing.T, what string, err error, want string) {
 // another session, which lacks its prepared statements.
 func TestCausesOnPostgres(t *testing.T) {
 	p := storetest.NewPlace(t, "PostgreSQL")
-	w := newWorldOn(t, p, realRedis(t))
-	w.db.SetMaxOpenConns(1)
-	s := w.session()
-	w.set("player:1", "points", "1")
-	w.passOf(s)
+	w := flushtest.NewWorldOn(t, p, flushtest.StartRedis(t))
+	w.DB.SetMaxOpenConns(1)
+	s := w.NewSession()
+	w.SetMarked("player:1", "points", "1")
+	w.PassOf(s)
 
-	storetest.Exec(t, w.db, "SET default_transaction_read_only = on")
-	_, err := w.sink.Claim(t.Context(), job, storetest.NewHolder(9))
+	storetest.Exec(t, w.DB, "SET default_transaction_read_only = on")
+	_, err := w.Sink.Claim(t.Context(), flushtest.JobName, storetest.NewHolder(9))
 	wantError(t, "a claim on a read-only database", err, "name the primary, not a replica")
-	storetest.Exec(t, w.db, "SET default_transaction_read_only = off")
+	storetest.Exec(t, w.DB, "SET default_transaction_read_only = off")
 
-	storetest.Exec(t, w.db, "DEALLOCATE ALL") // as in another session
-	w.set("player:1", "points", "2")
+	storetest.Exec(t, w.DB, "DEALLOCATE ALL") // as in another session
+	w.SetMarked("player:1", "points", "2")
 	_, err = s.Pass(t.Context())
 	wantError(t, "without the prepared statements", err, "add ?pooler=true")
 
 	u, _ := url.Parse(p.URL)
-	storetest.Exec(t, w.db, "ALTER DATABASE "+u.Path[1:]+" SET default_transaction_read_only = on")
+	storetest.Exec(t, w.DB, "ALTER DATABASE "+u.Path[1:]+" SET default_transaction_read_only = on")
 	_, _, err = store.Open(t.Context(), p.URL)
 	wantError(t, "a read-only database", err, "name the primary, not a replica")
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/lockkeeper/lockkeeper/flush"
+	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
 	"github.com/lockkeeper/lockkeeper/internal/storetest"
 	"github.com/lockkeeper/lockkeeper/internal/testcost"
 )
@@ -137,9 +138,9 @@ func TestHostileValues(t *testing.T) {
 		}
 	}
 	storetest.On(t, append(slices.Clone(storetest.Kinds), storetest.Variants[0]), func(t *testing.T, p storetest.Place) {
-		w := newWorldOn(t, p, realRedis(t), mappings...)
-		w.cfg.MaxParked = 1
-		w.pipeline(func(p redis.Pipeliner) {
+		w := flushtest.NewWorldOn(t, p, flushtest.StartRedis(t), mappings...)
+		w.Config.MaxParked = 1
+		w.DoInTransaction(func(p redis.Pipeliner) {
 			for i := range list {
 				h := &list[i]
 				key := h.key()
@@ -151,16 +152,16 @@ func TestHostileValues(t *testing.T) {
 				default:
 					p.HSet(t.Context(), key, "v", h.value)
 				}
-				p.SAdd(t.Context(), w.keys().Changed, key)
+				p.SAdd(t.Context(), w.Keys().Changed, key)
 			}
 		})
-		s := w.session()
-		w.want(w.passUntilFree(s), flush.Stats{Keys: len(list), Upserts: good, Parked: len(list) - good})
-		w.status(0, len(list)-good)
-		w.compareHostile(list)
+		s := w.NewSession()
+		w.WantStats(passUntilFree(w, s), flush.Stats{Keys: len(list), Upserts: good, Parked: len(list) - good})
+		w.WantDirtyAndParked(0, len(list)-good)
+		compareHostile(w, list)
 
 		// Verify reads back the values that were written.
-		found, err := w.engine(w.conn, nil).Verify(t.Context(), w.sink, flush.VerifyOptions{})
+		found, err := w.NewEngine(w.Conn, nil).Verify(t.Context(), w.Sink, flush.VerifyOptions{})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -180,50 +181,50 @@ func TestHostileValues(t *testing.T) {
 		for i := 0; i < len(list); i += 2 {
 			if strings.HasPrefix(list[i].kind, "key:") && list[i].parked == "" {
 				deleted[list[i].line] = true
-				w.remove(list[i].key())
+				w.DeleteMarked(list[i].key())
 			}
 		}
-		w.passOf(s)
+		w.PassOf(s)
 		left := slices.DeleteFunc(slices.Clone(list), func(h hostile) bool { return !strings.HasPrefix(h.kind, "key:") || deleted[h.line] })
-		w.compareHostile(left)
+		compareHostile(w, left)
 	})
 }
 
 // compareHostile compares all tables with all lines.
-func (w *world) compareHostile(list []hostile) {
-	w.t.Helper()
+func compareHostile(w *flushtest.World, list []hostile) {
+	w.T.Helper()
 	have := make(map[string]map[int64]string)
 	for i := range list {
 		h := &list[i]
 		if have[h.kind] == nil {
-			have[h.kind] = w.hostileRows(h.kind)
+			have[h.kind] = hostileRows(w, h.kind)
 		}
 		rows := have[h.kind]
 		got, there := rows[int64(h.line)]
 		delete(rows, int64(h.line))
 		switch {
 		case h.parked != "":
-			p := w.onePark(h.key())
+			p := w.GetParked(h.key())
 			if there || !strings.Contains(p.Reason, h.parked) || p.Column != "v" || p.Table != hostileTable(h.kind) || p.Attempts != 1 {
-				w.t.Errorf("line %d: %.100q: is in the database: %v; parked as %+v; want %q", h.line, h.value, there, p, h.parked)
+				w.T.Errorf("line %d: %.100q: is in the database: %v; parked as %+v; want %q", h.line, h.value, there, p, h.parked)
 			}
 		case !there || got != h.want:
-			w.t.Errorf("line %d: %.100q: is in the database: %v, as %.100q; want %.100q", h.line, h.value, there, got, h.want)
+			w.T.Errorf("line %d: %.100q: is in the database: %v, as %.100q; want %.100q", h.line, h.value, there, got, h.want)
 		}
 	}
 	for kind, rows := range have {
 		for line := range rows {
-			w.t.Errorf("%s: line %d has a row, and should have none", kind, line)
+			w.T.Errorf("%s: line %d has a row, and should have none", kind, line)
 		}
 	}
 }
 
 // hostileRows reads a table, by line.
-func (w *world) hostileRows(kind string) map[int64]string {
-	w.t.Helper()
-	rows, err := w.db.QueryContext(w.t.Context(), "SELECT k, v FROM "+hostileTable(kind))
+func hostileRows(w *flushtest.World, kind string) map[int64]string {
+	w.T.Helper()
+	rows, err := w.DB.QueryContext(w.T.Context(), "SELECT k, v FROM "+hostileTable(kind))
 	if err != nil {
-		w.t.Fatal(err)
+		w.T.Fatal(err)
 	}
 	defer func() { _ = rows.Close() }()
 	_, typ, _ := strings.Cut(":"+strings.TrimPrefix(strings.TrimPrefix(kind, "key:"), "member:"), ":")
@@ -232,15 +233,15 @@ func (w *world) hostileRows(kind string) map[int64]string {
 		var k int64
 		var v any
 		if err := rows.Scan(&k, &v); err != nil {
-			w.t.Fatal(err)
+			w.T.Fatal(err)
 		}
 		if _, twice := found[k]; twice {
-			w.t.Errorf("%s: line %d is there twice", kind, k)
+			w.T.Errorf("%s: line %d is there twice", kind, k)
 		}
-		found[k] = plain(w.t, typ, v)
+		found[k] = plain(w.T, typ, v)
 	}
 	if err := rows.Err(); err != nil {
-		w.t.Fatal(err)
+		w.T.Fatal(err)
 	}
 	return found
 }
@@ -286,19 +287,19 @@ func TestTooLarge(t *testing.T) {
 	testcost.Bulk(t)
 	testcost.Long(t, "the tests with many megabytes")
 	t.Parallel()
-	onPlaces(t, []string{"MariaDB", "MySQL"}, tooLarge, hostileMapping("bytes"))
+	flushtest.OnDatabases(t, []string{"MariaDB", "MySQL"}, tooLarge, hostileMapping("bytes"))
 }
 
-func tooLarge(t *testing.T, w *world) {
-	w.set("bytes=0", "v", "x")
-	w.set("bytes=2", "v", strings.Repeat("x", 17<<20))
-	s := w.session()
-	w.want(w.passOf(s), flush.Stats{Keys: 2, Upserts: 1, Parked: 1})
-	w.rows("SELECT k FROM v_bytes ORDER BY k", "0")
-	if p := w.onePark("bytes=2"); !strings.Contains(p.Reason, "max_allowed_packet") || len(p.Reason) > 1000 {
+func tooLarge(t *testing.T, w *flushtest.World) {
+	w.SetMarked("bytes=0", "v", "x")
+	w.SetMarked("bytes=2", "v", strings.Repeat("x", 17<<20))
+	s := w.NewSession()
+	w.WantStats(w.PassOf(s), flush.Stats{Keys: 2, Upserts: 1, Parked: 1})
+	w.WantRows("SELECT k FROM v_bytes ORDER BY k", "0")
+	if p := w.GetParked("bytes=2"); !strings.Contains(p.Reason, "max_allowed_packet") || len(p.Reason) > 1000 {
 		t.Errorf("%.2000q", p.Reason)
 	}
-	w.status(0, 1)
+	w.WantDirtyAndParked(0, 1)
 }
 
 // TestRules: rows with values that are empty, missing, NULL or nearly valid.
@@ -357,26 +358,26 @@ func TestRules(t *testing.T) {
 		{`{"required": "x"`, "", ""},
 		{``, "", ""},
 	}
-	eachWorld(t, func(t *testing.T, w *world) {
+	flushtest.OnEachRedisAndDatabase(t, func(t *testing.T, w *flushtest.World) {
 		parked := 0
 		for i, h := range hashes {
-			w.set(fmt.Sprint("r:", i), append(slices.Clone(good), h.set...)...)
+			w.SetMarked(fmt.Sprint("r:", i), append(slices.Clone(good), h.set...)...)
 			parked += len(h.column) / max(1, len(h.column))
 		}
-		w.set("r:100", "other", "x", "required_null", "7") // without the required field
+		w.SetMarked("r:100", "other", "x", "required_null", "7") // without the required field
 		for i, d := range documents {
-			w.change(fmt.Sprint("j:", i), "SET", d.text)
+			w.DoMarked(fmt.Sprint("j:", i), "SET", d.text)
 			if d.row == "" {
 				parked++
 			}
 		}
 		all := len(hashes) + len(documents) + 1
-		w.want(w.pass(), flush.Stats{Keys: all, Upserts: all - parked - 1, Parked: parked + 1})
+		w.WantStats(w.Pass(), flush.Stats{Keys: all, Upserts: all - parked - 1, Parked: parked + 1})
 		look := func(table string, i int, row, column string) {
 			t.Helper()
-			w.rows(fmt.Sprintf("SELECT plain, required, defaulted, nulls, empty_null, empty_park, rounded, replaced, required_null FROM %s WHERE id = %d", table, i), row)
+			w.WantRows(fmt.Sprintf("SELECT plain, required, defaulted, nulls, empty_null, empty_park, rounded, replaced, required_null FROM %s WHERE id = %d", table, i), row)
 			if row == "" {
-				if p := w.onePark(fmt.Sprint(table, ":", i)); p.Column != column {
+				if p := w.GetParked(fmt.Sprint(table, ":", i)); p.Column != column {
 					t.Errorf("%s:%d is parked for %q (%s), want %q", table, i, p.Column, p.Reason, column)
 				}
 			}

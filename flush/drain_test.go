@@ -13,35 +13,36 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/lockkeeper/lockkeeper/flush"
+	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
 )
 
 // beginDrain begins a drain, and returns a function that compares how many keys it waits for.
-func (w *world) beginDrain() (wantRemaining func(keys int)) {
-	w.t.Helper()
-	d, err := w.engine(w.conn, nil).BeginDrain(w.t.Context())
+func beginDrain(w *flushtest.World) (wantRemaining func(keys int)) {
+	w.T.Helper()
+	d, err := w.NewEngine(w.Conn, nil).BeginDrain(w.T.Context())
 	if err != nil {
-		w.t.Fatal(err)
+		w.T.Fatal(err)
 	}
 	return func(keys int) {
-		w.t.Helper()
-		if left, err := d.Remaining(w.t.Context()); err != nil || left.Keys != keys {
-			w.t.Fatalf("the drain waits for %+v (%v), want %d keys", left, err, keys)
+		w.T.Helper()
+		if left, err := d.Remaining(w.T.Context()); err != nil || left.Keys != keys {
+			w.T.Fatalf("the drain waits for %+v (%v), want %d keys", left, err, keys)
 		}
 	}
 }
 
 // passWhile makes a pass, and calls change after each batch is read, until that returns false. The pass then gets an error.
-func (w *world) passWhile(change func(batches int) bool) {
-	w.t.Helper()
-	batches, conn := 0, w.tap()
+func passWhile(w *flushtest.World, change func(batches int) bool) {
+	w.T.Helper()
+	batches, conn := 0, flushtest.NewTap(w)
 	var isOver atomic.Bool // the worker reads ahead in another goroutine
-	conn.before = func(s step, _ []string) error {
-		if s == page && isOver.Load() {
+	conn.Before = func(s flushtest.Step, _ []string) error {
+		if s == flushtest.StepPage && isOver.Load() {
 			return errors.New("the test ends the pass")
 		}
 		return nil
 	}
-	session := w.begin(w.engine(conn, func(c *flush.Config) {
+	session := w.Begin(w.NewEngine(conn, func(c *flush.Config) {
 		c.Trace.Read = func(int) {
 			batches++
 			if !isOver.Load() && !change(batches) {
@@ -49,104 +50,104 @@ func (w *world) passWhile(change func(batches int) bool) {
 			}
 		}
 	}))
-	_, _ = session.Pass(w.t.Context()) // the caller looks at what is left
+	_, _ = session.Pass(w.T.Context()) // the caller looks at what is left
 }
 
 func TestDrainWaitsOnlyForEarlierChanges(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, realRedis(t))
-	w.set("player:1", "points", "1")
-	w.do("HSET", "player:2", "points", "1")
-	w.do("SADD", w.keys().Changed, "player:2")
-	wantRemaining := w.beginDrain()
+	w := flushtest.NewWorld(t, flushtest.StartRedis(t))
+	w.SetMarked("player:1", "points", "1")
+	w.Do("HSET", "player:2", "points", "1")
+	w.Do("SADD", w.Keys().Changed, "player:2")
+	wantRemaining := beginDrain(w)
 	wantRemaining(2)
-	w.passWhile(func(batches int) bool {
-		w.set("player:1", "points", "2")
-		w.set(fmt.Sprint("player:", 10+batches), "points", "2")
+	passWhile(w, func(batches int) bool {
+		w.SetMarked("player:1", "points", "2")
+		w.SetMarked(fmt.Sprint("player:", 10+batches), "points", "2")
 		return false
 	})
-	w.do("SADD", w.keys().Changed, "player:2")
-	if s := w.readStatus(); s.Dirty < 3 {
+	w.Do("SADD", w.Keys().Changed, "player:2")
+	if s := w.ReadStatus(); s.Dirty < 3 {
 		t.Fatalf("only %d later changes wait", s.Dirty)
 	}
 	wantRemaining(0)
-	w.rows("SELECT id, score FROM player ORDER BY id", "1 1;2 1")
+	w.WantRows("SELECT id, score FROM player ORDER BY id", "1 1;2 1")
 }
 
 // The application changes a page that the worker has read, and the drain begins before the worker reads the last page.
 func TestDrainWaitsForAllPagesOfAKey(t *testing.T) {
 	t.Parallel()
 	const fields = 3000
-	w := newWorld(t, realRedis(t), flush.Mapping{
+	w := flushtest.NewWorld(t, flushtest.StartRedis(t), flush.Mapping{
 		Keys: "scores:{game}", Each: &flush.Each{Name: "{id}"}, Table: "score", Create: true,
 		Key:     []flush.Column{{Name: "game", Type: flush.Int64}, {Name: "id", Type: flush.Int64}},
 		Columns: []flush.Column{{Name: "value", Type: flush.Int64}},
 	})
-	w.cfg.Batch = 500
+	w.Config.Batch = 500
 	setAll := func(value int) {
-		w.pipeline(func(p redis.Pipeliner) {
+		w.DoInTransaction(func(p redis.Pipeliner) {
 			for id := range fields {
 				p.HSet(t.Context(), "scores:1", id, value)
 			}
 		})
-		w.set("scores:1", "0", fmt.Sprint(value))
+		w.SetMarked("scores:1", "0", fmt.Sprint(value))
 	}
 	setAll(1)
 	var wantRemaining func(int)
-	w.passWhile(func(batches int) bool {
+	passWhile(w, func(batches int) bool {
 		if batches == 1 {
 			setAll(2)
-			wantRemaining = w.beginDrain()
+			wantRemaining = beginDrain(w)
 			wantRemaining(1)
 		}
-		return dump(t, w.db, "SELECT count(*) FROM score") != fmt.Sprint(fields)
+		return flushtest.QueryText(t, w.DB, "SELECT count(*) FROM score") != fmt.Sprint(fields)
 	})
-	w.rows("SELECT count(*), min(value) FROM score", fmt.Sprint(fields, " 1"))
+	w.WantRows("SELECT count(*), min(value) FROM score", fmt.Sprint(fields, " 1"))
 	wantRemaining(1)
-	w.allPasses(w.session())
+	w.PassUntilIdle(w.NewSession())
 	wantRemaining(0)
-	w.rows("SELECT min(value) FROM score", "2")
+	w.WantRows("SELECT min(value) FROM score", "2")
 }
 
 func TestDrainDoesNotWaitForTheEndOfAStream(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, realRedis(t), flush.Mapping{
+	w := flushtest.NewWorld(t, flushtest.StartRedis(t), flush.Mapping{
 		Keys: "log:{id}", Source: flush.Streams, Table: "log", Create: true,
 		Key: []flush.Column{{Name: "id", Type: flush.Int64}}, Columns: []flush.Column{{Name: "entry", Field: "id", Type: flush.Text}, {Name: "n", Type: flush.Int64}},
 	})
 	add := func(entries int) {
-		w.pipeline(func(p redis.Pipeliner) {
+		w.DoInTransaction(func(p redis.Pipeliner) {
 			for range entries - 1 {
 				p.XAdd(t.Context(), &redis.XAddArgs{Stream: "log:1", Values: []string{"n", "1"}})
 			}
 		})
-		if _, err := w.Do(t.Context(), "log:1", "XADD", "*", "n", "1"); err != nil {
+		if _, err := w.Producer.Do(t.Context(), "log:1", "XADD", "*", "n", "1"); err != nil {
 			t.Fatal(err)
 		}
 	}
 	add(10)
-	wantRemaining := w.beginDrain()
+	wantRemaining := beginDrain(w)
 	wantRemaining(1)
 	add(5000)
-	w.passWhile(func(int) bool { return false })
-	w.status(1, 0)
+	passWhile(w, func(int) bool { return false })
+	w.WantDirtyAndParked(1, 0)
 	wantRemaining(0)
 
-	w.allPasses(w.session())
-	if _, err := w.Do(t.Context(), "log:1", "XDEL", "0-1"); err != nil {
+	w.PassUntilIdle(w.NewSession())
+	if _, err := w.Producer.Do(t.Context(), "log:1", "XDEL", "0-1"); err != nil {
 		t.Fatal(err)
 	}
-	w.beginDrain()(1) // without later entries, a drain leaves no mark
+	beginDrain(w)(1) // without later entries, a drain leaves no mark
 }
 
 // The application pushes three entries for each one that the worker writes.
 func TestDrainEndsUnderOverload(t *testing.T) {
 	t.Parallel()
 	const earlier = 1000
-	rdb, goOn := realRedis(t), make(chan struct{})
+	rdb, goOn := flushtest.StartRedis(t), make(chan struct{})
 	var written atomic.Int64
-	w := newWorld(t, rdb, flush.Mapping{
-		Keys: "log", Source: flush.Lists, Take: true, Name: "log", Values: columnsOf("line text"),
+	w := flushtest.NewWorld(t, rdb, flush.Mapping{
+		Keys: "log", Source: flush.Lists, Take: true, Name: "log", Values: flushtest.Columns("line text"),
 		Func: func(ctx context.Context, _ *sql.Tx, entries []flush.Entry) error {
 			written.Add(int64(len(entries)))
 			select {
@@ -156,14 +157,14 @@ func TestDrainEndsUnderOverload(t *testing.T) {
 			return rdb.RPush(ctx, "log", slices.Repeat([]string{"later"}, 3*len(entries))).Err()
 		},
 	})
-	w.succeeds(rdb.RPush(t.Context(), "log", slices.Repeat([]string{"earlier"}, earlier)).Err())
-	worker := w.runWorker("a", w.sink, func(c *flush.Config) { c.Interval, c.Batch = time.Hour, 10 })
-	w.await("the worker writes", func() bool { return written.Load() > 0 })
+	w.Must(rdb.RPush(t.Context(), "log", slices.Repeat([]string{"earlier"}, earlier)).Err())
+	worker := w.StartWorker("a", w.Sink, func(c *flush.Config) { c.Interval, c.Batch = time.Hour, 10 })
+	w.Await("the worker writes", func() bool { return written.Load() > 0 })
 	drained := make(chan error, 1)
-	go func() { drained <- w.engine(w.conn, nil).AwaitScans(t.Context()) }()
-	w.await("the worker has seen the request", func() bool { return worker.said.contains("scan begins again") })
+	go func() { drained <- w.NewEngine(w.Conn, nil).AwaitScans(t.Context()) }()
+	w.Await("the worker has seen the request", func() bool { return worker.Log.Contains("scan begins again") })
 	close(goOn)
-	w.succeeds(<-drained)
+	w.Must(<-drained)
 	if n := written.Load(); n < earlier || n > 2*earlier {
 		t.Errorf("the drain has waited for %d entries, of which %d came before it", n, earlier)
 	}
@@ -176,37 +177,37 @@ func TestDrainEndsWhileLaterEntriesWait(t *testing.T) {
 		mapping flush.Mapping
 		command func(post string) []string
 	}{
-		"hash": {flush.Mapping{Each: &flush.Each{Name: "{entry}"}, Key: columnsOf("id int64", "entry text"), Columns: columnsOf("post int64")},
+		"hash": {flush.Mapping{Each: &flush.Each{Name: "{entry}"}, Key: flushtest.Columns("id int64", "entry text"), Columns: flushtest.Columns("post int64")},
 			func(post string) []string { return []string{"HSET", post, post} }},
-		"stream": {flush.Mapping{Source: flush.Streams, Key: columnsOf("id int64"), Columns: columnsOf("entry text id", "post int64")},
+		"stream": {flush.Mapping{Source: flush.Streams, Key: flushtest.Columns("id int64"), Columns: flushtest.Columns("entry text id", "post int64")},
 			func(post string) []string { return []string{"XADD", "*", "post", post} }},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			m := kind.mapping
 			m.Keys, m.Table = "log:{id}", "log"
-			w := newWorld(t, realRedis(t), m)
-			w.createChildren("log (id bigint, entry varchar(40), post bigint, PRIMARY KEY (id, entry)")
-			s := w.session()
+			w := flushtest.NewWorld(t, flushtest.StartRedis(t), m)
+			createChildren(w, "log (id bigint, entry varchar(40), post bigint, PRIMARY KEY (id, entry)")
+			s := w.NewSession()
 			addOrphan := func(post int) {
 				command := kind.command(fmt.Sprint(post))
-				w.change("log:1", command[0], command[1:]...)
-				w.passOf(s)
+				w.DoMarked("log:1", command[0], command[1:]...)
+				w.PassOf(s)
 			}
 			addOrphan(10)
 			addOrphan(11)
 			addOrphan(12)
-			d, err := w.engine(w.conn, nil).BeginDrain(t.Context())
-			w.succeeds(err)
+			d, err := w.NewEngine(w.Conn, nil).BeginDrain(t.Context())
+			w.Must(err)
 			for post := 13; post < 23; post++ {
-				w.execAll(fmt.Sprintf("INSERT INTO post VALUES (%d)", post-3))
+				w.Exec(fmt.Sprintf("INSERT INTO post VALUES (%d)", post-3))
 				addOrphan(post)
 				left, err := d.Remaining(t.Context())
 				if err != nil || (post < 15 && left.Keys == 0) || (post == 22 && left.Keys > 0) {
 					t.Errorf("with the parents up to %d, the drain waits for %+v (%v)", post-3, left, err)
 				}
 			}
-			w.rows("SELECT count(*) FROM log", "10")
+			w.WantRows("SELECT count(*) FROM log", "10")
 		})
 	}
 }

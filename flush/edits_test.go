@@ -4,83 +4,76 @@ import (
 	"testing"
 
 	"github.com/lockkeeper/lockkeeper/flush"
+	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
 )
 
 // TestEditedMappingsStrandNoMark: a worker with wrong mappings meets a change and a delete. Then the mappings are
 // corrected.
 func TestEditedMappingsStrandNoMark(t *testing.T) {
 	t.Parallel()
-	typo, otherKeys, wide := players(), players(), players()
+	typo, otherKeys, wide := flushtest.Players(), flushtest.Players(), flushtest.Players()
 	typo.Table, otherKeys.Keys = "playr", "gamer:{id}"
 	wide.Keys, wide.Table = "p{id*}", "wide"
 	for name, tt := range map[string]struct {
 		wrong []flush.Mapping
-		then  func(w *world)
+		then  func(w *flushtest.World)
 	}{
 		"table":   {wrong: []flush.Mapping{typo}},
 		"pattern": {wrong: []flush.Mapping{otherKeys}},
-		"pattern, and a write that changes nothing": {[]flush.Mapping{otherKeys}, func(w *world) {
-			w.change("player:1", "HDEL", "name")
-			w.withMappings(otherKeys).pass()
-			w.change("player:1", "HDEL", "name")
+		"pattern, and a write that changes nothing": {[]flush.Mapping{otherKeys}, func(w *flushtest.World) {
+			w.DoMarked("player:1", "HDEL", "name")
+			w.WithMappings(otherKeys).Pass()
+			w.DoMarked("player:1", "HDEL", "name")
 		}},
-		"order":                                  {wrong: []flush.Mapping{wide, players()}},
-		"table, resumed with a released version": {[]flush.Mapping{typo}, func(w *world) { w.do("HDEL", w.keys().Control, "mappings", "pause:playr") }},
-		"pattern, with a released version":       {[]flush.Mapping{otherKeys}, func(w *world) { w.do("HDEL", w.keys().Control, "mappings") }},
-		"a deleted set of marks":                 {[]flush.Mapping{typo}, func(w *world) { w.do("DEL", w.keys().Held("playr")) }},
+		"order":                                  {wrong: []flush.Mapping{wide, flushtest.Players()}},
+		"table, resumed with a released version": {[]flush.Mapping{typo}, func(w *flushtest.World) { w.Do("HDEL", w.Keys().Control, "mappings", "pause:playr") }},
+		"pattern, with a released version":       {[]flush.Mapping{otherKeys}, func(w *flushtest.World) { w.Do("HDEL", w.Keys().Control, "mappings") }},
+		"a deleted set of marks":                 {[]flush.Mapping{typo}, func(w *flushtest.World) { w.Do("DEL", w.Keys().Held("playr")) }},
 	} {
 		t.Run(name, func(t *testing.T) {
-			w, _ := flushedAnn(t)
-			w.remove("player:1")
-			w.set("player:2", "name", "Bob")
-			w.withMappings(tt.wrong...).pass()
+			w, _ := flushtest.NewWorldWithAnn(t)
+			w.DeleteMarked("player:1")
+			w.SetMarked("player:2", "name", "Bob")
+			w.WithMappings(tt.wrong...).Pass()
 			if tt.then != nil {
 				tt.then(w)
 			}
-			e := w.engine(w.conn, nil)
+			e := w.NewEngine(w.Conn, nil)
 			if s, err := e.Status(t.Context()); err != nil || s.Dirty+s.Parked < 2 {
 				t.Errorf("the status is %+v, %v; want two keys that are not flushed", s, err)
 			}
-			s := w.begin(e)
-			w.passOf(s)
-			w.passOf(s)
-			w.rows(allPlayers, "2 Bob -")
-			w.status(0, 0)
-			if s, err := e.Status(t.Context()); err != nil || s.Pauses != nil || w.do("EXISTS", w.keys().Held("playr")) != int64(0) {
+			s := w.Begin(e)
+			w.PassOf(s)
+			w.PassOf(s)
+			w.WantRows(flushtest.SelectPlayers, "2 Bob -")
+			w.WantDirtyAndParked(0, 0)
+			if s, err := e.Status(t.Context()); err != nil || s.Pauses != nil || w.Do("EXISTS", w.Keys().Held("playr")) != int64(0) {
 				t.Errorf("something of the wrong table is left: %+v, %v", s, err)
 			}
 		})
 	}
 }
 
-// withMappings returns the same world with an edited file. It creates no table.
-func (w *world) withMappings(mappings ...flush.Mapping) *world {
-	edited := *w
-	edited.cfg.Mappings = mappings
-	edited.sink = edited.newSink(w.db)
-	return &edited
-}
-
 // The digests of a table can have keys of its former pattern. Their rows are not this scan's to delete.
 func TestScanAfterAnEditedPattern(t *testing.T) {
 	t.Parallel()
-	w, _ := flushedAnn(t, scannedPlayers())
-	w.do("RENAME", "player:1", "gamer:1")
-	m := scannedPlayers()
+	w, _ := flushtest.NewWorldWithAnn(t, flushtest.ScannedPlayers())
+	w.Do("RENAME", "player:1", "gamer:1")
+	m := flushtest.ScannedPlayers()
 	m.Keys = "gamer:{id}"
-	w = w.withMappings(m)
-	w.want(w.scanAndPass(w.session()), flush.Stats{Keys: 1, Upserts: 1})
-	w.rows(allPlayers, "1 Ann 1000")
+	w = w.WithMappings(m)
+	w.WantStats(w.ScanAndPass(w.NewSession()), flush.Stats{Keys: 1, Upserts: 1})
+	w.WantRows(flushtest.SelectPlayers, "1 Ann 1000")
 }
 
 // The value of the key is the same as before, so its digest alone would not bring the row up to date.
 func TestScanAfterAnEditedColumn(t *testing.T) {
 	t.Parallel()
-	wrong := scannedPlayers()
+	wrong := flushtest.ScannedPlayers()
 	wrong.Columns[0].Nulls = []string{"Ann"}
-	w, _ := flushedAnn(t, wrong)
-	w.rows(allPlayers, "1 - 1000")
-	w = w.withMappings(scannedPlayers())
-	w.scanAndPass(w.session())
-	w.rows(allPlayers, "1 Ann 1000")
+	w, _ := flushtest.NewWorldWithAnn(t, wrong)
+	w.WantRows(flushtest.SelectPlayers, "1 - 1000")
+	w = w.WithMappings(flushtest.ScannedPlayers())
+	w.ScanAndPass(w.NewSession())
+	w.WantRows(flushtest.SelectPlayers, "1 Ann 1000")
 }

@@ -3,7 +3,6 @@ package flush_test
 import (
 	"bytes"
 	"context"
-
 	"errors"
 	"fmt"
 	"math/rand/v2"
@@ -14,15 +13,13 @@ import (
 	"testing"
 
 	"github.com/lockkeeper/lockkeeper/flush"
+	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
 	"github.com/lockkeeper/lockkeeper/internal/redistest"
 	"github.com/lockkeeper/lockkeeper/internal/sqltest"
 	"github.com/lockkeeper/lockkeeper/internal/storetest"
 	"github.com/lockkeeper/lockkeeper/internal/testcost"
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
-
-// servers are the databases that are reached over a network.
-var servers = storetest.Kinds[1:]
 
 // A cutter is a network that breaks a connection exactly where its client commits.
 type cutter struct {
@@ -171,52 +168,52 @@ func (c *cutter) commits(message []byte) string {
 // acknowledge the batch, and writes it again.
 func TestCutAtCommit(t *testing.T) {
 	t.Parallel()
-	onPlaces(t, servers, func(t *testing.T, w *world) {
-		cut, through := newCutter(t, w.place.URL)
-		w.sink = w.newSink(storetest.Place{Kind: w.place.Kind, URL: through, Patient: true}.Open(t))
-		s := w.session()
-		w.set("player:1", "points", "9")
-		w.passOf(s)
+	flushtest.OnDatabases(t, flushtest.DatabaseServers, func(t *testing.T, w *flushtest.World) {
+		cut, through := newCutter(t, w.Place.URL)
+		w.Sink = w.NewSink(storetest.Place{Kind: w.Place.Kind, URL: through, Patient: true}.Open(t))
+		s := w.NewSession()
+		w.SetMarked("player:1", "points", "9")
+		w.PassOf(s)
 		for i, how := range []string{cutBefore, cutAfter, cutBefore, cutAfter} {
-			w.set("player:1", "points", strconv.Itoa(10+i))
-			w.set("player:2", "points", strconv.Itoa(20+i))
-			w.remove("player:3")
-			w.change("tags:1", "SADD", strconv.Itoa(i))
-			w.change("events:1", "XADD", "*", "n", strconv.Itoa(i))
+			w.SetMarked("player:1", "points", strconv.Itoa(10+i))
+			w.SetMarked("player:2", "points", strconv.Itoa(20+i))
+			w.DeleteMarked("player:3")
+			w.DoMarked("tags:1", "SADD", strconv.Itoa(i))
+			w.DoMarked("events:1", "XADD", "*", "n", strconv.Itoa(i))
 			cut.next(how)
 			_, err := s.Pass(t.Context())
 			if err == nil || errors.Is(err, sqlfence.ErrFenced) || cut.times() != 1 {
 				t.Fatalf("%s: %v; %d commits", how, err, cut.times())
 			}
-			w.status(5, 0)
+			w.WantDirtyAndParked(5, 0)
 			want := map[string]string{cutBefore: strconv.Itoa(9 + i), cutAfter: strconv.Itoa(10 + i)}[how]
-			w.eventually("SELECT score FROM player WHERE id = 1", want)
-			w.set("player:2", "points", strconv.Itoa(30+i)) // the application goes on
-			w.want(w.passOf(s), flush.Stats{Keys: 5, Upserts: 4 + i, Deletes: 1})
-			w.status(0, 0)
-			w.rows("SELECT id, score FROM player ORDER BY id", fmt.Sprintf("1 %d;2 %d", 10+i, 30+i))
-			w.tables(map[string]string{"count(*) FROM tag": strconv.Itoa(i + 1), "count(*), sum(n) FROM event": fmt.Sprintf("%d %d", i+1, i*(i+1)/2)})
+			w.AwaitRows("SELECT score FROM player WHERE id = 1", want)
+			w.SetMarked("player:2", "points", strconv.Itoa(30+i)) // the application goes on
+			w.WantStats(w.PassOf(s), flush.Stats{Keys: 5, Upserts: 4 + i, Deletes: 1})
+			w.WantDirtyAndParked(0, 0)
+			w.WantRows("SELECT id, score FROM player ORDER BY id", fmt.Sprintf("1 %d;2 %d", 10+i, 30+i))
+			w.WantTables(map[string]string{"count(*) FROM tag": strconv.Itoa(i + 1), "count(*), sum(n) FROM event": fmt.Sprintf("%d %d", i+1, i*(i+1)/2)})
 		}
-	}, sources()...)
+	}, flushtest.AllSources()...)
 }
 
 // TestUnknownCommit is the same for SQLite, which has no network.
 func TestUnknownCommit(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, realRedis(t))
-	e, err := flush.New(w.conn, &forgetful{Sink: w.sink}, w.cfg)
+	w := flushtest.NewWorld(t, flushtest.StartRedis(t))
+	e, err := flush.New(w.Conn, &forgetful{Sink: w.Sink}, w.Config)
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := w.begin(e)
-	w.set("player:1", "points", "1")
+	s := w.Begin(e)
+	w.SetMarked("player:1", "points", "1")
 	if _, err := s.Pass(t.Context()); err == nil {
 		t.Fatal("no error")
 	}
-	w.rows(allPlayers, "1 - 1")
-	w.status(1, 0)
-	w.want(w.passOf(s), flush.Stats{Keys: 1, Upserts: 1})
-	w.status(0, 0)
+	w.WantRows(flushtest.SelectPlayers, "1 - 1")
+	w.WantDirtyAndParked(1, 0)
+	w.WantStats(w.PassOf(s), flush.Stats{Keys: 1, Upserts: 1})
+	w.WantDirtyAndParked(0, 0)
 }
 
 // forgetful is a sink that writes every batch, but returns an error for every other one.
@@ -248,16 +245,16 @@ func (t forgetfulTerm) Write(ctx context.Context, number int64, rows []flush.Row
 func TestHeldUpInTransaction(t *testing.T) {
 	testcost.Long(t, "the tests that wait for a timeout")
 	t.Parallel()
-	onPlaces(t, servers, func(t *testing.T, w *world) {
+	flushtest.OnDatabases(t, flushtest.DatabaseServers, func(t *testing.T, w *flushtest.World) {
 		t.Parallel()
-		w.set("player:1", "points", "1")
-		w.pass()
-		cut, through := newCutter(t, w.place.URL)
-		direct := w.sink
-		w.sink = w.newSink(storetest.Place{Kind: w.place.Kind, URL: through}.Open(t)) // with the timeouts of the product
-		stale := w.session()
-		w.set("player:1", "points", "2")
-		w.set("player:2", "points", "2")
+		w.SetMarked("player:1", "points", "1")
+		w.Pass()
+		cut, through := newCutter(t, w.Place.URL)
+		direct := w.Sink
+		w.Sink = w.NewSink(storetest.Place{Kind: w.Place.Kind, URL: through}.Open(t)) // with the timeouts of the product
+		stale := w.NewSession()
+		w.SetMarked("player:1", "points", "2")
+		w.SetMarked("player:2", "points", "2")
 		cut.next(cutHold)
 		passed := make(chan error, 1)
 		ctx, giveUp := context.WithCancel(t.Context())
@@ -267,19 +264,19 @@ func TestHeldUpInTransaction(t *testing.T) {
 			passed <- err
 		}()
 		redistest.Until(t, "it stands before its commit", func() bool { return cut.times() == 1 })
-		w.set("player:1", "points", "3")
-		w.sink = direct
-		next := w.session() // waits for the fence's row
-		w.want(w.passOf(next), flush.Stats{Keys: 2, Upserts: 2})
-		w.rows("SELECT id, score FROM player ORDER BY id", "1 3;2 2")
+		w.SetMarked("player:1", "points", "3")
+		w.Sink = direct
+		next := w.NewSession() // waits for the fence's row
+		w.WantStats(w.PassOf(next), flush.Stats{Keys: 2, Upserts: 2})
+		w.WantRows("SELECT id, score FROM player ORDER BY id", "1 3;2 2")
 		giveUp()
 		if err := <-passed; err == nil {
 			t.Error("the old worker has written")
 		}
-		w.set("player:1", "points", "4")
+		w.SetMarked("player:1", "points", "4")
 		_, err := stale.Pass(t.Context())
-		wantStale(t, err, "is claimed with fence")
-		w.rows("SELECT id, score FROM player ORDER BY id", "1 3;2 2")
+		flushtest.WantFenced(t, err, "is claimed with fence")
+		w.WantRows("SELECT id, score FROM player ORDER BY id", "1 3;2 2")
 	})
 }
 
@@ -291,16 +288,16 @@ func TestServerKilled(t *testing.T) {
 		t.Run(kind.String(), func(t *testing.T) {
 			server := sqltest.Start(t, kind)
 			p := storetest.Place{Kind: map[sqltest.Kind]sqlfence.Dialect{sqltest.Postgres: sqlfence.Postgres, sqltest.MariaDB: sqlfence.MariaDB}[kind], URL: server.NewDatabase(t)}
-			w := newWorldOn(t, p, realRedis(t), sources()...)
+			w := flushtest.NewWorldOn(t, p, flushtest.StartRedis(t), flushtest.AllSources()...)
 			for _, name := range []string{"a", "b"} {
-				w.runWorker(name, w.newSink(w.place.Open(t)), func(cfg *flush.Config) {
+				w.StartWorker(name, w.NewSink(w.Place.Open(t)), func(cfg *flush.Config) {
 					cfg.Batch = 20
 				})
 			}
 			app := newApplication(w, 40)
 			for turn := range 3 {
 				app.write(150)
-				w.awaitStatus("the workers write", func(st flush.Status) bool { return st.Dirty < 30 })
+				w.AwaitStatus("the workers write", func(st flush.Status) bool { return st.Dirty < 30 })
 				server.Kill()
 				app.write(100)
 				if err := server.Restart(); err != nil {
@@ -310,9 +307,9 @@ func TestServerKilled(t *testing.T) {
 					app.write(50)
 				}
 			}
-			w.awaitStatus("everything is flushed", isFlushed)
-			w.status(0, 0)
-			w.db = w.place.Open(t) // the old connections are broken
+			w.AwaitStatus("everything is flushed", flushtest.IsFlushed)
+			w.WantDirtyAndParked(0, 0)
+			w.DB = w.Place.Open(t) // the old connections are broken
 			app.compare()
 		})
 	}
@@ -320,7 +317,7 @@ func TestServerKilled(t *testing.T) {
 
 // An application writes to keys of all sources, and knows what the tables must have.
 type application struct {
-	*world
+	*flushtest.World
 	dice   *rand.Rand
 	ids    int
 	hashes map[int]int
@@ -330,46 +327,46 @@ type application struct {
 	n      int
 }
 
-func newApplication(w *world, ids int) *application {
-	return &application{world: w, dice: rand.New(rand.NewPCG(1, uint64(ids))), ids: ids,
+func newApplication(w *flushtest.World, ids int) *application {
+	return &application{World: w, dice: rand.New(rand.NewPCG(1, uint64(ids))), ids: ids,
 		hashes: map[int]int{}, sets: map[int]map[int]bool{}, lists: map[int][]int{}, events: map[string]int{}}
 }
 
 func (a *application) write(times int) {
-	a.t.Helper()
+	a.T.Helper()
 	for range times {
 		a.n++
 		id, n := a.dice.IntN(a.ids), strconv.Itoa(a.n)
 		switch a.dice.IntN(8) {
 		case 0:
-			a.remove(fmt.Sprint("player:", id))
+			a.DeleteMarked(fmt.Sprint("player:", id))
 			delete(a.hashes, id)
 		case 1, 2:
-			a.set(fmt.Sprint("player:", id), "points", n)
+			a.SetMarked(fmt.Sprint("player:", id), "points", n)
 			a.hashes[id] = a.n
 		case 3:
 			if a.sets[id] == nil {
 				a.sets[id] = map[int]bool{}
 			}
 			member := a.dice.IntN(10)
-			a.change(fmt.Sprint("tags:", id), "SADD", strconv.Itoa(member))
+			a.DoMarked(fmt.Sprint("tags:", id), "SADD", strconv.Itoa(member))
 			a.sets[id][member] = true
 		case 4:
 			member := a.dice.IntN(10)
-			a.change(fmt.Sprint("tags:", id), "SREM", strconv.Itoa(member))
+			a.DoMarked(fmt.Sprint("tags:", id), "SREM", strconv.Itoa(member))
 			delete(a.sets[id], member)
 		case 5:
-			a.change(fmt.Sprint("queue:", id), "RPUSH", n)
+			a.DoMarked(fmt.Sprint("queue:", id), "RPUSH", n)
 			a.lists[id] = append(a.lists[id], a.n)
 		case 6:
-			a.change(fmt.Sprint("queue:", id), "LPOP")
+			a.DoMarked(fmt.Sprint("queue:", id), "LPOP")
 			if len(a.lists[id]) > 0 {
 				a.lists[id] = a.lists[id][1:]
 			}
 		case 7:
-			entry, err := a.Do(a.t.Context(), fmt.Sprint("events:", id%3), "XADD", "*", "n", n)
+			entry, err := a.Producer.Do(a.T.Context(), fmt.Sprint("events:", id%3), "XADD", "*", "n", n)
 			if err != nil {
-				a.t.Fatal(err)
+				a.T.Fatal(err)
 			}
 			a.events[fmt.Sprintf("%d|%s", id%3, entry)] = a.n
 		}
@@ -378,7 +375,7 @@ func (a *application) write(times int) {
 
 // compare compares all tables with the values that were written.
 func (a *application) compare() {
-	a.t.Helper()
+	a.T.Helper()
 	var players, tags, queue, events []string
 	for id, n := range a.hashes {
 		players = append(players, fmt.Sprint(id, "|", n))
@@ -396,8 +393,8 @@ func (a *application) compare() {
 	for entry, n := range a.events {
 		events = append(events, fmt.Sprint(entry, "|", n))
 	}
-	a.sameLines("SELECT id, score FROM player", players)
-	a.sameLines("SELECT id, tag FROM tag", tags)
-	a.sameLines("SELECT id, position, item FROM queue", queue)
-	a.sameLines("SELECT id, entry, n FROM event", events)
+	wantLinesInAnyOrder(a.World, "SELECT id, score FROM player", players)
+	wantLinesInAnyOrder(a.World, "SELECT id, tag FROM tag", tags)
+	wantLinesInAnyOrder(a.World, "SELECT id, position, item FROM queue", queue)
+	wantLinesInAnyOrder(a.World, "SELECT id, entry, n FROM event", events)
 }

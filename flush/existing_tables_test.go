@@ -9,19 +9,12 @@ import (
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/flush"
+	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
 	"github.com/lockkeeper/lockkeeper/internal/store"
 	"github.com/lockkeeper/lockkeeper/internal/storetest"
 	"github.com/lockkeeper/lockkeeper/internal/testcost"
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
-
-const version = ", lockkeeper_version BIGINT NOT NULL DEFAULT 0)"
-
-// oldMapping maps keys a:{id} to the column v of a table.
-func oldMapping(table string, key flush.Type, column string, typ flush.Type) flush.Mapping {
-	return flush.Mapping{Keys: "a:{id}", Table: table, Key: []flush.Column{{Name: "id", Type: key}},
-		Columns: []flush.Column{{Name: column, Field: "v", Type: typ}}}
-}
 
 // TestExistingTables: rows are written to, changed in and deleted from tables of other programs.
 func TestExistingTables(t *testing.T) {
@@ -33,115 +26,115 @@ func TestExistingTables(t *testing.T) {
 		mapping     flush.Mapping
 		ids         [2]string
 	}{
-		{"identity", "PostgreSQL", "CREATE TABLE old (id BIGINT GENERATED ALWAYS AS IDENTITY PRIMARY KEY, v text" + version,
-			oldMapping("old", flush.Int64, "v", flush.Text), [2]string{"7", "8"}},
-		{"an identity beside the key", "PostgreSQL", "CREATE TABLE old (id BIGINT PRIMARY KEY, n BIGINT GENERATED ALWAYS AS IDENTITY, v text" + version,
-			oldMapping("old", flush.Int64, "v", flush.Text), [2]string{"7", "8"}},
-		{"computed beside", "PostgreSQL", "CREATE TABLE old (id INT PRIMARY KEY, v text NOT NULL, n INT NOT NULL GENERATED ALWAYS AS (length(v)) STORED" + version,
-			oldMapping("old", flush.Int64, "v", flush.Text), [2]string{"7", "8"}},
-		{"computed beside", "MariaDB", "CREATE TABLE old (id INT PRIMARY KEY AUTO_INCREMENT, v VARCHAR(9), n INT AS (length(v)) STORED, m INT AS (length(v)) VIRTUAL" + version,
-			oldMapping("old", flush.Int64, "v", flush.Text), [2]string{"0", "8"}},
-		{"computed beside", "SQLite", "CREATE TABLE old (id INTEGER PRIMARY KEY AUTOINCREMENT, v TEXT, n INT AS (length(v)) STORED, m INT AS (length(v))" + version,
-			oldMapping("old", flush.Int64, "v", flush.Text), [2]string{"0", "8"}},
-		{"enum as key", "PostgreSQL", "CREATE TYPE state AS ENUM ('open', 'paid'); CREATE TABLE old (id state PRIMARY KEY, v text" + version,
-			oldMapping("old", flush.Text, "v", flush.Text), [2]string{"paid", "open"}},
-		{"UUID in char", "PostgreSQL", "CREATE TABLE old (id char(36) PRIMARY KEY, v text" + version,
-			oldMapping("old", flush.UUID, "v", flush.Text), [2]string{"a0eebc99-9c0b-4ef8-bb6d-6bb9bd380a11", "00000000-0000-0000-0000-000000000001"}},
-		{"UUID in varchar", "PostgreSQL", "CREATE TABLE old (id varchar(36) PRIMARY KEY, v text" + version,
-			oldMapping("old", flush.UUID, "v", flush.Text), [2]string{"a0eebc99-9c0b-4ef8-bb6d-6bb9bd380a11", "00000000-0000-0000-0000-000000000001"}},
-		{"date in text", "PostgreSQL", "CREATE TABLE old (id text PRIMARY KEY, v text" + version,
-			oldMapping("old", flush.Date, "v", flush.Text), [2]string{"2026-07-01", "2026-06-30"}},
-		{"int64 in text", "PostgreSQL", "CREATE TABLE old (id text PRIMARY KEY, v text" + version,
-			oldMapping("old", flush.Int64, "v", flush.Text), [2]string{"9007199254740993", "9007199254740992"}},
-		{"int64 in text", "MariaDB", "CREATE TABLE old (id VARCHAR(20) PRIMARY KEY, v text" + version, // the column would compare itself with a number as a float
-			oldMapping("old", flush.Int64, "v", flush.Text), [2]string{"9007199254740993", "9007199254740992"}},
-		{"uint64 in bigint", "PostgreSQL", "CREATE TABLE old (id bigint PRIMARY KEY, v text" + version,
-			oldMapping("old", flush.Uint64, "v", flush.Text), [2]string{"9223372036854775807", "8"}},
-		{"a smaller key", "PostgreSQL", "CREATE TABLE old (id smallint PRIMARY KEY, v text" + version,
-			oldMapping("old", flush.Uint64, "v", flush.Text), [2]string{"7", "8"}},
-		{"binary UUID as key", "MariaDB", "CREATE TABLE old (id BINARY(16) PRIMARY KEY, v TEXT" + version,
-			oldMapping("old", flush.UUID, "v", flush.Text), [2]string{"a0eebc99-9c0b-4ef8-bb6d-6bb9bd380a11", "00000000-0000-0000-0000-000000000001"}},
-		{"ENUM as key", "MariaDB", "CREATE TABLE old (id ENUM('2', '1') CHARACTER SET ascii COLLATE ascii_nopad_bin PRIMARY KEY, v TEXT" + version,
-			oldMapping("old", flush.Text, "v", flush.Text), [2]string{"1", "2"}},
-		{"a schema and quoted names", "PostgreSQL", `CREATE SCHEMA "Shop"; CREATE TABLE "Shop"."Order items" (id BIGINT PRIMARY KEY, "größte-Zahl" text` + version +
+		{"identity", "PostgreSQL", "CREATE TABLE old (id BIGINT GENERATED ALWAYS AS IDENTITY PRIMARY KEY, v text" + flushtest.VersionColumn,
+			flushtest.OneColumnMapping("old", flush.Int64, "v", flush.Text), [2]string{"7", "8"}},
+		{"an identity beside the key", "PostgreSQL", "CREATE TABLE old (id BIGINT PRIMARY KEY, n BIGINT GENERATED ALWAYS AS IDENTITY, v text" + flushtest.VersionColumn,
+			flushtest.OneColumnMapping("old", flush.Int64, "v", flush.Text), [2]string{"7", "8"}},
+		{"computed beside", "PostgreSQL", "CREATE TABLE old (id INT PRIMARY KEY, v text NOT NULL, n INT NOT NULL GENERATED ALWAYS AS (length(v)) STORED" + flushtest.VersionColumn,
+			flushtest.OneColumnMapping("old", flush.Int64, "v", flush.Text), [2]string{"7", "8"}},
+		{"computed beside", "MariaDB", "CREATE TABLE old (id INT PRIMARY KEY AUTO_INCREMENT, v VARCHAR(9), n INT AS (length(v)) STORED, m INT AS (length(v)) VIRTUAL" + flushtest.VersionColumn,
+			flushtest.OneColumnMapping("old", flush.Int64, "v", flush.Text), [2]string{"0", "8"}},
+		{"computed beside", "SQLite", "CREATE TABLE old (id INTEGER PRIMARY KEY AUTOINCREMENT, v TEXT, n INT AS (length(v)) STORED, m INT AS (length(v))" + flushtest.VersionColumn,
+			flushtest.OneColumnMapping("old", flush.Int64, "v", flush.Text), [2]string{"0", "8"}},
+		{"enum as key", "PostgreSQL", "CREATE TYPE state AS ENUM ('open', 'paid'); CREATE TABLE old (id state PRIMARY KEY, v text" + flushtest.VersionColumn,
+			flushtest.OneColumnMapping("old", flush.Text, "v", flush.Text), [2]string{"paid", "open"}},
+		{"UUID in char", "PostgreSQL", "CREATE TABLE old (id char(36) PRIMARY KEY, v text" + flushtest.VersionColumn,
+			flushtest.OneColumnMapping("old", flush.UUID, "v", flush.Text), [2]string{"a0eebc99-9c0b-4ef8-bb6d-6bb9bd380a11", "00000000-0000-0000-0000-000000000001"}},
+		{"UUID in varchar", "PostgreSQL", "CREATE TABLE old (id varchar(36) PRIMARY KEY, v text" + flushtest.VersionColumn,
+			flushtest.OneColumnMapping("old", flush.UUID, "v", flush.Text), [2]string{"a0eebc99-9c0b-4ef8-bb6d-6bb9bd380a11", "00000000-0000-0000-0000-000000000001"}},
+		{"date in text", "PostgreSQL", "CREATE TABLE old (id text PRIMARY KEY, v text" + flushtest.VersionColumn,
+			flushtest.OneColumnMapping("old", flush.Date, "v", flush.Text), [2]string{"2026-07-01", "2026-06-30"}},
+		{"int64 in text", "PostgreSQL", "CREATE TABLE old (id text PRIMARY KEY, v text" + flushtest.VersionColumn,
+			flushtest.OneColumnMapping("old", flush.Int64, "v", flush.Text), [2]string{"9007199254740993", "9007199254740992"}},
+		{"int64 in text", "MariaDB", "CREATE TABLE old (id VARCHAR(20) PRIMARY KEY, v text" + flushtest.VersionColumn, // the column would compare itself with a number as a float
+			flushtest.OneColumnMapping("old", flush.Int64, "v", flush.Text), [2]string{"9007199254740993", "9007199254740992"}},
+		{"uint64 in bigint", "PostgreSQL", "CREATE TABLE old (id bigint PRIMARY KEY, v text" + flushtest.VersionColumn,
+			flushtest.OneColumnMapping("old", flush.Uint64, "v", flush.Text), [2]string{"9223372036854775807", "8"}},
+		{"a smaller key", "PostgreSQL", "CREATE TABLE old (id smallint PRIMARY KEY, v text" + flushtest.VersionColumn,
+			flushtest.OneColumnMapping("old", flush.Uint64, "v", flush.Text), [2]string{"7", "8"}},
+		{"binary UUID as key", "MariaDB", "CREATE TABLE old (id BINARY(16) PRIMARY KEY, v TEXT" + flushtest.VersionColumn,
+			flushtest.OneColumnMapping("old", flush.UUID, "v", flush.Text), [2]string{"a0eebc99-9c0b-4ef8-bb6d-6bb9bd380a11", "00000000-0000-0000-0000-000000000001"}},
+		{"ENUM as key", "MariaDB", "CREATE TABLE old (id ENUM('2', '1') CHARACTER SET ascii COLLATE ascii_nopad_bin PRIMARY KEY, v TEXT" + flushtest.VersionColumn,
+			flushtest.OneColumnMapping("old", flush.Text, "v", flush.Text), [2]string{"1", "2"}},
+		{"a schema and quoted names", "PostgreSQL", `CREATE SCHEMA "Shop"; CREATE TABLE "Shop"."Order items" (id BIGINT PRIMARY KEY, "größte-Zahl" text` + flushtest.VersionColumn +
 			`; CREATE VIEW old AS SELECT id, "größte-Zahl" AS v FROM "Shop"."Order items"`,
-			oldMapping("Shop.Order items", flush.Int64, "größte-Zahl", flush.Text), [2]string{"7", "8"}},
-		{"another database and quoted names", "MariaDB", "DROP DATABASE IF EXISTS `Shop`; CREATE DATABASE `Shop`; CREATE TABLE `Shop`.`Order items` (id BIGINT PRIMARY KEY, `größte-Zahl` text" + version +
+			flushtest.OneColumnMapping("Shop.Order items", flush.Int64, "größte-Zahl", flush.Text), [2]string{"7", "8"}},
+		{"another database and quoted names", "MariaDB", "DROP DATABASE IF EXISTS `Shop`; CREATE DATABASE `Shop`; CREATE TABLE `Shop`.`Order items` (id BIGINT PRIMARY KEY, `größte-Zahl` text" + flushtest.VersionColumn +
 			"; CREATE VIEW old AS SELECT id, `größte-Zahl` AS v FROM `Shop`.`Order items`",
-			oldMapping("Shop.Order items", flush.Int64, "größte-Zahl", flush.Text), [2]string{"7", "8"}},
-		{"computed beside", "MySQL", "CREATE TABLE old (id INT PRIMARY KEY AUTO_INCREMENT, v VARCHAR(9), n INT AS (length(v)) STORED, m INT AS (length(v)) VIRTUAL" + version,
-			oldMapping("old", flush.Int64, "v", flush.Text), [2]string{"0", "8"}},
-		{"int64 in text", "MySQL", "CREATE TABLE old (id VARCHAR(20) PRIMARY KEY, v text" + version,
-			oldMapping("old", flush.Int64, "v", flush.Text), [2]string{"9007199254740993", "9007199254740992"}},
-		{"binary UUID as key", "MySQL", "CREATE TABLE old (id BINARY(16) PRIMARY KEY, v TEXT" + version,
-			oldMapping("old", flush.UUID, "v", flush.Text), [2]string{"a0eebc99-9c0b-4ef8-bb6d-6bb9bd380a11", "00000000-0000-0000-0000-000000000001"}},
-		{"ENUM as key", "MySQL", "CREATE TABLE old (id ENUM('2', '1') COLLATE utf8mb4_0900_bin PRIMARY KEY, v TEXT" + version,
-			oldMapping("old", flush.Text, "v", flush.Text), [2]string{"1", "2"}},
-		{"another database and quoted names", "MySQL", "DROP DATABASE IF EXISTS `Shop`; CREATE DATABASE `Shop`; CREATE TABLE `Shop`.`Order items` (id BIGINT PRIMARY KEY, `größte-Zahl` text" + version +
+			flushtest.OneColumnMapping("Shop.Order items", flush.Int64, "größte-Zahl", flush.Text), [2]string{"7", "8"}},
+		{"computed beside", "MySQL", "CREATE TABLE old (id INT PRIMARY KEY AUTO_INCREMENT, v VARCHAR(9), n INT AS (length(v)) STORED, m INT AS (length(v)) VIRTUAL" + flushtest.VersionColumn,
+			flushtest.OneColumnMapping("old", flush.Int64, "v", flush.Text), [2]string{"0", "8"}},
+		{"int64 in text", "MySQL", "CREATE TABLE old (id VARCHAR(20) PRIMARY KEY, v text" + flushtest.VersionColumn,
+			flushtest.OneColumnMapping("old", flush.Int64, "v", flush.Text), [2]string{"9007199254740993", "9007199254740992"}},
+		{"binary UUID as key", "MySQL", "CREATE TABLE old (id BINARY(16) PRIMARY KEY, v TEXT" + flushtest.VersionColumn,
+			flushtest.OneColumnMapping("old", flush.UUID, "v", flush.Text), [2]string{"a0eebc99-9c0b-4ef8-bb6d-6bb9bd380a11", "00000000-0000-0000-0000-000000000001"}},
+		{"ENUM as key", "MySQL", "CREATE TABLE old (id ENUM('2', '1') COLLATE utf8mb4_0900_bin PRIMARY KEY, v TEXT" + flushtest.VersionColumn,
+			flushtest.OneColumnMapping("old", flush.Text, "v", flush.Text), [2]string{"1", "2"}},
+		{"another database and quoted names", "MySQL", "DROP DATABASE IF EXISTS `Shop`; CREATE DATABASE `Shop`; CREATE TABLE `Shop`.`Order items` (id BIGINT PRIMARY KEY, `größte-Zahl` text" + flushtest.VersionColumn +
 			"; CREATE VIEW old AS SELECT id, `größte-Zahl` AS v FROM `Shop`.`Order items`",
-			oldMapping("Shop.Order items", flush.Int64, "größte-Zahl", flush.Text), [2]string{"7", "8"}},
-		{"invisible columns, defaults that are expressions, and other indexes", "MySQL", "CREATE TABLE old (id BIGINT, v VARCHAR(9) INVISIBLE, n BIGINT NOT NULL DEFAULT (uuid_short()), PRIMARY KEY (id DESC), KEY (v DESC), KEY ((upper(v)))" + version,
-			oldMapping("old", flush.Int64, "v", flush.Text), [2]string{"7", "8"}},
-		{"partitions", "MySQL", "CREATE TABLE old (id BIGINT PRIMARY KEY, v text" + version + " PARTITION BY HASH (id) PARTITIONS 3",
-			oldMapping("old", flush.Int64, "v", flush.Text), [2]string{"7", "8"}},
-		{"places of an ENUM as key", "MariaDB", "CREATE TABLE old (id ENUM('z', 'a') PRIMARY KEY, v TEXT" + version,
-			oldMapping("old", flush.Int64, "v", flush.Text), [2]string{"1", "2"}},
-		{"versions of rows", "MariaDB", "CREATE TABLE old (id BIGINT PRIMARY KEY, v text" + version + " WITH SYSTEM VERSIONING",
-			oldMapping("old", flush.Int64, "v", flush.Text), [2]string{"7", "8"}},
-		{"partitions", "PostgreSQL", "CREATE TABLE old (id BIGINT PRIMARY KEY, v text" + version + " PARTITION BY RANGE (id); CREATE TABLE old1 PARTITION OF old FOR VALUES FROM (0) TO (8); CREATE TABLE old2 PARTITION OF old FOR VALUES FROM (8) TO (99)",
-			oldMapping("old", flush.Int64, "v", flush.Text), [2]string{"7", "8"}},
-		{"a default of the type", "PostgreSQL", "CREATE DOMAIN kind AS text NOT NULL DEFAULT 'x'; CREATE TABLE old (id BIGINT PRIMARY KEY, v text, k kind" + version,
-			oldMapping("old", flush.Int64, "v", flush.Text), [2]string{"7", "8"}},
+			flushtest.OneColumnMapping("Shop.Order items", flush.Int64, "größte-Zahl", flush.Text), [2]string{"7", "8"}},
+		{"invisible columns, defaults that are expressions, and other indexes", "MySQL", "CREATE TABLE old (id BIGINT, v VARCHAR(9) INVISIBLE, n BIGINT NOT NULL DEFAULT (uuid_short()), PRIMARY KEY (id DESC), KEY (v DESC), KEY ((upper(v)))" + flushtest.VersionColumn,
+			flushtest.OneColumnMapping("old", flush.Int64, "v", flush.Text), [2]string{"7", "8"}},
+		{"partitions", "MySQL", "CREATE TABLE old (id BIGINT PRIMARY KEY, v text" + flushtest.VersionColumn + " PARTITION BY HASH (id) PARTITIONS 3",
+			flushtest.OneColumnMapping("old", flush.Int64, "v", flush.Text), [2]string{"7", "8"}},
+		{"places of an ENUM as key", "MariaDB", "CREATE TABLE old (id ENUM('z', 'a') PRIMARY KEY, v TEXT" + flushtest.VersionColumn,
+			flushtest.OneColumnMapping("old", flush.Int64, "v", flush.Text), [2]string{"1", "2"}},
+		{"versions of rows", "MariaDB", "CREATE TABLE old (id BIGINT PRIMARY KEY, v text" + flushtest.VersionColumn + " WITH SYSTEM VERSIONING",
+			flushtest.OneColumnMapping("old", flush.Int64, "v", flush.Text), [2]string{"7", "8"}},
+		{"partitions", "PostgreSQL", "CREATE TABLE old (id BIGINT PRIMARY KEY, v text" + flushtest.VersionColumn + " PARTITION BY RANGE (id); CREATE TABLE old1 PARTITION OF old FOR VALUES FROM (0) TO (8); CREATE TABLE old2 PARTITION OF old FOR VALUES FROM (8) TO (99)",
+			flushtest.OneColumnMapping("old", flush.Int64, "v", flush.Text), [2]string{"7", "8"}},
+		{"a default of the type", "PostgreSQL", "CREATE DOMAIN kind AS text NOT NULL DEFAULT 'x'; CREATE TABLE old (id BIGINT PRIMARY KEY, v text, k kind" + flushtest.VersionColumn,
+			flushtest.OneColumnMapping("old", flush.Int64, "v", flush.Text), [2]string{"7", "8"}},
 	} {
 		t.Run(c.what, func(t *testing.T) {
 			storetest.On(t, []string{c.place}, func(t *testing.T, p storetest.Place) {
-				w := newWorldOn(t, p, embeddedRedis(t), c.mapping)
-				w.execAll(strings.Split(c.tables, "; ")...)
-				if err := errors.Join(w.sink.CheckTables(t.Context()), w.sink.CheckWrites(t.Context())); err != nil {
+				w := flushtest.NewWorldOn(t, p, flushtest.StartMiniredis(t), c.mapping)
+				w.Exec(strings.Split(c.tables, "; ")...)
+				if err := errors.Join(w.Sink.CheckTables(t.Context()), w.Sink.CheckWrites(t.Context())); err != nil {
 					t.Error(err)
 				}
 				a, b := "a:"+c.ids[0], "a:"+c.ids[1]
-				w.set(a, "v", "x")
-				w.set(b, "v", "x")
-				w.want(w.pass(), flush.Stats{Keys: 2, Upserts: 2})
-				w.set(b, "v", "y")
-				w.want(w.pass(), flush.Stats{Keys: 1, Upserts: 1})
-				w.rows("SELECT v FROM old ORDER BY v", "x;y")
-				found, err := w.engine(w.conn, nil).Verify(t.Context(), w.sink, flush.VerifyOptions{})
+				w.SetMarked(a, "v", "x")
+				w.SetMarked(b, "v", "x")
+				w.WantStats(w.Pass(), flush.Stats{Keys: 2, Upserts: 2})
+				w.SetMarked(b, "v", "y")
+				w.WantStats(w.Pass(), flush.Stats{Keys: 1, Upserts: 1})
+				w.WantRows("SELECT v FROM old ORDER BY v", "x;y")
+				found, err := w.NewEngine(w.Conn, nil).Verify(t.Context(), w.Sink, flush.VerifyOptions{})
 				if err != nil || found[0].Same != 2 || found[0].Rows != 2 || found[0].Orphans != 0 {
 					t.Errorf("verify: %+v, %v", found, err)
 				}
 				if p.Kind == sqlfence.Postgres {
-					w.wantIndex(c.ids[0])
+					wantIndex(w, c.ids[0])
 				}
-				w.remove(a)
-				w.want(w.pass(), flush.Stats{Keys: 1, Deletes: 1})
-				w.rows("SELECT v FROM old", "y")
+				w.DeleteMarked(a)
+				w.WantStats(w.Pass(), flush.Stats{Keys: 1, Deletes: 1})
+				w.WantRows("SELECT v FROM old", "y")
 			})
 		})
 	}
 }
 
 // wantIndex checks that PostgreSQL can find the rows to delete with the index of the key.
-func (w *world) wantIndex(id string) {
-	w.t.Helper()
-	plan, err := w.engine(w.conn, nil).Plan(w.t.Context(), w.sink, flush.PlanOptions{})
+func wantIndex(w *flushtest.World, id string) {
+	w.T.Helper()
+	plan, err := w.NewEngine(w.Conn, nil).Plan(w.T.Context(), w.Sink, flush.PlanOptions{})
 	if err != nil {
-		w.t.Fatal(err)
+		w.T.Fatal(err)
 	}
 	_, remove, _ := strings.Cut(strings.TrimSuffix(plan.Tables[0].SQL, ";\n"), ";\n")
-	tx, err := w.db.BeginTx(w.t.Context(), nil)
+	tx, err := w.DB.BeginTx(w.T.Context(), nil)
 	if err != nil {
-		w.t.Fatal(err)
+		w.T.Fatal(err)
 	}
 	defer func() { _ = tx.Rollback() }()
-	if _, err := tx.ExecContext(w.t.Context(), "SET LOCAL enable_seqscan = off"); err != nil { // the table is small
-		w.t.Fatal(err)
+	if _, err := tx.ExecContext(w.T.Context(), "SET LOCAL enable_seqscan = off"); err != nil { // the table is small
+		w.T.Fatal(err)
 	}
 	var explained []byte
-	err = tx.QueryRowContext(w.t.Context(), "EXPLAIN (FORMAT JSON) "+strings.ReplaceAll(remove, "$1", "'{"+id+"}'")).Scan(&explained)
+	err = tx.QueryRowContext(w.T.Context(), "EXPLAIN (FORMAT JSON) "+strings.ReplaceAll(remove, "$1", "'{"+id+"}'")).Scan(&explained)
 	if err != nil || !strings.Contains(string(explained), `"Index Cond"`) {
-		w.t.Errorf("%s\nuses no index: %s, %v", remove, explained, err)
+		w.T.Errorf("%s\nuses no index: %s, %v", remove, explained, err)
 	}
 }
 
@@ -149,33 +142,33 @@ func (w *world) wantIndex(id string) {
 func TestTableDoesNotFit(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct{ place, tables, column, want string }{
-		{"PostgreSQL", "CREATE TABLE old (id BIGINT PRIMARY KEY, v inet" + version, "v int64", `the column "v" of the table "old" is of the type inet, which does not take the mapping's type int64: write text in the mapping`},
-		{"PostgreSQL", "CREATE TABLE old (id BIGINT PRIMARY KEY, v timestamptz" + version, "v int64", "write timestamp in the mapping"},
-		{"PostgreSQL", "CREATE TABLE old (id BIGINT PRIMARY KEY, v bytea" + version, "v text", "write bytes in the mapping"},
-		{"PostgreSQL", "CREATE TABLE old (id BIGINT PRIMARY KEY, v text" + version, "v bytes", "write text in the mapping"},
-		{"PostgreSQL", "CREATE TABLE old (id BIGINT PRIMARY KEY, v boolean" + version, "v int64", "write bool in the mapping"},
-		{"PostgreSQL", "CREATE TABLE old (id BIGINT PRIMARY KEY, w INT, v INT GENERATED ALWAYS AS (w + 1) STORED" + version, "v int64", `the column "v" of the table "old" is computed`},
-		{"PostgreSQL", "CREATE TABLE old (id BIGINT PRIMARY KEY, v INT GENERATED ALWAYS AS IDENTITY" + version, "v int64", "take it out of the mapping"},
-		{"PostgreSQL", "CREATE TABLE old (id BIGINT PRIMARY KEY, v text, w text NOT NULL" + version, "v text", `the column "w" of the table "old" is NOT NULL`},
-		{"PostgreSQL", "CREATE TABLE base (id BIGINT PRIMARY KEY, v text" + version + "; CREATE VIEW old AS SELECT * FROM base", "v text", "is a view"},
-		{"PostgreSQL", `CREATE TABLE "Old" (id BIGINT PRIMARY KEY, v text` + version, "v text", `there is no table "old", but "Old"`},
-		{"PostgreSQL", `CREATE TABLE old (id BIGINT PRIMARY KEY, "V" text` + version, "v text", `has no column "v", but "V"`},
-		{"PostgreSQL", "CREATE TABLE old (id BIGINT PRIMARY KEY, v text" + version, "V text", `has no column "V", but "v"`},
-		{"MariaDB", "CREATE TABLE old (id BIGINT PRIMARY KEY, v INT" + version, "v timestamp", "is of the type int(11), which does not take the mapping's type timestamp: write int64 in the mapping"},
-		{"MariaDB", "CREATE TABLE old (id BIGINT PRIMARY KEY, v BIT(8)" + version, "v text", "write uint64 in the mapping"},
-		{"MariaDB", "CREATE TABLE old (id BIGINT PRIMARY KEY, w INT, v INT AS (w + 1) VIRTUAL" + version, "v int64", `the column "v" of the table "old" is computed`},
-		{"MariaDB", "CREATE TABLE old (id BIGINT PRIMARY KEY, w INT, v INT AS (w + 1) STORED" + version, "v int64", `the column "v" of the table "old" is computed`},
-		{"MariaDB", "CREATE TABLE base (id BIGINT PRIMARY KEY, v text" + version + "; CREATE VIEW old AS SELECT * FROM base", "v text", "is a view"},
-		{"MySQL", "CREATE TABLE old (id BIGINT PRIMARY KEY, v INT" + version, "v timestamp", "is of the type int, which does not take the mapping's type timestamp: write int64 in the mapping"},
-		{"MySQL", "CREATE TABLE old (id BIGINT PRIMARY KEY, v BIT(8)" + version, "v text", "write uint64 in the mapping"},
-		{"MySQL", "CREATE TABLE old (id BIGINT PRIMARY KEY, v JSON" + version, "v bytes", "write json in the mapping"},
-		{"MySQL", "CREATE TABLE old (id BIGINT PRIMARY KEY, w INT, v INT AS (w + 1)" + version, "v int64", `the column "v" of the table "old" is computed`},
-		{"MySQL", "CREATE TABLE base (id BIGINT PRIMARY KEY, v text" + version + "; CREATE VIEW old AS SELECT * FROM base", "v text", "is a view"},
-		{"MySQL", "CREATE TABLE old (id BIGINT PRIMARY KEY, v text, w INT NOT NULL INVISIBLE" + version, "v text", `the column "w" of the table "old" is NOT NULL`},
-		{"MySQL", "SET sql_generate_invisible_primary_key = 1; CREATE TABLE old (id BIGINT, v text" + version, "v text", `has the primary key (my_row_id), and the mapping has the key (id)`},
-		{"SQLite", "CREATE TABLE old (id INTEGER PRIMARY KEY, w INT, v INT AS (w + 1)" + version, "v int64", `the column "v" of the table "old" is computed`},
-		{"SQLite", "CREATE TABLE old (id INTEGER PRIMARY KEY, w INT, v INT AS (w + 1) STORED" + version, "v int64", `the column "v" of the table "old" is computed`},
-		{"SQLite", "CREATE TABLE base (id INTEGER PRIMARY KEY, v text" + version + "; CREATE VIEW old AS SELECT * FROM base", "v text", "is a view"},
+		{"PostgreSQL", "CREATE TABLE old (id BIGINT PRIMARY KEY, v inet" + flushtest.VersionColumn, "v int64", `the column "v" of the table "old" is of the type inet, which does not take the mapping's type int64: write text in the mapping`},
+		{"PostgreSQL", "CREATE TABLE old (id BIGINT PRIMARY KEY, v timestamptz" + flushtest.VersionColumn, "v int64", "write timestamp in the mapping"},
+		{"PostgreSQL", "CREATE TABLE old (id BIGINT PRIMARY KEY, v bytea" + flushtest.VersionColumn, "v text", "write bytes in the mapping"},
+		{"PostgreSQL", "CREATE TABLE old (id BIGINT PRIMARY KEY, v text" + flushtest.VersionColumn, "v bytes", "write text in the mapping"},
+		{"PostgreSQL", "CREATE TABLE old (id BIGINT PRIMARY KEY, v boolean" + flushtest.VersionColumn, "v int64", "write bool in the mapping"},
+		{"PostgreSQL", "CREATE TABLE old (id BIGINT PRIMARY KEY, w INT, v INT GENERATED ALWAYS AS (w + 1) STORED" + flushtest.VersionColumn, "v int64", `the column "v" of the table "old" is computed`},
+		{"PostgreSQL", "CREATE TABLE old (id BIGINT PRIMARY KEY, v INT GENERATED ALWAYS AS IDENTITY" + flushtest.VersionColumn, "v int64", "take it out of the mapping"},
+		{"PostgreSQL", "CREATE TABLE old (id BIGINT PRIMARY KEY, v text, w text NOT NULL" + flushtest.VersionColumn, "v text", `the column "w" of the table "old" is NOT NULL`},
+		{"PostgreSQL", "CREATE TABLE base (id BIGINT PRIMARY KEY, v text" + flushtest.VersionColumn + "; CREATE VIEW old AS SELECT * FROM base", "v text", "is a view"},
+		{"PostgreSQL", `CREATE TABLE "Old" (id BIGINT PRIMARY KEY, v text` + flushtest.VersionColumn, "v text", `there is no table "old", but "Old"`},
+		{"PostgreSQL", `CREATE TABLE old (id BIGINT PRIMARY KEY, "V" text` + flushtest.VersionColumn, "v text", `has no column "v", but "V"`},
+		{"PostgreSQL", "CREATE TABLE old (id BIGINT PRIMARY KEY, v text" + flushtest.VersionColumn, "V text", `has no column "V", but "v"`},
+		{"MariaDB", "CREATE TABLE old (id BIGINT PRIMARY KEY, v INT" + flushtest.VersionColumn, "v timestamp", "is of the type int(11), which does not take the mapping's type timestamp: write int64 in the mapping"},
+		{"MariaDB", "CREATE TABLE old (id BIGINT PRIMARY KEY, v BIT(8)" + flushtest.VersionColumn, "v text", "write uint64 in the mapping"},
+		{"MariaDB", "CREATE TABLE old (id BIGINT PRIMARY KEY, w INT, v INT AS (w + 1) VIRTUAL" + flushtest.VersionColumn, "v int64", `the column "v" of the table "old" is computed`},
+		{"MariaDB", "CREATE TABLE old (id BIGINT PRIMARY KEY, w INT, v INT AS (w + 1) STORED" + flushtest.VersionColumn, "v int64", `the column "v" of the table "old" is computed`},
+		{"MariaDB", "CREATE TABLE base (id BIGINT PRIMARY KEY, v text" + flushtest.VersionColumn + "; CREATE VIEW old AS SELECT * FROM base", "v text", "is a view"},
+		{"MySQL", "CREATE TABLE old (id BIGINT PRIMARY KEY, v INT" + flushtest.VersionColumn, "v timestamp", "is of the type int, which does not take the mapping's type timestamp: write int64 in the mapping"},
+		{"MySQL", "CREATE TABLE old (id BIGINT PRIMARY KEY, v BIT(8)" + flushtest.VersionColumn, "v text", "write uint64 in the mapping"},
+		{"MySQL", "CREATE TABLE old (id BIGINT PRIMARY KEY, v JSON" + flushtest.VersionColumn, "v bytes", "write json in the mapping"},
+		{"MySQL", "CREATE TABLE old (id BIGINT PRIMARY KEY, w INT, v INT AS (w + 1)" + flushtest.VersionColumn, "v int64", `the column "v" of the table "old" is computed`},
+		{"MySQL", "CREATE TABLE base (id BIGINT PRIMARY KEY, v text" + flushtest.VersionColumn + "; CREATE VIEW old AS SELECT * FROM base", "v text", "is a view"},
+		{"MySQL", "CREATE TABLE old (id BIGINT PRIMARY KEY, v text, w INT NOT NULL INVISIBLE" + flushtest.VersionColumn, "v text", `the column "w" of the table "old" is NOT NULL`},
+		{"MySQL", "SET sql_generate_invisible_primary_key = 1; CREATE TABLE old (id BIGINT, v text" + flushtest.VersionColumn, "v text", `has the primary key (my_row_id), and the mapping has the key (id)`},
+		{"SQLite", "CREATE TABLE old (id INTEGER PRIMARY KEY, w INT, v INT AS (w + 1)" + flushtest.VersionColumn, "v int64", `the column "v" of the table "old" is computed`},
+		{"SQLite", "CREATE TABLE old (id INTEGER PRIMARY KEY, w INT, v INT AS (w + 1) STORED" + flushtest.VersionColumn, "v int64", `the column "v" of the table "old" is computed`},
+		{"SQLite", "CREATE TABLE base (id INTEGER PRIMARY KEY, v text" + flushtest.VersionColumn + "; CREATE VIEW old AS SELECT * FROM base", "v text", "is a view"},
 	} {
 		t.Run(c.want, func(t *testing.T) {
 			p := storetest.NewPlace(t, c.place)
@@ -184,7 +177,7 @@ func TestTableDoesNotFit(t *testing.T) {
 				storetest.Exec(t, db, statement)
 			}
 			name, typ, _ := strings.Cut(c.column, " ")
-			sink, err := flush.NewSQL(db, p.Kind, []flush.Mapping{oldMapping("old", flush.Int64, name, flush.Type(typ))})
+			sink, err := flush.NewSQL(db, p.Kind, []flush.Mapping{flushtest.OneColumnMapping("old", flush.Int64, name, flush.Type(typ))})
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -245,30 +238,30 @@ func TestKeysOfOneRow(t *testing.T) {
 		}
 		var mappings []flush.Mapping
 		for i, c := range columns[place] {
-			m := oldMapping(fmt.Sprint("one", i), c.typ, "v", flush.Text)
+			m := flushtest.OneColumnMapping(fmt.Sprint("one", i), c.typ, "v", flush.Text)
 			m.Keys, m.Scan, m.ScanDeletes = m.Table+":{id*}", time.Hour, 1
 			mappings = append(mappings, m)
-			storetest.Exec(t, db, "CREATE TABLE "+m.Table+" (id "+c.declared+" NOT NULL PRIMARY KEY, v TEXT"+version)
+			storetest.Exec(t, db, "CREATE TABLE "+m.Table+" (id "+c.declared+" NOT NULL PRIMARY KEY, v TEXT"+flushtest.VersionColumn)
 		}
-		w := newWorldOn(t, p, realRedis(t), mappings...)
+		w := flushtest.NewWorldOn(t, p, flushtest.StartRedis(t), mappings...)
 		for i, c := range columns[place] {
 			table := mappings[i].Table
-			w.set(table+":"+c.ids[0], "v", "x")
-			w.pass()
-			w.set(table+":"+c.ids[1], "v", "x")
-			w.pass()
-			w.rows("SELECT count(*) FROM "+table, "1")
-			_, err := w.engine(w.conn, nil).Verify(t.Context(), w.sink, flush.VerifyOptions{Table: table, Repair: true, Deletes: 1})
+			w.SetMarked(table+":"+c.ids[0], "v", "x")
+			w.Pass()
+			w.SetMarked(table+":"+c.ids[1], "v", "x")
+			w.Pass()
+			w.WantRows("SELECT count(*) FROM "+table, "1")
+			_, err := w.NewEngine(w.Conn, nil).Verify(t.Context(), w.Sink, flush.VerifyOptions{Table: table, Repair: true, Deletes: 1})
 			if err == nil || !strings.Contains(err.Error(), c.want) {
 				t.Errorf("%s as %s: verify: got %v, want %q", c.declared, c.typ, err, c.want)
 				continue
 			}
-			w.wantNoScanDeletes(table, c.ids[0], c.want)
-			refused := w.sink.CheckTables(t.Context())
+			wantNoScanDeletes(w, table, c.ids[0], c.want)
+			refused := w.Sink.CheckTables(t.Context())
 			if c.typ == flush.Bytes && strings.Contains(fmt.Sprint(refused), "table "+table+" ") {
 				t.Errorf("a bytes key, which the first release accepts, is refused: %v", refused)
 			}
-			warned, lerr := w.sink.Losses(t.Context())
+			warned, lerr := w.Sink.Losses(t.Context())
 			if told := fmt.Sprint(refused, warned); lerr != nil || !strings.Contains(told, errors.Unwrap(err).Error()) {
 				t.Errorf("%s as %s: check: got %s, %v, want %v", c.declared, c.typ, told, lerr, err)
 			}
@@ -279,30 +272,30 @@ func TestKeysOfOneRow(t *testing.T) {
 			storetest.Exec(t, db, "ALTER TABLE "+remedy)
 			o := flush.VerifyOptions{Table: table, Repair: true, Deletes: 1}
 			for range 2 { // the first run marks the missing rows
-				if _, err := w.engine(w.conn, nil).Verify(t.Context(), w.sink, o); err != nil {
+				if _, err := w.NewEngine(w.Conn, nil).Verify(t.Context(), w.Sink, o); err != nil {
 					t.Errorf("%s as %s: after the remedy: %v", c.declared, c.typ, err)
 				}
-				w.pass()
+				w.Pass()
 			}
-			w.rows("SELECT count(*) FROM "+table, "2")
+			w.WantRows("SELECT count(*) FROM "+table, "2")
 		}
 	})
 }
 
 // wantNoScanDeletes checks that a scan leaves the row of a missing key, because another key has the same row.
-func (w *world) wantNoScanDeletes(table, id, want string) {
-	w.t.Helper()
-	e := w.engine(w.conn, nil)
-	if _, err := e.Scan(w.t.Context(), table); err != nil {
-		w.t.Error(err)
+func wantNoScanDeletes(w *flushtest.World, table, id, want string) {
+	w.T.Helper()
+	e := w.NewEngine(w.Conn, nil)
+	if _, err := e.Scan(w.T.Context(), table); err != nil {
+		w.T.Error(err)
 	}
-	w.do("DEL", table+":"+id)
-	if result, err := e.Scan(w.t.Context(), table); err == nil || !strings.Contains(err.Error(), want) || result.Gone != 1 || result.Deleted != 0 {
-		w.t.Errorf("scan of %s: %+v, %v; want %q", table, result, err, want)
+	w.Do("DEL", table+":"+id)
+	if result, err := e.Scan(w.T.Context(), table); err == nil || !strings.Contains(err.Error(), want) || result.Gone != 1 || result.Deleted != 0 {
+		w.T.Errorf("scan of %s: %+v, %v; want %q", table, result, err, want)
 	}
-	w.pass()
-	w.rows("SELECT count(*) FROM "+table, "1")
-	w.do("HSET", table+":"+id, "v", "x")
+	w.Pass()
+	w.WantRows("SELECT count(*) FROM "+table, "1")
+	w.Do("HSET", table+":"+id, "v", "x")
 }
 
 // TestKeysBeyondColumn: a key that its column can't have parks alone. Verify still works, and so does the
@@ -315,50 +308,50 @@ func TestKeysBeyondColumn(t *testing.T) {
 		typ           flush.Type
 		good, bad     string
 	}{
-		{"PostgreSQL", "CREATE TABLE old (id bigint PRIMARY KEY, v text" + version, flush.Uint64, "7", "18446744073709551615"},
-		{"PostgreSQL", "CREATE TABLE old (id smallint PRIMARY KEY, v text" + version, flush.Int64, "7", "40000"},
-		{"PostgreSQL", "CREATE TYPE state AS ENUM ('open'); CREATE TABLE old (id state PRIMARY KEY, v text" + version, flush.Text, "open", "lost"},
-		{"PostgreSQL", "CREATE TABLE old (id varchar(3) PRIMARY KEY, v text" + version, flush.Int64, "7", "1234"},
-		{"MariaDB", "CREATE TABLE old (id ENUM('open') COLLATE utf8mb4_nopad_bin PRIMARY KEY, v text" + version, flush.Text, "open", "lost"},
-		{"MariaDB", "CREATE TABLE old (id ENUM('open') COLLATE utf8mb4_nopad_bin PRIMARY KEY, v text" + version, flush.Text, "open", "open "}, // it ignores the space
-		{"PostgreSQL", "CREATE TABLE old (id varchar(3) PRIMARY KEY, v text" + version, flush.Text, "ab ", "ab  "},                            // it cuts off spaces that do not fit
-		{"MariaDB", "CREATE TABLE old (id VARCHAR(3) COLLATE utf8mb4_nopad_bin PRIMARY KEY, v text" + version, flush.Text, "ab ", "ab  "},
-		{"MariaDB", "CREATE TABLE old (id VARCHAR(3) PRIMARY KEY, v text" + version, flush.Int64, "7", "1234"},
-		{"PostgreSQL", "CREATE TABLE old (id char(3) PRIMARY KEY, v text" + version, flush.Text, "ab", "ab "}, // a CHAR has no spaces at its end
-		{"MariaDB", "CREATE TABLE old (id CHAR(3) COLLATE utf8mb4_nopad_bin PRIMARY KEY, v text" + version, flush.Text, "ab", "ab "},
-		{"MariaDB", "CREATE TABLE old (id CHAR(40) COLLATE utf8mb4_nopad_bin PRIMARY KEY, v text" + version, flush.Bytes, "ab", "ab "},
-		{"MySQL", "CREATE TABLE old (id CHAR(40) COLLATE utf8mb4_0900_bin PRIMARY KEY, v text" + version, flush.Bytes, "ab", "ab "},
-		{"MariaDB", "CREATE TABLE old (id BINARY(4) PRIMARY KEY, v text" + version, flush.Bytes, "abcd", "ab"}, // a BINARY is filled up with zeros
-		{"MySQL", "CREATE TABLE old (id ENUM('open') COLLATE utf8mb4_0900_bin PRIMARY KEY, v text" + version, flush.Text, "open", "lost"},
-		{"MySQL", "CREATE TABLE old (id ENUM('open') COLLATE utf8mb4_0900_bin PRIMARY KEY, v text" + version, flush.Text, "open", "open "},
-		{"MySQL", "CREATE TABLE old (id VARCHAR(3) COLLATE utf8mb4_0900_bin PRIMARY KEY, v text" + version, flush.Text, "ab ", "ab  "},
-		{"MySQL", "CREATE TABLE old (id CHAR(3) COLLATE utf8mb4_0900_bin PRIMARY KEY, v text" + version, flush.Text, "ab", "ab "},
+		{"PostgreSQL", "CREATE TABLE old (id bigint PRIMARY KEY, v text" + flushtest.VersionColumn, flush.Uint64, "7", "18446744073709551615"},
+		{"PostgreSQL", "CREATE TABLE old (id smallint PRIMARY KEY, v text" + flushtest.VersionColumn, flush.Int64, "7", "40000"},
+		{"PostgreSQL", "CREATE TYPE state AS ENUM ('open'); CREATE TABLE old (id state PRIMARY KEY, v text" + flushtest.VersionColumn, flush.Text, "open", "lost"},
+		{"PostgreSQL", "CREATE TABLE old (id varchar(3) PRIMARY KEY, v text" + flushtest.VersionColumn, flush.Int64, "7", "1234"},
+		{"MariaDB", "CREATE TABLE old (id ENUM('open') COLLATE utf8mb4_nopad_bin PRIMARY KEY, v text" + flushtest.VersionColumn, flush.Text, "open", "lost"},
+		{"MariaDB", "CREATE TABLE old (id ENUM('open') COLLATE utf8mb4_nopad_bin PRIMARY KEY, v text" + flushtest.VersionColumn, flush.Text, "open", "open "}, // it ignores the space
+		{"PostgreSQL", "CREATE TABLE old (id varchar(3) PRIMARY KEY, v text" + flushtest.VersionColumn, flush.Text, "ab ", "ab  "},                            // it cuts off spaces that do not fit
+		{"MariaDB", "CREATE TABLE old (id VARCHAR(3) COLLATE utf8mb4_nopad_bin PRIMARY KEY, v text" + flushtest.VersionColumn, flush.Text, "ab ", "ab  "},
+		{"MariaDB", "CREATE TABLE old (id VARCHAR(3) PRIMARY KEY, v text" + flushtest.VersionColumn, flush.Int64, "7", "1234"},
+		{"PostgreSQL", "CREATE TABLE old (id char(3) PRIMARY KEY, v text" + flushtest.VersionColumn, flush.Text, "ab", "ab "}, // a CHAR has no spaces at its end
+		{"MariaDB", "CREATE TABLE old (id CHAR(3) COLLATE utf8mb4_nopad_bin PRIMARY KEY, v text" + flushtest.VersionColumn, flush.Text, "ab", "ab "},
+		{"MariaDB", "CREATE TABLE old (id CHAR(40) COLLATE utf8mb4_nopad_bin PRIMARY KEY, v text" + flushtest.VersionColumn, flush.Bytes, "ab", "ab "},
+		{"MySQL", "CREATE TABLE old (id CHAR(40) COLLATE utf8mb4_0900_bin PRIMARY KEY, v text" + flushtest.VersionColumn, flush.Bytes, "ab", "ab "},
+		{"MariaDB", "CREATE TABLE old (id BINARY(4) PRIMARY KEY, v text" + flushtest.VersionColumn, flush.Bytes, "abcd", "ab"}, // a BINARY is filled up with zeros
+		{"MySQL", "CREATE TABLE old (id ENUM('open') COLLATE utf8mb4_0900_bin PRIMARY KEY, v text" + flushtest.VersionColumn, flush.Text, "open", "lost"},
+		{"MySQL", "CREATE TABLE old (id ENUM('open') COLLATE utf8mb4_0900_bin PRIMARY KEY, v text" + flushtest.VersionColumn, flush.Text, "open", "open "},
+		{"MySQL", "CREATE TABLE old (id VARCHAR(3) COLLATE utf8mb4_0900_bin PRIMARY KEY, v text" + flushtest.VersionColumn, flush.Text, "ab ", "ab  "},
+		{"MySQL", "CREATE TABLE old (id CHAR(3) COLLATE utf8mb4_0900_bin PRIMARY KEY, v text" + flushtest.VersionColumn, flush.Text, "ab", "ab "},
 	} {
 		t.Run(c.place+" "+c.bad, func(t *testing.T) {
-			w := newWorldOn(t, storetest.NewPlace(t, c.place), embeddedRedis(t), oldMapping("old", c.typ, "v", flush.Text))
-			w.execAll(strings.Split(c.tables, "; ")...)
-			w.set("a:"+c.good, "v", "x")
-			w.set("a:"+c.bad, "v", "x")
-			w.want(w.pass(), flush.Stats{Keys: 2, Upserts: 1, Parked: 1})
+			w := flushtest.NewWorldOn(t, storetest.NewPlace(t, c.place), flushtest.StartMiniredis(t), flushtest.OneColumnMapping("old", c.typ, "v", flush.Text))
+			w.Exec(strings.Split(c.tables, "; ")...)
+			w.SetMarked("a:"+c.good, "v", "x")
+			w.SetMarked("a:"+c.bad, "v", "x")
+			w.WantStats(w.Pass(), flush.Stats{Keys: 2, Upserts: 1, Parked: 1})
 			unmarked := "a:" + c.bad[:len(c.bad)-1] + "1"
-			w.do("HSET", unmarked, "v", "x")
-			found, err := w.engine(w.conn, nil).Verify(t.Context(), w.sink, flush.VerifyOptions{Deletes: 1, Repair: true})
+			w.Do("HSET", unmarked, "v", "x")
+			found, err := w.NewEngine(w.Conn, nil).Verify(t.Context(), w.Sink, flush.VerifyOptions{Deletes: 1, Repair: true})
 			if err != nil || found[0].Same != 1 || found[0].Differ+found[0].Unreadable != 1 || found[0].Orphans != 0 {
 				t.Errorf("verify: %+v, %v", found, err)
 			}
-			w.remove("a:" + c.bad)
-			w.remove(unmarked)
-			if s := w.pass(); s.Parked != 0 {
+			w.DeleteMarked("a:" + c.bad)
+			w.DeleteMarked(unmarked)
+			if s := w.Pass(); s.Parked != 0 {
 				t.Errorf("deleted: %+v", s)
 			}
-			w.rows("SELECT count(*) FROM old", "1")
+			w.WantRows("SELECT count(*) FROM old", "1")
 		})
 	}
 }
 
 // TestTableCannotBeWritten: a table has the right columns, but this user, or an upsert, can't write to it.
 func TestTableCannotBeWritten(t *testing.T) {
-	const table = "CREATE TABLE old (id BIGINT PRIMARY KEY, v text" + version
+	const table = "CREATE TABLE old (id BIGINT PRIMARY KEY, v text" + flushtest.VersionColumn
 	for _, c := range []struct{ what, place, statements, code string }{
 		{"rights", "PostgreSQL", "DROP ROLE IF EXISTS reader; CREATE ROLE reader LOGIN; GRANT SELECT, INSERT ON old TO reader", "42501"},
 		{"rights", "MariaDB", "CREATE OR REPLACE USER reader IDENTIFIED BY 'pw'; GRANT SELECT, INSERT ON old TO reader", "1142"},
@@ -377,7 +370,7 @@ func TestTableCannotBeWritten(t *testing.T) {
 			}
 			u.User = url.UserPassword("reader", "pw")
 			p.URL = u.String()
-			sink, err := flush.NewSQL(p.Open(t), p.Kind, []flush.Mapping{oldMapping("old", flush.Int64, "v", flush.Text)})
+			sink, err := flush.NewSQL(p.Open(t), p.Kind, []flush.Mapping{flushtest.OneColumnMapping("old", flush.Int64, "v", flush.Text)})
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -399,8 +392,8 @@ func TestSQLiteTypes(t *testing.T) {
 	p := storetest.NewPlace(t, "SQLite")
 	m := flush.Mapping{Keys: "a:{id}", Table: "a", Create: true, Key: []flush.Column{{Name: "id", Type: flush.Int64}}, Columns: []flush.Column{
 		{Name: "t", Type: flush.Text}, {Name: "b", Type: flush.Bytes}, {Name: "r", Type: flush.Float64}, {Name: "i", Type: flush.Int64}}}
-	w := newWorldOn(t, p, embeddedRedis(t), m)
-	if schema := p.Schema(t, w.db); strings.Contains(schema, "STRICT") {
+	w := flushtest.NewWorldOn(t, p, flushtest.StartMiniredis(t), m)
+	if schema := p.Schema(t, w.DB); strings.Contains(schema, "STRICT") {
 		t.Error(schema)
 	}
 	for values, good := range map[string]bool{
@@ -408,7 +401,7 @@ func TestSQLiteTypes(t *testing.T) {
 		"x'61', 'x', x'61', 1.5, 1": false, "11, x'61', x'61', 1.5, 1": false, "12, 'x', 'y', 1.5, 1": false, "13, 'x', 5, 1.5, 1": false,
 		"14, 'x', x'61', 'y', 1": false, "15, 'x', x'61', x'61', 1": false, "16, 'x', x'61', 1.5, 'y'": false, "17, 'x', x'61', 1.5, 1.5": false, "18, 'x', x'61', 1.5, x'61'": false, "19, 'x', x'61', 1.5, 1e300": false,
 	} {
-		if _, err := w.db.ExecContext(t.Context(), "INSERT INTO a VALUES ("+values+", 0)"); (err == nil) != good {
+		if _, err := w.DB.ExecContext(t.Context(), "INSERT INTO a VALUES ("+values+", 0)"); (err == nil) != good {
 			t.Errorf("(%s): %v", values, err)
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/lockkeeper/lockkeeper/flush"
+	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
 	"github.com/lockkeeper/lockkeeper/internal/storetest"
 	"github.com/lockkeeper/lockkeeper/internal/testcost"
 )
@@ -188,66 +189,66 @@ func TestExistingColumns(t *testing.T) {
 			}
 		}
 		var mappings []flush.Mapping
-		list := sampleIfShort(columns[strings.ReplaceAll(name, "_", " ")])
+		list := flushtest.SampleIfShort(columns[strings.ReplaceAll(name, "_", " ")])
 		for i, c := range list {
 			declared := strings.ReplaceAll(c.declared, "%d", fmt.Sprint(i))
 			storetest.Exec(t, db, fmt.Sprintf("CREATE TABLE old%d (id BIGINT NOT NULL PRIMARY KEY, v%d %s, lockkeeper_version BIGINT NOT NULL DEFAULT 0)", i, i, declared))
 			mappings = append(mappings, flush.Mapping{Keys: fmt.Sprintf("old%d:{id}", i), Table: fmt.Sprintf("old%d", i),
 				Key: []flush.Column{{Name: "id", Type: flush.Int64}}, Columns: []flush.Column{{Name: fmt.Sprintf("v%d", i), Field: "v", Type: c.typ}}})
 		}
-		w := newWorldOn(t, p, realRedis(t), mappings...)
-		if err := w.sink.CheckTables(t.Context()); err != nil {
+		w := flushtest.NewWorldOn(t, p, flushtest.StartRedis(t), mappings...)
+		if err := w.Sink.CheckTables(t.Context()); err != nil {
 			t.Error(err)
 		}
 		parked := 0
 		for i, c := range list {
-			w.set(fmt.Sprintf("old%d:1", i), "v", c.good)
-			w.set(fmt.Sprintf("old%d:2", i), "other", "NULL")
-			w.set(fmt.Sprintf("old%d:4", i), "v", c.other)
+			w.SetMarked(fmt.Sprintf("old%d:1", i), "v", c.good)
+			w.SetMarked(fmt.Sprintf("old%d:2", i), "other", "NULL")
+			w.SetMarked(fmt.Sprintf("old%d:4", i), "v", c.other)
 			if c.bad != "" {
-				w.set(fmt.Sprintf("old%d:3", i), "v", c.bad)
+				w.SetMarked(fmt.Sprintf("old%d:3", i), "v", c.bad)
 				parked++
 			}
 		}
-		w.want(w.pass(), flush.Stats{Keys: 3*len(list) + parked, Upserts: 3 * len(list), Parked: parked})
+		w.WantStats(w.Pass(), flush.Stats{Keys: 3*len(list) + parked, Upserts: 3 * len(list), Parked: parked})
 		for i, c := range list {
 			if c.stored == "" {
 				c.stored = c.good
 			}
 			cast := map[bool]string{true: "::text"}[strings.HasPrefix(name, "PostgreSQL")]
-			if got := dump(t, db, fmt.Sprintf("SELECT id, v%d%s FROM old%d WHERE id < 3 ORDER BY id", i, cast, i)); got != "1 "+c.stored+";2 -" {
+			if got := flushtest.QueryText(t, db, fmt.Sprintf("SELECT id, v%d%s FROM old%d WHERE id < 3 ORDER BY id", i, cast, i)); got != "1 "+c.stored+";2 -" {
 				t.Errorf("%s as %s: the table has %q, want %q", c.declared, c.typ, got, c.stored)
 			}
 		}
 		for i, c := range list {
 			if c.bad != "" && !strings.Contains(c.declared, "CHECK") { // a CHECK may be about several columns
-				if p := w.onePark(fmt.Sprintf("old%d:3", i)); p.Column != fmt.Sprint("v", i) || !strings.HasPrefix(p.Reason, `the database refuses it: field "v": `) {
+				if p := w.GetParked(fmt.Sprintf("old%d:3", i)); p.Column != fmt.Sprint("v", i) || !strings.HasPrefix(p.Reason, `the database refuses it: field "v": `) {
 					t.Errorf("%s as %s: parked without column or remedy: %+v", c.declared, c.typ, p)
 				}
 			}
 		}
-		w.compareOld(list)
+		compareOld(w, list)
 		var loadable []flush.Mapping // a float has lost the digits of a decimal
 		for i, c := range list {
 			if !strings.HasPrefix(string(c.typ), "decimal") || !slices.Contains([]string{"real", "double precision", "FLOAT"}, c.declared) {
 				loadable = append(loadable, mappings[i])
 			}
 		}
-		w.withMappings(loadable...).loadAndFlushAgain()
+		w.WithMappings(loadable...).LoadAndFlushAgain()
 	})
 }
 
 // compareOld checks that verify reports no difference if a column only spells a value in its own way. It
 // reports all others: in the database, on Redis, and for a value that the column can't have.
-func (w *world) compareOld(list []oldColumn) {
-	w.t.Helper()
+func compareOld(w *flushtest.World, list []oldColumn) {
+	w.T.Helper()
 	verify := func(what string, differ func(c *oldColumn) int) {
-		w.t.Helper()
-		found := w.verify(flush.VerifyOptions{Repair: true})
+		w.T.Helper()
+		found := w.Verify(flush.VerifyOptions{Repair: true})
 		for i := range list {
 			v, want := found[fmt.Sprint("old", i)], differ(&list[i])
 			if v.Differ+v.Unreadable != want || v.Same != 3-want || v.Orphans > 0 {
-				w.t.Errorf("%s as %s: %s: want %d differences: %+v", list[i].declared, list[i].typ, what, want, v)
+				w.T.Errorf("%s as %s: %s: want %d differences: %+v", list[i].declared, list[i].typ, what, want, v)
 			}
 		}
 	}
@@ -255,19 +256,19 @@ func (w *world) compareOld(list []oldColumn) {
 	one := func(*oldColumn) int { return 1 }
 	verify("flushed", none)
 	for i := range list {
-		storetest.Exec(w.t, w.db, fmt.Sprintf("UPDATE old%d SET v%d = (SELECT v%d FROM (SELECT * FROM old%d WHERE id = 4) AS o) WHERE id = 1", i, i, i, i))
+		storetest.Exec(w.T, w.DB, fmt.Sprintf("UPDATE old%d SET v%d = (SELECT v%d FROM (SELECT * FROM old%d WHERE id = 4) AS o) WHERE id = 1", i, i, i, i))
 	}
 	verify("changed in the database", one)
-	w.pass() // without this repair, two keys would differ next
+	w.Pass() // without this repair, two keys would differ next
 	for i, c := range list {
-		w.do("HSET", fmt.Sprintf("old%d:4", i), "v", c.good)
+		w.Do("HSET", fmt.Sprintf("old%d:4", i), "v", c.good)
 	}
 	verify("changed on Redis", one)
-	w.pass()
+	w.Pass()
 	verify("repaired", none)
 	for i, c := range list {
 		if c.bad != "" {
-			w.do("HSET", fmt.Sprintf("old%d:1", i), "v", c.bad)
+			w.Do("HSET", fmt.Sprintf("old%d:1", i), "v", c.bad)
 		}
 	}
 	verify("spoilt on Redis", func(c *oldColumn) int { return min(1, len(c.bad)) })
@@ -275,24 +276,24 @@ func (w *world) compareOld(list []oldColumn) {
 
 // TestExistingElements: elements and entries are compared like the values of a single row.
 func TestExistingElements(t *testing.T) {
-	ms := []flush.Mapping{oldMapping("item", flush.Int64, "price", flush.Float64), oldMapping("entry", flush.Int64, "price", flush.Float64)}
+	ms := []flush.Mapping{flushtest.OneColumnMapping("item", flush.Int64, "price", flush.Float64), flushtest.OneColumnMapping("entry", flush.Int64, "price", flush.Float64)}
 	ms[0].Keys, ms[0].Source, ms[0].Columns[0].Field = "item:{id}", flush.Lists, "value"
 	ms[0].Columns = append(ms[0].Columns, flush.Column{Name: "place", Field: "position", Type: flush.Int64})
 	ms[1].Keys, ms[1].Source = "entry:{id}", flush.Streams
 	ms[1].Columns = append(ms[1].Columns, flush.Column{Name: "place", Field: "id", Type: flush.Text})
-	onPlaces(t, servers, func(t *testing.T, w *world) {
-		storetest.Exec(t, w.db, "CREATE TABLE item (id BIGINT, place BIGINT, price DECIMAL(9,2), PRIMARY KEY (id, place)"+version)
-		storetest.Exec(t, w.db, "CREATE TABLE entry (id BIGINT, place VARCHAR(50), price DECIMAL(9,2), PRIMARY KEY (id, place)"+version)
+	flushtest.OnDatabases(t, flushtest.DatabaseServers, func(t *testing.T, w *flushtest.World) {
+		storetest.Exec(t, w.DB, "CREATE TABLE item (id BIGINT, place BIGINT, price DECIMAL(9,2), PRIMARY KEY (id, place)"+flushtest.VersionColumn)
+		storetest.Exec(t, w.DB, "CREATE TABLE entry (id BIGINT, place VARCHAR(50), price DECIMAL(9,2), PRIMARY KEY (id, place)"+flushtest.VersionColumn)
 		for _, id := range []string{"1", "2"} {
-			w.change("item:"+id, "RPUSH", "1.005", "2.0049")
-			w.change("entry:"+id, "XADD", "1-1", "v", "1.005")
-			w.change("entry:"+id, "XADD", "1-2", "v", "2.0049")
+			w.DoMarked("item:"+id, "RPUSH", "1.005", "2.0049")
+			w.DoMarked("entry:"+id, "XADD", "1-1", "v", "1.005")
+			w.DoMarked("entry:"+id, "XADD", "1-2", "v", "2.0049")
 		}
-		w.pass()
-		w.wantVerified(w.verify(flush.VerifyOptions{}), nil)
+		w.Pass()
+		wantVerified(w, w.Verify(flush.VerifyOptions{}), nil)
 		for _, m := range ms {
-			storetest.Exec(t, w.db, "UPDATE "+m.Table+" SET price = 2.01 WHERE id = 2 AND price = 2")
+			storetest.Exec(t, w.DB, "UPDATE "+m.Table+" SET price = 2.01 WHERE id = 2 AND price = 2")
 		}
-		w.wantVerified(w.verify(flush.VerifyOptions{}), map[string]flush.Verified{"item": {Keys: 2, Rows: 2, Same: 1, Differ: 1}, "entry": {Keys: 2, Same: 1, Differ: 1}})
+		wantVerified(w, w.Verify(flush.VerifyOptions{}), map[string]flush.Verified{"item": {Keys: 2, Rows: 2, Same: 1, Differ: 1}, "entry": {Keys: 2, Same: 1, Differ: 1}})
 	}, ms...)
 }

@@ -7,38 +7,39 @@ import (
 	"testing"
 
 	"github.com/lockkeeper/lockkeeper/flush"
+	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
 	"github.com/lockkeeper/lockkeeper/internal/storetest"
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
 
 func TestChangedDuringThePass(t *testing.T) {
 	t.Parallel()
-	eachRedis(t, func(t *testing.T, w *world) {
-		for _, at := range []step{page, read, ack} { // before it
-			tap := w.tap()
-			s := w.begin(w.engine(tap, nil))
-			w.set("player:1", "name", "warm up")
-			w.passOf(s)
+	flushtest.OnEachRedis(t, func(t *testing.T, w *flushtest.World) {
+		for _, at := range []flushtest.Step{flushtest.StepPage, flushtest.StepRead, flushtest.StepAck} { // before it
+			tap := flushtest.NewTap(w)
+			s := w.Begin(w.NewEngine(tap, nil))
+			w.SetMarked("player:1", "name", "warm up")
+			w.PassOf(s)
 
-			w.set("player:1", "name", "old")
-			w.set("player:2", "name", "same")
+			w.SetMarked("player:1", "name", "old")
+			w.SetMarked("player:2", "name", "same")
 			changed := 0
-			tap.before = func(now step, _ []string) error {
+			tap.Before = func(now flushtest.Step, _ []string) error {
 				if now == at && changed == 0 {
 					changed++
-					w.set("player:1", "name", "new")
+					w.SetMarked("player:1", "name", "new")
 				}
 				return nil
 			}
 			want := flush.Stats{Keys: 2, Upserts: 2, Changed: 1}
-			if at == page {
+			if at == flushtest.StepPage {
 				want.Changed = 0
 			}
-			w.want(w.passOf(s), want)
-			w.status(want.Changed, 0)
-			w.pass()
-			w.rows(allPlayers, "1 new -;2 same -")
-			w.status(0, 0)
+			w.WantStats(w.PassOf(s), want)
+			w.WantDirtyAndParked(want.Changed, 0)
+			w.Pass()
+			w.WantRows(flushtest.SelectPlayers, "1 new -;2 same -")
+			w.WantDirtyAndParked(0, 0)
 		}
 	})
 }
@@ -46,36 +47,36 @@ func TestChangedDuringThePass(t *testing.T) {
 // TestDeletedDuringThePass: a key is deleted, or deleted and created again, between the steps.
 func TestDeletedDuringThePass(t *testing.T) {
 	t.Parallel()
-	eachRedis(t, func(t *testing.T, w *world) {
-		for _, at := range []step{page, read, ack} {
+	flushtest.OnEachRedis(t, func(t *testing.T, w *flushtest.World) {
+		for _, at := range []flushtest.Step{flushtest.StepPage, flushtest.StepRead, flushtest.StepAck} {
 			for _, reborn := range []bool{false, true} {
-				tap := w.tap()
-				s := w.begin(w.engine(tap, nil))
-				w.set("player:1", "name", "warm up")
-				w.passOf(s)
+				tap := flushtest.NewTap(w)
+				s := w.Begin(w.NewEngine(tap, nil))
+				w.SetMarked("player:1", "name", "warm up")
+				w.PassOf(s)
 
-				w.set("player:1", "name", "old", "points", "1")
+				w.SetMarked("player:1", "name", "old", "points", "1")
 				done := false
-				tap.before = func(now step, _ []string) error {
+				tap.Before = func(now flushtest.Step, _ []string) error {
 					if now == at && !done {
 						done = true
-						w.remove("player:1")
+						w.DeleteMarked("player:1")
 						if reborn {
-							w.set("player:1", "name", "new")
+							w.SetMarked("player:1", "name", "new")
 						}
 					}
 					return nil
 				}
-				w.passOf(s)
-				w.pass()
+				w.PassOf(s)
+				w.Pass()
 				want := ""
 				if reborn {
 					want = "1 new -"
 				}
-				w.rows(allPlayers, want)
-				w.status(0, 0)
-				w.remove("player:1")
-				w.pass()
+				w.WantRows(flushtest.SelectPlayers, want)
+				w.WantDirtyAndParked(0, 0)
+				w.DeleteMarked("player:1")
+				w.Pass()
 			}
 		}
 	})
@@ -86,109 +87,102 @@ func TestDeletedDuringThePass(t *testing.T) {
 func TestAckLost(t *testing.T) {
 	t.Parallel()
 	broken := errors.New("connection reset by test")
-	eachRedis(t, func(t *testing.T, w *world) {
+	flushtest.OnEachRedis(t, func(t *testing.T, w *flushtest.World) {
 		for _, arrived := range []bool{false, true} {
-			tap := w.tap()
-			e := w.engine(tap, nil)
-			s := w.begin(e)
-			w.set("player:1", "name", "warm up")
-			w.set("player:2", "name", "Bob")
-			w.passOf(s)
+			tap := flushtest.NewTap(w)
+			e := w.NewEngine(tap, nil)
+			s := w.Begin(e)
+			w.SetMarked("player:1", "name", "warm up")
+			w.SetMarked("player:2", "name", "Bob")
+			w.PassOf(s)
 
-			w.set("player:1", "name", "Ann")
-			w.remove("player:2")
-			w.set("player:3", "points", "x")
-			fail := func(now step) error {
-				if now == ack {
+			w.SetMarked("player:1", "name", "Ann")
+			w.DeleteMarked("player:2")
+			w.SetMarked("player:3", "points", "x")
+			fail := func(now flushtest.Step) error {
+				if now == flushtest.StepAck {
 					return broken
 				}
 				return nil
 			}
 			if arrived {
-				tap.after = fail
+				tap.After = fail
 			} else {
-				tap.before = func(now step, _ []string) error { return fail(now) }
+				tap.Before = func(now flushtest.Step, _ []string) error { return fail(now) }
 			}
 			if _, err := s.Pass(t.Context()); !errors.Is(err, broken) || errors.Is(err, sqlfence.ErrFenced) {
 				t.Errorf("arrived %v: %v", arrived, err)
 			}
-			w.rows(allPlayers, "1 Ann -") // committed
-			tap.before, tap.after = nil, nil
+			w.WantRows(flushtest.SelectPlayers, "1 Ann -") // committed
+			tap.Before, tap.After = nil, nil
 			if arrived {
-				w.status(0, 1)
+				w.WantDirtyAndParked(0, 1)
 			} else {
-				w.status(3, 0)
-				w.want(w.passOf(s), flush.Stats{Keys: 3, Upserts: 1, Deletes: 1, Parked: 1}) // the same worker
+				w.WantDirtyAndParked(3, 0)
+				w.WantStats(w.PassOf(s), flush.Stats{Keys: 3, Upserts: 1, Deletes: 1, Parked: 1}) // the same worker
 			}
-			w.rows(allPlayers, "1 Ann -")
-			w.status(0, 1)
+			w.WantRows(flushtest.SelectPlayers, "1 Ann -")
+			w.WantDirtyAndParked(0, 1)
 
-			w.set("player:3", "points", "3")
-			tap.before = func(now step, _ []string) error { return fail(now) }
+			w.SetMarked("player:3", "points", "3")
+			tap.Before = func(now flushtest.Step, _ []string) error { return fail(now) }
 			if _, err := s.Pass(t.Context()); !errors.Is(err, broken) {
 				t.Error(err)
 			}
-			w.want(w.pass(), flush.Stats{Keys: 1, Upserts: 1}) // the next worker
-			w.rows(allPlayers, "1 Ann -;3 - 3")
-			w.status(0, 0)
-			w.remove("player:1")
-			w.remove("player:3")
-			w.pass()
+			w.WantStats(w.Pass(), flush.Stats{Keys: 1, Upserts: 1}) // the next worker
+			w.WantRows(flushtest.SelectPlayers, "1 Ann -;3 - 3")
+			w.WantDirtyAndParked(0, 0)
+			w.DeleteMarked("player:1")
+			w.DeleteMarked("player:3")
+			w.Pass()
 		}
 	})
-}
-
-func wantStale(t *testing.T, err error, by string) {
-	t.Helper()
-	if !errors.Is(err, sqlfence.ErrFenced) || !strings.Contains(err.Error(), by) {
-		t.Errorf("%v; want ErrFenced by %s", err, by)
-	}
 }
 
 // TestStaleSession: another worker takes over at each step of a pass.
 func TestStaleSession(t *testing.T) {
 	t.Parallel()
-	eachWorld(t, func(t *testing.T, w *world) {
-		for _, at := range []step{page, read, ack} {
-			tap := w.tap()
-			stale := w.begin(w.engine(tap, nil))
-			w.set("player:1", "name", "warm up")
-			w.passOf(stale)
+	flushtest.OnEachRedisAndDatabase(t, func(t *testing.T, w *flushtest.World) {
+		for _, at := range []flushtest.Step{flushtest.StepPage, flushtest.StepRead, flushtest.StepAck} {
+			tap := flushtest.NewTap(w)
+			stale := w.Begin(w.NewEngine(tap, nil))
+			w.SetMarked("player:1", "name", "warm up")
+			w.PassOf(stale)
 
-			w.set("player:1", "name", "old")
+			w.SetMarked("player:1", "name", "old")
 			var current *flush.Session
-			tap.before = func(now step, _ []string) error {
+			tap.Before = func(now flushtest.Step, _ []string) error {
 				if now == at && current == nil {
-					current = w.session()
+					current = w.NewSession()
 				}
 				return nil
 			}
 			_, err := stale.Pass(t.Context())
-			if at == ack {
-				wantStale(t, err, "Redis has epoch")
-				w.rows(allPlayers, "1 old -") // the commit came before the new claim
+			if at == flushtest.StepAck {
+				flushtest.WantFenced(t, err, "Redis has epoch")
+				w.WantRows(flushtest.SelectPlayers, "1 old -") // the commit came before the new claim
 			} else {
-				wantStale(t, err, "is claimed with fence")
-				w.rows(allPlayers, "1 warm up -")
+				flushtest.WantFenced(t, err, "is claimed with fence")
+				w.WantRows(flushtest.SelectPlayers, "1 warm up -")
 			}
-			w.status(1, 0) // the mark is left to the new worker
-			w.set("player:1", "name", "new")
-			w.want(w.passOf(current), flush.Stats{Keys: 1, Upserts: 1})
-			w.rows(allPlayers, "1 new -")
+			w.WantDirtyAndParked(1, 0) // the mark is left to the new worker
+			w.SetMarked("player:1", "name", "new")
+			w.WantStats(w.PassOf(current), flush.Stats{Keys: 1, Upserts: 1})
+			w.WantRows(flushtest.SelectPlayers, "1 new -")
 
-			w.set("player:1", "name", "newer")
+			w.SetMarked("player:1", "name", "newer")
 			_, err = stale.Pass(t.Context())
-			wantStale(t, err, "is claimed with fence")
+			flushtest.WantFenced(t, err, "is claimed with fence")
 
 			// Without a row to write, and with a key to park, only Redis can refuse.
-			w.passOf(current)
-			w.set("player:2", "points", "x")
+			w.PassOf(current)
+			w.SetMarked("player:2", "points", "x")
 			_, err = stale.Pass(t.Context())
-			wantStale(t, err, "Redis has epoch")
-			w.status(1, 0)
-			w.remove("player:1")
-			w.remove("player:2")
-			w.passOf(current)
+			flushtest.WantFenced(t, err, "Redis has epoch")
+			w.WantDirtyAndParked(1, 0)
+			w.DeleteMarked("player:1")
+			w.DeleteMarked("player:2")
+			w.PassOf(current)
 		}
 	})
 }
@@ -197,51 +191,51 @@ func TestStaleSession(t *testing.T) {
 // deletes it.
 func TestResurrection(t *testing.T) {
 	t.Parallel()
-	onDatabases(t, func(t *testing.T, w *world) {
-		w.set("player:1", "name", "Ann")
-		w.pass()
-		w.set("player:1", "name", "Amy")
-		stale := w.begin(w.engine(w.conn, func(cfg *flush.Config) {
+	flushtest.OnEachDatabase(t, func(t *testing.T, w *flushtest.World) {
+		w.SetMarked("player:1", "name", "Ann")
+		w.Pass()
+		w.SetMarked("player:1", "name", "Amy")
+		stale := w.Begin(w.NewEngine(w.Conn, func(cfg *flush.Config) {
 			cfg.Trace.Read = func(int) {
-				w.remove("player:1")
-				w.want(w.pass(), flush.Stats{Keys: 1, Deletes: 1})
+				w.DeleteMarked("player:1")
+				w.WantStats(w.Pass(), flush.Stats{Keys: 1, Deletes: 1})
 			}
 		}))
 		_, err := stale.Pass(t.Context())
-		wantStale(t, err, "is claimed with fence")
-		w.rows(allPlayers, "")
-		w.status(0, 0)
+		flushtest.WantFenced(t, err, "is claimed with fence")
+		w.WantRows(flushtest.SelectPlayers, "")
+		w.WantDirtyAndParked(0, 0)
 	})
 }
 
 func TestRestoredDatabase(t *testing.T) {
 	t.Parallel()
-	eachRedis(t, func(t *testing.T, w *world) {
-		w.set("player:1", "name", "Ann")
-		w.pass()
-		backup := w.file + ".backup"
-		storetest.Exec(t, w.db, "VACUUM INTO ?", backup)
+	flushtest.OnEachRedis(t, func(t *testing.T, w *flushtest.World) {
+		w.SetMarked("player:1", "name", "Ann")
+		w.Pass()
+		backup := w.File + ".backup"
+		storetest.Exec(t, w.DB, "VACUUM INTO ?", backup)
 		for range 5 {
-			w.session() // the epoch on Redis is 6 now
+			w.NewSession() // the epoch on Redis is 6 now
 		}
-		stale := w.session()
-		w.set("player:1", "name", "Amy")
+		stale := w.NewSession()
+		w.SetMarked("player:1", "name", "Amy")
 
-		w.db = storetest.OpenFile(t, backup)
-		w.sink = w.newSink(w.db)
-		w.fence.Store(100)
-		s := w.begin(w.engine(w.conn, func(cfg *flush.Config) { cfg.AdoptDatabase = true })) // the other file still exists
+		w.DB = storetest.OpenFile(t, backup)
+		w.Sink = w.NewSink(w.DB)
+		w.Fence.Store(100)
+		s := w.Begin(w.NewEngine(w.Conn, func(cfg *flush.Config) { cfg.AdoptDatabase = true })) // the other file still exists
 		if s.Epoch() != 8 {
 			t.Errorf("epoch %d in the restored database, 7 on Redis", s.Epoch())
 		}
-		w.passOf(s)
-		w.rows(allPlayers, "1 Amy -")
-		w.set("player:1", "name", "Aya")
+		w.PassOf(s)
+		w.WantRows(flushtest.SelectPlayers, "1 Amy -")
+		w.SetMarked("player:1", "name", "Aya")
 		if _, err := stale.Pass(t.Context()); !errors.Is(err, sqlfence.ErrFenced) {
 			t.Errorf("the worker from before the restore: %v", err)
 		}
-		w.status(1, 0)
-		if next := w.session(); next.Epoch() != 9 {
+		w.WantDirtyAndParked(1, 0)
+		if next := w.NewSession(); next.Epoch() != 9 {
 			t.Errorf("the next epoch is %d", next.Epoch())
 		}
 	})
@@ -251,29 +245,29 @@ func TestRestoredDatabase(t *testing.T) {
 // goes on.
 func TestRedisLostEverything(t *testing.T) {
 	t.Parallel()
-	onDatabases(t, func(t *testing.T, w *world) {
-		s := w.session()
-		w.set("player:1", "name", "Ann")
-		w.passOf(s)
-		w.do("FLUSHALL")
-		w.set("player:2", "name", "Bob")
-		w.wantHold(s)
-		w.rows(allPlayers, "1 Ann -")
-		w.acceptEmpty()
+	flushtest.OnEachDatabase(t, func(t *testing.T, w *flushtest.World) {
+		s := w.NewSession()
+		w.SetMarked("player:1", "name", "Ann")
+		w.PassOf(s)
+		w.Do("FLUSHALL")
+		w.SetMarked("player:2", "name", "Bob")
+		w.WantHalt(s)
+		w.WantRows(flushtest.SelectPlayers, "1 Ann -")
+		w.AcceptEmpty()
 		_, err := s.Pass(t.Context())
-		wantStale(t, err, "Redis has epoch")
-		w.pass()
-		w.rows(allPlayers, "1 Ann -;2 Bob -")
-		w.status(0, 0)
+		flushtest.WantFenced(t, err, "Redis has epoch")
+		w.Pass()
+		w.WantRows(flushtest.SelectPlayers, "1 Ann -;2 Bob -")
+		w.WantDirtyAndParked(0, 0)
 	})
 }
 
 func TestEpochKeyIsForeign(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, embeddedRedis(t))
-	w.do("SET", w.keys().Epoch, "x")
-	_, err := w.engine(w.conn, nil).Begin(t.Context(), storetest.NewHolder(1))
-	if err == nil || errors.Is(err, sqlfence.ErrFenced) || !strings.Contains(err.Error(), w.keys().Epoch) {
+	w := flushtest.NewWorld(t, flushtest.StartMiniredis(t))
+	w.Do("SET", w.Keys().Epoch, "x")
+	_, err := w.NewEngine(w.Conn, nil).Begin(t.Context(), storetest.NewHolder(1))
+	if err == nil || errors.Is(err, sqlfence.ErrFenced) || !strings.Contains(err.Error(), w.Keys().Epoch) {
 		t.Errorf("%v; want an error with the key", err)
 	}
 }
@@ -281,26 +275,26 @@ func TestEpochKeyIsForeign(t *testing.T) {
 // TestCancelled: a pass whose context ends keeps the marks, and writes no part of a batch.
 func TestCancelled(t *testing.T) {
 	t.Parallel()
-	onDatabases(t, func(t *testing.T, w *world) {
-		w.set("player:1", "name", "Ann")
-		w.set("player:2", "name", "Bob")
+	flushtest.OnEachDatabase(t, func(t *testing.T, w *flushtest.World) {
+		w.SetMarked("player:1", "name", "Ann")
+		w.SetMarked("player:2", "name", "Bob")
 		ctx, cancel := context.WithCancel(t.Context())
-		s := w.begin(w.engine(w.conn, func(cfg *flush.Config) {
+		s := w.Begin(w.NewEngine(w.Conn, func(cfg *flush.Config) {
 			cfg.Trace.Read = func(int) { cancel() }
 		}))
 		if _, err := s.Pass(ctx); !errors.Is(err, context.Canceled) || errors.Is(err, sqlfence.ErrFenced) {
 			t.Errorf("%v; want Canceled", err)
 		}
-		w.rows(allPlayers, "")
-		w.status(2, 0)
-		w.want(w.passOf(s), flush.Stats{Keys: 2, Upserts: 2})
+		w.WantRows(flushtest.SelectPlayers, "")
+		w.WantDirtyAndParked(2, 0)
+		w.WantStats(w.PassOf(s), flush.Stats{Keys: 2, Upserts: 2})
 	})
 }
 
 func TestSinkCheck(t *testing.T) {
 	t.Parallel()
-	onDatabases(t, func(t *testing.T, w *world) {
-		check := func() error { return errors.Join(w.sink.Check(t.Context()), w.sink.CheckTables(t.Context())) }
+	flushtest.OnEachDatabase(t, func(t *testing.T, w *flushtest.World) {
+		check := func() error { return errors.Join(w.Sink.Check(t.Context()), w.Sink.CheckTables(t.Context())) }
 		if err := check(); err != nil {
 			t.Error(err)
 		}
@@ -309,7 +303,7 @@ func TestSinkCheck(t *testing.T) {
 			{"DROP TABLE player", "player"},
 			{"DROP TABLE lockkeeper_fence", "apply the migration"},
 		} {
-			storetest.Exec(t, w.db, tt.change)
+			storetest.Exec(t, w.DB, tt.change)
 			if err := check(); err == nil || !strings.Contains(err.Error(), tt.want) {
 				t.Errorf("after %s: %v; want an error with %q", tt.change, err, tt.want)
 			}
@@ -319,18 +313,18 @@ func TestSinkCheck(t *testing.T) {
 
 func TestSinkMigration(t *testing.T) {
 	t.Parallel()
-	other := players()
+	other := flushtest.Players()
 	other.Keys, other.Table, other.Create = "x:{id}", "elsewhere", false
-	w := newWorld(t, embeddedRedis(t), players(), other)
+	w := flushtest.NewWorld(t, flushtest.StartMiniredis(t), flushtest.Players(), other)
 	printed := storetest.OpenFile(t, storetest.NewFile(t))
-	storetest.Exec(t, printed, w.sink.Migration())
-	if a, p := w.place.Schema(t, w.db), w.place.Schema(t, printed); a != p || !strings.Contains(a, "player") || strings.Contains(a, "elsewhere") {
+	storetest.Exec(t, printed, w.Sink.Migration())
+	if a, p := w.Place.Schema(t, w.DB), w.Place.Schema(t, printed); a != p || !strings.Contains(a, "player") || strings.Contains(a, "elsewhere") {
 		t.Errorf("applied:\n%s\nprinted:\n%s", a, p)
 	}
-	if err := w.sink.Migrate(t.Context()); err != nil {
+	if err := w.Sink.Migrate(t.Context()); err != nil {
 		t.Errorf("again: %v", err)
 	}
-	if err := w.sink.CheckTables(t.Context()); err == nil || !strings.Contains(err.Error(), "elsewhere") {
+	if err := w.Sink.CheckTables(t.Context()); err == nil || !strings.Contains(err.Error(), "elsewhere") {
 		t.Errorf("without the table that Migrate does not create: %v", err)
 	}
 }
@@ -339,33 +333,33 @@ func TestSinkMigration(t *testing.T) {
 // STRICT, and a default.
 func TestExistingTable(t *testing.T) {
 	t.Parallel()
-	m := players()
+	m := flushtest.Players()
 	m.Create = false
-	w := newWorld(t, embeddedRedis(t), m)
-	storetest.Exec(t, w.db, `CREATE TABLE player (id INT PRIMARY KEY, name VARCHAR(20), extra TEXT DEFAULT 'x', score NUMERIC, lockkeeper_version INT)`)
-	if err := w.sink.CheckTables(t.Context()); err != nil {
+	w := flushtest.NewWorld(t, flushtest.StartMiniredis(t), m)
+	storetest.Exec(t, w.DB, `CREATE TABLE player (id INT PRIMARY KEY, name VARCHAR(20), extra TEXT DEFAULT 'x', score NUMERIC, lockkeeper_version INT)`)
+	if err := w.Sink.CheckTables(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	w.set("player:1", "name", "123", "points", "9007199254740993")
-	w.pass()
-	w.rows("SELECT id, typeof(name), name, extra, score FROM player", "1 text 123 x 9007199254740993")
+	w.SetMarked("player:1", "name", "123", "points", "9007199254740993")
+	w.Pass()
+	w.WantRows("SELECT id, typeof(name), name, extra, score FROM player", "1 text 123 x 9007199254740993")
 }
 
 // TestRowFromBefore: a row has no version, because the column was added to a table with
 // rows.
 func TestRowFromBefore(t *testing.T) {
 	t.Parallel()
-	m := players()
+	m := flushtest.Players()
 	m.Create = false
-	onDatabases(t, func(t *testing.T, w *world) {
-		storetest.Exec(t, w.db, `CREATE TABLE player (id BIGINT PRIMARY KEY, name VARCHAR(100), score BIGINT)`)
-		storetest.Exec(t, w.db, `INSERT INTO player VALUES (1, 'before', 1), (2, 'before', 2)`)
-		storetest.Exec(t, w.db, `ALTER TABLE player ADD COLUMN lockkeeper_version BIGINT`)
-		w.set("player:1", "name", "after")
-		w.remove("player:2")
-		w.pass()
-		w.rows(allPlayers, "1 after -")
-		w.status(0, 0)
+	flushtest.OnEachDatabase(t, func(t *testing.T, w *flushtest.World) {
+		storetest.Exec(t, w.DB, `CREATE TABLE player (id BIGINT PRIMARY KEY, name VARCHAR(100), score BIGINT)`)
+		storetest.Exec(t, w.DB, `INSERT INTO player VALUES (1, 'before', 1), (2, 'before', 2)`)
+		storetest.Exec(t, w.DB, `ALTER TABLE player ADD COLUMN lockkeeper_version BIGINT`)
+		w.SetMarked("player:1", "name", "after")
+		w.DeleteMarked("player:2")
+		w.Pass()
+		w.WantRows(flushtest.SelectPlayers, "1 after -")
+		w.WantDirtyAndParked(0, 0)
 	}, m)
 }
 
@@ -373,11 +367,11 @@ func TestRowFromBefore(t *testing.T) {
 // one of the rows would be dropped.
 func TestOneTableTwice(t *testing.T) {
 	t.Parallel()
-	other := players()
+	other := flushtest.Players()
 	other.Keys, other.Table = "gamer:{id}", "Player"
-	w := newWorld(t, embeddedRedis(t))
-	mappings := []flush.Mapping{players(), other}
-	if _, err := flush.New(w.conn, w.sink, flush.Config{Job: job, Mappings: mappings}); err == nil || !strings.Contains(err.Error(), "Player") {
+	w := flushtest.NewWorld(t, flushtest.StartMiniredis(t))
+	mappings := []flush.Mapping{flushtest.Players(), other}
+	if _, err := flush.New(w.Conn, w.Sink, flush.Config{Job: flushtest.JobName, Mappings: mappings}); err == nil || !strings.Contains(err.Error(), "Player") {
 		t.Errorf("flush.New: %v", err)
 	}
 }
@@ -387,18 +381,18 @@ func TestOneTableTwice(t *testing.T) {
 // a row.
 func TestFenceTableLost(t *testing.T) {
 	t.Parallel()
-	onDatabases(t, func(t *testing.T, w *world) {
-		w.session()
-		w.session()
-		w.set("player:1", "name", "Ann")
-		w.set("player:2", "name", "Bob")
-		w.pass() // epoch 3
-		storetest.Exec(t, w.db, "DELETE FROM lockkeeper_fence WHERE resource LIKE 'flush:%'")
-		w.do("DEL", w.keys().Epoch)
+	flushtest.OnEachDatabase(t, func(t *testing.T, w *flushtest.World) {
+		w.NewSession()
+		w.NewSession()
+		w.SetMarked("player:1", "name", "Ann")
+		w.SetMarked("player:2", "name", "Bob")
+		w.Pass() // epoch 3
+		storetest.Exec(t, w.DB, "DELETE FROM lockkeeper_fence WHERE resource LIKE 'flush:%'")
+		w.Do("DEL", w.Keys().Epoch)
 
-		w.set("player:1", "name", "Amy")
-		w.remove("player:2")
-		w.want(w.pass(), flush.Stats{Keys: 2, Upserts: 1, Deletes: 1})
-		w.rows(allPlayers, "1 Amy -")
+		w.SetMarked("player:1", "name", "Amy")
+		w.DeleteMarked("player:2")
+		w.WantStats(w.Pass(), flush.Stats{Keys: 2, Upserts: 1, Deletes: 1})
+		w.WantRows(flushtest.SelectPlayers, "1 Amy -")
 	})
 }

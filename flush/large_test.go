@@ -13,6 +13,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/flush"
+	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
 	"github.com/lockkeeper/lockkeeper/internal/testcost"
 )
 
@@ -41,7 +42,7 @@ func (m *meter) measure(run func() (any, error)) (any, error) {
 	before := m.readsSoFar()
 	reply, err := run()
 	m.reads = max(m.reads, m.readsSoFar()-before)
-	m.bytes = max(m.bytes, bytesOf(reply))
+	m.bytes = max(m.bytes, flushtest.ReplySize(reply))
 	return reply, err
 }
 
@@ -62,20 +63,6 @@ func callsOf(t *testing.T, rdb *redis.Client, commands string) int {
 	return sum
 }
 
-func bytesOf(reply any) int {
-	switch v := reply.(type) {
-	case string:
-		return len(v)
-	case []any:
-		n := 0
-		for i := range v {
-			n += bytesOf(v[i])
-		}
-		return n
-	}
-	return 0
-}
-
 // A commandMeter is a meter that also passes on commands.
 type commandMeter struct{ *meter }
 
@@ -89,16 +76,16 @@ func TestLargeValues(t *testing.T) {
 	testcost.Bulk(t)
 	t.Parallel()
 	const elements, size = 1500, 200 << 10
-	ms := sources()
+	ms := flushtest.AllSources()
 	for i := range ms {
 		if ms[i].Limit > 0 {
 			ms[i].Limit = elements
 		}
 	}
-	w := newWorld(t, realRedis(t), ms...)
+	w := flushtest.NewWorld(t, flushtest.StartRedis(t), ms...)
 	long, pad := strings.Repeat("x", size), strings.Repeat("-", 100)
 	keys := []string{"player:", "greeting:", "document:", "tags:", "queue:", "board:", "events:"}
-	w.pipeline(func(p redis.Pipeliner) {
+	w.DoInTransaction(func(p redis.Pipeliner) {
 		for _, id := range []string{"1", "2", "3"} {
 			p.HSet(t.Context(), "player:"+id, "name", long, "points", id)
 			p.Set(t.Context(), "greeting:"+id, long, 0)
@@ -112,26 +99,26 @@ func TestLargeValues(t *testing.T) {
 				p.ZAdd(t.Context(), "board:"+id, redis.Z{Score: float64(i) / 10, Member: i})
 			}
 			for _, key := range keys {
-				p.SAdd(t.Context(), w.keys().Changed, key+id)
+				p.SAdd(t.Context(), w.Keys().Changed, key+id)
 			}
 		}
 	})
 
-	scripts := &meter{Conn: w.conn, t: t, rdb: w.rdb.(*redis.Client)}
-	commands := commandMeter{&meter{Conn: w.conn, t: t, rdb: w.rdb.(*redis.Client)}}
+	scripts := &meter{Conn: w.Conn, t: t, rdb: w.Redis.(*redis.Client)}
+	commands := commandMeter{&meter{Conn: w.Conn, t: t, rdb: w.Redis.(*redis.Client)}}
 	scan := func(conn lockkeeper.Conn, changed int) {
 		t.Helper()
 		for _, table := range []string{"player", "greeting", "document", "tag", "queue", "board", "event"} {
-			if r, err := w.engine(conn, nil).Scan(t.Context(), table); err != nil || r.Keys != 3 || r.Changed != changed {
+			if r, err := w.NewEngine(conn, nil).Scan(t.Context(), table); err != nil || r.Keys != 3 || r.Changed != changed {
 				t.Errorf("scan of %s: %+v, %v; want 3 keys, and %d changed", table, r, err, changed)
 			}
 		}
 	}
 	scan(scripts, 3)
 	scan(commands, 0)
-	w.drain(w.begin(w.engine(commands, nil)))
+	w.PassUntilFlushed(w.Begin(w.NewEngine(commands, nil)))
 	for _, conn := range []lockkeeper.Conn{scripts, commands} {
-		found, err := w.engine(conn, nil).Verify(t.Context(), w.sink, flush.VerifyOptions{})
+		found, err := w.NewEngine(conn, nil).Verify(t.Context(), w.Sink, flush.VerifyOptions{})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -152,19 +139,19 @@ func TestLargeValues(t *testing.T) {
 // TestDigestsOfGoneKeys: the digest of a missing key is removed, even if no row is deleted.
 func TestDigestsOfGoneKeys(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, realRedis(t))
-	e := w.engine(w.conn, nil)
+	w := flushtest.NewWorld(t, flushtest.StartRedis(t))
+	e := w.NewEngine(w.Conn, nil)
 	for generation := range 5 {
 		for i := range 10 {
-			w.do("HSET", fmt.Sprintf("player:%d%d", generation, i), "name", "n")
-			w.do("DEL", fmt.Sprintf("player:%d%d", generation-1, i))
+			w.Do("HSET", fmt.Sprintf("player:%d%d", generation, i), "name", "n")
+			w.Do("DEL", fmt.Sprintf("player:%d%d", generation-1, i))
 		}
 		want := flush.ScanResult{Keys: 10, Changed: 10, Gone: min(generation, 1) * 10}
 		if got, err := e.Scan(t.Context(), "player"); err != nil || got.Keys != want.Keys || got.Changed != want.Changed || got.Gone != want.Gone {
 			t.Errorf("generation %d: %+v, %v; want %+v", generation, got, err, want)
 		}
 	}
-	if n := w.do("HLEN", w.keys().Digests("player")); n != int64(10) {
+	if n := w.Do("HLEN", w.Keys().Digests("player")); n != int64(10) {
 		t.Errorf("%v digests of 10 keys", n)
 	}
 }

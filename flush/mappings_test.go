@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/lockkeeper/lockkeeper/flush"
+	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
 )
 
 func teamMembers() flush.Mapping {
@@ -42,32 +43,32 @@ func events() flush.Mapping {
 // and looked for in the table of its own mapping.
 func TestMappingsInAnotherOrder(t *testing.T) {
 	t.Parallel()
-	rdb := realRedis(t)
-	w := newWorld(t, rdb, titles(), jokes(), teamMembers(), events())
-	e := w.engine(w.conn, func(cfg *flush.Config) {
+	rdb := flushtest.StartRedis(t)
+	w := flushtest.NewWorld(t, rdb, titles(), jokes(), teamMembers(), events())
+	e := w.NewEngine(w.Conn, func(cfg *flush.Config) {
 		cfg.Mappings = slices.Clone(cfg.Mappings)
 		slices.Reverse(cfg.Mappings)
 	})
 	ctx := t.Context()
 	for _, c := range [][]any{
 		{"SET", "title:1", "a title"}, {"SET", "joke:1", "a joke"}, {"SADD", "team:1", "ada"}, {"XADD", "events:1", "1-1", "text", "an event"},
-		{"SADD", w.keys().Changed, "title:1", "joke:1", "team:1", "events:1"},
+		{"SADD", w.Keys().Changed, "title:1", "joke:1", "team:1", "events:1"},
 	} {
 		if err := rdb.Do(ctx, c...).Err(); err != nil {
 			t.Fatal(err)
 		}
 	}
-	w.passOf(w.begin(e))
+	w.PassOf(w.Begin(e))
 	for table, want := range map[string]string{"title": "a title", "joke": "a joke", "event": "an event"} {
 		var text string
-		if err := w.db.QueryRowContext(ctx, "SELECT text FROM "+table).Scan(&text); err != nil || text != want {
+		if err := w.DB.QueryRowContext(ctx, "SELECT text FROM "+table).Scan(&text); err != nil || text != want {
 			t.Errorf("table %s has %q, %v; want %q", table, text, err, want)
 		}
 	}
 	if err := rdb.Del(ctx, "joke:1").Err(); err != nil { // its row is then an orphan
 		t.Fatal(err)
 	}
-	all, err := e.Verify(ctx, w.sink, flush.VerifyOptions{})
+	all, err := e.Verify(ctx, w.Sink, flush.VerifyOptions{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -80,7 +81,7 @@ func TestMappingsInAnotherOrder(t *testing.T) {
 			t.Errorf("verify: %+v", v)
 		}
 	}
-	plan, err := e.Plan(ctx, w.sink, flush.PlanOptions{})
+	plan, err := e.Plan(ctx, w.Sink, flush.PlanOptions{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -96,15 +97,15 @@ func TestBracesInKeys(t *testing.T) {
 	t.Parallel()
 	fixed, own := titles(), jokes()
 	fixed.Keys, own.Keys = "title:{{a}}:{id}", "joke:{{{id}}}"
-	w := newWorld(t, realRedis(t), fixed, own)
-	w.do("SET", "title:{a}:1", "a title")
-	w.do("SET", "title:a:2", "of no mapping")
-	w.do("SET", "joke:{3}", "a joke")
-	if found, err := w.engine(w.conn, nil).Resync(t.Context(), "", nil); err != nil || found.Keys != 2 {
+	w := flushtest.NewWorld(t, flushtest.StartRedis(t), fixed, own)
+	w.Do("SET", "title:{a}:1", "a title")
+	w.Do("SET", "title:a:2", "of no mapping")
+	w.Do("SET", "joke:{3}", "a joke")
+	if found, err := w.NewEngine(w.Conn, nil).Resync(t.Context(), "", nil); err != nil || found.Keys != 2 {
 		t.Errorf("%+v, %v; want 2 keys", found, err)
 	}
-	w.want(w.pass(), flush.Stats{Keys: 2, Upserts: 2})
-	w.tables(map[string]string{"id || text FROM title": "1a title", "id || text FROM joke": "3a joke"})
+	w.WantStats(w.Pass(), flush.Stats{Keys: 2, Upserts: 2})
+	w.WantTables(map[string]string{"id || text FROM title": "1a title", "id || text FROM joke": "3a joke"})
 	for keys, want := range map[string]string{
 		"a:{id}}":   "a } without its {",
 		"a}:{id}":   "a } without its {",
@@ -126,7 +127,7 @@ type wrappedSink struct{ *flush.SQL }
 
 func TestMappingsThatDoNotMatch(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, realRedis(t), titles(), teamMembers())
+	w := flushtest.NewWorld(t, flushtest.StartRedis(t), titles(), teamMembers())
 	wide := titles()
 	wide.Columns = append(slices.Clone(wide.Columns), flush.Column{Name: "again", Field: "value", Type: "text"})
 	keyed := titles()
@@ -145,10 +146,10 @@ func TestMappingsThatDoNotMatch(t *testing.T) {
 		"the other mappings": {[]flush.Mapping{events()}, "no mapping into the table event"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			cfg := w.cfg
+			cfg := w.Config
 			cfg.Mappings = c.mappings
-			for _, sink := range []flush.Sink{w.sink, wrappedSink{w.sink}} {
-				_, err := flush.New(w.conn, sink, cfg)
+			for _, sink := range []flush.Sink{w.Sink, wrappedSink{w.Sink}} {
+				_, err := flush.New(w.Conn, sink, cfg)
 				if c.want == "" && err != nil || c.want != "" && (err == nil || !strings.Contains(err.Error(), c.want)) {
 					t.Errorf("New with a %T: %v; want an error with %q", sink, err, c.want)
 				}

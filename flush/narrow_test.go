@@ -9,6 +9,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/lockkeeper/lockkeeper/flush"
+	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
 	"github.com/lockkeeper/lockkeeper/internal/storetest"
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
@@ -18,7 +19,7 @@ import (
 func TestNarrowColumns(t *testing.T) {
 	m := flush.Mapping{Keys: "n:{id}", Table: "narrow", Key: []flush.Column{{Name: "id", Type: flush.Int64}}, Columns: []flush.Column{
 		{Name: "name", Type: flush.Text, Field: "n"}, {Name: "level", Type: flush.Int64}, {Name: "price", Type: flush.Decimal(10, 2)}, {Name: "city", Type: flush.Text}}}
-	storetest.On(t, append([]string{"MariaDB with REPEATABLE READ", "MySQL with REPEATABLE READ"}, servers...), func(t *testing.T, p storetest.Place) {
+	storetest.On(t, append([]string{"MariaDB with REPEATABLE READ", "MySQL with REPEATABLE READ"}, flushtest.DatabaseServers...), func(t *testing.T, p storetest.Place) {
 		text, city := "VARCHAR(5)", "VARCHAR(5)"
 		if p.IsMySQL() {
 			text, city = text+" CHARACTER SET utf8mb3", city+" CHARACTER SET latin1"
@@ -26,8 +27,8 @@ func TestNarrowColumns(t *testing.T) {
 		if p.Plain {
 			p.URL += "%3Fsql_mode=''"
 		}
-		w := newWorldOn(t, p, realRedis(t), m)
-		storetest.Exec(t, w.db, "CREATE TABLE narrow (id BIGINT PRIMARY KEY, name "+text+", level SMALLINT, price DECIMAL(5,2), city "+city+", lockkeeper_version BIGINT NOT NULL)")
+		w := flushtest.NewWorldOn(t, p, flushtest.StartRedis(t), m)
+		storetest.Exec(t, w.DB, "CREATE TABLE narrow (id BIGINT PRIMARY KEY, name "+text+", level SMALLINT, price DECIMAL(5,2), city "+city+", lockkeeper_version BIGINT NOT NULL)")
 		bad := []struct{ field, value, column, reason string }{
 			{"n", "Annabel", "name", `field "n": "Annabel" does not fit into `},
 			{"level", "40000", "level", `field "level": 40000 does not fit into smallint`},
@@ -39,13 +40,13 @@ func TestNarrowColumns(t *testing.T) {
 			bad = bad[:3]
 		}
 		for i, b := range bad {
-			w.set(fmt.Sprint("n:", i), b.field, b.value)
-			w.set(fmt.Sprint("n:", 10+i), "n", "Anna", "level", "-32768", "price", "999.99")
+			w.SetMarked(fmt.Sprint("n:", i), b.field, b.value)
+			w.SetMarked(fmt.Sprint("n:", 10+i), "n", "Anna", "level", "-32768", "price", "999.99")
 		}
-		w.want(w.pass(), flush.Stats{Keys: 2 * len(bad), Upserts: len(bad), Parked: len(bad)})
-		w.rows("SELECT count(*), min(name), min(level), min(price) FROM narrow", fmt.Sprint(len(bad), " Anna -32768 999.99"))
+		w.WantStats(w.Pass(), flush.Stats{Keys: 2 * len(bad), Upserts: len(bad), Parked: len(bad)})
+		w.WantRows("SELECT count(*), min(name), min(level), min(price) FROM narrow", fmt.Sprint(len(bad), " Anna -32768 999.99"))
 		for i, b := range bad {
-			if p := w.onePark(fmt.Sprint("n:", i)); p.Column != b.column || !strings.HasPrefix(p.Reason, "the database refuses it: "+b.reason) || p.Code == "" {
+			if p := w.GetParked(fmt.Sprint("n:", i)); p.Column != b.column || !strings.HasPrefix(p.Reason, "the database refuses it: "+b.reason) || p.Code == "" {
 				t.Errorf("%+v; want %s", p, b.reason)
 			}
 		}
@@ -61,18 +62,18 @@ func TestLosses(t *testing.T) {
 		m.Columns = append(m.Columns, flush.Column{Name: name, Type: typ})
 	}
 	slices.SortFunc(m.Columns, func(a, b flush.Column) int { return cmp.Compare(a.Name, b.Name) })
-	onDatabases(t, func(t *testing.T, w *world) {
+	flushtest.OnEachDatabase(t, func(t *testing.T, w *flushtest.World) {
 		at, price, want := "DATETIME", "DECIMAL(10,2)", []string{`"at" of the table "lossy" is `, "write date in the mapping", "keeps 6 digits", "keeps the day only", "keeps 15 digits", "write timestamp in the mapping", "no room for more than 2 digits", "rounds numbers to 0 digits", "no room for more than 3 digits"}
-		switch w.place.Kind {
+		switch w.Place.Kind {
 		case sqlfence.Postgres:
-			storetest.Exec(t, w.db, "CREATE DOMAIN cents AS DECIMAL(10,2)")
+			storetest.Exec(t, w.DB, "CREATE DOMAIN cents AS DECIMAL(10,2)")
 			at, price = "TIMESTAMP(0)", "cents"
 		case sqlfence.SQLite:
 			want = slices.Repeat([]string{"gets times as texts"}, 2)
 		}
-		storetest.Exec(t, w.db, "CREATE TABLE lossy (id BIGINT PRIMARY KEY, at "+at+", day TIMESTAMP(6), price "+price+`, ranking INTEGER, whole BIGINT, exact DECIMAL(10,2),
+		storetest.Exec(t, w.DB, "CREATE TABLE lossy (id BIGINT PRIMARY KEY, at "+at+", day TIMESTAMP(6), price "+price+`, ranking INTEGER, whole BIGINT, exact DECIMAL(10,2),
 			half FLOAT(20), late DATE, lengthy DOUBLE PRECISION, short FLOAT(20), born DATE, tax DECIMAL(8,3), logged TIMESTAMP(6) NULL, lockkeeper_version BIGINT NOT NULL)`)
-		list, err := w.sink.Losses(t.Context())
+		list, err := w.Sink.Losses(t.Context())
 		if err != nil || len(list) != len(want) {
 			t.Fatalf("%q, %v; want %q", list, err, want)
 		}
@@ -86,20 +87,20 @@ func TestLosses(t *testing.T) {
 
 // TestLongRefusal: Redis does not keep a long value that the database repeats in its error.
 func TestLongRefusal(t *testing.T) {
-	w := newWorldOn(t, storetest.NewPlace(t, "PostgreSQL"), realRedis(t))
-	storetest.Exec(t, w.db, `CREATE FUNCTION refuse() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RAISE EXCEPTION $$no %$$, NEW.name; END'`)
-	storetest.Exec(t, w.db, "CREATE TRIGGER refuse BEFORE INSERT ON player FOR EACH ROW EXECUTE FUNCTION refuse()")
-	w.set("player:1", "name", strings.Repeat("é", 10_000))
-	w.want(w.pass(), flush.Stats{Keys: 1, Parked: 1})
-	if p := w.onePark("player:1"); !strings.Contains(p.Reason, "no éé") || len(p.Reason) > 600 || !utf8.ValidString(p.Reason) {
+	w := flushtest.NewWorldOn(t, storetest.NewPlace(t, "PostgreSQL"), flushtest.StartRedis(t))
+	storetest.Exec(t, w.DB, `CREATE FUNCTION refuse() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RAISE EXCEPTION $$no %$$, NEW.name; END'`)
+	storetest.Exec(t, w.DB, "CREATE TRIGGER refuse BEFORE INSERT ON player FOR EACH ROW EXECUTE FUNCTION refuse()")
+	w.SetMarked("player:1", "name", strings.Repeat("é", 10_000))
+	w.WantStats(w.Pass(), flush.Stats{Keys: 1, Parked: 1})
+	if p := w.GetParked("player:1"); !strings.Contains(p.Reason, "no éé") || len(p.Reason) > 600 || !utf8.ValidString(p.Reason) {
 		t.Errorf("%d bytes: %.700q", len(p.Reason), p.Reason)
 	}
 }
 
 func TestLossesOfSpellingOnSQLite(t *testing.T) {
-	w := newWorld(t, embeddedRedis(t), oldMapping("old", flush.UUID, "v", flush.Timestamp))
-	w.execAll("CREATE TABLE old (id char(32) PRIMARY KEY, v DATETIME" + version)
-	losses, err := w.sink.Losses(t.Context())
+	w := flushtest.NewWorld(t, flushtest.StartMiniredis(t), flushtest.OneColumnMapping("old", flush.UUID, "v", flush.Timestamp))
+	w.Exec("CREATE TABLE old (id char(32) PRIMARY KEY, v DATETIME" + flushtest.VersionColumn)
+	losses, err := w.Sink.Losses(t.Context())
 	if err != nil || len(losses) != 2 || !strings.Contains(losses[0], "with dashes") || !strings.Contains(losses[1], "gets times as texts") {
 		t.Errorf("the losses are %q, %v", losses, err)
 	}

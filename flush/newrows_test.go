@@ -6,34 +6,39 @@ import (
 	"testing"
 
 	"github.com/lockkeeper/lockkeeper/flush"
+	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
 )
 
 // An orderKind is a way in which orders with the fields n and amount reach their table.
 type orderKind struct {
 	mapping flush.Mapping // without its columns
-	push    func(w *world, n int)
+	push    func(w *flushtest.World, n int)
 }
 
 func orderKinds() map[string]orderKind {
 	json := &flush.Each{Value: flush.EachJSON}
-	pushJSON := func(w *world, n int) { w.do("RPUSH", "orders", fmt.Sprintf(`{"n":%d,"amount":5,"debug":1}`, n)) }
-	addEntry := func(w *world, n int) { w.do("XADD", "orders", "*", "n", n, "amount", 5) }
+	pushJSON := func(w *flushtest.World, n int) {
+		w.Do("RPUSH", "orders", fmt.Sprintf(`{"n":%d,"amount":5,"debug":1}`, n))
+	}
+	addEntry := func(w *flushtest.World, n int) { w.Do("XADD", "orders", "*", "n", n, "amount", 5) }
 	return map[string]orderKind{
 		"list":       {flush.Mapping{Keys: "orders", Source: flush.Lists, Each: json, Take: true, Write: flush.Insert}, pushJSON},
-		"keyed list": {flush.Mapping{Keys: "orders", Source: flush.Lists, Each: json, Take: true, Key: columnsOf("id int64 n")}, pushJSON},
+		"keyed list": {flush.Mapping{Keys: "orders", Source: flush.Lists, Each: json, Take: true, Key: flushtest.Columns("id int64 n")}, pushJSON},
 		"stream":     {flush.Mapping{Keys: "orders", Source: flush.Streams, Take: true, Write: flush.Insert}, addEntry},
 		"path": {flush.Mapping{Keys: "orders", Source: flush.Lists, Each: &flush.Each{Value: flush.EachJSON, Path: "items"}, Take: true, Write: flush.Insert},
-			func(w *world, n int) { w.do("RPUSH", "orders", fmt.Sprintf(`{"items":[{"n":%d,"amount":5}]}`, n)) }},
-		"hash": {flush.Mapping{Keys: "order:{id}", Take: true, Key: columnsOf("id int64")},
-			func(w *world, n int) { w.do("HSET", fmt.Sprint("order:", n), "n", n, "amount", 5) }},
-		"kept hash": {flush.Mapping{Keys: "order:{id}", Follow: true, Write: flush.Insert, Key: columnsOf("id int64")},
-			func(w *world, n int) { w.do("HSET", fmt.Sprint("order:", n), "n", n, "amount", 5) }},
+			func(w *flushtest.World, n int) {
+				w.Do("RPUSH", "orders", fmt.Sprintf(`{"items":[{"n":%d,"amount":5}]}`, n))
+			}},
+		"hash": {flush.Mapping{Keys: "order:{id}", Take: true, Key: flushtest.Columns("id int64")},
+			func(w *flushtest.World, n int) { w.Do("HSET", fmt.Sprint("order:", n), "n", n, "amount", 5) }},
+		"kept hash": {flush.Mapping{Keys: "order:{id}", Follow: true, Write: flush.Insert, Key: flushtest.Columns("id int64")},
+			func(w *flushtest.World, n int) { w.Do("HSET", fmt.Sprint("order:", n), "n", n, "amount", 5) }},
 	}
 }
 
 func (k orderKind) with(columns ...string) flush.Mapping {
 	m := k.mapping
-	m.Table, m.Columns = "orders", columnsOf(slices.Concat([]string{"n int64"}, columns)...)
+	m.Table, m.Columns = "orders", flushtest.Columns(slices.Concat([]string{"n int64"}, columns)...)
 	return m
 }
 
@@ -43,28 +48,28 @@ func TestWrongFieldLosesNoValue(t *testing.T) {
 	t.Parallel()
 	for name, k := range orderKinds() {
 		t.Run(name, func(t *testing.T) {
-			w := newWorld(t, realRedis(t), k.with("amount int64"))
-			w.execAll(createOrders)
+			w := flushtest.NewWorld(t, flushtest.StartRedis(t), k.with("amount int64"))
+			w.Exec(createOrders)
 			k.push(w, 1)
-			w.pass()
-			w.execAll("ALTER TABLE orders RENAME COLUMN amount TO cents")
-			w.edit(k.with("cents int64"))
-			if w.pass(); k.mapping.Take { // the worker starts while there is nothing to judge by
-				w.wantPauses()
+			w.Pass()
+			w.Exec("ALTER TABLE orders RENAME COLUMN amount TO cents")
+			w.EditMappings(k.with("cents int64"))
+			if w.Pass(); k.mapping.Take { // the worker starts while there is nothing to judge by
+				w.WantPauses()
 			}
-			s := w.session()
+			s := w.NewSession()
 			k.push(w, 2)
-			w.passOf(s)
-			w.wantPauses("orders*")
-			w.wantText(w.readStatus().Pauses, "field: amount")
-			w.rows("SELECT n, cents FROM orders", "1 5")
+			w.PassOf(s)
+			w.WantPauses("orders*")
+			w.WantText(w.ReadStatus().Pauses, "field: amount")
+			w.WantRows("SELECT n, cents FROM orders", "1 5")
 
 			// It replaces no field, so the new column is optional.
-			w.execAll("ALTER TABLE orders ADD COLUMN coupon text", "ALTER TABLE orders ADD COLUMN debugs text")
-			w.edit(k.with("cents int64 amount", "coupon text", "debugs text"))
-			w.drain(w.session())
-			w.wantPauses()
-			w.rows("SELECT n, cents, coupon FROM orders ORDER BY n", "1 5 -;2 5 -")
+			w.Exec("ALTER TABLE orders ADD COLUMN coupon text", "ALTER TABLE orders ADD COLUMN debugs text")
+			w.EditMappings(k.with("cents int64 amount", "coupon text", "debugs text"))
+			w.PassUntilFlushed(w.NewSession())
+			w.WantPauses()
+			w.WantRows("SELECT n, cents, coupon FROM orders ORDER BY n", "1 5 -;2 5 -")
 		})
 	}
 }
@@ -76,17 +81,17 @@ func TestMisspeltFieldOfANewMapping(t *testing.T) {
 			continue
 		}
 		t.Run(name, func(t *testing.T) {
-			w := newWorld(t, realRedis(t), k.with("total int64 amuont"))
-			w.execAll(createOrders, "ALTER TABLE orders ADD COLUMN total bigint")
-			s := w.session()
-			w.passOf(s)
+			w := flushtest.NewWorld(t, flushtest.StartRedis(t), k.with("total int64 amuont"))
+			w.Exec(createOrders, "ALTER TABLE orders ADD COLUMN total bigint")
+			s := w.NewSession()
+			w.PassOf(s)
 			k.push(w, 1)
-			w.passOf(s)
-			w.wantPauses("orders*")
-			w.rows("SELECT count(*) FROM orders", "0")
-			w.resume("orders")
-			w.passOf(s)
-			w.rows("SELECT n, total FROM orders", "1 -")
+			w.PassOf(s)
+			w.WantPauses("orders*")
+			w.WantRows("SELECT count(*) FROM orders", "0")
+			w.Resume("orders")
+			w.PassOf(s)
+			w.WantRows("SELECT n, total FROM orders", "1 -")
 		})
 	}
 }
@@ -94,11 +99,11 @@ func TestMisspeltFieldOfANewMapping(t *testing.T) {
 func TestMisspeltStepOfAPath(t *testing.T) {
 	t.Parallel()
 	for _, path := range []string{"prce.net.amount", "price.nte.amount", "price.nt.amount", "price.net.amuont"} {
-		w := newWorld(t, realRedis(t), orderKinds()["list"].with("amount int64 "+path))
-		w.execAll(createOrders)
-		w.do("RPUSH", "orders", `{"n":1,"price":{"net":{"amount":5}}}`)
-		w.pass()
-		w.wantPauses("orders*")
+		w := flushtest.NewWorld(t, flushtest.StartRedis(t), orderKinds()["list"].with("amount int64 "+path))
+		w.Exec(createOrders)
+		w.Do("RPUSH", "orders", `{"n":1,"price":{"net":{"amount":5}}}`)
+		w.Pass()
+		w.WantPauses("orders*")
 	}
 }
 
@@ -106,29 +111,29 @@ func TestMisspeltStepOfAPath(t *testing.T) {
 func TestRenamedColumnLosesNoEntryThatIsTakenAlready(t *testing.T) {
 	t.Parallel()
 	k := orderKinds()["list"]
-	onDatabases(t, func(t *testing.T, w *world) {
-		w.execAll(createOrders)
-		s := w.session()
+	flushtest.OnEachDatabase(t, func(t *testing.T, w *flushtest.World) {
+		w.Exec(createOrders)
+		s := w.NewSession()
 		k.push(w, 1)
-		w.passOf(s)
-		w.execAll("ALTER TABLE orders RENAME COLUMN amount TO cents")
+		w.PassOf(s)
+		w.Exec("ALTER TABLE orders RENAME COLUMN amount TO cents")
 		k.push(w, 2)
-		w.passOf(s)
-		w.rows("SELECT count(*) FROM lockkeeper_parked", "1")
-		w.edit(k.with("cents int64"))
-		w.allPasses(w.session())
-		w.wantPauses("orders*")
-		w.edit(k.with("cents int64 amount"))
-		w.allPasses(w.session())
-		w.rows("SELECT n, cents FROM orders ORDER BY n", "1 5;2 5")
+		w.PassOf(s)
+		w.WantRows("SELECT count(*) FROM lockkeeper_parked", "1")
+		w.EditMappings(k.with("cents int64"))
+		w.PassUntilIdle(w.NewSession())
+		w.WantPauses("orders*")
+		w.EditMappings(k.with("cents int64 amount"))
+		w.PassUntilIdle(w.NewSession())
+		w.WantRows("SELECT n, cents FROM orders ORDER BY n", "1 5;2 5")
 
 		// The table shows that this column is no renamed one.
-		w.execAll("ALTER TABLE orders ADD COLUMN coupon varchar(10) DEFAULT 'none'")
-		w.edit(k.with("coupon text"))
+		w.Exec("ALTER TABLE orders ADD COLUMN coupon varchar(10) DEFAULT 'none'")
+		w.EditMappings(k.with("coupon text"))
 		k.push(w, 3)
-		w.pass()
-		w.wantPauses()
-		w.rows("SELECT count(*) FROM orders", "3")
+		w.Pass()
+		w.WantPauses()
+		w.WantRows("SELECT count(*) FROM orders", "3")
 	}, k.with("amount int64"))
 }
 
@@ -137,19 +142,19 @@ func TestRenamedValueOfAStatement(t *testing.T) {
 	k := orderKinds()["list"]
 	adding := func(name string) flush.Mapping {
 		m := k.mapping
-		m.Name, m.Write, m.Values = "orders", "", columnsOf("n int64", name+" int64")
+		m.Name, m.Write, m.Values = "orders", "", flushtest.Columns("n int64", name+" int64")
 		m.SQL = []string{"INSERT INTO orders (n, amount) VALUES (:n, :" + name + ")"}
 		return m
 	}
-	w := newWorld(t, realRedis(t), adding("amount"))
-	w.execAll(createOrders)
+	w := flushtest.NewWorld(t, flushtest.StartRedis(t), adding("amount"))
+	w.Exec(createOrders)
 	k.push(w, 1)
-	w.pass()
-	w.edit(adding("cents"))
+	w.Pass()
+	w.EditMappings(adding("cents"))
 	k.push(w, 2)
-	w.pass()
-	w.wantPauses("orders*")
-	w.rows("SELECT n, amount FROM orders", "1 5")
+	w.Pass()
+	w.WantPauses("orders*")
+	w.WantRows("SELECT n, amount FROM orders", "1 5")
 }
 
 // The first entries have the optional field under neither name, and the one that has it is beyond the sample.
@@ -157,88 +162,88 @@ func TestRenamedOptionalColumn(t *testing.T) {
 	t.Parallel()
 	k := orderKinds()["list"]
 	for _, field := range []string{"amount", "cents"} {
-		w := newWorld(t, realRedis(t), k.with("amount int64"))
-		w.execAll(createOrders)
+		w := flushtest.NewWorld(t, flushtest.StartRedis(t), k.with("amount int64"))
+		w.Exec(createOrders)
 		k.push(w, 1)
-		w.pass()
-		w.execAll("ALTER TABLE orders RENAME COLUMN amount TO cents")
-		w.edit(k.with("cents int64"))
-		w.do("RPUSH", "orders", `{"n":2}`)
-		w.pass()
-		w.wantPauses()
-		w.sendMany(6000, func(int) []any { return []any{"RPUSH", "orders", `{"n":3}`} })
-		w.do("RPUSH", "orders", `{"n":4,"`+field+`":5}`)
-		w.allPasses(w.session())
+		w.Pass()
+		w.Exec("ALTER TABLE orders RENAME COLUMN amount TO cents")
+		w.EditMappings(k.with("cents int64"))
+		w.Do("RPUSH", "orders", `{"n":2}`)
+		w.Pass()
+		w.WantPauses()
+		w.DoMany(6000, func(int) []any { return []any{"RPUSH", "orders", `{"n":3}`} })
+		w.Do("RPUSH", "orders", `{"n":4,"`+field+`":5}`)
+		w.PassUntilIdle(w.NewSession())
 		if field == "amount" {
-			w.wantPauses("orders*")
-			w.edit(k.with("cents int64 amount"))
-			w.allPasses(w.session())
+			w.WantPauses("orders*")
+			w.EditMappings(k.with("cents int64 amount"))
+			w.PassUntilIdle(w.NewSession())
 		}
-		w.wantPauses()
-		w.rows("SELECT count(*), sum(cents) FROM orders", "6003 10")
+		w.WantPauses()
+		w.WantRows("SELECT count(*), sum(cents) FROM orders", "6003 10")
 	}
 }
 
 func TestJobAndColumnRenamedTogether(t *testing.T) {
 	t.Parallel()
 	k := orderKinds()["list"]
-	old := newWorld(t, realRedis(t), k.with("amount int64"))
-	old.execAll(createOrders)
+	old := flushtest.NewWorld(t, flushtest.StartRedis(t), k.with("amount int64"))
+	old.Exec(createOrders)
 	k.push(old, 1)
-	old.pass()
-	old.execAll("ALTER TABLE orders RENAME COLUMN amount TO cents")
-	w := old.renamed("new")
-	w.edit(k.with("cents int64"))
-	w.pass()
+	old.Pass()
+	old.Exec("ALTER TABLE orders RENAME COLUMN amount TO cents")
+	w := old.Renamed("new")
+	w.EditMappings(k.with("cents int64"))
+	w.Pass()
 	k.push(w, 2)
-	w.pass()
-	w.wantPauses("orders*")
+	w.Pass()
+	w.WantPauses("orders*")
 }
 
 func TestWorkingMappingIsNotNewAfterALoss(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, realRedis(t), orderKinds()["list"].with("amount int64"))
-	w.execAll(createOrders)
-	w.do("RPUSH", "orders", `{"n":1,"amount":5}`)
-	w.pass()
-	w.do("FLUSHDB")
-	w.do("RPUSH", "orders", `{"n":2,"amounts":[]}`)
-	w.pass()
-	w.rows("SELECT n FROM orders ORDER BY n", "1;2")
+	w := flushtest.NewWorld(t, flushtest.StartRedis(t), orderKinds()["list"].with("amount int64"))
+	w.Exec(createOrders)
+	w.Do("RPUSH", "orders", `{"n":1,"amount":5}`)
+	w.Pass()
+	w.Do("FLUSHDB")
+	w.Do("RPUSH", "orders", `{"n":2,"amounts":[]}`)
+	w.Pass()
+	w.WantRows("SELECT n FROM orders ORDER BY n", "1;2")
 }
 
 // No record says which field the column had, so only its rows tell a wrong field from an optional one.
 func TestColumnRenamedWithoutARecord(t *testing.T) {
 	t.Parallel()
 	k := orderKinds()["list"]
-	for name, forget := range map[string]func(w *world){
-		"a new job": func(*world) {},
-		"an emptied Redis": func(w *world) {
+	for name, forget := range map[string]func(w *flushtest.World){
+		"a new job": func(*flushtest.World) {},
+		"an emptied Redis": func(w *flushtest.World) {
 			k.push(w, 0)
-			w.pass()
-			w.do("FLUSHDB")
+			w.Pass()
+			w.Do("FLUSHDB")
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			onDatabases(t, func(t *testing.T, w *world) {
-				w.execAll("CREATE TABLE orders (n bigint PRIMARY KEY, amount bigint, coupon bigint)")
+			flushtest.OnEachDatabase(t, func(t *testing.T, w *flushtest.World) {
+				w.Exec("CREATE TABLE orders (n bigint PRIMARY KEY, amount bigint, coupon bigint)")
 				for n := 1; n <= 20; n++ {
-					w.execAll(fmt.Sprintf("INSERT INTO orders VALUES (%d, %[1]d, NULLIF(%[1]d, 7))", n))
+					w.Exec(fmt.Sprintf("INSERT INTO orders VALUES (%d, %[1]d, NULLIF(%[1]d, 7))", n))
 				}
 				forget(w)
-				w.execAll("ALTER TABLE orders RENAME COLUMN amount TO cents")
-				w.edit(k.with("cents int64", "coupon int64"))
-				_, _ = w.session().Pass(t.Context()) // it may halt
-				w.acceptEmpty()
-				w.pass() // the question outlasts this worker
+				w.Exec("ALTER TABLE orders RENAME COLUMN amount TO cents")
+				w.EditMappings(k.with("cents int64", "coupon int64"))
+				_, _ = w.NewSession().Pass(t.Context()) // it may halt
+				w.AcceptEmpty()
+				w.Pass() // the question outlasts this worker
 				k.push(w, 21)
-				w.pass()
-				w.wantPauses("orders*")
-				w.wantText(w.readStatus().Pauses, "amount")
-				w.edit(k.with("cents int64 amount", "coupon int64"))
-				w.allPasses(w.session())
-				w.wantPauses()
-				w.rows("SELECT cents, coupon FROM orders WHERE n = 21", "5 -")
+				w.Pass()
+				w.WantPauses("orders*")
+				w.WantText(w.ReadStatus().Pauses, "amount")
+				w.EditMappings(k.with("cents int64 amount", "coupon int64"))
+				w.PassUntilIdle(w.NewSession())
+				w.WantPauses()
+				w.WantRows("SELECT cents, coupon FROM orders WHERE n = 21", "5 -")
 			}, k.with("amount int64", "coupon int64"))
 		})
 	}
@@ -248,43 +253,43 @@ func TestColumnRenamedWithoutARecord(t *testing.T) {
 func TestMisspeltFieldThatComesLate(t *testing.T) {
 	t.Parallel()
 	k := orderKinds()["list"]
-	w := newWorld(t, realRedis(t), k.with("amount int64 amuont"))
-	w.execAll(createOrders)
-	w.sendMany(6000, func(int) []any { return []any{"RPUSH", "orders", `{"n":1}`} })
-	w.do("RPUSH", "orders", `{"n":2,"debug":1}`)
-	w.allPasses(w.session())
-	w.wantPauses()
-	w.rows("SELECT count(*) FROM orders", "6001")
+	w := flushtest.NewWorld(t, flushtest.StartRedis(t), k.with("amount int64 amuont"))
+	w.Exec(createOrders)
+	w.DoMany(6000, func(int) []any { return []any{"RPUSH", "orders", `{"n":1}`} })
+	w.Do("RPUSH", "orders", `{"n":2,"debug":1}`)
+	w.PassUntilIdle(w.NewSession())
+	w.WantPauses()
+	w.WantRows("SELECT count(*) FROM orders", "6001")
 	k.push(w, 3)
-	w.pass()
-	w.wantPauses("orders*")
-	w.edit(k.with("amount int64"))
-	w.allPasses(w.session())
-	w.rows("SELECT count(*), sum(amount) FROM orders", "6002 5")
+	w.Pass()
+	w.WantPauses("orders*")
+	w.EditMappings(k.with("amount int64"))
+	w.PassUntilIdle(w.NewSession())
+	w.WantRows("SELECT count(*), sum(amount) FROM orders", "6002 5")
 }
 
 func TestFieldBeyondTheSampleIsNotMisspelt(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, realRedis(t), orderKinds()["list"].with("amount int64 price"))
-	w.execAll(createOrders)
-	w.sendMany(6000, func(int) []any { return []any{"RPUSH", "orders", `{"n":1}`} })
-	w.do("RPUSH", "orders", `{"n":2,"price":5}`)
-	w.allPasses(w.session())
-	w.do("RPUSH", "orders", `{"n":3,"prices":[]}`)
-	w.pass()
-	w.wantPauses()
-	w.rows("SELECT count(*), sum(amount) FROM orders", "6002 5")
+	w := flushtest.NewWorld(t, flushtest.StartRedis(t), orderKinds()["list"].with("amount int64 price"))
+	w.Exec(createOrders)
+	w.DoMany(6000, func(int) []any { return []any{"RPUSH", "orders", `{"n":1}`} })
+	w.Do("RPUSH", "orders", `{"n":2,"price":5}`)
+	w.PassUntilIdle(w.NewSession())
+	w.Do("RPUSH", "orders", `{"n":3,"prices":[]}`)
+	w.Pass()
+	w.WantPauses()
+	w.WantRows("SELECT count(*), sum(amount) FROM orders", "6002 5")
 }
 
 func TestFieldIsReplacedBeforeAnEntryHasIt(t *testing.T) {
 	t.Parallel()
 	k := orderKinds()["list"]
-	w := newWorld(t, realRedis(t), k.with("amount int64 price"))
-	w.execAll(createOrders, "INSERT INTO orders VALUES (0, 0, 5)")
-	w.do("RPUSH", "orders", `{"n":1}`)
-	w.pass()
-	w.edit(k.with("amount int64"))
-	w.do("RPUSH", "orders", `{"n":2,"price":5}`)
-	w.pass()
-	w.wantPauses("orders*")
+	w := flushtest.NewWorld(t, flushtest.StartRedis(t), k.with("amount int64 price"))
+	w.Exec(createOrders, "INSERT INTO orders VALUES (0, 0, 5)")
+	w.Do("RPUSH", "orders", `{"n":1}`)
+	w.Pass()
+	w.EditMappings(k.with("amount int64"))
+	w.Do("RPUSH", "orders", `{"n":2,"price":5}`)
+	w.Pass()
+	w.WantPauses("orders*")
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/lockkeeper/lockkeeper/flush"
+	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
 	"github.com/lockkeeper/lockkeeper/internal/storetest"
 	"github.com/lockkeeper/lockkeeper/internal/testcost"
 	"github.com/lockkeeper/lockkeeper/sqlfence"
@@ -18,28 +19,28 @@ import (
 func lateEvents() flush.Mapping {
 	return flush.Mapping{
 		Keys: "events", Source: flush.Lists, Each: &flush.Each{Value: flush.EachJSON}, Take: true,
-		Table: "event", Write: flush.Insert, NoRow: flush.NoRowDrop, Columns: columnsOf("post int64", "n int64"),
+		Table: "event", Write: flush.Insert, NoRow: flush.NoRowDrop, Columns: flushtest.Columns("post int64", "n int64"),
 	}
 }
 
 // createChildren makes the table post with the rows 1 and 2, and tables that refer to it. Like Django, it defers the
 // foreign keys if the database can.
-func (w *world) createChildren(tables ...string) {
-	w.t.Helper()
+func createChildren(w *flushtest.World, tables ...string) {
+	w.T.Helper()
 	deferred := " DEFERRABLE INITIALLY DEFERRED"
-	if w.place.IsMySQL() {
+	if w.Place.IsMySQL() {
 		deferred = ""
 	}
-	w.execAll("CREATE TABLE post (id bigint PRIMARY KEY)", "INSERT INTO post VALUES (1), (2)")
+	w.Exec("CREATE TABLE post (id bigint PRIMARY KEY)", "INSERT INTO post VALUES (1), (2)")
 	for _, table := range tables {
-		w.execAll("CREATE TABLE " + table + ", FOREIGN KEY (post) REFERENCES post (id)" + deferred + ")")
+		w.Exec("CREATE TABLE " + table + ", FOREIGN KEY (post) REFERENCES post (id)" + deferred + ")")
 	}
 }
 
 // awaitDropped accepts more, because a key that a scan marks again is dropped again.
-func (w *world) awaitDropped(want int) {
-	w.t.Helper()
-	w.awaitStatus(fmt.Sprint(want, " entries are dropped, and none waits"), func(s flush.Status) bool {
+func awaitDropped(w *flushtest.World, want int) {
+	w.T.Helper()
+	w.AwaitStatus(fmt.Sprint(want, " entries are dropped, and none waits"), func(s flush.Status) bool {
 		return len(s.Members) > 0 && s.Members[0].Total.Dropped >= want && s.Dirty+s.Waiting+s.Busy == 0
 	})
 }
@@ -48,32 +49,32 @@ func (w *world) awaitDropped(want int) {
 func TestOrphansDoNotHoldUpAQueue(t *testing.T) {
 	testcost.Bulk(t)
 	t.Parallel()
-	onDatabases(t, func(t *testing.T, w *world) {
-		w.createChildren("event (post bigint, n bigint")
-		w.pipeline(func(p redis.Pipeliner) {
+	flushtest.OnEachDatabase(t, func(t *testing.T, w *flushtest.World) {
+		createChildren(w, "event (post bigint, n bigint")
+		w.DoInTransaction(func(p redis.Pipeliner) {
 			for i := range 3000 {
 				p.RPush(t.Context(), "events", fmt.Sprintf(`{"post":%d,"n":1}`, 100+i))
 			}
 			p.RPush(t.Context(), "events", `{"post":1,"n":2}`, `{"n":3}`)
 		})
 		transactions := 0
-		s := w.begin(w.engine(w.conn, func(cfg *flush.Config) { cfg.Trace.Transaction = func(flush.TransactionTrace) { transactions++ } }))
-		w.passOf(s)
-		w.rows("SELECT post, n FROM event ORDER BY n", "1 2;- 3")
-		if status := w.readStatus(); transactions > 1000 || status.Parked > 0 {
+		s := w.Begin(w.NewEngine(w.Conn, func(cfg *flush.Config) { cfg.Trace.Transaction = func(flush.TransactionTrace) { transactions++ } }))
+		w.PassOf(s)
+		w.WantRows("SELECT post, n FROM event ORDER BY n", "1 2;- 3")
+		if status := w.ReadStatus(); transactions > 1000 || status.Parked > 0 {
 			t.Errorf("%d transactions have parked %d entries", transactions, status.Parked)
 		}
-		if w.place.Kind != sqlfence.SQLite && testing.Short() {
+		if w.Place.Kind != sqlfence.SQLite && testing.Short() {
 			return
 		}
-		w.execAll("INSERT INTO post VALUES (100)")
-		w.runWorker("next", w.sink, nil)
-		w.awaitDropped(2999)
-		if dropped := w.readStatus().Members[0].Total.Dropped; dropped != 2999 {
+		w.Exec("INSERT INTO post VALUES (100)")
+		w.StartWorker("next", w.Sink, nil)
+		awaitDropped(w, 2999)
+		if dropped := w.ReadStatus().Members[0].Total.Dropped; dropped != 2999 {
 			t.Errorf("the worker has counted %d dropped entries", dropped)
 		}
-		w.rows("SELECT post, n FROM event ORDER BY n", "100 1;1 2;- 3")
-		w.rows("SELECT count(*) FROM lockkeeper_parked", "0")
+		w.WantRows("SELECT post, n FROM event ORDER BY n", "100 1;1 2;- 3")
+		w.WantRows("SELECT count(*) FROM lockkeeper_parked", "0")
 	}, lateEvents())
 }
 
@@ -81,19 +82,19 @@ func TestOrphansDoNotHoldUpAQueue(t *testing.T) {
 func TestOrphansInTheirOwnTable(t *testing.T) {
 	t.Parallel()
 	replies := lateEvents()
-	replies.Columns = columnsOf("id int64", "parent int64")
-	onDatabases(t, func(t *testing.T, w *world) {
-		deferred := map[bool]string{true: " DEFERRABLE INITIALLY DEFERRED"}[w.place.Kind == sqlfence.Postgres]
-		w.execAll("CREATE TABLE event (id bigint PRIMARY KEY, parent bigint, FOREIGN KEY (parent) REFERENCES event (id)"+deferred+")", "INSERT INTO event VALUES (0, NULL)")
-		w.pipeline(func(p redis.Pipeliner) {
+	replies.Columns = flushtest.Columns("id int64", "parent int64")
+	flushtest.OnEachDatabase(t, func(t *testing.T, w *flushtest.World) {
+		deferred := map[bool]string{true: " DEFERRABLE INITIALLY DEFERRED"}[w.Place.Kind == sqlfence.Postgres]
+		w.Exec("CREATE TABLE event (id bigint PRIMARY KEY, parent bigint, FOREIGN KEY (parent) REFERENCES event (id)"+deferred+")", "INSERT INTO event VALUES (0, NULL)")
+		w.DoInTransaction(func(p redis.Pipeliner) {
 			for i := range 300 {
 				p.RPush(t.Context(), "events", fmt.Sprintf(`{"id":%d,"parent":%d}`, 1000+i, 5000+i%100))
 			}
 			p.RPush(t.Context(), "events", `{"id":1,"parent":0}`)
 		})
 		transactions := 0
-		w.passOf(w.begin(w.engine(w.conn, func(cfg *flush.Config) { cfg.Trace.Transaction = func(flush.TransactionTrace) { transactions++ } })))
-		w.rows("SELECT id FROM event ORDER BY id", "0;1")
+		w.PassOf(w.Begin(w.NewEngine(w.Conn, func(cfg *flush.Config) { cfg.Trace.Transaction = func(flush.TransactionTrace) { transactions++ } })))
+		w.WantRows("SELECT id FROM event ORDER BY id", "0;1")
 		if transactions > 300 {
 			t.Errorf("the worker has needed %d transactions", transactions)
 		}
@@ -102,16 +103,16 @@ func TestOrphansInTheirOwnTable(t *testing.T) {
 
 func TestEachKindOfMappingDropsOrphans(t *testing.T) {
 	t.Parallel()
-	id, post := columnsOf("id int64"), columnsOf("post int64")
+	id, post := flushtest.Columns("id int64"), flushtest.Columns("post int64")
 	mappings := []flush.Mapping{
 		{Keys: "whole:{id}", Follow: true, Table: "whole", Key: id, Columns: post},
-		{Keys: "saved:{id}", Source: flush.Sets, Follow: true, Table: "saved", Key: id, Columns: columnsOf("post int64 member")},
+		{Keys: "saved:{id}", Source: flush.Sets, Follow: true, Table: "saved", Key: id, Columns: flushtest.Columns("post int64 member")},
 		{Keys: "fields", Each: &flush.Each{Name: "{id}"}, Table: "fields", Key: id, Columns: post},
-		{Keys: "log:{id}", Source: flush.Streams, Follow: true, Table: "log", Key: id, Columns: append(columnsOf("entry text id"), post...)},
+		{Keys: "log:{id}", Source: flush.Streams, Follow: true, Table: "log", Key: id, Columns: append(flushtest.Columns("entry text id"), post...)},
 		{Keys: "views:{post}", Source: flush.Strings, Take: true, Table: "views", Key: post, Columns: []flush.Column{{Name: "n", Type: flush.Int64, Merge: flush.Add}}},
 		{Keys: "latest", Source: flush.Lists, Each: &flush.Each{Value: flush.EachJSON}, Take: true, Table: "latest", Key: id, Columns: post},
 		{Keys: "carts", Source: flush.Lists, Each: &flush.Each{Value: flush.EachJSON, Path: "items"}, Take: true, Table: "cart", Write: flush.Insert, Columns: post},
-		{Keys: "reply:{id}", Follow: true, Table: "reply", Key: id, Columns: columnsOf("parent int64")},
+		{Keys: "reply:{id}", Follow: true, Table: "reply", Key: id, Columns: flushtest.Columns("parent int64")},
 	}
 	for i := range mappings {
 		mappings[i].NoRow = flush.NoRowDrop
@@ -120,27 +121,27 @@ func TestEachKindOfMappingDropsOrphans(t *testing.T) {
 	if testing.Short() {
 		places = []string{"SQLite"}
 	}
-	onPlaces(t, places, func(t *testing.T, w *world) {
-		w.createChildren("whole (id bigint PRIMARY KEY, post bigint", "saved (id bigint, post bigint, PRIMARY KEY (id, post)",
+	flushtest.OnDatabases(t, places, func(t *testing.T, w *flushtest.World) {
+		createChildren(w, "whole (id bigint PRIMARY KEY, post bigint", "saved (id bigint, post bigint, PRIMARY KEY (id, post)",
 			"fields (id bigint PRIMARY KEY, post bigint", "log (id bigint, entry varchar(40), post bigint, PRIMARY KEY (id, entry)",
 			"views (post bigint PRIMARY KEY, n bigint", "latest (id bigint PRIMARY KEY, post bigint", "cart (post bigint")
-		w.execAll("CREATE TABLE reply (id bigint PRIMARY KEY, parent bigint, FOREIGN KEY (parent) REFERENCES reply (id))")
+		w.Exec("CREATE TABLE reply (id bigint PRIMARY KEY, parent bigint, FOREIGN KEY (parent) REFERENCES reply (id))")
 		for i, post := range []int{9, 1} {
-			w.do("HSET", fmt.Sprint("whole:", i), "post", post)
-			w.do("SADD", "saved:1", post)
-			w.do("HSET", "fields", i, post)
-			w.do("XADD", "log:1", "*", "post", post)
-			w.do("INCR", fmt.Sprint("views:", post))
-			w.do("RPUSH", "latest", fmt.Sprintf(`{"id":1,"post":%d}`, post))
-			w.do("HSET", fmt.Sprint("reply:", i), "parent", post)
+			w.Do("HSET", fmt.Sprint("whole:", i), "post", post)
+			w.Do("SADD", "saved:1", post)
+			w.Do("HSET", "fields", i, post)
+			w.Do("XADD", "log:1", "*", "post", post)
+			w.Do("INCR", fmt.Sprint("views:", post))
+			w.Do("RPUSH", "latest", fmt.Sprintf(`{"id":1,"post":%d}`, post))
+			w.Do("HSET", fmt.Sprint("reply:", i), "parent", post)
 		}
-		w.do("RPUSH", "carts", `{"items":[{"post":9},{"post":1}]}`)
-		w.runWorker("a", w.sink, nil)
-		w.awaitDropped(len(mappings) - 1) // in a transaction of their own, the second entry of latest replaces the first
+		w.Do("RPUSH", "carts", `{"items":[{"post":9},{"post":1}]}`)
+		w.StartWorker("a", w.Sink, nil)
+		awaitDropped(w, len(mappings)-1) // in a transaction of their own, the second entry of latest replaces the first
 		for _, m := range mappings {
-			w.rows("SELECT "+map[bool]string{false: "post", true: "parent"}[m.Table == "reply"]+" FROM "+m.Table, "1")
+			w.WantRows("SELECT "+map[bool]string{false: "post", true: "parent"}[m.Table == "reply"]+" FROM "+m.Table, "1")
 		}
-		w.status(0, 0)
+		w.WantDirtyAndParked(0, 0)
 	}, mappings...)
 }
 
@@ -149,42 +150,42 @@ func TestOrphansInDoubtAreKept(t *testing.T) {
 	t.Parallel()
 	other := lateEvents()
 	other.Keys, other.Table = "others", "other"
-	posts := flush.Mapping{Keys: "posts", Source: flush.Sets, Table: "post", Columns: columnsOf("id int64 member")}
-	w := newWorld(t, realRedis(t), posts, lateEvents(), other)
-	w.createChildren("event (post bigint, n bigint")
-	w.execAll("CREATE TABLE gone (id bigint PRIMARY KEY)", "CREATE TABLE other (post bigint REFERENCES gone, n bigint)")
-	w.succeeds(w.engine(w.conn, nil).Pause(t.Context(), flush.Pause{Table: "post"}))
-	w.do("SADD", "posts", 7)
-	w.do("RPUSH", "events", `{"post":7,"n":1}`)
+	posts := flush.Mapping{Keys: "posts", Source: flush.Sets, Table: "post", Columns: flushtest.Columns("id int64 member")}
+	w := flushtest.NewWorld(t, flushtest.StartRedis(t), posts, lateEvents(), other)
+	createChildren(w, "event (post bigint, n bigint")
+	w.Exec("CREATE TABLE gone (id bigint PRIMARY KEY)", "CREATE TABLE other (post bigint REFERENCES gone, n bigint)")
+	w.Must(w.NewEngine(w.Conn, nil).Pause(t.Context(), flush.Pause{Table: "post"}))
+	w.Do("SADD", "posts", 7)
+	w.Do("RPUSH", "events", `{"post":7,"n":1}`)
 	for range 25 {
-		w.do("RPUSH", "others", `{"post":7,"n":1}`)
+		w.Do("RPUSH", "others", `{"post":7,"n":1}`)
 	}
-	w.runWorker("a", w.sink, nil)
-	w.awaitStatus("the entries beyond the first 20 are parked", func(s flush.Status) bool { return s.Parked == 5 })
-	if reason := w.allParked()[0].Reason; !strings.Contains(reason, "has never written a row") {
+	w.StartWorker("a", w.Sink, nil)
+	w.AwaitStatus("the entries beyond the first 20 are parked", func(s flush.Status) bool { return s.Parked == 5 })
+	if reason := w.AllParked()[0].Reason; !strings.Contains(reason, "has never written a row") {
 		t.Errorf("the reason is %q", reason)
 	}
-	w.resume("post")
-	w.awaitRows("SELECT post, n FROM event", "7 1")
+	w.Resume("post")
+	w.AwaitRows("SELECT post, n FROM event", "7 1")
 }
 
 // The tenant of a shared server may read neither the list of its databases nor the parents of its rows.
 func TestOrphansWithFewRights(t *testing.T) {
 	t.Parallel()
-	onPlaces(t, []string{"PostgreSQL"}, func(t *testing.T, w *world) {
-		w.createChildren("event (post bigint, n bigint")
-		u, err := url.Parse(w.place.URL)
-		w.succeeds(err)
+	flushtest.OnDatabases(t, []string{"PostgreSQL"}, func(t *testing.T, w *flushtest.World) {
+		createChildren(w, "event (post bigint, n bigint")
+		u, err := url.Parse(w.Place.URL)
+		w.Must(err)
 		role := "tenant_" + u.Path[1:]
-		w.execAll("CREATE ROLE "+role+" LOGIN", "REVOKE SELECT ON pg_database FROM PUBLIC", "GRANT ALL ON event, lockkeeper_fence, lockkeeper_taken, lockkeeper_parked TO "+role)
+		w.Exec("CREATE ROLE "+role+" LOGIN", "REVOKE SELECT ON pg_database FROM PUBLIC", "GRANT ALL ON event, lockkeeper_fence, lockkeeper_taken, lockkeeper_parked TO "+role)
 		u.User = url.User(role)
-		place := w.place
+		place := w.Place
 		place.URL = u.String()
-		w.sink = w.newSink(place.Open(t))
-		w.do("RPUSH", "events", `{"post":7,"n":1}`, `{"post":7,"n":2}`, `{"post":1,"n":3}`, `{"post":8,"n":4}`)
-		w.pass()
-		w.rows("SELECT post, n FROM event", "1 3")
-		if s := w.readStatus(); s.Busy != 3 || s.Parked != 0 {
+		w.Sink = w.NewSink(place.Open(t))
+		w.Do("RPUSH", "events", `{"post":7,"n":1}`, `{"post":7,"n":2}`, `{"post":1,"n":3}`, `{"post":8,"n":4}`)
+		w.Pass()
+		w.WantRows("SELECT post, n FROM event", "1 3")
+		if s := w.ReadStatus(); s.Busy != 3 || s.Parked != 0 {
 			t.Errorf("%d entries wait, and %d are parked", s.Busy, s.Parked)
 		}
 	}, lateEvents())
@@ -194,33 +195,33 @@ func TestOrphansWithFewRights(t *testing.T) {
 func TestLateParentsLoseNoEntry(t *testing.T) {
 	t.Parallel()
 	testcost.Long(t, "the other tests that wait for all attempts")
-	posts := flush.Mapping{Keys: "post:{id}", Scan: time.Hour, Table: "post", Key: columnsOf("id int64"), Columns: columnsOf("likes int64")}
-	for name, delay := range map[string]func(w *world) (end func()){
-		"a long transaction": func(w *world) func() {
-			tx := w.hold("INSERT INTO post VALUES (7, 1)")
-			return func() { w.succeeds(tx.Commit()) }
+	posts := flush.Mapping{Keys: "post:{id}", Scan: time.Hour, Table: "post", Key: flushtest.Columns("id int64"), Columns: flushtest.Columns("likes int64")}
+	for name, delay := range map[string]func(w *flushtest.World) (end func()){
+		"a long transaction": func(w *flushtest.World) func() {
+			tx := w.HoldLocks("INSERT INTO post VALUES (7, 1)")
+			return func() { w.Must(tx.Commit()) }
 		},
-		"another job": func(w *world) func() {
-			other := w.renamed("posts").withMappings(flush.Mapping{Keys: "posts", Source: flush.Sets, Table: "post", Columns: columnsOf("id int64 member")})
-			other.pass()
-			return func() { w.do("SADD", "posts", 7); other.pass() }
+		"another job": func(w *flushtest.World) func() {
+			other := w.Renamed("posts").WithMappings(flush.Mapping{Keys: "posts", Source: flush.Sets, Table: "post", Columns: flushtest.Columns("id int64 member")})
+			other.Pass()
+			return func() { w.Do("SADD", "posts", 7); other.Pass() }
 		},
-		"the scan of another job": func(w *world) func() {
-			other := w.renamed("posts").withMappings(flush.Mapping{Keys: "posts", Source: flush.Sets, Scan: time.Hour, Table: "post", Columns: columnsOf("id int64 member")})
-			other.runWorker("b", other.sink, nil)
-			other.awaitScans()
-			return func() { w.do("SADD", "posts", 7); other.awaitScans() }
+		"the scan of another job": func(w *flushtest.World) func() {
+			other := w.Renamed("posts").WithMappings(flush.Mapping{Keys: "posts", Source: flush.Sets, Scan: time.Hour, Table: "post", Columns: flushtest.Columns("id int64 member")})
+			other.StartWorker("b", other.Sink, nil)
+			other.AwaitScans()
+			return func() { w.Do("SADD", "posts", 7); other.AwaitScans() }
 		},
-		"the next scan": func(w *world) func() {
-			w.do("HSET", "post:7", "likes", 1)
+		"the next scan": func(w *flushtest.World) func() {
+			w.Do("HSET", "post:7", "likes", 1)
 			return func() {}
 		},
-		"a parked key": func(w *world) func() {
-			w.do("HSET", "post:7", "likes", "many")
+		"a parked key": func(w *flushtest.World) func() {
+			w.Do("HSET", "post:7", "likes", "many")
 			return func() {
-				w.await("the entry is parked too", func() bool { return len(w.allParked()) == 2 })
-				w.do("HSET", "post:7", "likes", 1)
-				w.retry(w.allParked()...)
+				w.Await("the entry is parked too", func() bool { return len(w.AllParked()) == 2 })
+				w.Do("HSET", "post:7", "likes", 1)
+				w.RetryParked(w.AllParked()...)
 			}
 		},
 	} {
@@ -228,18 +229,18 @@ func TestLateParentsLoseNoEntry(t *testing.T) {
 			t.Parallel()
 			witness := lateEvents()
 			witness.Keys, witness.Table = "others", "other"
-			w := newWorldOn(t, storetest.NewPlace(t, "PostgreSQL"), realRedis(t), posts, lateEvents(), witness)
-			w.createChildren("event (post bigint, n bigint")
-			w.execAll("ALTER TABLE post ADD likes bigint", "CREATE TABLE gone (id bigint PRIMARY KEY)", "CREATE TABLE other (post bigint REFERENCES gone, n bigint)")
-			w.runWorker("a", w.sink, nil)
-			w.awaitScans()
+			w := flushtest.NewWorldOn(t, storetest.NewPlace(t, "PostgreSQL"), flushtest.StartRedis(t), posts, lateEvents(), witness)
+			createChildren(w, "event (post bigint, n bigint")
+			w.Exec("ALTER TABLE post ADD likes bigint", "CREATE TABLE gone (id bigint PRIMARY KEY)", "CREATE TABLE other (post bigint REFERENCES gone, n bigint)")
+			w.StartWorker("a", w.Sink, nil)
+			w.AwaitScans()
 			end := delay(w)
-			w.do("RPUSH", "events", `{"post":7,"n":1}`)
-			w.awaitStatus("the entry is taken", func(flush.Status) bool { return w.do("LLEN", "events") == int64(0) })
-			w.do("RPUSH", "others", `{"post":9,"n":1}`)
-			w.awaitStatus("the real orphan is dropped", func(s flush.Status) bool { return s.Members[0].Total.Dropped > 0 })
+			w.Do("RPUSH", "events", `{"post":7,"n":1}`)
+			w.AwaitStatus("the entry is taken", func(flush.Status) bool { return w.Do("LLEN", "events") == int64(0) })
+			w.Do("RPUSH", "others", `{"post":9,"n":1}`)
+			w.AwaitStatus("the real orphan is dropped", func(s flush.Status) bool { return s.Members[0].Total.Dropped > 0 })
 			end()
-			w.awaitRows("SELECT post FROM event", "7")
+			w.AwaitRows("SELECT post FROM event", "7")
 		})
 	}
 }
@@ -248,14 +249,14 @@ func TestLateParentsLoseNoEntry(t *testing.T) {
 func TestOtherRefusalsAreNoOrphans(t *testing.T) {
 	t.Parallel()
 	latest := lateEvents()
-	latest.Keys, latest.Table, latest.Write, latest.Key, latest.Columns = "latest", "latest", "", columnsOf("id int64"), columnsOf("post int64")
-	onDatabases(t, func(t *testing.T, w *world) {
-		w.createChildren("event (post bigint, n bigint, tenant bigint DEFAULT 0, FOREIGN KEY (tenant) REFERENCES post (id)", "latest (id bigint PRIMARY KEY, post bigint")
-		w.execAll("INSERT INTO latest VALUES (1, 1)")
-		w.do("RPUSH", "events", `{"post":1,"n":1}`)
-		w.do("RPUSH", "latest", `{"id":1,"post":7}`)
-		w.pass()
-		w.status(0, 2)
+	latest.Keys, latest.Table, latest.Write, latest.Key, latest.Columns = "latest", "latest", "", flushtest.Columns("id int64"), flushtest.Columns("post int64")
+	flushtest.OnEachDatabase(t, func(t *testing.T, w *flushtest.World) {
+		createChildren(w, "event (post bigint, n bigint, tenant bigint DEFAULT 0, FOREIGN KEY (tenant) REFERENCES post (id)", "latest (id bigint PRIMARY KEY, post bigint")
+		w.Exec("INSERT INTO latest VALUES (1, 1)")
+		w.Do("RPUSH", "events", `{"post":1,"n":1}`)
+		w.Do("RPUSH", "latest", `{"id":1,"post":7}`)
+		w.Pass()
+		w.WantDirtyAndParked(0, 2)
 	}, lateEvents(), latest)
 }
 
@@ -263,13 +264,13 @@ func TestOtherRefusalsAreNoOrphans(t *testing.T) {
 func TestUncommittedParentBesideAnOrphan(t *testing.T) {
 	t.Parallel()
 	testcost.Long(t, "the other tests that wait for all attempts")
-	onPlaces(t, []string{"MariaDB"}, func(t *testing.T, w *world) {
-		w.createChildren("event (post bigint, n bigint")
-		tx := w.hold("INSERT INTO post VALUES (7)")
-		w.do("RPUSH", "events", `{"post":9,"n":1}`, `{"post":7,"n":2}`)
-		w.runWorker("a", w.sink, nil)
-		w.awaitStatus("the real orphan is dropped", func(s flush.Status) bool { return len(s.Members) > 0 && s.Members[0].Total.Dropped > 0 })
-		w.succeeds(tx.Commit())
-		w.awaitRows("SELECT post, n FROM event", "7 2")
+	flushtest.OnDatabases(t, []string{"MariaDB"}, func(t *testing.T, w *flushtest.World) {
+		createChildren(w, "event (post bigint, n bigint")
+		tx := w.HoldLocks("INSERT INTO post VALUES (7)")
+		w.Do("RPUSH", "events", `{"post":9,"n":1}`, `{"post":7,"n":2}`)
+		w.StartWorker("a", w.Sink, nil)
+		w.AwaitStatus("the real orphan is dropped", func(s flush.Status) bool { return len(s.Members) > 0 && s.Members[0].Total.Dropped > 0 })
+		w.Must(tx.Commit())
+		w.AwaitRows("SELECT post, n FROM event", "7 2")
 	}, lateEvents())
 }

@@ -15,20 +15,21 @@ import (
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/adapters/goredisconn"
 	"github.com/lockkeeper/lockkeeper/flush"
+	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
 	"github.com/lockkeeper/lockkeeper/internal/redistest"
 	"github.com/lockkeeper/lockkeeper/internal/script"
 	"github.com/lockkeeper/lockkeeper/internal/testcost"
 )
 
-// A pipelineTap counts the requests that read or take keys of the application, and lets a test act inside the pipelines that take.
+// A newPipelineTap counts the requests that read or take keys of the application, and lets a test act inside the pipelines that take.
 type pipelineTap struct {
-	patientConn
+	flushtest.PatientConn
 	requests, largestReply atomic.Int64
 	inside                 func(rest []lockkeeper.Command) // is called between the halves of each wide pipeline of takes
 }
 
-func (w *world) pipelineTap() *pipelineTap {
-	return &pipelineTap{patientConn: patientConn{goredisconn.New(w.rdb)}}
+func newPipelineTap(w *flushtest.World) *pipelineTap {
+	return &pipelineTap{PatientConn: flushtest.PatientConn{Conn: goredisconn.New(w.Redis)}}
 }
 
 func hasDataKey(words ...string) bool {
@@ -39,26 +40,26 @@ func (c *pipelineTap) EvalSha(ctx context.Context, sha string, keys, args []stri
 	if hasDataKey(keys[:min(2, len(keys))]...) { // scripts that mark keys begin with more keys of the job
 		c.requests.Add(1)
 	}
-	return c.patientConn.EvalSha(ctx, sha, keys, args)
+	return c.PatientConn.EvalSha(ctx, sha, keys, args)
 }
 
 func (c *pipelineTap) Pipeline(ctx context.Context, commands []lockkeeper.Command) ([]any, error) {
 	takes := hasDataKey(commands[0].Tail...)
 	if commands[0].Head[0] != "EVALSHA" || !(takes || hasDataKey(commands[0].Key)) {
-		return c.patientConn.Pipeline(ctx, commands)
+		return c.PatientConn.Pipeline(ctx, commands)
 	}
 	c.requests.Add(1)
 	var replies []any
 	if takes && c.inside != nil && len(commands) > 100 {
 		var err error
-		replies, err = c.patientConn.Pipeline(ctx, commands[:len(commands)/2])
+		replies, err = c.PatientConn.Pipeline(ctx, commands[:len(commands)/2])
 		if err != nil {
 			return nil, err
 		}
 		commands = commands[len(commands)/2:]
 		c.inside(commands)
 	}
-	rest, err := c.patientConn.Pipeline(ctx, commands)
+	rest, err := c.PatientConn.Pipeline(ctx, commands)
 	c.largestReply.Store(max(c.largestReply.Load(), int64(len(fmt.Sprint(rest)))))
 	return append(replies, rest...), err
 }
@@ -76,18 +77,6 @@ func dataFields() flush.Mapping {
 	return m
 }
 
-// sendMany sends n commands in a pipeline.
-func (w *world) sendMany(n int, command func(i int) []any) {
-	w.t.Helper()
-	_, err := w.rdb.Pipelined(w.t.Context(), func(p redis.Pipeliner) error {
-		for i := range n {
-			p.Do(w.t.Context(), command(i)...)
-		}
-		return nil
-	})
-	w.succeeds(err)
-}
-
 func increment(i int) []any { return []any{"INCR", "data:" + strconv.Itoa(i)} }
 
 const dataTotals = "SELECT count(*), min(n), max(n) FROM data"
@@ -99,7 +88,7 @@ func TestBacklogNeedsFewRequests(t *testing.T) {
 	const entries = 5000
 	tenFields := func(i int) []any { return []any{"HINCRBY", "data:" + strconv.Itoa(i/10), i, 1} }
 	oneHash := func(i int) []any { return []any{"HINCRBY", "data:0", i, 1} }
-	one, three := realRedis(t), startCluster(t).rdb
+	one, three := flushtest.StartRedis(t), flushtest.StartCluster(t).Client
 	for _, c := range []struct {
 		name    string
 		rdb     redis.UniversalClient
@@ -113,12 +102,12 @@ func TestBacklogNeedsFewRequests(t *testing.T) {
 		{"hashes on a cluster", three, dataFields(), tenFields, 30},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			w := newWorld(t, c.rdb, c.mapping)
-			conn := w.pipelineTap()
-			s := w.begin(w.engine(conn, func(cfg *flush.Config) { cfg.Batch = flush.MaxBatch }))
-			w.sendMany(entries, c.command)
-			w.allPasses(s)
-			w.rows(dataTotals, "5000 1 1")
+			w := flushtest.NewWorld(t, c.rdb, c.mapping)
+			conn := newPipelineTap(w)
+			s := w.Begin(w.NewEngine(conn, func(cfg *flush.Config) { cfg.Batch = flush.MaxBatch }))
+			w.DoMany(entries, c.command)
+			w.PassUntilIdle(s)
+			w.WantRows(dataTotals, "5000 1 1")
 			if got := conn.requests.Load(); got > c.most {
 				t.Errorf("%d entries took %d requests for their keys, want at most %d", entries, got, c.most)
 			}
@@ -152,20 +141,20 @@ func TestWidePipelinesKeepTheirBudget(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			w := newWorld(t, startCluster(t).rdb, c.mapping)
-			conn := w.pipelineTap()
-			s := w.begin(w.engine(conn, nil))
-			w.sendMany(2000, func(i int) []any { return c.command(i, "x") })
-			w.allPasses(s)
+			w := flushtest.NewWorld(t, flushtest.StartCluster(t).Client, c.mapping)
+			conn := newPipelineTap(w)
+			s := w.Begin(w.NewEngine(conn, nil))
+			w.DoMany(2000, func(i int) []any { return c.command(i, "x") })
+			w.PassUntilIdle(s)
 			large := strings.Repeat("x", 50_000)
-			w.sendMany(3000, func(i int) []any {
+			w.DoMany(3000, func(i int) []any {
 				if i%20 == 0 {
 					return c.command(2000+i, large)
 				}
 				return c.command(2000+i, "x")
 			})
-			w.allPasses(s)
-			w.rows("SELECT length(n), count(*) FROM data GROUP BY 1 ORDER BY 1", "1 4850;50000 150")
+			w.PassUntilIdle(s)
+			w.WantRows("SELECT length(n), count(*) FROM data GROUP BY 1 ORDER BY 1", "1 4850;50000 150")
 			if got := conn.largestReply.Load(); got > 1200<<10 {
 				t.Errorf("a pipeline has returned %d bytes", got)
 			}
@@ -179,7 +168,7 @@ func TestFaultsInsideAPipeline(t *testing.T) {
 	c := redistest.StartFailoverCluster(t)
 	rdb := redis.NewClusterClient(&redis.ClusterOptions{Addrs: c.Addrs(), ContextTimeoutEnabled: true})
 	t.Cleanup(func() { _ = rdb.Close() })
-	w := newWorld(t, rdb, dataCounters())
+	w := flushtest.NewWorld(t, rdb, dataCounters())
 	otherPrimary := func(key string) *redistest.Server {
 		for i := 0; ; i++ {
 			if other := c.Primary(strconv.Itoa(i)); other != c.Primary(key) {
@@ -195,10 +184,10 @@ func TestFaultsInsideAPipeline(t *testing.T) {
 			c.Primary(key) // waits for the new one
 		},
 	}
-	conn := w.pipelineTap()
-	s := w.begin(w.engine(conn, nil))
+	conn := newPipelineTap(w)
+	s := w.Begin(w.NewEngine(conn, nil))
 	for round, strike := range faults {
-		w.sendMany(3000, increment)
+		w.DoMany(3000, increment)
 		c.Heal() // the replicas have the increments
 		due := make(chan string)
 		var once sync.Once
@@ -219,8 +208,8 @@ func TestFaultsInsideAPipeline(t *testing.T) {
 		strike(<-due)
 		close(due)
 		passes.Wait()
-		w.allPasses(s)
-		w.rows(dataTotals, fmt.Sprint("3000 ", round+1, " ", round+1))
+		w.PassUntilIdle(s)
+		w.WantRows(dataTotals, fmt.Sprint("3000 ", round+1, " ", round+1))
 	}
 }
 
@@ -229,12 +218,12 @@ func TestPipelineWaitsForReplicas(t *testing.T) {
 	t.Parallel()
 	testcost.Long(t, "replicas")
 	c := redistest.StartFailoverCluster(t)
-	rdb := redis.NewClusterClient(&redis.ClusterOptions{Addrs: c.Addrs(), ContextTimeoutEnabled: true, ReadTimeout: watchdog})
+	rdb := redis.NewClusterClient(&redis.ClusterOptions{Addrs: c.Addrs(), ContextTimeoutEnabled: true, ReadTimeout: flushtest.Watchdog})
 	t.Cleanup(func() { _ = rdb.Close() })
-	w := newWorld(t, rdb, dataCounters())
-	s := w.begin(w.engine(w.pipelineTap(), func(cfg *flush.Config) { cfg.Batch = flush.MaxBatch }))
-	w.allPasses(s)
-	w.sendMany(3000, increment)
+	w := flushtest.NewWorld(t, rdb, dataCounters())
+	s := w.Begin(w.NewEngine(newPipelineTap(w), func(cfg *flush.Config) { cfg.Batch = flush.MaxBatch }))
+	w.PassUntilIdle(s)
+	w.DoMany(3000, increment)
 	primaries := make(map[*redistest.Server]bool)
 	for i := range 20 {
 		primaries[c.Primary(strconv.Itoa(i))] = true
@@ -242,8 +231,8 @@ func TestPipelineWaitsForReplicas(t *testing.T) {
 	for primary := range primaries {
 		primary.ResetStats(t)
 	}
-	w.allPasses(s)
-	w.rows(dataTotals, "3000 1 1")
+	w.PassUntilIdle(s)
+	w.WantRows(dataTotals, "3000 1 1")
 	for primary := range primaries {
 		if waits := primary.Commands(t)["wait"]; waits == 0 || waits > 50 {
 			t.Errorf("%s has got %d WAITs for about 1,000 slots", primary.Addr(), waits)
@@ -254,11 +243,11 @@ func TestPipelineWaitsForReplicas(t *testing.T) {
 // The keys in the set changed get their versions 1,000 at a time, which must not limit a batch.
 func TestOwnTransactionsFillABatch(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, realRedis(t), players())
-	w.sendMany(3000, func(i int) []any { return []any{"HSET", "player:" + strconv.Itoa(i), "name", "n", "points", i} })
-	w.sendMany(3000, func(i int) []any { return []any{"SADD", w.keys().Changed, "player:" + strconv.Itoa(i)} })
+	w := flushtest.NewWorld(t, flushtest.StartRedis(t), flushtest.Players())
+	w.DoMany(3000, func(i int) []any { return []any{"HSET", "player:" + strconv.Itoa(i), "name", "n", "points", i} })
+	w.DoMany(3000, func(i int) []any { return []any{"SADD", w.Keys().Changed, "player:" + strconv.Itoa(i)} })
 	var batches []int
-	w.allPasses(w.begin(w.engine(w.conn, func(cfg *flush.Config) {
+	w.PassUntilIdle(w.Begin(w.NewEngine(w.Conn, func(cfg *flush.Config) {
 		cfg.Batch = flush.MaxBatch
 		cfg.Trace.Read = func(keys int) { batches = append(batches, keys) }
 	})))

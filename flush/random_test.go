@@ -13,6 +13,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/lockkeeper/lockkeeper/flush"
+	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
 	"github.com/lockkeeper/lockkeeper/internal/storetest"
 	"github.com/lockkeeper/lockkeeper/internal/testcost"
 	"github.com/lockkeeper/lockkeeper/sqlfence"
@@ -23,7 +24,7 @@ import (
 // it is the product's code, on a real database. Each value is larger than all before, so a row that
 // goes back shows.
 type simulation struct {
-	*world
+	*flushtest.World
 	turn     sync.Mutex // of the dice: a pass reads the next batch while it writes one
 	dice     *rand.Rand
 	sessions []*flush.Session
@@ -34,8 +35,8 @@ type simulation struct {
 	seen     map[string]int // by id: the largest value that a row has had
 	wentBack int
 
-	plantAck  bool                    // planted mistake: acknowledge without comparing versions
-	plantSink func(*world) flush.Sink // planted mistake: another sink
+	plantAck  bool                              // planted mistake: acknowledge without comparing versions
+	plantSink func(*flushtest.World) flush.Sink // planted mistake: another sink
 	theSink   flush.Sink
 }
 
@@ -46,9 +47,9 @@ const simKeys = 15
 var errFault = errors.New("fault by the dice")
 
 func (s *simulation) run(steps int) {
-	s.theSink = s.sink
+	s.theSink = s.Sink
 	if s.plantSink != nil {
-		s.theSink = s.plantSink(s.world)
+		s.theSink = s.plantSink(s.World)
 	}
 	s.theSink = tappedSink{s.theSink, s}
 	s.beginUndisturbed()
@@ -72,22 +73,22 @@ func (s *simulation) run(steps int) {
 func (s *simulation) produce() {
 	key := fmt.Sprintf("player:%d", s.dice.IntN(simKeys))
 	if s.dice.IntN(4) == 0 {
-		s.remove(key)
+		s.DeleteMarked(key)
 		return
 	}
 	s.value++
-	s.set(key, "points", strconv.Itoa(s.value))
+	s.SetMarked(key, "points", strconv.Itoa(s.value))
 }
 
 func (s *simulation) begin() {
-	tap := s.tap()
-	tap.before = s.before
-	tap.after = s.after
-	e, err := flush.New(tap, s.theSink, flush.Config{Job: job, Mappings: s.cfg.Mappings, Batch: 1 + s.dice.IntN(4)})
+	tap := flushtest.NewTap(s.World)
+	tap.Before = s.before
+	tap.After = s.after
+	e, err := flush.New(tap, s.theSink, flush.Config{Job: flushtest.JobName, Mappings: s.Config.Mappings, Batch: 1 + s.dice.IntN(4)})
 	if err != nil {
-		s.t.Fatal(err)
+		s.T.Fatal(err)
 	}
-	s.sessions = append(s.sessions, s.world.begin(e))
+	s.sessions = append(s.sessions, s.World.Begin(e))
 }
 
 // beginUndisturbed begins a term without faults.
@@ -98,13 +99,13 @@ func (s *simulation) beginUndisturbed() {
 }
 
 func (s *simulation) passOne(session *flush.Session) {
-	_, err := session.Pass(s.t.Context())
+	_, err := session.Pass(s.T.Context())
 	switch {
 	case errors.Is(err, sqlfence.ErrFenced):
 		s.refused++
 	case err != nil && strings.Contains(err.Error(), "SQLSTATE 55P03"): // on a busy machine, another term has kept a row for too long
 	case err != nil && !errors.Is(err, errFault):
-		s.t.Errorf("pass: %v", err)
+		s.T.Errorf("pass: %v", err)
 	}
 }
 
@@ -112,16 +113,16 @@ func (s *simulation) passOne(session *flush.Session) {
 func (s *simulation) look() {
 	s.looking.Lock()
 	defer s.looking.Unlock()
-	rows, err := s.db.QueryContext(s.t.Context(), "SELECT id, score FROM player")
+	rows, err := s.DB.QueryContext(s.T.Context(), "SELECT id, score FROM player")
 	if err != nil {
-		s.t.Fatal(err)
+		s.T.Fatal(err)
 	}
 	defer func() { _ = rows.Close() }()
 	for rows.Next() {
 		var id string
 		var score int
 		if err := rows.Scan(&id, &score); err != nil {
-			s.t.Fatal(err)
+			s.T.Fatal(err)
 		}
 		if score < s.seen[id] {
 			s.wentBack++
@@ -131,17 +132,17 @@ func (s *simulation) look() {
 }
 
 // before runs before a step of a worker. It lets the others go on, or fails.
-func (s *simulation) before(now step, args []string) error {
+func (s *simulation) before(now flushtest.Step, args []string) error {
 	err := s.fault(s.others)
-	if now == ack && s.plantAck {
+	if now == flushtest.StepAck && s.plantAck {
 		for i := 3; i < len(args); i += 3 {
-			args[i+1], _ = s.do("HGET", s.keys().Versions, args[i]).(string)
+			args[i+1], _ = s.Do("HGET", s.Keys().Versions, args[i]).(string)
 		}
 	}
 	return err
 }
 
-func (s *simulation) after(step) error { return s.fault(func() {}) }
+func (s *simulation) after(flushtest.Step) error { return s.fault(func() {}) }
 
 // fault calls first, and then sometimes fails. It does nothing if another call is still
 // running.
@@ -171,14 +172,14 @@ func (s *simulation) others() {
 // diverged flushes everything without faults, and returns how many keys and rows
 // differ.
 func (s *simulation) diverged() (n int) {
-	s.pass()
-	s.status(0, 0)
+	s.Pass()
+	s.WantDirtyAndParked(0, 0)
 	for i := range simKeys {
-		inRedis, err := s.rdb.HGet(s.t.Context(), fmt.Sprintf("player:%d", i), "points").Result()
+		inRedis, err := s.Redis.HGet(s.T.Context(), fmt.Sprintf("player:%d", i), "points").Result()
 		if err != nil && !errors.Is(err, redis.Nil) {
-			s.t.Fatal(err)
+			s.T.Fatal(err)
 		}
-		if dump(s.t, s.db, fmt.Sprintf("SELECT score FROM player WHERE id = %d", i)) != inRedis {
+		if flushtest.QueryText(s.T, s.DB, fmt.Sprintf("SELECT score FROM player WHERE id = %d", i)) != inRedis {
 			n++
 		}
 	}
@@ -187,16 +188,16 @@ func (s *simulation) diverged() (n int) {
 
 // simulate runs many simulations, and counts those that went wrong. With a planted mistake it stops at
 // the first of these.
-func simulate(t *testing.T, w *world, runs int, plant func(*simulation)) (diverged, wentBack int) {
+func simulate(t *testing.T, w *flushtest.World, runs int, plant func(*simulation)) (diverged, wentBack int) {
 	t.Helper()
 	refused := 0
 	for seed := range runs {
-		w.do("FLUSHALL")
-		storetest.Exec(t, w.db, "DELETE FROM player")
-		storetest.Exec(t, w.db, "DELETE FROM lockkeeper_fence")
-		w.session() // binds the database, whose identity the tapped sink hides
+		w.Do("FLUSHALL")
+		storetest.Exec(t, w.DB, "DELETE FROM player")
+		storetest.Exec(t, w.DB, "DELETE FROM lockkeeper_fence")
+		w.NewSession() // binds the database, whose identity the tapped sink hides
 		s := &simulation{
-			world: w,
+			World: w,
 			dice:  rand.New(rand.NewPCG(uint64(seed), 7)),
 			seen:  make(map[string]int),
 		}
@@ -230,7 +231,7 @@ func simulate(t *testing.T, w *world, runs int, plant func(*simulation)) (diverg
 
 func TestSimulation(t *testing.T) {
 	t.Parallel()
-	eachWorld(t, func(t *testing.T, w *world) {
+	flushtest.OnEachRedisAndDatabase(t, func(t *testing.T, w *flushtest.World) {
 		runs := 4
 		if testing.Short() {
 			runs = 2
@@ -248,14 +249,14 @@ func TestSimulationSeesPlants(t *testing.T) {
 	testcost.Long(t, "the planted mistakes")
 	t.Parallel()
 	t.Run("acknowledge without comparing", func(t *testing.T) {
-		diverged, _ := simulate(t, newWorld(t, realRedis(t)), 1000, func(s *simulation) { s.plantAck = true })
+		diverged, _ := simulate(t, flushtest.NewWorld(t, flushtest.StartRedis(t)), 1000, func(s *simulation) { s.plantAck = true })
 		if diverged == 0 {
 			t.Error("nothing diverged")
 		}
 	})
 	t.Run("write without a fence", func(t *testing.T) {
-		_, wentBack := simulate(t, newWorld(t, realRedis(t)), 1000, func(s *simulation) {
-			s.plantSink = func(w *world) flush.Sink { return &unfenced{Sink: w.sink} }
+		_, wentBack := simulate(t, flushtest.NewWorld(t, flushtest.StartRedis(t)), 1000, func(s *simulation) {
+			s.plantSink = func(w *flushtest.World) flush.Sink { return &unfenced{Sink: w.Sink} }
 		})
 		if wentBack == 0 {
 			t.Error("no row went back")

@@ -14,6 +14,7 @@ import (
 	"testing"
 
 	"github.com/lockkeeper/lockkeeper/flush"
+	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
 )
 
 // somePackages is how many packages of the list are used, and filedPackages of how many also the files.
@@ -100,14 +101,14 @@ func debianMappings() []flush.Mapping {
 // and delete at the same time.
 func TestRealInput(t *testing.T) {
 	t.Parallel()
-	list := sampleIfShort(debianPackages(t))
-	onDatabases(t, func(t *testing.T, w *world) {
-		w.runWorker("a", w.newSink(w.place.Open(t)), func(cfg *flush.Config) { cfg.Batch = 200 })
+	list := flushtest.SampleIfShort(debianPackages(t))
+	flushtest.OnEachDatabase(t, func(t *testing.T, w *flushtest.World) {
+		w.StartWorker("a", w.NewSink(w.Place.Open(t)), func(cfg *flush.Config) { cfg.Batch = 200 })
 		const writers = 4
 		var all sync.WaitGroup
 		for writer := range writers {
 			all.Go(func() {
-				d := &debianWriter{world: w, ctx: t.Context(), writer: writer}
+				d := &debianWriter{World: w, ctx: t.Context(), writer: writer}
 				for i := writer; i < len(list); i += writers {
 					d.write(list[i])
 				}
@@ -117,22 +118,22 @@ func TestRealInput(t *testing.T) {
 			})
 		}
 		all.Wait()
-		w.awaitStatus("everything is flushed", isFlushed)
-		w.status(0, 0)
-		w.compareDebian(list)
+		w.AwaitStatus("everything is flushed", flushtest.IsFlushed)
+		w.WantDirtyAndParked(0, 0)
+		compareDebian(w, list)
 	}, debianMappings()...)
 }
 
 type debianWriter struct {
-	*world
+	*flushtest.World
 	ctx    context.Context
 	writer int
 }
 
 // try is Do for use in other goroutines.
 func (d *debianWriter) try(key, command string, args ...string) {
-	if _, err := d.Do(d.ctx, key, command, args...); err != nil {
-		d.t.Error(err)
+	if _, err := d.Producer.Do(d.ctx, key, command, args...); err != nil {
+		d.T.Error(err)
 	}
 }
 
@@ -175,10 +176,10 @@ func (d *debianWriter) change(p *debian, i int) {
 }
 
 // compareDebian compares all fields of all rows with the values on Redis.
-func (w *world) compareDebian(list []*debian) {
-	w.t.Helper()
+func compareDebian(w *flushtest.World, list []*debian) {
+	w.T.Helper()
 	var packages, files, needs, history []string
-	ctx := w.t.Context()
+	ctx := w.T.Context()
 	field := func(h map[string]string, name string) string {
 		if v, there := h[name]; there && (v != "" || name != "section") {
 			return v
@@ -188,11 +189,11 @@ func (w *world) compareDebian(list []*debian) {
 	shelves := make(map[string]bool)
 	for _, p := range list {
 		shelves[p.name[:1]] = true
-		h, err1 := w.rdb.HGetAll(ctx, "pkg:"+p.name).Result()
-		members, err2 := w.rdb.SMembers(ctx, "files/"+p.name).Result()
-		scores, err3 := w.rdb.ZRangeWithScores(ctx, "needs/"+p.name, 0, -1).Result()
+		h, err1 := w.Redis.HGetAll(ctx, "pkg:"+p.name).Result()
+		members, err2 := w.Redis.SMembers(ctx, "files/"+p.name).Result()
+		scores, err3 := w.Redis.ZRangeWithScores(ctx, "needs/"+p.name, 0, -1).Result()
 		if err1 != nil || err2 != nil || err3 != nil {
-			w.t.Fatal(err1, err2, err3)
+			w.T.Fatal(err1, err2, err3)
 		}
 		if len(h) > 0 && h["version"] != "" {
 			essential := map[string]string{"true": "1", "false": "0", "": "-"}[h["essential"]]
@@ -211,33 +212,33 @@ func (w *world) compareDebian(list []*debian) {
 		}
 	}
 	for shelf := range shelves {
-		entries, err := w.rdb.XRange(ctx, "history/"+shelf, "-", "+").Result()
+		entries, err := w.Redis.XRange(ctx, "history/"+shelf, "-", "+").Result()
 		if err != nil {
-			w.t.Fatal(err)
+			w.T.Fatal(err)
 		}
 		for _, e := range entries {
 			history = append(history, fmt.Sprint(shelf, "|", e.ID, "|", e.Values["name"], "|", e.Values["version"]))
 		}
 	}
-	w.t.Logf("%d packages, %d files, %d needs, %d entries", len(packages), len(files), len(needs), len(history))
-	w.sameLines("SELECT name, version, arch, section, bytes, essential, depends, summary, description, raw FROM package", packages)
-	w.sameLines("SELECT name, path FROM file", files)
-	w.sameLines("SELECT name, what, place FROM needs", needs)
-	w.sameLines("SELECT shelf, entry, name, version FROM history", history)
+	w.T.Logf("%d packages, %d files, %d needs, %d entries", len(packages), len(files), len(needs), len(history))
+	wantLinesInAnyOrder(w, "SELECT name, version, arch, section, bytes, essential, depends, summary, description, raw FROM package", packages)
+	wantLinesInAnyOrder(w, "SELECT name, path FROM file", files)
+	wantLinesInAnyOrder(w, "SELECT name, what, place FROM needs", needs)
+	wantLinesInAnyOrder(w, "SELECT shelf, entry, name, version FROM history", history)
 }
 
-// sameLines compares rows, with a | between the columns, in any order.
-func (w *world) sameLines(query string, want []string) {
-	w.t.Helper()
-	got := lines(w.t, w.db, query, "|")
+// wantLinesInAnyOrder compares rows, with a | between the columns, in any order.
+func wantLinesInAnyOrder(w *flushtest.World, query string, want []string) {
+	w.T.Helper()
+	got := flushtest.QueryLines(w.T, w.DB, query, "|")
 	slices.Sort(got)
 	slices.Sort(want)
 	if len(want) == 0 {
-		w.t.Errorf("%s: nothing is left to compare", query)
+		w.T.Errorf("%s: nothing is left to compare", query)
 	}
 	for i := range max(len(got), len(want)) {
 		if i >= len(got) || i >= len(want) || got[i] != want[i] {
-			w.t.Errorf("%s: %d rows, want %d; the first that differs, %d:\ngot  %.500q\nwant %.500q", query, len(got), len(want), i,
+			w.T.Errorf("%s: %d rows, want %d; the first that differs, %d:\ngot  %.500q\nwant %.500q", query, len(got), len(want), i,
 				got[min(i, len(got)):min(i+1, len(got))], want[min(i, len(want)):min(i+1, len(want))])
 			return
 		}

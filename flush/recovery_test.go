@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/lockkeeper/lockkeeper/flush"
+	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
 	"github.com/lockkeeper/lockkeeper/internal/redistest"
 	"github.com/lockkeeper/lockkeeper/internal/sqltest"
 	"github.com/lockkeeper/lockkeeper/internal/storetest"
@@ -20,68 +21,68 @@ import (
 func TestPowerCutIsReported(t *testing.T) {
 	t.Parallel()
 	server := redistest.Start(t, redistest.Args("--appendonly", "yes", "--appendfsync", "always"))
-	w := newWorld(t, client(t, server.Addr()), leaderboard())
-	s := w.session()
-	w.do("ZADD", "board", 10, "ann")
-	w.passOf(s)
-	w.do("CONFIG", "SET", "appendonly", "no") // the file lacks what follows
-	w.do("ZADD", "board", 11, "ann")
-	w.passOf(s)
+	w := flushtest.NewWorld(t, flushtest.NewClient(t, server.Addr()), flushtest.Leaderboard())
+	s := w.NewSession()
+	w.Do("ZADD", "board", 10, "ann")
+	w.PassOf(s)
+	w.Do("CONFIG", "SET", "appendonly", "no") // the file lacks what follows
+	w.Do("ZADD", "board", 11, "ann")
+	w.PassOf(s)
 	server.Kill()
 	server.Restart()
-	w.do("ZADD", "board", 500, "bob")
-	w.pass()
-	w.rows(allPoints, "ann 10;bob 500")
-	w.wantLosses("redis_writes")
+	w.Do("ZADD", "board", 500, "bob")
+	w.Pass()
+	w.WantRows(flushtest.SelectPoints, "ann 10;bob 500")
+	w.WantLosses("redis_writes")
 }
 
 // To restore a snapshot, an operator starts Redis without its append-only file, and turns that on again.
 func TestRestoredSnapshotIsNoPowerCut(t *testing.T) {
 	t.Parallel()
 	server := redistest.Start(t)
-	w := newWorld(t, client(t, server.Addr()), leaderboard())
-	w.restartFromSnapshot(server, w.session())
-	w.do("CONFIG", "SET", "appendonly", "yes")
-	w.wantHold(w.session())
-	if t := w.load(flush.LoadOptions{DryRun: true}).Tables[0]; t.Lower != 90 || t.Higher != 0 {
-		w.t.Errorf("the dry run says %+v", t)
+	w := flushtest.NewWorld(t, flushtest.NewClient(t, server.Addr()), flushtest.Leaderboard())
+	restartFromSnapshot(w, server, w.NewSession())
+	w.Do("CONFIG", "SET", "appendonly", "yes")
+	w.WantHalt(w.NewSession())
+	if t := w.Load(flush.LoadOptions{DryRun: true}).Tables[0]; t.Lower != 90 || t.Higher != 0 {
+		w.T.Errorf("the dry run says %+v", t)
 	}
 }
 
-func (w *world) wantRestored(want flush.Gap) {
-	w.t.Helper()
-	worker := w.runWorker("halts", w.sink, nil)
-	w.awaitStatus("the mappings with take halt", func(s flush.Status) bool { return !s.Restored.IsZero() })
-	worker.stop()
-	status := w.readStatus()
+func wantRestored(w *flushtest.World, want flush.Gap) {
+	w.T.Helper()
+	worker := w.StartWorker("halts", w.Sink, nil)
+	w.AwaitStatus("the mappings with take halt", func(s flush.Status) bool { return !s.Restored.IsZero() })
+	worker.Stop()
+	status := w.ReadStatus()
 	if got := status.Gap; got == nil || got.Older != want.Older || got.Entries != want.Entries || got.Seconds < 1 {
-		w.t.Errorf("the status has the gap %+v, want %+v", got, want)
+		w.T.Errorf("the status has the gap %+v, want %+v", got, want)
 	}
 }
 
 // loseCommits writes one line, and then two that the database loses.
-func (w *world) loseCommits() {
-	w.t.Helper()
-	w.do("RPUSH", "log", "a")
-	w.pass()
-	restore := w.backUp("lockkeeper_fence", "lockkeeper_taken", logQueue().Table)
-	w.do("RPUSH", "log", "b", "c")
-	w.pass()
+func loseCommits(w *flushtest.World) {
+	w.T.Helper()
+	w.Do("RPUSH", "log", "a")
+	w.Pass()
+	restore := backUpTables(w, "lockkeeper_fence", "lockkeeper_taken", flushtest.LogQueue().Table)
+	w.Do("RPUSH", "log", "b", "c")
+	w.Pass()
 	restore()
-	w.do("RPUSH", "log", "d")
+	w.Do("RPUSH", "log", "d")
 }
 
 // The job has accepted one loss, and has written nothing since. That must not hide the next one.
 func TestEachLossOfEntriesIsCounted(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, realRedis(t), logQueue())
-	w.cfg.AcceptRestored = true
-	w.loseCommits()
-	w.do("DEL", "log")
-	w.pass()
-	storetest.Exec(t, w.db, "DELETE FROM lockkeeper_taken")
-	w.pass()
-	if losses := w.readStatus().Losses; len(losses) != 1 || !strings.Contains(losses[0].Text, "up to 3 taken") || !strings.Contains(losses[0].Text, "up to 2 more") {
+	w := flushtest.NewWorld(t, flushtest.StartRedis(t), flushtest.LogQueue())
+	w.Config.AcceptRestored = true
+	loseCommits(w)
+	w.Do("DEL", "log")
+	w.Pass()
+	storetest.Exec(t, w.DB, "DELETE FROM lockkeeper_taken")
+	w.Pass()
+	if losses := w.ReadStatus().Losses; len(losses) != 1 || !strings.Contains(losses[0].Text, "up to 3 taken") || !strings.Contains(losses[0].Text, "up to 2 more") {
 		t.Errorf("the status reports the losses %+v", losses)
 	}
 }
@@ -89,31 +90,31 @@ func TestEachLossOfEntriesIsCounted(t *testing.T) {
 // The IDs that earlier releases gave to batches do not tell how many entries are lost.
 func TestLossOfUnknownSizeIsNotCountedAsNone(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, realRedis(t), logQueue())
-	w.cfg.AcceptRestored = true
-	w.do("RPUSH", "log", "a")
-	w.pass()
-	storetest.Exec(t, w.db, "UPDATE lockkeeper_taken SET position = '0-1'")
-	w.pass()
-	w.wantLosses("entries")
-	storetest.Exec(t, w.db, "DELETE FROM lockkeeper_taken")
-	w.pass()
-	if losses := w.readStatus().Losses; len(losses) != 1 || !strings.Contains(losses[0].Text, "an unknown number more") {
+	w := flushtest.NewWorld(t, flushtest.StartRedis(t), flushtest.LogQueue())
+	w.Config.AcceptRestored = true
+	w.Do("RPUSH", "log", "a")
+	w.Pass()
+	storetest.Exec(t, w.DB, "UPDATE lockkeeper_taken SET position = '0-1'")
+	w.Pass()
+	w.WantLosses("entries")
+	storetest.Exec(t, w.DB, "DELETE FROM lockkeeper_taken")
+	w.Pass()
+	if losses := w.ReadStatus().Losses; len(losses) != 1 || !strings.Contains(losses[0].Text, "an unknown number more") {
 		t.Errorf("the status reports the losses %+v", losses)
 	}
 }
 
 func TestRestoredDatabaseHaltsTakes(t *testing.T) {
 	t.Parallel()
-	onDatabases(t, func(t *testing.T, w *world) {
-		w.loseCommits()
-		w.wantRestored(flush.Gap{Older: "database", Entries: 2})
-		w.rows(allLines, "a")
-		w.cfg.AcceptRestored = true
-		w.pass()
-		w.rows(allLines, "a;d")
-		w.wantLosses("entries")
-	}, logQueue())
+	flushtest.OnEachDatabase(t, func(t *testing.T, w *flushtest.World) {
+		loseCommits(w)
+		wantRestored(w, flush.Gap{Older: "database", Entries: 2})
+		w.WantRows(flushtest.SelectLines, "a")
+		w.Config.AcceptRestored = true
+		w.Pass()
+		w.WantRows(flushtest.SelectLines, "a;d")
+		w.WantLosses("entries")
+	}, flushtest.LogQueue())
 }
 
 // A recovery ends with a new timeline, as a promotion does: https://www.postgresql.org/docs/current/continuous-archiving.html#BACKUP-TIMELINES
@@ -121,37 +122,37 @@ func TestFailoverOfTheDatabaseIsReported(t *testing.T) {
 	t.Parallel()
 	testcost.Long(t, "the restart of a server")
 	server := sqltest.Start(t, sqltest.Postgres, sqltest.Durable(), sqltest.Args("-c", "restore_command=false"))
-	w := newWorldOn(t, storetest.Place{Kind: sqlfence.Postgres, URL: server.NewDatabase(t)}, realRedis(t), logQueue())
-	w.loseCommits()
-	w.succeeds(os.WriteFile(filepath.Join(storetest.One[string](t, w.db, "SHOW data_directory"), "recovery.signal"), nil, 0o666))
+	w := flushtest.NewWorldOn(t, storetest.Place{Kind: sqlfence.Postgres, URL: server.NewDatabase(t)}, flushtest.StartRedis(t), flushtest.LogQueue())
+	loseCommits(w)
+	w.Must(os.WriteFile(filepath.Join(storetest.One[string](t, w.DB, "SHOW data_directory"), "recovery.signal"), nil, 0o666))
 	server.Kill()
-	w.succeeds(server.Restart())
-	w.db = w.place.Open(t)
-	w.sink = w.newSink(w.db)
-	w.do("DEL", "log")
-	w.pass()
-	w.pass()
-	if losses := w.readStatus().Losses; len(losses) != 1 || !strings.Contains(losses[0].Text, "up to 2 taken entries") {
+	w.Must(server.Restart())
+	w.DB = w.Place.Open(t)
+	w.Sink = w.NewSink(w.DB)
+	w.Do("DEL", "log")
+	w.Pass()
+	w.Pass()
+	if losses := w.ReadStatus().Losses; len(losses) != 1 || !strings.Contains(losses[0].Text, "up to 2 taken entries") {
 		t.Errorf("the status reports the losses %+v", losses)
 	}
 
-	storetest.Exec(t, w.db, "DELETE FROM lockkeeper_taken") // that failover explains no later loss
-	if _, err := w.session().Pass(t.Context()); !errors.Is(err, flush.ErrRestored) {
+	storetest.Exec(t, w.DB, "DELETE FROM lockkeeper_taken") // that failover explains no later loss
+	if _, err := w.NewSession().Pass(t.Context()); !errors.Is(err, flush.ErrRestored) {
 		t.Errorf("after a restore, the pass returned %v", err)
 	}
 }
 
 // rollBackBoth brings back a snapshot with an older score, and with a line that is written.
-func rollBackBoth(t *testing.T) *world {
+func rollBackBoth(t *testing.T) *flushtest.World {
 	server := redistest.Start(t)
-	w := newWorld(t, client(t, server.Addr()), leaderboard(), logQueue())
-	w.do("ZADD", "board", 10, "ann")
-	w.do("RPUSH", "log", "a")
-	w.pass()
-	w.do("RPUSH", "log", "b")
-	w.do("SAVE")
-	w.do("ZADD", "board", 100, "ann")
-	w.pass()
+	w := flushtest.NewWorld(t, flushtest.NewClient(t, server.Addr()), flushtest.Leaderboard(), flushtest.LogQueue())
+	w.Do("ZADD", "board", 10, "ann")
+	w.Do("RPUSH", "log", "a")
+	w.Pass()
+	w.Do("RPUSH", "log", "b")
+	w.Do("SAVE")
+	w.Do("ZADD", "board", 100, "ann")
+	w.Pass()
 	server.Restart()
 	return w
 }
@@ -159,61 +160,61 @@ func rollBackBoth(t *testing.T) *world {
 func TestOneIncidentShowsBothHalts(t *testing.T) {
 	t.Parallel()
 	w := rollBackBoth(t)
-	w.wantRestored(flush.Gap{Older: "redis", Entries: 1})
-	if halt := w.readStatus().Emptied; halt == nil || halt.LostSeconds <= 0 || halt.LostAt.IsZero() {
+	wantRestored(w, flush.Gap{Older: "redis", Entries: 1})
+	if halt := w.ReadStatus().Emptied; halt == nil || halt.LostSeconds <= 0 || halt.LostAt.IsZero() {
 		t.Errorf("the status has the halt %+v", halt)
 	}
-	w.acceptEmpty()
-	w.pass()
-	w.rows(allPoints, "ann 10")
-	w.rows(allLines, "a;b;b")
+	w.AcceptEmpty()
+	w.Pass()
+	w.WantRows(flushtest.SelectPoints, "ann 10")
+	w.WantRows(flushtest.SelectLines, "a;b;b")
 }
 
 func TestAcceptRestoredTurnsNoRowBack(t *testing.T) {
 	t.Parallel()
 	w := rollBackBoth(t)
-	w.cfg.AcceptRestored = true
+	w.Config.AcceptRestored = true
 	const positions = "SELECT position FROM lockkeeper_taken"
-	written := storetest.One[string](t, w.db, positions)
-	worker := w.runWorker("halts", w.sink, nil)
-	w.awaitStatus("it has accepted the entries", func(s flush.Status) bool { return len(s.Losses) > 0 })
-	worker.stop()
-	w.wantHold(w.session())
-	w.rows(positions, written) // an operator may still bring back the newer Redis
-	w.load(flush.LoadOptions{Prefer: flush.PreferDatabase})
-	w.pass()
-	w.rows(allPoints, "ann 100")
-	w.rows(allLines, "a;b;b")
-	w.wantLosses("entries")
+	written := storetest.One[string](t, w.DB, positions)
+	worker := w.StartWorker("halts", w.Sink, nil)
+	w.AwaitStatus("it has accepted the entries", func(s flush.Status) bool { return len(s.Losses) > 0 })
+	worker.Stop()
+	w.WantHalt(w.NewSession())
+	w.WantRows(positions, written) // an operator may still bring back the newer Redis
+	w.Load(flush.LoadOptions{Prefer: flush.PreferDatabase})
+	w.Pass()
+	w.WantRows(flushtest.SelectPoints, "ann 100")
+	w.WantRows(flushtest.SelectLines, "a;b;b")
+	w.WantLosses("entries")
 }
 
 func TestRemovedJobLeavesItsKeysToTheNext(t *testing.T) {
 	t.Parallel()
-	old := newWorld(t, realRedis(t), viewCounts()).createPosts()
-	old.do("HSET", "views", "post_1", 1)
-	old.pass()
-	w := newWorld(t, old.rdb, viewCounts()).createPosts().renamed("next")
-	w.do("HSET", "views", "post_1", 10)
-	w.pass()
-	w.wantPauses("post*")
+	old := flushtest.NewWorld(t, flushtest.StartRedis(t), flushtest.ViewCounts()).CreatePosts()
+	old.Do("HSET", "views", "post_1", 1)
+	old.Pass()
+	w := flushtest.NewWorld(t, old.Redis, flushtest.ViewCounts()).CreatePosts().Renamed("next")
+	w.Do("HSET", "views", "post_1", 10)
+	w.Pass()
+	w.WantPauses("post*")
 
-	w.succeeds(old.rdb.Del(t.Context(), old.rdb.Keys(t.Context(), "*flush:{"+job+"}:*").Val()...).Err())
-	w.pass()
-	w.wantPauses()
-	w.rows(allViews, "110;200;300")
+	w.Must(old.Redis.Del(t.Context(), old.Redis.Keys(t.Context(), "*flush:{"+flushtest.JobName+"}:*").Val()...).Err())
+	w.Pass()
+	w.WantPauses()
+	w.WantRows(flushtest.SelectViews, "110;200;300")
 }
 
 func TestRemovedJobStillProtectsItsRows(t *testing.T) {
 	t.Parallel()
-	old := newWorld(t, realRedis(t), viewTotals("views:{id}", true, true)).createPosts()
-	old.pass()
-	old.succeeds(old.rdb.Del(t.Context(), old.rdb.Keys(t.Context(), "*flush:{"+job+"}:*").Val()...).Err())
-	w := old.renamed("next")
-	w.edit(viewTotals("views:{id}", false, false))
-	w.do("INCR", "views:1")
-	w.pass()
-	w.wantPauses("post*")
-	w.rows(allViews, "100;200;300")
+	old := flushtest.NewWorld(t, flushtest.StartRedis(t), flushtest.ViewTotals("views:{id}", true, true)).CreatePosts()
+	old.Pass()
+	old.Must(old.Redis.Del(t.Context(), old.Redis.Keys(t.Context(), "*flush:{"+flushtest.JobName+"}:*").Val()...).Err())
+	w := old.Renamed("next")
+	w.EditMappings(flushtest.ViewTotals("views:{id}", false, false))
+	w.Do("INCR", "views:1")
+	w.Pass()
+	w.WantPauses("post*")
+	w.WantRows(flushtest.SelectViews, "100;200;300")
 }
 
 // A new name keeps the OID: https://www.postgresql.org/docs/current/sql-alterdatabase.html
@@ -225,13 +226,13 @@ func TestRenamedDatabaseNeedsNoOperator(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	w := newWorldOn(t, storetest.Place{Kind: sqlfence.Postgres, URL: url}, realRedis(t))
-	w.pass()
-	w.succeeds(w.db.Close())
-	w.succeeds(server.Exec(t.Context(), "postgres", "ALTER DATABASE before RENAME TO after"))
-	w.db = storetest.Place{Kind: sqlfence.Postgres, URL: server.URL("after")}.Open(t)
-	w.sink = w.newSink(w.db)
-	w.set("player:1", "name", "Ann")
-	w.pass()
-	w.rows(allPlayers, "1 Ann -")
+	w := flushtest.NewWorldOn(t, storetest.Place{Kind: sqlfence.Postgres, URL: url}, flushtest.StartRedis(t))
+	w.Pass()
+	w.Must(w.DB.Close())
+	w.Must(server.Exec(t.Context(), "postgres", "ALTER DATABASE before RENAME TO after"))
+	w.DB = storetest.Place{Kind: sqlfence.Postgres, URL: server.URL("after")}.Open(t)
+	w.Sink = w.NewSink(w.DB)
+	w.SetMarked("player:1", "name", "Ann")
+	w.Pass()
+	w.WantRows(flushtest.SelectPlayers, "1 Ann -")
 }

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/lockkeeper/lockkeeper/flush"
+	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
 	"github.com/lockkeeper/lockkeeper/internal/redistest"
 	"github.com/lockkeeper/lockkeeper/internal/storetest"
 	"github.com/lockkeeper/lockkeeper/internal/testcost"
@@ -15,97 +16,97 @@ import (
 // mariadb-dump makes a table, and fills it with a later statement. A row that a worker adds in between ends the restore.
 func TestWorkerLeavesATableToItsDump(t *testing.T) {
 	t.Parallel()
-	onDatabases(t, func(t *testing.T, w *world) {
-		w.do("RPUSH", "log", "a")
-		s := w.session()
-		w.passOf(s)
-		w.execAll("CREATE TABLE dump AS SELECT * FROM lockkeeper_fence", "DELETE FROM lockkeeper_fence")
-		w.do("RPUSH", "log", "b")
+	flushtest.OnEachDatabase(t, func(t *testing.T, w *flushtest.World) {
+		w.Do("RPUSH", "log", "a")
+		s := w.NewSession()
+		w.PassOf(s)
+		w.Exec("CREATE TABLE dump AS SELECT * FROM lockkeeper_fence", "DELETE FROM lockkeeper_fence")
+		w.Do("RPUSH", "log", "b")
 		if _, err := s.Pass(t.Context()); err == nil {
 			t.Error("a pass has succeeded without a claim")
 		}
-		if _, err := w.engine(w.conn, nil).Begin(t.Context(), storetest.NewHolder(100)); !errors.Is(err, flush.ErrOtherDatabase) {
+		if _, err := w.NewEngine(w.Conn, nil).Begin(t.Context(), storetest.NewHolder(100)); !errors.Is(err, flush.ErrOtherDatabase) {
 			t.Errorf("a term has begun with %v", err)
 		}
-		w.execAll("INSERT INTO lockkeeper_fence SELECT * FROM dump")
-		w.pass()
-		w.rows(allLines, "a;b")
-	}, logQueue())
+		w.Exec("INSERT INTO lockkeeper_fence SELECT * FROM dump")
+		w.Pass()
+		w.WantRows(flushtest.SelectLines, "a;b")
+	}, flushtest.LogQueue())
 }
 
 // pg_restore adds the keys after all rows: https://www.postgresql.org/docs/current/app-pgdump.html, --section.
 func TestOwnTableWithoutItsKey(t *testing.T) {
 	t.Parallel()
-	onDatabases(t, func(t *testing.T, w *world) {
-		w.pass()
+	flushtest.OnEachDatabase(t, func(t *testing.T, w *flushtest.World) {
+		w.Pass()
 		for _, table := range []string{"lockkeeper_fence", "lockkeeper_taken", "lockkeeper_parked"} {
-			w.execAll("CREATE TABLE dump AS SELECT * FROM "+table, "DROP TABLE "+table, "ALTER TABLE dump RENAME TO "+table)
-			if table == "lockkeeper_fence" && !w.place.IsMySQL() {
-				w.do("HDEL", w.keys().Control, "commit") // so the worker has to make sure that there is a checkpoint
-				if _, err := w.engine(w.conn, nil).Begin(t.Context(), storetest.NewHolder(2)); !strings.Contains(fmt.Sprint(err), "lacks its primary key") {
+			w.Exec("CREATE TABLE dump AS SELECT * FROM "+table, "DROP TABLE "+table, "ALTER TABLE dump RENAME TO "+table)
+			if table == "lockkeeper_fence" && !w.Place.IsMySQL() {
+				w.Do("HDEL", w.Keys().Control, "commit") // so the worker has to make sure that there is a checkpoint
+				if _, err := w.NewEngine(w.Conn, nil).Begin(t.Context(), storetest.NewHolder(2)); !strings.Contains(fmt.Sprint(err), "lacks its primary key") {
 					t.Errorf("a term has begun with %v", err)
 				}
 			}
-			_, remedy, isNoticed := strings.Cut(fmt.Sprint(w.sink.Migrate(t.Context())), "and run ")
+			_, remedy, isNoticed := strings.Cut(fmt.Sprint(w.Sink.Migrate(t.Context())), "and run ")
 			if !isNoticed {
 				t.Fatalf("Migrate has not noticed that %s lacks its key", table)
 			}
-			w.execAll(remedy)
-			w.succeeds(w.sink.Migrate(t.Context()))
+			w.Exec(remedy)
+			w.Must(w.Sink.Migrate(t.Context()))
 		}
-	}, logQueue())
+	}, flushtest.LogQueue())
 }
 
 func TestEntriesFromAfterARestoreAreWritten(t *testing.T) {
 	t.Parallel()
 	for _, before := range []string{"", "a"} {
-		w := newWorld(t, realRedis(t), logQueue())
-		s := w.session()
+		w := flushtest.NewWorld(t, flushtest.StartRedis(t), flushtest.LogQueue())
+		s := w.NewSession()
 		if before != "" {
-			w.do("RPUSH", "log", before)
+			w.Do("RPUSH", "log", before)
 		}
-		w.passOf(s)
-		restore := w.backUp("lockkeeper_fence", "lockkeeper_taken", "log")
-		w.do("RPUSH", "log", "b")
-		w.passOf(s)
+		w.PassOf(s)
+		restore := backUpTables(w, "lockkeeper_fence", "lockkeeper_taken", "log")
+		w.Do("RPUSH", "log", "b")
+		w.PassOf(s)
 		restore()
-		w.do("RPUSH", "log", "c")
+		w.Do("RPUSH", "log", "c")
 		_, _ = s.Pass(t.Context()) // it takes the entry, and fails to write it
-		w.wantReply("0", "LLEN", "log")
-		w.succeeds(w.engine(w.conn, nil).AcceptRestored(t.Context()))
-		w.pass()
-		w.rows(allLines, strings.TrimPrefix(before+";c", ";"))
-		w.status(0, 0)
+		w.WantReply("0", "LLEN", "log")
+		w.Must(w.NewEngine(w.Conn, nil).AcceptRestored(t.Context()))
+		w.Pass()
+		w.WantRows(flushtest.SelectLines, strings.TrimPrefix(before+";c", ";"))
+		w.WantDirtyAndParked(0, 0)
 	}
 }
 
 func TestEmptyRestartOfAJobThatOnlyTakes(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
-		prepare func(w *world)
+		prepare func(w *flushtest.World)
 		halts   bool
 	}{
-		"no data":                        {func(*world) {}, false},
-		"a snapshot from before the job": {func(w *world) { w.do("SET", "other", 1); w.do("SAVE") }, true},
+		"no data":                        {func(*flushtest.World) {}, false},
+		"a snapshot from before the job": {func(w *flushtest.World) { w.Do("SET", "other", 1); w.Do("SAVE") }, true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			server := redistest.Start(t)
-			w := newWorld(t, client(t, server.Addr()), logQueue())
+			w := flushtest.NewWorld(t, flushtest.NewClient(t, server.Addr()), flushtest.LogQueue())
 			c.prepare(w)
-			w.do("RPUSH", "log", "a")
-			w.pass()
+			w.Do("RPUSH", "log", "a")
+			w.Pass()
 			server.Restart()
-			w.do("RPUSH", "log", "b")
-			if c.halts || !strings.Contains(fmt.Sprint(w.do("INFO", "persistence")), "rdb_last_load_keys_loaded") {
-				w.wantHold(w.session())
+			w.Do("RPUSH", "log", "b")
+			if c.halts || !strings.Contains(fmt.Sprint(w.Do("INFO", "persistence")), "rdb_last_load_keys_loaded") {
+				w.WantHalt(w.NewSession())
 				return
 			}
-			w.pass()
-			w.rows(allLines, "a;b")
-			w.wantLosses("redis_emptied")
+			w.Pass()
+			w.WantRows(flushtest.SelectLines, "a;b")
+			w.WantLosses("redis_emptied")
 
-			w.do("DEL", w.keys().Control) // no restart explains this
-			w.wantHold(w.session())
+			w.Do("DEL", w.Keys().Control) // no restart explains this
+			w.WantHalt(w.NewSession())
 		})
 	}
 }
@@ -114,64 +115,64 @@ func TestEmptyRestartAcceptsNoRestore(t *testing.T) {
 	t.Parallel()
 	for _, isSameProcess := range []bool{true, false} {
 		server := redistest.Start(t)
-		w := newWorld(t, client(t, server.Addr()), logQueue())
-		w.loseCommits()
-		w.wantRestored(flush.Gap{Older: "database", Entries: 2})
-		e := w.engine(w.conn, nil)
-		_, _ = w.begin(e).Pass(t.Context()) // it finds the halt
+		w := flushtest.NewWorld(t, flushtest.NewClient(t, server.Addr()), flushtest.LogQueue())
+		loseCommits(w)
+		wantRestored(w, flush.Gap{Older: "database", Entries: 2})
+		e := w.NewEngine(w.Conn, nil)
+		_, _ = w.Begin(e).Pass(t.Context()) // it finds the halt
 		server.Restart()
 		if !isSameProcess {
-			e = w.engine(w.conn, nil)
+			e = w.NewEngine(w.Conn, nil)
 		}
-		w.do("RPUSH", "log", "e")
-		w.wantHold(w.begin(e))
-		w.rows(allLines, "a")
+		w.Do("RPUSH", "log", "e")
+		w.WantHalt(w.Begin(e))
+		w.WantRows(flushtest.SelectLines, "a")
 	}
 }
 
 func TestEmptyRestartOfAPrimary(t *testing.T) {
 	t.Parallel()
 	testcost.Long(t, "the other tests that write a witness to each slot")
-	c := startCluster(t)
-	w := newWorld(t, c.rdb, logQueue())
-	w.do("RPUSH", "log", "a")
-	w.pass()
+	c := flushtest.StartCluster(t)
+	w := flushtest.NewWorld(t, c.Client, flushtest.LogQueue())
+	w.Do("RPUSH", "log", "a")
+	w.Pass()
 	lines := "a"
-	for _, node := range c.nodes {
+	for _, node := range c.Nodes {
 		node.Restart()
-		w.await("the cluster works again", func() bool {
-			for _, node := range c.nodes {
+		w.Await("the cluster works again", func() bool {
+			for _, node := range c.Nodes {
 				if !strings.Contains(fmt.Sprint(node.Try("CLUSTER", "INFO")), "cluster_state:ok") {
 					return false
 				}
 			}
 			return true
 		})
-		w.do("RPUSH", "log", "b")
-		w.pass()
+		w.Do("RPUSH", "log", "b")
+		w.Pass()
 		lines += ";b"
-		w.rows(allLines, lines)
+		w.WantRows(flushtest.SelectLines, lines)
 	}
-	w.wantLosses("redis_emptied")
+	w.WantLosses("redis_emptied")
 }
 
 func TestTableThatADumpReplacesLater(t *testing.T) {
 	t.Parallel()
-	onPlaces(t, []string{"MariaDB"}, func(t *testing.T, w *world) {
-		w.pass()
-		restore := w.backUp("lockkeeper_fence")
-		w.set("player:1", "name", "Ann")
-		w.pass()
+	flushtest.OnDatabases(t, []string{"MariaDB"}, func(t *testing.T, w *flushtest.World) {
+		w.Pass()
+		restore := backUpTables(w, "lockkeeper_fence")
+		w.SetMarked("player:1", "name", "Ann")
+		w.Pass()
 		restore()
-		w.succeeds(w.engine(w.conn, nil).AcceptRestored(t.Context()))
-		w.allPasses(w.session())
-		w.await("the table of the queue is made some seconds later", func() bool {
-			w.execAll("DROP TABLE player, log")
-			w.succeeds(w.sink.Migrate(t.Context()))
-			return w.do("TIME").([]any)[0].(string) > fmt.Sprint(w.readStatus().Losses[0].At.Unix()+4)
+		w.Must(w.NewEngine(w.Conn, nil).AcceptRestored(t.Context()))
+		w.PassUntilIdle(w.NewSession())
+		w.Await("the table of the queue is made some seconds later", func() bool {
+			w.Exec("DROP TABLE player, log")
+			w.Must(w.Sink.Migrate(t.Context()))
+			return w.Do("TIME").([]any)[0].(string) > fmt.Sprint(w.ReadStatus().Losses[0].At.Unix()+4)
 		})
-		w.runWorker("next", w.sink, nil)
-		w.awaitRows(allPlayers, "1 Ann -")
-		w.awaitStatus("the loss of entries is reported too", func(s flush.Status) bool { return len(s.Losses) == 2 })
-	}, players(), logQueue())
+		w.StartWorker("next", w.Sink, nil)
+		w.AwaitRows(flushtest.SelectPlayers, "1 Ann -")
+		w.AwaitStatus("the loss of entries is reported too", func(s flush.Status) bool { return len(s.Losses) == 2 })
+	}, flushtest.Players(), flushtest.LogQueue())
 }

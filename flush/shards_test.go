@@ -12,6 +12,7 @@ import (
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/adapters/goredisconn"
 	"github.com/lockkeeper/lockkeeper/flush"
+	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
 	"github.com/lockkeeper/lockkeeper/internal/redistest"
 	"github.com/lockkeeper/lockkeeper/internal/script"
 	"github.com/lockkeeper/lockkeeper/internal/testcost"
@@ -21,19 +22,19 @@ import (
 func TestJobOnShards(t *testing.T) {
 	t.Parallel()
 	a, b := redistest.Start(t), redistest.Start(t)
-	ring := redis.NewRing(&redis.RingOptions{Addrs: map[string]string{"a": a.Addr(), "b": b.Addr()}, ReadTimeout: watchdog, DialTimeout: watchdog})
+	ring := redis.NewRing(&redis.RingOptions{Addrs: map[string]string{"a": a.Addr(), "b": b.Addr()}, ReadTimeout: flushtest.Watchdog, DialTimeout: flushtest.Watchdog})
 	defer ring.Close()
-	w := newWorld(t, ring, tagged())
-	w.set(taggedKey+"1", "name", "n", "points", "1")
-	w.want(w.passOf(w.session()), flush.Stats{Keys: 1, Upserts: 1})
+	w := flushtest.NewWorld(t, ring, flushtest.TaggedPlayers())
+	w.SetMarked(flushtest.TaggedPrefix+"1", "name", "n", "points", "1")
+	w.WantStats(w.PassOf(w.NewSession()), flush.Stats{Keys: 1, Upserts: 1})
 
 	wantRefused := func(t *testing.T, conn lockkeeper.Conn) {
 		a.Do(t, "FLUSHALL")
 		b.Do(t, "FLUSHALL")
-		w := newWorld(t, ring)
-		ctx, cancel := context.WithTimeout(t.Context(), watchdog)
+		w := flushtest.NewWorld(t, ring)
+		ctx, cancel := context.WithTimeout(t.Context(), flushtest.Watchdog)
 		defer cancel()
-		err := w.engine(conn, nil).Run(ctx, w.newLocks(lockkeeper.Config{}))
+		err := w.NewEngine(conn, nil).Run(ctx, w.NewLocks(lockkeeper.Config{}))
 		if !errors.Is(err, flush.ErrCluster) || !strings.Contains(err.Error(), "several servers") {
 			t.Errorf("Run returns %v", err)
 		}
@@ -51,26 +52,28 @@ func TestJobOnShards(t *testing.T) {
 func TestMarksWhileTheSlotMoves(t *testing.T) {
 	t.Parallel()
 	testcost.Long(t, "the move of a slot")
-	c := &cluster{nodes: redistest.StartCluster(t, 3, 0)}
-	c.rdb = redis.NewClusterClient(&redis.ClusterOptions{Addrs: []string{c.nodes[0].Addr()}, ReadTimeout: watchdog, DialTimeout: watchdog})
-	defer c.rdb.Close()
-	w := newWorld(t, c.rdb, tagged())
+	c := &flushtest.Cluster{Nodes: redistest.StartCluster(t, 3, 0)}
+	c.Client = redis.NewClusterClient(&redis.ClusterOptions{Addrs: []string{c.Nodes[0].Addr()}, ReadTimeout: flushtest.Watchdog, DialTimeout: flushtest.Watchdog})
+	defer c.Client.Close()
+	w := flushtest.NewWorld(t, c.Client, flushtest.TaggedPlayers())
 	for i := range 3 {
-		w.set(taggedKey+strconv.Itoa(i), "name", "n", "points", "1")
+		w.SetMarked(flushtest.TaggedPrefix+strconv.Itoa(i), "name", "n", "points", "1")
 	}
-	s := w.session()
-	w.passOf(s)
-	w.set(taggedKey+"0", "points", "2") // now all keys of the script exist
+	s := w.NewSession()
+	w.PassOf(s)
+	w.SetMarked(flushtest.TaggedPrefix+"0", "points", "2") // now all keys of the script exist
 
-	slot := strconv.Itoa(int(script.Slot(taggedKey)))
-	from, to := c.nodes[c.node(taggedKey)], c.nodes[(c.node(taggedKey)+1)%3]
+	slot := strconv.Itoa(int(script.Slot(flushtest.TaggedPrefix)))
+	from, to := c.Nodes[c.NodeOf(flushtest.TaggedPrefix)], c.Nodes[(c.NodeOf(flushtest.TaggedPrefix)+1)%3]
 	to.Do(t, "CLUSTER", "SETSLOT", slot, "IMPORTING", from.Do(t, "CLUSTER", "MYID").(string))
 	from.Do(t, "CLUSTER", "SETSLOT", slot, "MIGRATING", to.Do(t, "CLUSTER", "MYID").(string))
-	w.remove(taggedKey + "1")
+	w.DeleteMarked(flushtest.TaggedPrefix + "1")
 	written := make(chan error, 1)
-	go func() { written <- w.Set(t.Context(), taggedKey+"3", "name", "new", "points", "3") }()
-	c.move(t, taggedKey, func() {
-		w.remove(taggedKey + "2")
+	go func() {
+		written <- w.Producer.Set(t.Context(), flushtest.TaggedPrefix+"3", "name", "new", "points", "3")
+	}()
+	c.MoveSlot(t, flushtest.TaggedPrefix, func() {
+		w.DeleteMarked(flushtest.TaggedPrefix + "2")
 		redistest.Until(t, "the new key is refused", func() bool {
 			return strings.Contains(from.Do(t, "INFO", "errorstats").(string)+to.Do(t, "INFO", "errorstats").(string), "TRYAGAIN")
 		})
@@ -78,6 +81,6 @@ func TestMarksWhileTheSlotMoves(t *testing.T) {
 	if err := <-written; err != nil {
 		t.Fatal(err)
 	}
-	w.passOf(s)
-	w.rows(allPlayers, "0 n 2;3 new 3")
+	w.PassOf(s)
+	w.WantRows(flushtest.SelectPlayers, "0 n 2;3 new 3")
 }

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/lockkeeper/lockkeeper/flush"
+	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
 	"github.com/lockkeeper/lockkeeper/internal/storetest"
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
@@ -19,22 +20,13 @@ const (
 )
 
 // newLadder runs statements, and maps the sorted sets ladder:{id} to the table that they have made.
-func newLadder(t *testing.T, place string, statements ...string) *world {
+func newLadder(t *testing.T, place string, statements ...string) *flushtest.World {
 	t.Helper()
-	w := newWorldOn(t, storetest.NewPlace(t, place), embeddedRedis(t), flush.Mapping{Keys: "ladder:{id}", Source: flush.SortedSets, Table: "ladder",
+	w := flushtest.NewWorldOn(t, storetest.NewPlace(t, place), flushtest.StartMiniredis(t), flush.Mapping{Keys: "ladder:{id}", Source: flush.SortedSets, Table: "ladder",
 		Key:     []flush.Column{{Name: "id", Type: flush.Int64}},
 		Columns: []flush.Column{{Name: "who", Field: "member", Type: flush.Text}, {Name: "score", Type: flush.Float64}}})
-	w.execAll(statements...)
+	w.Exec(statements...)
 	return w
-}
-
-func (w *world) execAll(statements ...string) {
-	w.t.Helper()
-	for _, statement := range statements {
-		if statement != "" {
-			storetest.Exec(w.t, w.db, statement)
-		}
-	}
 }
 
 // ladderTrigger returns a BEFORE trigger of PostgreSQL. If it returns NULL, the row is skipped without an error
@@ -78,14 +70,14 @@ func TestHarmlessTriggers(t *testing.T) {
 				return
 			}
 			w := newLadder(t, c.place, ladderTable, c.trigger, alter)
-			w.change("ladder:1", "ZADD", "1", "a", "2.123", "b", "3", "c")
-			w.pass()
-			w.change("ladder:1", "ZADD", "9.1", "a", "4", "d")
-			w.pass()
-			w.change("ladder:1", "ZREM", "c")
-			w.pass()
-			w.rows("SELECT lower(who), round(score) FROM ladder ORDER BY 1", "a 9;b 2;d 4")
-			w.status(0, 0)
+			w.DoMarked("ladder:1", "ZADD", "1", "a", "2.123", "b", "3", "c")
+			w.Pass()
+			w.DoMarked("ladder:1", "ZADD", "9.1", "a", "4", "d")
+			w.Pass()
+			w.DoMarked("ladder:1", "ZREM", "c")
+			w.Pass()
+			w.WantRows("SELECT lower(who), round(score) FROM ladder ORDER BY 1", "a 9;b 2;d 4")
+			w.WantDirtyAndParked(0, 0)
 		})
 	}
 }
@@ -96,13 +88,13 @@ func TestTidiedMemberKeepsItsRow(t *testing.T) {
 	for _, keep := range []string{"NULL", "OLD"} {
 		w := newLadder(t, "PostgreSQL", ladderTable, ladderTrigger("INSERT OR UPDATE",
 			"NEW.who = upper(NEW.who); IF TG_OP = 'UPDATE' AND NEW.score < OLD.score THEN RETURN "+keep+"; END IF"), "")
-		w.change("ladder:1", "ZADD", "9", "a", "2", "b")
-		w.pass()
-		w.change("ladder:1", "ZADD", "1", "a")
-		w.change("ladder:1", "ZREM", "b")
-		w.pass()
-		w.rows("SELECT who, round(score) FROM ladder", "A 9")
-		w.status(0, 0)
+		w.DoMarked("ladder:1", "ZADD", "9", "a", "2", "b")
+		w.Pass()
+		w.DoMarked("ladder:1", "ZADD", "1", "a")
+		w.DoMarked("ladder:1", "ZREM", "b")
+		w.Pass()
+		w.WantRows("SELECT who, round(score) FROM ladder", "A 9")
+		w.WantDirtyAndParked(0, 0)
 	}
 }
 
@@ -133,16 +125,16 @@ func TestTriggersHaveTheLastWord(t *testing.T) {
 		withAndWithoutVersion(t, c.place+" "+c.command, func(t *testing.T, alter string) {
 			w := newLadder(t, c.place, ladderTable, "INSERT INTO ladder VALUES (1, 'a', 1, 0), (1, 'b', 2, 0), (2, 'a', 1, 0), (2, 'b', 2, 0)", alter, c.trigger)
 			for _, key := range []string{"ladder:1", "ladder:2"} {
-				w.do("ZADD", key, 1, "a", 2, "b")
+				w.Do("ZADD", key, 1, "a", 2, "b")
 				if words := strings.Fields(c.command); c.command == "DEL" {
-					w.remove(key)
+					w.DeleteMarked(key)
 				} else {
-					w.change(key, words[0], words[1:]...)
+					w.DoMarked(key, words[0], words[1:]...)
 				}
 			}
-			w.pass()
-			w.rows(allOfLadder, c.rows)
-			w.status(0, 0)
+			w.Pass()
+			w.WantRows(allOfLadder, c.rows)
+			w.WantDirtyAndParked(0, 0)
 		})
 	}
 }
@@ -151,28 +143,28 @@ func TestTriggersHaveTheLastWord(t *testing.T) {
 func TestRowPolicies(t *testing.T) {
 	w := newLadder(t, "PostgreSQL", ladderTable, "INSERT INTO ladder VALUES (3, 'a', 200, 0), (4, 'a', 1, 0), (5, 'a', 1, 0), (6, 'a', 1, 0)",
 		ladderTrigger("DELETE", "UPDATE ladder SET score = 0 WHERE id = 5; RETURN NULL")) // the policy keeps 4, and the trigger 5 and 6
-	u, _ := url.Parse(w.place.URL)
+	u, _ := url.Parse(w.Place.URL)
 	role := "tenant_" + u.Path[1:]
-	w.execAll("CREATE ROLE "+role+" LOGIN", "GRANT ALL ON ladder, lockkeeper_fence TO "+role, "ALTER TABLE ladder ENABLE ROW LEVEL SECURITY",
+	w.Exec("CREATE ROLE "+role+" LOGIN", "GRANT ALL ON ladder, lockkeeper_fence TO "+role, "ALTER TABLE ladder ENABLE ROW LEVEL SECURITY",
 		"CREATE POLICY low ON ladder USING (score < 100)", "CREATE POLICY keep ON ladder AS RESTRICTIVE FOR DELETE USING (id <> 4 AND score > 0)")
 	u.User = url.User(role)
-	w.sink = w.newSink(storetest.Place{Kind: sqlfence.Postgres, URL: u.String()}.Open(t))
-	w.change("ladder:1", "ZADD", "1", "a")
-	w.change("ladder:2", "ZADD", "200", "a")
-	w.change("ladder:3", "ZADD", "1", "a")
-	w.remove("ladder:4")
-	w.remove("ladder:5")
-	w.remove("ladder:6")
-	w.pass()
-	w.rows(allOfLadder, "1 a 1;3 a 200;4 a 1;5 a 0;6 a 1")
-	w.status(0, 3)
-	w.parked("ladder:2", "row-level security")
-	w.parked("ladder:3", "row-level security")
-	w.parked("ladder:4", "was not deleted")
+	w.Sink = w.NewSink(storetest.Place{Kind: sqlfence.Postgres, URL: u.String()}.Open(t))
+	w.DoMarked("ladder:1", "ZADD", "1", "a")
+	w.DoMarked("ladder:2", "ZADD", "200", "a")
+	w.DoMarked("ladder:3", "ZADD", "1", "a")
+	w.DeleteMarked("ladder:4")
+	w.DeleteMarked("ladder:5")
+	w.DeleteMarked("ladder:6")
+	w.Pass()
+	w.WantRows(allOfLadder, "1 a 1;3 a 200;4 a 1;5 a 0;6 a 1")
+	w.WantDirtyAndParked(0, 3)
+	w.WantParked("ladder:2", "row-level security")
+	w.WantParked("ladder:3", "row-level security")
+	w.WantParked("ladder:4", "was not deleted")
 
-	w.execAll("REVOKE UPDATE ON ladder FROM " + role)
-	w.change("ladder:1", "ZADD", "2", "a")
-	if stats := w.pass(); stats.Parked != 0 || w.do("EXISTS", w.keys().Held("ladder")) != int64(1) {
+	w.Exec("REVOKE UPDATE ON ladder FROM " + role)
+	w.DoMarked("ladder:1", "ZADD", "2", "a")
+	if stats := w.Pass(); stats.Parked != 0 || w.Do("EXISTS", w.Keys().Held("ladder")) != int64(1) {
 		t.Errorf("without a right, the mapping is not paused: %+v", stats)
 	}
 }
@@ -194,27 +186,27 @@ func TestUpdatesUseNoIDs(t *testing.T) {
 		t.Run(c.place+" "+c.column, func(t *testing.T) {
 			w := newLadder(t, c.place, c.before, "CREATE TABLE ladder ("+ladderColumns+", n "+c.column+", UNIQUE (id, who))")
 			for i, member := range []string{"a", "b", "a", "c", "b"} {
-				w.change("ladder:1", "ZADD", fmt.Sprint(i), member)
-				w.pass()
+				w.DoMarked("ladder:1", "ZADD", fmt.Sprint(i), member)
+				w.Pass()
 			}
-			w.execAll("INSERT INTO ladder (id, who, score) VALUES (2, 'own', 0)")
-			w.rows("SELECT n, who, round(score) FROM ladder ORDER BY n", "1 a 2;2 b 4;3 c 3;4 own 0")
+			w.Exec("INSERT INTO ladder (id, who, score) VALUES (2, 'own', 0)")
+			w.WantRows("SELECT n, who, round(score) FROM ladder ORDER BY n", "1 a 2;2 b 4;3 c 3;4 own 0")
 		})
 	}
 }
 
 // TestSharedTableWarnings: the checks say that whole rows are made and deleted, and leave the table's rules alone.
 func TestSharedTableWarnings(t *testing.T) {
-	onDatabases(t, func(t *testing.T, w *world) {
-		w.execAll("CREATE TABLE account (id VARCHAR(20) PRIMARY KEY, v BIGINT, password TEXT NOT NULL, email VARCHAR(50) UNIQUE"+version,
+	flushtest.OnEachDatabase(t, func(t *testing.T, w *flushtest.World) {
+		w.Exec("CREATE TABLE account (id VARCHAR(20) PRIMARY KEY, v BIGINT, password TEXT NOT NULL, email VARCHAR(50) UNIQUE"+flushtest.VersionColumn,
 			"CREATE TABLE post (author VARCHAR(20), FOREIGN KEY (author) REFERENCES account (id) ON DELETE CASCADE)")
-		effects, err := w.sink.SideEffects(t.Context())
+		effects, err := w.Sink.SideEffects(t.Context())
 		if err != nil || len(effects) != 2 || !strings.Contains(effects[0], "(password, email), but the flush makes and deletes whole rows") || !strings.Contains(effects[1], `"post"`) {
 			t.Errorf("%q, %v", effects, err)
 		}
-		err = w.sink.CheckTables(t.Context())
+		err = w.Sink.CheckTables(t.Context())
 		if err == nil || regexp.MustCompile(`(?i)a default|drop|alter`).MatchString(err.Error()) {
 			t.Error(err)
 		}
-	}, oldMapping("account", flush.Text, "v", flush.Int64), players())
+	}, flushtest.OneColumnMapping("account", flush.Text, "v", flush.Int64), flushtest.Players())
 }

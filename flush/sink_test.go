@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/lockkeeper/lockkeeper/flush"
+	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
 
@@ -52,19 +53,19 @@ func TestTermEditsRows(t *testing.T) {
 		}, "1 Amy -", "1-0;copy"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			w := newWorld(t, realRedis(t), players(), events())
-			w.set("player:1", "name", "Ann")
-			w.set("player:2", "name", "Bob")
-			w.pass()
-			w.set("player:1", "name", "Amy")
-			w.remove("player:2")
-			w.change("events:1", "XADD", "1-0", "text", "hello")
-			e, err := flush.New(w.conn, editingSink{w.sink, c.edit}, w.cfg)
-			w.succeeds(err)
-			w.passOf(w.begin(e))
-			w.rows(allPlayers, c.players)
-			w.rows("SELECT entry FROM event ORDER BY entry", c.events)
-			w.status(0, 0)
+			w := flushtest.NewWorld(t, flushtest.StartRedis(t), flushtest.Players(), events())
+			w.SetMarked("player:1", "name", "Ann")
+			w.SetMarked("player:2", "name", "Bob")
+			w.Pass()
+			w.SetMarked("player:1", "name", "Amy")
+			w.DeleteMarked("player:2")
+			w.DoMarked("events:1", "XADD", "1-0", "text", "hello")
+			e, err := flush.New(w.Conn, editingSink{w.Sink, c.edit}, w.Config)
+			w.Must(err)
+			w.PassOf(w.Begin(e))
+			w.WantRows(flushtest.SelectPlayers, c.players)
+			w.WantRows("SELECT entry FROM event ORDER BY entry", c.events)
+			w.WantDirtyAndParked(0, 0)
 		})
 	}
 }

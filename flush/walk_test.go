@@ -13,6 +13,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/lockkeeper/lockkeeper/flush"
+	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
 	"github.com/lockkeeper/lockkeeper/internal/redistest"
 	"github.com/lockkeeper/lockkeeper/internal/script"
 	"github.com/lockkeeper/lockkeeper/internal/testcost"
@@ -23,19 +24,19 @@ func TestOneWalk(t *testing.T) {
 	const mappings, keys = 30, 60
 	var ms []flush.Mapping
 	for i := range mappings {
-		m := players()
+		m := flushtest.Players()
 		m.Keys, m.Table, m.Scan = fmt.Sprintf("m%d:{id}", i), fmt.Sprintf("m%d", i), time.Hour
 		ms = append(ms, m)
 	}
-	rdb := realRedis(t)
-	w := newWorld(t, rdb, ms...)
-	w.pipeline(func(p redis.Pipeliner) {
+	rdb := flushtest.StartRedis(t)
+	w := flushtest.NewWorld(t, rdb, ms...)
+	w.DoInTransaction(func(p redis.Pipeliner) {
 		for i := range mappings * keys {
 			p.HSet(t.Context(), fmt.Sprintf("m%d:%d", i%mappings, i), "points", 1)
 		}
 	})
-	one := w.engine(w.conn, func(cfg *flush.Config) { cfg.Mappings = ms[:1] })
-	all := w.engine(w.conn, nil)
+	one := w.NewEngine(w.Conn, func(cfg *flush.Config) { cfg.Mappings = ms[:1] })
+	all := w.NewEngine(w.Conn, nil)
 	scans := func(do func()) int {
 		before := callsOf(t, rdb, "scan")
 		do()
@@ -53,22 +54,22 @@ func TestOneWalk(t *testing.T) {
 			}
 		},
 		"verify": func() {
-			for table, v := range w.verify(flush.VerifyOptions{}) {
+			for table, v := range w.Verify(flush.VerifyOptions{}) {
 				if v.Keys != keys {
 					t.Errorf("verify of %s: %+v", table, v)
 				}
 			}
 		},
 		"a sample": func() {
-			for table, v := range w.verify(flush.VerifyOptions{Sample: 7}) {
+			for table, v := range w.Verify(flush.VerifyOptions{Sample: 7}) {
 				if v.Keys != 7 {
 					t.Errorf("sample of %s: %+v", table, v)
 				}
 			}
 		},
 		"the worker's scan": func() {
-			w.runWorker("a", w.sink, nil)
-			w.awaitStatus("all mappings are scanned", func(st flush.Status) bool { return len(st.Members) == 1 && len(st.Members[0].Scans) == mappings })
+			w.StartWorker("a", w.Sink, nil)
+			w.AwaitStatus("all mappings are scanned", func(st flush.Status) bool { return len(st.Members) == 1 && len(st.Members[0].Scans) == mappings })
 		},
 	} {
 		if got := scans(do); got == 0 || got > 2*want { // the server may have resized its table
@@ -82,12 +83,12 @@ func TestOneWalk(t *testing.T) {
 func TestVerifyHoldsABatch(t *testing.T) {
 	testcost.Long(t, "the tests with many megabytes")
 	const keys, size = 30, 1 << 20
-	w := newWorld(t, realRedis(t))
+	w := flushtest.NewWorld(t, flushtest.StartRedis(t))
 	for i := range keys {
-		w.set(fmt.Sprint("player:", i), "name", strings.Repeat("x", size))
+		w.SetMarked(fmt.Sprint("player:", i), "name", strings.Repeat("x", size))
 	}
-	w.drain(w.session())
-	tap := w.tap()
+	w.PassUntilFlushed(w.NewSession())
+	tap := flushtest.NewTap(w)
 	live := func() int {
 		var m runtime.MemStats
 		runtime.GC()
@@ -95,30 +96,30 @@ func TestVerifyHoldsABatch(t *testing.T) {
 		return int(m.HeapAlloc)
 	}
 	before, peak := live(), 0
-	tap.after = func(step) error { peak = max(peak, live()); return nil }
+	tap.After = func(flushtest.Step) error { peak = max(peak, live()); return nil }
 	verify := func(want flush.Verified) {
 		t.Helper()
-		found, err := w.engine(tap, nil).Verify(t.Context(), w.sink, flush.VerifyOptions{Differences: 1})
+		found, err := w.NewEngine(tap, nil).Verify(t.Context(), w.Sink, flush.VerifyOptions{Differences: 1})
 		if err != nil {
 			t.Fatal(err)
 		}
-		w.wantVerified(map[string]flush.Verified{"player": found[0]}, map[string]flush.Verified{"player": want})
+		wantVerified(w, map[string]flush.Verified{"player": found[0]}, map[string]flush.Verified{"player": want})
 	}
 	verify(flush.Verified{Keys: keys, Rows: keys, Same: keys})
 	if most := 20 << 20; peak-before > most {
 		t.Errorf("verify has held %d MiB; want at most %d", (peak-before)>>20, most>>20)
 	}
 	for i := range keys { // now only the rows are large
-		w.do("HSET", fmt.Sprint("player:", i), "name", "x")
+		w.Do("HSET", fmt.Sprint("player:", i), "name", "x")
 	}
 	verify(flush.Verified{Keys: keys, Rows: keys, Differ: keys})
-	w.do("FLUSHALL")
+	w.Do("FLUSHALL")
 	verify(flush.Verified{Rows: keys, Orphans: keys})
 }
 
 // A disturbedConn scans one node first in its first scan, and calls disturb before it scans the others.
 type disturbedConn struct {
-	patientConn
+	flushtest.PatientConn
 	t       *testing.T
 	nodes   []*redistest.Server
 	first   *redistest.Server
@@ -129,7 +130,7 @@ type disturbedConn struct {
 func (c *disturbedConn) Scan(ctx context.Context, match string) iter.Seq2[string, error] {
 	c.scans++
 	if c.scans > 1 {
-		return c.patientConn.Scan(ctx, match)
+		return c.PatientConn.Scan(ctx, match)
 	}
 	keys := c.first.Do(c.t, "KEYS", match).([]any)
 	c.disturb()
@@ -164,7 +165,7 @@ func TestWalkWhileSlotsMove(t *testing.T) {
 	t.Parallel()
 	nodes := redistest.StartCluster(t, 2, 1)
 	c := redistest.ClusterOf(t, nodes)
-	rdb := redis.NewClusterClient(&redis.ClusterOptions{Addrs: c.Addrs(), ContextTimeoutEnabled: true, ReadTimeout: watchdog, DialTimeout: watchdog})
+	rdb := redis.NewClusterClient(&redis.ClusterOptions{Addrs: c.Addrs(), ContextTimeoutEnabled: true, ReadTimeout: flushtest.Watchdog, DialTimeout: flushtest.Watchdog})
 	t.Cleanup(func() { _ = rdb.Close() })
 	other := func(key string) *redistest.Server {
 		if c.Primary(key) == nodes[0] {
@@ -174,15 +175,15 @@ func TestWalkWhileSlotsMove(t *testing.T) {
 	}
 	// plan has 20 keys with a tag, and returns how many scans it needs.
 	plan := func(t *testing.T, pattern, tag string, disturb func(to *redistest.Server)) int {
-		m := players()
+		m := flushtest.Players()
 		m.Keys, m.Follow = pattern, true
-		w := newWorld(t, rdb, m)
+		w := flushtest.NewWorld(t, rdb, m)
 		for i := range 20 {
-			w.do("HSET", fmt.Sprintf("%s:%s:%d", pattern[:1], tag, i), "name", "n")
+			w.Do("HSET", fmt.Sprintf("%s:%s:%d", pattern[:1], tag, i), "name", "n")
 		}
 		to := other(tag)
-		conn := &disturbedConn{patientConn: w.conn, t: t, nodes: nodes[:2], first: to, disturb: func() { disturb(to) }}
-		p, err := w.engine(conn, nil).Plan(t.Context(), w.sink, flush.PlanOptions{})
+		conn := &disturbedConn{PatientConn: w.Conn, t: t, nodes: nodes[:2], first: to, disturb: func() { disturb(to) }}
+		p, err := w.NewEngine(conn, nil).Plan(t.Context(), w.Sink, flush.PlanOptions{})
 		if err != nil || p.Entries != 20 {
 			t.Errorf("%+v, %v; want 20 entries", p, err)
 		}
@@ -222,14 +223,14 @@ func TestWalkWhileSlotsMove(t *testing.T) {
 		})
 	})
 	t.Run("half of a slot rests on a new node", func(t *testing.T) {
-		m := players()
+		m := flushtest.Players()
 		m.Keys, m.Scan = "f:{{f}}:{id}", time.Hour
-		w := newWorld(t, rdb, m)
+		w := flushtest.NewWorld(t, rdb, m)
 		for i := range 20 {
-			w.do("HSET", fmt.Sprint("f:{f}:", i), "name", "n")
+			w.Do("HSET", fmt.Sprint("f:{f}:", i), "name", "n")
 		}
 		moveKeys(t, c, "{f}", nodes[2], 10)
-		found, err := w.engine(w.conn, nil).Resync(t.Context(), "", nil)
+		found, err := w.NewEngine(w.Conn, nil).Resync(t.Context(), "", nil)
 		if err != nil || found.Marked != 20 {
 			t.Errorf("%+v, %v; want 20 marks", found, err)
 		}
@@ -242,15 +243,15 @@ func TestWalkAcrossARestart(t *testing.T) {
 	t.Parallel()
 	const keys = 6000
 	server := redistest.Start(t)
-	w := newWorld(t, client(t, server.Addr()))
-	w.pipeline(func(p redis.Pipeliner) {
+	w := flushtest.NewWorld(t, flushtest.NewClient(t, server.Addr()))
+	w.DoInTransaction(func(p redis.Pipeliner) {
 		for i := range keys {
 			p.HSet(t.Context(), fmt.Sprint("player:", i), "points", 1)
 		}
 	})
 	server.Do(t, "SAVE")
-	tap, hasRestarted := w.tap(), false
-	tap.before = func(_ step, args []string) error {
+	tap, hasRestarted := flushtest.NewTap(w), false
+	tap.Before = func(_ flushtest.Step, args []string) error {
 		if len(args) == 4 && args[1] == "player:*" && args[0] != "0" && !hasRestarted {
 			hasRestarted = true
 			server.Kill()
@@ -258,9 +259,9 @@ func TestWalkAcrossARestart(t *testing.T) {
 		}
 		return nil
 	}
-	found, err := w.engine(tap, nil).Verify(t.Context(), w.sink, flush.VerifyOptions{Repair: true})
+	found, err := w.NewEngine(tap, nil).Verify(t.Context(), w.Sink, flush.VerifyOptions{Repair: true})
 	if err != nil || !hasRestarted || found[0].Keys != keys {
 		t.Errorf("restarted: %v, %+v, %v; want %d keys", hasRestarted, found, err, keys)
 	}
-	w.status(keys, 0)
+	w.WantDirtyAndParked(keys, 0)
 }

@@ -1,0 +1,71 @@
+package flushtest
+
+import (
+	"fmt"
+	"strconv"
+	"testing"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/lockkeeper/lockkeeper/internal/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/script"
+)
+
+// A Cluster is a Redis Cluster of three primaries, with a client.
+type Cluster struct {
+	Nodes  []*redistest.Server
+	Client *redis.ClusterClient
+}
+
+// StartCluster starts a Cluster for one test.
+func StartCluster(t *testing.T) *Cluster {
+	c := &Cluster{Nodes: redistest.StartCluster(t, 3, 0)}
+	addrs := make([]string, len(c.Nodes))
+	for i, node := range c.Nodes {
+		addrs[i] = node.Addr()
+	}
+	c.Client = redis.NewClusterClient(&redis.ClusterOptions{Addrs: addrs, ContextTimeoutEnabled: true, ReadTimeout: Watchdog, DialTimeout: Watchdog})
+	t.Cleanup(func() {
+		if err := c.Client.Close(); err != nil {
+			t.Error(err)
+		}
+	})
+	return c
+}
+
+// OnCluster runs subtests one after the other on one cluster, which it empties before each.
+func OnCluster(t *testing.T, tests map[string]func(*testing.T, *Cluster)) {
+	t.Helper()
+	c := StartCluster(t)
+	for name, test := range tests {
+		t.Run(name, func(t *testing.T) {
+			for _, node := range c.Nodes {
+				node.Do(t, "FLUSHALL")
+			}
+			test(t, c)
+		})
+	}
+}
+
+// NodeOf returns the index of the node that had the slot of a key at the start.
+func (c *Cluster) NodeOf(key string) int { return int(script.Slot(key)) * 3 / 16384 }
+
+// MoveSlot moves the slot of a key to another node. It runs f when the keys have moved and the cluster does
+// not know it yet, so their old node sends every client to the new one.
+func (c *Cluster) MoveSlot(t *testing.T, key string, f func()) {
+	t.Helper()
+	slot := strconv.Itoa(int(script.Slot(key)))
+	from, to := c.Nodes[c.NodeOf(key)], c.Nodes[(c.NodeOf(key)+1)%3]
+	ids := []string{from.Do(t, "CLUSTER", "MYID").(string), to.Do(t, "CLUSTER", "MYID").(string)}
+	to.Do(t, "CLUSTER", "SETSLOT", slot, "IMPORTING", ids[0])
+	from.Do(t, "CLUSTER", "SETSLOT", slot, "MIGRATING", ids[1])
+	migrate := []string{"MIGRATE", "127.0.0.1", strconv.Itoa(to.Port()), "", "0", fmt.Sprint(Watchdog.Milliseconds()), "KEYS"}
+	for _, k := range from.Do(t, "CLUSTER", "GETKEYSINSLOT", slot, "100").([]any) {
+		migrate = append(migrate, k.(string))
+	}
+	from.Do(t, migrate...)
+	f()
+	for _, node := range []*redistest.Server{to, from, c.Nodes[(c.NodeOf(key)+2)%3]} {
+		node.Do(t, "CLUSTER", "SETSLOT", slot, "NODE", ids[1])
+	}
+}

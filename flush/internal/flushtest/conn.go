@@ -1,0 +1,60 @@
+package flushtest
+
+import (
+	"context"
+	"errors"
+
+	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/adapters/goredisconn"
+)
+
+// A PatientConn ignores the deadlines of requests, so that a slow machine does not look like a silent Redis.
+type PatientConn struct{ *goredisconn.Conn }
+
+// InProcess saves each engine of the tests the search for shards.
+func (PatientConn) InProcess() bool { return true }
+
+func (c PatientConn) EvalSha(ctx context.Context, sha string, keys, args []string) (any, error) {
+	return c.Conn.EvalSha(withoutDeadline(ctx), sha, keys, args)
+}
+
+func (c PatientConn) Eval(ctx context.Context, src string, keys, args []string) (any, error) {
+	return c.Conn.Eval(withoutDeadline(ctx), src, keys, args)
+}
+
+func (c PatientConn) Command(ctx context.Context, name, key string, args ...string) (any, error) {
+	return c.Conn.Command(withoutDeadline(ctx), name, key, args...)
+}
+
+func (c PatientConn) Pipeline(ctx context.Context, commands []lockkeeper.Command) ([]any, error) {
+	return c.Conn.Pipeline(withoutDeadline(ctx), commands)
+}
+
+func withoutDeadline(ctx context.Context) context.Context {
+	if errors.Is(ctx.Err(), context.Canceled) {
+		return ctx
+	}
+	return context.WithoutCancel(ctx)
+}
+
+// A CheckingConn shows the keys of each request to Check, which can refuse it. Unlike a [Tap], it works on a cluster.
+type CheckingConn struct {
+	PatientConn
+	Check func(keys []string) error
+}
+
+func (c CheckingConn) EvalSha(ctx context.Context, sha string, keys, args []string) (any, error) {
+	if err := c.Check(keys); err != nil {
+		return nil, err
+	}
+	return c.PatientConn.EvalSha(ctx, sha, keys, args)
+}
+
+func (c CheckingConn) Pipeline(ctx context.Context, commands []lockkeeper.Command) ([]any, error) {
+	for _, command := range commands {
+		if err := c.Check([]string{command.Key}); err != nil {
+			return nil, err
+		}
+	}
+	return c.PatientConn.Pipeline(ctx, commands)
+}

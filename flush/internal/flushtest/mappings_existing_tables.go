@@ -1,0 +1,75 @@
+package flushtest
+
+import (
+	"github.com/lockkeeper/lockkeeper/flush"
+)
+
+// SelectViews reads the views of the posts.
+const SelectViews = "SELECT views FROM post ORDER BY id"
+
+// ViewCounts adds the fields of one hash to a column of existing rows.
+func ViewCounts() flush.Mapping {
+	return flush.Mapping{
+		Keys: "views", Each: &flush.Each{Name: "post_{id}"}, Take: true, Table: "post", Write: flush.Update,
+		Key:     []flush.Column{{Name: "id", Type: flush.Int64}},
+		Columns: []flush.Column{{Name: "views", Type: flush.Int64, Merge: flush.Add}},
+	}
+}
+
+// ViewKeys is ViewCounts with a string for each row.
+func ViewKeys() flush.Mapping {
+	m := ViewCounts()
+	m.Keys, m.Source, m.Each = "views:{day}:{id}", flush.Strings, nil
+	return m
+}
+
+// ViewTotals writes a string for each row to the column views. With adds, it takes increments.
+func ViewTotals(keys string, takes, adds bool) flush.Mapping {
+	m := ViewKeys()
+	m.Keys, m.Take, m.Follow, m.Columns = keys, takes, !takes, []flush.Column{{Name: "views", Type: flush.Int64}}
+	if adds {
+		m.Columns[0].Merge = flush.Add
+	}
+	return m
+}
+
+// SelectCounts reads the table counts.
+const SelectCounts = "SELECT n FROM counts ORDER BY id"
+
+// A WayToCount is a mapping into the table counts.
+type WayToCount struct {
+	flush.Mapping
+	Want int // what a row has after the values 5 and 7
+}
+
+// WaysToCount returns a mapping for each way in which the fields of the hash n can reach the table counts.
+func WaysToCount() map[string]WayToCount {
+	id, n := flush.Column{Name: "id", Type: flush.Int64}, flush.Column{Name: "n", Field: "value", Type: flush.Int64}
+	copied := flush.Mapping{Keys: "n", Each: &flush.Each{Name: "{id}"}, Table: "counts", Key: []flush.Column{id}, Columns: []flush.Column{n}, Write: flush.Update}
+	replaced, added := copied, copied
+	replaced.Take, added.Take = true, true
+	added.Columns = []flush.Column{{Name: "n", Field: "value", Type: flush.Int64, Merge: flush.Add}}
+	custom := flush.Mapping{Keys: "n", Each: copied.Each, Take: true, Name: "counts", Values: []flush.Column{id, n},
+		SQL: []string{"UPDATE counts SET n = 10 * n + :n WHERE id = :id"}}
+	return map[string]WayToCount{"copied": {copied, 7}, "replaced": {replaced, 7}, "added": {added, 12}, "sql": {custom, 57}}
+}
+
+// Visits writes times in the zone Asia/Shanghai to the table of [World.CreateVisits].
+func Visits() flush.Mapping {
+	now := flush.Now
+	m := flush.Mapping{Keys: "visit:{id}", Follow: true, Table: "visit", Key: Columns("id int64"), Columns: Columns("wall timestamp", "moment timestamp", "made timestamp")}
+	for i := range m.Columns {
+		m.Columns[i].StoredIn = "Asia/Shanghai"
+	}
+	m.Columns[2].Default = &now
+	return m
+}
+
+// OneColumnMapping maps the field v of the keys a:{id} to a column of an existing table.
+func OneColumnMapping(table string, key flush.Type, column string, typ flush.Type) flush.Mapping {
+	return flush.Mapping{Keys: "a:{id}", Table: table, Key: []flush.Column{{Name: "id", Type: key}},
+		Columns: []flush.Column{{Name: column, Field: "v", Type: typ}}}
+}
+
+// VersionColumn ends a CREATE TABLE with the column for the version of a row.
+const VersionColumn = ", lockkeeper_version BIGINT NOT NULL DEFAULT 0)"

@@ -1,0 +1,73 @@
+package flushtest
+
+import (
+	"context"
+	"errors"
+	"strings"
+
+	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/flush"
+)
+
+// A Tap is a Conn that calls functions of a test before and after each step of an engine. They can do
+// other things, or fail.
+type Tap struct {
+	lockkeeper.Conn
+	keys   flush.Keys
+	Before func(s Step, args []string) error
+	After  func(s Step) error
+}
+
+// NewTap returns a Tap on the Redis of a World. If the server does not know a script yet, After is not called for it,
+// so flush once before you use it.
+func NewTap(w *World) *Tap { return &Tap{Conn: w.Conn, keys: w.Keys()} }
+
+// OneServer saves the engine the request that finds out whether this is a cluster.
+func (c *Tap) OneServer() bool { return true }
+
+func (c *Tap) EvalSha(ctx context.Context, sha string, keys, args []string) (any, error) {
+	if c.Before != nil {
+		if err := c.Before(c.StepOf(keys, args), args); err != nil {
+			return nil, err
+		}
+	}
+	reply, err := c.Conn.EvalSha(ctx, sha, keys, args)
+	var notLoaded *lockkeeper.ReplyError
+	if c.After != nil && !errors.As(err, &notLoaded) {
+		if err := c.After(c.StepOf(keys, args)); err != nil {
+			return nil, err
+		}
+	}
+	return reply, err
+}
+
+// StepOf tells the step of a script by its keys and arguments.
+func (c *Tap) StepOf(keys, args []string) Step {
+	switch {
+	case len(keys) == 1 && keys[0] == c.keys.Control && len(args) == 0:
+		return StepPoll
+	case len(keys) == 0, strings.HasSuffix(keys[0], ":lk-registry"):
+		return StepOther
+	case len(keys) == 1 && keys[0] == c.keys.Epoch:
+		return StepInstall
+	case len(keys) > 5 && keys[4] == c.keys.Parked:
+		return StepPage
+	case len(keys) > 3 && keys[0] == c.keys.Epoch && keys[3] == c.keys.Parked:
+		return StepAck
+	case strings.HasPrefix(keys[0], c.keys.Epoch[:len(c.keys.Epoch)-len("epoch")]):
+		return StepOther
+	}
+	return StepRead
+}
+
+// A Step is a request of an engine to Redis.
+type Step string
+
+const (
+	StepInstall Step = "install" // the epoch
+	StepPage    Step = "page"    // read marks
+	StepRead    Step = "read"    // read values
+	StepAck     Step = "ack"
+	StepPoll    Step = "poll" // for the requests of operators
+	StepOther   Step = "other"
+)

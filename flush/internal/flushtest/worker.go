@@ -1,0 +1,73 @@
+package flushtest
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/internal/redistest"
+)
+
+// A Worker is one process of a job, simulated in this process: a lock client and a running
+// engine.
+type Worker struct {
+	t         *testing.T
+	name      string
+	Locks     *lockkeeper.Client
+	LastEpoch atomic.Int64 // the epoch of its last term
+	Terms     atomic.Int64
+	IsActive  atomic.Bool
+	Log       LogBuffer
+	Cancel    context.CancelFunc
+	ended     chan error
+}
+
+// AwaitLog waits until the worker has logged a text.
+func (wk *Worker) AwaitLog(text string) {
+	wk.t.Helper()
+	redistest.Until(wk.t, wk.name+" logs "+text, func() bool { return wk.Log.Contains(text) })
+}
+
+// Stop ends the worker as a signal does. The second call does nothing.
+func (wk *Worker) Stop() {
+	wk.t.Helper()
+	wk.Cancel()
+	select {
+	case err, open := <-wk.ended:
+		if open && !errors.Is(err, context.Canceled) {
+			wk.t.Errorf("%s ended with %v", wk.name, err)
+		}
+	case <-time.After(Watchdog):
+		wk.t.Fatalf("%s does not end", wk.name)
+	}
+	select {
+	case wk.ended <- context.Canceled: // for the next stop
+	default:
+	}
+}
+
+// A LogBuffer collects the log of a worker. Any goroutine may use it.
+type LogBuffer struct {
+	mu   sync.Mutex
+	text []byte
+}
+
+// Write adds to the log.
+func (s *LogBuffer) Write(p []byte) (int, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.text = append(s.text, p...)
+	return len(p), nil
+}
+
+// Contains reports whether the log has a text.
+func (s *LogBuffer) Contains(want string) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return bytes.Contains(s.text, []byte(want))
+}

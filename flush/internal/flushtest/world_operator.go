@@ -1,0 +1,145 @@
+package flushtest
+
+import (
+	"reflect"
+	"slices"
+	"strings"
+
+	"github.com/lockkeeper/lockkeeper/flush"
+)
+
+// Resume ends the pause of a mapping, or with "" that of the job.
+func (w *World) Resume(table string) {
+	w.T.Helper()
+	if err := w.NewEngine(w.Conn, nil).Resume(w.T.Context(), table); err != nil {
+		w.T.Fatal(err)
+	}
+}
+
+// AcceptEmpty lets the job go on after Redis has lost its data.
+func (w *World) AcceptEmpty() {
+	w.T.Helper()
+	if err := w.NewEngine(w.Conn, nil).AcceptEmpty(w.T.Context()); err != nil {
+		w.T.Fatal(err)
+	}
+}
+
+// RetryParked asks for another attempt at parked keys, and checks that the job has accepted all.
+func (w *World) RetryParked(list ...flush.Parked) {
+	w.T.Helper()
+	n, err := w.NewEngine(w.Conn, nil).RetryParked(w.T.Context(), list...)
+	if err != nil || n != len(list) {
+		w.T.Fatalf("retried %d of %d: %v", n, len(list), err)
+	}
+}
+
+// RetryEntries asks for another attempt at each of [World.ParkedEntries].
+func (w *World) RetryEntries() {
+	w.T.Helper()
+	for _, p := range w.ParkedEntries() {
+		_, err := w.NewEngine(w.Conn, nil).RetryParked(w.T.Context(), p)
+		w.Must(err)
+	}
+}
+
+// AwaitScans waits until each mapping has been scanned again.
+func (w *World) AwaitScans() {
+	w.T.Helper()
+	w.Must(w.NewEngine(w.Conn, nil).AwaitScans(w.T.Context()))
+}
+
+// Resync marks all keys of all mappings.
+func (w *World) Resync() flush.Resync {
+	w.T.Helper()
+	result, err := w.NewEngine(w.Conn, nil).Resync(w.T.Context(), "", nil)
+	if err != nil {
+		w.T.Fatal(err)
+	}
+	return result
+}
+
+// FirstPlan returns the plan of the first mapping.
+func (w *World) FirstPlan() flush.TablePlan {
+	w.T.Helper()
+	plan, err := w.NewEngine(w.Conn, nil).Plan(w.T.Context(), w.Sink, flush.PlanOptions{})
+	w.Must(err)
+	return plan.Tables[0]
+}
+
+// Verify compares the keys with their rows, and returns the results by the names of the mappings.
+func (w *World) Verify(o flush.VerifyOptions) map[string]flush.Verified {
+	w.T.Helper()
+	list, err := w.NewEngine(w.Conn, nil).Verify(w.T.Context(), w.Sink, o)
+	if err != nil {
+		w.T.Fatal(err)
+	}
+	found := make(map[string]flush.Verified)
+	for _, v := range list {
+		found[v.Table] = v
+	}
+	return found
+}
+
+// WantNoDifference checks that verify compares all mappings, and finds their rows right.
+func (w *World) WantNoDifference() {
+	w.T.Helper()
+	for table, v := range w.Verify(flush.VerifyOptions{}) {
+		if v.Differ+v.Orphans+v.Unreadable > 0 || v.Same == 0 {
+			w.T.Errorf("verify of %s: %+v", table, v)
+		}
+	}
+}
+
+// Load fills Redis from the tables.
+func (w *World) Load(o flush.LoadOptions) flush.LoadResult {
+	w.T.Helper()
+	result, err := w.NewEngine(w.Conn, nil).Load(w.T.Context(), w.Sink, o)
+	if err != nil {
+		w.T.Fatal(err)
+	}
+	return result
+}
+
+// WantLoad compares the counts of a load of one table, and whether it ends a halt. It returns the differences.
+func (w *World) WantLoad(o flush.LoadOptions, holdEnds bool, want flush.Loaded) []flush.Difference {
+	w.T.Helper()
+	result := w.Load(o)
+	got := result.Tables[0]
+	want.Table, want.Differences, want.Discarded = got.Table, got.Differences, got.Discarded
+	want.Lower, want.Higher = got.Lower, got.Higher
+	if result.HoldEnded != holdEnds || len(got.Discarded) != min(5, got.Replaced) || !reflect.DeepEqual(got, want) {
+		w.T.Fatalf("the load did %+v\nwant %+v, and that the hold ends: %v", result, want, holdEnds)
+	}
+	return got.Differences
+}
+
+// LoadAndFlushAgain empties Redis, loads it, and checks that flushing all keys changes no row.
+func (w *World) LoadAndFlushAgain() {
+	w.T.Helper()
+	before := w.allRows()
+	w.Do("FLUSHALL")
+	for _, table := range w.Load(flush.LoadOptions{}).Tables {
+		if !table.IsComplete() || table.Created == 0 {
+			w.T.Errorf("the load did %+v", table)
+		}
+	}
+	if _, err := w.NewEngine(w.Conn, nil).Resync(w.T.Context(), "", nil); err != nil {
+		w.T.Fatal(err)
+	}
+	w.PassUntilIdle(w.NewSession())
+	if after := w.allRows(); !slices.Equal(after, before) || len(w.AllParked()) > 0 {
+		w.T.Errorf("flushing the loaded keys has parked %+v, or changed the rows:\n%q\nbefore:\n%q", w.AllParked(), after, before)
+	}
+}
+
+// allRows returns the rows of all tables, without their versions.
+func (w *World) allRows() []string {
+	var all []string
+	for _, m := range w.Config.Mappings {
+		for _, row := range QueryLines(w.T, w.DB, "SELECT * FROM "+m.Table, "|") {
+			all = append(all, m.Table+" "+row[:strings.LastIndex(row, "|")])
+		}
+	}
+	slices.Sort(all)
+	return all
+}

@@ -1,0 +1,109 @@
+package flushtest
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+
+	"github.com/lockkeeper/lockkeeper/flush"
+)
+
+// ReadStatus returns the status of the job.
+func (w *World) ReadStatus() flush.Status {
+	w.T.Helper()
+	s, err := w.NewEngine(w.Conn, nil).Status(w.T.Context())
+	if err != nil {
+		w.T.Fatal(err)
+	}
+	return s
+}
+
+// AwaitStatus waits until running workers have brought the job into a state.
+func (w *World) AwaitStatus(what string, isReached func(s flush.Status) bool) {
+	w.T.Helper()
+	w.Await(what, func() bool { return isReached(w.ReadStatus()) })
+}
+
+// IsFlushed reports whether no key waits to be written.
+func IsFlushed(s flush.Status) bool { return s.Dirty == 0 }
+
+// WantDirtyAndParked compares how many keys are dirty and parked.
+func (w *World) WantDirtyAndParked(dirty, parked int) {
+	w.T.Helper()
+	s := w.ReadStatus()
+	if s.Dirty != dirty || s.Parked != parked {
+		w.T.Errorf("%d dirty and %d parked, want %d and %d", s.Dirty, s.Parked, dirty, parked)
+	}
+	if versions := w.Do("HLEN", w.Keys().Versions); versions != int64(dirty) {
+		w.T.Errorf("%v versions for %d dirty keys", versions, dirty)
+	}
+}
+
+// WantPauses compares the names of the paused mappings. A star marks one that changes a meaning.
+func (w *World) WantPauses(want ...string) {
+	w.T.Helper()
+	var names []string
+	pauses := w.ReadStatus().Pauses
+	for _, p := range pauses {
+		if p.ChangesMeaning {
+			p.Table += "*"
+		}
+		names = append(names, p.Table)
+	}
+	if !slices.Equal(names, want) {
+		w.T.Errorf("the pauses are %+v, want %q", pauses, want)
+	}
+}
+
+// WantLosses compares the kinds of the losses that the status reports.
+func (w *World) WantLosses(want ...string) {
+	w.T.Helper()
+	var kinds []string
+	for _, loss := range w.ReadStatus().Losses {
+		kinds = append(kinds, loss.Kind)
+	}
+	if !slices.Equal(kinds, want) {
+		w.T.Errorf("the status reports the losses %q, want %q", kinds, want)
+	}
+}
+
+// WantParked checks that a key is parked, with this text in its reason.
+func (w *World) WantParked(key, want string) {
+	w.T.Helper()
+	if reason, _ := w.Do("HGET", w.Keys().Parked, key).(string); !strings.Contains(reason, want) {
+		w.T.Errorf("%s is parked with %q, want %q", key, reason, want)
+	}
+}
+
+// GetParked returns the only parked key with this name.
+func (w *World) GetParked(name string) flush.Parked {
+	w.T.Helper()
+	list, err := w.NewEngine(w.Conn, nil).GetParked(w.T.Context(), name)
+	if err != nil || len(list) != 1 {
+		w.T.Fatalf("%d parked keys have the name %s: %v", len(list), name, err)
+	}
+	return list[0]
+}
+
+// AllParked returns all parked keys, by name.
+func (w *World) AllParked() []flush.Parked {
+	w.T.Helper()
+	var list []flush.Parked
+	err := w.NewEngine(w.Conn, nil).EachParked(w.T.Context(), func(p flush.Parked) bool { list = append(list, p); return true })
+	if err != nil {
+		w.T.Fatal(err)
+	}
+	slices.SortFunc(list, func(a, b flush.Parked) int { return cmp.Compare(a.Name(), b.Name()) })
+	return list
+}
+
+// ParkedEntries returns the parked entries by their fields and values.
+func (w *World) ParkedEntries() map[string]flush.Parked {
+	w.T.Helper()
+	found := make(map[string]flush.Parked)
+	w.Must(w.NewEngine(w.Conn, nil).EachParked(w.T.Context(), func(p flush.Parked) bool {
+		found[p.Field+"="+p.Value] = p
+		return true
+	}))
+	return found
+}
