@@ -1,23 +1,18 @@
 package flush_test
 
 import (
-	"os"
-	"runtime/debug"
 	"testing"
 	"time"
 
-	"github.com/redis/go-redis/v9/logging"
-
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/flush"
+	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
 	"github.com/lockkeeper/lockkeeper/internal/monitor"
 )
 
 func TestMain(m *testing.M) {
-	logging.Disable() // go-redis logs to standard error when a test stops its server
 	flush.PrintStatus = printStatus
-	debug.SetGCPercent(400) // the tests make much garbage
-	os.Exit(m.Run())
+	flushtest.Main(m)
 }
 
 func printStatus(s flush.Status) []string {

@@ -46,19 +46,6 @@ func TestWorkerRights(t *testing.T) {
 	}
 }
 
-// TestEachWorkerRightIsNeeded: none of the documented rights can be left out.
-func TestEachWorkerRightIsNeeded(t *testing.T) {
-	t.Parallel()
-	w := flushtest.NewWorld(t, flushtest.StartRedis(t), flushtest.PlayerKeysOfEachType()...)
-	for _, right := range workerRights(t) {
-		rest := slices.DeleteFunc(slices.Concat(lockRights, workerRights(t)), func(r string) bool { return r == right })
-		err := useAs(w, rest)
-		if err == nil || !script.Denied(err.Error()) && !strings.Contains(err.Error(), "could not be read") {
-			t.Errorf("without %s: %v; want a refusal", right, err)
-		}
-	}
-}
-
 // useAs does everything that workers and operators do, as a user with these rights.
 func useAs(w *flushtest.World, rights []string) error {
 	w.T.Helper()
@@ -135,4 +122,17 @@ func operate(w *flushtest.World, ctx context.Context, e *flush.Engine, s *flush.
 	errs = append(errs, err)
 	_, err = e.DropParked(ctx, list...)
 	return append(errs, err)
+}
+
+// TestEachWorkerRightIsNeeded: none of the documented rights can be left out.
+func TestEachWorkerRightIsNeeded(t *testing.T) {
+	t.Parallel()
+	w := flushtest.NewWorld(t, flushtest.StartRedis(t), flushtest.PlayerKeysOfEachType()...)
+	for _, right := range workerRights(t) {
+		rest := slices.DeleteFunc(slices.Concat(lockRights, workerRights(t)), func(r string) bool { return r == right })
+		err := useAs(w, rest)
+		if err == nil || !script.Denied(err.Error()) && !strings.Contains(err.Error(), "could not be read") {
+			t.Errorf("without %s: %v; want a refusal", right, err)
+		}
+	}
 }

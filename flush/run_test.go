@@ -16,22 +16,6 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/testcost"
 )
 
-// runHeldUp starts a worker that stops between reading and writing its first batch, until goOn is
-// called.
-func runHeldUp(w *flushtest.World, name string) (wk *flushtest.Worker, reading <-chan struct{}, goOn func()) {
-	w.T.Helper()
-	read, free := make(chan struct{}), make(chan struct{})
-	var once, freeing sync.Once
-	wk = w.StartWorker(name, w.Sink, func(cfg *flush.Config) {
-		cfg.Trace.Read = func(int) {
-			once.Do(func() { close(read); <-free })
-		}
-	})
-	goOn = func() { freeing.Do(func() { close(free) }) }
-	w.T.Cleanup(goOn) // before the worker is stopped
-	return wk, read, goOn
-}
-
 // lockHolder returns the owner of the job's lock, or "".
 func lockHolder(w *flushtest.World, locks *lockkeeper.Client) string {
 	w.T.Helper()
@@ -71,6 +55,22 @@ func TestRunActiveAndStandby(t *testing.T) {
 			t.Errorf("%q still holds the lock", h)
 		}
 	})
+}
+
+// runHeldUp starts a worker that stops between reading and writing its first batch, until goOn is
+// called.
+func runHeldUp(w *flushtest.World, name string) (wk *flushtest.Worker, reading <-chan struct{}, goOn func()) {
+	w.T.Helper()
+	read, free := make(chan struct{}), make(chan struct{})
+	var once, freeing sync.Once
+	wk = w.StartWorker(name, w.Sink, func(cfg *flush.Config) {
+		cfg.Trace.Read = func(int) {
+			once.Do(func() { close(read); <-free })
+		}
+	})
+	goOn = func() { freeing.Do(func() { close(free) }) }
+	w.T.Cleanup(goOn) // before the worker is stopped
+	return wk, read, goOn
 }
 
 // TestRunFinishesTheBatch: a worker is stopped between reading and writing.
@@ -251,4 +251,27 @@ func TestWorkerIsElectedOnAFullRedis(t *testing.T) {
 	w.StartWorker("a", w.Sink, nil)
 	w.AwaitRows(flushtest.SelectLines, "a")
 	w.AwaitRows(flushtest.SelectViews, "101;200;300")
+}
+
+// A worker that Redis refuses gives up the job, so that another one can take it.
+func TestRefusedWorkerGivesUp(t *testing.T) {
+	t.Parallel()
+	flushtest.OnEachRedis(t, func(t *testing.T, w *flushtest.World) {
+		lease, err := w.NewLocks(lockkeeper.Config{}).Mutex("x").Try(t.Context())
+		if err != nil {
+			t.Fatal(err)
+		}
+		conn := flushtest.NewTap(w)
+		conn.Before = func(s flushtest.Step, _ []string) error {
+			if s == flushtest.StepPage {
+				return lockkeeper.NewReplyError("NOPERM this user has no permissions to run the 'zrange' command")
+			}
+			return nil
+		}
+		err = w.NewEngine(conn, nil).Lead(t.Context(), lease)
+		var reply *lockkeeper.ReplyError
+		if !errors.As(err, &reply) || reply.Code != "NOPERM" {
+			t.Errorf("got %v; want the refusal", err)
+		}
+	})
 }

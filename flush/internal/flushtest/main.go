@@ -1,8 +1,19 @@
 package flushtest
 
 import (
+	"runtime/debug"
 	"testing"
+	_ "time/tzdata" // the machine may have no zones
+
+	"github.com/redis/go-redis/v9/logging"
 )
+
+// Main prepares the process, and runs the tests. Each package that uses a World calls it in its TestMain.
+func Main(m *testing.M) {
+	logging.Disable()       // go-redis logs to standard error when a test stops its server
+	debug.SetGCPercent(400) // the tests make much garbage
+	m.Run()
+}
 
 // SampleIfShort returns every fifth case under -short, and otherwise all.
 func SampleIfShort[T any](cases []T) (sample []T) {

@@ -1,0 +1,122 @@
+package flush_test
+
+import (
+	"context"
+	"errors"
+	"testing"
+
+	"github.com/lockkeeper/lockkeeper/flush"
+	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
+	"github.com/lockkeeper/lockkeeper/sqlfence"
+)
+
+// TestAckLost: after a crash or a broken connection between the commit and the acknowledgement, the marks
+// stay, and writing again does no harm.
+func TestAckLost(t *testing.T) {
+	t.Parallel()
+	broken := errors.New("connection reset by test")
+	flushtest.OnEachRedis(t, func(t *testing.T, w *flushtest.World) {
+		for _, arrived := range []bool{false, true} {
+			tap := flushtest.NewTap(w)
+			e := w.NewEngine(tap, nil)
+			s := w.Begin(e)
+			w.SetMarked("player:1", "name", "warm up")
+			w.SetMarked("player:2", "name", "Bob")
+			w.PassOf(s)
+
+			w.SetMarked("player:1", "name", "Ann")
+			w.DeleteMarked("player:2")
+			w.SetMarked("player:3", "points", "x")
+			fail := func(now flushtest.Step) error {
+				if now == flushtest.StepAck {
+					return broken
+				}
+				return nil
+			}
+			if arrived {
+				tap.After = fail
+			} else {
+				tap.Before = func(now flushtest.Step, _ []string) error { return fail(now) }
+			}
+			if _, err := s.Pass(t.Context()); !errors.Is(err, broken) || errors.Is(err, sqlfence.ErrFenced) {
+				t.Errorf("arrived %v: %v", arrived, err)
+			}
+			w.WantRows(flushtest.SelectPlayers, "1 Ann -") // committed
+			tap.Before, tap.After = nil, nil
+			if arrived {
+				w.WantDirtyAndParked(0, 1)
+			} else {
+				w.WantDirtyAndParked(3, 0)
+				w.WantStats(w.PassOf(s), flush.Stats{Keys: 3, Upserts: 1, Deletes: 1, Parked: 1}) // the same worker
+			}
+			w.WantRows(flushtest.SelectPlayers, "1 Ann -")
+			w.WantDirtyAndParked(0, 1)
+
+			w.SetMarked("player:3", "points", "3")
+			tap.Before = func(now flushtest.Step, _ []string) error { return fail(now) }
+			if _, err := s.Pass(t.Context()); !errors.Is(err, broken) {
+				t.Error(err)
+			}
+			w.WantStats(w.Pass(), flush.Stats{Keys: 1, Upserts: 1}) // the next worker
+			w.WantRows(flushtest.SelectPlayers, "1 Ann -;3 - 3")
+			w.WantDirtyAndParked(0, 0)
+			w.DeleteMarked("player:1")
+			w.DeleteMarked("player:3")
+			w.Pass()
+		}
+	})
+}
+
+// The first acknowledgement arrives only after the next pass has read a newer value.
+func TestScanAfterALateAcknowledgement(t *testing.T) {
+	t.Parallel()
+	w, _ := flushtest.NewWorldWithAnn(t, flushtest.ScannedPlayers())
+	conn := &lateAck{Tap: flushtest.NewTap(w)}
+	s := w.Begin(w.NewEngine(conn, func(cfg *flush.Config) { cfg.Trace.Read = func(int) { conn.arrive() } }))
+	w.SetMarked("player:1", "points", "1")
+	if _, err := s.Pass(t.Context()); err == nil {
+		t.Fatal("the acknowledgement was not held up")
+	}
+	w.Do("HSET", "player:1", "points", 2)
+	w.PassOf(s)
+	w.Do("HSET", "player:1", "points", 1)
+	w.ScanAndPass(s)
+	w.WantRows(flushtest.SelectPlayers, "1 Ann 1")
+}
+
+// A lateAck fails the first acknowledgement, and sends it when arrive is called.
+type lateAck struct {
+	*flushtest.Tap
+	send func()
+}
+
+func (c *lateAck) EvalSha(ctx context.Context, sha string, keys, args []string) (any, error) {
+	if c.StepOf(keys, args) != flushtest.StepAck || c.send != nil {
+		return c.Conn.EvalSha(ctx, sha, keys, args)
+	}
+	c.send = func() { _, _ = c.Conn.EvalSha(context.WithoutCancel(ctx), sha, keys, args) }
+	return nil, errors.New("no answer")
+}
+
+func (c *lateAck) arrive() {
+	if c.send != nil {
+		c.send()
+	}
+}
+
+// The acknowledgement that parks an entry arrives only while the next pass writes that entry.
+func TestEntryThatIsParkedLate(t *testing.T) {
+	t.Parallel()
+	w, _ := flushtest.NewWorldWithAnn(t, flushtest.AllSources()...)
+	conn := &lateAck{Tap: flushtest.NewTap(w)}
+	s := w.Begin(w.NewEngine(conn, func(cfg *flush.Config) { cfg.Trace.Read = func(int) { conn.arrive() } }))
+	w.Exec("CREATE TRIGGER closed BEFORE INSERT ON event BEGIN SELECT RAISE(ABORT, 'closed'); END")
+	w.DoMarked("events:1", "XADD", "1-1", "what", "came")
+	if _, err := s.Pass(t.Context()); err == nil {
+		t.Fatal("the acknowledgement was not held up")
+	}
+	w.Exec("DROP TRIGGER closed")
+	w.PassOf(s)
+	w.WantRows("SELECT what FROM event", "came")
+	w.WantDirtyAndParked(0, 0)
+}

@@ -1,0 +1,236 @@
+package flush_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/lockkeeper/lockkeeper/flush"
+	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
+	"github.com/lockkeeper/lockkeeper/internal/storetest"
+	"github.com/lockkeeper/lockkeeper/internal/testcost"
+)
+
+// TestParkedAgain: keys that were parked before do not pause the mapping when they are tried again or
+// change, and other changes are flushed.
+func TestParkedAgain(t *testing.T) {
+	w := flushtest.NewWorld(t, flushtest.StartRedis(t))
+	s := w.NewSession()
+	const keys, bad = 600, 25
+	set := func(points string, every int) {
+		for i := 0; i < keys; i += every {
+			w.SetMarked(fmt.Sprint("player:", i), "points", points)
+		}
+	}
+	set("1", 1)
+	set("x", keys/bad)
+	w.WantStats(w.PassOf(s), flush.Stats{Keys: keys, Upserts: keys - bad, Parked: bad})
+	w.RetryParked(w.AllParked()...)
+	w.WantStats(w.PassOf(s), flush.Stats{Keys: bad, Parked: bad})
+	set("y", keys/bad)
+	w.SetMarked("player:1", "points", "2")
+	w.WantStats(w.PassOf(s), flush.Stats{Keys: bad + 1, Upserts: 1, Parked: bad})
+	w.WantDirtyAndParked(0, bad)
+}
+
+// TestSchemaPause: an error about the whole table pauses its mapping, and no other.
+func TestSchemaPause(t *testing.T) {
+	t.Parallel()
+	for what, breaks := range map[string][2]string{
+		"no table":  {"ALTER TABLE queue RENAME TO away", "ALTER TABLE away RENAME TO queue"},
+		"no column": {"ALTER TABLE queue RENAME COLUMN item TO away", "ALTER TABLE queue RENAME COLUMN away TO item"},
+	} {
+		t.Run(what, func(t *testing.T) {
+			flushtest.OnEachDatabase(t, func(t *testing.T, w *flushtest.World) {
+				s := w.NewSession()
+				w.SetMarked("player:1", "name", "Ann")
+				w.DoMarked("queue:1", "RPUSH", "a")
+				w.PassOf(s)
+				storetest.Exec(t, w.DB, breaks[0])
+				w.DoMarked("queue:1", "RPUSH", "b")
+				w.DoMarked("queue:2", "RPUSH", "c")
+				w.SetMarked("player:1", "name", "Amy")
+				marked := w.Do("ZSCORE", w.Keys().Dirty, "queue:1")
+				w.WantStats(w.PassOf(s), flush.Stats{Keys: 3, Upserts: 1, Held: 2})
+				w.WantRows(flushtest.SelectPlayers, "1 Amy -")
+				w.WantDirtyAndParked(2, 0)
+				st, err := w.NewEngine(w.Conn, nil).Status(t.Context())
+				if err != nil || len(st.Pauses) != 1 || st.Pauses[0].Table != "queue" || !st.Pauses[0].Auto || !st.Pauses[0].Retries || st.Pauses[0].Reason == "" {
+					t.Errorf("%+v, %v", st.Pauses, err)
+				}
+				if len(st.Held) != 1 || st.Held[0].Table != "queue" || st.Held[0].Keys != 2 || st.Oldest != st.Held[0].Oldest || st.Oldest == 0 {
+					t.Errorf("%+v", st.Held)
+				}
+				o, err := flush.NewObserver(w.Conn, "", flushtest.JobName, "queue")
+				if err != nil {
+					t.Fatal(err)
+				}
+				seen, err := o.Status(t.Context())
+				if err != nil || seen.Dirty != st.Dirty || len(seen.Held) != 1 || seen.Held[0].Keys != 2 || len(seen.Pauses) != 1 || seen.Epoch != st.Epoch {
+					t.Errorf("an observer sees %+v, %v", seen, err)
+				}
+				if _, err := o.Begin(t.Context(), nil); err == nil || o.Run(t.Context(), nil) == nil {
+					t.Error("an observer works without a database")
+				}
+				if now := w.Do("ZSCORE", w.Keys().Held("queue"), "queue:1"); now != marked {
+					t.Errorf("put aside with the time %v, but marked at %v", now, marked)
+				}
+				// The next worker knows of the pause, and also puts new changes aside.
+				next := w.NewSession()
+				w.DoMarked("queue:3", "RPUSH", "d")
+				w.DeleteMarked("queue:1")
+				w.SetMarked("player:2", "name", "Bob")
+				w.WantStats(w.PassOf(next), flush.Stats{Keys: 3, Upserts: 1, Held: 2})
+				w.WantDirtyAndParked(3, 0)
+
+				storetest.Exec(t, w.DB, breaks[1])
+				w.Resume("queue")
+				w.PassUntilFlushed(next)
+				w.WantRows("SELECT id, position, item FROM queue ORDER BY id", "2 0 c;3 0 d")
+				w.WantRows(flushtest.SelectPlayers, "1 Amy -;2 Bob -")
+			}, flushtest.Players(), flushtest.AllSources()[6])
+		})
+	}
+}
+
+// strictPlayers is players with a table that refuses some values that the types accept.
+func strictPlayers() flush.Mapping {
+	m := flushtest.Players()
+	m.Create = false
+	m.Columns = append(m.Columns, flush.Column{Name: "level", Type: flush.Int64})
+	return m
+}
+
+// strictTable is the same table for all databases, as far as their checks agree.
+const strictTable = `CREATE TABLE player (id BIGINT PRIMARY KEY, name VARCHAR(10) NOT NULL DEFAULT '' CHECK (length(name) <= 10),
+	score BIGINT, level SMALLINT CHECK (level BETWEEN -32768 AND 32767), lockkeeper_version BIGINT NOT NULL,
+	CONSTRAINT good_score CHECK (score < 1000))`
+
+// TestTooManyParked: many bad rows show that the mapping is wrong.
+func TestTooManyParked(t *testing.T) {
+	testcost.Bulk(t)
+	t.Parallel()
+	w := flushtest.NewWorld(t, flushtest.StartRedis(t), strictPlayers())
+	storetest.Exec(t, w.DB, strictTable)
+	fill := func(bad int, field, value string) {
+		for i := range 300 {
+			w.SetMarked(fmt.Sprintf("player:%d", i), "name", "n", "points", "1", "level", "1")
+			if i%(300/bad) == 0 {
+				w.SetMarked(fmt.Sprintf("player:%d", i), field, value)
+			}
+		}
+	}
+	for what, f := range map[string]struct{ field, value string }{
+		"the types refuse it": {"points", "x"}, "the database refuses it": {"points", "1000"},
+	} {
+		fill(20, f.field, f.value) // a fifteenth of the keys, and a pass may always park 20
+		w.WantStats(w.Pass(), flush.Stats{Keys: 300, Upserts: 280, Parked: 20})
+		w.Do("HDEL", w.Keys().Control, "proved:player") // as after an edit
+		s := w.NewSession()
+		fill(60, f.field, f.value)
+		w.PassOf(s)
+		st, err := w.NewEngine(w.Conn, nil).Status(t.Context())
+		if err != nil || len(st.Pauses) != 1 || !st.Pauses[0].Auto || st.Pauses[0].Retries || !strings.Contains(st.Pauses[0].Reason, "keys can't be written, such as \"player:") || !strings.Contains(st.Pauses[0].Reason, "is the mapping right?") {
+			t.Errorf("%s: %+v, %v", what, st.Pauses, err)
+		}
+		if st.Dirty == 0 || st.Parked > 20 {
+			t.Errorf("%s: %d dirty, %d parked", what, st.Dirty, st.Parked)
+		}
+		w.WantStats(w.PassOf(s), flush.Stats{})
+
+		fill(300, f.field, "7") // repaired
+		w.Resume("player")
+		w.PassUntilFlushed(s)
+		w.WantDirtyAndParked(0, 0)
+		w.WantRows("SELECT count(*), min(score), max(score) FROM player", "300 7 7")
+		storetest.Exec(t, w.DB, "DELETE FROM player")
+		w.Do("FLUSHALL")
+		w.AcceptEmpty()
+	}
+	// With MaxParked 1, all keys may be parked.
+	fill(300, "points", "x")
+	s := w.Begin(w.NewEngine(w.Conn, func(cfg *flush.Config) { cfg.MaxParked = 1 }))
+	w.WantStats(w.PassOf(s), flush.Stats{Keys: 300, Parked: 300})
+	w.WantDirtyAndParked(0, 300)
+	w.RetryParked(w.AllParked()...)
+	w.WantDirtyAndParked(300, 300)
+}
+
+func TestProvedMappingIsNotPaused(t *testing.T) {
+	t.Parallel()
+	w := flushtest.NewWorld(t, flushtest.StartRedis(t), flushtest.ViewCounts()).CreatePosts()
+	s := w.NewSession()
+	for range 21 {
+		w.Do("HSET", "views", "post_1", 1)
+		w.PassOf(s)
+	}
+	w.Do("EVAL", "for i = 4, 103 do redis.call('HSET', 'views', 'post_' .. i, 'many') end", 0)
+	w.Pass() // of another worker
+	if s := w.ReadStatus(); s.Parked != 100 || len(s.Pauses) > 0 {
+		t.Errorf("got %+v", s)
+	}
+}
+
+func TestMissingRowsPauseOnlyAWrongMapping(t *testing.T) {
+	t.Parallel()
+	for firstID, pauses := range map[int]int{3: 0, 4: 1} {
+		w := flushtest.NewWorld(t, flushtest.StartRedis(t), flushtest.ViewCounts()).CreatePosts()
+		w.Do("EVAL", "for i = tonumber(ARGV[1]), 33 do redis.call('HSET', 'views', 'post_' .. i, 1) end", 0, firstID)
+		w.Pass()
+		if s := w.ReadStatus(); s.Parked != 30 || len(s.Pauses) != pauses {
+			t.Errorf("from the id %d on: got %+v", firstID, s)
+		}
+	}
+}
+
+func TestFoundRowOutlastsTheWorkerUntilAnEdit(t *testing.T) {
+	t.Parallel()
+	w := flushtest.NewWorld(t, flushtest.StartRedis(t), flushtest.ViewCounts()).CreatePosts()
+	w.Do("HSET", "views", "post_1", 1)
+	w.Pass()
+	for pauses := range 2 {
+		w.Do("EVAL", "for i = 4, 33 do redis.call('HSET', 'views', 'post_' .. i, 1) end", 0)
+		w.Pass() // of a new engine
+		if s := w.ReadStatus(); len(s.Pauses) != pauses {
+			t.Errorf("after %d edits: got the pauses %+v", pauses, s.Pauses)
+		}
+		w.Config.Mappings[0].NoRow = flush.NoRowPark
+		storetest.Exec(t, w.DB, "DELETE FROM lockkeeper_parked") // an increment of a parked entry says nothing new
+	}
+}
+
+func TestDropNeedsOneFoundRow(t *testing.T) {
+	t.Parallel()
+	m := flushtest.ViewTotals("views:{id}", true, true)
+	m.NoRow = flush.NoRowDrop
+	count := func(w *flushtest.World, from, to int) {
+		for id := from; id < to; id++ {
+			w.Do("INCR", fmt.Sprint("views:", id))
+		}
+	}
+	t.Run("many at once", func(t *testing.T) {
+		w := flushtest.NewWorld(t, flushtest.StartRedis(t), m).CreatePosts()
+		count(w, 100, 200)
+		w.Pass()
+		w.WantPauses("post")
+		w.WantRows("SELECT count(*) FROM lockkeeper_parked", "100")
+	})
+	t.Run("one after the other", func(t *testing.T) {
+		w := flushtest.NewWorld(t, flushtest.StartRedis(t), m).CreatePosts()
+		s := w.NewSession()
+		for id := 100; id < 125; id++ {
+			count(w, id, id+1)
+			w.PassOf(s)
+		}
+		w.WantRows("SELECT count(*) FROM lockkeeper_parked", "5")
+	})
+	t.Run("a row comes late", func(t *testing.T) {
+		w := flushtest.NewWorld(t, flushtest.StartRedis(t), m).CreatePosts()
+		count(w, 1000, 1030)
+		count(w, 3, 4)
+		s := w.NewSession()
+		w.Await("all others are dropped", func() bool { return w.PassOf(s).Keys >= 0 && w.ReadStatus().Parked == 0 })
+		w.WantPauses()
+		w.WantRows(flushtest.SelectViews, "100;200;301")
+	})
+}

@@ -1,0 +1,321 @@
+package flush_test
+
+import (
+	"bufio"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/lockkeeper/lockkeeper/flush"
+	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
+	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
+	"github.com/lockkeeper/lockkeeper/internal/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/storetest"
+	"github.com/lockkeeper/lockkeeper/internal/testcost"
+)
+
+// A hostile is a line of testdata/hostile.txt.
+type hostile struct {
+	line   int
+	kind   string // the type, after "key:" or "member:" if the value is not in a column
+	value  string
+	want   string // the value in the database
+	parked string // a part of the reason, if the key is parked
+}
+
+func readHostile(t *testing.T) []hostile {
+	t.Helper()
+	f, err := os.Open("testdata/hostile.txt")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = f.Close() }()
+	var list []hostile
+	kind := ""
+	lines := bufio.NewScanner(f)
+	for n := 1; lines.Scan(); n++ {
+		line := strings.TrimSpace(lines.Text())
+		switch {
+		case line == "" || line[0] == '#':
+		case line[0] == '[':
+			kind = strings.Trim(line, "[]")
+		default:
+			h, err := parseHostile(line)
+			if err != nil {
+				t.Fatalf("line %d: %v", n, err)
+			}
+			h.line, h.kind = n, kind
+			list = append(list, h)
+		}
+	}
+	if err := lines.Err(); err != nil {
+		t.Fatal(err)
+	}
+	return list
+}
+
+func parseHostile(line string) (h hostile, err error) {
+	quoted, err := strconv.QuotedPrefix(line)
+	if err != nil {
+		return h, err
+	}
+	if h.value, err = strconv.Unquote(quoted); err != nil {
+		return h, err
+	}
+	times, rest, _ := strings.Cut(line[len(quoted):], " ")
+	if digits, repeated := strings.CutPrefix(times, "*"); repeated {
+		n, err := strconv.Atoi(digits)
+		if err != nil {
+			return h, err
+		}
+		h.value = strings.Repeat(h.value, n)
+	}
+	rest = strings.TrimSpace(rest)
+	switch {
+	case rest == "=":
+		h.want = h.value
+	case strings.HasPrefix(rest, "= "):
+		h.want, err = strconv.Unquote(strings.TrimSpace(rest[2:]))
+	case strings.HasPrefix(rest, "! "):
+		h.parked, err = strconv.Unquote(strings.TrimSpace(rest[2:]))
+	default:
+		err = fmt.Errorf("neither = nor !: %q", rest)
+	}
+	return h, err
+}
+
+// hostileTable is the name of the table for values of a kind.
+func hostileTable(kind string) string {
+	return "v_" + strings.Map(func(r rune) rune {
+		if strings.ContainsRune("(),:", r) {
+			return '_'
+		}
+		return r
+	}, kind)
+}
+
+// hostileMapping maps values of a kind to a column, a key or elements.
+func hostileMapping(kind string) flush.Mapping {
+	m := flush.Mapping{Keys: kind + "={k*}", Table: hostileTable(kind), Create: true,
+		Key: []flush.Column{{Name: "k", Type: flush.Int64}}, Columns: []flush.Column{{Name: "v", Type: flush.Type(kind)}}}
+	if typ, ok := strings.CutPrefix(kind, "key:"); ok {
+		m.Key = []flush.Column{{Name: "v", Field: "k", Type: flush.Type(typ)}}
+		m.Columns = []flush.Column{{Name: "k", Type: flush.Int64}}
+	}
+	if typ, ok := strings.CutPrefix(kind, "member:"); ok {
+		m.Source = flush.Sets
+		m.Columns = []flush.Column{{Name: "v", Field: "member", Type: flush.Type(typ)}}
+	}
+	return m
+}
+
+// key returns the Redis key with the value.
+func (h *hostile) key() string {
+	if strings.HasPrefix(h.kind, "key:") {
+		return h.kind + "=" + h.value
+	}
+	return fmt.Sprint(h.kind, "=", h.line)
+}
+
+// TestHostileValues: all databases store the same for any value on Redis, and a parked key does not hold
+// up the others.
+func TestHostileValues(t *testing.T) {
+	testcost.Bulk(t)
+	t.Parallel()
+	list := slices.DeleteFunc(readHostile(t), func(h hostile) bool { return testing.Short() && len(h.value) > 1<<20 })
+	var mappings []flush.Mapping
+	good := 0
+	for i := range list {
+		if i == 0 || list[i-1].kind != list[i].kind {
+			mappings = append(mappings, hostileMapping(list[i].kind))
+		}
+		if list[i].parked == "" {
+			good++
+		}
+	}
+	storetest.On(t, append(slices.Clone(storetest.Kinds), storetest.Variants[0]), func(t *testing.T, p storetest.Place) {
+		w := flushtest.NewWorldOn(t, p, flushtest.StartRedis(t), mappings...)
+		w.Config.MaxParked = 1
+		w.DoInTransaction(func(p redis.Pipeliner) {
+			for i := range list {
+				h := &list[i]
+				key := h.key()
+				switch {
+				case strings.HasPrefix(h.kind, "key:"):
+					p.HSet(t.Context(), key, "k", h.line)
+				case strings.HasPrefix(h.kind, "member:"):
+					p.SAdd(t.Context(), key, h.value)
+				default:
+					p.HSet(t.Context(), key, "v", h.value)
+				}
+				p.SAdd(t.Context(), w.Keys().Changed, key)
+			}
+		})
+		s := w.NewSession()
+		w.WantStats(passUntilFree(w, s), flush.Stats{Keys: len(list), Upserts: good, Parked: len(list) - good})
+		w.WantDirtyAndParked(0, len(list)-good)
+		compareHostile(w, list)
+
+		// Verify reads back the values that were written.
+		found, err := w.NewEngine(w.Conn, nil).Verify(t.Context(), w.Sink, flush.VerifyOptions{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		same := 0
+		for _, v := range found {
+			same += v.Same
+			if v.Differ+v.Orphans+v.Pending+v.Unreadable > 0 {
+				t.Errorf("verify: %+v", v)
+			}
+		}
+		if same != good {
+			t.Errorf("verify: %d of %d are the same", same, good)
+		}
+
+		// Some values are written in the same way as others. Each key of such a pair is deleted alone.
+		deleted := make(map[int]bool)
+		for i := 0; i < len(list); i += 2 {
+			if strings.HasPrefix(list[i].kind, "key:") && list[i].parked == "" {
+				deleted[list[i].line] = true
+				w.DeleteMarked(list[i].key())
+			}
+		}
+		w.PassOf(s)
+		left := slices.DeleteFunc(slices.Clone(list), func(h hostile) bool { return !strings.HasPrefix(h.kind, "key:") || deleted[h.line] })
+		compareHostile(w, left)
+	})
+}
+
+// compareHostile compares all tables with all lines.
+func compareHostile(w *flushtest.World, list []hostile) {
+	w.T.Helper()
+	have := make(map[string]map[int64]string)
+	for i := range list {
+		h := &list[i]
+		if have[h.kind] == nil {
+			have[h.kind] = hostileRows(w, h.kind)
+		}
+		rows := have[h.kind]
+		got, there := rows[int64(h.line)]
+		delete(rows, int64(h.line))
+		switch {
+		case h.parked != "":
+			p := w.GetParked(h.key())
+			if there || !strings.Contains(p.Reason, h.parked) || p.Column != "v" || p.Table != hostileTable(h.kind) || p.Attempts != 1 {
+				w.T.Errorf("line %d: %.100q: is in the database: %v; parked as %+v; want %q", h.line, h.value, there, p, h.parked)
+			}
+		case !there || got != h.want:
+			w.T.Errorf("line %d: %.100q: is in the database: %v, as %.100q; want %.100q", h.line, h.value, there, got, h.want)
+		}
+	}
+	for kind, rows := range have {
+		for line := range rows {
+			w.T.Errorf("%s: line %d has a row, and should have none", kind, line)
+		}
+	}
+}
+
+// hostileRows reads a table, by line.
+func hostileRows(w *flushtest.World, kind string) map[int64]string {
+	w.T.Helper()
+	rows, err := w.DB.QueryContext(w.T.Context(), "SELECT k, v FROM "+hostileTable(kind))
+	if err != nil {
+		w.T.Fatal(err)
+	}
+	defer func() { _ = rows.Close() }()
+	_, typ, _ := strings.Cut(":"+strings.TrimPrefix(strings.TrimPrefix(kind, "key:"), "member:"), ":")
+	found := make(map[int64]string)
+	for rows.Next() {
+		var k int64
+		var v any
+		if err := rows.Scan(&k, &v); err != nil {
+			w.T.Fatal(err)
+		}
+		if _, twice := found[k]; twice {
+			w.T.Errorf("%s: line %d is there twice", kind, k)
+		}
+		found[k] = plain(w.T, typ, v)
+	}
+	if err := rows.Err(); err != nil {
+		w.T.Fatal(err)
+	}
+	return found
+}
+
+// plain writes a value of a database as testdata/hostile.txt does. It does not use the product's code
+// for reading.
+func plain(t *testing.T, typ string, v any) string {
+	t.Helper()
+	if b, ok := v.([]byte); ok {
+		v = string(b)
+	}
+	text, isText := v.(string)
+	switch {
+	case typ == "float64" && isText: // MariaDB's texts have as many digits as needed
+		f, err := strconv.ParseFloat(text, 64)
+		if err != nil {
+			t.Fatal(err)
+		}
+		v = f
+	case strings.HasPrefix(typ, "timestamp") && isText:
+		for _, layout := range []string{"2006-01-02T15:04:05.999999Z", "2006-01-02 15:04:05.999999"} {
+			if at, err := time.Parse(layout, text); err == nil {
+				v = at
+			}
+		}
+	}
+	switch v := v.(type) {
+	case float64:
+		return strconv.FormatFloat(v, 'g', -1, 64)
+	case bool:
+		return map[bool]string{false: "0", true: "1"}[v]
+	case time.Time:
+		if typ == "date" {
+			return v.Format(time.DateOnly)
+		}
+		return v.UTC().Format("2006-01-02T15:04:05.000000Z")
+	}
+	return fmt.Sprint(v)
+}
+
+// passUntilFree is PassOf for large values. On a busy machine, MySQL can take so long to lock their rows that the
+// flush takes the rows for busy, and leaves them to a later pass.
+func passUntilFree(w *flushtest.World, s *flush.Session) (total flush.Stats) {
+	w.T.Helper()
+	redistest.Until(w.T, "no row is busy", func() bool {
+		stats, err := s.Pass(w.T.Context())
+		if err != nil && !errors.Is(err, dialect.ErrBusy) {
+			w.T.Fatal(err)
+		}
+		total.Add(stats)
+		return err == nil
+	})
+	return total
+}
+
+// TestTooLarge: a value that is larger than a packet of the server parks only its own key.
+func TestTooLarge(t *testing.T) {
+	testcost.Bulk(t)
+	testcost.Long(t, "the tests with many megabytes")
+	t.Parallel()
+	flushtest.OnDatabases(t, []string{"MariaDB", "MySQL"}, tooLarge, hostileMapping("bytes"))
+}
+
+func tooLarge(t *testing.T, w *flushtest.World) {
+	w.SetMarked("bytes=0", "v", "x")
+	w.SetMarked("bytes=2", "v", strings.Repeat("x", 17<<20))
+	s := w.NewSession()
+	w.WantStats(w.PassOf(s), flush.Stats{Keys: 2, Upserts: 1, Parked: 1})
+	w.WantRows("SELECT k FROM v_bytes ORDER BY k", "0")
+	if p := w.GetParked("bytes=2"); !strings.Contains(p.Reason, "max_allowed_packet") || len(p.Reason) > 1000 {
+		t.Errorf("%.2000q", p.Reason)
+	}
+	w.WantDirtyAndParked(0, 1)
+}

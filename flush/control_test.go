@@ -1,0 +1,81 @@
+package flush_test
+
+import (
+	"errors"
+	"testing"
+	"time"
+
+	"github.com/lockkeeper/lockkeeper/flush"
+	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
+)
+
+// TestPauseByHand: an operator pauses a mapping, and then the job.
+func TestPauseByHand(t *testing.T) {
+	t.Parallel()
+	flushtest.OnEachRedis(t, func(t *testing.T, w *flushtest.World) {
+		e, s := w.NewEngine(w.Conn, nil), w.NewSession()
+		pause := func(table string) {
+			t.Helper()
+			if err := e.Pause(t.Context(), flush.Pause{Table: table, Reason: "a test", By: "me"}); err != nil {
+				t.Fatal(err)
+			}
+		}
+		began := time.Now().Truncate(time.Second)
+		pause("player")
+		w.SetMarked("player:1", "name", "Ann")
+		w.DoMarked("queue:1", "RPUSH", "a")
+		marked := w.Do("ZSCORE", w.Keys().Dirty, "player:1")
+		version := w.Do("HGET", w.Keys().Versions, "player:1")
+		w.WantStats(w.PassOf(s), flush.Stats{Keys: 2, Upserts: 1, Held: 1})
+		w.WantRows(flushtest.SelectPlayers, "")
+		w.WantDirtyAndParked(1, 0)
+		w.WantStats(w.PassOf(s), flush.Stats{})
+		st, err := e.Status(t.Context())
+		if err != nil || len(st.Pauses) != 1 || st.Pauses[0].Auto || st.Pauses[0].Reason != "a test" || st.Pauses[0].By != "me" || st.Pauses[0].Since.Before(began) {
+			t.Errorf("%+v, %v", st.Pauses, err)
+		}
+		w.SetMarked("player:2", "name", "Bob") // a change during the pause
+		w.PassOf(s)
+		w.SetMarked("player:2", "name", "Bea")
+		w.DeleteMarked("player:3")
+		w.PassOf(s)
+		w.WantDirtyAndParked(3, 0)
+		if now := w.Do("ZSCORE", w.Keys().Held("player"), "player:1"); now != marked {
+			t.Errorf("put aside with the time %v, but marked at %v", now, marked)
+		}
+		if now := w.Do("HGET", w.Keys().Versions, "player:1"); now != version {
+			t.Errorf("the version was %v and is %v", version, now)
+		}
+		w.Resume("player")
+		w.PassUntilFlushed(s)
+		w.WantRows(flushtest.SelectPlayers, "1 Ann -;2 Bea -")
+
+		pause("")
+		w.SetMarked("player:1", "name", "Amy")
+		if _, err := s.Pass(t.Context()); err != flush.ErrPaused {
+			t.Errorf("a pass of a paused job: %v", err)
+		}
+		w.WantDirtyAndParked(1, 0)
+		w.Resume("")
+		w.WantStats(w.PassOf(s), flush.Stats{Keys: 1, Upserts: 1})
+		if err := e.Pause(t.Context(), flush.Pause{Table: "nothing"}); err == nil {
+			t.Error("paused a table without a mapping")
+		}
+	}, flushtest.Players(), flushtest.AllSources()[6])
+}
+
+// TestStepDownEndsATerm: StepDown also works for callers with their own loop.
+func TestStepDownEndsATerm(t *testing.T) {
+	t.Parallel()
+	w := flushtest.NewWorld(t, flushtest.StartRedis(t))
+	s := w.NewSession()
+	if err := w.NewEngine(w.Conn, nil).StepDown(t.Context(), s.Epoch()); err != nil {
+		t.Fatal(err)
+	}
+	w.SetMarked("player:1", "name", "Ann")
+	if _, err := s.Pass(t.Context()); !errors.Is(err, flush.ErrSteppedDown) {
+		t.Errorf("%v; want ErrSteppedDown", err)
+	}
+	w.WantDirtyAndParked(1, 0)
+	w.WantStats(w.Pass(), flush.Stats{Keys: 1, Upserts: 1})
+}

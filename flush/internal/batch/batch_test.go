@@ -1,0 +1,56 @@
+package batch_test
+
+import (
+	"fmt"
+	"testing"
+
+	"github.com/lockkeeper/lockkeeper/flush"
+	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
+)
+
+// TestManyKeys has numbers as keys that are easily confused.
+func TestManyKeys(t *testing.T) {
+	t.Parallel()
+	ids := []string{
+		"0", "1", "-1", "-2", "65", "97", "1114111", "1114112", "1114113", "55296", "55297", "65533",
+		"9223372036854775806", "9223372036854775807", "-9223372036854775808", "-9223372036854775807",
+	}
+	flushtest.OnEachRedisAndDatabase(t, func(t *testing.T, w *flushtest.World) {
+		for _, id := range ids {
+			w.SetMarked("player:"+id, "name", "n"+id)
+		}
+		w.WantStats(w.Pass(), flush.Stats{Keys: len(ids), Upserts: len(ids)})
+		w.WantRows("SELECT count(*), count(DISTINCT id), count(CASE WHEN name = concat('n', id) THEN 1 END) FROM player", fmt.Sprintf("%[1]d %[1]d %[1]d", len(ids)))
+		w.WantDirtyAndParked(0, 0)
+	})
+}
+
+// TestTwoKeysOfOneRow: a row belongs to one key, with one spelling. Otherwise deleting one key
+// would delete the row of another key that still exists.
+func TestTwoKeysOfOneRow(t *testing.T) {
+	t.Parallel()
+	flushtest.OnEachRedis(t, func(t *testing.T, w *flushtest.World) {
+		w.SetMarked("player:7", "name", "seven")
+		for _, key := range []string{"player:07", "player:007", "player:-0", "player:+7"} {
+			w.SetMarked(key, "name", "other")
+		}
+		w.WantStats(w.Pass(), flush.Stats{Keys: 5, Upserts: 1, Parked: 4})
+		w.DeleteMarked("player:07")
+		w.WantStats(w.Pass(), flush.Stats{Keys: 1, Parked: 1})
+		w.WantRows(flushtest.SelectPlayers, "7 seven -")
+	})
+}
+
+// TestNoMapping: keys that match no mapping.
+func TestNoMapping(t *testing.T) {
+	t.Parallel()
+	flushtest.OnEachRedis(t, func(t *testing.T, w *flushtest.World) {
+		for i := range 50 {
+			w.SetMarked(fmt.Sprintf("other:%d", i), "a", "b")
+		}
+		w.SetMarked("player:1", "name", "Ann")
+		w.WantStats(w.Pass(), flush.Stats{Keys: 51, Upserts: 1, Parked: 50})
+		w.WantParked("other:7", "no mapping fits")
+		w.WantDirtyAndParked(0, 50)
+	})
+}

@@ -1,0 +1,212 @@
+package batch_test
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/lockkeeper/lockkeeper/flush"
+	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
+	"github.com/lockkeeper/lockkeeper/internal/storetest"
+	"github.com/lockkeeper/lockkeeper/sqlfence"
+)
+
+// family has a mapping of children before the mapping of their parents.
+func family() []flush.Mapping {
+	m := flush.Mapping{Keys: "child:{id}", Table: "child", Key: []flush.Column{{Name: "id", Type: flush.Int64}},
+		Columns: []flush.Column{{Name: "parent", Type: flush.Int64}}}
+	log := flush.Mapping{Keys: "log:{id}", Table: "log", Source: flush.Streams, Key: []flush.Column{{Name: "id", Type: flush.Int64}},
+		Columns: []flush.Column{{Name: "entry", Field: "id", Type: flush.Text}, {Name: "parent", Type: flush.Int64}}}
+	return []flush.Mapping{m, log, flushtest.Players()}
+}
+
+// exactCollation has the collations that compare all bytes.
+var exactCollation = map[sqlfence.Dialect]string{sqlfence.MariaDB: "utf8mb4_nopad_bin", sqlfence.MySQL: "utf8mb4_0900_bin"}
+
+// familyWorld makes a world with the tables of family.
+func familyWorld(t *testing.T, p storetest.Place, deferred string) *flushtest.World {
+	t.Helper()
+	w := flushtest.NewWorldOn(t, p, flushtest.StartRedis(t), family()...)
+	entry := "VARCHAR(100)"
+	if p.IsMySQL() {
+		entry = "VARCHAR(100) CHARACTER SET utf8mb4 COLLATE " + exactCollation[p.Kind]
+	}
+	for name, columns := range map[string]string{"child": "id BIGINT PRIMARY KEY", "log": "id BIGINT, entry " + entry} {
+		text := "CREATE TABLE " + name + " (" + columns + ", parent BIGINT, lockkeeper_version BIGINT"
+		if name == "log" {
+			text += ", PRIMARY KEY (id, entry)"
+		}
+		storetest.Exec(t, w.DB, text+", FOREIGN KEY (parent) REFERENCES player (id) "+deferred+")")
+	}
+	return w
+}
+
+// onFamilies runs a test on all databases, and on some that check references only at the commit.
+func onFamilies(t *testing.T, test func(t *testing.T, w *flushtest.World)) {
+	t.Helper()
+	storetest.On(t, storetest.Kinds, func(t *testing.T, p storetest.Place) { test(t, familyWorld(t, p, "")) })
+	t.Run("deferred", func(t *testing.T) {
+		storetest.On(t, storetest.Kinds[:2], func(t *testing.T, p storetest.Place) { test(t, familyWorld(t, p, "DEFERRABLE INITIALLY DEFERRED")) })
+	})
+}
+
+// TestForeignKeys: a row that refers to a later row waits for it, and does not hold up other
+// rows.
+func TestForeignKeys(t *testing.T) {
+	t.Parallel()
+	onFamilies(t, foreignKeys)
+}
+
+func foreignKeys(t *testing.T, w *flushtest.World) {
+	s := w.NewSession()
+	// Both are in one batch, and either can come first.
+	w.SetMarked("child:1", "parent", "1")
+	w.DoMarked("log:1", "XADD", "1-1", "parent", "1")
+	w.SetMarked("player:1", "name", "Ann")
+	w.PassUntilFlushed(s)
+	w.WantTables(map[string]string{"id, parent FROM child": "1 1", "entry, parent FROM log": "1-1 1"})
+
+	w.SetMarked("child:2", "parent", "2")
+	w.SetMarked("child:3", "parent", "1")
+	for i, parent := range []int{1, 2, 1} {
+		w.DoMarked("log:1", "XADD", fmt.Sprintf("2-%d", i), "parent", fmt.Sprint(parent))
+	}
+	w.DoMarked("log:2", "XADD", "2-9", "parent", "1")
+	w.PassOf(s)
+	w.WantTables(map[string]string{"id, parent FROM child ORDER BY id": "1 1;3 1", "entry, parent FROM log WHERE id = 2": "2-9 1"})
+	if st, err := w.NewEngine(w.Conn, nil).Status(t.Context()); err != nil || st.Waiting != 2 || st.Dirty != 2 || st.Parked != 0 {
+		t.Errorf("%+v, %v", st, err)
+	}
+	w.SetMarked("player:2", "name", "Bob")
+	w.PassUntilFlushed(s)
+	w.WantTables(map[string]string{"id, parent FROM child ORDER BY id": "1 1;2 2;3 1", "entry, parent FROM log WHERE id = 1 ORDER BY entry": "1-1 1;2-0 1;2-1 2;2-2 1"})
+	w.WantDirtyAndParked(0, 0)
+
+	// A parent with children is not deleted until they are gone.
+	w.DeleteMarked("player:2")
+	w.PassOf(s)
+	w.WantRows(flushtest.SelectPlayers, "1 Ann -;2 Bob -")
+	w.SetMarked("child:2", "parent", "1")
+	storetest.Exec(t, w.DB, "DELETE FROM log WHERE parent = 2")
+	w.PassUntilFlushed(s)
+	w.WantRows(flushtest.SelectPlayers, "1 Ann -")
+}
+
+// TestAttemptsAreASecondApart: the passes themselves bring back a row that waits, but not at once.
+func TestAttemptsAreASecondApart(t *testing.T) {
+	t.Parallel()
+	w := familyWorld(t, storetest.NewPlace(t, "SQLite"), "")
+	w.SetMarked("child:9", "parent", "9")
+	began := time.Now()
+	s := w.NewSession()
+	for range 3 {
+		w.Await("the row is tried", func() bool { return w.PassOf(s).Held > 0 })
+	}
+	if took := time.Since(began); took < 2*time.Second {
+		t.Errorf("three attempts took only %s", took)
+	}
+}
+
+// TestParentNeverComes: a row is parked at its tenth attempt.
+func TestParentNeverComes(t *testing.T) {
+	t.Parallel()
+	onFamilies(t, func(t *testing.T, w *flushtest.World) {
+		s := w.NewSession()
+		w.SetMarked("player:1", "name", "Ann")
+		w.PassOf(s)
+		w.SetMarked("child:9", "parent", "9")
+		w.DoMarked("log:1", "XADD", "3-0", "parent", "9")
+		w.DoMarked("log:1", "XADD", "3-1", "parent", "1")
+		for range 10 {
+			w.WantDirtyAndParked(2, 0)
+			w.EndWaiting()
+			w.PassOf(s)
+		}
+		w.WantDirtyAndParked(0, 2)
+		list := w.AllParked()
+		code := map[sqlfence.Dialect]string{sqlfence.SQLite: "19", sqlfence.Postgres: "23503", sqlfence.MariaDB: "1452", sqlfence.MySQL: "1452"}[w.Place.Kind]
+		if len(list) != 2 || list[0].Name() != "child:9" || list[1].Name() != "log:1 entry 3-0" || list[0].Code != code || list[1].Code != code {
+			t.Fatalf("parked: %+v", list)
+		}
+		w.WantRows("SELECT entry FROM log", "3-1")
+		w.SetMarked("player:9", "name", "Ida")
+		w.RetryParked(list...)
+		w.PassUntilFlushed(s)
+		w.WantDirtyAndParked(0, 0)
+		w.WantTables(map[string]string{"id, parent FROM child": "9 9", "entry FROM log ORDER BY entry": "3-0;3-1"})
+	})
+}
+
+// The trigger makes each refusal as slow as it is on a busy machine.
+func TestRetriesOfRowsWithoutParentsAreRationed(t *testing.T) {
+	t.Parallel()
+	const orphans = 150
+	for name, takes := range map[string]bool{"marked": false, "taken": true} {
+		m := flush.Mapping{Keys: "child:{id}", Source: flush.Strings, Take: takes, Write: flush.Insert, Table: "child", Key: flushtest.Columns("id int64"), Columns: flushtest.Columns("parent int64")}
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			flushtest.OnDatabases(t, []string{"PostgreSQL"}, func(t *testing.T, w *flushtest.World) {
+				w.Exec("CREATE TABLE parent (id bigint PRIMARY KEY)", "CREATE TABLE child (id bigint PRIMARY KEY, parent bigint REFERENCES parent (id))",
+					"CREATE FUNCTION slow() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN PERFORM pg_sleep(0.005); RETURN NULL; END'",
+					"CREATE TRIGGER slow BEFORE INSERT ON child FOR EACH STATEMENT EXECUTE FUNCTION slow()")
+				for id := range orphans {
+					w.DoMarked(fmt.Sprint("child:", id), "SET", "1")
+				}
+				failures, most := 0, 0
+				s := w.Begin(w.NewEngine(w.Conn, func(cfg *flush.Config) {
+					cfg.Batch = 1000
+					cfg.Trace.Read = func(int) { failures = 0 }
+					cfg.Trace.Transaction = func(tx flush.TransactionTrace) {
+						if tx.Err != nil {
+							failures++
+							most = max(most, failures)
+						}
+					}
+				}))
+				w.PassOf(s)
+				most = 0
+				w.Await("some are tried again", func() bool {
+					w.PassOf(s)
+					return most > 0
+				})
+				if most > orphans/2 {
+					t.Errorf("one batch has kept other rows waiting for %d refusals", most)
+				}
+				w.Exec("INSERT INTO parent VALUES (1)")
+				w.Await("all are written", func() bool {
+					w.PassOf(s)
+					return flushtest.QueryText(t, w.DB, "SELECT count(*) FROM child") == fmt.Sprint(orphans)
+				})
+			}, m)
+		})
+	}
+}
+
+// TestRowsWithoutParentsDoNotHoldUpOthers: every 50th of 3,000 members or entries refers to a missing row.
+func TestRowsWithoutParentsDoNotHoldUpOthers(t *testing.T) {
+	t.Parallel()
+	parent := flush.Column{Name: "parent", Type: flush.Int64}
+	for fill, m := range map[string]flush.Mapping{
+		"redis.call('HSET', 'child', 'c' .. i, parent)": {Keys: "child", Each: &flush.Each{Name: "{name}"}, Table: "child",
+			Key: []flush.Column{{Name: "name", Type: flush.Text}}, Columns: []flush.Column{{Name: "parent", Field: "value", Type: flush.Int64}}},
+		"redis.call('XADD', 'child', '*', 'name', 'c' .. i, 'parent', parent)": {Keys: "child", Source: flush.Streams, Table: "child",
+			Key: []flush.Column{{Name: "name", Type: flush.Text}}, Columns: []flush.Column{parent}},
+	} {
+		w := flushtest.NewWorld(t, flushtest.StartRedis(t), m)
+		storetest.Exec(t, w.DB, "CREATE TABLE parent (id bigint PRIMARY KEY); INSERT INTO parent VALUES (1)")
+		storetest.Exec(t, w.DB, "CREATE TABLE child (name text PRIMARY KEY, parent bigint REFERENCES parent (id))")
+		w.Do("EVAL", "for i = 1, 3000 do local parent = i % 50 == 0 and 2 or 1 "+fill+" end", 0)
+		s := w.NewSession()
+		w.PassOf(s)
+		w.WantRows("SELECT count(*) FROM child", "2940")
+		if status := w.ReadStatus(); status.Waiting != 1 || status.Parked > 0 || len(status.Pauses) > 0 {
+			t.Errorf("got %+v", status)
+		}
+		storetest.Exec(t, w.DB, "INSERT INTO parent VALUES (2)")
+		w.Await("the key is flushed", func() bool {
+			w.PassOf(s)
+			return flushtest.IsFlushed(w.ReadStatus())
+		})
+		w.WantRows("SELECT count(*) FROM child", "3000")
+	}
+}

@@ -1,0 +1,117 @@
+package batch_test
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/lockkeeper/lockkeeper/flush"
+	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
+	"github.com/lockkeeper/lockkeeper/internal/storetest"
+	"github.com/lockkeeper/lockkeeper/sqlfence"
+)
+
+// TestStreamOnce: an entry is one row, however often it is read, in batches that are smaller than the
+// stream.
+func TestStreamOnce(t *testing.T) {
+	t.Parallel()
+	broken := errors.New("connection reset by test")
+	flushtest.OnEachRedisAndDatabase(t, func(t *testing.T, w *flushtest.World) {
+		const n = 1100
+		const all = "SELECT count(*), count(DISTINCT entry), min(n), max(n), sum(n) FROM event"
+		add := func(from, to int) {
+			w.DoInTransaction(func(p redis.Pipeliner) {
+				for i := from; i < to; i++ {
+					p.Do(t.Context(), "XADD", "events:1", fmt.Sprintf("%d-%d", i/10+1, i%10+1), "what", "e", "n", i)
+				}
+				p.SAdd(t.Context(), w.Keys().Changed, "events:1")
+			})
+		}
+		want := func(n int) { w.WantRows(all, fmt.Sprintf("%[1]d %[1]d 0 %d %d", n, n-1, n*(n-1)/2)) }
+		add(0, n)
+		tap := flushtest.NewTap(w)
+		s := w.Begin(w.NewEngine(tap, nil))
+		w.PassOf(s)
+		want(n)
+		w.WantDirtyAndParked(0, 0)
+
+		// The batch is committed, but the reply of the acknowledgement is lost. Then the cursor is lost too.
+		add(n, n+30)
+		tap.Before = func(now flushtest.Step, _ []string) error {
+			if now == flushtest.StepAck {
+				return broken
+			}
+			return nil
+		}
+		if _, err := s.Pass(t.Context()); !errors.Is(err, broken) {
+			t.Errorf("got %v", err)
+		}
+		want(n + 30)
+		tap.Before = nil
+		w.PassOf(s)
+		want(n + 30)
+		w.Do("DEL", w.Keys().Cursors)
+		add(n+30, n+31)
+		w.PassOf(w.NewSession()) // it reads the whole stream again
+		want(n + 31)
+		w.WantDirtyAndParked(0, 0)
+	}, flushtest.AllSources()[8])
+}
+
+// TestBadEntries: entries after one that can't be a row are flushed.
+func TestBadEntries(t *testing.T) {
+	t.Parallel()
+	m := flushtest.AllSources()[8]
+	m.Create = false
+	flushtest.OnEachRedisAndDatabase(t, func(t *testing.T, w *flushtest.World) {
+		storetest.Exec(t, w.DB, `CREATE TABLE event (id BIGINT, entry VARCHAR(100), what VARCHAR(100), n BIGINT, lockkeeper_version BIGINT NOT NULL,
+			PRIMARY KEY (id, entry), CONSTRAINT good CHECK (n <> 13))`)
+		add := func(from, to int) {
+			for i := from; i < to; i++ {
+				n := fmt.Sprint(i)
+				if i%50 == 7 {
+					n = "seven"
+				}
+				w.DoMarked("events:1", "XADD", fmt.Sprintf("2-%d", i), "n", n)
+			}
+		}
+		s := w.NewSession()
+		add(0, 120)
+		w.WantStats(w.PassOf(s), flush.Stats{Keys: 1, Upserts: 116, Parked: 4})
+		w.WantRows("SELECT count(*) FROM event", "116")
+		list := w.AllParked()
+		var names []string
+		for _, p := range list {
+			names = append(names, p.Name())
+		}
+		if got := strings.Join(names, ", "); got != "events:1 entry 2-107, events:1 entry 2-13, events:1 entry 2-57, events:1 entry 2-7" {
+			t.Fatalf("parked: %s", got)
+		}
+		if list[0].Entry != "2-107" || list[0].Key != "events:1" || list[0].Column != "n" || list[1].Code == "" {
+			t.Errorf("%+v", list)
+		}
+		// The table is repaired, but the entries without a number are not.
+		if w.Place.Kind == sqlfence.SQLite {
+			storetest.Exec(t, w.DB, "ALTER TABLE event RENAME TO old")
+			storetest.Exec(t, w.DB, "CREATE TABLE event (id BIGINT, entry VARCHAR(100), what VARCHAR(100), n BIGINT, lockkeeper_version BIGINT NOT NULL, PRIMARY KEY (id, entry))")
+			storetest.Exec(t, w.DB, "INSERT INTO event SELECT * FROM old")
+		} else {
+			storetest.Exec(t, w.DB, "ALTER TABLE event DROP CONSTRAINT good")
+		}
+		if n, err := w.NewEngine(w.Conn, nil).RetryParked(t.Context(), list...); err != nil || n < 1 {
+			t.Errorf("retried %d, %v", n, err)
+		}
+		w.PassOf(s)
+		w.WantDirtyAndParked(0, 3)
+		w.WantRows("SELECT count(*), sum(CASE WHEN n = 13 THEN 1 ELSE 0 END) FROM event", "117 1")
+		if p := w.GetParked("events:1 entry 2-7"); p.Attempts != 2 {
+			t.Errorf("%+v", p)
+		}
+		add(120, 130)
+		w.WantStats(w.PassOf(s), flush.Stats{Keys: 1, Upserts: 10})
+		w.WantDirtyAndParked(0, 3)
+	}, m)
+}

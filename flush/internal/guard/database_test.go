@@ -1,0 +1,276 @@
+package guard_test
+
+import (
+	"errors"
+	"os"
+	"strings"
+	"testing"
+
+	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/flush"
+	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
+	"github.com/lockkeeper/lockkeeper/internal/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/sqltest"
+	"github.com/lockkeeper/lockkeeper/internal/store"
+	"github.com/lockkeeper/lockkeeper/internal/storetest"
+	"github.com/lockkeeper/lockkeeper/internal/testcost"
+	"github.com/lockkeeper/lockkeeper/sqlfence"
+)
+
+// TestOtherDatabase: a process with another database than the job's does not work, unless
+// Config.AdoptDatabase allows it.
+func TestOtherDatabase(t *testing.T) {
+	t.Parallel()
+	w := flushtest.NewWorld(t, flushtest.StartRedis(t))
+	w.SetMarked("player:1", "name", "Ann")
+	w.Pass()
+	other := flushtest.NewWorldOn(t, storetest.NewPlace(t, "SQLite"), w.Redis)
+	other.Fence = w.Fence
+	if _, err := other.NewEngine(w.Conn, nil).Begin(t.Context(), storetest.NewHolder(2)); !errors.Is(err, flush.ErrOtherDatabase) {
+		t.Errorf("%v; want ErrOtherDatabase", err)
+	}
+	// It does not stand for election either.
+	wrong := other.StartWorker("wrong", other.Sink, nil)
+	w.AwaitStatus("it says why", func(s flush.Status) bool {
+		return len(s.Members) == 1 && strings.Contains(s.Members[0].Trouble, flush.ErrOtherDatabase.Error())
+	})
+	if wrong.Terms.Load() > 0 {
+		t.Error("it was elected")
+	}
+	wrong.Stop()
+	adopting := other.NewEngine(w.Conn, func(cfg *flush.Config) { cfg.AdoptDatabase = true })
+	other.PassOf(other.Begin(adopting))
+	other.WantRows(flushtest.SelectPlayers, "1 Ann -") // it lacked what was written
+	if _, err := w.NewEngine(w.Conn, nil).Begin(t.Context(), storetest.NewHolder(9)); !errors.Is(err, flush.ErrOtherDatabase) {
+		t.Errorf("the old one: %v; want ErrOtherDatabase", err)
+	}
+}
+
+// copyTo returns the job in another database, which has the same rows in lockkeeper_fence.
+func copyTo(w *flushtest.World, p storetest.Place) *flushtest.World {
+	w.T.Helper()
+	copied := flushtest.NewWorldOn(w.T, p, w.Redis, w.Config.Mappings...)
+	copied.Fence = w.Fence
+	for _, row := range flushtest.QueryLines(w.T, w.DB, "SELECT resource, fence, owner, epoch, claimed_at FROM lockkeeper_fence", "\n") {
+		values := strings.Split(row, "\n")
+		for i, v := range values {
+			if hex, isBytes := strings.CutPrefix(v, "x"); isBytes && p.IsMySQL() {
+				values[i] = "x'" + hex + "'"
+			} else {
+				values[i] = "'" + v + "'"
+			}
+		}
+		storetest.Exec(w.T, copied.DB, "INSERT INTO lockkeeper_fence VALUES ("+strings.Join(values, ", ")+")")
+	}
+	return copied
+}
+
+func wantOtherDatabase(w *flushtest.World, words string) {
+	w.T.Helper()
+	_, err := w.NewEngine(w.Conn, nil).Begin(w.T.Context(), storetest.NewHolder(lockkeeper.Fence(w.Fence.Add(1))))
+	if !errors.Is(err, flush.ErrOtherDatabase) || !strings.Contains(err.Error(), words) {
+		w.T.Errorf("the term began with %v, want ErrOtherDatabase with %q", err, words)
+	}
+}
+
+func TestCopyIsNotTheJobsDatabase(t *testing.T) {
+	t.Parallel()
+	flushtest.OnEachDatabase(t, func(t *testing.T, w *flushtest.World) {
+		w.Pass()
+		copied := copyTo(w, storetest.NewPlace(t, w.Place.Kind.String()))
+		w.SetMarked("player:1", "name", "Ann")
+		wantOtherDatabase(copied, "a copy")
+		if _, err := copied.NewEngine(w.Conn, nil).Load(t.Context(), copied.Sink, flush.LoadOptions{}); !errors.Is(err, flush.ErrOtherDatabase) {
+			t.Errorf("a load from the copy: %v", err)
+		}
+		w.Pass()
+
+		copied.Begin(copied.NewEngine(w.Conn, func(cfg *flush.Config) { cfg.AdoptDatabase = true }))
+		wantOtherDatabase(w, "a copy")
+		copied.Pass()
+		copied.WantRows(flushtest.SelectPlayers, "1 Ann -")
+	})
+}
+
+// On another server, a copy can have the same name and address as the original. It shows by the writes that it lacks.
+func TestStandbyProvesItsDatabase(t *testing.T) {
+	t.Parallel()
+	testcost.Long(t, "a second server")
+	newPlace := func() storetest.Place {
+		return storetest.Place{Kind: sqlfence.Postgres, URL: sqltest.Start(t, sqltest.Postgres).NewDatabase(t)}
+	}
+	w := flushtest.NewWorldOn(t, newPlace(), flushtest.StartRedis(t))
+	active := w.StartWorker("production", w.Sink, nil)
+	w.AwaitStatus("it is active", func(s flush.Status) bool { return len(s.Members) == 1 && s.Members[0].Epoch > 0 })
+	copied := copyTo(w, newPlace())
+	staging := copied.StartWorker("staging", copied.Sink, func(cfg *flush.Config) { cfg.Label = "staging" })
+	w.AwaitStatus("the standby says that it has a copy", func(s flush.Status) bool {
+		return len(s.Members) == 2 && strings.Contains(s.Members[1].Trouble, "is a copy")
+	})
+	active.Stop()
+	wantOtherDatabase(copied, "a copy")
+	if staging.Terms.Load() > 0 {
+		t.Error("the worker of the copy was active")
+	}
+	staging.Stop()
+	w.Pass()
+}
+
+func TestRestartedOrMovedDatabaseNeedsNoOperator(t *testing.T) {
+	t.Parallel()
+	t.Run("SQLite", func(t *testing.T) {
+		w := flushtest.NewWorld(t, flushtest.StartRedis(t))
+		w.Pass()
+		w.Must(w.DB.Close())
+		w.Must(os.Rename(w.File, w.File+".moved"))
+		w.DB = storetest.OpenFile(t, w.File+".moved")
+		w.Sink = w.NewSink(w.DB)
+		w.Pass()
+	})
+	t.Run("PostgreSQL", func(t *testing.T) {
+		testcost.Long(t, "the restart of a server")
+		server := sqltest.Start(t, sqltest.Postgres)
+		w := flushtest.NewWorldOn(t, storetest.Place{Kind: sqlfence.Postgres, URL: server.NewDatabase(t)}, flushtest.StartRedis(t))
+		w.Sink.SetAddress("direct")
+		w.Pass()
+		server.Kill()
+		w.Must(server.Restart())
+		w.Sink = w.NewSink(w.Place.Open(t))
+		w.Sink.SetAddress("through a pooler")
+		w.Pass()
+	})
+}
+
+func TestDroppedTablesAreNamed(t *testing.T) {
+	t.Parallel()
+	flushtest.OnEachDatabase(t, func(t *testing.T, w *flushtest.World) {
+		s := w.NewSession()
+		w.Do("RPUSH", "log", "a")
+		w.PassOf(s)
+		storetest.Exec(t, w.DB, "DROP TABLE lockkeeper_parked")
+		storetest.Exec(t, w.DB, "DROP TABLE lockkeeper_fence")
+		w.Do("RPUSH", "log", "b")
+		_, _ = s.Pass(t.Context()) // its transaction fails
+		_, err := s.Pass(t.Context())
+		if !errors.Is(err, sqlfence.ErrNoTable) || !strings.Contains(err.Error(), "(lockkeeper_fence, lockkeeper_parked) were dropped") {
+			t.Errorf("the pass returned %v", err)
+		}
+		w.Must(w.Sink.Migrate(t.Context()))
+		wantOtherDatabase(w, "made again")
+	}, flushtest.LogQueue())
+}
+
+// A new name keeps the OID: https://www.postgresql.org/docs/current/sql-alterdatabase.html
+func TestRenamedDatabaseNeedsNoOperator(t *testing.T) {
+	t.Parallel()
+	testcost.Long(t, "a server of its own")
+	server := sqltest.Start(t, sqltest.Postgres)
+	url, err := server.CreateDatabase(t.Context(), "before")
+	if err != nil {
+		t.Fatal(err)
+	}
+	w := flushtest.NewWorldOn(t, storetest.Place{Kind: sqlfence.Postgres, URL: url}, flushtest.StartRedis(t))
+	w.Pass()
+	w.Must(w.DB.Close())
+	w.Must(server.Exec(t.Context(), "postgres", "ALTER DATABASE before RENAME TO after"))
+	w.DB = storetest.Place{Kind: sqlfence.Postgres, URL: server.URL("after")}.Open(t)
+	w.Sink = w.NewSink(w.DB)
+	w.SetMarked("player:1", "name", "Ann")
+	w.Pass()
+	w.WantRows(flushtest.SelectPlayers, "1 Ann -")
+}
+
+// If a database file is deleted or replaced while a worker uses it, no change is acknowledged that
+// only the old file has.
+func TestFileReplaced(t *testing.T) {
+	t.Parallel()
+	newFile := func(t *testing.T, file string) {
+		storetest.Exec(t, storetest.OpenFile(t, file), "CREATE TABLE something (else_ INTEGER)")
+	}
+	for name, want := range map[string]error{"deleted": store.ErrMissing, "replaced": store.ErrReplaced} {
+		t.Run(name, func(t *testing.T) {
+			w := flushtest.NewWorld(t, flushtest.StartMiniredis(t))
+			database, err := store.Parse("sqlite:" + w.File)
+			if err != nil {
+				t.Fatal(err)
+			}
+			guard := database.Guard(w.DB)
+			w.Sink.Guard(guard)
+			s := w.NewSession()
+			w.SetMarked("player:1", "name", "before")
+			w.PassOf(s)
+
+			for _, suffix := range []string{"", "-wal", "-shm"} {
+				if err := os.Remove(w.File + suffix); err != nil {
+					t.Fatal(err)
+				}
+			}
+			if want == store.ErrReplaced {
+				newFile(t, w.File)
+			}
+			w.SetMarked("player:2", "name", "after")
+			if _, err := s.Pass(t.Context()); !errors.Is(err, want) {
+				t.Fatalf("got %v; want %v", err, want)
+			}
+			w.WantDirtyAndParked(1, 0)
+			if want == store.ErrMissing {
+				if err := w.Sink.Migrate(t.Context()); err == nil {
+					t.Fatal("an open database makes a new file")
+				}
+				newFile(t, w.File)
+			}
+
+			// The next use opens the new file.
+			if err := w.Sink.Migrate(t.Context()); err != nil {
+				t.Fatal(err)
+			}
+			if _, err := s.Pass(t.Context()); err == nil {
+				t.Fatal("the old term goes on in a new file")
+			}
+			// The next worker does not take the new file for the old one.
+			if _, err := w.NewEngine(w.Conn, nil).Begin(t.Context(), storetest.NewHolder(lockkeeper.Fence(w.Fence.Add(1)))); !errors.Is(err, flush.ErrOtherDatabase) {
+				t.Errorf("got %v; want ErrOtherDatabase", err)
+			}
+			_ = guard() // it reports the new file once
+			next := w.Begin(w.NewEngine(w.Conn, func(cfg *flush.Config) { cfg.AdoptDatabase = true }))
+			if _, err := next.Pass(t.Context()); err != nil {
+				t.Fatal(err)
+			}
+			w.WantRows(flushtest.SelectPlayers, "1 before -;2 after -")
+			w.WantDirtyAndParked(0, 0)
+		})
+	}
+}
+
+func TestCopyDoesNotTakeTheJobAfterFlushDB(t *testing.T) {
+	t.Parallel()
+	w := flushtest.NewWorld(t, flushtest.NewClient(t, redistest.Start(t).Addr()), flushtest.ViewTotals("views:{id}", true, true)).CreatePosts()
+	w.Pass()
+	copied := copyTo(w, storetest.NewPlace(t, w.Place.Kind.String())).CreatePosts()
+	w.Do("FLUSHDB")
+	w.Do("INCR", "views:1")
+	wantOtherDatabase(copied, "a copy")
+	w.Pass()
+	w.WantRows(flushtest.SelectViews, "101;200;300")
+}
+
+// mariadb-dump makes a table, and fills it with a later statement. A row that a worker adds in between ends the restore.
+func TestWorkerLeavesATableToItsDump(t *testing.T) {
+	t.Parallel()
+	flushtest.OnEachDatabase(t, func(t *testing.T, w *flushtest.World) {
+		w.Do("RPUSH", "log", "a")
+		s := w.NewSession()
+		w.PassOf(s)
+		w.Exec("CREATE TABLE dump AS SELECT * FROM lockkeeper_fence", "DELETE FROM lockkeeper_fence")
+		w.Do("RPUSH", "log", "b")
+		if _, err := s.Pass(t.Context()); err == nil {
+			t.Error("a pass has succeeded without a claim")
+		}
+		if _, err := w.NewEngine(w.Conn, nil).Begin(t.Context(), storetest.NewHolder(100)); !errors.Is(err, flush.ErrOtherDatabase) {
+			t.Errorf("a term has begun with %v", err)
+		}
+		w.Exec("INSERT INTO lockkeeper_fence SELECT * FROM dump")
+		w.Pass()
+		w.WantRows(flushtest.SelectLines, "a;b")
+	}, flushtest.LogQueue())
+}

@@ -1,0 +1,179 @@
+package guard_test
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/lockkeeper/lockkeeper/flush"
+	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
+	"github.com/lockkeeper/lockkeeper/internal/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/sqltest"
+	"github.com/lockkeeper/lockkeeper/internal/storetest"
+	"github.com/lockkeeper/lockkeeper/internal/testcost"
+	"github.com/lockkeeper/lockkeeper/sqlfence"
+)
+
+// loseCommits writes one line, and then two that the database loses.
+func loseCommits(w *flushtest.World) {
+	w.T.Helper()
+	w.Do("RPUSH", "log", "a")
+	w.Pass()
+	restore := backUpTables(w, "lockkeeper_fence", "lockkeeper_taken", flushtest.LogQueue().Table)
+	w.Do("RPUSH", "log", "b", "c")
+	w.Pass()
+	restore()
+	w.Do("RPUSH", "log", "d")
+}
+
+// The job has accepted one loss, and has written nothing since. That must not hide the next one.
+func TestEachLossOfEntriesIsCounted(t *testing.T) {
+	t.Parallel()
+	w := flushtest.NewWorld(t, flushtest.StartRedis(t), flushtest.LogQueue())
+	w.Config.AcceptRestored = true
+	loseCommits(w)
+	w.Do("DEL", "log")
+	w.Pass()
+	storetest.Exec(t, w.DB, "DELETE FROM lockkeeper_taken")
+	w.Pass()
+	if losses := w.ReadStatus().Losses; len(losses) != 1 || !strings.Contains(losses[0].Text, "up to 3 taken") || !strings.Contains(losses[0].Text, "up to 2 more") {
+		t.Errorf("the status reports the losses %+v", losses)
+	}
+}
+
+// The IDs that earlier releases gave to batches do not tell how many entries are lost.
+func TestLossOfUnknownSizeIsNotCountedAsNone(t *testing.T) {
+	t.Parallel()
+	w := flushtest.NewWorld(t, flushtest.StartRedis(t), flushtest.LogQueue())
+	w.Config.AcceptRestored = true
+	w.Do("RPUSH", "log", "a")
+	w.Pass()
+	storetest.Exec(t, w.DB, "UPDATE lockkeeper_taken SET position = '0-1'")
+	w.Pass()
+	w.WantLosses("entries")
+	storetest.Exec(t, w.DB, "DELETE FROM lockkeeper_taken")
+	w.Pass()
+	if losses := w.ReadStatus().Losses; len(losses) != 1 || !strings.Contains(losses[0].Text, "an unknown number more") {
+		t.Errorf("the status reports the losses %+v", losses)
+	}
+}
+
+func wantRestored(w *flushtest.World, want flush.Gap) {
+	w.T.Helper()
+	worker := w.StartWorker("halts", w.Sink, nil)
+	w.AwaitStatus("the mappings with take halt", func(s flush.Status) bool { return !s.Restored.IsZero() })
+	worker.Stop()
+	status := w.ReadStatus()
+	if got := status.Gap; got == nil || got.Older != want.Older || got.Entries != want.Entries || got.Seconds < 1 {
+		w.T.Errorf("the status has the gap %+v, want %+v", got, want)
+	}
+}
+
+func TestRestoredDatabaseHaltsTakes(t *testing.T) {
+	t.Parallel()
+	flushtest.OnEachDatabase(t, func(t *testing.T, w *flushtest.World) {
+		loseCommits(w)
+		wantRestored(w, flush.Gap{Older: "database", Entries: 2})
+		w.WantRows(flushtest.SelectLines, "a")
+		w.Config.AcceptRestored = true
+		w.Pass()
+		w.WantRows(flushtest.SelectLines, "a;d")
+		w.WantLosses("entries")
+	}, flushtest.LogQueue())
+}
+
+// A recovery ends with a new timeline, as a promotion does: https://www.postgresql.org/docs/current/continuous-archiving.html#BACKUP-TIMELINES
+func TestFailoverOfTheDatabaseIsReported(t *testing.T) {
+	t.Parallel()
+	testcost.Long(t, "the restart of a server")
+	server := sqltest.Start(t, sqltest.Postgres, sqltest.Durable(), sqltest.Args("-c", "restore_command=false"))
+	w := flushtest.NewWorldOn(t, storetest.Place{Kind: sqlfence.Postgres, URL: server.NewDatabase(t)}, flushtest.StartRedis(t), flushtest.LogQueue())
+	loseCommits(w)
+	w.Must(os.WriteFile(filepath.Join(storetest.One[string](t, w.DB, "SHOW data_directory"), "recovery.signal"), nil, 0o666))
+	server.Kill()
+	w.Must(server.Restart())
+	w.DB = w.Place.Open(t)
+	w.Sink = w.NewSink(w.DB)
+	w.Do("DEL", "log")
+	w.Pass()
+	w.Pass()
+	if losses := w.ReadStatus().Losses; len(losses) != 1 || !strings.Contains(losses[0].Text, "up to 2 taken entries") {
+		t.Errorf("the status reports the losses %+v", losses)
+	}
+
+	storetest.Exec(t, w.DB, "DELETE FROM lockkeeper_taken") // that failover explains no later loss
+	if _, err := w.NewSession().Pass(t.Context()); !errors.Is(err, flush.ErrRestored) {
+		t.Errorf("after a restore, the pass returned %v", err)
+	}
+}
+
+// rollBackBoth brings back a snapshot with an older score, and with a line that is written.
+func rollBackBoth(t *testing.T) *flushtest.World {
+	server := redistest.Start(t)
+	w := flushtest.NewWorld(t, flushtest.NewClient(t, server.Addr()), flushtest.Leaderboard(), flushtest.LogQueue())
+	w.Do("ZADD", "board", 10, "ann")
+	w.Do("RPUSH", "log", "a")
+	w.Pass()
+	w.Do("RPUSH", "log", "b")
+	w.Do("SAVE")
+	w.Do("ZADD", "board", 100, "ann")
+	w.Pass()
+	server.Restart()
+	return w
+}
+
+func TestOneIncidentShowsBothHalts(t *testing.T) {
+	t.Parallel()
+	w := rollBackBoth(t)
+	wantRestored(w, flush.Gap{Older: "redis", Entries: 1})
+	if halt := w.ReadStatus().Emptied; halt == nil || halt.LostSeconds <= 0 || halt.LostAt.IsZero() {
+		t.Errorf("the status has the halt %+v", halt)
+	}
+	w.AcceptEmpty()
+	w.Pass()
+	w.WantRows(flushtest.SelectPoints, "ann 10")
+	w.WantRows(flushtest.SelectLines, "a;b;b")
+}
+
+func TestAcceptRestoredTurnsNoRowBack(t *testing.T) {
+	t.Parallel()
+	w := rollBackBoth(t)
+	w.Config.AcceptRestored = true
+	const positions = "SELECT position FROM lockkeeper_taken"
+	written := storetest.One[string](t, w.DB, positions)
+	worker := w.StartWorker("halts", w.Sink, nil)
+	w.AwaitStatus("it has accepted the entries", func(s flush.Status) bool { return len(s.Losses) > 0 })
+	worker.Stop()
+	w.WantHalt(w.NewSession())
+	w.WantRows(positions, written) // an operator may still bring back the newer Redis
+	w.Load(flush.LoadOptions{Prefer: flush.PreferDatabase})
+	w.Pass()
+	w.WantRows(flushtest.SelectPoints, "ann 100")
+	w.WantRows(flushtest.SelectLines, "a;b;b")
+	w.WantLosses("entries")
+}
+
+func TestEntriesFromAfterARestoreAreWritten(t *testing.T) {
+	t.Parallel()
+	for _, before := range []string{"", "a"} {
+		w := flushtest.NewWorld(t, flushtest.StartRedis(t), flushtest.LogQueue())
+		s := w.NewSession()
+		if before != "" {
+			w.Do("RPUSH", "log", before)
+		}
+		w.PassOf(s)
+		restore := backUpTables(w, "lockkeeper_fence", "lockkeeper_taken", "log")
+		w.Do("RPUSH", "log", "b")
+		w.PassOf(s)
+		restore()
+		w.Do("RPUSH", "log", "c")
+		_, _ = s.Pass(t.Context()) // it takes the entry, and fails to write it
+		w.WantReply("0", "LLEN", "log")
+		w.Must(w.NewEngine(w.Conn, nil).AcceptRestored(t.Context()))
+		w.Pass()
+		w.WantRows(flushtest.SelectLines, strings.TrimPrefix(before+";c", ";"))
+		w.WantDirtyAndParked(0, 0)
+	}
+}

@@ -1,0 +1,272 @@
+package guard_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/lockkeeper/lockkeeper/flush"
+	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
+	"github.com/lockkeeper/lockkeeper/internal/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/testcost"
+)
+
+// TestRedisLostEverything: Redis restarts without data. The worker ends its term, and the next one
+// goes on.
+func TestRedisLostEverything(t *testing.T) {
+	t.Parallel()
+	flushtest.OnEachDatabase(t, func(t *testing.T, w *flushtest.World) {
+		s := w.NewSession()
+		w.SetMarked("player:1", "name", "Ann")
+		w.PassOf(s)
+		w.Do("FLUSHALL")
+		w.SetMarked("player:2", "name", "Bob")
+		w.WantHalt(s)
+		w.WantRows(flushtest.SelectPlayers, "1 Ann -")
+		w.AcceptEmpty()
+		_, err := s.Pass(t.Context())
+		flushtest.WantFenced(t, err, "Redis has epoch")
+		w.Pass()
+		w.WantRows(flushtest.SelectPlayers, "1 Ann -;2 Bob -")
+		w.WantDirtyAndParked(0, 0)
+	})
+}
+
+func TestHoldOutlastsTermsAndResume(t *testing.T) {
+	t.Parallel()
+	w, _ := flushtest.NewWorldWithAnn(t)
+	flushtest.EmptyRedisAndWrite(w)
+	if _, err := w.NewEngine(w.Conn, nil).Verify(t.Context(), w.Sink, flush.VerifyOptions{Repair: true, Deletes: 1}); !errors.Is(err, flush.ErrEmptied) {
+		t.Errorf("a repair before a worker has noticed the loss: %v", err)
+	}
+	w.WantHalt(w.NewSession())
+	if err := w.NewEngine(w.Conn, nil).Pause(t.Context(), flush.Pause{Reason: "a look"}); err != nil {
+		t.Fatal(err)
+	}
+	w.Resume("")
+	s := w.NewSession()
+	w.WantHalt(s)
+	if w.Do("HGET", w.Keys().Control, "pause") == nil {
+		t.Error("a worker of a released version would find no pause")
+	}
+	w.WantRows(flushtest.SelectPlayers, "1 Ann 1000")
+
+	w.AcceptEmpty()
+	w.PassOf(s)
+	w.WantRows(flushtest.SelectPlayers, "1 - 1")
+	flushtest.EmptyRedisAndWrite(w) // the decision was for one loss only
+	w.WantHalt(s)
+}
+
+func TestHoldWhenRedisIsEmptiedDuringABatch(t *testing.T) {
+	t.Parallel()
+	w, _ := flushtest.NewWorldWithAnn(t)
+	w.SetMarked("player:1", "points", "1001")
+	conn := flushtest.NewTap(w)
+	conn.Before = func(s flushtest.Step, _ []string) error {
+		if s == flushtest.StepRead {
+			flushtest.EmptyRedisAndWrite(w)
+		}
+		return nil
+	}
+	w.WantHalt(w.Begin(w.NewEngine(conn, nil)))
+	w.WantRows(flushtest.SelectPlayers, "1 Ann 1000")
+}
+
+func TestAcceptEmptyInTheConfig(t *testing.T) {
+	t.Parallel()
+	w, _ := flushtest.NewWorldWithAnn(t)
+	flushtest.EmptyRedisAndWrite(w)
+	w.Config.AcceptEmpty = true
+	w.Pass()
+	w.WantRows(flushtest.SelectPlayers, "1 - 1")
+}
+
+// fillUntilEvicted makes a server evict any key, and writes to a cache until isEvicted reports true. With allkeys-random, the
+// age of keys does not matter: https://redis.io/docs/latest/develop/reference/eviction/
+func fillUntilEvicted(t *testing.T, server *redis.Client, tag string, isEvicted func() bool) {
+	t.Helper()
+	if err := server.Do(t.Context(), "CONFIG", "SET", "maxmemory-policy", "allkeys-random").Err(); err != nil {
+		t.Fatal(err)
+	}
+	server.ConfigSet(t.Context(), "maxmemory", "8mb")
+	t.Cleanup(func() {
+		server.ConfigSet(context.Background(), "maxmemory", "0")
+		server.ConfigSet(context.Background(), "maxmemory-policy", "noeviction")
+	})
+	for i := 0; !isEvicted(); i++ {
+		if err := server.Set(t.Context(), fmt.Sprint("cache:{", tag, "}:", i), strings.Repeat("x", 10_000), 0).Err(); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
+// On a server that evicts, the job goes on without its hash control only if there is evidence against a loss. The test
+// deletes keys in the place of the server, which would pick them at random.
+func TestEvictedControl(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		isNewProcess, wasHalted, wasPaused, isEmpty, halts bool
+	}{
+		"the worker has just read it": {},
+		"it had a pause":              {wasPaused: true},
+		"it had a halt":               {wasHalted: true, halts: true},
+		"no process has read it":      {isNewProcess: true, halts: true},
+		"all keys were deleted":       {isEmpty: true, halts: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w, _ := flushtest.NewWorldWithAnn(t)
+			server, e := w.Redis.(*redis.Client), w.NewEngine(w.Conn, nil)
+			fillUntilEvicted(t, server, "a", func() bool { return !strings.Contains(server.Info(t.Context(), "stats").Val(), "evicted_keys:0") })
+			w.Do("CONFIG", "SET", "maxmemory", map[bool]string{false: "9mb", true: "100mb"}[c.isEmpty]) // nothing more is evicted
+			w.AcceptEmpty()                                                                             // the server may have evicted the hash
+			if c.wasHalted {
+				w.Begin(e)
+				w.Do("DEL", w.Keys().Control, w.Keys().Epoch)
+				e = w.NewEngine(w.Conn, nil)
+			}
+			if c.wasPaused {
+				w.Must(e.Pause(t.Context(), flush.Pause{Table: "player", Reason: "a migration"}))
+			}
+			w.Begin(e)
+			w.Do("DEL", w.Keys().Control)
+			if c.isNewProcess {
+				e = w.NewEngine(w.Conn, nil)
+			}
+			w.SetMarked("player:1", "name", "Bea", "points", "1001")
+			if c.halts {
+				w.WantHalt(w.Begin(e))
+				return
+			}
+			w.PassOf(w.Begin(e))
+			w.WantRows(flushtest.SelectPlayers, map[bool]string{false: "1 Bea 1001", true: "1 Ann 1000"}[c.wasPaused])
+		})
+	}
+}
+
+// emptiedOnCluster empties a primary without the job's own keys, and then the one with them.
+func emptiedOnCluster(t *testing.T, c *flushtest.Cluster) {
+	testcost.Long(t, "the other tests that write a witness to each slot")
+	w := flushtest.NewWorld(t, c.Client, flushtest.ScannedPlayers())
+	for i := range 30 {
+		w.Do("HSET", fmt.Sprint("player:", i), "name", "Ann", "points", 1000)
+	}
+	s := w.NewSession()
+	w.ScanAndPass(s)
+	const totals = "SELECT count(name), sum(score) FROM player"
+	sum, own := 30_000, c.NodeOf(w.Keys().Dirty)
+	for _, emptied := range []int{(own + 1) % 3, own} {
+		c.Nodes[emptied].Do(t, "FLUSHALL")
+		kept := 0
+		for i := range 30 {
+			key := fmt.Sprint("player:", i)
+			w.Do("HINCRBY", key, "points", 1)
+			w.Do("SADD", w.Keys().Changed, key)
+			if c.NodeOf(key) != emptied {
+				kept++
+			}
+		}
+		w.WantHalt(s)
+		w.WantRows(totals, fmt.Sprint("30 ", sum))
+
+		// The other primaries have newer values than the rows.
+		w.WantLoad(flush.LoadOptions{Prefer: flush.PreferDatabase}, true, flush.Loaded{Rows: 30, Replaced: 30 - kept, Kept: kept})
+		s, sum = w.NewSession(), sum+kept
+		w.ScanAndPass(s)
+		w.WantRows(totals, fmt.Sprint("30 ", sum))
+	}
+	c.Nodes[(own+2)%3].Do(t, "FLUSHALL")
+	if emptied, err := w.NewEngine(w.Conn, nil).IsEmptied(t.Context(), w.Sink); !emptied {
+		t.Errorf("IsEmptied has not noticed the loss: %v", err)
+	}
+	redistest.Until(t, "an idle job notices the loss", func() bool {
+		_, err := s.Pass(t.Context())
+		return errors.Is(err, flush.ErrEmptied)
+	})
+	w.AcceptEmpty()
+	w.WantStats(w.ScanAndPass(s), flush.Stats{}) // lost keys are no deleted keys
+
+	c.Nodes[(own+1)%3].Do(t, "FLUSHALL")
+	for i := range 30 {
+		w.Do("HSET", fmt.Sprint("player:", i), "name", "Ann", "points", 2)
+	}
+	if result := w.Resync(); !result.HoldEnded {
+		t.Errorf("resync of a refilled primary: %+v", result)
+	}
+	w.Pass()
+	w.WantRows(totals, "30 60")
+}
+
+// emptiedWhilePlanting empties a primary while a load, before the job's first term, writes the witnesses.
+func emptiedWhilePlanting(t *testing.T, c *flushtest.Cluster) {
+	testcost.Long(t, "the other tests that write a witness to each slot")
+	w := flushtest.NewWorld(t, c.Client, flushtest.ScannedPlayers())
+	var requests atomic.Int64
+	conn := flushtest.CheckingConn{PatientConn: w.Conn, Check: func([]string) error {
+		if requests.Add(1) == 8000 { // the first pipelines may write nothing, because the servers lack the script
+			c.Nodes[(c.NodeOf(w.Keys().Dirty)+1)%3].Do(t, "FLUSHALL")
+		}
+		return nil
+	}}
+	if result, err := w.NewEngine(conn, nil).Load(t.Context(), w.Sink, flush.LoadOptions{}); err != nil || !result.HoldEnded {
+		t.Errorf("the load has not noticed the loss: %+v, %v", result, err)
+	}
+}
+
+// evictingCluster lets a primary evict most of its witnesses. The job goes on, also after a change of the policy, until
+// that primary is really emptied.
+func evictingCluster(t *testing.T, c *flushtest.Cluster) {
+	testcost.Long(t, "the other tests that write a witness to each slot")
+	w := flushtest.NewWorld(t, c.Client, flushtest.ScannedPlayers()) // after a FLUSHALL, which is no loss for this job
+	s := w.NewSession()
+	w.ScanAndPass(s)
+	evicting := (c.NodeOf(w.Keys().Dirty) + 1) % 3
+	var keys []string
+	for i := 0; len(keys) < 60; i++ {
+		if key := fmt.Sprint("player:", i); c.NodeOf(key) == evicting {
+			keys = append(keys, key)
+		}
+	}
+	server := flushtest.NewClient(t, c.Nodes[evicting].Addr())
+	fillUntilEvicted(t, server, keys[0], func() bool { return server.DBSize(t.Context()).Val() < 2000 })
+	server.ConfigSet(t.Context(), "maxmemory", "100mb")
+	for i, policy := range []string{"allkeys-random", "volatile-lru"} {
+		server.ConfigSet(t.Context(), "maxmemory-policy", policy)
+		for _, key := range keys[i*30:][:30] {
+			w.Do("HSET", key, "name", "Ann")
+		}
+		if isEmptied, err := w.NewEngine(w.Conn, nil).IsEmptied(t.Context(), w.Sink); isEmptied || err != nil {
+			t.Fatalf("with %s, IsEmptied returns %v, %v", policy, isEmptied, err)
+		}
+		w.WantStats(w.ScanAndPass(s), flush.Stats{Keys: 30, Upserts: 30})
+	}
+	if n := server.DBSize(t.Context()).Val(); n < 5000 {
+		t.Errorf("the primary has only %d keys, so it lacks witnesses", n)
+	}
+	server.FlushAll(t.Context())
+	w.Do("SADD", w.Keys().Changed, keys[0])
+	w.WantHalt(s)
+
+	// As after a restart, nothing shows the loss once the primary evicts again. A load still brings its keys back.
+	server.ConfigResetStat(t.Context())
+	fillUntilEvicted(t, server, keys[0], func() bool { return !strings.Contains(server.Info(t.Context(), "stats").Val(), "evicted_keys:0") })
+	server.ConfigSet(t.Context(), "maxmemory", "100mb")
+	w.Do("HSET", keys[0], "name", "a stub")
+	w.Load(flush.LoadOptions{Prefer: flush.PreferDatabase})
+	w.WantReply("Ann", "HGET", keys[0], "name")
+}
+
+func TestKeysOnCluster(t *testing.T) {
+	testcost.Bulk(t)
+	t.Parallel()
+	flushtest.OnCluster(t, map[string]func(*testing.T, *flushtest.Cluster){
+		"an emptied primary":   emptiedOnCluster,
+		"eviction":             evictingCluster,
+		"emptied at the start": emptiedWhilePlanting,
+	})
+}

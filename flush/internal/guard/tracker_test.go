@@ -1,0 +1,149 @@
+package guard_test
+
+import (
+	"errors"
+	"fmt"
+	"testing"
+
+	"github.com/lockkeeper/lockkeeper/flush"
+	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
+	"github.com/lockkeeper/lockkeeper/internal/storetest"
+	"github.com/lockkeeper/lockkeeper/internal/testcost"
+	"github.com/lockkeeper/lockkeeper/sqlfence"
+)
+
+func TestRestoredDatabase(t *testing.T) {
+	t.Parallel()
+	flushtest.OnEachRedis(t, func(t *testing.T, w *flushtest.World) {
+		w.SetMarked("player:1", "name", "Ann")
+		w.Pass()
+		backup := w.File + ".backup"
+		storetest.Exec(t, w.DB, "VACUUM INTO ?", backup)
+		for range 5 {
+			w.NewSession() // the epoch on Redis is 6 now
+		}
+		stale := w.NewSession()
+		w.SetMarked("player:1", "name", "Amy")
+
+		w.DB = storetest.OpenFile(t, backup)
+		w.Sink = w.NewSink(w.DB)
+		w.Fence.Store(100)
+		s := w.Begin(w.NewEngine(w.Conn, func(cfg *flush.Config) { cfg.AdoptDatabase = true })) // the other file still exists
+		if s.Epoch() != 8 {
+			t.Errorf("epoch %d in the restored database, 7 on Redis", s.Epoch())
+		}
+		w.PassOf(s)
+		w.WantRows(flushtest.SelectPlayers, "1 Amy -")
+		w.SetMarked("player:1", "name", "Aya")
+		if _, err := stale.Pass(t.Context()); !errors.Is(err, sqlfence.ErrFenced) {
+			t.Errorf("the worker from before the restore: %v", err)
+		}
+		w.WantDirtyAndParked(1, 0)
+		if next := w.NewSession(); next.Epoch() != 9 {
+			t.Errorf("the next epoch is %d", next.Epoch())
+		}
+	})
+}
+
+// backUpTables copies tables, and returns the function that brings their rows back.
+func backUpTables(w *flushtest.World, tables ...string) (restore func()) {
+	w.T.Helper()
+	for _, table := range tables {
+		storetest.Exec(w.T, w.DB, "CREATE TABLE backup_"+table+" AS SELECT * FROM "+table)
+	}
+	return func() {
+		for _, table := range tables {
+			storetest.Exec(w.T, w.DB, "DELETE FROM "+table)
+			storetest.Exec(w.T, w.DB, "INSERT INTO "+table+" SELECT * FROM backup_"+table)
+		}
+	}
+}
+
+func TestRestoredDatabaseGetsAllKeysAgain(t *testing.T) {
+	t.Parallel()
+	events := flush.Mapping{
+		Keys: "events:{id}", Source: flush.Streams, Table: "event", Create: true, Key: []flush.Column{{Name: "stream", Field: "id", Type: flush.Int64}},
+		Columns: []flush.Column{{Name: "entry", Field: "id", Type: flush.Text}, {Name: "what", Type: flush.Text}},
+	}
+	flushtest.OnEachDatabase(t, func(t *testing.T, w *flushtest.World) {
+		s := w.NewSession()
+		restore := backUpTables(w, "lockkeeper_fence", "player", "board", "event")
+		w.SetMarked("player:1", "name", "Ann")
+		w.Do("ZADD", "board", 10, "ann")
+		w.DoMarked("events:1", "XADD", "1-1", "what", "login")
+		w.PassOf(s)
+		for _, goOn := range []func(){
+			func() { w.SetMarked("player:2", "name", "Bob"); _, _ = s.Pass(t.Context()) }, // its transaction finds it
+			func() { s = w.NewSession() },
+		} {
+			restore()
+			goOn()
+			w.PassOf(s)
+			w.WantRows(flushtest.SelectPlayers, "1 Ann -;2 Bob -")
+			w.WantRows(flushtest.SelectPoints, "ann 10")
+			w.WantRows("SELECT what FROM event", "login")
+		}
+		w.WantLosses("database")
+		if w.ReadStatus().Rewriting {
+			t.Error("the status still says that keys are written again")
+		}
+	}, flushtest.Players(), flushtest.Leaderboard(), events)
+}
+
+func TestDrainNoticesARestoredDatabase(t *testing.T) {
+	t.Parallel()
+	w := flushtest.NewWorld(t, flushtest.StartRedis(t))
+	w.StartWorker("one", w.Sink, nil)
+	w.AwaitStatus("it is active", func(s flush.Status) bool { return len(s.Members) == 1 && s.Members[0].Epoch > 0 })
+	restore := backUpTables(w, "player", "lockkeeper_fence")
+	w.SetMarked("player:1", "name", "Ann")
+	w.AwaitStatus("it is flushed", flushtest.IsFlushed)
+	restore()
+	w.Must(w.NewEngine(w.Conn, nil).AwaitScans(t.Context()))
+	w.AwaitStatus("it is flushed", flushtest.IsFlushed)
+	w.WantRows(flushtest.SelectPlayers, "1 Ann -")
+}
+
+func TestIdleWorkerNoticesRestoredEntries(t *testing.T) {
+	t.Parallel()
+	testcost.Long(t, "the wait for the worker's check")
+	w := flushtest.NewWorld(t, flushtest.StartRedis(t), flushtest.ViewTotals("views:{id}", true, true), flushtest.Players()).CreatePosts()
+	w.Do("INCR", "views:1")
+	s := w.NewSession()
+	w.PassOf(s)
+	restore := backUpTables(w, "lockkeeper_fence", "lockkeeper_taken", "post")
+	for range 3 {
+		w.Do("INCR", "views:1")
+		w.PassOf(s)
+	}
+	restore()
+	w.Await("the worker notices the restore", func() bool {
+		_, _ = s.Pass(t.Context()) // the status tells
+		return len(w.ReadStatus().Losses) > 0
+	})
+	_, _ = s.Pass(t.Context())
+	if w.ReadStatus().Restored.IsZero() {
+		t.Error("the job knows that the database has gone back, and does not report the entries that it lacks")
+	}
+}
+
+func TestTableThatADumpReplacesLater(t *testing.T) {
+	t.Parallel()
+	flushtest.OnDatabases(t, []string{"MariaDB"}, func(t *testing.T, w *flushtest.World) {
+		w.Pass()
+		restore := backUpTables(w, "lockkeeper_fence")
+		w.SetMarked("player:1", "name", "Ann")
+		w.Pass()
+		restore()
+		w.Must(w.NewEngine(w.Conn, nil).AcceptRestored(t.Context()))
+		w.PassUntilIdle(w.NewSession())
+		w.Await("the table of the queue is made some seconds later", func() bool {
+			w.Exec("DROP TABLE player, log")
+			w.Must(w.Sink.Migrate(t.Context()))
+			return w.Do("TIME").([]any)[0].(string) > fmt.Sprint(w.ReadStatus().Losses[0].At.Unix()+4)
+		})
+		w.StartWorker("next", w.Sink, nil)
+		w.AwaitRows(flushtest.SelectPlayers, "1 Ann -")
+		w.AwaitStatus("the loss of entries is reported too", func(s flush.Status) bool { return len(s.Losses) == 2 })
+	}, flushtest.Players(), flushtest.LogQueue())
+}

@@ -1,0 +1,204 @@
+package meaning_test
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/lockkeeper/lockkeeper/flush"
+	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
+	"github.com/lockkeeper/lockkeeper/internal/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/storetest"
+)
+
+func TestRenamedJob(t *testing.T) {
+	t.Parallel()
+	for _, isAccepted := range []bool{false, true} {
+		t.Run(fmt.Sprint("accepted: ", isAccepted), func(t *testing.T) {
+			old := flushtest.NewWorld(t, flushtest.StartRedis(t), flushtest.ViewCounts()).CreatePosts()
+			old.Do("HSET", "views", "post_1", 1, "post_4", 9)
+			old.Pass()
+			w := old.Renamed("views")
+			w.Do("HSET", "views", "post_1", 10)
+			w.Pass()
+			w.WantPauses("post*")
+			w.WantRows(flushtest.SelectViews, "101;200;300")
+			if isAccepted {
+				w.Resume("post")
+				w.Pass()
+				if jobs := w.ReadStatus().StrandedJobs; !slices.Equal(jobs, []string{flushtest.JobName}) {
+					t.Errorf("the stranded jobs are %q", jobs)
+				}
+			}
+
+			storetest.Exec(t, w.DB, "INSERT INTO post VALUES (4, 'd', 0, 0)")
+			old.RetryEntries()
+			old.Pass()
+			w.Pass()
+			w.WantPauses()
+			w.WantRows(flushtest.SelectViews, "111;200;300;9")
+			if jobs := w.ReadStatus().StrandedJobs; len(jobs) > 0 {
+				t.Errorf("the stranded jobs are %q", jobs)
+			}
+		})
+	}
+}
+
+func TestNewNameEndsNoHalt(t *testing.T) {
+	t.Parallel()
+	server := redistest.Start(t)
+	old := flushtest.NewWorld(t, flushtest.NewClient(t, server.Addr()), flushtest.Leaderboard())
+	old.DoMarked("board", "ZADD", "10", "ann")
+	old.Pass()
+	server.Do(t, "SAVE")
+	old.DoMarked("board", "ZADD", "100", "ann")
+	old.Pass()
+	server.Restart()
+	old.WantHalt(old.NewSession())
+
+	w := old.Renamed("points")
+	w.DoMarked("board", "ZADD", "1", "bob")
+	w.Pass()
+	w.WantPauses("board*")
+	w.WantRows(flushtest.SelectPoints, "ann 100")
+	old.Load(flush.LoadOptions{Prefer: flush.PreferDatabase})
+	w.Pass()
+	w.WantPauses()
+}
+
+func TestTwoJobsForTheSameKeys(t *testing.T) {
+	t.Parallel()
+	fieldOf := func(name string) flush.Mapping {
+		m := flushtest.ViewCounts()
+		m.Keys, m.Each, m.Columns = "post:{id}", nil, []flush.Column{{Name: name, Type: flush.Int64, Merge: flush.Add}}
+		return m
+	}
+	first := flushtest.NewWorld(t, flushtest.StartRedis(t), flushtest.ViewTotals("views:{id}", true, true), fieldOf("likes")).CreatePosts()
+	first.StartWorker("first", first.Sink, nil)
+	first.AwaitStatus("it is active", func(s flush.Status) bool { return len(s.Members) == 1 && s.Members[0].Epoch > 0 })
+	for name, c := range map[string]struct {
+		mapping flush.Mapping
+		pauses  []string
+	}{
+		"takes":         {flushtest.ViewTotals("views:{id}", true, true), []string{"post*"}},
+		"mirrors":       {flushtest.ViewTotals("views:{id*}", false, false), []string{"post*"}},
+		"other-keys":    {flushtest.ViewTotals("views:{id}:week", true, true), nil},
+		"another-field": {fieldOf("views"), nil},
+	} {
+		second := first.Renamed(name)
+		second.EditMappings(c.mapping)
+		second.Pass()
+		second.WantPauses(c.pauses...)
+	}
+	first.WantPauses()
+}
+
+func TestTwoJobsForOtherFieldsOfAHash(t *testing.T) {
+	t.Parallel()
+	now := flush.Now
+	whole := func(table string, takes bool, columns ...string) flush.Mapping {
+		return flush.Mapping{Keys: "post:{id}", Take: takes, Table: table, Create: true, Key: flushtest.Columns("id int64"),
+			Columns: append(flushtest.Columns(columns...), flush.Column{Name: "at", Type: flush.Timestamp, Default: &now})}
+	}
+	each := func(table string, takes bool, name, part string) flush.Mapping {
+		return flush.Mapping{Keys: "post:{id}", Each: &flush.Each{Name: name}, Take: takes, Table: table, Create: true,
+			Key: flushtest.Columns("id int64", part), Columns: flushtest.Columns("n int64 value")}
+	}
+	for name, c := range map[string]struct {
+		first, second flush.Mapping
+		pauses        []string
+	}{
+		"both have a clock":         {whole("a", true, "views int64"), whole("b", false, "title text"), nil},
+		"both take, with a clock":   {whole("a", true, "views int64"), whole("b", true, "likes int64"), nil},
+		"a clock's field is copied": {whole("a", true, "views int64"), whole("b", false, "seen timestamp at"), []string{"b*"}},
+		"a pattern is taken":        {each("a", true, "views:{day}", "day date"), whole("b", false, "title text"), nil},
+		"a type is taken":           {each("a", true, "{day}", "day date"), whole("b", false, "title text"), nil},
+		"a pattern is copied":       {whole("a", true, "views int64"), each("b", false, "tag_{tag}", "tag text"), nil},
+		"a field fits":              {each("a", true, "views_{kind}", "kind text"), whole("b", false, "views_web int64"), []string{"b*"}},
+		"patterns overlap":          {each("a", true, "views:{day}", "day date"), each("b", false, "{name}", "name text"), []string{"b*"}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			first := flushtest.NewWorld(t, flushtest.StartRedis(t), c.first)
+			first.Pass()
+			second := first.Renamed("second")
+			second.EditMappings(c.second)
+			second.Pass()
+			second.WantPauses(c.pauses...)
+		})
+	}
+}
+
+// A column takes views.today from a field of that name, or from the JSON in views. Only the latter removes views.
+func TestDottedFieldOfAnotherJob(t *testing.T) {
+	t.Parallel()
+	daily := flush.Mapping{Keys: "post:{id}", Take: true, Table: "daily", Create: true, Key: flushtest.Columns("id int64"), Columns: flushtest.Columns("n int64 views.today")}
+	totals := flush.Mapping{Keys: "post:{id}", Follow: true, Table: "totals", Create: true, Key: flushtest.Columns("id int64"), Columns: flushtest.Columns("views text")}
+	for _, isJSON := range []bool{false, true} {
+		mirror := flushtest.NewWorld(t, flushtest.StartRedis(t), totals)
+		taker := mirror.Renamed("daily")
+		taker.EditMappings(daily)
+		mirror.Pass()
+		s := taker.NewSession()
+		if isJSON {
+			taker.Do("HSET", "post:1", "views", `{"today":3}`)
+			taker.PassOf(s)
+			taker.WantPauses("daily*")
+			taker.WantReply(`{"today":3}`, "HGET", "post:1", "views")
+			continue
+		}
+		taker.Do("HSET", "post:1", "views", 100, "views.today", 3)
+		taker.PassOf(s)
+		mirror.Pass()
+		taker.WantPauses()
+		mirror.WantPauses()
+		mirror.WantRows("SELECT n, views FROM daily, totals", "3 100")
+	}
+}
+
+func TestTwoJobsWithOneSetOfChanges(t *testing.T) {
+	t.Parallel()
+	first := flushtest.NewWorld(t, flushtest.StartRedis(t), flushtest.ListedUsers()...)
+	second := first.WithMappings(flushtest.ListedUsers()[1]).Renamed("bios")
+	first = first.WithMappings(flushtest.ListedUsers()[0])
+	first.StartImpatientWorker()
+	first.Do("HSET", "user:1", "name", "Ann")
+	first.Do("SADD", "user:dirty", "1")
+	first.AwaitRows(flushtest.SelectUsers, "1 Ann")
+	first.AwaitStatus("the first job is active", func(s flush.Status) bool { return len(s.Members) == 1 && s.Members[0].Epoch > 0 })
+	s := second.NewSession()
+	_, _ = s.Pass(t.Context()) // it may find the pause at once
+	if _, err := s.Pass(t.Context()); err == nil || !strings.Contains(err.Error(), "the members stay in the set") {
+		t.Error(err)
+	}
+	second.WantPauses("bios*")
+}
+
+func TestRemovedJobLeavesItsKeysToTheNext(t *testing.T) {
+	t.Parallel()
+	old := flushtest.NewWorld(t, flushtest.StartRedis(t), flushtest.ViewCounts()).CreatePosts()
+	old.Do("HSET", "views", "post_1", 1)
+	old.Pass()
+	w := flushtest.NewWorld(t, old.Redis, flushtest.ViewCounts()).CreatePosts().Renamed("next")
+	w.Do("HSET", "views", "post_1", 10)
+	w.Pass()
+	w.WantPauses("post*")
+
+	w.Must(old.Redis.Del(t.Context(), old.Redis.Keys(t.Context(), "*flush:{"+flushtest.JobName+"}:*").Val()...).Err())
+	w.Pass()
+	w.WantPauses()
+	w.WantRows(flushtest.SelectViews, "110;200;300")
+}
+
+func TestRemovedJobStillProtectsItsRows(t *testing.T) {
+	t.Parallel()
+	old := flushtest.NewWorld(t, flushtest.StartRedis(t), flushtest.ViewTotals("views:{id}", true, true)).CreatePosts()
+	old.Pass()
+	old.Must(old.Redis.Del(t.Context(), old.Redis.Keys(t.Context(), "*flush:{"+flushtest.JobName+"}:*").Val()...).Err())
+	w := old.Renamed("next")
+	w.EditMappings(flushtest.ViewTotals("views:{id}", false, false))
+	w.Do("INCR", "views:1")
+	w.Pass()
+	w.WantPauses("post*")
+	w.WantRows(flushtest.SelectViews, "100;200;300")
+}

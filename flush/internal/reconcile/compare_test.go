@@ -1,0 +1,57 @@
+package reconcile_test
+
+import (
+	"slices"
+	"testing"
+
+	"github.com/lockkeeper/lockkeeper/flush"
+	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
+	"github.com/lockkeeper/lockkeeper/internal/storetest"
+)
+
+func TestMappingsThatCannotBeJudgedOrLoaded(t *testing.T) {
+	t.Parallel()
+	daily, repeatable := absoluteCounts("views", ""), ownStatement("own", "UPDATE post SET likes = :n WHERE id = :id")
+	daily.Keys, repeatable.Take, repeatable.Repeatable = "counts:{day}", false, true
+	for reason, mappings := range map[string][]flush.Mapping{
+		"lacks the part {day}":           {daily},
+		"its own statements":             {repeatable},
+		`also writes the column "views"`: {absoluteCounts("views", ""), flushtest.ViewCounts()},
+	} {
+		w := flushtest.NewWorld(t, flushtest.StartMiniredis(t), append(mappings, flushtest.LogQueue())...).CreatePosts()
+		w.Pass()
+		found := w.Verify(flush.VerifyOptions{Repair: true, Deletes: 1})
+		w.WantText(found[mappings[0].Name].NotCompared, reason)
+		w.WantText(found["log"].NotCompared, "take")
+		w.Do("FLUSHALL")
+		result := w.Load(flush.LoadOptions{Prefer: flush.PreferDatabase})
+		w.WantText(result.Tables[0].Refusal, reason)
+		if result.HoldEnded || !slices.Equal(result.Unloaded, []string{mappings[0].Name}) {
+			t.Errorf("%s: the load did %+v", reason, result)
+		}
+	}
+}
+
+// TestExistingElements: elements and entries are compared like the values of a single row.
+func TestExistingElements(t *testing.T) {
+	ms := []flush.Mapping{flushtest.OneColumnMapping("item", flush.Int64, "price", flush.Float64), flushtest.OneColumnMapping("entry", flush.Int64, "price", flush.Float64)}
+	ms[0].Keys, ms[0].Source, ms[0].Columns[0].Field = "item:{id}", flush.Lists, "value"
+	ms[0].Columns = append(ms[0].Columns, flush.Column{Name: "place", Field: "position", Type: flush.Int64})
+	ms[1].Keys, ms[1].Source = "entry:{id}", flush.Streams
+	ms[1].Columns = append(ms[1].Columns, flush.Column{Name: "place", Field: "id", Type: flush.Text})
+	flushtest.OnDatabases(t, flushtest.DatabaseServers, func(t *testing.T, w *flushtest.World) {
+		storetest.Exec(t, w.DB, "CREATE TABLE item (id BIGINT, place BIGINT, price DECIMAL(9,2), PRIMARY KEY (id, place)"+flushtest.VersionColumn)
+		storetest.Exec(t, w.DB, "CREATE TABLE entry (id BIGINT, place VARCHAR(50), price DECIMAL(9,2), PRIMARY KEY (id, place)"+flushtest.VersionColumn)
+		for _, id := range []string{"1", "2"} {
+			w.DoMarked("item:"+id, "RPUSH", "1.005", "2.0049")
+			w.DoMarked("entry:"+id, "XADD", "1-1", "v", "1.005")
+			w.DoMarked("entry:"+id, "XADD", "1-2", "v", "2.0049")
+		}
+		w.Pass()
+		wantVerified(w, w.Verify(flush.VerifyOptions{}), nil)
+		for _, m := range ms {
+			storetest.Exec(t, w.DB, "UPDATE "+m.Table+" SET price = 2.01 WHERE id = 2 AND price = 2")
+		}
+		wantVerified(w, w.Verify(flush.VerifyOptions{}), map[string]flush.Verified{"item": {Keys: 2, Rows: 2, Same: 1, Differ: 1}, "entry": {Keys: 2, Same: 1, Differ: 1}})
+	}, ms...)
+}

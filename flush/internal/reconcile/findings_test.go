@@ -1,0 +1,185 @@
+package reconcile_test
+
+import (
+	"fmt"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/lockkeeper/lockkeeper/flush"
+	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
+)
+
+// TestVerifyWhileWriting: with writers beside each of its requests and a worker that flushes, verify reports
+// no difference.
+func TestVerifyWhileWriting(t *testing.T) {
+	t.Parallel()
+	flushtest.OnEachDatabase(t, func(t *testing.T, w *flushtest.World) {
+		w.StartWorker("a", w.NewSink(w.Place.Open(t)), func(cfg *flush.Config) { cfg.Batch, cfg.Interval = 50, 5*time.Millisecond })
+		var turns atomic.Int64
+		for range 20 {
+			writeSources(w, turns.Add(1))
+		}
+		w.AwaitStatus("the first writes are flushed", flushtest.IsFlushed)
+		var writers sync.WaitGroup
+		defer writers.Wait()
+		tap := flushtest.NewTap(w)
+		tap.Before = func(flushtest.Step, []string) error {
+			writers.Go(func() { writeSources(w, turns.Add(1)) })
+			return nil
+		}
+		compared := 0
+		for range 4 {
+			found, err := w.NewEngine(tap, nil).Verify(t.Context(), w.Sink, flush.VerifyOptions{})
+			if err != nil {
+				t.Fatal(err)
+			}
+			writers.Wait() // so that no list outgrows its limit
+			for _, v := range found {
+				compared += v.Same + v.Pending
+				if v.Differ+v.Orphans+v.Unreadable+v.Parked > 0 {
+					t.Errorf("%+v", v)
+				}
+			}
+		}
+		w.AwaitStatus("everything is flushed", flushtest.IsFlushed)
+		same := 0
+		for table, v := range w.Verify(flush.VerifyOptions{}) {
+			same += v.Same
+			if v.Differ+v.Orphans+v.Pending+v.Unreadable+v.Parked > 0 {
+				t.Errorf("at the end: %s: %+v", table, v)
+			}
+		}
+		if compared == 0 || same == 0 {
+			t.Error("nothing was compared")
+		}
+	}, flushtest.AllSources()...)
+}
+
+// writeSources writes, deletes and empties keys of several sources. Any goroutine may call it.
+func writeSources(w *flushtest.World, turn int64) {
+	n, id, other := fmt.Sprint(turn), fmt.Sprint(turn%20), fmt.Sprint(turn*7%23)
+	for _, c := range [][]string{
+		{"player:" + id, "HSET", "name", n, "points", n}, {"player:" + other, "DEL"},
+		{"tags:" + id, "SADD", fmt.Sprint(turn % 7)}, {"tags:" + other, "SPOP"},
+		{"queue:" + id, "RPUSH", n}, {"queue:" + id, "LTRIM", "-5", "-1"},
+		{"board:" + id, "ZADD", n, id}, {fmt.Sprint("events:", turn%3), "XADD", "*", "n", n},
+	} {
+		if _, err := w.Producer.Do(w.T.Context(), c[0], c[1], c[2:]...); err != nil {
+			w.T.Error(err)
+		}
+	}
+}
+
+// TestVerifyBesideAQuickWorker: the application changes its keys just before each read of verify, and the worker writes
+// the changes just before each look at the marks. So each comparison finds a difference, and no look finds a mark.
+func TestVerifyBesideAQuickWorker(t *testing.T) {
+	t.Parallel()
+	fields := flush.Mapping{
+		Keys: "fields", Each: &flush.Each{}, Table: "field", Create: true,
+		Key: []flush.Column{{Name: "name", Type: flush.Text}}, Columns: []flush.Column{{Name: "value", Type: flush.Text}},
+	}
+	w := flushtest.NewWorld(t, flushtest.StartRedis(t), append(flushtest.AllSources(), fields)...)
+	s := w.NewSession()
+	turn := 0
+	change := func() {
+		turn++
+		w.DoMarked("greeting:1", "SET", fmt.Sprint("hello ", turn))
+		w.DoMarked("events:1", "XADD", "*", "n", fmt.Sprint(turn))
+		w.DoMarked("fields", "HSET", fmt.Sprint("field ", turn), "1")
+	}
+	change()
+	tap := flushtest.NewTap(w)
+	tap.Before = func(next flushtest.Step, _ []string) error {
+		if next == flushtest.StepRead {
+			change()
+		} else {
+			w.PassUntilFlushed(s)
+		}
+		return nil
+	}
+	for _, table := range []string{"greeting", "event", "field"} {
+		found, err := w.NewEngine(tap, nil).Verify(t.Context(), w.Sink, flush.VerifyOptions{Table: table})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if v := found[0]; v.Differ > 0 || v.Same+v.Pending == 0 {
+			t.Errorf("%+v", v)
+		}
+	}
+}
+
+// TestVerifyDuringAWrite: a key that is written, and perhaps flushed, between any two steps of verify is no
+// difference. The steps are the same on all databases.
+func TestVerifyDuringAWrite(t *testing.T) {
+	t.Parallel()
+	for _, what := range []string{"written after", "flushed before", "flushed after"} {
+		t.Run(what, func(t *testing.T) {
+			did, where, _ := strings.Cut(what, " ")
+			w := flushtest.NewWorld(t, flushtest.StartRedis(t), flushtest.AllSources()...)
+			s := flushtest.FlushAllSources(w, 3)
+			w = w.WithMappings(flushtest.Players(), flushtest.AllSources()[5], flushtest.AllSources()[6], flushtest.AllSources()[8]) // those whose keys change
+			tap := flushtest.NewTap(w)
+			e := w.NewEngine(tap, nil)
+			steps, at, worked := 1, 0, false
+			for ; at < steps; at++ {
+				steps = 0
+				work := func() error {
+					if steps++; steps-1 == at && !worked {
+						worked = true // only once, even if a script has to be loaded
+						n := strconv.Itoa(at + 10)
+						w.SetMarked("player:1", "points", n)
+						w.DeleteMarked("player:2")
+						w.DoMarked("tags:1", "SADD", n)
+						w.DoMarked("events:1", "XADD", "*", "n", n)
+						w.DoMarked("queue:2", "LSET", "0", n)
+						if did == "flushed" {
+							w.PassOf(s)
+						}
+					}
+					return nil
+				}
+				if where == "before" {
+					tap.Before = func(flushtest.Step, []string) error { return work() }
+				} else {
+					tap.After = func(flushtest.Step) error { return work() }
+				}
+				list, err := e.Verify(t.Context(), w.Sink, flush.VerifyOptions{})
+				tap.Before, tap.After, worked = nil, nil, false
+				if err != nil {
+					t.Fatal(err)
+				}
+				for _, v := range list {
+					if v.Differ+v.Orphans+v.Unreadable > 0 {
+						t.Errorf("step %d: %+v", at, v)
+					}
+				}
+				w.SetMarked("player:2", "points", "1")
+				w.DoMarked("tags:1", "SPOP")
+				w.PassOf(s)
+			}
+			if at < 10 {
+				t.Errorf("only %d steps", at)
+			}
+		})
+	}
+}
+
+// The delete gets its mark between the comparison and the repair.
+func TestRepairOfADeleteOnItsWay(t *testing.T) {
+	t.Parallel()
+	w, _ := flushtest.NewWorldWithAnn(t)
+	w.Do("DEL", "player:1")
+	markAtTheEnd := func(p flush.Progress) {
+		if p.Share == 1 {
+			w.DeleteMarked("player:1")
+		}
+	}
+	v := w.Verify(flush.VerifyOptions{Repair: true, Deletes: 1, Progress: markAtTheEnd})["player"]
+	if v.Orphans != 0 || v.Pending != 1 {
+		t.Errorf("%+v", v)
+	}
+}

@@ -1,0 +1,223 @@
+package reconcile_test
+
+import (
+	"fmt"
+	"reflect"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/lockkeeper/lockkeeper/flush"
+	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
+	"github.com/lockkeeper/lockkeeper/internal/storetest"
+	"github.com/lockkeeper/lockkeeper/internal/testcost"
+)
+
+func TestLoadOfEverySourceAndType(t *testing.T) {
+	testcost.Bulk(t)
+	t.Parallel()
+	seven := "7"
+	typed := flush.Mapping{Keys: "typed:{id}", Table: "typed", Create: true, Key: []flush.Column{{Name: "id", Type: flush.Bytes}},
+		Columns: []flush.Column{{Name: "unset", Type: flush.Int64, Default: &seven, Nulls: []string{"nil"}}}}
+	fields := []string{"unset", "nil"}
+	for typ, text := range map[flush.Type]string{
+		flush.Text: "", flush.Bytes: "\xff\x00", flush.Int64: "-5", flush.Float64: "12000000", flush.Bool: "1", flush.Decimal(8, 2): "19.90",
+		flush.Timestamp: "2026-01-02T03:04:05.678Z", "timestamp(s)": "-1.25", "timestamp(ms)": "1700000000000", "timestamp(ns)": "1700000000123456000",
+		flush.Date: "2000-02-29", flush.UUID: "f81d4fae-7dec-11d0-a765-00a0c91e6bf6", flush.JSON: `{"ü": [1]}`,
+	} {
+		name := fmt.Sprint("c", len(fields))
+		typed.Columns, fields = append(typed.Columns, flush.Column{Name: name, Type: typ}), append(fields, name, text)
+	}
+	mappings := append(flushtest.AllSources(), typed)
+	for i := range mappings {
+		mappings[i].Scan = time.Hour
+	}
+	flushtest.OnEachDatabase(t, func(t *testing.T, w *flushtest.World) {
+		w.SetMarked("typed:\xfe", fields...)
+		for i := range 100 { // several pages
+			w.SetMarked(fmt.Sprintf("player:%d:stats:2026-01-0%d", i/3, 1+i%3), "kills", fmt.Sprint(i))
+		}
+		w.SetMarked("player:1", "name", "Ann")
+		w.DoMarked("greeting:de", "SET", "grüß dich")
+		w.DoMarked("visits:1", "SET", "18446744073709551615")
+		w.DoMarked("document:1", "SET", `{"address": {"city": "Ulm"}, "more": 1.50}`)
+		w.DoMarked("tags:1", "SADD", "b", "a", "B")
+		w.DoMarked("queue:1", "RPUSH", strings.Fields("z y x z a b c d e f g h")...)
+		w.DoMarked("board:1", "ZADD", "0.1", "9", "0.1", "10", "1e300", "7", "-3", "8")
+		w.DoMarked("events:1", "XADD", "5-1", "what", "came")
+		w.Pass()
+		reads := [][]any{
+			{"HGETALL", "typed:\xfe"}, {"HGETALL", "player:1"}, {"HGETALL", "player:33:stats:2026-01-01"}, {"MGET", "greeting:de", "visits:1", "document:1"},
+			{"SORT", "tags:1", "ALPHA"}, {"LRANGE", "queue:1", 0, -1}, {"ZRANGE", "board:1", 0, -1, "WITHSCORES"}, {"TTL", "player:1"},
+		}
+		replies := make([]string, len(reads))
+		for i := range reads {
+			replies[i] = fmt.Sprint(w.Do(reads[i]...))
+		}
+		w.Do("FLUSHALL")
+		dry := w.Load(flush.LoadOptions{DryRun: true})
+		w.WantReply("0", "DBSIZE")
+		if done := w.Load(flush.LoadOptions{}); !done.HoldEnded || !reflect.DeepEqual(done, dry) {
+			t.Fatalf("the load did %+v, and the dry run said %+v", done, dry)
+		}
+		for i := range reads {
+			w.WantReply(replies[i], reads[i]...)
+		}
+		w.WantStats(w.ScanAndPass(w.NewSession()), flush.Stats{})
+		w.LoadAndFlushAgain()
+	}, mappings...)
+}
+
+func TestLoadOfKeysThatDiffer(t *testing.T) {
+	t.Parallel()
+	const before = "1 Ann 1000;2 Bob 2;3 Cid 3;4 Dan 4;5 - -;6 - -"
+	for prefer, want := range map[flush.Prefer]string{flush.PreferDatabase: before + ";9 New -", flush.PreferRedis: "1 - 1;3 Cid 3;4 Dan 4;5 Eve -;6 - -;9 New -"} {
+		t.Run(string(prefer), func(t *testing.T) {
+			m := flushtest.Players()
+			m.Missing = flush.Delete
+			w, _ := flushtest.NewWorldWithAnn(t, m)
+			storetest.Exec(t, w.DB, "INSERT INTO player VALUES (2, 'Bob', 2, 0), (3, 'Cid', 3, 0), (4, 'Dan', 4, 0), (5, NULL, NULL, 0), (6, NULL, NULL, 0)")
+			flushtest.EmptyRedisAndWrite(w)
+			w.SetMarked("player:1", "session", "abc")
+			w.DeleteMarked("player:2")
+			w.SetMarked("player:3", "name", "Cid", "points", "3.0")
+			w.SetMarked("player:5", "name", "Eve")
+			w.SetMarked("player:9", "name", "New")
+			found := w.WantLoad(flush.LoadOptions{Expire: time.Hour}, false, flush.Loaded{Rows: 6, Created: 1, Same: 1, Differ: 3, Skipped: 1})
+			if found[0].Key != "player:1" || found[0].Database != `"Ann"` || found[1].Redis != "deleted" {
+				t.Errorf("the differences are %+v", found)
+			}
+			if ttl := w.Do("TTL", "player:4").(int64); ttl <= 0 || ttl > 3600 {
+				t.Errorf("the loaded key has a TTL of %d s", ttl)
+			}
+			w.WantReply("1", "HGET", "player:1", "points")
+			w.WantHalt(w.NewSession())
+
+			if result := w.Load(flush.LoadOptions{Prefer: prefer}); !result.HoldEnded {
+				t.Fatalf("the job still holds: %+v", result)
+			}
+			w.WantRows(flushtest.SelectPlayers, before)
+			w.Pass()
+			w.WantRows(flushtest.SelectPlayers, want)
+			w.WantReply("abc", "HGET", "player:1", "session")
+			w.WantReply(flushtest.QueryText(t, w.DB, "SELECT score FROM player WHERE id = 1"), "HGET", "player:1", "points")
+		})
+	}
+}
+
+func TestLoadOfAbsoluteCounts(t *testing.T) {
+	t.Parallel()
+	likes := absoluteCounts("likes", flush.Max)
+	likes.Keys, likes.Each, likes.Scan = "post:{id}", nil, time.Hour
+	flushtest.OnEachDatabase(t, func(t *testing.T, w *flushtest.World) {
+		w.CreatePosts().Pass()
+		storetest.Exec(t, w.DB, "UPDATE post SET likes = NULLIF(10 * id, 30)")
+		w.Do("FLUSHALL")
+		w.Do("HSET", "counts", "views_01", 1)
+		w.WantText(w.Load(flush.LoadOptions{Table: "views"}).Tables[0].Refusal, "views_01")
+		w.Do("FLUSHALL")
+		w.Do("HSET", "counts", "views_1", 1, "total", 1)
+		w.Do("HSET", "post:1", "likes", 1)
+		w.Do("HSET", "post:2", "other", 1)
+		w.WantLoad(flush.LoadOptions{DryRun: true, Prefer: flush.PreferDatabase}, true, flush.Loaded{Rows: 3, Created: 2, Replaced: 1})
+		w.WantReply("map[total:1 views_1:1]", "HGETALL", "counts")
+		w.WantLoad(flush.LoadOptions{Table: "views"}, false, flush.Loaded{Rows: 3, Created: 2, Differ: 1})
+		w.WantLoad(flush.LoadOptions{Table: "likes"}, false, flush.Loaded{Rows: 3, Differ: 2, Skipped: 1})
+		w.WantLoad(flush.LoadOptions{Prefer: flush.PreferDatabase}, true, flush.Loaded{Rows: 3, Same: 2, Replaced: 1})
+		w.WantReply("map[total:1 views_1:100 views_2:200 views_3:300]", "HGETALL", "counts")
+		w.WantReply("map[likes:20 other:1]", "HGETALL", "post:2")
+		w.WantReply("11", "HINCRBY", "post:1", "likes", 1)
+		w.Do("HINCRBY", "counts", "views_1", 1)
+		w.PassUntilIdle(w.NewSession())
+		w.WantRows(flushtest.SelectViews, "101;200;300")
+	}, absoluteCounts("views", ""), likes)
+}
+
+func TestLoadOfEveryKindOfEntry(t *testing.T) {
+	t.Parallel()
+	loadEveryKindOfEntry(t, flushtest.StartRedis(t))
+	loadEveryKindOfEntry(t, flushtest.StartMiniredis(t))
+}
+
+func loadEveryKindOfEntry(t *testing.T, rdb redis.UniversalClient) {
+	mapping := func(key string, source flush.Source, each *flush.Each) flush.Mapping {
+		m := flush.Mapping{Keys: key, Source: source, Each: each, Table: "total", Create: true, Columns: []flush.Column{{Name: "n", Type: flush.Int64}},
+			Key: []flush.Column{{Name: "kind", Type: flush.Text, Default: &key}, {Name: "id", Type: flush.Int64}}}
+		if each == nil {
+			zero := "0"
+			m.Key[1].Default = &zero
+		}
+		return m
+	}
+	w := flushtest.NewWorld(t, rdb, mapping("board", flush.SortedSets, &flush.Each{Name: "p{id}"}), mapping("visits", flush.Strings, nil), mapping("state", flush.Hashes, &flush.Each{Name: "{id}", Value: "n={n}"}))
+	members := []any{"ZADD", "board"}
+	for i := range 1200 {
+		members = append(members, -i, fmt.Sprint("p", i))
+	}
+	w.Do(members...)
+	w.Do("SET", "visits", 7)
+	w.Do("HSET", "state", 1, "n=8")
+	w.PassUntilIdle(w.NewSession())
+	for _, m := range w.Config.Mappings {
+		w.Do("DEL", m.Keys)
+	}
+	if result := w.Load(flush.LoadOptions{Expire: time.Hour}); result.Tables[0].Created != 1200 || result.Tables[0].Skipped != 2 {
+		t.Fatalf("the load did %+v", result)
+	}
+	w.WantReply("1200", "ZCARD", "board")
+	w.WantReply("-1199", "ZSCORE", "board", "p1199")
+	w.WantReply("7", "GET", "visits")
+	w.WantReply("map[1:n=8]", "HGETALL", "state")
+	w.WantReply("1", "PERSIST", "board")
+	if all, some := w.Verify(flush.VerifyOptions{})["total:1"], w.Verify(flush.VerifyOptions{Sample: 5})["total:1"]; all.Same < 1200 || some.Same != 5 {
+		t.Errorf("verify has found %+v, and in a sample %+v", all, some)
+	}
+}
+
+func TestKeysOnCluster(t *testing.T) {
+	testcost.Bulk(t)
+	t.Parallel()
+	flushtest.OnCluster(t, map[string]func(*testing.T, *flushtest.Cluster){
+		"loaded entries": func(t *testing.T, c *flushtest.Cluster) { loadEveryKindOfEntry(t, c.Client) },
+	})
+}
+
+// The key of the mapping is a unique index whose columns allow NULL. Pages of the load end at such rows.
+func TestLoadOfRowsWithNullInTheKey(t *testing.T) {
+	t.Parallel()
+	m := flush.Mapping{Keys: "pair:{a}:{b}", Table: "pair", Source: flush.Strings,
+		Key: []flush.Column{{Name: "a", Type: flush.Int64}, {Name: "b", Type: flush.Int64}}, Columns: []flush.Column{{Name: "n", Type: flush.Int64}}}
+	flushtest.OnEachDatabase(t, func(t *testing.T, w *flushtest.World) {
+		storetest.Exec(t, w.DB, "CREATE TABLE pair (a BIGINT, b BIGINT, n BIGINT, lockkeeper_version BIGINT NOT NULL DEFAULT 0, UNIQUE (a, b))")
+		for i := range 30 {
+			storetest.Exec(t, w.DB, fmt.Sprintf("INSERT INTO pair (a, b, n) VALUES (NULL, %d, 0), (%[1]d, NULL, 0), (%[1]d, 1, 7)", i))
+		}
+		w.Load(flush.LoadOptions{})
+		if keys := w.Do("KEYS", "pair:*").([]any); len(keys) != 30 {
+			t.Errorf("%d of 30 keys are loaded", len(keys))
+		}
+	}, m)
+}
+
+func TestLoadOfAScoreWithTooManyDigits(t *testing.T) {
+	t.Parallel()
+	board := flushtest.AllSources()[7]
+	board.Columns[0].Type = flush.Decimal(22, 2)
+	w := flushtest.NewWorld(t, flushtest.StartMiniredis(t), board)
+	w.Exec("INSERT INTO board VALUES (1, 1, '12345678901234567.89', 0), (2, 1, '0.10', 0)")
+	w.WantLoad(flush.LoadOptions{}, false, flush.Loaded{Rows: 2, Created: 1, Unloadable: 1})
+}
+
+func TestLoadOfFieldAndItsParts(t *testing.T) {
+	t.Parallel()
+	m := flushtest.Products()
+	m.Columns = flushtest.Columns("sku text data.sku", "data json")
+	w := flushtest.NewWorld(t, flushtest.StartRedis(t), m)
+	w.Do("HSET", "product:1", "data", `{"sku": "a"}`)
+	w.Pass()
+	w.Do("FLUSHALL")
+	w.Load(flush.LoadOptions{})
+	w.WantReply(`[data]`, "HKEYS", "product:1")
+}

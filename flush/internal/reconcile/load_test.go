@@ -1,0 +1,157 @@
+package reconcile_test
+
+import (
+	"errors"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/lockkeeper/lockkeeper/flush"
+	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
+	"github.com/lockkeeper/lockkeeper/internal/storetest"
+	"github.com/lockkeeper/lockkeeper/sqlfence"
+)
+
+func TestLoadHoldsForWhatItCannotLoad(t *testing.T) {
+	t.Parallel()
+	document, queue := flushtest.AllSources()[4], flushtest.AllSources()[6]
+	document.Columns = document.Columns[:1]
+	w, _ := flushtest.NewWorldWithAnn(t, flushtest.Players(), queue, document)
+	storetest.Exec(t, w.DB, "INSERT INTO queue VALUES (1, 0, 'a', 0), (1, 2, 'after a gap', 0), (2, 0, 'b', 0)")
+	w.Do("FLUSHALL")
+	if result := w.Load(flush.LoadOptions{Table: "document"}); !strings.Contains(result.Tables[0].Refusal, "only parts of the JSON") || len(result.Unloaded) != 3 {
+		t.Errorf("the load did %+v", result)
+	}
+	w = w.WithMappings(flushtest.Players(), queue)
+	w.WantLoad(flush.LoadOptions{Table: "queue"}, false, flush.Loaded{Rows: 3, Created: 1, Unloadable: 1})
+	w.WantLoad(flush.LoadOptions{Table: "player"}, false, flush.Loaded{Rows: 1, Created: 1})
+	w.WantHalt(w.NewSession())
+	storetest.Exec(t, w.DB, "UPDATE queue SET position = 1 WHERE position = 2")
+	w.WantLoad(flush.LoadOptions{Table: "queue"}, true, flush.Loaded{Rows: 3, Created: 1, Same: 1})
+}
+
+// TestLoadCanBeRepeated cuts the connection before each request of a load in turn. The list needs three requests.
+func TestLoadCanBeRepeated(t *testing.T) {
+	t.Parallel()
+	queue := flushtest.AllSources()[6]
+	w, _ := flushtest.NewWorldWithAnn(t, flushtest.Players(), queue)
+	item := strings.Repeat("x", 70<<10)
+	w.DoMarked("queue:1", "RPUSH", "a"+item, "b"+item, "c"+item, "d"+item, "e")
+	w.Pass()
+	conn := flushtest.NewTap(w)
+	killed, next := w.NewEngine(conn, nil), w.NewEngine(w.Conn, nil)
+	for cut, failed := 0, true; failed; cut++ {
+		flushtest.EmptyRedisAndWrite(w)
+		requests := 0
+		conn.Before = func(flushtest.Step, []string) error {
+			if requests++; requests > cut {
+				return errors.New("killed")
+			}
+			return nil
+		}
+		_, err := killed.Load(t.Context(), w.Sink, flush.LoadOptions{Prefer: flush.PreferDatabase})
+		if n := w.Do("LLEN", "queue:1"); n != int64(0) && n != int64(5) {
+			t.Fatalf("after %d requests, the list has %d of 5 elements", cut, n)
+		}
+		if failed = err != nil; failed {
+			w.WantHalt(w.NewSession())
+		}
+		if _, err := next.Load(t.Context(), w.Sink, flush.LoadOptions{Prefer: flush.PreferDatabase}); err != nil {
+			t.Fatal(err)
+		}
+		w.WantStats(w.Pass(), flush.Stats{})
+		w.WantReply("1000", "HGET", "player:1", "points")
+		w.WantReply("[e]", "LRANGE", "queue:1", 4, -1)
+		w.WantReply("-1", "TTL", "queue:1")
+	}
+}
+
+func TestLoadLeavesAKeyThatIsDeletedMeanwhile(t *testing.T) {
+	t.Parallel()
+	w, _ := flushtest.NewWorldWithAnn(t)
+	conn := flushtest.NewTap(w)
+	conn.Before = func(_ flushtest.Step, args []string) error {
+		if slices.Contains(args, "HSET") {
+			w.DeleteMarked("player:1")
+		}
+		return nil
+	}
+	if _, err := w.NewEngine(conn, nil).Load(t.Context(), w.Sink, flush.LoadOptions{Prefer: flush.PreferRedis}); err != nil {
+		t.Fatal(err)
+	}
+	w.Pass()
+	w.WantRows(flushtest.SelectPlayers, "")
+}
+
+func TestLoadNoticesASecondLoss(t *testing.T) {
+	t.Parallel()
+	w, _ := flushtest.NewWorldWithAnn(t)
+	w.Do("FLUSHALL")
+	_, err := w.NewEngine(w.Conn, nil).Load(t.Context(), w.Sink, flush.LoadOptions{Progress: func(flush.Progress) { flushtest.EmptyRedisAndWrite(w) }})
+	if !errors.Is(err, flush.ErrLoadCutShort) {
+		t.Errorf("the load returned %v", err)
+	}
+	w.WantHalt(w.NewSession())
+}
+
+// A batch that was read before a load must not change rows after the load has read them.
+func TestLoadKeepsWorkersFromWriting(t *testing.T) {
+	t.Parallel()
+	w, _ := flushtest.NewWorldWithAnn(t)
+	w.SetMarked("player:1", "points", "1001")
+	s := w.Begin(w.NewEngine(w.Conn, func(cfg *flush.Config) {
+		cfg.Trace.Read = func(int) { w.Load(flush.LoadOptions{Prefer: flush.PreferDatabase}) }
+	}))
+	if _, err := s.Pass(t.Context()); !errors.Is(err, sqlfence.ErrFenced) {
+		t.Errorf("the earlier term: %v", err)
+	}
+	w.SetMarked("player:1", "points", "1002")
+	w.Load(flush.LoadOptions{Progress: func(flush.Progress) {
+		s = w.NewSession()
+		if _, err := s.Pass(t.Context()); !errors.Is(err, flush.ErrPaused) {
+			t.Errorf("a term during the load: %v", err)
+		}
+	}})
+	w.WantRows(flushtest.SelectPlayers, "1 Ann 1000")
+	w.PassOf(s)
+	w.WantRows(flushtest.SelectPlayers, "1 Ann 1002")
+}
+
+func TestLoadRefusesOtherMappingsThanTheWorkers(t *testing.T) {
+	t.Parallel()
+	w, _ := flushtest.NewWorldWithAnn(t, flushtest.AllSources()...)
+	flushtest.EmptyRedisAndWrite(w)
+	w.StartWorker("a", w.Sink, nil)
+	w.AwaitStatus("the worker reports, and holds", func(s flush.Status) bool { return len(s.Members) == 1 && s.Emptied != nil })
+	fewer := w.WithMappings(flushtest.AllSources()[1:]...)
+	if _, err := fewer.NewEngine(w.Conn, nil).Load(t.Context(), fewer.Sink, flush.LoadOptions{}); !errors.Is(err, flush.ErrOtherMappings) {
+		t.Errorf("the load returned %v", err)
+	}
+	w.WantReply("1", "HEXISTS", w.Keys().Control, "emptied")
+}
+
+func TestLoadLeavesOutWhatIsTaken(t *testing.T) {
+	t.Parallel()
+	w := flushtest.NewWorld(t, flushtest.StartMiniredis(t), flushtest.ViewCounts()).CreatePosts()
+	w.Do("HSET", "views", "post_1", 5)
+	w.Pass()
+	w.Do("FLUSHALL")
+	_, err := w.NewEngine(w.Conn, nil).Load(t.Context(), w.Sink, flush.LoadOptions{Table: "post"})
+	w.WantText(err, "need no load")
+	for _, count := range []any{5, "many"} { // a snapshot from before the first pass is back
+		w.Do("HSET", "views", "post_1", count, "total", 5)
+		for _, isDry := range []bool{true, false} {
+			if result := w.Load(flush.LoadOptions{DryRun: isDry}); result.HoldEnded || result.Untaken != "views" {
+				t.Fatalf("with the count %v, the load did %+v", count, result)
+			}
+		}
+	}
+	w.WantHalt(w.NewSession())
+	w.Do("HDEL", "views", "post_1") // total is never taken
+	if result := w.Load(flush.LoadOptions{Prefer: flush.PreferDatabase}); !result.HoldEnded || result.LeftOut["post"] == "" {
+		t.Errorf("the load did %+v", result)
+	}
+	w.Do("HSET", "views", "post_1", 2)
+	w.Pass()
+	w.WantRows(flushtest.SelectViews, "107;200;300")
+}

@@ -1,0 +1,249 @@
+package reconcile_test
+
+import (
+	"fmt"
+	"reflect"
+	"runtime"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+
+	"github.com/lockkeeper/lockkeeper/flush"
+	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
+	"github.com/lockkeeper/lockkeeper/internal/storetest"
+	"github.com/lockkeeper/lockkeeper/internal/testcost"
+)
+
+// wantVerified compares the counts of some tables. All others must have no difference.
+func wantVerified(w *flushtest.World, found, want map[string]flush.Verified) {
+	w.T.Helper()
+	for table, got := range found {
+		expected, some := want[table]
+		if !some {
+			expected = flush.Verified{Keys: got.Keys, Rows: got.Rows, Same: got.Keys}
+		}
+		expected.Table, expected.Differences = table, got.Differences
+		if !reflect.DeepEqual(got, expected) {
+			w.T.Errorf("verify: got  %+v\nwant %+v", got, expected)
+		}
+	}
+}
+
+// TestVerify plants every kind of difference, in the database and on Redis.
+func TestVerify(t *testing.T) {
+	testcost.Bulk(t)
+	t.Parallel()
+	flushtest.OnEachDatabase(t, func(t *testing.T, w *flushtest.World) {
+		const n = 12
+		s := flushtest.FlushAllSources(w, n)
+		wantVerified(w, w.Verify(flush.VerifyOptions{}), nil)
+		if found := w.Verify(flush.VerifyOptions{}); len(found) != 9 || found["tag"].Keys != n || found["tag"].Rows != n || found["event"].Rows != 0 {
+			t.Fatalf("%+v", found)
+		}
+
+		for _, plant := range []string{
+			"UPDATE player SET score = 1000 WHERE id = 1",
+			"UPDATE player SET name = NULL WHERE id = 2",
+			"UPDATE player SET name = 'N3' WHERE id = 3", // differs only in case
+			"UPDATE player SET name = 'n4 ' WHERE id = 4",
+			"DELETE FROM player WHERE id = 5",
+			"INSERT INTO player (id, name, lockkeeper_version) VALUES (500, 'x', 1)",
+			"DELETE FROM stats WHERE player_id = 1",
+			"INSERT INTO stats (day, player_id, kills, lockkeeper_version) VALUES ('2026-01-03', 1, 1, 1)",
+			"UPDATE greeting SET words = 'Hello 1' WHERE lang = '1'",
+			"INSERT INTO greeting (lang, words, lockkeeper_version) VALUES ('a:b', 'no key has this', 1)",
+			"UPDATE visits SET n = n + 1 WHERE id = 1",
+			"UPDATE document SET balance = 1.51 WHERE id = 1",
+			`UPDATE document SET address = '{"city":"c2"}' WHERE id = 2`, // the same JSON value, but another text
+			"DELETE FROM tag WHERE id = 1 AND tag = 'a'",
+			"INSERT INTO tag (id, tag, lockkeeper_version) VALUES (2, 'z', 1)",
+			"UPDATE tag SET tag = 'A' WHERE id = 3 AND tag = 'a'",
+			"DELETE FROM tag WHERE id = 4",
+			"INSERT INTO tag (id, tag, lockkeeper_version) VALUES (500, 'a', 1)",
+			"INSERT INTO tag (id, tag, lockkeeper_version) VALUES (500, 'b', 1)",
+			"UPDATE queue SET item = 'z' WHERE id = 1 AND position = 1",
+			"DELETE FROM queue WHERE id = 2 AND position = 2",
+			"INSERT INTO queue (id, position, item, lockkeeper_version) VALUES (3, 3, 'w', 1)",
+			"UPDATE board SET score = 1.5000000000000002 WHERE id = 1 AND who = 1",
+			"DELETE FROM event WHERE id = 1 AND entry = '1-1'",
+			"UPDATE event SET n = 7 WHERE id = 2 AND entry = '1-2'",
+			"DELETE FROM event WHERE id = 3",
+		} {
+			storetest.Exec(t, w.DB, plant)
+		}
+		w.Do("HSET", "player:6", "points", "66") // without a mark
+		w.Do("HSET", "player:600", "points", "6")
+		w.Do("DEL", "player:7", "queue:7", "events:7")
+		w.Do("RPUSH", "queue:8", "more")
+		w.SetMarked("player:8", "points", "88") // with a mark: no difference
+		w.DeleteMarked("tags:9")
+		w.Do("HSET", "player:9", "points", "bad")
+		// A bad value that was marked is parked.
+		w.Do("SET", "visits:10", "bad")
+		w.Do("SADD", w.Keys().Changed, "visits:10")
+		want := map[string]flush.Verified{
+			"player":   {Keys: n, Rows: n, Same: 3, Differ: 7, Orphans: 2, Pending: 1, Unreadable: 1},
+			"stats":    {Keys: n, Rows: n, Same: n - 1, Differ: 1, Orphans: 1},
+			"greeting": {Keys: n, Rows: n + 1, Same: n - 1, Differ: 1, Orphans: 1},
+			"visits":   {Keys: n, Rows: n, Same: n - 2, Differ: 1, Pending: 1},
+			"document": {Keys: n, Rows: n, Same: n - 2, Differ: 2},
+			"tag":      {Keys: n - 1, Rows: n, Same: n - 5, Differ: 4, Orphans: 1},
+			"queue":    {Keys: n - 1, Rows: n, Same: n - 5, Differ: 4, Orphans: 1},
+			"board":    {Keys: n, Rows: n, Same: n - 1, Differ: 1},
+			"event":    {Keys: n - 1, Same: n - 4, Differ: 3},
+		}
+		found := w.Verify(flush.VerifyOptions{Differences: 100})
+		wantVerified(w, found, want)
+		for _, expected := range []flush.Difference{
+			{Key: "player:1", Table: "player", Column: "score", Redis: "1", Database: "1000"},
+			{Key: "player:2", Table: "player", Column: "name", Redis: `"n2"`, Database: "NULL"},
+			{Key: "player:3", Table: "player", Column: "name", Redis: `"n3"`, Database: `"N3"`},
+			{Key: "player:500", Table: "player", Redis: "no key", Database: "a row"},
+			{Key: "player:6", Table: "player", Column: "score", Redis: "66", Database: "6"},
+			{Key: "player:1:stats:2026-01-03", Table: "stats", Redis: "no key", Database: "a row"},
+		} {
+			if !slices.Contains(found[expected.Table].Differences, expected) {
+				t.Errorf("not found: %+v in %+v", expected, found[expected.Table].Differences)
+			}
+		}
+		// One table, a sample, and few differences.
+		if one := w.Verify(flush.VerifyOptions{Table: "board"}); len(one) != 1 || one["board"].Differ != 1 {
+			t.Errorf("%+v", one)
+		}
+		if one := w.Verify(flush.VerifyOptions{Table: "player", Sample: 5, Differences: 1}); one["player"].Keys != 5 || one["player"].Rows != 0 || len(one["player"].Differences) > 1 {
+			t.Errorf("%+v", one)
+		}
+
+		// Repair marks all keys that differ. Rows without a key stay.
+		w.PassOf(s)
+		fixed := w.Verify(flush.VerifyOptions{Repair: true})
+		for table, v := range fixed {
+			if v.Repaired != v.Differ+v.Unreadable || v.Deleted != 0 {
+				t.Errorf("%s: %+v", table, v)
+			}
+		}
+		w.PassUntilFlushed(s)
+		wantVerified(w, w.Verify(flush.VerifyOptions{}), map[string]flush.Verified{
+			"player":   {Keys: n, Rows: n + 2, Same: n - 1, Orphans: 2, Parked: 1},
+			"stats":    {Keys: n, Rows: n + 1, Same: n, Orphans: 1},
+			"greeting": {Keys: n, Rows: n + 1, Same: n, Orphans: 1},
+			"visits":   {Keys: n, Rows: n, Same: n - 1, Parked: 1},
+			"tag":      {Keys: n - 1, Rows: n, Same: n - 1, Orphans: 1},
+			"queue":    {Keys: n - 1, Rows: n, Same: n - 1, Orphans: 1},
+			"event":    {Keys: n - 1, Same: n - 1},
+		})
+		// Rows without a key are deleted, unless there are too many.
+		if v := w.Verify(flush.VerifyOptions{Table: "player", Repair: true, Deletes: 0.1})["player"]; !v.TooMany || v.Deleted != 0 {
+			t.Errorf("%+v", v)
+		}
+		w.PassUntilFlushed(s)
+		w.WantRows("SELECT count(*) FROM player", strconv.Itoa(n+2))
+		w.Verify(flush.VerifyOptions{Repair: true, Deletes: 0.5})
+		w.PassUntilFlushed(s)
+		wantVerified(w, w.Verify(flush.VerifyOptions{}), map[string]flush.Verified{
+			"player":   {Keys: n, Rows: n, Same: n - 1, Parked: 1},
+			"visits":   {Keys: n, Rows: n, Same: n - 1, Parked: 1},
+			"tag":      {Keys: n - 1, Rows: n - 1, Same: n - 1},
+			"queue":    {Keys: n - 1, Rows: n - 1, Same: n - 1},
+			"greeting": {Keys: n, Rows: n + 1, Same: n, Orphans: 1}, // no key can have this row
+			"event":    {Keys: n - 1, Same: n - 1},
+		})
+		w.WantRows("SELECT id FROM tag WHERE id IN (9, 500)", "")
+	}, flushtest.AllSources()...)
+}
+
+// A write with a merge lets the database compare the keys, and so does verify.
+func TestVerifyFindsTheRowOfAMerge(t *testing.T) {
+	t.Parallel()
+	w := flushtest.NewWorld(t, flushtest.StartRedis(t), flush.Mapping{Keys: "best:{name}", Table: "best", Create: true,
+		Key: []flush.Column{{Name: "name", Type: flush.Text}}, Columns: []flush.Column{{Name: "score", Type: flush.Int64, Merge: flush.Max}}})
+	w.Exec("DROP TABLE best", "CREATE TABLE best (name TEXT COLLATE NOCASE PRIMARY KEY, score INTEGER)", "INSERT INTO best VALUES ('Ann', 1)")
+	w.Sink = w.NewSink(w.DB)
+	w.SetMarked("best:ann", "score", "5")
+	w.Pass()
+	w.WantRows("SELECT name, score FROM best", "Ann 5")
+	if found := w.Verify(flush.VerifyOptions{Sample: 5})["best"]; found.Same != 1 {
+		t.Errorf("%+v", found)
+	}
+}
+
+// absoluteCounts sets a column of existing rows to the fields of one hash.
+func absoluteCounts(column string, merge flush.Merge) flush.Mapping {
+	m := flushtest.ViewCounts()
+	m.Name, m.Keys, m.Take, m.Each.Name = column, "counts", false, column+"_{id}"
+	m.Columns = []flush.Column{{Name: column, Type: flush.Int64, Merge: merge}}
+	return m
+}
+
+func TestVerifyOfEntries(t *testing.T) {
+	t.Parallel()
+	titles := flush.Mapping{Name: "titles", Keys: "post:{id}", Table: "post", Write: flush.Update, NoRow: flush.NoRowDrop, Absent: flush.AbsentKeep,
+		Key: flushtest.ViewCounts().Key, Columns: []flush.Column{{Name: "title", Type: flush.Text}}}
+	first := flush.Mapping{Keys: "first", Each: &flush.Each{Name: "{at}"}, Table: "first_seen", Create: true, Write: flush.Insert,
+		Key: []flush.Column{{Name: "at", Type: "timestamp(s)"}}, Columns: []flush.Column{{Name: "who", Type: flush.Text}}}
+	flushtest.OnEachDatabase(t, func(t *testing.T, w *flushtest.World) {
+		w.CreatePosts().Do("HSET", "counts", "views_1", 5, "views_2", "many", "views_9", 1, "likes_1", 4, "likes_2", 4, "total", 1)
+		w.Do("HSET", "first", 60, "Ann")
+		w.SetMarked("post:1", "title", "A")
+		w.SetMarked("post:2", "other", "x")
+		w.SetMarked("post:9", "title", "I")
+		wantPlan(w, flush.PlanOptions{}, flush.TablePlan{Update: 1, Park: 2, NoRow: 1, Stay: 1}, flush.TablePlan{Update: 2},
+			flush.TablePlan{Update: 1, Same: 1, NoRow: 1, Drop: 1}, flush.TablePlan{Insert: 1})
+		s := w.NewSession()
+		w.PassUntilIdle(s)
+		w.Do("HSET", "first", 60, "Bob", 120, "Cy")
+		storetest.Exec(t, w.DB, "UPDATE post SET views = 6, likes = 2 * id + 1, title = 'z'")
+		want := map[string]flush.Verified{
+			"views":      {KeepsRows: true, Keys: 3, Differ: 1, Parked: 2},
+			"likes":      {KeepsRows: true, Keys: 2, Differ: 1, Same: 1},
+			"titles":     {KeepsRows: true, Keys: 3, Differ: 1, Same: 1, Dropped: 1},
+			"first_seen": {KeepsRows: true, Keys: 2, Differ: 1, Same: 1},
+		}
+		wantVerified(w, w.Verify(flush.VerifyOptions{}), want)
+		w.WantText(w.Verify(flush.VerifyOptions{Table: "likes"})["likes"].Differences, "[{counts likes likes 4 3 likes_1}]")
+		w.Verify(flush.VerifyOptions{Repair: true, Deletes: 1})
+		w.PassUntilIdle(s)
+		w.WantRows("SELECT title, views, likes FROM post ORDER BY id", "A 5 4;z 6 5;z 6 7")
+		w.WantRows("SELECT who FROM first_seen ORDER BY who", "Ann;Cy")
+	}, absoluteCounts("views", ""), absoluteCounts("likes", flush.Max), titles, first)
+}
+
+// TestVerifyHoldsABatch: verify holds the values of only one batch at a time. The test measures the heap, so
+// no other test may run at the same time.
+func TestVerifyHoldsABatch(t *testing.T) {
+	testcost.Long(t, "the tests with many megabytes")
+	const keys, size = 30, 1 << 20
+	w := flushtest.NewWorld(t, flushtest.StartRedis(t))
+	for i := range keys {
+		w.SetMarked(fmt.Sprint("player:", i), "name", strings.Repeat("x", size))
+	}
+	w.PassUntilFlushed(w.NewSession())
+	tap := flushtest.NewTap(w)
+	live := func() int {
+		var m runtime.MemStats
+		runtime.GC()
+		runtime.ReadMemStats(&m)
+		return int(m.HeapAlloc)
+	}
+	before, peak := live(), 0
+	tap.After = func(flushtest.Step) error { peak = max(peak, live()); return nil }
+	verify := func(want flush.Verified) {
+		t.Helper()
+		found, err := w.NewEngine(tap, nil).Verify(t.Context(), w.Sink, flush.VerifyOptions{Differences: 1})
+		if err != nil {
+			t.Fatal(err)
+		}
+		wantVerified(w, map[string]flush.Verified{"player": found[0]}, map[string]flush.Verified{"player": want})
+	}
+	verify(flush.Verified{Keys: keys, Rows: keys, Same: keys})
+	if most := 20 << 20; peak-before > most {
+		t.Errorf("verify has held %d MiB; want at most %d", (peak-before)>>20, most>>20)
+	}
+	for i := range keys { // now only the rows are large
+		w.Do("HSET", fmt.Sprint("player:", i), "name", "x")
+	}
+	verify(flush.Verified{Keys: keys, Rows: keys, Differ: keys})
+	w.Do("FLUSHALL")
+	verify(flush.Verified{Rows: keys, Orphans: keys})
+}

@@ -1,0 +1,118 @@
+package scan_test
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"github.com/lockkeeper/lockkeeper/flush"
+	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
+)
+
+func TestChangesListedInASet(t *testing.T) {
+	t.Parallel()
+	w := flushtest.NewWorld(t, flushtest.StartRedis(t), flushtest.ListedUsers()...)
+	for id := 1; id <= 4; id++ {
+		w.Do("HSET", fmt.Sprint("user:", id), "name", fmt.Sprint("n", id))
+	}
+	w.Do("SET", "user:1:bio", "b1")
+	w.Do("SET", "user:2:bio", "b2")
+	w.Do("SADD", "user:dirty", "1", "user:2", `"3"`, "order:7")
+	plan, err := w.NewEngine(w.Conn, nil).Plan(t.Context(), w.Sink, flush.PlanOptions{})
+	w.Must(err)
+	if users, bios := plan.Tables[0], plan.Tables[1]; users.Insert != 3 || bios.Insert != 1 {
+		t.Errorf("%+v", plan.Tables)
+	}
+	if v := w.Verify(flush.VerifyOptions{})["users"]; v.Pending != 3 || v.Differ != 1 {
+		t.Errorf("%+v", v)
+	}
+	w.Pass()
+	w.WantRows(flushtest.SelectUsers, "1 n1;2 n2;3 n3")
+	w.WantRows("SELECT id, bio FROM bios", "1 b1")
+	w.WantReply("[order:7]", "SMEMBERS", "user:dirty")
+	w.WantDirtyAndParked(0, 0)
+
+	w.Do("DEL", "user:1")
+	w.Do("SADD", "user:dirty", "1")
+	w.Pass()
+	w.WantRows(flushtest.SelectUsers, "2 n2;3 n3")
+}
+
+func TestListedKeysWithoutThePrefixOfTheirClient(t *testing.T) {
+	t.Parallel()
+	m := flushtest.ListedUsers()[0]
+	m.Keys = "app:user:{id*}"
+	w := flushtest.NewWorld(t, flushtest.StartRedis(t), m)
+	w.Do("HSET", "app:user:a", "name", "Ann")
+	w.Do("HSET", "app:user:user:b", "name", "Bob")
+	w.Do("SADD", "user:dirty", "user:a", "user:b")
+	if v := w.Verify(flush.VerifyOptions{})["users"]; v.Pending != 2 || v.Differ != 0 {
+		t.Errorf("%+v, want two pending keys", v)
+	}
+	w.Pass()
+	w.WantRows(flushtest.SelectUsers, "a Ann;user:b Bob")
+}
+
+// The application changes a key and lists it before any request of a pass, and the next request fails or not.
+func TestNoListedChangeIsLost(t *testing.T) {
+	t.Parallel()
+	w := flushtest.NewWorld(t, flushtest.StartRedis(t), flushtest.ListedUsers()[0])
+	change := func(name string) {
+		w.Do("HSET", "user:1", "name", name)
+		w.Do("SADD", "user:dirty", "1")
+	}
+	for request, isReached := 1, true; isReached; request++ {
+		for _, fails := range []bool{false, true} {
+			tap, want := flushtest.NewTap(w), fmt.Sprint(request, fails)
+			s := w.Begin(w.NewEngine(tap, nil))
+			change("old")
+			var sent atomic.Int64
+			tap.Before = func(flushtest.Step, []string) error {
+				left := int64(request) - sent.Add(1)
+				if left == 0 {
+					change(want)
+				}
+				if left < 0 && fails {
+					return errors.New("the connection is lost")
+				}
+				return nil
+			}
+			_, _ = s.Pass(t.Context()) // it may fail
+			isReached = sent.Load() >= int64(request)
+			if isReached {
+				w.Pass()
+				w.WantRows(flushtest.SelectUsers, "1 "+want)
+				w.WantReply("0", "EXISTS", "user:dirty", strings.TrimSuffix(w.Keys().Dirty, "dirty")+"listed")
+			}
+		}
+	}
+}
+
+func TestWrongSetOfChangesIsReported(t *testing.T) {
+	t.Parallel()
+	w := flushtest.NewWorld(t, flushtest.StartRedis(t), flushtest.ListedUsers()[0])
+	e := w.NewEngine(w.Conn, nil)
+	w.Do("RPUSH", "user:dirty", "1")
+	if _, err := e.Scan(t.Context(), "users"); err == nil || !strings.Contains(err.Error(), "is a list, and changed needs a set") {
+		t.Error(err)
+	}
+	w.Do("DEL", "user:dirty")
+	w.Do("SADD", "user:dirty", "users:1")
+	if result, err := e.Scan(t.Context(), "users"); err != nil || !result.NothingFits || !strings.Contains(result.WhyIgnored, "users:1") {
+		t.Errorf("%+v, %v", result, err)
+	}
+
+	w.Do("DEL", "user:dirty")
+	w.Do("HSET", "app:user:1", "name", "Ann")
+	w.Do("SADD", "user:dirty", "1")
+	if result, err := e.Scan(t.Context(), "users"); err != nil || !result.NothingFits || !strings.Contains(result.WhyIgnored, "no key that fits") {
+		t.Errorf("%+v, %v", result, err)
+	}
+	w.WantReply("[1]", "SMEMBERS", "user:dirty")
+	w.Do("HSET", "user:2", "name", "Bob") // so user:1 was deleted
+	if result, err := e.Scan(t.Context(), "users"); err != nil || result.NothingFits || result.Changed != 1 {
+		t.Errorf("%+v, %v", result, err)
+	}
+}

@@ -1,0 +1,254 @@
+package scan_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/lockkeeper/lockkeeper/flush"
+	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
+)
+
+// TestScan: an application that marks no change.
+func TestScan(t *testing.T) {
+	t.Parallel()
+	ms := flushtest.AllSources()
+	for i := range ms {
+		ms[i].Scan, ms[i].ScanDeletes = time.Hour, 0.5
+	}
+	ms[1].ScanDeletes = 0
+	flushtest.OnEachRedis(t, func(t *testing.T, w *flushtest.World) {
+		s := w.NewSession()
+		e := w.NewEngine(w.Conn, nil)
+		scan := func(table string, want flush.ScanResult) {
+			t.Helper()
+			got, err := e.Scan(t.Context(), table)
+			got.At, got.Took, want.Table = time.Time{}, 0, table
+			if err != nil || got != want {
+				t.Errorf("scan of %s: %+v, %v; want %+v", table, got, err, want)
+			}
+		}
+		for i := range 10 {
+			w.Do("HSET", fmt.Sprintf("player:%d", i), "name", "n", "points", i)
+			w.Do("HSET", fmt.Sprintf("player:%d:stats:2026-01-02", i), "kills", i)
+			w.Do("RPUSH", "queue:1", i)
+		}
+		w.Do("SET", "greeting:en", "hello")
+		w.Do("SADD", "tags:1", "a")
+		w.Do("ZADD", "board:1", "1", "1")
+		w.Do("XADD", "events:1", "1-1", "what", "x")
+		w.Do("SET", "document:1", "{}")
+		w.Do("SET", "player:x:y", "not of the mapping")
+		scan("player", flush.ScanResult{Keys: 10, Changed: 10})
+		scan("stats", flush.ScanResult{Keys: 10, Changed: 10})
+		for _, table := range []string{"queue", "greeting", "tag", "board", "event", "document"} {
+			scan(table, flush.ScanResult{Keys: 1, Changed: 1})
+		}
+		scan("visits", flush.ScanResult{})
+		w.WantStats(w.PassOf(s), flush.Stats{Keys: 26, Upserts: 35})
+		w.WantRows("SELECT count(*), sum(score) FROM player", "10 45")
+		w.WantDirtyAndParked(0, 0)
+
+		// Only keys that differ are marked. Fields without a column do not count.
+		w.Do("HSET", "player:3", "points", "33")
+		w.Do("HSET", "player:4", "other", "x")
+		w.Do("LSET", "queue:1", 0, "new")
+		w.Do("ZADD", "board:1", "2", "1")
+		w.Do("XADD", "events:1", "1-2", "what", "x")
+		scan("player", flush.ScanResult{Keys: 10, Changed: 1})
+		for _, table := range []string{"queue", "board", "event"} {
+			scan(table, flush.ScanResult{Keys: 1, Changed: 1})
+		}
+		scan("tag", flush.ScanResult{Keys: 1})
+		w.WantStats(w.PassOf(s), flush.Stats{Keys: 4, Upserts: 13})
+		w.WantTables(map[string]string{"score FROM player WHERE id = 3": "33", "item FROM queue WHERE position = 0": "new",
+			"score FROM board": "2", "count(*) FROM event": "2"})
+
+		// The rows of missing keys are deleted if the mapping allows it, and up to its share.
+		w.Do("DEL", "player:1", "player:2", "player:1:stats:2026-01-02")
+		scan("player", flush.ScanResult{Keys: 8, Gone: 2, Deleted: 2})
+		scan("stats", flush.ScanResult{Keys: 9, Gone: 1})
+		w.WantStats(w.PassOf(s), flush.Stats{Keys: 2, Deletes: 2})
+		w.WantTables(map[string]string{"count(*) FROM player": "8", "count(*) FROM stats": "10"})
+
+		// An emptied Redis deletes no row.
+		for i := range 10 {
+			w.Do("DEL", fmt.Sprintf("player:%d", i))
+		}
+		scan("player", flush.ScanResult{Gone: 8, Refused: true})
+		w.WantStats(w.PassOf(s), flush.Stats{})
+		w.WantRows("SELECT count(*) FROM player", "8")
+		w.Do("FLUSHALL")
+		w.AcceptEmpty()
+		for _, m := range w.Config.Mappings {
+			scan(m.Table, flush.ScanResult{})
+		}
+		w.WantStats(w.Pass(), flush.Stats{})
+		w.WantTables(map[string]string{"count(*) FROM player": "8", "count(*) FROM stats": "10", "count(*) FROM queue": "10"})
+	}, ms...)
+}
+
+// TestScanOfValuesThatReturn: a digit sets the value, m marks it, x deletes it, s scans, and p makes a pass. The
+// steps in brackets happen between the read and the write of a pass.
+func TestScanOfValuesThatReturn(t *testing.T) {
+	t.Parallel()
+	rdb := flushtest.StartRedis(t)
+	for steps, want := range map[string]string{
+		"1s2p1sp": "1", "1s[2s]p": "2", "1s2[1s]p": "1", "1sp2mp1sp": "1", "1sp2sxp2sp": "2",
+		"1sp2sxsp": "", "1s[xs]p": "", "1spxs1p": "1", "1spxs[1s]p": "1", "1spxs2[xs]p": "",
+	} {
+		t.Run(steps, func(t *testing.T) {
+			w := flushtest.NewWorld(t, rdb, flushtest.ScannedPlayers())
+			w.Do("FLUSHALL")
+			var s *flush.Session
+			run := func(steps string) {
+				for _, step := range steps {
+					switch step {
+					case 'm':
+						w.Do("SADD", w.Keys().Changed, "player:1")
+					case 'x':
+						w.Do("DEL", "player:1")
+					case 's':
+						w.ScanTable("player")
+					case 'p':
+						w.PassOf(s)
+					default:
+						w.Do("HSET", "player:1", "points", string(step))
+					}
+				}
+			}
+			during := ""
+			s = w.Begin(w.NewEngine(w.Conn, func(cfg *flush.Config) { cfg.Trace.Read = func(int) { run(during); during = "" } }))
+			before, rest, isSlow := strings.Cut(steps, "[")
+			if run(before); isSlow {
+				during, rest, _ = strings.Cut(rest, "]")
+				run("p" + rest)
+			}
+			w.WantRows("SELECT score FROM player", want)
+			w.WantDirtyAndParked(0, 0)
+		})
+	}
+}
+
+// TestScanFindsAKeyAgain: a scan has marked a missing key as deleted. Before the delete is flushed, the
+// application sets the key again without a mark.
+func TestScanFindsAKeyAgain(t *testing.T) {
+	t.Parallel()
+	m := flushtest.Players()
+	m.Scan, m.ScanDeletes = time.Hour, 1
+	flushtest.OnEachRedis(t, func(t *testing.T, w *flushtest.World) {
+		e := w.NewEngine(w.Conn, nil)
+		scan := func() {
+			t.Helper()
+			if _, err := e.Scan(t.Context(), "player"); err != nil {
+				t.Fatal(err)
+			}
+		}
+		w.Do("HSET", "player:1", "name", "Ann")
+		scan()
+		w.Pass()
+		w.Do("DEL", "player:1")
+		scan()
+		w.Do("HSET", "player:1", "name", "Amy")
+		scan()
+		w.Pass()
+		w.WantRows(flushtest.SelectPlayers, "1 Amy -")
+	}, m)
+}
+
+// TestScanFindsAnotherType: a scan finds a key that has another type now, and the key is
+// parked.
+func TestScanFindsAnotherType(t *testing.T) {
+	t.Parallel()
+	w := flushtest.NewWorld(t, flushtest.StartRedis(t))
+	e := w.NewEngine(w.Conn, nil)
+	w.Do("HSET", "player:1", "name", "Ann")
+	if r, err := e.Scan(t.Context(), "player"); err != nil || r.Changed != 1 {
+		t.Fatalf("%+v, %v", r, err)
+	}
+	w.Pass()
+	w.Do("DEL", "player:1")
+	w.Do("SET", "player:1", "text")
+	for range 2 {
+		if _, err := e.Scan(t.Context(), "player"); err != nil {
+			t.Fatal(err)
+		}
+		w.Pass()
+		w.WantParked("player:1", "the key is a string, not a hash")
+	}
+}
+
+// Since Redis 7.4, single fields of a hash can expire. That is no command, so only a scan
+// finds it.
+func TestFieldExpires(t *testing.T) {
+	t.Parallel()
+	rdb := flushtest.StartRedis(t)
+	if err := rdb.HPExpire(t.Context(), "none", time.Second, "x").Err(); err != nil {
+		t.Skip("fields do not expire on this server: ", err)
+	}
+	m := flushtest.Players()
+	m.Scan = time.Hour
+	w := flushtest.NewWorld(t, rdb, m)
+	s, e := w.NewSession(), w.NewEngine(w.Conn, nil)
+	w.Do("HSET", "player:1", "name", "n", "points", "5")
+	scan := func(changed int) {
+		t.Helper()
+		if got, err := e.Scan(t.Context(), "player"); err != nil || got.Keys != 1 || got.Changed != changed {
+			t.Errorf("%+v, %v; want one key, and %d changed", got, err, changed)
+		}
+		w.PassOf(s)
+	}
+	scan(1)
+	w.Do("HPEXPIRE", "player:1", "1", "FIELDS", "1", "points")
+	time.Sleep(20 * time.Millisecond)
+	w.PassOf(s)
+	w.WantRows("SELECT score FROM player", "5")
+	scan(1)
+	w.WantRows("SELECT coalesce(score, -1) FROM player", "-1")
+	scan(0)
+}
+
+// TestDigestsOfGoneKeys: the digest of a missing key is removed, even if no row is deleted.
+func TestDigestsOfGoneKeys(t *testing.T) {
+	t.Parallel()
+	w := flushtest.NewWorld(t, flushtest.StartRedis(t))
+	e := w.NewEngine(w.Conn, nil)
+	for generation := range 5 {
+		for i := range 10 {
+			w.Do("HSET", fmt.Sprintf("player:%d%d", generation, i), "name", "n")
+			w.Do("DEL", fmt.Sprintf("player:%d%d", generation-1, i))
+		}
+		want := flush.ScanResult{Keys: 10, Changed: 10, Gone: min(generation, 1) * 10}
+		if got, err := e.Scan(t.Context(), "player"); err != nil || got.Keys != want.Keys || got.Changed != want.Changed || got.Gone != want.Gone {
+			t.Errorf("generation %d: %+v, %v; want %+v", generation, got, err, want)
+		}
+	}
+	if n := w.Do("HLEN", w.Keys().Digests("player")); n != int64(10) {
+		t.Errorf("%v digests of 10 keys", n)
+	}
+}
+
+// The digests of a table can have keys of its former pattern. Their rows are not this scan's to delete.
+func TestScanAfterAnEditedPattern(t *testing.T) {
+	t.Parallel()
+	w, _ := flushtest.NewWorldWithAnn(t, flushtest.ScannedPlayers())
+	w.Do("RENAME", "player:1", "gamer:1")
+	m := flushtest.ScannedPlayers()
+	m.Keys = "gamer:{id}"
+	w = w.WithMappings(m)
+	w.WantStats(w.ScanAndPass(w.NewSession()), flush.Stats{Keys: 1, Upserts: 1})
+	w.WantRows(flushtest.SelectPlayers, "1 Ann 1000")
+}
+
+// The value of the key is the same as before, so its digest alone would not bring the row up to date.
+func TestScanAfterAnEditedColumn(t *testing.T) {
+	t.Parallel()
+	wrong := flushtest.ScannedPlayers()
+	wrong.Columns[0].Nulls = []string{"Ann"}
+	w, _ := flushtest.NewWorldWithAnn(t, wrong)
+	w.WantRows(flushtest.SelectPlayers, "1 - 1000")
+	w = w.WithMappings(flushtest.ScannedPlayers())
+	w.ScanAndPass(w.NewSession())
+	w.WantRows(flushtest.SelectPlayers, "1 Ann 1000")
+}

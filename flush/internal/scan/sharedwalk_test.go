@@ -1,0 +1,260 @@
+package scan_test
+
+import (
+	"context"
+	"fmt"
+	"iter"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/flush"
+	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
+	"github.com/lockkeeper/lockkeeper/internal/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/testcost"
+)
+
+// walkCounts say what walks have cost.
+type walkCounts struct {
+	walks, steps int
+	keys         int // that Redis has sent
+	mostBytes    int // of the keys of one step
+}
+
+// A walkCounter is a Conn that counts walks. On a cluster it does not see their steps.
+type walkCounter struct {
+	flushtest.PatientConn
+	mu     sync.Mutex
+	counts walkCounts
+}
+
+func (c *walkCounter) EvalSha(ctx context.Context, sha string, keys, args []string) (any, error) {
+	reply, err := c.PatientConn.EvalSha(ctx, sha, keys, args)
+	c.note(keys, args, reply)
+	return reply, err
+}
+
+func (c *walkCounter) Eval(ctx context.Context, src string, keys, args []string) (any, error) {
+	reply, err := c.PatientConn.Eval(ctx, src, keys, args)
+	c.note(keys, args, reply)
+	return reply, err
+}
+
+func (c *walkCounter) Scan(ctx context.Context, match string) iter.Seq2[string, error] {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.counts.walks++
+	return c.PatientConn.Scan(ctx, match)
+}
+
+func (c *walkCounter) note(keys, args []string, reply any) {
+	page, _ := reply.([]any)
+	if len(keys) > 0 || len(args) < 2 || !strings.HasSuffix(args[1], "*") || page == nil {
+		return
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if args[0] == "0" {
+		c.counts.walks++
+	}
+	c.counts.steps++
+	c.counts.keys += len(page[2].([]any))
+	c.counts.mostBytes = max(c.counts.mostBytes, flushtest.ReplySize(page[2]))
+}
+
+// reset returns the counts, and starts them again.
+func (c *walkCounter) reset() walkCounts {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	counts := c.counts
+	c.counts = walkCounts{}
+	return counts
+}
+
+// counterMappings returns mappings that take the keys a:{id}, b:{id} and so on into tables with these letters.
+func counterMappings(n int) (mappings []flush.Mapping) {
+	for i := range n {
+		name := string(rune('a' + i))
+		mappings = append(mappings, flush.Mapping{
+			Keys: name + ":{id}", Source: flush.Strings, Take: true, Table: name, Create: true,
+			Key:     []flush.Column{{Name: "id", Type: flush.Text}},
+			Columns: []flush.Column{{Name: "n", Type: flush.Int64, Merge: flush.Add}},
+		})
+	}
+	return mappings
+}
+
+// runCountedWorker starts a worker, and waits for its first scans. With the interval of an hour, it scans only on request.
+func runCountedWorker(w *flushtest.World, interval time.Duration) *walkCounter {
+	w.T.Helper()
+	counter := &walkCounter{PatientConn: w.Conn}
+	engine := w.NewEngine(counter, func(cfg *flush.Config) { cfg.Interval = interval })
+	locks := w.NewLocks(lockkeeper.Config{Label: "counted"})
+	ctx, cancel := context.WithCancel(context.Background())
+	var running sync.WaitGroup
+	running.Go(func() { _ = engine.Run(ctx, locks) }) // it ends with the error of ctx
+	w.T.Cleanup(func() {
+		cancel()
+		running.Wait()
+	})
+	w.AwaitStatus("all mappings are scanned", func(s flush.Status) bool {
+		return len(s.Members) == 1 && len(s.Members[0].Scans) == len(w.Config.Mappings)
+	})
+	return counter
+}
+
+// lastScan returns what the worker has last reported of a mapping.
+func lastScan(w *flushtest.World, table string) flush.ScanResult {
+	w.T.Helper()
+	scans := w.ReadStatus().Members[0].Scans
+	return scans[slices.IndexFunc(scans, func(scan flush.ScanResult) bool { return scan.Table == table })]
+}
+
+func TestAllKindsOfScansShareAWalk(t *testing.T) {
+	t.Parallel()
+	test := func(t *testing.T, rdb redis.UniversalClient) {
+		mappings := counterMappings(20)
+		mappings[2].Scan = time.Hour
+		mappings[3].KeepKeys = true
+		mappings[4].Changed = "changes"
+		w := flushtest.NewWorld(t, rdb, append(mappings, flushtest.ScannedPlayers())...)
+		w.Do("SET", ":1:t:7", 1)
+		counter := runCountedWorker(w, time.Hour)
+		if walks := counter.reset().walks; walks != 1 {
+			t.Errorf("%d walks at the start, want 1", walks)
+		}
+		w.Do("HSET", "player:1", "name", "Ann")
+		for _, m := range mappings[:5] {
+			w.Do("INCRBY", m.Table+":1", 5)
+		}
+		w.AwaitScans()
+		if walks := counter.reset().walks; walks != 1 {
+			t.Errorf("%d walks for a drain, want 1", walks)
+		}
+		for _, m := range mappings[:5] {
+			w.WantRows("SELECT id, n FROM "+m.Table, "1 5")
+		}
+		if scan := lastScan(w, "player"); scan.Changed != 1 {
+			t.Errorf("%+v, want a changed key", scan)
+		}
+		if scan := lastScan(w, "t"); !strings.Contains(scan.WhyNoKeys, `differs only by the prefix ":1:"`) {
+			t.Errorf("%+v, want the similar key", scan)
+		}
+	}
+	t.Run("one server", func(t *testing.T) { test(t, flushtest.StartRedis(t)) })
+	t.Run("a cluster", func(t *testing.T) {
+		testcost.Long(t, "the other tests that write a witness to each slot")
+		c := redistest.ClusterOf(t, redistest.StartCluster(t, 3, 0))
+		rdb := redis.NewClusterClient(&redis.ClusterOptions{Addrs: c.Addrs(), ContextTimeoutEnabled: true, ReadTimeout: flushtest.Watchdog, DialTimeout: flushtest.Watchdog})
+		t.Cleanup(func() { _ = rdb.Close() })
+		test(t, rdb)
+	})
+}
+
+func TestFollowedMappingsBeginWithOneWalk(t *testing.T) {
+	t.Parallel()
+	mappings := counterMappings(20)
+	for i := range mappings {
+		mappings[i].Follow = true
+	}
+	w := flushtest.NewWorld(t, flushtest.StartRedis(t), mappings...)
+	if walks := runCountedWorker(w, time.Hour).reset().walks; walks != 1 {
+		t.Errorf("%d walks, want 1", walks)
+	}
+}
+
+func TestFixedKeysNeedNoWalk(t *testing.T) {
+	t.Parallel()
+	w := flushtest.NewWorld(t, flushtest.StartRedis(t), flushtest.LogQueue())
+	w.Do("RPUSH", "log", "first")
+	counter := runCountedWorker(w, time.Hour)
+	w.Do("RPUSH", "log", "second")
+	w.AwaitScans()
+	w.WantRows(flushtest.SelectLines, "first;second")
+	if walks := counter.reset().walks; walks != 0 {
+		t.Errorf("%d walks, want none", walks)
+	}
+}
+
+// setKeys sets n keys with a prefix to 1.
+func setKeys(w *flushtest.World, prefix string, n int) {
+	w.T.Helper()
+	w.Do("EVAL", "for i = 1, ARGV[2] do redis.call('SET', ARGV[1] .. i, 1) end", 0, prefix, n)
+}
+
+// The paused mapping has more keys than a walk keeps for it, so it walks alone.
+func TestPausedBacklogHoldsUpNoOtherMapping(t *testing.T) {
+	testcost.Bulk(t)
+	t.Parallel()
+	const keys = 6000
+	mappings, prefix := counterMappings(2), strings.Repeat("a", 2000)
+	mappings[0].Keys = prefix + "{id}"
+	w := flushtest.NewWorld(t, flushtest.StartRedis(t), mappings...)
+	counter := runCountedWorker(w, time.Hour)
+	e := w.NewEngine(w.Conn, nil)
+	w.Must(e.Pause(t.Context(), flush.Pause{Table: "a", Reason: "a migration"}))
+	setKeys(w, prefix, keys)
+	counter.reset()
+	for look := 1; look <= 2; look++ {
+		setKeys(w, "b:", 100)
+		w.Must(e.Now(t.Context()))
+		w.AwaitRows("SELECT count(*), sum(n) FROM b", fmt.Sprint("100 ", 100*look))
+	}
+	w.Must(e.Resume(t.Context(), "a"))
+	w.AwaitScans()
+	w.WantRows("SELECT count(*), sum(n) FROM a", fmt.Sprint(keys, " ", keys))
+	if walks := counter.reset().walks; walks != 5 {
+		t.Errorf("%d walks, want one for each look, one for the large mapping, and one for the drain of each mapping", walks)
+	}
+}
+
+func TestStepsOfAWalk(t *testing.T) {
+	testcost.Bulk(t)
+	t.Parallel()
+	const others = 44_000
+	w := flushtest.NewWorld(t, flushtest.StartRedis(t), counterMappings(20)...)
+	setKeys(w, "a:", 100)
+	setKeys(w, "other:", others)
+	counter := &walkCounter{PatientConn: w.Conn}
+	walk := func(patterns ...string) walkCounts {
+		t.Helper()
+		e := w.NewEngine(counter, func(cfg *flush.Config) {
+			cfg.Mappings = counterMappings(len(patterns))
+			for i, pattern := range patterns {
+				cfg.Mappings[i].Keys, cfg.Mappings[i].Take = pattern, false
+				cfg.Mappings[i].Columns[0].Merge = ""
+			}
+		})
+		_, err := e.Resync(t.Context(), "", nil)
+		w.Must(err)
+		return counter.reset()
+	}
+	var twenty []string
+	for _, m := range w.Config.Mappings {
+		twenty = append(twenty, m.Keys)
+	}
+	for _, c := range []struct {
+		patterns []string
+		keys     int
+	}{
+		{[]string{"a:{id}"}, 100},
+		{twenty, 100},
+		{[]string{"other:{id}:views", "{id}:likes", "a:{id}"}, 100},
+		{[]string{"other:{id}"}, others},
+	} {
+		w.Do("DEL", w.Keys().Dirty, w.Keys().Versions)
+		if got := walk(c.patterns...); got.steps != 10 || got.keys != c.keys {
+			t.Errorf("%q: %+v, want 10 steps and %d keys", c.patterns, got, c.keys)
+		}
+	}
+	w.Do("FLUSHALL")
+	setKeys(w, "a:"+strings.Repeat("x", 1000), 5000)
+	if got := walk("a:{id}"); got.keys != 5000 || got.mostBytes > 600<<10 {
+		t.Errorf("long keys: %+v, want 5000 keys in steps of about 512 KiB", got)
+	}
+}

@@ -1,0 +1,51 @@
+package scan_test
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/flush"
+	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
+)
+
+// TestGrowingQueueStaysBehind: the backlog does not vanish at the end of a sweep that has left more than it took.
+func TestGrowingQueueStaysBehind(t *testing.T) {
+	t.Parallel()
+	rdb, writing, goOn := flushtest.StartRedis(t), make(chan struct{}, 1), make(chan struct{})
+	w := flushtest.NewWorld(t, rdb, flush.Mapping{
+		Keys: "log", Source: flush.Lists, Take: true, Name: "log", Values: []flush.Column{{Name: "line", Type: flush.Text}},
+		Func: func(ctx context.Context, _ *sql.Tx, _ []flush.Entry) error {
+			for {
+				select {
+				case writing <- struct{}{}:
+				case <-goOn:
+					return nil
+				case <-ctx.Done():
+					return ctx.Err()
+				}
+			}
+		},
+	})
+	w.Must(rdb.RPush(t.Context(), "log", "first").Err())
+	e := w.NewEngine(w.Conn, func(c *flush.Config) { c.Interval = time.Hour })
+	locks, err := lockkeeper.New(w.Conn, lockkeeper.Config{TTL: time.Hour})
+	w.Must(err)
+	ctx, stop := context.WithCancel(t.Context())
+	ended := make(chan error)
+	go func() { ended <- errors.Join(e.Run(ctx, locks), locks.Close(t.Context())) }()
+	defer func() { stop(); <-ended }()
+
+	<-writing
+	w.Must(rdb.RPush(t.Context(), "log", slices.Repeat([]string{"later"}, 1000)).Err())
+	w.AwaitStatus("the sweep is late", func(s flush.Status) bool { return s.Oldest >= time.Second })
+	close(goOn)
+	w.AwaitStatus("the sweep has ended", func(s flush.Status) bool { return len(s.Members[0].Scans) == 1 })
+	if s, err := e.Status(t.Context()); err != nil || s.Backlogs[0].Entries != 1000 || s.Oldest < time.Second {
+		t.Errorf("the backlogs are %+v: %v", s.Backlogs, err)
+	}
+}

@@ -1,0 +1,334 @@
+package sink_test
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"net/url"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/lockkeeper/lockkeeper/flush"
+	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
+	"github.com/lockkeeper/lockkeeper/internal/store"
+	"github.com/lockkeeper/lockkeeper/internal/storetest"
+	"github.com/lockkeeper/lockkeeper/internal/testcost"
+	"github.com/lockkeeper/lockkeeper/sqlfence"
+)
+
+func TestSinkCheck(t *testing.T) {
+	t.Parallel()
+	flushtest.OnEachDatabase(t, func(t *testing.T, w *flushtest.World) {
+		check := func() error { return errors.Join(w.Sink.Check(t.Context()), w.Sink.CheckTables(t.Context())) }
+		if err := check(); err != nil {
+			t.Error(err)
+		}
+		for _, tt := range []struct{ change, want string }{
+			{"ALTER TABLE player DROP COLUMN score", "score"},
+			{"DROP TABLE player", "player"},
+			{"DROP TABLE lockkeeper_fence", "apply the migration"},
+		} {
+			storetest.Exec(t, w.DB, tt.change)
+			if err := check(); err == nil || !strings.Contains(err.Error(), tt.want) {
+				t.Errorf("after %s: %v; want an error with %q", tt.change, err, tt.want)
+			}
+		}
+	})
+}
+
+// TestTableDoesNotFit: the check names a column that can never be written, with the remedy.
+func TestTableDoesNotFit(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct{ place, tables, column, want string }{
+		{"PostgreSQL", "CREATE TABLE old (id BIGINT PRIMARY KEY, v inet" + flushtest.VersionColumn, "v int64", `the column "v" of the table "old" is of the type inet, which does not take the mapping's type int64: write text in the mapping`},
+		{"PostgreSQL", "CREATE TABLE old (id BIGINT PRIMARY KEY, v timestamptz" + flushtest.VersionColumn, "v int64", "write timestamp in the mapping"},
+		{"PostgreSQL", "CREATE TABLE old (id BIGINT PRIMARY KEY, v bytea" + flushtest.VersionColumn, "v text", "write bytes in the mapping"},
+		{"PostgreSQL", "CREATE TABLE old (id BIGINT PRIMARY KEY, v text" + flushtest.VersionColumn, "v bytes", "write text in the mapping"},
+		{"PostgreSQL", "CREATE TABLE old (id BIGINT PRIMARY KEY, v boolean" + flushtest.VersionColumn, "v int64", "write bool in the mapping"},
+		{"PostgreSQL", "CREATE TABLE old (id BIGINT PRIMARY KEY, w INT, v INT GENERATED ALWAYS AS (w + 1) STORED" + flushtest.VersionColumn, "v int64", `the column "v" of the table "old" is computed`},
+		{"PostgreSQL", "CREATE TABLE old (id BIGINT PRIMARY KEY, v INT GENERATED ALWAYS AS IDENTITY" + flushtest.VersionColumn, "v int64", "take it out of the mapping"},
+		{"PostgreSQL", "CREATE TABLE old (id BIGINT PRIMARY KEY, v text, w text NOT NULL" + flushtest.VersionColumn, "v text", `the column "w" of the table "old" is NOT NULL`},
+		{"PostgreSQL", "CREATE TABLE base (id BIGINT PRIMARY KEY, v text" + flushtest.VersionColumn + "; CREATE VIEW old AS SELECT * FROM base", "v text", "is a view"},
+		{"PostgreSQL", `CREATE TABLE "Old" (id BIGINT PRIMARY KEY, v text` + flushtest.VersionColumn, "v text", `there is no table "old", but "Old"`},
+		{"PostgreSQL", `CREATE TABLE old (id BIGINT PRIMARY KEY, "V" text` + flushtest.VersionColumn, "v text", `has no column "v", but "V"`},
+		{"PostgreSQL", "CREATE TABLE old (id BIGINT PRIMARY KEY, v text" + flushtest.VersionColumn, "V text", `has no column "V", but "v"`},
+		{"MariaDB", "CREATE TABLE old (id BIGINT PRIMARY KEY, v INT" + flushtest.VersionColumn, "v timestamp", "is of the type int(11), which does not take the mapping's type timestamp: write int64 in the mapping"},
+		{"MariaDB", "CREATE TABLE old (id BIGINT PRIMARY KEY, v BIT(8)" + flushtest.VersionColumn, "v text", "write uint64 in the mapping"},
+		{"MariaDB", "CREATE TABLE old (id BIGINT PRIMARY KEY, w INT, v INT AS (w + 1) VIRTUAL" + flushtest.VersionColumn, "v int64", `the column "v" of the table "old" is computed`},
+		{"MariaDB", "CREATE TABLE old (id BIGINT PRIMARY KEY, w INT, v INT AS (w + 1) STORED" + flushtest.VersionColumn, "v int64", `the column "v" of the table "old" is computed`},
+		{"MariaDB", "CREATE TABLE base (id BIGINT PRIMARY KEY, v text" + flushtest.VersionColumn + "; CREATE VIEW old AS SELECT * FROM base", "v text", "is a view"},
+		{"MySQL", "CREATE TABLE old (id BIGINT PRIMARY KEY, v INT" + flushtest.VersionColumn, "v timestamp", "is of the type int, which does not take the mapping's type timestamp: write int64 in the mapping"},
+		{"MySQL", "CREATE TABLE old (id BIGINT PRIMARY KEY, v BIT(8)" + flushtest.VersionColumn, "v text", "write uint64 in the mapping"},
+		{"MySQL", "CREATE TABLE old (id BIGINT PRIMARY KEY, v JSON" + flushtest.VersionColumn, "v bytes", "write json in the mapping"},
+		{"MySQL", "CREATE TABLE old (id BIGINT PRIMARY KEY, w INT, v INT AS (w + 1)" + flushtest.VersionColumn, "v int64", `the column "v" of the table "old" is computed`},
+		{"MySQL", "CREATE TABLE base (id BIGINT PRIMARY KEY, v text" + flushtest.VersionColumn + "; CREATE VIEW old AS SELECT * FROM base", "v text", "is a view"},
+		{"MySQL", "CREATE TABLE old (id BIGINT PRIMARY KEY, v text, w INT NOT NULL INVISIBLE" + flushtest.VersionColumn, "v text", `the column "w" of the table "old" is NOT NULL`},
+		{"MySQL", "SET sql_generate_invisible_primary_key = 1; CREATE TABLE old (id BIGINT, v text" + flushtest.VersionColumn, "v text", `has the primary key (my_row_id), and the mapping has the key (id)`},
+		{"SQLite", "CREATE TABLE old (id INTEGER PRIMARY KEY, w INT, v INT AS (w + 1)" + flushtest.VersionColumn, "v int64", `the column "v" of the table "old" is computed`},
+		{"SQLite", "CREATE TABLE old (id INTEGER PRIMARY KEY, w INT, v INT AS (w + 1) STORED" + flushtest.VersionColumn, "v int64", `the column "v" of the table "old" is computed`},
+		{"SQLite", "CREATE TABLE base (id INTEGER PRIMARY KEY, v text" + flushtest.VersionColumn + "; CREATE VIEW old AS SELECT * FROM base", "v text", "is a view"},
+	} {
+		t.Run(c.want, func(t *testing.T) {
+			p := storetest.NewPlace(t, c.place)
+			db := p.Open(t)
+			for statement := range strings.SplitSeq(c.tables, "; ") {
+				storetest.Exec(t, db, statement)
+			}
+			name, typ, _ := strings.Cut(c.column, " ")
+			sink, err := flush.NewSQL(db, p.Kind, []flush.Mapping{flushtest.OneColumnMapping("old", flush.Int64, name, flush.Type(typ))})
+			if err != nil {
+				t.Fatal(err)
+			}
+			if err := sink.CheckTables(t.Context()); err == nil || !strings.Contains(err.Error(), c.want) || strings.Contains(err.Error(), "\n") {
+				t.Errorf("%s: got %v", c.tables, err)
+			}
+		})
+	}
+}
+
+// TestTableCannotBeWritten: a table has the right columns, but this user, or an upsert, can't write to it.
+func TestTableCannotBeWritten(t *testing.T) {
+	const table = "CREATE TABLE old (id BIGINT PRIMARY KEY, v text" + flushtest.VersionColumn
+	for _, c := range []struct{ what, place, statements, code string }{
+		{"rights", "PostgreSQL", "DROP ROLE IF EXISTS reader; CREATE ROLE reader LOGIN; GRANT SELECT, INSERT ON old TO reader", "42501"},
+		{"rights", "MariaDB", "CREATE OR REPLACE USER reader IDENTIFIED BY 'pw'; GRANT SELECT, INSERT ON old TO reader", "1142"},
+		{"rights", "MySQL", "DROP USER IF EXISTS reader; CREATE USER reader IDENTIFIED BY 'pw'; GRANT SELECT, INSERT ON old TO reader", "1142"},
+		{"rules", "PostgreSQL", "DROP ROLE IF EXISTS reader; CREATE ROLE reader LOGIN; GRANT ALL ON old TO reader; CREATE RULE r AS ON INSERT TO old DO ALSO SELECT 1", "0A000"},
+	} {
+		t.Run(c.place+" "+c.what, func(t *testing.T) {
+			p := storetest.NewPlace(t, c.place)
+			admin := p.Open(t)
+			for statement := range strings.SplitSeq(table+"; "+c.statements, "; ") {
+				storetest.Exec(t, admin, statement)
+			}
+			u, err := url.Parse(p.URL)
+			if err != nil {
+				t.Fatal(err)
+			}
+			u.User = url.UserPassword("reader", "pw")
+			p.URL = u.String()
+			sink, err := flush.NewSQL(p.Open(t), p.Kind, []flush.Mapping{flushtest.OneColumnMapping("old", flush.Int64, "v", flush.Text)})
+			if err != nil {
+				t.Fatal(err)
+			}
+			sink.Codes(store.ErrorCode)
+			if err := sink.CheckTables(t.Context()); err != nil {
+				t.Error(err)
+			}
+			if err := sink.CheckWrites(t.Context()); store.ErrorCode(err) != c.code || !strings.Contains(err.Error(), `write to the table "old"`) {
+				t.Errorf("got %v, want the code %s", err, c.code)
+			}
+			storetest.Exec(t, admin, "DROP TABLE old") // also drops the rights
+		})
+	}
+}
+
+// TestKeysOfOneRow: a key column can have one row for different keys. The check names it with a remedy. It is
+// still written, but no row of an existing key is deleted. After the remedy each key has its row.
+func TestKeysOfOneRow(t *testing.T) {
+	testcost.Bulk(t)
+	t.Parallel()
+	type column struct {
+		declared string
+		typ      flush.Type
+		ids      [2]string
+		want     string
+	}
+	columns := map[string][]column{"PostgreSQL": {
+		{"inet", flush.Text, [2]string{"2001:DB8::1", "2001:db8::1"}, "is of the type inet, "},
+		{"inet", flush.Text, [2]string{"10.0.0.1", "10.0.0.1/32"}, "is of the type inet, "},
+		{"time", flush.Text, [2]string{"09:30", "09:30:00"}, "is of the type time without time zone, "},
+		{"citext", flush.Text, [2]string{"Ann", "ann"}, "is of the type citext, "},
+		{"numeric(9,2)", flush.Text, [2]string{"7", "7.0"}, "is of the type numeric(9,2), "},
+		{"double precision", flush.Int64, [2]string{"9007199254740993", "9007199254740992"}, "is of the type double precision, "},
+		{"text COLLATE nocase", flush.Text, [2]string{"Ann", "ann"}, `has the collation "nocase", `},
+		{"integer", flush.Text, [2]string{"07", "7"}, "write int64 in the mapping"},
+	}, "MariaDB": {
+		{"INET6", flush.Text, [2]string{"2001:DB8::1", "2001:db8::1"}, "is of the type inet6, "},
+		{"TIME", flush.Text, [2]string{"09:30", "09:30:00"}, "is of the type time, "},
+		{"SET('a','b')", flush.Text, [2]string{"a,b", "b,a"}, "is of the type set('a','b'), "},
+		{"YEAR", flush.Int64, [2]string{"26", "2026"}, "is of the type year(4), "},
+		{"VARCHAR(5) COLLATE utf8mb4_general_ci", flush.Text, [2]string{"Ann", "ann"}, "has the collation utf8mb4_general_ci, "},
+		{"VARCHAR(5) COLLATE utf8mb4_general_ci", flush.Bytes, [2]string{"Ann", "ann"}, "has the collation utf8mb4_general_ci, "},
+		{"INT UNSIGNED", flush.Text, [2]string{"07", "7"}, "is of the type int(10) unsigned, "},
+		{"DATE", flush.Text, [2]string{"2026-7-1", "2026-07-01"}, "is of the type date, "},
+	}, "MySQL": {
+		{"TIME", flush.Text, [2]string{"09:30", "09:30:00"}, "is of the type time, "},
+		{"SET('a','b')", flush.Text, [2]string{"a,b", "b,a"}, "is of the type set('a','b'), "},
+		{"YEAR", flush.Int64, [2]string{"26", "2026"}, "is of the type year, "},
+		{"VARCHAR(5)", flush.Text, [2]string{"Ann", "änn"}, "has the collation utf8mb4_0900_ai_ci, "},
+		{"VARCHAR(5) COLLATE utf8mb4_bin", flush.Text, [2]string{"Ann", "Ann "}, "has the collation utf8mb4_bin, "},
+		{"INT UNSIGNED", flush.Text, [2]string{"07", "7"}, "is of the type int unsigned, "},
+		{"DATE", flush.Text, [2]string{"2026-7-1", "2026-07-01"}, "is of the type date, "},
+	}, "SQLite": {
+		{"TEXT COLLATE NOCASE", flush.Text, [2]string{"Ann", "ann"}, "has the collation NOCASE "},
+		{"REAL", flush.Int64, [2]string{"9007199254740993", "9007199254740992"}, "is of the type REAL, "},
+	}}
+	storetest.On(t, storetest.Kinds, func(t *testing.T, p storetest.Place) {
+		_, place, _ := strings.Cut(t.Name(), "/")
+		db := p.Open(t)
+		if p.Kind == sqlfence.Postgres {
+			storetest.Exec(t, db, "CREATE EXTENSION citext")
+			storetest.Exec(t, db, "CREATE COLLATION nocase (provider = icu, locale = 'und-u-ks-level2', deterministic = false)")
+		}
+		var mappings []flush.Mapping
+		for i, c := range columns[place] {
+			m := flushtest.OneColumnMapping(fmt.Sprint("one", i), c.typ, "v", flush.Text)
+			m.Keys, m.Scan, m.ScanDeletes = m.Table+":{id*}", time.Hour, 1
+			mappings = append(mappings, m)
+			storetest.Exec(t, db, "CREATE TABLE "+m.Table+" (id "+c.declared+" NOT NULL PRIMARY KEY, v TEXT"+flushtest.VersionColumn)
+		}
+		w := flushtest.NewWorldOn(t, p, flushtest.StartRedis(t), mappings...)
+		for i, c := range columns[place] {
+			table := mappings[i].Table
+			w.SetMarked(table+":"+c.ids[0], "v", "x")
+			w.Pass()
+			w.SetMarked(table+":"+c.ids[1], "v", "x")
+			w.Pass()
+			w.WantRows("SELECT count(*) FROM "+table, "1")
+			_, err := w.NewEngine(w.Conn, nil).Verify(t.Context(), w.Sink, flush.VerifyOptions{Table: table, Repair: true, Deletes: 1})
+			if err == nil || !strings.Contains(err.Error(), c.want) {
+				t.Errorf("%s as %s: verify: got %v, want %q", c.declared, c.typ, err, c.want)
+				continue
+			}
+			wantNoScanDeletes(w, table, c.ids[0], c.want)
+			refused := w.Sink.CheckTables(t.Context())
+			if c.typ == flush.Bytes && strings.Contains(fmt.Sprint(refused), "table "+table+" ") {
+				t.Errorf("a bytes key, which the first release accepts, is refused: %v", refused)
+			}
+			warned, lerr := w.Sink.Losses(t.Context())
+			if told := fmt.Sprint(refused, warned); lerr != nil || !strings.Contains(told, errors.Unwrap(err).Error()) {
+				t.Errorf("%s as %s: check: got %s, %v, want %v", c.declared, c.typ, told, lerr, err)
+			}
+			_, remedy, found := strings.Cut(err.Error(), ": ALTER TABLE ")
+			if !found {
+				continue
+			}
+			storetest.Exec(t, db, "ALTER TABLE "+remedy)
+			o := flush.VerifyOptions{Table: table, Repair: true, Deletes: 1}
+			for range 2 { // the first run marks the missing rows
+				if _, err := w.NewEngine(w.Conn, nil).Verify(t.Context(), w.Sink, o); err != nil {
+					t.Errorf("%s as %s: after the remedy: %v", c.declared, c.typ, err)
+				}
+				w.Pass()
+			}
+			w.WantRows("SELECT count(*) FROM "+table, "2")
+		}
+	})
+}
+
+// wantNoScanDeletes checks that a scan leaves the row of a missing key, because another key has the same row.
+func wantNoScanDeletes(w *flushtest.World, table, id, want string) {
+	w.T.Helper()
+	e := w.NewEngine(w.Conn, nil)
+	if _, err := e.Scan(w.T.Context(), table); err != nil {
+		w.T.Error(err)
+	}
+	w.Do("DEL", table+":"+id)
+	if result, err := e.Scan(w.T.Context(), table); err == nil || !strings.Contains(err.Error(), want) || result.Gone != 1 || result.Deleted != 0 {
+		w.T.Errorf("scan of %s: %+v, %v; want %q", table, result, err, want)
+	}
+	w.Pass()
+	w.WantRows("SELECT count(*) FROM "+table, "1")
+	w.Do("HSET", table+":"+id, "v", "x")
+}
+
+// TestLosses: the check names the columns of an existing table that round without an error, or read a text
+// by their own rules.
+func TestLosses(t *testing.T) {
+	m := flush.Mapping{Keys: "l:{id}", Table: "lossy", Key: []flush.Column{{Name: "id", Type: flush.Int64}}}
+	for name, typ := range map[string]flush.Type{"at": "timestamp(s)", "day": flush.Timestamp, "price": flush.Decimal(12, 4), "ranking": flush.Float64,
+		"whole": flush.Decimal(10, 0), "exact": flush.Decimal(9, 2), "half": flush.Float64, "late": flush.Timestamp, "lengthy": flush.Decimal(18, 2), "short": flush.Decimal(5, 2), "born": flush.Text, "tax": flush.Text, "logged": flush.Text} {
+		m.Columns = append(m.Columns, flush.Column{Name: name, Type: typ})
+	}
+	slices.SortFunc(m.Columns, func(a, b flush.Column) int { return cmp.Compare(a.Name, b.Name) })
+	flushtest.OnEachDatabase(t, func(t *testing.T, w *flushtest.World) {
+		at, price, want := "DATETIME", "DECIMAL(10,2)", []string{`"at" of the table "lossy" is `, "write date in the mapping", "keeps 6 digits", "keeps the day only", "keeps 15 digits", "write timestamp in the mapping", "no room for more than 2 digits", "rounds numbers to 0 digits", "no room for more than 3 digits"}
+		switch w.Place.Kind {
+		case sqlfence.Postgres:
+			storetest.Exec(t, w.DB, "CREATE DOMAIN cents AS DECIMAL(10,2)")
+			at, price = "TIMESTAMP(0)", "cents"
+		case sqlfence.SQLite:
+			want = slices.Repeat([]string{"gets times as texts"}, 2)
+		}
+		storetest.Exec(t, w.DB, "CREATE TABLE lossy (id BIGINT PRIMARY KEY, at "+at+", day TIMESTAMP(6), price "+price+`, ranking INTEGER, whole BIGINT, exact DECIMAL(10,2),
+			half FLOAT(20), late DATE, lengthy DOUBLE PRECISION, short FLOAT(20), born DATE, tax DECIMAL(8,3), logged TIMESTAMP(6) NULL, lockkeeper_version BIGINT NOT NULL)`)
+		list, err := w.Sink.Losses(t.Context())
+		if err != nil || len(list) != len(want) {
+			t.Fatalf("%q, %v; want %q", list, err, want)
+		}
+		for i, part := range want {
+			if !strings.Contains(list[i], part) {
+				t.Errorf("%q; want %q", list[i], part)
+			}
+		}
+	}, m)
+}
+
+func TestLossesOfSpellingOnSQLite(t *testing.T) {
+	w := flushtest.NewWorld(t, flushtest.StartMiniredis(t), flushtest.OneColumnMapping("old", flush.UUID, "v", flush.Timestamp))
+	w.Exec("CREATE TABLE old (id char(32) PRIMARY KEY, v DATETIME" + flushtest.VersionColumn)
+	losses, err := w.Sink.Losses(t.Context())
+	if err != nil || len(losses) != 2 || !strings.Contains(losses[0], "with dashes") || !strings.Contains(losses[1], "gets times as texts") {
+		t.Errorf("the losses are %q, %v", losses, err)
+	}
+}
+
+// TestSharedTableWarnings: the checks say that whole rows are made and deleted, and leave the table's rules alone.
+func TestSharedTableWarnings(t *testing.T) {
+	flushtest.OnEachDatabase(t, func(t *testing.T, w *flushtest.World) {
+		w.Exec("CREATE TABLE account (id VARCHAR(20) PRIMARY KEY, v BIGINT, password TEXT NOT NULL, email VARCHAR(50) UNIQUE"+flushtest.VersionColumn,
+			"CREATE TABLE post (author VARCHAR(20), FOREIGN KEY (author) REFERENCES account (id) ON DELETE CASCADE)")
+		effects, err := w.Sink.SideEffects(t.Context())
+		if err != nil || len(effects) != 2 || !strings.Contains(effects[0], "(password, email), but the flush makes and deletes whole rows") || !strings.Contains(effects[1], `"post"`) {
+			t.Errorf("%q, %v", effects, err)
+		}
+		err = w.Sink.CheckTables(t.Context())
+		if err == nil || regexp.MustCompile(`(?i)a default|drop|alter`).MatchString(err.Error()) {
+			t.Error(err)
+		}
+	}, flushtest.OneColumnMapping("account", flush.Text, "v", flush.Int64), flushtest.Players())
+}
+
+func TestZoneOfDatabaseIsNoticed(t *testing.T) {
+	t.Parallel()
+	flushtest.OnDatabases(t, []string{"PostgreSQL"}, func(t *testing.T, w *flushtest.World) {
+		w.CreateVisits()
+		w.Exec(fmt.Sprintf(`ALTER DATABASE "%s" SET TimeZone = 'Asia/Shanghai'`, flushtest.QueryText(t, w.DB, "SELECT current_database()")))
+		w.DB = w.Place.Open(t)
+		for storedIn, want := range map[string]int{"Asia/Shanghai": 0, "UTC": 0, "": 3} {
+			m := flushtest.Visits()
+			m.Columns[2].Zone = "Asia/Shanghai"
+			for i := range m.Columns {
+				m.Columns[i].StoredIn = storedIn
+			}
+			w.EditMappings(m)
+			losses, err := w.Sink.Losses(t.Context())
+			w.Must(err)
+			refusal := w.Sink.CheckZones(t.Context())
+			if strings.Count(fmt.Sprint(losses), "time zone is Asia/Shanghai") != want || (refusal != nil) != (want > 0) {
+				t.Errorf("with stored_in: %q, the losses are %q, and the zones have %v", storedIn, losses, refusal)
+			}
+		}
+	}, flushtest.Visits())
+}
+
+func TestLocalTimeForMomentInStatementIsNoticed(t *testing.T) {
+	t.Parallel()
+	flushtest.OnDatabases(t, []string{"MariaDB"}, func(t *testing.T, w *flushtest.World) {
+		w.CreateVisits()
+		for column, want := range map[string]int{"wall": 0, "moment": 1} {
+			w.EditMappings(flush.Mapping{
+				Keys: "new:{id}", Name: "new", Take: true, Values: flushtest.Visits().Columns[:1], SQL: []string{"UPDATE visit SET " + column + " = :wall"},
+			})
+			losses, err := w.Sink.Losses(t.Context())
+			w.Must(err)
+			if strings.Count(fmt.Sprint(losses), "remove its stored_in") != want {
+				t.Errorf("for the column %s, the losses are %q", column, losses)
+			}
+		}
+	}, flushtest.Visits())
+}

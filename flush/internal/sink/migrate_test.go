@@ -1,0 +1,95 @@
+package sink_test
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"sync"
+	"testing"
+
+	"github.com/lockkeeper/lockkeeper/flush"
+	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
+	"github.com/lockkeeper/lockkeeper/internal/storetest"
+)
+
+func TestSinkMigration(t *testing.T) {
+	t.Parallel()
+	other := flushtest.Players()
+	other.Keys, other.Table, other.Create = "x:{id}", "elsewhere", false
+	w := flushtest.NewWorld(t, flushtest.StartMiniredis(t), flushtest.Players(), other)
+	printed := storetest.OpenFile(t, storetest.NewFile(t))
+	storetest.Exec(t, printed, w.Sink.Migration())
+	if a, p := w.Place.Schema(t, w.DB), w.Place.Schema(t, printed); a != p || !strings.Contains(a, "player") || strings.Contains(a, "elsewhere") {
+		t.Errorf("applied:\n%s\nprinted:\n%s", a, p)
+	}
+	if err := w.Sink.Migrate(t.Context()); err != nil {
+		t.Errorf("again: %v", err)
+	}
+	if err := w.Sink.CheckTables(t.Context()); err == nil || !strings.Contains(err.Error(), "elsewhere") {
+		t.Errorf("without the table that Migrate does not create: %v", err)
+	}
+}
+
+// TestMigrateAtOnce: processes that create the tables at the same time do not fail.
+func TestMigrateAtOnce(t *testing.T) {
+	t.Parallel()
+	flushtest.OnEachDatabase(t, func(t *testing.T, w *flushtest.World) {
+		var all sync.WaitGroup
+		for range 8 {
+			all.Go(func() {
+				if err := w.NewSink(w.Place.Open(t)).Migrate(t.Context()); err != nil {
+					t.Error(err)
+				}
+			})
+			_, _ = w.DB.Exec("DROP TABLE IF EXISTS player") // another process may create it at the same time
+		}
+		all.Wait()
+		if err := errors.Join(w.Sink.Migrate(t.Context()), w.Sink.CheckTables(t.Context())); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+// TestSQLiteTypes: a table that Lockkeeper creates refuses values of other types. It is not STRICT, because
+// only SQLite since 3.37 has such tables (https://www.sqlite.org/releaselog/3_37_2.html).
+func TestSQLiteTypes(t *testing.T) {
+	p := storetest.NewPlace(t, "SQLite")
+	m := flush.Mapping{Keys: "a:{id}", Table: "a", Create: true, Key: []flush.Column{{Name: "id", Type: flush.Int64}}, Columns: []flush.Column{
+		{Name: "t", Type: flush.Text}, {Name: "b", Type: flush.Bytes}, {Name: "r", Type: flush.Float64}, {Name: "i", Type: flush.Int64}}}
+	w := flushtest.NewWorldOn(t, p, flushtest.StartMiniredis(t), m)
+	if schema := p.Schema(t, w.DB); strings.Contains(schema, "STRICT") {
+		t.Error(schema)
+	}
+	for values, good := range map[string]bool{
+		"1, 'x', x'61', 1.5, 9223372036854775807": true, "2, NULL, NULL, NULL, NULL": true, "3, '', x'', 1, -1": true, "4, 5, x'', '1', '7'": true, // numbers are converted, as in a STRICT table
+		"x'61', 'x', x'61', 1.5, 1": false, "11, x'61', x'61', 1.5, 1": false, "12, 'x', 'y', 1.5, 1": false, "13, 'x', 5, 1.5, 1": false,
+		"14, 'x', x'61', 'y', 1": false, "15, 'x', x'61', x'61', 1": false, "16, 'x', x'61', 1.5, 'y'": false, "17, 'x', x'61', 1.5, 1.5": false, "18, 'x', x'61', 1.5, x'61'": false, "19, 'x', x'61', 1.5, 1e300": false,
+	} {
+		if _, err := w.DB.ExecContext(t.Context(), "INSERT INTO a VALUES ("+values+", 0)"); (err == nil) != good {
+			t.Errorf("(%s): %v", values, err)
+		}
+	}
+}
+
+// pg_restore adds the keys after all rows: https://www.postgresql.org/docs/current/app-pgdump.html, --section.
+func TestOwnTableWithoutItsKey(t *testing.T) {
+	t.Parallel()
+	flushtest.OnEachDatabase(t, func(t *testing.T, w *flushtest.World) {
+		w.Pass()
+		for _, table := range []string{"lockkeeper_fence", "lockkeeper_taken", "lockkeeper_parked"} {
+			w.Exec("CREATE TABLE dump AS SELECT * FROM "+table, "DROP TABLE "+table, "ALTER TABLE dump RENAME TO "+table)
+			if table == "lockkeeper_fence" && !w.Place.IsMySQL() {
+				w.Do("HDEL", w.Keys().Control, "commit") // so the worker has to make sure that there is a checkpoint
+				if _, err := w.NewEngine(w.Conn, nil).Begin(t.Context(), storetest.NewHolder(2)); !strings.Contains(fmt.Sprint(err), "lacks its primary key") {
+					t.Errorf("a term has begun with %v", err)
+				}
+			}
+			_, remedy, isNoticed := strings.Cut(fmt.Sprint(w.Sink.Migrate(t.Context())), "and run ")
+			if !isNoticed {
+				t.Fatalf("Migrate has not noticed that %s lacks its key", table)
+			}
+			w.Exec(remedy)
+			w.Must(w.Sink.Migrate(t.Context()))
+		}
+	}, flushtest.LogQueue())
+}

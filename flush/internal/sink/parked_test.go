@@ -1,0 +1,81 @@
+package sink_test
+
+import (
+	"context"
+	"errors"
+	"testing"
+
+	"github.com/lockkeeper/lockkeeper/flush"
+	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
+	"github.com/lockkeeper/lockkeeper/internal/storetest"
+	"github.com/lockkeeper/lockkeeper/sqlfence"
+)
+
+func TestIncrementsForAMissingRowAddUp(t *testing.T) {
+	t.Parallel()
+	m := flush.Mapping{Keys: "stats:{id}", Take: true, Table: "stats", Write: flush.Update, Key: flushtest.Players().Key, Columns: []flush.Column{
+		{Name: "n", Type: flush.Int64, Merge: flush.Add}, {Name: "cost", Type: "decimal(10,2)", Merge: flush.Add},
+		{Name: "top", Type: flush.Int64, Merge: flush.Max}, {Name: "page", Type: flush.Text},
+	}}
+	flushtest.OnEachDatabase(t, func(t *testing.T, w *flushtest.World) {
+		storetest.Exec(t, w.DB, "CREATE TABLE stats (id bigint PRIMARY KEY, n bigint, cost decimal(10,2), top bigint, page varchar(9))")
+		s := w.NewSession()
+		for i, fields := range [][]any{{"n", 1, "top", 9, "page", "a"}, {"n", 2, "cost", "0.25", "top", 3, "page", "b"}, {"n", -7, "cost", "1.5", "page", "c"}} {
+			if i == 2 {
+				s = w.NewSession()
+			}
+			w.Do(append([]any{"HSET", "stats:1"}, fields...)...)
+			w.PassOf(s)
+		}
+		w.WantDirtyAndParked(0, 1)
+		w.WantRows("SELECT count(*) FROM lockkeeper_parked", "1")
+		storetest.Exec(t, w.DB, "INSERT INTO stats VALUES (1, 10, 1, 5, '')")
+		w.RetryEntries()
+		w.PassOf(s)
+		w.WantRows("SELECT n, cost, top, page FROM stats", "6 2.75 9 c")
+		w.WantDirtyAndParked(0, 0)
+	}, m)
+}
+
+// A repeatingSink wraps the terms of a sink. before runs ahead of two calls of each Write, and between runs after the first.
+type repeatingSink struct {
+	*flush.SQL
+	before, between func()
+}
+
+type repeatingTerm struct {
+	flush.Term
+	sink repeatingSink
+}
+
+func (s repeatingSink) Claim(ctx context.Context, job string, holder sqlfence.Holder) (flush.Term, error) {
+	term, err := s.SQL.Claim(ctx, job, holder)
+	return repeatingTerm{term, s}, err
+}
+
+func (t repeatingTerm) Write(ctx context.Context, number int64, rows []flush.Row) error {
+	t.sink.before()
+	if t.Term.Write(ctx, number, rows) == nil {
+		return errors.New("the first write has not failed")
+	}
+	t.sink.between()
+	return t.Term.Write(ctx, number, rows)
+}
+
+// TestSumThatGrowsAfterItWasReadIsWrittenWhole: the first transaction for it fails, behind a Term of the user's own.
+func TestSumThatGrowsAfterItWasReadIsWrittenWhole(t *testing.T) {
+	t.Parallel()
+	w := flushtest.NewWorld(t, flushtest.StartRedis(t), flushtest.WaysToCount()["added"].Mapping)
+	w.CreateCounts()
+	w.Do("HSET", "n", 4, 5)
+	w.Pass()
+	storetest.Exec(t, w.DB, "INSERT INTO counts (id, n) VALUES (4, 0)")
+	w.RetryEntries()
+	e, err := flush.New(w.Conn, repeatingSink{w.Sink, func() {
+		storetest.Exec(t, w.DB, "UPDATE lockkeeper_parked SET value = '8'")
+		storetest.Exec(t, w.DB, "CREATE TRIGGER refuse BEFORE UPDATE ON counts BEGIN SELECT RAISE(ABORT, 'no'); END")
+	}, func() { storetest.Exec(t, w.DB, "DROP TRIGGER refuse") }}, w.Config)
+	w.Must(err)
+	w.PassOf(w.Begin(e))
+	w.WantRows(flushtest.SelectCounts, "0;0;0;8")
+}

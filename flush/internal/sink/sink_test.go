@@ -1,0 +1,104 @@
+package sink_test
+
+import (
+	"net/url"
+	"strings"
+	"testing"
+
+	"github.com/lockkeeper/lockkeeper/flush"
+	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
+	"github.com/lockkeeper/lockkeeper/internal/sqltest"
+	"github.com/lockkeeper/lockkeeper/internal/store"
+	"github.com/lockkeeper/lockkeeper/internal/storetest"
+	"github.com/lockkeeper/lockkeeper/internal/testcost"
+	"github.com/lockkeeper/lockkeeper/sqlfence"
+)
+
+// TestServerInAnotherLanguage: the code of an error tells its cause. Our own words name a missing table, a
+// missing right and a read-only server.
+func TestServerInAnotherLanguage(t *testing.T) {
+	testcost.Long(t, "the tests that need a database server of their own")
+	for kind, dialect := range map[sqltest.Kind]sqlfence.Dialect{sqltest.MariaDB: sqlfence.MariaDB, sqltest.MySQL: sqlfence.MySQL} {
+		t.Run(kind.String(), func(t *testing.T) {
+			server := sqltest.Start(t, kind, sqltest.Args("--lc-messages=ru_RU"))
+			serverInAnotherLanguage(t, storetest.Place{Kind: dialect, URL: server.NewDatabase(t)})
+		})
+	}
+}
+
+func serverInAnotherLanguage(t *testing.T, p storetest.Place) {
+	admin := p.Open(t)
+	u, err := url.Parse(p.URL)
+	if err != nil {
+		t.Fatal(err)
+	}
+	storetest.Exec(t, admin, "CREATE USER worker IDENTIFIED BY 'pw'")
+	storetest.Exec(t, admin, "GRANT ALL ON "+u.Path[1:]+".* TO worker")
+	u.User = url.UserPassword("worker", "pw")
+	db, _, err := store.Open(t.Context(), u.String())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = db.Close() }()
+	sink, err := flush.NewSQL(db, p.Kind, []flush.Mapping{flushtest.Players()})
+	if err != nil {
+		t.Fatal(err)
+	}
+	sink.Codes(store.ErrorCode)
+
+	wantError(t, "without the table", sink.Check(t.Context()), "apply the migration")
+	storetest.Exec(t, admin, "SET GLOBAL read_only = 1")
+	wantError(t, "a read-only server", sink.Migrate(t.Context()), "name the primary, not a replica")
+	storetest.Exec(t, admin, "SET GLOBAL read_only = 0")
+	if err := sink.Migrate(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	storetest.Exec(t, admin, "SET GLOBAL read_only = 1")
+	_, err = sink.Claim(t.Context(), flushtest.JobName, storetest.NewHolder(1))
+	wantError(t, "a claim on a read-only server", err, "name the primary, not a replica")
+	wantError(t, "a check of a read-only server", sink.Check(t.Context()), "flush: the database is read-only here")
+	storetest.Exec(t, admin, "SET GLOBAL read_only = 0")
+	if err := sink.Check(t.Context()); err != nil {
+		t.Error(err)
+	}
+	storetest.Exec(t, admin, "REVOKE ALL ON "+u.Path[1:]+".* FROM worker")
+	db.SetMaxIdleConns(0) // a session keeps its rights
+	for _, right := range []string{"INSERT", "SELECT"} {
+		storetest.Exec(t, admin, "GRANT "+right+" ON "+u.Path[1:]+".* TO worker")
+		wantError(t, "without a right", sink.Check(t.Context()), "has its user SELECT, INSERT and UPDATE")
+	}
+}
+
+func wantError(t *testing.T, what string, err error, want string) {
+	t.Helper()
+	if err == nil || !strings.Contains(err.Error(), want) {
+		t.Errorf("%s: got %v, want %q", what, err, want)
+	}
+	t.Log(err)
+}
+
+// TestCausesOnPostgres: a database that has become read-only, and a pooler that gives a transaction
+// another session, which lacks its prepared statements.
+func TestCausesOnPostgres(t *testing.T) {
+	p := storetest.NewPlace(t, "PostgreSQL")
+	w := flushtest.NewWorldOn(t, p, flushtest.StartRedis(t))
+	w.DB.SetMaxOpenConns(1)
+	s := w.NewSession()
+	w.SetMarked("player:1", "points", "1")
+	w.PassOf(s)
+
+	storetest.Exec(t, w.DB, "SET default_transaction_read_only = on")
+	_, err := w.Sink.Claim(t.Context(), flushtest.JobName, storetest.NewHolder(9))
+	wantError(t, "a claim on a read-only database", err, "name the primary, not a replica")
+	storetest.Exec(t, w.DB, "SET default_transaction_read_only = off")
+
+	storetest.Exec(t, w.DB, "DEALLOCATE ALL") // as in another session
+	w.SetMarked("player:1", "points", "2")
+	_, err = s.Pass(t.Context())
+	wantError(t, "without the prepared statements", err, "add ?pooler=true")
+
+	u, _ := url.Parse(p.URL)
+	storetest.Exec(t, w.DB, "ALTER DATABASE "+u.Path[1:]+" SET default_transaction_read_only = on")
+	_, _, err = store.Open(t.Context(), p.URL)
+	wantError(t, "a read-only database", err, "name the primary, not a replica")
+}

@@ -1,0 +1,58 @@
+package sink_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/lockkeeper/lockkeeper/flush"
+	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
+	"github.com/lockkeeper/lockkeeper/sqlfence"
+)
+
+// The table of an application may ignore case, and have no index for the key.
+func TestRemovedEntryInTableThatIgnoresCase(t *testing.T) {
+	t.Parallel()
+	m := flushtest.Carts()
+	m.Create, m.Key = false, flushtest.Columns("owner text", "sku text")
+	flushtest.OnDatabases(t, []string{"SQLite", "MariaDB"}, func(t *testing.T, w *flushtest.World) {
+		text := "varchar(20) COLLATE utf8mb4_general_ci"
+		if w.Place.Kind == sqlfence.SQLite {
+			text = "text COLLATE NOCASE"
+		}
+		w.Exec(fmt.Sprintf("CREATE TABLE cart (owner %s, sku %[1]s, n bigint, PRIMARY KEY (owner, sku))", text),
+			"INSERT INTO cart VALUES ('ann', 'HAT', 1), ('ann', 'gone', 1), ('ANN', 'of another key', 1)")
+		w.Do("HSET", "cart:ann", "hat", 2)
+		w.PassUntilIdle(w.NewSession())
+		w.WantRows(flushtest.SelectCarts, "ann HAT 2;ANN of another key 1")
+	}, m)
+}
+
+// The rows of a table are read in pages of 5,000. The first page ends with digits that the clocks skip, or that they show.
+func TestPagesOfRowsWithLocalTimes(t *testing.T) {
+	t.Parallel()
+	m := flush.Mapping{
+		Keys: "slots", Source: flush.Sets, Missing: flush.Delete, Table: "slot",
+		Key: []flush.Column{{Name: "wall", Field: "member", Type: flush.Timestamp, StoredIn: "America/New_York"}},
+	}
+	flushtest.OnEachDatabase(t, func(t *testing.T, w *flushtest.World) {
+		typ := "datetime"
+		if w.Place.Kind == sqlfence.Postgres {
+			typ = "timestamp"
+		}
+		w.Exec("CREATE TABLE slot (wall " + typ + " PRIMARY KEY)")
+		var values []string
+		for i := range 4999 {
+			values = append(values, time.Unix(int64(i), 0).UTC().Format("('2006-01-02 15:04:05')"))
+		}
+		w.Exec("INSERT INTO slot VALUES "+strings.Join(values, ", "), "INSERT INTO slot VALUES ('2026-03-08 03:10:00'), ('2026-03-08 03:20:00')")
+		if p := w.FirstPlan(); p.Delete != 5001 {
+			t.Errorf("the plan deletes %d rows", p.Delete)
+		}
+		w.Exec("INSERT INTO slot VALUES ('2026-03-08 02:30:00')")
+		if p := w.FirstPlan(); p.Delete != 5001 {
+			t.Errorf("with a time that the clocks skip, the plan deletes %d rows", p.Delete)
+		}
+	}, m)
+}

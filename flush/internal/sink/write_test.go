@@ -1,0 +1,202 @@
+package sink_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/lockkeeper/lockkeeper/flush"
+	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
+	"github.com/lockkeeper/lockkeeper/internal/storetest"
+	"github.com/lockkeeper/lockkeeper/internal/testcost"
+	"github.com/lockkeeper/lockkeeper/sqlfence"
+)
+
+// TestReplacedTogether: a reader sees all elements of a key from one write, and never a mix of
+// two.
+func TestReplacedTogether(t *testing.T) {
+	t.Parallel()
+	flushtest.OnEachDatabase(t, func(t *testing.T, w *flushtest.World) {
+		const size, turns = 12, 30
+		replaceSet(w, "tags:1", 0, size)
+		s := w.NewSession()
+		w.PassOf(s)
+		for turn := range turns {
+			replaceSet(w, "tags:1", turn+1, size)
+			passed := make(chan error, 1)
+			go func() {
+				_, err := s.Pass(t.Context())
+				passed <- err
+			}()
+			for isLast := false; !isLast && !t.Failed(); {
+				isLast = len(passed) > 0
+				w.WantRows("SELECT count(*), count(DISTINCT substr(tag, 1, 3)) FROM tag", fmt.Sprint(size, " 1"))
+			}
+			if err := <-passed; err != nil {
+				t.Fatal(err)
+			}
+		}
+	}, flushtest.AllSources()[5])
+}
+
+// replaceSet replaces a set in one step, by elements that contain the number of this turn.
+func replaceSet(w *flushtest.World, key string, turn, size int) {
+	w.T.Helper()
+	w.DoInTransaction(func(p redis.Pipeliner) {
+		p.Del(w.T.Context(), key)
+		for i := range size {
+			p.SAdd(w.T.Context(), key, fmt.Sprintf("%03d-%d", turn, i))
+		}
+		p.SAdd(w.T.Context(), w.Keys().Changed, key)
+	})
+}
+
+// countUpdates makes the table audit, which gets a row for each update of a row of the table.
+func countUpdates(w *flushtest.World, table string) {
+	storetest.Exec(w.T, w.DB, "CREATE TABLE IF NOT EXISTS audit (n int)")
+	trigger := "CREATE TRIGGER audit_" + table + " AFTER UPDATE ON " + table + " FOR EACH ROW "
+	if w.Place.Kind != sqlfence.Postgres {
+		storetest.Exec(w.T, w.DB, trigger+"BEGIN INSERT INTO audit VALUES (1); END")
+		return
+	}
+	storetest.Exec(w.T, w.DB, "CREATE OR REPLACE FUNCTION audit() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN INSERT INTO audit VALUES (1); RETURN NEW; END'")
+	storetest.Exec(w.T, w.DB, trigger+"EXECUTE FUNCTION audit()")
+}
+
+func TestRowDecidesWhetherItIsWritten(t *testing.T) {
+	t.Parallel()
+	now, id := flush.Now, flushtest.Players().Key
+	clock := flush.Column{Name: "seen", Type: flush.Timestamp, Default: &now}
+	mirror := flushtest.Players()
+	mirror.Columns = append(mirror.Columns, clock, flush.Column{Name: "doc", Type: flush.JSON}, flush.Column{Name: "share", Type: flush.Float64})
+	ranks := flush.Mapping{Keys: "ranks:{id}", Source: flush.SortedSets, Table: "ranks", Create: true, Key: id,
+		Columns: []flush.Column{{Name: "member", Type: flush.Text}, {Name: "score", Type: flush.Int64}}}
+	board := flush.Mapping{Keys: "board", Source: flush.SortedSets, Each: &flush.Each{Name: "{id}"}, Table: "board", Create: true, Key: id,
+		Columns: []flush.Column{{Name: "score", Type: flush.Int64}, clock}}
+	best := flush.Mapping{Keys: "best", Each: &flush.Each{Name: "{id}"}, Take: true, Table: "best", Create: true, Key: id,
+		Columns: []flush.Column{{Name: "n", Field: "value", Type: flush.Int64, Merge: flush.Max}}}
+	visits := flush.Mapping{Keys: "visit:{id}", Source: flush.Strings, Table: "visit", Create: true, Key: id,
+		Columns: []flush.Column{{Name: "seen", Type: flush.Timestamp, Constant: &now}}}
+	flushtest.OnEachDatabase(t, func(t *testing.T, w *flushtest.World) {
+		for _, m := range w.Config.Mappings {
+			countUpdates(w, m.Table)
+		}
+		s := w.NewSession()
+		change := func(updates int, key string, command ...string) {
+			t.Helper()
+			_, err := w.Producer.Do(t.Context(), key, command[0], command[1:]...)
+			w.Must(err)
+			w.PassUntilIdle(s)
+			w.WantRows("SELECT count(*) FROM audit", fmt.Sprint(updates))
+			storetest.Exec(t, w.DB, "DELETE FROM audit")
+		}
+		change(0, "player:1", "HSET", "points", "1", "doc", `{"b": 1,  "a": 2}`, "share", "0.1")
+		time.Sleep(2 * time.Millisecond)        // so that the clock has moved
+		change(1, "player:1", "EXPIRE", "1000") // the application's own mark sets the time
+		_, err := w.NewEngine(w.Conn, nil).Resync(t.Context(), "player", nil)
+		w.Must(err)
+		change(0, "best", "DEL") // a worker's mark does not
+		change(1, "player:1", "HSET", "points", "2")
+		change(1, "player:1", "HSET", "seen", "2020-01-01T00:00:00Z") // this is no value of the clock
+		change(0, "ranks:1", "ZADD", "1", "a", "2", "b", "3", "c")
+		change(1, "ranks:1", "ZADD", "5", "a")
+		change(0, "ranks:1", "ZREM", "b")
+		w.WantRows("SELECT member, score FROM ranks ORDER BY member", "a 5;c 3")
+		change(0, "best", "HSET", "1", "5")
+		change(0, "best", "HSET", "1", "4")
+		change(1, "best", "HSET", "1", "6")
+		change(0, "visit:1", "SET", "x")
+		change(1, "visit:1", "SET", "x") // the mapping has no other column
+		change(0, "board", "ZADD", "1", "1", "2", "2", "3", "3")
+		s = w.NewSession()
+		change(1, "board", "ZINCRBY", "1", "1")
+		storetest.Exec(t, w.DB, "DELETE FROM board WHERE id = 2")
+		change(1, "board", "ZINCRBY", "1", "1")
+		w.WantRows("SELECT score FROM board ORDER BY id", "3;2;3")
+	}, mirror, ranks, board, best, visits)
+}
+
+func TestCommitIsDurable(t *testing.T) {
+	t.Parallel()
+	m := flush.Mapping{Keys: "log", Source: flush.Lists, Take: true, Name: "log", Values: []flush.Column{{Name: "value", Type: flush.Text}},
+		SQL: []string{"INSERT INTO log VALUES (:value, current_setting('synchronous_commit'))"}}
+	flushtest.OnDatabases(t, []string{"PostgreSQL"}, func(t *testing.T, w *flushtest.World) {
+		storetest.Exec(t, w.DB, "CREATE TABLE log (session text, flush text)")
+		db := w.Place.Open(t)
+		db.SetMaxOpenConns(1)
+		w.Sink = w.NewSink(db)
+		for _, setting := range []string{"off", "remote_apply"} {
+			storetest.Exec(t, db, "SET synchronous_commit = "+setting)
+			w.Do("RPUSH", "log", setting)
+			w.Pass()
+		}
+		w.WantRows("SELECT * FROM log ORDER BY 1", "off on;remote_apply remote_apply")
+	}, m)
+}
+
+// TestUpdatesUseNoIDs: an upsert takes an id before it finds that its row exists
+// (https://codehunter.cc/a/php/mysql-insert-on-duplicate-update-adds-one-to-the-autoincrement).
+func TestUpdatesUseNoIDs(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct{ place, before, column string }{
+		{"PostgreSQL", "", "serial PRIMARY KEY"},
+		{"PostgreSQL behind a pooler", "", "int GENERATED ALWAYS AS IDENTITY"},
+		{"PostgreSQL", "CREATE SEQUENCE s; CREATE DOMAIN ticket AS text DEFAULT nextval('s')", "ticket"},
+		{"PostgreSQL", "CREATE SEQUENCE s; CREATE FUNCTION draw() RETURNS bigint LANGUAGE sql AS $$ SELECT nextval('s') $$", "bigint DEFAULT draw()"},
+		{"MariaDB", "", "INT AUTO_INCREMENT PRIMARY KEY"},
+		{"MariaDB", "CREATE SEQUENCE s", "INT DEFAULT NEXT VALUE FOR s"},
+		{"MySQL", "", "INT AUTO_INCREMENT, KEY (n)"},
+		{"SQLite", "", "INTEGER PRIMARY KEY AUTOINCREMENT"},
+	} {
+		t.Run(c.place+" "+c.column, func(t *testing.T) {
+			w := newLadder(t, c.place, c.before, "CREATE TABLE ladder ("+ladderColumns+", n "+c.column+", UNIQUE (id, who))")
+			for i, member := range []string{"a", "b", "a", "c", "b"} {
+				w.DoMarked("ladder:1", "ZADD", fmt.Sprint(i), member)
+				w.Pass()
+			}
+			w.Exec("INSERT INTO ladder (id, who, score) VALUES (2, 'own', 0)")
+			w.WantRows("SELECT n, who, round(score) FROM ladder ORDER BY n", "1 a 2;2 b 4;3 c 3;4 own 0")
+		})
+	}
+}
+
+// TestWordsOfSQL: names that are keywords of SQL, have capital letters, or are as long as
+// possible.
+func TestWordsOfSQL(t *testing.T) {
+	testcost.Bulk(t)
+	t.Parallel()
+	long := strings.Repeat("x", 63)
+	m := flush.Mapping{Keys: "order:{from}:{User}", Table: "order", Create: true,
+		Key:     []flush.Column{{Name: "from", Type: flush.Int64}, {Name: "User", Type: flush.Text}},
+		Columns: []flush.Column{{Name: "select", Type: flush.Text}, {Name: "GROUP", Type: flush.Int64}, {Name: long, Type: flush.Bool}}}
+	c := flush.Mapping{Keys: "values:{key}", Table: long, Create: true, Source: flush.SortedSets,
+		Key: []flush.Column{{Name: "key", Type: flush.Int64}}, Columns: []flush.Column{{Name: "table", Field: "member", Type: flush.Text}, {Name: "Limit", Field: "score", Type: flush.Float64}}}
+	flushtest.OnEachRedisAndDatabase(t, func(t *testing.T, w *flushtest.World) {
+		if err := w.Sink.CheckTables(t.Context()); err != nil {
+			t.Error(err)
+		}
+		s := w.NewSession()
+		for i := range 3 {
+			w.SetMarked(fmt.Sprintf("order:%d:u", i), "select", "s", "GROUP", "1", long, "yes")
+			w.DoMarked(fmt.Sprintf("values:%d", i), "ZADD", "1", "a", "2", "b")
+		}
+		w.PassOf(s)
+		w.DeleteMarked("order:1:u")
+		w.DeleteMarked("values:1")
+		w.SetMarked("order:2:u", "select", "new")
+		w.DoMarked("values:2", "ZREM", "a")
+		plan, err := w.NewEngine(w.Conn, nil).Plan(t.Context(), w.Sink, flush.PlanOptions{})
+		if err != nil || plan.Tables[0].Delete != 1 || plan.Tables[1].Update != 1 {
+			t.Errorf("%+v, %v", plan, err)
+		}
+		w.WantStats(w.PassOf(s), flush.Stats{Keys: 4, Upserts: 2, Deletes: 2})
+		for table, v := range w.Verify(flush.VerifyOptions{}) {
+			if v.Same != 2 || v.Rows != 2 || v.Differ+v.Orphans > 0 {
+				t.Errorf("%s: %+v", table, v)
+			}
+		}
+	}, m, c)
+}

@@ -1,0 +1,194 @@
+package sink_test
+
+import (
+	"net/url"
+	"strings"
+	"testing"
+
+	"github.com/lockkeeper/lockkeeper/flush"
+	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
+	"github.com/lockkeeper/lockkeeper/internal/storetest"
+	"github.com/lockkeeper/lockkeeper/sqlfence"
+)
+
+const (
+	ladderColumns = "id BIGINT, who VARCHAR(20), score DECIMAL(8,2), lockkeeper_version BIGINT NOT NULL DEFAULT 0"
+	ladderTable   = "CREATE TABLE ladder (" + ladderColumns + ", PRIMARY KEY (id, who))"
+	allOfLadder   = "SELECT id, who, round(score) FROM ladder ORDER BY id, who"
+)
+
+// newLadder runs statements, and maps the sorted sets ladder:{id} to the table that they have made.
+func newLadder(t *testing.T, place string, statements ...string) *flushtest.World {
+	t.Helper()
+	w := flushtest.NewWorldOn(t, storetest.NewPlace(t, place), flushtest.StartMiniredis(t), flush.Mapping{Keys: "ladder:{id}", Source: flush.SortedSets, Table: "ladder",
+		Key:     []flush.Column{{Name: "id", Type: flush.Int64}},
+		Columns: []flush.Column{{Name: "who", Field: "member", Type: flush.Text}, {Name: "score", Type: flush.Float64}}})
+	w.Exec(statements...)
+	return w
+}
+
+// ladderTrigger returns a BEFORE trigger of PostgreSQL. If it returns NULL, the row is skipped without an error
+// (https://postgresql.org/message-id/45DE9FCD.6030306%40archonet.com).
+func ladderTrigger(event, body string) string {
+	return "CREATE FUNCTION f() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN " + body + "; RETURN coalesce(NEW, OLD); END $$;" +
+		"CREATE TRIGGER g BEFORE " + event + " ON ladder FOR EACH ROW EXECUTE FUNCTION f()"
+}
+
+// withAndWithoutVersion runs f with "", and in a full run also with the statement that drops the ladder's version.
+func withAndWithoutVersion(t *testing.T, name string, f func(t *testing.T, alter string)) {
+	t.Run(name, func(t *testing.T) { f(t, "") })
+	if !testing.Short() {
+		t.Run(name+" without a version", func(t *testing.T) { f(t, "ALTER TABLE ladder DROP COLUMN lockkeeper_version") })
+	}
+}
+
+// TestHarmlessTriggers: a trigger that skips unchanged rows, tidies values or routes rows costs no row and parks no key.
+func TestHarmlessTriggers(t *testing.T) {
+	t.Parallel()
+	const (
+		skip    = "IF NEW.score = OLD.score THEN RETURN NULL; END IF"
+		restore = "CREATE TRIGGER g BEFORE UPDATE ON ladder FOR EACH ROW IF NEW.score = OLD.score THEN SET NEW.lockkeeper_version = OLD.lockkeeper_version; END IF"
+		child   = "CREATE TABLE child () INHERITS (ladder);"
+	)
+	for _, c := range []struct{ what, place, trigger string }{
+		{"skips", "PostgreSQL", ladderTrigger("UPDATE", skip)},
+		{"skips another spelling", "PostgreSQL", "CREATE EXTENSION citext; ALTER TABLE ladder ALTER who TYPE citext; INSERT INTO ladder VALUES (1, 'B', 2);" + ladderTrigger("UPDATE", skip)},
+		{"returns the old row", "PostgreSQL", ladderTrigger("UPDATE", "IF NEW.score = OLD.score THEN RETURN OLD; END IF")},
+		{"tidies", "PostgreSQL", ladderTrigger("INSERT OR UPDATE", "NEW.score = round(NEW.score); NEW.who = upper(NEW.who)")},
+		{"tidies and skips", "PostgreSQL", ladderTrigger("INSERT OR UPDATE", "NEW.who = upper(NEW.who); IF TG_OP = 'UPDATE' THEN "+skip+"; END IF")},
+		{"routes", "PostgreSQL", child + ladderTrigger("INSERT", "INSERT INTO child VALUES (NEW.*); RETURN NULL")},
+		{"skips", "SQLite", "CREATE TRIGGER g BEFORE UPDATE ON ladder WHEN NEW.score = OLD.score BEGIN SELECT RAISE(IGNORE); END"},
+		{"a row without an element", "SQLite", "INSERT INTO ladder VALUES (1, NULL, 1, 0)"},
+		{"skips", "MariaDB", restore},
+		{"skips", "MySQL", restore},
+		{"tidies", "MariaDB", "CREATE TRIGGER g BEFORE UPDATE ON ladder FOR EACH ROW IF NEW.score <> OLD.score THEN SET NEW.score = round(NEW.score); END IF"},
+	} {
+		withAndWithoutVersion(t, c.place+" "+c.what, func(t *testing.T, alter string) {
+			if alter != "" && (c.trigger == restore || c.what == "routes" || c.what == "a row without an element") { // only the version finds these rows
+				return
+			}
+			w := newLadder(t, c.place, ladderTable, c.trigger, alter)
+			w.DoMarked("ladder:1", "ZADD", "1", "a", "2.123", "b", "3", "c")
+			w.Pass()
+			w.DoMarked("ladder:1", "ZADD", "9.1", "a", "4", "d")
+			w.Pass()
+			w.DoMarked("ladder:1", "ZREM", "c")
+			w.Pass()
+			w.WantRows("SELECT lower(who), round(score) FROM ladder ORDER BY 1", "a 9;b 2;d 4")
+			w.WantDirtyAndParked(0, 0)
+		})
+	}
+}
+
+// The row of a member whose key a trigger tidies is not taken for surplus if the trigger also keeps the best score.
+func TestTidiedMemberKeepsItsRow(t *testing.T) {
+	t.Parallel()
+	for _, keep := range []string{"NULL", "OLD"} {
+		w := newLadder(t, "PostgreSQL", ladderTable, ladderTrigger("INSERT OR UPDATE",
+			"NEW.who = upper(NEW.who); IF TG_OP = 'UPDATE' AND NEW.score < OLD.score THEN RETURN "+keep+"; END IF"), "")
+		w.DoMarked("ladder:1", "ZADD", "9", "a", "2", "b")
+		w.Pass()
+		w.DoMarked("ladder:1", "ZADD", "1", "a")
+		w.DoMarked("ladder:1", "ZREM", "b")
+		w.Pass()
+		w.WantRows("SELECT who, round(score) FROM ladder", "A 9")
+		w.WantDirtyAndParked(0, 0)
+	}
+}
+
+// TestTriggersHaveTheLastWord: what a trigger or a rule makes of a change counts as written.
+func TestTriggersHaveTheLastWord(t *testing.T) {
+	t.Parallel()
+	const restore = "CREATE TRIGGER g BEFORE UPDATE ON ladder FOR EACH ROW IF OLD.id = 1 THEN SET NEW.score = OLD.score; END IF"
+	ignore := func(event, row string) string {
+		return "CREATE TRIGGER g BEFORE " + event + " ON ladder WHEN " + row + ".id = 1 BEGIN SELECT RAISE(IGNORE); END"
+	}
+	const softDelete = "UPDATE ladder SET score = 0 WHERE id = OLD.id AND who = OLD.who"
+	for _, c := range []struct{ place, trigger, command, rows string }{
+		{"PostgreSQL", ladderTrigger("UPDATE", "IF OLD.id = 1 THEN RETURN NULL; END IF"), "ZADD 5 a", "1 a 1;1 b 2;2 a 5;2 b 2"},
+		{"PostgreSQL", ladderTrigger("UPDATE", "IF OLD.id = 1 THEN RETURN OLD; END IF"), "ZADD 5 a", "1 a 1;1 b 2;2 a 5;2 b 2"},
+		{"PostgreSQL", ladderTrigger("UPDATE", "IF OLD.id = 1 THEN NEW.score := OLD.score; END IF"), "ZADD 5 a", "1 a 1;1 b 2;2 a 5;2 b 2"},
+		{"PostgreSQL", ladderTrigger("INSERT", "IF NEW.id = 1 THEN RETURN NULL; END IF"), "ZADD 3 c", "1 a 1;1 b 2;2 a 1;2 b 2;2 c 3"},
+		{"PostgreSQL", ladderTrigger("DELETE", "IF OLD.id = 1 THEN RETURN NULL; END IF"), "ZREM a", "1 a 1;1 b 2;2 b 2"},
+		{"PostgreSQL", "CREATE RULE r AS ON DELETE TO ladder WHERE OLD.id = 1 DO INSTEAD UPDATE ladder SET score = 0 WHERE id = 1", "DEL", "1 a 0;1 b 0"},
+		{"PostgreSQL", ladderTrigger("DELETE", softDelete+"; RETURN NULL"), "ZREM a", "1 a 0;1 b 2;2 a 0;2 b 2"},
+		{"SQLite", "CREATE TRIGGER g BEFORE DELETE ON ladder BEGIN " + softDelete + "; SELECT RAISE(IGNORE); END", "DEL", "1 a 0;1 b 0;2 a 0;2 b 0"},
+		{"MariaDB", "CREATE TRIGGER g BEFORE UPDATE ON ladder FOR EACH ROW SET NEW.score = greatest(NEW.score, OLD.score)", "ZADD 0 a 7 b", "1 a 1;1 b 7;2 a 1;2 b 7"},
+		{"SQLite", ignore("UPDATE", "OLD"), "ZADD 5 a", "1 a 1;1 b 2;2 a 5;2 b 2"},
+		{"SQLite", ignore("INSERT", "NEW"), "ZADD 3 c", "1 a 1;1 b 2;2 a 1;2 b 2;2 c 3"},
+		{"SQLite", ignore("DELETE", "OLD"), "DEL", "1 a 1;1 b 2"},
+		{"MariaDB", restore, "ZADD 5 a", "1 a 1;1 b 2;2 a 5;2 b 2"},
+		{"MySQL", restore, "ZADD 5 a", "1 a 1;1 b 2;2 a 5;2 b 2"},
+	} {
+		withAndWithoutVersion(t, c.place+" "+c.command, func(t *testing.T, alter string) {
+			w := newLadder(t, c.place, ladderTable, "INSERT INTO ladder VALUES (1, 'a', 1, 0), (1, 'b', 2, 0), (2, 'a', 1, 0), (2, 'b', 2, 0)", alter, c.trigger)
+			for _, key := range []string{"ladder:1", "ladder:2"} {
+				w.Do("ZADD", key, 1, "a", 2, "b")
+				if words := strings.Fields(c.command); c.command == "DEL" {
+					w.DeleteMarked(key)
+				} else {
+					w.DoMarked(key, words[0], words[1:]...)
+				}
+			}
+			w.Pass()
+			w.WantRows(allOfLadder, c.rows)
+			w.WantDirtyAndParked(0, 0)
+		})
+	}
+}
+
+// TestRowPolicies: PostgreSQL reports a row that a policy refuses with the same code as a missing right.
+func TestRowPolicies(t *testing.T) {
+	w := newLadder(t, "PostgreSQL", ladderTable, "INSERT INTO ladder VALUES (3, 'a', 200, 0), (4, 'a', 1, 0), (5, 'a', 1, 0), (6, 'a', 1, 0)",
+		ladderTrigger("DELETE", "UPDATE ladder SET score = 0 WHERE id = 5; RETURN NULL")) // the policy keeps 4, and the trigger 5 and 6
+	u, _ := url.Parse(w.Place.URL)
+	role := "tenant_" + u.Path[1:]
+	w.Exec("CREATE ROLE "+role+" LOGIN", "GRANT ALL ON ladder, lockkeeper_fence TO "+role, "ALTER TABLE ladder ENABLE ROW LEVEL SECURITY",
+		"CREATE POLICY low ON ladder USING (score < 100)", "CREATE POLICY keep ON ladder AS RESTRICTIVE FOR DELETE USING (id <> 4 AND score > 0)")
+	u.User = url.User(role)
+	w.Sink = w.NewSink(storetest.Place{Kind: sqlfence.Postgres, URL: u.String()}.Open(t))
+	w.DoMarked("ladder:1", "ZADD", "1", "a")
+	w.DoMarked("ladder:2", "ZADD", "200", "a")
+	w.DoMarked("ladder:3", "ZADD", "1", "a")
+	w.DeleteMarked("ladder:4")
+	w.DeleteMarked("ladder:5")
+	w.DeleteMarked("ladder:6")
+	w.Pass()
+	w.WantRows(allOfLadder, "1 a 1;3 a 200;4 a 1;5 a 0;6 a 1")
+	w.WantDirtyAndParked(0, 3)
+	w.WantParked("ladder:2", "row-level security")
+	w.WantParked("ladder:3", "row-level security")
+	w.WantParked("ladder:4", "was not deleted")
+
+	w.Exec("REVOKE UPDATE ON ladder FROM " + role)
+	w.DoMarked("ladder:1", "ZADD", "2", "a")
+	if stats := w.Pass(); stats.Parked != 0 || w.Do("EXISTS", w.Keys().Held("ladder")) != int64(1) {
+		t.Errorf("without a right, the mapping is not paused: %+v", stats)
+	}
+}
+
+func TestTriggerRevivesTheRowOfAKeyThatReturns(t *testing.T) {
+	t.Parallel()
+	m := flushtest.Players()
+	m.Create = false
+	flushtest.OnDatabases(t, []string{"SQLite", "PostgreSQL"}, func(t *testing.T, w *flushtest.World) {
+		storetest.Exec(t, w.DB, "CREATE TABLE player (id bigint PRIMARY KEY, name text, score bigint, gone int DEFAULT 0)")
+		triggers := `CREATE TRIGGER hide BEFORE DELETE ON player BEGIN UPDATE player SET gone = 1 WHERE id = OLD.id; SELECT RAISE(IGNORE); END;
+			CREATE TRIGGER show AFTER UPDATE OF score ON player BEGIN UPDATE player SET gone = 0 WHERE id = OLD.id; END`
+		if w.Place.Kind == sqlfence.Postgres {
+			triggers = `CREATE FUNCTION hide() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN UPDATE player SET gone = 1 WHERE id = OLD.id; RETURN NULL; END';
+				CREATE FUNCTION show() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN NEW.gone = 0; RETURN NEW; END';
+				CREATE TRIGGER hide BEFORE DELETE ON player FOR EACH ROW EXECUTE FUNCTION hide();
+				CREATE TRIGGER show BEFORE UPDATE OF score ON player FOR EACH ROW EXECUTE FUNCTION show()`
+		}
+		storetest.Exec(t, w.DB, triggers)
+		for range 2 {
+			w.SetMarked("player:1", "points", "1")
+			w.Pass()
+			w.WantRows("SELECT gone FROM player", "0")
+			w.DeleteMarked("player:1")
+			w.Pass()
+			w.WantRows("SELECT gone FROM player", "1")
+		}
+	}, m)
+}

@@ -1,0 +1,375 @@
+package source_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/adapters/goredisconn"
+	"github.com/lockkeeper/lockkeeper/flush"
+	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
+	"github.com/lockkeeper/lockkeeper/internal/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/script"
+	"github.com/lockkeeper/lockkeeper/internal/testcost"
+)
+
+// TestKeysOnCluster: a job on a Redis Cluster of three primaries.
+func TestKeysOnCluster(t *testing.T) {
+	testcost.Bulk(t)
+	t.Parallel()
+	flushtest.OnCluster(t, map[string]func(*testing.T, *flushtest.Cluster){
+		"marked keys":                      markedOnCluster,
+		"scanned keys":                     scannedOnCluster,
+		"refused mappings and keys":        refusedOnCluster,
+		"whole hashes and removed entries": shapesOnCluster,
+		"many values":                      manyOnCluster,
+		"pipelines":                        pipelinedOnCluster,
+		"one walk":                         walkedOnCluster,
+		"a client that checks the keys":    checkedByClient,
+	})
+}
+
+func markedOnCluster(t *testing.T, c *flushtest.Cluster) {
+	w := flushtest.NewWorld(t, c.Client, flushtest.TaggedPlayers())
+	for i := range 5 {
+		w.SetMarked(flushtest.TaggedPrefix+strconv.Itoa(i), "name", "n", "points", strconv.Itoa(i))
+	}
+	s := w.NewSession()
+	w.WantStats(w.PassOf(s), flush.Stats{Keys: 5, Upserts: 5})
+
+	// The application marks in its own transactions.
+	k := w.Keys()
+	w.DoInTransaction(func(tx redis.Pipeliner) {
+		tx.HSet(t.Context(), flushtest.TaggedPrefix+"1", "points", 11)
+		tx.SAdd(t.Context(), k.Changed, flushtest.TaggedPrefix+"1")
+	})
+	w.DoInTransaction(func(tx redis.Pipeliner) {
+		tx.Del(t.Context(), flushtest.TaggedPrefix+"2")
+		tx.SAdd(t.Context(), k.Deleted, flushtest.TaggedPrefix+"2")
+	})
+	w.DeleteMarked(flushtest.TaggedPrefix + "3")
+	w.WantStats(w.PassOf(s), flush.Stats{Keys: 3, Upserts: 1, Deletes: 2})
+	w.WantRows(flushtest.SelectPlayers, "0 n 0;1 n 11;4 n 4")
+
+	// A transaction can't mark a key of another slot. The mark of such a key does not hold up others.
+	w.Do("HSET", "player:7", "name", "elsewhere")
+	w.Do("SADD", k.Deleted, "player:7", flushtest.TaggedPrefix+"4")
+	w.Do("DEL", flushtest.TaggedPrefix+"4")
+	w.WantStats(w.PassOf(s), flush.Stats{Keys: 2, Deletes: 1, Parked: 1})
+	w.WantParked("player:7", "no mapping fits")
+
+	e := w.NewEngine(w.Conn, nil)
+	if found, err := e.Resync(t.Context(), "", nil); err != nil || found != (flush.Resync{Keys: 2, Marked: 2}) {
+		t.Errorf("resync: %+v, %v", found, err)
+	}
+	w.WantDirtyAndParked(2, 1)
+}
+
+func scannedOnCluster(t *testing.T, c *flushtest.Cluster) {
+	ms := flushtest.PlayerKeysOfEachType()
+	for i := range ms {
+		ms[i].Scan, ms[i].ScanDeletes = time.Hour, 1
+	}
+	w := flushtest.NewWorld(t, c.Client, ms...)
+	e := w.NewEngine(w.Conn, nil)
+	s := w.Begin(e)
+	const keys = 40
+	for i := range keys {
+		key := "player:" + strconv.Itoa(i)
+		w.Do("HSET", key+":hash", "name", "n")
+		w.Do("SET", key+":string", "text")
+		w.Do("SADD", key+":set", "a", "b")
+		w.Do("ZADD", key+":zset", 1, "a")
+		w.Do("RPUSH", key+":list", "a", "b", "c")
+		w.Do("XADD", key+":stream", "1-1", "f", "v")
+	}
+	scan := func(want flush.ScanResult) {
+		t.Helper()
+		for _, m := range ms {
+			got, err := e.Scan(t.Context(), m.Table)
+			got.At, got.Took, want.Table = time.Time{}, 0, m.Table
+			if err != nil || got != want {
+				t.Errorf("scan: %+v, %v; want %+v", got, err, want)
+			}
+		}
+	}
+	scan(flush.ScanResult{Keys: keys, Changed: keys})
+	w.WantStats(w.PassUntilIdle(s), flush.Stats{Keys: 6 * keys, Upserts: keys * (1 + 1 + 2 + 1 + 3 + 1)})
+
+	c.MoveSlot(t, "player:1:hash", func() {
+		w.Do("HSET", "player:1:hash", "name", "moved")
+		w.Do("SET", "player:2:string", "new")
+		w.Do("SREM", "player:3:set", "a")
+		w.Do("ZADD", "player:4:zset", 2, "b")
+		w.Do("LPOP", "player:5:list")
+		w.Do("XADD", "player:6:stream", "2-1", "f", "v")
+		scan(flush.ScanResult{Keys: keys, Changed: 1})
+		w.WantStats(w.PassUntilIdle(s), flush.Stats{Keys: 6, Upserts: 1 + 1 + 1 + 2 + 2 + 1})
+	})
+	w.WantTables(map[string]string{"name FROM player_hash WHERE id = 1": "moved", "text FROM player_string WHERE id = 2": "new", "count(*) FROM player_stream": strconv.Itoa(keys + 1)})
+
+	for _, m := range ms {
+		w.Do("DEL", strings.Replace(m.Keys, "{id}", "7", 1))
+	}
+	scan(flush.ScanResult{Keys: keys - 1, Gone: 1, Deleted: 1})
+	w.WantStats(w.PassUntilIdle(s), flush.Stats{Keys: 6, Deletes: 5}) // the rows of a stream stay
+	w.Do("SET", "player:8:string", "unmarked")
+	w.Do("DEL", "player:9:string")
+	found, err := e.Verify(t.Context(), w.Sink, flush.VerifyOptions{Repair: true, Deletes: 1})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, v := range found {
+		if v.Table == "player_string" && (v.Differ != 1 || v.Repaired != 1 || v.Deleted != 1) || v.Table != "player_string" && v.Same != keys-1 {
+			t.Errorf("verify: %+v", v)
+		}
+	}
+	w.WantStats(w.PassUntilIdle(s), flush.Stats{Keys: 2, Upserts: 1, Deletes: 1})
+}
+
+// refusedOnCluster: a job that can't work on a cluster says so at the start, with the remedy.
+func refusedOnCluster(t *testing.T, c *flushtest.Cluster) {
+	w := flushtest.NewWorld(t, c.Client)
+	refused := func(what string, err error, words ...string) {
+		t.Helper()
+		if !errors.Is(err, flush.ErrCluster) {
+			t.Errorf("%s: %v; want ErrCluster", what, err)
+			return
+		}
+		for _, word := range words {
+			if !strings.Contains(err.Error(), word) {
+				t.Errorf("%s: %v; want %s", what, err, word)
+			}
+		}
+	}
+	remedy := []string{`"player:{id}"`, `"{{players}}:player:{id}"`, "scan"}
+	refused("run", w.NewEngine(w.Conn, nil).Run(t.Context(), w.NewLocks(lockkeeper.Config{})), remedy...)
+	for what, do := range map[string]func(e *flush.Engine) error{
+		"status": func(e *flush.Engine) error { _, err := e.Status(t.Context()); return err },
+		"resync": func(e *flush.Engine) error { _, err := e.Resync(t.Context(), "", nil); return err },
+		"plan":   func(e *flush.Engine) error { _, err := e.Plan(t.Context(), w.Sink, flush.PlanOptions{}); return err },
+		"verify": func(e *flush.Engine) error {
+			_, err := e.Verify(t.Context(), w.Sink, flush.VerifyOptions{})
+			return err
+		},
+		"parked": func(e *flush.Engine) error {
+			return e.EachParked(t.Context(), func(flush.Parked) bool { return true })
+		},
+	} {
+		refused(what, do(w.NewEngine(w.Conn, nil)), remedy...)
+	}
+	refused("a producer", w.Producer.Set(t.Context(), "player:7", "name", "Ann"), "{players}", "player:7")
+	if n := w.Do("EXISTS", "player:7"); n != int64(0) {
+		t.Error("the producer has written to a key in another slot")
+	}
+	m := flushtest.Players()
+	m.Scan = time.Minute
+	bare := struct{ lockkeeper.Conn }{w.Conn}
+	_, err := w.NewEngine(bare, func(cfg *flush.Config) { cfg.Mappings = []flush.Mapping{m} }).Status(t.Context())
+	refused("a Conn with scripts only", err, "Scanner")
+}
+
+// manyOnCluster: more values than fit into a batch, some of them large. The user has no right to the witnesses.
+func manyOnCluster(t *testing.T, c *flushtest.Cluster) {
+	m := flushtest.Players()
+	m.Scan = time.Hour
+	w := flushtest.NewWorld(t, c.Client, m)
+	pipe := c.Client.Pipeline()
+	for i := range 300 {
+		size := 10
+		if i%10 == 0 {
+			size = 200_000
+		}
+		pipe.HSet(t.Context(), "player:"+strconv.Itoa(i), "name", strings.Repeat("x", size), "points", i)
+	}
+	if _, err := pipe.Exec(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	e := w.NewEngine(flushtest.CheckingConn{PatientConn: w.Conn, Check: func(keys []string) error {
+		if len(keys) == 1 && strings.HasSuffix(keys[0], ":lk-witness") {
+			return lockkeeper.NewReplyError("NOPERM no permissions to access a key")
+		}
+		return nil
+	}}, nil)
+	if found, err := e.Scan(t.Context(), "player"); err != nil || found.Changed != 300 {
+		t.Fatalf("%+v, %v", found, err)
+	}
+	w.WantStats(w.PassUntilIdle(w.Begin(e)), flush.Stats{Keys: 300, Upserts: 300})
+	w.WantRows("SELECT count(*), sum(score), sum(length(name)) FROM player", fmt.Sprintf("300 %d %d", 300*299/2, 30*200_000+270*10))
+}
+
+// walkedOnCluster: one walk through the primaries finds the keys of all mappings.
+func walkedOnCluster(t *testing.T, c *flushtest.Cluster) {
+	ms := flushtest.PlayerKeysOfEachType()
+	for i := range ms {
+		ms[i].Scan = time.Hour
+	}
+	w := flushtest.NewWorld(t, c.Client, ms...)
+	for i := range 100 {
+		w.Do("HSET", fmt.Sprintf("player:%d:hash", i), "name", "n")
+	}
+	scans := func(table string) int {
+		n := 0
+		count := func(sign int) {
+			for _, node := range c.Nodes {
+				n += sign * callsOf(t, flushtest.NewClient(t, node.Addr()), "scan")
+			}
+		}
+		count(-1)
+		if found, err := w.NewEngine(w.Conn, nil).Resync(t.Context(), table, nil); err != nil || found.Keys != 100 {
+			t.Errorf("%+v, %v", found, err)
+		}
+		count(1)
+		return n
+	}
+	if one, all := scans("player_hash"), scans(""); all != one || one < len(c.Nodes) {
+		t.Errorf("%d times SCAN for %d mappings, and %d times for one", all, len(ms), one)
+	}
+}
+
+// checkedByClient checks the keys of a request like rueidis: builder.go and cmds.go of v1.0.79,
+// https://github.com/redis/rueidis/blob/v1.0.79/internal/cmds/cmds.go
+func checkedByClient(t *testing.T, c *flushtest.Cluster) {
+	w := flushtest.NewWorld(t, c.Client)
+	conn := flushtest.CheckingConn{PatientConn: w.Conn, Check: func(keys []string) error {
+		if slices.ContainsFunc(keys, func(key string) bool { return script.Slot(key) != script.Slot(keys[0]) }) {
+			panic("multi key command with different key slots are not allowed")
+		}
+		return nil
+	}}
+	if _, err := w.NewEngine(conn, nil).Status(t.Context()); !errors.Is(err, flush.ErrCluster) {
+		t.Errorf("%v; want ErrCluster", err)
+	}
+	p, err := flush.NewProducer(conn, "", flushtest.JobName)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := p.Delete(t.Context(), "player:7"); !errors.Is(err, flush.ErrCluster) {
+		t.Errorf("%v; want ErrCluster", err)
+	}
+	if err := p.Delete(t.Context(), flushtest.TaggedPrefix+"7"); err != nil {
+		t.Error(err)
+	}
+}
+
+func shapesOnCluster(t *testing.T, c *flushtest.Cluster) {
+	w := flushtest.NewWorld(t, c.Client, flushtest.Carts(), flushtest.Forms())
+	for id := range 20 {
+		w.Do("HSET", fmt.Sprint("cart:", id), "hat", 1, "cap", 2)
+		w.Do("HSET", fmt.Sprint("form:", id), "size", id)
+	}
+	s := w.NewSession()
+	w.PassUntilIdle(s)
+	for id := range 10 {
+		w.Do("HDEL", fmt.Sprint("cart:", id), "hat")
+	}
+	w.Do("DEL", "cart:19")
+	w.PassUntilIdle(s)
+	w.WantRows("SELECT count(*) FROM cart", "28")
+	w.WantRows(`SELECT count(*) FROM form WHERE answers = '{"size":"' || id || '"}'`, "20")
+	w.WantNoDifference()
+}
+
+// A roundTripCounter counts the calls of a Conn. A pipeline makes a round trip to each of three primaries.
+type roundTripCounter struct {
+	flushtest.PatientConn
+	trips *atomic.Int64
+}
+
+func (c roundTripCounter) EvalSha(ctx context.Context, sha string, keys, args []string) (any, error) {
+	c.trips.Add(1)
+	return c.PatientConn.EvalSha(ctx, sha, keys, args)
+}
+
+func (c roundTripCounter) Command(ctx context.Context, name, key string, args ...string) (any, error) {
+	c.trips.Add(1)
+	return c.PatientConn.Command(ctx, name, key, args...)
+}
+
+func (c roundTripCounter) Pipeline(ctx context.Context, commands []lockkeeper.Command) ([]any, error) {
+	c.trips.Add(3)
+	return c.PatientConn.Pipeline(ctx, commands)
+}
+
+// pipelinedOnCluster: keys in all slots cost few round trips, also if they lack a field, or have another type.
+func pipelinedOnCluster(t *testing.T, c *flushtest.Cluster) {
+	const keys = 3000
+	w := flushtest.NewWorld(t, c.Client, flushtest.FollowedPlayers(nil))
+	conn := roundTripCounter{w.Conn, new(atomic.Int64)}
+	s := w.Begin(w.NewEngine(conn, func(cfg *flush.Config) { cfg.Batch = 1000 })) // on a busy machine, the worker would choose smaller ones
+	for _, points := range []int{1, 2} {                                          // the first round loads the scripts, and writes the witnesses
+		conn.trips.Store(0)
+		if _, err := c.Client.Pipelined(t.Context(), func(p redis.Pipeliner) error {
+			for id := range keys {
+				p.HSet(t.Context(), fmt.Sprint("player:", id), "points", points)
+			}
+			p.Set(t.Context(), "player:-1", "a string", 0)
+			return nil
+		}); err != nil {
+			t.Fatal(err)
+		}
+		w.PassOf(s)
+		w.WantRows(flushtest.SelectScoreSum, fmt.Sprint(keys, " ", keys*points))
+	}
+	w.WantParked("player:-1", "the key is a string")
+	if trips := conn.trips.Load(); trips > keys/15 {
+		t.Errorf("a scan and a flush of %d keys took %d round trips", keys, trips)
+	}
+}
+
+// A cluster of one node refuses keys of several slots, as a proxy with the Enterprise policy does.
+func TestOneAddressWithSlots(t *testing.T) {
+	testcost.Long(t, "the other tests that write a witness to each slot")
+	t.Parallel()
+	w := flushtest.NewWorld(t, flushtest.NewClient(t, redistest.StartCluster(t, 1, 0)[0].Addr()), flushtest.ScannedPlayers())
+	for i := range 10 {
+		w.Do("HSET", fmt.Sprint("player:", i), "name", "Ann")
+	}
+	s := w.NewSession()
+	w.ScanAndPass(s)
+	w.WantRows("SELECT count(*) FROM player", "10")
+
+	// The script intake gets an error when it asks whether these keys exist.
+	w.Do("DEL", "player:1")
+	w.Do("SADD", w.Keys().Deleted, "player:1", "player:2")
+	w.WantStats(w.PassOf(s), flush.Stats{Keys: 2, Upserts: 1, Deletes: 1})
+	w.WantRows("SELECT id FROM player WHERE id IN (1, 2)", "2")
+}
+
+// A worker would take the keys of other shards for deleted. Keys with the hash tag of the job are on one shard.
+func TestJobOnShards(t *testing.T) {
+	t.Parallel()
+	a, b := redistest.Start(t), redistest.Start(t)
+	ring := redis.NewRing(&redis.RingOptions{Addrs: map[string]string{"a": a.Addr(), "b": b.Addr()}, ReadTimeout: flushtest.Watchdog, DialTimeout: flushtest.Watchdog})
+	defer ring.Close()
+	w := flushtest.NewWorld(t, ring, flushtest.TaggedPlayers())
+	w.SetMarked(flushtest.TaggedPrefix+"1", "name", "n", "points", "1")
+	w.WantStats(w.PassOf(w.NewSession()), flush.Stats{Keys: 1, Upserts: 1})
+
+	wantRefused := func(t *testing.T, conn lockkeeper.Conn) {
+		a.Do(t, "FLUSHALL")
+		b.Do(t, "FLUSHALL")
+		w := flushtest.NewWorld(t, ring)
+		ctx, cancel := context.WithTimeout(t.Context(), flushtest.Watchdog)
+		defer cancel()
+		err := w.NewEngine(conn, nil).Run(ctx, w.NewLocks(lockkeeper.Config{}))
+		if !errors.Is(err, flush.ErrCluster) || !strings.Contains(err.Error(), "several servers") {
+			t.Errorf("Run returns %v", err)
+		}
+	}
+	wantRefused(t, goredisconn.New(ring))
+	t.Run("twemproxy", func(t *testing.T) {
+		conn := redistest.NewConn(redistest.StartTwemproxy(t, true, a, b))
+		defer conn.Close()
+		wantRefused(t, conn)
+	})
+}

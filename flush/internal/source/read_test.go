@@ -1,0 +1,161 @@
+package source_test
+
+import (
+	"context"
+	"fmt"
+	"regexp"
+	"strconv"
+	"strings"
+	"sync"
+	"testing"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/flush"
+	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
+	"github.com/lockkeeper/lockkeeper/internal/testcost"
+)
+
+// A meter is a Conn that measures scripts, because Redis answers no other client while one runs. It
+// is no lockkeeper.Commander.
+type meter struct {
+	lockkeeper.Conn
+	t     *testing.T
+	rdb   *redis.Client
+	mu    sync.Mutex // one script at a time is measured
+	reads int        // most commands in one script that read a whole set or list
+	bytes int        // the size of the largest reply
+}
+
+func (m *meter) EvalSha(ctx context.Context, sha string, keys, args []string) (any, error) {
+	return m.measure(func() (any, error) { return m.Conn.EvalSha(ctx, sha, keys, args) })
+}
+
+func (m *meter) Eval(ctx context.Context, src string, keys, args []string) (any, error) {
+	return m.measure(func() (any, error) { return m.Conn.Eval(ctx, src, keys, args) })
+}
+
+func (m *meter) measure(run func() (any, error)) (any, error) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	before := m.readsSoFar()
+	reply, err := run()
+	m.reads = max(m.reads, m.readsSoFar()-before)
+	m.bytes = max(m.bytes, flushtest.ReplySize(reply))
+	return reply, err
+}
+
+func (m *meter) readsSoFar() int { return callsOf(m.t, m.rdb, "smembers|lrange") }
+
+// callsOf returns how often a server has run the commands, also in scripts.
+func callsOf(t *testing.T, rdb *redis.Client, commands string) int {
+	t.Helper()
+	stats, err := rdb.Info(t.Context(), "commandstats").Result()
+	if err != nil {
+		t.Fatal(err)
+	}
+	sum := 0
+	for _, match := range regexp.MustCompile(`cmdstat_(?:`+commands+`):calls=(\d+)`).FindAllStringSubmatch(stats, -1) {
+		n, _ := strconv.Atoi(match[1])
+		sum += n
+	}
+	return sum
+}
+
+// A commandMeter is a meter that also passes on commands.
+type commandMeter struct{ *meter }
+
+func (m commandMeter) Command(ctx context.Context, name, key string, args ...string) (any, error) {
+	return m.Conn.(lockkeeper.Commander).Command(ctx, name, key, args...)
+}
+
+// TestLargeValues: a script reads at most one large value, and none if the Conn can read it with a
+// command. Both ways find the same values.
+func TestLargeValues(t *testing.T) {
+	testcost.Bulk(t)
+	t.Parallel()
+	const elements, size = 1500, 200 << 10
+	ms := flushtest.AllSources()
+	for i := range ms {
+		if ms[i].Limit > 0 {
+			ms[i].Limit = elements
+		}
+	}
+	w := flushtest.NewWorld(t, flushtest.StartRedis(t), ms...)
+	long, pad := strings.Repeat("x", size), strings.Repeat("-", 100)
+	keys := []string{"player:", "greeting:", "document:", "tags:", "queue:", "board:", "events:"}
+	w.DoInTransaction(func(p redis.Pipeliner) {
+		for _, id := range []string{"1", "2", "3"} {
+			p.HSet(t.Context(), "player:"+id, "name", long, "points", id)
+			p.Set(t.Context(), "greeting:"+id, long, 0)
+			p.Set(t.Context(), "document:"+id, `{"address": "`+long+`"}`, 0)
+			for i := range 10 {
+				p.Do(t.Context(), "XADD", "events:"+id, fmt.Sprintf("1-%d", i+1), "what", long, "n", i)
+			}
+			for i := range elements {
+				p.SAdd(t.Context(), "tags:"+id, fmt.Sprint(i, pad))
+				p.RPush(t.Context(), "queue:"+id, fmt.Sprint(i, pad))
+				p.ZAdd(t.Context(), "board:"+id, redis.Z{Score: float64(i) / 10, Member: i})
+			}
+			for _, key := range keys {
+				p.SAdd(t.Context(), w.Keys().Changed, key+id)
+			}
+		}
+	})
+
+	scripts := &meter{Conn: w.Conn, t: t, rdb: w.Redis.(*redis.Client)}
+	commands := commandMeter{&meter{Conn: w.Conn, t: t, rdb: w.Redis.(*redis.Client)}}
+	scan := func(conn lockkeeper.Conn, changed int) {
+		t.Helper()
+		for _, table := range []string{"player", "greeting", "document", "tag", "queue", "board", "event"} {
+			if r, err := w.NewEngine(conn, nil).Scan(t.Context(), table); err != nil || r.Keys != 3 || r.Changed != changed {
+				t.Errorf("scan of %s: %+v, %v; want 3 keys, and %d changed", table, r, err, changed)
+			}
+		}
+	}
+	scan(scripts, 3)
+	scan(commands, 0)
+	w.PassUntilFlushed(w.Begin(w.NewEngine(commands, nil)))
+	for _, conn := range []lockkeeper.Conn{scripts, commands} {
+		found, err := w.NewEngine(conn, nil).Verify(t.Context(), w.Sink, flush.VerifyOptions{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, v := range found {
+			if v.Same != v.Keys || v.Keys+v.Orphans > 3 {
+				t.Errorf("verify: %+v", v)
+			}
+		}
+	}
+	if scripts.reads != 1 || commands.reads != 0 {
+		t.Errorf("scripts have read up to %d large values, and %d on a Conn with commands; want 1 and 0", scripts.reads, commands.reads)
+	}
+	if most := size + 352<<10; scripts.bytes > most || commands.bytes > most {
+		t.Errorf("replies of scripts have up to %d and %d bytes; want at most %d", scripts.bytes, commands.bytes, most)
+	}
+}
+
+func TestRefusedReadIsNoAnswer(t *testing.T) {
+	t.Parallel()
+	w, s := flushtest.NewWorldWithAnn(t)
+	w.Do("SADD", w.Keys().Changed, "player:2")
+	w.Do("ACL", "SETUSER", "default", "-hmget", "(+hmget ~lockkeeper:*)")
+	if stats, err := s.Pass(t.Context()); err == nil {
+		t.Errorf("the pass did %+v, want an error", stats)
+	}
+	w.WantDirtyAndParked(1, 0)
+}
+
+// The script joins the values of a hash with a separator, which a value can have too.
+func TestValuesWithTheSeparatorOfTheScript(t *testing.T) {
+	t.Parallel()
+	m := flushtest.Players()
+	m.Columns[0].Type = flush.Bytes
+	w := flushtest.NewWorld(t, flushtest.StartRedis(t), m)
+	for id, name := range []string{"\xfe", "\x1e\xfe\x1f\xc0", "a\xfe\x1f\xc0\x1e1"} {
+		w.SetMarked(fmt.Sprint("player:", id), "name", name, "points", "7")
+	}
+	w.Pass()
+	w.WantRows(flushtest.SelectPlayers, "0 xfe 7;1 x1efe1fc0 7;2 x61fe1fc01e31 7")
+}

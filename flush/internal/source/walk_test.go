@@ -1,0 +1,248 @@
+package source_test
+
+import (
+	"context"
+	"fmt"
+	"iter"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/lockkeeper/lockkeeper/flush"
+	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
+	"github.com/lockkeeper/lockkeeper/internal/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/script"
+	"github.com/lockkeeper/lockkeeper/internal/testcost"
+)
+
+// TestOneWalk: one walk through Redis finds the keys of many mappings.
+func TestOneWalk(t *testing.T) {
+	const mappings, keys = 30, 60
+	var ms []flush.Mapping
+	for i := range mappings {
+		m := flushtest.Players()
+		m.Keys, m.Table, m.Scan = fmt.Sprintf("m%d:{id}", i), fmt.Sprintf("m%d", i), time.Hour
+		ms = append(ms, m)
+	}
+	rdb := flushtest.StartRedis(t)
+	w := flushtest.NewWorld(t, rdb, ms...)
+	w.DoInTransaction(func(p redis.Pipeliner) {
+		for i := range mappings * keys {
+			p.HSet(t.Context(), fmt.Sprintf("m%d:%d", i%mappings, i), "points", 1)
+		}
+	})
+	one := w.NewEngine(w.Conn, func(cfg *flush.Config) { cfg.Mappings = ms[:1] })
+	all := w.NewEngine(w.Conn, nil)
+	scans := func(do func()) int {
+		before := callsOf(t, rdb, "scan")
+		do()
+		return callsOf(t, rdb, "scan") - before
+	}
+	want := scans(func() {
+		if found, err := one.Resync(t.Context(), "", nil); err != nil || found.Keys != keys {
+			t.Errorf("resync of one mapping: %+v, %v", found, err)
+		}
+	})
+	for what, do := range map[string]func(){
+		"resync": func() {
+			if found, err := all.Resync(t.Context(), "", nil); err != nil || found.Keys != mappings*keys {
+				t.Errorf("resync: %+v, %v", found, err)
+			}
+		},
+		"verify": func() {
+			for table, v := range w.Verify(flush.VerifyOptions{}) {
+				if v.Keys != keys {
+					t.Errorf("verify of %s: %+v", table, v)
+				}
+			}
+		},
+		"a sample": func() {
+			for table, v := range w.Verify(flush.VerifyOptions{Sample: 7}) {
+				if v.Keys != 7 {
+					t.Errorf("sample of %s: %+v", table, v)
+				}
+			}
+		},
+		"the worker's scan": func() {
+			w.StartWorker("a", w.Sink, nil)
+			w.AwaitStatus("all mappings are scanned", func(st flush.Status) bool { return len(st.Members) == 1 && len(st.Members[0].Scans) == mappings })
+		},
+	} {
+		if got := scans(do); got == 0 || got > 2*want { // the server may have resized its table
+			t.Errorf("%s of %d mappings: %d times SCAN, and %d times for one", what, mappings, got, want)
+		}
+	}
+}
+
+// A disturbedConn scans one node first in its first scan, and calls disturb before it scans the others.
+type disturbedConn struct {
+	flushtest.PatientConn
+	t       *testing.T
+	nodes   []*redistest.Server
+	first   *redistest.Server
+	disturb func()
+	scans   int
+}
+
+func (c *disturbedConn) Scan(ctx context.Context, match string) iter.Seq2[string, error] {
+	c.scans++
+	if c.scans > 1 {
+		return c.PatientConn.Scan(ctx, match)
+	}
+	keys := c.first.Do(c.t, "KEYS", match).([]any)
+	c.disturb()
+	for _, node := range c.nodes {
+		if node != c.first {
+			keys = append(keys, node.Do(c.t, "KEYS", match).([]any)...)
+		}
+	}
+	return func(yield func(string, error) bool) {
+		for _, key := range keys {
+			if !yield(key.(string), nil) {
+				return
+			}
+		}
+	}
+}
+
+// moveKeys begins to move the slot of a key, and moves n of its keys. finish moves the rest.
+func moveKeys(t *testing.T, c *redistest.Cluster, key string, to *redistest.Server, n int) (finish func()) {
+	from, slot := c.Primary(key), strconv.Itoa(int(script.Slot(key)))
+	to.Do(t, "CLUSTER", "SETSLOT", slot, "IMPORTING", from.Do(t, "CLUSTER", "MYID").(string))
+	from.Do(t, "CLUSTER", "SETSLOT", slot, "MIGRATING", to.Do(t, "CLUSTER", "MYID").(string))
+	for _, key := range from.Do(t, "CLUSTER", "GETKEYSINSLOT", slot, strconv.Itoa(n)).([]any) {
+		from.Do(t, "MIGRATE", "127.0.0.1", strconv.Itoa(to.Port()), key.(string), "0", "30000")
+	}
+	return func() { c.MoveSlot(key, to) }
+}
+
+// TestWalkWhileSlotsMove: a walk finds the keys that move to a node that it has passed, and a plan counts each once.
+func TestWalkWhileSlotsMove(t *testing.T) {
+	testcost.Bulk(t)
+	t.Parallel()
+	nodes := redistest.StartCluster(t, 2, 1)
+	c := redistest.ClusterOf(t, nodes)
+	rdb := redis.NewClusterClient(&redis.ClusterOptions{Addrs: c.Addrs(), ContextTimeoutEnabled: true, ReadTimeout: flushtest.Watchdog, DialTimeout: flushtest.Watchdog})
+	t.Cleanup(func() { _ = rdb.Close() })
+	other := func(key string) *redistest.Server {
+		if c.Primary(key) == nodes[0] {
+			return nodes[1]
+		}
+		return nodes[0]
+	}
+	// plan has 20 keys with a tag, and returns how many scans it needs.
+	plan := func(t *testing.T, pattern, tag string, disturb func(to *redistest.Server)) int {
+		m := flushtest.Players()
+		m.Keys, m.Follow = pattern, true
+		w := flushtest.NewWorld(t, rdb, m)
+		for i := range 20 {
+			w.Do("HSET", fmt.Sprintf("%s:%s:%d", pattern[:1], tag, i), "name", "n")
+		}
+		to := other(tag)
+		conn := &disturbedConn{PatientConn: w.Conn, t: t, nodes: nodes[:2], first: to, disturb: func() { disturb(to) }}
+		p, err := w.NewEngine(conn, nil).Plan(t.Context(), w.Sink, flush.PlanOptions{})
+		if err != nil || p.Entries != 20 {
+			t.Errorf("%+v, %v; want 20 entries", p, err)
+		}
+		return conn.scans
+	}
+	t.Run("a whole slot", func(t *testing.T) {
+		plan(t, "a:{{a}}:{id}", "{a}", func(to *redistest.Server) { c.MoveSlot("{a}", to) })
+	})
+	t.Run("half of a slot", func(t *testing.T) {
+		var finish func()
+		plan(t, "b:{{b}}:{id}", "{b}", func(to *redistest.Server) { finish = moveKeys(t, c, "{b}", to, 10) })
+		finish()
+	})
+	t.Run("the job's own slot", func(t *testing.T) {
+		plan(t, "c:{{players}}:{id}", "{players}", func(to *redistest.Server) { c.MoveSlot("{players}", to) })
+	})
+	t.Run("another slot than the job's own", func(t *testing.T) {
+		scans := plan(t, "d:{{players}}:{id}", "{players}", func(*redistest.Server) { c.MoveSlot("{a}", other("{a}")) })
+		if scans != 1 {
+			t.Errorf("%d scans, although none of the job's keys has moved", scans)
+		}
+	})
+	t.Run("an atomic migration", func(t *testing.T) {
+		slot := strconv.Itoa(int(script.Slot("{e}")))
+		help := fmt.Sprint(nodes[0].Do(t, "COMMAND", "INFO", "cluster"))
+		if !strings.Contains(help, "syncslots") {
+			t.Skip("optional: this needs Redis 8.4 or Valkey 9")
+		}
+		plan(t, "e:{{e}}:{id}", "{e}", func(to *redistest.Server) {
+			from := c.Primary("{e}")
+			if strings.Contains(help, "migrateslots") {
+				from.Do(t, "CLUSTER", "MIGRATESLOTS", "SLOTSRANGE", slot, slot, "NODE", to.Do(t, "CLUSTER", "MYID").(string))
+			} else {
+				to.Do(t, "CLUSTER", "MIGRATION", "IMPORT", slot, slot)
+			}
+			redistest.Until(t, "the slot has moved", func() bool { return len(from.Do(t, "KEYS", "e:*").([]any)) == 0 })
+		})
+	})
+	t.Run("half of a slot rests on a new node", func(t *testing.T) {
+		m := flushtest.Players()
+		m.Keys, m.Scan = "f:{{f}}:{id}", time.Hour
+		w := flushtest.NewWorld(t, rdb, m)
+		for i := range 20 {
+			w.Do("HSET", fmt.Sprint("f:{f}:", i), "name", "n")
+		}
+		moveKeys(t, c, "{f}", nodes[2], 10)
+		found, err := w.NewEngine(w.Conn, nil).Resync(t.Context(), "", nil)
+		if err != nil || found.Marked != 20 {
+			t.Errorf("%+v, %v; want 20 marks", found, err)
+		}
+	})
+}
+
+// TestWalkAcrossARestart: the cursor of a scan means nothing to the next process of the server.
+func TestWalkAcrossARestart(t *testing.T) {
+	testcost.Bulk(t)
+	t.Parallel()
+	const keys = 6000
+	server := redistest.Start(t)
+	w := flushtest.NewWorld(t, flushtest.NewClient(t, server.Addr()))
+	w.DoInTransaction(func(p redis.Pipeliner) {
+		for i := range keys {
+			p.HSet(t.Context(), fmt.Sprint("player:", i), "points", 1)
+		}
+	})
+	server.Do(t, "SAVE")
+	tap, hasRestarted := flushtest.NewTap(w), false
+	tap.Before = func(_ flushtest.Step, args []string) error {
+		if len(args) == 4 && args[1] == "player:*" && args[0] != "0" && !hasRestarted {
+			hasRestarted = true
+			server.Kill()
+			server.Restart()
+		}
+		return nil
+	}
+	found, err := w.NewEngine(tap, nil).Verify(t.Context(), w.Sink, flush.VerifyOptions{Repair: true})
+	if err != nil || !hasRestarted || found[0].Keys != keys {
+		t.Errorf("restarted: %v, %+v, %v; want %d keys", hasRestarted, found, err, keys)
+	}
+	w.WantDirtyAndParked(keys, 0)
+}
+
+// TestOwnKeysAreNoData: a pattern that matches every key does not get Lockkeeper's own keys.
+func TestOwnKeysAreNoData(t *testing.T) {
+	t.Parallel()
+	m := flushtest.Players()
+	m.Keys, m.Key = "{id*}", []flush.Column{{Name: "id", Type: flush.Text}}
+	w := flushtest.NewWorld(t, flushtest.StartRedis(t), m)
+	w.Do("HSET", "player:1", "name", "Ann")
+	w.Do("HSET", "lockkeeper:flush:{other}:control", "name", "no player")
+	w.Do("HSET", "{lockkeeper:lock}:lk-places", "name", "no player")
+	e := w.NewEngine(w.Conn, nil)
+	if found, err := e.Resync(t.Context(), "", nil); err != nil || found.Keys != 1 {
+		t.Errorf("%+v, %v; want one key", found, err)
+	}
+	if _, err := e.Scan(t.Context(), "player"); err != nil {
+		t.Fatal(err)
+	}
+	w.Pass()
+	w.WantRows("SELECT id, name FROM player", "player:1 Ann")
+	w.WantDirtyAndParked(0, 0)
+}

@@ -1,0 +1,54 @@
+package take_test
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
+	"github.com/lockkeeper/lockkeeper/internal/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/storetest"
+)
+
+func TestNothingIsTakenAfterAMistake(t *testing.T) {
+	t.Parallel()
+	for reason, spoil := range map[string]func(w *flushtest.World){
+		`no column "line"`: func(w *flushtest.World) { storetest.Exec(w.T, w.DB, "ALTER TABLE log RENAME line TO text") },
+		"allkeys-lru": func(w *flushtest.World) {
+			w.Do("CONFIG", "SET", "maxmemory", "1gb")
+			w.Do("CONFIG", "SET", "maxmemory-policy", "allkeys-lru")
+		},
+		"nowhere": func(w *flushtest.World) {
+			m := &w.Config.Mappings[0]
+			m.SQL, m.Values, m.Columns, m.Create = []string{"INSERT INTO nowhere VALUES (:line)"}, m.Columns, nil, false
+		},
+		"LTRIM": func(w *flushtest.World) { w.Do("ACL", "SETUSER", "default", "-ltrim") },
+	} {
+		t.Run(reason, func(t *testing.T) {
+			w := flushtest.NewWorld(t, flushtest.StartRedis(t), flushtest.LogQueue())
+			w.Do("RPUSH", "log", "a")
+			spoil(w)
+			w.Pass()
+			if pauses := w.ReadStatus().Pauses; len(pauses) != 1 || !strings.Contains(pauses[0].Reason, reason) {
+				t.Errorf("got the pauses %+v", pauses)
+			}
+			w.WantReply("[a]", "LRANGE", "log", 0, -1)
+			w.WantReply("map[ids:0]", "HGETALL", parcelsKey)
+		})
+	}
+}
+
+// Earlier releases take from these servers, so the worker goes on.
+func TestTakeWarnsOfEvictionThatItCannotRuleOut(t *testing.T) {
+	t.Parallel()
+	cache := redistest.Start(t, redistest.Args("--maxmemory", "1gb", "--maxmemory-policy", "allkeys-lru"))
+	for policy, addr := range map[string]string{
+		"optimistic-volatile": redistest.WithPolicy("optimistic-volatile").Start(t, redistest.Start(t)),
+		"allkeys-lru":         redistest.WithoutInfoInScripts().Start(t, cache),
+	} {
+		w := flushtest.NewWorld(t, flushtest.NewClient(t, addr), flushtest.LogQueue())
+		w.Do("RPUSH", "log", "a")
+		worker := w.StartWorker("a", w.Sink, nil)
+		w.AwaitRows(flushtest.SelectLines, "a")
+		worker.AwaitLog("turn eviction off\" worker=a job=players policy=" + policy)
+	}
+}

@@ -1,0 +1,126 @@
+package take_test
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+
+	"github.com/lockkeeper/lockkeeper/flush"
+	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
+)
+
+func TestTakeOfJSONInsideField(t *testing.T) {
+	t.Parallel()
+	m := flush.Mapping{Keys: "stats:{id}", Take: true, Table: "post", Write: flush.Update, Key: flushtest.Columns("id int64"), Columns: flushtest.Columns("views int64 hits.web")}
+	m.Columns[0].Merge = flush.Add
+	w := flushtest.NewWorld(t, flushtest.StartRedis(t), m).CreatePosts()
+	w.Do("HSET", "stats:1", "hits", `{"web": 3}`)
+	w.Do("HSET", "stats:2", "hits", "77", "hits.web", "4")
+	w.Pass()
+	w.WantRows(flushtest.SelectViews, "103;204;300")
+	w.WantReply("0", "EXISTS", "stats:1")
+	w.WantReply("[hits]", "HKEYS", "stats:2")
+}
+
+func TestWholeHashIsTaken(t *testing.T) {
+	t.Parallel()
+	m := flushtest.Forms()
+	m.Take, m.Follow, m.Quoted = true, false, true
+	w := flushtest.NewWorld(t, flushtest.StartRedis(t), m)
+	w.Do("HSET", "form:1", `"size"`, "4", "tags", `["a"]`, "plain", "text")
+	if p := w.FirstPlan(); p.Take != 1 || p.Insert != 1 {
+		t.Errorf("the plan is %+v", p)
+	}
+	w.Pass()
+	w.WantRows("SELECT answers, size FROM form", `{"size":4,"plain":"text","tags":["a"]} 4`)
+	w.WantReply("0", "EXISTS", "form:1")
+}
+
+// An entry of which one element lacks its row is parked whole, so that its retry adds nothing twice.
+func TestElementsAreTakenTogether(t *testing.T) {
+	t.Parallel()
+	m := flush.Mapping{
+		Keys: "batches", Source: flush.Lists, Each: &flush.Each{Path: "."}, Take: true, Table: "post", Write: flush.Update,
+		Key: flushtest.Columns("id int64 name"), Columns: []flush.Column{{Name: "views", Field: "value", Type: flush.Int64, Merge: flush.Add}},
+	}
+	flushtest.OnEachDatabase(t, func(t *testing.T, w *flushtest.World) {
+		w.CreatePosts()
+		w.Do("RPUSH", "batches", `{"1": 1, "2": 1}`, `{"1": 10, "4": 10}`, `{}`, `{"3": 5}`)
+		wantTaken(w, 4)
+		w.Pass()
+		w.WantRows(flushtest.SelectViews, "101;201;305")
+		w.WantText(w.ParkedEntries()[`={"1": 10, "4": 10}`].Reason, "no row with id = 4")
+		w.Exec("INSERT INTO post VALUES (4, 'd', 400, 0)")
+		w.RetryEntries()
+		w.Pass()
+		w.WantRows(flushtest.SelectViews, "111;201;305;410")
+	}, m)
+}
+
+func TestElementsForStatements(t *testing.T) {
+	t.Parallel()
+	w := flushtest.NewWorld(t, flushtest.StartRedis(t), flush.Mapping{
+		Keys: "batches", Source: flush.Lists, Each: &flush.Each{Path: "ids"}, Take: true, Name: "views",
+		Values: flushtest.Columns("id int64 value", "n int64 $.n"), SQL: []string{"UPDATE post SET views = views + :n WHERE id = :id"},
+	}).CreatePosts()
+	w.Do("RPUSH", "batches", `{"n": 2, "ids": [1, 3, 1]}`, `{"n": 1, "ids": []}`)
+	w.Pass()
+	w.WantRows(flushtest.SelectViews, "104;200;302")
+}
+
+// A field leaves its hash only if a column gets its value from it.
+func TestTakeLeavesJSONThatNoColumnUses(t *testing.T) {
+	t.Parallel()
+	m := flush.Mapping{Keys: "stats:{id}", Take: true, Table: "stats", Create: true, Key: flushtest.Columns("id int64"), Columns: flushtest.Columns("n int64 meta.views", "m int64 meta.é😀.1")}
+	left := []string{
+		`{"title": "views"}`, `{"old": {"views": 1}, "a\"": "\"views\": 1"}`, `["views", {"views": 1}]`, `{"é😀": [[1, 2]]}`, `[draft`, `{"cut`,
+		`a:1:{s:7:"reviews";i:1;}`,
+	}
+	taken := []string{
+		` {"a": [{}, "]"], "views" : 1}`, `"{\"views\": 1}"`, `["com.shop.Meta", {"views": 1}]`, `{"\u00e9\ud83d\ude00": [[0, 0], 1]}`,
+	}
+	flushtest.OnEachRedis(t, func(t *testing.T, w *flushtest.World) {
+		for i, text := range slices.Concat(left, taken) {
+			w.Do("HSET", fmt.Sprint("stats:", i), "meta", text)
+		}
+		w.Do("HSET", "stats:99", "meta", `{"views": 5}`, "meta.views", 1)
+		if p := w.FirstPlan(); p.Take != len(taken)+1 || p.Park != 0 {
+			t.Errorf("the plan is %+v", p)
+		}
+		w.Pass()
+		w.WantRows("SELECT count(*), sum(coalesce(n, m)) FROM stats", "5 5")
+		for i, text := range left {
+			w.WantReply(text, "HGET", fmt.Sprint("stats:", i), "meta")
+		}
+		w.WantReply("[meta]", "HKEYS", "stats:99")
+		w.WantDirtyAndParked(0, 0)
+	}, m)
+}
+
+func TestTakeReportsSerializedFieldBehindPath(t *testing.T) {
+	t.Parallel()
+	m := flushtest.Products()
+	m.Take, m.Follow = true, false
+	w := flushtest.NewWorld(t, flushtest.StartRedis(t), m)
+	w.Do("HSET", "product:1", "data", `a:1:{s:3:"sku";s:3:"hat";}`, "name", "hat")
+	if p := w.FirstPlan(); p.Park != 1 {
+		t.Errorf("the plan is %+v", p)
+	}
+	w.Pass()
+	w.WantRows(flushtest.SelectProducts, "")
+	w.WantParked("product:1", "PHP's serialize")
+	w.Do("HSET", "product:1", "data", `{"sku": "a"}`)
+	w.Pass()
+	w.WantRows(flushtest.SelectProducts, "1 a - hat")
+}
+
+func TestIDOfStreamEntryAroundElements(t *testing.T) {
+	t.Parallel()
+	w := flushtest.NewWorld(t, flushtest.StartRedis(t), flush.Mapping{
+		Keys: "orders", Source: flush.Streams, Take: true, Each: &flush.Each{Path: "items"}, Table: "line", Create: true,
+		Key: flushtest.Columns("sku text .id"), Columns: flushtest.Columns("entry text $.id"),
+	})
+	w.Do("XADD", "orders", "1-1", "items", `[{"id": "a"}]`)
+	w.Pass()
+	w.WantRows("SELECT sku, entry FROM line", "a 1-1")
+}

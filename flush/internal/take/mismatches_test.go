@@ -1,0 +1,68 @@
+package take_test
+
+import (
+	"errors"
+	"fmt"
+	"testing"
+
+	"github.com/lockkeeper/lockkeeper/flush"
+	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
+	"github.com/lockkeeper/lockkeeper/internal/storetest"
+)
+
+func TestTakeHoldsAfterARestore(t *testing.T) {
+	t.Parallel()
+	for name, backUp := range map[string]func(w *flushtest.World) (restore func()){
+		"Redis": func(w *flushtest.World) func() {
+			old := w.Do("DUMP", parcelsKey)
+			return func() { w.Do("RESTORE", parcelsKey, 0, old, "REPLACE") }
+		},
+		"database": func(w *flushtest.World) func() {
+			old := storetest.One[string](w.T, w.DB, "SELECT position FROM lockkeeper_taken")
+			return func() { storetest.Exec(w.T, w.DB, "UPDATE lockkeeper_taken SET position = ?", old) }
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := flushtest.NewWorld(t, flushtest.StartRedis(t), flushtest.LogQueue(), flushtest.Players())
+			for round := range 2 { // accepting one restore does not accept the next
+				w.Do("RPUSH", "log", "a")
+				w.Pass()
+				w.Do("RPUSH", "log", "b")
+				failAtGuard(w, w.NewSession(), 1)
+				restore := backUp(w)
+				w.Do("RPUSH", "log", "c")
+				w.Pass()
+				restore()
+				w.Do("RPUSH", "log", "d")
+				w.SetMarked("player:1", "points", fmt.Sprint(round))
+				s := w.NewSession()
+				if _, err := s.Pass(t.Context()); !errors.Is(err, flush.ErrRestored) || w.ReadStatus().Restored.IsZero() {
+					t.Fatalf("got %v and %+v, want a hold", err, w.ReadStatus())
+				}
+				w.WantReply("[d]", "LRANGE", "log", 0, -1)
+				w.WantRows("SELECT score FROM player", fmt.Sprint(round))
+				w.Must(w.NewEngine(w.Conn, nil).AcceptRestored(t.Context()))
+				w.PassOf(s)
+			}
+			w.WantRows(flushtest.SelectLines, "a;b;c;d;a;b;c;d")
+			w.WantDirtyAndParked(0, map[string]int{"Redis": 2}[name]) // b was on its way in the backup
+		})
+	}
+}
+
+func TestTakeGoesOnAfterAnAcceptedLoss(t *testing.T) {
+	t.Parallel()
+	w := flushtest.NewWorld(t, flushtest.StartRedis(t), flushtest.LogQueue())
+	w.Do("RPUSH", "log", "a")
+	w.Pass()
+	w.Do("FLUSHALL")
+	w.Do("CONFIG", "RESETSTAT") // so it could be a restart
+	w.Do("RPUSH", "log", "b")
+	s := w.NewSession()
+	if _, err := s.Pass(t.Context()); !errors.Is(err, flush.ErrEmptied) {
+		t.Fatal(err)
+	}
+	w.Must(w.NewEngine(w.Conn, nil).AcceptEmpty(t.Context()))
+	w.PassOf(s)
+	w.WantRows(flushtest.SelectLines, "a;b")
+}

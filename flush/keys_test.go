@@ -1,0 +1,29 @@
+package flush_test
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/flush"
+	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
+)
+
+func TestNoPrefix(t *testing.T) {
+	t.Parallel()
+	w := flushtest.NewWorld(t, flushtest.StartMiniredis(t))
+	p, err := flush.NewProducer(w.Conn, lockkeeper.NoPrefix, flushtest.JobName)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := p.Set(t.Context(), "player:1", "name", "Ann"); err != nil {
+		t.Fatal(err)
+	}
+	for _, key := range w.Do("KEYS", "*").([]any) {
+		if key != "player:1" && !strings.HasPrefix(key.(string), "flush:{players}:") {
+			t.Errorf("the producer made the key %q", key)
+		}
+	}
+	e := w.NewEngine(w.Conn, func(cfg *flush.Config) { cfg.Prefix = lockkeeper.NoPrefix })
+	w.WantStats(w.PassOf(w.Begin(e)), flush.Stats{Keys: 1, Upserts: 1})
+}

@@ -1,0 +1,107 @@
+package flush_test
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/lockkeeper/lockkeeper/flush"
+	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
+)
+
+func TestKeyTypes(t *testing.T) {
+	t.Parallel()
+	for _, kind := range []flush.Type{flush.Float64, flush.Bool, flush.JSON} {
+		m := flush.Mapping{
+			Keys: "f:{f}", Table: "f",
+			Key:     []flush.Column{{Name: "f", Type: kind}},
+			Columns: []flush.Column{{Name: "n", Type: flush.Int64}},
+		}
+		if err := m.Check(); err == nil || !strings.Contains(err.Error(), "a key is text, bytes, int64") {
+			t.Errorf("%s as a key: got %v", kind, err)
+		}
+	}
+}
+
+func TestReservedNames(t *testing.T) {
+	t.Parallel()
+	for name, m := range map[string]flush.Mapping{
+		"table":  {Keys: "f:{f}", Table: "Lockkeeper_Fence"},
+		"sqlite": {Keys: "f:{f}", Table: "sqlite_x"},
+		"column": {Keys: "f:{f}", Table: "f", Columns: []flush.Column{{Name: "LOCKKEEPER_version", Type: flush.Text}}},
+	} {
+		if err := m.Check(); err == nil || !strings.Contains(err.Error(), "reserved") {
+			t.Errorf("%s: got %v", name, err)
+		}
+	}
+}
+
+// TestOneTableTwice: two mappings for one table would overwrite each other's rows, and within one batch
+// one of the rows would be dropped.
+func TestOneTableTwice(t *testing.T) {
+	t.Parallel()
+	other := flushtest.Players()
+	other.Keys, other.Table = "gamer:{id}", "Player"
+	w := flushtest.NewWorld(t, flushtest.StartMiniredis(t))
+	mappings := []flush.Mapping{flushtest.Players(), other}
+	if _, err := flush.New(w.Conn, w.Sink, flush.Config{Job: flushtest.JobName, Mappings: mappings}); err == nil || !strings.Contains(err.Error(), "Player") {
+		t.Errorf("flush.New: %v", err)
+	}
+}
+
+// TestMappingThatCoversAnother: a mapping that can never get a key is refused.
+func TestMappingThatCoversAnother(t *testing.T) {
+	t.Parallel()
+	w := flushtest.NewWorld(t, flushtest.StartMiniredis(t))
+	for _, pair := range [][2]string{{"p:{id}", "p:{x}"}, {"p:{id*}", "p:{id}"}} {
+		a, b := flushtest.Players(), flushtest.Players()
+		a.Keys, b.Keys, b.Table = pair[0], pair[1], "other"
+		b.Key = []flush.Column{{Name: "id", Field: strings.Trim(pair[1], "p:{}"), Type: flush.Int64}}
+		a.Key = []flush.Column{{Name: "id", Type: flush.Int64}}
+		sink, err := flush.NewSQL(w.DB, w.Place.Kind, []flush.Mapping{a, b})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if _, err := flush.New(w.Conn, sink, flush.Config{Job: flushtest.JobName, Mappings: []flush.Mapping{a, b}}); err == nil || !strings.Contains(err.Error(), "no key is left for it") {
+			t.Errorf("%v: %v", pair, err)
+		}
+		if _, err := flush.New(w.Conn, sink, flush.Config{Job: flushtest.JobName, Mappings: []flush.Mapping{b, a}}); pair[0] != "p:{id}" && err != nil {
+			t.Errorf("%v the other way round: %v", pair, err)
+		}
+	}
+}
+
+func TestDeletesOfEntriesNeedTheirOwner(t *testing.T) {
+	for want, edit := range map[string]func(m *flush.Mapping){
+		"add the part {owner} to key": func(m *flush.Mapping) { m.Key = m.Key[:1] },
+		"needs a row for each entry":  func(m *flush.Mapping) { m.Key = m.Key[1:] },
+		"never deletes rows":          func(m *flush.Mapping) { m.Take = true },
+		"only with missing: delete":   func(m *flush.Mapping) { m.Missing, m.ScanDeletes = "", 0.1 },
+	} {
+		m := flushtest.Carts()
+		edit(&m)
+		(&flushtest.World{T: t}).WantText(m.Check(), want)
+	}
+}
+
+func TestSettingsOfStayingKeysAreChecked(t *testing.T) {
+	t.Parallel()
+	for want, edit := range map[string]func(m *flush.Mapping){
+		"keep_keys needs take":       func(m *flush.Mapping) { m.Take = false },
+		"give the column merge: add": func(m *flush.Mapping) { m.Columns[0].Merge = flush.Max },
+		"keep_keys is for counters":  func(m *flush.Mapping) { m.Source = flush.Documents },
+		"group needs source: stream": func(m *flush.Mapping) { m.Group = "g" },
+		"inside JSON":                func(m *flush.Mapping) { m.Source, m.Columns[0].Field = flush.Hashes, "data.views" },
+		"move it to key": func(m *flush.Mapping) {
+			m.Write, m.Columns, m.SQL = "", nil, []string{"UPDATE post SET seen = :seen WHERE id = :id"}
+			m.Values = []flush.Column{{Name: "seen", Field: "value", Type: flush.Timestamp}}
+		},
+		"keep one of them": func(m *flush.Mapping) { m.Changed, m.Follow = "viewed", true },
+		"remove changed":   func(m *flush.Mapping) { m.Changed, m.Keys = "viewed", "views" },
+	} {
+		m := flushtest.WithKeepKeys(flushtest.ViewKeys())
+		edit(&m)
+		if err := m.Check(); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%v; want %q", err, want)
+		}
+	}
+}

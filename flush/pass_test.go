@@ -1,0 +1,316 @@
+package flush_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/lockkeeper/lockkeeper/adapters/goredisconn"
+	"github.com/lockkeeper/lockkeeper/flush"
+	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
+	"github.com/lockkeeper/lockkeeper/internal/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/store"
+	"github.com/lockkeeper/lockkeeper/internal/storetest"
+	"github.com/lockkeeper/lockkeeper/sqlfence"
+)
+
+func TestFlush(t *testing.T) {
+	t.Parallel()
+	flushtest.OnEachRedisAndDatabase(t, func(t *testing.T, w *flushtest.World) {
+		w.SetMarked("player:1", "name", "Ann", "points", "10")
+		w.SetMarked("player:2", "name", "Bob")
+		w.SetMarked("player:3", "name", "Cid", "points", "30", "other", "x")
+		w.WantDirtyAndParked(3, 0)
+		s := w.NewSession()
+		w.WantStats(w.PassOf(s), flush.Stats{Keys: 3, Upserts: 3})
+		w.WantRows(flushtest.SelectPlayers, "1 Ann 10;2 Bob -;3 Cid 30")
+		w.WantDirtyAndParked(0, 0)
+
+		w.WantStats(w.PassOf(s), flush.Stats{})
+		w.SetMarked("player:1", "points", "11")
+		w.SetMarked("player:1", "points", "12")
+		w.DeleteMarked("player:2")
+		w.DeleteMarked("player:99") // never existed
+		w.WantDirtyAndParked(3, 0)
+		w.WantStats(w.PassOf(s), flush.Stats{Keys: 3, Upserts: 1, Deletes: 2})
+		w.WantRows(flushtest.SelectPlayers, "1 Ann 12;3 Cid 30")
+
+		// Deleted and created again, before and after a flush.
+		w.DeleteMarked("player:3")
+		w.SetMarked("player:3", "name", "Cyd")
+		w.DeleteMarked("player:1")
+		w.WantStats(w.PassOf(s), flush.Stats{Keys: 2, Upserts: 1, Deletes: 1})
+		w.WantRows(flushtest.SelectPlayers, "3 Cyd -")
+		w.SetMarked("player:1", "name", "Amy")
+		w.WantStats(w.Pass(), flush.Stats{Keys: 1, Upserts: 1})
+		w.WantRows(flushtest.SelectPlayers, "1 Amy -;3 Cyd -")
+		w.WantDirtyAndParked(0, 0)
+	})
+}
+
+func TestPages(t *testing.T) {
+	t.Parallel()
+	flushtest.OnEachRedis(t, func(t *testing.T, w *flushtest.World) {
+		const n = 123
+		for i := range n {
+			w.SetMarked(fmt.Sprintf("player:%d", i), "name", fmt.Sprintf("p%d", i), "points", fmt.Sprint(i))
+		}
+		batches, transactions, told := 0, 0, flush.Stats{}
+		e := w.NewEngine(w.Conn, func(cfg *flush.Config) {
+			cfg.Batch = 10
+			cfg.Trace.Wrote = func(flush.Stats) { batches++ }
+			cfg.Trace.Transaction = func(tr flush.TransactionTrace) {
+				transactions++
+				if tr.Err == nil && tr.Took > 0 {
+					told.Add(tr.Tables["player"])
+				}
+			}
+		})
+		w.DeleteMarked("player:0")
+		w.WantStats(w.PassOf(w.Begin(e)), flush.Stats{Keys: n, Upserts: n - 1, Deletes: 1})
+		w.WantStats(told, flush.Stats{Upserts: n - 1, Deletes: 1})
+		if transactions != batches {
+			t.Errorf("%d transactions for %d batches", transactions, batches)
+		}
+		if batches < 13 || batches > 26 { // a batch that is read while another is acknowledged can have fewer keys
+			t.Errorf("%d batches", batches)
+		}
+		w.WantRows("SELECT count(*), sum(score), count(CASE WHEN name = concat('p', score) AND id = score THEN 1 END) FROM player", fmt.Sprintf("%d %d %d", n-1, n*(n-1)/2, n-1))
+		w.WantDirtyAndParked(0, 0)
+	})
+}
+
+// TestLargestBatch sends the longest requests that are possible.
+func TestLargestBatch(t *testing.T) {
+	t.Parallel()
+	flushtest.OnEachRedisAndDatabase(t, func(t *testing.T, w *flushtest.World) {
+		const n = 5000
+		ctx := t.Context()
+		w.DoInTransaction(func(p redis.Pipeliner) {
+			for i := range n {
+				key := fmt.Sprintf("player:%d", i)
+				p.HSet(ctx, key, "name", "x")
+				p.ZAdd(ctx, w.Keys().Dirty, redis.Z{Score: 1, Member: key}) // marked by hand, without a version
+			}
+		})
+		e := w.NewEngine(w.Conn, func(cfg *flush.Config) { cfg.Batch = n })
+		w.WantStats(w.PassOf(w.Begin(e)), flush.Stats{Keys: n, Upserts: n})
+		w.WantRows("SELECT count(*) FROM player", fmt.Sprint(n))
+		w.WantDirtyAndParked(0, 0)
+	})
+}
+
+func TestHotKeyStarvesNobody(t *testing.T) {
+	t.Parallel()
+	flushtest.OnEachRedis(t, func(t *testing.T, w *flushtest.World) {
+		const others = 20
+		w.SetMarked("player:0", "points", "0")
+		for i := range others {
+			w.SetMarked(fmt.Sprintf("player:%d", i+1), "points", "1")
+		}
+		steps := 0
+		ctx, stop := context.WithCancel(t.Context())
+		e := w.NewEngine(w.Conn, func(cfg *flush.Config) {
+			cfg.Batch = 1
+			cfg.Trace.Read = func(int) {
+				steps++
+				w.SetMarked("player:0", "points", fmt.Sprint(steps)) // before every write
+			}
+			cfg.Trace.Wrote = func(flush.Stats) {
+				if storetest.One[int](t, w.DB, "SELECT count(*) FROM player WHERE id > 0") == others || steps > 10*others {
+					stop()
+				}
+			}
+		})
+		_, _ = w.Begin(e).Pass(ctx)
+		if steps > others+2 {
+			t.Errorf("%d steps for %d keys and one that changes all the time", steps, others)
+		}
+		w.WantRows("SELECT count(*) FROM player", fmt.Sprint(others+1))
+		w.WantDirtyAndParked(2, 0) // the hot key, and the key that was written when the pass was stopped
+		w.Pass()
+		w.WantDirtyAndParked(0, 0)
+		w.WantRows("SELECT score FROM player WHERE id = 0", fmt.Sprint(steps))
+	})
+}
+
+func TestChangedDuringThePass(t *testing.T) {
+	t.Parallel()
+	flushtest.OnEachRedis(t, func(t *testing.T, w *flushtest.World) {
+		for _, at := range []flushtest.Step{flushtest.StepPage, flushtest.StepRead, flushtest.StepAck} { // before it
+			tap := flushtest.NewTap(w)
+			s := w.Begin(w.NewEngine(tap, nil))
+			w.SetMarked("player:1", "name", "warm up")
+			w.PassOf(s)
+
+			w.SetMarked("player:1", "name", "old")
+			w.SetMarked("player:2", "name", "same")
+			changed := 0
+			tap.Before = func(now flushtest.Step, _ []string) error {
+				if now == at && changed == 0 {
+					changed++
+					w.SetMarked("player:1", "name", "new")
+				}
+				return nil
+			}
+			want := flush.Stats{Keys: 2, Upserts: 2, Changed: 1}
+			if at == flushtest.StepPage {
+				want.Changed = 0
+			}
+			w.WantStats(w.PassOf(s), want)
+			w.WantDirtyAndParked(want.Changed, 0)
+			w.Pass()
+			w.WantRows(flushtest.SelectPlayers, "1 new -;2 same -")
+			w.WantDirtyAndParked(0, 0)
+		}
+	})
+}
+
+// TestDeletedDuringThePass: a key is deleted, or deleted and created again, between the steps.
+func TestDeletedDuringThePass(t *testing.T) {
+	t.Parallel()
+	flushtest.OnEachRedis(t, func(t *testing.T, w *flushtest.World) {
+		for _, at := range []flushtest.Step{flushtest.StepPage, flushtest.StepRead, flushtest.StepAck} {
+			for _, reborn := range []bool{false, true} {
+				tap := flushtest.NewTap(w)
+				s := w.Begin(w.NewEngine(tap, nil))
+				w.SetMarked("player:1", "name", "warm up")
+				w.PassOf(s)
+
+				w.SetMarked("player:1", "name", "old", "points", "1")
+				done := false
+				tap.Before = func(now flushtest.Step, _ []string) error {
+					if now == at && !done {
+						done = true
+						w.DeleteMarked("player:1")
+						if reborn {
+							w.SetMarked("player:1", "name", "new")
+						}
+					}
+					return nil
+				}
+				w.PassOf(s)
+				w.Pass()
+				want := ""
+				if reborn {
+					want = "1 new -"
+				}
+				w.WantRows(flushtest.SelectPlayers, want)
+				w.WantDirtyAndParked(0, 0)
+				w.DeleteMarked("player:1")
+				w.Pass()
+			}
+		}
+	})
+}
+
+// TestCancelled: a pass whose context ends keeps the marks, and writes no part of a batch.
+func TestCancelled(t *testing.T) {
+	t.Parallel()
+	flushtest.OnEachDatabase(t, func(t *testing.T, w *flushtest.World) {
+		w.SetMarked("player:1", "name", "Ann")
+		w.SetMarked("player:2", "name", "Bob")
+		ctx, cancel := context.WithCancel(t.Context())
+		s := w.Begin(w.NewEngine(w.Conn, func(cfg *flush.Config) {
+			cfg.Trace.Read = func(int) { cancel() }
+		}))
+		if _, err := s.Pass(ctx); !errors.Is(err, context.Canceled) || errors.Is(err, sqlfence.ErrFenced) {
+			t.Errorf("%v; want Canceled", err)
+		}
+		w.WantRows(flushtest.SelectPlayers, "")
+		w.WantDirtyAndParked(2, 0)
+		w.WantStats(w.PassOf(s), flush.Stats{Keys: 2, Upserts: 2})
+	})
+}
+
+// TestFullRedis: a worker goes on when Redis is full, and so frees memory.
+func TestFullRedis(t *testing.T) {
+	t.Parallel()
+	w := flushtest.NewWorld(t, flushtest.StartRedis(t))
+	for i := range 200 {
+		w.SetMarked("player:"+strconv.Itoa(i), "name", "Ann")
+	}
+	w.Do("SADD", w.Keys().Changed, "player:1")
+	s := w.NewSession()
+	w.Do("CONFIG", "SET", "maxmemory", "1")
+	if err := w.Producer.Set(t.Context(), "player:1", "name", "Amy"); err == nil || !strings.Contains(err.Error(), "OOM") {
+		t.Fatalf("Redis is not full: %v", err)
+	}
+	w.WantStats(w.PassOf(s), flush.Stats{Keys: 200, Upserts: 200})
+	w.WantDirtyAndParked(0, 0)
+}
+
+// The keys in the set changed get their versions 1,000 at a time, which must not limit a batch.
+func TestOwnTransactionsFillABatch(t *testing.T) {
+	t.Parallel()
+	w := flushtest.NewWorld(t, flushtest.StartRedis(t), flushtest.Players())
+	w.DoMany(3000, func(i int) []any { return []any{"HSET", "player:" + strconv.Itoa(i), "name", "n", "points", i} })
+	w.DoMany(3000, func(i int) []any { return []any{"SADD", w.Keys().Changed, "player:" + strconv.Itoa(i)} })
+	var batches []int
+	w.PassUntilIdle(w.Begin(w.NewEngine(w.Conn, func(cfg *flush.Config) {
+		cfg.Batch = flush.MaxBatch
+		cfg.Trace.Read = func(keys int) { batches = append(batches, keys) }
+	})))
+	if !slices.Equal(batches, []int{3000}) {
+		t.Errorf("the batches have %v keys", batches)
+	}
+}
+
+// BenchmarkFlush flushes 20,000 changed keys of three columns from a real server into a new file, in
+// batches.
+func BenchmarkFlush(b *testing.B) {
+	const keys = 20000
+	for _, batch := range []int{500, 2000, 5000} {
+		b.Run(fmt.Sprint("batch=", batch), func(b *testing.B) {
+			rdb := redis.NewClient(&redis.Options{Addr: redistest.Start(b).Addr(), ContextTimeoutEnabled: true})
+			defer func() { _ = rdb.Close() }()
+			conn := goredisconn.New(rdb)
+			db, _, err := store.Open(b.Context(), "sqlite:"+b.TempDir()+"/bench.db")
+			if err != nil {
+				b.Fatal(err)
+			}
+			defer func() { _ = db.Close() }()
+			mappings := []flush.Mapping{flushtest.Players()}
+			sink, err := flush.NewSQL(db, sqlfence.SQLite, mappings)
+			if err != nil {
+				b.Fatal(err)
+			}
+			if err := sink.Migrate(b.Context()); err != nil {
+				b.Fatal(err)
+			}
+			engine, err := flush.New(conn, sink, flush.Config{Job: flushtest.JobName, Mappings: mappings, Batch: batch})
+			if err != nil {
+				b.Fatal(err)
+			}
+			session, err := engine.Begin(b.Context(), storetest.NewHolder(1))
+			if err != nil {
+				b.Fatal(err)
+			}
+			for b.Loop() {
+				b.StopTimer()
+				_, err := rdb.Pipelined(b.Context(), func(p redis.Pipeliner) error {
+					for i := range keys {
+						key := fmt.Sprintf("player:%d", i)
+						p.HSet(b.Context(), key, "name", "Ann", "points", i)
+						p.ZAdd(b.Context(), flush.KeysOf("", flushtest.JobName).Dirty, redis.Z{Score: 1, Member: key})
+					}
+					return nil
+				})
+				if err != nil {
+					b.Fatal(err)
+				}
+				b.StartTimer()
+				if stats, err := session.Pass(b.Context()); err != nil || stats.Upserts != keys {
+					b.Fatalf("%+v, %v", stats, err)
+				}
+			}
+			b.ReportMetric(float64(keys*b.N)/b.Elapsed().Seconds(), "rows/s")
+		})
+	}
+}

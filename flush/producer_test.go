@@ -1,0 +1,272 @@
+package flush_test
+
+import (
+	"errors"
+	"fmt"
+	"strconv"
+	"strings"
+	"testing"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/flush"
+	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
+	"github.com/lockkeeper/lockkeeper/internal/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/script"
+	"github.com/lockkeeper/lockkeeper/internal/testcost"
+)
+
+func TestProducerDo(t *testing.T) {
+	t.Parallel()
+	flushtest.OnEachRedis(t, func(t *testing.T, w *flushtest.World) {
+		for want := int64(10); want <= 30; want += 10 {
+			got, err := w.Producer.Do(t.Context(), "player:7", "HINCRBY", "points", "10")
+			if err != nil || got != want {
+				t.Errorf("HINCRBY: %v, %v; want %d", got, err, want)
+			}
+		}
+		w.Pass()
+		w.WantRows(flushtest.SelectPlayers, "7 - 30")
+
+		if got, err := w.Producer.Do(t.Context(), "player:7", "unlink"); err != nil || got != int64(1) {
+			t.Errorf("UNLINK: %v, %v", got, err)
+		}
+		w.WantStats(w.Pass(), flush.Stats{Keys: 1, Deletes: 1})
+
+		// A key is marked even if the command fails. One flush too many does no harm.
+		w.SetMarked("player:8", "name", "Hal", "points", "x")
+		_, err := w.Producer.Do(t.Context(), "player:8", "HINCRBY", "points", "1")
+		var reply *lockkeeper.ReplyError
+		if !errors.As(err, &reply) {
+			t.Errorf("HINCRBY of a text: %v", err)
+		}
+		for _, bad := range [][]string{{"", "DEL"}, {"player:1", ""}} {
+			if _, err := w.Producer.Do(t.Context(), bad[0], bad[1]); err == nil {
+				t.Errorf("Do(%q) was accepted", bad)
+			}
+		}
+		if err := w.Producer.Set(t.Context(), "player:1", "name"); err == nil {
+			t.Error("Set with a field and no value was accepted")
+		}
+	})
+}
+
+func TestMarkScriptByHand(t *testing.T) {
+	t.Parallel()
+	flushtest.OnEachRedis(t, func(t *testing.T, w *flushtest.World) {
+		eval := func(args ...any) any {
+			keys := w.Keys().Mark("player:5")
+			head := []any{"EVAL", flush.MarkScript(), "4", keys[0], keys[1], keys[2], keys[3]}
+			return w.Do(append(head, args...)...)
+		}
+		if got := eval("U", "HSET", "name", "Eve", "points", "50"); got != int64(2) {
+			t.Errorf("HSET: %v", got)
+		}
+		w.Pass()
+		w.WantRows(flushtest.SelectPlayers, "5 Eve 50")
+		if got := eval("U", "HINCRBY", "points", "1"); got != int64(51) {
+			t.Errorf("HINCRBY: %v", got)
+		}
+		w.Pass()
+		w.WantRows(flushtest.SelectPlayers, "5 Eve 51")
+		if got := eval("D", "DEL"); got != int64(1) {
+			t.Errorf("DEL: %v", got)
+		}
+		w.WantStats(w.Pass(), flush.Stats{Keys: 1, Deletes: 1})
+		w.WantRows(flushtest.SelectPlayers, "")
+		if want := "lockkeeper:flush:{players}:"; !strings.HasPrefix(w.Keys().Mark("player:5")[1], want) {
+			t.Errorf("keys %q do not begin with %q", w.Keys(), want)
+		}
+	})
+}
+
+// A mark with another operation than U or D is refused, and nothing is written.
+func TestMarkOperation(t *testing.T) {
+	t.Parallel()
+	flushtest.OnEachRedis(t, func(t *testing.T, w *flushtest.World) {
+		for _, op := range []string{"", "d", "X"} {
+			err := w.Redis.Eval(t.Context(), flush.MarkScript(), w.Keys().Mark("player:1"), op, "HSET", "name", "x").Err()
+			if err == nil || !strings.Contains(err.Error(), "U or D") {
+				t.Errorf("%q: got %v", op, err)
+			}
+		}
+		if n := w.Redis.DBSize(t.Context()).Val(); n != 0 {
+			t.Errorf("%d keys are there", n)
+		}
+	})
+}
+
+// TestCommandsOfSeveralKeys: a command that would change a key without a mark is refused.
+func TestCommandsOfSeveralKeys(t *testing.T) {
+	t.Parallel()
+	w := flushtest.NewWorld(t, flushtest.StartRedis(t))
+	for _, command := range [][]string{
+		{"rename", "player:2"}, {"SMOVE", "b", "m"}, {"DEL", "player:2"}, {"SORT", "ALPHA", "store", "player:2"}, {"MSET", "v", "player:2", "v"},
+	} {
+		if _, err := w.Producer.Do(t.Context(), "player:1", command[0], command[1:]...); err == nil || !strings.Contains(err.Error(), "another key") {
+			t.Errorf("%v: %v", command, err)
+		}
+	}
+	w.WantDirtyAndParked(0, 0)
+}
+
+// TestWriteThatEmptiesAKey: Redis deletes a set with its last member, and the flush deletes
+// its rows.
+func TestWriteThatEmptiesAKey(t *testing.T) {
+	t.Parallel()
+	flushtest.OnEachRedis(t, func(t *testing.T, w *flushtest.World) {
+		w.DoMarked("player:1:set", "SADD", "a", "b")
+		w.DoMarked("player:1:hash", "HSET", "name", "Ann")
+		w.Pass()
+		w.WantRows("SELECT count(*) FROM player_set", "2")
+		w.DoMarked("player:1:set", "SREM", "a")
+		w.Pass()
+		w.WantRows("SELECT member FROM player_set", "b")
+		w.DoMarked("player:1:set", "SREM", "b")
+		w.DoMarked("player:1:hash", "HDEL", "name")
+		w.WantStats(w.Pass(), flush.Stats{Keys: 2, Deletes: 2})
+		w.WantRows("SELECT count(*) FROM player_set", "0")
+		w.WantRows("SELECT count(*) FROM player_hash", "0")
+	}, flushtest.PlayerKeysOfEachType()...)
+}
+
+// TestEmptied: a key that loses its last element through a marked write is deleted. An expired
+// key is not.
+func TestEmptied(t *testing.T) {
+	t.Parallel()
+	flushtest.OnEachRedis(t, func(t *testing.T, w *flushtest.World) {
+		s := w.NewSession()
+		w.DoMarked("tags:1", "SADD", "a")
+		w.DoMarked("queue:1", "RPUSH", "a")
+		w.DoMarked("board:1", "ZADD", "1", "1")
+		w.DoMarked("tags:2", "SADD", "a")
+		w.PassOf(s)
+		w.DoMarked("tags:1", "SREM", "a")
+		w.DoMarked("queue:1", "LPOP")
+		w.DoMarked("board:1", "ZREM", "1")
+		w.DoMarked("tags:2", "SADD", "b")
+		w.Do("DEL", "tags:2") // no mark, as if it had expired
+		w.WantStats(w.PassOf(s), flush.Stats{Keys: 4, Deletes: 3, Missing: 1})
+		w.WantTables(map[string]string{"id, tag FROM tag": "2 a", "id FROM queue": "", "id FROM board": ""})
+	}, flushtest.AllSources()...)
+}
+
+// TestRecordedDeleteStays: a command that changes nothing does not turn a recorded delete into a new
+// value.
+func TestRecordedDeleteStays(t *testing.T) {
+	t.Parallel()
+	w := flushtest.NewWorld(t, flushtest.StartRedis(t))
+	for name, after := range map[string]func(){
+		"a command without effect": func() { w.DoMarked("player:1", "EXPIRE", "100") },
+		"a set of the application": func() { w.Do("SADD", w.Keys().Changed, "player:1") },
+	} {
+		w.SetMarked("player:1", "name", "Ann")
+		w.Pass()
+		w.DeleteMarked("player:1")
+		after()
+		w.WantStats(w.Pass(), flush.Stats{Keys: 1, Deletes: 1})
+		w.WantRows(flushtest.SelectPlayers, "")
+		if t.Failed() {
+			t.Fatal(name)
+		}
+	}
+	// A new value after the delete counts.
+	w.DeleteMarked("player:1")
+	w.SetMarked("player:1", "name", "Amy")
+	w.WantStats(w.Pass(), flush.Stats{Keys: 1, Upserts: 1})
+	w.WantRows(flushtest.SelectPlayers, "1 Amy -")
+}
+
+// TestOwnTransaction: an application with its own transaction adds the key to a set
+// there.
+func TestOwnTransaction(t *testing.T) {
+	t.Parallel()
+	flushtest.OnEachRedis(t, func(t *testing.T, w *flushtest.World) {
+		s := w.NewSession()
+		k, ctx := w.Keys(), t.Context()
+		w.DoInTransaction(func(p redis.Pipeliner) {
+			p.HSet(ctx, "player:1", "name", "Ann")
+			p.HSet(ctx, "player:2", "name", "Bob")
+			p.RPush(ctx, "queue:1", "x")
+			p.SAdd(ctx, k.Changed, "player:1", "player:2", "queue:1")
+		})
+		if n := w.Do("SCARD", k.Changed); n != int64(3) {
+			t.Fatalf("%v keys wait", n)
+		}
+		if st, err := w.NewEngine(w.Conn, nil).Status(ctx); err != nil || st.Dirty != 3 {
+			t.Errorf("%+v, %v", st, err)
+		}
+		w.WantStats(w.PassOf(s), flush.Stats{Keys: 3, Upserts: 3})
+		w.WantDirtyAndParked(0, 0)
+		w.DoInTransaction(func(p redis.Pipeliner) {
+			p.Del(ctx, "player:1", "queue:1")
+			p.SAdd(ctx, k.Deleted, "player:1", "queue:1")
+			p.HSet(ctx, "player:2", "points", "2")
+			p.SAdd(ctx, k.Deleted, "player:2") // in deleted, but it exists
+			p.SAdd(ctx, k.Changed, "player:3") // in changed, but it does not exist
+		})
+		w.WantStats(w.PassOf(s), flush.Stats{Keys: 4, Upserts: 1, Deletes: 2, Missing: 1})
+		w.WantRows(flushtest.SelectPlayers, "2 Bob 2")
+		w.WantRows("SELECT id FROM queue", "")
+		// A key in both sets, in either order: what counts is whether it exists.
+		w.DoInTransaction(func(p redis.Pipeliner) {
+			p.Del(ctx, "player:2")
+			p.SAdd(ctx, k.Deleted, "player:2", "player:4")
+			p.SAdd(ctx, k.Changed, "player:2", "player:4")
+			p.HSet(ctx, "player:4", "name", "Dan")
+		})
+		w.WantStats(w.PassOf(s), flush.Stats{Keys: 2, Upserts: 1, Deletes: 1})
+		w.WantRows(flushtest.SelectPlayers, "4 Dan -")
+		w.WantDirtyAndParked(0, 0)
+
+		// More keys than one request can take in are all flushed in one pass.
+		w.DoInTransaction(func(p redis.Pipeliner) {
+			for i := range 1100 {
+				key := fmt.Sprintf("player:%d", 100+i)
+				p.HSet(ctx, key, "points", i)
+				p.SAdd(ctx, k.Changed, key)
+			}
+		})
+		w.WantStats(w.PassOf(s), flush.Stats{Keys: 1100, Upserts: 1100})
+		w.WantRows("SELECT count(*), sum(score) FROM player WHERE id >= 100", fmt.Sprintf("1100 %d", 1100*1099/2))
+	}, flushtest.AllSources()...)
+}
+
+// While a slot moves, Redis refuses a script unless one node has all of its keys, and refuses a command in a script
+// on a key that the script has deleted. Writes and deletes get their marks all the same.
+func TestMarksWhileTheSlotMoves(t *testing.T) {
+	t.Parallel()
+	testcost.Long(t, "the move of a slot")
+	c := &flushtest.Cluster{Nodes: redistest.StartCluster(t, 3, 0)}
+	c.Client = redis.NewClusterClient(&redis.ClusterOptions{Addrs: []string{c.Nodes[0].Addr()}, ReadTimeout: flushtest.Watchdog, DialTimeout: flushtest.Watchdog})
+	defer c.Client.Close()
+	w := flushtest.NewWorld(t, c.Client, flushtest.TaggedPlayers())
+	for i := range 3 {
+		w.SetMarked(flushtest.TaggedPrefix+strconv.Itoa(i), "name", "n", "points", "1")
+	}
+	s := w.NewSession()
+	w.PassOf(s)
+	w.SetMarked(flushtest.TaggedPrefix+"0", "points", "2") // now all keys of the script exist
+
+	slot := strconv.Itoa(int(script.Slot(flushtest.TaggedPrefix)))
+	from, to := c.Nodes[c.NodeOf(flushtest.TaggedPrefix)], c.Nodes[(c.NodeOf(flushtest.TaggedPrefix)+1)%3]
+	to.Do(t, "CLUSTER", "SETSLOT", slot, "IMPORTING", from.Do(t, "CLUSTER", "MYID").(string))
+	from.Do(t, "CLUSTER", "SETSLOT", slot, "MIGRATING", to.Do(t, "CLUSTER", "MYID").(string))
+	w.DeleteMarked(flushtest.TaggedPrefix + "1")
+	written := make(chan error, 1)
+	go func() {
+		written <- w.Producer.Set(t.Context(), flushtest.TaggedPrefix+"3", "name", "new", "points", "3")
+	}()
+	c.MoveSlot(t, flushtest.TaggedPrefix, func() {
+		w.DeleteMarked(flushtest.TaggedPrefix + "2")
+		redistest.Until(t, "the new key is refused", func() bool {
+			return strings.Contains(from.Do(t, "INFO", "errorstats").(string)+to.Do(t, "INFO", "errorstats").(string), "TRYAGAIN")
+		})
+	})
+	if err := <-written; err != nil {
+		t.Fatal(err)
+	}
+	w.PassOf(s)
+	w.WantRows(flushtest.SelectPlayers, "0 n 2;3 new 3")
+}

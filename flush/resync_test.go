@@ -1,0 +1,130 @@
+package flush_test
+
+import (
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+
+	"github.com/lockkeeper/lockkeeper/flush"
+	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
+	"github.com/lockkeeper/lockkeeper/internal/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/storetest"
+)
+
+// TestResync marks all keys, whatever rows the database has.
+func TestResync(t *testing.T) {
+	t.Parallel()
+	flushtest.OnEachRedis(t, func(t *testing.T, w *flushtest.World) {
+		const n = 12
+		s := flushtest.FlushAllSources(w, n)
+		for _, m := range w.Config.Mappings {
+			storetest.Exec(t, w.DB, "DELETE FROM "+m.Table)
+		}
+		storetest.Exec(t, w.DB, "INSERT INTO player (id, name, lockkeeper_version) VALUES (500, 'of nobody', 1)")
+		w.SetMarked("player:1", "points", "7") // marked already
+		e := w.NewEngine(w.Conn, nil)
+		var shares []float64
+		got, err := e.Resync(t.Context(), "player", func(p flush.Progress) { shares = append(shares, p.Share) })
+		if err != nil || got != (flush.Resync{Keys: n, Marked: n - 1}) {
+			t.Errorf("%+v, %v", got, err)
+		}
+		if len(shares) == 0 || shares[len(shares)-1] != 1 || !slices.IsSorted(shares) {
+			t.Errorf("progress %v", shares)
+		}
+		w.WantStats(w.PassUntilIdle(s), flush.Stats{Keys: n, Upserts: n})
+		w.WantRows("SELECT count(*), sum(score) FROM player", fmt.Sprintf("%d %d", n+1, n*(n-1)/2-1+7))
+		w.WantRows("SELECT count(*) FROM tag", "0")
+
+		if got, err := e.Resync(t.Context(), "", nil); err != nil || got != (flush.Resync{Keys: 9 * n, Marked: 9 * n}) {
+			t.Errorf("%+v, %v", got, err)
+		}
+		w.PassUntilFlushed(s)
+		for table, v := range w.Verify(flush.VerifyOptions{}) {
+			if v.Same != n || v.Differ > 0 {
+				t.Errorf("%s: %+v", table, v)
+			}
+		}
+		w.WantRows("SELECT count(*) FROM event", strconv.Itoa(2*n))
+		if _, err := e.Resync(t.Context(), "nothing", nil); err == nil {
+			t.Error("resync of no table")
+		}
+	}, flushtest.AllSources()...)
+}
+
+// TestResyncOfAStream writes all of its entries again.
+func TestResyncOfAStream(t *testing.T) {
+	t.Parallel()
+	w := flushtest.NewWorld(t, flushtest.StartRedis(t), flushtest.PlayerKeysOfEachType()...)
+	for range 3 {
+		w.DoMarked("player:1:stream", "XADD", "*", "f", "v")
+	}
+	w.Pass()
+	storetest.Exec(t, w.DB, "DELETE FROM player_stream")
+	if r, err := w.NewEngine(w.Conn, nil).Resync(t.Context(), "player_stream", nil); err != nil || r.Marked != 1 {
+		t.Fatalf("%+v, %v", r, err)
+	}
+	w.WantStats(w.Pass(), flush.Stats{Keys: 1, Upserts: 3})
+	w.WantRows("SELECT count(*) FROM player_stream", "3")
+}
+
+func TestResyncEndsTheHoldOfARefilledJob(t *testing.T) {
+	t.Parallel()
+	for _, isNoticed := range []bool{true, false} {
+		w, s := flushtest.NewWorldWithAnn(t)
+		w.SetMarked("player:2", "name", "Bob")
+		w.SetMarked("player:3", "name", "Cid")
+		w.PassOf(s)
+		flushtest.EmptyRedisAndWrite(w)
+		if isNoticed {
+			w.WantHalt(w.NewSession())
+		}
+		if result := w.Resync(); result.HoldEnded || result.Missing != 2 || !strings.Contains(result.Halted, `"player:2"`) {
+			t.Errorf("with two missing keys: %+v", result)
+		}
+		w.WantHalt(w.NewSession())
+		w.Do("HSET", "player:2", "name", "Bea")
+		w.DeleteMarked("player:3")
+		if result := w.Resync(); result != (flush.Resync{Keys: 2, Marked: 1, HoldEnded: true}) {
+			t.Errorf("with all keys: %+v", result)
+		}
+		w.Pass()
+		w.WantRows(flushtest.SelectPlayers, "1 - 1;2 Bea -")
+	}
+}
+
+func TestResyncKeepsTheHoldOfOtherMappings(t *testing.T) {
+	t.Parallel()
+	m := flushtest.Players()
+	m.Columns[1].Merge = flush.Max
+	w, _ := flushtest.NewWorldWithAnn(t, m)
+	flushtest.EmptyRedisAndWrite(w)
+	if result := w.Resync(); result.HoldEnded || !strings.Contains(result.Halted, "plain mirrors") {
+		t.Errorf("%+v", result)
+	}
+	w.WantHalt(w.NewSession())
+}
+
+func TestResyncAfterASnapshotNeedsTheNewValues(t *testing.T) {
+	t.Parallel()
+	server := redistest.Start(t)
+	w := flushtest.NewWorld(t, flushtest.NewClient(t, server.Addr()))
+	s := w.NewSession()
+	w.SetMarked("player:1", "points", "10")
+	w.PassOf(s)
+	w.Do("SAVE")
+	w.SetMarked("player:1", "points", "100")
+	w.PassOf(s)
+	server.Restart()
+	result, err := w.NewEngine(w.Conn, nil).Resync(t.Context(), "", nil)
+	if err != nil || result.HoldEnded || !strings.Contains(result.Halted, "older") {
+		t.Errorf("with the old value, the resync says %+v, %v", result, err)
+	}
+	w.WantHalt(s)
+	w.Do("HSET", "player:1", "points", "100")
+	result, err = w.NewEngine(w.Conn, nil).Resync(t.Context(), "", nil)
+	if err != nil || !result.HoldEnded {
+		t.Errorf("after a refill, the resync says %+v, %v", result, err)
+	}
+}

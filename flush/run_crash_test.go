@@ -1,0 +1,134 @@
+package flush_test
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"strconv"
+	"testing"
+
+	"github.com/lockkeeper/lockkeeper/flush"
+	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
+	"github.com/lockkeeper/lockkeeper/internal/sqltest"
+	"github.com/lockkeeper/lockkeeper/internal/storetest"
+	"github.com/lockkeeper/lockkeeper/internal/testcost"
+	"github.com/lockkeeper/lockkeeper/sqlfence"
+)
+
+// TestServerKilled: a database that crashes while workers use it, and comes back.
+func TestServerKilled(t *testing.T) {
+	testcost.Long(t, "the tests that need a database server of their own")
+	t.Parallel()
+	for _, kind := range []sqltest.Kind{sqltest.Postgres, sqltest.MariaDB} {
+		t.Run(kind.String(), func(t *testing.T) {
+			server := sqltest.Start(t, kind)
+			p := storetest.Place{Kind: map[sqltest.Kind]sqlfence.Dialect{sqltest.Postgres: sqlfence.Postgres, sqltest.MariaDB: sqlfence.MariaDB}[kind], URL: server.NewDatabase(t)}
+			w := flushtest.NewWorldOn(t, p, flushtest.StartRedis(t), flushtest.AllSources()...)
+			for _, name := range []string{"a", "b"} {
+				w.StartWorker(name, w.NewSink(w.Place.Open(t)), func(cfg *flush.Config) {
+					cfg.Batch = 20
+				})
+			}
+			app := newApplication(w, 40)
+			for turn := range 3 {
+				app.write(150)
+				w.AwaitStatus("the workers write", func(st flush.Status) bool { return st.Dirty < 30 })
+				server.Kill()
+				app.write(100)
+				if err := server.Restart(); err != nil {
+					t.Fatal(err)
+				}
+				if turn == 2 {
+					app.write(50)
+				}
+			}
+			w.AwaitStatus("everything is flushed", flushtest.IsFlushed)
+			w.WantDirtyAndParked(0, 0)
+			w.DB = w.Place.Open(t) // the old connections are broken
+			app.compare()
+		})
+	}
+}
+
+// An application writes to keys of all sources, and knows what the tables must have.
+type application struct {
+	*flushtest.World
+	dice   *rand.Rand
+	ids    int
+	hashes map[int]int
+	sets   map[int]map[int]bool
+	lists  map[int][]int
+	events map[string]int
+	n      int
+}
+
+func newApplication(w *flushtest.World, ids int) *application {
+	return &application{World: w, dice: rand.New(rand.NewPCG(1, uint64(ids))), ids: ids,
+		hashes: map[int]int{}, sets: map[int]map[int]bool{}, lists: map[int][]int{}, events: map[string]int{}}
+}
+
+func (a *application) write(times int) {
+	a.T.Helper()
+	for range times {
+		a.n++
+		id, n := a.dice.IntN(a.ids), strconv.Itoa(a.n)
+		switch a.dice.IntN(8) {
+		case 0:
+			a.DeleteMarked(fmt.Sprint("player:", id))
+			delete(a.hashes, id)
+		case 1, 2:
+			a.SetMarked(fmt.Sprint("player:", id), "points", n)
+			a.hashes[id] = a.n
+		case 3:
+			if a.sets[id] == nil {
+				a.sets[id] = map[int]bool{}
+			}
+			member := a.dice.IntN(10)
+			a.DoMarked(fmt.Sprint("tags:", id), "SADD", strconv.Itoa(member))
+			a.sets[id][member] = true
+		case 4:
+			member := a.dice.IntN(10)
+			a.DoMarked(fmt.Sprint("tags:", id), "SREM", strconv.Itoa(member))
+			delete(a.sets[id], member)
+		case 5:
+			a.DoMarked(fmt.Sprint("queue:", id), "RPUSH", n)
+			a.lists[id] = append(a.lists[id], a.n)
+		case 6:
+			a.DoMarked(fmt.Sprint("queue:", id), "LPOP")
+			if len(a.lists[id]) > 0 {
+				a.lists[id] = a.lists[id][1:]
+			}
+		case 7:
+			entry, err := a.Producer.Do(a.T.Context(), fmt.Sprint("events:", id%3), "XADD", "*", "n", n)
+			if err != nil {
+				a.T.Fatal(err)
+			}
+			a.events[fmt.Sprintf("%d|%s", id%3, entry)] = a.n
+		}
+	}
+}
+
+// compare compares all tables with the values that were written.
+func (a *application) compare() {
+	a.T.Helper()
+	var players, tags, queue, events []string
+	for id, n := range a.hashes {
+		players = append(players, fmt.Sprint(id, "|", n))
+	}
+	for id, members := range a.sets {
+		for member := range members {
+			tags = append(tags, fmt.Sprint(id, "|", member))
+		}
+	}
+	for id, items := range a.lists {
+		for i, item := range items {
+			queue = append(queue, fmt.Sprint(id, "|", i, "|", item))
+		}
+	}
+	for entry, n := range a.events {
+		events = append(events, fmt.Sprint(entry, "|", n))
+	}
+	wantLinesInAnyOrder(a.World, "SELECT id, score FROM player", players)
+	wantLinesInAnyOrder(a.World, "SELECT id, tag FROM tag", tags)
+	wantLinesInAnyOrder(a.World, "SELECT id, position, item FROM queue", queue)
+	wantLinesInAnyOrder(a.World, "SELECT id, entry, n FROM event", events)
+}

@@ -1,0 +1,335 @@
+package flush_test
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"net/url"
+	"strconv"
+	"strings"
+	"sync"
+	"testing"
+	"unicode/utf8"
+
+	"github.com/lockkeeper/lockkeeper/flush"
+	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
+	"github.com/lockkeeper/lockkeeper/internal/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/storetest"
+	"github.com/lockkeeper/lockkeeper/internal/testcost"
+	"github.com/lockkeeper/lockkeeper/sqlfence"
+)
+
+// A cutter is a network that breaks a connection exactly where its client commits.
+type cutter struct {
+	t      *testing.T
+	target string
+	listen net.Listener
+	wg     sync.WaitGroup
+
+	mu    sync.Mutex
+	how   string // what happens to the next commit: "" for nothing, or one of cuts
+	seen  int    // how many commits were cut
+	conns []net.Conn
+}
+
+// cuts are the ways to cut a commit.
+const (
+	cutBefore = "the commit does not arrive"
+	cutAfter  = "its answer does not arrive"
+	cutHold   = "it is held up"
+)
+
+// newCutter puts a cutter before a server, and returns the URL of the cutter.
+func newCutter(t *testing.T, text string) (*cutter, string) {
+	t.Helper()
+	u, err := url.Parse(text)
+	if err != nil {
+		t.Fatal(err)
+	}
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	c := &cutter{t: t, target: u.Host, listen: l}
+	c.wg.Go(c.accept)
+	t.Cleanup(func() {
+		_ = l.Close()
+		c.mu.Lock()
+		for _, conn := range c.conns {
+			_ = conn.Close()
+		}
+		c.mu.Unlock()
+		c.wg.Wait()
+	})
+	u.Host = l.Addr().String()
+	return c, u.String()
+}
+
+func (c *cutter) next(how string) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.how, c.seen = how, 0
+}
+
+func (c *cutter) times() int {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.seen
+}
+
+func (c *cutter) accept() {
+	for {
+		client, err := c.listen.Accept()
+		if err != nil {
+			return
+		}
+		server, err := net.Dial("tcp", c.target)
+		if err != nil {
+			_ = client.Close()
+			continue
+		}
+		c.mu.Lock()
+		c.conns = append(c.conns, client, server)
+		c.mu.Unlock()
+		answered := make(chan struct{}, 1) // the server has answered
+		c.wg.Go(func() { c.requests(client, server, answered) })
+		c.wg.Go(func() { c.replies(server, client, answered) })
+	}
+}
+
+// replies passes answers on, or drops them after a cut.
+func (c *cutter) replies(server, client net.Conn, answered chan<- struct{}) {
+	defer func() { _ = client.Close() }()
+	defer close(answered)
+	buf := make([]byte, 64<<10)
+	for {
+		n, err := server.Read(buf)
+		if err != nil {
+			return
+		}
+		select {
+		case answered <- struct{}{}:
+		default:
+		}
+		if _, err := client.Write(buf[:n]); err != nil {
+			return
+		}
+	}
+}
+
+func (c *cutter) requests(client, server net.Conn, answered <-chan struct{}) {
+	defer func() { _ = server.Close() }()
+	buf := make([]byte, 64<<10)
+	for {
+		n, err := client.Read(buf)
+		if err != nil {
+			return
+		}
+		switch how := c.commits(buf[:n]); how {
+		case cutBefore:
+			_ = client.Close()
+			return
+		case cutHold:
+			for range answered { // until the server ends the session, even if the client gives up
+			}
+			return
+		case cutAfter:
+			_ = client.Close()
+			for len(answered) > 0 {
+				<-answered
+			}
+			if _, err := server.Write(buf[:n]); err == nil {
+				<-answered // the transaction is committed
+			}
+			return
+		}
+		if _, err := server.Write(buf[:n]); err != nil {
+			return
+		}
+	}
+}
+
+// commits returns how to cut a message, or "".
+func (c *cutter) commits(message []byte) string {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.how == "" || len(message) > 40 || !bytes.Contains(bytes.ToLower(message), []byte("commit")) {
+		return ""
+	}
+	how := c.how
+	c.how = ""
+	c.seen++
+	return how
+}
+
+// TestCutAtCommit: the worker does not know whether the transaction is committed. So it does not
+// acknowledge the batch, and writes it again.
+func TestCutAtCommit(t *testing.T) {
+	t.Parallel()
+	flushtest.OnDatabases(t, flushtest.DatabaseServers, func(t *testing.T, w *flushtest.World) {
+		cut, through := newCutter(t, w.Place.URL)
+		w.Sink = w.NewSink(storetest.Place{Kind: w.Place.Kind, URL: through, Patient: true}.Open(t))
+		s := w.NewSession()
+		w.SetMarked("player:1", "points", "9")
+		w.PassOf(s)
+		for i, how := range []string{cutBefore, cutAfter, cutBefore, cutAfter} {
+			w.SetMarked("player:1", "points", strconv.Itoa(10+i))
+			w.SetMarked("player:2", "points", strconv.Itoa(20+i))
+			w.DeleteMarked("player:3")
+			w.DoMarked("tags:1", "SADD", strconv.Itoa(i))
+			w.DoMarked("events:1", "XADD", "*", "n", strconv.Itoa(i))
+			cut.next(how)
+			_, err := s.Pass(t.Context())
+			if err == nil || errors.Is(err, sqlfence.ErrFenced) || cut.times() != 1 {
+				t.Fatalf("%s: %v; %d commits", how, err, cut.times())
+			}
+			w.WantDirtyAndParked(5, 0)
+			want := map[string]string{cutBefore: strconv.Itoa(9 + i), cutAfter: strconv.Itoa(10 + i)}[how]
+			w.AwaitRows("SELECT score FROM player WHERE id = 1", want)
+			w.SetMarked("player:2", "points", strconv.Itoa(30+i)) // the application goes on
+			w.WantStats(w.PassOf(s), flush.Stats{Keys: 5, Upserts: 4 + i, Deletes: 1})
+			w.WantDirtyAndParked(0, 0)
+			w.WantRows("SELECT id, score FROM player ORDER BY id", fmt.Sprintf("1 %d;2 %d", 10+i, 30+i))
+			w.WantTables(map[string]string{"count(*) FROM tag": strconv.Itoa(i + 1), "count(*), sum(n) FROM event": fmt.Sprintf("%d %d", i+1, i*(i+1)/2)})
+		}
+	}, flushtest.AllSources()...)
+}
+
+// TestUnknownCommit is the same for SQLite, which has no network.
+func TestUnknownCommit(t *testing.T) {
+	t.Parallel()
+	w := flushtest.NewWorld(t, flushtest.StartRedis(t))
+	e, err := flush.New(w.Conn, &forgetful{Sink: w.Sink}, w.Config)
+	if err != nil {
+		t.Fatal(err)
+	}
+	s := w.Begin(e)
+	w.SetMarked("player:1", "points", "1")
+	if _, err := s.Pass(t.Context()); err == nil {
+		t.Fatal("no error")
+	}
+	w.WantRows(flushtest.SelectPlayers, "1 - 1")
+	w.WantDirtyAndParked(1, 0)
+	w.WantStats(w.PassOf(s), flush.Stats{Keys: 1, Upserts: 1})
+	w.WantDirtyAndParked(0, 0)
+}
+
+// forgetful is a sink that writes every batch, but returns an error for every other one.
+type forgetful struct {
+	flush.Sink
+	writes int
+}
+
+func (f *forgetful) Claim(ctx context.Context, job string, h sqlfence.Holder) (flush.Term, error) {
+	term, err := f.Sink.Claim(ctx, job, h)
+	return forgetfulTerm{term, f}, err
+}
+
+type forgetfulTerm struct {
+	flush.Term
+	sink *forgetful
+}
+
+func (t forgetfulTerm) Write(ctx context.Context, number int64, rows []flush.Row) error {
+	err := t.Term.Write(ctx, number, rows)
+	if t.sink.writes++; t.sink.writes%2 == 1 {
+		return errors.Join(err, errors.New("connection lost"))
+	}
+	return err
+}
+
+// TestHeldUpInTransaction: a worker is suspended in its transaction. The next worker waits only until
+// the database ends the idle session.
+func TestHeldUpInTransaction(t *testing.T) {
+	testcost.Long(t, "the tests that wait for a timeout")
+	t.Parallel()
+	flushtest.OnDatabases(t, flushtest.DatabaseServers, func(t *testing.T, w *flushtest.World) {
+		t.Parallel()
+		w.SetMarked("player:1", "points", "1")
+		w.Pass()
+		cut, through := newCutter(t, w.Place.URL)
+		direct := w.Sink
+		w.Sink = w.NewSink(storetest.Place{Kind: w.Place.Kind, URL: through}.Open(t)) // with the timeouts of the product
+		stale := w.NewSession()
+		w.SetMarked("player:1", "points", "2")
+		w.SetMarked("player:2", "points", "2")
+		cut.next(cutHold)
+		passed := make(chan error, 1)
+		ctx, giveUp := context.WithCancel(t.Context())
+		defer giveUp()
+		go func() {
+			_, err := stale.Pass(ctx)
+			passed <- err
+		}()
+		redistest.Until(t, "it stands before its commit", func() bool { return cut.times() == 1 })
+		w.SetMarked("player:1", "points", "3")
+		w.Sink = direct
+		next := w.NewSession() // waits for the fence's row
+		w.WantStats(w.PassOf(next), flush.Stats{Keys: 2, Upserts: 2})
+		w.WantRows("SELECT id, score FROM player ORDER BY id", "1 3;2 2")
+		giveUp()
+		if err := <-passed; err == nil {
+			t.Error("the old worker has written")
+		}
+		w.SetMarked("player:1", "points", "4")
+		_, err := stale.Pass(t.Context())
+		flushtest.WantFenced(t, err, "is claimed with fence")
+		w.WantRows("SELECT id, score FROM player ORDER BY id", "1 3;2 2")
+	})
+}
+
+// TestUnclearRefusal: the database refuses a row with a code that does not blame the row. The row does not hold
+// up others. It is parked after ten attempts, but not while the database refuses every write.
+func TestUnclearRefusal(t *testing.T) {
+	testcost.Bulk(t)
+	t.Parallel()
+	flushtest.OnEachDatabase(t, func(t *testing.T, w *flushtest.World) {
+		code, words := "XX000", "not this one"
+		switch w.Place.Kind {
+		case sqlfence.Postgres:
+			storetest.Exec(t, w.DB, `CREATE FUNCTION refuse() RETURNS trigger LANGUAGE plpgsql AS
+		$$ BEGIN IF NEW.score = 13 THEN RAISE 'not this one' USING ERRCODE = 'XX000'; END IF; RETURN NEW; END $$`)
+			storetest.Exec(t, w.DB, "CREATE TRIGGER refuse BEFORE INSERT ON player FOR EACH ROW EXECUTE PROCEDURE refuse()")
+		case sqlfence.MariaDB, sqlfence.MySQL:
+			code = "30001"
+			storetest.Exec(t, w.DB, `CREATE TRIGGER refuse BEFORE INSERT ON player FOR EACH ROW
+		IF NEW.score = 13 THEN SIGNAL SQLSTATE '45000' SET MESSAGE_TEXT = 'not this one', MYSQL_ERRNO = 30001; END IF`)
+		case sqlfence.SQLite:
+			code, words = "1", "malformed JSON"
+			storetest.Exec(t, w.DB, "CREATE TRIGGER refuse BEFORE INSERT ON player WHEN NEW.score = 13 BEGIN SELECT json('{'); END")
+		}
+		s := w.NewSession()
+		w.SetMarked("player:13", "points", "13")
+		storetest.Exec(t, w.DB, "ALTER TABLE lockkeeper_fence RENAME TO away")
+		for range 12 {
+			if _, err := s.Pass(t.Context()); err == nil || !(strings.Contains(err.Error(), words) || errors.Is(err, sqlfence.ErrNoTable)) {
+				t.Fatalf("a pass without the fence: %v", err)
+			}
+		}
+		w.WantDirtyAndParked(1, 0)
+		storetest.Exec(t, w.DB, "ALTER TABLE away RENAME TO lockkeeper_fence")
+		for i := range 13 {
+			w.SetMarked(fmt.Sprint("player:", i), "points", fmt.Sprint(i))
+		}
+		w.WantStats(w.PassOf(s), flush.Stats{Keys: 14, Upserts: 13, Held: 1})
+		w.WantDirtyAndParked(1, 0)
+		w.PassUntilFlushed(s)
+		if p := w.GetParked("player:13"); p.Code != code || !strings.Contains(p.Reason, words) {
+			t.Errorf("%+v", p)
+		}
+	})
+}
+
+// TestLongRefusal: Redis does not keep a long value that the database repeats in its error.
+func TestLongRefusal(t *testing.T) {
+	w := flushtest.NewWorldOn(t, storetest.NewPlace(t, "PostgreSQL"), flushtest.StartRedis(t))
+	storetest.Exec(t, w.DB, `CREATE FUNCTION refuse() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RAISE EXCEPTION $$no %$$, NEW.name; END'`)
+	storetest.Exec(t, w.DB, "CREATE TRIGGER refuse BEFORE INSERT ON player FOR EACH ROW EXECUTE FUNCTION refuse()")
+	w.SetMarked("player:1", "name", strings.Repeat("é", 10_000))
+	w.WantStats(w.Pass(), flush.Stats{Keys: 1, Parked: 1})
+	if p := w.GetParked("player:1"); !strings.Contains(p.Reason, "no éé") || len(p.Reason) > 600 || !utf8.ValidString(p.Reason) {
+		t.Errorf("%d bytes: %.700q", len(p.Reason), p.Reason)
+	}
+}
