@@ -58,7 +58,7 @@ gotest = $(if $(filter test-race-%,$@),CGO_ENABLED=0) go run -C lab gotest.tools
 	env CGO_ENABLED=$(CGO_ENABLED) go test -C ../$(1) -json -vet=off -count=1 -p 4 -parallel 4 -timeout 60m -ldflags='-s -w'
 
 # The packages that take longest start first.
-ALL_PACKAGES := go list -e ./flush ./internal/locktest ./schedule ./...
+ALL_PACKAGES := go list -e ./flush . ./schedule ./...
 PACKAGES      = $$($(ALL_PACKAGES) | grep -Ev '/packaging|/adapters|/cmd/lockkeeper/internal/|/internal/(dialect|memredis|store)$$')
 
 # A test that is too long for this says so itself, with package internal/testcost.
@@ -106,7 +106,7 @@ test-plain-redis test-plain-valkey: NEWEST = $(or $(XDG_CACHE_HOME),$(HOME)/.cac
 test-plain-redis test-plain-valkey: test-plain-%:
 	@if [ ! -x "$(NEWEST)" ]; then echo "make $@: skipped, because there is no $(NEWEST); make deps-all installs it with micromamba"; exit; fi; \
 	export LOCKKEEPER_REDIS_SERVER="$(NEWEST)" LOCKKEEPER_BULK=1; \
-	$(call gotest,.) -short -skip '^TestSimulation|./^(PostgreSQL|MariaDB|miniredis)' ./flush ./internal/locktest ./schedule/... . ./internal/script ./internal/replication && \
+	$(call gotest,.) -short -skip '^TestSimulation|./^(PostgreSQL|MariaDB|miniredis)' ./flush . ./schedule/... ./internal/script ./internal/replication && \
 	$(call gotest,.) -run '^TestClusterWithADatabaseNumber$$' ./cmd/lockkeeper
 
 test-race-lab:

@@ -1,0 +1,206 @@
+package lockkeeper_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/internal/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/script"
+)
+
+// The client computes the same slot for a key as the server.
+// https://redis.io/docs/latest/operate/oss_and_stack/reference/cluster-spec/#key-distribution-model
+func TestSlotsAreThoseOfRedis(t *testing.T) {
+	t.Parallel()
+	server := redistest.Start(t, redistest.Args("--cluster-enabled", "yes"))
+	for _, key := range []string{
+		"", "123456789", "lockkeeper:orders", "{lockkeeper:orders}:lk-fence", "{user1000}.following", "foo{}{bar}", "foo{{bar}}zap",
+		"foo{bar}{zap}", "{}", "a}b{c", "a}b{c}", "{", "\xff\x00é",
+	} {
+		if want := server.Do(t, "CLUSTER", "KEYSLOT", key); int64(script.Slot(key)) != want {
+			t.Errorf("slot of %q: %d, want %v", key, script.Slot(key), want)
+		}
+	}
+}
+
+// inOneSlot reports whether a cluster would take a request.
+func inOneSlot(c call) bool {
+	for _, key := range c.Keys {
+		if script.Slot(key) != script.Slot(c.Keys[0]) {
+			return false
+		}
+	}
+	return true
+}
+
+// Results of a request for several slots of a cluster. Some of them prove that this is a cluster. After
+// the others, the next renewal must succeed all the same.
+var refusals = map[string]struct {
+	fault fault
+	clear bool
+}{
+	"the server says it": {fails(replies("CROSSSLOT Keys in request don't hash to the same slot")), true},
+	"the client panics": {func(context.Context, call, func() (any, error)) (any, error) {
+		panic("multi key command with different key slots are not allowed")
+	}, true},
+	"the client has an error of its own": {fails(errors.New("keys do not belong to the same slot")), false},
+	"the server of the first key hangs":  {hangs, false},
+}
+
+// clustered makes the server a cluster, and counts the requests that it refuses.
+func clustered(refuses fault, refused *atomic.Int32) fault {
+	return func(ctx context.Context, c call, run func() (any, error)) (any, error) {
+		if inOneSlot(c) {
+			return run()
+		}
+		refused.Add(1)
+		return refuses(ctx, c, run)
+	}
+}
+
+// A client keeps its leases on a cluster, whatever the refusal looks like, and renews those of one slot
+// together.
+func TestLeasesOnACluster(t *testing.T) {
+	for name, refusal := range refusals {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				var refused atomic.Int32
+				wire := newServer().wire()
+				wire.breaks(clustered(refusal.fault, &refused))
+				locks := newClient(t, wire, lockkeeper.Config{})
+				var leases []*lockkeeper.Lease
+				for i := range 10 {
+					leases = append(leases, mustTry(t, locks.Mutex(fmt.Sprint("lock ", i))), mustTry(t, locks.Mutex(fmt.Sprint("{tag}", i))))
+				}
+				time.Sleep(time.Minute)
+				for _, lease := range leases {
+					if err := lease.Err(); err != nil {
+						t.Error(err)
+					}
+				}
+				if n := refused.Load(); refusal.clear && n != 1 {
+					t.Errorf("%d requests were refused, want 1", n)
+				}
+				// 18 rounds with one request for each of 10 slots, and one for the leases with a tag.
+				if n := wire.sent("renew"); refusal.clear && n > 220 {
+					t.Errorf("%d renewals", n)
+				}
+				for _, lease := range leases {
+					mustRelease(t, lease)
+				}
+			})
+		})
+	}
+}
+
+// A single server is never taken for a cluster.
+func TestLeasesOfOneServerShareRequests(t *testing.T) {
+	for name, trouble := range map[string]fault{
+		"a panic": func(context.Context, call, func() (any, error)) (any, error) { panic("once") },
+		"a hole":  hangs,
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				wire := newServer().wire()
+				locks := newClient(t, wire, lockkeeper.Config{})
+				for i := range 50 {
+					mustTry(t, locks.Mutex(fmt.Sprint("lock ", i)))
+				}
+				time.Sleep(5 * time.Second)
+				wire.breaks(once(on(trouble, "renew")))
+				time.Sleep(55 * time.Second)
+				if n := wire.sent("renew"); n > 25 {
+					t.Errorf("%d requests renewed 50 leases for a minute", n)
+				}
+			})
+		})
+	}
+}
+
+func TestListOnACluster(t *testing.T) {
+	for _, name := range []string{"the server says it", "the client panics"} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				var refused atomic.Int32
+				wire := newServer().wire()
+				wire.breaks(clustered(refusals[name].fault, &refused))
+				locks := newClient(t, wire, lockkeeper.Config{})
+				for i := range 150 {
+					mustTry(t, locks.Mutex(fmt.Sprint("lock ", i)))
+				}
+				names := make(map[string]bool)
+				for state, err := range locks.List(t.Context(), "*") {
+					if err != nil {
+						t.Fatal(err)
+					}
+					names[state.Name] = state.Held
+				}
+				for queue, err := range locks.Queues(t.Context(), "lock 1*") {
+					if err != nil || !names[queue.Name] {
+						t.Fatal(queue, err)
+					}
+				}
+				if len(names) != 150 || refused.Load() != 1 {
+					t.Errorf("%d locks are listed after %d refusals", len(names), refused.Load())
+				}
+				wire.breaks(fails(errNetwork))
+				for state, err := range locks.List(t.Context(), "*") {
+					if !errors.Is(err, lockkeeper.ErrUnavailable) {
+						t.Errorf("without a network: %v, %v", state, err)
+					}
+				}
+			})
+		})
+	}
+}
+
+// Each primary of a cluster has its own clock. If the client has learned the clock of another server,
+// it needs one more request, and loses nothing.
+func TestClocksOfAClusterDiffer(t *testing.T) {
+	for _, step := range []time.Duration{time.Minute, -time.Minute} {
+		t.Run(step.String(), func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				s := newServer()
+				var clock sync.Mutex
+				there := func(ctx context.Context, c call, run func() (any, error)) (any, error) {
+					clock.Lock()
+					defer clock.Unlock()
+					if strings.Contains(c.Keys[0], "there") {
+						s.StepClock(step)
+						defer s.StepClock(-step)
+					}
+					if !inOneSlot(c) {
+						return nil, replies("CROSSSLOT x")
+					}
+					return run()
+				}
+				one, other := s.wire(), s.wire()
+				one.breaks(there)
+				other.breaks(there)
+				locks, others := newClient(t, one, lockkeeper.Config{}), newClient(t, other, lockkeeper.Config{})
+				for range 5 {
+					here, away := mustTry(t, locks.Mutex("here")), mustTry(t, locks.Mutex("there"))
+					next := waits(t.Context(), others.Mutex("there"))
+					time.Sleep(15 * time.Second)
+					mustRelease(t, here)
+					mustRelease(t, away)
+					o := <-next
+					if o.err != nil {
+						t.Fatal(o.err)
+					}
+					mustRelease(t, o.lease)
+				}
+				if n := one.sent("acquire"); n > 20 {
+					t.Errorf("%d requests for 10 locks", n)
+				}
+			})
+		})
+	}
+}

@@ -1,0 +1,315 @@
+package lockkeeper_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/internal/redistest"
+)
+
+// wantServerError checks that an error has the server's code and words, and the remedy.
+func wantServerError(t *testing.T, what string, err error, code, words, advice string) {
+	t.Helper()
+	var reply *lockkeeper.ReplyError
+	if !errors.As(err, &reply) || reply.Code != code {
+		t.Errorf("%s: got %v, want the server's %s", what, err, code)
+		return
+	}
+	for _, want := range []string{words, advice} {
+		if !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: %q does not say %q", what, err, want)
+		}
+	}
+}
+
+// A SCRIPT FLUSH between two calls has no visible effect.
+func TestNoScript(t *testing.T) {
+	withRedis(t, func(t *testing.T, s *real) {
+		c := newClient(t, s.conn, lockkeeper.Config{TTL: time.Minute})
+		flush := func() { s.Do(t, "SCRIPT", "FLUSH") }
+		flush()
+		lease := mustTry(t, c.Mutex("orders"))
+		flush()
+		wantHeld(t, c.Mutex("orders"))
+		flush()
+		if err := lease.Extend(t.Context(), time.Minute); err != nil {
+			t.Error(err)
+		}
+		flush()
+		if err := lease.RaiseFence(t.Context(), lease.Fence()); err != nil {
+			t.Error(err)
+		}
+		flush()
+		if _, err := c.Inspect(t.Context(), "orders"); err != nil {
+			t.Error(err)
+		}
+		flush()
+		mustRelease(t, lease)
+		flush()
+		wantErr(t, c.Break(t.Context(), "orders", 5), lockkeeper.ErrNotHeld)
+	})
+}
+
+// A replica refuses writes. That does not mean that the lock has another owner.
+func TestReadOnly(t *testing.T) {
+	down := redistest.StartKilled(t)
+	withRedis(t, func(t *testing.T, s *real) {
+		c := newClient(t, s.conn, lockkeeper.Config{TTL: time.Minute})
+		lease := mustTry(t, c.Mutex("orders"))
+		mustRelease(t, mustTry(t, c.Mutex("free")))
+		short := mustTry(t, c.Mutex("short", lockkeeper.WithTTL(time.Second)))
+		s.Do(t, "REPLICAOF", "127.0.0.1", strconv.Itoa(down.Port())) // no server is there, so the replica keeps its data
+
+		const words, advice = "READONLY You can't write against a read only replica", "connect to the primary"
+		_, err := c.Mutex("free").Try(t.Context())
+		wantErr(t, err, lockkeeper.ErrUnavailable)
+		wantServerError(t, "try", err, "READONLY", words, advice)
+		err = lease.Extend(t.Context(), time.Minute)
+		wantErr(t, err, lockkeeper.ErrUnavailable)
+		wantNotErr(t, err, lockkeeper.ErrLost)
+		wantServerError(t, "extend", err, "READONLY", words, advice)
+		wantServerError(t, "raise", lease.RaiseFence(t.Context(), 5), "READONLY", words, advice)
+		wantServerError(t, "break", c.Break(t.Context(), "orders", lease.Fence()), "READONLY", words, advice)
+		if _, err := c.Inspect(t.Context(), "orders"); err != nil {
+			t.Errorf("a replica can be asked who holds a lock: %v", err)
+		}
+		ctx, cancel := context.WithTimeout(t.Context(), 300*ms)
+		defer cancel()
+		_, err = c.Mutex("free").Acquire(ctx)
+		wantErr(t, err, lockkeeper.ErrUnavailable, context.DeadlineExceeded)
+		wantServerError(t, "acquire", err, "READONLY", words, advice)
+
+		err = short.Release(t.Context())
+		wantNotErr(t, err, lockkeeper.ErrLost)
+		wantServerError(t, "release", err, "READONLY", words, advice)
+		s.Do(t, "REPLICAOF", "NO", "ONE") // for Close
+	})
+}
+
+// If the primary becomes a replica for good, the loss names that as the cause.
+func TestReadOnlyUntilBeliefEnds(t *testing.T) {
+	down := redistest.StartKilled(t)
+	withRedis(t, func(t *testing.T, s *real) {
+		c := newClient(t, s.conn, lockkeeper.Config{})
+		lease := mustTry(t, c.Mutex("orders"))
+		s.Do(t, "REPLICAOF", "127.0.0.1", strconv.Itoa(down.Port()))
+		soon(t, "the loss", lease.Done())
+		wantErr(t, lease.Err(), lockkeeper.ErrLost)
+		wantServerError(t, "loss", lease.Err(), "READONLY", "read only replica", "connect to the primary")
+	})
+}
+
+// The memory is full: the server grants no lock, but renews and releases the held ones.
+func TestOutOfMemory(t *testing.T) {
+	withRedis(t, func(t *testing.T, s *real) {
+		c := newClient(t, s.conn, lockkeeper.Config{TTL: time.Minute})
+		lease, other := mustTry(t, c.Mutex("orders")), mustTry(t, c.Mutex("other"))
+		s.Do(t, "CONFIG", "SET", "maxmemory-policy", "noeviction")
+		s.Do(t, "CONFIG", "SET", "maxmemory", "1")
+		_, err := c.Mutex("new").Try(t.Context())
+		wantErr(t, err, lockkeeper.ErrUnavailable)
+		wantServerError(t, "try", err, "OOM", "OOM command not allowed when used memory > 'maxmemory'", "noeviction")
+		time.Sleep(3 * time.Minute)
+		if lease.Err() != nil || other.Err() != nil {
+			t.Fatalf("not renewed: %v, %v", lease.Err(), other.Err())
+		}
+		mustRelease(t, lease)
+		if s.exists(t, ordersKey) {
+			t.Error("the key is still there")
+		}
+		if err := c.Break(t.Context(), "other", other.Fence()); err != nil {
+			t.Error(err)
+		}
+		result := waits(t.Context(), c.Mutex("orders")) // keeps waiting until there is memory
+		time.Sleep(100 * ms)
+		s.Do(t, "CONFIG", "SET", "maxmemory", "0")
+		got := soon(t, "the waiter", result)
+		if got.err != nil {
+			t.Fatal(got.err)
+		}
+		mustRelease(t, got.lease)
+	})
+}
+
+// Calls wait until a script that blocks the server has ended.
+func TestBusy(t *testing.T) {
+	withRedis(t, func(t *testing.T, s *real) {
+		s.waitThrough(t, `EVAL "while true do end" 0`, "SCRIPT KILL", "BUSY", "is busy running a script", "SCRIPT KILL")
+	}, redistest.Args("--lua-time-limit", "1"))
+}
+
+// Calls wait until the server has read its data, as after a restart, and leases that it still has are kept.
+func TestLoading(t *testing.T) {
+	withRedis(t, func(t *testing.T, s *real) {
+		s.Do(t, "DEBUG", "POPULATE", "6000", "key", "1024") // reading these would take a minute
+		s.waitThrough(t, "DEBUG RELOAD", "CONFIG SET key-load-delay 0", "LOADING", "is loading the dataset in memory", "it will answer when that is done")
+	}, redistest.Args("--key-load-delay", "10000", "--loading-process-events-interval-bytes", "1024", "--rdbcompression", "no"))
+}
+
+// waitThrough checks the calls of a client while the server refuses all requests, from the command begin
+// to the command end.
+func (r *real) waitThrough(t *testing.T, begin, end, code, words, advice string) {
+	c := newClient(t, r.conn, lockkeeper.Config{TTL: time.Hour})
+	lease := mustTry(t, c.Mutex("orders"))
+	socket, err := net.Dial("tcp", r.Addr()) // a client would wait for the answer, and stop the bubble's clock
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer socket.Close()
+	fmt.Fprintln(socket, begin)
+	redistest.Until(t, "the server refuses requests", func() bool { return r.Try("DBSIZE") == nil })
+	_, err = c.Mutex("free").Try(t.Context())
+	wantErr(t, err, lockkeeper.ErrUnavailable)
+	wantServerError(t, "try", err, code, words, advice)
+	wantServerError(t, "extend", lease.Extend(t.Context(), time.Hour), code, words, advice)
+	released := goes(func() error { return lease.Release(t.Context()) })
+	waiter := waits(t.Context(), c.Mutex("free"))
+	settled(100 * ms)
+	r.Do(t, strings.Fields(end)...)
+	if _, err := socket.Read(make([]byte, 1)); err != nil {
+		t.Fatal(err)
+	}
+	if err := errors.Join(soon(t, "the release", released), soon(t, "the waiter", waiter).err); err != nil {
+		t.Error(err)
+	}
+}
+
+// The server requires a password, or a different one.
+func TestNoAuth(t *testing.T) {
+	withRedis(t, func(t *testing.T, s *real) {
+		// Redis refuses a request of more than ten words before it checks the command.
+		for _, tt := range []struct{ password, inspect, acquire, words string }{
+			{"", "NOAUTH", "ERR", "unauthenticated multibulk length"},
+			{"wrong", "WRONGPASS", "WRONGPASS", "WRONGPASS invalid"},
+		} {
+			conn := bridgeTo(t, s.Server)
+			conn.Password = tt.password
+			c := newClient(t, conn, lockkeeper.Config{})
+			_, err := c.Inspect(t.Context(), "orders")
+			wantServerError(t, "inspect", err, tt.inspect, tt.inspect, "password")
+			start := time.Now()
+			_, err = c.Mutex("orders").Acquire(t.Context()) // waiting does not help
+			if took := time.Since(start); took > 0 {
+				t.Errorf("%s: it took %s", tt.acquire, took)
+			}
+			wantErr(t, err, lockkeeper.ErrUnavailable)
+			wantServerError(t, "acquire", err, tt.acquire, tt.words, "password")
+			closes(t, c)
+		}
+	}, redistest.Args("--requirepass", "secret"))
+}
+
+// Another program uses a key of the lock.
+func TestWrongType(t *testing.T) {
+	t.Parallel()
+	server := redistest.Start(t)
+	for _, key := range []string{"{lockkeeper:orders}:lk-fence", lineKey} {
+		runOnEmptied(t, key, server, func(t *testing.T, s *real) {
+			c := newClient(t, s.conn, lockkeeper.Config{TTL: time.Minute})
+			s.Do(t, "HSET", key, "a", "b")
+			if key == lineKey { // only waiters need the line
+				s.Do(t, "SET", ordersKey, "x")
+			}
+			ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+			defer cancel()
+			_, err := c.Mutex("orders").Acquire(ctx)
+			wantErr(t, err, lockkeeper.ErrUnavailable)
+			wantNotErr(t, err, context.DeadlineExceeded)
+			wantServerError(t, "acquire", err, "WRONGTYPE", "wrong kind of value", "choose another name or prefix")
+			if key != lineKey { // the script's writes before its error are undone
+				redistest.Until(t, "the key is gone", func() bool { return !s.exists(t, ordersKey) })
+			}
+			if got := s.Do(t, "HGET", key, "a"); got != "b" {
+				t.Errorf("the other program's key is now %v", got)
+			}
+		})
+	}
+}
+
+// If the user lacks a right, the error has the server's words, and the lease is not lost.
+func TestMissingRights(t *testing.T) {
+	withRedis(t, func(t *testing.T, s *real) {
+		conn := s.user(t, "+@all", "-set")
+		c := newClient(t, conn, lockkeeper.Config{TTL: time.Minute})
+		_, err := c.Mutex("orders").Acquire(t.Context())
+		wantErr(t, err, lockkeeper.ErrUnavailable)
+		if !strings.Contains(err.Error(), "executing the script") && !strings.Contains(err.Error(), "ACL failure") || !strings.Contains(err.Error(), "the ACL user lacks a right") {
+			t.Errorf("got %q", err)
+		}
+		s.Do(t, "ACL", "SETUSER", "locks", "+set")
+		lease := mustTry(t, c.Mutex("orders"))
+		s.Do(t, "ACL", "SETUSER", "locks", "-get", "-getrange") // needed within the script
+		err = lease.Extend(t.Context(), time.Minute)
+		wantErr(t, err, lockkeeper.ErrUnavailable)
+		wantNotErr(t, err, lockkeeper.ErrLost)
+		_, err = c.Mutex("orders").Try(t.Context())
+		wantErr(t, err, lockkeeper.ErrUnavailable)
+		wantNotErr(t, err, lockkeeper.ErrHeld)
+		_, err = c.Inspect(t.Context(), "orders")
+		wantErr(t, err, lockkeeper.ErrUnavailable)
+		wantErr(t, c.Break(t.Context(), "orders", 5), lockkeeper.ErrUnavailable)
+		wantErr(t, lease.RaiseFence(t.Context(), 5), lockkeeper.ErrUnavailable)
+		s.Do(t, "ACL", "SETUSER", "locks", "+get", "-evalsha") // needed to run the script
+		err = lease.Extend(t.Context(), time.Minute)
+		wantErr(t, err, lockkeeper.ErrUnavailable)
+		wantServerError(t, "extend", err, "NOPERM", "evalsha", "the ACL user lacks a right")
+		if err := lease.Err(); err != nil {
+			t.Errorf("the lease was lost to a missing right: %v", err)
+		}
+	})
+}
+
+// Each version of the server has its own words for a missing right of a command in a script.
+func TestAdviceForMissingRights(t *testing.T) {
+	t.Parallel()
+	for _, line := range []string{
+		"NOPERM User locks has no permissions to run the 'evalsha' command",
+		"ERR The user executing the script can't run this command or subcommand script: 1b3, on @user_script:1.",
+		"ERR ACL failure in script: User locks has no permissions to run the 'get' command script: 1b3, on @user_script:1.",
+	} {
+		if got := lockkeeper.NewReplyError(line).Advice(); !strings.Contains(got, "lacks a right") {
+			t.Errorf("%s: %q", line, got)
+		}
+	}
+}
+
+// user gives the user "locks" these rights for all keys and channels, and returns a connection of that user.
+func (r *real) user(t *testing.T, rights ...string) *redistest.Conn {
+	t.Helper()
+	r.Do(t, append([]string{"ACL", "SETUSER", "locks", "reset", "on", ">pw", "~*", "&*"}, rights...)...)
+	conn := bridgeTo(t, r.Server)
+	conn.User, conn.Password = "locks", "pw"
+	return conn
+}
+
+// The server dies and comes back empty. A waiter keeps waiting, and the old lease ends at its next
+// renewal at the latest.
+func TestRestart(t *testing.T) {
+	t.Parallel()
+	s := startReal(t)
+	a := newClient(t, s.conn, lockkeeper.Config{TTL: time.Hour})
+	b := newClient(t, connTo(t, s.Addr()), lockkeeper.Config{TTL: time.Hour})
+	lease := mustAcquire(t, a.Mutex("orders"))
+	result := waits(t.Context(), b.Mutex("orders"))
+	redistest.Until(t, "the waiter is in the line", func() bool { return s.exists(t, lineKey) })
+	s.Kill()
+	s.Restart()
+	got := soon(t, "the waiter", result)
+	if got.err != nil {
+		t.Fatal(got.err)
+	}
+	if got.lease.Fence() <= lease.Fence() {
+		t.Errorf("fence %s after %s", got.lease.Fence(), lease.Fence())
+	}
+	redistest.Until(t, "a renewal is answered", func() bool { return !errors.Is(lease.Extend(t.Context(), time.Hour), lockkeeper.ErrUnavailable) })
+	wantErr(t, lease.Err(), lockkeeper.ErrLost)
+	wantErr(t, lease.Release(t.Context()), lockkeeper.ErrLost)
+	mustRelease(t, got.lease)
+}

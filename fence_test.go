@@ -1,0 +1,167 @@
+package lockkeeper_test
+
+import (
+	"strconv"
+	"testing"
+	"time"
+
+	"github.com/lockkeeper/lockkeeper"
+)
+
+// A fence grows from hold to hold if the counter is lost or the server's clock is changed, but not if
+// both happen at once.
+func TestFencesGrow(t *testing.T) {
+	t.Parallel()
+	s := startReal(t)
+	c := newClient(t, s.conn, lockkeeper.Config{TTL: time.Minute})
+	lock := c.Mutex("orders")
+	const counter = "{lockkeeper:orders}:lk-fence"
+	var last lockkeeper.Fence
+	hold := func(what string) {
+		t.Helper()
+		lease := mustAcquire(t, lock)
+		if lease.Fence() <= last {
+			t.Errorf("%s: fence %s after %s", what, lease.Fence(), last)
+		}
+		last = lease.Fence()
+		mustRelease(t, lease)
+	}
+	for range 200 {
+		hold("in a row")
+	}
+	s.Do(t, "DEL", counter)
+	hold("counter lost")
+	s.Do(t, "SET", counter, "1")
+	hold("counter rolled back")
+	for _, broken := range []string{"", "nonsense", "nan", "inf", "-inf", "99999999999999999999", "9007199254740993"} {
+		s.Do(t, "SET", counter, broken)
+		hold("counter " + broken)
+		hold("after counter " + broken)
+	}
+	s.Do(t, "FLUSHALL")
+	s.Do(t, "SCRIPT", "FLUSH")
+	hold("server as after a restart")
+
+	// A counter ahead of the clock, as after a step back of the clock.
+	last = lockkeeper.Fence(time.Now().Add(24 * time.Hour).UnixMicro())
+	s.Do(t, "SET", counter, last.String())
+	for range 3 {
+		hold("counter ahead of the clock")
+	}
+	if ttl := s.Do(t, "TTL", counter).(int64); ttl < 24*3600 || ttl > 25*3600 {
+		t.Errorf("the counter lives for %d s, want an hour after the clock has passed it", ttl)
+	}
+}
+
+// Every key has a TTL, whatever a client has done.
+func TestNoKeyWithoutATTL(t *testing.T) {
+	withRedis(t, func(t *testing.T, s *real) {
+		c := newClient(t, s.conn, lockkeeper.Config{TTL: time.Minute})
+		lease := mustTry(t, c.Mutex("orders"))
+		result := waits(t.Context(), newClient(t, s.conn, lockkeeper.Config{}).Mutex("orders"))
+		for !s.exists(t, lineKey) {
+			time.Sleep(ms)
+		}
+		if err := lease.RaiseFence(t.Context(), lease.Fence()); err != nil {
+			t.Fatal(err)
+		}
+		keys := s.Do(t, "KEYS", "*").([]any)
+		for _, key := range keys {
+			if ttl := s.Do(t, "TTL", key.(string)).(int64); ttl < 0 {
+				t.Errorf("key %s has TTL %d", key, ttl)
+			}
+		}
+		if len(keys) != 4 {
+			t.Errorf("keys %v, want the lock, its counter, its line and the places there", keys)
+		}
+		mustRelease(t, lease)
+		if got := soon(t, "the waiter", result); got.err != nil {
+			t.Error(got.err)
+		}
+	})
+}
+
+// The counter expires some time after the last hold. Fences still grow, even if the server's clock was
+// set back by more than that while the counter existed.
+func TestFencesGrowWithoutACounter(t *testing.T) {
+	const counter = "{lockkeeper:orders}:lk-fence"
+	for _, tt := range []struct {
+		name  string
+		event func(t *testing.T, s *server, lock *lockkeeper.Lock)
+	}{
+		{"unused", func(*testing.T, *server, *lockkeeper.Lock) { time.Sleep(2 * time.Hour) }},
+		{"clock set back", func(t *testing.T, s *server, lock *lockkeeper.Lock) {
+			s.StepClock(-5 * time.Hour)
+			mustRelease(t, mustTry(t, lock))
+			time.Sleep(2 * time.Hour)
+		}},
+		{"clock set back after a long hold", func(t *testing.T, s *server, lock *lockkeeper.Lock) {
+			lease := mustTry(t, lock)
+			time.Sleep(2 * time.Hour)
+			s.Del(counter) // it has expired
+			s.StepClock(-5 * time.Hour)
+			mustRelease(t, lease)
+		}},
+		{"clock set back, long hold broken", func(t *testing.T, s *server, lock *lockkeeper.Lock) {
+			lease := mustTry(t, lock)
+			time.Sleep(2 * time.Hour)
+			s.Del(counter) // it has expired
+			s.StepClock(-5 * time.Hour)
+			if err := newClient(t, s.wire(), lockkeeper.Config{}).Break(t.Context(), "orders", lease.Fence()); err != nil {
+				t.Error(err)
+			}
+			_ = lease.Release(t.Context())
+		}},
+		{"raised", func(t *testing.T, s *server, lock *lockkeeper.Lock) {
+			lease := mustTry(t, lock)
+			if err := lease.RaiseFence(t.Context(), lease.Fence()+lockkeeper.Fence(5*time.Hour/time.Microsecond)); err != nil {
+				t.Error(err)
+			}
+			mustRelease(t, lease)
+			time.Sleep(2 * time.Hour)
+		}},
+		{"beside a released version", func(_ *testing.T, s *server, _ *lockkeeper.Lock) {
+			// It writes the counter with a TTL of a week, whatever the clock says.
+			s.Set(counter, strconv.FormatInt(time.Now().Add(5*time.Hour).UnixMicro(), 10), 7*24*time.Hour)
+		}},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				s := newServer()
+				lock := newClient(t, s.wire(), lockkeeper.Config{}).Mutex("orders")
+				lease := mustTry(t, lock)
+				mustRelease(t, lease)
+				last := lease.Fence()
+				tt.event(t, s, lock)
+				if value, ok := s.Get(counter); ok {
+					n, _ := strconv.ParseUint(value, 10, 64)
+					last = max(last, lockkeeper.Fence(n))
+				}
+				for range 2 {
+					lease = mustTry(t, lock)
+					if lease.Fence() <= last {
+						t.Errorf("fence %s after %s", lease.Fence(), last)
+					}
+					last = lease.Fence()
+					mustRelease(t, lease)
+					time.Sleep(2 * time.Hour)
+				}
+			})
+		})
+	}
+}
+
+func TestFenceTTL(t *testing.T) {
+	t.Parallel()
+	for _, ttl := range []time.Duration{-1, time.Minute - ms, time.Hour + 1} {
+		wantBadConfig(t, lockkeeper.Config{FenceTTL: ttl})
+	}
+	s := startReal(t)
+	for ttl, want := range map[time.Duration]int64{0: 3600, time.Minute: 60, 48 * time.Hour: 48 * 3600} {
+		c := newClient(t, s.conn, lockkeeper.Config{FenceTTL: ttl})
+		mustRelease(t, mustAcquire(t, c.Mutex("orders")))
+		if got := s.Do(t, "TTL", "{lockkeeper:orders}:lk-fence").(int64); got > want || got < want-30 {
+			t.Errorf("%s: the counter lives for %d s, want %d", ttl, got, want)
+		}
+	}
+}

@@ -1,0 +1,337 @@
+package lockkeeper_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strconv"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/internal/redistest"
+)
+
+// Hand-offs that depend on the behaviour of a real Redis.
+
+// listed waits until a lock's line has n places on a real server.
+func (r *real) listed(t *testing.T, n int64) {
+	t.Helper()
+	redistest.Until(t, fmt.Sprint(n, " are in the line, and listen"), func() bool {
+		synctest.Wait()
+		if r.Do(t, "ZCARD", lineKey) != n {
+			return false
+		}
+		for _, place := range r.Do(t, "HVALS", seatsKey).([]any) {
+			if strings.Contains(place.(string), ":0:") { // this waiter does not listen yet
+				return false
+			}
+		}
+		return r.Do(t, "HLEN", seatsKey) == n
+	})
+}
+
+// process is a client with a connection of its own.
+func (r *real) process(t *testing.T, cfg lockkeeper.Config) *lockkeeper.Lock {
+	t.Helper()
+	return newClient(t, bridgeTo(t, r.Server), cfg).Mutex("orders")
+}
+
+// A release hands the lock over even if the memory is full.
+func TestHandOffOutOfMemory(t *testing.T) {
+	withRedis(t, func(t *testing.T, s *real) {
+		lease := mustTry(t, s.process(t, lockkeeper.Config{}))
+		first := waits(t.Context(), s.process(t, lockkeeper.Config{}))
+		s.listed(t, 1)
+		second := waits(t.Context(), s.process(t, lockkeeper.Config{}))
+		s.listed(t, 2)
+		s.Do(t, "CONFIG", "SET", "maxmemory-policy", "noeviction")
+		s.Do(t, "CONFIG", "SET", "maxmemory", "1")
+		start := time.Now()
+		mustRelease(t, lease)
+		o := soon(t, "the first", first)
+		o.wantWithin(t, start, redistest.MessageDelay)
+		start = time.Now()
+		mustRelease(t, o.lease)
+		last := soon(t, "the second", second)
+		last.wantWithin(t, start, redistest.MessageDelay)
+		if last.lease.Fence() <= o.lease.Fence() || o.lease.Fence() <= lease.Fence() {
+			t.Error("fences do not grow")
+		}
+		mustRelease(t, last.lease)
+		s.Do(t, "CONFIG", "SET", "maxmemory", "0")
+		if s.exists(t, ordersKey) || s.exists(t, lineKey) {
+			t.Error("a key is left")
+		}
+	})
+}
+
+// Sharers renew, release and serve the line even if the memory is full.
+func TestSharersOutOfMemory(t *testing.T) {
+	withRedis(t, func(t *testing.T, s *real) {
+		client := func() *lockkeeper.Client {
+			return newClient(t, bridgeTo(t, s.Server), lockkeeper.Config{TTL: time.Hour})
+		}
+		c := client()
+		unwanted := fill(t, c.Shared("other"), 3)
+		leases := fill(t, c.Semaphore("orders", 2), 2)
+		var waiters []<-chan outcome
+		for i, lock := range []*lockkeeper.Lock{client().Semaphore("orders", 2), client().Mutex("orders"), client().Shared("orders"), client().Shared("orders")} {
+			waiters = append(waiters, waits(t.Context(), lock))
+			s.listed(t, int64(i+1))
+		}
+		s.Do(t, "CONFIG", "SET", "maxmemory-policy", "noeviction")
+		s.Do(t, "CONFIG", "SET", "maxmemory", "1")
+		defer s.Do(t, "CONFIG", "SET", "maxmemory", "0")
+		_, err := c.Shared("other").Try(t.Context())
+		wantErr(t, err, lockkeeper.ErrUnavailable)
+		use := func(leases ...*lockkeeper.Lease) {
+			t.Helper()
+			for _, lease := range leases {
+				if err := lease.Extend(t.Context(), 2*time.Hour); err != nil {
+					t.Errorf("Extend of %v: %v", lease, err)
+				}
+				mustRelease(t, lease)
+			}
+		}
+		next := func(i int) *lockkeeper.Lease {
+			t.Helper()
+			o := soon(t, "a waiter", waiters[i])
+			if o.err != nil {
+				t.Fatalf("waiter %d: %v", i, o.err)
+			}
+			return o.lease
+		}
+		use(append(unwanted, leases[0])...)
+		use(next(0), leases[1])
+		use(next(1))
+		use(next(2), next(3))
+		for _, key := range []string{"lockkeeper:other", ordersKey, lineKey, lineKey + ":lk-line"} {
+			if s.exists(t, key) {
+				t.Errorf("%s is left", key)
+			}
+		}
+	})
+}
+
+// A replica refuses every script that could hand over, and changes nothing.
+func TestHandOffReplica(t *testing.T) {
+	t.Parallel()
+	primary, follower := redistest.StartReplicated(t)
+	replica := &real{follower, connTo(t, follower.Addr())}
+	const mine, value = "lk1:h.1:", "lk1:h.1:5:5:holder"
+	primary.Do(t, "SET", ordersKey, value)
+	if _, err := eval(t.Context(), connTo(t, primary.Addr()), "acquire", ordersKeys, []string{"lk1:w.1:", "10000", "w", "0", "60000:4000:0:0:"}); err != nil {
+		t.Fatal(err)
+	}
+	redistest.Until(t, "the replica has the line", func() bool { return replica.exists(t, lineKey) })
+	for script, args := range map[string][]string{
+		"acquire": {"lk1:x.1:", "10000", "x", "0", "4000:4000:0:1:" + wakeOfAll},
+		"release": {mine, ""}, "renew": {mine, "100000"}, "break": {"5"},
+	} {
+		keys := ordersKeys
+		if script == "renew" {
+			keys = keys[:1]
+		}
+		_, err := eval(t.Context(), replica.conn, script, keys, args)
+		var reply *lockkeeper.ReplyError
+		if !errors.As(err, &reply) || reply.Code != "READONLY" {
+			t.Errorf("%s: %v", script, err)
+		}
+	}
+	if now := replica.Do(t, "GET", ordersKey); now != value || replica.Do(t, "ZCARD", lineKey) != int64(1) {
+		t.Errorf("the value is %v, was %q", now, value)
+	}
+}
+
+// The key of a dead holder expires on a real server. The line gets the lock at once, in order, and Try
+// does not barge.
+func TestHandOffRealExpiry(t *testing.T) {
+	withRedis(t, func(t *testing.T, s *real) {
+		s.Do(t, "SET", ordersKey, "lk1:dead.1:5:5:dead")
+		first := waits(t.Context(), s.process(t, lockkeeper.Config{}))
+		s.listed(t, 1)
+		second := waits(t.Context(), s.process(t, lockkeeper.Config{}))
+		s.listed(t, 2)
+		s.Do(t, "PEXPIRE", ordersKey, "1")
+		s.Do(t, "DEBUG", "SLEEP", "0.003")
+		start := time.Now()
+		wantHeld(t, s.process(t, lockkeeper.Config{}))
+		o := soon(t, "the first", first)
+		o.wantWithin(t, start, redistest.MessageDelay)
+		start = time.Now()
+		mustRelease(t, o.lease)
+		last := soon(t, "the second", second)
+		last.wantWithin(t, start, redistest.MessageDelay)
+		mustRelease(t, last.lease)
+	})
+}
+
+// The server kills subscriptions again and again, and hand-offs go on.
+func TestHandOffKilledSubscriptions(t *testing.T) {
+	withRedis(t, func(t *testing.T, s *real) {
+		lease := mustTry(t, s.process(t, lockkeeper.Config{}))
+		for i := range 5 {
+			next := waits(t.Context(), s.process(t, lockkeeper.Config{}))
+			s.listed(t, 1)
+			if i%2 == 0 {
+				s.Do(t, "CLIENT", "KILL", "TYPE", "pubsub")
+			}
+			start := time.Now()
+			mustRelease(t, lease)
+			if i%2 == 1 {
+				s.Do(t, "CLIENT", "KILL", "TYPE", "pubsub")
+			}
+			o := soon(t, "the next", next)
+			o.wantWithin(t, start, poll+200*ms)
+			if o.lease.Fence() <= lease.Fence() {
+				t.Error("the fence does not grow")
+			}
+			lease = o.lease
+		}
+		mustRelease(t, lease)
+	})
+}
+
+// A split connection subscribes through another connection than that of its requests.
+type split struct {
+	*redistest.Conn
+	listen *redistest.Conn
+}
+
+func (s *split) Listen(ctx context.Context, channel string, ready func(), message func(string)) error {
+	return s.listen.Listen(ctx, channel, ready, message)
+}
+
+// A half-open subscription: the server sends, and the client receives nothing. The client's poll finds
+// the hand-off before its TTL ends.
+func TestHandOffHalfOpenSubscription(t *testing.T) {
+	withRedis(t, func(t *testing.T, s *real) {
+		bridge := new(redistest.Bridge)
+		conn := &split{s.conn, bridge.Conn(t, s.Addr())}
+		lease := mustTry(t, s.process(t, lockkeeper.Config{}))
+		next := waits(t.Context(), newClient(t, conn, lockkeeper.Config{}).Mutex("orders"))
+		s.listed(t, 1)
+		bridge.Swallow(s.Addr())
+		start := time.Now()
+		mustRelease(t, lease)
+		o := soon(t, "the next", next)
+		o.wantWithin(t, start, poll+200*ms)
+		mustRelease(t, o.lease)
+	})
+}
+
+// Without the right to publish, no waiter gets a message, and every waiter is served.
+func TestHandOffNoRightToPublish(t *testing.T) {
+	withRedis(t, func(t *testing.T, s *real) {
+		lock := func() *lockkeeper.Lock {
+			return newClient(t, s.user(t, "+@all", "-publish"), lockkeeper.Config{}).Mutex("orders")
+		}
+		lease := mustTry(t, lock())
+		for range 3 {
+			next := waits(t.Context(), lock())
+			s.listed(t, 1)
+			start := time.Now()
+			mustRelease(t, lease)
+			if !s.exists(t, ordersKey) {
+				t.Error("a live waiter was passed over")
+			}
+			o := soon(t, "the next", next)
+			o.wantWithin(t, start, poll+200*ms)
+			lease = o.lease
+		}
+		mustRelease(t, lease)
+	})
+}
+
+// cluster starts two connected servers; the first has all slots.
+func cluster(t *testing.T) (a, b *real) {
+	t.Helper()
+	nodes := redistest.StartCluster(t, 1, 1)
+	return &real{nodes[0], connTo(t, nodes[0].Addr())}, &real{nodes[1], connTo(t, nodes[1].Addr())}
+}
+
+// The slot is being moved, and all or some of its keys are still here. A release hands over, or does
+// nothing, or leaves a free lock with its fence counter if no owner waits.
+func TestHandOffSlotMigration(t *testing.T) {
+	t.Parallel()
+	a, b := cluster(t)
+	const fence = "1700000000000000"
+	slot := fmt.Sprint(a.Do(t, "CLUSTER", "KEYSLOT", ordersKey))
+	ids := [2]string{a.Do(t, "CLUSTER", "MYID").(string), b.Do(t, "CLUSTER", "MYID").(string)}
+	far := time.Now().Add(time.Hour).UnixMicro()
+	for _, alive := range []bool{true, false} {
+		for moved := range 16 {
+			a.Do(t, "SET", ordersKey, "lk1:h.1:"+fence+":"+fence+":holder", "PX", "100000")
+			a.Do(t, "SET", countKey, fence)
+			a.Do(t, "ZADD", lineKey, "1", "w.1")
+			deadline := far
+			if !alive {
+				deadline = 1
+			}
+			a.Do(t, "HSET", seatsKey, "w.1", fmt.Sprintf("%d:4000:0:waiter", deadline))
+			a.Do(t, "CLUSTER", "SETSLOT", slot, "MIGRATING", ids[1])
+			b.Do(t, "CLUSTER", "SETSLOT", slot, "IMPORTING", ids[0])
+			for i, key := range ordersKeys {
+				if moved&(1<<i) != 0 {
+					a.Do(t, "MIGRATE", "127.0.0.1", strconv.Itoa(b.Port()), key, "0", "5000")
+				}
+			}
+			what := fmt.Sprintf("the waiter lives: %t, moved %04b", alive, moved)
+			released, err := a.conn.Eval(t.Context(), sources()["release"], ordersKeys, []string{"lk1:h.1:", ""})
+			if err != nil && moved == 15 { // ASK: the other server has the keys
+				if _, err := b.conn.Do(t.Context(), "ASKING"); err != nil {
+					t.Fatal(err)
+				}
+				released, err = b.conn.Eval(t.Context(), sources()["release"], ordersKeys, []string{"lk1:h.1:", ""})
+			}
+			read := func(get ...string) string {
+				for _, s := range []*real{a, b} {
+					if s == b {
+						_, _ = s.conn.Do(t.Context(), "ASKING")
+					}
+					if v, err := s.conn.Do(t.Context(), get...); err == nil && v != nil {
+						return fmt.Sprint(v)
+					}
+				}
+				return ""
+			}
+			value, counter := read("GET", ordersKey), read("GET", countKey)
+			all := moved == 0 || moved == 15
+			switch {
+			case counter < fence:
+				t.Errorf("%s: the fence counter is %q", what, counter)
+			case (err == nil) != all:
+				t.Errorf("%s: %v, %v", what, released, err)
+			case err != nil && !strings.HasPrefix(value, "lk1:h.1:"):
+				t.Errorf("%s: it failed with %v, and the value is %q", what, err, value)
+			case err != nil && !strings.Contains(err.Error(), "TRYAGAIN") && !strings.Contains(err.Error(), "ASK"):
+				t.Errorf("%s: %v", what, err)
+			case err == nil && alive && !strings.HasPrefix(value, "lk1:w.1:"):
+				t.Errorf("%s: handed to %q", what, value)
+			case err == nil && !alive && value != "":
+				t.Errorf("%s: no waiter lives, and the value is %q", what, value)
+			}
+			if err != nil { // the holder's key stays while one key at a time is asked for
+				at := a
+				if moved&1 != 0 {
+					at = b
+					_, _ = b.conn.Do(t.Context(), "ASKING")
+				}
+				reply, err := at.conn.Eval(t.Context(), sources()["renew"], ordersKeys[:1], []string{"lk1:h.1:", "200000"})
+				if err != nil || reply != int64(1) {
+					t.Errorf("%s: renewal: %v, %v", what, reply, err)
+				}
+			}
+			for _, key := range ordersKeys {
+				_, _ = b.conn.Do(t.Context(), "ASKING")
+				_, _ = b.conn.Do(t.Context(), "DEL", key)
+				_, _ = a.conn.Do(t.Context(), "DEL", key)
+			}
+			a.Do(t, "CLUSTER", "SETSLOT", slot, "STABLE")
+			b.Do(t, "CLUSTER", "SETSLOT", slot, "STABLE")
+		}
+	}
+}

@@ -1,0 +1,349 @@
+package lockkeeper_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/internal/core"
+	"github.com/lockkeeper/lockkeeper/internal/redistest"
+)
+
+// A hand-off costs the releaser one request. The next holder sends none before it has the lock. Only
+// one client gets a message, however many wait.
+func TestQueueHandOffIsOneRequest(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		q := lineUp(t, 20)
+		for i := range q.got {
+			settled(2345 * ms)
+			before := make([]int, len(q.conns))
+			for j, conn := range q.conns {
+				before[j] = conn.sent("")
+			}
+			start, sent := time.Now(), q.way.sent("")
+			mustRelease(t, q.hold)
+			got := must(t, fmt.Sprint("number ", i), q.got[i])
+			wantTook(t, start, 0)
+			if n := q.way.sent("") - sent; n != 1 {
+				t.Errorf("%d requests of the releaser", n)
+			}
+			for j, conn := range q.conns {
+				if n := conn.sent("") - before[j]; n != 0 && j != i-1 {
+					t.Errorf("%d requests of waiter %d, when waiter %d has the lock", n, j, i)
+				}
+			}
+			q.hold, q.way = got, q.conns[i].wire
+		}
+		mustRelease(t, q.hold)
+		q.server.wantNothing(t)
+	})
+}
+
+// The line on the server is full. A newcomer gets an error that names the holder. Processes that
+// already wait are not affected.
+func TestQueueFullOnTheServer(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		q := lineUp(t, 3)
+		c := newClient(t, q.server.wire(), lockkeeper.Config{MaxQueue: 3})
+		check := func(err error) {
+			t.Helper()
+			var held *lockkeeper.HeldError
+			wantErr(t, err, lockkeeper.ErrQueueFull, lockkeeper.ErrHeld)
+			wantNotErr(t, err, lockkeeper.ErrUnavailable)
+			if !errors.As(err, &held) || held.Holder.Label != "holder" || held.Holder.Fence != q.hold.Fence() || held.Left <= 0 || held.Name != "orders" {
+				t.Errorf("%+v", held)
+			}
+		}
+		_, err := c.Mutex("orders").Acquire(t.Context())
+		check(err)
+		check(c.Mutex("orders").Do(t.Context(), nothing))
+		synctest.Wait()
+		q.server.wantLabels(t, "w0 w1 w2")
+		q.cancel[1]()
+		<-q.got[1]
+		synctest.Wait()
+		result := waits(t.Context(), c.Mutex("orders"))
+		settled(3 * time.Second)
+		none(t, "the newcomer", result)
+		if n := len(q.server.Line(lineKey)); n != 3 {
+			t.Errorf("%d are in the line", n)
+		}
+		for _, got := range []<-chan outcome{q.got[0], q.got[2], result} {
+			mustRelease(t, q.hold)
+			q.hold = must(t, "the next", got)
+		}
+		mustRelease(t, q.hold)
+		q.server.wantNothing(t)
+	})
+}
+
+func nothing(context.Context, *lockkeeper.Lease) error { return nil }
+
+// The line of one process is full, also while the process itself holds the lock.
+func TestQueueFullInTheProcess(t *testing.T) {
+	for _, own := range []bool{false, true} {
+		t.Run(fmt.Sprint("own: ", own), func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				p := newParty(t)
+				c := newClient(t, p.wire, lockkeeper.Config{MaxQueue: 5, Label: "holder"})
+				lock, holder := c.Mutex("orders"), p.holder
+				if own {
+					holder = lock
+				}
+				lease := mustTry(t, holder)
+				ends := many(t.Context(), 5, lock)
+				before := p.wire.sent("")
+				_, err := lock.Acquire(t.Context())
+				var held *lockkeeper.HeldError
+				wantErr(t, err, lockkeeper.ErrQueueFull, lockkeeper.ErrHeld)
+				if !errors.As(err, &held) || held.Holder.Label != "holder" || held.Holder.Fence != lease.Fence() {
+					t.Errorf("%+v", held)
+				}
+				if p.wire.sent("") != before {
+					t.Error("the server was asked")
+				}
+				settled(300 * ms)
+				mustRelease(t, lease)
+				for _, end := range ends {
+					mustRelease(t, must(t, "the next", end))
+				}
+			})
+		})
+	}
+}
+
+// Another program uses a key of the lock (WRONGTYPE). The error says so. If it is the lock's own key,
+// it is never overwritten, and no place is left behind.
+func TestQueueWrongTypes(t *testing.T) {
+	for _, key := range []string{lineKey, seatsKey} {
+		t.Run(key, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				p := newParty(t)
+				lease := mustTry(t, p.holder)
+				p.server.Set(key, "something else", 0)
+				_, err := p.lock.Acquire(t.Context())
+				wantErr(t, err, lockkeeper.ErrUnavailable)
+				wantNotErr(t, err, lockkeeper.ErrHeld)
+				settled(time.Second)
+				if value, _ := p.server.Get(key); value != "something else" {
+					t.Errorf("the foreign value is %q", value)
+				}
+				if key == seatsKey && len(p.server.Line(lineKey)) > 0 {
+					t.Error("a place is left in the line")
+				}
+				// Calls that do not wait are not affected.
+				mustRelease(t, lease)
+				mustRelease(t, mustTry(t, p.another))
+				mustRelease(t, mustAcquire(t, p.lock))
+			})
+		})
+	}
+}
+
+// Waiters far back in the line ask less often, and keep their places.
+func TestQueueTrafficOfManyWaiters(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		const n = 150
+		s := newServer()
+		c := newClient(t, s.wire(), lockkeeper.Config{})
+		lease := mustTry(t, c.Mutex("orders"))
+		ctx, cancel := context.WithCancel(t.Context())
+		var conns []*wire
+		var ends []<-chan outcome
+		for range n {
+			w := s.wire()
+			conns = append(conns, w)
+			ends = append(ends, waits(ctx, newClient(t, w, lockkeeper.Config{}).Mutex("orders")))
+			settled(ms)
+		}
+		time.Sleep(20 * time.Second)
+		before := make([]int, n)
+		for i, w := range conns {
+			before[i] = w.sent("")
+		}
+		time.Sleep(60 * time.Second)
+		for _, i := range []int{0, 30, 63, 64, 100, 130, 149} {
+			want := 60 / (1 + i/64)
+			if got := conns[i].sent("") - before[i]; got < want*3/4 || got > want*5/4+1 {
+				t.Errorf("waiter %d has sent %d requests in a minute, want about %d", i, got, want)
+			}
+		}
+		if left := len(s.Line(lineKey)); left != n {
+			t.Errorf("%d are in the line", left)
+		}
+		mustRelease(t, lease)
+		mustRelease(t, must(t, "the first", ends[0]))
+		cancel()
+		for _, end := range ends[1:] {
+			if o := <-end; o.err == nil {
+				mustRelease(t, o.lease)
+			}
+		}
+	})
+}
+
+// If no client may subscribe, waiters poll, and the time of a hand-off is still limited.
+func TestQueueWithoutSubscriptions(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		s := newServer()
+		deaf := func() *lockkeeper.Lock {
+			w := s.wire()
+			w.deafens(replies("NOPERM this user has no permissions to access one of the channels used as arguments"))
+			return newClient(t, w, lockkeeper.Config{}).Mutex("orders")
+		}
+		lease := mustTry(t, deaf())
+		var ends []<-chan outcome
+		for range 5 {
+			ends = append(ends, waits(t.Context(), deaf()))
+			settled(10 * ms)
+		}
+		ctx, cancel := context.WithCancel(t.Context())
+		gone := waits(ctx, deaf())
+		settled(3 * time.Second)
+		cancel()
+		<-gone
+		for i, end := range ends {
+			start := time.Now()
+			mustRelease(t, lease)
+			o := arrives(t, fmt.Sprint("number ", i), end)
+			o.wantWithin(t, start, deafPoll)
+			if o.lease.Fence() <= lease.Fence() {
+				t.Error("the fence does not grow")
+			}
+			lease = o.lease
+			settled(time.Second)
+		}
+		mustRelease(t, lease)
+		settled(0)
+		s.wantNothing(t)
+	})
+}
+
+// Fences grow through turns in a process, hand-offs, expiries and losses of the counter, in any order.
+func TestQueueFencesGrow(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		p := newParty(t)
+		var leases []*lockkeeper.Lease
+		got := func(lease *lockkeeper.Lease) *lockkeeper.Lease {
+			leases = append(leases, lease)
+			return lease
+		}
+		steps := map[string]func(){
+			"counter": func() { time.Sleep(ms); p.server.Del(countKey) },
+			"try":     func() { mustRelease(t, got(mustTry(t, p.another))); time.Sleep(time.Microsecond) },
+			"turns":   func() { leases = append(leases, turns(t, p.lock, 8, 8, 0)...); time.Sleep(time.Millisecond) },
+			"hand-off": func() {
+				lease := got(mustTry(t, p.holder))
+				result := waits(t.Context(), p.lock)
+				settled(ms)
+				mustRelease(t, lease)
+				mustRelease(t, got(must(t, "the waiter", result)))
+			},
+			"expiry": func() {
+				p.other.breaks(hangs)
+				// The waiter's request has run.
+				p.other.breaks(on(hangs, "renew", "release"))
+				lease := got(mustTry(t, p.another))
+				mustRelease(t, got(arrives(t, "the waiter", waits(t.Context(), p.lock)).lease))
+				wantErr(t, lease.Err(), lockkeeper.ErrLost)
+				p.other.breaks(nil)
+			},
+		}
+		for first := range steps {
+			for second := range steps {
+				steps[first]()
+				steps[second]()
+				synctest.Wait()
+			}
+		}
+		wantGrowing(t, leases)
+	})
+}
+
+// No process starves: 8 processes with 4 goroutines each get equal shares, with a Jain's index of at
+// least 0.97, and none waits for long.
+func TestQueueIsFair(t *testing.T) {
+	for turn, long := range map[time.Duration]time.Duration{100 * time.Microsecond: time.Second, ms: 4 * time.Second, 4 * ms: 8 * time.Second} {
+		t.Run(turn.String(), func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				s := newServer()
+				const processes, each = 8, 4
+				var count [processes]float64
+				var most [processes]time.Duration // the longest time without a turn
+				ctx, cancel := context.WithCancel(t.Context())
+				var wg sync.WaitGroup
+				for i := range processes {
+					w := s.wire()
+					w.breaks(slow(100*time.Microsecond, 100*time.Microsecond))
+					lock := newClient(t, w, lockkeeper.Config{}).Mutex("orders")
+					last := time.Now()
+					for range each {
+						wg.Go(func() {
+							for {
+								lease, err := lock.Acquire(ctx)
+								if err != nil {
+									return
+								}
+								most[i] = max(most[i], time.Since(last))
+								time.Sleep(turn)
+								last = time.Now()
+								count[i]++
+								mustRelease(t, lease)
+							}
+						})
+					}
+				}
+				time.Sleep(long)
+				cancel()
+				wg.Wait()
+				var sum, squares float64
+				for _, n := range count {
+					sum += n
+					squares += n * n
+				}
+				if jain := sum * sum / (processes * squares); jain < 0.97 {
+					t.Errorf("Jain's index is %.3f: %v", jain, count)
+				}
+				for i, d := range most {
+					if d > 2*time.Second {
+						t.Errorf("process %d was without a turn for %s", i, d)
+					}
+				}
+			})
+		})
+	}
+}
+
+// Expired places make room in a full line, wherever they are, and living ones stay.
+func TestDeadWaitersLeaveAFullLine(t *testing.T) {
+	t.Parallel()
+	r := startReal(t)
+	for _, size := range []int{3, 300} {
+		keys := core.LockKeys(fmt.Sprint("line of ", size))
+		r.Do(t, "SET", keys[0], "held")
+		joins := func(owner string) bool {
+			reply, err := eval(t.Context(), r.conn, "acquire", keys[:], []string{"lk1:" + owner + ":", "1000", "", "0", fmt.Sprintf("3600000:1000:%d:0:", size)})
+			if err != nil {
+				t.Fatal(err)
+			}
+			return reply.([]any)[0] == "held"
+		}
+		for i := range size + 1 {
+			if joins(fmt.Sprint("w", i)) != (i < size) {
+				t.Fatalf("wrong answer to waiter %d of %d", i, size)
+			}
+		}
+		for _, dead := range []string{"w1", fmt.Sprint("w", size-1)} {
+			r.Do(t, "HSET", keys[3], dead, "1:1000:0:")
+			redistest.Until(t, "a newcomer gets the place", func() bool { return joins("after " + dead) })
+			if r.Do(t, "ZSCORE", keys[2], dead) != nil || r.Do(t, "ZCARD", keys[2]) != int64(size) || r.Do(t, "HLEN", keys[3]) != int64(size) {
+				t.Errorf("the line after %s has died: %v", dead, r.Do(t, "ZRANGE", keys[2], "0", "-1"))
+			}
+		}
+	}
+}

@@ -1,0 +1,206 @@
+package lockkeeper_test
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"regexp"
+	"strconv"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/internal/redistest"
+	"github.com/lockkeeper/lockkeeper/lockkeepertest"
+)
+
+const pause = time.Hour
+
+// pausing makes a client with a FailoverPause.
+func (r *real) pausing(t *testing.T) *lockkeeper.Client {
+	t.Helper()
+	return newClient(t, r.conn, lockkeeper.Config{FailoverPause: pause})
+}
+
+// wantPaused checks that a free lock is refused because of a pause that has just begun.
+func wantPaused(t *testing.T, lock *lockkeeper.Lock) {
+	t.Helper()
+	if held := wantHeld(t, lock); !held.Paused || held.Left < pause/2 || held.Left > pause {
+		t.Fatalf("got %v, want a pause", held)
+	}
+}
+
+// endPause moves the end of the pause to the past, and returns the lease of the waiter.
+func (r *real) endPause(t *testing.T, waiter <-chan outcome) *lockkeeper.Lease {
+	t.Helper()
+	settled(poll)
+	none(t, "the waiter", waiter)
+	const key = "{lockkeeper:0}:lk-server"
+	part := strings.Split(r.Do(t, "GET", key).(string), ":")
+	until, _ := strconv.ParseInt(part[2], 10, 64)
+	r.Do(t, "SET", key, fmt.Sprintf("%s:%s:%d", part[0], part[1], until-pause.Microseconds()))
+	settled(poll)
+	return must(t, "the waiter", waiter)
+}
+
+// passPause checks that a server pauses, and grants locks afterwards.
+func passPause(t *testing.T, s *real) {
+	lock := s.pausing(t).Mutex("orders")
+	wantPaused(t, lock)
+	mustRelease(t, s.endPause(t, waits(t.Context(), lock)))
+}
+
+func TestPauseAfterAPromotion(t *testing.T) {
+	t.Parallel()
+	primary := redistest.Start(t, redistest.Args("--repl-diskless-sync-delay", "0"))
+	onServer(t, primary, passPause) // earlier locks of this server are unknown
+
+	// A server gets a new id with its first replica. That starts no pause.
+	replica := redistest.Start(t, redistest.Args("--replicaof", "127.0.0.1", strconv.Itoa(primary.Port())))
+	redistest.Until(t, "the replica follows", func() bool { return replica.Try("EXISTS", countKey) == int64(1) })
+	onServer(t, primary, func(t *testing.T, s *real) { mustTry(t, s.pausing(t).Mutex("orders")) })
+
+	primary.Do(t, "SET", "lockkeeper:held", "lk1:h.1:5:5:holder")
+	redistest.Until(t, "the replica has the lock", func() bool { return replica.Try("EXISTS", "lockkeeper:held") == int64(1) })
+	replica.Do(t, "REPLICAOF", "NO", "ONE")
+	onServer(t, replica, func(t *testing.T, s *real) {
+		if held := wantHeld(t, s.pausing(t).Mutex("held")); held.Paused || held.Holder.Owner != "h.1" {
+			t.Errorf("a lock that is held: %v", held)
+		}
+		passPause(t, s)
+	})
+}
+
+// behindService runs a test on a server that hides some fields of INFO.
+func behindService(t *testing.T, server *redistest.Server, hidden []string, test func(*testing.T, *real)) {
+	addr := redistest.Restrictions{HiddenInfo: hidden}.Service().Start(t, server)
+	synctest.Test(t, func(t *testing.T) { test(t, &real{server, new(redistest.Bridge).Conn(t, addr)}) })
+}
+
+// Without the id of the data, the pause goes by the process.
+func TestPauseWithoutAReplicationID(t *testing.T) {
+	t.Parallel()
+	primary, replica := redistest.StartReplicated(t)
+	behindService(t, primary, redistest.ReplicationInfo, passPause)
+	const key = "{lockkeeper:0}:lk-server"
+	value := primary.Do(t, "GET", key).(string)
+	if regexp.MustCompile(`^[0-9a-f]+:[0-9a-f]+:`).MatchString(value) {
+		t.Errorf("release 0.5 reads %q, and then fails for the missing id", value)
+	}
+	redistest.Until(t, "the replica has the key", func() bool { return replica.Try("GET", key) == value && replica.Try("EXISTS", ordersKey) == int64(0) })
+	replica.Do(t, "REPLICAOF", "NO", "ONE")
+	behindService(t, replica, redistest.ReplicationInfo, passPause)
+}
+
+// Without any id, locks are granted after the first pause, and the log says once that the pause misses failovers.
+func TestPauseWithoutAnyID(t *testing.T) {
+	t.Parallel()
+	behindService(t, redistest.Start(t), append([]string{"run_id"}, redistest.ReplicationInfo...), func(t *testing.T, s *real) {
+		passPause(t, s)
+		var log bytes.Buffer
+		c := newClient(t, s.conn, lockkeeper.Config{FailoverPause: pause, Logger: slog.New(slog.NewTextHandler(&log, nil))})
+		for range 2 {
+			mustRelease(t, mustTry(t, c.Mutex("orders")))
+		}
+		if err := c.Close(t.Context()); err != nil || strings.Count(log.String(), "does not notice a failover") != 1 {
+			t.Errorf("%v; the log is %s", err, &log)
+		}
+	})
+}
+
+func TestPauseAfterAnEmptyRestart(t *testing.T) {
+	t.Parallel()
+	server := redistest.Start(t)
+	onServer(t, server, passPause)
+	server.Restart()
+	onServer(t, server, passPause)
+}
+
+// No lock is handed over during the pause.
+func TestPauseAfterFlushAll(t *testing.T) {
+	withRedis(t, func(t *testing.T, s *real) {
+		passPause(t, s)
+		s.Do(t, "FLUSHALL")
+		lock := s.pausing(t).Mutex("orders")
+		wantPaused(t, lock)
+		s.Do(t, "SET", ordersKey, "lk1:h.1:5:5:holder") // a lock that has survived the failover
+		waiter := waits(t.Context(), lock)
+		s.listed(t, 1)
+		if err := s.pausing(t).Break(t.Context(), "orders", 5); err != nil || s.exists(t, ordersKey) {
+			t.Errorf("the lock was handed over during the pause, or not broken: %v", err)
+		}
+		s.endPause(t, waiter)
+	})
+}
+
+// On a cluster, each slot has its own key for the pause.
+func TestPauseOnACluster(t *testing.T) {
+	m := lockkeepertest.NewMemory()
+	m.SetHook(func(_ context.Context, c call, run func() (any, error)) (any, error) {
+		if len(c.Keys) == 5 && !inOneSlot(c) {
+			t.Errorf("%s has the keys %q", c.Script, c.Keys)
+		}
+		return run()
+	})
+	for _, prefix := range []string{"", lockkeeper.NoPrefix, "{shop}:", "it's}", "open{"} {
+		c := newClient(t, m, lockkeeper.Config{Prefix: prefix, FailoverPause: time.Minute})
+		for _, name := range []string{"{a}b", "{user:7}:cart"} {
+			requests := m.Requests()
+			if err := mustAcquire(t, c.Mutex(name)).Release(t.Context()); err != nil || m.Requests() == requests {
+				t.Error(prefix, name, err)
+			}
+		}
+	}
+}
+
+// A nodeConn leads to one node of a cluster.
+type nodeConn struct{ *redistest.Conn }
+
+func (nodeConn) OneServer() bool { return false }
+
+// A script may use other slots of its node: https://redis.io/docs/latest/develop/programmability/lua-api/#script_flags
+func TestSlotsOfANodeShareOnePause(t *testing.T) {
+	redistest.SkipFailoverIfShort(t)
+	t.Parallel()
+	for _, node := range redistest.StartCluster(t, 2, 0) {
+		onServer(t, node, func(t *testing.T, s *real) {
+			n := 0
+			newLock := func() *lockkeeper.Lock {
+				for n++; node.Try("EXISTS", fmt.Sprint("lockkeeper:order", n)) != int64(0); n++ {
+				}
+				return newClient(t, nodeConn{s.conn}, lockkeeper.Config{FailoverPause: pause}).Mutex(fmt.Sprint("order", n))
+			}
+			wantPaused(t, newLock())
+			wantPaused(t, newLock())
+			for _, key := range s.Do(t, "KEYS", "*:lk-server").([]any) {
+				value := s.Do(t, "GET", key.(string)).(string)
+				s.Do(t, "SET", key.(string), value[:strings.LastIndexByte(value, ':')]+":1")
+			}
+			for range 5 {
+				mustRelease(t, mustTry(t, newLock()))
+			}
+			s.Do(t, "FLUSHALL")
+			wantPaused(t, newLock())
+		})
+	}
+}
+
+func TestPauseThatIsTooShort(t *testing.T) {
+	_, err := lockkeeper.New(lockkeepertest.NewMemory(), lockkeeper.Config{FailoverPause: time.Second})
+	if !errors.Is(err, lockkeeper.ErrInvalid) || !strings.Contains(err.Error(), "at least the TTL (10s)") {
+		t.Error(err)
+	}
+}
+
+func TestPauseNamesTheRightThatItNeeds(t *testing.T) {
+	withRedis(t, func(t *testing.T, r *real) {
+		r.Do(t, "ACL", "SETUSER", "default", "-info")
+		if _, err := r.pausing(t).Mutex("orders").Try(t.Context()); err == nil || !strings.Contains(err.Error(), "+info") {
+			t.Errorf("got %v", err)
+		}
+	})
+}

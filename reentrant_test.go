@@ -1,0 +1,253 @@
+package lockkeeper_test
+
+import (
+	"context"
+	"log/slog"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/lockkeeper/lockkeeper"
+)
+
+// holding returns a lease and a context that holds it, and that goes on when the lease ends.
+func holding(t *testing.T, ctx context.Context, lock *lockkeeper.Lock) (context.Context, *lockkeeper.Lease) {
+	t.Helper()
+	lease, err := lock.Acquire(ctx)
+	if err != nil {
+		t.Fatal(err)
+	}
+	bound, cancel := lease.Bind(ctx)
+	t.Cleanup(cancel)
+	return context.WithoutCancel(bound), lease
+}
+
+// https://github.com/redisson/redisson/issues/7251: the end of an inner call ends no renewal.
+func TestReentrantCallSendsNothing(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		s := newServer()
+		c, w := s.process(t)
+		for _, lock := range []*lockkeeper.Lock{
+			c.Mutex("orders", lockkeeper.Reentrant()), c.Semaphore("orders", 1, lockkeeper.Reentrant()), c.Shared("orders", lockkeeper.Reentrant()),
+			c.All(c.Mutex("orders", lockkeeper.Reentrant()), c.Shared("config", lockkeeper.Reentrant())),
+		} {
+			var descend func(ctx context.Context, outer *lockkeeper.Lease, depth int) error
+			descend = func(ctx context.Context, outer *lockkeeper.Lease, depth int) error {
+				return lock.Do(ctx, func(ctx context.Context, lease *lockkeeper.Lease) error {
+					if a, b := lease.Of("orders"), outer.Of("orders"); a.Fence() != b.Fence() || a.Owner() != b.Owner() {
+						t.Errorf("%v inside %v", a, b)
+					}
+					if depth == 3 {
+						return nil
+					}
+					return descend(ctx, outer, depth+1)
+				})
+			}
+			err := lock.Do(t.Context(), func(ctx context.Context, outer *lockkeeper.Lease) error {
+				before := w.sent("")
+				err := descend(ctx, outer, 1)
+				if n := w.sent("") - before; n != 0 {
+					t.Errorf("inner calls sent %d requests", n)
+				}
+				time.Sleep(time.Minute)
+				wantHeld(t, c.Mutex("orders", lockkeeper.Reentrant())) // from another context
+				return err
+			})
+			if err != nil {
+				t.Error(err)
+			}
+			s.wantOnlyCounters(t)
+		}
+	})
+}
+
+func TestInnerCallsTakeTurns(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c := newServer().client(t)
+		for lock, want := range map[*lockkeeper.Lock]time.Duration{
+			c.Mutex("a", lockkeeper.Reentrant()): 3 * time.Second, c.Semaphore("b", 5, lockkeeper.Reentrant()): 3 * time.Second,
+			c.Shared("c", lockkeeper.Reentrant()): time.Second,
+		} {
+			ctx, _ := holding(t, t.Context(), lock)
+			start := time.Now()
+			var calls sync.WaitGroup
+			for range 3 {
+				calls.Go(func() {
+					if err := lock.Do(ctx, func(context.Context, *lockkeeper.Lease) error { time.Sleep(time.Second); return nil }); err != nil {
+						t.Error(err)
+					}
+				})
+			}
+			calls.Wait()
+			wantTook(t, start, want)
+		}
+	})
+}
+
+func TestLockGoesBackAfterTheLastLease(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		s := newServer()
+		lock := s.client(t).Mutex("orders", lockkeeper.Reentrant())
+		outerCtx, outer := holding(t, t.Context(), lock)
+		innerCtx, inner := holding(t, outerCtx, lock)
+		_, innermost := holding(t, innerCtx, lock)
+		sibling := linesUp(outerCtx, lock)
+		mustRelease(t, inner)
+		none(t, "the sibling", sibling)
+		mustRelease(t, outer)
+		time.Sleep(time.Minute)
+		none(t, "the sibling", sibling)
+		if err := innermost.RaiseFence(t.Context(), 1<<51); err != nil || innermost.Fence() <= 1<<51 {
+			t.Errorf("the last lease has fence %s, %v", innermost.Fence(), err)
+		}
+		mustRelease(t, innermost)
+		lease := must(t, "the sibling, as an ordinary call", sibling)
+		if lease.Fence() <= innermost.Fence() {
+			t.Errorf("it has %v", lease)
+		}
+		mustRelease(t, lease)
+		s.wantOnlyCounters(t)
+	})
+}
+
+func TestInnerLeaseEnds(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		s := newServer()
+		c := s.client(t)
+		lock := c.Mutex("orders", lockkeeper.Reentrant())
+		ctx, outer := holding(t, t.Context(), lock)
+		untilEnd := func(ctx context.Context, _ *lockkeeper.Lease) error { <-ctx.Done(); return nil }
+
+		start := time.Now()
+		wantErr(t, c.Mutex("orders", lockkeeper.Reentrant(), lockkeeper.WithMaxHold(time.Minute)).Do(ctx, untilEnd), lockkeeper.ErrLost)
+		if wantTook(t, start, time.Minute); outer.Err() != nil {
+			t.Errorf("the inner limit has ended the outer lease: %v", outer.Err())
+		}
+
+		s.Del("lockkeeper:orders")
+		wantErr(t, lock.Do(ctx, untilEnd), lockkeeper.ErrLost)
+		wantErr(t, outer.Release(ctx), lockkeeper.ErrLost)
+
+		ctx, _ = holding(t, t.Context(), lock)
+		done := goes(func() error {
+			return lock.Do(ctx, func(ctx context.Context, _ *lockkeeper.Lease) error {
+				<-ctx.Done()
+				time.Sleep(time.Second)
+				wantKey(t, s, "lockkeeper:orders", true) // Close waits for the body
+				return nil
+			})
+		})
+		settled(ms)
+		closes(t, c)
+		wantErr(t, <-done, lockkeeper.ErrClosed)
+		s.wantOnlyCounters(t)
+	})
+}
+
+func TestInnerCallThatHangsBeyondItsMaxHoldKeepsNoLock(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		s := newServer()
+		c := newClient(t, s.wire(), lockkeeper.Config{Margin: time.Second})
+		lock := c.Mutex("orders", lockkeeper.Reentrant())
+		ctx, outer := holding(t, t.Context(), lock)
+		ctx, inner := holding(t, ctx, c.Mutex("orders", lockkeeper.Reentrant(), lockkeeper.WithMaxHold(time.Minute)))
+		holding(t, ctx, lock)
+		mustRelease(t, outer)
+		settled(time.Minute + time.Second - ms)
+		wantKey(t, s, "lockkeeper:orders", true) // the work has the margin to stop
+		settled(2 * ms)
+		wantKey(t, s, "lockkeeper:orders", false)
+		wantErr(t, inner.Release(ctx), lockkeeper.ErrLost)
+	})
+}
+
+// https://github.com/redisson/redisson/issues/4796
+func TestUpgradeIsRefused(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c := newServer().client(t)
+		kinds := []*lockkeeper.Lock{
+			c.Shared("a", lockkeeper.Reentrant()), c.Semaphore("a", 2, lockkeeper.Reentrant()),
+			c.Semaphore("a", 1, lockkeeper.Reentrant()), c.Mutex("a", lockkeeper.Reentrant()),
+		}
+		for i, outer := range kinds {
+			ctx, lease := holding(t, t.Context(), outer)
+			for j, inner := range kinds {
+				if err := inner.Do(ctx, func(context.Context, *lockkeeper.Lease) error { return nil }); j > i {
+					wantErr(t, err, lockkeeper.ErrInvalid)
+				} else if err != nil {
+					t.Errorf("kind %d inside kind %d: %v", j, i, err)
+				}
+			}
+			mustRelease(t, lease)
+		}
+	})
+}
+
+func TestWaitForTheOwnLeaseIsExplained(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		s := newServer()
+		c, log := s.loggingClient(t)
+		wantExplained := func(ctx context.Context, lock *lockkeeper.Lock, advice string) {
+			t.Helper()
+			before := log.String()
+			ctx, cancel := context.WithTimeout(ctx, time.Minute)
+			defer cancel()
+			_, err := lock.Acquire(ctx)
+			wantErr(t, err, lockkeeper.ErrHeld)
+			if logged := log.String()[len(before):]; !strings.Contains(err.Error(), advice) || !strings.Contains(logged, advice) ||
+				(advice == "" && strings.Contains(err.Error()+logged, "own context")) {
+				t.Errorf("the error is %q, and the log has %q", err, logged)
+			}
+		}
+		ctx, _ := holding(t, t.Context(), c.Mutex("orders"))
+		wantExplained(ctx, c.Mutex("orders"), "Reentrant")
+		wantExplained(ctx, c.All(c.Shared("orders")), "Reentrant")
+		wantExplained(t.Context(), c.Mutex("orders"), "")
+
+		// A reader inside a reader waits behind a writer, which waits for the outer reader.
+		ctx, _ = holding(t, ctx, c.Shared("config"))
+		linesUp(t.Context(), s.client(t).Mutex("config"))
+		wantExplained(ctx, c.Shared("config"), "Reentrant")
+		wantExplained(ctx, c.Mutex("config"), "release the outer lease")
+
+		// An inner call has not passed its own context down.
+		lock := c.Mutex("orders", lockkeeper.Reentrant())
+		holding(t, ctx, lock)
+		wantExplained(ctx, lock, "pass down")
+	})
+}
+
+// An inner Try that needs more replicas than the outer lease has keeps the time limit of Try.
+func TestInnerTryWaitsForReplicasInTime(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		w := newServer().wire()
+		c := newClient(t, w, lockkeeper.Config{TTL: time.Hour})
+		ctx, outer := holding(t, t.Context(), c.Mutex("orders"))
+		inner := c.Mutex("orders", lockkeeper.Reentrant(), lockkeeper.WithReplicas(1))
+		w.SetHook(hangs)
+		start := time.Now()
+		_, err := inner.Try(ctx)
+		wantErr(t, err, lockkeeper.ErrUnavailable)
+		wantTook(t, start, 3*time.Second)
+		w.SetHook(nil)
+		_, lease := holding(t, ctx, inner)
+		mustRelease(t, lease)
+		mustRelease(t, outer)
+	})
+}
+
+func TestWaitForTheOwnLeaseWarnsWithoutALogger(t *testing.T) { // not parallel: it replaces the default logger
+	log, former := new(logBuffer), slog.Default()
+	slog.SetDefault(slog.New(slog.NewTextHandler(log, nil)))
+	defer slog.SetDefault(former)
+	synctest.Test(t, func(t *testing.T) {
+		c := newServer().client(t)
+		ctx, _ := holding(t, t.Context(), c.Shared("orders"))
+		linesUp(ctx, c.Mutex("orders"))
+		if text := log.String(); strings.Count(text, "\n") != 1 || !strings.Contains(text, "its own context holds") {
+			t.Errorf("the default log has %q", text)
+		}
+	})
+}

@@ -1,0 +1,170 @@
+package lockkeeper_test
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"log/slog"
+	"net"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/internal/redistest"
+)
+
+// A sentinelGroup has Sentinels that start no failover by themselves.
+type sentinelGroup struct {
+	*redistest.Sentinel
+	primary  *redistest.Server
+	replicas []*redistest.Server
+}
+
+func startSentinelGroup(t *testing.T) sentinelGroup {
+	t.Parallel()
+	s := redistest.StartSentinel(t)
+	for _, sentinel := range s.Sentinels {
+		sentinel.Do(t, "SENTINEL", "SET", s.Name, "down-after-milliseconds", "3600000", "failover-timeout", "30000")
+	}
+	s.Settle()
+	primary := s.Primary()
+	return sentinelGroup{s, primary, slices.DeleteFunc(slices.Clone(s.Servers), func(one *redistest.Server) bool { return one == primary })}
+}
+
+// clientOf returns a client that stays with one server, as a Redis client does until it hears of a failover.
+func (g sentinelGroup) clientOf(t *testing.T, server *redistest.Server) (*lockkeeper.Client, *logBuffer) {
+	log := new(logBuffer)
+	return newClient(t, connTo(t, server.Addr()), lockkeeper.Config{
+		TTL: time.Hour, Sentinel: &lockkeeper.Sentinel{Name: g.Name, Addrs: g.Addrs()}, Logger: slog.New(slog.NewTextHandler(log, nil)),
+	}), log
+}
+
+// SENTINEL FAILOVER asks neither the other Sentinels nor the primary, which goes on to take writes:
+// https://redis.io/docs/latest/operate/oss_and_stack/management/sentinel/#sentinel-commands
+func TestPlannedFailoverLeavesOneHolder(t *testing.T) {
+	wantOneHolderAfterFailover(t, startSentinelGroup(t))
+}
+
+// The Sentinels leave a replica with "replica-announced no" out of SENTINEL REPLICAS, and still promote it:
+// https://github.com/redis/redis/blob/7.2/redis.conf
+func TestFailoverToAnUnannouncedReplicaLeavesOneHolder(t *testing.T) {
+	redistest.SkipFailoverIfShort(t)
+	g := startSentinelGroup(t)
+	for _, replica := range g.replicas {
+		replica.Do(t, "CONFIG", "SET", "replica-announced", "no")
+	}
+	for _, sentinel := range g.Sentinels {
+		redistest.Until(t, "the Sentinel lists no replica", func() bool { return fmt.Sprint(sentinel.Do(t, "SENTINEL", "REPLICAS", g.Name)) == "[]" })
+	}
+	wantOneHolderAfterFailover(t, g)
+}
+
+func wantOneHolderAfterFailover(t *testing.T, g sentinelGroup) {
+	t.Helper()
+	g.primary.Do(t, "ACL", "SETUSER", "default", "-slaveof", "-replicaof") // for as long as the test needs
+	c, _ := g.clientOf(t, g.primary)
+	lease := mustAcquire(t, c.Mutex("orders"))
+	var promoted *redistest.Server
+	redistest.Until(t, "the failover begins", func() bool { return g.Sentinels[2].Try("SENTINEL", "FAILOVER", g.Name) == "OK" })
+	redistest.Until(t, "a replica is promoted", func() bool {
+		return slices.ContainsFunc(g.replicas, func(s *redistest.Server) bool {
+			promoted = s
+			return strings.HasPrefix(fmt.Sprint(s.Try("ROLE")), "[master")
+		})
+	})
+	shortly := func() context.Context {
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		t.Cleanup(cancel)
+		return ctx
+	}
+	fresh, _ := g.clientOf(t, g.primary)
+	for i, c := range []*lockkeeper.Client{fresh, c} {
+		if lease, _ := c.Mutex(fmt.Sprint("late", i)).Try(shortly()); lease != nil {
+			t.Errorf("client %d has a lock from the former primary", i)
+		}
+	}
+	if lease.Extend(shortly(), 2*time.Hour) == nil || time.Until(lease.Deadline()) > time.Hour {
+		t.Error("a renewal on the former primary counts")
+	}
+	next, _ := g.clientOf(t, promoted)
+	mustAcquire(t, next.Mutex("late0"))
+	if value := fmt.Sprint(promoted.Do(t, "GET", ordersKey)); !strings.Contains(value, lease.Owner()) {
+		t.Errorf("the new primary has %q", value)
+	}
+}
+
+func TestWorkGoesOnWithoutReplicasAndSentinels(t *testing.T) {
+	g := startSentinelGroup(t)
+	c, _ := g.clientOf(t, g.primary)
+	for i, fault := range []func(){g.replicas[0].Kill, g.Sentinels[0].Pause, g.replicas[1].Pause, g.Sentinels[1].Kill, g.Sentinels[2].Kill} {
+		fault()
+		mustAcquire(t, c.Mutex(fmt.Sprint(i), lockkeeper.WithMaxWait(time.Minute)))
+	}
+}
+
+func TestSentinelWithoutARightWarnsOnce(t *testing.T) {
+	g := startSentinelGroup(t)
+	for right, servers := range map[string][]*redistest.Server{"wait": g.Servers, "sentinel": g.Sentinels} {
+		for _, s := range servers {
+			s.Do(t, "ACL", "SETUSER", "default", "-"+right)
+		}
+		c, log := g.clientOf(t, g.primary)
+		for range 3 {
+			mustRelease(t, mustAcquire(t, c.Mutex(right)))
+		}
+		if text := log.String(); strings.Count(text, "two holders") != 1 || !strings.Contains(text, "+"+right) {
+			t.Errorf("without %s, the log has %q", right, text)
+		}
+		for _, s := range servers {
+			s.Do(t, "ACL", "SETUSER", "default", "+"+right)
+		}
+	}
+	g.Name = "misspelt"
+	c, _ := g.clientOf(t, g.primary)
+	if _, err := c.Mutex("orders").Acquire(t.Context()); err == nil || !strings.Contains(err.Error(), "No such master") {
+		t.Errorf("with a wrong name: %v", err)
+	}
+}
+
+// emptySentinel returns the setting for a Sentinel that knows no replica, and so objects to nothing.
+func emptySentinel() *lockkeeper.Sentinel {
+	return &lockkeeper.Sentinel{Name: "m", Addrs: []string{"127.0.0.1:1"}, Dial: func(context.Context, string, string) (net.Conn, error) {
+		client, sentinel := net.Pipe()
+		go func() {
+			for request := make([]byte, 1024); ; {
+				n, err := sentinel.Read(request)
+				if err != nil {
+					return
+				}
+				_, _ = sentinel.Write(bytes.Repeat([]byte("*0\r\n"), bytes.Count(request[:n], []byte("*"))))
+			}
+		}()
+		return client, nil
+	}}
+}
+
+func TestReleaseReachesTheNewPrimary(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		w := newServer().wire()
+		lease := mustTry(t, newClient(t, w, lockkeeper.Config{Sentinel: emptySentinel()}).Mutex("orders"))
+		w.breaks(func(context.Context, call, func() (any, error)) (any, error) {
+			w.breaks(once(fails(errNetwork))) // the client changes its server
+			return int64(1), nil              // from the former primary
+		})
+		mustRelease(t, lease)
+		settled(time.Second)
+		wantKey(t, w, ordersKey, false)
+	})
+}
+
+func TestFenceOfAFormerPrimaryDoesNotCount(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		w := newServer().wire()
+		w.breaks(on(once(answers("7", true)), "acquire"))
+		if lease := mustTry(t, newClient(t, w, lockkeeper.Config{Sentinel: emptySentinel()}).Mutex("orders")); lease.Fence() == 7 {
+			t.Error("the lease has another fence than the server")
+		}
+	})
+}

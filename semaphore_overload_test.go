@@ -1,0 +1,284 @@
+package lockkeeper_test
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/lockkeeper/lockkeeper"
+)
+
+// distantReplicas is a server whose replicas confirm each write at once.
+type distantReplicas struct{ *wire }
+
+func (s distantReplicas) EvalWait(ctx context.Context, src string, keys, args []string, replicas int, _ time.Duration) (any, int, error) {
+	reply, err := s.Eval(ctx, src, keys, args)
+	return reply, replicas, err
+}
+
+// More calls come than the slots can serve, so the first one of the line is always about to give up.
+func TestSlotsStayBusyUnderOverload(t *testing.T) {
+	type options = []lockkeeper.Option
+	for kindName, kind := range map[string]struct {
+		slots  int
+		lockOf func(*lockkeeper.Client, options) *lockkeeper.Lock
+	}{
+		"mutex":     {1, func(c *lockkeeper.Client, o options) *lockkeeper.Lock { return c.Mutex("orders", o...) }},
+		"semaphore": {4, func(c *lockkeeper.Client, o options) *lockkeeper.Lock { return c.Semaphore("orders", 4, o...) }},
+		"all": {1, func(c *lockkeeper.Client, o options) *lockkeeper.Lock {
+			return c.All(c.Mutex("a", o...), c.Mutex("b", o...))
+		}},
+	} {
+		for name, optionOf := range map[string]func(call int) lockkeeper.Option{
+			"no option":    func(int) lockkeeper.Option { return nil },
+			"replicas":     func(int) lockkeeper.Option { return lockkeeper.WithReplicas(1) },
+			"falling TTLs": func(call int) lockkeeper.Option { return lockkeeper.WithTTL(time.Minute - time.Duration(13*call)*ms) },
+			"two TTLs": func(call int) lockkeeper.Option {
+				return lockkeeper.WithTTL([]time.Duration{2 * time.Second, 10 * time.Minute}[call%2])
+			},
+			"a TTL each": func(call int) lockkeeper.Option { return lockkeeper.WithTTL(time.Minute + time.Duration(call)*ms) },
+		} {
+			t.Run(kindName+", "+name, func(t *testing.T) {
+				bubble(t, func(t *testing.T) {
+					w := newServer().wire()
+					c := newClient(t, distantReplicas{w}, lockkeeper.Config{})
+					mustRelease(t, mustTry(t, kind.lockOf(c, nil))) // now the server knows the scripts
+					w.breaks(slow(20*ms, 20*ms))
+					served := overload(t, func(call int) *lockkeeper.Lock {
+						return kind.lockOf(c, options{optionOf(call), lockkeeper.WithMaxWait(time.Second)})
+					})
+					beside := 0
+					if name == "falling TTLs" || name == "two TTLs" { // a call may get its slot anew, while the next ones begin in theirs
+						beside = kind.slots - 1
+					}
+					if turns := kind.slots * 8; len(served) < turns || mostOvertakers(served) > beside {
+						t.Errorf("want at least %d calls in their order, got %d: %v", turns, len(served), served)
+					}
+				})
+			})
+		}
+	}
+}
+
+// mostOvertakers returns the largest number of later calls that were served before one call.
+func mostOvertakers(served []int) (most int) {
+	for i, call := range served {
+		later := slices.DeleteFunc(slices.Clone(served[:i]), func(other int) bool { return other < call })
+		most = max(most, len(later))
+	}
+	return most
+}
+
+// overload starts a call with 400 ms of work every 13 ms for 5 s, and returns those that were served.
+func overload(t *testing.T, lockOf func(call int) *lockkeeper.Lock) (served []int) {
+	var calls sync.WaitGroup
+	var mu sync.Mutex
+	for i := range 385 {
+		calls.Go(func() {
+			err := lockOf(i).Do(t.Context(), func(context.Context, *lockkeeper.Lease) error {
+				mu.Lock()
+				served = append(served, i)
+				mu.Unlock()
+				time.Sleep(400*ms + time.Duration(i)*time.Microsecond)
+				return nil
+			})
+			if err != nil {
+				wantErr(t, err, lockkeeper.ErrHeld, context.DeadlineExceeded)
+			}
+		})
+		time.Sleep(13 * ms)
+	}
+	calls.Wait()
+	settled(time.Second)
+	return served
+}
+
+func TestLateCallOvertakesNoSharer(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		s := newServer()
+		holder := mustTry(t, s.client(t).Semaphore("orders", 1))
+		c, w := s.process(t)
+		var served atomic.Int32
+		for range 50 {
+			go func() {
+				_ = c.Semaphore("orders", 1).Do(t.Context(), func(context.Context, *lockkeeper.Lease) error { served.Add(1); return nil })
+			}()
+			settled(10 * ms)
+		}
+		late := linesUp(t.Context(), s.client(t).Semaphore("orders", 1))
+		w.breaks(func(ctx context.Context, c call, run func() (any, error)) (any, error) {
+			if c.Script == "share" { // a release is a little faster than the request for the next place
+				time.Sleep(ms / 10)
+			}
+			return slow(ms, ms)(ctx, c, run)
+		})
+		mustRelease(t, holder)
+		if got := <-late; got.err != nil || served.Load() != 50 {
+			t.Errorf("the late call came after %d of 50: %v", served.Load(), got.err)
+		}
+	})
+}
+
+func TestPlacesPassBetweenCallsWithOtherOptions(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		s := newServer()
+		holder := mustTry(t, s.client(t).Semaphore("orders", 1))
+		c := s.client(t)
+		ctx, cancel := context.WithCancel(t.Context())
+		linesUp(ctx, c.Semaphore("orders", 1, lockkeeper.WithLabel("gone")))
+		var waiters []<-chan outcome
+		for i := range 4 {
+			waiters = append(waiters, linesUp(t.Context(), c.Semaphore("orders", 1, lockkeeper.WithLabel(fmt.Sprint(i)))))
+		}
+		cancel()
+		for i, waiter := range waiters {
+			settled(ms)
+			mustRelease(t, holder)
+			holder = must(t, "the next", waiter)
+			if state, err := c.Inspect(t.Context(), "orders"); err != nil || state.Holder.Label != fmt.Sprint(i) {
+				t.Errorf("call %d holds as %q: %v", i, state.Holder.Label, err)
+			}
+		}
+	})
+}
+
+func TestCancelledWaitIsGone(t *testing.T) {
+	eachKind(t, func(t *testing.T, s *server, lockOf func(*lockkeeper.Client) *lockkeeper.Lock) {
+		c, w := s.process(t)
+		w.breaks(on(slow(50*ms, 0), "release", "unshare"))
+		for _, holderClient := range []*lockkeeper.Client{s.client(t), c} {
+			for range 10 {
+				holder := mustTry(t, lockOf(holderClient))
+				ctx, cancel := context.WithCancel(t.Context())
+				waiter := linesUp(ctx, lockOf(c))
+				cancel()
+				mustRelease(t, holder)
+				wantErr(t, (<-waiter).err, lockkeeper.ErrHeld, context.Canceled)
+				mustRelease(t, mustTry(t, lockOf(c)))
+			}
+		}
+	})
+}
+
+func TestRefusedReaderNamesTheWriter(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		s := newServer()
+		fill(t, s.client(t).Shared("orders"), 2)
+		linesUp(t.Context(), s.client(t).Mutex("orders", lockkeeper.WithLabel("the import")))
+		_, waitErr := s.client(t).Shared("orders", lockkeeper.WithMaxWait(time.Second)).Acquire(t.Context())
+		for _, err := range []error{wantHeld(t, s.client(t).Shared("orders")), waitErr} {
+			if !strings.Contains(fmt.Sprint(err), "the writer the import waits") {
+				t.Errorf("the error is %q", err)
+			}
+		}
+	})
+}
+
+// The wait ends after the hold of its own process, and before the answer to the next request.
+func TestWaitBehindItsOwnProcessReportsNoOutage(t *testing.T) {
+	for name, end := range map[string]func(*testing.T, *lockkeeper.Lease){
+		"a release":   func(t *testing.T, lease *lockkeeper.Lease) { mustRelease(t, lease) },
+		"WithMaxHold": func(*testing.T, *lockkeeper.Lease) { time.Sleep(time.Second) },
+		"a ticket": func(t *testing.T, lease *lockkeeper.Lease) {
+			if _, err := lease.Pass(t.Context(), time.Second); err != nil {
+				t.Error(err)
+			}
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				c, w := newServer().process(t)
+				maxHold := time.Hour
+				if name == "WithMaxHold" {
+					maxHold = 1995 * ms
+				}
+				lease := mustTry(t, c.Mutex("orders", lockkeeper.WithMaxHold(maxHold)))
+				waiter := waits(t.Context(), c.Mutex("orders", lockkeeper.WithMaxWait(2*time.Second)))
+				time.Sleep(1990 * ms)
+				w.breaks(slow(20*ms, 20*ms))
+				end(t, lease)
+				err := (<-waiter).err
+				wantErr(t, err, lockkeeper.ErrHeld, context.DeadlineExceeded)
+				wantNotErr(t, err, lockkeeper.ErrUnavailable)
+				settled(time.Minute)
+			})
+		})
+	}
+}
+
+// One request of the first place fails. The later answer for another place shows that Redis works.
+func TestSharerReportsTheNewestAnswer(t *testing.T) {
+	for name, leaves := range map[string]bool{"of a place that stays": false, "of a place that is gone": true} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				s := newServer()
+				fill(t, s.client(t).Semaphore("orders", 2), 2)
+				c, w := s.process(t)
+				linesUp(t.Context(), c.Mutex("orders")) // now the client is subscribed, which makes each place ask
+				w.breaks(on(losesReplies, "share"))
+				first, cancelFirst := context.WithCancel(t.Context())
+				waiter := waits(first, c.Semaphore("orders", 2))
+				settled(500 * ms)
+				w.breaks(nil)
+				second, cancelSecond := context.WithCancel(t.Context())
+				defer cancelSecond()
+				waits(second, c.Semaphore("orders", 2))
+				settled(0)
+				if leaves {
+					cancelSecond()
+					settled(0)
+				}
+				cancelFirst()
+				err := (<-waiter).err
+				wantErr(t, err, lockkeeper.ErrHeld, context.Canceled)
+				wantNotErr(t, err, lockkeeper.ErrUnavailable)
+			})
+		})
+	}
+}
+
+// busyReplicas is a server whose replicas confirm each write after 30 ms.
+type busyReplicas struct{ *wire }
+
+func (s busyReplicas) EvalWait(ctx context.Context, src string, keys, args []string, replicas int, timeout time.Duration) (any, int, error) {
+	reply, err := s.Eval(ctx, src, keys, args)
+	time.Sleep(min(timeout, 30*ms))
+	if timeout < 30*ms {
+		replicas = 0
+	}
+	return reply, replicas, err
+}
+
+// The grant comes so late that the replicas get only a few milliseconds.
+func TestLateGrantDoesNotBlameTheReplicas(t *testing.T) {
+	limit := lockkeeper.WithMaxWait(time.Second)
+	for name, lockOf := range map[string]func(*lockkeeper.Client) *lockkeeper.Lock{
+		"Config.Replicas": func(c *lockkeeper.Client) *lockkeeper.Lock { return c.Mutex("a", limit) },
+		"WithReplicas":    func(c *lockkeeper.Client) *lockkeeper.Lock { return c.Mutex("a", limit, lockkeeper.WithReplicas(1)) },
+		"the next lock of All": func(c *lockkeeper.Client) *lockkeeper.Lock {
+			return c.All(c.Mutex("a", limit, lockkeeper.WithReplicas(0)), c.Mutex("b", lockkeeper.WithReplicas(1)))
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				s := newServer()
+				holder := mustTry(t, s.client(t).Mutex("a"))
+				c := newClient(t, busyReplicas{s.wire()}, lockkeeper.Config{Replicas: 1})
+				start := time.Now()
+				waiter := waits(t.Context(), lockOf(c))
+				time.Sleep(980 * ms)
+				mustRelease(t, holder)
+				err := (<-waiter).err
+				wantErr(t, err, lockkeeper.ErrHeld, context.DeadlineExceeded)
+				wantNotErr(t, err, lockkeeper.ErrUnavailable)
+				wantTook(t, start, time.Second)
+				settled(time.Minute)
+			})
+		})
+	}
+}

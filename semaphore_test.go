@@ -1,0 +1,720 @@
+package lockkeeper_test
+
+// Semaphores and readers. The issues that are cited describe mistakes of other libraries.
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/lockkeeper/lockkeeper"
+)
+
+// process returns a client of its own, and its wire.
+func (s *server) process(t *testing.T) (*lockkeeper.Client, *wire) {
+	t.Helper()
+	w := s.wire()
+	return newClient(t, w, lockkeeper.Config{}), w
+}
+
+func (s *server) client(t *testing.T) *lockkeeper.Client {
+	t.Helper()
+	c, _ := s.process(t)
+	return c
+}
+
+// loggingClient returns a client and its log.
+func (s *server) loggingClient(t *testing.T) (*lockkeeper.Client, *logBuffer) {
+	t.Helper()
+	log := new(logBuffer)
+	return newClient(t, s.wire(), lockkeeper.Config{Logger: slog.New(slog.NewTextHandler(log, nil))}), log
+}
+
+// dies cuts a process off for good. Its release at the end of the test fails at once.
+func (w *wire) dies() {
+	w.deafens(errNetwork)
+	w.breaks(fails(errNetwork))
+}
+
+// fill takes n leases, a moment apart, so that the scripts take their short paths too.
+func fill(t *testing.T, lock *lockkeeper.Lock, n int) []*lockkeeper.Lease {
+	t.Helper()
+	leases := make([]*lockkeeper.Lease, n)
+	for i := range leases {
+		time.Sleep(ms)
+		leases[i] = mustTry(t, lock)
+	}
+	return leases
+}
+
+// linesUp lets a call wait behind those that wait already.
+func linesUp(ctx context.Context, lock *lockkeeper.Lock) <-chan outcome {
+	got := waits(ctx, lock)
+	settled(ms)
+	return got
+}
+
+// wantOnlyCounters checks that no key is left but fence counters.
+func (s *server) wantOnlyCounters(t *testing.T) {
+	t.Helper()
+	synctest.Wait()
+	for _, key := range s.Keys() {
+		if !strings.HasSuffix(key, ":lk-fence") {
+			t.Errorf("the key %s is left", key)
+		}
+	}
+}
+
+func TestSemaphoreHasItsSlots(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		s := newServer()
+		c := s.client(t)
+		lock := c.Semaphore("orders", 3)
+		leases := fill(t, lock, 3)
+		for i, lease := range leases {
+			if lease.Slot() != i || lease.IsReader() || (i > 0 && lease.Fence() <= leases[i-1].Fence()) {
+				t.Errorf("lease %d has slot %d and fence %s", i, lease.Slot(), lease.Fence())
+			}
+		}
+		if held := wantHeld(t, lock); held.Holder.Group != 3 || held.Holder.Slots != 3 || !strings.Contains(held.Error(), "held by 3 holders") {
+			t.Errorf("a full semaphore: %v, %+v", held, held.Holder)
+		}
+		wantHeld(t, c.Mutex("orders"))
+		if s.SetNX("lockkeeper:orders", "plain", time.Second) {
+			t.Error("a plain SET NX got the lock")
+		}
+		for _, i := range []int{1, 0, 2} {
+			mustRelease(t, leases[i])
+			next := fill(t, lock, 1)[0]
+			if next.Slot() != i || next.Fence() <= leases[2].Fence() {
+				t.Errorf("after slot %d came slot %d with fence %s", i, next.Slot(), next.Fence())
+			}
+			leases[i] = next
+		}
+		time.Sleep(10 * time.Minute) // https://github.com/redisson/redisson/issues/1604
+		for _, lease := range leases {
+			mustRelease(t, lease)
+		}
+		s.wantOnlyCounters(t)
+		if writer := mustTry(t, c.Mutex("orders")); writer.Fence() <= leases[2].Fence() {
+			t.Errorf("the writer's fence %s is not above %s", writer.Fence(), leases[2].Fence())
+		}
+		wantHeld(t, lock)
+	})
+}
+
+func TestInvalidSemaphores(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c, w := newServer().process(t)
+		for _, lock := range []*lockkeeper.Lock{c.Semaphore("a", 0), c.Semaphore("a", -1), c.Semaphore("a", lockkeeper.MaxSlots+1), c.Semaphore("", 2), c.Shared("a}b")} {
+			_, err := lock.Acquire(t.Context())
+			wantErr(t, err, lockkeeper.ErrInvalid)
+		}
+		if n := w.sent(""); n != 0 {
+			t.Errorf("%d requests were sent", n)
+		}
+	})
+}
+
+// https://github.com/redisson/redisson/issues/2045, and 7098: a living holder renews no dead one.
+func TestDeadHolderLosesItsSlotAfterItsTTL(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		s := newServer()
+		living := fill(t, s.client(t).Semaphore("orders", 2), 1)[0]
+		c, w := s.process(t)
+		dead := fill(t, c.Semaphore("orders", 2), 1)[0]
+		w.dies()
+		start := time.Now()
+		got := arrives(t, "the waiter", waits(t.Context(), s.client(t).Semaphore("orders", 2)))
+		got.wantWithin(t, start, lockkeeper.DefaultTTL+5*ms)
+		if got.at.Sub(start) < lockkeeper.DefaultTTL || got.lease.Slot() != dead.Slot() || living.Err() != nil {
+			t.Errorf("slot %d came after %s; the living holder: %v", got.lease.Slot(), got.at.Sub(start), living.Err())
+		}
+		wantErr(t, dead.Err(), lockkeeper.ErrLost)
+	})
+}
+
+// A dead reader keeps a writer out for its own TTL, and not for that of readers that have left.
+func TestLockLivesAsLongAsItsHolders(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		s := newServer()
+		c, w := s.process(t)
+		fill(t, c.Shared("orders"), 2)
+		w.dies()
+		other := s.client(t)
+		for range 9 {
+			mustRelease(t, fill(t, other.Shared("orders", lockkeeper.WithTTL(time.Hour)), 1)[0])
+			wantHeld(t, other.Mutex("orders"))
+			time.Sleep(time.Second)
+		}
+		time.Sleep(time.Second)
+		mustRelease(t, mustTry(t, other.Mutex("orders")))
+		time.Sleep(lockkeeper.DefaultFenceTTL + 2*time.Minute)
+		if keys := s.Keys(); len(keys) > 0 {
+			t.Errorf("keys are left: %q", keys)
+		}
+	})
+}
+
+// https://github.com/redisson/redisson/issues/2144
+func TestShortTTLEndsNoOtherHold(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		s := newServer()
+		long := fill(t, s.client(t).Semaphore("orders", 3, lockkeeper.WithTTL(time.Hour)), 1)[0]
+		c, w := s.process(t)
+		fill(t, c.Semaphore("orders", 3, lockkeeper.WithTTL(100*ms)), 2)
+		time.Sleep(time.Second)
+		w.dies()
+		time.Sleep(10 * time.Minute) // before the first renewal of the long one
+		lock := s.client(t).Semaphore("orders", 3)
+		for _, lease := range fill(t, lock, 2) {
+			if lease.Slot() == long.Slot() {
+				t.Errorf("slot %d was given out twice", long.Slot())
+			}
+		}
+		wantHeld(t, lock)
+		mustRelease(t, long)
+	})
+}
+
+// https://github.com/redisson/redisson/issues/5066 and 4086
+func TestReleaseFreesOneSlotOnce(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		s := newServer()
+		c, w := s.process(t)
+		lock := c.Semaphore("orders", 3)
+		fill(t, c.Semaphore("orders", 3, lockkeeper.WithTTL(time.Hour)), 1)
+		leases := fill(t, lock, 2)
+		w.breaks(func(_ context.Context, _ call, run func() (any, error)) (any, error) {
+			reply, err := run()
+			_, _ = run() // each request arrives twice
+			return reply, err
+		})
+		mustRelease(t, leases[0])
+		mustRelease(t, leases[0])
+		fill(t, lock, 1)
+		wantHeld(t, lock)
+
+		// The server's clock decides that a hold is over, though its client still believes in it.
+		s.StepClock(time.Minute)
+		wantErr(t, leases[1].Release(t.Context()), lockkeeper.ErrLost)
+	})
+}
+
+// https://github.com/swarthy/redis-semaphore/issues/177
+func TestRenewalTakesNoLostSlotAgain(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		s := newServer()
+		c := s.client(t)
+		fill(t, c.Semaphore("orders", 2, lockkeeper.WithTTL(time.Hour)), 1)
+		lease := fill(t, c.Semaphore("orders", 2), 1)[0]
+		s.StepClock(time.Minute)
+		wantErr(t, lease.Extend(t.Context(), time.Minute), lockkeeper.ErrLost)
+		mustTry(t, c.Semaphore("orders", 2))
+	})
+}
+
+// After a failover, a late request can give the same owner another slot. Its lease must not go on with the old number.
+func TestRenewalChecksTheSlot(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		s := newServer()
+		c, w := s.process(t)
+		fill(t, s.client(t).Semaphore("orders", 2), 1)
+		mustRelease(t, mustTry(t, c.Semaphore("orders", 2)))
+		var again func() (any, error)
+		w.breaks(once(func(_ context.Context, _ call, run func() (any, error)) (any, error) {
+			again = run
+			return run()
+		}))
+		lease := fill(t, c.Semaphore("orders", 2), 1)[0]
+		s.Del("lockkeeper:orders")
+		if _, err := again(); err != nil {
+			t.Fatal(err)
+		}
+		wantErr(t, lease.Extend(t.Context(), time.Minute), lockkeeper.ErrLost)
+	})
+}
+
+// https://github.com/redisson/redisson/issues/4678 and 3225
+func TestSlotsChangeInARollingUpdate(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		s := newServer()
+		old := s.client(t).Semaphore("orders", 2)
+		leases := fill(t, old, 2)
+		c, log := s.loggingClient(t)
+		larger := c.Semaphore("orders", 4)
+		leases = append(leases, fill(t, larger, 2)...)
+		wantHeld(t, larger)
+		if text := log.String(); strings.Count(text, "disagree") != 1 || !strings.Contains(text, "slots=4 other=2") {
+			t.Errorf("the log has %q", text)
+		}
+		// A caller with the smaller number waits until it is the second, and gets a slot below its number.
+		waiter := linesUp(t.Context(), old)
+		mustRelease(t, leases[0])
+		mustRelease(t, leases[1])
+		none(t, "the third of two", waiter)
+		mustRelease(t, leases[2])
+		if slot := must(t, "the second of two", waiter).Slot(); slot > 1 {
+			t.Errorf("it has slot %d", slot)
+		}
+	})
+}
+
+// https://github.com/redisson/redisson/issues/3573 and 3004. The calls are in several processes, with more in each
+// than it has places, and wait for longer than a place lives.
+func TestSharersAreServedInOrder(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		s := newServer()
+		holders := fill(t, s.client(t).Semaphore("orders", 2), 2)
+		clients := []*lockkeeper.Client{s.client(t), s.client(t), s.client(t)}
+		var waiters []<-chan outcome
+		for _, i := range []int{0, 0, 0, 0, 0, 1, 0, 2, 1, 1, 1, 0, 2, 0} {
+			waiters = append(waiters, linesUp(t.Context(), clients[i].Semaphore("orders", 2)))
+		}
+		if n := len(s.Line(lineKey)); n != 4+4+2 {
+			t.Errorf("three processes have %d places, want up to two each for a slot", n)
+		}
+		settled(3 * time.Minute)
+		wantHeld(t, clients[0].Semaphore("orders", 3)) // a newcomer does not overtake, though it would fit
+		for i, waiter := range waiters {
+			mustRelease(t, holders[i])
+			holders = append(holders, must(t, fmt.Sprint("waiter ", i), waiter))
+			time.Sleep(ms)
+		}
+	})
+}
+
+func TestNeitherReadersNorWritersStarve(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		s := newServer()
+		first := fill(t, s.client(t).Shared("orders"), 2)
+		writer := linesUp(t.Context(), s.client(t).Mutex("orders"))
+		wantHeld(t, s.client(t).Shared("orders"))
+		reader := linesUp(t.Context(), s.client(t).Shared("orders"))
+		secondWriter := linesUp(t.Context(), s.client(t).Mutex("orders"))
+		mustRelease(t, first[0])
+		none(t, "the writer", writer)
+		mustRelease(t, first[1])
+		last := first[1]
+		for i, next := range []<-chan outcome{writer, reader, secondWriter} {
+			lease := must(t, fmt.Sprint("waiter ", i), next)
+			if lease.Fence() <= last.Fence() || lease.IsReader() != (i == 1) {
+				t.Errorf("waiter %d has fence %s after %s", i, lease.Fence(), last.Fence())
+			}
+			if i < 2 {
+				none(t, "the second writer", secondWriter)
+			}
+			mustRelease(t, lease)
+			last = lease
+		}
+		s.wantOnlyCounters(t)
+	})
+}
+
+// A process whose writers pass the lock on among themselves lets its own readers in too.
+func TestWritersOfOneProcessLetItsReadersIn(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c := newServer().client(t)
+		ctx, cancel := context.WithCancel(t.Context())
+		var writers sync.WaitGroup
+		for range 4 {
+			writers.Go(func() {
+				for c.Mutex("orders").Do(ctx, func(context.Context, *lockkeeper.Lease) error { time.Sleep(ms); return nil }) == nil {
+				}
+			})
+		}
+		time.Sleep(50 * ms)
+		start := time.Now()
+		got := arrives(t, "the reader", waits(t.Context(), c.Shared("orders")))
+		got.wantWithin(t, start, 12*ms)
+		cancel()
+		writers.Wait()
+	})
+}
+
+// https://github.com/redisson/redisson/issues/1542. No time passes, so no reader has polled.
+func TestReadersEnterTogetherAfterAWriter(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		s := newServer()
+		writer := mustTry(t, s.client(t).Mutex("orders"))
+		var readers []<-chan outcome
+		for range 3 {
+			c := s.client(t)
+			for range 50 {
+				readers = append(readers, waits(t.Context(), c.Shared("orders")))
+			}
+		}
+		settled(ms)
+		before := s.Requests()
+		mustRelease(t, writer)
+		for i, reader := range readers {
+			must(t, fmt.Sprint("reader ", i), reader)
+		}
+		if n := s.Requests() - before; n > 4 { // the release, one request for each 128 readers, and the script's text
+			t.Errorf("%d requests let %d readers in", n, len(readers))
+		}
+	})
+}
+
+// https://github.com/golang/go/issues/37852
+func TestWriterThatGivesUpWakesTheReadersBehindIt(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		s := newServer()
+		fill(t, s.client(t).Shared("orders"), 1)
+		ctx, cancel := context.WithCancel(t.Context())
+		writer := linesUp(ctx, s.client(t).Mutex("orders"))
+		reader := linesUp(t.Context(), s.client(t).Shared("orders"))
+		none(t, "the reader", reader)
+		cancel()
+		must(t, "the reader", reader)
+		wantErr(t, (<-writer).err, lockkeeper.ErrHeld, context.Canceled)
+	})
+}
+
+// https://github.com/redisson/redisson/issues/5762
+// The writer has last heard of another writer, and does not know that readers have the lock now.
+func TestWriterThatGivesUpAfterAHandOffWakesTheReaders(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		s := newServer()
+		holder := mustTry(t, s.client(t).Mutex("orders"))
+		first := linesUp(t.Context(), s.client(t).Shared("orders"))
+		ctx, cancel := context.WithCancel(t.Context())
+		linesUp(ctx, s.client(t).Mutex("orders"))
+		second := linesUp(t.Context(), s.client(t).Shared("orders"))
+		mustRelease(t, holder)
+		must(t, "the first reader", first)
+		cancel()
+		must(t, "the second reader", second)
+	})
+}
+
+// In a rolling update, the place of a dead process with the former n never fits.
+func TestDeadSharerAtTheHeadKeepsNoOtherOut(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		s := newServer()
+		fill(t, s.client(t).Semaphore("orders", 2), 2)
+		c, w := s.process(t)
+		ctx, cancel := context.WithCancel(t.Context())
+		linesUp(ctx, c.Semaphore("orders", 2))
+		w.dies()
+		cancel()
+		start := time.Now()
+		arrives(t, "the caller with more slots", waits(t.Context(), s.client(t).Semaphore("orders", 3))).wantWithin(t, start, 6*time.Second)
+	})
+}
+
+func TestSharerWithoutMessagesPolls(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		s := newServer()
+		leases := fill(t, s.client(t).Semaphore("orders", 2), 2)
+		c, w := s.process(t)
+		w.deafens(errNetwork)
+		waiter := linesUp(t.Context(), c.Semaphore("orders", 2))
+		start := time.Now()
+		mustRelease(t, leases[1])
+		got := arrives(t, "the waiter", waiter)
+		if got.wantWithin(t, start, 250*ms); got.lease.Slot() != 1 {
+			t.Errorf("it has slot %d", got.lease.Slot())
+		}
+	})
+}
+
+func TestDeadWaitersKeepNoSharerOut(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		s := newServer()
+		fill(t, s.client(t).Shared("orders"), 2)
+		c, w := s.process(t)
+		ctx, cancel := context.WithCancel(t.Context())
+		linesUp(ctx, c.Mutex("orders"))
+		w.dies()
+		cancel()
+		start := time.Now()
+		arrives(t, "the reader", waits(t.Context(), s.client(t).Shared("orders"))).wantWithin(t, start, 6*time.Second)
+	})
+}
+
+// A hand-off reserves 65,536 fences. Unless a sharer gives them back, the counter runs away from the clock.
+func TestSharerGivesReservedFencesBack(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		s := newServer()
+		c := s.client(t)
+		for range 3 {
+			writer := mustTry(t, c.Mutex("orders"))
+			reader := linesUp(t.Context(), c.Shared("orders"))
+			mustRelease(t, writer)
+			mustRelease(t, must(t, "the reader", reader))
+		}
+		if ahead := int64(mustTry(t, c.Mutex("orders")).Fence()) - time.Now().UnixMicro(); ahead > 10 {
+			t.Errorf("the fence is %d µs ahead of the clock", ahead)
+		}
+	})
+}
+
+func TestSharerWhoseAnswerIsLostTakesOneSlot(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		s := newServer()
+		other := s.client(t).Semaphore("orders", 3)
+		fill(t, other, 2)
+		c, w := s.process(t)
+		w.breaks(on(losesReplies, "share"))
+		_, err := c.Semaphore("orders", 3).Try(t.Context())
+		wantErr(t, err, lockkeeper.ErrUnavailable)
+		settled(time.Second)
+		mustRelease(t, mustTry(t, other)) // the slot was given back
+
+		w.breaks(once(losesReplies))
+		if lease := mustAcquire(t, c.Semaphore("orders", 3)); lease.Slot() != 2 {
+			t.Errorf("it has slot %d", lease.Slot())
+		}
+	})
+}
+
+func TestCallsWithoutAPlaceEnd(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		s := newServer()
+		fill(t, s.client(t).Semaphore("orders", 1), 1)
+		waited := 0
+		trace := &lockkeeper.Trace{Wait: func(lockkeeper.WaitTrace) { waited++ }}
+		c := newClient(t, s.wire(), lockkeeper.Config{MaxQueue: 3, Trace: trace})
+		lock := c.Semaphore("orders", 1)
+		ctx, cancel := context.WithCancel(t.Context())
+		first, second := linesUp(ctx, lock), linesUp(t.Context(), lock)
+		_, err := c.Semaphore("orders", 1, lockkeeper.WithMaxWait(time.Second)).Acquire(t.Context())
+		wantErr(t, err, lockkeeper.ErrHeld, context.DeadlineExceeded)
+		third := linesUp(t.Context(), lock)
+		_, err = lock.Acquire(t.Context())
+		wantErr(t, err, lockkeeper.ErrQueueFull)
+		cancel()
+		wantErr(t, (<-first).err, lockkeeper.ErrHeld, context.Canceled)
+		settled(ms)
+		if n := len(s.Line(lineKey)); n != 1 || waited != 4 {
+			t.Errorf("the line has %d places, and %d waits were traced", n, waited)
+		}
+		closes(t, c)
+		wantErr(t, (<-second).err, lockkeeper.ErrClosed)
+		wantErr(t, (<-third).err, lockkeeper.ErrClosed)
+		wantKey(t, s, lineKey, false)
+	})
+}
+
+func TestContendedSlotCostsTwoRequests(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		s := newServer()
+		const callers, rounds = 32, 10
+		var calls sync.WaitGroup
+		for range callers {
+			lock := s.client(t).Semaphore("orders", 5)
+			calls.Go(func() {
+				for range rounds {
+					if err := lock.Do(t.Context(), func(context.Context, *lockkeeper.Lease) error { time.Sleep(20 * ms); return nil }); err != nil {
+						t.Error(err)
+					}
+				}
+			})
+			time.Sleep(ms / 10)
+		}
+		calls.Wait()
+		// Each client asks once more when its subscription begins.
+		if n := s.Requests(); n > callers*(2*rounds+1)+10 {
+			t.Errorf("%d holds took %d requests", callers*rounds, n)
+		}
+	})
+}
+
+func TestSharersAreRenewedTogether(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c, w := newServer().process(t)
+		var leases []*lockkeeper.Lease
+		for i := range 20 {
+			leases = append(leases, fill(t, c.Shared(fmt.Sprint("doc:", i)), 1+i%3)...)
+		}
+		leases = append(leases, mustTry(t, c.Mutex("orders")))
+		time.Sleep(time.Minute)
+		if n := w.sent("reshare"); n > 20 {
+			t.Errorf("%d requests in a minute", n)
+		}
+		for _, lease := range leases {
+			mustRelease(t, lease)
+		}
+	})
+}
+
+// A cluster refuses a request with a missing key while its slot moves:
+// https://redis.io/docs/latest/operate/oss_and_stack/reference/cluster-spec/#multi-keys-operations
+func TestSharersOutliveAMovingSlot(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		s := newServer()
+		c, w := s.process(t)
+		leases := slices.Concat(fill(t, c.Shared("{a}1"), 1), fill(t, c.Semaphore("{a}2", 3), 3), fill(t, c.Shared("{a}3"), 2))
+		broken, replaced := fill(t, c.Semaphore("{a}2", 4), 1)[0], fill(t, c.Shared("{a}4"), 2)
+		if err := s.client(t).Break(t.Context(), "{a}2", broken.Fence()); err != nil {
+			t.Fatal(err)
+		}
+		s.Del("lockkeeper:{a}4") // the keys of its group stay
+		mustTry(t, s.client(t).Mutex("{a}4"))
+		w.breaks(func(_ context.Context, c call, run func() (any, error)) (any, error) {
+			if len(c.Keys) > 1 {
+				return nil, replies("TRYAGAIN Multiple keys request during rehashing of slot")
+			}
+			return run()
+		})
+		time.Sleep(lockkeeper.DefaultTTL / 2)
+		for _, lease := range append(replaced, broken) {
+			wantErr(t, lease.Err(), lockkeeper.ErrLost)
+		}
+		time.Sleep(5 * time.Minute)
+		wantHeld(t, s.client(t).Semaphore("{a}2", 3))
+		w.breaks(nil)
+		for _, lease := range leases {
+			mustRelease(t, lease)
+		}
+		wantKey(t, s, "lockkeeper:{a}2", false)
+		wantKey(t, s, "lockkeeper:{a}3", false)
+	})
+}
+
+func TestEachHolderIsShownAndBroken(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		s := newServer()
+		c, ctx := s.client(t), t.Context()
+		wantHolds := func(leases ...*lockkeeper.Lease) lockkeeper.Queue {
+			t.Helper()
+			q, err := c.Queue(ctx, "orders", 0)
+			if err != nil || !slices.EqualFunc(q.Holds, leases, func(h lockkeeper.Hold, l *lockkeeper.Lease) bool {
+				return h.Holder.Owner == l.Owner() && h.Holder.Fence == l.Fence() && h.Holder.Slot == l.Slot() && h.Holder.Slots == 3 &&
+					h.Holder.Label == "a:b c" && h.Left > 5*time.Second
+			}) {
+				t.Fatalf("got %+v, %v; want the holds %v", q.Holds, err, leases)
+			}
+			return q
+		}
+		lock := c.Semaphore("orders", 3, lockkeeper.WithLabel("a:b c"))
+		leases := fill(t, lock, 1)
+		wantHolds(leases...)
+		leases = append(leases, fill(t, lock, 2)...)
+		wantHolds(leases...)
+		for state, err := range c.List(ctx, "*") {
+			if err != nil || state.Name != "orders" || state.Holder.Group != 3 {
+				t.Errorf("listed: %+v, %v", state, err)
+			}
+		}
+		waiter := linesUp(ctx, lock)
+		wantErr(t, c.Break(ctx, "orders", leases[2].Fence()+1), lockkeeper.ErrHeld)
+		if err := c.Break(ctx, "orders", leases[1].Fence()); err != nil {
+			t.Fatal(err)
+		}
+		broken := leases[1]
+		leases[1] = must(t, "the waiter", waiter)
+		time.Sleep(4 * time.Second)
+		wantErr(t, broken.Err(), lockkeeper.ErrLost)
+
+		// The group's fence ends all holds, which is all that a released client can do.
+		if err := c.Break(ctx, "orders", wantHolds(leases...).Holder.Fence); err != nil {
+			t.Fatal(err)
+		}
+		fresh := fill(t, lock, 2)
+		time.Sleep(4 * time.Second)
+		for _, lease := range leases {
+			wantErr(t, lease.Err(), lockkeeper.ErrLost)
+		}
+		wantHolds(fresh...)
+	})
+}
+
+func TestSharerRaisesItsFence(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c := newServer().client(t)
+		lock := c.Semaphore("orders", 3)
+		seen := lockkeeper.Fence(1 << 51)
+		for range 3 {
+			lease := fill(t, lock, 1)[0]
+			if lease.Fence() <= seen && lease.Slot() > 0 {
+				t.Errorf("fence %s after %s", lease.Fence(), seen)
+			}
+			seen += 1000
+			if err := lease.RaiseFence(t.Context(), seen); err != nil || lease.Fence() <= seen {
+				t.Fatalf("fence %s, %v", lease.Fence(), err)
+			}
+			defer mustRelease(t, lease)
+		}
+		time.Sleep(time.Minute)
+	})
+}
+
+func TestSharersLeaveForeignKeysAlone(t *testing.T) {
+	withRedis(t, func(t *testing.T, s *real) {
+		lock := newClient(t, s.conn, lockkeeper.Config{TTL: time.Hour}).Semaphore("orders", 2)
+		for _, command := range [][]string{{"SET", "lockkeeper:orders", "lk1:*~2:x"}, {"SET", "lockkeeper:orders", ""}, {"RPUSH", "lockkeeper:orders", "x"}} {
+			s.Do(t, command...)
+			before := s.Do(t, "DUMP", "lockkeeper:orders")
+			if held := wantHeld(t, lock); !held.Holder.Foreign || s.Do(t, "DUMP", "lockkeeper:orders") != before {
+				t.Errorf("%q: %v", command, held)
+			}
+			s.Do(t, "DEL", "lockkeeper:orders")
+		}
+		// A line that is no line keeps no holder from leaving.
+		leases := fill(t, lock, 2)
+		s.Do(t, "SET", lineKey, "x")
+		mustRelease(t, leases[0])
+		mustRelease(t, leases[1])
+		if s.exists(t, "lockkeeper:orders") {
+			t.Error("the lock is still held")
+		}
+	})
+}
+
+func TestPauseHoldsSharersAndTicketsBack(t *testing.T) {
+	withRedis(t, func(t *testing.T, s *real) {
+		unpaused := newClient(t, s.conn, lockkeeper.Config{TTL: time.Minute})
+		fill(t, unpaused.Semaphore("orders", 3), 2)
+		ticket, err := mustTry(t, unpaused.Mutex("job")).Pass(t.Context(), time.Minute)
+		if err != nil {
+			t.Fatal(err)
+		}
+		c := s.pausing(t)
+		wantPaused(t, c.Shared("free"))
+		wantPaused(t, c.Semaphore("orders", 3))
+		_, err = c.Adopt(t.Context(), ticket)
+		wantErr(t, err, lockkeeper.ErrHeld)
+		lease := s.endPause(t, waits(t.Context(), c.Semaphore("orders", 3)))
+		_, err = lease.Pass(t.Context(), 2*pause)
+		wantErr(t, err, lockkeeper.ErrInvalid)
+		mustRelease(t, lease)
+		if _, err = c.Adopt(t.Context(), ticket); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+// Whichever right goes missing between two requests, no slot is given out twice.
+func TestErrorHalfWayGivesNoSlotTwice(t *testing.T) {
+	withRedis(t, func(t *testing.T, s *real) {
+		all := newClient(t, s.conn, lockkeeper.Config{TTL: time.Hour})
+		for _, right := range []string{"zadd", "zrem", "zrange", "zrank", "zcard", "hset", "hget", "hdel", "set", "del", "pexpire", "pttl"} {
+			for holders := 1; holders <= 2; holders++ {
+				name := fmt.Sprint(right, holders)
+				limited := newClient(t, s.user(t, "+@all"), lockkeeper.Config{TTL: time.Hour}).Semaphore(name, 4)
+				leases := fill(t, all.Semaphore(name, 4), holders)
+				leaving := mustTry(t, limited)
+				s.Do(t, "ACL", "SETUSER", "locks", "-"+right)
+				_ = leaving.Release(t.Context())
+				for _, lock := range []*lockkeeper.Lock{limited, limited, all.Semaphore(name, 4), all.Semaphore(name, 4), all.Semaphore(name, 4)} {
+					if lease, err := lock.Try(t.Context()); err == nil {
+						if lease.Slot() > 3 || slices.ContainsFunc(leases, func(l *lockkeeper.Lease) bool { return l.Slot() == lease.Slot() }) {
+							t.Errorf("without %s: slot %d was given out beside %v", right, lease.Slot(), leases)
+						}
+						leases = append(leases, lease)
+					}
+				}
+				wantHeld(t, all.Mutex(name))
+			}
+		}
+		s.Do(t, "ACL", "SETUSER", "locks", "+@all")
+	})
+}

@@ -1,0 +1,285 @@
+package lockkeeper_test
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/lockkeeper/lockkeeper"
+)
+
+func mustPass(t *testing.T, lease *lockkeeper.Lease, ttl time.Duration) string {
+	t.Helper()
+	ticket, err := lease.Pass(t.Context(), ttl)
+	if err != nil {
+		t.Fatalf("Pass: %v", err)
+	}
+	return ticket
+}
+
+// eachKind runs a test with each kind of lock on the name "orders". Sharers have another holder beside them, or none.
+func eachKind(t *testing.T, test func(t *testing.T, s *server, lockOf func(*lockkeeper.Client) *lockkeeper.Lock)) {
+	for name, kind := range map[string]struct {
+		lockOf func(*lockkeeper.Client) *lockkeeper.Lock
+		others int
+	}{
+		"mutex":            {func(c *lockkeeper.Client) *lockkeeper.Lock { return c.Mutex("orders") }, 0},
+		"semaphore, alone": {func(c *lockkeeper.Client) *lockkeeper.Lock { return c.Semaphore("orders", 1) }, 0},
+		"semaphore":        {func(c *lockkeeper.Client) *lockkeeper.Lock { return c.Semaphore("orders", 3) }, 2},
+		"all":              {func(c *lockkeeper.Client) *lockkeeper.Lock { return c.All(c.Shared("a"), c.Mutex("orders")) }, 0},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				s := newServer()
+				fill(t, kind.lockOf(s.client(t)), kind.others)
+				test(t, s, kind.lockOf)
+			})
+		})
+	}
+}
+
+func TestTicketWorksOnce(t *testing.T) {
+	eachKind(t, func(t *testing.T, s *server, lockOf func(*lockkeeper.Client) *lockkeeper.Lock) {
+		producer, ctx := s.client(t), t.Context()
+		var ticket string
+		var first *lockkeeper.Lease
+		err := lockOf(producer).Do(ctx, func(ctx context.Context, lease *lockkeeper.Lease) (err error) {
+			first = lease.Of("orders")
+			ticket, err = lease.Pass(ctx, time.Hour)
+			wantErr(t, context.Cause(ctx), lockkeeper.ErrNotHeld)
+			return err
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		closes(t, producer)
+		waiter := linesUp(ctx, lockOf(s.client(t)))
+		time.Sleep(59 * time.Minute)
+		consumer, w := s.process(t)
+		lease, err := consumer.Adopt(ctx, ticket+"\n")
+		if err != nil {
+			t.Fatal(err)
+		}
+		if second := lease.Of("orders"); second.Fence() <= first.Fence() || second.Slot() != first.Slot() || second.Owner() == first.Owner() {
+			t.Errorf("%v in slot %d came after %v in slot %d", second, second.Slot(), first, first.Slot())
+		}
+		_, err = s.client(t).Adopt(ctx, ticket)
+		wantErr(t, err, lockkeeper.ErrLost)
+		time.Sleep(time.Minute)
+		if lease, err = consumer.Adopt(ctx, mustPass(t, lease, time.Hour)); err != nil {
+			t.Fatal(err)
+		}
+		none(t, "the waiter", waiter)
+
+		// The adopter's TTL counts, and not the ticket's.
+		w.dies()
+		start := time.Now()
+		arrives(t, "the waiter", waiter).wantWithin(t, start, lockkeeper.DefaultTTL+5*ms)
+		wantErr(t, lease.Err(), lockkeeper.ErrLost)
+	})
+}
+
+func TestTicketExpires(t *testing.T) {
+	eachKind(t, func(t *testing.T, s *server, lockOf func(*lockkeeper.Client) *lockkeeper.Lock) {
+		c := s.client(t)
+		lease := mustTry(t, lockOf(c))
+		waiter := linesUp(t.Context(), lockOf(c)) // of the same process
+		start := time.Now()
+		ticket := mustPass(t, lease, 2*time.Second)
+		mustRelease(t, lease)
+		got := arrives(t, "the waiter", waiter)
+		if got.wantWithin(t, start, 2*time.Second+5*ms); got.at.Sub(start) < 2*time.Second {
+			t.Errorf("the lock was free after %s", got.at.Sub(start))
+		}
+		_, err := c.Adopt(t.Context(), ticket)
+		wantErr(t, err, lockkeeper.ErrLost)
+		mustRelease(t, got.lease)
+	})
+}
+
+func TestPassAndAdoptWithLostAnswers(t *testing.T) {
+	eachKind(t, func(t *testing.T, s *server, lockOf func(*lockkeeper.Client) *lockkeeper.Lock) {
+		c, w := s.process(t)
+		lease := mustTry(t, lockOf(c))
+		lease, err := c.Adopt(t.Context(), mustPass(t, lease, time.Hour)) // now the server knows the script
+		if err != nil {
+			t.Fatal(err)
+		}
+		w.breaks(once(losesReplies))
+		ticket := mustPass(t, lease, time.Hour)
+		w.breaks(once(losesReplies))
+		if lease, err = c.Adopt(t.Context(), ticket); err != nil {
+			t.Fatal(err)
+		}
+
+		// A ticket that its caller never gets does not keep the lock.
+		w.breaks(on(losesReplies, "transfer"))
+		_, err = lease.Pass(t.Context(), time.Hour)
+		wantErr(t, err, lockkeeper.ErrUnavailable)
+		settled(time.Second)
+		lease = mustTry(t, lockOf(c))
+
+		w.breaks(nil)
+		s.Del("lockkeeper:orders")
+		_, err = lease.Pass(t.Context(), time.Hour)
+		wantErr(t, err, lockkeeper.ErrLost)
+		settled(time.Second)
+		wantKey(t, s, "lockkeeper:a", false)
+	})
+}
+
+// A late request of the former owner takes a second slot before Pass asks again.
+func TestRepeatedPassKeepsItsSlot(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		s := newServer()
+		c, w := s.process(t)
+		lock := c.Semaphore("orders", 3)
+		if _, err := c.Adopt(t.Context(), mustPass(t, mustTry(t, lock), time.Hour)); err != nil { // now the server knows the scripts
+			t.Fatal(err)
+		}
+		var askAgain func() (any, error)
+		w.breaks(once(func(_ context.Context, _ call, run func() (any, error)) (any, error) {
+			askAgain = run
+			return run()
+		}))
+		lease := mustTry(t, lock)
+		w.breaks(once(func(_ context.Context, _ call, run func() (any, error)) (any, error) {
+			_, _ = run()
+			_, _ = askAgain()
+			return nil, errNetwork
+		}))
+		adopted, err := c.Adopt(t.Context(), mustPass(t, lease, time.Hour))
+		if err != nil || adopted.Slot() != lease.Slot() {
+			t.Errorf("the slot %d was passed on, and %+v adopted: %v", lease.Slot(), adopted, err)
+		}
+	})
+}
+
+func TestHalfAdoptedTicketKeepsNoLock(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		s := newServer()
+		c := s.client(t)
+		ticket := mustPass(t, mustTry(t, c.All(c.Mutex("a"), c.Mutex("b"), c.Shared("c"), c.Mutex("d"))), time.Hour)
+		s.Del("lockkeeper:b")
+		_, err := s.client(t).Adopt(t.Context(), ticket)
+		wantErr(t, err, lockkeeper.ErrLost)
+		s.wantOnlyCounters(t)
+	})
+}
+
+// The fences of the turns before a Pass are not in the lock's value.
+func TestAdoptedFenceExceedsAllTurns(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		s := newServer()
+		c := s.client(t)
+		lease := mustTry(t, s.client(t).Mutex("orders"))
+		var waiters []<-chan outcome
+		for range 5 {
+			waiters = append(waiters, linesUp(t.Context(), c.Mutex("orders")))
+		}
+		for _, waiter := range waiters {
+			mustRelease(t, lease)
+			lease = must(t, "the next", waiter)
+		}
+		adopted, err := c.Adopt(t.Context(), mustPass(t, lease, time.Minute))
+		if err != nil || adopted.Fence() <= lease.Fence() {
+			t.Errorf("%v came after %v: %v", adopted, lease, err)
+		}
+	})
+}
+
+func TestInvalidTickets(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		s := newServer()
+		c, w := s.process(t)
+		lock := c.Mutex("orders", lockkeeper.Reentrant())
+		ctx, outer := holding(t, t.Context(), lock)
+		_, inner := holding(t, ctx, lock)
+		for _, lease := range []*lockkeeper.Lease{outer, inner} {
+			_, err := lease.Pass(ctx, time.Minute)
+			wantErr(t, err, lockkeeper.ErrInvalid)
+		}
+		mustRelease(t, inner)
+		_, err := outer.Pass(ctx, 0)
+		wantErr(t, err, lockkeeper.ErrInvalid)
+
+		live := outer.Owner()
+		ticket := mustPass(t, outer, time.Minute)
+		key, _, _ := strings.Cut(ticket, ".")
+		before := w.sent("")
+		for _, bad := range []string{"", "orders", ticket[:len(ticket)-1], ticket + ",", key + "." + live, "!" + ticket, strings.Repeat(ticket+",", 1000) + ticket} {
+			_, err := c.Adopt(ctx, bad)
+			wantErr(t, err, lockkeeper.ErrInvalid)
+		}
+		_, err = newClient(t, w, lockkeeper.Config{Prefix: "other:"}).Adopt(ctx, ticket)
+		if wantErr(t, err, lockkeeper.ErrInvalid); w.sent("") != before {
+			t.Error("a request was sent")
+		}
+	})
+}
+
+func TestPassInsideDoWaitsForReplicas(t *testing.T) {
+	eachKind(t, func(t *testing.T, s *server, lockOf func(*lockkeeper.Client) *lockkeeper.Lock) {
+		conn := &absentReplicas{wire: s.wire()}
+		c := newClient(t, conn, lockkeeper.Config{Replicas: 1})
+		var ticket string
+		err := lockOf(c).Do(t.Context(), func(ctx context.Context, lease *lockkeeper.Lease) (err error) {
+			conn.back = time.Now().Add(10 * ms)
+			ticket, err = lease.Pass(ctx, time.Minute)
+			return err
+		})
+		if err == nil {
+			_, err = c.Adopt(t.Context(), ticket)
+		}
+		if err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+func TestFailedAdoptLeavesTheTicketValid(t *testing.T) {
+	for name, failingClient := range map[string]func(t *testing.T, w *wire) *lockkeeper.Client{
+		"a replica hangs": func(t *testing.T, w *wire) *lockkeeper.Client {
+			return newClient(t, absentReplicas{w, time.Now().Add(time.Hour)}, lockkeeper.Config{Replicas: 1})
+		},
+		"the answers for one lock are lost": func(t *testing.T, w *wire) *lockkeeper.Client {
+			w.breaks(func(ctx context.Context, c call, run func() (any, error)) (any, error) {
+				if c.Keys[0] == ordersKey && !slices.Contains(c.Args, "restore") {
+					return losesReplies(ctx, c, run)
+				}
+				return run()
+			})
+			return newClient(t, w, lockkeeper.Config{})
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			eachKind(t, func(t *testing.T, s *server, lockOf func(*lockkeeper.Client) *lockkeeper.Lock) {
+				c, failing := s.client(t), failingClient(t, s.wire())
+				failToAdopt := func(ticket string) {
+					_, err := failing.Adopt(t.Context(), ticket)
+					wantErr(t, err, lockkeeper.ErrUnavailable)
+				}
+				ticket := mustPass(t, mustTry(t, lockOf(c)), time.Minute)
+				failToAdopt(ticket)
+				failToAdopt(ticket)
+				lease, err := c.Adopt(t.Context(), ticket)
+				if err != nil {
+					t.Fatal(err)
+				}
+
+				// The ticket lives as long as it would have, and a lease of it does not bring it back.
+				end := time.Now().Add(time.Minute)
+				second := mustPass(t, lease, time.Minute)
+				failToAdopt(second)
+				time.Sleep(time.Until(end) - ms)
+				wantHeld(t, lockOf(c))
+				time.Sleep(3 * ms)
+				mustRelease(t, mustTry(t, lockOf(c)))
+				_, err = c.Adopt(t.Context(), ticket)
+				wantErr(t, err, lockkeeper.ErrLost)
+			})
+		})
+	}
+}
