@@ -4,106 +4,14 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
-	"net"
-	"runtime"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/lockkeeper/lockkeeper"
 )
-
-// counted is a fault that also notes how many requests it has at a time.
-func counted(f fault, peak *atomic.Int32) fault {
-	var now atomic.Int32
-	return func(ctx context.Context, c call, run func() (any, error)) (any, error) {
-		peak.Store(max(peak.Load(), now.Add(1)))
-		defer now.Add(-1)
-		return f(ctx, c, run)
-	}
-}
-
-// tryMany asks for n free locks at once, and waits for the calls.
-func tryMany(c *lockkeeper.Client, n int) {
-	ctx, cancel := context.WithTimeout(context.Background(), 100*ms)
-	defer cancel()
-	var calls sync.WaitGroup
-	for i := range n {
-		calls.Go(func() { _, _ = c.Mutex(fmt.Sprint("order:", i)).Try(ctx) })
-	}
-	calls.Wait()
-}
-
-func TestUndosAskOneAtATimeAndCatchUp(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		s := newServer()
-		w := s.wire()
-		c := newClient(t, w, lockkeeper.Config{})
-		mustRelease(t, mustTry(t, c.Mutex("first")))
-		w.breaks(func(ctx context.Context, c call, run func() (any, error)) (any, error) {
-			if c.Script == "acquire" {
-				return losesReplies(ctx, c, run)
-			}
-			return hangs(ctx, c, run)
-		})
-		before := w.sent("release")
-		tryMany(c, 300)
-		time.Sleep(3 * time.Second)
-		if n := w.sent("release") - before; n > 3 {
-			t.Errorf("%d undos were sent in 3 s of silence", n)
-		}
-		wantKey(t, s, "lockkeeper:order:7", true)
-		w.breaks(nil)
-		time.Sleep(time.Second)
-		for i := range 300 {
-			wantKey(t, s, fmt.Sprint("lockkeeper:order:", i), false)
-		}
-	})
-}
-
-func TestUnsentRequestNeedsNoUndo(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		w := newServer().wire()
-		c := newClient(t, w, lockkeeper.Config{})
-		w.breaks(fails(&net.OpError{Op: "dial", Err: errNetwork}))
-		wait := lockkeeper.WithMaxWait(time.Second)
-		for _, lock := range []*lockkeeper.Lock{c.Mutex("a", wait), c.Semaphore("b", 2, wait), c.All(c.Mutex("{c}1", wait), c.Mutex("{c}2"))} {
-			_, err := lock.Try(t.Context())
-			wantErr(t, err, lockkeeper.ErrUnavailable)
-			_, err = lock.Acquire(t.Context())
-			wantErr(t, err, lockkeeper.ErrUnavailable, errNetwork)
-		}
-		sent := w.sent("")
-		w.breaks(nil)
-		time.Sleep(time.Minute)
-		if undos := w.sent("release") + w.sent("unshare"); undos > 0 || w.sent("") != sent {
-			t.Errorf("%d undos, and %d requests after the calls", undos, w.sent("")-sent)
-		}
-	})
-}
-
-// It does not run beside other tests, because it counts the goroutines of the process.
-func TestUndosThatDoNotFitAreCounted(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		w, log := newServer().wire(), new(logBuffer)
-		c := newClient(t, w, lockkeeper.Config{Logger: slog.New(slog.NewTextHandler(log, nil))})
-		w.breaks(hangs)
-		before := runtime.NumGoroutine()
-		tryMany(c, 10_004)
-		time.Sleep(time.Second)
-		tryMany(c, 1)
-		if !strings.Contains(log.String(), "the TTL frees the locks that they may have taken\" total=5") {
-			t.Errorf("the log is %q", log)
-		}
-		synctest.Wait()
-		if n := runtime.NumGoroutine() - before; n > 100 {
-			t.Errorf("the undos have %d goroutines", n)
-		}
-	})
-}
 
 func TestWaitersAskOneAtATimeInAnOutage(t *testing.T) {
 	for name, f := range map[string]fault{"refuses": fails(errNetwork), "hangs": hangs} {
@@ -188,8 +96,6 @@ func TestShortWaitIsNoOutage(t *testing.T) {
 	}
 }
 
-func errOf[T any](_ T, err error) error { return err }
-
 func TestCancelledAcquireIsNoOutage(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		w := newServer().wire()
@@ -201,5 +107,122 @@ func TestCancelledAcquireIsNoOutage(t *testing.T) {
 		wantErr(t, err, context.Canceled)
 		wantNotErr(t, err, lockkeeper.ErrUnavailable)
 		time.Sleep(time.Second)
+	})
+}
+
+func TestNoWaitGrowsWithTheTTL(t *testing.T) {
+	withEachKindAndLongTTL(t, func(t *testing.T, p *port) {
+		ctx, lease := t.Context(), mustTry(t, p.lock())
+		mustTry(t, p.client.Mutex("held until Close"))
+		p.wire.breaks(hangs)
+		start := time.Now()
+		check := func(what string, most time.Duration, err error) {
+			wantErr(t, err, lockkeeper.ErrUnavailable)
+			wantTookAtMost(t, what, start, most)
+			start = time.Now()
+		}
+		for range 3 {
+			check("Extend", belief, lease.Extend(ctx, longTTL))
+		}
+		check("RaiseFence", belief, lease.Of("{t}a").RaiseFence(ctx, 1))
+		check("Exec", 3*time.Second, errOf(lease.Of("{t}a").Exec(ctx, "GET", "{t}x")))
+		check("Pass", belief, errOf(lease.Pass(ctx, longTTL)))
+		closes(t, p.client)
+		wantTookAtMost(t, "Close", start, 11*time.Second)
+	})
+}
+
+// These calls send no request themselves.
+func TestCallsBehindAnUnansweredRequestBlameTheOutage(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		h := holds(t)
+		h.wire.breaks(hangs)
+		var calls sync.WaitGroup
+		defer calls.Wait()
+		calls.Go(func() { _ = h.lease.Release(t.Context()) })
+		calls.Go(func() { _, _ = h.client.Mutex("free").Acquire(withTimeout(t, time.Second)) })
+		settled(ms)
+		for _, name := range []string{"free", "orders"} {
+			wantErr(t, errOf(h.client.Mutex(name).Acquire(withTimeout(t, 300*ms))), lockkeeper.ErrUnavailable, context.DeadlineExceeded)
+		}
+	})
+}
+
+// While the server is down, a waiter collects the undos instead of sending them again and again.
+func TestNoStormWhileRedisIsDown(t *testing.T) {
+	for name, f := range map[string]fault{"refuses": fails(errNetwork), "hangs": hangs, "full": fails(replies("ERR max number of clients reached"))} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				w := newServer().wire()
+				c := newClient(t, w, lockkeeper.Config{})
+				mustRelease(t, mustTry(t, c.Mutex("orders")))
+				w.breaks(f)
+				n := w.sent("")
+				result := goes(func() error { _, err := c.Mutex("orders").Acquire(t.Context()); return err })
+				time.Sleep(10 * time.Minute)
+				if n = w.sent("") - n; n > 650 || n < 100 {
+					t.Errorf("%d requests in 10 minutes", n)
+				}
+				w.breaks(nil)
+				start := time.Now()
+				if err := <-result; err != nil {
+					t.Error(err)
+				}
+				if took := time.Since(start); took > 5*time.Second {
+					t.Errorf("it took %s once the server answered", took)
+				}
+			})
+		})
+	}
+}
+
+// Redis goes down during a wait. The wait goes on, and its error does not say that the lock is held.
+func TestRedisDownDuringTheWait(t *testing.T) {
+	for name, f := range map[string]fault{"fails": fails(errNetwork), "hangs": hangs, "loading": fails(replies("LOADING x"))} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				p := newParty(t)
+				lease := mustTry(t, p.holder)
+				ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+				defer cancel()
+				first := waits(ctx, p.lock)
+				settled(0)
+				second := waits(ctx, p.lock)
+				settled(5 * time.Second)
+				p.wire.breaks(f)
+				for _, result := range []<-chan outcome{first, second} {
+					got := <-result
+					wantErr(t, got.err, lockkeeper.ErrUnavailable, context.DeadlineExceeded)
+					wantNotErr(t, got.err, lockkeeper.ErrHeld)
+					if strings.Contains(got.err.Error(), "\n") {
+						t.Errorf("%q", got.err)
+					}
+				}
+				third := waits(t.Context(), p.lock)
+				settled(time.Hour)
+				p.wire.breaks(nil)
+				start := time.Now()
+				mustRelease(t, lease)
+				(<-third).wantWithin(t, start, 5*time.Second)
+			})
+		})
+	}
+}
+
+// Redis is down from the start, and the wait ends before it answers.
+func TestRedisDownFromTheStart(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		p := newParty(t, lockkeeper.WithMaxWait(5*time.Second))
+		p.wire.breaks(hangs)
+		start := time.Now()
+		first := waits(t.Context(), p.lock)
+		settled(0)
+		second := waits(t.Context(), p.lock)
+		for _, result := range []<-chan outcome{first, second} {
+			got := <-result
+			wantErr(t, got.err, lockkeeper.ErrUnavailable, context.DeadlineExceeded)
+			wantNotErr(t, got.err, lockkeeper.ErrHeld)
+		}
+		wantTook(t, start, 5*time.Second)
 	})
 }

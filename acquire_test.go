@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/lockkeepertest"
 )
 
 var errWork = errors.New("the work failed")
@@ -247,6 +248,46 @@ func TestDoLogsAReleaseThatFailed(t *testing.T) {
 		}
 		if n := strings.Count(log.String(), "\n"); n != 1 || !strings.Contains(log.String(), "NOPERM no rights") {
 			t.Errorf("logged:\n%s", log.String())
+		}
+	})
+}
+
+func TestNilFunction(t *testing.T) {
+	m := lockkeepertest.NewMemory()
+	c := newClient(t, m, lockkeeper.Config{})
+	wantErr(t, c.Mutex("orders").Do(t.Context(), nil), lockkeeper.ErrInvalid)
+	wantErr(t, c.Election("orders").Run(t.Context(), nil), lockkeeper.ErrInvalid)
+	if n := m.Requests(); n != 0 {
+		t.Errorf("%d requests were sent", n)
+	}
+}
+
+// Calls notice a context that has already ended before they send anything.
+func TestEndedContext(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		h := holds(t)
+		lock := h.client.Mutex("other")
+		n := h.wire.sent("")
+		ctx, cancel := context.WithCancelCause(t.Context())
+		cancel(errWork)
+		for name, f := range map[string]func() error{
+			"try":     func() error { _, err := lock.Try(ctx); return err },
+			"acquire": func() error { _, err := lock.Acquire(ctx); return err },
+			"do":      func() error { return lock.Do(ctx, func(context.Context, *lockkeeper.Lease) error { return nil }) },
+			"inspect": func() error { _, err := h.client.Inspect(ctx, "orders"); return err },
+			"queue":   func() error { _, err := h.client.Queue(ctx, "orders", 5); return err },
+			"break":   func() error { return h.client.Break(ctx, "orders", h.lease.Fence()) },
+			"extend":  func() error { return h.lease.Extend(ctx, time.Minute) },
+			"raise":   func() error { return h.lease.RaiseFence(ctx, h.lease.Fence()) },
+			"list":    func() error { return first(h.client.List(ctx, "*")) },
+		} {
+			err := f()
+			if !errors.Is(err, context.Canceled) || errors.Is(err, lockkeeper.ErrUnavailable) {
+				t.Errorf("%s: got %v, want context.Canceled", name, err)
+			}
+		}
+		if h.wire.sent("") != n {
+			t.Error("the client sent a request")
 		}
 	})
 }

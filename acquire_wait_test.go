@@ -13,63 +13,10 @@ import (
 	"github.com/lockkeeper/lockkeeper"
 )
 
-var ordersKeys = []string{ordersKey, "{lockkeeper:orders}:lk-fence", lineKey, "{lockkeeper:orders}:lk-places"}
-
 const (
 	lineKey = "{lockkeeper:orders}:lk-line"
 	poll    = 1250 * ms // the longest, with a subscription
 )
-
-// A party is some processes that use one lock.
-type party struct {
-	server  *server
-	holder  *lockkeeper.Lock // of a process of its own
-	lock    *lockkeeper.Lock // of the process with this wire
-	wire    *wire
-	another *lockkeeper.Lock
-	other   *wire
-}
-
-func newParty(t *testing.T, opts ...lockkeeper.Option) *party {
-	t.Helper()
-	p := &party{server: newServer()}
-	p.wire, p.other = p.server.wire(), p.server.wire()
-	p.holder = newClient(t, p.server.wire(), lockkeeper.Config{Label: "holder"}).Mutex("orders", opts...)
-	p.lock = newClient(t, p.wire, lockkeeper.Config{}).Mutex("orders", opts...)
-	p.another = newClient(t, p.other, lockkeeper.Config{}).Mutex("orders", opts...)
-	return p
-}
-
-// An outcome is the result of a wait, and its time.
-type outcome struct {
-	lease *lockkeeper.Lease
-	err   error
-	at    time.Time
-}
-
-func waits(ctx context.Context, lock *lockkeeper.Lock) <-chan outcome {
-	return goes(func() outcome {
-		lease, err := lock.Acquire(ctx)
-		return outcome{lease, err, time.Now()}
-	})
-}
-
-// settled lets new waiters go to sleep, and then waits for d.
-func settled(d time.Duration) {
-	synctest.Wait()
-	time.Sleep(d)
-	synctest.Wait()
-}
-
-func (o outcome) wantWithin(t *testing.T, start time.Time, d time.Duration) {
-	t.Helper()
-	if o.err != nil {
-		t.Fatal(o.err)
-	}
-	if took := o.at.Sub(start); took > d {
-		t.Errorf("it took %s, want at most %s", took, d)
-	}
-}
 
 func TestWaitersAreWokenByTheRelease(t *testing.T) {
 	bubble(t, func(t *testing.T) {
@@ -371,39 +318,6 @@ func TestWaitEndsWithTheCallersCause(t *testing.T) {
 	})
 }
 
-// Redis goes down during a wait. The wait goes on, and its error does not say that the lock is held.
-func TestRedisDownDuringTheWait(t *testing.T) {
-	for name, f := range map[string]fault{"fails": fails(errNetwork), "hangs": hangs, "loading": fails(replies("LOADING x"))} {
-		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
-				p := newParty(t)
-				lease := mustTry(t, p.holder)
-				ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-				defer cancel()
-				first := waits(ctx, p.lock)
-				settled(0)
-				second := waits(ctx, p.lock)
-				settled(5 * time.Second)
-				p.wire.breaks(f)
-				for _, result := range []<-chan outcome{first, second} {
-					got := <-result
-					wantErr(t, got.err, lockkeeper.ErrUnavailable, context.DeadlineExceeded)
-					wantNotErr(t, got.err, lockkeeper.ErrHeld)
-					if strings.Contains(got.err.Error(), "\n") {
-						t.Errorf("%q", got.err)
-					}
-				}
-				third := waits(t.Context(), p.lock)
-				settled(time.Hour)
-				p.wire.breaks(nil)
-				start := time.Now()
-				mustRelease(t, lease)
-				(<-third).wantWithin(t, start, 5*time.Second)
-			})
-		})
-	}
-}
-
 // A wait ends while its request is on its way. For a short time that is no sign of trouble, and the
 // error has the last answer.
 func TestWaitEndsDuringARequest(t *testing.T) {
@@ -439,24 +353,6 @@ func TestWaitEndsDuringARequest(t *testing.T) {
 			})
 		}
 	}
-}
-
-// Redis is down from the start, and the wait ends before it answers.
-func TestRedisDownFromTheStart(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		p := newParty(t, lockkeeper.WithMaxWait(5*time.Second))
-		p.wire.breaks(hangs)
-		start := time.Now()
-		first := waits(t.Context(), p.lock)
-		settled(0)
-		second := waits(t.Context(), p.lock)
-		for _, result := range []<-chan outcome{first, second} {
-			got := <-result
-			wantErr(t, got.err, lockkeeper.ErrUnavailable, context.DeadlineExceeded)
-			wantNotErr(t, got.err, lockkeeper.ErrHeld)
-		}
-		wantTook(t, start, 5*time.Second)
-	})
 }
 
 // When its context ends, a waiter returns at once, even if its request hangs. Only the very first

@@ -364,3 +364,15 @@ func TestFreeAllKeepsItsLocksApart(t *testing.T) {
 		})
 	}
 }
+
+// The limit leaves the first lock little more of its TTL than the margin.
+func TestAllWithMaxHoldKeepsItsLocksWhileItWaits(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c := newClient(t, newServer().wire(), lockkeeper.Config{TTL: longTTL})
+		other := mustTry(t, c.Mutex("b"))
+		time.AfterFunc(20*time.Second, func() { _ = other.Release(t.Context()) })
+		start := time.Now()
+		<-mustAcquire(t, c.All(c.Mutex("a", lockkeeper.WithMaxHold(time.Second)), c.Mutex("b"))).Done()
+		wantTook(t, start, 21*time.Second)
+	})
+}

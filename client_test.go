@@ -2,6 +2,7 @@ package lockkeeper_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"strings"
@@ -469,6 +470,47 @@ func TestSecondCloseWaits(t *testing.T) {
 		wantErr(t, c.Close(ctx), context.DeadlineExceeded)
 		if err := c.Close(t.Context()); err != nil || done.IsZero() {
 			t.Errorf("%v; the work ended at %s", err, done)
+		}
+	})
+}
+
+func TestNilConn(t *testing.T) {
+	if _, err := lockkeeper.New(nil, lockkeeper.Config{}); !errors.Is(err, lockkeeper.ErrInvalid) {
+		t.Errorf("got %v", err)
+	}
+}
+
+// After Close, every call returns ErrClosed and sends nothing.
+func TestUseAfterClose(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		h := holds(t)
+		lock, e := h.client.Mutex("orders"), h.client.Election("orders")
+		closes(t, h.client)
+		n := h.wire.sent("")
+		nothing := func(context.Context, *lockkeeper.Lease) error { return errors.New("the function ran") }
+		for name, f := range map[string]func() error{
+			"try":        func() error { _, err := lock.Try(t.Context()); return err },
+			"acquire":    func() error { _, err := lock.Acquire(t.Context()); return err },
+			"do":         func() error { return lock.Do(t.Context(), nothing) },
+			"run":        func() error { return e.Run(t.Context(), nothing) },
+			"leader":     func() error { _, err := e.Leader(t.Context()); return err },
+			"observe":    func() error { return first(e.Observe(t.Context())) },
+			"inspect":    func() error { _, err := h.client.Inspect(t.Context(), "orders"); return err },
+			"queue":      func() error { _, err := h.client.Queue(t.Context(), "orders", 5); return err },
+			"list":       func() error { return first(h.client.List(t.Context(), "*")) },
+			"break":      func() error { return h.client.Break(t.Context(), "orders", 5) },
+			"err":        h.lease.Err,
+			"extend":     func() error { return h.lease.Extend(t.Context(), time.Minute) },
+			"raise":      func() error { return h.lease.RaiseFence(t.Context(), 5) },
+			"new mutex":  func() error { _, err := h.client.Mutex("x").Try(t.Context()); return err },
+			"bind cause": func() error { ctx, cancel := h.lease.Bind(t.Context()); defer cancel(); return context.Cause(ctx) },
+		} {
+			if err := f(); err != lockkeeper.ErrClosed {
+				t.Errorf("%s: got %v, want ErrClosed", name, err)
+			}
+		}
+		if h.wire.sent("") != n {
+			t.Error("the client sent a request")
 		}
 	})
 }

@@ -124,43 +124,6 @@ func TestLeasesOfOneServerShareRequests(t *testing.T) {
 	}
 }
 
-func TestListOnACluster(t *testing.T) {
-	for _, name := range []string{"the server says it", "the client panics"} {
-		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
-				var refused atomic.Int32
-				wire := newServer().wire()
-				wire.breaks(clustered(refusals[name].fault, &refused))
-				locks := newClient(t, wire, lockkeeper.Config{})
-				for i := range 150 {
-					mustTry(t, locks.Mutex(fmt.Sprint("lock ", i)))
-				}
-				names := make(map[string]bool)
-				for state, err := range locks.List(t.Context(), "*") {
-					if err != nil {
-						t.Fatal(err)
-					}
-					names[state.Name] = state.Held
-				}
-				for queue, err := range locks.Queues(t.Context(), "lock 1*") {
-					if err != nil || !names[queue.Name] {
-						t.Fatal(queue, err)
-					}
-				}
-				if len(names) != 150 || refused.Load() != 1 {
-					t.Errorf("%d locks are listed after %d refusals", len(names), refused.Load())
-				}
-				wire.breaks(fails(errNetwork))
-				for state, err := range locks.List(t.Context(), "*") {
-					if !errors.Is(err, lockkeeper.ErrUnavailable) {
-						t.Errorf("without a network: %v, %v", state, err)
-					}
-				}
-			})
-		})
-	}
-}
-
 // Each primary of a cluster has its own clock. If the client has learned the clock of another server,
 // it needs one more request, and loses nothing.
 func TestClocksOfAClusterDiffer(t *testing.T) {

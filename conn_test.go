@@ -1,6 +1,10 @@
 package lockkeeper_test
 
 import (
+	"context"
+	"log/slog"
+	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -33,4 +37,75 @@ func TestDeadlineOnARealServer(t *testing.T) {
 	if expires := time.UnixMilli(s.Do(t, "PEXPIRETIME", ordersKey).(int64)); !deadline.Before(expires) {
 		t.Errorf("the lease lasts until %s, and its key until %s", deadline, expires)
 	}
+}
+
+// If the Redis client panics at every request, the lease ends at its time, and nothing else breaks.
+func TestPanicsOfTheRedisClient(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		wire := newServer().wire()
+		locks := newClient(t, wire, lockkeeper.Config{})
+		lease := mustTry(t, locks.Mutex("orders"))
+		other := mustTry(t, locks.Mutex("others"))
+		start := time.Now()
+		wire.breaks(func(context.Context, call, func() (any, error)) (any, error) { panic("the client is broken") })
+		for what, try := range map[string]func(context.Context) (*lockkeeper.Lease, error){
+			"Try": locks.Mutex("free").Try, "Acquire": locks.Mutex("free too").Acquire,
+		} {
+			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+			_, err := try(ctx)
+			cancel()
+			wantNotErr(t, err, context.DeadlineExceeded)
+			wantErr(t, err, lockkeeper.ErrUnavailable)
+			if err == nil || !strings.Contains(err.Error(), "the client is broken") || !strings.Contains(err.Error(), "conn_test.go") {
+				t.Errorf("%s: %v; want the panic's value and its stack", what, err)
+			}
+		}
+		<-lease.Done()
+		if took := time.Since(start); took < 8*time.Second || took > 10*time.Second {
+			t.Errorf("lost after %s", took)
+		}
+		wantErr(t, lease.Err(), lockkeeper.ErrLost)
+		if err := lease.Err(); !strings.Contains(err.Error(), "the client is broken") {
+			t.Errorf("lost by %v", err)
+		}
+		<-other.Done()
+		time.Sleep(time.Minute)
+		if n := wire.sent(""); n > 300 {
+			t.Errorf("%d requests: there is no pause between them", n)
+		}
+	})
+}
+
+// If the subscription panics, a waiter polls.
+func TestPanicsOfASubscription(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		server := newServer()
+		conn := &panicking{wire: server.wire()}
+		lease := mustTry(t, newClient(t, server.wire(), lockkeeper.Config{}).Mutex("orders"))
+		var log logBuffer
+		next := waits(t.Context(), newClient(t, conn, lockkeeper.Config{Logger: slog.New(slog.NewTextHandler(&log, nil))}).Mutex("orders"))
+		time.Sleep(time.Minute)
+		mustRelease(t, lease)
+		start := time.Now()
+		o := <-next
+		o.wantWithin(t, start, time.Second)
+		mustRelease(t, o.lease)
+		if n := conn.listens.Load(); n < 2 || n > 40 {
+			t.Errorf("the client has subscribed %d times in a minute", n)
+		}
+		if n := strings.Count(log.String(), "no way to listen"); n != 1 {
+			t.Errorf("the panic is in the log %d times:\n%s", n, &log)
+		}
+	})
+}
+
+// A panicking connection panics when the client subscribes.
+type panicking struct {
+	*wire
+	listens atomic.Int32
+}
+
+func (p *panicking) Listen(context.Context, string, func(), func(string)) error {
+	p.listens.Add(1)
+	panic("no way to listen")
 }

@@ -5,11 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/lockkeepertest"
 )
 
 // A fleet is some processes, one of which should be active.
@@ -356,6 +358,26 @@ func TestElectionObserveEnds(t *testing.T) {
 		closes(t, c)
 		if got := <-errs; len(got) != 2 || got[0] != nil || got[1] != lockkeeper.ErrClosed {
 			t.Errorf("yielded %v, want the zero Holder, and then ErrClosed", got)
+		}
+	})
+}
+
+func TestElectionOutlastsAFullLine(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c := newClient(t, lockkeepertest.NewMemory(), lockkeeper.Config{MaxQueue: 1})
+		first := mustAcquire(t, c.Mutex("orders"))
+		var led atomic.Int32
+		for range 3 {
+			go func() {
+				if c.Election("orders").Run(t.Context(), doNothing) == nil {
+					led.Add(1)
+				}
+			}()
+		}
+		settled(time.Second)
+		mustRelease(t, first)
+		if settled(5 * time.Second); led.Load() != 3 {
+			t.Errorf("%d of 3 have led", led.Load())
 		}
 	})
 }

@@ -313,3 +313,21 @@ func TestRestart(t *testing.T) {
 	wantErr(t, lease.Release(t.Context()), lockkeeper.ErrLost)
 	mustRelease(t, got.lease)
 }
+
+func TestErrorsInWords(t *testing.T) {
+	held := &lockkeeper.HeldError{Name: "orders", Holder: lockkeeper.Holder{Foreign: true}, Left: -ms, Err: context.DeadlineExceeded}
+	for want, err := range map[string]error{
+		`lockkeeper: "orders" is held by a holder that is not Lockkeeper, without a TTL (context deadline exceeded)`: held,
+		`lockkeeper: "orders" is held by me (fence 7), 3s left unless renewed`: &lockkeeper.HeldError{
+			Name: "orders", Holder: lockkeeper.Holder{Owner: "x", Fence: 7, Label: "me"}, Left: 3 * time.Second},
+		`lockkeeper: lease on "orders" (fence 7) lost: no renewal was answered in time: connection reset by peer`: &lockkeeper.LostError{
+			Name: "orders", Fence: 7, Reason: "no renewal was answered in time", Err: errNetwork},
+		`lockkeeper: acquire "orders": no usable answer from Redis: OOM x (maxmemory is reached: raise it or free memory; keep locks on a server with noeviction)`: &lockkeeper.UnavailableError{
+			Op: "acquire", Name: "orders", Err: replies("OOM x")},
+		`BUSYKEY whatever`: replies("BUSYKEY whatever"),
+	} {
+		if err.Error() != want {
+			t.Errorf("got  %s\nwant %s", err, want)
+		}
+	}
+}

@@ -1,8 +1,10 @@
 package lockkeeper_test
 
 import (
+	"context"
 	"strconv"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/lockkeeper/lockkeeper"
@@ -163,5 +165,150 @@ func TestFenceTTL(t *testing.T) {
 		if got := s.Do(t, "TTL", "{lockkeeper:orders}:lk-fence").(int64); got > want || got < want-30 {
 			t.Errorf("%s: the counter lives for %d s, want %d", ttl, got, want)
 		}
+	}
+}
+
+func TestFenceZero(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		h := holds(t)
+		n := h.wire.sent("")
+		wantErr(t, h.client.Break(t.Context(), "orders", 0), lockkeeper.ErrInvalid)
+		wantErr(t, h.lease.RaiseFence(t.Context(), 0), lockkeeper.ErrInvalid)
+		if h.wire.sent("") != n {
+			t.Error("the client sent a request")
+		}
+	})
+}
+
+// A fence beyond the range of the scripts' numbers would spoil the counter for a week.
+func TestFenceOutOfReach(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		h := holds(t)
+		n := h.wire.sent("")
+		for _, seen := range []lockkeeper.Fence{1<<52 + 1, 1 << 53, 1 << 63, 1<<64 - 1} {
+			wantErr(t, h.lease.RaiseFence(t.Context(), seen), lockkeeper.ErrInvalid)
+		}
+		if h.wire.sent("") != n || h.lease.Err() != nil {
+			t.Error("the client sent a request, or the lease has ended")
+		}
+		if err := h.lease.RaiseFence(t.Context(), 1<<52); err != nil || h.lease.Fence() != 1<<52+1 {
+			t.Errorf("fence %s, %v", h.lease.Fence(), err)
+		}
+		mustRelease(t, h.lease)
+		if next := mustTry(t, h.client.Mutex("orders")); next.Fence() != 1<<52+2 {
+			t.Errorf("the next fence is %s", next.Fence())
+		}
+	})
+}
+
+func TestRaiseFence(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		h := holds(t)
+		before := h.lease.Fence()
+		if err := h.lease.RaiseFence(t.Context(), before+1_000_000_000); err != nil {
+			t.Fatal(err)
+		}
+		if got := h.lease.Fence(); got != before+1_000_000_001 {
+			t.Errorf("fence %s after %s", got, before)
+		}
+		state, err := h.client.Inspect(t.Context(), "orders")
+		if err != nil || state.Holder.Fence != h.lease.Fence() || state.Holder.Owner != h.lease.Owner() {
+			t.Errorf("the server says %+v, %v", state, err)
+		}
+		if left := h.server.TTL("lockkeeper:orders"); left != lockkeeper.DefaultTTL {
+			t.Errorf("raising changed the time left to %s", left)
+		}
+		mustRelease(t, h.lease)
+		if next := mustTry(t, h.client.Mutex("orders")); next.Fence() != before+1_000_000_002 {
+			t.Errorf("the next fence is %s", next.Fence())
+		}
+	})
+}
+
+// Two raises run at once. Whichever answer comes last, the larger fence stays.
+func TestRaiseFenceTwiceAtOnce(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		h := holds(t)
+		seen := h.lease.Fence()
+		h.wire.breaks(once(slow(0, time.Second))) // the first answer is late
+		first := goes(func() error { return h.lease.RaiseFence(t.Context(), seen) })
+		synctest.Wait()
+		if err := h.lease.RaiseFence(t.Context(), seen+10); err != nil {
+			t.Fatal(err)
+		}
+		if err := <-first; err != nil {
+			t.Fatal(err)
+		}
+		state, err := h.client.Inspect(t.Context(), "orders")
+		if err != nil || h.lease.Fence() != state.Holder.Fence || h.lease.Fence() <= seen+10 {
+			t.Errorf("the lease has fence %s, the server %s (%v)", h.lease.Fence(), state.Holder.Fence, err)
+		}
+	})
+}
+
+func TestRaiseFenceFails(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		h := holds(t)
+		fence := h.lease.Fence()
+		h.wire.breaks(answers(nil, false))
+		wantErr(t, h.lease.RaiseFence(t.Context(), fence), lockkeeper.ErrUnavailable)
+		h.wire.breaks(hangs)
+		ctx, cancel := context.WithTimeout(t.Context(), 50*ms)
+		defer cancel()
+		wantErr(t, h.lease.RaiseFence(ctx, fence), lockkeeper.ErrUnavailable, context.DeadlineExceeded)
+		wantTook(t, h.start, 50*ms)
+		wantErr(t, h.lease.RaiseFence(ctx, fence), context.DeadlineExceeded)
+		if h.lease.Err() != nil || h.lease.Fence() != fence {
+			t.Errorf("the lease has ended: %v", h.lease.Err())
+		}
+		h.wire.breaks(nil)
+		h.server.Del("lockkeeper:orders")
+		wantErr(t, h.lease.RaiseFence(t.Context(), fence), lockkeeper.ErrLost)
+		wantErr(t, h.lease.Err(), lockkeeper.ErrLost)
+	})
+}
+
+// A counter that no script wrote counts as lost, and does not break the lock.
+func TestBrokenCounterHeals(t *testing.T) {
+	for _, counter := range []string{"99999999999999999999", "9223372036854775807", "9007199254740993", "nonsense", ""} {
+		t.Run(counter, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				s := newServer()
+				c := newClient(t, s.wire(), lockkeeper.Config{})
+				s.Set("{lockkeeper:orders}:lk-fence", counter, time.Hour)
+				var last lockkeeper.Fence
+				for range 3 {
+					lease := mustTry(t, c.Mutex("orders"))
+					if lease.Fence() <= last {
+						t.Errorf("fence %s after %s", lease.Fence(), last)
+					}
+					last = lease.Fence()
+					mustRelease(t, lease)
+				}
+			})
+		})
+	}
+}
+
+// A late request takes the lock again after its owner's release. The undo only knows the owner's old
+// fences: no fence may be given out twice.
+func TestFencesOfAFormerLife(t *testing.T) {
+	s := newServer()
+	run := func(script string, args ...string) any {
+		reply, err := s.Eval(t.Context(), sources()[script], ordersKeys, args)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return reply
+	}
+	s.Set("{lockkeeper:orders}:lk-fence", "4000000000000000", 0) // ahead of the clock
+	first := run("acquire", "lk1:a.1:", "10000", "", "0").([]any)[0].(string)
+	run("release", "lk1:a.1:", first)
+	between := run("acquire", "lk1:b.1:", "10000", "", "0").([]any)[0].(string)
+	run("release", "lk1:b.1:", "")
+	run("acquire", "lk1:a.1:", "10000", "", "0") // late
+	run("release", "lk1:a.1:", first)
+	if last := run("acquire", "lk1:c.1:", "10000", "", "0").([]any)[0].(string); last <= between {
+		t.Errorf("fence %s after %s", last, between)
 	}
 }

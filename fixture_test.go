@@ -1,5 +1,8 @@
 package lockkeeper_test
 
+// What the tests of the lock share: a Redis in memory with faults, real servers, and checks. A bubble is the fake time
+// of testing/synctest.
+
 import (
 	"context"
 	"errors"
@@ -444,4 +447,163 @@ func (b *logBuffer) String() string {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.text.String()
+}
+
+func doNothing(context.Context, *lockkeeper.Lease) error { return nil }
+
+// must returns the lease of a waiter that should have it by now.
+func must(t *testing.T, who string, got <-chan outcome) *lockkeeper.Lease {
+	t.Helper()
+	synctest.Wait()
+	select {
+	case o := <-got:
+		if o.err != nil {
+			t.Fatalf("%s: %v", who, o.err)
+		}
+		return o.lease
+	default:
+		t.Fatalf("%s does not have the lock", who)
+		return nil
+	}
+}
+
+// wantInvalid checks that every call on the lock is refused before anything is sent.
+func wantInvalid(t *testing.T, build func(c *lockkeeper.Client) *lockkeeper.Lock) {
+	t.Helper()
+	t.Parallel()
+	m := lockkeepertest.NewMemory()
+	lock := build(newClient(t, m, lockkeeper.Config{}))
+	_, err := lock.Try(t.Context())
+	wantErr(t, err, lockkeeper.ErrInvalid)
+	_, err = lock.Acquire(t.Context())
+	wantErr(t, err, lockkeeper.ErrInvalid)
+	wantErr(t, lock.Do(t.Context(), func(context.Context, *lockkeeper.Lease) error { return nil }), lockkeeper.ErrInvalid)
+	wantNotErr(t, err, lockkeeper.ErrUnavailable, lockkeeper.ErrHeld)
+	if n := m.Requests(); n != 0 {
+		t.Errorf("%d requests were sent", n)
+	}
+}
+
+// longTTL is the expiry that a service has kept from its former lock.
+const longTTL = 15 * time.Minute
+
+// A port is a client with a long TTL, and a kind of lock that excludes the mutex "{t}a".
+type port struct {
+	server *server
+	wire   *wire
+	client *lockkeeper.Client
+	lock   func(...lockkeeper.Option) *lockkeeper.Lock
+}
+
+const portKey = "lockkeeper:{t}a"
+
+func withEachKindAndLongTTL(t *testing.T, test func(*testing.T, *port)) {
+	for _, kind := range []string{"Mutex", "Semaphore", "Shared", "All", "All in one request"} {
+		t.Run(kind, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				s := newServer()
+				w := s.wire()
+				c := newClient(t, w, lockkeeper.Config{TTL: longTTL})
+				test(t, &port{s, w, c, func(opts ...lockkeeper.Option) *lockkeeper.Lock {
+					mutex := c.Mutex("{t}a", opts...)
+					return map[string]*lockkeeper.Lock{
+						"Mutex":              mutex,
+						"Semaphore":          c.Semaphore("{t}a", 1, opts...),
+						"Shared":             c.Shared("{t}a", opts...),
+						"All":                c.All(mutex, c.Semaphore("{u}b", 2, opts...)),
+						"All in one request": c.All(mutex, c.Mutex("{t}b", opts...)),
+					}[kind]
+				}})
+			})
+		})
+	}
+}
+
+func withTimeout(t *testing.T, d time.Duration) context.Context {
+	ctx, cancel := context.WithTimeout(t.Context(), d)
+	t.Cleanup(cancel)
+	return ctx
+}
+
+func wantTookAtMost(t *testing.T, what string, start time.Time, most time.Duration) {
+	t.Helper()
+	if took := time.Since(start); took > most {
+		t.Errorf("%s took %s, want at most %s", what, took, most)
+	}
+}
+
+func errOf[T any](_ T, err error) error { return err }
+
+func nothing(context.Context, *lockkeeper.Lease) error { return nil }
+
+// served returns a lease for which the process has waited. So the client is subscribed, hears of other
+// waiters, and has fences in reserve.
+func (p *party) served(t *testing.T) *lockkeeper.Lease {
+	t.Helper()
+	lease := mustTry(t, p.holder)
+	result := waits(t.Context(), p.lock)
+	settled(300 * ms)
+	mustRelease(t, lease)
+	return must(t, "the waiter", result)
+}
+
+func (p *party) warm(t *testing.T) {
+	t.Helper()
+	mustRelease(t, p.served(t))
+	synctest.Wait()
+}
+
+const ordersKey = "lockkeeper:orders"
+
+var ordersKeys = []string{ordersKey, "{lockkeeper:orders}:lk-fence", lineKey, "{lockkeeper:orders}:lk-places"}
+
+// A party is some processes that use one lock.
+type party struct {
+	server  *server
+	holder  *lockkeeper.Lock // of a process of its own
+	lock    *lockkeeper.Lock // of the process with this wire
+	wire    *wire
+	another *lockkeeper.Lock
+	other   *wire
+}
+
+func newParty(t *testing.T, opts ...lockkeeper.Option) *party {
+	t.Helper()
+	p := &party{server: newServer()}
+	p.wire, p.other = p.server.wire(), p.server.wire()
+	p.holder = newClient(t, p.server.wire(), lockkeeper.Config{Label: "holder"}).Mutex("orders", opts...)
+	p.lock = newClient(t, p.wire, lockkeeper.Config{}).Mutex("orders", opts...)
+	p.another = newClient(t, p.other, lockkeeper.Config{}).Mutex("orders", opts...)
+	return p
+}
+
+// An outcome is the result of a wait, and its time.
+type outcome struct {
+	lease *lockkeeper.Lease
+	err   error
+	at    time.Time
+}
+
+func waits(ctx context.Context, lock *lockkeeper.Lock) <-chan outcome {
+	return goes(func() outcome {
+		lease, err := lock.Acquire(ctx)
+		return outcome{lease, err, time.Now()}
+	})
+}
+
+// settled lets new waiters go to sleep, and then waits for d.
+func settled(d time.Duration) {
+	synctest.Wait()
+	time.Sleep(d)
+	synctest.Wait()
+}
+
+func (o outcome) wantWithin(t *testing.T, start time.Time, d time.Duration) {
+	t.Helper()
+	if o.err != nil {
+		t.Fatal(o.err)
+	}
+	if took := o.at.Sub(start); took > d {
+		t.Errorf("it took %s, want at most %s", took, d)
+	}
 }

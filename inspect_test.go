@@ -6,10 +6,12 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/lockkeepertest"
 )
 
 func TestInspect(t *testing.T) {
@@ -157,20 +159,76 @@ func TestListStopsWhenToldTo(t *testing.T) {
 	})
 }
 
-func TestErrorsInWords(t *testing.T) {
-	held := &lockkeeper.HeldError{Name: "orders", Holder: lockkeeper.Holder{Foreign: true}, Left: -ms, Err: context.DeadlineExceeded}
-	for want, err := range map[string]error{
-		`lockkeeper: "orders" is held by a holder that is not Lockkeeper, without a TTL (context deadline exceeded)`: held,
-		`lockkeeper: "orders" is held by me (fence 7), 3s left unless renewed`: &lockkeeper.HeldError{
-			Name: "orders", Holder: lockkeeper.Holder{Owner: "x", Fence: 7, Label: "me"}, Left: 3 * time.Second},
-		`lockkeeper: lease on "orders" (fence 7) lost: no renewal was answered in time: connection reset by peer`: &lockkeeper.LostError{
-			Name: "orders", Fence: 7, Reason: "no renewal was answered in time", Err: errNetwork},
-		`lockkeeper: acquire "orders": no usable answer from Redis: OOM x (maxmemory is reached: raise it or free memory; keep locks on a server with noeviction)`: &lockkeeper.UnavailableError{
-			Op: "acquire", Name: "orders", Err: replies("OOM x")},
-		`BUSYKEY whatever`: replies("BUSYKEY whatever"),
-	} {
-		if err.Error() != want {
-			t.Errorf("got  %s\nwant %s", err, want)
-		}
+func TestListOnACluster(t *testing.T) {
+	for _, name := range []string{"the server says it", "the client panics"} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				var refused atomic.Int32
+				wire := newServer().wire()
+				wire.breaks(clustered(refusals[name].fault, &refused))
+				locks := newClient(t, wire, lockkeeper.Config{})
+				for i := range 150 {
+					mustTry(t, locks.Mutex(fmt.Sprint("lock ", i)))
+				}
+				names := make(map[string]bool)
+				for state, err := range locks.List(t.Context(), "*") {
+					if err != nil {
+						t.Fatal(err)
+					}
+					names[state.Name] = state.Held
+				}
+				for queue, err := range locks.Queues(t.Context(), "lock 1*") {
+					if err != nil || !names[queue.Name] {
+						t.Fatal(queue, err)
+					}
+				}
+				if len(names) != 150 || refused.Load() != 1 {
+					t.Errorf("%d locks are listed after %d refusals", len(names), refused.Load())
+				}
+				wire.breaks(fails(errNetwork))
+				for state, err := range locks.List(t.Context(), "*") {
+					if !errors.Is(err, lockkeeper.ErrUnavailable) {
+						t.Errorf("without a network: %v, %v", state, err)
+					}
+				}
+			})
+		})
 	}
+}
+
+func TestListWithoutAScanner(t *testing.T) {
+	m := lockkeepertest.NewMemory()
+	c := newClient(t, struct{ lockkeeper.Conn }{m}, lockkeeper.Config{})
+	for _, err := range c.List(t.Context(), "*") {
+		wantErr(t, err, lockkeeper.ErrInvalid)
+	}
+	if n := m.Requests(); n != 0 {
+		t.Errorf("%d requests were sent", n)
+	}
+}
+
+// List includes locks of plain clients, but no counters or lines.
+func TestListOnARealServer(t *testing.T) {
+	withRedis(t, func(t *testing.T, s *real) {
+		c := newClient(t, s.conn, lockkeeper.Config{TTL: time.Hour})
+		for i := range 250 {
+			mustTry(t, c.Mutex(fmt.Sprint("job:", i)))
+		}
+		s.Do(t, "SET", "lockkeeper:job:plain", "x", "PX", "60000")
+		s.Do(t, "SET", "job:other prefix", "x")
+		mustTry(t, c.Mutex("else"))
+		found := make(map[string]lockkeeper.State)
+		for state, err := range c.List(t.Context(), "job:*") {
+			if err != nil {
+				t.Fatal(err)
+			}
+			if _, twice := found[state.Name]; twice || !state.Held {
+				t.Errorf("a lock is listed twice, or not held: %+v", state)
+			}
+			found[state.Name] = state
+		}
+		if len(found) != 251 || !found["job:plain"].Holder.Foreign || found["job:17"].Holder.Foreign {
+			t.Errorf("%d are listed: %+v", len(found), found["job:plain"])
+		}
+	})
 }

@@ -127,18 +127,6 @@ func TestBeliefCountsFromSending(t *testing.T) {
 	})
 }
 
-func TestRenewalCountsFromSending(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		h := holds(t)
-		h.wire.breaks(once(slow(500*ms, time.Second)))
-		renewal := h.start.Add(lockkeeper.DefaultTTL / 3)
-		time.Sleep(time.Until(renewal.Add(1600 * ms)))
-		if want := renewal.Add(belief); !h.lease.Deadline().Equal(want) {
-			t.Errorf("deadline is %s after the renewal was sent, want %s", h.lease.Deadline().Sub(renewal), belief)
-		}
-	})
-}
-
 // A grant that arrives after its own belief has ended is no lease.
 func TestGrantAfterItsBelief(t *testing.T) {
 	bubble(t, func(t *testing.T) {
@@ -226,29 +214,6 @@ func TestLeaseAfterAnIdleTime(t *testing.T) {
 	})
 }
 
-func TestRenewedForAsLongAsItRuns(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		h := holds(t)
-		const hour = time.Hour
-		time.Sleep(hour)
-		if err := h.lease.Err(); err != nil {
-			t.Fatal(err)
-		}
-		if left := h.server.TTL("lockkeeper:orders"); left < 6600*ms {
-			t.Errorf("%s are left of the key", left)
-		}
-		if n := h.wire.sent("renew"); n < 1070 || n > 1080 { // a third of 10 s
-			t.Errorf("%d renewals in an hour, want 1080", n)
-		}
-		mustRelease(t, h.lease)
-		n := h.wire.sent("renew")
-		time.Sleep(hour)
-		if h.wire.sent("renew") != n {
-			t.Error("renewed after the release")
-		}
-	})
-}
-
 func TestMaxHoldEndsALease(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		h := holds(t, lockkeeper.WithMaxHold(time.Minute))
@@ -320,6 +285,65 @@ func TestEachLeaseHasItsTime(t *testing.T) {
 			if late := <-result; late != 0 {
 				t.Errorf("lease %d ended %s late", i, late)
 			}
+		}
+	})
+}
+
+func TestMarginAfterAHandOff(t *testing.T) {
+	for _, c := range []struct{ margin, maxHold time.Duration }{{6 * time.Second, 0}, {6 * time.Second, time.Second}, {0, time.Second}} {
+		synctest.Test(t, func(t *testing.T) {
+			p := newParty(t)
+			first, w := mustTry(t, p.holder), p.server.wire()
+			w.breaks(on(fails(errNetwork), "renew"))
+			next := waits(t.Context(), newClient(t, w, lockkeeper.Config{TTL: time.Minute, Margin: c.margin}).Mutex("orders", lockkeeper.WithMaxHold(c.maxHold)))
+			settled(300 * ms)
+			mustRelease(t, first)
+			<-must(t, "the waiter", next).Done()
+			time.Sleep(6*time.Second - ms)
+			wantKey(t, p.server, ordersKey, true)
+		})
+	}
+}
+
+func TestMaxHoldFreesTheLock(t *testing.T) {
+	const limit, margin = 20 * time.Second, longTTL / 10
+	withEachKindAndLongTTL(t, func(t *testing.T, p *port) {
+		for _, holder := range []struct {
+			link fault
+			late time.Duration
+		}{{nil, 0}, {hangs, 3 * time.Second}} {
+			start, lease := time.Now(), mustTry(t, p.lock(lockkeeper.WithMaxHold(limit)))
+			wantErr(t, lease.Extend(t.Context(), time.Hour), nil)
+			p.wire.breaks(holder.link)
+			<-lease.Done()
+			wantTook(t, start, limit)
+			settled(margin - ms)
+			wantKey(t, p.server, portKey, true)
+			settled(holder.late + 2*ms)
+			wantKey(t, p.server, portKey, false)
+			wantErr(t, lease.Release(t.Context()), lockkeeper.ErrLost)
+		}
+	})
+}
+
+// A lost lease never comes back, not even if the server still has the key.
+func TestLostLeaseStaysLost(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		h := holds(t)
+		h.wire.breaks(hangs)
+		h.wantLostAfter(t, belief)
+		h.wire.breaks(nil)
+		wantErr(t, h.lease.Extend(t.Context(), time.Minute), lockkeeper.ErrLost)
+		wantErr(t, h.lease.RaiseFence(t.Context(), h.lease.Fence()), lockkeeper.ErrLost)
+		n := h.wire.sent("")
+		time.Sleep(time.Minute)
+		wantErr(t, h.lease.Err(), lockkeeper.ErrLost)
+		if h.wire.sent("") != n {
+			t.Error("the client sent a request for a lost lease")
+		}
+		next := mustTry(t, h.client.Mutex("orders"))
+		if next.Owner() == h.lease.Owner() || next.Fence() <= h.lease.Fence() {
+			t.Errorf("the next hold has owner %s, fence %s", next.Owner(), next.Fence())
 		}
 	})
 }

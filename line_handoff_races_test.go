@@ -453,3 +453,32 @@ func TestHandOffHandOffToNobody(t *testing.T) {
 		arrives(t, "the other", other).wantWithin(t, start, ms)
 	})
 }
+
+// After a process has had the lock, it goes behind all waiters, however long its next call has waited.
+// The same holds if the line is lost.
+func TestHandOffLostLineOfALateEntry(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		s := newServer()
+		process := func(label string) *lockkeeper.Client {
+			return newClient(t, s.wire(), lockkeeper.Config{Label: label})
+		}
+		a, b, c := process("a"), process("b"), process("c")
+		lease := mustTry(t, a.Mutex("orders"))
+		first := waits(t.Context(), b.Mutex("orders"))
+		settled(time.Second)
+		local := waits(t.Context(), a.Mutex("orders", lockkeeper.WithLabel("a again")))
+		settled(time.Second)
+		last := waits(t.Context(), c.Mutex("orders"))
+		settled(time.Second)
+		mustRelease(t, lease)
+		lease = must(t, "the first", first)
+		s.wantLabels(t, "c a again")
+		settled(2 * time.Second)
+		s.Del(lineKey)
+		settled(2 * poll)
+		s.wantLabels(t, "c a again")
+		mustRelease(t, lease)
+		mustRelease(t, arrives(t, "c", last).lease)
+		mustRelease(t, arrives(t, "a", local).lease)
+	})
+}

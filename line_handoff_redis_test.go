@@ -335,3 +335,39 @@ func TestHandOffSlotMigration(t *testing.T) {
 		}
 	}
 }
+
+// On a cluster, a client may subscribe at any node, but PUBLISH counts only receivers at its own node.
+// A waiter with a subscription elsewhere gets the message, and must not be passed over.
+func TestHandOffSubscriptionAtAnotherNode(t *testing.T) {
+	t.Parallel()
+	nodes := redistest.StartCluster(t, 1, 1)
+	if first, second := handOffToSplit(t, nodes[0], nodes[1]); !first || second {
+		t.Errorf("the first has the lock: %t, the second: %t", first, second)
+	}
+}
+
+// A client that subscribes at a replica would get the message, but PUBLISH at the primary does not count it.
+// It must not get a message if it is passed over.
+func TestHandOffSubscriptionAtAReplica(t *testing.T) {
+	t.Parallel()
+	primary, replica := redistest.StartReplicated(t)
+	if first, second := handOffToSplit(t, primary, replica); first == second {
+		t.Errorf("the first has the lock: %t, the second: %t", first, second)
+	}
+}
+
+// handOffToSplit releases a lock with two waiters, of which the first subscribes at another server.
+// It reports which of them get the lock.
+func handOffToSplit(t *testing.T, server, other *redistest.Server) (first, second bool) {
+	onServer(t, server, func(t *testing.T, s *real) {
+		lease := mustTry(t, s.process(t, lockkeeper.Config{}))
+		one := waits(t.Context(), newClient(t, &split{s.conn, bridgeTo(t, other)}, lockkeeper.Config{}).Mutex("orders"))
+		s.listed(t, 1)
+		two := waits(t.Context(), s.process(t, lockkeeper.Config{}))
+		s.listed(t, 2)
+		mustRelease(t, lease)
+		settled(poll)
+		first, second = len(one) > 0, len(two) > 0
+	})
+	return first, second
+}

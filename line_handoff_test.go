@@ -110,22 +110,6 @@ func lineUp(t *testing.T, n int, opts ...lockkeeper.Option) *queue {
 	return q
 }
 
-// must returns the lease of a waiter that should have it by now.
-func must(t *testing.T, who string, got <-chan outcome) *lockkeeper.Lease {
-	t.Helper()
-	synctest.Wait()
-	select {
-	case o := <-got:
-		if o.err != nil {
-			t.Fatalf("%s: %v", who, o.err)
-		}
-		return o.lease
-	default:
-		t.Fatalf("%s does not have the lock", who)
-		return nil
-	}
-}
-
 // arrives waits for the end of a wait, in a bubble.
 func arrives(t *testing.T, who string, got <-chan outcome) outcome {
 	t.Helper()
@@ -458,4 +442,64 @@ func TestHandOffMissedHandOffs(t *testing.T) {
 		mustRelease(t, must(t, "w0", q.got[0]))
 		q.server.wantNothing(t)
 	})
+}
+
+// The message of an expired hand-off comes after the process has asked again and learned that another
+// owner holds the lock.
+func TestHandOffLateMessageAfterAnAnswer(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		q := lineUp(t, 2)
+		q.conns[0].stops()
+		mustRelease(t, q.hold)
+		second := arrives(t, "the second", q.got[1])
+		if second.err != nil {
+			t.Fatal(second.err)
+		}
+		q.conns[0].breaks(nil) // requests get through before the messages do
+		settled(4 * time.Second)
+		none(t, "the late one", q.got[0])
+		q.server.wantLabels(t, "w0")
+		q.conns[0].opens(true)
+		synctest.Wait()
+		select {
+		case o := <-q.got[0]:
+			t.Fatalf("two processes hold the lock: %v with fence %s, and %v with fence %s",
+				second.lease.Err(), second.lease.Fence(), o.lease.Err(), o.lease.Fence())
+		default:
+		}
+		mustRelease(t, second.lease)
+		mustRelease(t, must(t, "the late one", q.got[0]))
+	})
+}
+
+// A waiter that gets the free lock behind many dead places leaves the line.
+func TestHandOffGrantedBehindDeadPlaces(t *testing.T) {
+	for name, deaf := range map[string]error{"who listens": nil, "who does not": errNetwork} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				p := newParty(t)
+				p.wire.deafens(deaf)
+				p.server.Set(ordersKey, "x", 0)
+				p.server.deadLine(t, 1024)
+				result := waits(t.Context(), p.lock)
+				settled(300 * ms)
+				p.server.Del(ordersKey)
+				lease := arrives(t, "the waiter", result).lease
+				if line := p.server.Line(lineKey); len(line) != 0 {
+					t.Errorf("in the line are %v, and the holder is %s", line, lease.Owner())
+				}
+				mustRelease(t, lease)
+				wantKey(t, p.server, ordersKey, false)
+				settled(0)
+			})
+		})
+	}
+}
+
+// deadLine puts dead places in the line.
+func (s *server) deadLine(t *testing.T, n int) {
+	for i := range n {
+		s.seat(t, fmt.Sprintf("dead%04d.1", i), "600000:4000:0:1:"+wakeOfAll)
+	}
+	time.Sleep(ms)
 }

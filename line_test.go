@@ -82,8 +82,6 @@ func TestQueueFullOnTheServer(t *testing.T) {
 	})
 }
 
-func nothing(context.Context, *lockkeeper.Lease) error { return nil }
-
 // The line of one process is full, also while the process itself holds the lock.
 func TestQueueFullInTheProcess(t *testing.T) {
 	for _, own := range []bool{false, true} {
@@ -346,4 +344,71 @@ func TestDeadWaitersLeaveAFullLine(t *testing.T) {
 			}
 		}
 	}
+}
+
+// A newcomer finds the first 1024 places dead and gets the lock. Others still wait behind those places,
+// so it must not count as alone.
+func TestQueueNewcomerIsNotAlone(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		p := newParty(t)
+		p.server.Set(ordersKey, "x", 0)
+		own := waits(t.Context(), p.lock) // subscribed from here on
+		settled(300 * ms)
+		p.server.Del(ordersKey)
+		mustRelease(t, arrives(t, "the process", own).lease)
+
+		p.server.Set(ordersKey, "x", 0)
+		p.server.deadLine(t, 1024)
+		other := waits(t.Context(), p.another)
+		settled(300 * ms)
+		p.server.Del(ordersKey)
+		lease := mustAcquire(t, p.lock)
+		start := time.Now()
+		for time.Since(start) < 5*time.Second && len(other) == 0 {
+			next := waits(t.Context(), p.lock)
+			settled(ms)
+			mustRelease(t, lease)
+			synctest.Wait()
+			if len(other) > 0 {
+				break
+			}
+			lease = must(t, "the next", next)
+		}
+		if turns := time.Since(start) / ms; turns > 12 {
+			t.Errorf("the other had to wait for %d turns", turns)
+		}
+	})
+}
+
+// A thousand waiters in one process do not delay another process for long.
+func TestManyWaitersHaveTheWeightOfOne(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		p := newParty(t)
+		lease := mustTry(t, p.lock)
+		ctx, cancel := context.WithCancel(t.Context())
+		var many sync.WaitGroup
+		defer many.Wait()
+		defer cancel()
+		for range 1000 {
+			many.Go(func() {
+				for {
+					lease, err := p.lock.Acquire(ctx)
+					if err != nil {
+						return
+					}
+					time.Sleep(ms)
+					_ = lease.Release(ctx)
+				}
+			})
+		}
+		settled(ms)
+		mustRelease(t, lease)
+		for range 20 {
+			time.Sleep(100 * ms)
+			start := time.Now()
+			got := <-waits(t.Context(), p.another)
+			got.wantWithin(t, start, 12*ms)
+			mustRelease(t, got.lease)
+		}
+	})
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"runtime"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -14,23 +15,6 @@ import (
 )
 
 // The calls of one process take turns with one hold. There is one test for each rule.
-
-// served returns a lease for which the process has waited. So the client is subscribed, hears of other
-// waiters, and has fences in reserve.
-func (p *party) served(t *testing.T) *lockkeeper.Lease {
-	t.Helper()
-	lease := mustTry(t, p.holder)
-	result := waits(t.Context(), p.lock)
-	settled(300 * ms)
-	mustRelease(t, lease)
-	return must(t, "the waiter", result)
-}
-
-func (p *party) warm(t *testing.T) {
-	t.Helper()
-	mustRelease(t, p.served(t))
-	synctest.Wait()
-}
 
 // many starts n waits, one after the other.
 func many(ctx context.Context, n int, lock *lockkeeper.Lock) (ends []<-chan outcome) {
@@ -465,5 +449,437 @@ func TestTurnsAmbiguousRelease(t *testing.T) {
 				})
 			})
 		}
+	}
+}
+
+// mutexOrSemaphore returns the lock "orders", which is a mutex for 0 slots.
+func mutexOrSemaphore(c *lockkeeper.Client, slots int, opts ...lockkeeper.Option) *lockkeeper.Lock {
+	if slots == 0 {
+		return c.Mutex("orders", opts...)
+	}
+	return c.Semaphore("orders", slots, opts...)
+}
+
+// A call with a long TTL gives up at each moment around its grant. The next call has a short one, and a call of
+// another process has come after both.
+func TestCallInheritsNoLongerTTL(t *testing.T) {
+	for _, slots := range []int{0, 1} {
+		for _, isOwn := range []bool{false, true} {
+			for after := -45 * ms; after < 40*ms; after += 10 * ms {
+				t.Run(fmt.Sprint(slots, " slots, own holder ", isOwn, ", ", after), func(t *testing.T) {
+					bubble(t, func(t *testing.T) { giveUpAroundTheGrant(t, slots, isOwn, after) })
+				})
+			}
+		}
+	}
+}
+
+func giveUpAroundTheGrant(t *testing.T, slots int, isOwn bool, after time.Duration) {
+	s := newServer()
+	c, w := s.process(t)
+	first := s.client(t)
+	if isOwn {
+		first = c
+	}
+	holder := mustTry(t, mutexOrSemaphore(first, slots))
+	ctx, cancel := context.WithCancel(t.Context())
+	long := linesUp(ctx, mutexOrSemaphore(c, slots, lockkeeper.WithTTL(10*time.Minute)))
+	short := linesUp(t.Context(), mutexOrSemaphore(c, slots, lockkeeper.WithTTL(2*time.Second)))
+	other := s.client(t)
+	linesUpLater := func() { settled(ms); linesUp(t.Context(), mutexOrSemaphore(other, slots)) }
+	if !isOwn { // after a hold of its own, a process goes to the end of the line
+		linesUpLater()
+	}
+	w.breaks(slow(20*ms, 20*ms))
+	time.AfterFunc(50*ms+after, cancel)
+	time.Sleep(50 * ms)
+	mustRelease(t, holder)
+	got := <-long
+	if got.err == nil { // it has not given up in time
+		mustRelease(t, got.lease)
+		closes(t, other)
+	}
+	var lease *lockkeeper.Lease
+	select {
+	case got = <-short:
+		lease = got.lease
+	case <-time.After(500 * ms):
+	}
+	if lease == nil {
+		t.Fatalf("the next call has no lease: %v", got.err)
+	}
+	for range 3 {
+		if left := s.TTL("lockkeeper:orders"); left > 2*time.Second {
+			t.Errorf("the server keeps the lock for %s", left)
+		}
+		time.Sleep(time.Second)
+	}
+	mustRelease(t, lease)
+	settled(time.Second)
+}
+
+func TestTurnInheritsNoExtendedTTL(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		s := newServer()
+		lock := s.client(t).Mutex("orders", lockkeeper.WithTTL(2*time.Second))
+		lease := mustTry(t, lock)
+		second, third := linesUp(t.Context(), lock), linesUp(t.Context(), lock)
+		mustRelease(t, lease)
+		lease = must(t, "the second call", second) // its hold has fences for further turns
+		for _, ttl := range []time.Duration{10 * time.Minute, 2 * time.Second} {
+			if err := lease.Extend(t.Context(), ttl); err != nil {
+				t.Fatal(err)
+			}
+		}
+		mustRelease(t, lease)
+		must(t, "the third call", third)
+		if left := s.TTL("lockkeeper:orders"); left > 2*time.Second {
+			t.Errorf("the server keeps the lock for %s", left)
+		}
+	})
+}
+
+// Two calls of a process wait with different options, and the first gives up. The second gets the lock
+// with its own label and TTL, and belief ends before the key expires.
+func TestTurnsPlaceOfAnotherKind(t *testing.T) {
+	for name, poll := range map[string]time.Duration{"before its next poll": 0, "after its next poll": poll} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				s := newServer()
+				holder := mustTry(t, newClient(t, s.wire(), lockkeeper.Config{}).Mutex("orders"))
+				w := s.wire()
+				c := newClient(t, w, lockkeeper.Config{})
+				ctx, cancel := context.WithCancel(t.Context())
+				first := waits(ctx, c.Mutex("orders", lockkeeper.WithLabel("long"), lockkeeper.WithTTL(10*time.Second)))
+				settled(300 * ms)
+				second := waits(t.Context(), c.Mutex("orders", lockkeeper.WithLabel("short"), lockkeeper.WithTTL(2*time.Second)))
+				settled(3 * time.Second)
+				cancel()
+				<-first
+				settled(poll)
+				w.breaks(on(hangs, "renew", "acquire"))
+				mustRelease(t, holder)
+				lease := must(t, "the second", second)
+				value, _ := s.Get(ordersKey)
+				if !strings.HasSuffix(value, ":short") {
+					t.Errorf("the value is %q", value)
+				}
+				if expires := time.Now().Add(s.TTL(ordersKey)); lease.Deadline().After(expires.Add(-200 * ms)) {
+					t.Errorf("it relies on the lease for %s after the key has expired", lease.Deadline().Sub(expires))
+				}
+				w.breaks(nil)
+				settled(5 * time.Second)
+				if err := lease.Err(); err != nil {
+					t.Fatal(err)
+				}
+				if left := s.TTL(ordersKey); left > 2*time.Second {
+					t.Errorf("it is renewed for %s", left)
+				}
+				mustRelease(t, lease)
+			})
+		})
+	}
+}
+
+// Another program uses the key of the line. A release that wants to wait again still gives the lock
+// back, and the next call of the process gets it.
+func TestTurnsReleaseWithAWrongLine(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		p := newParty(t)
+		lease := mustTry(t, p.lock)
+		local := waits(t.Context(), p.lock)
+		settled(300 * ms)
+		p.server.Set(lineKey, "something else", 0)
+		if err := lease.Release(t.Context()); err != nil {
+			t.Errorf("Release: %v", err)
+		}
+		mustRelease(t, must(t, "the local one", local))
+		settled(0)
+		wantKey(t, p.server, ordersKey, false)
+	})
+}
+
+// A fence is raised while the turn is released and passed on. No later turn has a smaller fence than an
+// earlier one.
+func TestTurnsRaiseFenceRacesWithRelease(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		p := newParty(t)
+		lease := mustAcquire(t, p.lock)
+		// The process gets fences in reserve with its first hold that it waited for.
+		next := waits(t.Context(), p.lock)
+		settled(300 * ms)
+		mustRelease(t, lease)
+		lease = must(t, "the first", next)
+		next = waits(t.Context(), p.lock)
+		settled(ms)
+		p.wire.breaks(on(slow(ms, ms), "raise"))
+		raised := goes(func() error { return lease.RaiseFence(t.Context(), lease.Fence()+1_000_000_000) })
+		settled(0)
+		mustRelease(t, lease)
+		later := must(t, "the second", next)
+		if err := <-raised; err == nil && later.Fence() <= lease.Fence() {
+			t.Errorf("fence %s after %s", later.Fence(), lease.Fence())
+		}
+		mustRelease(t, later)
+	})
+}
+
+// A process has one place in the line for all of its calls.
+func TestTurnsOnePlaceOfAProcess(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		p := newParty(t)
+		lease := mustTry(t, p.holder)
+		ends := many(t.Context(), 50, p.lock)
+		other := waits(t.Context(), p.another)
+		settled(5 * time.Second)
+		if n := len(p.server.Line(lineKey)); n != 2 {
+			t.Errorf("%d places in the line", n)
+		}
+		mustRelease(t, lease)
+		for _, end := range append(ends, other) {
+			go func() { mustRelease(t, arrives(t, "a call", end).lease) }()
+		}
+		settled(time.Second)
+		p.server.wantNothing(t)
+	})
+}
+
+// Calls with different options for one name share no hold: the value and the TTL on the server are
+// those of the current turn, and Extend does not affect the next turn.
+func TestTurnsOfDifferentKinds(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		p := newParty(t)
+		p.warm(t)
+		c := newClient(t, p.server.wire(), lockkeeper.Config{Label: "plain"})
+		locks := []*lockkeeper.Lock{
+			c.Mutex("orders"), c.Mutex("orders", lockkeeper.WithLabel("red")), c.Mutex("orders", lockkeeper.WithTTL(3*time.Second)),
+			c.Mutex("orders", lockkeeper.WithLabel("red"), lockkeeper.WithTTL(3*time.Second)),
+		}
+		labels, ttls := []string{"plain", "red", "plain", "red"}, []time.Duration{10 * time.Second, 10 * time.Second, 3 * time.Second, 3 * time.Second}
+		var ends []<-chan outcome
+		order := []int{0, 1, 2, 3, 2, 1, 0, 0, 3, 3, 1}
+		for _, i := range order {
+			ends = append(ends, waits(t.Context(), locks[i]))
+			settled(10 * ms)
+		}
+		last := ""
+		for i, end := range ends {
+			lease := arrives(t, fmt.Sprint("call ", i), end).lease
+			value, _ := p.server.Get(ordersKey)
+			if kind := order[i]; !strings.HasSuffix(value, ":"+labels[kind]) || p.server.TTL(ordersKey) > ttls[kind] {
+				t.Errorf("turn %d: %q for %s", i, value, p.server.TTL(ordersKey))
+			}
+			same := i > 0 && order[i] == order[i-1]
+			if passed := strings.HasPrefix(lease.Owner(), last+"."); i > 0 && passed != same {
+				t.Errorf("turn %d: owner %s after %s", i, lease.Owner(), last)
+			}
+			last = lease.Owner()
+			mustRelease(t, lease)
+			synctest.Wait()
+		}
+	})
+}
+
+func TestTurnsExtendDoesNotLeak(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		p := newParty(t)
+		lease := p.served(t)
+		next := waits(t.Context(), p.lock)
+		settled(ms)
+		if err := lease.Extend(t.Context(), time.Minute); err != nil {
+			t.Fatal(err)
+		}
+		if left := p.server.TTL(ordersKey); left != time.Minute {
+			t.Fatalf("extended to %s", left)
+		}
+		mustRelease(t, lease)
+		lease = must(t, "the next", next)
+		settled(5 * time.Second)
+		if left := p.server.TTL(ordersKey); left > 10*time.Second {
+			t.Errorf("the next has %s", left)
+		}
+		if left := time.Until(lease.Deadline()); left > belief {
+			t.Errorf("the next may rely on it for %s", left)
+		}
+		mustRelease(t, lease)
+	})
+}
+
+// A fence is raised in a turn: the next turn has a larger one, whether it was passed on or not.
+func TestTurnsAfterRaiseFence(t *testing.T) {
+	for _, before := range []int{0, 3} {
+		t.Run(fmt.Sprint("after ", before, " turns"), func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				p := newParty(t)
+				lease := p.served(t)
+				var leases []*lockkeeper.Lease
+				for i := range before + 4 {
+					leases = append(leases, lease)
+					if i == before {
+						seen := lease.Fence() + 1_000_000_000_000
+						if err := lease.RaiseFence(t.Context(), seen); err != nil || lease.Fence() <= seen {
+							t.Fatalf("fence %s, raised above %s: %v", lease.Fence(), seen, err)
+						}
+					}
+					next := waits(t.Context(), p.lock)
+					settled(ms)
+					mustRelease(t, lease)
+					lease = must(t, "the next", next)
+				}
+				mustRelease(t, lease)
+				leases = append(leases, lease, mustTry(t, p.another))
+				wantGrowing(t, leases)
+			})
+		})
+	}
+}
+
+// Close ends the calls in the line with ErrClosed, and the turn's context. Nothing of the client is
+// left on the server.
+func TestTurnsClose(t *testing.T) {
+	for _, holds := range []bool{true, false} {
+		t.Run(fmt.Sprint("the client holds the lock: ", holds), func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				p := newParty(t)
+				c, err := lockkeeper.New(p.server.wire(), lockkeeper.Config{Label: "closing"})
+				if err != nil {
+					t.Fatal(err)
+				}
+				lock := c.Mutex("orders")
+				holder := lock
+				if !holds {
+					holder = p.holder
+				}
+				lease := mustTry(t, holder)
+				ends := many(t.Context(), 20, lock)
+				settled(3 * time.Second)
+				other := waits(t.Context(), p.another)
+				settled(300 * ms)
+				closes(t, c)
+				for _, end := range ends {
+					wantErr(t, arrives(t, "a call", end).err, lockkeeper.ErrClosed)
+				}
+				if slices.Contains(p.server.labels(), "closing") {
+					t.Errorf("in the line are %v", p.server.labels())
+				}
+				if holds {
+					wantErr(t, lease.Err(), lockkeeper.ErrClosed)
+				} else {
+					mustRelease(t, lease)
+				}
+				mustRelease(t, must(t, "the other", other))
+				settled(time.Second)
+				p.server.wantNothing(t)
+			})
+		})
+	}
+}
+
+// A waiting call costs only its own goroutine, without one for a timer or a context.
+func TestTurnsNoGoroutinePerWaiter(t *testing.T) { // not parallel: it counts
+	synctest.Test(t, func(t *testing.T) {
+		p := newParty(t)
+		lease := mustTry(t, p.holder)
+		first := waits(t.Context(), p.lock)
+		settled(3 * time.Second)
+		before := runtime.NumGoroutine()
+		ends := many(t.Context(), 500, p.lock)
+		settled(3 * time.Second)
+		if n := runtime.NumGoroutine() - before; n > 502 {
+			t.Errorf("500 calls wait in %d goroutines", n)
+		}
+		mustRelease(t, lease)
+		for _, end := range append([]<-chan outcome{first}, ends...) {
+			mustRelease(t, arrives(t, "a call", end).lease)
+		}
+	})
+}
+
+// The client closes during a release that waits again for the next call. Nothing of the client is left
+// on the server.
+func TestTurnsCloseDuringARelease(t *testing.T) {
+	for name, other := range map[string]bool{"with another process": true, "alone": false} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				s := newServer()
+				w := s.wire()
+				c, err := lockkeeper.New(w, lockkeeper.Config{Label: "closing"})
+				if err != nil {
+					t.Fatal(err)
+				}
+				lease := mustTry(t, c.Mutex("orders"))
+				if other {
+					defer func(got <-chan outcome) {
+						mustRelease(t, must(t, "the other", got))
+						s.wantNothing(t)
+					}(waits(t.Context(), newClient(t, s.wire(), lockkeeper.Config{Label: "other"}).Mutex("orders")))
+				} else {
+					defer s.wantNothing(t)
+				}
+				settled(20 * ms)
+				local := waits(t.Context(), c.Mutex("orders", lockkeeper.WithLabel("x")))
+				settled(300 * ms)
+				w.breaks(on(slow(50*ms, 50*ms), "release"))
+				released := goes(func() error { return lease.Release(t.Context()) })
+				settled(10 * ms)
+				closes(t, c)
+				wantErr(t, (<-local).err, lockkeeper.ErrClosed)
+				if err := <-released; err != nil {
+					t.Error(err)
+				}
+				settled(0)
+			})
+		})
+	}
+}
+
+// A turn is lost when its longest hold ends. It frees only fences that no turn has used: the next
+// holder's fence is larger than that of the last turn.
+func TestTurnsLostLeaseKeepsItsFences(t *testing.T) {
+	for name, givesBack := range map[string]func(*testing.T, *party, *lockkeeper.Lease){
+		"the release": func(t *testing.T, _ *party, lost *lockkeeper.Lease) {
+			wantErr(t, lost.Release(t.Context()), lockkeeper.ErrLost)
+		},
+		"the message of its hand-off, which comes late": func(t *testing.T, p *party, lost *lockkeeper.Lease) {
+			value, _ := p.server.Get(ordersKey)
+			part := strings.Split(value, ":") // lk1:OWNER:FENCE:SINCE:LABEL
+			id, _, _ := strings.Cut(lost.Owner(), ".")
+			p.server.Publish(wakeOfAll+id, "g:"+strings.Join(part[:4], ":")+":1:"+ordersKey)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				p := newParty(t)
+				ahead := mustTry(t, p.holder)
+				if err := ahead.RaiseFence(t.Context(), lockkeeper.Fence(time.Now().Add(time.Hour).UnixMicro())); err != nil {
+					t.Fatal(err)
+				}
+				mustRelease(t, ahead) // now the counter decides, not the clock
+				lease := mustTry(t, p.holder)
+				var local []<-chan outcome
+				for range 4 {
+					local = append(local, waits(t.Context(), p.lock))
+					settled(ms)
+				}
+				other := waits(t.Context(), p.another)
+				settled(ms)
+				mustRelease(t, lease)
+				for _, turn := range local[:3] {
+					lease = must(t, "the turn", turn)
+					mustRelease(t, lease)
+				}
+				lease = must(t, "the last turn", local[3])
+				p.wire.breaks(on(hangs, "renew"))
+				<-lease.Done()
+				last := lease.Fence()
+				p.wire.breaks(nil)
+				givesBack(t, p, lease)
+				next := arrives(t, "the other", other).lease
+				if next.Fence() <= last {
+					t.Errorf("fence %s after %s", next.Fence(), last)
+				}
+				mustRelease(t, next)
+			})
+		})
 	}
 }

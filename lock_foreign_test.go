@@ -160,29 +160,3 @@ func TestBreakLeavesForeignValuesAlone(t *testing.T) {
 		}
 	})
 }
-
-// List includes locks of plain clients, but no counters or lines.
-func TestListOnARealServer(t *testing.T) {
-	withRedis(t, func(t *testing.T, s *real) {
-		c := newClient(t, s.conn, lockkeeper.Config{TTL: time.Hour})
-		for i := range 250 {
-			mustTry(t, c.Mutex(fmt.Sprint("job:", i)))
-		}
-		s.Do(t, "SET", "lockkeeper:job:plain", "x", "PX", "60000")
-		s.Do(t, "SET", "job:other prefix", "x")
-		mustTry(t, c.Mutex("else"))
-		found := make(map[string]lockkeeper.State)
-		for state, err := range c.List(t.Context(), "job:*") {
-			if err != nil {
-				t.Fatal(err)
-			}
-			if _, twice := found[state.Name]; twice || !state.Held {
-				t.Errorf("a lock is listed twice, or not held: %+v", state)
-			}
-			found[state.Name] = state
-		}
-		if len(found) != 251 || !found["job:plain"].Holder.Foreign || found["job:17"].Holder.Foreign {
-			t.Errorf("%d are listed: %+v", len(found), found["job:plain"])
-		}
-	})
-}

@@ -251,3 +251,23 @@ func TestWaitForTheOwnLeaseWarnsWithoutALogger(t *testing.T) { // not parallel: 
 		}
 	})
 }
+
+// If a caller waits for a lock that it holds itself, the error names it as the holder.
+func TestNestedAcquireIsHeld(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c := newClient(t, newServer().wire(), lockkeeper.Config{Label: "me"})
+		for _, get := range []func(context.Context) (*lockkeeper.Lease, error){c.Mutex("orders").Try, c.Mutex("orders").Acquire} {
+			lease, err := get(t.Context())
+			if err != nil {
+				t.Fatal(err)
+			}
+			_, err = c.Mutex("orders", lockkeeper.WithMaxWait(time.Second)).Acquire(t.Context())
+			wantErr(t, err, lockkeeper.ErrHeld, context.DeadlineExceeded)
+			wantNotErr(t, err, lockkeeper.ErrUnavailable)
+			if held := err.(*lockkeeper.HeldError); held.Holder.Label != "me" || held.Holder.Fence != lease.Fence() || held.Holder.Owner != lease.Owner() {
+				t.Errorf("the error names the holder %+v", held.Holder)
+			}
+			mustRelease(t, lease)
+		}
+	})
+}

@@ -3,6 +3,8 @@ package lockkeeper_test
 import (
 	"context"
 	"errors"
+	"fmt"
+	"runtime"
 	"strconv"
 	"strings"
 	"testing"
@@ -126,28 +128,6 @@ func TestOneOfManyIsLost(t *testing.T) {
 	})
 }
 
-// A lost lease never comes back, not even if the server still has the key.
-func TestLostLeaseStaysLost(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		h := holds(t)
-		h.wire.breaks(hangs)
-		h.wantLostAfter(t, belief)
-		h.wire.breaks(nil)
-		wantErr(t, h.lease.Extend(t.Context(), time.Minute), lockkeeper.ErrLost)
-		wantErr(t, h.lease.RaiseFence(t.Context(), h.lease.Fence()), lockkeeper.ErrLost)
-		n := h.wire.sent("")
-		time.Sleep(time.Minute)
-		wantErr(t, h.lease.Err(), lockkeeper.ErrLost)
-		if h.wire.sent("") != n {
-			t.Error("the client sent a request for a lost lease")
-		}
-		next := mustTry(t, h.client.Mutex("orders"))
-		if next.Owner() == h.lease.Owner() || next.Fence() <= h.lease.Fence() {
-			t.Errorf("the next hold has owner %s, fence %s", next.Owner(), next.Fence())
-		}
-	})
-}
-
 func TestExtend(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		h := holds(t)
@@ -250,91 +230,98 @@ func TestExtendBesideTheKeeper(t *testing.T) {
 	}
 }
 
-func TestRaiseFence(t *testing.T) {
+func TestRenewalCountsFromSending(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		h := holds(t)
-		before := h.lease.Fence()
-		if err := h.lease.RaiseFence(t.Context(), before+1_000_000_000); err != nil {
+		h.wire.breaks(once(slow(500*ms, time.Second)))
+		renewal := h.start.Add(lockkeeper.DefaultTTL / 3)
+		time.Sleep(time.Until(renewal.Add(1600 * ms)))
+		if want := renewal.Add(belief); !h.lease.Deadline().Equal(want) {
+			t.Errorf("deadline is %s after the renewal was sent, want %s", h.lease.Deadline().Sub(renewal), belief)
+		}
+	})
+}
+
+func TestRenewedForAsLongAsItRuns(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		h := holds(t)
+		const hour = time.Hour
+		time.Sleep(hour)
+		if err := h.lease.Err(); err != nil {
 			t.Fatal(err)
 		}
-		if got := h.lease.Fence(); got != before+1_000_000_001 {
-			t.Errorf("fence %s after %s", got, before)
+		if left := h.server.TTL("lockkeeper:orders"); left < 6600*ms {
+			t.Errorf("%s are left of the key", left)
 		}
-		state, err := h.client.Inspect(t.Context(), "orders")
-		if err != nil || state.Holder.Fence != h.lease.Fence() || state.Holder.Owner != h.lease.Owner() {
-			t.Errorf("the server says %+v, %v", state, err)
-		}
-		if left := h.server.TTL("lockkeeper:orders"); left != lockkeeper.DefaultTTL {
-			t.Errorf("raising changed the time left to %s", left)
+		if n := h.wire.sent("renew"); n < 1070 || n > 1080 { // a third of 10 s
+			t.Errorf("%d renewals in an hour, want 1080", n)
 		}
 		mustRelease(t, h.lease)
-		if next := mustTry(t, h.client.Mutex("orders")); next.Fence() != before+1_000_000_002 {
-			t.Errorf("the next fence is %s", next.Fence())
+		n := h.wire.sent("renew")
+		time.Sleep(hour)
+		if h.wire.sent("renew") != n {
+			t.Error("renewed after the release")
 		}
 	})
 }
 
-// Two raises run at once. Whichever answer comes last, the larger fence stays.
-func TestRaiseFenceTwiceAtOnce(t *testing.T) {
+// A thousand leases need no goroutine each, and few requests. No other test runs beside this one.
+func TestManyLeasesAreCheap(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newServer().wire()
+		c := newClient(t, w, lockkeeper.Config{})
+		before := runtime.NumGoroutine()
+		leases := make([]*lockkeeper.Lease, 1000)
+		for i := range leases {
+			leases[i] = mustTry(t, c.Mutex(fmt.Sprint(i)))
+		}
+		if grown := runtime.NumGoroutine() - before; grown >= 5 {
+			t.Errorf("%d more goroutines", grown)
+		}
+		n := w.sent("renew")
+		time.Sleep(time.Minute)
+		// 18 rounds of 8 requests with up to 128 leases each.
+		if n = w.sent("renew") - n; n > 160 {
+			t.Errorf("%d renewals in a minute", n)
+		}
+		for _, lease := range leases {
+			if err := lease.Err(); err != nil {
+				t.Fatal(err)
+			}
+		}
+		n = w.sent("release")
+		closes(t, c)
+		if n = w.sent("release") - n; n != 1000 {
+			t.Errorf("%d releases at Close", n)
+		}
+	})
+}
+
+func TestBadTTLOfExtend(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		h := holds(t)
-		seen := h.lease.Fence()
-		h.wire.breaks(once(slow(0, time.Second))) // the first answer is late
-		first := goes(func() error { return h.lease.RaiseFence(t.Context(), seen) })
-		synctest.Wait()
-		if err := h.lease.RaiseFence(t.Context(), seen+10); err != nil {
-			t.Fatal(err)
+		n := h.wire.sent("")
+		for _, ttl := range []time.Duration{0, -time.Second, 9 * ms} {
+			wantErr(t, h.lease.Extend(t.Context(), ttl), lockkeeper.ErrInvalid)
 		}
-		if err := <-first; err != nil {
-			t.Fatal(err)
-		}
-		state, err := h.client.Inspect(t.Context(), "orders")
-		if err != nil || h.lease.Fence() != state.Holder.Fence || h.lease.Fence() <= seen+10 {
-			t.Errorf("the lease has fence %s, the server %s (%v)", h.lease.Fence(), state.Holder.Fence, err)
+		if h.wire.sent("") != n || h.lease.Err() != nil {
+			t.Error("the client sent a request, or the lease has ended")
 		}
 	})
 }
 
-func TestRaiseFenceFails(t *testing.T) {
+func TestLongLeaseIsRenewedSoonAfterAnOutage(t *testing.T) {
 	bubble(t, func(t *testing.T) {
-		h := holds(t)
-		fence := h.lease.Fence()
-		h.wire.breaks(answers(nil, false))
-		wantErr(t, h.lease.RaiseFence(t.Context(), fence), lockkeeper.ErrUnavailable)
-		h.wire.breaks(hangs)
-		ctx, cancel := context.WithTimeout(t.Context(), 50*ms)
-		defer cancel()
-		wantErr(t, h.lease.RaiseFence(ctx, fence), lockkeeper.ErrUnavailable, context.DeadlineExceeded)
-		wantTook(t, h.start, 50*ms)
-		wantErr(t, h.lease.RaiseFence(ctx, fence), context.DeadlineExceeded)
-		if h.lease.Err() != nil || h.lease.Fence() != fence {
-			t.Errorf("the lease has ended: %v", h.lease.Err())
+		for _, outage := range []fault{hangs, fails(errNetwork)} {
+			h := holds(t, lockkeeper.WithTTL(longTTL))
+			before := h.lease.Deadline()
+			h.wire.breaks(outage)
+			time.Sleep(longTTL/3 + 3*time.Minute)
+			h.wire.breaks(nil)
+			settled(10 * time.Second)
+			if !h.lease.Deadline().After(before) {
+				t.Error("the lease was not renewed")
+			}
 		}
-		h.wire.breaks(nil)
-		h.server.Del("lockkeeper:orders")
-		wantErr(t, h.lease.RaiseFence(t.Context(), fence), lockkeeper.ErrLost)
-		wantErr(t, h.lease.Err(), lockkeeper.ErrLost)
 	})
-}
-
-// A counter that no script wrote counts as lost, and does not break the lock.
-func TestBrokenCounterHeals(t *testing.T) {
-	for _, counter := range []string{"99999999999999999999", "9223372036854775807", "9007199254740993", "nonsense", ""} {
-		t.Run(counter, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
-				s := newServer()
-				c := newClient(t, s.wire(), lockkeeper.Config{})
-				s.Set("{lockkeeper:orders}:lk-fence", counter, time.Hour)
-				var last lockkeeper.Fence
-				for range 3 {
-					lease := mustTry(t, c.Mutex("orders"))
-					if lease.Fence() <= last {
-						t.Errorf("fence %s after %s", lease.Fence(), last)
-					}
-					last = lease.Fence()
-					mustRelease(t, lease)
-				}
-			})
-		})
-	}
 }

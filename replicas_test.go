@@ -3,6 +3,7 @@ package lockkeeper_test
 import (
 	"context"
 	"errors"
+	"fmt"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -78,5 +79,186 @@ func TestReplicasThatCanNotBeAskedFor(t *testing.T) {
 		if _, err := lock.Try(t.Context()); !errors.Is(err, lockkeeper.ErrInvalid) || !strings.Contains(err.Error(), reason) {
 			t.Errorf("%v, want %q", err, reason)
 		}
+	}
+}
+
+// absentReplicas is a server whose replicas come back at a certain time.
+type absentReplicas struct {
+	*wire
+	back time.Time
+}
+
+func (s absentReplicas) EvalWait(ctx context.Context, src string, keys, args []string, replicas int, timeout time.Duration) (any, int, error) {
+	reply, err := s.Eval(ctx, src, keys, args)
+	select {
+	case <-time.After(time.Until(s.back)):
+		return reply, replicas, err
+	case <-time.After(timeout):
+		return reply, 0, err
+	case <-ctx.Done():
+		return nil, 0, ctx.Err()
+	}
+}
+
+func awayFor(d time.Duration) absentReplicas {
+	return absentReplicas{newServer().wire(), time.Now().Add(d)}
+}
+
+func TestWaitsOutlastAbsentReplicas(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		start := time.Now()
+		election := newClient(t, awayFor(5*time.Second), lockkeeper.Config{}).Election("orders", lockkeeper.WithReplicas(1))
+		if err := election.Run(t.Context(), doNothing); err != nil {
+			t.Error(err)
+		}
+		wantTook(t, start, 5*time.Second)
+		mustAcquire(t, newClient(t, awayFor(5*time.Second), lockkeeper.Config{Replicas: 1}).Mutex("orders"))
+		wantTook(t, start, 10*time.Second)
+	})
+}
+
+func TestWaitForReplicasEndsWithItsContext(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		s := awayFor(time.Hour)
+		s.breaks(on(hangs, "release"))
+		ctx, cancel := context.WithCancel(t.Context())
+		time.AfterFunc(300*ms, cancel)
+		start := time.Now()
+		_, err := newClient(t, s, lockkeeper.Config{}).Mutex("orders", lockkeeper.WithReplicas(1)).Acquire(ctx)
+		wantErr(t, err, context.Canceled, lockkeeper.ErrUnavailable)
+		wantTook(t, start, 300*ms)
+		settled(time.Minute)
+	})
+}
+
+func TestMaxHoldBeginsWhenTheReplicasHaveTheLock(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c := newClient(t, awayFor(500*ms), lockkeeper.Config{})
+		lease, start := mustAcquire(t, c.Mutex("orders", lockkeeper.WithReplicas(1), lockkeeper.WithMaxHold(100*ms))), time.Now()
+		<-lease.Done()
+		wantTook(t, start, 100*ms)
+	})
+}
+
+func TestInvalidSettingsForReplicas(t *testing.T) {
+	for _, cfg := range []lockkeeper.Config{
+		{Replicas: -1},
+		{Sentinel: &lockkeeper.Sentinel{Name: "m"}},
+		{Sentinel: &lockkeeper.Sentinel{Addrs: []string{"127.0.0.1:1"}}},
+		{Sentinel: &lockkeeper.Sentinel{Name: "m", Addrs: []string{"127.0.0.1"}}},
+	} {
+		_, err := lockkeeper.New(lockkeepertest.NewMemory(), cfg)
+		wantErr(t, err, lockkeeper.ErrInvalid)
+	}
+}
+
+// twoReplicas is a server with two replicas. Like Redis, it answers WAIT a little after the timeout.
+type twoReplicas struct{ *lockkeepertest.Memory }
+
+func (twoReplicas) EvalWait(ctx context.Context, _ string, _, _ []string, _ int, timeout time.Duration) (any, int, error) {
+	select {
+	case <-time.After(timeout + 100*time.Millisecond):
+		return int64(1), 2, nil
+	case <-ctx.Done():
+		return nil, 0, ctx.Err()
+	}
+}
+
+// silentReplicas is a server that runs each write, and whose replicas confirm none.
+type silentReplicas struct{ *wire }
+
+func (s silentReplicas) EvalWait(ctx context.Context, src string, keys, args []string, _ int, timeout time.Duration) (any, int, error) {
+	reply, err := s.Eval(ctx, src, keys, args)
+	time.Sleep(timeout)
+	return reply, 0, err
+}
+
+func TestWaitBehindUnconfirmedGrantsNamesTheReplicas(t *testing.T) {
+	for _, slots := range []int{0, 1, 4} {
+		for _, wait := range []time.Duration{300 * ms, 2 * time.Second} {
+			t.Run(fmt.Sprint(slots, " slots, ", wait), func(t *testing.T) {
+				bubble(t, func(t *testing.T) {
+					s := newServer()
+					c := newClient(t, silentReplicas{s.wire()}, lockkeeper.Config{Replicas: 1})
+					lock := mutexOrSemaphore(c, slots, lockkeeper.WithMaxWait(wait))
+					var waiters []<-chan outcome
+					for range 100 {
+						waiters = append(waiters, waits(t.Context(), lock))
+						time.Sleep(23 * ms)
+					}
+					for i, waiter := range waiters {
+						if err := (<-waiter).err; !errors.Is(err, lockkeeper.ErrUnavailable) || !strings.Contains(err.Error(), "replicas") {
+							t.Errorf("call %d: %v", i, err)
+						}
+					}
+
+					// A real holder counts, although the replicas have just cost a grant.
+					first := waits(t.Context(), lock)
+					settled(100 * ms)
+					other := linesUp(t.Context(), s.client(t).Mutex("orders"))
+					linesUp(t.Context(), mutexOrSemaphore(c, slots, lockkeeper.WithMaxWait(time.Minute)))
+					<-first
+					settled(ms)
+					_, err := mutexOrSemaphore(c, slots, lockkeeper.WithMaxWait(50*ms)).Acquire(t.Context())
+					wantErr(t, err, lockkeeper.ErrHeld)
+					mustRelease(t, must(t, "the other process", other))
+					settled(2 * time.Minute)
+				})
+			})
+		}
+	}
+}
+
+func TestEndOfAWaitNamesTheMissingReplicas(t *testing.T) {
+	for wait := 4 * time.Second; wait < 5*time.Second; wait += 70 * time.Millisecond {
+		synctest.Test(t, func(t *testing.T) {
+			ctx, cancel := context.WithTimeout(t.Context(), wait)
+			defer cancel()
+			_, err := newClient(t, twoReplicas{lockkeepertest.NewMemory()}, lockkeeper.Config{Replicas: 3}).Mutex("a").Acquire(ctx)
+			if !errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), "2 of 3 replicas") {
+				t.Errorf("after %s: %v", wait, err)
+			}
+		})
+	}
+}
+
+// busyReplicas is a server whose replicas confirm each write after 30 ms.
+type busyReplicas struct{ *wire }
+
+func (s busyReplicas) EvalWait(ctx context.Context, src string, keys, args []string, replicas int, timeout time.Duration) (any, int, error) {
+	reply, err := s.Eval(ctx, src, keys, args)
+	time.Sleep(min(timeout, 30*ms))
+	if timeout < 30*ms {
+		replicas = 0
+	}
+	return reply, replicas, err
+}
+
+// The grant comes so late that the replicas get only a few milliseconds.
+func TestLateGrantDoesNotBlameTheReplicas(t *testing.T) {
+	limit := lockkeeper.WithMaxWait(time.Second)
+	for name, lockOf := range map[string]func(*lockkeeper.Client) *lockkeeper.Lock{
+		"Config.Replicas": func(c *lockkeeper.Client) *lockkeeper.Lock { return c.Mutex("a", limit) },
+		"WithReplicas":    func(c *lockkeeper.Client) *lockkeeper.Lock { return c.Mutex("a", limit, lockkeeper.WithReplicas(1)) },
+		"the next lock of All": func(c *lockkeeper.Client) *lockkeeper.Lock {
+			return c.All(c.Mutex("a", limit, lockkeeper.WithReplicas(0)), c.Mutex("b", lockkeeper.WithReplicas(1)))
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				s := newServer()
+				holder := mustTry(t, s.client(t).Mutex("a"))
+				c := newClient(t, busyReplicas{s.wire()}, lockkeeper.Config{Replicas: 1})
+				start := time.Now()
+				waiter := waits(t.Context(), lockOf(c))
+				time.Sleep(980 * ms)
+				mustRelease(t, holder)
+				err := (<-waiter).err
+				wantErr(t, err, lockkeeper.ErrHeld, context.DeadlineExceeded)
+				wantNotErr(t, err, lockkeeper.ErrUnavailable)
+				wantTook(t, start, time.Second)
+				settled(time.Minute)
+			})
+		})
 	}
 }

@@ -669,29 +669,6 @@ func TestSharersLeaveForeignKeysAlone(t *testing.T) {
 	})
 }
 
-func TestPauseHoldsSharersAndTicketsBack(t *testing.T) {
-	withRedis(t, func(t *testing.T, s *real) {
-		unpaused := newClient(t, s.conn, lockkeeper.Config{TTL: time.Minute})
-		fill(t, unpaused.Semaphore("orders", 3), 2)
-		ticket, err := mustTry(t, unpaused.Mutex("job")).Pass(t.Context(), time.Minute)
-		if err != nil {
-			t.Fatal(err)
-		}
-		c := s.pausing(t)
-		wantPaused(t, c.Shared("free"))
-		wantPaused(t, c.Semaphore("orders", 3))
-		_, err = c.Adopt(t.Context(), ticket)
-		wantErr(t, err, lockkeeper.ErrHeld)
-		lease := s.endPause(t, waits(t.Context(), c.Semaphore("orders", 3)))
-		_, err = lease.Pass(t.Context(), 2*pause)
-		wantErr(t, err, lockkeeper.ErrInvalid)
-		mustRelease(t, lease)
-		if _, err = c.Adopt(t.Context(), ticket); err != nil {
-			t.Error(err)
-		}
-	})
-}
-
 // Whichever right goes missing between two requests, no slot is given out twice.
 func TestErrorHalfWayGivesNoSlotTwice(t *testing.T) {
 	withRedis(t, func(t *testing.T, s *real) {

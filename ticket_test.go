@@ -283,3 +283,19 @@ func TestFailedAdoptLeavesTheTicketValid(t *testing.T) {
 		})
 	}
 }
+
+func TestMaxHoldOfAPassedLockEndsOnTime(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		p := newParty(t)
+		first, c := mustTry(t, p.holder), newClient(t, p.server.wire(), lockkeeper.Config{})
+		second := waits(t.Context(), c.Mutex("orders"))
+		settled(ms)
+		third := waits(t.Context(), c.Mutex("orders", lockkeeper.WithMaxHold(10*ms)))
+		settled(ms)
+		mustRelease(t, first)
+		mustRelease(t, must(t, "the second", second))
+		start := time.Now()
+		<-must(t, "the third", third).Done()
+		wantTook(t, start, 10*ms)
+	})
+}

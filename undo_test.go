@@ -2,14 +2,19 @@ package lockkeeper_test
 
 import (
 	"context"
+	"fmt"
+	"log/slog"
+	"net"
+	"runtime"
+	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/lockkeeper/lockkeeper"
 )
-
-const ordersKey = "lockkeeper:orders"
 
 // The reply to an acquire is lost, so its outcome is unknown: the client gives the lock back.
 func TestLostAcquireReplyIsUndone(t *testing.T) {
@@ -137,53 +142,6 @@ func TestLostRequestWithoutBound(t *testing.T) {
 	})
 }
 
-// The server's clock jumps: after a long jump, the server refuses an acquire once, and the client asks again with
-// the right time.
-func TestServerClockSteps(t *testing.T) {
-	for step, requests := range map[time.Duration]int{time.Hour: 2, 2 * time.Second: 1, -time.Hour: 1} {
-		t.Run(step.String(), func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
-				s := newServer()
-				w := s.wire()
-				c := newClient(t, w, lockkeeper.Config{})
-				first := mustTry(t, c.Mutex("orders"))
-				mustRelease(t, first)
-				s.StepClock(step)
-				n := w.sent("acquire")
-				second := mustTry(t, c.Mutex("orders"))
-				if second.Fence() <= first.Fence() {
-					t.Errorf("fence %s after %s", second.Fence(), first.Fence())
-				}
-				if n = w.sent("acquire") - n; n != requests {
-					t.Errorf("%d requests, want %d", n, requests)
-				}
-				mustRelease(t, second)
-			})
-		})
-	}
-}
-
-// If the server's clock never fits, the client stops asking.
-func TestServerClockRunsAway(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		s := newServer()
-		w := s.wire()
-		c := newClient(t, w, lockkeeper.Config{})
-		mustRelease(t, mustTry(t, c.Mutex("orders")))
-		w.breaks(on(func(_ context.Context, _ call, run func() (any, error)) (any, error) {
-			s.StepClock(time.Hour)
-			return run()
-		}, "acquire"))
-		n := w.sent("acquire")
-		_, err := c.Mutex("orders").Try(t.Context())
-		wantErr(t, err, lockkeeper.ErrUnavailable)
-		if n = w.sent("acquire") - n; n != 4 {
-			t.Errorf("%d requests, want 4", n)
-		}
-		wantKey(t, s, ordersKey, false)
-	})
-}
-
 // If an error proves that the server did nothing, no undo is needed.
 func TestNoUndoWithoutEffect(t *testing.T) {
 	bubble(t, func(t *testing.T) {
@@ -208,179 +166,132 @@ func TestNoUndoWithoutEffect(t *testing.T) {
 	})
 }
 
-// The client gives back the lock after a malformed grant.
-func TestOddGrants(t *testing.T) {
-	for name, odd := range map[string]any{
-		"nil": nil, "zero": int64(0), "string": "x", "number": int64(5), "short": []any{"5"}, "no digits": []any{"x", "5"},
-		"long": []any{"held", "x"}, "six": []any{"held", "x", int64(1), "5", "6", "7"}, "nil fence": []any{nil, "5"},
-	} {
-		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
-				s := newServer()
-				w := s.wire()
-				c := newClient(t, w, lockkeeper.Config{})
-				w.breaks(on(answers(odd, true), "acquire"))
-				_, err := c.Mutex("orders").Acquire(t.Context())
-				wantErr(t, err, lockkeeper.ErrUnavailable)
-				synctest.Wait()
-				wantKey(t, s, ordersKey, false)
-			})
-		})
+func TestUndoEndsLongBeforeALongTTL(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		for _, later := range []fault{answers([]any{"1"}, false), fails(replies("NOPERM x"))} {
+			w := newServer().wire()
+			w.breaks(hangs)
+			tryMany(newClient(t, w, lockkeeper.Config{TTL: longTTL}), 1)
+			w.breaks(later)
+			time.Sleep(3 * time.Minute)
+			before := w.sent("")
+			time.Sleep(time.Minute)
+			if n := w.sent("") - before; n > 0 {
+				t.Errorf("%d requests in the fourth minute", n)
+			}
+		}
+	})
+}
+
+// counted is a fault that also notes how many requests it has at a time.
+func counted(f fault, peak *atomic.Int32) fault {
+	var now atomic.Int32
+	return func(ctx context.Context, c call, run func() (any, error)) (any, error) {
+		peak.Store(max(peak.Load(), now.Add(1)))
+		defer now.Add(-1)
+		return f(ctx, c, run)
 	}
 }
 
-// If a driver sends a request twice, both replies have the same grant.
-func TestAcquireIsIdempotent(t *testing.T) {
+// tryMany asks for n free locks at once, and waits for the calls.
+func tryMany(c *lockkeeper.Client, n int) {
+	ctx, cancel := context.WithTimeout(context.Background(), 100*ms)
+	defer cancel()
+	var calls sync.WaitGroup
+	for i := range n {
+		calls.Go(func() { _, _ = c.Mutex(fmt.Sprint("order:", i)).Try(ctx) })
+	}
+	calls.Wait()
+}
+
+func TestUndosAskOneAtATimeAndCatchUp(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		s := newServer()
 		w := s.wire()
 		c := newClient(t, w, lockkeeper.Config{})
-		w.breaks(on(func(_ context.Context, _ call, run func() (any, error)) (any, error) {
-			_, _ = run()
-			return run()
-		}, "acquire"))
-		lease := mustTry(t, c.Mutex("orders"))
-		value, _ := s.Get(ordersKey)
-		if held := wantHeld(t, c.Mutex("orders")); held.Holder.Fence != lease.Fence() || held.Holder.Owner != lease.Owner() {
-			t.Errorf("the value is %q, the lease has fence %s", value, lease.Fence())
+		mustRelease(t, mustTry(t, c.Mutex("first")))
+		w.breaks(func(ctx context.Context, c call, run func() (any, error)) (any, error) {
+			if c.Script == "acquire" {
+				return losesReplies(ctx, c, run)
+			}
+			return hangs(ctx, c, run)
+		})
+		before := w.sent("release")
+		tryMany(c, 300)
+		time.Sleep(3 * time.Second)
+		if n := w.sent("release") - before; n > 3 {
+			t.Errorf("%d undos were sent in 3 s of silence", n)
 		}
-		mustRelease(t, lease)
+		wantKey(t, s, "lockkeeper:order:7", true)
+		w.breaks(nil)
+		time.Sleep(time.Second)
+		for i := range 300 {
+			wantKey(t, s, fmt.Sprint("lockkeeper:order:", i), false)
+		}
 	})
 }
 
-// A wait is cancelled while its request is on its way. It returns at once, and a lock that the request
-// takes is given back.
-func TestCancelWhileARequestIsOut(t *testing.T) {
+func TestUnsentRequestNeedsNoUndo(t *testing.T) {
 	bubble(t, func(t *testing.T) {
-		s := newServer()
-		holder := newClient(t, s.wire(), lockkeeper.Config{})
-		w := s.wire()
+		w := newServer().wire()
 		c := newClient(t, w, lockkeeper.Config{})
-		mustTry(t, holder.Mutex("orders"))
-		ctx, cancel := context.WithCancel(t.Context())
-		result := goes(func() error { _, err := c.Mutex("orders").Acquire(ctx); return err })
+		w.breaks(fails(&net.OpError{Op: "dial", Err: errNetwork}))
+		wait := lockkeeper.WithMaxWait(time.Second)
+		for _, lock := range []*lockkeeper.Lock{c.Mutex("a", wait), c.Semaphore("b", 2, wait), c.All(c.Mutex("{c}1", wait), c.Mutex("{c}2"))} {
+			_, err := lock.Try(t.Context())
+			wantErr(t, err, lockkeeper.ErrUnavailable)
+			_, err = lock.Acquire(t.Context())
+			wantErr(t, err, lockkeeper.ErrUnavailable, errNetwork)
+		}
+		sent := w.sent("")
+		w.breaks(nil)
+		time.Sleep(time.Minute)
+		if undos := w.sent("release") + w.sent("unshare"); undos > 0 || w.sent("") != sent {
+			t.Errorf("%d undos, and %d requests after the calls", undos, w.sent("")-sent)
+		}
+	})
+}
+
+// It does not run beside other tests, because it counts the goroutines of the process.
+func TestUndosThatDoNotFitAreCounted(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w, log := newServer().wire(), new(logBuffer)
+		c := newClient(t, w, lockkeeper.Config{Logger: slog.New(slog.NewTextHandler(log, nil))})
+		w.breaks(hangs)
+		before := runtime.NumGoroutine()
+		tryMany(c, 10_004)
+		time.Sleep(time.Second)
+		tryMany(c, 1)
+		if !strings.Contains(log.String(), "the TTL frees the locks that they may have taken\" total=5") {
+			t.Errorf("the log is %q", log)
+		}
 		synctest.Wait()
-		w.breaks(on(slow(time.Second, time.Second), "acquire"))
-		s.Del(ordersKey)
-		s.BreakSubscriptions()
-		time.Sleep(400 * ms) // the waiter asks
-		start := time.Now()
-		cancel()
-		err := <-result
-		wantTook(t, start, 0)
-		wantErr(t, err, context.Canceled, lockkeeper.ErrHeld)
-		time.Sleep(700 * ms)
-		wantKey(t, s, ordersKey, true) // the request ran after its caller had returned
-		time.Sleep(500 * ms)
-		wantKey(t, s, ordersKey, false)
+		if n := runtime.NumGoroutine() - before; n > 100 {
+			t.Errorf("the undos have %d goroutines", n)
+		}
 	})
 }
 
-// The undo of a cancelled request runs before the request, and neither has a time limit. When the
-// request is answered after all, its lock is given back at once.
-func TestOvertakenRequest(t *testing.T) {
+// A wait is cancelled while its request is on its way, and the request is answered soon after: the undo
+// ends at once.
+func TestUndoEndsWithTheAnswer(t *testing.T) {
 	bubble(t, func(t *testing.T) {
-		s := newServer()
-		w := s.wire()
-		c := newClient(t, w, lockkeeper.Config{})
-		w.breaks(fails(errNetwork))
+		p := newParty(t)
+		mustTry(t, p.holder)
+		c := newClient(t, p.wire, lockkeeper.Config{})
 		ctx, cancel := context.WithCancel(t.Context())
 		result := waits(ctx, c.Mutex("orders"))
-		time.Sleep(5 * ms)
-		w.breaks(on(slow(2900*ms, 0), "acquire")) // the second request, after a pause
-		time.Sleep(100 * ms)
+		settled(300 * ms)
+		p.wire.breaks(on(slow(100*ms, 100*ms), "acquire"))
+		p.server.BreakSubscriptions() // the waiter asks
+		settled(50 * ms)
 		cancel()
 		wantErr(t, (<-result).err, context.Canceled)
-		time.Sleep(2700 * ms)
-		wantKey(t, s, ordersKey, false)
-		for range 200 { // the request runs during these
-			time.Sleep(ms)
-			synctest.Wait()
-			wantKey(t, s, ordersKey, false)
-		}
-		wantKey(t, s, "{lockkeeper:orders}:lk-fence", true) // the request has run
-	})
-}
-
-// While the server is down, a waiter collects the undos instead of sending them again and again.
-func TestNoStormWhileRedisIsDown(t *testing.T) {
-	for name, f := range map[string]fault{"refuses": fails(errNetwork), "hangs": hangs, "full": fails(replies("ERR max number of clients reached"))} {
-		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
-				w := newServer().wire()
-				c := newClient(t, w, lockkeeper.Config{})
-				mustRelease(t, mustTry(t, c.Mutex("orders")))
-				w.breaks(f)
-				n := w.sent("")
-				result := goes(func() error { _, err := c.Mutex("orders").Acquire(t.Context()); return err })
-				time.Sleep(10 * time.Minute)
-				if n = w.sent("") - n; n > 650 || n < 100 {
-					t.Errorf("%d requests in 10 minutes", n)
-				}
-				w.breaks(nil)
-				start := time.Now()
-				if err := <-result; err != nil {
-					t.Error(err)
-				}
-				if took := time.Since(start); took > 5*time.Second {
-					t.Errorf("it took %s once the server answered", took)
-				}
-			})
-		})
-	}
-}
-
-// ... and then undoes them: its own lost grant does not keep it waiting.
-func TestLostReplyOfAWaiter(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		s := newServer()
-		w := s.wire()
-		c := newClient(t, w, lockkeeper.Config{})
-		w.breaks(once(losesReplies))
+		settled(200 * ms) // the request has run, after the first undo, and is answered
+		wantKey(t, p.server, lineKey, false)
 		start := time.Now()
-		lease := mustAcquire(t, c.Mutex("orders"))
-		if took := time.Since(start); took > 800*ms { // 500 for the lost reply
-			t.Errorf("it took %s", took)
-		}
-		mustRelease(t, lease)
-		wantKey(t, s, ordersKey, false)
-	})
-}
-
-// Try asks again, too, and gets the lock that it has already taken.
-func TestLostReplyOfATry(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		s := newServer()
-		w := s.wire()
-		c := newClient(t, w, lockkeeper.Config{})
-		w.breaks(once(losesReplies))
-		start := time.Now()
-		lease := mustTry(t, c.Mutex("orders"))
-		wantTook(t, start, 500*ms)
-		mustRelease(t, lease)
-		wantKey(t, s, ordersKey, false)
-		w.breaks(hangs)
-		_, err := c.Mutex("orders").Try(t.Context())
-		wantErr(t, err, lockkeeper.ErrUnavailable)
-		wantTook(t, start, 3500*ms)
-	})
-}
-
-// Callers use errors.Is to find out whose context has ended. The bound of a request is no caller's context.
-func TestBoundOfARequestIsNoContextOfTheCaller(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		s := newServer()
-		w := s.wire()
-		c := newClient(t, w, lockkeeper.Config{})
-		w.breaks(hangs)
-		_, err := c.Mutex("orders").Try(context.Background())
-		wantErr(t, err, lockkeeper.ErrUnavailable)
-		wantNotErr(t, err, context.DeadlineExceeded, context.Canceled)
-
-		ctx, cancel := context.WithCancel(context.Background())
-		time.AfterFunc(5*time.Second, cancel)
-		_, err = c.Mutex("orders").Acquire(ctx)
-		wantErr(t, err, lockkeeper.ErrUnavailable, context.Canceled)
-		wantNotErr(t, err, context.DeadlineExceeded)
+		closes(t, c)
+		wantTook(t, start, 0)
+		synctest.Wait()
 	})
 }

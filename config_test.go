@@ -1,0 +1,79 @@
+package lockkeeper_test
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/lockkeepertest"
+)
+
+func TestNoPrefix(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		s := newServer()
+		c := newClient(t, s.wire(), lockkeeper.Config{Prefix: lockkeeper.NoPrefix})
+		lease := mustTry(t, c.Mutex("orders"))
+		wantKey(t, s, "orders", true)
+		for state, err := range c.List(t.Context(), "*") {
+			if err != nil || state.Name != "orders" {
+				t.Errorf("listed %+v, %v", state, err)
+			}
+		}
+		mustRelease(t, lease)
+		wantKey(t, s, "orders", false)
+	})
+}
+
+func withTTL(ttl time.Duration) func(c *lockkeeper.Client) *lockkeeper.Lock {
+	return func(c *lockkeeper.Client) *lockkeeper.Lock { return c.Mutex("orders", lockkeeper.WithTTL(ttl)) }
+}
+
+func wantBadConfig(t *testing.T, cfg lockkeeper.Config) {
+	t.Helper()
+	c, err := lockkeeper.New(lockkeepertest.NewMemory(), cfg)
+	if c != nil {
+		t.Errorf("%+v makes a client", cfg)
+	}
+	wantErr(t, err, lockkeeper.ErrInvalid)
+}
+
+func TestShortTTL(t *testing.T) {
+	wantBadConfig(t, lockkeeper.Config{TTL: 9 * ms})
+	wantInvalid(t, withTTL(9*ms))
+}
+
+func TestNegativeTTL(t *testing.T) {
+	wantBadConfig(t, lockkeeper.Config{TTL: -time.Second})
+	wantInvalid(t, withTTL(-time.Second))
+}
+
+func TestNegativeMargin(t *testing.T) {
+	wantBadConfig(t, lockkeeper.Config{Margin: -1})
+}
+
+func TestLargeMargin(t *testing.T) {
+	wantBadConfig(t, lockkeeper.Config{TTL: 3 * time.Second, Margin: time.Second})
+	wantBadConfig(t, lockkeeper.Config{Margin: time.Minute})
+	if _, err := lockkeeper.New(lockkeepertest.NewMemory(), lockkeeper.Config{TTL: 3 * time.Second, Margin: time.Second - 1}); err != nil {
+		t.Error(err)
+	}
+}
+
+func TestLongLabel(t *testing.T) {
+	wantBadConfig(t, lockkeeper.Config{Label: strings.Repeat("x", 257)})
+	wantInvalid(t, func(c *lockkeeper.Client) *lockkeeper.Lock {
+		return c.Mutex("orders", lockkeeper.WithLabel(strings.Repeat("x", 257)))
+	})
+}
+
+func TestLabelWithControlCharacters(t *testing.T) {
+	for _, label := range []string{"a\nb", "\x1b[31m", "a\x00"} {
+		_, err := lockkeeper.New(newServer().wire(), lockkeeper.Config{Label: label})
+		wantErr(t, err, lockkeeper.ErrInvalid)
+	}
+	h := lockkeeper.Holder{Owner: "x", Fence: 1, Label: "a\nb"}
+	if strings.Contains(h.String(), "\n") {
+		t.Errorf("%q is printed unchanged", h.Label)
+	}
+}

@@ -1,0 +1,52 @@
+package lockkeeper_test
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/lockkeepertest"
+)
+
+func TestZeroTTLOption(t *testing.T) { wantInvalid(t, withTTL(0)) }
+
+func TestTTLInPartsOfAMillisecond(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		ctx := t.Context()
+		c := newClient(t, newServer().wire(), lockkeeper.Config{TTL: time.Second + 1})
+		wantLeft := func(name string, want time.Duration) {
+			t.Helper()
+			if state, err := c.Inspect(ctx, name); err != nil || state.Left != want {
+				t.Errorf("%s has %s left, want %s: %v", name, state.Left, want, err)
+			}
+		}
+		mustTry(t, c.Mutex("config"))
+		wantLeft("config", time.Second)
+		lease := mustTry(t, c.Mutex("option", lockkeeper.WithTTL(time.Second+999*time.Microsecond)))
+		wantLeft("option", 1001*ms)
+		if err := lease.Extend(ctx, time.Minute-1); err != nil {
+			t.Error(err)
+		}
+		wantLeft("option", time.Minute)
+		mustPass(t, lease, time.Hour+1)
+		wantLeft("option", time.Hour)
+	})
+}
+
+func TestNegativeMaxWait(t *testing.T) {
+	wantInvalid(t, func(c *lockkeeper.Client) *lockkeeper.Lock { return c.Mutex("orders", lockkeeper.WithMaxWait(-1)) })
+}
+
+func TestNegativeMaxHold(t *testing.T) {
+	wantInvalid(t, func(c *lockkeeper.Client) *lockkeeper.Lock { return c.Mutex("orders", lockkeeper.WithMaxHold(-1)) })
+}
+
+// The error is about the first mistake, also if a later option is right.
+func TestFirstMistakeIsTold(t *testing.T) {
+	c := newClient(t, lockkeepertest.NewMemory(), lockkeeper.Config{})
+	_, err := c.Mutex("", lockkeeper.WithTTL(-1), lockkeeper.WithTTL(time.Second)).Try(t.Context())
+	if err == nil || !strings.Contains(err.Error(), "empty name") {
+		t.Errorf("got %v", err)
+	}
+}

@@ -1,0 +1,267 @@
+package lockkeeper_test
+
+import (
+	"context"
+	"runtime"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/lockkeepertest"
+)
+
+// The number of requests of each call, to a server that knows the scripts.
+func TestRequestsOfEachCall(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		s := lockkeepertest.NewMemory()
+		c := newClient(t, s, lockkeeper.Config{TTL: time.Minute})
+		lock := c.Mutex("orders")
+		cost := func(want int, what string, f func() error) {
+			t.Helper()
+			before := s.Requests()
+			if err := f(); err != nil {
+				t.Errorf("%s: %v", what, err)
+			}
+			if got := s.Requests() - before; got != want {
+				t.Errorf("%s: %d requests, want %d", what, got, want)
+			}
+		}
+		var lease *lockkeeper.Lease
+		try := func() (err error) { lease, err = lock.Try(t.Context()); return err }
+		acquire := func() (err error) { lease, err = lock.Acquire(t.Context()); return err }
+		release := func() error { return lease.Release(t.Context()) }
+		cost(2, "the first try", try) // EVALSHA, EVAL
+		cost(2, "the first release", release)
+		cost(1, "try", try)
+		cost(1, "try of a held lock", func() error { wantHeld(t, lock); return nil })
+		cost(1, "release", release)
+		cost(1, "acquire", acquire)
+		cost(0, "a second look", lease.Err)
+		cost(1, "release", release)
+		cost(0, "a second release", release)
+		cost(2, "do", func() error {
+			return lock.Do(t.Context(), func(context.Context, *lockkeeper.Lease) error { return nil })
+		})
+		lease = mustTry(t, lock)
+		_ = lease.Extend(t.Context(), time.Minute) // loads the script
+		cost(1, "extend", func() error { return lease.Extend(t.Context(), time.Minute) })
+		cost(1, "close", func() error { return c.Close(t.Context()) })
+	})
+}
+
+// Taking and releasing locks over and over starts no goroutines.
+func TestShortHoldsAreCheap(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newServer().wire()
+		c := newClient(t, w, lockkeeper.Config{})
+		lock := c.Mutex("orders")
+		mustRelease(t, mustTry(t, lock))
+		before := runtime.NumGoroutine()
+		for range 1000 {
+			mustRelease(t, mustAcquire(t, lock))
+		}
+		if grown := runtime.NumGoroutine() - before; grown >= 5 {
+			t.Errorf("%d more goroutines", grown)
+		}
+		if n := w.sent(""); n != 2002 {
+			t.Errorf("%d requests, want 2002", n)
+		}
+	})
+}
+
+// The server's clock jumps: after a long jump, the server refuses an acquire once, and the client asks again with
+// the right time.
+func TestServerClockSteps(t *testing.T) {
+	for step, requests := range map[time.Duration]int{time.Hour: 2, 2 * time.Second: 1, -time.Hour: 1} {
+		t.Run(step.String(), func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				s := newServer()
+				w := s.wire()
+				c := newClient(t, w, lockkeeper.Config{})
+				first := mustTry(t, c.Mutex("orders"))
+				mustRelease(t, first)
+				s.StepClock(step)
+				n := w.sent("acquire")
+				second := mustTry(t, c.Mutex("orders"))
+				if second.Fence() <= first.Fence() {
+					t.Errorf("fence %s after %s", second.Fence(), first.Fence())
+				}
+				if n = w.sent("acquire") - n; n != requests {
+					t.Errorf("%d requests, want %d", n, requests)
+				}
+				mustRelease(t, second)
+			})
+		})
+	}
+}
+
+// If the server's clock never fits, the client stops asking.
+func TestServerClockRunsAway(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		s := newServer()
+		w := s.wire()
+		c := newClient(t, w, lockkeeper.Config{})
+		mustRelease(t, mustTry(t, c.Mutex("orders")))
+		w.breaks(on(func(_ context.Context, _ call, run func() (any, error)) (any, error) {
+			s.StepClock(time.Hour)
+			return run()
+		}, "acquire"))
+		n := w.sent("acquire")
+		_, err := c.Mutex("orders").Try(t.Context())
+		wantErr(t, err, lockkeeper.ErrUnavailable)
+		if n = w.sent("acquire") - n; n != 4 {
+			t.Errorf("%d requests, want 4", n)
+		}
+		wantKey(t, s, ordersKey, false)
+	})
+}
+
+// The client gives back the lock after a malformed grant.
+func TestOddGrants(t *testing.T) {
+	for name, odd := range map[string]any{
+		"nil": nil, "zero": int64(0), "string": "x", "number": int64(5), "short": []any{"5"}, "no digits": []any{"x", "5"},
+		"long": []any{"held", "x"}, "six": []any{"held", "x", int64(1), "5", "6", "7"}, "nil fence": []any{nil, "5"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				s := newServer()
+				w := s.wire()
+				c := newClient(t, w, lockkeeper.Config{})
+				w.breaks(on(answers(odd, true), "acquire"))
+				_, err := c.Mutex("orders").Acquire(t.Context())
+				wantErr(t, err, lockkeeper.ErrUnavailable)
+				synctest.Wait()
+				wantKey(t, s, ordersKey, false)
+			})
+		})
+	}
+}
+
+// If a driver sends a request twice, both replies have the same grant.
+func TestAcquireIsIdempotent(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		s := newServer()
+		w := s.wire()
+		c := newClient(t, w, lockkeeper.Config{})
+		w.breaks(on(func(_ context.Context, _ call, run func() (any, error)) (any, error) {
+			_, _ = run()
+			return run()
+		}, "acquire"))
+		lease := mustTry(t, c.Mutex("orders"))
+		value, _ := s.Get(ordersKey)
+		if held := wantHeld(t, c.Mutex("orders")); held.Holder.Fence != lease.Fence() || held.Holder.Owner != lease.Owner() {
+			t.Errorf("the value is %q, the lease has fence %s", value, lease.Fence())
+		}
+		mustRelease(t, lease)
+	})
+}
+
+// A wait is cancelled while its request is on its way. It returns at once, and a lock that the request
+// takes is given back.
+func TestCancelWhileARequestIsOut(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		s := newServer()
+		holder := newClient(t, s.wire(), lockkeeper.Config{})
+		w := s.wire()
+		c := newClient(t, w, lockkeeper.Config{})
+		mustTry(t, holder.Mutex("orders"))
+		ctx, cancel := context.WithCancel(t.Context())
+		result := goes(func() error { _, err := c.Mutex("orders").Acquire(ctx); return err })
+		synctest.Wait()
+		w.breaks(on(slow(time.Second, time.Second), "acquire"))
+		s.Del(ordersKey)
+		s.BreakSubscriptions()
+		time.Sleep(400 * ms) // the waiter asks
+		start := time.Now()
+		cancel()
+		err := <-result
+		wantTook(t, start, 0)
+		wantErr(t, err, context.Canceled, lockkeeper.ErrHeld)
+		time.Sleep(700 * ms)
+		wantKey(t, s, ordersKey, true) // the request ran after its caller had returned
+		time.Sleep(500 * ms)
+		wantKey(t, s, ordersKey, false)
+	})
+}
+
+// The undo of a cancelled request runs before the request, and neither has a time limit. When the
+// request is answered after all, its lock is given back at once.
+func TestOvertakenRequest(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		s := newServer()
+		w := s.wire()
+		c := newClient(t, w, lockkeeper.Config{})
+		w.breaks(fails(errNetwork))
+		ctx, cancel := context.WithCancel(t.Context())
+		result := waits(ctx, c.Mutex("orders"))
+		time.Sleep(5 * ms)
+		w.breaks(on(slow(2900*ms, 0), "acquire")) // the second request, after a pause
+		time.Sleep(100 * ms)
+		cancel()
+		wantErr(t, (<-result).err, context.Canceled)
+		time.Sleep(2700 * ms)
+		wantKey(t, s, ordersKey, false)
+		for range 200 { // the request runs during these
+			time.Sleep(ms)
+			synctest.Wait()
+			wantKey(t, s, ordersKey, false)
+		}
+		wantKey(t, s, "{lockkeeper:orders}:lk-fence", true) // the request has run
+	})
+}
+
+// ... and then undoes them: its own lost grant does not keep it waiting.
+func TestLostReplyOfAWaiter(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		s := newServer()
+		w := s.wire()
+		c := newClient(t, w, lockkeeper.Config{})
+		w.breaks(once(losesReplies))
+		start := time.Now()
+		lease := mustAcquire(t, c.Mutex("orders"))
+		if took := time.Since(start); took > 800*ms { // 500 for the lost reply
+			t.Errorf("it took %s", took)
+		}
+		mustRelease(t, lease)
+		wantKey(t, s, ordersKey, false)
+	})
+}
+
+// Try asks again, too, and gets the lock that it has already taken.
+func TestLostReplyOfATry(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		s := newServer()
+		w := s.wire()
+		c := newClient(t, w, lockkeeper.Config{})
+		w.breaks(once(losesReplies))
+		start := time.Now()
+		lease := mustTry(t, c.Mutex("orders"))
+		wantTook(t, start, 500*ms)
+		mustRelease(t, lease)
+		wantKey(t, s, ordersKey, false)
+		w.breaks(hangs)
+		_, err := c.Mutex("orders").Try(t.Context())
+		wantErr(t, err, lockkeeper.ErrUnavailable)
+		wantTook(t, start, 3500*ms)
+	})
+}
+
+// Callers use errors.Is to find out whose context has ended. The bound of a request is no caller's context.
+func TestBoundOfARequestIsNoContextOfTheCaller(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		s := newServer()
+		w := s.wire()
+		c := newClient(t, w, lockkeeper.Config{})
+		w.breaks(hangs)
+		_, err := c.Mutex("orders").Try(context.Background())
+		wantErr(t, err, lockkeeper.ErrUnavailable)
+		wantNotErr(t, err, context.DeadlineExceeded, context.Canceled)
+
+		ctx, cancel := context.WithCancel(context.Background())
+		time.AfterFunc(5*time.Second, cancel)
+		_, err = c.Mutex("orders").Acquire(ctx)
+		wantErr(t, err, lockkeeper.ErrUnavailable, context.Canceled)
+		wantNotErr(t, err, context.DeadlineExceeded)
+	})
+}
