@@ -26,21 +26,25 @@ func proposeColumns(ctx context.Context, f facts, key rowKey) (choices []choice[
 		unnamed = keep(unnamed, func(other *piece) bool { return len(named) == 0 || !p.overlaps(other) })
 	}
 	hasNamed := len(options) > 0
-	for _, p := range unnamed {
-		open := keep(free, func(c tableColumn) bool { return options[c.Name] == nil && fitsColumn(p, c) })
-		found, e := findAgreeingColumns(ctx, f, key, p, open)
-		if found == nil && p.origin != ofPayload {
-			found = guessColumns(f, key, p, unnamed, open, hasNamed)
-		}
+	isOpen := func(c tableColumn) bool { return options[c.Name] == nil }
+	unnamed = keep(unnamed, func(p *piece) bool {
+		found, e := findAgreeingColumns(ctx, f, key, p, keep(free, func(c tableColumn) bool { return isOpen(c) && fitsColumn(p, c) }))
 		for _, c := range found {
 			options[c.Name] = []option[column]{offerPiece(p, c, e)}
+		}
+		return found == nil && p.origin != ofPayload
+	})
+	open := keep(free, isOpen)
+	for _, p := range unnamed {
+		for _, c := range guessColumn(f, key, p, unnamed, keep(open, isOpen), hasNamed) {
+			options[c.Name] = guessPieces(ctx, f, key, c, unnamed, open)
 		}
 	}
 	for _, c := range keep(free, func(c tableColumn) bool { return options[c.Name] != nil }) {
 		if first := &options[c.Name][0]; first.isNamed && isOfOtherKind(ctx, f, key, first.value) {
 			first.doubt = "Redis has numbers where the rows have words"
 		}
-		choices = append(choices, choice[column]{options[c.Name], "can't tell what the column " + show(c.Name) + " gets"})
+		choices = append(choices, choice[column]{options: options[c.Name], question: "can't tell what the column " + show(c.Name) + " gets", isOfNames: true})
 	}
 	if len(choices) == 0 {
 		return proposeCount(f, key)
@@ -124,7 +128,7 @@ func findAgreeingColumns(ctx context.Context, f facts, key rowKey, p *piece, ope
 	for _, c := range keep(open, p.suits) {
 		compared := f.table.compare(ctx, f.entries, key.columns, p.into(c, false))
 		sent := lists.Map(compared, func(row comparison) string { return row.sent })
-		if len(sent) > 0 && every(compared, func(row comparison) bool { return row.sent == row.stored }) {
+		if len(sent) > 0 && every(compared, comparison.isEqual) {
 			agreeing, e = append(agreeing, c), evidence{agreeing: len(distinct(sent)), byChance: equalByChance}
 		}
 	}
@@ -132,47 +136,6 @@ func findAgreeingColumns(ctx context.Context, f facts, key rowKey, p *piece, ope
 		e.doubt = "the columns " + showAll(columnNames(agreeing)) + " have the same values"
 	}
 	return agreeing, e
-}
-
-// guessColumns returns the column that is worth a question for a piece without evidence, or none.
-func guessColumns(f facts, key rowKey, p *piece, unnamed []*piece, open []tableColumn, hasNamed bool) []tableColumn {
-	open = keep(open, func(c tableColumn) bool {
-		return !hasAny(milestones, stems(c.Name)) && (key.appends() || !isClock(c) || isClockOfChanges(c))
-	})
-	ranked := sortByFit(f, p, open)
-	suitable := keep(ranked, p.suits)
-	alike := keep(ranked, func(c tableColumn) bool {
-		return guessFit(f, p, c)[0] > 1 && (p.suits(c) && ownerOf(p.name) == "" || ownerOf(c.Name) != "" || c.Type.Kind == value.Bool)
-	})
-	isOnly := func(is func(*piece) bool) bool { return is(p) && len(keep(unnamed, is)) == 1 }
-	switch {
-	case p.origin == ofValue && !p.areTimes(): // the parts of 7|/home may be in the order of the columns
-		return head(keep(open, func(c tableColumn) bool { return !isTime(c) }), 1)
-	case len(alike) > 0:
-		return alike[:1]
-	case p.origin == ofValue, f.As == Queue && isOnly((*piece).areTimes):
-		return head(keep(suitable, isTime), 1)
-	case !hasNamed && !key.appends() && isOnly(func(p *piece) bool { return p.origin == ofFields && p.kind().IsNumber() }):
-		return head(suitable, 1)
-	}
-	return nil
-}
-
-func sortByFit(f facts, p *piece, columns []tableColumn) []tableColumn {
-	return sortByRank(columns, func(c tableColumn) []int { return guessFit(f, p, c) })
-}
-
-// guessFit ranks the columns for a piece. Its first number says how much their names resemble each other.
-func guessFit(f facts, p *piece, c tableColumn) []int {
-	name := p.plainName()
-	switch {
-	case p.origin <= ofName:
-		name = p.hint
-	case p.origin == ofPayload, p == f.whole:
-		name = strings.Join(without(f.keyWords(), f.table.words), " ")
-	}
-	isKin := hasAny(neverFalling, stems(c.Name)) && hasAny(neverFalling, f.keyWords())
-	return append([]int{guessLikeness(name, c.Name)}, rank(isKin, hasAny(f.keyWords(), stems(c.Name)), !isClock(c), c.IsRequired, hasAny(generics, stems(c.Name)))...)
 }
 
 // proposeCount lets each entry of a list or stream count once, if it has only the id of its row.
@@ -198,7 +161,7 @@ func proposeCount(f facts, key rowKey) (choices []choice[column]) {
 }
 
 // askForValue returns a refusal if no column gets the value of an entry. It offers the columns that can take it.
-func askForValue(f facts, key rowKey, columns []column) *refusal {
+func askForValue(ctx context.Context, f facts, key rowKey, columns []column) *refusal {
 	free, example := f.table.freeColumns(key.columns, columns), show(f.chosen[0].Name)
 	p := f.whole
 	if f.hasOneValue() {
@@ -226,12 +189,8 @@ func askForValue(f facts, key rowKey, columns []column) *refusal {
 	if natural := keep(fitting, p.suits); len(natural) > 0 || p == f.whole {
 		fitting = natural
 	}
-	for _, c := range head(sortByFit(f, p, fitting), maxOffers) {
-		cause.offering(f.Options, show(c.Name)+" gets "+p.describe(), func(o *Options) { o.Column = c.Name })
-	}
-	if len(fitting) > maxOffers {
-		cause.reason += "; --column also takes those that are not listed"
-	}
+	which := judge(choice[string]{options: guessColumnsOfValue(ctx, f, key, p, fitting), question: cause.reason, isOfNames: true})
+	cause.asking(f.Options, which, func(o *Options, name string) { o.Column = name })
 	cause.needsStart = p == f.whole || len(cause.offers) == 0
 	return cause
 }
@@ -253,21 +212,21 @@ func explainMissingColumn(f facts, p *piece) *refusal {
 }
 
 // proposeOtherColumns asks for the columns that a new row needs. To others, it suggests what take would lose, or the clock.
-func proposeOtherColumns(f facts, key rowKey, columns []column, write string) (choices []choice[column]) {
+func proposeOtherColumns(ctx context.Context, f facts, key rowKey, columns []column, write string) (choices []choice[column]) {
 	makesRows := write == upsert || write == insert || key.isUnknown
-	for _, c := range f.table.freeColumns(key.columns, columns) {
+	open, spare := f.table.freeColumns(key.columns, columns), listSpare(f, key, columns)
+	for _, c := range open {
 		mayIdentify := key.isUnknown && (ownerOf(c.Name) != "" || isDay(c) || f.table.isInIndex(c.Name))
 		isNeeded := makesRows && (c.IsRequired || mayIdentify || f.table.isOwnID(c.Name) && !c.HasDefault)
-		candidates := keep(listSpare(f, key, columns), func(p *piece) bool {
-			isLost := f.As == Queue && (p.origin < ofFields || f.losesFields()) && fold(p.name) != "id" && !hasAny(milestones, stems(c.Name))
-			isAlike := fitsColumn(p, c) && (p.suits(c) || ownerOf(c.Name) != "" && (isNeeded || p.origin <= ofName)) && !f.table.isOwnID(c.Name)
-			return !key.isUnknown && (isNeeded || isLost) && (isAlike || fold(p.plainName()) == fold(c.Name))
+		candidates := keep(spare, func(p *piece) bool {
+			isLost := f.As == Queue && (p.origin < ofFields || f.losesFields()) && fold(p.name) != "id" && (ownerOf(c.Name) == "" || p.origin <= ofName || p.suits(c))
+			return !key.isUnknown && (isNeeded || isLost)
 		})
+		next := choice[column]{options: guessPieces(ctx, f, key, c, candidates, open)}
 		if isNeeded && f.source == rows.Stream && c.Type.Kind == value.Text && f.table.isInIndex(c.Name) {
-			candidates = append(candidates, f.fields[0]) // the ID of the entry
+			next.options = append(next.options, offerPiece(f.fields[0], c, evidence{hasClue: true})) // the ID of the entry
 		}
-		candidates = head(sortByRank(candidates, func(p *piece) []int { return guessFit(f, p, c) }), maxOffers-1)
-		next := choice[column]{options: lists.Map(candidates, func(p *piece) option[column] { return offerPiece(p, c, evidence{}) })}
+		next.isOfNames = len(next.options) > 0
 		if isNeeded {
 			next.question = "a new row needs a value for " + show(c.Name)
 		}
@@ -276,7 +235,8 @@ func proposeOtherColumns(f facts, key rowKey, columns []column, write string) (c
 		}
 		for i, o := range next.options {
 			if !key.appends() && !(o.value.fallback == "now" && isClockOfChanges(c)) {
-				next.options[i] = o.value.merging(value.First, o.when+"; a stored value stays")
+				next.options[i].value.merge = value.First
+				next.options[i].when += "; a stored value stays"
 			}
 		}
 		choices = append(choices, next)
@@ -301,6 +261,8 @@ func offerFiller(f facts, c tableColumn, mayIdentify bool) option[column] {
 		filled.constant = "false"
 	case kind == value.JSON:
 		filled.constant = "{}"
+	case ownerOf(c.Name) != "":
+		filled.constant, when = blank, "all new rows belong to one id, which you write here"
 	case kind.IsNumber():
 		filled.constant = "0"
 	default:

@@ -169,11 +169,11 @@ func decide(ctx context.Context, f facts, changedSets []Key) *mapping {
 		noKey = askForKey(f, m.key)
 		m.lacksKey = noKey != nil
 		m.columns = lists.Map(proposeColumns(ctx, f, m.rowKey()), judge)
-		noValue = askForValue(f, m.rowKey(), assumedColumns(m.columns))
+		noValue = askForValue(ctx, f, m.rowKey(), assumedColumns(m.columns))
 		m.lacksValue = noValue != nil
 	}
 	key := m.rowKey()
-	stored := compareNumbers(ctx, f, key, assumedColumns(m.columns))
+	stored := compareWithRows(ctx, f, key, assumedColumns(m.columns))
 	for i, source := range m.columns {
 		if source.verdict == active {
 			m.columns[i] = judge(doubtNulls(f, key, proposeMerge(f, key, source.options[0], stored)))
@@ -184,11 +184,11 @@ func decide(ctx context.Context, f facts, changedSets []Key) *mapping {
 	}
 	m.write = judge(proposeWrite(ctx, f, key, assumedColumns(m.columns)))
 	if write := m.write.assumed(); f.table != nil {
-		m.columns = append(m.columns, lists.Map(proposeOtherColumns(f, key, assumedColumns(m.columns), write), judge)...)
+		m.columns = append(m.columns, lists.Map(proposeOtherColumns(ctx, f, key, assumedColumns(m.columns), write), judge)...)
 		m.needsSQL = m.lacksKey || m.lacksValue || needsStatements(ctx, f, key, assumedColumns(m.columns), write)
 		m.missing = judge(proposeDeletes(ctx, f, key, assumedColumns(m.columns), write == upsert && !m.needsSQL))
 	}
-	m.take = judge(proposeTake(f, m.columns))
+	m.take = judge(proposeTake(ctx, f, key, m.columns))
 	m.changed = judge(proposeChangedSet(f, changedSets))
 	m.oldest = judge(proposeOldest(f, key, assumedColumns(m.columns)))
 	m.keepKeys = judge(proposeKeepKeys(f))
@@ -224,7 +224,7 @@ func (m *mapping) rankFit() []int {
 func (m *mapping) isReady() bool {
 	verdicts := append(lists.Map(m.columns, func(l line[column]) verdict { return l.verdict }),
 		m.key.verdict, m.write.verdict, m.missing.verdict, m.changed.verdict, m.oldest.verdict, m.take.verdict)
-	return m.refusal == nil && !slices.Contains(verdicts, asked)
+	return m.refusal == nil && !slices.ContainsFunc(verdicts, verdict.isQuestion)
 }
 
 // noteLosses adds the warnings of migrate, which can't read a blank, nor tell where a statement writes.

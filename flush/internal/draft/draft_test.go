@@ -103,7 +103,7 @@ func TestPropose(t *testing.T) {
 		{name: "one string", keys: "a", sample: "string a 1", refusal: "has no id"},
 		{name: "module", keys: "a:*", sample: "ReJSON-RL a:1 x y", refusal: `of the type "ReJSON-RL"`},
 		{name: "table not named", keys: "articles:*", isDerived: true, sample: "hash articles:7 views 1", table: articles, refusal: "name it with --table"},
-		{name: "unknown column", keys: "article:*:likes", sample: "string article:7:likes 3", table: articles, refusal: "--column views"},
+		{name: "unknown column", keys: "article:*:likes", sample: "string article:7:likes 3", table: articles, refusal: "--column FILL_IN"},
 		{name: "longer name", keys: "article:*:views:today", sample: "string article:7:views:today 3", table: articles, refusal: "--column views"},
 		{name: "wrong type", keys: "views:*", sample: "string views:7 many", table: articles, refusal: `can't take values such as "many"`},
 		{name: "a part too many", keys: "views:*:*", sample: "string views:7:2026-01-02 3", table: articles, refusal: "find the row"},
@@ -176,7 +176,7 @@ func TestJudge(t *testing.T) {
 		for i, e := range c.options {
 			options = append(options, option[int]{value: i, evidence: e})
 		}
-		needed, optional := judge(choice[int]{options, "which"}), judge(choice[int]{options: options})
+		needed, optional := judge(choice[int]{options: options, question: "which"}), judge(choice[int]{options: options})
 		isAsked := needed.verdict == asked && !optional.isWritten()
 		if c.winner < 0 && !isAsked || c.winner >= 0 && (needed.verdict != active || optional.verdict != active || needed.assumed() != c.winner) {
 			t.Errorf("%+v: %+v and %+v, want the winner %d", c.options, needed, optional, c.winner)

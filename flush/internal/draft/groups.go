@@ -3,6 +3,7 @@ package draft
 import (
 	"cmp"
 	"maps"
+	"regexp"
 	"slices"
 	"strings"
 )
@@ -137,13 +138,17 @@ func (c census) add(key string) {
 	c.groups[form] = c.groups[form].plus(form, group{keys: 1, examples: []string{key}})
 }
 
+// code fits a segment such as that of a country or a currency.
+var code = regexp.MustCompile(`^[A-Z]{2,3}:?$`)
+
 // listGroups takes many words at one place for ids, as in user:ann:score, except those that many of the keys have.
 // It needs more of them before an id, because app:views:7 and app:likes:7 have no pattern in common.
 func (c census) listGroups() []group {
 	return joinWords(slices.Collect(maps.Values(c.groups)), func(g group, alike []group, before, after string) bool {
 		hasMany := len(alike) > 4*fewWords || len(alike) > fewWords && !strings.HasPrefix(after, wildcard) || c.branches[before] > maxWords
 		isRare := g.keys <= maxExamples || len(alike) > 1 && g.keys <= fewWords*alike[len(alike)/2].keys
-		return hasMany && isRare && (before != "" || c.branches[""] > maxRoots)
+		isCode := len(alike) > 1 && strings.Contains(before, wildcard) && code.MatchString(g.form[len(before):len(g.form)-len(after)])
+		return isCode || hasMany && isRare && (before != "" || c.branches[""] > maxRoots)
 	})
 }
 

@@ -14,7 +14,8 @@ type evidence struct {
 	agreeing int // how many stored rows agree with the sample
 	byChance int // how many could agree by chance
 
-	doubt string // what speaks against the option, as a clause
+	hasClue bool   // less than evidence sets it apart from all other options; see guess.go
+	doubt   string // what speaks against the option, as a clause
 }
 
 // An option is one way to write a line.
@@ -26,17 +27,19 @@ type option[T any] struct {
 
 // A choice has the options for one line, the most likely first.
 type choice[T any] struct {
-	options  []option[T]
-	question string // what to ask if no option has evidence; "" if the file works without the line
+	options   []option[T]
+	question  string // what to ask if no option has evidence; "" if the file works without the line
+	isOfNames bool   // the options differ in a field, a column or a group, so a wrong one puts values in the wrong place
 }
 
 // A verdict says how a line appears in the file.
 type verdict int
 
 const (
-	omitted   verdict = iota
-	suggested         // as a comment
-	asked             // with a blank
+	omitted      verdict = iota
+	suggested            // as a comment
+	askedForName         // with a blank, and a list from which the user has to name the answer
+	asked                // with a blank, and options to copy
 	active
 )
 
@@ -47,7 +50,8 @@ type line[T any] struct {
 }
 
 // judge makes a line active if one option has better evidence than all others, and nothing speaks against it. The
-// user's word is better than a name, and a name is better than rows that agree.
+// user's word is better than a name, and a name is better than rows that agree. People copy the first option of a
+// question, so a choice of names has options to copy only if the first has a clue.
 func judge[T any](c choice[T]) line[T] {
 	weigh := func(o option[T]) []int { return rank(o.isSaid, o.isNamed, o.agreeing > o.byChance) }
 	best := lists.Best(c.options, weigh)
@@ -62,11 +66,16 @@ func judge[T any](c choice[T]) line[T] {
 	case hasEvidence && best[0].doubt != "":
 		c.question += ", because " + best[0].doubt
 	}
+	if c.isOfNames && len(c.options) > 0 && !c.options[0].hasClue {
+		return line[T]{c, askedForName}
+	}
 	return line[T]{c, asked}
 }
 
 // isWritten reports whether the file has the line, be it with a blank.
-func (l line[T]) isWritten() bool { return l.verdict >= asked }
+func (l line[T]) isWritten() bool { return l.verdict > suggested }
+
+func (v verdict) isQuestion() bool { return v == asked || v == askedForName }
 
 // assumed returns the value on which later proposals build: that of an active line, or the first option of a question.
 func (l line[T]) assumed() (value T) {
@@ -74,6 +83,10 @@ func (l line[T]) assumed() (value T) {
 		value = l.options[0].value
 	}
 	return value
+}
+
+func (c choice[T]) describeOptions() []string {
+	return lists.Map(c.options, func(o option[T]) string { return o.when })
 }
 
 // only returns a choice with one option.
@@ -86,7 +99,7 @@ func either[T any](a, b option[T], isFirstLikelier bool, question string) choice
 	if !isFirstLikelier {
 		a, b = b, a
 	}
-	return choice[T]{[]option[T]{a, b}, question}
+	return choice[T]{options: []option[T]{a, b}, question: question}
 }
 
 // rank returns a 1 for each condition that holds, so that the earlier ones count more in a comparison.

@@ -24,7 +24,7 @@ const (
 type rowKey struct {
 	columns        []column
 	found, missing int  // how many of the sample's values have a row, and how many have none
-	near           int  // how many of these rows have about the total that Redis has
+	isNear         bool // in some column, these rows have about the totals that Redis has
 	isUnchecked    bool // the rows could not be looked up
 	isUnknown      bool // only the user's SQL can find the row
 }
@@ -53,9 +53,22 @@ func (k rowKey) leavesOut(parts []*piece) []*piece {
 	return keep(parts, func(p *piece) bool { return p.origin != ofValue && !usesPiece(k.columns, p) })
 }
 
-// describe says what the columns get.
-func (k rowKey) describe() string {
-	return strings.Join(lists.Map(k.columns, func(c column) string {
+// withBlanks returns the key without the names that init could only guess: its constants, or else its columns.
+func (k rowKey) withBlanks() rowKey {
+	hasConstant := slices.ContainsFunc(k.columns, func(c column) bool { return c.constant != "" })
+	return rowKey{columns: lists.Map(k.columns, func(c column) column {
+		if c.constant != "" {
+			c.constant = blank
+		} else if !hasConstant && c.from != nil {
+			c.name = blank
+		}
+		return c
+	})}
+}
+
+// describe says what the columns get, which rows that finds, and which parts it ignores.
+func (k rowKey) describe(parts []*piece) string {
+	text := strings.Join(lists.Map(k.columns, func(c column) string {
 		switch {
 		case c.constant != "":
 			return show(c.name) + " is " + show(c.constant)
@@ -64,25 +77,36 @@ func (k rowKey) describe() string {
 		}
 		return show(c.name) + " gets " + show(c.from.values[0])
 	}), " and ")
+	if k.found > 0 {
+		text += fmt.Sprintf("; that changes the stored rows of %d of %d sampled ids", k.found, k.found+k.missing)
+	}
+	for _, p := range k.leavesOut(parts) {
+		text += "; the part " + show(p.values[0]) + " does not matter for the row"
+	}
+	return text
 }
 
 // proposeKey lists the ways to find the row of an entry.
 func proposeKey(ctx context.Context, f facts) choice[rowKey] {
-	likelihood := func(k rowKey) []int { return guessKey(f, k) }
+	isEmpty := f.table.isEmpty(ctx)
+	likelihood := func(k rowKey) []int { return guessKey(f, k, isEmpty) }
 	keys := head(sortByRank(listKeys(f), likelihood), maxLookups)
 	keys = lists.Map(addKinds(ctx, f, keys), func(k rowKey) rowKey { return lookUpKey(ctx, f, k) })
 	keys = sortByRank(keep(keys, func(k rowKey) bool { return isWorthAnOffer(f, k) }), likelihood)
-	c := choice[rowKey]{question: fmt.Sprintf("can't tell which columns of the table %s find the row for %s", show(f.table.name), show(f.entries[0].describe()))}
+	c := choice[rowKey]{isOfNames: true, question: fmt.Sprintf("can't tell which columns of the table %s find the row for %s", show(f.table.name), show(f.entries[0].describe()))}
 	for _, k := range keys {
 		e := weighKey(ctx, f, k, keys)
 		if why := explainSeveralRows(ctx, f, k); why == "" {
-			c.options = append(c.options, option[rowKey]{k, e, k.describe()})
+			c.options = append(c.options, option[rowKey]{k, e, k.describe(f.parts)})
 		} else if e.isSaid && findKindColumn(f.table, k) == "" && every(c.options, func(o option[rowKey]) bool { return !o.isSaid }) {
 			return choice[rowKey]{question: "a key has to identify one row, but " + why}
 		}
 	}
+	if best := lists.Best(c.options, func(o option[rowKey]) []int { return likelihood(o.value) }); len(best) == 1 {
+		c.options[0].hasClue = !mayMissRow(f, best[0].value)
+	}
 	if f.As == Queue {
-		c.options = append(c.options, option[rowKey]{evidence: evidence{isSaid: len(c.options) == 0 && (f.names.countParts() < 2 || f.names.isNamed)}, when: "each entry is a new row"})
+		c.options = append(c.options, option[rowKey]{evidence: evidence{hasClue: true, isSaid: len(c.options) == 0 && (f.names.countParts() < 2 || f.names.isNamed)}, when: "each entry is a new row"})
 		if first := c.options[0].value; f.isSequence() && first.isOwnID(f.table) && ownerOf(first.columns[0].from.name) == "" {
 			slices.Reverse(c.options) // the id of an entry is seldom that of a row
 		}
@@ -184,7 +208,7 @@ func completeIndex(f facts, key []column, index []tableColumn) []column {
 	for _, c := range keep(index, func(c tableColumn) bool { return !hasColumn(key, c.Name) }) {
 		likeness := func(p *piece) []int {
 			isOfTable := fold(c.Name) == "id" && ownerOf(p.name) == lastOf(f.table.words) // task_id for the id of tasks
-			return []int{compareNames(p.plainName(), c.Name), oneIf(isOfTable), oneIf(guessFit(f, p, c)[0] > 1)}
+			return []int{compareNames(p.plainName(), c.Name), oneIf(isOfTable), resemblance(f, p, c)}
 		}
 		fields := lists.Best(keep(f.fields, func(p *piece) bool {
 			isCommon := 2*len(p.values) > len(f.entries)
@@ -194,7 +218,7 @@ func completeIndex(f facts, key []column, index []tableColumn) []column {
 		switch {
 		case len(fields) > 0:
 			key = append(slices.Clip(key), fields[len(fields)-1].into(c, true)) // the paths around an array come first
-		case f.As == Increments && isDay(c) && !slices.ContainsFunc(f.parts, (*piece).isCalendar):
+		case f.As == Increments && isDay(c):
 			key = append(slices.Clip(key), column{name: c.Name, typ: value.Type{Kind: value.Date}, fallback: "now"})
 		default:
 			return nil
@@ -207,6 +231,8 @@ func completeIndex(f facts, key []column, index []tableColumn) []column {
 // value that has the ids needs no other.
 func canLeaveOut(f facts, k rowKey, p *piece) bool {
 	switch {
+	case slices.ContainsFunc(k.columns, func(c column) bool { return c.fallback == "now" }) && p.all(digits):
+		return false // the part may be the day, in a spelling that init does not know
 	case p.isNamed && len(f.table.named(p.name)) > 0:
 		return f.As == Queue && p.origin == ofKey && f.table.isUnique(k.columns)
 	case slices.ContainsFunc(k.columns, func(c column) bool { return c.from != nil && c.from.origin == ofFields }):
@@ -222,10 +248,12 @@ func lookUpKey(ctx context.Context, f facts, k rowKey) rowKey {
 	list, isKnown := f.table.lookUp(ctx, f.entries, k.columns)
 	k.found = len(keep(list, func(row sampleRow) bool { return row.stored != nil }))
 	k.missing, k.isUnchecked = len(list)-k.found, !isKnown
-	if f.hasOneValue() && !f.As.takes() && k.found > equalByChance {
-		for _, c := range head(sortByFit(f, f.payload(), keep(f.table.freeColumns(k.columns), isPlainNumber)), 1) {
-			k.near = len(keep(f.table.compare(ctx, f.entries, k.columns, f.payload().into(c, false)), comparison.isNear))
-		}
+	if !f.As.takes() && k.found > equalByChance {
+		k.isNear = slices.ContainsFunc(keep(f.table.freeColumns(k.columns), isPlainNumber), func(c tableColumn) bool {
+			return slices.ContainsFunc(f.fields, func(p *piece) bool {
+				return resemblance(f, p, c) > unlike && areMostNear(f.table.compare(ctx, f.entries, k.columns, p.into(c, false)))
+			})
+		})
 	}
 	if i := slices.IndexFunc(k.columns, func(c column) bool { return c.typ.IsCompact && f.table.declared(c).Type.Kind != value.Date }); i >= 0 {
 		verbatim := rowKey{columns: slices.Clone(k.columns)}
@@ -353,26 +381,6 @@ func explainSeveralRows(ctx context.Context, f facts, k rowKey) string {
 	return ""
 }
 
-// guessKey ranks a key by its names and its rows.
-func guessKey(f facts, k rowKey) []int {
-	var named, hinted int
-	for _, c := range k.columns {
-		switch owner := ownerOf(c.name); {
-		case c.from == nil:
-			named += 2 * oneIf(hasAny(f.keyWords(), stems(c.constant)))
-		case len(k.columns) > 1 && f.hasMembers() && owner+"s" == lastOf(words(strings.Join(f.keys.Literals, " "))):
-			named += 2 * oneIf(c.from.origin == ofName) // the members of followers:7 are the followers
-		case isSaid(c), isNamed(f, c) && !f.table.isOwnID(c.name), c.from.isCalendar() && hasAny(periods, stems(c.name)):
-			named += 2
-		case isNamed(f, c), owner != "" && slices.Contains(f.table.words, stems(c.name)[0]), owner != "" && f.table.isUnique(k.columns): // rather site_id than the table's own id
-			named++
-		}
-		hinted += oneIf(ownerOf(c.name) == "user" && (slices.Index(f.parts, c.from) == 0) != f.hasMembers())
-	}
-	findsWords := k.found > 0 && slices.ContainsFunc(k.columns, column.hasWords)
-	return []int{oneIf(findsWords), oneIf(k.near > max(equalByChance, k.found/2)), named, k.found, -len(k.leavesOut(f.parts)), oneIf(f.table.isUnique(k.columns)), hinted}
-}
-
 // askForKey offers a command for each option, in which the parts have the names of their columns. It returns nil if the
 // key is settled, or if only the file can take the answer.
 func askForKey(f facts, key line[rowKey]) *refusal {
@@ -388,10 +396,16 @@ func askForKey(f facts, key line[rowKey]) *refusal {
 	}
 	indexes := lists.Map(f.table.indexes, func(index []string) string { return "(" + showAll(index) + ")" })
 	cause := refuse("%s; the table's unique keys are %s", key.question, cmp.Or(strings.Join(indexes, ", "), "none"))
-	for _, o := range options {
-		cause.offering(f.Options, o.when, namingParts(f, o.value.columns))
+	key.options = options
+	if key.verdict == askedForName && len(options) > 0 {
+		cause.offering(f.Options, "", namingParts(f, options[0].value.withBlanks().columns))
+		cause.candidates = key.describeOptions()
+	} else {
+		for _, o := range options {
+			cause.offering(f.Options, o.when, namingParts(f, o.value.columns))
+		}
 	}
-	if len(key.options) == 0 && slices.ContainsFunc(f.parts, (*piece).isCalendar) {
+	if len(options) == 0 && slices.ContainsFunc(f.parts, (*piece).isCalendar) {
 		cause.offeringMeanings(f.Options, Increments)
 	}
 	cause.needsStart = len(options) == 0 || every(f.parts, func(p *piece) bool { return p.isNamed || p.origin == ofValue })

@@ -15,6 +15,9 @@ import (
 // mergeReplace says in a file what the zero Merge does.
 const mergeReplace value.Merge = "replace"
 
+// nullErases ends the description of an option. It does not hold for statements.
+const nullErases = ", and null erases it"
+
 const onlyChanges = "check that the key finds the right rows, and that Redis has whole numbers and not only their latest changes"
 
 // isMoment reports whether a column gets a time, also as a number.
@@ -46,23 +49,40 @@ func (c column) merging(merge value.Merge, when string) option[column] {
 	return option[column]{value: c, when: when}
 }
 
-// storedNumbers say for each column how the numbers of the sample compare with those in the rows.
-type storedNumbers map[string]*value.Lowering
+// storedValues say for each column how the values of the sample compare with those in the rows.
+type storedValues struct {
+	rows    map[string][]comparison
+	numbers map[string]*value.Lowering // only of the columns that get amounts
+}
 
-func compareNumbers(ctx context.Context, f facts, key rowKey, columns []column) storedNumbers {
-	s := make(storedNumbers)
-	for _, c := range keep(columns, func(c column) bool { return f.table != nil && c.from != nil && c.hasAmounts() }) {
-		s[c.name] = &value.Lowering{Column: c.name}
-		for _, row := range f.table.compare(ctx, f.entries, key.columns, c) {
-			s[c.name].Compare(row.name, row.stored, row.sent)
+func compareWithRows(ctx context.Context, f facts, key rowKey, columns []column) storedValues {
+	s := storedValues{make(map[string][]comparison), make(map[string]*value.Lowering)}
+	for _, c := range keep(columns, func(c column) bool { return f.table != nil && c.from != nil }) {
+		s.rows[c.name] = f.table.compare(ctx, f.entries, key.columns, c)
+		if c.hasAmounts() {
+			s.numbers[c.name] = &value.Lowering{Column: c.name}
+			for _, row := range s.rows[c.name] {
+				s.numbers[c.name].Compare(row.name, row.stored, row.sent)
+			}
 		}
 	}
 	return s
 }
 
+// mayBeCached reports whether a field has what most of its rows have, so that it may have come from them.
+func (s storedValues) mayBeCached(c column) bool {
+	equal := len(keep(s.rows[c.name], comparison.isEqual))
+	return equal > 1 && 2*equal > len(s.rows[c.name]) && c.from.origin == ofFields
+}
+
+// showsFall reports whether a total is a little below its row. One that is far below may have started again.
+func (s storedValues) showsFall(c column) bool {
+	return s.numbers[c.name].IsAny() && !slices.ContainsFunc(s.rows[c.name], func(row comparison) bool { return row.ratio() < 0.75 })
+}
+
 // countUnbrokenKeys returns how many keys have never started again, as a count that only grows shows for all that were compared.
-func (s storedNumbers) countUnbrokenKeys() (count int) {
-	for name, lowering := range s {
+func (s storedValues) countUnbrokenKeys() (count int) {
+	for name, lowering := range s.numbers {
 		if isNamedAsGrowing(name) {
 			count = max(count, lowering.CountIfAllAhead())
 		}
@@ -71,13 +91,11 @@ func (s storedNumbers) countUnbrokenKeys() (count int) {
 }
 
 // askForMeaning returns a refusal if the user has not said what the numbers are, and the rows do not show it.
-func askForMeaning(f facts, s storedNumbers) *refusal {
+func askForMeaning(f facts, s storedValues) *refusal {
 	const question = "init prints no file until you say what these numbers are"
-	for _, name := range slices.Sorted(maps.Keys(s)) {
-		switch lowering := s[name]; {
+	for _, name := range slices.Sorted(maps.Keys(s.numbers)) {
+		switch lowering := s.numbers[name]; {
 		case f.As != "":
-		case lowering.IsMost():
-			return refuse("%s\n%s", lowering, question).offeringMeanings(f.Options, Increments, Totals, Copy)
 		case lowering.IsAny():
 			return refuse("%s\n%s", lowering, question).offeringMeanings(f.Options, Totals, Increments, Copy)
 		case (f.hasOneValue() || isNamedAsCount(name)) && !lowering.AreMostEqual() && (lowering.HasCompared() || f.expires()):
@@ -89,33 +107,37 @@ func askForMeaning(f facts, s storedNumbers) *refusal {
 
 // proposeMerge lists the ways in which the value of a column and the stored one can become one. A total has no safe
 // default: max hides a fall, and without it a key that starts again resets the row.
-func proposeMerge(f facts, key rowKey, source option[column], s storedNumbers) choice[column] {
-	c, lowering := source.value, s[source.value.name]
-	replace := c.merging(mergeReplace, "it can fall; a key that is lost and starts again resets the row")
+func proposeMerge(f facts, key rowKey, source option[column], s storedValues) choice[column] {
+	c, lowering := source.value, s.numbers[source.value.name]
+	replace := c.merging(mergeReplace, "it can fall: it OVERWRITES the row, also if a lost key starts again")
 	larger := c.merging(value.Max, "it only grows; a smaller value leaves the row as it is")
+	keeping := c.merging(value.First, "the application changes it in SQL, or never: a stored value stays")
+	overwriting := c.merging("", "the application changes it only in Redis: it OVERWRITES the row, also an edit made in SQL")
 	isLastTime := c.isMoment() && c.neverFalls() && f.As != "" && f.As != Copy
 	switch {
 	case key.appends():
 	case isLastTime, c.isMoment() && !key.isUnknown && len(key.leavesOut(f.parts)) > 0:
 		larger.isNamed = isLastTime
-		return either(larger, c.merging("", "any of the times will do"), true, "several keys can set the "+show(c.name)+" of one row, and an older one may be written last")
+		return either(larger, c.merging("", "any of the times will do: it OVERWRITES the stored one"), true, "several keys can set the "+show(c.name)+" of one row, and an older one may be written last")
 	case !c.hasAmounts() && f.table != nil && c.from.origin == ofFields && (f.As == Increments || f.As == Totals):
 		other := only(c, evidence{}, "no count, so it may be an old copy of the row, which it would overwrite")
-		if len(s) == 0 {
-			other.question = "can't tell whether the column " + show(c.name) + " gets a value that is no count"
+		if len(s.numbers) == 0 {
+			return either(keeping, overwriting, true, "can't tell whether the column "+show(c.name)+" gets a value that is no count")
 		}
 		return other
+	case !f.As.takes() && s.mayBeCached(c) && (source.isNamed || len(s.rows) > 1) && (f.As == Copy || !c.hasAmounts() || !isNamedAsCount(c.name)):
+		return either(keeping, overwriting, true, "most rows have the "+show(c.name)+" that Redis has, so Redis may only cache it")
 	case !c.hasAmounts():
 	case f.As.takes():
 		return proposeMergeOfTaken(f, key, c, lowering)
 	case lowering.IsMost():
-		return either(replace, larger, f.As == Copy, lowering.String()+"; "+onlyChanges)
+		return either(larger, replace, true, lowering.String()+"; "+onlyChanges)
 	case f.As == Totals, f.As == "" && key.found > 0 && (isNamedAsCount(c.name) || f.expires()):
 		larger.isNamed = c.neverFalls()
 		if compareNames(c.name, "likes") > otherName && !f.expires() && lowering.CountIfAllAhead() > 0 { // max would hide their falls
 			replace.agreeing, replace.byChance = s.countUnbrokenKeys(), 1
 		}
-		return either(larger, replace, hasAny(slices.Concat(neverFalling, peaks), stems(c.name)), "can't tell whether the total in "+show(c.name)+" can fall")
+		return either(larger, replace, f.expires() || !s.showsFall(c), "can't tell whether the total in "+show(c.name)+" can fall")
 	}
 	return choice[column]{options: []option[column]{source}}
 }
@@ -123,7 +145,7 @@ func proposeMerge(f facts, key rowKey, source option[column], s storedNumbers) c
 // proposeMergeOfTaken decides whether a number is added. The user has said so of increments, unless a value has several
 // numbers, of which some may be prices or states. The entries of a queue replace a row, unless a number may be an amount.
 func proposeMergeOfTaken(f facts, key rowKey, c column, lowering *value.Lowering) choice[column] {
-	add, replace := c.merging(value.Add, "each number is added to the stored one"), c.merging(mergeReplace, "the last number replaces the stored one")
+	add, replace := c.merging(value.Add, "it is a change: each number is added to the stored one"), c.merging(mergeReplace, "it is a state: the last number OVERWRITES the stored one")
 	isOnlyNumber := !f.isShare && (c.from == nil || c.from.origin == ofPayload)
 	add.isSaid, replace.isSaid = f.As == Increments && (isOnlyNumber || isNamedAsCount(c.name)), f.As == Queue
 	if !hasAny(states, stems(c.name)) || isNamedAsCount(c.name) {
@@ -132,7 +154,7 @@ func proposeMergeOfTaken(f facts, key rowKey, c column, lowering *value.Lowering
 	if lowering.AreMostEqual() {
 		add.doubt = "Redis has the same number as most rows that were compared, which adding may double"
 	}
-	mayAddUp := f.As == Increments || key.found > 0 || f.isSequence() && len(key.columns) > 1
+	mayAddUp := f.As == Increments || lowering.IsMost() || key.found == 0 && f.isSequence() && len(key.columns) > 1
 	merges := either(add, replace, mayAddUp && replace.doubt != "" && add.doubt == "", "can't tell whether the numbers for "+show(c.name)+" add up")
 	merges.options = slices.Insert(merges.options, 2*oneIf(!hasAny(peaks, stems(c.name))), c.merging(value.Max, "the larger number stays"))
 	if f.keepsKeys(f.As) {
@@ -144,27 +166,30 @@ func proposeMergeOfTaken(f facts, key rowKey, c column, lowering *value.Lowering
 // doubtNulls asks before a null in JSON erases a stored value, because it may only mean that the entry has none.
 func doubtNulls(f facts, key rowKey, merges choice[column]) choice[column] {
 	c := judge(merges).assumed()
-	if f.table == nil || key.appends() || c.from == nil || !c.from.hasNull || c.merge == value.Add || c.merge == value.Max {
+	if f.table == nil || key.appends() || c.from == nil || !c.from.hasNull || c.merge == value.Add || c.merge == value.Max || c.merge == value.First {
 		return merges
 	}
-	keeping, erasing := c.merging(value.First, "a stored value stays, also if Redis has another"), c.merging(c.merge, "each value replaces the stored one, and null erases it")
-	asking := either(erasing, keeping, f.As == Copy && len(c.from.values) > 0, "can't tell whether a null in Redis erases the stored "+show(c.name))
+	keeping, erasing := c.merging(value.First, "a stored value stays, also if Redis has another"), c.merging(c.merge, "Redis is always right: each value OVERWRITES the stored one"+nullErases)
+	asking := either(keeping, erasing, true, "can't tell whether a null in Redis erases the stored "+show(c.name))
 	asking.options = append(asking.options, keep(merges.options, func(o option[column]) bool { return o.value.merge != c.merge })...)
 	return asking
 }
 
 // withMerges returns each option of a question once for each merge that it may have.
-func withMerges(f facts, key rowKey, sources []option[column], s storedNumbers) (options []option[column]) {
+func withMerges(f facts, key rowKey, sources []option[column], s storedValues) (options []option[column]) {
 	for _, source := range sources {
 		merges := judge(doubtNulls(f, key, proposeMerge(f, key, source, s))).options
 		options = append(options, lists.Map(merges, func(o option[column]) option[column] {
 			if o.when != source.when {
 				o.when = strings.TrimPrefix(source.when+"; "+o.when, "; ")
 			}
+			if o.value.merge == "" && !key.appends() && !strings.Contains(o.when, "OVERWRITES") {
+				o.when += "; it OVERWRITES the stored value"
+			}
 			return o
 		})...)
 	}
-	return head(options, maxOffers)
+	return options
 }
 
 // keepsKeys reports whether the keys are counters in the cache of a framework, which may fail on a missing key.

@@ -62,15 +62,36 @@ func (p *page) comment(indent, text string) {
 }
 
 // ask prints the question of a blank, with the texts that can take its place.
-func (p *page) ask(indent, place string, c choice[string]) {
-	p.questions = append(p.questions, c.question)
-	p.comment(indent, "Question: "+c.question+".")
-	if len(c.options) > 0 {
+func (p *page) ask(indent, place string, l line[string]) {
+	p.questions = append(p.questions, l.question)
+	p.comment(indent, "Question: "+l.question+".")
+	switch {
+	case len(l.options) == 0:
+	case l.verdict == askedForName:
+		p.line(indent+"# Nothing shows which is right, if any. Look it up in your application, and write the name yourself:", "")
+	default:
 		p.line(indent+"# Replace "+place+" by one of these:", "")
 	}
-	for _, o := range c.options {
+	for _, o := range l.options {
 		p.line(indent+"#   "+o.value, o.when)
 	}
+}
+
+// withoutGuesses returns a line whose options have a blank for their field, if the user has to name it.
+func withoutGuesses(l line[column]) line[column] {
+	if l.verdict == active || !l.isOfNames || l.verdict == asked || l.options[0].hasClue {
+		return l
+	}
+	l.options = lists.Map(l.options, func(o option[column]) option[column] {
+		if from := o.value.from; from != nil {
+			o.value.from = &piece{name: blank, origin: ofFields, values: from.values}
+			if from.origin != ofFields || o.when == "" {
+				o.when = show(from.name) + " has " + cmp.Or(o.when, from.describe())
+			}
+		}
+		return o
+	})
+	return l
 }
 
 // setting prints a line as it was judged.
@@ -80,16 +101,16 @@ func (p *page) setting(indent, name string, l line[string]) {
 		p.line(indent+name+": "+l.options[0].value, l.options[0].when)
 	case suggested:
 		p.line(indent+"# "+name+": "+l.options[0].value, l.options[0].when)
-	case asked:
+	case asked, askedForName:
 		p.line(indent+name+": "+blank, "")
-		p.ask(indent, blank, l.choice)
+		p.ask(indent, blank, l)
 	}
 }
 
 // spellLine returns a line whose options are texts. It leaves out those for which spell returns "".
 func spellLine[T any](l line[T], spell func(T) string) line[string] {
 	options := lists.Map(l.options, func(o option[T]) option[string] { return option[string]{spell(o.value), o.evidence, o.when} })
-	return line[string]{choice[string]{keep(options, func(o option[string]) bool { return o.value != "" }), l.question}, l.verdict}
+	return line[string]{choice[string]{keep(options, func(o option[string]) bool { return o.value != "" }), l.question, l.isOfNames}, l.verdict}
 }
 
 // printMapping adds a mapping to a page.
@@ -107,7 +128,7 @@ func printMapping(p *page, m *mapping) {
 	switch {
 	case m.changed.verdict == asked:
 		p.line("    changed: ["+blank+"]", "") // without the brackets, it would be the name of a set
-		p.ask(ofMapping, "["+blank+"]", m.changed.choice)
+		p.ask(ofMapping, "["+blank+"]", m.changed)
 	case m.keys.IsFixed():
 	case m.As == Increments:
 		p.line("    # follow: true", "writes each change at once; better in a large Redis, where a search is slow")
@@ -168,9 +189,9 @@ func printTable(p *page, m *mapping) {
 	if m.table != nil && slices.ContainsFunc(assumedColumns(m.columns), func(c column) bool { return c.from != nil && c.from.origin == ofFields }) {
 		p.line("    absent: keep", "a missing field leaves its column as it is")
 	}
-	if m.key.verdict == asked {
+	if m.key.verdict.isQuestion() {
 		p.line("    key: {"+blank+"}", "")
-		p.ask(ofMapping, "{"+blank+"}", spellKey(m.key, write).choice)
+		p.ask(ofMapping, "{"+blank+"}", spellKey(m.key, write))
 	} else {
 		printColumns(p, "key", m.key.assumed().columns)
 	}
@@ -180,7 +201,7 @@ func printTable(p *page, m *mapping) {
 		p.line("    # columns:", "")
 	}
 	for _, l := range m.columns {
-		p.setting(ofColumn, scalar(l.options[0].value.name), spellLine(l, func(c column) string {
+		p.setting(ofColumn, scalar(l.options[0].value.name), spellLine(withoutGuesses(l), func(c column) string {
 			isRequired := m.table != nil && c.from != nil && m.table.declared(c).IsRequired
 			switch {
 			case isRequired && write == insert: // so that a plan knows what the database would refuse
@@ -206,6 +227,9 @@ func spellKey(key line[rowKey], write string) line[string] {
 		}
 	}
 	return spellLine(key, func(k rowKey) string {
+		if key.verdict == askedForName {
+			k = k.withBlanks()
+		}
 		return "{" + strings.Join(lists.Map(k.columns, func(c column) string { return scalar(c.name) + ": " + spellColumn(c) }), ", ") + "}"
 	})
 }
@@ -229,7 +253,7 @@ func spellColumn(c column, more ...string) string {
 	if c.from != nil && !c.isKey && c.typ.Kind != value.Text && c.typ.Kind != value.Bytes && slices.Contains(c.from.values, "") {
 		settings = append(settings, `empty: "null"`)
 	}
-	if c.constant != "" && !c.typ.Kind.IsNumber() {
+	if c.constant != "" && c.constant != blank && !c.typ.Kind.IsNumber() {
 		c.constant = strconv.Quote(c.constant)
 	}
 	for _, setting := range [][2]string{{"constant", c.constant}, {"default", c.fallback}, {"merge", string(c.merge)}} {

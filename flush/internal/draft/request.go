@@ -74,6 +74,9 @@ func NewRequest(o Options) (*Request, error) {
 	if !utf8.ValidString(o.Keys + o.Each) {
 		return nil, refuse("a pattern in a file has to be UTF-8: write a * for the other bytes")
 	}
+	if o.Column == blank || o.Group == blank || strings.Contains(o.Keys+o.Each, "{"+blank+"}") {
+		return nil, refuse("the command still has %s: replace it by a name from the list that init has printed with it", blank)
+	}
 	r := &Request{Options: o}
 	var err error
 	r.keyPattern.isNamed, r.eachPattern.isNamed = !isGlob(o.Keys), !isGlob(o.Each)
@@ -142,8 +145,9 @@ const maxOffers = 6
 
 // A refusal says why no file is ready, and which commands may help.
 type refusal struct {
-	reason string
-	offers []offer
+	reason     string
+	offers     []offer
+	candidates []string // if the only offer has a blank: what the user can name there
 
 	needsStart bool // no command may be right, so init also prints a start for statements
 }
@@ -171,6 +175,10 @@ func (r *refusal) Error() string {
 		}
 		lines.WriteString("\n  " + o.commandLine())
 	}
+	if r.candidates != nil {
+		return r.reason + "\nnothing shows which of these is right, if any:\n  " + strings.Join(r.candidates, "\n  ") +
+			"\nlook it up in your application, and write the name in place of " + blank + ":" + lines.String()
+	}
 	if r.offers[0].when == "" {
 		return r.reason + "\ntry this command:" + lines.String()
 	}
@@ -189,12 +197,24 @@ func (r *refusal) offering(o Options, when string, change func(*Options)) *refus
 	return r
 }
 
-// meanings says when each Meaning is right.
+// asking adds the commands for a question whose answer is the value of a flag.
+func (r *refusal) asking(o Options, question line[string], set func(o *Options, name string)) *refusal {
+	if question.verdict == askedForName {
+		r.candidates = question.describeOptions()
+		return r.offering(o, "", func(o *Options) { set(o, blank) })
+	}
+	for _, answer := range question.options {
+		r.offering(o, answer.when, func(o *Options) { set(o, answer.value) })
+	}
+	return r
+}
+
+// meanings says when each Meaning is right, and what it removes or overwrites.
 var meanings = map[Meaning]string{
-	Increments: "Redis counts what the table lacks: add it, and remove it from Redis",
-	Totals:     "the application reads its totals from Redis: keep them there",
-	Queue:      "entries wait to become rows: write them, and remove them from Redis",
-	Copy:       "Redis is right: let the rows follow it",
+	Totals:     "the application reads its totals from Redis: they stay there, and the rows get them",
+	Increments: "Redis counts only what the table lacks: the numbers are added, and REMOVED from Redis",
+	Queue:      "the application never reads an entry again: it is written, and REMOVED from Redis",
+	Copy:       "the values change only in Redis: they stay there, and OVERWRITE the rows, also edits made in SQL",
 }
 
 // offeringMeanings adds a command for each of the meanings, unless the user has given one. Only the user knows what the

@@ -19,10 +19,15 @@ const (
 	insert = "insert"
 )
 
-// proposeTake asks before values leave Redis that a column gets only in a comment.
-func proposeTake(f facts, columns []line[column]) choice[string] {
+// proposeTake asks before values leave Redis that the application may still need, or that a column gets only in a
+// comment. No answer is harmless, so these questions have no option to copy.
+func proposeTake(ctx context.Context, f facts, key rowKey, columns []line[column]) choice[string] {
 	if !f.As.takes() {
 		return choice[string]{}
+	}
+	if sign := findSignOfReaders(ctx, f, key, assumedColumns(columns)); sign != "" {
+		return choice[string]{question: "take REMOVES each entry from Redis at once, but the application may still need it, because " + sign +
+			"; write take: true only if it never reads an entry again, and otherwise run init for a copy"}
 	}
 	for _, l := range columns {
 		if p := l.options[0].value.from; l.verdict == suggested && p != nil && (p.origin < ofFields || f.losesFields()) && !usesPiece(assumedColumns(columns), p) {
@@ -30,6 +35,27 @@ func proposeTake(f facts, columns []line[column]) choice[string] {
 		}
 	}
 	return only("true", evidence{isSaid: true}, "what is written leaves Redis")
+}
+
+// findSignOfReaders says why the entries of a queue look like something that the application reads back, or returns "".
+func findSignOfReaders(ctx context.Context, f facts, key rowKey, columns []column) string {
+	switch {
+	case f.As != Queue || f.source == rows.Stream:
+		return ""
+	case !f.isSequence() && !f.hasMembers() && (f.names.Pattern == nil || f.isJSON):
+		return "each entry has a name by which it can be read and changed"
+	case f.expires():
+		return "the keys expire, as those of a cache do"
+	}
+	texts := keep(columns, func(c column) bool { return c.from != nil && c.from.origin > ofName && c.typ.Kind == value.Text })
+	if f.table == nil || len(texts) == 0 {
+		return ""
+	}
+	ids := keep(columns, func(c column) bool { return c.from != nil && c.typ.Kind.IsNumber() && ownerOf(c.name) != "" })
+	if same := lookUpKey(ctx, f, rowKey{columns: slices.Concat(key.columns, ids, texts)}); same.found > max(1, same.missing) && 2*same.found > min(len(f.entries), maxCompared) {
+		return "the table has rows with the texts of most entries already"
+	}
+	return ""
 }
 
 // proposeWrite decides whether the flush makes rows. A missing row may be one that the application has deleted, so the
@@ -47,13 +73,16 @@ func proposeWrite(ctx context.Context, f facts, key rowKey, columns []column) ch
 		return isTime(c) || isPlainNumber(c) || f.table.isOwnID(c.Name) && f.As.takes()
 	})
 	counts := fmt.Sprintf("%d of %d ids in the sample have no row", key.missing, key.found+key.missing)
+	if key.missing == 0 {
+		counts = "each sampled id has a row"
+	}
 	making := option[string]{upsert, evidence{isNamed: !isOwnID && isCombination}, "missing rows are made; " + counts}
 	keeping := option[string]{update, evidence{agreeing: key.found, byChance: max(0, key.missing-1)}, "no row is made or deleted; a value without a row is parked"}
 	if !isOwnID && isWholeRow && key.missing > 0 {
 		keeping.doubt = "the old job may have made them"
 	}
 	making.isSaid = key.found == 0 && f.table.isEmpty(ctx) // the user has named a table in which there is no row to change
-	c := either(keeping, making, isOwnID || !isWholeRow && key.found > 0, "can't tell whether the flush may make rows: "+counts)
+	c := either(keeping, making, isOwnID && (f.As != Queue || key.found > 0 || !isWholeRow) || !isWholeRow && key.found > 0, "can't tell whether the flush may make rows: "+counts)
 	switch {
 	case len(columns) == 0 && len(key.columns) == 1 && len(free) > 0: // the value has no column yet
 		return choice[string]{}
@@ -66,7 +95,7 @@ func proposeWrite(ctx context.Context, f facts, key rowKey, columns []column) ch
 // needsStatements reports whether no mapping with table can write the rows.
 func needsStatements(ctx context.Context, f facts, key rowKey, columns []column, write string) bool {
 	isBeyondTable := func(c column) bool {
-		return c.expression != "" || c.getsDay() || c.from != nil && c.from.isCalendar() && spellsExactly(f, c.from) && !c.from.fits(c.typ, true)
+		return c.expression != "" || f.table.getsArray(c) || c.getsDay() || c.from != nil && c.from.isCalendar() && spellsExactly(f, c.from) && !c.from.fits(c.typ, true)
 	}
 	isMirror := write == upsert && !f.As.takes() && f.names.Pattern == nil && f.path == "" && f.source != rows.List &&
 		every(key.columns, func(c column) bool { return c.from != nil && c.from.origin == ofKey })
@@ -80,11 +109,11 @@ func proposeDeletes(ctx context.Context, f facts, key rowKey, columns []column, 
 		return choice[string]{}
 	}
 	keeping := option[string]{value: "keep", when: "an entry that leaves Redis keeps its row"}
-	deleting := option[string]{"delete", evidence{isSaid: true}, "an entry that is removed or expires loses its row"}
+	deleting := option[string]{"delete", evidence{isSaid: true}, "Redis has all entries: the row of one that is removed or expires is DELETED"}
 	const question = "can't tell whether an entry that leaves Redis loses its row"
 	switch others := keep(f.table.freeColumns(key.columns, columns), func(c tableColumn) bool { return !isClock(c) }); {
 	case !canDelete || len(key.leavesOut(f.parts)) > 0:
-		return choice[string]{[]option[string]{keeping}, "this mapping can't delete the row of an entry that leaves Redis; that needs table, write: upsert, and every part of the names in key"}
+		return choice[string]{options: []option[string]{keeping}, question: "this mapping can't delete the row of an entry that leaves Redis; that needs table, write: upsert, and every part of the names in key"}
 	case f.expires():
 		return only("delete", evidence{}, "the keys expire, and all rows of a key would then be deleted")
 	case len(others) > 0:
@@ -92,7 +121,7 @@ func proposeDeletes(ctx context.Context, f facts, key rowKey, columns []column, 
 	case f.table.hasMoreRows(ctx, key.columns, key.found):
 		deleting.doubt = "the table has rows for which the sample has no entry"
 	}
-	return choice[string]{[]option[string]{keeping, deleting}, question}
+	return either(keeping, deleting, true, question)
 }
 
 // proposeChangedSet asks about the application's own set of the changed ids, from which the worker would remove them.
@@ -105,8 +134,8 @@ func proposeChangedSet(f facts, sets []Key) (c choice[string]) {
 			parts, _ := f.keys.Match(k.Name)
 			return slices.Contains(set.Pairs, k.Name) || slices.Contains(set.Pairs, parts[0])
 		}
-		if slices.ContainsFunc(f.chosen, isMember) || len(f.chosen) == maxKeys && hasAny(f.keyWords(), stems(set.Name)) {
-			c.options = append(c.options, option[string]{value: scalar(set.Name), when: "only the ids in this set are written, and they leave it"})
+		if (slices.ContainsFunc(f.chosen, isMember) || len(f.chosen) == maxKeys) && hasAny(append(f.keyWords(), "dirty"), stems(set.Name)) {
+			c.options = append(c.options, option[string]{value: scalar(set.Name), when: "only your old job reads this set: just its ids are written, and REMOVED from it"})
 			c.question = "can't tell whether a set lists the changed ids; if none does, write follow: true in place of this line"
 		}
 	}
@@ -167,25 +196,23 @@ func proposeGroup(ctx context.Context, f facts) (c choice[string]) {
 		return c
 	}
 	c.question = fmt.Sprintf("can't tell whether a consumer group of %s has written the rows so far", show(f.chosen[0].Name))
-	c.options = []option[string]{{value: noGroup, when: "no group has: write all entries, and keep them until each group has read them"}}
+	c.options = []option[string]{{value: noGroup, when: "none, if no group has: write all entries, and keep them until each group has read them"}}
 	for _, group := range groups {
 		c.options = append(c.options, option[string]{group, evidence{isSaid: group == f.Group}, show(group) + " has, and stops for good: leave out what it has acknowledged, and take its place"})
 	}
 	hasRows := f.table != nil && !f.table.isEmpty(ctx)
-	c.options = sortByRank(c.options, func(o option[string]) []int { return rank(hasRows && nameOfWriters.MatchString(o.value)) })
+	isWriter := func(o option[string]) []int { return rank(hasRows && nameOfWriters.MatchString(o.value)) }
+	c.options, c.isOfNames = sortByRank(c.options, isWriter), true
+	c.options[0].hasClue = !hasRows || leads(c.options[0], c.options, isWriter)
 	return c
 }
 
 // askForGroup offers a command for each option.
 func askForGroup(f facts, group line[string]) *refusal {
-	if group.verdict != asked {
+	if !group.verdict.isQuestion() {
 		return nil
 	}
-	cause := refuse("%s", group.question)
-	for _, g := range group.options {
-		cause.offering(f.Options, g.when, func(o *Options) { o.Group = g.value })
-	}
-	return cause
+	return refuse("%s", group.question).asking(f.Options, group, func(o *Options, name string) { o.Group = name })
 }
 
 // getsDay reports whether a column of times gets days or months. Only a statement can do that, with the type date.

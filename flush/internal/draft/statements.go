@@ -2,6 +2,7 @@ package draft
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 	"strings"
 
@@ -64,11 +65,11 @@ func (s *statements) addStart(questions *page) {
 		s.sketch.Assignment = ":" + blank + "_assignments"
 	}
 	if s.refusal != nil {
-		questions.ask(ofMapping, "", choice[string]{question: text.Line(s.refusal.reason)})
+		questions.ask(ofMapping, "", judge(choice[string]{question: text.Line(s.refusal.reason)}))
 	}
-	if s.key.verdict == asked && !s.lacksKey || s.write.verdict == asked {
+	if s.key.verdict.isQuestion() && !s.lacksKey || s.write.verdict == asked {
 		questions.line("    "+blank+": check the statements, and remove this line", "")
-		questions.ask(ofMapping, "", choice[string]{question: cmp.Or(s.key.question, s.write.question) + "; the statements assume that " + s.key.options[0].when})
+		questions.ask(ofMapping, "", judge(choice[string]{question: cmp.Or(s.key.question, s.write.question) + "; the statements assume that " + s.key.options[0].when}))
 	}
 	if s.isReady() {
 		return
@@ -82,12 +83,12 @@ func (s *statements) addStart(questions *page) {
 }
 
 // addBlank adds a column whose value the user has to choose, and returns its options as SQL.
-func (s *statements) addBlank(l line[column]) choice[string] {
+func (s *statements) addBlank(l line[column]) line[string] {
 	first := s.sketchColumn(l.assumed())
 	place := dialect.SketchColumn{Name: first.Name, Value: blankFor(first.Name), IsOnlyInitial: true}
 	if first.IsOnlyInitial || s.rowKey().appends() {
 		s.sketch.Columns = append(s.sketch.Columns, place)
-		return spellLine(l, func(c column) string { return strings.TrimPrefix(s.sketchColumn(c).Value, blank) }).choice
+		return s.spellOptions(l, func(c dialect.SketchColumn) string { return strings.TrimPrefix(c.Value, blank) })
 	}
 	place.IsOnlyInitial, place.KeepsDefault = false, true
 	s.sketch.Columns = append(s.sketch.Columns, place)
@@ -97,7 +98,23 @@ func (s *statements) addBlank(l line[column]) choice[string] {
 		}
 		s.sketch.Columns = append(s.sketch.Columns, first)
 	}
-	return spellLine(l, func(c column) string { return s.table.db.Tables.SpellChange(s.sketchColumn(c)) }).choice
+	return s.spellOptions(l, s.table.db.Tables.SpellChange)
+}
+
+// spellOptions returns the options of a column as SQL. If the user has to name the value, they have a blank for it.
+func (s *statements) spellOptions(l line[column], spell func(dialect.SketchColumn) string) line[string] {
+	spelled := line[string]{choice[string]{question: l.question}, l.verdict}
+	for _, o := range l.options {
+		c, when := s.sketchColumn(o.value), strings.TrimSuffix(o.when, nullErases)
+		if l.verdict == askedForName && o.value.from != nil {
+			when = c.Value + " has " + when
+			c.Value = ":" + blank
+		}
+		if text := spell(c); text != "" {
+			spelled.options = append(spelled.options, option[string]{value: text, when: when})
+		}
+	}
+	return spelled
 }
 
 // sketchColumn returns a column of the statements, and adds the parameter that it needs.
@@ -113,12 +130,18 @@ func (s *statements) sketchColumn(c column) dialect.SketchColumn {
 	switch {
 	case c.expression != "":
 		return sketch
+	case c.constant == blank:
+		sketch.Value = blank
+		return sketch
 	case sketch.IsDay:
 		parameter.typ = value.Type{Kind: value.Date}
 	case isField && c.merge == value.Add:
 		parameter.fallback = "0"
 	}
 	sketch.Value = ":" + s.addParameter(parameter)
+	if s.table.getsArray(c) {
+		sketch.Value = fmt.Sprintf("CASE json_typeof(%[1]s::json) WHEN 'array' THEN ARRAY(SELECT json_array_elements_text(%[1]s::json))::%s END", sketch.Value, s.table.declared(c).Declared)
+	}
 	return sketch
 }
 

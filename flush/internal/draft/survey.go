@@ -108,9 +108,6 @@ func chooseCommand(ctx context.Context, g group, o Options, db *Database) findin
 	segments := strings.Split(f.form, ":")
 	if t != nil {
 		f.Table = t.name
-		if f.sample[0].isSequence() {
-			f.As = cmp.Or(o.As, Queue)
-		}
 		for i := 1; i < len(segments); i++ { // the id in usage:key1 may be key1
 			isWholeID := func(c tableColumn) bool {
 				return c.Type.Kind == value.Text && hasAny(stems(segments[i]), stems(c.Name))
@@ -119,15 +116,21 @@ func chooseCommand(ctx context.Context, g group, o Options, db *Database) findin
 				segments[i] = wildcard
 			}
 		}
-		// The 1 in shop:1:views:7 may be the version that Django puts after its prefix.
-		hasVersion := every(f.sample, func(k Key) bool { return strings.HasPrefix(k.Name, segments[0]+":1:") })
-		isOwner := func(c tableColumn) bool { return ownerOf(c.Name) == singular(segments[0]) }
-		if hasVersion && strings.Count(f.form, wildcard) > 1 && len(stems(f.form)) > 1 && !slices.ContainsFunc(t.columns, isOwner) && !hasAny(t.words, stems(segments[0])) {
-			segments[1] = "1"
-		}
+	}
+	if i := slices.Index(segments, wildcard); i > 0 && isDjangoVersion(f.sample, segments[:i], segments[i+1:], t) {
+		segments[i] = "1"
 	}
 	f.Keys = globOf(strings.Join(segments, ":"))
 	return f
+}
+
+// isDjangoVersion reports whether the number between some segments is the 1 that Django puts after its prefix, as in
+// shop:1:views:7. t may be nil.
+func isDjangoVersion(keys []Key, before, after []string, t *table) bool {
+	owner, rest := singular(lastOf(before)), strings.Join(after, ":")
+	mayBeID := owner != "" && (t == nil || slices.Contains(t.words, owner) || len(t.named(owner+"_id")) > 0)
+	return !mayBeID && strings.Contains(rest, wildcard) && len(stems(rest)) > 0 &&
+		every(keys, func(k Key) bool { return strings.HasPrefix(k.Name, strings.Join(before, ":")+":1:") })
 }
 
 // memberName fits the name of a member in JSON.
@@ -149,7 +152,7 @@ func guessTable(ctx context.Context, pattern string, keys []Key, db *Database) (
 		}
 		unsaid := len(without(t.words, said))
 		isSaid := func(c tableColumn) bool {
-			return ownerOf(c.Name) == "" && guessLikeness(strings.Join(without(said, t.words), " "), c.Name) > 1
+			return ownerOf(c.Name) == "" && guessLikeness(without(said, t.words), stems(c.Name)) > unlike
 		}
 		matched := keep(fields, func(field string) bool { return fold(field) != "id" && closestTo(field, t.columns) != nil })
 		if score := 8*(len(t.words)-unsaid) + 6*oneIf(slices.ContainsFunc(t.columns, isSaid)) + 3*len(matched) - unsaid; score > highest {
@@ -191,11 +194,12 @@ func listFindings(findings []finding, given Meaning, seen int, timedOut, hasData
 		out.WriteString("With --database URL, init also looks for the table of each pattern.\n")
 	}
 	out.WriteString("Each command prints a file, for a new table unless it names one.\n")
+	out.WriteString("If a word in a pattern is a value, such as a country, write a * for it. Otherwise the file leaves out its other values.\n")
 	if given != "" {
 		return out.String()
 	}
 	out.WriteString("Add --as to say what the keys mean:\n")
-	for _, as := range []Meaning{Increments, Totals, Queue, Copy} {
+	for _, as := range []Meaning{Totals, Increments, Queue, Copy} {
 		fmt.Fprintf(&out, "  --as %-11s %s\n", as, meanings[as])
 	}
 	return out.String()

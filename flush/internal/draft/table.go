@@ -100,6 +100,11 @@ func (t *table) named(name string) []tableColumn {
 // declared returns what the table says of a column that it has.
 func (t *table) declared(c column) tableColumn { return t.named(c.name)[0] }
 
+// getsArray reports whether a column of PostgreSQL's arrays gets JSON, which only a statement can convert.
+func (t *table) getsArray(c column) bool {
+	return c.typ.Kind == value.JSON && strings.HasSuffix(t.declared(c).Declared, "[]")
+}
+
 // freeColumns returns those that a mapping can write, and that are not taken.
 func (t *table) freeColumns(taken ...[]column) []tableColumn {
 	all := slices.Concat(taken...)
@@ -232,11 +237,21 @@ func (t *table) hasDuplicates(ctx context.Context, entries []entry, key []column
 // A comparison has the value that an entry gives a column, and the one that its row has.
 type comparison struct{ name, sent, stored string }
 
-// isNear reports whether two numbers differ by less than a tenth.
-func (c comparison) isNear() bool {
+func (c comparison) hasStored() bool { return c.stored != "" && c.stored != value.Spell(nil) }
+
+func (c comparison) isEqual() bool { return c.sent == c.stored }
+
+// ratio returns the number in Redis divided by the stored one.
+func (c comparison) ratio() float64 {
 	sent, _ := strconv.ParseFloat(c.sent, 64)
 	stored, _ := strconv.ParseFloat(c.stored, 64)
-	return math.Abs(sent-stored) < sent/10
+	return sent / stored
+}
+
+// areMostNear reports whether most numbers differ from the stored ones by less than a tenth, beyond chance.
+func areMostNear(compared []comparison) bool {
+	near := keep(compared, func(c comparison) bool { return math.Abs(c.ratio()-1) < 0.1 })
+	return 2*len(near) > len(compared) && len(distinct(lists.Map(near, func(c comparison) string { return c.sent }))) > equalByChance
 }
 
 // compare returns a comparison for each entry that has both a value and a row.

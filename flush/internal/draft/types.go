@@ -145,13 +145,13 @@ func (p *piece) typeOfValue(name string) value.Type {
 
 // unitOfTimes returns the unit in which most values are times of the years 2001 to 2096, or RFC3339.
 func (p *piece) unitOfTimes() value.Unit {
-	if p.isCalendar() { // such as the hour 2026010215
+	if p.isCalendar() || lastOf(words(p.name)) == "id" { // the hour 2026010215 and a snowflake id look like times
 		return value.RFC3339
 	}
 	for unit, scale := value.Seconds, 1.0; unit <= value.Nanos; unit, scale = unit+1, scale*1000 {
 		isTime := func(v string) bool {
 			n, _ := strconv.ParseFloat(v, 64)
-			return n >= 1e9*scale && n < 4e9*scale
+			return n >= 1e9*scale && n < 4e9*scale && (unit < value.Nanos || p.origin > ofName)
 		}
 		if values := head(p.values, maxKeys); 2*len(keep(values, isTime)) > len(values) {
 			return unit

@@ -16,13 +16,13 @@ import (
 // These two lists can be evidence. All others only raise a question, or put its options in order.
 var (
 	plainSuffixes = append(stems("total at"), countSuffixes...) // they leave the meaning of a name as it is
-	neverFalling  = stems("views pageviews pv visits hits clicks impressions downloads plays pulls")
+	neverFalling  = append(stems("clicks impressions downloads plays pulls"), views...)
 )
 
 var (
 	countSuffixes = stems("count cnt num")
+	views         = stems("views pageviews pv visits hits")
 	fillers       = append(stems("id"), plainSuffixes...)
-	generics      = stems("value amount quantity score points data payload body content total count")
 	moments       = stems("at time timestamp ts date datetime seen created updated modified")
 	periods       = stems("day date hour week month year period bucket")
 	milestones    = stems("deleted removed archived revoked verified confirmed banned locked canceled cancelled expires published")
@@ -89,7 +89,7 @@ func closestTo(name string, columns []tableColumn) []tableColumn {
 }
 
 // frameworkPrefix fits what Django and Laravel put before the application's own name of a key.
-var frameworkPrefix = regexp.MustCompile(`^[^:]*(:1:|[_-]database[_-])`)
+var frameworkPrefix = regexp.MustCompile(`^(\S*:1:|[^:]*[_-]database[_-])`)
 
 // namedByPattern returns the columns that some words of a pattern name, if all others are those of the table or of its
 // ids. So article:*:views names views. Any further word may change the meaning, as in daily:views:* or views:*:today.
@@ -106,15 +106,6 @@ func namedByPattern(literals []string, t *table) []tableColumn {
 		}
 	}
 	return nil
-}
-
-// guessLikeness returns 2 if one of two names has all words of the other, 1 if they have one in common, and otherwise 0.
-func guessLikeness(name, column string) int {
-	a, b := without(stems(name), fillers), without(stems(column), fillers)
-	if !hasAny(a, b) {
-		return 0
-	}
-	return 1 + oneIf(len(without(a, b)) == 0 || len(without(b, a)) == 0)
 }
 
 // isNamedAsCount reports whether a name is a plural or ends like a count, and is no state: likes, but not last_likes.

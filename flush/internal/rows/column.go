@@ -146,7 +146,7 @@ func (c *Column) convertJSON(raw string, q Quoting) (any, error) {
 		text = decodeString(text)
 	case text[0] == '[' && c.Rules.Calendar != nil && (kind == value.Timestamp || kind == value.Date):
 	case isContainer(text):
-		return nil, errors.New("it is an object or array: only a json column takes these")
+		return nil, errors.New("it is an object or array: only a json column takes these; for an array column of PostgreSQL, use sql with a json value, as in ARRAY(SELECT json_array_elements_text(:tags::json))")
 	}
 	return c.convertText(text, raw != "")
 }

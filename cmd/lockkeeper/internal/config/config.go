@@ -2,8 +2,10 @@ package config
 
 import (
 	"regexp"
+	"slices"
 	"strings"
 	"time"
+	"unicode/utf8"
 
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/flush"
@@ -75,6 +77,7 @@ func Parse(text []byte, filename string, checks ...Check) (*File, error) {
 	if r.err() == nil {
 		r.checkAll(f, checks)
 	}
+	r.explainBlanks()
 	if err := r.err(); err != nil {
 		return nil, err
 	}
@@ -84,6 +87,25 @@ func Parse(text []byte, filename string, checks ...Check) (*File, error) {
 		return nil, r.err()
 	}
 	return f, nil
+}
+
+// These fit a line with a place that flush init has left to the user. Only the second could pass for a setting.
+var (
+	blankOfInit = regexp.MustCompile(`^((?:[^#]*[\s:{\[])?)FILL_IN`)
+	blankName   = regexp.MustCompile(`^[^#]*((field|constant): FILL_IN[,}]|FILL_IN: \{type)`)
+)
+
+// explainBlanks reports the open questions of flush init, in place of the mistakes that follow from them.
+func (r *reader) explainBlanks() {
+	if !slices.ContainsFunc(r.lines, blankName.MatchString) && (r.errors == nil || !slices.ContainsFunc(r.lines, blankOfInit.MatchString)) {
+		return
+	}
+	r.errors = nil
+	for i, line := range r.lines {
+		if before := blankOfInit.FindStringSubmatch(line); before != nil {
+			r.failAt(i+1, utf8.RuneCountInString(before[1])+1, "FILL_IN marks a question of flush init that has no answer yet: replace it as the comments near it say")
+		}
+	}
 }
 
 // document reads the outermost level.

@@ -31,9 +31,9 @@ With --keys, it compares up to 100 keys with the table. --as says what they mean
 
   increments  the table lacks what Redis counts: add the numbers, and remove them from Redis
   totals      the application reads the numbers from Redis: write them, and keep them there
-  queue       entries wait to become rows: write them, and remove them from Redis
-  copy        the keys are right: rows follow them, and a removed field or member loses its row,
-              unless the keys expire; init asks if the table has more than the sample
+  queue       the application never reads an entry again: write it, and remove it from Redis
+  copy        the values change only in Redis: they overwrite the rows, and a removed field or
+              member loses its row, unless the keys expire; init asks if the table has more
 
 Without --as, the file removes nothing from Redis or the table. If it would lower a number,
 or if the counts differ from most stored ones, init prints no file, and asks what they mean.
@@ -42,9 +42,9 @@ A line of the file is active only on evidence: you have said it, a name in Redis
 column (also viewCount or views for view_count), or the rows agree with the sample. Other
 columns stay as they are. A table that does not exist gets create: true.
 
-Without evidence, init asks, and exits with 64. It then prints commands to choose from, or a
-file with FILL_IN in the place of each answer, and the options below it. The first option is
-the likeliest. Such a file can't run until you have replaced each FILL_IN.
+Without evidence, init asks, and exits with 64. It prints commands to choose from, or a file
+that can't run until you have replaced each FILL_IN. Each option says when it is right. If
+nothing points to one field or column, init lists them with values, and you write the name.
 
 init tries a complete file as plan does. It shows on standard error what the file would do to
 some rows, and adds the warnings of plan and migrate.
@@ -152,7 +152,7 @@ func printFile(a *cli.App, text string, doubt error) error {
 // warningInFile fits the comment of a warning with its further lines.
 var warningInFile = regexp.MustCompile(`(?m)^    # WARNING: .*\n(    #  .*\n)*`)
 
-const notReady = `# NOT READY. Replace each FILL_IN. The comments below it have the question, and the options, the likeliest first.
+const notReady = `# NOT READY. Replace each FILL_IN. The comments below it have the question, and say when each option is right.
 # If you remove the line of a column, the flush leaves that column alone.
 `
 

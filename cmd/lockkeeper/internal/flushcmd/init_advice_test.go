@@ -19,12 +19,16 @@ func onSQLite(t *testing.T) storetest.Place { return storetest.NewPlace(t, store
 func TestInitAdviceWorks(t *testing.T) {
 	t.Parallel()
 	const pairs = "CREATE TABLE likes (user_id integer, post_id integer, PRIMARY KEY (user_id, post_id))"
+	answers := map[string][]string{ // where nothing points to one name, so that the user has to write it
+		"which column": {"view_count", "likes"}, "another type": {"title"}, "only the type fits": {"age"}, "which group": {"none", "g1"},
+		"the id of a customer": {"id", "org_id"}, "the same ids in a plain column": {"id", "tenant"},
+	}
 	for _, c := range []struct {
 		application
 		says string
 	}{
 		{application{name: "lower numbers", tables: articles, keys: "SET views:7 3", args: "--keys views:* --table articles",
-			query: "SELECT view_count FROM articles WHERE id = 7", want: "1003 or 1000 or 3"}, `1000 -> 3 for "views:7"`},
+			query: "SELECT view_count FROM articles WHERE id = 7", want: "1000 or 1003 or 1000"}, `1000 -> 3 for "views:7"`},
 		{application{name: "a list", tables: "CREATE TABLE log (id SERIAL, line text)", keys: "RPUSH log a", args: "--keys log --table log",
 			query: "SELECT line FROM log", want: "a"}, "what its elements mean"},
 		{application{name: "a list of ids", tables: "CREATE TABLE posts (id SERIAL, views integer); INSERT INTO posts VALUES (7, 100)", keys: "RPUSH views 7 7", args: "--keys views --table posts",
@@ -66,6 +70,9 @@ func TestInitAdviceWorks(t *testing.T) {
 			refusal := u.runInit(strings.Fields(c.args)...)
 			refusal.Want(t, cli.ExitUsage, "", c.says)
 			commands, wants := commandsIn(refusal.Stderr), strings.Split(c.want, " or ")
+			if names, isListed := answers[c.name]; isListed {
+				commands = fillCommand(t, commands, names)
+			}
 			if len(commands) != len(wants) || refusal.Stdout != "" && !strings.HasPrefix(refusal.Stdout, "# NOT READY") {
 				t.Fatalf("want %d commands, and no ready file:\n%s%s", len(wants), refusal.Stdout, refusal.Stderr)
 			}
@@ -79,6 +86,18 @@ func TestInitAdviceWorks(t *testing.T) {
 			}
 		})
 	}
+}
+
+// fillCommand returns the only command once for each name that can take the place of its blank.
+func fillCommand(t *testing.T, commands [][]string, names []string) (filled [][]string) {
+	t.Helper()
+	if len(commands) != 1 || !strings.Contains(strings.Join(commands[0], " "), "FILL_IN") {
+		t.Fatalf("want one command with a blank: %q", commands)
+	}
+	for _, name := range names {
+		filled = append(filled, strings.Fields(strings.Replace(strings.Join(commands[0], " "), "FILL_IN", name, 1)))
+	}
+	return filled
 }
 
 func TestInitSaysWhatWouldDoHarm(t *testing.T) {

@@ -126,9 +126,9 @@ func TestInitMakesAUUID(t *testing.T) {
 			keys: "HSET progress:1:7 last_position 340; HSET progress:2:7 last_position 15; HSET progress:3:7 state done",
 		}.install(t, p)
 		if idType == "uuid" {
-			flushFile(t, u.env, u.fillBlanks(args, `needs a value for "id"`))
+			flushFile(t, u.env, u.fillBlanks(args, `needs a value for "id"`, "take: FILL_IN", "take: true"))
 		} else {
-			flushFile(t, u.env, u.fillBlanks(args, `needs a value for "id"`, ":FILL_IN_id", ":user_id"))
+			flushFile(t, u.env, u.fillBlanks(args, `needs a value for "id"`, "take: FILL_IN", "take: true", ":FILL_IN_id", ":user_id"))
 		}
 		u.wantRows("SELECT user_id, last_position, state FROM progress ORDER BY 1", "1 340 old, 2 15 new, 3 0 done")
 	})

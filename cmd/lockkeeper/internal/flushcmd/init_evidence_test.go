@@ -60,7 +60,7 @@ func TestInitNeedsEvidence(t *testing.T) {
 		{"numbers for words", essays, "HSET post:1 body 1; HSET post:2 body 2", "post:* --table posts --as copy", cli.ExitUsage, "numbers where the rows have words", "-> "},
 		{"a count without a meaning", essays, "SET likes:1 2", "likes:* --table posts", cli.ExitUsage, "likes: FILL_IN", "-> "},
 		{"a field that is always null", ticks, `RPUSH q {"symbol":"a","trade_price":null}`, "q --table ticks --as queue", cli.ExitOK, "trade_price: float64", "WARNING"},
-		{"a total for a text", "CREATE TABLE t (id SERIAL, name text, chats integer); INSERT INTO t VALUES (1, 'a', 2)", "SET n:1 03", "n:{id} --table t --as totals", cli.ExitUsage, "--column chats", "--column name"},
+		{"a total for a text", "CREATE TABLE t (id SERIAL, name text, chats integer); INSERT INTO t VALUES (1, 'a', 2)", "SET n:1 03", "n:{id} --table t --as totals", cli.ExitUsage, `"chats" gets`, `"name" gets`},
 		{"a part that no column needs", "CREATE TABLE posts (post_id SERIAL, post_type text, views integer); INSERT INTO posts VALUES (1, 'a', 2)", "HSET views 1:9 3",
 			"views --table posts --as increments", cli.ExitUsage, "--each '{post_id}:{part2}'", "constant"},
 		{"a change far down", people, "HSET p:1 town q; HSET p:2 town q; HSET p:3 town q; HSET p:4 town q; HSET p:5 town e job y", "p:{id} --table people --as copy", cli.ExitOK, `job: "x" -> "y"`, "FILL_IN"},

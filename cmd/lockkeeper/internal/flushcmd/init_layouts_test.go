@@ -114,7 +114,7 @@ var applications = []application{
 	{name: "a queue", asks: true, tables: "CREATE TABLE visits (id SERIAL, user_id integer NOT NULL, url varchar(20) NOT NULL, visited_at timestamp NOT NULL, created_at timestamp NOT NULL)",
 		keys: `LPUSH events {"user":{"id":7},"url":"/a","ts":1767225600} {"user":{"id":8},"url":"/b","ts":1767225601}`, args: "--keys events --table visits --as queue",
 		query: "SELECT user_id, url FROM visits WHERE visited_at < '2026-01-02' ORDER BY id", want: "7 /a, 8 /b", left: "EXISTS events = 0"},
-	{name: "a queue of Jackson", tables: "CREATE TABLE sys_log (id SERIAL, operation varchar(9), create_time timestamp NULL)",
+	{name: "a queue of Jackson", asks: true, tables: "CREATE TABLE sys_log (id SERIAL, operation varchar(9), create_time timestamp NULL)",
 		keys:  `RPUSH sys:log ["com.example.Log",{"operation":"login","createTime":["java.util.Date",1767225600000]}]`,
 		query: "SELECT operation FROM sys_log WHERE create_time = '2026-01-01 00:00:00'", want: "login"},
 	{name: "a queue for each room", asks: true, tables: "CREATE TABLE messages (id SERIAL, room_id integer NOT NULL, body varchar(20) NOT NULL, created_at timestamp NOT NULL)",

@@ -1,0 +1,93 @@
+package flushcmd
+
+import (
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
+	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
+	"github.com/lockkeeper/lockkeeper/internal/storetest"
+	"github.com/lockkeeper/lockkeeper/sqlfence"
+)
+
+// pasteFirstOptions is takeFirstOptions for a user who also copies an option that has a blank.
+func (u *newUser) pasteFirstOptions(args []string) (file, said string) {
+	for range 4 {
+		r := u.runInit(args...)
+		file, said = r.Stdout, said+r.Stdout+r.Stderr
+		if commands := commandsIn(r.Stderr); len(commands) > 0 {
+			args = commands[0]
+			continue
+		}
+		break
+	}
+	return fillFirstOptions(askingForName.ReplaceAllString(file, "# Replace FILL_IN by one of these:")), commentBreak.ReplaceAllString(said, " ")
+}
+
+var askingForName = regexp.MustCompile(`# Nothing shows which is right.*`)
+
+// A user who always copies the first option gets the rows in want. Without a query, he gets no file that runs.
+func TestInitFirstOptionsDoNoHarm(t *testing.T) {
+	t.Parallel()
+	const moments = "CREATE TABLE moments (id SERIAL, body text, level integer, views integer); INSERT INTO moments VALUES (1, 'a', 3, 5), (2, 'b', 3, 5), (3, 'edited', 4, 5)"
+	const cached = `RPUSH m {"id":1,"body":"a","level":3,"views":6} {"id":2,"body":"b","level":3,"views":7} {"id":3,"body":"c","level":3,"views":8}`
+	for _, app := range []application{
+		{name: "the owner that the keys name", tables: "CREATE TABLE board_count (id SERIAL, board_id integer UNIQUE, views integer); INSERT INTO board_count VALUES (1, 2, 20), (2, 1, 10)",
+			keys: "HSET board:count:1 views 1", args: "board:count:* --table board_count --as increments", query: "SELECT views FROM board_count ORDER BY board_id", want: "11, 20"},
+		{name: "two columns with the ids", tables: "CREATE TABLE quotas (id SERIAL, org_id integer, used integer); INSERT INTO quotas VALUES (1, 2, 20), (2, 1, 10)",
+			keys: "SET quota:1:used 5", args: "quota:*:used --table quotas --as increments", note: `"org_id" gets "1"(?s:.*)the command still has FILL_IN`},
+		{name: "no column has a clue", tables: articles, keys: "SET n:7 3", args: "n:{id} --table articles --as increments", note: `its row has "1000" where Redis has "3"`},
+		{name: "a wrapped row", tables: "CREATE TABLE trades (market text, user_id text, other_user_id text)", keys: `RPUSH q {"Insert":{"market":"m","other_user_id":"b","user_id":"a"}}`,
+			args: "q --table trades --as queue", query: "SELECT * FROM trades", want: "m a b"},
+		{name: "two times", tables: "CREATE TABLE calls (line text, began timestamp NOT NULL, ended timestamp NOT NULL)", keys: `RPUSH q {"line":"a","t1":1767225600,"t2":1767225660}`,
+			args: "q --table calls --as queue", note: `the field "t2", such as "1767225660"`},
+		{name: "a name that is only alike", tables: products, keys: "HSET product:1 sold 101 old_price 3", args: "product:* --table products --as copy", note: "OVERWRITES"},
+		{name: "a snowflake id", tables: "CREATE TABLE records (id bigint PRIMARY KEY, views integer, finish_time timestamp); INSERT INTO records VALUES (1582977529589854843, 1, NULL)",
+			keys: `HSET record:1585170299127610270 18 {"id":1582977529589854843,"views":2}`, args: "record:* --table records --as totals", query: "SELECT views FROM records WHERE finish_time IS NULL", want: "2"},
+		{name: "a day in another spelling", tables: "CREATE TABLE stats (guild_id integer, t date, joins integer, PRIMARY KEY (guild_id, t))", keys: "ZADD joins:2026:361 5 77",
+			args: "joins:*:* --table stats --as increments", note: "FILL_IN_condition"},
+		{name: "objects as a queue", tables: "CREATE TABLE viewers (id SERIAL, seconds integer)", keys: `SET viewer:a {"seconds":5}`, args: "viewer:* --table viewers --as queue", note: "take REMOVES"},
+		{name: "a list that expires", tables: orderEvents, keys: `RPUSH q {"kind":"a"}; EXPIRE q 86400`, args: "q --table order_events", note: "the keys expire"},
+		{name: "a cache as a queue", tables: moments, keys: cached, args: "m --table moments", note: "most entries already"},
+		{name: "a cache as a copy", tables: moments, keys: cached, args: "m --table moments --as copy", query: "SELECT * FROM moments WHERE id = 3", want: "3 edited 4 8"},
+		{name: "a total that has started again", tables: articles, keys: "MSET likes:7 11 likes:8 1", args: "likes:* --table articles", query: articleCounts, want: "7 1000 11, 8 50 20"},
+	} {
+		t.Run(app.name, func(t *testing.T) {
+			t.Parallel()
+			u := app.install(t, onSQLite(t))
+			file, said := u.pasteFirstOptions(strings.Fields("--keys " + app.args))
+			t.Log(said)
+			if !regexp.MustCompile(app.note).MatchString(said) {
+				t.Errorf("init has not said %s", app.note)
+			}
+			if app.query != "" {
+				flushFile(t, u.env, file)
+				u.wantRows(app.query, app.want)
+			} else if file != "" {
+				clitest.RunIn(t, u.env, "flush", "check", "-f", clitest.WriteFile(t, "f.yaml", file)).Want(t, cli.ExitUsage, "", "FILL_IN marks a question")
+			}
+		})
+	}
+}
+
+func TestInitListsWholePatternsWithoutAMeaning(t *testing.T) {
+	t.Parallel()
+	u := application{tables: orderEvents, keys: "MSET shop::1:post_7_likes 1 plays:7:US 1 plays:7:VN 1; RPUSH order_events a"}.install(t, onSQLite(t))
+	list := u.runInit()
+	for _, want := range []string{"'shop::1:post_*_likes'", "'plays:*:*'", "--table order_events\n"} {
+		list.Want(t, cli.ExitOK, want, "")
+	}
+}
+
+func TestInitFillsAnArray(t *testing.T) {
+	t.Parallel()
+	onEachDatabase(t, func(t *testing.T, p storetest.Place) {
+		if p.Kind != sqlfence.Postgres {
+			t.Skip("only PostgreSQL has arrays")
+		}
+		u := application{tables: "CREATE TABLE t (id SERIAL, tags varchar[], sizes integer[])", keys: `RPUSH q {"tags":["a","b"],"sizes":[1]} {"tags":null,"sizes":[]}`}.install(t, p)
+		flushDraft(t, u.env, "--keys", "q", "--table", "t", "--as", "queue")
+		u.wantRows("SELECT tags::text, sizes::text FROM t ORDER BY id", "{a,b} {1},  {}")
+	})
+}

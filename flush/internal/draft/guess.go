@@ -1,0 +1,157 @@
+package draft
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
+	"github.com/lockkeeper/lockkeeper/flush/internal/value"
+)
+
+// The guesses in this file make no line active. They put the options of a question in order, and say whether a clue sets
+// the first one apart. Without a clue, the user has to name the answer.
+
+// leads reports whether an item ranks higher than all others.
+func leads[T comparable](item T, all []T, rankOf func(T) []int) bool {
+	return slices.Equal(lists.Best(all, rankOf), []T{item})
+}
+
+// How much two names resemble each other.
+const (
+	unlike = iota
+	alike  // one has all words of the other: ip and ip_address
+	sameWords
+)
+
+func guessLikeness(a, b []string) int {
+	a, b = without(a, fillers), without(b, fillers)
+	if !hasAny(a, b) {
+		return unlike
+	}
+	return oneIf(len(without(a, b)) == 0) + oneIf(len(without(b, a)) == 0)
+}
+
+// resemblance says how much the name of a piece resembles that of a column, with or without the words of the table.
+func resemblance(f facts, p *piece, c tableColumn) int {
+	name := stems(p.plainName())
+	switch {
+	case p.origin <= ofName && slices.Contains(stems(lastOf(p.values)), ownerOf(c.Name)): // device-01 for device_id
+		return alike
+	case p.origin <= ofName:
+		name = stems(p.hint)
+	case p.origin == ofPayload, p == f.whole:
+		name = f.keyWords()
+	}
+	return max(min(alike, guessLikeness(name, stems(c.Name))), guessLikeness(without(name, f.table.words), without(stems(c.Name), f.table.words)))
+}
+
+// mayFill reports whether a piece has the kind of values that a column is for.
+func mayFill(f facts, p *piece, c tableColumn) bool {
+	isID := ownerOf(c.Name) != "" && !p.areTimes()
+	isAlike := p.suits(c) && (ownerOf(p.name) == "" || !p.kind().IsNumber()) || isID || c.Type.Kind == value.Bool && resemblance(f, p, c) > unlike
+	return fold(p.plainName()) == fold(c.Name) || fitsColumn(p, c) && isAlike && !f.table.isOwnID(c.Name) && (c.IsRequired || !hasAny(milestones, stems(c.Name)))
+}
+
+// rankPair says how likely a column gets a piece. Of the clocks of a stored row, only that of its changes can move.
+func rankPair(f facts, key rowKey, p *piece, c tableColumn) []int {
+	isMoving := !key.appends() && isClockOfChanges(c)
+	return append([]int{resemblance(f, p, c)}, rank(slices.Contains(f.namedColumns(), c), !isClock(c), isMoving == isClockOfChanges(c), isMoving)...)
+}
+
+// guessColumn returns the column that is worth a question for a piece without evidence, or none.
+func guessColumn(f facts, key rowKey, p *piece, spare []*piece, open []tableColumn, hasNamed bool) []tableColumn {
+	isOnly := func(is func(*piece) bool) bool { return is(p) && len(keep(spare, is)) == 1 }
+	isOnlyAmount := !hasNamed && !key.appends() && isOnly(func(p *piece) bool { return p.origin == ofFields && p.kind().IsNumber() && !p.areTimes() })
+	needsColumn := p.origin == ofValue || isOnlyAmount || f.As == Queue && isOnly((*piece).areTimes)
+	open = keep(open, func(c tableColumn) bool { return mayFill(f, p, c) && (needsColumn || resemblance(f, p, c) > unlike) })
+	return head(lists.Best(open, func(c tableColumn) []int { return rankPair(f, key, p, c) }), 1)
+}
+
+// guessPieces lists the spare pieces that a column may get. The first has a clue if the two are each other's best match,
+// and no stored value is at stake for a name that is only alike.
+func guessPieces(ctx context.Context, f facts, key rowKey, c tableColumn, spare []*piece, open []tableColumn) []option[column] {
+	rankPiece := func(p *piece) []int { return rankPair(f, key, p, c) }
+	spare = sortByRank(keep(spare, func(p *piece) bool { return mayFill(f, p, c) }), rankPiece)
+	options := lists.Map(spare, func(p *piece) option[column] { return offerPiece(p, c, evidence{}) })
+	if len(spare) == 0 {
+		return nil
+	}
+	p := spare[0]
+	open = keep(open, func(c tableColumn) bool { return mayFill(f, p, c) })
+	isMatch := leads(p, spare, rankPiece) && leads(c, open, func(c tableColumn) []int { return rankPair(f, key, p, c) })
+	isMeant := resemblance(f, p, c) == sameWords || slices.Contains(f.namedColumns(), c) || isOnlyValue(f, key, c)
+	isPlausible := resemblance(f, p, c) > unlike || p.origin > ofName && (key.found == 0 && p.kind() != value.Text || p.origin == ofValue)
+	options[0].hasClue = isMatch && (isMeant || isPlausible && !hasStoredValues(ctx, f, key, p.into(c, false)))
+	return options
+}
+
+// isOnlyValue reports whether the table has nothing but this column beside its ids and times.
+func isOnlyValue(f facts, key rowKey, c tableColumn) bool {
+	return slices.Equal([]tableColumn{c}, keep(f.table.freeColumns(key.columns), func(c tableColumn) bool {
+		return !isTime(c) && !isDay(c) && ownerOf(c.Name) == "" && !f.table.isOwnID(c.Name)
+	}))
+}
+
+// hasStoredValues reports whether a column may have values that the mapping would change.
+func hasStoredValues(ctx context.Context, f facts, key rowKey, c column) bool {
+	compared := f.table.compare(ctx, f.entries, key.columns, c)
+	return !key.appends() && (slices.ContainsFunc(compared, comparison.hasStored) || len(compared) == 0 && !f.table.isEmpty(ctx))
+}
+
+// guessColumnsOfValue lists the columns that may get a value that has no name in Redis.
+func guessColumnsOfValue(ctx context.Context, f facts, key rowKey, p *piece, fitting []tableColumn) (options []option[string]) {
+	clues, stored := make(map[tableColumn][]int), make(map[tableColumn]string)
+	for _, c := range fitting {
+		compared := keep(f.table.compare(ctx, f.entries, key.columns, p.into(c, false)), comparison.hasStored)
+		isSynonym := isNamedAsGrowing(c.Name) && hasAny(views, stems(c.Name)) && hasAny(views, f.keyWords())
+		clues[c] = []int{oneIf(!f.As.takes() && areMostNear(compared)), resemblance(f, p, c), oneIf(isSynonym), oneIf(isOnlyValue(f, key, c))}
+		if len(compared) > 0 {
+			stored[c] = fmt.Sprintf("; this changes stored values: its row has %s where Redis has %s", show(compared[0].stored), show(compared[0].sent))
+		}
+	}
+	cluesOf := func(c tableColumn) []int { return clues[c] }
+	for _, c := range sortByRank(fitting, cluesOf) {
+		isAtStake := !isPlainNumber(c) && !isTime(c) && hasStoredValues(ctx, f, key, p.into(c, false))
+		hasClue := slices.Max(clues[c]) > 0 && leads(c, fitting, cluesOf) && !isAtStake
+		options = append(options, option[string]{c.Name, evidence{hasClue: hasClue}, show(c.Name) + " gets " + p.describe() + stored[c]})
+	}
+	return options
+}
+
+// guessKey ranks a key by its names and its rows. Small numbers find rows in many columns, so it does not matter how
+// many they find. Nor does the name of the table speak for its own id: the 7 of cart:7 is that of a user.
+func guessKey(f facts, k rowKey, isEmpty bool) []int {
+	var named, usual int
+	for _, c := range k.columns {
+		switch owner := ownerOf(c.name); {
+		case c.from == nil:
+			named += 2*oneIf(hasAny(f.keyWords(), stems(c.constant))) + oneIf(c.constant == "")
+		case len(k.columns) > 1 && f.hasMembers() && owner+"s" == lastOf(words(strings.Join(f.keys.Literals, " "))):
+			named += 2 * oneIf(c.from.origin == ofName) // the members of followers:7 are the followers
+		case isSaid(c), isNamed(f, c) && (!f.table.isOwnID(c.name) || c.from.origin == ofFields), c.from.isCalendar() && hasAny(periods, stems(c.name)):
+			named += 2
+		case owner != "" && slices.Contains(slices.Concat(f.table.words, f.keyWords()), stems(c.name)[0]), isNamed(f, c) && len(f.parts) > 1:
+			named++
+		}
+		usual += oneIf(isEmpty && len(k.columns) > 1 && ownerOf(c.name) == "user" && (slices.Index(f.parts, c.from) == 0) != f.hasMembers())
+	}
+	findsWords := k.found > 0 && slices.ContainsFunc(k.columns, column.hasWords)
+	return []int{oneIf(findsWords), oneIf(k.isNear), named, oneIf(k.found > 0), -len(k.leavesOut(f.parts)), oneIf(k.found == 0 && f.table.isUnique(k.columns)), usual}
+}
+
+// mayMissRow reports whether the names in Redis say more about the row than a key uses: they have a part that it
+// ignores, or they name the owner in another column.
+func mayMissRow(f facts, k rowKey) bool {
+	others := f.table.freeColumns(k.columns)
+	hasPeriods := slices.ContainsFunc(others, func(c tableColumn) bool { return slices.Contains(periods, lastOf(stems(c.Name))) && !isClock(c) })
+	isKnown := every(k.columns, func(c column) bool { return c.from == nil || isSaid(c) || isNamed(f, c) || c.from.origin == ofFields })
+	ignoresPart := slices.ContainsFunc(k.leavesOut(f.parts), func(p *piece) bool {
+		isOtherID := p.origin == ofName && p.all(digitsOnly) && k.missing == 0
+		return hasPeriods || !isKnown && !p.isCalendar() && !isOtherID
+	})
+	return ignoresPart || k.isOwnID(f.table) && slices.ContainsFunc(others, func(c tableColumn) bool {
+		return ownerOf(c.Name) != "" && slices.Contains(f.keyWords(), stems(c.Name)[0])
+	})
+}
