@@ -6,12 +6,13 @@
 // The systems take turns in each scenario. Each measurement has its own redis-server on a
 // free port, and its own client processes, so that nothing is left over from the one before.
 // The server counts the requests. Each lock protects a counter: if it is wrong at the end,
-// the exit code is 1. The report ends with Lockkeeper's targets against the best of the
-// other libraries. A run takes about thirty minutes, of which S12 takes seventeen.
+// the exit code is 1. The report ends with Lockkeeper's ratios to the best of the other
+// libraries, and to the limit that its bare scripts set. A run takes about thirty minutes, of
+// which S12 takes seventeen.
 //
 //	S1      a free lock, one goroutine
 //	S1try   a try of a held lock, one goroutine
-//	S2      free locks, 4, 16, 64 and 512 goroutines
+//	S2      free locks, 4, 16, 64 and 512 goroutines; all systems in short turns on one server
 //	S3      one lock, 64 goroutines of a process
 //	S4      one lock, 8 processes of 4 goroutines
 //	S4w     one lock, 8, 50 and 200 waiting clients

@@ -13,17 +13,18 @@ import (
 
 // A report is the result of a run.
 type report struct {
-	Head       head     `json:"head"`
-	Tables     []*table `json:"tables"`
-	Targets    []target `json:"targets"`
-	Violations int64    `json:"violations"`
-	Failed     int      `json:"failed"` // cells
+	Head       head         `json:"head"`
+	Tables     []*table     `json:"tables"`
+	Ratios     []comparison `json:"ratios"`
+	Violations int64        `json:"violations"`
+	Failed     int          `json:"failed"` // cells
 }
 
 // sum fills in the fields that summarize all tables.
 func (r *report) sum() {
 	var others []float64
 	for _, t := range r.Tables {
+		r.Ratios = append(r.Ratios, t.comparisons()...)
 		for _, row := range t.Rows {
 			r.Violations += row.Violations
 			for _, s := range row.Samples {
@@ -37,7 +38,6 @@ func (r *report) sum() {
 	if len(others) > 0 {
 		r.Head.OthersMedian, r.Head.OthersWorst = rig.Median(others), slices.Max(others)
 	}
-	r.Targets = targets(r.Tables)
 }
 
 // markdown writes the report as Markdown.
@@ -54,13 +54,14 @@ func (r *report) markdown(w io.Writer) error {
 	for _, t := range r.Tables {
 		t.markdown(&b)
 	}
-	targetsMarkdown(&b, r.Targets)
+	comparisonsMarkdown(&b, r.Ratios)
 	fmt.Fprintf(&b, "\nViolations of mutual exclusion: %d. Cells that failed: %d.\n", r.Violations, r.Failed)
 	_, err := io.WriteString(w, b.String())
 	return err
 }
 
-const howToRead = `Each cell has its own redis-server and client processes. The systems take turns, and the figures are medians of the
+const howToRead = `Each cell has its own redis-server and client processes. Only in S2 do the systems share a server, on which
+they take turns of 8 to 100 ms, and cycles/s is the mean of the turns. The figures are medians of the
 repetitions. Compare within one run: a busy machine shows other microseconds than an idle one. Requests are commands on the wire,
 without the commands inside of scripts. "× raw" compares a system with the raw commands of the same client: in S1 and S1try cycle
 by cycle in turns, elsewhere within the same repetition. This ratio and min–max are those of the first column, but of cycles/s in S2

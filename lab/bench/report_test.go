@@ -1,7 +1,6 @@
 package main
 
 import (
-	"maps"
 	"strings"
 	"testing"
 )
@@ -36,102 +35,6 @@ Other programs used 2 % of the cores in the median cell, 8 % in the worst.
 `
 	if b.String() != want {
 		t.Errorf("the table is\n%s\nwant\n%s", b.String(), want)
-	}
-}
-
-// one makes a table with one sample per system.
-func one(name string, rows map[string]map[string]float64) *table {
-	t := &table{Name: name}
-	for _, sys := range systems() {
-		if values, ok := rows[sys.name]; ok {
-			t.Rows = append(t.Rows, &row{System: sys.name, Samples: []sample{{Values: values}}})
-		}
-	}
-	t.sum()
-	return t
-}
-
-func TestTargets(t *testing.T) {
-	contended := one("S3", map[string]map[string]float64{
-		"raw-rueidis":        {"handoffs": 9000, "requests": 5, "jain": 0.9}, // faster, but no library
-		"redsync":            {"handoffs": 10, "requests": 50, "jain": 1},
-		"redislock-tuned":    {"handoffs": 4000, "requests": 8, "jain": 0.95},
-		"lockkeeper-rueidis": {"handoffs": 500_000, "requests": 0.004, "jain": 0.999},
-		"lockkeeper-goredis": {"handoffs": 300_000, "requests": 0.006, "jain": 0.98},
-	})
-	got := map[string]target{}
-	for _, target := range targets([]*table{contended}) {
-		got[target.Goal] = target
-	}
-	for goal, met := range map[string]string{
-		"S3: hand-offs/s against the best peer": "met by lockkeeper-rueidis",
-		"S3: requests a hand-off":               "met by lockkeeper-rueidis",
-		"S3: Jain":                              "met by lockkeeper-rueidis",
-		"all: violations of mutual exclusion":   "met",
-	} {
-		if got[goal].Met != met {
-			t.Errorf("%s: %q, want %q", goal, got[goal].Met, met)
-		}
-		delete(got, goal)
-	}
-	if len(got) > 0 {
-		t.Errorf("goals about scenarios that did not run: %v", got)
-	}
-}
-
-func TestTargetsCompareWithTheBestPeer(t *testing.T) {
-	processes := one("S4", map[string]map[string]float64{
-		"redislock":          {"handoffs": 100, "p50": 150, "acquisitions": 9000},
-		"redislock-tuned":    {"handoffs": 1700, "p50": 250, "acquisitions": 3000},
-		"lockkeeper-rueidis": {"handoffs": 8500, "p50": 90, "acquisitions": 30_000},
-	})
-	for _, target := range targets([]*table{processes}) {
-		v, judged := target.Values["lockkeeper-rueidis"]
-		want := map[string]verdict{
-			"S4: process hand-offs/s against the best peer":         {"5.00×", true},
-			"S4: hand-off p50 against that peer":                    {"0.36×", true},
-			"S4: acquisitions/s against that peer":                  {"10.00×", true},
-			"S4: acquisitions/s against the peer with most of them": {"3.33×", false},
-			"all: violations of mutual exclusion":                   {"0", true},
-		}[target.Goal]
-		if !judged || v != want {
-			t.Errorf("%s: %v, want %v", target.Goal, v, want)
-		}
-	}
-}
-
-func TestTargetsOfSemaphores(t *testing.T) {
-	busy := one("S9", map[string]map[string]float64{
-		sortedSetName:        {"per acquisition": 23, "max wait": 2000},
-		"lockkeeper-rueidis": {"per acquisition": 2.1, "max wait": 400},
-		"lockkeeper-goredis": {"per acquisition": 2.11, "max wait": 420},
-	})
-	free := one("S10", map[string]map[string]float64{
-		"lockkeeper-goredis": {"ratio alone": 1.1, "ratio beside 2": 2, "ratio beside 1,000": 2.01},
-	})
-	got := map[string]string{}
-	for _, target := range targets([]*table{busy, free}) {
-		got[target.Goal] = target.Met
-	}
-	want := map[string]string{
-		"S9: requests a hold":                                             "met by lockkeeper-rueidis",
-		"S9: longest wait against the polling sorted set":                 "met by lockkeeper-rueidis",
-		"S10: Redis CPU of a free slot alone against a free mutex":        "met",
-		"S10: Redis CPU of a free slot beside 2 against a free mutex":     "met",
-		"S10: Redis CPU of a free slot beside 1,000 against a free mutex": "not met",
-		"all: violations of mutual exclusion":                             "met",
-	}
-	if !maps.Equal(got, want) {
-		t.Errorf("the results are %v, want %v", got, want)
-	}
-}
-
-func TestTargetsWithoutPeers(t *testing.T) {
-	alone := one("S3", map[string]map[string]float64{"lockkeeper-goredis": {"handoffs": 5, "requests": 0, "jain": 1}})
-	for _, target := range targets([]*table{alone}) {
-		if strings.Contains(target.Goal, "peer") {
-			t.Errorf("%s: judged without a peer", target.Goal)
-		}
 	}
 }
 

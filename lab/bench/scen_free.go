@@ -35,10 +35,18 @@ func freeScenario(s settings, name, title, main string, j job) scenario {
 	if !j.Try && j.Lock == (lockKind{}) {
 		systems = append(defaultSystems(), "scripts-goredis", "scripts-rueidis")
 	}
-	return scenario{
+	free := scenario{
 		name: name, title: title, reps: s.reps, systems: systems, main: main, ratio: j.Goroutines > 1, columns: columns,
-		cell: func(ctx context.Context, b *bench, sys system) (sample, error) { return b.cycles(ctx, sys, j) },
+		byClient: j.Lock == lockKind{},
 	}
+	if j.Goroutines > 1 {
+		free.inTurns = func(ctx context.Context, b *bench, all []system) ([]sample, error) {
+			return b.cyclesInTurns(ctx, all, j)
+		}
+	} else {
+		free.cell = func(ctx context.Context, b *bench, sys system) (sample, error) { return b.cycles(ctx, sys, j) }
+	}
+	return free
 }
 
 // takesTurnsWithRaw reports whether the raw loop, which has only a mutex, can run in turns with the job.

@@ -13,15 +13,19 @@ import (
 
 // A scenario is one table of the report.
 type scenario struct {
-	name    string
-	title   string
-	reps    int
-	systems []string          // by default; nil stands for defaultSystems
-	capable func(system) bool // whether a system can take part; nil if all can
-	main    string            // the column whose spread the report shows
-	ratio   bool              // compares that column with the raw loop of the same repetition
-	columns []column
+	name     string
+	title    string
+	reps     int
+	systems  []string          // by default; nil stands for defaultSystems
+	capable  func(system) bool // whether a system can take part; nil if all can
+	main     string            // the column whose spread the report shows
+	ratio    bool              // compares that column with the raw loop of the same repetition
+	columns  []column
+	byClient bool // only libraries on the same Redis client count as peers
+
+	// A scenario has one of these. cell measures one system, and inTurns all of them together.
 	cell    func(ctx context.Context, b *bench, sys system) (sample, error)
+	inTurns func(ctx context.Context, b *bench, all []system) ([]sample, error)
 }
 
 // A column is one figure of a table.
@@ -62,6 +66,8 @@ type table struct {
 	Main    string   `json:"main"`
 	Columns []column `json:"columns"`
 	Rows    []*row   `json:"rows"`
+
+	byClient bool // as in the scenario
 }
 
 // A row is one system, with the medians of its samples.
@@ -122,7 +128,8 @@ func (s scenario) contestants(names []string) ([]system, error) {
 		if err != nil {
 			return nil, err
 		}
-		if s.capable == nil || s.capable(sys) {
+		isRepeated := slices.ContainsFunc(chosen, func(c system) bool { return c.name == name })
+		if !isRepeated && (s.capable == nil || s.capable(sys)) {
 			chosen = append(chosen, sys)
 		}
 	}
@@ -136,22 +143,24 @@ func (b *bench) run(ctx context.Context, s scenario, names []string) (*table, er
 	if err != nil {
 		return nil, err
 	}
-	t := &table{Name: s.name, Title: s.title, Main: s.main, Columns: s.columns}
+	t := &table{Name: s.name, Title: s.title, Main: s.main, Columns: s.columns, byClient: s.byClient}
 	for _, sys := range contestants {
 		t.Rows = append(t.Rows, &row{System: sys.name})
 	}
 	for rep := range s.reps {
-		for i := range contestants {
-			i = (i + rep*(len(contestants)/2+1)) % len(contestants)
-			sys := contestants[i]
+		for _, group := range s.groups(contestants, rep) {
 			start := time.Now()
-			got := b.measure(ctx, s, sys)
+			samples := b.measure(ctx, s, group)
 			if err := ctx.Err(); err != nil {
 				return nil, err
 			}
-			t.Rows[i].Samples = append(t.Rows[i].Samples, got)
-			fmt.Fprintf(b.progress, "%-8s %d/%d %-25s %s  %s\n", s.name, rep+1, s.reps, sys.name,
-				time.Since(start).Round(10*time.Millisecond), b.summary(s, got))
+			took := time.Since(start) / time.Duration(len(group))
+			for i, sys := range group {
+				r := t.row(sys.name)
+				r.Samples = append(r.Samples, samples[i])
+				fmt.Fprintf(b.progress, "%-8s %d/%d %-25s %s  %s\n", s.name, rep+1, s.reps, sys.name,
+					took.Round(10*time.Millisecond), b.summary(s, samples[i]))
+			}
 		}
 	}
 	if s.ratio {
@@ -159,6 +168,18 @@ func (b *bench) run(ctx context.Context, s scenario, names []string) (*table, er
 	}
 	t.sum()
 	return t, nil
+}
+
+// groups returns the systems that are measured together, in the order of a repetition.
+func (s scenario) groups(all []system, rep int) (groups [][]system) {
+	if s.inTurns != nil {
+		return [][]system{all}
+	}
+	for i := range all {
+		next := (i + rep*(len(all)/2+1)) % len(all)
+		groups = append(groups, []system{all[next]})
+	}
+	return groups
 }
 
 // summary describes the result of a cell for the progress output.
@@ -174,18 +195,29 @@ func (b *bench) summary(s scenario, got sample) string {
 	return text
 }
 
-// measure runs one cell, and measures the load of other programs meanwhile.
-func (b *bench) measure(ctx context.Context, s scenario, sys system) sample {
+// measure returns a sample for each system of a group, with the load of other programs meanwhile.
+func (b *bench) measure(ctx context.Context, s scenario, group []system) []sample {
 	load := newLoad()
-	got, err := s.cell(ctx, b, sys)
-	if got.Values == nil {
-		got = newSample()
+	samples := make([]sample, len(group))
+	var err error
+	if s.inTurns != nil {
+		var measured []sample
+		measured, err = s.inTurns(ctx, b, group)
+		copy(samples, measured)
+	} else {
+		samples[0], err = s.cell(ctx, b, group[0])
 	}
-	if err != nil {
-		got.Error = err.Error()
+	others := load.others()
+	for i := range samples {
+		if samples[i].Values == nil {
+			samples[i] = newSample()
+		}
+		if err != nil {
+			samples[i].Error = err.Error()
+		}
+		samples[i].Others = others
 	}
-	got.Others = load.others()
-	return got
+	return samples
 }
 
 // addRatios compares each sample with that of the raw loop in the same repetition.

@@ -68,8 +68,6 @@ func (b *bench) measureApplicationOn(ctx context.Context, db target) error {
 		}
 	}
 	alone, usually, behind := p99Of(seen[0]), p99Of(seen[1]), p99Of(seen[2])
-	b.judge(atMost(50, 1, "ms that a usual load adds to the application's p99"), usually-alone)
-	b.judge(atMost(300, 1, "ms that a backlog adds to the application's p99"), behind-alone)
 	b.row(db.Kind.String(), rig.FormatNumber(alone, 1), rig.FormatNumber(usually, 1), rig.FormatNumber(behind, 1), rig.Thousands(last.perSecond()),
 		strconv.Itoa(len(seen[1].Conflicts)+len(seen[2].Conflicts)))
 	return nil

@@ -48,7 +48,8 @@ func TestSmall(t *testing.T) {
 				`\| ` + kind.String() + `( \| [1-9][0-9,]*){3} \| [0-9.]+ \+`, // the mirror
 				`\| mark script, pipelined \| [1-9][0-9,]* \|`,
 				`\| hash \| 1,200( \| [1-9][0-9,]*){2} \|`, // the flush and the loop
-				`\| counters and queues ÷ the loop, 2 ms away \| [0-9.to ]+ \| at least 1 \| (met|MISSED)`,
+				`\| counters and queues ÷ the loop, 2 ms away( \| [0-9.]+){3} \|`,
+				`\| new rows of a mirror ÷ the database alone( \| [0-9.]+){3} \|`,
 				`( \| [1-9][0-9.,]*){4} \| 0 \|\n`, // the application
 				`\| queue \| 2,400 \| [1-9][0-9]*`, // the worker's peak
 				`\| load \| [0-9]+ \|`,             // the time of the part
@@ -61,8 +62,8 @@ func TestSmall(t *testing.T) {
 	}
 }
 
-// The parts with a table of targets finish with a few rows, which they check themselves.
-func TestTargets(t *testing.T) {
+// The parts that need a cluster or a running worker finish with a few rows, which they check themselves.
+func TestSlowParts(t *testing.T) {
 	if testing.Short() {
 		t.Skip("it starts a cluster, and waits for the reports of workers")
 	}
@@ -74,9 +75,16 @@ func TestTargets(t *testing.T) {
 	if err := run(t.Context(), &out, options{only: "distance,cluster,trips,search,follow", db: "sqlite", rows: 200, rounds: 1, silent: true}); err != nil {
 		t.Fatal(err)
 	}
-	for _, work := range []string{"without a delay", "3 primaries ÷ one server", "to a Redis server", "searched", "20 mappings", "p99"} {
-		if !regexp.MustCompile(work + `[^|]*\| [0-9.,to ]+ \| at [^|]+\| (met|MISSED) `).MatchString(out.String()) {
-			t.Errorf("no line for %q in\n%s", work, out.String())
+	for _, want := range []string{
+		`without a delay( \| [0-9.]+){3} \|`,
+		`3 primaries ÷ one server, 2 ms away( \| [0-9.]+){3} \|`,
+		`\| 3 primaries \| SQLite \| queue \| [0-9.,]+ \|`, // the round trips
+		`searched( \| [0-9.,]+){3} \|`,
+		`20 mappings( \| [0-9.,]+){3} \|`,
+		`\| tracking( \| [0-9.,]+){5} \|`, // the delay with follow
+	} {
+		if !regexp.MustCompile(want).MatchString(out.String()) {
+			t.Errorf("no line %s in\n%s", want, out.String())
 		}
 	}
 }

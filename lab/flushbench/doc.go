@@ -35,5 +35,6 @@
 //
 //	make bench-flush ARGS='-only take -db mariadb -layouts hash -rounds 1 -profile /tmp/profiles'
 //
-// It prints tables in Markdown to standard output, and its progress to standard error. A missed target is no error.
+// It prints tables in Markdown to standard output, and its progress to standard error. The last tables sum up the
+// ratios and the times. A wrong row makes it fail.
 package main

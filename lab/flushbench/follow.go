@@ -45,7 +45,7 @@ func (b *bench) measureFollow(ctx context.Context) error {
 	db := b.preferred(sqlfence.Postgres)
 	b.section("Delay with follow", "A writer changes random hashes and marks nothing. Plain SQL watches one write in %d in %s, every %s. "+
 		"The commands while nothing changes are those of the busiest server, with those inside scripts.", writesPerTick, db.Kind, writeEvery)
-	b.head("llrrrrrr", "Redis", "method", "keys", "writes/s", "change to row: p50, s", "p99, s", "target", "commands/s while nothing changes")
+	b.head("llrrrrr", "Redis", "method", "keys", "writes/s", "change to row: p50, s", "p99, s", "commands/s while nothing changes")
 	for i, keys := range []int{b.rows, b.rows / 4} {
 		if err := b.followOn(ctx, db, both[i], keys); err != nil {
 			return fmt.Errorf("%s: %w", both[i].name, err)
@@ -114,9 +114,8 @@ func (b *bench) measureDelays(ctx context.Context, a *application, method string
 	if err != nil {
 		return err
 	}
-	g := atMost(1, 2, "from a change to its row with `follow`: p99, s")
 	b.row(a.name, method, rig.Thousands(len(a.editions)), rig.Thousands(float64(len(keys))/took.Seconds()), rig.FormatNumber(rig.Percentile(delays, 50).Seconds(), 2),
-		b.judge(g, rig.Percentile(delays, 99).Seconds()), g.String(), rig.Thousands(idle))
+		rig.FormatNumber(rig.Percentile(delays, 99).Seconds(), 2), rig.Thousands(idle))
 	return nil
 }
 

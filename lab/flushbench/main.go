@@ -42,8 +42,8 @@ type bench struct {
 	databases  []target
 	selected   []layout
 
-	goals       []goal // in the order of their first figures
-	figures     map[goal][]float64
+	compared    []string // the keys of ratios, in the order of the tables
+	ratios      map[string][]float64
 	others      []float64 // for each cell, how much of the cores other programs used, in per cent
 	highest     cell      // the flush with the highest peak so far
 	highestName string
@@ -124,7 +124,7 @@ func checkList(what, list, choices string) error {
 
 func run(ctx context.Context, out io.Writer, o options) (err error) {
 	began := time.Now()
-	b := &bench{options: o.withDefaults(), out: out, host: new(rig.Host), figures: make(map[goal][]float64)}
+	b := &bench{options: o.withDefaults(), out: out, host: new(rig.Host), ratios: make(map[string][]float64)}
 	if err := b.check(); err != nil {
 		return err
 	}
@@ -155,7 +155,7 @@ func run(ctx context.Context, out io.Writer, o options) (err error) {
 	return b.runParts(ctx, began)
 }
 
-// runParts runs the parts in -only, also after one has failed. Then it prints the targets and the times.
+// runParts runs the parts in -only, also after one has failed. Then it prints the ratios and the times.
 func (b *bench) runParts(ctx context.Context, began time.Time) (failures error) {
 	var times [][]string
 	for name := range strings.SplitSeq(b.only, ",") {
@@ -171,7 +171,7 @@ func (b *bench) runParts(ctx context.Context, began time.Time) (failures error) 
 		times = append(times, []string{name, rig.Thousands(time.Since(partBegan).Seconds())})
 		b.say("the part %s took %.0f s", name, time.Since(partBegan).Seconds())
 	}
-	b.printTargets()
+	b.printRatios()
 	b.section("Time of the run", "The whole run includes the start of the servers.")
 	b.head("lr", "part", "s")
 	for _, line := range times {

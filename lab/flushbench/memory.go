@@ -10,9 +10,8 @@ import (
 // measureMemory measures the worker's peak under large backlogs. Only the queue, which is the fastest to empty, has the
 // full size.
 func (b *bench) measureMemory(ctx context.Context) error {
-	g := atMost(80, 0, "the worker's peak, MiB")
 	b.section("Memory", "The peak of the worker's resident memory. An entry of the stream has %d KiB.", largeEntryBytes>>10)
-	b.head("llrrrr", "database", "layout", "entries", "peak, MiB", "target", "entries/s")
+	b.head("llrrr", "database", "layout", "entries", "peak, MiB", "entries/s")
 	earlier, earlierName := b.highest, b.highestName
 	for _, u := range b.buffers(visitQueue, counterHash, counterKeys, mirror, largeStream) {
 		db := b.preferred(sqlfence.Postgres)
@@ -30,10 +29,10 @@ func (b *bench) measureMemory(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		b.row(db.Kind.String(), string(u.Layout), rig.Thousands(u.Entries), b.judge(g, c.peakMiB()), g.String(), rig.Thousands(c.perSecond()))
+		b.row(db.Kind.String(), string(u.Layout), rig.Thousands(u.Entries), rig.Thousands(c.peakMiB()), rig.Thousands(c.perSecond()))
 	}
 	if earlierName != "" {
-		b.paragraph("The highest peak of a flush in the parts above was %s MiB, in %s.", b.judge(g, earlier.peakMiB()), earlierName)
+		b.paragraph("The highest peak of a flush in the parts above was %s MiB, in %s.", rig.Thousands(earlier.peakMiB()), earlierName)
 	}
 	return nil
 }

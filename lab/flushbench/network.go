@@ -15,7 +15,6 @@ func (b *bench) measureDistance(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	g := atLeast(0.8, "2 ms away ÷ the same proxies without a delay")
 	b.section("Distance", "%s %s", about, aboutTheClock)
 	b.headOfComparison("2 ms away", "without a delay", "database", "layout")
 	var shares []float64
@@ -25,7 +24,7 @@ func (b *bench) measureDistance(ctx context.Context) error {
 			if err != nil {
 				return err
 			}
-			_, texts := b.compare(g, all[0], all[1], db.Kind.String(), string(u.Layout))
+			texts := b.compare("2 ms away ÷ the same proxies without a delay", all[0], all[1], db.Kind.String(), string(u.Layout))
 			b.row(texts...)
 			shares = append(shares, all[0].median(func(c cell) float64 { return 100 * c.proxies.Seconds() / c.Took.Seconds() }))
 		}
@@ -52,7 +51,7 @@ func (b *bench) measureCluster(ctx context.Context) error {
 		return err
 	}
 	b.headOfComparison(b.three.name, b.one.name, "database")
-	_, texts := b.compare(atLeast(0.5, "taken keys on 3 primaries ÷ one server, 2 ms away"), all[0], all[1], db.Kind.String())
+	texts := b.compare("taken keys on 3 primaries ÷ one server, 2 ms away", all[0], all[1], db.Kind.String())
 	b.row(texts...)
 	return nil
 }

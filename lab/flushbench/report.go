@@ -44,74 +44,40 @@ func (all cells) dividedBy(others cells, rate func(cell) float64) []float64 {
 
 // headOfComparison begins a table for the texts of compare.
 func (b *bench) headOfComparison(one, other string, before ...string) {
-	titles := append(before, "entries", one+"/s", other+"/s", "ratio", "target", "rounds", "starts, ms", "ratio with the starts",
+	titles := append(before, "entries", one+"/s", other+"/s", "ratio", "rounds", "starts, ms", "ratio with the starts",
 		one+": CPU µs of worker + Redis + database", other+": the same")
 	b.head(strings.Repeat("l", len(before))+strings.Repeat("r", len(titles)-len(before)), titles...)
 }
 
-// compare judges the ratio of two trials, and returns it with the texts of a line, after some others.
-func (b *bench) compare(g goal, one, other cells, before ...string) (ratio float64, texts []string) {
+// compare notes the ratio of two trials for the summary, and returns the texts of a line, after some others.
+func (b *bench) compare(work string, one, other cells, before ...string) []string {
 	ratios := one.dividedBy(other, cell.steadyRate)
-	ratio = rig.Median(ratios)
+	ratio := rig.Median(ratios)
 	start := func(c cell) float64 { return 1000 * c.First.Took.Seconds() }
-	return ratio, append(before, rig.Thousands(one[0].Rows), one.steadyRate(), other.steadyRate(), b.judge(g, ratio), g.String(),
+	return append(before, rig.Thousands(one[0].Rows), one.steadyRate(), other.steadyRate(), b.noteRatio(work, ratio),
 		fmt.Sprintf("%.2f–%.2f", slices.Min(ratios), slices.Max(ratios)), fmt.Sprintf("%.0f and %.0f", one.median(start), other.median(start)),
 		rig.FormatNumber(rig.Median(one.dividedBy(other, cell.perSecond)), 2), one.cpuPerRow(), other.cpuPerRow())
 }
 
-// A goal is a limit for the figures of some work.
-type goal struct {
-	work      string
-	limit     float64
-	isMinimum bool
-	digits    int // after the point
-}
-
-func atLeast(limit float64, work string) goal { return goal{work, limit, true, 2} }
-
-func atMost(limit float64, digits int, work string) goal { return goal{work, limit, false, digits} }
-
-func (g goal) String() string {
-	return fmt.Sprint(map[bool]string{true: "at least ", false: "at most "}[g.isMinimum], g.limit)
-}
-
-func (g goal) isMetBy(figure float64) bool {
-	if g.isMinimum {
-		return figure >= g.limit
+// noteRatio keeps a ratio for the summary, and returns its text. work says what was divided by what.
+func (b *bench) noteRatio(work string, ratio float64) string {
+	if b.ratios[work] == nil {
+		b.compared = append(b.compared, work)
 	}
-	return figure <= g.limit
+	b.ratios[work] = append(b.ratios[work], ratio)
+	return rig.FormatNumber(ratio, 2)
 }
 
-// judge notes a figure for the table of targets, and returns its text.
-func (b *bench) judge(g goal, figure float64) string {
-	if b.figures[g] == nil {
-		b.goals = append(b.goals, g)
-	}
-	b.figures[g] = append(b.figures[g], figure)
-	if !g.isMetBy(figure) {
-		return rig.FormatNumber(figure, g.digits) + " (missed)"
-	}
-	return rig.FormatNumber(figure, g.digits)
-}
-
-// printTargets prints the range of the figures of each goal.
-func (b *bench) printTargets() {
-	if len(b.goals) == 0 {
+// printRatios prints the summary: the median and the range of each kind of ratio.
+func (b *bench) printRatios() {
+	if len(b.compared) == 0 {
 		return
 	}
-	b.section("Targets", "Each line sums up the cells of the tables above.")
-	b.head("lrrl", "work", "measured", "target", "verdict")
-	for _, g := range b.goals {
-		figures := b.figures[g]
-		measured := rig.FormatNumber(slices.Min(figures), g.digits)
-		if most := rig.FormatNumber(slices.Max(figures), g.digits); most != measured {
-			measured += " to " + most
-		}
-		verdict := "met"
-		if missed := slices.DeleteFunc(slices.Clone(figures), g.isMetBy); len(missed) > 0 {
-			verdict = fmt.Sprintf("MISSED in %d of %d", len(missed), len(figures))
-		}
-		b.row(g.work, measured, g.String(), verdict)
+	b.section("Ratios", "Each line sums up the cells of a table above. The loop is the flush's peer, and the database alone is the limit of a mirror.")
+	b.head("lrrr", "rates", "median", "lowest", "highest")
+	for _, work := range b.compared {
+		ratios := b.ratios[work]
+		b.row(work, rig.FormatNumber(rig.Median(ratios), 2), rig.FormatNumber(slices.Min(ratios), 2), rig.FormatNumber(slices.Max(ratios), 2))
 	}
 }
 

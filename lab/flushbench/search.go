@@ -17,7 +17,7 @@ import (
 func (b *bench) measureSearch(ctx context.Context) error {
 	few := buffer{Layout: counterKeys, Entries: 100, Articles: 100, Others: 5 * b.rows}
 	b.section("One look for 100 counters", "A running worker gets the counters all at once, 2 ms away. The figures cover the time until they are written.")
-	b.head("lrrrr", "work", "other keys", "measured", "target", "Redis's CPU, s")
+	b.head("lrrr", "work", "other keys", "measured", "Redis's CPU, s")
 	for _, follows := range []bool{false, true} {
 		few.Follows = follows
 		c, err := b.measure(ctx, b.lookAt(ctx, few))
@@ -25,7 +25,7 @@ func (b *bench) measureSearch(ctx context.Context) error {
 			return err
 		}
 		how := map[bool]string{false: "searched", true: "with `follow`"}[follows]
-		b.row("round trips, "+how, rig.Thousands(few.Others), fmt.Sprint(c.trips.redis), "–", rig.FormatNumber(c.redis.Seconds(), 3))
+		b.row("round trips, "+how, rig.Thousands(few.Others), fmt.Sprint(c.trips.redis), rig.FormatNumber(c.redis.Seconds(), 3))
 	}
 	few.Follows = false
 	few.Mappings = 20
@@ -34,8 +34,7 @@ func (b *bench) measureSearch(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	g := atMost(1, 0, "walks through the keys for 20 mappings")
-	b.row(g.work, rig.Thousands(few.Others), b.judge(g, float64(walks)), g.String(), rig.FormatNumber(c.redis.Seconds(), 3))
+	b.row("walks through the keys for 20 mappings", rig.Thousands(few.Others), fmt.Sprint(walks), rig.FormatNumber(c.redis.Seconds(), 3))
 	return nil
 }
 

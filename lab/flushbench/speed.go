@@ -13,7 +13,7 @@ func (b *bench) measureSpeeds(ctx context.Context) error {
 	changed.Edition = 1
 	b.section("Mirrors", "%s marked hashes of %d fields become rows, on loopback. The time includes the worker's checks and its election. "+
 		"\"In bulk\" is the database alone, with the same rows from memory. The figures are medians.", rig.Thousands(u.Entries), len(fields))
-	b.head("lrrrr", "database", "new rows/s", "changed rows/s", "in bulk/s", "a new row: CPU µs of worker + Redis + database")
+	b.head("lrrrrr", "database", "new rows/s", "changed rows/s", "in bulk/s", "a new row: CPU µs of worker + Redis + database", "new rows ÷ in bulk")
 	for _, db := range b.databases {
 		trials := []trial{{buffer: u, db: db}, {buffer: changed, db: db}, {buffer: u, db: db, do: doBulk}}
 		all := make([]cells, len(trials))
@@ -24,7 +24,8 @@ func (b *bench) measureSpeeds(ctx context.Context) error {
 			}
 			all[i%len(trials)] = append(all[i%len(trials)], c)
 		}
-		b.row(db.Kind.String(), all[0].rate(), all[1].rate(), all[2].rate(), all[0].cpuPerRow())
+		toLimit := b.noteRatio("new rows of a mirror ÷ the database alone", rig.Median(all[0].dividedBy(all[2], cell.perSecond)))
+		b.row(db.Kind.String(), all[0].rate(), all[1].rate(), all[2].rate(), all[0].cpuPerRow(), toLimit)
 	}
 	return nil
 }

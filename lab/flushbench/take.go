@@ -16,13 +16,7 @@ const aboutTheClock = "Each measurement has a new process and new tables. On bot
 func (b *bench) measureTakes(ctx context.Context) error {
 	b.section("Counters and queues against the loop", "The loop is not safe against a crash, and writes %s entries with one prepared statement. %s",
 		rig.Thousands(loopBatch(b.batch)), aboutTheClock)
-	ratios, err := b.compareWithLoop(ctx, loopback, atLeast(0.9, "counters and queues ÷ the loop"))
-	if err != nil || len(ratios) == 0 {
-		return err
-	}
-	g := atLeast(1, "counters and queues ÷ the loop: the median of the cells")
-	b.paragraph("The median of the %d cells is %s; the target is %s.", len(ratios), b.judge(g, rig.Median(ratios)), g)
-	return nil
+	return b.compareWithLoop(ctx, loopback, "counters and queues ÷ the loop")
 }
 
 // measureFarTakes does the same at a distance.
@@ -32,28 +26,23 @@ func (b *bench) measureFarTakes(ctx context.Context) error {
 		return err
 	}
 	b.section("Counters and queues against the loop, 2 ms away", "%s %s", about, aboutTheClock)
-	ratios, err := b.compareWithLoop(ctx, away, atLeast(1, "counters and queues ÷ the loop, 2 ms away"))
-	if err == nil && len(ratios) > 0 {
-		b.paragraph("The median of the %d cells is %.2f.", len(ratios), rig.Median(ratios))
-	}
-	return err
+	return b.compareWithLoop(ctx, away, "counters and queues ÷ the loop, 2 ms away")
 }
 
-// compareWithLoop prints a line for each database and layout, and returns their ratios.
-func (b *bench) compareWithLoop(ctx context.Context, p path, g goal) (ratios []float64, err error) {
+// compareWithLoop prints a line for each database and layout.
+func (b *bench) compareWithLoop(ctx context.Context, p path, work string) error {
 	b.headOfComparison("flush", "loop", "database", "layout")
 	for _, db := range b.databases {
 		for _, u := range b.buffers(counterHash, counterKeys, visitQueue) {
 			all, err := b.inTurns(ctx, trial{buffer: u, db: db, path: p}, trial{buffer: u, db: db, path: p, do: doLoop})
 			if err != nil {
-				return nil, err
+				return err
 			}
-			ratio, texts := b.compare(g, all[0], all[1], db.Kind.String(), string(u.Layout))
-			ratios = append(ratios, ratio)
+			texts := b.compare(work, all[0], all[1], db.Kind.String(), string(u.Layout))
 			b.row(texts...)
 		}
 	}
-	return ratios, nil
+	return nil
 }
 
 // describeDistance measures the delay of the proxies.

@@ -209,6 +209,7 @@ func (b *bench) timeWorker(ctx context.Context, t trial, child *rig.Child, n *ne
 		return c, err
 	}
 	databaseBefore := t.db.CPU()
+	began := time.Now()
 	ownBefore, busyBefore := rig.OwnCPU(), rig.Busy()
 	child.Tell("go")
 	child.Resume() // ready may have stopped it
@@ -221,9 +222,10 @@ func (b *bench) timeWorker(ctx context.Context, t trial, child *rig.Child, n *ne
 	c.trips = n.takeTrips()
 	c.proxies = rig.OwnCPU() - ownBefore
 	busy := rig.Busy() - busyBefore
+	period := time.Since(began) // a worker that was already running reports a shorter time
 	redisAfter, err := t.on.cpu(ctx)
 	c.redis = redisAfter - redisBefore
 	c.database = t.db.CPU() - databaseBefore
-	b.others = append(b.others, rig.PercentOfCores(busy-c.totalCPU()-c.proxies, c.Took))
+	b.others = append(b.others, rig.PercentOfCores(busy-c.totalCPU()-c.proxies, period))
 	return c, err
 }

@@ -1,0 +1,21 @@
+package main
+
+import (
+	"testing"
+	"time"
+)
+
+func TestTurnsAddUp(t *testing.T) {
+	var total turnTotals
+	total.add(cyclesResult{Cycles: 100, Violations: 1, Elapsed: time.Second, CPU: time.Millisecond, Mallocs: 300}, 200, 2*time.Millisecond)
+	total.add(cyclesResult{Cycles: 200, Violations: 1, Elapsed: 10 * time.Second, CPU: time.Millisecond, Mallocs: 500}, 200, 4*time.Millisecond)
+	got := total.sample()
+	for key, want := range map[string]float64{"rate": 55, "allocs": 4, "requests": 2, "client": 10, "redis": 30} {
+		if got.Values[key] != want {
+			t.Errorf("%s is %v, want %v", key, got.Values[key], want)
+		}
+	}
+	if got.Violations != 1 {
+		t.Errorf("%d violations, want 1", got.Violations)
+	}
+}
