@@ -1,0 +1,32 @@
+package repotest_test
+
+import (
+	"slices"
+	"strings"
+	"testing"
+)
+
+// A user's go mod tidy also downloads what the tests of an imported package import: https://go.dev/ref/mod#go-mod-tidy.
+// The root's examples need gopher-lua, through lockkeepertest, and its other tests must add nothing to that.
+func TestRootsTestsNeedOnlyLua(t *testing.T) {
+	sources := repository(t)
+	reached := []string{"."}
+	for i := 0; i < len(reached); i++ {
+		for _, s := range sources {
+			if s.dir() != reached[i] || s.isTest() && s.dir() != "." {
+				continue
+			}
+			for _, spec := range s.file.Imports {
+				name := imported(spec)
+				host, _, _ := strings.Cut(name, "/")
+				dir, isOurs := ours(name)
+				switch {
+				case isOurs && !slices.Contains(reached, dir):
+					reached = append(reached, dir)
+				case !isOurs && strings.Contains(host, ".") && !within(name, "github.com/yuin/gopher-lua"):
+					t.Error(s.violation(spec.Pos(), "imports %s, and the root's tests reach this file: every user would download it", name))
+				}
+			}
+		}
+	}
+}
