@@ -1,0 +1,101 @@
+package draft
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
+)
+
+// weighKey returns the evidence for a key. Numbers find rows by chance, so most of them have to.
+func weighKey(ctx context.Context, f facts, k rowKey, all []rowKey) evidence {
+	isSaidOrField := func(c column) bool { return isSaid(c) || isNamed(f, c) && c.from.origin == ofFields }
+	e := evidence{
+		isSaid:  slices.ContainsFunc(k.columns, isSaid) && every(k.columns, isSaidOrField),
+		isNamed: every(k.columns, func(c column) bool { return isSaid(c) || isNamed(f, c) }),
+	}
+	if every(k.columns, func(c column) bool { return c.from != nil }) {
+		e.agreeing = k.found
+	}
+	if !slices.ContainsFunc(k.columns, column.hasWords) {
+		e.byChance = max(0, k.missing-1)
+	}
+	leftOut := keep(k.leavesOut(f.parts), func(p *piece) bool { return !p.isNamed && !p.isCalendar() && f.As == Increments })
+	switch {
+	case len(leftOut) > 0 && !every(k.columns, func(c column) bool { return c.from != nil && c.from.origin == ofFields }):
+		e.doubt = "no column gets the part " + show(leftOut[0].values[0])
+	case !e.isSaid:
+		e.doubt = doubtKey(ctx, f, k, e.isNamed, all)
+	}
+	return e
+}
+
+// isSaid reports whether the user has named a part after its column.
+func isSaid(c column) bool {
+	return c.from != nil && c.from.isNamed && fold(c.from.name) == fold(c.name)
+}
+
+// isNamed reports whether a column has the name of its field, or the word before its part: user_id for user:*.
+func isNamed(f facts, c column) bool {
+	switch p := c.from; {
+	case p == nil || c.isCut():
+		return false
+	case p.origin > ofValue:
+		return p.origin == ofFields && compareNames(p.plainName(), c.name) > otherName
+	case p.isCalendar():
+		return compareNames(p.hint, c.name) > otherName && hasAny(periods, stems(c.name))
+	case f.table.isOwnID(c.name):
+		return singular(p.hint) == lastOf(f.table.words) && !slices.Contains(neverFalling, singular(p.hint))
+	default:
+		return p.hint != "" && ownerOf(c.name) == singular(p.hint) || f.table.isInIndex(c.name) && compareNames(p.hint, c.name) > withSuffix
+	}
+}
+
+// doubtKey says what speaks against a key that the user has not chosen, or returns "". Small ids are in many columns, so
+// a key without a name needs to be the only one that may be meant.
+func doubtKey(ctx context.Context, f facts, k rowKey, isNamedKey bool, all []rowKey) string {
+	first, isOwnID := k.columns[0], k.isOwnID(f.table)
+	for _, other := range keep(all, func(other rowKey) bool { return len(other.leavesOut(f.parts)) <= len(k.leavesOut(f.parts)) }) {
+		for _, c := range keep(other.columns, func(c column) bool { return !slices.Contains(k.columns, c) }) {
+			isID := other.isUnchecked || 2*other.found >= max(k.found, 1) || isOwnID && c.typ == first.typ && (ownerOf(c.name) != "" || f.table.isInIndex(c.name))
+			if other.found > k.found || isID && (isOwnID || !isNamedKey) {
+				return "another key with " + show(c.name) + " may be meant"
+			}
+		}
+	}
+	mayBeNew := f.As.takes() || slices.ContainsFunc(f.parts, (*piece).isCalendar)
+	switch {
+	case !f.table.isUnique(k.columns):
+		return "no unique index has just these columns"
+	case findKindColumn(f.table, k) != "":
+		return "the column " + show(findKindColumn(f.table, k)) + " may say whose id it is"
+	case f.As == Queue && f.isSequence() && f.table.isNumbered(first.name):
+		return "the database numbers " + show(first.name) + ", and the ids of the entries may find its rows by chance"
+	case k.found < k.missing && (isOwnID && first.from.origin < ofValue || len(k.columns) > 1 && !mayBeNew) && !f.table.isEmpty(ctx):
+		return "the table lacks most of the rows, so the ids may be those of something else"
+	case len(k.columns) == 1 && !isNamedKey && first.from != nil && !first.hasWords() && !f.table.hasWord(first.from.hint):
+		return "the word " + show(first.from.hint) + " may say that the ids are those of something else"
+	}
+	return ""
+}
+
+// explainSeveralRows says why a key does not identify one row, or returns "".
+func explainSeveralRows(ctx context.Context, f facts, k rowKey) string {
+	if f.table.isUnique(k.columns) {
+		return ""
+	}
+	names := showAll(lists.Map(k.columns, func(c column) string { return c.name }))
+	for _, index := range f.table.indexes {
+		if every(k.columns, func(c column) bool { return slices.Contains(index, c.name) }) {
+			return fmt.Sprintf("%s can have several rows, because the unique index has %s", names, showAll(index))
+		}
+	}
+	if kind := findKindColumn(f.table, k); kind != "" {
+		return fmt.Sprintf("%s can have a row for each %s", names, show(kind))
+	}
+	if f.table.hasDuplicates(ctx, f.entries, k.columns) {
+		return "several rows have the same " + names
+	}
+	return ""
+}

@@ -1,0 +1,188 @@
+package draft
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
+	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
+	"github.com/lockkeeper/lockkeeper/flush/internal/value"
+)
+
+// listKeys returns each way to give parts to columns. Fields can complete a unique index.
+func listKeys(f facts) (keys []rowKey) {
+	ids := keep(f.parts, func(p *piece) bool { return p.origin != ofValue || f.names.Pattern == nil })
+	if f.source == rows.List && f.As == Increments && f.hasOneValue() { // the elements may be the ids
+		ids = append(slices.Clip(ids), f.payload())
+	}
+	seen := make(map[string]bool)
+	add := func(columns []column) {
+		k := rowKey{columns: columns}
+		id := fmt.Sprint(slices.Sorted(slices.Values(lists.Map(columns, func(c column) string { return fmt.Sprintf("%s %p", c.name, c.from) }))))
+		if len(columns) > 0 && !seen[id] && every(k.leavesOut(f.parts), func(p *piece) bool { return canLeaveOut(f, k, p) }) {
+			seen[id], keys = true, append(keys, k)
+		}
+	}
+	for _, index := range f.table.indexes {
+		columns := keep(f.table.columns, func(c tableColumn) bool { return slices.Contains(index, c.Name) })
+		for _, assigned := range assignParts(f, ids, columns) {
+			if len(columns) == len(index) {
+				add(completeIndex(f, assigned, columns))
+			}
+		}
+	}
+	for _, assigned := range assignParts(f, ids, f.table.columns) {
+		add(assigned)
+	}
+	return keys
+}
+
+// assignParts returns each way to give some of the parts one of the columns each.
+func assignParts(f facts, parts []*piece, columns []tableColumn) [][]column {
+	ways := [][]column{nil}
+	for _, p := range head(parts, maxParts) {
+		var longer [][]column
+		for _, c := range keep(columns, func(c tableColumn) bool { return canIdentify(f, p, c) }) {
+			for _, way := range keep(ways, func(way []column) bool { return !hasColumn(way, c.Name) }) {
+				longer = append(longer, append(slices.Clip(way), p.into(c, true)))
+			}
+		}
+		ways = append(head(longer, maxAssignments), ways...)
+	}
+	return ways
+}
+
+// canIdentify reports whether a column can have the values of a part as its ids.
+func canIdentify(f facts, p *piece, c tableColumn) bool {
+	isNamedField := func(field *piece) bool {
+		return field.origin == ofFields && len(field.values) > 0 && fold(field.name) == fold(c.Name) && !slices.Contains(p.values, field.values[0])
+	}
+	switch said := f.table.named(p.name); {
+	case !fitsKey(f, p, c) || c.IsComputed && !f.table.isInIndex(c.Name):
+		return false
+	case p.isNamed && len(said) > 0:
+		return slices.Contains(said, c)
+	case slices.ContainsFunc(f.fields, isNamedField), c.Name == f.Column, p.all(yearAndMonth) && fold(c.Name) == "day":
+		return false
+	case isDay(c) || isTime(c):
+		return p.isCalendar() && (f.table.isInIndex(c.Name) || !isClock(c))
+	case f.table.isInIndex(c.Name):
+		return !p.isCalendar() || !f.table.isOwnID(c.Name)
+	}
+	isAmount := isPlainNumber(c) && (isNamedAsCount(c.Name) || slices.Contains(f.namedColumns(), c))
+	return !isAmount && (c.Type.Kind == 0 || slices.Contains([]value.Kind{value.Int64, value.Uint64, value.Text, value.UUID}, c.Type.Kind))
+}
+
+// completeIndex fills the other columns of an index from fields, or with the day of the flush. It returns nil if it can't.
+func completeIndex(f facts, key []column, index []tableColumn) []column {
+	for _, c := range keep(index, func(c tableColumn) bool { return !hasColumn(key, c.Name) }) {
+		likeness := func(p *piece) []int {
+			isOfTable := fold(c.Name) == "id" && ownerOf(p.name) == lastOf(f.table.words) // task_id for the id of tasks
+			return []int{compareNames(p.plainName(), c.Name), oneIf(isOfTable), resemblance(f, p, c)}
+		}
+		fields := lists.Best(keep(f.fields, func(p *piece) bool {
+			isCommon := 2*len(p.values) > len(f.entries)
+			isCopy := slices.ContainsFunc(f.parts, func(part *piece) bool { return slices.Equal(part.values, p.values) })
+			return (p.origin == ofFields || p.name == "position") && !isCopy && fitsKey(f, p, c) && isCommon && !usesPiece(key, p) && slices.Max(likeness(p)) > 0
+		}), likeness)
+		switch {
+		case len(fields) > 0:
+			key = append(slices.Clip(key), fields[len(fields)-1].into(c, true)) // the paths around an array come first
+		case f.As == Increments && isDay(c):
+			key = append(slices.Clip(key), column{name: c.Name, typ: value.Type{Kind: value.Date}, fallback: "now"})
+		default:
+			return nil
+		}
+	}
+	return key
+}
+
+// canLeaveOut reports whether a row may be found without a part. Increments add up, times have a latest one, and a
+// value that has the ids needs no other.
+func canLeaveOut(f facts, k rowKey, p *piece) bool {
+	switch {
+	case slices.ContainsFunc(k.columns, func(c column) bool { return c.fallback == "now" }) && p.all(digits):
+		return false // the part may be the day, in a spelling that init does not know
+	case p.isNamed && len(f.table.named(p.name)) > 0:
+		return f.As == Queue && p.origin == ofKey && f.table.isUnique(k.columns)
+	case slices.ContainsFunc(k.columns, func(c column) bool { return c.from != nil && c.from.origin == ofFields }):
+		return true
+	case f.As == Increments:
+		return p.origin == ofKey || p.isNamed || p.isCalendar() || f.names.countParts() > 1 && f.table.isUnique(k.columns)
+	}
+	return p.isCalendar() && f.hasOneValue() && f.payload().areTimes()
+}
+
+// findKindColumn returns the name of a column such as owner_type for a key that has only owner_id, or "".
+func findKindColumn(t *table, k rowKey) string {
+	for _, id := range keep(k.columns, func(c column) bool { return ownerOf(c.name) != "" && !t.isOwnID(c.name) }) {
+		for _, c := range t.columns {
+			if strings.HasSuffix(fold(c.Name), ownerOf(id.name)+"type") && !hasColumn(k.columns, c.Name) {
+				return c.Name
+			}
+		}
+	}
+	return ""
+}
+
+// addKinds adds a key for each kind of owner that the rows have.
+func addKinds(ctx context.Context, f facts, keys []rowKey) []rowKey {
+	for _, k := range keep(keys, func(k rowKey) bool { return findKindColumn(f.table, k) != "" }) {
+		kind := column{name: findKindColumn(f.table, k), typ: value.Type{Kind: value.Text}}
+		for _, row := range f.table.listStored(ctx, []column{kind}, maxOffers) {
+			if kind.constant = value.Spell(row[0]); kind.constant != "" && utf8.ValidString(kind.constant) {
+				keys = append(keys, rowKey{columns: append(slices.Clip(k.columns), kind)})
+			}
+		}
+	}
+	return keys
+}
+
+// lookUpKey counts the rows that a key finds. A text column keeps the digits of 20260102 if its rows have them so.
+func lookUpKey(ctx context.Context, f facts, k rowKey) rowKey {
+	list, isKnown := f.table.lookUp(ctx, f.entries, k.columns)
+	k.found = len(keep(list, func(row sampleRow) bool { return row.stored != nil }))
+	k.missing, k.isUnchecked = len(list)-k.found, !isKnown
+	if !f.As.takes() && k.found > equalByChance {
+		k.isNear = slices.ContainsFunc(keep(f.table.freeColumns(k.columns), isPlainNumber), func(c tableColumn) bool {
+			return slices.ContainsFunc(f.fields, func(p *piece) bool {
+				return resemblance(f, p, c) > unlike && areMostNear(f.table.compare(ctx, f.entries, k.columns, p.into(c, false)))
+			})
+		})
+	}
+	if i := slices.IndexFunc(k.columns, func(c column) bool { return c.typ.IsCompact && f.table.declared(c).Type.Kind != value.Date }); i >= 0 {
+		verbatim := rowKey{columns: slices.Clone(k.columns)}
+		verbatim.columns[i].typ = value.Type{Kind: value.Text}
+		if verbatim = lookUpKey(ctx, f, verbatim); verbatim.found > k.found {
+			return verbatim
+		}
+	}
+	return k
+}
+
+// isWorthAnOffer reports whether more than the types of its columns speaks for a key. A queue can do without one.
+func isWorthAnOffer(f facts, k rowKey) bool {
+	isMeant := func(c column) bool { return isSaid(c) || isNamed(f, c) }
+	isID := func(c column) bool {
+		return c.from == nil || isMeant(c) || f.table.isInIndex(c.name) || ownerOf(c.name) != "" || c.from.isCalendar() && hasAny(periods, stems(c.name))
+	}
+	isUnique := f.table.isUnique(k.columns)
+	switch {
+	case f.As == Queue && f.isSequence() && !isUnique:
+		return false
+	case every(k.columns, isSaid):
+		return true
+	case len(k.columns) > 1 && k.isOwnID(f.table): // the id finds the row alone
+		return k.found > 0 && every(k.columns, func(c column) bool { return f.table.isOwnID(c.name) || isMeant(c) })
+	case k.found > 0:
+		return len(k.columns) == 1 || every(k.columns, func(c column) bool { return isID(c) || !c.typ.Kind.IsNumber() })
+	case f.As == Queue && len(f.entries) > len(f.chosen) && every(k.columns, func(c column) bool { return c.from != nil && c.from.origin == ofKey && !isMeant(c) }):
+		return false // the entries of a key would overwrite each other
+	case f.As == Queue && (f.table.isNumbered(k.columns[0].name) || !isUnique && f.names.Pattern == nil):
+		return false
+	}
+	return every(k.columns, func(c column) bool { return isID(c) || k.isUnchecked && f.table.declared(c).IsRequired })
+}
