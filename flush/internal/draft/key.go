@@ -136,8 +136,9 @@ func askForKey(f facts, key line[rowKey]) *refusal {
 			cause.offering(f.Options, o.when, namingParts(f, o.value.columns))
 		}
 	}
-	if len(options) == 0 && slices.ContainsFunc(f.parts, (*piece).isCalendar) {
-		cause.offeringMeanings(f.Options, Increments)
+	if len(options) == 0 && f.As == "" && slices.ContainsFunc(f.parts, (*piece).isCalendar) { // the increments of several days can share a row
+		meaning := choice[string]{options: []option[string]{{when: "increments, if " + meanings[Increments]}}, question: key.question, isOfNames: true}
+		cause.asking(f.Options, judge(meaning), func(o *Options, as string) { o.As = Meaning(as) })
 	}
 	cause.needsStart = len(options) == 0 || every(f.parts, func(p *piece) bool { return p.isNamed || p.origin == ofValue })
 	if !cause.needsStart {

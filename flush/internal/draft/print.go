@@ -79,7 +79,7 @@ func (p *page) ask(indent, place string, l line[string]) {
 
 // withoutGuesses returns a line whose options have a blank for their field, if the user has to name it.
 func withoutGuesses(l line[column]) line[column] {
-	if l.verdict == active || !l.isOfNames || l.verdict == asked || l.options[0].hasClue {
+	if !l.isOfNames || l.verdict == asked || l.options[0].hasClue {
 		return l
 	}
 	l.options = lists.Map(l.options, func(o option[column]) option[column] {

@@ -217,13 +217,10 @@ var meanings = map[Meaning]string{
 	Copy:       "the values change only in Redis: they stay there, and OVERWRITE the rows, also edits made in SQL",
 }
 
-// offeringMeanings adds a command for each of the meanings, unless the user has given one. Only the user knows what the
-// keys mean, and a file for another meaning can double or erase the numbers.
+// offeringMeanings adds a command for each of the meanings.
 func (r *refusal) offeringMeanings(o Options, list ...Meaning) *refusal {
 	for _, as := range list {
-		if o.As == "" {
-			r.offering(o, meanings[as], func(o *Options) { o.As = as })
-		}
+		r.offering(o, meanings[as], func(o *Options) { o.As = as })
 	}
 	return r
 }

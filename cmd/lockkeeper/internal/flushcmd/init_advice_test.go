@@ -21,7 +21,7 @@ func TestInitAdviceWorks(t *testing.T) {
 	const pairs = "CREATE TABLE likes (user_id integer, post_id integer, PRIMARY KEY (user_id, post_id))"
 	answers := map[string][]string{ // where nothing points to one name, so that the user has to write it
 		"which column": {"view_count", "likes"}, "another type": {"title"}, "only the type fits": {"age"}, "which group": {"none", "g1"},
-		"the id of a customer": {"id", "org_id"}, "the same ids in a plain column": {"id", "tenant"},
+		"the id of a customer": {"id", "org_id"}, "the same ids in a plain column": {"id", "tenant"}, "a day without a column": {"increments"},
 	}
 	for _, c := range []struct {
 		application

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
+	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/config"
 	"github.com/lockkeeper/lockkeeper/internal/storetest"
 	"github.com/lockkeeper/lockkeeper/internal/testcost"
 	"github.com/lockkeeper/lockkeeper/sqlfence"
@@ -70,8 +71,8 @@ func (b *bystander) add(u *newUser, p storetest.Place) {
 	b.rows = u.selectText("SELECT count(*) FROM " + b.table)
 }
 
-// No file that is ready writes to a column for which it has no evidence. The user here answers a question only with a
-// command, and only with one that names none of the added columns.
+// No file writes to a column for which it has no evidence, be it ready or filled with the first options. The user here
+// takes the first command that names none of the added columns.
 func TestInitLeavesOtherColumnsAlone(t *testing.T) {
 	t.Parallel()
 	for i, app := range applications {
@@ -103,10 +104,17 @@ func TestInitLeavesOtherColumnsAlone(t *testing.T) {
 				t.Log(r.Stdout, r.Stderr)
 				if r.Code != cli.ExitOK {
 					r.Want(t, cli.ExitUsage, "", "")
-					return
 				}
-				flushFile(t, u.env, r.Stdout)
+				file := fillFirstOptions(r.Stdout)
+				if _, err := config.Parse([]byte(file), "draft"); err != nil && r.Code != cli.ExitOK {
+					return // the user has to name something
+				}
+				flushFile(t, u.env, file)
 				for _, b := range added {
+					if r.Code != cli.ExitOK { // an answer can give new rows a value
+						u.wantRows(fmt.Sprintf("SELECT count(*) FROM (SELECT 1 FROM %s WHERE %s = %s LIMIT %s) AS kept", b.table, b.name, b.stored, b.rows), b.rows)
+						continue
+					}
 					u.wantRows(fmt.Sprintf("SELECT count(CASE WHEN %s = %s THEN 1 END), count(%[1]s) FROM %[3]s", b.name, b.stored, b.table), b.rows+" "+b.rows)
 				}
 			})
