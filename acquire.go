@@ -152,7 +152,7 @@ func (l *Lock) blameOutage(ctx context.Context, err error, began core.Instant) e
 		locks = []*Lock{l}
 	}
 	for _, lock := range locks {
-		if failure := l.c.health.FailureSince(lock.keys[0], began); failure != nil {
+		if failure := l.c.health.FailureSince(lock.key(), began); failure != nil {
 			cause := cmp.Or(ended(ctx), context.DeadlineExceeded) // a request can notice the deadline before ctx does
 			return acquireError(l.name, cause, nil, failure)
 		}
@@ -176,7 +176,7 @@ func (l *Lock) try(ctx context.Context, mode acquireMode) (*Lease, error) {
 	c := l.c
 	now := c.clock.NowOrEarlier()
 	machine := core.NewTry(l.kind.Terms, now, min(mode.until, c.clock.DeadlineOf(ctx)))
-	if c.withdrawals.await(ctx, c.clock, l.keys[0], now.Add(machine.Until().Sub(now)/2)) {
+	if c.withdrawals.await(ctx, c.clock, l.key(), now.Add(machine.Until().Sub(now)/2)) {
 		now = c.clock.Now()
 	}
 	owner := l.newOwner()
@@ -207,8 +207,8 @@ func (l *Lock) try(ctx context.Context, mode acquireMode) (*Lease, error) {
 		if mayAskAgain {
 			continue
 		}
-		if result.Answer == core.Held && !hasHurried && c.hurryReleases(l.keys[0], now) {
-			c.withdrawals.await(ctx, c.clock, l.keys[0], now.Add(machine.Until().Sub(now)/2))
+		if result.Answer == core.Held && !hasHurried && c.hurryReleases(l.key(), now) {
+			c.withdrawals.await(ctx, c.clock, l.key(), now.Add(machine.Until().Sub(now)/2))
 			now, hasHurried = c.clock.Now(), true
 			continue
 		}
@@ -239,10 +239,10 @@ func (r *acquireRequest) beginHold(ctx context.Context, mode acquireMode, grant 
 		return nil, ErrClosed
 	}
 	defer c.mu.Unlock()
-	if _, hasLine := c.lines[l.keys[0]]; hasLine || l.sharing.isSharer {
+	if _, hasLine := c.lines[l.key()]; hasLine || l.sharing.isSharer {
 		first.hold.start(nil, l)
 	} else {
-		first.line.open(l, l.keys[0], c.newMutexOwner)
+		first.line.open(l, l.key(), c.newMutexOwner)
 		first.line.core.Take(now, first.hold.core)
 		first.line.isContended = true
 		first.hold.start(&first.line, l)
@@ -256,7 +256,7 @@ func (l *Lock) waitInLine(ctx context.Context, mode acquireMode) (*Lease, error)
 	c := l.c
 	now := c.clock.NowOrEarlier()
 	c.mu.Lock()
-	ln := c.lines[l.keys[0]]
+	ln := c.lines[l.key()]
 	var a *call
 	switch {
 	case c.closed:
@@ -265,7 +265,7 @@ func (l *Lock) waitInLine(ctx context.Context, mode acquireMode) (*Lease, error)
 	case ln == nil:
 		first := &firstCall{call: l.newCall(ctx, mode)}
 		a, ln = &first.call, &first.line
-		ln.open(l, l.keys[0], c.newMutexOwner)
+		ln.open(l, l.key(), c.newMutexOwner)
 		ln.spare = &first.hold
 	case ln.core.Len() >= c.cfg.MaxQueue:
 		defer c.mu.Unlock()
@@ -315,7 +315,7 @@ type firstCall struct {
 // goroutines. The keeper sends the later ones. The client's mutex must be held, and is released meanwhile.
 func (a *call) sendFirstRequest(ctx context.Context, ln *line, now core.Instant) {
 	c := a.lock.c
-	if c.health.IsSlowOrDown(a.lock.keys[0]) { // the caller must be able to leave before the answer
+	if c.health.IsSlowOrDown(a.lock.key()) { // the caller must be able to leave before the answer
 		ln.apply(now, core.Move{Ask: true})
 		return
 	}

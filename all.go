@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -15,6 +14,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/backoff"
 	"github.com/lockkeeper/lockkeeper/internal/core"
 	"github.com/lockkeeper/lockkeeper/internal/gate"
+	"github.com/lockkeeper/lockkeeper/internal/lockproto"
 	"github.com/lockkeeper/lockkeeper/internal/transport"
 )
 
@@ -104,7 +104,7 @@ func (l *Lock) acquireParts(parent context.Context, mode acquireMode, busy *Lock
 		began := l.c.clock.NowOrEarlier()
 		mode.reserve = 0
 		if later := l.parts[i+1:]; len(later) > 0 { // a free lock takes one round trip, and one that is handed over up to three
-			mode.reserve = time.Duration(len(later)) * (3*l.c.health.RoundTrip(later[0].keys[0]) + later[0].confirmReserve())
+			mode.reserve = time.Duration(len(later)) * (3*l.c.health.RoundTrip(later[0].key()) + later[0].confirmReserve())
 		}
 		var part *Lease
 		part, err = lock.acquire(ctx, mode)
@@ -158,7 +158,7 @@ func (c *Client) abandonParts(ctx context.Context, parts []*Lease) {
 	until := c.clock.Now().Add(maxGiveBack)
 	keys := make([]string, len(parts))
 	for i, part := range parts {
-		keys[i] = part.lock.keys[0]
+		keys[i] = part.lock.key()
 	}
 	c.startWithdrawal(keys, func() { _ = releaseParts(ctx, parts) }) // the TTL frees a lock whose release fails
 	c.withdrawals.await(ctx, c.clock, keys[0], until)
@@ -182,7 +182,7 @@ const maxSurveyWait = 100 * time.Millisecond
 // no leases, but a lock that is in the way if it knows one, or an error if the request had no usable answer.
 func (l *Lock) takeFreeParts(ctx context.Context, mode acquireMode) (parts []*Lease, busy *Lock, err error) {
 	c := l.c
-	if len(l.parts) < 2 || c.health.IsSlowOrDown(l.parts[0].keys[0]) || slices.ContainsFunc(l.parts, (*Lock).needsReplicas) {
+	if len(l.parts) < 2 || c.health.IsSlowOrDown(l.parts[0].key()) || slices.ContainsFunc(l.parts, (*Lock).needsReplicas) {
 		return nil, nil, nil
 	}
 	if isInUse, held := l.partsInUse(); isInUse || !l.reachesAllParts(ctx) {
@@ -192,20 +192,21 @@ func (l *Lock) takeFreeParts(ctx context.Context, mode acquireMode) (parts []*Le
 	bound := min(c.clock.DeadlineOf(ctx), now.Add(core.RequestFirst))
 	notAfter := c.transport.ServerTime(bound)
 	requests := l.requestsForParts(now)
-	keys, args := packAcquireAll(requests, notAfter)
-	keys = c.scripts.pauseKeys.appendTo(keys)
-	reply, err := c.transport.Run(ctx, c.scripts.acquireAll, bound, keys, args)
-	c.layout.MustSplit(keys, err)
+	describe := func(i int) lockproto.Acquire { return requests[i].describe(l.parts[i].ttl, lockproto.PlaceTerms{}) }
+	request := lockproto.AcquireAll{Count: len(requests), Lock: describe, NotAfter: notAfter}.Encode(c.scripts)
+	raw, err := c.send(ctx, bound, request)
+	c.layout.MustSplit(request.Keys, err)
 	if gate.IsUnsent(err) {
 		return nil, nil, err
 	}
-	if reply == int64(0) || noEffect(err) {
+	reply := lockproto.ReadAcquireAll(raw, len(requests))
+	if reply.HeldIndex >= 0 {
+		return nil, l.parts[reply.HeldIndex], nil
+	}
+	if reply.IsRefused || noEffect(err) {
 		return nil, nil, nil
 	}
-	if n, _ := reply.(int64); n < -1 && n >= -1-int64(len(l.parts)) {
-		return nil, l.parts[-n-2], nil
-	}
-	grants := readGrants(requests, reply, c.clock.Now())
+	grants := validGrants(requests, reply, c.clock.Now())
 	if grants == nil {
 		var loose core.Loose
 		if err != nil && classifyError(err).Answer == core.NoAnswer {
@@ -233,39 +234,17 @@ func (l *Lock) requestsForParts(now core.Instant) []acquireRequest {
 	return requests
 }
 
-// packAcquireAll returns the keys and the arguments of lua/acquireall.lua.
-func packAcquireAll(requests []acquireRequest, notAfter int64) (keys, args []string) {
-	n := len(requests)
-	keys = make([]string, 3*n)
-	args = append(make([]string, 0, 1+3*n), strconv.FormatInt(notAfter, 10))
-	for i := range requests {
-		l := requests[i].lock
-		keys[i], keys[n+i], keys[2*n+i] = l.keys[0], l.keys[2], l.keys[1]
-		args = append(args, requests[i].Owner, l.ttl, l.label)
-	}
-	return keys, trimRepeats(args, 3)
-}
-
-// trimRepeats removes the groups of size arguments at the end that only repeat the group before them.
-func trimRepeats(args []string, size int) []string {
-	end := len(args)
-	for end >= 2*size && slices.Equal(args[end-2*size:end-size], args[end-size:end]) {
-		end -= size
-	}
-	return args[:end]
-}
-
 // partsInUse reports whether another call of this process holds or waits for a lock of All. held is one that it holds, or nil.
 func (l *Lock) partsInUse() (isInUse bool, held *Lock) {
 	c := l.c
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, part := range l.parts {
-		ln := c.lines[part.keys[0]]
+		ln := c.lines[part.key()]
 		if ln != nil && ln.core.Hold() != nil {
 			return true, part
 		}
-		isInUse = isInUse || ln != nil || c.sharerQueues[sharerQueueKey{part.keys[0], part.sharing.slots}] != nil
+		isInUse = isInUse || ln != nil || c.sharerQueues[sharerQueueKey{part.key(), part.sharing.slots}] != nil
 	}
 	return isInUse, nil
 }
@@ -273,7 +252,7 @@ func (l *Lock) partsInUse() (isInUse bool, held *Lock) {
 // reachesAllParts reports whether one request can reach all locks of All.
 func (l *Lock) reachesAllParts(ctx context.Context) bool {
 	c := l.c
-	keyOf := func(i int) string { return l.parts[i].keys[0] }
+	keyOf := func(i int) string { return l.parts[i].key() }
 	if c.layout.HasOneAddress() && !c.layout.ReachesAll(len(l.parts), keyOf) {
 		if surveyed := c.layout.StartSurvey(ctx); surveyed != nil {
 			now := c.clock.Now()
@@ -283,23 +262,15 @@ func (l *Lock) reachesAllParts(ctx context.Context) bool {
 	return c.layout.ReachesAll(len(l.parts), keyOf) && ctx.Err() == nil
 }
 
-// readGrants reads a reply of lua/acquireall.lua. It returns nil unless each lock is granted, and still valid now.
-func readGrants(requests []acquireRequest, reply any, now core.Instant) []core.Grant {
-	fences, _ := reply.([]any)
-	if len(fences) == 1+len(requests) {
-		reply = fences[0]
-	}
-	if _, isTime := reply.(string); !isTime {
+// validGrants returns nil unless each lock is granted, and still valid now.
+func validGrants(requests []acquireRequest, reply lockproto.AcquireAllReply, now core.Instant) []core.Grant {
+	if !reply.IsGranted {
 		return nil
 	}
-	serverTime := number(reply)
 	grants := make([]core.Grant, len(requests))
 	for i := range requests {
-		r, fence := &requests[i], serverTime
-		if fences != nil {
-			fence = number(fences[1+i])
-		}
-		result := r.readGrant(fence, serverTime, core.Grant{})
+		r, grant := &requests[i], reply.Grant(i)
+		result := r.resultOf(&grant)
 		if result.Answer != core.Granted || now >= r.Kind.Terms.Until(r.Sent) {
 			return nil
 		}
@@ -357,7 +328,7 @@ func releaseParts(ctx context.Context, parts []*Lease) error {
 	errs := make([]error, 0, len(parts))
 	var unfinished []*release
 	for i := range releases {
-		if r := &releases[i]; r.needsServer && (r.firstResponse == nil || r.firstResponse.err != nil) {
+		if r := &releases[i]; r.needsServer && (!r.wasSentTogether || r.errTogether != nil) {
 			unfinished = append(unfinished, r)
 		} else {
 			errs = append(errs, r.finish(ctx))
@@ -370,37 +341,36 @@ func releaseParts(ctx context.Context, parts []*Lease) error {
 }
 
 // sendReleasesTogether sends the first request of several releases as one, if one script can reach their locks. A
-// release that gets no firstResponse sends its own.
+// release whose lock the script has left alone sends its own.
 func sendReleasesTogether(ctx context.Context, releases []*release) {
 	if len(releases) < 2 {
 		return
 	}
 	c := releases[0].lease.lock.c
-	if !c.layout.ReachesAll(len(releases), func(i int) string { return releases[i].lease.lock.keys[0] }) {
+	if !c.layout.ReachesAll(len(releases), func(i int) string { return releases[i].lease.lock.key() }) {
 		return
 	}
-	n := len(releases)
-	keys, owners := make([]string, 2*n), make([]string, n)
 	machine, _ := releases[0].newMachine(ctx)
 	until := machine.Until()
-	for i, r := range releases {
-		h := r.lease.hold
-		keys[i], keys[n+i], owners[i] = h.lock.keys[0], h.lock.keys[2], h.core.Owner
-		until = min(until, h.core.Lease.Until())
+	for _, r := range releases {
+		until = min(until, r.lease.hold.core.Lease.Until())
 	}
+	request := lockproto.ReleaseAll{Count: len(releases), Lock: func(i int) (*lockproto.Keys, string) {
+		h := releases[i].lease.hold
+		return &h.lock.keys, h.core.Owner
+	}}.Encode()
 	now := c.clock.Now()
-	reply, err := c.transport.Run(ctx, releaseAllScript, c.health.StretchBound(now, min(until, machine.Start(now).Until), until), keys, trimRepeats(owners, 1))
+	raw, err := c.send(ctx, c.health.StretchBound(now, min(until, machine.Start(now).Until), until), request)
 	if err != nil && classifyError(err).Answer != core.NoAnswer { // the script has deleted nothing
 		return
 	}
-	outcomes, _ := reply.([]any)
-	if err == nil && reply != int64(1) && len(outcomes) != len(releases) {
-		err = unexpected(reply)
+	var reply lockproto.ReleaseAllReply
+	if err == nil {
+		reply, err = lockproto.ReadReleaseAll(raw, len(releases))
 	}
-	shared := &response{reply: int64(1), err: err}
 	for i, r := range releases {
-		if err != nil || outcomes == nil || outcomes[i] == int64(1) {
-			r.firstResponse = shared
+		if err != nil || reply.IsReleased(i) {
+			r.wasSentTogether, r.errTogether = true, err
 		}
 	}
 }

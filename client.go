@@ -12,6 +12,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/internal/clock"
 	"github.com/lockkeeper/lockkeeper/internal/core"
+	"github.com/lockkeeper/lockkeeper/internal/lockproto"
 	"github.com/lockkeeper/lockkeeper/internal/replication"
 	"github.com/lockkeeper/lockkeeper/internal/tasks"
 	"github.com/lockkeeper/lockkeeper/internal/transport"
@@ -32,7 +33,8 @@ type Client struct {
 	health      *transport.Health
 	layout      *transport.Layout
 	replicas    *replication.Replicas
-	scripts     *clientScripts
+	scripts     *lockproto.Scripts
+	batchers    clientBatchers
 	withdrawals withdrawals
 	watches     replicaWatches
 	ended       chan struct{} // closed when everything has ended
@@ -107,7 +109,7 @@ func newClient(conn Conn, cfg Config, clk *clock.Clock) (*Client, error) {
 		health:          t.Health(),
 		layout:          t.Layout(),
 		replicas:        replicas,
-		scripts:         newClientScripts(t, &cfg),
+		scripts:         loadScripts(&cfg, t.Layout().HasOneAddress()),
 		ended:           make(chan struct{}),
 		asleep:          core.Never,
 		nudge:           make(chan struct{}, 1),
@@ -119,6 +121,7 @@ func newClient(conn Conn, cfg Config, clk *clock.Clock) (*Client, error) {
 		inMargin:        make(map[*hold]struct{}),
 		releasing:       make(map[lockOwner]struct{}),
 	}
+	c.batchers = c.newBatchers()
 	c.preparePlainLock()
 	c.newMutexOwner = c.plain.newOwner
 	return c, nil

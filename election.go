@@ -22,7 +22,7 @@ func (c *Client) Election(name string, opts ...Option) *Election {
 	lock := c.Mutex(name, opts...)
 	lock.maxWait, lock.failsOnTooFew = 0, false
 	if strings.HasPrefix(name, core.FlushLockPrefix) {
-		lock.scripts = &c.scripts.flushWorker
+		lock.batchers = &c.batchers.flushWorker
 	}
 	return &Election{lock: lock}
 }

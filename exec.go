@@ -6,9 +6,9 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strconv"
 
 	"github.com/lockkeeper/lockkeeper/internal/core"
+	"github.com/lockkeeper/lockkeeper/internal/lockproto"
 	"github.com/lockkeeper/lockkeeper/internal/script"
 	"github.com/lockkeeper/lockkeeper/internal/transport"
 )
@@ -43,49 +43,33 @@ func (l *Lease) Exec(ctx context.Context, command, key string, args ...string) (
 		return nil, unavailable(op, l.lock.name, err)
 	}
 	for {
-		keys, proofs, bound, err := l.beginWrite()
+		holds, bound, err := l.beginWrite()
 		if err != nil {
 			return nil, err
 		}
 		c := l.lock.c
-		keys = append(keys, key)
-		room := transport.MaxRequestWords - len([]string{"EVALSHA", "hash", "number of keys"}) - len(keys) - len(proofs)
-		reply, err := c.transport.Run(ctx, execScript, min(bound, c.boundOf(ctx)), keys, slices.Concat(proofs, packCommand(command, args, room)))
-		isCurrent := l.endWrite(proofs, err == nil || noEffect(err))
-		v, _ := reply.([]any)
+		request := lockproto.Exec{Holds: holds, Command: command, Key: key, Args: args, MaxWords: transport.MaxRequestWords}
+		raw, err := c.send(ctx, min(bound, c.boundOf(ctx)), request.Encode())
+		isCurrent := l.endWrite(holds, err == nil || noEffect(err))
 		switch {
 		case transport.IsCutOff(err) && !noEffect(err): // the caller has to learn that the command may have run
 			return nil, &UnavailableError{Op: op, Name: l.lock.name, Err: err}
 		case err != nil:
 			return nil, unavailable(op, l.lock.name, err)
-		case len(v) != 2:
-		case v[0] == "done":
-			return v[1], nil
-		case v[0] == "failed":
-			return nil, fmt.Errorf("lockkeeper: %s %q under %q: %w", command, key, l.lock.name, commandError(fmt.Sprint(v[1])))
-		case v[0] == "lost" && !isCurrent: // RaiseFence has changed a fence meanwhile
-			continue
-		case v[0] == "lost" && number(v[1]) >= 1 && number(v[1]) <= int64(len(leases)):
-			return nil, leases[number(v[1])-1].endTaken()
 		}
-		return nil, unavailable(op, l.lock.name, unexpected(reply))
+		reply, err := lockproto.ReadExec(raw, len(holds))
+		switch {
+		case reply.IsLost && !isCurrent: // RaiseFence has changed a fence meanwhile
+			continue
+		case err != nil:
+			return nil, unavailable(op, l.lock.name, err)
+		case reply.IsLost:
+			return nil, leases[reply.LostIndex].endTaken()
+		case reply.IsRefused:
+			return nil, fmt.Errorf("lockkeeper: %s %q under %q: %w", command, key, l.lock.name, commandError(reply.Refusal))
+		}
+		return reply.Result, nil
 	}
-}
-
-// packCommand returns a command as exec.lua takes it, in no more than room arguments if that is possible. It joins
-// the first words into one argument if there are too many.
-func packCommand(command string, args []string, room int) []string {
-	words := slices.Concat([]string{command}, args)
-	if len(words) <= room {
-		return words
-	}
-	unpacked := max(0, room-2)
-	first := len(words) - unpacked
-	var packed []byte
-	for _, word := range words[:first] {
-		packed = fmt.Appendf(packed, "%d:%s", len(word), word)
-	}
-	return slices.Concat([]string{"", string(packed)}, words[first:])
 }
 
 func checkExec(leases []*Lease, command, key string, args []string) error {
@@ -94,7 +78,7 @@ func checkExec(leases []*Lease, command, key string, args []string) error {
 		return invalidf("Exec needs a command and a key")
 	case len(args) > maxExecArgs:
 		return invalidf("Exec with %d arguments: at most %d", len(args), maxExecArgs)
-	case core.IsDerived(key) || slices.ContainsFunc(leases, func(l *Lease) bool { return l.lock.keys[0] == key }):
+	case core.IsDerived(key) || slices.ContainsFunc(leases, func(l *Lease) bool { return l.lock.key() == key }):
 		return invalidf("Exec on %q: this key belongs to a lock", key)
 	}
 	return nil
@@ -105,7 +89,7 @@ func checkExec(leases []*Lease, command, key string, args []string) error {
 func (l *Lease) checkOneServer(ctx context.Context, key string) error {
 	tagOf := func(key string) string { return cmp.Or(core.HashTag(key), key) }
 	leases := l.singles()
-	other := slices.IndexFunc(leases, func(l *Lease) bool { return tagOf(l.lock.keys[0]) != tagOf(key) })
+	other := slices.IndexFunc(leases, func(l *Lease) bool { return tagOf(l.lock.key()) != tagOf(key) })
 	if other < 0 {
 		return nil
 	}
@@ -118,32 +102,32 @@ func (l *Lease) checkOneServer(ctx context.Context, key string) error {
 	if len(leases) > 1 {
 		return invalidf("Exec on %q: this key may be on another server than the lock %q; use Lease.Of for the one lock whose hash tag the key has", key, lock.name)
 	}
-	return invalidf("Exec on %q: this key may be on another server than the lock %q; give it the hash tag {%s}", key, lock.name, tagOf(lock.keys[0]))
+	return invalidf("Exec on %q: this key may be on another server than the lock %q; give it the hash tag {%s}", key, lock.name, tagOf(lock.key()))
 }
 
-// beginWrite returns the keys and arguments with which exec.lua checks the lease, and the end of the request. Until
+// beginWrite returns the holds that the server has to find for the lease, and the end of the request. Until
 // endWrite has an answer, no hold is passed to another call, because its value on the server would stay the same.
-func (l *Lease) beginWrite() (keys, proofs []string, bound core.Instant, err error) {
+func (l *Lease) beginWrite() (holds []lockproto.Hold, bound core.Instant, err error) {
 	c, leases := l.lock.c, l.singles()
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, lease := range leases {
 		if lease.err != nil {
-			return nil, nil, 0, lease.err
+			return nil, 0, lease.err
 		}
 	}
 	bound = core.Never
 	for _, lease := range leases {
 		h := lease.hold
 		h.core.BeginWrite()
-		holdKeys := h.lock.holdKeys()
-		keys, proofs, bound = append(keys, holdKeys[:]...), append(proofs, h.writeProofLocked()), min(bound, h.core.Lease.Until())
+		holds = append(holds, h.describeForWriteLocked())
+		bound = min(bound, h.core.Lease.Until())
 	}
-	return keys, proofs, bound, nil
+	return holds, bound, nil
 }
 
-// endWrite reports whether the proofs are still those of the holds.
-func (l *Lease) endWrite(proofs []string, isAnswered bool) (isCurrent bool) {
+// endWrite reports whether the holds are still as beginWrite has described them.
+func (l *Lease) endWrite(holds []lockproto.Hold, isAnswered bool) (isCurrent bool) {
 	c := l.lock.c
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -152,19 +136,18 @@ func (l *Lease) endWrite(proofs []string, isAnswered bool) (isCurrent bool) {
 		if isAnswered {
 			lease.hold.core.EndWrite()
 		}
-		isCurrent = isCurrent && lease.hold.writeProofLocked() == proofs[i]
+		isCurrent = isCurrent && lease.hold.describeForWriteLocked() == holds[i]
 	}
 	return isCurrent
 }
 
-// writeProofLocked returns owner, slot and fence as the server has them. It leaves the fence out once RaiseFence may
-// have changed it there.
-func (h *hold) writeProofLocked() string {
-	proof := h.core.Owner + strconv.Itoa(h.core.Slot) + ":"
+// describeForWriteLocked returns the hold as the server has it. It leaves the fence out once RaiseFence may have
+// changed it there.
+func (h *hold) describeForWriteLocked() lockproto.Hold {
 	if h.mayBeRaised {
-		return proof
+		return h.describe(anyFence)
 	}
-	return proof + digits(h.core.FirstFence()) + ":"
+	return h.describe(h.core.FirstFence())
 }
 
 // A refusedCommandError is the server's error for a caller's own command. The usual advice is about the commands of locks.

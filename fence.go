@@ -5,6 +5,7 @@ import (
 	"strconv"
 
 	"github.com/lockkeeper/lockkeeper/internal/core"
+	"github.com/lockkeeper/lockkeeper/internal/lockproto"
 )
 
 // A Fence is the number of one hold. For one name it grows from hold to hold, as long as the server
@@ -48,20 +49,16 @@ func (l *Lease) RaiseFence(ctx context.Context, seen Fence) error {
 	if err != nil {
 		return unavailable(op, l.lock.name, err)
 	}
-	fence := number(reply)
-	switch {
-	case reply == int64(0):
+	if reply.IsGone {
 		return l.endTaken()
-	case fence <= 0 || Fence(fence) <= seen:
-		return unavailable(op, l.lock.name, unexpected(reply))
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if l.err != nil { // it was given back meanwhile
-		l.hold.core.Raise(uint64(fence), false)
+		l.hold.core.Raise(reply.Fence, false)
 		return l.err
 	}
-	l.hold.core.Raise(uint64(fence), true)
+	l.hold.core.Raise(reply.Fence, true)
 	l.hold.turn.fence.Store(l.hold.core.Fence())
 	return nil
 }
@@ -70,23 +67,13 @@ func (l *Lease) RaiseFence(ctx context.Context, seen Fence) error {
 // 2^53, and the counter must stay below that.
 const maxRaise = Fence(1 << 52)
 
-// sendRaise asks for a fence above seen. It returns the reply as raise.lua has it.
-func (h *hold) sendRaise(ctx context.Context, bound core.Instant, seen Fence) (any, error) {
-	l, c, owner := h.lock, h.lock.c, h.core.Owner
-	if !l.sharing.isSharer {
-		return c.transport.Run(ctx, c.scripts.raise, bound, l.keys[:2], []string{owner, seen.String()})
+// sendRaise asks for a fence above seen.
+func (h *hold) sendRaise(ctx context.Context, bound core.Instant, seen Fence) (lockproto.RaiseReply, error) {
+	l, c := h.lock, h.lock.c
+	raise := lockproto.Raise{Keys: &l.keys, Owner: h.core.Owner, TTL: l.ttl, AboveFence: uint64(seen)}
+	raw, err := c.send(ctx, bound, raise.Encode(c.scripts))
+	if err != nil {
+		return lockproto.RaiseReply{}, err
 	}
-	reply, err := c.transport.Run(ctx, c.scripts.transfer, bound, l.scriptKeys(), []string{owner, l.ttl, "", "0", owner, seen.String()})
-	if v, _ := reply.([]any); len(v) == 4 {
-		return v[1], err
-	}
-	return reply, err
-}
-
-// digits returns a fence as the scripts take it, or "" for none.
-func digits(fence uint64) string {
-	if fence == 0 {
-		return ""
-	}
-	return Fence(fence).String()
+	return lockproto.ReadRaise(raw, raise)
 }

@@ -16,6 +16,7 @@ import (
 	"unicode"
 
 	"github.com/lockkeeper/lockkeeper/internal/core"
+	"github.com/lockkeeper/lockkeeper/internal/lockproto"
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
@@ -91,7 +92,7 @@ func (c *Client) Inspect(ctx context.Context, name string) (State, error) {
 	if err != nil {
 		return State{}, err
 	}
-	states, err := c.states(ctx, keys[:1])
+	states, err := c.states(ctx, []string{keys.Lock()})
 	if err != nil {
 		return State{}, unavailable("inspect", name, err)
 	}
@@ -117,7 +118,7 @@ func (c *Client) Queue(ctx context.Context, name string, most int) (Queue, error
 	case most < 0 || most > mostWaiters:
 		return Queue{}, invalidf("%d waiters: from 0 to %d can be read", most, mostWaiters)
 	}
-	queues, err := c.queues(ctx, keys[:1], most)
+	queues, err := c.queues(ctx, []string{keys.Lock()}, most)
 	if err != nil {
 		return Queue{}, unavailable("inspect", name, err)
 	}
@@ -147,7 +148,7 @@ func (c *Client) QueuesOf(ctx context.Context, names ...string) ([]Queue, error)
 		if err != nil {
 			return nil, err
 		}
-		locks[i] = keys[0]
+		locks[i] = keys.Lock()
 	}
 	var all []Queue
 	for page := range slices.Chunk(locks, 100) {
@@ -184,28 +185,26 @@ func (c *Client) Break(ctx context.Context, name string, fence Fence) error {
 	if err := notStarted(ctx); err != nil {
 		return unavailable("break", name, err)
 	}
-	reply, err := c.transport.Run(ctx, c.scripts.breaks, c.boundOf(ctx), c.scripts.pauseKeys.appendTo(keys[:]), []string{fence.String()})
+	raw, err := c.send(ctx, c.boundOf(ctx), lockproto.Break{Keys: &keys, Fence: uint64(fence)}.Encode(c.scripts))
 	if err != nil {
 		return unavailable("break", name, err)
 	}
-	if reply == int64(1) {
+	reply, err := lockproto.ReadBreak(raw)
+	switch {
+	case err != nil:
+		return unavailable("break", name, err)
+	case reply.IsBroken:
 		return nil
-	}
-	v, ok := reply.([]any)
-	if !ok || len(v) != 3 {
-		return unavailable("break", name, unexpected(reply))
-	}
-	value, held := v[0].(string)
-	if !held {
+	case !reply.Found.IsHeld:
 		return fmt.Errorf("%w: %q is free", ErrNotHeld, name)
 	}
-	holder, left := parseHolder(value), time.Duration(number(v[1]))*time.Millisecond
+	holder := parseHolder(reply.Found.Value)
 	if holder.Group > 0 {
-		if isBroken, err := c.breakHold(ctx, keys[0], fence); isBroken || err != nil {
+		if isBroken, err := c.breakHold(ctx, keys.Lock(), fence); isBroken || err != nil {
 			return unavailable("break", name, err)
 		}
 	}
-	return &HeldError{Name: name, Holder: holder, Left: left, Err: errors.New("this is not the hold to break")}
+	return &HeldError{Name: name, Holder: holder, Left: reply.Found.Left, Err: errors.New("this is not the hold to break")}
 }
 
 // breakHold ends the hold with this fence in a lock's group. It reports whether there was one.
@@ -215,10 +214,14 @@ func (c *Client) breakHold(ctx context.Context, key string, fence Fence) (bool, 
 	if i < 0 {
 		return false, err
 	}
-	l := c.lockOfKey(key, sharing{isSharer: true})
-	args := []string{script.ValueMark + holds[i].Holder.Owner + ":", "", fence.String()}
-	reply, err := c.transport.Run(ctx, l.scripts.release.Script(), c.boundOf(ctx), l.scriptKeys(), args)
-	return reply == int64(1), err
+	keys := lockproto.KeysOf(key).ForSharer()
+	request := lockproto.Release{Keys: &keys, Owner: script.ValueMark + holds[i].Holder.Owner + ":", OnlyFence: uint64(fence)}
+	raw, err := c.send(ctx, c.boundOf(ctx), request.Encode(c.scripts))
+	if err != nil {
+		return false, err
+	}
+	reply, _ := lockproto.ReadRelease(raw) // after any other reply, Break reports the group as the holder
+	return reply.IsReleased, nil
 }
 
 // states reads the locks with these keys in one request.
@@ -229,27 +232,25 @@ func (c *Client) states(ctx context.Context, keys []string) ([]State, error) {
 	if err := notStarted(ctx); err != nil {
 		return nil, err
 	}
-	reply, err := c.transport.Run(ctx, stateScript, c.boundOf(ctx), keys, nil)
+	raw, err := c.send(ctx, c.boundOf(ctx), lockproto.State{LockKeys: keys}.Encode())
 	if err != nil {
 		return nil, err
 	}
-	v, ok := reply.([]any)
-	if !ok || len(v) != 1+2*len(keys) {
-		return nil, unexpected(reply)
+	reply, err := lockproto.ReadState(raw, len(keys))
+	if err != nil {
+		return nil, err
 	}
 	states := make([]State, len(keys))
 	for i, key := range keys {
-		states[i] = c.stateOf(key, v[1+2*i], v[2+2*i])
+		states[i] = c.stateOf(key, reply.Lock(i))
 	}
 	return states, nil
 }
 
-// stateOf reads a lock's value and the milliseconds that it has left.
-func (c *Client) stateOf(key string, value, left any) State {
-	s := State{Name: strings.TrimPrefix(key, c.cfg.Prefix)}
-	if value, held := value.(string); held {
-		s.Held, s.Holder = true, parseHolder(value)
-		s.Left = time.Duration(number(left)) * time.Millisecond
+func (c *Client) stateOf(key string, found lockproto.LockState) State {
+	s := State{Name: strings.TrimPrefix(key, c.cfg.Prefix), Held: found.IsHeld, Left: found.Left}
+	if found.IsHeld {
+		s.Holder = parseHolder(found.Value)
 	}
 	return s
 }
@@ -266,29 +267,20 @@ func (c *Client) queues(ctx context.Context, locks []string, most int) ([]Queue,
 	if err := notStarted(ctx); err != nil {
 		return nil, err
 	}
-	keys := make([]string, 0, 3*len(locks))
-	for _, key := range locks {
-		all := core.LockKeys(key)
-		keys = append(keys, all[0], all[2], all[3])
-	}
-	reply, err := c.transport.Run(ctx, lineScript, c.boundOf(ctx), keys, []string{strconv.Itoa(most)})
+	raw, err := c.send(ctx, c.boundOf(ctx), lockproto.Line{LockKeys: locks, MaxWaiters: most}.Encode())
 	if err != nil {
 		return nil, err
 	}
-	v, ok := reply.([]any)
-	if !ok || len(v) != 1+len(locks) {
-		return nil, unexpected(reply)
+	lines, err := lockproto.ReadLine(raw, len(locks))
+	if err != nil {
+		return nil, err
 	}
-	us := number(v[0])
 	queues := make([]Queue, len(locks))
-	for i, key := range locks {
-		lock, ok := v[1+i].([]any)
-		if !ok || len(lock) < 3 || len(lock)%3 != 0 {
-			return nil, unexpected(reply)
-		}
-		q := Queue{State: c.stateOf(key, lock[0], lock[1]), At: time.UnixMicro(us), Length: int(number(lock[2]))}
-		for place := lock[3:]; len(place) > 0; place = place[3:] {
-			q.Waiters = append(q.Waiters, parseWaiter(place, us))
+	for i, found := range lines {
+		q := Queue{State: c.stateOf(locks[i], found.Lock), At: found.At, Length: found.Length}
+		q.Waiters = slices.Grow(q.Waiters, len(found.Waiters))
+		for _, w := range found.Waiters {
+			q.Waiters = append(q.Waiters, Waiter(w))
 		}
 		if err := c.addHolds(ctx, &q); err != nil {
 			return nil, err
@@ -296,23 +288,6 @@ func (c *Client) queues(ctx context.Context, locks []string, most int) ([]Queue,
 		queues[i] = q
 	}
 	return queues, nil
-}
-
-// parseWaiter reads an owner, the start of its wait, and its place, which is DEADLINE:GRANT:LENGTH:WAKE
-// and the label. LENGTH is that of WAKE. See join.lua.
-func parseWaiter(v []any, us int64) Waiter {
-	owner, _ := v[0].(string)
-	w := Waiter{Owner: owner, Since: time.UnixMicro(number(v[1]))}
-	place, _ := v[2].(string)
-	part := strings.SplitN(place, ":", 4)
-	if len(part) != 4 {
-		return w
-	}
-	if n := number(part[2]); n >= 0 && n <= int64(len(part[3])) {
-		w.Label = part[3][n:]
-	}
-	w.Left = max(0, time.Duration(number(part[0])-us)*time.Microsecond)
-	return w
 }
 
 // addHolds fills in Queue.Holds. A group needs a request of its own.
@@ -331,22 +306,19 @@ const maxHolds = 1000
 
 // readHolds returns the members of a lock's group, by slot and then by fence.
 func (c *Client) readHolds(ctx context.Context, key string, most int) ([]Hold, error) {
-	keys := c.lockOfKey(key, sharing{isSharer: true}).holdKeys()
-	reply, err := c.transport.Run(ctx, holdersScript, c.boundOf(ctx), keys[:], []string{strconv.Itoa(most)})
+	raw, err := c.send(ctx, c.boundOf(ctx), lockproto.Holders{LockKey: key, MaxMembers: most}.Encode())
 	if err != nil {
 		return nil, err
 	}
-	texts := script.Texts(reply)
-	if len(texts)%2 != 1 {
-		return nil, unexpected(reply)
+	members, err := lockproto.ReadHolders(raw)
+	if err != nil {
+		return nil, err
 	}
-	now := time.UnixMicro(number(texts[0])).Truncate(time.Millisecond)
 	var holds []Hold
-	for pair := range slices.Chunk(texts[1:], 2) {
-		end, rest, _ := strings.Cut(pair[1], ":")
-		slot, rest, _ := strings.Cut(rest, ":")
-		h := Hold{parseHolder(script.ValueMark + pair[0] + ":" + rest), time.UnixMilli(number(end)).Sub(now)}
-		if h.Holder.Slot = int(number(slot)); h.Left >= 0 && !h.Holder.Foreign {
+	for _, member := range members {
+		h := Hold{parseHolder(member.Value), member.Left}
+		h.Holder.Slot = member.Slot
+		if h.Left >= 0 && !h.Holder.Foreign {
 			holds = append(holds, h)
 		}
 	}
@@ -385,7 +357,7 @@ func parseHolder(value string) Holder {
 	return h
 }
 
-// groupLabel begins the label of a lock with several holders, see lua/hold.lua.
+// groupLabel begins the label of a lock with several holders, see internal/lockproto/lua/hold.lua.
 const groupLabel = "several holders"
 
 // listed yields the locks that match and are held, as read returns them.
@@ -435,7 +407,7 @@ func (c *Client) pages(ctx context.Context, match string) iter.Seq2[[]string, er
 				yield(nil, unavailable("list", match, err))
 				return
 			}
-			if core.IsDerived(key) || strings.HasSuffix(key, pauseSuffix) || !seen.add(key) {
+			if core.IsDerived(key) || lockproto.IsPauseKey(key) || !seen.add(key) {
 				continue
 			}
 			if page = append(page, key); len(page) == 100 {

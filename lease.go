@@ -12,6 +12,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/backoff"
 	"github.com/lockkeeper/lockkeeper/internal/core"
 	"github.com/lockkeeper/lockkeeper/internal/gate"
+	"github.com/lockkeeper/lockkeeper/internal/lockproto"
 	"github.com/lockkeeper/lockkeeper/internal/script"
 	"github.com/lockkeeper/lockkeeper/internal/tasks"
 )
@@ -366,7 +367,14 @@ func (h *hold) start(ln *line, l *Lock) {
 	h.core.Lease.Holder = h
 }
 
-func (h *hold) id() lockOwner { return lockOwner{h.lock.keys[0], h.core.Owner} }
+func (h *hold) id() lockOwner { return lockOwner{h.lock.key(), h.core.Owner} }
+
+// describe returns the hold as the server has to find it, with this fence or with anyFence.
+func (h *hold) describe(fence uint64) lockproto.Hold {
+	return lockproto.Hold{Keys: &h.lock.keys, Owner: h.core.Owner, Slot: h.core.Slot, Fence: fence}
+}
+
+const anyFence = 0
 
 // lose ends a hold before its time. The current turn is lost, and the calls that wait for the next one
 // have to ask the server.

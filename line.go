@@ -10,6 +10,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/internal/core"
 	"github.com/lockkeeper/lockkeeper/internal/gate"
+	"github.com/lockkeeper/lockkeeper/internal/lockproto"
 	"github.com/lockkeeper/lockkeeper/internal/script"
 	"github.com/lockkeeper/lockkeeper/internal/transport"
 )
@@ -88,7 +89,7 @@ func (ln *line) nextRequest(now core.Instant, isDirect bool, until core.Instant)
 // ask sends the next request in a goroutine of its own, since the waiters may leave while it is on its way. After a
 // failure, the request waits in a backlog instead.
 func (ln *line) ask(now core.Instant) {
-	c, key := ln.lock.c, ln.lock.keys[0]
+	c, key := ln.lock.c, ln.lock.key()
 	if !ln.core.HasTrouble() && c.health.Failure(key) == nil {
 		r := ln.nextRequest(now, false, core.Never)
 		ctx := ln.background
@@ -210,7 +211,7 @@ func (ln *line) askAsSuccessor(now core.Instant, former core.Place) {
 	r := ln.nextRequest(now, false, core.Never)
 	r.isSuccessor = true
 	u := newUndo(ln.background, ln.lock, former.Owner, former.Loose, 0)
-	u.endWithdrawal = c.withdrawals.begin(ln.lock.keys[0], now).end
+	u.endWithdrawal = c.withdrawals.begin(ln.lock.key(), now).end
 	c.tasks.StartAwaited(func() {
 		ln.sendRequest(&u.background, &r)
 		c.mu.Lock()
@@ -266,7 +267,7 @@ func (ln *line) holder(now core.Instant) *HeldError {
 // lastAnswer returns the holder of the lock, and why there is no usable answer, as far as they are known.
 func (ln *line) lastAnswer(now core.Instant) answer {
 	c, silence := ln.lock.c, now.Sub(ln.sent)
-	switch failure := c.health.Failure(ln.lock.keys[0]); {
+	switch failure := c.health.Failure(ln.lock.key()); {
 	case !ln.core.IsAsking() && !ln.core.IsReleasing():
 	case failure != nil:
 		return answer{ln.holder(now), failure, now}
@@ -349,47 +350,28 @@ func (c *Client) setLive(live bool, err error) {
 	}
 }
 
-// receive handles a message of a script: the lock was handed to this client (g), or another process
-// waits for a lock that it holds (w).
-//
-//	g:lk1:OWNER:FENCE:SINCE:OTHERS:KEY
-//	w:lk1:OWNER:KEY
-//
-// If the scripts of sharers have served a sharer, OTHERS is "s" and its slot, with "+" if they have not served all that fit.
-func (c *Client) receive(message string) {
-	kind, rest, _ := strings.Cut(message, ":")
-	owner, rest, ok := cutOwner(rest)
+// receive handles a message of a script: the lock was handed to this client, or another process waits for a lock that it holds.
+func (c *Client) receive(text string) {
+	message, ok := lockproto.ReadMessage(text)
+	key, owner, grant := message.Key, message.Owner, message.Grant
 	if !ok || !strings.HasPrefix(owner, script.ValueMark+c.id+".") {
 		return // for another client, whose locks are not ours to release
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if kind == "w" {
-		if ln := c.lines[rest]; ln != nil {
+	if message.IsWanted {
+		if ln := c.lines[key]; ln != nil {
 			ln.core.Wanted(owner)
 		}
 		return
 	}
-	part := strings.SplitN(rest, ":", 4)
-	if kind != "g" || len(part) != 4 || c.closed {
-		return
-	}
-	fence, key := number(part[0]), part[3]
-	if fence <= 0 {
+	if c.closed {
 		return
 	}
 	now := c.clock.Now()
-	grant := core.Grant{
-		Fence: uint64(fence), Last: uint64(fence) + blockOfFences - 1,
-		Server: number(part[1]), Others: part[2] != "0", IsSubscribed: true,
-	}
 	ln, sharing := c.lines[key], sharingOf(owner)
 	if sharing.isSharer {
 		ln = c.lines[owner]
-	}
-	if slot, ok := strings.CutPrefix(part[2], "s"); ok {
-		slot, grant.Others = strings.CutSuffix(slot, "+")
-		grant.Slot, grant.Last = int(number(slot)), 0
 	}
 	if ln != nil {
 		if move, ours := ln.core.Granted(now, owner, grant); ours {
@@ -407,18 +389,4 @@ func (c *Client) receive(message string) {
 	// No call waits for the lock any more. One may even have had it for several turns, and lost it,
 	// before this message came.
 	c.undoLocked(c.tasks.Context(), c.lockOfKey(key, sharing), owner, core.Loose{}, grant.Last)
-}
-
-// blockOfFences is how many fences a hand-off reserves, see give in lua/handoff.lua.
-const blockOfFences = 1 << 16
-
-// cutOwner splits off the owner, with the mark before it.
-func cutOwner(s string) (owner, rest string, ok bool) {
-	after, ok := strings.CutPrefix(s, script.ValueMark)
-	i := strings.IndexByte(after, ':')
-	if !ok || i < 0 {
-		return "", "", false
-	}
-	i += len(script.ValueMark) + 1
-	return s[:i], s[i:], true
 }

@@ -6,24 +6,25 @@ import (
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/internal/core"
+	"github.com/lockkeeper/lockkeeper/internal/lockproto"
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
 // A Lock describes what to hold. It has no state, costs nothing on the server,
 // and is safe for concurrent use; one that is used often is worth keeping.
 type Lock struct {
-	c       *Client
-	name    string
-	keys    [6]string // lock, fence counter, line, places; for a sharer also those of the group
-	scripts *lockScripts
-	obtain  obtainFunc
-	source  source
-	kind    core.Kind
-	ttl     string // kind.Terms.TTL in ms, as the scripts take it
-	label   string
-	place   placeArgs
-	maxWait time.Duration
-	maxHold time.Duration
+	c        *Client
+	name     string
+	keys     lockproto.Keys
+	batchers *lockBatchers
+	obtain   obtainFunc
+	source   source
+	kind     core.Kind
+	ttl      lockproto.Millis // kind.Terms.TTL
+	label    string
+	place    placeTerms
+	maxWait  time.Duration
+	maxHold  time.Duration
 	// replicas is how many replicas must have the lock before a lease counts.
 	replicas int
 	// failsOnTooFew makes a waiting call return an error if they do not.
@@ -47,9 +48,7 @@ func (c *Client) newLock(name string, s sharing, opts []Option) *Lock {
 	l := new(Lock)
 	*l = c.plain
 	l.name = name
-	keys, err := keysOf(c.cfg.Prefix, name)
-	copy(l.keys[:], keys[:])
-	l.err = err
+	l.keys, l.err = keysOf(c.cfg.Prefix, name)
 	l.setSharing(s)
 	for _, o := range opts {
 		if o != nil {
@@ -64,7 +63,7 @@ func (c *Client) newLock(name string, s sharing, opts []Option) *Lock {
 
 // preparePlainLock describes the client's mutex without a name and options, which every lock begins as.
 func (c *Client) preparePlainLock() {
-	l := Lock{c: c, scripts: &c.scripts.mutex, source: lineSource{}, label: c.cfg.Label, replicas: c.cfg.Replicas}
+	l := Lock{c: c, batchers: &c.batchers.mutex, source: lineSource{}, label: c.cfg.Label, replicas: c.cfg.Replicas}
 	l.kind.Terms = core.Terms{TTL: c.cfg.TTL, Margin: c.cfg.margin(c.cfg.TTL)}
 	l.complete()
 	c.plain = l
@@ -79,9 +78,9 @@ func (l *Lock) complete() {
 	l.kind.Label = l.label
 	l.kind.WholeMargin = (l.c.cfg.Margin > 0 || l.maxHold > 0) && terms.HandOff().Margin < terms.Margin
 	if terms != l.c.plain.kind.Terms {
-		l.ttl = millis(terms.TTL)
-		l.place.newcomer = newPlaceArg(terms, l.c.cfg.MaxQueue, l.c.wakePrefix())
-		l.place.formerHolder = newPlaceArg(terms, 0, l.c.wakePrefix())
+		l.ttl = lockproto.MillisOf(terms.TTL)
+		l.place.newcomer = lockproto.NewPlaceTerms(terms, l.c.cfg.MaxQueue, l.c.wakePrefix())
+		l.place.formerHolder = lockproto.NewPlaceTerms(terms, 0, l.c.wakePrefix())
 	}
 	l.obtain = obtainExclusive
 	if l.sharing.isSharer {
@@ -104,9 +103,8 @@ func (l *Lock) fail(err error) {
 
 // lockOfKey describes a lock by its key alone.
 func (c *Client) lockOfKey(key string, s sharing) *Lock {
-	l, keys := c.plain, core.LockKeys(key)
-	l.name = key
-	copy(l.keys[:], keys[:])
+	l := c.plain
+	l.name, l.keys = key, lockproto.KeysOf(key)
 	l.setSharing(s)
 	return &l
 }
@@ -114,14 +112,14 @@ func (c *Client) lockOfKey(key string, s sharing) *Lock {
 // setSharing gives a new lock the scripts and keys of a sharer, unless s is that of a mutex.
 func (l *Lock) setSharing(s sharing) {
 	if s.isSharer {
-		l.sharing, l.scripts = s, &l.c.scripts.sharer
-		l.keys[4], l.keys[5] = core.GroupKeys(l.keys[2])
+		l.sharing, l.batchers = s, &l.c.batchers.sharer
+		l.keys = l.keys.ForSharer()
 	}
 }
 
 // keysOf returns the keys of a name, all in one cluster slot: the lock, its fence
 // counter, its line, and the places there.
-func keysOf(prefix, name string) (keys [4]string, err error) {
+func keysOf(prefix, name string) (keys lockproto.Keys, err error) {
 	key := prefix + name
 	switch {
 	case name == "":
@@ -135,7 +133,7 @@ func keysOf(prefix, name string) (keys [4]string, err error) {
 	case isTag(key):
 		return keys, invalidf("name %q: a key that is a hash tag and nothing else would share its line with the key %q", name, key[1:len(key)-1])
 	}
-	return core.LockKeys(key), nil
+	return lockproto.KeysOf(key), nil
 }
 
 // isTag reports whether the key is a hash tag and nothing else. Its derived keys would be those of the
@@ -144,19 +142,8 @@ func isTag(key string) bool {
 	return key[0] == '{' && strings.IndexByte(key, '}') == len(key)-1
 }
 
-// scriptKeys returns the lock's keys as its scripts take them.
-func (l *Lock) scriptKeys() []string {
-	return l.c.scripts.pauseKeys.appendTo(l.keys[:l.scripts.keyCount])
-}
-
-// holdKeys returns the keys in which lua/hold.lua finds a hold. A mutex names no key that may be missing, because
-// a cluster would refuse the request while the slot moves.
-func (l *Lock) holdKeys() [3]string {
-	if !l.sharing.isSharer {
-		return [3]string{l.keys[0], l.keys[0], l.keys[0]}
-	}
-	return [3]string{l.keys[0], l.keys[4], l.keys[5]}
-}
+// key returns the lock's key on the server: the prefix and the name.
+func (l *Lock) key() string { return l.keys.Lock() }
 
 // newOwner returns a new owner as the lock's value begins with it: the client's id, a
 // dot, 130 random bits, and the mark of a sharer.

@@ -5,10 +5,10 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"strconv"
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/internal/core"
+	"github.com/lockkeeper/lockkeeper/internal/lockproto"
 	"github.com/lockkeeper/lockkeeper/internal/transport"
 )
 
@@ -46,8 +46,10 @@ type release struct {
 	isPassed    bool  // another call of this process uses the lock
 	err         error // the result, if it is known without the server
 
-	next          acquireRequest // for the next turn of this process, sent with the first request; no Owner if there is none
-	firstResponse *response      // if the first request was sent for several releases together
+	next acquireRequest // for the next turn of this process, sent with the first request; no Owner if there is none
+
+	wasSentTogether bool  // one request for several releases has taken the place of its first one
+	errTogether     error // of that request; nil means that it has deleted the lock
 }
 
 // beginRelease ends the lease, and passes the lock to the next call of this process if it may.
@@ -131,7 +133,7 @@ func (r *release) finish(ctx context.Context) error {
 func (r *release) newMachine(ctx context.Context) (machine core.Release, graceEnd core.Instant) {
 	h, c := r.lease.hold, r.lease.lock.c
 	began := r.began
-	if answered := c.health.LastAnswer(); answered > began && c.health.Failure(h.lock.keys[0]) == nil {
+	if answered := c.health.LastAnswer(); answered > began && c.health.Failure(h.lock.key()) == nil {
 		began = answered // it has stood behind other releases of All or Close, and has not waited for a failure
 	}
 	graceEnd = began.Add(core.ReleaseGrace + c.health.Slowness())
@@ -192,7 +194,7 @@ func (r *release) continueInBackground(ctx context.Context) {
 		return
 	}
 	p := h.startPendingReleaseLocked(ctx, core.Loose{})
-	p.used, p.owedUntil = digits(r.usedFence()), min(h.core.Lease.Until(), r.began.Add(core.MaxRetry))
+	p.used, p.owedUntil = r.usedFence(), min(h.core.Lease.Until(), r.began.Add(core.MaxRetry))
 }
 
 // usedFence returns the last fence that the hold has used if the server can't know it, or 0.
@@ -210,27 +212,30 @@ func (r *release) sendOnce(ctx context.Context, bound core.Instant, isFirst bool
 	h, c, next := r.lease.hold, r.lease.lock.c, &r.next
 	waitsAgain := isFirst && next.Owner != ""
 	var got response
-	if isFirst && r.firstResponse != nil {
-		got = *r.firstResponse
+	isSent := isFirst && r.wasSentTogether
+	if isSent {
+		got.err = r.errTogether
 	} else {
-		args := append(make([]string, 0, 8), h.core.Owner, digits(r.usedFence()))
+		request := lockproto.Release{Keys: &h.lock.keys, Owner: h.core.Owner, UsedFence: r.usedFence()}
 		if waitsAgain {
 			bound = min(bound, next.Bound)
-			args = append(args, next.Owner, next.lock.ttl, next.lock.label, strconv.FormatInt(next.notAfter, 10))
-			args = next.appendPlace(args, next.lock.place.formerHolder)
+			request.Next = next.describe(next.lock.ttl, next.lock.place.formerHolder)
 		}
-		got.reply, got.err = h.lock.scripts.release.Run(ctx, bound, h.lock.scriptKeys(), args)
+		got.reply, got.err = h.lock.sendRelease(ctx, bound, request)
 	}
 	now := c.clock.Now()
-	var result acquireResult
-	switch v, _ := got.reply.([]any); {
+	result := acquireResult{Reply: core.Reply{Answer: core.Late}} // no place was made for a next turn
+	switch {
 	case got.err != nil:
 		result, err = next.readResponse(got), got.err
-	case waitsAgain && len(v) > 1: // released, and the process waits again or has the lock again
+	case isSent:
+		deleted = true
+	case waitsAgain && lockproto.AnswersNext(got.reply): // the process waits again, or has the lock again
 		result, deleted = next.readResponse(got), true
 	default:
-		result.Answer = core.Late // no place was made
-		deleted, _, err = readRelease(got.reply, nil)
+		var reply lockproto.ReleaseReply
+		reply, err = lockproto.ReadRelease(got.reply)
+		deleted = reply.IsReleased
 		if err != nil {
 			result.Answer = core.NoAnswer
 		}
@@ -244,6 +249,12 @@ func (r *release) sendOnce(ctx context.Context, bound core.Instant, isFirst bool
 		h.line.applyAnswer(now, h.line.core.Released(now, h.core.Owner, next.Request, result.Reply), next, result)
 	}
 	return deleted, err
+}
+
+// sendRelease sends a release of this lock, in a batch if that is faster.
+func (l *Lock) sendRelease(ctx context.Context, bound core.Instant, r lockproto.Release) (any, error) {
+	request := r.Encode(l.c.scripts)
+	return l.batchers.release.Run(ctx, bound, request.Keys, request.Args)
 }
 
 // undoUnanswered ends a release. Requests of the owner without an answer may still run later, and are undone.
@@ -262,7 +273,7 @@ const maxGiveBack = 100 * time.Millisecond
 
 // abandon gives back a lease that its call does not get. It waits for that until a time, and goes on in the background.
 func (l *Lease) abandon(ctx context.Context, until core.Instant) {
-	c, key := l.lock.c, l.lock.keys[0]
+	c, key := l.lock.c, l.lock.key()
 	until = min(until, c.clock.Now().Add(maxGiveBack))
 	c.startWithdrawal([]string{key}, func() { l.lock.source.giveBack(ctx, l) })
 	c.withdrawals.await(ctx, c.clock, key, until)
@@ -278,7 +289,7 @@ type pendingRelease struct {
 
 // startPendingReleaseLocked releases a hold in the background. c.mu must be held.
 func (h *hold) startPendingReleaseLocked(ctx context.Context, loose core.Loose) *pendingRelease {
-	c, key := h.lock.c, h.lock.keys[0]
+	c, key := h.lock.c, h.lock.key()
 	p := &pendingRelease{undo: h.newUndoLocked(ctx, loose), usefulUntil: h.core.Lease.Proven().Add(h.core.Kind.Terms.Margin - time.Second)}
 	p.atEnd = p.remove
 	c.pendingReleases[key] = append(c.pendingReleases[key], p)
@@ -293,7 +304,7 @@ func (p *pendingRelease) insist() {
 }
 
 func (p *pendingRelease) remove(isFreed bool) {
-	c, key := p.lock.c, p.lock.keys[0]
+	c, key := p.lock.c, p.lock.key()
 	c.pendingReleases[key] = slices.DeleteFunc(c.pendingReleases[key], func(other *pendingRelease) bool { return other == p })
 	if len(c.pendingReleases[key]) == 0 {
 		delete(c.pendingReleases, key)
@@ -358,9 +369,9 @@ func (h *hold) newUndoLocked(ctx context.Context, loose core.Loose) *undo {
 	}
 	u := newUndo(ctx, h.lock, h.core.Owner, loose, h.core.Used())
 	u.ttl = max(u.ttl, h.core.Lease.KeyLife(h.lock.c.clock.Now()))
-	u.send = func(ctx context.Context, bound core.Instant) (any, error) {
+	u.send = func(ctx context.Context, bound core.Instant) (lockproto.ReleaseReply, error) {
 		reply, err := u.sendRelease(ctx, bound)
-		if reply == int64(1) {
+		if reply.IsReleased {
 			h.releaseOnSuccessor(ctx)
 		}
 		return reply, err

@@ -4,11 +4,11 @@ import (
 	"cmp"
 	"context"
 	"slices"
-	"strconv"
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/internal/core"
 	"github.com/lockkeeper/lockkeeper/internal/gate"
+	"github.com/lockkeeper/lockkeeper/internal/lockproto"
 	"github.com/lockkeeper/lockkeeper/internal/replication"
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
@@ -149,7 +149,7 @@ func (c *Client) renewAll(leases []*core.Lease) {
 	for _, l := range leases {
 		r := request{ttl: l.Terms().TTL, isSharer: l.Holder.(*hold).lock.sharing.isSharer}
 		if c.layout.NeedsOneSlot(l.IsOverdue()) {
-			r.slot = script.Slot(l.Holder.(*hold).lock.keys[0])
+			r.slot = script.Slot(l.Holder.(*hold).lock.key())
 		}
 		requests[r] = append(requests[r], l)
 	}
@@ -167,7 +167,7 @@ func (c *Client) startRenewalLocked(batch []*core.Lease) {
 		_ = c.renew(ctx, batch, core.Never) // each lease keeps its error
 		return false
 	}
-	key := batch[0].Holder.(*hold).lock.keys[0]
+	key := batch[0].Holder.(*hold).lock.key()
 	failure := c.health.Failure(key)
 	if failure == nil {
 		c.tasks.Start(func() { send() })
@@ -185,38 +185,22 @@ func (c *Client) startRenewalLocked(batch []*core.Lease) {
 	}), renewalBacklog, key, min(c.clock.NowOrEarlier(), batch[0].Until().Add(-batch[0].Terms().TTL))) // the oldest lease goes first
 }
 
-// A renewal is a request for renew.lua, or for reshare.lua.
-type renewal struct {
-	script     *script.Script
-	keys, args []string
-}
-
-// add adds a hold. more is what the server has to find after its owner and slot, or "".
-func (r *renewal) add(h *hold, more, ttl string) {
-	if !h.lock.sharing.isSharer {
-		r.script, r.keys, r.args = renewScript, append(r.keys, h.lock.keys[0]), append(r.args, h.core.Owner+more, ttl)
-		return
-	}
-	keys := h.lock.holdKeys()
-	r.script, r.keys, r.args = reshareScript, append(r.keys, keys[:]...), append(r.args, h.core.Owner+strconv.Itoa(h.core.Slot)+":"+more, ttl)
-}
-
 // renew renews a batch in one request, which ends by limit. An error concerns the whole batch and is no loss: the leases
 // stand until their time.
 func (c *Client) renew(ctx context.Context, batch []*core.Lease, limit core.Instant) error {
-	r := renewal{keys: make([]string, 0, len(batch)), args: make([]string, 0, 2*len(batch))}
+	r := lockproto.NewRenew(len(batch))
 	asked := make([]core.Terms, len(batch))
 	sent := c.clock.Now()
 	bound := sent
-	var ttl string
+	var ttl lockproto.Millis
 	c.mu.Lock()
 	for i, l := range batch {
 		h := l.Holder.(*hold)
 		asked[i] = l.RenewalTerms(sent, h.turn.lock.kind.Terms.Margin, c.cfg.margin)
 		if i == 0 || asked[i] != asked[i-1] {
-			ttl = millis(asked[i].TTL)
+			ttl = lockproto.MillisOf(asked[i].TTL)
 		}
-		r.add(h, "", ttl)
+		r.Add(h.describe(anyFence), ttl)
 		own := l.Bound(sent)
 		if limit != core.Never { // a caller has only this request
 			own = l.BoundWithin(sent, core.MaxRetry)
@@ -226,17 +210,18 @@ func (c *Client) renew(ctx context.Context, batch []*core.Lease, limit core.Inst
 	c.mu.Unlock()
 
 	bound = min(bound, limit)
-	reply, err := c.sendRenewal(ctx, bound, r)
-	if len(batch) == 1 && r.script == reshareScript && script.IsSlotMoving(err) {
-		reply, err = c.renewKeyByKey(ctx, bound, r)
+	request := r.Encode()
+	reply, err := c.sendRenewal(ctx, bound, request)
+	if r.IsForOneSharer() && script.IsSlotMoving(err) {
+		reply, err = r.SendKeyByKey(func(step lockproto.Request) (any, error) { return c.sendRenewal(ctx, bound, step) })
 	}
-	if c.layout.MustSplit(r.keys, err) {
+	if c.layout.MustSplit(request.Keys, err) {
 		c.renewAll(batch)
 		return err
 	}
 	var outcomes []core.Outcome
 	if err == nil {
-		outcomes, err = renewOutcomes(reply, len(batch))
+		outcomes, err = lockproto.ReadRenew(reply, len(batch))
 	}
 	c.renewed(batch, asked, sent, outcomes, err)
 	if trace := c.cfg.Trace; trace != nil && trace.Renew != nil {
@@ -247,32 +232,12 @@ func (c *Client) renew(ctx context.Context, batch []*core.Lease, limit core.Inst
 
 // sendRenewal sends a renewal. With Config.Sentinel, it counts only if a planned failover
 // keeps it: a former primary goes on renewing a lock that expires on the new one.
-func (c *Client) sendRenewal(ctx context.Context, bound core.Instant, r renewal) (any, error) {
+func (c *Client) sendRenewal(ctx context.Context, bound core.Instant, r lockproto.Request) (any, error) {
 	ctx = gate.WithPriority(ctx, gate.Urgent)
 	if c.cfg.Sentinel == nil {
-		return c.transport.Run(ctx, r.script, bound, r.keys, r.args)
+		return c.send(ctx, bound, r)
 	}
-	return c.transport.RunReplicated(ctx, replication.Need{Urgent: true}, r.script, bound, r.keys, r.args)
-}
-
-// renewKeyByKey renews the hold of one sharer while a cluster moves its slot, and refuses requests with several keys.
-// lua/resharekey.lua explains the steps. The reply is as that of reshare.
-func (c *Client) renewKeyByKey(ctx context.Context, bound core.Instant, r renewal) (any, error) {
-	lock, ends, holders := r.keys[0], r.keys[1], r.keys[2]
-	runStep := func(step, key string, group ...string) (any, error) {
-		args := slices.Concat([]string{step}, r.args, group)
-		return c.sendRenewal(ctx, bound, renewal{reshareKeyScript, []string{key}, args})
-	}
-	reply, err := runStep("find", lock)
-	if group := script.Texts(reply); len(group) == 2 {
-		for _, next := range []struct{ step, key string }{{"ends", ends}, {"holders", holders}, {"lock", lock}} {
-			reply, err = runStep(next.step, next.key, group...)
-			if reply != int64(1) {
-				break
-			}
-		}
-	}
-	return []any{reply}, err
+	return c.sendReplicated(ctx, replication.Need{Urgent: true}, bound, r)
 }
 
 // renewed records the outcomes of a batch. Without outcomes, they are unknown. A lease is renewed again at once, and
@@ -315,30 +280,4 @@ func (c *Client) renewAlone(ctx context.Context, l *core.Lease, wasMissing bool)
 	if isKept() && c.renew(ctx, []*core.Lease{l}, core.Never) == nil && wasMissing && isKept() {
 		c.layout.StartSurvey(ctx) // the batch may have gone to a shard, or to the other server of a failover
 	}
-}
-
-// renewOutcomes reads the reply of renew.lua for n leases. Only an explicit 0 is a loss.
-func renewOutcomes(reply any, n int) ([]core.Outcome, error) {
-	outcomes := make([]core.Outcome, n)
-	if reply == int64(1) {
-		for i := range outcomes {
-			outcomes[i] = core.Renewed
-		}
-		return outcomes, nil
-	}
-	v, ok := reply.([]any)
-	if !ok || len(v) != n {
-		return nil, unexpected(reply)
-	}
-	for i, one := range v {
-		switch one {
-		case int64(0):
-			outcomes[i] = core.NotOurs
-		case int64(1):
-			outcomes[i] = core.Renewed
-		default:
-			return nil, unexpected(reply)
-		}
-	}
-	return outcomes, nil
 }

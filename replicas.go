@@ -11,6 +11,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/backoff"
 	"github.com/lockkeeper/lockkeeper/internal/core"
 	"github.com/lockkeeper/lockkeeper/internal/gate"
+	"github.com/lockkeeper/lockkeeper/internal/lockproto"
 	"github.com/lockkeeper/lockkeeper/internal/replication"
 	"github.com/lockkeeper/lockkeeper/internal/transport"
 )
@@ -25,8 +26,8 @@ func withReplicas(obtain obtainFunc) obtainFunc {
 		unconfirmed := mode
 		unconfirmed.defersMaxHold, unconfirmed.until = true, l.c.endOfCall(ctx, mode)
 		unconfirmed.reserve += l.confirmReserve()
-		watch := l.c.watches.join(l.keys[0])
-		defer l.c.watches.leave(l.keys[0])
+		watch := l.c.watches.join(l.key())
+		defer l.c.watches.leave(l.key())
 		lease, err := l.obtainReplicated(ctx, obtain, unconfirmed, watch)
 		if held, ok := err.(*HeldError); ok && mode.waits && held.mayBeOwnGrant(l.c.id) {
 			if outage := watch.outage(l.c.clock.Now(), unconfirmed.reserve); outage != nil {
@@ -56,7 +57,7 @@ func (l *Lock) confirmReserve() time.Duration {
 	if !l.needsReplicas() {
 		return 0
 	}
-	return 2 * min(longSilence, max(time.Duration(l.c.confirmTime.Load()), l.c.health.RoundTrip(l.keys[0])))
+	return 2 * min(longSilence, max(time.Duration(l.c.confirmTime.Load()), l.c.health.RoundTrip(l.key())))
 }
 
 // obtainReplicated calls obtain until the replicas have a grant. It gives back each grant that they lack.
@@ -155,11 +156,11 @@ func (l *Lease) confirm(ctx context.Context, until core.Instant) error {
 	c, h := l.lock.c, l.hold
 	c.mu.Lock()
 	known := h.confirmed && h.replicas >= l.lock.replicas
-	fence := ""
+	var fence uint64 = anyFence
 	if now := c.clock.Now(); c.cfg.Sentinel == nil {
 		until = min(until, c.health.StretchBound(now, h.core.Lease.BoundWithin(now, 2*core.MaxTry), h.core.Lease.Until()))
 	} else if !h.confirmed { // a new primary may have handed the lock to the same owner, with another fence
-		fence = digits(h.core.FirstFence()) + ":"
+		fence = h.core.FirstFence()
 	}
 	until = min(until, h.core.Lease.Until(), c.clock.Now().Add(2*core.MaxTry))
 	c.mu.Unlock()
@@ -179,21 +180,21 @@ func (l *Lease) confirm(ctx context.Context, until core.Instant) error {
 }
 
 // renewOnReplicas renews the lock and waits until the replicas have this write, and so all earlier ones.
-// fence is the one that the hold must have there, with a colon, or "".
-func (l *Lease) renewOnReplicas(ctx context.Context, fence string, until core.Instant) error {
+// fence is the one that the hold must have there, or anyFence.
+func (l *Lease) renewOnReplicas(ctx context.Context, fence uint64, until core.Instant) error {
 	c := l.lock.c
 	ctx, cancel := l.Bind(ctx) // ends with Close
 	defer cancel()
 	need := replication.Need{AtLeast: l.lock.replicas}
-	var r renewal
-	r.add(l.hold, fence, l.hold.lock.ttl)
+	var r lockproto.Renew
+	r.Add(l.hold.describe(fence), l.hold.lock.ttl)
 	sent := c.clock.Now()
-	reply, err := c.transport.RunReplicated(gate.WithPriority(ctx, l.hold.priority), need, r.script, until, r.keys, r.args)
+	reply, err := c.sendReplicated(gate.WithPriority(ctx, l.hold.priority), need, until, r.Encode())
 	if err == nil {
-		usual := max(time.Duration(c.confirmTime.Load()), c.health.RoundTrip(l.lock.keys[0]))
+		usual := max(time.Duration(c.confirmTime.Load()), c.health.RoundTrip(l.lock.key()))
 		c.confirmTime.Store(int64(min(c.clock.Now().Sub(sent), usual+usual/4))) // one slow answer changes little
 	}
-	if err == nil && number(reply) != 1 {
+	if err == nil && !lockproto.IsAllRenewed(reply) {
 		_ = l.endTaken() // the caller never gets this lease
 	}
 	if l.Err() != nil && !errors.Is(err, replication.ErrNotReplicated) {
@@ -214,12 +215,13 @@ func (h *hold) releaseOnSuccessor(ctx context.Context) {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	args := []string{h.core.Owner, digits(h.core.Used())}
+	used := h.core.Used()
 	c.tasks.StartAwaited(func() {
 		ctx := gate.WithPriority(c.tasks.WithValuesOf(ctx), h.priority)
+		request := lockproto.Release{Keys: &h.lock.keys, Owner: h.core.Owner, UsedFence: used}.Encode(c.scripts)
 		// The Redis client may close the connection as it changes the server. In the end, the TTL frees the lock.
 		for bound := c.clock.Now().Add(maxSwitch); c.clock.Now() < bound; {
-			_, err := c.transport.RunReplicated(ctx, replication.Need{OnlyPrimary: true}, h.lock.scripts.release.Script(), bound, h.lock.scriptKeys(), args)
+			_, err := c.sendReplicated(ctx, replication.Need{OnlyPrimary: true}, bound, request)
 			if err == nil || h.lock.endsWait(err) || backoff.Sleep(c.tasks.Context(), confirmRest, nil) != nil {
 				return
 			}

@@ -3,12 +3,11 @@ package lockkeeper
 import (
 	"context"
 	"errors"
-	"strconv"
-	"strings"
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/internal/core"
 	"github.com/lockkeeper/lockkeeper/internal/gate"
+	"github.com/lockkeeper/lockkeeper/internal/lockproto"
 	"github.com/lockkeeper/lockkeeper/internal/script"
 	"github.com/lockkeeper/lockkeeper/internal/transport"
 )
@@ -17,14 +16,14 @@ import (
 type acquireRequest struct {
 	core.Request
 	lock         *Lock
-	notAfter     int64 // see lua/acquire.lua
+	notAfter     int64 // the server time in us after which it must not run, or 0
 	isSubscribed bool  // the client gets its messages
 	isSuccessor  bool  // its owner takes the place of another one of this process, so the line is not full for it
 }
 
 // A response is the result of one request.
 type response struct {
-	reply any
+	reply any // only package lockproto looks into it
 	err   error
 }
 
@@ -40,23 +39,22 @@ func (r *acquireRequest) send(ctx context.Context, waits bool) response {
 	l := r.lock
 	ttl, place := l.ttl, l.place.newcomer
 	if terms := r.Kind.Terms; r.isSuccessor || terms != l.kind.Terms {
-		ttl, place = millis(terms.TTL), newPlaceArg(terms, 0, l.c.wakePrefix())
+		ttl, place = lockproto.MillisOf(terms.TTL), lockproto.NewPlaceTerms(terms, 0, l.c.wakePrefix())
 	}
-	args := append(make([]string, 0, 6), r.Owner, ttl, l.label, strconv.FormatInt(r.notAfter, 10))
-	if waits {
-		args = r.appendPlace(args, place)
+	acquire := r.describe(ttl, place)
+	if !waits {
+		acquire.Place = ""
 	}
-	reply, err := l.source.sendAcquire(ctx, l, r.Bound, args)
+	reply, err := l.source.sendAcquire(ctx, l, r.Bound, acquire)
 	return response{reply, err}
 }
 
-// appendPlace appends the arguments that ask for a place in the line.
-func (r *acquireRequest) appendPlace(args []string, place placeArg) []string {
-	args = append(args, place.text(r.isSubscribed))
-	if r.Since != 0 {
-		args = append(args, strconv.FormatInt(r.Since, 10))
+// describe returns what the server is asked for.
+func (r *acquireRequest) describe(ttl lockproto.Millis, place lockproto.PlaceTerms) lockproto.Acquire {
+	return lockproto.Acquire{
+		Keys: &r.lock.keys, Owner: r.Owner, TTL: ttl, Label: r.lock.label,
+		NotAfter: r.notAfter, Place: place.For(r.isSubscribed), Since: r.Since,
 	}
-	return args
 }
 
 // readResponse reads a reply of acquire, share or transfer, or of a release that also waits again.
@@ -64,37 +62,24 @@ func (r *acquireRequest) readResponse(got response) acquireResult {
 	if got.err != nil {
 		return acquireResult{Reply: classifyError(got.err), err: got.err}
 	}
-	switch v := got.reply.(type) {
-	case string:
-		fence, slot, _ := strings.Cut(v, ":")
-		n := number(fence)
-		if slot == "" {
-			return r.readGrant(n, n, core.Grant{})
-		}
-		return r.readGrant(n, n, core.Grant{Slot: int(number(slot))})
-	case []any:
-		var word string
-		if len(v) > 0 {
-			word, _ = v[0].(string)
-		}
-		switch {
-		case (len(v) == 4 || len(v) == 5 || len(v) == 6 && r.lock.sharing.isSharer) && (word == "held" || word == "full" || word == "paused"):
-			return r.readRefusal(word, v)
-		case len(v) == 2 && word == "late":
-			r.lock.c.transport.NoteServerTime(r.Sent, number(v[1]))
-			return acquireResult{Reply: core.Reply{Answer: core.Late}, err: errLate}
-		case len(v) >= 4 && word == "slot":
-			if len(v) > 4 {
-				r.lock.warnOfOtherSlots(int(number(v[4])))
-			}
-			return r.readGrant(number(v[1]), number(v[2]), core.Grant{Slot: int(number(v[3]))})
-		case len(v) == 2:
-			return r.readGrant(number(v[0]), number(v[1]), core.Grant{})
-		case len(v) == 4:
-			return r.readGrant(number(v[0]), number(v[1]), core.Grant{Last: uint64(max(number(v[2]), 0)), Others: number(v[3]) != 0})
-		}
+	reply, err := lockproto.ReadAcquire(got.reply, &r.lock.keys)
+	if err != nil {
+		return acquireResult{Reply: core.Reply{Answer: core.Rejected}, err: err}
 	}
-	return acquireResult{Reply: core.Reply{Answer: core.Rejected}, err: unexpected(got.reply)}
+	return r.resultOf(&reply)
+}
+
+// resultOf returns what a reply means for the call, and notes the server's time.
+func (r *acquireRequest) resultOf(reply *lockproto.AcquireReply) acquireResult {
+	r.lock.c.transport.NoteServerTime(r.Sent, reply.ServerTime)
+	switch reply.Outcome {
+	case lockproto.Granted:
+		return r.resultOfGrant(reply)
+	case lockproto.Late:
+		return acquireResult{Reply: core.Reply{Answer: core.Late}, err: errLate}
+	default:
+		return r.resultOfRefusal(reply)
+	}
 }
 
 var (
@@ -102,34 +87,32 @@ var (
 	errLateGrant = errors.New("the grant came too late to be relied on")
 )
 
-func (r *acquireRequest) readGrant(fence, serverTime int64, grant core.Grant) acquireResult {
-	r.lock.c.transport.NoteServerTime(r.Sent, serverTime)
-	if fence <= 0 {
+func (r *acquireRequest) resultOfGrant(reply *lockproto.AcquireReply) acquireResult {
+	r.lock.warnOfOtherSlots(reply.OtherSlots)
+	if reply.Fence <= 0 {
 		return acquireResult{Reply: core.Reply{Answer: core.Rejected}, err: errors.New("the server granted the lock without a fence")}
 	}
-	grant.Fence, grant.Server, grant.IsSubscribed = uint64(fence), serverTime, r.isSubscribed
-	return acquireResult{Reply: core.Reply{Answer: core.Granted, Grant: grant}, err: errLateGrant}
+	grant := core.Grant{
+		Fence: uint64(reply.Fence), Last: reply.LastFence, Server: reply.ServerTime,
+		Slot: reply.Slot, Others: reply.OthersWait, IsSubscribed: r.isSubscribed,
+	}
+	return acquireResult{Reply: core.Reply{Answer: core.Granted, Grant: grant}, err: errLateGrant} // the error counts only if core refuses the grant
 }
 
-func (r *acquireRequest) readRefusal(word string, v []any) acquireResult {
-	value, _ := v[1].(string)
-	left := time.Duration(number(v[2])) * time.Millisecond
-	serverTime := number(v[3])
-	r.lock.c.transport.NoteServerTime(r.Sent, serverTime)
-	held := &HeldError{Name: r.lock.name, Holder: parseHolder(value), Left: left, Paused: word == "paused"}
+func (r *acquireRequest) resultOfRefusal(reply *lockproto.AcquireReply) acquireResult {
+	held := &HeldError{
+		Name: r.lock.name, Holder: parseHolder(reply.Value), Left: reply.Left,
+		Paused: reply.Outcome == lockproto.Paused, waitingWriter: reply.WaitingWriter,
+	}
 	r.lock.warnOfOtherSlots(held.Holder.Slots)
-	reply := core.Reply{Answer: core.Held, Left: left, Server: serverTime, Fence: uint64(held.Holder.Fence), IsUnsubscribed: !r.isSubscribed}
-	if len(v) > 4 {
-		reply.Before = int(number(v[4]))
-	}
-	if len(v) > 5 {
-		held.waitingWriter, _ = v[5].(string)
-	}
-	if word == "full" {
+	if reply.Outcome == lockproto.Full {
 		held.Err = queueFull(reply.Before)
-		reply = core.Reply{Answer: core.Rejected, NoEffect: true}
+		return acquireResult{Reply: core.Reply{Answer: core.Rejected, NoEffect: true}, held: held}
 	}
-	return acquireResult{Reply: reply, held: held}
+	return acquireResult{held: held, Reply: core.Reply{
+		Answer: core.Held, Left: reply.Left, Server: reply.ServerTime, Before: reply.Before,
+		Fence: uint64(held.Holder.Fence), IsUnsubscribed: !r.isSubscribed,
+	}}
 }
 
 // classifyError returns what the error of an acquire request means for the lock.
@@ -171,31 +154,16 @@ func noEffect(err error) bool {
 	return err != nil && classifyError(err).NoEffect
 }
 
-// placeArgs has the argument with which a lock's requests ask for a place in the line, see lua/join.lua.
-type placeArgs struct {
-	newcomer     placeArg
-	formerHolder placeArg // the line is never full for a process that has just released the lock
-}
-
-// A placeArg differs by whether the client is subscribed to its messages.
-type placeArg struct{ subscribed, unsubscribed string }
-
-func newPlaceArg(t core.Terms, maxQueue int, wakePrefix string) placeArg {
-	head := millis(t.PlaceLease()) + ":" + millis(t.HandOff().TTL) + ":" + strconv.Itoa(maxQueue)
-	return placeArg{subscribed: head + ":1:" + wakePrefix, unsubscribed: head + ":0:" + wakePrefix}
-}
-
-func (p placeArg) text(isSubscribed bool) string {
-	if isSubscribed {
-		return p.subscribed
-	}
-	return p.unsubscribed
+// placeTerms are the terms on which a lock's requests ask for a place in the line.
+type placeTerms struct {
+	newcomer     lockproto.PlaceTerms
+	formerHolder lockproto.PlaceTerms // the line is never full for a process that has just released the lock
 }
 
 // A source is where a lock comes from. A grant that no caller gets goes back there.
 type source interface {
-	// sendAcquire sends an acquire request with the arguments of lua/acquire.lua.
-	sendAcquire(ctx context.Context, l *Lock, bound core.Instant, args []string) (any, error)
+	// sendAcquire asks for the lock, and returns a reply for lockproto.ReadAcquire.
+	sendAcquire(ctx context.Context, l *Lock, bound core.Instant, acquire lockproto.Acquire) (any, error)
 
 	// undoAcquire gives back, in the background, whatever the requests of an owner have taken or may still take.
 	undoAcquire(ctx context.Context, l *Lock, owner string, loose core.Loose)
@@ -207,8 +175,9 @@ type source interface {
 // lineSource is the usual source of a lock: it is free, or the line on the server hands it over.
 type lineSource struct{}
 
-func (lineSource) sendAcquire(ctx context.Context, l *Lock, bound core.Instant, args []string) (any, error) {
-	return l.scripts.acquire.Run(ctx, bound, l.scriptKeys(), args)
+func (lineSource) sendAcquire(ctx context.Context, l *Lock, bound core.Instant, acquire lockproto.Acquire) (any, error) {
+	request := acquire.Encode(l.c.scripts)
+	return l.batchers.acquire.Run(ctx, bound, request.Keys, request.Args)
 }
 
 func (lineSource) undoAcquire(ctx context.Context, l *Lock, owner string, loose core.Loose) {
@@ -233,7 +202,7 @@ const maxFlights = 64
 // the returned flight.
 func (r *acquireRequest) sendPatiently(ctx context.Context, waits bool, limit core.Instant) (response, *flight) {
 	c := r.lock.c
-	if limit <= r.Bound || !c.health.MayAnswerLate(r.lock.keys[0], r.Sent) || c.flights.Load() >= maxFlights {
+	if limit <= r.Bound || !c.health.MayAnswerLate(r.lock.key(), r.Sent) || c.flights.Load() >= maxFlights {
 		return r.send(ctx, waits), nil
 	}
 	f := startFlight(ctx, *r, waits, limit)
@@ -303,9 +272,6 @@ func (f *flight) undo(ctx context.Context) {
 func (f *flight) isAnswered() bool {
 	return f.response.err == nil || script.Line(f.response.err) != "" || errors.Is(f.response.err, ErrLost)
 }
-
-// number reads an integer of a reply; 0 is never a valid one here.
-func number(reply any) int64 { return script.Number(reply) }
 
 // boundOf returns when the client gives up a request that belongs to no lease.
 func (c *Client) boundOf(ctx context.Context) core.Instant {

@@ -58,7 +58,7 @@ func (s sharing) tolerance() int {
 	return s.slots
 }
 
-// ownerEnd returns the last characters of an owner in a lock's value, see lua/hold.lua.
+// ownerEnd returns the last characters of an owner in a lock's value, see internal/lockproto/lua/hold.lua.
 func (s sharing) ownerEnd() string {
 	if !s.isSharer {
 		return ":"
@@ -153,7 +153,7 @@ type sharerPlace struct {
 
 // sharerQueueOf returns the queue for a lock, which may be a new one. c.mu must be held.
 func (c *Client) sharerQueueOf(l *Lock) *sharerQueue {
-	key := sharerQueueKey{l.keys[0], l.sharing.slots}
+	key := sharerQueueKey{l.key(), l.sharing.slots}
 	if q := c.sharerQueues[key]; q != nil {
 		return q
 	}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/internal/backoff"
 	"github.com/lockkeeper/lockkeeper/internal/core"
+	"github.com/lockkeeper/lockkeeper/internal/lockproto"
 	"github.com/lockkeeper/lockkeeper/internal/replication"
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
@@ -50,7 +51,7 @@ func (l *Lease) Pass(ctx context.Context, ttl time.Duration) (ticket string, err
 	owners, sent, parts := make([]string, len(leases)), make([]core.Loose, len(leases)), make([]string, len(leases))
 	err = forEach(leases, func(i int, lease *Lease) (err error) {
 		owners[i] = lease.lock.newTicketOwner(ttl)
-		parts[i] = base64.RawURLEncoding.EncodeToString([]byte(lease.lock.keys[0])) + "." + bareOwner(owners[i])
+		parts[i] = base64.RawURLEncoding.EncodeToString([]byte(lease.lock.key())) + "." + bareOwner(owners[i])
 		sent[i], err = lease.passTo(ctx, owners[i], ttl, deadline)
 		return err
 	})
@@ -181,9 +182,11 @@ func (l *Lease) passTo(ctx context.Context, owner string, ttl time.Duration, dea
 		now := c.clock.Now()
 		bound := c.health.StretchBound(now, min(until, now.Add(time.Second)), until)
 		notAfter := c.transport.ServerTime(bound)
-		args := []string{owner, millis(ttl), ticketLabel(l.lock), strconv.FormatInt(notAfter, 10), h.core.Owner, digits(used)}
-		reply, err := l.lock.sendPass(ctx, bound, args)
-		if err == nil && reply == int64(0) {
+		reply, err := l.lock.sendPass(ctx, bound, lockproto.Transfer{
+			Keys: &l.lock.keys, From: h.core.Owner, To: owner,
+			TTL: lockproto.MillisOf(ttl), Label: ticketLabel(l.lock), NotAfter: notAfter, AboveFence: used,
+		})
+		if err == nil && lockproto.IsGone(reply) {
 			return loose, l.markTaken()
 		}
 		r := acquireRequest{lock: l.lock, Request: core.Request{Sent: now}}
@@ -203,20 +206,13 @@ func (l *Lease) passTo(ctx context.Context, owner string, ttl time.Duration, dea
 
 func ticketLabel(l *Lock) string { return "a ticket from " + l.label }
 
-// transferKeys returns the keys of lua/transfer.lua, which has those of a sharer for a mutex too.
-func (l *Lock) transferKeys() []string {
-	keys := l.keys
-	keys[4], keys[5] = core.GroupKeys(keys[2])
-	return l.c.scripts.pauseKeys.appendTo(keys[:])
-}
-
-// sendPass runs transfer.lua, and waits for the replicas that a grant of this lock needs.
-func (l *Lock) sendPass(ctx context.Context, bound core.Instant, args []string) (any, error) {
-	c := l.c
+// sendPass sends a transfer, and waits for the replicas that a grant of this lock needs.
+func (l *Lock) sendPass(ctx context.Context, bound core.Instant, transfer lockproto.Transfer) (any, error) {
+	request := transfer.Encode(l.c.scripts)
 	if l.needsReplicas() {
-		return c.transport.RunReplicated(ctx, replication.Need{AtLeast: l.replicas}, c.scripts.transfer, bound, l.transferKeys(), args)
+		return l.c.sendReplicated(ctx, replication.Need{AtLeast: l.replicas}, bound, request)
 	}
-	return c.transport.Run(ctx, c.scripts.transfer, bound, l.transferKeys(), args)
+	return l.c.send(ctx, bound, request)
 }
 
 // parseTicket returns the locks of a ticket as one lock of All.
@@ -296,14 +292,14 @@ func freeTicket(ctx context.Context, locks []*Lock, adopted []*Lease) {
 // restoreTicket gives the adopted locks back to the ticket, and waits a little for that. It restores the first
 // lock last, because an adopter that gets that lock must find all the others.
 func restoreTicket(ctx context.Context, locks []*Lock, adopted []*Lease) {
-	c, firstKey := locks[0].c, locks[0].keys[0]
+	c, firstKey := locks[0].c, locks[0].key()
 	now := c.clock.Now()
 	until := min(now.Add(maxWithdrawal), max(now.Add(maxGiveBack), c.clock.DeadlineOf(ctx)))
 	ctx = context.WithoutCancel(ctx)
 	if len(adopted) > 0 {
 		c.startWithdrawal([]string{firstKey}, func() {
 			if len(adopted) < len(locks) { // the lock that has failed is given back already
-				c.withdrawals.await(ctx, c.clock, locks[len(adopted)].keys[0], core.Never)
+				c.withdrawals.await(ctx, c.clock, locks[len(adopted)].key(), core.Never)
 			}
 			for _, part := range slices.Backward(adopted) {
 				part.lock.source.giveBack(ctx, part)
@@ -316,9 +312,10 @@ func restoreTicket(ctx context.Context, locks []*Lock, adopted []*Lease) {
 // A ticketSource is the source of a lock that is adopted: the owner to which Pass has given it.
 type ticketSource struct{ owner string }
 
-func (s ticketSource) sendAcquire(ctx context.Context, l *Lock, bound core.Instant, args []string) (any, error) {
-	reply, err := l.c.transport.Run(ctx, l.c.scripts.transfer, bound, l.transferKeys(), append(args, s.owner, "0"))
-	if err == nil && reply == int64(0) {
+func (s ticketSource) sendAcquire(ctx context.Context, l *Lock, bound core.Instant, a lockproto.Acquire) (any, error) {
+	adopt := lockproto.Transfer{Keys: a.Keys, From: s.owner, To: a.Owner, TTL: a.TTL, Label: a.Label, NotAfter: a.NotAfter}
+	reply, err := l.c.send(ctx, bound, adopt.Encode(l.c.scripts))
+	if err == nil && lockproto.IsGone(reply) {
 		return nil, &LostError{Name: l.name, Reason: "its ticket has expired or was adopted before, or the lock was broken"}
 	}
 	return reply, err
@@ -340,9 +337,13 @@ func (s ticketSource) giveBack(ctx context.Context, lease *Lease) {
 func (s ticketSource) startRestore(ctx context.Context, l *Lock, owner string, loose core.Loose) <-chan struct{} {
 	c := l.c
 	u := newUndo(ctx, l, owner, loose, 0)
-	u.send = func(ctx context.Context, bound core.Instant) (any, error) {
-		args := []string{s.owner, l.ttl, ticketLabel(l), "0", u.owner, "0", "restore"}
-		return c.transport.RunReplicated(ctx, replication.Need{OnlyPrimary: true}, c.scripts.transfer, bound, l.transferKeys(), args)
+	u.send = func(ctx context.Context, bound core.Instant) (lockproto.ReleaseReply, error) {
+		restore := lockproto.Transfer{Keys: &l.keys, From: u.owner, To: s.owner, TTL: l.ttl, Label: ticketLabel(l), Restore: true}
+		raw, err := c.sendReplicated(ctx, replication.Need{OnlyPrimary: true}, bound, restore.Encode(c.scripts))
+		if err != nil {
+			return lockproto.ReleaseReply{}, err
+		}
+		return lockproto.ReadRelease(raw)
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()

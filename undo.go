@@ -12,6 +12,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/clock"
 	"github.com/lockkeeper/lockkeeper/internal/core"
 	"github.com/lockkeeper/lockkeeper/internal/gate"
+	"github.com/lockkeeper/lockkeeper/internal/lockproto"
 	"github.com/lockkeeper/lockkeeper/internal/script"
 	"github.com/lockkeeper/lockkeeper/internal/tasks"
 	"github.com/lockkeeper/lockkeeper/internal/transport"
@@ -23,13 +24,13 @@ type undo struct {
 	background tasks.Context
 	lock       *Lock
 	owner      string
-	used       string // the last fence that the owner has used, if the server can't know it
+	used       uint64 // the last fence that the owner has used, if the server can't know it
 	loose      core.Loose
 	machine    core.Undo
 	request    *backlogged
 
-	// send sends one request, and returns a reply as lua/release.lua has it.
-	send func(ctx context.Context, bound core.Instant) (any, error)
+	// send sends one request: a release, or the transfer that restores a ticket.
+	send func(ctx context.Context, bound core.Instant) (lockproto.ReleaseReply, error)
 
 	ttl          time.Duration // for which the server may keep what the owner has
 	insistsUntil core.Instant  // until then, a failure does not make Close give it up
@@ -51,13 +52,13 @@ type undos struct {
 
 // newUndo describes an undo by a release. ctx only gives it values. used is the last fence that the owner has used, or 0.
 func newUndo(ctx context.Context, l *Lock, owner string, loose core.Loose, used uint64) *undo {
-	u := &undo{lock: l, owner: owner, used: digits(used), loose: loose, atEnd: func(bool) {}, endWithdrawal: func() {}}
+	u := &undo{lock: l, owner: owner, used: used, loose: loose, atEnd: func(bool) {}, endWithdrawal: func() {}}
 	u.background, u.ttl = *l.c.tasks.WithValuesOf(ctx), l.kind.Terms.TTL
 	u.send, u.request = u.sendRelease, newBacklogged(u.prepare)
 	return u
 }
 
-func (u *undo) id() lockOwner { return lockOwner{u.lock.keys[0], u.owner} }
+func (u *undo) id() lockOwner { return lockOwner{u.lock.key(), u.owner} }
 
 // undoLocked starts an undo by a release. c.mu must be held.
 func (c *Client) undoLocked(ctx context.Context, l *Lock, owner string, loose core.Loose, used uint64) {
@@ -91,7 +92,7 @@ func (c *Client) countLeftOutLocked(now core.Instant) {
 
 // handleStaleReply handles the reply to a request whose owner is not in use any more. c.mu must be held.
 func (c *Client) handleStaleReply(ctx context.Context, l *Lock, owner string, r core.Reply) {
-	id := lockOwner{l.keys[0], owner}
+	id := lockOwner{l.key(), owner}
 	u := c.undos.ofLoose[id]
 	switch {
 	case r.Answer == core.NoAnswer:
@@ -114,7 +115,7 @@ func (c *Client) isReleasing(id lockOwner) bool {
 }
 
 func (u *undo) schedule(due core.Instant) {
-	u.lock.c.scheduleLocked(u.request, undoBacklog, u.lock.keys[0], due)
+	u.lock.c.scheduleLocked(u.request, undoBacklog, u.lock.key(), due)
 }
 
 // prepare implements backlogged.prepare.
@@ -132,16 +133,15 @@ func (u *undo) prepare(now core.Instant) func() bool {
 	bound := c.health.StretchBound(now, step.Until, now.Add(min(u.ttl, core.MaxRetry)))
 	return func() bool {
 		reply, err := u.send(ctx, bound)
-		u.handleResponse(now, response{reply, err})
+		u.handleResponse(now, reply, err)
 		return err != nil && classifyError(err).Answer.IsFailure()
 	}
 }
 
 // handleResponse ends the undo, or schedules its next request. It needs no mutex.
-func (u *undo) handleResponse(sent core.Instant, got response) {
+func (u *undo) handleResponse(sent core.Instant, reply lockproto.ReleaseReply, err error) {
 	c := u.lock.c
-	deleted, serverTime, err := readRelease(got.reply, got.err)
-	c.transport.NoteServerTime(sent, serverTime)
+	c.transport.NoteServerTime(sent, reply.ServerTime)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	now := c.clock.Now()
@@ -154,7 +154,7 @@ func (u *undo) handleResponse(sent core.Instant, got response) {
 	}
 	switch {
 	case err == nil:
-		step = u.machine.Done(now, deleted, serverTime)
+		step = u.machine.Done(now, reply.IsReleased, reply.ServerTime)
 	case errors.Is(err, script.ErrClientClosed):
 		step.Do = core.Leave
 	case classifyError(err).Answer == core.Rejected:
@@ -180,32 +180,19 @@ func (u *undo) end(isFreed bool) {
 }
 
 // sendRelease gives up whatever the owner has: the lock or a place in the line. It needs no mutex.
-func (u *undo) sendRelease(ctx context.Context, bound core.Instant) (any, error) {
+func (u *undo) sendRelease(ctx context.Context, bound core.Instant) (lockproto.ReleaseReply, error) {
 	l, c := u.lock, u.lock.c
-	reply, err := l.scripts.release.Run(ctx, bound, l.scriptKeys(), []string{u.owner, u.used})
-	if v, _ := reply.([]any); len(v) == 2 && v[1] == "shared" { // the sharers behind this writer may enter now
+	raw, err := l.sendRelease(ctx, bound, lockproto.Release{Keys: &l.keys, Owner: u.owner, UsedFence: u.used})
+	if err != nil {
+		return lockproto.ReleaseReply{}, err
+	}
+	reply, err := lockproto.ReadRelease(raw)
+	if reply.HasSharers { // the sharers behind this writer may enter now
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		c.serveLineLocked(ctx, l.keys[0])
+		c.serveLineLocked(ctx, l.key())
 	}
 	return reply, err
-}
-
-// readRelease reads a reply of lua/release.lua about the lock alone. If the owner did not have the lock, it returns
-// the server's time.
-func readRelease(reply any, requestErr error) (deleted bool, serverTime int64, err error) {
-	if requestErr != nil {
-		return false, 0, requestErr
-	}
-	switch v := reply.(type) {
-	case int64:
-		return v == 1, 0, nil
-	case []any:
-		if len(v) == 1 || (len(v) == 2 && v[1] == "shared") {
-			return false, number(v[0]), nil
-		}
-	}
-	return false, 0, unexpected(reply)
 }
 
 type withdrawal struct {
@@ -270,7 +257,7 @@ func (ws *withdrawals) await(ctx context.Context, clk *clock.Clock, key string, 
 // withdrawLocked starts an undo that a later Try of this client waits for. It returns a channel that is closed when the
 // undo has succeeded, or has failed for the first time. c.mu must be held.
 func (c *Client) withdrawLocked(u *undo) <-chan struct{} {
-	w := c.withdrawals.begin(u.lock.keys[0], c.clock.Now())
+	w := c.withdrawals.begin(u.lock.key(), c.clock.Now())
 	u.endWithdrawal = w.end
 	c.startUndoLocked(u)
 	return w.ended

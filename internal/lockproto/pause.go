@@ -1,17 +1,20 @@
-package lockkeeper
+package lockproto
 
 import (
-	"context"
-	"errors"
 	"slices"
 	"strconv"
 	"strings"
 	"sync"
 
 	"github.com/lockkeeper/lockkeeper/internal/core"
-	"github.com/lockkeeper/lockkeeper/internal/replication"
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
+
+// IsPauseKey reports whether a key records a failover pause, and so is no lock.
+func IsPauseKey(key string) bool { return strings.HasSuffix(key, pauseSuffix) }
+
+// FirstPauseKey returns one of the keys that record the pause. The settings must have a FailoverPause.
+func (s *Scripts) FirstPauseKey() string { return s.pause.key(0) }
 
 // pauseSuffix ends the keys of lua/pause.lua.
 const pauseSuffix = ":lk-server"
@@ -19,7 +22,6 @@ const pauseSuffix = ":lk-server"
 // pauseKeys finds the keys that lua/pause.lua needs for a Config.FailoverPause, one in each slot.
 // Each has the lowest number that puts it there.
 type pauseKeys struct {
-	enabled   bool
 	head      string
 	oneServer bool
 
@@ -39,9 +41,9 @@ func pauseKeyHead(prefix string) string {
 
 func (p *pauseKeys) key(number int) string { return p.head + strconv.Itoa(number) + "}" + pauseSuffix }
 
-// appendTo returns the keys of a lock, followed by the pause's key if there is a pause.
+// appendTo returns the keys of a lock, followed by the pause's key if there is a pause. Otherwise p is nil.
 func (p *pauseKeys) appendTo(keys []string) []string {
-	if !p.enabled {
+	if p == nil {
 		return keys
 	}
 	number := 0
@@ -66,22 +68,4 @@ func (p *pauseKeys) numberFor(slot uint16) int {
 			p.numbers[hit] = p.tried
 		}
 	}
-}
-
-// checkPause asks the server once, in the background, whether it tells scripts enough for the pause. It is called after
-// an acquire that the server has answered.
-func (c *Client) checkPause(ctx context.Context) {
-	if c.isPauseChecked.Swap(true) {
-		return
-	}
-	c.tasks.StartAwaited(func() {
-		ctx, cancel := context.WithTimeout(c.tasks.WithValuesOf(ctx), core.MaxTry)
-		defer cancel()
-		err := c.replicas.CheckIdentity(ctx, c.scripts.pauseKeys.key(0))
-		if errors.Is(err, replication.ErrNoIdentity) {
-			c.cfg.Logger.Warn("the failover pause does not notice a failover, so a lock can get a second holder then", "error", err)
-		} else if err != nil {
-			c.isPauseChecked.Store(false) // the next acquire asks again
-		}
-	})
 }

@@ -1,0 +1,76 @@
+package lockproto
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/lockkeeper/lockkeeper/internal/script"
+)
+
+// Exec runs one command on one key if all holds have their locks. Its script is lua/exec.lua.
+type Exec struct {
+	Holds    []Hold
+	Command  string
+	Key      string
+	Args     []string
+	MaxWords int // how many words the server accepts in one request
+}
+
+// Encode returns the request. ReadExec reads its reply.
+func (e Exec) Encode() Request {
+	keys := make([]string, 0, 3*len(e.Holds)+1)
+	args := make([]string, 0, len(e.Holds)+1+len(e.Args))
+	for _, h := range e.Holds {
+		keys = h.Keys.appendHoldKeys(keys)
+		args = append(args, h.encode())
+	}
+	keys = append(keys, e.Key)
+	room := e.MaxWords - len([]string{"EVALSHA", "hash", "number of keys"}) - len(keys) - len(args)
+	return Request{execScript, keys, append(args, packCommand(e.Command, e.Args, room)...)}
+}
+
+// packCommand returns a command as exec.lua takes it, in no more than room arguments if that is possible. It joins
+// the first words into one argument if there are too many.
+func packCommand(command string, args []string, room int) []string {
+	words := slices.Concat([]string{command}, args)
+	if len(words) <= room {
+		return words
+	}
+	unpacked := max(0, room-2)
+	first := len(words) - unpacked
+	var packed []byte
+	for _, word := range words[:first] {
+		packed = fmt.Appendf(packed, "%d:%s", len(word), word)
+	}
+	return slices.Concat([]string{"", string(packed)}, words[first:])
+}
+
+// An ExecReply has the result of the command, unless it IsRefused or a hold IsLost.
+type ExecReply struct {
+	Result any
+
+	IsRefused bool
+	Refusal   string // the server's error for the command
+
+	IsLost    bool // the command has not run
+	LostIndex int  // of the hold that does not have its lock
+}
+
+// ReadExec reads the reply to an Exec with count holds. If it names a lost hold that does not exist, IsLost is set
+// beside the error.
+func ReadExec(reply any, count int) (ExecReply, error) {
+	v, _ := reply.([]any)
+	switch {
+	case len(v) != 2:
+	case v[0] == "done":
+		return ExecReply{Result: v[1]}, nil
+	case v[0] == "failed":
+		return ExecReply{IsRefused: true, Refusal: fmt.Sprint(v[1])}, nil
+	case v[0] == "lost":
+		if n := script.Number(v[1]); n >= 1 && n <= int64(count) {
+			return ExecReply{IsLost: true, LostIndex: int(n - 1)}, nil
+		}
+		return ExecReply{IsLost: true}, unexpected(reply)
+	}
+	return ExecReply{}, unexpected(reply)
+}

@@ -1,0 +1,159 @@
+package lockproto
+
+import (
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/lockkeeper/lockkeeper/internal/script"
+)
+
+// State asks for the holders of locks. Its script is lua/state.lua.
+type State struct{ LockKeys []string }
+
+// Encode returns the request. ReadState reads its reply.
+func (s State) Encode() Request { return Request{Script: stateScript, Keys: s.LockKeys} }
+
+// A LockState is what the key of a lock contains.
+type LockState struct {
+	IsHeld bool
+	Value  string        // "" for a key that is no string
+	Left   time.Duration // negative for a key without a TTL
+}
+
+// A StateReply answers State.
+type StateReply struct {
+	pairs []any // the value of each lock, and its time left
+}
+
+// ReadState reads the reply to a State of count locks.
+func ReadState(reply any, count int) (StateReply, error) {
+	v, _ := reply.([]any)
+	if len(v) != 1+2*count {
+		return StateReply{}, unexpected(reply)
+	}
+	return StateReply{v[1:]}, nil
+}
+
+// Lock returns the state of one lock.
+func (r StateReply) Lock(i int) LockState { return readLockState(r.pairs[2*i], r.pairs[2*i+1]) }
+
+func readLockState(value, left any) LockState {
+	text, isHeld := value.(string)
+	if !isHeld {
+		return LockState{}
+	}
+	return LockState{IsHeld: true, Value: text, Left: readMillis(left)}
+}
+
+// Line asks for the holders of locks, and for the first waiters of each. Its script is lua/line.lua.
+type Line struct {
+	LockKeys   []string
+	MaxWaiters int
+}
+
+// Encode returns the request. ReadLine reads its reply.
+func (l Line) Encode() Request {
+	keys := make([]string, 0, 3*len(l.LockKeys))
+	for _, key := range l.LockKeys {
+		k := KeysOf(key)
+		keys = append(keys, key, k.all[lineKey], k.all[placesKey])
+	}
+	return Request{lineScript, keys, []string{strconv.Itoa(l.MaxWaiters)}}
+}
+
+// A LineState is one lock with its line.
+type LineState struct {
+	Lock    LockState
+	At      time.Time // by the server's clock
+	Length  int
+	Waiters []Waiter
+}
+
+// A Waiter is an owner in a line.
+type Waiter struct {
+	Owner string // without "lk1:" and the colon
+	Label string // "" if its place is gone
+	Since time.Time
+	Left  time.Duration // until its place expires
+}
+
+// ReadLine reads the reply to a Line of count locks.
+func ReadLine(reply any, count int) ([]LineState, error) {
+	v, _ := reply.([]any)
+	if len(v) != 1+count {
+		return nil, unexpected(reply)
+	}
+	us := script.Number(v[0])
+	lines := make([]LineState, count)
+	for i := range lines {
+		lock, _ := v[1+i].([]any)
+		if len(lock) < 3 || len(lock)%3 != 0 {
+			return nil, unexpected(reply)
+		}
+		lines[i] = LineState{Lock: readLockState(lock[0], lock[1]), At: time.UnixMicro(us), Length: int(script.Number(lock[2]))}
+		lines[i].Waiters = make([]Waiter, 0, len(lock)/3-1)
+		for place := range slices.Chunk(lock[3:], 3) {
+			lines[i].Waiters = append(lines[i].Waiters, readWaiter(place, us))
+		}
+	}
+	return lines, nil
+}
+
+// readWaiter reads an owner, the start of its wait, and its place, which is DEADLINE:GRANT:LENGTH:WAKE
+// and the label. LENGTH is that of WAKE. See join.lua.
+func readWaiter(v []any, us int64) Waiter {
+	owner, _ := v[0].(string)
+	w := Waiter{Owner: owner, Since: time.UnixMicro(script.Number(v[1]))}
+	place, _ := v[2].(string)
+	part := strings.SplitN(place, ":", 4)
+	if len(part) != 4 {
+		return w
+	}
+	if n := script.Number(part[2]); n >= 0 && n <= int64(len(part[3])) {
+		w.Label = part[3][n:]
+	}
+	w.Left = max(0, time.Duration(script.Number(part[0])-us)*time.Microsecond)
+	return w
+}
+
+// Holders asks for the members of a lock's group of sharers. Its script is lua/holders.lua.
+type Holders struct {
+	LockKey    string
+	MaxMembers int
+}
+
+// Encode returns the request. ReadHolders reads its reply.
+func (h Holders) Encode() Request {
+	keys := KeysOf(h.LockKey).ForSharer()
+	return Request{holdersScript, keys.appendHoldKeys(nil), []string{strconv.Itoa(h.MaxMembers)}}
+}
+
+// A Member is one holder in a group.
+type Member struct {
+	Value string // that the lock would have if this holder were alone
+	Slot  int
+	Left  time.Duration // negative if the hold is over
+}
+
+// ReadHolders reads the reply to Holders.
+func ReadHolders(reply any) ([]Member, error) {
+	texts := script.Texts(reply)
+	if len(texts)%2 != 1 {
+		return nil, unexpected(reply)
+	}
+	now := time.UnixMicro(script.Number(texts[0])).Truncate(time.Millisecond)
+	members := make([]Member, 0, len(texts)/2)
+	for pair := range slices.Chunk(texts[1:], 2) {
+		owner, hold := pair[0], pair[1]
+		end, rest, _ := strings.Cut(hold, ":")
+		slot, rest, _ := strings.Cut(rest, ":")
+		members = append(members, Member{
+			Value: script.ValueMark + owner + ":" + rest,
+			Slot:  int(script.Number(slot)),
+			Left:  time.UnixMilli(script.Number(end)).Sub(now),
+		})
+	}
+	return members, nil
+}

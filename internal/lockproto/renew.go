@@ -1,0 +1,83 @@
+package lockproto
+
+import (
+	"slices"
+
+	"github.com/lockkeeper/lockkeeper/internal/core"
+	"github.com/lockkeeper/lockkeeper/internal/script"
+)
+
+// Renew lets holds live for at least their TTL from now. Its script is lua/renew.lua, or lua/reshare.lua for sharers.
+// One request can't have both mutexes and sharers. The zero value has no holds.
+type Renew struct{ request Request }
+
+// NewRenew returns a request with room for count mutexes.
+func NewRenew(count int) Renew {
+	return Renew{Request{Keys: make([]string, 0, count), Args: make([]string, 0, 2*count)}}
+}
+
+// Add adds a hold.
+func (r *Renew) Add(h Hold, ttl Millis) {
+	keys, args := r.request.Keys, r.request.Args
+	if h.Keys.isSharer() {
+		r.request = Request{reshareScript, h.Keys.appendHoldKeys(keys), append(args, h.encode(), string(ttl))}
+	} else {
+		r.request = Request{renewScript, append(keys, h.Keys.Lock()), append(args, h.valuePrefix(), string(ttl))}
+	}
+}
+
+// Encode returns the request. ReadRenew reads its reply.
+func (r *Renew) Encode() Request { return r.request }
+
+// IsForOneSharer reports whether the request has one hold, which is that of a sharer.
+func (r *Renew) IsForOneSharer() bool {
+	return r.request.Script == reshareScript && len(r.request.Args) == 2
+}
+
+// SendKeyByKey does the work of a request that IsForOneSharer while a cluster moves its slot, and refuses requests with
+// several keys. It calls send for each step of lua/resharekey.lua, and returns a reply for ReadRenew.
+func (r *Renew) SendKeyByKey(send func(Request) (any, error)) (any, error) {
+	lock, ends, holders := r.request.Keys[0], r.request.Keys[1], r.request.Keys[2]
+	runStep := func(step, key string, group ...string) (any, error) {
+		return send(Request{reshareKeyScript, []string{key}, slices.Concat([]string{step}, r.request.Args, group)})
+	}
+	reply, err := runStep("find", lock)
+	if group := script.Texts(reply); len(group) == 2 {
+		for _, next := range []struct{ step, key string }{{"ends", ends}, {"holders", holders}, {"lock", lock}} {
+			reply, err = runStep(next.step, next.key, group...)
+			if reply != int64(1) {
+				break
+			}
+		}
+	}
+	return []any{reply}, err
+}
+
+// IsAllRenewed reports whether the reply to a Renew is the short one that says that no hold is missing.
+func IsAllRenewed(reply any) bool { return script.Number(reply) == 1 }
+
+// ReadRenew reads the reply to a Renew of n holds. Only an explicit 0 is a loss.
+func ReadRenew(reply any, n int) ([]core.Outcome, error) {
+	outcomes := make([]core.Outcome, n)
+	if reply == int64(1) {
+		for i := range outcomes {
+			outcomes[i] = core.Renewed
+		}
+		return outcomes, nil
+	}
+	v, ok := reply.([]any)
+	if !ok || len(v) != n {
+		return nil, unexpected(reply)
+	}
+	for i, one := range v {
+		switch one {
+		case int64(0):
+			outcomes[i] = core.NotOurs
+		case int64(1):
+			outcomes[i] = core.Renewed
+		default:
+			return nil, unexpected(reply)
+		}
+	}
+	return outcomes, nil
+}
