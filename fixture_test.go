@@ -29,7 +29,7 @@ var sources = sync.OnceValue(func() map[string]string {
 	all := make(map[string]string)
 	for _, name := range []string{"acquire", "release", "renew", "raise", "break", "state", "line"} {
 		read := func(name string) string {
-			text, err := os.ReadFile("lua/" + name + ".lua")
+			text, err := os.ReadFile("internal/lockproto/lua/" + name + ".lua")
 			if err != nil {
 				panic(err)
 			}

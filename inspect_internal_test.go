@@ -67,17 +67,3 @@ func FuzzParseHolder(f *testing.F) {
 		}
 	})
 }
-
-func TestNumber(t *testing.T) {
-	for _, tt := range []struct {
-		reply any
-		want  int64
-	}{
-		{int64(7), 7}, {"7", 7}, {"1796062911501180", 1796062911501180},
-		{nil, 0}, {"", 0}, {"x", 0}, {"99999999999999999999", 0}, {[]any{int64(7)}, 0}, {7, 0},
-	} {
-		if got := number(tt.reply); got != tt.want {
-			t.Errorf("number(%#v) is %d, want %d", tt.reply, got, tt.want)
-		}
-	}
-}

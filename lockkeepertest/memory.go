@@ -153,7 +153,7 @@ func (m *Memory) Keys() []string {
 }
 
 // run runs a script. A client with a FailoverPause would wait on every new or emptied server. So while its
-// script runs, the key of lua/pause.lua says that this server is known and its pause is over.
+// script runs, the key of pause.lua says that this server is known and its pause is over.
 func (m *Memory) run(s *memredis.Script, keys, args []string) (any, error) {
 	if last := len(keys) - 1; last >= 4 && strings.HasSuffix(keys[last], ":lk-server") && strings.HasSuffix(keys[last-1], ":lk-places") {
 		m.server.SetString(keys[last], memredis.ID+":"+memredis.ID+":0", 0)

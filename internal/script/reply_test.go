@@ -26,4 +26,15 @@ func TestNumber(t *testing.T) {
 			}
 		}
 	}
+	for _, tt := range []struct {
+		reply any
+		want  int64
+	}{
+		{int64(7), 7}, {"7", 7}, {"1796062911501180", 1796062911501180},
+		{nil, 0}, {"", 0}, {"x", 0}, {"99999999999999999999", 0}, {[]any{int64(7)}, 0}, {7, 0},
+	} {
+		if got := script.Number(tt.reply); got != tt.want {
+			t.Errorf("Number(%#v) is %d, want %d", tt.reply, got, tt.want)
+		}
+	}
 }

@@ -69,9 +69,6 @@ func (t *Transport) NewBatcher(single *script.Script, rule *BatchRule) *Batcher 
 	return &Batcher{transport: t, single: single, rule: rule}
 }
 
-// Script returns the script for a single request.
-func (b *Batcher) Script() *script.Script { return b.single }
-
 // Run is Transport.Run for the batcher's script.
 func (b *Batcher) Run(ctx context.Context, bound core.Instant, keys, args []string) (any, error) {
 	t := b.transport

@@ -90,7 +90,7 @@ func lockCases(l *limits) []benchCase {
 	lockKeys := func(n int) []string { return gather(nil, n, func(i int) []string { return []string{lockKey(i)} }) }
 	listed := l.of(".", "mostWaiters")
 
-	together := l.of(".", "maxTogether")
+	together := l.of("internal/transport", "maxBatchSize")
 	owners := func(first ...string) []string {
 		return gather(first, together, func(i int) []string { return []string{"lk1:" + owner(i) + ":"} })
 	}
@@ -107,21 +107,21 @@ func lockCases(l *limits) []benchCase {
 	}
 	free := slices.DeleteFunc(slices.Clone(busy), func(command []string) bool { return command[0] == "SET" })
 	return []benchCase{
-		{script: "lua/acquire.lua", what: "a free lock behind " + dead, fill: deadLine, keys: keys,
+		{script: lockDir + "/lua/acquire.lua", what: "a free lock behind " + dead, fill: deadLine, keys: keys,
 			args: []string{mine, "10000", label, "0", "4000:4000:10000:1:lockkeeper:wake:"}, want: "[1"},
-		{script: "lua/release.lua", what: "before " + dead, fill: append(held, deadLine...), keys: keys,
+		{script: lockDir + "/lua/release.lua", what: "before " + dead, fill: append(held, deadLine...), keys: keys,
 			args: []string{mine, ""}, want: "1"},
-		{script: "lua/acquires.lua", what: fmt.Sprintf("%d free locks, each behind %d waiters whose processes have just died", together, mostShort),
+		{script: lockDir + "/lua/acquires.lua", what: fmt.Sprintf("%d free locks, each behind %d waiters whose processes have just died", together, mostShort),
 			fill: free, keys: all, args: owners("10000", label, forever, "4000:4000:10000:1:lockkeeper:wake:"), want: "[[1"},
-		{script: "lua/releases.lua", what: fmt.Sprintf("%d locks, each before %d waiters whose processes have just died", together, mostShort),
+		{script: lockDir + "/lua/releases.lua", what: fmt.Sprintf("%d locks, each before %d waiters whose processes have just died", together, mostShort),
 			fill: busy, keys: all, args: owners(), want: "[1 1"},
-		{script: "lua/break.lua", what: "before " + dead, fill: append(held, deadLine...), keys: keys,
+		{script: lockDir + "/lua/break.lua", what: "before " + dead, fill: append(held, deadLine...), keys: keys,
 			args: []string{micros}, want: "1"},
-		{script: "lua/renew.lua", what: rig.Thousands(core.Batch) + " leases of one client", fill: locks, keys: lockKeys(core.Batch),
+		{script: lockDir + "/lua/renew.lua", what: rig.Thousands(core.Batch) + " leases of one client", fill: locks, keys: lockKeys(core.Batch),
 			args: gather(nil, core.Batch, func(i int) []string { return []string{"lk1:" + owner(i) + ":", "10000"} }), want: "1"},
-		{script: "lua/raise.lua", what: "one lock", fill: held, keys: keys[:2], args: []string{mine, micros}, want: "1"},
-		{script: "lua/state.lua", what: rig.Thousands(pageLocks) + " locks", fill: locks, keys: lockKeys(pageLocks), want: "[1"},
-		{script: "lua/line.lua", what: "a lock with " + rig.Thousands(listed) + " waiters", fill: append(held, deadLine...),
+		{script: lockDir + "/lua/raise.lua", what: "one lock", fill: held, keys: keys[:2], args: []string{mine, micros}, want: "1"},
+		{script: lockDir + "/lua/state.lua", what: rig.Thousands(pageLocks) + " locks", fill: locks, keys: lockKeys(pageLocks), want: "[1"},
+		{script: lockDir + "/lua/line.lua", what: "a lock with " + rig.Thousands(listed) + " waiters", fill: append(held, deadLine...),
 			keys: []string{"lock", "line", "places"}, args: []string{strconv.Itoa(listed)}, want: "[1"},
 	}
 }

@@ -9,6 +9,7 @@ import (
 
 const (
 	ledgerDir = "flush/internal/ledger"
+	lockDir   = "internal/lockproto"
 	digest    = "0123456789abcdef0123"
 )
 

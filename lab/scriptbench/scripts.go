@@ -54,7 +54,7 @@ var include = regexp.MustCompile(`-- include: (\S+)\n`)
 // readScripts reads all scripts. A file without flags is only a part that other scripts include.
 func readScripts(files fs.FS) (map[string]*script.Script, error) {
 	texts := make(map[string]string)
-	for _, pattern := range []string{"lua/*.lua", "*/lua/*.lua", "adapters/*/lua/*.lua", "*/internal/*/lua/*.lua", "internal/foreign/lua/*.lua"} {
+	for _, pattern := range []string{"internal/lockproto/lua/*.lua", "*/lua/*.lua", "adapters/*/lua/*.lua", "*/internal/*/lua/*.lua", "internal/foreign/lua/*.lua"} {
 		names, err := fs.Glob(files, pattern)
 		if err != nil {
 			return nil, err
@@ -67,7 +67,7 @@ func readScripts(files fs.FS) (map[string]*script.Script, error) {
 			texts[name] = string(text)
 		}
 	}
-	texts["lua/pause.lua"] = "local paused\n" // no Config.FailoverPause
+	texts["internal/lockproto/lua/pause.lua"] = "local paused\n" // no Config.FailoverPause
 	scripts := make(map[string]*script.Script)
 	for name, text := range texts {
 		if !strings.Contains(text, "\n-- flags:") {
