@@ -11,6 +11,9 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/transport"
 )
 
+// This file takes a call from Try, Acquire or Do to its lease or its error. Try asks the server directly. Acquire and Do
+// wait in the line that their process has for the lock, which asks for them (line.go).
+
 // Try takes the lock if it is free, in one round trip, and does not wait. If the lock is held, the
 // error matches ErrHeld and names the holder. If Redis gave no usable answer, it matches
 // ErrUnavailable, and a lock that the request may have taken is given back in the background.
@@ -56,7 +59,7 @@ func (l *Lock) Do(ctx context.Context, fn func(ctx context.Context, lease *Lease
 		return ErrClosed
 	}
 	defer l.c.tasks.EndWork()
-	lease, err := l.acquire(ctx, acquireMode{waits: true, isScoped: true, until: core.Never})
+	lease, err := l.acquire(ctx, acquireMode{waits: true, isReleasedByCall: true, until: core.Never})
 	if err != nil {
 		return err
 	}
@@ -97,10 +100,10 @@ func joinLoss(err, lost error) error {
 
 // An acquireMode says how one call acquires a lock.
 type acquireMode struct {
-	waits         bool
-	isScoped      bool         // the call releases the lease itself, also when the client closes
-	defersMaxHold bool         // the time of WithMaxHold begins only with Lease.startMaxHold
-	until         core.Instant // a call that does not wait ends then at the latest
+	waits            bool
+	isReleasedByCall bool         // the call releases the lease itself, also when the client closes
+	defersMaxHold    bool         // the time of WithMaxHold begins only with Lease.startMaxHold
+	until            core.Instant // a call that does not wait ends then at the latest
 
 	// reserve is the time that the call needs after its grant. It leaves the line that long before its deadline.
 	// Otherwise, under overload, each grant would go to the oldest call, which has no time left to use it.
@@ -110,6 +113,7 @@ type acquireMode struct {
 // An obtainFunc gets a lease of a lock. Each kind of lock has its own, and options such as Reentrant wrap it.
 type obtainFunc func(ctx context.Context, l *Lock, mode acquireMode) (*Lease, error)
 
+// acquire has the steps that all kinds of lock share. l.obtain does the rest.
 func (l *Lock) acquire(ctx context.Context, mode acquireMode) (*Lease, error) {
 	if l.err != nil {
 		return nil, l.err
@@ -141,8 +145,8 @@ func (l *Lock) acquire(ctx context.Context, mode acquireMode) (*Lease, error) {
 	return lease, err
 }
 
-// blameOutage returns the error of a call that has begun at began. Its last step may have had too little time to show a
-// failure of Redis, because an outage had used up the rest, or had only just begun.
+// blameOutage makes an error match ErrUnavailable if Redis has failed since the call began. Otherwise the caller would
+// see only the end of its context, because the last request had too little time to show the failure.
 func (l *Lock) blameOutage(ctx context.Context, err error, began core.Instant) error {
 	if !transport.IsCutOff(err) || errors.Is(err, ErrUnavailable) {
 		return err
@@ -168,8 +172,8 @@ func obtainExclusive(ctx context.Context, l *Lock, mode acquireMode) (*Lease, er
 	return l.try(ctx, mode)
 }
 
-// maxPatientTries is how many calls of Try may ask again at a time. Further ones end after their first request.
-const maxPatientTries = 2000
+// maxRepeatingTries is how many calls of Try may ask again at a time. Further ones end after their first request.
+const maxRepeatingTries = 2000
 
 // try takes a lock without waiting. It carries out the steps that core.Try decides.
 func (l *Lock) try(ctx context.Context, mode acquireMode) (*Lease, error) {
@@ -180,8 +184,8 @@ func (l *Lock) try(ctx context.Context, mode acquireMode) (*Lease, error) {
 		now = c.clock.Now()
 	}
 	owner := l.newOwner()
-	var overdue *flight
-	var hasHurried bool // a release of this client that an outage had held up
+	var overdue *asyncRequest
+	var hasHurried bool // Try has sent a release of this client that an outage had held up
 	for isFirst := true; ; isFirst = false {
 		r := acquireRequest{lock: l, Request: core.Request{Owner: owner, Kind: l.kind, Sent: now, Bound: machine.Bound(now)}}
 		r.notAfter = c.transport.ServerTime(machine.Until())
@@ -201,8 +205,8 @@ func (l *Lock) try(ctx context.Context, mode acquireMode) (*Lease, error) {
 		step, needsUndo := machine.Replied(now, r.Sent, result.Reply)
 		mayAskAgain := step == core.Ask && ended(ctx) == nil && !c.isClosed()
 		if mayAskAgain && isFirst {
-			mayAskAgain = c.patientTries.Add(1) <= maxPatientTries
-			defer c.patientTries.Add(-1)
+			mayAskAgain = c.repeatingTries.Add(1) <= maxRepeatingTries
+			defer c.repeatingTries.Add(-1)
 		}
 		if mayAskAgain {
 			continue
@@ -226,16 +230,16 @@ func (l *Lock) try(ctx context.Context, mode acquireMode) (*Lease, error) {
 }
 
 // beginHold makes the lease for a request that was granted without a wait. Later calls stand in line behind it, unless
-// it is a sharer, or this process already has a line for the key. loose are the owner's requests without an answer.
-func (r *acquireRequest) beginHold(ctx context.Context, mode acquireMode, grant core.Grant, now core.Instant, loose core.Loose) (*Lease, error) {
+// it is a sharer, or this process already has a line for the key. unanswered are the owner's requests without an answer.
+func (r *acquireRequest) beginHold(ctx context.Context, mode acquireMode, grant core.Grant, now core.Instant, unanswered core.Loose) (*Lease, error) {
 	l, c := r.lock, r.lock.c
 	first := &firstCall{call: l.newCall(ctx, mode)}
 	first.hold.core = core.NewHold(r.Owner, r.Kind, r.Sent, grant)
-	first.hold.core.Loose = loose
+	first.hold.core.Loose = unanswered
 	c.mu.Lock()
 	if c.closed {
 		c.mu.Unlock()
-		l.source.undoAcquire(ctx, l, r.Owner, loose)
+		l.source.undoAcquire(ctx, l, r.Owner, unanswered)
 		return nil, ErrClosed
 	}
 	defer c.mu.Unlock()
@@ -295,16 +299,17 @@ type call struct {
 	ctxDone   <-chan struct{} // of the caller's context; nil until the caller waits
 	isTooLate bool            // the context had ended when the lock came
 
-	lease *Lease
-	err   error
-	turn  Lease // lease points to it: one allocation for both
+	lease      *Lease
+	err        error
+	leaseSpace Lease // lease points to it: one allocation for both
 }
 
 func (l *Lock) newCall(ctx context.Context, mode acquireMode) call {
 	return call{lock: l, mode: mode, background: *l.c.tasks.WithValuesOf(ctx)}
 }
 
-// A firstCall is a call with the line and the hold that the first call for a key needs, in one allocation.
+// A firstCall is a call for a lock that no other call of the process uses. It brings the line and the hold along, which
+// saves two allocations.
 type firstCall struct {
 	call
 	line line
@@ -425,23 +430,23 @@ func (a *call) result(ctx context.Context) (*Lease, error) {
 
 func (a *call) waitingCall() *call { return a }
 
-// accept begins the call's turn with a hold.
+// accept gives the call a lease on a lock that this process has, lets the keeper renew it, and wakes the caller.
 func (a *call) accept(h *hold, now core.Instant, wasContended bool) {
-	c, l := a.lock.c, &a.turn
-	*l = Lease{lock: a.lock, hold: h, isScoped: a.mode.isScoped, wasContended: wasContended, turn: h.core.Turns(), began: now}
+	c, l := a.lock.c, &a.leaseSpace
+	*l = Lease{lock: a.lock, hold: h, isReleasedByCall: a.mode.isReleasedByCall, wasContended: wasContended, turn: h.core.Turns(), began: now}
 	l.fence.Store(h.core.Fence())
 	longest := a.lock.maxHold
 	if a.mode.defersMaxHold {
 		longest = 0
 	}
-	if h.turn == nil {
+	if h.current == nil {
 		h.core.Lease.Limit(now, longest)
 		c.keeper.Hold(&h.core.Lease)
 	} else {
 		c.keeper.Limit(&h.core.Lease, now, longest)
 	}
-	h.turn, h.background = l, &a.background
-	c.wakeKeeper(now)
+	h.current, h.background = l, &a.background
+	c.wakeKeeperLocked(now)
 	a.lease, a.isTooLate = l, a.hasGivenUp()
 	a.wake()
 }
@@ -458,7 +463,8 @@ func (a *call) wake() {
 	}
 }
 
-// A waitingRoom is where a call waits inside its process. Its methods need the client's mutex.
+// A waitingRoom is where a call waits inside its process: the line of a mutex, or the queue of a semaphore or of
+// readers. Its methods need the client's mutex.
 type waitingRoom interface {
 	// lastAnswer returns the holder of the lock, and why Redis has given no usable answer, as far as they are known.
 	lastAnswer(now core.Instant) answer

@@ -18,6 +18,9 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/transport"
 )
 
+// This file has All, whose single locks are called its parts. It first tries to take all parts with one request
+// (takeFreeParts), and otherwise takes them one by one (acquireParts). releaseParts gives them back.
+
 // All describes several locks that a caller holds together or not at all. They may be of any kind, each with its own
 // options, and in different slots of a cluster. [Lease.Of] returns the lease of one name, with its fence. The whole
 // lease is over as soon as one of them is.
@@ -47,7 +50,7 @@ func (c *Client) All(locks ...*Lock) *Lock {
 		}
 	}
 	slices.SortStableFunc(all.parts, func(a, b *Lock) int {
-		return cmp.Or(strings.Compare(a.name, b.name), a.sharing.tolerance()-b.sharing.tolerance())
+		return cmp.Or(strings.Compare(a.name, b.name), a.sharing.sharingRank()-b.sharing.sharingRank())
 	})
 	all.parts = slices.CompactFunc(all.parts, func(a, b *Lock) bool { return a.name == b.name })
 	if n := len(all.parts); n == 0 || n > maxAll {
@@ -90,7 +93,7 @@ func obtainAll(ctx context.Context, l *Lock, mode acquireMode) (*Lease, error) {
 			return nil, lost
 		}
 		l.c.cfg.Logger.Info("a lock was lost during the wait for the others, so the wait begins again", "name", l.name, "error", lost)
-		_ = l.c.clock.SleepUntil(ctx, l.c.clock.Now().Add(confirmRest)) // the next attempt reports the end of ctx
+		_ = l.c.clock.SleepUntil(ctx, l.c.clock.Now().Add(pauseAfterLostGrant)) // the next attempt reports the end of ctx
 	}
 }
 
@@ -208,11 +211,11 @@ func (l *Lock) takeFreeParts(ctx context.Context, mode acquireMode) (parts []*Le
 	}
 	grants := validGrants(requests, reply, c.clock.Now())
 	if grants == nil {
-		var loose core.Loose
+		var unanswered core.Loose
 		if err != nil && classifyError(err).Answer == core.NoAnswer {
-			loose = core.Loose{Count: 1, Bound: bound, NotAfter: notAfter, Only: true}
+			unanswered = core.Loose{Count: 1, Bound: bound, NotAfter: notAfter, Only: true}
 		}
-		c.withdrawRequests(ctx, requests, loose)
+		c.withdrawRequests(ctx, requests, unanswered)
 		return nil, nil, err
 	}
 	parts, err = l.beginHolds(ctx, mode, requests, grants, start)
@@ -280,11 +283,11 @@ func validGrants(requests []acquireRequest, reply lockproto.AcquireAllReply, now
 }
 
 // withdrawRequests gives back whatever these requests have taken.
-func (c *Client) withdrawRequests(ctx context.Context, requests []acquireRequest, loose core.Loose) {
+func (c *Client) withdrawRequests(ctx context.Context, requests []acquireRequest, unanswered core.Loose) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for i := range requests {
-		c.withdrawLocked(newUndo(ctx, requests[i].lock, requests[i].Owner, loose, 0))
+		c.withdrawLocked(newUndo(ctx, requests[i].lock, requests[i].Owner, unanswered, 0))
 	}
 }
 

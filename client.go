@@ -42,26 +42,28 @@ type Client struct {
 	plain         Lock // a mutex without a name and options
 	newMutexOwner func() string
 
-	flights          atomic.Int32  // see maxFlights
-	patientTries     atomic.Int32  // see maxPatientTries
+	asyncRequests    atomic.Int32  // see maxAsyncRequests
+	repeatingTries   atomic.Int32  // see maxRepeatingTries
 	confirmTime      atomic.Int64  // how long the replicas usually take for a grant
 	lateWakeUps      atomic.Uint64 // of the keeper
 	nextSlotsWarning atomic.Int64  // a core.Instant, see Lock.warnOfOtherSlots
 	isPauseChecked   atomic.Bool   // see checkPause
 
-	mu           sync.Mutex
-	closed       bool
-	closedAt     core.Instant
-	keeper       core.Keeper
-	keeping      bool // the keeper's goroutine runs
-	asleep       core.Instant
-	nudge        chan struct{}    // wakes the keeper
-	lines        map[string]*line // by line.id
-	sharerQueues map[sharerQueueKey]*sharerQueue
-	backlogs     map[backlogKey]*backlog
-	undos        undos
-	releasing    map[lockOwner]struct{} // owners whose release is being tried again
-	listener     listener
+	// mu guards the fields below, and the leases, holds, lines and undos of the client. A function whose name ends in
+	// Locked needs it.
+	mu              sync.Mutex
+	closed          bool
+	closedAt        core.Instant
+	keeper          core.Keeper
+	isKeeperStarted bool
+	keeperWakesAt   core.Instant
+	keeperWakeUp    chan struct{}
+	lines           map[string]*line // by line.id
+	sharerQueues    map[sharerQueueKey]*sharerQueue
+	backlogs        map[backlogKey]*backlog
+	undos           undos
+	releasing       map[lockOwner]struct{} // owners whose release is being tried again
+	listener        listener
 
 	pendingReleases map[string][]*pendingRelease // by key
 	inMargin        map[*hold]struct{}           // that have reached their WithMaxHold, and are not freed yet
@@ -111,12 +113,12 @@ func newClient(conn Conn, cfg Config, clk *clock.Clock) (*Client, error) {
 		replicas:        replicas,
 		scripts:         loadScripts(&cfg, t.Layout().HasOneAddress()),
 		ended:           make(chan struct{}),
-		asleep:          core.Never,
-		nudge:           make(chan struct{}, 1),
+		keeperWakesAt:   core.Never,
+		keeperWakeUp:    make(chan struct{}, 1),
 		lines:           make(map[string]*line),
 		sharerQueues:    make(map[sharerQueueKey]*sharerQueue),
 		backlogs:        make(map[backlogKey]*backlog),
-		undos:           undos{ofLoose: make(map[lockOwner]*undo)},
+		undos:           undos{ofUnanswered: make(map[lockOwner]*undo)},
 		pendingReleases: make(map[string][]*pendingRelease),
 		inMargin:        make(map[*hold]struct{}),
 		releasing:       make(map[lockOwner]struct{}),
@@ -152,7 +154,7 @@ func (c *Client) Replicas() *replication.Replicas { return c.replicas }
 func (c *Client) Close(ctx context.Context) error {
 	if ctx.Err() != nil {
 		var cancel context.CancelFunc
-		grace := max(closeGrace, c.clock.Until(c.releasesOwedUntil()))
+		grace := max(closeGrace, c.clock.Until(c.releasesPromisedUntil()))
 		ctx, cancel = context.WithTimeoutCause(context.WithoutCancel(ctx), grace, ended(ctx))
 		defer cancel()
 	}
@@ -207,7 +209,7 @@ func (c *Client) beginClose() (leases, unused []*Lease, first bool) {
 	}
 	for _, l := range c.keeper.Leases() {
 		c.keeper.Drop(l)
-		leases = l.Holder.(*hold).turn.familyLocked(leases)
+		leases = holdOf(l).current.appendWithInnerLocked(leases)
 	}
 	for _, lease := range leases {
 		if lease.markClosedLocked() {
@@ -215,11 +217,11 @@ func (c *Client) beginClose() (leases, unused []*Lease, first bool) {
 		}
 	}
 	for h := range c.inMargin {
-		if slices.ContainsFunc(h.turn.familyLocked(nil), (*Lease).markClosedLocked) {
+		if slices.ContainsFunc(h.current.appendWithInnerLocked(nil), (*Lease).markClosedLocked) {
 			h.startPendingReleaseLocked(h.background, h.core.Loose)
 		}
 	}
-	c.insistOnReleasesLocked()
+	c.retryReleasesDuringCloseLocked()
 	return leases, unused, true
 }
 

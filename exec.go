@@ -30,7 +30,7 @@ const maxExecArgs = 4000
 // command, the error is a *ReplyError. If it matches ErrUnavailable, the command may have run: Exec never sends it twice.
 func (l *Lease) Exec(ctx context.Context, command, key string, args ...string) (any, error) {
 	const op = "write under"
-	leases := l.singles()
+	leases := l.partsOrSelf()
 	if err := cmp.Or(checkExec(leases, command, key, args), l.Err()); err != nil {
 		return nil, err
 	}
@@ -88,7 +88,7 @@ func checkExec(leases []*Lease, command, key string, args []string) error {
 // shards would run the script without an error, and write the key on the wrong server.
 func (l *Lease) checkOneServer(ctx context.Context, key string) error {
 	tagOf := func(key string) string { return cmp.Or(core.HashTag(key), key) }
-	leases := l.singles()
+	leases := l.partsOrSelf()
 	other := slices.IndexFunc(leases, func(l *Lease) bool { return tagOf(l.lock.key()) != tagOf(key) })
 	if other < 0 {
 		return nil
@@ -108,7 +108,7 @@ func (l *Lease) checkOneServer(ctx context.Context, key string) error {
 // beginWrite returns the holds that the server has to find for the lease, and the end of the request. Until
 // endWrite has an answer, no hold is passed to another call, because its value on the server would stay the same.
 func (l *Lease) beginWrite() (holds []lockproto.Hold, bound core.Instant, err error) {
-	c, leases := l.lock.c, l.singles()
+	c, leases := l.lock.c, l.partsOrSelf()
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, lease := range leases {
@@ -132,7 +132,7 @@ func (l *Lease) endWrite(holds []lockproto.Hold, isAnswered bool) (isCurrent boo
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	isCurrent = true
-	for i, lease := range l.singles() {
+	for i, lease := range l.partsOrSelf() {
 		if isAnswered {
 			lease.hold.core.EndWrite()
 		}

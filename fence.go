@@ -59,7 +59,7 @@ func (l *Lease) RaiseFence(ctx context.Context, seen Fence) error {
 		return l.err
 	}
 	l.hold.core.Raise(reply.Fence, true)
-	l.hold.turn.fence.Store(l.hold.core.Fence())
+	l.hold.current.fence.Store(l.hold.core.Fence())
 	return nil
 }
 

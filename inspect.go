@@ -20,6 +20,8 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
+// This file is for tools and operators. It reads who holds locks and who waits for them, and breaks a lock.
+
 // A State is the state of one lock on the server.
 type State struct {
 	Name   string
@@ -104,7 +106,7 @@ func (c *Client) Inspect(ctx context.Context, name string) (State, error) {
 // miss a lock that is taken or released meanwhile. The first error ends it.
 func (c *Client) List(ctx context.Context, match string) iter.Seq2[State, error] {
 	read := func(page []string) ([]State, error) { return c.states(ctx, page) }
-	return listed(ctx, c, match, read, func(s *State) bool { return s.Held })
+	return listHeld(ctx, c, match, read, func(s *State) bool { return s.Held })
 }
 
 // Queue asks the server for the holder of a lock and the processes that wait for it, in one round trip.
@@ -115,8 +117,8 @@ func (c *Client) Queue(ctx context.Context, name string, most int) (Queue, error
 	switch {
 	case err != nil:
 		return Queue{}, err
-	case most < 0 || most > mostWaiters:
-		return Queue{}, invalidf("%d waiters: from 0 to %d can be read", most, mostWaiters)
+	case most < 0 || most > maxWaiters:
+		return Queue{}, invalidf("%d waiters: from 0 to %d can be read", most, maxWaiters)
 	}
 	queues, err := c.queues(ctx, []string{keys.Lock()}, most)
 	if err != nil {
@@ -136,7 +138,7 @@ func (c *Client) Queues(ctx context.Context, match string) iter.Seq2[Queue, erro
 		}
 	}
 	read := func(page []string) ([]Queue, error) { return c.queues(ctx, page, 0) }
-	return listed(ctx, c, match, read, func(q *Queue) bool { return q.Held })
+	return listHeld(ctx, c, match, read, func(q *Queue) bool { return q.Held })
 }
 
 // QueuesOf is Queue for several locks, 100 in a request; Waiters is nil. Those that are free are there, too.
@@ -255,9 +257,9 @@ func (c *Client) stateOf(key string, found lockproto.LockState) State {
 	return s
 }
 
-// mostWaiters is how many places one request may read. That takes the server some milliseconds, in
+// maxWaiters is how many places one request may read. That takes the server some milliseconds, in
 // which it answers no other client.
-const mostWaiters = 1000
+const maxWaiters = 1000
 
 // queues reads the locks with these keys, and the first waiters of each, in one request.
 func (c *Client) queues(ctx context.Context, locks []string, most int) ([]Queue, error) {
@@ -332,15 +334,17 @@ func (h Holder) isSharer() bool { return h.Reader || h.Slots > 0 }
 
 // quoteIfUnsafe returns a label as it may be printed. Any client, in any language, can have written it.
 func quoteIfUnsafe(label string) string {
-	if strings.ContainsFunc(label, isObeyed) {
+	if strings.ContainsFunc(label, controlsTerminal) {
 		return strconv.Quote(label)
 	}
 	return label
 }
 
-// isObeyed reports whether a terminal obeys a character instead of showing it: control characters, and
+// controlsTerminal reports whether a terminal obeys a character instead of showing it: control characters, and
 // marks that change the direction of a text.
-func isObeyed(r rune) bool { return unicode.IsControl(r) || unicode.Is(unicode.Bidi_Control, r) }
+func controlsTerminal(r rune) bool {
+	return unicode.IsControl(r) || unicode.Is(unicode.Bidi_Control, r)
+}
 
 // parseHolder reads a lock's value.
 func parseHolder(value string) Holder {
@@ -360,8 +364,8 @@ func parseHolder(value string) Holder {
 // groupLabel begins the label of a lock with several holders, see internal/lockproto/lua/hold.lua.
 const groupLabel = "several holders"
 
-// listed yields the locks that match and are held, as read returns them.
-func listed[T any](ctx context.Context, c *Client, match string, read func(page []string) ([]T, error), held func(*T) bool) iter.Seq2[T, error] {
+// listHeld yields the locks that match and are held, as read returns them.
+func listHeld[T any](ctx context.Context, c *Client, match string, read func(page []string) ([]T, error), held func(*T) bool) iter.Seq2[T, error] {
 	return func(yield func(T, error) bool) {
 		var none T
 		for page, err := range c.pages(ctx, match) {
@@ -400,7 +404,7 @@ func (c *Client) pages(ctx context.Context, match string) iter.Seq2[[]string, er
 			yield(nil, invalidf("this Conn is not a Scanner, so it can't list"))
 			return
 		}
-		seen := recent{seed: maphash.MakeSeed(), latest: make(map[uint64]struct{})}
+		seen := recentKeys{seed: maphash.MakeSeed(), latest: make(map[uint64]struct{})}
 		var page []string
 		for key, err := range script.Scan(ctx, scanner, script.EscapeGlob(c.cfg.Prefix)+match) {
 			if err != nil {
@@ -423,9 +427,9 @@ func (c *Client) pages(ctx context.Context, match string) iter.Seq2[[]string, er
 	}
 }
 
-// A recent remembers the hashes of the latest keys, at least maxRecent of them. If a scan repeats a
+// recentKeys remembers the hashes of the latest keys, at least maxRecent of them. If a scan repeats a
 // key, it does so soon.
-type recent struct {
+type recentKeys struct {
 	seed          maphash.Seed
 	latest, older map[uint64]struct{}
 }
@@ -433,7 +437,7 @@ type recent struct {
 const maxRecent = 1 << 17
 
 // add reports whether a key is new.
-func (r *recent) add(key string) bool {
+func (r *recentKeys) add(key string) bool {
 	hash := maphash.String(r.seed, key)
 	_, isLatest := r.latest[hash]
 	if _, isOlder := r.older[hash]; isLatest || isOlder {

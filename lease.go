@@ -17,6 +17,10 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/tasks"
 )
 
+// This file has a lock while it is held. The process has one hold on the server, and its calls take turns with that
+// hold, each with a Lease of its own. The public methods come first. Then follow the ways in which a lease ends, the
+// hold, and the limit of WithMaxHold.
+
 // A Lease is one hold of a lock. The client renews it until it is released or
 // lost. All methods are safe for concurrent use.
 type Lease struct {
@@ -31,14 +35,14 @@ type Lease struct {
 	wasContended bool // its call has waited for other holders
 
 	// Guarded by the client's mutex.
-	err      error // why it is over
-	isScoped bool  // see acquireMode
-	released bool  // Release was called
-	granted  bool  // Trace.Grant is told of it
-	done     chan struct{}
-	bound    map[*context.CancelCauseFunc]struct{} // of the contexts that Bind has made
-	nest     *nest                                 // nil until a reentrant call comes
-	atEnd    func(error)                           // tells the lease of All
+	err              error // why it is over
+	isReleasedByCall bool  // Do or Adopt releases it, so Close must not
+	released         bool  // Release was called
+	isGrantTraced    bool  // so Trace.End has to follow
+	done             chan struct{}
+	boundContexts    map[*context.CancelCauseFunc]struct{} // of the contexts that Bind has made
+	nesting          *nesting                              // nil until a reentrant call comes
+	atEnd            func(error)                           // tells the lease of All
 }
 
 // Name returns the lock's name. For All, it returns the names with commas between them.
@@ -78,7 +82,7 @@ func (l *Lease) Fence() Fence {
 // and the fences of a slot grow from hold to hold. A reader has a slot too, and a mutex has the slot 0. The lease of All
 // has the slot of its first Semaphore by name, or else that of its first reader; see Of for the others.
 func (l *Lease) Slot() int {
-	chosen := l.singles()[0]
+	chosen := l.partsOrSelf()[0]
 	for _, part := range l.parts {
 		s := part.lock.sharing
 		if chosen.lock.sharing.slots == 0 && (s.slots > 0 || s.isSharer && !chosen.lock.sharing.isSharer) {
@@ -111,7 +115,7 @@ func (l *Lease) Deadline() time.Time {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	until := core.Never
-	for _, lease := range l.singles() {
+	for _, lease := range l.partsOrSelf() {
 		until = min(until, lease.hold.core.Lease.Until())
 	}
 	return c.clock.WallTime(until)
@@ -152,14 +156,14 @@ func (l *Lease) Bind(parent context.Context) (context.Context, context.CancelFun
 		cancel(err)
 		return b, func() {}
 	}
-	if l.bound == nil {
-		l.bound = make(map[*context.CancelCauseFunc]struct{})
+	if l.boundContexts == nil {
+		l.boundContexts = make(map[*context.CancelCauseFunc]struct{})
 	}
-	l.bound[&b.cancel] = struct{}{}
+	l.boundContexts[&b.cancel] = struct{}{}
 	c.mu.Unlock()
 	return b, func() {
 		c.mu.Lock()
-		delete(l.bound, &b.cancel)
+		delete(l.boundContexts, &b.cancel)
 		c.mu.Unlock()
 		cancel(context.Canceled)
 	}
@@ -171,8 +175,8 @@ var errReleased = fmt.Errorf("%w: the lease was released", ErrNotHeld)
 // errPassed is Err of a lease that was passed on.
 var errPassed = fmt.Errorf("%w: the lease was passed on", ErrNotHeld)
 
-// singles returns the leases of each name.
-func (l *Lease) singles() []*Lease {
+// partsOrSelf returns the parts of the lease of All, or else the lease itself.
+func (l *Lease) partsOrSelf() []*Lease {
 	if l.parts == nil {
 		return []*Lease{l}
 	}
@@ -199,6 +203,7 @@ func (l *Lease) checkParts() error {
 	return nil
 }
 
+// errAt is Err for one lock. It ends the lease if its validity is over by now.
 func (l *Lease) errAt(now core.Instant) error {
 	c := l.lock.c
 	c.mu.Lock()
@@ -212,13 +217,13 @@ func (l *Lease) errAt(now core.Instant) error {
 	return l.err
 }
 
-// loseFamily ends a lease and its inner leases as lost.
-func (l *Lease) loseFamily(end core.End) {
+// loseWithInner ends a lease as lost, with the inner leases that Reentrant has made of it.
+func (l *Lease) loseWithInner(end core.End) {
 	c := l.lock.c
 	c.mu.Lock()
-	err, family := l.lostError(end), l.familyLocked(nil)
+	err, leases := l.lostError(end), l.appendWithInnerLocked(nil)
 	c.mu.Unlock()
-	for _, lease := range family {
+	for _, lease := range leases {
 		if lease.finish(err) == err {
 			lease.traceLoss(err)
 		}
@@ -237,8 +242,8 @@ func (l *Lease) finish(err error) error {
 	if l.done != nil {
 		close(l.done)
 	}
-	bound, granted, atEnd := l.bound, l.granted, l.atEnd
-	l.bound = nil
+	bound, isGrantTraced, atEnd := l.boundContexts, l.isGrantTraced, l.atEnd
+	l.boundContexts = nil
 	c.mu.Unlock()
 	for cancel := range bound {
 		(*cancel)(err) // outside the lock: it runs callers' code
@@ -246,7 +251,7 @@ func (l *Lease) finish(err error) error {
 	if atEnd != nil {
 		atEnd(err)
 	}
-	if granted {
+	if isGrantTraced {
 		l.traceEnd()
 	}
 	return err
@@ -266,7 +271,7 @@ func (l *Lease) lostError(end core.End) error {
 	return e
 }
 
-// endTaken ends the lease: before its release, the server said that the owner does not have the lock.
+// endTaken ends a lease that is still in use, because the server has said that its owner does not have the lock.
 func (l *Lease) endTaken() error {
 	c := l.lock.c
 	now := c.clock.Now()
@@ -279,7 +284,7 @@ func (l *Lease) endTaken() error {
 	return l.Err()
 }
 
-// markTaken marks the lease as lost: the server has just said that the owner does not have the lock.
+// markTaken is endTaken for a lease that Release or Pass has already ended. It turns that end into a loss.
 func (l *Lease) markTaken() error {
 	c := l.lock.c
 	c.mu.Lock()
@@ -347,12 +352,12 @@ func (b *boundContext) Err() error {
 // Lease of its own. The client's mutex guards it.
 type hold struct {
 	core      *core.Hold
-	line      *line // nil if the lock was taken outside a line
-	lock      *Lock // whose key it is
-	turn      *Lease
-	confirmed bool  // a call has waited for the replicas
-	replicas  int   // how many replicas are known to have it
-	renewErr  error // of the last renewal, if that failed
+	line      *line  // nil if the lock was taken outside a line
+	lock      *Lock  // whose key it is
+	current   *Lease // of the call that has the turn
+	confirmed bool   // a call has waited for the replicas
+	replicas  int    // how many replicas are known to have it
+	renewErr  error  // of the last renewal, if that failed
 
 	background  *tasks.Context // of the call that has the turn
 	marginTimer *time.Timer    // see freeAfterMarginLocked
@@ -360,6 +365,9 @@ type hold struct {
 	priority    gate.Priority // of its waits for replicas
 	mayBeRaised bool          // a request has asked for another fence
 }
+
+// holdOf returns the hold whose validity the keeper watches as l.
+func holdOf(l *core.Lease) *hold { return l.Holder.(*hold) }
 
 // start completes a hold that core has created.
 func (h *hold) start(ln *line, l *Lock) {
@@ -385,12 +393,12 @@ func (h *hold) lose(end core.End, now core.Instant) {
 	if end == core.HeldMost {
 		h.freeAfterMarginLocked(now)
 	}
-	l := h.turn
+	l := h.current
 	if h.line != nil {
 		h.line.dropHold(now, h)
 	}
 	c.mu.Unlock()
-	l.loseFamily(end)
+	l.loseWithInner(end)
 }
 
 // startMaxHold begins the time of WithMaxHold for a lease whose call has deferred it, and for an inner lease.
@@ -405,7 +413,7 @@ func (l *Lease) startMaxHold() {
 	if l.outer == nil {
 		if validity := &l.hold.core.Lease; validity.End() == core.NotEnded {
 			c.keeper.Limit(validity, now, longest)
-			c.wakeKeeper(now)
+			c.wakeKeeperLocked(now)
 		}
 		return
 	}
@@ -415,26 +423,26 @@ func (l *Lease) startMaxHold() {
 		defer timer.Stop()
 		select {
 		case <-timer.C:
-			l.endOverlong()
+			l.endAtMaxHold()
 		case <-done:
 		case <-c.tasks.Context().Done():
 		}
 	})
 }
 
-// endOverlong ends an inner lease at its WithMaxHold. After the margin it counts as released, as the key of another
+// endAtMaxHold ends an inner lease at its WithMaxHold. After the margin it counts as released, as the key of another
 // lease would expire then. Otherwise work that hangs would keep its turn and the lock for ever.
-func (l *Lease) endOverlong() {
+func (l *Lease) endAtMaxHold() {
 	c := l.lock.c
-	l.loseFamily(core.HeldMost)
+	l.loseWithInner(core.HeldMost)
 	if backoff.Sleep(c.tasks.Context(), l.lock.kind.Terms.Margin, nil) != nil || !c.tasks.BeginCall() {
 		return
 	}
 	defer c.tasks.EndWork()
 	c.mu.Lock()
-	family, ctx := l.familyLocked(nil), l.hold.background
+	leases, ctx := l.appendWithInnerLocked(nil), l.hold.background
 	c.mu.Unlock()
-	for _, lease := range family {
+	for _, lease := range leases {
 		r := lease.beginRelease(ctx)
 		r.isTraced = false // its own Release is still to come, and reports the loss
 		_ = r.finish(ctx)
@@ -448,7 +456,7 @@ func (h *hold) freeAfterMarginLocked(now core.Instant) {
 	}
 	c := h.lock.c
 	c.inMargin[h] = struct{}{}
-	left := h.core.Lease.Until().Sub(now) + h.turn.lock.kind.Terms.Margin
+	left := h.core.Lease.Until().Sub(now) + h.current.lock.kind.Terms.Margin
 	h.marginTimer = time.AfterFunc(left, func() {
 		c.mu.Lock()
 		defer c.mu.Unlock()

@@ -15,6 +15,10 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/transport"
 )
 
+// This file has the waiting line as one process sees it. The process asks the server for a place, under a random token
+// that is called its owner. When the lock comes, in a reply or in a message, the line gives it to the call that has
+// waited longest. The listener, in the second half, receives those messages.
+
 // A line is one place of this process in the line on the server, with those that wait for it. A mutex has one for all
 // calls of the process. core.Line decides; this type sends its requests and serves the waiters. All methods need the
 // client's mutex, unless their comment says otherwise.
@@ -22,8 +26,8 @@ type line struct {
 	lock  *Lock  // of its first call, for the keys
 	id    string // in Client.lines: the key of a mutex, or the owner of a sharer
 	core  core.Line
-	spare *hold       // for the first hold
-	retry *backlogged // nil until a request has had to wait in a backlog
+	spare *hold         // for the first hold
+	retry *backlogEntry // nil until a request has had to wait in a backlog
 
 	background context.Context // of the call for which it has asked last
 
@@ -50,7 +54,7 @@ func (a answer) newer(b answer) answer {
 	return a
 }
 
-// A lineWaiter is what waits in a line, as core.Waiter.Call. Its methods need the client's mutex.
+// A lineWaiter is what waits in a line: a call for a mutex, or a sharerPlace. Its methods need the client's mutex.
 type lineWaiter interface {
 	waitingCall() *call
 
@@ -97,13 +101,13 @@ func (ln *line) ask(now core.Instant) {
 		return
 	}
 	if ln.retry == nil {
-		ln.retry = newBacklogged(ln.prepareRetry)
+		ln.retry = newBacklogEntry(ln.prepareRetry)
 	}
 	ln.sent = now
 	c.scheduleLocked(ln.retry, lineBacklog, key, now)
 }
 
-// prepareRetry implements backlogged.prepare.
+// prepareRetry returns the function that sends the next request, when its turn in the backlog has come.
 func (ln *line) prepareRetry(now core.Instant) func() bool {
 	r := ln.nextRequest(now, false, core.Never)
 	ctx := gate.WithPriority(ln.background, gate.Backlog)
@@ -165,7 +169,7 @@ const outageWarningEvery = 30 * time.Second
 
 // awaitLateGrant waits for a request that the line has given up. If it brings the lock before any later request is
 // answered, the line takes it. It needs no mutex.
-func (ln *line) awaitLateGrant(f *flight) {
+func (ln *line) awaitLateGrant(f *asyncRequest) {
 	<-f.ended
 	c := ln.lock.c
 	result := f.request.readResponse(f.response)
@@ -201,11 +205,12 @@ func (ln *line) apply(now core.Instant, m core.Move) {
 	if ln.core.IsEmpty() && c.lines[ln.id] == ln {
 		delete(c.lines, ln.id)
 	}
-	c.wakeKeeper(now)
+	c.wakeKeeperLocked(now)
 }
 
-// askAsSuccessor sends the first request of an owner that replaces one with a grant, and then gives that grant back. In
-// the other order, a later waiter of another process would get it.
+// askAsSuccessor handles a grant that the next call can't use, for example because it has the TTL of a call that has
+// left. It first gets a place for a new owner, and then gives the grant back. In the other order, a later waiter of
+// another process would get the lock.
 func (ln *line) askAsSuccessor(now core.Instant, former core.Place) {
 	c := ln.lock.c
 	r := ln.nextRequest(now, false, core.Never)
@@ -261,7 +266,7 @@ func (ln *line) holder(now core.Instant) *HeldError {
 	if h == nil {
 		return ln.last.held
 	}
-	return h.Lease.Holder.(*hold).turn.heldErrorLocked(now)
+	return h.Lease.Holder.(*hold).current.heldErrorLocked(now)
 }
 
 // lastAnswer returns the holder of the lock, and why there is no usable answer, as far as they are known.
@@ -290,9 +295,9 @@ func (c *Client) wakePrefix() string { return c.cfg.Prefix + "wake:" }
 
 // Pauses before a broken subscription is made again.
 const (
-	listenFirst   = 100 * time.Millisecond
-	listenMost    = 2 * time.Second
-	listenRefused = 30 * time.Second // after a refusal by the server
+	minListenPause     = 100 * time.Millisecond
+	maxListenPause     = 2 * time.Second
+	refusedListenPause = 30 * time.Second // after a refusal by the server
 )
 
 // listen starts the subscription if need be. c.mu must be held.
@@ -304,10 +309,10 @@ func (c *Client) listen() {
 
 // runListener is the listener: it keeps the subscription up until the client is closed.
 func (c *Client) runListener() {
-	pause := listenFirst
+	pause := minListenPause
 	for {
 		err := script.Listen(c.tasks.Context(), c.conn, c.wakePrefix()+c.id, func() {
-			pause = listenFirst
+			pause = minListenPause
 			c.setLive(true, nil)
 		}, c.receive)
 		if c.tasks.Context().Err() != nil {
@@ -316,12 +321,12 @@ func (c *Client) runListener() {
 		c.setLive(false, err)
 		var refused *ReplyError
 		if errors.As(err, &refused) && script.Classify(refused.Code, refused.Message) == script.Refused {
-			pause = listenRefused
+			pause = refusedListenPause
 		}
 		if c.clock.SleepUntil(c.tasks.Context(), c.clock.Now().Add(pause)) != nil {
 			return
 		}
-		pause = min(2*pause, listenMost)
+		pause = min(2*pause, maxListenPause)
 	}
 }
 

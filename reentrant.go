@@ -9,6 +9,9 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/core"
 )
 
+// This file handles a call whose own context already holds the lock. With the option Reentrant, the call gets an inner
+// lease, which uses the lock of the outer one. Without it, the call waits for itself, and the log and the error say so.
+
 // withReentry wraps the obtainFunc of a lock that is Reentrant. If the context holds the lock, the call gets an inner
 // lease of that one.
 func withReentry(obtain obtainFunc) obtainFunc {
@@ -37,7 +40,7 @@ func (l *Lock) reenter(ctx context.Context, mode acquireMode) (*Lease, error) {
 		if !hasTurn {
 			continue
 		}
-		if lease := outer.addInner(l, mode.isScoped); lease != nil {
+		if lease := outer.addInner(l, mode.isReleasedByCall); lease != nil {
 			return lease.applyOptions(ctx, mode)
 		}
 		if ended(ctx) != nil || l.c.isClosed() {
@@ -51,13 +54,13 @@ func (l *Lock) reenter(ctx context.Context, mode acquireMode) (*Lease, error) {
 func (l *Lease) awaitTurn(ctx context.Context, inner *Lock, wait bool) (bool, error) {
 	c := l.lock.c
 	c.mu.Lock()
-	if l.nest == nil {
-		l.nest = &nest{inner: make(map[*Lease]struct{})}
+	if l.nesting == nil {
+		l.nesting = &nesting{inner: make(map[*Lease]struct{})}
 		if !l.IsReader() {
-			l.nest.turn = make(chan struct{}, 1)
+			l.nesting.turn = make(chan struct{}, 1)
 		}
 	}
-	turn := l.nest.turn
+	turn := l.nesting.turn
 	c.mu.Unlock()
 	if turn == nil {
 		return true, nil
@@ -93,16 +96,16 @@ func (l *Lease) awaitTurn(ctx context.Context, inner *Lock, wait bool) (bool, er
 const longTurnWait = 5 * time.Second
 
 // addInner makes an inner lease for a call that has its turn. It returns nil if the lease has ended meanwhile.
-func (l *Lease) addInner(lock *Lock, isScoped bool) *Lease {
+func (l *Lease) addInner(lock *Lock, isReleasedByCall bool) *Lease {
 	c := l.lock.c
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if l.err != nil || l.released || c.closed || l.hold.core.Lease.End() != core.NotEnded {
-		l.nest.endTurn()
+		l.nesting.endTurn()
 		return nil
 	}
-	inner := &Lease{lock: lock, hold: l.hold, outer: l, isScoped: isScoped, turn: l.turn, began: l.began}
-	l.nest.inner[inner] = struct{}{}
+	inner := &Lease{lock: lock, hold: l.hold, outer: l, isReleasedByCall: isReleasedByCall, turn: l.turn, began: l.began}
+	l.nesting.inner[inner] = struct{}{}
 	return inner
 }
 
@@ -135,24 +138,24 @@ func (l *Lock) leaseIn(ctx context.Context) *Lease {
 	}
 }
 
-// A nest has the inner leases of a lease. The client's mutex guards it.
-type nest struct {
+// A nesting has the inner leases of a lease. The client's mutex guards it.
+type nesting struct {
 	inner map[*Lease]struct{} // that are not released, or have inner leases themselves
 	turn  chan struct{}       // has a value while one of them has its turn; nil if they take no turns
 }
 
-func (n *nest) endTurn() {
+func (n *nesting) endTurn() {
 	if n.turn != nil {
 		<-n.turn
 	}
 }
 
-// familyLocked appends the lease and all its inner leases.
-func (l *Lease) familyLocked(to []*Lease) []*Lease {
+// appendWithInnerLocked appends the lease and all its inner leases.
+func (l *Lease) appendWithInnerLocked(to []*Lease) []*Lease {
 	to = append(to, l)
-	if l.nest != nil {
-		for inner := range l.nest.inner {
-			to = inner.familyLocked(to)
+	if l.nesting != nil {
+		for inner := range l.nesting.inner {
+			to = inner.appendWithInnerLocked(to)
 		}
 	}
 	return to
@@ -166,20 +169,20 @@ func (l *Lease) markReleasedLocked() (isLast bool) {
 		if l.outer == nil {
 			return true
 		}
-		delete(l.outer.nest.inner, l)
-		l.outer.nest.endTurn()
+		delete(l.outer.nesting.inner, l)
+		l.outer.nesting.endTurn()
 	}
 	return false
 }
 
 // markClosedLocked is markReleasedLocked for Close, which leaves the lease of Do to its call.
 func (l *Lease) markClosedLocked() (isLast bool) {
-	return !l.released && !l.isScoped && l.markReleasedLocked()
+	return !l.released && !l.isReleasedByCall && l.markReleasedLocked()
 }
 
-func (l *Lease) hasInnerLocked() bool { return l.nest != nil && len(l.nest.inner) > 0 }
+func (l *Lease) hasInnerLocked() bool { return l.nesting != nil && len(l.nesting.inner) > 0 }
 
-// noteWait reports that a call begins to wait.
+// noteWait calls Trace.Wait. It also warns if the call waits for a lock that its own context holds.
 func (l *Lock) noteWait(ctx context.Context) {
 	c := l.c
 	if trace := c.cfg.Trace; trace != nil && trace.Wait != nil {
@@ -201,7 +204,7 @@ func (l *Lock) noteWait(ctx context.Context) {
 
 // excludesMore reports whether a lease of the same name is too weak for a call of this lock.
 func (l *Lock) excludesMore(outer *Lease) bool {
-	return l.sharing.tolerance() < outer.lock.sharing.tolerance()
+	return l.sharing.sharingRank() < outer.lock.sharing.sharingRank()
 }
 
 // hintFor returns the advice for a call that waits for the lease of its own context.
@@ -214,9 +217,12 @@ func (l *Lock) hintFor(own *Lease) string {
 
 // explainOwnHold marks the error of a call whose own context holds the lock.
 func (l *Lock) explainOwnHold(ctx context.Context, err error) {
-	var held *HeldError
-	if !l.isReentrant && l.parts == nil && errors.As(err, &held) {
-		if own := l.leaseIn(ctx); own != nil {
+	if l.isReentrant || l.parts != nil {
+		return
+	}
+	if own := l.leaseIn(ctx); own != nil {
+		var held *HeldError
+		if errors.As(err, &held) {
 			held.Own, held.hint = true, l.hintFor(own)
 		}
 	}

@@ -12,6 +12,9 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/transport"
 )
 
+// This file gives a lock back. The next call of this process gets it if possible, and otherwise the server. If the
+// server does not answer in time, the release goes on in the background, as a pendingRelease.
+
 // Release gives the lock back. The work must have ended before, because the lease and its contexts end
 // at once. Release waits for the server's answer, and retries after failures until ctx or the lease ends, for 9 s at
 // most. Then the error matches ErrUnavailable, and the client goes on with the release in the background, unless Redis
@@ -41,7 +44,7 @@ type release struct {
 	lease       *Lease
 	began       core.Instant
 	isTraced    bool
-	isOfClose   bool
+	isOfClose   bool // Close has begun it
 	needsServer bool
 	isPassed    bool  // another call of this process uses the lock
 	err         error // the result, if it is known without the server
@@ -61,18 +64,18 @@ func (l *Lease) beginRelease(ctx context.Context) release {
 	if why == nil {
 		why = l.finish(errReleased)
 	}
-	if errors.Is(why, ErrLost) {
+	if why != errReleased && errors.Is(why, ErrLost) { // errors.Is is slow enough to show in the profile of a free lock
 		r.err = why // for an inner lease, the lock may still be held
 	}
 	c.mu.Lock()
-	r.isTraced = l.granted
+	r.isTraced = l.isGrantTraced
 	isFirst := !l.released
 	switch end := h.core.Lease.End(); {
 	case !isFirst || !l.markReleasedLocked(): // a reentrant call may still use the lock
 		r.isPassed = isFirst && r.err == nil
 	case end != core.NotEnded && end != core.Withdrawn:
 		// The lease ends before the key does: free the key for others if it is still there.
-		if end == core.HeldMost {
+		if end == core.HeldMost { // after WithMaxHold, the key may have most of its TTL left
 			h.startPendingReleaseLocked(ctx, h.core.Loose)
 		} else {
 			c.startUndoLocked(h.newUndoLocked(ctx, h.core.Loose))
@@ -137,7 +140,8 @@ func (r *release) newMachine(ctx context.Context) (machine core.Release, graceEn
 		began = answered // it has stood behind other releases of All or Close, and has not waited for a failure
 	}
 	graceEnd = began.Add(core.ReleaseGrace + c.health.Slowness())
-	machine = core.NewRelease(min(h.core.Lease.Until(), began.Add(core.MaxRetry), max(graceEnd, c.clock.DeadlineOf(ctx))))
+	callerWaitsUntil := max(graceEnd, c.clock.DeadlineOf(ctx))
+	machine = core.NewRelease(min(h.core.Lease.Until(), began.Add(core.MaxRetry), callerWaitsUntil))
 	if ctx.Err() != nil {
 		machine.Hurry(graceEnd)
 	}
@@ -174,7 +178,7 @@ func (r *release) send(ctx context.Context) error {
 			now = c.clock.Now()
 			step = machine.Resume(now)
 		case core.Freed:
-			h.releaseOnSuccessor(ctx)
+			h.releaseOnNewPrimary(ctx)
 			return nil
 		case core.NotOur:
 			return l.markTaken()
@@ -190,14 +194,15 @@ func (r *release) continueInBackground(ctx context.Context) {
 	h, c := r.lease.hold, r.lease.lock.c
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if r.isOfClose && h.turn.lock.maxHold == 0 { // it has had all its time; a limit may have cut it short
+	if r.isOfClose && h.current.lock.maxHold == 0 { // Close has tried for long enough, unless WithMaxHold has cut that short
 		return
 	}
 	p := h.startPendingReleaseLocked(ctx, core.Loose{})
-	p.used, p.owedUntil = r.usedFence(), min(h.core.Lease.Until(), r.began.Add(core.MaxRetry))
+	p.usedFence, p.promisedUntil = r.usedFence(), min(h.core.Lease.Until(), r.began.Add(core.MaxRetry))
 }
 
-// usedFence returns the last fence that the hold has used if the server can't know it, or 0.
+// usedFence returns the last fence that this process has used, or 0 if the server knows it. The server does not know the
+// fences of calls that have passed the lock on among themselves.
 func (r *release) usedFence() uint64 {
 	l, c := r.lease, r.lease.lock.c
 	used := l.hold.core.Used()
@@ -246,7 +251,8 @@ func (r *release) sendOnce(ctx context.Context, bound core.Instant, isFirst bool
 		if err != nil {
 			c.releasing[h.id()] = struct{}{}
 		}
-		h.line.applyAnswer(now, h.line.core.Released(now, h.core.Owner, next.Request, result.Reply), next, result)
+		move := h.line.core.Released(now, h.core.Owner, next.Request, result.Reply)
+		h.line.applyAnswer(now, move, next, result)
 	}
 	return deleted, err
 }
@@ -283,24 +289,24 @@ func (l *Lease) abandon(ctx context.Context, until core.Instant) {
 // than for other undos, and Try does not take it for another holder. The client's mutex guards it.
 type pendingRelease struct {
 	*undo
-	usefulUntil core.Instant // after that, the key expires within a second
-	owedUntil   core.Instant // its caller would have waited until then, if its context had not ended
+	usefulUntil   core.Instant // after that, the key expires within a second
+	promisedUntil core.Instant // its caller would have waited until then, if its context had not ended
 }
 
 // startPendingReleaseLocked releases a hold in the background. c.mu must be held.
-func (h *hold) startPendingReleaseLocked(ctx context.Context, loose core.Loose) *pendingRelease {
+func (h *hold) startPendingReleaseLocked(ctx context.Context, unanswered core.Loose) *pendingRelease {
 	c, key := h.lock.c, h.lock.key()
-	p := &pendingRelease{undo: h.newUndoLocked(ctx, loose), usefulUntil: h.core.Lease.Proven().Add(h.core.Kind.Terms.Margin - time.Second)}
+	p := &pendingRelease{undo: h.newUndoLocked(ctx, unanswered), usefulUntil: h.core.Lease.Proven().Add(h.core.Kind.Terms.Margin - time.Second)}
 	p.atEnd = p.remove
 	c.pendingReleases[key] = append(c.pendingReleases[key], p)
-	p.insist()
+	p.retryDuringClose()
 	c.startUndoLocked(p.undo)
 	return p
 }
 
-// insist gives the release as much time as those that Close begins itself. Before Close, it has no effect.
-func (p *pendingRelease) insist() {
-	p.insistsUntil = min(p.usefulUntil, p.lock.c.closedAt.Add(core.MaxRetry))
+// retryDuringClose gives the release as much time as those that Close begins itself. Before Close, it has no effect.
+func (p *pendingRelease) retryDuringClose() {
+	p.retriesInCloseUntil = min(p.usefulUntil, p.lock.c.closedAt.Add(core.MaxRetry))
 }
 
 func (p *pendingRelease) remove(isFreed bool) {
@@ -314,22 +320,22 @@ func (p *pendingRelease) remove(isFreed bool) {
 	}
 }
 
-// insistOnReleasesLocked calls insist for the releases that are pending when Close begins.
-func (c *Client) insistOnReleasesLocked() {
+// retryReleasesDuringCloseLocked calls retryDuringClose for the releases that are pending when Close begins.
+func (c *Client) retryReleasesDuringCloseLocked() {
 	for _, ofKey := range c.pendingReleases {
 		for _, p := range ofKey {
-			p.insist()
+			p.retryDuringClose()
 		}
 	}
 }
 
-// releasesOwedUntil returns the latest owedUntil of the pending releases.
-func (c *Client) releasesOwedUntil() (until core.Instant) {
+// releasesPromisedUntil returns the latest promisedUntil of the pending releases.
+func (c *Client) releasesPromisedUntil() (until core.Instant) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, ofKey := range c.pendingReleases {
 		for _, p := range ofKey {
-			until = max(until, p.owedUntil)
+			until = max(until, p.promisedUntil)
 		}
 	}
 	return until
@@ -347,7 +353,7 @@ func (c *Client) dropPendingReleases() {
 	}
 }
 
-// hurryReleases sends the pending releases of a lock now, as withdrawals. It reports whether there are any.
+// hurryReleases sends the pending releases of a lock now, and makes Try wait for them. It reports whether there are any.
 func (c *Client) hurryReleases(key string, now core.Instant) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -362,17 +368,17 @@ func (c *Client) hurryReleases(key string, now core.Instant) bool {
 }
 
 // newUndoLocked describes the release of the hold in the background.
-func (h *hold) newUndoLocked(ctx context.Context, loose core.Loose) *undo {
+func (h *hold) newUndoLocked(ctx context.Context, unanswered core.Loose) *undo {
 	if h.marginTimer != nil {
 		h.marginTimer.Stop()
 		delete(h.lock.c.inMargin, h)
 	}
-	u := newUndo(ctx, h.lock, h.core.Owner, loose, h.core.Used())
+	u := newUndo(ctx, h.lock, h.core.Owner, unanswered, h.core.Used())
 	u.ttl = max(u.ttl, h.core.Lease.KeyLife(h.lock.c.clock.Now()))
 	u.send = func(ctx context.Context, bound core.Instant) (lockproto.ReleaseReply, error) {
 		reply, err := u.sendRelease(ctx, bound)
 		if reply.IsReleased {
-			h.releaseOnSuccessor(ctx)
+			h.releaseOnNewPrimary(ctx)
 		}
 		return reply, err
 	}

@@ -13,6 +13,9 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
+// This file keeps leases alive. One goroutine of the client, the keeper, wakes when core.Keeper says that something is
+// due, and starts the renewals in batches. Their interval is in internal/core/defaults.go.
+
 // Extend renews the lease at once with a new TTL, in one round trip, and later renewals use this TTL
 // too. It is for work that is about to be busy for long. A shorter TTL does not shorten the time that
 // the server has granted. The TTL follows the rules of Config.TTL, and can't exceed a Config.FailoverPause.
@@ -58,7 +61,7 @@ func (l *Lease) extend(ctx context.Context, ttl time.Duration, limit core.Instan
 	return unavailable("extend", l.lock.name, err)
 }
 
-// runKeeper is the keeper's goroutine: it ends leases whose belief is over, sends renewals,
+// runKeeper is the keeper's goroutine: it ends leases whose validity is over, sends renewals,
 // and makes lines ask when they are due. It never waits for the network, so no call can
 // delay a loss.
 func (c *Client) runKeeper() {
@@ -67,17 +70,17 @@ func (c *Client) runKeeper() {
 	for {
 		c.mu.Lock()
 		now := c.clock.Sync()
-		late := now.Sub(c.asleep)
+		late := now.Sub(c.keeperWakesAt)
 		renew, ended := c.keeper.Tick(now)
 		for due := c.keeper.DueLine(now); due != nil; due = c.keeper.DueLine(now) {
 			due.Of.(*line).apply(now, due.Resume())
 		}
 		wake := c.keeper.Rest(now)
-		c.asleep = wake
+		c.keeperWakesAt = wake
 		c.mu.Unlock()
 
 		for _, l := range ended {
-			l.Holder.(*hold).lose(l.End(), now)
+			holdOf(l).lose(l.End(), now)
 		}
 		c.renewAll(renew)
 		c.noteLate(late)
@@ -89,35 +92,35 @@ func (c *Client) runKeeper() {
 		timer.Reset(sleep)
 		select {
 		case <-timer.C:
-		case <-c.nudge:
+		case <-c.keeperWakeUp:
 		case <-c.tasks.Context().Done():
 			return
 		}
 	}
 }
 
-// wakeKeeper wakes the keeper if it would sleep for too long. Taking a lock that is
-// released again at once must not cost a wake-up. c.mu must be held.
-func (c *Client) wakeKeeper(now core.Instant) {
+// wakeKeeperLocked wakes the keeper if it would sleep for too long. Taking a lock that is
+// released again at once must not cost a wake-up.
+func (c *Client) wakeKeeperLocked(now core.Instant) {
 	wake := c.keeper.Wake(now)
-	if !c.keeping && wake != core.Never {
-		c.keeping = c.tasks.Start(c.runKeeper)
+	if !c.isKeeperStarted && wake != core.Never {
+		c.isKeeperStarted = c.tasks.Start(c.runKeeper)
 	}
-	if wake >= c.asleep {
+	if wake >= c.keeperWakesAt {
 		return
 	}
-	c.asleep = min(c.asleep, max(wake, now)) // one nudge is enough; work that comes overdue does not make the keeper late
+	c.keeperWakesAt = min(c.keeperWakesAt, max(wake, now)) // one wake-up is enough; work that comes overdue does not make the keeper late
 	select {
-	case c.nudge <- struct{}{}:
+	case c.keeperWakeUp <- struct{}{}:
 	default:
 	}
 }
 
-// lateFrom is the delay from which on a wake-up of the keeper counts as late. Leases can spare more
+// A wake-up of the keeper counts as late after a delay of lateFrom. Leases can spare more
 // than that, but it shows that the process gets too little CPU.
 const (
-	lateFrom = 50 * time.Millisecond
-	lateTold = 500 * time.Millisecond // later than this is logged
+	lateFrom    = 50 * time.Millisecond
+	logLateFrom = 500 * time.Millisecond // later than this is logged
 )
 
 // noteLate counts a wake-up that came late.
@@ -126,7 +129,7 @@ func (c *Client) noteLate(by time.Duration) {
 		return
 	}
 	n := c.lateWakeUps.Add(1)
-	if by >= lateTold {
+	if by >= logLateFrom {
 		c.cfg.Logger.Warn("the keeper was woken late: this process gets too little CPU, or was stopped", "by", by, "times", n)
 	}
 	if trace := c.cfg.Trace; trace != nil && trace.Late != nil {
@@ -147,9 +150,9 @@ func (c *Client) renewAll(leases []*core.Lease) {
 	c.mu.Lock() // for the terms
 	defer c.mu.Unlock()
 	for _, l := range leases {
-		r := request{ttl: l.Terms().TTL, isSharer: l.Holder.(*hold).lock.sharing.isSharer}
+		r := request{ttl: l.Terms().TTL, isSharer: holdOf(l).lock.sharing.isSharer}
 		if c.layout.NeedsOneSlot(l.IsOverdue()) {
-			r.slot = script.Slot(l.Holder.(*hold).lock.key())
+			r.slot = script.Slot(holdOf(l).lock.key())
 		}
 		requests[r] = append(requests[r], l)
 	}
@@ -162,27 +165,29 @@ func (c *Client) renewAll(leases []*core.Lease) {
 
 // startRenewalLocked renews a batch in the background. While its server fails, it waits in a backlog.
 func (c *Client) startRenewalLocked(batch []*core.Lease) {
-	ctx := batch[0].Holder.(*hold).background
-	send := func() bool {
+	ctx := holdOf(batch[0]).background
+	send := func() (hasFailed bool) {
 		_ = c.renew(ctx, batch, core.Never) // each lease keeps its error
 		return false
 	}
-	key := batch[0].Holder.(*hold).lock.key()
+	key := holdOf(batch[0]).lock.key()
 	failure := c.health.Failure(key)
 	if failure == nil {
 		c.tasks.Start(func() { send() })
 		return
 	}
 	for _, l := range batch {
-		l.Holder.(*hold).renewErr = cmp.Or(l.Holder.(*hold).renewErr, failure)
+		holdOf(l).renewErr = cmp.Or(holdOf(l).renewErr, failure)
 	}
-	c.scheduleLocked(newBacklogged(func(core.Instant) func() bool {
+	entry := newBacklogEntry(func(core.Instant) func() bool {
 		batch = slices.DeleteFunc(batch, func(l *core.Lease) bool { return l.End() != core.NotEnded })
 		if len(batch) == 0 {
 			return nil
 		}
 		return send
-	}), renewalBacklog, key, min(c.clock.NowOrEarlier(), batch[0].Until().Add(-batch[0].Terms().TTL))) // the oldest lease goes first
+	})
+	due := min(c.clock.NowOrEarlier(), batch[0].Until().Add(-batch[0].Terms().TTL)) // the oldest lease goes first
+	c.scheduleLocked(entry, renewalBacklog, key, due)
 }
 
 // renew renews a batch in one request, which ends by limit. An error concerns the whole batch and is no loss: the leases
@@ -195,14 +200,14 @@ func (c *Client) renew(ctx context.Context, batch []*core.Lease, limit core.Inst
 	var ttl lockproto.Millis
 	c.mu.Lock()
 	for i, l := range batch {
-		h := l.Holder.(*hold)
-		asked[i] = l.RenewalTerms(sent, h.turn.lock.kind.Terms.Margin, c.cfg.margin)
+		h := holdOf(l)
+		asked[i] = l.RenewalTerms(sent, h.current.lock.kind.Terms.Margin, c.cfg.margin)
 		if i == 0 || asked[i] != asked[i-1] {
 			ttl = lockproto.MillisOf(asked[i].TTL)
 		}
 		r.Add(h.describe(anyFence), ttl)
 		own := l.Bound(sent)
-		if limit != core.Never { // a caller has only this request
+		if limit != core.Never { // Extend does not retry, so its request gets more time
 			own = l.BoundWithin(sent, core.MaxRetry)
 		}
 		bound = max(bound, c.health.StretchBound(sent, own, l.Until()))
@@ -223,7 +228,7 @@ func (c *Client) renew(ctx context.Context, batch []*core.Lease, limit core.Inst
 	if err == nil {
 		outcomes, err = lockproto.ReadRenew(reply, len(batch))
 	}
-	c.renewed(batch, asked, sent, outcomes, err)
+	c.recordRenewal(batch, asked, sent, outcomes, err)
 	if trace := c.cfg.Trace; trace != nil && trace.Renew != nil {
 		trace.Renew(RenewTrace{Leases: len(batch), Took: c.clock.Now().Sub(sent), Err: err})
 	}
@@ -240,10 +245,10 @@ func (c *Client) sendRenewal(ctx context.Context, bound core.Instant, r lockprot
 	return c.sendReplicated(ctx, replication.Need{Urgent: true}, bound, r)
 }
 
-// renewed records the outcomes of a batch. Without outcomes, they are unknown. A lease is renewed again at once, and
+// recordRenewal records the outcomes of a batch. Without outcomes, they are unknown. A lease is renewed again at once, and
 // alone, if its key may be on another server than the batch went to: a moving slot has keys on two nodes, and a
 // proxy that shards goes by the first key.
-func (c *Client) renewed(batch []*core.Lease, asked []core.Terms, sent core.Instant, outcomes []core.Outcome, err error) {
+func (c *Client) recordRenewal(batch []*core.Lease, asked []core.Terms, sent core.Instant, outcomes []core.Outcome, err error) {
 	var lost []*core.Lease
 	isMoving := len(batch) > 1 && script.IsSlotMoving(err)
 	now := c.clock.Now()
@@ -253,9 +258,9 @@ func (c *Client) renewed(batch []*core.Lease, asked []core.Terms, sent core.Inst
 		if outcomes != nil {
 			outcome = outcomes[i]
 		}
-		l.Holder.(*hold).renewErr = err
+		holdOf(l).renewErr = err
 		if isMissing := outcome == core.NotOurs && i > 0; isMissing || isMoving {
-			ctx := l.Holder.(*hold).background
+			ctx := holdOf(l).background
 			c.tasks.Start(func() { c.renewAlone(ctx, l, isMissing) })
 			continue
 		}
@@ -263,10 +268,10 @@ func (c *Client) renewed(batch []*core.Lease, asked []core.Terms, sent core.Inst
 			lost = append(lost, l)
 		}
 	}
-	c.wakeKeeper(now)
+	c.wakeKeeperLocked(now)
 	c.mu.Unlock()
 	for _, l := range lost {
-		l.Holder.(*hold).lose(l.End(), now)
+		holdOf(l).lose(l.End(), now)
 	}
 }
 

@@ -16,6 +16,9 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/transport"
 )
 
+// This file carries out WithReplicas, Config.Replicas and Config.Sentinel. After a grant, the call confirms it: it
+// renews the lock once, and waits until the replicas have that write. A grant that they do not confirm is given back.
+
 // needsReplicas reports whether a grant counts only once replicas have it.
 func (l *Lock) needsReplicas() bool { return l.replicas > 0 || l.c.cfg.Sentinel != nil }
 
@@ -41,8 +44,8 @@ func withReplicas(obtain obtainFunc) obtainFunc {
 	}
 }
 
-// confirmRest is the pause of a waiting call after a grant that it had to give back.
-const confirmRest = 100 * time.Millisecond
+// pauseAfterLostGrant is the pause of a waiting call after a grant that it had to give back.
+const pauseAfterLostGrant = 100 * time.Millisecond
 
 // endOfCall returns when a call that begins now has to return.
 func (c *Client) endOfCall(ctx context.Context, mode acquireMode) core.Instant {
@@ -52,7 +55,7 @@ func (c *Client) endOfCall(ctx context.Context, mode acquireMode) core.Instant {
 	return min(mode.until, c.clock.DeadlineOf(ctx), c.clock.Now().Add(core.MaxTry))
 }
 
-// confirmReserve returns the time to keep for the wait for replicas, see acquireMode.reserve.
+// confirmReserve returns how much time before its deadline a call needs for the wait for replicas.
 func (l *Lock) confirmReserve() time.Duration {
 	if !l.needsReplicas() {
 		return 0
@@ -86,7 +89,7 @@ func (l *Lock) obtainReplicated(ctx context.Context, obtain obtainFunc, mode acq
 			return lease, nil
 		}
 		lease.abandon(ctx, until)
-		again := c.clock.Now().Add(confirmRest)
+		again := c.clock.Now().Add(pauseAfterLostGrant)
 		if mode.waits && again >= until && errors.As(err, new(*replication.TooFewError)) {
 			<-ctx.Done() // the deadline has cut the wait for the replicas short, so it is what ends the call
 		}
@@ -142,7 +145,7 @@ func (l *Lease) confirmPatiently(ctx context.Context) error {
 	until := c.clock.Now().Add(replication.MaxConfirm)
 	for {
 		err := l.confirm(ctx, until)
-		again := c.clock.Now().Add(confirmRest)
+		again := c.clock.Now().Add(pauseAfterLostGrant)
 		isReplicaLate := errors.Is(err, replication.ErrNotReplicated) && !errors.As(err, new(*replication.TooFewError))
 		hasTime := again.Add(core.MaxTry) < until // an attempt that is cut off would hide the reason
 		if !isReplicaLate || !hasTime || c.clock.SleepUntil(ctx, again) != nil {
@@ -203,12 +206,12 @@ func (l *Lease) renewOnReplicas(ctx context.Context, fence uint64, until core.In
 	return err
 }
 
-// maxSwitch is the time in which a Sentinel notices that its promotion has worked, and a client follows.
-const maxSwitch = 2500 * time.Millisecond
+// maxPrimarySwitch is the time in which a Sentinel notices that its promotion has worked, and a client follows.
+const maxPrimarySwitch = 2500 * time.Millisecond
 
-// releaseOnSuccessor repeats a release in the background, with Config.Sentinel. If the first one has gone
+// releaseOnNewPrimary repeats a release in the background, with Config.Sentinel. If the first one has gone
 // to a former primary, the new one would keep the lock for its whole TTL.
-func (h *hold) releaseOnSuccessor(ctx context.Context) {
+func (h *hold) releaseOnNewPrimary(ctx context.Context) {
 	c := h.lock.c
 	if c.cfg.Sentinel == nil {
 		return
@@ -220,16 +223,17 @@ func (h *hold) releaseOnSuccessor(ctx context.Context) {
 		ctx := gate.WithPriority(c.tasks.WithValuesOf(ctx), h.priority)
 		request := lockproto.Release{Keys: &h.lock.keys, Owner: h.core.Owner, UsedFence: used}.Encode(c.scripts)
 		// The Redis client may close the connection as it changes the server. In the end, the TTL frees the lock.
-		for bound := c.clock.Now().Add(maxSwitch); c.clock.Now() < bound; {
+		for bound := c.clock.Now().Add(maxPrimarySwitch); c.clock.Now() < bound; {
 			_, err := c.sendReplicated(ctx, replication.Need{OnlyPrimary: true}, bound, request)
-			if err == nil || h.lock.endsWait(err) || backoff.Sleep(c.tasks.Context(), confirmRest, nil) != nil {
+			if err == nil || h.lock.endsWait(err) || backoff.Sleep(c.tasks.Context(), pauseAfterLostGrant, nil) != nil {
 				return
 			}
 		}
 	})
 }
 
-// A replicaWatch tells the calls that wait for one lock what the replicas have done with the grants of the others.
+// A replicaWatch records whether the replicas confirm the grants of one lock. If they do not, the calls that have waited
+// behind those grants report an outage, and not another holder.
 type replicaWatch struct {
 	calls int // guarded by the mutex of replicaWatches
 

@@ -12,6 +12,10 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/transport"
 )
 
+// This file sends one request for a lock, and says what its reply or its error means. Each request has a bound, which is
+// the instant at which the client gives it up. If the server is silent until then, the request may go on beside a second
+// one.
+
 // An acquireRequest is one request to acquire a lock.
 type acquireRequest struct {
 	core.Request
@@ -166,13 +170,14 @@ type source interface {
 	sendAcquire(ctx context.Context, l *Lock, bound core.Instant, acquire lockproto.Acquire) (any, error)
 
 	// undoAcquire gives back, in the background, whatever the requests of an owner have taken or may still take.
-	undoAcquire(ctx context.Context, l *Lock, owner string, loose core.Loose)
+	undoAcquire(ctx context.Context, l *Lock, owner string, unanswered core.Loose)
 
 	// giveBack ends a lease that no caller has got. If it fails, the TTL frees the lock.
 	giveBack(ctx context.Context, lease *Lease)
 }
 
-// lineSource is the usual source of a lock: it is free, or the line on the server hands it over.
+// lineSource is the usual source of a lock: it is free, or the line on the server hands it over. The other one is
+// ticketSource.
 type lineSource struct{}
 
 func (lineSource) sendAcquire(ctx context.Context, l *Lock, bound core.Instant, acquire lockproto.Acquire) (any, error) {
@@ -180,97 +185,97 @@ func (lineSource) sendAcquire(ctx context.Context, l *Lock, bound core.Instant, 
 	return l.batchers.acquire.Run(ctx, bound, request.Keys, request.Args)
 }
 
-func (lineSource) undoAcquire(ctx context.Context, l *Lock, owner string, loose core.Loose) {
+func (lineSource) undoAcquire(ctx context.Context, l *Lock, owner string, unanswered core.Loose) {
 	l.c.mu.Lock()
 	defer l.c.mu.Unlock()
-	l.c.undoLocked(ctx, l, owner, loose, 0)
+	l.c.undoLocked(ctx, l, owner, unanswered, 0)
 }
 
 func (lineSource) giveBack(ctx context.Context, lease *Lease) { _ = lease.Release(ctx) }
 
-// A flight is an acquire request in a goroutine, so that it can go on while its caller sends another.
-type flight struct {
+// An asyncRequest is an acquire request in a goroutine, so that it can go on while its caller sends another.
+type asyncRequest struct {
 	request  acquireRequest
 	response response // valid once ended is closed
 	ended    chan struct{}
 }
 
-// maxFlights limits the first requests of a client that go on beyond their bound.
-const maxFlights = 64
+// maxAsyncRequests limits the first requests of a client that go on beyond their bound.
+const maxAsyncRequests = 64
 
-// sendPatiently sends a request, and returns by its bound. Without an answer, the request goes on until limit, as
-// the returned flight.
-func (r *acquireRequest) sendPatiently(ctx context.Context, waits bool, limit core.Instant) (response, *flight) {
+// sendPatiently sends a request, and returns by its bound. If no answer has come by then, the link may only be slow. So
+// the request goes on until limit, and is returned as the second result.
+func (r *acquireRequest) sendPatiently(ctx context.Context, waits bool, limit core.Instant) (response, *asyncRequest) {
 	c := r.lock.c
-	if limit <= r.Bound || !c.health.MayAnswerLate(r.lock.key(), r.Sent) || c.flights.Load() >= maxFlights {
+	if limit <= r.Bound || !c.health.MayAnswerLate(r.lock.key(), r.Sent) || c.asyncRequests.Load() >= maxAsyncRequests {
 		return r.send(ctx, waits), nil
 	}
-	f := startFlight(ctx, *r, waits, limit)
+	async := startAsyncRequest(ctx, *r, waits, limit)
 	timer := time.NewTimer(c.clock.Until(r.Bound))
 	defer timer.Stop()
 	select {
-	case <-f.ended:
-		return f.response, nil
+	case <-async.ended:
+		return async.response, nil
 	case <-timer.C:
-		return response{err: transport.ErrNoAnswer}, f
+		return response{err: transport.ErrNoAnswer}, async
 	}
 }
 
 // sendBeside sends a request of Try while an earlier one is overdue, and returns the first answer. It sets r to the
-// request that was answered. It returns the overdue flight if that is still on its way.
-func (r *acquireRequest) sendBeside(ctx context.Context, overdue *flight) (response, *flight) {
-	f := startFlight(ctx, *r, false, r.Bound)
+// request that was answered. It returns the overdue asyncRequest if that is still on its way.
+func (r *acquireRequest) sendBeside(ctx context.Context, overdue *asyncRequest) (response, *asyncRequest) {
+	async := startAsyncRequest(ctx, *r, false, r.Bound)
 	select {
 	case <-overdue.ended:
-	case <-f.ended:
-		if f.isAnswered() || script.Closed(f.response.err) || r.lock.c.clock.Now().Sub(r.Sent) >= transport.QuickAnswer {
-			return f.response, overdue
+	case <-async.ended:
+		if async.isAnswered() || script.Closed(async.response.err) || r.lock.c.clock.Now().Sub(r.Sent) >= transport.QuickAnswer {
+			return async.response, overdue
 		}
-		select { // there is no second connection
+		select { // the second request has failed at once, so the first one has the only connection
 		case <-overdue.ended:
 		case <-ctx.Done():
-			return f.response, overdue
+			return async.response, overdue
 		}
 	}
 	if !overdue.isAnswered() {
-		<-f.ended
-		return f.response, nil
+		<-async.ended
+		return async.response, nil
 	}
 	*r = overdue.request
 	return overdue.response, nil
 }
 
-// startFlight sends a request, and gives it up only at limit.
-func startFlight(ctx context.Context, r acquireRequest, waits bool, limit core.Instant) *flight {
+// startAsyncRequest sends a request, and gives it up only at limit.
+func startAsyncRequest(ctx context.Context, r acquireRequest, waits bool, limit core.Instant) *asyncRequest {
 	r.Bound = limit
-	f := &flight{request: r, ended: make(chan struct{})}
+	async := &asyncRequest{request: r, ended: make(chan struct{})}
 	c := r.lock.c
-	c.flights.Add(1)
+	c.asyncRequests.Add(1)
 	isStarted := c.tasks.StartAwaited(func() {
-		f.response = f.request.send(ctx, waits)
-		c.flights.Add(-1)
-		close(f.ended)
-		if f.response.err == nil && c.isClosed() {
+		async.response = async.request.send(ctx, waits)
+		c.asyncRequests.Add(-1)
+		close(async.ended)
+		if async.response.err == nil && c.isClosed() {
 			// During Close, the undo of the owner hurries, and may have ended before this answer.
-			c.tasks.RunWhenIdle(func() { f.undo(ctx) })
+			c.tasks.RunWhenIdle(func() { async.undo(ctx) })
 		}
 	})
 	if !isStarted {
-		f.response.err = ErrClosed
-		close(f.ended)
+		async.response.err = ErrClosed
+		close(async.ended)
 	}
-	return f
+	return async
 }
 
-// undo gives back whatever the flight has taken. Its owner must not be in use.
-func (f *flight) undo(ctx context.Context) {
-	l := f.request.lock
-	l.source.undoAcquire(ctx, l, f.request.Owner, core.Loose{})
+// undo gives back whatever the asyncRequest has taken. Its owner must not be in use.
+func (async *asyncRequest) undo(ctx context.Context) {
+	l := async.request.lock
+	l.source.undoAcquire(ctx, l, async.request.Owner, core.Loose{})
 }
 
-// isAnswered reports whether a flight has ended with a reply, an error of the server, or the loss of its ticket.
-func (f *flight) isAnswered() bool {
-	return f.response.err == nil || script.Line(f.response.err) != "" || errors.Is(f.response.err, ErrLost)
+// isAnswered reports whether an asyncRequest has ended with a reply, an error of the server, or the loss of its ticket.
+func (async *asyncRequest) isAnswered() bool {
+	return async.response.err == nil || script.Line(async.response.err) != "" || errors.Is(async.response.err, ErrLost)
 }
 
 // boundOf returns when the client gives up a request that belongs to no lease.

@@ -12,6 +12,10 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
+// This file has the locks with several holders at a time. A sharer is one of those holders: a reader, or the holder of
+// one slot of a semaphore. Unlike the calls for a mutex, the sharers of a process need several places in the line on the
+// server, which a sharerQueue manages.
+
 // MaxSlots is the largest n of a Semaphore, and how many readers can hold a Shared lock at a time.
 const MaxSlots = 10_000
 
@@ -49,9 +53,9 @@ type sharing struct {
 
 func (s sharing) isReader() bool { return s.isSharer && s.slots == 0 }
 
-// tolerance orders the kinds: the smaller it is, the more others an owner excludes. For a semaphore it is n, and
-// for a mutex 0.
-func (s sharing) tolerance() int {
+// sharingRank orders the kinds of lock by how many holders they allow: 0 for a mutex, n for a semaphore, and more than any
+// n for a reader.
+func (s sharing) sharingRank() int {
 	if s.isReader() {
 		return MaxSlots + 1
 	}
@@ -159,7 +163,7 @@ func (c *Client) sharerQueueOf(l *Lock) *sharerQueue {
 	}
 	// If all holders release at once, they are faster than the requests for new places, and a later call of another
 	// process would be served. Spare places prevent that. A short line has no room for them.
-	holders := l.sharing.tolerance()
+	holders := l.sharing.sharingRank()
 	spares := min(holders, c.cfg.MaxQueue/100)
 	q := &sharerQueue{c: c, key: key, entries: make(map[*call]*list.Element), maxPlaces: min(holders+spares, maxPlaces)}
 	c.sharerQueues[key] = q

@@ -19,6 +19,9 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
+// This file moves a lock to another process. Pass gives the lock on the server to a new owner that belongs to no client,
+// and the ticket names that owner. Adopt takes the lock from there, and puts it back if it fails halfway.
+
 // Pass ends the lease but keeps its lock, so that another process can finish the work. It returns a ticket for
 // [Client.Adopt]: a line of ASCII to send along with a job. No process renews the lock in between, so it is free after
 // ttl unless the ticket is adopted. ttl follows the rules of Config.TTL, and can't exceed a Config.FailoverPause.
@@ -29,7 +32,7 @@ import (
 // Pass retries until ctx or the lease ends, for 9 s at most. If the error matches ErrUnavailable or ErrLost, there is no
 // ticket, the lease is over, and the lock is given back. A lease that Reentrant shares among calls can't be passed.
 func (l *Lease) Pass(ctx context.Context, ttl time.Duration) (ticket string, err error) {
-	c, leases := l.lock.c, l.singles()
+	c, leases := l.lock.c, l.partsOrSelf()
 	ttl = roundTTL(ttl)
 	if err := c.cfg.checkTTL(ttl); err != nil {
 		return "", err
@@ -169,11 +172,12 @@ func (l *Lease) detachHold(reason error) error {
 	return why
 }
 
-// passTo ends a lease, and gives its hold to the owner of a ticket. It returns the requests that may still run.
-func (l *Lease) passTo(ctx context.Context, owner string, ttl time.Duration, deadline core.Instant) (loose core.Loose, err error) {
+// passTo ends a lease, and gives its lock to the owner of a ticket. It returns the unanswered requests, which may still
+// run.
+func (l *Lease) passTo(ctx context.Context, owner string, ttl time.Duration, deadline core.Instant) (unanswered core.Loose, err error) {
 	c, h := l.lock.c, l.hold
 	if why := l.detachHold(errPassed); why != errPassed {
-		return loose, why
+		return unanswered, why
 	}
 	c.mu.Lock()
 	until, used := min(h.core.Lease.Until(), deadline), max(h.core.Used(), h.core.Fence())
@@ -187,19 +191,19 @@ func (l *Lease) passTo(ctx context.Context, owner string, ttl time.Duration, dea
 			TTL: lockproto.MillisOf(ttl), Label: ticketLabel(l.lock), NotAfter: notAfter, AboveFence: used,
 		})
 		if err == nil && lockproto.IsGone(reply) {
-			return loose, l.markTaken()
+			return unanswered, l.markTaken()
 		}
 		r := acquireRequest{lock: l.lock, Request: core.Request{Sent: now}}
 		result := r.readResponse(response{reply, err})
 		switch result.Answer {
 		case core.NoAnswer:
-			loose = core.Loose{Count: 1, Bound: bound, NotAfter: notAfter}
+			unanswered = core.Loose{Count: 1, Bound: bound, NotAfter: notAfter}
 		case core.Granted:
-			return loose, nil
+			return unanswered, nil
 		}
 		again := c.clock.Now().Add(backoff.Delay(failures))
 		if l.lock.endsWait(result.err) || result.Answer == core.Rejected || again >= until || c.clock.SleepUntil(ctx, again) != nil {
-			return loose, &UnavailableError{Op: "pass", Name: l.lock.name, Err: result.err} // the lease is over, unlike after notStarted
+			return unanswered, &UnavailableError{Op: "pass", Name: l.lock.name, Err: result.err} // the lease is over, unlike after notStarted
 		}
 	}
 }
@@ -239,7 +243,7 @@ func (c *Client) parseTicket(ticket string, opts []Option) (*Lock, error) {
 
 // adoptParts adopts the locks of a ticket in the order of their names, so the first one decides among several adopters.
 func adoptParts(ctx context.Context, locks []*Lock) (parts []*Lease, err error) {
-	mode := acquireMode{isScoped: true, defersMaxHold: true, until: core.Never} // Close must not release what belongs to the ticket
+	mode := acquireMode{isReleasedByCall: true, defersMaxHold: true, until: core.Never} // Close must not release what belongs to the ticket
 	for _, l := range locks {
 		var part *Lease
 		part, err = l.acquire(ctx, mode)
@@ -276,7 +280,7 @@ func handToCaller(parts []*Lease) error {
 		return ErrClosed
 	}
 	for _, part := range parts {
-		part.isScoped = false
+		part.isReleasedByCall = false
 	}
 	return nil
 }
@@ -321,8 +325,8 @@ func (s ticketSource) sendAcquire(ctx context.Context, l *Lock, bound core.Insta
 	return reply, err
 }
 
-func (s ticketSource) undoAcquire(ctx context.Context, l *Lock, owner string, loose core.Loose) {
-	s.startRestore(ctx, l, owner, loose)
+func (s ticketSource) undoAcquire(ctx context.Context, l *Lock, owner string, unanswered core.Loose) {
+	s.startRestore(ctx, l, owner, unanswered)
 }
 
 func (s ticketSource) giveBack(ctx context.Context, lease *Lease) {
@@ -334,9 +338,9 @@ func (s ticketSource) giveBack(ctx context.Context, lease *Lease) {
 
 // startRestore starts an undo that gives the hold of an owner back to the ticket. It returns a channel that is closed
 // when that has succeeded, or has failed for the first time.
-func (s ticketSource) startRestore(ctx context.Context, l *Lock, owner string, loose core.Loose) <-chan struct{} {
+func (s ticketSource) startRestore(ctx context.Context, l *Lock, owner string, unanswered core.Loose) <-chan struct{} {
 	c := l.c
-	u := newUndo(ctx, l, owner, loose, 0)
+	u := newUndo(ctx, l, owner, unanswered, 0)
 	u.send = func(ctx context.Context, bound core.Instant) (lockproto.ReleaseReply, error) {
 		restore := lockproto.Transfer{Keys: &l.keys, From: u.owner, To: s.owner, TTL: l.ttl, Label: ticketLabel(l), Restore: true}
 		raw, err := c.sendReplicated(ctx, replication.Need{OnlyPrimary: true}, bound, restore.Encode(c.scripts))

@@ -91,7 +91,7 @@ func (l *Lease) traceGrant() {
 	c := l.lock.c
 	trace := c.cfg.Trace
 	c.mu.Lock()
-	l.granted = true
+	l.isGrantTraced = true
 	over := l.err != nil
 	c.mu.Unlock()
 	if trace.Grant != nil {

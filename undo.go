@@ -18,25 +18,29 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/transport"
 )
 
+// This file cleans up after calls that have returned. A request without an answer may still take a lock, and a call that
+// gives up leaves a place in the line. An undo gives those back in the background. A withdrawal makes a later Try wait
+// for that, and a backlog paces the requests during an outage.
+
 // An undo gives back the lock or the place in the line that an owner has or may still get. core.Undo decides when it
 // asks, and the backlog of its server sends the requests. The client's mutex guards it.
 type undo struct {
 	background tasks.Context
 	lock       *Lock
 	owner      string
-	used       uint64 // the last fence that the owner has used, if the server can't know it
-	loose      core.Loose
+	usedFence  uint64     // the last fence that the owner has used, if the server can't know it
+	unanswered core.Loose // requests of the owner that may still run
 	machine    core.Undo
-	request    *backlogged
+	request    *backlogEntry
 
 	// send sends one request: a release, or the transfer that restores a ticket.
 	send func(ctx context.Context, bound core.Instant) (lockproto.ReleaseReply, error)
 
-	ttl          time.Duration // for which the server may keep what the owner has
-	insistsUntil core.Instant  // until then, a failure does not make Close give it up
+	ttl                 time.Duration // for which the server may keep what the owner has
+	retriesInCloseUntil core.Instant  // until then, a failure does not make Close give it up
 
 	atEnd         func(isFreed bool)
-	endWithdrawal func() // see Client.withdrawLocked
+	endWithdrawal func() // lets a Try go on that waits for this undo
 }
 
 // maxUndos limits the undos of a client. The TTL frees the locks of further ones.
@@ -44,27 +48,28 @@ const maxUndos = 10_000
 
 // undos are those of a client that have not ended.
 type undos struct {
-	count    int
-	ofLoose  map[lockOwner]*undo // that wait for the answer to a request of their owner
-	leftOut  int                 // how many have not fit since the client began
-	warnedAt core.Instant
+	count        int
+	ofUnanswered map[lockOwner]*undo // that wait for the answer to a request of their owner
+	leftOut      int                 // how many have not fit since the client began
+	warnedAt     core.Instant
 }
 
 // newUndo describes an undo by a release. ctx only gives it values. used is the last fence that the owner has used, or 0.
-func newUndo(ctx context.Context, l *Lock, owner string, loose core.Loose, used uint64) *undo {
-	u := &undo{lock: l, owner: owner, used: used, loose: loose, atEnd: func(bool) {}, endWithdrawal: func() {}}
+func newUndo(ctx context.Context, l *Lock, owner string, unanswered core.Loose, used uint64) *undo {
+	u := &undo{lock: l, owner: owner, usedFence: used, unanswered: unanswered, atEnd: func(bool) {}, endWithdrawal: func() {}}
 	u.background, u.ttl = *l.c.tasks.WithValuesOf(ctx), l.kind.Terms.TTL
-	u.send, u.request = u.sendRelease, newBacklogged(u.prepare)
+	u.send, u.request = u.sendRelease, newBacklogEntry(u.prepare)
 	return u
 }
 
 func (u *undo) id() lockOwner { return lockOwner{u.lock.key(), u.owner} }
 
 // undoLocked starts an undo by a release. c.mu must be held.
-func (c *Client) undoLocked(ctx context.Context, l *Lock, owner string, loose core.Loose, used uint64) {
-	c.startUndoLocked(newUndo(ctx, l, owner, loose, used))
+func (c *Client) undoLocked(ctx context.Context, l *Lock, owner string, unanswered core.Loose, used uint64) {
+	c.startUndoLocked(newUndo(ctx, l, owner, unanswered, used))
 }
 
+// startUndoLocked puts the first request of an undo into the backlog, unless the client has maxUndos already.
 func (c *Client) startUndoLocked(u *undo) {
 	now := c.clock.Now()
 	if c.undos.count >= maxUndos {
@@ -74,10 +79,10 @@ func (c *Client) startUndoLocked(u *undo) {
 		return
 	}
 	c.undos.count++
-	if u.loose.Count > 0 {
-		c.undos.ofLoose[u.id()] = u
+	if u.unanswered.Count > 0 {
+		c.undos.ofUnanswered[u.id()] = u
 	}
-	u.machine = core.NewUndo(now, u.loose, u.ttl)
+	u.machine = core.NewUndo(now, u.unanswered, u.ttl)
 	u.schedule(now)
 }
 
@@ -93,7 +98,7 @@ func (c *Client) countLeftOutLocked(now core.Instant) {
 // handleStaleReply handles the reply to a request whose owner is not in use any more. c.mu must be held.
 func (c *Client) handleStaleReply(ctx context.Context, l *Lock, owner string, r core.Reply) {
 	id := lockOwner{l.key(), owner}
-	u := c.undos.ofLoose[id]
+	u := c.undos.ofUnanswered[id]
 	switch {
 	case r.Answer == core.NoAnswer:
 	case u != nil:
@@ -118,11 +123,12 @@ func (u *undo) schedule(due core.Instant) {
 	u.lock.c.scheduleLocked(u.request, undoBacklog, u.lock.key(), due)
 }
 
-// prepare implements backlogged.prepare.
+// prepare returns the function that sends the next request, when its turn in the backlog has come. It returns nil if the
+// undo has given up.
 func (u *undo) prepare(now core.Instant) func() bool {
 	c := u.lock.c
 	step := u.machine.Resume(now)
-	if step.Do != core.Send || u.request.backlog.isGivenUp && now >= u.insistsUntil {
+	if step.Do != core.Send || u.request.backlog.isGivenUp && now >= u.retriesInCloseUntil {
 		u.end(false)
 		return nil
 	}
@@ -145,7 +151,7 @@ func (u *undo) handleResponse(sent core.Instant, reply lockproto.ReleaseReply, e
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	now := c.clock.Now()
-	if c.closed && now >= u.insistsUntil {
+	if c.closed && now >= u.retriesInCloseUntil {
 		u.machine.Hurry()
 	}
 	var step core.GiveBack
@@ -174,15 +180,15 @@ func (u *undo) end(isFreed bool) {
 	u.endWithdrawal()
 	all := &u.lock.c.undos
 	all.count--
-	if all.ofLoose[u.id()] == u {
-		delete(all.ofLoose, u.id())
+	if all.ofUnanswered[u.id()] == u {
+		delete(all.ofUnanswered, u.id())
 	}
 }
 
 // sendRelease gives up whatever the owner has: the lock or a place in the line. It needs no mutex.
 func (u *undo) sendRelease(ctx context.Context, bound core.Instant) (lockproto.ReleaseReply, error) {
 	l, c := u.lock, u.lock.c
-	raw, err := l.sendRelease(ctx, bound, lockproto.Release{Keys: &l.keys, Owner: u.owner, UsedFence: u.used})
+	raw, err := l.sendRelease(ctx, bound, lockproto.Release{Keys: &l.keys, Owner: u.owner, UsedFence: u.usedFence})
 	if err != nil {
 		return lockproto.ReleaseReply{}, err
 	}
@@ -195,6 +201,8 @@ func (u *undo) sendRelease(ctx context.Context, bound core.Instant) (lockproto.R
 	return reply, err
 }
 
+// A withdrawal marks an undo that a later Try of this client waits for. Otherwise that Try could fail because of a place
+// in the line, or a late grant, which an earlier call has left behind.
 type withdrawal struct {
 	until core.Instant
 	ended chan struct{}
@@ -204,9 +212,7 @@ type withdrawal struct {
 // maxWithdrawal is how long after its start a withdrawal holds up a Try.
 const maxWithdrawal = 500 * time.Millisecond
 
-// withdrawals knows what calls that have returned without a lease still have on the server: a place in a line, or a
-// grant that came too late. A later Try of the client waits until that is gone, so that it does not fail because of
-// it. The zero value is ready, and is safe for concurrent use.
+// withdrawals has those of a client, by key. The zero value is ready, and is safe for concurrent use.
 type withdrawals struct {
 	count atomic.Int32 // spares Try the mutex
 
@@ -308,8 +314,8 @@ const (
 	renewalBacklog             // renewals that came due while the gate was closed
 )
 
-// A backlogged request waits in a backlog without a goroutine.
-type backlogged struct {
+// A backlogEntry is a request that waits in a backlog without a goroutine.
+type backlogEntry struct {
 	task    core.Task
 	backlog *backlog
 
@@ -318,14 +324,14 @@ type backlogged struct {
 	prepare func(now core.Instant) (send func() (hasFailed bool))
 }
 
-func newBacklogged(prepare func(core.Instant) func() bool) *backlogged {
-	r := &backlogged{prepare: prepare}
+func newBacklogEntry(prepare func(core.Instant) func() bool) *backlogEntry {
+	r := &backlogEntry{prepare: prepare}
 	r.task = core.NewTask(r)
 	return r
 }
 
 // scheduleLocked puts a request into the backlog for the server of a key. c.mu must be held.
-func (c *Client) scheduleLocked(r *backlogged, kind backlogKind, key string, due core.Instant) {
+func (c *Client) scheduleLocked(r *backlogEntry, kind backlogKind, key string, due core.Instant) {
 	r.cancelLocked()
 	r.backlog = c.backlogLocked(backlogKey{kind, c.health.ServerOf(key)})
 	r.backlog.core.Schedule(&r.task, due)
@@ -333,7 +339,7 @@ func (c *Client) scheduleLocked(r *backlogged, kind backlogKind, key string, due
 }
 
 // cancelLocked takes the request out of its backlog, if it still waits there. r may be nil.
-func (r *backlogged) cancelLocked() {
+func (r *backlogEntry) cancelLocked() {
 	if r != nil && r.task.IsWaiting() {
 		r.backlog.core.Remove(&r.task)
 		r.backlog.wake()
@@ -381,7 +387,7 @@ func (b *backlog) sendDue() (pause time.Duration, isDone bool) {
 	now := c.clock.Now()
 	task, wake := b.core.Next(now)
 	for ; task != nil; task, wake = b.core.Next(now) {
-		if send := task.Of.(*backlogged).prepare(now); send != nil {
+		if send := task.Of.(*backlogEntry).prepare(now); send != nil {
 			b.core.Sent()
 			c.tasks.Start(func() { b.noteEnd(send()) })
 		}

@@ -88,7 +88,7 @@ func lockCases(l *limits) []benchCase {
 	dead := rig.Thousands(mostPassed) + " waiters whose processes have just died"
 	locks := commands(core.Batch, func(i int) []string { return []string{"SET", lockKey(i), lockValue(i), "PX", "5000"} })
 	lockKeys := func(n int) []string { return gather(nil, n, func(i int) []string { return []string{lockKey(i)} }) }
-	listed := l.of(".", "mostWaiters")
+	listed := l.of(".", "maxWaiters")
 
 	together := l.of("internal/transport", "maxBatchSize")
 	owners := func(first ...string) []string {
