@@ -65,11 +65,20 @@ type Taken struct {
 	ID         ParcelID
 	Items      []rows.Item // without any, there is no new parcel
 	Bytes      int
-	Done       int      // so many of the picks are finished
-	Left       int      // the names, elements or entries that are left of the next pick at most; 0 if it was not begun
-	Idle       int      // counters at 0, and streams without a new entry
-	Holder     []string // a stream, and a consumer group for which it keeps many entries; or empty
-	Misfits    []string // keys that stay, each followed by a text for rows.Mapper.RefuseMisfit
+	Done       int           // so many of the picks are finished
+	Left       int           // the names, elements or entries that are left of the next pick at most; 0 if it was not begun
+	Idle       int           // counters at 0, and streams without a new entry
+	Lagging    *LaggingGroup // nil if there is none
+	Misfits    []Misfit
+}
+
+// A LaggingGroup is a consumer group for which a stream keeps many entries.
+type LaggingGroup struct{ Stream, Group string }
+
+// A Misfit is a key that stays in Redis, because it does not fit its mapping.
+type Misfit struct {
+	Key    string
+	Reason string // for rows.Mapper.RefuseMisfit
 }
 
 func (l *Ledger) parcelsKey(slot int) string {
@@ -136,9 +145,12 @@ func (t *Taken) parse(reply any) (err error) {
 	}
 	parcel, _ := v[0].(string)
 	id, _ := v[6].(string)
-	*t = Taken{
-		ID: ParcelID(id), Bytes: len(parcel), Done: parseCount(v[1]), Left: parseCount(v[2]), Misfits: script.Texts(v[3]),
-		Idle: parseCount(v[4]), Holder: script.Texts(v[5]),
+	*t = Taken{ID: ParcelID(id), Bytes: len(parcel), Done: parseCount(v[1]), Left: parseCount(v[2]), Idle: parseCount(v[4])}
+	for pairs := script.Texts(v[3]); len(pairs) >= 2; pairs = pairs[2:] {
+		t.Misfits = append(t.Misfits, Misfit{Key: pairs[0], Reason: pairs[1]})
+	}
+	if names := script.Texts(v[5]); len(names) == 2 {
+		t.Lagging = &LaggingGroup{Stream: names[0], Group: names[1]}
 	}
 	if parcel != "" {
 		t.Items, err = parseParcel(parcel)
@@ -162,7 +174,7 @@ func markCarriers(m *rows.Mapper, fields []string) (letters string) {
 type Untaken struct {
 	Items  []rows.Item
 	Next   string // the ID after which more may follow, or ""
-	Misfit string // as in Taken.Misfits, or ""
+	Misfit string // as Misfit.Reason, or ""
 }
 
 // ReadUntaken reads entries of a stream after an ID, or with "" the first ones that are not taken. It writes nothing.

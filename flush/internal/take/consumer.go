@@ -355,9 +355,9 @@ func (c *Consumer) takePicks(ctx context.Context, b *batchBuilder, task *Task) e
 		taken := &results[i]
 		c.isInSync, b.bytes = c.isInSync && !taken.IsOutdated, b.bytes+taken.Bytes
 		c.addParcel(b, task.Route, takes[i].Slot, taken.ID, taken.Items)
-		if len(taken.Holder) == 2 {
+		if taken.Lagging != nil {
 			j.WarnOnce(task.Route.Name, "a stream keeps many written entries for another consumer group; if that group is no longer used, remove it with XGROUP DESTROY",
-				"key", taken.Holder[0], "group", taken.Holder[1])
+				"key", taken.Lagging.Stream, "group", taken.Lagging.Group)
 		}
 	}
 	added := b.Rows[first:]

@@ -171,8 +171,8 @@ func (task *Task) advance(takes []*ledger.Take, results []ledger.Taken) {
 		sent += len(takes[i].Picks)
 		task.Found += len(taken.Items)
 		task.Idle += taken.Idle
-		for pair := range slices.Chunk(taken.Misfits, 2) {
-			task.report(pair[0], task.Route.Mapper.RefuseMisfit(pair[1]))
+		for _, misfit := range taken.Misfits {
+			task.report(misfit.Key, task.Route.Mapper.RefuseMisfit(misfit.Reason))
 		}
 		for _, pick := range takes[i].Picks[:taken.Done] {
 			delete(task.due, pick.Key)
