@@ -1,6 +1,7 @@
 package lockproto_test
 
 import (
+	"fmt"
 	"reflect"
 	"testing"
 	"time"
@@ -42,8 +43,8 @@ type server struct {
 	dialect script.Dialect
 }
 
-func start(t *testing.T) *server {
-	s := &server{Server: redistest.Start(t), t: t}
+func start(t *testing.T, opts ...redistest.Option) *server {
+	s := &server{Server: redistest.Start(t, opts...), t: t}
 	s.conn = redistest.NewConn(s.Addr())
 	t.Cleanup(s.conn.Close)
 	return s
@@ -95,5 +96,17 @@ func want[T any](t *testing.T, what string, got, wanted T) {
 	t.Helper()
 	if !reflect.DeepEqual(got, wanted) {
 		t.Errorf("%s: got %+v, want %+v", what, got, wanted)
+	}
+}
+
+// soon waits for a result for a minute, which only a hang exceeds.
+func soon[T any](t *testing.T, what string, result <-chan T) T {
+	t.Helper()
+	select {
+	case v := <-result:
+		return v
+	case <-time.After(time.Minute):
+		t.Fatalf("%s: no result after a minute", what)
+		panic(fmt.Sprint("unreachable: ", what))
 	}
 }

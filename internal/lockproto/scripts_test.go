@@ -1,8 +1,7 @@
-package lockkeeper_test
+package lockproto_test
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"math/rand/v2"
@@ -13,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/internal/lockproto"
 	"github.com/lockkeeper/lockkeeper/internal/redistest"
 	"github.com/lockkeeper/lockkeeper/internal/script"
 	"github.com/lockkeeper/lockkeeper/internal/testcost"
@@ -22,6 +21,22 @@ import (
 
 // Every script runs on a real server and on lockkeepertest's model of Redis. Replies, keys and wake-ups
 // must agree, except for the time that passes between the two, and each script must keep the rules.
+
+// eval runs a script by its name with any keys and arguments, also with those that no typed request has.
+func eval(ctx context.Context, conn script.Runner, name string, keys, args []string) (any, error) {
+	var renew lockproto.Renew
+	renew.Add(lockproto.Hold{Keys: mutex("a")}, hour)
+	byName := map[string]*script.Script{
+		"acquire": scripts.Acquire,
+		"release": scripts.Release,
+		"renew":   renew.Encode().Script,
+		"raise":   lockproto.Raise{Keys: mutex("a")}.Encode(scripts).Script,
+		"break":   lockproto.Break{Keys: mutex("a")}.Encode(scripts).Script,
+		"state":   lockproto.State{}.Encode().Script,
+		"line":    lockproto.Line{}.Encode().Script,
+	}
+	return byName[name].Run(ctx, conn, new(script.Dialect), keys, args)
+}
 
 // A pair is a real server and a model in the same state.
 type pair struct {
@@ -82,22 +97,21 @@ func newPair(t *testing.T, w *twin) *pair {
 }
 
 // run runs a script on both.
-func (p *pair) run(script string, keys []string, args [2][]string) {
+func (p *pair) run(name string, keys []string, args [2][]string) {
 	p.t.Helper()
-	p.log = append(p.log, fmt.Sprint(script, " ", keys, " ", args[0]))
-	defer p.checkRules(script, keys, args[1], p.readKeys(keys))
+	p.log = append(p.log, fmt.Sprint(name, " ", keys, " ", args[0]))
+	defer p.checkRules(name, keys, args[1], p.readKeys(keys))
 	var replies [2]any
-	for i, conn := range []lockkeeper.Conn{p.real, p.model} {
-		reply, err := eval(p.t.Context(), conn, script, keys, args[i])
+	for i, conn := range []script.Runner{p.real, p.model} {
+		reply, err := eval(p.t.Context(), conn, name, keys, args[i])
 		if err != nil {
-			var r *lockkeeper.ReplyError
-			if !errors.As(err, &r) {
-				p.t.Fatalf("%s: %v", script, err)
+			if script.Line(err) == "" {
+				p.t.Fatalf("%s: %v", name, err)
 			}
-			reply = "error " + r.Code
+			reply = "error " + script.Code(script.Line(err))
 		}
-		p.learn(i, keys[0], script, reply)
-		if fence, ok := reply.(string); ok && script == "acquire" && timeLike.MatchString(fence) {
+		p.learn(i, keys[0], name, reply)
+		if fence, ok := reply.(string); ok && name == "acquire" && timeLike.MatchString(fence) {
 			reply = []any{fence, fence} // a moment before, the counter may have been ahead of the clock
 		}
 		replies[i] = reply
@@ -271,7 +285,7 @@ func (p *pair) compare() {
 		} else if value, _ := p.model.Get(key); !alike(reply("GET", key), value) {
 			p.fail("key %s is %q on the server, %q in the model", key, reply("GET", key), value)
 		}
-		left, theirs := time.Duration(reply("PTTL", key).(int64))*ms, p.model.TTL(key)
+		left, theirs := time.Duration(reply("PTTL", key).(int64))*time.Millisecond, p.model.TTL(key)
 		if (left < 0) != (theirs < 0) || left > 0 && (left-theirs).Abs() > lag {
 			p.fail("key %s has %s left on the server, %s in the model", key, left, theirs)
 		}
@@ -502,8 +516,9 @@ func (p *pair) line(dead int) {
 func TestHandOffWithoutTheRightToAsk(t *testing.T) {
 	t.Parallel()
 	for right, want := range map[string]string{"+pubsub": "", "-pubsub|numsub": "lk1:gone.1:", "-info": "lk1:gone.1:", "-publish": ""} {
-		s := startReal(t)
-		conn := s.user(t, "+@all", right)
+		s := start(t)
+		s.Do(t, "ACL", "SETUSER", "default", right)
+		conn := s.conn
 		for _, args := range [][]string{{"lk1:h.1:", "100000", "label", "0"}, {"lk1:gone.1:", "100000", "label", "0", places[0]}} {
 			if _, err := eval(t.Context(), conn, "acquire", lineKeys, args); err != nil {
 				t.Fatal(err)
@@ -524,7 +539,7 @@ func TestHandOffWithoutTheRightToAsk(t *testing.T) {
 // https://redis.io/docs/latest/operate/rs/references/compatibility/commands/server/
 func TestHandOffWithoutInfo(t *testing.T) {
 	t.Parallel()
-	s := startReal(t, redistest.Args("--rename-command", "INFO", ""))
+	s := start(t, redistest.Args("--rename-command", "INFO", ""))
 	for _, args := range [][]string{{"lk1:h.1:", "100000", "label", "0"}, {"lk1:far.1:", "100000", "label", "0", places[0]}} {
 		if _, err := eval(t.Context(), s.conn, "acquire", lineKeys, args); err != nil {
 			t.Fatal(err)
