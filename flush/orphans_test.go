@@ -57,6 +57,7 @@ func TestOrphansDoNotHoldUpAQueue(t *testing.T) {
 			}
 			p.RPush(t.Context(), "events", `{"post":1,"n":2}`, `{"n":3}`)
 		})
+		w.Config.Batch = 500 // on a busy machine, the worker would choose smaller transactions
 		transactions := 0
 		s := w.Begin(w.NewEngine(w.Conn, func(cfg *flush.Config) { cfg.Trace.Transaction = func(flush.TransactionTrace) { transactions++ } }))
 		w.PassOf(s)
@@ -92,6 +93,7 @@ func TestOrphansInTheirOwnTable(t *testing.T) {
 			}
 			p.RPush(t.Context(), "events", `{"id":1,"parent":0}`)
 		})
+		w.Config.Batch = 500 // on a busy machine, the worker would choose smaller transactions
 		transactions := 0
 		w.PassOf(w.Begin(w.NewEngine(w.Conn, func(cfg *flush.Config) { cfg.Trace.Transaction = func(flush.TransactionTrace) { transactions++ } })))
 		w.WantRows("SELECT id FROM event ORDER BY id", "0;1")
@@ -238,7 +240,7 @@ func TestLateParentsLoseNoEntry(t *testing.T) {
 			w.Do("RPUSH", "events", `{"post":7,"n":1}`)
 			w.AwaitStatus("the entry is taken", func(flush.Status) bool { return w.Do("LLEN", "events") == int64(0) })
 			w.Do("RPUSH", "others", `{"post":9,"n":1}`)
-			w.AwaitStatus("the real orphan is dropped", func(s flush.Status) bool { return s.Members[0].Total.Dropped > 0 })
+			w.AwaitStatus("the real orphan is dropped", func(s flush.Status) bool { return len(s.Members) > 0 && s.Members[0].Total.Dropped > 0 })
 			end()
 			w.AwaitRows("SELECT post FROM event", "7")
 		})

@@ -2,7 +2,9 @@ package flushtest
 
 import (
 	"fmt"
+	"slices"
 	"strconv"
+	"strings"
 	"testing"
 
 	"github.com/redis/go-redis/v9"
@@ -49,6 +51,18 @@ func OnCluster(t *testing.T, tests map[string]func(*testing.T, *Cluster)) {
 
 // NodeOf returns the index of the node that had the slot of a key at the start.
 func (c *Cluster) NodeOf(key string) int { return int(script.Slot(key)) * 3 / 16384 }
+
+// RestartNode restarts a node, and waits until all nodes take requests again. After a slow restart, the others have
+// declared the cluster down too.
+func (c *Cluster) RestartNode(t *testing.T, restarted *redistest.Server) {
+	t.Helper()
+	restarted.Restart()
+	for _, node := range slices.Concat([]*redistest.Server{restarted}, c.Nodes) {
+		redistest.Until(t, "the cluster works again", func() bool {
+			return strings.Contains(fmt.Sprint(node.Try("CLUSTER", "INFO")), "cluster_state:ok")
+		})
+	}
+}
 
 // MoveSlot moves the slot of a key to another node. It runs f when the keys have moved and the cluster does
 // not know it yet, so their old node sends every client to the new one.

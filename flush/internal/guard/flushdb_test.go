@@ -160,15 +160,7 @@ func TestEmptyRestartOfAPrimary(t *testing.T) {
 	w.Pass()
 	lines := "a"
 	for _, node := range c.Nodes {
-		node.Restart()
-		w.Await("the cluster works again", func() bool {
-			for _, node := range c.Nodes {
-				if !strings.Contains(fmt.Sprint(node.Try("CLUSTER", "INFO")), "cluster_state:ok") {
-					return false
-				}
-			}
-			return true
-		})
+		c.RestartNode(t, node)
 		w.Do("RPUSH", "log", "b")
 		w.Pass()
 		lines += ";b"

@@ -206,8 +206,7 @@ func TestRollbackOfOnePrimary(t *testing.T) {
 		node.Do(t, "SAVE")
 		setAll(100)
 		w.PassOf(s)
-		node.Restart()
-		w.Await("the cluster is up", func() bool { return strings.Contains(node.Do(t, "CLUSTER", "INFO").(string), "cluster_state:ok") })
+		c.RestartNode(t, node)
 		w.WantHalt(s)
 		w.WantRows("SELECT DISTINCT score FROM player", "100")
 

@@ -52,10 +52,15 @@ func backUpTables(w *flushtest.World, tables ...string) (restore func()) {
 		storetest.Exec(w.T, w.DB, "CREATE TABLE backup_"+table+" AS SELECT * FROM "+table)
 	}
 	return func() {
+		tx, err := w.DB.BeginTx(w.T.Context(), nil) // so that a running worker sees no half of the restore
+		w.Must(err)
 		for _, table := range tables {
-			storetest.Exec(w.T, w.DB, "DELETE FROM "+table)
-			storetest.Exec(w.T, w.DB, "INSERT INTO "+table+" SELECT * FROM backup_"+table)
+			for _, statement := range []string{"DELETE FROM " + table, "INSERT INTO " + table + " SELECT * FROM backup_" + table} {
+				_, err := tx.ExecContext(w.T.Context(), statement)
+				w.Must(err)
+			}
 		}
+		w.Must(tx.Commit())
 	}
 }
 
@@ -137,11 +142,11 @@ func TestTableThatADumpReplacesLater(t *testing.T) {
 		restore()
 		w.Must(w.NewEngine(w.Conn, nil).AcceptRestored(t.Context()))
 		w.PassUntilIdle(w.NewSession())
-		w.Await("the table of the queue is made some seconds later", func() bool {
-			w.Exec("DROP TABLE player, log")
-			w.Must(w.Sink.Migrate(t.Context()))
+		w.Await("some seconds have passed since the restore", func() bool {
 			return w.Do("TIME").([]any)[0].(string) > fmt.Sprint(w.ReadStatus().Losses[0].At.Unix()+4)
 		})
+		w.Exec("DROP TABLE player, log")
+		w.Must(w.Sink.Migrate(t.Context()))
 		w.StartWorker("next", w.Sink, nil)
 		w.AwaitRows(flushtest.SelectPlayers, "1 Ann -")
 		w.AwaitStatus("the loss of entries is reported too", func(s flush.Status) bool { return len(s.Losses) == 2 })

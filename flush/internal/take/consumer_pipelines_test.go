@@ -166,7 +166,7 @@ func TestFaultsInsideAPipeline(t *testing.T) {
 	t.Parallel()
 	testcost.Long(t, "failovers")
 	c := redistest.StartFailoverCluster(t)
-	rdb := redis.NewClusterClient(&redis.ClusterOptions{Addrs: c.Addrs(), ContextTimeoutEnabled: true})
+	rdb := redis.NewClusterClient(&redis.ClusterOptions{Addrs: c.Addrs(), ContextTimeoutEnabled: true, ReadTimeout: flushtest.Watchdog})
 	t.Cleanup(func() { _ = rdb.Close() })
 	w := flushtest.NewWorld(t, rdb, dataCounters())
 	otherPrimary := func(key string) *redistest.Server {
@@ -185,6 +185,7 @@ func TestFaultsInsideAPipeline(t *testing.T) {
 		},
 	}
 	conn := newPipelineTap(w)
+	w.Config.Batch = 1000 // on a busy machine, the worker would choose batches that need no wide pipeline
 	s := w.Begin(w.NewEngine(conn, nil))
 	for round, strike := range faults {
 		w.DoMany(3000, increment)
