@@ -2,10 +2,10 @@ package flushtest
 
 import (
 	"context"
-	"errors"
 
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/adapters/goredisconn"
+	"github.com/lockkeeper/lockkeeper/internal/redistest"
 )
 
 // A PatientConn ignores the deadlines of requests, so that a slow machine does not look like a silent Redis.
@@ -15,26 +15,19 @@ type PatientConn struct{ *goredisconn.Conn }
 func (PatientConn) InProcess() bool { return true }
 
 func (c PatientConn) EvalSha(ctx context.Context, sha string, keys, args []string) (any, error) {
-	return c.Conn.EvalSha(withoutDeadline(ctx), sha, keys, args)
+	return c.Conn.EvalSha(redistest.WithoutDeadline(ctx), sha, keys, args)
 }
 
 func (c PatientConn) Eval(ctx context.Context, src string, keys, args []string) (any, error) {
-	return c.Conn.Eval(withoutDeadline(ctx), src, keys, args)
+	return c.Conn.Eval(redistest.WithoutDeadline(ctx), src, keys, args)
 }
 
 func (c PatientConn) Command(ctx context.Context, name, key string, args ...string) (any, error) {
-	return c.Conn.Command(withoutDeadline(ctx), name, key, args...)
+	return c.Conn.Command(redistest.WithoutDeadline(ctx), name, key, args...)
 }
 
 func (c PatientConn) Pipeline(ctx context.Context, commands []lockkeeper.Command) ([]any, error) {
-	return c.Conn.Pipeline(withoutDeadline(ctx), commands)
-}
-
-func withoutDeadline(ctx context.Context) context.Context {
-	if errors.Is(ctx.Err(), context.Canceled) {
-		return ctx
-	}
-	return context.WithoutCancel(ctx)
+	return c.Conn.Pipeline(redistest.WithoutDeadline(ctx), commands)
 }
 
 // A CheckingConn shows the keys of each request to Check, which can refuse it. Unlike a [Tap], it works on a cluster.

@@ -25,6 +25,7 @@ func NewTap(w *World) *Tap { return &Tap{Conn: w.Conn, keys: w.Keys()} }
 // OneServer saves the engine the request that finds out whether this is a cluster.
 func (c *Tap) OneServer() bool { return true }
 
+// EvalSha runs a script between Before and After, which may be nil.
 func (c *Tap) EvalSha(ctx context.Context, sha string, keys, args []string) (any, error) {
 	if c.Before != nil {
 		if err := c.Before(c.StepOf(keys, args), args); err != nil {
@@ -63,11 +64,12 @@ func (c *Tap) StepOf(keys, args []string) Step {
 // A Step is a request of an engine to Redis.
 type Step string
 
+// The steps that a Tap tells apart.
 const (
-	StepInstall Step = "install" // the epoch
-	StepPage    Step = "page"    // read marks
-	StepRead    Step = "read"    // read values
-	StepAck     Step = "ack"
-	StepPoll    Step = "poll" // for the requests of operators
+	StepInstall Step = "install" // stores the epoch of a new worker
+	StepPage    Step = "page"    // reads marks
+	StepRead    Step = "read"    // reads the application's keys
+	StepAck     Step = "ack"     // removes the marks of a written batch
+	StepPoll    Step = "poll"    // looks for requests of operators
 	StepOther   Step = "other"
 )

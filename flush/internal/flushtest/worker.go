@@ -16,15 +16,16 @@ import (
 // A Worker is one process of a job, simulated in this process: a lock client and a running
 // engine.
 type Worker struct {
-	t         *testing.T
-	name      string
 	Locks     *lockkeeper.Client
-	LastEpoch atomic.Int64 // the epoch of its last term
-	Terms     atomic.Int64
+	LastEpoch atomic.Int64 // 0 until it has been active
+	Terms     atomic.Int64 // how often it has become active
 	IsActive  atomic.Bool
 	Log       LogBuffer
-	Cancel    context.CancelFunc
-	ended     chan error
+	Cancel    context.CancelFunc // is Stop without the wait
+
+	t     *testing.T
+	name  string
+	ended chan error
 }
 
 // AwaitLog waits until the worker has logged a text.

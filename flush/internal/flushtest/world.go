@@ -23,18 +23,22 @@ const JobName = "players"
 
 // A World is one job with its own Redis and database. Its methods fail the test after an error.
 type World struct {
-	T        *testing.T
-	Redis    redis.UniversalClient
-	Conn     PatientConn
-	Place    storetest.Place
-	DB       *sql.DB
-	File     string // of SQLite
-	Sink     *flush.SQL
-	Config   flush.Config
-	TTL      time.Duration // of the workers; 0 means an hour
+	T *testing.T
+
+	Redis    redis.UniversalClient // the application's client
+	Conn     PatientConn           // the same client, for engines
 	Producer *flush.Producer
 
-	Fence *atomic.Int64 // of the last hold
+	Place storetest.Place // the kind and the URL of the database
+	DB    *sql.DB
+	File  string // of SQLite
+
+	// Each new engine or worker gets these. A test may change them.
+	Sink   *flush.SQL
+	Config flush.Config
+	TTL    time.Duration // of a worker's lock; 0 means an hour
+
+	Fence *atomic.Int64 // the last one that Begin has given to a worker
 }
 
 // NewWorld makes a World on SQLite. Without mappings, it has [Players].

@@ -1,12 +1,15 @@
 package sink_test
 
 import (
+	"errors"
 	"net/url"
 	"strings"
 	"testing"
 
 	"github.com/lockkeeper/lockkeeper/flush"
+	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
 	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
+	"github.com/lockkeeper/lockkeeper/flush/internal/sink"
 	"github.com/lockkeeper/lockkeeper/internal/sqltest"
 	"github.com/lockkeeper/lockkeeper/internal/store"
 	"github.com/lockkeeper/lockkeeper/internal/storetest"
@@ -101,4 +104,58 @@ func TestCausesOnPostgres(t *testing.T) {
 	storetest.Exec(t, w.DB, "ALTER DATABASE "+u.Path[1:]+" SET default_transaction_read_only = on")
 	_, _, err = store.Open(t.Context(), p.URL)
 	wantError(t, "a read-only database", err, "name the primary, not a replica")
+}
+
+// onEachSink runs a test on each database, with a sink that has only Lockkeeper's own tables.
+func onEachSink(t *testing.T, test func(t *testing.T, s *sink.SQL)) {
+	t.Helper()
+	storetest.On(t, storetest.Kinds, func(t *testing.T, p storetest.Place) {
+		p.Patient = true
+		db := p.Open(t)
+		tables, err := dialect.New(p.Kind)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, statement := range tables.CreateTaken() {
+			storetest.Exec(t, db, statement)
+		}
+		test(t, &sink.SQL{DB: db, Fence: p.Fences(t, db), Tables: tables, Code: store.ErrorCode})
+	})
+}
+
+func TestClaimIsForOneJobAndAsksTheGuardFirst(t *testing.T) {
+	t.Parallel()
+	onEachSink(t, func(t *testing.T, s *sink.SQL) {
+		holders := map[string]*storetest.Holder{"views": storetest.NewHolder(1), "likes": storetest.NewHolder(2)}
+		for job, holder := range holders {
+			if _, err := s.Claim(t.Context(), job, holder); err != nil {
+				t.Fatal(err)
+			}
+		}
+		s.Guard = func() error { return store.ErrReplaced }
+		if _, err := s.Claim(t.Context(), "views", storetest.NewHolder(3)); !errors.Is(err, store.ErrReplaced) {
+			t.Errorf("got %v, want the error of the guard", err)
+		}
+		for job, holder := range holders {
+			if row, err := s.Current(t.Context(), job); err != nil || row.Owner != holder.Owner() {
+				t.Errorf("%s has the claim %+v, %v; want that of its first holder", job, row, err)
+			}
+		}
+	})
+}
+
+func TestPositionsMoveTogetherOrNotAtAll(t *testing.T) {
+	t.Parallel()
+	onEachSink(t, func(t *testing.T, s *sink.SQL) {
+		if err := s.MovePositions(t.Context(), "views", []dialect.Move{{Slot: 1, To: "a"}, {Slot: 2, To: "a"}}); err != nil {
+			t.Fatal(err)
+		}
+		err := s.MovePositions(t.Context(), "views", []dialect.Move{{Slot: 1, From: "a", To: "b"}, {Slot: 2, From: "stale", To: "b"}})
+		if !errors.Is(err, dialect.ErrMoved) {
+			t.Errorf("got %v, want ErrMoved", err)
+		}
+		if got, err := s.ReadPositions(t.Context(), "views"); err != nil || got[1] != "a" || got[2] != "a" {
+			t.Errorf("the positions are %v, %v; want both at a", got, err)
+		}
+	})
 }

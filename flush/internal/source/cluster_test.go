@@ -17,6 +17,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/adapters/goredisconn"
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
+	"github.com/lockkeeper/lockkeeper/flush/internal/source"
 	"github.com/lockkeeper/lockkeeper/internal/redistest"
 	"github.com/lockkeeper/lockkeeper/internal/script"
 	"github.com/lockkeeper/lockkeeper/internal/testcost"
@@ -372,4 +373,15 @@ func TestJobOnShards(t *testing.T) {
 		defer conn.Close()
 		wantRefused(t, conn)
 	})
+}
+
+func TestKeyInSlotReachesEverySlot(t *testing.T) {
+	for _, prefix := range []string{"lockkeeper:", "{shop}:"} {
+		r := source.NewRedis(nil, source.Job{Name: "players", Prefix: prefix})
+		for slot := range uint16(script.Slots) {
+			if key := r.KeyInSlot(slot, "x"); script.Slot(key) != slot {
+				t.Fatalf("%s is in the slot %d, want %d", key, script.Slot(key), slot)
+			}
+		}
+	}
 }

@@ -2,6 +2,7 @@ package source_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"regexp"
 	"strconv"
@@ -12,8 +13,11 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/adapters/goredisconn"
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
+	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
+	"github.com/lockkeeper/lockkeeper/flush/internal/source"
 	"github.com/lockkeeper/lockkeeper/internal/testcost"
 )
 
@@ -158,4 +162,27 @@ func TestValuesWithTheSeparatorOfTheScript(t *testing.T) {
 	}
 	w.Pass()
 	w.WantRows(flushtest.SelectPlayers, "0 xfe 7;1 x1efe1fc0 7;2 x61fe1fc01e31 7")
+}
+
+func TestReaderStopsAtItsBytesButReadsOneValue(t *testing.T) {
+	t.Parallel()
+	rdb := flushtest.StartRedis(t)
+	large := strings.Repeat("x", 1<<20)
+	if err := errors.Join(rdb.MSet(t.Context(), "large", large, "small", "a").Err(), rdb.SAdd(t.Context(), "set", "a").Err()); err != nil {
+		t.Fatal(err)
+	}
+	shape, _ := rows.ShapeOf(rows.String)
+	reader := &source.Reader{
+		Redis:  source.NewRedis(flushtest.PatientConn{Conn: goredisconn.New(rdb)}, source.Job{OwnKey: "own", OutsideKey: "small"}),
+		Mapper: &rows.Mapper{Layout: rows.Layout{Shape: shape}},
+	}
+
+	values, err := reader.ReadValues(t.Context(), []string{"large", "small"}, 1000)
+	if err != nil || len(values) != 1 || values[0].Texts[0] != large {
+		t.Errorf("got %d values, %v; want only the large one, whole", len(values), err)
+	}
+	values, err = reader.ReadValues(t.Context(), []string{"missing", "set", "small"}, 1000)
+	if err != nil || len(values) != 3 || values[0].Exists() || values[1].Type != rows.Set || values[2].Texts[0] != "a" {
+		t.Errorf("got %+v, %v; want no value, the type set, and the text a", values, err)
+	}
 }

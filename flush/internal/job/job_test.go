@@ -1,0 +1,58 @@
+package job_test
+
+import (
+	"log/slog"
+	"maps"
+	"strings"
+	"testing"
+
+	"github.com/lockkeeper/lockkeeper/flush/internal/job"
+	"github.com/lockkeeper/lockkeeper/flush/internal/route"
+	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
+	"github.com/lockkeeper/lockkeeper/flush/internal/source"
+	"github.com/lockkeeper/lockkeeper/internal/redistest"
+)
+
+func TestWarnOnceForEachSubjectAndMessage(t *testing.T) {
+	var log strings.Builder
+	j := &job.Job{Log: slog.New(slog.NewTextHandler(&log, nil))}
+	for round := range 2 {
+		j.WarnOnce("player", "first", "round", round)
+		j.WarnOnce("player", "second", "round", round)
+		j.WarnOnce("post", "first", "round", round)
+	}
+	if strings.Count(log.String(), "round=0") != 3 || strings.Contains(log.String(), "round=1") {
+		t.Errorf("want the three warnings of the first round, got:\n%s", &log)
+	}
+}
+
+// The key user:admin:1 fits a wanted mapping too, but belongs to an earlier one. Redis lacks the key absent.
+func TestWalkVisitsOnlyTheKeysOfTheWantedMappings(t *testing.T) {
+	server := redistest.Start(t)
+	conn := redistest.NewConn(server.Addr())
+	t.Cleanup(conn.Close)
+	j := &job.Job{Redis: source.NewRedis(redistest.PatientConn{Conn: conn}, source.Job{Name: "users", OwnKey: "lockkeeper:{users}"})}
+	hash, _ := rows.ShapeOf(rows.Hash)
+	for _, text := range []string{"user:admin:{id}", "totals", "absent", "user:{id*}"} {
+		pattern, err := rows.ParsePattern(text)
+		if err != nil {
+			t.Fatal(err)
+		}
+		mapper := &rows.Mapper{Layout: rows.Layout{Shape: hash, Keys: pattern}}
+		j.Routes = append(j.Routes, &route.Route{Name: text, OwnPrefix: "lockkeeper:", Mapper: mapper})
+	}
+	for _, key := range []string{"user:admin:1", "user:2", "totals", "post:3"} {
+		server.Do(t, "HSET", key, "n", "1")
+	}
+
+	wanted, got := j.Routes[1:], make(map[string]string)
+	err := j.WalkKeys(t.Context(), wanted, func(index int, keys []string, _ float64) error {
+		for _, key := range keys {
+			got[key] = wanted[index].Name
+		}
+		return nil
+	})
+	if want := map[string]string{"totals": "totals", "user:2": "user:{id*}"}; err != nil || !maps.Equal(got, want) {
+		t.Errorf("got %v, %v; want %v", got, err, want)
+	}
+}

@@ -1,0 +1,68 @@
+package ledger_test
+
+import (
+	"os"
+	"slices"
+	"testing"
+
+	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
+	"github.com/lockkeeper/lockkeeper/flush/internal/source"
+	"github.com/lockkeeper/lockkeeper/internal/redistest"
+)
+
+// firstEpoch is the epoch that Redis has at the start of each test.
+const firstEpoch = 1
+
+// A testLedger is the ledger of a job with the table player, on a Redis of its own.
+type testLedger struct {
+	*ledger.Ledger
+	t      *testing.T
+	server *redistest.Server
+	keys   ledger.Keys
+}
+
+func newLedger(t *testing.T) *testLedger {
+	t.Helper()
+	server := redistest.Start(t)
+	conn := redistest.NewConn(server.Addr())
+	t.Cleanup(conn.Close)
+	keys := ledger.Keys{
+		Dirty: "dirty", Versions: "versions", Clock: "clock", Changed: "changed", Deleted: "deleted", Epoch: "epoch",
+		Parked: "parked", Waiting: "waiting", Cursors: "cursors", Control: "control",
+		Digests: func(table string) string { return "digests:" + table },
+		Held:    func(table string) string { return "held:" + table },
+	}
+	redis := source.NewRedis(redistest.PatientConn{Conn: conn}, source.Job{Name: "players", OwnKey: keys.Dirty, OutsideKey: "player:1"})
+	l := &testLedger{Ledger: ledger.New(redis, keys, []string{"player"}), t: t, server: server, keys: keys}
+	_, err := l.InstallEpoch(t.Context(), firstEpoch)
+	l.must(err)
+	return l
+}
+
+func (l *testLedger) must(err error) {
+	l.t.Helper()
+	if err != nil {
+		l.t.Fatal(err)
+	}
+}
+
+// change writes to keys and marks them, one after the other, with the script of applications.
+func (l *testLedger) change(keys ...string) {
+	l.t.Helper()
+	markScript, err := os.ReadFile("../../lua/mark.lua")
+	l.must(err)
+	for _, key := range keys {
+		l.server.Do(l.t, "EVAL", string(markScript), "4", key, l.keys.Dirty, l.keys.Versions, l.keys.Clock, "U", "INCR")
+	}
+}
+
+// wantPage compares the keys of the next page of marks, and returns the page.
+func (l *testLedger) wantPage(keys ...string) *ledger.Page {
+	l.t.Helper()
+	page, err := l.NextPage(l.t.Context(), 0, 100)
+	l.must(err)
+	if !slices.Equal(page.Keys(), keys) {
+		l.t.Fatalf("the page has the keys %q, want %q", page.Keys(), keys)
+	}
+	return &page
+}

@@ -1,0 +1,22 @@
+package route_test
+
+import (
+	"slices"
+	"testing"
+)
+
+func TestMemberOfASetOfChangesStandsForKeys(t *testing.T) {
+	all := routesOf(t, "app:user:{id}", "app:user:{id}:bio", "app:post:{id}")
+	all[0].Changed, all[1].Changed = "dirty", "dirty"
+	for member, want := range map[string][]string{
+		"7":              {"app:user:7", "app:user:7:bio"},
+		`"7"`:            {"app:user:7", "app:user:7:bio"},
+		"app:user:7:bio": {"app:user:7:bio"},
+		"user:7":         {"app:user:7"},
+		"app:post:7":     nil,
+	} {
+		if got := all.KeysOfMember("dirty", member); !slices.Equal(got, want) {
+			t.Errorf("%s stands for %q, want %q", member, got, want)
+		}
+	}
+}

@@ -1,0 +1,43 @@
+package route_test
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/lockkeeper/lockkeeper/flush/internal/route"
+	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
+)
+
+// routesOf returns a route for each pattern of keys. The pattern is also its name.
+func routesOf(t *testing.T, patterns ...string) (all route.Routes) {
+	t.Helper()
+	for _, text := range patterns {
+		pattern, err := rows.ParsePattern(text)
+		if err != nil {
+			t.Fatal(err)
+		}
+		all = append(all, &route.Route{Name: text, OwnPrefix: "lockkeeper:", Mapper: &rows.Mapper{Layout: rows.Layout{Keys: pattern}}})
+	}
+	return all
+}
+
+func TestKeyBelongsToTheFirstRouteThatFits(t *testing.T) {
+	all := routesOf(t, "user:{id}", "user:{id}:{day}", "{rest*}")
+	all[0].Changed = "user:dirty"
+	for key, want := range map[string]string{
+		"user:7":                       "user:{id} 7",
+		"user:7:monday":                "user:{id}:{day} 7 monday",
+		"post:7":                       "{rest*} post:7",
+		"user:dirty":                   "",
+		"lockkeeper:report":            "",
+		"{lockkeeper:report}:lk-fence": "",
+	} {
+		got := ""
+		if r, parts := all.Match(key); r != nil {
+			got = r.Name + " " + strings.Join(parts, " ")
+		}
+		if got != want {
+			t.Errorf("%s has the route and the parts %q, want %q", key, got, want)
+		}
+	}
+}

@@ -1,0 +1,62 @@
+package usersql_test
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/lockkeeper/lockkeeper/flush/internal/usersql"
+)
+
+// parse reads statements that may have the parameters :id and :n.
+func parse(syntax usersql.Syntax, texts ...string) ([]*usersql.Statement, error) {
+	return usersql.Parse(&syntax, texts, []string{"id", "n"})
+}
+
+func TestRewriteChangesOnlyTheParameters(t *testing.T) {
+	statements, err := parse(usersql.Syntax{}, "UPDATE t SET a = :n::int,  b = ':n' /* :id */ WHERE id = :id AND a < :n;")
+	if err != nil {
+		t.Fatal(err)
+	}
+	got := statements[0].Rewrite(func(_ int, param usersql.Token) string { return fmt.Sprint("$", param.Param+1) })
+	if want := "UPDATE t SET a = $2::int,  b = ':n' /* :id */ WHERE id = $1 AND a < $2"; got != want {
+		t.Errorf("got  %s\nwant %s", got, want)
+	}
+	if params := statements[0].Params; !slices.Equal(params, []int{1, 0, 1}) {
+		t.Errorf("the parameters take the values %v, want 1, 0 and 1", params)
+	}
+}
+
+func TestStatementStaysInTheWorkersTransaction(t *testing.T) {
+	for text, want := range map[string]string{
+		"/* SELECT */ COMMIT":                  "it begins with COMMIT",
+		"WITH a AS (SELECT 1) TRUNCATE t":      "it begins with WITH",
+		"DELETE FROM t; COMMIT":                "several statements",
+		"CALL count_view(:id)":                 "a procedure could commit",
+		"insert or rollback into t values (1)": "OR ROLLBACK",
+		"SELECT * INTO copy FROM t":            "makes a table or a file",
+		`DELETE FROM "Lockkeeper_Fence"`:       "is reserved",
+	} {
+		if _, err := parse(usersql.Syntax{CommittingCalls: true}, text); !strings.Contains(fmt.Sprint(err), want) {
+			t.Errorf("%s: got %v, want %q", text, err, want)
+		}
+	}
+	_, err := parse(usersql.Syntax{SafeCalls: true}, "CALL count_view(:id)", "WITH a AS (SELECT 1) INSERT INTO t SELECT '; COMMIT', 'lockkeeper_fence'")
+	if err != nil {
+		t.Errorf("harmless statements are refused: %v", err)
+	}
+}
+
+func TestParseNamesEachWrongStatement(t *testing.T) {
+	_, err := parse(usersql.Syntax{}, "SELECT :views", "SELECT :n", "SELECT ?", "SELECT 'open")
+	for _, want := range []string{
+		"statement 1 of sql: there is no value for :views: write one of :id, :n",
+		"statement 3 of sql: the placeholder ? gets no value",
+		"statement 4 of sql: the quote or comment at",
+	} {
+		if !strings.Contains(fmt.Sprint(err), want) {
+			t.Errorf("got %v, want %q", err, want)
+		}
+	}
+}

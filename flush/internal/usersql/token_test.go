@@ -1,0 +1,31 @@
+package usersql_test
+
+import (
+	"testing"
+
+	"github.com/lockkeeper/lockkeeper/flush/internal/usersql"
+)
+
+// In each statement, :n is a parameter unless the database has the given rule.
+func TestSyntaxDecidesWhatIsAParameter(t *testing.T) {
+	countParams := func(syntax usersql.Syntax, text string) int {
+		statements, err := parse(syntax, text)
+		if err != nil {
+			t.Fatalf("%s: %v", text, err)
+		}
+		return len(statements[0].Params)
+	}
+	for text, syntax := range map[string]usersql.Syntax{
+		"SELECT 1 # :n":           {HashComments: true},
+		"SELECT 1 /* /* */ :n */": {NestedComments: true},
+		"SELECT `:n`":             {BacktickQuotes: true},
+		"SELECT [:n]":             {BracketQuotes: true},
+		`SELECT '\' :n \''`:       {BackslashEscapes: true},
+		`SELECT E'\' :n \''`:      {EscapeStrings: true},
+		"SELECT tags[1:n]":        {ArraySlices: true},
+	} {
+		if with, without := countParams(syntax, text), countParams(usersql.Syntax{}, text); with != 0 || without != 1 {
+			t.Errorf("%s has %d parameters with its rule and %d without, want 0 and 1", text, with, without)
+		}
+	}
+}
