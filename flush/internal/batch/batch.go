@@ -74,7 +74,7 @@ type Tail struct {
 	Last    string // ID of the last entry that was read; "" if the stream is gone
 	HasMore bool   // there are probably more entries
 
-	times    waitTimes
+	times    WaitTimes
 	progress *streamProgress // nil unless an entry of an earlier batch has had to wait
 	tried    []string        // the IDs of the entries that have become rows, if there is a progress
 	waiting  []rows.Entry    // those that wait

@@ -34,7 +34,7 @@ type KeyPage struct {
 	isRetry bool // the key is read only for rows that wait
 	digest  rows.ItemDigest
 	seen    *seenPage
-	times   waitTimes
+	times   WaitTimes
 }
 
 // NewPager returns a pager that has passed nothing on.

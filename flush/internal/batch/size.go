@@ -23,8 +23,8 @@ const (
 	// maxLockTime is the time from which a transaction counts as too long. The sizer aims at half of it.
 	maxLockTime = 200 * time.Millisecond
 
-	// firstRows is the size of a mapping's first transaction, because a trigger or a statement can take any time.
-	firstRows = 8
+	// FirstRows is the size of a mapping's first transaction, because a trigger or a statement can take any time.
+	FirstRows = 8
 
 	// A transaction with at least manyRows may exceed its limit by the factor maxFill. The few rows beyond the limit
 	// would otherwise cost the round trips of another transaction.
@@ -48,7 +48,7 @@ func (z *Sizer) NoteBatch(size int, isFull bool, took time.Duration) {
 	switch limit := maxBatchTime + 4*z.overhead.took; {
 	case z.isGiven:
 	case took > limit:
-		z.batch = max(firstRows, min(z.batch, int(float64(size)*ratio(limit/2, took))))
+		z.batch = max(FirstRows, min(z.batch, int(float64(size)*ratio(limit/2, took))))
 	case took > limit/4:
 	case isFull && took < limit/10:
 		z.batch = min(4*z.batch, z.largest)
@@ -85,7 +85,7 @@ func (z *Sizer) Fit(rows []Row) int {
 
 // Deadline returns when the statements for some rows should be given up and sent in smaller parts, or 0 for never.
 func (z *Sizer) Deadline(rows []Row) time.Duration {
-	if z.isGiven || len(rows) <= firstRows {
+	if z.isGiven || len(rows) <= FirstRows {
 		return 0
 	}
 	return 5 * (maxLockTime + z.overhead.took)
@@ -139,7 +139,7 @@ func (z *Sizer) limitOf(r *route.Route) float64 {
 	case z.isGiven:
 		return math.Inf(1)
 	}
-	return firstRows
+	return FirstRows
 }
 
 // weigh returns how many rows of tables each mapping has among rows, and which share of a transaction they fill.

@@ -1,4 +1,4 @@
-package batch
+package batch_test
 
 import (
 	"math/rand/v2"
@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 )
 
@@ -22,7 +23,7 @@ func TestSizerFindsTheSize(t *testing.T) {
 		"very far away":       {190 * time.Millisecond, 10 * time.Microsecond, 500, 400 * time.Millisecond},
 		"slow for each batch": {time.Second, 10 * time.Microsecond, 5000, 1250 * time.Millisecond},
 	} {
-		z, r, backlog := NewSizer(500, 5000, false), &route.Route{}, make([]Row, 5000)
+		z, r, backlog := batch.NewSizer(500, 5000, false), &route.Route{}, make([]batch.Row, 5000)
 		for i := range backlog {
 			backlog[i].Route = r
 		}
@@ -42,7 +43,7 @@ func TestSizerFindsTheSize(t *testing.T) {
 }
 
 func TestSizerIgnoresTimeThatOnlyVaries(t *testing.T) {
-	z, r, backlog := NewSizer(500, 5000, false), &route.Route{}, make([]Row, 5000)
+	z, r, backlog := batch.NewSizer(500, 5000, false), &route.Route{}, make([]batch.Row, 5000)
 	for i := range backlog {
 		backlog[i].Route = r
 	}
@@ -58,10 +59,10 @@ func TestSizerIgnoresTimeThatOnlyVaries(t *testing.T) {
 }
 
 func TestFastMappingDoesNotSizeASlowOne(t *testing.T) {
-	z, fast, slow := NewSizer(500, 5000, false), &route.Route{}, &route.Route{}
-	mixed := []Row{{Route: slow}}
+	z, fast, slow := batch.NewSizer(500, 5000, false), &route.Route{}, &route.Route{}
+	mixed := []batch.Row{{Route: slow}}
 	for range 100 {
-		mixed = append(mixed, Row{Route: fast})
+		mixed = append(mixed, batch.Row{Route: fast})
 	}
 	for range 50 {
 		z.NoteTransaction(mixed[:z.Fit(mixed)], 71*time.Millisecond)
@@ -69,13 +70,13 @@ func TestFastMappingDoesNotSizeASlowOne(t *testing.T) {
 	for i := range mixed {
 		mixed[i].Route = slow
 	}
-	if n := z.Fit(mixed); n > firstRows {
+	if n := z.Fit(mixed); n > batch.FirstRows {
 		t.Errorf("a transaction gets %d rows of 70 ms", n)
 	}
 }
 
 func TestGivenBatchShrinksOnlyAfterATimeout(t *testing.T) {
-	z, r, rows := NewSizer(100, 5000, true), &route.Route{}, make([]Row, 100)
+	z, r, rows := batch.NewSizer(100, 5000, true), &route.Route{}, make([]batch.Row, 100)
 	for i := range rows {
 		rows[i].Route = r
 	}
@@ -97,8 +98,8 @@ func TestGivenBatchShrinksOnlyAfterATimeout(t *testing.T) {
 }
 
 func TestSmallRestJoinsALargeTransaction(t *testing.T) {
-	z := NewSizer(500, 5000, false)
-	rows := slices.Repeat([]Row{{Route: &route.Route{}}}, 5000)
+	z := batch.NewSizer(500, 5000, false)
+	rows := slices.Repeat([]batch.Row{{Route: &route.Route{}}}, 5000)
 	z.NoteTransaction(rows[:2000], 50*time.Millisecond) // so 4,000 rows take the 100 ms that the sizer aims at
 	for sent, want := range map[int]int{4500: 4500, 5000: 4000} {
 		if got := z.Fit(rows[:sent]); got != want {

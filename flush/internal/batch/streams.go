@@ -21,7 +21,7 @@ type streamProgress struct {
 	bytes   int                 // of these fields
 	next    string              // the round goes on after this ID; "" between two rounds
 	holds   map[string]hold     // of this round, by Row.target
-	times   waitTimes
+	times   WaitTimes
 }
 
 // A hold is what an entry that waits means for the later entries for its row.

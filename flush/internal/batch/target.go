@@ -19,14 +19,14 @@ func (r *Row) target() string {
 		return strings.Join(parts, "\x00")
 	}
 	for _, v := range r.Key() {
-		parts = append(parts, foldKey(value.Spell(v)))
+		parts = append(parts, FoldKey(value.Spell(v)))
 	}
 	return strings.Join(parts, "\x00")
 }
 
-// foldKey removes what the usual collations ignore: case, accents of Latin letters, and spaces at the end. If a column
+// FoldKey removes what the usual collations ignore: case, accents of Latin letters, and spaces at the end. If a column
 // tells such keys apart, one of them only waits without need.
-func foldKey(text string) string {
+func FoldKey(text string) string {
 	return strings.ReplaceAll(strings.Map(foldLetter, strings.TrimRight(text, " ")), "ss", "s")
 }
 

@@ -6,18 +6,18 @@ import (
 	"slices"
 )
 
-// waitTimes tell since when the entries of one key wait. The key keeps its mark while any of them does, which is for good if new
+// WaitTimes tell since when the entries of one key wait. The key keeps its mark while any of them does, which is for good if new
 // ones keep coming. So the mark has to move on to the time of the oldest, or the job would seem to fall behind.
 //
 // The worker reads such a key in rounds. An entry that did not wait in the last round has changed after that one began. All
 // times are those of Redis in microseconds, and 0 is unknown.
-type waitTimes struct {
+type WaitTimes struct {
 	began, lastBegan int64            // this round and the last one
 	since, lastSince map[string]int64 // by the entries that wait in them
 }
 
-// notePart adds the entries that wait in a part of the key.
-func (w *waitTimes) notePart(readAt int64, entries []string) {
+// NotePart adds the entries that wait in a part of the key.
+func (w *WaitTimes) NotePart(readAt int64, entries []string) {
 	w.began = cmp.Or(w.began, readAt)
 	if w.since == nil && len(entries) > 0 {
 		w.since = make(map[string]int64)
@@ -31,14 +31,14 @@ func (w *waitTimes) notePart(readAt int64, entries []string) {
 	}
 }
 
-// endRound returns a time before which all changes of the key are flushed, or 0. isWhole says that the round has seen all entries.
-func (w *waitTimes) endRound(isWhole bool) int64 {
+// EndRound returns a time before which all changes of the key are flushed, or 0. isWhole says that the round has seen all entries.
+func (w *WaitTimes) EndRound(isWhole bool) int64 {
 	_, hasUnnamed := w.since[""] // it stands for deletes that are not known yet
 	if !isWhole || hasUnnamed || len(w.since) == 0 {
-		*w = waitTimes{}
+		*w = WaitTimes{}
 		return 0
 	}
-	*w = waitTimes{lastBegan: w.began, lastSince: w.since}
+	*w = WaitTimes{lastBegan: w.began, lastSince: w.since}
 	return slices.Min(slices.Collect(maps.Values(w.lastSince)))
 }
 
@@ -47,16 +47,16 @@ func (b *Batch) DateWaitingMarks() map[string]int64 {
 	times, readAt := make(map[string]int64), b.Control.ReadAt().UnixMicro()
 	for i := range b.Pages {
 		page := &b.Pages[i]
-		page.times.notePart(readAt, b.waitingEntries[page.Mark.Key])
+		page.times.NotePart(readAt, b.waitingEntries[page.Mark.Key])
 		if page.Next == "" {
-			times[page.Mark.Key] = page.times.endRound(true)
+			times[page.Mark.Key] = page.times.EndRound(true)
 		}
 	}
 	for i := range b.Tails {
 		tail := &b.Tails[i]
-		tail.times.notePart(readAt, b.waitingEntries[tail.Mark.Key])
+		tail.times.NotePart(readAt, b.waitingEntries[tail.Mark.Key])
 		if len(tail.times.since) > 0 && !tail.ReadsOn() {
-			times[tail.Mark.Key] = tail.times.endRound(!tail.HasMore && !tail.Route.IsCustom())
+			times[tail.Mark.Key] = tail.times.EndRound(!tail.HasMore && !tail.Route.IsCustom())
 		}
 	}
 	return times

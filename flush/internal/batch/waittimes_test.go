@@ -1,9 +1,13 @@
-package batch
+package batch_test
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
+)
 
 func TestWaitTimes(t *testing.T) {
-	var times waitTimes
+	var times batch.WaitTimes
 	for _, round := range []struct {
 		readAt  int64
 		waiting []string
@@ -20,9 +24,9 @@ func TestWaitTimes(t *testing.T) {
 		{80, []string{""}, true, 0},
 		{90, []string{"g"}, true, 0},
 	} {
-		times.notePart(round.readAt, nil)
-		times.notePart(round.readAt+5, round.waiting)
-		if got := times.endRound(round.isWhole); got != round.want {
+		times.NotePart(round.readAt, nil)
+		times.NotePart(round.readAt+5, round.waiting)
+		if got := times.EndRound(round.isWhole); got != round.want {
 			t.Errorf("%+v: got %d", round, got)
 		}
 	}

@@ -139,7 +139,7 @@ func (e edit) examine(r *route.Route, f rows.Fallback, entries []sampledEntry) (
 	if column := r.Mapper.Column(f.Place).Name; !found.hasField && !e.isAfterLoss {
 		found.meant = findUnmapped(lacking, func(name string) bool {
 			isOnlyAdded := len(e.former) > 0 && len(e.removed) == 0 && f.Field == column // a new column, without a field: to misspell
-			return name != f.Field && !isOnlyAdded && (name == column || isMisspelt(f.Field, name) || isMisspeltStep(f.Field, name))
+			return name != f.Field && !isOnlyAdded && (name == column || IsMisspelt(f.Field, name) || isMisspeltStep(f.Field, name))
 		})
 	}
 	return found
@@ -212,13 +212,13 @@ func isMisspeltStep(path, object string) bool {
 			return true
 		}
 	}
-	return isMisspelt(start, object)
+	return IsMisspelt(start, object)
 }
 
-// isMisspelt reports whether two names differ by a slip of the pen in one word: two letters are swapped, or one is missing or
+// IsMisspelt reports whether two names differ by a slip of the pen in one word: two letters are swapped, or one is missing or
 // wrong, or a long word lacks two inner ones. Numbers, short words and first letters differ that little on purpose, as in
 // user_id and user_ip.
-func isMisspelt(a, b string) bool {
+func IsMisspelt(a, b string) bool {
 	if len(a) > len(b) {
 		a, b = b, a
 	}
