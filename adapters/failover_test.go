@@ -256,20 +256,34 @@ func (p *processes) check(ctx context.Context, failed time.Time, hears func(clie
 	return result, nil
 }
 
-// lineIsBack waits until both waiting clients have asked for their place again, and are subscribed there.
+// lineIsBack waits until both waiting clients have asked for their place again, and are subscribed there. A new primary
+// has the places from the old one, so only a place whose time grows shows that its client has found that server.
 func (p *processes) lineIsBack(ctx context.Context, hears func(client string) bool) error {
+	lastLeft := make(map[string]time.Duration)
+	hasAsked := make(map[string]bool)
 	for ctx.Err() == nil {
-		queue, err := p.locks[0].Queue(ctx, p.name+" turn", 2)
-		if err == nil && len(queue.Waiters) == 2 && !slices.ContainsFunc(queue.Waiters, func(w lockkeeper.Waiter) bool {
+		queue, _ := p.locks[0].Queue(ctx, p.name+" turn", 2) // after an error, it has no waiters
+		back := 0
+		for _, w := range queue.Waiters {
+			if before, isKnown := lastLeft[w.Owner]; isKnown && w.Left > before {
+				hasAsked[w.Owner] = true
+			}
+			lastLeft[w.Owner] = w.Left
 			client, _, _ := strings.Cut(w.Owner, ".")
-			return w.Left <= 0 || !hears(client)
-		}) {
+			if hasAsked[w.Owner] && w.Left > safeLeft && hears(client) {
+				back++
+			}
+		}
+		if back == 2 {
 			return nil
 		}
 		time.Sleep(20 * time.Millisecond)
 	}
 	return ctx.Err()
 }
+
+// safeLeft is the time that a place must have left, of its 4 s, so that it outlasts the release that follows.
+const safeLeft = 3 * time.Second
 
 // listensAt returns a function that reports whether a client is subscribed at the primary, where a
 // release looks for the subscription. On a cluster it may be at any node.
