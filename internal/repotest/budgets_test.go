@@ -149,6 +149,10 @@ var planted = []struct{ name, path, text, want string }{
 		"internal/core/a.go:3: uses time.Since"},
 	{"under no name", "internal/core/a.go", "package core\nimport . \"time\"\nvar f = Now", "internal/core/a.go:1: imports time with a dot"},
 	{"the core sleeps", "internal/core/a.go", "package core\nimport \"time\"\nfunc f() {\ntime.Sleep(1)\n}", "internal/core/a.go:4: uses time.Sleep"},
+	{"flushstate reads the clock", "internal/flushstate/doc.go", "// Package flushstate judges.\npackage flushstate\nimport \"time\"\nvar f = time.Now",
+		"internal/flushstate/doc.go:4: uses time.Now"},
+	{"a bulk test that no target runs", "a_test.go", "package lockkeeper\nfunc TestA(t *testing.T) {\n\tt.Parallel()\n\ttestcost.Bulk(t)\n}",
+		"a_test.go:1: testcost.Bulk(t) must be the first line"},
 	{"the core starts a goroutine", "internal/core/a.go", "package core\nfunc f() {\ngo f()\n}", "internal/core/a.go:3: starts a goroutine"},
 
 	{"a shared file switches on the database", dialectDir + "/a.go", "package dialect\nfunc f() { switch db.server.(type) {} }",
