@@ -158,6 +158,11 @@ func (g *Guard) IsLost(ctx context.Context, db Database, c ledger.Control) (bool
 	if err != nil || !claimed || c.Database() != "" {
 		return false, err
 	}
+	// The job's first worker may have begun since c was read. It writes to Redis before it claims the job.
+	c, err = g.Job.Ledger.ReadControl(ctx)
+	if err != nil || c.Database() != "" {
+		return c.IsOnHold(), err
+	}
 	evidence, _, err := g.gatherFlushEvidence(ctx, db, c)
 	if err != nil {
 		return false, err

@@ -270,3 +270,24 @@ func TestKeysOnCluster(t *testing.T) {
 		"emptied at the start": emptiedWhilePlanting,
 	})
 }
+
+// The first worker of a job begins between a command's look at Redis and its look at the database.
+func TestFirstWorkerIsNoLoss(t *testing.T) {
+	t.Parallel()
+	w := flushtest.NewWorld(t, flushtest.StartRedis(t))
+	_, err := w.NewEngine(w.Conn, nil).IsEmptied(t.Context(), w.Sink) // loads the script
+	w.Must(err)
+	tap := flushtest.NewTap(w)
+	hasBegun := false
+	tap.After = func(flushtest.Step) error {
+		if !hasBegun {
+			hasBegun = true
+			w.NewSession()
+		}
+		return nil
+	}
+	isEmptied, err := w.NewEngine(tap, nil).IsEmptied(t.Context(), w.Sink)
+	if isEmptied || err != nil || !hasBegun {
+		t.Errorf("IsEmptied returns %t and %v; the worker has begun: %t", isEmptied, err, hasBegun)
+	}
+}
