@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"net/url"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -57,9 +58,11 @@ func TestOrphansDoNotHoldUpAQueue(t *testing.T) {
 			}
 			p.RPush(t.Context(), "events", `{"post":1,"n":2}`, `{"n":3}`)
 		})
-		w.Config.Batch = 500 // on a busy machine, the worker would choose smaller transactions
 		transactions := 0
-		s := w.Begin(w.NewEngine(w.Conn, func(cfg *flush.Config) { cfg.Trace.Transaction = func(flush.TransactionTrace) { transactions++ } }))
+		s := w.Begin(w.NewEngine(w.Conn, func(cfg *flush.Config) {
+			cfg.Batch = 500 // on a busy machine, the worker would choose smaller transactions
+			cfg.Trace.Transaction = func(flush.TransactionTrace) { transactions++ }
+		}))
 		w.PassOf(s)
 		w.WantRows("SELECT post, n FROM event ORDER BY n", "1 2;- 3")
 		if status := w.ReadStatus(); transactions > 1000 || status.Parked > 0 {
@@ -69,7 +72,13 @@ func TestOrphansDoNotHoldUpAQueue(t *testing.T) {
 			return
 		}
 		w.Exec("INSERT INTO post VALUES (100)")
-		w.StartWorker("next", w.Sink, nil)
+		var attempts atomic.Int64
+		w.StartWorker("next", w.Sink, func(cfg *flush.Config) { cfg.Trace.Transaction = func(flush.TransactionTrace) { attempts.Add(1) } })
+		// Retries get a quarter of the time, which can mean minutes on a busy machine. So only their number has a limit.
+		for seen := int64(0); w.ReadStatus().Busy > 0 && seen < 30_000; seen = attempts.Load() {
+			w.AwaitStatus("the retries go on", func(s flush.Status) bool { return s.Busy == 0 || attempts.Load() > seen })
+			time.Sleep(200 * time.Millisecond)
+		}
 		awaitDropped(w, 2999)
 		if dropped := w.ReadStatus().Members[0].Total.Dropped; dropped != 2999 {
 			t.Errorf("the worker has counted %d dropped entries", dropped)
