@@ -58,23 +58,23 @@ gotest = $(if $(filter test-race-%,$@),CGO_ENABLED=0) go run -C lab gotest.tools
 	env CGO_ENABLED=$(CGO_ENABLED) go test -C ../$(1) -json -vet=off -count=1 -p 4 -parallel 4 -timeout 60m -ldflags='-s -w'
 
 # The packages that take longest start first.
-ALL_PACKAGES := go list -e ./flush . ./schedule ./...
-PACKAGES      = $$($(ALL_PACKAGES) | grep -Ev '/packaging|/adapters|/cmd/lockkeeper/internal/|/internal/(dialect|memredis|store)$$')
+ALL_PACKAGES := go list -e ./cmd/lockkeeper/internal/flushcmd ./flush . ./schedule ./...
+PACKAGES      = $$($(ALL_PACKAGES) | grep -Ev '/packaging|/internal/(dialect|memredis|store)$$')
 
 # A test that is too long for this says so itself, with package internal/testcost.
-test: deps ## the lock, the schedule and the flush on real servers; SKIPPED=1 lists the skipped tests
+test: deps ## the quick tests of the lock, the schedule, the flush, the commands and the adapters, on real servers; SKIPPED=1 lists the skipped tests
 	@$(call gotest,.) -short $(PACKAGES)
 
 test-short: test
 
-test-all: deps-all lint ## lint, race detector, commands, adapters, browser, packages, MySQL, Galera, the newest Redis and Valkey, failovers, upgrades, docs and lab's short tests
+test-all: deps-all lint ## lint, race detector, long tests, browser, packages, MySQL, Galera, the newest Redis and Valkey, failovers, upgrades, docs and lab's short tests
 	@$(MAKE) --no-print-directory --keep-going --jobs 2 test-race-root test-plain-root test-plain-bulk test-plain-lab test-race-lab test-plain-browser test-plain-drivers \
-		test-plain-redis test-plain-valkey test-plain-commands
+		test-plain-redis test-plain-valkey
 
 # make test-all runs the packages of PLAIN without the race detector, in a fraction of the CPU time: they have no
 # goroutines, or their tests mostly start programs. lab/pipe runs both ways. -short leaves the long suites of lab to
 # make test-lab.
-PLAIN := /internal/(core|memredis|repotest|dialect|rows|value)$$|/packaging|/lab/(oracle|bench|flushbench|scriptbench|browsertest)$$
+PLAIN := /internal/(core|flushstate|schedulerules|memredis|repotest|dialect|rows|value)$$|/packaging|/lab/(oracle|bench|flushbench|scriptbench|browsertest)$$
 
 # SQLite is C that was translated to Go, and checking its pointers is slow. -race=false for it would be faster still,
 # but then the detector reports races on data that a sync.Map protects.
@@ -93,12 +93,9 @@ test-plain-root:
 test-plain-bulk:
 	@$(call gotest,.) $$(scripts/bulk-tests.sh)
 
-# make test leaves out these packages, so here they meet the oldest dependencies.
+# Here the long tests of the clients and drivers meet the oldest dependencies.
 test-plain-drivers:
 	@$(call gotest,.) ./adapters/... ./internal/store
-
-test-plain-commands:
-	@$(call gotest,.) -short ./cmd/lockkeeper/internal/flushcmd ./cmd/lockkeeper/internal/...
 
 # The short tests of the lock, the schedule and the flush on the servers that make deps-all takes from conda-forge. The
 # simulations and miniredis use no server, and SQLite stands for all databases.
@@ -106,7 +103,8 @@ test-plain-redis test-plain-valkey: NEWEST = $(or $(XDG_CACHE_HOME),$(HOME)/.cac
 test-plain-redis test-plain-valkey: test-plain-%:
 	@if [ ! -x "$(NEWEST)" ]; then echo "make $@: skipped, because there is no $(NEWEST); make deps-all installs it with micromamba"; exit; fi; \
 	export LOCKKEEPER_REDIS_SERVER="$(NEWEST)" LOCKKEEPER_BULK=1; \
-	$(call gotest,.) -short -skip '^TestSimulation|./^(PostgreSQL|MariaDB|miniredis)' ./flush . ./schedule/... ./internal/script ./internal/replication && \
+	$(call gotest,.) -short -skip '^TestSimulation|./^(PostgreSQL|MariaDB|miniredis)' ./flush . ./schedule/... \
+		./flush/internal/{batch,guard,job,ledger,meaning,reconcile,scan,source,take} ./internal/{lockproto,replication,script} && \
 	$(call gotest,.) -run '^TestClusterWithADatabaseNumber$$' ./cmd/lockkeeper
 
 test-race-lab:
