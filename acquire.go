@@ -217,10 +217,10 @@ func (l *Lock) try(ctx context.Context, mode acquireMode) (*Lease, error) {
 			continue
 		}
 		if step == core.Obtained {
-			return r.beginHold(ctx, mode, result.Grant, now, machine.Loose())
+			return r.beginHold(ctx, mode, result.Grant, now, machine.Unanswered())
 		}
 		if needsUndo {
-			l.source.undoAcquire(ctx, l, owner, machine.Loose())
+			l.source.undoAcquire(ctx, l, owner, machine.Unanswered())
 		}
 		if c.isClosed() {
 			return nil, ErrClosed
@@ -231,11 +231,11 @@ func (l *Lock) try(ctx context.Context, mode acquireMode) (*Lease, error) {
 
 // beginHold makes the lease for a request that was granted without a wait. Later calls stand in line behind it, unless
 // it is a sharer, or this process already has a line for the key. unanswered are the owner's requests without an answer.
-func (r *acquireRequest) beginHold(ctx context.Context, mode acquireMode, grant core.Grant, now core.Instant, unanswered core.Loose) (*Lease, error) {
+func (r *acquireRequest) beginHold(ctx context.Context, mode acquireMode, grant core.Grant, now core.Instant, unanswered core.Unanswered) (*Lease, error) {
 	l, c := r.lock, r.lock.c
 	first := &firstCall{call: l.newCall(ctx, mode)}
 	first.hold.core = core.NewHold(r.Owner, r.Kind, r.Sent, grant)
-	first.hold.core.Loose = unanswered
+	first.hold.core.Unanswered = unanswered
 	c.mu.Lock()
 	if c.closed {
 		c.mu.Unlock()

@@ -211,9 +211,9 @@ func (l *Lock) takeFreeParts(ctx context.Context, mode acquireMode) (parts []*Le
 	}
 	grants := validGrants(requests, reply, c.clock.Now())
 	if grants == nil {
-		var unanswered core.Loose
+		var unanswered core.Unanswered
 		if err != nil && classifyError(err).Answer == core.NoAnswer {
-			unanswered = core.Loose{Count: 1, Bound: bound, NotAfter: notAfter, Only: true}
+			unanswered = core.Unanswered{Count: 1, Bound: bound, NotAfter: notAfter, Only: true}
 		}
 		c.withdrawRequests(ctx, requests, unanswered)
 		return nil, nil, err
@@ -283,7 +283,7 @@ func validGrants(requests []acquireRequest, reply lockproto.AcquireAllReply, now
 }
 
 // withdrawRequests gives back whatever these requests have taken.
-func (c *Client) withdrawRequests(ctx context.Context, requests []acquireRequest, unanswered core.Loose) {
+func (c *Client) withdrawRequests(ctx context.Context, requests []acquireRequest, unanswered core.Unanswered) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for i := range requests {
@@ -297,9 +297,9 @@ func (l *Lock) beginHolds(ctx context.Context, mode acquireMode, requests []acqu
 	now := c.clock.Now()
 	parts := make([]*Lease, len(requests))
 	for i := range requests {
-		part, err := requests[i].beginHold(ctx, mode, grants[i], now, core.Loose{})
+		part, err := requests[i].beginHold(ctx, mode, grants[i], now, core.Unanswered{})
 		if err != nil {
-			c.withdrawRequests(ctx, requests[i+1:], core.Loose{})
+			c.withdrawRequests(ctx, requests[i+1:], core.Unanswered{})
 			_ = releaseParts(ctx, parts[:i]) // the TTL frees a lock whose release fails
 			return nil, err
 		}

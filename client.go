@@ -218,7 +218,7 @@ func (c *Client) beginClose() (leases, unused []*Lease, first bool) {
 	}
 	for h := range c.inMargin {
 		if slices.ContainsFunc(h.current.appendWithInnerLocked(nil), (*Lease).markClosedLocked) {
-			h.startPendingReleaseLocked(h.background, h.core.Loose)
+			h.startPendingReleaseLocked(h.background, h.core.Unanswered)
 		}
 	}
 	c.retryReleasesDuringCloseLocked()

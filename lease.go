@@ -460,6 +460,6 @@ func (h *hold) freeAfterMarginLocked(now core.Instant) {
 	h.marginTimer = time.AfterFunc(left, func() {
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		h.startPendingReleaseLocked(h.background, h.core.Loose)
+		h.startPendingReleaseLocked(h.background, h.core.Unanswered)
 	})
 }

@@ -199,7 +199,7 @@ func (ln *line) apply(now core.Instant, m core.Move) {
 		ln.ask(now)
 	}
 	if m.Drop {
-		c.withdrawLocked(newUndo(ln.background, ln.lock, m.Place.Owner, m.Place.Loose, 0))
+		c.withdrawLocked(newUndo(ln.background, ln.lock, m.Place.Owner, m.Place.Unanswered, 0))
 	}
 	c.keeper.Watch(&ln.core)
 	if ln.core.IsEmpty() && c.lines[ln.id] == ln {
@@ -215,7 +215,7 @@ func (ln *line) askAsSuccessor(now core.Instant, former core.Place) {
 	c := ln.lock.c
 	r := ln.nextRequest(now, false, core.Never)
 	r.isSuccessor = true
-	u := newUndo(ln.background, ln.lock, former.Owner, former.Loose, 0)
+	u := newUndo(ln.background, ln.lock, former.Owner, former.Unanswered, 0)
 	u.endWithdrawal = c.withdrawals.begin(ln.lock.key(), now).end
 	c.tasks.StartAwaited(func() {
 		ln.sendRequest(&u.background, &r)
@@ -393,5 +393,5 @@ func (c *Client) receive(text string) {
 	}
 	// No call waits for the lock any more. One may even have had it for several turns, and lost it,
 	// before this message came.
-	c.undoLocked(c.tasks.Context(), c.lockOfKey(key, sharing), owner, core.Loose{}, grant.Last)
+	c.undoLocked(c.tasks.Context(), c.lockOfKey(key, sharing), owner, core.Unanswered{}, grant.Last)
 }

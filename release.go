@@ -76,9 +76,9 @@ func (l *Lease) beginRelease(ctx context.Context) release {
 	case end != core.NotEnded && end != core.Withdrawn:
 		// The lease ends before the key does: free the key for others if it is still there.
 		if end == core.HeldMost { // after WithMaxHold, the key may have most of its TTL left
-			h.startPendingReleaseLocked(ctx, h.core.Loose)
+			h.startPendingReleaseLocked(ctx, h.core.Unanswered)
 		} else {
-			c.startUndoLocked(h.newUndoLocked(ctx, h.core.Loose))
+			c.startUndoLocked(h.newUndoLocked(ctx, h.core.Unanswered))
 		}
 		r.err = why
 		if why == errReleased { // it has ended in the meantime
@@ -197,7 +197,7 @@ func (r *release) continueInBackground(ctx context.Context) {
 	if r.isOfClose && h.current.lock.maxHold == 0 { // Close has tried for long enough, unless WithMaxHold has cut that short
 		return
 	}
-	p := h.startPendingReleaseLocked(ctx, core.Loose{})
+	p := h.startPendingReleaseLocked(ctx, core.Unanswered{})
 	p.usedFence, p.promisedUntil = r.usedFence(), min(h.core.Lease.Until(), r.began.Add(core.MaxRetry))
 }
 
@@ -269,8 +269,8 @@ func (h *hold) undoUnanswered(ctx context.Context) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	delete(c.releasing, h.id())
-	if h.core.Loose.Count > 0 {
-		c.undoLocked(ctx, h.lock, h.core.Owner, h.core.Loose, h.core.Used())
+	if h.core.Unanswered.Count > 0 {
+		c.undoLocked(ctx, h.lock, h.core.Owner, h.core.Unanswered, h.core.Used())
 	}
 }
 
@@ -294,7 +294,7 @@ type pendingRelease struct {
 }
 
 // startPendingReleaseLocked releases a hold in the background. c.mu must be held.
-func (h *hold) startPendingReleaseLocked(ctx context.Context, unanswered core.Loose) *pendingRelease {
+func (h *hold) startPendingReleaseLocked(ctx context.Context, unanswered core.Unanswered) *pendingRelease {
 	c, key := h.lock.c, h.lock.key()
 	p := &pendingRelease{undo: h.newUndoLocked(ctx, unanswered), usefulUntil: h.core.Lease.Proven().Add(h.core.Kind.Terms.Margin - time.Second)}
 	p.atEnd = p.remove
@@ -368,7 +368,7 @@ func (c *Client) hurryReleases(key string, now core.Instant) bool {
 }
 
 // newUndoLocked describes the release of the hold in the background.
-func (h *hold) newUndoLocked(ctx context.Context, unanswered core.Loose) *undo {
+func (h *hold) newUndoLocked(ctx context.Context, unanswered core.Unanswered) *undo {
 	if h.marginTimer != nil {
 		h.marginTimer.Stop()
 		delete(h.lock.c.inMargin, h)

@@ -170,7 +170,7 @@ type source interface {
 	sendAcquire(ctx context.Context, l *Lock, bound core.Instant, acquire lockproto.Acquire) (any, error)
 
 	// undoAcquire gives back, in the background, whatever the requests of an owner have taken or may still take.
-	undoAcquire(ctx context.Context, l *Lock, owner string, unanswered core.Loose)
+	undoAcquire(ctx context.Context, l *Lock, owner string, unanswered core.Unanswered)
 
 	// giveBack ends a lease that no caller has got. If it fails, the TTL frees the lock.
 	giveBack(ctx context.Context, lease *Lease)
@@ -185,7 +185,7 @@ func (lineSource) sendAcquire(ctx context.Context, l *Lock, bound core.Instant, 
 	return l.batchers.acquire.Run(ctx, bound, request.Keys, request.Args)
 }
 
-func (lineSource) undoAcquire(ctx context.Context, l *Lock, owner string, unanswered core.Loose) {
+func (lineSource) undoAcquire(ctx context.Context, l *Lock, owner string, unanswered core.Unanswered) {
 	l.c.mu.Lock()
 	defer l.c.mu.Unlock()
 	l.c.undoLocked(ctx, l, owner, unanswered, 0)
@@ -270,7 +270,7 @@ func startAsyncRequest(ctx context.Context, r acquireRequest, waits bool, limit 
 // undo gives back whatever the asyncRequest has taken. Its owner must not be in use.
 func (async *asyncRequest) undo(ctx context.Context) {
 	l := async.request.lock
-	l.source.undoAcquire(ctx, l, async.request.Owner, core.Loose{})
+	l.source.undoAcquire(ctx, l, async.request.Owner, core.Unanswered{})
 }
 
 // isAnswered reports whether an asyncRequest has ended with a reply, an error of the server, or the loss of its ticket.

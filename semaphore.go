@@ -309,5 +309,5 @@ func (p *sharerPlace) reject(err error) {
 // client sends it for an owner that does not exist.
 func (c *Client) serveLineLocked(ctx context.Context, key string) {
 	owner := script.ValueMark + c.id + ".0~0:"
-	c.undoLocked(ctx, c.lockOfKey(key, sharingOf(owner)), owner, core.Loose{}, 0)
+	c.undoLocked(ctx, c.lockOfKey(key, sharingOf(owner)), owner, core.Unanswered{}, 0)
 }

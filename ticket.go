@@ -51,7 +51,7 @@ func (l *Lease) Pass(ctx context.Context, ttl time.Duration) (ticket string, err
 	deadline := min(c.clock.DeadlineOf(ctx), c.clock.Now().Add(core.MaxRetry))
 	ctx, cancel := outliveLease(ctx)
 	defer cancel()
-	owners, sent, parts := make([]string, len(leases)), make([]core.Loose, len(leases)), make([]string, len(leases))
+	owners, sent, parts := make([]string, len(leases)), make([]core.Unanswered, len(leases)), make([]string, len(leases))
 	err = forEach(leases, func(i int, lease *Lease) (err error) {
 		owners[i] = lease.lock.newTicketOwner(ttl)
 		parts[i] = base64.RawURLEncoding.EncodeToString([]byte(lease.lock.key())) + "." + bareOwner(owners[i])
@@ -62,7 +62,7 @@ func (l *Lease) Pass(ctx context.Context, ttl time.Duration) (ticket string, err
 		lease.hold.undoUnanswered(ctx)
 		if h := lease.hold; err != nil {
 			c.mu.Lock()
-			h.startPendingReleaseLocked(ctx, core.Loose{})
+			h.startPendingReleaseLocked(ctx, core.Unanswered{})
 			ofTicket := newUndo(ctx, h.lock, owners[i], sent[i], 0)
 			ofTicket.ttl = max(ofTicket.ttl, ttl)
 			c.startUndoLocked(ofTicket)
@@ -174,7 +174,7 @@ func (l *Lease) detachHold(reason error) error {
 
 // passTo ends a lease, and gives its lock to the owner of a ticket. It returns the unanswered requests, which may still
 // run.
-func (l *Lease) passTo(ctx context.Context, owner string, ttl time.Duration, deadline core.Instant) (unanswered core.Loose, err error) {
+func (l *Lease) passTo(ctx context.Context, owner string, ttl time.Duration, deadline core.Instant) (unanswered core.Unanswered, err error) {
 	c, h := l.lock.c, l.hold
 	if why := l.detachHold(errPassed); why != errPassed {
 		return unanswered, why
@@ -197,7 +197,7 @@ func (l *Lease) passTo(ctx context.Context, owner string, ttl time.Duration, dea
 		result := r.readResponse(response{reply, err})
 		switch result.Answer {
 		case core.NoAnswer:
-			unanswered = core.Loose{Count: 1, Bound: bound, NotAfter: notAfter}
+			unanswered = core.Unanswered{Count: 1, Bound: bound, NotAfter: notAfter}
 		case core.Granted:
 			return unanswered, nil
 		}
@@ -288,7 +288,7 @@ func handToCaller(parts []*Lease) error {
 // freeTicket releases the locks of a ticket that no call can adopt any more, because one of them is gone.
 func freeTicket(ctx context.Context, locks []*Lock, adopted []*Lease) {
 	for _, l := range locks[len(adopted):] {
-		lineSource{}.undoAcquire(ctx, l, l.source.(ticketSource).owner, core.Loose{})
+		lineSource{}.undoAcquire(ctx, l, l.source.(ticketSource).owner, core.Unanswered{})
 	}
 	locks[0].c.abandonParts(ctx, adopted)
 }
@@ -325,20 +325,20 @@ func (s ticketSource) sendAcquire(ctx context.Context, l *Lock, bound core.Insta
 	return reply, err
 }
 
-func (s ticketSource) undoAcquire(ctx context.Context, l *Lock, owner string, unanswered core.Loose) {
+func (s ticketSource) undoAcquire(ctx context.Context, l *Lock, owner string, unanswered core.Unanswered) {
 	s.startRestore(ctx, l, owner, unanswered)
 }
 
 func (s ticketSource) giveBack(ctx context.Context, lease *Lease) {
 	_ = lease.detachHold(errReleased) // a lost lease may still have its key
 	h := lease.hold
-	restored := s.startRestore(ctx, lease.lock, h.core.Owner, h.core.Loose)
+	restored := s.startRestore(ctx, lease.lock, h.core.Owner, h.core.Unanswered)
 	_ = backoff.Sleep(context.WithoutCancel(ctx), maxWithdrawal, restored) // the undo goes on by itself
 }
 
 // startRestore starts an undo that gives the hold of an owner back to the ticket. It returns a channel that is closed
 // when that has succeeded, or has failed for the first time.
-func (s ticketSource) startRestore(ctx context.Context, l *Lock, owner string, unanswered core.Loose) <-chan struct{} {
+func (s ticketSource) startRestore(ctx context.Context, l *Lock, owner string, unanswered core.Unanswered) <-chan struct{} {
 	c := l.c
 	u := newUndo(ctx, l, owner, unanswered, 0)
 	u.send = func(ctx context.Context, bound core.Instant) (lockproto.ReleaseReply, error) {

@@ -28,8 +28,8 @@ type undo struct {
 	background tasks.Context
 	lock       *Lock
 	owner      string
-	usedFence  uint64     // the last fence that the owner has used, if the server can't know it
-	unanswered core.Loose // requests of the owner that may still run
+	usedFence  uint64          // the last fence that the owner has used, if the server can't know it
+	unanswered core.Unanswered // requests of the owner that may still run
 	machine    core.Undo
 	request    *backlogEntry
 
@@ -55,7 +55,7 @@ type undos struct {
 }
 
 // newUndo describes an undo by a release. ctx only gives it values. used is the last fence that the owner has used, or 0.
-func newUndo(ctx context.Context, l *Lock, owner string, unanswered core.Loose, used uint64) *undo {
+func newUndo(ctx context.Context, l *Lock, owner string, unanswered core.Unanswered, used uint64) *undo {
 	u := &undo{lock: l, owner: owner, usedFence: used, unanswered: unanswered, atEnd: func(bool) {}, endWithdrawal: func() {}}
 	u.background, u.ttl = *l.c.tasks.WithValuesOf(ctx), l.kind.Terms.TTL
 	u.send, u.request = u.sendRelease, newBacklogEntry(u.prepare)
@@ -65,7 +65,7 @@ func newUndo(ctx context.Context, l *Lock, owner string, unanswered core.Loose, 
 func (u *undo) id() lockOwner { return lockOwner{u.lock.key(), u.owner} }
 
 // undoLocked starts an undo by a release. c.mu must be held.
-func (c *Client) undoLocked(ctx context.Context, l *Lock, owner string, unanswered core.Loose, used uint64) {
+func (c *Client) undoLocked(ctx context.Context, l *Lock, owner string, unanswered core.Unanswered, used uint64) {
 	c.startUndoLocked(newUndo(ctx, l, owner, unanswered, used))
 }
 
@@ -108,7 +108,7 @@ func (c *Client) handleStaleReply(ctx context.Context, l *Lock, owner string, r 
 		}
 	case (r.Answer == core.Granted || r.Answer == core.Held) && !c.isReleasing(id):
 		// The undo ran first: the owner may have the lock, or a place in the line, since then.
-		c.undoLocked(ctx, l, owner, core.Loose{}, r.Grant.Last)
+		c.undoLocked(ctx, l, owner, core.Unanswered{}, r.Grant.Last)
 	}
 }
 

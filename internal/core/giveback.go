@@ -98,24 +98,24 @@ const LongAgo = 1
 // owner covers both. The undo goes on while requests of the owner may still run. It ends with a release that
 // ran on the server after their last possible time, or when everything that they could take has expired.
 type Undo struct {
-	loose    Loose
-	expired  Instant // by then a key that it took is gone
-	failures int
-	misses   int
-	refusals int
-	hurry    bool
-	sending  bool // a request is on its way
-	stale    bool // its answer proves nothing: it may have run before a loose request that was answered since
+	unanswered Unanswered
+	expired    Instant // by then a key that it took is gone
+	failures   int
+	misses     int
+	refusals   int
+	hurry      bool
+	sending    bool // a request is on its way
+	stale      bool // its answer proves nothing: it may have run before an earlier request whose answer has come since
 }
 
-// NewUndo describes the undo of an owner with these loose requests. If one of them takes the lock, the
+// NewUndo describes the undo of an owner with these unanswered requests. If one of them takes the lock, the
 // lock has this TTL.
-func NewUndo(now Instant, loose Loose, ttl time.Duration) Undo {
-	if loose.Count > 0 && loose.NotAfter == 0 {
+func NewUndo(now Instant, unanswered Unanswered, ttl time.Duration) Undo {
+	if unanswered.Count > 0 && unanswered.NotAfter == 0 {
 		// The server does not limit when the request may run, so keep looking for a second TTL.
 		ttl *= 2
 	}
-	return Undo{loose: loose, expired: max(now, loose.Bound).Add(ttl)}
+	return Undo{unanswered: unanswered, expired: max(now, unanswered.Bound).Add(ttl)}
 }
 
 // Resume returns the first step, and the step after a Sleep.
@@ -135,32 +135,32 @@ func (u *Undo) Done(now Instant, deleted bool, server int64) GiveBack {
 	if stale {
 		return u.sleep(now, 0)
 	}
-	if u.loose.Count == 0 || deleted && u.loose.Only {
-		return GiveBack{Do: Freed} // the loose request has run
+	if u.unanswered.Count == 0 || deleted && u.unanswered.Only {
+		return GiveBack{Do: Freed} // the unanswered request has run
 	}
-	if u.loose.NotAfter == 0 || deleted {
+	if u.unanswered.NotAfter == 0 || deleted {
 		if u.hurry || u.misses >= maxMisses {
 			return GiveBack{Do: Leave}
 		}
 		u.misses++
 		return u.sleep(now, backoff(u.misses, backFirst, backPause))
 	}
-	if left := time.Duration(u.loose.NotAfter-server) * time.Microsecond; left >= 0 {
+	if left := time.Duration(u.unanswered.NotAfter-server) * time.Microsecond; left >= 0 {
 		// Sleep in short steps, because the lost request may take the lock meanwhile.
 		return u.sleep(now, min(left+undoAround, backPause))
 	}
 	return GiveBack{Do: Freed}
 }
 
-// Answered handles the answer to a loose request. After the last of them, the undo ends with the next
+// Answered handles the late answer to a request. After the last of them, the undo ends with the next
 // release that it sends, which may be at once.
 func (u *Undo) Answered() {
-	u.loose.answered()
+	u.unanswered.answered()
 	u.stale = u.sending
 }
 
 // IsAfterFailure reports whether a request of the owner or of the undo has had no answer.
-func (u *Undo) IsAfterFailure() bool { return u.loose.Count > 0 || u.failures > 0 }
+func (u *Undo) IsAfterFailure() bool { return u.unanswered.Count > 0 || u.failures > 0 }
 
 // Hurry means that the client is closing. From now on, the undo waits only if an answer of the server
 // has said how long.

@@ -70,15 +70,15 @@ func TestReleaseIsCappedByBelief(t *testing.T) {
 	wantBack(t, late.Failed(at(20), false), core.Leave, 0)
 }
 
-// loose returns lost requests that may run until notAfter. The client gave up the last of them at 1 s.
-func loose(count int, notAfter int64) core.Loose {
-	return core.Loose{Count: count, Bound: at(1000), NotAfter: notAfter}
+// unanswered returns lost requests that may run until notAfter. The client gave up the last of them at 1 s.
+func unanswered(count int, notAfter int64) core.Unanswered {
+	return core.Unanswered{Count: count, Bound: at(1000), NotAfter: notAfter}
 }
 
 // The lost request may run until the server's clock says 5,000,000 us. The client gave it up at 1 s of
 // its own clock.
 func TestUndoWaitsForNotAfter(t *testing.T) {
-	u := core.NewUndo(0, loose(1, 5_000_000), time.Second)
+	u := core.NewUndo(0, unanswered(1, 5_000_000), time.Second)
 	wantBack(t, u.Resume(at(990)), core.Send, at(1990))
 	wantBack(t, u.Done(at(1000), false, 4_900_000), core.Sleep, at(1110)) // and 10 ms
 	wantBack(t, u.Resume(at(1110)), core.Send, at(2110))
@@ -87,7 +87,7 @@ func TestUndoWaitsForNotAfter(t *testing.T) {
 }
 
 func TestUndoLooksMoreThanOnce(t *testing.T) {
-	u := core.NewUndo(0, loose(1, 5_000_000), 10*time.Second)
+	u := core.NewUndo(0, unanswered(1, 5_000_000), 10*time.Second)
 	u.Resume(0)
 	wantBack(t, u.Done(0, false, 2_000_000), core.Sleep, at(500)) // 3 s are left
 	// If the server's clock goes back an hour, the undo still goes on.
@@ -96,13 +96,13 @@ func TestUndoLooksMoreThanOnce(t *testing.T) {
 
 func TestUndoEndsWhenItDeleted(t *testing.T) {
 	for _, notAfter := range []int64{0, 5_000_000} {
-		only := loose(1, notAfter)
+		only := unanswered(1, notAfter)
 		only.Only = true
 		u := core.NewUndo(0, only, time.Second)
 		u.Resume(0)
 		wantBack(t, u.Done(at(10), true, 0), core.Freed, 0)
 		// Another request, or a hand-off, may have taken the lock that was released.
-		u = core.NewUndo(0, loose(1, notAfter), time.Second)
+		u = core.NewUndo(0, unanswered(1, notAfter), time.Second)
 		u.Resume(0)
 		wantBack(t, u.Done(at(10), true, 0), core.Sleep, at(60))
 	}
@@ -110,7 +110,7 @@ func TestUndoEndsWhenItDeleted(t *testing.T) {
 
 // The server does not limit when the request may run: the undo looks for a second TTL.
 func TestUndoUnbounded(t *testing.T) {
-	u := core.NewUndo(0, loose(1, 0), time.Second)
+	u := core.NewUndo(0, unanswered(1, 0), time.Second)
 	now, tries := at(1000), 0
 	for s := u.Resume(now); s.Do != core.Leave; s = u.Resume(now) {
 		tries++
@@ -132,7 +132,7 @@ func TestUndoUnbounded(t *testing.T) {
 }
 
 func TestUndoWithoutAnswers(t *testing.T) {
-	u := core.NewUndo(0, loose(1, 5_000_000), time.Second)
+	u := core.NewUndo(0, unanswered(1, 5_000_000), time.Second)
 	u.Resume(0)
 	for i, want := range []float64{25, 50, 100, 200, 400, 500, 500} {
 		wantBack(t, u.Failed(at(0)), core.Sleep, at(want))
@@ -146,34 +146,34 @@ func TestUndoWithoutAnswers(t *testing.T) {
 
 // When the client closes, an undo does not wait for answers that may never come.
 func TestUndoHurries(t *testing.T) {
-	u := core.NewUndo(0, loose(1, 5_000_000), time.Second)
+	u := core.NewUndo(0, unanswered(1, 5_000_000), time.Second)
 	u.Resume(0)
 	u.Hurry()
 	wantBack(t, u.Done(at(1000), false, 4_900_000), core.Sleep, at(1110)) // this wait has a known end
 	wantBack(t, u.Failed(at(1200)), core.Leave, 0)
 
-	unbounded := core.NewUndo(0, loose(1, 0), time.Second)
+	unbounded := core.NewUndo(0, unanswered(1, 0), time.Second)
 	unbounded.Resume(0)
 	unbounded.Hurry()
 	wantBack(t, unbounded.Done(at(10), false, 1), core.Leave, 0)
 }
 
-// No request is loose: one answer ends the undo, whatever it says.
+// No request is unanswered: one answer ends the undo, whatever it says.
 func TestUndoOfWhatIsAnswered(t *testing.T) {
 	for _, deleted := range []bool{true, false} {
-		u := core.NewUndo(at(500), core.Loose{}, time.Second)
+		u := core.NewUndo(at(500), core.Unanswered{}, time.Second)
 		wantBack(t, u.Resume(at(500)), core.Send, at(1500))
 		wantBack(t, u.Failed(at(600)), core.Sleep, at(625)) // the place may still be there
 		wantBack(t, u.Resume(at(625)), core.Send, at(1625))
 		wantBack(t, u.Done(at(630), deleted, 1), core.Freed, 0)
 	}
-	u := core.NewUndo(at(500), core.Loose{}, time.Second)
+	u := core.NewUndo(at(500), core.Unanswered{}, time.Second)
 	wantBack(t, u.Resume(at(1500)), core.Leave, 0) // everything that the owner had has expired
 }
 
 // One of several requests has taken the lock: the others may still run.
 func TestUndoOfSeveral(t *testing.T) {
-	u := core.NewUndo(0, loose(2, 5_000_000), 10*time.Second)
+	u := core.NewUndo(0, unanswered(2, 5_000_000), 10*time.Second)
 	u.Resume(0)
 	wantBack(t, u.Done(at(10), true, 0), core.Sleep, at(60))
 	wantBack(t, u.Resume(at(60)), core.Send, at(1060))
@@ -181,25 +181,25 @@ func TestUndoOfSeveral(t *testing.T) {
 	wantBack(t, u.Done(at(180), true, 0), core.Sleep, at(280))
 	wantBack(t, u.Done(at(280), false, 5_000_001), core.Freed, 0)
 
-	u = core.NewUndo(0, loose(2, 5_000_000), 10*time.Second)
+	u = core.NewUndo(0, unanswered(2, 5_000_000), 10*time.Second)
 	u.Hurry()
 	wantBack(t, u.Done(at(10), true, 0), core.Leave, 0) // no answer has said how long to wait
 }
 
 // An undo that begins late looks for as long as one that begins at once.
 func TestUndoThatBeginsLate(t *testing.T) {
-	u := core.NewUndo(at(4000), loose(1, 5_000_000), time.Second)
+	u := core.NewUndo(at(4000), unanswered(1, 5_000_000), time.Second)
 	wantBack(t, u.Resume(at(4000)), core.Send, at(5000))
 	wantBack(t, u.Failed(at(4980)), core.Leave, 0)
 	wantBack(t, u.Resume(at(4999)), core.Send, at(5999))
 	wantBack(t, u.Resume(at(5000)), core.Leave, 0)
 }
 
-// A loose request is answered while the undo waits for it. The undo ends with the answer to its next
+// A unanswered request is answered while the undo waits for it. The undo ends with the answer to its next
 // release, but not to one that was already on its way.
 func TestUndoIsToldOfTheAnswer(t *testing.T) {
-	loose := core.Loose{Count: 1, Bound: at(3000), NotAfter: 3_000_000}
-	u := core.NewUndo(0, loose, terms.TTL)
+	unanswered := core.Unanswered{Count: 1, Bound: at(3000), NotAfter: 3_000_000}
+	u := core.NewUndo(0, unanswered, terms.TTL)
 	u.Resume(0)
 	if got := u.Done(at(1), false, 1000); got.Do != core.Sleep {
 		t.Fatalf("got %+v", got)
@@ -210,9 +210,9 @@ func TestUndoIsToldOfTheAnswer(t *testing.T) {
 		t.Errorf("answered while it slept: %+v", got)
 	}
 
-	u = core.NewUndo(0, loose, terms.TTL)
+	u = core.NewUndo(0, unanswered, terms.TTL)
 	u.Resume(0)
-	u.Answered() // the loose request may have run after this release
+	u.Answered() // the unanswered request may have run after this release
 	if got := u.Done(at(1), false, 1000); got.Do != core.Sleep || got.Until != at(1) {
 		t.Errorf("answered while its own request was out: %+v", got)
 	}

@@ -24,11 +24,11 @@ type Grant struct {
 
 // A Hold is a lock that one process has, for one turn or for several.
 type Hold struct {
-	Lease Lease
-	Owner string
-	Kind  Kind
-	Slot  int
-	Loose Loose // requests of the owner that may still run
+	Lease      Lease
+	Owner      string
+	Kind       Kind
+	Slot       int
+	Unanswered Unanswered // requests of the owner that may still run
 
 	fence, last  uint64
 	spent        uint64 // fences up to this one must not be given out again
@@ -89,11 +89,11 @@ func (h *Hold) NoteUnsubscribed() { h.isSubscribed = false }
 func (h *Hold) answered(now Instant, r Reply, giving bool) {
 	switch {
 	case r.Answer == NoAnswer:
-	case giving && !r.NoEffect && h.Loose.Count == 1:
-		h.Loose = Loose{Count: 1, Bound: now, NotAfter: LongAgo}
+	case giving && !r.NoEffect && h.Unanswered.Count == 1:
+		h.Unanswered = Unanswered{Count: 1, Bound: now, NotAfter: LongAgo}
 	case giving && !r.NoEffect:
 	default:
-		h.Loose.answered()
+		h.Unanswered.answered()
 	}
 }
 
@@ -159,7 +159,7 @@ func (l *Line) Released(now Instant, owner string, q Request, r Reply) Move {
 			return Move{}
 		}
 		if r.Answer != NoAnswer {
-			l.place.Loose.answered()
+			l.place.Unanswered.answered()
 		}
 		return l.drop()
 	case !again:

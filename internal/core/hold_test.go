@@ -150,18 +150,18 @@ func gave(t *testing.T) (*desk, *core.Waiter, core.Request) {
 // The effects of the answer to a release on the new place.
 func TestReleasedAgain(t *testing.T) {
 	for _, tt := range []struct {
-		name  string
-		reply core.Reply
-		win   bool
-		ask   bool
-		fail  bool
-		pause float64
-		loose int
+		name       string
+		reply      core.Reply
+		win        bool
+		ask        bool
+		fail       bool
+		pause      float64
+		unanswered int
 	}{
 		{name: "taken again", reply: granted(block(9)), win: true},
 		{name: "in line", reply: held(0), pause: 300},
 		{name: "given up alone", reply: core.Reply{Answer: core.Late}, ask: true},
-		{name: "no answer", reply: core.Reply{Answer: core.NoAnswer}, pause: 25, loose: 1},
+		{name: "no answer", reply: core.Reply{Answer: core.NoAnswer}, pause: 25, unanswered: 1},
 		{name: "trouble", reply: core.Reply{Answer: core.Trouble, NoEffect: true}, pause: 25},
 		{name: "refused", reply: core.Reply{Answer: core.Rejected, NoEffect: true}, fail: true},
 	} {
@@ -191,7 +191,7 @@ func TestReleasedAgain(t *testing.T) {
 					}
 					return
 				}
-				d.dropped(m, "o2", tt.loose)
+				d.dropped(m, "o2", tt.unanswered)
 			}
 		})
 	}
@@ -248,15 +248,15 @@ func TestReleasedIsStale(t *testing.T) {
 		}
 		h := d.l.Hold()
 		wantUntil(t, &h.Lease, at(910)) // from when the release was sent
-		if h.Owner != "o2" || h.Loose.Count != 1 {
+		if h.Owner != "o2" || h.Unanswered.Count != 1 {
 			t.Errorf("hold is %+v", h)
 		}
 		d.want(d.l.Released(at(13), "o1", q, core.Reply{Answer: answer}), core.Move{})
 		if d.l.Hold() != h || d.l.IsEmpty() {
 			t.Fatal("the hold is gone")
 		}
-		if want := map[bool]int{true: 1}[answer == core.NoAnswer]; h.Loose.Count != want {
-			t.Errorf("%d are loose after %d, want %d", h.Loose.Count, answer, want)
+		if want := map[bool]int{true: 1}[answer == core.NoAnswer]; h.Unanswered.Count != want {
+			t.Errorf("%d are unanswered after %d, want %d", h.Unanswered.Count, answer, want)
 		}
 		if next, again := d.l.Done(at(14)); next != nil || again {
 			t.Error("the hold is passed on although no call waits")
@@ -366,7 +366,7 @@ func TestLimitIsForOneTurn(t *testing.T) {
 	wantEnd(t, l.End(), core.HeldMost)
 }
 
-// Two requests are loose. One may run until 900 by a good estimate of the server's clock, the other
+// Two requests are unanswered. One may run until 900 by a good estimate of the server's clock, the other
 // until 850 by a better one. The undo has to wait for both.
 func TestLooseKeepsTheLatestNotAfter(t *testing.T) {
 	d := newDesk(t)
@@ -379,19 +379,19 @@ func TestLooseKeepsTheLatestNotAfter(t *testing.T) {
 	q = d.l.Request(at(26), false)
 	d.l.Asked(q.Bound, 850_000)
 	m, _ := d.l.Leave(w)
-	if got := m.Place.Loose.NotAfter; got != 900_000 {
+	if got := m.Place.Unanswered.NotAfter; got != 900_000 {
 		t.Errorf("they may run until %dus, want 900000us", got)
 	}
 }
 
-// The undone lock may have come by a hand-off or an answered request, so the loose request may still run.
+// The undone lock may have come by a hand-off or an answered request, so the unanswered request may still run.
 func TestUndoKnowsAHandOffFromTheLooseRequest(t *testing.T) {
 	d := newDesk(t)
 	w, _ := d.park(kind)
 	d.l.Resume()
 	d.ask(at(300)) // slow; and now the lock is handed to o1
 	m, _ := d.l.Leave(w)
-	u := core.NewUndo(at(301), m.Place.Loose, terms.TTL)
+	u := core.NewUndo(at(301), m.Place.Unanswered, terms.TTL)
 	u.Resume(at(301))
 	if got := u.Done(at(302), true, 0); got.Do == core.Freed {
 		t.Error("the undo ends, although the request of 300ms may run until 1200ms")
@@ -431,7 +431,7 @@ func TestAnswerDuringARelease(t *testing.T) {
 		d.l.Done(at(302))
 		d.reply(at(303), q, r)
 		d.l.Released(at(304), "o1", core.Request{}, core.Reply{})
-		if h.Loose.Count == 0 {
+		if h.Unanswered.Count == 0 {
 			t.Errorf("after %+v nothing of o1 is undone", r)
 		}
 	}
@@ -470,7 +470,7 @@ func TestHintDuringARelease(t *testing.T) {
 	})
 }
 
-// All calls leave during a release. If the release was answered, no request of the place is loose.
+// All calls leave during a release. If the release was answered, no request of the place is unanswered.
 func TestReleasedKnowsAnAnsweredRequest(t *testing.T) {
 	d, w, q := gave(t)
 	d.l.Leave(w)
@@ -479,17 +479,17 @@ func TestReleasedKnowsAnAnsweredRequest(t *testing.T) {
 }
 
 // A request ran beside a release and was answered. Its effect is undone, but not waited for, unless
-// there is another loose request.
+// there is another unanswered request.
 func TestLooseAfterAnAnswerDuringARelease(t *testing.T) {
 	for _, tt := range []struct {
 		lost  int
 		reply core.Reply
-		want  core.Loose
+		want  core.Unanswered
 	}{
-		{0, held(0), core.Loose{Count: 1, Bound: at(303), NotAfter: core.LongAgo}},
-		{0, core.Reply{Answer: core.Trouble, NoEffect: true}, core.Loose{}},
-		{0, core.Reply{Answer: core.NoAnswer}, core.Loose{Count: 1, Bound: at(1200), NotAfter: micros(at(1200))}},
-		{1, held(0), core.Loose{Count: 2, Bound: at(1200), NotAfter: micros(at(1200))}},
+		{0, held(0), core.Unanswered{Count: 1, Bound: at(303), NotAfter: core.LongAgo}},
+		{0, core.Reply{Answer: core.Trouble, NoEffect: true}, core.Unanswered{}},
+		{0, core.Reply{Answer: core.NoAnswer}, core.Unanswered{Count: 1, Bound: at(1200), NotAfter: micros(at(1200))}},
+		{1, held(0), core.Unanswered{Count: 2, Bound: at(1200), NotAfter: micros(at(1200))}},
 	} {
 		d := newDesk(t)
 		d.park(kind)
@@ -503,11 +503,11 @@ func TestLooseAfterAnAnswerDuringARelease(t *testing.T) {
 		h := d.l.Hold()
 		d.l.Done(at(302))
 		d.reply(at(303), q, tt.reply)
-		if h.Loose != tt.want {
-			t.Errorf("after %+v and %d lost: %+v, want %+v", tt.reply, tt.lost, h.Loose, tt.want)
+		if h.Unanswered != tt.want {
+			t.Errorf("after %+v and %d lost: %+v, want %+v", tt.reply, tt.lost, h.Unanswered, tt.want)
 		}
 	}
-	u := core.NewUndo(at(304), core.Loose{Count: 1, Bound: at(303), NotAfter: core.LongAgo}, time.Second)
+	u := core.NewUndo(at(304), core.Unanswered{Count: 1, Bound: at(303), NotAfter: core.LongAgo}, time.Second)
 	u.Resume(at(304))
 	wantBack(t, u.Done(at(305), false, micros(at(305))), core.Freed, 0)
 }

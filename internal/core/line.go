@@ -27,11 +27,11 @@ func (k Kind) shortTerms(ttl time.Duration) Terms {
 // A Place is an owner's place in the line on the server, from the owner's first request until it has
 // the lock or is undone. The owner is never used again.
 type Place struct {
-	Owner string
-	Since int64 // server time in us at which its wait began; 0: with the first request
-	Loose Loose // its requests without an answer
+	Owner      string
+	Since      int64      // server time in us at which its wait began; 0: with the first request
+	Unanswered Unanswered // its requests without an answer
 
-	looseBefore Loose // the same without the last request
+	unansweredBefore Unanswered // the same without the last request
 
 	// The validity of a hand-off starts at proof, if the message is newer than the last answer "held". proof
 	// is when the request with that answer was sent, or else the owner's first request. The server gave
@@ -52,15 +52,15 @@ type Place struct {
 	hasAskedAgain bool // after a grant with the terms of a call that had left
 }
 
-// Loose are the requests of one owner that may still run on the server.
-type Loose struct {
+// Unanswered are the requests of one owner that may still run on the server.
+type Unanswered struct {
 	Count    int
 	Bound    Instant // the last of them was given up then
 	NotAfter int64   // the server refuses them from then on, in us of its clock; 0: it does not
 	Only     bool    // there was one request and no place, so only this request can have taken the lock
 }
 
-func (u *Loose) sent(bound Instant, notAfter int64) {
+func (u *Unanswered) sent(bound Instant, notAfter int64) {
 	if u.Count > 0 && (u.NotAfter == 0 || notAfter != 0) {
 		notAfter = max(notAfter, u.NotAfter)
 		if u.NotAfter == 0 {
@@ -70,9 +70,9 @@ func (u *Loose) sent(bound Instant, notAfter int64) {
 	u.Count, u.Bound, u.NotAfter = u.Count+1, max(u.Bound, bound), notAfter
 }
 
-func (u *Loose) answered() {
+func (u *Unanswered) answered() {
 	if u.Count--; u.Count <= 0 {
-		*u = Loose{}
+		*u = Unanswered{}
 	}
 }
 
@@ -211,7 +211,7 @@ func (l *Line) Close() Move {
 func (l *Line) withdraw() Move {
 	l.state = empty
 	m := l.drop()
-	if !m.Place.there && m.Place.Loose.Count == 0 {
+	if !m.Place.there && m.Place.Unanswered.Count == 0 {
 		return Move{}
 	}
 	return m
@@ -262,8 +262,8 @@ func (l *Line) Request(now Instant, direct bool) Request {
 // Asked records how long a request may run. The client gives it up at bound, and the server refuses it
 // after notAfter, in us of its clock; 0 is never.
 func (l *Line) Asked(bound Instant, notAfter int64) {
-	l.place.looseBefore = l.place.Loose
-	l.place.Loose.sent(bound, notAfter)
+	l.place.unansweredBefore = l.place.Unanswered
+	l.place.Unanswered.sent(bound, notAfter)
 }
 
 // Replied handles the result of a request. It returns false if the request is of a former owner: then
@@ -278,10 +278,10 @@ func (l *Line) Replied(now Instant, q Request, r Reply) (Move, bool) {
 	}
 	switch p := &l.place; {
 	case r.Answer == NoAnswer:
-	case q.Bound == p.Loose.Bound && p.Loose.Count == p.looseBefore.Count+1: // an undo need not wait for its time limit
-		p.Loose = p.looseBefore
+	case q.Bound == p.Unanswered.Bound && p.Unanswered.Count == p.unansweredBefore.Count+1: // an undo need not wait for its time limit
+		p.Unanswered = p.unansweredBefore
 	default:
-		p.Loose.answered()
+		p.Unanswered.answered()
 	}
 	return l.replied(now, q, r), true
 }
@@ -292,7 +292,7 @@ func (l *Line) RepliedLate(now Instant, q Request, r Reply) (m Move, taken bool)
 	if r.Answer != Granted || l.place.Owner != q.Owner || l.place.there || now >= q.Kind.Terms.Until(q.Sent) {
 		return Move{}, false
 	}
-	l.place.Loose.answered()
+	l.place.Unanswered.answered()
 	return l.replied(now, q, r), true
 }
 
@@ -334,7 +334,7 @@ func (l *Line) replied(now Instant, q Request, r Reply) Move {
 	case Trouble, NoAnswer, Unsent:
 		return l.park(now, l.pace.trouble())
 	default: // Rejected, Full
-		leaves := l.place.there || l.place.Loose.Count > 0 || !r.NoEffect
+		leaves := l.place.there || l.place.Unanswered.Count > 0 || !r.NoEffect
 		m := l.drop()
 		m.Drop, m.Fail = leaves, true
 		if !leaves {
@@ -377,7 +377,7 @@ func (l *Line) stands(q Request, r Reply) {
 	l.place.proof = max(l.place.proof, q.Sent)
 	l.place.heldAt, l.place.heldFence, l.place.there = r.Server, r.Fence, true
 	l.place.before = r.Before
-	if l.place.Loose.Count == 0 { // only a hand-off can bring the lock now
+	if l.place.Unanswered.Count == 0 { // only a hand-off can bring the lock now
 		l.place.longestTTL = q.Kind.Terms.HandOff().TTL
 	}
 	if l.place.Since == 0 {
@@ -467,7 +467,7 @@ func (l *Line) deliver(now Instant, kind Kind, lease Lease, g Grant) Move {
 		Lease: lease, Owner: l.place.Owner, Kind: kind, Slot: g.Slot,
 		fence: g.Fence, last: max(g.Fence, g.Last),
 		others: g.Others || l.place.wanted, isSubscribed: g.IsSubscribed,
-		began: now, Loose: l.place.Loose,
+		began: now, Unanswered: l.place.Unanswered,
 	}
 	l.place = Place{}
 	l.state = held

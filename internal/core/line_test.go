@@ -91,11 +91,11 @@ func (d *desk) want(got, want core.Move) {
 	}
 }
 
-// dropped checks that a place is given up, with these loose requests.
-func (d *desk) dropped(m core.Move, owner string, loose int) {
+// dropped checks that a place is given up, with these unanswered requests.
+func (d *desk) dropped(m core.Move, owner string, unanswered int) {
 	d.t.Helper()
-	if !m.Drop || m.Place.Owner != owner || m.Place.Loose.Count != loose || m.Ask || m.Serve != nil {
-		d.t.Errorf("move is %+v, want that %s is dropped with %d loose requests", m, owner, loose)
+	if !m.Drop || m.Place.Owner != owner || m.Place.Unanswered.Count != unanswered || m.Ask || m.Serve != nil {
+		d.t.Errorf("move is %+v, want that %s is dropped with %d unanswered requests", m, owner, unanswered)
 	}
 }
 
@@ -221,7 +221,7 @@ func TestGrantCountsFromSending(t *testing.T) {
 	w, q := d.open(at(100), kind)
 	h := d.win(at(900), q, w, block(7))
 	wantUntil(t, &h.Lease, at(1000))
-	if h.Owner != "o1" || h.Kind != kind || h.Fence() != 7 || h.Turns() != 0 || h.Loose != (core.Loose{}) || d.l.Len() != 0 {
+	if h.Owner != "o1" || h.Kind != kind || h.Fence() != 7 || h.Turns() != 0 || h.Unanswered != (core.Unanswered{}) || d.l.Len() != 0 {
 		t.Errorf("hold is %+v", h)
 	}
 }
@@ -342,8 +342,8 @@ func TestLeave(t *testing.T) {
 		if d.dropped(m, "o1", 1); !ok || !d.l.IsEmpty() {
 			t.Error("the last has not left")
 		}
-		if m.Place.Loose != (core.Loose{Count: 1, Bound: at(900), NotAfter: micros(at(900))}) {
-			t.Errorf("loose is %+v", m.Place.Loose)
+		if m.Place.Unanswered != (core.Unanswered{Count: 1, Bound: at(900), NotAfter: micros(at(900))}) {
+			t.Errorf("unanswered is %+v", m.Place.Unanswered)
 		}
 		if m, ok := d.l.Leave(b); ok || m != (core.Move{}) {
 			t.Errorf("it leaves twice: %+v", m)
@@ -487,7 +487,7 @@ func TestHandOffCountsFromProof(t *testing.T) {
 			}
 			h := d.l.Hold()
 			wantUntil(t, &h.Lease, tt.until)
-			if h.Fence() != 5 || h.Owner != "o1" || h.Loose.Count != 1 {
+			if h.Fence() != 5 || h.Owner != "o1" || h.Unanswered.Count != 1 {
 				t.Errorf("hold is %+v", h)
 			}
 		})
@@ -575,8 +575,8 @@ func TestHandOffWithAShortTTL(t *testing.T) {
 	d.park(kind)
 	d.l.Granted(at(100), "o1", block(5))
 	wantUntil(t, &d.l.Hold().Lease, at(900))
-	if d.l.Hold().Loose.Count != 0 {
-		t.Error("an answered request is loose")
+	if d.l.Hold().Unanswered.Count != 0 {
+		t.Error("an answered request is unanswered")
 	}
 }
 
@@ -592,8 +592,8 @@ func TestHandOffBesideAnAnswer(t *testing.T) {
 		}
 		h := d.l.Hold()
 		d.want(d.reply(at(302), q, r), core.Move{})
-		if want := map[bool]int{true: 1}[r.Answer == core.NoAnswer]; h.Loose.Count != want || d.l.Hold() != h || h.Fence() != 5 {
-			t.Errorf("after %d %d requests are loose, want %d", r.Answer, h.Loose.Count, want)
+		if want := map[bool]int{true: 1}[r.Answer == core.NoAnswer]; h.Unanswered.Count != want || d.l.Hold() != h || h.Fence() != 5 {
+			t.Errorf("after %d %d requests are unanswered, want %d", r.Answer, h.Unanswered.Count, want)
 		}
 		if m, ours := d.l.Granted(at(303), "o1", block(5)); !ours || m != (core.Move{}) {
 			t.Errorf("the message again: %+v, %t", m, ours)
@@ -721,8 +721,8 @@ func TestLoose(t *testing.T) {
 	d.reply(at(170), q, core.Reply{Answer: core.NoAnswer})
 	m, _ := d.l.Leave(w)
 	d.dropped(m, "o1", 2)
-	if m.Place.Loose != (core.Loose{Count: 2, Bound: at(1060), NotAfter: micros(at(1060))}) {
-		t.Errorf("loose is %+v", m.Place.Loose)
+	if m.Place.Unanswered != (core.Unanswered{Count: 2, Bound: at(1060), NotAfter: micros(at(1060))}) {
+		t.Errorf("unanswered is %+v", m.Place.Unanswered)
 	}
 }
 
@@ -739,8 +739,8 @@ func TestLooseWithoutNotAfter(t *testing.T) {
 			d.l.Resume()
 		}
 		m, _ := d.l.Leave(w)
-		if m.Place.Loose != (core.Loose{Count: 2, Bound: at(1000)}) {
-			t.Errorf("%v make %+v", notAfters, m.Place.Loose)
+		if m.Place.Unanswered != (core.Unanswered{Count: 2, Bound: at(1000)}) {
+			t.Errorf("%v make %+v", notAfters, m.Place.Unanswered)
 		}
 	}
 }
@@ -758,8 +758,8 @@ func TestLooseStaysLoose(t *testing.T) {
 	q = d.l.Request(at(2500), false)
 	d.l.Asked(q.Bound, 900)
 	m, _ := d.l.Leave(w)
-	if got := m.Place.Loose; got.Count != 2 || got.NotAfter != 3_000_000 {
-		t.Errorf("loose requests: %+v", got)
+	if got := m.Place.Unanswered; got.Count != 2 || got.NotAfter != 3_000_000 {
+		t.Errorf("unanswered requests: %+v", got)
 	}
 }
 

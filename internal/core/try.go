@@ -43,10 +43,10 @@ const (
 
 // A Try is one attempt to take a lock without waiting. Its owner is never used again.
 type Try struct {
-	terms Terms
-	until Instant // the attempt ends then at the latest
-	again int     // how often it has asked again at once
-	loose Loose
+	terms      Terms
+	until      Instant // the attempt ends then at the latest
+	again      int     // how often it has asked again at once
+	unanswered Unanswered
 }
 
 // maxAgain is how often a try asks again at once. tryLeast is how long a request must be without an answer before it
@@ -68,7 +68,7 @@ func NewTry(terms Terms, now, until Instant) Try {
 // Bound returns when a request that is sent now is given up. Each one gets more time than the one before, because
 // the network may be slow, and leaves time for another.
 func (t *Try) Bound(now Instant) Instant {
-	bound := now.Add(time.Duration(1+t.loose.Count) * RequestFirst)
+	bound := now.Add(time.Duration(1+t.unanswered.Count) * RequestFirst)
 	if t.until.Sub(bound) < tryLeast {
 		return t.until
 	}
@@ -81,20 +81,20 @@ func (t *Try) Until() Instant { return t.until }
 
 // Asked records a request. The server refuses it after notAfter, which is Until by the server's clock; 0 is never.
 func (t *Try) Asked(notAfter int64) {
-	t.loose.sent(t.until, notAfter)
-	t.loose.Only = t.loose.Count == 1
+	t.unanswered.sent(t.until, notAfter)
+	t.unanswered.Only = t.unanswered.Count == 1
 }
 
-// Loose returns the requests that may still run.
-func (t *Try) Loose() Loose { return t.loose }
+// Unanswered returns the requests that may still run.
+func (t *Try) Unanswered() Unanswered { return t.unanswered }
 
 // Replied handles the answer to a request that was sent at sent. If the attempt ends without the lock, undo
 // tells that its requests may have taken it, or may still take it, which has to be given back in the background.
 func (t *Try) Replied(now, sent Instant, r Reply) (do Do, undo bool) {
 	if r.Answer != NoAnswer {
-		t.loose.answered()
+		t.unanswered.answered()
 	}
-	undo = t.loose.Count > 0
+	undo = t.unanswered.Count > 0
 	switch {
 	case (r.Answer == NoAnswer || r.Answer == Unsent) && !r.Panicked && now.Sub(sent) >= tryLeast:
 		if t.until.Sub(now) >= tryLeast {

@@ -84,9 +84,9 @@ func TestTryRemembersUnansweredRequests(t *testing.T) {
 		try.Replied(at(500), 0, core.Reply{Answer: core.NoAnswer})
 		try.Asked(9)
 		do, undo := try.Replied(at(510), at(500), core.Reply{Answer: answer, NoEffect: true})
-		loose := core.Loose{Count: 1, Bound: at(900), NotAfter: 9}
-		if do != want || undo != (do == core.Fail) || try.Loose() != loose {
-			t.Errorf("answer %d: do %d, undo %t, loose %+v", answer, do, undo, try.Loose())
+		unanswered := core.Unanswered{Count: 1, Bound: at(900), NotAfter: 9}
+		if do != want || undo != (do == core.Fail) || try.Unanswered() != unanswered {
+			t.Errorf("answer %d: do %d, undo %t, unanswered %+v", answer, do, undo, try.Unanswered())
 		}
 	}
 }
