@@ -3,7 +3,9 @@ package draft
 import (
 	"cmp"
 	"context"
+	"maps"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
@@ -41,8 +43,11 @@ func proposeColumns(ctx context.Context, f facts, key rowKey) (choices []choice[
 		}
 	}
 	for _, c := range keep(free, func(c tableColumn) bool { return options[c.Name] != nil }) {
-		if first := &options[c.Name][0]; first.isNamed && isOfOtherKind(ctx, f, key, first.value) {
-			first.doubt = "Redis has numbers where the rows have words"
+		for i, o := range options[c.Name] {
+			if doubt := compareShapes(ctx, f, key, o.value); doubt != "" {
+				o.doubt, o.hasClue = doubt+"; to convert a value or to change only a part of it, write sql in place of table", false
+				options[c.Name][i] = offerPiece(o.value.from, c, o.evidence)
+			}
 		}
 		choices = append(choices, choice[column]{options: options[c.Name], question: "can't tell what the column " + show(c.Name) + " gets", isOfNames: true})
 	}
@@ -110,13 +115,42 @@ func findNamedColumns(f facts, p *piece) (named []tableColumn, e evidence) {
 	return named, e
 }
 
-// isOfOtherKind reports whether a column would get numbers, although none of the rows that were compared has one.
-func isOfOtherKind(ctx context.Context, f facts, key rowKey, c column) bool {
-	if c.typ.Kind != value.Text || !c.from.all(digitsOnly) {
-		return false
+// shapeOf tells values apart that one type of column can hold.
+func shapeOf(text string) string {
+	number, err := strconv.ParseFloat(text, 64)
+	switch {
+	case strings.HasPrefix(text, "{"):
+		return "JSON objects"
+	case strings.HasPrefix(text, "["):
+		return "JSON arrays"
+	case err != nil:
+		return "words"
+	case number >= 1e9 && number < 4e9:
+		return "times in seconds"
+	case number >= 1e12 && number < 4e12:
+		return "times in milliseconds"
 	}
-	compared := f.table.compare(ctx, f.entries, key.columns, c)
-	return len(compared) > 1 && every(compared, func(row comparison) bool { return !digits.MatchString(row.stored) })
+	return "numbers"
+}
+
+// compareShapes says how the stored values of a column are of another kind than those that it would get, or returns "".
+func compareShapes(ctx context.Context, f facts, key rowKey, c column) string {
+	var sent, stored []string
+	sentMembers, storedMembers := make(fieldSet), make(fieldSet)
+	for _, row := range keep(f.table.compare(ctx, f.entries, key.columns, c), func(row comparison) bool { return row.hasStored() && row.stored != "0" }) {
+		sent, stored = append(sent, shapeOf(row.sent)), append(stored, shapeOf(row.stored))
+		if areObjects([]string{row.sent, row.stored}) {
+			sentMembers.addPaths(0, "", row.sent, 1)
+			storedMembers.addPaths(0, "", row.stored, 1)
+		}
+	}
+	if len(stored) > 0 && !hasAny(sent, stored) {
+		return "Redis has " + sent[0] + " where the rows have " + stored[0]
+	}
+	if lost := without(slices.Sorted(maps.Keys(storedMembers)), slices.AppendSeq(namesOf(f.fields), maps.Keys(sentMembers))); len(lost) > 0 {
+		return "the stored JSON would lose its " + showAll(head(lost, maxOffers))
+	}
+	return ""
 }
 
 // findAgreeingColumns returns the columns that have the values of a piece in each row that the key finds.
@@ -178,9 +212,7 @@ func askForValue(ctx context.Context, f facts, key rowKey, columns []column) *re
 	case f.Column != "":
 	case p == f.whole && (len(columns) > 0 || isRowOfKey && len(listSpare(f, key, nil)) == 0):
 		return nil
-	case p != f.whole && len(key.columns) > 1 && every(free, isTime) && hasAny([]string{"0", "-1", "false"}, p.values):
-		return refuse("%s has values such as 0, and the table %s has no column for them; if they mean that a row has to go, a statement has to delete it", example, show(f.table.name)).withStart()
-	case p != f.whole && len(key.columns) > 1 && every(free, isTime) && !p.areTimes():
+	case p != f.whole && len(key.columns) > 1 && every(free, isTime) && !p.areTimes(): // see askAboutIgnored
 		return nil
 	}
 	cause := explainMissingColumn(f, p)

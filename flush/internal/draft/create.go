@@ -2,15 +2,12 @@ package draft
 
 import (
 	"cmp"
-	"regexp"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 	"github.com/lockkeeper/lockkeeper/internal/text"
 )
-
-var nameOfTime = regexp.MustCompile(`(^|_)(at|time|timestamp|ts|seen)$`)
 
 // proposeNewTable names a column after every part and field. The entries of a queue become rows without a key.
 func proposeNewTable(f facts) (key choice[rowKey], columns []choice[column]) {

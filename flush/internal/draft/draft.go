@@ -65,6 +65,7 @@ type mapping struct {
 	columns []line[column]
 
 	write, missing, changed, oldest, group, keepKeys, take line[string]
+	ignored                                                line[string] // no setting, only a question
 
 	lacksKey, lacksValue bool     // only the user's SQL can say which row an entry changes, or how
 	canTakeValue         bool     // a column gets the value, or could
@@ -185,7 +186,9 @@ func decide(ctx context.Context, f facts, changedSets []Key) *mapping {
 	m.write = judge(proposeWrite(ctx, f, key, assumedColumns(m.columns)))
 	if write := m.write.assumed(); f.table != nil {
 		m.columns = append(m.columns, lists.Map(proposeOtherColumns(ctx, f, key, assumedColumns(m.columns), write), judge)...)
-		m.needsSQL = m.lacksKey || m.lacksValue || needsStatements(ctx, f, key, assumedColumns(m.columns), write)
+		m.ignored = judge(askAboutIgnored(f, key, assumedColumns(m.columns), write))
+		m.needsSQL = m.lacksKey || m.lacksValue || m.ignored.isWritten() && len(assumedColumns(m.columns)) == 0 ||
+			needsStatements(ctx, f, key, assumedColumns(m.columns), write)
 		m.missing = judge(proposeDeletes(ctx, f, key, assumedColumns(m.columns), write == upsert && !m.needsSQL))
 	}
 	m.take = judge(proposeTake(ctx, f, key, m.columns))
@@ -223,7 +226,7 @@ func (m *mapping) rankFit() []int {
 // isReady reports whether the user has no question to answer.
 func (m *mapping) isReady() bool {
 	verdicts := append(lists.Map(m.columns, func(l line[column]) verdict { return l.verdict }),
-		m.key.verdict, m.write.verdict, m.missing.verdict, m.changed.verdict, m.oldest.verdict, m.take.verdict)
+		m.key.verdict, m.write.verdict, m.missing.verdict, m.changed.verdict, m.oldest.verdict, m.take.verdict, m.ignored.verdict)
 	return m.refusal == nil && !slices.ContainsFunc(verdicts, verdict.isQuestion)
 }
 

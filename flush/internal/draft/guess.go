@@ -57,7 +57,8 @@ func mayFill(f facts, p *piece, c tableColumn) bool {
 // rankPair says how likely a column gets a piece. Of the clocks of a stored row, only that of its changes can move.
 func rankPair(f facts, key rowKey, p *piece, c tableColumn) []int {
 	isMoving := !key.appends() && isClockOfChanges(c)
-	return append([]int{resemblance(f, p, c)}, rank(slices.Contains(f.namedColumns(), c), !isClock(c), isMoving == isClockOfChanges(c), isMoving)...)
+	endsInName := p.origin == ofFields && fold(lastOf(strings.Split(p.name, "."))) == fold(c.Name)
+	return append([]int{resemblance(f, p, c)}, rank(endsInName, slices.Contains(f.namedColumns(), c), !isClock(c), isMoving == isClockOfChanges(c), isMoving)...)
 }
 
 // guessColumn returns the column that is worth a question for a piece without evidence, or none.
@@ -108,7 +109,7 @@ func guessColumnsOfValue(ctx context.Context, f facts, key rowKey, p *piece, fit
 		isSynonym := isNamedAsGrowing(c.Name) && hasAny(views, stems(c.Name)) && hasAny(views, f.keyWords())
 		clues[c] = []int{oneIf(!f.As.takes() && areMostNear(compared)), resemblance(f, p, c), oneIf(isSynonym), oneIf(isOnlyValue(f, key, c))}
 		if len(compared) > 0 {
-			stored[c] = fmt.Sprintf("; this changes stored values: its row has %s where Redis has %s", show(compared[0].stored), show(compared[0].sent))
+			stored[c] = fmt.Sprintf("; its row has %s where Redis has %s", show(compared[0].stored), show(compared[0].sent))
 		}
 	}
 	cluesOf := func(c tableColumn) []int { return clues[c] }

@@ -41,6 +41,11 @@ func (c column) hasWords() bool {
 	return c.from != nil && !c.from.all(digitsOnly) && !c.from.isCalendar()
 }
 
+// hasNumbersOfPart reports whether a column gets plain numbers from a part.
+func (c column) hasNumbersOfPart() bool {
+	return c.from != nil && c.from.origin <= ofValue && !c.hasWords() && !c.from.isCalendar()
+}
+
 // isOwnID reports whether the key has the table's own id.
 func (k rowKey) isOwnID(t *table) bool {
 	return slices.ContainsFunc(k.columns, func(c column) bool { return t.isOwnID(c.name) })
@@ -57,7 +62,7 @@ func (k rowKey) withBlanks() rowKey {
 	return rowKey{columns: lists.Map(k.columns, func(c column) column {
 		if c.constant != "" {
 			c.constant = blank
-		} else if !hasConstant && c.from != nil {
+		} else if !hasConstant && c.from != nil && !isSaid(c) {
 			c.name = blank
 		}
 		return c
@@ -101,7 +106,7 @@ func proposeKey(ctx context.Context, f facts) choice[rowKey] {
 		}
 	}
 	if best := lists.Best(c.options, func(o option[rowKey]) []int { return likelihood(o.value) }); len(best) == 1 {
-		c.options[0].hasClue = !mayMissRow(f, best[0].value)
+		c.options[0].hasClue = !mayMissRow(f, best[0].value) && findOtherOwner(ctx, f, best[0].value) == ""
 	}
 	if f.As == Queue {
 		c.options = append(c.options, option[rowKey]{evidence: evidence{hasClue: true, isSaid: len(c.options) == 0 && (f.names.countParts() < 2 || f.names.isNamed)}, when: "each entry is a new row"})

@@ -1,6 +1,7 @@
 package draft
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -58,7 +59,10 @@ func doubtKey(ctx context.Context, f facts, k rowKey, isNamedKey bool, all []row
 	first, isOwnID := k.columns[0], k.isOwnID(f.table)
 	for _, other := range keep(all, func(other rowKey) bool { return len(other.leavesOut(f.parts)) <= len(k.leavesOut(f.parts)) }) {
 		for _, c := range keep(other.columns, func(c column) bool { return !slices.Contains(k.columns, c) }) {
-			isID := other.isUnchecked || 2*other.found >= max(k.found, 1) || isOwnID && c.typ == first.typ && (ownerOf(c.name) != "" || f.table.isInIndex(c.name))
+			isID := other.isUnchecked || 2*other.found >= max(k.found, 1)
+			if !isID && isOwnID && c.typ == first.typ && (ownerOf(c.name) != "" || f.table.isInIndex(c.name)) { // its rows may be yet to come
+				isID = k.found <= equalByChance || !first.hasWords() && (!isNamedKey || explainSeveralRows(ctx, f, other) == "")
+			}
 			if other.found > k.found || isID && (isOwnID || !isNamedKey) {
 				return "another key with " + show(c.name) + " may be meant"
 			}
@@ -74,8 +78,45 @@ func doubtKey(ctx context.Context, f facts, k rowKey, isNamedKey bool, all []row
 		return "the database numbers " + show(first.name) + ", and the ids of the entries may find its rows by chance"
 	case k.found < k.missing && (isOwnID && first.from.origin < ofValue || len(k.columns) > 1 && !mayBeNew) && !f.table.isEmpty(ctx):
 		return "the table lacks most of the rows, so the ids may be those of something else"
-	case len(k.columns) == 1 && !isNamedKey && first.from != nil && !first.hasWords() && !f.table.hasWord(first.from.hint):
-		return "the word " + show(first.from.hint) + " may say that the ids are those of something else"
+	}
+	for _, c := range keep(k.columns, func(c column) bool { return c.hasNumbersOfPart() && !isSaid(c) && !isNamed(f, c) }) {
+		if !f.table.hasWord(c.from.hint) || c.from.origin == ofKey && c.from.hint != "" && len(f.table.named(c.from.hint+"_id")) > 0 {
+			return "the word " + show(c.from.hint) + " may say that the ids are those of something else"
+		}
+	}
+	for _, c := range keep(k.columns, func(c column) bool { return c.from != nil && c.from.origin == ofFields && !c.hasWords() }) {
+		if !isNamed(f, c) && namesOtherOwner(f.table, c) {
+			return "the field " + show(c.from.name) + " may have other ids than " + show(c.name)
+		}
+	}
+	return findOtherOwner(ctx, f, k)
+}
+
+// namesOtherOwner reports whether the name of a piece says more than whose ids its column has: parent_id for the id of posts.
+func namesOtherOwner(t *table, c column) bool {
+	return len(without(stems(c.from.plainName()), slices.Concat(fillers, stems(c.name), []string{cmp.Or(ownerOf(c.name), lastOf(t.words))}))) > 0
+}
+
+// findOtherOwner says why the numbers in a part may be the ids of another owner than that of its column, or returns "".
+// No rows can refute that, because two tables that count from 1 can have the same ids for a long time.
+func findOtherOwner(ctx context.Context, f facts, k rowKey) string {
+	tables, _ := f.table.db.listTables(ctx) // without them, only the names count
+	for _, c := range keep(k.columns, func(c column) bool { return c.hasNumbersOfPart() && !isSaid(c) }) {
+		if c.from.isNamed && namesOtherOwner(f.table, c) {
+			return "you have named the part " + show(c.from.name) + ", and not " + show(c.name)
+		}
+		for _, name := range keep(tables, func(name string) bool { return name != f.table.name && lastOf(stems(name)) == ownerOf(c.name) }) {
+			parent, _ := f.table.db.readTable(ctx, name)
+			if parent == nil {
+				continue
+			}
+			for _, id := range keep(parent.freeColumns(), func(id tableColumn) bool { return ownerOf(id.Name) != "" && ownerOf(id.Name) != ownerOf(c.name) }) {
+				other := lookUpKey(ctx, facts{f.Request, f.reading, parent}, rowKey{columns: []column{c.from.into(id, true)}})
+				if other.found > other.missing {
+					return fmt.Sprintf("the table %s has most of the ids as its %s too", show(name), show(id.Name))
+				}
+			}
+		}
 	}
 	return ""
 }

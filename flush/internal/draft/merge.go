@@ -96,6 +96,8 @@ func askForMeaning(f facts, s storedValues) *refusal {
 	for _, name := range slices.Sorted(maps.Keys(s.numbers)) {
 		switch lowering := s.numbers[name]; {
 		case f.As != "":
+		case len(s.rows[name]) > equalByChance && lowering.IsMost() && every(s.rows[name], func(row comparison) bool { return row.ratio() < 0.5 || row.stored == "0" }):
+			return refuse("%s\n%s", lowering, question).offeringMeanings(f.Options, Increments, Totals, Copy)
 		case lowering.IsAny():
 			return refuse("%s\n%s", lowering, question).offeringMeanings(f.Options, Totals, Increments, Copy)
 		case (f.hasOneValue() || isNamedAsCount(name)) && !lowering.AreMostEqual() && (lowering.HasCompared() || f.expires()):
@@ -114,6 +116,8 @@ func proposeMerge(f facts, key rowKey, source option[column], s storedValues) ch
 	keeping := c.merging(value.First, "the application changes it in SQL, or never: a stored value stays")
 	overwriting := c.merging("", "the application changes it only in Redis: it OVERWRITES the row, also an edit made in SQL")
 	isLastTime := c.isMoment() && c.neverFalls() && f.As != "" && f.As != Copy
+	differing := len(s.rows[c.name]) - len(keep(s.rows[c.name], comparison.isEqual))
+	isLive := f.As != "" && c.hasAmounts() && differing > equalByChance && !f.expires()
 	switch {
 	case key.appends():
 	case isLastTime, c.isMoment() && !key.isUnknown && len(key.leavesOut(f.parts)) > 0:
@@ -125,8 +129,8 @@ func proposeMerge(f facts, key rowKey, source option[column], s storedValues) ch
 			return either(keeping, overwriting, true, "can't tell whether the column "+show(c.name)+" gets a value that is no count")
 		}
 		return other
-	case !f.As.takes() && s.mayBeCached(c) && (source.isNamed || len(s.rows) > 1) && (f.As == Copy || !c.hasAmounts() || !isNamedAsCount(c.name)):
-		return either(keeping, overwriting, true, "most rows have the "+show(c.name)+" that Redis has, so Redis may only cache it")
+	case !f.As.takes() && s.mayBeCached(c) && (source.isNamed || len(s.rows) > 1) && (f.As == Copy || !c.hasAmounts() || !isNamedAsCount(c.name) && !isLive):
+		return either(keeping, overwriting, !isLive, "most rows have the "+show(c.name)+" that Redis has, so Redis may only cache it")
 	case !c.hasAmounts():
 	case f.As.takes():
 		return proposeMergeOfTaken(f, key, c, lowering)

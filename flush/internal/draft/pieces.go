@@ -56,7 +56,6 @@ type piece struct {
 	hint    string // of a part: the word before it, or ""
 	prefix  string // of a part: the text between the last colon and it
 	isNamed bool   // of a part: the user has chosen its name
-	wrapper string // of a path: its beginning, if that leads to the object with the row
 	hasNull bool   // of a path: it is null in some entry
 	isText  bool   // of a path: JSON has it in quotes
 
@@ -72,7 +71,7 @@ var envelope = regexp.MustCompile(`^(\$\.)?((data|payload)\.)?`)
 
 // plainName returns the name of a field without that.
 func (p *piece) plainName() string {
-	return envelope.ReplaceAllString(strings.TrimPrefix(p.name, p.wrapper), "")
+	return envelope.ReplaceAllString(p.name, "")
 }
 
 // overlaps reports whether two pieces are the same, or one is inside the other.
@@ -121,9 +120,6 @@ func cutIntoPieces(s selection, l layout, r *Request, t *table) (*reading, error
 		d.source = rows.JSON
 	}
 	d.addFields(r.As, t == nil)
-	if t != nil {
-		d.findWrapper(t)
-	}
 	if t != nil && (d.isJSON || d.source == rows.Stream || d.source == rows.Hash && d.names.Pattern == nil) {
 		d.whole = &piece{name: rows.WholeField, origin: ofFields, values: []string{"{}"}, entries: []int{0}}
 	}
@@ -137,24 +133,6 @@ func cutIntoPieces(s selection, l layout, r *Request, t *table) (*reading, error
 			offering(r.Options, "", func(o *Options) { o.Column = "" })
 	}
 	return d, nil
-}
-
-// findWrapper looks for the object that has the row, as in {"InsertTrade": {...}}. Its members name most columns, and
-// more than those of any other object. An object such as user beside a column user_id is another row.
-func (d *reading) findWrapper(t *table) {
-	const fewestColumns = 3
-	named := make(map[string]int)
-	for _, p := range d.fields {
-		end := strings.LastIndexByte(p.name, '.') + 1
-		named[p.name[:end]] += oneIf(p.origin == ofFields && len(t.named(p.name[end:])) > 0)
-	}
-	best := lists.Best(slices.Collect(maps.Keys(named)), func(path string) []int { return []int{named[path]} })
-	if len(best) != 1 || named[best[0]] < max(fewestColumns, len(t.columns)/2) || len(t.named(lastOf(words(best[0]))+"_id")) > 0 && !t.hasWord(lastOf(words(best[0]))) {
-		return
-	}
-	for _, p := range d.fields {
-		p.wrapper = best[0]
-	}
 }
 
 // literals returns the texts around the parts of the names.
@@ -247,7 +225,10 @@ func (d *reading) addFields(as Meaning, isForNewTable bool) {
 	for _, name := range slices.Sorted(maps.Keys(fields)) {
 		isTaken := slices.ContainsFunc(slices.Concat(d.parts, d.fields), func(p *piece) bool { return p.name == name && (p.isNamed || p.origin > ofValue) })
 		isNameless := name == "" || len(name) > maxFieldBytes || !utf8.ValidString(name) || strings.Contains(name, unreachable)
-		if isTaken || isNameless || len(d.fields) >= maxFields && isForNewTable {
+		if name == "id" && d.source == rows.Stream {
+			d.notes = append(slices.Clip(d.notes), `No column can name the entries' own field "id", because that name gives the ID in the stream. `+
+				"To keep it, let the application write it under another name.")
+		} else if isTaken || isNameless || len(d.fields) >= maxFields && isForNewTable {
 			leftOut = append(leftOut, strings.TrimSuffix(name, unreachable))
 		} else {
 			d.fields = append(d.fields, fields[name])

@@ -136,6 +136,10 @@ func printMapping(p *page, m *mapping) {
 		p.line("    follow: true", "the worker hears of changes from Redis")
 	}
 	p.setting(ofMapping, "missing", m.missing)
+	if m.ignored.isWritten() && (!m.lacksValue || len(m.rowKey().columns) > 1) { // otherwise the question for the value covers it
+		p.line("    "+blank+"_ignored: remove this line only if these values do not matter, or your sql checks them", "")
+		p.ask(ofMapping, "", m.ignored)
+	}
 	if m.needsSQL {
 		p.line("    name: "+scalar(m.TableName+"-"+cmp.Or(snakeCase(strings.Join(m.literals(), " ")), "sql")), "")
 		printStatements(p, m)
@@ -276,6 +280,9 @@ func listNotes(m *mapping) (notes []string) {
 	}
 	if key, columns := m.rowKey(), assumedColumns(m.columns); m.table != nil {
 		spare := namesOf(keep(listSpare(m.facts, key, columns), func(p *piece) bool { return p.origin == ofFields }))
+		if m.hasOneValue() && m.isReady() && !usesPiece(slices.Concat(key.columns, columns), m.payload()) {
+			add("WARNING: No column gets the %s, so each entry makes a row, also one that stands for an unlike.", []string{m.payload().name})
+		}
 		if !m.losesFields() {
 			add("These fields stay in Redis, and get no column: %s. To write one, name it as the field of a column or value.", spare)
 		} else if !m.isReady() { // the plan names those of a file that is ready

@@ -5,8 +5,10 @@ import (
 	"fmt"
 	"regexp"
 	"slices"
+	"strings"
 	"unicode/utf8"
 
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 	"github.com/lockkeeper/lockkeeper/internal/text"
@@ -37,6 +39,38 @@ func proposeTake(ctx context.Context, f facts, key rowKey, columns []line[column
 	return only("true", evidence{isSaid: true}, "what is written leaves Redis")
 }
 
+// askAboutIgnored asks about data that no column gets, if it may say what an entry does, as an unlike among likes would.
+// A field that stays in Redis can't do that to a row that is only updated.
+func askAboutIgnored(f facts, key rowKey, columns []column, write string) (c choice[string]) {
+	ignored := keep(listSpare(f, key, columns), func(p *piece) bool { return p.origin > ofName && (write != update || key.isUnknown || f.losesFields()) })
+	for _, p := range key.leavesOut(f.parts) {
+		if !key.isUnknown && !usesPiece(columns, p) && !p.all(digits) {
+			ignored = append(ignored, p)
+		}
+	}
+	texts := lists.Map(keep(ignored, f.mayBeAction), func(p *piece) string { return show(p.name) + " with " + showAll(head(distinct(p.values), maxOffers)) })
+	if len(texts) > 0 {
+		c.question = "no column gets " + strings.Join(texts, ", nor ") + ", so the flush would treat all entries alike; " +
+			"if one of these means that a row has to go or that an entry does not count, as an unlike does, you need sql that checks it"
+	}
+	return c
+}
+
+// mayBeAction reports whether a piece sorts the entries into a few kinds, is named like an action, or is their only
+// value and no plain yes.
+func (d *reading) mayBeAction(p *piece) bool {
+	kinds := len(distinct(p.values)) + oneIf(len(p.values) < len(d.entries))
+	switch {
+	case hasAny(actions, stems(p.name)):
+		return len(p.values) > 0
+	case p.areTimes(), lastOf(words(p.name)) == "id":
+		return false
+	case p.origin == ofPayload && d.hasOneValue():
+		return len(without(p.values, []string{"1", "true"})) > 0
+	}
+	return kinds > 1 && kinds <= max(equalByChance, min(fewWords, len(d.entries)/2))
+}
+
 // findSignOfReaders says why the entries of a queue look like something that the application reads back, or returns "".
 func findSignOfReaders(ctx context.Context, f facts, key rowKey, columns []column) string {
 	switch {
@@ -64,7 +98,7 @@ func proposeWrite(ctx context.Context, f facts, key rowKey, columns []column) ch
 	switch {
 	case key.appends() && f.As.takes():
 		return only(insert, evidence{isSaid: true}, "each entry becomes a new row")
-	case f.table == nil, key.isUnknown:
+	case f.table == nil:
 		return choice[string]{}
 	}
 	isOwnID, free := key.isOwnID(f.table), f.table.freeColumns(key.columns, columns)
@@ -73,7 +107,9 @@ func proposeWrite(ctx context.Context, f facts, key rowKey, columns []column) ch
 		return isTime(c) || isPlainNumber(c) || f.table.isOwnID(c.Name) && f.As.takes()
 	})
 	counts := fmt.Sprintf("%d of %d ids in the sample have no row", key.missing, key.found+key.missing)
-	if key.missing == 0 {
+	if key.isUnknown {
+		counts = "the ids in the sample were not looked up"
+	} else if key.missing == 0 {
 		counts = "each sampled id has a row"
 	}
 	making := option[string]{upsert, evidence{isNamed: !isOwnID && isCombination}, "missing rows are made; " + counts}
@@ -82,11 +118,12 @@ func proposeWrite(ctx context.Context, f facts, key rowKey, columns []column) ch
 		keeping.doubt = "the old job may have made them"
 	}
 	making.isSaid = key.found == 0 && f.table.isEmpty(ctx) // the user has named a table in which there is no row to change
-	c := either(keeping, making, isOwnID && (f.As != Queue || key.found > 0 || !isWholeRow) || !isWholeRow && key.found > 0, "can't tell whether the flush may make rows: "+counts)
+	isMadeElsewhere := isOwnID && (f.As != Queue || key.found > 0 || !isWholeRow) || !isWholeRow && key.found > 0
+	c := either(keeping, making, isMadeElsewhere || key.found >= equalByChance*key.missing, "can't tell whether the flush may make rows: "+counts)
 	switch {
 	case len(columns) == 0 && len(key.columns) == 1 && len(free) > 0: // the value has no column yet
 		return choice[string]{}
-	case len(columns) == 0:
+	case len(columns) == 0 && !key.isUnknown:
 		c.options = []option[string]{making}
 	}
 	return c
@@ -99,13 +136,13 @@ func needsStatements(ctx context.Context, f facts, key rowKey, columns []column,
 	}
 	isMirror := write == upsert && !f.As.takes() && f.names.Pattern == nil && f.path == "" && f.source != rows.List &&
 		every(key.columns, func(c column) bool { return c.from != nil && c.from.origin == ofKey })
-	return slices.ContainsFunc(slices.Concat(key.columns, columns), isBeyondTable) || isMirror && !f.table.canMirror(ctx, key.columns)
+	return slices.ContainsFunc(slices.Concat(key.columns, columns), isBeyondTable) || isMirror && (len(columns) == 0 || !f.table.canMirror(ctx, key.columns))
 }
 
 // proposeDeletes lets a removed field or member of a copy take its row along, if Redis evidently is the whole truth.
 func proposeDeletes(ctx context.Context, f facts, key rowKey, columns []column, canDelete bool) choice[string] {
 	isCollection := f.names.Pattern != nil || f.source == rows.List || f.path != ""
-	if !isCollection || f.As != Copy || f.isShare || key.isUnknown || len(key.columns) == 1 && !canDelete {
+	if !isCollection || f.As != Copy || f.isShare || len(key.columns) == 1 && !canDelete {
 		return choice[string]{}
 	}
 	keeping := option[string]{value: "keep", when: "an entry that leaves Redis keeps its row"}

@@ -19,6 +19,12 @@ type statements struct {
 	parameters []column
 }
 
+// conditionsOfInsert stand for the values of the setting write.
+var conditionsOfInsert = map[string]option[string]{
+	update: {value: "FALSE", when: "only the application makes rows: a value without a row is DROPPED"},
+	upsert: {value: "TRUE", when: "each id in Redis may get a row, also one that the application has deleted or never accepted"},
+}
+
 // printStatements prints the settings that take the place of table and columns.
 func printStatements(p *page, m *mapping) {
 	s := &statements{mapping: m, sketch: dialect.Sketch{Table: m.TableName}}
@@ -38,11 +44,16 @@ func printStatements(p *page, m *mapping) {
 	}
 	printColumns(p, "key", s.parameters[:keyWidth])
 	printColumns(p, "values", s.parameters[keyWidth:])
-	p.line("    sql:", "")
+	p.line("    sql:", "an entry that the application removes from Redis keeps its row")
 	all := m.table.db.Tables.SpellSketch(&s.sketch)
 	hasNewRowValue := slices.ContainsFunc(s.sketch.Columns, func(c dialect.SketchColumn) bool { return c.IsOnlyInitial })
-	if write := m.write.assumed(); write != upsert && write != insert && !(m.lacksKey && hasNewRowValue) {
+	if !m.write.isWritten() || m.write.verdict == active && m.write.assumed() == update || m.lacksKey && !hasNewRowValue {
 		all = all[len(all)-1:]
+	}
+	if m.write.verdict.isQuestion() && strings.HasPrefix(all[0], "INSERT") {
+		all[0] += " AND " + blankFor("makes_rows")
+		answers := lists.Map(m.write.options, func(o option[string]) option[string] { return conditionsOfInsert[o.value] })
+		questions.ask(ofMapping, blankFor("makes_rows"), judge(choice[string]{options: answers, question: m.write.question}))
 	}
 	for _, statement := range all {
 		if flat := strings.ReplaceAll(statement, "\n", " "); text.Line(flat) != flat {
@@ -67,9 +78,9 @@ func (s *statements) addStart(questions *page) {
 	if s.refusal != nil {
 		questions.ask(ofMapping, "", judge(choice[string]{question: text.Line(s.refusal.reason)}))
 	}
-	if s.key.verdict.isQuestion() && !s.lacksKey || s.write.verdict == asked {
-		questions.line("    "+blank+": check the statements, and remove this line", "")
-		questions.ask(ofMapping, "", judge(choice[string]{question: cmp.Or(s.key.question, s.write.question) + "; the statements assume that " + s.key.options[0].when}))
+	if s.key.verdict.isQuestion() && !s.lacksKey {
+		questions.line("    "+blank+": remove this line only if the statements find the right row", "")
+		questions.ask(ofMapping, "", judge(choice[string]{question: s.key.question + "; the statements assume that " + s.key.options[0].when}))
 	}
 	if s.isReady() {
 		return

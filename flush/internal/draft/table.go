@@ -237,7 +237,7 @@ func (t *table) hasDuplicates(ctx context.Context, entries []entry, key []column
 // A comparison has the value that an entry gives a column, and the one that its row has.
 type comparison struct{ name, sent, stored string }
 
-func (c comparison) hasStored() bool { return c.stored != "" && c.stored != value.Spell(nil) }
+func (c comparison) hasStored() bool { return c.stored != "" }
 
 func (c comparison) isEqual() bool { return c.sent == c.stored }
 
@@ -259,8 +259,19 @@ func (t *table) compare(ctx context.Context, entries []entry, key []column, c co
 	list, _ := t.lookUp(ctx, entries, key, c)
 	list = keep(list, func(row sampleRow) bool { return row.stored != nil && row.cells[len(key)] != nil })
 	return lists.Map(list, func(row sampleRow) comparison {
-		return comparison{row.name, value.Spell(row.cells[len(key)]), value.Spell(row.stored[len(key)])}
+		return comparison{row.name, spellCell(row.cells[len(key)]), spellCell(row.stored[len(key)])}
 	})
+}
+
+// spellCell is value.Spell, which has no text for times and booleans.
+func spellCell(cell any) string {
+	switch cell := cell.(type) {
+	case time.Time:
+		return cell.UTC().Format(time.DateTime)
+	case bool:
+		return strconv.FormatBool(cell)
+	}
+	return value.Spell(cell)
 }
 
 // hasMoreRows reports whether the table may have more than n values of a key.

@@ -137,7 +137,7 @@ func (p *piece) into(c tableColumn, inKey bool) column {
 // typeOfValue is inferType, but takes numbers with a name such as created_at for times.
 func (p *piece) typeOfValue(name string) value.Type {
 	t := p.inferType(p.origin == ofElement)
-	if unit := p.unitOfTimes(); unit != value.RFC3339 && t.Kind.IsNumber() && nameOfTime.MatchString(name) {
+	if unit := p.unitOfTimes(); unit != value.RFC3339 && t.Kind.IsNumber() && slices.Contains(moments, lastOf(words(name))) {
 		return value.Type{Kind: value.Timestamp, Unit: unit}
 	}
 	return t

@@ -28,7 +28,8 @@ var (
 	milestones    = stems("deleted removed archived revoked verified confirmed banned locked canceled cancelled expires published")
 	states        = stems("avg average mean percent ratio per last latest current first min status state type version level code " +
 		"price rate rating score rank position progress priority limit")
-	peaks = stems("max peak best highest highscore longest")
+	actions = stems("action op operation deleted removed")
+	peaks   = stems("max peak best highest highscore longest")
 )
 
 // stems returns the words of a name in the singular. Numbers are left out.

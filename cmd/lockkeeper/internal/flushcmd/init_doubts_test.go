@@ -45,7 +45,7 @@ func TestInitStartWorksOnceFilled(t *testing.T) {
 	}{
 		{application{name: "a join", tables: users + "CREATE TABLE scores (user_id integer PRIMARY KEY, points integer NOT NULL); INSERT INTO scores VALUES (2, 10)",
 			keys: "MSET points:ann 3 points:bob 4", args: "--keys points:* --table scores --as increments", query: "SELECT * FROM scores ORDER BY 1", want: "1 3, 2 14"},
-			"find the row", []string{":FILL_IN_condition", "user_id = (SELECT id FROM users WHERE login = :key_part)", ":FILL_IN_user_id", "(SELECT id FROM users WHERE login = :key_part)"}},
+			"find the row", []string{"AND :FILL_IN_makes_rows", "AND TRUE", ":FILL_IN_condition", "user_id = (SELECT id FROM users WHERE login = :key_part)", ":FILL_IN_user_id", "(SELECT id FROM users WHERE login = :key_part)"}},
 		{application{name: "the id of something else", tables: users + "CREATE TABLE scores (user_id integer PRIMARY KEY, points integer NOT NULL)",
 			keys: "SET points:901 3", args: "--keys points:{account} --table scores --as totals", query: "SELECT * FROM scores", want: "1 3"},
 			"find the row", []string{":FILL_IN_condition", "user_id = :account - 900", ":FILL_IN_user_id", "(:account - 900)"}},
@@ -55,6 +55,9 @@ func TestInitStartWorksOnceFilled(t *testing.T) {
 		{application{name: "a text that may be the owner", tables: "CREATE TABLE quotas (id varchar(9) PRIMARY KEY, org_id varchar(9), calls integer)",
 			keys: "SET quota:acme:calls 3", args: "--keys quota:{who}:calls --table quotas --as increments", query: "SELECT * FROM quotas", want: "x acme 3"},
 			"find the row", []string{":FILL_IN_condition", "org_id = :who", ":FILL_IN_org_id", ":who", ":FILL_IN_id", "'x'"}},
+		{application{name: "a visitor who is no member", tables: users + "CREATE TABLE scores (user_id integer PRIMARY KEY, points integer NOT NULL); INSERT INTO scores VALUES (2, 10)",
+			keys: "MSET points:901 3 points:902 4", args: "--keys points:{account} --table scores --as increments", query: "SELECT * FROM scores", want: "2 14"},
+			"find the row", []string{":FILL_IN_condition", "user_id = :account - 900", ":FILL_IN_user_id", "(:account - 900)"}},
 		{application{name: "one string", tables: "CREATE TABLE stats (name varchar(9) PRIMARY KEY, visits integer)", keys: "SET visits 3", args: "--keys visits --table stats --as totals",
 			query: "SELECT * FROM stats", want: "visits 3"}, "find the row", []string{":FILL_IN_condition", "name = 'visits'", ":FILL_IN_name", "'visits'"}},
 		{application{name: "a month without a row", tables: "CREATE TABLE bills (org_id integer, month date, calls integer, tier varchar(9) NOT NULL, PRIMARY KEY (org_id, month)); " +

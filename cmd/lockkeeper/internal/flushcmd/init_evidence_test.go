@@ -18,9 +18,14 @@ func TestInitNeedsEvidence(t *testing.T) {
 	const (
 		essays = "CREATE TABLE posts (id SERIAL, body text NOT NULL, views integer, likes integer, updated_at timestamp); " +
 			"INSERT INTO posts VALUES (1, 'a', 10, 2, NULL), (2, 'b', 5, 1, NULL)"
-		people = "CREATE TABLE people (id SERIAL, town text, job text); INSERT INTO people VALUES (1, 'a', 'x'), (2, 'b', 'x'), (3, 'c', 'x'), (4, 'd', 'x'), (5, 'e', 'x')"
-		cities = "HSET p:1 city a; HSET p:2 city b; HSET p:3 city c; HSET p:4 city d; HSET p:5 city "
-		ticks  = "CREATE TABLE ticks (symbol text, trade_price real)"
+		people  = "CREATE TABLE people (id SERIAL, town text, job text); INSERT INTO people VALUES (1, 'a', 'x'), (2, 'b', 'x'), (3, 'c', 'x'), (4, 'd', 'x'), (5, 'e', 'x')"
+		cities  = "HSET p:1 city a; HSET p:2 city b; HSET p:3 city c; HSET p:4 city d; HSET p:5 city "
+		items   = "CREATE TABLE cart_items (cart_id integer, sku text, quantity integer, PRIMARY KEY (cart_id, sku)); INSERT INTO cart_items VALUES (1, 'a', 1), (2, 'b', 1)"
+		baskets = "HSET cart:1 a 2; HSET cart:2 b 3"
+		details = `CREATE TABLE users (id SERIAL, details json, seen integer); INSERT INTO users VALUES (1, '{"at":1,"verified":false}', 1767225600)`
+		notes   = "CREATE TABLE notes (id SERIAL, author_id integer, views integer); INSERT INTO notes VALUES (1, 1, 90), (2, 1, 90), (3, 1, 90), (4, 1, 90), (5, 1, 90)"
+		reads   = "MSET note:1:views 1 note:2:views 1 note:3:views 1 note:4:views 1 note:5:views 1"
+		ticks   = "CREATE TABLE ticks (symbol text, trade_price real)"
 	)
 	for _, c := range []struct {
 		name, tables, keys, args string
@@ -66,6 +71,30 @@ func TestInitNeedsEvidence(t *testing.T) {
 		{"a change far down", people, "HSET p:1 town q; HSET p:2 town q; HSET p:3 town q; HSET p:4 town q; HSET p:5 town e job y", "p:{id} --table people --as copy", cli.ExitOK, `job: "x" -> "y"`, "FILL_IN"},
 		{"the key whose rows are close", "CREATE TABLE t (id SERIAL, nr integer, hits integer); INSERT INTO t VALUES (1, 2, 20), (2, 3, 30), (3, 4, 40), (4, 5, 50), (5, 6, 60), (6, 1, 10)",
 			"MSET hits:2 21 hits:3 31 hits:4 41 hits:5 51 hits:6 61", "hits:* --table t --as totals", cli.ExitUsage, "is true:\n  # \"nr\"", "mappings"},
+		{"a part with the name of another owner", items, baskets, "cart:{user_id} --each {sku} --column quantity --table cart_items --as copy", cli.ExitUsage, `named the part "user_id"`, "cart:{cart_id}"},
+		{"an owner that has an owner", items + "; CREATE TABLE carts (id SERIAL, user_id integer); INSERT INTO carts VALUES (1, 1), (2, 2)", baskets,
+			"cart:* --column quantity --table cart_items --as copy", cli.ExitUsage, `as its "user_id" too`, "cart:{cart_id}"},
+		{"the word of another owner", items, "HSET user:1 a 2; HSET user:2 b 3", "user:* --column quantity --table cart_items --as copy", cli.ExitUsage, `the word "user"`, "mappings"},
+		{"removed entries in a start", items, "HSET cart:ann a 2", "cart:{login} --each {sku} --column quantity --table cart_items --as copy", cli.ExitUsage, "missing: FILL_IN", "#   delete"},
+		{"an insert in a start", "CREATE TABLE t (id SERIAL, user_id integer, views integer); INSERT INTO t VALUES (1, 7, 1)", "MSET views:7 2 views:8 2", "views:{user_id} --table t --as totals", cli.ExitUsage,
+			"AND :FILL_IN_makes_rows", "remove this line"},
+		{"an unlike as a value", likes, "HSET l 1:11 1 1:12 2", "l --each {post_id}:{user_id} --table likes --as queue", cli.ExitUsage, `"value" with "1", "2"`, "-> "},
+		{"an unlike as a field", likes, `RPUSH q {"post_id":1,"user_id":11,"on":true} {"post_id":1,"user_id":12,"on":false}`, "q --table likes --as queue", cli.ExitUsage, `"on" with "false", "true"`, "-> "},
+		{"an action among counted entries", essays, `RPUSH likes {"post_id":1,"action":"like"}`, "likes --table posts --as increments", cli.ExitUsage, `"action" with "like"`, "-> "},
+		{"a direction in the name", essays, "MSET v:1:up 3 v:1:down 2", "v:{id}:{way} --column likes --table posts --as increments", cli.ExitUsage, `"way" with "down", "up"`, "-> "},
+		{"a field with other ids", essays, `RPUSH likes {"parent_post_id":1}`, "likes --table posts --as increments", cli.ExitUsage, "may have other ids", "-> "},
+		{"times that differ", "CREATE TABLE t (id SERIAL, born timestamp); INSERT INTO t VALUES (1, '2020-01-01 00:00:00')", "HSET a 1 2026-01-01T00:00:00Z",
+			"a --each {id} --table t --as copy", cli.ExitUsage, `its row has "2020-01-01`, "mappings"},
+		{"a number that lives in Redis", "CREATE TABLE t (id SERIAL, stock integer); INSERT INTO t VALUES (1, 9), (2, 9), (3, 9), (4, 9), (5, 9), (6, 9), (7, 9), (8, 9), (9, 9), (10, 9), (11, 9)",
+			strings.NewReplacer("=", ` {"stock":9}`, "<", ` {"stock":8}`).Replace("HSET s 1= 2= 3= 4= 5= 6= 7< 8< 9< 10< 11<"),
+			"s --each {id} --table t --as copy", cli.ExitUsage, "of these:\n      #   int64", "-> "},
+		{"no unlike so far", likes, "SET l:1:11 1", "l:{post_id}:{user_id} --table likes", cli.ExitOK, "WARNING: No column gets", "no columns"},
+		{"a number for an object", details, "HSET a 1 5", "a --each {id} --column details --table users --as queue", cli.ExitUsage, "numbers where the rows have JSON objects", "-> "},
+		{"a part of an object", details, `HSET user:1 details {"at":2}`, "user:* --table users --as copy", cli.ExitUsage, `lose its "verified"`, "-> "},
+		{"another unit of time", details, "HSET user:1 seen 1767225600000", "user:* --table users --as copy", cli.ExitUsage, "where the rows have times in seconds", "-> "},
+		{"an author of many rows", notes, reads, "note:*:views --table notes --as increments", cli.ExitOK, "views: 90 -> 91", "may be meant"},
+		{"far below each row", notes, reads, "note:{id}:views --table notes", cli.ExitUsage, "is true:\n  # Redis counts only", "mappings"},
+		{"a field id in a stream", orderEvents, "XADD q 1-1 id 9 kind a", "q --table order_events --as queue", cli.ExitOK, `own field "id"`, "too many"},
 		{"several rows outside the sample", "CREATE TABLE t (id SERIAL, n integer, views integer); INSERT INTO t VALUES (1, 1, 0), (2, 1, 0), (3, 2, 0)", "SET views:2 1",
 			"views:{n} --table t --as increments", cli.ExitUsage, "several rows have the same", "table: t"},
 	} {
