@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/internal/testcost"
 )
 
 // distantReplicas is a server whose replicas confirm each write at once.
@@ -23,6 +24,7 @@ func (s distantReplicas) EvalWait(ctx context.Context, src string, keys, args []
 
 // More calls come than the slots can serve, so the first one of the line is always about to give up.
 func TestSlotsStayBusyUnderOverload(t *testing.T) {
+	testcost.Bulk(t)
 	type options = []lockkeeper.Option
 	for kindName, kind := range map[string]struct {
 		slots  int

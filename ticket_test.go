@@ -47,7 +47,7 @@ func TestTicketWorksOnce(t *testing.T) {
 		var first *lockkeeper.Lease
 		err := lockOf(producer).Do(ctx, func(ctx context.Context, lease *lockkeeper.Lease) (err error) {
 			first = lease.Of("orders")
-			ticket, err = lease.Pass(ctx, time.Hour)
+			ticket, err = lease.Pass(ctx, 5*time.Minute)
 			wantErr(t, context.Cause(ctx), lockkeeper.ErrNotHeld)
 			return err
 		})
@@ -56,7 +56,7 @@ func TestTicketWorksOnce(t *testing.T) {
 		}
 		closes(t, producer)
 		waiter := linesUp(ctx, lockOf(s.client(t)))
-		time.Sleep(59 * time.Minute)
+		time.Sleep(5*time.Minute - 5*time.Second)
 		consumer, w := s.process(t)
 		lease, err := consumer.Adopt(ctx, ticket+"\n")
 		if err != nil {

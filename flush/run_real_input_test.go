@@ -15,6 +15,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
+	"github.com/lockkeeper/lockkeeper/internal/testcost"
 )
 
 // somePackages is how many packages of the list are used, and filedPackages of how many also the files.
@@ -100,6 +101,7 @@ func debianMappings() []flush.Mapping {
 // TestRealInput: several writers write this machine's packages and their files, and then all of them update
 // and delete at the same time.
 func TestRealInput(t *testing.T) {
+	testcost.Bulk(t)
 	t.Parallel()
 	list := flushtest.SampleIfShort(debianPackages(t))
 	flushtest.OnEachDatabase(t, func(t *testing.T, w *flushtest.World) {

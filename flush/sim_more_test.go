@@ -7,6 +7,7 @@ import (
 	"testing/synctest"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
+	"github.com/lockkeeper/lockkeeper/internal/testcost"
 )
 
 // Schedules with other settings than those of TestSimulation.
@@ -99,6 +100,7 @@ func TestSimulationOfLongStream(t *testing.T) {
 // If too many keys of a mapping can't be written, the mapping is paused instead of parking them all. When
 // the values are right, everything is written.
 func TestSimulationOfWrongMapping(t *testing.T) {
+	testcost.Bulk(t)
 	t.Parallel()
 	bubbles(t, 50, func(w *world) {
 		w.truths, w.byKey = nil, make(map[string]*truth)

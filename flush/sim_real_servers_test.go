@@ -230,6 +230,7 @@ func simulate(t *testing.T, w *flushtest.World, runs int, plant func(*simulation
 }
 
 func TestSimulation(t *testing.T) {
+	testcost.Bulk(t)
 	t.Parallel()
 	flushtest.OnEachRedisAndDatabase(t, func(t *testing.T, w *flushtest.World) {
 		runs := 4

@@ -647,19 +647,12 @@ func fromEnv(name string, otherwise int) int {
 // TestSimulation runs as many schedules as LOCKKEEPER_SIM_SCHEDULES says, from the seed
 // LOCKKEEPER_SIM_SEED on. A schedule that fails reports its seed and its events.
 func TestSimulation(t *testing.T) {
-	t.Parallel()
-	simulateMirrors(t, fromEnv("LOCKKEEPER_SIM_SCHEDULES", 100))
-}
-
-// TestSimulationOfManySchedules runs enough schedules for each kind of fault to occur.
-func TestSimulationOfManySchedules(t *testing.T) {
 	testcost.Bulk(t)
 	t.Parallel()
-	simulateMirrors(t, 1000)
-}
-
-func simulateMirrors(t *testing.T, n int) {
-	seed := fromEnv("LOCKKEEPER_SIM_SEED", 1)
+	n, seed := fromEnv("LOCKKEEPER_SIM_SCHEDULES", 1000), fromEnv("LOCKKEEPER_SIM_SEED", 1)
+	if testing.Short() {
+		n /= 10
+	}
 	seen := make(census)
 	if w := simulate(t, newWorld, uint64(seed), n, "", seen); w != nil {
 		t.Fatalf("%s", w)

@@ -13,6 +13,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/flush"
+	"github.com/lockkeeper/lockkeeper/internal/testcost"
 )
 
 var update = flag.Bool("update", false, "write the golden files")
@@ -143,6 +144,7 @@ func testBad(t *testing.T, folder string, some int, parse func(data []byte, name
 // No file takes much more time and memory than others of its size. A parser that needs the square of it
 // would need gigabytes here.
 func TestLargeAndDeep(t *testing.T) {
+	testcost.Bulk(t)
 	const size = 64 << 10
 	repeat := func(before, part string) string { return before + strings.Repeat(part, size/len(part)) }
 	for name, text := range map[string]string{

@@ -11,12 +11,14 @@ import (
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
 	"github.com/lockkeeper/lockkeeper/internal/redistest"
 	"github.com/lockkeeper/lockkeeper/internal/storetest"
+	"github.com/lockkeeper/lockkeeper/internal/testcost"
 )
 
 func onSQLite(t *testing.T) storetest.Place { return storetest.NewPlace(t, storetest.Installed()[0]) }
 
 // Each command that a refusal prints is run for a fresh copy of the application. want has the rows after each.
 func TestInitAdviceWorks(t *testing.T) {
+	testcost.Bulk(t)
 	t.Parallel()
 	const pairs = "CREATE TABLE likes (user_id integer, post_id integer, PRIMARY KEY (user_id, post_id))"
 	answers := map[string][]string{ // where nothing points to one name, so that the user has to write it

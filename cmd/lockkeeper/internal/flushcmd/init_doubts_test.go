@@ -7,6 +7,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
 	"github.com/lockkeeper/lockkeeper/internal/storetest"
+	"github.com/lockkeeper/lockkeeper/internal/testcost"
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
 
@@ -37,6 +38,7 @@ func (u *newUser) fillBlanks(args, says string, replacements ...string) string {
 }
 
 func TestInitStartWorksOnceFilled(t *testing.T) {
+	testcost.Bulk(t)
 	t.Parallel()
 	for _, c := range []struct {
 		application

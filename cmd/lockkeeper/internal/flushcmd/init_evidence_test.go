@@ -8,12 +8,14 @@ import (
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
 	"github.com/lockkeeper/lockkeeper/internal/storetest"
+	"github.com/lockkeeper/lockkeeper/internal/testcost"
 )
 
 const counters = "CREATE TABLE counters (id SERIAL, owner_type varchar(9) NOT NULL, owner_id integer NOT NULL, views integer NOT NULL); " +
 	"INSERT INTO counters VALUES (1, 'User', 1, 100), (2, 'User', 2, 20)"
 
 func TestInitNeedsEvidence(t *testing.T) {
+	testcost.Bulk(t)
 	t.Parallel()
 	const (
 		essays = "CREATE TABLE posts (id SERIAL, body text NOT NULL, views integer, likes integer, updated_at timestamp); " +

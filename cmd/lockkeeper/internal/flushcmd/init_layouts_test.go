@@ -318,12 +318,10 @@ func onEachDatabase(t *testing.T, test func(t *testing.T, p storetest.Place)) {
 }
 
 func TestInitFindsTheJob(t *testing.T) {
+	testcost.Bulk(t)
 	t.Parallel()
-	for i, app := range applications {
+	for _, app := range applications {
 		t.Run(app.name, func(t *testing.T) {
-			if i%4 != 0 {
-				testcost.Long(t, "three of four layouts")
-			}
 			t.Parallel()
 			onEachDatabase(t, func(t *testing.T, p storetest.Place) {
 				u := app.install(t, p)

@@ -74,13 +74,11 @@ func (b *bystander) add(u *newUser, p storetest.Place) {
 // No file writes to a column for which it has no evidence, be it ready or filled with the first options. The user here
 // takes the first command that names none of the added columns.
 func TestInitLeavesOtherColumnsAlone(t *testing.T) {
+	testcost.Bulk(t)
 	t.Parallel()
 	for i, app := range applications {
 		for seed := range uint64(3) {
 			t.Run(fmt.Sprint(app.name, "/seed ", seed), func(t *testing.T) {
-				if seed > 0 || i%4 != 3 {
-					testcost.Long(t, "most layouts and seeds")
-				}
 				t.Parallel()
 				kinds := storetest.Installed()
 				p := storetest.NewPlace(t, kinds[int(seed)%len(kinds)])

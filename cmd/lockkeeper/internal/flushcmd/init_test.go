@@ -70,7 +70,7 @@ func TestInitFillsAnExistingTable(t *testing.T) {
 }
 
 func TestInitCreatesTables(t *testing.T) {
-	testcost.Long(t, "init with every source")
+	testcost.Bulk(t)
 	t.Parallel()
 	const hostile = "a\"b\n    take: true # ${HOME} \u2028\t{x}"
 	for _, c := range []struct {

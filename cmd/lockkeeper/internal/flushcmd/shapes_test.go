@@ -30,6 +30,7 @@ func TestShapes(t *testing.T) {
 }
 
 func TestExamples(t *testing.T) {
+	testcost.Bulk(t)
 	t.Parallel()
 	files, err := filepath.Glob("../../../../examples/flush/*.yaml")
 	if err != nil || len(files) < 6 {
