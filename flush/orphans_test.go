@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"net/url"
 	"strings"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -63,7 +62,7 @@ func TestOrphansDoNotHoldUpAQueue(t *testing.T) {
 			cfg.Batch = 500 // on a busy machine, the worker would choose smaller transactions
 			cfg.Trace.Transaction = func(flush.TransactionTrace) { transactions++ }
 		}))
-		w.PassOf(s)
+		firstPass := w.PassOf(s)
 		w.WantRows("SELECT post, n FROM event ORDER BY n", "1 2;- 3")
 		if status := w.ReadStatus(); transactions > 1000 || status.Parked > 0 {
 			t.Errorf("%d transactions have parked %d entries", transactions, status.Parked)
@@ -71,19 +70,15 @@ func TestOrphansDoNotHoldUpAQueue(t *testing.T) {
 		if w.Place.Kind != sqlfence.SQLite && testing.Short() {
 			return
 		}
-		w.Exec("INSERT INTO post VALUES (100)")
-		var attempts atomic.Int64
-		w.StartWorker("next", w.Sink, func(cfg *flush.Config) { cfg.Trace.Transaction = func(flush.TransactionTrace) { attempts.Add(1) } })
-		// Retries get a quarter of the time, which can mean minutes on a busy machine. So only their number has a limit.
-		for seen := int64(0); w.ReadStatus().Busy > 0 && seen < 30_000; seen = attempts.Load() {
-			w.AwaitStatus("the retries go on", func(s flush.Status) bool { return s.Busy == 0 || attempts.Load() > seen })
-			time.Sleep(200 * time.Millisecond)
+		// On a busy machine, the pass takes so long that it drops the first orphans itself. The last one still waits.
+		toDrop := 2999 - firstPass.Dropped
+		w.Exec("INSERT INTO post VALUES (3099)")
+		w.StartWorker("next", w.Sink, nil)
+		awaitDropped(w, toDrop)
+		if dropped := w.ReadStatus().Members[0].Total.Dropped; dropped != toDrop {
+			t.Errorf("the worker has counted %d dropped entries, want %d", dropped, toDrop)
 		}
-		awaitDropped(w, 2999)
-		if dropped := w.ReadStatus().Members[0].Total.Dropped; dropped != 2999 {
-			t.Errorf("the worker has counted %d dropped entries", dropped)
-		}
-		w.WantRows("SELECT post, n FROM event ORDER BY n", "100 1;1 2;- 3")
+		w.WantRows("SELECT post, n FROM event ORDER BY n", "3099 1;1 2;- 3")
 		w.WantRows("SELECT count(*) FROM lockkeeper_parked", "0")
 	}, lateEvents())
 }

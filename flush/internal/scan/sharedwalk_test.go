@@ -208,8 +208,9 @@ func TestPausedBacklogHoldsUpNoOtherMapping(t *testing.T) {
 	w.Must(e.Resume(t.Context(), "a"))
 	w.AwaitScans()
 	w.WantRows("SELECT count(*), sum(n) FROM a", fmt.Sprint(keys, " ", keys))
-	if walks := counter.reset().walks; walks != 5 {
-		t.Errorf("%d walks, want one for each look, one for the large mapping, and one for the drain of each mapping", walks)
+	// Whether the worker can join the scans that are due after the pause depends on when each request reaches it.
+	if walks := counter.reset().walks; walks < 4 || walks > 6 {
+		t.Errorf("%d walks, want one for each look, one for the large mapping, and up to three after the pause", walks)
 	}
 }
 
