@@ -49,38 +49,51 @@ func awaitDropped(w *flushtest.World, want int) {
 func TestOrphansDoNotHoldUpAQueue(t *testing.T) {
 	testcost.Bulk(t)
 	t.Parallel()
+	flushtest.OnEachDatabase(t, func(t *testing.T, w *flushtest.World) { takeOrphans(w, 3000) }, lateEvents())
+}
+
+// Retries get a quarter of the time, so a database server on a busy machine would need minutes for thousands.
+func TestNextWorkerDropsOrphans(t *testing.T) {
+	testcost.Bulk(t)
+	t.Parallel()
 	flushtest.OnEachDatabase(t, func(t *testing.T, w *flushtest.World) {
-		createChildren(w, "event (post bigint, n bigint")
-		w.DoInTransaction(func(p redis.Pipeliner) {
-			for i := range 3000 {
-				p.RPush(t.Context(), "events", fmt.Sprintf(`{"post":%d,"n":1}`, 100+i))
-			}
-			p.RPush(t.Context(), "events", `{"post":1,"n":2}`, `{"n":3}`)
-		})
-		transactions := 0
-		s := w.Begin(w.NewEngine(w.Conn, func(cfg *flush.Config) {
-			cfg.Batch = 500 // on a busy machine, the worker would choose smaller transactions
-			cfg.Trace.Transaction = func(flush.TransactionTrace) { transactions++ }
-		}))
-		firstPass := w.PassOf(s)
-		w.WantRows("SELECT post, n FROM event ORDER BY n", "1 2;- 3")
-		if status := w.ReadStatus(); transactions > 1000 || status.Parked > 0 {
-			t.Errorf("%d transactions have parked %d entries", transactions, status.Parked)
+		orphans := 100
+		if w.Place.Kind == sqlfence.SQLite {
+			orphans = 3000
 		}
-		if w.Place.Kind != sqlfence.SQLite && testing.Short() {
-			return
-		}
-		// On a busy machine, the pass takes so long that it drops the first orphans itself. The last one still waits.
-		toDrop := 2999 - firstPass.Dropped
-		w.Exec("INSERT INTO post VALUES (3099)")
+		takeOrphans(w, orphans)
+		w.Exec("INSERT INTO post VALUES (100)")
 		w.StartWorker("next", w.Sink, nil)
-		awaitDropped(w, toDrop)
-		if dropped := w.ReadStatus().Members[0].Total.Dropped; dropped != toDrop {
-			t.Errorf("the worker has counted %d dropped entries, want %d", dropped, toDrop)
+		for step := 0; step < orphans; step += 200 { // each step has its own time limit
+			w.AwaitStatus("the drops go on", func(s flush.Status) bool { return len(s.Members) > 0 && s.Members[0].Total.Dropped > step })
 		}
-		w.WantRows("SELECT post, n FROM event ORDER BY n", "3099 1;1 2;- 3")
+		awaitDropped(w, orphans-1)
+		if dropped := w.ReadStatus().Members[0].Total.Dropped; dropped != orphans-1 {
+			t.Errorf("the worker has counted %d dropped entries", dropped)
+		}
+		w.WantRows("SELECT post, n FROM event ORDER BY n", "100 1;1 2;- 3")
 		w.WantRows("SELECT count(*) FROM lockkeeper_parked", "0")
 	}, lateEvents())
+}
+
+// takeOrphans queues entries for the missing posts from 100 on, and then two good ones, which one pass has to write.
+func takeOrphans(w *flushtest.World, orphans int) {
+	createChildren(w, "event (post bigint, n bigint")
+	w.DoInTransaction(func(p redis.Pipeliner) {
+		for i := range orphans {
+			p.RPush(w.T.Context(), "events", fmt.Sprintf(`{"post":%d,"n":1}`, 100+i))
+		}
+		p.RPush(w.T.Context(), "events", `{"post":1,"n":2}`, `{"n":3}`)
+	})
+	transactions := 0
+	w.PassOf(w.Begin(w.NewEngine(w.Conn, func(cfg *flush.Config) {
+		cfg.Batch = 500 // on a busy machine, the worker would choose smaller transactions
+		cfg.Trace.Transaction = func(flush.TransactionTrace) { transactions++ }
+	})))
+	w.WantRows("SELECT post, n FROM event ORDER BY n", "1 2;- 3")
+	if status := w.ReadStatus(); transactions > 1000 || status.Parked > 0 {
+		w.T.Errorf("%d transactions have parked %d entries", transactions, status.Parked)
+	}
 }
 
 // No lookup can tell whether an earlier row of the same transaction is the parent.
