@@ -263,7 +263,7 @@ func (t *table) compare(ctx context.Context, entries []entry, key []column, c co
 	})
 }
 
-// spellCell is value.Spell, which has no text for times and booleans.
+// spellCell returns the text of a cell. It adds times and booleans to the types that value.Spell knows.
 func spellCell(cell any) string {
 	switch cell := cell.(type) {
 	case time.Time:
