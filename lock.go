@@ -2,7 +2,6 @@ package lockkeeper
 
 import (
 	"crypto/rand"
-	"strings"
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/internal/core"
@@ -115,31 +114,6 @@ func (l *Lock) setSharing(s sharing) {
 		l.sharing, l.batchers = s, &l.c.batchers.sharer
 		l.keys = l.keys.ForSharer()
 	}
-}
-
-// keysOf returns the keys of a name, all in one cluster slot: the lock, its fence
-// counter, its line, and the places there.
-func keysOf(prefix, name string) (keys lockproto.Keys, err error) {
-	key := prefix + name
-	switch {
-	case name == "":
-		return keys, invalidf("empty name")
-	case len(key) > maxNameBytes:
-		return keys, invalidf("name of %d bytes with its prefix: at most %d", len(key), maxNameBytes)
-	case core.IsDerived(key):
-		return keys, invalidf("name %q: names that end in %s, %s or %s are reserved", name, core.FenceSuffix, core.LineSuffix, core.PlacesSuffix)
-	case strings.ContainsAny(key, "{}") && core.HashTag(key) == "":
-		return keys, invalidf("name %q: braces must form a hash tag, as in \"{user:7}:cart\"", name)
-	case isTag(key):
-		return keys, invalidf("name %q: a key that is a hash tag and nothing else would share its line with the key %q", name, key[1:len(key)-1])
-	}
-	return lockproto.KeysOf(key), nil
-}
-
-// isTag reports whether the key is a hash tag and nothing else. Its derived keys would be those of the
-// name between the braces. A prefix without braces rules that out.
-func isTag(key string) bool {
-	return key[0] == '{' && strings.IndexByte(key, '}') == len(key)-1
 }
 
 // key returns the lock's key on the server: the prefix and the name.

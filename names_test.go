@@ -3,8 +3,11 @@ package lockkeeper_test
 import (
 	"context"
 	"errors"
+	"regexp"
+	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/lockkeepertest"
@@ -124,3 +127,96 @@ func first[T any](seq func(func(T, error) bool)) error {
 	}
 	return errors.New("nothing was yielded")
 }
+
+// A Redis Cluster hashes the part of a key between the first { and the next }. If that is empty or
+// missing, it hashes the whole key.
+func hashed(key string) string {
+	if open := strings.IndexByte(key, '{'); open >= 0 {
+		if length := strings.IndexByte(key[open+1:], '}'); length > 0 {
+			return key[open+1 : open+1+length]
+		}
+	}
+	return key
+}
+
+// keysFor returns the keys in the acquire request for a name, or nil if the name is refused.
+func keysFor(t *testing.T, prefix, name string) []string {
+	t.Helper()
+	wire := newServer().wire()
+	var keys []string
+	wire.breaks(func(_ context.Context, c call, run func() (any, error)) (any, error) {
+		keys = c.Keys
+		return run()
+	})
+	c := newClient(t, wire, lockkeeper.Config{Prefix: prefix})
+	lease, err := c.Mutex(name).Try(t.Context())
+	if err != nil {
+		wantErr(t, err, lockkeeper.ErrInvalid)
+		return nil
+	}
+	mustRelease(t, lease)
+	return keys
+}
+
+// FuzzNames: a name is refused, or its keys are in one slot, Inspect and List find it under the same
+// name, and no other name has any of its keys.
+func FuzzNames(f *testing.F) {
+	for _, names := range [][2]string{
+		{"orders", "order"}, {"{user:7}:cart", "user:7"}, {"a}b{c}", "c"}, {"x", "{x}"}, {"{}", "{}x"}, {"x:lk-fence", "x"},
+		{"{x}:lk-line", "x"}, {"a*?[b]\\", "a*"}, {"\x00\xff", "\xff"}, {"a/b", "a\x00b"}, {"{a}{b}", "{b}{a}"}, {strings.Repeat("n", 502), "n"},
+	} {
+		for i := range prefixes {
+			f.Add(i, names[0], names[1])
+		}
+	}
+	f.Fuzz(func(t *testing.T, prefix int, a, b string) {
+		synctest.Test(t, func(t *testing.T) {
+			prefix := prefixes[(prefix%len(prefixes)+len(prefixes))%len(prefixes)]
+			keys := keysFor(t, prefix, a)
+			if keys == nil {
+				return
+			}
+			for _, key := range keys {
+				if hashed(key) != hashed(keys[0]) {
+					t.Errorf("%q of %q is hashed by %q, the lock by %q", key, a, hashed(key), hashed(keys[0]))
+				}
+			}
+			for _, key := range keysFor(t, prefix, b) {
+				if a != b && slices.Contains(keys, key) {
+					t.Errorf("%q and %q both have the key %q", a, b, key)
+				}
+			}
+			isFound(t, prefix, a)
+		})
+	})
+}
+
+var prefixes = []string{"", lockkeeper.NoPrefix, "{app}:", "a{b}", "x*[y", "lockkeeper:wake:"}
+
+// isFound checks that Inspect and List find a held lock by its name.
+func isFound(t *testing.T, prefix, name string) {
+	t.Helper()
+	s := newServer()
+	s.Set("something else", "x", 0)
+	c := newClient(t, s.wire(), lockkeeper.Config{Prefix: prefix})
+	lease := mustTry(t, c.Mutex(name))
+	state, err := c.Inspect(t.Context(), name)
+	if err != nil || state.Name != name || !state.Held || state.Holder.Owner != lease.Owner() || state.Holder.Fence != lease.Fence() {
+		t.Errorf("%q is inspected as %+v, %v", name, state, err)
+	}
+	var listed []string
+	for state, err := range c.List(t.Context(), "*") {
+		if err != nil {
+			t.Fatal(err)
+		}
+		if state.Name != "something else" { // without a prefix, this key is a lock of another program
+			listed = append(listed, state.Name)
+		}
+	}
+	if !slices.Equal(listed, []string{name}) {
+		t.Errorf("%q is listed as %q", name, listed)
+	}
+}
+
+// broken are the values that Break(5) may delete: those that the scripts can have written.
+var broken = regexp.MustCompile(`(?s)^lk1:[^:]+:5:[1-9][0-9]*:`)

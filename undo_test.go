@@ -2,13 +2,10 @@ package lockkeeper_test
 
 import (
 	"context"
-	"fmt"
 	"log/slog"
 	"net"
 	"runtime"
 	"strings"
-	"sync"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -179,54 +176,6 @@ func TestUndoEndsLongBeforeALongTTL(t *testing.T) {
 			if n := w.sent("") - before; n > 0 {
 				t.Errorf("%d requests in the fourth minute", n)
 			}
-		}
-	})
-}
-
-// counted is a fault that also notes how many requests it has at a time.
-func counted(f fault, peak *atomic.Int32) fault {
-	var now atomic.Int32
-	return func(ctx context.Context, c call, run func() (any, error)) (any, error) {
-		peak.Store(max(peak.Load(), now.Add(1)))
-		defer now.Add(-1)
-		return f(ctx, c, run)
-	}
-}
-
-// tryMany asks for n free locks at once, and waits for the calls.
-func tryMany(c *lockkeeper.Client, n int) {
-	ctx, cancel := context.WithTimeout(context.Background(), 100*ms)
-	defer cancel()
-	var calls sync.WaitGroup
-	for i := range n {
-		calls.Go(func() { _, _ = c.Mutex(fmt.Sprint("order:", i)).Try(ctx) })
-	}
-	calls.Wait()
-}
-
-func TestUndosAskOneAtATimeAndCatchUp(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		s := newServer()
-		w := s.wire()
-		c := newClient(t, w, lockkeeper.Config{})
-		mustRelease(t, mustTry(t, c.Mutex("first")))
-		w.breaks(func(ctx context.Context, c call, run func() (any, error)) (any, error) {
-			if c.Script == "acquire" {
-				return losesReplies(ctx, c, run)
-			}
-			return hangs(ctx, c, run)
-		})
-		before := w.sent("release")
-		tryMany(c, 300)
-		time.Sleep(3 * time.Second)
-		if n := w.sent("release") - before; n > 3 {
-			t.Errorf("%d undos were sent in 3 s of silence", n)
-		}
-		wantKey(t, s, "lockkeeper:order:7", true)
-		w.breaks(nil)
-		time.Sleep(time.Second)
-		for i := range 300 {
-			wantKey(t, s, fmt.Sprint("lockkeeper:order:", i), false)
 		}
 	})
 }

@@ -7,69 +7,6 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/core"
 )
 
-func wantBack(t *testing.T, got core.GiveBack, do core.Back, until core.Instant) {
-	t.Helper()
-	if got.Do != do || got.Until != until {
-		t.Errorf("got %d until %s, want %d until %s", got.Do, time.Duration(got.Until), do, time.Duration(until))
-	}
-}
-
-func TestReleaseAnswers(t *testing.T) {
-	r := core.NewRelease(at(5000))
-	wantBack(t, r.Start(at(100)), core.Send, at(1100))
-	wantBack(t, r.Done(true), core.Freed, 0)
-
-	r = core.NewRelease(at(5000))
-	r.Start(at(100))
-	wantBack(t, r.Done(false), core.NotOur, 0)
-}
-
-// If a retry finds that the owner does not have the lock, the request without an answer has released it.
-func TestReleaseIsIdempotentAfterUnsure(t *testing.T) {
-	r := core.NewRelease(at(5000))
-	r.Start(0)
-	wantBack(t, r.Failed(at(10), false), core.Sleep, at(35))
-	wantBack(t, r.Resume(at(35)), core.Send, at(1035))
-	wantBack(t, r.Failed(at(40), true), core.Sleep, at(90)) // LOADING does not remove the doubt
-	wantBack(t, r.Done(false), core.Freed, 0)
-}
-
-// After proof that the server did nothing, there is no doubt.
-func TestReleaseAfterErrorWithoutEffect(t *testing.T) {
-	r := core.NewRelease(at(5000))
-	r.Start(0)
-	wantBack(t, r.Failed(at(10), true), core.Sleep, at(35))
-	r.Resume(at(35))
-	wantBack(t, r.Done(false), core.NotOur, 0)
-}
-
-func TestReleaseIsCappedByBelief(t *testing.T) {
-	r := core.NewRelease(at(700))
-	wantBack(t, r.Start(0), core.Send, at(700))
-	var tries int
-	now := at(0)
-	for {
-		tries++
-		s := r.Failed(now, false)
-		if s.Do == core.Leave {
-			break
-		}
-		if s.Do != core.Sleep || s.Until <= now || s.Until >= at(700) {
-			t.Fatalf("after %s: %+v", time.Duration(now), s)
-		}
-		now = s.Until
-		if s := r.Resume(now); s.Do != core.Send || s.Until != at(700) {
-			t.Fatalf("at %s: %+v", time.Duration(now), s)
-		}
-	}
-	if tries != 5 { // at 0, 25, 75, 175, 375; the next would be at 775
-		t.Errorf("%d tries, want 5", tries)
-	}
-	late := core.NewRelease(at(10))
-	late.Start(at(20))
-	wantBack(t, late.Failed(at(20), false), core.Leave, 0)
-}
-
 // unanswered returns lost requests that may run until notAfter. The client gave up the last of them at 1 s.
 func unanswered(count int, notAfter int64) core.Unanswered {
 	return core.Unanswered{Count: count, Bound: at(1000), NotAfter: notAfter}

@@ -46,16 +46,6 @@ func NewEviction(policy, maxmemory string) Eviction {
 	return e
 }
 
-// ParseInfo returns the fields of a reply to INFO.
-func ParseInfo(info string) map[string]string {
-	fields := make(map[string]string)
-	for line := range strings.Lines(info) {
-		name, value, _ := strings.Cut(strings.TrimSpace(line), ":")
-		fields[name] = value
-	}
-	return fields
-}
-
 // ParseEviction reads the reply of INFO memory, and those of INFO stats and commandstats if they follow.
 func ParseEviction(info string) Eviction {
 	fields := ParseInfo(info)

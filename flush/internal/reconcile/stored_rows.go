@@ -9,34 +9,10 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
-	"github.com/lockkeeper/lockkeeper/flush/internal/guard"
-	"github.com/lockkeeper/lockkeeper/flush/internal/job"
 	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
-	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
-	"github.com/lockkeeper/lockkeeper/flush/internal/sink"
-	"github.com/lockkeeper/lockkeeper/flush/internal/source"
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
-
-// A Reconciler looks at both sides of one job.
-type Reconciler struct {
-	Job   *job.Job
-	Guard *guard.Guard
-	Sink  *sink.SQL
-}
-
-// Database returns what the guard asks the reconciler's database.
-func (rc *Reconciler) Database() guard.Database {
-	return guard.Database{Identity: rc.Sink.Fence.Identity, Current: rc.Sink.Current, Store: rc.Sink}
-}
-
-// A Progress is a flush.Progress.
-type Progress struct {
-	Table string
-	Done  int
-	Share float64
-}
 
 // eachStored calls f for each row with what a table of the mapping has for it. It holds the values of one batch at a
 // time, or of one key if that has more.
@@ -63,12 +39,6 @@ func (rc *Reconciler) eachStored(ctx context.Context, t *dialect.Table, list []b
 	}
 	return nil
 }
-
-// maxPageKeys and maxPageBytes limit the rows that are held at a time, unless one key has more.
-const (
-	maxPageKeys  = 2000
-	maxPageBytes = 1 << 20
-)
 
 // maxStoredBytes limits one read. A batch can be somewhat larger than batch.MaxBytes.
 const maxStoredBytes = 2 * batch.MaxBytes
@@ -160,46 +130,6 @@ func withoutUnsetValues(t *dialect.Table, row []any) []any {
 		}
 	}
 	return row
-}
-
-// eachParentPage calls f with the parent keys of a mapping's table, some at a time.
-func (rc *Reconciler) eachParentPage(ctx context.Context, r *route.Route, f func(parents [][]any) error) error {
-	for after := []any(nil); ; {
-		parents, err := rc.Sink.Tables.Keys(ctx, rc.Sink.DB, r.Table, after, source.MaxKeys)
-		if err != nil {
-			return fmt.Errorf("flush: table %s: %w", r.Name, err)
-		}
-		if len(parents) == 0 {
-			return nil
-		}
-		after = parents[len(parents)-1]
-		if err := f(parents); err != nil {
-			return err
-		}
-	}
-}
-
-// eachRowPage calls f with all rows of a mapping's table, some keys at a time. The rows are sorted by their keys.
-func (rc *Reconciler) eachRowPage(ctx context.Context, r *route.Route, f func(page [][]any) error) error {
-	var after []any
-	for limit := 16; ; {
-		keys, err := rc.Sink.Tables.Keys(ctx, rc.Sink.DB, r.Table, after, limit)
-		if err != nil || len(keys) == 0 {
-			return err
-		}
-		page, err := rc.Sink.Tables.Read(ctx, rc.Sink.DB, r.Table, keys, maxPageBytes)
-		if errors.Is(err, dialect.ErrTooLarge) {
-			limit = max(1, len(keys)/4)
-			continue
-		}
-		if err != nil {
-			return err
-		}
-		if err := f(page); err != nil {
-			return err
-		}
-		after, limit = keys[len(keys)-1], min(maxPageKeys, limit+1+limit/16) // a page that is too large costs a connection
-	}
 }
 
 func isUnreadable(v any) bool {

@@ -107,28 +107,8 @@ func (g *group) wait(options int) {
 // stopped goes on after the command has stopped. over says whether it has to end.
 func (g *group) stopped(sig syscall.Signal, over func() bool) { g.terminal.stopped(g, sig, over) }
 
-// signal sends signals to the group and to the kin outside of it.
-func (g *group) signal(signals ...os.Signal) {
-	// The kin is looked for first, since a process that has ended does not lead to it. The group gets the signal
-	// first, or a script would go on to its next command when its child has ended.
-	targets := append([]int{-g.id}, g.others()...)
-	for _, sig := range signals {
-		s, ok := sig.(syscall.Signal)
-		for _, target := range targets {
-			if ok {
-				_ = syscall.Kill(target, s) // one that has ended needs none
-			}
-		}
-	}
-}
-
 // includeDetached makes the command's descendants in other sessions end with it.
 func (g *group) includeDetached() { g.isToldToEnd = true }
-
-// terminate tells the group and its kin to end. A stopped process must be continued to get the signal.
-func (g *group) terminate() { g.signal(syscall.SIGTERM, syscall.SIGCONT) }
-
-func (g *group) kill() { g.signal(syscall.SIGKILL) }
 
 // gone reports whether the group and its kin have ended, once the command itself has. It reaps those that
 // this process has adopted.

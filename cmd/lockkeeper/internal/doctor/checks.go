@@ -1,6 +1,8 @@
 package doctor
 
 import (
+	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -126,4 +128,33 @@ func (s Some) String() string {
 		text += " and " + strconv.Itoa(more) + " more"
 	}
 	return text
+}
+
+// findOnAll returns the findings of a check on all servers. A finding that does not apply to all of them
+// begins with the addresses.
+func findOnAll(judge func(*Facts) []Finding, all []*Facts) []Finding {
+	var found []Finding
+	where := make(map[string][]string) // addresses, by finding
+	for _, f := range all {
+		for _, one := range judge(f) {
+			text := fmt.Sprint(one)
+			if where[text] == nil {
+				found = append(found, one)
+			}
+			where[text] = append(where[text], f.Server)
+		}
+	}
+	if len(all) < 2 {
+		return found
+	}
+	faults := slices.DeleteFunc(slices.Clone(found), func(f Finding) bool { return f.Level == OK })
+	if len(faults) == 0 {
+		return found[:min(len(found), 1)]
+	}
+	for i := range faults {
+		if at := where[fmt.Sprint(faults[i])]; len(at) < len(all) {
+			faults[i].What = strings.Join(at, ", ") + ": " + faults[i].What
+		}
+	}
+	return faults
 }

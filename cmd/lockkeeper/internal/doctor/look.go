@@ -15,6 +15,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/adapters/goredisconn"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/rights"
 	"github.com/lockkeeper/lockkeeper/internal/flushstate"
@@ -272,4 +273,85 @@ func (p *Patient) replicas(ctx context.Context, f *Facts) error {
 		})
 	}
 	return nil
+}
+
+// lookAtAll reads the facts of each primary, and asks the Sentinels. p has the settings that are the
+// same for all servers.
+func lookAtAll(ctx context.Context, s *cli.Server, p Patient) ([]*Facts, error) {
+	p.Address, p.Topology = s.Address, s.Topology()
+	if p.Topology == cli.Sentinel || p.Locks.Replicas > 0 {
+		p.Use = p.Use.And(rights.Use{Commands: []string{"wait"}})
+	}
+	asking, cancel := context.WithTimeout(ctx, askMost)
+	defer cancel()
+	if _, err := p.findScriptKeys(asking, s.Conn); isHopeless(err) || (err != nil && s.WrongURL() != nil) {
+		return nil, err
+	}
+	nodes, err := s.Primaries(asking)
+	if err != nil {
+		return nil, err
+	}
+	views := askSentinels(asking, s)
+	_, primary := s.Sentinels()
+	all, errs := make([]*Facts, len(nodes)), make([]error, len(nodes))
+	places := make(chan struct{}, 8) // servers that are asked at the same time
+	var looks sync.WaitGroup
+	for i, node := range nodes {
+		one := p
+		one.Redis, one.Server = node, s.Options()
+		switch {
+		case p.Topology == cli.Cluster:
+			one.Server.Addr = node.Options().Addr
+			one.Node = goredisconn.New(node)
+		case len(views) > 0:
+			one.Server.Addr = primaryOf(views)
+		}
+		looks.Go(func() {
+			places <- struct{}{}
+			defer func() { <-places }()
+			all[i], errs[i] = Look(ctx, one)
+		})
+	}
+	looks.Wait()
+	for i, facts := range all {
+		if errs[i] != nil {
+			return nil, errs[i]
+		}
+		facts.Sentinels, facts.Primary, facts.Advice = views, primary, s.Conn.TimeoutAdvice(p.TTL)
+		facts.SentinelUser = s.SentinelUser()
+	}
+	return all, nil
+}
+
+// askSentinels asks the Sentinels in the URL.
+func askSentinels(ctx context.Context, s *cli.Server) (views []SentinelView) {
+	addresses, primary := s.Sentinels()
+	for _, address := range addresses {
+		view := SentinelView{Address: address}
+		view.Err = s.AskSentinel(address, func(c *redis.SentinelClient) error {
+			state, err := c.Master(ctx, primary).Result()
+			refusal := err
+			if err == nil {
+				var replicas []map[string]string
+				replicas, refusal = c.Replicas(ctx, primary).Result()
+				view.Watched.Primary = state
+				for _, replica := range replicas {
+					view.Watched.Replicas = append(view.Watched.Replicas, replica)
+				}
+			}
+			view.HidesReplicas = refusal != nil && script.Denied(refusal.Error())
+			if err != nil {
+				return err
+			}
+			others, _ := Info(state).number("num-other-sentinels")
+			quorum, _ := Info(state).number("quorum")
+			downAfter, _ := Info(state).number("down-after-milliseconds")
+			view.Primary, view.Others, view.Quorum = net.JoinHostPort(state["ip"], state["port"]), int(others), int(quorum)
+			view.DownAfter = time.Duration(downAfter) * time.Millisecond
+			view.NoQuorum = c.CkQuorum(ctx, primary).Err()
+			return nil
+		})
+		views = append(views, view)
+	}
+	return views
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/flushfile"
 	"github.com/lockkeeper/lockkeeper/flush"
+	"github.com/lockkeeper/lockkeeper/internal/flushstate"
 )
 
 // A console is for commands that read the state of one job on Redis, or control it. Commands that need
@@ -133,4 +134,49 @@ func (c *console) stopped(ctx context.Context, err error, far string) error {
 		return cli.Unavailable(fmt.Errorf("%w (%s)", err, far))
 	}
 	return err
+}
+
+// isDataLost reports whether the job holds, or will hold when a worker starts.
+func (c *console) isDataLost(ctx context.Context, s *flushfile.Sink) (bool, error) {
+	isLost, err := c.engine.IsEmptied(ctx, s.SQL)
+	return isLost, c.explain(err)
+}
+
+// guessLoss tells an emptied Redis from one that has gone back in time, also before a worker has noticed either.
+func guessLoss(s flush.Status) flushstate.Reason {
+	if (s.Emptied == nil && s.Epoch > 0) || (s.Emptied != nil && s.Emptied.GoneBack) {
+		return flushstate.RedisGoneBack
+	}
+	return flushstate.RedisEmptied
+}
+
+// explainLoss returns the refusal for a job whose data Redis has lost, with the ways on.
+func (c *console) explainLoss(ctx context.Context) error {
+	s, _, _ := c.status(ctx) // without it, the advice is that for an emptied Redis
+	return c.operated().HaltError(s, guessLoss(s))
+}
+
+// openExisting opens the database, and never makes a file.
+func (c *console) openExisting(ctx context.Context) (*flushfile.Sink, error) {
+	if err := c.NeedDatabase(); err != nil {
+		return nil, err
+	}
+	if err := c.CheckFile(); err != nil {
+		return nil, err
+	}
+	return c.Open(ctx)
+}
+
+// openReady opens the database of a verb that only reads, and wants its tables to be
+// there.
+func (c *console) openReady(ctx context.Context) (*flushfile.Sink, error) {
+	s, err := c.openExisting(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if err := s.CheckTables(ctx); err != nil {
+		s.Close()
+		return nil, cli.Unavailable(fmt.Errorf("%s: %w; see %s", c.Target, err, c.Command("migrate")))
+	}
+	return s, nil
 }

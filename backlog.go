@@ -1,0 +1,127 @@
+package lockkeeper
+
+import (
+	"time"
+
+	"github.com/lockkeeper/lockkeeper/internal/backoff"
+	"github.com/lockkeeper/lockkeeper/internal/core"
+	"github.com/lockkeeper/lockkeeper/internal/transport"
+)
+
+// A backlog sends the requests of one kind that have piled up for one server, as core.Backlog decides. It has one
+// goroutine, and one for each request on its way. The client's mutex guards it.
+type backlog struct {
+	c     *Client
+	key   backlogKey
+	core  core.Backlog
+	nudge chan struct{} // wakes its goroutine
+
+	isGivenUp bool // a request has failed since Close began
+}
+
+type backlogKey struct {
+	kind   backlogKind
+	server transport.Server
+}
+
+type backlogKind int
+
+const (
+	undoBacklog    backlogKind = iota
+	lineBacklog                // requests of lines whose last one has failed
+	renewalBacklog             // renewals that came due while the gate was closed
+)
+
+// A backlogEntry is a request that waits in a backlog without a goroutine.
+type backlogEntry struct {
+	task    core.Task
+	backlog *backlog
+
+	// prepare is called with the client's mutex when it is the request's turn. It returns the function that sends the
+	// request and reports a failure, or nil if nothing has to be sent any more.
+	prepare func(now core.Instant) (send func() (hasFailed bool))
+}
+
+func newBacklogEntry(prepare func(core.Instant) func() bool) *backlogEntry {
+	r := &backlogEntry{prepare: prepare}
+	r.task = core.NewTask(r)
+	return r
+}
+
+// scheduleLocked puts a request into the backlog for the server of a key. c.mu must be held.
+func (c *Client) scheduleLocked(r *backlogEntry, kind backlogKind, key string, due core.Instant) {
+	r.cancelLocked()
+	r.backlog = c.backlogLocked(backlogKey{kind, c.health.ServerOf(key)})
+	r.backlog.core.Schedule(&r.task, due)
+	r.backlog.wake()
+}
+
+// cancelLocked takes the request out of its backlog, if it still waits there. r may be nil.
+func (r *backlogEntry) cancelLocked() {
+	if r != nil && r.task.IsWaiting() {
+		r.backlog.core.Remove(&r.task)
+		r.backlog.wake()
+	}
+}
+
+// backlogLocked returns a backlog, which may be a new one. After Close has given up, a new one sends nothing.
+func (c *Client) backlogLocked(key backlogKey) *backlog {
+	if b := c.backlogs[key]; b != nil {
+		return b
+	}
+	b := &backlog{c: c, key: key, core: core.NewBacklog(1), nudge: make(chan struct{}, 1)}
+	c.backlogs[key] = b
+	if key.kind == renewalBacklog { // the gate holds them back, and one dead connection must not cost all leases
+		b.core = core.NewBacklog(core.MaxSending)
+		c.tasks.Start(b.run)
+		return b
+	}
+	c.tasks.StartAwaited(b.run) // Close has to undo what the requests take
+	return b
+}
+
+func (b *backlog) wake() {
+	select {
+	case b.nudge <- struct{}{}:
+	default:
+	}
+}
+
+// run sends the requests until none is left, or Close gives up.
+func (b *backlog) run() {
+	for {
+		pause, isDone := b.sendDue()
+		if isDone || backoff.Sleep(b.c.tasks.Context(), pause, b.nudge) != nil {
+			return
+		}
+	}
+}
+
+// sendDue starts the requests whose turn it is. It returns the time until the next one.
+func (b *backlog) sendDue() (pause time.Duration, isDone bool) {
+	c := b.c
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	now := c.clock.Now()
+	task, wake := b.core.Next(now)
+	for ; task != nil; task, wake = b.core.Next(now) {
+		if send := task.Of.(*backlogEntry).prepare(now); send != nil {
+			b.core.Sent()
+			c.tasks.Start(func() { b.noteEnd(send()) })
+		}
+	}
+	if b.core.IsDone(now) {
+		delete(c.backlogs, b.key)
+		return 0, true
+	}
+	return wake.Sub(now), false
+}
+
+func (b *backlog) noteEnd(hasFailed bool) {
+	c := b.c
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	b.core.Ended(c.clock.Now(), hasFailed)
+	b.isGivenUp = b.isGivenUp || hasFailed && c.closed
+	b.wake()
+}

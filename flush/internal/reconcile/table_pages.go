@@ -1,0 +1,57 @@
+package reconcile
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
+	"github.com/lockkeeper/lockkeeper/flush/internal/route"
+	"github.com/lockkeeper/lockkeeper/flush/internal/source"
+)
+
+// maxPageKeys and maxPageBytes limit the rows that are held at a time, unless one key has more.
+const (
+	maxPageKeys  = 2000
+	maxPageBytes = 1 << 20
+)
+
+// eachParentPage calls f with the parent keys of a mapping's table, some at a time.
+func (rc *Reconciler) eachParentPage(ctx context.Context, r *route.Route, f func(parents [][]any) error) error {
+	for after := []any(nil); ; {
+		parents, err := rc.Sink.Tables.Keys(ctx, rc.Sink.DB, r.Table, after, source.MaxKeys)
+		if err != nil {
+			return fmt.Errorf("flush: table %s: %w", r.Name, err)
+		}
+		if len(parents) == 0 {
+			return nil
+		}
+		after = parents[len(parents)-1]
+		if err := f(parents); err != nil {
+			return err
+		}
+	}
+}
+
+// eachRowPage calls f with all rows of a mapping's table, some keys at a time. The rows are sorted by their keys.
+func (rc *Reconciler) eachRowPage(ctx context.Context, r *route.Route, f func(page [][]any) error) error {
+	var after []any
+	for limit := 16; ; {
+		keys, err := rc.Sink.Tables.Keys(ctx, rc.Sink.DB, r.Table, after, limit)
+		if err != nil || len(keys) == 0 {
+			return err
+		}
+		page, err := rc.Sink.Tables.Read(ctx, rc.Sink.DB, r.Table, keys, maxPageBytes)
+		if errors.Is(err, dialect.ErrTooLarge) {
+			limit = max(1, len(keys)/4)
+			continue
+		}
+		if err != nil {
+			return err
+		}
+		if err := f(page); err != nil {
+			return err
+		}
+		after, limit = keys[len(keys)-1], min(maxPageKeys, limit+1+limit/16) // a page that is too large costs a connection
+	}
+}

@@ -1,0 +1,124 @@
+package lockkeeper
+
+import (
+	"errors"
+	"strings"
+	"time"
+
+	"github.com/lockkeeper/lockkeeper/internal/core"
+	"github.com/lockkeeper/lockkeeper/internal/lockproto"
+	"github.com/lockkeeper/lockkeeper/internal/script"
+)
+
+// A listener is the state of the client's one subscription.
+type listener struct {
+	isStarted bool
+	isLive    bool
+	hasWarned bool // the log says that there is no subscription
+}
+
+// wakePrefix returns the beginning of the names of all clients' channels.
+func (c *Client) wakePrefix() string { return c.cfg.Prefix + "wake:" }
+
+// Pauses before a broken subscription is made again.
+const (
+	minListenPause     = 100 * time.Millisecond
+	maxListenPause     = 2 * time.Second
+	refusedListenPause = 30 * time.Second // after a refusal by the server
+)
+
+// listen starts the subscription if need be. c.mu must be held.
+func (c *Client) listen() {
+	if !c.listener.isStarted {
+		c.listener.isStarted = c.tasks.Start(c.runListener)
+	}
+}
+
+// runListener is the listener: it keeps the subscription up until the client is closed.
+func (c *Client) runListener() {
+	pause := minListenPause
+	for {
+		err := script.Listen(c.tasks.Context(), c.conn, c.wakePrefix()+c.id, func() {
+			pause = minListenPause
+			c.setLive(true, nil)
+		}, c.receive)
+		if c.tasks.Context().Err() != nil {
+			return
+		}
+		c.setLive(false, err)
+		var refused *ReplyError
+		if errors.As(err, &refused) && script.Classify(refused.Code, refused.Message) == script.Refused {
+			pause = refusedListenPause
+		}
+		if c.clock.SleepUntil(c.tasks.Context(), c.clock.Now().Add(pause)) != nil {
+			return
+		}
+		pause = min(2*pause, maxListenPause)
+	}
+}
+
+// setLive records whether the subscription works. When that changes, every line asks at once: messages
+// may have been missed, and the server has to know whether it can reach this client.
+func (c *Client) setLive(live bool, err error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	was := c.listener.isLive
+	c.listener.isLive = live
+	if live {
+		c.listener.hasWarned = false
+	} else if !c.listener.hasWarned {
+		c.listener.hasWarned = true
+		c.cfg.Logger.Warn("no subscription for messages; waiters poll until there is one", "channel", c.wakePrefix()+c.id, "error", err)
+	}
+	if c.closed || live == was {
+		return
+	}
+	now := c.clock.Now()
+	for _, ln := range c.lines {
+		if h := ln.core.Hold(); h != nil {
+			h.NoteUnsubscribed() // earlier messages may have been missed
+		}
+		ln.apply(now, ln.core.Resume())
+	}
+}
+
+// receive handles a message of a script: the lock was handed to this client, or another process waits for a lock that it holds.
+func (c *Client) receive(text string) {
+	message, ok := lockproto.ReadMessage(text)
+	key, owner, grant := message.Key, message.Owner, message.Grant
+	if !ok || !strings.HasPrefix(owner, script.ValueMark+c.id+".") {
+		return // for another client, whose locks are not ours to release
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if message.IsWanted {
+		if ln := c.lines[key]; ln != nil {
+			ln.core.Wanted(owner)
+		}
+		return
+	}
+	if c.closed {
+		return
+	}
+	now := c.clock.Now()
+	ln, sharing := c.lines[key], sharingOf(owner)
+	if sharing.isSharer {
+		ln = c.lines[owner]
+	}
+	if ln != nil {
+		if move, ours := ln.core.Granted(now, owner, grant); ours {
+			ln.isContended = true
+			ln.apply(now, move)
+			if sharing.isSharer && grant.Others { // a writer's release serves only the first of the line
+				c.serveLineLocked(ln.background, key)
+			}
+			return
+		}
+	}
+	if c.isReleasing(lockOwner{key, owner}) {
+		return // late
+	}
+	// No call waits for the lock any more. One may even have had it for several turns, and lost it,
+	// before this message came.
+	c.undoLocked(c.tasks.Context(), c.lockOfKey(key, sharing), owner, core.Unanswered{}, grant.Last)
+}
