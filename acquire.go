@@ -12,7 +12,13 @@ import (
 )
 
 // This file takes a call from Try, Acquire or Do to its lease or its error. Try asks the server directly. Acquire and Do
-// wait in the line that their process has for the lock, which asks for them (line.go).
+// wait in the line that their process has for the lock, which asks for them (line.go). It uses these words:
+//
+//   - An owner is the random token under which a process asks for a lock.
+//   - A hold is a lock that the server has granted. The calls of the process take turns with it, each with a Lease.
+//   - A sharer is a reader, or the holder of one slot of a semaphore.
+//   - An undo is a release in the background of what a failed call may have taken. A withdrawal lets Try wait for it.
+//   - The keeper is the client's goroutine that renews leases and polls for waiters.
 
 // Try takes the lock if it is free, in one round trip, and does not wait. If the lock is held, the
 // error matches ErrHeld and names the holder. If Redis gave no usable answer, it matches
@@ -68,23 +74,23 @@ func (l *Lock) Do(ctx context.Context, fn func(ctx context.Context, lease *Lease
 
 // run runs fn under the lease, and releases it however fn ends.
 func (l *Lease) run(ctx context.Context, fn func(ctx context.Context, lease *Lease) error) (err error) {
-	bound, cancel := l.Bind(ctx)
+	leaseCtx, cancel := l.Bind(ctx)
 	defer func() {
-		lost := l.Err() // before the release, which ends it too
+		lost := l.Err() // read first, because Release also sets the lease's error
 		cancel()
-		rerr := l.Release(ctx)
+		releaseErr := l.Release(ctx)
 		if lost == errPassed {
 			lost = nil
 		}
 		switch {
-		case lost == nil && errors.Is(rerr, ErrLost):
-			lost = rerr
-		case errors.Is(rerr, ErrUnavailable):
-			l.lock.c.cfg.Logger.Warn("lock not released yet; a retry or its TTL frees it", "error", rerr)
+		case lost == nil && errors.Is(releaseErr, ErrLost):
+			lost = releaseErr
+		case errors.Is(releaseErr, ErrUnavailable):
+			l.lock.c.cfg.Logger.Warn("lock not released yet; a retry or its TTL frees it", "error", releaseErr)
 		}
 		err = joinLoss(err, lost)
 	}()
-	return fn(bound, l)
+	return fn(leaseCtx, l)
 }
 
 // joinLoss adds the loss of the lease to the work's error, unless that contains it already.
@@ -100,7 +106,7 @@ func joinLoss(err, lost error) error {
 
 // An acquireMode says how one call acquires a lock.
 type acquireMode struct {
-	waits            bool
+	waits            bool         // Acquire or Do, not Try
 	isReleasedByCall bool         // the call releases the lease itself, also when the client closes
 	defersMaxHold    bool         // the time of WithMaxHold begins only with Lease.startMaxHold
 	until            core.Instant // a call that does not wait ends then at the latest
@@ -113,7 +119,7 @@ type acquireMode struct {
 // An obtainFunc gets a lease of a lock. Each kind of lock has its own, and options such as Reentrant wrap it.
 type obtainFunc func(ctx context.Context, l *Lock, mode acquireMode) (*Lease, error)
 
-// acquire has the steps that all kinds of lock share. l.obtain does the rest.
+// acquire runs the steps that all kinds of lock share, and calls l.obtain for those of this kind.
 func (l *Lock) acquire(ctx context.Context, mode acquireMode) (*Lease, error) {
 	if l.err != nil {
 		return nil, l.err
@@ -123,7 +129,7 @@ func (l *Lock) acquire(ctx context.Context, mode acquireMode) (*Lease, error) {
 		ctx, cancel = context.WithTimeout(ctx, l.maxWait)
 		defer cancel()
 	}
-	if err := notStarted(ctx); err != nil {
+	if err := checkContext(ctx); err != nil {
 		return nil, unavailable("acquire", l.name, err)
 	}
 	if !l.c.tasks.BeginCall() {
@@ -133,11 +139,11 @@ func (l *Lock) acquire(ctx context.Context, mode acquireMode) (*Lease, error) {
 	began := l.c.clock.NowOrEarlier()
 	lease, err := l.obtain(ctx, l, mode)
 	if err != nil {
-		err = l.blameOutage(ctx, err, began)
+		err = l.attributeToOutage(ctx, err, began)
 		l.explainOwnHold(ctx, err)
 	}
 	if l.c.cfg.FailoverPause != 0 && (err == nil || errors.Is(err, ErrHeld)) {
-		l.c.checkPause(ctx)
+		l.c.checkFailoverPause(ctx)
 	}
 	if l.c.cfg.Trace != nil && l.parts == nil { // All traces each of its locks
 		l.traceAcquire(AcquireTrace{Context: ctx, Name: l.name, Wait: mode.waits, Took: l.c.clock.NowOrEarlier().Sub(began), Lease: lease, Err: err})
@@ -145,9 +151,9 @@ func (l *Lock) acquire(ctx context.Context, mode acquireMode) (*Lease, error) {
 	return lease, err
 }
 
-// blameOutage makes an error match ErrUnavailable if Redis has failed since the call began. Otherwise the caller would
+// attributeToOutage makes an error match ErrUnavailable if Redis has failed since the call began. Otherwise the caller would
 // see only the end of its context, because the last request had too little time to show the failure.
-func (l *Lock) blameOutage(ctx context.Context, err error, began core.Instant) error {
+func (l *Lock) attributeToOutage(ctx context.Context, err error, began core.Instant) error {
 	if !transport.IsCutOff(err) || errors.Is(err, ErrUnavailable) {
 		return err
 	}
@@ -157,7 +163,7 @@ func (l *Lock) blameOutage(ctx context.Context, err error, began core.Instant) e
 	}
 	for _, lock := range locks {
 		if failure := l.c.health.FailureSince(lock.key(), began); failure != nil {
-			cause := cmp.Or(ended(ctx), context.DeadlineExceeded) // a request can notice the deadline before ctx does
+			cause := cmp.Or(contextError(ctx), context.DeadlineExceeded) // a request can notice the deadline before ctx does
 			return acquireError(l.name, cause, nil, failure)
 		}
 	}
@@ -180,30 +186,31 @@ func (l *Lock) try(ctx context.Context, mode acquireMode) (*Lease, error) {
 	c := l.c
 	now := c.clock.NowOrEarlier()
 	machine := core.NewTry(l.kind.Terms, now, min(mode.until, c.clock.DeadlineOf(ctx)))
+	// An earlier call of this client may still be giving the lock back. Wait for that, for up to half of the time.
 	if c.withdrawals.await(ctx, c.clock, l.key(), now.Add(machine.Until().Sub(now)/2)) {
 		now = c.clock.Now()
 	}
 	owner := l.newOwner()
-	var overdue *asyncRequest
-	var hasHurried bool // Try has sent a release of this client that an outage had held up
+	var overdue *asyncRequest  // the first request, while it goes on beyond its deadline
+	var hasResentReleases bool // Try has sent a release of this client that an outage had held up
 	for isFirst := true; ; isFirst = false {
-		r := acquireRequest{lock: l, Request: core.Request{Owner: owner, Kind: l.kind, Sent: now, Bound: machine.Bound(now)}}
+		r := acquireRequest{lock: l, Request: core.Request{Owner: owner, Kind: l.kind, Sent: now, Deadline: machine.Deadline(now)}}
 		r.notAfter = c.transport.ServerTime(machine.Until())
 		machine.Asked(r.notAfter)
-		r.Bound = c.health.StretchBound(now, r.Bound, machine.Until())
+		r.Deadline = c.health.StretchDeadline(now, r.Deadline, machine.Until())
 		var got response
 		switch {
 		case isFirst:
-			got, overdue = r.sendPatiently(ctx, false, machine.Until())
+			got, overdue = r.sendAndKeepOverdue(ctx, withoutWaiting, machine.Until())
 		case overdue != nil:
-			got, overdue = r.sendBeside(ctx, overdue)
+			got, overdue = r.sendWhileOverdue(ctx, overdue)
 		default:
-			got = r.send(ctx, false)
+			got = r.send(ctx, withoutWaiting)
 		}
 		result := r.readResponse(got)
 		now = c.clock.Now()
 		step, needsUndo := machine.Replied(now, r.Sent, result.Reply)
-		mayAskAgain := step == core.Ask && ended(ctx) == nil && !c.isClosed()
+		mayAskAgain := step == core.Ask && contextError(ctx) == nil && !c.isClosed()
 		if mayAskAgain && isFirst {
 			mayAskAgain = c.repeatingTries.Add(1) <= maxRepeatingTries
 			defer c.repeatingTries.Add(-1)
@@ -211,9 +218,9 @@ func (l *Lock) try(ctx context.Context, mode acquireMode) (*Lease, error) {
 		if mayAskAgain {
 			continue
 		}
-		if result.Answer == core.Held && !hasHurried && c.hurryReleases(l.key(), now) {
+		if result.Answer == core.Held && !hasResentReleases && c.resendPendingReleases(l.key(), now) {
 			c.withdrawals.await(ctx, c.clock, l.key(), now.Add(machine.Until().Sub(now)/2))
-			now, hasHurried = c.clock.Now(), true
+			now, hasResentReleases = c.clock.Now(), true
 			continue
 		}
 		if step == core.Obtained {
@@ -225,7 +232,7 @@ func (l *Lock) try(ctx context.Context, mode acquireMode) (*Lease, error) {
 		if c.isClosed() {
 			return nil, ErrClosed
 		}
-		return nil, acquireError(l.name, ended(ctx), result.held, result.err)
+		return nil, acquireError(l.name, contextError(ctx), result.held, result.err)
 	}
 }
 
@@ -251,7 +258,7 @@ func (r *acquireRequest) beginHold(ctx context.Context, mode acquireMode, grant 
 		first.line.isContended = true
 		first.hold.start(&first.line, l)
 	}
-	first.accept(&first.hold, now, false)
+	first.accept(&first.hold, now, uncontended)
 	return first.lease, nil
 }
 
@@ -270,7 +277,7 @@ func (l *Lock) waitInLine(ctx context.Context, mode acquireMode) (*Lease, error)
 		first := &firstCall{call: l.newCall(ctx, mode)}
 		a, ln = &first.call, &first.line
 		ln.open(l, l.key(), c.newMutexOwner)
-		ln.spare = &first.hold
+		ln.firstHold = &first.hold
 	case ln.core.Len() >= c.cfg.MaxQueue:
 		defer c.mu.Unlock()
 		return nil, queueFullError(l.name, ln.holder(now), ln.core.Len())
@@ -283,14 +290,14 @@ func (l *Lock) waitInLine(ctx context.Context, mode acquireMode) (*Lease, error)
 		a.sendFirstRequest(ctx, ln, now)
 	}
 	a.mutexLine, a.joined = ln, now
-	return a.awaitAndUnlock(ctx, mutexRoom{a})
+	return a.awaitAndUnlock(ctx, mutexQueue{a})
 }
 
 // A call is one acquisition of one lock. The client's mutex guards it until it has its lease or its error.
 type call struct {
-	lock       *Lock
-	mode       acquireMode
-	background tasks.Context
+	lock          *Lock
+	mode          acquireMode
+	backgroundCtx tasks.Context // has the caller's values, for requests that outlive the call
 
 	mutexLine *line // nil for a sharer
 	joined    core.Instant
@@ -299,13 +306,13 @@ type call struct {
 	ctxDone   <-chan struct{} // of the caller's context; nil until the caller waits
 	isTooLate bool            // the context had ended when the lock came
 
-	lease      *Lease
-	err        error
-	leaseSpace Lease // lease points to it: one allocation for both
+	lease        *Lease
+	err          error
+	leaseStorage Lease // lease points here, so that the call and its lease need one allocation
 }
 
 func (l *Lock) newCall(ctx context.Context, mode acquireMode) call {
-	return call{lock: l, mode: mode, background: *l.c.tasks.WithValuesOf(ctx)}
+	return call{lock: l, mode: mode, backgroundCtx: *l.c.tasks.WithValuesOf(ctx)}
 }
 
 // A firstCall is a call for a lock that no other call of the process uses. It brings the line and the hold along, which
@@ -325,9 +332,9 @@ func (a *call) sendFirstRequest(ctx context.Context, ln *line, now core.Instant)
 		return
 	}
 	deadline := c.clock.DeadlineOf(ctx)
-	r := ln.nextRequest(now, true, deadline)
+	r := ln.nextRequest(now, sentByCaller, deadline)
 	c.mu.Unlock()
-	got, overdue := r.sendPatiently(ctx, true, min(deadline, r.LateBound()))
+	got, overdue := r.sendAndKeepOverdue(ctx, withWaiting, min(deadline, r.LateDeadline()))
 	result := r.readResponse(got)
 	isCancelled := ctx.Err() == context.Canceled
 	now = c.clock.Now()
@@ -340,24 +347,24 @@ func (a *call) sendFirstRequest(ctx context.Context, ln *line, now core.Instant)
 }
 
 // awaitAndUnlock waits until the call is served, or ctx has ended. The client's mutex must be held, and is released.
-func (a *call) awaitAndUnlock(ctx context.Context, room waitingRoom) (*Lease, error) {
+func (a *call) awaitAndUnlock(ctx context.Context, queue localQueue) (*Lease, error) {
 	c := a.lock.c
 	if a.isServed() {
 		c.mu.Unlock()
 		return a.result(ctx)
 	}
 	a.ready, a.ctxDone = make(chan struct{}, 1), ctx.Done()
-	if room.lastAnswer(c.clock.NowOrEarlier()).err == nil { // otherwise the next answer shows whether there is a holder to wait for
+	if queue.lastAnswer(c.clock.NowOrEarlier()).err == nil { // otherwise the next answer shows whether there is a holder to wait for
 		c.listen()
 	}
 	c.mu.Unlock()
 	a.lock.noteWait(ctx)
-	for lastChance := a.lastChance(ctx); ; lastChance = nil {
+	for leaveTimer := a.leaveTimer(ctx); ; leaveTimer = nil {
 		select {
 		case <-a.ready:
 			return a.result(ctx)
 		case <-a.ctxDone:
-		case <-lastChance:
+		case <-leaveTimer:
 		}
 		c.mu.Lock()
 		if a.isServed() {
@@ -365,33 +372,34 @@ func (a *call) awaitAndUnlock(ctx context.Context, room waitingRoom) (*Lease, er
 			return a.result(ctx)
 		}
 		now := c.clock.Now()
-		last := room.lastAnswer(now)
+		last := queue.lastAnswer(now)
 		leaves := a.hasGivenUp() || (last.held != nil && last.err == nil)
 		if leaves {
-			room.leave(a, now)
+			queue.leave(a, now)
 		}
 		c.mu.Unlock()
 		if leaves {
-			return nil, a.errorAtEnd(ctx, room, last)
+			return nil, a.errorAtEnd(ctx, queue, last)
 		}
 	}
 }
 
-// errorAtEnd returns the error of a call that has left its line. If it has left before its deadline, it waits for that,
-// and reports an outage that has begun meanwhile.
-func (a *call) errorAtEnd(ctx context.Context, room waitingRoom, last answer) error {
+// errorAtEnd returns the error of a call that has left its line. A call that has left early, because of
+// acquireMode.reserve, first waits for its deadline, and reports an outage that has begun meanwhile.
+func (a *call) errorAtEnd(ctx context.Context, queue localQueue, last answer) error {
 	c := a.lock.c
 	if !a.hasGivenUp() {
 		<-a.ctxDone
 		c.mu.Lock()
-		last.err = room.lastAnswer(c.clock.Now()).err
+		last.err = queue.lastAnswer(c.clock.Now()).err
 		c.mu.Unlock()
 	}
-	return acquireError(a.lock.name, ended(ctx), last.held, last.err)
+	return acquireError(a.lock.name, contextError(ctx), last.held, last.err)
 }
 
-// lastChance returns a channel that gets a value when a grant would be of no use any more, or nil.
-func (a *call) lastChance(ctx context.Context) <-chan time.Time {
+// leaveTimer returns a channel that fires when the call has too little time left to use a grant. It returns nil unless
+// the call has both a reserve and a deadline.
+func (a *call) leaveTimer(ctx context.Context) <-chan time.Time {
 	if a.mode.reserve == 0 {
 		return nil
 	}
@@ -415,7 +423,7 @@ func (a *call) hasGivenUp() bool {
 	}
 }
 
-// result returns what a served call has got. A lease that has come too late is given back.
+// result returns the lease or the error of a served call. It releases a lease that came after the context had ended.
 func (a *call) result(ctx context.Context) (*Lease, error) {
 	if a.lease == nil || !a.isTooLate {
 		return a.lease, a.err
@@ -425,27 +433,27 @@ func (a *call) result(ctx context.Context) (*Lease, error) {
 	if a.lease.wasContended {
 		held = &HeldError{Name: a.lock.name}
 	}
-	return nil, acquireError(a.lock.name, ended(ctx), held, nil)
+	return nil, acquireError(a.lock.name, contextError(ctx), held, nil)
 }
 
 func (a *call) waitingCall() *call { return a }
 
 // accept gives the call a lease on a lock that this process has, lets the keeper renew it, and wakes the caller.
 func (a *call) accept(h *hold, now core.Instant, wasContended bool) {
-	c, l := a.lock.c, &a.leaseSpace
+	c, l := a.lock.c, &a.leaseStorage
 	*l = Lease{lock: a.lock, hold: h, isReleasedByCall: a.mode.isReleasedByCall, wasContended: wasContended, turn: h.core.Turns(), began: now}
 	l.fence.Store(h.core.Fence())
 	longest := a.lock.maxHold
 	if a.mode.defersMaxHold {
 		longest = 0
 	}
-	if h.current == nil {
+	if h.current == nil { // this is the first turn, so the keeper does not know the hold yet
 		h.core.Lease.Limit(now, longest)
 		c.keeper.Hold(&h.core.Lease)
 	} else {
 		c.keeper.Limit(&h.core.Lease, now, longest)
 	}
-	h.current, h.background = l, &a.background
+	h.current, h.backgroundCtx = l, &a.backgroundCtx
 	c.wakeKeeperLocked(now)
 	a.lease, a.isTooLate = l, a.hasGivenUp()
 	a.wake()
@@ -463,9 +471,9 @@ func (a *call) wake() {
 	}
 }
 
-// A waitingRoom is where a call waits inside its process: the line of a mutex, or the queue of a semaphore or of
+// A localQueue is where a call waits inside its process: the line of a mutex, or the queue of a semaphore or of
 // readers. Its methods need the client's mutex.
-type waitingRoom interface {
+type localQueue interface {
 	// lastAnswer returns the holder of the lock, and why Redis has given no usable answer, as far as they are known.
 	lastAnswer(now core.Instant) answer
 
@@ -473,10 +481,10 @@ type waitingRoom interface {
 	leave(a *call, now core.Instant)
 }
 
-// A mutexRoom is the line of a mutex as the waitingRoom of a call.
-type mutexRoom struct{ *call }
+// A mutexQueue is the line of a mutex as the localQueue of a call.
+type mutexQueue struct{ *call }
 
-func (r mutexRoom) lastAnswer(now core.Instant) answer {
+func (r mutexQueue) lastAnswer(now core.Instant) answer {
 	last := r.mutexLine.lastAnswer(now)
 	if last.held == nil && r.mutexLine.heldUntil > r.joined { // the call has waited behind its own process, which is asking again
 		last.held = &HeldError{Name: r.lock.name}
@@ -484,7 +492,7 @@ func (r mutexRoom) lastAnswer(now core.Instant) answer {
 	return last
 }
 
-func (r mutexRoom) leave(a *call, now core.Instant) {
+func (r mutexQueue) leave(a *call, now core.Instant) {
 	move, _ := r.mutexLine.core.Leave(&a.waiter)
 	r.mutexLine.apply(now, move)
 }

@@ -18,8 +18,11 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/transport"
 )
 
-// This file has All, whose single locks are called its parts. It first tries to take all parts with one request
-// (takeFreeParts), and otherwise takes them one by one (acquireParts). releaseParts gives them back.
+// This file has All, whose single locks are called its parts. All first tries to take the parts with one request
+// (takeFreeParts), and otherwise takes them one by one (acquireParts). releaseParts releases them.
+//
+// An owner is the random token under which a process asks for a lock. To withdraw a request means to release, in the
+// background, whatever the request may have taken.
 
 // All describes several locks that a caller holds together or not at all. They may be of any kind, each with its own
 // options, and in different slots of a cluster. [Lease.Of] returns the lease of one name, with its fence. The whole
@@ -76,8 +79,8 @@ func obtainAll(ctx context.Context, l *Lock, mode acquireMode) (*Lease, error) {
 	case parts != nil:
 		return l.combineParts(parts), nil
 	case err != nil && (ctx.Err() != nil || errors.Is(err, context.DeadlineExceeded) || errors.Is(err, ErrClosed)):
-		return nil, acquireError(l.name, ended(ctx), nil, err)
-	case err != nil: // the time of that request counts for a Try
+		return nil, acquireError(l.name, contextError(ctx), nil, err)
+	case err != nil: // the failed request counts towards the time limit of Try
 		mode.until = min(mode.until, began.Add(core.MaxTry))
 	}
 	for {
@@ -86,7 +89,7 @@ func obtainAll(ctx context.Context, l *Lock, mode acquireMode) (*Lease, error) {
 		case err == nil && lost == nil:
 			return l.combineParts(parts), nil
 		case err == nil && errors.Is(lost, ErrLost) && mode.waits && ctx.Err() != nil:
-			return nil, fmt.Errorf("lockkeeper: acquire %q: %w: %w", l.name, ended(ctx), lost)
+			return nil, fmt.Errorf("lockkeeper: acquire %q: %w: %w", l.name, contextError(ctx), lost)
 		case !errors.Is(lost, ErrLost) || ctx.Err() != nil:
 			return nil, cmp.Or(err, lost)
 		case !mode.waits:
@@ -97,8 +100,8 @@ func obtainAll(ctx context.Context, l *Lock, mode acquireMode) (*Lease, error) {
 	}
 }
 
-// acquireParts takes the locks one after the other. lost is why one of them ended before the last was taken. If it
-// returns any error, it has given all back. busy is as in explainTimeout.
+// acquireParts takes the locks one after the other. lost is why one of them ended before the last was taken. After any
+// error, it has released them all. busy is the lock that takeFreeParts has found held, or nil.
 func (l *Lock) acquireParts(parent context.Context, mode acquireMode, busy *Lock) (parts []*Lease, lost, err error) {
 	ctx, cancel := context.WithCancelCause(parent)
 	defer cancel(nil)
@@ -113,7 +116,7 @@ func (l *Lock) acquireParts(parent context.Context, mode acquireMode, busy *Lock
 		part, err = lock.acquire(ctx, mode)
 		if err != nil {
 			if transport.IsCutOff(err) && parent.Err() != nil { // the call as a whole has started
-				err = acquireError(lock.name, ended(parent), nil, nil)
+				err = acquireError(lock.name, contextError(parent), nil, nil)
 			}
 			err = explainTimeout(parent, err, parts, busy, l.c.clock.Now().Sub(began))
 			break
@@ -134,31 +137,31 @@ func (l *Lock) acquireParts(parent context.Context, mode acquireMode, busy *Lock
 	return nil, lost, err
 }
 
-// explainTimeout returns the error of a call whose next lock has failed after the time took. If the call has spent its
-// time behind the holders of an earlier lock, those are the reason, and not a request that had no time left. So is
-// busy, if not nil: the lock because of which the call has had to take its locks one by one.
+// explainTimeout turns a timeout into a HeldError if other holders have used up the call's time, so that the caller does
+// not suspect Redis. err is the error for the next lock, whose attempt has lasted for took. The HeldError names the last
+// of the earlier locks for which the call has waited, or else busy, which takeFreeParts has found held.
 func explainTimeout(ctx context.Context, err error, earlier []*Lease, busy *Lock, took time.Duration) error {
 	if errors.Is(err, ErrHeld) || !ranOutOfTime(ctx, err, took) || !errors.Is(err, ctx.Err()) {
 		return err
 	}
 	for _, part := range slices.Backward(earlier) {
 		if part.wasContended {
-			return &HeldError{Name: part.lock.name, Err: ended(ctx)}
+			return &HeldError{Name: part.lock.name, Err: contextError(ctx)}
 		}
 	}
 	if busy != nil {
-		return &HeldError{Name: busy.name, Err: ended(ctx)}
+		return &HeldError{Name: busy.name, Err: contextError(ctx)}
 	}
 	return err
 }
 
-// abandonParts is Lease.abandon for the locks that All has taken so far.
+// abandonParts releases, in the background, the locks that a failed call has taken so far. It waits briefly for that.
 func (c *Client) abandonParts(ctx context.Context, parts []*Lease) {
 	if len(parts) == 0 {
 		return
 	}
 	ctx = context.WithoutCancel(ctx)
-	until := c.clock.Now().Add(maxGiveBack)
+	until := c.clock.Now().Add(maxAbandonWait)
 	keys := make([]string, len(parts))
 	for i, part := range parts {
 		keys[i] = part.lock.key()
@@ -178,7 +181,8 @@ func (l *Lock) combineParts(parts []*Lease) *Lease {
 	return whole
 }
 
-// maxSurveyWait is how long the first All of a client waits to learn whether its Conn leads to one server.
+// maxSurveyWait is how long the first All of a client waits for the survey, which finds out whether all keys are on
+// one server.
 const maxSurveyWait = 100 * time.Millisecond
 
 // takeFreeParts takes all locks of All with one request, if they are free and have no waiters. Otherwise it returns
@@ -192,13 +196,13 @@ func (l *Lock) takeFreeParts(ctx context.Context, mode acquireMode) (parts []*Le
 		return nil, held, nil
 	}
 	start, now := time.Now(), c.clock.NowOrEarlier()
-	bound := min(c.clock.DeadlineOf(ctx), now.Add(core.RequestFirst))
-	notAfter := c.transport.ServerTime(bound)
+	deadline := min(c.clock.DeadlineOf(ctx), now.Add(core.RequestFirst))
+	notAfter := c.transport.ServerTime(deadline)
 	requests := l.requestsForParts(now)
 	describe := func(i int) lockproto.Acquire { return requests[i].describe(l.parts[i].ttl, lockproto.PlaceTerms{}) }
 	request := lockproto.AcquireAll{Count: len(requests), Lock: describe, NotAfter: notAfter}.Encode(c.scripts)
-	raw, err := c.send(ctx, bound, request)
-	c.layout.MustSplit(request.Keys, err)
+	raw, err := c.send(ctx, deadline, request)
+	c.layout.MustSplit(request.Keys, err) // only lets the layout learn whether the server is a cluster
 	if gate.IsUnsent(err) {
 		return nil, nil, err
 	}
@@ -213,7 +217,7 @@ func (l *Lock) takeFreeParts(ctx context.Context, mode acquireMode) (parts []*Le
 	if grants == nil {
 		var unanswered core.Unanswered
 		if err != nil && classifyError(err).Answer == core.NoAnswer {
-			unanswered = core.Unanswered{Count: 1, Bound: bound, NotAfter: notAfter, Only: true}
+			unanswered = core.Unanswered{Count: 1, Deadline: deadline, NotAfter: notAfter, Only: true}
 		}
 		c.withdrawRequests(ctx, requests, unanswered)
 		return nil, nil, err
@@ -320,18 +324,18 @@ func (l *Lock) beginHolds(ctx context.Context, mode acquireMode, requests []acqu
 // releaseParts releases the locks of All, with one request if it can, and joins the errors.
 func releaseParts(ctx context.Context, parts []*Lease) error {
 	releases := make([]release, len(parts))
-	plain := make([]*release, 0, len(parts)) // that need nothing but the deletion of their key
+	plain := make([]*release, 0, len(parts)) // the releases that need nothing but the deletion of their key
 	for i, part := range parts {
 		releases[i] = part.beginRelease(ctx)
 		if r := &releases[i]; r.needsServer && r.next.Owner == "" && r.usedFence() == 0 {
 			plain = append(plain, r)
 		}
 	}
-	sendReleasesTogether(ctx, plain)
+	sendCombinedRelease(ctx, plain)
 	errs := make([]error, 0, len(parts))
 	var unfinished []*release
 	for i := range releases {
-		if r := &releases[i]; r.needsServer && (!r.wasSentTogether || r.errTogether != nil) {
+		if r := &releases[i]; r.needsServer && (!r.wasCombined || r.combinedErr != nil) {
 			unfinished = append(unfinished, r)
 		} else {
 			errs = append(errs, r.finish(ctx))
@@ -343,9 +347,9 @@ func releaseParts(ctx context.Context, parts []*Lease) error {
 	return errors.Join(errs...)
 }
 
-// sendReleasesTogether sends the first request of several releases as one, if one script can reach their locks. A
+// sendCombinedRelease sends the first request of several releases as one, if one script can reach their locks. A
 // release whose lock the script has left alone sends its own.
-func sendReleasesTogether(ctx context.Context, releases []*release) {
+func sendCombinedRelease(ctx context.Context, releases []*release) {
 	if len(releases) < 2 {
 		return
 	}
@@ -363,7 +367,7 @@ func sendReleasesTogether(ctx context.Context, releases []*release) {
 		return &h.lock.keys, h.core.Owner
 	}}.Encode()
 	now := c.clock.Now()
-	raw, err := c.send(ctx, c.health.StretchBound(now, min(until, machine.Start(now).Until), until), request)
+	raw, err := c.send(ctx, c.health.StretchDeadline(now, min(until, machine.Start(now).Until), until), request)
 	if err != nil && classifyError(err).Answer != core.NoAnswer { // the script has deleted nothing
 		return
 	}
@@ -373,7 +377,7 @@ func sendReleasesTogether(ctx context.Context, releases []*release) {
 	}
 	for i, r := range releases {
 		if err != nil || reply.IsReleased(i) {
-			r.wasSentTogether, r.errTogether = true, err
+			r.wasCombined, r.combinedErr = true, err
 		}
 	}
 }

@@ -8,13 +8,16 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/transport"
 )
 
+// This file paces the requests that a client sends in the background, so that its retries do not fill the connection pool
+// during an outage. Such requests wait in a queue, the backlog, which sends only a few at a time while they fail.
+
 // A backlog sends the requests of one kind that have piled up for one server, as core.Backlog decides. It has one
 // goroutine, and one for each request on its way. The client's mutex guards it.
 type backlog struct {
-	c     *Client
-	key   backlogKey
-	core  core.Backlog
-	nudge chan struct{} // wakes its goroutine
+	c      *Client
+	key    backlogKey
+	core   core.Backlog
+	wakeUp chan struct{} // wakes its goroutine
 
 	isGivenUp bool // a request has failed since Close began
 }
@@ -27,9 +30,9 @@ type backlogKey struct {
 type backlogKind int
 
 const (
-	undoBacklog    backlogKind = iota
-	lineBacklog                // requests of lines whose last one has failed
-	renewalBacklog             // renewals that came due while the gate was closed
+	undoBacklog    backlogKind = iota // releases of what failed calls may have taken
+	lineBacklog                       // requests of waiting calls, after a failure
+	renewalBacklog                    // renewals that came due while the server was failing
 )
 
 // A backlogEntry is a request that waits in a backlog without a goroutine.
@@ -69,20 +72,20 @@ func (c *Client) backlogLocked(key backlogKey) *backlog {
 	if b := c.backlogs[key]; b != nil {
 		return b
 	}
-	b := &backlog{c: c, key: key, core: core.NewBacklog(1), nudge: make(chan struct{}, 1)}
+	b := &backlog{c: c, key: key, core: core.NewBacklog(1), wakeUp: make(chan struct{}, 1)}
 	c.backlogs[key] = b
-	if key.kind == renewalBacklog { // the gate holds them back, and one dead connection must not cost all leases
+	if key.kind == renewalBacklog { // renewals go side by side, so that one dead connection does not cost all leases
 		b.core = core.NewBacklog(core.MaxSending)
 		c.tasks.Start(b.run)
 		return b
 	}
-	c.tasks.StartAwaited(b.run) // Close has to undo what the requests take
+	c.tasks.StartAwaited(b.run) // Close waits, because it has to release what these requests take
 	return b
 }
 
 func (b *backlog) wake() {
 	select {
-	case b.nudge <- struct{}{}:
+	case b.wakeUp <- struct{}{}:
 	default:
 	}
 }
@@ -91,7 +94,7 @@ func (b *backlog) wake() {
 func (b *backlog) run() {
 	for {
 		pause, isDone := b.sendDue()
-		if isDone || backoff.Sleep(b.c.tasks.Context(), pause, b.nudge) != nil {
+		if isDone || backoff.Sleep(b.c.tasks.Context(), pause, b.wakeUp) != nil {
 			return
 		}
 	}

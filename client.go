@@ -26,7 +26,7 @@ type Client struct {
 	conn        Conn
 	cfg         Config
 	hasLogger   bool   // the caller has set Config.Logger
-	id          string // each owner begins with it, and the name of the client's channel ends with it
+	id          string // random; part of the value of each lock that it holds, and of its channel's name
 	clock       *clock.Clock
 	tasks       *tasks.Group
 	transport   *transport.Transport
@@ -35,19 +35,19 @@ type Client struct {
 	replicas    *replication.Replicas
 	scripts     *lockproto.Scripts
 	batchers    clientBatchers
-	withdrawals withdrawals
-	watches     replicaWatches
-	ended       chan struct{} // closed when everything has ended
+	withdrawals withdrawals    // releases in the background that a later Try waits for
+	watches     replicaWatches // whether the replicas confirm the grants of each lock
+	ended       chan struct{}  // closed when everything has ended
 
-	plain         Lock // a mutex without a name and options
-	newMutexOwner func() string
+	lockTemplate  Lock          // a mutex without a name and options; each new Lock begins as a copy
+	newMutexOwner func() string // returns a new owner: the random token under which the client asks for a lock
 
-	asyncRequests    atomic.Int32  // see maxAsyncRequests
-	repeatingTries   atomic.Int32  // see maxRepeatingTries
+	asyncRequests    atomic.Int32  // acquire requests that run in goroutines of their own
+	repeatingTries   atomic.Int32  // calls of Try that are asking a second time
 	confirmTime      atomic.Int64  // how long the replicas usually take for a grant
-	lateWakeUps      atomic.Uint64 // of the keeper
-	nextSlotsWarning atomic.Int64  // a core.Instant, see Lock.warnOfOtherSlots
-	isPauseChecked   atomic.Bool   // see checkPause
+	lateWakeUps      atomic.Uint64 // how often the keeper was woken late
+	nextSlotsWarning atomic.Int64  // a core.Instant: when to warn again that callers disagree on a semaphore's size
+	isPauseChecked   atomic.Bool   // the client has asked whether Config.FailoverPause works on this server
 
 	// mu guards the fields below, and the leases, holds, lines and undos of the client. A function whose name ends in
 	// Locked needs it.
@@ -58,15 +58,15 @@ type Client struct {
 	isKeeperStarted bool
 	keeperWakesAt   core.Instant
 	keeperWakeUp    chan struct{}
-	lines           map[string]*line // by line.id
-	sharerQueues    map[sharerQueueKey]*sharerQueue
-	backlogs        map[backlogKey]*backlog
-	undos           undos
-	releasing       map[lockOwner]struct{} // owners whose release is being tried again
+	lines           map[string]*line                // the client's places in the waiting lines on the server, by line.id
+	sharerQueues    map[sharerQueueKey]*sharerQueue // the calls that wait for a semaphore or as readers
+	backlogs        map[backlogKey]*backlog         // the requests that wait for their turn after a failure
+	undos           undos                           // releases in the background of what failed calls may have taken
+	releasing       map[lockOwner]struct{}          // owners whose release is being tried again
 	listener        listener
 
-	pendingReleases map[string][]*pendingRelease // by key
-	inMargin        map[*hold]struct{}           // that have reached their WithMaxHold, and are not freed yet
+	pendingReleases map[string][]*pendingRelease // releases that go on after their caller has returned, by key
+	pastMaxHold     map[*hold]struct{}           // locks that have reached their WithMaxHold, and are not freed yet
 
 	nextOutageWarning core.Instant
 }
@@ -118,14 +118,14 @@ func newClient(conn Conn, cfg Config, clk *clock.Clock) (*Client, error) {
 		lines:           make(map[string]*line),
 		sharerQueues:    make(map[sharerQueueKey]*sharerQueue),
 		backlogs:        make(map[backlogKey]*backlog),
-		undos:           undos{ofUnanswered: make(map[lockOwner]*undo)},
+		undos:           undos{awaitingAnswer: make(map[lockOwner]*undo)},
 		pendingReleases: make(map[string][]*pendingRelease),
-		inMargin:        make(map[*hold]struct{}),
+		pastMaxHold:     make(map[*hold]struct{}),
 		releasing:       make(map[lockOwner]struct{}),
 	}
 	c.batchers = c.newBatchers()
-	c.preparePlainLock()
-	c.newMutexOwner = c.plain.newOwner
+	c.prepareLockTemplate()
+	c.newMutexOwner = c.lockTemplate.newOwner
 	return c, nil
 }
 
@@ -155,10 +155,10 @@ func (c *Client) Close(ctx context.Context) error {
 	if ctx.Err() != nil {
 		var cancel context.CancelFunc
 		grace := max(closeGrace, c.clock.Until(c.releasesPromisedUntil()))
-		ctx, cancel = context.WithTimeoutCause(context.WithoutCancel(ctx), grace, ended(ctx))
+		ctx, cancel = context.WithTimeoutCause(context.WithoutCancel(ctx), grace, contextError(ctx))
 		defer cancel()
 	}
-	leases, unused, first := c.beginClose()
+	leases, toRelease, first := c.beginClose()
 	if !first {
 		return c.awaitClose(ctx)
 	}
@@ -167,7 +167,7 @@ func (c *Client) Close(ctx context.Context) error {
 	}
 	go func() { // outlives Close only if a body does not return or the server does not answer
 		defer close(c.ended)
-		c.releaseAll(ctx, unused)
+		c.releaseAll(ctx, toRelease)
 		c.tasks.Finish()
 		c.transport.Close()
 	}()
@@ -187,13 +187,13 @@ func (c *Client) awaitClose(ctx context.Context) error {
 	case <-ctx.Done():
 		c.tasks.Stop()
 		c.dropPendingReleases()
-		return fmt.Errorf("lockkeeper: close: not all work has ended: %w", ended(ctx))
+		return fmt.Errorf("lockkeeper: close: not all work has ended: %w", contextError(ctx))
 	}
 }
 
-// beginClose ends all waits and lets no call begin. It returns the leases that are held, and one for each
-// lock that Close has to release. Do releases its own lease, when its function has returned.
-func (c *Client) beginClose() (leases, unused []*Lease, first bool) {
+// beginClose ends all waits and lets no call begin. It returns all leases that are held, and those that Close has to
+// release: Do releases its own lease when its function has returned. first is false if Close was called before.
+func (c *Client) beginClose() (leases, toRelease []*Lease, first bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.closed {
@@ -213,23 +213,23 @@ func (c *Client) beginClose() (leases, unused []*Lease, first bool) {
 	}
 	for _, lease := range leases {
 		if lease.markClosedLocked() {
-			unused = append(unused, lease)
+			toRelease = append(toRelease, lease)
 		}
 	}
-	for h := range c.inMargin {
+	for h := range c.pastMaxHold {
 		if slices.ContainsFunc(h.current.appendWithInnerLocked(nil), (*Lease).markClosedLocked) {
-			h.startPendingReleaseLocked(h.background, h.core.Unanswered)
+			h.startPendingReleaseLocked(h.backgroundCtx, h.core.Unanswered)
 		}
 	}
 	c.retryReleasesDuringCloseLocked()
-	return leases, unused, true
+	return leases, toRelease, true
 }
 
 // releaseAll gives back the locks of these leases.
 func (c *Client) releaseAll(ctx context.Context, leases []*Lease) {
 	began := c.clock.Now()
 	_ = forEach(leases, func(_ int, lease *Lease) error {
-		r := release{lease: lease, began: began, isOfClose: true}
+		r := release{lease: lease, began: began, isStartedByClose: true}
 		if err := r.send(ctx); errors.Is(err, ErrUnavailable) {
 			c.cfg.Logger.Warn(notReleasedAtClose, "error", err)
 		}
@@ -254,21 +254,22 @@ func loadScripts(cfg *Config, hasOneAddress bool) *lockproto.Scripts {
 	return lockproto.Load(lockproto.Settings{Prefix: cfg.Prefix, FenceTTL: cfg.FenceTTL, FailoverPause: cfg.FailoverPause, HasOneAddress: hasOneAddress})
 }
 
-// send sends a request by itself, and gives it up at bound. Package lockproto reads the reply.
-func (c *Client) send(ctx context.Context, bound core.Instant, r lockproto.Request) (any, error) {
-	return c.transport.Run(ctx, r.Script, bound, r.Keys, r.Args)
+// send sends a request by itself, and gives it up at deadline. Package lockproto reads the reply.
+func (c *Client) send(ctx context.Context, deadline core.Instant, r lockproto.Request) (any, error) {
+	return c.transport.Run(ctx, r.Script, deadline, r.Keys, r.Args)
 }
 
 // sendReplicated is send for a write that the replicas have to confirm.
-func (c *Client) sendReplicated(ctx context.Context, need replication.Need, bound core.Instant, r lockproto.Request) (any, error) {
-	return c.transport.RunReplicated(ctx, need, r.Script, bound, r.Keys, r.Args)
+func (c *Client) sendReplicated(ctx context.Context, need replication.Need, deadline core.Instant, r lockproto.Request) (any, error) {
+	return c.transport.RunReplicated(ctx, need, r.Script, deadline, r.Keys, r.Args)
 }
 
 // lockBatchers send the acquires and releases of one kind of lock, each with the script for that kind. A Lock points to
 // its own, so the code that acquires and releases needs to know no kinds.
 type lockBatchers struct{ acquire, release *transport.Batcher }
 
-// clientBatchers has the batchers for each kind. Only the requests of mutexes ever travel together.
+// clientBatchers has the batchers for each kind of lock. A sharer is a reader or a holder of a semaphore. Only the
+// requests of mutexes are ever combined.
 type clientBatchers struct{ mutex, sharer, flushWorker lockBatchers }
 
 func (c *Client) newBatchers() clientBatchers {

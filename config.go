@@ -182,11 +182,11 @@ func (cfg *Config) checkTTL(ttl time.Duration) error {
 	if ttl < minTTL {
 		return invalidf("TTL %s: it must be at least %s", ttl, minTTL)
 	}
-	return checkPause(cfg.FailoverPause, ttl)
+	return checkFailoverPause(cfg.FailoverPause, ttl)
 }
 
-// checkPause returns an error for an invalid FailoverPause.
-func checkPause(pause, ttl time.Duration) error {
+// checkFailoverPause returns an error for an invalid FailoverPause.
+func checkFailoverPause(pause, ttl time.Duration) error {
 	switch {
 	case pause == 0:
 		return nil

@@ -52,7 +52,7 @@ func (e *Election) Run(ctx context.Context, lead func(ctx context.Context, lease
 			continue
 		}
 		if term == nil && ctx.Err() != nil {
-			return fmt.Errorf("lockkeeper: election %q: %w", e.lock.name, ended(ctx))
+			return fmt.Errorf("lockkeeper: election %q: %w", e.lock.name, contextError(ctx))
 		}
 		// Check the lease, not the error: lead may return the loss of another lock.
 		if term == nil || ctx.Err() != nil || !errors.Is(term.Err(), ErrLost) {

@@ -10,7 +10,7 @@ import (
 func TestContextEndsInBetween(t *testing.T) {
 	inner, cancel := context.WithCancelCause(t.Context())
 	cancel(errors.New("gave up"))
-	if err := ended(&endsLate{Context: inner}); !errors.Is(err, context.Canceled) {
+	if err := contextError(&endsLate{Context: inner}); !errors.Is(err, context.Canceled) {
 		t.Errorf("got %v", err)
 	}
 }

@@ -34,7 +34,7 @@ func (l *Lease) Exec(ctx context.Context, command, key string, args ...string) (
 	if err := cmp.Or(checkExec(leases, command, key, args), l.Err()); err != nil {
 		return nil, err
 	}
-	if err := notStarted(ctx); err != nil {
+	if err := checkContext(ctx); err != nil {
 		return nil, unavailable(op, l.lock.name, err)
 	}
 	if err := l.checkOneServer(ctx, key); errors.Is(err, ErrInvalid) {
@@ -43,14 +43,15 @@ func (l *Lease) Exec(ctx context.Context, command, key string, args ...string) (
 		return nil, unavailable(op, l.lock.name, err)
 	}
 	for {
-		holds, bound, err := l.beginWrite()
+		holds, deadline, err := l.beginWrite()
 		if err != nil {
 			return nil, err
 		}
 		c := l.lock.c
 		request := lockproto.Exec{Holds: holds, Command: command, Key: key, Args: args, MaxWords: transport.MaxRequestWords}
-		raw, err := c.send(ctx, min(bound, c.boundOf(ctx)), request.Encode())
-		isCurrent := l.endWrite(holds, err == nil || noEffect(err))
+		raw, err := c.send(ctx, min(deadline, c.requestDeadline(ctx)), request.Encode())
+		isAnswered := err == nil || noEffect(err)
+		isCurrent := l.endWrite(holds, isAnswered)
 		switch {
 		case transport.IsCutOff(err) && !noEffect(err): // the caller has to learn that the command may have run
 			return nil, &UnavailableError{Op: op, Name: l.lock.name, Err: err}
@@ -64,7 +65,7 @@ func (l *Lease) Exec(ctx context.Context, command, key string, args ...string) (
 		case err != nil:
 			return nil, unavailable(op, l.lock.name, err)
 		case reply.IsLost:
-			return nil, leases[reply.LostIndex].endTaken()
+			return nil, leases[reply.LostIndex].endAsLost()
 		case reply.IsRefused:
 			return nil, fmt.Errorf("lockkeeper: %s %q under %q: %w", command, key, l.lock.name, commandError(reply.Refusal))
 		}
@@ -94,7 +95,7 @@ func (l *Lease) checkOneServer(ctx context.Context, key string) error {
 		return nil
 	}
 	found, err := l.lock.c.layout.FindSpreadOfAllKeys(ctx)
-	var panicked *script.PanicError // rueidis, on a cluster
+	var panicked *script.PanicError // rueidis panics at keys of several slots, which shows a cluster
 	if found == script.OnOneServer || (err != nil && !errors.As(err, &panicked)) {
 		return err
 	}
@@ -105,9 +106,10 @@ func (l *Lease) checkOneServer(ctx context.Context, key string) error {
 	return invalidf("Exec on %q: this key may be on another server than the lock %q; give it the hash tag {%s}", key, lock.name, tagOf(lock.key()))
 }
 
-// beginWrite returns the holds that the server has to find for the lease, and the end of the request. Until
-// endWrite has an answer, no hold is passed to another call, because its value on the server would stay the same.
-func (l *Lease) beginWrite() (holds []lockproto.Hold, bound core.Instant, err error) {
+// beginWrite returns the owner and the fence that the server has to find for each lock of the lease, and the request's
+// deadline. Until endWrite reports an answer, no other call of this process gets these locks directly. Such a call would
+// keep the lock's value, so the server would accept the late write.
+func (l *Lease) beginWrite() (holds []lockproto.Hold, deadline core.Instant, err error) {
 	c, leases := l.lock.c, l.partsOrSelf()
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -116,17 +118,18 @@ func (l *Lease) beginWrite() (holds []lockproto.Hold, bound core.Instant, err er
 			return nil, 0, lease.err
 		}
 	}
-	bound = core.Never
+	deadline = core.Never
 	for _, lease := range leases {
 		h := lease.hold
 		h.core.BeginWrite()
 		holds = append(holds, h.describeForWriteLocked())
-		bound = min(bound, h.core.Lease.Until())
+		deadline = min(deadline, h.core.Lease.Until())
 	}
-	return holds, bound, nil
+	return holds, deadline, nil
 }
 
-// endWrite reports whether the holds are still as beginWrite has described them.
+// endWrite records the end of the request. It reports whether the holds still have the fences that beginWrite has
+// returned.
 func (l *Lease) endWrite(holds []lockproto.Hold, isAnswered bool) (isCurrent bool) {
 	c := l.lock.c
 	c.mu.Lock()
@@ -150,7 +153,8 @@ func (h *hold) describeForWriteLocked() lockproto.Hold {
 	return h.describe(h.core.FirstFence())
 }
 
-// A refusedCommandError is the server's error for a caller's own command. The usual advice is about the commands of locks.
+// A refusedCommandError is the server's error for a caller's own command. Its text leaves out ReplyError.Advice, which is
+// about the commands of locks.
 type refusedCommandError struct{ reply *ReplyError }
 
 func commandError(line string) error { return refusedCommandError{NewReplyError(line)} }

@@ -8,9 +8,10 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/replication"
 )
 
-// checkPause asks the server once, in the background, whether it tells scripts enough for Config.FailoverPause. It
-// is called after an acquire that the server has answered. The pause itself is in internal/lockproto/lua/pause.lua.
-func (c *Client) checkPause(ctx context.Context) {
+// checkFailoverPause warns if Config.FailoverPause can't work, because the server does not tell scripts its identity. It
+// asks once, in the background, after the server has answered an acquire. The pause itself is in
+// internal/lockproto/lua/pause.lua.
+func (c *Client) checkFailoverPause(ctx context.Context) {
 	if c.isPauseChecked.Swap(true) {
 		return
 	}

@@ -8,6 +8,14 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/lockproto"
 )
 
+// The server makes the fences: each is its time in microseconds, or the last fence plus one if that is larger. The
+// scripts in internal/lockproto/lua that do so are:
+//
+//   - acquire.lua, acquire_batch.lua, acquireall.lua and acquire_shared.lua, for a free lock;
+//   - handoff.lua, for a lock that goes to a waiter;
+//   - group.lua, for a lock with several holders, and raise.lua and transfer.lua, for RaiseFence and tickets;
+//   - keep.lua, which stores a counter that may be ahead of the clock.
+
 // A Fence is the number of one hold. For one name it grows from hold to hold, as long as the server
 // keeps its memory or its clock does not go back. docs/reference/guarantees.md covers the other cases. The zero
 // value is no fence, and is refused wherever one is needed.
@@ -37,28 +45,28 @@ func (l *Lease) RaiseFence(ctx context.Context, seen Fence) error {
 		return err
 	}
 	const op = "raise the fence of"
-	if err := notStarted(ctx); err != nil {
+	if err := checkContext(ctx); err != nil {
 		return unavailable(op, l.lock.name, err)
 	}
 	c := l.lock.c
 	c.mu.Lock()
-	bound := l.hold.core.Lease.BoundWithin(c.clock.Now(), core.MaxRetry)
+	deadline := l.hold.core.Lease.DeadlineWithin(c.clock.Now(), core.MaxRetry)
 	l.hold.mayBeRaised = true
 	c.mu.Unlock()
-	reply, err := l.hold.sendRaise(ctx, min(bound, c.clock.DeadlineOf(ctx)), seen)
+	reply, err := l.hold.sendRaise(ctx, min(deadline, c.clock.DeadlineOf(ctx)), seen)
 	if err != nil {
 		return unavailable(op, l.lock.name, err)
 	}
 	if reply.IsGone {
-		return l.endTaken()
+		return l.endAsLost()
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if l.err != nil { // it was given back meanwhile
-		l.hold.core.Raise(reply.Fence, false)
+	isStillHeld := l.err == nil
+	l.hold.core.Raise(reply.Fence, isStillHeld)
+	if !isStillHeld {
 		return l.err
 	}
-	l.hold.core.Raise(reply.Fence, true)
 	l.hold.current.fence.Store(l.hold.core.Fence())
 	return nil
 }
@@ -68,10 +76,10 @@ func (l *Lease) RaiseFence(ctx context.Context, seen Fence) error {
 const maxRaise = Fence(1 << 52)
 
 // sendRaise asks for a fence above seen.
-func (h *hold) sendRaise(ctx context.Context, bound core.Instant, seen Fence) (lockproto.RaiseReply, error) {
+func (h *hold) sendRaise(ctx context.Context, deadline core.Instant, seen Fence) (lockproto.RaiseReply, error) {
 	l, c := h.lock, h.lock.c
 	raise := lockproto.Raise{Keys: &l.keys, Owner: h.core.Owner, TTL: l.ttl, AboveFence: uint64(seen)}
-	raw, err := c.send(ctx, bound, raise.Encode(c.scripts))
+	raw, err := c.send(ctx, deadline, raise.Encode(c.scripts))
 	if err != nil {
 		return lockproto.RaiseReply{}, err
 	}

@@ -20,7 +20,8 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
-// This file is for tools and operators. It reads who holds locks and who waits for them, and breaks a lock.
+// This file is for tools and operators. It reads who holds locks and who waits for them, and breaks a lock. A sharer is a
+// reader or a holder of a semaphore, and a group is all sharers that hold one lock together.
 
 // A State is the state of one lock on the server.
 type State struct {
@@ -184,10 +185,10 @@ func (c *Client) Break(ctx context.Context, name string, fence Fence) error {
 	case c.isClosed():
 		return ErrClosed
 	}
-	if err := notStarted(ctx); err != nil {
+	if err := checkContext(ctx); err != nil {
 		return unavailable("break", name, err)
 	}
-	raw, err := c.send(ctx, c.boundOf(ctx), lockproto.Break{Keys: &keys, Fence: uint64(fence)}.Encode(c.scripts))
+	raw, err := c.send(ctx, c.requestDeadline(ctx), lockproto.Break{Keys: &keys, Fence: uint64(fence)}.Encode(c.scripts))
 	if err != nil {
 		return unavailable("break", name, err)
 	}
@@ -218,7 +219,7 @@ func (c *Client) breakHold(ctx context.Context, key string, fence Fence) (bool, 
 	}
 	keys := lockproto.KeysOf(key).ForSharer()
 	request := lockproto.Release{Keys: &keys, Owner: script.ValueMark + holds[i].Holder.Owner + ":", OnlyFence: uint64(fence)}
-	raw, err := c.send(ctx, c.boundOf(ctx), request.Encode(c.scripts))
+	raw, err := c.send(ctx, c.requestDeadline(ctx), request.Encode(c.scripts))
 	if err != nil {
 		return false, err
 	}
@@ -231,10 +232,10 @@ func (c *Client) states(ctx context.Context, keys []string) ([]State, error) {
 	if c.isClosed() {
 		return nil, ErrClosed
 	}
-	if err := notStarted(ctx); err != nil {
+	if err := checkContext(ctx); err != nil {
 		return nil, err
 	}
-	raw, err := c.send(ctx, c.boundOf(ctx), lockproto.State{LockKeys: keys}.Encode())
+	raw, err := c.send(ctx, c.requestDeadline(ctx), lockproto.State{LockKeys: keys}.Encode())
 	if err != nil {
 		return nil, err
 	}
@@ -266,10 +267,10 @@ func (c *Client) queues(ctx context.Context, locks []string, most int) ([]Queue,
 	if c.isClosed() {
 		return nil, ErrClosed
 	}
-	if err := notStarted(ctx); err != nil {
+	if err := checkContext(ctx); err != nil {
 		return nil, err
 	}
-	raw, err := c.send(ctx, c.boundOf(ctx), lockproto.Line{LockKeys: locks, MaxWaiters: most}.Encode())
+	raw, err := c.send(ctx, c.requestDeadline(ctx), lockproto.Line{LockKeys: locks, MaxWaiters: most}.Encode())
 	if err != nil {
 		return nil, err
 	}
@@ -308,7 +309,7 @@ const maxHolds = 1000
 
 // readHolds returns the members of a lock's group, by slot and then by fence.
 func (c *Client) readHolds(ctx context.Context, key string, most int) ([]Hold, error) {
-	raw, err := c.send(ctx, c.boundOf(ctx), lockproto.Holders{LockKey: key, MaxMembers: most}.Encode())
+	raw, err := c.send(ctx, c.requestDeadline(ctx), lockproto.Holders{LockKey: key, MaxMembers: most}.Encode())
 	if err != nil {
 		return nil, err
 	}
@@ -354,6 +355,7 @@ func parseHolder(value string) Holder {
 	}
 	s := sharingOf(v.Owner)
 	h := Holder{Owner: v.Owner, Fence: Fence(v.Fence), Since: time.UnixMicro(v.Since), Label: v.Label, Reader: s.isReader(), Slots: s.slots}
+	// The owner of a group begins with "*". Its label has a digit for each slot, which is 1 if the slot is taken.
 	if rest, ok := strings.CutPrefix(v.Label, groupLabel+" "); ok && s.isSharer && strings.HasPrefix(v.Owner, "*") {
 		slots, _, _ := strings.Cut(rest, " ")
 		h.Group, h.Label = max(1, strings.Count(slots, "1")), groupLabel
@@ -395,7 +397,7 @@ func (c *Client) pages(ctx context.Context, match string) iter.Seq2[[]string, er
 			yield(nil, ErrClosed)
 			return
 		}
-		if err := notStarted(ctx); err != nil {
+		if err := checkContext(ctx); err != nil {
 			yield(nil, unavailable("list", match, err))
 			return
 		}
@@ -453,7 +455,7 @@ func (r *recentKeys) add(key string) bool {
 // readPage reads the locks with these keys in one request. If that is not possible, it sends one for each slot, or
 // one for each lock.
 func readPage[T any](ctx context.Context, c *Client, keys []string, read func(keys []string) ([]T, error), held func(*T) bool) (list []T, err error) {
-	bySlot := c.layout.NeedsOneSlot(false)
+	bySlot := c.layout.NeedsOneSlot()
 	if !bySlot {
 		list, err = read(keys)
 		bySlot = c.layout.MustSplit(keys, err)

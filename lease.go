@@ -17,18 +17,21 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/tasks"
 )
 
-// This file has a lock while it is held. The process has one hold on the server, and its calls take turns with that
-// hold, each with a Lease of its own. The public methods come first. Then follow the ways in which a lease ends, the
-// hold, and the limit of WithMaxHold.
+// This file has a lock while it is held. The process has one hold on the server, and its calls take turns with that hold,
+// each with a Lease of its own. The keeper, a goroutine of the client, renews the hold (renew.go). The public methods
+// come first. Then follow the ways in which a lease ends, the hold, and the limit of WithMaxHold.
+//
+// Without a renewal, a lease ends a margin before its key expires, so that the work has time to stop. That margin and the
+// interval of renewals are set in internal/core/margin_and_intervals.go.
 
 // A Lease is one hold of a lock. The client renews it until it is released or
 // lost. All methods are safe for concurrent use.
 type Lease struct {
 	lock  *Lock
 	hold  *hold         // nil for the lease of All
-	parts []*Lease      // of All, by name
-	outer *Lease        // whose hold a reentrant call uses
-	fence atomic.Uint64 // unless there is an outer lease
+	parts []*Lease      // for All: the lease of each lock, sorted by name
+	outer *Lease        // for a reentrant call: the lease that its context already held
+	fence atomic.Uint64 // unused if there is an outer lease, whose fence counts
 	turn  int           // how many calls of this process had the hold before
 	began core.Instant
 
@@ -38,11 +41,11 @@ type Lease struct {
 	err              error // why it is over
 	isReleasedByCall bool  // Do or Adopt releases it, so Close must not
 	released         bool  // Release was called
-	isGrantTraced    bool  // so Trace.End has to follow
+	isGrantTraced    bool  // Trace.Grant was called, so Trace.End has to follow
 	done             chan struct{}
-	boundContexts    map[*context.CancelCauseFunc]struct{} // of the contexts that Bind has made
-	nesting          *nesting                              // nil until a reentrant call comes
-	atEnd            func(error)                           // tells the lease of All
+	boundContexts    map[*context.CancelCauseFunc]struct{} // cancel the contexts that Bind has made
+	nesting          *nesting                              // the inner leases of reentrant calls; nil until the first one
+	atEnd            func(error)                           // tells the lease of All that this part has ended
 }
 
 // Name returns the lock's name. For All, it returns the names with commas between them.
@@ -203,7 +206,7 @@ func (l *Lease) checkParts() error {
 	return nil
 }
 
-// errAt is Err for one lock. It ends the lease if its validity is over by now.
+// errAt is Err for one lock. It ends the lease if the lease's Deadline has passed by now.
 func (l *Lease) errAt(now core.Instant) error {
 	c := l.lock.c
 	c.mu.Lock()
@@ -242,10 +245,10 @@ func (l *Lease) finish(err error) error {
 	if l.done != nil {
 		close(l.done)
 	}
-	bound, isGrantTraced, atEnd := l.boundContexts, l.isGrantTraced, l.atEnd
+	cancels, isGrantTraced, atEnd := l.boundContexts, l.isGrantTraced, l.atEnd
 	l.boundContexts = nil
 	c.mu.Unlock()
-	for cancel := range bound {
+	for cancel := range cancels {
 		(*cancel)(err) // outside the lock: it runs callers' code
 	}
 	if atEnd != nil {
@@ -262,7 +265,7 @@ func (l *Lease) lostError(end core.End) error {
 	switch end {
 	case core.Taken:
 		e.Reason = script.NotOurs
-	case core.HeldMost:
+	case core.MaxHoldReached:
 		e.Reason = fmt.Sprintf("held for %s, the longest time that WithMaxHold allows", l.lock.maxHold)
 	default:
 		e.Reason = "no renewal was answered in time"
@@ -271,8 +274,8 @@ func (l *Lease) lostError(end core.End) error {
 	return e
 }
 
-// endTaken ends a lease that is still in use, because the server has said that its owner does not have the lock.
-func (l *Lease) endTaken() error {
+// endAsLost ends a lease that is still in use, because the server has said that its owner does not have the lock.
+func (l *Lease) endAsLost() error {
 	c := l.lock.c
 	now := c.clock.Now()
 	c.mu.Lock()
@@ -284,8 +287,8 @@ func (l *Lease) endTaken() error {
 	return l.Err()
 }
 
-// markTaken is endTaken for a lease that Release or Pass has already ended. It turns that end into a loss.
-func (l *Lease) markTaken() error {
+// changeEndToLoss records that a lease which Release or Pass has ended had already lost its lock on the server.
+func (l *Lease) changeEndToLoss() error {
 	c := l.lock.c
 	c.mu.Lock()
 	err := l.lostError(core.Taken)
@@ -353,23 +356,23 @@ func (b *boundContext) Err() error {
 type hold struct {
 	core      *core.Hold
 	line      *line  // nil if the lock was taken outside a line
-	lock      *Lock  // whose key it is
-	current   *Lease // of the call that has the turn
+	lock      *Lock  // the Lock of the first call, which has the keys
+	current   *Lease // the lease of the call that has the turn
 	confirmed bool   // a call has waited for the replicas
 	replicas  int    // how many replicas are known to have it
-	renewErr  error  // of the last renewal, if that failed
+	renewErr  error  // the error of the last renewal, or nil
 
-	background  *tasks.Context // of the call that has the turn
-	marginTimer *time.Timer    // see freeAfterMarginLocked
+	backgroundCtx *tasks.Context // has the context values of the call that has the turn
+	marginTimer   *time.Timer    // frees the lock after WithMaxHold
 
-	priority    gate.Priority // of its waits for replicas
-	mayBeRaised bool          // a request has asked for another fence
+	priority    gate.Priority // with which the adapter sends the requests that wait for replicas
+	mayBeRaised bool          // RaiseFence was called, so the server may have a larger fence
 }
 
-// holdOf returns the hold whose validity the keeper watches as l.
+// holdOf returns the hold to which one of the keeper's records belongs.
 func holdOf(l *core.Lease) *hold { return l.Holder.(*hold) }
 
-// start completes a hold that core has created.
+// start links a new hold with its line, its lock and the keeper's record.
 func (h *hold) start(ln *line, l *Lock) {
 	h.line, h.lock = ln, l
 	h.core.Lease.Holder = h
@@ -382,6 +385,7 @@ func (h *hold) describe(fence uint64) lockproto.Hold {
 	return lockproto.Hold{Keys: &h.lock.keys, Owner: h.core.Owner, Slot: h.core.Slot, Fence: fence}
 }
 
+// anyFence tells the server to compare only the owner, and not the fence.
 const anyFence = 0
 
 // lose ends a hold before its time. The current turn is lost, and the calls that wait for the next one
@@ -390,7 +394,7 @@ func (h *hold) lose(end core.End, now core.Instant) {
 	c := h.lock.c
 	c.mu.Lock()
 	c.keeper.Drop(&h.core.Lease)
-	if end == core.HeldMost {
+	if end == core.MaxHoldReached {
 		h.freeAfterMarginLocked(now)
 	}
 	l := h.current
@@ -434,13 +438,13 @@ func (l *Lease) startMaxHold() {
 // lease would expire then. Otherwise work that hangs would keep its turn and the lock for ever.
 func (l *Lease) endAtMaxHold() {
 	c := l.lock.c
-	l.loseWithInner(core.HeldMost)
+	l.loseWithInner(core.MaxHoldReached)
 	if backoff.Sleep(c.tasks.Context(), l.lock.kind.Terms.Margin, nil) != nil || !c.tasks.BeginCall() {
 		return
 	}
 	defer c.tasks.EndWork()
 	c.mu.Lock()
-	leases, ctx := l.appendWithInnerLocked(nil), l.hold.background
+	leases, ctx := l.appendWithInnerLocked(nil), l.hold.backgroundCtx
 	c.mu.Unlock()
 	for _, lease := range leases {
 		r := lease.beginRelease(ctx)
@@ -455,11 +459,11 @@ func (h *hold) freeAfterMarginLocked(now core.Instant) {
 		return
 	}
 	c := h.lock.c
-	c.inMargin[h] = struct{}{}
+	c.pastMaxHold[h] = struct{}{}
 	left := h.core.Lease.Until().Sub(now) + h.current.lock.kind.Terms.Margin
 	h.marginTimer = time.AfterFunc(left, func() {
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		h.startPendingReleaseLocked(h.background, h.core.Unanswered)
+		h.startPendingReleaseLocked(h.backgroundCtx, h.core.Unanswered)
 	})
 }

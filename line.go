@@ -11,27 +11,30 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/transport"
 )
 
-// This file has the waiting line as one process sees it. The process asks the server for a place, under a random token
-// that is called its owner. When the lock comes, in a reply or in a message, the line gives it to the call that has
-// waited longest. The listener, in the second half, receives those messages.
+// This file has the waiting line as one process sees it. The process asks the server for a place in the line, under a
+// random token that is called its owner. The lock comes in a reply, or in a message (listener.go). The process then has a
+// hold, and gives it to the call that has waited longest.
+//
+// core.Line makes all decisions, and returns each as a core.Move, which apply carries out. After a failure, requests wait
+// in a backlog, which paces them. An undo gives up a place in the background.
 
-// A line is one place of this process in the line on the server, with those that wait for it. A mutex has one for all
-// calls of the process. core.Line decides; this type sends its requests and serves the waiters. All methods need the
+// A line is one place of this process in the line on the server, and the calls that wait for it. All calls for a mutex
+// share one line. Readers and callers of a semaphore, the sharers, have a line for each place. All methods need the
 // client's mutex, unless their comment says otherwise.
 type line struct {
-	lock  *Lock  // of its first call, for the keys
-	id    string // in Client.lines: the key of a mutex, or the owner of a sharer
-	core  core.Line
-	spare *hold         // for the first hold
-	retry *backlogEntry // nil until a request has had to wait in a backlog
+	lock      *Lock  // the Lock of the first call, which has the keys
+	id        string // its key in Client.lines: the key of a mutex, or the owner of a sharer
+	core      core.Line
+	firstHold *hold         // allocated in advance for the first hold; nil once it is used
+	retry     *backlogEntry // nil until a request has had to wait in a backlog
 
-	background context.Context // of the call for which it has asked last
+	backgroundCtx context.Context // the context of the call for which the last request was sent
 
 	isContended bool         // the lock has had a holder since the line began, whether or not an answer has named one
 	heldUntil   core.Instant // when the last hold of the process has ended, unless an outage has ended it
 
-	last answer       // of the server
-	sent core.Instant // when it was asked last
+	last answer       // the server's last answer
+	sent core.Instant // when the last request was sent
 }
 
 // An answer is what a process has learned about a lock that it waits for.
@@ -41,7 +44,7 @@ type answer struct {
 	at   core.Instant
 }
 
-// newer returns the later of two answers. At the same time, a usable one counts.
+// newer returns the later of two answers. If both have the same time, it prefers one without an error.
 func (a answer) newer(b answer) answer {
 	isEmpty := func(x answer) bool { return x.held == nil && x.err == nil }
 	if isEmpty(a) || !isEmpty(b) && (b.at > a.at || b.at == a.at && a.err != nil) {
@@ -61,27 +64,39 @@ type lineWaiter interface {
 	reject(err error)
 }
 
+// These name the argument wasContended of accept.
+const (
+	contended   = true
+	uncontended = false
+)
+
+// These name the argument isSentByCaller of nextRequest. A caller can't leave during its own request, which therefore
+// gets less time.
+const (
+	sentByCaller     = true
+	sentInBackground = false
+)
+
 // open makes an empty line. newOwner returns the owner for each place that it takes on the server.
 func (ln *line) open(l *Lock, id string, newOwner func() string) {
-	ln.lock, ln.id, ln.background = l, id, l.c.tasks.Context()
+	ln.lock, ln.id, ln.backgroundCtx = l, id, l.c.tasks.Context()
 	ln.core = core.NewLine(newOwner, rand.Float64())
 	ln.core.Of = ln
 	l.c.lines[id] = ln
 }
 
-// nextRequest describes the request that core.Line wants. It ends at until at the latest. isDirect means that a
-// caller sends it itself.
-func (ln *line) nextRequest(now core.Instant, isDirect bool, until core.Instant) acquireRequest {
+// nextRequest builds the request that core.Line has asked for, with a deadline no later than until.
+func (ln *line) nextRequest(now core.Instant, isSentByCaller bool, until core.Instant) acquireRequest {
 	c := ln.lock.c
 	first := ln.core.First().Call.(lineWaiter).waitingCall()
-	ln.background = &first.background
-	r := acquireRequest{Request: ln.core.Request(now, isDirect), lock: first.lock, isSubscribed: c.listener.isLive}
-	if !isDirect {
-		r.Bound = c.health.StretchBound(now, r.Bound, r.Kind.Terms.Until(now))
+	ln.backgroundCtx = &first.backgroundCtx
+	r := acquireRequest{Request: ln.core.Request(now, isSentByCaller), lock: first.lock, isSubscribed: c.listener.isSubscribed}
+	if !isSentByCaller {
+		r.Deadline = c.health.StretchDeadline(now, r.Deadline, r.Kind.Terms.Until(now))
 	}
-	r.Bound = min(r.Bound, until)
-	r.notAfter = c.transport.ServerTime(r.Bound)
-	ln.core.Asked(r.Bound, r.notAfter)
+	r.Deadline = min(r.Deadline, until)
+	r.notAfter = c.transport.ServerTime(r.Deadline)
+	ln.core.Asked(r.Deadline, r.notAfter)
 	ln.sent = now
 	return r
 }
@@ -91,8 +106,8 @@ func (ln *line) nextRequest(now core.Instant, isDirect bool, until core.Instant)
 func (ln *line) ask(now core.Instant) {
 	c, key := ln.lock.c, ln.lock.key()
 	if !ln.core.HasTrouble() && c.health.Failure(key) == nil {
-		r := ln.nextRequest(now, false, core.Never)
-		ctx := ln.background
+		r := ln.nextRequest(now, sentInBackground, core.Never)
+		ctx := ln.backgroundCtx
 		c.tasks.StartAwaited(func() { ln.sendRequest(ctx, &r) }) // Close has to undo what the request takes
 		return
 	}
@@ -105,15 +120,15 @@ func (ln *line) ask(now core.Instant) {
 
 // prepareRetry returns the function that sends the next request, when its turn in the backlog has come.
 func (ln *line) prepareRetry(now core.Instant) func() bool {
-	r := ln.nextRequest(now, false, core.Never)
-	ctx := gate.WithPriority(ln.background, gate.Backlog)
+	r := ln.nextRequest(now, sentInBackground, core.Never)
+	ctx := gate.WithPriority(ln.backgroundCtx, gate.Backlog)
 	return func() bool { return ln.sendRequest(ctx, &r) }
 }
 
-// sendRequest sends a request and handles its result. It needs no mutex.
+// sendRequest sends a request and handles its result. Call it without the client's mutex.
 func (ln *line) sendRequest(ctx context.Context, r *acquireRequest) (hasFailed bool) {
 	c := ln.lock.c
-	result := r.readResponse(r.send(ctx, true))
+	result := r.readResponse(r.send(ctx, withWaiting))
 	now := c.clock.Now()
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -125,18 +140,18 @@ func (ln *line) sendRequest(ctx context.Context, r *acquireRequest) (hasFailed b
 func (ln *line) handleResult(now core.Instant, r *acquireRequest, result acquireResult) {
 	move, isCurrent := ln.core.Replied(now, r.Request, result.Reply)
 	if !isCurrent {
-		ln.lock.c.handleStaleReply(ln.background, ln.lock, r.Owner, result.Reply)
+		ln.lock.c.handleStaleReply(ln.backgroundCtx, ln.lock, r.Owner, result.Reply)
 		return
 	}
 	ln.applyAnswer(now, move, r, result)
 }
 
-// applyAnswer is apply for a decision that follows an answer. It keeps the answer, for the errors of calls whose wait
-// ends. An answer for an owner that has got the lock is out of date.
+// applyAnswer carries out a decision that follows an answer. It keeps the answer, for the errors of calls whose wait
+// ends.
 func (ln *line) applyAnswer(now core.Instant, move core.Move, r *acquireRequest, result acquireResult) {
 	h := ln.core.Hold()
 	switch {
-	case h != nil && h.Owner == r.Owner:
+	case h != nil && h.Owner == r.Owner: // the owner has got the lock meanwhile, so the answer is out of date
 	case result.Answer == core.Granted && now < r.Kind.Terms.Until(r.Sent): // the line asks again for another call's TTL
 		ln.last.err = nil
 	case result.held != nil || result.err != nil && !transport.IsCutOff(result.err):
@@ -144,7 +159,7 @@ func (ln *line) applyAnswer(now core.Instant, move core.Move, r *acquireRequest,
 	}
 	ln.apply(now, move)
 	switch {
-	case ln.core.Len() == 0:
+	case ln.core.Len() == 0: // no call waits any more
 	case !result.Answer.IsFailure():
 		ln.lock.c.listen()
 	case ln.last.err != nil && ln.retry != nil: // a first request may only have been too short for a slow link
@@ -164,7 +179,7 @@ func (c *Client) warnOfOutageLocked(now core.Instant, err error) {
 const outageWarningEvery = 30 * time.Second
 
 // awaitLateGrant waits for a request that the line has given up. If it brings the lock before any later request is
-// answered, the line takes it. It needs no mutex.
+// answered, the line takes it. Call it without the client's mutex.
 func (ln *line) awaitLateGrant(f *asyncRequest) {
 	<-f.ended
 	c := ln.lock.c
@@ -195,7 +210,7 @@ func (ln *line) apply(now core.Instant, m core.Move) {
 		ln.ask(now)
 	}
 	if m.Drop {
-		c.withdrawLocked(newUndo(ln.background, ln.lock, m.Place.Owner, m.Place.Unanswered, 0))
+		c.withdrawLocked(newUndo(ln.backgroundCtx, ln.lock, m.Place.Owner, m.Place.Unanswered, 0))
 	}
 	c.keeper.Watch(&ln.core)
 	if ln.core.IsEmpty() && c.lines[ln.id] == ln {
@@ -209,12 +224,12 @@ func (ln *line) apply(now core.Instant, m core.Move) {
 // another process would get the lock.
 func (ln *line) askAsSuccessor(now core.Instant, former core.Place) {
 	c := ln.lock.c
-	r := ln.nextRequest(now, false, core.Never)
+	r := ln.nextRequest(now, sentInBackground, core.Never)
 	r.isSuccessor = true
-	u := newUndo(ln.background, ln.lock, former.Owner, former.Unanswered, 0)
+	u := newUndo(ln.backgroundCtx, ln.lock, former.Owner, former.Unanswered, 0)
 	u.endWithdrawal = c.withdrawals.begin(ln.lock.key(), now).end
 	c.tasks.StartAwaited(func() {
-		ln.sendRequest(&u.background, &r)
+		ln.sendRequest(&u.backgroundCtx, &r)
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		c.startUndoLocked(u)
@@ -226,13 +241,13 @@ func (ln *line) serve(now core.Instant, w *core.Waiter) {
 	wasContended := ln.last.held != nil || ln.isContended
 	ln.last, ln.isContended = answer{}, true
 	waiter := w.Call.(lineWaiter)
-	h := ln.spare
+	h := ln.firstHold
 	if h == nil {
 		h = new(hold)
 	}
-	ln.spare = nil
+	ln.firstHold = nil
 	h.core = ln.core.Hold()
-	if ln.retry != nil { // a backlog gets its grants faster than the replicas can confirm them
+	if ln.retry != nil { // after an outage, grants come faster than replicas confirm them, so those waits get a low priority
 		h.priority, ln.retry = gate.Backlog, nil
 	}
 	h.start(ln, waiter.waitingCall().lock)
@@ -269,7 +284,7 @@ func (ln *line) holder(now core.Instant) *HeldError {
 func (ln *line) lastAnswer(now core.Instant) answer {
 	c, silence := ln.lock.c, now.Sub(ln.sent)
 	switch failure := c.health.Failure(ln.lock.key()); {
-	case !ln.core.IsAsking() && !ln.core.IsReleasing():
+	case !ln.core.IsAsking() && !ln.core.IsReleasing(): // no request is on its way
 	case failure != nil:
 		return answer{ln.holder(now), failure, now}
 	case ln.retry != nil && ln.retry.task.IsWaiting() && ln.last.err != nil: // the wait in the backlog is no silence

@@ -10,15 +10,21 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
+// This file has the listener: the goroutine that subscribes to the client's own Pub/Sub channel. The scripts publish
+// there when they hand a lock to this client, so that its waiters need not wait for their next poll.
+//
+// A message names an owner, which is the random token under which the client has asked for the lock. The listener passes
+// the message to the line in which the calls for that lock wait (line.go).
+
 // A listener is the state of the client's one subscription.
 type listener struct {
-	isStarted bool
-	isLive    bool
-	hasWarned bool // the log says that there is no subscription
+	isStarted    bool
+	isSubscribed bool
+	hasWarned    bool // the log says that there is no subscription
 }
 
-// wakePrefix returns the beginning of the names of all clients' channels.
-func (c *Client) wakePrefix() string { return c.cfg.Prefix + "wake:" }
+// channelPrefix returns the beginning of the names of all clients' channels.
+func (c *Client) channelPrefix() string { return c.cfg.Prefix + "wake:" }
 
 // Pauses before a broken subscription is made again.
 const (
@@ -38,14 +44,14 @@ func (c *Client) listen() {
 func (c *Client) runListener() {
 	pause := minListenPause
 	for {
-		err := script.Listen(c.tasks.Context(), c.conn, c.wakePrefix()+c.id, func() {
+		err := script.Listen(c.tasks.Context(), c.conn, c.channelPrefix()+c.id, func() {
 			pause = minListenPause
-			c.setLive(true, nil)
+			c.setSubscribed(true, nil)
 		}, c.receive)
 		if c.tasks.Context().Err() != nil {
 			return
 		}
-		c.setLive(false, err)
+		c.setSubscribed(false, err)
 		var refused *ReplyError
 		if errors.As(err, &refused) && script.Classify(refused.Code, refused.Message) == script.Refused {
 			pause = refusedListenPause
@@ -57,18 +63,18 @@ func (c *Client) runListener() {
 	}
 }
 
-// setLive records whether the subscription works. When that changes, every line asks at once: messages
+// setSubscribed records whether the subscription works. When that changes, every line asks at once: messages
 // may have been missed, and the server has to know whether it can reach this client.
-func (c *Client) setLive(live bool, err error) {
+func (c *Client) setSubscribed(live bool, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	was := c.listener.isLive
-	c.listener.isLive = live
+	was := c.listener.isSubscribed
+	c.listener.isSubscribed = live
 	if live {
 		c.listener.hasWarned = false
 	} else if !c.listener.hasWarned {
 		c.listener.hasWarned = true
-		c.cfg.Logger.Warn("no subscription for messages; waiters poll until there is one", "channel", c.wakePrefix()+c.id, "error", err)
+		c.cfg.Logger.Warn("no subscription for messages; waiters poll until there is one", "channel", c.channelPrefix()+c.id, "error", err)
 	}
 	if c.closed || live == was {
 		return
@@ -103,22 +109,22 @@ func (c *Client) receive(text string) {
 	now := c.clock.Now()
 	ln, sharing := c.lines[key], sharingOf(owner)
 	if sharing.isSharer {
-		ln = c.lines[owner]
+		ln = c.lines[owner] // a reader or a caller of a semaphore has a line for each owner
 	}
 	if ln != nil {
 		if move, ours := ln.core.Granted(now, owner, grant); ours {
 			ln.isContended = true
 			ln.apply(now, move)
 			if sharing.isSharer && grant.Others { // a writer's release serves only the first of the line
-				c.serveLineLocked(ln.background, key)
+				c.admitSharersLocked(ln.backgroundCtx, key)
 			}
 			return
 		}
 	}
 	if c.isReleasing(lockOwner{key, owner}) {
-		return // late
+		return // the message is late: the owner has had the lock, and is releasing it
 	}
-	// No call waits for the lock any more. One may even have had it for several turns, and lost it,
-	// before this message came.
+	// No call waits for the lock any more, so release it in the background. Calls may even have used it, and lost it, before
+	// this message came. So all fences of the grant count as used.
 	c.undoLocked(c.tasks.Context(), c.lockOfKey(key, sharing), owner, core.Unanswered{}, grant.Last)
 }

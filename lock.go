@@ -16,21 +16,21 @@ type Lock struct {
 	name     string
 	keys     lockproto.Keys
 	batchers *lockBatchers
-	obtain   obtainFunc
-	source   source
-	kind     core.Kind
-	ttl      lockproto.Millis // kind.Terms.TTL
+	obtain   obtainFunc       // gets a lease in the way that this kind of lock and its options need
+	source   source           // where the lock comes from: the line on the server, or a ticket of Lease.Pass
+	kind     core.Kind        // the TTL, the margin and the label
+	ttl      lockproto.Millis // the TTL, encoded for the scripts
 	label    string
-	place    placeTerms
+	place    placeTerms // the arguments that ask for a place in the waiting line
 	maxWait  time.Duration
 	maxHold  time.Duration
 	// replicas is how many replicas must have the lock before a lease counts.
 	replicas int
-	// failsOnTooFew makes a waiting call return an error if they do not.
+	// failsOnTooFew makes a waiting call return an error if fewer replicas have the lock.
 	failsOnTooFew bool
 	isReentrant   bool
-	sharing       sharing
-	parts         []*Lock // of All, by name; such a lock has no keys of its own
+	sharing       sharing // whether it is a mutex, or shared as a semaphore or by readers
+	parts         []*Lock // for All: its locks, sorted by name; such a lock has no keys of its own
 	err           error   // an invalid name or option; the first use returns it
 }
 
@@ -45,7 +45,7 @@ func (c *Client) Mutex(name string, opts ...Option) *Lock { return c.newLock(nam
 
 func (c *Client) newLock(name string, s sharing, opts []Option) *Lock {
 	l := new(Lock)
-	*l = c.plain
+	*l = c.lockTemplate
 	l.name = name
 	l.keys, l.err = keysOf(c.cfg.Prefix, name)
 	l.setSharing(s)
@@ -60,26 +60,27 @@ func (c *Client) newLock(name string, s sharing, opts []Option) *Lock {
 	return l
 }
 
-// preparePlainLock describes the client's mutex without a name and options, which every lock begins as.
-func (c *Client) preparePlainLock() {
+// prepareLockTemplate builds the mutex without a name and options that newLock copies.
+func (c *Client) prepareLockTemplate() {
 	l := Lock{c: c, batchers: &c.batchers.mutex, source: lineSource{}, label: c.cfg.Label, replicas: c.cfg.Replicas}
 	l.kind.Terms = core.Terms{TTL: c.cfg.TTL, Margin: c.cfg.margin(c.cfg.TTL)}
 	l.complete()
-	c.plain = l
+	c.lockTemplate = l
 }
 
-// complete derives from the kind and the options how the lock is obtained, and what its requests need.
+// complete sets the fields that follow from the options: the encoded arguments of requests, and obtain.
 func (l *Lock) complete() {
 	if l.source == (lineSource{}) { // a ticket needs the whole TTL, to outlast an outage during Adopt
 		l.kind.Terms = l.kind.Terms.Limited(l.maxHold)
 	}
 	terms := l.kind.Terms
 	l.kind.Label = l.label
+	// A release hands the lock over with a short margin. That must not cut a margin on which the caller relies.
 	l.kind.WholeMargin = (l.c.cfg.Margin > 0 || l.maxHold > 0) && terms.HandOff().Margin < terms.Margin
-	if terms != l.c.plain.kind.Terms {
+	if terms != l.c.lockTemplate.kind.Terms {
 		l.ttl = lockproto.MillisOf(terms.TTL)
-		l.place.newcomer = lockproto.NewPlaceTerms(terms, l.c.cfg.MaxQueue, l.c.wakePrefix())
-		l.place.formerHolder = lockproto.NewPlaceTerms(terms, 0, l.c.wakePrefix())
+		l.place.newcomer = lockproto.NewPlaceTerms(terms, l.c.cfg.MaxQueue, l.c.channelPrefix())
+		l.place.formerHolder = lockproto.NewPlaceTerms(terms, 0, l.c.channelPrefix())
 	}
 	l.obtain = obtainExclusive
 	if l.sharing.isSharer {
@@ -102,13 +103,13 @@ func (l *Lock) fail(err error) {
 
 // lockOfKey describes a lock by its key alone.
 func (c *Client) lockOfKey(key string, s sharing) *Lock {
-	l := c.plain
+	l := c.lockTemplate
 	l.name, l.keys = key, lockproto.KeysOf(key)
 	l.setSharing(s)
 	return &l
 }
 
-// setSharing gives a new lock the scripts and keys of a sharer, unless s is that of a mutex.
+// setSharing gives a semaphore or a reader's lock its own scripts and keys. It does nothing for a mutex.
 func (l *Lock) setSharing(s sharing) {
 	if s.isSharer {
 		l.sharing, l.batchers = s, &l.c.batchers.sharer
@@ -119,12 +120,12 @@ func (l *Lock) setSharing(s sharing) {
 // key returns the lock's key on the server: the prefix and the name.
 func (l *Lock) key() string { return l.keys.Lock() }
 
-// newOwner returns a new owner as the lock's value begins with it: the client's id, a
-// dot, 130 random bits, and the mark of a sharer.
+// newOwner returns a new owner: the text that identifies one hold, and with which the lock's value begins. It has the
+// client's id, a dot, 130 random bits, and a suffix for the kind of lock.
 func (l *Lock) newOwner() string { return l.ownerWith(rand.Text()) }
 
 func (l *Lock) ownerWith(token string) string {
-	return script.ValueMark + l.c.id + "." + token + l.sharing.ownerEnd()
+	return script.ValueMark + l.c.id + "." + token + l.sharing.ownerSuffix()
 }
 
 // A lockOwner is an owner of one lock. The owner alone is not unique, because the locks of All can have the same.

@@ -7,8 +7,8 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/lockproto"
 )
 
-// keysOf returns the keys of a name, all in one cluster slot: the lock, its fence
-// counter, its line, and the places there.
+// keysOf checks the name of a lock, and returns its Redis keys, all in one cluster slot: the lock, its fence counter, its
+// waiting line, and the details of the waiters.
 func keysOf(prefix, name string) (keys lockproto.Keys, err error) {
 	key := prefix + name
 	switch {
@@ -20,14 +20,14 @@ func keysOf(prefix, name string) (keys lockproto.Keys, err error) {
 		return keys, invalidf("name %q: names that end in %s, %s or %s are reserved", name, core.FenceSuffix, core.LineSuffix, core.PlacesSuffix)
 	case strings.ContainsAny(key, "{}") && core.HashTag(key) == "":
 		return keys, invalidf("name %q: braces must form a hash tag, as in \"{user:7}:cart\"", name)
-	case isTag(key):
+	case isOnlyHashTag(key):
 		return keys, invalidf("name %q: a key that is a hash tag and nothing else would share its line with the key %q", name, key[1:len(key)-1])
 	}
 	return lockproto.KeysOf(key), nil
 }
 
-// isTag reports whether the key is a hash tag and nothing else. Its derived keys would be those of the
+// isOnlyHashTag reports whether the key is a hash tag and nothing else. Its derived keys would be those of the
 // name between the braces. A prefix without braces rules that out.
-func isTag(key string) bool {
+func isOnlyHashTag(key string) bool {
 	return key[0] == '{' && strings.IndexByte(key, '}') == len(key)-1
 }

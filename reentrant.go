@@ -10,7 +10,8 @@ import (
 )
 
 // This file handles a call whose own context already holds the lock. With the option Reentrant, the call gets an inner
-// lease, which uses the lock of the outer one. Without it, the call waits for itself, and the log and the error say so.
+// lease, which uses the lock of the outer one. Several inner calls of one lease take turns, unless they are readers.
+// Without the option, the call waits for itself, and the log and the error say so.
 
 // withReentry wraps the obtainFunc of a lock that is Reentrant. If the context holds the lock, the call gets an inner
 // lease of that one.
@@ -20,7 +21,7 @@ func withReentry(obtain obtainFunc) obtainFunc {
 		if lease != nil || err != nil {
 			return lease, err
 		}
-		if err := notStarted(ctx); err != nil { // it may have ended with the outer lease
+		if err := checkContext(ctx); err != nil { // it may have ended with the outer lease
 			return nil, unavailable("acquire", l.name, err)
 		}
 		return obtain(ctx, l, mode)
@@ -43,7 +44,7 @@ func (l *Lock) reenter(ctx context.Context, mode acquireMode) (*Lease, error) {
 		if lease := outer.addInner(l, mode.isReleasedByCall); lease != nil {
 			return lease.applyOptions(ctx, mode)
 		}
-		if ended(ctx) != nil || l.c.isClosed() {
+		if contextError(ctx) != nil || l.c.isClosed() {
 			break
 		}
 	}
@@ -89,7 +90,7 @@ func (l *Lease) awaitTurn(ctx context.Context, inner *Lock, wait bool) (bool, er
 	defer c.mu.Unlock()
 	held := l.heldErrorLocked(c.clock.Now())
 	held.Own, held.hint = true, ", and another inner call has its turn: if that one is the caller, it has to pass down the context of its own lease"
-	return false, acquireError(inner.name, ended(ctx), held, nil)
+	return false, acquireError(inner.name, contextError(ctx), held, nil)
 }
 
 // longTurnWait is how long an inner call waits for its turn before the log says so. Short waits are normal.
@@ -115,7 +116,7 @@ func (l *Lease) applyOptions(ctx context.Context, mode acquireMode) (*Lease, err
 		until := l.lock.c.endOfCall(ctx, mode)
 		if err := l.confirm(ctx, until); err != nil {
 			l.abandon(ctx, until)
-			return nil, acquireError(l.lock.name, ended(ctx), nil, err)
+			return nil, acquireError(l.lock.name, contextError(ctx), nil, err)
 		}
 	}
 	if !mode.defersMaxHold {
@@ -140,7 +141,7 @@ func (l *Lock) leaseIn(ctx context.Context) *Lease {
 
 // A nesting has the inner leases of a lease. The client's mutex guards it.
 type nesting struct {
-	inner map[*Lease]struct{} // that are not released, or have inner leases themselves
+	inner map[*Lease]struct{} // the inner leases that are not released, or have inner leases themselves
 	turn  chan struct{}       // has a value while one of them has its turn; nil if they take no turns
 }
 
@@ -161,8 +162,8 @@ func (l *Lease) appendWithInnerLocked(to []*Lease) []*Lease {
 	return to
 }
 
-// markReleasedLocked records the first release of a lease. It reports whether that was the last lease of the turn, so
-// that the lock has to be given back.
+// markReleasedLocked records the first release of a lease. It reports whether the outermost lease and all its inner
+// leases are released now, so that the lock has to be given back.
 func (l *Lease) markReleasedLocked() (isLast bool) {
 	l.released = true
 	for ; l.released && !l.hasInnerLocked(); l = l.outer {

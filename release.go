@@ -12,8 +12,12 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/transport"
 )
 
-// This file gives a lock back. The next call of this process gets it if possible, and otherwise the server. If the
-// server does not answer in time, the release goes on in the background, as a pendingRelease.
+// This file releases a lock. The calls of a process take turns with one hold on the server, so the next waiting call gets
+// the hold directly if it may. Otherwise a request releases the lock on the server, and can ask for a new place in the
+// line at the same time.
+//
+// If the server does not answer in time, the release becomes a pendingRelease. An undo (undo.go) then repeats the request
+// in the background.
 
 // Release gives the lock back. The work must have ended before, because the lease and its contexts end
 // at once. Release waits for the server's answer, and retries after failures until ctx or the lease ends, for 9 s at
@@ -41,18 +45,18 @@ func (l *Lease) Release(ctx context.Context) error {
 // A release is one call of Lease.Release. beginRelease does what the process can do alone, and finish sends what
 // is left to the server.
 type release struct {
-	lease       *Lease
-	began       core.Instant
-	isTraced    bool
-	isOfClose   bool // Close has begun it
-	needsServer bool
-	isPassed    bool  // another call of this process uses the lock
-	err         error // the result, if it is known without the server
+	lease            *Lease
+	began            core.Instant
+	isTraced         bool
+	isStartedByClose bool // Client.Close releases the lease, and not its caller
+	needsServer      bool
+	isPassed         bool  // another call of this process uses the lock
+	err              error // the result, if it is known without the server
 
-	next acquireRequest // for the next turn of this process, sent with the first request; no Owner if there is none
+	next acquireRequest // asks for the lock again, for the calls that still wait; its Owner is "" if none does
 
-	wasSentTogether bool  // one request for several releases has taken the place of its first one
-	errTogether     error // of that request; nil means that it has deleted the lock
+	wasCombined bool  // the first request was part of one request for all locks of All
+	combinedErr error // the error of that request; nil means that it has deleted the lock
 }
 
 // beginRelease ends the lease, and passes the lock to the next call of this process if it may.
@@ -75,7 +79,7 @@ func (l *Lease) beginRelease(ctx context.Context) release {
 		r.isPassed = isFirst && r.err == nil
 	case end != core.NotEnded && end != core.Withdrawn:
 		// The lease ends before the key does: free the key for others if it is still there.
-		if end == core.HeldMost { // after WithMaxHold, the key may have most of its TTL left
+		if end == core.MaxHoldReached { // after WithMaxHold, the key may have most of its TTL left
 			h.startPendingReleaseLocked(ctx, h.core.Unanswered)
 		} else {
 			c.startUndoLocked(h.newUndoLocked(ctx, h.core.Unanswered))
@@ -102,7 +106,7 @@ func (r *release) endTurnLocked() {
 		next, waitsAgain = h.line.core.Done(r.began)
 	}
 	if next != nil {
-		next.Call.(lineWaiter).accept(h, r.began, true)
+		next.Call.(lineWaiter).accept(h, r.began, contended)
 		r.isPassed = true
 		return
 	}
@@ -112,7 +116,7 @@ func (r *release) endTurnLocked() {
 	}
 	if waitsAgain {
 		h.line.heldUntil = r.began
-		r.next = h.line.nextRequest(r.began, false, h.core.Lease.Until())
+		r.next = h.line.nextRequest(r.began, sentInBackground, h.core.Lease.Until())
 	}
 	r.needsServer = true
 	c.tasks.BeginWork()
@@ -132,12 +136,12 @@ func (r *release) finish(ctx context.Context) error {
 	return err
 }
 
-// newMachine returns the state machine of the release, and the time that it has even if ctx has ended.
+// newMachine returns the state machine of the release. The release may go on until graceEnd even if ctx has ended.
 func (r *release) newMachine(ctx context.Context) (machine core.Release, graceEnd core.Instant) {
 	h, c := r.lease.hold, r.lease.lock.c
 	began := r.began
 	if answered := c.health.LastAnswer(); answered > began && c.health.Failure(h.lock.key()) == nil {
-		began = answered // it has stood behind other releases of All or Close, and has not waited for a failure
+		began = answered // the time behind other releases of All or Close does not count while Redis answers
 	}
 	graceEnd = began.Add(core.ReleaseGrace + c.health.Slowness())
 	callerWaitsUntil := max(graceEnd, c.clock.DeadlineOf(ctx))
@@ -159,7 +163,7 @@ func (r *release) send(ctx context.Context) error {
 	for isFirst := true; ; isFirst = false {
 		switch step.Do {
 		case core.Send:
-			deleted, err := r.sendOnce(ctx, c.health.StretchBound(now, step.Until, machine.Until()), isFirst)
+			deleted, err := r.sendOnce(ctx, c.health.StretchDeadline(now, step.Until, machine.Until()), isFirst)
 			if err == nil {
 				step = machine.Done(deleted)
 				continue
@@ -180,9 +184,9 @@ func (r *release) send(ctx context.Context) error {
 		case core.Freed:
 			h.releaseOnNewPrimary(ctx)
 			return nil
-		case core.NotOur:
-			return l.markTaken()
-		default:
+		case core.NotHeld:
+			return l.changeEndToLoss()
+		default: // core.GiveUp
 			r.continueInBackground(ctx)
 			return &UnavailableError{Op: "release", Name: l.lock.name, Err: last}
 		}
@@ -194,7 +198,7 @@ func (r *release) continueInBackground(ctx context.Context) {
 	h, c := r.lease.hold, r.lease.lock.c
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if r.isOfClose && h.current.lock.maxHold == 0 { // Close has tried for long enough, unless WithMaxHold has cut that short
+	if r.isStartedByClose && h.current.lock.maxHold == 0 { // Close has tried for long enough, unless WithMaxHold has cut that short
 		return
 	}
 	p := h.startPendingReleaseLocked(ctx, core.Unanswered{})
@@ -213,20 +217,20 @@ func (r *release) usedFence() uint64 {
 }
 
 // sendOnce sends one request. The first one also asks for the next turn, and the line handles its result.
-func (r *release) sendOnce(ctx context.Context, bound core.Instant, isFirst bool) (deleted bool, err error) {
+func (r *release) sendOnce(ctx context.Context, deadline core.Instant, isFirst bool) (deleted bool, err error) {
 	h, c, next := r.lease.hold, r.lease.lock.c, &r.next
 	waitsAgain := isFirst && next.Owner != ""
 	var got response
-	isSent := isFirst && r.wasSentTogether
+	isSent := isFirst && r.wasCombined
 	if isSent {
-		got.err = r.errTogether
+		got.err = r.combinedErr
 	} else {
 		request := lockproto.Release{Keys: &h.lock.keys, Owner: h.core.Owner, UsedFence: r.usedFence()}
 		if waitsAgain {
-			bound = min(bound, next.Bound)
+			deadline = min(deadline, next.Deadline)
 			request.Next = next.describe(next.lock.ttl, next.lock.place.formerHolder)
 		}
-		got.reply, got.err = h.lock.sendRelease(ctx, bound, request)
+		got.reply, got.err = h.lock.sendRelease(ctx, deadline, request)
 	}
 	now := c.clock.Now()
 	result := acquireResult{Reply: core.Reply{Answer: core.Late}} // no place was made for a next turn
@@ -258,9 +262,9 @@ func (r *release) sendOnce(ctx context.Context, bound core.Instant, isFirst bool
 }
 
 // sendRelease sends a release of this lock, in a batch if that is faster.
-func (l *Lock) sendRelease(ctx context.Context, bound core.Instant, r lockproto.Release) (any, error) {
+func (l *Lock) sendRelease(ctx context.Context, deadline core.Instant, r lockproto.Release) (any, error) {
 	request := r.Encode(l.c.scripts)
-	return l.batchers.release.Run(ctx, bound, request.Keys, request.Args)
+	return l.batchers.release.Run(ctx, deadline, request.Keys, request.Args)
 }
 
 // undoUnanswered ends a release. Requests of the owner without an answer may still run later, and are undone.
@@ -274,13 +278,14 @@ func (h *hold) undoUnanswered(ctx context.Context) {
 	}
 }
 
-// maxGiveBack is how long a call waits for the release of a lease that it does not return.
-const maxGiveBack = 100 * time.Millisecond
+// maxAbandonWait is how long a call waits for the release of a lease that it does not return.
+const maxAbandonWait = 100 * time.Millisecond
 
-// abandon gives back a lease that its call does not get. It waits for that until a time, and goes on in the background.
+// abandon releases, in the background, a lease that its caller will not get. It waits briefly for that, and not beyond
+// until.
 func (l *Lease) abandon(ctx context.Context, until core.Instant) {
 	c, key := l.lock.c, l.lock.key()
-	until = min(until, c.clock.Now().Add(maxGiveBack))
+	until = min(until, c.clock.Now().Add(maxAbandonWait))
 	c.startWithdrawal([]string{key}, func() { l.lock.source.giveBack(ctx, l) })
 	c.withdrawals.await(ctx, c.clock, key, until)
 }
@@ -304,7 +309,7 @@ func (h *hold) startPendingReleaseLocked(ctx context.Context, unanswered core.Un
 	return p
 }
 
-// retryDuringClose gives the release as much time as those that Close begins itself. Before Close, it has no effect.
+// retryDuringClose lets the release retry for as long as the releases that Close begins. Before Close, it has no effect.
 func (p *pendingRelease) retryDuringClose() {
 	p.retriesInCloseUntil = min(p.usefulUntil, p.lock.c.closedAt.Add(core.MaxRetry))
 }
@@ -347,18 +352,18 @@ func (c *Client) dropPendingReleases() {
 	defer c.mu.Unlock()
 	for _, ofKey := range c.pendingReleases {
 		for _, p := range slices.Clone(ofKey) {
-			p.remove(false)
+			p.remove(notFreed)
 			p.atEnd = func(bool) {}
 		}
 	}
 }
 
-// hurryReleases sends the pending releases of a lock now, and makes Try wait for them. It reports whether there are any.
-func (c *Client) hurryReleases(key string, now core.Instant) bool {
+// resendPendingReleases sends the pending releases of a lock now, and makes Try wait for them. It reports whether there are any.
+func (c *Client) resendPendingReleases(key string, now core.Instant) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, p := range c.pendingReleases[key] {
-		p.endWithdrawal() // an earlier Try then asks again
+		p.endWithdrawal() // wakes an earlier Try that waits for this release
 		p.endWithdrawal = c.withdrawals.begin(key, now).end
 		if p.request.task.IsWaiting() {
 			p.schedule(0)
@@ -371,12 +376,12 @@ func (c *Client) hurryReleases(key string, now core.Instant) bool {
 func (h *hold) newUndoLocked(ctx context.Context, unanswered core.Unanswered) *undo {
 	if h.marginTimer != nil {
 		h.marginTimer.Stop()
-		delete(h.lock.c.inMargin, h)
+		delete(h.lock.c.pastMaxHold, h)
 	}
 	u := newUndo(ctx, h.lock, h.core.Owner, unanswered, h.core.Used())
 	u.ttl = max(u.ttl, h.core.Lease.KeyLife(h.lock.c.clock.Now()))
-	u.send = func(ctx context.Context, bound core.Instant) (lockproto.ReleaseReply, error) {
-		reply, err := u.sendRelease(ctx, bound)
+	u.send = func(ctx context.Context, deadline core.Instant) (lockproto.ReleaseReply, error) {
+		reply, err := u.sendRelease(ctx, deadline)
 		if reply.IsReleased {
 			h.releaseOnNewPrimary(ctx)
 		}

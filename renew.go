@@ -14,7 +14,10 @@ import (
 )
 
 // This file keeps leases alive. One goroutine of the client, the keeper, wakes when core.Keeper says that something is
-// due, and starts the renewals in batches. Their interval is in internal/core/defaults.go.
+// due, and starts the renewals in batches. A core.Lease is the keeper's record of one held lock, and its terms are the
+// TTL and the margin.
+//
+// The interval of renewals and the margin are set in internal/core/margin_and_intervals.go.
 
 // Extend renews the lease at once with a new TTL, in one round trip, and later renewals use this TTL
 // too. It is for work that is about to be busy for long. A shorter TTL does not shorten the time that
@@ -33,7 +36,7 @@ func (l *Lease) Extend(ctx context.Context, ttl time.Duration) error {
 	return l.extend(ctx, ttl, min(c.clock.DeadlineOf(ctx), c.clock.Now().Add(core.MaxRetry)))
 }
 
-// extend is Extend with a valid TTL. It ends by limit.
+// extend is Extend with a valid TTL. It returns by the instant limit.
 func (l *Lease) extend(ctx context.Context, ttl time.Duration, limit core.Instant) error {
 	if err := l.Err(); err != nil {
 		return err
@@ -41,7 +44,7 @@ func (l *Lease) extend(ctx context.Context, ttl time.Duration, limit core.Instan
 	if l.parts != nil {
 		return forEach(l.parts, func(_ int, part *Lease) error { return part.extend(ctx, ttl, limit) })
 	}
-	if err := notStarted(ctx); err != nil {
+	if err := checkContext(ctx); err != nil {
 		return unavailable("extend", l.lock.name, err)
 	}
 	c := l.lock.c
@@ -61,9 +64,8 @@ func (l *Lease) extend(ctx context.Context, ttl time.Duration, limit core.Instan
 	return unavailable("extend", l.lock.name, err)
 }
 
-// runKeeper is the keeper's goroutine: it ends leases whose validity is over, sends renewals,
-// and makes lines ask when they are due. It never waits for the network, so no call can
-// delay a loss.
+// runKeeper is the keeper's goroutine. It ends the leases that were not renewed in time, starts renewals, and lets
+// waiting calls poll the server. It never waits for the network, so no slow request delays the news of a loss.
 func (c *Client) runKeeper() {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
@@ -83,7 +85,7 @@ func (c *Client) runKeeper() {
 			holdOf(l).lose(l.End(), now)
 		}
 		c.renewAll(renew)
-		c.noteLate(late)
+		c.noteLateWakeUp(late)
 
 		sleep := time.Hour
 		if wake != core.Never {
@@ -123,8 +125,8 @@ const (
 	logLateFrom = 500 * time.Millisecond // later than this is logged
 )
 
-// noteLate counts a wake-up that came late.
-func (c *Client) noteLate(by time.Duration) {
+// noteLateWakeUp counts a wake-up that came late.
+func (c *Client) noteLateWakeUp(by time.Duration) {
 	if by < lateFrom {
 		return
 	}
@@ -147,11 +149,11 @@ func (c *Client) renewAll(leases []*core.Lease) {
 		isSharer bool
 	}
 	requests := make(map[request][]*core.Lease)
-	c.mu.Lock() // for the terms
+	c.mu.Lock() // Extend may change the TTL of a lease
 	defer c.mu.Unlock()
 	for _, l := range leases {
 		r := request{ttl: l.Terms().TTL, isSharer: holdOf(l).lock.sharing.isSharer}
-		if c.layout.NeedsOneSlot(l.IsOverdue()) {
+		if c.layout.NeedsOneSlot() || l.IsOverdue() && c.layout.MayHaveSeveralServers() {
 			r.slot = script.Slot(holdOf(l).lock.key())
 		}
 		requests[r] = append(requests[r], l)
@@ -163,9 +165,10 @@ func (c *Client) renewAll(leases []*core.Lease) {
 	}
 }
 
-// startRenewalLocked renews a batch in the background. While its server fails, it waits in a backlog.
+// startRenewalLocked renews a batch in the background. While the server fails, the batch waits in a backlog, which limits
+// the requests that are on their way.
 func (c *Client) startRenewalLocked(batch []*core.Lease) {
-	ctx := holdOf(batch[0]).background
+	ctx := holdOf(batch[0]).backgroundCtx
 	send := func() (hasFailed bool) {
 		_ = c.renew(ctx, batch, core.Never) // each lease keeps its error
 		return false
@@ -196,7 +199,7 @@ func (c *Client) renew(ctx context.Context, batch []*core.Lease, limit core.Inst
 	r := lockproto.NewRenew(len(batch))
 	asked := make([]core.Terms, len(batch))
 	sent := c.clock.Now()
-	bound := sent
+	deadline := sent
 	var ttl lockproto.Millis
 	c.mu.Lock()
 	for i, l := range batch {
@@ -206,19 +209,19 @@ func (c *Client) renew(ctx context.Context, batch []*core.Lease, limit core.Inst
 			ttl = lockproto.MillisOf(asked[i].TTL)
 		}
 		r.Add(h.describe(anyFence), ttl)
-		own := l.Bound(sent)
+		own := l.Deadline(sent)
 		if limit != core.Never { // Extend does not retry, so its request gets more time
-			own = l.BoundWithin(sent, core.MaxRetry)
+			own = l.DeadlineWithin(sent, core.MaxRetry)
 		}
-		bound = max(bound, c.health.StretchBound(sent, own, l.Until()))
+		deadline = max(deadline, c.health.StretchDeadline(sent, own, l.Until()))
 	}
 	c.mu.Unlock()
 
-	bound = min(bound, limit)
+	deadline = min(deadline, limit)
 	request := r.Encode()
-	reply, err := c.sendRenewal(ctx, bound, request)
+	reply, err := c.sendRenewal(ctx, deadline, request)
 	if r.IsForOneSharer() && script.IsSlotMoving(err) {
-		reply, err = r.SendKeyByKey(func(step lockproto.Request) (any, error) { return c.sendRenewal(ctx, bound, step) })
+		reply, err = r.SendKeyByKey(func(step lockproto.Request) (any, error) { return c.sendRenewal(ctx, deadline, step) })
 	}
 	if c.layout.MustSplit(request.Keys, err) {
 		c.renewAll(batch)
@@ -237,12 +240,12 @@ func (c *Client) renew(ctx context.Context, batch []*core.Lease, limit core.Inst
 
 // sendRenewal sends a renewal. With Config.Sentinel, it counts only if a planned failover
 // keeps it: a former primary goes on renewing a lock that expires on the new one.
-func (c *Client) sendRenewal(ctx context.Context, bound core.Instant, r lockproto.Request) (any, error) {
+func (c *Client) sendRenewal(ctx context.Context, deadline core.Instant, r lockproto.Request) (any, error) {
 	ctx = gate.WithPriority(ctx, gate.Urgent)
 	if c.cfg.Sentinel == nil {
-		return c.send(ctx, bound, r)
+		return c.send(ctx, deadline, r)
 	}
-	return c.sendReplicated(ctx, replication.Need{Urgent: true}, bound, r)
+	return c.sendReplicated(ctx, replication.Need{Urgent: true}, deadline, r)
 }
 
 // recordRenewal records the outcomes of a batch. Without outcomes, they are unknown. A lease is renewed again at once, and
@@ -260,7 +263,7 @@ func (c *Client) recordRenewal(batch []*core.Lease, asked []core.Terms, sent cor
 		}
 		holdOf(l).renewErr = err
 		if isMissing := outcome == core.NotOurs && i > 0; isMissing || isMoving {
-			ctx := holdOf(l).background
+			ctx := holdOf(l).backgroundCtx
 			c.tasks.Start(func() { c.renewAlone(ctx, l, isMissing) })
 			continue
 		}
@@ -283,6 +286,6 @@ func (c *Client) renewAlone(ctx context.Context, l *core.Lease, wasMissing bool)
 		return l.End() == core.NotEnded
 	}
 	if isKept() && c.renew(ctx, []*core.Lease{l}, core.Never) == nil && wasMissing && isKept() {
-		c.layout.StartSurvey(ctx) // the batch may have gone to a shard, or to the other server of a failover
+		c.layout.StartSurvey(ctx) // the lock exists after all, so find out whether a proxy spreads the keys over servers
 	}
 }

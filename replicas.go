@@ -16,8 +16,9 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/transport"
 )
 
-// This file carries out WithReplicas, Config.Replicas and Config.Sentinel. After a grant, the call confirms it: it
-// renews the lock once, and waits until the replicas have that write. A grant that they do not confirm is given back.
+// This file carries out WithReplicas, Config.Replicas and Config.Sentinel. After the primary has granted a lock, the call
+// confirms the grant: it renews the lock once, and waits until the replicas have that write. If they do not get it in
+// time, the call releases the lock, and a waiting call asks again.
 
 // needsReplicas reports whether a grant counts only once replicas have it.
 func (l *Lock) needsReplicas() bool { return l.replicas > 0 || l.c.cfg.Sentinel != nil }
@@ -34,7 +35,7 @@ func withReplicas(obtain obtainFunc) obtainFunc {
 		lease, err := l.obtainReplicated(ctx, obtain, unconfirmed, watch)
 		if held, ok := err.(*HeldError); ok && mode.waits && held.mayBeOwnGrant(l.c.id) {
 			if outage := watch.outage(l.c.clock.Now(), unconfirmed.reserve); outage != nil {
-				return nil, acquireError(l.name, ended(ctx), nil, outage)
+				return nil, acquireError(l.name, contextError(ctx), nil, outage)
 			}
 		}
 		if err == nil && !mode.defersMaxHold {
@@ -66,12 +67,12 @@ func (l *Lock) confirmReserve() time.Duration {
 // obtainReplicated calls obtain until the replicas have a grant. It gives back each grant that they lack.
 func (l *Lock) obtainReplicated(ctx context.Context, obtain obtainFunc, mode acquireMode, watch *replicaWatch) (*Lease, error) {
 	c, until := l.c, mode.until
-	var lacked error // why the replicas have last cost a grant
-	var lackedAt core.Instant
+	var replicaErr error // why the replicas have not confirmed the last grant
+	var replicaErrAt core.Instant
 	// The end of the wait can cut off a request to a healthy server. Then the replicas are still the reason.
 	explain := func(err error) error {
-		if lacked != nil && ended(ctx) != nil && c.clock.Now().Sub(lackedAt) < core.MaxTry && (errors.Is(err, ErrUnavailable) || transport.IsCutOff(err)) {
-			return acquireError(l.name, ended(ctx), nil, lacked)
+		if replicaErr != nil && contextError(ctx) != nil && c.clock.Now().Sub(replicaErrAt) < core.MaxTry && (errors.Is(err, ErrUnavailable) || transport.IsCutOff(err)) {
+			return acquireError(l.name, contextError(ctx), nil, replicaErr)
 		}
 		return err
 	}
@@ -84,7 +85,8 @@ func (l *Lock) obtainReplicated(ctx context.Context, obtain obtainFunc, mode acq
 		watch.begin(granted)
 		err = lease.confirmGrant(ctx, until)
 		took := c.clock.Now().Sub(granted)
-		watch.end(granted.Add(took), err, lease.wasContended && took < longSilence, c.health.HadTimeToAnswer(took))
+		wasRushed := lease.wasContended && took < longSilence
+		watch.end(granted.Add(took), err, wasRushed, c.health.HadTimeToAnswer(took))
 		if err == nil {
 			return lease, nil
 		}
@@ -96,23 +98,23 @@ func (l *Lock) obtainReplicated(ctx context.Context, obtain obtainFunc, mode acq
 		switch {
 		case c.isClosed():
 			return nil, ErrClosed
-		case lease.wasContended && lacked == nil && ranOutOfTime(ctx, err, c.clock.Now().Sub(granted)): // other holders have used up its time
-			return nil, &HeldError{Name: l.name, Err: ended(ctx)}
+		case lease.wasContended && replicaErr == nil && ranOutOfTime(ctx, err, c.clock.Now().Sub(granted)): // other holders have used up its time
+			return nil, &HeldError{Name: l.name, Err: contextError(ctx)}
 		case !mode.waits && (!errors.Is(err, errGrantGone) || again >= until), l.endsWait(err):
-			return nil, acquireError(l.name, ended(ctx), nil, err)
+			return nil, acquireError(l.name, contextError(ctx), nil, err)
 		case errors.Is(err, replication.ErrNotReplicated):
-			if lacked == nil {
+			if replicaErr == nil {
 				c.cfg.Logger.Warn("a lock waits for replicas", "name", l.name, "error", err)
 			}
-			lacked, lackedAt = err, c.clock.Now()
+			replicaErr, replicaErrAt = err, c.clock.Now()
 		}
 		if c.clock.SleepUntil(ctx, again) != nil || ctx.Err() != nil {
-			return nil, explain(acquireError(l.name, ended(ctx), nil, err))
+			return nil, explain(acquireError(l.name, contextError(ctx), nil, err))
 		}
 	}
 }
 
-// endsWait reports whether a waiting call returns an error of confirm, and does not ask again.
+// endsWait reports whether an error of confirm is final, so that a waiting call returns it and does not ask again.
 func (l *Lock) endsWait(err error) bool {
 	if errors.As(err, new(*replication.TooFewError)) {
 		return l.failsOnTooFew
@@ -126,10 +128,10 @@ var errGrantGone = errors.New("the grant was lost before the replicas had it")
 // confirmGrant is confirm within the time that the call has for it. until is the end of the call.
 func (l *Lease) confirmGrant(ctx context.Context, until core.Instant) error {
 	c := l.lock.c
-	patient := replication.ConfirmContext(ctx)
+	longCtx := replication.ConfirmContext(ctx) // not nil if the caller allows more time for the replicas than for the grant
 	switch {
-	case patient != nil && c.cfg.Sentinel != nil:
-		return l.confirmPatiently(patient)
+	case longCtx != nil && c.cfg.Sentinel != nil:
+		return l.confirmWithRetries(longCtx)
 	case c.health.IsSlow():
 		// The grant can use up the time of Try. A confirmation that is cut off costs the connection, and the next Try
 		// would fail in the same way. confirm has a limit of its own.
@@ -138,9 +140,9 @@ func (l *Lease) confirmGrant(ctx context.Context, until core.Instant) error {
 	return l.confirm(ctx, until)
 }
 
-// confirmPatiently keeps the grant until the Sentinels have given a silent replica up. If it gave the grant back and
+// confirmWithRetries keeps the grant until the Sentinels have given a silent replica up. If it gave the grant back and
 // asked again, it could take its own late release for another holder.
-func (l *Lease) confirmPatiently(ctx context.Context) error {
+func (l *Lease) confirmWithRetries(ctx context.Context) error {
 	c := l.lock.c
 	until := c.clock.Now().Add(replication.MaxConfirm)
 	for {
@@ -154,14 +156,14 @@ func (l *Lease) confirmPatiently(ctx context.Context) error {
 	}
 }
 
-// confirm waits until the replicas have the lock, once for all turns of a hold.
+// confirm waits until the replicas have the lock. Calls of this process that pass the lock on need to wait only once.
 func (l *Lease) confirm(ctx context.Context, until core.Instant) error {
 	c, h := l.lock.c, l.hold
 	c.mu.Lock()
 	known := h.confirmed && h.replicas >= l.lock.replicas
 	var fence uint64 = anyFence
 	if now := c.clock.Now(); c.cfg.Sentinel == nil {
-		until = min(until, c.health.StretchBound(now, h.core.Lease.BoundWithin(now, 2*core.MaxTry), h.core.Lease.Until()))
+		until = min(until, c.health.StretchDeadline(now, h.core.Lease.DeadlineWithin(now, 2*core.MaxTry), h.core.Lease.Until()))
 	} else if !h.confirmed { // a new primary may have handed the lock to the same owner, with another fence
 		fence = h.core.FirstFence()
 	}
@@ -198,7 +200,7 @@ func (l *Lease) renewOnReplicas(ctx context.Context, fence uint64, until core.In
 		c.confirmTime.Store(int64(min(c.clock.Now().Sub(sent), usual+usual/4))) // one slow answer changes little
 	}
 	if err == nil && !lockproto.IsAllRenewed(reply) {
-		_ = l.endTaken() // the caller never gets this lease
+		_ = l.endAsLost() // the caller never gets this lease
 	}
 	if l.Err() != nil && !errors.Is(err, replication.ErrNotReplicated) {
 		return errGrantGone
@@ -223,8 +225,8 @@ func (h *hold) releaseOnNewPrimary(ctx context.Context) {
 		ctx := gate.WithPriority(c.tasks.WithValuesOf(ctx), h.priority)
 		request := lockproto.Release{Keys: &h.lock.keys, Owner: h.core.Owner, UsedFence: used}.Encode(c.scripts)
 		// The Redis client may close the connection as it changes the server. In the end, the TTL frees the lock.
-		for bound := c.clock.Now().Add(maxPrimarySwitch); c.clock.Now() < bound; {
-			_, err := c.sendReplicated(ctx, replication.Need{OnlyPrimary: true}, bound, request)
+		for deadline := c.clock.Now().Add(maxPrimarySwitch); c.clock.Now() < deadline; {
+			_, err := c.sendReplicated(ctx, replication.Need{OnlyPrimary: true}, deadline, request)
 			if err == nil || h.lock.endsWait(err) || backoff.Sleep(c.tasks.Context(), pauseAfterLostGrant, nil) != nil {
 				return
 			}
@@ -237,9 +239,9 @@ func (h *hold) releaseOnNewPrimary(ctx context.Context) {
 type replicaWatch struct {
 	calls int // guarded by the mutex of replicaWatches
 
-	mu     sync.Mutex
-	grants core.Unconfirmed
-	lacked error // what the replicas have last answered, if they have confirmed no grant since
+	mu         sync.Mutex
+	grants     core.Unconfirmed
+	replicaErr error // what the replicas have last answered, if they have confirmed no grant since
 }
 
 // replicaWatches has a replicaWatch for each key for which a call needs replicas. The zero value is ready, and is safe
@@ -289,10 +291,10 @@ func (w *replicaWatch) end(now core.Instant, err error, wasRushed, hadTime bool)
 	switch {
 	case err == nil:
 		w.grants.Confirmed(now)
-		w.lacked = nil
+		w.replicaErr = nil
 	case errors.Is(err, replication.ErrNotReplicated):
 		w.grants.Failed(now, !wasRushed)
-		w.lacked = err
+		w.replicaErr = err
 	case hadTime:
 		w.grants.Failed(now, false)
 	default:
@@ -300,7 +302,8 @@ func (w *replicaWatch) end(now core.Instant, err error, wasRushed, hadTime bool)
 	}
 }
 
-// outage returns why the replicas keep the calls waiting, or nil. reserve is that of the call that asks.
+// outage returns why the replicas keep the calls waiting, or nil. reserve is how long before its deadline the asking call
+// has left the line.
 func (w *replicaWatch) outage(now core.Instant, reserve time.Duration) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -308,10 +311,10 @@ func (w *replicaWatch) outage(now core.Instant, reserve time.Duration) error {
 		return nil
 	}
 	waited := w.grants.Waited(now).Round(time.Millisecond)
-	if w.lacked == nil {
+	if w.replicaErr == nil {
 		return fmt.Errorf("the grants of this process have waited %s for replicas: %w", waited, replication.ErrNotReplicated)
 	}
-	return fmt.Errorf("the grants of this process have waited %s for replicas: %w", waited, w.lacked)
+	return fmt.Errorf("the grants of this process have waited %s for replicas: %w", waited, w.replicaErr)
 }
 
 // mayBeOwnGrant reports whether the client with this id can itself be the holder that ended a wait.

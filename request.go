@@ -12,16 +12,18 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/transport"
 )
 
-// This file sends one request for a lock, and says what its reply or its error means. Each request has a bound, which is
-// the instant at which the client gives it up. If the server is silent until then, the request may go on beside a second
-// one.
+// This file sends one request for a lock, and says what its reply or its error means. The request names an owner, which
+// is the random token that the lock's value will have.
+//
+// A request without an answer at its deadline is overdue. The link may be slow or dead, so an overdue request can go on
+// in a goroutine while its caller sends a second one.
 
 // An acquireRequest is one request to acquire a lock.
 type acquireRequest struct {
 	core.Request
 	lock         *Lock
-	notAfter     int64 // the server time in us after which it must not run, or 0
-	isSubscribed bool  // the client gets its messages
+	notAfter     int64 // the server's time in microseconds after which the request must not run, or 0
+	isSubscribed bool  // the client listens to its channel, so a release can notify it
 	isSuccessor  bool  // its owner takes the place of another one of this process, so the line is not full for it
 }
 
@@ -38,18 +40,24 @@ type acquireResult struct {
 	err  error      // why the call has no lease, if there is no holder to name
 }
 
+// These name the argument waits of the methods that send an acquireRequest.
+const (
+	withWaiting    = true
+	withoutWaiting = false
+)
+
 // send sends the request. waits asks for a place in the line if the lock is held.
 func (r *acquireRequest) send(ctx context.Context, waits bool) response {
 	l := r.lock
 	ttl, place := l.ttl, l.place.newcomer
 	if terms := r.Kind.Terms; r.isSuccessor || terms != l.kind.Terms {
-		ttl, place = lockproto.MillisOf(terms.TTL), lockproto.NewPlaceTerms(terms, 0, l.c.wakePrefix())
+		ttl, place = lockproto.MillisOf(terms.TTL), lockproto.NewPlaceTerms(terms, 0, l.c.channelPrefix())
 	}
 	acquire := r.describe(ttl, place)
 	if !waits {
 		acquire.Place = ""
 	}
-	reply, err := l.source.sendAcquire(ctx, l, r.Bound, acquire)
+	reply, err := l.source.sendAcquire(ctx, l, r.Deadline, acquire)
 	return response{reply, err}
 }
 
@@ -61,7 +69,7 @@ func (r *acquireRequest) describe(ttl lockproto.Millis, place lockproto.PlaceTer
 	}
 }
 
-// readResponse reads a reply of acquire, share or transfer, or of a release that also waits again.
+// readResponse reads the response to any request that asks for a lock, also to a release that asks for it again.
 func (r *acquireRequest) readResponse(got response) acquireResult {
 	if got.err != nil {
 		return acquireResult{Reply: classifyError(got.err), err: got.err}
@@ -121,7 +129,7 @@ func (r *acquireRequest) resultOfRefusal(reply *lockproto.AcquireReply) acquireR
 
 // classifyError returns what the error of an acquire request means for the lock.
 func classifyError(err error) core.Reply {
-	if _, isLost := err.(*LostError); isLost { // the source does not have the lock any more
+	if _, isLost := err.(*LostError); isLost { // the ticket that Adopt has got does not have the lock any more
 		return core.Reply{Answer: core.Rejected, NoEffect: true}
 	}
 	var reply *ReplyError
@@ -144,8 +152,8 @@ func classifyError(err error) core.Reply {
 // caller's wait may simply have ended first.
 const longSilence = 500 * time.Millisecond
 
-// ranOutOfTime reports whether a step that has failed after the time took was only the last one before the end of ctx. It
-// is for calls that have spent their time behind other holders, which are a likelier reason than Redis.
+// ranOutOfTime reports whether a step has failed only because ctx ended: it has lasted too briefly (took) to show trouble
+// with Redis, and its error shows none. The caller then reports the holders behind which it has waited.
 func ranOutOfTime(ctx context.Context, err error, took time.Duration) bool {
 	if deadline, ok := ctx.Deadline(); ok && time.Until(deadline) < time.Millisecond {
 		<-ctx.Done() // a request can notice the deadline a moment before ctx does
@@ -158,7 +166,7 @@ func noEffect(err error) bool {
 	return err != nil && classifyError(err).NoEffect
 }
 
-// placeTerms are the terms on which a lock's requests ask for a place in the line.
+// placeTerms are the encoded arguments with which a request asks for a place in the waiting line.
 type placeTerms struct {
 	newcomer     lockproto.PlaceTerms
 	formerHolder lockproto.PlaceTerms // the line is never full for a process that has just released the lock
@@ -167,7 +175,7 @@ type placeTerms struct {
 // A source is where a lock comes from. A grant that no caller gets goes back there.
 type source interface {
 	// sendAcquire asks for the lock, and returns a reply for lockproto.ReadAcquire.
-	sendAcquire(ctx context.Context, l *Lock, bound core.Instant, acquire lockproto.Acquire) (any, error)
+	sendAcquire(ctx context.Context, l *Lock, deadline core.Instant, acquire lockproto.Acquire) (any, error)
 
 	// undoAcquire gives back, in the background, whatever the requests of an owner have taken or may still take.
 	undoAcquire(ctx context.Context, l *Lock, owner string, unanswered core.Unanswered)
@@ -180,9 +188,9 @@ type source interface {
 // ticketSource.
 type lineSource struct{}
 
-func (lineSource) sendAcquire(ctx context.Context, l *Lock, bound core.Instant, acquire lockproto.Acquire) (any, error) {
+func (lineSource) sendAcquire(ctx context.Context, l *Lock, deadline core.Instant, acquire lockproto.Acquire) (any, error) {
 	request := acquire.Encode(l.c.scripts)
-	return l.batchers.acquire.Run(ctx, bound, request.Keys, request.Args)
+	return l.batchers.acquire.Run(ctx, deadline, request.Keys, request.Args)
 }
 
 func (lineSource) undoAcquire(ctx context.Context, l *Lock, owner string, unanswered core.Unanswered) {
@@ -200,18 +208,18 @@ type asyncRequest struct {
 	ended    chan struct{}
 }
 
-// maxAsyncRequests limits the first requests of a client that go on beyond their bound.
+// maxAsyncRequests limits the first requests of a client that go on beyond their deadline.
 const maxAsyncRequests = 64
 
-// sendPatiently sends a request, and returns by its bound. If no answer has come by then, the link may only be slow. So
-// the request goes on until limit, and is returned as the second result.
-func (r *acquireRequest) sendPatiently(ctx context.Context, waits bool, limit core.Instant) (response, *asyncRequest) {
+// sendAndKeepOverdue sends a request, and returns by its deadline. If no answer has come by then, the request goes on
+// until limit, and is returned as the second result.
+func (r *acquireRequest) sendAndKeepOverdue(ctx context.Context, waits bool, limit core.Instant) (response, *asyncRequest) {
 	c := r.lock.c
-	if limit <= r.Bound || !c.health.MayAnswerLate(r.lock.key(), r.Sent) || c.asyncRequests.Load() >= maxAsyncRequests {
+	if limit <= r.Deadline || !c.health.MayAnswerLate(r.lock.key(), r.Sent) || c.asyncRequests.Load() >= maxAsyncRequests {
 		return r.send(ctx, waits), nil
 	}
 	async := startAsyncRequest(ctx, *r, waits, limit)
-	timer := time.NewTimer(c.clock.Until(r.Bound))
+	timer := time.NewTimer(c.clock.Until(r.Deadline))
 	defer timer.Stop()
 	select {
 	case <-async.ended:
@@ -221,10 +229,10 @@ func (r *acquireRequest) sendPatiently(ctx context.Context, waits bool, limit co
 	}
 }
 
-// sendBeside sends a request of Try while an earlier one is overdue, and returns the first answer. It sets r to the
+// sendWhileOverdue sends a request of Try while an earlier one is overdue, and returns the first answer. It sets r to the
 // request that was answered. It returns the overdue asyncRequest if that is still on its way.
-func (r *acquireRequest) sendBeside(ctx context.Context, overdue *asyncRequest) (response, *asyncRequest) {
-	async := startAsyncRequest(ctx, *r, false, r.Bound)
+func (r *acquireRequest) sendWhileOverdue(ctx context.Context, overdue *asyncRequest) (response, *asyncRequest) {
+	async := startAsyncRequest(ctx, *r, withoutWaiting, r.Deadline)
 	select {
 	case <-overdue.ended:
 	case <-async.ended:
@@ -247,7 +255,7 @@ func (r *acquireRequest) sendBeside(ctx context.Context, overdue *asyncRequest) 
 
 // startAsyncRequest sends a request, and gives it up only at limit.
 func startAsyncRequest(ctx context.Context, r acquireRequest, waits bool, limit core.Instant) *asyncRequest {
-	r.Bound = limit
+	r.Deadline = limit
 	async := &asyncRequest{request: r, ended: make(chan struct{})}
 	c := r.lock.c
 	c.asyncRequests.Add(1)
@@ -256,7 +264,7 @@ func startAsyncRequest(ctx context.Context, r acquireRequest, waits bool, limit 
 		c.asyncRequests.Add(-1)
 		close(async.ended)
 		if async.response.err == nil && c.isClosed() {
-			// During Close, the undo of the owner hurries, and may have ended before this answer.
+			// Close cuts the cleanup of failed calls short, so that may have ended before this request took the lock.
 			c.tasks.RunWhenIdle(func() { async.undo(ctx) })
 		}
 	})
@@ -278,7 +286,7 @@ func (async *asyncRequest) isAnswered() bool {
 	return async.response.err == nil || script.Line(async.response.err) != "" || errors.Is(async.response.err, ErrLost)
 }
 
-// boundOf returns when the client gives up a request that belongs to no lease.
-func (c *Client) boundOf(ctx context.Context) core.Instant {
+// requestDeadline returns when the client gives up a request that belongs to no lease.
+func (c *Client) requestDeadline(ctx context.Context) core.Instant {
 	return min(c.clock.Now().Add(3*time.Second), c.clock.DeadlineOf(ctx))
 }

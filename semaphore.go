@@ -14,7 +14,8 @@ import (
 
 // This file has the locks with several holders at a time. A sharer is one of those holders: a reader, or the holder of
 // one slot of a semaphore. Unlike the calls for a mutex, the sharers of a process need several places in the line on the
-// server, which a sharerQueue manages.
+// server, which a sharerQueue manages. Each place has its own owner, which is the random token that names it on the
+// server, and its own value of the type line, which sends its requests.
 
 // MaxSlots is the largest n of a Semaphore, and how many readers can hold a Shared lock at a time.
 const MaxSlots = 10_000
@@ -62,8 +63,8 @@ func (s sharing) sharingRank() int {
 	return s.slots
 }
 
-// ownerEnd returns the last characters of an owner in a lock's value, see internal/lockproto/lua/hold.lua.
-func (s sharing) ownerEnd() string {
+// ownerSuffix returns the last characters of an owner in a lock's value, see internal/lockproto/lua/hold.lua.
+func (s sharing) ownerSuffix() string {
 	if !s.isSharer {
 		return ":"
 	}
@@ -109,7 +110,7 @@ func obtainShared(ctx context.Context, l *Lock, mode acquireMode) (*Lease, error
 		defer c.mu.Unlock()
 		return nil, queueFullError(l.name, q.lastAnswer(now).held, n)
 	}
-	a := &queuedCall{call: l.newCall(ctx, mode), came: now}
+	a := &queuedCall{call: l.newCall(ctx, mode), joinedAt: now}
 	q.entries[&a.call] = q.calls.PushBack(a)
 	if len(q.places) < q.maxPlaces {
 		a.sendFirstRequest(ctx, &q.addPlace(&a.call, now).line, now)
@@ -128,8 +129,8 @@ type sharerQueue struct {
 	entries   map[*call]*list.Element
 	places    []*sharerPlace // the first is for the first call, and so on
 	maxPlaces int
-	since     int64  // the server time in us with which the last place has joined the line
-	former    answer // the last holder that a place which is gone has learned of, or has become
+	since     int64  // the server's time in microseconds at which the last place has joined the line
+	former    answer // the last holder that was known to a place which is gone now; for errors
 }
 
 // maxPlaces limits the places that one process has in the line of a shared lock. Each place costs the server polls.
@@ -142,7 +143,7 @@ type sharerQueueKey struct {
 
 type queuedCall struct {
 	call
-	came core.Instant
+	joinedAt core.Instant
 }
 
 // A sharerPlace is a line with one waiter, which stands for whichever call the place is for.
@@ -152,7 +153,7 @@ type sharerPlace struct {
 	line   line
 	waiter *core.Waiter
 
-	hasOwner bool // the id of the line is in use as an owner
+	hasOwner bool // nextOwner has returned line.id, so its next call needs a new one
 }
 
 // sharerQueueOf returns the queue for a lock, which may be a new one. c.mu must be held.
@@ -215,7 +216,7 @@ func (q *sharerQueue) assignPlaces(now core.Instant) {
 // addLatePlace makes a place for a call that has waited here. It joins the line on the server as if it had waited
 // there from the start, and behind the earlier places of the queue.
 func (q *sharerQueue) addLatePlace(a *queuedCall, now core.Instant) {
-	if since := q.c.transport.ServerTime(a.came); since != 0 {
+	if since := q.c.transport.ServerTime(a.joinedAt); since != 0 {
 		q.since = max(q.since+1, since)
 	}
 	p := q.addPlace(&a.call, now)
@@ -223,9 +224,10 @@ func (q *sharerQueue) addLatePlace(a *queuedCall, now core.Instant) {
 	p.line.apply(now, core.Move{Ask: true})
 }
 
-// nextCall returns the call that gets the grant of a place: the first one that waits for such a hold. A call that
-// still waits for the answer to its first request is about to get a grant of its own. If the call of the place
-// has given up, only the next one may have the grant: a later one would overtake it. Otherwise the grant is given back.
+// nextCall returns the call that gets the lock which a place was granted: the first waiting call with the same TTL and
+// label. It skips other calls whose first request is on its way, because they may get a grant of their own. Behind the
+// place's own call, it considers only the next waiting one, which a later one must not overtake. If no call fits, it
+// returns the place's own call, which has given up and releases the lock.
 func (q *sharerQueue) nextCall(p *sharerPlace) *call {
 	isBehind := false
 	for e, n := q.calls.Front(), 0; e != nil && n < maxPlaces; e, n = e.Next(), n+1 {
@@ -254,7 +256,7 @@ func (q *sharerQueue) lastAnswer(now core.Instant) answer {
 	return last.newer(q.former)
 }
 
-// assign makes the place that of another call. If that wants another TTL or label, the line asks again.
+// assign gives the place to a call. If that call wants another TTL or label, the line asks the server again.
 func (p *sharerPlace) assign(a *call, now core.Instant) {
 	p.call = a
 	if a.lock.kind == p.waiter.Kind {
@@ -305,9 +307,9 @@ func (p *sharerPlace) reject(err error) {
 	}
 }
 
-// serveLineLocked lets the sharers at the head of a line in. The script unshare does that whenever it runs, so the
-// client sends it for an owner that does not exist.
-func (c *Client) serveLineLocked(ctx context.Context, key string) {
+// admitSharersLocked lets the sharers at the head of a line in. Each release of a sharer does that, so the client sends a
+// release for an owner that does not exist.
+func (c *Client) admitSharersLocked(ctx context.Context, key string) {
 	owner := script.ValueMark + c.id + ".0~0:"
 	c.undoLocked(ctx, c.lockOfKey(key, sharingOf(owner)), owner, core.Unanswered{}, 0)
 }

@@ -19,8 +19,11 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
-// This file moves a lock to another process. Pass gives the lock on the server to a new owner that belongs to no client,
-// and the ticket names that owner. Adopt takes the lock from there, and puts it back if it fails halfway.
+// This file moves a lock to another process. A lock's value names its holder by a random token, the owner. Pass gives the
+// lock to a new owner that belongs to no client, and the ticket names that owner. Adopt takes the lock from there.
+//
+// If either fails halfway, an undo cleans up in the background: it releases the lock after Pass, and gives it back to the
+// ticket after Adopt. A withdrawal lets a later call of the client wait for that undo.
 
 // Pass ends the lease but keeps its lock, so that another process can finish the work. It returns a ticket for
 // [Client.Adopt]: a line of ASCII to send along with a job. No process renews the lock in between, so it is free after
@@ -41,21 +44,21 @@ func (l *Lease) Pass(ctx context.Context, ttl time.Duration) (ticket string, err
 		_ = l.Release(ctx)
 		return "", err
 	}
-	if err := notStarted(ctx); err != nil {
+	if err := checkContext(ctx); err != nil {
 		return "", unavailable("pass", l.lock.name, err)
 	}
 	if err := c.beginPass(leases); err != nil {
 		return "", err
 	}
 	defer c.tasks.EndWork()
-	deadline := min(c.clock.DeadlineOf(ctx), c.clock.Now().Add(core.MaxRetry))
+	callDeadline := min(c.clock.DeadlineOf(ctx), c.clock.Now().Add(core.MaxRetry))
 	ctx, cancel := outliveLease(ctx)
 	defer cancel()
 	owners, sent, parts := make([]string, len(leases)), make([]core.Unanswered, len(leases)), make([]string, len(leases))
 	err = forEach(leases, func(i int, lease *Lease) (err error) {
 		owners[i] = lease.lock.newTicketOwner(ttl)
 		parts[i] = base64.RawURLEncoding.EncodeToString([]byte(lease.lock.key())) + "." + bareOwner(owners[i])
-		sent[i], err = lease.passTo(ctx, owners[i], ttl, deadline)
+		sent[i], err = lease.passTo(ctx, owners[i], ttl, callDeadline)
 		return err
 	})
 	for i, lease := range leases {
@@ -131,7 +134,7 @@ func (l *Lock) newTicketOwner(ttl time.Duration) string {
 	if end := l.c.transport.ServerTime(l.c.clock.Now().Add(ttl)); end != 0 {
 		token = strconv.FormatInt(end/1000, 10) + "_" + token
 	}
-	return script.ValueMark + ticketClient + "." + token + l.sharing.ownerEnd()
+	return script.ValueMark + ticketClient + "." + token + l.sharing.ownerSuffix()
 }
 
 // beginPass takes the leases from their caller, so that no Release gives them back. Close waits until tasks.EndWork is called.
@@ -156,8 +159,8 @@ func (c *Client) beginPass(leases []*Lease) error {
 	return nil
 }
 
-// detachHold ends a lease for a reason, and takes its hold away from the keeper and the line. It returns why the lease
-// is over, which is another reason if it was lost before.
+// detachHold ends a lease for a reason, and stops its renewals without releasing the lock. It returns why the lease is
+// over, which is another reason if the lease was lost before.
 func (l *Lease) detachHold(reason error) error {
 	c, h := l.lock.c, l.hold
 	why := l.finish(reason)
@@ -174,36 +177,36 @@ func (l *Lease) detachHold(reason error) error {
 
 // passTo ends a lease, and gives its lock to the owner of a ticket. It returns the unanswered requests, which may still
 // run.
-func (l *Lease) passTo(ctx context.Context, owner string, ttl time.Duration, deadline core.Instant) (unanswered core.Unanswered, err error) {
+func (l *Lease) passTo(ctx context.Context, owner string, ttl time.Duration, callDeadline core.Instant) (unanswered core.Unanswered, err error) {
 	c, h := l.lock.c, l.hold
 	if why := l.detachHold(errPassed); why != errPassed {
 		return unanswered, why
 	}
 	c.mu.Lock()
-	until, used := min(h.core.Lease.Until(), deadline), max(h.core.Used(), h.core.Fence())
+	until, used := min(h.core.Lease.Until(), callDeadline), max(h.core.Used(), h.core.Fence())
 	c.mu.Unlock()
 	for failures := 0; ; failures++ {
 		now := c.clock.Now()
-		bound := c.health.StretchBound(now, min(until, now.Add(time.Second)), until)
-		notAfter := c.transport.ServerTime(bound)
-		reply, err := l.lock.sendPass(ctx, bound, lockproto.Transfer{
+		deadline := c.health.StretchDeadline(now, min(until, now.Add(time.Second)), until)
+		notAfter := c.transport.ServerTime(deadline)
+		reply, err := l.lock.sendPass(ctx, deadline, lockproto.Transfer{
 			Keys: &l.lock.keys, From: h.core.Owner, To: owner,
 			TTL: lockproto.MillisOf(ttl), Label: ticketLabel(l.lock), NotAfter: notAfter, AboveFence: used,
 		})
 		if err == nil && lockproto.IsGone(reply) {
-			return unanswered, l.markTaken()
+			return unanswered, l.changeEndToLoss()
 		}
 		r := acquireRequest{lock: l.lock, Request: core.Request{Sent: now}}
 		result := r.readResponse(response{reply, err})
 		switch result.Answer {
 		case core.NoAnswer:
-			unanswered = core.Unanswered{Count: 1, Bound: bound, NotAfter: notAfter}
+			unanswered = core.Unanswered{Count: 1, Deadline: deadline, NotAfter: notAfter}
 		case core.Granted:
 			return unanswered, nil
 		}
 		again := c.clock.Now().Add(backoff.Delay(failures))
 		if l.lock.endsWait(result.err) || result.Answer == core.Rejected || again >= until || c.clock.SleepUntil(ctx, again) != nil {
-			return unanswered, &UnavailableError{Op: "pass", Name: l.lock.name, Err: result.err} // the lease is over, unlike after notStarted
+			return unanswered, &UnavailableError{Op: "pass", Name: l.lock.name, Err: result.err} // also if ctx has ended, because the lease is over
 		}
 	}
 }
@@ -211,12 +214,12 @@ func (l *Lease) passTo(ctx context.Context, owner string, ttl time.Duration, dea
 func ticketLabel(l *Lock) string { return "a ticket from " + l.label }
 
 // sendPass sends a transfer, and waits for the replicas that a grant of this lock needs.
-func (l *Lock) sendPass(ctx context.Context, bound core.Instant, transfer lockproto.Transfer) (any, error) {
+func (l *Lock) sendPass(ctx context.Context, deadline core.Instant, transfer lockproto.Transfer) (any, error) {
 	request := transfer.Encode(l.c.scripts)
 	if l.needsReplicas() {
-		return l.c.sendReplicated(ctx, replication.Need{AtLeast: l.replicas}, bound, request)
+		return l.c.sendReplicated(ctx, replication.Need{AtLeast: l.replicas}, deadline, request)
 	}
-	return l.c.send(ctx, bound, request)
+	return l.c.send(ctx, deadline, request)
 }
 
 // parseTicket returns the locks of a ticket as one lock of All.
@@ -298,7 +301,7 @@ func freeTicket(ctx context.Context, locks []*Lock, adopted []*Lease) {
 func restoreTicket(ctx context.Context, locks []*Lock, adopted []*Lease) {
 	c, firstKey := locks[0].c, locks[0].key()
 	now := c.clock.Now()
-	until := min(now.Add(maxWithdrawal), max(now.Add(maxGiveBack), c.clock.DeadlineOf(ctx)))
+	until := min(now.Add(maxWithdrawal), max(now.Add(maxAbandonWait), c.clock.DeadlineOf(ctx)))
 	ctx = context.WithoutCancel(ctx)
 	if len(adopted) > 0 {
 		c.startWithdrawal([]string{firstKey}, func() {
@@ -316,9 +319,9 @@ func restoreTicket(ctx context.Context, locks []*Lock, adopted []*Lease) {
 // A ticketSource is the source of a lock that is adopted: the owner to which Pass has given it.
 type ticketSource struct{ owner string }
 
-func (s ticketSource) sendAcquire(ctx context.Context, l *Lock, bound core.Instant, a lockproto.Acquire) (any, error) {
+func (s ticketSource) sendAcquire(ctx context.Context, l *Lock, deadline core.Instant, a lockproto.Acquire) (any, error) {
 	adopt := lockproto.Transfer{Keys: a.Keys, From: s.owner, To: a.Owner, TTL: a.TTL, Label: a.Label, NotAfter: a.NotAfter}
-	reply, err := l.c.send(ctx, bound, adopt.Encode(l.c.scripts))
+	reply, err := l.c.send(ctx, deadline, adopt.Encode(l.c.scripts))
 	if err == nil && lockproto.IsGone(reply) {
 		return nil, &LostError{Name: l.name, Reason: "its ticket has expired or was adopted before, or the lock was broken"}
 	}
@@ -341,9 +344,9 @@ func (s ticketSource) giveBack(ctx context.Context, lease *Lease) {
 func (s ticketSource) startRestore(ctx context.Context, l *Lock, owner string, unanswered core.Unanswered) <-chan struct{} {
 	c := l.c
 	u := newUndo(ctx, l, owner, unanswered, 0)
-	u.send = func(ctx context.Context, bound core.Instant) (lockproto.ReleaseReply, error) {
+	u.send = func(ctx context.Context, deadline core.Instant) (lockproto.ReleaseReply, error) {
 		restore := lockproto.Transfer{Keys: &l.keys, From: u.owner, To: s.owner, TTL: l.ttl, Label: ticketLabel(l), Restore: true}
-		raw, err := c.sendReplicated(ctx, replication.Need{OnlyPrimary: true}, bound, restore.Encode(c.scripts))
+		raw, err := c.sendReplicated(ctx, replication.Need{OnlyPrimary: true}, deadline, restore.Encode(c.scripts))
 		if err != nil {
 			return lockproto.ReleaseReply{}, err
 		}

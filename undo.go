@@ -17,53 +17,59 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/tasks"
 )
 
-// This file cleans up after calls that have returned. A request without an answer may still take a lock, and a call that
-// gives up leaves a place in the line. An undo gives those back in the background. A withdrawal makes a later Try wait
-// for that, and a backlog paces the requests during an outage.
+// This file cleans up after calls that have returned. Each call asks for its lock under a random token, its owner. A
+// request without an answer may still take the lock for that owner, and a call that gives up leaves a place in the line.
+//
+//   - An undo releases both in the background. Its requests wait in a backlog, which paces them (backlog.go).
+//   - A withdrawal makes a later Try of this client wait for an undo.
 
 // An undo gives back the lock or the place in the line that an owner has or may still get. core.Undo decides when it
 // asks, and the backlog of its server sends the requests. The client's mutex guards it.
 type undo struct {
-	background tasks.Context
-	lock       *Lock
-	owner      string
-	usedFence  uint64          // the last fence that the owner has used, if the server can't know it
-	unanswered core.Unanswered // requests of the owner that may still run
-	machine    core.Undo
-	request    *backlogEntry
+	backgroundCtx tasks.Context
+	lock          *Lock
+	owner         string
+	usedFence     uint64          // the last fence that the owner has used, if the server can't know it
+	unanswered    core.Unanswered // requests of the owner that may still run
+	machine       core.Undo
+	request       *backlogEntry
 
 	// send sends one request: a release, or the transfer that restores a ticket.
-	send func(ctx context.Context, bound core.Instant) (lockproto.ReleaseReply, error)
+	send func(ctx context.Context, deadline core.Instant) (lockproto.ReleaseReply, error)
 
-	ttl                 time.Duration // for which the server may keep what the owner has
-	retriesInCloseUntil core.Instant  // until then, a failure does not make Close give it up
+	ttl                 time.Duration // how long the server may keep the owner's lock or place
+	retriesInCloseUntil core.Instant  // until then, the undo retries after a failure even if the client is closing
 
 	atEnd         func(isFreed bool)
 	endWithdrawal func() // lets a Try go on that waits for this undo
 }
 
+// notFreed names the argument isFreed for an undo that gives up, and leaves the lock to its TTL.
+const notFreed = false
+
 // maxUndos limits the undos of a client. The TTL frees the locks of further ones.
 const maxUndos = 10_000
 
-// undos are those of a client that have not ended.
+// undos keeps track of a client's running undos.
 type undos struct {
-	count        int
-	ofUnanswered map[lockOwner]*undo // that wait for the answer to a request of their owner
-	leftOut      int                 // how many have not fit since the client began
-	warnedAt     core.Instant
+	count          int
+	awaitingAnswer map[lockOwner]*undo // the undos whose owner has a request without an answer
+	dropped        int                 // how many undos were not started because of maxUndos
+	warnedAt       core.Instant
 }
 
-// newUndo describes an undo by a release. ctx only gives it values. used is the last fence that the owner has used, or 0.
+// newUndo returns an undo that sends releases. It uses only the values of ctx. used is the last fence that the owner has
+// used, or 0.
 func newUndo(ctx context.Context, l *Lock, owner string, unanswered core.Unanswered, used uint64) *undo {
 	u := &undo{lock: l, owner: owner, usedFence: used, unanswered: unanswered, atEnd: func(bool) {}, endWithdrawal: func() {}}
-	u.background, u.ttl = *l.c.tasks.WithValuesOf(ctx), l.kind.Terms.TTL
+	u.backgroundCtx, u.ttl = *l.c.tasks.WithValuesOf(ctx), l.kind.Terms.TTL
 	u.send, u.request = u.sendRelease, newBacklogEntry(u.prepare)
 	return u
 }
 
 func (u *undo) id() lockOwner { return lockOwner{u.lock.key(), u.owner} }
 
-// undoLocked starts an undo by a release. c.mu must be held.
+// undoLocked makes an undo with newUndo, and starts it.
 func (c *Client) undoLocked(ctx context.Context, l *Lock, owner string, unanswered core.Unanswered, used uint64) {
 	c.startUndoLocked(newUndo(ctx, l, owner, unanswered, used))
 }
@@ -73,22 +79,22 @@ func (c *Client) startUndoLocked(u *undo) {
 	now := c.clock.Now()
 	if c.undos.count >= maxUndos {
 		u.endWithdrawal()
-		u.atEnd(false)
-		c.countLeftOutLocked(now)
+		u.atEnd(notFreed)
+		c.countDroppedUndoLocked(now)
 		return
 	}
 	c.undos.count++
 	if u.unanswered.Count > 0 {
-		c.undos.ofUnanswered[u.id()] = u
+		c.undos.awaitingAnswer[u.id()] = u
 	}
 	u.machine = core.NewUndo(now, u.unanswered, u.ttl)
 	u.schedule(now)
 }
 
-// countLeftOutLocked counts an undo that does not fit, and logs the count once a second at most.
-func (c *Client) countLeftOutLocked(now core.Instant) {
-	c.undos.leftOut++
-	if count := c.undos.leftOut; count == 1 || now.Sub(c.undos.warnedAt) >= time.Second {
+// countDroppedUndoLocked counts an undo that does not fit, and logs the count once a second at most.
+func (c *Client) countDroppedUndoLocked(now core.Instant) {
+	c.undos.dropped++
+	if count := c.undos.dropped; count == 1 || now.Sub(c.undos.warnedAt) >= time.Second {
 		c.undos.warnedAt = now
 		c.cfg.Logger.Warn("too many requests have had no answer; the TTL frees the locks that they may have taken", "total", count)
 	}
@@ -97,9 +103,9 @@ func (c *Client) countLeftOutLocked(now core.Instant) {
 // handleStaleReply handles the reply to a request whose owner is not in use any more. c.mu must be held.
 func (c *Client) handleStaleReply(ctx context.Context, l *Lock, owner string, r core.Reply) {
 	id := lockOwner{l.key(), owner}
-	u := c.undos.ofUnanswered[id]
+	u := c.undos.awaitingAnswer[id]
 	switch {
-	case r.Answer == core.NoAnswer:
+	case r.Answer == core.NoAnswer: // the request may still run, as its undo assumes
 	case u != nil:
 		u.machine.Answered()
 		if u.request.task.IsWaiting() {
@@ -114,8 +120,8 @@ func (c *Client) handleStaleReply(ctx context.Context, l *Lock, owner string, r 
 // isReleasing reports whether a release of the owner is being retried. No undo may run beside it, or the
 // release would find the lock gone.
 func (c *Client) isReleasing(id lockOwner) bool {
-	_, giving := c.releasing[id]
-	return giving
+	_, found := c.releasing[id]
+	return found
 }
 
 func (u *undo) schedule(due core.Instant) {
@@ -128,22 +134,22 @@ func (u *undo) prepare(now core.Instant) func() bool {
 	c := u.lock.c
 	step := u.machine.Resume(now)
 	if step.Do != core.Send || u.request.backlog.isGivenUp && now >= u.retriesInCloseUntil {
-		u.end(false)
+		u.end(notFreed)
 		return nil
 	}
-	var ctx context.Context = &u.background
+	var ctx context.Context = &u.backgroundCtx
 	if u.machine.IsAfterFailure() {
 		ctx = gate.WithPriority(ctx, gate.Backlog)
 	}
-	bound := c.health.StretchBound(now, step.Until, now.Add(min(u.ttl, core.MaxRetry)))
+	deadline := c.health.StretchDeadline(now, step.Until, now.Add(min(u.ttl, core.MaxRetry)))
 	return func() bool {
-		reply, err := u.send(ctx, bound)
+		reply, err := u.send(ctx, deadline)
 		u.handleResponse(now, reply, err)
 		return err != nil && classifyError(err).Answer.IsFailure()
 	}
 }
 
-// handleResponse ends the undo, or schedules its next request. It needs no mutex.
+// handleResponse ends the undo, or schedules its next request. The caller must not hold c.mu.
 func (u *undo) handleResponse(sent core.Instant, reply lockproto.ReleaseReply, err error) {
 	c := u.lock.c
 	c.transport.NoteServerTime(sent, reply.ServerTime)
@@ -153,7 +159,7 @@ func (u *undo) handleResponse(sent core.Instant, reply lockproto.ReleaseReply, e
 	if c.closed && now >= u.retriesInCloseUntil {
 		u.machine.Hurry()
 	}
-	var step core.GiveBack
+	var step core.ReleaseStep
 	if err != nil {
 		u.endWithdrawal() // a Try has to find out by itself whether Redis works
 	}
@@ -161,7 +167,7 @@ func (u *undo) handleResponse(sent core.Instant, reply lockproto.ReleaseReply, e
 	case err == nil:
 		step = u.machine.Done(now, reply.IsReleased, reply.ServerTime)
 	case errors.Is(err, script.ErrClientClosed):
-		step.Do = core.Leave
+		step.Do = core.GiveUp
 	case classifyError(err).Answer == core.Rejected:
 		step = u.machine.Refused(now)
 	default:
@@ -179,23 +185,23 @@ func (u *undo) end(isFreed bool) {
 	u.endWithdrawal()
 	all := &u.lock.c.undos
 	all.count--
-	if all.ofUnanswered[u.id()] == u {
-		delete(all.ofUnanswered, u.id())
+	if all.awaitingAnswer[u.id()] == u {
+		delete(all.awaitingAnswer, u.id())
 	}
 }
 
-// sendRelease gives up whatever the owner has: the lock or a place in the line. It needs no mutex.
-func (u *undo) sendRelease(ctx context.Context, bound core.Instant) (lockproto.ReleaseReply, error) {
+// sendRelease gives up whatever the owner has: the lock or a place in the line. The caller must not hold c.mu.
+func (u *undo) sendRelease(ctx context.Context, deadline core.Instant) (lockproto.ReleaseReply, error) {
 	l, c := u.lock, u.lock.c
-	raw, err := l.sendRelease(ctx, bound, lockproto.Release{Keys: &l.keys, Owner: u.owner, UsedFence: u.usedFence})
+	raw, err := l.sendRelease(ctx, deadline, lockproto.Release{Keys: &l.keys, Owner: u.owner, UsedFence: u.usedFence})
 	if err != nil {
 		return lockproto.ReleaseReply{}, err
 	}
 	reply, err := lockproto.ReadRelease(raw)
-	if reply.HasSharers { // the sharers behind this writer may enter now
+	if reply.HasSharers { // the readers or holders of a semaphore behind this writer may enter now
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		c.serveLineLocked(ctx, l.key())
+		c.admitSharersLocked(ctx, l.key())
 	}
 	return reply, err
 }
@@ -211,9 +217,10 @@ type withdrawal struct {
 // maxWithdrawal is how long after its start a withdrawal holds up a Try.
 const maxWithdrawal = 500 * time.Millisecond
 
-// withdrawals has those of a client, by key. The zero value is ready, and is safe for concurrent use.
+// withdrawals has a client's running withdrawals, by the key of the lock. The zero value is ready, and is safe for
+// concurrent use.
 type withdrawals struct {
-	count atomic.Int32 // spares Try the mutex
+	count atomic.Int32 // lets Try skip the mutex if there are none
 
 	mu    sync.Mutex
 	byKey map[string][]*withdrawal

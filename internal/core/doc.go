@@ -14,7 +14,7 @@
 //   - [Undo]: giving back the lock or the place in the line that an owner may have;
 //   - [Release]: giving a lock back, with retries after failures.
 //
-// defaults.go has the times by which they decide: the margin, the interval of renewals, the polls and the retries.
+// margin_and_intervals.go has their times: the margin, and the intervals of renewals, polls and retries.
 //
 // None of the types is safe for concurrent use: the root package guards them with its mutex.
 package core

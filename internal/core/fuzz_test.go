@@ -78,7 +78,7 @@ func (w *keeperWorld) over(k *kept, end core.End) {
 		w.t.Fatalf("a lease ends with %d, and says %d", end, k.lease.End())
 	case k.end != core.NotEnded && k.end != end:
 		w.t.Fatalf("a lease that ended with %d ends with %d", k.end, end)
-	case (end == core.Expired || end == core.HeldMost) && k.end == core.NotEnded && w.now < k.until():
+	case (end == core.Expired || end == core.MaxHoldReached) && k.end == core.NotEnded && w.now < k.until():
 		w.t.Fatalf("a lease ends with %d, %s before its time", end, k.until().Sub(w.now))
 	}
 	k.end = end

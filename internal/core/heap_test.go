@@ -55,7 +55,7 @@ func (n *naive) tick(now core.Instant, renew, ended []*core.Lease) error {
 		if over {
 			x.end = core.Expired
 			if x.until == x.most {
-				x.end = core.HeldMost
+				x.end = core.MaxHoldReached
 			}
 			continue
 		}
@@ -80,7 +80,7 @@ func (n *naive) renewal(x *naiveLease, sent, now core.Instant, outcome core.Outc
 	case now >= x.until:
 		x.end = core.Expired
 		if x.until == x.most {
-			x.end = core.HeldMost
+			x.end = core.MaxHoldReached
 		}
 	case outcome == core.Renewed:
 		x.until = min(x.most, max(x.until, sent.Add(ttl-x.l.Terms().Margin)))
@@ -162,7 +162,7 @@ func (n *naive) touch(k *core.Keeper, r *rand.Rand, x *naiveLease, now core.Inst
 		if got := k.Expire(x.l, now); x.end == core.NotEnded && got {
 			x.end = core.Expired
 			if x.until == x.most {
-				x.end = core.HeldMost
+				x.end = core.MaxHoldReached
 			}
 		}
 	default:

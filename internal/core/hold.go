@@ -86,12 +86,12 @@ func (h *Hold) NoteUnsubscribed() { h.isSubscribed = false }
 // answered handles the answer to a request that was on its way when the lock came by a message. If the
 // release is on its way too, the request may have run after it, and have taken the lock or a place
 // again. That has to be undone, but not waited for.
-func (h *Hold) answered(now Instant, r Reply, giving bool) {
+func (h *Hold) answered(now Instant, r Reply, releasing bool) {
 	switch {
 	case r.Answer == NoAnswer:
-	case giving && !r.NoEffect && h.Unanswered.Count == 1:
-		h.Unanswered = Unanswered{Count: 1, Bound: now, NotAfter: LongAgo}
-	case giving && !r.NoEffect:
+	case releasing && !r.NoEffect && h.Unanswered.Count == 1:
+		h.Unanswered = Unanswered{Count: 1, Deadline: now, NotAfter: LongAgo}
+	case releasing && !r.NoEffect:
 	default:
 		h.Unanswered.answered()
 	}
@@ -129,7 +129,7 @@ func NewHold(owner string, k Kind, sent Instant, g Grant) *Hold {
 // the line, see Request.
 func (l *Line) Done(now Instant) (next *Waiter, again bool) {
 	if l.first == nil {
-		l.state = giving
+		l.state = releasing
 		return nil, false
 	}
 	if h := l.hold; h.mayPass(now, l.first) {
@@ -138,7 +138,7 @@ func (l *Line) Done(now Instant) (next *Waiter, again bool) {
 		return l.pop(), false
 	}
 	l.newPlace(now)
-	l.state = giving
+	l.state = releasing
 	return nil, true
 }
 

@@ -57,7 +57,7 @@ func TestDonePasses(t *testing.T) {
 				return
 			}
 			// The new place counts from the call's arrival, and is requested with the call's kind.
-			want := core.Request{Owner: "o2", Kind: tt.next, Sent: tt.now, Bound: tt.now.Add(tt.next.Terms.TTL - tt.next.Terms.Margin)}
+			want := core.Request{Owner: "o2", Kind: tt.next, Sent: tt.now, Deadline: tt.now.Add(tt.next.Terms.TTL - tt.next.Terms.Margin)}
 			if q := d.ask(tt.now); q != want {
 				t.Errorf("request is %+v, want %+v", q, want)
 			}
@@ -363,7 +363,7 @@ func TestLimitIsForOneTurn(t *testing.T) {
 	if _, ended := k.Tick(at(90)); len(ended) != 1 {
 		t.Error("not ended with the turn's limit")
 	}
-	wantEnd(t, l.End(), core.HeldMost)
+	wantEnd(t, l.End(), core.MaxHoldReached)
 }
 
 // Two requests are unanswered. One may run until 900 by a good estimate of the server's clock, the other
@@ -373,11 +373,11 @@ func TestLooseKeepsTheLatestNotAfter(t *testing.T) {
 	w := &core.Waiter{Kind: kind}
 	d.l.Join(0, w)
 	q := d.l.Request(0, false)
-	d.l.Asked(q.Bound, 900_000)
+	d.l.Asked(q.Deadline, 900_000)
 	d.reply(at(1), q, core.Reply{Answer: core.NoAnswer})
 	d.l.Resume()
 	q = d.l.Request(at(26), false)
-	d.l.Asked(q.Bound, 850_000)
+	d.l.Asked(q.Deadline, 850_000)
 	m, _ := d.l.Leave(w)
 	if got := m.Place.Unanswered.NotAfter; got != 900_000 {
 		t.Errorf("they may run until %dus, want 900000us", got)
@@ -486,10 +486,10 @@ func TestLooseAfterAnAnswerDuringARelease(t *testing.T) {
 		reply core.Reply
 		want  core.Unanswered
 	}{
-		{0, held(0), core.Unanswered{Count: 1, Bound: at(303), NotAfter: core.LongAgo}},
+		{0, held(0), core.Unanswered{Count: 1, Deadline: at(303), NotAfter: core.LongAgo}},
 		{0, core.Reply{Answer: core.Trouble, NoEffect: true}, core.Unanswered{}},
-		{0, core.Reply{Answer: core.NoAnswer}, core.Unanswered{Count: 1, Bound: at(1200), NotAfter: micros(at(1200))}},
-		{1, held(0), core.Unanswered{Count: 2, Bound: at(1200), NotAfter: micros(at(1200))}},
+		{0, core.Reply{Answer: core.NoAnswer}, core.Unanswered{Count: 1, Deadline: at(1200), NotAfter: micros(at(1200))}},
+		{1, held(0), core.Unanswered{Count: 2, Deadline: at(1200), NotAfter: micros(at(1200))}},
 	} {
 		d := newDesk(t)
 		d.park(kind)
@@ -507,7 +507,7 @@ func TestLooseAfterAnAnswerDuringARelease(t *testing.T) {
 			t.Errorf("after %+v and %d lost: %+v, want %+v", tt.reply, tt.lost, h.Unanswered, tt.want)
 		}
 	}
-	u := core.NewUndo(at(304), core.Unanswered{Count: 1, Bound: at(303), NotAfter: core.LongAgo}, time.Second)
+	u := core.NewUndo(at(304), core.Unanswered{Count: 1, Deadline: at(303), NotAfter: core.LongAgo}, time.Second)
 	u.Resume(at(304))
-	wantBack(t, u.Done(at(305), false, micros(at(305))), core.Freed, 0)
+	wantStep(t, u.Done(at(305), false, micros(at(305))), core.Freed, 0)
 }

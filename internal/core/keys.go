@@ -31,8 +31,8 @@ func LockKeys(key string) [4]string {
 	return [4]string{key, all[:line], all[line:places], all[places:]}
 }
 
-// EndsSuffix ends the sorted set of a lock with several holders. The releases take it for the line of a free lock, and
-// so leave it out of their lists.
+// EndsSuffix ends the key of the sorted set that says when each holder of a shared lock expires. It ends like the key of
+// a line, so that older versions of Lockkeeper leave it out of their lists of locks.
 const EndsSuffix = ":lk-ends" + LineSuffix
 
 // GroupKeys returns the keys that a lock with several holders adds, given the key of its line.

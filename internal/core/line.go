@@ -5,6 +5,16 @@ import (
 	"time"
 )
 
+// This file decides how a process waits for a lock. Each event is a method of Line, which returns the next Move.
+//
+//   - An owner is the random token under which the process has its place in the line on the server.
+//   - A grant is the server's word that an owner has the lock. It comes in a reply, or after a hand-off.
+//   - In a hand-off, a release gives the lock to the next owner with a short TTL, and tells it in a message.
+//   - The validity is the time for which the process may rely on a grant: the TTL less the margin.
+//   - To undo an owner means to release its lock or its place in the background.
+//
+// Times of the server are in microseconds (us).
+
 // A Kind has the options of a hold. Only calls of one kind pass a hold on without the server, whose key
 // has the TTL and the label.
 type Kind struct {
@@ -33,21 +43,21 @@ type Place struct {
 
 	unansweredBefore Unanswered // the same without the last request
 
-	// The validity of a hand-off starts at proof, if the message is newer than the last answer "held". proof
-	// is when the request with that answer was sent, or else the owner's first request. The server gave
-	// the answer at heldAt, in us of its clock, when the holder had heldFence.
-	proof     Instant
-	heldAt    int64
-	heldFence uint64
-	grant     time.Duration // the shortest TTL that a request has named for a hand-off
+	// A hand-off can't have happened before validFrom, so its validity counts from then. validFrom is when the last request
+	// with the answer Held was sent, or else the owner's first request. heldAt and heldFence are the server's time and the
+	// holder's fence in that answer. They show whether a message is older than the answer.
+	validFrom  Instant
+	heldAt     int64
+	heldFence  uint64
+	handOffTTL time.Duration // the shortest TTL that a request has named for a hand-off
 
 	longestTTL time.Duration // for which the server may keep a grant to this owner; it never shortens one
 	ttlLimit   time.Duration // requests ask for no more while the place waits, see replaceOwner; 0: no limit
 
-	there  bool // the server has said that it has the place, or the lock
-	before int  // how many were before it, at the last answer
-	missed int  // hand-offs that came too late to be relied on
-	wanted bool // another process waits for this owner
+	isOnServer     bool // the server has said that it has the place, or the lock
+	waitersAhead   int  // how many were before it, at the last answer
+	missedHandOffs int  // hand-offs that came too late to be relied on
+	isWanted       bool // another process waits for this owner
 
 	hasAskedAgain bool // after a grant with the terms of a call that had left
 }
@@ -55,31 +65,31 @@ type Place struct {
 // A Line has the calls of one process that wait for one key, in their order, and the one place on the
 // server that they share.
 //
-//	empty -> asking <-> parked -> held -> giving -> empty, asking or parked
+//	empty -> asking <-> sleeping -> held -> releasing -> empty, asking or sleeping
 type Line struct {
-	state lineState
-	first *Waiter
-	last  *Waiter
-	n     int
-	fresh func() string // a new owner
-	pace  pace
-	due   Instant // parked: when to ask again
-	hint  bool    // asking, giving: there is reason to ask again after the answer
-	place Place   // while there is one
-	hold  *Hold   // held, giving
-	at    int     // in the keeper's heap; -1 outside
+	state        lineState
+	first        *Waiter
+	last         *Waiter
+	length       int
+	newOwner     func() string // returns a new random token
+	pace         pace          // chooses the pauses between requests
+	due          Instant       // while sleeping: when to ask again
+	mustAskAgain bool          // while asking or releasing: ask again as soon as the answer comes
+	place        Place         // zero if the process has no place
+	hold         *Hold         // the lock, while held or releasing
+	heapIndex    int           // in the keeper's heap; -1 outside
 
-	Of any // the root package's object
+	Of any // the root package's line that wraps this one
 }
 
 type lineState uint8
 
 const (
-	empty  lineState = iota
-	asking           // a request for the place is on its way
-	parked           // waiting for a message, or until due
-	held             // this process has the lock
-	giving           // the release is on its way
+	empty     lineState = iota
+	asking              // a request for the place is on its way
+	sleeping            // waiting for a message, or until due
+	held                // this process has the lock
+	releasing           // the release is on its way
 )
 
 // A Move tells the root package what to do after an event. At most one of Ask, Serve and Fail is set.
@@ -92,10 +102,10 @@ type Move struct {
 	Place Place
 }
 
-// NewLine returns an empty line. fresh makes owners; jitter in [0, 1) spreads the
+// NewLine returns an empty line. newOwner makes owners; jitter in [0, 1) spreads the
 // requests of many processes.
-func NewLine(fresh func() string, jitter float64) Line {
-	return Line{fresh: fresh, pace: pace{jitter: jitter}, due: Never, at: -1}
+func NewLine(newOwner func() string, jitter float64) Line {
+	return Line{newOwner: newOwner, pace: pace{jitter: jitter}, due: Never, heapIndex: -1}
 }
 
 // IsEmpty reports whether nothing is left to do for the line.
@@ -105,10 +115,10 @@ func (l *Line) IsEmpty() bool { return l.state == empty }
 func (l *Line) IsAsking() bool { return l.state == asking }
 
 // IsReleasing reports whether the first request of a release is on its way.
-func (l *Line) IsReleasing() bool { return l.state == giving }
+func (l *Line) IsReleasing() bool { return l.state == releasing }
 
 // Len returns how many calls wait.
-func (l *Line) Len() int { return l.n }
+func (l *Line) Len() int { return l.length }
 
 // First returns the call that has waited longest, or nil.
 func (l *Line) First() *Waiter { return l.first }
@@ -118,14 +128,15 @@ func (l *Line) Hold() *Hold { return l.hold }
 
 // Due returns when Resume has to be called; Never if the line waits for something else.
 func (l *Line) Due() Instant {
-	if l.state != parked {
+	if l.state != sleeping {
 		return Never
 	}
 	return l.due
 }
 
+// next and spot give the keeper's heap the line's due time and its index.
 func (l *Line) next() Instant { return l.Due() }
-func (l *Line) spot() *int    { return &l.at }
+func (l *Line) spot() *int    { return &l.heapIndex }
 
 // Join adds a new call.
 func (l *Line) Join(now Instant, w *Waiter) Move {
@@ -137,7 +148,7 @@ func (l *Line) Join(now Instant, w *Waiter) Move {
 }
 
 // HasTrouble reports whether the last request for the place has failed.
-func (l *Line) HasTrouble() bool { return l.pace.troubles > 0 }
+func (l *Line) HasTrouble() bool { return l.pace.failures > 0 }
 
 // Backdate records that the wait began before the first request, at this server time in us; 0 is unknown.
 func (l *Line) Backdate(since int64) { l.place.Since = since }
@@ -149,12 +160,12 @@ func (l *Line) begin(now Instant) Move {
 }
 
 func (l *Line) newPlace(now Instant) {
-	l.place = Place{Owner: l.fresh(), proof: now, grant: l.first.Kind.Terms.HandOff().TTL}
-	l.pace.troubles, l.pace.lates, l.hint = 0, 0, false
+	l.place = Place{Owner: l.newOwner(), validFrom: now, handOffTTL: l.first.Kind.Terms.HandOff().TTL}
+	l.pace.failures, l.pace.lateAnswers, l.mustAskAgain = 0, 0, false
 }
 
 func (l *Line) ask() Move {
-	l.state, l.hint = asking, false
+	l.state, l.mustAskAgain = asking, false
 	return Move{Ask: true}
 }
 
@@ -169,7 +180,7 @@ func (l *Line) Leave(w *Waiter) (Move, bool) {
 	if wasFirst && l.first != nil && l.first.Kind != w.Kind {
 		return l.Resume(), true // the place has the TTL and the label of the call that has left
 	}
-	if l.first != nil || l.state != asking && l.state != parked {
+	if l.first != nil || l.state != asking && l.state != sleeping {
 		return Move{}, true
 	}
 	return l.withdraw(), true
@@ -177,7 +188,7 @@ func (l *Line) Leave(w *Waiter) (Move, bool) {
 
 // Close gives up the place, because the client is closing. The caller has to end the calls that still wait.
 func (l *Line) Close() Move {
-	if l.state != asking && l.state != parked {
+	if l.state != asking && l.state != sleeping {
 		return Move{}
 	}
 	return l.withdraw()
@@ -187,7 +198,7 @@ func (l *Line) Close() Move {
 func (l *Line) withdraw() Move {
 	l.state = empty
 	m := l.drop()
-	if !m.Place.there && m.Place.Unanswered.Count == 0 {
+	if !m.Place.isOnServer && m.Place.Unanswered.Count == 0 {
 		return Move{}
 	}
 	return m
@@ -202,22 +213,22 @@ func (l *Line) drop() Move {
 
 // A Request is a request for the place.
 type Request struct {
-	Owner string
-	Kind  Kind
-	Since int64 // as in Place
-	Sent  Instant
-	Bound Instant // it is given up then
+	Owner    string
+	Kind     Kind
+	Since    int64 // as in Place
+	Sent     Instant
+	Deadline Instant // it is given up then
 }
 
-// LateBound returns until when a grant for a request is worth waiting for after Bound: half of the validity must be
+// LateDeadline returns until when a grant for a request is worth waiting for after Deadline: half of the validity must be
 // left for a renewal over the same slow link.
-func (q Request) LateBound() Instant {
+func (q Request) LateDeadline() Instant {
 	return q.Sent.Add(min(maxRequestTime, q.Kind.Terms.validity()/2))
 }
 
-// Request returns the request for an Ask, to be sent now. At least one call must wait. direct means
+// Request returns the request for an Ask, to be sent now. At least one call must wait. isSentByCaller means
 // that a caller sends it itself, and can't leave meanwhile. Call Asked after it.
-func (l *Line) Request(now Instant, direct bool) Request {
+func (l *Line) Request(now Instant, isSentByCaller bool) Request {
 	k := l.first.Kind
 	if limit := l.place.ttlLimit; limit > 0 {
 		if short := k.shortTerms(limit); short.validity() > short.TTL/3 {
@@ -225,28 +236,28 @@ func (l *Line) Request(now Instant, direct bool) Request {
 		}
 	}
 	l.place.longestTTL = max(l.place.longestTTL, k.Terms.TTL)
-	l.place.grant = min(l.place.grant, k.Terms.HandOff().TTL)
-	bound := k.Terms.requestLimit()
-	if direct {
-		bound = min(bound, RequestFirst)
+	l.place.handOffTTL = min(l.place.handOffTTL, k.Terms.HandOff().TTL)
+	timeout := k.Terms.requestLimit()
+	if isSentByCaller {
+		timeout = min(timeout, RequestFirst)
 	}
 	return Request{
-		Owner: l.place.Owner, Kind: k, Since: l.place.Since, Sent: now, Bound: now.Add(bound),
+		Owner: l.place.Owner, Kind: k, Since: l.place.Since, Sent: now, Deadline: now.Add(timeout),
 	}
 }
 
-// Asked records how long a request may run. The client gives it up at bound, and the server refuses it
+// Asked records how long a request may run. The client gives it up at deadline, and the server refuses it
 // after notAfter, in us of its clock; 0 is never.
-func (l *Line) Asked(bound Instant, notAfter int64) {
+func (l *Line) Asked(deadline Instant, notAfter int64) {
 	l.place.unansweredBefore = l.place.Unanswered
-	l.place.Unanswered.sent(bound, notAfter)
+	l.place.Unanswered.sent(deadline, notAfter)
 }
 
 // Replied handles the result of a request. It returns false if the request is of a former owner: then
 // a grant has to be undone, and any other answer is out of date.
 func (l *Line) Replied(now Instant, q Request, r Reply) (Move, bool) {
 	if l.hold != nil && l.hold.Owner == q.Owner {
-		l.hold.answered(now, r, l.state == giving)
+		l.hold.answered(now, r, l.state == releasing)
 		return Move{}, true
 	}
 	if l.place.Owner != q.Owner || l.state != asking {
@@ -254,7 +265,7 @@ func (l *Line) Replied(now Instant, q Request, r Reply) (Move, bool) {
 	}
 	switch p := &l.place; {
 	case r.Answer == NoAnswer:
-	case q.Bound == p.Unanswered.Bound && p.Unanswered.Count == p.unansweredBefore.Count+1: // an undo need not wait for its time limit
+	case q.Deadline == p.Unanswered.Deadline && p.Unanswered.Count == p.unansweredBefore.Count+1: // an undo need not wait for its time limit
 		p.Unanswered = p.unansweredBefore
 	default:
 		p.Unanswered.answered()
@@ -265,7 +276,7 @@ func (l *Line) Replied(now Instant, q Request, r Reply) (Move, bool) {
 // RepliedLate handles the answer to a request for which Replied has got NoAnswer. It takes only a grant that can
 // still be relied on, and only if the server has said nothing else about the place since.
 func (l *Line) RepliedLate(now Instant, q Request, r Reply) (m Move, taken bool) {
-	if r.Answer != Granted || l.place.Owner != q.Owner || l.place.there || now >= q.Kind.Terms.Until(q.Sent) {
+	if r.Answer != Granted || l.place.Owner != q.Owner || l.place.isOnServer || now >= q.Kind.Terms.Until(q.Sent) {
 		return Move{}, false
 	}
 	l.place.Unanswered.answered()
@@ -291,29 +302,29 @@ func (l *Line) replied(now Instant, q Request, r Reply) Move {
 			return l.deliver(now, q.Kind, NewLease(q.Kind.Terms, q.Kind.Terms, q.Sent), r.Grant)
 		}
 		// The lock was granted, but may have expired by now. Asking again makes it live longer.
-		l.place.there = true
-		return l.park(now, l.pace.trouble())
+		l.place.isOnServer = true
+		return l.sleep(now, l.pace.afterFailure())
 	case Held:
-		l.pace.troubles, l.pace.lates = 0, 0
-		l.stands(q, r)
-		if l.hint {
+		l.pace.failures, l.pace.lateAnswers = 0, 0
+		l.noteStillWaiting(q, r)
+		if l.mustAskAgain {
 			return l.ask()
 		}
-		return l.park(now, l.pace.untilFree(r, q.Kind.Terms))
+		return l.sleep(now, l.pace.untilFree(r, q.Kind.Terms))
 	case Late:
 		// The estimate of the server's clock was wrong, and has just been corrected.
-		if l.pace.lates++; l.pace.lates <= 3 {
+		if l.pace.lateAnswers++; l.pace.lateAnswers <= 3 {
 			return l.ask()
 		}
-		l.pace.lates = 0 // after a pause, the estimate of a slow clock is wrong again: only asking at once helps
-		return l.park(now, l.pace.trouble())
+		l.pace.lateAnswers = 0 // after a pause, the estimate of a slow clock is wrong again: only asking at once helps
+		return l.sleep(now, l.pace.afterFailure())
 	case Trouble, NoAnswer, Unsent:
-		return l.park(now, l.pace.trouble())
+		return l.sleep(now, l.pace.afterFailure())
 	default: // Rejected, Full
-		leaves := l.place.there || l.place.Unanswered.Count > 0 || !r.NoEffect
+		needsUndo := l.place.isOnServer || l.place.Unanswered.Count > 0 || !r.NoEffect
 		m := l.drop()
-		m.Drop, m.Fail = leaves, true
-		if !leaves {
+		m.Drop, m.Fail = needsUndo, true
+		if !needsUndo {
 			m.Place = Place{}
 		}
 		l.state = empty
@@ -341,18 +352,18 @@ func (l *Line) adaptGrant(now Instant, q Request, g Grant) Move {
 	granted := kind.shortTerms(q.Kind.Terms.TTL)
 	lease := NewLease(kind.Terms, granted, q.Sent)
 	if l.place.hasAskedAgain && lease.until.Sub(now) >= min(granted.TTL/3, kind.Terms.renewInterval()) {
-		lease.due = min(lease.due, now.Add(min(soon, granted.TTL/10)))
+		lease.due = min(lease.due, now.Add(min(firstRenewalDelay, granted.TTL/10)))
 		return l.deliver(now, kind, lease, g)
 	}
-	l.place.there, l.place.hasAskedAgain = true, true
+	l.place.isOnServer, l.place.hasAskedAgain = true, true
 	return l.ask()
 }
 
-// stands records that the place existed, without the lock, after the request was sent.
-func (l *Line) stands(q Request, r Reply) {
-	l.place.proof = max(l.place.proof, q.Sent)
-	l.place.heldAt, l.place.heldFence, l.place.there = r.Server, r.Fence, true
-	l.place.before = r.Before
+// noteStillWaiting records that the place existed, without the lock, after the request was sent.
+func (l *Line) noteStillWaiting(q Request, r Reply) {
+	l.place.validFrom = max(l.place.validFrom, q.Sent)
+	l.place.heldAt, l.place.heldFence, l.place.isOnServer = r.Server, r.Fence, true
+	l.place.waitersAhead = r.Before
 	if l.place.Unanswered.Count == 0 { // only a hand-off can bring the lock now
 		l.place.longestTTL = q.Kind.Terms.HandOff().TTL
 	}
@@ -361,8 +372,8 @@ func (l *Line) stands(q Request, r Reply) {
 	}
 }
 
-func (l *Line) park(now Instant, d time.Duration) Move {
-	l.state, l.due = parked, now.Add(d)
+func (l *Line) sleep(now Instant, d time.Duration) Move {
+	l.state, l.due = sleeping, now.Add(d)
 	return Move{}
 }
 
@@ -370,26 +381,26 @@ func (l *Line) park(now Instant, d time.Duration) Move {
 // example, may have missed messages.
 func (l *Line) Resume() Move {
 	switch l.state {
-	case parked:
+	case sleeping:
 		return l.ask()
-	case asking, giving:
-		l.hint = true
+	case asking, releasing:
+		l.mustAskAgain = true
 	}
 	return Move{}
 }
 
-// mostMissed is how many hand-offs a place may miss before it goes to the end of the
+// maxMissedHandOffs is how many hand-offs a place may miss before it goes to the end of the
 // line: a process that is too slow for them must not hold up the others for ever.
-const mostMissed = 3
+const maxMissedHandOffs = 3
 
-// soon is the pause before the first renewal of a lock that was handed over with less than its TTL.
-const soon = 100 * time.Millisecond
+// firstRenewalDelay is the pause before the first renewal of a lock that was handed over with less than its TTL.
+const firstRenewalDelay = 100 * time.Millisecond
 
 // Granted handles the message that the lock was handed to an owner. It returns false if another owner
 // waits here: then the message's owner has to be undone on the server.
 //
 // The message does not prove that the owner has the lock now. It may be late, and even be about a
-// missed hand-off after which the server answered "held". A newer hand-off happened after Place.proof,
+// missed hand-off after which the server answered "held". A newer hand-off happened after Place.validFrom,
 // and validity counts from there. If too little of it is left, the line asks again.
 func (l *Line) Granted(now Instant, owner string, g Grant) (Move, bool) {
 	if l.hold != nil && l.hold.Owner == owner {
@@ -402,23 +413,23 @@ func (l *Line) Granted(now Instant, owner string, g Grant) (Move, bool) {
 		return l.Resume(), true
 	}
 	kind := l.first.Kind
-	if kind.WholeMargin || l.place.longestTTL > kind.Terms.TTL { // the answer decides
+	if kind.WholeMargin || l.place.longestTTL > kind.Terms.TTL { // the hand-off does not fit the call's margin or TTL, so ask
 		return l.Resume(), true
 	}
-	granted := Terms{TTL: l.place.grant, Margin: kind.Terms.HandOff().Margin}
+	granted := Terms{TTL: l.place.handOffTTL, Margin: kind.Terms.HandOff().Margin}
 	if granted.TTL < kind.Terms.HandOff().TTL && granted.validity() < granted.TTL/2 { // the margin uses up an earlier call's TTL
 		return l.Resume(), true
 	}
-	lease := NewLease(kind.Terms, granted, l.place.proof)
-	old := g.Server < l.place.heldAt || g.Fence <= l.place.heldFence
-	if old || lease.until.Sub(now) < granted.validity()/3 {
-		if l.place.missed++; l.place.missed >= mostMissed {
-			l.place.missed, l.place.Since = 0, 0
+	lease := NewLease(kind.Terms, granted, l.place.validFrom)
+	isOutdated := g.Server < l.place.heldAt || g.Fence <= l.place.heldFence
+	if isOutdated || lease.until.Sub(now) < granted.validity()/3 {
+		if l.place.missedHandOffs++; l.place.missedHandOffs >= maxMissedHandOffs {
+			l.place.missedHandOffs, l.place.Since = 0, 0
 		}
 		return l.Resume(), true
 	}
 	if granted.TTL < kind.Terms.TTL {
-		lease.due = min(lease.due, now.Add(soon))
+		lease.due = min(lease.due, now.Add(firstRenewalDelay))
 	}
 	return l.deliver(now, kind, lease, g), true
 }
@@ -429,7 +440,7 @@ func (l *Line) Wanted(owner string) {
 	case l.hold != nil && l.hold.Owner == owner:
 		l.hold.others = true
 	case l.place.Owner == owner:
-		l.place.wanted = true
+		l.place.isWanted = true
 	}
 }
 
@@ -442,7 +453,7 @@ func (l *Line) deliver(now Instant, kind Kind, lease Lease, g Grant) Move {
 	l.hold = &Hold{
 		Lease: lease, Owner: l.place.Owner, Kind: kind, Slot: g.Slot,
 		fence: g.Fence, last: max(g.Fence, g.Last),
-		others: g.Others || l.place.wanted, isSubscribed: g.IsSubscribed,
+		others: g.Others || l.place.isWanted, isSubscribed: g.IsSubscribed,
 		began: now, Unanswered: l.place.Unanswered,
 	}
 	l.place = Place{}

@@ -33,7 +33,7 @@ func micros(i core.Instant) int64 { return time.Duration(i).Microseconds() + 1_0
 // ask sends the request that the line wants.
 func (d *desk) ask(now core.Instant) core.Request {
 	q := d.l.Request(now, false)
-	d.l.Asked(q.Bound, micros(q.Bound))
+	d.l.Asked(q.Deadline, micros(q.Deadline))
 	return q
 }
 
@@ -143,12 +143,12 @@ func TestQuestion(t *testing.T) {
 		w := &core.Waiter{Kind: core.Kind{Terms: tt.terms, Label: "x"}}
 		d.l.Join(at(3), w)
 		q := d.l.Request(at(5), true)
-		want := core.Request{Owner: "o1", Kind: w.Kind, Sent: at(5), Bound: at(5).Add(tt.direct)}
+		want := core.Request{Owner: "o1", Kind: w.Kind, Sent: at(5), Deadline: at(5).Add(tt.direct)}
 		if q != want {
 			t.Errorf("request is %+v, want %+v", q, want)
 		}
-		if q := d.l.Request(at(5), false); q.Bound != at(5).Add(tt.bg) {
-			t.Errorf("in the background it is given up after %s, want %s", q.Bound.Sub(at(5)), tt.bg)
+		if q := d.l.Request(at(5), false); q.Deadline != at(5).Add(tt.bg) {
+			t.Errorf("in the background it is given up after %s, want %s", q.Deadline.Sub(at(5)), tt.bg)
 		}
 		if got := tt.terms.HandOff().TTL; got != tt.handOff {
 			t.Errorf("a hand-off of %+v gives %s, want %s", tt.terms, got, tt.handOff)
@@ -342,7 +342,7 @@ func TestLeave(t *testing.T) {
 		if d.dropped(m, "o1", 1); !ok || !d.l.IsEmpty() {
 			t.Error("the last has not left")
 		}
-		if m.Place.Unanswered != (core.Unanswered{Count: 1, Bound: at(900), NotAfter: micros(at(900))}) {
+		if m.Place.Unanswered != (core.Unanswered{Count: 1, Deadline: at(900), NotAfter: micros(at(900))}) {
 			t.Errorf("unanswered is %+v", m.Place.Unanswered)
 		}
 		if m, ok := d.l.Leave(b); ok || m != (core.Move{}) {
@@ -721,7 +721,7 @@ func TestLoose(t *testing.T) {
 	d.reply(at(170), q, core.Reply{Answer: core.NoAnswer})
 	m, _ := d.l.Leave(w)
 	d.dropped(m, "o1", 2)
-	if m.Place.Unanswered != (core.Unanswered{Count: 2, Bound: at(1060), NotAfter: micros(at(1060))}) {
+	if m.Place.Unanswered != (core.Unanswered{Count: 2, Deadline: at(1060), NotAfter: micros(at(1060))}) {
 		t.Errorf("unanswered is %+v", m.Place.Unanswered)
 	}
 }
@@ -734,12 +734,12 @@ func TestLooseWithoutNotAfter(t *testing.T) {
 		for i, notAfter := range notAfters {
 			now := at(float64(100 * i))
 			q := d.l.Request(now, false)
-			d.l.Asked(q.Bound, notAfter)
+			d.l.Asked(q.Deadline, notAfter)
 			d.reply(now, q, core.Reply{Answer: core.NoAnswer})
 			d.l.Resume()
 		}
 		m, _ := d.l.Leave(w)
-		if m.Place.Unanswered != (core.Unanswered{Count: 2, Bound: at(1000)}) {
+		if m.Place.Unanswered != (core.Unanswered{Count: 2, Deadline: at(1000)}) {
 			t.Errorf("%v make %+v", notAfters, m.Place.Unanswered)
 		}
 	}
@@ -752,11 +752,11 @@ func TestLooseStaysLoose(t *testing.T) {
 	w := &core.Waiter{Kind: kind}
 	d.l.Join(0, w)
 	q := d.l.Request(0, false)
-	d.l.Asked(q.Bound, 3_000_000)
+	d.l.Asked(q.Deadline, 3_000_000)
 	d.reply(at(1), q, core.Reply{Answer: core.NoAnswer})
 	d.l.Resume()
 	q = d.l.Request(at(2500), false)
-	d.l.Asked(q.Bound, 900)
+	d.l.Asked(q.Deadline, 900)
 	m, _ := d.l.Leave(w)
 	if got := m.Place.Unanswered; got.Count != 2 || got.NotAfter != 3_000_000 {
 		t.Errorf("unanswered requests: %+v", got)

@@ -56,10 +56,10 @@ const (
 	RequestFirst = 500 * time.Millisecond
 )
 
-// waitTTL is the default TTL. Waits and pauses that are a share of the TTL grow only up to this one.
+// waitTTL caps the waits and pauses that are a share of the TTL: a lock with a longer TTL waits as if it had this one.
 const waitTTL = 10 * time.Second
 
-// MaxRetry is how long a call on a lease retries at most: as long as a lease with the default TTL can last.
+// MaxRetry is how long a call on a lease retries at most: as long as a lease with a TTL of waitTTL can last.
 const MaxRetry = waitTTL - waitTTL/10
 
 // MaxLabelBytes is the length of the longest label of a process.

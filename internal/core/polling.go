@@ -15,9 +15,9 @@ const (
 
 // A pace says when to ask again.
 type pace struct {
-	jitter   float64
-	troubles int
-	lates    int
+	jitter      float64
+	failures    int
+	lateAnswers int
 }
 
 // untilFree returns how long to wait for a held lock: until its TTL ends or the next poll is due,
@@ -34,9 +34,9 @@ func (p *pace) untilFree(r Reply, t Terms) time.Duration {
 	return min(r.Left+pastExpiry+time.Duration(r.Before)*perPlace, poll)
 }
 
-func (p *pace) trouble() time.Duration {
-	d := backoff(p.troubles, minRetryPause, maxRetryPause)
-	p.troubles++
+func (p *pace) afterFailure() time.Duration {
+	d := backoff(p.failures, minRetryPause, maxRetryPause)
+	p.failures++
 	return p.spread(d)
 }
 

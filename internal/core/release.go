@@ -2,42 +2,42 @@ package core
 
 import "time"
 
-// A Back is the next step to give a lock back.
-type Back uint8
+// A ReleaseAction says what to do next for a Release, or for an Undo, which releases in the background.
+type ReleaseAction uint8
 
 const (
-	Send   Back = iota // send a release, and give up at Until
-	Sleep              // wait until Until, then send again
-	Freed              // the owner does not have the lock any more; done
-	NotOur             // Release only: the server says that the owner did not have the lock
-	Leave              // no answer in time: an Undo follows a Release, and the TTL an Undo
+	Send    ReleaseAction = iota // send a release, and give up at Until
+	Sleep                        // wait until Until, then send again
+	Freed                        // the owner does not have the lock any more; done
+	NotHeld                      // Release only: the server says that the owner did not have the lock
+	GiveUp                       // no answer in time: an Undo takes over from a Release, and an Undo leaves the lock to its TTL
 )
 
-// A GiveBack is a command to the root package.
-type GiveBack struct {
-	Do    Back
+// A ReleaseStep is an action with its time. The root package carries it out.
+type ReleaseStep struct {
+	Do    ReleaseAction
 	Until Instant
 }
 
 // Pauses and time limits of the requests that give something back.
 const (
-	backMost   = time.Second
-	backFirst  = 25 * time.Millisecond
-	backPause  = 500 * time.Millisecond
-	undoAround = 10 * time.Millisecond // past the bound of the lost request
+	releaseTimeout  = time.Second
+	minReleasePause = 25 * time.Millisecond
+	maxReleasePause = 500 * time.Millisecond
+	pastNotAfter    = 10 * time.Millisecond // an Undo asks this long after the last time at which a lost request can run
 )
 
 // ReleaseGrace is the time that a release has even if its caller has none: enough for a second request if the first one
 // meets a dead connection.
-const ReleaseGrace = backMost + RequestFirst
+const ReleaseGrace = releaseTimeout + RequestFirst
 
 // A Release gives a lock back, and retries after failures. If a retry finds that the owner does not
 // have the lock, an earlier request without an answer has released it.
 type Release struct {
-	until     Instant // the caller waits no longer
-	isHurried bool
-	unsure    bool
-	failures  int
+	until      Instant // the caller waits no longer
+	isHurried  bool
+	mayHaveRun bool // a request without a usable reply may have released the lock
+	failures   int
 }
 
 // NewRelease describes the release of a lease whose caller waits until then.
@@ -50,37 +50,37 @@ func (r *Release) Until() Instant { return r.until }
 func (r *Release) Hurry(until Instant) { r.until, r.isHurried = min(r.until, until), true }
 
 // Start returns the first step.
-func (r *Release) Start(now Instant) GiveBack { return r.send(now) }
+func (r *Release) Start(now Instant) ReleaseStep { return r.send(now) }
 
 // Resume returns the step after a Sleep.
-func (r *Release) Resume(now Instant) GiveBack {
+func (r *Release) Resume(now Instant) ReleaseStep {
 	if r.isOver(now) {
-		return GiveBack{Do: Leave}
+		return ReleaseStep{Do: GiveUp}
 	}
 	return r.send(now)
 }
 
 func (r *Release) isOver(at Instant) bool { return at >= r.until || r.isHurried && r.failures > 1 }
 
-func (r *Release) send(now Instant) GiveBack {
-	return GiveBack{Do: Send, Until: min(r.until, now.Add(backMost))}
+func (r *Release) send(now Instant) ReleaseStep {
+	return ReleaseStep{Do: Send, Until: min(r.until, now.Add(releaseTimeout))}
 }
 
 // Done handles a reply. deleted means that the owner had the lock, which is now released.
-func (r *Release) Done(deleted bool) GiveBack {
-	if deleted || r.unsure {
-		return GiveBack{Do: Freed}
+func (r *Release) Done(deleted bool) ReleaseStep {
+	if deleted || r.mayHaveRun {
+		return ReleaseStep{Do: Freed}
 	}
-	return GiveBack{Do: NotOur}
+	return ReleaseStep{Do: NotHeld}
 }
 
 // Failed handles a request without a usable reply. noEffect means that the server proved that it did nothing.
-func (r *Release) Failed(now Instant, noEffect bool) GiveBack {
-	r.unsure = r.unsure || !noEffect
-	pause := backoff(r.failures, backFirst, backPause)
+func (r *Release) Failed(now Instant, noEffect bool) ReleaseStep {
+	r.mayHaveRun = r.mayHaveRun || !noEffect
+	pause := backoff(r.failures, minReleasePause, maxReleasePause)
 	r.failures++
 	if at := now.Add(pause); !r.isOver(at) {
-		return GiveBack{Do: Sleep, Until: at}
+		return ReleaseStep{Do: Sleep, Until: at}
 	}
-	return GiveBack{Do: Leave}
+	return ReleaseStep{Do: GiveUp}
 }

@@ -7,7 +7,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/core"
 )
 
-func wantBack(t *testing.T, got core.GiveBack, do core.Back, until core.Instant) {
+func wantStep(t *testing.T, got core.ReleaseStep, do core.ReleaseAction, until core.Instant) {
 	t.Helper()
 	if got.Do != do || got.Until != until {
 		t.Errorf("got %d until %s, want %d until %s", got.Do, time.Duration(got.Until), do, time.Duration(until))
@@ -16,42 +16,42 @@ func wantBack(t *testing.T, got core.GiveBack, do core.Back, until core.Instant)
 
 func TestReleaseAnswers(t *testing.T) {
 	r := core.NewRelease(at(5000))
-	wantBack(t, r.Start(at(100)), core.Send, at(1100))
-	wantBack(t, r.Done(true), core.Freed, 0)
+	wantStep(t, r.Start(at(100)), core.Send, at(1100))
+	wantStep(t, r.Done(true), core.Freed, 0)
 
 	r = core.NewRelease(at(5000))
 	r.Start(at(100))
-	wantBack(t, r.Done(false), core.NotOur, 0)
+	wantStep(t, r.Done(false), core.NotHeld, 0)
 }
 
 // If a retry finds that the owner does not have the lock, the request without an answer has released it.
 func TestReleaseIsIdempotentAfterUnsure(t *testing.T) {
 	r := core.NewRelease(at(5000))
 	r.Start(0)
-	wantBack(t, r.Failed(at(10), false), core.Sleep, at(35))
-	wantBack(t, r.Resume(at(35)), core.Send, at(1035))
-	wantBack(t, r.Failed(at(40), true), core.Sleep, at(90)) // LOADING does not remove the doubt
-	wantBack(t, r.Done(false), core.Freed, 0)
+	wantStep(t, r.Failed(at(10), false), core.Sleep, at(35))
+	wantStep(t, r.Resume(at(35)), core.Send, at(1035))
+	wantStep(t, r.Failed(at(40), true), core.Sleep, at(90)) // LOADING does not remove the doubt
+	wantStep(t, r.Done(false), core.Freed, 0)
 }
 
 // After proof that the server did nothing, there is no doubt.
 func TestReleaseAfterErrorWithoutEffect(t *testing.T) {
 	r := core.NewRelease(at(5000))
 	r.Start(0)
-	wantBack(t, r.Failed(at(10), true), core.Sleep, at(35))
+	wantStep(t, r.Failed(at(10), true), core.Sleep, at(35))
 	r.Resume(at(35))
-	wantBack(t, r.Done(false), core.NotOur, 0)
+	wantStep(t, r.Done(false), core.NotHeld, 0)
 }
 
 func TestReleaseIsCappedByBelief(t *testing.T) {
 	r := core.NewRelease(at(700))
-	wantBack(t, r.Start(0), core.Send, at(700))
+	wantStep(t, r.Start(0), core.Send, at(700))
 	var tries int
 	now := at(0)
 	for {
 		tries++
 		s := r.Failed(now, false)
-		if s.Do == core.Leave {
+		if s.Do == core.GiveUp {
 			break
 		}
 		if s.Do != core.Sleep || s.Until <= now || s.Until >= at(700) {
@@ -67,5 +67,5 @@ func TestReleaseIsCappedByBelief(t *testing.T) {
 	}
 	late := core.NewRelease(at(10))
 	late.Start(at(20))
-	wantBack(t, late.Failed(at(20), false), core.Leave, 0)
+	wantStep(t, late.Failed(at(20), false), core.GiveUp, 0)
 }

@@ -6,11 +6,11 @@ import "time"
 type End uint8
 
 const (
-	NotEnded  End = iota
-	Expired       // validity ended: no renewal was answered in time
-	Taken         // the server said that the key is gone or has another owner
-	HeldMost      // the longest hold that the caller allowed is over
-	Withdrawn     // released, or closed with its client
+	NotEnded       End = iota
+	Expired            // validity ended: no renewal was answered in time
+	Taken              // the server said that the key is gone or has another owner
+	MaxHoldReached     // the longest hold that the caller allowed is over
+	Withdrawn          // released, or closed with its client
 )
 
 // An Outcome is the result of one renewal.
@@ -95,14 +95,14 @@ func (l *Lease) IsOverdue() bool { return l.failures > 0 }
 // End returns why the lease is over, or NotEnded.
 func (l *Lease) End() End { return l.end }
 
-// Bound returns when a renewal sent now is given up: soon enough for another try on another
+// Deadline returns when a renewal sent now is given up: soon enough for another try on another
 // connection, and never after validity ended. With a long TTL, further tries have more time, in case the server is slow.
-func (l *Lease) Bound(now Instant) Instant {
-	return l.BoundWithin(now, backoff(l.failures, RenewTimeout(waitTTL), MaxRetry))
+func (l *Lease) Deadline(now Instant) Instant {
+	return l.DeadlineWithin(now, backoff(l.failures, RenewTimeout(waitTTL), MaxRetry))
 }
 
-// BoundWithin is Bound for a request that has longest at most, however long the TTL is.
-func (l *Lease) BoundWithin(now Instant, longest time.Duration) Instant {
+// DeadlineWithin is Deadline for a request that has longest at most, however long the TTL is.
+func (l *Lease) DeadlineWithin(now Instant, longest time.Duration) Instant {
 	wait, left := min(longest, RenewTimeout(l.terms.TTL)), l.until.Sub(now)
 	if left > wait {
 		wait = min(wait, left/2)
@@ -189,10 +189,10 @@ func (k *Keeper) Watch(l *Line) {
 	switch due := l.Due(); {
 	case due == Never:
 		k.lines.remove(l)
-	case l.at < 0:
+	case l.heapIndex < 0:
 		k.lines.add(l)
 	default:
-		k.lines.fix(l.at)
+		k.lines.fix(l.heapIndex)
 	}
 }
 
@@ -333,7 +333,7 @@ func (k *Keeper) expire(l *Lease, now Instant) bool {
 	}
 	end := Expired
 	if l.until == l.most {
-		end = HeldMost
+		end = MaxHoldReached
 	}
 	k.finish(l, end)
 	return true

@@ -248,13 +248,13 @@ func TestMaxHold(t *testing.T) {
 	if _, ended := k.Tick(at(1200)); len(ended) != 1 {
 		t.Error("not ended at the longest hold")
 	}
-	wantEnd(t, l.End(), core.HeldMost)
+	wantEnd(t, l.End(), core.MaxHoldReached)
 }
 
 func TestMaxHoldBelowBelief(t *testing.T) {
 	k, l := hold(100 * ms)
 	wantUntil(t, l, at(100))
-	if renew, ended := k.Tick(at(100)); len(renew) != 0 || len(ended) != 1 || l.End() != core.HeldMost {
+	if renew, ended := k.Tick(at(100)); len(renew) != 0 || len(ended) != 1 || l.End() != core.MaxHoldReached {
 		t.Errorf("renew %v, ended %v, end %d", renew, ended, l.End())
 	}
 }
@@ -282,17 +282,17 @@ func TestExpireAsksTheTime(t *testing.T) {
 
 func TestBoundLeavesTimeForAnotherTry(t *testing.T) {
 	_, l := hold(0)
-	if got := l.Bound(at(100)); got != at(349.75) {
+	if got := l.Deadline(at(100)); got != at(349.75) {
 		t.Errorf("bound is %s, want 249.75ms after sending", time.Duration(got))
 	}
-	if got := l.Bound(at(500)); got != at(700) {
+	if got := l.Deadline(at(500)); got != at(700) {
 		t.Errorf("bound is %s, want half of the time that is left", time.Duration(got))
 	}
-	if got := l.Bound(at(800)); got != at(900) {
+	if got := l.Deadline(at(800)); got != at(900) {
 		t.Errorf("bound is %s, want the end of belief", time.Duration(got))
 	}
 	short := lease(core.Terms{TTL: 12 * ms, Margin: 2 * ms}, 0, 0)
-	if got := short.Bound(0); got != at(5) {
+	if got := short.Deadline(0); got != at(5) {
 		t.Errorf("bound is %s, want at least 5ms", time.Duration(got))
 	}
 }

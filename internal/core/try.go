@@ -65,14 +65,14 @@ func NewTry(terms Terms, now, until Instant) Try {
 	return Try{terms: terms, until: min(until, now.Add(terms.requestLimit()))}
 }
 
-// Bound returns when a request that is sent now is given up. Each one gets more time than the one before, because
+// Deadline returns when a request that is sent now is given up. Each one gets more time than the one before, because
 // the network may be slow, and leaves time for another.
-func (t *Try) Bound(now Instant) Instant {
-	bound := now.Add(time.Duration(1+t.unanswered.Count) * RequestFirst)
-	if t.until.Sub(bound) < tryLeast {
+func (t *Try) Deadline(now Instant) Instant {
+	deadline := now.Add(time.Duration(1+t.unanswered.Count) * RequestFirst)
+	if t.until.Sub(deadline) < tryLeast {
 		return t.until
 	}
-	return bound
+	return deadline
 }
 
 // Until returns when the attempt ends at the latest. The server may run each of its requests until then, even

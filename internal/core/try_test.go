@@ -67,7 +67,7 @@ func TestTryBound(t *testing.T) {
 	} {
 		try := core.NewTry(tt.terms, at(50), tt.until)
 		for i, want := range []time.Duration{tt.first, tt.second} {
-			got := try.Bound(at(50))
+			got := try.Deadline(at(50))
 			if got != at(50).Add(want) {
 				t.Errorf("%+v until %d: bound %d is %s, want %s after 50ms", tt.terms, tt.until, i, time.Duration(got), want)
 			}
@@ -84,7 +84,7 @@ func TestTryRemembersUnansweredRequests(t *testing.T) {
 		try.Replied(at(500), 0, core.Reply{Answer: core.NoAnswer})
 		try.Asked(9)
 		do, undo := try.Replied(at(510), at(500), core.Reply{Answer: answer, NoEffect: true})
-		unanswered := core.Unanswered{Count: 1, Bound: at(900), NotAfter: 9}
+		unanswered := core.Unanswered{Count: 1, Deadline: at(900), NotAfter: 9}
 		if do != want || undo != (do == core.Fail) || try.Unanswered() != unanswered {
 			t.Errorf("answer %d: do %d, undo %t, unanswered %+v", answer, do, undo, try.Unanswered())
 		}

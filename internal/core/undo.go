@@ -2,10 +2,13 @@ package core
 
 import "time"
 
+// A call asks for a lock under a random token, its owner. If the call ends while a request has no answer, that request
+// may still take the lock. This file decides how long the client goes on sending releases for such an owner.
+
 // An undo ends after so many answers that have not settled it, however long the TTL is.
 const (
-	maxMisses   = int(2 * time.Minute / backPause) // TCP assumes that no segment lives for longer
-	maxRefusals = int(2 * waitTTL / backPause)
+	maxMisses   = int(2 * time.Minute / maxReleasePause) // TCP assumes that no segment lives for longer
+	maxRefusals = int(2 * waitTTL / maxReleasePause)
 )
 
 // LongAgo is a time in the past of every server's clock, in microseconds, where 0 means no time.
@@ -15,14 +18,14 @@ const LongAgo = 1
 // owner covers both. The undo goes on while requests of the owner may still run. It ends with a release that
 // ran on the server after their last possible time, or when everything that they could take has expired.
 type Undo struct {
-	unanswered Unanswered
-	expired    Instant // by then a key that it took is gone
-	failures   int
-	misses     int
-	refusals   int
-	hurry      bool
-	sending    bool // a request is on its way
-	stale      bool // its answer proves nothing: it may have run before an earlier request whose answer has come since
+	unanswered    Unanswered
+	expiresAt     Instant // by then, any lock that the owner's requests have taken has expired
+	failures      int
+	misses        int // answered releases after which a request of the owner could still run
+	refusals      int
+	isHurried     bool
+	isSending     bool // a request is on its way
+	isAnswerStale bool // the release on its way may have run before a request of the owner that was answered since
 }
 
 // NewUndo describes the undo of an owner with these unanswered requests. If one of them takes the lock, the
@@ -32,48 +35,48 @@ func NewUndo(now Instant, unanswered Unanswered, ttl time.Duration) Undo {
 		// The server does not limit when the request may run, so keep looking for a second TTL.
 		ttl *= 2
 	}
-	return Undo{unanswered: unanswered, expired: max(now, unanswered.Bound).Add(ttl)}
+	return Undo{unanswered: unanswered, expiresAt: max(now, unanswered.Deadline).Add(ttl)}
 }
 
 // Resume returns the first step, and the step after a Sleep.
-func (u *Undo) Resume(now Instant) GiveBack {
-	if now >= u.expired {
-		return GiveBack{Do: Leave}
+func (u *Undo) Resume(now Instant) ReleaseStep {
+	if now >= u.expiresAt {
+		return ReleaseStep{Do: GiveUp}
 	}
-	u.sending = true
-	return GiveBack{Do: Send, Until: now.Add(backMost)}
+	u.isSending = true
+	return ReleaseStep{Do: Send, Until: now.Add(releaseTimeout)}
 }
 
 // Done handles a reply. deleted means that the owner had the lock, which is now released. Otherwise,
-// server is the server's time in microseconds.
-func (u *Undo) Done(now Instant, deleted bool, server int64) GiveBack {
-	stale := u.stale
-	u.sending, u.stale = false, false
-	if stale {
+// serverTime is the server's time in microseconds.
+func (u *Undo) Done(now Instant, deleted bool, serverTime int64) ReleaseStep {
+	isAnswerStale := u.isAnswerStale
+	u.isSending, u.isAnswerStale = false, false
+	if isAnswerStale {
 		return u.sleep(now, 0)
 	}
 	if u.unanswered.Count == 0 || deleted && u.unanswered.Only {
-		return GiveBack{Do: Freed} // the unanswered request has run
+		return ReleaseStep{Do: Freed} // the unanswered request has run
 	}
 	if u.unanswered.NotAfter == 0 || deleted {
-		if u.hurry || u.misses >= maxMisses {
-			return GiveBack{Do: Leave}
+		if u.isHurried || u.misses >= maxMisses {
+			return ReleaseStep{Do: GiveUp}
 		}
 		u.misses++
-		return u.sleep(now, backoff(u.misses, backFirst, backPause))
+		return u.sleep(now, backoff(u.misses, minReleasePause, maxReleasePause))
 	}
-	if left := time.Duration(u.unanswered.NotAfter-server) * time.Microsecond; left >= 0 {
+	if left := time.Duration(u.unanswered.NotAfter-serverTime) * time.Microsecond; left >= 0 {
 		// Sleep in short steps, because the lost request may take the lock meanwhile.
-		return u.sleep(now, min(left+undoAround, backPause))
+		return u.sleep(now, min(left+pastNotAfter, maxReleasePause))
 	}
-	return GiveBack{Do: Freed}
+	return ReleaseStep{Do: Freed}
 }
 
 // Answered handles the late answer to a request. After the last of them, the undo ends with the next
 // release that it sends, which may be at once.
 func (u *Undo) Answered() {
 	u.unanswered.answered()
-	u.stale = u.sending
+	u.isAnswerStale = u.isSending
 }
 
 // IsAfterFailure reports whether a request of the owner or of the undo has had no answer.
@@ -81,32 +84,32 @@ func (u *Undo) IsAfterFailure() bool { return u.unanswered.Count > 0 || u.failur
 
 // Hurry means that the client is closing. From now on, the undo waits only if an answer of the server
 // has said how long.
-func (u *Undo) Hurry() { u.hurry = true }
+func (u *Undo) Hurry() { u.isHurried = true }
 
 // Failed handles a request without a usable reply.
-func (u *Undo) Failed(now Instant) GiveBack {
-	u.sending, u.stale = false, false
-	if u.hurry {
-		return GiveBack{Do: Leave}
+func (u *Undo) Failed(now Instant) ReleaseStep {
+	u.isSending, u.isAnswerStale = false, false
+	if u.isHurried {
+		return ReleaseStep{Do: GiveUp}
 	}
-	pause := backoff(u.failures, backFirst, backPause)
+	pause := backoff(u.failures, minReleasePause, maxReleasePause)
 	u.failures++
 	return u.sleep(now, pause)
 }
 
 // Refused is Failed for an error that only an operator can mend.
-func (u *Undo) Refused(now Instant) GiveBack {
+func (u *Undo) Refused(now Instant) ReleaseStep {
 	u.refusals++
 	if u.refusals >= maxRefusals {
-		return GiveBack{Do: Leave}
+		return ReleaseStep{Do: GiveUp}
 	}
 	return u.Failed(now)
 }
 
-func (u *Undo) sleep(now Instant, d time.Duration) GiveBack {
+func (u *Undo) sleep(now Instant, d time.Duration) ReleaseStep {
 	at := now.Add(d)
-	if at >= u.expired {
-		return GiveBack{Do: Leave}
+	if at >= u.expiresAt {
+		return ReleaseStep{Do: GiveUp}
 	}
-	return GiveBack{Do: Sleep, Until: at}
+	return ReleaseStep{Do: Sleep, Until: at}
 }

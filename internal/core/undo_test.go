@@ -9,26 +9,26 @@ import (
 
 // unanswered returns lost requests that may run until notAfter. The client gave up the last of them at 1 s.
 func unanswered(count int, notAfter int64) core.Unanswered {
-	return core.Unanswered{Count: count, Bound: at(1000), NotAfter: notAfter}
+	return core.Unanswered{Count: count, Deadline: at(1000), NotAfter: notAfter}
 }
 
 // The lost request may run until the server's clock says 5,000,000 us. The client gave it up at 1 s of
 // its own clock.
 func TestUndoWaitsForNotAfter(t *testing.T) {
 	u := core.NewUndo(0, unanswered(1, 5_000_000), time.Second)
-	wantBack(t, u.Resume(at(990)), core.Send, at(1990))
-	wantBack(t, u.Done(at(1000), false, 4_900_000), core.Sleep, at(1110)) // and 10 ms
-	wantBack(t, u.Resume(at(1110)), core.Send, at(2110))
-	wantBack(t, u.Done(at(1111), false, 5_000_000), core.Sleep, at(1121)) // it may run at 5,000,000
-	wantBack(t, u.Done(at(1122), false, 5_000_001), core.Freed, 0)
+	wantStep(t, u.Resume(at(990)), core.Send, at(1990))
+	wantStep(t, u.Done(at(1000), false, 4_900_000), core.Sleep, at(1110)) // and 10 ms
+	wantStep(t, u.Resume(at(1110)), core.Send, at(2110))
+	wantStep(t, u.Done(at(1111), false, 5_000_000), core.Sleep, at(1121)) // it may run at 5,000,000
+	wantStep(t, u.Done(at(1122), false, 5_000_001), core.Freed, 0)
 }
 
 func TestUndoLooksMoreThanOnce(t *testing.T) {
 	u := core.NewUndo(0, unanswered(1, 5_000_000), 10*time.Second)
 	u.Resume(0)
-	wantBack(t, u.Done(0, false, 2_000_000), core.Sleep, at(500)) // 3 s are left
+	wantStep(t, u.Done(0, false, 2_000_000), core.Sleep, at(500)) // 3 s are left
 	// If the server's clock goes back an hour, the undo still goes on.
-	wantBack(t, u.Done(at(500), false, -3_600_000_000), core.Sleep, at(1000))
+	wantStep(t, u.Done(at(500), false, -3_600_000_000), core.Sleep, at(1000))
 }
 
 func TestUndoEndsWhenItDeleted(t *testing.T) {
@@ -37,11 +37,11 @@ func TestUndoEndsWhenItDeleted(t *testing.T) {
 		only.Only = true
 		u := core.NewUndo(0, only, time.Second)
 		u.Resume(0)
-		wantBack(t, u.Done(at(10), true, 0), core.Freed, 0)
+		wantStep(t, u.Done(at(10), true, 0), core.Freed, 0)
 		// Another request, or a hand-off, may have taken the lock that was released.
 		u = core.NewUndo(0, unanswered(1, notAfter), time.Second)
 		u.Resume(0)
-		wantBack(t, u.Done(at(10), true, 0), core.Sleep, at(60))
+		wantStep(t, u.Done(at(10), true, 0), core.Sleep, at(60))
 	}
 }
 
@@ -49,13 +49,13 @@ func TestUndoEndsWhenItDeleted(t *testing.T) {
 func TestUndoUnbounded(t *testing.T) {
 	u := core.NewUndo(0, unanswered(1, 0), time.Second)
 	now, tries := at(1000), 0
-	for s := u.Resume(now); s.Do != core.Leave; s = u.Resume(now) {
+	for s := u.Resume(now); s.Do != core.GiveUp; s = u.Resume(now) {
 		tries++
 		if s.Do != core.Send {
 			t.Fatalf("at %s: %+v", time.Duration(now), s)
 		}
 		s = u.Done(now, false, 9_000_000)
-		if s.Do == core.Leave {
+		if s.Do == core.GiveUp {
 			break
 		}
 		if s.Do != core.Sleep || s.Until < now.Add(25*ms) || s.Until > now.Add(500*ms) {
@@ -72,13 +72,13 @@ func TestUndoWithoutAnswers(t *testing.T) {
 	u := core.NewUndo(0, unanswered(1, 5_000_000), time.Second)
 	u.Resume(0)
 	for i, want := range []float64{25, 50, 100, 200, 400, 500, 500} {
-		wantBack(t, u.Failed(at(0)), core.Sleep, at(want))
+		wantStep(t, u.Failed(at(0)), core.Sleep, at(want))
 		if s := u.Resume(at(want)); s.Do != core.Send {
 			t.Errorf("try %d: %+v", i, s)
 		}
 	}
-	wantBack(t, u.Failed(at(1500)), core.Leave, 0) // by 2 s the key is gone
-	wantBack(t, u.Resume(at(2000)), core.Leave, 0)
+	wantStep(t, u.Failed(at(1500)), core.GiveUp, 0) // by 2 s the key is gone
+	wantStep(t, u.Resume(at(2000)), core.GiveUp, 0)
 }
 
 // When the client closes, an undo does not wait for answers that may never come.
@@ -86,56 +86,56 @@ func TestUndoHurries(t *testing.T) {
 	u := core.NewUndo(0, unanswered(1, 5_000_000), time.Second)
 	u.Resume(0)
 	u.Hurry()
-	wantBack(t, u.Done(at(1000), false, 4_900_000), core.Sleep, at(1110)) // this wait has a known end
-	wantBack(t, u.Failed(at(1200)), core.Leave, 0)
+	wantStep(t, u.Done(at(1000), false, 4_900_000), core.Sleep, at(1110)) // this wait has a known end
+	wantStep(t, u.Failed(at(1200)), core.GiveUp, 0)
 
 	unbounded := core.NewUndo(0, unanswered(1, 0), time.Second)
 	unbounded.Resume(0)
 	unbounded.Hurry()
-	wantBack(t, unbounded.Done(at(10), false, 1), core.Leave, 0)
+	wantStep(t, unbounded.Done(at(10), false, 1), core.GiveUp, 0)
 }
 
 // No request is unanswered: one answer ends the undo, whatever it says.
 func TestUndoOfWhatIsAnswered(t *testing.T) {
 	for _, deleted := range []bool{true, false} {
 		u := core.NewUndo(at(500), core.Unanswered{}, time.Second)
-		wantBack(t, u.Resume(at(500)), core.Send, at(1500))
-		wantBack(t, u.Failed(at(600)), core.Sleep, at(625)) // the place may still be there
-		wantBack(t, u.Resume(at(625)), core.Send, at(1625))
-		wantBack(t, u.Done(at(630), deleted, 1), core.Freed, 0)
+		wantStep(t, u.Resume(at(500)), core.Send, at(1500))
+		wantStep(t, u.Failed(at(600)), core.Sleep, at(625)) // the place may still be there
+		wantStep(t, u.Resume(at(625)), core.Send, at(1625))
+		wantStep(t, u.Done(at(630), deleted, 1), core.Freed, 0)
 	}
 	u := core.NewUndo(at(500), core.Unanswered{}, time.Second)
-	wantBack(t, u.Resume(at(1500)), core.Leave, 0) // everything that the owner had has expired
+	wantStep(t, u.Resume(at(1500)), core.GiveUp, 0) // everything that the owner had has expired
 }
 
 // One of several requests has taken the lock: the others may still run.
 func TestUndoOfSeveral(t *testing.T) {
 	u := core.NewUndo(0, unanswered(2, 5_000_000), 10*time.Second)
 	u.Resume(0)
-	wantBack(t, u.Done(at(10), true, 0), core.Sleep, at(60))
-	wantBack(t, u.Resume(at(60)), core.Send, at(1060))
-	wantBack(t, u.Done(at(70), false, 4_900_000), core.Sleep, at(180))
-	wantBack(t, u.Done(at(180), true, 0), core.Sleep, at(280))
-	wantBack(t, u.Done(at(280), false, 5_000_001), core.Freed, 0)
+	wantStep(t, u.Done(at(10), true, 0), core.Sleep, at(60))
+	wantStep(t, u.Resume(at(60)), core.Send, at(1060))
+	wantStep(t, u.Done(at(70), false, 4_900_000), core.Sleep, at(180))
+	wantStep(t, u.Done(at(180), true, 0), core.Sleep, at(280))
+	wantStep(t, u.Done(at(280), false, 5_000_001), core.Freed, 0)
 
 	u = core.NewUndo(0, unanswered(2, 5_000_000), 10*time.Second)
 	u.Hurry()
-	wantBack(t, u.Done(at(10), true, 0), core.Leave, 0) // no answer has said how long to wait
+	wantStep(t, u.Done(at(10), true, 0), core.GiveUp, 0) // no answer has said how long to wait
 }
 
 // An undo that begins late looks for as long as one that begins at once.
 func TestUndoThatBeginsLate(t *testing.T) {
 	u := core.NewUndo(at(4000), unanswered(1, 5_000_000), time.Second)
-	wantBack(t, u.Resume(at(4000)), core.Send, at(5000))
-	wantBack(t, u.Failed(at(4980)), core.Leave, 0)
-	wantBack(t, u.Resume(at(4999)), core.Send, at(5999))
-	wantBack(t, u.Resume(at(5000)), core.Leave, 0)
+	wantStep(t, u.Resume(at(4000)), core.Send, at(5000))
+	wantStep(t, u.Failed(at(4980)), core.GiveUp, 0)
+	wantStep(t, u.Resume(at(4999)), core.Send, at(5999))
+	wantStep(t, u.Resume(at(5000)), core.GiveUp, 0)
 }
 
 // A unanswered request is answered while the undo waits for it. The undo ends with the answer to its next
 // release, but not to one that was already on its way.
 func TestUndoIsToldOfTheAnswer(t *testing.T) {
-	unanswered := core.Unanswered{Count: 1, Bound: at(3000), NotAfter: 3_000_000}
+	unanswered := core.Unanswered{Count: 1, Deadline: at(3000), NotAfter: 3_000_000}
 	u := core.NewUndo(0, unanswered, terms.TTL)
 	u.Resume(0)
 	if got := u.Done(at(1), false, 1000); got.Do != core.Sleep {

@@ -19,7 +19,7 @@ func (l *Line) push(w *Waiter) {
 		l.last.next = w
 	}
 	l.last = w
-	l.n++
+	l.length++
 }
 
 func (l *Line) pop() *Waiter {
@@ -40,5 +40,5 @@ func (l *Line) remove(w *Waiter) {
 		w.next.prev = w.prev
 	}
 	w.queued, w.prev, w.next = false, nil, nil
-	l.n--
+	l.length--
 }

@@ -7,6 +7,9 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
+// A Redis client may go on using one dead connection while its others work. The gate notices that when a request stays
+// unanswered although later ones get answers. It then calls Client.Bypass, so that the adapter avoids that connection.
+
 // startBypassLocked calls Client.Bypass in the background, with the key and the context values of a request.
 func (g *Gate) startBypassLocked(ctx context.Context, key string) {
 	if g.client.Bypass == nil || g.isBypassing || g.Failure() != nil {
@@ -20,7 +23,7 @@ func (g *Gate) startBypassLocked(ctx context.Context, key string) {
 			g.client.Bypass(limited, key)
 			return nil
 		})
-		<-limited.Done() // a failure is not repeated any sooner
+		<-limited.Done() // wait out the timeout, so that a failing Bypass is not called again at once
 		g.mu.Lock()
 		defer g.mu.Unlock()
 		g.isBypassing = false
@@ -32,7 +35,7 @@ func (g *Gate) startBypassLocked(ctx context.Context, key string) {
 type rounds struct {
 	number            int
 	began             time.Time
-	current, previous int
+	current, previous int // the unanswered requests of this round, and of the one before
 }
 
 // join records a request, and returns its round.
@@ -51,13 +54,14 @@ func (r *rounds) leave(round int) {
 	}
 }
 
-// hasOvertaken handles the answer to a request of a round. If that has lasted for length, it begins the next one, and reports
-// whether a request from before it is still on its way.
+// hasOvertaken is called for an answer to a request of the given round. If that is the current round, and it has lasted
+// for length, hasOvertaken begins the next round, and reports whether a request of the previous round is still
+// unanswered.
 func (r *rounds) hasOvertaken(round int, now time.Time, length time.Duration) bool {
 	if round != r.number || now.Sub(r.began) < length {
 		return false
 	}
-	isLeft := r.previous > 0
+	hasOlderRequest := r.previous > 0
 	*r = rounds{number: r.number + 1, began: now, previous: r.current}
-	return isLeft
+	return hasOlderRequest
 }

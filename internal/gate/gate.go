@@ -10,6 +10,11 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
+// Each request of an adapter calls enter before it is sent, and leave afterwards. An open gate limits how many requests
+// are on their way, and that limit follows the demand. When the server fails, the gate closes: requests wait unsent, and
+// pings find out when the server is back. The gate then catches up, which means that it works off the waiting requests
+// while its limit grows only slowly.
+
 // A Client is what a gate has to know about a Redis client.
 type Client struct {
 	Name string        // of the adapter, for errors
@@ -49,12 +54,12 @@ type Gate struct {
 	epoch    int // grows when inFlight is reset after a failure, so that older requests do not count
 	waiting  queues
 
-	fewReplicas error // of the last answer, if WAIT has counted too few replicas
+	fewReplicas error // the error of the last answer, if its WAIT has counted too few replicas
 
 	answers    int       // since the last failure
 	answeredAt time.Time // zero before the first answer
-	quietSince time.Time // the last answer, or the first request after a time without any
-	busySince  time.Time // the first request after a time without any
+	quietSince time.Time // when the last answer came, or busySince if that is later
+	busySince  time.Time // when inFlight has last risen from 0
 	roundTrip  RoundTrip
 
 	lastFailure error // why the gate was last closed
@@ -63,7 +68,7 @@ type Gate struct {
 	rounds      rounds // finds a request that later ones have overtaken
 	isBypassing bool   // a call of Client.Bypass is going on
 
-	isWatched bool // see watchLocked
+	isWatched bool // watchLocked looks after the waiting requests
 	pings     pings
 }
 
@@ -90,7 +95,7 @@ type pass struct {
 	sent       time.Time
 	epoch      int       // see Gate.epoch
 	round      int       // see rounds
-	answeredAt time.Time // of the gate, when the request was sent
+	answeredAt time.Time // Gate.answeredAt at the time when the request was sent
 	extendTo   time.Time // the request's deadline if that of its caller is too soon; otherwise zero
 	endsOnTime bool      // see Client.EndsOnTime
 }
@@ -184,14 +189,14 @@ func (g *Gate) isCatchingUp(now time.Time) bool {
 	return until != nil && now.Before(*until)
 }
 
-// noticeBacklogLocked begins or prolongs the catching up. A few late undos must not slow down a healthy client.
+// noticeBacklogLocked begins or prolongs the catching up. A few retries must not slow down a healthy client.
 func (g *Gate) noticeBacklogLocked(now time.Time) {
 	if g.waiting.byPriority[Backlog].Len() > smallBacklog || g.isCatchingUp(now) && g.waiting.countNew() > g.limit.current {
 		g.catchUp(now)
 	}
 }
 
-// smallBacklog is how many repeated or undoing requests may wait without a sign that requests have piled up.
+// smallBacklog is how many requests with the priority Backlog may wait without a sign that requests have piled up.
 const smallBacklog = 4
 
 // hasRoomLocked reports whether one more request may be sent now. isNew means that its priority is not Backlog.
@@ -199,7 +204,7 @@ func (g *Gate) hasRoomLocked(now time.Time, isNew bool) bool {
 	if g.Failure() != nil || !g.limit.fitsPool(g.inFlight) {
 		return false
 	}
-	// While no request can have had its answer yet, a healthy server would have as many at a time.
+	// A burst of new requests may exceed the limit during the first round trip, when no answer can be missing yet.
 	isCatchingUp := g.isCatchingUp(now)
 	isBurst := isNew && !isCatchingUp && now.Sub(g.busySince) < cmp.Or(g.roundTrip.Usual(), FirstGuess)
 	return isBurst || g.limit.allows(g.inFlight, isCatchingUp)

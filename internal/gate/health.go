@@ -6,6 +6,9 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
+// This file has what a gate knows of its server's health. The gate closes, and so holds requests back, when the server
+// fails or is silent for too long. The next answer opens it again.
+
 // Failure returns why the gate is closed. It returns nil if the gate is open or nil.
 func (g *Gate) Failure() error {
 	if g == nil {

@@ -9,6 +9,9 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
+// An owner is the random token under which a client asks for a lock. A sharer is a reader or a holder of a semaphore. The
+// server's times are Unix times in microseconds, which the scripts call us.
+
 // Acquire takes a free lock, or a place in its line. Its script is lua/acquire.lua, or lua/share.lua for a sharer.
 type Acquire struct {
 	Keys     *Keys
@@ -58,10 +61,10 @@ type Place string
 type PlaceTerms struct{ subscribed, unsubscribed Place }
 
 // NewPlaceTerms describes a place in a line that is full at maxQueue places, or never if that is 0. The name of the
-// client's channel begins with wakePrefix.
-func NewPlaceTerms(t core.Terms, maxQueue int, wakePrefix string) PlaceTerms {
+// client's channel begins with channelPrefix.
+func NewPlaceTerms(t core.Terms, maxQueue int, channelPrefix string) PlaceTerms {
 	head := string(MillisOf(t.PlaceLease())) + ":" + string(MillisOf(t.HandOff().TTL)) + ":" + strconv.Itoa(maxQueue)
-	return PlaceTerms{subscribed: Place(head + ":1:" + wakePrefix), unsubscribed: Place(head + ":0:" + wakePrefix)}
+	return PlaceTerms{subscribed: Place(head + ":1:" + channelPrefix), unsubscribed: Place(head + ":0:" + channelPrefix)}
 }
 
 // For returns the place of a client that gets its messages, or of one that has to poll.

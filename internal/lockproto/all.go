@@ -16,7 +16,7 @@ type AcquireAll struct {
 // Encode returns the request. ReadAcquireAll reads its reply.
 func (a AcquireAll) Encode(s *Scripts) Request {
 	n := a.Count
-	keys := make([]string, 3*n)
+	keys := make([]string, 3*n) // all locks, then their lines, then their fence counters
 	args := append(make([]string, 0, 1+3*n), formatInt(a.NotAfter))
 	for i := range n {
 		l := a.Lock(i)
@@ -26,7 +26,8 @@ func (a AcquireAll) Encode(s *Scripts) Request {
 	return Request{s.acquireAll, s.pause.appendTo(keys), trimRepeats(args, 3)}
 }
 
-// An AcquireAllReply answers AcquireAll. If it is neither granted nor refused, the owners may have their locks.
+// An AcquireAllReply answers AcquireAll. If it is neither granted nor refused, the reply was not understood, and the
+// request may have taken the locks.
 type AcquireAllReply struct {
 	IsGranted bool
 	IsRefused bool // nothing was taken
@@ -40,14 +41,14 @@ type AcquireAllReply struct {
 func ReadAcquireAll(reply any, count int) AcquireAllReply {
 	r := AcquireAllReply{HeldIndex: -1}
 	switch v := reply.(type) {
-	case int64:
+	case int64: // 0 is a refusal, and -2-i says that lock i is held
 		if v < -1 && v >= -1-int64(count) {
 			r.HeldIndex = int(-v - 2)
 		}
 		r.IsRefused = v == 0 || r.HeldIndex >= 0
-	case string:
+	case string: // the server's time, which is also each fence
 		r.IsGranted, r.serverTime = true, script.Number(reply)
-	case []any:
+	case []any: // the server's time, and the fence of each lock
 		if len(v) == 1+count {
 			_, r.IsGranted = v[0].(string)
 			r.serverTime, r.fences = script.Number(v[0]), v[1:]
@@ -101,7 +102,8 @@ func (r ReleaseAllReply) IsReleased(i int) bool {
 	return r.outcomes == nil || r.outcomes[i] == int64(1)
 }
 
-// trimRepeats removes the groups of size arguments at the end that only repeat the group before them.
+// trimRepeats removes the groups of size arguments at the end that only repeat the group before them. The
+// scripts use the last group for all further locks.
 func trimRepeats(args []string, size int) []string {
 	end := len(args)
 	for end >= 2*size && slices.Equal(args[end-2*size:end-size], args[end-size:end]) {

@@ -1,6 +1,6 @@
 package lockproto
 
-// Break ends the hold that has exactly this fence. Its script is lua/break.lua. For one member of a group of sharers,
+// Break ends the hold that has exactly this fence. Its script is lua/break.lua. For one of several holders of a lock,
 // see Release.OnlyFence.
 type Break struct {
 	Keys  *Keys // of the mutex

@@ -10,6 +10,9 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
+// With Config.FailoverPause, a server that has just taken over grants no lock for a while. lua/pause.lua notices the
+// change by a key that records the last server. On a cluster, that key has to be in the slot of the lock.
+
 // IsPauseKey reports whether a key records a failover pause, and so is no lock.
 func IsPauseKey(key string) bool { return strings.HasSuffix(key, pauseSuffix) }
 
@@ -19,8 +22,8 @@ func (s *Scripts) FirstPauseKey() string { return s.pause.key(0) }
 // pauseSuffix ends the keys of lua/pause.lua.
 const pauseSuffix = ":lk-server"
 
-// pauseKeys finds the keys that lua/pause.lua needs for a Config.FailoverPause, one in each slot.
-// Each has the lowest number that puts it there.
+// pauseKeys finds that key for each slot. Its name is like {PREFIX7}:lk-server, with the lowest number that hashes to the
+// slot.
 type pauseKeys struct {
 	head      string
 	oneServer bool
@@ -41,7 +44,7 @@ func pauseKeyHead(prefix string) string {
 
 func (p *pauseKeys) key(number int) string { return p.head + strconv.Itoa(number) + "}" + pauseSuffix }
 
-// appendTo returns the keys of a lock, followed by the pause's key if there is a pause. Otherwise p is nil.
+// appendTo returns the keys of a lock, followed by the pause's key. If p is nil, there is no pause, and it adds nothing.
 func (p *pauseKeys) appendTo(keys []string) []string {
 	if p == nil {
 		return keys

@@ -101,8 +101,9 @@ func ReadLine(reply any, count int) ([]LineState, error) {
 	return lines, nil
 }
 
-// readWaiter reads an owner, the start of its wait, and its place, which is DEADLINE:GRANT:LENGTH:WAKE
-// and the label. LENGTH is that of WAKE. See join.lua.
+// readWaiter reads three values: the waiter's token, the start of its wait, and the text of its place, which lua/join.lua
+// writes as EXPIRY:TTL:LENGTH:CHANNEL, followed by the label. LENGTH is the length of CHANNEL. us is the server's time in
+// microseconds.
 func readWaiter(v []any, us int64) Waiter {
 	owner, _ := v[0].(string)
 	w := Waiter{Owner: owner, Since: time.UnixMicro(script.Number(v[1]))}
@@ -118,7 +119,7 @@ func readWaiter(v []any, us int64) Waiter {
 	return w
 }
 
-// Holders asks for the members of a lock's group of sharers. Its script is lua/holders.lua.
+// Holders asks for all holders of a semaphore, or all readers of a lock. Its script is lua/holders.lua.
 type Holders struct {
 	LockKey    string
 	MaxMembers int

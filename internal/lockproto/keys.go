@@ -6,6 +6,8 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/core"
 )
 
+// A sharer is a reader or a holder of a semaphore. An owner is the random token with which a lock's value begins.
+
 // Keys are the keys of one lock, all in one cluster slot. They also tell a request whether it needs the script for a
 // mutex or the one for a sharer. Requests point into them, so they must not change once they are in use.
 type Keys struct{ all [keyCount]string }

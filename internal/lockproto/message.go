@@ -17,10 +17,12 @@ type Message struct {
 
 // ReadMessage reads a message, and returns false unless it is a grant (g) or says that a lock is wanted (w):
 //
-//	g:lk1:OWNER:FENCE:SINCE:OTHERS:KEY
-//	w:lk1:OWNER:KEY
+//   - g:lk1:OWNER:FENCE:SINCE:OTHERS:KEY
+//   - w:lk1:OWNER:KEY
 //
-// If the scripts of sharers have served a sharer, OTHERS is "s" and its slot, with "+" if they have not served all that fit.
+// OWNER is the random token under which the client has asked, and SINCE is the server's time of the grant. OTHERS is "0"
+// if no other process waits. For a semaphore or a reader, it can also be "s" and the granted slot. A "+" then means that
+// the script has stopped before it had served all waiters that fit.
 func ReadMessage(text string) (Message, bool) {
 	kind, rest, _ := strings.Cut(text, ":")
 	owner, rest, ok := cutOwner(rest)

@@ -5,7 +5,7 @@ import (
 )
 
 // Release gives up whatever an owner has: the lock, or a place in its line. Its script is lua/release.lua, or
-// lua/unshare.lua for a sharer.
+// lua/unshare.lua for a sharer: a reader or a holder of a semaphore. An owner is the token of one attempt to get the lock.
 type Release struct {
 	Keys      *Keys
 	Owner     string
@@ -24,7 +24,7 @@ const (
 	minReleaseArgs
 )
 
-// Encode returns the request. ReadRelease reads its reply, unless that AnswersNext.
+// Encode returns the request. ReadRelease reads its reply, unless AnswersNext returns true for the reply.
 func (r Release) Encode(s *Scripts) Request {
 	var used string
 	if r.UsedFence != 0 {

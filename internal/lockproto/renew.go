@@ -7,8 +7,9 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
-// Renew lets holds live for at least their TTL from now. Its script is lua/renew.lua, or lua/reshare.lua for sharers.
-// One request can't have both mutexes and sharers. The zero value has no holds.
+// Renew lets holds live for at least their TTL from now. Its script is lua/renew.lua, or lua/reshare.lua for sharers,
+// which are readers and holders of a semaphore. One request can't have both mutexes and sharers. The zero value has no
+// holds.
 type Renew struct{ request Request }
 
 // NewRenew returns a request with room for count mutexes.
@@ -34,15 +35,15 @@ func (r *Renew) IsForOneSharer() bool {
 	return r.request.Script == reshareScript && len(r.request.Args) == 2
 }
 
-// SendKeyByKey does the work of a request that IsForOneSharer while a cluster moves its slot, and refuses requests with
-// several keys. It calls send for each step of lua/resharekey.lua, and returns a reply for ReadRenew.
+// SendKeyByKey renews one sharer while a cluster moves its slot, and so refuses requests with several keys. It calls send
+// for each step of lua/resharekey.lua, and returns a reply for ReadRenew. IsForOneSharer must be true.
 func (r *Renew) SendKeyByKey(send func(Request) (any, error)) (any, error) {
 	lock, ends, holders := r.request.Keys[0], r.request.Keys[1], r.request.Keys[2]
 	runStep := func(step, key string, group ...string) (any, error) {
 		return send(Request{reshareKeyScript, []string{key}, slices.Concat([]string{step}, r.request.Args, group)})
 	}
 	reply, err := runStep("find", lock)
-	if group := script.Texts(reply); len(group) == 2 {
+	if group := script.Texts(reply); len(group) == 2 { // the lock has several holders, so three keys need the renewal
 		for _, next := range []struct{ step, key string }{{"ends", ends}, {"holders", holders}, {"lock", lock}} {
 			reply, err = runStep(next.step, next.key, group...)
 			if reply != int64(1) {

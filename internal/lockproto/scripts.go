@@ -35,7 +35,7 @@ type Settings struct {
 // argument would slow down each request. They are safe for concurrent use.
 type Scripts struct {
 	Acquire, Release           *script.Script // for a mutex
-	Share, Unshare             *script.Script // the same for a sharer
+	Share, Unshare             *script.Script // the same for a semaphore or a reader
 	AcquireBatch, ReleaseBatch *script.Script // see batch.go
 
 	// AcquireWhenFull takes the place of Acquire for the worker of a flush, which alone can free the memory of a full server.

@@ -1,7 +1,7 @@
 package lockproto
 
-// Transfer gives a hold a new owner, a new TTL and a new fence. It passes a lock to a ticket, adopts a ticket, or
-// restores one. Its script is lua/transfer.lua.
+// Transfer gives a held lock a new owner, a new TTL and a new fence. Lease.Pass transfers the lock to a ticket, and
+// Client.Adopt from the ticket to itself, or back if it fails. Its script is lua/transfer.lua.
 type Transfer struct {
 	Keys       *Keys
 	From, To   string // the owners
@@ -12,10 +12,10 @@ type Transfer struct {
 	Restore    bool   // To is the ticket that From has adopted
 }
 
-// Encode returns the request. ReadAcquire reads its reply, unless that IsGone. With Restore, ReadRelease reads it.
+// Encode returns the request. ReadAcquire reads its reply, unless IsGone is true for it. With Restore, ReadRelease reads it.
 func (t Transfer) Encode(s *Scripts) Request {
 	keys := t.Keys
-	if !keys.isSharer() { // the script takes the keys of a sharer for a mutex too
+	if !keys.isSharer() { // the script takes the keys of a semaphore for a mutex too
 		all := keys.ForSharer()
 		keys = &all
 	}

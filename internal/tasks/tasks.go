@@ -13,7 +13,7 @@ type Group struct {
 
 	mu        sync.Mutex
 	isClosing bool
-	pending   int           // calls, their work in the background, and the functions of Do
+	pending   int           // how many calls of BeginWork and BeginCall still lack their EndWork
 	idle      chan struct{} // closed when nothing is pending; nil unless Finish waits for that
 	deferred  []func()      // see RunWhenIdle
 }
@@ -109,7 +109,7 @@ func (g *Group) Finish() {
 }
 
 // awaitIdle waits until nothing is pending. A WaitGroup would not do, because work may begin during the wait, such as
-// the undo of a request that took a lock late.
+// the release of a lock that a late request has taken.
 func (g *Group) awaitIdle() {
 	g.mu.Lock()
 	if g.pending == 0 {

@@ -14,9 +14,12 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
-// Most of the cost of a free lock is in the system calls of its requests. So while a client has manyCallers, requests
-// of one kind that are made at the same moment travel together, and one of their callers sends them. They wait for an
-// answer only while maxBatchesInFlight other batches are on their way.
+// This file combines the requests that many callers make at the same moment, because system calls are most of the cost of
+// a free lock. A Batcher has no goroutine. Each caller adds its request to a list, and waits on a channel. One of the
+// callers gets the whole batch there, sends it, and hands each of the others its reply.
+
+// Batches begin when a client has manyCallers at a time. A request waits for its batch to be sent only while
+// maxBatchesInFlight others are on their way.
 const (
 	manyCallers        = 8 // fewer gain nothing, because their threads then only wait for each other
 	maxBatchesInFlight = 4
@@ -26,8 +29,9 @@ const (
 	// others may be on dead connections.
 	maxBatchWait = 100 * time.Millisecond
 
-	// A batch ends at the earliest of its bounds. They may differ by one part in boundShare of a request's time.
-	boundShare = 20
+	// A batch ends at the earliest deadline of its requests. So their deadlines may differ only by the first request's
+	// timeout, divided by deadlineShare.
+	deadlineShare = 20
 
 	// A caller yields its core so that others can join. If that takes longer than maxYield, the cores are busy with
 	// other work. Then later callers do not wait for it, and nobody yields for yieldPause times as long.
@@ -70,23 +74,23 @@ func (t *Transport) NewBatcher(single *script.Script, rule *BatchRule) *Batcher 
 }
 
 // Run is Transport.Run for the batcher's script.
-func (b *Batcher) Run(ctx context.Context, bound core.Instant, keys, args []string) (any, error) {
+func (b *Batcher) Run(ctx context.Context, deadline core.Instant, keys, args []string) (any, error) {
 	t := b.transport
 	callers := t.batchCallers.Add(1)
 	defer t.batchCallers.Add(-1)
-	if callers < manyCallers || b.rule == nil || !b.rule.Accepts(args) || t.layout.NeedsOneSlot(false) {
-		return t.Run(ctx, b.single, bound, keys, args)
+	if callers < manyCallers || b.rule == nil || !b.rule.Accepts(args) || t.layout.NeedsOneSlot() {
+		return t.Run(ctx, b.single, deadline, keys, args)
 	}
 	t.layout.StartSurvey(ctx)
 	now := t.clock.NowOrEarlier()
-	if !t.layout.isOneServer() || bound < now.Add(2*maxBatchWait) {
-		return t.Run(ctx, b.single, bound, keys, args)
+	if !t.layout.isOneServer() || deadline < now.Add(2*maxBatchWait) {
+		return t.Run(ctx, b.single, deadline, keys, args)
 	}
 	r, _ := b.idle.Get().(*batchedRequest)
 	if r == nil {
 		r = &batchedRequest{reply: make(chan batchedReply, 1)}
 	}
-	r.keys, r.args, r.came, r.bound, r.priority = keys, args, now, bound, gate.PriorityOf(ctx)
+	r.keys, r.args, r.joinedAt, r.deadline, r.priority = keys, args, now, deadline, gate.PriorityOf(ctx)
 	b.join(r)
 	reply := <-r.reply
 	if reply.batch != nil {
@@ -95,11 +99,11 @@ func (b *Batcher) Run(ctx context.Context, bound core.Instant, keys, args []stri
 	}
 	b.idle.Put(r)
 	if reply.mustGoAlone {
-		return t.Run(ctx, b.single, bound, keys, args)
+		return t.Run(ctx, b.single, deadline, keys, args)
 	}
-	if late, isLate := reply.err.(*noAnswerError); isLate && reply.hasRunOut { // it ends as a request of its own would
-		_ = t.clock.SleepUntil(context.Background(), bound)
-		return nil, explainEnd(ctx, t.clock.AsDeadline(bound), late.err, t.health.isTooShortToJudge(now, bound))
+	if late, isLate := reply.err.(*noAnswerError); isLate && reply.hasTimedOut { // report the timeout only at this request's own deadline
+		_ = t.clock.SleepUntil(context.Background(), deadline)
+		return nil, explainEnd(ctx, t.clock.AsDeadline(deadline), late.err, t.health.isTooShortToJudge(now, deadline))
 	}
 	return reply.value, reply.err
 }
@@ -107,8 +111,8 @@ func (b *Batcher) Run(ctx context.Context, bound core.Instant, keys, args []stri
 // A batchedRequest waits until it is sent, and then for its own reply.
 type batchedRequest struct {
 	keys, args []string
-	came       core.Instant
-	bound      core.Instant
+	joinedAt   core.Instant
+	deadline   core.Instant
 	priority   gate.Priority
 	reply      chan batchedReply
 
@@ -120,17 +124,17 @@ type batchedReply struct {
 	value       any
 	err         error
 	mustGoAlone bool              // the caller has to send its request by itself
-	hasRunOut   bool              // its batch has reached the earliest of their bounds
+	hasTimedOut bool              // the batch has reached its deadline, which may be before that of this request
 	batch       []*batchedRequest // the caller has to send it first, and then gets another reply
 }
 
-// join adds a request to those that wait. If it could go at once, its caller first lets the other callers run that are
-// ready, as those of one answer are.
+// join adds a request to the waiting ones. If the request could be sent at once, its caller first yields the processor,
+// so that the other callers whom the last reply has woken can join the batch.
 func (b *Batcher) join(r *batchedRequest) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.waiting = append(b.waiting, r)
-	now := r.came
+	now := r.joinedAt
 	if len(b.waiting) == 1 && b.inFlight < maxBatchesInFlight && now >= b.nextYield {
 		b.yieldEnd, b.nextYield = now.Add(maxYield), core.Never
 		b.mu.Unlock()
@@ -138,7 +142,7 @@ func (b *Batcher) join(r *batchedRequest) {
 		now = b.transport.clock.NowOrEarlier()
 		b.mu.Lock()
 		b.yieldEnd, b.nextYield = 0, 0
-		if took := now.Sub(r.came); took > maxYield {
+		if took := now.Sub(r.joinedAt); took > maxYield {
 			b.nextYield = now.Add(yieldPause * took)
 		}
 	}
@@ -153,20 +157,20 @@ func (b *Batcher) update(change func()) {
 	b.dispatchLocked(b.transport.clock.NowOrEarlier(), nil)
 }
 
-// dispatchLocked lets all waiting requests go if the first may. It gives each batch to one of its callers, if possible to
-// the one that is running.
+// dispatchLocked forms batches of all waiting requests, unless they have to wait longer. It chooses a caller to send each
+// batch. It prefers running, the request of the current goroutine, which may be nil.
 func (b *Batcher) dispatchLocked(now core.Instant, running *batchedRequest) {
 	if len(b.waiting) == 0 {
 		return
 	}
-	if left := b.waiting[0].came.Add(maxBatchWait).Sub(now); left > 0 && (b.inFlight >= maxBatchesInFlight || now < b.yieldEnd) {
+	if left := b.waiting[0].joinedAt.Add(maxBatchWait).Sub(now); left > 0 && (b.inFlight >= maxBatchesInFlight || now < b.yieldEnd) {
 		b.armLocked(left)
 		return
 	}
 	for len(b.waiting) > 0 {
 		b.inFlight++
 		batch := b.takeBatchLocked()
-		sender := batch[len(batch)-1] // the first may have yielded
+		sender := batch[len(batch)-1] // not the first, whose goroutine may be yielding
 		if slices.Contains(batch, running) {
 			sender = running
 		}
@@ -190,10 +194,10 @@ func (b *Batcher) armLocked(d time.Duration) {
 // takeBatchLocked removes the first waiting request, and those that can travel with it.
 func (b *Batcher) takeBatchLocked() []*batchedRequest {
 	first := b.waiting[0]
-	maxGap := min(maxBatchWait, max(0, first.bound.Sub(first.came))/boundShare)
+	maxGap := min(maxBatchWait, max(0, first.deadline.Sub(first.joinedAt))/deadlineShare)
 	batch := make([]*batchedRequest, 0, min(len(b.waiting), maxBatchSize))
 	b.waiting = slices.DeleteFunc(b.waiting, func(r *batchedRequest) bool {
-		isTaken := len(batch) < maxBatchSize && r.priority == first.priority && r.bound.Sub(first.bound).Abs() <= maxGap && b.rule.Fits(first.args, r.args)
+		isTaken := len(batch) < maxBatchSize && r.priority == first.priority && r.deadline.Sub(first.deadline).Abs() <= maxGap && b.rule.Fits(first.args, r.args)
 		if isTaken {
 			batch = append(batch, r)
 		}
@@ -217,7 +221,7 @@ func (b *Batcher) send(ctx context.Context, batch []*batchedRequest) {
 		b.update(func() { b.inFlight-- })
 	}()
 	if r := batch[0]; len(batch) == 1 {
-		outcome.value, outcome.err = b.transport.Run(ctx, b.single, r.bound, r.keys, r.args)
+		outcome.value, outcome.err = b.transport.Run(ctx, b.single, r.deadline, r.keys, r.args)
 		return
 	}
 	values, outcome = b.sendTogether(ctx, batch)
@@ -230,18 +234,18 @@ var errSenderExited = errors.New("a hook or the Conn has ended the goroutine tha
 func (b *Batcher) sendTogether(ctx context.Context, batch []*batchedRequest) ([]any, batchedReply) {
 	t := b.transport
 	keys := make([]string, 0, 4*len(batch))
-	args, bound := batch[0].argsOfBatch[:0], batch[0].bound
+	args, deadline := batch[0].argsOfBatch[:0], batch[0].deadline
 	for _, r := range batch {
 		keys = append(keys, r.keys...)
 		args = append(args, r.args)
-		bound = min(bound, r.bound)
+		deadline = min(deadline, r.deadline)
 	}
 	batch[0].argsOfBatch = args
-	reply, err := t.Run(t.tasks.WithValuesOf(ctx), b.rule.Script, bound, keys, b.rule.Pack(args))
+	reply, err := t.Run(t.tasks.WithValuesOf(ctx), b.rule.Script, deadline, keys, b.rule.Pack(args))
 	t.layout.MustSplit(keys, err) // after a refusal, there are no more batches
 	if err != nil {
 		mayConcernOne := errors.As(err, new(*script.PanicError)) || script.Line(err) != "" && !script.RefusesAll(script.Line(err))
-		return nil, batchedReply{err: err, mustGoAlone: mayConcernOne, hasRunOut: t.clock.Until(bound) < time.Millisecond}
+		return nil, batchedReply{err: err, mustGoAlone: mayConcernOne, hasTimedOut: t.clock.Until(deadline) < time.Millisecond}
 	}
 	values, _ := reply.([]any)
 	if len(values) != len(batch) {

@@ -20,7 +20,7 @@ func TestCallerThatHasYieldedHoldsUpNobody(t *testing.T) {
 		for _, fits := range []bool{true, false} {
 			clock := clock.New(true)
 			request := func(label string) *batchedRequest {
-				return &batchedRequest{args: []string{label}, came: clock.NowOrEarlier(), reply: make(chan batchedReply, 1)}
+				return &batchedRequest{args: []string{label}, joinedAt: clock.NowOrEarlier(), reply: make(chan batchedReply, 1)}
 			}
 			b := &Batcher{transport: &Transport{clock: clock}, rule: &BatchRule{Fits: func(a, b []string) bool { return fits || a[0] == b[0] }}}
 			b.waiting = []*batchedRequest{request("first")}

@@ -7,6 +7,9 @@ import (
 	"time"
 )
 
+// This file is a cheaper context.WithDeadline for requests. It starts no timer unless the Redis client calls Done, and it
+// reuses timers. Unlike a usual context, it does not end when the caller's context is cancelled.
+
 // A requestContext is the context of one request: the caller's values, and a deadline. It sets an alarm only
 // if the Redis client calls Done.
 type requestContext struct {
@@ -55,7 +58,7 @@ func (r *requestContext) free() {
 	if r.over.Swap(true) {
 		return
 	}
-	r.once.Do(func() {})
+	r.once.Do(func() {}) // waits for a running Done, and keeps a later one from setting an alarm
 	if r.alarm != nil {
 		r.alarm.clear() // for contexts that a Redis client has derived from it
 		r.idleAlarms.Put(r.alarm)

@@ -9,7 +9,10 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
-// ErrNoAnswer is the error for a request that is still on its way at its bound.
+// A request can time out in two ways. If it reaches its own deadline, Redis has given no answer (ErrNoAnswer). If the
+// caller's context ends too soon for any answer, the request is cut off (CutOff), which says nothing about Redis.
+
+// ErrNoAnswer is the error for a request that is still on its way at its deadline.
 var ErrNoAnswer error = &noAnswerError{context.DeadlineExceeded}
 
 // CutOff marks the error of a caller whose context has ended before Redis could answer. It says nothing about Redis.
@@ -18,7 +21,8 @@ func CutOff(err error) error { return &cutOffError{err} }
 // IsCutOff reports whether err has the mark of CutOff.
 func IsCutOff(err error) bool { return errors.Is(err, errCutOff) }
 
-// ShowsFailure reports whether the error of a request that has run out of time has a reason besides that.
+// ShowsFailure reports whether an error shows more than a timeout: an error reply, a failed dial, or a known outage
+// because of which the adapter has not sent the request.
 func ShowsFailure(err error) bool {
 	var unsent *gate.UnsentError
 	if errors.As(err, &unsent) {
@@ -52,7 +56,7 @@ func explainEnd(caller context.Context, deadline time.Time, err error, wasShort 
 	return err
 }
 
-// A noAnswerError means that a request has reached its bound. It is a timeout for package net, and hides
+// A noAnswerError means that a request has reached its deadline. It is a timeout for package net, and hides
 // the context error behind it.
 type noAnswerError struct{ err error }
 

@@ -13,24 +13,25 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
-// Health says how the servers of a client are doing. The lock asks nothing else about that. Requests get more time on a
-// slow link, and a call blames Redis only if it has waited for longer than an answer takes.
+// Health says how the servers of a client are doing. With it, requests get more time on a slow link, and a call reports
+// an outage only if it has waited for longer than an answer takes.
 //
-// An adapter has a gate for each server, which measures the round trip and closes in a failure. Health goes by that gate,
-// and adds the last answer and the last failure of this client. It measures the round trip only for a Conn without gates.
+// Our adapters have a gate for each server, which measures the round trip, and holds requests back while the server
+// fails. Health asks that gate, and adds the last answer and the last failure of this client. It measures the round trip
+// itself only for a Conn without gates.
 type Health struct {
 	clock     *clock.Clock
 	gates     gate.Router // nil if the Conn has none
 	isFailure func(error) bool
 
-	// A busy client seldom changes these, so that its cores do not compete for them.
+	// These fields are imprecise on purpose: a busy client seldom writes them, so its cores do not compete for them.
 	lastAnswerAt   atomic.Int64 // a core.Instant, up to 10 ms too early
 	lastAnswerTook atomic.Int64 // a time.Duration, to within a millisecond; it includes any wait at the gate
-	quickAnswers   atomic.Int32 // in a row, each soon after the one before, up to busyAfter
+	quickAnswers   atomic.Int32 // counts quick answers that closely follow each other, up to busyAfter
 	lastFailure    atomic.Pointer[failure]
 
 	mu          sync.Mutex
-	withoutGate gate.RoundTrip
+	withoutGate gate.RoundTrip // the estimate for a Conn without gates
 }
 
 // A Server identifies one server of a Conn. If the Conn has no gates, all its servers count as one.
@@ -47,10 +48,10 @@ const (
 	// QuickAnswer is the longest time that an answer takes unless the link or the server is slow.
 	QuickAnswer = 100 * time.Millisecond
 
-	busyAfter = 16                    // quick answers in a row
+	busyAfter = 16                    // after so many quick answers in a row, the client counts as busy
 	maxJitter = 40 * time.Millisecond // by which a busy machine may delay an answer
 
-	// maxPatience holds however slow the answers have been, because a hung replica makes them slow too.
+	// maxPatience limits Patience, because a hung replica also makes answers slow.
 	maxPatience = 750 * time.Millisecond
 )
 
@@ -110,7 +111,7 @@ func (h *Health) Patience() time.Duration {
 // HadTimeToAnswer reports whether a request that was cut off after took would usually have had its answer.
 func (h *Health) HadTimeToAnswer(took time.Duration) bool { return took > 2*roundUp(h.lastTook()) }
 
-// MayAnswerLate reports whether it is worth waiting for a request beyond its bound. It is not if the server is known to
+// MayAnswerLate reports whether it is worth waiting for a request beyond its deadline. It is not if the server is known to
 // have failed, or if quick answers keep coming, because silence then means a dead connection and not a slow link.
 func (h *Health) MayAnswerLate(key string, now core.Instant) bool {
 	isBusy := h.quickAnswers.Load() >= busyAfter && now.Sub(h.LastAnswer()) <= QuickAnswer
@@ -131,9 +132,9 @@ func (h *Health) IsSlow() bool { return h.Slowness() > core.RequestFirst/2 }
 // IsSlowOrDown reports whether a request for a key is unlikely to be answered within core.RequestFirst.
 func (h *Health) IsSlowOrDown(key string) bool { return h.IsSlow() || h.Failure(key) != nil }
 
-// StretchBound gives a request that is sent now the time that it needs on a slow link, but not beyond limit.
-func (h *Health) StretchBound(now, bound, limit core.Instant) core.Instant {
-	return max(bound, min(limit, now.Add(gate.TripsToConnect*h.Slowness())))
+// StretchDeadline gives a request that is sent now the time that it needs on a slow link, but not beyond limit.
+func (h *Health) StretchDeadline(now, deadline, limit core.Instant) core.Instant {
+	return max(deadline, min(limit, now.Add(gate.TripsToConnect*h.Slowness())))
 }
 
 // noteAnswer records a request that has succeeded.

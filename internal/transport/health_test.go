@@ -63,7 +63,7 @@ func TestHealthFollowsTheLink(t *testing.T) {
 			s.delay = step.delay
 			mustSend(t, tr, 1)
 			h := tr.health
-			got := times{h.RoundTrip("a"), h.Patience(), h.StretchBound(0, core.Instant(time.Second), core.Never).Sub(0)}
+			got := times{h.RoundTrip("a"), h.Patience(), h.StretchDeadline(0, core.Instant(time.Second), core.Never).Sub(0)}
 			if got != step.want {
 				t.Errorf("after answer %d: got %+v, want %+v", i, got, step.want)
 			}

@@ -27,7 +27,7 @@ type Layout struct {
 	severalSlots atomic.Int32   // slotsUntried, slotsAccepted or slotsRefused
 	survey       *script.Survey // of the keys with the client's prefix
 	surveyOfAll  *script.Survey // also of keys without the prefix
-	isSurveying  atomic.Bool    // in the background
+	isSurveying  atomic.Bool    // a survey runs in the background
 }
 
 // What the server has done with a request for keys of several slots.
@@ -52,12 +52,13 @@ func (l *Layout) HasOneAddress() bool {
 	return ok && conn.OneServer()
 }
 
-// NeedsOneSlot reports whether a request should have the keys of one slot only. overdue means that the last
-// request for such a key got no usable answer. Unless there is one server, that may be because it went
-// to the server of another key.
-func (l *Layout) NeedsOneSlot(overdue bool) bool {
-	state := l.severalSlots.Load()
-	return state == slotsRefused || (overdue && (state == slotsUntried || l.survey.Known() == script.OnSeveralServers))
+// NeedsOneSlot reports whether the server has refused a request with keys of several slots.
+func (l *Layout) NeedsOneSlot() bool { return l.severalSlots.Load() == slotsRefused }
+
+// MayHaveSeveralServers reports whether a request with keys of several slots may have failed because it went to the
+// server of another key. Its retry should then have the keys of one slot only.
+func (l *Layout) MayHaveSeveralServers() bool {
+	return l.severalSlots.Load() != slotsAccepted || l.survey.Known() == script.OnSeveralServers
 }
 
 // MustSplit learns from the outcome of a request for these keys. It reports whether the request has to be
@@ -84,7 +85,7 @@ const wordsPerLock = 6
 
 // ReachesAll reports whether one script is known to reach n locks, whose keys keyOf returns.
 func (l *Layout) ReachesAll(n int, keyOf func(i int) string) bool {
-	if l.HasOneAddress() && l.isOneServer() && !l.NeedsOneSlot(false) {
+	if l.HasOneAddress() && l.isOneServer() && !l.NeedsOneSlot() {
 		return true
 	}
 	tag := core.HashTag(keyOf(0))

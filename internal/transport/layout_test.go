@@ -25,7 +25,7 @@ func TestLayoutLearnsFromARequestForSeveralSlots(t *testing.T) {
 			if got := l.MustSplit(c.keys, c.err); got != c.isCluster {
 				t.Errorf("MustSplit is %t", got)
 			}
-			if usual, overdue := l.NeedsOneSlot(false), l.NeedsOneSlot(true); usual != c.isCluster || overdue == c.isSingle {
+			if usual, overdue := l.NeedsOneSlot(), l.MayHaveSeveralServers(); usual != c.isCluster || overdue == c.isSingle {
 				t.Errorf("NeedsOneSlot is %t, and %t for an overdue request", usual, overdue)
 			}
 			if got := l.ReachesAll(2, func(i int) string { return several[i] }); got == c.isCluster {

@@ -24,9 +24,9 @@ type Config struct {
 	Tasks    *tasks.Group
 	Replicas *replication.Replicas
 
-	IsServerInProcess bool // so no network delays the first answer
+	IsServerInProcess bool // the server runs in this process, so no network delays the first answer
 
-	// IsFailure tells the error of a server that can't serve now from the refusal of one request.
+	// IsFailure reports whether an error means that the server can't serve now, and not that it refuses one request.
 	IsFailure func(error) bool
 }
 
@@ -62,11 +62,11 @@ func (t *Transport) Health() *Health { return t.health }
 // Layout returns what the requests have shown of where the keys are.
 func (t *Transport) Layout() *Layout { return t.layout }
 
-// Run runs a script in a request of its own, which ends at bound at the latest. ctx only gives it
+// Run runs a script in a request of its own, which ends at deadline at the latest. ctx only gives it
 // values. Cancelling would do more harm than good: a sent request can't be taken back, and the Redis
 // client would give up its connection.
-func (t *Transport) Run(ctx context.Context, s *script.Script, bound core.Instant, keys, args []string) (any, error) {
-	r := &requestContext{Context: ctx, deadline: t.clock.AsDeadline(bound), idleAlarms: &t.idleAlarms}
+func (t *Transport) Run(ctx context.Context, s *script.Script, deadline core.Instant, keys, args []string) (any, error) {
+	r := &requestContext{Context: ctx, deadline: t.clock.AsDeadline(deadline), idleAlarms: &t.idleAlarms}
 	defer r.free()
 	sent := t.clock.NowOrEarlier()
 	reply, err := s.Run(r, t.conn, &t.dialect, keys, args)
@@ -80,9 +80,9 @@ func (t *Transport) Run(ctx context.Context, s *script.Script, bound core.Instan
 }
 
 // RunReplicated is Run with a wait for replicas. Unlike a single request, that also ends when ctx does.
-func (t *Transport) RunReplicated(ctx context.Context, need replication.Need, s *script.Script, bound core.Instant, keys, args []string) (any, error) {
-	deadline := t.clock.AsDeadline(bound)
-	limited, cancel := context.WithDeadline(ctx, deadline)
+func (t *Transport) RunReplicated(ctx context.Context, need replication.Need, s *script.Script, deadline core.Instant, keys, args []string) (any, error) {
+	endsAt := t.clock.AsDeadline(deadline)
+	limited, cancel := context.WithDeadline(ctx, endsAt)
 	defer cancel()
 	sent := t.clock.NowOrEarlier()
 	reply, err := t.replicas.Ensure(limited, need, s, keys, args)
@@ -91,7 +91,7 @@ func (t *Transport) RunReplicated(ctx context.Context, need replication.Need, s 
 		t.health.noteReplicatedAnswer(now)
 		return reply, nil
 	}
-	return reply, explainEnd(ctx, deadline, err, t.health.isTooShortToJudge(sent, now))
+	return reply, explainEnd(ctx, endsAt, err, t.health.isTooShortToJudge(sent, now))
 }
 
 // NoteServerTime records the server's time, read at some moment after sent.
