@@ -32,9 +32,9 @@ type Keys struct {
 	Control  string // hash: requests of operators, and paused mappings
 	Members  string // hash: process, and its state
 
-	prefix   string // of all keys of Lockkeeper; if that is empty, of the job's keys
-	base     string
-	registry string
+	prefix   string // Lockkeeper's key prefix, or base if there is none
+	base     string // the beginning of all keys above
+	registry string // the hash in which all jobs with the prefix list their mappings
 }
 
 // Held returns the sorted set for the marks of a paused mapping.
@@ -93,7 +93,7 @@ func (k Keys) forLedger() ledger.Keys {
 	return ledger.Keys{
 		Dirty: k.Dirty, Versions: k.Versions, Clock: k.Clock, Changed: k.Changed, Deleted: k.Deleted, Epoch: k.Epoch, Parked: k.Parked,
 		Waiting: k.Waiting, Cursors: k.Cursors, Control: k.Control, Members: k.Members, Digests: k.Digests, Held: k.Held,
-		Parcels: k.base + "parcels", Requests: k.base + "requests", Listed: k.base + "listed", Registry: k.registry,
+		StagingLog: k.base + "parcels", Requests: k.base + "requests", Listed: k.base + "listed", Registry: k.registry,
 	}
 }
 

@@ -25,7 +25,8 @@ import (
 //  4. write: the sink commits the rows, if the term is still valid,
 //  5. acknowledge: the ledger removes the marks that have not changed since step 1.
 //
-// With Mapping.Take, a take scan notices the keys, the read moves their items into a parcel, and step 5 drops the parcel.
+// With Mapping.Take, a take scan notices the keys, the read moves their items into a staged batch, and step 5 drops the
+// staged batch.
 
 // A pendingBatch is a batch between its read and its acknowledgement.
 type pendingBatch struct {
@@ -241,7 +242,7 @@ func (s *Session) readBatch(ctx context.Context, beingWritten []string, size int
 		b.Control = control
 		return b, errCheckIsDue
 	case len(b.Marks) == 0:
-		err = e.guard.ProbeWitnesses(ctx, control)
+		err = e.guard.ProbeCanaries(ctx, control)
 	default:
 		err = s.readValues(ctx, b) // steps 2 and 3
 	}

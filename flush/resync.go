@@ -109,7 +109,7 @@ func (e *Engine) goOnIfRefilled(ctx context.Context, result *Resync) error {
 	if err != nil || e.cfg.AcceptEmpty {
 		return err
 	}
-	isEmptied := c.IsOnHold()
+	isEmptied := c.IsHalted()
 	if !isEmptied {
 		isEmptied, _ = e.guard.IsEmptied(ctx, e.guard.Database) // a job that is well needs no database for a resync
 	}

@@ -80,12 +80,12 @@ func (e *Engine) checkNothingToTake(ctx context.Context, taken route.Routes) err
 	if key != "" {
 		return notTaken(key)
 	}
-	hasParcels, err := take.HasParcels(ctx, e.job)
+	hasStaged, err := take.HasStaged(ctx, e.job)
 	if err != nil {
 		return err
 	}
 	s, err := e.Status(ctx)
-	if hasParcels || s.Busy > 0 {
+	if hasStaged || s.Busy > 0 {
 		return stalledError("no process is active that writes the entries that are taken")
 	}
 	return err

@@ -120,9 +120,9 @@ func (e *Engine) Status(ctx context.Context) (Status, error) {
 		scanRequest: c.ScanRequest(),
 	}
 	s.StepDown, _ = c.StepDown()
-	if c.IsOnHold() {
+	if c.IsHalted() {
 		lost, at := c.LostWrites()
-		s.Emptied = &Emptied{c.HoldSince(), c.LoadedTables(), c.HasGoneBack(), lost.Seconds(), at}
+		s.Emptied = &Emptied{c.HaltedSince(), c.LoadedTables(), c.HasGoneBack(), lost.Seconds(), at}
 	}
 	e.describeMappings(&s, c.Mappings())
 	marks := stored.Dirty.Keys + s.Waiting

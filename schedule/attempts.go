@@ -13,35 +13,40 @@ import (
 	"github.com/lockkeeper/lockkeeper/schedule/internal/jobstore"
 )
 
-// attempts does a claimed run, and repeats it after a failure as often as the job allows. It records the
-// end of each attempt on Redis, and tells Ended the end of the last one.
-func (r *runner) attempts(ctx, bound context.Context, lease *lockkeeper.Lease, w work) error {
+// This file runs a job after this process has claimed the run in Redis, and retries it after failures. ctx ends when the
+// process is to stop, and leaseCtx also when the job's lock is lost. jobErr is always the error of the job itself. A
+// leader is a process that keeps the job's lock between runs.
+
+// runWithRetries does the run w, and repeats it after a failure as often as the job allows. It records the end of each
+// attempt in Redis, and calls Job.Ended after the last one.
+func (r *runner) runWithRetries(ctx, leaseCtx context.Context, lease *lockkeeper.Lease, w work) error {
+	const noRetry = false
 	for n := 1; ; n++ {
 		t := Tick{Job: r.Name, Scheduled: w.scheduled, Triggered: w.Kind == jobstore.Trigger, Attempt: n, Lease: lease}
-		outcome, problem := r.attempt(ctx, bound, lease, &w, t)
+		outcome, jobErr := r.attempt(ctx, leaseCtx, lease, &w, t)
 		if outcome == Hanging {
 			return errNoProgress
 		}
-		isUnable := outcome == Failed && !r.isAble()
-		again := n <= r.Retries && !isUnable && w.stop == nil && outcome.isFailure() && !errors.As(problem, new(elsewhereError))
-		err := r.finish(bound, &w, outcome, problem, again)
+		isUnable := outcome == Failed && !r.isAble() // this machine can't run the job, so another one should
+		again := n <= r.Retries && !isUnable && w.stop == nil && outcome.isFailure() && !errors.As(jobErr, new(elsewhereError))
+		err := r.finish(leaseCtx, &w, outcome, jobErr, again)
 		if again {
 			fence := w.Fence
 			if err == nil {
-				if again, err = r.retry(bound, lease, &w); again {
+				if again, err = r.retry(leaseCtx, lease, &w); again {
 					continue
 				}
 			}
 			w.Fence = fence
 			if w.stop != nil {
-				outcome, problem = afterStop(w.stop, outcome, problem)
-				err = r.finish(bound, &w, Stopped, fmt.Errorf("%w before attempt %d of %d", &StopError{*w.stop}, n+1, r.Retries+1), false)
+				outcome, jobErr = afterStop(w.stop, outcome, jobErr)
+				err = r.finish(leaseCtx, &w, Stopped, fmt.Errorf("%w before attempt %d of %d", &StopError{*w.stop}, n+1, r.Retries+1), noRetry)
 			} else {
-				outcome = outcomeWithoutRetry(ctx, bound, outcome, problem, err)
-				err = cmp.Or(err, r.finish(bound, &w, outcome, problem, false)) // it calls the retry off
+				outcome = outcomeWithoutRetry(ctx, leaseCtx, outcome, jobErr, err)
+				err = cmp.Or(err, r.finish(leaseCtx, &w, outcome, jobErr, noRetry)) // withdraws the retry that was announced
 			}
 		}
-		resigns := r.conclude(bound, w, t, outcome, problem)
+		resigns := r.conclude(leaseCtx, w, t, outcome, jobErr)
 		switch {
 		case err == nil && isUnable:
 			return errUnable
@@ -53,26 +58,26 @@ func (r *runner) attempts(ctx, bound context.Context, lease *lockkeeper.Lease, w
 }
 
 // outcomeWithoutRetry returns the outcome of a failed run whose next attempt does not begin. err is that of Redis.
-func outcomeWithoutRetry(ctx, bound context.Context, outcome Outcome, problem, err error) Outcome {
+func outcomeWithoutRetry(ctx, leaseCtx context.Context, outcome Outcome, jobErr, err error) Outcome {
 	switch {
-	case bound.Err() != nil:
-		return outcomeOf(ctx, bound, problem)
+	case leaseCtx.Err() != nil:
+		return outcomeOf(ctx, leaseCtx, jobErr)
 	case err != nil:
 		return Lost
 	}
 	return outcome
 }
 
-// conclude tells Ended the outcome of a run, unless another process has told of it. After a failure, the next run is
-// for another process; resigns is true if a leader has to resign for that.
-func (r *runner) conclude(bound context.Context, w work, t Tick, outcome Outcome, problem error) (resigns bool) {
-	if errors.As(problem, new(elsewhereError)) || w.isReported && outcome.isCutShort() {
+// conclude calls Job.Ended, unless another process has reported the run. After a failure, another process should do the
+// next run; resigns is true if a leader has to give up the lock for that.
+func (r *runner) conclude(leaseCtx context.Context, w work, t Tick, outcome Outcome, jobErr error) (resigns bool) {
+	if errors.As(jobErr, new(elsewhereError)) || w.isReported && outcome.isCutShort() {
 		return false
 	}
-	if r.Leader && outcome.isCutShort() && (!w.isOpen || outcome == Stopped && r.isRemoved(bound)) {
-		problem = notRepeatedError{problem}
+	if r.Leader && outcome.isCutShort() && (!w.isOpen || outcome == Stopped && r.isRemoved(leaseCtx)) {
+		jobErr = notRepeatedError{jobErr}
 	}
-	r.tell(t, outcome, problem)
+	r.callEnded(t, outcome, jobErr)
 	if outcome == OK {
 		r.failure = failure{}
 	}
@@ -80,16 +85,16 @@ func (r *runner) conclude(bound context.Context, w work, t Tick, outcome Outcome
 		return false
 	}
 	r.failure = failure{w.RunName, r.cfg.Now()}
-	r.updateRoster(bound)
+	r.updateRoster(leaseCtx)
 	return r.Leader && r.ablePeers(r.Name).exist
 }
 
 // attempt runs the job once, and logs the outcome.
-func (r *runner) attempt(ctx, bound context.Context, lease *lockkeeper.Lease, w *work, t Tick) (Outcome, error) {
+func (r *runner) attempt(ctx, leaseCtx context.Context, lease *lockkeeper.Lease, w *work, t Tick) (Outcome, error) {
 	log := r.cfg.Logger.With("schedule", r.cfg.Name, "job", r.Name, "scheduled", w.scheduled, "fence", w.Fence)
 	log.Debug("run begins")
 	began := time.Now()
-	outcome, err := r.perform(ctx, bound, lease, w, t)
+	outcome, err := r.perform(ctx, leaseCtx, lease, w, t)
 	if outcome == Hanging {
 		log.Error("a run that was given up has returned", "took", time.Since(began), "error", err)
 		return outcome, err
@@ -98,7 +103,7 @@ func (r *runner) attempt(ctx, bound context.Context, lease *lockkeeper.Lease, w 
 		outcome, err = afterStop(w.stop, outcome, err)
 	}
 	if r.Retries > 0 && (outcome != OK || t.Attempt > 1) {
-		err = ofAttempt(t.Attempt, r.Retries+1, err)
+		err = withAttemptNumber(t.Attempt, r.Retries+1, err)
 	}
 	log = log.With("took", time.Since(began), "outcome", outcome)
 	switch {
@@ -112,8 +117,8 @@ func (r *runner) attempt(ctx, bound context.Context, lease *lockkeeper.Lease, w 
 	return outcome, err
 }
 
-// ofAttempt adds the number of the attempt to an error. A success after a failure gets a message too.
-func ofAttempt(n, most int, err error) error {
+// withAttemptNumber adds the number of the attempt to an error. A success after a failure gets a message too.
+func withAttemptNumber(n, most int, err error) error {
 	if err == nil {
 		return fmt.Errorf("%w in %s", ErrDone, schedulerules.FormatAttempt(n, most))
 	}
@@ -122,24 +127,24 @@ func ofAttempt(n, most int, err error) error {
 
 // retry waits for the next attempt, and claims it. The attempt has a fence of its own, so anything left
 // over from the last one can't write any more. again is false if there is no next attempt: the job was
-// paused, an operator has stopped the run, or bound has ended.
-func (r *runner) retry(bound context.Context, lease *lockkeeper.Lease, w *work) (again bool, err error) {
-	if err := r.awaitRetry(bound, w); err != nil || w.stop != nil {
+// paused, an operator has stopped the run, or leaseCtx has ended.
+func (r *runner) retry(leaseCtx context.Context, lease *lockkeeper.Lease, w *work) (again bool, err error) {
+	if err := r.awaitRetry(leaseCtx, w); err != nil || w.stop != nil {
 		return false, nil
 	}
 	w.failed = w.Fence
 	for failures := 0; ; failures++ {
-		err := lease.RaiseFence(bound, w.failed)
+		err := lease.RaiseFence(leaseCtx, w.failed)
 		if err == nil {
-			if again, err = r.claim(bound, lease, w); !again && err == nil {
-				w.stop = r.readStop(bound, w)
+			if again, err = r.claim(leaseCtx, lease, w); !again && err == nil {
+				w.stop = r.readStop(leaseCtx, w)
 			}
 			return again, err
 		}
 		if jobstore.IsRefusal(err) || errors.Is(err, lockkeeper.ErrLost) {
 			return false, err
 		}
-		if rest(bound, backoff.Delay(failures)) != nil {
+		if rest(leaseCtx, backoff.Delay(failures)) != nil {
 			return false, nil
 		}
 	}
@@ -147,15 +152,15 @@ func (r *runner) retry(bound context.Context, lease *lockkeeper.Lease, w *work) 
 
 // awaitRetry waits until the pause before the next attempt is over, or an operator stops the run or
 // triggers one. A trigger stays on Redis for a run of its own, so w notes that it has ended a pause.
-func (r *runner) awaitRetry(bound context.Context, w *work) error {
+func (r *runner) awaitRetry(leaseCtx context.Context, w *work) error {
 	defer r.awaited.Store(nil)
 	for until := time.Now().Add(r.RetryPause); ; {
-		if st, err := r.join(bound); err == nil {
+		if st, err := r.join(leaseCtx); err == nil {
 			if w.stop = (*Stop)(st.StopOf(w.RunName)); w.stop != nil {
 				return nil
 			}
-			if st.Request != nil && st.Request.Name().Number != w.hurried {
-				w.hurried = st.Request.Name().Number
+			if st.Request != nil && st.Request.Name().Number != w.lastSeenTrigger {
+				w.lastSeenTrigger = st.Request.Name().Number
 				return nil
 			}
 			next := r.Job.next(st, r.cfg.Now())
@@ -163,16 +168,16 @@ func (r *runner) awaitRetry(bound context.Context, w *work) error {
 		}
 		left := time.Until(until)
 		if left <= 0 {
-			return bound.Err()
+			return leaseCtx.Err()
 		}
-		if err := backoff.Sleep(bound, left, r.wake); err != nil {
+		if err := backoff.Sleep(leaseCtx, left, r.wake); err != nil {
 			return err
 		}
 	}
 }
 
-// tell tells Ended the outcome of a run.
-func (r *runner) tell(t Tick, outcome Outcome, err error) {
+// callEnded calls Job.Ended, if the job has that function.
+func (r *runner) callEnded(t Tick, outcome Outcome, err error) {
 	if r.Ended != nil {
 		r.Ended(t, outcome, err)
 	}

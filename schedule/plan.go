@@ -56,8 +56,8 @@ type work struct {
 	printed *outputBuffer // by the attempt; nil until it has ended
 	output  Absence       // why Redis would have no output of the attempt; "" until it has ended
 
-	failed  lockkeeper.Fence // of the last attempt, if this one repeats it; or 0
-	hurried int64            // the number of the last request that has ended a pause between attempts; or 0
+	failed          lockkeeper.Fence // of the last attempt, if this one repeats it; or 0
+	lastSeenTrigger int64            // the number of the last request that has ended a pause between attempts; or 0
 }
 
 func newWork(name jobstore.RunName, scheduled, at time.Time) work {

@@ -45,46 +45,46 @@ const (
 )
 
 // turn does the run that is due, for the process that has the job. A leader waits for the next one. ctx
-// ends when the process is to stop, bound also when the lease ends. ran is false if there was nothing to
+// ends when the process is to stop, leaseCtx also when the lease ends. ran is false if there was nothing to
 // do after all.
-func (r *runner) turn(ctx, bound context.Context, lease *lockkeeper.Lease) (ran bool, err error) {
-	w, err := r.settle(bound, lease)
+func (r *runner) turn(ctx, leaseCtx context.Context, lease *lockkeeper.Lease) (ran bool, err error) {
+	w, err := r.settle(leaseCtx, lease)
 	if err != nil {
 		return false, err
 	}
 	if !w.due(r.cfg.Now()) {
 		if r.Leader {
-			err = r.rest(bound, w, maxRest)
+			err = r.rest(leaseCtx, w, maxRest)
 		}
 		return false, err
 	}
-	if ran, err = r.claim(bound, lease, &w); err != nil || !ran {
+	if ran, err = r.claim(leaseCtx, lease, &w); err != nil || !ran {
 		if err == nil && r.Leader {
-			err = rest(bound, raceRest)
+			err = rest(leaseCtx, raceRest)
 		}
 		return false, err
 	}
 	if !r.Leader {
-		defer r.lengthenTTL(bound, lease, w.following)()
+		defer r.lengthenTTL(leaseCtx, lease, w.following)()
 	}
-	return true, r.attempts(ctx, bound, lease, w)
+	return true, r.runWithRetries(ctx, leaseCtx, lease, w)
 }
 
 // settle reports the job's last run if it is lost, and returns the next one, for the process that has the job.
-func (r *runner) settle(bound context.Context, lease *lockkeeper.Lease) (work, error) {
-	w, err := r.next(bound)
+func (r *runner) settle(leaseCtx context.Context, lease *lockkeeper.Lease) (work, error) {
+	w, err := r.next(leaseCtx)
 	if err == nil && r.isInDoubt(w) {
-		if err := rest(bound, r.reconnectLeft()); err != nil {
+		if err := rest(leaseCtx, r.reconnectLeft()); err != nil {
 			return w, err
 		}
-		w, err = r.next(bound)
+		w, err = r.next(leaseCtx)
 	}
 	canWait := !r.Leader && w.watchIn > 0 && !w.due(r.cfg.Now()) // watch comes back to it
 	if err == nil && w.unsettled != (jobstore.Attempt{}) && !canWait {
-		err = r.reportLoss(bound, r, lease)
+		err = r.reportLoss(leaseCtx, r, lease)
 	}
 	if err == nil && w.unsettledFormer != (jobstore.Attempt{}) && r.Leader {
-		err = r.reportLoss(bound, r.former, lease)
+		err = r.reportLoss(leaseCtx, r.former, lease)
 	}
 	return w, err
 }
@@ -123,12 +123,12 @@ func (r *runner) claim(ctx context.Context, lease *lockkeeper.Lease, w *work) (b
 }
 
 // perform runs the job, and returns the outcome once Run has returned.
-func (r *runner) perform(ctx, bound context.Context, lease *lockkeeper.Lease, w *work, t Tick) (Outcome, error) {
-	if bound.Err() != nil { // the lease may have ended since the claim; Err checks its clock
-		err := context.Cause(bound)
-		return outcomeOf(ctx, bound, err), err
+func (r *runner) perform(ctx, leaseCtx context.Context, lease *lockkeeper.Lease, w *work, t Tick) (Outcome, error) {
+	if leaseCtx.Err() != nil { // the lease may have ended since the claim; Err checks its clock
+		err := context.Cause(leaseCtx)
+		return outcomeOf(ctx, leaseCtx, err), err
 	}
-	limited, cancel := r.limit(bound)
+	limited, cancel := r.limit(leaseCtx)
 	defer cancel()
 	work, stop := context.WithCancelCause(limited)
 	defer stop(nil)
@@ -149,7 +149,7 @@ func (r *runner) perform(ctx, bound context.Context, lease *lockkeeper.Lease, w 
 	if returned {
 		return outcome, err
 	}
-	if err := r.finish(bound, w, Hanging, errNoProgress, false); err != nil {
+	if err := r.finish(leaseCtx, w, Hanging, errNoProgress, false); err != nil {
 		r.log("the end of a run was not told", err)
 	}
 	r.log("a run hangs, and the job is given up", errNoProgress)
@@ -159,7 +159,7 @@ func (r *runner) perform(ctx, bound context.Context, lease *lockkeeper.Lease, w 
 	if r.formerLease != nil {
 		r.release(ctx, r.formerLease)
 	}
-	r.tell(t, Hanging, errNoProgress)
+	r.callEnded(t, Hanging, errNoProgress)
 	return Hanging, <-done
 }
 
@@ -242,11 +242,11 @@ func outcomeOf(ctx, work context.Context, err error) Outcome {
 // finish records a run's end on Redis, and retries for a while: otherwise a leader's tick runs again. It
 // does so even if the process is to stop or the lock was lost: the report counts unless another run has
 // begun since. again is true if this process repeats the run.
-func (r *runner) finish(bound context.Context, w *work, outcome Outcome, problem error, again bool) error {
+func (r *runner) finish(leaseCtx context.Context, w *work, outcome Outcome, problem error, again bool) error {
 	if r.Leader {
-		r.finishUnderFormerName(bound, *w, outcome, problem, again)
+		r.finishUnderFormerName(leaseCtx, *w, outcome, problem, again)
 	}
-	ctx := context.WithoutCancel(bound)
+	ctx := context.WithoutCancel(leaseCtx)
 	w.isOpen = again && r.Leader || outcome.isCutShort() && r.canRepeat(*w, r.cfg.Now())
 	end := jobstore.Finish{
 		Attempt: w.Attempt, ID: w.id, Outcome: string(outcome), Error: shorten(problem), Absence: string(w.output), Mark: w.mark,
@@ -266,7 +266,7 @@ func (r *runner) finish(bound context.Context, w *work, outcome Outcome, problem
 			}
 			return nil
 		}
-		if bound.Err() != nil && !ended {
+		if leaseCtx.Err() != nil && !ended {
 			over, ended = time.Now().Add(finishMost), true
 		}
 		if jobstore.IsRefusal(err) || time.Now().After(over) {

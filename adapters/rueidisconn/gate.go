@@ -13,8 +13,14 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
-// Gate is for package lockkeeper, which holds its requests back while their server fails. Its result is internal, and
-// not part of the stable API.
+// Each server has a gate, which holds requests back while the server fails, and pings it until it is back. This file
+// gives the gates what they need from rueidis.
+//
+// Rueidis shares a few connections among all requests, and is slow to replace a dead one. The adapter then uses its own
+// connection: a dedicated one, outside those that rueidis shares (own.go).
+
+// Gate returns the gate of the server that has key. It is for package lockkeeper. Its result is internal, and not part of
+// the stable API.
 func (c *Conn) Gate(key string) *gate.Gate {
 	ranges := c.slots.Load()
 	if ranges == nil || key == "" {
@@ -36,17 +42,17 @@ func (c *Conn) describeServer() gate.Client {
 }
 
 const (
-	// provenFor is how long an answer proves that the next call will not wait for a connection.
-	provenFor = 10 * time.Millisecond
+	// recentAnswer is how long an answer proves that the next call will not wait for a connection.
+	recentAnswer = 10 * time.Millisecond
 
-	// warmStreak is after how many answers in a row all shared connections are likely to be open. Rueidis picks one of
+	// answersUntilConnected is after how many answers in a row all shared connections are likely to be open. Rueidis picks one of
 	// four at random, and a call that meets one while it connects waits for that, whatever its context says.
-	warmStreak = 64
+	answersUntilConnected = 64
 )
 
-// endsOnTime implements gate.Client.EndsOnTime.
+// endsOnTime implements gate.Client.EndsOnTime. Rueidis keeps a request's deadline only if its connection is open.
 func endsOnTime(quiet time.Duration, answers int) bool {
-	return quiet < provenFor && answers >= warmStreak
+	return quiet < recentAnswer && answers >= answersUntilConnected
 }
 
 // pingServer implements gate.Client.Ping on the connections that the requests use.
@@ -62,11 +68,11 @@ func (c *Conn) pingOnNewConnection(ctx context.Context, key string, kind gate.Pi
 		return c.pingServer(ctx, key, kind)
 	}
 	err := c.prepareOwnConnection(ctx, key)
-	if gate.IsAnswer(err) && !isRefused(err) && c.gate.Failure() != nil {
+	if gate.IsAnswer(err) && !failedToConnect(err) && c.gate.Failure() != nil {
 		c.own.open()
 	}
 	c.finder.Note(key, err)
-	if isRefused(err) && !gate.HasRunOut(ctx) {
+	if failedToConnect(err) && !gate.HasRunOut(ctx) {
 		return c.pingServer(ctx, key, kind)
 	}
 	return err
@@ -87,8 +93,8 @@ func (c *Conn) prepareOwnConnection(ctx context.Context, key string) error {
 	return err
 }
 
-// isRefused reports whether a ping has got no connection. Those that the client has may still work.
-func isRefused(err error) bool {
+// failedToConnect reports whether a ping has got no connection. Those that the client has may still work.
+func failedToConnect(err error) bool {
 	line := script.Line(err)
 	return err != nil && (line == "" || strings.Contains(line, "max number of clients") || strings.HasPrefix(line, "WRONGPASS"))
 }

@@ -26,8 +26,9 @@ type Eviction struct {
 	IsNearlyFull bool // it uses more than three quarters of its maxmemory
 	HasEvicted   bool // since it began to count
 
-	// Flushes has the counts and durations of FLUSHALL and FLUSHDB, or is "" if there were none. Each call changes it.
-	Flushes string
+	// FlushAllStats has the counts and durations of FLUSHALL and FLUSHDB, or is "" if there were none. Each FLUSHALL or
+	// FLUSHDB changes it.
+	FlushAllStats string
 }
 
 var volatilePolicies = []string{"volatile-lru", "volatile-lfu", "volatile-lrm", "volatile-random", "volatile-ttl"}
@@ -56,7 +57,7 @@ func ParseEviction(info string) Eviction {
 	for _, counts := range []string{fields["cmdstat_flushall"], fields["cmdstat_flushdb"]} {
 		if !strings.HasPrefix(counts, "calls=0,") { // a refused command has a line too
 			calls, _, _ := strings.Cut(counts, ",usec_per_call")
-			e.Flushes += calls
+			e.FlushAllStats += calls
 		}
 	}
 	return e
@@ -71,7 +72,7 @@ func (e Eviction) MayLoseAnyKey() bool {
 }
 
 // HasOnlyEvicted reports whether the server has evicted keys, and was not emptied since it began to count them.
-// harmless has the values of Flushes from a time when nothing was missing.
+// harmless has the values of FlushAllStats from a time when nothing was missing.
 func (e Eviction) HasOnlyEvicted(harmless ...string) bool {
-	return e.HasEvicted && (e.Flushes == "" || slices.Contains(harmless, e.Flushes))
+	return e.HasEvicted && (e.FlushAllStats == "" || slices.Contains(harmless, e.FlushAllStats))
 }

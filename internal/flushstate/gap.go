@@ -119,6 +119,9 @@ type Gap struct {
 	HasFailedOver bool // a replica has taken the database's place since then
 }
 
+// IsSizeKnown reports whether the numbers of the gap are known.
+func (g Gap) IsSizeKnown() bool { return g.Older != "" }
+
 // compare returns the server that is older in this slot, and the stamps of both.
 func (m Mismatch) compare() (older string, from, to stamp) {
 	to, isStamped := parseStamp(m.Dropped)

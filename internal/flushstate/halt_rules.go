@@ -17,28 +17,30 @@ const (
 // LossEvidence is what a worker has found on both servers. The fields of a loss that it has not found are zero.
 type LossEvidence struct {
 	OnlyTakes       bool // all mappings have take, so no key has the value of a row
-	NeedsLoad       bool // an older key would turn its row back, or would hide an edit of its mapping
+	NeedsLoad       bool // an outdated key would overwrite a newer row, or would hide an edit of its mapping
 	AcceptsRestored bool // the job is set to write entries twice rather than halt
 
 	MissingKeys  *MissingKeys
 	Rollback     *Rollback
-	Gap          *Gap
+	Gap          *Gap // Redis and the database disagree on which taken entries are written
 	LacksCommits bool // the database lacks a transaction of the job
 }
 
-// MissingKeys is the evidence about a server that lacks the job's own keys, or the canary key of a slot.
+// MissingKeys is the evidence about a server that lacks the job's own keys, or a canary key: the key that the job keeps
+// in each slot of a cluster to notice a loss there.
 type MissingKeys struct {
 	AreEvicted      bool // the server's counts show that it has lost only single keys
 	AreFlushed      bool // the server has kept running, and has counted a new FLUSHDB or FLUSHALL
 	HasStartedEmpty bool // the server has restarted since it had the keys, and no server has loaded data meanwhile
-	IsSetupKnown    bool // the worker knows the meanings and the pauses that the keys had
+	IsSetupKnown    bool // the worker knows the recorded mappings and the pauses that the lost keys had
 }
 
-// A Rollback is the evidence about a server that lacks the position that the rows have.
+// A Rollback is the evidence about a Redis server that has gone back in time: its position, a timestamp that the worker
+// commits with the rows, is older than the database expects.
 type Rollback struct {
 	Server          Server
 	Found, Expected Position
-	IsOfAnchor      bool // the position is that of a cluster's primary, and has a key of its own
+	IsOfAnchor      bool // the position is from an anchor: a key that has only the position of one primary of a cluster
 	IsAccepted      bool // by an operator
 }
 
@@ -59,7 +61,7 @@ func (e *LossEvidence) judgeMissingKeys() Verdict {
 
 func (e *LossEvidence) judgeRollback() Verdict {
 	switch r := e.Rollback; {
-	case r == nil, r.IsAccepted, r.lacksOnlyAnchor():
+	case r == nil, r.IsAccepted, r.lacksOnlyAnchorKey():
 		return GoOn
 	case r.Server.HasLostLastWrites(r.Found, r.Expected), !e.NeedsLoad:
 		return Report
@@ -67,14 +69,13 @@ func (e *LossEvidence) judgeRollback() Verdict {
 	return HaltJob
 }
 
-// lacksOnlyAnchor reports whether the key with the position was evicted or deleted. The canary keys show whether all
-// keys are gone.
-func (r *Rollback) lacksOnlyAnchor() bool {
+// lacksOnlyAnchorKey reports whether the anchor was evicted or deleted. The canary keys show whether all keys are gone.
+func (r *Rollback) lacksOnlyAnchorKey() bool {
 	return r.IsOfAnchor && r.Found == Position{} && r.Server.Stream == r.Expected.Stream &&
 		(r.Server.MayLoseAnyKey() || !r.Server.MayHaveRestartedSince(r.Expected.At))
 }
 
-// Lost returns for how long the writes are lost at most. It returns 0 if that is unknown.
+// Lost returns the longest span of time whose writes may be missing, or 0 if that is unknown.
 func (r *Rollback) Lost() time.Duration {
 	if r.Found.At == 0 {
 		return 0
@@ -88,7 +89,7 @@ func (e *LossEvidence) judgeGap() Verdict {
 	switch g := e.Gap; {
 	case g == nil:
 		return GoOn
-	case e.AcceptsRestored, g.Older == OlderDatabase && g.HasFailedOver && g.Busy <= 2*FailoverLoss: // Busy can begin one short pause too early
+	case e.AcceptsRestored, g.Older == OlderDatabase && g.HasFailedOver && g.Busy <= 2*FailoverLoss: // Busy can include a pause of up to FailoverLoss
 		return Report
 	}
 	return HaltTakes

@@ -2,7 +2,8 @@ package flushstate
 
 import "strings"
 
-// RegistryKey returns the key that all flush jobs with a prefix share. It has a brace, so no list of locks contains it.
+// RegistryKey returns the key of the hash in which all flush jobs with this prefix list their mappings. The braces keep
+// the key out of the lists of locks.
 func RegistryKey(prefix string) string {
 	if strings.Contains(prefix, "{") {
 		return prefix + "flush:lk-registry"

@@ -51,9 +51,9 @@ func (s *Flush) describeHalt(reason flushstate.Reason) *State {
 
 // A halt has the facts on which the choices depend.
 type halt struct {
-	command  func(verb string) string
+	command  func(verb string) string // returns the whole command line for a subcommand of flush
 	mappings flush.MappingCounts
-	emptied  *flush.Emptied // nil unless a worker has noticed that
+	emptied  *flush.Emptied // nil unless a worker has noticed that Redis has lost data
 	restored time.Time      // zero unless the mappings with take have halted
 	gap      *flush.Gap
 	now      time.Time
@@ -65,7 +65,7 @@ func mayTake(m flush.MappingCounts) bool { return m.All == 0 || m.Taking > 0 }
 // lacksKeys reports whether the rows of some mapping need keys that no load has filled in.
 func (h halt) lacksKeys() bool { return h.mappings.All == 0 || h.countLoaded() < h.mappings.NeedLoad }
 
-// canLoad reports whether a load would fill in some of these.
+// canLoad reports whether a load would fill in some of the missing keys.
 func (h halt) canLoad() bool {
 	return h.mappings.All == 0 || h.countLoaded() < h.mappings.NeedLoad-h.mappings.Unloadable
 }

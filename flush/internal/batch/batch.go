@@ -199,7 +199,7 @@ func (b *Batch) EmptyRow(r *route.Route, m ledger.Mark, it *rows.Item) Row {
 func newCells(r *route.Route) []any { return make([]any, len(r.Table.Key)+len(r.Table.Columns)) }
 
 func (b *Batch) addOrPark(row *Row, bad *rows.BadValue) {
-	if bad.Parks() {
+	if bad.IsRejected() {
 		b.Parks = append(b.Parks, row.Parking(bad))
 		return
 	}

@@ -12,40 +12,40 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 )
 
-// An item of a mapping with Take is always in exactly one place: in its key, in a parcel on Redis, or in the
+// An item of a mapping with Take is always in exactly one place: in its key, in a staged batch on Redis, or in the
 // database, as a row or as a parked entry. The transaction that writes or parks items also moves the database's
-// position in their chain of parcels, from the position that it expects. So it can't succeed twice.
+// position in their staging log, from the position that it expects. So it can't succeed twice.
 
-// A Position says which items of a slot the database has: those of all parcels up to one, without its last few.
+// A Position says which items of a slot the database has: those of all staged batches up to one, without its last few.
 type Position struct {
-	Parcel ledger.ParcelID // "" before the first one
-	Left   int
+	StagedID ledger.StagedID // "" before the first one
+	Left     int
 }
 
 // ParsePosition is the reverse of Position.String.
 func ParsePosition(text string) Position {
 	id, left, _ := strings.Cut(text, " ")
-	n, _ := strconv.Atoi(left) // a complete parcel has no number
-	return Position{ledger.ParcelID(id), n}
+	n, _ := strconv.Atoi(left) // a complete staged batch has no number
+	return Position{ledger.StagedID(id), n}
 }
 
 func (p Position) String() string {
 	if p.Left == 0 {
-		return string(p.Parcel)
+		return string(p.StagedID)
 	}
-	return string(p.Parcel) + " " + strconv.Itoa(p.Left)
+	return string(p.StagedID) + " " + strconv.Itoa(p.Left)
 }
 
-// Unwritten returns the parcels of a chain that have items after the position. It returns false if the chain does
-// not have the position: then Redis or the database has gone back in time.
-func (p Position) Unwritten(chain ledger.Chain) (parcels []ledger.ParcelID, isInChain bool) {
-	switch i := slices.Index(chain, cmp.Or(p.Parcel, ledger.NoParcel)); {
+// Unwritten returns the staged batches of a staging log that have items after the position. It returns false if the
+// staging log does not have the position: then Redis or the database has gone back in time.
+func (p Position) Unwritten(stagingLog ledger.StagingLog) (stagedBatches []ledger.StagedID, isInLog bool) {
+	switch i := slices.Index(stagingLog, cmp.Or(p.StagedID, ledger.NoStagedBatch)); {
 	case i >= 0 && p.Left == 0:
-		return chain[i+1:], true
+		return stagingLog[i+1:], true
 	case i > 0:
-		return chain[i:], true
+		return stagingLog[i:], true
 	}
-	return chain[1:], false
+	return stagingLog[1:], false
 }
 
 // A Taken says where the item of a Row comes from, and what becomes of it.

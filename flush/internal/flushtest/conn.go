@@ -11,7 +11,7 @@ import (
 // A PatientConn ignores the deadlines of requests, so that a slow machine does not look like a silent Redis.
 type PatientConn struct{ *goredisconn.Conn }
 
-// InProcess saves each engine of the tests the search for shards.
+// InProcess claims that the server is in this process, so that an engine skips its check for a proxy that shards.
 func (PatientConn) InProcess() bool { return true }
 
 func (c PatientConn) EvalSha(ctx context.Context, sha string, keys, args []string) (any, error) {

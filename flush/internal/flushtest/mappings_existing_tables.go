@@ -23,7 +23,7 @@ func ViewKeys() flush.Mapping {
 	return m
 }
 
-// ViewTotals writes a string for each row to the column views. With adds, it takes increments.
+// ViewTotals maps a string for each row to the column views. takes sets Take instead of Follow, and adds sets merge: add.
 func ViewTotals(keys string, takes, adds bool) flush.Mapping {
 	m := ViewKeys()
 	m.Keys, m.Take, m.Follow, m.Columns = keys, takes, !takes, []flush.Column{{Name: "views", Type: flush.Int64}}

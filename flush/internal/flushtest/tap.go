@@ -9,8 +9,8 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush"
 )
 
-// A Tap is a Conn that calls functions of a test before and after each step of an engine. They can do
-// other things, or fail.
+// A Tap is a Conn that calls functions of a test before and after each script of an engine. These functions can change
+// Redis or the database at that moment, or make the request fail.
 type Tap struct {
 	lockkeeper.Conn
 	keys   flush.Keys

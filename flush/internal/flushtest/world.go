@@ -31,14 +31,14 @@ type World struct {
 
 	Place storetest.Place // the kind and the URL of the database
 	DB    *sql.DB
-	File  string // of SQLite
+	File  string // the path of the database, if that is SQLite
 
 	// Each new engine or worker gets these. A test may change them.
 	Sink   *flush.SQL
 	Config flush.Config
 	TTL    time.Duration // of a worker's lock; 0 means an hour
 
-	Fence *atomic.Int64 // the last one that Begin has given to a worker
+	Fence *atomic.Int64 // the last fence that Begin has given to a worker
 }
 
 // NewWorld makes a World on SQLite. Without mappings, it has [Players].

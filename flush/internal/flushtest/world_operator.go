@@ -8,6 +8,9 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush"
 )
 
+// These methods do what an operator does with the commands of lockkeeper flush. A parked key or entry is one that the job
+// could not write, and has set aside with the reason.
+
 // Resume ends the pause of a mapping, or with "" that of the job.
 func (w *World) Resume(table string) {
 	w.T.Helper()
@@ -101,14 +104,14 @@ func (w *World) Load(o flush.LoadOptions) flush.LoadResult {
 }
 
 // WantLoad compares the counts of a load of one table, and whether it ends a halt. It returns the differences.
-func (w *World) WantLoad(o flush.LoadOptions, holdEnds bool, want flush.Loaded) []flush.Difference {
+func (w *World) WantLoad(o flush.LoadOptions, haltEnds bool, want flush.Loaded) []flush.Difference {
 	w.T.Helper()
 	result := w.Load(o)
 	got := result.Tables[0]
 	want.Table, want.Differences, want.Discarded = got.Table, got.Differences, got.Discarded
 	want.Lower, want.Higher = got.Lower, got.Higher
-	if result.HoldEnded != holdEnds || len(got.Discarded) != min(5, got.Replaced) || !reflect.DeepEqual(got, want) {
-		w.T.Fatalf("the load did %+v\nwant %+v, and that the hold ends: %v", result, want, holdEnds)
+	if result.HoldEnded != haltEnds || len(got.Discarded) != min(5, got.Replaced) || !reflect.DeepEqual(got, want) {
+		w.T.Fatalf("the load did %+v\nwant %+v, and that the halt ends: %v", result, want, haltEnds)
 	}
 	return got.Differences
 }

@@ -12,6 +12,9 @@ import (
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
 
+// These methods drive a worker step by step, without a goroutine. A flush.Session is a worker that has become active. In
+// a pass, it writes the keys that are marked as changed.
+
 // Begin makes an engine the active worker, with the next fence. It takes no lock.
 func (w *World) Begin(e *flush.Engine) *flush.Session {
 	w.T.Helper()
@@ -114,7 +117,7 @@ func (w *World) WantHalt(s *flush.Session) {
 		w.T.Fatalf("the pass returned %v, want ErrEmptied", err)
 	}
 	if status, err := w.NewEngine(w.Conn, nil).Status(w.T.Context()); err != nil || status.Emptied == nil || status.Pauses != nil {
-		w.T.Fatalf("the status is %+v, %v; want a hold and no pause", status, err)
+		w.T.Fatalf("the status is %+v, %v; want a halt and no pause", status, err)
 	}
 }
 

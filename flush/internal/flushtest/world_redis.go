@@ -9,6 +9,8 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush"
 )
 
+// These methods write to Redis as the application does. To mark a key means to tell the job that the key has changed.
+
 // Keys returns the names of the job's own keys.
 func (w *World) Keys() flush.Keys { return flush.KeysOf("", JobName) }
 

@@ -8,6 +8,9 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush"
 )
 
+// These methods check the job's status. A dirty key waits to be written. A parked key could not be written, and is set
+// aside with the reason.
+
 // ReadStatus returns the status of the job.
 func (w *World) ReadStatus() flush.Status {
 	w.T.Helper()
@@ -39,7 +42,8 @@ func (w *World) WantDirtyAndParked(dirty, parked int) {
 	}
 }
 
-// WantPauses compares the names of the paused mappings. A star marks one that changes a meaning.
+// WantPauses compares the names of the paused mappings. A star after a name means that the mapping is paused
+// because an edit has changed what its keys mean.
 func (w *World) WantPauses(want ...string) {
 	w.T.Helper()
 	var names []string

@@ -28,7 +28,7 @@ type flushEvidence struct {
 func newFlushEvidence(s flushstate.Server, meanings string, isPaused bool, at flushstate.Location) flushEvidence {
 	return flushEvidence{
 		server:    s.RunID[:min(6, len(s.RunID))],
-		flushes:   shortHash(s.Flushes),
+		flushes:   shortHash(s.FlushAllStats),
 		setup:     shortHash(meanings, strconv.FormatBool(isPaused)),
 		byServer:  shortHash(at.Name, at.Schema, at.Server),
 		byAddress: shortHash(at.Name, at.Schema, at.Address),
@@ -86,7 +86,7 @@ func (g *Guard) gatherFlushEvidence(ctx context.Context, db Database, c ledger.C
 		return e, false, err
 	}
 	server, isEmptyStart, err := g.Job.Ledger.ReadEmptyStart(ctx, c, source.OwnSlot)
-	if err != nil || (server.Flushes == "" && !isEmptyStart) {
+	if err != nil || (server.FlushAllStats == "" && !isEmptyStart) {
 		return e, false, err
 	}
 	location, err := db.Store.ReadLocation(ctx, flushstate.Location{})

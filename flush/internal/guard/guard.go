@@ -19,10 +19,10 @@ type Guard struct {
 	AdoptDatabase, AcceptEmpty, AcceptRestored bool   // see flush.Config
 	ReportSoon                                 func() // tells the other processes of this one
 
-	probedSlot atomic.Uint32 // the slot whose witness was probed last
+	probedSlot atomic.Uint32 // the slot whose canary key was probed last
 }
 
-// CheckIntact reads the hash control, and calls NoticeLoss with it and the slots of keys that were read.
+// CheckIntact reads the control hash, and calls NoticeLoss with it and the slots of keys that were read.
 func (g *Guard) CheckIntact(ctx context.Context, keys []string) (ledger.Control, error) {
 	c, err := g.Job.Ledger.ReadControl(ctx)
 	if err != nil {
@@ -32,25 +32,25 @@ func (g *Guard) CheckIntact(ctx context.Context, keys []string) (ledger.Control,
 }
 
 // NoticeLoss halts the job if Redis has lost the job's own keys, or the keys of one of the slots. It returns the
-// hash control as it is afterwards, and an error that matches ErrPaused if the job is halted or is loaded. It plants
-// the witnesses if there are none, so no batch and no scan goes on without them.
+// control hash as it is afterwards, and an error that matches ErrPaused if the job is halted or is loaded. It plants
+// the canary keys if there are none, so no batch and no scan goes on without them.
 func (g *Guard) NoticeLoss(ctx context.Context, c ledger.Control, slots []uint16) (ledger.Control, error) {
 	var err error
 	switch {
 	case c.Database() == "":
 		c, err = g.haltIfClaimed(ctx, c)
-	case c.HasWitnesses() && !c.IsOnHold():
-		c, err = g.Job.Ledger.HoldIfSlotIsLost(ctx, c, slots, g.Job.Routes.OnlyTake())
+	case c.HasCanaries() && !c.IsHalted():
+		c, err = g.Job.Ledger.HaltIfSlotIsLost(ctx, c, slots, g.Job.Routes.OnlyTake())
 	}
 	g.logLosses(c)
 	switch {
 	case err != nil:
 		return c, err
-	case c.IsOnHold() && !g.AcceptEmpty:
+	case c.IsHalted() && !g.AcceptEmpty:
 		return c, haltError(c)
 	case c.IsLoading():
 		return c, errLoading
-	case c.IsOnHold():
+	case c.IsHalted():
 		g.Job.Log.Warn("Redis has lost the job's data; the job goes on, because it is set to accept that")
 		c, err = g.Job.Ledger.AcceptLoss(ctx, false)
 		if err != nil {
@@ -60,8 +60,8 @@ func (g *Guard) NoticeLoss(ctx context.Context, c ledger.Control, slots []uint16
 	if g.Database.Current == nil {
 		return c, nil
 	}
-	c, err = g.Job.Ledger.PlantWitnesses(ctx, c, g.Job.Log)
-	if err == nil && c.IsOnHold() {
+	c, err = g.Job.Ledger.EnsureCanaries(ctx, c, g.Job.Log)
+	if err == nil && c.IsHalted() {
 		err = ErrEmptied
 	}
 	return c, err
@@ -94,10 +94,10 @@ func (g *Guard) haltIfClaimed(ctx context.Context, c ledger.Control) (ledger.Con
 	return g.BindDatabase(ctx, g.Database)
 }
 
-// ProbeWitnesses looks at a few witnesses, so that an idle job reports an emptied primary too. A primary that
+// ProbeCanaries looks at a few canary keys, so that an idle job reports an emptied primary too. A primary that
 // does not answer is left to the scans and batches that need it.
-func (g *Guard) ProbeWitnesses(ctx context.Context, c ledger.Control) error {
-	if !c.HasWitnesses() {
+func (g *Guard) ProbeCanaries(ctx context.Context, c ledger.Control) error {
+	if !c.HasCanaries() {
 		return nil
 	}
 	if remote, _ := g.Job.Redis.HasRemoteKeys(ctx); !remote {
@@ -138,12 +138,12 @@ func (g *Guard) IsEmptied(ctx context.Context, db Database) (bool, error) {
 	}
 	c, err := g.Job.Ledger.ReadControl(ctx)
 	switch {
-	case err != nil || c.IsOnHold():
-		return c.IsOnHold(), err
+	case err != nil || c.IsHalted():
+		return c.IsHalted(), err
 	case c.Database() == "":
 		return g.IsLost(ctx, db, c)
 	}
-	if hasGoneBack, err := g.HasGoneBack(ctx, db, c); hasGoneBack || err != nil || !c.HasWitnesses() {
+	if hasGoneBack, err := g.HasGoneBack(ctx, db, c); hasGoneBack || err != nil || !c.HasCanaries() {
 		return hasGoneBack, err
 	}
 	if remote, err := g.Job.Redis.HasRemoteKeys(ctx); !remote {
@@ -161,7 +161,7 @@ func (g *Guard) IsLost(ctx context.Context, db Database, c ledger.Control) (bool
 	// The job's first worker may have begun since c was read. It writes to Redis before it claims the job.
 	c, err = g.Job.Ledger.ReadControl(ctx)
 	if err != nil || c.Database() != "" {
-		return c.IsOnHold(), err
+		return c.IsHalted(), err
 	}
 	evidence, _, err := g.gatherFlushEvidence(ctx, db, c)
 	if err != nil {

@@ -106,7 +106,7 @@ func fillUntilEvicted(t *testing.T, server *redis.Client, tag string, isEvicted 
 	}
 }
 
-// On a server that evicts, the job goes on without its hash control only if there is evidence against a loss. The test
+// On a server that evicts, the job goes on without its control hash only if there is evidence against a loss. The test
 // deletes keys in the place of the server, which would pick them at random.
 func TestEvictedControl(t *testing.T) {
 	t.Parallel()

@@ -37,7 +37,7 @@ func (g *Guard) findRollbacks(ctx context.Context, c ledger.Control, written flu
 	for i := range list {
 		r := &list[i]
 		r.IsAccepted = c.AcceptedAt() > r.Expected.At
-		if !r.IsOfAnchor { // after a loss, the hash control has no position until the next batch
+		if !r.IsOfAnchor { // after a loss, the control hash has no position until the next batch
 			r.Found.At = max(r.Found.At, c.AcceptedAt())
 		}
 		r.Server, err = g.Job.Ledger.ReadServer(ctx, c, r.slot)
@@ -64,23 +64,23 @@ func findHalt(list []rollback) int {
 	return slices.IndexFunc(list, func(r rollback) bool { return r.verdict == flushstate.HaltJob })
 }
 
-// haltForRollbacks halts the job if one of the rollbacks calls for it, and returns the hash control as it is afterwards.
+// haltForRollbacks halts the job if one of the rollbacks calls for it, and returns the control hash as it is afterwards.
 func (g *Guard) haltForRollbacks(ctx context.Context, c ledger.Control, list []rollback) (ledger.Control, error) {
 	first := findHalt(list)
 	if first < 0 {
 		return c, nil
 	}
-	if slot := list[first].slot; slot != source.OwnSlot && c.HasWitnesses() && !c.IsOnHold() {
-		after, err := g.Job.Ledger.HoldIfSlotIsLost(ctx, c, []uint16{uint16(slot)}, false) // the primary may have no data at all
-		if err != nil || after.IsOnHold() {
+	if slot := list[first].slot; slot != source.OwnSlot && c.HasCanaries() && !c.IsHalted() {
+		after, err := g.Job.Ledger.HaltIfSlotIsLost(ctx, c, []uint16{uint16(slot)}, false) // the primary may have no data at all
+		if err != nil || after.IsHalted() {
 			return after, err
 		}
 	}
-	after, err := g.Job.Ledger.HoldForRollback(ctx, c, &list[first].Rollback)
-	if err != nil || !after.IsOnHold() {
+	after, err := g.Job.Ledger.HaltForRollback(ctx, c, &list[first].Rollback)
+	if err != nil || !after.IsHalted() {
 		return after, err
 	}
-	if c.HasWitnesses() {
+	if c.HasCanaries() {
 		err = g.markLostPrimaries(ctx, c, list)
 	}
 	if last := list[len(list)-1]; err == nil && last.slot == source.OwnSlot && last.verdict == flushstate.HaltJob {
@@ -89,7 +89,7 @@ func (g *Guard) haltForRollbacks(ctx context.Context, c ledger.Control, list []r
 	return after, err
 }
 
-// markLostPrimaries tells a load whose keys are older than their rows. If the hash control has gone back, so have its
+// markLostPrimaries tells a load whose keys are older than their rows. If the control hash has gone back, so have its
 // records of the anchors. Then each primary counts that has restarted since.
 func (g *Guard) markLostPrimaries(ctx context.Context, c ledger.Control, list []rollback) error {
 	layout, isLost := g.Job.Redis.ReadPrimaries(ctx), make(map[string]bool)
@@ -138,7 +138,7 @@ func (g *Guard) readRollbacks(ctx context.Context, db Database, c ledger.Control
 	return g.findRollbacks(ctx, c, flushstate.ParsePosition(checkpoint.Position))
 }
 
-// HaltIfGoneBack halts the job if Redis has gone back in time, and returns the hash control as it is afterwards.
+// HaltIfGoneBack halts the job if Redis has gone back in time, and returns the control hash as it is afterwards.
 func (g *Guard) HaltIfGoneBack(ctx context.Context, db Database, c ledger.Control) (ledger.Control, error) {
 	list, err := g.readRollbacks(ctx, db, c)
 	if err != nil {
@@ -150,7 +150,7 @@ func (g *Guard) HaltIfGoneBack(ctx context.Context, db Database, c ledger.Contro
 // HasGoneBack reports whether the job is halted because Redis has gone back in time, or will be as soon as a worker
 // notices that. It writes nothing.
 func (g *Guard) HasGoneBack(ctx context.Context, db Database, c ledger.Control) (bool, error) {
-	if c.IsOnHold() {
+	if c.IsHalted() {
 		return c.HasGoneBack(), nil
 	}
 	list, err := g.readRollbacks(ctx, db, c)

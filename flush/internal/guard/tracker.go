@@ -18,23 +18,29 @@ import (
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
 
-// A Tracker lets Redis and the database know each other's position, during one term. Each transaction stores the position
-// of Redis and its own number in the checkpoint, and each acknowledgement stores that number on Redis.
+// This file notices when Redis or the database goes back in time while a worker runs. Each records how far the other is:
 //
-// One goroutine may read batches while another one writes them. Compare needs both to rest. All methods do nothing if
+//   - Redis has a position, a growing timestamp, in the job's control hash. On a cluster, each primary has another one in
+//     a key that is called its anchor.
+//   - The database has a checkpoint: a row with the position of Redis, and the number of the last transaction.
+//   - After each commit, the worker stores that number in Redis.
+
+// A Tracker keeps these records during one epoch, which is one worker's time as the active process.
+//
+// One goroutine may read batches while another one writes them. Neither may run during Compare. All methods do nothing if
 // the database keeps no checkpoints.
 type Tracker struct {
 	guard *Guard
 	store Store
-	claim int64 // the epoch of the term
+	claim int64 // the epoch with which the worker has claimed the database
 
 	// These belong to the reads.
-	epoch    int64               // of new positions
-	position flushstate.Position // the latest one that the database has or may get
-	isBehind bool                // a server has lacked its position
-	stream   string              // see flushstate.Position; from before the values of the next batch were read
-	layout   []string            // the primary of each slot; nil unless the job has anchors
-	layoutAt time.Time
+	epoch       int64               // of new positions
+	position    flushstate.Position // the latest one that the database has or may get
+	isBehind    bool                // a server has lacked its position
+	stream      string              // the replication ID of Redis, from before the values of the next batch were read
+	primaries   []string            // the primary of each slot; nil unless the job has anchors
+	primariesAt time.Time
 
 	// These belong to the writes.
 	commit    int64 // the last transaction that is known to be committed
@@ -42,24 +48,25 @@ type Tracker struct {
 	rollbacks int
 }
 
-// NewTracker returns the tracker of the term with this epoch. Compare has to be called first.
+// NewTracker returns the tracker for an epoch. Compare has to be called first.
 func (g *Guard) NewTracker(epoch int64) *Tracker {
 	return &Tracker{guard: g, store: g.Database.Store, claim: epoch, epoch: epoch}
 }
 
-// IsDue reports whether Compare has to be called before the next batch, by a new state of the hash control.
+// IsDue reports whether Compare has to be called before the next batch, by a new state of the control hash.
 func (t *Tracker) IsDue(c ledger.Control) bool {
 	return t.store != nil && (t.isBehind || c.Position().IsBehind(t.position))
 }
 
-// IsChallenged reports whether a standby waits for Compare.
+// IsChallenged reports whether a standby waits for Compare to write a number, which proves that both use the same
+// database.
 func (t *Tracker) IsChallenged(c ledger.Control) bool {
 	asked, answered := c.Challenge()
 	return t.store != nil && asked > answered
 }
 
 // Advance moves the positions on after the values of some keys were read. It returns the position to commit with their
-// rows, and the hash control. After ledger.ErrBehind, the values must not be written.
+// rows, and the control hash. After ledger.ErrBehind, the values must not be written.
 func (t *Tracker) Advance(ctx context.Context, c ledger.Control, slots []uint16) (string, ledger.Control, error) {
 	records := t.guard.Job.Ledger
 	if t.store == nil {
@@ -81,19 +88,19 @@ func (t *Tracker) Advance(ctx context.Context, c ledger.Control, slots []uint16)
 
 // findAnchors returns a slot for each primary of some slots: that of its anchor, or a new one.
 func (t *Tracker) findAnchors(ctx context.Context, c ledger.Control, slots []uint16) []int {
-	if len(slots) == 0 || !c.HasWitnesses() {
+	if len(slots) == 0 || !c.HasCanaries() {
 		return nil
 	}
-	if time.Since(t.layoutAt) > job.ControlInterval {
-		t.layout, t.layoutAt = t.guard.Job.Redis.ReadPrimaries(ctx), time.Now()
+	if time.Since(t.primariesAt) > job.ControlInterval {
+		t.primaries, t.primariesAt = t.guard.Job.Redis.ReadPrimaries(ctx), time.Now()
 	}
 	chosen := make(map[string]int)
 	for _, slot := range slots {
-		chosen[t.layout[slot]] = int(slot)
+		chosen[t.primaries[slot]] = int(slot)
 	}
 	for _, slot := range slices.Sorted(maps.Keys(c.Anchors())) {
-		if _, isWanted := chosen[t.layout[slot]]; isWanted {
-			chosen[t.layout[slot]] = slot
+		if _, isWanted := chosen[t.primaries[slot]]; isWanted {
+			chosen[t.primaries[slot]] = slot
 		}
 	}
 	return slices.Sorted(maps.Values(chosen))
@@ -138,7 +145,7 @@ func (t *Tracker) NoteStep(step *dialect.CheckpointStep) {
 func (t *Tracker) LastCommit() int64 { return t.commit }
 
 // Compare compares Redis with the database. If Redis has gone back in time, it halts the job. If the database has, it
-// records that all keys have to be written again. c is a new state of the hash control.
+// records that all keys have to be written again. c is a new state of the control hash.
 func (t *Tracker) Compare(ctx context.Context, c ledger.Control, isFirst bool) error {
 	if t.store == nil {
 		return nil
@@ -174,7 +181,7 @@ func (t *Tracker) Compare(ctx context.Context, c ledger.Control, isFirst bool) e
 	if err != nil {
 		return err
 	}
-	if c.IsOnHold() || c.Database() == "" {
+	if c.IsHalted() || c.Database() == "" {
 		return nil
 	}
 	err = t.compareServers(ctx, c)
@@ -182,7 +189,7 @@ func (t *Tracker) Compare(ctx context.Context, c ledger.Control, isFirst bool) e
 	return err
 }
 
-// checkClaim reports whether the database has the claim of this term, and not one from a backup. A former worker learns of
+// checkClaim reports whether the database has the claim of this worker, and not one from a backup. A former worker learns of
 // a later claim by its next write, unless it can't read a batch.
 func (t *Tracker) checkClaim(ctx context.Context, c ledger.Control) (isOurs bool, err error) {
 	claim, err := t.guard.Database.Current(ctx, t.guard.Job.Name)
@@ -225,12 +232,14 @@ func (t *Tracker) settleCheckpoint(ctx context.Context, c ledger.Control, isFirs
 	return stored, errors.Join(err, j.Ledger.RecordCommit(ctx, c, t.commit))
 }
 
-// RecordSetup tells the database of a job that only takes about new meanings. Compare does so too.
+// RecordSetup updates the checkpoint after the recorded mappings have changed, if all mappings have take. Compare does so
+// too.
 func (t *Tracker) RecordSetup(ctx context.Context, c ledger.Control) error {
 	if t.store == nil || !t.guard.Job.Routes.OnlyTake() {
 		return nil
 	}
-	_, err := t.settleCheckpoint(ctx, c, false)
+	const isFirst = false
+	_, err := t.settleCheckpoint(ctx, c, isFirst)
 	return err
 }
 
@@ -293,7 +302,7 @@ func (t *Tracker) compareServers(ctx context.Context, c ledger.Control) error {
 
 // spreadAnchors gives each primary one anchor, also after slots have moved. It adds its changes to anchors.
 func (t *Tracker) spreadAnchors(ctx context.Context, c ledger.Control, anchors map[int]flushstate.Position) {
-	if t.guard.Job.Routes.OnlyTake() || !c.HasWitnesses() {
+	if t.guard.Job.Routes.OnlyTake() || !c.HasCanaries() {
 		return
 	}
 	known, wanted := c.Anchors(), t.findAnchors(ctx, c, ledger.SpreadSlots(0, script.Slots))

@@ -11,31 +11,34 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
-// On a cluster, one primary can lose its data alone. A witness key in each slot shows that.
+// On a cluster, one primary can lose its data while the others keep theirs. To notice that, a job writes a small canary
+// key into each slot: first as "lost", and as "kept" once all exist. A missing one halts the job, unless Redis has only
+// evicted it. The control hash (Control) is the Redis hash named control, which has the state of the job. A parameter
+// named seen is that hash as the caller has last read it.
 
-var witnessScript = loadScript("witness")
+var canaryScript = loadScript("witness")
 
-// The values of a witness.
+// The values of a canary key.
 const (
-	witnessMissing = ""
-	witnessLost    = "lost" // it was missing, and the slot does not count as intact yet
-	witnessKept    = "kept"
-	witnessEvicted = "evicted" // never stored: it is missing, but its server has lost only single keys
+	canaryMissing = ""
+	canaryLost    = "lost" // it was missing, and the slot does not count as intact yet
+	canaryKept    = "kept"
+	canaryEvicted = "evicted" // never stored: it is missing, but its server has lost only single keys
 )
 
-// Witnesses are the values of all witnesses, by slot.
-type Witnesses []string
+// Canaries are the values of all canary keys, by slot.
+type Canaries []string
 
-// HasMissing reports whether a slot has lost its data since its witness was last written.
-func (w Witnesses) HasMissing() bool { return slices.Contains(w, witnessMissing) }
+// HasMissing reports whether a slot has lost its data since its canary key was last written.
+func (w Canaries) HasMissing() bool { return slices.Contains(w, canaryMissing) }
 
 // IsKept reports whether the slot of a key is known to have lost nothing.
-func (w Witnesses) IsKept(key string) bool { return len(w) > 0 && isIntact(w[script.Slot(key)]) }
+func (w Canaries) IsKept(key string) bool { return len(w) > 0 && isIntact(w[script.Slot(key)]) }
 
-func isIntact(witness string) bool { return witness == witnessKept || witness == witnessEvicted }
+func isIntact(canary string) bool { return canary == canaryKept || canary == canaryEvicted }
 
-// SpreadStep is the golden section of all slots, and odd. So a few such steps reach each primary, and in the end they
-// reach each slot.
+// SpreadStep is a stride through the 16,384 slots. It is 0.618 of them, the golden ratio, so a few steps reach each
+// primary. It is odd, so in the end the steps reach each slot.
 const SpreadStep = 10125
 
 // SpreadSlots returns the n slots that follow after one, in steps of SpreadStep.
@@ -48,89 +51,96 @@ func SpreadSlots(after uint16, n int) []uint16 {
 	return slots
 }
 
-// firstWitnesses is how many of the SpreadSlots reach each primary that has a range of 176 slots or more.
-const firstWitnesses = 256
+// firstCanaries is how many of the SpreadSlots reach each primary that has a range of 176 slots or more.
+const firstCanaries = 256
 
-func (l *Ledger) witnessKey(slot uint16) string { return l.redis.KeyInSlot(slot, "lk-witness") }
+func (l *Ledger) canaryKey(slot uint16) string { return l.redis.KeyInSlot(slot, "lk-witness") }
 
-// askSlots returns the witnesses of slots. With two values in swap, it sets those that have the second to the first.
-func (l *Ledger) askSlots(ctx context.Context, slots []uint16, swap ...string) ([]string, error) {
-	keys := lists.Map(slots, l.witnessKey)
-	if swap == nil {
-		replies, err := l.redis.CommandEach(ctx, "GET", keys)
-		return script.Texts(replies), err
-	}
-	replies, err := l.redis.EvalEach(ctx, witnessScript, keys, func(int) []string { return swap })
-	return script.Texts(replies), err
-}
-
-// judgeSlots is askSlots, and tells the witnesses that were evicted from those that are missing.
-func (l *Ledger) judgeSlots(ctx context.Context, c Control, slots []uint16, swap ...string) ([]string, error) {
-	values, err := l.askSlots(ctx, slots, swap...)
+// readCanaries returns the values of the canary keys of these slots, with canaryEvicted for those that were only evicted.
+func (l *Ledger) readCanaries(ctx context.Context, c Control, slots []uint16) ([]string, error) {
+	replies, err := l.redis.CommandEach(ctx, "GET", lists.Map(slots, l.canaryKey))
 	if err != nil {
 		return nil, err
 	}
-	return values, l.excuseEvicted(ctx, c, slots, values)
+	values := script.Texts(replies)
+	return values, l.markEvicted(ctx, c, slots, values)
 }
 
-// judgeAllSlots is judgeSlots for each slot, in the order of SpreadSlots.
-func (l *Ledger) judgeAllSlots(ctx context.Context, c Control, swap ...string) (Witnesses, error) {
+// replaceCanaries changes those canary keys of these slots that have the value from. It returns all as they were before.
+func (l *Ledger) replaceCanaries(ctx context.Context, slots []uint16, from, to string) ([]string, error) {
+	args := []string{to, from}
+	replies, err := l.redis.EvalEach(ctx, canaryScript, lists.Map(slots, l.canaryKey), func(int) []string { return args })
+	return script.Texts(replies), err
+}
+
+// replaceAllCanaries is replaceCanaries for each slot, in the order of SpreadSlots. Its result marks the evicted keys.
+func (l *Ledger) replaceAllCanaries(ctx context.Context, c Control, from, to string) (Canaries, error) {
 	slots := SpreadSlots(0, script.Slots)
-	answers, err := l.judgeSlots(ctx, c, slots, swap...)
-	bySlot := make(Witnesses, len(answers))
-	for i := range answers {
-		bySlot[slots[i]] = answers[i]
+	values, err := l.replaceCanaries(ctx, slots, from, to)
+	if err != nil {
+		return Canaries{}, err
 	}
-	return bySlot, err
+	err = l.markEvicted(ctx, c, slots, values)
+	return indexBySlot(slots, values), err
 }
 
-// ReadWitnesses returns all witnesses.
-func (l *Ledger) ReadWitnesses(ctx context.Context, c Control) (Witnesses, error) {
-	return l.judgeAllSlots(ctx, c)
+func indexBySlot(slots []uint16, values []string) Canaries {
+	bySlot := make(Canaries, len(values))
+	for i := range values {
+		bySlot[slots[i]] = values[i]
+	}
+	return bySlot
 }
 
-// CreateWitnesses sets the missing witnesses to "lost", and returns all as they were before.
-func (l *Ledger) CreateWitnesses(ctx context.Context, c Control) (Witnesses, error) {
-	return l.judgeAllSlots(ctx, c, witnessLost, witnessMissing)
+// ReadCanaries returns all canary keys.
+func (l *Ledger) ReadCanaries(ctx context.Context, c Control) (Canaries, error) {
+	slots := SpreadSlots(0, script.Slots)
+	values, err := l.readCanaries(ctx, c, slots)
+	return indexBySlot(slots, values), err
 }
 
-// HasEmptiedPrimary reports whether one of the witnesses that were written first is missing.
+// CreateCanaries sets the missing canary keys to "lost", and returns all as they were before.
+func (l *Ledger) CreateCanaries(ctx context.Context, c Control) (Canaries, error) {
+	return l.replaceAllCanaries(ctx, c, canaryMissing, canaryLost)
+}
+
+// HasEmptiedPrimary reports whether one of the canary keys that were written first is missing.
 func (l *Ledger) HasEmptiedPrimary(ctx context.Context, c Control) (bool, error) {
-	found, err := l.judgeSlots(ctx, c, SpreadSlots(0, firstWitnesses))
-	return slices.Contains(found, witnessMissing), err
+	found, err := l.readCanaries(ctx, c, SpreadSlots(0, firstCanaries))
+	return slices.Contains(found, canaryMissing), err
 }
 
-// ConfirmWitnesses sets the witnesses to "kept", unless Redis has lost one since CreateWitnesses began. It looks at
-// the oldest ones first, so that it confirms none that an emptied primary has got afterwards. flushes is the result
-// of ReadFlushes from before the witnesses were read or created.
-func (l *Ledger) ConfirmWitnesses(ctx context.Context, flushes string) (intact bool, err error) {
-	c := Control{fields: map[string]string{fieldWitnesses: rand.Text(), fieldFlushes: flushes}} // as it is about to be
+// ConfirmCanaries sets the canary keys to "kept", unless Redis has lost one since CreateCanaries began. It looks at the
+// oldest ones first, so that it confirms none that an emptied primary has got afterwards. flushAllStats is the result of
+// ReadFlushAllStats from before the keys were read or created.
+func (l *Ledger) ConfirmCanaries(ctx context.Context, flushAllStats string) (intact bool, err error) {
+	c := Control{fields: map[string]string{fieldCanaries: rand.Text(), fieldFlushes: flushAllStats}} // as it is about to be
 	if emptied, err := l.HasEmptiedPrimary(ctx, c); err != nil || emptied {
 		return false, err
 	}
-	if found, err := l.judgeAllSlots(ctx, c, witnessKept, witnessLost); err != nil || found.HasMissing() {
+	if found, err := l.replaceAllCanaries(ctx, c, canaryLost, canaryKept); err != nil || found.HasMissing() {
 		return false, err
 	}
-	return true, l.setControl(ctx, fieldWitnesses, c.fields[fieldWitnesses], fieldEvicts, "", fieldFlushes, flushes)
+	return true, l.setControl(ctx, fieldCanaries, c.fields[fieldCanaries], fieldEvicts, "", fieldFlushes, flushAllStats)
 }
 
-// HasWitnesses reports whether every slot was given a witness.
-func (c Control) HasWitnesses() bool { return c.fields[fieldWitnesses] != "" }
+// HasCanaries reports whether every slot was given a canary key.
+func (c Control) HasCanaries() bool { return c.fields[fieldCanaries] != "" }
 
-// HoldForWitness begins a hold because a witness was found missing after seen was read. It does nothing if
-// an operator has ended a hold since then.
-func (l *Ledger) HoldForWitness(ctx context.Context, seen Control) (Control, error) {
+// HaltForCanary begins a halt because a canary key was found missing after seen was read. It does nothing if
+// an operator has ended a halt since then.
+func (l *Ledger) HaltForCanary(ctx context.Context, seen Control) (Control, error) {
 	return l.update(ctx, func(c Control) {
-		if c.fields[fieldWitnesses] == seen.fields[fieldWitnesses] {
-			c.beginHold(holdRecord{})
+		if c.fields[fieldCanaries] == seen.fields[fieldCanaries] {
+			c.beginHalt(haltRecord{})
 			c.fields[fieldLoaded] = ""
 		}
 	})
 }
 
-// MarkSlotsLost sets the witnesses of slots to "lost", because their primary has gone back in time.
+// MarkSlotsLost sets the canary keys of slots to "lost", because their primary has gone back in time.
 func (l *Ledger) MarkSlotsLost(ctx context.Context, slots []uint16) error {
-	_, err := l.askSlots(ctx, slots, witnessLost, witnessKept)
+	_, err := l.replaceCanaries(ctx, slots, canaryKept, canaryLost)
 	return err
 }
 
@@ -140,43 +150,45 @@ func (l *Ledger) handleLostSlot(ctx context.Context, seen Control, slot uint16, 
 	if err != nil {
 		return seen, err
 	}
-	missing := flushstate.MissingKeys{AreFlushed: e.Flushes != "" && !slices.Contains(seen.harmlessFlushes(), e.Flushes), HasStartedEmpty: isEmptyStart, IsSetupKnown: true}
+	missing := flushstate.MissingKeys{AreFlushed: e.FlushAllStats != "" && !slices.Contains(seen.harmlessFlushAllStats(), e.FlushAllStats), HasStartedEmpty: isEmptyStart, IsSetupKnown: true}
 	if flushstate.JudgeLoss(flushstate.LossEvidence{OnlyTakes: onlyTakes, MissingKeys: &missing}) == flushstate.HaltJob {
-		return l.HoldForWitness(ctx, seen)
+		return l.HaltForCanary(ctx, seen)
 	}
 	return l.update(ctx, func(c Control) {
-		if c.fields[fieldWitnesses] == seen.fields[fieldWitnesses] {
+		if c.fields[fieldCanaries] == seen.fields[fieldCanaries] {
 			c.acceptEmptied(&missing)
 		}
 	})
 }
 
-// HoldIfSlotIsLost calls handleLostSlot unless all of the slots are intact.
-func (l *Ledger) HoldIfSlotIsLost(ctx context.Context, seen Control, slots []uint16, onlyTakes bool) (Control, error) {
-	found, err := l.judgeSlots(ctx, seen, slots)
+// HaltIfSlotIsLost halts the job, or reports the loss, if one of the slots has lost its data. It writes evicted canary
+// keys again. onlyTakes means that all mappings have take.
+func (l *Ledger) HaltIfSlotIsLost(ctx context.Context, seen Control, slots []uint16, onlyTakes bool) (Control, error) {
+	found, err := l.readCanaries(ctx, seen, slots)
 	if err != nil {
 		return seen, err
 	}
-	if i := slices.IndexFunc(found, func(witness string) bool { return !isIntact(witness) }); i >= 0 {
+	if i := slices.IndexFunc(found, func(canary string) bool { return !isIntact(canary) }); i >= 0 {
 		return l.handleLostSlot(ctx, seen, slots[i], onlyTakes)
 	}
-	err = l.replantEvicted(ctx, seen, slots, found)
-	if err != nil || !l.isReplantDue(found) {
+	err = l.rewriteEvicted(ctx, seen, slots, found)
+	if err != nil || !l.isRewriteOfAllDue(found) {
 		return seen, err
 	}
 	all := SpreadSlots(0, script.Slots)
-	found, err = l.judgeSlots(ctx, seen, all)
+	found, err = l.readCanaries(ctx, seen, all)
 	if err == nil {
-		_ = l.replantEvicted(ctx, seen, all, found) // the caller's slots are intact, and a later call tries again
+		_ = l.rewriteEvicted(ctx, seen, all, found) // the caller's slots are intact, and a later call tries again
 	}
 	return seen, nil
 }
 
-// PlantWitnesses gives each slot a witness, if the job has remote keys and no witnesses yet. It begins a hold if
-// a primary is emptied meanwhile, and returns the hash control as it is afterwards.
-func (l *Ledger) PlantWitnesses(ctx context.Context, c Control, log *slog.Logger) (Control, error) {
+// EnsureCanaries creates the canary keys if the job has none yet, and its mappings can have remote keys: keys in other
+// slots of a cluster than the job's own. It halts the job if a primary is emptied meanwhile. It returns the control hash
+// as it is afterwards.
+func (l *Ledger) EnsureCanaries(ctx context.Context, c Control, log *slog.Logger) (Control, error) {
 	isNeeded := func() bool {
-		return c.Database() != "" && !c.HasWitnesses() && !c.IsOnHold() && !l.witnessesDenied.Load()
+		return c.Database() != "" && !c.HasCanaries() && !c.IsHalted() && !l.canariesDenied.Load()
 	}
 	if !isNeeded() {
 		return c, nil
@@ -186,45 +198,46 @@ func (l *Ledger) PlantWitnesses(ctx context.Context, c Control, log *slog.Logger
 		return c, err
 	}
 	select {
-	case l.planting <- struct{}{}:
-		defer func() { <-l.planting }()
+	case l.creatingCanaries <- struct{}{}:
+		defer func() { <-l.creatingCanaries }()
 	case <-ctx.Done():
 		return c, context.Cause(ctx)
 	}
 	if c, err = l.ReadControl(ctx); err != nil || !isNeeded() { // the scanner and the passes both come here
 		return c, err
 	}
-	var before Witnesses
-	flushes, err := l.ReadFlushes(ctx)
+	var before Canaries
+	flushAllStats, err := l.ReadFlushAllStats(ctx)
 	if err == nil {
-		before, err = l.CreateWitnesses(ctx, c)
+		before, err = l.CreateCanaries(ctx, c)
 	}
 	if err != nil && script.Denied(err.Error()) {
-		l.witnessesDenied.Store(true)
+		l.canariesDenied.Store(true)
 		log.Warn("the job can't notice it if a single primary is emptied: give the user of Redis the right to the keys *:lk-witness", "error", err)
 		return c, nil
 	}
-	if err == nil && slices.Contains(before, witnessKept) {
+	if err == nil && slices.Contains(before, canaryKept) {
 		err = l.ForgetDigests(ctx, before)
 	}
 	if err != nil {
 		return c, err
 	}
-	switch intact, err := l.ConfirmWitnesses(ctx, flushes); {
+	switch intact, err := l.ConfirmCanaries(ctx, flushAllStats); {
 	case err != nil:
 		return c, err
 	case !intact:
-		return l.HoldForWitness(ctx, c)
+		return l.HaltForCanary(ctx, c)
 	}
 	return l.ReadControl(ctx)
 }
 
-// ForgetDigests removes the digests of the keys in lost slots, after an operator has accepted the loss. Otherwise a
-// scan would take these keys for deleted ones. Without witnesses it removes all, so that the next scans mark their keys.
-func (l *Ledger) ForgetDigests(ctx context.Context, witnesses Witnesses) error {
+// ForgetDigests removes the digests, by which scans notice changes, of the keys in lost slots, after an operator has
+// accepted the loss. Otherwise a scan would take these keys for deleted ones. If canaries is empty, it removes all
+// digests, so that the next scans mark their keys.
+func (l *Ledger) ForgetDigests(ctx context.Context, canaries Canaries) error {
 	for _, table := range l.tables {
 		err := l.EachDigest(ctx, table, func(keys, _ []string) error {
-			lost := lists.Map(slices.DeleteFunc(keys, witnesses.IsKept), func(key string) Digest { return Digest{Key: key, Sum: SumForget} })
+			lost := lists.Map(slices.DeleteFunc(keys, canaries.IsKept), func(key string) Digest { return Digest{Key: key, Sum: SumForget} })
 			_, err := l.RecordScanned(ctx, table, lost)
 			return err
 		})

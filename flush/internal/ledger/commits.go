@@ -7,6 +7,9 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
+// The job numbers its transactions, and records the last number in its control hash in Redis. A database with a lower
+// number has gone back in time, and the job then writes all keys again. seen is the hash as the caller has last read it.
+
 // LastCommit returns the number of a transaction that the database has committed; see dialect.Checkpoint.
 func (c Control) LastCommit() int64 { return script.Number(c.fields[fieldCommit]) }
 

@@ -12,25 +12,25 @@ import (
 
 var controlScript = loadScript("control")
 
-// The fields of the hash control.
+// The fields of the control hash.
 const (
 	fieldPause      = "pause"      // the pause of the whole job
 	fieldTablePause = "pause:"     // with the name of a table: the pause of its mapping
 	fieldNow        = "now"        // any text: a new one asks for a pass at once
 	fieldStepDown   = "step-down"  // the epoch that should end
 	fieldDatabase   = "database"   // the identity of the job's database
-	fieldHold       = "emptied"    // Redis has lost the job's data; the value has the form of a pause
+	fieldHalt       = "emptied"    // Redis has lost the job's data; the value has the form of a pause
 	fieldAccepted   = "accepted"   // an operator has accepted a loss before any worker noticed it
-	fieldWitnesses  = "witnesses"  // a random text; every slot had its witness when it was set
-	fieldEvicts     = "evicts"     // a server has evicted witnesses
-	fieldFlushes    = "flushes"    // the calls of FLUSHALL and FLUSHDB that came before the witnesses
+	fieldCanaries   = "witnesses"  // a random text; every slot had its canary key when it was set
+	fieldEvicts     = "evicts"     // a server has evicted canary keys
+	fieldFlushes    = "flushes"    // the calls of FLUSHALL and FLUSHDB that came before the canary keys
 	fieldLoad       = "load"       // the ID of the current load, and the end of its lease
 	fieldLoadEpoch  = "load-epoch" // the epoch that the last load has claimed
-	fieldLoaded     = "loaded"     // the tables that were loaded during this hold
+	fieldLoaded     = "loaded"     // the tables that were loaded during this halt
 	fieldScan       = "scan"       // the number of the last request for a scan
 	fieldMappings   = "mappings"   // the Mappings of the last term
 	fieldDigests    = "digests:"   // with the name of a table: its keys have digests
-	fieldTakes      = "takes"      // the job may have parcels, or entries that are parked in the database
+	fieldTakes      = "takes"      // the job may have staged batches, or entries that are parked in the database
 	fieldFits       = "fits:"      // with the name of a mapping: the patterns with which it has taken something
 	fieldFound      = "found:"     // with the name of a mapping: a hash of the settings with which it has found a row to update
 	fieldProved     = "proved:"    // with the name of a mapping: a hash of the settings with which it has written its rows
@@ -58,11 +58,11 @@ const (
 
 // watched are the fields on which the decisions of update depend.
 var watched = []string{
-	fieldPause, fieldDatabase, fieldHold, fieldAccepted, fieldAcceptedAt, fieldGeneration, fieldWitnesses, fieldLoad, fieldLoaded, fieldScan,
+	fieldPause, fieldDatabase, fieldHalt, fieldAccepted, fieldAcceptedAt, fieldGeneration, fieldCanaries, fieldLoad, fieldLoaded, fieldScan,
 	fieldLocations, fieldChallenge,
 }
 
-// Control is the hash control at one moment.
+// Control is the control hash at one moment.
 type Control struct {
 	fields map[string]string
 	now    int64 // the time of the server, in microseconds
@@ -82,7 +82,7 @@ func parseControl(now, pairs any) Control {
 	return c
 }
 
-// ReadControl reads the hash control.
+// ReadControl reads the control hash.
 func (l *Ledger) ReadControl(ctx context.Context) (Control, error) {
 	c, _, err := l.swapFields(ctx, nil, nil)
 	return c, err

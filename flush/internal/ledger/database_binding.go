@@ -10,6 +10,10 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
+// A job writes to one database only. This file records that database's identity and location in Redis, so that a worker
+// with another database, or with a copy, can be refused. The control hash (Control) is the Redis hash named control,
+// which has the state of the job.
+
 // Database returns the identity of the job's database, or "".
 func (c Control) Database() string {
 	return strings.TrimSuffix(c.fields[fieldDatabase], needsNewVersion)
@@ -19,7 +23,7 @@ func (c Control) Database() string {
 const needsNewVersion = " (the job has mappings that need a newer version of Lockkeeper)"
 
 // ExcludeOldVersions keeps the workers of released versions from the job, or admits them again. seen is a recent
-// state of the hash control.
+// state of the control hash.
 func (l *Ledger) ExcludeOldVersions(ctx context.Context, seen Control, excludes bool) error {
 	if seen.Database() == "" || strings.HasSuffix(seen.fields[fieldDatabase], needsNewVersion) == excludes {
 		return nil
@@ -37,9 +41,9 @@ type Binding struct {
 	Identity    string
 	Location    *flushstate.Location    // nil if the sink does not know it
 	IsClaimed   bool                    // the database has a claim of the job
-	IsAdopted   bool                    // it may replace another one
+	IsAdopted   bool                    // this database may replace the recorded one
 	Evidence    flushstate.LossEvidence // for the case that the job's keys are missing
-	HasSeenKeys bool                    // they were not, so Evidence is empty
+	HasSeenKeys bool                    // the worker has found the job's keys, so Evidence is empty
 }
 
 // fieldAdoptedAt has AdoptedAt, in microseconds.
@@ -57,7 +61,7 @@ var ErrOutdated = errors.New("flush: Redis has just lost the job's keys")
 var ErrCopy = errors.New("the database is a copy")
 
 // BindDatabase records the identity and the location of the job's database, unless Redis has another one that is not
-// replaced. It begins a hold if the job's keys are lost, see IsLost.
+// replaced. It begins a halt if the job's keys are lost, see IsLost.
 func (l *Ledger) BindDatabase(ctx context.Context, b Binding) (Control, error) {
 	return l.tryUpdate(ctx, func(c Control) error {
 		locations := l.KnownLocations(c, b.Identity)

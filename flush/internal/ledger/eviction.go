@@ -16,7 +16,7 @@ import (
 
 // ReadEviction returns what the server of a slot says about evicting keys. isTold is false if it refuses to tell a script.
 func (l *Ledger) ReadEviction(ctx context.Context, slot int) (e flushstate.Eviction, isTold bool, err error) {
-	return l.readEvictionAt(ctx, l.parcelsKey(slot))
+	return l.readEvictionAt(ctx, l.stagingLogKey(slot))
 }
 
 func (l *Ledger) readEvictionAt(ctx context.Context, key string) (e flushstate.Eviction, isTold bool, err error) {
@@ -24,45 +24,46 @@ func (l *Ledger) readEvictionAt(ctx context.Context, key string) (e flushstate.E
 	return flushstate.ParseEviction(info), info != "", err
 }
 
-// isControlEvicted reports whether the hash control is missing only because it was evicted. last is its last known state.
+// isControlEvicted reports whether the control hash is missing only because it was evicted. last is its last known state.
 func (l *Ledger) isControlEvicted(ctx context.Context, last Control) (bool, error) {
 	e, _, err := l.ReadEviction(ctx, source.OwnSlot)
-	return e.MayLoseAnyKey() && e.IsNearlyFull && e.HasOnlyEvicted(last.harmlessFlushes()...), err
+	return e.MayLoseAnyKey() && e.IsNearlyFull && e.HasOnlyEvicted(last.harmlessFlushAllStats()...), err
 }
 
-// harmlessFlushes returns flushstate.Eviction.Flushes of each primary, from the time when the witnesses were written.
-func (c Control) harmlessFlushes() []string { return strings.Fields(c.fields[fieldFlushes]) }
+// harmlessFlushAllStats returns flushstate.Eviction.FlushAllStats of each primary, from the time when the canary keys
+// were written.
+func (c Control) harmlessFlushAllStats() []string { return strings.Fields(c.fields[fieldFlushes]) }
 
-// ReadFlushes returns what the primaries have counted of FLUSHALL and FLUSHDB, for ConfirmWitnesses.
-func (l *Ledger) ReadFlushes(ctx context.Context) (string, error) {
+// ReadFlushAllStats returns what the primaries have counted of FLUSHALL and FLUSHDB, for ConfirmCanaries.
+func (l *Ledger) ReadFlushAllStats(ctx context.Context) (string, error) {
 	var flushes []string
-	slots := SpreadSlots(0, firstWitnesses)
+	slots := SpreadSlots(0, firstCanaries)
 	for _, group := range l.groupByPrimary(ctx, slots) {
 		e, err := l.askPrimary(ctx, slots[group[0]])
 		if err != nil {
 			return "", err
 		}
-		if e.Flushes != "" && !slices.Contains(flushes, e.Flushes) {
-			flushes = append(flushes, e.Flushes)
+		if e.FlushAllStats != "" && !slices.Contains(flushes, e.FlushAllStats) {
+			flushes = append(flushes, e.FlushAllStats)
 		}
 	}
 	return strings.Join(flushes, " "), nil
 }
 
-// askPrimary is ReadEviction with the rights that the witnesses need.
+// askPrimary is ReadEviction with the rights that the canary keys need.
 func (l *Ledger) askPrimary(ctx context.Context, slot uint16) (flushstate.Eviction, error) {
-	e, _, err := l.readEvictionAt(ctx, l.witnessKey(slot))
+	e, _, err := l.readEvictionAt(ctx, l.canaryKey(slot))
 	return e, err
 }
 
-// excuseEvicted replaces the missing values of witnesses that were evicted by witnessEvicted. During and after a halt it
-// excuses none, because an emptied server may have filled up again.
-func (l *Ledger) excuseEvicted(ctx context.Context, c Control, slots []uint16, values []string) error {
-	if c.IsOnHold() || !c.HasWitnesses() || !slices.Contains(values, witnessMissing) {
+// markEvicted replaces the missing values of canary keys that were evicted by canaryEvicted. During and after a halt it
+// replaces none, because an emptied server may have filled up again.
+func (l *Ledger) markEvicted(ctx context.Context, c Control, slots []uint16, values []string) error {
+	if c.IsHalted() || !c.HasCanaries() || !slices.Contains(values, canaryMissing) {
 		return nil
 	}
 	for _, group := range l.groupByPrimary(ctx, slots) {
-		missing := slices.DeleteFunc(group, func(i int) bool { return values[i] != witnessMissing })
+		missing := slices.DeleteFunc(group, func(i int) bool { return values[i] != canaryMissing })
 		if len(missing) == 0 {
 			continue
 		}
@@ -70,23 +71,23 @@ func (l *Ledger) excuseEvicted(ctx context.Context, c Control, slots []uint16, v
 		if err != nil {
 			return err
 		}
-		if (e.MayLoseAnyKey() || c.fields[fieldEvicts] != "") && e.HasOnlyEvicted(c.harmlessFlushes()...) {
+		if (e.MayLoseAnyKey() || c.fields[fieldEvicts] != "") && e.HasOnlyEvicted(c.harmlessFlushAllStats()...) {
 			for _, i := range missing {
-				values[i] = witnessEvicted
+				values[i] = canaryEvicted
 			}
 		}
 	}
 	return nil
 }
 
-// replantInterval is how often a process looks at all witnesses while they are evicted.
+// replantInterval is how often a process looks at all canary keys while they are evicted.
 const replantInterval = 5 * time.Second
 
-// isReplantDue reports whether all witnesses should be written again. A restart or a failover resets the count of
-// evictions, and witnesses that are still missing then look lost.
-func (l *Ledger) isReplantDue(values []string) bool {
+// isRewriteOfAllDue reports whether all canary keys should be written again. A restart or a failover resets the count of
+// evictions, and canary keys that are still missing then look lost.
+func (l *Ledger) isRewriteOfAllDue(values []string) bool {
 	last, now := l.replantedAt.Load(), time.Now().UnixNano()
-	return slices.Contains(values, witnessEvicted) && now-last > int64(replantInterval) && l.replantedAt.CompareAndSwap(last, now)
+	return slices.Contains(values, canaryEvicted) && now-last > int64(replantInterval) && l.replantedAt.CompareAndSwap(last, now)
 }
 
 // groupByPrimary returns the indexes of the slots that each primary has.
@@ -98,12 +99,12 @@ func (l *Ledger) groupByPrimary(ctx context.Context, slots []uint16) map[string]
 	return groups
 }
 
-// replantEvicted writes the witnesses again that were evicted. It records that the servers evict, because others stay
+// rewriteEvicted writes the canary keys again that were evicted. It records that the servers evict, because others stay
 // missing after an operator has changed the policy.
-func (l *Ledger) replantEvicted(ctx context.Context, c Control, slots []uint16, values []string) error {
+func (l *Ledger) rewriteEvicted(ctx context.Context, c Control, slots []uint16, values []string) error {
 	var evicted []uint16
 	for i, value := range values {
-		if value == witnessEvicted {
+		if value == canaryEvicted {
 			evicted = append(evicted, slots[i])
 		}
 	}
@@ -115,6 +116,6 @@ func (l *Ledger) replantEvicted(ctx context.Context, c Control, slots []uint16, 
 			return err
 		}
 	}
-	_, err := l.askSlots(ctx, evicted, witnessKept, witnessMissing)
+	_, err := l.replaceCanaries(ctx, evicted, canaryMissing, canaryKept)
 	return err
 }

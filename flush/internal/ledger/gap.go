@@ -20,7 +20,7 @@ func (c Control) beginGeneration() {
 	c.fields[fieldRestored], c.fields[fieldGap] = "", ""
 }
 
-// AcceptRestored begins a new generation. It also ends the hold after a rollback of Redis.
+// AcceptRestored begins a new generation. It also ends the halt after a rollback of Redis.
 func (l *Ledger) AcceptRestored(ctx context.Context) error {
 	_, err := l.update(ctx, func(c Control) {
 		c.beginGeneration()
@@ -31,7 +31,7 @@ func (l *Ledger) AcceptRestored(ctx context.Context) error {
 	return err
 }
 
-// RestoredAt returns when a worker found that a chain lacks the database's position, in microseconds, or 0.
+// RestoredAt returns when a worker found that a staging log lacks the database's position, in microseconds, or 0.
 func (c Control) RestoredAt() int64 { return script.Number(c.fields[fieldRestored]) }
 
 // A gapRecord names its halt, because earlier releases end and begin halts without a look at it.
@@ -61,7 +61,7 @@ func (l *Ledger) RecordGap(ctx context.Context, seen Control, gap *flushstate.Ga
 	if since == seen.fields[fieldRestored] && record == seen.fields[fieldGap] {
 		return nil
 	}
-	expected := []string{fieldGeneration, seen.fields[fieldGeneration], fieldDatabase, seen.fields[fieldDatabase], fieldHold, seen.fields[fieldHold]}
+	expected := []string{fieldGeneration, seen.fields[fieldGeneration], fieldDatabase, seen.fields[fieldDatabase], fieldHalt, seen.fields[fieldHalt]}
 	_, _, err := l.swapFields(ctx, expected, []string{fieldRestored, since, fieldGap, record})
 	return err
 }

@@ -26,7 +26,7 @@ var (
 
 // Keys are the names of the job's keys. flush.Keys describes them.
 type Keys struct {
-	Dirty, Versions, Clock, Changed, Deleted, Epoch, Parked, Waiting, Cursors, Control, Members, Parcels, Requests, Listed string
+	Dirty, Versions, Clock, Changed, Deleted, Epoch, Parked, Waiting, Cursors, Control, Members, StagingLog, Requests, Listed string
 
 	Registry string // is shared by all jobs with the same prefix
 
@@ -43,10 +43,10 @@ type Ledger struct {
 	// and then for each table those from the times when its mapping was paused.
 	deferredSets []string
 
-	lastControl     atomic.Pointer[Control] // as this process has last read it with a database in it
-	replantedAt     atomic.Int64            // in Unix nanoseconds; see isReplantDue
-	witnessesDenied atomic.Bool             // the user of Redis may not write the witnesses
-	planting        chan struct{}           // full while a goroutine writes them
+	lastControl      atomic.Pointer[Control] // as this process has last read it with a database in it
+	replantedAt      atomic.Int64            // in Unix nanoseconds; see isRewriteOfAllDue
+	canariesDenied   atomic.Bool             // the user of Redis may not write the canary keys
+	creatingCanaries chan struct{}           // full while a goroutine writes them
 
 	seenRequests atomic.Pointer[seenRequests]
 	newRequests  chan struct{}
@@ -55,7 +55,7 @@ type Ledger struct {
 // New returns the ledger of a job whose mappings have these tables. It sends nothing.
 func New(redis *source.Redis, keys Keys, tables []string) *Ledger {
 	deferredSets := append([]string{keys.Waiting}, lists.Map(tables, keys.Held)...)
-	return &Ledger{redis: redis, keys: keys, tables: tables, deferredSets: deferredSets, planting: make(chan struct{}, 1), newRequests: make(chan struct{}, 1)}
+	return &Ledger{redis: redis, keys: keys, tables: tables, deferredSets: deferredSets, creatingCanaries: make(chan struct{}, 1), newRequests: make(chan struct{}, 1)}
 }
 
 // getFields returns the text of each of some fields of a hash, or nil for a missing one.

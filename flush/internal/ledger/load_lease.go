@@ -11,6 +11,9 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
+// While flush load fills Redis from the rows, the workers must not write. The load holds a lease for that: its ID and an
+// expiry in a field of the job's control hash in Redis. An epoch is the number with which a writer claims the database.
+
 // loadTTL is how long the workers wait for a load that gives no sign of life.
 const loadTTL = 30 * time.Second
 
@@ -24,10 +27,10 @@ func (c Control) IsLoading() bool {
 	return c.now < script.Number(end)
 }
 
-// LoadEpoch returns the epoch that the last load has claimed. The database refuses earlier terms.
+// LoadEpoch returns the epoch that the last load has claimed. The database refuses earlier epochs.
 func (c Control) LoadEpoch() int64 { return script.Number(c.fields[fieldLoadEpoch]) }
 
-// LoadedTables returns the tables that were loaded during this hold.
+// LoadedTables returns the tables that were loaded during this halt.
 func (c Control) LoadedTables() []string { return decodeRecord[[]string](c.fields[fieldLoaded]) }
 
 // A LoadLease keeps the workers from writing while a load runs.
@@ -47,10 +50,10 @@ func (s *LoadLease) extend(c Control) {
 	c.fields[fieldLoad] = s.id + " " + strconv.FormatInt(c.now+loadTTL.Microseconds(), 10)
 }
 
-// update extends the lease, and edits the fields. During a hold no worker writes, so a late renewal is good too.
+// update extends the lease, and edits the fields. During a halt no worker writes, so a late renewal is good too.
 func (s *LoadLease) update(ctx context.Context, edit func(Control)) (Control, error) {
 	return s.ledger.tryUpdate(ctx, func(c Control) error {
-		if !strings.HasPrefix(c.fields[fieldLoad], s.id) || (!c.IsLoading() && !c.IsOnHold()) {
+		if !strings.HasPrefix(c.fields[fieldLoad], s.id) || (!c.IsLoading() && !c.IsHalted()) {
 			return ErrLoadLost
 		}
 		s.extend(c)
@@ -70,15 +73,15 @@ func (s *LoadLease) RecordEpoch(ctx context.Context, epoch int64) (Control, erro
 	return s.update(ctx, func(c Control) { c.fields[fieldLoadEpoch] = strconv.FormatInt(epoch, 10) })
 }
 
-// RecordLoaded records the tables that were loaded during the hold.
+// RecordLoaded records the tables that were loaded during the halt.
 func (s *LoadLease) RecordLoaded(ctx context.Context, tables []string) error {
 	_, err := s.update(ctx, func(c Control) { c.fields[fieldLoaded] = encodeRecord(tables) })
 	return err
 }
 
-// EndHold ends the hold.
-func (s *LoadLease) EndHold(ctx context.Context) error {
-	_, err := s.update(ctx, Control.endHold)
+// EndHalt ends the halt.
+func (s *LoadLease) EndHalt(ctx context.Context) error {
+	_, err := s.update(ctx, Control.endHalt)
 	return err
 }
 

@@ -12,17 +12,17 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
-// The kinds of losses that a job only reports. The hash control has the last one of each.
+// The kinds of losses that a job reports without halting. The job's Redis hash named control has the last one of each.
 const (
-	LossOfWrites  = "redis_writes"
-	LossOfKeys    = "redis_emptied"
-	LossOfCommits = "database"
-	LossOfEntries = "entries"
-	LossOfParked  = "parked"
-	LossOfValues  = "unwritten"
+	LossOfWrites  = "redis_writes"  // Redis has lost its last writes, as in a failover
+	LossOfKeys    = "redis_emptied" // Redis was emptied, and all mappings have take
+	LossOfCommits = "database"      // the database lacks transactions, so all keys are written again
+	LossOfEntries = "entries"       // taken entries are lost, or are written twice
+	LossOfParked  = "parked"        // parked entries are missing from the table lockkeeper_parked
+	LossOfValues  = "unwritten"     // parked keys have left Redis before they were written
 )
 
-// A Loss is a flush.Loss.
+// A Loss is one reported loss. It has the fields of the public flush.Loss.
 type Loss struct {
 	Kind string
 	At   time.Time
@@ -50,25 +50,25 @@ const unknownSum = "?"
 func (l *Ledger) RecordLostEntries(ctx context.Context, gap flushstate.Gap, text string) error {
 	incident := fmt.Sprint(gap.Until.Unix(), "/", gap.Entries)
 	_, err := l.update(ctx, func(c Control) {
-		earlier, last, _ := strings.Cut(c.fields[fieldLostEntries], " ")
-		said := text
+		earlier, last, _ := strings.Cut(c.fields[fieldLostEntries], " ") // the sum so far, and the last incident
+		message := text
 		switch {
 		case !slices.ContainsFunc(c.Losses(), func(loss Loss) bool { return loss.Kind == LossOfEntries }):
 			earlier = "0"
-		case last == incident && gap.Older != "":
+		case last == incident && gap.IsSizeKnown():
 			return
 		case last == incident: // two gaps of unknown size look alike
 		case earlier == unknownSum:
-			said += "; earlier incidents of this kind have affected an unknown number more"
+			message += "; earlier incidents of this kind have affected an unknown number more"
 		default:
-			said += "; earlier incidents of this kind have affected up to " + earlier + " more"
+			message += "; earlier incidents of this kind have affected up to " + earlier + " more"
 		}
 		sum := unknownSum
-		if gap.Older != "" && earlier != unknownSum {
+		if gap.IsSizeKnown() && earlier != unknownSum {
 			sum = strconv.FormatInt(script.Number(earlier)+gap.Entries, 10)
 		}
 		c.fields[fieldLostEntries] = sum + " " + incident
-		c.recordLoss(LossOfEntries, said)
+		c.recordLoss(LossOfEntries, message)
 	})
 	return err
 }

@@ -41,7 +41,7 @@ type Review struct {
 	StrandedJobs []string
 }
 
-// After returns the hash control as it is after a review was recorded.
+// After returns the control hash as it is after a review was recorded.
 func (c Control) After(r Review) Control {
 	fields := maps.Clone(c.fields)
 	maps.Copy(fields, c.changesOf(r))

@@ -43,7 +43,7 @@ func (p Pause) IsOfFormerTake() bool {
 
 // IsPaused reports whether an operator has paused the whole job.
 func (c Control) IsPaused() bool {
-	return c.fields[fieldPause] != "" && c.fields[fieldPause] != c.fields[fieldHold]
+	return c.fields[fieldPause] != "" && c.fields[fieldPause] != c.fields[fieldHalt]
 }
 
 // Pauses returns each pause by the name of its mapping. The pause of the whole job has the name "".
@@ -96,7 +96,7 @@ func (l *Ledger) EndAutoPause(ctx context.Context, seen Control, name string) er
 
 // ResumeJob ends an operator's pause of the whole job. A hold stays.
 func (l *Ledger) ResumeJob(ctx context.Context) error {
-	_, err := l.update(ctx, func(c Control) { c.fields[fieldPause] = c.fields[fieldHold] })
+	_, err := l.update(ctx, func(c Control) { c.fields[fieldPause] = c.fields[fieldHalt] })
 	return err
 }
 

@@ -8,7 +8,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 )
 
-// The passes of a worker, or its polls between two passes, read the hash control about once a second. Its scans learn of
+// The passes of a worker, or its polls between two passes, read the control hash about once a second. Its scans learn of
 // the requests of operators from these reads, and so need no poll of their own.
 
 var pollScript = loadScript("poll")
@@ -30,7 +30,7 @@ func (l *Ledger) ReadOperatorRequests(ctx context.Context) (string, error) {
 	return l.rememberControl(parseControl(nil, pairs)).OperatorRequests(), nil
 }
 
-// seenRequests is the result of the last read of the hash control.
+// seenRequests is the result of the last read of the control hash.
 type seenRequests struct {
 	text string
 	at   time.Time

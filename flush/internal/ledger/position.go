@@ -14,12 +14,16 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
-// The hash control has the position of its own server, and the database expects that. On a cluster, each primary also has
-// an anchor: a hash with its position, in one of its slots. The hash control expects those.
+// A position is a growing timestamp that the worker writes to Redis and commits with its rows. If Redis later has an
+// older position than the database, Redis has lost writes.
+//
+// The job's control hash in Redis has the position of its own server. On a cluster, each primary also has an anchor: a
+// hash in one of its slots, with that primary's position. The control hash records which position each anchor must have.
 
 var positionScript = loadScript("position")
 
-// positionKey ends like a witness, so that the rights to those cover it.
+// positionKey returns the hash that has the position for a slot. An anchor's name ends like that of a canary key, so that
+// the same ACL rule covers both.
 func (l *Ledger) positionKey(slot int) string {
 	if slot == source.OwnSlot {
 		return l.keys.Control
@@ -27,7 +31,7 @@ func (l *Ledger) positionKey(slot int) string {
 	return l.redis.KeyInSlot(uint16(slot), "anchor:lk-witness")
 }
 
-// Position returns the position of the server that has the hash control.
+// Position returns the position of the server that has the control hash.
 func (c Control) Position() flushstate.Position {
 	return flushstate.ParsePosition(c.fields[fieldPosition])
 }
@@ -71,7 +75,7 @@ func (l *Ledger) ReadAnchor(ctx context.Context, slot int) (flushstate.Position,
 	return flushstate.ParsePosition(script.Texts(values)[0]), nil
 }
 
-// ReadServer returns what the server of a slot says about its past. c is a recent state of the hash control.
+// ReadServer returns what the server of a slot says about its past. c is a recent state of the control hash.
 func (l *Ledger) ReadServer(ctx context.Context, c Control, slot int) (flushstate.Server, error) {
 	info, err := l.redis.ReadInfo(ctx, l.positionKey(slot), flushstate.ServerSections...)
 	return flushstate.ParseServer(info, c.now), err
@@ -88,7 +92,7 @@ func (l *Ledger) ReadEmptyStart(ctx context.Context, c Control, slot int) (s flu
 	if isRemote, err := l.redis.HasRemoteKeys(ctx); !isRemote {
 		return s, err == nil, err
 	}
-	slots := SpreadSlots(0, firstWitnesses)
+	slots := SpreadSlots(0, firstCanaries)
 	for _, group := range l.groupByPrimary(ctx, slots) {
 		other, err := l.ReadServer(ctx, c, int(slots[group[0]]))
 		if err != nil || (!other.HasLoadedNothing && other.MayHaveRestartedSince(s.StartedBy-sameIncident.Microseconds())) {
@@ -109,12 +113,14 @@ type Advance struct {
 	After    int64 // the new position is later than this time
 	IsForced bool  // the position moves although the server lacks the expected one
 
-	Stream string // see flushstate.Position; a server with another one only tells it, and keeps its position; "" for any
+	// Stream is the replication ID that the server must have, or "" for any. A server with another one keeps its position,
+	// and only returns its ID.
+	Stream string
 
 	Anchors map[int]flushstate.Position // to record in the same step; only for source.OwnSlot
 }
 
-// AdvancePosition returns the position that the server has afterwards, and for source.OwnSlot the hash control.
+// AdvancePosition returns the position that the server has afterwards, and for source.OwnSlot the control hash.
 func (l *Ledger) AdvancePosition(ctx context.Context, a Advance) (flushstate.Position, Control, error) {
 	required := a.Expected
 	if a.IsForced {
@@ -144,7 +150,8 @@ func (c Control) AcceptedAt() int64 {
 	return max(c.Generation(), script.Number(c.fields[fieldAcceptedAt]))
 }
 
-// acceptPositions excuses all positions up to now. The clock may have gone back since the one that began a hold.
+// acceptPositions accepts that Redis lacks any position up to now. It also covers the position that began a halt, because
+// the clock may have gone back since.
 func (c Control) acceptPositions() {
-	c.fields[fieldAcceptedAt] = strconv.FormatInt(max(c.now, c.AcceptedAt()+1, c.hold().Lacks+1), 10)
+	c.fields[fieldAcceptedAt] = strconv.FormatInt(max(c.now, c.AcceptedAt()+1, c.halt().Lacks+1), 10)
 }

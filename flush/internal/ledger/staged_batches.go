@@ -17,24 +17,25 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
-// A parcel has the items that one script has taken from keys of the application. It stays in their slot until the
-// database has them. The parcels of a slot form a chain, and the database records its position in that chain.
+// A mapping with take removes what it writes from Redis. A script first moves the items from the application's keys into
+// a staged batch, in the same cluster slot. The batch stays there until the database has it. The staged batches of a slot
+// form its staging log, and the database records how far it has come in that log, so each item is written once.
 
 var (
-	takeScript    = loadScript("take")
-	parcelsScript = loadScript("parcels")
-	untakenScript = loadScript("untaken")
+	takeScript       = loadScript("take")
+	stagingLogScript = loadScript("parcels")
+	untakenScript    = loadScript("untaken")
 )
 
-// A ParcelID is a generation, a dash, a random text and the stamp of flushstate.StampBatch. The generation is
-// Control.Generation at the time of the take. An ID has up to 74 bytes, so that a position fits into its column.
-type ParcelID string
+// A StagedID names a staged batch. It is a generation, a dash, a random text, and the counters of flushstate.StampBatch.
+// The generation changes whenever a loss of data is accepted. An ID has up to 74 bytes, so that it fits its column.
+type StagedID string
 
-// NoParcel comes before the first parcel of a slot.
-const NoParcel ParcelID = "0"
+// NoStagedBatch comes before the first staged batch of a slot.
+const NoStagedBatch StagedID = "0"
 
 // Generation returns the first part of the ID.
-func (id ParcelID) Generation() int64 {
+func (id StagedID) Generation() int64 {
 	text, _, _ := strings.Cut(string(id), "-")
 	return script.Number(text)
 }
@@ -45,15 +46,15 @@ type Pick struct {
 	Names []string // different ones
 }
 
-// A Take is a request for a new parcel.
+// A Take is a request for a new staged batch.
 type Take struct {
 	Slot       int
-	After      ParcelID // the newest parcel of the slot
-	Written    ParcelID // the one that the database has before the new one; After, unless a mismatch was accepted
+	After      StagedID // the newest staged batch of the slot
+	Written    StagedID // the batch that the database gets before the new one; After, unless a loss was accepted
 	Generation int64
 	Now        time.Time // by the clock of Redis
 	Mapper     *rows.Mapper
-	Oldest     string // the end of a list
+	Oldest     string // for a list: the end that has the oldest element
 	Group      string // the consumer group of a stream whose acknowledged entries are left out
 	Picks      []Pick // of different keys in the slot
 	MaxItems   int
@@ -61,9 +62,9 @@ type Take struct {
 
 // Taken is the result of a Take.
 type Taken struct {
-	IsOutdated bool // After is not the newest parcel, so nothing was taken
-	ID         ParcelID
-	Items      []rows.Item // without any, there is no new parcel
+	IsOutdated bool // After is not the newest staged batch, so nothing was taken
+	ID         StagedID
+	Items      []rows.Item // without any, there is no new staged batch
 	Bytes      int
 	Done       int           // so many of the picks are finished
 	Left       int           // the names, elements or entries that are left of the next pick at most; 0 if it was not begun
@@ -81,25 +82,25 @@ type Misfit struct {
 	Reason string // for rows.Mapper.RefuseMisfit
 }
 
-func (l *Ledger) parcelsKey(slot int) string {
+func (l *Ledger) stagingLogKey(slot int) string {
 	if slot == source.OwnSlot {
-		return l.keys.Parcels
+		return l.keys.StagingLog
 	}
 	return l.redis.KeyInSlot(uint16(slot), "lk-parcels")
 }
 
-// TakeParcels moves items into new parcels, each in another slot, and returns when no failover can bring them back into
-// their keys. A take whose values exceed the budget does nothing. After an error, the parcels may exist.
-func (l *Ledger) TakeParcels(ctx context.Context, takes []*Take, budget *source.Budget) ([]Taken, error) {
+// StageBatches moves items into new staged batches, each in another slot, and returns when no failover can bring them
+// back into their keys. A take whose values exceed the budget does nothing. After an error, the staged batches may exist.
+func (l *Ledger) StageBatches(ctx context.Context, takes []*Take, budget *source.Budget) ([]Taken, error) {
 	results := make([]Taken, len(takes))
 	replies, err := budget.Send(len(takes), func(shares []source.Share) ([]any, error) {
 		calls := make([]source.Call, len(shares))
 		for i, share := range shares {
 			t := takes[share.Index]
 			id := strconv.FormatInt(max(t.Generation, t.After.Generation()), 10) + "-" + rand.Text()[:10]
-			calls[i] = l.takeCall(t, ParcelID(flushstate.StampBatch(id, string(t.Written), t.Now)), share)
+			calls[i] = l.takeCall(t, StagedID(flushstate.StampBatch(id, string(t.Written), t.Now)), share)
 		}
-		return l.redis.EvalReplicated(ctx, takeScript, parcelsScript, calls)
+		return l.redis.EvalReplicated(ctx, takeScript, stagingLogScript, calls)
 	})
 	for i := 0; err == nil && i < len(takes); i++ {
 		err = results[i].parse(replies[i])
@@ -107,8 +108,8 @@ func (l *Ledger) TakeParcels(ctx context.Context, takes []*Take, budget *source.
 	return results, err
 }
 
-func (l *Ledger) takeCall(t *Take, id ParcelID, share source.Share) source.Call {
-	keys, kind := []string{l.parcelsKey(t.Slot)}, t.Mapper.Kind()
+func (l *Ledger) takeCall(t *Take, id StagedID, share source.Share) source.Call {
+	keys, kind := []string{l.stagingLogKey(t.Slot)}, t.Mapper.Kind()
 	args := []string{string(t.After), string(id), kind, strconv.Itoa(t.MaxItems), share.Argument()}
 	if t.Mapper.KeepsKeys {
 		args[2] += " keep"
@@ -143,22 +144,23 @@ func (t *Taken) parse(reply any) (err error) {
 	if len(v) != takeReplyLength {
 		return source.UnexpectedReply(reply)
 	}
-	parcel, _ := v[0].(string)
+	staged, _ := v[0].(string)
 	id, _ := v[6].(string)
-	*t = Taken{ID: ParcelID(id), Bytes: len(parcel), Done: parseCount(v[1]), Left: parseCount(v[2]), Idle: parseCount(v[4])}
+	*t = Taken{ID: StagedID(id), Bytes: len(staged), Done: parseCount(v[1]), Left: parseCount(v[2]), Idle: parseCount(v[4])}
 	for pairs := script.Texts(v[3]); len(pairs) >= 2; pairs = pairs[2:] {
 		t.Misfits = append(t.Misfits, Misfit{Key: pairs[0], Reason: pairs[1]})
 	}
 	if names := script.Texts(v[5]); len(names) == 2 {
 		t.Lagging = &LaggingGroup{Stream: names[0], Group: names[1]}
 	}
-	if parcel != "" {
-		t.Items, err = parseParcel(parcel)
+	if staged != "" {
+		t.Items, err = parseStaged(staged)
 	}
 	return err
 }
 
-// markCarriers returns a letter for each field: j if it is taken only if its JSON has a column's value, and otherwise a.
+// markCarriers returns a letter for each field of a hash. It is j for a carrier, which is a field that is taken only if
+// its JSON has a column's value, and a for a field that is always taken.
 func markCarriers(m *rows.Mapper, fields []string) (letters string) {
 	for _, field := range fields {
 		if m.IsOnlyCarrier(field) {
@@ -170,7 +172,7 @@ func markCarriers(m *rows.Mapper, fields []string) (letters string) {
 	return letters
 }
 
-// Untaken are entries of a stream that a take would move into parcels.
+// Untaken are entries of a stream that a take would move into staged batches.
 type Untaken struct {
 	Items  []rows.Item
 	Next   string // the ID after which more may follow, or ""
@@ -187,9 +189,10 @@ func (l *Ledger) ReadUntaken(ctx context.Context, key, group, after string) (Unt
 	return Untaken{Items: rows.AppendItems(nil, rows.Stream, key, script.Texts(v[2])), Misfit: texts[0], Next: texts[1]}, nil
 }
 
-// parseParcel parses the text that take.lua has made.
-func parseParcel(parcel string) ([]rows.Item, error) {
-	head, body, _ := strings.Cut(parcel, "\n")
+// parseStaged parses a staged batch. Its first line has the kind of its keys, and the length of each text that follows. A
+// negative number, -1-length, stands for the name of a key, to which the next texts belong.
+func parseStaged(staged string) ([]rows.Item, error) {
+	head, body, _ := strings.Cut(staged, "\n")
 	kind, sizes, _ := strings.Cut(head, " ")
 	count := strings.Count(sizes, " ")
 	expected := max(count-strings.Count(sizes, " -"), 1) // the texts that are no names of keys
@@ -201,7 +204,7 @@ func parseParcel(parcel string) ([]rows.Item, error) {
 		size, err := strconv.Atoi(word)
 		switch {
 		case err != nil || max(size, -1-size) > len(body):
-			return nil, fmt.Errorf("flush: a staged batch on Redis is missing or damaged: %.40q", parcel)
+			return nil, fmt.Errorf("flush: a staged batch on Redis is missing or damaged: %.40q", staged)
 		case size < 0:
 			items = rows.AppendItems(items, kind, key, slices.Clip(texts))
 			key, body, texts = body[:-1-size], body[-1-size:], texts[len(texts):]
@@ -212,82 +215,84 @@ func parseParcel(parcel string) ([]rows.Item, error) {
 	return rows.AppendItems(items, kind, key, texts), nil
 }
 
-// A Chain has the last dropped parcel of a slot, and then those that Redis still has, from old to new.
-type Chain []ParcelID
+// A StagingLog has the last dropped staged batch of a slot, and then those that Redis still has, from old to new.
+type StagingLog []StagedID
 
 // Newest returns the last ID.
-func (c Chain) Newest() ParcelID { return c[len(c)-1] }
+func (c StagingLog) Newest() StagedID { return c[len(c)-1] }
 
-func parseChain(reply any) Chain {
+func parseStagingLog(reply any) StagingLog {
 	text, _ := reply.(string)
-	return lists.Map(strings.Split(cmp.Or(text, string(NoParcel)), " "), func(id string) ParcelID { return ParcelID(id) })
+	return lists.Map(strings.Split(cmp.Or(text, string(NoStagedBatch)), " "), func(id string) StagedID { return StagedID(id) })
 }
 
-// ReadChains returns the chain of each slot. It writes nothing.
-func (l *Ledger) ReadChains(ctx context.Context, slots []int) ([]Chain, error) {
-	keys := lists.Map(slots, l.parcelsKey)
+// ReadStagingLogs returns the staging log of each slot. It writes nothing.
+func (l *Ledger) ReadStagingLogs(ctx context.Context, slots []int) ([]StagingLog, error) {
+	keys := lists.Map(slots, l.stagingLogKey)
 	replies, err := l.redis.EvalEach(ctx, pickScript, keys, func(int) []string { return []string{"get", "ids"} })
-	chains := make([]Chain, len(replies))
+	stagingLogs := make([]StagingLog, len(replies))
 	for i, reply := range replies {
 		ids, _ := reply.([]any)
 		if len(ids) != 1 {
 			return nil, source.UnexpectedReply(reply)
 		}
-		chains[i] = parseChain(ids[0])
+		stagingLogs[i] = parseStagingLog(ids[0])
 	}
-	return chains, err
+	return stagingLogs, err
 }
 
-// A ParcelRef names a parcel in its slot.
-type ParcelRef struct {
+// A StagedRef names a staged batch in its slot.
+type StagedRef struct {
 	Slot int
-	ID   ParcelID
+	ID   StagedID
 }
 
-// DropParcels drops parcels that the database has, each in another slot, and all before them. It returns the chains.
-func (l *Ledger) DropParcels(ctx context.Context, written []ParcelRef) ([]Chain, error) {
-	replies, err := l.redis.EvalAll(ctx, parcelsScript, lists.Map(written, l.dropCall))
-	return lists.Map(replies, parseChain), err
+// DropStaged drops staged batches that the database has, each in another slot, and all before them. It returns the
+// staging logs.
+func (l *Ledger) DropStaged(ctx context.Context, written []StagedRef) ([]StagingLog, error) {
+	replies, err := l.redis.EvalAll(ctx, stagingLogScript, lists.Map(written, l.dropCall))
+	return lists.Map(replies, parseStagingLog), err
 }
 
-// ConfirmChains is DropParcels, and returns when no failover can lose the other parcels. An empty ID drops nothing.
-func (l *Ledger) ConfirmChains(ctx context.Context, written []ParcelRef) ([]Chain, error) {
-	replies, err := l.redis.EvalReplicated(ctx, parcelsScript, parcelsScript, lists.Map(written, l.dropCall))
-	return lists.Map(replies, parseChain), err
+// ConfirmStagingLogs is DropStaged, and returns when no failover can lose the other staged batches. An empty ID drops
+// nothing.
+func (l *Ledger) ConfirmStagingLogs(ctx context.Context, written []StagedRef) ([]StagingLog, error) {
+	replies, err := l.redis.EvalReplicated(ctx, stagingLogScript, stagingLogScript, lists.Map(written, l.dropCall))
+	return lists.Map(replies, parseStagingLog), err
 }
 
-func (l *Ledger) dropCall(parcel ParcelRef) source.Call {
-	return source.Call{Keys: []string{l.parcelsKey(parcel.Slot)}, Args: []string{string(parcel.ID)}}
+func (l *Ledger) dropCall(staged StagedRef) source.Call {
+	return source.Call{Keys: []string{l.stagingLogKey(staged.Slot)}, Args: []string{string(staged.ID)}}
 }
 
-// ReadParcels returns the items of parcels.
-func (l *Ledger) ReadParcels(ctx context.Context, parcels []ParcelRef) (map[ParcelRef][]rows.Item, error) {
-	items := make(map[ParcelRef][]rows.Item, len(parcels))
-	for len(parcels) > 0 {
-		// The parcels of one slot may all be large, so a pipeline has only one of each.
+// ReadStaged returns the items of staged batches.
+func (l *Ledger) ReadStaged(ctx context.Context, stagedBatches []StagedRef) (map[StagedRef][]rows.Item, error) {
+	items := make(map[StagedRef][]rows.Item, len(stagedBatches))
+	for len(stagedBatches) > 0 {
+		// The staged batches of one slot may all be large, so a pipeline has only one of each.
 		var calls []source.Call
-		var now, later []ParcelRef
-		for i, parcel := range parcels {
-			if i > 0 && parcel.Slot == parcels[i-1].Slot {
-				later = append(later, parcel)
+		var now, later []StagedRef
+		for i, staged := range stagedBatches {
+			if i > 0 && staged.Slot == stagedBatches[i-1].Slot {
+				later = append(later, staged)
 				continue
 			}
-			now = append(now, parcel)
-			calls = append(calls, source.Call{Keys: []string{l.parcelsKey(parcel.Slot)}, Args: []string{"get", string(parcel.ID)}})
+			now = append(now, staged)
+			calls = append(calls, source.Call{Keys: []string{l.stagingLogKey(staged.Slot)}, Args: []string{"get", string(staged.ID)}})
 		}
 		replies, err := l.redis.EvalAll(ctx, pickScript, calls)
 		for i := 0; err == nil && i < len(now); i++ {
-			items[now[i]], err = parseParcel(strings.Join(script.Texts(replies[i]), ""))
+			items[now[i]], err = parseStaged(strings.Join(script.Texts(replies[i]), ""))
 		}
 		if err != nil {
 			return nil, err
 		}
-		parcels = later
+		stagedBatches = later
 	}
 	return items, nil
 }
 
-// HasTaken reports whether the job may have parcels, or entries that are parked in the database.
+// HasTaken reports whether the job may have staged batches, or entries that are parked in the database.
 func (c Control) HasTaken() bool { return c.fields[fieldTakes] != "" }
 
 // RecordTaking sets HasTaken.

@@ -83,7 +83,7 @@ func (rv *Reviewer) findEdit(c ledger.Control, rec record, r *route.Route, now *
 		return newEdit(r, inherited)
 	case c.HasFit(r.Name, r.Patterns):
 		return edit{}
-	case c.Meanings() == "" && (c.IsOnHold() || c.Generation() > 0):
+	case c.Meanings() == "" && (c.IsHalted() || c.Generation() > 0):
 		return afterLoss
 	}
 	return newEdit(r, []string{})

@@ -58,7 +58,7 @@ func DescribeWanted(routes route.Routes) string { return newRecord(routes).descr
 // RestoreRecord records the meanings of the mappings of a load, if the job is halted and Redis has lost its record.
 func RestoreRecord(ctx context.Context, records *ledger.Ledger, routes route.Routes) error {
 	c, err := records.ReadControl(ctx)
-	if err != nil || !c.IsOnHold() || len(readRecord(c, routes)) > 0 {
+	if err != nil || !c.IsHalted() || len(readRecord(c, routes)) > 0 {
 		return err
 	}
 	_, err = records.RecordReview(ctx, c, ledger.Review{Meanings: newRecord(routes).encode()})

@@ -133,7 +133,7 @@ func (g *registry) describeMakers(ctx context.Context, c ledger.Control, table s
 			continue
 		}
 		isPaused := s.Control.IsPaused() || slices.ContainsFunc(makers, func(m Meaning) bool { return s.Control.IsTablePaused(m.Mapping) })
-		if !s.HasActiveWorker() || isPaused || s.Control.IsOnHold() || s.Control.RestoredAt() > 0 || max(s.Dirty.Oldest, s.Waiting.Oldest) > late {
+		if !s.HasActiveWorker() || isPaused || s.Control.IsHalted() || s.Control.RestoredAt() > 0 || max(s.Dirty.Oldest, s.Waiting.Oldest) > late {
 			all.AreBehind = true
 		}
 		if s.Parked > 0 {
@@ -162,7 +162,7 @@ func (g *registry) inspect(ctx context.Context, other *otherJob) error {
 	j := g.open(other.name)
 	status, err := j.Ledger.ReadStatus(ctx)
 	other.epoch = status.Epoch
-	other.isRunning, other.isHalted = status.HasActiveWorker(), status.Control.IsOnHold()
+	other.isRunning, other.isHalted = status.HasActiveWorker(), status.Control.IsHalted()
 	other.isRemoved = err == nil && isRemoved(&status)
 	if err != nil || other.isRunning {
 		return err

@@ -38,7 +38,7 @@ func (rc *Reconciler) readWholeHashes(ctx context.Context, r *route.Route, keys 
 		}
 		it := r.Mapper.ItemOf(keys[i], &values[i])
 		row := new(batch.Batch).EmptyRow(r, ledger.Mark{Key: keys[i]}, it)
-		if !row.Convert(it, nil).Parks() {
+		if !row.Convert(it, nil).IsRejected() {
 			it.Fields = slices.Concat(it.Fields, values[i].OtherFields)
 			entries = append(entries, row)
 		}

@@ -51,11 +51,11 @@ type loader struct {
 	o LoadOptions
 
 	lease       *ledger.LoadLease // nil in a dry run
-	flushes     string            // see ledger.ReadFlushes
+	flushes     string            // see ledger.ReadFlushAllStats
 	isHalted    bool              // Redis has lost the job's data
 	hasGoneBack bool              // it has older data, and not none
 	loaded      []string          // the tables that earlier loads have completed since then
-	witnesses   ledger.Witnesses  // while a job with remote keys is halted
+	canaries    ledger.Canaries   // while a job with remote keys is halted
 }
 
 // Load fills Redis from the rows of some mappings.
@@ -152,7 +152,7 @@ func (l *loader) findUntaken(ctx context.Context) (key string, err error) {
 		return "", err
 	}
 	server, isEmptyStart, err := l.Job.Ledger.ReadEmptyStart(ctx, c, source.OwnSlot)
-	if err != nil || (isEmptyStart && server.Flushes == "") { // after FLUSHALL, an operator may have imported old keys
+	if err != nil || (isEmptyStart && server.FlushAllStats == "") { // after FLUSHALL, an operator may have imported old keys
 		return "", err
 	}
 	return l.FindUntaken(ctx, l.Job.Routes.Filter(func(r *route.Route) bool { return r.Take }).Readers())
@@ -181,8 +181,8 @@ func (l *loader) begin(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	l.isHalted, l.loaded = c.IsOnHold() || isLost || l.hasGoneBack, c.LoadedTables()
-	if !hasRemoteKeys || (!l.isHalted && !c.HasWitnesses()) {
+	l.isHalted, l.loaded = c.IsHalted() || isLost || l.hasGoneBack, c.LoadedTables()
+	if !hasRemoteKeys || (!l.isHalted && !c.HasCanaries()) {
 		return nil
 	}
 	return l.findLostSlots(ctx, c)
@@ -196,7 +196,7 @@ func (l *loader) stopWorkers(ctx context.Context) (c ledger.Control, err error) 
 	if err != nil {
 		return c, err
 	}
-	c, err = j.Ledger.PlantWitnesses(ctx, c, j.Log)
+	c, err = j.Ledger.EnsureCanaries(ctx, c, j.Log)
 	if err != nil { // a job can be loaded before its first term
 		return c, err
 	}
@@ -231,39 +231,39 @@ func (l *loader) renewLease(ctx context.Context) error {
 	return l.lease.Renew(ctx)
 }
 
-// findLostSlots reads the witnesses of a cluster. It sets the missing ones to "lost", so that the end of the load
+// findLostSlots reads the canary keys of a cluster. It sets the missing ones to "lost", so that the end of the load
 // notices a second loss.
 func (l *loader) findLostSlots(ctx context.Context, c ledger.Control) (err error) {
 	j := l.Job
-	var witnesses ledger.Witnesses
-	l.flushes, err = j.Ledger.ReadFlushes(ctx)
+	var canaries ledger.Canaries
+	l.flushes, err = j.Ledger.ReadFlushAllStats(ctx)
 	if err == nil {
-		witnesses, err = j.Ledger.ReadWitnesses(ctx, c)
+		canaries, err = j.Ledger.ReadCanaries(ctx, c)
 	}
-	if err != nil && script.Denied(err.Error()) && !c.HasWitnesses() {
-		return nil // the workers may not write witnesses either, so every slot counts as lost
+	if err != nil && script.Denied(err.Error()) && !c.HasCanaries() {
+		return nil // the workers may not write canary keys either, so every slot counts as lost
 	}
-	isNewLoss := witnesses.HasMissing()
+	isNewLoss := canaries.HasMissing()
 	if isNewLoss {
 		l.isHalted, l.loaded = true, nil
 	}
 	if l.isHalted {
-		l.witnesses = witnesses
+		l.canaries = canaries
 	}
 	if !isNewLoss || l.o.DryRun {
 		return err
 	}
-	if _, err := j.Ledger.HoldForWitness(ctx, c); err != nil {
+	if _, err := j.Ledger.HaltForCanary(ctx, c); err != nil {
 		return err
 	}
-	l.witnesses, err = j.Ledger.CreateWitnesses(ctx, c)
+	l.canaries, err = j.Ledger.CreateCanaries(ctx, c)
 	return err
 }
 
 // preferenceFor returns the side that counts for a key. If only other primaries were emptied, the key is
 // newer than its rows.
 func (l *loader) preferenceFor(key string) Prefer {
-	if l.witnesses.IsKept(key) {
+	if l.canaries.IsKept(key) {
 		return PreferRedis
 	}
 	return l.o.Prefer
@@ -300,10 +300,10 @@ func (l *loader) endHalt(ctx context.Context) error {
 	if err := cmp.Or(l.lease.Renew(ctx), l.o.CheckWorkers(ctx)); err != nil {
 		return err
 	}
-	if l.witnesses != nil {
-		if intact, err := l.Job.Ledger.ConfirmWitnesses(ctx, l.flushes); err != nil || !intact {
+	if l.canaries != nil {
+		if intact, err := l.Job.Ledger.ConfirmCanaries(ctx, l.flushes); err != nil || !intact {
 			return cmp.Or(err, ledger.ErrLoadLost)
 		}
 	}
-	return l.lease.EndHold(ctx)
+	return l.lease.EndHalt(ctx)
 }

@@ -6,19 +6,19 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/sink"
 )
 
-// A Reconciler looks at both sides of one job.
+// A Reconciler compares the Redis keys of one job with their rows, for plan, verify and load.
 type Reconciler struct {
 	Job   *job.Job
 	Guard *guard.Guard
 	Sink  *sink.SQL
 }
 
-// Database returns what the guard asks the reconciler's database.
+// Database returns the reconciler's database in the form that the guard needs to notice a loss of data.
 func (rc *Reconciler) Database() guard.Database {
 	return guard.Database{Identity: rc.Sink.Fence.Identity, Current: rc.Sink.Current, Store: rc.Sink}
 }
 
-// A Progress is a flush.Progress.
+// A Progress says how far the work on a table has come. It has the fields of the public flush.Progress.
 type Progress struct {
 	Table string
 	Done  int

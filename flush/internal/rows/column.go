@@ -16,27 +16,30 @@ type Column struct {
 	Field   string // the field of the value, or the part of the key, that the column takes
 	Type    value.Type
 	Rules   value.Rules
-	Quoting Quoting // all columns of a mapping have the same
+	Quoting Quoting // how a serializer has wrapped the values; the same for all columns of a mapping
 
 	IsParent   bool // it is one of flush.Mapping.Key
 	Required   bool
 	Default    *string
 	Nulls      []string // texts that mean NULL
-	ParksEmpty bool
-	Overwrites bool // on purpose
+	ParksEmpty bool     // an empty text is an error, so its key is parked: set aside and reported
+	Overwrites bool     // the user means to replace a number that looks like a total
 
 	KeepsSerialized bool           // a text takes the values of PHP and Ruby
 	StoredIn        *time.Location // the zone of the times in the table, or nil
 
-	KeepsAbsent bool // a missing field gives value.Absent
+	KeepsAbsent bool // a missing field gives value.Absent, which leaves the stored value alone
 	IsMerged    bool // a missing field and NULL give value.Absent
 
 	Now         func() time.Time // takes the place of Default, unless it is nil; such a column is never compared
 	IsGenerated bool             // the worker fills the column, so a load does not write it into Redis
 
-	omitsClock  bool // it gets value.Absent in the place of Now
-	isElsewhere bool // the other one of two mappers fills it
-	isExplicit  bool // its Field can only be inside the value
+	omitsClock bool // it gets value.Absent in the place of Now
+
+	// A mapping that makes a row of each element of a JSON array has two mappers, each with a copy of the column: the outer
+	// one reads the whole value, and the inner one an element. isFilledByOther marks the copy that is not used.
+	isFilledByOther bool
+	isExplicit      bool // Field is written as a path into the value, so it can't mean a part of the key
 }
 
 // NoField is the Field of a column that always gets its default.
@@ -50,12 +53,12 @@ type BadValue struct {
 	// IsWarning says that the row was made all the same, because the value only looks wrong.
 	IsWarning bool
 
-	column *Column // that has refused a name, or a part of a pattern; otherwise nil
+	column *Column // the column that has refused an entry's name or a part of a key; otherwise nil
 	text   string  // what it has refused
 }
 
-// Parks reports whether the value has no row. b may be nil.
-func (b *BadValue) Parks() bool { return b != nil && !b.IsWarning }
+// IsRejected reports whether no row was made of the value. b may be nil.
+func (b *BadValue) IsRejected() bool { return b != nil && !b.IsWarning }
 
 // Refuse returns a BadValue for the column's field.
 func (c *Column) Refuse(cause error) *BadValue {

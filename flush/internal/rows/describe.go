@@ -31,7 +31,7 @@ func (m *Mapper) DescribeOrigins() map[string]string {
 		c := &m.columns[i]
 		origins[c.Name] = m.describeOrigin(c)
 		switch {
-		case c.isElsewhere:
+		case c.isFilledByOther:
 			origins[c.Name] = m.elements.describeOrigin(m.placed(i)) + " of each element of " + m.Path
 		case c.origin == fromInside && slices.Contains(m.Keys.Parts, c.Field):
 			origins[c.Name] += ", not the key part {" + c.Field + "}"

@@ -94,7 +94,7 @@ func (q Quoting) openObject(raw string) string {
 // convertDocument converts the columns that take a path into a JSON text. Numbers keep their digits.
 func (m *Mapper) convertDocument(it *Item, row []any) *BadValue {
 	bad := m.convertPaths(it, m.quoting, row)
-	if bad.Parks() && m.quoting == Verbatim && m.convertPaths(it, Quoted, row) == nil {
+	if bad.IsRejected() && m.quoting == Verbatim && m.convertPaths(it, Quoted, row) == nil {
 		bad.Reason += mendQuoted
 	}
 	return bad
@@ -126,7 +126,7 @@ func (m *Mapper) convertPaths(it *Item, q Quoting, row []any) *BadValue {
 		raw, rest := m.paths.lastReached(c.Field, reached)
 		return cmp.Or(checkMissingPath(q.openObject(q.openString(raw)), c.Field, rest, m.Fields, noneFound), it.checkOuter(c))
 	})
-	if namesake.Parks() {
+	if namesake.IsRejected() {
 		return namesake
 	}
 	hasValue := len(m.inside) == 0

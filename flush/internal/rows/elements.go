@@ -41,8 +41,8 @@ func newPathMapper(l Layout, key, columns []Column) (*Mapper, error) {
 			ofInner[i].Field = field[1:]
 			ofInner[i].isExplicit = true
 		}
-		ofOuter[i].isElsewhere = !isOuter
-		ofInner[i].isElsewhere = isOuter
+		ofOuter[i].isFilledByOther = !isOuter
+		ofInner[i].isFilledByOther = isOuter
 	}
 	array := Column{Field: l.Path, Type: value.Type{Kind: value.JSON}, KeepsAbsent: true, isExplicit: true}
 	if len(ofOuter) > 0 {
@@ -61,7 +61,7 @@ func newPathMapper(l Layout, key, columns []Column) (*Mapper, error) {
 // result parks. One bad element parks the whole item, so that no retry writes the others twice.
 func (m *Mapper) Rows(it *Item) ([][]any, *BadValue) {
 	shared := make([]any, len(m.columns))
-	if bad := m.Row(it, nil, shared); bad.Parks() {
+	if bad := m.Row(it, nil, shared); bad.IsRejected() {
 		return nil, bad
 	}
 	array, bad := m.openArray(shared[m.Width()])
@@ -75,7 +75,7 @@ func (m *Mapper) Rows(it *Item) ([][]any, *BadValue) {
 		}
 		row := slices.Clone(shared[:m.Width()])
 		bad := m.elements.Row(&Item{Kind: Field, Name: r.name, Value: r.value, element: &element{*it, r.isObject}}, nil, row)
-		if bad.Parks() {
+		if bad.IsRejected() {
 			bad.Reason = fmt.Sprintf("element %s of %s: %s", value.Show(r.name), m.Path, bad.Reason)
 			return nil, bad
 		}

@@ -62,7 +62,7 @@ func (it *Item) fill(texts []string) (rest []string) {
 	return texts[1:]
 }
 
-// fillEntry gives the item the ID and the fields of a stream's entry in a parcel, where each follows its length and a
+// fillEntry gives the item the ID and the fields of a stream's entry in a staged batch, where each follows its length and a
 // colon. A worker that can't take streams parks that text as it is. Any other text becomes the Value.
 func (it *Item) fillEntry(text string) {
 	var texts []string

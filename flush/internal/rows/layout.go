@@ -133,7 +133,7 @@ func (l *Layout) placeColumns(columns []Column, keyWidth int) ([]placedColumn, e
 		c.Rules.IsKey = i < keyWidth
 		c.Required = c.Required || c.Rules.IsKey
 		switch {
-		case c.isElsewhere:
+		case c.isFilledByOther:
 			c.origin = fromElsewhere
 		case c.isExplicit && c.Name != "" && l.Type == Stream && c.Field == l.ElementField: // $.id, and not the path of each
 			c.origin = fromName

@@ -154,7 +154,7 @@ func (m *Mapper) Column(i int) *Column { return &m.placed(i).Column }
 
 // placed returns the i-th column from the mapper that fills it.
 func (m *Mapper) placed(i int) *placedColumn {
-	if m.columns[i].isElsewhere {
+	if m.columns[i].isFilledByOther {
 		return &m.elements.columns[i]
 	}
 	return &m.columns[i]
@@ -232,10 +232,10 @@ func (m *Mapper) Row(it *Item, parent, row []any) *BadValue {
 		return bad
 	}
 	namesake := m.checkInside(it)
-	if !namesake.Parks() {
+	if !namesake.IsRejected() {
 		namesake = cmp.Or(m.checkCarriers(it), namesake)
 	}
-	if namesake.Parks() {
+	if namesake.IsRejected() {
 		return namesake
 	}
 	bad := m.convertValue(it, payload, row)
@@ -268,7 +268,7 @@ func (m *Mapper) convertNames(it *Item, payload string, parent, row []any) *BadV
 func (m *Mapper) convertValue(it *Item, payload string, row []any) (warning *BadValue) {
 	if m.IsJSON {
 		warning = m.convertDocument(it, row)
-		if warning.Parks() {
+		if warning.IsRejected() {
 			return warning
 		}
 	}

@@ -40,7 +40,7 @@ func (m *Mapper) RowKeys(it *Item) (keys [][]any, areKnown bool) {
 	}
 	key := make([]any, m.keyWidth)
 	if slices.ContainsFunc(keysOnly.columns, func(c placedColumn) bool { return m.isOfValue(c.origin) }) {
-		if bad := keysOnly.Row(it, nil, key); bad.Parks() {
+		if bad := keysOnly.Row(it, nil, key); bad.IsRejected() {
 			isOfMember := it.Kind == Set || (it.Kind == SortedSet && keysOnly.findColumn(fromScore, 0) < 0)
 			return nil, isOfMember && !mayHideRow(it.Name, bad)
 		}

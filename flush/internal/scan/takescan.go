@@ -38,7 +38,7 @@ const (
 	maxKeysAhead  = 15_000 // of all scans, although each may have one task
 )
 
-// scanToTake makes a take scan. One that an operator waits for also covers parked entries to retry, and all parcels.
+// scanToTake makes a take scan. One that an operator waits for also covers parked entries to retry, and all staged batches.
 func (t *Term) scanToTake(ctx context.Context, r *route.Route, isRequested bool, visitKeys keySource) tableScan {
 	j := t.Job
 	w := &takeScan{tableScan: tableScan{Finder: t.Finder, route: r, result: Result{Table: r.Name}}, term: t, began: time.Now(), shownAt: time.Now()}
@@ -55,7 +55,7 @@ func (t *Term) scanToTake(ctx context.Context, r *route.Route, isRequested bool,
 	err = cmp.Or(err, w.awaitTasks(ctx, 0))
 	if err == nil && isRequested {
 		task := take.NewTask(r, nil)
-		task.ChecksChains = true
+		task.ChecksStagingLogs = true
 		err = cmp.Or(w.submit(ctx, task), w.awaitTasks(ctx, 0))
 	}
 	if err == nil && w.result.Keys > 0 && w.found+w.idle == 0 {

@@ -56,7 +56,7 @@ func (r *Redis) readFingerprint(ctx context.Context) *fingerprint {
 	return f
 }
 
-// keyOfSlot returns a name that does not exist, and that the rights to the witnesses cover.
+// keyOfSlot returns a name that does not exist, and that the rights to the canary keys cover.
 func (r *Redis) keyOfSlot(slot uint16) string {
 	return r.KeyInSlot(slot%script.Slots, "walk:lk-witness")
 }

@@ -90,7 +90,7 @@ func findFault(ctx context.Context, j *job.Job, db Database, r *route.Route, pat
 	if fault != nil || err != nil {
 		return fault, err
 	}
-	_, err = j.Ledger.ConfirmChains(ctx, []ledger.ParcelRef{{Slot: source.OwnSlot}})
+	_, err = j.Ledger.ConfirmStagingLogs(ctx, []ledger.StagedRef{{Slot: source.OwnSlot}})
 	return j.Redis.MissingWaitRight(), err
 }
 
@@ -141,9 +141,9 @@ func sampleSlots(ctx context.Context, j *job.Job, after uint16) ([]int, error) {
 	return append(slots, spread...), nil
 }
 
-// readAllChains returns all slots that can have parcels, and their chains. Those with a position count even if no mapping
-// has keys there now.
-func readAllChains(ctx context.Context, j *job.Job, positions map[int]batch.Position) (slots []int, found []ledger.Chain, err error) {
+// readAllStagingLogs returns all slots that can have staged batches, and their staging logs. Those with a position count
+// even if no mapping has keys there now.
+func readAllStagingLogs(ctx context.Context, j *job.Job, positions map[int]batch.Position) (slots []int, found []ledger.StagingLog, err error) {
 	isRemote, err := j.Redis.HasRemoteKeys(ctx)
 	if err != nil {
 		return nil, nil, err
@@ -154,17 +154,17 @@ func readAllChains(ctx context.Context, j *job.Job, positions map[int]batch.Posi
 			slots = append(slots, slot)
 		}
 	}
-	found, err = j.Ledger.ReadChains(ctx, slots)
+	found, err = j.Ledger.ReadStagingLogs(ctx, slots)
 	return slots, found, err
 }
 
-// HasParcels reports whether Redis has items that are taken, and may not be written yet.
-func HasParcels(ctx context.Context, j *job.Job) (bool, error) {
-	_, chains, err := readAllChains(ctx, j, nil)
-	return slices.ContainsFunc(chains, func(c ledger.Chain) bool { return len(c) > 1 }), err
+// HasStaged reports whether Redis has items that are taken, and may not be written yet.
+func HasStaged(ctx context.Context, j *job.Job) (bool, error) {
+	_, stagingLogs, err := readAllStagingLogs(ctx, j, nil)
+	return slices.ContainsFunc(stagingLogs, func(c ledger.StagingLog) bool { return len(c) > 1 }), err
 }
 
-// HasEntries reports whether a job has taken entries that are not in their rows: in parcels, or in lockkeeper_parked.
+// HasEntries reports whether a job has taken entries that are not in their rows: in staged batches, or in lockkeeper_parked.
 func HasEntries(ctx context.Context, j *job.Job, c ledger.Control) (bool, error) {
 	if !c.HasTaken() {
 		return false, nil
@@ -184,5 +184,5 @@ func HasEntries(ctx context.Context, j *job.Job, c ledger.Control) (bool, error)
 	case err != nil:
 		return false, err
 	}
-	return HasParcels(ctx, j)
+	return HasStaged(ctx, j)
 }

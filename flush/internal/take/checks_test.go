@@ -32,7 +32,7 @@ func TestNothingIsTakenAfterAMistake(t *testing.T) {
 				t.Errorf("got the pauses %+v", pauses)
 			}
 			w.WantReply("[a]", "LRANGE", "log", 0, -1)
-			w.WantReply("map[ids:0]", "HGETALL", parcelsKey)
+			w.WantReply("map[ids:0]", "HGETALL", stagingLogKey)
 		})
 	}
 }

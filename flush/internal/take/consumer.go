@@ -43,7 +43,7 @@ type Consumer struct {
 
 	conversions sync.WaitGroup
 
-	chains
+	stagingLogs
 	retries     retryList
 	listing     listing
 	lastRequest string    // ledger.Control.LastRequest when the requests were read
@@ -65,9 +65,9 @@ type TakenBatch struct {
 	retried   int // entries that the database has refused before
 	retriedAt time.Time
 
-	bytes    int
-	parcels  map[int]ledger.ParcelID // the newest one of each slot
-	finished []*Task
+	bytes         int
+	stagedBatches map[int]ledger.StagedID // the newest one of each slot
+	finished      []*Task
 }
 
 // A batchBuilder is a batch while the consumer adds to it.
@@ -85,7 +85,7 @@ const SyncInterval = 30 * time.Second
 // NewConsumer returns the consumer of the term with this epoch.
 func NewConsumer(j *job.Job, db Database, epoch int64, handle MismatchHandler, inspector Inspector) *Consumer {
 	return &Consumer{
-		job: j, db: db, epoch: epoch, handle: handle, inspector: inspector, chains: chains{open: make(map[int]bool)},
+		job: j, db: db, epoch: epoch, handle: handle, inspector: inspector, stagingLogs: stagingLogs{open: make(map[int]bool)},
 		paused: make(map[string]bool), checked: make(map[string]bool), reported: make(map[string]bool),
 		retries:    retryList{byID: make(map[int64]*batch.Retry), inBatch: make(map[int64]bool), heldUp: make(map[string]bool)},
 		slowChecks: make(map[string]slowCheck), budgets: make(map[*route.Route]*source.Budget),
@@ -116,7 +116,7 @@ func (c *Consumer) ForgetReport(key string) { delete(c.reported, key) }
 // SynchronizeSoon makes the next Fill compare Redis with the database.
 func (c *Consumer) SynchronizeSoon() { c.nextSync = time.Time{} }
 
-// EndPass forgets the batches that a failed pass has left. Their parcels are found again.
+// EndPass forgets the batches that a failed pass has left. Their staged batches are found again.
 func (c *Consumer) EndPass(hasFailed bool) {
 	clear(c.paused)
 	if hasFailed || c.inFlight > 0 {
@@ -128,7 +128,7 @@ func (c *Consumer) EndPass(hasFailed bool) {
 	c.retries.forgetBatches()
 }
 
-// Fill adds taken items to a batch: those of parcels that were left behind, or else parked ones that are tried
+// Fill adds taken items to a batch: those of staged batches that were left behind, or else parked ones that are tried
 // again, or else new ones.
 func (c *Consumer) Fill(ctx context.Context, to *batch.Batch, taken *TakenBatch) (err error) {
 	b := &batchBuilder{Batch: to, TakenBatch: taken, isSlow: make(map[string]bool)}
@@ -136,9 +136,9 @@ func (c *Consumer) Fill(ctx context.Context, to *batch.Batch, taken *TakenBatch)
 		c.paused[name], c.checked[name] = true, false
 	}
 	c.lastID = max(c.lastID, b.Control.ReadAt().UnixMicro())
-	b.parcels, b.Faults = make(map[int]ledger.ParcelID), make(map[string]error)
+	b.stagedBatches, b.Faults = make(map[int]ledger.StagedID), make(map[string]error)
 	c.submitMarked(b)
-	c.probeChains(ctx)
+	c.probeStagingLogs(ctx)
 	switch {
 	case c.isInSync && c.lastRequest == b.Control.LastRequest() && time.Now().Before(c.nextSync):
 	case c.inFlight > 0: // the database's answers would be outdated at once
@@ -301,9 +301,9 @@ func (c *Consumer) stepTask(ctx context.Context, b *batchBuilder, task *Task) er
 	if isReady, err := c.isReady(ctx, b, task.Route); !isReady {
 		return err
 	}
-	if task.ChecksChains {
-		err := c.compareAllChains(ctx)
-		task.ChecksChains, c.isInSync = err != nil, false // the next batch also looks at the database
+	if task.ChecksStagingLogs {
+		err := c.compareAllStagingLogs(ctx)
+		task.ChecksStagingLogs, c.isInSync = err != nil, false // the next batch also looks at the database
 		return err
 	}
 	if !c.admitTask(ctx, task) {
@@ -333,7 +333,7 @@ func (c *Consumer) stepTask(ctx context.Context, b *batchBuilder, task *Task) er
 // maxReportedKeys is how many keys that can't be taken a term parks.
 const maxReportedKeys = 1000
 
-// takePicks takes one parcel, or on a cluster one in each of several slots.
+// takePicks takes one staged batch, or on a cluster one in each of several slots.
 func (c *Consumer) takePicks(ctx context.Context, b *batchBuilder, task *Task) error {
 	j := c.job
 	budget := cmp.Or(c.budgets[task.Route], &source.Budget{})
@@ -344,9 +344,9 @@ func (c *Consumer) takePicks(ctx context.Context, b *batchBuilder, task *Task) e
 	}
 	for _, take := range takes {
 		take.After, take.Generation, take.Now = c.newestOf(take.Slot), b.Control.Generation(), b.Control.ReadAt()
-		take.Written, c.open[take.Slot] = cmp.Or(c.positions[take.Slot].Parcel, ledger.NoParcel), true
+		take.Written, c.open[take.Slot] = cmp.Or(c.positions[take.Slot].StagedID, ledger.NoStagedBatch), true
 	}
-	results, err := j.Ledger.TakeParcels(ctx, takes, budget)
+	results, err := j.Ledger.StageBatches(ctx, takes, budget)
 	if err != nil {
 		return err
 	}
@@ -354,7 +354,7 @@ func (c *Consumer) takePicks(ctx context.Context, b *batchBuilder, task *Task) e
 	for i := range results {
 		taken := &results[i]
 		c.isInSync, b.bytes = c.isInSync && !taken.IsOutdated, b.bytes+taken.Bytes
-		c.addParcel(b, task.Route, takes[i].Slot, taken.ID, taken.Items)
+		c.addStaged(b, task.Route, takes[i].Slot, taken.ID, taken.Items)
 		if taken.Lagging != nil {
 			j.WarnOnce(task.Route.Name, "a stream keeps many written entries for another consumer group; if that group is no longer used, remove it with XGROUP DESTROY",
 				"key", taken.Lagging.Stream, "group", taken.Lagging.Group)
@@ -371,8 +371,8 @@ func (c *Consumer) takePicks(ctx context.Context, b *batchBuilder, task *Task) e
 	return nil
 }
 
-// addParcel adds empty rows for the last items of a parcel, and returns them. r is nil if their mapping is not known.
-func (c *Consumer) addParcel(b *batchBuilder, r *route.Route, slot int, id ledger.ParcelID, items []rows.Item) []batch.Row {
+// addStaged adds empty rows for the last items of a staged batch, and returns them. r is nil if their mapping is not known.
+func (c *Consumer) addStaged(b *batchBuilder, r *route.Route, slot int, id ledger.StagedID, items []rows.Item) []batch.Row {
 	if len(items) == 0 {
 		return nil
 	}
@@ -380,11 +380,11 @@ func (c *Consumer) addParcel(b *batchBuilder, r *route.Route, slot int, id ledge
 	b.Rows = slices.Grow(b.Rows, len(items))
 	for i := range items {
 		c.lastID++
-		taken[i] = batch.Taken{ID: c.lastID, Slot: slot, From: from, To: batch.Position{Parcel: id, Left: len(items) - 1 - i}}
+		taken[i] = batch.Taken{ID: c.lastID, Slot: slot, From: from, To: batch.Position{StagedID: id, Left: len(items) - 1 - i}}
 		from = taken[i].To
 		c.addTaken(b, r, &items[i], &taken[i])
 	}
-	c.positions[slot], c.newest[slot], b.parcels[slot] = from, id, id
+	c.positions[slot], c.newest[slot], b.stagedBatches[slot] = from, id, id
 	return b.Rows[len(b.Rows)-len(items):]
 }
 
@@ -421,8 +421,8 @@ func convertTaken(list []batch.Row) {
 
 var errUnmapped = &rows.BadValue{Reason: "no mapping with take fits this key"}
 
-// Ack drops the parcels of a written batch, and ends its requests and tasks. broken has the mappings whose tables have
-// refused all rows. Operators learn of the entries that wait before their parcels go.
+// Ack drops the staged batches of a written batch, and ends its requests and tasks. broken has the mappings whose tables have
+// refused all rows. Operators learn of the entries that wait before their staged batches go.
 func (c *Consumer) Ack(ctx context.Context, r *TakenBatch, broken map[string]bool) error {
 	if err := c.listBatch(ctx, r); err != nil {
 		return err
@@ -431,14 +431,14 @@ func (c *Consumer) Ack(ctx context.Context, r *TakenBatch, broken map[string]boo
 	if err := c.recordCount(ctx); err != nil {
 		return err
 	}
-	slots := slices.SortedFunc(maps.Keys(r.parcels), compareSpread)
-	written := lists.Map(slots, func(slot int) ledger.ParcelRef { return ledger.ParcelRef{Slot: slot, ID: r.parcels[slot]} })
-	chains, err := c.job.Ledger.DropParcels(ctx, written)
+	slots := slices.SortedFunc(maps.Keys(r.stagedBatches), compareSpread)
+	written := lists.Map(slots, func(slot int) ledger.StagedRef { return ledger.StagedRef{Slot: slot, ID: r.stagedBatches[slot]} })
+	stagingLogs, err := c.job.Ledger.DropStaged(ctx, written)
 	if err != nil {
 		return err
 	}
 	for i, slot := range slots {
-		if c.isInSync && len(chains[i]) == 1 && chains[i][0] == c.newest[slot] {
+		if c.isInSync && len(stagingLogs[i]) == 1 && stagingLogs[i][0] == c.newest[slot] {
 			delete(c.open, slot)
 		}
 	}
@@ -458,54 +458,56 @@ func (c *Consumer) Ack(ctx context.Context, r *TakenBatch, broken map[string]boo
 	return nil
 }
 
-// chains is what a consumer knows about the parcels. Its maps have slots as their keys.
-type chains struct {
+// stagingLogs is what a consumer knows about the staged batches. Its maps have slots as their keys.
+type stagingLogs struct {
 	isInSync   bool                    // otherwise Redis or the database may differ from the next two fields
 	positions  map[int]batch.Position  // of the database, once the batches in flight are written
-	newest     map[int]ledger.ParcelID // on Redis
-	open       map[int]bool            // the slots that may have parcels
+	newest     map[int]ledger.StagedID // on Redis
+	open       map[int]bool            // the slots that may have staged batches
 	hasSeenAll bool                    // the term has looked at every slot once
 
 	probedAt   time.Time
 	probedSlot uint16
 
-	haltedAt         time.Time // when a chain was last found to lack its position; zero if none does
+	haltedAt         time.Time // when a staging log was last found to lack its position; zero if none does
 	haltedGeneration int64
 	lookedFor        time.Time // the beginning of the last hold for which LookForMismatches has looked
 }
 
-func (c *chains) newestOf(slot int) ledger.ParcelID { return cmp.Or(c.newest[slot], ledger.NoParcel) }
+func (c *stagingLogs) newestOf(slot int) ledger.StagedID {
+	return cmp.Or(c.newest[slot], ledger.NoStagedBatch)
+}
 
-// probeChains looks at a few chains from time to time. A former worker may have taken a parcel late, or Redis may
-// have been restored. A server that does not answer is left to the takes that need it.
-func (c *Consumer) probeChains(ctx context.Context) {
+// probeStagingLogs looks at a few staging logs from time to time. A former worker may have taken a staged batch late, or
+// Redis may have been restored. A server that does not answer is left to the takes that need it.
+func (c *Consumer) probeStagingLogs(ctx context.Context) {
 	if !c.isInSync || time.Since(c.probedAt) < job.ControlInterval {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, job.ControlInterval)
 	defer cancel()
 	slots, _ := sampleSlots(ctx, c.job, c.probedSlot)
-	found, _ := c.job.Ledger.ReadChains(ctx, slots)
-	c.compareChains(slots, found)
+	found, _ := c.job.Ledger.ReadStagingLogs(ctx, slots)
+	c.compareStagingLogs(slots, found)
 	c.probedAt, c.probedSlot = time.Now(), uint16(max(0, slots[len(slots)-1]))
 }
 
-func (c *Consumer) compareAllChains(ctx context.Context) error {
-	slots, found, err := readAllChains(ctx, c.job, c.positions)
-	c.compareChains(slots, found)
+func (c *Consumer) compareAllStagingLogs(ctx context.Context) error {
+	slots, found, err := readAllStagingLogs(ctx, c.job, c.positions)
+	c.compareStagingLogs(slots, found)
 	return err
 }
 
-// compareChains opens the slots whose newest parcel is not the expected one.
-func (c *Consumer) compareChains(slots []int, found []ledger.Chain) {
-	for i, chain := range found {
-		if slot := slots[i]; chain.Newest() != c.newestOf(slot) || (len(chain) > 1 && !c.open[slot]) {
+// compareStagingLogs opens the slots whose newest staged batch is not the expected one.
+func (c *Consumer) compareStagingLogs(slots []int, found []ledger.StagingLog) {
+	for i, stagingLog := range found {
+		if slot := slots[i]; stagingLog.Newest() != c.newestOf(slot) || (len(stagingLog) > 1 && !c.open[slot]) {
 			c.open[slot], c.isInSync = true, false
 		}
 	}
 }
 
-// synchronize learns from the database and Redis what is left to do, and adds the parcels that are not written to a
+// synchronize learns from the database and Redis what is left to do, and adds the staged batches that are not written to a
 // batch. No other batch with taken items may be in flight. If the two do not fit together, the consumer halts.
 func (c *Consumer) synchronize(ctx context.Context, b *batchBuilder) error {
 	j, generation := c.job, b.Control.Generation()
@@ -513,7 +515,7 @@ func (c *Consumer) synchronize(ctx context.Context, b *batchBuilder) error {
 		return nil
 	}
 	c.isInSync = false
-	slots, found, err := c.readOpenChains(ctx)
+	slots, found, err := c.readOpenStagingLogs(ctx)
 	if err != nil {
 		return err
 	}
@@ -526,7 +528,7 @@ func (c *Consumer) synchronize(ctx context.Context, b *batchBuilder) error {
 	hasParked, err := c.syncParked(ctx, b)
 	b.HasSynced = true
 	if err == nil {
-		err = c.addLeftParcels(ctx, b, slots, found)
+		err = c.addUnwrittenStaged(ctx, b, slots, found)
 	}
 	if hasTaken := hasParked || b.Items > 0 || j.Routes.Takes(); err == nil && hasTaken != b.Control.HasTaken() {
 		err = j.Ledger.RecordTaking(ctx, hasTaken)
@@ -535,8 +537,8 @@ func (c *Consumer) synchronize(ctx context.Context, b *batchBuilder) error {
 	return err
 }
 
-// readOpenChains reads the positions, and then the chains that may have parcels.
-func (c *Consumer) readOpenChains(ctx context.Context) (slots []int, found []ledger.Chain, err error) {
+// readOpenStagingLogs reads the positions, and then the staging logs that may have staged batches.
+func (c *Consumer) readOpenStagingLogs(ctx context.Context) (slots []int, found []ledger.StagingLog, err error) {
 	read, cancel := context.WithTimeout(ctx, job.WriteTimeout)
 	defer cancel()
 	stored, err := c.db.ReadPositions(read, c.job.Name)
@@ -554,49 +556,49 @@ func (c *Consumer) readOpenChains(ctx context.Context) (slots []int, found []led
 		}
 	}
 	if !c.hasSeenAll {
-		c.newest = make(map[int]ledger.ParcelID, len(stored))
+		c.newest = make(map[int]ledger.StagedID, len(stored))
 		for slot, at := range c.positions {
-			c.newest[slot] = at.Parcel
+			c.newest[slot] = at.StagedID
 			if at.Left > 0 {
 				c.open[slot] = true
 			}
 		}
-		if err := c.compareAllChains(ctx); err != nil {
+		if err := c.compareAllStagingLogs(ctx); err != nil {
 			return nil, nil, err
 		}
 		c.hasSeenAll = true
 	}
 	slots = slices.SortedFunc(maps.Keys(c.open), compareSpread)
-	written := make([]ledger.ParcelRef, len(slots))
+	written := make([]ledger.StagedRef, len(slots))
 	for i, slot := range slots {
 		written[i].Slot = slot
 		if at := c.positions[slot]; at.Left == 0 {
-			written[i].ID = at.Parcel
+			written[i].ID = at.StagedID
 		}
 	}
-	found, err = c.job.Ledger.ConfirmChains(ctx, written)
+	found, err = c.job.Ledger.ConfirmStagingLogs(ctx, written)
 	return slots, found, err
 }
 
-// addLeftParcels adds the items of the slots' chains that the database does not have.
-func (c *Consumer) addLeftParcels(ctx context.Context, b *batchBuilder, slots []int, found []ledger.Chain) error {
-	var left []ledger.ParcelRef
-	presences := make(map[ledger.ParcelRef]flushstate.Presence)
+// addUnwrittenStaged adds the items of the slots' staging logs that the database does not have.
+func (c *Consumer) addUnwrittenStaged(ctx context.Context, b *batchBuilder, slots []int, found []ledger.StagingLog) error {
+	var left []ledger.StagedRef
+	presences := make(map[ledger.StagedRef]flushstate.Presence)
 	for i, slot := range slots {
-		ids, isInChain := c.positions[slot].Unwritten(found[i])
+		ids, isInLog := c.positions[slot].Unwritten(found[i])
 		c.newest[slot] = found[i].Newest()
 		if len(ids) == 0 {
 			delete(c.open, slot)
 		}
 		for _, id := range ids {
-			parcel, written := ledger.ParcelRef{Slot: slot, ID: id}, cmp.Or(c.positions[slot].Parcel, ledger.NoParcel)
-			left = append(left, parcel)
-			if !isInChain && id.Generation() < b.Control.Generation() {
-				presences[parcel] = flushstate.JudgePresence(string(id), string(written), b.Control.AdoptedAt())
+			staged, written := ledger.StagedRef{Slot: slot, ID: id}, cmp.Or(c.positions[slot].StagedID, ledger.NoStagedBatch)
+			left = append(left, staged)
+			if !isInLog && id.Generation() < b.Control.Generation() {
+				presences[staged] = flushstate.JudgePresence(string(id), string(written), b.Control.AdoptedAt())
 			}
 		}
 	}
-	itemsOf, err := c.job.Ledger.ReadParcels(ctx, left)
+	itemsOf, err := c.job.Ledger.ReadStaged(ctx, left)
 	if err != nil {
 		return err
 	}
@@ -605,12 +607,12 @@ func (c *Consumer) addLeftParcels(ctx context.Context, b *batchBuilder, slots []
 		waitsForPause[again.WaitsFor] = waitsForPause[again.WaitsFor] || !again.IsBusy
 	}
 	delete(waitsForPause, "")
-	for _, parcel := range left {
-		items := itemsOf[parcel]
-		if at := c.positions[parcel.Slot]; parcel.ID == at.Parcel {
+	for _, staged := range left {
+		items := itemsOf[staged]
+		if at := c.positions[staged.Slot]; staged.ID == at.StagedID {
 			items = items[max(0, len(items)-at.Left):]
 		}
-		added := c.addParcel(b, nil, parcel.Slot, parcel.ID, items)
+		added := c.addStaged(b, nil, staged.Slot, staged.ID, items)
 		convertTaken(added)
 		for i := range added {
 			row := &added[i]
@@ -618,8 +620,8 @@ func (c *Consumer) addLeftParcels(ctx context.Context, b *batchBuilder, slots []
 			switch isReady, err := c.isReady(ctx, b, row.Route); {
 			case err != nil:
 				return err
-			case presences[parcel] != flushstate.Unwritten:
-				row.Doubt(presences[parcel] == flushstate.ProbablyWritten)
+			case presences[staged] != flushstate.Unwritten:
+				row.Doubt(presences[staged] == flushstate.ProbablyWritten)
 			case !isReady || isPaused:
 				row.AwaitMapping()
 			case hasOlder && row.IsForTable():

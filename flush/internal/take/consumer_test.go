@@ -59,11 +59,11 @@ func TestTakeSurvivesEachTransaction(t *testing.T) {
 		w.WantRows("SELECT count(*) FROM lockkeeper_parked", "1")
 		sum := w.ParkedEntries()[fmt.Sprint("post_2=", rounds*999999)]
 		w.WantParked(sum.Name(), "the database refuses it")
-		w.WantReply("[ids]", "HKEYS", parcelsKey)
+		w.WantReply("[ids]", "HKEYS", stagingLogKey)
 	}, flushtest.ViewCounts(), flushtest.LogQueue())
 }
 
-const parcelsKey = "lockkeeper:flush:{players}:parcels"
+const stagingLogKey = "lockkeeper:flush:{players}:parcels"
 
 // TestSmallerBatchSplitsAParcel: an operator can get past a parcel whose transaction takes too long.
 func TestSmallerBatchSplitsAParcel(t *testing.T) {

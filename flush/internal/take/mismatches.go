@@ -19,12 +19,12 @@ type MismatchHandler func(ctx context.Context, c ledger.Control, mismatches []fl
 
 // findMismatches returns the mismatches that no later generation has accepted, and the moves after which the database
 // would fit the staging logs again.
-func (c *Consumer) findMismatches(slots []int, found []ledger.Chain, generation int64) (list []flushstate.Mismatch, repairs []dialect.Move) {
-	for i, chain := range found {
+func (c *Consumer) findMismatches(slots []int, found []ledger.StagingLog, generation int64) (list []flushstate.Mismatch, repairs []dialect.Move) {
+	for i, stagingLog := range found {
 		at := c.positions[slots[i]]
-		if _, isInChain := at.Unwritten(chain); !isInChain && generation <= max(at.Parcel.Generation(), chain[0].Generation()) {
-			list = append(list, flushstate.Mismatch{Written: string(cmp.Or(at.Parcel, ledger.NoParcel)), Left: at.Left, Dropped: string(chain[0])})
-			repairs = append(repairs, dialect.Move{Slot: slots[i], From: at.String(), To: string(chain[0])})
+		if _, isInLog := at.Unwritten(stagingLog); !isInLog && generation <= max(at.StagedID.Generation(), stagingLog[0].Generation()) {
+			list = append(list, flushstate.Mismatch{Written: string(cmp.Or(at.StagedID, ledger.NoStagedBatch)), Left: at.Left, Dropped: string(stagingLog[0])})
+			repairs = append(repairs, dialect.Move{Slot: slots[i], From: at.String(), To: string(stagingLog[0])})
 		}
 	}
 	return list, repairs
@@ -33,26 +33,26 @@ func (c *Consumer) findMismatches(slots []int, found []ledger.Chain, generation 
 // LookForMismatches is for a job that has halted because Redis has gone back in time. It lets the status say whether
 // taken entries are back too, so that an operator decides only once.
 func (c *Consumer) LookForMismatches(ctx context.Context, control ledger.Control) error {
-	if c.inFlight > 0 || c.lookedFor.Equal(control.HoldSince()) {
+	if c.inFlight > 0 || c.lookedFor.Equal(control.HaltedSince()) {
 		return nil
 	}
 	c.isInSync = false
-	_, _, err := c.readOpenChains(ctx)
+	_, _, err := c.readOpenStagingLogs(ctx)
 	if err == nil {
 		err = c.handleMismatches(ctx, control)
 	}
 	if err == nil {
-		c.lookedFor = control.HoldSince()
+		c.lookedFor = control.HaltedSince()
 	}
 	return err
 }
 
-// handleUnlessEmptied calls handleMismatches, unless a slot lacks its parcels because its primary was emptied. That is a
-// loss of its own.
+// handleUnlessEmptied calls handleMismatches, unless a slot lacks its staged batches because its primary was emptied.
+// That is a loss of its own.
 func (c *Consumer) handleUnlessEmptied(ctx context.Context, b *batchBuilder, slot int) error {
-	if slot != source.OwnSlot && b.Control.HasWitnesses() {
-		after, err := c.job.Ledger.HoldIfSlotIsLost(ctx, b.Control, []uint16{uint16(slot)}, c.job.Routes.OnlyTake())
-		if err != nil || after.IsOnHold() || after.Generation() != b.Control.Generation() {
+	if slot != source.OwnSlot && b.Control.HasCanaries() {
+		after, err := c.job.Ledger.HaltIfSlotIsLost(ctx, b.Control, []uint16{uint16(slot)}, c.job.Routes.OnlyTake())
+		if err != nil || after.IsHalted() || after.Generation() != b.Control.Generation() {
 			b.IsBusy = true // the next batch finds the new state
 			return err
 		}
@@ -69,7 +69,7 @@ func (c *Consumer) handleMismatches(ctx context.Context, control ledger.Control)
 		c.haltedAt = time.Now()
 		return nil
 	}
-	slots, found, err := readAllChains(ctx, c.job, c.positions)
+	slots, found, err := readAllStagingLogs(ctx, c.job, c.positions)
 	if err != nil {
 		return err
 	}
@@ -79,7 +79,7 @@ func (c *Consumer) handleMismatches(ctx context.Context, control ledger.Control)
 	}
 	ctx, cancel := context.WithTimeout(ctx, job.WriteTimeout)
 	defer cancel()
-	switch claim, err := c.db.Current(ctx, c.job.Name); { // to a former worker, the chains have only moved on
+	switch claim, err := c.db.Current(ctx, c.job.Name); { // to a former worker, the staging logs have only moved on
 	case err != nil:
 		return err
 	case claim.Epoch != c.epoch:

@@ -14,8 +14,8 @@ func TestTakeHoldsAfterARestore(t *testing.T) {
 	t.Parallel()
 	for name, backUp := range map[string]func(w *flushtest.World) (restore func()){
 		"Redis": func(w *flushtest.World) func() {
-			old := w.Do("DUMP", parcelsKey)
-			return func() { w.Do("RESTORE", parcelsKey, 0, old, "REPLACE") }
+			old := w.Do("DUMP", stagingLogKey)
+			return func() { w.Do("RESTORE", stagingLogKey, 0, old, "REPLACE") }
 		},
 		"database": func(w *flushtest.World) func() {
 			old := storetest.One[string](w.T, w.DB, "SELECT position FROM lockkeeper_taken")

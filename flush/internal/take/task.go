@@ -16,11 +16,11 @@ import (
 
 // A Task asks the consumer for all items that some keys of a mapping have now. Its methods do no I/O.
 type Task struct {
-	Route        *route.Route
-	Keys         int
-	ChecksChains bool          // the task also asks for the parcels that former workers have left in any slot
-	IsAwaited    bool          // a command waits for it
-	Done         chan struct{} // closed when the items are written or parked
+	Route             *route.Route
+	Keys              int
+	ChecksStagingLogs bool          // the task also asks for the staged batches that former workers have left in any slot
+	IsAwaited         bool          // a command waits for it
+	Done              chan struct{} // closed when the items are written or parked
 
 	keys       []string          // sorted
 	unread     source.ItemReader // the keys whose names are not picked yet
@@ -62,7 +62,7 @@ func NewTask(r *route.Route, keys []string) *Task {
 func (task *Task) Withdraw() { task.isWithdrawn.Store(true) }
 
 func (task *Task) isDone() bool {
-	return len(task.picks) == 0 && len(task.unread.Keys) == 0 && !task.ChecksChains
+	return len(task.picks) == 0 && len(task.unread.Keys) == 0 && !task.ChecksStagingLogs
 }
 
 func (task *Task) ignore(key string, bad *rows.BadValue) {

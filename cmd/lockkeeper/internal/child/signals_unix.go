@@ -24,7 +24,7 @@ func (g *group) terminate() { g.signal(syscall.SIGTERM, syscall.SIGCONT) }
 
 func (g *group) kill() { g.signal(syscall.SIGKILL) }
 
-// signal sends signals to the group and to the kin outside of it.
+// signal sends signals to the command's process group, and to its kin: its descendants outside of that group.
 func (g *group) signal(signals ...os.Signal) {
 	// The kin is looked for first, since a process that has ended does not lead to it. The group gets the signal
 	// first, or a script would go on to its next command when its child has ended.

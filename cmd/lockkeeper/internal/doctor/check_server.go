@@ -82,8 +82,8 @@ func checkCluster(f *Facts) []Finding {
 		return bad(Serious, "the cluster "+broken, "no lock of the other slots can be taken or renewed", "bring back the nodes that have these slots", "CLUSTER NODES")
 	case f.Info.tellsReplicas() && len(f.Replicas) == 0:
 		return withoutReplica("a primary of the cluster")
-	case known && f.isSlow(clusterNotices, timeout):
-		return f.slowFailover(clusterNotices, timeout, "CONFIG SET cluster-node-timeout")
+	case known && f.isSlow(clusterDetectionFactor, timeout):
+		return f.slowFailover(clusterDetectionFactor, timeout, "CONFIG SET cluster-node-timeout")
 	}
 	if f.Cluster["cluster_slots_ok"] == "" {
 		return nil

@@ -73,18 +73,18 @@ func withoutReplica(primary string) []Finding {
 // How long a silent primary can stay unnoticed, as a multiple of the setting (down-after-milliseconds or
 // cluster-node-timeout).
 const (
-	sentinelNotices = 2   // a Sentinel pings once per setting, and at least once a second
-	clusterNotices  = 1.5 // a node pings another one after half the setting, and waits a whole one for the answer
+	sentinelDetectionFactor = 2   // a Sentinel pings once per setting, and at least once a second
+	clusterDetectionFactor  = 1.5 // a node pings another one after half the setting, and waits a whole one for the answer
 )
 
 const (
-	electionTakes = 1800 * time.Millisecond // until clients have found the new primary
-	timeoutStep   = 500 * time.Millisecond  // also the shortest advised setting: a busy server can be silent for a while
+	electionTime = 1800 * time.Millisecond // until clients have found the new primary
+	timeoutStep  = 500 * time.Millisecond  // also the shortest advised setting: a busy server can be silent for a while
 )
 
-// failoverTakes returns the longest time without a primary. notices is one of the factors above.
-func failoverTakes(notices float64, timeout time.Duration) time.Duration {
-	return time.Duration(float64(timeout)*notices) + electionTakes
+// failoverTime returns the longest time without a primary. detectionFactor is one of the factors above.
+func failoverTime(detectionFactor float64, timeout time.Duration) time.Duration {
+	return time.Duration(float64(timeout)*detectionFactor) + electionTime
 }
 
 // renewalTime returns how long a renewal can take before lockkeeper run gives up the lock. The previous
@@ -92,21 +92,21 @@ func failoverTakes(notices float64, timeout time.Duration) time.Duration {
 func (f *Facts) renewalTime() time.Duration { return core.RenewInterval(f.TTL) }
 
 // isSlow reports whether leases can end before a failover is over.
-func (f *Facts) isSlow(notices float64, timeout time.Duration) bool {
-	return failoverTakes(notices, timeout) > f.renewalTime()
+func (f *Facts) isSlow(detectionFactor float64, timeout time.Duration) bool {
+	return failoverTime(detectionFactor, timeout) > f.renewalTime()
 }
 
 // slowFailover returns the finding for a slow failover. command changes the setting; its last word, the
 // value in milliseconds, is missing.
-func (f *Facts) slowFailover(notices float64, timeout time.Duration, command string) []Finding {
+func (f *Facts) slowFailover(detectionFactor float64, timeout time.Duration, command string) []Finding {
 	what := fmt.Sprintf("it can take %s to replace a primary that fails; locks with a TTL of %s can have only %s left",
-		short(failoverTakes(notices, timeout)), f.TTL, short(f.renewalTime()))
+		short(failoverTime(detectionFactor, timeout)), f.TTL, short(f.renewalTime()))
 	const why = "meanwhile, no lock can be renewed or taken, and holders lose their locks"
 	fix := "shorten the setting on each Sentinel or node, or give locks a longer TTL"
-	best := time.Duration(float64(f.renewalTime()-electionTakes) / notices).Truncate(timeoutStep)
+	best := time.Duration(float64(f.renewalTime()-electionTime) / detectionFactor).Truncate(timeoutStep)
 	if best < timeoutStep {
 		best = timeoutStep
-		fix = fmt.Sprintf("give locks a TTL of %s or more", (3*failoverTakes(notices, best) + time.Second - 1).Truncate(time.Second))
+		fix = fmt.Sprintf("give locks a TTL of %s or more", (3*failoverTime(detectionFactor, best) + time.Second - 1).Truncate(time.Second))
 	}
 	if timeout <= best {
 		return bad(Warning, what, why, fix)
@@ -158,8 +158,8 @@ func checkSentinels(f *Facts) []Finding {
 	} else if f.Info.tellsReplicas() && len(f.Replicas) == 0 {
 		findings = append(findings, withoutReplica("the primary")...)
 	}
-	if answers > 0 && f.isSlow(sentinelNotices, slowest.DownAfter) {
-		findings = append(findings, f.slowFailover(sentinelNotices, slowest.DownAfter, "SENTINEL SET "+f.Primary+" down-after-milliseconds")...)
+	if answers > 0 && f.isSlow(sentinelDetectionFactor, slowest.DownAfter) {
+		findings = append(findings, f.slowFailover(sentinelDetectionFactor, slowest.DownAfter, "SENTINEL SET "+f.Primary+" down-after-milliseconds")...)
 	}
 	if findings == nil {
 		return fine("%s can replace the primary", plural(int64(others+1), "Sentinel", "Sentinels"))
@@ -171,7 +171,7 @@ func checkSentinels(f *Facts) []Finding {
 func (f *Facts) findUnlinkedReplicas() (findings []Finding) {
 	primary := replication.Primary{RunID: f.Info["run_id"]}
 	for _, r := range f.Replicas {
-		addr := strings.NewReplacer("[", "", "]", "").Replace(r.Address) // core has no brackets around IPv6
+		addr := strings.NewReplacer("[", "", "]", "").Replace(r.Address) // package replication has no brackets around IPv6
 		primary.Replicas = append(primary.Replicas, replication.Replica{Addr: addr, Online: r.State == "online", HasWrite: r.State == "online"})
 	}
 	var views replication.Views

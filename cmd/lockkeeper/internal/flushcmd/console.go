@@ -136,7 +136,7 @@ func (c *console) stopped(ctx context.Context, err error, far string) error {
 	return err
 }
 
-// isDataLost reports whether the job holds, or will hold when a worker starts.
+// isDataLost reports whether the job is halted, or will halt when a worker starts.
 func (c *console) isDataLost(ctx context.Context, s *flushfile.Sink) (bool, error) {
 	isLost, err := c.engine.IsEmptied(ctx, s.SQL)
 	return isLost, c.explain(err)
@@ -150,7 +150,7 @@ func guessLoss(s flush.Status) flushstate.Reason {
 	return flushstate.RedisEmptied
 }
 
-// explainLoss returns the refusal for a job whose data Redis has lost, with the ways on.
+// explainLoss returns the refusal for a job whose data Redis has lost, with the operator's choices.
 func (c *console) explainLoss(ctx context.Context) error {
 	s, _, _ := c.status(ctx) // without it, the advice is that for an emptied Redis
 	return c.operated().HaltError(s, guessLoss(s))
@@ -167,8 +167,7 @@ func (c *console) openExisting(ctx context.Context) (*flushfile.Sink, error) {
 	return c.Open(ctx)
 }
 
-// openReady opens the database of a verb that only reads, and wants its tables to be
-// there.
+// openReady opens the database for a command that only reads, and checks that the tables exist.
 func (c *console) openReady(ctx context.Context) (*flushfile.Sink, error) {
 	s, err := c.openExisting(ctx)
 	if err != nil {

@@ -122,7 +122,7 @@ func (c *console) verify(ctx context.Context, f *verifyFlags) error {
 		f.streams[c.Mappings[i].Table] = c.Mappings[i].Source == flush.Streams
 	}
 	isJudged := len(notCompared(found)) < len(found)
-	isSame := isJudged && f.left(found) == 0 && !isLost // a sample of an empty Redis has no differences
+	isSame := isJudged && f.countUnrepaired(found) == 0 && !isLost // a sample of an empty Redis has no differences
 	if f.json {
 		err = cli.PrintJSON(c.Stdout, struct {
 			OK     bool             `json:"ok"`
@@ -152,8 +152,8 @@ func notCompared(found []flush.Verified) (names []string) {
 	return names
 }
 
-// left counts the differences that were not repaired.
-func (f *verifyFlags) left(found []flush.Verified) int {
+// countUnrepaired counts the differences that were not repaired.
+func (f *verifyFlags) countUnrepaired(found []flush.Verified) int {
 	n := 0
 	for i := range found {
 		v := &found[i]
