@@ -19,7 +19,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/lockkeepertest"
 )
 
-// luaSources returns the scripts of this package and of its internal ones, by their names.
+// luaSources returns the scripts of this package and of its internal ones, by the names in their first lines.
 var luaSources = sync.OnceValue(func() map[string]string {
 	own, _ := filepath.Glob("lua/*.lua")
 	internal, _ := filepath.Glob("internal/*/lua/*.lua")
@@ -29,7 +29,8 @@ var luaSources = sync.OnceValue(func() map[string]string {
 		if err != nil {
 			panic(err)
 		}
-		sources[strings.TrimSuffix(filepath.Base(path), ".lua")] = string(text)
+		name, _, _ := strings.Cut(strings.TrimPrefix(string(text), "-- "), ":")
+		sources[name] = string(text)
 	}
 	for name := range sources {
 		for part, text := range sources {

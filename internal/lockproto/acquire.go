@@ -12,7 +12,7 @@ import (
 // An owner is the random token under which a client asks for a lock. A sharer is a reader or a holder of a semaphore. The
 // server's times are Unix times in microseconds, which the scripts call us.
 
-// Acquire takes a free lock, or a place in its line. Its script is lua/acquire.lua, or lua/share.lua for a sharer.
+// Acquire takes a free lock, or a place in its line. Its script is lua/acquire.lua, or lua/acquire_shared.lua for a sharer.
 type Acquire struct {
 	Keys     *Keys
 	Owner    string

@@ -1,7 +1,7 @@
 package lockproto
 
 // A batch is one request that does the work of several Acquire or Release requests for mutexes. The functions of this
-// file get the encoded arguments of those. The scripts, lua/acquires.lua and lua/releases.lua, take the keys of all
+// file get the encoded arguments of those. The scripts, lua/acquire_batch.lua and lua/release_batch.lua, take the keys of all
 // requests in a row and return a reply for each. They can't be used with a failover pause.
 
 // CanBatchAcquire reports whether an Acquire can be in a batch. It needs a NotAfter, and must have no Since.

@@ -5,7 +5,7 @@ import (
 )
 
 // Release gives up whatever an owner has: the lock, or a place in its line. Its script is lua/release.lua, or
-// lua/unshare.lua for a sharer: a reader or a holder of a semaphore. An owner is the token of one attempt to get the lock.
+// lua/release_shared.lua for a sharer: a reader or a holder of a semaphore. An owner is the token of one attempt to get the lock.
 type Release struct {
 	Keys      *Keys
 	Owner     string

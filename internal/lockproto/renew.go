@@ -7,7 +7,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
-// Renew lets holds live for at least their TTL from now. Its script is lua/renew.lua, or lua/reshare.lua for sharers,
+// Renew lets holds live for at least their TTL from now. Its script is lua/renew.lua, or lua/renew_shared.lua for sharers,
 // which are readers and holders of a semaphore. One request can't have both mutexes and sharers. The zero value has no
 // holds.
 type Renew struct{ request Request }
@@ -36,7 +36,7 @@ func (r *Renew) IsForOneSharer() bool {
 }
 
 // SendKeyByKey renews one sharer while a cluster moves its slot, and so refuses requests with several keys. It calls send
-// for each step of lua/resharekey.lua, and returns a reply for ReadRenew. IsForOneSharer must be true.
+// for each step of lua/renew_shared_by_key.lua, and returns a reply for ReadRenew. IsForOneSharer must be true.
 func (r *Renew) SendKeyByKey(send func(Request) (any, error)) (any, error) {
 	lock, ends, holders := r.request.Keys[0], r.request.Keys[1], r.request.Keys[2]
 	runStep := func(step, key string, group ...string) (any, error) {

@@ -16,8 +16,8 @@ var (
 	renewScript      = script.New(script.Text(luaFiles, "renew"))
 	stateScript      = script.New(script.Text(luaFiles, "state"))
 	lineScript       = script.New(script.Text(luaFiles, "line"))
-	reshareScript    = script.New(script.Text(luaFiles, "reshare"))
-	reshareKeyScript = script.New(script.Text(luaFiles, "resharekey"))
+	reshareScript    = script.New(script.Text(luaFiles, "renew_shared"))
+	reshareKeyScript = script.New(script.Text(luaFiles, "renew_shared_by_key"))
 	releaseAllScript = script.New(script.Text(luaFiles, "releaseall"))
 	holdersScript    = script.New(script.Text(luaFiles, "holders"))
 	execScript       = script.New(script.Text(luaFiles, "exec"))
@@ -54,10 +54,10 @@ func Load(settings Settings) *Scripts {
 	s := &Scripts{
 		Acquire:         load("acquire"),
 		Release:         load("release"),
-		Share:           load("share"),
-		Unshare:         load("unshare"),
-		AcquireBatch:    load("acquires"),
-		ReleaseBatch:    load("releases"),
+		Share:           load("acquire_shared"),
+		Unshare:         load("release_shared"),
+		AcquireBatch:    load("acquire_batch"),
+		ReleaseBatch:    load("release_batch"),
 		AcquireWhenFull: script.New(harmlessWrite + script.WithFlag(settings.fill("acquire"), "allow-oom")),
 		acquireAll:      load("acquireall"),
 		transfer:        load("transfer"),

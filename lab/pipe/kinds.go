@@ -59,7 +59,7 @@ func (c *call) describe(options ...lockkeeper.Option) *lockkeeper.Lock {
 	return c.p.client.Semaphore(c.name(), c.slots, options...)
 }
 
-// paths are the cases that a campaign has to reach. share.lua and unshare.lua have a short path for the first four.
+// paths are the cases that a campaign has to reach. acquire_shared.lua and release_shared.lua have a short path for the first four.
 var paths = []string{
 	"share: free", "share: beside others", "unshare: alone", "unshare: beside others",
 	"share: the counter is ahead", "share: others wait", "unshare: others wait",

@@ -307,7 +307,7 @@ func scriptOf(keys, args []string) string {
 	return ""
 }
 
-// asRenewal returns the arguments of renew for the steps of resharekey.lua that can complete a renewal, and any others
+// asRenewal returns the arguments of renew for the steps of renew_shared_by_key.lua that can complete a renewal, and any others
 // as they are.
 func asRenewal(args []string) []string {
 	if len(args) >= 3 && (args[0] == "find" || args[0] == "lock") {

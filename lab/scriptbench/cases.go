@@ -55,7 +55,7 @@ func commands(n int, f func(i int) []string) [][]string {
 // Limits without a name in the product.
 const (
 	mostPassed = 1024 // waiters that handoff.lua passes over
-	mostShort  = 8    // waiters per lock that acquires.lua and releases.lua handle
+	mostShort  = 8    // waiters per lock that acquire_batch.lua and release_batch.lua handle
 	pageLocks  = 100  // locks in one request of Client.List
 	mostLabel  = 256  // bytes, see Config.Label
 )
@@ -111,9 +111,9 @@ func lockCases(l *limits) []benchCase {
 			args: []string{mine, "10000", label, "0", "4000:4000:10000:1:lockkeeper:wake:"}, want: "[1"},
 		{script: lockDir + "/lua/release.lua", what: "before " + dead, fill: append(held, deadLine...), keys: keys,
 			args: []string{mine, ""}, want: "1"},
-		{script: lockDir + "/lua/acquires.lua", what: fmt.Sprintf("%d free locks, each behind %d waiters whose processes have just died", together, mostShort),
+		{script: lockDir + "/lua/acquire_batch.lua", what: fmt.Sprintf("%d free locks, each behind %d waiters whose processes have just died", together, mostShort),
 			fill: free, keys: all, args: owners("10000", label, forever, "4000:4000:10000:1:lockkeeper:wake:"), want: "[[1"},
-		{script: lockDir + "/lua/releases.lua", what: fmt.Sprintf("%d locks, each before %d waiters whose processes have just died", together, mostShort),
+		{script: lockDir + "/lua/release_batch.lua", what: fmt.Sprintf("%d locks, each before %d waiters whose processes have just died", together, mostShort),
 			fill: busy, keys: all, args: owners(), want: "[1 1"},
 		{script: lockDir + "/lua/break.lua", what: "before " + dead, fill: append(held, deadLine...), keys: keys,
 			args: []string{micros}, want: "1"},

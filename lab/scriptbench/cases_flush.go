@@ -65,7 +65,7 @@ func batchCases(l *limits) []benchCase {
 		{script: ledgerDir + "/lua/intake.lua", what: rig.Thousands(intake) + " deleted keys, and half as many changed ones",
 			fill: [][]string{perKey([]string{"SADD", k.Deleted}, intake), append([]string{"SADD", k.Changed}, perKey(nil, 2*intake)[intake:]...)},
 			keys: []string{k.Dirty, k.Versions, k.Clock, k.Changed, k.Deleted}, args: []string{strconv.Itoa(intake)}, want: strconv.Itoa(intake + intake/2)},
-		{script: ledgerDir + "/lua/hold.lua", what: rig.Thousands(marked) + " keys", fill: marks(batch), keys: []string{k.Epoch, k.Dirty, k.Versions, k.Waiting},
+		{script: ledgerDir + "/lua/put_marks_aside.lua", what: rig.Thousands(marked) + " keys", fill: marks(batch), keys: []string{k.Epoch, k.Dirty, k.Versions, k.Waiting},
 			args: perKey([]string{"7"}, marked, version, version[:len(version)-1]), want: strconv.Itoa(marked)},
 		{script: ledgerDir + "/lua/advance.lua", what: rig.Thousands(marked) + " streams", fill: marks(1), keys: []string{k.Epoch, k.Cursors, k.Control},
 			args: perKey([]string{"7", "1"}, marked, "", "1796078002000-1"), want: "1"},
@@ -99,7 +99,7 @@ func chunkCases(l *limits) []benchCase {
 	digests := perKey([]string{"HSET", k.Digests("player")}, bulk, digest)
 	digestKeys := []string{k.Dirty, k.Versions, k.Clock, k.Digests("player")}
 	return []benchCase{
-		{script: ledgerDir + "/lua/unhold.lua", what: keys, fill: [][]string{dirty(k.Waiting, 10*chunk)}, keys: []string{k.Dirty, k.Waiting},
+		{script: ledgerDir + "/lua/bring_marks_back.lua", what: keys, fill: [][]string{dirty(k.Waiting, 10*chunk)}, keys: []string{k.Dirty, k.Waiting},
 			args: []string{strconv.Itoa(chunk)}, want: strconv.Itoa(9 * chunk)},
 		{script: ledgerDir + "/lua/touch.lua", what: rig.Thousands(bulk) + " keys that have gone", fill: [][]string{digests},
 			keys: perKey(digestKeys, bulk), args: slices.Repeat([]string{"D"}, bulk), want: strconv.Itoa(bulk)},

@@ -80,7 +80,7 @@ func takeCases(l *limits) []benchCase {
 			keys: []string{flushKeys.Dirty, flushKeys.Versions, flushKeys.Clock}, args: perKey(nil, chunk), want: strconv.Itoa(chunk)},
 		{script: sourceDir + "/lua/items.lua", what: rig.Thousands(chunk) + " hashes of one field", fill: hashes(1), keys: perKey(nil, chunk),
 			args: append([]string{"hash", items, strconv.Itoa(bytes)}, slices.Repeat([]string{"0"}, chunk)...), want: "[[hash 1"},
-		{script: ledgerDir + "/lua/parcels.lua", what: rig.Thousands(steps) + " full parcels", fill: [][]string{chain}, keys: parcels,
+		{script: ledgerDir + "/lua/staging_log.lua", what: rig.Thousands(steps) + " full parcels", fill: [][]string{chain}, keys: parcels,
 			args: []string{strconv.Itoa(steps)}, want: strconv.Itoa(steps)},
 		{script: sourceDir + "/lua/info.lua", what: "one server", keys: parcels, args: []string{"memory", "stats", "commandstats"}},
 	}

@@ -30,7 +30,7 @@ func ledgerCases(l *limits) []benchCase {
 		{script: ledgerDir + "/lua/oldest.lua", what: keys + " that are marked", fill: marks(chunk), keys: []string{k.Clock, k.Dirty},
 			args: []string{"9000000000000000", all}, want: "[9000000000000000 [" + all},
 		{script: ledgerDir + "/lua/newest.lua", what: "a stream", fill: [][]string{{"XADD", "log", "7-1", "n", "1"}}, keys: []string{"log"}, want: "7-1"},
-		{script: ledgerDir + "/lua/witness.lua", what: "one witness", keys: []string{"lk-witness"}, fill: [][]string{{"SET", "lk-witness", "lost"}},
+		{script: ledgerDir + "/lua/canary_key.lua", what: "one witness", keys: []string{"lk-witness"}, fill: [][]string{{"SET", "lk-witness", "lost"}},
 			args: []string{"kept", "lost"}, want: "lost"},
 		{script: ledgerDir + "/lua/digest.lua", what: rig.Thousands(few) + " keys that are new", keys: digestKeys[:4],
 			args: perKey(nil, few, digest), want: strconv.Itoa(few)},

@@ -36,12 +36,12 @@ func sharerCases(l *limits) []benchCase {
 	}
 	first := "lk1:" + reader(0) + ":"
 	return []benchCase{
-		{script: lockDir + "/lua/share.lua", what: beside, fill: full, keys: keys, args: []string{"lk1:" + reader(-1) + ":", "10000", label, "0"}, want: "1"},
-		{script: lockDir + "/lua/unshare.lua", what: beside + ", which lets " + rig.Thousands(mostServed) + " more in", fill: slices.Concat(full, polling), keys: keys,
+		{script: lockDir + "/lua/acquire_shared.lua", what: beside, fill: full, keys: keys, args: []string{"lk1:" + reader(-1) + ":", "10000", label, "0"}, want: "1"},
+		{script: lockDir + "/lua/release_shared.lua", what: beside + ", which lets " + rig.Thousands(mostServed) + " more in", fill: slices.Concat(full, polling), keys: keys,
 			args: []string{first, ""}, want: "1"},
-		{script: lockDir + "/lua/reshare.lua", what: rig.Thousands(core.Batch) + " leases " + beside, fill: full, keys: slices.Repeat(holdKeys, core.Batch),
+		{script: lockDir + "/lua/renew_shared.lua", what: rig.Thousands(core.Batch) + " leases " + beside, fill: full, keys: slices.Repeat(holdKeys, core.Batch),
 			args: gather(nil, core.Batch, func(i int) []string { return []string{"lk1:" + reader(i) + ":", "10000"} }), want: "[1 1"},
-		{script: lockDir + "/lua/resharekey.lua", what: beside, fill: full, keys: keys[:1],
+		{script: lockDir + "/lua/renew_shared_by_key.lua", what: beside, fill: full, keys: keys[:1],
 			args: []string{"lock", first + "0:", "10000", micros + ":" + micros, "9000000000000"}, want: "1"},
 		{script: lockDir + "/lua/transfer.lua", what: beside, fill: full, keys: keys, args: []string{"lk1:ticket.A~0:", "10000", label, "0", first, "0"}, want: "[slot"},
 		{script: lockDir + "/lua/exec.lua", what: "one SET " + beside, fill: full, keys: append(holdKeys, "data"), args: []string{first + "0:", "SET", "x"}, want: "[done"},

@@ -45,7 +45,7 @@ func pipelineCases(l *limits) []benchCase {
 		take(wide, "a hash of 10 fields", "hash", createKeys("HSET", wide, fields), "0"),
 		take(streams, "a stream", "stream", createKeys("XADD", streams, []string{"*", "f", "v"}), ""),
 		take(narrow, "a string of 32 KiB", "string", createKeys("SET", narrow, []string{mebibyte[:32<<10]})),
-		{script: ledgerDir + "/lua/parcels.lua", what: "a pipeline for " + rig.Thousands(short) + " slots", pipeline: each(short, parcels),
+		{script: ledgerDir + "/lua/staging_log.lua", what: "a pipeline for " + rig.Thousands(short) + " slots", pipeline: each(short, parcels),
 			fill: commands(short, func(i int) []string { return []string{"HSET", parcels(i), "ids", "0 1", "1", "x"} }), args: []string{"1"}, want: "1"},
 		{script: sourceDir + "/lua/items.lua", what: "a pipeline for " + rig.Thousands(width) + " hashes of one field", pipeline: each(width, dataKey),
 			fill: createKeys("HSET", width, fields[:2]), args: []string{"hash", "3", share(width), "0"}, want: "[[hash 1"},

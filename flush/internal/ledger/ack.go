@@ -12,7 +12,7 @@ import (
 
 var (
 	epochScript   = loadScript("epoch")
-	holdScript    = loadScript("hold")
+	holdScript    = loadScript("put_marks_aside")
 	ackScript     = loadScript("ack")
 	advanceScript = loadScript("advance")
 )

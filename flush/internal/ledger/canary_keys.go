@@ -16,7 +16,7 @@ import (
 // evicted it. The control hash (Control) is the Redis hash named control, which has the state of the job. A parameter
 // named seen is that hash as the caller has last read it.
 
-var canaryScript = loadScript("witness")
+var canaryScript = loadScript("canary_key")
 
 // The values of a canary key.
 const (

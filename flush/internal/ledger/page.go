@@ -13,7 +13,7 @@ import (
 var (
 	pageScript   = loadScript("page")
 	intakeScript = loadScript("intake")
-	unholdScript = loadScript("unhold")
+	unholdScript = loadScript("bring_marks_back")
 )
 
 // A Page is the result of one look at the marks.

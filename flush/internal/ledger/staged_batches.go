@@ -23,7 +23,7 @@ import (
 
 var (
 	takeScript       = loadScript("take")
-	stagingLogScript = loadScript("parcels")
+	stagingLogScript = loadScript("staging_log")
 	untakenScript    = loadScript("untaken")
 )
 
