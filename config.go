@@ -30,11 +30,10 @@ const (
 	NoPrefix = "\x00"
 )
 
-// Limits of settings and names.
+// Limits of settings.
 const (
-	minTTL       = 10 * time.Millisecond
-	minFenceTTL  = time.Minute
-	maxNameBytes = 512
+	minTTL      = 10 * time.Millisecond
+	minFenceTTL = time.Minute
 )
 
 // Config has the settings of a Client. The zero value is ready to use.

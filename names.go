@@ -7,6 +7,9 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/lockproto"
 )
 
+// maxNameBytes limits a name together with its prefix.
+const maxNameBytes = 512
+
 // keysOf checks the name of a lock, and returns its Redis keys, all in one cluster slot: the lock, its fence counter, its
 // waiting line, and the details of the waiters.
 func keysOf(prefix, name string) (keys lockproto.Keys, err error) {

@@ -1,6 +1,9 @@
 package flushstate
 
-import "strings"
+import (
+	"strconv"
+	"strings"
+)
 
 // ParseInfo returns the fields of a reply to INFO.
 func ParseInfo(info string) map[string]string {
@@ -10,4 +13,10 @@ func ParseInfo(info string) map[string]string {
 		fields[name] = value
 	}
 	return fields
+}
+
+// parseInt returns the number in a field of INFO, or 0 if it has none.
+func parseInt(digits string) int64 {
+	n, _ := strconv.ParseInt(digits, 10, 64)
+	return n
 }

@@ -3,7 +3,6 @@ package flushstate
 import (
 	"cmp"
 	"fmt"
-	"strconv"
 	"time"
 )
 
@@ -112,9 +111,3 @@ func (s Server) HasLostLastWrites(found, expected Position) bool {
 
 // MayHaveRestartedSince reports whether the server can have lost its memory after a time, in microseconds.
 func (s Server) MayHaveRestartedSince(at int64) bool { return s.StartedBy == 0 || s.StartedBy > at }
-
-// parseInt returns the number in a field of INFO, or 0 if it has none.
-func parseInt(digits string) int64 {
-	n, _ := strconv.ParseInt(digits, 10, 64)
-	return n
-}
