@@ -2,14 +2,18 @@ package core
 
 import "time"
 
+// This file decides who gets a lock next inside one process. The calls of the process take turns with one hold on the
+// server, which saves a request for each. The server reserves a block of fences for that, so each turn has its own. The
+// owner is the random token in the lock's value. In a hand-off, the server gives the lock to the next process.
+
 // How long the calls of one process pass a hold on among themselves.
 const (
 	// While other processes wait, or may wait unnoticed. A few turns make up for the round trip of a
 	// hand-off, but waiting processes must not wait for more.
-	sharedPasses = 8
-	sharedTime   = 10 * time.Millisecond
+	maxContendedPasses = 8
+	maxContendedTime   = 10 * time.Millisecond
 	// While no process is known to wait. The message about one can be lost.
-	aloneTime = time.Second
+	maxUncontendedTime = time.Second
 )
 
 // A Grant has the data that come with a lock.
@@ -30,14 +34,14 @@ type Hold struct {
 	Slot       int
 	Unanswered Unanswered // requests of the owner that may still run
 
-	fence, last  uint64
+	fence, last  uint64 // the fence of the current turn, and the last reserved one
 	spent        uint64 // fences up to this one must not be given out again
 	isSubscribed bool
-	others       bool
+	othersWait   bool
 	isOverlong   bool // the server may keep it for longer than the TTL in Kind
 	began        Instant
-	passes       int
-	writes       int // that the owner has sent under the lock, and that may still run
+	passes       int // how often the hold has gone from one call to the next
+	writes       int // the requests of Lease.Exec that may still run
 }
 
 // Fence returns the fence of the current turn.
@@ -69,11 +73,11 @@ func (h *Hold) Used() uint64 {
 	return max(h.fence, h.spent)
 }
 
-// Raise records a fence that the server has made. present means that it is for the current turn;
+// Raise records a fence that the server has made. isForCurrentTurn means that it is for the current turn;
 // otherwise the turn has ended and does not get it. The fences in reserve are lost.
-func (h *Hold) Raise(fence uint64, present bool) {
+func (h *Hold) Raise(fence uint64, isForCurrentTurn bool) {
 	switch {
-	case !present:
+	case !isForCurrentTurn:
 		h.last, h.spent = h.fence, max(h.spent, fence)
 	case fence > h.fence:
 		h.fence, h.last = fence, fence
@@ -103,10 +107,10 @@ func (h *Hold) mayPass(now Instant, w *Waiter) bool {
 	if w.Kind != h.Kind || h.isOverlong || h.fence >= h.last || h.writes > 0 || h.Lease.proven.Sub(now) < (t.TTL-t.Margin)/4 {
 		return false
 	}
-	if h.others || !h.isSubscribed {
-		return h.passes < sharedPasses && now.Sub(h.began) < sharedTime
+	if h.othersWait || !h.isSubscribed {
+		return h.passes < maxContendedPasses && now.Sub(h.began) < maxContendedTime
 	}
-	return now.Sub(h.began) < aloneTime
+	return now.Sub(h.began) < maxUncontendedTime
 }
 
 // Take records a hold that a call got outside the line, which must be empty.
@@ -120,7 +124,7 @@ func (l *Line) Take(now Instant, h *Hold) {
 func NewHold(owner string, k Kind, sent Instant, g Grant) *Hold {
 	return &Hold{
 		Lease: NewLease(k.Terms, k.Terms, sent), Owner: owner, Kind: k, Slot: g.Slot,
-		fence: g.Fence, last: max(g.Fence, g.Last), others: g.Others, isSubscribed: g.IsSubscribed,
+		fence: g.Fence, last: max(g.Fence, g.Last), othersWait: g.Others, isSubscribed: g.IsSubscribed,
 	}
 }
 
@@ -142,8 +146,8 @@ func (l *Line) Done(now Instant) (next *Waiter, again bool) {
 	return nil, true
 }
 
-// Released handles the result of the first request that released a hold. q is the request in that
-// request, if the process has to wait again.
+// Released handles the result of the first request that released a hold. If that request has also asked for a new place
+// in the line, q describes that part; otherwise q is zero.
 func (l *Line) Released(now Instant, owner string, q Request, r Reply) Move {
 	if l.hold == nil || l.hold.Owner != owner {
 		// The next hold was faster than this answer.

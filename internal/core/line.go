@@ -438,7 +438,7 @@ func (l *Line) Granted(now Instant, owner string, g Grant) (Move, bool) {
 func (l *Line) Wanted(owner string) {
 	switch {
 	case l.hold != nil && l.hold.Owner == owner:
-		l.hold.others = true
+		l.hold.othersWait = true
 	case l.place.Owner == owner:
 		l.place.isWanted = true
 	}
@@ -453,7 +453,7 @@ func (l *Line) deliver(now Instant, kind Kind, lease Lease, g Grant) Move {
 	l.hold = &Hold{
 		Lease: lease, Owner: l.place.Owner, Kind: kind, Slot: g.Slot,
 		fence: g.Fence, last: max(g.Fence, g.Last),
-		others: g.Others || l.place.isWanted, isSubscribed: g.IsSubscribed,
+		othersWait: g.Others || l.place.isWanted, isSubscribed: g.IsSubscribed,
 		began: now, Unanswered: l.place.Unanswered,
 	}
 	l.place = Place{}

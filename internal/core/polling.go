@@ -9,15 +9,15 @@ func (t Terms) requestLimit() time.Duration { return min(maxRequestTime, t.valid
 // on, so that ten thousand waiters cost the server little. join.lua has the same
 // numbers, for how long a place lives.
 const (
-	slowEvery = 64
-	slowMost  = 10
+	waitersPerSlowdown = 64
+	maxSlowdown        = 10
 )
 
-// A pace says when to ask again.
+// A pace chooses how long a waiter pauses before it asks for the lock again.
 type pace struct {
-	jitter      float64
+	jitter      float64 // from 0 to 1; keeps waiters from asking at the same moment
 	failures    int
-	lateAnswers int
+	lateAnswers int // requests in a row that the server has refused as too late
 }
 
 // untilFree returns how long to wait for a held lock: until its TTL ends or the next poll is due,
@@ -27,7 +27,7 @@ func (p *pace) untilFree(r Reply, t Terms) time.Duration {
 	if r.IsUnsubscribed {
 		poll = min(poll, unsubscribedPoll)
 	}
-	poll = p.spread(poll * time.Duration(min(1+r.Before/slowEvery, slowMost)))
+	poll = p.spread(poll * time.Duration(min(1+r.Before/waitersPerSlowdown, maxSlowdown)))
 	if r.Left < 0 {
 		return poll
 	}

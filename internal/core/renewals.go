@@ -2,6 +2,9 @@ package core
 
 import "time"
 
+// This file decides when each held lock is renewed, and when its validity ends: the time for which the process may rely
+// on the lock, which is the TTL less the margin. The margin and the interval are set in margin_and_intervals.go.
+
 // An End is why a lease is over.
 type End uint8
 
@@ -26,20 +29,20 @@ const (
 type Lease struct {
 	Holder any // the root package's object for this hold
 
-	terms    Terms
-	interval time.Duration // from the grant to the first renewal
-	proven   Instant       // the end of validity according to the server's answers
-	most     Instant       // the end of the longest turn
-	until    Instant       // the end of validity: the earlier of the two
-	due      Instant       // next renewal; Never while one is on its way
-	failures int           // renewals in a row without an answer
-	end      End
-	at       int // place in the heap; -1 outside
+	terms      Terms
+	interval   time.Duration // from the grant to the first renewal
+	proven     Instant       // the end of validity according to the server's answers
+	maxHoldEnd Instant       // the end of the longest turn
+	until      Instant       // the end of validity: the earlier of the two
+	due        Instant       // next renewal; Never while one is on its way
+	failures   int           // renewals in a row without an answer
+	end        End
+	at         int // place in the heap; -1 outside
 }
 
 // NewLease describes a hold that was granted after sent. Renewals ask for the terms.
 func NewLease(terms, granted Terms, sent Instant) Lease {
-	l := Lease{terms: terms, interval: granted.renewInterval(), most: Never, at: -1}
+	l := Lease{terms: terms, interval: granted.renewInterval(), maxHoldEnd: Never, at: -1}
 	l.proven = granted.Until(sent)
 	l.until = l.proven
 	l.due = sent.Add(l.interval)
@@ -48,16 +51,16 @@ func NewLease(terms, granted Terms, sent Instant) Lease {
 
 // Limit limits the current turn: validity ends with it. 0 is no limit.
 func (l *Lease) Limit(now Instant, longest time.Duration) {
-	if l.most == Never && longest == 0 {
+	if l.maxHoldEnd == Never && longest == 0 {
 		return
 	}
-	l.most = Never
+	l.maxHoldEnd = Never
 	if longest > 0 {
-		l.most = now.Add(longest)
+		l.maxHoldEnd = now.Add(longest)
 	}
-	l.until = min(l.proven, l.most)
+	l.until = min(l.proven, l.maxHoldEnd)
 	switch {
-	case l.until == l.most:
+	case l.until == l.maxHoldEnd:
 		l.due = Never // it can't be lengthened
 	case l.due == Never:
 		l.due = now
@@ -76,7 +79,7 @@ func (l *Lease) Terms() Terms { return l.terms }
 // RenewalTerms returns the terms that a renewal asks for if it is sent now. They keep the key for no longer than the
 // limit of the turn, and the margin with which the turn began. marginOf returns the margin that a TTL needs.
 func (l *Lease) RenewalTerms(now Instant, margin time.Duration, marginOf func(ttl time.Duration) time.Duration) Terms {
-	left := max(l.most.Sub(now), 0)
+	left := max(l.maxHoldEnd.Sub(now), 0)
 	if left >= l.terms.TTL-margin {
 		return l.terms
 	}
@@ -122,7 +125,7 @@ const firstRetry = 20 * time.Millisecond
 // nextRenewal is a third of the TTL after the last success, or a little sooner, so
 // that two more tries fit. A renewal that cannot lengthen validity any more is not made.
 func (l *Lease) nextRenewal(asked Terms, sent Instant, early float64) Instant {
-	if l.until == l.most {
+	if l.until == l.maxHoldEnd {
 		return Never
 	}
 	return sent.Add(time.Duration(float64(asked.renewInterval()) * (1 - early)))
@@ -146,12 +149,12 @@ const (
 // A Keeper decides for all leases of one client when to renew and when validity
 // ends, and for all its lines when to ask. The zero value is ready.
 type Keeper struct {
-	leases heap[*Lease]
-	lines  heap[*Line]
-	check  time.Duration // half of the smallest margin there is, or less
-	ticks  int           // since check was computed
-	fresh  bool          // a lease has come since the last call of Rest
-	jitter float64       // in [0, 1)
+	leases      heap[*Lease]
+	lines       heap[*Line]
+	check       time.Duration // half of the smallest margin there is, or less
+	ticks       int           // since check was computed
+	hasNewLease bool          // a lease has come since the last call of Rest
+	jitter      float64       // in [0, 1)
 }
 
 // Len returns how many leases are kept.
@@ -175,7 +178,7 @@ func (k *Keeper) Hold(l *Lease) {
 		l.due = l.due.Add(-time.Duration(float64(l.interval) * earlyFirst * k.spread()))
 	}
 	k.leases.add(l)
-	k.fresh = true
+	k.hasNewLease = true
 }
 
 // Limit limits the current turn of a lease that is kept, see Lease.Limit.
@@ -219,9 +222,9 @@ func (k *Keeper) Wake(now Instant) Instant {
 // call, the next one is likely to come soon, and to be released soon as well. A caller that slept
 // until then would have to be woken for each of them, so Rest wakes it once as if a lease were kept.
 func (k *Keeper) Rest(now Instant) Instant {
-	fresh := k.fresh
-	k.fresh = false
-	if wake := k.Wake(now); wake != Never || !fresh {
+	hasNewLease := k.hasNewLease
+	k.hasNewLease = false
+	if wake := k.Wake(now); wake != Never || !hasNewLease {
 		return wake
 	}
 	return now.Add(max(k.check, time.Millisecond))
@@ -304,7 +307,7 @@ func (k *Keeper) Renewal(l *Lease, asked Terms, sent, now Instant, outcome Outco
 	case outcome == Renewed:
 		l.failures = 0
 		l.proven = max(l.proven, asked.Until(sent))
-		l.until = min(l.proven, l.most)
+		l.until = min(l.proven, l.maxHoldEnd)
 		l.due = max(l.nextRenewal(asked, sent, early*k.spread()), now)
 	default:
 		pause := l.retryAfter(now)
@@ -332,7 +335,7 @@ func (k *Keeper) expire(l *Lease, now Instant) bool {
 		return false
 	}
 	end := Expired
-	if l.until == l.most {
+	if l.until == l.maxHoldEnd {
 		end = MaxHoldReached
 	}
 	k.finish(l, end)

@@ -41,20 +41,21 @@ const (
 	Fail               // return an error
 )
 
-// A Try is one attempt to take a lock without waiting. Its owner is never used again.
+// A Try is one attempt to take a lock without waiting. All its requests name the same random token, so it can safely ask
+// again after a lost answer.
 type Try struct {
-	terms      Terms
-	until      Instant // the attempt ends then at the latest
-	again      int     // how often it has asked again at once
-	unanswered Unanswered
+	terms        Terms
+	until        Instant // the attempt ends then at the latest
+	quickRetries int     // how often it has asked again at once
+	unanswered   Unanswered
 }
 
-// maxAgain is how often a try asks again at once. tryLeast is how long a request must be without an answer before it
+// maxQuickRetries is how often a try asks again at once. minSilence is how long a request must be without an answer before it
 // does not count there, and how much time must then be left: a silent server may have been replaced meanwhile, and one
 // that refuses connections fails sooner.
 const (
-	maxAgain = 3
-	tryLeast = 100 * time.Millisecond
+	maxQuickRetries = 3
+	minSilence      = 100 * time.Millisecond
 )
 
 // MaxTry is how long an attempt lasts at most.
@@ -69,7 +70,7 @@ func NewTry(terms Terms, now, until Instant) Try {
 // the network may be slow, and leaves time for another.
 func (t *Try) Deadline(now Instant) Instant {
 	deadline := now.Add(time.Duration(1+t.unanswered.Count) * RequestFirst)
-	if t.until.Sub(deadline) < tryLeast {
+	if t.until.Sub(deadline) < minSilence {
 		return t.until
 	}
 	return deadline
@@ -96,15 +97,15 @@ func (t *Try) Replied(now, sent Instant, r Reply) (do Do, undo bool) {
 	}
 	undo = t.unanswered.Count > 0
 	switch {
-	case (r.Answer == NoAnswer || r.Answer == Unsent) && !r.Panicked && now.Sub(sent) >= tryLeast:
-		if t.until.Sub(now) >= tryLeast {
+	case (r.Answer == NoAnswer || r.Answer == Unsent) && !r.Panicked && now.Sub(sent) >= minSilence:
+		if t.until.Sub(now) >= minSilence {
 			return Ask, undo
 		}
 		return Fail, undo
 	case r.Answer == Late || r.Stale:
 		// The estimate of the server's clock was wrong, and has just been corrected. Or the connection was
 		// made before a failover, and the Redis client takes another one now.
-		if t.again++; t.again <= maxAgain {
+		if t.quickRetries++; t.quickRetries <= maxQuickRetries {
 			return Ask, undo
 		}
 		return Fail, undo

@@ -14,7 +14,8 @@ type Position struct {
 	Epoch int64 // of the worker, so that a former one can't catch up with its successor
 	At    int64
 
-	// A server that lacks the position at Floor has lost more than the last seconds. NextFloor takes its place later.
+	// Floor is the time of an earlier position, about FailoverLoss before this one. A server that lacks even that position
+	// has lost more than a failover explains. NextFloor becomes the Floor once it is old enough.
 	Floor, NextFloor int64
 
 	Stream string // the beginning of the server's replication ID; "" if the server does not tell
@@ -45,7 +46,7 @@ func (p Position) IsBehind(other Position) bool {
 	return cmp.Or(cmp.Compare(p.Epoch, other.Epoch), cmp.Compare(p.At, other.At)) < 0
 }
 
-// Then returns the position that Redis has made after p, with its floors.
+// Then returns next, the position that follows p, with Floor and NextFloor filled in.
 func (p Position) Then(next Position) Position {
 	switch window := FailoverLoss.Microseconds(); {
 	case next.At-p.At > window:
@@ -67,7 +68,7 @@ type Server struct {
 	HasAOF           bool   // it has started from an append-only file
 	HasLoadedNothing bool   // since its start, from a file or from another server; Redis before 7 does not tell
 	Stream           string // see Position
-	FormerStream     string // that of the primary whose place it has taken
+	FormerStream     string // the replication ID of the primary whose place it has taken
 }
 
 // ServerSections are the sections of INFO that ParseServer needs.

@@ -8,6 +8,9 @@ import (
 	"github.com/lockkeeper/lockkeeper/lab/rig"
 )
 
+// This file compares Lockkeeper with the best peer, which is another lock library, and with the limit: a raw loop that
+// sends Lockkeeper's scripts without the library. A system is one of these, on one Redis client.
+
 // A comparison sets the main figure of a table, for one setting of Lockkeeper, against two other systems.
 type comparison struct {
 	Scenario string `json:"scenario"`

@@ -11,6 +11,9 @@ import (
 	"github.com/lockkeeper/lockkeeper/lab/rig"
 )
 
+// A system is a lock library in one setting, or the raw loop, which sends Lockkeeper's scripts without the library. A
+// scenario measures each system several times, and each such measurement is a cell.
+
 // A scenario is one table of the report.
 type scenario struct {
 	name     string
