@@ -81,7 +81,7 @@ func (k rowKey) describe(parts []*piece) string {
 		return show(c.name) + " gets " + show(c.from.values[0])
 	}), " and ")
 	if k.found > 0 {
-		text += fmt.Sprintf("; that changes the stored rows of %d of %d sampled ids", k.found, k.found+k.missing)
+		text += fmt.Sprintf("; that writes to the stored rows of %d of %d sampled ids", k.found, k.found+k.missing)
 	}
 	for _, p := range k.leavesOut(parts) {
 		text += "; the part " + show(p.values[0]) + " does not matter for the row"

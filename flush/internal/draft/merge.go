@@ -131,11 +131,13 @@ func proposeMerge(f facts, key rowKey, source option[column], s storedValues) ch
 		return other
 	case !f.As.takes() && s.mayBeCached(c) && (source.isNamed || len(s.rows) > 1) && (f.As == Copy || !c.hasAmounts() || !isNamedAsCount(c.name) && !isLive):
 		return either(keeping, overwriting, !isLive, "most rows have the "+show(c.name)+" that Redis has, so Redis may only cache it")
+	case c.isMoment() && f.As == "" && slices.ContainsFunc(s.rows[c.name], comparison.isBehind):
+		return either(larger, overwriting, true, "a row has a later "+show(c.name)+" than Redis")
 	case !c.hasAmounts():
 	case f.As.takes():
 		return proposeMergeOfTaken(f, key, c, lowering)
 	case lowering.IsMost():
-		return either(larger, replace, true, lowering.String()+"; "+onlyChanges)
+		return either(larger, replace, f.As != Copy || isNamedAsCount(c.name), lowering.String()+"; "+onlyChanges)
 	case f.As == Totals, f.As == "" && key.found > 0 && (isNamedAsCount(c.name) || f.expires()):
 		larger.isNamed = c.neverFalls()
 		if compareNames(c.name, "likes") > otherName && !f.expires() && lowering.CountIfAllAhead() > 0 { // max would hide their falls

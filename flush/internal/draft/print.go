@@ -280,9 +280,6 @@ func listNotes(m *mapping) (notes []string) {
 	}
 	if key, columns := m.rowKey(), assumedColumns(m.columns); m.table != nil {
 		spare := namesOf(keep(listSpare(m.facts, key, columns), func(p *piece) bool { return p.origin == ofFields }))
-		if m.hasOneValue() && m.isReady() && !usesPiece(slices.Concat(key.columns, columns), m.payload()) {
-			add("WARNING: No column gets the %s, so each entry makes a row, also one that stands for an unlike.", []string{m.payload().name})
-		}
 		if !m.losesFields() {
 			add("These fields stay in Redis, and get no column: %s. To write one, name it as the field of a column or value.", spare)
 		} else if !m.isReady() { // the plan names those of a file that is ready

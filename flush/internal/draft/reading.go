@@ -192,7 +192,7 @@ func literalsAroundIDs(names []string, tokens *regexp.Regexp) []string {
 
 // literalsBetweenParts returns the literals of texts that all have one separator equally often, as in ann|/home, or nil.
 func literalsBetweenParts(texts []string) []string {
-	for _, separator := range []string{"::", "|", "\t", ";", ",", "#", ":", "_"} {
+	for _, separator := range []string{"::", "|", "\t", ";", ",", "#", "*", ":", "_"} {
 		counts := slices.Compact(lists.Map(texts, func(text string) int { return strings.Count(text, separator) }))
 		if len(counts) == 1 && counts[0] > 0 && counts[0] < maxParts {
 			return slices.Concat([]string{""}, slices.Repeat([]string{separator}, counts[0]), []string{""})

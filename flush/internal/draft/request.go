@@ -94,9 +94,10 @@ func NewRequest(o Options) (*Request, error) {
 	return r, nil
 }
 
-// isGlob reports whether a pattern has a * outside of a part. Its braces are then those of a hash tag.
+// isGlob reports whether a pattern has a * as a wildcard. Its braces are then those of a hash tag. The * in {id*}
+// belongs to the part, and that in {a}*{b} is a separator.
 func isGlob(typed string) bool {
-	return strings.Contains(partWithColons.ReplaceAllString(typed, ""), "*")
+	return strings.Contains(partWithColons.ReplaceAllString(strings.ReplaceAll(typed, "}*{", "}{"), ""), "*")
 }
 
 // numberStars returns a pattern as a file has it.

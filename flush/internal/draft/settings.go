@@ -56,8 +56,8 @@ func askAboutIgnored(f facts, key rowKey, columns []column, write string) (c cho
 	return c
 }
 
-// mayBeAction reports whether a piece sorts the entries into a few kinds, is named like an action, or is their only
-// value and no plain yes.
+// mayBeAction reports whether a piece sorts the entries into a few kinds, is named like an action, is true or false, or
+// is their only value. A value that is always 1 proves nothing, because the old job may just have removed the others.
 func (d *reading) mayBeAction(p *piece) bool {
 	kinds := len(distinct(p.values)) + oneIf(len(p.values) < len(d.entries))
 	switch {
@@ -65,8 +65,8 @@ func (d *reading) mayBeAction(p *piece) bool {
 		return len(p.values) > 0
 	case p.areTimes(), lastOf(words(p.name)) == "id":
 		return false
-	case p.origin == ofPayload && d.hasOneValue():
-		return len(without(p.values, []string{"1", "true"})) > 0
+	case p.origin == ofPayload && d.hasOneValue(), p.kind() == value.Bool:
+		return true
 	}
 	return kinds > 1 && kinds <= max(equalByChance, min(fewWords, len(d.entries)/2))
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
 	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
+	"github.com/lockkeeper/lockkeeper/internal/text"
 )
 
 // The limits of one comparison.
@@ -240,6 +241,9 @@ type comparison struct{ name, sent, stored string }
 func (c comparison) hasStored() bool { return c.stored != "" }
 
 func (c comparison) isEqual() bool { return c.sent == c.stored }
+
+// isBehind reports whether Redis has an earlier time than the row.
+func (c comparison) isBehind() bool { return text.CompareNatural(c.sent, c.stored) < 0 }
 
 // ratio returns the number in Redis divided by the stored one.
 func (c comparison) ratio() float64 {
