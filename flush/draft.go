@@ -7,6 +7,7 @@ import (
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
 	"github.com/lockkeeper/lockkeeper/flush/internal/draft"
+	"github.com/lockkeeper/lockkeeper/flush/internal/sample"
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
 
@@ -50,10 +51,10 @@ func Draft(ctx context.Context, conn lockkeeper.Conn, o DraftOptions) (table, ma
 	if err != nil {
 		return "", "", err
 	}
-	sample, err := draft.ReadSample(ctx, conn, request)
+	sampled, err := sample.Read(ctx, conn, request.Query())
 	if err != nil {
 		return "", "", err
 	}
-	mappings, err = draft.Propose(ctx, request, sample, db)
+	mappings, err = draft.Propose(ctx, request, sampled, db)
 	return request.TableName, mappings, err
 }

@@ -19,7 +19,7 @@ func createKeys(command string, n int, elements []string) [][]string {
 	return commands(n, func(i int) []string { return append([]string{command, dataKey(i)}, elements...) })
 }
 
-const draftDir = "flush/internal/draft"
+const sampleDir = "flush/internal/sample"
 
 // inspectCases returns the cases that look at keys without reading mapped values.
 func inspectCases(l *limits) []benchCase {
@@ -30,8 +30,8 @@ func inspectCases(l *limits) []benchCase {
 	}
 	return []benchCase{
 		othersCase(chunk, 10), othersCase(8, 1000), othersCase(8, 4000),
-		{script: draftDir + "/lua/sample.lua", what: "a hash with 1,000 fields", fill: createKeys("HSET", 1, numberedPairs(1000)), keys: perKey(nil, 1),
-			args: []string{strconv.Itoa(l.of(draftDir, "maxElements")), strconv.Itoa(l.of(draftDir, "maxBytes"))}, want: "[hash"},
+		{script: sampleDir + "/lua/sample.lua", what: "a hash with 1,000 fields", fill: createKeys("HSET", 1, numberedPairs(1000)), keys: perKey(nil, 1),
+			args: []string{strconv.Itoa(l.of(sampleDir, "MaxElements")), strconv.Itoa(l.of(sampleDir, "MaxBytes"))}, want: "[hash"},
 		{script: sourceDir + "/lua/probe.lua", what: "each type", keys: []string{"lk-probe"},
 			args: []string{"token", "set", "hset", "sadd", "zadd", "rpush", "xadd"}, want: "1"},
 		{script: sourceDir + "/lua/slots.lua", what: "2 keys", keys: perKey(nil, 2), want: "1"},

@@ -9,6 +9,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
+	"github.com/lockkeeper/lockkeeper/flush/internal/sample"
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 	"github.com/lockkeeper/lockkeeper/internal/text"
 )
@@ -33,31 +34,6 @@ func (f facts) namedColumns() []tableColumn {
 	return namedByPattern(f.literals(), f.table)
 }
 
-// A column is a column of the table with what it gets.
-type column struct {
-	name  string
-	typ   value.Type
-	from  *piece // nil if the worker or the database fills it
-	merge value.Merge
-	isKey bool // so it can't be NULL
-
-	fallback, constant string // the settings default and constant
-	expression         string // the SQL for a value that only the database can make
-}
-
-func hasColumn(columns []column, name string) bool {
-	return slices.ContainsFunc(columns, func(c column) bool { return c.name == name })
-}
-
-func usesPiece(columns []column, p *piece) bool {
-	return slices.ContainsFunc(columns, func(c column) bool { return c.from == p })
-}
-
-// assumedColumns returns the columns of the lines that the file has.
-func assumedColumns(lines []line[column]) []column {
-	return lists.Map(keep(lines, line[column].isWritten), line[column].assumed)
-}
-
 // A mapping has the judged lines for one reading of the sample.
 type mapping struct {
 	facts
@@ -77,7 +53,7 @@ type mapping struct {
 
 // Propose returns the setting "mappings" of a file. db may be nil. If the user has to answer a question, it returns a
 // refusal, with the mappings if the answer belongs into them.
-func Propose(ctx context.Context, r *Request, s *Sample, db *Database) (string, error) {
+func Propose(ctx context.Context, r *Request, s *sample.Sample, db *Database) (string, error) {
 	if len(s.Keys) == 0 {
 		return "", explainEmptySample(r, s)
 	}
@@ -112,7 +88,7 @@ func Propose(ctx context.Context, r *Request, s *Sample, db *Database) (string, 
 }
 
 // makeMappings returns one mapping, or one for each column if the names in Redis name several.
-func makeMappings(ctx context.Context, r *Request, s *Sample, db *Database) (mappings []*mapping, err error) {
+func makeMappings(ctx context.Context, r *Request, s *sample.Sample, db *Database) (mappings []*mapping, err error) {
 	t, err := db.readTable(ctx, r.TableName)
 	if err != nil {
 		return nil, err
@@ -133,7 +109,7 @@ func makeMappings(ctx context.Context, r *Request, s *Sample, db *Database) (map
 			return as == Queue || err == nil && len(tried[0].key.options) > 0 && tried[0].canTakeValue
 		}
 		return nil, refuse("%s is a %s, so init has to know what its elements mean: add --as", show(all.chosen[0].Name), all.source).
-			offeringMeanings(r.Options, keep([]Meaning{Queue, Increments, Copy}, canWork)...)
+			offeringMeanings(r.Options, lists.Filter([]Meaning{Queue, Increments, Copy}, canWork)...)
 	}
 	for _, share := range splitByColumns(all, r, t) {
 		var candidates []*mapping
@@ -159,7 +135,7 @@ func makeMappings(ctx context.Context, r *Request, s *Sample, db *Database) (map
 }
 
 // decide proposes and judges each line of a mapping.
-func decide(ctx context.Context, f facts, changedSets []Key) *mapping {
+func decide(ctx context.Context, f facts, changedSets []sample.Key) *mapping {
 	m := &mapping{facts: f, notes: slices.Clone(f.notes)}
 	var noKey, noValue *refusal
 	if f.table == nil {
@@ -215,8 +191,8 @@ func (m *mapping) rankFit() []int {
 	hasKey := len(m.key.options) > 0
 	appendsNames := key.appends() && m.names.Pattern != nil
 	placed := slices.Concat(m.evident, lists.Map(key.columns, func(c column) *piece { return c.from }))
-	placed = keep(slices.Concat(m.parts, m.fields), func(p *piece) bool { return slices.Contains(placed, p) })
-	guessed := keep(assumedColumns(m.columns), func(c column) bool { return c.from != nil && c.merge != value.First })
+	placed = lists.Filter(slices.Concat(m.parts, m.fields), func(p *piece) bool { return slices.Contains(placed, p) })
+	guessed := lists.Filter(assumedColumns(m.columns), func(c column) bool { return c.from != nil && c.merge != value.First })
 	return []int{
 		oneIf(hasKey && m.canTakeValue), oneIf(hasKey && !appendsNames), oneIf(key.found > 0), oneIf(len(m.evident) > 0), len(placed), oneIf(!key.isCut()),
 		len(guessed) * oneIf(m.values.Pattern != nil || m.isJSON),
@@ -245,7 +221,7 @@ func (m *mapping) noteLosses(ctx context.Context) {
 // namePartsAfterColumns gives the parts their names in the file.
 func (m *mapping) namePartsAfterColumns() {
 	columns := slices.Concat(m.rowKey().columns, assumedColumns(m.columns))
-	used := keep(m.fields, func(p *piece) bool { return !m.isReady() && fold(p.name) != "id" || usesPiece(columns, p) })
+	used := lists.Filter(m.fields, func(p *piece) bool { return !m.isReady() && fold(p.name) != "id" || usesPiece(columns, p) })
 	m.nameParts(used, func(p *piece) []string {
 		if i := slices.IndexFunc(columns, func(c column) bool { return c.from == p }); i >= 0 && (columns[i].isKey || slices.Contains(m.evident, p)) {
 			return []string{columns[i].name}

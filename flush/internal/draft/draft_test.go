@@ -9,18 +9,19 @@ import (
 
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
+	"github.com/lockkeeper/lockkeeper/flush/internal/sample"
 	"github.com/lockkeeper/lockkeeper/internal/storetest"
 )
 
 // sampleOf reads keys such as "hash user:7 name Ann; string views:7 3".
-func sampleOf(text string) *Sample {
-	s := &Sample{}
+func sampleOf(text string) *sample.Sample {
+	s := &sample.Sample{}
 	for key := range strings.SplitSeq(text, "; ") {
 		w := strings.Split(key, " ")
 		if len(w) < 3 {
 			continue
 		}
-		k := Key{Type: w[0], Name: w[1]}
+		k := sample.Key{Type: w[0], Name: w[1]}
 		for _, text := range w[2:] {
 			switch k.Type {
 			case "string", "list":
@@ -96,7 +97,7 @@ func TestPropose(t *testing.T) {
 		{name: "new JSON", keys: "u:*", sample: `string u:007 {"zip":"12345","tags":[1],"id":1}`, want: `key: u_id: text columns: id: int64 tags: json zip: text$`},
 		{name: "new set", keys: "user:*:tags", sample: "set user:7:tags a b", want: `source: set follow: .* key: user_id: int64 columns: member: text$`},
 		{name: "addresses stay whole", keys: "hits", sample: "hash hits 10.0.0.1 1", want: `each: name: "{name}"`},
-		{name: "cut value", keys: "page:*", sample: "string page:7 " + strings.Repeat("€", maxBytes)[:maxBytes], want: `value: text$`},
+		{name: "cut value", keys: "page:*", sample: "string page:7 " + strings.Repeat("€", sample.MaxBytes)[:sample.MaxBytes], want: `value: text$`},
 		{name: "text stays text", keys: "a:*", sample: "hash a:7 x\ntake:true 1 \xff\n 2", want: `x_take_true: {type: int64, field: "x\\ntake:true"}$`, note: `too many: "\xff\n"`},
 
 		{name: "no key", keys: "a:*", refusal: "no key fits"},
@@ -146,40 +147,5 @@ func TestPropose(t *testing.T) {
 				t.Errorf("want %s\nand the note %s, and no take:\n%s", c.want, strconv.Quote(c.note), text)
 			}
 		})
-	}
-}
-
-func TestCompareNames(t *testing.T) {
-	for pairs, isSame := range map[string]bool{
-		"views=view_count viewNum=view_count viewCount=view_count likes=likes_count last_seen=last_seen_at user.id=user_id ratings=rating_count":   true,
-		"rating=rating_count score=score_total rating_sum=rating_count views=unique_views name=user_name count=view_count id=user_id user=user_id": false,
-	} {
-		for pair := range strings.FieldsSeq(pairs) {
-			if a, b, _ := strings.Cut(pair, "="); compareNames(a, b) > otherName != isSame || compareNames(a, b) != compareNames(b, a) {
-				t.Errorf("%s and %s: want %t", a, b, isSame)
-			}
-		}
-	}
-}
-
-func TestJudge(t *testing.T) {
-	said, named, doubted := evidence{isSaid: true}, evidence{isNamed: true}, evidence{isSaid: true, doubt: "x"}
-	agreed, byChance := evidence{agreeing: 5, byChance: 4}, evidence{agreeing: 4, byChance: 4}
-	for _, c := range []struct {
-		options []evidence
-		winner  int // -1 for none
-	}{
-		{nil, -1}, {[]evidence{{}}, -1}, {[]evidence{byChance}, -1}, {[]evidence{named, named}, -1}, {[]evidence{doubted, named}, -1},
-		{[]evidence{{}, agreed}, 1}, {[]evidence{agreed, named}, 1}, {[]evidence{named, said, agreed}, 1},
-	} {
-		var options []option[int]
-		for i, e := range c.options {
-			options = append(options, option[int]{value: i, evidence: e})
-		}
-		needed, optional := judge(choice[int]{options: options, question: "which"}), judge(choice[int]{options: options})
-		isAsked := needed.verdict == asked && !optional.isWritten()
-		if c.winner < 0 && !isAsked || c.winner >= 0 && (needed.verdict != active || optional.verdict != active || needed.assumed() != c.winner) {
-			t.Errorf("%+v: %+v and %+v, want the winner %d", c.options, needed, optional, c.winner)
-		}
 	}
 }

@@ -63,24 +63,24 @@ func rankPair(f facts, key rowKey, p *piece, c tableColumn) []int {
 
 // guessColumn returns the column that is worth a question for a piece without evidence, or none.
 func guessColumn(f facts, key rowKey, p *piece, spare []*piece, open []tableColumn, hasNamed bool) []tableColumn {
-	isOnly := func(is func(*piece) bool) bool { return is(p) && len(keep(spare, is)) == 1 }
+	isOnly := func(is func(*piece) bool) bool { return is(p) && len(lists.Filter(spare, is)) == 1 }
 	isOnlyAmount := !hasNamed && !key.appends() && isOnly(func(p *piece) bool { return p.origin == ofFields && p.kind().IsNumber() && !p.areTimes() })
 	needsColumn := p.origin == ofValue || isOnlyAmount || f.As == Queue && isOnly((*piece).areTimes)
-	open = keep(open, func(c tableColumn) bool { return mayFill(f, p, c) && (needsColumn || resemblance(f, p, c) > unlike) })
-	return head(lists.Best(open, func(c tableColumn) []int { return rankPair(f, key, p, c) }), 1)
+	open = lists.Filter(open, func(c tableColumn) bool { return mayFill(f, p, c) && (needsColumn || resemblance(f, p, c) > unlike) })
+	return lists.Head(lists.Best(open, func(c tableColumn) []int { return rankPair(f, key, p, c) }), 1)
 }
 
 // guessPieces lists the spare pieces that a column may get. The first has a clue if the two are each other's best match,
 // and no stored value is at stake for a name that is only alike.
 func guessPieces(ctx context.Context, f facts, key rowKey, c tableColumn, spare []*piece, open []tableColumn) []option[column] {
 	rankPiece := func(p *piece) []int { return rankPair(f, key, p, c) }
-	spare = sortByRank(keep(spare, func(p *piece) bool { return mayFill(f, p, c) }), rankPiece)
+	spare = lists.SortByRank(lists.Filter(spare, func(p *piece) bool { return mayFill(f, p, c) }), rankPiece)
 	options := lists.Map(spare, func(p *piece) option[column] { return offerPiece(p, c, evidence{}) })
 	if len(spare) == 0 {
 		return nil
 	}
 	p := spare[0]
-	open = keep(open, func(c tableColumn) bool { return mayFill(f, p, c) })
+	open = lists.Filter(open, func(c tableColumn) bool { return mayFill(f, p, c) })
 	isMatch := leads(p, spare, rankPiece) && leads(c, open, func(c tableColumn) []int { return rankPair(f, key, p, c) })
 	isMeant := resemblance(f, p, c) == sameWords || slices.Contains(f.namedColumns(), c) || isOnlyValue(f, key, c)
 	isPlausible := resemblance(f, p, c) > unlike || p.origin > ofName && (key.found == 0 && p.kind() != value.Text || p.origin == ofValue)
@@ -90,7 +90,7 @@ func guessPieces(ctx context.Context, f facts, key rowKey, c tableColumn, spare 
 
 // isOnlyValue reports whether the table has nothing but this column beside its ids and times.
 func isOnlyValue(f facts, key rowKey, c tableColumn) bool {
-	return slices.Equal([]tableColumn{c}, keep(f.table.freeColumns(key.columns), func(c tableColumn) bool {
+	return slices.Equal([]tableColumn{c}, lists.Filter(f.table.freeColumns(key.columns), func(c tableColumn) bool {
 		return !isTime(c) && !isDay(c) && ownerOf(c.Name) == "" && !f.table.isOwnID(c.Name)
 	}))
 }
@@ -105,7 +105,7 @@ func hasStoredValues(ctx context.Context, f facts, key rowKey, c column) bool {
 func guessColumnsOfValue(ctx context.Context, f facts, key rowKey, p *piece, fitting []tableColumn) (options []option[string]) {
 	clues, stored := make(map[tableColumn][]int), make(map[tableColumn]string)
 	for _, c := range fitting {
-		compared := keep(f.table.compare(ctx, f.entries, key.columns, p.into(c, false)), comparison.hasStored)
+		compared := lists.Filter(f.table.compare(ctx, f.entries, key.columns, p.into(c, false)), comparison.hasStored)
 		isSynonym := isNamedAsGrowing(c.Name) && hasAny(views, stems(c.Name)) && hasAny(views, f.keyWords())
 		clues[c] = []int{oneIf(!f.As.takes() && areMostNear(compared)), resemblance(f, p, c), oneIf(isSynonym), oneIf(isOnlyValue(f, key, c))}
 		if len(compared) > 0 {
@@ -113,7 +113,7 @@ func guessColumnsOfValue(ctx context.Context, f facts, key rowKey, p *piece, fit
 		}
 	}
 	cluesOf := func(c tableColumn) []int { return clues[c] }
-	for _, c := range sortByRank(fitting, cluesOf) {
+	for _, c := range lists.SortByRank(fitting, cluesOf) {
 		isAtStake := !isPlainNumber(c) && !isTime(c) && hasStoredValues(ctx, f, key, p.into(c, false))
 		hasClue := slices.Max(clues[c]) > 0 && leads(c, fitting, cluesOf) && !isAtStake
 		options = append(options, option[string]{c.Name, evidence{hasClue: hasClue}, show(c.Name) + " gets " + p.describe() + stored[c]})
@@ -147,7 +147,7 @@ func guessKey(f facts, k rowKey, isEmpty bool) []int {
 func mayMissRow(f facts, k rowKey) bool {
 	others := f.table.freeColumns(k.columns)
 	hasPeriods := slices.ContainsFunc(others, func(c tableColumn) bool { return slices.Contains(periods, lastOf(stems(c.Name))) && !isClock(c) })
-	isKnown := every(k.columns, func(c column) bool { return c.from == nil || isSaid(c) || isNamed(f, c) || c.from.origin == ofFields })
+	isKnown := lists.Every(k.columns, func(c column) bool { return c.from == nil || isSaid(c) || isNamed(f, c) || c.from.origin == ofFields })
 	ignoresPart := slices.ContainsFunc(k.leavesOut(f.parts), func(p *piece) bool {
 		isOtherID := p.origin == ofName && p.all(digitsOnly) && k.missing == 0
 		return hasPeriods || !isKnown && !p.isCalendar() && !isOtherID

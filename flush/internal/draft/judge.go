@@ -111,24 +111,3 @@ func oneIf(condition bool) int {
 	}
 	return 0
 }
-
-// sortByRank puts the items with the highest rank first, and keeps the order of equal ones.
-func sortByRank[T any](items []T, rankOf func(T) []int) []T {
-	type ranked struct {
-		item T
-		rank []int
-	}
-	all := lists.Map(items, func(item T) ranked { return ranked{item, rankOf(item)} })
-	slices.SortStableFunc(all, func(a, b ranked) int { return slices.Compare(b.rank, a.rank) })
-	return lists.Map(all, func(r ranked) T { return r.item })
-}
-
-func keep[List ~[]T, T any](list List, isKept func(T) bool) List {
-	return slices.DeleteFunc(slices.Clone(list), func(item T) bool { return !isKept(item) })
-}
-
-func every[T any](list []T, holds func(T) bool) bool {
-	return !slices.ContainsFunc(list, func(item T) bool { return !holds(item) })
-}
-
-func head[T any](list []T, n int) []T { return list[:min(len(list), n)] }

@@ -9,7 +9,6 @@ import (
 	"strings"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
-	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
 // The limits of the search for a key.
@@ -32,20 +31,6 @@ func (k rowKey) appends() bool { return len(k.columns) == 0 && !k.isUnknown }
 // isCut reports whether a text column gets only the end of a word, such as the 01 of device-01.
 func (k rowKey) isCut() bool { return slices.ContainsFunc(k.columns, column.isCut) }
 
-func (c column) isCut() bool {
-	return c.from != nil && c.typ.Kind == value.Text && len(words(c.from.prefix)) > 0 && !c.from.isCalendar()
-}
-
-// hasWords reports whether a column gets ids that are neither numbers nor dates, and so hardly find a row by chance.
-func (c column) hasWords() bool {
-	return c.from != nil && !c.from.all(digitsOnly) && !c.from.isCalendar()
-}
-
-// hasNumbersOfPart reports whether a column gets plain numbers from a part.
-func (c column) hasNumbersOfPart() bool {
-	return c.from != nil && c.from.origin <= ofValue && !c.hasWords() && !c.from.isCalendar()
-}
-
 // isOwnID reports whether the key has the table's own id.
 func (k rowKey) isOwnID(t *table) bool {
 	return slices.ContainsFunc(k.columns, func(c column) bool { return t.isOwnID(c.name) })
@@ -53,7 +38,7 @@ func (k rowKey) isOwnID(t *table) bool {
 
 // leavesOut returns the parts of names in which entries with the same row can differ.
 func (k rowKey) leavesOut(parts []*piece) []*piece {
-	return keep(parts, func(p *piece) bool { return p.origin != ofValue && !usesPiece(k.columns, p) })
+	return lists.Filter(parts, func(p *piece) bool { return p.origin != ofValue && !usesPiece(k.columns, p) })
 }
 
 // withBlanks returns the key without the names that init could only guess: its constants, or else its columns.
@@ -93,15 +78,15 @@ func (k rowKey) describe(parts []*piece) string {
 func proposeKey(ctx context.Context, f facts) choice[rowKey] {
 	isEmpty := f.table.isEmpty(ctx)
 	likelihood := func(k rowKey) []int { return guessKey(f, k, isEmpty) }
-	keys := head(sortByRank(listKeys(f), likelihood), maxLookups)
+	keys := lists.Head(lists.SortByRank(listKeys(f), likelihood), maxLookups)
 	keys = lists.Map(addKinds(ctx, f, keys), func(k rowKey) rowKey { return lookUpKey(ctx, f, k) })
-	keys = sortByRank(keep(keys, func(k rowKey) bool { return isWorthAnOffer(f, k) }), likelihood)
+	keys = lists.SortByRank(lists.Filter(keys, func(k rowKey) bool { return isWorthAnOffer(f, k) }), likelihood)
 	c := choice[rowKey]{isOfNames: true, question: fmt.Sprintf("can't tell which columns of the table %s find the row for %s", show(f.table.name), show(f.entries[0].describe()))}
 	for _, k := range keys {
 		e := weighKey(ctx, f, k, keys)
 		if why := explainSeveralRows(ctx, f, k); why == "" {
 			c.options = append(c.options, option[rowKey]{k, e, k.describe(f.parts)})
-		} else if e.isSaid && findKindColumn(f.table, k) == "" && every(c.options, func(o option[rowKey]) bool { return !o.isSaid }) {
+		} else if e.isSaid && findKindColumn(f.table, k) == "" && lists.Every(c.options, func(o option[rowKey]) bool { return !o.isSaid }) {
 			return choice[rowKey]{question: "a key has to identify one row, but " + why}
 		}
 	}
@@ -122,12 +107,12 @@ func proposeKey(ctx context.Context, f facts) choice[rowKey] {
 func askForKey(f facts, key line[rowKey]) *refusal {
 	canBeSaid := func(o option[rowKey]) bool {
 		return slices.ContainsFunc(o.value.columns, func(c column) bool { return c.from != nil && c.from.origin <= ofName }) &&
-			every(o.value.columns, func(c column) bool {
+			lists.Every(o.value.columns, func(c column) bool {
 				return c.from != nil && (c.from.origin <= ofName && plainName.MatchString(c.name) || c.from.origin == ofFields && isNamed(f, c))
 			})
 	}
-	options := keep(head(key.options, maxOffers), func(o option[rowKey]) bool { return !o.value.appends() || f.names.Pattern == nil })
-	if key.verdict == active || len(options) > 0 && (f.isShare || !every(options, canBeSaid)) {
+	options := lists.Filter(lists.Head(key.options, maxOffers), func(o option[rowKey]) bool { return !o.value.appends() || f.names.Pattern == nil })
+	if key.verdict == active || len(options) > 0 && (f.isShare || !lists.Every(options, canBeSaid)) {
 		return nil
 	}
 	indexes := lists.Map(f.table.indexes, func(index []string) string { return "(" + showAll(index) + ")" })
@@ -145,7 +130,7 @@ func askForKey(f facts, key line[rowKey]) *refusal {
 		meaning := choice[string]{options: []option[string]{{when: "increments, if " + meanings[Increments]}}, question: key.question, isOfNames: true}
 		cause.asking(f.Options, judge(meaning), func(o *Options, as string) { o.As = Meaning(as) })
 	}
-	cause.needsStart = len(options) == 0 || every(f.parts, func(p *piece) bool { return p.isNamed || p.origin == ofValue })
+	cause.needsStart = len(options) == 0 || lists.Every(f.parts, func(p *piece) bool { return p.isNamed || p.origin == ofValue })
 	if !cause.needsStart {
 		cause.reason += "\nif a statement has to look up the row, give the parts in --keys and --each names of your own, such as {name}, and init prints a start"
 	}

@@ -13,18 +13,18 @@ import (
 func weighKey(ctx context.Context, f facts, k rowKey, all []rowKey) evidence {
 	isSaidOrField := func(c column) bool { return isSaid(c) || isNamed(f, c) && c.from.origin == ofFields }
 	e := evidence{
-		isSaid:  slices.ContainsFunc(k.columns, isSaid) && every(k.columns, isSaidOrField),
-		isNamed: every(k.columns, func(c column) bool { return isSaid(c) || isNamed(f, c) }),
+		isSaid:  slices.ContainsFunc(k.columns, isSaid) && lists.Every(k.columns, isSaidOrField),
+		isNamed: lists.Every(k.columns, func(c column) bool { return isSaid(c) || isNamed(f, c) }),
 	}
-	if every(k.columns, func(c column) bool { return c.from != nil }) {
+	if lists.Every(k.columns, func(c column) bool { return c.from != nil }) {
 		e.agreeing = k.found
 	}
 	if !slices.ContainsFunc(k.columns, column.hasWords) {
 		e.byChance = max(0, k.missing-1)
 	}
-	leftOut := keep(k.leavesOut(f.parts), func(p *piece) bool { return !p.isNamed && !p.isCalendar() && f.As == Increments })
+	leftOut := lists.Filter(k.leavesOut(f.parts), func(p *piece) bool { return !p.isNamed && !p.isCalendar() && f.As == Increments })
 	switch {
-	case len(leftOut) > 0 && !every(k.columns, func(c column) bool { return c.from != nil && c.from.origin == ofFields }):
+	case len(leftOut) > 0 && !lists.Every(k.columns, func(c column) bool { return c.from != nil && c.from.origin == ofFields }):
 		e.doubt = "no column gets the part " + show(leftOut[0].values[0])
 	case !e.isSaid:
 		e.doubt = doubtKey(ctx, f, k, e.isNamed, all)
@@ -32,33 +32,12 @@ func weighKey(ctx context.Context, f facts, k rowKey, all []rowKey) evidence {
 	return e
 }
 
-// isSaid reports whether the user has named a part after its column.
-func isSaid(c column) bool {
-	return c.from != nil && c.from.isNamed && fold(c.from.name) == fold(c.name)
-}
-
-// isNamed reports whether a column has the name of its field, or the word before its part: user_id for user:*.
-func isNamed(f facts, c column) bool {
-	switch p := c.from; {
-	case p == nil || c.isCut():
-		return false
-	case p.origin > ofValue:
-		return p.origin == ofFields && compareNames(p.plainName(), c.name) > otherName
-	case p.isCalendar():
-		return compareNames(p.hint, c.name) > otherName && hasAny(periods, stems(c.name))
-	case f.table.isOwnID(c.name):
-		return singular(p.hint) == lastOf(f.table.words) && !slices.Contains(neverFalling, singular(p.hint))
-	default:
-		return p.hint != "" && ownerOf(c.name) == singular(p.hint) || f.table.isInIndex(c.name) && compareNames(p.hint, c.name) > withSuffix
-	}
-}
-
 // doubtKey says what speaks against a key that the user has not chosen, or returns "". Small ids are in many columns, so
 // a key without a name needs to be the only one that may be meant.
 func doubtKey(ctx context.Context, f facts, k rowKey, isNamedKey bool, all []rowKey) string {
 	first, isOwnID := k.columns[0], k.isOwnID(f.table)
-	for _, other := range keep(all, func(other rowKey) bool { return len(other.leavesOut(f.parts)) <= len(k.leavesOut(f.parts)) }) {
-		for _, c := range keep(other.columns, func(c column) bool { return !slices.Contains(k.columns, c) }) {
+	for _, other := range lists.Filter(all, func(other rowKey) bool { return len(other.leavesOut(f.parts)) <= len(k.leavesOut(f.parts)) }) {
+		for _, c := range lists.Filter(other.columns, func(c column) bool { return !slices.Contains(k.columns, c) }) {
 			isID := other.isUnchecked || 2*other.found >= max(k.found, 1)
 			if !isID && isOwnID && c.typ == first.typ && (ownerOf(c.name) != "" || f.table.isInIndex(c.name)) { // its rows may be yet to come
 				isID = k.found <= equalByChance || !first.hasWords() && (!isNamedKey || explainSeveralRows(ctx, f, other) == "")
@@ -79,12 +58,12 @@ func doubtKey(ctx context.Context, f facts, k rowKey, isNamedKey bool, all []row
 	case k.found < k.missing && (isOwnID && first.from.origin < ofValue || len(k.columns) > 1 && !mayBeNew) && !f.table.isEmpty(ctx):
 		return "the table lacks most of the rows, so the ids may be those of something else"
 	}
-	for _, c := range keep(k.columns, func(c column) bool { return c.hasNumbersOfPart() && !isSaid(c) && !isNamed(f, c) }) {
+	for _, c := range lists.Filter(k.columns, func(c column) bool { return c.hasNumbersOfPart() && !isSaid(c) && !isNamed(f, c) }) {
 		if !f.table.hasWord(c.from.hint) || c.from.origin == ofKey && c.from.hint != "" && len(f.table.named(c.from.hint+"_id")) > 0 {
 			return "the word " + show(c.from.hint) + " may say that the ids are those of something else"
 		}
 	}
-	for _, c := range keep(k.columns, func(c column) bool { return c.from != nil && c.from.origin == ofFields && !c.hasWords() }) {
+	for _, c := range lists.Filter(k.columns, func(c column) bool { return c.from != nil && c.from.origin == ofFields && !c.hasWords() }) {
 		if !isNamed(f, c) && namesOtherOwner(f.table, c) {
 			return "the field " + show(c.from.name) + " may have other ids than " + show(c.name)
 		}
@@ -101,16 +80,16 @@ func namesOtherOwner(t *table, c column) bool {
 // No rows can refute that, because two tables that count from 1 can have the same ids for a long time.
 func findOtherOwner(ctx context.Context, f facts, k rowKey) string {
 	tables, _ := f.table.db.listTables(ctx) // without them, only the names count
-	for _, c := range keep(k.columns, func(c column) bool { return c.hasNumbersOfPart() && !isSaid(c) }) {
+	for _, c := range lists.Filter(k.columns, func(c column) bool { return c.hasNumbersOfPart() && !isSaid(c) }) {
 		if c.from.isNamed && namesOtherOwner(f.table, c) {
 			return "you have named the part " + show(c.from.name) + ", and not " + show(c.name)
 		}
-		for _, name := range keep(tables, func(name string) bool { return name != f.table.name && lastOf(stems(name)) == ownerOf(c.name) }) {
+		for _, name := range lists.Filter(tables, func(name string) bool { return name != f.table.name && lastOf(stems(name)) == ownerOf(c.name) }) {
 			parent, _ := f.table.db.readTable(ctx, name)
 			if parent == nil {
 				continue
 			}
-			for _, id := range keep(parent.freeColumns(), func(id tableColumn) bool { return ownerOf(id.Name) != "" && ownerOf(id.Name) != ownerOf(c.name) }) {
+			for _, id := range lists.Filter(parent.freeColumns(), func(id tableColumn) bool { return ownerOf(id.Name) != "" && ownerOf(id.Name) != ownerOf(c.name) }) {
 				other := lookUpKey(ctx, facts{f.Request, f.reading, parent}, rowKey{columns: []column{c.from.into(id, true)}})
 				if other.found > other.missing {
 					return fmt.Sprintf("the table %s has most of the ids as its %s too", show(name), show(id.Name))
@@ -128,7 +107,7 @@ func explainSeveralRows(ctx context.Context, f facts, k rowKey) string {
 	}
 	names := showAll(lists.Map(k.columns, func(c column) string { return c.name }))
 	for _, index := range f.table.indexes {
-		if every(k.columns, func(c column) bool { return slices.Contains(index, c.name) }) {
+		if lists.Every(k.columns, func(c column) bool { return slices.Contains(index, c.name) }) {
 			return fmt.Sprintf("%s can have several rows, because the unique index has %s", names, showAll(index))
 		}
 	}

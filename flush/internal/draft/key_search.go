@@ -9,12 +9,13 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
+	"github.com/lockkeeper/lockkeeper/flush/internal/sample"
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
 // listKeys returns each way to give parts to columns. Fields can complete a unique index.
 func listKeys(f facts) (keys []rowKey) {
-	ids := keep(f.parts, func(p *piece) bool { return p.origin != ofValue || f.names.Pattern == nil })
+	ids := lists.Filter(f.parts, func(p *piece) bool { return p.origin != ofValue || f.names.Pattern == nil })
 	if f.source == rows.List && f.As == Increments && f.hasOneValue() { // the elements may be the ids
 		ids = append(slices.Clip(ids), f.payload())
 	}
@@ -22,12 +23,12 @@ func listKeys(f facts) (keys []rowKey) {
 	add := func(columns []column) {
 		k := rowKey{columns: columns}
 		id := fmt.Sprint(slices.Sorted(slices.Values(lists.Map(columns, func(c column) string { return fmt.Sprintf("%s %p", c.name, c.from) }))))
-		if len(columns) > 0 && !seen[id] && every(k.leavesOut(f.parts), func(p *piece) bool { return canLeaveOut(f, k, p) }) {
+		if len(columns) > 0 && !seen[id] && lists.Every(k.leavesOut(f.parts), func(p *piece) bool { return canLeaveOut(f, k, p) }) {
 			seen[id], keys = true, append(keys, k)
 		}
 	}
 	for _, index := range f.table.indexes {
-		columns := keep(f.table.columns, func(c tableColumn) bool { return slices.Contains(index, c.Name) })
+		columns := lists.Filter(f.table.columns, func(c tableColumn) bool { return slices.Contains(index, c.Name) })
 		for _, assigned := range assignParts(f, ids, columns) {
 			if len(columns) == len(index) {
 				add(completeIndex(f, assigned, columns))
@@ -43,14 +44,14 @@ func listKeys(f facts) (keys []rowKey) {
 // assignParts returns each way to give some of the parts one of the columns each.
 func assignParts(f facts, parts []*piece, columns []tableColumn) [][]column {
 	ways := [][]column{nil}
-	for _, p := range head(parts, maxParts) {
+	for _, p := range lists.Head(parts, sample.MaxParts) {
 		var longer [][]column
-		for _, c := range keep(columns, func(c tableColumn) bool { return canIdentify(f, p, c) }) {
-			for _, way := range keep(ways, func(way []column) bool { return !hasColumn(way, c.Name) }) {
+		for _, c := range lists.Filter(columns, func(c tableColumn) bool { return canIdentify(f, p, c) }) {
+			for _, way := range lists.Filter(ways, func(way []column) bool { return !hasColumn(way, c.Name) }) {
 				longer = append(longer, append(slices.Clip(way), p.into(c, true)))
 			}
 		}
-		ways = append(head(longer, maxAssignments), ways...)
+		ways = append(lists.Head(longer, maxAssignments), ways...)
 	}
 	return ways
 }
@@ -78,12 +79,12 @@ func canIdentify(f facts, p *piece, c tableColumn) bool {
 
 // completeIndex fills the other columns of an index from fields, or with the day of the flush. It returns nil if it can't.
 func completeIndex(f facts, key []column, index []tableColumn) []column {
-	for _, c := range keep(index, func(c tableColumn) bool { return !hasColumn(key, c.Name) }) {
+	for _, c := range lists.Filter(index, func(c tableColumn) bool { return !hasColumn(key, c.Name) }) {
 		likeness := func(p *piece) []int {
 			isOfTable := fold(c.Name) == "id" && ownerOf(p.name) == lastOf(f.table.words) // task_id for the id of tasks
 			return []int{compareNames(p.plainName(), c.Name), oneIf(isOfTable), resemblance(f, p, c)}
 		}
-		fields := lists.Best(keep(f.fields, func(p *piece) bool {
+		fields := lists.Best(lists.Filter(f.fields, func(p *piece) bool {
 			isCommon := 2*len(p.values) > len(f.entries)
 			isCopy := slices.ContainsFunc(f.parts, func(part *piece) bool { return slices.Equal(part.values, p.values) })
 			return (p.origin == ofFields || p.name == "position") && !isCopy && fitsKey(f, p, c) && isCommon && !usesPiece(key, p) && slices.Max(likeness(p)) > 0
@@ -104,7 +105,7 @@ func completeIndex(f facts, key []column, index []tableColumn) []column {
 // value that has the ids needs no other.
 func canLeaveOut(f facts, k rowKey, p *piece) bool {
 	switch {
-	case slices.ContainsFunc(k.columns, func(c column) bool { return c.fallback == "now" }) && p.all(digits):
+	case slices.ContainsFunc(k.columns, func(c column) bool { return c.fallback == "now" }) && p.all(sample.Digits):
 		return false // the part may be the day, in a spelling that init does not know
 	case p.isNamed && len(f.table.named(p.name)) > 0:
 		return f.As == Queue && p.origin == ofKey && f.table.isUnique(k.columns)
@@ -118,7 +119,7 @@ func canLeaveOut(f facts, k rowKey, p *piece) bool {
 
 // findKindColumn returns the name of a column such as owner_type for a key that has only owner_id, or "".
 func findKindColumn(t *table, k rowKey) string {
-	for _, id := range keep(k.columns, func(c column) bool { return ownerOf(c.name) != "" && !t.isOwnID(c.name) }) {
+	for _, id := range lists.Filter(k.columns, func(c column) bool { return ownerOf(c.name) != "" && !t.isOwnID(c.name) }) {
 		for _, c := range t.columns {
 			if strings.HasSuffix(fold(c.Name), ownerOf(id.name)+"type") && !hasColumn(k.columns, c.Name) {
 				return c.Name
@@ -130,7 +131,7 @@ func findKindColumn(t *table, k rowKey) string {
 
 // addKinds adds a key for each kind of owner that the rows have.
 func addKinds(ctx context.Context, f facts, keys []rowKey) []rowKey {
-	for _, k := range keep(keys, func(k rowKey) bool { return findKindColumn(f.table, k) != "" }) {
+	for _, k := range lists.Filter(keys, func(k rowKey) bool { return findKindColumn(f.table, k) != "" }) {
 		kind := column{name: findKindColumn(f.table, k), typ: value.Type{Kind: value.Text}}
 		for _, row := range f.table.listStored(ctx, []column{kind}, maxOffers) {
 			if kind.constant = value.Spell(row[0]); kind.constant != "" && utf8.ValidString(kind.constant) {
@@ -144,10 +145,10 @@ func addKinds(ctx context.Context, f facts, keys []rowKey) []rowKey {
 // lookUpKey counts the rows that a key finds. A text column keeps the digits of 20260102 if its rows have them so.
 func lookUpKey(ctx context.Context, f facts, k rowKey) rowKey {
 	list, isKnown := f.table.lookUp(ctx, f.entries, k.columns)
-	k.found = len(keep(list, func(row sampleRow) bool { return row.stored != nil }))
+	k.found = len(lists.Filter(list, func(row sampleRow) bool { return row.stored != nil }))
 	k.missing, k.isUnchecked = len(list)-k.found, !isKnown
 	if !f.As.takes() && k.found > equalByChance {
-		k.isNear = slices.ContainsFunc(keep(f.table.freeColumns(k.columns), isPlainNumber), func(c tableColumn) bool {
+		k.isNear = slices.ContainsFunc(lists.Filter(f.table.freeColumns(k.columns), isPlainNumber), func(c tableColumn) bool {
 			return slices.ContainsFunc(f.fields, func(p *piece) bool {
 				return resemblance(f, p, c) > unlike && areMostNear(f.table.compare(ctx, f.entries, k.columns, p.into(c, false)))
 			})
@@ -173,16 +174,16 @@ func isWorthAnOffer(f facts, k rowKey) bool {
 	switch {
 	case f.As == Queue && f.isSequence() && !isUnique:
 		return false
-	case every(k.columns, isSaid):
+	case lists.Every(k.columns, isSaid):
 		return true
 	case len(k.columns) > 1 && k.isOwnID(f.table): // the id finds the row alone
-		return k.found > 0 && every(k.columns, func(c column) bool { return f.table.isOwnID(c.name) || isMeant(c) })
+		return k.found > 0 && lists.Every(k.columns, func(c column) bool { return f.table.isOwnID(c.name) || isMeant(c) })
 	case k.found > 0:
-		return len(k.columns) == 1 || every(k.columns, func(c column) bool { return isID(c) || !c.typ.Kind.IsNumber() })
-	case f.As == Queue && len(f.entries) > len(f.chosen) && every(k.columns, func(c column) bool { return c.from != nil && c.from.origin == ofKey && !isMeant(c) }):
+		return len(k.columns) == 1 || lists.Every(k.columns, func(c column) bool { return isID(c) || !c.typ.Kind.IsNumber() })
+	case f.As == Queue && len(f.entries) > len(f.chosen) && lists.Every(k.columns, func(c column) bool { return c.from != nil && c.from.origin == ofKey && !isMeant(c) }):
 		return false // the entries of a key would overwrite each other
 	case f.As == Queue && (f.table.isNumbered(k.columns[0].name) || !isUnique && f.names.Pattern == nil):
 		return false
 	}
-	return every(k.columns, func(c column) bool { return isID(c) || k.isUnchecked && f.table.declared(c).IsRequired })
+	return lists.Every(k.columns, func(c column) bool { return isID(c) || k.isUnchecked && f.table.declared(c).IsRequired })
 }

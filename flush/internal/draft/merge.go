@@ -7,8 +7,6 @@ import (
 	"strings"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
-	"github.com/lockkeeper/lockkeeper/flush/internal/route"
-	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
@@ -20,33 +18,9 @@ const nullErases = ", and null erases it"
 
 const onlyChanges = "check that the key finds the right rows, and that Redis has whole numbers and not only their latest changes"
 
-// isMoment reports whether a column gets a time, also as a number.
-func (c column) isMoment() bool {
-	return c.typ.Kind == value.Timestamp || c.typ.Kind.IsNumber() && c.from != nil && c.from.areTimes()
-}
-
-// hasAmounts reports whether a column gets numbers of a value that are neither ids nor times.
-func (c column) hasAmounts() bool {
-	return value.MayBeTotal(c.name, c.typ) && (c.from == nil || c.from.origin >= ofValue && c.from.origin != ofElement && !c.from.areTimes())
-}
-
-// neverFalls reports whether a column is named for a count that only grows, or for the last time of something.
-func (c column) neverFalls() bool {
-	if c.isMoment() {
-		return hasAny(stems("last seen updated"), stems(c.name))
-	}
-	return isNamedAsGrowing(c.name) && !slices.ContainsFunc(c.from.values, func(v string) bool { return strings.HasPrefix(v, "-") })
-}
-
 func isNamedAsGrowing(column string) bool {
 	name := without(stems(column), plainSuffixes)
 	return len(name) == 1 && slices.Contains(neverFalling, name[0])
-}
-
-// merging returns the option that a column has a merge.
-func (c column) merging(merge value.Merge, when string) option[column] {
-	c.merge = merge
-	return option[column]{value: c, when: when}
 }
 
 // storedValues say for each column how the values of the sample compare with those in the rows.
@@ -57,7 +31,7 @@ type storedValues struct {
 
 func compareWithRows(ctx context.Context, f facts, key rowKey, columns []column) storedValues {
 	s := storedValues{make(map[string][]comparison), make(map[string]*value.Lowering)}
-	for _, c := range keep(columns, func(c column) bool { return f.table != nil && c.from != nil }) {
+	for _, c := range lists.Filter(columns, func(c column) bool { return f.table != nil && c.from != nil }) {
 		s.rows[c.name] = f.table.compare(ctx, f.entries, key.columns, c)
 		if c.hasAmounts() {
 			s.numbers[c.name] = &value.Lowering{Column: c.name}
@@ -71,7 +45,7 @@ func compareWithRows(ctx context.Context, f facts, key rowKey, columns []column)
 
 // mayBeCached reports whether a field has what most of its rows have, so that it may have come from them.
 func (s storedValues) mayBeCached(c column) bool {
-	equal := len(keep(s.rows[c.name], comparison.isEqual))
+	equal := len(lists.Filter(s.rows[c.name], comparison.isEqual))
 	return equal > 1 && 2*equal > len(s.rows[c.name]) && c.from.origin == ofFields
 }
 
@@ -96,7 +70,7 @@ func askForMeaning(f facts, s storedValues) *refusal {
 	for _, name := range slices.Sorted(maps.Keys(s.numbers)) {
 		switch lowering := s.numbers[name]; {
 		case f.As != "":
-		case len(s.rows[name]) > equalByChance && lowering.IsMost() && every(s.rows[name], func(row comparison) bool { return row.ratio() < 0.5 || row.stored == "0" }):
+		case len(s.rows[name]) > equalByChance && lowering.IsMost() && lists.Every(s.rows[name], func(row comparison) bool { return row.ratio() < 0.5 || row.stored == "0" }):
 			return refuse("%s\n%s", lowering, question).offeringMeanings(f.Options, Increments, Totals, Copy)
 		case lowering.IsAny():
 			return refuse("%s\n%s", lowering, question).offeringMeanings(f.Options, Totals, Increments, Copy)
@@ -116,7 +90,7 @@ func proposeMerge(f facts, key rowKey, source option[column], s storedValues) ch
 	keeping := c.merging(value.First, "the application changes it in SQL, or never: a stored value stays")
 	overwriting := c.merging("", "the application changes it only in Redis: it OVERWRITES the row, also an edit made in SQL")
 	isLastTime := c.isMoment() && c.neverFalls() && f.As != "" && f.As != Copy
-	differing := len(s.rows[c.name]) - len(keep(s.rows[c.name], comparison.isEqual))
+	differing := len(s.rows[c.name]) - len(lists.Filter(s.rows[c.name], comparison.isEqual))
 	isLive := f.As != "" && c.hasAmounts() && differing > equalByChance && !f.expires()
 	switch {
 	case key.appends():
@@ -177,7 +151,7 @@ func doubtNulls(f facts, key rowKey, merges choice[column]) choice[column] {
 	}
 	keeping, erasing := c.merging(value.First, "a stored value stays, also if Redis has another"), c.merging(c.merge, "Redis is always right: each value OVERWRITES the stored one"+nullErases)
 	asking := either(keeping, erasing, true, "can't tell whether a null in Redis erases the stored "+show(c.name))
-	asking.options = append(asking.options, keep(merges.options, func(o option[column]) bool { return o.value.merge != c.merge })...)
+	asking.options = append(asking.options, lists.Filter(merges.options, func(o option[column]) bool { return o.value.merge != c.merge })...)
 	return asking
 }
 
@@ -196,9 +170,4 @@ func withMerges(f facts, key rowKey, sources []option[column], s storedValues) (
 		})...)
 	}
 	return options
-}
-
-// keepsKeys reports whether the keys are counters in the cache of a framework, which may fail on a missing key.
-func (s selection) keepsKeys(as Meaning) bool {
-	return as == Increments && s.source == rows.String && route.IsBehindFramework(s.keys.Pattern)
 }

@@ -1,8 +1,6 @@
 package draft
 
 import (
-	"bytes"
-	"encoding/json"
 	"fmt"
 	"maps"
 	"regexp"
@@ -13,17 +11,17 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
+	"github.com/lockkeeper/lockkeeper/flush/internal/sample"
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
+	"github.com/lockkeeper/lockkeeper/internal/text"
 )
 
 const (
-	maxFields     = 150    // a hash with more names has ids as its fields
-	maxFieldBytes = 200    // of a field's name
-	maxPaths      = 2000   // further ones are ignored
-	maxDepth      = 3      // of a path into JSON
-	maxParts      = 8      // of the patterns of a mapping for an existing table
-	maxEntries    = 2000   // of the whole sample
-	mirrorLimit   = 10_000 // the default of flush.Mapping.Limit
+	maxFields   = 150    // a hash with more names has ids as its fields
+	maxPaths    = 2000   // further ones are ignored
+	maxDepth    = 3      // of a path into JSON
+	maxEntries  = 2000   // of the whole sample
+	mirrorLimit = 10_000 // the default of flush.Mapping.Limit
 )
 
 // An entry is what becomes one row.
@@ -110,7 +108,7 @@ func cutIntoPieces(s selection, l layout, r *Request, t *table) (*reading, error
 	d, example := &reading{selection: s, layout: l}, show(s.chosen[0].Name)
 	d.findEntries()
 	if len(d.entries) == 0 && d.names.Pattern != nil {
-		return nil, refuse("no field or member of %s fits --each %s: one is %s", example, show(r.Each), showAll(head(s.chosen[0].Pairs, 1))).
+		return nil, refuse("no field or member of %s fits --each %s: one is %s", example, show(r.Each), showAll(lists.Head(s.chosen[0].Pairs, 1))).
 			offering(r.Options, "", func(o *Options) { o.Each = "" })
 	}
 	d.addParts(d.keys, ofKey, func(e entry) string { return e.key })
@@ -224,7 +222,7 @@ func (d *reading) addFields(as Meaning, isForNewTable bool) {
 	var leftOut []string
 	for _, name := range slices.Sorted(maps.Keys(fields)) {
 		isTaken := slices.ContainsFunc(slices.Concat(d.parts, d.fields), func(p *piece) bool { return p.name == name && (p.isNamed || p.origin > ofValue) })
-		isNameless := name == "" || len(name) > maxFieldBytes || !utf8.ValidString(name) || strings.Contains(name, unreachable)
+		isNameless := name == "" || len(name) > sample.MaxFieldBytes || !utf8.ValidString(name) || strings.Contains(name, unreachable)
 		if name == "id" && d.source == rows.Stream {
 			d.notes = append(slices.Clip(d.notes), `No column can name the entries' own field "id", because that name gives the ID in the stream. `+
 				"To keep it, let the application write it under another name.")
@@ -235,7 +233,7 @@ func (d *reading) addFields(as Meaning, isForNewTable bool) {
 		}
 	}
 	if leftOut != nil {
-		note := fmt.Sprintf("This file can't name these fields, or has too many: %s. They are left out, and lost if take removes them.", showAll(head(leftOut, maxFields)))
+		note := fmt.Sprintf("This file can't name these fields, or has too many: %s. They are left out, and lost if take removes them.", showAll(lists.Head(leftOut, maxFields)))
 		d.notes = append(slices.Clip(d.notes), note)
 	}
 }
@@ -266,126 +264,22 @@ func (d *reading) collectFields(isForNewTable bool) fieldSet {
 	return fields
 }
 
-// unreachable ends the name of a field that no path leads to, so that it is reported and left out.
-const unreachable = "\x00"
-
-// A fieldSet has fields by their names.
-type fieldSet map[string]*piece
-
-// named returns the field with a name, which it adds while there is room.
-func (s fieldSet) named(name string) *piece {
-	if s[name] == nil && len(s) == maxPaths {
-		return &piece{}
+// nameParts names the parts that the user has not named. wishes returns the names for a part, the best first. A part
+// hides the field of its name, so it gets none of those that the file uses.
+func (d *reading) nameParts(usedFields []*piece, wishes func(part *piece) []string) {
+	taken := slices.Concat([]string{"value", "score", "member", "position"}, namesOf(usedFields), namesOf(lists.Filter(d.parts, func(p *piece) bool { return p.isNamed })))
+	if d.source == rows.Stream {
+		taken = append(taken, "id")
 	}
-	if s[name] == nil {
-		s[name] = &piece{name: name, origin: ofFields}
-	}
-	return s[name]
-}
-
-// areObjects reports whether there are texts, all of them are JSON objects, and one has members.
-func areObjects(texts []string) bool {
-	return slices.ContainsFunc(texts, func(v string) bool { return strings.Contains(v, ":") }) &&
-		!slices.ContainsFunc(texts, func(v string) bool { return !strings.HasPrefix(v, "{") || !(isCut(v) || json.Valid([]byte(v))) })
-}
-
-// addPaths adds the members of an object, as far as its text goes. A path can't have a name with a dot.
-func (s fieldSet) addPaths(entry int, prefix, object string, depth int) {
-	members := json.NewDecoder(strings.NewReader(object))
-	_, _ = members.Token() // the brace
-	for members.More() {
-		token, _ := members.Token()
-		name, isName := token.(string)
-		var raw json.RawMessage
-		if !isName || members.Decode(&raw) != nil {
-			return
-		}
-		if strings.Contains(name, ".") {
-			s.named(prefix + name + unreachable)
-			continue
-		}
-		field := s.named(prefix + name)
-		if raw[0] == '[' && serializedAsJSON.Match(raw) { // Jackson's ["java.util.Date",1767225600000]
-			raw = raw[bytes.IndexByte(raw, ',')+1 : len(raw)-1]
-		}
-		var text string
-		switch {
-		case string(raw) == "null":
-			field.hasNull = true
-		case json.Unmarshal(raw, &text) == nil:
-			field.add(entry, text)
-			field.isText = true
-		default:
-			field.add(entry, string(raw))
-			if bytes.HasPrefix(raw, []byte("{")) && depth > 1 {
-				s.addPaths(entry, prefix+name+".", string(raw), depth-1)
-			}
+	for _, p := range d.parts {
+		if !p.isNamed {
+			names := slices.DeleteFunc(wishes(p), func(name string) bool { return !plainName.MatchString(name) })
+			p.name = text.FirstFree(taken, append(names, "key_part")...)
+			taken = append(taken, p.name)
 		}
 	}
 }
 
-// listArrays returns the paths of the arrays of objects in the values.
-func listArrays(payloads []string) (paths []string) {
-	for _, payload := range payloads {
-		paths = slices.AppendSeq(paths, maps.Keys(findArrays(payload)))
-	}
-	return head(distinct(paths), maxOffers)
-}
-
-// findArrays returns the first elements of each array of objects in a value, by its path.
-func findArrays(payload string) map[string][]string {
-	arrays, members := make(map[string][]string), map[string]json.RawMessage{rows.WholeField: json.RawMessage(payload)}
-	_ = json.Unmarshal([]byte(payload), &members) // an array has none
-	for name, member := range members {
-		var list []json.RawMessage
-		_ = json.Unmarshal(member, &list) // only an array has elements
-		elements := lists.Map(head(list, maxElements), func(raw json.RawMessage) string { return string(raw) })
-		if areObjects(elements) && (name == rows.WholeField || plainName.MatchString(name)) {
-			arrays[name] = elements
-		}
-	}
-	return arrays
-}
-
-// expand returns an entry for each object in the array at a path, or else the entry itself.
-func expand(e entry, path string) (entries []entry) {
-	if path == "" {
-		return []entry{e}
-	}
-	for position, element := range findArrays(e.value)[path] {
-		entries = append(entries, entry{key: e.key, name: strconv.Itoa(position), value: element, outer: e.value})
-	}
-	return entries
-}
-
-var (
-	// serializedAsJSON fits "ann", Jackson's ["java.lang.Long",5] and Fastjson's 5L.
-	serializedAsJSON = regexp.MustCompile(`(?s)^(".*"|\["[a-z][\w.]*\.[A-Z][\w$]*",.*\]|-?\d+L)$`)
-
-	// sameInJSON fits what looks the same with and without such a serializer.
-	sameInJSON = regexp.MustCompile(`^(|[-\d.E]+|true|false|null|(?s:[{[].*))$`)
-)
-
-// removeQuotes returns the keys as a mapping reads them. It needs quoted: true if a JSON serializer has written most names
-// or most values.
-func removeQuotes(keys []Key) (plain []Key, isQuoted bool) {
-	isQuoted = areQuoted(listTexts(keys, 0)) || areQuoted(listTexts(keys, 1))
-	for _, k := range keys {
-		k.Pairs = slices.Clone(k.Pairs)
-		for n := range k.Pairs {
-			if isQuoted {
-				k.Pairs[n] = rows.ReadQuoted(value.Text, k.Pairs[n])
-			}
-			if strings.HasPrefix(k.Pairs[n], "{") && !json.Valid([]byte(k.Pairs[n])) { // such as Fastjson's {"n":1L}
-				k.Pairs[n] = rows.ReadQuoted(value.JSON, k.Pairs[n])
-			}
-		}
-		plain = append(plain, k)
-	}
-	return plain, isQuoted
-}
-
-func areQuoted(texts []string) bool {
-	plain := keep(texts, func(text string) bool { return !serializedAsJSON.MatchString(text) && !sameInJSON.MatchString(text) })
-	return len(keep(texts, serializedAsJSON.MatchString)) > len(plain)
+func namesOf(pieces []*piece) []string {
+	return lists.Map(pieces, func(p *piece) string { return p.name })
 }

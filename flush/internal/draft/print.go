@@ -110,7 +110,7 @@ func (p *page) setting(indent, name string, l line[string]) {
 // spellLine returns a line whose options are texts. It leaves out those for which spell returns "".
 func spellLine[T any](l line[T], spell func(T) string) line[string] {
 	options := lists.Map(l.options, func(o option[T]) option[string] { return option[string]{spell(o.value), o.evidence, o.when} })
-	return line[string]{choice[string]{keep(options, func(o option[string]) bool { return o.value != "" }), l.question, l.isOfNames}, l.verdict}
+	return line[string]{choice[string]{lists.Filter(options, func(o option[string]) bool { return o.value != "" }), l.question, l.isOfNames}, l.verdict}
 }
 
 // printMapping adds a mapping to a page.
@@ -222,7 +222,7 @@ func printTable(p *page, m *mapping) {
 
 // spellKey returns the options of a question for the key, each on one line.
 func spellKey(key line[rowKey], write string) line[string] {
-	key.options = slices.Clone(head(key.options, maxOffers))
+	key.options = slices.Clone(lists.Head(key.options, maxOffers))
 	for i, o := range key.options {
 		if o.value.appends() && write != insert {
 			key.options[i].when += "; also set write: insert, and remove each merge"
@@ -275,11 +275,11 @@ func spellColumn(c column, more ...string) string {
 func listNotes(m *mapping) (notes []string) {
 	add := func(format string, names []string) {
 		if len(names) > 0 {
-			notes = append(notes, fmt.Sprintf(format, showAll(head(names, maxFields))))
+			notes = append(notes, fmt.Sprintf(format, showAll(lists.Head(names, maxFields))))
 		}
 	}
 	if key, columns := m.rowKey(), assumedColumns(m.columns); m.table != nil {
-		spare := namesOf(keep(listSpare(m.facts, key, columns), func(p *piece) bool { return p.origin == ofFields }))
+		spare := namesOf(lists.Filter(listSpare(m.facts, key, columns), func(p *piece) bool { return p.origin == ofFields }))
 		if !m.losesFields() {
 			add("These fields stay in Redis, and get no column: %s. To write one, name it as the field of a column or value.", spare)
 		} else if !m.isReady() { // the plan names those of a file that is ready

@@ -47,8 +47,8 @@ func (db *Database) readTable(ctx context.Context, name string) (*table, error) 
 		return nil, err
 	}
 	t := &table{db: db, name: name, words: stems(name[strings.Index(name, ".")+1:]), primary: outline.Primary}
-	t.columns = keep(outline.Columns, func(c tableColumn) bool { return c.Name != dialect.VersionColumn })
-	t.indexes = keep(slices.Concat([][]string{outline.Primary}, outline.Unique), func(index []string) bool { return len(index) > 0 })
+	t.columns = lists.Filter(outline.Columns, func(c tableColumn) bool { return c.Name != dialect.VersionColumn })
+	t.indexes = lists.Filter(slices.Concat([][]string{outline.Primary}, outline.Unique), func(index []string) bool { return len(index) > 0 })
 	if db.tables == nil {
 		db.tables = make(map[string]*table)
 	}
@@ -91,11 +91,11 @@ type table struct {
 
 // named returns the column with this name, or else those that have it in another spelling.
 func (t *table) named(name string) []tableColumn {
-	if exact := keep(t.columns, func(c tableColumn) bool { return c.Name == name }); len(exact) > 0 {
+	if exact := lists.Filter(t.columns, func(c tableColumn) bool { return c.Name == name }); len(exact) > 0 {
 		return exact
 	}
 	folded := fold(name)
-	return keep(t.columns, func(c tableColumn) bool { return folded != "" && fold(c.Name) == folded })
+	return lists.Filter(t.columns, func(c tableColumn) bool { return folded != "" && fold(c.Name) == folded })
 }
 
 // declared returns what the table says of a column that it has.
@@ -109,7 +109,7 @@ func (t *table) getsArray(c column) bool {
 // freeColumns returns those that a mapping can write, and that are not taken.
 func (t *table) freeColumns(taken ...[]column) []tableColumn {
 	all := slices.Concat(taken...)
-	return keep(t.columns, func(c tableColumn) bool {
+	return lists.Filter(t.columns, func(c tableColumn) bool {
 		return !c.IsComputed && dialect.CheckName("column", c.Name) == nil && !hasColumn(all, c.Name) && !t.isNumbered(c.Name)
 	})
 }
@@ -138,7 +138,7 @@ func (t *table) isInIndex(name string) bool {
 // isUnique reports whether a key has all columns of a unique index.
 func (t *table) isUnique(key []column) bool {
 	return slices.ContainsFunc(t.indexes, func(index []string) bool {
-		return every(index, func(name string) bool { return hasColumn(key, name) })
+		return lists.Every(index, func(name string) bool { return hasColumn(key, name) })
 	})
 }
 
@@ -183,12 +183,12 @@ func listRows(entries []entry, key []column, others ...column) (list []sampleRow
 	}
 	isSeen := make(map[string]bool)
 	for n, cells := range all {
-		if id := fmt.Sprintf("%#v", cells[:len(key)]); !isSeen[id] && every(cells[:len(key)], func(v any) bool { return v != nil }) {
+		if id := fmt.Sprintf("%#v", cells[:len(key)]); !isSeen[id] && lists.Every(cells[:len(key)], func(v any) bool { return v != nil }) {
 			isSeen[id] = true
 			list = append(list, sampleRow{name: entries[n].describe(), cells: cells})
 		}
 	}
-	return head(list, maxCompared)
+	return lists.Head(list, maxCompared)
 }
 
 func cellsOf(list []sampleRow) [][]any {
@@ -223,7 +223,7 @@ func (t *table) listStored(ctx context.Context, key []column, most int) [][]any 
 	ctx, cancel := context.WithTimeout(ctx, maxCompareTime)
 	defer cancel()
 	stored, _ := t.db.Tables.Keys(ctx, t.db.Pool, t.describe(key, nil), nil, most)
-	return keep(stored, func(row []any) bool { return every(row, func(v any) bool { return v != nil }) })
+	return lists.Filter(stored, func(row []any) bool { return lists.Every(row, func(v any) bool { return v != nil }) })
 }
 
 // hasDuplicates reports whether a key finds several rows for one of the entries, or for one of its first stored values.
@@ -254,14 +254,14 @@ func (c comparison) ratio() float64 {
 
 // areMostNear reports whether most numbers differ from the stored ones by less than a tenth, beyond chance.
 func areMostNear(compared []comparison) bool {
-	near := keep(compared, func(c comparison) bool { return math.Abs(c.ratio()-1) < 0.1 })
-	return 2*len(near) > len(compared) && len(distinct(lists.Map(near, func(c comparison) string { return c.sent }))) > equalByChance
+	near := lists.Filter(compared, func(c comparison) bool { return math.Abs(c.ratio()-1) < 0.1 })
+	return 2*len(near) > len(compared) && len(lists.Distinct(lists.Map(near, func(c comparison) string { return c.sent }))) > equalByChance
 }
 
 // compare returns a comparison for each entry that has both a value and a row.
 func (t *table) compare(ctx context.Context, entries []entry, key []column, c column) []comparison {
 	list, _ := t.lookUp(ctx, entries, key, c)
-	list = keep(list, func(row sampleRow) bool { return row.stored != nil && row.cells[len(key)] != nil })
+	list = lists.Filter(list, func(row sampleRow) bool { return row.stored != nil && row.cells[len(key)] != nil })
 	return lists.Map(list, func(row sampleRow) comparison {
 		return comparison{row.name, spellCell(row.cells[len(key)]), spellCell(row.stored[len(key)])}
 	})
@@ -296,7 +296,7 @@ func (t *table) canMirror(ctx context.Context, key []column) bool {
 	d := t.describe(key, nil)
 	d.KeepsRows, d.Write = false, ""
 	isIndex := func(index []string) bool {
-		return len(index) == len(key) && every(index, func(name string) bool { return hasColumn(key, name) })
+		return len(index) == len(key) && lists.Every(index, func(name string) bool { return hasColumn(key, name) })
 	}
 	return slices.ContainsFunc(t.indexes, isIndex) && t.db.Tables.ProbeKeys(ctx, t.db.Pool, d) == nil
 }

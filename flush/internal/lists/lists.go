@@ -27,3 +27,30 @@ func Best[T any](items []T, rankOf func(T) []int) (best []T) {
 	}
 	return best
 }
+
+// SortByRank puts the items with the highest rank first, and keeps the order of equal ones.
+func SortByRank[T any](items []T, rankOf func(T) []int) []T {
+	type ranked struct {
+		item T
+		rank []int
+	}
+	all := Map(items, func(item T) ranked { return ranked{item, rankOf(item)} })
+	slices.SortStableFunc(all, func(a, b ranked) int { return slices.Compare(b.rank, a.rank) })
+	return Map(all, func(r ranked) T { return r.item })
+}
+
+// Filter returns a new list with the items that are kept.
+func Filter[List ~[]T, T any](list List, isKept func(T) bool) List {
+	return slices.DeleteFunc(slices.Clone(list), func(item T) bool { return !isKept(item) })
+}
+
+// Every reports whether a condition holds for all items.
+func Every[T any](list []T, holds func(T) bool) bool {
+	return !slices.ContainsFunc(list, func(item T) bool { return !holds(item) })
+}
+
+// Head returns the first n items, or all if there are fewer.
+func Head[T any](list []T, n int) []T { return list[:min(len(list), n)] }
+
+// Distinct returns each of the texts once, in sorted order.
+func Distinct(texts []string) []string { return slices.Compact(slices.Sorted(slices.Values(texts))) }

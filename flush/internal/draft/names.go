@@ -1,16 +1,12 @@
 package draft
 
 import (
-	"fmt"
 	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
-	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
-	"github.com/lockkeeper/lockkeeper/internal/text"
 )
 
 // These two lists can be evidence. All others only raise a question, or put its options in order.
@@ -34,7 +30,7 @@ var (
 
 // stems returns the words of a name in the singular. Numbers are left out.
 func stems(name string) []string {
-	return lists.Map(keep(words(name), func(w string) bool { return strings.Trim(w, "0123456789") != "" }), singular)
+	return lists.Map(lists.Filter(words(name), func(w string) bool { return strings.Trim(w, "0123456789") != "" }), singular)
 }
 
 func hasAny(list, others []string) bool {
@@ -42,7 +38,7 @@ func hasAny(list, others []string) bool {
 }
 
 func without(list, others []string) []string {
-	return keep(list, func(word string) bool { return !slices.Contains(others, word) })
+	return lists.Filter(list, func(word string) bool { return !slices.Contains(others, word) })
 }
 
 func lastOf(list []string) string {
@@ -85,7 +81,7 @@ func compareNames(a, b string) int {
 
 // closestTo returns the columns that have a name, apart from spelling and a plain suffix, and of these the closest.
 func closestTo(name string, columns []tableColumn) []tableColumn {
-	named := keep(columns, func(c tableColumn) bool { return compareNames(name, c.Name) > otherName })
+	named := lists.Filter(columns, func(c tableColumn) bool { return compareNames(name, c.Name) > otherName })
 	return lists.Best(named, func(c tableColumn) []int { return []int{compareNames(name, c.Name)} })
 }
 
@@ -96,7 +92,7 @@ var frameworkPrefix = regexp.MustCompile(`^(\S*:1:|[^:]*[_-]database[_-])`)
 // ids. So article:*:views names views. Any further word may change the meaning, as in daily:views:* or views:*:today.
 func namedByPattern(literals []string, t *table) []tableColumn {
 	neutral := slices.Concat(t.words, stems("stats counters"), lists.Map(columnNames(t.columns), ownerOf))
-	columns := keep(t.columns, func(c tableColumn) bool { return ownerOf(c.Name) == "" && !t.isInIndex(c.Name) })
+	columns := lists.Filter(t.columns, func(c tableColumn) bool { return ownerOf(c.Name) == "" && !t.isInIndex(c.Name) })
 	said := words(frameworkPrefix.ReplaceAllString(strings.Join(literals, " "), ""))
 	for end := len(said); end > 0; end-- {
 		for start := range end {
@@ -187,48 +183,4 @@ func singular(name string) string {
 		return name
 	}
 	return strings.TrimSuffix(name, "s")
-}
-
-// joinPattern returns the pattern that has these literals. Without names, the parts are numbered.
-func joinPattern(literals, names []string) string {
-	braces := strings.NewReplacer("{", "{{", "}", "}}")
-	text := braces.Replace(literals[0])
-	for i, literal := range literals[1:] {
-		name := fmt.Sprint("part", i+1)
-		if names != nil {
-			name = names[i]
-		}
-		text += "{" + name + "}" + braces.Replace(literal)
-	}
-	return text
-}
-
-// nameParts names the parts that the user has not named. wishes returns the names for a part, the best first. A part
-// hides the field of its name, so it gets none of those that the file uses.
-func (d *reading) nameParts(usedFields []*piece, wishes func(part *piece) []string) {
-	taken := slices.Concat([]string{"value", "score", "member", "position"}, namesOf(usedFields), namesOf(keep(d.parts, func(p *piece) bool { return p.isNamed })))
-	if d.source == rows.Stream {
-		taken = append(taken, "id")
-	}
-	for _, p := range d.parts {
-		if !p.isNamed {
-			names := slices.DeleteFunc(wishes(p), func(name string) bool { return !plainName.MatchString(name) })
-			p.name = text.FirstFree(taken, append(names, "key_part")...)
-			taken = append(taken, p.name)
-		}
-	}
-}
-
-// show quotes a text of the user for a message or a comment, in one short line.
-func show(text string) string {
-	if len(text) > 80 {
-		return strconv.Quote(text[:80]) + "..."
-	}
-	return strconv.Quote(text)
-}
-
-func showAll(texts []string) string { return strings.Join(lists.Map(texts, show), ", ") }
-
-func namesOf(pieces []*piece) []string {
-	return lists.Map(pieces, func(p *piece) string { return p.name })
 }

@@ -1,4 +1,4 @@
-package draft
+package sample
 
 import (
 	"fmt"
@@ -30,7 +30,7 @@ func TestKeysAreGrouped(t *testing.T) {
 	forms.add("app:queue")
 	var got []string
 	for _, g := range forms.listGroups() {
-		got = append(got, fmt.Sprint(globOf(g.form), " ", g.keys))
+		got = append(got, fmt.Sprint(GlobOf(g.Form), " ", g.Count))
 	}
 	slices.Sort(got)
 	want := []string{":1:views:* 20", "app:likes:* 20", "app:queue 1", "app:{*}:plays 20", "job_* 5", "order:* 20", "player:*:score 20", "session:* 5000", "stats:*:* 20", "token_* 5000", "user* 20"}

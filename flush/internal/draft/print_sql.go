@@ -31,7 +31,7 @@ func printStatements(p *page, m *mapping) {
 	s.sketch.Key = lists.Map(m.rowKey().columns, s.sketchColumn)
 	keyWidth := len(s.parameters)
 	questions := &page{}
-	for _, l := range keep(m.columns, line[column].isWritten) {
+	for _, l := range lists.Filter(m.columns, line[column].isWritten) {
 		if l.verdict == active {
 			s.sketch.Columns = append(s.sketch.Columns, s.sketchColumn(l.assumed()))
 		} else {

@@ -22,27 +22,27 @@ func proposeColumns(ctx context.Context, f facts, key rowKey) (choices []choice[
 	options, unnamed := make(map[string][]option[column]), listValues(f, key)
 	for _, p := range listValues(f, key) {
 		named, e := findNamedColumns(f, p)
-		for _, c := range keep(named, func(c tableColumn) bool { return slices.Contains(free, c) && fitsColumn(p, c) }) {
+		for _, c := range lists.Filter(named, func(c tableColumn) bool { return slices.Contains(free, c) && fitsColumn(p, c) }) {
 			options[c.Name] = append(options[c.Name], offerPiece(p, c, e))
 		}
-		unnamed = keep(unnamed, func(other *piece) bool { return len(named) == 0 || !p.overlaps(other) })
+		unnamed = lists.Filter(unnamed, func(other *piece) bool { return len(named) == 0 || !p.overlaps(other) })
 	}
 	hasNamed := len(options) > 0
 	isOpen := func(c tableColumn) bool { return options[c.Name] == nil }
-	unnamed = keep(unnamed, func(p *piece) bool {
-		found, e := findAgreeingColumns(ctx, f, key, p, keep(free, func(c tableColumn) bool { return isOpen(c) && fitsColumn(p, c) }))
+	unnamed = lists.Filter(unnamed, func(p *piece) bool {
+		found, e := findAgreeingColumns(ctx, f, key, p, lists.Filter(free, func(c tableColumn) bool { return isOpen(c) && fitsColumn(p, c) }))
 		for _, c := range found {
 			options[c.Name] = []option[column]{offerPiece(p, c, e)}
 		}
 		return found == nil && p.origin != ofPayload
 	})
-	open := keep(free, isOpen)
+	open := lists.Filter(free, isOpen)
 	for _, p := range unnamed {
-		for _, c := range guessColumn(f, key, p, unnamed, keep(open, isOpen), hasNamed) {
+		for _, c := range guessColumn(f, key, p, unnamed, lists.Filter(open, isOpen), hasNamed) {
 			options[c.Name] = guessPieces(ctx, f, key, c, unnamed, open)
 		}
 	}
-	for _, c := range keep(free, func(c tableColumn) bool { return options[c.Name] != nil }) {
+	for _, c := range lists.Filter(free, func(c tableColumn) bool { return options[c.Name] != nil }) {
 		for i, o := range options[c.Name] {
 			if doubt := compareShapes(ctx, f, key, o.value); doubt != "" {
 				o.doubt, o.hasClue = doubt+"; to convert a value or to change only a part of it, write sql in place of table", false
@@ -59,20 +59,20 @@ func proposeColumns(ctx context.Context, f facts, key rowKey) (choices []choice[
 
 // listValues returns the pieces that the key leaves for other columns. The parts of increments only tell keys apart.
 func listValues(f facts, key rowKey) []*piece {
-	all := slices.Concat(keep(f.parts, func(p *piece) bool {
+	all := slices.Concat(lists.Filter(f.parts, func(p *piece) bool {
 		return p.origin == ofValue || f.As != Increments && !key.isUnknown && (key.appends() || !p.isCalendar() || p.isNamed)
 	}), f.fields)
 	if f.whole != nil && f.As != Increments && f.Column != "" {
 		all = append(all, f.whole)
 	}
-	return keep(all, func(p *piece) bool { // a field that is null in the whole sample has only its name
+	return lists.Filter(all, func(p *piece) bool { // a field that is null in the whole sample has only its name
 		return !usesPiece(key.columns, p) && (len(p.values) > 0 || len(f.table.named(p.plainName())) > 0)
 	})
 }
 
 // listSpare returns the pieces of which no column takes anything.
 func listSpare(f facts, key rowKey, columns []column) []*piece {
-	return keep(listValues(f, key), func(p *piece) bool {
+	return lists.Filter(listValues(f, key), func(p *piece) bool {
 		isTaken := slices.ContainsFunc(slices.Concat(key.columns, columns), func(c column) bool { return c.from != nil && c.from.overlaps(p) })
 		return !isTaken && p != f.whole && p.origin != ofElement && p.name != rows.OuterPrefix+f.path
 	})
@@ -100,11 +100,11 @@ func findNamedColumns(f facts, p *piece) (named []tableColumn, e evidence) {
 	case p.origin == ofFields:
 		named = closestTo(p.plainName(), f.table.columns)
 	case p.origin <= ofName:
-		named = keep(f.table.columns, func(c tableColumn) bool {
+		named = lists.Filter(f.table.columns, func(c tableColumn) bool {
 			return isNamed(f, p.into(c, false)) && !f.table.isOwnID(c.Name) && !slices.ContainsFunc(f.fields, func(field *piece) bool { return fold(field.name) == fold(c.Name) })
 		})
 	}
-	named = keep(named, func(c tableColumn) bool { // 5 comments are no comment, and a flag published is no published_at
+	named = lists.Filter(named, func(c tableColumn) bool { // 5 comments are no comment, and a flag published is no published_at
 		isExact := fold(p.plainName()) == fold(c.Name) && p.origin == ofFields || slices.Contains(words(strings.Join(f.literals(), " ")), fold(c.Name))
 		return p.origin <= ofName || isExact || p.suits(c)
 	})
@@ -137,7 +137,7 @@ func shapeOf(text string) string {
 func compareShapes(ctx context.Context, f facts, key rowKey, c column) string {
 	var sent, stored []string
 	sentMembers, storedMembers := make(fieldSet), make(fieldSet)
-	for _, row := range keep(f.table.compare(ctx, f.entries, key.columns, c), func(row comparison) bool { return row.hasStored() && row.stored != "0" }) {
+	for _, row := range lists.Filter(f.table.compare(ctx, f.entries, key.columns, c), func(row comparison) bool { return row.hasStored() && row.stored != "0" }) {
 		sent, stored = append(sent, shapeOf(row.sent)), append(stored, shapeOf(row.stored))
 		if areObjects([]string{row.sent, row.stored}) {
 			sentMembers.addPaths(0, "", row.sent, 1)
@@ -148,7 +148,7 @@ func compareShapes(ctx context.Context, f facts, key rowKey, c column) string {
 		return "Redis has " + sent[0] + " where the rows have " + stored[0]
 	}
 	if lost := without(slices.Sorted(maps.Keys(storedMembers)), slices.AppendSeq(namesOf(f.fields), maps.Keys(sentMembers))); len(lost) > 0 {
-		return "the stored JSON would lose its " + showAll(head(lost, maxOffers))
+		return "the stored JSON would lose its " + showAll(lists.Head(lost, maxOffers))
 	}
 	return ""
 }
@@ -156,14 +156,14 @@ func compareShapes(ctx context.Context, f facts, key rowKey, c column) string {
 // findAgreeingColumns returns the columns that have the values of a piece in each row that the key finds.
 func findAgreeingColumns(ctx context.Context, f facts, key rowKey, p *piece, open []tableColumn) (agreeing []tableColumn, e evidence) {
 	isCopyOfKey := slices.ContainsFunc(key.columns, func(c column) bool { return c.from != nil && slices.Equal(c.from.values, p.values) })
-	if key.found <= equalByChance || len(distinct(p.values)) <= equalByChance || isCopyOfKey || f.As == Increments || !f.table.isUnique(key.columns) {
+	if key.found <= equalByChance || len(lists.Distinct(p.values)) <= equalByChance || isCopyOfKey || f.As == Increments || !f.table.isUnique(key.columns) {
 		return nil, e
 	}
-	for _, c := range keep(open, p.suits) {
+	for _, c := range lists.Filter(open, p.suits) {
 		compared := f.table.compare(ctx, f.entries, key.columns, p.into(c, false))
 		sent := lists.Map(compared, func(row comparison) string { return row.sent })
-		if len(sent) > 0 && every(compared, comparison.isEqual) {
-			agreeing, e = append(agreeing, c), evidence{agreeing: len(distinct(sent)), byChance: equalByChance}
+		if len(sent) > 0 && lists.Every(compared, comparison.isEqual) {
+			agreeing, e = append(agreeing, c), evidence{agreeing: len(lists.Distinct(sent)), byChance: equalByChance}
 		}
 	}
 	if len(agreeing) > 1 {
@@ -186,7 +186,7 @@ func proposeCount(f facts, key rowKey) (choices []choice[column]) {
 			e.doubt = "the amount may be " + p.describe()
 		}
 	}
-	for _, c := range head(keep(named, isPlainNumber), 1) {
+	for _, c := range lists.Head(lists.Filter(named, isPlainNumber), 1) {
 		count := only(column{name: c.Name, typ: value.Type{Kind: value.Int64}, constant: "1"}, e, "each entry counts once")
 		count.question = "can't tell what the column " + show(c.Name) + " gets"
 		choices = append(choices, count)
@@ -212,13 +212,13 @@ func askForValue(ctx context.Context, f facts, key rowKey, columns []column) *re
 	case f.Column != "":
 	case p == f.whole && (len(columns) > 0 || isRowOfKey && len(listSpare(f, key, nil)) == 0):
 		return nil
-	case p != f.whole && len(key.columns) > 1 && every(free, isTime) && !p.areTimes(): // see askAboutIgnored
+	case p != f.whole && len(key.columns) > 1 && lists.Every(free, isTime) && !p.areTimes(): // see askAboutIgnored
 		return nil
 	}
 	cause := explainMissingColumn(f, p)
 	isCounted := f.As == Increments || f.As == Totals && !p.areTimes()
-	fitting := keep(free, func(c tableColumn) bool { return fitsColumn(p, c) && (!isCounted || isPlainNumber(c)) })
-	if natural := keep(fitting, p.suits); len(natural) > 0 || p == f.whole {
+	fitting := lists.Filter(free, func(c tableColumn) bool { return fitsColumn(p, c) && (!isCounted || isPlainNumber(c)) })
+	if natural := lists.Filter(fitting, p.suits); len(natural) > 0 || p == f.whole {
 		fitting = natural
 	}
 	which := judge(choice[string]{options: guessColumnsOfValue(ctx, f, key, p, fitting), question: cause.reason, isOfNames: true})
@@ -250,7 +250,7 @@ func proposeOtherColumns(ctx context.Context, f facts, key rowKey, columns []col
 	for _, c := range open {
 		mayIdentify := key.isUnknown && (ownerOf(c.Name) != "" || isDay(c) || f.table.isInIndex(c.Name))
 		isNeeded := makesRows && (c.IsRequired || mayIdentify || f.table.isOwnID(c.Name) && !c.HasDefault)
-		candidates := keep(spare, func(p *piece) bool {
+		candidates := lists.Filter(spare, func(p *piece) bool {
 			isLost := f.As == Queue && (p.origin < ofFields || f.losesFields()) && fold(p.name) != "id" && (ownerOf(c.Name) == "" || p.origin <= ofName || p.suits(c))
 			return !key.isUnknown && (isNeeded || isLost)
 		})
@@ -273,7 +273,7 @@ func proposeOtherColumns(ctx context.Context, f facts, key rowKey, columns []col
 		}
 		choices = append(choices, next)
 	}
-	return keep(choices, func(c choice[column]) bool { return len(c.options) > 0 })
+	return lists.Filter(choices, func(c choice[column]) bool { return len(c.options) > 0 })
 }
 
 // offerFiller returns what a column can get if Redis has nothing for it.

@@ -1,4 +1,4 @@
-package draft
+package sample
 
 import (
 	"context"
@@ -21,10 +21,12 @@ import (
 
 // The limits of a sample.
 const (
-	maxKeys     = 100
-	maxElements = 200      // of one key
-	maxBytes    = 64 << 10 // of one key; a longer text is cut to this length
-	maxSearch   = 10 * time.Second
+	MaxKeys     = 100
+	MaxElements = 200      // of one key
+	MaxBytes    = 64 << 10 // of one key; a longer text is cut to this length
+	MaxSearch   = 10 * time.Second
+
+	maxChangedSets = 6
 )
 
 //go:embed lua/*.lua
@@ -41,36 +43,33 @@ type Sample struct {
 	TimedOut    bool             // the search has not seen all of Redis
 }
 
-// A Key is a key with some of its content.
-type Key struct {
-	Name, Type string
-	Size       int64    // how many elements it has
-	Pairs      []string // name, value, ...; see lua/sample.lua
-	Groups     []string // the consumer groups of a stream
-	Expires    bool
-}
-
 // A redisError is an error of Redis, as opposed to one of the database.
 type redisError struct{ error }
 
 func (e redisError) Unwrap() error      { return e.error }
 func (redisError) Is(target error) bool { return target == lockkeeper.ErrUnavailable }
 
-// ReadSample reads some keys that fit the request.
-func ReadSample(ctx context.Context, conn lockkeeper.Conn, r *Request) (*Sample, error) {
+// A Query says what to sample.
+type Query struct {
+	Pattern          *rows.Pattern
+	NeedsChangedSets bool // also look for sets in which the application lists the ids that it has changed
+}
+
+// Read reads some keys that fit a pattern.
+func Read(ctx context.Context, conn lockkeeper.Conn, q Query) (*Sample, error) {
 	redis, s := &reader{conn: conn}, &Sample{}
 	var err error
-	if r.keyPattern.IsFixed() {
-		s.Keys, err = redis.readKeys(ctx, r.keyPattern.Literals)
+	if q.Pattern.IsFixed() {
+		s.Keys, err = redis.readKeys(ctx, q.Pattern.Literals)
 		if _, canSearch := conn.(lockkeeper.Scanner); len(s.Keys) > 0 || err != nil || !canSearch {
 			return s, err
 		}
 	}
-	names, err := s.findKeys(ctx, redis, r.keyPattern.Pattern)
+	names, err := s.findKeys(ctx, redis, q.Pattern)
 	if err == nil {
 		s.Keys, err = redis.readKeys(ctx, names)
 	}
-	if err == nil && len(s.Keys) > 0 && len(r.keyPattern.Parts) == 1 && !r.As.takes() {
+	if err == nil && len(s.Keys) > 0 && q.NeedsChangedSets {
 		s.ChangedSets, err = redis.findChangedSets(ctx)
 	}
 	return s, err
@@ -81,18 +80,18 @@ func (s *Sample) findKeys(ctx context.Context, redis *reader, p *rows.Pattern) (
 	glob := lists.Map(route.SimilarPattern(p).Literals, script.EscapeGlob)
 	names := make(map[string]bool)
 	var err error
-	s.TimedOut, err = redis.search(ctx, strings.Join(glob, "*"), maxSearch, func(name string) bool {
+	s.TimedOut, err = redis.search(ctx, strings.Join(glob, "*"), MaxSearch, func(name string) bool {
 		_, fits := p.Match(name)
 		switch {
 		case fits && (!isOwnKey(name) || isOwnKey(p.Literals[0])):
 			names[name] = true
-		case len(names) > 0 && s.Stray != "":
-		case !p.IsFixed() && strings.HasPrefix(name, p.Literals[0]) && strings.HasSuffix(name, lastOf(p.Literals)) && !isOwnKey(name):
+		case len(names) > 0 && s.Stray != "": // keys that nearly fit can add nothing
+		case !p.IsFixed() && strings.HasPrefix(name, p.Literals[0]) && strings.HasSuffix(name, p.Literals[len(p.Literals)-1]) && !isOwnKey(name):
 			s.Stray = name
 		case s.Similar.Key == "":
 			s.Similar, _ = route.FindSimilar(p, name, lockkeeper.DefaultPrefix)
 		}
-		return len(names) < maxKeys
+		return len(names) < MaxKeys
 	})
 	return slices.Sorted(maps.Keys(names)), err
 }
@@ -112,7 +111,7 @@ type reader struct {
 func (r *reader) search(ctx context.Context, glob string, limit time.Duration, visit func(name string) bool) (timedOut bool, err error) {
 	scanner, ok := r.conn.(lockkeeper.Scanner)
 	if !ok {
-		return false, refuse("the Conn (%T) has to be a lockkeeper.Scanner", r.conn)
+		return false, fmt.Errorf("%w: the Conn (%T) has to be a lockkeeper.Scanner", lockkeeper.ErrInvalid, r.conn)
 	}
 	limited, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
@@ -133,7 +132,7 @@ func (r *reader) search(ctx context.Context, glob string, limit time.Duration, v
 // readKeys returns those of the keys that exist.
 func (r *reader) readKeys(ctx context.Context, names []string) (keys []Key, err error) {
 	for _, name := range names {
-		reply, err := sampleScript.Run(ctx, r.conn, &r.dialect, []string{name}, []string{strconv.Itoa(maxElements), strconv.Itoa(maxBytes)})
+		reply, err := sampleScript.Run(ctx, r.conn, &r.dialect, []string{name}, []string{strconv.Itoa(MaxElements), strconv.Itoa(MaxBytes)})
 		if err != nil {
 			return nil, redisError{err}
 		}
@@ -154,55 +153,15 @@ var nameOfChanges = regexp.MustCompile(`^\D*(?i:dirty|changed|modified|updated|p
 // findChangedSets looks for such sets for a moment, so it can miss them in a large Redis.
 func (r *reader) findChangedSets(ctx context.Context) ([]Key, error) {
 	var names []string
-	_, err := r.search(ctx, "*[^0-9]", maxSearch/10, func(name string) bool {
+	_, err := r.search(ctx, "*[^0-9]", MaxSearch/10, func(name string) bool {
 		if nameOfChanges.MatchString(name) && !isOwnKey(name) && utf8.ValidString(name) {
 			names = append(names, name)
 		}
-		return len(names) < maxOffers
+		return len(names) < maxChangedSets
 	})
 	if err != nil {
 		return nil, err
 	}
-	keys, _ := r.readKeys(ctx, distinct(names)) // the user may have rights only for the keys of the pattern
+	keys, _ := r.readKeys(ctx, lists.Distinct(names)) // the user may have rights only for the keys of the pattern
 	return slices.DeleteFunc(keys, func(k Key) bool { return k.Type != rows.Set }), nil
-}
-
-// A library is a broker or a session store. It needs its keys, so nothing may take them.
-type library struct {
-	name    string
-	keys    *regexp.Regexp
-	members []string // of the JSON of its messages, whose queues can have any name
-}
-
-var libraries = []library{
-	{"Celery", regexp.MustCompile(`_kombu\.binding\.|celery-task(set)?-meta-|(^|:)(celery(\x06\x16\d)?|unacked(_index|_mutex)?)$`), []string{"body", "properties", "delivery_tag"}},
-	{"Bull", regexp.MustCompile(`(^|:)\{?bull(mq)?\}?:[^:\d][^:]*:`), nil},
-	{"Sidekiq", regexp.MustCompile(`(^|:)sidekiq:|^queues$|^stat:(processed|failed)(:[\d-]+)?$`), []string{"class", "jid"}},
-	{"Resque", regexp.MustCompile(`(^|:)resque:`), nil},
-	{"RQ", regexp.MustCompile(`(^|:)rq:(queues?|job|workers?|wip|finished|failed|deferred|scheduled|canceled|results|executions?)(:|$)`), nil},
-	{"Laravel's queues", regexp.MustCompile(`queues:[^:]+:(notify|delayed|reserved)$|_horizon:`), []string{"job", "maxTries"}},
-	{"asynq", regexp.MustCompile(`(^|:)asynq:`), nil},
-	{"a session store", regexp.MustCompile(`spring:session:|django\.contrib\.sessions|PHPREDIS_SESSION:|(^|:)(rack:session|_session_id|session:2:):`), []string{"cookie", "originalMaxAge"}},
-}
-
-// findLibrary returns the name of the library to which one of the keys belongs, or "".
-func findLibrary(keys []Key) string {
-	for _, l := range libraries {
-		if slices.ContainsFunc(keys, l.owns) {
-			return l.name
-		}
-	}
-	return ""
-}
-
-func (l library) owns(k Key) bool {
-	isMessage := func(text string) bool {
-		return strings.HasPrefix(text, "{") && !slices.ContainsFunc(l.members, func(name string) bool { return !strings.Contains(text, `"`+name+`":`) })
-	}
-	return l.keys.MatchString(k.Name) || l.members != nil && slices.ContainsFunc(k.Pairs[:min(len(k.Pairs), 2)], isMessage)
-}
-
-// isHyperLogLog reports whether a string was made by PFADD.
-func (k Key) isHyperLogLog() bool {
-	return k.Type == rows.String && len(k.Pairs) == 2 && (strings.HasPrefix(k.Pairs[1], "HYLL\x00") || strings.HasPrefix(k.Pairs[1], "HYLL\x01"))
 }

@@ -7,11 +7,10 @@ import (
 	"strings"
 	"unicode/utf8"
 
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
+	"github.com/lockkeeper/lockkeeper/flush/internal/sample"
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
-
-// isCut reports whether the sample has only the beginning of a value.
-func isCut(v string) bool { return len(v) >= maxBytes }
 
 // rules are those of a mapping that is no plain mirror.
 var rules = value.Rules{Calendar: &value.Calendar{}}
@@ -26,9 +25,9 @@ func accepts(t value.Type, v string, inExactKey bool) bool {
 	case v == "":
 	case t.Kind != value.Bytes && value.RefuseAsText(v) != nil:
 		return false
-	case isCut(v) && t.Kind == value.JSON:
+	case sample.IsTruncated(v) && t.Kind == value.JSON:
 		return v[0] == '{' || v[0] == '['
-	case isCut(v) && t.Kind == value.Text: // the cut may be inside a character
+	case sample.IsTruncated(v) && t.Kind == value.Text: // the cut may be inside a character
 		_, err = t.Convert(strings.TrimRight(v, string(utf8.RuneError)), value.Rules{})
 	default:
 		_, err = convert(t, v)
@@ -46,8 +45,6 @@ func convert(t value.Type, v string) (any, error) {
 	}
 	return t.Convert(v, rules)
 }
-
-func distinct(texts []string) []string { return slices.Compact(slices.Sorted(slices.Values(texts))) }
 
 // all reports whether the piece has values, and all of them have the spelling.
 func (p *piece) all(spelling *regexp.Regexp) bool {
@@ -84,8 +81,8 @@ func (p *piece) suits(c tableColumn) bool {
 
 // fits reports whether a type takes more than half of the first values. The trial of the file reads all of them.
 func (p *piece) fits(t value.Type, inExactKey bool) bool {
-	values := head(p.values, maxKeys)
-	return len(values) == 0 || 2*len(keep(values, func(v string) bool { return accepts(t, v, inExactKey) })) > len(values)
+	values := lists.Head(p.values, sample.MaxKeys)
+	return len(values) == 0 || 2*len(lists.Filter(values, func(v string) bool { return accepts(t, v, inExactKey) })) > len(values)
 }
 
 // evidentTypes are the types that a value shows by its spelling. A number with a leading zero is a text.
@@ -153,7 +150,7 @@ func (p *piece) unitOfTimes() value.Unit {
 			n, _ := strconv.ParseFloat(v, 64)
 			return n >= 1e9*scale && n < 4e9*scale && (unit < value.Nanos || p.origin > ofName)
 		}
-		if values := head(p.values, maxKeys); 2*len(keep(values, isTime)) > len(values) {
+		if values := lists.Head(p.values, sample.MaxKeys); 2*len(lists.Filter(values, isTime)) > len(values) {
 			return unit
 		}
 	}
@@ -182,7 +179,7 @@ func typeFor(p *piece, c tableColumn, inKey bool) value.Type {
 		return value.Type{Kind: value.Timestamp, Unit: p.unitOfTimes()}
 	case kind == 0, kind == value.Int64 && p.kind() == value.Bool, kind == value.Text && p.origin == ofFields && p.kind() == value.JSON:
 		return p.inferType(inKey)
-	case kind == value.Int64 && p.kind() == value.Text && p.all(digitsOnly) && !every(p.values, func(v string) bool { return accepts(c.Type, v, false) }):
+	case kind == value.Int64 && p.kind() == value.Text && p.all(digitsOnly) && !lists.Every(p.values, func(v string) bool { return accepts(c.Type, v, false) }):
 		return value.Type{Kind: value.Uint64}
 	case inKey && (kind == value.Decimal || kind == value.Float64):
 		return value.Type{Kind: value.Int64}

@@ -3,20 +3,20 @@ package draft
 import (
 	"fmt"
 	"maps"
-	"regexp"
 	"slices"
 	"strings"
 	"unicode/utf8"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
+	"github.com/lockkeeper/lockkeeper/flush/internal/sample"
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
 // A selection has the keys of the sample for which one mapping is made.
 type selection struct {
 	keys, each pattern // each has no Pattern unless the user or listSplits has given one
-	chosen     []Key
+	chosen     []sample.Key
 	source     string
 	isQuoted   bool
 	isShare    bool   // other mappings have other keys or names of the sample
@@ -25,28 +25,28 @@ type selection struct {
 }
 
 // selectKeys keeps the keys of the most common type. It refuses those that can't have the meaning, or that need one.
-func selectKeys(r *Request, sample *Sample, t *table) (selection, error) {
-	s, byType := selection{keys: r.keyPattern, each: r.eachPattern}, make(map[string][]Key)
-	for _, k := range sample.Keys {
+func selectKeys(r *Request, sampled *sample.Sample, t *table) (selection, error) {
+	s, byType := selection{keys: r.keyPattern, each: r.eachPattern}, make(map[string][]sample.Key)
+	for _, k := range sampled.Keys {
 		byType[k.Type] = append(byType[k.Type], k)
 		if len(byType[k.Type]) > len(s.chosen) {
 			s.chosen, s.source = byType[k.Type], k.Type
 		}
 	}
-	if sample.Stray != "" {
-		s.notes = append(s.notes, fmt.Sprintf("Keys such as %s are left out, because a part takes no colon.", show(sample.Stray)))
+	if sampled.Stray != "" {
+		s.notes = append(s.notes, fmt.Sprintf("Keys such as %s are left out, because a part takes no colon.", show(sampled.Stray)))
 	}
-	s.chosen, s.isQuoted = removeQuotes(s.chosen)
+	s.chosen, s.isQuoted = sample.RemoveQuotes(s.chosen)
 	example, groups := show(s.chosen[0].Name), listGroups(s.chosen)
 	_, isKnown := rows.ShapeOf(s.source)
-	switch owner := findLibrary(s.chosen); {
+	switch owner := sample.FindLibrary(s.chosen); {
 	case !isKnown:
 		return s, refuse("%s is of the type %s: the flush reads only strings, hashes, sets, sorted sets, lists and streams", example, show(s.source))
 	case owner != "" && r.As.takes():
 		return s, refuse("keys such as %s belong to %s, which would lose what the flush takes", example, owner)
-	case s.chosen[0].isHyperLogLog():
+	case s.chosen[0].IsHyperLogLog():
 		limit := example + " is a HyperLogLog, which the flush can't count: let the application store the result of PFCOUNT in a key of its own"
-		if r.As != "" && r.As != Copy || t != nil && every(t.columns, func(c tableColumn) bool { return c.Type.Kind != value.Bytes }) {
+		if r.As != "" && r.As != Copy || t != nil && lists.Every(t.columns, func(c tableColumn) bool { return c.Type.Kind != value.Bytes }) {
 			return s, refuse("%s", limit)
 		}
 		s.notes = append(s.notes, limit+". This file copies its bytes.")
@@ -64,22 +64,12 @@ func selectKeys(r *Request, sample *Sample, t *table) (selection, error) {
 	return s, nil
 }
 
-func (s selection) isSequence() bool { return s.chosen[0].isSequence() }
+func (s selection) isSequence() bool { return s.chosen[0].IsSequence() }
 
 func (s selection) hasMembers() bool { return s.source == rows.Set || s.source == rows.SortedSet }
 
 func (s selection) expires() bool {
-	return slices.ContainsFunc(s.chosen, func(k Key) bool { return k.Expires })
-}
-
-// listTexts returns the names in some keys for 0, and their values for 1.
-func listTexts(keys []Key, side int) (texts []string) {
-	for _, k := range keys {
-		for pair := range slices.Chunk(k.Pairs, 2) {
-			texts = append(texts, pair[side])
-		}
-	}
-	return texts
+	return slices.ContainsFunc(s.chosen, func(k sample.Key) bool { return k.Expires })
 }
 
 // A layout is one way to read a selection.
@@ -97,9 +87,9 @@ func listLayouts(s selection, r *Request, t *table) (layouts []layout) {
 		isEach := names.Pattern != nil
 		switch {
 		case s.hasMembers() && isEach:
-			payloads = listTexts(s.chosen, 0)
+			payloads = sample.ListNames(s.chosen)
 		case s.source == rows.String, s.source == rows.List && (r.As.takes() || t != nil), s.source == rows.Hash && isEach:
-			payloads = listTexts(s.chosen, 1)
+			payloads = sample.ListValues(s.chosen)
 		}
 		if areObjects(payloads) && (r.Column == "" || t != nil) {
 			asJSON := layout{isJSON: true}
@@ -113,7 +103,7 @@ func listLayouts(s selection, r *Request, t *table) (layouts []layout) {
 		}
 		layouts = append(layouts, layout{names: names})
 		canSplit := (s.source == rows.List || s.source == rows.Hash && isEach) && !areObjects(payloads) && r.Column == ""
-		if literals := literalsBetweenParts(payloads); literals != nil && canSplit && hasNumberPart(payloads[0], literals[1]) {
+		if literals := sample.LiteralsBetweenParts(payloads); literals != nil && canSplit && hasNumberPart(payloads[0], literals[1]) {
 			layouts = append(layouts, layout{names: names, values: patternAround(literals, true)})
 		}
 	}
@@ -129,7 +119,7 @@ func hasNumberPart(text, separator string) bool {
 
 // listNamePatterns returns the patterns that the fields or members may have. The zero value reads a key as a whole.
 func listNamePatterns(s selection, as Meaning, t *table) (patterns []pattern) {
-	isLarge := slices.ContainsFunc(s.chosen, func(k Key) bool { return k.Size > mirrorLimit })
+	isLarge := slices.ContainsFunc(s.chosen, func(k sample.Key) bool { return k.Size > mirrorLimit })
 	switch {
 	case s.each.Pattern != nil:
 		return []pattern{s.each}
@@ -138,14 +128,14 @@ func listNamePatterns(s selection, as Meaning, t *table) (patterns []pattern) {
 	case s.hasMembers() && t == nil && !s.keys.IsFixed() && !isLarge && (as == "" || as == Copy):
 		return []pattern{{}}
 	}
-	names := listTexts(s.chosen, 0)
-	aroundIDs, aroundDigits := literalsAroundIDs(names, idOrWord), literalsAroundIDs(names, digits)
-	for _, literals := range [][]string{aroundIDs, {"", ""}, literalsBetweenParts(names), aroundDigits} {
+	names := sample.ListNames(s.chosen)
+	aroundIDs, aroundDigits := sample.LiteralsAroundIDs(names, sample.IDOrWord), sample.LiteralsAroundIDs(names, sample.Digits)
+	for _, literals := range [][]string{aroundIDs, {"", ""}, sample.LiteralsBetweenParts(names), aroundDigits} {
 		if literals != nil && !slices.ContainsFunc(patterns, func(p pattern) bool { return slices.Equal(p.Literals, literals) }) {
 			patterns = append(patterns, patternAround(literals, false))
 		}
 	}
-	hasIDs := aroundIDs != nil || len(distinct(names)) > maxFields || aroundDigits != nil && strings.HasSuffix(aroundDigits[0], "-")
+	hasIDs := aroundIDs != nil || len(lists.Distinct(names)) > maxFields || aroundDigits != nil && strings.HasSuffix(aroundDigits[0], "-")
 	switch {
 	case s.hasMembers(), t == nil && (hasIDs || s.keys.IsFixed()):
 		return patterns
@@ -155,50 +145,6 @@ func listNamePatterns(s selection, as Meaning, t *table) (patterns []pattern) {
 		return []pattern{{}}
 	}
 	return slices.Insert(patterns, 0, pattern{})
-}
-
-const uuidOrDay = `[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}|\d{4}-\d\d-\d\d`
-
-var (
-	idOrWord = regexp.MustCompile(uuidOrDay + `|[\pL\d.@+-]+`)
-	digits   = regexp.MustCompile(uuidOrDay + `|\d+`)
-	wholeID  = regexp.MustCompile(`^(?:\d+|\d{4}-\d\d-\d\d|[0-9a-f-]{36})$`)
-)
-
-// formOfName returns a name with a wildcard for each of the tokens that is an id, or "" if no pattern can have that form.
-func formOfName(name string, tokens *regexp.Regexp) string {
-	if len(name) > maxFieldBytes || !utf8.ValidString(name) || strings.Contains(name, wildcard) {
-		return ""
-	}
-	form := tokens.ReplaceAllStringFunc(name, func(token string) string { return wholeID.ReplaceAllString(token, wildcard) })
-	if form == name || strings.Contains(form, wildcard+wildcard) {
-		return ""
-	}
-	return form
-}
-
-// literalsAroundIDs returns the text around the ids that most names have in common, as in post_7 or 7::42, or nil.
-func literalsAroundIDs(names []string, tokens *regexp.Regexp) []string {
-	counts := make(map[string]int)
-	for _, name := range names {
-		form := formOfName(name, tokens)
-		counts[form]++
-		if form != "" && counts[form] > len(names)/2 {
-			return strings.Split(form, wildcard)
-		}
-	}
-	return nil
-}
-
-// literalsBetweenParts returns the literals of texts that all have one separator equally often, as in ann|/home, or nil.
-func literalsBetweenParts(texts []string) []string {
-	for _, separator := range []string{"::", "|", "\t", ";", ",", "#", "*", ":", "_"} {
-		counts := slices.Compact(lists.Map(texts, func(text string) int { return strings.Count(text, separator) }))
-		if len(counts) == 1 && counts[0] > 0 && counts[0] < maxParts {
-			return slices.Concat([]string{""}, slices.Repeat([]string{separator}, counts[0]), []string{""})
-		}
-	}
-	return nil
 }
 
 // splitByColumns returns a selection for each column that the names in Redis name, as article:7:views and
@@ -211,7 +157,7 @@ func splitByColumns(s selection, r *Request, t *table) []selection {
 		var shares []selection
 		var taken, others []string
 		for _, name := range slices.Sorted(maps.Keys(byName)) {
-			named := keep(namedByPattern([]string{name}, t), isPlainNumber)
+			named := lists.Filter(namedByPattern([]string{name}, t), isPlainNumber)
 			isState := s.keepsKeys(r.As) && hasAny(states, stems(name)) && !isNamedAsCount(name) // keep_keys allows only counters
 			if len(named) != 1 || isState || slices.Contains(taken, named[0].Name) {
 				others = append(others, name)
@@ -227,7 +173,7 @@ func splitByColumns(s selection, r *Request, t *table) []selection {
 			shares[i].column = taken[i]
 		}
 		if others != nil {
-			shares[0].notes = append(slices.Clip(s.notes), fmt.Sprintf("Names with %s get no mapping, because they name no column that could take their numbers.", showAll(head(others, maxOffers))))
+			shares[0].notes = append(slices.Clip(s.notes), fmt.Sprintf("Names with %s get no mapping, because they name no column that could take their numbers.", showAll(lists.Head(others, maxOffers))))
 		}
 		return shares
 	}
@@ -247,14 +193,14 @@ func listSplits(s selection) (splits []map[string]selection) {
 		}
 		splits = append(splits, byWord)
 	}
-	forms := without(distinct(lists.Map(listTexts(s.chosen, 0), func(name string) string { return formOfName(name, idOrWord) })), []string{""})
+	forms := without(lists.Distinct(lists.Map(sample.ListNames(s.chosen), func(name string) string { return sample.FormOfName(name, sample.IDOrWord) })), []string{""})
 	if len(forms) < 2 || s.each.Pattern != nil || s.source != rows.Hash && s.source != rows.SortedSet {
 		return splits
 	}
 	byForm := make(map[string]selection)
 	for _, form := range forms {
-		s.each = patternAround(strings.Split(form, wildcard), false)
-		byForm[globOf(form)] = s
+		s.each = patternAround(strings.Split(form, sample.Wildcard), false)
+		byForm[sample.GlobOf(form)] = s
 	}
 	return append(splits, byForm)
 }

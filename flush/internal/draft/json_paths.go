@@ -1,0 +1,108 @@
+package draft
+
+import (
+	"bytes"
+	"encoding/json"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
+	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
+	"github.com/lockkeeper/lockkeeper/flush/internal/sample"
+)
+
+// unreachable ends the name of a field that no path leads to, so that it is reported and left out.
+const unreachable = "\x00"
+
+// A fieldSet has fields by their names.
+type fieldSet map[string]*piece
+
+// named returns the field with a name, which it adds while there is room.
+func (s fieldSet) named(name string) *piece {
+	if s[name] == nil && len(s) == maxPaths {
+		return &piece{}
+	}
+	if s[name] == nil {
+		s[name] = &piece{name: name, origin: ofFields}
+	}
+	return s[name]
+}
+
+// addPaths adds the members of an object, as far as its text goes. A path can't have a name with a dot.
+func (s fieldSet) addPaths(entry int, prefix, object string, depth int) {
+	members := json.NewDecoder(strings.NewReader(object))
+	_, _ = members.Token() // the brace
+	for members.More() {
+		token, _ := members.Token()
+		name, isName := token.(string)
+		var raw json.RawMessage
+		if !isName || members.Decode(&raw) != nil {
+			return
+		}
+		if strings.Contains(name, ".") {
+			s.named(prefix + name + unreachable)
+			continue
+		}
+		field := s.named(prefix + name)
+		if raw[0] == '[' && sample.SerializedAsJSON.Match(raw) { // Jackson's ["java.util.Date",1767225600000]
+			raw = raw[bytes.IndexByte(raw, ',')+1 : len(raw)-1]
+		}
+		var text string
+		switch {
+		case string(raw) == "null":
+			field.hasNull = true
+		case json.Unmarshal(raw, &text) == nil:
+			field.add(entry, text)
+			field.isText = true
+		default:
+			field.add(entry, string(raw))
+			if bytes.HasPrefix(raw, []byte("{")) && depth > 1 {
+				s.addPaths(entry, prefix+name+".", string(raw), depth-1)
+			}
+		}
+	}
+}
+
+// areObjects reports whether there are texts, all of them are JSON objects, and one has members.
+func areObjects(texts []string) bool {
+	return slices.ContainsFunc(texts, func(v string) bool { return strings.Contains(v, ":") }) &&
+		!slices.ContainsFunc(texts, func(v string) bool {
+			return !strings.HasPrefix(v, "{") || !(sample.IsTruncated(v) || json.Valid([]byte(v)))
+		})
+}
+
+// listArrays returns the paths of the arrays of objects in the values.
+func listArrays(payloads []string) (paths []string) {
+	for _, payload := range payloads {
+		paths = slices.AppendSeq(paths, maps.Keys(findArrays(payload)))
+	}
+	return lists.Head(lists.Distinct(paths), maxOffers)
+}
+
+// findArrays returns the first elements of each array of objects in a value, by its path.
+func findArrays(payload string) map[string][]string {
+	arrays, members := make(map[string][]string), map[string]json.RawMessage{rows.WholeField: json.RawMessage(payload)}
+	_ = json.Unmarshal([]byte(payload), &members) // an array has none
+	for name, member := range members {
+		var list []json.RawMessage
+		_ = json.Unmarshal(member, &list) // only an array has elements
+		elements := lists.Map(lists.Head(list, sample.MaxElements), func(raw json.RawMessage) string { return string(raw) })
+		if areObjects(elements) && (name == rows.WholeField || plainName.MatchString(name)) {
+			arrays[name] = elements
+		}
+	}
+	return arrays
+}
+
+// expand returns an entry for each object in the array at a path, or else the entry itself.
+func expand(e entry, path string) (entries []entry) {
+	if path == "" {
+		return []entry{e}
+	}
+	for position, element := range findArrays(e.value)[path] {
+		entries = append(entries, entry{key: e.key, name: strconv.Itoa(position), value: element, outer: e.value})
+	}
+	return entries
+}

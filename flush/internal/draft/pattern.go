@@ -1,0 +1,82 @@
+package draft
+
+import (
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
+)
+
+// A pattern is for the names of keys, for those of fields or members, or for values.
+type pattern struct {
+	*rows.Pattern
+	isNamed bool // the user has named its parts
+}
+
+var (
+	partWithColons = regexp.MustCompile(`\{[A-Za-z_]\w*\*\}`)
+	stars          = regexp.MustCompile(`\*+`)
+)
+
+// isGlob reports whether a pattern has a * as a wildcard. Its braces are then those of a hash tag. The * in {id*}
+// belongs to the part, and that in {a}*{b} is a separator.
+func isGlob(typed string) bool {
+	return strings.Contains(partWithColons.ReplaceAllString(strings.ReplaceAll(typed, "}*{", "}{"), ""), "*")
+}
+
+// numberStars returns a pattern as a file has it.
+func numberStars(typed string) string {
+	if !isGlob(typed) {
+		return typed
+	}
+	return joinPattern(stars.Split(typed, -1), nil)
+}
+
+// patternAround returns the pattern for names or values that has these literals. No two of its parts may touch.
+func patternAround(literals []string, isValue bool) pattern {
+	p, _ := rows.ParseItemPattern(joinPattern(literals, nil), isValue)
+	return pattern{Pattern: p}
+}
+
+// spell returns the pattern with the names of the parts, which it takes from the beginning of a list.
+func (p pattern) spell(names []string) string {
+	if p.isNamed && slices.Equal(p.Parts, names[:len(p.Parts)]) {
+		return p.Text
+	}
+	return joinPattern(p.Literals, names)
+}
+
+// fix returns the pattern of keys with a word in the place of its i-th part.
+func (p pattern) fix(i int, word string) pattern {
+	literals := slices.Replace(slices.Clone(p.Literals), i, i+2, p.Literals[i]+word+p.Literals[i+1])
+	p.Pattern, _ = rows.ParsePattern(joinPattern(literals, slices.Delete(slices.Clone(p.Parts), i, i+1)))
+	return p
+}
+
+func (p pattern) fits(text string) bool {
+	_, fits := p.Match(text)
+	return fits
+}
+
+func (p pattern) countParts() int {
+	if p.Pattern == nil {
+		return 0
+	}
+	return len(p.Parts)
+}
+
+// joinPattern returns the pattern that has these literals. Without names, the parts are numbered.
+func joinPattern(literals, names []string) string {
+	braces := strings.NewReplacer("{", "{{", "}", "}}")
+	text := braces.Replace(literals[0])
+	for i, literal := range literals[1:] {
+		name := fmt.Sprint("part", i+1)
+		if names != nil {
+			name = names[i]
+		}
+		text += "{" + name + "}" + braces.Replace(literal)
+	}
+	return text
+}

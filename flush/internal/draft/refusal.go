@@ -1,0 +1,124 @@
+package draft
+
+import (
+	"fmt"
+	"strconv"
+	"strings"
+
+	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
+	"github.com/lockkeeper/lockkeeper/flush/internal/sample"
+)
+
+// maxOffers limits the options of one question.
+const maxOffers = 6
+
+// A refusal says why no file is ready, and which commands may help.
+type refusal struct {
+	reason     string
+	offers     []offer
+	candidates []string // if the only offer has a blank: what the user can name there
+
+	needsStart bool // no command may be right, so init also prints a start for statements
+}
+
+// An offer is another command.
+type offer struct {
+	Options
+	when string // in which case it is right; may be ""
+}
+
+func refuse(format string, args ...any) *refusal {
+	return &refusal{reason: fmt.Sprintf(format, args...)}
+}
+
+func (*refusal) Is(target error) bool { return target == lockkeeper.ErrInvalid }
+
+func (r *refusal) Error() string {
+	if len(r.offers) == 0 {
+		return r.reason
+	}
+	var lines strings.Builder
+	for _, o := range r.offers {
+		if o.when != "" {
+			lines.WriteString("\n  # " + o.when)
+		}
+		lines.WriteString("\n  " + o.commandLine())
+	}
+	if r.candidates != nil {
+		return r.reason + "\nnothing shows which of these is right, if any:\n  " + strings.Join(r.candidates, "\n  ") +
+			"\nlook it up in your application, and write the name in place of " + blank + ":" + lines.String()
+	}
+	if r.offers[0].when == "" {
+		return r.reason + "\ntry this command:" + lines.String()
+	}
+	return r.reason + "\nrun a command only if the line above it is true:" + lines.String()
+}
+
+func (r *refusal) withStart() *refusal {
+	r.needsStart = true
+	return r
+}
+
+// offering adds the command that a function makes of the user's.
+func (r *refusal) offering(o Options, when string, change func(*Options)) *refusal {
+	change(&o)
+	r.offers = append(r.offers, offer{o, when})
+	return r
+}
+
+// asking adds the commands for a question whose answer is the value of a flag.
+func (r *refusal) asking(o Options, question line[string], set func(o *Options, name string)) *refusal {
+	if question.verdict == askedForName {
+		r.candidates = question.describeOptions()
+		return r.offering(o, "", func(o *Options) { set(o, blank) })
+	}
+	for _, answer := range question.options {
+		r.offering(o, answer.when, func(o *Options) { set(o, answer.value) })
+	}
+	return r
+}
+
+// offeringMeanings adds a command for each of the meanings.
+func (r *refusal) offeringMeanings(o Options, list ...Meaning) *refusal {
+	for _, as := range list {
+		r.offering(o, meanings[as], func(o *Options) { o.As = as })
+	}
+	return r
+}
+
+// explainEmptySample says why no key fits.
+func explainEmptySample(r *Request, s *sample.Sample) error {
+	switch {
+	case s.Similar.Key != "" && s.Similar.IsSerialized():
+		return refuse("%s", s.Similar.Describe(r.Keys))
+	case s.Similar.Key != "":
+		wrapped := s.Similar.Wrap(r.Keys)
+		if !r.keyPattern.isNamed {
+			wrapped = s.Similar.Prefix + r.Keys + s.Similar.Suffix
+		}
+		return refuse("%s", s.Similar.Describe(r.Keys)).offering(r.Options, "", func(o *Options) { o.Keys = wrapped })
+	case s.Stray != "":
+		longer := sample.GlobOf(sample.FormOfKey(s.Stray))
+		cause := refuse("no key fits %s, because a part takes no colon: for keys such as %s, write a * for each part, or {id*} for one with colons", show(r.Keys), show(s.Stray))
+		if longer == r.Keys || !isGlob(longer) {
+			return cause
+		}
+		return cause.offering(r.Options, "", func(o *Options) { o.Keys = longer })
+	}
+	cause := refuse("no key fits %s: check the pattern, whose only wildcard is *, and the URL of Redis; or let the application write some keys first", show(r.Keys))
+	if s.TimedOut {
+		cause = refuse("a search of %s found no key that fits %s: check the pattern, or copy some keys to a smaller Redis and use that", sample.MaxSearch, show(r.Keys))
+	}
+	return cause.offering(r.Options, "you want a list of the patterns that Redis has", func(o *Options) { *o = Options{Command: o.Command} })
+}
+
+// show quotes a text of the user for a message or a comment, in one short line.
+func show(text string) string {
+	if len(text) > 80 {
+		return strconv.Quote(text[:80]) + "..."
+	}
+	return strconv.Quote(text)
+}
+
+func showAll(texts []string) string { return strings.Join(lists.Map(texts, show), ", ") }

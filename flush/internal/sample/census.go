@@ -1,0 +1,115 @@
+package sample
+
+import (
+	"cmp"
+	"maps"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
+)
+
+// The limits of a census.
+const (
+	maxExamples = 5
+	FewWords    = 12      // more words at one place are ids
+	maxWords    = 200     // at one place while keys are added
+	maxRoots    = 2000    // the same for the first place, where a word is seldom an id
+	maxBranches = 100_000 // of all forms; keys that need further ones are left out
+	maxKeyBytes = 1000
+)
+
+// A Group has the keys of one form.
+type Group struct {
+	Form     string // see forms.go
+	Count    int
+	examples []string // the names of its first keys
+	Sample   []Key    // the examples, once they are read
+}
+
+func (g Group) plus(form string, other Group) Group {
+	return Group{form, g.Count + other.Count, lists.Head(append(g.examples, other.examples...), maxExamples), append(g.Sample, other.Sample...)}
+}
+
+// splitForm cuts a form after each colon. One without colons is cut after its first word.
+func splitForm(form string) []string {
+	if i := strings.IndexAny(form, "_-./#|"); i >= 0 && !strings.Contains(form, ":") {
+		return []string{form[:i+1], form[i+1:]}
+	}
+	return strings.SplitAfter(form, ":")
+}
+
+// openSegment returns the segment that stands for all words at its place.
+func openSegment(segment string) string {
+	return Wildcard + segment[len(strings.TrimSuffix(segment, ":")):]
+}
+
+// A census groups keys by their forms, in bounded memory.
+type census struct {
+	groups   map[string]Group
+	branches map[string]int // how many different segments follow each beginning of a form
+}
+
+func newCensus() census { return census{make(map[string]Group), make(map[string]int)} }
+
+func (c census) add(key string) {
+	if len(key) > maxKeyBytes || len(c.branches) > maxBranches || strings.Contains(key, Wildcard) {
+		return
+	}
+	var form string
+	for _, segment := range splitForm(FormOfKey(key)) {
+		switch _, isKnown := c.branches[form+segment]; {
+		case isKnown:
+		case c.branches[form] > maxRoots, c.branches[form] > maxWords && form != "":
+			segment = openSegment(segment)
+		default:
+			c.branches[form]++
+			c.branches[form+segment] = 0
+		}
+		form += segment
+	}
+	c.groups[form] = c.groups[form].plus(form, Group{Count: 1, examples: []string{key}})
+}
+
+// code fits a segment such as that of a country or a currency.
+var code = regexp.MustCompile(`^[A-Z]{2,3}:?$`)
+
+// listGroups takes many words at one place for ids, as in user:ann:score, except those that many of the keys have.
+// It needs more of them before an id, because app:views:7 and app:likes:7 have no pattern in common.
+func (c census) listGroups() []Group {
+	return joinWords(slices.Collect(maps.Values(c.groups)), func(g Group, alike []Group, before, after string) bool {
+		hasMany := len(alike) > 4*FewWords || len(alike) > FewWords && !strings.HasPrefix(after, Wildcard) || c.branches[before] > maxWords
+		isRare := g.Count <= maxExamples || len(alike) > 1 && g.Count <= FewWords*alike[len(alike)/2].Count
+		isCode := len(alike) > 1 && strings.Contains(before, Wildcard) && code.MatchString(g.Form[len(before):len(g.Form)-len(after)])
+		return isCode || hasMany && isRare && (before != "" || c.branches[""] > maxRoots)
+	})
+}
+
+// joinWords puts a wildcard in the place of each word that isID accepts, and joins the groups that then have one form.
+// isID gets the groups that differ only in that word, and the texts around it. The largest groups come first.
+func joinWords(groups []Group, isID func(g Group, alike []Group, before, after string) bool) []Group {
+	bySize := func(a, b Group) int { return cmp.Or(b.Count-a.Count, strings.Compare(a.Form, b.Form)) }
+	slices.SortFunc(groups, bySize)
+	for place := range MaxParts {
+		type widerForm struct{ before, segment, after string }
+		byForm, joined := make(map[widerForm][]Group), make(map[string]Group)
+		for _, g := range groups {
+			var wider widerForm // the zero value is for forms that end earlier
+			if s := splitForm(g.Form); place < len(s) {
+				wider = widerForm{strings.Join(s[:place], ""), openSegment(s[place]), strings.Join(s[place+1:], "")}
+			}
+			byForm[wider] = append(byForm[wider], g)
+		}
+		for wider, alike := range byForm {
+			for _, g := range alike {
+				if wider.segment != "" && isID(g, alike, wider.before, wider.after) {
+					g.Form = wider.before + wider.segment + wider.after
+				}
+				joined[g.Form] = joined[g.Form].plus(g.Form, g)
+			}
+		}
+		groups = slices.SortedFunc(maps.Values(joined), bySize)
+	}
+	return groups
+}

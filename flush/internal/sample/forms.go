@@ -1,0 +1,133 @@
+package sample
+
+import (
+	"regexp"
+	"slices"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
+)
+
+// The form of a name is the name with a wildcard in the place of each id. So article:7:views and article:8:views have
+// the same form. The literals of a form are the texts around its wildcards.
+
+// Wildcard stands for an id in a form. It is no *, because a name can have one.
+const Wildcard = "\x00"
+
+// The limits of a form.
+const (
+	MaxFieldBytes = 200 // the length of a field's name
+	MaxParts      = 8   // how many ids it has
+)
+
+// GlobOf returns a form as --keys takes it.
+func GlobOf(form string) string {
+	if !strings.Contains(form, Wildcard) {
+		return strings.NewReplacer("{", "{{", "}", "}}").Replace(form)
+	}
+	return strings.ReplaceAll(form, Wildcard, "*")
+}
+
+// FormOfKey returns a key with a wildcard for each number, date, UUID and hash in it. The version in Django's :1: stays.
+func FormOfKey(key string) string {
+	var form strings.Builder
+	start := 0
+	if len(key) > 3 && key[0] == ':' && key[2] == ':' {
+		start = 3
+	}
+	form.WriteString(key[:start])
+	for i := start; i < len(key); {
+		end := endOfToken(key, i)
+		token := key[i:end]
+		letters := strings.TrimRight(token, "0123456789")
+		switch {
+		case isID(token):
+			token = Wildcard
+		case len(letters) > 2 && len(letters) < len(token) && !strings.ContainsAny(letters, "0123456789"): // user7, but not v2
+			token = letters + Wildcard
+		}
+		form.WriteString(token)
+		i = end
+	}
+	joined := form.String()
+	for _, separator := range []string{"-", ".", "/"} { // those of dates, UUIDs and addresses
+		for strings.Contains(joined, Wildcard+separator+Wildcard) {
+			joined = strings.ReplaceAll(joined, Wildcard+separator+Wildcard, Wildcard)
+		}
+	}
+	return joined
+}
+
+const uuidLength = 36
+
+// endOfToken returns where the UUID, the word or the other byte at a place ends.
+func endOfToken(key string, start int) int {
+	if rest := key[start:]; len(rest) >= uuidLength && rest[8] == '-' && rest[13] == '-' && rest[18] == '-' && rest[23] == '-' {
+		return start + uuidLength
+	}
+	end := start
+	for end < len(key) && (key[end] >= '0' && key[end] <= '9' || key[end]|0x20 >= 'a' && key[end]|0x20 <= 'z') {
+		end++
+	}
+	return max(end, start+1)
+}
+
+// isID reports whether a token is a number, a hexadecimal id, or a long mixture of letters and digits.
+func isID(token string) bool {
+	const numerals, shortestHex, shortestMixture = "0123456789", 6, 12
+	switch inner := strings.TrimRight(token, numerals); {
+	case inner == "":
+		return true
+	case len(token) >= shortestHex && strings.Trim(token, numerals+"abcdefABCDEF") == "":
+		return len(token) > shortestHex || strings.ContainsAny(token, numerals) // facade is a word
+	default:
+		return len(token) >= shortestMixture && strings.ContainsAny(inner, numerals) && strings.IndexAny(token, numerals) < strings.LastIndexAny(token, numerals)
+	}
+}
+
+const uuidOrDay = `[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}|\d{4}-\d\d-\d\d`
+
+// Two ways to cut a name into tokens. The 7 of user7 is a token only for Digits.
+var (
+	IDOrWord = regexp.MustCompile(uuidOrDay + `|[\pL\d.@+-]+`)
+	Digits   = regexp.MustCompile(uuidOrDay + `|\d+`)
+)
+
+var wholeID = regexp.MustCompile(`^(?:\d+|\d{4}-\d\d-\d\d|[0-9a-f-]{36})$`)
+
+// FormOfName returns a name with a wildcard for each of the tokens that is an id, or "" if no pattern can have that form.
+func FormOfName(name string, tokens *regexp.Regexp) string {
+	if len(name) > MaxFieldBytes || !utf8.ValidString(name) || strings.Contains(name, Wildcard) {
+		return ""
+	}
+	form := tokens.ReplaceAllStringFunc(name, func(token string) string { return wholeID.ReplaceAllString(token, Wildcard) })
+	if form == name || strings.Contains(form, Wildcard+Wildcard) {
+		return ""
+	}
+	return form
+}
+
+// LiteralsAroundIDs returns the text around the ids that most names have in common, as in post_7 or 7::42, or nil.
+func LiteralsAroundIDs(names []string, tokens *regexp.Regexp) []string {
+	counts := make(map[string]int)
+	for _, name := range names {
+		form := FormOfName(name, tokens)
+		counts[form]++
+		if form != "" && counts[form] > len(names)/2 {
+			return strings.Split(form, Wildcard)
+		}
+	}
+	return nil
+}
+
+// LiteralsBetweenParts returns the literals of texts that all have one separator equally often, as in ann|/home, or nil.
+func LiteralsBetweenParts(texts []string) []string {
+	for _, separator := range []string{"::", "|", "\t", ";", ",", "#", "*", ":", "_"} {
+		counts := slices.Compact(lists.Map(texts, func(text string) int { return strings.Count(text, separator) }))
+		if len(counts) == 1 && counts[0] > 0 && counts[0] < MaxParts {
+			return slices.Concat([]string{""}, slices.Repeat([]string{separator}, counts[0]), []string{""})
+		}
+	}
+	return nil
+}

@@ -1,0 +1,80 @@
+package sample
+
+import (
+	"encoding/json"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
+	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
+	"github.com/lockkeeper/lockkeeper/flush/internal/value"
+)
+
+// A Key is a key with some of its content.
+type Key struct {
+	Name, Type string
+	Size       int64    // how many elements it has
+	Pairs      []string // name, value, ...; see lua/sample.lua
+	Groups     []string // the consumer groups of a stream
+	Expires    bool
+}
+
+// IsHyperLogLog reports whether a string was made by PFADD.
+func (k Key) IsHyperLogLog() bool {
+	return k.Type == rows.String && len(k.Pairs) == 2 && (strings.HasPrefix(k.Pairs[1], "HYLL\x00") || strings.HasPrefix(k.Pairs[1], "HYLL\x01"))
+}
+
+// IsSequence reports whether the key is a list or a stream.
+func (k Key) IsSequence() bool { return k.Type == rows.List || k.Type == rows.Stream }
+
+// ListNames returns the names of the fields or the members of some keys.
+func ListNames(keys []Key) []string { return listTexts(keys, 0) }
+
+// ListValues returns the values, scores or elements of some keys.
+func ListValues(keys []Key) []string { return listTexts(keys, 1) }
+
+// listTexts returns the first or the second text of each pair.
+func listTexts(keys []Key, side int) (texts []string) {
+	for _, k := range keys {
+		for pair := range slices.Chunk(k.Pairs, 2) {
+			texts = append(texts, pair[side])
+		}
+	}
+	return texts
+}
+
+// IsTruncated reports whether the sample has only the beginning of a value.
+func IsTruncated(v string) bool { return len(v) >= MaxBytes }
+
+var (
+	// SerializedAsJSON fits "ann", Jackson's ["java.lang.Long",5] and Fastjson's 5L.
+	SerializedAsJSON = regexp.MustCompile(`(?s)^(".*"|\["[a-z][\w.]*\.[A-Z][\w$]*",.*\]|-?\d+L)$`)
+
+	// sameInJSON fits what looks the same with and without such a serializer.
+	sameInJSON = regexp.MustCompile(`^(|[-\d.E]+|true|false|null|(?s:[{[].*))$`)
+)
+
+// RemoveQuotes returns the keys as a mapping reads them. It needs quoted: true if a JSON serializer has written most names
+// or most values.
+func RemoveQuotes(keys []Key) (plain []Key, isQuoted bool) {
+	isQuoted = areQuoted(ListNames(keys)) || areQuoted(ListValues(keys))
+	for _, k := range keys {
+		k.Pairs = slices.Clone(k.Pairs)
+		for n := range k.Pairs {
+			if isQuoted {
+				k.Pairs[n] = rows.ReadQuoted(value.Text, k.Pairs[n])
+			}
+			if strings.HasPrefix(k.Pairs[n], "{") && !json.Valid([]byte(k.Pairs[n])) { // such as Fastjson's {"n":1L}
+				k.Pairs[n] = rows.ReadQuoted(value.JSON, k.Pairs[n])
+			}
+		}
+		plain = append(plain, k)
+	}
+	return plain, isQuoted
+}
+
+func areQuoted(texts []string) bool {
+	plain := lists.Filter(texts, func(text string) bool { return !SerializedAsJSON.MatchString(text) && !sameInJSON.MatchString(text) })
+	return len(lists.Filter(texts, SerializedAsJSON.MatchString)) > len(plain)
+}

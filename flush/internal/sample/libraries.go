@@ -1,0 +1,42 @@
+package sample
+
+import (
+	"regexp"
+	"slices"
+	"strings"
+)
+
+// A library is a broker or a session store. It needs its keys, so nothing may take them.
+type library struct {
+	name    string
+	keys    *regexp.Regexp
+	members []string // of the JSON of its messages, whose queues can have any name
+}
+
+var libraries = []library{
+	{"Celery", regexp.MustCompile(`_kombu\.binding\.|celery-task(set)?-meta-|(^|:)(celery(\x06\x16\d)?|unacked(_index|_mutex)?)$`), []string{"body", "properties", "delivery_tag"}},
+	{"Bull", regexp.MustCompile(`(^|:)\{?bull(mq)?\}?:[^:\d][^:]*:`), nil},
+	{"Sidekiq", regexp.MustCompile(`(^|:)sidekiq:|^queues$|^stat:(processed|failed)(:[\d-]+)?$`), []string{"class", "jid"}},
+	{"Resque", regexp.MustCompile(`(^|:)resque:`), nil},
+	{"RQ", regexp.MustCompile(`(^|:)rq:(queues?|job|workers?|wip|finished|failed|deferred|scheduled|canceled|results|executions?)(:|$)`), nil},
+	{"Laravel's queues", regexp.MustCompile(`queues:[^:]+:(notify|delayed|reserved)$|_horizon:`), []string{"job", "maxTries"}},
+	{"asynq", regexp.MustCompile(`(^|:)asynq:`), nil},
+	{"a session store", regexp.MustCompile(`spring:session:|django\.contrib\.sessions|PHPREDIS_SESSION:|(^|:)(rack:session|_session_id|session:2:):`), []string{"cookie", "originalMaxAge"}},
+}
+
+// FindLibrary returns the name of the library to which one of the keys belongs, or "".
+func FindLibrary(keys []Key) string {
+	for _, l := range libraries {
+		if slices.ContainsFunc(keys, l.owns) {
+			return l.name
+		}
+	}
+	return ""
+}
+
+func (l library) owns(k Key) bool {
+	isMessage := func(text string) bool {
+		return strings.HasPrefix(text, "{") && !slices.ContainsFunc(l.members, func(name string) bool { return !strings.Contains(text, `"`+name+`":`) })
+	}
+	return l.keys.MatchString(k.Name) || l.members != nil && slices.ContainsFunc(k.Pairs[:min(len(k.Pairs), 2)], isMessage)
+}
