@@ -20,6 +20,8 @@ type column struct {
 	expression         string // the SQL for a value that only the database can make
 }
 
+func (c column) getsField() bool { return c.from != nil && c.from.isField() }
+
 func hasColumn(columns []column, name string) bool {
 	return slices.ContainsFunc(columns, func(c column) bool { return c.name == name })
 }
@@ -33,18 +35,19 @@ func assumedColumns(lines []line[column]) []column {
 	return lists.Map(lists.Filter(lines, line[column].isWritten), line[column].assumed)
 }
 
-func (c column) isCut() bool {
+// cutsWord reports whether a text column gets only the end of a word, such as the 01 of device-01.
+func (c column) cutsWord() bool {
 	return c.from != nil && c.typ.Kind == value.Text && len(words(c.from.prefix)) > 0 && !c.from.isCalendar()
 }
 
 // hasWords reports whether a column gets ids that are neither numbers nor dates, and so hardly find a row by chance.
 func (c column) hasWords() bool {
-	return c.from != nil && !c.from.all(digitsOnly) && !c.from.isCalendar()
+	return c.from != nil && !c.from.allMatch(digitsOnly) && !c.from.isCalendar()
 }
 
 // hasNumbersOfPart reports whether a column gets plain numbers from a part.
 func (c column) hasNumbersOfPart() bool {
-	return c.from != nil && c.from.origin <= ofValue && !c.hasWords() && !c.from.isCalendar()
+	return c.from != nil && c.from.isPart() && !c.hasWords() && !c.from.isCalendar()
 }
 
 // isMoment reports whether a column gets a time, also as a number.
@@ -54,7 +57,7 @@ func (c column) isMoment() bool {
 
 // hasAmounts reports whether a column gets numbers of a value that are neither ids nor times.
 func (c column) hasAmounts() bool {
-	return value.MayBeTotal(c.name, c.typ) && (c.from == nil || c.from.origin >= ofValue && c.from.origin != ofElement && !c.from.areTimes())
+	return value.MayBeTotal(c.name, c.typ) && (c.from == nil || !c.from.isPartOfName() && c.from.origin != elementID && !c.from.areTimes())
 }
 
 // neverFalls reports whether a column is named for a count that only grows, or for the last time of something.
@@ -73,26 +76,26 @@ func (c column) merging(merge value.Merge, when string) option[column] {
 
 // getsDay reports whether a column of times gets days or months. Only a statement can do that, with the type date.
 func (c column) getsDay() bool {
-	return c.typ.Kind == value.Timestamp && c.from != nil && c.from.all(dayOrMonth)
+	return c.typ.Kind == value.Timestamp && c.from != nil && c.from.allMatch(dayOrMonth)
 }
 
-// isSaid reports whether the user has named a part after its column.
-func isSaid(c column) bool {
-	return c.from != nil && c.from.isNamed && fold(c.from.name) == fold(c.name)
+// isNamedByUser reports whether the user has named a part after its column.
+func (c column) isNamedByUser() bool {
+	return c.from != nil && c.from.isNamedByUser && foldName(c.from.name) == foldName(c.name)
 }
 
-// isNamed reports whether a column has the name of its field, or the word before its part: user_id for user:*.
-func isNamed(f facts, c column) bool {
+// isNamedInRedis reports whether a column has the name of its field, or the word before its part: user_id for user:*.
+func isNamedInRedis(f facts, c column) bool {
 	switch p := c.from; {
-	case p == nil || c.isCut():
+	case p == nil || c.cutsWord():
 		return false
-	case p.origin > ofValue:
-		return p.origin == ofFields && compareNames(p.plainName(), c.name) > otherName
+	case !p.isPart():
+		return p.isField() && compareNames(p.plainName(), c.name) > otherName
 	case p.isCalendar():
-		return compareNames(p.hint, c.name) > otherName && hasAny(periods, stems(c.name))
+		return compareNames(p.wordBefore, c.name) > otherName && hasAny(periods, stems(c.name))
 	case f.table.isOwnID(c.name):
-		return singular(p.hint) == lastOf(f.table.words) && !slices.Contains(neverFalling, singular(p.hint))
+		return singular(p.wordBefore) == lastOf(f.table.words) && !slices.Contains(neverFalling, singular(p.wordBefore))
 	default:
-		return p.hint != "" && ownerOf(c.name) == singular(p.hint) || f.table.isInIndex(c.name) && compareNames(p.hint, c.name) > withSuffix
+		return p.wordBefore != "" && ownerOf(c.name) == singular(p.wordBefore) || f.table.isInIndex(c.name) && compareNames(p.wordBefore, c.name) > withSuffix
 	}
 }

@@ -1,7 +1,6 @@
 package draft
 
 import (
-	"cmp"
 	"context"
 	"maps"
 	"slices"
@@ -13,6 +12,9 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
+// This file proposes what the columns outside the key get. They get pieces: the fields of an entry, its value, or the
+// parts of its name. A name is the best evidence, then come rows that agree. A guess leads to a question.
+
 // equalByChance is how many different values of a column can equal those of a field that has nothing to do with it.
 const equalByChance = 4
 
@@ -20,6 +22,8 @@ const equalByChance = 4
 func proposeColumns(ctx context.Context, f facts, key rowKey) (choices []choice[column]) {
 	free := f.table.freeColumns(key.columns)
 	options, unnamed := make(map[string][]option[column]), listValues(f, key)
+
+	// A piece goes to the column that has its name.
 	for _, p := range listValues(f, key) {
 		named, e := findNamedColumns(f, p)
 		for _, c := range lists.Filter(named, func(c tableColumn) bool { return slices.Contains(free, c) && fitsColumn(p, c) }) {
@@ -28,14 +32,18 @@ func proposeColumns(ctx context.Context, f facts, key rowKey) (choices []choice[
 		unnamed = lists.Filter(unnamed, func(other *piece) bool { return len(named) == 0 || !p.overlaps(other) })
 	}
 	hasNamed := len(options) > 0
+
+	// Each other piece goes to a column that has its values already.
 	isOpen := func(c tableColumn) bool { return options[c.Name] == nil }
 	unnamed = lists.Filter(unnamed, func(p *piece) bool {
 		found, e := findAgreeingColumns(ctx, f, key, p, lists.Filter(free, func(c tableColumn) bool { return isOpen(c) && fitsColumn(p, c) }))
 		for _, c := range found {
 			options[c.Name] = []option[column]{offerPiece(p, c, e)}
 		}
-		return found == nil && p.origin != ofPayload
+		return found == nil && p.origin != wholeValue
 	})
+
+	// For the rest, a guess picks the column to ask about.
 	open := lists.Filter(free, isOpen)
 	for _, p := range unnamed {
 		for _, c := range guessColumn(f, key, p, unnamed, lists.Filter(open, isOpen), hasNamed) {
@@ -49,7 +57,7 @@ func proposeColumns(ctx context.Context, f facts, key rowKey) (choices []choice[
 				options[c.Name][i] = offerPiece(o.value.from, c, o.evidence)
 			}
 		}
-		choices = append(choices, choice[column]{options: options[c.Name], question: "can't tell what the column " + show(c.Name) + " gets", isOfNames: true})
+		choices = append(choices, choice[column]{options: options[c.Name], question: "can't tell what the column " + quote(c.Name) + " gets", differsInNames: true})
 	}
 	if len(choices) == 0 {
 		return proposeCount(f, key)
@@ -60,7 +68,7 @@ func proposeColumns(ctx context.Context, f facts, key rowKey) (choices []choice[
 // listValues returns the pieces that the key leaves for other columns. The parts of increments only tell keys apart.
 func listValues(f facts, key rowKey) []*piece {
 	all := slices.Concat(lists.Filter(f.parts, func(p *piece) bool {
-		return p.origin == ofValue || f.As != Increments && !key.isUnknown && (key.appends() || !p.isCalendar() || p.isNamed)
+		return p.origin == partOfValue || f.As != Increments && !key.isUnknown && (key.appends() || !p.isCalendar() || p.isNamedByUser)
 	}), f.fields)
 	if f.whole != nil && f.As != Increments && f.Column != "" {
 		all = append(all, f.whole)
@@ -70,17 +78,9 @@ func listValues(f facts, key rowKey) []*piece {
 	})
 }
 
-// listSpare returns the pieces of which no column takes anything.
-func listSpare(f facts, key rowKey, columns []column) []*piece {
-	return lists.Filter(listValues(f, key), func(p *piece) bool {
-		isTaken := slices.ContainsFunc(slices.Concat(key.columns, columns), func(c column) bool { return c.from != nil && c.from.overlaps(p) })
-		return !isTaken && p != f.whole && p.origin != ofElement && p.name != rows.OuterPrefix+f.path
-	})
-}
-
 func offerPiece(p *piece, c tableColumn, e evidence) option[column] {
 	o := option[column]{value: p.into(c, false), evidence: e}
-	if !e.isSaid && !e.isNamed || e.doubt != "" {
+	if !e.isFromUser && !e.isFromName || e.doubt != "" {
 		o.when = p.describe()
 	}
 	return o
@@ -89,28 +89,29 @@ func offerPiece(p *piece, c tableColumn, e evidence) option[column] {
 // findNamedColumns returns the columns that the user or a name in Redis gives to a piece. The words value, score and
 // position are not in Redis, so they name nothing.
 func findNamedColumns(f facts, p *piece) (named []tableColumn, e evidence) {
-	isValue := p.origin == ofPayload || p == f.whole
+	isValue := p.origin == wholeValue || p == f.whole
 	switch {
 	case isValue && f.Column != "":
-		return f.table.named(f.Column), evidence{isSaid: true}
-	case p.isNamed && len(f.table.named(p.name)) > 0:
-		return f.table.named(p.name), evidence{isSaid: true}
-	case p.origin == ofPayload && !(f.source == rows.List && f.As == Increments):
+		return f.table.named(f.Column), evidence{isFromUser: true}
+	case p.isNamedByUser && len(f.table.named(p.name)) > 0:
+		return f.table.named(p.name), evidence{isFromUser: true}
+	case p.origin == wholeValue && !(f.source == rows.List && f.As == Increments):
 		named = f.namedColumns()
-	case p.origin == ofFields:
+	case p.isField():
 		named = closestTo(p.plainName(), f.table.columns)
-	case p.origin <= ofName:
+	case p.isPartOfName():
 		named = lists.Filter(f.table.columns, func(c tableColumn) bool {
-			return isNamed(f, p.into(c, false)) && !f.table.isOwnID(c.Name) && !slices.ContainsFunc(f.fields, func(field *piece) bool { return fold(field.name) == fold(c.Name) })
+			hasField := slices.ContainsFunc(f.fields, func(field *piece) bool { return foldName(field.name) == foldName(c.Name) })
+			return isNamedInRedis(f, p.into(c, false)) && !f.table.isOwnID(c.Name) && !hasField
 		})
 	}
 	named = lists.Filter(named, func(c tableColumn) bool { // 5 comments are no comment, and a flag published is no published_at
-		isExact := fold(p.plainName()) == fold(c.Name) && p.origin == ofFields || slices.Contains(words(strings.Join(f.literals(), " ")), fold(c.Name))
-		return p.origin <= ofName || isExact || p.suits(c)
+		isExact := foldName(p.plainName()) == foldName(c.Name) && p.isField() || slices.Contains(words(strings.Join(f.literals(), " ")), foldName(c.Name))
+		return p.isPartOfName() || isExact || p.suits(c)
 	})
-	e.isNamed = len(named) > 0
+	e.isFromName = len(named) > 0
 	if len(named) > 1 {
-		e.doubt = "the columns " + showAll(columnNames(named)) + " have the same name"
+		e.doubt = "the columns " + quoteAll(columnNames(named)) + " have the same name"
 	}
 	return named, e
 }
@@ -148,7 +149,7 @@ func compareShapes(ctx context.Context, f facts, key rowKey, c column) string {
 		return "Redis has " + sent[0] + " where the rows have " + stored[0]
 	}
 	if lost := without(slices.Sorted(maps.Keys(storedMembers)), slices.AppendSeq(namesOf(f.fields), maps.Keys(sentMembers))); len(lost) > 0 {
-		return "the stored JSON would lose its " + showAll(lists.Head(lost, maxOffers))
+		return "the stored JSON would lose its " + quoteAll(lists.Head(lost, maxOffers))
 	}
 	return ""
 }
@@ -167,7 +168,7 @@ func findAgreeingColumns(ctx context.Context, f facts, key rowKey, p *piece, ope
 		}
 	}
 	if len(agreeing) > 1 {
-		e.doubt = "the columns " + showAll(columnNames(agreeing)) + " have the same values"
+		e.doubt = "the columns " + quoteAll(columnNames(agreeing)) + " have the same values"
 	}
 	return agreeing, e
 }
@@ -177,128 +178,19 @@ func proposeCount(f facts, key rowKey) (choices []choice[column]) {
 	if f.As != Increments || !f.isSequence() || len(key.columns) == 0 {
 		return nil
 	}
-	named, e := f.table.named(f.Column), evidence{isSaid: true}
+	named, e := f.table.named(f.Column), evidence{isFromUser: true}
 	if f.Column == "" {
-		named, e = f.namedColumns(), evidence{isNamed: true}
+		named, e = f.namedColumns(), evidence{isFromName: true}
 	}
-	for _, p := range listSpare(f, key, nil) {
+	for _, p := range listUnusedPieces(f, key, nil) {
 		if p.kind().IsNumber() && !p.areTimes() && ownerOf(p.name) == "" {
 			e.doubt = "the amount may be " + p.describe()
 		}
 	}
 	for _, c := range lists.Head(lists.Filter(named, isPlainNumber), 1) {
 		count := only(column{name: c.Name, typ: value.Type{Kind: value.Int64}, constant: "1"}, e, "each entry counts once")
-		count.question = "can't tell what the column " + show(c.Name) + " gets"
+		count.question = "can't tell what the column " + quote(c.Name) + " gets"
 		choices = append(choices, count)
 	}
 	return choices
-}
-
-// askForValue returns a refusal if no column gets the value of an entry. It offers the columns that can take it.
-func askForValue(ctx context.Context, f facts, key rowKey, columns []column) *refusal {
-	free, example := f.table.freeColumns(key.columns, columns), show(f.chosen[0].Name)
-	p := f.whole
-	if f.hasOneValue() {
-		p = f.payload()
-	}
-	isRowOfKey := len(key.columns) > 1 || len(key.columns) == 1 && len(free) == 0 // such as a like
-	switch {
-	case f.As == Increments && !slices.ContainsFunc(columns, column.hasAmounts) && !f.isShare && (!f.hasOneValue() || len(columns) > 0):
-		return refuse("no column of the table %s gets a number of %s that could be added", show(f.table.name), example).withStart()
-	case p == nil && len(columns) == 0 && !isRowOfKey:
-		return refuse("no column of the table %s gets anything of %s", show(f.table.name), example).withStart()
-	case p == nil, len(columns) > 0 && usesPiece(slices.Concat(columns, key.columns), p):
-		return nil
-	case f.Column != "":
-	case p == f.whole && (len(columns) > 0 || isRowOfKey && len(listSpare(f, key, nil)) == 0):
-		return nil
-	case p != f.whole && len(key.columns) > 1 && lists.Every(free, isTime) && !p.areTimes(): // see askAboutIgnored
-		return nil
-	}
-	cause := explainMissingColumn(f, p)
-	isCounted := f.As == Increments || f.As == Totals && !p.areTimes()
-	fitting := lists.Filter(free, func(c tableColumn) bool { return fitsColumn(p, c) && (!isCounted || isPlainNumber(c)) })
-	if natural := lists.Filter(fitting, p.suits); len(natural) > 0 || p == f.whole {
-		fitting = natural
-	}
-	which := judge(choice[string]{options: guessColumnsOfValue(ctx, f, key, p, fitting), question: cause.reason, isOfNames: true})
-	cause.asking(f.Options, which, func(o *Options, name string) { o.Column = name })
-	cause.needsStart = p == f.whole || len(cause.offers) == 0
-	return cause
-}
-
-// explainMissingColumn says why no column gets a value.
-func explainMissingColumn(f facts, p *piece) *refusal {
-	named, _ := findNamedColumns(f, p)
-	switch serialized := value.RefuseSerialized(p.values[0]); {
-	case serialized != nil:
-		return refuse("the value %v", serialized)
-	case len(named) > 0 && !fitsColumn(p, named[0]):
-		return refuse("the column %s is of the type %s, which can't take %s", show(named[0].Name), show(named[0].Declared), p.describe())
-	case f.Column != "":
-		return refuse("the table %s has no column %s beside its key", show(f.table.name), show(f.Column))
-	case p == f.whole:
-		return refuse("no field of %s has the name and the type of a column of the table %s", show(f.chosen[0].Name), show(f.table.name))
-	}
-	return refuse("can't tell which column of the table %s gets the %s of %s", show(f.table.name), p.name, show(f.entries[0].describe()))
-}
-
-// proposeOtherColumns asks for the columns that a new row needs. To others, it suggests what take would lose, or the clock.
-func proposeOtherColumns(ctx context.Context, f facts, key rowKey, columns []column, write string) (choices []choice[column]) {
-	makesRows := write == upsert || write == insert || key.isUnknown
-	open, spare := f.table.freeColumns(key.columns, columns), listSpare(f, key, columns)
-	for _, c := range open {
-		mayIdentify := key.isUnknown && (ownerOf(c.Name) != "" || isDay(c) || f.table.isInIndex(c.Name))
-		isNeeded := makesRows && (c.IsRequired || mayIdentify || f.table.isOwnID(c.Name) && !c.HasDefault)
-		candidates := lists.Filter(spare, func(p *piece) bool {
-			isLost := f.As == Queue && (p.origin < ofFields || f.losesFields()) && fold(p.name) != "id" && (ownerOf(c.Name) == "" || p.origin <= ofName || p.suits(c))
-			return !key.isUnknown && (isNeeded || isLost)
-		})
-		next := choice[column]{options: guessPieces(ctx, f, key, c, candidates, open)}
-		if isNeeded && f.source == rows.Stream && c.Type.Kind == value.Text && f.table.isInIndex(c.Name) {
-			next.options = append(next.options, offerPiece(f.fields[0], c, evidence{hasClue: true})) // the ID of the entry
-		}
-		next.isOfNames = len(next.options) > 0
-		if isNeeded {
-			next.question = "a new row needs a value for " + show(c.Name)
-		}
-		if isNeeded || isClock(c) && (isClockOfChanges(c) || makesRows && !c.HasDefault) {
-			next.options = append(next.options, offerFiller(f, c, mayIdentify))
-		}
-		for i, o := range next.options {
-			if !key.appends() && !(o.value.fallback == "now" && isClockOfChanges(c)) {
-				next.options[i].value.merge = value.First
-				next.options[i].when += "; a stored value stays"
-			}
-		}
-		choices = append(choices, next)
-	}
-	return lists.Filter(choices, func(c choice[column]) bool { return len(c.options) > 0 })
-}
-
-// offerFiller returns what a column can get if Redis has nothing for it.
-func offerFiller(f facts, c tableColumn, mayIdentify bool) option[column] {
-	filled := column{name: c.Name, typ: cmp.Or(c.Type, value.Type{Kind: value.Text})}
-	when := "always this value, which you can change"
-	switch kind := filled.typ.Kind; {
-	case kind == value.UUID && ownerOf(c.Name) == "" && !mayIdentify || kind == value.UUID && f.table.isOwnID(c.Name):
-		filled.expression, when = cmp.Or(f.table.db.Tables.NewUUID(), blank), "a new UUID"
-	case mayIdentify, kind == value.UUID, f.table.isInIndex(c.Name) && f.table.isUnique([]column{filled}):
-		filled.expression = blank
-	case isDay(c):
-		filled.typ, filled.fallback, when = value.Type{Kind: value.Date}, "now", "the day of the flush"
-	case isTime(c):
-		filled.typ, filled.fallback, when = value.Type{Kind: value.Timestamp}, "now", "the time of the flush"
-	case kind == value.Bool:
-		filled.constant = "false"
-	case kind == value.JSON:
-		filled.constant = "{}"
-	case ownerOf(c.Name) != "":
-		filled.constant, when = blank, "all new rows belong to one id, which you write here"
-	case kind.IsNumber():
-		filled.constant = "0"
-	default:
-		filled.constant = "-"
-	}
-	return option[column]{value: filled, when: when}
 }

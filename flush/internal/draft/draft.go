@@ -65,14 +65,14 @@ func Propose(ctx context.Context, r *Request, s *sample.Sample, db *Database) (s
 		if likely := guessTable(ctx, r.Keys+" "+r.Table, s.Keys, db); likely != nil {
 			other := r.Options
 			other.Table = likely.name
-			first.notes = append(first.notes, fmt.Sprintf("WARNING: The existing table %s may be meant. For that, run:\n%s", show(likely.name), other.commandLine()))
+			first.notes = append(first.notes, fmt.Sprintf("WARNING: The existing table %s may be meant. For that, run:\n%s", quote(likely.name), other.commandLine()))
 		}
 	}
 	var cause *refusal
 	p := &page{}
-	p.line("mappings:", "")
+	p.writeLine("mappings:", "")
 	for _, m := range mappings {
-		if m.refusal != nil && !m.refusal.needsStart {
+		if m.refusal != nil && !m.refusal.needsSQLStart {
 			return "", m.refusal
 		}
 		cause = cmp.Or(cause, m.refusal)
@@ -94,7 +94,7 @@ func makeMappings(ctx context.Context, r *Request, s *sample.Sample, db *Databas
 		return nil, err
 	}
 	if t != nil && r.Table == "" {
-		return nil, refuse("the database already has a table %s: name it with --table to write to it, or name a new one", show(r.TableName)).
+		return nil, refuse("the database already has a table %s: name it with --table to write to it, or name a new one", quote(r.TableName)).
 			offering(r.Options, "write to the existing table", func(o *Options) { o.Table = r.TableName })
 	}
 	all, err := selectKeys(r, s, t)
@@ -108,7 +108,7 @@ func makeMappings(ctx context.Context, r *Request, s *sample.Sample, db *Databas
 			tried, err := makeMappings(ctx, &other, s, db)
 			return as == Queue || err == nil && len(tried[0].key.options) > 0 && tried[0].canTakeValue
 		}
-		return nil, refuse("%s is a %s, so init has to know what its elements mean: add --as", show(all.chosen[0].Name), all.source).
+		return nil, refuse("%s is a %s, so init has to know what its elements mean: add --as", quote(all.chosen[0].Name), all.source).
 			offeringMeanings(r.Options, lists.Filter([]Meaning{Queue, Increments, Copy}, canWork)...)
 	}
 	for _, share := range splitByColumns(all, r, t) {
@@ -194,7 +194,7 @@ func (m *mapping) rankFit() []int {
 	placed = lists.Filter(slices.Concat(m.parts, m.fields), func(p *piece) bool { return slices.Contains(placed, p) })
 	guessed := lists.Filter(assumedColumns(m.columns), func(c column) bool { return c.from != nil && c.merge != value.First })
 	return []int{
-		oneIf(hasKey && m.canTakeValue), oneIf(hasKey && !appendsNames), oneIf(key.found > 0), oneIf(len(m.evident) > 0), len(placed), oneIf(!key.isCut()),
+		oneIf(hasKey && m.canTakeValue), oneIf(hasKey && !appendsNames), oneIf(key.found > 0), oneIf(len(m.evident) > 0), len(placed), oneIf(!key.cutsWord()),
 		len(guessed) * oneIf(m.values.Pattern != nil || m.isJSON),
 	}
 }
@@ -221,7 +221,7 @@ func (m *mapping) noteLosses(ctx context.Context) {
 // namePartsAfterColumns gives the parts their names in the file.
 func (m *mapping) namePartsAfterColumns() {
 	columns := slices.Concat(m.rowKey().columns, assumedColumns(m.columns))
-	used := lists.Filter(m.fields, func(p *piece) bool { return !m.isReady() && fold(p.name) != "id" || usesPiece(columns, p) })
+	used := lists.Filter(m.fields, func(p *piece) bool { return !m.isReady() && foldName(p.name) != "id" || usesPiece(columns, p) })
 	m.nameParts(used, func(p *piece) []string {
 		if i := slices.IndexFunc(columns, func(c column) bool { return c.from == p }); i >= 0 && (columns[i].isKey || slices.Contains(m.evident, p)) {
 			return []string{columns[i].name}

@@ -37,11 +37,11 @@ func guessLikeness(a, b []string) int {
 func resemblance(f facts, p *piece, c tableColumn) int {
 	name := stems(p.plainName())
 	switch {
-	case p.origin <= ofName && slices.Contains(stems(lastOf(p.values)), ownerOf(c.Name)): // device-01 for device_id
+	case p.isPartOfName() && slices.Contains(stems(lastOf(p.values)), ownerOf(c.Name)): // device-01 for device_id
 		return alike
-	case p.origin <= ofName:
-		name = stems(p.hint)
-	case p.origin == ofPayload, p == f.whole:
+	case p.isPartOfName():
+		name = stems(p.wordBefore)
+	case p.origin == wholeValue, p == f.whole:
 		name = f.keyWords()
 	}
 	return max(min(alike, guessLikeness(name, stems(c.Name))), guessLikeness(without(name, f.table.words), without(stems(c.Name), f.table.words)))
@@ -51,21 +51,22 @@ func resemblance(f facts, p *piece, c tableColumn) int {
 func mayFill(f facts, p *piece, c tableColumn) bool {
 	isID := ownerOf(c.Name) != "" && !p.areTimes()
 	isAlike := p.suits(c) && (ownerOf(p.name) == "" || !p.kind().IsNumber()) || isID || c.Type.Kind == value.Bool && resemblance(f, p, c) > unlike
-	return fold(p.plainName()) == fold(c.Name) || fitsColumn(p, c) && isAlike && !f.table.isOwnID(c.Name) && (c.IsRequired || !hasAny(milestones, stems(c.Name)))
+	isReserved := f.table.isOwnID(c.Name) || !c.IsRequired && hasAny(milestones, stems(c.Name)) // such as deleted_at
+	return foldName(p.plainName()) == foldName(c.Name) || fitsColumn(p, c) && isAlike && !isReserved
 }
 
 // rankPair says how likely a column gets a piece. Of the clocks of a stored row, only that of its changes can move.
 func rankPair(f facts, key rowKey, p *piece, c tableColumn) []int {
-	isMoving := !key.appends() && isClockOfChanges(c)
-	endsInName := p.origin == ofFields && fold(lastOf(strings.Split(p.name, "."))) == fold(c.Name)
-	return append([]int{resemblance(f, p, c)}, rank(endsInName, slices.Contains(f.namedColumns(), c), !isClock(c), isMoving == isClockOfChanges(c), isMoving)...)
+	isMoving := !key.appends() && isUpdateTime(c)
+	endsInName := p.isField() && foldName(lastOf(strings.Split(p.name, "."))) == foldName(c.Name)
+	return append([]int{resemblance(f, p, c)}, rank(endsInName, slices.Contains(f.namedColumns(), c), !isRowTimestamp(c), isMoving == isUpdateTime(c), isMoving)...)
 }
 
 // guessColumn returns the column that is worth a question for a piece without evidence, or none.
 func guessColumn(f facts, key rowKey, p *piece, spare []*piece, open []tableColumn, hasNamed bool) []tableColumn {
 	isOnly := func(is func(*piece) bool) bool { return is(p) && len(lists.Filter(spare, is)) == 1 }
-	isOnlyAmount := !hasNamed && !key.appends() && isOnly(func(p *piece) bool { return p.origin == ofFields && p.kind().IsNumber() && !p.areTimes() })
-	needsColumn := p.origin == ofValue || isOnlyAmount || f.As == Queue && isOnly((*piece).areTimes)
+	isOnlyAmount := !hasNamed && !key.appends() && isOnly(func(p *piece) bool { return p.isField() && p.kind().IsNumber() && !p.areTimes() })
+	needsColumn := p.origin == partOfValue || isOnlyAmount || f.As == Queue && isOnly((*piece).areTimes)
 	open = lists.Filter(open, func(c tableColumn) bool { return mayFill(f, p, c) && (needsColumn || resemblance(f, p, c) > unlike) })
 	return lists.Head(lists.Best(open, func(c tableColumn) []int { return rankPair(f, key, p, c) }), 1)
 }
@@ -83,7 +84,7 @@ func guessPieces(ctx context.Context, f facts, key rowKey, c tableColumn, spare 
 	open = lists.Filter(open, func(c tableColumn) bool { return mayFill(f, p, c) })
 	isMatch := leads(p, spare, rankPiece) && leads(c, open, func(c tableColumn) []int { return rankPair(f, key, p, c) })
 	isMeant := resemblance(f, p, c) == sameWords || slices.Contains(f.namedColumns(), c) || isOnlyValue(f, key, c)
-	isPlausible := resemblance(f, p, c) > unlike || p.origin > ofName && (key.found == 0 && p.kind() != value.Text || p.origin == ofValue)
+	isPlausible := resemblance(f, p, c) > unlike || !p.isPartOfName() && (key.found == 0 && p.kind() != value.Text || p.origin == partOfValue)
 	options[0].hasClue = isMatch && (isMeant || isPlausible && !hasStoredValues(ctx, f, key, p.into(c, false)))
 	return options
 }
@@ -109,14 +110,14 @@ func guessColumnsOfValue(ctx context.Context, f facts, key rowKey, p *piece, fit
 		isSynonym := isNamedAsGrowing(c.Name) && hasAny(views, stems(c.Name)) && hasAny(views, f.keyWords())
 		clues[c] = []int{oneIf(!f.As.takes() && areMostNear(compared)), resemblance(f, p, c), oneIf(isSynonym), oneIf(isOnlyValue(f, key, c))}
 		if len(compared) > 0 {
-			stored[c] = fmt.Sprintf("; its row has %s where Redis has %s", show(compared[0].stored), show(compared[0].sent))
+			stored[c] = fmt.Sprintf("; its row has %s where Redis has %s", quote(compared[0].stored), quote(compared[0].sent))
 		}
 	}
 	cluesOf := func(c tableColumn) []int { return clues[c] }
 	for _, c := range lists.SortByRank(fitting, cluesOf) {
 		isAtStake := !isPlainNumber(c) && !isTime(c) && hasStoredValues(ctx, f, key, p.into(c, false))
 		hasClue := slices.Max(clues[c]) > 0 && leads(c, fitting, cluesOf) && !isAtStake
-		options = append(options, option[string]{c.Name, evidence{hasClue: hasClue}, show(c.Name) + " gets " + p.describe() + stored[c]})
+		options = append(options, option[string]{c.Name, evidence{hasClue: hasClue}, quote(c.Name) + " gets " + p.describe() + stored[c]})
 	}
 	return options
 }
@@ -130,26 +131,28 @@ func guessKey(f facts, k rowKey, isEmpty bool) []int {
 		case c.from == nil:
 			named += 2*oneIf(hasAny(f.keyWords(), stems(c.constant))) + oneIf(c.constant == "")
 		case len(k.columns) > 1 && f.hasMembers() && owner+"s" == lastOf(words(strings.Join(f.keys.Literals, " "))):
-			named += 2 * oneIf(c.from.origin == ofName) // the members of followers:7 are the followers
-		case isSaid(c), isNamed(f, c) && (!f.table.isOwnID(c.name) || c.from.origin == ofFields), c.from.isCalendar() && hasAny(periods, stems(c.name)):
+			named += 2 * oneIf(c.from.origin == partOfEntryName) // the members of followers:7 are the followers
+		case c.isNamedByUser(), isNamedInRedis(f, c) && (!f.table.isOwnID(c.name) || c.from.isField()), c.from.isCalendar() && hasAny(periods, stems(c.name)):
 			named += 2
-		case owner != "" && slices.Contains(slices.Concat(f.table.words, f.keyWords()), stems(c.name)[0]), isNamed(f, c) && len(f.parts) > 1:
+		case owner != "" && slices.Contains(slices.Concat(f.table.words, f.keyWords()), stems(c.name)[0]), isNamedInRedis(f, c) && len(f.parts) > 1:
 			named++
 		}
 		usual += oneIf(isEmpty && len(k.columns) > 1 && ownerOf(c.name) == "user" && (slices.Index(f.parts, c.from) == 0) != f.hasMembers())
 	}
 	findsWords := k.found > 0 && slices.ContainsFunc(k.columns, column.hasWords)
-	return []int{oneIf(findsWords), oneIf(k.isNear), named, oneIf(k.found > 0), -len(k.leavesOut(f.parts)), oneIf(k.found == 0 && f.table.isUnique(k.columns)), usual}
+	return []int{oneIf(findsWords), oneIf(k.isNear), named, oneIf(k.found > 0), -len(k.ignoredParts(f.parts)), oneIf(k.found == 0 && f.table.isUnique(k.columns)), usual}
 }
 
 // mayMissRow reports whether the names in Redis say more about the row than a key uses: they have a part that it
 // ignores, or they name the owner in another column.
 func mayMissRow(f facts, k rowKey) bool {
 	others := f.table.freeColumns(k.columns)
-	hasPeriods := slices.ContainsFunc(others, func(c tableColumn) bool { return slices.Contains(periods, lastOf(stems(c.Name))) && !isClock(c) })
-	isKnown := lists.Every(k.columns, func(c column) bool { return c.from == nil || isSaid(c) || isNamed(f, c) || c.from.origin == ofFields })
-	ignoresPart := slices.ContainsFunc(k.leavesOut(f.parts), func(p *piece) bool {
-		isOtherID := p.origin == ofName && p.all(digitsOnly) && k.missing == 0
+	hasPeriods := slices.ContainsFunc(others, func(c tableColumn) bool { return slices.Contains(periods, lastOf(stems(c.Name))) && !isRowTimestamp(c) })
+	isKnown := lists.Every(k.columns, func(c column) bool {
+		return c.from == nil || c.isNamedByUser() || isNamedInRedis(f, c) || c.from.isField()
+	})
+	ignoresPart := slices.ContainsFunc(k.ignoredParts(f.parts), func(p *piece) bool {
+		isOtherID := p.origin == partOfEntryName && p.allMatch(digitsOnly) && k.missing == 0
 		return hasPeriods || !isKnown && !p.isCalendar() && !isOtherID
 	})
 	return ignoresPart || k.isOwnID(f.table) && slices.ContainsFunc(others, func(c tableColumn) bool {

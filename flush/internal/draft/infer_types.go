@@ -12,8 +12,11 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
-// rules are those of a mapping that is no plain mirror.
-var rules = value.Rules{Calendar: &value.Calendar{}}
+// This file finds the type of a piece, which is a field or a part of a name, from its values in the sample. It also says
+// which columns can take these values.
+
+// calendarRules accept the usual spellings of days and hours, as most mappings do.
+var calendarRules = value.Rules{Calendar: &value.Calendar{}}
 
 // accepts reports whether a column of the type can take the value. An empty text becomes NULL. inExactKey asks for the
 // one spelling that the name of a mirrored key needs.
@@ -39,15 +42,15 @@ func accepts(t value.Type, v string, inExactKey bool) bool {
 func convert(t value.Type, v string) (any, error) {
 	if t == (value.Type{Kind: value.Timestamp}) {
 		v = value.RespellHour(v)
-		if day, err := (value.Type{Kind: value.Date}).Convert(v, rules); err == nil && dayOrMonth.MatchString(v) { // see getsDay
+		if day, err := (value.Type{Kind: value.Date}).Convert(v, calendarRules); err == nil && dayOrMonth.MatchString(v) { // see getsDay
 			v = value.Spell(day) + "T00:00"
 		}
 	}
-	return t.Convert(v, rules)
+	return t.Convert(v, calendarRules)
 }
 
-// all reports whether the piece has values, and all of them have the spelling.
-func (p *piece) all(spelling *regexp.Regexp) bool {
+// allMatch reports whether the piece has values, and all of them have the spelling.
+func (p *piece) allMatch(spelling *regexp.Regexp) bool {
 	return len(p.values) > 0 && !slices.ContainsFunc(p.values, func(v string) bool { return !spelling.MatchString(v) })
 }
 
@@ -61,9 +64,11 @@ var (
 )
 
 // isCalendar reports whether the values are days, hours, weeks or months.
-func (p *piece) isCalendar() bool { return p.all(calendar) }
+func (p *piece) isCalendar() bool { return p.allMatch(calendar) }
 
-func (p *piece) areTimes() bool { return p.unitOfTimes() != value.RFC3339 || p.all(dayAndTime) }
+func (p *piece) areUnixTimes() bool { return p.unitOfTime() != value.RFC3339 }
+
+func (p *piece) areTimes() bool { return p.areUnixTimes() || p.allMatch(dayAndTime) }
 
 // suits reports whether the values are of the kind that a column is for. A text column takes a number, but is not for it.
 func (p *piece) suits(c tableColumn) bool {
@@ -133,22 +138,23 @@ func (p *piece) into(c tableColumn, inKey bool) column {
 
 // typeOfValue is inferType, but takes numbers with a name such as created_at for times.
 func (p *piece) typeOfValue(name string) value.Type {
-	t := p.inferType(p.origin == ofElement)
-	if unit := p.unitOfTimes(); unit != value.RFC3339 && t.Kind.IsNumber() && slices.Contains(moments, lastOf(words(name))) {
+	t := p.inferType(p.origin == elementID)
+	if unit := p.unitOfTime(); unit != value.RFC3339 && t.Kind.IsNumber() && slices.Contains(moments, lastOf(words(name))) {
 		return value.Type{Kind: value.Timestamp, Unit: unit}
 	}
 	return t
 }
 
-// unitOfTimes returns the unit in which most values are times of the years 2001 to 2096, or RFC3339.
-func (p *piece) unitOfTimes() value.Unit {
+// unitOfTime returns the unit in which most values are Unix times of the years 2001 to 2096. If there is none, it
+// returns RFC3339, which is the unit of a time that is written as a text.
+func (p *piece) unitOfTime() value.Unit {
 	if p.isCalendar() || lastOf(words(p.name)) == "id" { // the hour 2026010215 and a snowflake id look like times
 		return value.RFC3339
 	}
 	for unit, scale := value.Seconds, 1.0; unit <= value.Nanos; unit, scale = unit+1, scale*1000 {
 		isTime := func(v string) bool {
 			n, _ := strconv.ParseFloat(v, 64)
-			return n >= 1e9*scale && n < 4e9*scale && (unit < value.Nanos || p.origin > ofName)
+			return n >= 1e9*scale && n < 4e9*scale && (unit < value.Nanos || !p.isPartOfName())
 		}
 		if values := lists.Head(p.values, sample.MaxKeys); 2*len(lists.Filter(values, isTime)) > len(values) {
 			return unit
@@ -167,19 +173,19 @@ func fitsKey(f facts, p *piece, c tableColumn) bool {
 
 // spellsExactly reports whether a mapping with table accepts only one spelling of a part, because its key stays in Redis.
 func spellsExactly(f facts, p *piece) bool {
-	return p.origin == ofKey && !f.As.takes() && f.names.Pattern == nil
+	return p.origin == partOfKeyName && !f.As.takes() && f.names.Pattern == nil
 }
 
 // typeFor returns the type with which a column gets a piece.
 func typeFor(p *piece, c tableColumn, inKey bool) value.Type {
 	switch kind := c.Type.Kind; {
-	case isDay(c) && p.all(compactDay):
+	case isDay(c) && p.allMatch(compactDay):
 		return value.Type{Kind: value.Date, IsCompact: true}
-	case kind == value.Timestamp, isTime(c) && p.unitOfTimes() != value.RFC3339:
-		return value.Type{Kind: value.Timestamp, Unit: p.unitOfTimes()}
-	case kind == 0, kind == value.Int64 && p.kind() == value.Bool, kind == value.Text && p.origin == ofFields && p.kind() == value.JSON:
+	case kind == value.Timestamp, isTime(c) && p.areUnixTimes():
+		return value.Type{Kind: value.Timestamp, Unit: p.unitOfTime()}
+	case kind == 0, kind == value.Int64 && p.kind() == value.Bool, kind == value.Text && p.isField() && p.kind() == value.JSON:
 		return p.inferType(inKey)
-	case kind == value.Int64 && p.kind() == value.Text && p.all(digitsOnly) && !lists.Every(p.values, func(v string) bool { return accepts(c.Type, v, false) }):
+	case kind == value.Int64 && p.kind() == value.Text && p.allMatch(digitsOnly) && !lists.Every(p.values, func(v string) bool { return accepts(c.Type, v, false) }):
 		return value.Type{Kind: value.Uint64}
 	case inKey && (kind == value.Decimal || kind == value.Float64):
 		return value.Type{Kind: value.Int64}

@@ -25,7 +25,7 @@ func (s fieldSet) named(name string) *piece {
 		return &piece{}
 	}
 	if s[name] == nil {
-		s[name] = &piece{name: name, origin: ofFields}
+		s[name] = &piece{name: name, origin: namedField}
 	}
 	return s[name]
 }

@@ -8,8 +8,8 @@ import (
 
 // Evidence is what shows that an option is right. The zero value belongs to a guess.
 type evidence struct {
-	isSaid  bool // the user has said it
-	isNamed bool // a name in Redis says it
+	isFromUser bool // the user has said it
+	isFromName bool // a name in Redis says it
 
 	agreeing int // how many stored rows agree with the sample
 	byChance int // how many could agree by chance
@@ -27,9 +27,9 @@ type option[T any] struct {
 
 // A choice has the options for one line, the most likely first.
 type choice[T any] struct {
-	options   []option[T]
-	question  string // what to ask if no option has evidence; "" if the file works without the line
-	isOfNames bool   // the options differ in a field, a column or a group, so a wrong one puts values in the wrong place
+	options        []option[T]
+	question       string // what to ask if no option has evidence; "" if the file works without the line
+	differsInNames bool   // the options differ in a field, a column or a group, so a wrong one puts values in the wrong place
 }
 
 // A verdict says how a line appears in the file.
@@ -53,7 +53,7 @@ type line[T any] struct {
 // user's word is better than a name, and a name is better than rows that agree. People copy the first option of a
 // question, so a choice of names has options to copy only if the first has a clue.
 func judge[T any](c choice[T]) line[T] {
-	weigh := func(o option[T]) []int { return rank(o.isSaid, o.isNamed, o.agreeing > o.byChance) }
+	weigh := func(o option[T]) []int { return rank(o.isFromUser, o.isFromName, o.agreeing > o.byChance) }
 	best := lists.Best(c.options, weigh)
 	hasEvidence := len(best) > 0 && slices.Contains(weigh(best[0]), 1)
 	switch {
@@ -66,7 +66,7 @@ func judge[T any](c choice[T]) line[T] {
 	case hasEvidence && best[0].doubt != "":
 		c.question += ", because " + best[0].doubt
 	}
-	if c.isOfNames && len(c.options) > 0 && !c.options[0].hasClue {
+	if c.differsInNames && len(c.options) > 0 && !c.options[0].hasClue {
 		return line[T]{c, askedForName}
 	}
 	return line[T]{c, asked}

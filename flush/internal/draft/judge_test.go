@@ -5,7 +5,7 @@ import (
 )
 
 func TestJudge(t *testing.T) {
-	said, named, doubted := evidence{isSaid: true}, evidence{isNamed: true}, evidence{isSaid: true, doubt: "x"}
+	said, named, doubted := evidence{isFromUser: true}, evidence{isFromName: true}, evidence{isFromUser: true, doubt: "x"}
 	agreed, byChance := evidence{agreeing: 5, byChance: 4}, evidence{agreeing: 4, byChance: 4}
 	for _, c := range []struct {
 		options []evidence

@@ -11,6 +11,9 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 )
 
+// This file proposes the key of a mapping: the columns that find the row of an entry. key_search.go lists the candidates,
+// and key_evidence.go weighs each. A part is what a * in a pattern stands for, such as the 7 of views:7.
+
 // The limits of the search for a key.
 const (
 	maxAssignments = 2000 // of parts to columns
@@ -28,17 +31,16 @@ type rowKey struct {
 
 func (k rowKey) appends() bool { return len(k.columns) == 0 && !k.isUnknown }
 
-// isCut reports whether a text column gets only the end of a word, such as the 01 of device-01.
-func (k rowKey) isCut() bool { return slices.ContainsFunc(k.columns, column.isCut) }
+func (k rowKey) cutsWord() bool { return slices.ContainsFunc(k.columns, column.cutsWord) }
 
 // isOwnID reports whether the key has the table's own id.
 func (k rowKey) isOwnID(t *table) bool {
 	return slices.ContainsFunc(k.columns, func(c column) bool { return t.isOwnID(c.name) })
 }
 
-// leavesOut returns the parts of names in which entries with the same row can differ.
-func (k rowKey) leavesOut(parts []*piece) []*piece {
-	return lists.Filter(parts, func(p *piece) bool { return p.origin != ofValue && !usesPiece(k.columns, p) })
+// ignoredParts returns the parts of names in which entries with the same row can differ.
+func (k rowKey) ignoredParts(parts []*piece) []*piece {
+	return lists.Filter(parts, func(p *piece) bool { return p.origin != partOfValue && !usesPiece(k.columns, p) })
 }
 
 // withBlanks returns the key without the names that init could only guess: its constants, or else its columns.
@@ -47,7 +49,7 @@ func (k rowKey) withBlanks() rowKey {
 	return rowKey{columns: lists.Map(k.columns, func(c column) column {
 		if c.constant != "" {
 			c.constant = blank
-		} else if !hasConstant && c.from != nil && !isSaid(c) {
+		} else if !hasConstant && c.from != nil && !c.isNamedByUser() {
 			c.name = blank
 		}
 		return c
@@ -59,17 +61,17 @@ func (k rowKey) describe(parts []*piece) string {
 	text := strings.Join(lists.Map(k.columns, func(c column) string {
 		switch {
 		case c.constant != "":
-			return show(c.name) + " is " + show(c.constant)
+			return quote(c.name) + " is " + quote(c.constant)
 		case c.from == nil:
-			return show(c.name) + " gets the day of the flush, in UTC"
+			return quote(c.name) + " gets the day of the flush, in UTC"
 		}
-		return show(c.name) + " gets " + show(c.from.values[0])
+		return quote(c.name) + " gets " + quote(c.from.values[0])
 	}), " and ")
 	if k.found > 0 {
 		text += fmt.Sprintf("; that writes to the stored rows of %d of %d sampled ids", k.found, k.found+k.missing)
 	}
-	for _, p := range k.leavesOut(parts) {
-		text += "; the part " + show(p.values[0]) + " does not matter for the row"
+	for _, p := range k.ignoredParts(parts) {
+		text += "; the part " + quote(p.values[0]) + " does not matter for the row"
 	}
 	return text
 }
@@ -81,12 +83,13 @@ func proposeKey(ctx context.Context, f facts) choice[rowKey] {
 	keys := lists.Head(lists.SortByRank(listKeys(f), likelihood), maxLookups)
 	keys = lists.Map(addKinds(ctx, f, keys), func(k rowKey) rowKey { return lookUpKey(ctx, f, k) })
 	keys = lists.SortByRank(lists.Filter(keys, func(k rowKey) bool { return isWorthAnOffer(f, k) }), likelihood)
-	c := choice[rowKey]{isOfNames: true, question: fmt.Sprintf("can't tell which columns of the table %s find the row for %s", show(f.table.name), show(f.entries[0].describe()))}
+	c := choice[rowKey]{differsInNames: true}
+	c.question = fmt.Sprintf("can't tell which columns of the table %s find the row for %s", quote(f.table.name), quote(f.entries[0].describe()))
 	for _, k := range keys {
 		e := weighKey(ctx, f, k, keys)
 		if why := explainSeveralRows(ctx, f, k); why == "" {
 			c.options = append(c.options, option[rowKey]{k, e, k.describe(f.parts)})
-		} else if e.isSaid && findKindColumn(f.table, k) == "" && lists.Every(c.options, func(o option[rowKey]) bool { return !o.isSaid }) {
+		} else if e.isFromUser && findKindColumn(f.table, k) == "" && lists.Every(c.options, func(o option[rowKey]) bool { return !o.isFromUser }) {
 			return choice[rowKey]{question: "a key has to identify one row, but " + why}
 		}
 	}
@@ -94,7 +97,8 @@ func proposeKey(ctx context.Context, f facts) choice[rowKey] {
 		c.options[0].hasClue = !mayMissRow(f, best[0].value) && findOtherOwner(ctx, f, best[0].value) == ""
 	}
 	if f.As == Queue {
-		c.options = append(c.options, option[rowKey]{evidence: evidence{hasClue: true, isSaid: len(c.options) == 0 && (f.names.countParts() < 2 || f.names.isNamed)}, when: "each entry is a new row"})
+		isOnlyWay := len(c.options) == 0 && (f.names.countParts() < 2 || f.names.isNamedByUser)
+		c.options = append(c.options, option[rowKey]{evidence: evidence{hasClue: true, isFromUser: isOnlyWay}, when: "each entry is a new row"})
 		if first := c.options[0].value; f.isSequence() && first.isOwnID(f.table) && ownerOf(first.columns[0].from.name) == "" {
 			slices.Reverse(c.options) // the id of an entry is seldom that of a row
 		}
@@ -106,16 +110,16 @@ func proposeKey(ctx context.Context, f facts) choice[rowKey] {
 // key is settled, or if only the file can take the answer.
 func askForKey(f facts, key line[rowKey]) *refusal {
 	canBeSaid := func(o option[rowKey]) bool {
-		return slices.ContainsFunc(o.value.columns, func(c column) bool { return c.from != nil && c.from.origin <= ofName }) &&
+		return slices.ContainsFunc(o.value.columns, func(c column) bool { return c.from != nil && c.from.isPartOfName() }) &&
 			lists.Every(o.value.columns, func(c column) bool {
-				return c.from != nil && (c.from.origin <= ofName && plainName.MatchString(c.name) || c.from.origin == ofFields && isNamed(f, c))
+				return c.from != nil && (c.from.isPartOfName() && plainName.MatchString(c.name) || c.from.isField() && isNamedInRedis(f, c))
 			})
 	}
 	options := lists.Filter(lists.Head(key.options, maxOffers), func(o option[rowKey]) bool { return !o.value.appends() || f.names.Pattern == nil })
-	if key.verdict == active || len(options) > 0 && (f.isShare || !lists.Every(options, canBeSaid)) {
+	if key.verdict == active || len(options) > 0 && (f.isOneOfSeveral || !lists.Every(options, canBeSaid)) {
 		return nil
 	}
-	indexes := lists.Map(f.table.indexes, func(index []string) string { return "(" + showAll(index) + ")" })
+	indexes := lists.Map(f.table.indexes, func(index []string) string { return "(" + quoteAll(index) + ")" })
 	cause := refuse("%s; the table's unique keys are %s", key.question, cmp.Or(strings.Join(indexes, ", "), "none"))
 	key.options = options
 	if key.verdict == askedForName && len(options) > 0 {
@@ -127,11 +131,11 @@ func askForKey(f facts, key line[rowKey]) *refusal {
 		}
 	}
 	if len(options) == 0 && f.As == "" && slices.ContainsFunc(f.parts, (*piece).isCalendar) { // the increments of several days can share a row
-		meaning := choice[string]{options: []option[string]{{when: "increments, if " + meanings[Increments]}}, question: key.question, isOfNames: true}
+		meaning := choice[string]{options: []option[string]{{when: "increments, if " + meanings[Increments]}}, question: key.question, differsInNames: true}
 		cause.asking(f.Options, judge(meaning), func(o *Options, as string) { o.As = Meaning(as) })
 	}
-	cause.needsStart = len(options) == 0 || lists.Every(f.parts, func(p *piece) bool { return p.isNamed || p.origin == ofValue })
-	if !cause.needsStart {
+	cause.needsSQLStart = len(options) == 0 || lists.Every(f.parts, func(p *piece) bool { return p.isNamedByUser || p.origin == partOfValue })
+	if !cause.needsSQLStart {
 		cause.reason += "\nif a statement has to look up the row, give the parts in --keys and --each names of your own, such as {name}, and init prints a start"
 	}
 	return cause

@@ -9,12 +9,15 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 )
 
-// weighKey returns the evidence for a key. Numbers find rows by chance, so most of them have to.
+// This file says what speaks for and against the columns that may find the row of an entry. The danger is that most
+// tables count from 1, so the 7 of cart:7 finds a row by id as well as by user_id. The owner of user_id is "user".
+
+// weighKey returns the evidence for a key. Numeric ids can find rows by chance, so most sampled ids have to find one.
 func weighKey(ctx context.Context, f facts, k rowKey, all []rowKey) evidence {
-	isSaidOrField := func(c column) bool { return isSaid(c) || isNamed(f, c) && c.from.origin == ofFields }
+	isUsersOrField := func(c column) bool { return c.isNamedByUser() || isNamedInRedis(f, c) && c.from.isField() }
 	e := evidence{
-		isSaid:  slices.ContainsFunc(k.columns, isSaid) && lists.Every(k.columns, isSaidOrField),
-		isNamed: lists.Every(k.columns, func(c column) bool { return isSaid(c) || isNamed(f, c) }),
+		isFromUser: slices.ContainsFunc(k.columns, column.isNamedByUser) && lists.Every(k.columns, isUsersOrField),
+		isFromName: lists.Every(k.columns, func(c column) bool { return c.isNamedByUser() || isNamedInRedis(f, c) }),
 	}
 	if lists.Every(k.columns, func(c column) bool { return c.from != nil }) {
 		e.agreeing = k.found
@@ -22,50 +25,63 @@ func weighKey(ctx context.Context, f facts, k rowKey, all []rowKey) evidence {
 	if !slices.ContainsFunc(k.columns, column.hasWords) {
 		e.byChance = max(0, k.missing-1)
 	}
-	leftOut := lists.Filter(k.leavesOut(f.parts), func(p *piece) bool { return !p.isNamed && !p.isCalendar() && f.As == Increments })
+	leftOut := lists.Filter(k.ignoredParts(f.parts), func(p *piece) bool { return !p.isNamedByUser && !p.isCalendar() && f.As == Increments })
 	switch {
-	case len(leftOut) > 0 && !lists.Every(k.columns, func(c column) bool { return c.from != nil && c.from.origin == ofFields }):
-		e.doubt = "no column gets the part " + show(leftOut[0].values[0])
-	case !e.isSaid:
-		e.doubt = doubtKey(ctx, f, k, e.isNamed, all)
+	case len(leftOut) > 0 && !lists.Every(k.columns, column.getsField):
+		e.doubt = "no column gets the part " + quote(leftOut[0].values[0])
+	case !e.isFromUser:
+		e.doubt = doubtKey(ctx, f, k, e.isFromName, all)
 	}
 	return e
 }
 
-// doubtKey says what speaks against a key that the user has not chosen, or returns "". Small ids are in many columns, so
-// a key without a name needs to be the only one that may be meant.
-func doubtKey(ctx context.Context, f facts, k rowKey, isNamedKey bool, all []rowKey) string {
+// findRivalColumn returns a column of another key that may be meant instead of k, or "". A rival finds more rows than k.
+// If k has no name in Redis, or is the table's own id, it is enough that the rival may have the same ids.
+func findRivalColumn(ctx context.Context, f facts, k rowKey, isNamedKey bool, all []rowKey) string {
 	first, isOwnID := k.columns[0], k.isOwnID(f.table)
-	for _, other := range lists.Filter(all, func(other rowKey) bool { return len(other.leavesOut(f.parts)) <= len(k.leavesOut(f.parts)) }) {
+	for _, other := range all {
+		if len(other.ignoredParts(f.parts)) > len(k.ignoredParts(f.parts)) {
+			continue
+		}
 		for _, c := range lists.Filter(other.columns, func(c column) bool { return !slices.Contains(k.columns, c) }) {
-			isID := other.isUnchecked || 2*other.found >= max(k.found, 1)
-			if !isID && isOwnID && c.typ == first.typ && (ownerOf(c.name) != "" || f.table.isInIndex(c.name)) { // its rows may be yet to come
-				isID = k.found <= equalByChance || !first.hasWords() && (!isNamedKey || explainSeveralRows(ctx, f, other) == "")
+			mayHaveIDs := other.isUnchecked || 2*other.found >= max(k.found, 1)
+			isColumnOfIDs := c.typ == first.typ && (ownerOf(c.name) != "" || f.table.isInIndex(c.name))
+			if !mayHaveIDs && isOwnID && isColumnOfIDs { // it finds few rows now, but they may be yet to come
+				mayHaveIDs = k.found <= equalByChance || !first.hasWords() && (!isNamedKey || explainSeveralRows(ctx, f, other) == "")
 			}
-			if other.found > k.found || isID && (isOwnID || !isNamedKey) {
-				return "another key with " + show(c.name) + " may be meant"
+			if other.found > k.found || mayHaveIDs && (isOwnID || !isNamedKey) {
+				return c.name
 			}
 		}
 	}
+	return ""
+}
+
+// doubtKey says what speaks against a key that the user has not chosen, or returns "".
+func doubtKey(ctx context.Context, f facts, k rowKey, isNamedKey bool, all []rowKey) string {
+	if rival := findRivalColumn(ctx, f, k, isNamedKey, all); rival != "" {
+		return "another key with " + quote(rival) + " may be meant"
+	}
+	first, isOwnID := k.columns[0], k.isOwnID(f.table)
 	mayBeNew := f.As.takes() || slices.ContainsFunc(f.parts, (*piece).isCalendar)
 	switch {
 	case !f.table.isUnique(k.columns):
 		return "no unique index has just these columns"
 	case findKindColumn(f.table, k) != "":
-		return "the column " + show(findKindColumn(f.table, k)) + " may say whose id it is"
-	case f.As == Queue && f.isSequence() && f.table.isNumbered(first.name):
-		return "the database numbers " + show(first.name) + ", and the ids of the entries may find its rows by chance"
-	case k.found < k.missing && (isOwnID && first.from.origin < ofValue || len(k.columns) > 1 && !mayBeNew) && !f.table.isEmpty(ctx):
+		return "the column " + quote(findKindColumn(f.table, k)) + " may say whose id it is"
+	case f.As == Queue && f.isSequence() && f.table.isAutoIncrement(first.name):
+		return "the database numbers " + quote(first.name) + ", and the ids of the entries may find its rows by chance"
+	case k.found < k.missing && (isOwnID && first.from.isPartOfName() || len(k.columns) > 1 && !mayBeNew) && !f.table.isEmpty(ctx):
 		return "the table lacks most of the rows, so the ids may be those of something else"
 	}
-	for _, c := range lists.Filter(k.columns, func(c column) bool { return c.hasNumbersOfPart() && !isSaid(c) && !isNamed(f, c) }) {
-		if !f.table.hasWord(c.from.hint) || c.from.origin == ofKey && c.from.hint != "" && len(f.table.named(c.from.hint+"_id")) > 0 {
-			return "the word " + show(c.from.hint) + " may say that the ids are those of something else"
+	for _, c := range lists.Filter(k.columns, func(c column) bool { return c.hasNumbersOfPart() && !c.isNamedByUser() && !isNamedInRedis(f, c) }) {
+		if !f.table.hasWord(c.from.wordBefore) || c.from.origin == partOfKeyName && c.from.wordBefore != "" && len(f.table.named(c.from.wordBefore+"_id")) > 0 {
+			return "the word " + quote(c.from.wordBefore) + " may say that the ids are those of something else"
 		}
 	}
-	for _, c := range lists.Filter(k.columns, func(c column) bool { return c.from != nil && c.from.origin == ofFields && !c.hasWords() }) {
-		if !isNamed(f, c) && namesOtherOwner(f.table, c) {
-			return "the field " + show(c.from.name) + " may have other ids than " + show(c.name)
+	for _, c := range lists.Filter(k.columns, func(c column) bool { return c.getsField() && !c.hasWords() }) {
+		if !isNamedInRedis(f, c) && namesOtherOwner(f.table, c) {
+			return "the field " + quote(c.from.name) + " may have other ids than " + quote(c.name)
 		}
 	}
 	return findOtherOwner(ctx, f, k)
@@ -80,9 +96,9 @@ func namesOtherOwner(t *table, c column) bool {
 // No rows can refute that, because two tables that count from 1 can have the same ids for a long time.
 func findOtherOwner(ctx context.Context, f facts, k rowKey) string {
 	tables, _ := f.table.db.listTables(ctx) // without them, only the names count
-	for _, c := range lists.Filter(k.columns, func(c column) bool { return c.hasNumbersOfPart() && !isSaid(c) }) {
-		if c.from.isNamed && namesOtherOwner(f.table, c) {
-			return "you have named the part " + show(c.from.name) + ", and not " + show(c.name)
+	for _, c := range lists.Filter(k.columns, func(c column) bool { return c.hasNumbersOfPart() && !c.isNamedByUser() }) {
+		if c.from.isNamedByUser && namesOtherOwner(f.table, c) {
+			return "you have named the part " + quote(c.from.name) + ", and not " + quote(c.name)
 		}
 		for _, name := range lists.Filter(tables, func(name string) bool { return name != f.table.name && lastOf(stems(name)) == ownerOf(c.name) }) {
 			parent, _ := f.table.db.readTable(ctx, name)
@@ -92,7 +108,7 @@ func findOtherOwner(ctx context.Context, f facts, k rowKey) string {
 			for _, id := range lists.Filter(parent.freeColumns(), func(id tableColumn) bool { return ownerOf(id.Name) != "" && ownerOf(id.Name) != ownerOf(c.name) }) {
 				other := lookUpKey(ctx, facts{f.Request, f.reading, parent}, rowKey{columns: []column{c.from.into(id, true)}})
 				if other.found > other.missing {
-					return fmt.Sprintf("the table %s has most of the ids as its %s too", show(name), show(id.Name))
+					return fmt.Sprintf("the table %s has most of the ids as its %s too", quote(name), quote(id.Name))
 				}
 			}
 		}
@@ -105,14 +121,14 @@ func explainSeveralRows(ctx context.Context, f facts, k rowKey) string {
 	if f.table.isUnique(k.columns) {
 		return ""
 	}
-	names := showAll(lists.Map(k.columns, func(c column) string { return c.name }))
+	names := quoteAll(lists.Map(k.columns, func(c column) string { return c.name }))
 	for _, index := range f.table.indexes {
 		if lists.Every(k.columns, func(c column) bool { return slices.Contains(index, c.name) }) {
-			return fmt.Sprintf("%s can have several rows, because the unique index has %s", names, showAll(index))
+			return fmt.Sprintf("%s can have several rows, because the unique index has %s", names, quoteAll(index))
 		}
 	}
 	if kind := findKindColumn(f.table, k); kind != "" {
-		return fmt.Sprintf("%s can have a row for each %s", names, show(kind))
+		return fmt.Sprintf("%s can have a row for each %s", names, quote(kind))
 	}
 	if f.table.hasDuplicates(ctx, f.entries, k.columns) {
 		return "several rows have the same " + names

@@ -13,9 +13,12 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
+// This file lists the sets of columns that could find the row of an entry. It gives each part of the names, such as the
+// 7 of views:7, to each column whose type fits, and then looks up how many rows each set finds.
+
 // listKeys returns each way to give parts to columns. Fields can complete a unique index.
 func listKeys(f facts) (keys []rowKey) {
-	ids := lists.Filter(f.parts, func(p *piece) bool { return p.origin != ofValue || f.names.Pattern == nil })
+	ids := lists.Filter(f.parts, func(p *piece) bool { return p.origin != partOfValue || f.names.Pattern == nil })
 	if f.source == rows.List && f.As == Increments && f.hasOneValue() { // the elements may be the ids
 		ids = append(slices.Clip(ids), f.payload())
 	}
@@ -23,7 +26,7 @@ func listKeys(f facts) (keys []rowKey) {
 	add := func(columns []column) {
 		k := rowKey{columns: columns}
 		id := fmt.Sprint(slices.Sorted(slices.Values(lists.Map(columns, func(c column) string { return fmt.Sprintf("%s %p", c.name, c.from) }))))
-		if len(columns) > 0 && !seen[id] && lists.Every(k.leavesOut(f.parts), func(p *piece) bool { return canLeaveOut(f, k, p) }) {
+		if len(columns) > 0 && !seen[id] && lists.Every(k.ignoredParts(f.parts), func(p *piece) bool { return canLeaveOut(f, k, p) }) {
 			seen[id], keys = true, append(keys, k)
 		}
 	}
@@ -59,17 +62,17 @@ func assignParts(f facts, parts []*piece, columns []tableColumn) [][]column {
 // canIdentify reports whether a column can have the values of a part as its ids.
 func canIdentify(f facts, p *piece, c tableColumn) bool {
 	isNamedField := func(field *piece) bool {
-		return field.origin == ofFields && len(field.values) > 0 && fold(field.name) == fold(c.Name) && !slices.Contains(p.values, field.values[0])
+		return field.isField() && len(field.values) > 0 && foldName(field.name) == foldName(c.Name) && !slices.Contains(p.values, field.values[0])
 	}
 	switch said := f.table.named(p.name); {
 	case !fitsKey(f, p, c) || c.IsComputed && !f.table.isInIndex(c.Name):
 		return false
-	case p.isNamed && len(said) > 0:
+	case p.isNamedByUser && len(said) > 0:
 		return slices.Contains(said, c)
-	case slices.ContainsFunc(f.fields, isNamedField), c.Name == f.Column, p.all(yearAndMonth) && fold(c.Name) == "day":
+	case slices.ContainsFunc(f.fields, isNamedField), c.Name == f.Column, p.allMatch(yearAndMonth) && foldName(c.Name) == "day":
 		return false
 	case isDay(c) || isTime(c):
-		return p.isCalendar() && (f.table.isInIndex(c.Name) || !isClock(c))
+		return p.isCalendar() && (f.table.isInIndex(c.Name) || !isRowTimestamp(c))
 	case f.table.isInIndex(c.Name):
 		return !p.isCalendar() || !f.table.isOwnID(c.Name)
 	}
@@ -81,13 +84,13 @@ func canIdentify(f facts, p *piece, c tableColumn) bool {
 func completeIndex(f facts, key []column, index []tableColumn) []column {
 	for _, c := range lists.Filter(index, func(c tableColumn) bool { return !hasColumn(key, c.Name) }) {
 		likeness := func(p *piece) []int {
-			isOfTable := fold(c.Name) == "id" && ownerOf(p.name) == lastOf(f.table.words) // task_id for the id of tasks
+			isOfTable := foldName(c.Name) == "id" && ownerOf(p.name) == lastOf(f.table.words) // task_id for the id of tasks
 			return []int{compareNames(p.plainName(), c.Name), oneIf(isOfTable), resemblance(f, p, c)}
 		}
 		fields := lists.Best(lists.Filter(f.fields, func(p *piece) bool {
 			isCommon := 2*len(p.values) > len(f.entries)
 			isCopy := slices.ContainsFunc(f.parts, func(part *piece) bool { return slices.Equal(part.values, p.values) })
-			return (p.origin == ofFields || p.name == "position") && !isCopy && fitsKey(f, p, c) && isCommon && !usesPiece(key, p) && slices.Max(likeness(p)) > 0
+			return (p.isField() || p.name == "position") && !isCopy && fitsKey(f, p, c) && isCommon && !usesPiece(key, p) && slices.Max(likeness(p)) > 0
 		}), likeness)
 		switch {
 		case len(fields) > 0:
@@ -105,14 +108,14 @@ func completeIndex(f facts, key []column, index []tableColumn) []column {
 // value that has the ids needs no other.
 func canLeaveOut(f facts, k rowKey, p *piece) bool {
 	switch {
-	case slices.ContainsFunc(k.columns, func(c column) bool { return c.fallback == "now" }) && p.all(sample.Digits):
+	case slices.ContainsFunc(k.columns, func(c column) bool { return c.fallback == "now" }) && p.allMatch(sample.Digits):
 		return false // the part may be the day, in a spelling that init does not know
-	case p.isNamed && len(f.table.named(p.name)) > 0:
-		return f.As == Queue && p.origin == ofKey && f.table.isUnique(k.columns)
-	case slices.ContainsFunc(k.columns, func(c column) bool { return c.from != nil && c.from.origin == ofFields }):
+	case p.isNamedByUser && len(f.table.named(p.name)) > 0:
+		return f.As == Queue && p.origin == partOfKeyName && f.table.isUnique(k.columns)
+	case slices.ContainsFunc(k.columns, column.getsField):
 		return true
 	case f.As == Increments:
-		return p.origin == ofKey || p.isNamed || p.isCalendar() || f.names.countParts() > 1 && f.table.isUnique(k.columns)
+		return p.origin == partOfKeyName || p.isNamedByUser || p.isCalendar() || f.names.countParts() > 1 && f.table.isUnique(k.columns)
 	}
 	return p.isCalendar() && f.hasOneValue() && f.payload().areTimes()
 }
@@ -121,7 +124,7 @@ func canLeaveOut(f facts, k rowKey, p *piece) bool {
 func findKindColumn(t *table, k rowKey) string {
 	for _, id := range lists.Filter(k.columns, func(c column) bool { return ownerOf(c.name) != "" && !t.isOwnID(c.name) }) {
 		for _, c := range t.columns {
-			if strings.HasSuffix(fold(c.Name), ownerOf(id.name)+"type") && !hasColumn(k.columns, c.Name) {
+			if strings.HasSuffix(foldName(c.Name), ownerOf(id.name)+"type") && !hasColumn(k.columns, c.Name) {
 				return c.Name
 			}
 		}
@@ -166,7 +169,7 @@ func lookUpKey(ctx context.Context, f facts, k rowKey) rowKey {
 
 // isWorthAnOffer reports whether more than the types of its columns speaks for a key. A queue can do without one.
 func isWorthAnOffer(f facts, k rowKey) bool {
-	isMeant := func(c column) bool { return isSaid(c) || isNamed(f, c) }
+	isMeant := func(c column) bool { return c.isNamedByUser() || isNamedInRedis(f, c) }
 	isID := func(c column) bool {
 		return c.from == nil || isMeant(c) || f.table.isInIndex(c.name) || ownerOf(c.name) != "" || c.from.isCalendar() && hasAny(periods, stems(c.name))
 	}
@@ -174,15 +177,15 @@ func isWorthAnOffer(f facts, k rowKey) bool {
 	switch {
 	case f.As == Queue && f.isSequence() && !isUnique:
 		return false
-	case lists.Every(k.columns, isSaid):
+	case lists.Every(k.columns, column.isNamedByUser):
 		return true
 	case len(k.columns) > 1 && k.isOwnID(f.table): // the id finds the row alone
 		return k.found > 0 && lists.Every(k.columns, func(c column) bool { return f.table.isOwnID(c.name) || isMeant(c) })
 	case k.found > 0:
 		return len(k.columns) == 1 || lists.Every(k.columns, func(c column) bool { return isID(c) || !c.typ.Kind.IsNumber() })
-	case f.As == Queue && len(f.entries) > len(f.chosen) && lists.Every(k.columns, func(c column) bool { return c.from != nil && c.from.origin == ofKey && !isMeant(c) }):
+	case f.As == Queue && len(f.entries) > len(f.chosen) && lists.Every(k.columns, func(c column) bool { return c.from != nil && c.from.origin == partOfKeyName && !isMeant(c) }):
 		return false // the entries of a key would overwrite each other
-	case f.As == Queue && (f.table.isNumbered(k.columns[0].name) || !isUnique && f.names.Pattern == nil):
+	case f.As == Queue && (f.table.isAutoIncrement(k.columns[0].name) || !isUnique && f.names.Pattern == nil):
 		return false
 	}
 	return lists.Every(k.columns, func(c column) bool { return isID(c) || k.isUnchecked && f.table.declared(c).IsRequired })

@@ -15,13 +15,13 @@ import (
 
 // A selection has the keys of the sample for which one mapping is made.
 type selection struct {
-	keys, each pattern // each has no Pattern unless the user or listSplits has given one
-	chosen     []sample.Key
-	source     string
-	isQuoted   bool
-	isShare    bool   // other mappings have other keys or names of the sample
-	column     string // the one that tells these keys or names from the others, or ""
-	notes      []string
+	keys, each     pattern // each has no Pattern unless the user or listSplits has given one
+	chosen         []sample.Key
+	source         string
+	isQuoted       bool
+	isOneOfSeveral bool   // other mappings have other keys or names of the sample
+	column         string // the one that tells these keys or names from the others, or ""
+	notes          []string
 }
 
 // selectKeys keeps the keys of the most common type. It refuses those that can't have the meaning, or that need one.
@@ -34,14 +34,14 @@ func selectKeys(r *Request, sampled *sample.Sample, t *table) (selection, error)
 		}
 	}
 	if sampled.Stray != "" {
-		s.notes = append(s.notes, fmt.Sprintf("Keys such as %s are left out, because a part takes no colon.", show(sampled.Stray)))
+		s.notes = append(s.notes, fmt.Sprintf("Keys such as %s are left out, because a part takes no colon.", quote(sampled.Stray)))
 	}
 	s.chosen, s.isQuoted = sample.RemoveQuotes(s.chosen)
-	example, groups := show(s.chosen[0].Name), listGroups(s.chosen)
+	example, groups := quote(s.chosen[0].Name), listGroups(s.chosen)
 	_, isKnown := rows.ShapeOf(s.source)
 	switch owner := sample.FindLibrary(s.chosen); {
 	case !isKnown:
-		return s, refuse("%s is of the type %s: the flush reads only strings, hashes, sets, sorted sets, lists and streams", example, show(s.source))
+		return s, refuse("%s is of the type %s: the flush reads only strings, hashes, sets, sorted sets, lists and streams", example, quote(s.source))
 	case owner != "" && r.As.takes():
 		return s, refuse("keys such as %s belong to %s, which would lose what the flush takes", example, owner)
 	case s.chosen[0].IsHyperLogLog():
@@ -51,7 +51,8 @@ func selectKeys(r *Request, sampled *sample.Sample, t *table) (selection, error)
 		}
 		s.notes = append(s.notes, limit+". This file copies its bytes.")
 	case s.each.Pattern != nil && (s.isSequence() || s.source == rows.String):
-		return s, refuse("--each is for hashes, sets and sorted sets, and %s is a %s: leave it out", example, s.source).offering(r.Options, "", func(o *Options) { o.Each = "" })
+		return s, refuse("--each is for hashes, sets and sorted sets, and %s is a %s: leave it out", example, s.source).
+			offering(r.Options, "", func(o *Options) { o.Each = "" })
 	case s.isSequence() && r.As == Totals:
 		return s, refuse("%s is a %s, and totals are in strings, hashes or sorted sets: check --keys", example, s.source)
 	case s.source == rows.Set && (r.As == Totals || r.As == Increments):
@@ -59,7 +60,7 @@ func selectKeys(r *Request, sampled *sample.Sample, t *table) (selection, error)
 	case r.Group != "" && (s.source != rows.Stream || !r.As.takes()):
 		return s, refuse("--group is for a stream with --as queue or --as increments: leave it out").offering(r.Options, "", func(o *Options) { o.Group = "" })
 	case r.Group != "" && r.Group != noGroup && !slices.Contains(groups, r.Group):
-		return s, refuse("%s has no consumer group %s", example, show(r.Group)).offering(r.Options, "", func(o *Options) { o.Group = "" })
+		return s, refuse("%s has no consumer group %s", example, quote(r.Group)).offering(r.Options, "", func(o *Options) { o.Group = "" })
 	}
 	return s, nil
 }
@@ -169,11 +170,12 @@ func splitByColumns(s selection, r *Request, t *table) []selection {
 			continue
 		}
 		for i := range shares {
-			shares[i].isShare = len(shares) > 1
+			shares[i].isOneOfSeveral = len(shares) > 1
 			shares[i].column = taken[i]
 		}
 		if others != nil {
-			shares[0].notes = append(slices.Clip(s.notes), fmt.Sprintf("Names with %s get no mapping, because they name no column that could take their numbers.", showAll(lists.Head(others, maxOffers))))
+			note := fmt.Sprintf("Names with %s get no mapping, because they name no column that could take their numbers.", quoteAll(lists.Head(others, maxOffers)))
+			shares[0].notes = append(slices.Clip(s.notes), note)
 		}
 		return shares
 	}

@@ -10,6 +10,9 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
+// This file proposes the setting merge of a column: whether a value from Redis is added to the stored one, replaces it,
+// or counts only if it is larger. It compares the sample with the rows to see which of these would do harm.
+
 // mergeReplace says in a file what the zero Merge does.
 const mergeReplace value.Merge = "replace"
 
@@ -46,7 +49,7 @@ func compareWithRows(ctx context.Context, f facts, key rowKey, columns []column)
 // mayBeCached reports whether a field has what most of its rows have, so that it may have come from them.
 func (s storedValues) mayBeCached(c column) bool {
 	equal := len(lists.Filter(s.rows[c.name], comparison.isEqual))
-	return equal > 1 && 2*equal > len(s.rows[c.name]) && c.from.origin == ofFields
+	return equal > 1 && 2*equal > len(s.rows[c.name]) && c.from.isField()
 }
 
 // showsFall reports whether a total is a little below its row. One that is far below may have started again.
@@ -75,7 +78,7 @@ func askForMeaning(f facts, s storedValues) *refusal {
 		case lowering.IsAny():
 			return refuse("%s\n%s", lowering, question).offeringMeanings(f.Options, Totals, Increments, Copy)
 		case (f.hasOneValue() || isNamedAsCount(name)) && !lowering.AreMostEqual() && (lowering.HasCompared() || f.expires()):
-			return refuse("the rows do not show whether Redis has totals or increments for %s\n%s", show(name), question).offeringMeanings(f.Options, Totals, Increments, Copy)
+			return refuse("the rows do not show whether Redis has totals or increments for %s\n%s", quote(name), question).offeringMeanings(f.Options, Totals, Increments, Copy)
 		}
 	}
 	return nil
@@ -93,31 +96,32 @@ func proposeMerge(f facts, key rowKey, source option[column], s storedValues) ch
 	differing := len(s.rows[c.name]) - len(lists.Filter(s.rows[c.name], comparison.isEqual))
 	isLive := f.As != "" && c.hasAmounts() && differing > equalByChance && !f.expires()
 	switch {
-	case key.appends():
-	case isLastTime, c.isMoment() && !key.isUnknown && len(key.leavesOut(f.parts)) > 0:
-		larger.isNamed = isLastTime
-		return either(larger, c.merging("", "any of the times will do: it OVERWRITES the stored one"), true, "several keys can set the "+show(c.name)+" of one row, and an older one may be written last")
-	case !c.hasAmounts() && f.table != nil && c.from.origin == ofFields && (f.As == Increments || f.As == Totals):
+	case key.appends(): // a new row has no stored value
+	case isLastTime, c.isMoment() && !key.isUnknown && len(key.ignoredParts(f.parts)) > 0:
+		larger.isFromName = isLastTime
+		return either(larger, c.merging("", "any of the times will do: it OVERWRITES the stored one"), true,
+			"several keys can set the "+quote(c.name)+" of one row, and an older one may be written last")
+	case !c.hasAmounts() && f.table != nil && c.from.isField() && (f.As == Increments || f.As == Totals):
 		other := only(c, evidence{}, "no count, so it may be an old copy of the row, which it would overwrite")
 		if len(s.numbers) == 0 {
-			return either(keeping, overwriting, true, "can't tell whether the column "+show(c.name)+" gets a value that is no count")
+			return either(keeping, overwriting, true, "can't tell whether the column "+quote(c.name)+" gets a value that is no count")
 		}
 		return other
-	case !f.As.takes() && s.mayBeCached(c) && (source.isNamed || len(s.rows) > 1) && (f.As == Copy || !c.hasAmounts() || !isNamedAsCount(c.name) && !isLive):
-		return either(keeping, overwriting, !isLive, "most rows have the "+show(c.name)+" that Redis has, so Redis may only cache it")
+	case !f.As.takes() && s.mayBeCached(c) && (source.isFromName || len(s.rows) > 1) && (f.As == Copy || !c.hasAmounts() || !isNamedAsCount(c.name) && !isLive):
+		return either(keeping, overwriting, !isLive, "most rows have the "+quote(c.name)+" that Redis has, so Redis may only cache it")
 	case c.isMoment() && f.As == "" && slices.ContainsFunc(s.rows[c.name], comparison.isBehind):
-		return either(larger, overwriting, true, "a row has a later "+show(c.name)+" than Redis")
-	case !c.hasAmounts():
+		return either(larger, overwriting, true, "a row has a later "+quote(c.name)+" than Redis")
+	case !c.hasAmounts(): // any other text, id or time replaces the stored one
 	case f.As.takes():
 		return proposeMergeOfTaken(f, key, c, lowering)
 	case lowering.IsMost():
 		return either(larger, replace, f.As != Copy || isNamedAsCount(c.name), lowering.String()+"; "+onlyChanges)
 	case f.As == Totals, f.As == "" && key.found > 0 && (isNamedAsCount(c.name) || f.expires()):
-		larger.isNamed = c.neverFalls()
+		larger.isFromName = c.neverFalls()
 		if compareNames(c.name, "likes") > otherName && !f.expires() && lowering.CountIfAllAhead() > 0 { // max would hide their falls
 			replace.agreeing, replace.byChance = s.countUnbrokenKeys(), 1
 		}
-		return either(larger, replace, f.expires() || !s.showsFall(c), "can't tell whether the total in "+show(c.name)+" can fall")
+		return either(larger, replace, f.expires() || !s.showsFall(c), "can't tell whether the total in "+quote(c.name)+" can fall")
 	}
 	return choice[column]{options: []option[column]{source}}
 }
@@ -125,9 +129,11 @@ func proposeMerge(f facts, key rowKey, source option[column], s storedValues) ch
 // proposeMergeOfTaken decides whether a number is added. The user has said so of increments, unless a value has several
 // numbers, of which some may be prices or states. The entries of a queue replace a row, unless a number may be an amount.
 func proposeMergeOfTaken(f facts, key rowKey, c column, lowering *value.Lowering) choice[column] {
-	add, replace := c.merging(value.Add, "it is a change: each number is added to the stored one"), c.merging(mergeReplace, "it is a state: the last number OVERWRITES the stored one")
-	isOnlyNumber := !f.isShare && (c.from == nil || c.from.origin == ofPayload)
-	add.isSaid, replace.isSaid = f.As == Increments && (isOnlyNumber || isNamedAsCount(c.name)), f.As == Queue
+	add := c.merging(value.Add, "it is a change: each number is added to the stored one")
+	replace := c.merging(mergeReplace, "it is a state: the last number OVERWRITES the stored one")
+	isOnlyNumber := !f.isOneOfSeveral && (c.from == nil || c.from.origin == wholeValue)
+	add.isFromUser = f.As == Increments && (isOnlyNumber || isNamedAsCount(c.name))
+	replace.isFromUser = f.As == Queue
 	if !hasAny(states, stems(c.name)) || isNamedAsCount(c.name) {
 		replace.doubt = "it may be an amount"
 	}
@@ -135,7 +141,7 @@ func proposeMergeOfTaken(f facts, key rowKey, c column, lowering *value.Lowering
 		add.doubt = "Redis has the same number as most rows that were compared, which adding may double"
 	}
 	mayAddUp := f.As == Increments || lowering.IsMost() || key.found == 0 && f.isSequence() && len(key.columns) > 1
-	merges := either(add, replace, mayAddUp && replace.doubt != "" && add.doubt == "", "can't tell whether the numbers for "+show(c.name)+" add up")
+	merges := either(add, replace, mayAddUp && replace.doubt != "" && add.doubt == "", "can't tell whether the numbers for "+quote(c.name)+" add up")
 	merges.options = slices.Insert(merges.options, 2*oneIf(!hasAny(peaks, stems(c.name))), c.merging(value.Max, "the larger number stays"))
 	if f.keepsKeys(f.As) {
 		merges.options = []option[column]{add}
@@ -149,8 +155,9 @@ func doubtNulls(f facts, key rowKey, merges choice[column]) choice[column] {
 	if f.table == nil || key.appends() || c.from == nil || !c.from.hasNull || c.merge == value.Add || c.merge == value.Max || c.merge == value.First {
 		return merges
 	}
-	keeping, erasing := c.merging(value.First, "a stored value stays, also if Redis has another"), c.merging(c.merge, "Redis is always right: each value OVERWRITES the stored one"+nullErases)
-	asking := either(keeping, erasing, true, "can't tell whether a null in Redis erases the stored "+show(c.name))
+	keeping := c.merging(value.First, "a stored value stays, also if Redis has another")
+	erasing := c.merging(c.merge, "Redis is always right: each value OVERWRITES the stored one"+nullErases)
+	asking := either(keeping, erasing, true, "can't tell whether a null in Redis erases the stored "+quote(c.name))
 	asking.options = append(asking.options, lists.Filter(merges.options, func(o option[column]) bool { return o.value.merge != c.merge })...)
 	return asking
 }

@@ -9,12 +9,13 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
-// These two lists can be evidence. All others only raise a question, or put its options in order.
+// The words in these two lists can be evidence.
 var (
 	plainSuffixes = append(stems("total at"), countSuffixes...) // they leave the meaning of a name as it is
 	neverFalling  = append(stems("clicks impressions downloads plays pulls"), views...)
 )
 
+// The words in these lists only raise a question, or put its options in order.
 var (
 	countSuffixes = stems("count cnt num")
 	views         = stems("views pageviews pv visits hits")
@@ -130,7 +131,7 @@ func ownerOf(column string) string {
 
 // isPlainNumber reports whether a column has numbers that are neither ids nor times.
 func isPlainNumber(c tableColumn) bool {
-	return (c.Type.Kind == 0 || c.Type.Kind.IsNumber()) && ownerOf(c.Name) == "" && fold(c.Name) != "id" && !slices.Contains(moments, lastOf(words(c.Name)))
+	return (c.Type.Kind == 0 || c.Type.Kind.IsNumber()) && ownerOf(c.Name) == "" && foldName(c.Name) != "id" && !slices.Contains(moments, lastOf(words(c.Name)))
 }
 
 // isTime reports whether a column takes times, also if it is declared as a text.
@@ -145,12 +146,12 @@ func isDay(c tableColumn) bool {
 	return c.Type.Kind == value.Date || isText && slices.Contains([]string{"day", "date", "on"}, lastOf(words(c.Name)))
 }
 
-// isClock reports whether a column seems to say when its row was made or changed.
-func isClock(c tableColumn) bool {
-	return isTime(c) && (isClockOfChanges(c) || hasAny(stems("created create inserted"), stems(c.Name)))
+// isRowTimestamp reports whether a column seems to say when its row was made or changed.
+func isRowTimestamp(c tableColumn) bool {
+	return isTime(c) && (isUpdateTime(c) || hasAny(stems("created create inserted"), stems(c.Name)))
 }
 
-func isClockOfChanges(c tableColumn) bool {
+func isUpdateTime(c tableColumn) bool {
 	return hasAny(stems("updated update modified"), stems(c.Name))
 }
 
@@ -165,8 +166,8 @@ func words(name string) []string {
 	return word.FindAllString(strings.ToLower(wordBorder.ReplaceAllString(name, "$1 $2")), -1)
 }
 
-// fold returns the same text for all spellings of a name.
-func fold(name string) string { return strings.Join(words(name), "") }
+// foldName returns the same text for all spellings of a name.
+func foldName(name string) string { return strings.Join(words(name), "") }
 
 // snakeCase returns a name that every database accepts, with room for a suffix, or "".
 func snakeCase(name string) string {

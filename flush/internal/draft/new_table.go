@@ -12,10 +12,10 @@ import (
 // proposeNewTable names a column after every part and field. The entries of a queue become rows without a key.
 func proposeNewTable(f facts) (key choice[rowKey], columns []choice[column]) {
 	f.nameParts(f.fields, f.namesInNewTable)
-	taken, named := []string{dialect.VersionColumn}, evidence{isNamed: true}
+	taken, named := []string{dialect.VersionColumn}, evidence{isFromName: true}
 	newColumn := func(name string, t value.Type, from *piece) column {
 		taken = append(taken, text.FirstFree(taken, name))
-		return column{name: lastOf(taken), typ: t, from: from, isKey: from.origin <= ofName}
+		return column{name: lastOf(taken), typ: t, from: from, isKey: from.isPartOfName()}
 	}
 	var k rowKey
 	for _, p := range f.parts {
@@ -27,14 +27,14 @@ func proposeNewTable(f facts) (key choice[rowKey], columns []choice[column]) {
 	}
 	for _, p := range f.fields {
 		name := cmp.Or(snakeCase(p.name), "field")
-		if p.origin == ofPayload {
+		if p.origin == wholeValue {
 			name = cmp.Or(f.Column, f.nameOfValue(), name)
 		}
 		t := p.typeOfValue(name)
 		switch {
-		case p.origin == ofElement && f.source == rows.Stream:
+		case p.origin == elementID && f.source == rows.Stream:
 			name, t = "entry_id", value.Type{Kind: value.Text}
-		case p.origin == ofPayload && f.source == rows.SortedSet && t.Kind != value.Timestamp:
+		case p.origin == wholeValue && f.source == rows.SortedSet && t.Kind != value.Timestamp:
 			t = value.Type{Kind: value.Float64}
 		}
 		columns = append(columns, only(newColumn(name, t, p), named, ""))
@@ -43,7 +43,7 @@ func proposeNewTable(f facts) (key choice[rowKey], columns []choice[column]) {
 }
 
 func (p *piece) typeOfNewPart() value.Type {
-	if p.all(compactDay) {
+	if p.allMatch(compactDay) {
 		return value.Type{Kind: value.Date, IsCompact: true}
 	}
 	return p.inferType(true)
@@ -53,16 +53,16 @@ func (p *piece) typeOfNewPart() value.Type {
 func (d *reading) namesInNewTable(p *piece) (names []string) {
 	kind := p.typeOfNewPart().Kind
 	hasElements := d.names.Pattern == nil && d.source != rows.Hash && d.source != rows.String && d.source != rows.JSON
-	switch isOfEach := p.origin == ofName; {
+	switch isOfEach := p.origin == partOfEntryName; {
 	case kind == value.Date:
 		names = append(names, "day")
-	case isOfEach && kind == value.Text && p.hint == "":
+	case isOfEach && kind == value.Text && p.wordBefore == "":
 		names = append(names, "name")
 	case len(d.parts) == 1 && !hasElements:
 		names = append(names, "id")
 	}
-	if p.hint != "" {
-		names = append(names, singular(p.hint)+"_id")
+	if p.wordBefore != "" {
+		names = append(names, singular(p.wordBefore)+"_id")
 	}
 	return append(names, "id", "id_2", "id_3")
 }

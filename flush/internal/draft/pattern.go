@@ -12,7 +12,7 @@ import (
 // A pattern is for the names of keys, for those of fields or members, or for values.
 type pattern struct {
 	*rows.Pattern
-	isNamed bool // the user has named its parts
+	isNamedByUser bool // the user has named its parts
 }
 
 var (
@@ -42,7 +42,7 @@ func patternAround(literals []string, isValue bool) pattern {
 
 // spell returns the pattern with the names of the parts, which it takes from the beginning of a list.
 func (p pattern) spell(names []string) string {
-	if p.isNamed && slices.Equal(p.Parts, names[:len(p.Parts)]) {
+	if p.isNamedByUser && slices.Equal(p.Parts, names[:len(p.Parts)]) {
 		return p.Text
 	}
 	return joinPattern(p.Literals, names)

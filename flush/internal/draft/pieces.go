@@ -33,32 +33,39 @@ type entry struct {
 
 func (e entry) describe() string { return strings.TrimSpace(e.key + " " + e.name) }
 
-// An origin says of what a piece is a piece.
+// An origin says where in Redis a piece is.
 type origin int
 
 const (
-	ofKey     origin = iota // a part of the key's name
-	ofName                  // a part of the name of a field, or of a member
-	ofValue                 // a part of a value
-	ofPayload               // a whole value, member or score
-	ofElement               // the position in a list, or the ID of a stream's entry
-	ofFields                // a field, or a path
+	partOfKeyName   origin = iota // a part of the key's name
+	partOfEntryName               // a part of the name of a field, or of a member
+	partOfValue                   // a part of a value
+	wholeValue                    // a whole value, member or score
+	elementID                     // the position in a list, or the ID of a stream's entry
+	namedField                    // a field, or a path
 )
 
-// A piece is a part or a field, with its values in the sample.
+// A piece is something that a column can get, with its values in the sample. It is a field, a whole value, or a part:
+// what a * in a pattern stands for, such as the 7 of views:7.
 type piece struct {
-	name    string
-	origin  origin
-	values  []string
-	entries []int  // the index of the entry of each value
-	hint    string // of a part: the word before it, or ""
-	prefix  string // of a part: the text between the last colon and it
-	isNamed bool   // of a part: the user has chosen its name
-	hasNull bool   // of a path: it is null in some entry
-	isText  bool   // of a path: JSON has it in quotes
+	name          string
+	origin        origin
+	values        []string
+	entries       []int  // the index of the entry of each value
+	wordBefore    string // of a part: the word before it, or ""
+	prefix        string // of a part: the text between the last colon and it
+	isNamedByUser bool   // of a part: the user has chosen its name
+	hasNull       bool   // of a path: it is null in some entry
+	isText        bool   // of a path: JSON has it in quotes
 
-	inferred value.Kind // what kind has found
+	inferred value.Kind // the result of the method kind, once it is known
 }
+
+func (p *piece) isField() bool { return p.origin == namedField }
+
+func (p *piece) isPartOfName() bool { return p.origin == partOfKeyName || p.origin == partOfEntryName }
+
+func (p *piece) isPart() bool { return p.isPartOfName() || p.origin == partOfValue }
 
 func (p *piece) add(entry int, value string) {
 	p.entries, p.values = append(p.entries, entry), append(p.values, value)
@@ -67,7 +74,7 @@ func (p *piece) add(entry int, value string) {
 // envelope fits the beginning of a path that says nothing about the value at its end.
 var envelope = regexp.MustCompile(`^(\$\.)?((data|payload)\.)?`)
 
-// plainName returns the name of a field without that.
+// plainName returns the name of a field without its envelope.
 func (p *piece) plainName() string {
 	return envelope.ReplaceAllString(p.name, "")
 }
@@ -75,7 +82,7 @@ func (p *piece) plainName() string {
 // overlaps reports whether two pieces are the same, or one is inside the other.
 func (p *piece) overlaps(other *piece) bool {
 	isInside := p.name == rows.WholeField || strings.HasPrefix(p.name, other.name+".") || strings.HasPrefix(other.name, p.name+".")
-	return p == other || p.origin == ofFields && other.origin == ofFields && isInside
+	return p == other || p.isField() && other.isField() && isInside
 }
 
 // describe names a piece for people, with one of its values.
@@ -84,16 +91,16 @@ func (p *piece) describe() string {
 	case p.name == rows.WholeField:
 		return "the whole value as JSON"
 	case len(p.values) == 0:
-		return "the field " + show(p.name) + ", which is null in the sample"
-	case p.origin == ofFields:
-		return fmt.Sprintf("the field %s, such as %s", show(p.name), show(p.values[0]))
+		return "the field " + quote(p.name) + ", which is null in the sample"
+	case p.isField():
+		return fmt.Sprintf("the field %s, such as %s", quote(p.name), quote(p.values[0]))
 	case len(words(p.prefix)) > 0:
-		return fmt.Sprintf("values such as %s, without the %s before them", show(p.values[0]), show(p.prefix))
+		return fmt.Sprintf("values such as %s, without the %s before them", quote(p.values[0]), quote(p.prefix))
 	}
-	return "values such as " + show(p.values[0])
+	return "values such as " + quote(p.values[0])
 }
 
-// A reading is a selection that is cut into pieces by a layout.
+// A reading is the result of one way to read the sampled keys: their entries, and the pieces of these.
 type reading struct {
 	selection
 	layout
@@ -105,21 +112,21 @@ type reading struct {
 
 // cutIntoPieces finds the entries of a layout, and their parts and fields.
 func cutIntoPieces(s selection, l layout, r *Request, t *table) (*reading, error) {
-	d, example := &reading{selection: s, layout: l}, show(s.chosen[0].Name)
+	d, example := &reading{selection: s, layout: l}, quote(s.chosen[0].Name)
 	d.findEntries()
 	if len(d.entries) == 0 && d.names.Pattern != nil {
-		return nil, refuse("no field or member of %s fits --each %s: one is %s", example, show(r.Each), showAll(lists.Head(s.chosen[0].Pairs, 1))).
+		return nil, refuse("no field or member of %s fits --each %s: one is %s", example, quote(r.Each), quoteAll(lists.Head(s.chosen[0].Pairs, 1))).
 			offering(r.Options, "", func(o *Options) { o.Each = "" })
 	}
-	d.addParts(d.keys, ofKey, func(e entry) string { return e.key })
-	d.addParts(d.names, ofName, func(e entry) string { return e.name })
-	d.addParts(d.values, ofValue, func(e entry) string { return e.value })
+	d.addParts(d.keys, partOfKeyName, func(e entry) string { return e.key })
+	d.addParts(d.names, partOfEntryName, func(e entry) string { return e.name })
+	d.addParts(d.values, partOfValue, func(e entry) string { return e.value })
 	if d.isJSON && d.source == rows.String {
 		d.source = rows.JSON
 	}
 	d.addFields(r.As, t == nil)
 	if t != nil && (d.isJSON || d.source == rows.Stream || d.source == rows.Hash && d.names.Pattern == nil) {
-		d.whole = &piece{name: rows.WholeField, origin: ofFields, values: []string{"{}"}, entries: []int{0}}
+		d.whole = &piece{name: rows.WholeField, origin: namedField, values: []string{"{}"}, entries: []int{0}}
 	}
 	switch {
 	case len(d.parts) == 0 && r.As != Queue && t == nil && (d.source == rows.String || d.source == rows.JSON || r.As == Increments):
@@ -141,7 +148,7 @@ func (d *reading) literals() []string {
 	return slices.Concat(d.keys.Literals, d.names.Literals)
 }
 
-// keyWords returns the stems in these.
+// keyWords returns the words in the literals, in the singular.
 func (d *reading) keyWords() []string { return stems(strings.Join(d.literals(), " ")) }
 
 // findEntries cuts the keys into the entries of the layout. It leaves out names that do not fit their pattern.
@@ -183,7 +190,7 @@ func (d *reading) payload() *piece { return d.fields[len(d.fields)-1] }
 
 func (d *reading) addParts(p pattern, from origin, textOf func(entry) string) {
 	for i := range p.countParts() {
-		part := &piece{name: p.Parts[i], origin: from, isNamed: p.isNamed, hint: lastOf(words(p.Literals[i]))}
+		part := &piece{name: p.Parts[i], origin: from, isNamedByUser: p.isNamedByUser, wordBefore: lastOf(words(p.Literals[i]))}
 		part.prefix = p.Literals[i][strings.LastIndexByte(p.Literals[i], ':')+1:]
 		for n, e := range d.entries {
 			if values, fits := p.Match(textOf(e)); fits {
@@ -207,21 +214,21 @@ func (d *reading) addFields(as Meaning, isForNewTable bool) {
 	nameOf, valueOf := func(e entry) string { return e.name }, func(e entry) string { return e.value }
 	switch {
 	case d.source == rows.Stream:
-		d.addField("id", ofElement, nameOf)
+		d.addField("id", elementID, nameOf)
 	case d.source == rows.List && !as.takes() && d.path == "":
-		d.addField("position", ofElement, nameOf)
+		d.addField("position", elementID, nameOf)
 	case d.hasMembers() && d.names.Pattern == nil && !d.isJSON:
-		d.addField("member", ofElement, nameOf)
+		d.addField("member", elementID, nameOf)
 	}
 	if d.source == rows.SortedSet {
-		d.addField("score", ofPayload, valueOf)
+		d.addField("score", wholeValue, valueOf)
 	} else if d.hasOneValue() {
-		d.addField("value", ofPayload, valueOf)
+		d.addField("value", wholeValue, valueOf)
 	}
 	fields := d.collectFields(isForNewTable)
 	var leftOut []string
 	for _, name := range slices.Sorted(maps.Keys(fields)) {
-		isTaken := slices.ContainsFunc(slices.Concat(d.parts, d.fields), func(p *piece) bool { return p.name == name && (p.isNamed || p.origin > ofValue) })
+		isTaken := slices.ContainsFunc(slices.Concat(d.parts, d.fields), func(p *piece) bool { return p.name == name && (p.isNamedByUser || !p.isPart()) })
 		isNameless := name == "" || len(name) > sample.MaxFieldBytes || !utf8.ValidString(name) || strings.Contains(name, unreachable)
 		if name == "id" && d.source == rows.Stream {
 			d.notes = append(slices.Clip(d.notes), `No column can name the entries' own field "id", because that name gives the ID in the stream. `+
@@ -233,7 +240,7 @@ func (d *reading) addFields(as Meaning, isForNewTable bool) {
 		}
 	}
 	if leftOut != nil {
-		note := fmt.Sprintf("This file can't name these fields, or has too many: %s. They are left out, and lost if take removes them.", showAll(lists.Head(leftOut, maxFields)))
+		note := fmt.Sprintf("This file can't name these fields, or has too many: %s. They are left out, and lost if take removes them.", quoteAll(lists.Head(leftOut, maxFields)))
 		d.notes = append(slices.Clip(d.notes), note)
 	}
 }
@@ -267,12 +274,12 @@ func (d *reading) collectFields(isForNewTable bool) fieldSet {
 // nameParts names the parts that the user has not named. wishes returns the names for a part, the best first. A part
 // hides the field of its name, so it gets none of those that the file uses.
 func (d *reading) nameParts(usedFields []*piece, wishes func(part *piece) []string) {
-	taken := slices.Concat([]string{"value", "score", "member", "position"}, namesOf(usedFields), namesOf(lists.Filter(d.parts, func(p *piece) bool { return p.isNamed })))
+	taken := slices.Concat([]string{"value", "score", "member", "position"}, namesOf(usedFields), namesOf(lists.Filter(d.parts, func(p *piece) bool { return p.isNamedByUser })))
 	if d.source == rows.Stream {
 		taken = append(taken, "id")
 	}
 	for _, p := range d.parts {
-		if !p.isNamed {
+		if !p.isNamedByUser {
 			names := slices.DeleteFunc(wishes(p), func(name string) bool { return !plainName.MatchString(name) })
 			p.name = text.FirstFree(taken, append(names, "key_part")...)
 			taken = append(taken, p.name)

@@ -12,7 +12,10 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/text"
 )
 
-// statements are the settings key, values and sql, while they are made.
+// This file prints a mapping with sql, for rows that no mapping with table can write. The statements have a blank, which
+// is a parameter that begins with :FILL_IN, wherever only the user knows the answer.
+
+// statements builds the settings key, values and sql of a mapping.
 type statements struct {
 	*mapping
 	sketch     dialect.Sketch
@@ -35,16 +38,19 @@ func printStatements(p *page, m *mapping) {
 		if l.verdict == active {
 			s.sketch.Columns = append(s.sketch.Columns, s.sketchColumn(l.assumed()))
 		} else {
-			questions.ask(ofMapping, blankFor(l.assumed().name), s.addBlank(l))
+			questions.ask(mappingIndent, blankFor(l.assumed().name), s.addBlank(l))
 		}
 	}
-	s.addStart(questions)
+	s.addOpenBlanks(questions)
+	if !s.isReady() {
+		s.addSpareParameters()
+	}
 	if !m.As.takes() {
-		p.line("    repeatable: true", "the statements can get the same value again")
+		p.writeLine("    repeatable: true", "the statements can get the same value again")
 	}
 	printColumns(p, "key", s.parameters[:keyWidth])
 	printColumns(p, "values", s.parameters[keyWidth:])
-	p.line("    sql:", "an entry that the application removes from Redis keeps its row")
+	p.writeLine("    sql:", "an entry that the application removes from Redis keeps its row")
 	all := m.table.db.Tables.SpellSketch(&s.sketch)
 	hasNewRowValue := slices.ContainsFunc(s.sketch.Columns, func(c dialect.SketchColumn) bool { return c.IsOnlyInitial })
 	if !m.write.isWritten() || m.write.verdict == active && m.write.assumed() == update || m.lacksKey && !hasNewRowValue {
@@ -53,22 +59,21 @@ func printStatements(p *page, m *mapping) {
 	if m.write.verdict.isQuestion() && strings.HasPrefix(all[0], "INSERT") {
 		all[0] += " AND " + blankFor("makes_rows")
 		answers := lists.Map(m.write.options, func(o option[string]) option[string] { return conditionsOfInsert[o.value] })
-		questions.ask(ofMapping, blankFor("makes_rows"), judge(choice[string]{options: answers, question: m.write.question}))
+		questions.ask(mappingIndent, blankFor("makes_rows"), judge(choice[string]{options: answers, question: m.write.question}))
 	}
 	for _, statement := range all {
 		if flat := strings.ReplaceAll(statement, "\n", " "); text.Line(flat) != flat {
-			p.line("      - "+scalar(statement), "")
+			p.writeLine("      - "+scalar(statement), "")
 		} else {
-			p.line("      - |\n        "+strings.ReplaceAll(statement, "\n", "\n        "), "")
+			p.writeLine("      - |\n        "+strings.ReplaceAll(statement, "\n", "\n        "), "")
 		}
 	}
 	p.WriteString(questions.String())
 	p.questions = append(p.questions, questions.questions...)
 }
 
-// addStart adds the blanks for which there are no options, and a parameter for each piece that the user may fill them
-// with. The fields of a taken hash would then leave Redis, so they get one only if no other has a column.
-func (s *statements) addStart(questions *page) {
+// addOpenBlanks adds the blanks for which there are no options.
+func (s *statements) addOpenBlanks(questions *page) {
 	if s.lacksKey {
 		s.sketch.Condition = ":" + blank + "_condition"
 	}
@@ -76,17 +81,19 @@ func (s *statements) addStart(questions *page) {
 		s.sketch.Assignment = ":" + blank + "_assignments"
 	}
 	if s.refusal != nil {
-		questions.ask(ofMapping, "", judge(choice[string]{question: text.Line(s.refusal.reason)}))
+		questions.ask(mappingIndent, "", judge(choice[string]{question: text.Line(s.refusal.reason)}))
 	}
 	if s.key.verdict.isQuestion() && !s.lacksKey {
-		questions.line("    "+blank+": remove this line only if the statements find the right row", "")
-		questions.ask(ofMapping, "", judge(choice[string]{question: s.key.question + "; the statements assume that " + s.key.options[0].when}))
+		questions.writeLine("    "+blank+": remove this line only if the statements find the right row", "")
+		questions.ask(mappingIndent, "", judge(choice[string]{question: s.key.question + "; the statements assume that " + s.key.options[0].when}))
 	}
-	if s.isReady() {
-		return
-	}
-	for _, p := range slices.Concat(s.parts, listSpare(s.facts, s.rowKey(), assumedColumns(s.columns))) {
-		staysInHash := p.origin == ofFields && s.As.takes() && !s.losesFields() && !s.lacksValue
+}
+
+// addSpareParameters adds a parameter for each piece with which the user may fill a blank. take removes a field from
+// its hash if it has a parameter, so such fields get one only if no field has a column.
+func (s *statements) addSpareParameters() {
+	for _, p := range slices.Concat(s.parts, listUnusedPieces(s.facts, s.rowKey(), assumedColumns(s.columns))) {
+		staysInHash := p.isField() && s.As.takes() && !s.losesFields() && !s.lacksValue
 		if !usesPiece(s.parameters, p) && !staysInHash && len(s.parameters) < maxFields {
 			s.addParameter(column{typ: p.typeOfValue(snakeCase(p.name)), from: p})
 		}
@@ -131,7 +138,7 @@ func (s *statements) spellOptions(l line[column], spell func(dialect.SketchColum
 // sketchColumn returns a column of the statements, and adds the parameter that it needs.
 func (s *statements) sketchColumn(c column) dialect.SketchColumn {
 	key := s.rowKey().columns
-	isField := c.from != nil && c.from.origin == ofFields && !hasColumn(key, c.name)
+	isField := c.getsField() && !hasColumn(key, c.name)
 	sketch := dialect.SketchColumn{
 		Name: c.name, Value: c.expression, Kind: c.typ.Kind, Merge: c.merge, IsDay: c.getsDay(),
 		IsOptional: isField && c.merge != value.Add, IsOnlyInitial: c.merge == value.First && !(isField && c.from.hasNull),

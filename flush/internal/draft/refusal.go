@@ -19,7 +19,7 @@ type refusal struct {
 	offers     []offer
 	candidates []string // if the only offer has a blank: what the user can name there
 
-	needsStart bool // no command may be right, so init also prints a start for statements
+	needsSQLStart bool // no command may be right, so init also prints a start for statements
 }
 
 // An offer is another command.
@@ -55,8 +55,8 @@ func (r *refusal) Error() string {
 	return r.reason + "\nrun a command only if the line above it is true:" + lines.String()
 }
 
-func (r *refusal) withStart() *refusal {
-	r.needsStart = true
+func (r *refusal) withSQLStart() *refusal {
+	r.needsSQLStart = true
 	return r
 }
 
@@ -94,31 +94,31 @@ func explainEmptySample(r *Request, s *sample.Sample) error {
 		return refuse("%s", s.Similar.Describe(r.Keys))
 	case s.Similar.Key != "":
 		wrapped := s.Similar.Wrap(r.Keys)
-		if !r.keyPattern.isNamed {
+		if !r.keyPattern.isNamedByUser {
 			wrapped = s.Similar.Prefix + r.Keys + s.Similar.Suffix
 		}
 		return refuse("%s", s.Similar.Describe(r.Keys)).offering(r.Options, "", func(o *Options) { o.Keys = wrapped })
 	case s.Stray != "":
 		longer := sample.GlobOf(sample.FormOfKey(s.Stray))
-		cause := refuse("no key fits %s, because a part takes no colon: for keys such as %s, write a * for each part, or {id*} for one with colons", show(r.Keys), show(s.Stray))
+		cause := refuse("no key fits %s, because a part takes no colon: for keys such as %s, write a * for each part, or {id*} for one with colons", quote(r.Keys), quote(s.Stray))
 		if longer == r.Keys || !isGlob(longer) {
 			return cause
 		}
 		return cause.offering(r.Options, "", func(o *Options) { o.Keys = longer })
 	}
-	cause := refuse("no key fits %s: check the pattern, whose only wildcard is *, and the URL of Redis; or let the application write some keys first", show(r.Keys))
+	cause := refuse("no key fits %s: check the pattern, whose only wildcard is *, and the URL of Redis; or let the application write some keys first", quote(r.Keys))
 	if s.TimedOut {
-		cause = refuse("a search of %s found no key that fits %s: check the pattern, or copy some keys to a smaller Redis and use that", sample.MaxSearch, show(r.Keys))
+		cause = refuse("a search of %s found no key that fits %s: check the pattern, or copy some keys to a smaller Redis and use that", sample.MaxSearch, quote(r.Keys))
 	}
 	return cause.offering(r.Options, "you want a list of the patterns that Redis has", func(o *Options) { *o = Options{Command: o.Command} })
 }
 
-// show quotes a text of the user for a message or a comment, in one short line.
-func show(text string) string {
+// quote quotes a text of the user for a message or a comment, in one short line.
+func quote(text string) string {
 	if len(text) > 80 {
 		return strconv.Quote(text[:80]) + "..."
 	}
 	return strconv.Quote(text)
 }
 
-func showAll(texts []string) string { return strings.Join(lists.Map(texts, show), ", ") }
+func quoteAll(texts []string) string { return strings.Join(lists.Map(texts, quote), ", ") }

@@ -56,7 +56,7 @@ type Request struct {
 // NewRequest checks the options.
 func NewRequest(o Options) (*Request, error) {
 	if !slices.Contains([]Meaning{"", Increments, Totals, Queue, Copy}, o.As) {
-		return nil, refuse("--as %s is unknown: increments, totals, queue or copy", show(string(o.As)))
+		return nil, refuse("--as %s is unknown: increments, totals, queue or copy", quote(string(o.As)))
 	}
 	if !utf8.ValidString(o.Keys + o.Each) {
 		return nil, refuse("a pattern in a file has to be UTF-8: write a * for the other bytes")
@@ -66,7 +66,7 @@ func NewRequest(o Options) (*Request, error) {
 	}
 	r := &Request{Options: o}
 	var err error
-	r.keyPattern.isNamed, r.eachPattern.isNamed = !isGlob(o.Keys), !isGlob(o.Each)
+	r.keyPattern.isNamedByUser, r.eachPattern.isNamedByUser = !isGlob(o.Keys), !isGlob(o.Each)
 	r.keyPattern.Pattern, err = rows.ParsePattern(numberStars(o.Keys))
 	if err == nil {
 		r.eachPattern.Pattern, err = rows.ParseItemPattern(numberStars(o.Each), false)

@@ -22,7 +22,7 @@ const (
 func proposeWrite(ctx context.Context, f facts, key rowKey, columns []column) choice[string] {
 	switch {
 	case key.appends() && f.As.takes():
-		return only(insert, evidence{isSaid: true}, "each entry becomes a new row")
+		return only(insert, evidence{isFromUser: true}, "each entry becomes a new row")
 	case f.table == nil:
 		return choice[string]{}
 	}
@@ -37,12 +37,12 @@ func proposeWrite(ctx context.Context, f facts, key rowKey, columns []column) ch
 	} else if key.missing == 0 {
 		counts = "each sampled id has a row"
 	}
-	making := option[string]{upsert, evidence{isNamed: !isOwnID && isCombination}, "missing rows are made; " + counts}
+	making := option[string]{upsert, evidence{isFromName: !isOwnID && isCombination}, "missing rows are made; " + counts}
 	keeping := option[string]{update, evidence{agreeing: key.found, byChance: max(0, key.missing-1)}, "no row is made or deleted; a value without a row is parked"}
 	if !isOwnID && isWholeRow && key.missing > 0 {
 		keeping.doubt = "the old job may have made them"
 	}
-	making.isSaid = key.found == 0 && f.table.isEmpty(ctx) // the user has named a table in which there is no row to change
+	making.isFromUser = key.found == 0 && f.table.isEmpty(ctx) // the user has named a table in which there is no row to change
 	isMadeElsewhere := isOwnID && (f.As != Queue || key.found > 0 || !isWholeRow) || !isWholeRow && key.found > 0
 	c := either(keeping, making, isMadeElsewhere || key.found >= equalByChance*key.missing, "can't tell whether the flush may make rows: "+counts)
 	switch {
@@ -60,26 +60,27 @@ func needsStatements(ctx context.Context, f facts, key rowKey, columns []column,
 		return c.expression != "" || f.table.getsArray(c) || c.getsDay() || c.from != nil && c.from.isCalendar() && spellsExactly(f, c.from) && !c.from.fits(c.typ, true)
 	}
 	isMirror := write == upsert && !f.As.takes() && f.names.Pattern == nil && f.path == "" && f.source != rows.List &&
-		lists.Every(key.columns, func(c column) bool { return c.from != nil && c.from.origin == ofKey })
+		lists.Every(key.columns, func(c column) bool { return c.from != nil && c.from.origin == partOfKeyName })
 	return slices.ContainsFunc(slices.Concat(key.columns, columns), isBeyondTable) || isMirror && (len(columns) == 0 || !f.table.canMirror(ctx, key.columns))
 }
 
 // proposeDeletes lets a removed field or member of a copy take its row along, if Redis evidently is the whole truth.
 func proposeDeletes(ctx context.Context, f facts, key rowKey, columns []column, canDelete bool) choice[string] {
 	isCollection := f.names.Pattern != nil || f.source == rows.List || f.path != ""
-	if !isCollection || f.As != Copy || f.isShare || len(key.columns) == 1 && !canDelete {
+	if !isCollection || f.As != Copy || f.isOneOfSeveral || len(key.columns) == 1 && !canDelete {
 		return choice[string]{}
 	}
 	keeping := option[string]{value: "keep", when: "an entry that leaves Redis keeps its row"}
-	deleting := option[string]{"delete", evidence{isSaid: true}, "Redis has all entries: the row of one that is removed or expires is DELETED"}
+	deleting := option[string]{"delete", evidence{isFromUser: true}, "Redis has all entries: the row of one that is removed or expires is DELETED"}
 	const question = "can't tell whether an entry that leaves Redis loses its row"
-	switch others := lists.Filter(f.table.freeColumns(key.columns, columns), func(c tableColumn) bool { return !isClock(c) }); {
-	case !canDelete || len(key.leavesOut(f.parts)) > 0:
-		return choice[string]{options: []option[string]{keeping}, question: "this mapping can't delete the row of an entry that leaves Redis; that needs table, write: upsert, and every part of the names in key"}
+	switch others := lists.Filter(f.table.freeColumns(key.columns, columns), func(c tableColumn) bool { return !isRowTimestamp(c) }); {
+	case !canDelete || len(key.ignoredParts(f.parts)) > 0:
+		return choice[string]{options: []option[string]{keeping}, question: "this mapping can't delete the row of an entry that leaves Redis; " +
+			"that needs table, write: upsert, and every part of the names in key"}
 	case f.expires():
 		return only("delete", evidence{}, "the keys expire, and all rows of a key would then be deleted")
 	case len(others) > 0:
-		deleting.doubt = "the row would lose its " + showAll(columnNames(others)) + ", which Redis does not have"
+		deleting.doubt = "the row would lose its " + quoteAll(columnNames(others)) + ", which Redis does not have"
 	case f.table.hasMoreRows(ctx, key.columns, key.found):
 		deleting.doubt = "the table has rows for which the sample has no entry"
 	}

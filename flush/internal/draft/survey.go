@@ -104,11 +104,11 @@ func guessTable(ctx context.Context, pattern string, keys []sample.Key, db *Data
 			continue
 		}
 		unsaid := len(without(t.words, said))
-		isSaid := func(c tableColumn) bool {
+		isInPattern := func(c tableColumn) bool {
 			return ownerOf(c.Name) == "" && guessLikeness(without(said, t.words), stems(c.Name)) > unlike
 		}
-		matched := lists.Filter(fields, func(field string) bool { return fold(field) != "id" && closestTo(field, t.columns) != nil })
-		if score := 8*(len(t.words)-unsaid) + 6*oneIf(slices.ContainsFunc(t.columns, isSaid)) + 3*len(matched) - unsaid; score > highest {
+		matched := lists.Filter(fields, func(field string) bool { return foldName(field) != "id" && closestTo(field, t.columns) != nil })
+		if score := 8*(len(t.words)-unsaid) + 6*oneIf(slices.ContainsFunc(t.columns, isInPattern)) + 3*len(matched) - unsaid; score > highest {
 			best, highest = t, score
 		}
 	}

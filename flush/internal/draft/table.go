@@ -94,8 +94,8 @@ func (t *table) named(name string) []tableColumn {
 	if exact := lists.Filter(t.columns, func(c tableColumn) bool { return c.Name == name }); len(exact) > 0 {
 		return exact
 	}
-	folded := fold(name)
-	return lists.Filter(t.columns, func(c tableColumn) bool { return folded != "" && fold(c.Name) == folded })
+	folded := foldName(name)
+	return lists.Filter(t.columns, func(c tableColumn) bool { return folded != "" && foldName(c.Name) == folded })
 }
 
 // declared returns what the table says of a column that it has.
@@ -110,18 +110,18 @@ func (t *table) getsArray(c column) bool {
 func (t *table) freeColumns(taken ...[]column) []tableColumn {
 	all := slices.Concat(taken...)
 	return lists.Filter(t.columns, func(c tableColumn) bool {
-		return !c.IsComputed && dialect.CheckName("column", c.Name) == nil && !hasColumn(all, c.Name) && !t.isNumbered(c.Name)
+		return !c.IsComputed && dialect.CheckName("column", c.Name) == nil && !hasColumn(all, c.Name) && !t.isAutoIncrement(c.Name)
 	})
 }
 
 // isOwnID reports whether a column is the primary key, and has neither a name of its own nor the id of another table.
 func (t *table) isOwnID(name string) bool {
-	isID := fold(name) == "id" || fold(name) == "uuid" || ownerOf(name) != "" && ownerOf(name) == lastOf(t.words)
+	isID := foldName(name) == "id" || foldName(name) == "uuid" || ownerOf(name) != "" && ownerOf(name) == lastOf(t.words)
 	return slices.Equal(t.primary, []string{name}) && (isID || ownerOf(name) == "" && t.named(name)[0].Type.Kind.IsNumber())
 }
 
-// isNumbered reports whether a column is the table's own id, and the database counts it up for each new row.
-func (t *table) isNumbered(name string) bool {
+// isAutoIncrement reports whether a column is the table's own id, and the database counts it up for each new row.
+func (t *table) isAutoIncrement(name string) bool {
 	c := t.named(name)[0]
 	return t.isOwnID(name) && c.Type.Kind.IsNumber() && !c.IsRequired
 }

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"regexp"
 	"slices"
-	"strings"
 	"unicode/utf8"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
@@ -16,8 +15,11 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/text"
 )
 
+// This file proposes the settings of a mapping that removes from Redis what it has written: take, oldest, keep_keys and
+// group. A choice with a question and no option stops the file until the user has answered.
+
 // proposeTake asks before values leave Redis that the application may still need, or that a column gets only in a
-// comment. No answer is harmless, so these questions have no option to copy.
+// writeComment. No answer is harmless, so these questions have no option to copy.
 func proposeTake(ctx context.Context, f facts, key rowKey, columns []line[column]) choice[string] {
 	if !f.As.takes() {
 		return choice[string]{}
@@ -27,45 +29,11 @@ func proposeTake(ctx context.Context, f facts, key rowKey, columns []line[column
 			"; write take: true only if it never reads an entry again, and otherwise run init for a copy"}
 	}
 	for _, l := range columns {
-		if p := l.options[0].value.from; l.verdict == suggested && p != nil && (p.origin < ofFields || f.losesFields()) && !usesPiece(assumedColumns(columns), p) {
+		if p := l.options[0].value.from; l.verdict == suggested && p != nil && (!p.isField() || f.losesFields()) && !usesPiece(assumedColumns(columns), p) {
 			return choice[string]{question: "take removes values from Redis that no column gets: " + p.describe() + "; add the columns that you want, and then write take: true"}
 		}
 	}
-	return only("true", evidence{isSaid: true}, "what is written leaves Redis")
-}
-
-// askAboutIgnored asks about data that no column gets, if it may say what an entry does, as an unlike among likes would.
-// A field that stays in Redis can't do that to a row that is only updated.
-func askAboutIgnored(f facts, key rowKey, columns []column, write string) (c choice[string]) {
-	ignored := lists.Filter(listSpare(f, key, columns), func(p *piece) bool { return p.origin > ofName && (write != update || key.isUnknown || f.losesFields()) })
-	for _, p := range key.leavesOut(f.parts) {
-		if !key.isUnknown && !usesPiece(columns, p) && !p.all(sample.Digits) {
-			ignored = append(ignored, p)
-		}
-	}
-	texts := lists.Map(lists.Filter(ignored, f.mayBeAction), func(p *piece) string {
-		return show(p.name) + " with " + showAll(lists.Head(lists.Distinct(p.values), maxOffers))
-	})
-	if len(texts) > 0 {
-		c.question = "no column gets " + strings.Join(texts, ", nor ") + ", so the flush would treat all entries alike; " +
-			"if one of these means that a row has to go or that an entry does not count, as an unlike does, you need sql that checks it"
-	}
-	return c
-}
-
-// mayBeAction reports whether a piece sorts the entries into a few kinds, is named like an action, is true or false, or
-// is their only value. A value that is always 1 proves nothing, because the old job may just have removed the others.
-func (d *reading) mayBeAction(p *piece) bool {
-	kinds := len(lists.Distinct(p.values)) + oneIf(len(p.values) < len(d.entries))
-	switch {
-	case hasAny(actions, stems(p.name)):
-		return len(p.values) > 0
-	case p.areTimes(), lastOf(words(p.name)) == "id":
-		return false
-	case p.origin == ofPayload && d.hasOneValue(), p.kind() == value.Bool:
-		return true
-	}
-	return kinds > 1 && kinds <= max(equalByChance, min(sample.FewWords, len(d.entries)/2))
+	return only("true", evidence{isFromUser: true}, "what is written leaves Redis")
 }
 
 // findSignOfReaders says why the entries of a queue look like something that the application reads back, or returns "".
@@ -78,12 +46,13 @@ func findSignOfReaders(ctx context.Context, f facts, key rowKey, columns []colum
 	case f.expires():
 		return "the keys expire, as those of a cache do"
 	}
-	texts := lists.Filter(columns, func(c column) bool { return c.from != nil && c.from.origin > ofName && c.typ.Kind == value.Text })
+	texts := lists.Filter(columns, func(c column) bool { return c.from != nil && !c.from.isPartOfName() && c.typ.Kind == value.Text })
 	if f.table == nil || len(texts) == 0 {
 		return ""
 	}
 	ids := lists.Filter(columns, func(c column) bool { return c.from != nil && c.typ.Kind.IsNumber() && ownerOf(c.name) != "" })
-	if same := lookUpKey(ctx, f, rowKey{columns: slices.Concat(key.columns, ids, texts)}); same.found > max(1, same.missing) && 2*same.found > min(len(f.entries), maxCompared) {
+	same := lookUpKey(ctx, f, rowKey{columns: slices.Concat(key.columns, ids, texts)})
+	if same.found > max(1, same.missing) && 2*same.found > min(len(f.entries), maxCompared) {
 		return "the table has rows with the texts of most entries already"
 	}
 	return ""
@@ -95,7 +64,7 @@ func proposeOldest(f facts, key rowKey, columns []column) (c choice[string]) {
 		return c
 	}
 	var rising, falling int
-	for _, p := range lists.Filter(slices.Concat(f.fields, f.parts), func(p *piece) bool { return p.origin != ofKey && p.areTimes() }) {
+	for _, p := range lists.Filter(slices.Concat(f.fields, f.parts), func(p *piece) bool { return p.origin != partOfKeyName && p.areTimes() }) {
 		for i := 1; i < len(p.values); i++ {
 			if f.entries[p.entries[i]].key == f.entries[p.entries[i-1]].key {
 				order := text.CompareNatural(p.values[i-1], p.values[i])
@@ -117,7 +86,7 @@ func proposeKeepKeys(f facts) choice[string] {
 	if !f.keepsKeys(f.As) {
 		return choice[string]{}
 	}
-	return only("true", evidence{isNamed: true}, "a framework's cache may need the key, so it stays with 0")
+	return only("true", evidence{isFromName: true}, "a framework's cache may need the key, so it stays with 0")
 }
 
 const (
@@ -142,14 +111,15 @@ func proposeGroup(ctx context.Context, f facts) (c choice[string]) {
 	if !f.As.takes() || len(groups) == 0 || f.Group == noGroup {
 		return c
 	}
-	c.question = fmt.Sprintf("can't tell whether a consumer group of %s has written the rows so far", show(f.chosen[0].Name))
+	c.question = fmt.Sprintf("can't tell whether a consumer group of %s has written the rows so far", quote(f.chosen[0].Name))
 	c.options = []option[string]{{value: noGroup, when: "none, if no group has: write all entries, and keep them until each group has read them"}}
 	for _, group := range groups {
-		c.options = append(c.options, option[string]{group, evidence{isSaid: group == f.Group}, show(group) + " has, and stops for good: leave out what it has acknowledged, and take its place"})
+		when := quote(group) + " has, and stops for good: leave out what it has acknowledged, and take its place"
+		c.options = append(c.options, option[string]{group, evidence{isFromUser: group == f.Group}, when})
 	}
 	hasRows := f.table != nil && !f.table.isEmpty(ctx)
 	isWriter := func(o option[string]) []int { return rank(hasRows && nameOfWriters.MatchString(o.value)) }
-	c.options, c.isOfNames = lists.SortByRank(c.options, isWriter), true
+	c.options, c.differsInNames = lists.SortByRank(c.options, isWriter), true
 	c.options[0].hasClue = !hasRows || leads(c.options[0], c.options, isWriter)
 	return c
 }

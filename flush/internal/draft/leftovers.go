@@ -1,0 +1,167 @@
+package draft
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"strings"
+
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
+	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
+	"github.com/lockkeeper/lockkeeper/flush/internal/sample"
+	"github.com/lockkeeper/lockkeeper/flush/internal/value"
+)
+
+// This file asks about what is left when the evidence is used up: data in Redis that no column gets, and columns that
+// get nothing. A piece is a field of an entry, its value, or a part of its name.
+
+// listUnusedPieces returns the pieces of which no column takes anything.
+func listUnusedPieces(f facts, key rowKey, columns []column) []*piece {
+	return lists.Filter(listValues(f, key), func(p *piece) bool {
+		isTaken := slices.ContainsFunc(slices.Concat(key.columns, columns), func(c column) bool { return c.from != nil && c.from.overlaps(p) })
+		return !isTaken && p != f.whole && p.origin != elementID && p.name != rows.OuterPrefix+f.path
+	})
+}
+
+// askForValue returns a refusal if no column gets the value of an entry. It offers the columns that can take it.
+func askForValue(ctx context.Context, f facts, key rowKey, columns []column) *refusal {
+	free, example := f.table.freeColumns(key.columns, columns), quote(f.chosen[0].Name)
+	p := f.whole
+	if f.hasOneValue() {
+		p = f.payload()
+	}
+	isRowOfKey := len(key.columns) > 1 || len(key.columns) == 1 && len(free) == 0 // such as a like
+	switch {
+	case f.As == Increments && !slices.ContainsFunc(columns, column.hasAmounts) && !f.isOneOfSeveral && (!f.hasOneValue() || len(columns) > 0):
+		return refuse("no column of the table %s gets a number of %s that could be added", quote(f.table.name), example).withSQLStart()
+	case p == nil && len(columns) == 0 && !isRowOfKey:
+		return refuse("no column of the table %s gets anything of %s", quote(f.table.name), example).withSQLStart()
+	case p == nil, len(columns) > 0 && usesPiece(slices.Concat(columns, key.columns), p):
+		return nil
+	case f.Column != "": // the user's column does not get the value, and the refusal says why
+	case p == f.whole && (len(columns) > 0 || isRowOfKey && len(listUnusedPieces(f, key, nil)) == 0):
+		return nil
+	case p != f.whole && len(key.columns) > 1 && lists.Every(free, isTime) && !p.areTimes(): // see askAboutIgnored
+		return nil
+	}
+	cause := explainMissingColumn(f, p)
+	isCounted := f.As == Increments || f.As == Totals && !p.areTimes()
+	fitting := lists.Filter(free, func(c tableColumn) bool { return fitsColumn(p, c) && (!isCounted || isPlainNumber(c)) })
+	if natural := lists.Filter(fitting, p.suits); len(natural) > 0 || p == f.whole {
+		fitting = natural
+	}
+	which := judge(choice[string]{options: guessColumnsOfValue(ctx, f, key, p, fitting), question: cause.reason, differsInNames: true})
+	cause.asking(f.Options, which, func(o *Options, name string) { o.Column = name })
+	cause.needsSQLStart = p == f.whole || len(cause.offers) == 0
+	return cause
+}
+
+// explainMissingColumn says why no column gets a value.
+func explainMissingColumn(f facts, p *piece) *refusal {
+	named, _ := findNamedColumns(f, p)
+	switch serialized := value.RefuseSerialized(p.values[0]); {
+	case serialized != nil:
+		return refuse("the value %v", serialized)
+	case len(named) > 0 && !fitsColumn(p, named[0]):
+		return refuse("the column %s is of the type %s, which can't take %s", quote(named[0].Name), quote(named[0].Declared), p.describe())
+	case f.Column != "":
+		return refuse("the table %s has no column %s beside its key", quote(f.table.name), quote(f.Column))
+	case p == f.whole:
+		return refuse("no field of %s has the name and the type of a column of the table %s", quote(f.chosen[0].Name), quote(f.table.name))
+	}
+	return refuse("can't tell which column of the table %s gets the %s of %s", quote(f.table.name), p.name, quote(f.entries[0].describe()))
+}
+
+// askAboutIgnored asks about data that no column gets, if it may say what an entry does, as an unlike among likes would.
+// A field that stays in Redis can't do that to a row that is only updated.
+func askAboutIgnored(f facts, key rowKey, columns []column, write string) (c choice[string]) {
+	ignored := lists.Filter(listUnusedPieces(f, key, columns), func(p *piece) bool { return !p.isPartOfName() && (write != update || key.isUnknown || f.losesFields()) })
+	for _, p := range key.ignoredParts(f.parts) {
+		if !key.isUnknown && !usesPiece(columns, p) && !p.allMatch(sample.Digits) {
+			ignored = append(ignored, p)
+		}
+	}
+	texts := lists.Map(lists.Filter(ignored, f.mayBeAction), func(p *piece) string {
+		return quote(p.name) + " with " + quoteAll(lists.Head(lists.Distinct(p.values), maxOffers))
+	})
+	if len(texts) > 0 {
+		c.question = "no column gets " + strings.Join(texts, ", nor ") + ", so the flush would treat all entries alike; " +
+			"if one of these means that a row has to go or that an entry does not count, as an unlike does, you need sql that checks it"
+	}
+	return c
+}
+
+// mayBeAction reports whether a piece sorts the entries into a few kinds, is named like an action, is true or false, or
+// is their only value. A value that is always 1 proves nothing, because the old job may just have removed the others.
+func (d *reading) mayBeAction(p *piece) bool {
+	kinds := len(lists.Distinct(p.values)) + oneIf(len(p.values) < len(d.entries))
+	switch {
+	case hasAny(actions, stems(p.name)):
+		return len(p.values) > 0
+	case p.areTimes(), lastOf(words(p.name)) == "id":
+		return false
+	case p.origin == wholeValue && d.hasOneValue(), p.kind() == value.Bool:
+		return true
+	}
+	return kinds > 1 && kinds <= max(equalByChance, min(sample.FewWords, len(d.entries)/2))
+}
+
+// proposeOtherColumns asks for the columns that a new row needs. To others, it suggests what take would lose, or the clock.
+func proposeOtherColumns(ctx context.Context, f facts, key rowKey, columns []column, write string) (choices []choice[column]) {
+	makesRows := write == upsert || write == insert || key.isUnknown
+	open, spare := f.table.freeColumns(key.columns, columns), listUnusedPieces(f, key, columns)
+	for _, c := range open {
+		mayIdentify := key.isUnknown && (ownerOf(c.Name) != "" || isDay(c) || f.table.isInIndex(c.Name))
+		isNeeded := makesRows && (c.IsRequired || mayIdentify || f.table.isOwnID(c.Name) && !c.HasDefault)
+		candidates := lists.Filter(spare, func(p *piece) bool {
+			isLost := f.As == Queue && (!p.isField() || f.losesFields()) && foldName(p.name) != "id" && (ownerOf(c.Name) == "" || p.isPartOfName() || p.suits(c))
+			return !key.isUnknown && (isNeeded || isLost)
+		})
+		next := choice[column]{options: guessPieces(ctx, f, key, c, candidates, open)}
+		if isNeeded && f.source == rows.Stream && c.Type.Kind == value.Text && f.table.isInIndex(c.Name) {
+			next.options = append(next.options, offerPiece(f.fields[0], c, evidence{hasClue: true})) // the ID of the entry
+		}
+		next.differsInNames = len(next.options) > 0
+		if isNeeded {
+			next.question = "a new row needs a value for " + quote(c.Name)
+		}
+		if isNeeded || isRowTimestamp(c) && (isUpdateTime(c) || makesRows && !c.HasDefault) {
+			next.options = append(next.options, offerFiller(f, c, mayIdentify))
+		}
+		for i, o := range next.options {
+			if !key.appends() && !(o.value.fallback == "now" && isUpdateTime(c)) {
+				next.options[i].value.merge = value.First
+				next.options[i].when += "; a stored value stays"
+			}
+		}
+		choices = append(choices, next)
+	}
+	return lists.Filter(choices, func(c choice[column]) bool { return len(c.options) > 0 })
+}
+
+// offerFiller returns what a column can get if Redis has nothing for it.
+func offerFiller(f facts, c tableColumn, mayIdentify bool) option[column] {
+	filled := column{name: c.Name, typ: cmp.Or(c.Type, value.Type{Kind: value.Text})}
+	when := "always this value, which you can change"
+	switch kind := filled.typ.Kind; {
+	case kind == value.UUID && ownerOf(c.Name) == "" && !mayIdentify || kind == value.UUID && f.table.isOwnID(c.Name):
+		filled.expression, when = cmp.Or(f.table.db.Tables.NewUUID(), blank), "a new UUID"
+	case mayIdentify, kind == value.UUID, f.table.isInIndex(c.Name) && f.table.isUnique([]column{filled}):
+		filled.expression = blank
+	case isDay(c):
+		filled.typ, filled.fallback, when = value.Type{Kind: value.Date}, "now", "the day of the flush"
+	case isTime(c):
+		filled.typ, filled.fallback, when = value.Type{Kind: value.Timestamp}, "now", "the time of the flush"
+	case kind == value.Bool:
+		filled.constant = "false"
+	case kind == value.JSON:
+		filled.constant = "{}"
+	case ownerOf(c.Name) != "":
+		filled.constant, when = blank, "all new rows belong to one id, which you write here"
+	case kind.IsNumber():
+		filled.constant = "0"
+	default:
+		filled.constant = "-"
+	}
+	return option[column]{value: filled, when: when}
+}
