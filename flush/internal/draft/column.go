@@ -22,6 +22,10 @@ type column struct {
 
 func (c column) getsField() bool { return c.from != nil && c.from.isField() }
 
+func (c column) convertsUnixTimes() bool {
+	return c.typ.Kind == value.Timestamp && c.typ.Unit != value.RFC3339
+}
+
 func hasColumn(columns []column, name string) bool {
 	return slices.ContainsFunc(columns, func(c column) bool { return c.name == name })
 }

@@ -2,9 +2,7 @@ package draft
 
 import (
 	"context"
-	"maps"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
@@ -52,10 +50,7 @@ func proposeColumns(ctx context.Context, f facts, key rowKey) (choices []choice[
 	}
 	for _, c := range lists.Filter(free, func(c tableColumn) bool { return options[c.Name] != nil }) {
 		for i, o := range options[c.Name] {
-			if doubt := compareShapes(ctx, f, key, o.value); doubt != "" {
-				o.doubt, o.hasClue = doubt+"; to convert a value or to change only a part of it, write sql in place of table", false
-				options[c.Name][i] = offerPiece(o.value.from, c, o.evidence)
-			}
+			options[c.Name][i] = matchStoredFormat(ctx, f, key, o)
 		}
 		choices = append(choices, choice[column]{options: options[c.Name], question: "can't tell what the column " + quote(c.Name) + " gets", differsInNames: true})
 	}
@@ -114,44 +109,6 @@ func findNamedColumns(f facts, p *piece) (named []tableColumn, e evidence) {
 		e.doubt = "the columns " + quoteAll(columnNames(named)) + " have the same name"
 	}
 	return named, e
-}
-
-// shapeOf tells values apart that one type of column can hold.
-func shapeOf(text string) string {
-	number, err := strconv.ParseFloat(text, 64)
-	switch {
-	case strings.HasPrefix(text, "{"):
-		return "JSON objects"
-	case strings.HasPrefix(text, "["):
-		return "JSON arrays"
-	case err != nil:
-		return "words"
-	case number >= 1e9 && number < 4e9:
-		return "times in seconds"
-	case number >= 1e12 && number < 4e12:
-		return "times in milliseconds"
-	}
-	return "numbers"
-}
-
-// compareShapes says how the stored values of a column are of another kind than those that it would get, or returns "".
-func compareShapes(ctx context.Context, f facts, key rowKey, c column) string {
-	var sent, stored []string
-	sentMembers, storedMembers := make(fieldSet), make(fieldSet)
-	for _, row := range lists.Filter(f.table.compare(ctx, f.entries, key.columns, c), func(row comparison) bool { return row.hasStored() && row.stored != "0" }) {
-		sent, stored = append(sent, shapeOf(row.sent)), append(stored, shapeOf(row.stored))
-		if areObjects([]string{row.sent, row.stored}) {
-			sentMembers.addPaths(0, "", row.sent, 1)
-			storedMembers.addPaths(0, "", row.stored, 1)
-		}
-	}
-	if len(stored) > 0 && !hasAny(sent, stored) {
-		return "Redis has " + sent[0] + " where the rows have " + stored[0]
-	}
-	if lost := without(slices.Sorted(maps.Keys(storedMembers)), slices.AppendSeq(namesOf(f.fields), maps.Keys(sentMembers))); len(lost) > 0 {
-		return "the stored JSON would lose its " + quoteAll(lists.Head(lost, maxOffers))
-	}
-	return ""
 }
 
 // findAgreeingColumns returns the columns that have the values of a piece in each row that the key finds.

@@ -172,7 +172,7 @@ func decide(ctx context.Context, f facts, changedSets []sample.Key) *mapping {
 	m.oldest = judge(proposeOldest(f, key, assumedColumns(m.columns)))
 	m.keepKeys = judge(proposeKeepKeys(f))
 	m.group = judge(proposeGroup(ctx, f))
-	m.refusal = cmp.Or(noKey, noValue, askForMeaning(f, stored), askForGroup(f, m.group))
+	m.refusal = cmp.Or(noKey, noValue, askForMeaning(f, assumedColumns(m.columns), stored), askForGroup(f, m.group))
 	m.canTakeValue = noValue == nil || len(noValue.offers) > 0
 	return m
 }

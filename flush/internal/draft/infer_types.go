@@ -76,7 +76,7 @@ func (p *piece) suits(c tableColumn) bool {
 	case p.areTimes():
 		return isTime(c) || slices.Contains(moments, lastOf(stems(c.Name)))
 	case kind.IsNumber():
-		return isPlainNumber(c)
+		return isPlainNumber(c) || c.Type.Kind.IsNumber() && lastOf(words(c.Name)) == "time" // such as response_time
 	case kind == value.JSON:
 		return c.Type.Kind == value.JSON || c.Type.Kind == value.Text && hasAny(stems("data payload json body content value"), stems(c.Name))
 	default:

@@ -81,7 +81,9 @@ func askAboutIgnored(f facts, key rowKey, columns []column, write string) (c cho
 			ignored = append(ignored, p)
 		}
 	}
-	texts := lists.Map(lists.Filter(ignored, f.mayBeAction), func(p *piece) string {
+	hasOnlyIDs := lists.Every(columns, func(c column) bool { return c.from == nil || c.isMoment() || ownerOf(c.name) != "" })
+	ignored = lists.Filter(ignored, func(p *piece) bool { return f.mayBeAction(p, hasOnlyIDs) })
+	texts := lists.Map(ignored, func(p *piece) string {
 		return quote(p.name) + " with " + quoteAll(lists.Head(lists.Distinct(p.values), maxOffers))
 	})
 	if len(texts) > 0 {
@@ -91,16 +93,16 @@ func askAboutIgnored(f facts, key rowKey, columns []column, write string) (c cho
 	return c
 }
 
-// mayBeAction reports whether a piece sorts the entries into a few kinds, is named like an action, is true or false, or
-// is their only value. A value that is always 1 proves nothing, because the old job may just have removed the others.
-func (d *reading) mayBeAction(p *piece) bool {
+// mayBeAction reports whether a piece sorts the entries into a few kinds, is named like an action, or is their only value.
+// If a row has only ids and times, as a like does, one kind is enough: the old job may just have removed the others.
+func (d *reading) mayBeAction(p *piece, hasOnlyIDs bool) bool {
 	kinds := len(lists.Distinct(p.values)) + oneIf(len(p.values) < len(d.entries))
 	switch {
 	case hasAny(actions, stems(p.name)):
 		return len(p.values) > 0
 	case p.areTimes(), lastOf(words(p.name)) == "id":
 		return false
-	case p.origin == wholeValue && d.hasOneValue(), p.kind() == value.Bool:
+	case p.origin == wholeValue && d.hasOneValue(), hasOnlyIDs && p.isField() && len(lists.Distinct(p.values)) == 1:
 		return true
 	}
 	return kinds > 1 && kinds <= max(equalByChance, min(sample.FewWords, len(d.entries)/2))
@@ -118,6 +120,11 @@ func proposeOtherColumns(ctx context.Context, f facts, key rowKey, columns []col
 			return !key.isUnknown && (isNeeded || isLost)
 		})
 		next := choice[column]{options: guessPieces(ctx, f, key, c, candidates, open)}
+		for i, o := range next.options {
+			if o.value.convertsUnixTimes() {
+				next.options[i] = matchStoredFormat(ctx, f, key, o)
+			}
+		}
 		if isNeeded && f.source == rows.Stream && c.Type.Kind == value.Text && f.table.isInIndex(c.Name) {
 			next.options = append(next.options, offerPiece(f.fields[0], c, evidence{hasClue: true})) // the ID of the entry
 		}

@@ -68,11 +68,21 @@ func (s storedValues) countUnbrokenKeys() (count int) {
 }
 
 // askForMeaning returns a refusal if the user has not said what the numbers are, and the rows do not show it.
-func askForMeaning(f facts, s storedValues) *refusal {
+func askForMeaning(f facts, columns []column, s storedValues) *refusal {
 	const question = "init prints no file until you say what these numbers are"
+	if f.As != "" {
+		return nil
+	}
+	hasOnlyNumbers := f.whole != nil && lists.Every(f.fields, func(p *piece) bool { return p.kind().IsNumber() })
+	for _, c := range columns {
+		if hasOnlyNumbers && c.from == f.whole && slices.ContainsFunc(s.rows[c.name], comparison.hasStored) {
+			return refuse("the numbers in Redis would replace the stored JSON in %s\n%s", quote(c.name), question).offeringMeanings(f.Options, Increments, Copy)
+		}
+	}
 	for _, name := range slices.Sorted(maps.Keys(s.numbers)) {
 		switch lowering := s.numbers[name]; {
-		case f.As != "":
+		case lowering.HasCompared() && f.hasOneValue() && !isNamedAsCount(name) && lists.Every(s.rows[name], comparison.isOfFlags):
+			return refuse("Redis and the rows have only 0 and 1 for %s\n%s", quote(name), question).offeringMeanings(f.Options, Copy, Queue, Increments)
 		case len(s.rows[name]) > equalByChance && lowering.IsMost() && lists.Every(s.rows[name], func(row comparison) bool { return row.ratio() < 0.5 || row.stored == "0" }):
 			return refuse("%s\n%s", lowering, question).offeringMeanings(f.Options, Increments, Totals, Copy)
 		case lowering.IsAny():

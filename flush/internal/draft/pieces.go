@@ -1,6 +1,7 @@
 package draft
 
 import (
+	"encoding/json"
 	"fmt"
 	"maps"
 	"regexp"
@@ -126,7 +127,10 @@ func cutIntoPieces(s selection, l layout, r *Request, t *table) (*reading, error
 	}
 	d.addFields(r.As, t == nil)
 	if t != nil && (d.isJSON || d.source == rows.Stream || d.source == rows.Hash && d.names.Pattern == nil) {
-		d.whole = &piece{name: rows.WholeField, origin: namedField, values: []string{"{}"}, entries: []int{0}}
+		d.whole = &piece{name: rows.WholeField, origin: namedField}
+		for n, e := range d.entries {
+			d.whole.add(n, d.encodeEntry(e))
+		}
 	}
 	switch {
 	case len(d.parts) == 0 && r.As != Queue && t == nil && (d.source == rows.String || d.source == rows.JSON || r.As == Increments):
@@ -245,6 +249,22 @@ func (d *reading) addFields(as Meaning, isForNewTable bool) {
 	}
 }
 
+// encodeEntry returns all fields of an entry as JSON.
+func (d *reading) encodeEntry(e entry) string {
+	switch {
+	case d.isJSON && d.hasMembers():
+		return e.name
+	case d.isJSON:
+		return e.value
+	}
+	fields := make(map[string]string)
+	for pair := range slices.Chunk(e.fields, 2) {
+		fields[pair[0]] = pair[1]
+	}
+	object, _ := json.Marshal(fields) // a map of texts has no error
+	return string(object)
+}
+
 // collectFields returns the fields of the entries, and the paths into their JSON. A new table gets only the top level.
 func (d *reading) collectFields(isForNewTable bool) fieldSet {
 	fields, depth := make(fieldSet), maxDepth
@@ -252,11 +272,8 @@ func (d *reading) collectFields(isForNewTable bool) fieldSet {
 		depth = 1
 	}
 	for n, e := range d.entries {
-		switch {
-		case d.isJSON && d.hasMembers():
-			fields.addPaths(n, "", e.name, depth)
-		case d.isJSON:
-			fields.addPaths(n, "", e.value, depth)
+		if d.isJSON {
+			fields.addPaths(n, "", d.encodeEntry(e), depth)
 		}
 		if strings.HasPrefix(e.outer, "{") {
 			fields.addPaths(n, rows.OuterPrefix, e.outer, depth)

@@ -208,6 +208,8 @@ func printTable(p *page, m *mapping) {
 		p.writeSetting(columnIndent, scalar(l.options[0].value.name), spellLine(blankGuessedFields(l), func(c column) string {
 			isRequired := m.table != nil && c.from != nil && m.table.declared(c).IsRequired
 			switch {
+			case c.expression != "": // only statements can have one
+				return ""
 			case isRequired && write == insert: // so that a plan knows what the database would refuse
 				return spellColumn(c, "required: true")
 			case isRequired && write == upsert && c.merge == value.Add && c.from.isField():

@@ -6,16 +6,13 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
-	"math"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
 	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
-	"github.com/lockkeeper/lockkeeper/internal/text"
 )
 
 // The limits of one comparison.
@@ -235,47 +232,22 @@ func (t *table) hasDuplicates(ctx context.Context, entries []entry, key []column
 	return errors.Join(reasons...) != nil
 }
 
-// A comparison has the value that an entry gives a column, and the one that its row has.
-type comparison struct{ name, sent, stored string }
-
-func (c comparison) hasStored() bool { return c.stored != "" }
-
-func (c comparison) isEqual() bool { return c.sent == c.stored }
-
-// isBehind reports whether Redis has an earlier time than the row.
-func (c comparison) isBehind() bool { return text.CompareNatural(c.sent, c.stored) < 0 }
-
-// ratio returns the number in Redis divided by the stored one.
-func (c comparison) ratio() float64 {
-	sent, _ := strconv.ParseFloat(c.sent, 64)
-	stored, _ := strconv.ParseFloat(c.stored, 64)
-	return sent / stored
-}
-
-// areMostNear reports whether most numbers differ from the stored ones by less than a tenth, beyond chance.
-func areMostNear(compared []comparison) bool {
-	near := lists.Filter(compared, func(c comparison) bool { return math.Abs(c.ratio()-1) < 0.1 })
-	return 2*len(near) > len(compared) && len(lists.Distinct(lists.Map(near, func(c comparison) string { return c.sent }))) > equalByChance
-}
-
 // compare returns a comparison for each entry that has both a value and a row.
 func (t *table) compare(ctx context.Context, entries []entry, key []column, c column) []comparison {
 	list, _ := t.lookUp(ctx, entries, key, c)
 	list = lists.Filter(list, func(row sampleRow) bool { return row.stored != nil && row.cells[len(key)] != nil })
 	return lists.Map(list, func(row sampleRow) comparison {
-		return comparison{row.name, spellCell(row.cells[len(key)]), spellCell(row.stored[len(key)])}
+		return compareCells(row.name, row.cells[len(key)], row.stored[len(key)])
 	})
 }
 
-// spellCell returns the text of a cell. It adds times and booleans to the types that value.Spell knows.
-func spellCell(cell any) string {
-	switch cell := cell.(type) {
-	case time.Time:
-		return cell.UTC().Format(time.DateTime)
-	case bool:
-		return strconv.FormatBool(cell)
+// compareWithAnyRows compares the first value that a column gets with some values that it has, in whichever rows.
+func (t *table) compareWithAnyRows(ctx context.Context, c column) []comparison {
+	sent, err := convert(c.typ, c.from.values[0])
+	if err != nil {
+		return nil
 	}
-	return value.Spell(cell)
+	return lists.Map(t.listStored(ctx, []column{c}, maxOffers), func(row []any) comparison { return compareCells("", sent, row[0]) })
 }
 
 // hasMoreRows reports whether the table may have more than n values of a key.

@@ -83,6 +83,9 @@ func TestInitAdviceWorks(t *testing.T) {
 					u = c.install(t, onSQLite(t))
 				}
 				file, _ := u.takeFirstOptions(args)
+				if c.name == "which ids" { // the user confirms that the application writes no unlike
+					file = strings.Replace(file, "FILL_IN_ignored", "# ignored", 1)
+				}
 				flushFile(t, u.env, file)
 				u.wantRows(c.query, wants[i])
 			}

@@ -27,6 +27,8 @@ func TestInitNeedsEvidence(t *testing.T) {
 		details = `CREATE TABLE users (id SERIAL, details json, seen integer); INSERT INTO users VALUES (1, '{"at":1,"verified":false}', 1767225600)`
 		notes   = "CREATE TABLE notes (id SERIAL, author_id integer, views integer); INSERT INTO notes VALUES (1, 1, 90), (2, 1, 90), (3, 1, 90), (4, 1, 90), (5, 1, 90)"
 		reads   = "MSET note:1:views 1 note:2:views 1 note:3:views 1 note:4:views 1 note:5:views 1"
+		visits  = "CREATE TABLE t (id SERIAL, last_seen text); INSERT INTO t VALUES (1, "
+		votes   = `CREATE TABLE t (id SERIAL, votes json); INSERT INTO t VALUES (1, '{"up":35,"down":4}'), (2, '{"up":7,"down":9}')`
 		ticks   = "CREATE TABLE ticks (symbol text, trade_price real)"
 	)
 	for _, c := range []struct {
@@ -93,10 +95,18 @@ func TestInitNeedsEvidence(t *testing.T) {
 		{"no unlike so far", likes, "SET l:1:11 1", "l:{post_id}:{user_id} --table likes", cli.ExitUsage, `"value" with "1"`, "no columns"},
 		{"no unlike in a queue so far", likes, "HSET l 1:11 1 1:12 1", "l --each {post_id}:{user_id} --table likes --as queue", cli.ExitUsage, `"value" with "1"`, "-> "},
 		{"a flag that is true so far", likes, `RPUSH q {"post_id":1,"user_id":11,"on":true}`, "q --table likes --as queue", cli.ExitUsage, `"on" with "true"`, "-> "},
+		{"Unix times in a text", visits + "'1767225600')", "SET t:1:last_seen 1767225660", "t:{id}:last_seen --table t", cli.ExitOK, `"1767225600" -> "1767225660"`, "timestamp"},
+		{"Unix times in other rows", visits + "'1767225600')", `RPUSH q {"last_seen":1767225660}`, "q --table t --as queue", cli.ExitOK, "last_seen: text", "timestamp"},
+		{"times in an unknown format", visits + "'1 Jan 2026')", "SET t:1:last_seen 1767225660", "t:{id}:last_seen --table t", cli.ExitUsage, `such as "1 Jan 2026"`, "-> "},
+		{"numbers for stored JSON", votes, "HSET v:1 up 1 down 1", "v:{id} --column votes --table t", cli.ExitUsage, "--as increments", "mappings"},
+		{"another member in each entry", votes, "HSET v:1 up 1; HSET v:2 down 1", "v:{id} --column votes --table t --as copy", cli.ExitUsage, `lose its "down", "up"`, "-> "},
+		{"a flag", "CREATE TABLE t (id SERIAL, status integer); INSERT INTO t VALUES (1, 1), (2, 0)", "HSET status 1 0 2 1", "status --each {id} --table t", cli.ExitUsage, "--as queue", "--as totals"},
+		{"a duration", "CREATE TABLE t (url text, response_time integer NOT NULL)", `RPUSH q {"url":"a","duration":25}`, "q --table t --as queue", cli.ExitUsage, "field: duration", "-> "},
+		{"a text id of a new row", "CREATE TABLE t (id varchar(40) PRIMARY KEY NOT NULL, url text)", "XADD q 1-1 url a", "q --table t --as queue", cli.ExitUsage, "id: FILL_IN", "always this value"},
 		{"a star between two parts", essays, "HSET views 1*7 3", "views --each {id}*{hour} --table posts --as increments", cli.ExitOK, "views: 10 -> 13", "FILL_IN"},
 		{"a time before the stored one", details, "SET user:1:seen 1767225500", "user:*:seen --table users", cli.ExitUsage, `a later "seen"`, "-> "},
 		{"a copy of positions that fall", "CREATE TABLE t (id SERIAL, position integer); INSERT INTO t VALUES (1, 50), (2, 60), (3, 70)", "MSET position:1 7 position:2 9 position:3 8",
-			"position:{id} --table t --as copy", cli.ExitUsage, "of these:\n      #   {type: int64, merge: replace}", "-> "},
+			"position:{id} --table t --as copy", cli.ExitUsage, "of these:\n      #   {type: int64, merge: replace}", "Nothing was written"},
 		{"a number for an object", details, "HSET a 1 5", "a --each {id} --column details --table users --as queue", cli.ExitUsage, "numbers where the rows have JSON objects", "-> "},
 		{"a part of an object", details, `HSET user:1 details {"at":2}`, "user:* --table users --as copy", cli.ExitUsage, `lose its "verified"`, "-> "},
 		{"another unit of time", details, "HSET user:1 seen 1767225600000", "user:* --table users --as copy", cli.ExitUsage, "where the rows have times in seconds", "-> "},

@@ -1,0 +1,62 @@
+package draft
+
+import (
+	"math"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
+	"github.com/lockkeeper/lockkeeper/flush/internal/value"
+	"github.com/lockkeeper/lockkeeper/internal/text"
+)
+
+// A comparison has the value that an entry gives a column, and the one that its row has.
+type comparison struct {
+	name, sent, stored string
+	isUnreadable       bool // the stored value is not of the type that the mapping gives the column
+}
+
+func compareCells(name string, sent, stored any) comparison {
+	if unreadable, is := stored.(dialect.Unreadable); is {
+		return comparison{name, spellCell(sent), strings.Trim(unreadable.Text, `"`), true}
+	}
+	return comparison{name, spellCell(sent), spellCell(stored), false}
+}
+
+func (c comparison) hasStored() bool { return c.stored != "" }
+
+func (c comparison) isEqual() bool { return c.sent == c.stored }
+
+// isBehind reports whether Redis has an earlier time than the row.
+func (c comparison) isBehind() bool { return text.CompareNatural(c.sent, c.stored) < 0 }
+
+// isOfFlags reports whether both values are 0 or 1.
+func (c comparison) isOfFlags() bool {
+	return (c.sent == "0" || c.sent == "1") && (c.stored == "0" || c.stored == "1")
+}
+
+// ratio returns the number in Redis divided by the stored one.
+func (c comparison) ratio() float64 {
+	sent, _ := strconv.ParseFloat(c.sent, 64)
+	stored, _ := strconv.ParseFloat(c.stored, 64)
+	return sent / stored
+}
+
+// areMostNear reports whether most numbers differ from the stored ones by less than a tenth, beyond chance.
+func areMostNear(compared []comparison) bool {
+	near := lists.Filter(compared, func(c comparison) bool { return math.Abs(c.ratio()-1) < 0.1 })
+	return 2*len(near) > len(compared) && len(lists.Distinct(lists.Map(near, func(c comparison) string { return c.sent }))) > equalByChance
+}
+
+// spellCell returns the text of a cell. It adds times and booleans to the types that value.Spell knows.
+func spellCell(cell any) string {
+	switch cell := cell.(type) {
+	case time.Time:
+		return cell.UTC().Format(time.DateTime)
+	case bool:
+		return strconv.FormatBool(cell)
+	}
+	return value.Spell(cell)
+}

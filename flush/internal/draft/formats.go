@@ -1,0 +1,106 @@
+package draft
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
+	"github.com/lockkeeper/lockkeeper/flush/internal/value"
+)
+
+// The right column can still get its values in a format that the application can't read. This file compares the format
+// of the values that a column would get with that of the stored ones.
+
+// matchStoredFormat returns an option that keeps the format of the stored values, or else one with a doubt.
+func matchStoredFormat(ctx context.Context, f facts, key rowKey, o option[column]) option[column] {
+	doubt := compareFormats(ctx, f, key, o.value)
+	if doubt == "" {
+		return o
+	}
+	if o.value.convertsUnixTimes() {
+		unconverted := o
+		unconverted.value.typ = o.value.from.inferType(false)
+		if declared := f.table.declared(o.value).Type; declared.Kind == value.Text {
+			unconverted.value.typ = declared
+		}
+		if compareFormats(ctx, f, key, unconverted.value) == "" {
+			return unconverted
+		}
+	}
+	o.doubt = doubt + "; to convert a value or to change only a part of it, write sql in place of table"
+	o.hasClue = false
+	o.when = o.value.from.describe()
+	return o
+}
+
+// compareFormats says how the stored values of a column are of another kind than those that it would get, or returns "".
+func compareFormats(ctx context.Context, f facts, key rowKey, c column) string {
+	isSet := func(row comparison) bool { return row.hasStored() && row.stored != "0" }
+	compared := lists.Filter(f.table.compare(ctx, f.entries, key.columns, c), isSet)
+	if len(compared) == 0 && c.from.areUnixTimes() { // new rows need the format of the others
+		compared = lists.Filter(f.table.compareWithAnyRows(ctx, c), isSet)
+	}
+	sent := lists.Map(compared, func(row comparison) string { return shapeOf(row.sent) })
+	stored := lists.Map(compared, func(row comparison) string { return shapeOf(row.stored) })
+	switch {
+	case len(compared) == 0:
+		return ""
+	case c.typ.Kind != value.Decimal && lists.Every(compared, func(row comparison) bool { return row.isUnreadable }): // SQLite adds noise to decimals
+		return "the rows have values such as " + quote(compared[0].stored) + ", which are no " + c.typ.String()
+	case !hasAny(sent, stored):
+		return "Redis has " + sent[0] + " where the rows have " + stored[0]
+	}
+	if lost := findLostMembers(compared); len(lost) > 0 {
+		return "the stored JSON would lose its " + quoteAll(lists.Head(lost, maxOffers))
+	}
+	return ""
+}
+
+// findLostMembers returns the members that stored JSON objects would lose. If only a minority of the rows loses any, a
+// member that other entries have counts as optional.
+func findLostMembers(compared []comparison) []string {
+	var sent, lost []string
+	losingRows := 0
+	for _, row := range compared {
+		members := listMembers(row.sent)
+		missing := without(listMembers(row.stored), members)
+		sent = append(sent, members...)
+		lost = append(lost, missing...)
+		losingRows += oneIf(len(missing) > 0)
+	}
+	lost = lists.Head(lists.Distinct(lost), maxPaths)
+	if 2*losingRows > len(compared) {
+		return lost
+	}
+	return without(lost, lists.Distinct(sent))
+}
+
+// listMembers returns the names in a JSON object, and none for another text.
+func listMembers(text string) []string {
+	members := make(fieldSet)
+	if areObjects([]string{text}) {
+		members.addPaths(0, "", text, 1)
+	}
+	return slices.Collect(maps.Keys(members))
+}
+
+// shapeOf tells values apart that one type of column can hold.
+func shapeOf(text string) string {
+	number, err := strconv.ParseFloat(text, 64)
+	switch {
+	case strings.HasPrefix(text, "{"):
+		return "JSON objects"
+	case strings.HasPrefix(text, "["):
+		return "JSON arrays"
+	case err != nil:
+		return "words"
+	case number >= 1e9 && number < 4e9:
+		return "times in seconds"
+	case number >= 1e12 && number < 4e12:
+		return "times in milliseconds"
+	}
+	return "numbers"
+}
