@@ -8,7 +8,8 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
-// A column is a column of the table with what it gets.
+// A column is a column of the table with what it gets, which is usually a piece. The pieces of the hash post:7 are the
+// part 7 of its name, and each of its fields.
 type column struct {
 	name  string
 	typ   value.Type
@@ -64,7 +65,8 @@ func (c column) hasAmounts() bool {
 	return value.MayBeTotal(c.name, c.typ) && (c.from == nil || !c.from.isPartOfName() && c.from.origin != elementID && !c.from.areTimes())
 }
 
-// neverFalls reports whether a column is named for a count that only grows, or for the last time of something.
+// neverFalls reports whether a column is named for a count that only grows, or for the last time of something. The
+// column has to get a piece.
 func (c column) neverFalls() bool {
 	if c.isMoment() {
 		return hasAny(stems("last seen updated"), stems(c.name))
@@ -94,12 +96,12 @@ func isNamedInRedis(f facts, c column) bool {
 	case p == nil || c.cutsWord():
 		return false
 	case !p.isPart():
-		return p.isField() && compareNames(p.plainName(), c.name) > otherName
-	case p.isCalendar():
-		return compareNames(p.wordBefore, c.name) > otherName && hasAny(periods, stems(c.name))
-	case f.table.isOwnID(c.name):
+		return p.isField() && isSameName(p.plainName(), c.name)
+	case p.isCalendar(): // day:2026-01-02 for day
+		return isSameName(p.wordBefore, c.name) && hasAny(periods, stems(c.name))
+	case f.table.isOwnID(c.name): // post:7 for the id of posts; but the 7 of views:7 is not the id of a view
 		return singular(p.wordBefore) == lastOf(f.table.words) && !slices.Contains(neverFalling, singular(p.wordBefore))
-	default:
-		return p.wordBefore != "" && ownerOf(c.name) == singular(p.wordBefore) || f.table.isInIndex(c.name) && compareNames(p.wordBefore, c.name) > withSuffix
+	default: // user:7 for user_id, or slug:hello for a unique slug
+		return p.wordBefore != "" && ownerOf(c.name) == singular(p.wordBefore) || f.table.isInIndex(c.name) && compareNames(p.wordBefore, c.name) >= otherWriting
 	}
 }

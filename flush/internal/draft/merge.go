@@ -69,7 +69,7 @@ func (s storedValues) countUnbrokenKeys() (count int) {
 
 // askForMeaning returns a refusal if the user has not said what the numbers are, and the rows do not show it.
 func askForMeaning(f facts, columns []column, s storedValues) *refusal {
-	const question = "init prints no file until you say what these numbers are"
+	const question = "init prints no file until you say what these numbers are; to subtract them, or to compute other columns, you need a mapping with sql"
 	if f.As != "" {
 		return nil
 	}
@@ -128,7 +128,7 @@ func proposeMerge(f facts, key rowKey, source option[column], s storedValues) ch
 		return either(larger, replace, f.As != Copy || isNamedAsCount(c.name), lowering.String()+"; "+onlyChanges)
 	case f.As == Totals, f.As == "" && key.found > 0 && (isNamedAsCount(c.name) || f.expires()):
 		larger.isFromName = c.neverFalls()
-		if compareNames(c.name, "likes") > otherName && !f.expires() && lowering.CountIfAllAhead() > 0 { // max would hide their falls
+		if isSameName(c.name, "likes") && !f.expires() && lowering.CountIfAllAhead() > 0 { // max would hide their falls
 			replace.agreeing, replace.byChance = s.countUnbrokenKeys(), 1
 		}
 		return either(larger, replace, f.expires() || !s.showsFall(c), "can't tell whether the total in "+quote(c.name)+" can fall")

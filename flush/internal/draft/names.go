@@ -80,9 +80,12 @@ func compareNames(a, b string) int {
 	return otherName
 }
 
+// isSameName reports whether two names differ at most in spelling and a plain suffix.
+func isSameName(a, b string) bool { return compareNames(a, b) != otherName }
+
 // closestTo returns the columns that have a name, apart from spelling and a plain suffix, and of these the closest.
 func closestTo(name string, columns []tableColumn) []tableColumn {
-	named := lists.Filter(columns, func(c tableColumn) bool { return compareNames(name, c.Name) > otherName })
+	named := lists.Filter(columns, func(c tableColumn) bool { return isSameName(name, c.Name) })
 	return lists.Best(named, func(c tableColumn) []int { return []int{compareNames(name, c.Name)} })
 }
 

@@ -290,7 +290,8 @@ func listNotes(m *mapping) (notes []string) {
 		add("These columns get no value, and stay as they are: %s. Add those for which Redis has values that the sample lacks.", columnNames(m.table.freeColumns(key.columns, columns)))
 	}
 	if m.As.takes() {
-		return append(notes, "Before the first run, stop the application's own job for these keys. Otherwise both can write the same values.")
+		return append(notes, "Before the first run, stop the application's own job for these keys. Otherwise both can write the same values. "+
+			"If that job does more than this file, for example if it subtracts or changes another column too, write its statements as sql.")
 	} else if m.As == "" {
 		return append(notes, "The values stay in Redis, and the rows follow them. If they are increments or a queue, run init again with --as.")
 	}

@@ -114,7 +114,7 @@ func proposeGroup(ctx context.Context, f facts) (c choice[string]) {
 	c.question = fmt.Sprintf("can't tell whether a consumer group of %s has written the rows so far", quote(f.chosen[0].Name))
 	c.options = []option[string]{{value: noGroup, when: "none, if no group has: write all entries, and keep them until each group has read them"}}
 	for _, group := range groups {
-		when := quote(group) + " has, and stops for good: leave out what it has acknowledged, and take its place"
+		when := quote(group) + " has written the rows so far, and stops for good: leave out what it has acknowledged, and take its place"
 		c.options = append(c.options, option[string]{group, evidence{isFromUser: group == f.Group}, when})
 	}
 	hasRows := f.table != nil && !f.table.isEmpty(ctx)
