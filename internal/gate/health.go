@@ -41,7 +41,7 @@ func (g *Gate) FailureSince(since time.Time, patience time.Duration) error {
 func (g *Gate) TimeToAnswer() time.Duration {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	trip := g.roundTrip.Usual()
+	trip := g.roundTrip.Steady()
 	if g.Failure() != nil || g.inFlight == 0 {
 		return trip
 	}
@@ -61,10 +61,12 @@ const (
 type RoundTrip struct {
 	last, before time.Duration
 	sampledAt    time.Time
+	steady       time.Duration
 }
 
 // Note records an answer.
 func (r *RoundTrip) Note(sent, now time.Time) {
+	r.steady = min(now.Sub(sent), 2*(r.steady+time.Millisecond))
 	if !sent.Before(r.sampledAt) {
 		r.before, r.last, r.sampledAt = r.last, now.Sub(sent), now
 	}
@@ -75,6 +77,10 @@ func (r *RoundTrip) longest() time.Duration { return max(r.last, r.before) }
 
 // Usual returns the estimate. It is 0 until there are two samples.
 func (r *RoundTrip) Usual() time.Duration { return min(r.last, r.before) }
+
+// Steady returns an estimate that falls at once, but only about doubles with each slow answer. It is for callers to whom
+// one that is too long does more harm than one that is too short.
+func (r *RoundTrip) Steady() time.Duration { return r.steady }
 
 // nearbySilence is how long a nearby server may leave all requests unanswered before its gate closes. Up to a round trip of
 // 40 ms, it closes within core.RequestFirst, so that a call's second request does not follow the first onto a dead connection.

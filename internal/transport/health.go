@@ -93,14 +93,16 @@ func (h *Health) FailureSince(key string, began core.Instant) error {
 // LastAnswer returns about when the last answer came.
 func (h *Health) LastAnswer() core.Instant { return core.Instant(h.lastAnswerAt.Load()) }
 
-// RoundTrip returns how long the next request for a key will probably take, rounded up to milliseconds.
+// RoundTrip returns how long the next request for a key will probably take, rounded up to milliseconds. Waiters leave
+// their line earlier for a longer one, so a stall that is over must not count. An idle gate can't know that it is over,
+// so the last answer of any server limits the result.
 func (h *Health) RoundTrip(key string) time.Duration {
 	if g := h.ServerOf(key).gate; g != nil {
-		return roundUp(g.TimeToAnswer())
+		return roundUp(min(g.TimeToAnswer(), h.lastTook()))
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return roundUp(h.withoutGate.Usual())
+	return roundUp(h.withoutGate.Steady())
 }
 
 // Patience returns how long a request must be unanswered to show that Redis has failed.

@@ -46,7 +46,7 @@ func mustSend(t *testing.T, tr *Transport, times int) {
 	}
 }
 
-// One slow answer gives the next request more time at once, but only a second one changes the estimate.
+// One slow answer gives the next request more time at once, but the estimate of the round trip rises only slowly.
 func TestHealthFollowsTheLink(t *testing.T) {
 	withAndWithoutGate(t, func(t *testing.T, s *fakeServer, tr *Transport) {
 		type times struct{ roundTrip, patience, forRequest time.Duration }
@@ -54,10 +54,11 @@ func TestHealthFollowsTheLink(t *testing.T) {
 			delay time.Duration
 			want  times
 		}{
-			{10 * ms, times{ms, 90 * ms, time.Second}},
+			{10 * ms, times{2 * ms, 90 * ms, time.Second}},
+			{10 * ms, times{6 * ms, 90 * ms, time.Second}},
 			{10 * ms, times{10 * ms, 90 * ms, time.Second}},
-			{400 * ms, times{10 * ms, maxPatience, 2 * time.Second}},
-			{400 * ms, times{400 * ms, maxPatience, 2 * time.Second}},
+			{400 * ms, times{22 * ms, maxPatience, 2 * time.Second}},
+			{400 * ms, times{46 * ms, maxPatience, 2 * time.Second}},
 			{ms / 10, times{ms, 45 * ms, time.Second}},
 		} {
 			s.delay = step.delay
@@ -75,7 +76,8 @@ func TestRoundTripIsThatOfTheGateWithItsQueue(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		conn := &gatedServer{fakeServer: &fakeServer{delay: 10 * ms}}
 		busy, idle := newTransport(conn), newTransport(conn)
-		mustSend(t, busy, 2)
+		idle.health.noteAnswer(0, core.Instant(time.Second)) // so that its last answer does not limit the estimate
+		mustSend(t, busy, 3)
 		for range 4 {
 			go mustSend(t, busy, 1)
 		}
@@ -86,6 +88,21 @@ func TestRoundTripIsThatOfTheGateWithItsQueue(t *testing.T) {
 		time.Sleep(time.Second)
 		if got := idle.health.RoundTrip("a"); got != 10*ms {
 			t.Errorf("without other requests: %s", got)
+		}
+	})
+}
+
+func TestQuickAnswerOfAnotherServerEndsAStall(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		tr := newTransport(&gatedServer{fakeServer: &fakeServer{delay: 200 * ms}})
+		mustSend(t, tr, 10)
+		if got := tr.health.RoundTrip("a"); got != 200*ms {
+			t.Errorf("during the stall: %s", got)
+		}
+		now := tr.clock.Now()
+		tr.health.noteAnswer(now.Add(-ms), now)
+		if got := tr.health.RoundTrip("a"); got != ms {
+			t.Errorf("after a quick answer: %s", got)
 		}
 	})
 }
