@@ -26,8 +26,9 @@ const maxExecArgs = 4000
 // lock "{cart:7}". The lease of All checks all of its locks, so on a cluster use Of. A command can have 4000 arguments.
 //
 // The reply is nil, an int64, a string or a []any of these; it passes through Lua, so integers are exact up to 2^53.
-// If the error matches ErrLost, ErrNotHeld, ErrClosed or ErrInvalid, nothing was written. If the server has refused the
-// command, the error is a *ReplyError. If it matches ErrUnavailable, the command may have run: Exec never sends it twice.
+// If the error matches ErrLost, ErrNotHeld, ErrClosed or ErrInvalid, or only the error of ctx, nothing was written. If the
+// server has refused the command, the error is a *ReplyError. If it matches ErrUnavailable, the command may have run: Exec
+// never sends it twice.
 func (l *Lease) Exec(ctx context.Context, command, key string, args ...string) (any, error) {
 	const op = "write under"
 	leases := l.partsOrSelf()

@@ -4,9 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/internal/core"
+	"github.com/lockkeeper/lockkeeper/internal/gate"
 	"github.com/lockkeeper/lockkeeper/lab/oracle"
 )
 
@@ -97,9 +100,10 @@ func (c *call) allowed(ctx context.Context) (all []string) {
 	}
 	over := ctx.Err() != nil || now >= c.deadline(ctx)
 	mayLackReplica := c.countsReplicas() && w.awayFrom <= now && c.from <= w.awayTo
+	mayConnectTooLong := c.how == byTry && c.countsReplicas() && c.told == toldGranted && w.isTooFarToConfirm()
 	switch {
 	case c.how == byRun:
-	case over && (c.countsReplicas() || w.sentinel), mayLackReplica && (c.withReplicas || c.how == byTry):
+	case over && (c.countsReplicas() || w.sentinel), mayLackReplica && (c.withReplicas || c.how == byTry), mayConnectTooLong:
 		all = append(all, "unavailable")
 	}
 	if over && c.from < p.born+oracle.Time(10*w.latency) { // it connects, and InProcess has told it that the server is near
@@ -132,6 +136,16 @@ func (c *call) allowed(ctx context.Context) (all []string) {
 	return append(all, c.allowedAtEnd(now)...)
 }
 
+// isTooFarToConfirm reports whether the wait for replicas can run out on a healthy server. It has the time of one renewal,
+// and may need a new connection.
+func (w *world) isTooFarToConfirm() bool {
+	shortest := slices.Min(w.ttls)
+	if w.halves {
+		shortest /= 2
+	}
+	return core.RenewTimeout(shortest) < (gate.TripsToConnect+1)*2*w.latency
+}
+
 // allowedAtEnd is allowed for a waiting call whose context has ended.
 func (c *call) allowedAtEnd(now oracle.Time) (all []string) {
 	w, p := c.k.w, c.p
@@ -142,7 +156,8 @@ func (c *call) allowedAtEnd(now oracle.Time) (all []string) {
 	if l.told == toldHeld || l.told == toldGranted || l.told == toldLate || l.told == toldUnfreed || l.holds > 0 || l.until >= c.from || c.waitsBehindGrant() {
 		all = append(all, "held") // by another process, or by another call of this one
 	}
-	lacksAnswer := l.at < c.from || l.asking > 0 || l.failed > 0 && l.failed >= l.at
+	hasNewestFailed := l.failedSent > l.answeredSent && l.holds == 0 && l.until < l.failed // and no hand-off has brought the lock since
+	lacksAnswer := l.at < c.from || l.asking > 0 || l.failed > 0 && l.failed >= l.at || hasNewestFailed
 	if l.told == toldTrouble || l.told == toldLate || l.told == toldUnfreed || lacksAnswer && w.harmed(p.name, c.from, now) {
 		all = append(all, "unavailable")
 	}
@@ -153,7 +168,7 @@ func (c *call) allowedAtEnd(now oracle.Time) (all []string) {
 		if l.told != toldNothing {
 			all = append(all, "held")
 		}
-		if w.harmed(p.name, c.from, now) {
+		if w.harmed(p.name, c.from, now) || l.ranLate >= c.from {
 			all = append(all, "unavailable")
 		}
 	}

@@ -58,6 +58,11 @@ type knowledge struct {
 	holds   int                  // holds of the process that are not released yet
 	until   oracle.Time          // of the last release
 	leave   []context.CancelFunc // of the calls that leave at the next hand-off
+
+	// Answers can overtake each other, so these say when the line's last request with each outcome was sent.
+	failedSent, answeredSent oracle.Time
+
+	ranLate oracle.Time // of the last answer that the server has run a request too late
 }
 
 // on returns what the process knows of a lock. w.mu must be held.

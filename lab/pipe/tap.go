@@ -144,6 +144,11 @@ func (w *world) answered(q *query, reply any, err error) {
 	if err != nil && (q.waits() || q.kind == "release") {
 		q.p.on(q.lock).failed = now
 	}
+	if k := q.p.on(q.lock); q.waits() && err != nil {
+		k.failedSent = max(k.failedSent, q.sent)
+	} else if q.waits() {
+		k.answeredSent = max(k.answeredSent, q.sent)
+	}
 	if err != nil {
 		w.note(q.p.name, "is told an error:", q.lock, err.Error())
 		if q.p.onRueidis && refused == nil {
@@ -181,6 +186,7 @@ func (w *world) repliedTo(q *query, o *owner, reply any, err error, unsure bool,
 		w.did(q, op)
 	case err != nil, reply == int64(0): // 0: the ticket is gone
 	case word == "late":
+		q.p.on(q.lock).ranLate = now
 		if o.heldSent > 0 {
 			told = toldLate
 		}

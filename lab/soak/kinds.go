@@ -128,7 +128,7 @@ func (c *call) exec(lease *lockkeeper.Lease) {
 	switch _, err := lease.Exec(ctx, "RPUSH", logKeyOf(c.spec), c.w.Name+" "+strconv.FormatInt(c.id, 10)); kindOf(err) {
 	case "":
 		c.note(event{What: execs, Text: yes})
-	case kindLost, kindNotHeld, kindClosed:
+	case kindLost, kindNotHeld, kindClosed, kindContext:
 		c.note(event{What: execs, Text: no})
 	case kindUnavailable:
 	default:
