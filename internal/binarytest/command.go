@@ -26,7 +26,8 @@ type Result struct {
 }
 
 // Command prepares a run of the program. env has lines NAME=VALUE. The program inherits the variables of the test,
-// except those of lockkeeper. Its default Redis is one that refuses connections, and not that of this machine.
+// except those of lockkeeper, and GOGC, with which a worker sets no memory limit. Its default Redis is one that refuses
+// connections, and not that of this machine.
 func Command(t *testing.T, env []string, args ...string) *exec.Cmd {
 	t.Helper()
 	self, err := os.Executable()
@@ -35,7 +36,7 @@ func Command(t *testing.T, env []string, args ...string) *exec.Cmd {
 	}
 	cmd := exec.Command(cmp.Or(os.Getenv(BinaryPath), self), args...)
 	for _, line := range os.Environ() {
-		if !strings.HasPrefix(line, "LOCKKEEPER_") {
+		if !strings.HasPrefix(line, "LOCKKEEPER_") && !strings.HasPrefix(line, "GOGC=") {
 			cmd.Env = append(cmd.Env, line)
 		}
 	}
