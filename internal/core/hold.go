@@ -44,6 +44,14 @@ type Hold struct {
 	writes       int // the requests of Lease.Exec that may still run
 }
 
+// NewHold returns the hold that a request of this kind, sent at sent, has obtained.
+func NewHold(owner string, k Kind, sent Instant, g Grant) *Hold {
+	return &Hold{
+		Lease: NewLease(k.Terms, k.Terms, sent), Owner: owner, Kind: k, Slot: g.Slot,
+		fence: g.Fence, last: max(g.Fence, g.Last), othersWait: g.Others, isSubscribed: g.IsSubscribed,
+	}
+}
+
 // Fence returns the fence of the current turn.
 func (h *Hold) Fence() uint64 { return h.fence }
 
@@ -111,77 +119,4 @@ func (h *Hold) mayPass(now Instant, w *Waiter) bool {
 		return h.passes < maxContendedPasses && now.Sub(h.began) < maxContendedTime
 	}
 	return now.Sub(h.began) < maxUncontendedTime
-}
-
-// Take records a hold that a call got outside the line, which must be empty.
-func (l *Line) Take(now Instant, h *Hold) {
-	h.began = now
-	l.hold = h
-	l.state = held
-}
-
-// NewHold returns the hold that a request of this kind, sent at sent, has obtained.
-func NewHold(owner string, k Kind, sent Instant, g Grant) *Hold {
-	return &Hold{
-		Lease: NewLease(k.Terms, k.Terms, sent), Owner: owner, Kind: k, Slot: g.Slot,
-		fence: g.Fence, last: max(g.Fence, g.Last), othersWait: g.Others, isSubscribed: g.IsSubscribed,
-	}
-}
-
-// Done ends the current turn, whose lease still stands. It returns the call that has the next turn, or
-// nil if the hold has to be released. again means that the same request should ask for a new place in
-// the line, see Request.
-func (l *Line) Done(now Instant) (next *Waiter, again bool) {
-	if l.first == nil {
-		l.state = releasing
-		return nil, false
-	}
-	if h := l.hold; h.mayPass(now, l.first) {
-		h.passes++
-		h.fence++
-		return l.pop(), false
-	}
-	l.newPlace(now)
-	l.state = releasing
-	return nil, true
-}
-
-// Released handles the result of the first request that released a hold. If that request has also asked for a new place
-// in the line, q describes that part; otherwise q is zero.
-func (l *Line) Released(now Instant, owner string, q Request, r Reply) Move {
-	if l.hold == nil || l.hold.Owner != owner {
-		// The next hold was faster than this answer.
-		m, _ := l.Replied(now, q, r)
-		return m
-	}
-	l.hold = nil
-	again := q.Owner != ""
-	switch {
-	case l.first == nil:
-		l.state = empty
-		if !again {
-			return Move{}
-		}
-		if r.Answer != NoAnswer {
-			l.place.Unanswered.answered()
-		}
-		return l.drop()
-	case !again:
-		return l.begin(now)
-	}
-	l.state = asking
-	m, _ := l.Replied(now, q, r)
-	return m
-}
-
-// Lost handles a hold that ended before its time. Waiting calls have to ask the server.
-func (l *Line) Lost(now Instant, h *Hold) Move {
-	if l.hold != h || l.state != held {
-		return Move{}
-	}
-	l.hold, l.state = nil, empty
-	if l.first == nil {
-		return Move{}
-	}
-	return l.begin(now)
 }

@@ -460,3 +460,68 @@ func (l *Line) deliver(now Instant, kind Kind, lease Lease, g Grant) Move {
 	l.state = held
 	return Move{Serve: l.pop()}
 }
+
+// Take records a hold that a call got outside the line, which must be empty.
+func (l *Line) Take(now Instant, h *Hold) {
+	h.began = now
+	l.hold = h
+	l.state = held
+}
+
+// Done ends the current turn, whose lease still stands. It returns the call that has the next turn, or
+// nil if the hold has to be released. again means that the same request should ask for a new place in
+// the line, see Request.
+func (l *Line) Done(now Instant) (next *Waiter, again bool) {
+	if l.first == nil {
+		l.state = releasing
+		return nil, false
+	}
+	if h := l.hold; h.mayPass(now, l.first) {
+		h.passes++
+		h.fence++
+		return l.pop(), false
+	}
+	l.newPlace(now)
+	l.state = releasing
+	return nil, true
+}
+
+// Released handles the result of the first request that released a hold. If that request has also asked for a new place
+// in the line, q describes that part; otherwise q is zero.
+func (l *Line) Released(now Instant, owner string, q Request, r Reply) Move {
+	if l.hold == nil || l.hold.Owner != owner {
+		// The next hold was faster than this answer.
+		m, _ := l.Replied(now, q, r)
+		return m
+	}
+	l.hold = nil
+	again := q.Owner != ""
+	switch {
+	case l.first == nil:
+		l.state = empty
+		if !again {
+			return Move{}
+		}
+		if r.Answer != NoAnswer {
+			l.place.Unanswered.answered()
+		}
+		return l.drop()
+	case !again:
+		return l.begin(now)
+	}
+	l.state = asking
+	m, _ := l.Replied(now, q, r)
+	return m
+}
+
+// Lost handles a hold that ended before its time. Waiting calls have to ask the server.
+func (l *Line) Lost(now Instant, h *Hold) Move {
+	if l.hold != h || l.state != held {
+		return Move{}
+	}
+	l.hold, l.state = nil, empty
+	if l.first == nil {
+		return Move{}
+	}
+	return l.begin(now)
+}

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"unicode"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
@@ -197,48 +196,4 @@ func findUnmapped(entries []sampledEntry, matches func(name string) bool) string
 		}
 	}
 	return ""
-}
-
-// isMisspeltStep reports whether a path seems to mean an object, which is unmapped as a whole if no column takes anything of it.
-// An entry has few objects, so even a short name counts if the path lacks one of its letters.
-func isMisspeltStep(path, object string) bool {
-	steps, depth := strings.Split(path, "."), 1+strings.Count(object, ".")
-	if len(steps) <= depth {
-		return false
-	}
-	start := strings.Join(steps[:depth], ".")
-	for i, letter := range object {
-		if unicode.IsLetter(letter) && object[:i]+object[i+1:] == start {
-			return true
-		}
-	}
-	return IsMisspelt(start, object)
-}
-
-// IsMisspelt reports whether two names differ by a slip of the pen in one word: two letters are swapped, or one is missing or
-// wrong, or a long word lacks two inner ones. Numbers, short words and first letters differ that little on purpose, as in
-// user_id and user_ip.
-func IsMisspelt(a, b string) bool {
-	if len(a) > len(b) {
-		a, b = b, a
-	}
-	start, end := 0, 0 // so many bytes are the same at the beginning and at the end
-	for start < len(a) && a[start] == b[start] {
-		start++
-	}
-	for start+end < len(a) && a[len(a)-1-end] == b[len(b)-1-end] {
-		end++
-	}
-	const lowerCase = "abcdefghijklmnopqrstuvwxyz"
-	before := start - len(strings.TrimRight(b[:start], lowerCase))
-	after := end - len(strings.TrimLeft(b[len(b)-end:], lowerCase))
-	a, b = a[start:len(a)-end], b[start:len(b)-end]
-	word := before + len(b) + after
-	switch {
-	case word < 3, strings.ContainsAny(a+b, "0123456789"):
-		return false
-	case len(a) == len(b):
-		return (len(a) == 1 && word > 4 && before > 0) || (len(a) == 2 && a[0] == b[1] && a[1] == b[0])
-	}
-	return a == "" && ((len(b) == 1 && word > 3) || (len(b) == 2 && word > 5 && before > 0 && after > 0))
 }

@@ -5,64 +5,15 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
-	"strings"
 	"time"
 
-	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
-	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
 	"github.com/lockkeeper/lockkeeper/flush/internal/job"
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
 	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
-	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
 	"github.com/lockkeeper/lockkeeper/internal/flushstate"
-	"github.com/lockkeeper/lockkeeper/internal/script"
-	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
-
-// A Store keeps the positions and the parked entries of jobs, and knows all settings of a mapping.
-type Store interface {
-	CheckWrites(ctx context.Context, r *route.Route) error
-	IsBusy(err error) bool
-	ReadPositions(ctx context.Context, job string) (map[int]string, error)
-	MovePositions(ctx context.Context, job string, moves []dialect.Move) error
-	ListParked(ctx context.Context, job string, afterID int64, onlyWaiting bool) ([]dialect.ParkedEntry, error)
-	CountParked(ctx context.Context, job string, afterID int64) (counts map[string]int, lastID int64, err error)
-	ReadParked(ctx context.Context, job string, ids []int64) (entries []dialect.ParkedEntry, done int, err error)
-}
-
-// A Database is a Store with the functions of flush.Sink that a consumer needs.
-type Database struct {
-	Store
-	Check   func(ctx context.Context) error
-	Current func(ctx context.Context, job string) (sqlfence.Row, error)
-}
-
-// takeCommands read and remove each kind of item.
-var takeCommands = map[string][]string{
-	rows.String: {"GET", "DEL"}, rows.Hash: {"HMGET", "HLEN", "HDEL"}, rows.Field: {"HSCAN", "HMGET", "HDEL"},
-	rows.Set: {"SSCAN", "SISMEMBER", "SREM"}, rows.SortedSet: {"ZSCAN", "ZSCORE", "ZREM"}, rows.List: {"LLEN", "LRANGE", "LTRIM"},
-	rows.Stream: {"XINFO", "XRANGE", "XLEN", "XPENDING", "XGROUP", "XACK", "XTRIM of Redis 6.2 or later"},
-}
-
-// subtractCommands read each kind of counter, and leave it at 0.
-var subtractCommands = map[string][]string{
-	rows.String: {"GET", "SET"}, rows.Hash: {"HMGET", "HINCRBYFLOAT"}, rows.Field: {"HSCAN", "HMGET", "HINCRBYFLOAT"},
-	rows.SortedSet: {"ZSCAN", "ZSCORE", "ZADD"},
-}
-
-// listCommands names the commands with which the items of a mapping are taken.
-func listCommands(m *rows.Mapper) string {
-	if m.IsWhole && m.Type == rows.Hash {
-		return "HGETALL, DEL"
-	}
-	if m.KeepsKeys {
-		return strings.Join(subtractCommands[m.Kind()], ", ")
-	}
-	return strings.Join(takeCommands[m.Kind()], ", ")
-}
 
 // errCheckIsSlow means that the database answers, but not about a mapping. Probably its table is locked.
 var errCheckIsSlow = errors.New("the check of a mapping takes too long")
@@ -139,50 +90,4 @@ func sampleSlots(ctx context.Context, j *job.Job, after uint16) ([]int, error) {
 	}
 	spread := lists.Map(ledger.SpreadSlots(after, 16), func(slot uint16) int { return int(slot) })
 	return append(slots, spread...), nil
-}
-
-// readAllStagingLogs returns all slots that can have staged batches, and their staging logs. Those with a position count
-// even if no mapping has keys there now.
-func readAllStagingLogs(ctx context.Context, j *job.Job, positions map[int]batch.Position) (slots []int, found []ledger.StagingLog, err error) {
-	isRemote, err := j.Redis.HasRemoteKeys(ctx)
-	if err != nil {
-		return nil, nil, err
-	}
-	slots = []int{source.OwnSlot}
-	for slot := range script.Slots {
-		if _, wasUsed := positions[slot]; isRemote || wasUsed {
-			slots = append(slots, slot)
-		}
-	}
-	found, err = j.Ledger.ReadStagingLogs(ctx, slots)
-	return slots, found, err
-}
-
-// HasStaged reports whether Redis has items that are taken, and may not be written yet.
-func HasStaged(ctx context.Context, j *job.Job) (bool, error) {
-	_, stagingLogs, err := readAllStagingLogs(ctx, j, nil)
-	return slices.ContainsFunc(stagingLogs, func(c ledger.StagingLog) bool { return len(c) > 1 }), err
-}
-
-// HasEntries reports whether a job has taken entries that are not in their rows: in staged batches, or in lockkeeper_parked.
-func HasEntries(ctx context.Context, j *job.Job, c ledger.Control) (bool, error) {
-	if !c.HasTaken() {
-		return false, nil
-	}
-	hasParked := c.EntryCount().Text() != ""
-	errFound := errors.New("one entry is enough")
-	err := j.Ledger.EachParked(ctx, func(list []ledger.Parked) error {
-		hasParked = hasParked || slices.ContainsFunc(list, func(p ledger.Parked) bool { return p.Kind == ledger.TakenEntry })
-		if hasParked {
-			return errFound
-		}
-		return nil
-	})
-	switch {
-	case hasParked:
-		return true, nil
-	case err != nil:
-		return false, err
-	}
-	return HasStaged(ctx, j)
 }

@@ -4,8 +4,6 @@ import (
 	"cmp"
 	"encoding/hex"
 	"fmt"
-	"math"
-	"strconv"
 	"strings"
 	"unicode/utf8"
 )
@@ -96,42 +94,6 @@ func toText(s string, replace bool) (any, error) {
 		return nil, fmt.Errorf("%s is not UTF-8", quote(s))
 	}
 	return nil, fmt.Errorf("%s has a NUL byte", quote(s))
-}
-
-func toInt64(s string) (any, error) {
-	if n, err := strconv.ParseInt(s, 10, 64); err == nil {
-		return n, nil
-	}
-	whole, negative, ok := toWhole(s)
-	switch {
-	case ok && !negative && whole <= math.MaxInt64:
-		return int64(whole), nil
-	case ok && negative && whole <= -math.MinInt64:
-		return -int64(whole), nil
-	}
-	return nil, fmt.Errorf("%s is not a 64-bit integer", quote(s))
-}
-
-func toUint64(s string) (any, error) {
-	if n, err := strconv.ParseUint(s, 10, 64); err == nil {
-		return n, nil
-	}
-	whole, negative, ok := toWhole(s)
-	if !ok || negative {
-		return nil, fmt.Errorf("%s is not an unsigned 64-bit integer", quote(s))
-	}
-	return whole, nil
-}
-
-// toWhole reads a whole number in another notation, such as 1.0 or 1.7e9.
-func toWhole(s string) (whole uint64, negative, ok bool) {
-	var buf [40]byte
-	n, err := parseNumber(s, buf[:0])
-	if err != nil {
-		return 0, false, false
-	}
-	whole, cut, fits := n.shifted(0)
-	return whole, n.negative, fits && !cut
 }
 
 // toBool ignores the case of ASCII letters only: strings.EqualFold would accept "yeſ".

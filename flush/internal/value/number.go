@@ -144,6 +144,42 @@ func (n *number) endsInNoise(scale int) bool {
 	return (run >= 2 && clean > exact) || (run >= 4 && clean == exact) || (run >= 6 && clean >= exact-3)
 }
 
+func toInt64(s string) (any, error) {
+	if n, err := strconv.ParseInt(s, 10, 64); err == nil {
+		return n, nil
+	}
+	whole, negative, ok := toWhole(s)
+	switch {
+	case ok && !negative && whole <= math.MaxInt64:
+		return int64(whole), nil
+	case ok && negative && whole <= -math.MinInt64:
+		return -int64(whole), nil
+	}
+	return nil, fmt.Errorf("%s is not a 64-bit integer", quote(s))
+}
+
+func toUint64(s string) (any, error) {
+	if n, err := strconv.ParseUint(s, 10, 64); err == nil {
+		return n, nil
+	}
+	whole, negative, ok := toWhole(s)
+	if !ok || negative {
+		return nil, fmt.Errorf("%s is not an unsigned 64-bit integer", quote(s))
+	}
+	return whole, nil
+}
+
+// toWhole reads a whole number in another notation, such as 1.0 or 1.7e9.
+func toWhole(s string) (whole uint64, negative, ok bool) {
+	var buf [40]byte
+	n, err := parseNumber(s, buf[:0])
+	if err != nil {
+		return 0, false, false
+	}
+	whole, cut, fits := n.shifted(0)
+	return whole, n.negative, fits && !cut
+}
+
 // A rounding says which digits beyond its scale a Decimal may lose.
 type rounding int
 
