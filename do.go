@@ -37,7 +37,7 @@ func (l *Lease) run(ctx context.Context, fn func(ctx context.Context, lease *Lea
 		lost := l.Err() // read first, because Release also sets the lease's error
 		cancel()
 		releaseErr := l.Release(ctx)
-		if lost == errPassed {
+		if lost == errPassed { // fn has handed the lease on, which is no loss
 			lost = nil
 		}
 		switch {

@@ -12,6 +12,7 @@ import (
 
 // A transaction of the flush fails at once if the application has locked something that it needs. The session then
 // repeats it with more caution, or in parts, until only the busy rows are left. These wait in its batch.WaitList.
+// A row starves if it stays busy for long. A mapping rests while none of its rows is tried.
 
 // writeBusyRows writes groups of entries whose rows were busy before. A row that stays busy gets a transaction of its own.
 func (s *Session) writeBusyRows(ctx context.Context, b *pendingBatch, groups [][]batch.Row) error {
@@ -39,15 +40,16 @@ func (s *Session) writeBusyRows(ctx context.Context, b *pendingBatch, groups [][
 // giveWay handles a transaction that has failed at a lock.
 func (s *Session) giveWay(ctx context.Context, b *pendingBatch, rows []batch.Row, failed attempt) error {
 	var at *TableError
+	hasFailedSlowly := failed.took >= batch.SlowFailure && failed.limits.FirstWait == 0
 	switch {
-	case s.waiting.NoteConflict(rows, failed.limits.LockPolicy, failed.took, time.Now()):
+	case s.waiting.NoteConflict(rows, failed.limits.LockPolicy, failed.took, time.Now()): // true: repeat it with more caution
 		return s.writeRows(ctx, b, rows)
 	case len(rows) == 1 && !rows[0].IsForTable():
 		return failed.err
 	case len(rows) == 1:
 		s.waiting.NoteBlocked(&rows[0], failed.limits.LockPolicy, failed.took, time.Now())
 		return s.writeLater(ctx, b, &rows[0])
-	case failed.took >= batch.SlowFailure && failed.limits.FirstWait == 0 && errors.As(failed.err, &at):
+	case hasFailedSlowly && errors.As(failed.err, &at):
 		// Halving would keep the other rows locked that long, again and again.
 		return s.writeSingly(ctx, b, rows, at.Table)
 	}
@@ -93,7 +95,7 @@ func (s *Session) writeLater(ctx context.Context, b *pendingBatch, row *batch.Ro
 // postponeRow leaves a row to a later batch. It reports whether a transaction has to park it for that.
 func (s *Session) postponeRow(b *pendingBatch, row *batch.Row) (isParked bool) {
 	switch t := row.Taken; {
-	case t == nil:
+	case t == nil: // a mirrored key stays in Redis, so only its mark has to wait
 		b.DeferRow(row, s.waiting.IsBusy(row, time.Now()))
 	case t.Retry != nil && t.Retry.IsBusy: // the database has it as such already
 		t.Sum = nil
@@ -112,7 +114,8 @@ func (s *Session) planRetry(b *pendingBatch, row *batch.Row, again *batch.Retry)
 	now, r := time.Now(), row.Route
 	if !again.AwaitsParent() {
 		again.NotBefore = s.waiting.NextTry(row, now)
-		again.HoldsUp = s.waiting.IsResting(r, now) || (!r.NamesOneRow() && row.IsInSequence() && r.Mapper.Keys.IsFixed())
+		isOrderedQueue := !r.NamesOneRow() && row.IsInSequence() && r.Mapper.Keys.IsFixed()
+		again.HoldsUp = s.waiting.IsResting(r, now) || isOrderedQueue
 	}
 	b.taken.Retries = append(b.taken.Retries, again)
 }

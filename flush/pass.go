@@ -27,6 +27,9 @@ import (
 //
 // With Mapping.Take, a take scan notices the keys, the read moves their items into a staged batch, and step 5 drops the
 // staged batch.
+//
+// A mark says that a key has changed. A term is this worker's time as the active process. A check compares Redis with the
+// database, to notice that one of them has gone back in time.
 
 // A pendingBatch is a batch between its read and its acknowledgement.
 type pendingBatch struct {
@@ -50,11 +53,12 @@ func (b *pendingBatch) isEmpty() bool { return len(b.Marks) == 0 && !b.taken.IsB
 // Pass first looks for the keys of mappings that have Take, Follow, Changed or a fixed key, and no Scan.
 func (s *Session) Pass(ctx context.Context) (Stats, error) {
 	if polled := s.engine.job.Routes.Scanned().Filter(func(r *route.Route) bool { return r.IsPolled }); len(polled) > 0 {
-		if _, err := s.engine.finder.ScanOnce(ctx, polled, true); err != nil {
+		const marksDeletes = true
+		if _, err := s.engine.finder.ScanOnce(ctx, polled, marksDeletes); err != nil {
 			return Stats{}, err
 		}
 	}
-	s.cleanup.dueAt = time.Time{}
+	s.cleanup.dueAt = time.Time{} // due at once
 	stats, err := s.pass(ctx, ctx)
 	for end := time.Now().Add(busyPatience); err == nil && s.hasBusyRows() && len(s.breaker.paused) == 0; {
 		if time.Now().After(end) {
@@ -90,7 +94,7 @@ func (s *Session) pass(ctx, work context.Context) (Stats, error) {
 	s.passFailed = err != nil && !errors.Is(err, ErrPaused)
 	if s.passFailed {
 		s.sizer.NoteFailedPass()
-		s.checkedAt = time.Time{}
+		s.checkedAt = time.Time{} // the next pass begins with a check
 	}
 	s.waiting.ForgetOld(time.Now())
 	s.parkLog.summarize(s.engine.job.Log)
@@ -188,7 +192,8 @@ func (s *Session) readAlone(ctx context.Context) (*pendingBatch, error) {
 	return nil, errCheckIsDue
 }
 
-// noteChecked tells a drain that it has nothing to expect from a check. A job that has stopped makes none.
+// noteChecked publishes the last request of Engine.AwaitScans that needs no further check. A job that has stopped makes
+// no checks, so there all requests count. Otherwise it also notes whether all keys have to be written again.
 func (s *Session) noteChecked(b *pendingBatch) {
 	answered := s.checkRequest
 	if b.stop != nil {
@@ -196,7 +201,8 @@ func (s *Session) noteChecked(b *pendingBatch) {
 	} else {
 		s.rewriteDue = b.Control
 	}
-	if answered > s.reportedCheck && (b.stop != nil || !b.Control.IsRewriteDue()) {
+	mustRewriteFirst := b.stop == nil && b.Control.IsRewriteDue()
+	if answered > s.reportedCheck && !mustRewriteFirst {
 		s.reportedCheck = answered
 		s.engine.self.update(func(me *Member) { me.CheckRequest = answered })
 	}
@@ -237,7 +243,7 @@ func (s *Session) readBatch(ctx context.Context, beingWritten []string, size int
 	// Values count only if Redis had the job's data both before and after they were read.
 	control, err := e.guard.NoticeLoss(ctx, b.Control, nil)
 	switch {
-	case err != nil:
+	case err != nil: // read nothing; a halt becomes b.stop below
 	case isCheckDue(control):
 		b.Control = control
 		return b, errCheckIsDue

@@ -22,7 +22,8 @@ func (e *Engine) Scan(ctx context.Context, table string) (ScanResult, error) {
 	if err != nil || table == "" {
 		return ScanResult{Table: table}, route.NoTableError(table)
 	}
-	result, err := e.finder.ScanOnce(ctx, routes.Readers(), true)
+	const marksDeletes = true
+	result, err := e.finder.ScanOnce(ctx, routes.Readers(), marksDeletes)
 	return ScanResult(result), err
 }
 
@@ -51,7 +52,8 @@ func (e *Engine) AwaitScans(ctx context.Context) error {
 			return err
 		}
 	}
-	_, err = e.finder.ScanOnce(ctx, left.Filter(func(r *route.Route) bool { return !r.Take }), false)
+	const marksDeletes = false
+	_, err = e.finder.ScanOnce(ctx, left.Filter(func(r *route.Route) bool { return !r.Take }), marksDeletes)
 	return err
 }
 
@@ -108,12 +110,13 @@ func (e *Engine) explainStall(s *Status, progress flushstate.Progress) error {
 	return stalledError(fmt.Sprintf("%s is paused by %s (%s)", cmp.Or(p.Table, e.cfg.Job), p.By, p.Reason))
 }
 
-// awaitWorkerScans asks the active process for scans, and returns their results. It returns none if no process
-// takes the request.
+// awaitWorkerScans asks the active process for scans, and returns their results. It returns none if no process takes
+// the request. Requests have growing numbers. A worker reports the last one for which it has scanned, and the last one
+// for which it has made a check: a comparison of Redis with the database.
 func (e *Engine) awaitWorkerScans(ctx context.Context) ([]ScanResult, error) {
-	var request int64
-	lastBusy := int64(math.MaxInt64) // the last entry that had to wait for its row when the scans ended
-	lastActive := time.Now()
+	var request int64                  // 0 until it is sent
+	lastBusyID := int64(math.MaxInt64) // the last entry that had to wait for its row when the scans ended
+	lastActiveAt := time.Now()
 	for {
 		s, err := e.Status(ctx)
 		if err != nil {
@@ -123,23 +126,23 @@ func (e *Engine) awaitWorkerScans(ctx context.Context) ([]ScanResult, error) {
 		if err := e.explainStall(&s, progress); err != nil {
 			return nil, err
 		}
-		var worker Member
-		isActive := progress.Worker >= 0
+		worker, isActive := findWorker(&s, progress)
 		if isActive {
-			worker = s.Members[progress.Worker]
-			lastActive = time.Now()
-		} else if progress.Candidate >= 0 {
-			worker = s.Members[progress.Candidate]
+			lastActiveAt = time.Now()
 		}
-		hasScans, isChecked := len(worker.ScanDelays) > 0, worker.CheckRequest == 0 || worker.CheckRequest >= request
+		hasScans := len(worker.ScanDelays) > 0
+		takesChecks := isActive && worker.CheckRequest != 0 // older versions make no checks, and report 0
+		nobodyWillAnswer := (!hasScans && !takesChecks) || time.Since(lastActiveAt) > MemberTimeout
+		owesCheck := takesChecks && worker.CheckRequest < request
+		isPastCheck := isActive && request != 0 && !owesCheck
 		switch {
-		case (!hasScans && (!isActive || worker.CheckRequest == 0)) || time.Since(lastActive) > MemberTimeout:
+		case nobodyWillAnswer:
 			return nil, checkNoRewrite(&s)
-		case isActive && request != 0 && isChecked && !hasScans:
+		case isPastCheck && !hasScans:
 			return nil, nil
-		case isActive && request != 0 && isChecked && worker.ScanRequest >= request:
-			lastBusy = min(lastBusy, s.busyEntries.LastID)
-			if s.Busy == 0 || s.busyEntries.FirstID > lastBusy {
+		case isPastCheck && worker.ScanRequest >= request: // the scans are done, but their entries may wait for locked rows
+			lastBusyID = min(lastBusyID, s.busyEntries.LastID)
+			if s.Busy == 0 || s.busyEntries.FirstID > lastBusyID {
 				return worker.Scans, explainFailedScan(worker.Scans, progress)
 			}
 		case request == 0 || s.scanRequest < request: // a failover may have lost it
@@ -152,6 +155,17 @@ func (e *Engine) awaitWorkerScans(ctx context.Context) ([]ScanResult, error) {
 			return nil, err
 		}
 	}
+}
+
+// findWorker returns the active process, or else a candidate for that role, or else the zero Member.
+func findWorker(s *Status, progress flushstate.Progress) (worker Member, isActive bool) {
+	switch {
+	case progress.Worker >= 0:
+		return s.Members[progress.Worker], true
+	case progress.Candidate >= 0:
+		return s.Members[progress.Candidate], false
+	}
+	return Member{}, false
 }
 
 func checkNoRewrite(s *Status) error {

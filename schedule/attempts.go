@@ -20,7 +20,6 @@ import (
 // runWithRetries does the run w, and repeats it after a failure as often as the job allows. It records the end of each
 // attempt in Redis, and calls Job.Ended after the last one.
 func (r *runner) runWithRetries(ctx, leaseCtx context.Context, lease *lockkeeper.Lease, w work) error {
-	const noRetry = false
 	for n := 1; ; n++ {
 		t := Tick{Job: r.Name, Scheduled: w.scheduled, Triggered: w.Kind == jobstore.Trigger, Attempt: n, Lease: lease}
 		outcome, jobErr := r.attempt(ctx, leaseCtx, lease, &w, t)
@@ -28,22 +27,23 @@ func (r *runner) runWithRetries(ctx, leaseCtx context.Context, lease *lockkeeper
 			return errNoProgress
 		}
 		isUnable := outcome == Failed && !r.isAble() // this machine can't run the job, so another one should
-		again := n <= r.Retries && !isUnable && w.stop == nil && outcome.isFailure() && !errors.As(jobErr, new(elsewhereError))
-		err := r.finish(leaseCtx, &w, outcome, jobErr, again)
-		if again {
-			fence := w.Fence
+		mayRetry := n <= r.Retries && !isUnable && w.stop == nil
+		wantsRetry := mayRetry && outcome.isFailure() && !hasRunElsewhere(jobErr)
+		err := r.finish(leaseCtx, &w, outcome, jobErr, wantsRetry) // also announces the retry
+		if wantsRetry {
+			isClaimed := false
 			if err == nil {
-				if again, err = r.retry(leaseCtx, lease, &w); again {
-					continue
-				}
+				isClaimed, err = r.retry(leaseCtx, lease, &w)
 			}
-			w.Fence = fence
-			if w.stop != nil {
+			if isClaimed {
+				continue
+			}
+			if w.stop != nil { // an operator has stopped the run during the pause
 				outcome, jobErr = afterStop(w.stop, outcome, jobErr)
-				err = r.finish(leaseCtx, &w, Stopped, fmt.Errorf("%w before attempt %d of %d", &StopError{*w.stop}, n+1, r.Retries+1), noRetry)
+				err = r.withdrawRetry(leaseCtx, &w, Stopped, fmt.Errorf("%w before attempt %d of %d", &StopError{*w.stop}, n+1, r.Retries+1))
 			} else {
 				outcome = outcomeWithoutRetry(ctx, leaseCtx, outcome, jobErr, err)
-				err = cmp.Or(err, r.finish(leaseCtx, &w, outcome, jobErr, noRetry)) // withdraws the retry that was announced
+				err = cmp.Or(err, r.withdrawRetry(leaseCtx, &w, outcome, jobErr))
 			}
 		}
 		resigns := r.conclude(leaseCtx, w, t, outcome, jobErr)
@@ -55,6 +55,15 @@ func (r *runner) runWithRetries(ctx, leaseCtx context.Context, lease *lockkeeper
 		}
 		return err
 	}
+}
+
+// hasRunElsewhere reports whether the run was left to a process that has the job under its former name.
+func hasRunElsewhere(jobErr error) bool { return errors.As(jobErr, new(elsewhereError)) }
+
+// withdrawRetry records the end of the last attempt once more, now as the end of the whole run.
+func (r *runner) withdrawRetry(leaseCtx context.Context, w *work, outcome Outcome, jobErr error) error {
+	const wantsRetry = false
+	return r.finish(leaseCtx, w, outcome, jobErr, wantsRetry)
 }
 
 // outcomeWithoutRetry returns the outcome of a failed run whose next attempt does not begin. err is that of Redis.
@@ -71,11 +80,16 @@ func outcomeWithoutRetry(ctx, leaseCtx context.Context, outcome Outcome, jobErr,
 // conclude calls Job.Ended, unless another process has reported the run. After a failure, another process should do the
 // next run; resigns is true if a leader has to give up the lock for that.
 func (r *runner) conclude(leaseCtx context.Context, w work, t Tick, outcome Outcome, jobErr error) (resigns bool) {
-	if errors.As(jobErr, new(elsewhereError)) || w.isReported && outcome.isCutShort() {
+	isReportedElsewhere := hasRunElsewhere(jobErr) || (w.isReported && outcome.isCutShort())
+	if isReportedElsewhere {
 		return false
 	}
-	if r.Leader && outcome.isCutShort() && (!w.isOpen || outcome == Stopped && r.isRemoved(leaseCtx)) {
-		jobErr = notRepeatedError{jobErr}
+	if r.Leader && outcome.isCutShort() {
+		// The next leader repeats such a run, unless its tick counts as done, or a deploy has removed the job.
+		willNotBeRepeated := !w.isOpen || (outcome == Stopped && r.isRemoved(leaseCtx))
+		if willNotBeRepeated {
+			jobErr = notRepeatedError{jobErr}
+		}
 	}
 	r.callEnded(t, outcome, jobErr)
 	if outcome == OK {
@@ -126,9 +140,9 @@ func withAttemptNumber(n, most int, err error) error {
 }
 
 // retry waits for the next attempt, and claims it. The attempt has a fence of its own, so anything left
-// over from the last one can't write any more. again is false if there is no next attempt: the job was
+// over from the last one can't write any more. isClaimed is false if there is no next attempt: the job was
 // paused, an operator has stopped the run, or leaseCtx has ended.
-func (r *runner) retry(leaseCtx context.Context, lease *lockkeeper.Lease, w *work) (again bool, err error) {
+func (r *runner) retry(leaseCtx context.Context, lease *lockkeeper.Lease, w *work) (isClaimed bool, err error) {
 	if err := r.awaitRetry(leaseCtx, w); err != nil || w.stop != nil {
 		return false, nil
 	}
@@ -136,10 +150,14 @@ func (r *runner) retry(leaseCtx context.Context, lease *lockkeeper.Lease, w *wor
 	for failures := 0; ; failures++ {
 		err := lease.RaiseFence(leaseCtx, w.failed)
 		if err == nil {
-			if again, err = r.claim(leaseCtx, lease, w); !again && err == nil {
+			if isClaimed, err = r.claim(leaseCtx, lease, w); isClaimed {
+				return true, err
+			}
+			w.Fence = w.failed // claim has set the new fence, but Redis knows the last attempt by the old one
+			if err == nil {
 				w.stop = r.readStop(leaseCtx, w)
 			}
-			return again, err
+			return false, err
 		}
 		if jobstore.IsRefusal(err) || errors.Is(err, lockkeeper.ErrLost) {
 			return false, err

@@ -15,6 +15,9 @@ import (
 // A job with a FormerName shares its ticks with processes that know only that name. It claims each tick
 // under its own name first, which decides among the processes that have the new name. The winner then
 // takes the lock of the former name and claims the tick there, which decides between it and the others.
+//
+// A tick is a scheduled time of the job. State.Last is the last one that counts as done, or 0 if Redis does not know the
+// name. A leader keeps both locks between runs.
 
 // formerRunsRead is how many runs of the former job are searched for a tick. Triggered runs may follow it.
 const formerRunsRead = 20
@@ -59,17 +62,18 @@ func (r *runner) followFormer(ctx context.Context) (jobstore.State, error) {
 
 // sharePause gives the pause of one name to the other name, or ends it if the other was resumed later.
 func sharePause(ctx context.Context, paused *runner, p jobstore.Pause, other *runner, st jobstore.State) error {
-	if st.Since != st.New && st.Since >= p.Since.UnixMilli() {
+	wasResumedLater := st.Since != st.New && st.Since >= p.Since.UnixMilli()
+	if wasResumedLater {
 		return paused.store.Resume(ctx, paused.Name)
 	}
 	return other.store.Pause(ctx, other.Name, p)
 }
 
 // leadUnderBothNames is lead for a job with a former name. It waits until no process leads under that name.
-func (r *runner) leadUnderBothNames(ctx, bound context.Context, lease *lockkeeper.Lease) error {
-	return r.former.election.Run(bound, func(bound context.Context, formerLease *lockkeeper.Lease) error {
+func (r *runner) leadUnderBothNames(ctx, leaseCtx context.Context, lease *lockkeeper.Lease) error {
+	return r.former.election.Run(leaseCtx, func(leaseCtx context.Context, formerLease *lockkeeper.Lease) error {
 		r.formerLease = formerLease
-		return r.lead(ctx, bound, lease)
+		return r.lead(ctx, leaseCtx, lease)
 	})
 }
 
@@ -119,23 +123,24 @@ func (r *runner) explainWait(ctx context.Context, t Tick, err error) error {
 // runWithFormerLock claims a tick under the former name, and runs the job.
 func (r *runner) runWithFormerLock(ctx context.Context, lease *lockkeeper.Lease, t Tick) error {
 	former := r.former
-	bound, cancel := lease.Bind(ctx)
+	leaseCtx, cancel := lease.Bind(ctx)
 	defer cancel()
 	w := former.tickAt(t.Scheduled)
-	if t.Triggered || !r.Leader && t.Attempt > 1 && r.claimedUnderFormerName(w.RunName) != nil {
-		return former.Run(bound, t)
+	isRetryOfOwnClaim := !r.Leader && t.Attempt > 1 && r.claimedUnderFormerName(w.RunName) != nil
+	if t.Triggered || isRetryOfOwnClaim {
+		return former.Run(leaseCtx, t)
 	}
-	isClaimed, err := former.claim(bound, lease, &w)
+	isClaimed, err := former.claim(leaseCtx, lease, &w)
 	if err != nil {
 		return fmt.Errorf("the claim under its former name %s: %w", former.Name, err)
 	}
 	if !isClaimed {
-		return former.runIfLeftOut(bound, t)
+		return former.runIfLeftOut(leaseCtx, t)
 	}
 	r.formerWork.Store(&w)
-	problem := former.Run(bound, t)
+	problem := former.Run(leaseCtx, t)
 	if !r.Leader { // a leader keeps the lock, and its tick may stay open, so finish records its end
-		r.finishUnderFormerName(bound, w, outcomeOf(ctx, bound, problem), problem, false)
+		r.finishUnderFormerName(leaseCtx, w, outcomeOf(ctx, leaseCtx, problem), problem, false)
 	}
 	return problem
 }
@@ -149,13 +154,13 @@ func (r *runner) claimedUnderFormerName(run jobstore.RunName) *work {
 }
 
 // finishUnderFormerName is finish for the former name, if the run was claimed there.
-func (r *runner) finishUnderFormerName(bound context.Context, w work, outcome Outcome, problem error, again bool) {
+func (r *runner) finishUnderFormerName(leaseCtx context.Context, w work, outcome Outcome, problem error, again bool) {
 	claimed := r.claimedUnderFormerName(w.RunName)
 	if claimed == nil {
 		return
 	}
 	w.Attempt, w.output = claimed.Attempt, ""
-	if err := r.former.finish(bound, &w, outcome, problem, again); err != nil {
+	if err := r.former.finish(leaseCtx, &w, outcome, problem, again); err != nil {
 		r.former.log("the end of a run was not told", err)
 	}
 }

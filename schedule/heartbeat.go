@@ -11,6 +11,10 @@ import (
 	"github.com/lockkeeper/lockkeeper/schedule/internal/jobstore"
 )
 
+// One goroutine of each process does two things in turns. A report tells Redis that the process lives, and returns the
+// roster: the reports of all members of the schedule. A refresh reads the state of the jobs, in case a message about a
+// change was lost.
+
 // reportEvery is how often a process reports itself, and reportAgain how long after a report that Redis has
 // not answered: until it has reported, the process seems to be dead.
 const (
@@ -21,11 +25,11 @@ const (
 // report reports this process until ctx ends, and logs processes with other jobs.
 func (s *Scheduler) report(ctx context.Context) {
 	since := s.cfg.Now().UnixMicro()
-	differs, wrong := false, false
+	othersDiffer, isClockWrong := false, false
 	var members []jobstore.Member
-	forgotten := false // Redis may have lost the jobs
-	wasAway := false   // the last report got no answer
-	var reportAt, refreshAt time.Time
+	forgotten := false                // Redis may have lost the jobs
+	wasAway := false                  // the last report got no answer
+	var reportAt, refreshAt time.Time // the zero time means at once
 	for ctx.Err() == nil {
 		if !time.Now().Before(reportAt) {
 			reportAt = time.Now().Add(reportEvery)
@@ -36,7 +40,7 @@ func (s *Scheduler) report(ctx context.Context) {
 			case err == nil:
 				s.roster.Store(&roster)
 				members, forgotten = roster.Members, forgotten || !roster.WasKnown
-				differs, wrong = s.compare(members, differs), s.checkClock(members, wrong)
+				othersDiffer, isClockWrong = s.compare(members, othersDiffer), s.checkClock(members, isClockWrong)
 				if !roster.WasKnown || wasAway {
 					refreshAt = time.Time{}
 				}
@@ -112,14 +116,14 @@ func (s *Scheduler) zones() map[string]cron.Offsets {
 }
 
 // compare warns of processes with other jobs if there were none before.
-func (s *Scheduler) compare(members []jobstore.Member, before bool) bool {
+func (s *Scheduler) compare(members []jobstore.Member, hasWarned bool) bool {
 	var others []string
 	for _, m := range members {
 		if m.Hash != s.hash {
 			others = append(others, m.Label)
 		}
 	}
-	if len(others) > 0 && !before {
+	if len(others) > 0 && !hasWarned {
 		s.cfg.Logger.Warn("processes of this schedule have other jobs or settings", "schedule", s.cfg.Name, "processes", strings.Join(others, ", "))
 	}
 	return len(others) > 0
@@ -127,10 +131,10 @@ func (s *Scheduler) compare(members []jobstore.Member, before bool) bool {
 
 // checkClock warns when the clock of this process begins to be far from the server's: the process then
 // runs ticks late, or waits for the server's clock.
-func (s *Scheduler) checkClock(members []jobstore.Member, before bool) bool {
+func (s *Scheduler) checkClock(members []jobstore.Member, hasWarned bool) bool {
 	i := slices.IndexFunc(members, func(m jobstore.Member) bool { return m.ID == s.id })
 	wrong := i >= 0 && members[i].Ahead().Abs() > earlyMost
-	if wrong && !before {
+	if wrong && !hasWarned {
 		s.cfg.Logger.Warn("the clock of this machine, or of the Redis server, is wrong", "schedule", s.cfg.Name, "ahead", members[i].Ahead())
 	}
 	return wrong
@@ -148,8 +152,9 @@ func (s *Scheduler) refresh(ctx context.Context, members []jobstore.Member, all 
 		}
 	}
 	n := len(s.jobs)
+	hadOutage := time.Since(s.store.LastOutage().Ended) < lookEvery
 	switch {
-	case all, time.Since(s.store.LastOutage().Ended) < lookEvery, !s.isListening.Load():
+	case all, hadOutage, !s.isListening.Load(): // read all jobs
 	case s.store.AsksAlone(): // a cluster can lose some of the jobs
 		n = min(n, max(maxRefreshed, (n+1)/2))
 	default:
@@ -163,7 +168,7 @@ func (s *Scheduler) refresh(ctx context.Context, members []jobstore.Member, all 
 	return s.readJobs(ctx, members, jobs)
 }
 
-// readJobs joins some jobs, and wakes the runners that have new work.
+// readJobs reads the state of some jobs, and wakes the runners that have new work.
 func (s *Scheduler) readJobs(ctx context.Context, members []jobstore.Member, jobs []*runner) error {
 	return s.forEach(jobs, func(_ int, r *runner) error {
 		if !r.joined.Load() {

@@ -14,6 +14,9 @@ import (
 
 // A process that has the lock of a job, and finds a run without a final outcome, knows that this run is lost. A leader
 // gets that lock anyway. The processes of a guarded job watch the lock during another process's run.
+//
+// A leader keeps the lock between runs, and a guarded job takes it for each run. A run is unsettled if it has no final
+// outcome, no process has reported that, and none will repeat it. r.former is the runner for the job's former name.
 
 const (
 	// reconnectTime is how long other processes get after an outage to tell Redis what they know.
@@ -68,11 +71,12 @@ func (r *runner) reconnectLeft() time.Duration {
 // that a tick from before the outage has run. It is false for a tick that a wait would drop.
 func (r *runner) isInDoubt(w work) bool {
 	now := r.cfg.Now()
-	if r.reconnectLeft() == 0 || w.due(now) && r.CatchUp == CatchUpNone {
+	waitWouldDropTick := w.due(now) && r.CatchUp == CatchUpNone
+	if r.reconnectLeft() == 0 || waitWouldDropTick {
 		return false
 	}
-	wasDue := w.Kind == jobstore.Tick && now.Sub(w.at) > time.Since(r.store.LastOutage().Began)+raceRest
-	return wasDue || w.isForgotten || w.unsettled != jobstore.Attempt{}
+	wasDueBeforeOutage := w.Kind == jobstore.Tick && now.Sub(w.at) > time.Since(r.store.LastOutage().Began)+raceRest
+	return wasDueBeforeOutage || w.isForgotten || w.unsettled != jobstore.Attempt{}
 }
 
 // reportLoss tells the log and Ended of an unsettled run, unless another process does. The caller has the lock of
@@ -83,7 +87,7 @@ func (r *runner) reportLoss(ctx context.Context, named *runner, lease *lockkeepe
 	if err != nil || lost == (jobstore.Attempt{}) {
 		return err
 	}
-	if end, isMissing := named.memory.missingEnd(found.State); isMissing && end.IsDone {
+	if end, isMissing := named.memory.missingEnd(found.State); isMissing && end.IsDone { // this process knows the end that Redis lacks
 		_, err := r.store.Finish(ctx, named.Name, end)
 		return err
 	}

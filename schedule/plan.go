@@ -10,6 +10,11 @@ import (
 	"github.com/lockkeeper/lockkeeper/schedule/internal/jobstore"
 )
 
+// This file decides, without I/O, which run of a job comes next, and when. A tick is a scheduled time, and its number
+// is that time in Unix milliseconds. In a jobstore.State, Last is the last tick that counts as done, Begun the last one
+// that was claimed, and Back the time at which Redis was found to have lost the job. A mark lets machines with
+// different time zone databases agree on which ticks are done. A work with the Kind "" is no run.
+
 const (
 	// earlyMost is how far a tick may be ahead of the server's clock when it runs. A machine whose clock
 	// is further ahead must not use up future ticks.
@@ -88,21 +93,22 @@ func (j *Job) next(st jobstore.State, now time.Time) work {
 		following = j.tickAt(j.When.Next(w.scheduled)).at
 	}
 	w.following = following
-	server := st.Now / 1000
+	serverNow := st.Now / 1000 // in milliseconds
 	wait := j.restLeft(st)
 	if w.Kind == jobstore.Tick {
-		wait = max(wait, time.Duration(w.Number-server)*time.Millisecond-earlyMost)
-		if st.Back <= server && w.Number <= st.Back+earlyMost.Milliseconds() {
-			wait = max(wait, settleMost-time.Duration(server-st.Back)*time.Millisecond)
+		wait = max(wait, time.Duration(w.Number-serverNow)*time.Millisecond-earlyMost)
+		mayHaveRunBeforeLoss := st.Back <= serverNow && w.Number <= st.Back+earlyMost.Milliseconds()
+		if mayHaveRunBeforeLoss {
+			wait = max(wait, settleMost-time.Duration(serverNow-st.Back)*time.Millisecond)
 		}
 	}
 	w.postpone(now, wait)
 	w.unsettled = j.unsettled(st, now)
-	if age := time.Duration(server-st.Started) * time.Millisecond; age >= 0 {
+	if age := time.Duration(serverNow-st.Started) * time.Millisecond; age >= 0 {
 		w.watchIn = watchAfter - age
 	}
-	if st.Started <= st.Back && st.Back <= server { // the run was restored, and its process may still report its end
-		w.watchIn = settleMost - time.Duration(server-st.Back)*time.Millisecond
+	if st.Started <= st.Back && st.Back <= serverNow { // the run was restored, and its process may still report its end
+		w.watchIn = settleMost - time.Duration(serverNow-st.Back)*time.Millisecond
 	}
 	return w
 }

@@ -16,6 +16,11 @@ import (
 	"github.com/lockkeeper/lockkeeper/schedule/internal/jobstore"
 )
 
+// This file has the steps of one run, for the process that has the job's lock. settle deals with the previous run,
+// claim records the start in Redis, perform calls Job.Run, and finish records the end. A leader is a process that keeps
+// the lock between runs. A run is unsettled if it has no final outcome, no process has reported that, and none will
+// repeat it.
+
 var (
 	errTimeout    = errors.New("schedule: the timeout of the run has passed")
 	errMaxHold    = errors.New("schedule: the run has had the job for as long as it may")
@@ -31,10 +36,10 @@ const (
 	// mostClaims is how often a claim with an unknown outcome is sent.
 	mostClaims = 6
 
-	// tellMost is how long a process tries to record a run's end, and finishMost how long once it no
+	// finishTimeout is how long a process tries to record a run's end, and finishTimeoutAfterLoss how long once it no
 	// longer has the job.
-	tellMost   = 30 * time.Second
-	finishMost = 5 * time.Second
+	finishTimeout          = 30 * time.Second
+	finishTimeoutAfterLoss = 5 * time.Second
 
 	// stopPoll is how often a process that is shutting down asks whether its runs are to be stopped. It has no
 	// subscription any more.
@@ -73,13 +78,14 @@ func (r *runner) turn(ctx, leaseCtx context.Context, lease *lockkeeper.Lease) (r
 // settle reports the job's last run if it is lost, and returns the next one, for the process that has the job.
 func (r *runner) settle(leaseCtx context.Context, lease *lockkeeper.Lease) (work, error) {
 	w, err := r.next(leaseCtx)
-	if err == nil && r.isInDoubt(w) {
+	if err == nil && r.isInDoubt(w) { // just after an outage, other processes get time to tell Redis what has run
 		if err := rest(leaseCtx, r.reconnectLeft()); err != nil {
 			return w, err
 		}
 		w, err = r.next(leaseCtx)
 	}
-	canWait := !r.Leader && w.watchIn > 0 && !w.due(r.cfg.Now()) // watch comes back to it
+	// For the time watchIn, the previous run may still report its end. Unless a new run is due, watch (loss.go) looks later.
+	canWait := !r.Leader && w.watchIn > 0 && !w.due(r.cfg.Now())
 	if err == nil && w.unsettled != (jobstore.Attempt{}) && !canWait {
 		err = r.reportLoss(leaseCtx, r, lease)
 	}
@@ -112,11 +118,16 @@ func (r *runner) claim(ctx context.Context, lease *lockkeeper.Lease, w *work) (b
 		if !errors.Is(err, lockkeeper.ErrUnavailable) {
 			return false, err
 		}
-		if errors.Is(err, replication.ErrNotReplicated) { // the server has the claim, so no other process would run the tick
+		isUnreplicated := errors.Is(err, replication.ErrNotReplicated)
+		isAnswered := errors.As(err, new(*lockkeeper.ReplyError))
+		mayBeClaimed := isUnreplicated || !isAnswered || failures > 0 // by this request, or by an earlier one
+		if isUnreplicated {
+			// The primary has the claim, so no other process would run the tick. The count starts over, which
+			// retries with short pauses and without a limit of attempts.
 			failures = 1
 		}
-		answered := errors.As(err, new(*lockkeeper.ReplyError))
-		if jobstore.IsRefusal(err) || (answered && failures == 0) || failures+1 >= mostClaims || rest(ctx, backoff.Delay(failures)) != nil {
+		givesUp := jobstore.IsRefusal(err) || !mayBeClaimed || failures+1 >= mostClaims
+		if givesUp || rest(ctx, backoff.Delay(failures)) != nil {
 			return false, err
 		}
 	}
@@ -130,7 +141,7 @@ func (r *runner) perform(ctx, leaseCtx context.Context, lease *lockkeeper.Lease,
 	}
 	limited, cancel := r.limit(leaseCtx)
 	defer cancel()
-	work, stop := context.WithCancelCause(limited)
+	runCtx, stop := context.WithCancelCause(limited)
 	defer stop(nil)
 	output, stopped := &outputBuffer{uploader: &r.uploader, job: r.Name, run: w.id}, make(chan struct{})
 	t.Output, t.Stopped = output, stopped
@@ -138,12 +149,12 @@ func (r *runner) perform(ctx, leaseCtx context.Context, lease *lockkeeper.Lease,
 		t.Output = io.Discard
 	}
 	done := make(chan error, 1)
-	go r.call(work, t, done)
+	go r.call(runCtx, t, done)
 	returned, err := r.awaitReturn(ctx, w, done, func() {
 		close(stopped)
 		stop(&StopError{*w.stop})
 	})
-	outcome := outcomeOf(ctx, work, err) // before the wait for the output, during which a limit may pass
+	outcome := outcomeOf(ctx, runCtx, err) // before the wait for the output, during which a limit may pass
 	output.close()
 	w.printed, w.output = output, r.absenceOf(output)
 	if returned {
@@ -224,8 +235,8 @@ func (r *runner) call(ctx context.Context, t Tick, done chan<- error) {
 }
 
 // outcomeOf returns the outcome of a run that returned err.
-func outcomeOf(ctx, work context.Context, err error) Outcome {
-	cause := context.Cause(work)
+func outcomeOf(ctx, runCtx context.Context, err error) Outcome {
+	cause := context.Cause(runCtx)
 	switch {
 	case err == nil, errors.Is(err, ErrDone):
 		return OK
@@ -247,7 +258,8 @@ func (r *runner) finish(leaseCtx context.Context, w *work, outcome Outcome, prob
 		r.finishUnderFormerName(leaseCtx, *w, outcome, problem, again)
 	}
 	ctx := context.WithoutCancel(leaseCtx)
-	w.isOpen = again && r.Leader || outcome.isCutShort() && r.canRepeat(*w, r.cfg.Now())
+	nextLeaderRepeats := outcome.isCutShort() && r.canRepeat(*w, r.cfg.Now())
+	w.isOpen = (again && r.Leader) || nextLeaderRepeats // the tick does not count as done yet
 	end := jobstore.Finish{
 		Attempt: w.Attempt, ID: w.id, Outcome: string(outcome), Error: shorten(problem), Absence: string(w.output), Mark: w.mark,
 		IsDone:    !w.isOpen,
@@ -256,7 +268,7 @@ func (r *runner) finish(leaseCtx context.Context, w *work, outcome Outcome, prob
 	if !again {
 		r.memory.learnEnd(end)
 	}
-	over, ended := time.Now().Add(tellMost), false
+	over, ended := time.Now().Add(finishTimeout), false
 	for failures := 0; ; failures++ {
 		receipt, err := r.store.Finish(ctx, r.Name, end)
 		if err == nil {
@@ -267,7 +279,7 @@ func (r *runner) finish(leaseCtx context.Context, w *work, outcome Outcome, prob
 			return nil
 		}
 		if leaseCtx.Err() != nil && !ended {
-			over, ended = time.Now().Add(finishMost), true
+			over, ended = time.Now().Add(finishTimeoutAfterLoss), true
 		}
 		if jobstore.IsRefusal(err) || time.Now().After(over) {
 			return fmt.Errorf("%w: %w", errUntold, err)

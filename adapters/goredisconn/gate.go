@@ -15,6 +15,10 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
+// Each server has a gate, which holds requests back while the server fails, and pings it until it is back. This file
+// gives the gates what they need from go-redis. Conn.finder notices a failover from the errors of requests, and looks
+// for the new primary.
+
 // Gate is for package lockkeeper, which holds its requests back while their server fails. Its result is internal, and
 // not part of the stable API.
 func (c *Conn) Gate(key string) *gate.Gate {
@@ -64,18 +68,20 @@ func (c *Conn) describeServer(server *redis.Client) gate.Client {
 
 // endsOnTime implements gate.Client.EndsOnTime. While no server answers, go-redis may be connecting to one that never will.
 func (c *Conn) endsOnTime(time.Duration, int) bool {
-	return !c.leave && (c.finder.Look == nil || !c.finder.Lost())
+	isSearching := c.finder.Look != nil && c.finder.Lost()
+	return !c.leave && !isSearching // leave is set for a client that may ignore deadlines
 }
 
 // pingServer implements gate.Client.Ping. go-redis makes a new connection only when it has no idle one, and those may all
 // be dead. So after one has failed, a short ping tries them all at once, as soon as the server answers on another one.
 func (c *Conn) pingServer(ctx context.Context, key string, kind gate.PingKind) error {
 	server, reason := c.serverOf(key), c.Gate(key).Failure()
-	mayBeCut := kind == gate.RepeatedPing || kind == gate.FirstPing && script.Line(reason) == "" && !gate.IsUnsent(reason)
+	wasUnanswered := script.Line(reason) == "" && !gate.IsUnsent(reason) // the request that has closed the gate
+	idleMayBeDead := kind == gate.RepeatedPing || (kind == gate.FirstPing && wasUnanswered)
 	switch {
 	case server == nil:
 		return c.pingOnce(ctx, "") // the gate is for all servers, so any may answer
-	case !mayBeCut || server.PoolStats().IdleConns == 0:
+	case !idleMayBeDead || server.PoolStats().IdleConns == 0:
 		return c.pingOnce(ctx, key)
 	}
 	checkIdle := func(limited context.Context) error {

@@ -17,7 +17,8 @@ import (
 // gives the gates what they need from rueidis.
 //
 // Rueidis shares a few connections among all requests, and is slow to replace a dead one. The adapter then uses its own
-// connection: a dedicated one, outside those that rueidis shares (own.go).
+// connection: a dedicated one, outside those that rueidis shares (own.go). Conn.finder notices a failover from the errors
+// of requests, and looks for the new primary.
 
 // Gate returns the gate of the server that has key. It is for package lockkeeper. Its result is internal, and not part of
 // the stable API.
@@ -37,6 +38,8 @@ func (c *Conn) Gate(key string) *gate.Gate {
 // sharedRequests is a quarter of the queue that a connection of rueidis has by default.
 const sharedRequests = 256
 
+// describeServer returns what a gate needs. For a client with one address, New replaces its Ping by
+// pingOnNewConnection, and sets Bypass to leaveSharedConnections.
 func (c *Conn) describeServer() gate.Client {
 	return gate.Client{Name: "rueidisconn", Conn: c, Ping: c.pingServer, EndsOnTime: endsOnTime, Shared: sharedRequests, IsInDoubt: c.finder.Lost()}
 }
@@ -64,15 +67,17 @@ func (c *Conn) pingServer(ctx context.Context, key string, _ gate.PingKind) erro
 // pingOnNewConnection implements gate.Client.Ping for one address, which may lead to another server by now. If that
 // answers first, the requests go to the new connection.
 func (c *Conn) pingOnNewConnection(ctx context.Context, key string, kind gate.PingKind) error {
-	if kind == gate.PatientPing { // each connection costs rueidis a megabyte
+	if kind == gate.PatientPing { // this kind may use any connection, and a new one costs rueidis a megabyte
 		return c.pingServer(ctx, key, kind)
 	}
 	err := c.prepareOwnConnection(ctx, key)
-	if gate.IsAnswer(err) && !failedToConnect(err) && c.gate.Failure() != nil {
+	newConnectionWorks := gate.IsAnswer(err) && !failedToConnect(err) // WRONGPASS is an answer, but gives no connection
+	sharedOnesFail := c.gate.Failure() != nil
+	if newConnectionWorks && sharedOnesFail {
 		c.own.open()
 	}
 	c.finder.Note(key, err)
-	if failedToConnect(err) && !gate.HasRunOut(ctx) {
+	if failedToConnect(err) && !gate.HasRunOut(ctx) { // a server that refuses new connections may still answer on the shared ones
 		return c.pingServer(ctx, key, kind)
 	}
 	return err

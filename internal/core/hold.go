@@ -22,7 +22,7 @@ type Grant struct {
 	Last         uint64 // the last fence in reserve for later turns; 0: none is
 	Server       int64  // the server's time of the hand-off, or of the answer, in us
 	Slot         int    // of a semaphore
-	Others       bool   // other processes wait in the line
+	Others       bool   // other processes wait in the line on the server
 	IsSubscribed bool   // the subscription has worked since before the request
 }
 
@@ -35,7 +35,7 @@ type Hold struct {
 	Unanswered Unanswered // requests of the owner that may still run
 
 	fence, last  uint64 // the fence of the current turn, and the last reserved one
-	spent        uint64 // fences up to this one must not be given out again
+	spent        uint64 // the highest fence that Raise has got too late for its turn; it must not be given out again
 	isSubscribed bool
 	othersWait   bool
 	isOverlong   bool // the server may keep it for longer than the TTL in Kind
@@ -73,7 +73,9 @@ func (h *Hold) EndWrite() { h.writes-- }
 // Turns returns how many turns came before the current one.
 func (h *Hold) Turns() int { return h.passes }
 
-// Used returns the last fence that was used if the server can't know it, or 0.
+// Used returns the last fence that was used, which a release tells the server. With the fences 10 to 19 in reserve,
+// that is 12 in the third turn, and 13 to 19 are free again. It returns 0 if there was one turn and no fence is in
+// reserve, because then the lock's value on the server has the fence.
 func (h *Hold) Used() uint64 {
 	if h.passes == 0 && h.fence == h.last {
 		return 0
@@ -95,24 +97,37 @@ func (h *Hold) Raise(fence uint64, isForCurrentTurn bool) {
 // NoteUnsubscribed records that messages may be missed from now on.
 func (h *Hold) NoteUnsubscribed() { h.isSubscribed = false }
 
-// answered handles the answer to a request that was on its way when the lock came by a message. If the
-// release is on its way too, the request may have run after it, and have taken the lock or a place
-// again. That has to be undone, but not waited for.
-func (h *Hold) answered(now Instant, r Reply, releasing bool) {
-	switch {
-	case r.Answer == NoAnswer:
-	case releasing && !r.NoEffect && h.Unanswered.Count == 1:
-		h.Unanswered = Unanswered{Count: 1, Deadline: now, NotAfter: LongAgo}
-	case releasing && !r.NoEffect:
-	default:
-		h.Unanswered.answered()
+// answered handles the result of a request for the lock that was still on its way when a hand-off brought the lock.
+// If a request stays counted in Unanswered, the client later sends another release in the background (undo.go).
+func (h *Hold) answered(now Instant, r Reply, isReleasing bool) {
+	if r.Answer == NoAnswer {
+		return // the request may still run, so it stays counted
 	}
+	mayHaveLockedAgain := isReleasing && !r.NoEffect // it may have run after the release
+	if !mayHaveLockedAgain {
+		h.Unanswered.answered()
+		return
+	}
+	// It stays counted for the sake of that further release, which has to wait only if there are other requests.
+	if h.Unanswered.Count == 1 {
+		h.Unanswered = alreadyRan(now)
+	}
+}
+
+// alreadyRan stands for one request whose time limits are over: it needs a release, but no wait.
+func alreadyRan(now Instant) Unanswered {
+	return Unanswered{Count: 1, Deadline: now, NotAfter: LongAgo}
 }
 
 // mayPass reports whether w can have the next turn without the server.
 func (h *Hold) mayPass(now Instant, w *Waiter) bool {
 	t := h.Kind.Terms
-	if w.Kind != h.Kind || h.isOverlong || h.fence >= h.last || h.writes > 0 || h.Lease.proven.Sub(now) < (t.TTL-t.Margin)/4 {
+	shortestTurn := (t.TTL - t.Margin) / 4 // no call should begin with a lease that is about to end
+	hasTimeForTurn := h.Lease.proven.Sub(now) >= shortestTurn
+	hasSameOptions := w.Kind == h.Kind && !h.isOverlong
+	hasSpareFence := h.fence < h.last
+	isWriting := h.writes > 0
+	if !hasTimeForTurn || !hasSameOptions || !hasSpareFence || isWriting {
 		return false
 	}
 	if h.othersWait || !h.isSubscribed {

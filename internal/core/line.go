@@ -180,7 +180,8 @@ func (l *Line) Leave(w *Waiter) (Move, bool) {
 	if wasFirst && l.first != nil && l.first.Kind != w.Kind {
 		return l.Resume(), true // the place has the TTL and the label of the call that has left
 	}
-	if l.first != nil || l.state != asking && l.state != sleeping {
+	waitsOnServer := l.state == asking || l.state == sleeping
+	if l.first != nil || !waitsOnServer {
 		return Move{}, true
 	}
 	return l.withdraw(), true
@@ -263,9 +264,11 @@ func (l *Line) Replied(now Instant, q Request, r Reply) (Move, bool) {
 	if l.place.Owner != q.Owner || l.state != asking {
 		return Move{}, false
 	}
-	switch p := &l.place; {
-	case r.Answer == NoAnswer:
-	case q.Deadline == p.Unanswered.Deadline && p.Unanswered.Count == p.unansweredBefore.Count+1: // an undo need not wait for its time limit
+	p := &l.place
+	isLastRequest := q.Deadline == p.Unanswered.Deadline && p.Unanswered.Count == p.unansweredBefore.Count+1
+	switch {
+	case r.Answer == NoAnswer: // the request may still run, so it stays counted
+	case isLastRequest: // an undo need not wait for its time limit
 		p.Unanswered = p.unansweredBefore
 	default:
 		p.Unanswered.answered()
@@ -351,7 +354,8 @@ func (l *Line) adaptGrant(now Instant, q Request, g Grant) Move {
 	kind := l.first.Kind
 	granted := kind.shortTerms(q.Kind.Terms.TTL)
 	lease := NewLease(kind.Terms, granted, q.Sent)
-	if l.place.hasAskedAgain && lease.until.Sub(now) >= min(granted.TTL/3, kind.Terms.renewInterval()) {
+	isOfUse := lease.until.Sub(now) >= min(granted.TTL/3, kind.Terms.renewInterval())
+	if l.place.hasAskedAgain && isOfUse {
 		lease.due = min(lease.due, now.Add(min(firstRenewalDelay, granted.TTL/10)))
 		return l.deliver(now, kind, lease, g)
 	}
@@ -461,7 +465,7 @@ func (l *Line) deliver(now Instant, kind Kind, lease Lease, g Grant) Move {
 	return Move{Serve: l.pop()}
 }
 
-// Take records a hold that a call got outside the line, which must be empty.
+// Take records a hold that a call got without waiting in this Line, which must be empty.
 func (l *Line) Take(now Instant, h *Hold) {
 	h.began = now
 	l.hold = h
@@ -470,7 +474,7 @@ func (l *Line) Take(now Instant, h *Hold) {
 
 // Done ends the current turn, whose lease still stands. It returns the call that has the next turn, or
 // nil if the hold has to be released. again means that the same request should ask for a new place in
-// the line, see Request.
+// the server's line, see Request.
 func (l *Line) Done(now Instant) (next *Waiter, again bool) {
 	if l.first == nil {
 		l.state = releasing
@@ -487,7 +491,7 @@ func (l *Line) Done(now Instant) (next *Waiter, again bool) {
 }
 
 // Released handles the result of the first request that released a hold. If that request has also asked for a new place
-// in the line, q describes that part; otherwise q is zero.
+// in the server's line, q describes that part; otherwise q is zero.
 func (l *Line) Released(now Instant, owner string, q Request, r Reply) Move {
 	if l.hold == nil || l.hold.Owner != owner {
 		// The next hold was faster than this answer.

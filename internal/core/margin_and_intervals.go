@@ -18,6 +18,17 @@ func RenewInterval(ttl time.Duration) time.Duration { return ttl / 3 }
 // RenewTimeout returns the longest wait for the answer to a renewal.
 func RenewTimeout(ttl time.Duration) time.Duration { return ttl / 4 }
 
+// firstRenewRetry is the pause after the first failure of a renewal.
+const firstRenewRetry = 20 * time.Millisecond
+
+// renewRetryPause returns the wait before the next try of a renewal. It doubles with each failure. It gets shorter again
+// when little of the lease is left, because a failover may end just in time.
+func renewRetryPause(ttl, left time.Duration, failures int) time.Duration {
+	ttl = min(ttl, waitTTL)
+	doubled := backoff(failures, firstRenewRetry, ttl/10)
+	return min(doubled, max(left/4, ttl/20, firstRenewRetry))
+}
+
 // The intervals at which a waiter asks for the lock. A message or the end of the holder's TTL normally comes first.
 const (
 	minPoll          = 50 * time.Millisecond

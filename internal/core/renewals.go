@@ -4,6 +4,7 @@ import "time"
 
 // This file decides when each held lock is renewed, and when its validity ends: the time for which the process may rely
 // on the lock, which is the TTL less the margin. The margin and the interval are set in margin_and_intervals.go.
+// Terms are a TTL and a margin. A turn is the time for which one call has the lock. A line has the calls that wait for it.
 
 // An End is why a lease is over.
 type End uint8
@@ -112,15 +113,6 @@ func (l *Lease) DeadlineWithin(now Instant, longest time.Duration) Instant {
 	}
 	return min(l.until, now.Add(max(wait, 5*time.Millisecond)))
 }
-
-// retryAfter returns the wait before the next try of a renewal. The waits get shorter towards the end of
-// validity, because a failover may end just before it.
-func (l *Lease) retryAfter(now Instant) time.Duration {
-	ttl := min(l.terms.TTL, waitTTL)
-	return min(backoff(l.failures, firstRetry, ttl/10), max(l.until.Sub(now)/4, ttl/20, firstRetry))
-}
-
-const firstRetry = 20 * time.Millisecond
 
 // nextRenewal is a third of the TTL after the last success, or a little sooner, so
 // that two more tries fit. A renewal that cannot lengthen validity any more is not made.
@@ -237,10 +229,12 @@ func (k *Keeper) Tick(now Instant) (renew, ended []*Lease) {
 	defer k.relax()
 	for len(k.leases) > 0 {
 		l := k.leases[0].x
+		hasRoom := len(renew)%Batch != 0 // in a request that is sent anyway
+		ridesAlong := hasRoom && l.failures == 0 && l.due <= now.Add(l.terms.TTL/20)
 		switch {
 		case k.expire(l, now):
 			ended = append(ended, l)
-		case l.due <= now, len(renew)%Batch != 0 && l.failures == 0 && l.due <= now.Add(l.terms.TTL/20):
+		case l.due <= now, ridesAlong:
 			l.due = Never
 			k.leases.fix(0)
 			renew = append(renew, l)
@@ -310,8 +304,8 @@ func (k *Keeper) Renewal(l *Lease, asked Terms, sent, now Instant, outcome Outco
 		l.until = min(l.proven, l.maxHoldEnd)
 		l.due = max(l.nextRenewal(asked, sent, early*k.spread()), now)
 	default:
-		pause := l.retryAfter(now)
-		l.due = max(now.Add(min(pause, firstRetry)), sent.Add(pause)) // the wait for the answer counts as a pause
+		pause := renewRetryPause(l.terms.TTL, l.until.Sub(now), l.failures)
+		l.due = max(now.Add(min(pause, firstRenewRetry)), sent.Add(pause)) // the wait for the answer counts as a pause
 		l.failures++
 	}
 	k.leases.fix(l.at)

@@ -2,6 +2,9 @@ package core
 
 import "time"
 
+// A grant is the primary's word that a process has a lock. A client that waits for replicas gives the lock back if they
+// do not confirm it. This file tells whether calls wait for that reason, and not because of another holder.
+
 // Unconfirmed records the grants of one lock that a process has got since the replicas last confirmed one. They keep
 // the other calls of the process waiting, but no call works under them. The zero value is ready.
 type Unconfirmed struct {
@@ -40,5 +43,7 @@ func (u *Unconfirmed) Waited(now Instant) time.Duration {
 // IsOutage reports whether the replicas are why calls wait now. Under overload each grant has only a moment for them,
 // so it is enough that these moments add up to patience. A grant that went back more than recent ago explains nothing.
 func (u *Unconfirmed) IsOutage(now Instant, patience, recent time.Duration) bool {
-	return (u.hasLack || u.Waited(now) >= patience) && (u.open > 0 || now.Sub(u.changed) < recent)
+	blamesReplicas := u.hasLack || u.Waited(now) >= patience
+	isRecent := u.open > 0 || now.Sub(u.changed) < recent
+	return blamesReplicas && isRecent
 }

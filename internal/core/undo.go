@@ -58,7 +58,7 @@ func (u *Undo) Done(now Instant, deleted bool, serverTime int64) ReleaseStep {
 	if u.unanswered.Count == 0 || deleted && u.unanswered.Only {
 		return ReleaseStep{Do: Freed} // the unanswered request has run
 	}
-	if u.unanswered.NotAfter == 0 || deleted {
+	if u.unanswered.NotAfter == 0 || deleted { // there is no time limit, or the reply has no time to compare it with
 		if u.isHurried || u.misses >= maxMisses {
 			return ReleaseStep{Do: GiveUp}
 		}

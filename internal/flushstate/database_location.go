@@ -34,7 +34,9 @@ func (p Location) String() string {
 }
 
 func (p Location) hasNameOf(other Location) bool {
-	return (p.Name == other.Name || p.isRenamed(other)) && (p.Schema == other.Schema || p.Schema == "" || other.Schema == "")
+	isSameDatabase := p.Name == other.Name || p.isRenamed(other)
+	fitsSchema := p.Schema == other.Schema || p.Schema == "" || other.Schema == ""
+	return isSameDatabase && fitsSchema
 }
 
 // isRenamed compares the IDs of two databases. A dump or a clone on another server can have the same ID.
@@ -75,7 +77,7 @@ func (all Locations) Admits(p Location) bool {
 		return true
 	case slices.ContainsFunc(all.Copies, p.isSame) || !p.hasNameOf(all.Current):
 		return false
-	case slices.Contains(p.Ancestors, all.Current.Lineage):
+	case slices.Contains(p.Ancestors, all.Current.Lineage): // a promoted replica
 		return true
 	case slices.Contains(all.Current.Ancestors, p.Lineage): // a former primary is back, and has not followed the new one
 		return p.Address == all.Current.Address
@@ -113,7 +115,7 @@ func (all Locations) hasKnown(matches func(Location) bool) bool {
 func (all Locations) WithCurrent(p Location, isAdopted bool, now time.Time) Locations {
 	former := all.Current
 	switch {
-	case all.IsEmpty():
+	case all.IsEmpty(): // there is no former location to remember
 	case isAdopted && !p.isSame(former):
 		all = all.WithCopy(former)
 		all.Others = nil
@@ -139,6 +141,7 @@ func (all Locations) WithCopy(p Location) Locations {
 	return all
 }
 
+// isEqual is IsSameInstance, and by the same address.
 func (p Location) isEqual(other Location) bool {
 	return p.IsSameInstance(other) && p.Address == other.Address
 }

@@ -11,6 +11,9 @@ import (
 // Each slot has a staging log: the batches that a flush has taken from its keys. The database records the last batch
 // that it has written, and Redis the last one that it has dropped. If the two do not fit together, the IDs of these
 // batches tell which server has gone back in time, and how far.
+//
+// An ID begins with its generation, which grows whenever a loss is accepted. A series is a run of batches whose entries are
+// counted together: if the database is at 70 and Redis has dropped 100 of the same series, up to 30 entries are lost.
 
 // A stamp is the end of a batch's ID. Earlier releases write none, and read an ID as any text.
 type stamp struct {
@@ -60,7 +63,9 @@ func countFrom(id, generation string) stamp {
 // its entries to the last number.
 func StampBatch(id, previous string, now time.Time) string {
 	s := countFrom(previous, generationOf(id))
-	if pause := max(0, now.Unix()-s.at); s.entries == 0 || pause > int64(FailoverLoss.Seconds()) {
+	pause := max(0, now.Unix()-s.at)
+	followsRest := s.entries == 0 || pause > int64(FailoverLoss.Seconds())
+	if followsRest {
 		s.busy, s.rest = 0, pause
 	} else {
 		s.busy += pause
@@ -96,7 +101,7 @@ func JudgePresence(id, written string, movedAt time.Time) Presence {
 		return ProbablyWritten
 	case !isStamped || batch.at <= movedAt.Unix():
 		return PerhapsWritten
-	case batch.series == last.series, written == "0", last.at > 0 && isLater:
+	case batch.series == last.series, written == "0", last.at > 0 && isLater: // "0": the database has no batch
 		return Unwritten
 	}
 	return PerhapsWritten

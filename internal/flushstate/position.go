@@ -99,15 +99,17 @@ func ParseServer(info string, now int64) Server {
 // newer can be had: it is a promoted replica of the same primary, or it has started from its append-only file. A server
 // that has started from a snapshot can have the ID of its former stream too, so its age counts as well.
 func (s Server) HasLostLastWrites(found, expected Position) bool {
+	hasRestartedFromDisk := !s.WasReplica && s.StartedBy > expected.At
 	switch {
 	case found.At < expected.Floor:
 		return false
-	case !s.WasReplica && s.StartedBy > expected.At:
-		// A restored snapshot can become such a file, so the limit is tighter. A rest of up to FailoverLoss leaves no trace in the floors.
-		mayFollowRest := expected.At-expected.NextFloor <= powerCutLoss.Microseconds()
-		return s.HasAOF && (mayFollowRest || expected.At-found.At <= (FailoverLoss+powerCutLoss).Microseconds())
+	case hasRestartedFromDisk:
+		// A restored snapshot can become such a file, so the limit is tighter. An idle time of up to FailoverLoss leaves no trace in the floors.
+		mayFollowIdleTime := expected.At-expected.NextFloor <= powerCutLoss.Microseconds()
+		return s.HasAOF && (mayFollowIdleTime || expected.At-found.At <= (FailoverLoss+powerCutLoss).Microseconds())
 	}
-	return s.FormerStream == "" || expected.Stream == "" || s.FormerStream == expected.Stream
+	isStreamUnknown := s.FormerStream == "" || expected.Stream == ""
+	return isStreamUnknown || s.FormerStream == expected.Stream
 }
 
 // MayHaveRestartedSince reports whether the server can have lost its memory after a time, in microseconds.

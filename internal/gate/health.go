@@ -28,10 +28,11 @@ func (g *Gate) FailureSince(since time.Time, patience time.Duration) error {
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
+	hasFallenSilent := g.inFlight > 0 && g.answers > 0 && time.Since(g.quietSince) >= patience+TripsToConnect*g.roundTrip.longest()
 	switch {
 	case g.Failure() != nil, g.reopenedAt.After(since):
 		return g.lastFailure
-	case g.inFlight > 0 && g.answers > 0 && time.Since(g.quietSince) >= patience+TripsToConnect*g.roundTrip.longest():
+	case hasFallenSilent:
 		return ErrSilent
 	}
 	return nil

@@ -7,6 +7,9 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
+// A gate closes when its server fails, and then holds requests back. This file pings the server while requests wait,
+// and opens the gate at the first answer.
+
 const (
 	// watchEvery is how often a gate with waiters checks for silence, and so the least time between two pings.
 	watchEvery = 50 * time.Millisecond
@@ -98,12 +101,12 @@ func (g *Gate) ping(kind PingKind, w *waiter, began time.Time, timeout time.Dura
 	switch {
 	case g.Failure() == nil: // another answer was faster
 	case IsAnswer(err):
-		g.epoch++ // the requests on their way may be on dead connections
+		g.epoch++ // the requests on their way no longer count, because they may be on dead connections
 		g.inFlight = 0
 		g.roundTrip.Note(began, now)
 		g.noteAnswerLocked(now)
 		g.admitLocked(now)
-	case hasTimedOut, g.answeredAt.After(began):
+	case hasTimedOut, g.answeredAt.After(began): // this failure proves nothing, or is older than an answer
 	case judge(err) == unknown && !IsUnsent(err): // the client refuses pings, so the requests have to find out
 		g.closedBy.Store(nil)
 		g.inFlight, g.epoch = 0, g.epoch+1

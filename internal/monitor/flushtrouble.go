@@ -10,6 +10,10 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/text"
 )
 
+// Trouble is the error that a process of a flush reports, and its source says where it comes from, such as Redis or the
+// database. This file turns it into a State for the status: a name, what has happened, and what to do. Where an
+// operator has to decide, each Choice says when to take it, what it costs, and its command.
+
 // describeTrouble returns the state for the error that a process reports. what describes it in full.
 func (s *Flush) describeTrouble(p *FlushProcess, what string) *State {
 	name, do := s.classifyTrouble(p.Trouble, p.troubleSource)
@@ -93,14 +97,14 @@ func (s *Flush) suggestForDroppedTables(goOn string) string {
 	return do + goOn
 }
 
-// Released workers report their trouble without its source. These are their words, whatever the errors say today.
+// Workers of earlier releases report their trouble without its source. These are their words, whatever the errors say today.
 const (
 	releasedOtherDatabase = "flush: this is another database than the one that the job was flushed into"
 	releasedRedis         = ": Redis: "
 	releasedPause         = "flush: the job is paused"
 )
 
-// guessTroubleSource returns the source of the trouble of a released worker.
+// guessTroubleSource returns the source of the trouble of such a worker.
 func guessTroubleSource(trouble string) string {
 	switch {
 	case strings.Contains(trouble, releasedOtherDatabase):

@@ -12,6 +12,9 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
+// This file runs a script and waits until replicas have its writes: a fixed number of them, or all that the Sentinels
+// could promote, or both. A plan says for how many replicas the WAIT that is sent with the script asks.
+
 // A Policy has the settings of a lock client about replicas.
 type Policy struct {
 	AtLeast  int             // lockkeeper.Config.Replicas
@@ -88,7 +91,7 @@ func (r *Replicas) Ensure(ctx context.Context, need Need, s *script.Script, keys
 	var replaced error // the last errReplaced
 	for began := time.Now(); ; {
 		reply, err = r.run(ctx, s, keys, args, need)
-		if script.Line(err) != "" && !wasNotRun(err) { // if the refusal was for WAIT, the new plan does without
+		if mayHaveRunDespite(err) { // if the refusal was for WAIT, the new plan does without
 			reply, err = r.run(ctx, s, keys, args, need)
 		}
 		if errors.Is(err, errReplaced) {
@@ -98,13 +101,17 @@ func (r *Replicas) Ensure(ctx context.Context, need Need, s *script.Script, keys
 		case errors.Is(err, ErrCantWait):
 			r.warn(err)
 			return reply, nil
-		case err == nil, replaced == nil, script.Line(err) != "" && !wasNotRun(err):
+		case err == nil, replaced == nil, mayHaveRunDespite(err): // only a failover is a reason to try again
 			return reply, err
-		case time.Since(began) > MaxConfirm, backoff.Sleep(ctx, 2*pollEvery, nil) != nil:
+		}
+		if time.Since(began) > MaxConfirm || backoff.Sleep(ctx, 2*pollEvery, nil) != nil {
 			return nil, replaced
 		}
 	}
 }
+
+// mayHaveRunDespite reports whether err is an error reply of the server after which the script may still have run.
+func mayHaveRunDespite(err error) bool { return script.Line(err) != "" && !wasNotRun(err) }
 
 // guessPlan takes the first plan from the Sentinels, which have to be asked anyway. That saves a process
 // which takes only one lock two round trips.

@@ -44,7 +44,8 @@ func ParsePrimary(runID, info string) Primary {
 		return p.withoutOffsets()
 	}
 	for i, r := range p.Replicas {
-		p.Replicas[i].Online = r.Online && (r.Offset > 0 || p.Offset < youngStream)
+		hasLoadedCopy := r.Offset > 0 || p.Offset < youngStream
+		p.Replicas[i].Online = r.Online && hasLoadedCopy
 	}
 	return p
 }
@@ -54,7 +55,7 @@ func ParsePrimary(runID, info string) Primary {
 func ParsePlainPrimary(info string) Primary { return parseReplication(info).withoutOffsets() }
 
 func parseReplication(info string) (p Primary) {
-	connected, hasOffset, isCluster := -1, false, false
+	connected, hasOffset, isCluster := -1, false, false // -1: INFO has no count of replicas
 	for line := range strings.Lines(info) {
 		name, value, _ := strings.Cut(strings.TrimSpace(line), ":")
 		switch {
@@ -151,6 +152,7 @@ func (p Primary) After(before Primary) (marked Primary, same bool) {
 	return p.marked(func(r Replica) bool { return r.Online && r.Offset >= past }), same
 }
 
+// marked returns a copy of p in which has decides the HasWrite of each replica.
 func (p Primary) marked(has func(Replica) bool) Primary {
 	p.Replicas = slices.Clone(p.Replicas)
 	for i, r := range p.Replicas {

@@ -6,6 +6,11 @@ import (
 	"time"
 )
 
+// After a write, this file answers two questions from what the Sentinels say: are they replacing the primary (Replace),
+// and could they promote a replica that lacks the write (Lacking)? A parameter p is what the primary itself says, with
+// HasWrite set for the replicas that have the write. A run id names one process of Redis. The flag s_down means that a
+// Sentinel takes a server for down.
+
 // A Watched is what a Sentinel says of one server: the fields of SENTINEL MASTER, or of one item of
 // SENTINEL REPLICAS or SENTINELS.
 type Watched map[string]string
@@ -145,7 +150,7 @@ func (vs Views) Replace(p Primary) bool {
 		case w["runid"] == p.RunID:
 			named = true
 		case w.hasFlag("s_down") && !w.hasFlag("promoted"): // this Sentinel may have missed a restart
-		case w["runid"] != "", v.lists(p.RunID):
+		case w["runid"] != "", v.lists(p.RunID): // it names another primary, or takes p for a replica
 			return true
 		case slices.ContainsFunc(v.Replicas, Watched.isNew):
 			unsure = true
@@ -224,15 +229,15 @@ func (v View) lacking(p Primary, urgent, partial bool) (addrs []string) {
 	}
 	for _, w := range v.Replicas {
 		r, connected := p.find(w)
-		switch {
-		case r.HasWrite, !w.isCandidate():
+		switch { // the empty cases need no wait
+		case r.HasWrite, !w.isCandidate(): // it has the write, or can't be promoted
 		case connected && !r.Online: // it copies the data, which can take many minutes
-		case connected && urgent && (w.time("last-ping-sent") > lateAnswer || v.prefersAnother(p, w, -1)):
-		case connected && !r.isLive() && v.prefersAnother(p, w, max(r.Offset, w.number("slave-repl-offset"))):
+		case connected && urgent && (w.time("last-ping-sent") > lateAnswer || v.prefersAnother(p, w, -1)): // see Lacking; -1 leaves its offset out
+		case connected && !r.isLive() && v.prefersAnother(p, w, max(r.Offset, w.number("slave-repl-offset"))): // it is silent, and would not be chosen
 		case connected:
 			addrs = append(addrs, r.Addr)
-		case seen[w["runid"]], !v.misses(p, w, partial):
-		case renamed > 0:
+		case seen[w["runid"]], !v.misses(p, w, partial): // it is counted already, or needs no wait
+		case renamed > 0: // take it for one that the primary lists under another address
 			renamed, seen[w["runid"]] = renamed-1, true
 		default:
 			addrs = append(addrs, w.addr())

@@ -65,7 +65,8 @@ func (l *Layout) MayHaveSeveralServers() bool {
 // repeated slot by slot.
 func (l *Layout) MustSplit(keys []string, err error) bool {
 	refused := l.isRefusal(err)
-	if err != nil && !refused || err == nil && l.severalSlots.Load() != slotsUntried {
+	isFirstSuccess := err == nil && l.severalSlots.Load() == slotsUntried
+	if !refused && !isFirstSuccess { // nothing to learn
 		return false
 	}
 	first := script.Slot(keys[0])
@@ -108,7 +109,7 @@ func (l *Layout) StartSurvey(ctx context.Context) <-chan struct{} {
 		defer l.isSurveying.Store(false)
 		found, _ := l.survey.Find(gate.WithPriority(l.tasks.WithValuesOf(ctx), gate.Urgent)) // the requests for locks return the errors
 		close(ended)
-		if found == script.SpreadUnknown {
+		if found == script.SpreadUnknown { // isSurveying stays set, so that a failed survey is not repeated at once
 			_ = backoff.Sleep(l.tasks.Context(), time.Second, nil)
 		}
 	})

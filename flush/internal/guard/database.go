@@ -14,6 +14,10 @@ import (
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
 
+// This file keeps a job with one database. A database has an identity, which is stored in it and so is the same in a
+// copy, and a location, which says where it runs. Redis records both in the job's control hash (ledger.Control). A
+// worker claims the job in the database when it becomes active, and a checkpoint there records its last transaction.
+
 // A Database is what a guard asks the database. A field is nil if the sink can't answer it, and each needs those before it.
 type Database struct {
 	Identity func(ctx context.Context) (string, error)
@@ -70,7 +74,7 @@ func (g *Guard) describeBinding(ctx context.Context, db Database, c ledger.Contr
 		return b, checkIdentity(c, b)
 	}
 	b.IsClaimed, err = g.wasClaimed(ctx, db)
-	if err != nil || !b.IsClaimed || c.Database() != "" {
+	if err != nil || !b.IsClaimed || c.Database() != "" { // the rest is for a job that the database knows and Redis does not
 		return b, err
 	}
 	evidence, isCopy, err := g.gatherFlushEvidence(ctx, db, c)
@@ -90,12 +94,13 @@ func (g *Guard) locate(ctx context.Context, db Database, c ledger.Control) (b le
 	current := g.Job.Ledger.KnownLocations(c, b.Identity).Current
 	location, err := db.Store.ReadLocation(ctx, current)
 	b.Location = &location
-	if err != nil || location.IsSameInstance(current) || !slices.Contains(location.Ancestors, current.Lineage) {
+	seemsPromoted := !location.IsSameInstance(current) && slices.Contains(location.Ancestors, current.Lineage)
+	if err != nil || !seemsPromoted {
 		return b, err
 	}
 	checkpoint, err := db.Store.ReadCheckpoint(ctx, g.Job.Name)
 	if flushstate.IsOldCopy(flushstate.ParsePosition(checkpoint.Position), c.Position(), c.LastCommit()-checkpoint.Commit) {
-		location.Ancestors = nil
+		location.Ancestors = nil // so that it does not pass for a promoted replica
 	}
 	return b, err
 }
@@ -157,7 +162,9 @@ func (g *Guard) CheckDatabase(ctx context.Context, canWrite bool) error {
 	if !isCertain {
 		isAdmitted = locations.Admits(*b.Location)
 	}
-	g.recordLocation(ctx, c, *b.Location, isCertain && isAdmitted, isCertain && !isAdmitted && canWrite)
+	isProved := isCertain && isAdmitted
+	isCopy := isCertain && !isAdmitted && canWrite
+	g.recordLocation(ctx, c, *b.Location, isProved, isCopy)
 	if !isAdmitted {
 		return copyError(locations, *b.Location)
 	}
@@ -214,11 +221,11 @@ func (g *Guard) challenge(ctx context.Context) (hasAnswer, isCertain bool) {
 		c, controlErr := records.ReadControl(ctx)
 		err = errors.Join(readErr, controlErr)
 		switch asked, answered := c.Challenge(); {
-		case err != nil:
-		case checkpoint.Proof >= ours && checkpoint.Proof <= asked:
+		case err != nil: // ends the loop
+		case checkpoint.Proof >= ours && checkpoint.Proof <= asked: // our number, or another standby's later one
 			return true, true
-		case answered < ours:
-		case answeredAt.IsZero():
+		case answered < ours: // the worker has not written our number yet
+		case answeredAt.IsZero(): // it has, but our database may be a replica that lags
 			answeredAt = time.Now()
 		case time.Since(answeredAt) >= replicaLag:
 			return false, true

@@ -14,6 +14,11 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/flushstate"
 )
 
+// A job whose mappings all have take need not halt when Redis is emptied, because no key has the value of a row. But it
+// must be sure that Redis was emptied, and not restored or replaced. So it keeps a few hashes about Redis in its
+// checkpoint, a row of the database, and compares them when its keys are missing. Meanings are the job's record of its
+// mappings.
+
 // flushEvidence is what the database of a job that only takes keeps, so that a worker can tell whether missing keys are
 // harmless. It is stored in dialect.Checkpoint.Server.
 type flushEvidence struct {
@@ -86,7 +91,7 @@ func (g *Guard) gatherFlushEvidence(ctx context.Context, db Database, c ledger.C
 		return e, false, err
 	}
 	server, isEmptyStart, err := g.Job.Ledger.ReadEmptyStart(ctx, c, source.OwnSlot)
-	if err != nil || (server.FlushAllStats == "" && !isEmptyStart) {
+	if err != nil || (server.FlushAllStats == "" && !isEmptyStart) { // the server shows no sign of either
 		return e, false, err
 	}
 	location, err := db.Store.ReadLocation(ctx, flushstate.Location{})
@@ -101,9 +106,11 @@ func (g *Guard) gatherFlushEvidence(ctx context.Context, db Database, c ledger.C
 	remembers := g.Job.Ledger.RemembersControl()
 	hasMoved := now.byServer != before.byServer && now.byAddress != before.byAddress
 	mayHaveTakenOver := len(location.Ancestors) > 0
-	missing.IsSetupKnown = !g.Job.Ledger.RemembersRestore() && (remembers || (!hasMoved && now.setup == before.setup))
+	wouldRecordSame := !hasMoved && now.setup == before.setup
+	missing.IsSetupKnown = !g.Job.Ledger.RemembersRestore() && (remembers || wouldRecordSame)
 	e.MissingKeys = missing
-	return e, missing.AreFlushed && !remembers && hasMoved && !mayHaveTakenOver, err
+	isCopy = missing.AreFlushed && !remembers && hasMoved && !mayHaveTakenOver
+	return e, isCopy, err
 }
 
 // hasStartedSinceClaim tells a restarted server from one that has been running beside the job's own, as after a wrong URL.

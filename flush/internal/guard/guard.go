@@ -11,6 +11,10 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/flushstate"
 )
 
+// This file halts a job when Redis has lost its data. The control hash (ledger.Control) is the job's state in Redis,
+// and names its database. If it names none although a worker has claimed the job in the database, the hash was lost. On
+// a cluster, a canary key in each slot shows the loss of a single primary.
+
 // A Guard protects one job. It is safe for concurrent use.
 type Guard struct {
 	Job      *job.Job
@@ -52,12 +56,13 @@ func (g *Guard) NoticeLoss(ctx context.Context, c ledger.Control, slots []uint16
 		return c, errLoading
 	case c.IsHalted():
 		g.Job.Log.Warn("Redis has lost the job's data; the job goes on, because it is set to accept that")
-		c, err = g.Job.Ledger.AcceptLoss(ctx, false)
+		const isByOperator = false
+		c, err = g.Job.Ledger.AcceptLoss(ctx, isByOperator)
 		if err != nil {
 			return c, err
 		}
 	}
-	if g.Database.Current == nil {
+	if g.Database.Current == nil { // a sink without claims gets no canary keys
 		return c, nil
 	}
 	c, err = g.Job.Ledger.EnsureCanaries(ctx, c, g.Job.Log)

@@ -14,6 +14,10 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
+// This file notices that Redis has gone back in time, as after a restart from an old snapshot. A position is a growing
+// timestamp that the worker writes to the job's control hash in Redis, and commits with its rows. On a cluster, each
+// primary has its own position in a key called its anchor. source.OwnSlot stands for the server of the control hash.
+
 // A rollback is a server that lacks the position that it should have.
 type rollback struct {
 	flushstate.Rollback
@@ -60,6 +64,7 @@ func describeLostWrites(r *flushstate.Rollback) string {
 		"the job goes on, and some rows are newer than their keys until these change"
 }
 
+// findHalt returns the index of the first rollback that halts the job, or -1.
 func findHalt(list []rollback) int {
 	return slices.IndexFunc(list, func(r rollback) bool { return r.verdict == flushstate.HaltJob })
 }
@@ -83,20 +88,22 @@ func (g *Guard) haltForRollbacks(ctx context.Context, c ledger.Control, list []r
 	if c.HasCanaries() {
 		err = g.markLostPrimaries(ctx, c, list)
 	}
-	if last := list[len(list)-1]; err == nil && last.slot == source.OwnSlot && last.verdict == flushstate.HaltJob {
+	last := list[len(list)-1] // findRollbacks puts the server of the control hash last
+	isControlLost := last.slot == source.OwnSlot && last.verdict == flushstate.HaltJob
+	if err == nil && isControlLost {
 		err = g.Job.Ledger.ForgetDigests(ctx, nil) // they have gone back too, and no longer describe the rows
 	}
 	return after, err
 }
 
-// markLostPrimaries tells a load whose keys are older than their rows. If the control hash has gone back, so have its
-// records of the anchors. Then each primary counts that has restarted since.
+// markLostPrimaries marks the slots whose keys are older than their rows, for a later load. If the control hash has
+// gone back, so have its records of the anchors. Then each primary counts that has restarted since.
 func (g *Guard) markLostPrimaries(ctx context.Context, c ledger.Control, list []rollback) error {
 	layout, isLost := g.Job.Redis.ReadPrimaries(ctx), make(map[string]bool)
 	isControlLost := false
 	for _, r := range list {
 		switch {
-		case r.verdict != flushstate.HaltJob:
+		case r.verdict != flushstate.HaltJob: // this server needs no load
 		case r.slot == source.OwnSlot:
 			isControlLost = true
 			isLost[layout[script.Slot(g.Job.Keys.Control)]] = true

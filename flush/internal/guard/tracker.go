@@ -79,7 +79,8 @@ func (t *Tracker) Advance(ctx context.Context, c ledger.Control, slots []uint16)
 			Slot: source.OwnSlot, Epoch: t.epoch, Expected: t.position, After: c.AcceptedAt(), Anchors: anchors, Stream: t.stream,
 		})
 	}
-	if err == nil && t.position.Stream != "" && t.position.Stream != t.stream {
+	isOtherServer := t.position.Stream != "" && t.position.Stream != t.stream
+	if err == nil && isOtherServer {
 		t.stream, err = t.position.Stream, ledger.ErrBehind // the values may come from a server that has lost them since
 	}
 	t.isBehind = errors.Is(err, ledger.ErrBehind)
@@ -193,7 +194,9 @@ func (t *Tracker) Compare(ctx context.Context, c ledger.Control, isFirst bool) e
 // a later claim by its next write, unless it can't read a batch.
 func (t *Tracker) checkClaim(ctx context.Context, c ledger.Control) (isOurs bool, err error) {
 	claim, err := t.guard.Database.Current(ctx, t.guard.Job.Name)
-	if err == nil && (claim.Epoch < t.claim || (claim.Epoch > t.claim && t.IsDue(c))) {
+	isFromBackup := claim.Epoch < t.claim
+	hasSuccessor := claim.Epoch > t.claim
+	if err == nil && (isFromBackup || (hasSuccessor && t.IsDue(c))) {
 		err = fmt.Errorf("%w: the database has the epoch %d, and ours is %d", sqlfence.ErrFenced, claim.Epoch, t.claim)
 	}
 	return err == nil && claim.Epoch == t.claim, err
@@ -264,7 +267,7 @@ func (t *Tracker) writeCheckpoint(ctx context.Context, known int64, next dialect
 	if err := t.guard.RequestRewrite(ctx); err != nil {
 		return stored, err
 	}
-	return stored, t.store.AdvanceCheckpoint(ctx, j.Name, 0, next)
+	return stored, t.store.AdvanceCheckpoint(ctx, j.Name, 0, next) // 0 demands no earlier commit
 }
 
 // compareServers halts the job, or moves the servers that lack their positions on.

@@ -10,6 +10,10 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
+// After a batch is committed, this file tells Redis. A mark says that a key has changed, and has a version, so that a
+// later change is not removed with it. A digest is a hash of a key's value, by which scans notice changes. A term is
+// one worker's time as the active process, and its epoch is its number.
+
 var (
 	epochScript   = loadScript("epoch")
 	holdScript    = loadScript("put_marks_aside")
@@ -21,7 +25,7 @@ var (
 // epoch that is not smaller, InstallEpoch returns that instead.
 func (l *Ledger) InstallEpoch(ctx context.Context, epoch int64) (int64, error) {
 	reply, err := l.redis.Eval(ctx, epochScript, []string{l.keys.Epoch}, strconv.FormatInt(epoch, 10))
-	if err != nil || reply == int64(1) {
+	if err != nil || reply == int64(1) { // 1: the epoch is installed
 		return 0, err
 	}
 	text, _ := reply.(string)
@@ -45,8 +49,8 @@ type Ack struct {
 	WaitingSince map[string]int64 // for some keys whose rows wait, a time in microseconds before which all their changes are flushed
 
 	readAt  int64
-	marks   []string // arguments of ack.lua
-	cursors []string // arguments of advance.lua
+	marks   []string // arguments of ack.lua, three for each mark: the key, its version, and why it is parked or ""
+	cursors []string // arguments of advance.lua, three for each stream, see MoveCursor
 }
 
 // NewAck returns an empty acknowledgement for the marks of a page.
@@ -62,7 +66,7 @@ func (a *Ack) UnparkEntry(key, entry string) { a.RemoveMark(Mark{Key: ParkedName
 
 // Park removes a mark and parks its key. If the cause names an entry, Park parks that, and the stream keeps its mark.
 func (a *Ack) Park(m Mark, cause Cause) {
-	if m.HasParkedDelete {
+	if m.HasParkedDelete { // the record keeps the delete that was parked before
 		cause.Version = strings.TrimRight(m.Version, opDelete+opUpdate) + opDelete
 	}
 	if cause.Entry != "" {

@@ -12,18 +12,21 @@ import (
 )
 
 // On a cluster, one primary can lose its data while the others keep theirs. To notice that, a job writes a small canary
-// key into each slot: first as "lost", and as "kept" once all exist. A missing one halts the job, unless Redis has only
+// key into each slot: first as unconfirmed, and as kept once all exist. A missing one halts the job, unless Redis has only
 // evicted it. The control hash (Control) is the Redis hash named control, which has the state of the job. A parameter
 // named seen is that hash as the caller has last read it.
+//
+// Each confirmation of all keys stores a new random token in fieldCanaries. Accepting a loss clears the token, but leaves
+// the keys.
 
 var canaryScript = loadScript("canary_key")
 
 // The values of a canary key.
 const (
-	canaryMissing = ""
-	canaryLost    = "lost" // it was missing, and the slot does not count as intact yet
-	canaryKept    = "kept"
-	canaryEvicted = "evicted" // never stored: it is missing, but its server has lost only single keys
+	canaryMissing     = ""
+	canaryUnconfirmed = "lost" // it is new, or its slot has lost data: the slot does not count as intact
+	canaryKept        = "kept"
+	canaryEvicted     = "evicted" // never stored: it is missing, but its server has lost only single keys
 )
 
 // Canaries are the values of all canary keys, by slot.
@@ -99,9 +102,9 @@ func (l *Ledger) ReadCanaries(ctx context.Context, c Control) (Canaries, error) 
 	return indexBySlot(slots, values), err
 }
 
-// CreateCanaries sets the missing canary keys to "lost", and returns all as they were before.
+// CreateCanaries sets the missing canary keys to unconfirmed, and returns all as they were before.
 func (l *Ledger) CreateCanaries(ctx context.Context, c Control) (Canaries, error) {
-	return l.replaceAllCanaries(ctx, c, canaryMissing, canaryLost)
+	return l.replaceAllCanaries(ctx, c, canaryMissing, canaryUnconfirmed)
 }
 
 // HasEmptiedPrimary reports whether one of the canary keys that were written first is missing.
@@ -114,33 +117,40 @@ func (l *Ledger) HasEmptiedPrimary(ctx context.Context, c Control) (bool, error)
 // oldest ones first, so that it confirms none that an emptied primary has got afterwards. flushAllStats is the result of
 // ReadFlushAllStats from before the keys were read or created.
 func (l *Ledger) ConfirmCanaries(ctx context.Context, flushAllStats string) (intact bool, err error) {
-	c := Control{fields: map[string]string{fieldCanaries: rand.Text(), fieldFlushes: flushAllStats}} // as it is about to be
+	token := rand.Text()
+	c := Control{fields: map[string]string{fieldCanaries: token, fieldFlushes: flushAllStats}} // as it is about to be
 	if emptied, err := l.HasEmptiedPrimary(ctx, c); err != nil || emptied {
 		return false, err
 	}
-	if found, err := l.replaceAllCanaries(ctx, c, canaryLost, canaryKept); err != nil || found.HasMissing() {
+	if found, err := l.replaceAllCanaries(ctx, c, canaryUnconfirmed, canaryKept); err != nil || found.HasMissing() {
 		return false, err
 	}
-	return true, l.setControl(ctx, fieldCanaries, c.fields[fieldCanaries], fieldEvicts, "", fieldFlushes, flushAllStats)
+	// The keys begin afresh, so earlier evictions no longer excuse a missing one.
+	return true, l.setControl(ctx, fieldCanaries, token, fieldEvicts, "", fieldFlushes, flushAllStats)
 }
 
 // HasCanaries reports whether every slot was given a canary key.
 func (c Control) HasCanaries() bool { return c.fields[fieldCanaries] != "" }
 
+// hasSameCanaries reports whether no loss was accepted, and no keys were confirmed, since seen was read.
+func (c Control) hasSameCanaries(seen Control) bool {
+	return c.fields[fieldCanaries] == seen.fields[fieldCanaries]
+}
+
 // HaltForCanary begins a halt because a canary key was found missing after seen was read. It does nothing if
 // an operator has ended a halt since then.
 func (l *Ledger) HaltForCanary(ctx context.Context, seen Control) (Control, error) {
 	return l.update(ctx, func(c Control) {
-		if c.fields[fieldCanaries] == seen.fields[fieldCanaries] {
+		if c.hasSameCanaries(seen) {
 			c.beginHalt(haltRecord{})
-			c.fields[fieldLoaded] = ""
+			c.fields[fieldLoaded] = "" // the tables that were loaded so far may have lost their keys again
 		}
 	})
 }
 
-// MarkSlotsLost sets the canary keys of slots to "lost", because their primary has gone back in time.
+// MarkSlotsLost sets the canary keys of slots to unconfirmed, because their primary has gone back in time.
 func (l *Ledger) MarkSlotsLost(ctx context.Context, slots []uint16) error {
-	_, err := l.replaceCanaries(ctx, slots, canaryKept, canaryLost)
+	_, err := l.replaceCanaries(ctx, slots, canaryKept, canaryUnconfirmed)
 	return err
 }
 
@@ -150,12 +160,13 @@ func (l *Ledger) handleLostSlot(ctx context.Context, seen Control, slot uint16, 
 	if err != nil {
 		return seen, err
 	}
-	missing := flushstate.MissingKeys{AreFlushed: e.FlushAllStats != "" && !slices.Contains(seen.harmlessFlushAllStats(), e.FlushAllStats), HasStartedEmpty: isEmptyStart, IsSetupKnown: true}
+	wasFlushedSince := e.FlushAllStats != "" && !slices.Contains(seen.harmlessFlushAllStats(), e.FlushAllStats)
+	missing := flushstate.MissingKeys{AreFlushed: wasFlushedSince, HasStartedEmpty: isEmptyStart, IsSetupKnown: true}
 	if flushstate.JudgeLoss(flushstate.LossEvidence{OnlyTakes: onlyTakes, MissingKeys: &missing}) == flushstate.HaltJob {
 		return l.HaltForCanary(ctx, seen)
 	}
 	return l.update(ctx, func(c Control) {
-		if c.fields[fieldCanaries] == seen.fields[fieldCanaries] {
+		if c.hasSameCanaries(seen) {
 			c.acceptEmptied(&missing)
 		}
 	})
@@ -171,14 +182,14 @@ func (l *Ledger) HaltIfSlotIsLost(ctx context.Context, seen Control, slots []uin
 	if i := slices.IndexFunc(found, func(canary string) bool { return !isIntact(canary) }); i >= 0 {
 		return l.handleLostSlot(ctx, seen, slots[i], onlyTakes)
 	}
-	err = l.rewriteEvicted(ctx, seen, slots, found)
-	if err != nil || !l.isRewriteOfAllDue(found) {
+	err = l.replantEvicted(ctx, seen, slots, found)
+	if err != nil || !l.claimReplant(found) {
 		return seen, err
 	}
 	all := SpreadSlots(0, script.Slots)
 	found, err = l.readCanaries(ctx, seen, all)
 	if err == nil {
-		_ = l.rewriteEvicted(ctx, seen, all, found) // the caller's slots are intact, and a later call tries again
+		_ = l.replantEvicted(ctx, seen, all, found) // the caller's slots are intact, and a later call tries again
 	}
 	return seen, nil
 }
@@ -216,6 +227,7 @@ func (l *Ledger) EnsureCanaries(ctx context.Context, c Control, log *slog.Logger
 		log.Warn("the job can't notice it if a single primary is emptied: give the user of Redis the right to the keys *:lk-witness", "error", err)
 		return c, nil
 	}
+	// Kept keys without a token are left from before an accepted loss. They show which slots have survived it.
 	if err == nil && slices.Contains(before, canaryKept) {
 		err = l.ForgetDigests(ctx, before)
 	}
@@ -231,9 +243,9 @@ func (l *Ledger) EnsureCanaries(ctx context.Context, c Control, log *slog.Logger
 	return l.ReadControl(ctx)
 }
 
-// ForgetDigests removes the digests, by which scans notice changes, of the keys in lost slots, after an operator has
-// accepted the loss. Otherwise a scan would take these keys for deleted ones. If canaries is empty, it removes all
-// digests, so that the next scans mark their keys.
+// ForgetDigests removes the digests, by which scans notice changes, of the keys in lost slots. Otherwise a scan would
+// take these keys for deleted ones. If canaries is empty, it removes all digests, so that the next scans mark their
+// keys.
 func (l *Ledger) ForgetDigests(ctx context.Context, canaries Canaries) error {
 	for _, table := range l.tables {
 		err := l.EachDigest(ctx, table, func(keys, _ []string) error {

@@ -10,6 +10,10 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
+// The control hash is the Redis hash with the state of a job: its database, pauses and halts, and the requests of
+// operators. This file names its fields, reads it, and changes it atomically. A term is one worker's time as the active
+// process, and its epoch is its number.
+
 var controlScript = loadScript("control")
 
 // The fields of the control hash.

@@ -73,14 +73,15 @@ func (l *Ledger) BindDatabase(ctx context.Context, b Binding) (Control, error) {
 				return err
 			}
 		}
-		if c.Database() != "" && c.Database() != b.Identity && b.IsAdopted {
+		hasOtherDatabase := c.Database() != "" && c.Database() != b.Identity
+		if hasOtherDatabase && b.IsAdopted {
 			c.raiseField(fieldAdoptedAt)
 		}
 		if c.Database() == "" || b.IsAdopted {
 			c.fields[fieldDatabase], c.fields[fieldAccepted] = b.Identity, ""
 		}
 		switch {
-		case b.Location == nil || c.Database() != b.Identity:
+		case b.Location == nil || c.Database() != b.Identity: // no location to record; the caller refuses another identity
 		case b.IsAdopted || locations.Admits(*b.Location):
 			c.fields[fieldLocations] = encodeRecord(locations.WithCurrent(*b.Location, b.IsAdopted, c.ReadAt()))
 		default:

@@ -10,9 +10,11 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/flushstate"
 )
 
-// A server that may evict any key also evicts the keys by which the job notices a loss. That is no reason to halt.
-// The server's own counts are the evidence. Keys that have survived are none: a worker may have written them after a
-// loss, or they may have come with their slots from another primary.
+// A job notices that Redis has lost data when one of its own keys is missing: the control hash, which has its state, or a
+// canary key, which it plants in each slot of a cluster. A full server may also evict these keys, which is no reason to
+// halt. This file tells the two apart by the server's counts of evictions and of FLUSHALL, and replants evicted canary keys.
+//
+// Surviving keys prove nothing: a worker may have written them after a loss, or they may have come from another primary.
 
 // ReadEviction returns what the server of a slot says about evicting keys. isTold is false if it refuses to tell a script.
 func (l *Ledger) ReadEviction(ctx context.Context, slot int) (e flushstate.Eviction, isTold bool, err error) {
@@ -25,6 +27,8 @@ func (l *Ledger) readEvictionAt(ctx context.Context, key string) (e flushstate.E
 }
 
 // isControlEvicted reports whether the control hash is missing only because it was evicted. last is its last known state.
+// Each pass reads that hash, so its eviction is believed only while the server is nearly full. A canary key is seldom read,
+// and may have been evicted long ago.
 func (l *Ledger) isControlEvicted(ctx context.Context, last Control) (bool, error) {
 	e, _, err := l.ReadEviction(ctx, source.OwnSlot)
 	return e.MayLoseAnyKey() && e.IsNearlyFull && e.HasOnlyEvicted(last.harmlessFlushAllStats()...), err
@@ -71,7 +75,8 @@ func (l *Ledger) markEvicted(ctx context.Context, c Control, slots []uint16, val
 		if err != nil {
 			return err
 		}
-		if (e.MayLoseAnyKey() || c.fields[fieldEvicts] != "") && e.HasOnlyEvicted(c.harmlessFlushAllStats()...) {
+		evictsOrDidEvict := e.MayLoseAnyKey() || c.fields[fieldEvicts] != ""
+		if evictsOrDidEvict && e.HasOnlyEvicted(c.harmlessFlushAllStats()...) {
 			for _, i := range missing {
 				values[i] = canaryEvicted
 			}
@@ -83,11 +88,13 @@ func (l *Ledger) markEvicted(ctx context.Context, c Control, slots []uint16, val
 // replantInterval is how often a process looks at all canary keys while they are evicted.
 const replantInterval = 5 * time.Second
 
-// isRewriteOfAllDue reports whether all canary keys should be written again. A restart or a failover resets the count of
-// evictions, and canary keys that are still missing then look lost.
-func (l *Ledger) isRewriteOfAllDue(values []string) bool {
+// claimReplant reports whether the caller should replant the evicted canary keys of all slots, and if so begins a new
+// replantInterval. They must not stay missing: a restart or a failover resets the count of evictions, and then they
+// look lost.
+func (l *Ledger) claimReplant(values []string) bool {
 	last, now := l.replantedAt.Load(), time.Now().UnixNano()
-	return slices.Contains(values, canaryEvicted) && now-last > int64(replantInterval) && l.replantedAt.CompareAndSwap(last, now)
+	isDue := slices.Contains(values, canaryEvicted) && now-last > int64(replantInterval)
+	return isDue && l.replantedAt.CompareAndSwap(last, now)
 }
 
 // groupByPrimary returns the indexes of the slots that each primary has.
@@ -99,9 +106,9 @@ func (l *Ledger) groupByPrimary(ctx context.Context, slots []uint16) map[string]
 	return groups
 }
 
-// rewriteEvicted writes the canary keys again that were evicted. It records that the servers evict, because others stay
-// missing after an operator has changed the policy.
-func (l *Ledger) rewriteEvicted(ctx context.Context, c Control, slots []uint16, values []string) error {
+// replantEvicted writes the evicted canary keys of these slots again. It also sets fieldEvicts. If an operator then
+// turns eviction off, the keys that are still missing in other slots go on counting as evicted.
+func (l *Ledger) replantEvicted(ctx context.Context, c Control, slots []uint16, values []string) error {
 	var evicted []uint16
 	for i, value := range values {
 		if value == canaryEvicted {

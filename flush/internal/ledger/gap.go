@@ -10,7 +10,10 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
-// If the staging logs do not fit the database, the job takes nothing until a new generation begins, or they fit again.
+// Redis lists the batches that a job has taken in staging logs, and the database records the last one that it has
+// written. A gap is a disagreement between the two, as after the restore of a backup. The job then takes nothing until
+// they fit again, or until the loss is accepted, which begins a new generation. This file stores that state in the
+// job's control hash.
 
 // Generation returns a number that grows whenever an operator accepts that Redis or the database has lost data.
 func (c Control) Generation() int64 { return script.Number(c.fields[fieldGeneration]) }
@@ -34,7 +37,8 @@ func (l *Ledger) AcceptRestored(ctx context.Context) error {
 // RestoredAt returns when a worker found that a staging log lacks the database's position, in microseconds, or 0.
 func (c Control) RestoredAt() int64 { return script.Number(c.fields[fieldRestored]) }
 
-// A gapRecord names its halt, because earlier releases end and begin halts without a look at it.
+// A gapRecord is a stored Gap with the time of its halt. Earlier releases end and begin halts without updating the
+// record, so one with another time is outdated.
 type gapRecord struct {
 	flushstate.Gap
 	RestoredAt int64

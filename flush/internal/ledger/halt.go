@@ -26,7 +26,8 @@ func (l *Ledger) IsLost(ctx context.Context, c Control, claimed bool, e flushsta
 		return false, nil
 	}
 	verdict, last, err := l.judgeMissingControl(ctx, e)
-	return err == nil && (verdict == flushstate.HaltJob || (verdict == flushstate.GoOn && last.IsHalted())), err
+	wasEvictedDuringHalt := verdict == flushstate.GoOn && last.IsHalted()
+	return err == nil && (verdict == flushstate.HaltJob || wasEvictedDuringHalt), err
 }
 
 // judgeMissingControl returns the verdict, and the control hash as this process has last read it.
@@ -51,7 +52,7 @@ func (l *Ledger) recoverControl(ctx context.Context, c Control, e flushstate.Los
 	case err != nil:
 		return err
 	case verdict == flushstate.GoOn:
-		c.restoreFields(last, "")
+		c.restoreFields(last, "") // all fields
 		c.acceptPositions()
 	case verdict == flushstate.Report:
 		c.restoreFields(last, fieldMeanings, fieldMappings, fieldTablePause, fieldFound, fieldProved, fieldFits)
@@ -133,7 +134,8 @@ func (l *Ledger) HaltForRollback(ctx context.Context, seen Control, r *flushstat
 // endHalt ends the halt of the whole job. After a rollback, the mappings with take can still halt by themselves, because
 // only an operator may decide to write entries twice.
 func (c Control) endHalt() {
-	if (c.IsHalted() && !c.HasGoneBack()) || c.Database() == "" {
+	wasEmptied := (c.IsHalted() && !c.HasGoneBack()) || c.Database() == ""
+	if wasEmptied {
 		c.beginGeneration() // the staged batches are lost too
 	}
 	c.acceptPositions()

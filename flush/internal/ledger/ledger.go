@@ -44,7 +44,7 @@ type Ledger struct {
 	deferredSets []string
 
 	lastControl      atomic.Pointer[Control] // as this process has last read it with a database in it
-	replantedAt      atomic.Int64            // in Unix nanoseconds; see isRewriteOfAllDue
+	replantedAt      atomic.Int64            // in Unix nanoseconds; see claimReplant
 	canariesDenied   atomic.Bool             // the user of Redis may not write the canary keys
 	creatingCanaries chan struct{}           // full while a goroutine writes them
 

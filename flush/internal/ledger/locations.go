@@ -9,6 +9,11 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
+// A copy of a database has the identity of the original, so the job's control hash (Control) also records where the
+// database runs. A standby at another location sets a challenge: a number that the active worker writes into its
+// database. If the standby then finds it in its own, both have the same one. A parameter named seen is the hash as the
+// caller has last read it.
+
 // Locations returns what the job knows about the locations of its database.
 func (c Control) Locations() flushstate.Locations {
 	return decodeRecord[flushstate.Locations](c.fields[fieldLocations])

@@ -98,7 +98,7 @@ func (l *Ledger) RecordUnwritten(ctx context.Context, list []Parked) error {
 // RestoreTimes returns when the job has last begun to write all keys again, and when it has last accepted that taken entries
 // may be lost. A time is zero if it is not recent.
 func (c Control) RestoreTimes() (rewrittenAt, acceptedAt time.Time) {
-	if ageAt(c.now, c.Generation()) < lossShownFor {
+	if ageAt(c.now, c.Generation()) < lossShownFor { // a generation's number is the time at which a loss was accepted
 		acceptedAt = time.UnixMicro(c.Generation())
 	}
 	for _, loss := range c.Losses() {

@@ -7,6 +7,10 @@ import (
 	"strings"
 )
 
+// A meaning says how a mapping treats its keys, for example whether it takes or mirrors them. Package meaning pauses a
+// mapping whose edit changes that. This file stores its results: in the job's control hash (Control), and in the
+// registry, a hash that all jobs share.
+
 // Meanings returns the job's record of what its keys mean, as package meaning has encoded it, or "".
 func (c Control) Meanings() string { return c.fields[fieldMeanings] }
 
@@ -89,6 +93,7 @@ func (l *Ledger) Register(ctx context.Context, job, former, text string) error {
 	if text == former {
 		return nil
 	}
+	// The script compares and sets. "2" says that the next two arguments are a field and its expected value.
 	_, err := l.redis.Eval(ctx, controlScript, []string{l.keys.Registry}, "2", job, former, job, text)
 	return err
 }

@@ -10,6 +10,11 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
 )
 
+// A mark says that a key has changed: the key is in the sorted set Dirty, and has a version. This file reads the marks
+// a page at a time. The intake is the two plain sets into which an application can put keys itself; these get their
+// versions here. Marks that can't be flushed now are put aside in deferred sets: one for rows that wait, and one for
+// each paused table.
+
 var (
 	pageScript   = loadScript("page")
 	intakeScript = loadScript("intake")
@@ -74,7 +79,7 @@ func (l *Ledger) ReadPage(ctx context.Context, set string, skip, count int) (Pag
 	if err != nil {
 		return Page{}, err
 	}
-	deferred, _ := v[3].([]any)
+	deferred, _ := v[3].([]any) // the size of each deferred set, that of the waiting rows first
 	names, _ := v[5].([]any)
 	versions, _ := v[6].([]any)
 	if len(names) != len(versions) || len(deferred) != len(l.deferredSets) {
@@ -101,13 +106,13 @@ func (l *Ledger) ReadPage(ctx context.Context, set string, skip, count int) (Pag
 // EachMarked calls visit with all marked keys, some at a time, also those that are put aside or have no version yet. A key
 // may come twice. It writes nothing.
 func (l *Ledger) EachMarked(ctx context.Context, visit func(keys []string)) error {
-	for skip, hasIntake := 0, false; ; {
+	for skip, hasVisitedIntake := 0, false; ; {
 		p, err := l.ReadPage(ctx, l.keys.Dirty, skip, source.MaxKeys)
 		if err != nil {
 			return err
 		}
-		if p.hasIntake && !hasIntake {
-			hasIntake = true
+		if p.hasIntake && !hasVisitedIntake {
+			hasVisitedIntake = true
 			if err := l.eachIntake(ctx, visit); err != nil {
 				return err
 			}

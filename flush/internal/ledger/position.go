@@ -95,7 +95,8 @@ func (l *Ledger) ReadEmptyStart(ctx context.Context, c Control, slot int) (s flu
 	slots := SpreadSlots(0, firstCanaries)
 	for _, group := range l.groupByPrimary(ctx, slots) {
 		other, err := l.ReadServer(ctx, c, int(slots[group[0]]))
-		if err != nil || (!other.HasLoadedNothing && other.MayHaveRestartedSince(s.StartedBy-sameIncident.Microseconds())) {
+		mayHaveOldData := !other.HasLoadedNothing && other.MayHaveRestartedSince(s.StartedBy-sameIncident.Microseconds())
+		if err != nil || mayHaveOldData {
 			return s, false, err
 		}
 	}

@@ -218,6 +218,9 @@ func parseStaged(staged string) ([]rows.Item, error) {
 // A StagingLog has the last dropped staged batch of a slot, and then those that Redis still has, from old to new.
 type StagingLog []StagedID
 
+// HasBatches reports whether Redis still has a staged batch of the slot.
+func (c StagingLog) HasBatches() bool { return len(c) > 1 }
+
 // Newest returns the last ID.
 func (c StagingLog) Newest() StagedID { return c[len(c)-1] }
 

@@ -15,8 +15,10 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
-// Only the data shows what some edits would do. A table may have rows that Redis has never had, and a column may have
-// values that no key has under its new field. Such a mapping gets its meaning only if its first pass would leave most of them.
+// This file pauses a new or edited mapping whose first pass would destroy data: by deleting most rows, because Redis
+// has never had their entries, or by erasing a column, because the keys lack its new field. A Meaning says how a
+// mapping treats its keys, and the record has those that the job has worked with. A rows.Fallback is a field with the
+// value that its column gets without it. Such fields are called erasing, because that value replaces the stored one.
 
 // Tables are what a reviewer can ask about the data. Both fields may be nil.
 type Tables struct {
@@ -56,8 +58,11 @@ func (rv *Reviewer) checkFirstPasses(ctx context.Context, c ledger.Control, rec 
 			continue
 		}
 		now := Of(r)
-		o := rv.judgeEdit(ctx, r, rv.findEdit(c, rec, r, &now), looksAhead || c.Pauses()[r.Name].Change != "")
-		if i := rec.find(&now); r.DeletesEntries && rv.tables.Rows != nil && (i < 0 || rec[i].OwnsEntries != now.OwnsEntries) {
+		isPausedForEdit := c.Pauses()[r.Name].Change != ""
+		o := rv.judgeEdit(ctx, r, rv.findEdit(c, rec, r, &now), looksAhead || isPausedForEdit)
+		i := rec.find(&now)
+		ownsNewEntries := i < 0 || rec[i].OwnsEntries != now.OwnsEntries
+		if r.DeletesEntries && rv.tables.Rows != nil && ownsNewEntries {
 			o = o.join(rv.judgeDeletes(ctx, r, now.OwnsEntries))
 		}
 		if o.reason != "" && !o.isUnsure {
@@ -74,19 +79,22 @@ func (rv *Reviewer) findEdit(c ledger.Control, rec record, r *route.Route, now *
 	recorded := newEdit(r, rec.findErasing(now, rv.job.Routes))
 	afterLoss := edit{added: r.Mapper.Fallbacks(), isAfterLoss: true}
 	inherited, isInherited := rv.registry.findErasing(now)
+	isStillUnchecked := i >= 0 && rec[i].IsUnchecked && len(recorded.added) == 0
+	isRecorded := i >= 0 || recorded.former != nil
+	isRecordLost := c.Meanings() == "" && (c.IsHalted() || c.Generation() > 0)
 	switch {
-	case r.Take && i >= 0 && rec[i].IsUnchecked && len(recorded.added) == 0:
+	case r.Take && isStillUnchecked:
 		return afterLoss
-	case !r.Take || i >= 0 || recorded.former != nil:
+	case !r.Take || isRecorded:
 		return recorded
-	case isInherited:
+	case isInherited: // from another job
 		return newEdit(r, inherited)
-	case c.HasFit(r.Name, r.Patterns):
+	case c.HasFit(r.Name, r.Patterns): // it has taken entries before
 		return edit{}
-	case c.Meanings() == "" && (c.IsHalted() || c.Generation() > 0):
+	case isRecordLost:
 		return afterLoss
 	}
-	return newEdit(r, []string{})
+	return newEdit(r, []string{}) // a new mapping: all its fields are added
 }
 
 func (o objection) join(other objection) objection {
@@ -136,7 +144,8 @@ func (rv *Reviewer) judgeEdit(ctx context.Context, r *route.Route, e edit, searc
 		open.added = e.findUnanswered(r, entries)
 		rv.questions[r] = open
 	}
-	if o := rv.judgeNewRows(ctx, r, e, entries); o.reason != "" || !changesRows || len(e.former) == 0 || len(entries) == 0 {
+	mayEraseStored := changesRows && len(e.former) > 0 && len(entries) > 0
+	if o := rv.judgeNewRows(ctx, r, e, entries); o.reason != "" || !mayEraseStored {
 		return o
 	}
 	return rv.judgeStoredRows(ctx, r, e)
@@ -202,7 +211,8 @@ func (s *Sample) wouldErase(f rows.Fallback, hasDefault, isReplacement bool) boo
 			values = append(values, row[f.Place])
 		}
 	}
-	if len(values) == 0 || (hasDefault && !slices.ContainsFunc(values, func(v any) bool { return !value.Equal(v, values[0]) })) {
+	hasOnlyDefault := hasDefault && !slices.ContainsFunc(values, func(v any) bool { return !value.Equal(v, values[0]) })
+	if len(values) == 0 || hasOnlyDefault {
 		return false
 	}
 	hasField, erases := false, false

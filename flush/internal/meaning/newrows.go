@@ -13,11 +13,14 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
-// A wrong field erases nothing in a new row, but a taken value has no other copy. Only the entries show such a field. A queue
-// is often empty when its worker starts, and its first entries may lack an optional field under both names. So the question
-// stays open until the consumer meets entries that answer it.
+// After a mapping is edited, this file checks that the entries in Redis have each field that it now reads. If the column
+// total is renamed to amount while the entries still have total, new rows get NULL, and with take the value is lost.
+//
+// "Do the entries have the new fields?" is the mapping's question. A queue is often empty when its worker starts, so the
+// question stays open until the consumer, which takes the entries, meets some that answer it. A review then judges them,
+// and its objection pauses the mapping. A rows.Fallback is a field with the value that its column gets without it.
 
-// An evidence says where the consumer has met such entries.
+// An evidence has the entries that may answer a question, or their keys.
 type evidence struct {
 	keys      []string
 	taken     []sampledEntry // that have left their keys
@@ -40,11 +43,11 @@ func (rv *Reviewer) AdmitsKeys(ctx context.Context, r *route.Route, keys []strin
 	}
 	found, err := rv.tables.Samples.ReadEntries(ctx, r, keys)
 	e, entries := rv.questions[r], listEntries(r, found)
-	if err == nil && len(e.findUnanswered(r, entries)) == len(e.added) && !e.suspects(r, entries) {
+	if err == nil && !e.isAnsweredBy(r, entries) && !e.suspects(r, entries) {
 		rv.isSampled[r] = len(entries) > 0
 		return true
 	}
-	rv.evidence[r], rv.seen = evidence{keys: keys, isPending: true}, ""
+	rv.requestReview(r, evidence{keys: keys})
 	return false
 }
 
@@ -53,11 +56,18 @@ func (rv *Reviewer) AdmitsKeys(ctx context.Context, r *route.Route, keys []strin
 func (rv *Reviewer) AdmitsTaken(r *route.Route, taken []batch.Row) bool {
 	e, entries := rv.questions[r], listEntries(r, taken)
 	isSuspect := e.suspects(r, entries)
-	isAnswer := !rv.evidence[r].isPending && len(e.findUnanswered(r, entries)) < len(e.added)
+	isAnswer := !rv.evidence[r].isPending && e.isAnsweredBy(r, entries)
 	if isSuspect || isAnswer {
-		rv.evidence[r], rv.seen = evidence{taken: entries, isPending: true}, ""
+		rv.requestReview(r, evidence{taken: entries})
 	}
 	return !isSuspect
+}
+
+// requestReview keeps evidence for the next review, and makes that review due.
+func (rv *Reviewer) requestReview(r *route.Route, met evidence) {
+	met.isPending = true
+	rv.evidence[r] = met
+	rv.seen = "" // IsDue compares the job's state with this
 }
 
 // A sampledEntry is a row that an entry would get.
@@ -100,12 +110,12 @@ func (rv *Reviewer) gatherEntries(ctx context.Context, r *route.Route, searches 
 // A finding is what some entries say about a new field.
 type finding struct {
 	hasField bool   // one of them has it
-	former   string // one lacks it, and has this field, which the edit has removed
+	replaced string // one lacks it, and has this field, which the edit has removed
 	meant    string // none has it, but one has this field, whose name is nearly the same or that of the column
 	unused   string // none has it, no record tells what the mapping read before, and one has this field, which no column takes
 }
 
-func (f finding) isSuspect() bool { return f.former != "" || f.meant != "" || f.unused != "" }
+func (f finding) isSuspect() bool { return f.replaced != "" || f.meant != "" || f.unused != "" }
 
 // suspects reports whether one of some entries may lose a value.
 func (e edit) suspects(r *route.Route, entries []sampledEntry) bool {
@@ -123,25 +133,54 @@ func (rv *Reviewer) findNullable(ctx context.Context, r *route.Route, e edit, en
 	return rv.mayBeNull[r]
 }
 
+// examine returns what some entries say about the new field f.
 func (e edit) examine(r *route.Route, f rows.Fallback, entries []sampledEntry) (found finding) {
 	lacking := slices.DeleteFunc(slices.Clone(entries), func(entry sampledEntry) bool { return !batch.IsSameCell(entry.cells[f.Place], f.Value) })
 	found.hasField = len(lacking) < len(entries)
-	for _, former := range e.removed {
-		if findUnmapped(lacking, func(name string) bool { return strings.HasPrefix(former+".", name+".") }) != "" {
-			found.former = cmp.Or(found.former, former)
-		}
-	}
-	isExpected := f.Value == nil && !r.Mapper.Column(f.Place).IsMerged && !slices.Contains(e.mayBeNull, f.Place)
-	if !found.hasField && r.Take && len(e.former) == 0 && isExpected {
-		found.unused = findUnmapped(lacking, func(name string) bool { return name != f.Field })
-	}
-	if column := r.Mapper.Column(f.Place).Name; !found.hasField && !e.isAfterLoss {
-		found.meant = findUnmapped(lacking, func(name string) bool {
-			isOnlyAdded := len(e.former) > 0 && len(e.removed) == 0 && f.Field == column // a new column, without a field: to misspell
-			return name != f.Field && !isOnlyAdded && (name == column || IsMisspelt(f.Field, name) || isMisspeltStep(f.Field, name))
-		})
+	found.replaced = e.findReplaced(lacking)
+	if !found.hasField {
+		found.unused = e.findUnused(r, f, lacking)
+		found.meant = e.findMeant(r, f, lacking)
 	}
 	return found
+}
+
+// findReplaced returns the first field that the edit has removed and that an entry still has, or "".
+func (e edit) findReplaced(entries []sampledEntry) (replaced string) {
+	for _, removed := range e.removed {
+		isItOrItsParent := func(name string) bool { return strings.HasPrefix(removed+".", name+".") }
+		if findUnmapped(entries, isItOrItsParent) != "" {
+			replaced = cmp.Or(replaced, removed)
+		}
+	}
+	return replaced
+}
+
+// findUnused returns a field that no column takes, if a new mapping with take expects a value for f. Otherwise it returns "".
+func (e edit) findUnused(r *route.Route, f rows.Fallback, entries []sampledEntry) string {
+	isNewTake := r.Take && len(e.former) == 0
+	expectsValue := f.Value == nil && !r.Mapper.Column(f.Place).IsMerged && !slices.Contains(e.mayBeNull, f.Place)
+	if !isNewTake || !expectsValue {
+		return ""
+	}
+	return findUnmapped(entries, func(name string) bool { return name != f.Field })
+}
+
+// findMeant returns a field of the entries that is spelt nearly like f, or exactly like its column, or "".
+func (e edit) findMeant(r *route.Route, f rows.Fallback, entries []sampledEntry) string {
+	column := r.Mapper.Column(f.Place).Name
+	isOnlyAdded := len(e.former) > 0 && len(e.removed) == 0 && f.Field == column // a new column has no setting "field" to misspell
+	if e.isAfterLoss || isOnlyAdded {
+		return ""
+	}
+	return findUnmapped(entries, func(name string) bool {
+		return name != f.Field && (name == column || IsMisspelt(f.Field, name) || isMisspeltStep(f.Field, name))
+	})
+}
+
+// isAnsweredBy reports whether some entries answer the question for at least one new field.
+func (e edit) isAnsweredBy(r *route.Route, entries []sampledEntry) bool {
+	return len(e.findUnanswered(r, entries)) < len(e.added)
 }
 
 // findUnanswered returns the new fields about which some entries say nothing. Any entry answers for one that has replaced no
@@ -160,8 +199,8 @@ func (e edit) findUnanswered(r *route.Route, entries []sampledEntry) []rows.Fall
 func (rv *Reviewer) judgeNewRows(ctx context.Context, r *route.Route, e edit, entries []sampledEntry) (all objection) {
 	for _, f := range e.added {
 		found, remedy := e.examine(r, f, entries), e.adviseField()
-		if found.former != "" {
-			remedy = edit{removed: []string{found.former}}.adviseField()
+		if found.replaced != "" {
+			remedy = edit{removed: []string{found.replaced}}.adviseField()
 		}
 		isUnproved := !r.Take && len(e.removed) > 0 && !found.hasField
 		switch {
@@ -169,8 +208,14 @@ func (rv *Reviewer) judgeNewRows(ctx context.Context, r *route.Route, e edit, en
 			remedy = fmt.Sprintf("if their %s is meant, correct the column's field:", value.Show(found.meant))
 		case found.unused != "":
 			remedy = fmt.Sprintf("the latest rows all have a value there, and the entries have fields that no column takes, such as %s; %s", value.Show(found.unused), remedy)
-		case found.former == "" && !isUnproved, rv.tables.Samples.IsNewColumn(ctx, r, f):
-			continue
+		default:
+			seemsRenamed := found.replaced != "" || isUnproved
+			if !seemsRenamed {
+				continue
+			}
+			if rv.tables.Samples.IsNewColumn(ctx, r, f) { // asks the database
+				continue
+			}
 		}
 		all = all.join(objection{id: "loses " + r.Mapper.Column(f.Place).Name + " " + f.Field, reason: describeLostValues(r, f, remedy)})
 	}

@@ -12,6 +12,10 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 )
 
+// A Meaning says how a mapping treats its keys, for example whether it takes or mirrors them. The job records these in
+// Redis, so that a worker notices an edit. A recorded meaning whose Mapping is "" belongs to a removed mapping, and one
+// named now is that of a present mapping. A released worker is one of an earlier release, which has recorded less.
+
 // A record has the meanings that a job has worked with, the newest last. It keeps those of removed mappings, because
 // their keys may get a mapping again. Its methods do no I/O.
 type record []Meaning
@@ -103,12 +107,15 @@ func guessFormer(r *route.Route, routes route.Routes, before ledger.Mappings, pa
 	hasNewPattern := slices.ContainsFunc(before.Taken, func(keys string) bool {
 		return overlaps(r, keys) || !slices.ContainsFunc(routes, func(r *route.Route) bool { return overlaps(r, keys) })
 	})
+	wasMirrored := !hasNewPattern && before.Tables[r.Name] != ""
+	sharesRowsNow := r.WouldOwnRows && !r.OwnsRows && r.Mapper.Type != rows.Stream
+	hadTableAlone := r.Name != r.Table.Name && before.Tables[r.Table.Name] == r.RowsHash
 	switch {
 	case wasTaken && !r.Take:
 		m.IsTaken = true
-	case r.Take && !hasNewPattern && before.Tables[r.Name] != "":
+	case r.Take && wasMirrored:
 		m.IsTaken = false
-	case r.WouldOwnRows && !r.OwnsRows && r.Mapper.Type != rows.Stream && r.Name != r.Table.Name && before.Tables[r.Table.Name] == r.RowsHash:
+	case sharesRowsNow && hadTableAlone:
 		m.OwnsRows = true
 	default:
 		return m, false
@@ -121,8 +128,8 @@ func (rec record) find(now *Meaning) int {
 	return slices.IndexFunc(rec, func(m Meaning) bool { return m.isOfSameData(now) && m.findSharedKey(now) != "" })
 }
 
-// findErasing returns the Erasing that a mapping has had until now, or nil if that is unknown. An edit may have replaced them all,
-// and also the keys.
+// findErasing returns the fields whose absence has erased a value under a mapping until now, or nil if they are unknown.
+// An edit may have replaced them all, and also the keys.
 func (rec record) findErasing(now *Meaning, routes route.Routes) []string {
 	i := rec.find(now)
 	for n := len(rec) - 1; i < 0 && n >= 0; n-- {
@@ -207,19 +214,21 @@ func (rec record) movePauses(c ledger.Control, routes route.Routes) map[string]*
 	pauses, moves := c.Pauses(), make(map[string]*ledger.Pause)
 	for _, name := range slices.Sorted(maps.Keys(pauses)) {
 		p := pauses[name]
-		if name == "" || p.Auto || p.Change != "" {
+		if name == "" || p.Auto || p.Change != "" { // the pause of the whole job, or not an operator's
 			continue
 		}
 		heirs := routes.Filter(func(r *route.Route) bool {
 			now := Of(r)
 			i := rec.find(&now)
 			isNew := i < 0 || rec[i].Mapping == ""
-			hasNoName := !slices.Contains(routes.Names(), name)
+			isNameGone := !slices.Contains(routes.Names(), name)
 			isOfTable := strings.EqualFold(r.Table.Name, p.Table) || r.Table.Name == name
-			return (!isNew && rec[i].Mapping == name) || (isNew && r.Name == name) || (isOfTable && (isNew || hasNoName))
+			hadTheName := !isNew && rec[i].Mapping == name
+			getsTheName := isNew && r.Name == name
+			return hadTheName || getsTheName || (isOfTable && (isNew || isNameGone))
 		})
 		if _, isSet := moves[name]; !isSet && len(heirs) > 0 {
-			moves[name] = nil
+			moves[name] = nil // removes the pause, unless an heir has this name
 		}
 		for _, r := range heirs {
 			moves[r.Name] = &p

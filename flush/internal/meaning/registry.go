@@ -17,6 +17,10 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
+// This file notices when two jobs have the same keys, for example when one takes what the other mirrors, or when a job
+// was renamed. A Meaning says how a mapping treats its keys. A parameter named now is a meaning of this job, and theirs
+// one of another job. Meaning.Accepts names the jobs that an operator has overruled.
+
 // A registry is one job's view of the hash in which all jobs with the same prefix list the meanings that they work with.
 type registry struct {
 	job     *job.Job
@@ -87,6 +91,7 @@ func (g *registry) sharesKeysWith(e entry) bool {
 
 func (m *Meaning) sharesKeysWith(other Meaning) bool { return m.findSharedKey(&other) != "" }
 
+// sharesSetWith reports whether both mappings use the same set of changed keys.
 func (m *Meaning) sharesSetWith(other Meaning) bool {
 	return m.Changed != "" && m.Changed == other.Changed
 }
@@ -133,7 +138,9 @@ func (g *registry) describeMakers(ctx context.Context, c ledger.Control, table s
 			continue
 		}
 		isPaused := s.Control.IsPaused() || slices.ContainsFunc(makers, func(m Meaning) bool { return s.Control.IsTablePaused(m.Mapping) })
-		if !s.HasActiveWorker() || isPaused || s.Control.IsHalted() || s.Control.RestoredAt() > 0 || max(s.Dirty.Oldest, s.Waiting.Oldest) > late {
+		isHalted := s.Control.IsHalted() || s.Control.RestoredAt() > 0
+		isLate := max(s.Dirty.Oldest, s.Waiting.Oldest) > late
+		if !s.HasActiveWorker() || isPaused || isHalted || isLate {
 			all.AreBehind = true
 		}
 		if s.Parked > 0 {
@@ -177,7 +184,16 @@ func (o *otherJob) hasRetired() bool { return !o.isRunning && !o.hasLeftEntries 
 // yields reports whether a meaning of this job may replace one of the other job without an operator. In the same
 // database, even a removed job has left rows with its meaning.
 func (o *otherJob) yields(now, theirs *Meaning) bool {
-	return o.hasRetired() && (slices.Contains(now.Accepts, o.name) || (o.hasOurDatabase && now.agreesWith(theirs)) || (!o.hasOurDatabase && o.isRemoved))
+	if !o.hasRetired() {
+		return false
+	}
+	if slices.Contains(now.Accepts, o.name) {
+		return true
+	}
+	if o.hasOurDatabase {
+		return now.agreesWith(theirs)
+	}
+	return o.isRemoved
 }
 
 // isReplacedBy reports whether a meaning that this job works with has taken the place of one of the other job.

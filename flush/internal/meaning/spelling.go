@@ -22,19 +22,24 @@ func IsMisspelt(a, b string) bool {
 	const lowerCase = "abcdefghijklmnopqrstuvwxyz"
 	before := start - len(strings.TrimRight(b[:start], lowerCase))
 	after := end - len(strings.TrimLeft(b[len(b)-end:], lowerCase))
+	// From here on, a and b are only the parts that differ. Their word has so many letters before and after them.
 	a, b = a[start:len(a)-end], b[start:len(b)-end]
-	word := before + len(b) + after
+	wordLength := before + len(b) + after
 	switch {
-	case word < 3, strings.ContainsAny(a+b, "0123456789"):
+	case wordLength < 3, strings.ContainsAny(a+b, "0123456789"):
 		return false
 	case len(a) == len(b):
-		return (len(a) == 1 && word > 4 && before > 0) || (len(a) == 2 && a[0] == b[1] && a[1] == b[0])
+		hasWrongLetter := len(a) == 1 && wordLength > 4 && before > 0    // amaunt
+		hasSwappedLetters := len(a) == 2 && a[0] == b[1] && a[1] == b[0] // amuont
+		return hasWrongLetter || hasSwappedLetters
 	}
-	return a == "" && ((len(b) == 1 && word > 3) || (len(b) == 2 && word > 5 && before > 0 && after > 0))
+	lacksOneLetter := len(b) == 1 && wordLength > 3                                  // amont
+	lacksTwoInnerLetters := len(b) == 2 && wordLength > 5 && before > 0 && after > 0 // amnt
+	return a == "" && (lacksOneLetter || lacksTwoInnerLetters)
 }
 
-// isMisspeltStep reports whether a path seems to mean an object, which is unmapped as a whole if no column takes anything of it.
-// An entry has few objects, so even a short name counts if the path lacks one of its letters.
+// isMisspeltStep reports whether a JSON path begins with a misspelling of an object's name, as usr.id does for user. An
+// entry has few objects, so even a short name counts if the path lacks one of its letters.
 func isMisspeltStep(path, object string) bool {
 	steps, depth := strings.Split(path, "."), 1+strings.Count(object, ".")
 	if len(steps) <= depth {

@@ -14,8 +14,9 @@ import (
 func (rc *Reconciler) ReadEntries(ctx context.Context, r *route.Route, keys []string) (entries []batch.Row, err error) {
 	ctx, cancel := context.WithTimeout(ctx, sampleTime)
 	defer cancel()
-	if r.Take && r.Mapper.Kind() == rows.Hash && !r.Mapper.IsWhole {
-		return rc.readWholeHashes(ctx, r, keys[:min(len(keys), sampleEntries)])
+	takesSomeFields := r.Take && r.Mapper.Kind() == rows.Hash && !r.Mapper.IsWhole
+	if takesSomeFields {
+		return rc.readWithOtherFields(ctx, r, keys[:min(len(keys), sampleEntries)])
 	}
 	seen := 0
 	err = rc.eachPreview(ctx, r.Family[0], keys, func(v *preview) error {
@@ -29,8 +30,8 @@ func (rc *Reconciler) ReadEntries(ctx context.Context, r *route.Route, keys []st
 	return entries, unlessEnough(err)
 }
 
-// readWholeHashes is ReadEntries for hashes whose fields are taken. Their items also have the fields that a take would leave.
-func (rc *Reconciler) readWholeHashes(ctx context.Context, r *route.Route, keys []string) (entries []batch.Row, err error) {
+// readWithOtherFields is ReadEntries for hashes whose fields are taken. Their items also have the fields that a take would leave.
+func (rc *Reconciler) readWithOtherFields(ctx context.Context, r *route.Route, keys []string) (entries []batch.Row, err error) {
 	values, err := rc.Job.Readers[r.Rank].ReadForRows(ctx, keys, batch.MaxBytes)
 	for i := range values {
 		if values[i].Type != rows.Hash {

@@ -15,6 +15,9 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/text"
 )
 
+// A survey groups keys by their form: the name with a wildcard for each id, so that views:7 and views:8 are in one
+// group.
+
 // The limits of a survey.
 const (
 	SurveySearch = 6 * time.Second // for the search through the names of all keys
@@ -53,9 +56,7 @@ func ReadSurvey(ctx context.Context, conn lockkeeper.Conn) (*Survey, error) {
 
 // readGroups reads some keys of the largest groups. It leaves out what no pattern can name.
 func readGroups(ctx context.Context, redis *reader, groups []Group) (read []Group, err error) {
-	groups = slices.DeleteFunc(groups, func(g Group) bool {
-		return !utf8.ValidString(g.Form) || strings.Contains(g.Form, "*") || strings.Contains(g.Form, Wildcard+Wildcard) || text.Line(GlobOf(g.Form)) != GlobOf(g.Form)
-	})
+	groups = slices.DeleteFunc(groups, func(g Group) bool { return !canBePattern(g.Form) })
 	began := time.Now()
 	for _, g := range groups[:min(len(groups), maxGroups)] {
 		if time.Since(began) > surveyReads {
@@ -73,12 +74,27 @@ func readGroups(ctx context.Context, redis *reader, groups []Group) (read []Grou
 	return read, nil
 }
 
-// isIDOfRow reports whether single keys that differ in one word have the value of a row each: views:hello and views:bye.
+// canBePattern reports whether a form can be written as a pattern of keys.
+func canBePattern(form string) bool {
+	isAmbiguous := strings.Contains(form, "*") || strings.Contains(form, Wildcard+Wildcard)
+	isPrintable := utf8.ValidString(form) && text.Line(GlobOf(form)) == GlobOf(form)
+	return isPrintable && !isAmbiguous
+}
+
+// isIDOfRow reports whether a word in a key is the id of a row, such as hello in views:hello. There, g is the group of that
+// one key, before is "views:", and after is "". alike has g and the groups that differ only in the word, such as views:bye.
 func isIDOfRow(g Group, alike []Group, before, after string) bool {
 	isOneRow := func(other Group) bool {
 		kind := other.Sample[0].Type
-		return kind == g.Sample[0].Type && (kind == rows.String || kind == rows.Hash && LiteralsAroundIDs(ListNames(other.Sample), IDOrWord) == nil)
+		return kind == g.Sample[0].Type && (kind == rows.String || kind == rows.Hash && hasFixedFields(other))
 	}
-	isInside := strings.HasSuffix(before, ":") && strings.ContainsFunc(before, unicode.IsLetter) && !strings.Contains(before+after, Wildcard)
-	return g.Count == 1 && isInside && isOneRow(g) && len(lists.Filter(alike, isOneRow)) > 1
+	hasNamespace := strings.HasSuffix(before, ":") && strings.ContainsFunc(before, unicode.IsLetter)
+	hasOtherID := strings.Contains(before+after, Wildcard)
+	if g.Count != 1 || !hasNamespace || hasOtherID {
+		return false
+	}
+	return isOneRow(g) && len(lists.Filter(alike, isOneRow)) > 1
 }
+
+// hasFixedFields reports whether the fields of a group's hashes are names such as title, and not ids such as post_7.
+func hasFixedFields(g Group) bool { return LiteralsAroundIDs(ListNames(g.Sample), IDOrWord) == nil }

@@ -20,8 +20,8 @@ type takeScan struct {
 	tasks   []*take.Task // that have not ended
 	began   time.Time
 	shownAt time.Time
-	found   int // see take.Task
-	idle    int
+	found   int // items that were taken, and keys that could not be
+	idle    int // counters at 0, and streams without a new entry
 
 	isRequested bool  // an operator waits for the scan
 	lastRequest int64 // Term.lastRequest at its beginning
@@ -58,7 +58,8 @@ func (t *Term) scanToTake(ctx context.Context, r *route.Route, isRequested bool,
 		task.ChecksStagingLogs = true
 		err = cmp.Or(w.submit(ctx, task), w.awaitTasks(ctx, 0))
 	}
-	if err == nil && w.result.Keys > 0 && w.found+w.idle == 0 {
+	hasKeysWithoutItems := w.result.Keys > 0 && w.found+w.idle == 0
+	if err == nil && hasKeysWithoutItems {
 		var c ledger.Control
 		c, err = j.Ledger.ReadControl(ctx)
 		w.result.NothingFits = err == nil && !c.HasFit(r.Name, r.Patterns)
@@ -66,7 +67,8 @@ func (t *Term) scanToTake(ctx context.Context, r *route.Route, isRequested bool,
 	if !errors.Is(err, errSuperseded) {
 		t.Report.RecordBacklog(w.lastBacklog(ctx))
 	}
-	if w.idle > 0 { // the looks at what has not changed count as a load on Redis
+	// The wait for the consumer does not count as a load on Redis, except for the share that went into idle items.
+	if w.idle > 0 {
 		w.waited = time.Duration(float64(w.waited) * float64(w.found) / float64(w.found+w.idle))
 	}
 	w.err = err
@@ -134,7 +136,9 @@ func (w *takeScan) showBacklog(ctx context.Context) {
 // still behind: otherwise a queue that grows would look well whenever a take scan begins.
 func (w *takeScan) lastBacklog(ctx context.Context) Backlog {
 	if time.Since(w.began) >= job.ControlInterval {
-		if left := w.countEntries(ctx) - w.result.Ignored; 2*left > max(w.found, w.Job.Batch) {
+		left := w.countEntries(ctx) - w.result.Ignored
+		hasFilledUp := 2*left > max(w.found, w.Job.Batch)
+		if hasFilledUp {
 			return Backlog{Table: w.route.Name, Entries: left, Oldest: time.Since(w.began)}
 		}
 	}

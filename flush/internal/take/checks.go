@@ -15,6 +15,10 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/flushstate"
 )
 
+// Taking removes entries from their keys, so this file first checks that they will reach the database. A fault is a
+// reason to pause the mapping: its table refuses writes, Redis may evict what is taken, or the worker lacks the right
+// to wait for replicas.
+
 // errCheckIsSlow means that the database answers, but not about a mapping. Probably its table is locked.
 var errCheckIsSlow = errors.New("the check of a mapping takes too long")
 
@@ -41,6 +45,11 @@ func findFault(ctx context.Context, j *job.Job, db Database, r *route.Route, pat
 	if fault != nil || err != nil {
 		return fault, err
 	}
+	return probeWaitRight(ctx, j)
+}
+
+// probeWaitRight sends a request that drops nothing but waits for the replicas. The fault is the right that it has lacked.
+func probeWaitRight(ctx context.Context, j *job.Job) (fault, err error) {
 	_, err = j.Ledger.ConfirmStagingLogs(ctx, []ledger.StagedRef{{Slot: source.OwnSlot}})
 	return j.Redis.MissingWaitRight(), err
 }
@@ -58,7 +67,7 @@ func FindEviction(ctx context.Context, j *job.Job) (fault, err error) {
 			return nil, err
 		case eviction.LosesAnyKey():
 			return fmt.Errorf("with maxmemory-policy %s, Redis could evict entries that are taken and not yet written: set it to noeviction or to a volatile policy", eviction.Policy), nil
-		case !isTold:
+		case !isTold: // the server hides INFO from scripts, so ask with a plain command, whose answer can only cause a warning
 			eviction = j.Redis.AskEviction(ctx)
 		}
 		warnOfEviction(j, eviction)
@@ -67,8 +76,8 @@ func FindEviction(ctx context.Context, j *job.Job) (fault, err error) {
 	return cmp.Or(faults...), err
 }
 
-// warnOfEviction warns once of a policy that is not known to spare taken entries. It is no fault, because jobs of
-// earlier releases run on such servers.
+// warnOfEviction warns once of a policy that is unknown, or that evicts any key and is hidden from scripts. Neither is
+// a fault, because jobs of earlier releases run on such servers.
 func warnOfEviction(j *job.Job, eviction flushstate.Eviction) {
 	isUnknown := eviction.Scope == flushstate.EvictsUnknown && eviction.Policy != ""
 	if isUnknown || eviction.LosesAnyKey() {

@@ -6,6 +6,8 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 )
 
+// If Redis refuses a take, the error names the commands that the mapping needs. This file lists them.
+
 // takeCommands read and remove each kind of item.
 var takeCommands = map[string][]string{
 	rows.String: {"GET", "DEL"}, rows.Hash: {"HMGET", "HLEN", "HDEL"}, rows.Field: {"HSCAN", "HMGET", "HDEL"},

@@ -20,6 +20,11 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/flushstate"
 )
 
+// To take items means to move them from their keys into a staged batch in Redis, which is dropped once the database has
+// them. Each slot lists its staged batches in a staging log, and has a position in the database, which says how far
+// they are written. A term is one worker's time as the active process. A route is a mapping, and its family is the
+// mappings that share its keys. A new generation begins whenever a loss is accepted.
+
 // A Consumer does the read and the acknowledgement of one term for mappings with Take. One goroutine at a time may use
 // it, and any may call Submit.
 type Consumer struct {
@@ -139,8 +144,9 @@ func (c *Consumer) Fill(ctx context.Context, to *batch.Batch, taken *TakenBatch)
 	b.stagedBatches, b.Faults = make(map[int]ledger.StagedID), make(map[string]error)
 	c.submitMarked(b)
 	c.probeStagingLogs(ctx)
+	isUpToDate := c.isInSync && c.lastRequest == b.Control.LastRequest() && time.Now().Before(c.nextSync)
 	switch {
-	case c.isInSync && c.lastRequest == b.Control.LastRequest() && time.Now().Before(c.nextSync):
+	case isUpToDate: // no need to compare Redis with the database
 	case c.inFlight > 0: // the database's answers would be outdated at once
 		b.IsBusy = true
 		return nil
@@ -438,7 +444,8 @@ func (c *Consumer) Ack(ctx context.Context, r *TakenBatch, broken map[string]boo
 		return err
 	}
 	for i, slot := range slots {
-		if c.isInSync && len(stagingLogs[i]) == 1 && stagingLogs[i][0] == c.newest[slot] {
+		isDrained := c.isInSync && len(stagingLogs[i]) == 1 && stagingLogs[i][0] == c.newest[slot] // the newest batch is dropped
+		if isDrained {
 			delete(c.open, slot)
 		}
 	}
@@ -471,7 +478,7 @@ type stagingLogs struct {
 
 	haltedAt         time.Time // when a staging log was last found to lack its position; zero if none does
 	haltedGeneration int64
-	lookedFor        time.Time // the beginning of the last hold for which LookForMismatches has looked
+	lookedFor        time.Time // the beginning of the last halt for which LookForMismatches has looked
 }
 
 func (c *stagingLogs) newestOf(slot int) ledger.StagedID {
@@ -501,7 +508,7 @@ func (c *Consumer) compareAllStagingLogs(ctx context.Context) error {
 // compareStagingLogs opens the slots whose newest staged batch is not the expected one.
 func (c *Consumer) compareStagingLogs(slots []int, found []ledger.StagingLog) {
 	for i, stagingLog := range found {
-		if slot := slots[i]; stagingLog.Newest() != c.newestOf(slot) || (len(stagingLog) > 1 && !c.open[slot]) {
+		if slot := slots[i]; stagingLog.Newest() != c.newestOf(slot) || (stagingLog.HasBatches() && !c.open[slot]) {
 			c.open[slot], c.isInSync = true, false
 		}
 	}
@@ -511,7 +518,7 @@ func (c *Consumer) compareStagingLogs(slots []int, found []ledger.StagingLog) {
 // batch. No other batch with taken items may be in flight. If the two do not fit together, the consumer halts.
 func (c *Consumer) synchronize(ctx context.Context, b *batchBuilder) error {
 	j, generation := c.job, b.Control.Generation()
-	if time.Since(c.haltedAt) < job.CheckInterval && generation == c.haltedGeneration {
+	if time.Since(c.haltedAt) < job.CheckInterval && generation == c.haltedGeneration { // a halt was found just now, and nobody has accepted it
 		return nil
 	}
 	c.isInSync = false
@@ -602,7 +609,9 @@ func (c *Consumer) addUnwrittenStaged(ctx context.Context, b *batchBuilder, slot
 	if err != nil {
 		return err
 	}
-	waitsForPause := make(map[string]bool) // has the mappings with older entries, which have to be written first
+	// The keys are the mappings with older entries, which have to be written first. The value is false if these only wait
+	// for locked rows.
+	waitsForPause := make(map[string]bool)
 	for _, again := range c.retries.byID {
 		waitsForPause[again.WaitsFor] = waitsForPause[again.WaitsFor] || !again.IsBusy
 	}

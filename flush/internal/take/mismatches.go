@@ -14,6 +14,11 @@ import (
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
 
+// Each slot has a staging log in Redis: the ID of the last batch that was dropped, and then those that are still
+// staged. The slot's position in the database names the last batch that is written. A mismatch is a log that lacks this
+// batch, so one of the two servers has gone back in time. Accepting such a loss begins a new generation, and each ID
+// has its generation.
+
 // A MismatchHandler decides what happens when staging logs do not fit the database.
 type MismatchHandler func(ctx context.Context, c ledger.Control, mismatches []flushstate.Mismatch) (isHalted bool, err error)
 
@@ -22,7 +27,9 @@ type MismatchHandler func(ctx context.Context, c ledger.Control, mismatches []fl
 func (c *Consumer) findMismatches(slots []int, found []ledger.StagingLog, generation int64) (list []flushstate.Mismatch, repairs []dialect.Move) {
 	for i, stagingLog := range found {
 		at := c.positions[slots[i]]
-		if _, isInLog := at.Unwritten(stagingLog); !isInLog && generation <= max(at.StagedID.Generation(), stagingLog[0].Generation()) {
+		_, isInLog := at.Unwritten(stagingLog)
+		isAccepted := generation > max(at.StagedID.Generation(), stagingLog[0].Generation())
+		if !isInLog && !isAccepted {
 			list = append(list, flushstate.Mismatch{Written: string(cmp.Or(at.StagedID, ledger.NoStagedBatch)), Left: at.Left, Dropped: string(stagingLog[0])})
 			repairs = append(repairs, dialect.Move{Slot: slots[i], From: at.String(), To: string(stagingLog[0])})
 		}
@@ -33,7 +40,7 @@ func (c *Consumer) findMismatches(slots []int, found []ledger.StagingLog, genera
 // LookForMismatches is for a job that has halted because Redis has gone back in time. It lets the status say whether
 // taken entries are back too, so that an operator decides only once.
 func (c *Consumer) LookForMismatches(ctx context.Context, control ledger.Control) error {
-	if c.inFlight > 0 || c.lookedFor.Equal(control.HaltedSince()) {
+	if c.inFlight > 0 || c.lookedFor.Equal(control.HaltedSince()) { // once for each halt, between batches
 		return nil
 	}
 	c.isInSync = false
@@ -65,7 +72,8 @@ func (c *Consumer) handleUnlessEmptied(ctx context.Context, b *batchBuilder, slo
 // handleMismatches looks at all slots, so that one incident gets one verdict. If the job goes on, it repairs the
 // positions. A new generation would also accept the next loss, as long as no batch is written.
 func (c *Consumer) handleMismatches(ctx context.Context, control ledger.Control) error {
-	if c.IsHalted() && control.RestoredAt() > 0 && control.Generation() == c.haltedGeneration {
+	isSameHalt := c.IsHalted() && control.RestoredAt() > 0 && control.Generation() == c.haltedGeneration
+	if isSameHalt {
 		c.haltedAt = time.Now()
 		return nil
 	}

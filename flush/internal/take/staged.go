@@ -12,10 +12,14 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
+// Taken entries wait in Redis, in a staged batch, until the database has them. Each slot lists its staged batches in a
+// staging log, and its position in the database says how far they are written. This file finds out whether any are
+// left.
+
 // HasStaged reports whether Redis has items that are taken, and may not be written yet.
 func HasStaged(ctx context.Context, j *job.Job) (bool, error) {
 	_, stagingLogs, err := readAllStagingLogs(ctx, j, nil)
-	return slices.ContainsFunc(stagingLogs, func(c ledger.StagingLog) bool { return len(c) > 1 }), err
+	return slices.ContainsFunc(stagingLogs, ledger.StagingLog.HasBatches), err
 }
 
 // HasEntries reports whether a job has taken entries that are not in their rows: in staged batches, or in lockkeeper_parked.
@@ -23,7 +27,8 @@ func HasEntries(ctx context.Context, j *job.Job, c ledger.Control) (bool, error)
 	if !c.HasTaken() {
 		return false, nil
 	}
-	hasParked := c.EntryCount().Text() != ""
+	count := c.EntryCount() // of the entries that EachParked does not show
+	hasParked := count.Unlisted != 0 || len(count.Busy) > 0
 	errFound := errors.New("one entry is enough")
 	err := j.Ledger.EachParked(ctx, func(list []ledger.Parked) error {
 		hasParked = hasParked || slices.ContainsFunc(list, func(p ledger.Parked) bool { return p.Kind == ledger.TakenEntry })

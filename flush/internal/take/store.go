@@ -8,7 +8,8 @@ import (
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
 
-// A Store keeps the positions and the parked entries of jobs, and knows all settings of a mapping.
+// A Store is the database of a job with take. For each slot of Redis it keeps a position, which says how far the taken
+// entries are written. It also keeps the parked entries, which could not be written. sink.SQL describes the methods.
 type Store interface {
 	CheckWrites(ctx context.Context, r *route.Route) error
 	IsBusy(err error) bool

@@ -14,6 +14,10 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
+// An item is what one take removes for a row: a whole key, or one field, member or element of it. A task first turns
+// its keys into picks: a key, with the names of its fields or members if these are the items. nextTakes makes requests
+// from the first picks, and advance removes what these have taken.
+
 // A Task asks the consumer for all items that some keys of a mapping have now. Its methods do no I/O.
 type Task struct {
 	Route             *route.Route
@@ -82,7 +86,8 @@ func (task *Task) report(key string, bad *rows.BadValue) {
 // hasTaken reports whether a task that is done has found nothing wrong with a key.
 func (task *Task) hasTaken(key string) bool {
 	_, isOwn := slices.BinarySearch(task.keys, key)
-	return isOwn && len(task.misfits) < maxReportedKeys && !slices.ContainsFunc(task.misfits, func(p batch.Parking) bool { return p.Mark.Key == key })
+	knowsAllMisfits := len(task.misfits) < maxReportedKeys
+	return isOwn && knowsAllMisfits && !slices.ContainsFunc(task.misfits, func(p batch.Parking) bool { return p.Mark.Key == key })
 }
 
 // pickNames picks the fields or members that fit a mapping.
@@ -179,10 +184,10 @@ func (task *Task) advance(takes []*ledger.Take, results []ledger.Taken) {
 		}
 		picks := takes[i].Picks[taken.Done:]
 		switch {
-		case taken.Left == 0:
-		case picks[0].Names != nil:
+		case taken.Left == 0: // no pick was left half done
+		case picks[0].Names != nil: // keep the names that were not taken
 			picks[0].Names = picks[0].Names[len(picks[0].Names)-taken.Left:]
-		case task.due[picks[0].Key] == 0: // countDown will subtract the items of this take
+		case task.due[picks[0].Key] == 0: // a list or stream was begun; countDown will subtract the items of this take
 			task.due[picks[0].Key] = taken.Left + countItems(results[i : i+1])[picks[0].Key]
 		}
 		rest = append(rest, picks...)
