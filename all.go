@@ -78,7 +78,7 @@ func obtainAll(ctx context.Context, l *Lock, mode acquireMode) (*Lease, error) {
 	switch {
 	case parts != nil:
 		return l.combineParts(parts), nil
-	case err != nil && (ctx.Err() != nil || errors.Is(err, context.DeadlineExceeded) || errors.Is(err, ErrClosed)):
+	case err != nil && (ctx.Err() != nil || errors.Is(err, context.DeadlineExceeded) || errors.Is(err, ErrClosed)): // the call or the client has ended
 		return nil, acquireError(l.name, contextError(ctx), nil, err)
 	case err != nil: // the failed request counts towards the time limit of Try
 		mode.until = min(mode.until, began.Add(core.MaxTry))

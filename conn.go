@@ -164,7 +164,7 @@ func (e *ReplyError) Advice() string {
 	switch {
 	case e.Message == replication.Replaced:
 		return ""
-	case e.Code != "ERR":
+	case e.Code != "ERR": // the code alone decides
 	case script.Denied(e.Message):
 		return advice["NOPERM"]
 	case script.NeedsLogin(e.Message):

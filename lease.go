@@ -88,7 +88,9 @@ func (l *Lease) Slot() int {
 	chosen := l.partsOrSelf()[0]
 	for _, part := range l.parts {
 		s := part.lock.sharing
-		if chosen.lock.sharing.slots == 0 && (s.slots > 0 || s.isSharer && !chosen.lock.sharing.isSharer) {
+		isSemaphore := s.slots > 0
+		isFirstSharer := s.isSharer && !chosen.lock.sharing.isSharer
+		if chosen.lock.sharing.slots == 0 && (isSemaphore || isFirstSharer) {
 			chosen = part
 		}
 	}

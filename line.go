@@ -47,7 +47,8 @@ type answer struct {
 // newer returns the later of two answers. If both have the same time, it prefers one without an error.
 func (a answer) newer(b answer) answer {
 	isEmpty := func(x answer) bool { return x.held == nil && x.err == nil }
-	if isEmpty(a) || !isEmpty(b) && (b.at > a.at || b.at == a.at && a.err != nil) {
+	prefersB := b.at > a.at || b.at == a.at && a.err != nil
+	if isEmpty(a) || !isEmpty(b) && prefersB {
 		return b
 	}
 	return a

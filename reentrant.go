@@ -101,7 +101,8 @@ func (l *Lease) addInner(lock *Lock, isReleasedByCall bool) *Lease {
 	c := l.lock.c
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if l.err != nil || l.released || c.closed || l.hold.core.Lease.End() != core.NotEnded {
+	hasEnded := l.err != nil || l.released || c.closed || l.hold.core.Lease.End() != core.NotEnded
+	if hasEnded {
 		l.nesting.endTurn()
 		return nil
 	}

@@ -285,7 +285,11 @@ func (c *Client) renewAlone(ctx context.Context, l *core.Lease, wasMissing bool)
 		defer c.mu.Unlock()
 		return l.End() == core.NotEnded
 	}
-	if isKept() && c.renew(ctx, []*core.Lease{l}, core.Never) == nil && wasMissing && isKept() {
+	if !isKept() {
+		return
+	}
+	err := c.renew(ctx, []*core.Lease{l}, core.Never)
+	if err == nil && wasMissing && isKept() {
 		c.layout.StartSurvey(ctx) // the lock exists after all, so find out whether a proxy spreads the keys over servers
 	}
 }

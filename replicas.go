@@ -71,7 +71,8 @@ func (l *Lock) obtainReplicated(ctx context.Context, obtain obtainFunc, mode acq
 	var replicaErrAt core.Instant
 	// The end of the wait can cut off a request to a healthy server. Then the replicas are still the reason.
 	explain := func(err error) error {
-		if replicaErr != nil && contextError(ctx) != nil && c.clock.Now().Sub(replicaErrAt) < core.MaxTry && (errors.Is(err, ErrUnavailable) || transport.IsCutOff(err)) {
+		hasEndedSoonAfter := replicaErr != nil && contextError(ctx) != nil && c.clock.Now().Sub(replicaErrAt) < core.MaxTry
+		if hasEndedSoonAfter && (errors.Is(err, ErrUnavailable) || transport.IsCutOff(err)) {
 			return acquireError(l.name, contextError(ctx), nil, replicaErr)
 		}
 		return err

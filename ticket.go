@@ -205,7 +205,8 @@ func (l *Lease) passTo(ctx context.Context, owner string, ttl time.Duration, cal
 			return unanswered, nil
 		}
 		again := c.clock.Now().Add(backoff.Delay(failures))
-		if l.lock.endsWait(result.err) || result.Answer == core.Rejected || again >= until || c.clock.SleepUntil(ctx, again) != nil {
+		givesUp := l.lock.endsWait(result.err) || result.Answer == core.Rejected || again >= until
+		if givesUp || c.clock.SleepUntil(ctx, again) != nil {
 			return unanswered, &UnavailableError{Op: "pass", Name: l.lock.name, Err: result.err} // also if ctx has ended, because the lease is over
 		}
 	}

@@ -12,7 +12,7 @@ import (
 
 // A transaction of the flush fails at once if the application has locked something that it needs. The session then
 // repeats it with more caution, or in parts, until only the busy rows are left. These wait in its batch.WaitList.
-// A row starves if it stays busy for long. A mapping rests while none of its rows is tried.
+// A row starves if it stays busy for long. A mapping rests while its whole table seems locked.
 
 // writeBusyRows writes groups of entries whose rows were busy before. A row that stays busy gets a transaction of its own.
 func (s *Session) writeBusyRows(ctx context.Context, b *pendingBatch, groups [][]batch.Row) error {

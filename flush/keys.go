@@ -81,7 +81,8 @@ func (k Keys) Mark(key string) []string {
 // and says what to do.
 func (k Keys) CheckCluster(m *Mapping) error {
 	p, err := rows.ParsePattern(m.Keys)
-	if err != nil || m.Scan > 0 || m.Follow || m.Take || m.Changed != "" || p.IsFixed() || source.KeyOutsideSlot(p, k.Dirty) == "" {
+	needsNoMarks := m.Scan > 0 || m.Follow || m.Take || m.Changed != ""
+	if err != nil || needsNoMarks || p.IsFixed() || source.KeyOutsideSlot(p, k.Dirty) == "" {
 		return err
 	}
 	tag := core.HashTag(k.Dirty)

@@ -326,7 +326,7 @@ func (r *reporter) recordCheck(err error) {
 	defer r.mu.Unlock()
 	r.me.Ready = err == nil
 	switch {
-	case r.me.Epoch != 0:
+	case r.me.Epoch != 0: // the active process reports the trouble of its passes instead
 	case err != nil:
 		r.me.setTrouble(err)
 		r.refused = false

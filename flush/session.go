@@ -112,7 +112,7 @@ func (s *Session) checkFirst(ctx context.Context) error {
 	for checks := 0; err == nil; checks++ {
 		c, err = records.ReadControl(ctx)
 		switch {
-		case err != nil:
+		case err != nil: // ends the loop
 		case checks > 0 && !s.reviewer.IsDue(c):
 			s.checkedAt, s.rewriteDue = time.Now(), c
 			if err := s.tracker.RecordSetup(ctx, c); err != nil {
@@ -186,7 +186,7 @@ func (s *Session) noticeRemadeTables(ctx context.Context, c ledger.Control) erro
 		age, isKnown := ages[r.Table.Name]
 		madeAt := c.ReadAt().Add(-time.Duration(age) * time.Second) // give or take a second
 		switch {
-		case !isKnown:
+		case !isKnown: // the database does not tell the table's age
 		case !r.Take && !rewrittenAt.IsZero() && madeAt.Add(time.Second).After(rewrittenAt):
 			return e.guard.RequestRewrite(ctx)
 		case r.Take && !acceptedAt.IsZero() && madeAt.Add(-time.Second).After(acceptedAt):
@@ -265,7 +265,8 @@ func (e *Engine) adoptMappings(ctx context.Context, c ledger.Control) error {
 		}
 	}
 	for _, p := range pauses {
-		if p.Table != "" && p.Auto && !p.ChangesMeaning && (edited || now.Tables[p.Table] == "") {
+		isEditedOrRemoved := edited || now.Tables[p.Table] == ""
+		if p.Table != "" && p.Auto && !p.ChangesMeaning && isEditedOrRemoved {
 			if err := e.job.Ledger.EndAutoPause(ctx, c, p.Table); err != nil {
 				return err
 			}

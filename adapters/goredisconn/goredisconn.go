@@ -65,7 +65,7 @@ func New(rdb redis.UniversalClient) *Conn {
 		return c
 	}
 	switch {
-	case opts.ContextTimeoutEnabled:
+	case opts.ContextTimeoutEnabled: // the client keeps deadlines by itself
 	case withTimeoutKeepsHooks():
 		c.sender = withDeadlines(client)
 	default:

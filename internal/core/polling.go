@@ -28,7 +28,7 @@ func (p *pace) untilFree(r Reply, t Terms) time.Duration {
 		poll = min(poll, unsubscribedPoll)
 	}
 	poll = p.spread(poll * time.Duration(min(1+r.Before/waitersPerSlowdown, maxSlowdown)))
-	if r.Left < 0 { // no end of the TTL is known
+	if r.Left < 0 { // the holder's key has no TTL
 		return poll
 	}
 	return min(r.Left+pastExpiry+time.Duration(r.Before)*perPlace, poll)

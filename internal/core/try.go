@@ -96,8 +96,9 @@ func (t *Try) Replied(now, sent Instant, r Reply) (do Do, undo bool) {
 		t.unanswered.answered()
 	}
 	undo = t.unanswered.Count > 0
+	wasSilent := (r.Answer == NoAnswer || r.Answer == Unsent) && !r.Panicked && now.Sub(sent) >= minSilence
 	switch {
-	case (r.Answer == NoAnswer || r.Answer == Unsent) && !r.Panicked && now.Sub(sent) >= minSilence:
+	case wasSilent:
 		if t.until.Sub(now) >= minSilence {
 			return Ask, undo
 		}

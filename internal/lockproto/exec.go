@@ -61,7 +61,7 @@ type ExecReply struct {
 func ReadExec(reply any, count int) (ExecReply, error) {
 	v, _ := reply.([]any)
 	switch {
-	case len(v) != 2:
+	case len(v) != 2: // an unexpected reply
 	case v[0] == "done":
 		return ExecReply{Result: v[1]}, nil
 	case v[0] == "failed":

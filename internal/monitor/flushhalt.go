@@ -244,7 +244,7 @@ func (h halt) listChoicesAfterRollback() []Choice {
 func (h halt) listChoicesAfterRestore() []Choice {
 	server, cost := "the server that has gone back", "what was written to that server since"
 	switch {
-	case h.gap == nil:
+	case h.gap == nil: // it is unknown which server that is
 	case h.gap.Older == flushstate.OlderDatabase:
 		server, cost = "the database", "what others have written to the database since"
 	default:

@@ -102,7 +102,8 @@ func (s *Flush) oldest() time.Duration { return text.FromSeconds(s.OldestSeconds
 // awaitsReport returns a state if the holder of the lock has given no evidence of its work. The processes of a
 // program with its own loop report nothing, but they claim an epoch.
 func (s *Flush) awaitsReport() *State {
-	if s.Active == nil || s.Worker() != nil || len(s.States) > 0 || (len(s.Processes) == 0 && s.Epoch > 0) {
+	hasOwnLoop := len(s.Processes) == 0 && s.Epoch > 0
+	if s.Active == nil || s.Worker() != nil || len(s.States) > 0 || hasOwnLoop {
 		return nil
 	}
 	return newState(StateInactive, fmt.Sprintf("%s has the lock, but has not reported that it works; %s", s.Active.Label, s.Remaining()), "")
@@ -211,7 +212,8 @@ func (s *Flush) DescribeLoss(loss flush.Loss) string {
 
 func (s *Flush) isBehind() *State {
 	progress := s.Progress()
-	if s.oldest() <= s.of.interval+behindAfter || progress.Vacancy() != nil || progress.AwaitsLoad() || progress.Halt() != nil || s.Rewriting {
+	hasOtherCause := progress.Vacancy() != nil || progress.AwaitsLoad() || progress.Halt() != nil || s.Rewriting
+	if s.oldest() <= s.of.interval+behindAfter || hasOtherCause {
 		return nil
 	}
 	behind := s.Remaining()

@@ -216,7 +216,7 @@ func (r *Replicas) makePlan(ctx context.Context, key string, needsProof bool) (p
 	if errors.Is(err, ErrCantWait) && !r.needsRunID {
 		info, plainErr := script.PlainInfo(ctx, r.conn, "replication")
 		switch plain := ParsePlainPrimary(info); {
-		case plainErr != nil:
+		case plainErr != nil: // the first error stands
 		case plain.HidesReplicas:
 			err = errHidden
 		default:

@@ -57,9 +57,9 @@ func (f *Finder) Note(key string, err error) {
 		failed := key // so that only this case allocates
 		f.lost.Store(&failed)
 		f.find()
-	case err != nil, lost == nil:
-	case key != "" && *lost != "" && f.IsSameServer != nil && !f.IsSameServer(key, *lost):
-	case f.lost.CompareAndSwap(lost, nil):
+	case err != nil, lost == nil: // no success, or no server is missed
+	case key != "" && *lost != "" && f.IsSameServer != nil && !f.IsSameServer(key, *lost): // another server has answered
+	case f.lost.CompareAndSwap(lost, nil): // the server or its successor is back
 		f.mu.Lock()
 		defer f.mu.Unlock()
 		if f.found != nil {

@@ -172,7 +172,7 @@ func (b *Batch) addItemRow(row *Row, parent []any) {
 // convertItem gives a row the values of an item that stays in Redis. The mapper without the clock refuses the same values.
 func (b *Batch) convertItem(row *Row, it *rows.Item, parent []any) *rows.BadValue {
 	switch m := row.Route.Mapper; {
-	case !ignoresClock(row):
+	case !ignoresClock(row): // the row needs no second form without the clock
 	case row.Route.HasPath:
 		row.WithoutClock, _ = m.WithoutClock.Rows(it)
 	default:

@@ -76,7 +76,7 @@ func (p *Pager) readPages(ctx context.Context, redis *source.Redis, b *Batch, r 
 
 func (p *Pager) addPage(b *Batch, r *route.Route, m ledger.Mark, page *source.ItemPage) {
 	now := p.last[m.Key]
-	if now.Next == "" {
+	if now.Next == "" { // this is the first page
 		now = KeyPage{Mark: m, isRetry: now.Waits && now.Mark.Version == m.Version, times: now.times}
 	}
 	now.Next = page.Next
@@ -89,7 +89,8 @@ func (p *Pager) addPage(b *Batch, r *route.Route, m ledger.Mark, page *source.It
 			continue
 		}
 		memory, holdsDeletes := p.cache.Recall(it), now.seen.holdsDeletes(it)
-		if memory == rows.IsNew || holdsDeletes || (memory == rows.WasWritten && !now.isRetry && !writer.IsCustom()) {
+		letsRowDecide := memory == rows.WasWritten && !now.isRetry && !writer.IsCustom()
+		if memory == rows.IsNew || holdsDeletes || letsRowDecide {
 			row := b.EmptyRow(writer, m, it)
 			row.Entry = EntryName(it)
 			row.IsRepeated = memory == rows.WasWritten

@@ -46,10 +46,10 @@ func (z *Sizer) BatchSize() int { return z.batch }
 // NoteBatch learns from a batch that was read with some size. isFull says that this size has limited it.
 func (z *Sizer) NoteBatch(size int, isFull bool, took time.Duration) {
 	switch limit := maxBatchTime + 4*z.overhead.took; {
-	case z.isGiven:
+	case z.isGiven: // the user has chosen the size
 	case took > limit:
 		z.batch = max(FirstRows, min(z.batch, int(float64(size)*ratio(limit/2, took))))
-	case took > limit/4:
+	case took > limit/4: // the size is about right
 	case isFull && took < limit/10:
 		z.batch = min(4*z.batch, z.largest)
 	case isFull || z.batch < z.usual:
@@ -101,7 +101,7 @@ func (z *Sizer) NoteTransaction(rows []Row, took time.Duration) {
 	}
 	growth := ratio(ceiling/2, took)
 	switch {
-	case z.isGiven:
+	case z.isGiven: // the user has chosen the size
 	case took > ceiling:
 		z.scaleLimits(weights, fill*growth)
 		return

@@ -39,6 +39,7 @@ func (p Position) String() string {
 // Unwritten returns the staged batches of a staging log that have items after the position. It returns false if the
 // staging log does not have the position: then Redis or the database has gone back in time.
 func (p Position) Unwritten(stagingLog ledger.StagingLog) (stagedBatches []ledger.StagedID, isInLog bool) {
+	// The log begins with the ID of the last dropped batch, whose items Redis no longer has.
 	switch i := slices.Index(stagingLog, cmp.Or(p.StagedID, ledger.NoStagedBatch)); {
 	case i >= 0 && p.Left == 0:
 		return stagingLog[i+1:], true

@@ -127,7 +127,7 @@ func (p *plan) fillAbsent(rows [][]any) [][]any {
 		filled[n] = slices.Clone(row)
 		for i, v := range row {
 			switch {
-			case !isAbsent(v) || (p.fits[i].column != nil && p.fits[i].column.hasDefault):
+			case !isAbsent(v) || (p.fits[i].column != nil && p.fits[i].column.hasDefault): // it stays as it is
 			case p.columns[i].Merge.Accumulates():
 				filled[n][i] = p.columns[i].zero()
 			default:

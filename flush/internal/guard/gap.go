@@ -8,6 +8,10 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/flushstate"
 )
 
+// A staging log lists the batches that a job has taken in one slot of Redis. A mismatch is a log that lacks the last
+// batch that the database has written, so one of the two servers has gone back in time. The gap is the sum of all
+// mismatches.
+
 // HandleMismatches reports the loss that staging logs show, or halts the mappings with take.
 func (g *Guard) HandleMismatches(ctx context.Context, c ledger.Control, mismatches []flushstate.Mismatch) (isHalted bool, err error) {
 	locations, err := g.recordCurrentLocation(ctx, c) // no check may have noticed a failover yet

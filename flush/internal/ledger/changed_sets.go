@@ -11,13 +11,14 @@ import (
 
 // An application may list its changes in a set of its own. On a cluster, no script can use both that set and the marks.
 // So a key leaves the set into a hash in the same slot, is marked, and then leaves the hash.
+// There it has a random token, so that it stays if another call has put it there again meanwhile.
 
 var (
 	listedScript = loadScript("listed")
 	notedScript  = loadScript("noted")
 )
 
-// listedKeys returns the keys of listed.lua for a set that was read before.
+// listedKeys returns the names of that hash and of the set. The set must have been read before.
 func (l *Ledger) listedKeys(set string) []string {
 	if slot := l.redis.SlotOf(set); slot != source.OwnSlot {
 		return []string{l.redis.KeyInSlot(uint16(slot), "lk-listed"), set}
@@ -60,6 +61,7 @@ func (l *Ledger) markAnyway(ctx context.Context, keys []string) (err error) {
 	return err
 }
 
+// markStaged marks keys that are in the hash, and removes those from it that still have these tokens.
 func (l *Ledger) markStaged(ctx context.Context, set string, keys, tokens []string) error {
 	if err := l.markAnyway(ctx, keys); err != nil || len(keys) == 0 {
 		return err

@@ -53,7 +53,9 @@ func (s *LoadLease) extend(c Control) {
 // update extends the lease, and edits the fields. During a halt no worker writes, so a late renewal is good too.
 func (s *LoadLease) update(ctx context.Context, edit func(Control)) (Control, error) {
 	return s.ledger.tryUpdate(ctx, func(c Control) error {
-		if !strings.HasPrefix(c.fields[fieldLoad], s.id) || (!c.IsLoading() && !c.IsHalted()) {
+		isOurs := strings.HasPrefix(c.fields[fieldLoad], s.id)
+		workersMayWrite := !c.IsLoading() && !c.IsHalted()
+		if !isOurs || workersMayWrite {
 			return ErrLoadLost
 		}
 		s.extend(c)

@@ -11,6 +11,9 @@ import (
 
 // An entry that was taken is parked in the database, and the hash parked has only a copy to show. So an operator
 // asks the worker to retry or drop it.
+//
+// Each request is a field of the hash Keys.Requests, named like the parked entry. Its value has up to three words: the
+// action, a random token that tells a repeated request from the first, and Request.ListedUpTo.
 
 // The actions of a Request.
 const (
@@ -26,7 +29,7 @@ type Request struct {
 
 	ListedUpTo int64 // for a drop of the entries without a copy, the last ID that had one
 
-	name, stored string
+	name, stored string // the field and its value
 }
 
 // storeRequests asks for an action on the taken entries among list, and returns their number.

@@ -284,7 +284,7 @@ func (l *loader) finish(ctx context.Context, result *LoadResult) error {
 	ends := l.isHalted && result.Unloaded == nil && result.Untaken == ""
 	var err error
 	switch {
-	case l.o.DryRun:
+	case l.o.DryRun: // records nothing
 	case ends:
 		err = l.endHalt(ctx)
 	case l.isHalted:

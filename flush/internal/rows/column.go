@@ -144,10 +144,10 @@ func (c *Column) convertJSON(raw string, q Quoting) (any, error) {
 	switch {
 	case text == "null":
 		return c.convertNull("it is null")
-	case raw == "", kind == value.JSON:
+	case raw == "", kind == value.JSON: // the text is converted as it is
 	case text[0] == '"':
 		text = decodeString(text)
-	case text[0] == '[' && c.Rules.Calendar != nil && (kind == value.Timestamp || kind == value.Date):
+	case text[0] == '[' && c.Rules.Calendar != nil && (kind == value.Timestamp || kind == value.Date): // a time may be written as an array
 	case isContainer(text):
 		return nil, errors.New("it is an object or array: only a json column takes these; for an array column of PostgreSQL, use sql with a json value, as in ARRAY(SELECT json_array_elements_text(:tags::json))")
 	}

@@ -94,7 +94,8 @@ func (m *Mapper) Fallbacks() (all []Fallback) {
 		c := m.placed(i)
 		v, err := c.convertText("", false)
 		losesValue := m.IsTaken || (v != value.Absent{} && !c.IsMerged)
-		if err == nil && losesValue && c.origin == fromInside && c.Now == nil && !c.IsGenerated && !m.takesAllFields(c) {
+		readsField := c.origin == fromInside && c.Now == nil && !c.IsGenerated
+		if err == nil && losesValue && readsField && !m.takesAllFields(c) {
 			all = append(all, Fallback{i, c.Field, v})
 		}
 	}
@@ -165,11 +166,13 @@ func (m *Mapper) Warnings(replaced []string, isSQL bool) (warnings []string) {
 	}
 	for _, c := range m.columns[m.keyWidth:m.Width()] {
 		mayCount := c.origin == fromScore || (c.origin == fromPayload && m.Type != Set) || (c.origin == fromInside && m.Kind() == Hash)
-		if m.IsTaken && mayCount && !c.Overwrites && c.Type.Kind.IsNumber() && slices.Contains(replaced, c.Name) {
+		replacesNumber := c.Type.Kind.IsNumber() && slices.Contains(replaced, c.Name)
+		if m.IsTaken && mayCount && !c.Overwrites && replacesNumber {
 			warn("each taken number replaces the column %s, and a counter starts again at 0 once it is taken: set merge: add for increments, or merge: replace if that is meant", c.Name)
 		}
 		hasEffect := c.Required || (c.Default != nil && (slices.Contains(replaced, c.Name) || (c.IsMerged && *c.Default != "0")))
-		if m.IsTaken && m.Kind() == Hash && c.origin == fromInside && hasEffect && !c.IsGenerated {
+		isTakenField := m.IsTaken && m.Kind() == Hash && c.origin == fromInside
+		if isTakenField && hasEffect && !c.IsGenerated {
 			warn("the field %s is missing once it is taken, so default or required applies to the next change of another field: remove it, unless the application always writes both", c.Field)
 		}
 	}

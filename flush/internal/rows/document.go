@@ -111,7 +111,8 @@ func (m *Mapper) convertPaths(it *Item, q Quoting, row []any) *BadValue {
 	m.paths.follow(text, q, reached)
 	valueOf := func(i int) string {
 		c, raw := &m.columns[m.inside[i]], reached[m.paths.ends[i]]
-		if raw == "" && !m.ExactKey && c.Field == "value" && (c.Type.Kind == value.JSON || !isContainer(removeClass(skipSpace(text)))) {
+		meansWholeValue := raw == "" && !m.ExactKey && c.Field == "value"
+		if meansWholeValue && (c.Type.Kind == value.JSON || !isContainer(removeClass(skipSpace(text)))) {
 			return text
 		}
 		if raw == "" {
@@ -120,7 +121,8 @@ func (m *Mapper) convertPaths(it *Item, q Quoting, row []any) *BadValue {
 		return raw
 	}
 	namesake := m.findNamesake(func(i int) bool { return valueOf(i) != "" }, func(c *placedColumn, noneFound bool) error {
-		if it.element != nil && !isContainer(text) && text != "null" && !c.isExplicit && c.Default == nil {
+		isScalarElement := it.element != nil && !isContainer(text) && text != "null"
+		if isScalarElement && !c.isExplicit && c.Default == nil {
 			return errors.New("the element has no members: write field: value for the element itself, or field: name for its name in a map")
 		}
 		raw, rest := m.paths.lastReached(c.Field, reached)

@@ -109,7 +109,7 @@ func (m *Mapper) openArray(cell any) (string, *BadValue) {
 // the column. A name may just be missing in an object, unless the row's key needs it.
 func (it *Item) standIn(c *placedColumn) string {
 	switch {
-	case it.element == nil || c.isExplicit:
+	case it.element == nil || c.isExplicit: // nothing stands in
 	case c.Field == elementName,
 		c.Field == "position" && !it.element.isInMap,
 		c.Field == "name" && it.element.isInMap && (c.Rules.IsKey || !isContainer(it.Value)):

@@ -160,7 +160,7 @@ func (l *Layout) placeAnywhere(c *placedColumn) error {
 	c.origin, c.index, isKnown = l.findOrigin(c.Field)
 	c.isGuessed = c.isGuessed || (!isNamed && !isKnown && !c.IsGenerated)
 	switch {
-	case isKnown:
+	case isKnown: // findOrigin has placed it
 	case l.hasInside():
 		c.origin = fromInside
 	case !isNamed && c.Default != nil:
@@ -280,7 +280,7 @@ func (l *Layout) findInValue(field string) (from origin, index int, isKnown bool
 		return fromScore, 0, true
 	case field == l.ElementField && (kind != List || !l.IsTaken):
 		return fromName, 0, true
-	case l.hasInside():
+	case l.hasInside(): // then "name" and "value" are ordinary fields inside the value
 	case field == "name" && kind != List && kind != String:
 		return fromName, 0, true
 	case field == "value" && kind == SortedSet && l.Value == nil:

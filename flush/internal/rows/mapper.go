@@ -305,7 +305,7 @@ func splitBy(match func(*Pattern, string) ([]string, bool), from origin, p *Patt
 	switch {
 	case p == nil:
 		return nil, true
-	case from == fromKeyPart || p.isWhole():
+	case from == fromKeyPart || p.isWhole(): // the text is matched as it is
 	case value.NameSerializer(text) != "":
 		return nil, false
 	default:
@@ -352,7 +352,8 @@ func (m *Mapper) convertTexts(from origin, texts []string, mayBeWrapped bool, ro
 		if mayBeWrapped {
 			err = cmp.Or(c.checkSerialized(text), err)
 		}
-		if isWhole := c.Type.Kind == value.Int64 || c.Type.Kind == value.Uint64; err == nil && isWhole && from != fromValuePart && strings.ContainsAny(text, ".eE") {
+		isInteger := c.Type.Kind == value.Int64 || c.Type.Kind == value.Uint64
+		if err == nil && isInteger && from != fromValuePart && strings.ContainsAny(text, ".eE") {
 			err = fmt.Errorf("%s is not written in digits alone", value.Show(text)) // 12e3 may be the hexadecimal id of something else
 		}
 		if err != nil {

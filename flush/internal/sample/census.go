@@ -60,7 +60,7 @@ func (c census) add(key string) {
 	var form string
 	for _, segment := range splitForm(FormOfKey(key)) {
 		switch _, isKnown := c.branches[form+segment]; {
-		case isKnown:
+		case isKnown: // this branch is counted already
 		case c.branches[form] > maxRoots, c.branches[form] > maxWords && form != "":
 			segment = openSegment(segment)
 		default:

@@ -123,7 +123,7 @@ func (r *Restorer) restoreSmall(ctx context.Context, keys []Key, replace bool) (
 	var names []string
 	bytes := 0
 	for _, key := range keys[:min(len(keys), MaxKeys)] {
-		if names != nil && (len(args)+len(key.args) > maxArgs || bytes > MaxScriptBytes || r.isLarge(key)) {
+		if names != nil && (len(args)+len(key.args) > maxArgs || bytes > MaxScriptBytes || r.isLarge(key)) { // the first key always fits
 			break
 		}
 		names = append(names, key.name)

@@ -32,7 +32,9 @@ func (c *Expr) OffsetsAt(now time.Time) Offsets {
 // IsValid reports whether the zone that another process reported is valid.
 func (z Offsets) IsValid() bool {
 	for i := 0; i+1 < len(z); i += 2 {
-		if i > 0 && z[i] <= z[i-2] || z[i+1] > int64(mostOffset/time.Second) || z[i+1] < -int64(mostOffset/time.Second) {
+		isOutOfOrder := i > 0 && z[i] <= z[i-2]
+		isTooLarge := z[i+1] > int64(mostOffset/time.Second) || z[i+1] < -int64(mostOffset/time.Second)
+		if isOutOfOrder || isTooLarge {
 			return false
 		}
 	}

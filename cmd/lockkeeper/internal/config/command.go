@@ -137,7 +137,7 @@ func (r *reader) limits(c *Command, o map[string]entry) {
 	switch {
 	case c.MaxHold == 0 && c.Timeout > 0:
 		c.MaxHold = c.Timeout + c.Grace + afterKill
-	case c.MaxHold == 0:
+	case c.MaxHold == 0: // the command has no limit
 	case c.MaxHold < c.Timeout+c.Grace+beforeMax:
 		r.fail(o["max_hold"].value, "max_hold: at least %s: timeout and grace have to be over a second before", c.Timeout+c.Grace+beforeMax)
 	case c.Timeout == 0:

@@ -329,7 +329,7 @@ func (s *show) awaitStatus(ctx context.Context, task string, isDone func(flush.S
 		switch {
 		case err == nil && isDone(status):
 			return status, nil
-		case ctx.Err() == nil:
+		case ctx.Err() == nil: // go on waiting
 		case dirty < 0:
 			return status, fmt.Errorf("the number of unflushed keys is unknown, since Redis has not reported it for %s: %w", most, err)
 		default:

@@ -82,7 +82,7 @@ func (f *Facts) takeReplicas() (findings []Finding) {
 		findings = bad(Serious, "the user "+f.User+" can't wait until the replicas know what is taken", why, "allow WAIT on every server", grant)
 	case f.LacksWait && f.Info.tellsReplicas():
 		findings = bad(Note, "the user "+f.User+" can't send WAIT, which take needs as soon as the server has a replica", why, "", grant)
-	case f.WaitDoubt == nil:
+	case f.WaitDoubt == nil: // nothing to report
 	case !errors.Is(f.WaitDoubt, replication.ErrCantWait):
 		findings = bad(Note, "the doctor could not try whether a worker can wait for replicas: "+oneLine(f.WaitDoubt), "if it can't, "+risk, "solve that, and ask again")
 	case !f.Info.tellsReplicas() || len(f.Replicas) > 0:

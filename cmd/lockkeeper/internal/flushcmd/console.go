@@ -144,7 +144,8 @@ func (c *console) isDataLost(ctx context.Context, s *flushfile.Sink) (bool, erro
 
 // guessLoss tells an emptied Redis from one that has gone back in time, also before a worker has noticed either.
 func guessLoss(s flush.Status) flushstate.Reason {
-	if (s.Emptied == nil && s.Epoch > 0) || (s.Emptied != nil && s.Emptied.GoneBack) {
+	hasKeptEpoch := s.Emptied == nil && s.Epoch > 0 // an emptied Redis would have none
+	if hasKeptEpoch || (s.Emptied != nil && s.Emptied.GoneBack) {
 		return flushstate.RedisGoneBack
 	}
 	return flushstate.RedisEmptied

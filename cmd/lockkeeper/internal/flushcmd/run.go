@@ -323,7 +323,7 @@ func (m *serverCheck) judge(info doctor.Info) error {
 		m.warn("Redis may evict changes that are not flushed, by a policy that Lockkeeper does not know; turn eviction off", "policy", e.Policy)
 	case e.Scope == flushstate.EvictsKeysWithTTL && e.Limited:
 		m.warn("Redis may evict keys that have a TTL, flushed or not; set maxmemory-policy noeviction", "policy", e.Policy)
-	case e.Scope != flushstate.EvictsAnyKey:
+	case e.Scope != flushstate.EvictsAnyKey: // the server evicts nothing
 	case e.Limited && len(m.job.NamesWithTake("")) > 0:
 		return cli.Unavailable(fmt.Errorf("the Redis server at %s may evict entries that are taken and not yet written (maxmemory-policy %s): "+
 			"mappings with take need noeviction or a volatile policy", m.server.Address, e.Policy))
