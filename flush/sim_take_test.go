@@ -206,6 +206,9 @@ func (w *world) checkSeen() {
 	if w.redis.Peek("seen").Len() > 0 && w.events.losses != nil {
 		_, _ = w.admin.Resync(context.Background(), "seen", nil)
 		w.settleTakes()
+	} else if w.redis.Peek("seen").Len() > 0 {
+		w.note("-", "now", w.admin.Now(context.Background())) // a scan that a jump of the clock has made slow rests long
+		w.settleTakes()
 	}
 	for field, value := range w.redis.Peek("seen").Fields {
 		id, _ := strconv.ParseInt(field, 10, 64)

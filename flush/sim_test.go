@@ -514,6 +514,7 @@ func (w *world) drain() {
 	w.resumeAll()
 	w.mendFile()
 	w.acceptLoss()
+	w.followStatus() // if the clock of Redis has gone back, an acceptance looks older than its loss, and the job halts again
 	// One scan is enough, whatever the workers are doing.
 	if _, err := w.admin.Scan(context.Background(), "text"); err != nil {
 		w.fail("the last scan: %v", err)
