@@ -237,6 +237,9 @@ func (r *release) sendOnce(ctx context.Context, deadline core.Instant, isFirst b
 	switch {
 	case got.err != nil:
 		result, err = next.readResponse(got), got.err
+		if result.Answer == core.NoAnswer && deadline.Sub(r.began) < c.health.Patience() {
+			result.err = transport.CutOff(result.err) // the lease has ended too soon for an answer, so waiters must not report an outage
+		}
 	case isSent:
 		deleted = true
 	case waitsAgain && lockproto.AnswersNext(got.reply): // the process waits again, or has the lock again

@@ -62,6 +62,23 @@ func TestReleaseIgnoresTheDeadline(t *testing.T) {
 	})
 }
 
+// The end of the lease leaves the release no time for an answer, which says nothing about Redis.
+func TestReleaseAtTheEndOfMaxHoldIsNoOutage(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		h := holds(t, lockkeeper.WithMaxHold(time.Second))
+		h.wire.breaks(slow(10*ms, 10*ms))
+		ctx, cancel := context.WithTimeout(t.Context(), 1005*ms)
+		defer cancel()
+		got := waits(ctx, h.client.Mutex("orders"))
+		settled(999 * ms)
+		_ = h.lease.Release(t.Context()) // it goes on in the background
+		err := arrives(t, "the waiter", got).err
+		wantErr(t, err, context.DeadlineExceeded)
+		wantNotErr(t, err, lockkeeper.ErrUnavailable)
+		settled(time.Second)
+	})
+}
+
 func TestReleaseIsRetriedAfterALostReply(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		h := holds(t)
