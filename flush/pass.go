@@ -29,7 +29,8 @@ import (
 // staged batch.
 //
 // A mark says that a key has changed. A term is this worker's time as the active process. A check compares Redis with the
-// database, to notice that one of them has gone back in time.
+// database, to notice that one of them has gone back in time. The hash control has the job's state on Redis, such as
+// pauses and the requests of operators. A row is busy while another transaction has locked it.
 
 // A pendingBatch is a batch between its read and its acknowledgement.
 type pendingBatch struct {
@@ -42,7 +43,7 @@ type pendingBatch struct {
 	isUnsized bool   // a deferred constraint may need its rows in one transaction, however long that takes
 }
 
-func (b *pendingBatch) isEmpty() bool { return len(b.Marks) == 0 && !b.taken.IsBusy }
+func (b *pendingBatch) isEmpty() bool { return len(b.Marks) == 0 && !b.taken.HasWork }
 
 // Pass flushes until no key is dirty, and returns what it did. It stops at the first error. If another transaction has
 // locked some rows, it writes the others, and returns an error unless those become free within five seconds.
@@ -107,11 +108,11 @@ func (s *Session) pass(ctx, work context.Context) (Stats, error) {
 
 // flushAll flushes the marked keys, and all others too if the database has gone back in time.
 func (s *Session) flushAll(ctx, work context.Context) error {
-	err := s.flushBatches(ctx, work, func() bool { return s.rewriteDue.IsRewriteDue() })
-	for err == nil && ctx.Err() == nil && s.rewriteDue.IsRewriteDue() {
+	err := s.flushBatches(ctx, work, func() bool { return s.lastControl.IsRewriteDue() })
+	for err == nil && ctx.Err() == nil && s.lastControl.IsRewriteDue() {
 		err = s.rewriteAll(ctx, work)
 		if err == nil {
-			err = s.flushBatches(ctx, work, func() bool { return s.rewriteDue.IsRewriteDue() })
+			err = s.flushBatches(ctx, work, func() bool { return s.lastControl.IsRewriteDue() })
 		}
 	}
 	return err
@@ -179,7 +180,10 @@ func (s *Session) readAlone(ctx context.Context) (*pendingBatch, error) {
 	for range maxChecks {
 		b, err := s.readBatch(ctx, nil, s.sizer.BatchSize(), isDue)
 		if err == nil {
-			s.noteChecked(b)
+			if b.stop == nil {
+				s.lastControl = b.Control
+			}
+			s.publishAnsweredRequest(b)
 		}
 		if !errors.Is(err, errCheckIsDue) {
 			return b, err
@@ -187,19 +191,20 @@ func (s *Session) readAlone(ctx context.Context) (*pendingBatch, error) {
 		if err := s.check(ctx, b.Control); err != nil {
 			return nil, err
 		}
-		isDue = s.isCheckNeeded
+		// A check has just run. A routine reason for another one, such as the interval or a new request, can wait for the
+		// next batch.
+		isDue = s.mustCheckBeforeWrite
 	}
 	return nil, errCheckIsDue
 }
 
-// noteChecked publishes the last request of Engine.AwaitScans that needs no further check. A job that has stopped makes
-// no checks, so there all requests count. Otherwise it also notes whether all keys have to be written again.
-func (s *Session) noteChecked(b *pendingBatch) {
+// publishAnsweredRequest tells Engine.AwaitScans, which asks for a check and waits for it, the last request that is answered.
+// A job that has stopped makes no checks, so there all requests count. If the check has found that all keys have to be
+// written again, the answer waits until they are.
+func (s *Session) publishAnsweredRequest(b *pendingBatch) {
 	answered := s.checkRequest
 	if b.stop != nil {
 		answered = b.Control.ScanRequest()
-	} else {
-		s.rewriteDue = b.Control
 	}
 	mustRewriteFirst := b.stop == nil && b.Control.IsRewriteDue()
 	if answered > s.reportedCheck && !mustRewriteFirst {
@@ -266,7 +271,7 @@ func (s *Session) readBatch(ctx context.Context, beingWritten []string, size int
 	hasManyRows := 2*len(b.Rows) >= min(size, source.MaxItems) // otherwise large values have cut the batch
 	b.isFull = (hasMoreMarks && !b.IsCut) || (b.IsCut && hasManyRows) || b.taken.Items >= size
 	// Marks can have moved up meanwhile, so a batch that was read ahead may not be the last one.
-	b.hasNext = hasMoreMarks || b.IsCut || b.taken.IsBusy || len(beingWritten) > 0
+	b.hasNext = hasMoreMarks || b.IsCut || b.taken.HasWork || len(beingWritten) > 0
 	return b, err
 }
 
@@ -311,18 +316,22 @@ func (s *Session) writeBatch(ctx context.Context, b *pendingBatch) (*receipt, er
 	if b.taken.HasSynced {
 		s.waiting.ForgetEntries()
 	}
-	b.LimitDrops(func(r *route.Route) int { return fewParked - s.dropped[r] })
+	// A mapping that has never found a row probably has a wrong key. It may drop only as many values as a pass may always park.
+	dropsLeft := func(r *route.Route) int { return fewParked - s.dropped[r] }
+	b.LimitDrops(dropsLeft)
 	began := time.Now()
-	retries := s.waiting.ChooseRetries(b.Rows, began)
+	retries := s.waiting.ChooseRetries(b.Rows, began) // rows that the database has refused before
 	others, busy := s.waiting.SplitOffBusy(b.Rows)
-	// Staged batches that were left behind can have more items than a batch.
-	for rows := range slices.Chunk(others, len(b.Rows)-b.taken.Items+b.Size) {
+	// This is usually one chunk. Only staged batches that were left behind can bring more than b.Size taken items.
+	markedRows := len(b.Rows) - b.taken.Items
+	for rows := range slices.Chunk(others, markedRows+b.Size) {
 		if err := s.writeRows(ctx, b, rows); err != nil {
 			return nil, err
 		}
 	}
 	s.sizer.NoteBatch(b.Size, b.isFull, time.Since(began))
-	s.waiting.Pace.NoteBatch(len(retries), len(b.Parks) > 0 || slices.ContainsFunc(retries, s.waiting.IsRefused), time.Since(began), time.Now())
+	wasRefused := len(b.Parks) > 0 || slices.ContainsFunc(retries, s.waiting.IsRefused)
+	s.waiting.Pace.NoteBatch(len(retries), wasRefused, time.Since(began), time.Now())
 	if err := s.writeBusyRows(ctx, b, busy); err != nil {
 		return nil, err
 	}
@@ -330,7 +339,13 @@ func (s *Session) writeBatch(ctx context.Context, b *pendingBatch) (*receipt, er
 	return s.settleBatch(ctx, b)
 }
 
-// requeueMarks brings back the marks that were put aside and may be flushed now. The next pass takes them.
+// requeueMarks brings back the marks that were put aside and may be flushed now. The next pass takes them. A mark that
+// was put aside, or deferred, is one of these:
+//
+//   - held: its mapping was paused. It is in the set Keys.Held of that mapping, and comes back once the pause has ended.
+//   - waiting: its row could not be written yet, for example because it was busy or referred to a missing row. It is in
+//     the set Keys.Waiting, and comes back when isRequeueDue says so.
+//   - stranded: it is in no set that this worker reads, as after the removal of a paused mapping. It comes back at once.
 func (s *Session) requeueMarks(ctx context.Context, p *ledger.Page) error {
 	e := s.engine
 	if p.HasStranded {
@@ -350,7 +365,7 @@ func (s *Session) requeueMarks(ctx context.Context, p *ledger.Page) error {
 		}
 	}
 	s.passIsDue = s.passIsDue || p.HasStranded || resumed || len(sets) > 0
-	s.hasBusyMarks = s.hasBusyMarks && p.HasWaiting // otherwise this pass tries them all
+	s.hasBusyMarks = s.hasBusyMarks && p.HasWaiting // the marks of busy rows are among the waiting ones
 	if p.HasWaiting && s.isRequeueDue() {
 		if err := s.requeueWaiting(ctx); err != nil {
 			return err
@@ -359,7 +374,8 @@ func (s *Session) requeueMarks(ctx context.Context, p *ledger.Page) error {
 	return e.job.Ledger.RequeueMarks(ctx, sets...)
 }
 
-// isRequeueDue reports whether the marks of rows that wait should come back. Reading many again takes a while.
+// isRequeueDue reports whether the marks of rows that wait should come back. Reading many again takes a while,
+// so the delay grows with s.deferred, the number of marks that were put there since the last time.
 func (s *Session) isRequeueDue() bool {
 	const costOfMark, longest = 200 * time.Microsecond, 30 * time.Second
 	return time.Since(s.requeuedAt) >= min(max(batch.WaitingDelay, time.Duration(s.deferred)*costOfMark), longest)

@@ -87,7 +87,7 @@ const rewriteStep = 20_000
 
 // rewriteAll marks all keys of the mappings without Take, because the database has gone back in time.
 func (s *Session) rewriteAll(ctx, work context.Context) error {
-	seen, flushed := s.rewriteDue, 0
+	seen, flushed := s.lastControl, 0
 	_, err := s.engine.markAllKeys(work, "", func(p Progress) error {
 		flushed = min(flushed, p.Done) // the walk may have begun again
 		if p.Done-flushed < rewriteStep || ctx.Err() != nil {

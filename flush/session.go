@@ -48,7 +48,7 @@ type Session struct {
 	checkedAt     time.Time      // see check; zero after a failed pass
 	checkRequest  int64          // the last request of a drain that a check has answered
 	reportedCheck int64          // the last one that other processes were told of
-	rewriteDue    ledger.Control // says whether all keys have to be written again
+	lastControl   ledger.Control // as the last check or readAlone saw it; says whether all keys have to be written again
 
 	seenRequests string // those of operators when the last pass began; a later one ends the pause after it
 	hasBusyMarks bool   // some of the marks that were put aside have rows that another transaction has locked
@@ -114,7 +114,7 @@ func (s *Session) checkFirst(ctx context.Context) error {
 		switch {
 		case err != nil: // ends the loop
 		case checks > 0 && !s.reviewer.IsDue(c):
-			s.checkedAt, s.rewriteDue = time.Now(), c
+			s.checkedAt, s.lastControl = time.Now(), c
 			if err := s.tracker.RecordSetup(ctx, c); err != nil {
 				return err
 			}
@@ -130,18 +130,18 @@ func (s *Session) checkFirst(ctx context.Context) error {
 
 // isCheckDue reports whether check has to come before the next batch. c is a new state of the hash control.
 func (s *Session) isCheckDue(c ledger.Control) bool {
-	return s.isCheckNeeded(c) || time.Since(s.checkedAt) >= job.CheckInterval || c.ScanRequest() > s.checkRequest || s.tracker.IsChallenged(c)
+	return s.mustCheckBeforeWrite(c) || time.Since(s.checkedAt) >= job.CheckInterval || c.ScanRequest() > s.checkRequest || s.tracker.IsChallenged(c)
 }
 
-// isCheckNeeded reports whether no batch may be written without a check.
-func (s *Session) isCheckNeeded(c ledger.Control) bool {
+// mustCheckBeforeWrite reports whether no batch may be written without a check.
+func (s *Session) mustCheckBeforeWrite(c ledger.Control) bool {
 	return s.checkedAt.IsZero() || s.tracker.IsDue(c) || s.reviewer.IsDue(c)
 }
 
 // check compares Redis with the database, and the mappings with the meanings of their keys. No batch may be on its way.
 // Unless it is needed, it leaves a database that does not answer to the batches.
 func (s *Session) check(ctx context.Context, c ledger.Control) error {
-	isNeeded, timeout := s.isCheckNeeded(c), job.CheckInterval
+	isNeeded, timeout := s.mustCheckBeforeWrite(c), job.CheckInterval
 	if isNeeded {
 		timeout = job.WriteTimeout
 	}

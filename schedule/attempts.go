@@ -28,7 +28,7 @@ func (r *runner) runWithRetries(ctx, leaseCtx context.Context, lease *lockkeeper
 		}
 		isUnable := outcome == Failed && !r.isAble() // this machine can't run the job, so another one should
 		mayRetry := n <= r.Retries && !isUnable && w.stop == nil
-		wantsRetry := mayRetry && outcome.isFailure() && !hasRunElsewhere(jobErr)
+		wantsRetry := mayRetry && outcome.isFailure() && !isLeftToFormerName(jobErr)
 		err := r.finish(leaseCtx, &w, outcome, jobErr, wantsRetry) // also announces the retry
 		if wantsRetry {
 			isClaimed := false
@@ -57,8 +57,8 @@ func (r *runner) runWithRetries(ctx, leaseCtx context.Context, lease *lockkeeper
 	}
 }
 
-// hasRunElsewhere reports whether the run was left to a process that has the job under its former name.
-func hasRunElsewhere(jobErr error) bool { return errors.As(jobErr, new(elsewhereError)) }
+// isLeftToFormerName reports whether the run was left to a process that has the job under its former name.
+func isLeftToFormerName(jobErr error) bool { return errors.As(jobErr, new(elsewhereError)) }
 
 // withdrawRetry records the end of the last attempt once more, now as the end of the whole run.
 func (r *runner) withdrawRetry(leaseCtx context.Context, w *work, outcome Outcome, jobErr error) error {
@@ -80,7 +80,7 @@ func outcomeWithoutRetry(ctx, leaseCtx context.Context, outcome Outcome, jobErr,
 // conclude calls Job.Ended, unless another process has reported the run. After a failure, another process should do the
 // next run; resigns is true if a leader has to give up the lock for that.
 func (r *runner) conclude(leaseCtx context.Context, w work, t Tick, outcome Outcome, jobErr error) (resigns bool) {
-	isReportedElsewhere := hasRunElsewhere(jobErr) || (w.isReported && outcome.isCutShort())
+	isReportedElsewhere := isLeftToFormerName(jobErr) || (w.isReported && outcome.isCutShort())
 	if isReportedElsewhere {
 		return false
 	}

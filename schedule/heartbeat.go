@@ -13,7 +13,7 @@ import (
 
 // One goroutine of each process does two things in turns. A report tells Redis that the process lives, and returns the
 // roster: the reports of all members of the schedule. A refresh reads the state of the jobs, in case a message about a
-// change was lost.
+// change was lost. It also gives Redis what it lacks, such as ticks or a pause that it has lost and this process remembers.
 
 // reportEvery is how often a process reports itself, and reportAgain how long after a report that Redis has
 // not answered: until it has reported, the process seems to be dead.
@@ -69,7 +69,7 @@ func (s *Scheduler) report(ctx context.Context) {
 			reportAt, refreshAt = time.Time{}, time.Time{}
 		case <-s.changed:
 			stale := slices.DeleteFunc(slices.Clone(s.jobs), func(r *runner) bool { return !r.isStale.Swap(false) })
-			forgotten = s.readJobs(ctx, members, stale) != nil || forgotten
+			forgotten = s.syncJobs(ctx, members, stale) != nil || forgotten
 		case <-time.After(time.Until(next)):
 		case <-ctx.Done():
 		}
@@ -165,11 +165,11 @@ func (s *Scheduler) refresh(ctx context.Context, members []jobstore.Member, all 
 		jobs[i] = s.jobs[(s.refreshed+i)%len(s.jobs)]
 	}
 	s.refreshed += n
-	return s.readJobs(ctx, members, jobs)
+	return s.syncJobs(ctx, members, jobs)
 }
 
-// readJobs reads the state of some jobs, and wakes the runners that have new work.
-func (s *Scheduler) readJobs(ctx context.Context, members []jobstore.Member, jobs []*runner) error {
+// syncJobs reads the state of some jobs, gives Redis what it lacks of them, and wakes the runners that have new work.
+func (s *Scheduler) syncJobs(ctx context.Context, members []jobstore.Member, jobs []*runner) error {
 	return s.forEach(jobs, func(_ int, r *runner) error {
 		if !r.joined.Load() {
 			return nil

@@ -91,7 +91,7 @@ func (g *Guard) gatherFlushEvidence(ctx context.Context, db Database, c ledger.C
 		return e, false, err
 	}
 	server, isEmptyStart, err := g.Job.Ledger.ReadEmptyStart(ctx, c, source.OwnSlot)
-	if err != nil || (server.FlushAllStats == "" && !isEmptyStart) { // the server shows no sign of either
+	if err != nil || (server.FlushAllStats == "" && !isEmptyStart) { // no sign of a FLUSHDB, a FLUSHALL or an empty start
 		return e, false, err
 	}
 	location, err := db.Store.ReadLocation(ctx, flushstate.Location{})

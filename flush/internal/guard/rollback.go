@@ -103,7 +103,7 @@ func (g *Guard) markLostPrimaries(ctx context.Context, c ledger.Control, list []
 	isControlLost := false
 	for _, r := range list {
 		switch {
-		case r.verdict != flushstate.HaltJob: // this server needs no load
+		case r.verdict != flushstate.HaltJob: // this rollback alone asks for no load; the loop below may still count its server
 		case r.slot == source.OwnSlot:
 			isControlLost = true
 			isLost[layout[script.Slot(g.Job.Keys.Control)]] = true

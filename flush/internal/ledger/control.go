@@ -35,12 +35,12 @@ const (
 	fieldMappings   = "mappings"   // the Mappings of the last term
 	fieldDigests    = "digests:"   // with the name of a table: its keys have digests
 	fieldTakes      = "takes"      // the job may have staged batches, or entries that are parked in the database
-	fieldFits       = "fits:"      // with the name of a mapping: the patterns with which it has taken something
+	fieldFits       = "fits:"      // with the name of a mapping: its patterns, once they have matched items
 	fieldFound      = "found:"     // with the name of a mapping: a hash of the settings with which it has found a row to update
 	fieldProved     = "proved:"    // with the name of a mapping: a hash of the settings with which it has written its rows
 	fieldEntries    = "entries"    // the EntryCount
 	fieldRestored   = "restored"   // when a worker found that Redis or the database has gone back in time
-	fieldGeneration = "generation" // when an operator has last accepted that, or a loss
+	fieldGeneration = "generation" // when an operator has last accepted a loss, or that one side has gone back in time
 	fieldRequests   = "requests"   // any text: a new one says that there are requests for parked entries
 	fieldRewrite    = "rewrite"    // any text: a new one makes the worker forget which items it has written
 

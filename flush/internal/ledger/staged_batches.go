@@ -303,7 +303,7 @@ func (l *Ledger) RecordTaking(ctx context.Context, hasTaken bool) error {
 	return l.setControl(ctx, fieldTakes, map[bool]string{true: "1"}[hasTaken])
 }
 
-// HasFit reports whether a mapping has ever taken an item with these patterns.
+// HasFit reports whether these patterns of a mapping have matched items before, even if none was taken.
 func (c Control) HasFit(name, patterns string) bool { return c.fields[fieldFits+name] == patterns }
 
 // RecordFit sets HasFit.

@@ -89,7 +89,7 @@ func (rv *Reviewer) findEdit(c ledger.Control, rec record, r *route.Route, now *
 		return recorded
 	case isInherited: // from another job
 		return newEdit(r, inherited)
-	case c.HasFit(r.Name, r.Patterns): // it has taken entries before
+	case c.HasFit(r.Name, r.Patterns): // its patterns have matched items before
 		return edit{}
 	case isRecordLost:
 		return afterLoss

@@ -57,7 +57,7 @@ type Consumer struct {
 
 // A TakenBatch is what a batch has from the consumer, beside rows.
 type TakenBatch struct {
-	IsBusy    bool // the consumer has made progress, or has more to do
+	HasWork   bool // the consumer has made progress, or has more to do
 	HasSynced bool // all entries that wait come again, before any newer one
 	Items     int
 	Requests  []ledger.Request
@@ -148,7 +148,7 @@ func (c *Consumer) Fill(ctx context.Context, to *batch.Batch, taken *TakenBatch)
 	switch {
 	case isUpToDate: // no need to compare Redis with the database
 	case c.inFlight > 0: // the database's answers would be outdated at once
-		b.IsBusy = true
+		b.HasWork = true
 		return nil
 	default:
 		err = c.synchronize(ctx, b)
@@ -162,7 +162,7 @@ func (c *Consumer) Fill(ctx context.Context, to *batch.Batch, taken *TakenBatch)
 	if b.Items > 0 {
 		c.admitTaken(b.Rows[len(b.Rows)-b.Items:])
 		c.inFlight++
-		b.IsBusy = true
+		b.HasWork = true
 	}
 	c.isInSync = c.isInSync && err == nil
 	return err
@@ -194,7 +194,7 @@ func (c *Consumer) submitMarked(b *batchBuilder) {
 		for _, key := range keys {
 			delete(c.reported, key.Key)
 		}
-		b.IsBusy = true
+		b.HasWork = true
 	}
 }
 
@@ -247,7 +247,7 @@ func (c *Consumer) isReady(ctx context.Context, b *batchBuilder, r *route.Route)
 }
 
 func (c *Consumer) pauseMapping(b *batchBuilder, r *route.Route, fault error) {
-	c.paused[r.Name], b.Faults[r.Name], b.IsBusy = true, fault, true
+	c.paused[r.Name], b.Faults[r.Name], b.HasWork = true, fault, true
 }
 
 // maxTakeSteps is how many rounds of requests fill one batch.
@@ -261,7 +261,7 @@ func (c *Consumer) runTasks(ctx context.Context, b *batchBuilder) error {
 		if task == nil {
 			break
 		}
-		b.IsBusy = true
+		b.HasWork = true
 		switch err := c.stepTask(ctx, b, task); {
 		case source.IsRefusal(err): // other mappings go on
 			c.isInSync = false

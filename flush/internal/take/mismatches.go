@@ -60,12 +60,12 @@ func (c *Consumer) handleUnlessEmptied(ctx context.Context, b *batchBuilder, slo
 	if slot != source.OwnSlot && b.Control.HasCanaries() {
 		after, err := c.job.Ledger.HaltIfSlotIsLost(ctx, b.Control, []uint16{uint16(slot)}, c.job.Routes.OnlyTake())
 		if err != nil || after.IsHalted() || after.Generation() != b.Control.Generation() {
-			b.IsBusy = true // the next batch finds the new state
+			b.HasWork = true // the next batch finds the new state
 			return err
 		}
 	}
 	err := c.handleMismatches(ctx, b.Control)
-	b.IsBusy = b.IsBusy || !c.IsHalted() // the next batch finds the new positions
+	b.HasWork = b.HasWork || !c.IsHalted() // the next batch finds the new positions
 	return err
 }
 

@@ -141,7 +141,7 @@ func (c *Consumer) addRetries(ctx context.Context, b *batchBuilder) error {
 	convertTaken(b.Rows[len(b.Rows)-len(entries):])
 	for _, id := range ids[:done] {
 		b.Requests = append(b.Requests, c.retries.byID[id].Request)
-		b.IsBusy = true
+		b.HasWork = true
 		c.retries.inBatch[id] = true
 	}
 	return nil
@@ -183,7 +183,7 @@ func (c *Consumer) advanceSweeps(ctx context.Context, b *batchBuilder) error {
 		if err != nil {
 			return err
 		}
-		b.IsBusy = true
+		b.HasWork = true
 		b.isSweeping = true
 		if len(entries) == 0 || s.after >= s.until {
 			s.isDone = true
