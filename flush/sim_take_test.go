@@ -307,3 +307,11 @@ func TestLostCopyOfParkedEntryReturns(t *testing.T) {
 		}
 	})
 }
+
+// In this schedule, the scan for a drain fails. The next scan finds no key, because a batch has the entries, and the
+// commit of that batch is late.
+func TestDrainAfterAFailedScanWaitsForStagedBatches(t *testing.T) {
+	if w := simulate(t, newTakeWorld, 1798510039, 1, "", make(census)); w != nil {
+		t.Fatalf("%s", w)
+	}
+}
