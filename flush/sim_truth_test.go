@@ -193,11 +193,13 @@ func (w *world) checkRow(c *change, step *dialect.CheckpointStep) {
 		w.fail("%s went back: state %d is written over %d", key, c.state, t.committed)
 	}
 	w.checkOverwrite(key, t.states[t.committed].counter, t.states[c.state].counter, step)
+	// A mark inherits a parked delete, also if the key has come back since, and has then expired.
+	wasDeleted := slices.ContainsFunc(t.states[min(t.committed+1, c.state):c.state+1], func(s state) bool { return s.recorded })
 	t.committed = c.state
 	w.done[key+" "+c.row.origin.Mark.Version] = true
 	s := &t.states[c.state]
 	switch {
-	case c.row.Delete && !strings.HasSuffix(c.row.origin.Mark.Version, "D") && t.mapping.Missing != Delete && !s.recorded: // a mark may inherit a parked delete
+	case c.row.Delete && !strings.HasSuffix(c.row.origin.Mark.Version, "D") && t.mapping.Missing != Delete && !wasDeleted:
 		w.fail("%s is deleted, and nobody said so", key)
 	case c.row.Delete != s.absent:
 		w.fail("%s: delete is %v, and state %d is %+v", key, c.row.Delete, c.state, *s)
@@ -337,7 +339,10 @@ func (w *world) checkParked(s *slot, t *truth, version, why string) {
 func (w *world) checkEnd() {
 	k := w.keys
 	for _, key := range w.redis.Keys() {
-		if slices.Contains([]string{k.Dirty, k.Versions, k.Changed, k.Deleted, k.Waiting}, key) || strings.HasPrefix(key, k.Held("")) {
+		// The set of a table that no mapping has can keep the name of a key that was marked again and written. It has no
+		// version then, so it is no mark.
+		isHeld := strings.HasPrefix(key, k.Held("")) && key != k.Held(wrongTable)
+		if isHeld || slices.Contains([]string{k.Dirty, k.Versions, k.Changed, k.Deleted, k.Waiting}, key) {
 			w.fail("at the end %s has %v", key, w.redis.Peek(key))
 		}
 	}
