@@ -122,9 +122,9 @@ func guessColumnsOfValue(ctx context.Context, f facts, key rowKey, p *piece, fit
 	return options
 }
 
-// guessKey ranks a key by its names and its rows. Small numbers find rows in many columns, so it does not matter how
+// rankKey ranks a key by its names and its rows. Small numbers find rows in many columns, so it does not matter how
 // many they find. Nor does the name of the table speak for its own id: the 7 of cart:7 is that of a user.
-func guessKey(f facts, k rowKey, isEmpty bool) []int {
+func rankKey(f facts, k rowKey, isEmpty bool) []int {
 	var named, usual int
 	for _, c := range k.columns {
 		switch owner := ownerOf(c.name); {

@@ -96,7 +96,7 @@ func findArrays(payload string) map[string][]string {
 	return arrays
 }
 
-// expand returns an entry for each object in the array at a path, or else the entry itself.
+// expand returns an entry for each object in the array at a path. Without a path, it returns the entry itself.
 func expand(e entry, path string) (entries []entry) {
 	if path == "" {
 		return []entry{e}

@@ -79,44 +79,63 @@ func (k rowKey) describe(parts []*piece) string {
 // proposeKey lists the ways to find the row of an entry.
 func proposeKey(ctx context.Context, f facts) choice[rowKey] {
 	isEmpty := f.table.isEmpty(ctx)
-	likelihood := func(k rowKey) []int { return guessKey(f, k, isEmpty) }
+	likelihood := func(k rowKey) []int { return rankKey(f, k, isEmpty) }
 	keys := lists.Head(lists.SortByRank(listKeys(f), likelihood), maxLookups)
 	keys = lists.Map(addKinds(ctx, f, keys), func(k rowKey) rowKey { return lookUpKey(ctx, f, k) })
 	keys = lists.SortByRank(lists.Filter(keys, func(k rowKey) bool { return isWorthAnOffer(f, k) }), likelihood)
 	c := choice[rowKey]{differsInNames: true}
 	c.question = fmt.Sprintf("can't tell which columns of the table %s find the row for %s", quote(f.table.name), quote(f.entries[0].describe()))
 	for _, k := range keys {
-		e := weighKey(ctx, f, k, keys)
-		if why := explainSeveralRows(ctx, f, k); why == "" {
+		e, why := weighKey(ctx, f, k, keys), explainSeveralRows(ctx, f, k)
+		isUsersOnlyKey := e.isFromUser && lists.Every(c.options, func(o option[rowKey]) bool { return !o.isFromUser })
+		if why == "" {
 			c.options = append(c.options, option[rowKey]{k, e, k.describe(f.parts)})
-		} else if e.isFromUser && findKindColumn(f.table, k) == "" && lists.Every(c.options, func(o option[rowKey]) bool { return !o.isFromUser }) {
+		} else if isUsersOnlyKey && findKindColumn(f.table, k) == "" { // no column such as owner_type can complete it
 			return choice[rowKey]{question: "a key has to identify one row, but " + why}
 		}
 	}
 	if best := lists.Best(c.options, func(o option[rowKey]) []int { return likelihood(o.value) }); len(best) == 1 {
-		c.options[0].hasClue = !mayMissRow(f, best[0].value) && findOtherOwner(ctx, f, best[0].value) == ""
+		first := &c.options[0] // the options are sorted, so this is the best one
+		first.hasClue = !mayMissRow(f, first.value) && findOtherOwner(ctx, f, first.value) == ""
 	}
 	if f.As == Queue {
-		isOnlyWay := len(c.options) == 0 && (f.names.countParts() < 2 || f.names.isNamedByUser)
-		c.options = append(c.options, option[rowKey]{evidence: evidence{hasClue: true, isFromUser: isOnlyWay}, when: "each entry is a new row"})
-		if first := c.options[0].value; f.isSequence() && first.isOwnID(f.table) && ownerOf(first.columns[0].from.name) == "" {
-			slices.Reverse(c.options) // the id of an entry is seldom that of a row
-		}
+		c.options = offerNewRows(ctx, f, c.options)
 	}
 	return c
+}
+
+// offerNewRows adds the option that each entry of a queue becomes a new row. The user has said that with --as queue,
+// unless a key may be meant too.
+func offerNewRows(ctx context.Context, f facts, options []option[rowKey]) []option[rowKey] {
+	if len(options) == 0 {
+		keys := findKeysByValues(ctx, f)
+		for _, k := range keys {
+			options = append(options, option[rowKey]{k, evidence{hasClue: len(keys) == 1}, k.describe(f.parts)})
+		}
+	}
+	mayBePairOfIDs := f.names.countParts() > 1 && !f.names.isNamedByUser
+	e := evidence{hasClue: true, isFromUser: len(options) == 0 && !mayBePairOfIDs}
+	options = append(options, option[rowKey]{evidence: e, when: "each entry is a new row"})
+	if first := options[0].value; f.isSequence() && first.isOwnID(f.table) && ownerOf(first.columns[0].from.name) == "" {
+		slices.Reverse(options) // the id of an entry is seldom that of a row
+	}
+	return options
+}
+
+// fitsIntoFlags reports whether the user can choose a key by naming parts, as in --keys 'views:{post_id}'.
+func fitsIntoFlags(f facts, k rowKey) bool {
+	getsPart := func(c column) bool { return c.from != nil && c.from.isPartOfName() }
+	return slices.ContainsFunc(k.columns, getsPart) && lists.Every(k.columns, func(c column) bool {
+		return getsPart(c) && plainName.MatchString(c.name) || c.getsField() && isNamedInRedis(f, c)
+	})
 }
 
 // askForKey offers a command for each option, in which the parts have the names of their columns. It returns nil if the
 // key is settled, or if only the file can take the answer.
 func askForKey(f facts, key line[rowKey]) *refusal {
-	canBeSaid := func(o option[rowKey]) bool {
-		return slices.ContainsFunc(o.value.columns, func(c column) bool { return c.from != nil && c.from.isPartOfName() }) &&
-			lists.Every(o.value.columns, func(c column) bool {
-				return c.from != nil && (c.from.isPartOfName() && plainName.MatchString(c.name) || c.from.isField() && isNamedInRedis(f, c))
-			})
-	}
 	options := lists.Filter(lists.Head(key.options, maxOffers), func(o option[rowKey]) bool { return !o.value.appends() || f.names.Pattern == nil })
-	if key.verdict == active || len(options) > 0 && (f.isOneOfSeveral || !lists.Every(options, canBeSaid)) {
+	needsFile := slices.ContainsFunc(options, func(o option[rowKey]) bool { return f.isOneOfSeveral || !fitsIntoFlags(f, o.value) })
+	if key.verdict == active || needsFile {
 		return nil
 	}
 	indexes := lists.Map(f.table.indexes, func(index []string) string { return "(" + quoteAll(index) + ")" })

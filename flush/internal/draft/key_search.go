@@ -44,6 +44,21 @@ func listKeys(f facts) (keys []rowKey) {
 	return keys
 }
 
+// findKeysByValues returns the unique columns that already have values of a field whose name says nothing. The database
+// would refuse a new row with such a value.
+func findKeysByValues(ctx context.Context, f facts) (keys []rowKey) {
+	unnamed := lists.Filter(f.fields, func(p *piece) bool { return p.isField() && closestTo(p.plainName(), f.table.columns) == nil })
+	for _, c := range f.table.freeColumns() {
+		for _, p := range unnamed {
+			if key := []column{p.into(c, true)}; f.table.isUnique(key) && key[0].hasWords() && fitsKey(f, p, c) {
+				keys = append(keys, rowKey{columns: key})
+			}
+		}
+	}
+	keys = lists.Map(lists.Head(keys, maxLookups), func(k rowKey) rowKey { return lookUpKey(ctx, f, k) })
+	return lists.Filter(keys, func(k rowKey) bool { return k.found > 0 })
+}
+
 // assignParts returns each way to give some of the parts one of the columns each.
 func assignParts(f facts, parts []*piece, columns []tableColumn) [][]column {
 	ways := [][]column{nil}

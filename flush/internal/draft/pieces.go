@@ -95,6 +95,8 @@ func (p *piece) describe() string {
 		return "the field " + quote(p.name) + ", which is null in the sample"
 	case p.isField():
 		return fmt.Sprintf("the field %s, such as %s", quote(p.name), quote(p.values[0]))
+	case p.origin == elementID && p.name == "id":
+		return "the ID of the entry in its stream, such as " + quote(p.values[0])
 	case len(words(p.prefix)) > 0:
 		return fmt.Sprintf("values such as %s, without the %s before them", quote(p.values[0]), quote(p.prefix))
 	}

@@ -287,7 +287,14 @@ func listNotes(m *mapping) (notes []string) {
 		} else if !m.isReady() { // the plan names those of a file that is ready
 			add("These fields are lost unless a column or statement gets them, because take removes them from Redis: %s.", spare)
 		}
-		add("These columns get no value, and stay as they are: %s. Add those for which Redis has values that the sample lacks.", columnNames(m.table.freeColumns(key.columns, columns)))
+		free := m.table.freeColumns(key.columns, columns)
+		mayLoseRareField := key.appends() && m.losesFields() && m.whole != nil && !usesPiece(columns, m.whole) &&
+			slices.ContainsFunc(free, func(c tableColumn) bool { return !c.HasDefault && !isRowTimestamp(c) })
+		if mayLoseRareField {
+			add("WARNING: These columns get no value: %s. If rare entries have a field for one, add its line. Otherwise take removes that field, and it is lost.", columnNames(free))
+		} else {
+			add("These columns get no value, and stay as they are: %s. Add those for which Redis has values that the sample lacks.", columnNames(free))
+		}
 	}
 	if m.As.takes() {
 		return append(notes, "Before the first run, stop the application's own job for these keys. Otherwise both can write the same values. "+

@@ -103,6 +103,7 @@ func TestInitNeedsEvidence(t *testing.T) {
 		{"a flag", "CREATE TABLE t (id SERIAL, status integer); INSERT INTO t VALUES (1, 1), (2, 0)", "HSET status 1 0 2 1", "status --each {id} --table t", cli.ExitUsage, "--as queue", "--as totals"},
 		{"a duration", "CREATE TABLE t (url text, response_time integer NOT NULL)", `RPUSH q {"url":"a","duration":25}`, "q --table t --as queue", cli.ExitUsage, "field: duration", "-> "},
 		{"a text id of a new row", "CREATE TABLE t (id varchar(40) PRIMARY KEY NOT NULL, url text)", "XADD q 1-1 url a", "q --table t --as queue", cli.ExitUsage, "id: FILL_IN", "always this value"},
+		{"a field that the sample lacks", ticks, `RPUSH q {"symbol":"a"}`, "q --table ticks --as queue", cli.ExitOK, `WARNING: These columns get no value: "trade_price"`, "FILL_IN"},
 		{"a star between two parts", essays, "HSET views 1*7 3", "views --each {id}*{hour} --table posts --as increments", cli.ExitOK, "views: 10 -> 13", "FILL_IN"},
 		{"a time before the stored one", details, "SET user:1:seen 1767225500", "user:*:seen --table users", cli.ExitUsage, `a later "seen"`, "-> "},
 		{"a copy of positions that fall", "CREATE TABLE t (id SERIAL, position integer); INSERT INTO t VALUES (1, 50), (2, 60), (3, 70)", "MSET position:1 7 position:2 9 position:3 8",
