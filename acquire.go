@@ -200,7 +200,7 @@ func (r *acquireRequest) beginHold(ctx context.Context, mode acquireMode, grant 
 	} else {
 		first.line.open(l, l.key(), c.newMutexOwner)
 		first.line.core.Take(now, first.hold.core)
-		first.line.isContended = true
+		first.line.isContended = true // for later calls, which wait behind this one; this call itself has not waited
 		first.hold.start(&first.line, l)
 	}
 	first.accept(&first.hold, now, uncontended)
@@ -318,6 +318,7 @@ func (a *call) awaitAndUnlock(ctx context.Context, queue localQueue) (*Lease, er
 		}
 		now := c.clock.Now()
 		last := queue.lastAnswer(now)
+		// At leaveTimer, the call leaves only if it can name a holder as the reason. Otherwise it stays until ctx ends.
 		leaves := a.hasGivenUp() || (last.held != nil && last.err == nil)
 		if leaves {
 			queue.leave(a, now)

@@ -48,8 +48,10 @@ type Config struct {
 
 	// Margin is how long before the key can expire a lease counts as lost. It gives the work time to
 	// stop, and covers differences between clock rates. It must be below TTL/3. 0 is a tenth of the
-	// TTL, and at least 2 ms; but a lock that is handed over then has at most 1 s until its first
-	// renewal, 0.1 s later, which saves the hand-off a round trip.
+	// TTL, and at least 2 ms.
+	//
+	// With 0, a lock that is handed over begins with a margin of at most 1 s, which saves the hand-off
+	// a round trip. Its first renewal, 0.1 s later, brings the whole margin.
 	Margin time.Duration
 
 	// Label names this process to people, in errors and in Inspect. "" is

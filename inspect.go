@@ -203,8 +203,12 @@ func (c *Client) Break(ctx context.Context, name string, fence Fence) error {
 	}
 	holder := parseHolder(reply.Found.Value)
 	if holder.Group > 0 {
-		if isBroken, err := c.breakHold(ctx, keys.Lock(), fence); isBroken || err != nil {
+		isBroken, err := c.breakHold(ctx, keys.Lock(), fence)
+		if err != nil {
 			return unavailable("break", name, err)
+		}
+		if isBroken {
+			return nil
 		}
 	}
 	return &HeldError{Name: name, Holder: holder, Left: reply.Found.Left, Err: errors.New("this is not the hold to break")}
@@ -455,27 +459,46 @@ func (r *recentKeys) add(key string) bool {
 // readPage reads the locks with these keys in one request. If that is not possible, it sends one for each slot, or
 // one for each lock.
 func readPage[T any](ctx context.Context, c *Client, keys []string, read func(keys []string) ([]T, error), held func(*T) bool) (list []T, err error) {
-	bySlot := c.layout.NeedsOneSlot()
-	if !bySlot {
-		list, err = read(keys)
-		bySlot = c.layout.MustSplit(keys, err)
+	if c.layout.NeedsOneSlot() {
+		return readBySlot(keys, read)
 	}
-	if bySlot {
-		slots := make(map[uint16][]string)
-		for _, key := range keys {
-			slots[script.Slot(key)] = append(slots[script.Slot(key)], key)
+	list, err = read(keys)
+	switch {
+	case c.layout.MustSplit(keys, err):
+		return readBySlot(keys, read)
+	case mayHaveAskedWrongServer(list, held):
+		spread, _ := c.layout.FindSpread(ctx) // after an error the spread is unknown, and one request for each lock is always right
+		if spread != script.OnOneServer {
+			return readOneByOne(keys, read)
 		}
-		list, err = readGroups(slices.Collect(maps.Values(slots)), read)
-	}
-	byLock := script.IsSlotMoving(err)
-	if !bySlot && len(list) > 1 && slices.ContainsFunc(list[1:], func(lock T) bool { return !held(&lock) }) {
-		spread, _ := c.layout.FindSpread(ctx) // a lock that seems free may be on another server
-		byLock = spread != script.OnOneServer
-	}
-	if byLock {
-		return readGroups(slices.Collect(slices.Chunk(keys, 1)), read)
+	case script.IsSlotMoving(err):
+		return readOneByOne(keys, read)
 	}
 	return list, err
+}
+
+// mayHaveAskedWrongServer reports whether a lock after the first seems free. A client or proxy that spreads keys over
+// several servers sends a script to the server of its first key, where the locks of the other servers look free.
+func mayHaveAskedWrongServer[T any](list []T, held func(*T) bool) bool {
+	return len(list) > 1 && slices.ContainsFunc(list[1:], func(lock T) bool { return !held(&lock) })
+}
+
+// readBySlot sends one request for each cluster slot.
+func readBySlot[T any](keys []string, read func(keys []string) ([]T, error)) ([]T, error) {
+	slots := make(map[uint16][]string)
+	for _, key := range keys {
+		slots[script.Slot(key)] = append(slots[script.Slot(key)], key)
+	}
+	list, err := readGroups(slices.Collect(maps.Values(slots)), read)
+	if script.IsSlotMoving(err) { // the keys of that slot may be on two servers
+		return readOneByOne(keys, read)
+	}
+	return list, err
+}
+
+// readOneByOne sends one request for each key.
+func readOneByOne[T any](keys []string, read func(keys []string) ([]T, error)) ([]T, error) {
+	return readGroups(slices.Collect(slices.Chunk(keys, 1)), read)
 }
 
 // readGroups sends one request for each group of keys, side by side.

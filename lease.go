@@ -24,8 +24,8 @@ import (
 // Without a renewal, a lease ends a margin before its key expires, so that the work has time to stop. That margin and the
 // interval of renewals are set in internal/core/margin_and_intervals.go.
 
-// A Lease is one hold of a lock. The client renews it until it is released or
-// lost. All methods are safe for concurrent use.
+// A Lease is a lock while one call holds it. The client renews it until it is
+// released or lost. All methods are safe for concurrent use.
 type Lease struct {
 	lock  *Lock
 	hold  *hold         // nil for the lease of All

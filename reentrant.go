@@ -58,16 +58,16 @@ func (l *Lease) awaitTurn(ctx context.Context, inner *Lock, wait bool) (bool, er
 	if l.nesting == nil {
 		l.nesting = &nesting{inner: make(map[*Lease]struct{})}
 		if !l.IsReader() {
-			l.nesting.turn = make(chan struct{}, 1)
+			l.nesting.turnToken = make(chan struct{}, 1)
 		}
 	}
-	turn := l.nesting.turn
+	token := l.nesting.turnToken
 	c.mu.Unlock()
-	if turn == nil {
+	if token == nil {
 		return true, nil
 	}
 	select {
-	case turn <- struct{}{}:
+	case token <- struct{}{}:
 		return true, nil
 	default:
 	}
@@ -76,7 +76,7 @@ func (l *Lease) awaitTurn(ctx context.Context, inner *Lock, wait bool) (bool, er
 	}
 	for long := time.After(longTurnWait); wait; {
 		select {
-		case turn <- struct{}{}:
+		case token <- struct{}{}:
 			return true, nil
 		case <-l.Done():
 			return false, nil
@@ -142,13 +142,13 @@ func (l *Lock) leaseIn(ctx context.Context) *Lease {
 
 // A nesting has the inner leases of a lease. The client's mutex guards it.
 type nesting struct {
-	inner map[*Lease]struct{} // the inner leases that are not released, or have inner leases themselves
-	turn  chan struct{}       // has a value while one of them has its turn; nil if they take no turns
+	inner     map[*Lease]struct{} // the inner leases that are not released, or have inner leases themselves
+	turnToken chan struct{}       // has a value while one of them has its turn; nil if they take no turns
 }
 
 func (n *nesting) endTurn() {
-	if n.turn != nil {
-		<-n.turn
+	if n.turnToken != nil {
+		<-n.turnToken
 	}
 }
 

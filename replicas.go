@@ -19,6 +19,9 @@ import (
 // This file carries out WithReplicas, Config.Replicas and Config.Sentinel. After the primary has granted a lock, the call
 // confirms the grant: it renews the lock once, and waits until the replicas have that write. If they do not get it in
 // time, the call releases the lock, and a waiting call asks again.
+//
+// A call that fails has to name the right cause: other holders (HeldError), or the replicas. longSilence draws that line
+// throughout: a shorter wait for replicas may be normal, and a longer one is trouble.
 
 // needsReplicas reports whether a grant counts only once replicas have it.
 func (l *Lock) needsReplicas() bool { return l.replicas > 0 || l.c.cfg.Sentinel != nil }
@@ -56,7 +59,8 @@ func (c *Client) endOfCall(ctx context.Context, mode acquireMode) core.Instant {
 	return min(mode.until, c.clock.DeadlineOf(ctx), c.clock.Now().Add(core.MaxTry))
 }
 
-// confirmReserve returns how much time before its deadline a call needs for the wait for replicas.
+// confirmReserve returns how much time before its deadline a call needs for the wait for replicas. That is twice the
+// usual time, to leave room for a slower answer. A time above longSilence does not count as usual.
 func (l *Lock) confirmReserve() time.Duration {
 	if !l.needsReplicas() {
 		return 0
@@ -96,14 +100,13 @@ func (l *Lock) obtainReplicated(ctx context.Context, obtain obtainFunc, mode acq
 		if mode.waits && again >= until && errors.As(err, new(*replication.TooFewError)) {
 			<-ctx.Done() // the deadline has cut the wait for the replicas short, so it is what ends the call
 		}
-		switch {
-		case c.isClosed():
-			return nil, ErrClosed
-		case lease.wasContended && replicaErr == nil && ranOutOfTime(ctx, err, c.clock.Now().Sub(granted)): // other holders have used up its time
-			return nil, &HeldError{Name: l.name, Err: contextError(ctx)}
-		case !mode.waits && (!errors.Is(err, errGrantGone) || again >= until), l.endsWait(err):
-			return nil, acquireError(l.name, contextError(ctx), nil, err)
-		case errors.Is(err, replication.ErrNotReplicated):
+		// A call that does not wait asks again only if its grant has vanished, and it has time left.
+		mayAskAgain := mode.waits || (errors.Is(err, errGrantGone) && again < until)
+		hasWaitedOnlyForHolders := lease.wasContended && replicaErr == nil
+		if final := l.finalConfirmError(ctx, err, granted, mayAskAgain, hasWaitedOnlyForHolders); final != nil {
+			return nil, final
+		}
+		if errors.Is(err, replication.ErrNotReplicated) {
 			if replicaErr == nil {
 				c.cfg.Logger.Warn("a lock waits for replicas", "name", l.name, "error", err)
 			}
@@ -113,6 +116,19 @@ func (l *Lock) obtainReplicated(ctx context.Context, obtain obtainFunc, mode acq
 			return nil, explain(acquireError(l.name, contextError(ctx), nil, err))
 		}
 	}
+}
+
+// finalConfirmError returns the error with which a call ends after confirm has failed with err, or nil if the call asks again.
+func (l *Lock) finalConfirmError(ctx context.Context, err error, granted core.Instant, mayAskAgain, hasWaitedOnlyForHolders bool) error {
+	switch {
+	case l.c.isClosed():
+		return ErrClosed
+	case hasWaitedOnlyForHolders && ranOutOfTime(ctx, err, l.c.clock.Now().Sub(granted)): // they have used up its time
+		return &HeldError{Name: l.name, Err: contextError(ctx)}
+	case !mayAskAgain || l.endsWait(err):
+		return acquireError(l.name, contextError(ctx), nil, err)
+	}
+	return nil
 }
 
 // endsWait reports whether an error of confirm is final, so that a waiting call returns it and does not ask again.
@@ -162,13 +178,8 @@ func (l *Lease) confirm(ctx context.Context, until core.Instant) error {
 	c, h := l.lock.c, l.hold
 	c.mu.Lock()
 	known := h.confirmed && h.replicas >= l.lock.replicas
-	var fence uint64 = anyFence
-	if now := c.clock.Now(); c.cfg.Sentinel == nil {
-		until = min(until, c.health.StretchDeadline(now, h.core.Lease.DeadlineWithin(now, 2*core.MaxTry), h.core.Lease.Until()))
-	} else if !h.confirmed { // a new primary may have handed the lock to the same owner, with another fence
-		fence = h.core.FirstFence()
-	}
-	until = min(until, h.core.Lease.Until(), c.clock.Now().Add(2*core.MaxTry))
+	fence := l.expectedFenceLocked()
+	until = min(until, l.confirmDeadlineLocked())
 	c.mu.Unlock()
 	if !known {
 		if err := l.renewOnReplicas(ctx, fence, until); err != nil {
@@ -183,6 +194,30 @@ func (l *Lease) confirm(ctx context.Context, until core.Instant) error {
 	}
 	h.confirmed, h.replicas = true, max(h.replicas, l.lock.replicas)
 	return nil
+}
+
+// expectedFenceLocked returns the fence that confirm has to find on the server, or anyFence.
+func (l *Lease) expectedFenceLocked() uint64 {
+	if l.lock.c.cfg.Sentinel != nil && !l.hold.confirmed { // a new primary may have handed the lock to the same owner, with another fence
+		return l.hold.core.FirstFence()
+	}
+	return anyFence
+}
+
+// maxConfirmAttempt limits one call of confirm, however long the TTL is.
+const maxConfirmAttempt = 2 * core.MaxTry
+
+// confirmDeadlineLocked returns when confirm gives up. With Sentinel, it may use the whole lease, up to maxConfirmAttempt.
+// Otherwise it has only the share of the lease that a renewal gets, or more on a slow link.
+func (l *Lease) confirmDeadlineLocked() core.Instant {
+	c, lease := l.lock.c, &l.hold.core.Lease
+	now := c.clock.Now()
+	latest := min(lease.Until(), now.Add(maxConfirmAttempt))
+	if c.cfg.Sentinel != nil {
+		return latest
+	}
+	likeRenewal := lease.DeadlineWithin(now, maxConfirmAttempt)
+	return min(latest, c.health.StretchDeadline(now, likeRenewal, lease.Until()))
 }
 
 // renewOnReplicas renews the lock and waits until the replicas have this write, and so all earlier ones.
@@ -294,10 +329,12 @@ func (w *replicaWatch) end(now core.Instant, err error, wasRushed, hadTime bool)
 		w.grants.Confirmed(now)
 		w.replicaErr = nil
 	case errors.Is(err, replication.ErrNotReplicated):
-		w.grants.Failed(now, !wasRushed)
+		provesOutage := !wasRushed
+		w.grants.Failed(now, provesOutage)
 		w.replicaErr = err
 	case hadTime:
-		w.grants.Failed(now, false)
+		const provesOutage = false // but such waits can add up to one
+		w.grants.Failed(now, provesOutage)
 	default:
 		w.grants.CutOff(now)
 	}
@@ -308,7 +345,8 @@ func (w *replicaWatch) end(now core.Instant, err error, wasRushed, hadTime bool)
 func (w *replicaWatch) outage(now core.Instant, reserve time.Duration) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if !w.grants.IsOutage(now, longSilence, longSilence+reserve) {
+	minWaited, maxAge := longSilence, longSilence+reserve // of all failed grants together, and of the last one
+	if !w.grants.IsOutage(now, minWaited, maxAge) {
 		return nil
 	}
 	waited := w.grants.Waited(now).Round(time.Millisecond)
@@ -321,5 +359,8 @@ func (w *replicaWatch) outage(now core.Instant, reserve time.Duration) error {
 // mayBeOwnGrant reports whether the client with this id can itself be the holder that ended a wait.
 func (e *HeldError) mayBeOwnGrant(clientID string) bool {
 	h := e.Holder
-	return !e.Paused && !errors.Is(e, ErrQueueFull) && (h == Holder{} || h.Group > 0 || strings.HasPrefix(h.Owner, clientID+"."))
+	isUnknown := h == Holder{}
+	isGroup := h.Group > 0 // readers or holders of a semaphore, of which this client may be one
+	isThisClient := strings.HasPrefix(h.Owner, clientID+".")
+	return !e.Paused && !errors.Is(e, ErrQueueFull) && (isUnknown || isGroup || isThisClient)
 }

@@ -12,7 +12,8 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/flushstate"
 )
 
-// statements are the SQL of one dialect for each step.
+// statements are the SQL of one dialect for each step. A pair is a fence and its owner. The words after a colon are the
+// statement's parameters.
 type statements struct {
 	migrate string // creates the table if it does not exist
 	insert  string // inserts a resource's row if it does not exist: resource

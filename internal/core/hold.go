@@ -108,7 +108,8 @@ func (h *Hold) answered(now Instant, r Reply, isReleasing bool) {
 		h.Unanswered.answered()
 		return
 	}
-	// It stays counted for the sake of that further release, which has to wait only if there are other requests.
+	// The request may have taken the lock again, so it stays counted, and the client releases once more. If it is the only
+	// one, no request is on its way any more, and that release need not wait.
 	if h.Unanswered.Count == 1 {
 		h.Unanswered = alreadyRan(now)
 	}

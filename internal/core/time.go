@@ -36,15 +36,17 @@ func (t Terms) validity() time.Duration { return t.TTL - t.Margin }
 // the request, which may be long before the reply arrives. So validity must not count from the reply.
 func (t Terms) Until(sent Instant) Instant { return sent.Add(t.TTL - t.Margin) }
 
-// renewInterval is RenewInterval, or less if a limit on the hold has left little more of the TTL than the margin.
+// renewInterval is RenewInterval, but at most half the validity, because Limited can cut the TTL almost to the margin.
 func (t Terms) renewInterval() time.Duration { return min(RenewInterval(t.TTL), t.validity()/2) }
 
-// Limited returns the terms of a lock that is held for longest at most; 0 is no limit. A long TTL is cut to what such a
-// hold needs, so that the limit also frees the lock of a dead holder. The limit counts from the answer, which may be slow.
-// Whole seconds let calls with similar limits pass the lock on.
-func (t Terms) Limited(longest time.Duration) Terms {
-	if longest > 0 && longest < t.TTL && t.TTL > waitTTL {
-		t.TTL = min(t.TTL, (longest + maxRequestTime + t.Margin).Round(time.Second))
+// Limited returns the terms of a lock with WithMaxHold; 0 is no limit. If the holder dies, only the TTL frees the lock. So
+// a long TTL is cut to what the hold needs: maxHold, the margin, and the time of a slow answer, from which maxHold counts.
+// A TTL of up to waitTTL, which is 10 s, frees the lock soon anyway, and stays as it is.
+//
+// The calls of a process pass a lock on only if their Terms are equal. Rounding to seconds makes them so for similar limits.
+func (t Terms) Limited(maxHold time.Duration) Terms {
+	if maxHold > 0 && maxHold < t.TTL && t.TTL > waitTTL {
+		t.TTL = min(t.TTL, (maxHold + maxRequestTime + t.Margin).Round(time.Second))
 	}
 	return t
 }

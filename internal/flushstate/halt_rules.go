@@ -67,7 +67,7 @@ func (e *LossEvidence) judgeRollback() Verdict {
 	switch r := e.Rollback; {
 	case r == nil, r.IsAccepted, r.lacksOnlyAnchorKey():
 		return GoOn
-	case r.Server.HasLostLastWrites(r.Found, r.Expected), !e.NeedsLoad:
+	case r.Server.HasLostOnlyLastWrites(r.Found, r.Expected), !e.NeedsLoad:
 		return Report
 	}
 	return HaltJob

@@ -21,7 +21,7 @@ var (
 	promoted      = Server{StartedBy: 1e6, WasReplica: true, Stream: "bbbbbbbbbbbb", FormerStream: written.Stream}
 	otherPrimary  = Server{StartedBy: 1e6, WasReplica: true, Stream: "bbbbbbbbbbbb", FormerStream: "cccccccccccc"}
 	fromSnapshot  = Server{StartedBy: 5001e6, Stream: "bbbbbbbbbbbb", FormerStream: written.Stream}
-	fromAOF       = Server{StartedBy: 5001e6, Stream: "bbbbbbbbbbbb", FormerStream: "000000000000", HasAOF: true}
+	fromAOF       = Server{StartedBy: 5001e6, Stream: "bbbbbbbbbbbb", FormerStream: "000000000000", StartedFromAOF: true}
 	withoutAnINFO = Server{}
 )
 

@@ -22,7 +22,7 @@ type Position struct {
 }
 
 // FailoverLoss is the time whose writes an ordinary failover may lose. Positions keep it only roughly: a loss of up to
-// three times as much can pass too.
+// three times as much can pass too, as the example at Position.Then shows.
 const FailoverLoss = 30 * time.Second
 
 // powerCutLoss is the time whose writes an append-only file with appendfsync everysec may lack, with a margin.
@@ -46,14 +46,20 @@ func (p Position) IsBehind(other Position) bool {
 	return cmp.Or(cmp.Compare(p.Epoch, other.Epoch), cmp.Compare(p.At, other.At)) < 0
 }
 
-// Then returns next, the position that follows p, with Floor and NextFloor filled in.
+// Then returns next, the position that follows p, with Floor and NextFloor filled in. For example, in seconds:
+//
+//	At   Floor  NextFloor
+//	100  10     100        after an idle time since 10
+//	130  10     100        the same window
+//	160  100    160        the window is full
+//	190  100    160        the same window; Floor is now three times FailoverLoss before At
 func (p Position) Then(next Position) Position {
 	switch window := FailoverLoss.Microseconds(); {
-	case next.At-p.At > window:
+	case next.At-p.At > window: // after an idle time
 		next.Floor, next.NextFloor = p.At, next.At
-	case next.At-p.NextFloor > window:
+	case next.At-p.NextFloor > window: // the window that began at NextFloor is full
 		next.Floor, next.NextFloor = p.NextFloor, next.At
-	default:
+	default: // the same window
 		next.Floor, next.NextFloor = p.Floor, p.NextFloor
 	}
 	return next
@@ -65,7 +71,7 @@ type Server struct {
 	RunID            string
 	StartedBy        int64  // it has started before this time, in microseconds
 	WasReplica       bool   // since its start
-	HasAOF           bool   // it has started from an append-only file
+	StartedFromAOF   bool   // it has started from an append-only file
 	HasLoadedNothing bool   // since its start, from a file or from another server; Redis before 7 does not tell
 	Stream           string // see Position
 	FormerStream     string // the replication ID of the primary whose place it has taken
@@ -84,9 +90,9 @@ func ParseServer(info string, now int64) Server {
 	}
 	// A server that has started from a snapshot writes its file anew when an operator turns that on.
 	isRewritten := cmp.Or(fields["aof_last_rewrite_time_sec"], "-1") != "-1" || fields["aof_rewrite_in_progress"] == "1" || fields["aof_rewrite_scheduled"] == "1"
-	s.HasAOF = fields["aof_enabled"] == "1" && !isRewritten
+	s.StartedFromAOF = fields["aof_enabled"] == "1" && !isRewritten
 	// The counts of keys leave out the commands of an append-only file, so the server must have found none.
-	hasNoCommands := fields["aof_enabled"] == "0" || (s.HasAOF && fields["aof_base_size"] == "0")
+	hasNoCommands := fields["aof_enabled"] == "0" || (s.StartedFromAOF && fields["aof_base_size"] == "0")
 	s.HasLoadedNothing = fields["rdb_last_load_keys_loaded"] == "0" && fields["rdb_last_load_keys_expired"] == "0" && hasNoCommands && !s.WasReplica
 	if uptime := fields["uptime_in_seconds"]; uptime != "" {
 		now = cmp.Or(parseInt(fields["server_time_usec"]), now)
@@ -95,21 +101,31 @@ func ParseServer(info string, now int64) Server {
 	return s
 }
 
-// HasLostLastWrites reports whether the server lacks only the last seconds before the expected position, and nothing
+// HasLostOnlyLastWrites reports whether the server lacks only the last seconds before the expected position, and nothing
 // newer can be had: it is a promoted replica of the same primary, or it has started from its append-only file. A server
 // that has started from a snapshot can have the ID of its former stream too, so its age counts as well.
-func (s Server) HasLostLastWrites(found, expected Position) bool {
+func (s Server) HasLostOnlyLastWrites(found, expected Position) bool {
 	hasRestartedFromDisk := !s.WasReplica && s.StartedBy > expected.At
 	switch {
 	case found.At < expected.Floor:
 		return false
 	case hasRestartedFromDisk:
-		// A restored snapshot can become such a file, so the limit is tighter. An idle time of up to FailoverLoss leaves no trace in the floors.
-		mayFollowIdleTime := expected.At-expected.NextFloor <= powerCutLoss.Microseconds()
-		return s.HasAOF && (mayFollowIdleTime || expected.At-found.At <= (FailoverLoss+powerCutLoss).Microseconds())
+		return s.StartedFromAOF && fitsPowerCut(found, expected)
 	}
 	isStreamUnknown := s.FormerStream == "" || expected.Stream == ""
 	return isStreamUnknown || s.FormerStream == expected.Stream
+}
+
+// fitsPowerCut reports whether the loss of the last powerCutLoss can explain that a server has only the position found. This
+// is stricter than the Floor, because a restored snapshot can become an append-only file too.
+//
+// Positions stand still while the job is idle, so the loss of one write can set a server back by a whole idle time. After a
+// long one, Then sets NextFloor to At. So if NextFloor is among the lost seconds, any distance is plausible. An idle time of up
+// to FailoverLoss leaves no such trace, and is always allowed for. If the expected At is 190 s and its NextFloor 160 s, a
+// server at 160 s fits, and one at 130 s does not.
+func fitsPowerCut(found, expected Position) bool {
+	mayFollowIdleTime := expected.At-expected.NextFloor <= powerCutLoss.Microseconds()
+	return mayFollowIdleTime || expected.At-found.At <= (FailoverLoss+powerCutLoss).Microseconds()
 }
 
 // MayHaveRestartedSince reports whether the server can have lost its memory after a time, in microseconds.

@@ -27,7 +27,7 @@ func TestFloorKeepsTheLastSeconds(t *testing.T) {
 			expected := history[len(history)-1]
 			for i := len(history) - 2; i >= max(0, len(history)-1200); i-- {
 				lost := expected.At - history[i+1].At
-				if passes := (Server{}).HasLostLastWrites(history[i], expected); (passes && lost > 3*window) || (!passes && lost < window) {
+				if passes := (Server{}).HasLostOnlyLastWrites(history[i], expected); (passes && lost > 3*window) || (!passes && lost < window) {
 					t.Fatalf("writes every %s: a loss of %d µs passes: %v", step, lost, passes)
 				}
 			}
@@ -47,7 +47,7 @@ func TestHasLostLastWrites(t *testing.T) {
 		"uptime_in_seconds:5\r\n":                                             false,
 		"":                                                                    true, // only the size of the loss can decide
 	} {
-		if got := ParseServer(info, now).HasLostLastWrites(found, expected); got != want {
+		if got := ParseServer(info, now).HasLostOnlyLastWrites(found, expected); got != want {
 			t.Errorf("%q: %v, want %v", info, got, want)
 		}
 	}

@@ -75,19 +75,25 @@ type Gate struct {
 // New returns the gate of a server.
 func New(client Client) *Gate {
 	catchUpUntil := new(atomic.Pointer[time.Time])
-	replicaGate := &Gate{limit: newLimit(1, client.PoolSize), catchUpUntil: catchUpUntil, client: Client{
+	g := &Gate{client: client, replicaGate: newReplicaGate(client, catchUpUntil), limit: newLimit(client.Shared, client.PoolSize), catchUpUntil: catchUpUntil}
+	if client.IsInDoubt {
+		g.closeLocked(ErrSilent)
+	}
+	return g
+}
+
+// newReplicaGate returns the gate for requests that wait for replicas. Each of them takes a whole connection for as long as
+// a replica hangs. So they have a limit of their own, which counts on one connection only, and grows while replicas answer.
+func newReplicaGate(client Client, catchUpUntil *atomic.Pointer[time.Time]) *Gate {
+	return &Gate{limit: newLimit(1, client.PoolSize), catchUpUntil: catchUpUntil, client: Client{
 		Name: client.Name,
 		Ping: func(ctx context.Context, key string, _ PingKind) error {
 			_, err := client.Conn.Eval(ctx, script.PingSource, []string{key}, nil)
 			return err
 		},
+		// Send then uses a goroutine, so that the caller can return while WAIT still blocks.
 		EndsOnTime: func(time.Duration, int) bool { return false },
 	}}
-	g := &Gate{client: client, replicaGate: replicaGate, limit: newLimit(client.Shared, client.PoolSize), catchUpUntil: catchUpUntil}
-	if client.IsInDoubt {
-		g.closeLocked(ErrSilent)
-	}
-	return g
 }
 
 // A pass lets one request be sent.
@@ -167,7 +173,7 @@ func (g *Gate) leave(ctx context.Context, key string, p pass, err error) {
 	case lacksReplicas:
 		g.noteAnswerLocked(now)
 		g.fewReplicas = err
-		g.catchUp(now)
+		g.prolongCatchUp(now)
 	case failed:
 		if p.answeredAt.Equal(g.answeredAt) { // no other request has had an answer either
 			g.closeLocked(err)
@@ -178,8 +184,8 @@ func (g *Gate) leave(ctx context.Context, key string, p pass, err error) {
 	g.admitLocked(now)
 }
 
-// catchUp records that requests have piled up in a failure. The gate catches up until none has been seen for a while.
-func (g *Gate) catchUp(now time.Time) {
+// prolongCatchUp records that requests have piled up in a failure. The gate catches up until none has been seen for a while.
+func (g *Gate) prolongCatchUp(now time.Time) {
 	until := now.Add(g.maxSilence())
 	g.catchUpUntil.Store(&until)
 }
@@ -191,8 +197,10 @@ func (g *Gate) isCatchingUp(now time.Time) bool {
 
 // noticeBacklogLocked begins or prolongs the catching up. A few retries must not slow down a healthy client.
 func (g *Gate) noticeBacklogLocked(now time.Time) {
-	if g.waiting.byPriority[Backlog].Len() > smallBacklog || g.isCatchingUp(now) && g.waiting.countNew() > g.limit.current {
-		g.catchUp(now)
+	hasLargeBacklog := g.waiting.byPriority[Backlog].Len() > smallBacklog
+	isStillBehind := g.isCatchingUp(now) && g.waiting.countNew() > g.limit.current
+	if hasLargeBacklog || isStillBehind {
+		g.prolongCatchUp(now)
 	}
 }
 
@@ -215,7 +223,8 @@ func (g *Gate) admitLocked(now time.Time) {
 	for !g.waiting.isEmpty() && g.hasRoomLocked(now, g.waiting.countNew() > 0) {
 		g.noticeBacklogLocked(now)
 		w := g.waiting.pop()
-		// Under overload, each request would otherwise be sent just too late for its caller.
+		// A request whose answer would come after its deadline is not sent: under overload, every request would be such a
+		// one. It stays undecided, and enter returns when its context ends, within a round trip.
 		if isTooLate := !w.deadline.IsZero() && w.deadline.Sub(now) <= g.roundTrip.Usual(); !isTooLate {
 			w.pass = g.issuePassLocked(now, w.deadline)
 			close(w.decided)
@@ -230,10 +239,19 @@ func (g *Gate) issuePassLocked(now, deadline time.Time) pass {
 	g.inFlight++
 	p := pass{sent: now, epoch: g.epoch, round: g.rounds.join(), answeredAt: g.answeredAt}
 	p.endsOnTime = g.client.EndsOnTime == nil || g.client.EndsOnTime(now.Sub(g.answeredAt), g.answers)
-	if needed := nearbySilence + 2*g.roundTrip.longest(); !deadline.IsZero() && deadline.Sub(now) < needed {
-		p.extendTo = now.Add(max(needed, g.connectTime()))
-	}
+	p.extendTo = g.extendedDeadlineLocked(now, deadline)
 	return p
+}
+
+// extendedDeadlineLocked returns a later deadline for a request whose caller has little time, or else zero. A request that
+// is cut off can cost its connection, and does not show whether the server has failed. So it gets the time that a healthy
+// server may need, also for a new connection. Its caller still returns at its own deadline.
+func (g *Gate) extendedDeadlineLocked(now, deadline time.Time) time.Time {
+	slowestAnswer := nearbySilence + 2*g.roundTrip.longest()
+	if deadline.IsZero() || deadline.Sub(now) >= slowestAnswer {
+		return time.Time{}
+	}
+	return now.Add(max(slowestAnswer, g.connectTime()))
 }
 
 func (g *Gate) returnPassLocked(p pass) {

@@ -116,7 +116,7 @@ func (g *Gate) noteAnswerLocked(now time.Time) {
 		if now.Sub(g.quietSince) >= g.maxSilence() {
 			g.waiting.moveToBacklog()
 		}
-		g.catchUp(now)
+		g.prolongCatchUp(now)
 	}
 	g.closedBy.Store(nil)
 	g.pings.hasTimedOut = false

@@ -6,7 +6,8 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/core"
 )
 
-// A sharer is a reader or a holder of a semaphore. An owner is the random token with which a lock's value begins.
+// A sharer is a reader or a holder of a semaphore. An owner is the text with which a lock's value begins: script.ValueMark,
+// a unique token and a colon, as in "lk1:TOKEN:".
 
 // Keys are the keys of one lock, all in one cluster slot. They also tell a request whether it needs the script for a
 // mutex or the one for a sharer. Requests point into them, so they must not change once they are in use.

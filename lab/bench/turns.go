@@ -24,7 +24,7 @@ func (b *bench) cyclesInTurns(ctx context.Context, all []system, j job) (samples
 			ctx, cancel := context.WithTimeout(ctx, length+setUpWithin)
 			defer cancel()
 			totals := make([]turnTotals, len(all))
-			// A further round begins if it fits into the time. Its order is random, so that no system always
+			// A further round begins if half of it fits into the time. Its order is random, so that no system always
 			// follows the same other one.
 			var round time.Duration
 			for end := time.Now().Add(length); round == 0 || time.Until(end) > round/2; {

@@ -141,7 +141,8 @@ func (a *application) changeKeys(ctx context.Context, keys []int, probes chan<- 
 func (a *application) watchRows(ctx context.Context, probes <-chan probe) (delays []time.Duration, err error) {
 	open := make(map[int64]probe)
 	for p := range probes {
-		for open[p.id] = p; len(open) > 0; time.Sleep(writeEvery) {
+		open[p.id] = p
+		for ; len(open) > 0; time.Sleep(writeEvery) {
 			for range len(probes) {
 				p = <-probes
 				open[p.id] = p

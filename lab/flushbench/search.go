@@ -13,6 +13,9 @@ import (
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
 
+// A look is one attempt of a worker to find the keys of its mappings. A worker that searches does it with a walk: SCAN from
+// the cursor 0 through all keys. A worker that follows learns the names from the notifications of Redis instead.
+
 // measureSearch measures what it costs to find a few counters among many other keys.
 func (b *bench) measureSearch(ctx context.Context) error {
 	few := buffer{Layout: counterKeys, Entries: 100, Articles: 100, Others: 5 * b.rows}
@@ -20,7 +23,7 @@ func (b *bench) measureSearch(ctx context.Context) error {
 	b.head("lrrr", "work", "other keys", "measured", "Redis's CPU, s")
 	for _, follows := range []bool{false, true} {
 		few.Follows = follows
-		c, err := b.measure(ctx, b.lookAt(ctx, few))
+		c, err := b.measure(ctx, b.oneLookTrial(ctx, few))
 		if err != nil {
 			return err
 		}
@@ -30,7 +33,7 @@ func (b *bench) measureSearch(ctx context.Context) error {
 	few.Follows = false
 	few.Mappings = 20
 	few.Others /= 10
-	walks, c, err := b.countWalks(ctx, b.lookAt(ctx, few))
+	walks, c, err := b.countWalks(ctx, b.oneLookTrial(ctx, few))
 	if err != nil {
 		return err
 	}
@@ -38,16 +41,17 @@ func (b *bench) measureSearch(ctx context.Context) error {
 	return nil
 }
 
-// lookAt returns the trial for one look. A worker that searches is stopped while Redis fills, so that its next look sees all keys.
-func (b *bench) lookAt(ctx context.Context, u buffer) trial {
+// oneLookTrial returns the trial for one look. The worker is suspended while Redis fills, so that its next look sees
+// all keys. It is resumed when the measurement begins.
+func (b *bench) oneLookTrial(ctx context.Context, u buffer) trial {
 	return trial{buffer: u, db: b.preferred(sqlfence.Postgres), path: away, start: running, ready: func(child *rig.Child, n *network) error {
 		child.Stop()
-		if !u.Follows {
+		if !u.Follows { // for a worker that follows, the trial's setup has added the other keys already
 			if err := u.addOthers(ctx, b.one); err != nil {
 				return err
 			}
 		}
-		n.takeTrips()
+		n.takeTrips() // resets the count
 		return u.fill(ctx, b.one)
 	}}
 }

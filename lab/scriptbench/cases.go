@@ -12,14 +12,14 @@ import (
 
 // A benchCase is one request to a script, as large as the limits in the Go code allow.
 type benchCase struct {
-	script string     // its file, from the root of the repository
-	what   string     // describes the case
-	fill   [][]string // commands that make the server's data before each run
-	huge   bool       // the request also finds hugeHash, whose fields fill puts back
-	keys   []string
-	args   []string
-	want   string     // the start of the reply, as fmt prints it
-	plain  [][]string // for scripts that handle values: plain commands that do the same
+	script     string     // its file, from the root of the repository
+	what       string     // describes the case
+	fill       [][]string // commands that make the server's data before each run
+	huge       bool       // the request also finds hugeHash, whose fields fill puts back
+	keys       []string
+	args       []string
+	wantPrefix string     // the start of the reply, as fmt prints it
+	plain      [][]string // for scripts that handle values: plain commands that do the same
 
 	// pipeline has the keys of many requests, which are sent together with the same args. It replaces keys.
 	pipeline [][]string
@@ -108,20 +108,20 @@ func lockCases(l *limits) []benchCase {
 	free := slices.DeleteFunc(slices.Clone(busy), func(command []string) bool { return command[0] == "SET" })
 	return []benchCase{
 		{script: lockDir + "/lua/acquire.lua", what: "a free lock behind " + dead, fill: deadLine, keys: keys,
-			args: []string{mine, "10000", label, "0", "4000:4000:10000:1:lockkeeper:wake:"}, want: "[1"},
+			args: []string{mine, "10000", label, "0", "4000:4000:10000:1:lockkeeper:wake:"}, wantPrefix: "[1"},
 		{script: lockDir + "/lua/release.lua", what: "before " + dead, fill: append(held, deadLine...), keys: keys,
-			args: []string{mine, ""}, want: "1"},
+			args: []string{mine, ""}, wantPrefix: "1"},
 		{script: lockDir + "/lua/acquire_batch.lua", what: fmt.Sprintf("%d free locks, each behind %d waiters whose processes have just died", together, mostShort),
-			fill: free, keys: all, args: owners("10000", label, forever, "4000:4000:10000:1:lockkeeper:wake:"), want: "[[1"},
+			fill: free, keys: all, args: owners("10000", label, forever, "4000:4000:10000:1:lockkeeper:wake:"), wantPrefix: "[[1"},
 		{script: lockDir + "/lua/release_batch.lua", what: fmt.Sprintf("%d locks, each before %d waiters whose processes have just died", together, mostShort),
-			fill: busy, keys: all, args: owners(), want: "[1 1"},
+			fill: busy, keys: all, args: owners(), wantPrefix: "[1 1"},
 		{script: lockDir + "/lua/break.lua", what: "before " + dead, fill: append(held, deadLine...), keys: keys,
-			args: []string{micros}, want: "1"},
+			args: []string{micros}, wantPrefix: "1"},
 		{script: lockDir + "/lua/renew.lua", what: rig.Thousands(core.Batch) + " leases of one client", fill: locks, keys: lockKeys(core.Batch),
-			args: gather(nil, core.Batch, func(i int) []string { return []string{"lk1:" + owner(i) + ":", "10000"} }), want: "1"},
-		{script: lockDir + "/lua/raise.lua", what: "one lock", fill: held, keys: keys[:2], args: []string{mine, micros}, want: "1"},
-		{script: lockDir + "/lua/state.lua", what: rig.Thousands(pageLocks) + " locks", fill: locks, keys: lockKeys(pageLocks), want: "[1"},
+			args: gather(nil, core.Batch, func(i int) []string { return []string{"lk1:" + owner(i) + ":", "10000"} }), wantPrefix: "1"},
+		{script: lockDir + "/lua/raise.lua", what: "one lock", fill: held, keys: keys[:2], args: []string{mine, micros}, wantPrefix: "1"},
+		{script: lockDir + "/lua/state.lua", what: rig.Thousands(pageLocks) + " locks", fill: locks, keys: lockKeys(pageLocks), wantPrefix: "[1"},
 		{script: lockDir + "/lua/line.lua", what: "a lock with " + rig.Thousands(listed) + " waiters", fill: append(held, deadLine...),
-			keys: []string{"lock", "line", "places"}, args: []string{strconv.Itoa(listed)}, want: "[1"},
+			keys: []string{"lock", "line", "places"}, args: []string{strconv.Itoa(listed)}, wantPrefix: "[1"},
 	}
 }

@@ -61,15 +61,15 @@ func batchCases(l *limits) []benchCase {
 	return []benchCase{
 		{script: ledgerDir + "/lua/page.lua", what: rig.Thousands(batch) + " keys behind as many that are being written", fill: marks(2 * batch),
 			keys: append([]string{k.Dirty, k.Versions, k.Changed, k.Deleted, k.Parked, k.Control}, aside()...),
-			args: []string{strconv.Itoa(batch), strconv.Itoa(batch)}, want: "[1"},
+			args: []string{strconv.Itoa(batch), strconv.Itoa(batch)}, wantPrefix: "[1"},
 		{script: ledgerDir + "/lua/intake.lua", what: rig.Thousands(intake) + " deleted keys, and half as many changed ones",
 			fill: [][]string{perKey([]string{"SADD", k.Deleted}, intake), append([]string{"SADD", k.Changed}, perKey(nil, 2*intake)[intake:]...)},
-			keys: []string{k.Dirty, k.Versions, k.Clock, k.Changed, k.Deleted}, args: []string{strconv.Itoa(intake)}, want: strconv.Itoa(intake + intake/2)},
+			keys: []string{k.Dirty, k.Versions, k.Clock, k.Changed, k.Deleted}, args: []string{strconv.Itoa(intake)}, wantPrefix: strconv.Itoa(intake + intake/2)},
 		{script: ledgerDir + "/lua/put_marks_aside.lua", what: rig.Thousands(marked) + " keys", fill: marks(batch), keys: []string{k.Epoch, k.Dirty, k.Versions, k.Waiting},
-			args: perKey([]string{"7"}, marked, version, version[:len(version)-1]), want: strconv.Itoa(marked)},
+			args: perKey([]string{"7"}, marked, version, version[:len(version)-1]), wantPrefix: strconv.Itoa(marked)},
 		{script: ledgerDir + "/lua/advance.lua", what: rig.Thousands(marked) + " streams", fill: marks(1), keys: []string{k.Epoch, k.Cursors, k.Control},
-			args: perKey([]string{"7", "1"}, marked, "", "1796078002000-1"), want: "1"},
-		{script: ledgerDir + "/lua/position.lua", what: "one server", keys: []string{k.Control}, args: []string{"0", "0", "7", "0", ""}, want: "["},
+			args: perKey([]string{"7", "1"}, marked, "", "1796078002000-1"), wantPrefix: "1"},
+		{script: ledgerDir + "/lua/position.lua", what: "one server", keys: []string{k.Control}, args: []string{"0", "0", "7", "0", ""}, wantPrefix: "["},
 	}
 }
 
@@ -80,7 +80,7 @@ func ackCases(l *limits) []benchCase {
 	marked, k := l.of(ledgerDir, "maxAckMarks"), &flushKeys
 	ack := func(what string, dirty int, args []string, want string) benchCase {
 		return benchCase{script: ledgerDir + "/lua/ack.lua", what: what, fill: append(marks(dirty), park(1)),
-			keys: append([]string{k.Epoch, k.Dirty, k.Versions, k.Parked, k.Control}, aside()...), args: append([]string{"7", micros, "1"}, args...), want: want}
+			keys: append([]string{k.Epoch, k.Dirty, k.Versions, k.Parked, k.Control}, aside()...), args: append([]string{"7", micros, "1"}, args...), wantPrefix: want}
 	}
 	names := gather(nil, marked, func(i int) []string { return []string{fmt.Sprint("events:1 entry 1796078002000-", i), "", ""} })
 	return []benchCase{
@@ -100,18 +100,18 @@ func chunkCases(l *limits) []benchCase {
 	digestKeys := []string{k.Dirty, k.Versions, k.Clock, k.Digests("player")}
 	return []benchCase{
 		{script: ledgerDir + "/lua/bring_marks_back.lua", what: keys, fill: [][]string{dirty(k.Waiting, 10*chunk)}, keys: []string{k.Dirty, k.Waiting},
-			args: []string{strconv.Itoa(chunk)}, want: strconv.Itoa(9 * chunk)},
+			args: []string{strconv.Itoa(chunk)}, wantPrefix: strconv.Itoa(9 * chunk)},
 		{script: ledgerDir + "/lua/touch.lua", what: rig.Thousands(bulk) + " keys that have gone", fill: [][]string{digests},
-			keys: perKey(digestKeys, bulk), args: slices.Repeat([]string{"D"}, bulk), want: strconv.Itoa(bulk)},
+			keys: perKey(digestKeys, bulk), args: slices.Repeat([]string{"D"}, bulk), wantPrefix: strconv.Itoa(bulk)},
 		{script: ledgerDir + "/lua/marked.lua", what: rig.Thousands(bulk) + " keys", fill: data(bulk),
-			keys: perKey([]string{k.Dirty, k.Versions, k.Parked, k.Changed, k.Deleted}, bulk), want: "[1 1"},
-		{script: ledgerDir + "/lua/present.lua", what: "one key", fill: data(1), keys: perKey(nil, 1), want: "1"},
+			keys: perKey([]string{k.Dirty, k.Versions, k.Parked, k.Changed, k.Deleted}, bulk), wantPrefix: "[1 1"},
+		{script: ledgerDir + "/lua/present.lua", what: "one key", fill: data(1), keys: perKey(nil, 1), wantPrefix: "1"},
 		{script: ledgerDir + "/lua/rewind.lua", what: rig.Thousands(chunk) + " streams", fill: [][]string{perKey([]string{"HSET", k.Cursors}, chunk, "1796078002000-1")},
-			keys: []string{k.Cursors}, args: perKey(nil, chunk, "0-0"), want: strconv.Itoa(chunk)},
+			keys: []string{k.Cursors}, args: perKey(nil, chunk, "0-0"), wantPrefix: strconv.Itoa(chunk)},
 		{script: ledgerDir + "/lua/fields.lua", what: rig.Thousands(chunk) + " slots of a full table of parked keys", fill: parked,
-			keys: []string{k.Parked}, args: []string{"0", strconv.Itoa(chunk)}, want: "["},
+			keys: []string{k.Parked}, args: []string{"0", strconv.Itoa(chunk)}, wantPrefix: "["},
 		{script: ledgerDir + "/lua/pick.lua", what: rig.Thousands(chunk) + " parked keys to forget", fill: parked,
-			keys: []string{k.Parked}, args: append([]string{"drop"}, park(chunk)[2:]...), want: strconv.Itoa(chunk)},
+			keys: []string{k.Parked}, args: append([]string{"drop"}, park(chunk)[2:]...), wantPrefix: strconv.Itoa(chunk)},
 	}
 }
 
@@ -121,7 +121,7 @@ func walkCases(l *limits) []benchCase {
 	step := func(what, ending, glob string, pairs []string) benchCase {
 		fill := gather([]string{"MSET"}, 1<<14, func(i int) []string { return []string{dataKey(i) + ending, "x"} })
 		args := append([]string{"0", glob, strconv.Itoa(slots), strconv.Itoa(l.of(sourceDir, "walkStepBytes"))}, pairs...)
-		return benchCase{script: sourceDir + "/lua/walk.lua", what: what, fill: [][]string{fill}, args: args, want: "["}
+		return benchCase{script: sourceDir + "/lua/walk.lua", what: what, fill: [][]string{fill}, args: args, wantPrefix: "["}
 	}
 	patterns := gather([]string{"player:", ""}, 19, func(i int) []string { return []string{"counter" + strconv.Itoa(i) + ":", ":views"} })
 	return []benchCase{
@@ -144,13 +144,13 @@ func jobCases() []benchCase {
 	many := fmt.Sprintf("%d processes with %d mappings", processes, mappings)
 	value := [][]string{{"SET", "greeting", mebibyte}}
 	return []benchCase{
-		{script: "flush/lua/mark.lua", what: "SET of 1 MiB", keys: k.Mark("greeting"), args: []string{"U", "SET", mebibyte}, want: "OK", plain: value},
-		{script: "flush/lua/mark.lua", what: "GETDEL of 1 MiB", fill: value, keys: k.Mark("greeting"), args: []string{"D", "GETDEL"}, want: "xxx",
+		{script: "flush/lua/mark.lua", what: "SET of 1 MiB", keys: k.Mark("greeting"), args: []string{"U", "SET", mebibyte}, wantPrefix: "OK", plain: value},
+		{script: "flush/lua/mark.lua", what: "GETDEL of 1 MiB", fill: value, keys: k.Mark("greeting"), args: []string{"D", "GETDEL"}, wantPrefix: "xxx",
 			plain: [][]string{{"GETDEL", "greeting"}}},
-		{script: ledgerDir + "/lua/epoch.lua", what: "one epoch", keys: []string{k.Epoch}, args: []string{"7"}, want: "1"},
+		{script: ledgerDir + "/lua/epoch.lua", what: "one epoch", keys: []string{k.Epoch}, args: []string{"7"}, wantPrefix: "1"},
 		{script: ledgerDir + "/lua/member.lua", what: many, fill: [][]string{members}, keys: []string{k.Members},
-			args: []string{"me", string(says), "60000000"}, want: "[1", plain: plain},
+			args: []string{"me", string(says), "60000000"}, wantPrefix: "[1", plain: plain},
 		{script: ledgerDir + "/lua/status.lua", what: many, fill: append(marks(1), members),
-			keys: append([]string{k.Dirty, k.Parked, k.Epoch, k.Changed, k.Deleted, k.Control, k.Members, k.Versions}, aside()...), want: "[1", plain: plain},
+			keys: append([]string{k.Dirty, k.Parked, k.Epoch, k.Changed, k.Deleted, k.Control, k.Members, k.Versions}, aside()...), wantPrefix: "[1", plain: plain},
 	}
 }

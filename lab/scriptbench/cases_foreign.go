@@ -17,7 +17,7 @@ func foreignCases(l *limits) []benchCase {
 	})
 	return []benchCase{
 		{script: "internal/foreign/lua/describe.lua", what: fmt.Sprintf("%d locks of Redisson, each with %d readers", page, readers),
-			fill: locks, keys: keys, want: "[1"},
-		{script: "internal/foreign/lua/permitted.lua", what: fmt.Sprintf("%d keys", page), args: keys, want: "[1 1"},
+			fill: locks, keys: keys, wantPrefix: "[1"},
+		{script: "internal/foreign/lua/permitted.lua", what: fmt.Sprintf("%d keys", page), args: keys, wantPrefix: "[1 1"},
 	}
 }

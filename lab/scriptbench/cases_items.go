@@ -38,9 +38,9 @@ func itemCases(l *limits) (cases []benchCase) {
 		key, fill := c.fill[1], [][]string{c.fill}
 		cases = append(cases,
 			benchCase{script: sourceDir + "/lua/items.lua", what: "a page of " + c.what, fill: fill, huge: key == hugeHash,
-				keys: []string{key}, args: slices.Concat([]string{c.keyType}, limits, []string{"0"}), want: "[[" + c.keyType + " "},
+				keys: []string{key}, args: slices.Concat([]string{c.keyType}, limits, []string{"0"}), wantPrefix: "[[" + c.keyType + " "},
 			benchCase{script: ledgerDir + "/lua/take.lua", what: "a parcel from " + c.what, fill: fill, huge: key == hugeHash,
-				keys: []string{"parcels", key}, args: slices.Concat([]string{"0", "1", c.kind}, limits, c.picks), want: "[" + c.kind + " "})
+				keys: []string{"parcels", key}, args: slices.Concat([]string{"0", "1", c.kind}, limits, c.picks), wantPrefix: "[" + c.kind + " "})
 	}
 	return cases
 }
@@ -51,7 +51,7 @@ func takeCases(l *limits) []benchCase {
 	items, few := strconv.Itoa(l.of(sourceDir, "MaxItems")), l.of(sourceDir, "MaxKeys")
 	take := func(what, kind string, fill [][]string, args ...string) benchCase {
 		return benchCase{script: ledgerDir + "/lua/take.lua", what: what, fill: fill, keys: perKey(parcels, len(fill)),
-			args: append([]string{"0", "1", kind, items, strconv.Itoa(bytes)}, args...), want: "[" + strings.Fields(kind)[0] + " "}
+			args: append([]string{"0", "1", kind, items, strconv.Itoa(bytes)}, args...), wantPrefix: "[" + strings.Fields(kind)[0] + " "}
 	}
 	numbers := func(n int) []string { return gather(nil, n, func(i int) []string { return []string{strconv.Itoa(i)} }) }
 	hashes := func(fields int) [][]string {
@@ -71,17 +71,17 @@ func takeCases(l *limits) []benchCase {
 		take(rig.Thousands(chunk)+" hashes of 50 counters that stay", "hash keep", hashes(50), append([]string{"1"}, numbers(50)...)...),
 		take(rig.Thousands(chunk)+" streams of one entry", "stream", createKeys("XADD", chunk, []string{"*", "f", "v"}), ""),
 		{script: ledgerDir + "/lua/take.lua", what: "a long stream", fill: stream, keys: []string{"parcels", "key"},
-			args: []string{"0", "1", "stream", items, strconv.Itoa(bytes), ""}, want: "[stream "},
+			args: []string{"0", "1", "stream", items, strconv.Itoa(bytes), ""}, wantPrefix: "[stream "},
 		{script: ledgerDir + "/lua/untaken.lua", what: "a long stream", fill: stream, keys: []string{"key"},
-			args: []string{"", "", strconv.Itoa(few), strconv.Itoa(bytes)}, want: "[ "},
+			args: []string{"", "", strconv.Itoa(few), strconv.Itoa(bytes)}, wantPrefix: "[ "},
 		{script: ledgerDir + "/lua/listed.lua", what: rig.Thousands(few) + " members", fill: [][]string{perKey([]string{"SADD", "key"}, few)},
-			keys: []string{"listed", "key"}, args: perKey(perKey([]string{"stage", "token", strconv.Itoa(few)}, few), few), want: "[]"},
+			keys: []string{"listed", "key"}, args: perKey(perKey([]string{"stage", "token", strconv.Itoa(few)}, few), few), wantPrefix: "[]"},
 		{script: ledgerDir + "/lua/noted.lua", what: rig.Thousands(chunk) + " keys",
-			keys: []string{flushKeys.Dirty, flushKeys.Versions, flushKeys.Clock}, args: perKey(nil, chunk), want: strconv.Itoa(chunk)},
+			keys: []string{flushKeys.Dirty, flushKeys.Versions, flushKeys.Clock}, args: perKey(nil, chunk), wantPrefix: strconv.Itoa(chunk)},
 		{script: sourceDir + "/lua/items.lua", what: rig.Thousands(chunk) + " hashes of one field", fill: hashes(1), keys: perKey(nil, chunk),
-			args: append([]string{"hash", items, strconv.Itoa(bytes)}, slices.Repeat([]string{"0"}, chunk)...), want: "[[hash 1"},
+			args: append([]string{"hash", items, strconv.Itoa(bytes)}, slices.Repeat([]string{"0"}, chunk)...), wantPrefix: "[[hash 1"},
 		{script: ledgerDir + "/lua/staging_log.lua", what: rig.Thousands(steps) + " full parcels", fill: [][]string{chain}, keys: parcels,
-			args: []string{strconv.Itoa(steps)}, want: strconv.Itoa(steps)},
+			args: []string{strconv.Itoa(steps)}, wantPrefix: strconv.Itoa(steps)},
 		{script: sourceDir + "/lua/info.lua", what: "one server", keys: parcels, args: []string{"memory", "stats", "commandstats"}},
 	}
 }

@@ -45,7 +45,7 @@ func scheduleCases(l *limits) []benchCase {
 	}
 	// each returns a case for several jobs with these arguments.
 	each := func(name string, keys []string, want string, args ...string) benchCase {
-		return benchCase{script: jobstore + "/lua/" + name + ".lua", what: fmt.Sprintf("%d jobs, each with %d runs that failed", together, fullHistory), fill: jobs, want: want,
+		return benchCase{script: jobstore + "/lua/" + name + ".lua", what: fmt.Sprintf("%d jobs, each with %d runs that failed", together, fullHistory), fill: jobs, wantPrefix: want,
 			keys: gather(nil, together, func(i int) (of []string) {
 				for _, key := range keys {
 					of = append(of, key+strconv.Itoa(i))
@@ -57,27 +57,27 @@ func scheduleCases(l *limits) []benchCase {
 	says := `{"label":"` + label + `","unable":{` + strings.Join(unable, ",") + "}}"
 	return append(outputCases(l), []benchCase{
 		{script: jobstore + "/lua/claim.lua", what: "a run after one that was lost, " + history, fill: append(job, []string{"HSET", "state", "trigger", "7 {}"}),
-			keys: keys, args: []string{owner(0), "2", "trigger", "7", "guarded", "0", "5000", label, strconv.Itoa(mostRuns), life, "3", "", ""}, want: "[run"},
+			keys: keys, args: []string{owner(0), "2", "trigger", "7", "guarded", "0", "5000", label, strconv.Itoa(mostRuns), life, "3", "", ""}, wantPrefix: "[run"},
 		{script: jobstore + "/lua/finish.lua", what: "a run that failed, " + history, fill: job, keys: keys[1:],
-			args: []string{"1", "tick", "1796078002000", "failed", problem, "1", strconv.Itoa(mostRuns), life, "", ""}, want: "1"},
+			args: []string{"1", "tick", "1796078002000", "failed", problem, "1", strconv.Itoa(mostRuns), life, "", ""}, wantPrefix: "1"},
 		{script: jobstore + "/lua/control.lua", what: "the pause of a job", fill: job, keys: keys[1:2],
-			args: []string{"pause", `{"reason":"` + problem + `"}`, "lockkeeper:wake:schedule:s", "job", life}, want: "1"},
+			args: []string{"pause", `{"reason":"` + problem + `"}`, "lockkeeper:wake:schedule:s", "job", life}, wantPrefix: "1"},
 		{script: jobstore + "/lua/stop.lua", what: "a run in progress", fill: append(job, []string{"HSET", "state", "stoppable", "1"}), keys: keys[1:2],
-			args: []string{"tick", "1796078002000", `{"reason":"` + problem + `"}`, problem, label, "lockkeeper:wake:schedule:s", "job", life}, want: "asked"},
+			args: []string{"tick", "1796078002000", `{"reason":"` + problem + `"}`, problem, label, "lockkeeper:wake:schedule:s", "job", life}, wantPrefix: "asked"},
 		{script: jobstore + "/lua/join.lua", what: "a job that is paused and runs", fill: job, keys: keys[1:],
-			args: []string{"every 1m0s", "1", life, "0", "60000", "", "", "0", "", "", "0", ""}, want: "[1"},
-		{script: jobstore + "/lua/look.lua", what: rig.Thousands(read) + " runs of " + history, fill: job, keys: keys, args: []string{strconv.Itoa(read), "0"}, want: "[1",
+			args: []string{"every 1m0s", "1", life, "0", "60000", "", "", "0", "", "", "0", ""}, wantPrefix: "[1"},
+		{script: jobstore + "/lua/look.lua", what: rig.Thousands(read) + " runs of " + history, fill: job, keys: keys, args: []string{strconv.Itoa(read), "0"}, wantPrefix: "[1",
 			plain: [][]string{{"LRANGE", "runs", "0", strconv.Itoa(read - 1)}}},
 		{script: jobstore + "/lua/member.lua", what: fmt.Sprintf("%d processes, each with %d jobs that it can't run", processes, unableJobs),
 			fill: [][]string{gather([]string{"HSET", "members"}, processes, func(i int) []string { return []string{strconv.Itoa(i), forever + " " + says} })},
-			keys: []string{"members"}, args: []string{"me", says, "30000"}, want: "[1", plain: [][]string{{"HGETALL", "members"}}},
+			keys: []string{"members"}, args: []string{"me", says, "30000"}, wantPrefix: "[1", plain: [][]string{{"HGETALL", "members"}}},
 		{script: jobstore + "/lua/reportloss.lua", what: "a run without an end", fill: job, keys: keys[1:2],
-			args: []string{"1", "tick", "1796078002000", "me", life}, want: "1"},
+			args: []string{"1", "tick", "1796078002000", "me", life}, wantPrefix: "1"},
 		each("joins", keys[1:], "[[1", "every 1m0s", "1", life, "0", "60000", "", "", "0", "", "", "0", ""),
 		each("claims", keys, "[[run", owner(0), "2", "trigger", "7", "guarded", "0", "5000", label, "100", life, "3", "", ""),
 		each("finishes", keys[1:], "[1 1", "1", "tick", "1796078002000", "failed", problem, "1", "100", life, "", ""),
 		each("looks", keys, "[[1", "1", "0"),
-		{script: "adapters/gocronlock/lua/tick.lua", what: "one job", keys: keys[1:2], args: []string{"me", "60000", life}, want: "-1"},
+		{script: "adapters/gocronlock/lua/tick.lua", what: "one job", keys: keys[1:2], args: []string{"me", "60000", life}, wantPrefix: "-1"},
 	}...)
 }
 
@@ -98,12 +98,12 @@ func outputCases(l *limits) []benchCase {
 	each := l.of("schedule", "maxUploadBytes") / together
 	keys, blockArg := []string{"output"}, strconv.Itoa(block)
 	return []benchCase{
-		{script: jobstore + "/lua/appendoutput.lua", what: fmt.Sprintf("%d new runs with %s bytes each", together, rig.Thousands(each)), fill: full, keys: keys, want: "1",
+		{script: jobstore + "/lua/appendoutput.lua", what: fmt.Sprintf("%d new runs with %s bytes each", together, rig.Thousands(each)), fill: full, keys: keys, wantPrefix: "1",
 			args: gather([]string{blockArg, strconv.Itoa(l.of("schedule", "MaxOutputMemory")), strconv.Itoa(runs), "7776000000"}, together, func(i int) []string {
 				return []string{"job", forever + strconv.Itoa(runs+i), "0", "0", strings.Repeat("x", each)}
 			})},
-		{script: jobstore + "/lua/readoutput.lua", what: rig.Thousands(size) + " bytes", fill: full, keys: keys, args: []string{blockArg, "job", ids[0], "0"}, want: "[0 x"},
+		{script: jobstore + "/lua/readoutput.lua", what: rig.Thousands(size) + " bytes", fill: full, keys: keys, args: []string{blockArg, "job", ids[0], "0"}, wantPrefix: "[0 x"},
 		{script: jobstore + "/lua/deleteoutput.lua", what: fmt.Sprintf("%d runs with %s bytes each", runs, rig.Thousands(size)), fill: full, keys: keys,
-			args: []string{blockArg, "job"}, want: strconv.Itoa(runs)},
+			args: []string{blockArg, "job"}, wantPrefix: strconv.Itoa(runs)},
 	}
 }

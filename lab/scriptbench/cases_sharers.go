@@ -36,16 +36,16 @@ func sharerCases(l *limits) []benchCase {
 	}
 	first := "lk1:" + reader(0) + ":"
 	return []benchCase{
-		{script: lockDir + "/lua/acquire_shared.lua", what: beside, fill: full, keys: keys, args: []string{"lk1:" + reader(-1) + ":", "10000", label, "0"}, want: "1"},
+		{script: lockDir + "/lua/acquire_shared.lua", what: beside, fill: full, keys: keys, args: []string{"lk1:" + reader(-1) + ":", "10000", label, "0"}, wantPrefix: "1"},
 		{script: lockDir + "/lua/release_shared.lua", what: beside + ", which lets " + rig.Thousands(mostServed) + " more in", fill: slices.Concat(full, polling), keys: keys,
-			args: []string{first, ""}, want: "1"},
+			args: []string{first, ""}, wantPrefix: "1"},
 		{script: lockDir + "/lua/renew_shared.lua", what: rig.Thousands(core.Batch) + " leases " + beside, fill: full, keys: slices.Repeat(holdKeys, core.Batch),
-			args: gather(nil, core.Batch, func(i int) []string { return []string{"lk1:" + reader(i) + ":", "10000"} }), want: "[1 1"},
+			args: gather(nil, core.Batch, func(i int) []string { return []string{"lk1:" + reader(i) + ":", "10000"} }), wantPrefix: "[1 1"},
 		{script: lockDir + "/lua/renew_shared_by_key.lua", what: beside, fill: full, keys: keys[:1],
-			args: []string{"lock", first + "0:", "10000", micros + ":" + micros, "9000000000000"}, want: "1"},
-		{script: lockDir + "/lua/transfer.lua", what: beside, fill: full, keys: keys, args: []string{"lk1:ticket.A~0:", "10000", label, "0", first, "0"}, want: "[slot"},
-		{script: lockDir + "/lua/exec.lua", what: "one SET " + beside, fill: full, keys: append(holdKeys, "data"), args: []string{first + "0:", "SET", "x"}, want: "[done"},
-		{script: lockDir + "/lua/holders.lua", what: rig.Thousands(n) + " readers, to break one", fill: full, keys: holdKeys, args: []string{strconv.Itoa(n)}, want: "[1"},
+			args: []string{"lock", first + "0:", "10000", micros + ":" + micros, "9000000000000"}, wantPrefix: "1"},
+		{script: lockDir + "/lua/transfer.lua", what: beside, fill: full, keys: keys, args: []string{"lk1:ticket.A~0:", "10000", label, "0", first, "0"}, wantPrefix: "[slot"},
+		{script: lockDir + "/lua/exec.lua", what: "one SET " + beside, fill: full, keys: append(holdKeys, "data"), args: []string{first + "0:", "SET", "x"}, wantPrefix: "[done"},
+		{script: lockDir + "/lua/holders.lua", what: rig.Thousands(n) + " readers, to break one", fill: full, keys: holdKeys, args: []string{strconv.Itoa(n)}, wantPrefix: "[1"},
 	}
 }
 
@@ -62,8 +62,8 @@ func allCases(l *limits) []benchCase {
 	held := [][]string{gather([]string{"MSET"}, n, func(i int) []string { return []string{lockKey(i), lockValue(i)} })}
 	return []benchCase{
 		{script: lockDir + "/lua/acquireall.lua", what: rig.Thousands(n) + " free locks", keys: keysOf("", ":line", ":fence"),
-			args: gather([]string{"0"}, n, func(i int) []string { return []string{mine(i), "10000", label} }), want: "1"},
+			args: gather([]string{"0"}, n, func(i int) []string { return []string{mine(i), "10000", label} }), wantPrefix: "1"},
 		{script: lockDir + "/lua/releaseall.lua", what: rig.Thousands(n) + " locks", fill: held, keys: keysOf("", ":line"),
-			args: gather(nil, n, func(i int) []string { return []string{mine(i)} }), want: "1"},
+			args: gather(nil, n, func(i int) []string { return []string{mine(i)} }), wantPrefix: "1"},
 	}
 }

@@ -17,7 +17,7 @@ func read(l *limits, what, kind string, fill, plain [][]string, fields ...string
 	if fields == nil {
 		fields = []string{strconv.Itoa(l.of("flush", "defaultLimit"))}
 	}
-	return benchCase{script: sourceDir + "/lua/read.lua", what: what, fill: fill, keys: perKey(nil, len(plain)), args: append(args, fields...), want: "[", plain: plain}
+	return benchCase{script: sourceDir + "/lua/read.lua", what: what, fill: fill, keys: perKey(nil, len(plain)), args: append(args, fields...), wantPrefix: "[", plain: plain}
 }
 
 // singleCases returns the cases that read one value.
@@ -65,7 +65,7 @@ func streamCases(l *limits) []benchCase {
 	args := []string{strconv.Itoa(each), strconv.Itoa(l.of(sourceDir, "MaxScriptBytes"))}
 	entries := func(what string, fill, plain [][]string) benchCase {
 		return benchCase{script: sourceDir + "/lua/entries.lua", what: what, fill: fill, keys: perKey([]string{flushKeys.Cursors}, len(plain)),
-			args: args, want: "[[", plain: plain}
+			args: args, wantPrefix: "[[", plain: plain}
 	}
 	add := func(key string, n int, text string) [][]string {
 		return commands(n, func(int) []string { return []string{"XADD", key, "*", "n", text} })

@@ -55,8 +55,8 @@ func (r *result) measure(ctx context.Context, m *meter, s *script.Script, c *ben
 	}
 	cost, err := m.cost(ctx, c, func() error {
 		reply, err := s.Run(ctx, m.conn, &m.dialect, c.keys, c.args)
-		if err == nil && !strings.HasPrefix(fmt.Sprint(reply), c.want) {
-			err = fmt.Errorf("the reply is %.100s, but should begin with %s", fmt.Sprint(reply), c.want)
+		if err == nil && !strings.HasPrefix(fmt.Sprint(reply), c.wantPrefix) {
+			err = fmt.Errorf("the reply is %.100s, but should begin with %s", fmt.Sprint(reply), c.wantPrefix)
 		}
 		return err
 	})

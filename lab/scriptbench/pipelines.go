@@ -33,7 +33,7 @@ func pipelineCases(l *limits) []benchCase {
 	}
 	take := func(n int, what, kind string, fill [][]string, args ...string) benchCase {
 		return benchCase{script: ledgerDir + "/lua/take.lua", what: "a pipeline for " + rig.Thousands(n) + " slots, each with " + what,
-			fill: fill, pipeline: each(n, parcels, dataKey), tells: true, want: "[<nil> [" + strings.Fields(kind)[0] + " ",
+			fill: fill, pipeline: each(n, parcels, dataKey), tells: true, wantPrefix: "[<nil> [" + strings.Fields(kind)[0] + " ",
 			args: append([]string{"0", "1", kind, strconv.Itoa(items / n), share(n)}, args...)}
 	}
 	fields := gather(nil, 10, func(i int) []string { return []string{strconv.Itoa(i), "1"} })
@@ -46,11 +46,11 @@ func pipelineCases(l *limits) []benchCase {
 		take(streams, "a stream", "stream", createKeys("XADD", streams, []string{"*", "f", "v"}), ""),
 		take(narrow, "a string of 32 KiB", "string", createKeys("SET", narrow, []string{mebibyte[:32<<10]})),
 		{script: ledgerDir + "/lua/staging_log.lua", what: "a pipeline for " + rig.Thousands(short) + " slots", pipeline: each(short, parcels),
-			fill: commands(short, func(i int) []string { return []string{"HSET", parcels(i), "ids", "0 1", "1", "x"} }), args: []string{"1"}, want: "1"},
+			fill: commands(short, func(i int) []string { return []string{"HSET", parcels(i), "ids", "0 1", "1", "x"} }), args: []string{"1"}, wantPrefix: "1"},
 		{script: sourceDir + "/lua/items.lua", what: "a pipeline for " + rig.Thousands(width) + " hashes of one field", pipeline: each(width, dataKey),
-			fill: createKeys("HSET", width, fields[:2]), args: []string{"hash", "3", share(width), "0"}, want: "[[hash 1"},
+			fill: createKeys("HSET", width, fields[:2]), args: []string{"hash", "3", share(width), "0"}, wantPrefix: "[[hash 1"},
 		{script: sourceDir + "/lua/read.lua", what: "a pipeline for " + rig.Thousands(sets) + " sets of 20 members", pipeline: each(sets, dataKey),
-			fill: createKeys("SADD", sets, perKey(nil, 20)), args: []string{"set", "1", "1000", "1000"}, want: "[[20 "},
+			fill: createKeys("SADD", sets, perKey(nil, 20)), args: []string{"set", "1", "1000", "1000"}, wantPrefix: "[[20 "},
 	}
 }
 
@@ -84,8 +84,8 @@ func (m *meter) longestWait(ctx context.Context, s *script.Script, c *benchCase)
 	isDone.Store(true)
 	pinging.Wait()
 	for _, reply := range replies {
-		if text := fmt.Sprint(reply); !strings.HasPrefix(text, c.want) {
-			return 0, fmt.Errorf("a reply is %.100s, but should begin with %s", text, c.want)
+		if text := fmt.Sprint(reply); !strings.HasPrefix(text, c.wantPrefix) {
+			return 0, fmt.Errorf("a reply is %.100s, but should begin with %s", text, c.wantPrefix)
 		}
 	}
 	return longest, errors.Join(err, pingErr)

@@ -51,7 +51,9 @@ func (p Position) Unwritten(stagingLog ledger.StagingLog) (stagedBatches []ledge
 
 // A Taken says where the item of a Row comes from, and what becomes of it.
 type Taken struct {
-	ID int64 // among parked entries; later items have larger ones
+	// ID names the item among parked entries. The consumer counts up from the time of Redis in microseconds, so later items
+	// have larger IDs, and an ID tells roughly when its item was taken.
+	ID int64
 
 	Slot     int
 	From, To Position // of the database, before and after the item
@@ -61,7 +63,9 @@ type Taken struct {
 	Cause     *ledger.Cause // why the item is parked instead of written, or nil
 	MayRepeat bool          // it refers to a row that may still come
 
-	Sum *dialect.ParkedEntry // the entry that has the item, and perhaps older ones, if it is one that may add up
+	// Sum is the parked entry that has the item, if parked items of its mapping can add up (AddsUp). The increments 2 and 3
+	// of one counter then share one entry with the value 5.
+	Sum *dialect.ParkedEntry
 }
 
 // ReasonWaits is the reason of an entry that is parked only until its mapping goes on.
@@ -85,7 +89,14 @@ func ItemOf(e *dialect.ParkedEntry) *rows.Item {
 	return it
 }
 
-// A Retry is a parked entry that the worker has to try again, or to drop.
+// A Retry is a parked entry that the worker has to try again, or to drop. An operator has asked for that, or the entry
+// waits for one of these:
+//
+//	                                   WaitsFor  IsBusy  Attempts
+//	the end of its mapping's pause     set       false   0
+//	a locked row                       set       true    0
+//	a missing row, or is dropped       set       true    1 or more
+//	a missing row, or stays parked     ""        false   1 or more
 type Retry struct {
 	ledger.Request
 	WaitsFor  string // the mapping whose pause or busy row has parked it, or ""
@@ -102,9 +113,12 @@ func (r *Retry) AwaitsParent() bool { return r.IsBusy && r.Attempts > 0 }
 // attempts, because these take only a share of the time. now is the time of Redis.
 func (r *Retry) IsLastAttempt(now time.Time) bool {
 	const fewestAttempts = 3
-	isOld := now.Sub(time.UnixMicro(r.ID)) >= MaxAttempts*WaitingDelay
+	isOld := now.Sub(r.takenAt()) >= MaxAttempts*WaitingDelay
 	return r.Attempts+1 >= MaxAttempts || (isOld && r.Attempts >= fewestAttempts)
 }
+
+// takenAt returns roughly when the entry was taken, see Taken.ID.
+func (r *Retry) takenAt() time.Time { return time.UnixMicro(r.ID) }
 
 // RetryOf returns the retry of an entry that waits.
 func RetryOf(e *dialect.ParkedEntry) *Retry {
@@ -116,12 +130,14 @@ func (t *Taken) NextRetry(e *dialect.ParkedEntry) *Retry {
 	attempts := cmp.Or(t.Retry, &Retry{}).Attempts + 1
 	switch {
 	case t.Cause == &parentCause:
+		// It begins to wait for a missing row. Later attempts do not park it again, so they do not come here:
+		// Session.postponeOrphan in package flush counts them.
 		again := RetryOf(e)
 		again.Attempts = 1
 		return again
-	case e.Waits:
+	case e.Waits: // for a pause or a locked row, without a limit
 		return RetryOf(e)
-	case t.MayRepeat && attempts < MaxAttempts:
+	case t.MayRepeat && attempts < MaxAttempts: // each failed attempt parks it again, and after the last one it stays parked
 		return &Retry{Request: ledger.Request{Key: e.Key, ID: e.ID}, Attempts: attempts}
 	}
 	return nil

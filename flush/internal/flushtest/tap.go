@@ -18,8 +18,8 @@ type Tap struct {
 	After  func(s Step) error
 }
 
-// NewTap returns a Tap on the Redis of a World. If the server does not know a script yet, After is not called for it,
-// so flush once before you use it.
+// NewTap returns a Tap on the Redis of a World. After is not called if the server answers with an error. It does so for a
+// script that it does not know yet, so flush once before you use the Tap.
 func NewTap(w *World) *Tap { return &Tap{Conn: w.Conn, keys: w.Keys()} }
 
 // OneServer saves the engine the request that finds out whether this is a cluster.
@@ -33,8 +33,8 @@ func (c *Tap) EvalSha(ctx context.Context, sha string, keys, args []string) (any
 		}
 	}
 	reply, err := c.Conn.EvalSha(ctx, sha, keys, args)
-	var notLoaded *lockkeeper.ReplyError
-	if c.After != nil && !errors.As(err, &notLoaded) {
+	var errorReply *lockkeeper.ReplyError
+	if c.After != nil && !errors.As(err, &errorReply) {
 		if err := c.After(c.StepOf(keys, args)); err != nil {
 			return nil, err
 		}

@@ -109,7 +109,7 @@ func (w *World) WithMappings(mappings ...flush.Mapping) *World {
 	return &edited
 }
 
-// Renamed returns the same job under another name.
+// Renamed returns the same job under another name. Only Config changes: Producer still marks keys for the old name.
 func (w *World) Renamed(name string) *World {
 	other := *w
 	other.Config.Job = name

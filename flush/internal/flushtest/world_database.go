@@ -44,6 +44,7 @@ func (w *World) CreateVisits() (query string) {
 		return "SELECT wall::text, (moment AT TIME ZONE 'UTC')::text FROM visit ORDER BY id"
 	case sqlfence.SQLite:
 		w.Exec("CREATE TABLE visit (id bigint PRIMARY KEY, wall datetime, moment text, made datetime)")
+		// SQLite has no such type, so moment has the digits of the tests' zone, which is 8 hours ahead of UTC.
 		return "SELECT wall || '', datetime(moment, '-8 hours') FROM visit ORDER BY id"
 	}
 	w.Exec("CREATE TABLE visit (id bigint PRIMARY KEY, wall datetime, moment timestamp NULL, made datetime(6))")

@@ -9,11 +9,21 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
-// An entry that was taken is parked in the database, and the hash parked has only a copy to show. So an operator
-// asks the worker to retry or drop it.
+// An entry that was taken is parked in the database. Operators see it through a copy in the hash Keys.Parked, so they
+// can't retry or drop it there, and ask the worker to. Only the oldest entries get a copy (take.MaxListed). One summary for
+// each mapping, with the ID 0, stands for the others. Its Version is the ID of the last entry that has a copy.
 //
-// Each request is a field of the hash Keys.Requests, named like the parked entry. Its value has up to three words: the
-// action, a random token that tells a repeated request from the first, and Request.ListedUpTo.
+// Each request is a field of the hash Keys.Requests, named like the parked entry. Its value has the action, a random token
+// that tells a repeated request from the first, and the Version if there is one:
+//
+//	"orders entry 1712"  "retry TOKEN"
+//	"orders entry 0"     "drop TOKEN 1950"  drops the entries after the ID 1950
+
+// The operations of pickScript on a hash.
+const (
+	pickSetFields  = "set"
+	pickDropFields = "drop"
+)
 
 // The actions of a Request.
 const (
@@ -27,14 +37,14 @@ type Request struct {
 	ID     int64
 	IsDrop bool
 
-	ListedUpTo int64 // for a drop of the entries without a copy, the last ID that had one
+	ListedUpTo int64 // for the drop of a summary, its Version: the entries up to this ID had copies, and stay
 
 	name, stored string // the field and its value
 }
 
 // storeRequests asks for an action on the taken entries among list, and returns their number.
 func (l *Ledger) storeRequests(ctx context.Context, action string, list []Parked) (int, error) {
-	args, stored := []string{"set"}, action+" "+rand.Text()
+	args, stored := []string{pickSetFields}, action+" "+rand.Text()
 	for _, p := range list {
 		if p.Kind == TakenEntry {
 			args = append(args, ParkedName(p.Key, p.Entry), strings.TrimSpace(stored+" "+p.Version))
@@ -56,17 +66,28 @@ func (c Control) LastRequest() string { return c.fields[fieldRequests] }
 func (l *Ledger) ReadRequests(ctx context.Context) (requests []Request, err error) {
 	err = l.scanHash(ctx, l.keys.Requests, func(names, values []string) error {
 		for i, name := range names {
-			id := name[strings.LastIndexByte(name, ' ')+1:]
-			key := strings.TrimSuffix(name, ParkedName("", id))
-			request := Request{Key: key, ID: script.Number(id), IsDrop: strings.HasPrefix(values[i], actionDrop), name: name, stored: values[i]}
-			if words := strings.Fields(values[i]); request.IsDrop && len(words) == 3 {
-				request.ListedUpTo = script.Number(words[2])
-			}
-			requests = append(requests, request)
+			requests = append(requests, parseRequest(name, values[i]))
 		}
 		return nil
 	})
 	return requests, err
+}
+
+// parseRequest reads a field that storeRequests has written.
+func parseRequest(name, stored string) Request {
+	key, id := splitParkedName(name)
+	request := Request{Key: key, ID: script.Number(id), IsDrop: strings.HasPrefix(stored, actionDrop), name: name, stored: stored}
+	if words := strings.Fields(stored); request.IsDrop && len(words) == 3 {
+		request.ListedUpTo = script.Number(words[2])
+	}
+	return request
+}
+
+// splitParkedName is the reverse of ParkedName for an entry: "orders entry 1712" gives "orders" and "1712".
+func splitParkedName(name string) (key, id string) {
+	id = name[strings.LastIndexByte(name, ' ')+1:]
+	afterKey := ParkedName("", id) // " entry 1712"
+	return strings.TrimSuffix(name, afterKey), id
 }
 
 // RemoveRequests removes requests that are done, unless they were made again since they were read.
@@ -77,7 +98,7 @@ func (l *Ledger) RemoveRequests(ctx context.Context, done []Request) error {
 			args = append(args, r.name, r.stored)
 		}
 	}
-	_, err := l.evalInParts(ctx, pickScript, []string{l.keys.Requests}, []string{"drop"}, args, 2*source.MaxKeys)
+	_, err := l.evalInParts(ctx, pickScript, []string{l.keys.Requests}, []string{pickDropFields}, args, 2*source.MaxKeys)
 	return err
 }
 

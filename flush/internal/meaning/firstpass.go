@@ -126,7 +126,7 @@ func newEdit(r *route.Route, former []string) edit {
 // judgeEdit objects if an edit would erase the values of a column, or keep them from its new rows. For a mapping with
 // take, it leaves a question about the fields that it can't judge yet.
 func (rv *Reviewer) judgeEdit(ctx context.Context, r *route.Route, e edit, searches bool) objection {
-	delete(rv.questions, r)
+	delete(rv.openEdits, r)
 	if len(e.added) == 0 || rv.tables.Samples == nil {
 		return objection{}
 	}
@@ -134,15 +134,15 @@ func (rv *Reviewer) judgeEdit(ctx context.Context, r *route.Route, e edit, searc
 	if changesRows && !r.Take {
 		return rv.judgeStoredRows(ctx, r, e)
 	}
-	entries, err := rv.gatherEntries(ctx, r, searches || !r.Take)
+	entries, err := rv.consumeEvidence(ctx, r, searches || !r.Take)
 	if err != nil {
 		return e.objectToUnread(r, err)
 	}
 	if r.Take {
-		e.mayBeNull = rv.findNullable(ctx, r, e, entries)
+		e.mayBeNull = rv.learnNullable(ctx, r, e, entries)
 		open := e
 		open.added = e.findUnanswered(r, entries)
-		rv.questions[r] = open
+		rv.openEdits[r] = open
 	}
 	mayEraseStored := changesRows && len(e.former) > 0 && len(entries) > 0
 	if o := rv.judgeNewRows(ctx, r, e, entries); o.reason != "" || !mayEraseStored {

@@ -19,6 +19,10 @@ import (
 // "Do the entries have the new fields?" is the mapping's question. A queue is often empty when its worker starts, so the
 // question stays open until the consumer, which takes the entries, meets some that answer it. A review then judges them,
 // and its objection pauses the mapping. A rows.Fallback is a field with the value that its column gets without it.
+//
+// Reviewer.openEdits keeps each question as an edit, which compares the mapping with the record on Redis of what it read
+// before: former has the fields of that record, and added and removed the difference. If Redis has lost the record
+// (isAfterLoss), all fields count as added, although the mapping has probably worked for long. So their spelling is trusted.
 
 // An evidence has the entries that may answer a question, or their keys.
 type evidence struct {
@@ -31,7 +35,7 @@ type evidence struct {
 const searchedKeys = 500
 
 // HasQuestion implements take.Inspector.
-func (rv *Reviewer) HasQuestion(r *route.Route) bool { return len(rv.questions[r].added) > 0 }
+func (rv *Reviewer) HasQuestion(r *route.Route) bool { return len(rv.openEdits[r].added) > 0 }
 
 // AdmitsKeys implements take.Inspector. It asks for a review if the entries of the keys answer the question.
 func (rv *Reviewer) AdmitsKeys(ctx context.Context, r *route.Route, keys []string) bool {
@@ -42,7 +46,7 @@ func (rv *Reviewer) AdmitsKeys(ctx context.Context, r *route.Route, keys []strin
 		return true
 	}
 	found, err := rv.tables.Samples.ReadEntries(ctx, r, keys)
-	e, entries := rv.questions[r], listEntries(r, found)
+	e, entries := rv.openEdits[r], listEntries(r, found)
 	if err == nil && !e.isAnsweredBy(r, entries) && !e.suspects(r, entries) {
 		rv.isSampled[r] = len(entries) > 0
 		return true
@@ -54,7 +58,7 @@ func (rv *Reviewer) AdmitsKeys(ctx context.Context, r *route.Route, keys []strin
 // AdmitsTaken implements take.Inspector. It asks for a review if the entries answer the question, and holds them back if one may
 // lose a value.
 func (rv *Reviewer) AdmitsTaken(r *route.Route, taken []batch.Row) bool {
-	e, entries := rv.questions[r], listEntries(r, taken)
+	e, entries := rv.openEdits[r], listEntries(r, taken)
 	isSuspect := e.suspects(r, entries)
 	isAnswer := !rv.evidence[r].isPending && e.isAnsweredBy(r, entries)
 	if isSuspect || isAnswer {
@@ -76,6 +80,11 @@ type sampledEntry struct {
 	unmapped []string // the fields and paths of the entry that no column takes
 }
 
+// has reports whether the entry has a field, which shows in a cell other than the one that it would get without it.
+func (entry sampledEntry) has(f rows.Fallback) bool {
+	return !batch.IsSameCell(entry.cells[f.Place], f.Value)
+}
+
 func listEntries(r *route.Route, list []batch.Row) (entries []sampledEntry) {
 	for i := range list {
 		var unmapped []string
@@ -91,8 +100,9 @@ func listEntries(r *route.Route, list []batch.Row) (entries []sampledEntry) {
 	return entries
 }
 
-// gatherEntries returns the entries that the consumer has met, and with searches also others.
-func (rv *Reviewer) gatherEntries(ctx context.Context, r *route.Route, searches bool) ([]sampledEntry, error) {
+// consumeEvidence returns the entries that the consumer has met, and with searches also others. The evidence is then no
+// longer pending, so the consumer may ask for another review.
+func (rv *Reviewer) consumeEvidence(ctx context.Context, r *route.Route, searches bool) ([]sampledEntry, error) {
 	met := rv.evidence[r]
 	met.isPending = false
 	rv.evidence[r] = met
@@ -107,7 +117,8 @@ func (rv *Reviewer) gatherEntries(ctx context.Context, r *route.Route, searches 
 	return slices.Concat(met.taken, listEntries(r, found)), err
 }
 
-// A finding is what some entries say about a new field.
+// A finding is what some entries say about a new field. For the new field amount, replaced could be total, which the mapping
+// read before; meant could be amuont; and unused could be any field, such as price.
 type finding struct {
 	hasField bool   // one of them has it
 	replaced string // one lacks it, and has this field, which the edit has removed
@@ -122,8 +133,9 @@ func (e edit) suspects(r *route.Route, entries []sampledEntry) bool {
 	return slices.ContainsFunc(e.added, func(f rows.Fallback) bool { return e.examine(r, f, entries).isSuspect() })
 }
 
-// findNullable returns the value for edit.mayBeNull. It asks the table only about the columns that some entries put in doubt.
-func (rv *Reviewer) findNullable(ctx context.Context, r *route.Route, e edit, entries []sampledEntry) []int {
+// learnNullable returns the value for edit.mayBeNull. It asks the table only about the columns that some entries put in doubt,
+// and remembers those that may be NULL, so that it does not ask about them again.
+func (rv *Reviewer) learnNullable(ctx context.Context, r *route.Route, e edit, entries []sampledEntry) []int {
 	e.mayBeNull = rv.mayBeNull[r]
 	for _, f := range e.added {
 		if e.examine(r, f, entries).unused != "" && !rv.tables.Samples.IsAlwaysFilled(ctx, r, f) {
@@ -135,7 +147,7 @@ func (rv *Reviewer) findNullable(ctx context.Context, r *route.Route, e edit, en
 
 // examine returns what some entries say about the new field f.
 func (e edit) examine(r *route.Route, f rows.Fallback, entries []sampledEntry) (found finding) {
-	lacking := slices.DeleteFunc(slices.Clone(entries), func(entry sampledEntry) bool { return !batch.IsSameCell(entry.cells[f.Place], f.Value) })
+	lacking := slices.DeleteFunc(slices.Clone(entries), func(entry sampledEntry) bool { return entry.has(f) })
 	found.hasField = len(lacking) < len(entries)
 	found.replaced = e.findReplaced(lacking)
 	if !found.hasField {
@@ -156,9 +168,12 @@ func (e edit) findReplaced(entries []sampledEntry) (replaced string) {
 	return replaced
 }
 
+// hasFormerFields is false for a new mapping, and for one whose record is lost.
+func (e edit) hasFormerFields() bool { return len(e.former) > 0 }
+
 // findUnused returns a field that no column takes, if a new mapping with take expects a value for f. Otherwise it returns "".
 func (e edit) findUnused(r *route.Route, f rows.Fallback, entries []sampledEntry) string {
-	isNewTake := r.Take && len(e.former) == 0
+	isNewTake := r.Take && !e.hasFormerFields()
 	expectsValue := f.Value == nil && !r.Mapper.Column(f.Place).IsMerged && !slices.Contains(e.mayBeNull, f.Place)
 	if !isNewTake || !expectsValue {
 		return ""
@@ -169,7 +184,7 @@ func (e edit) findUnused(r *route.Route, f rows.Fallback, entries []sampledEntry
 // findMeant returns a field of the entries that is spelt nearly like f, or exactly like its column, or "".
 func (e edit) findMeant(r *route.Route, f rows.Fallback, entries []sampledEntry) string {
 	column := r.Mapper.Column(f.Place).Name
-	isOnlyAdded := len(e.former) > 0 && len(e.removed) == 0 && f.Field == column // a new column has no setting "field" to misspell
+	isOnlyAdded := e.hasFormerFields() && len(e.removed) == 0 && f.Field == column // a new column has no setting "field" to misspell
 	if e.isAfterLoss || isOnlyAdded {
 		return ""
 	}
@@ -183,43 +198,61 @@ func (e edit) isAnsweredBy(r *route.Route, entries []sampledEntry) bool {
 	return len(e.findUnanswered(r, entries)) < len(e.added)
 }
 
-// findUnanswered returns the new fields about which some entries say nothing. Any entry answers for one that has replaced no
-// other, and that can't be misspelt because it is the name of its column.
+// findUnanswered returns the new fields about which some entries say nothing.
 func (e edit) findUnanswered(r *route.Route, entries []sampledEntry) []rows.Fallback {
-	return slices.DeleteFunc(slices.Clone(e.added), func(f rows.Fallback) bool {
-		found := e.examine(r, f, entries)
-		isOptional := len(e.removed) == 0 && (e.isAfterLoss || f.Field == r.Mapper.Column(f.Place).Name)
-		return len(entries) > 0 && (isOptional || r.Mapper.LeavesUnmapped(f.Place) || found.hasField || found.isSuspect())
-	})
+	return slices.DeleteFunc(slices.Clone(e.added), func(f rows.Fallback) bool { return e.isFieldAnswered(r, f, entries) })
 }
 
-// judgeNewRows objects if entries lack a new field that has taken the place of another one, that seems to be misspelt, or
-// that is not optional by the table's rows. A mapping without take can't leave the question open, so there an entry has to have
-// such a replacement.
+// isFieldAnswered reports whether some entries are enough to judge the new field f.
+func (e edit) isFieldAnswered(r *route.Route, f rows.Fallback, entries []sampledEntry) bool {
+	isSpellingTrusted := e.isAfterLoss || f.Field == r.Mapper.Column(f.Place).Name
+	switch {
+	case len(entries) == 0:
+		return false
+	case len(e.removed) == 0 && isSpellingTrusted: // it is neither renamed nor misspelt, so any entry will do
+		return true
+	case r.Mapper.LeavesUnmapped(f.Place): // even with a wrong name, the value would stay in Redis
+		return true
+	}
+	found := e.examine(r, f, entries)
+	return found.hasField || found.isSuspect()
+}
+
+// judgeNewRows objects to each new field whose column would miss values of the entries.
 func (rv *Reviewer) judgeNewRows(ctx context.Context, r *route.Route, e edit, entries []sampledEntry) (all objection) {
 	for _, f := range e.added {
-		found, remedy := e.examine(r, f, entries), e.adviseField()
-		if found.replaced != "" {
-			remedy = edit{removed: []string{found.replaced}}.adviseField()
+		if found := e.examine(r, f, entries); rv.losesValue(ctx, r, e, f, found) {
+			all = all.join(objection{id: "loses " + r.Mapper.Column(f.Place).Name + " " + f.Field, reason: describeLostValues(r, f, e.remedyFor(found))})
 		}
-		isUnproved := !r.Take && len(e.removed) > 0 && !found.hasField
-		switch {
-		case found.meant != "":
-			remedy = fmt.Sprintf("if their %s is meant, correct the column's field:", value.Show(found.meant))
-		case found.unused != "":
-			remedy = fmt.Sprintf("the latest rows all have a value there, and the entries have fields that no column takes, such as %s; %s", value.Show(found.unused), remedy)
-		default:
-			seemsRenamed := found.replaced != "" || isUnproved
-			if !seemsRenamed {
-				continue
-			}
-			if rv.tables.Samples.IsNewColumn(ctx, r, f) { // asks the database
-				continue
-			}
-		}
-		all = all.join(objection{id: "loses " + r.Mapper.Column(f.Place).Name + " " + f.Field, reason: describeLostValues(r, f, remedy)})
 	}
 	return all
+}
+
+// losesValue reports whether the entries seem to have the value for the new field f under another name.
+func (rv *Reviewer) losesValue(ctx context.Context, r *route.Route, e edit, f rows.Fallback, found finding) bool {
+	if found.meant != "" || found.unused != "" {
+		return true
+	}
+	// A mapping without take can't leave the question open. If its edit has also removed a field, that counts as a rename
+	// unless an entry has the new field.
+	isUnproved := !r.Take && len(e.removed) > 0 && !found.hasField
+	seemsRenamed := found.replaced != "" || isUnproved
+	return seemsRenamed && !rv.tables.Samples.IsNewColumn(ctx, r, f) // asks the database
+}
+
+// remedyFor tells the operator how the column gets its values.
+func (e edit) remedyFor(found finding) string {
+	if found.meant != "" {
+		return fmt.Sprintf("if their %s is meant, correct the column's field:", value.Show(found.meant))
+	}
+	remedy := e.adviseField()
+	if found.replaced != "" { // of all removed fields, the advice names this one
+		remedy = edit{removed: []string{found.replaced}}.adviseField()
+	}
+	if found.unused != "" {
+		return fmt.Sprintf("the latest rows all have a value there, and the entries have fields that no column takes, such as %s; %s", value.Show(found.unused), remedy)
+	}
+	return remedy
 }
 
 func describeLostValues(r *route.Route, f rows.Fallback, remedy string) string {

@@ -22,7 +22,7 @@ type Reviewer struct {
 
 	tables     Tables
 	objections map[*route.Route]objection
-	questions  map[*route.Route]edit // that no entry has answered yet
+	openEdits  map[*route.Route]edit // each with the added fields about which no entry has said anything yet
 	evidence   map[*route.Route]evidence
 	mayBeNull  map[*route.Route][]int // see edit
 	isSampled  map[*route.Route]bool  // AdmitsKeys has seen entries
@@ -34,7 +34,7 @@ type Reviewer struct {
 func NewReviewer(j *job.Job, tables Tables, label string, openJob func(name string) *job.Job) *Reviewer {
 	return &Reviewer{
 		job: j, label: label, tables: tables, objections: make(map[*route.Route]objection),
-		questions: make(map[*route.Route]edit), evidence: make(map[*route.Route]evidence),
+		openEdits: make(map[*route.Route]edit), evidence: make(map[*route.Route]evidence),
 		mayBeNull: make(map[*route.Route][]int), isSampled: make(map[*route.Route]bool),
 		registry: registry{job: j, openJob: openJob, jobs: make(map[string]*job.Job)},
 	}
@@ -117,7 +117,7 @@ func (rv *Reviewer) decide(c ledger.Control) (review ledger.Review, active []Mea
 			delete(rv.objections, r)
 			delete(rv.evidence, r)
 			if rv.HasQuestion(r) {
-				rv.questions[r].keepOpen(&now)
+				rv.openEdits[r].keepOpen(&now)
 			}
 			after, active = after.with(now), append(active, now)
 			review.StrandedJobs = append(review.StrandedJobs, rv.registry.findStranded(&now)...)

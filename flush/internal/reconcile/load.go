@@ -12,7 +12,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
-// A Prefer is a flush.Prefer.
+// A Prefer is the side that wins if a key differs from its rows. See flush.Prefer.
 type Prefer string
 
 // The sides.
@@ -35,14 +35,15 @@ type LoadOptions struct {
 	CheckWorkers func(ctx context.Context) error // fails if a process runs the job with other mappings
 }
 
-// A LoadResult is a flush.LoadResult.
+// A LoadResult says what a load did, or in a dry run what it would do. It becomes a flush.LoadResult.
 type LoadResult struct {
-	Tables                   []Loaded
-	HoldEnded                bool
-	Unloaded                 []string
-	LeftOut                  map[string]string
-	Untaken                  string
-	IsAfterLoss, HasGoneBack bool
+	Tables      []Loaded
+	HoldEnded   bool              // the halt has ended, as with Refill.HaltEnded; the name is that of the public field
+	Unloaded    []string          // the tables for which the job stays halted
+	LeftOut     map[string]string // the mappings that need no load, with the reasons
+	Untaken     string            // a key that keeps the job halted, see findKeyAtRiskOfReplay
+	IsAfterLoss bool              // Redis had lost the job's data
+	HasGoneBack bool              // it had older data, and not none
 }
 
 // A loader stops the workers for one load, and ends the halt afterwards.
@@ -50,12 +51,12 @@ type loader struct {
 	*Reconciler
 	o LoadOptions
 
-	lease       *ledger.LoadLease // nil in a dry run
-	flushes     string            // see ledger.ReadFlushAllStats
-	isHalted    bool              // Redis has lost the job's data
-	hasGoneBack bool              // it has older data, and not none
-	loaded      []string          // the tables that earlier loads have completed since then
-	canaries    ledger.Canaries   // while a job with remote keys is halted
+	lease         *ledger.LoadLease // nil in a dry run
+	flushAllStats string            // see ledger.ReadFlushAllStats
+	isHalted      bool              // Redis has lost the job's data
+	hasGoneBack   bool              // it has older data, and not none
+	loaded        []string          // the tables that earlier loads have completed since then
+	canaries      ledger.Canaries   // while a job with remote keys is halted
 }
 
 // Load fills Redis from the rows of some mappings.
@@ -83,7 +84,7 @@ func (rc *Reconciler) Load(ctx context.Context, routes route.Routes, o LoadOptio
 			return result, err
 		}
 	}
-	result.Untaken, err = l.findUntaken(ctx)
+	result.Untaken, err = l.findKeyAtRiskOfReplay(ctx)
 	if err == nil {
 		err = l.finish(ctx, &result)
 	}
@@ -97,8 +98,9 @@ type Refill struct {
 	Example   string // one of them
 }
 
-// EndHaltIfRefilled ends the halt after a loss if every row has its key. All mappings have to be exact. It stops the
-// workers as a load does, which also notices a second loss.
+// EndHaltIfRefilled ends the halt after a loss if every row has its key. All mappings have to be exact: their tables
+// mirror their keys, so that a flush deletes the rows that a key lacks.
+// It stops the workers as a load does, which also notices a second loss.
 func (rc *Reconciler) EndHaltIfRefilled(ctx context.Context, o LoadOptions) (result Refill, err error) {
 	l := &loader{Reconciler: rc, o: o}
 	defer l.releaseWorkers(ctx)
@@ -142,8 +144,9 @@ func (l *loader) countMissing(ctx context.Context, r *route.Route, parents [][]a
 	return err
 }
 
-// findUntaken returns a key from which a worker would take entries after the halt that may be written already, or "".
-func (l *loader) findUntaken(ctx context.Context) (key string, err error) {
+// findKeyAtRiskOfReplay returns a key of a mapping with take that has entries although Redis has lost its data, or "".
+// Such entries may come from a snapshot and be in the database already. If the halt ended, a worker would write them again.
+func (l *loader) findKeyAtRiskOfReplay(ctx context.Context) (key string, err error) {
 	if !l.isHalted || l.hasGoneBack { // after a rollback, the consumer knows whether entries are back
 		return "", nil
 	}
@@ -152,7 +155,9 @@ func (l *loader) findUntaken(ctx context.Context) (key string, err error) {
 		return "", err
 	}
 	server, isEmptyStart, err := l.Job.Ledger.ReadEmptyStart(ctx, c, source.OwnSlot)
-	if err != nil || (isEmptyStart && server.FlushAllStats == "") { // after FLUSHALL, an operator may have imported old keys
+	// A server that has started empty has only new entries. But after a FLUSHALL, an operator may have imported old keys.
+	hasOnlyNewKeys := isEmptyStart && server.FlushAllStats == ""
+	if err != nil || hasOnlyNewKeys {
 		return "", err
 	}
 	return l.FindUntaken(ctx, l.Job.Routes.Filter(func(r *route.Route) bool { return r.Take }).Readers())
@@ -196,8 +201,9 @@ func (l *loader) stopWorkers(ctx context.Context) (c ledger.Control, err error) 
 	if err != nil {
 		return c, err
 	}
+	// A job can be loaded before its first term, and has no canary keys then.
 	c, err = j.Ledger.EnsureCanaries(ctx, c, j.Log)
-	if err != nil { // a job can be loaded before its first term
+	if err != nil {
 		return c, err
 	}
 	l.lease, err = j.Ledger.BeginLoad(ctx)
@@ -232,17 +238,19 @@ func (l *loader) renewLease(ctx context.Context) error {
 }
 
 // findLostSlots reads the canary keys of a cluster. It sets the missing ones to "lost", so that the end of the load
-// notices a second loss.
+// notices a second loss. Each slot has one canary key, whose absence shows that the slot has lost its data.
 func (l *loader) findLostSlots(ctx context.Context, c ledger.Control) (err error) {
 	j := l.Job
 	var canaries ledger.Canaries
-	l.flushes, err = j.Ledger.ReadFlushAllStats(ctx)
+	l.flushAllStats, err = j.Ledger.ReadFlushAllStats(ctx)
 	if err == nil {
 		canaries, err = j.Ledger.ReadCanaries(ctx, c)
 	}
 	if err != nil && script.Denied(err.Error()) && !c.HasCanaries() {
 		return nil // the workers may not write canary keys either, so every slot counts as lost
 	}
+	// If the keys could not be read, canaries is empty, and err is returned below. ReadCanaries returns both keys and an error
+	// if it can't tell whether the missing ones were only evicted. They then count as lost, and a real load goes on.
 	isNewLoss := canaries.HasMissing()
 	if isNewLoss {
 		l.isHalted, l.loaded = true, nil
@@ -301,7 +309,7 @@ func (l *loader) endHalt(ctx context.Context) error {
 		return err
 	}
 	if l.canaries != nil {
-		if intact, err := l.Job.Ledger.ConfirmCanaries(ctx, l.flushes); err != nil || !intact {
+		if intact, err := l.Job.Ledger.ConfirmCanaries(ctx, l.flushAllStats); err != nil || !intact {
 			return cmp.Or(err, ledger.ErrLoadLost)
 		}
 	}

@@ -23,6 +23,13 @@ import (
 // them. Each slot lists its staged batches in a staging log, and has a position in the database, which says how far
 // they are written. A term is one worker's time as the active process. A route is a mapping, and its family is the
 // mappings that share its keys. A new generation begins whenever a loss is accepted.
+//
+// A Task asks for the items of some keys of one mapping. Submit puts it into the inbox, and AcceptTasks among the tasks. Fill
+// then gives the tasks steps in turn. A step chooses what to take from the keys (the picks), takes that, and reports the keys
+// that can't be taken (the misfits). Ack ends the task once the batch with its last items is written.
+//
+// The consumer takes only while it is in sync, which means that it knows the positions and the staging logs. Whatever puts
+// that in doubt calls markOutOfSync, and a later Fill reads both again (staging_logs.go).
 
 // A Consumer does the read and the acknowledgement of one term for mappings with Take. One goroutine at a time may use
 // it, and any may call Submit.
@@ -36,10 +43,14 @@ type Consumer struct {
 	mu    sync.Mutex
 	inbox []*Task
 
-	tasks      []*Task
-	paused     map[string]bool // the mappings that were seen paused in this pass
-	checked    map[string]bool // those that have passed their checks since their last pause
-	reported   map[string]bool // keys that are parked because they can't be taken; false if another worker has done that
+	tasks   []*Task
+	paused  map[string]bool // the mappings that were seen paused in this pass
+	checked map[string]bool // those that have passed their checks since their last pause
+
+	// reported has the keys that are parked because they can't be taken. Each is unparked once it can be. The value says
+	// whether this worker has parked it: a key of another worker is reported once more.
+	reported map[string]bool
+
 	slowChecks map[string]slowCheck
 	budgets    map[*route.Route]*source.Budget
 	inFlight   int   // batches with taken items that are not acknowledged
@@ -124,7 +135,8 @@ func (c *Consumer) SynchronizeSoon() { c.nextSync = time.Time{} }
 func (c *Consumer) EndPass(hasFailed bool) {
 	clear(c.paused)
 	if hasFailed || c.inFlight > 0 {
-		c.isInSync, c.inFlight = false, 0
+		c.markOutOfSync()
+		c.inFlight = 0
 	}
 	for _, task := range c.tasks {
 		task.isInBatch = false
@@ -163,7 +175,9 @@ func (c *Consumer) Fill(ctx context.Context, to *batch.Batch, taken *TakenBatch)
 		c.inFlight++
 		b.HasWork = true
 	}
-	c.isInSync = c.isInSync && err == nil
+	if err != nil {
+		c.markOutOfSync()
+	}
 	return err
 }
 
@@ -229,7 +243,8 @@ func (c *Consumer) isReady(ctx context.Context, b *batchBuilder, r *route.Route)
 		patience := min(max(firstPatience, 2*slow.patience), job.WriteTimeout)
 		fault, err := findFault(ctx, c.job, c.db, r, patience)
 		if errors.Is(err, errCheckIsSlow) {
-			c.slowChecks[r.Name] = slowCheck{patience, time.Now().Add(4 * slow.patience)}
+			delay := 4 * slow.patience // 0 after the first slow check, so the next batch tries again at once
+			c.slowChecks[r.Name] = slowCheck{patience, time.Now().Add(delay)}
 			b.isSlow[r.Name] = true
 			return false, nil
 		}
@@ -263,7 +278,7 @@ func (c *Consumer) runTasks(ctx context.Context, b *batchBuilder) error {
 		b.HasWork = true
 		switch err := c.stepTask(ctx, b, task); {
 		case source.IsRefusal(err): // other mappings go on
-			c.isInSync = false
+			c.markOutOfSync()
 			c.pauseMapping(b, task.Route, fmt.Errorf("%w; take needs the commands %s", err, listCommands(task.Route.Mapper)))
 		case err != nil:
 			return err
@@ -308,7 +323,8 @@ func (c *Consumer) stepTask(ctx context.Context, b *batchBuilder, task *Task) er
 	}
 	if task.ChecksStagingLogs {
 		err := c.compareAllStagingLogs(ctx)
-		task.ChecksStagingLogs, c.isInSync = err != nil, false // the next batch also looks at the database
+		task.ChecksStagingLogs = err != nil // after an error, the next step tries again
+		c.markOutOfSync()                   // the next batch also looks at the database
 		return err
 	}
 	if !c.admitTask(ctx, task) {
@@ -329,8 +345,9 @@ func (c *Consumer) stepTask(ctx context.Context, b *batchBuilder, task *Task) er
 			c.reported[p.Mark.Key], b.Reports = true, append(b.Reports, p)
 		}
 	}
+	// Record that the mapping's patterns have matched something, so that empty keys are not taken for a wrong pattern later.
 	if r := task.Route; err == nil && task.Found+task.Idle > 0 && !b.Control.HasFit(r.Name, r.Patterns) {
-		_ = c.job.Ledger.RecordFit(ctx, r.Name, r.Patterns) // only the status needs it, and the next step tries again
+		_ = c.job.Ledger.RecordFit(ctx, r.Name, r.Patterns) // after an error, the next step tries again
 	}
 	return err
 }
@@ -358,7 +375,10 @@ func (c *Consumer) takePicks(ctx context.Context, b *batchBuilder, task *Task) e
 	first := len(b.Rows)
 	for i := range results {
 		taken := &results[i]
-		c.isInSync, b.bytes = c.isInSync && !taken.IsOutdated, b.bytes+taken.Bytes
+		if taken.IsOutdated {
+			c.markOutOfSync()
+		}
+		b.bytes += taken.Bytes
 		c.addStaged(b, task.Route, takes[i].Slot, taken.ID, taken.Items)
 		if taken.Lagging != nil {
 			j.WarnOnce(task.Route.Name, "a stream keeps many written entries for another consumer group; if that group is no longer used, remove it with XGROUP DESTROY",

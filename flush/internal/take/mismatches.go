@@ -43,8 +43,8 @@ func (c *Consumer) LookForMismatches(ctx context.Context, control ledger.Control
 	if c.inFlight > 0 || c.lookedFor.Equal(control.HaltedSince()) { // once for each halt, between batches
 		return nil
 	}
-	c.isInSync = false
-	_, _, err := c.readOpenStagingLogs(ctx)
+	c.markOutOfSync()
+	_, _, err := c.reloadOpenStagingLogs(ctx)
 	if err == nil {
 		err = c.handleMismatches(ctx, control)
 	}

@@ -15,6 +15,10 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/flushstate"
 )
 
+// This file keeps the consumer in sync. Each slot has a staging log on Redis, which lists its staged batches, and a position
+// in the database, which says how far they are written. What a log has after the position was left behind, by a failed pass
+// or a former worker, and is written first. If a log lacks the position, one side has gone back in time (mismatches.go).
+
 // stagingLogs is what a consumer knows about the staged batches. Its maps have slots as their keys.
 type stagingLogs struct {
 	isInSync   bool                    // otherwise Redis or the database may differ from the next two fields
@@ -30,6 +34,9 @@ type stagingLogs struct {
 	haltedGeneration int64
 	lookedFor        time.Time // the beginning of the last halt for which LookForMismatches has looked
 }
+
+// markOutOfSync stops the takes until synchronize has read the positions and the staging logs again.
+func (c *stagingLogs) markOutOfSync() { c.isInSync = false }
 
 func (c *stagingLogs) newestOf(slot int) ledger.StagedID {
 	return cmp.Or(c.newest[slot], ledger.NoStagedBatch)
@@ -59,7 +66,8 @@ func (c *Consumer) compareAllStagingLogs(ctx context.Context) error {
 func (c *Consumer) compareStagingLogs(slots []int, found []ledger.StagingLog) {
 	for i, stagingLog := range found {
 		if slot := slots[i]; stagingLog.Newest() != c.newestOf(slot) || (stagingLog.HasBatches() && !c.open[slot]) {
-			c.open[slot], c.isInSync = true, false
+			c.open[slot] = true
+			c.markOutOfSync()
 		}
 	}
 }
@@ -71,8 +79,8 @@ func (c *Consumer) synchronize(ctx context.Context, b *batchBuilder) error {
 	if time.Since(c.haltedAt) < job.CheckInterval && generation == c.haltedGeneration { // a halt was found just now, and nobody has accepted it
 		return nil
 	}
-	c.isInSync = false
-	slots, found, err := c.readOpenStagingLogs(ctx)
+	c.markOutOfSync()
+	slots, found, err := c.reloadOpenStagingLogs(ctx)
 	if err != nil {
 		return err
 	}
@@ -90,17 +98,30 @@ func (c *Consumer) synchronize(ctx context.Context, b *batchBuilder) error {
 	if hasTaken := hasParked || b.Items > 0 || j.Routes.Takes(); err == nil && hasTaken != b.Control.HasTaken() {
 		err = j.Ledger.RecordTaking(ctx, hasTaken)
 	}
-	c.isInSync, c.haltedAt, c.probedAt = err == nil, time.Time{}, time.Now()
+	c.isInSync = err == nil
+	c.haltedAt = time.Time{}
+	c.probedAt = time.Now()
 	return err
 }
 
-// readOpenStagingLogs reads the positions, and then the staging logs that may have staged batches.
-func (c *Consumer) readOpenStagingLogs(ctx context.Context) (slots []int, found []ledger.StagingLog, err error) {
+// reloadOpenStagingLogs reads the positions, and then the staging logs that may have staged batches.
+func (c *Consumer) reloadOpenStagingLogs(ctx context.Context) (slots []int, found []ledger.StagingLog, err error) {
+	if err := c.reloadPositions(ctx); err != nil {
+		return nil, nil, err
+	}
+	if err := c.scanAllSlotsOnce(ctx); err != nil {
+		return nil, nil, err
+	}
+	return c.confirmOpenLogs(ctx)
+}
+
+// reloadPositions replaces the positions with those of the database, and opens the slots where they differ.
+func (c *Consumer) reloadPositions(ctx context.Context) error {
 	read, cancel := context.WithTimeout(ctx, job.WriteTimeout)
 	defer cancel()
 	stored, err := c.db.ReadPositions(read, c.job.Name)
 	if err != nil {
-		return nil, nil, err
+		return err
 	}
 	before := c.positions
 	c.positions, c.open[source.OwnSlot] = make(map[int]batch.Position, len(stored)), true
@@ -112,19 +133,30 @@ func (c *Consumer) readOpenStagingLogs(ctx context.Context) (slots []int, found 
 			c.open[slot] = true
 		}
 	}
-	if !c.hasSeenAll {
-		c.newest = make(map[int]ledger.StagedID, len(stored))
-		for slot, at := range c.positions {
-			c.newest[slot] = at.StagedID
-			if at.Left > 0 {
-				c.open[slot] = true
-			}
-		}
-		if err := c.compareAllStagingLogs(ctx); err != nil {
-			return nil, nil, err
-		}
-		c.hasSeenAll = true
+	return nil
+}
+
+// scanAllSlotsOnce opens the slots in which earlier terms may have left staged batches.
+func (c *Consumer) scanAllSlotsOnce(ctx context.Context) error {
+	if c.hasSeenAll {
+		return nil
 	}
+	c.newest = make(map[int]ledger.StagedID, len(c.positions))
+	for slot, at := range c.positions {
+		c.newest[slot] = at.StagedID
+		if at.Left > 0 { // that staged batch is written only in part
+			c.open[slot] = true
+		}
+	}
+	if err := c.compareAllStagingLogs(ctx); err != nil {
+		return err
+	}
+	c.hasSeenAll = true
+	return nil
+}
+
+// confirmOpenLogs tells Redis which staged batch of each open slot is wholly written, and returns their staging logs.
+func (c *Consumer) confirmOpenLogs(ctx context.Context) (slots []int, found []ledger.StagingLog, err error) {
 	slots = slices.SortedFunc(maps.Keys(c.open), compareSpread)
 	written := make([]ledger.StagedRef, len(slots))
 	for i, slot := range slots {
@@ -150,6 +182,7 @@ func (c *Consumer) addUnwrittenStaged(ctx context.Context, b *batchBuilder, slot
 		for _, id := range ids {
 			staged, written := ledger.StagedRef{Slot: slot, ID: id}, cmp.Or(c.positions[slot].StagedID, ledger.NoStagedBatch)
 			left = append(left, staged)
+			// An operator has accepted a loss since this batch was staged, and the position does not say whether it is written.
 			if !isInLog && id.Generation() < b.Control.Generation() {
 				presences[staged] = flushstate.JudgePresence(string(id), string(written), b.Control.AdoptedAt())
 			}
@@ -159,13 +192,17 @@ func (c *Consumer) addUnwrittenStaged(ctx context.Context, b *batchBuilder, slot
 	if err != nil {
 		return err
 	}
-	// The keys are the mappings with older entries, which have to be written first. The value is false if these only wait
-	// for locked rows.
-	waitsForPause := make(map[string]bool)
+	// Older entries of a mapping have to be written first. They wait for the end of its pause, or for their rows.
+	waitsForPause, waitsForRow := make(map[string]bool), make(map[string]bool)
 	for _, again := range c.retries.byID {
-		waitsForPause[again.WaitsFor] = waitsForPause[again.WaitsFor] || !again.IsBusy
+		switch {
+		case again.WaitsFor == "": // it holds up no mapping
+		case again.IsBusy:
+			waitsForRow[again.WaitsFor] = true
+		default:
+			waitsForPause[again.WaitsFor] = true
+		}
 	}
-	delete(waitsForPause, "")
 	for _, staged := range left {
 		items := itemsOf[staged]
 		if at := c.positions[staged.Slot]; staged.ID == at.StagedID {
@@ -175,15 +212,14 @@ func (c *Consumer) addUnwrittenStaged(ctx context.Context, b *batchBuilder, slot
 		convertTaken(added)
 		for i := range added {
 			row := &added[i]
-			isPaused, hasOlder := waitsForPause[row.Route.Name]
 			switch isReady, err := c.isReady(ctx, b, row.Route); {
 			case err != nil:
 				return err
 			case presences[staged] != flushstate.Unwritten:
 				row.Doubt(presences[staged] == flushstate.ProbablyWritten)
-			case !isReady || isPaused:
+			case !isReady || waitsForPause[row.Route.Name]:
 				row.AwaitMapping()
-			case hasOlder && row.IsForTable():
+			case waitsForRow[row.Route.Name] && row.IsForTable():
 				row.AwaitRow()
 			}
 		}

@@ -17,7 +17,8 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/testcost"
 )
 
-// releases are the versions that Upgrade runs beside this one: commits or tags, separated by spaces.
+// releases are the versions that Upgrade runs beside this one: commits or tags, separated by spaces. The oldest comes
+// first, which IsBefore relies on.
 const releases = "c182d331062c e4841e22bb9a 7211ad763472 fea1057bde3a 8d853377f208"
 
 // Upgrade runs a test in which processes of a released version and of this one work side by side on the same Redis and
