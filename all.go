@@ -52,6 +52,7 @@ func (c *Client) All(locks ...*Lock) *Lock {
 			all.maxWait = l.maxWait
 		}
 	}
+	// Of locks with one name, the most exclusive comes first, and CompactFunc keeps that one.
 	slices.SortStableFunc(all.parts, func(a, b *Lock) int {
 		return cmp.Or(strings.Compare(a.name, b.name), a.sharing.sharingRank()-b.sharing.sharingRank())
 	})
@@ -88,9 +89,9 @@ func obtainAll(ctx context.Context, l *Lock, mode acquireMode) (*Lease, error) {
 		switch {
 		case err == nil && lost == nil:
 			return l.combineParts(parts), nil
-		case err == nil && errors.Is(lost, ErrLost) && mode.waits && ctx.Err() != nil:
+		case err == nil && errors.Is(lost, ErrLost) && mode.waits && ctx.Err() != nil: // a part was lost, and no time is left to begin again
 			return nil, fmt.Errorf("lockkeeper: acquire %q: %w: %w", l.name, contextError(ctx), lost)
-		case !errors.Is(lost, ErrLost) || ctx.Err() != nil:
+		case !errors.Is(lost, ErrLost) || ctx.Err() != nil: // only a lost part is a reason to begin again
 			return nil, cmp.Or(err, lost)
 		case !mode.waits:
 			return nil, lost
@@ -108,6 +109,7 @@ func (l *Lock) acquireParts(parent context.Context, mode acquireMode, busy *Lock
 	parts = make([]*Lease, 0, len(l.parts))
 	for i, lock := range l.parts {
 		began := l.c.clock.NowOrEarlier()
+		// The reserve is the part of the call's time that the wait for this lock leaves to the later ones.
 		mode.reserve = 0
 		if later := l.parts[i+1:]; len(later) > 0 { // a free lock takes one round trip, and one that is handed over up to three
 			mode.reserve = time.Duration(len(later)) * (3*l.c.health.RoundTrip(later[0].key()) + later[0].confirmReserve())
@@ -122,7 +124,7 @@ func (l *Lock) acquireParts(parent context.Context, mode acquireMode, busy *Lock
 			break
 		}
 		parts = append(parts, part)
-		part.callAtEnd(cancel)
+		part.callAtEnd(cancel) // its loss ends the wait for the later ones
 	}
 	for _, part := range parts {
 		lost = cmp.Or(lost, part.Err())
@@ -214,7 +216,7 @@ func (l *Lock) takeFreeParts(ctx context.Context, mode acquireMode) (parts []*Le
 		return nil, nil, nil
 	}
 	grants := validGrants(requests, reply, c.clock.Now())
-	if grants == nil {
+	if grants == nil { // the request may have taken the locks, but the call can't rely on them
 		var unanswered core.Unanswered
 		if err != nil && classifyError(err).Answer == core.NoAnswer {
 			unanswered = core.Unanswered{Count: 1, Deadline: deadline, NotAfter: notAfter, Only: true}
@@ -309,7 +311,7 @@ func (l *Lock) beginHolds(ctx context.Context, mode acquireMode, requests []acqu
 		}
 		parts[i] = part
 	}
-	if mode.waits && ctx.Err() == context.Canceled {
+	if mode.waits && ctx.Err() == context.Canceled { // obtainAll goes on to acquireParts, which reports that
 		_ = releaseParts(ctx, parts) // the TTL frees a lock whose release fails
 		return nil, nil
 	}

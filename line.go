@@ -155,7 +155,7 @@ func (ln *line) applyAnswer(now core.Instant, move core.Move, r *acquireRequest,
 	case h != nil && h.Owner == r.Owner: // the owner has got the lock meanwhile, so the answer is out of date
 	case result.Answer == core.Granted && now < r.Kind.Terms.Until(r.Sent): // the line asks again for another call's TTL
 		ln.last.err = nil
-	case result.held != nil || result.err != nil && !transport.IsCutOff(result.err):
+	case result.held != nil || result.err != nil && !transport.IsCutOff(result.err): // a request that was cut off says nothing about Redis
 		ln.last = answer{result.held, result.err, now}
 	}
 	ln.apply(now, move)
@@ -206,14 +206,14 @@ func (ln *line) apply(now core.Instant, m core.Move) {
 		ln.rejectAll(func(l *Lock) error { return acquireError(l.name, nil, ln.last.held, ln.last.err) })
 	case m.Ask && m.Drop && !c.closed:
 		ln.askAsSuccessor(now, m.Place)
-		m.Drop = false
+		m.Drop = false // askAsSuccessor undoes the former place itself
 	case m.Ask && !c.closed:
 		ln.ask(now)
 	}
 	if m.Drop {
 		c.withdrawLocked(newUndo(ln.backgroundCtx, ln.lock, m.Place.Owner, m.Place.Unanswered, 0))
 	}
-	c.keeper.Watch(&ln.core)
+	c.keeper.Watch(&ln.core) // the keeper, a goroutine of the client, resumes the line when it is due
 	if ln.core.IsEmpty() && c.lines[ln.id] == ln {
 		delete(c.lines, ln.id)
 	}
@@ -240,7 +240,7 @@ func (ln *line) askAsSuccessor(now core.Instant, former core.Place) {
 // serve gives the hold that the line has got from the server to a waiter.
 func (ln *line) serve(now core.Instant, w *core.Waiter) {
 	wasContended := ln.last.held != nil || ln.isContended
-	ln.last, ln.isContended = answer{}, true
+	ln.last, ln.isContended = answer{}, true // later calls wait behind this one
 	waiter := w.Call.(lineWaiter)
 	h := ln.firstHold
 	if h == nil {

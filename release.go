@@ -64,7 +64,7 @@ func (l *Lease) beginRelease(ctx context.Context) release {
 	c, h := l.lock.c, l.hold
 	now := c.clock.Now()
 	r := release{lease: l, began: now}
-	why := l.errAt(now)
+	why := l.errAt(now) // why the lease is over: an earlier end, or else this release
 	if why == nil {
 		why = l.finish(errReleased)
 	}
@@ -88,7 +88,7 @@ func (l *Lease) beginRelease(ctx context.Context) release {
 		if why == errReleased { // it has ended in the meantime
 			r.err = l.lostError(end)
 			l.err = r.err
-			defer l.traceLoss(r.err)
+			defer l.traceLoss(r.err) // runs after the mutex is unlocked
 		}
 	default:
 		r.endTurnLocked()
@@ -119,7 +119,7 @@ func (r *release) endTurnLocked() {
 		r.next = h.line.nextRequest(r.began, sentInBackground, h.core.Lease.Until())
 	}
 	r.needsServer = true
-	c.tasks.BeginWork()
+	c.tasks.BeginWork() // finish ends it
 }
 
 // finish releases the lock on the server if that is needed, and returns the result of Release.
@@ -171,7 +171,7 @@ func (r *release) send(ctx context.Context) error {
 			if classifyError(err).Answer == core.Rejected {
 				return unavailable("release", l.lock.name, err)
 			}
-			if last == nil || !transport.IsCutOff(err) {
+			if last == nil || !transport.IsCutOff(err) { // an earlier error says more than a request that was cut off
 				last = err
 			}
 			step = machine.Failed(c.clock.Now(), noEffect(err))
@@ -240,7 +240,7 @@ func (r *release) sendOnce(ctx context.Context, deadline core.Instant, isFirst b
 		if result.Answer == core.NoAnswer && deadline.Sub(r.began) < c.health.Patience() {
 			result.err = transport.CutOff(result.err) // the lease has ended too soon for an answer, so waiters must not report an outage
 		}
-	case isSent:
+	case isSent: // the combined request of All has succeeded
 		deleted = true
 	case waitsAgain && lockproto.AnswersNext(got.reply): // the process waits again, or has the lock again
 		result, deleted = next.readResponse(got), true
@@ -256,7 +256,7 @@ func (r *release) sendOnce(ctx context.Context, deadline core.Instant, isFirst b
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		if err != nil {
-			c.releasing[h.id()] = struct{}{}
+			c.releasing[h.id()] = struct{}{} // see isReleasing; undoUnanswered removes it
 		}
 		move := h.line.core.Released(now, h.core.Owner, next.Request, result.Reply)
 		h.line.applyAnswer(now, move, next, result)
@@ -356,7 +356,7 @@ func (c *Client) dropPendingReleases() {
 	for _, ofKey := range c.pendingReleases {
 		for _, p := range slices.Clone(ofKey) {
 			p.remove(notFreed)
-			p.atEnd = func(bool) {}
+			p.atEnd = func(bool) {} // so that the undo does not log it again
 		}
 	}
 }
@@ -369,7 +369,7 @@ func (c *Client) resendPendingReleases(key string, now core.Instant) bool {
 		p.endWithdrawal() // wakes an earlier Try that waits for this release
 		p.endWithdrawal = c.withdrawals.begin(key, now).end
 		if p.request.task.IsWaiting() {
-			p.schedule(0)
+			p.schedule(0) // due at once
 		}
 	}
 	return len(c.pendingReleases[key]) > 0

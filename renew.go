@@ -87,7 +87,7 @@ func (c *Client) runKeeper() {
 		c.renewAll(renew)
 		c.noteLateWakeUp(late)
 
-		sleep := time.Hour
+		sleep := time.Hour // nothing is due, and wakeKeeperLocked ends the sleep when that changes
 		if wake != core.Never {
 			sleep = c.clock.Until(wake) // the steps above took time
 		}
@@ -153,6 +153,7 @@ func (c *Client) renewAll(leases []*core.Lease) {
 	defer c.mu.Unlock()
 	for _, l := range leases {
 		r := request{ttl: l.Terms().TTL, isSharer: holdOf(l).lock.sharing.isSharer}
+		// An overdue renewal may have failed only because its batch went to the server of another key.
 		if c.layout.NeedsOneSlot() || l.IsOverdue() && c.layout.MayHaveSeveralServers() {
 			r.slot = script.Slot(holdOf(l).lock.key())
 		}
@@ -224,7 +225,7 @@ func (c *Client) renew(ctx context.Context, batch []*core.Lease, limit core.Inst
 		reply, err = r.SendKeyByKey(func(step lockproto.Request) (any, error) { return c.sendRenewal(ctx, deadline, step) })
 	}
 	if c.layout.MustSplit(request.Keys, err) {
-		c.renewAll(batch)
+		c.renewAll(batch) // which now sends a request for each slot
 		return err
 	}
 	var outcomes []core.Outcome
@@ -262,6 +263,7 @@ func (c *Client) recordRenewal(batch []*core.Lease, asked []core.Terms, sent cor
 			outcome = outcomes[i]
 		}
 		holdOf(l).renewErr = err
+		// The request has gone to the server of the first key, so only for that key is "not ours" certain.
 		if isMissing := outcome == core.NotOurs && i > 0; isMissing || isMoving {
 			ctx := holdOf(l).backgroundCtx
 			c.tasks.Start(func() { c.renewAlone(ctx, l, isMissing) })

@@ -50,6 +50,7 @@ const (
 func (r *acquireRequest) send(ctx context.Context, waits bool) response {
 	l := r.lock
 	ttl, place := l.ttl, l.place.newcomer
+	// The lock has its usual arguments encoded in advance. Others are encoded here, with 0 for no limit on the line's length.
 	if terms := r.Kind.Terms; r.isSuccessor || terms != l.kind.Terms {
 		ttl, place = lockproto.MillisOf(terms.TTL), lockproto.NewPlaceTerms(terms, 0, l.c.channelPrefix())
 	}
@@ -236,6 +237,7 @@ func (r *acquireRequest) sendWhileOverdue(ctx context.Context, overdue *asyncReq
 	select {
 	case <-overdue.ended:
 	case <-async.ended:
+		// The second request has ended first. Its result counts, unless it has failed at once for lack of a connection.
 		if async.isAnswered() || script.Closed(async.response.err) || r.lock.c.clock.Now().Sub(r.Sent) >= transport.QuickAnswer {
 			return async.response, overdue
 		}
@@ -245,7 +247,7 @@ func (r *acquireRequest) sendWhileOverdue(ctx context.Context, overdue *asyncReq
 			return async.response, overdue
 		}
 	}
-	if !overdue.isAnswered() {
+	if !overdue.isAnswered() { // the first request has failed, so only the second can bring an answer
 		<-async.ended
 		return async.response, nil
 	}

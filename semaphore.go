@@ -217,7 +217,7 @@ func (q *sharerQueue) assignPlaces(now core.Instant) {
 // there from the start, and behind the earlier places of the queue.
 func (q *sharerQueue) addLatePlace(a *queuedCall, now core.Instant) {
 	if since := q.c.transport.ServerTime(a.joinedAt); since != 0 {
-		q.since = max(q.since+1, since)
+		q.since = max(q.since+1, since) // a microsecond later keeps the order
 	}
 	p := q.addPlace(&a.call, now)
 	p.line.core.Backdate(q.since)
@@ -232,6 +232,7 @@ func (q *sharerQueue) nextCall(p *sharerPlace) *call {
 	isBehind := false
 	for e, n := q.calls.Front(), 0; e != nil && n < maxPlaces; e, n = e.Next(), n+1 {
 		a := &e.Value.(*queuedCall).call
+		// A call gets its channel ready only when it begins to wait, after its first request.
 		isWaiting := !a.hasGivenUp() && (a.ready != nil || a == p.call)
 		if isWaiting && a.lock.kind == p.waiter.Kind {
 			return a
@@ -264,7 +265,7 @@ func (p *sharerPlace) assign(a *call, now core.Instant) {
 	}
 	former := p.waiter
 	p.waiter = &core.Waiter{Call: p, Kind: a.lock.kind}
-	p.line.core.Join(now, p.waiter)
+	p.line.core.Join(now, p.waiter) // before the former one leaves, because an empty line would give up its place
 	move, _ := p.line.core.Leave(former)
 	p.line.apply(now, move)
 }
@@ -286,7 +287,7 @@ func (p *sharerPlace) accept(h *hold, now core.Instant, wasContended bool) {
 	q := p.queue
 	a := q.nextCall(p)
 	a.accept(h, now, wasContended || q.former.held != nil)
-	if q.calls.Len() > 1 {
+	if q.calls.Len() > 1 { // the other calls can name this one as the holder
 		q.former = answer{held: a.lease.heldErrorLocked(now), at: now}
 	}
 	q.removePlace(p)
@@ -310,6 +311,6 @@ func (p *sharerPlace) reject(err error) {
 // admitSharersLocked lets the sharers at the head of a line in. Each release of a sharer does that, so the client sends a
 // release for an owner that does not exist.
 func (c *Client) admitSharersLocked(ctx context.Context, key string) {
-	owner := script.ValueMark + c.id + ".0~0:"
+	owner := script.ValueMark + c.id + ".0~0:" // "~0:" makes it a reader, see ownerSuffix
 	c.undoLocked(ctx, c.lockOfKey(key, sharingOf(owner)), owner, core.Unanswered{}, 0)
 }

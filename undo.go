@@ -106,7 +106,7 @@ func (c *Client) handleStaleReply(ctx context.Context, l *Lock, owner string, r 
 	u := c.undos.awaitingAnswer[id]
 	switch {
 	case r.Answer == core.NoAnswer: // the request may still run, as its undo assumes
-	case u != nil:
+	case u != nil: // the undo need not wait for this request any more
 		u.machine.Answered()
 		if u.request.task.IsWaiting() {
 			u.schedule(c.clock.Now())
@@ -129,7 +129,7 @@ func (u *undo) schedule(due core.Instant) {
 }
 
 // prepare returns the function that sends the next request, when its turn in the backlog has come. It returns nil if the
-// undo has given up.
+// undo has given up. The function reports whether the server has failed.
 func (u *undo) prepare(now core.Instant) func() bool {
 	c := u.lock.c
 	step := u.machine.Resume(now)

@@ -47,6 +47,8 @@ func (e *Engine) Resync(ctx context.Context, table string, progress func(Progres
 	return result, err
 }
 
+// markAllKeys marks the keys of a table's mapping, or with "" of all, except those with Take. It calls afterPart after each
+// part of the walk through the keys, and stops at its error.
 func (e *Engine) markAllKeys(ctx context.Context, table string, afterPart func(Progress) error) (Resync, error) {
 	var total Resync
 	routes, err := e.job.Routes.Named(table)
@@ -54,6 +56,7 @@ func (e *Engine) markAllKeys(ctx context.Context, table string, afterPart func(P
 		return total, err
 	}
 	routes = routes.Filter(func(r *route.Route) bool { return !r.Take }).Readers()
+	// For these mappings the worker remembers which items it has written, and would skip them in spite of a mark.
 	if slices.ContainsFunc(routes, func(r *route.Route) bool { return r.IsPaged || r.Mapper.Type == rows.Stream }) {
 		if err := e.job.Ledger.RequestRewrite(ctx); err != nil {
 			return total, err
@@ -85,15 +88,17 @@ func (e *Engine) markAllKeys(ctx context.Context, table string, afterPart func(P
 // rewriteStep is how many keys rewriteAll marks before it flushes them, so that their marks need little memory on Redis.
 const rewriteStep = 20_000
 
-// rewriteAll marks all keys of the mappings without Take, because the database has gone back in time.
+// rewriteAll marks all keys of the mappings without Take, because the database has gone back in time. It flushes them in
+// steps meanwhile. ctx and work are as in pass.
 func (s *Session) rewriteAll(ctx, work context.Context) error {
 	seen, flushed := s.lastControl, 0
 	_, err := s.engine.markAllKeys(work, "", func(p Progress) error {
 		flushed = min(flushed, p.Done) // the walk may have begun again
 		if p.Done-flushed < rewriteStep || ctx.Err() != nil {
-			return context.Cause(ctx)
+			return context.Cause(ctx) // nil, so that the walk goes on, unless ctx has ended
 		}
-		enough := s.total.Keys + 2*(p.Done-flushed) // the application marks keys too
+		// The application marks keys too, so the marks may never run out. The walk goes on after twice its own number.
+		enough := s.total.Keys + 2*(p.Done-flushed)
 		flushed = p.Done
 		return s.flushBatches(ctx, work, func() bool { return s.total.Keys >= enough })
 	})

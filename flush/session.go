@@ -102,7 +102,8 @@ func (e *Engine) Begin(ctx context.Context, holder sqlfence.Holder) (*Session, e
 	return s, nil
 }
 
-// checkFirst compares the new term with all that Redis and the database remember.
+// checkFirst compares the new term with all that Redis and the database remember. It reviews the mappings at least once,
+// and again if their record or their pauses have changed meanwhile.
 func (s *Session) checkFirst(ctx context.Context) error {
 	records := s.engine.job.Ledger
 	c, err := records.ReadControl(ctx)
@@ -139,7 +140,8 @@ func (s *Session) mustCheckBeforeWrite(c ledger.Control) bool {
 }
 
 // check compares Redis with the database, and the mappings with the meanings of their keys. No batch may be on its way.
-// Unless it is needed, it leaves a database that does not answer to the batches.
+// The meanings are the job's record of what earlier mappings made of the keys. A routine check, which mustCheckBeforeWrite
+// does not demand, ignores a database that does not answer: the next write reports that.
 func (s *Session) check(ctx context.Context, c ledger.Control) error {
 	isNeeded, timeout := s.mustCheckBeforeWrite(c), job.CheckInterval
 	if isNeeded {
@@ -148,7 +150,8 @@ func (s *Session) check(ctx context.Context, c ledger.Control) error {
 	limited, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	if store := s.engine.guard.Database.Store; store != nil && !isNeeded {
-		isNeeded = store.CheckConnections() != nil // then the next request reaches what has taken the database's place
+		// This fails if, for example, the file of the database was replaced. The next request then reaches another database.
+		isNeeded = store.CheckConnections() != nil
 	}
 	rollbacks := s.tracker.Rollbacks()
 	err := s.tracker.Compare(limited, c, false)
@@ -213,7 +216,7 @@ func (e *Engine) claimJob(ctx context.Context, sink Sink, holder sqlfence.Holder
 		if err != nil {
 			return nil, err
 		}
-		if current == 0 {
+		if current == 0 { // Redis has accepted the epoch
 			return term, nil
 		}
 		// Redis has an epoch that is not smaller: the database was restored from a backup, or
@@ -245,7 +248,9 @@ func (e *Engine) adoptMappings(ctx context.Context, c ledger.Control) error {
 		if r.Take {
 			now.Taken = append(now.Taken, r.Mapper.Keys.Text)
 		}
-		if was := before.Tables[r.Name]; (was != "" || r != r.Family[0]) && was != now.Tables[r.Name] { // the same value gives other rows now
+		// The same value gives other rows now if the mapping was edited, or if it is new and shares the keys of another one,
+		// the first of its family. A scan would see no change in those keys.
+		if was := before.Tables[r.Name]; (was != "" || r != r.Family[0]) && was != now.Tables[r.Name] {
 			if err := e.markScanned(ctx, r.Family[0]); err != nil {
 				return err
 			}
@@ -259,7 +264,8 @@ func (e *Engine) adoptMappings(ctx context.Context, c ledger.Control) error {
 	for _, p := range pauses {
 		tables = append(tables, p.Table)
 	}
-	for _, table := range tables { // first, because only its pause may still name a table
+	// The marks come back before the pauses end, because a pause may be the last record of a removed table's name.
+	for _, table := range tables {
 		if err := e.job.Ledger.RequeueMarks(ctx, e.job.Keys.Held(table)); err != nil {
 			return err
 		}
@@ -303,7 +309,8 @@ func (e *Engine) retryMoved(ctx context.Context, all bool) error {
 }
 
 // isSafeToRetry reports whether the worker may retry something without being asked. A taken entry is an old value,
-// which must not replace a newer one.
+// which must not replace a newer one. So the order must not matter to any mapping of its key. And an entry that has come
+// back with a restore may be written already.
 func isSafeToRetry(r *route.Route, p *ledger.Parked) bool {
 	return p.Kind != ledger.TakenEntry ||
 		(p.Reason != ledger.ReasonRestored && !slices.ContainsFunc(r.Family, func(r *route.Route) bool { return !r.IgnoresOrder }))

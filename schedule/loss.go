@@ -43,7 +43,7 @@ func (r *runner) watch(ctx context.Context, w work) (time.Duration, error) {
 // watchLock is watch for one name of the job: named is r, or r.former.
 func (r *runner) watchLock(ctx context.Context, named *runner) (time.Duration, error) {
 	lock, err := r.locks.Inspect(ctx, jobstore.LockName(r.cfg.Name, named.Name))
-	if err != nil || lock.Held {
+	if err != nil || lock.Held { // look again just after the lock would expire
 		return max(lock.Left+raceRest, time.Second), err
 	}
 	lease, err := named.lock.Try(ctx)
@@ -82,7 +82,7 @@ func (r *runner) isInDoubt(w work) bool {
 // reportLoss tells the log and Ended of an unsettled run, unless another process does. The caller has the lock of
 // named, which is r or r.former.
 func (r *runner) reportLoss(ctx context.Context, named *runner, lease *lockkeeper.Lease) error {
-	found, err := named.look(ctx, min(r.Retries+1, mostRead), 0)
+	found, err := named.look(ctx, min(r.Retries+1, mostRead), 0) // enough records for the attempts of one run
 	lost := r.unsettled(found.State, r.cfg.Now())
 	if err != nil || lost == (jobstore.Attempt{}) {
 		return err
@@ -99,6 +99,7 @@ func (r *runner) reportLoss(ctx context.Context, named *runner, lease *lockkeepe
 		if isRunByAnother(former, found.Running) {
 			return nil
 		}
+		// The twin is the same run under the former name. It must not get a second alarm from another process.
 		if twin, _ := former.Unfinished(); twin.RunName == lost.RunName && !r.isChosenToReport(ctx, r.former, twin) {
 			return nil
 		}

@@ -87,7 +87,7 @@ func (w *work) due(now time.Time) bool { return w.Kind != "" && !w.at.After(now)
 func (j *Job) next(st jobstore.State, now time.Time) work {
 	w := j.nextTick(st, now)
 	following := w.at
-	if st.Request != nil {
+	if st.Request != nil { // a run that an operator has triggered comes before the tick
 		w = newWork(st.Request.Name(), st.Request.At, now)
 	} else if w.Kind != "" {
 		following = j.tickAt(j.When.Next(w.scheduled)).at
@@ -96,7 +96,7 @@ func (j *Job) next(st jobstore.State, now time.Time) work {
 	serverNow := st.Now / 1000 // in milliseconds
 	wait := j.restLeft(st)
 	if w.Kind == jobstore.Tick {
-		wait = max(wait, time.Duration(w.Number-serverNow)*time.Millisecond-earlyMost)
+		wait = max(wait, time.Duration(w.Number-serverNow)*time.Millisecond-earlyMost) // our clock may be ahead
 		mayHaveRunBeforeLoss := st.Back <= serverNow && w.Number <= st.Back+earlyMost.Milliseconds()
 		if mayHaveRunBeforeLoss {
 			wait = max(wait, settleMost-time.Duration(serverNow-st.Back)*time.Millisecond)
@@ -130,7 +130,7 @@ func (j *Job) unsettled(st jobstore.State, now time.Time) jobstore.Attempt {
 		return jobstore.Attempt{}
 	}
 	isGivenUp := st.Running != nil && st.Lost+1 >= mostLost
-	if !isGivenUp && j.nextTick(st, now).RunName == last.RunName {
+	if !isGivenUp && j.nextTick(st, now).RunName == last.RunName { // the run will be repeated
 		return jobstore.Attempt{}
 	}
 	return last
@@ -171,7 +171,7 @@ func (j *Job) nextTick(st jobstore.State, now time.Time) work {
 	return j.tickAt(j.When.Next(done))
 }
 
-// counts reports whether w is a tick that must still run.
+// counts reports whether w is a tick that must still run. Without CatchUpOne, a tick that is too late is dropped.
 func (j *Job) counts(w work, now time.Time) bool {
 	return w.Kind != "" && (j.CatchUp == CatchUpOne || now.Sub(w.at) < lateMost)
 }
@@ -185,7 +185,7 @@ func (j *Job) tickAt(at time.Time) work {
 	return newWork(jobstore.RunName{Kind: jobstore.Tick, Number: ms}, at.UTC(), at.Add(j.delay(at)))
 }
 
-// delay returns the jitter of a tick.
+// delay returns the jitter of a tick. It comes from a hash, so that all processes get the same, and ends before the next tick.
 func (j *Job) delay(tick time.Time) time.Duration {
 	most := j.Jitter
 	if next := j.When.Next(tick); most > 0 && !next.IsZero() {
@@ -217,7 +217,7 @@ func (j *Job) done(st jobstore.State) time.Time {
 	return c.DoneUntil(st.Mark)
 }
 
-// addMark gives the last tick a mark if it is from a process that keeps none. It reports whether Redis should get it.
+// addMark gives the last tick a mark if the process that ran it has stored none. It reports whether Redis should get it.
 func (j *Job) addMark(st *jobstore.State) bool {
 	c := j.zoned()
 	if c == nil || st.Mark.Last == st.Last || st.Begun != st.Last || st.When != j.When.String() {

@@ -70,7 +70,7 @@ func (r *runner) turn(ctx, leaseCtx context.Context, lease *lockkeeper.Lease) (r
 		return false, err
 	}
 	if !r.Leader {
-		defer r.lengthenTTL(leaseCtx, lease, w.following)()
+		defer r.lengthenTTL(leaseCtx, lease, w.following)() // lengthenTTL runs now, and the function that it returns after the run
 	}
 	return true, r.runWithRetries(ctx, leaseCtx, lease, w)
 }
@@ -109,7 +109,7 @@ func (r *runner) claim(ctx context.Context, lease *lockkeeper.Lease, w *work) (b
 	for failures := 0; ; failures++ {
 		id, err := r.store.Claim(ctx, r.Name, claim)
 		if id != "" {
-			if w.Kind == jobstore.Trigger || !r.Leader {
+			if w.Kind == jobstore.Trigger || !r.Leader { // such a run counts as done once it is claimed, a leader's tick only at its end
 				r.memory.learnDone(w.RunName, w.mark)
 			}
 			w.id, w.output = id, ""
@@ -160,6 +160,7 @@ func (r *runner) perform(ctx, leaseCtx context.Context, lease *lockkeeper.Lease,
 	if returned {
 		return outcome, err
 	}
+	// Run hangs. Free the job for other processes, and then wait for Run, so that this process starts no second one beside it.
 	if err := r.finish(leaseCtx, w, Hanging, errNoProgress, false); err != nil {
 		r.log("the end of a run was not told", err)
 	}
@@ -206,7 +207,8 @@ func (r *runner) awaitReturn(ctx context.Context, w *work, done <-chan error, st
 	}
 }
 
-// limit returns the context of a run.
+// limit returns the context of a run. It ends at Timeout, or shortly before MaxHold, so that Run can return before it counts
+// as hanging.
 func (r *runner) limit(ctx context.Context) (context.Context, context.CancelFunc) {
 	limit, why := r.Timeout, errTimeout
 	if most := r.maxHold(); most > 0 {
@@ -223,7 +225,7 @@ func (r *runner) limit(ctx context.Context) (context.Context, context.CancelFunc
 // call calls Run. A panic becomes an error: it must not stop the other jobs, nor the next process that
 // runs the tick.
 func (r *runner) call(ctx context.Context, t Tick, done chan<- error) {
-	err := errGone
+	err := errGone // stays if Run calls runtime.Goexit
 	defer func() {
 		if p := recover(); p != nil {
 			err = fmt.Errorf("panic: %v", p)

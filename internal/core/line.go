@@ -232,7 +232,7 @@ func (q Request) LateDeadline() Instant {
 func (l *Line) Request(now Instant, isSentByCaller bool) Request {
 	k := l.first.Kind
 	if limit := l.place.ttlLimit; limit > 0 {
-		if short := k.shortTerms(limit); short.validity() > short.TTL/3 {
+		if short := k.shortTerms(limit); short.validity() > short.TTL/3 { // unless the margin would use up most of that TTL
 			k.Terms = short
 		}
 	}
@@ -295,7 +295,7 @@ func (l *Line) replied(now Instant, q Request, r Reply) Move {
 	}
 	switch r.Answer {
 	case Granted:
-		if l.first != nil && l.place.longestTTL > l.first.Kind.Terms.TTL {
+		if l.first != nil && l.place.longestTTL > l.first.Kind.Terms.TTL { // after a crash, the lock would outlast the TTL of this call
 			return l.replaceOwner(now, r.Grant)
 		}
 		if l.first != nil && l.first.Kind.Terms != q.Kind.Terms { // the TTL and the margin are of a call that has left
@@ -315,7 +315,7 @@ func (l *Line) replied(now Instant, q Request, r Reply) Move {
 		}
 		return l.sleep(now, l.pace.untilFree(r, q.Kind.Terms))
 	case Late:
-		// The estimate of the server's clock was wrong, and has just been corrected.
+		// The estimate of the server's clock was wrong, and has just been corrected. So a few requests follow without a pause.
 		if l.pace.lateAnswers++; l.pace.lateAnswers <= 3 {
 			return l.ask()
 		}
@@ -354,6 +354,7 @@ func (l *Line) adaptGrant(now Instant, q Request, g Grant) Move {
 	kind := l.first.Kind
 	granted := kind.shortTerms(q.Kind.Terms.TTL)
 	lease := NewLease(kind.Terms, granted, q.Sent)
+	// A grant is of use if it leaves time for the renewal that brings the call's own terms.
 	isOfUse := lease.until.Sub(now) >= min(granted.TTL/3, kind.Terms.renewInterval())
 	if l.place.hasAskedAgain && isOfUse {
 		lease.due = min(lease.due, now.Add(min(firstRenewalDelay, granted.TTL/10)))
@@ -425,10 +426,12 @@ func (l *Line) Granted(now Instant, owner string, g Grant) (Move, bool) {
 		return l.Resume(), true
 	}
 	lease := NewLease(kind.Terms, granted, l.place.validFrom)
+	// The process asks the server instead if the message is older than the last answer, or if less than a third of the
+	// validity is left.
 	isOutdated := g.Server < l.place.heldAt || g.Fence <= l.place.heldFence
 	if isOutdated || lease.until.Sub(now) < granted.validity()/3 {
 		if l.place.missedHandOffs++; l.place.missedHandOffs >= maxMissedHandOffs {
-			l.place.missedHandOffs, l.place.Since = 0, 0
+			l.place.missedHandOffs, l.place.Since = 0, 0 // without Since, its wait begins anew
 		}
 		return l.Resume(), true
 	}
@@ -482,7 +485,7 @@ func (l *Line) Done(now Instant) (next *Waiter, again bool) {
 	}
 	if h := l.hold; h.mayPass(now, l.first) {
 		h.passes++
-		h.fence++
+		h.fence++ // one of the fences that the grant has reserved
 		return l.pop(), false
 	}
 	l.newPlace(now)
@@ -501,7 +504,7 @@ func (l *Line) Released(now Instant, owner string, q Request, r Reply) Move {
 	l.hold = nil
 	again := q.Owner != ""
 	switch {
-	case l.first == nil:
+	case l.first == nil: // no call waits, so a new place has to be undone
 		l.state = empty
 		if !again {
 			return Move{}
@@ -510,7 +513,7 @@ func (l *Line) Released(now Instant, owner string, q Request, r Reply) Move {
 			l.place.Unanswered.answered()
 		}
 		return l.drop()
-	case !again:
+	case !again: // a call has come during the release
 		return l.begin(now)
 	}
 	l.state = asking

@@ -52,11 +52,11 @@ func (u *Undo) Resume(now Instant) ReleaseStep {
 func (u *Undo) Done(now Instant, deleted bool, serverTime int64) ReleaseStep {
 	isAnswerStale := u.isAnswerStale
 	u.isSending, u.isAnswerStale = false, false
-	if isAnswerStale {
+	if isAnswerStale { // that request may have taken the lock after this release, so release again at once
 		return u.sleep(now, 0)
 	}
 	if u.unanswered.Count == 0 || deleted && u.unanswered.Only {
-		return ReleaseStep{Do: Freed} // the unanswered request has run
+		return ReleaseStep{Do: Freed} // no request is open, or the only one has run, since the owner had the lock
 	}
 	if u.unanswered.NotAfter == 0 || deleted { // there is no time limit, or the reply has no time to compare it with
 		if u.isHurried || u.misses >= maxMisses {
@@ -69,7 +69,7 @@ func (u *Undo) Done(now Instant, deleted bool, serverTime int64) ReleaseStep {
 		// Sleep in short steps, because the lost request may take the lock meanwhile.
 		return u.sleep(now, min(left+pastNotAfter, maxReleasePause))
 	}
-	return ReleaseStep{Do: Freed}
+	return ReleaseStep{Do: Freed} // the release ran after NotAfter, from when the server refuses the owner's requests
 }
 
 // Answered handles the late answer to a request. After the last of them, the undo ends with the next

@@ -83,7 +83,7 @@ func (b *Batcher) Run(ctx context.Context, deadline core.Instant, keys, args []s
 	}
 	t.layout.StartSurvey(ctx)
 	now := t.clock.NowOrEarlier()
-	if !t.layout.isOneServer() || deadline < now.Add(2*maxBatchWait) {
+	if !t.layout.isOneServer() || deadline < now.Add(2*maxBatchWait) { // the wait for a batch may use half of the time at most
 		return t.Run(ctx, b.single, deadline, keys, args)
 	}
 	r, _ := b.idle.Get().(*batchedRequest)
@@ -101,8 +101,9 @@ func (b *Batcher) Run(ctx context.Context, deadline core.Instant, keys, args []s
 	if reply.mustGoAlone {
 		return t.Run(ctx, b.single, deadline, keys, args)
 	}
-	if late, isLate := reply.err.(*noAnswerError); isLate && reply.hasTimedOut { // report the timeout only at this request's own deadline
-		_ = t.clock.SleepUntil(context.Background(), deadline)
+	// The batch had the earliest deadline of its requests. This one reports the timeout only at its own, a moment later.
+	if late, isLate := reply.err.(*noAnswerError); isLate && reply.hasTimedOut {
+		_ = t.clock.SleepUntil(context.Background(), deadline) // it fails only if its context ends
 		return nil, explainEnd(ctx, t.clock.AsDeadline(deadline), late.err, t.health.isTooShortToJudge(now, deadline))
 	}
 	return reply.value, reply.err
@@ -136,7 +137,7 @@ func (b *Batcher) join(r *batchedRequest) {
 	b.waiting = append(b.waiting, r)
 	now := r.joinedAt
 	if len(b.waiting) == 1 && b.inFlight < maxBatchesInFlight && now >= b.nextYield {
-		b.yieldEnd, b.nextYield = now.Add(maxYield), core.Never
+		b.yieldEnd, b.nextYield = now.Add(maxYield), core.Never // only one caller yields at a time
 		b.mu.Unlock()
 		runtime.Gosched()
 		now = b.transport.clock.NowOrEarlier()
@@ -210,6 +211,7 @@ func (b *Batcher) takeBatchLocked() []*batchedRequest {
 func (b *Batcher) send(ctx context.Context, batch []*batchedRequest) {
 	var values []any
 	outcome := batchedReply{err: errSenderExited}
+	// The replies go out in a deferred call, so that the other callers get one even if this goroutine is ended.
 	defer func() {
 		for i, r := range batch {
 			one := outcome
@@ -244,6 +246,7 @@ func (b *Batcher) sendTogether(ctx context.Context, batch []*batchedRequest) ([]
 	reply, err := t.Run(t.tasks.WithValuesOf(ctx), b.rule.Script, deadline, keys, b.rule.Pack(args))
 	t.layout.MustSplit(keys, err) // after a refusal, there are no more batches
 	if err != nil {
+		// If one request may have caused the error, each is sent again alone, so that only that one fails.
 		mayConcernOne := errors.As(err, new(*script.PanicError)) || script.Line(err) != "" && !script.RefusesAll(script.Line(err))
 		return nil, batchedReply{err: err, mustGoAlone: mayConcernOne, hasTimedOut: t.clock.Until(deadline) < time.Millisecond}
 	}

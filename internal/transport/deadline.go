@@ -33,7 +33,7 @@ func (r *requestContext) Done() <-chan struct{} {
 		}
 		r.ended = r.alarm.set(r.deadline)
 	})
-	if r.ended == nil {
+	if r.ended == nil { // free has come first, so the request is over
 		ended := make(chan struct{})
 		close(ended)
 		return ended
@@ -99,7 +99,7 @@ func (a *alarm) fire() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.firesAt = time.Time{}
-	if a.ended != nil && time.Until(a.deadline) > 0 {
+	if a.ended != nil && time.Until(a.deadline) > 0 { // the timer was started for an earlier request
 		a.startTimerLocked()
 		return
 	}

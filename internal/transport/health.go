@@ -58,7 +58,7 @@ const (
 func newHealth(cfg Config) *Health {
 	h := &Health{clock: cfg.Clock, isFailure: cfg.IsFailure}
 	h.gates, _ = cfg.Conn.(gate.Router)
-	if !cfg.IsServerInProcess {
+	if !cfg.IsServerInProcess { // until the first answer, the server may be far away
 		h.lastAnswerTook.Store(int64(gate.FirstGuess))
 	}
 	return h
@@ -105,7 +105,8 @@ func (h *Health) RoundTrip(key string) time.Duration {
 	return roundUp(h.withoutGate.Steady())
 }
 
-// Patience returns how long a request must be unanswered to show that Redis has failed.
+// Patience returns how long a request must be unanswered to show that Redis has failed. The request may have needed a
+// new connection, which takes several round trips.
 func (h *Health) Patience() time.Duration {
 	return min(maxJitter+gate.TripsToConnect*roundUp(h.lastTook()), maxPatience)
 }
@@ -145,7 +146,7 @@ func (h *Health) noteAnswer(sent, now core.Instant) {
 	if roundUp(took) != roundUp(h.lastTook()) {
 		h.lastAnswerTook.Store(int64(took))
 	}
-	if pause > QuickAnswer/10 {
+	if pause > QuickAnswer/10 { // at most one write in 10 ms
 		h.lastAnswerAt.Store(int64(now))
 	}
 	if took > QuickAnswer || pause > QuickAnswer {

@@ -70,7 +70,7 @@ func (l *Layout) MustSplit(keys []string, err error) bool {
 		return false
 	}
 	first := script.Slot(keys[0])
-	if !slices.ContainsFunc(keys, func(key string) bool { return script.Slot(key) != first }) {
+	if !slices.ContainsFunc(keys, func(key string) bool { return script.Slot(key) != first }) { // one slot shows nothing
 		return false
 	}
 	if refused {
@@ -84,7 +84,8 @@ func (l *Layout) MustSplit(keys []string, err error) bool {
 // wordsPerLock is how many keys and arguments a request for several locks has for each, at most.
 const wordsPerLock = 6
 
-// ReachesAll reports whether one script is known to reach n locks, whose keys keyOf returns.
+// ReachesAll reports whether one script is known to reach n locks, whose keys keyOf returns. It does on a single server.
+// Elsewhere, the keys need the same hash tag, such as {a} in {a}:1 and {a}:2, and the request must not be too large.
 func (l *Layout) ReachesAll(n int, keyOf func(i int) string) bool {
 	if l.HasOneAddress() && l.isOneServer() && !l.NeedsOneSlot() {
 		return true
@@ -107,7 +108,7 @@ func (l *Layout) StartSurvey(ctx context.Context) <-chan struct{} {
 	ended := make(chan struct{})
 	l.tasks.Start(func() {
 		defer l.isSurveying.Store(false)
-		found, _ := l.survey.Find(gate.WithPriority(l.tasks.WithValuesOf(ctx), gate.Urgent)) // the requests for locks return the errors
+		found, _ := l.survey.Find(gate.WithPriority(l.tasks.WithValuesOf(ctx), gate.Urgent)) // after an error, the spread stays unknown
 		close(ended)
 		if found == script.SpreadUnknown { // isSurveying stays set, so that a failed survey is not repeated at once
 			_ = backoff.Sleep(l.tasks.Context(), time.Second, nil)
@@ -128,7 +129,7 @@ func (l *Layout) FindSpreadOfAllKeys(ctx context.Context) (script.Spread, error)
 func (l *Layout) isOneServer() bool { return l.survey.Known() == script.OnOneServer }
 
 // isRefusal reports whether err may mean that the keys of a request are in several slots: a CROSSSLOT
-// error of the server, or a panic of rueidis or valkey-go.
+// error of the server, or a panic of rueidis or valkey-go. Once such a request has worked, a panic has another cause.
 func (l *Layout) isRefusal(err error) bool {
 	if line := script.Line(err); line != "" {
 		return script.IsCrossSlot(line)

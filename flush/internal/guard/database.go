@@ -48,7 +48,7 @@ func (g *Guard) BindDatabase(ctx context.Context, db Database) (ledger.Control, 
 		return c, err
 	}
 	c, err = g.Job.Ledger.BindDatabase(ctx, b)
-	if errors.Is(err, ledger.ErrOutdated) {
+	if errors.Is(err, ledger.ErrOutdated) { // the control hash has changed since it was read
 		return g.BindDatabase(ctx, db)
 	}
 	if errors.Is(err, ledger.ErrCopy) {
@@ -64,6 +64,7 @@ func (g *Guard) BindDatabase(ctx context.Context, db Database) (ledger.Control, 
 	return c, g.Job.Ledger.ExcludeOldVersions(ctx, c, !g.Job.Routes.ArePlainMirrors())
 }
 
+// describeBinding gathers what Ledger.BindDatabase has to know about a database.
 func (g *Guard) describeBinding(ctx context.Context, db Database, c ledger.Control) (b ledger.Binding, err error) {
 	b, err = g.locate(ctx, db, c)
 	if err != nil {
@@ -119,6 +120,8 @@ func (g *Guard) readIdentity(ctx context.Context, db Database, c ledger.Control)
 	return db.Identity(ctx)
 }
 
+// checkIdentity fails if Redis knows the job with another identity. If the database is still at the job's location, its
+// identity has changed because Lockkeeper's own tables were made anew.
 func checkIdentity(c ledger.Control, b ledger.Binding) error {
 	switch known := c.Database(); {
 	case known == b.Identity || known == "":
@@ -155,6 +158,8 @@ func (g *Guard) CheckDatabase(ctx context.Context, canWrite bool) error {
 	if locations.IsEmpty() {
 		return nil
 	}
+	// The active worker's own instance needs no proof. Another one may be a replica or a copy, and only a replica gets what the
+	// worker writes. If no worker answers that challenge, the recorded locations decide.
 	isAdmitted, isCertain := true, true
 	if !b.Location.IsSameInstance(locations.Current) {
 		isAdmitted, isCertain = g.challenge(ctx)
@@ -171,6 +176,7 @@ func (g *Guard) CheckDatabase(ctx context.Context, canWrite bool) error {
 	return nil
 }
 
+// recordLocation notes on Redis that a location leads to the job's database (isProved), or to a copy of it.
 func (g *Guard) recordLocation(ctx context.Context, c ledger.Control, p flushstate.Location, isProved, isCopy bool) {
 	_ = g.Job.Ledger.EditLocations(ctx, c, func(all flushstate.Locations, _ time.Time) flushstate.Locations { // the next check tries again
 		switch {

@@ -70,6 +70,7 @@ func (g *Guard) readFlushEvidence(ctx context.Context, c ledger.Control, stored 
 	if err != nil || describe(c) == stored {
 		return stored, err
 	}
+	// A FLUSHDB may have come since c was read. Then the control hash names no database any more.
 	c, err = g.Job.Ledger.ReadControl(ctx)
 	if err != nil || c.Database() == "" {
 		return "", err
@@ -78,9 +79,13 @@ func (g *Guard) readFlushEvidence(ctx context.Context, c ledger.Control, stored 
 }
 
 // gatherFlushEvidence finds out whether FLUSHDB or FLUSHALL has removed the job's keys on the very server that the database
-// knows, or whether Redis has restarted without data. Unless this process remembers what was erased, that must be what it would
-// write again: otherwise an edit, a pause or a restore would go unnoticed. isCopy says that the database is a copy of the one that has
-// worked with this very Redis.
+// knows, or whether Redis has restarted without data.
+//
+// The loss has also erased the job's setup: its meanings, its pauses, and a halt after a restore. To go on without them
+// could hide an edit or end a pause. So the setup counts as known only if this process remembers it, or if the stored
+// hash shows the present mappings without a pause.
+//
+// isCopy says that the database is a copy of the one that has worked with this very Redis.
 func (g *Guard) gatherFlushEvidence(ctx context.Context, db Database, c ledger.Control) (e flushstate.LossEvidence, isCopy bool, err error) {
 	e.OnlyTakes = g.Job.Routes.OnlyTake()
 	if db.Store == nil || !e.OnlyTakes { // other jobs store no evidence
@@ -105,7 +110,7 @@ func (g *Guard) gatherFlushEvidence(ctx context.Context, db Database, c ledger.C
 	}
 	remembers := g.Job.Ledger.RemembersControl()
 	hasMoved := now.byServer != before.byServer && now.byAddress != before.byAddress
-	mayHaveTakenOver := len(location.Ancestors) > 0
+	mayHaveTakenOver := len(location.Ancestors) > 0 // as a promoted standby does, which is no copy
 	wouldRecordSame := !hasMoved && now.setup == before.setup
 	missing.IsSetupKnown = !g.Job.Ledger.RemembersRestore() && (remembers || wouldRecordSame)
 	e.MissingKeys = missing
@@ -115,7 +120,7 @@ func (g *Guard) gatherFlushEvidence(ctx context.Context, db Database, c ledger.C
 
 // hasStartedSinceClaim tells a restarted server from one that has been running beside the job's own, as after a wrong URL.
 func (g *Guard) hasStartedSinceClaim(ctx context.Context, db Database, server flushstate.Server) (bool, error) {
-	const clocksApart = time.Minute
+	const clocksApart = time.Minute // by which the clock of Redis may be behind the one that has dated the claim
 	claim, err := db.Current(ctx, g.Job.Name)
 	claimedAt, unreadable := time.Parse(time.RFC3339, claim.ClaimedAt)
 	return unreadable == nil && server.StartedBy > claimedAt.Add(-clocksApart).UnixMicro(), err

@@ -36,7 +36,7 @@ func (g *Guard) CheckIntact(ctx context.Context, keys []string) (ledger.Control,
 }
 
 // NoticeLoss halts the job if Redis has lost the job's own keys, or the keys of one of the slots. It returns the
-// control hash as it is afterwards, and an error that matches ErrPaused if the job is halted or is loaded. It plants
+// control hash as it is afterwards, and an error that matches ErrPaused if the job is halted or a load runs. It plants
 // the canary keys if there are none, so no batch and no scan goes on without them.
 func (g *Guard) NoticeLoss(ctx context.Context, c ledger.Control, slots []uint16) (ledger.Control, error) {
 	var err error
@@ -72,7 +72,8 @@ func (g *Guard) NoticeLoss(ctx context.Context, c ledger.Control, slots []uint16
 	return c, err
 }
 
-// logLosses logs each loss once that the job goes on after.
+// logLosses logs the losses of the last minute that have not halted the job, each once. Older ones are left out, so that
+// a new process does not repeat them.
 func (g *Guard) logLosses(c ledger.Control) {
 	for _, loss := range c.Losses() {
 		if c.ReadAt().Sub(loss.At) < time.Minute && loss.Kind != ledger.LossOfValues { // the parking of these is in the log
@@ -89,6 +90,8 @@ func (g *Guard) RequestRewrite(ctx context.Context) error {
 	return g.Job.Ledger.RecordRewriteDue(ctx)
 }
 
+// haltIfClaimed handles a control hash that names no database. Without a claim, the job is only new. With one, the hash
+// was lost, and BindDatabase decides whether that halts the job.
 func (g *Guard) haltIfClaimed(ctx context.Context, c ledger.Control) (ledger.Control, error) {
 	ctx, cancel := context.WithTimeout(ctx, job.WriteTimeout)
 	defer cancel()
@@ -105,10 +108,10 @@ func (g *Guard) ProbeCanaries(ctx context.Context, c ledger.Control) error {
 	if !c.HasCanaries() {
 		return nil
 	}
-	if remote, _ := g.Job.Redis.HasRemoteKeys(ctx); !remote {
+	if remote, _ := g.Job.Redis.HasRemoteKeys(ctx); !remote { // after an error, the next probe asks again
 		return nil
 	}
-	slots := ledger.SpreadSlots(uint16(g.probedSlot.Load()), 5)
+	slots := ledger.SpreadSlots(uint16(g.probedSlot.Load()), 5) // each probe goes on where the last one has ended
 	g.probedSlot.Store(uint32(slots[len(slots)-1]))
 	ctx, cancel := context.WithTimeout(ctx, job.ControlInterval)
 	defer cancel()

@@ -40,8 +40,8 @@ func (g *Guard) findRollbacks(ctx context.Context, c ledger.Control, written flu
 	}
 	for i := range list {
 		r := &list[i]
-		r.IsAccepted = c.AcceptedAt() > r.Expected.At
-		if !r.IsOfAnchor { // after a loss, the control hash has no position until the next batch
+		r.IsAccepted = c.AcceptedAt() > r.Expected.At // a loss was accepted after that position was written
+		if !r.IsOfAnchor {                            // after a loss, the control hash has no position until the next batch
 			r.Found.At = max(r.Found.At, c.AcceptedAt())
 		}
 		r.Server, err = g.Job.Ledger.ReadServer(ctx, c, r.slot)
@@ -127,6 +127,7 @@ func (g *Guard) markLostPrimaries(ctx context.Context, c ledger.Control, list []
 	return g.Job.Ledger.MarkSlotsLost(ctx, slots)
 }
 
+// readRollbacks is findRollbacks with the position that the database has now. A job that has never run has none.
 func (g *Guard) readRollbacks(ctx context.Context, db Database, c ledger.Control) ([]rollback, error) {
 	if db.Store == nil || c.Database() == "" {
 		return nil, nil

@@ -99,7 +99,7 @@ func (t *Tracker) findAnchors(ctx context.Context, c ledger.Control, slots []uin
 	for _, slot := range slots {
 		chosen[t.primaries[slot]] = int(slot)
 	}
-	for _, slot := range slices.Sorted(maps.Keys(c.Anchors())) {
+	for _, slot := range slices.Sorted(maps.Keys(c.Anchors())) { // a primary that has an anchor keeps it
 		if _, isWanted := chosen[t.primaries[slot]]; isWanted {
 			chosen[t.primaries[slot]] = slot
 		}
@@ -146,7 +146,8 @@ func (t *Tracker) NoteStep(step *dialect.CheckpointStep) {
 func (t *Tracker) LastCommit() int64 { return t.commit }
 
 // Compare compares Redis with the database. If Redis has gone back in time, it halts the job. If the database has, it
-// records that all keys have to be written again. c is a new state of the control hash.
+// records that all keys have to be written again. c is a new state of the control hash. isFirst is true for the call that
+// directly follows the worker's claim.
 func (t *Tracker) Compare(ctx context.Context, c ledger.Control, isFirst bool) error {
 	if t.store == nil {
 		return nil
@@ -167,6 +168,7 @@ func (t *Tracker) Compare(ctx context.Context, c ledger.Control, isFirst bool) e
 			return err
 		}
 	}
+	// Positions are compared by their epochs first. With a smaller epoch, a new position would seem to be behind an old one.
 	t.epoch = max(t.epoch, t.position.Epoch)
 	if isFirst {
 		t.epoch = max(t.epoch, c.Position().Epoch)
@@ -186,12 +188,13 @@ func (t *Tracker) Compare(ctx context.Context, c ledger.Control, isFirst bool) e
 		return nil
 	}
 	err = t.compareServers(ctx, c)
-	t.isBehind = t.isBehind && err != nil
+	t.isBehind = t.isBehind && err != nil // a comparison that has succeeded has dealt with it
 	return err
 }
 
-// checkClaim reports whether the database has the claim of this worker, and not one from a backup. A former worker learns of
-// a later claim by its next write, unless it can't read a batch.
+// checkClaim reports whether the database has the claim of this worker, and not one from a backup. A claim from a backup
+// is an error. That of a successor usually is none, because the next write fails anyway. But while IsDue is true, the worker
+// reads no batch and would never get to that write.
 func (t *Tracker) checkClaim(ctx context.Context, c ledger.Control) (isOurs bool, err error) {
 	claim, err := t.guard.Database.Current(ctx, t.guard.Job.Name)
 	isFromBackup := claim.Epoch < t.claim
@@ -202,7 +205,9 @@ func (t *Tracker) checkClaim(ctx context.Context, c ledger.Control) (isOurs bool
 	return err == nil && claim.Epoch == t.claim, err
 }
 
-// settleCheckpoint returns the checkpoint once no earlier transaction can change it any more. It writes only if needed.
+// settleCheckpoint returns the checkpoint once no earlier transaction can change it any more. A transaction that got no
+// answer may still commit. So if there is one, this writes a number above all that were tried. It also writes at the first
+// call, to answer a standby, and if the stored checkpoint is not the expected one.
 func (t *Tracker) settleCheckpoint(ctx context.Context, c ledger.Control, isFirst bool) (dialect.Checkpoint, error) {
 	j := t.guard.Job
 	stored, err := t.store.ReadCheckpoint(ctx, j.Name)
@@ -212,7 +217,7 @@ func (t *Tracker) settleCheckpoint(ctx context.Context, c ledger.Control, isFirs
 	known := max(t.commit, c.LastCommit())
 	next := dialect.Checkpoint{Commit: max(known, t.attempted, stored.Commit) + 1}
 	if t.IsChallenged(c) {
-		next.Proof, _ = c.Challenge()
+		next.Proof, _ = c.Challenge() // the number that the standby has asked for
 	}
 	if j.Routes.OnlyTake() {
 		next.Server, err = t.guard.readFlushEvidence(ctx, c, stored.Server)
@@ -263,7 +268,7 @@ func (t *Tracker) writeCheckpoint(ctx context.Context, known int64, next dialect
 	case stored.Commit >= known: // a late transaction has come between
 		return stored, moveErr
 	}
-	t.rollbacks++
+	t.rollbacks++ // the database lacks a commit that it once had
 	if err := t.guard.RequestRewrite(ctx); err != nil {
 		return stored, err
 	}

@@ -154,7 +154,7 @@ func (l *Ledger) MarkSlotsLost(ctx context.Context, slots []uint16) error {
 	return err
 }
 
-// handleLostSlot halts the job, or reports the loss.
+// handleLostSlot halts the job. If flushstate.JudgeLoss lets the job go on, it only reports the loss.
 func (l *Ledger) handleLostSlot(ctx context.Context, seen Control, slot uint16, onlyTakes bool) (Control, error) {
 	e, isEmptyStart, err := l.ReadEmptyStart(ctx, seen, int(slot))
 	if err != nil {
@@ -186,6 +186,7 @@ func (l *Ledger) HaltIfSlotIsLost(ctx context.Context, seen Control, slots []uin
 	if err != nil || !l.claimReplant(found) {
 		return seen, err
 	}
+	// Some of these keys were evicted, so those of other slots probably are too.
 	all := SpreadSlots(0, script.Slots)
 	found, err = l.readCanaries(ctx, seen, all)
 	if err == nil {
@@ -209,7 +210,7 @@ func (l *Ledger) EnsureCanaries(ctx context.Context, c Control, log *slog.Logger
 		return c, err
 	}
 	select {
-	case l.creatingCanaries <- struct{}{}:
+	case l.creatingCanaries <- struct{}{}: // a mutex whose wait ctx can end
 		defer func() { <-l.creatingCanaries }()
 	case <-ctx.Done():
 		return c, context.Cause(ctx)

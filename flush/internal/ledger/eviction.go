@@ -18,7 +18,7 @@ import (
 
 // ReadEviction returns what the server of a slot says about evicting keys. isTold is false if it refuses to tell a script.
 func (l *Ledger) ReadEviction(ctx context.Context, slot int) (e flushstate.Eviction, isTold bool, err error) {
-	return l.readEvictionAt(ctx, l.stagingLogKey(slot))
+	return l.readEvictionAt(ctx, l.stagingLogKey(slot)) // the key only leads the script to the server
 }
 
 func (l *Ledger) readEvictionAt(ctx context.Context, key string) (e flushstate.Eviction, isTold bool, err error) {
@@ -35,7 +35,7 @@ func (l *Ledger) isControlEvicted(ctx context.Context, last Control) (bool, erro
 }
 
 // harmlessFlushAllStats returns flushstate.Eviction.FlushAllStats of each primary, from the time when the canary keys
-// were written.
+// were written. While a server still shows these counts, no FLUSHALL or FLUSHDB has run there since.
 func (c Control) harmlessFlushAllStats() []string { return strings.Fields(c.fields[fieldFlushes]) }
 
 // ReadFlushAllStats returns what the primaries have counted of FLUSHALL and FLUSHDB, for ConfirmCanaries.
@@ -54,7 +54,7 @@ func (l *Ledger) ReadFlushAllStats(ctx context.Context) (string, error) {
 	return strings.Join(flushes, " "), nil
 }
 
-// askPrimary is ReadEviction with the rights that the canary keys need.
+// askPrimary is ReadEviction by way of a canary key, so that the user of Redis needs no right to another key of the slot.
 func (l *Ledger) askPrimary(ctx context.Context, slot uint16) (flushstate.Eviction, error) {
 	e, _, err := l.readEvictionAt(ctx, l.canaryKey(slot))
 	return e, err

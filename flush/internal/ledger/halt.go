@@ -41,6 +41,7 @@ func (l *Ledger) judgeMissingControl(ctx context.Context, e flushstate.LossEvide
 	return flushstate.JudgeLoss(e), last, err
 }
 
+// isMissing reports whether the control hash is lost, and that loss is not accepted yet.
 func (c Control) isMissing(claimed bool) bool {
 	return claimed && c.Database() == "" && c.fields[fieldAccepted] == ""
 }
@@ -51,10 +52,10 @@ func (l *Ledger) recoverControl(ctx context.Context, c Control, e flushstate.Los
 	switch verdict, last, err := l.judgeMissingControl(ctx, e); {
 	case err != nil:
 		return err
-	case verdict == flushstate.GoOn:
+	case verdict == flushstate.GoOn: // it was only evicted
 		c.restoreFields(last, "") // all fields
 		c.acceptPositions()
-	case verdict == flushstate.Report:
+	case verdict == flushstate.Report: // Redis was emptied, but the job only takes: keep what describes its mappings and pauses
 		c.restoreFields(last, fieldMeanings, fieldMappings, fieldTablePause, fieldFound, fieldProved, fieldFits)
 		if last.IsPaused() {
 			c.fields[fieldPause] = last.fields[fieldPause]
@@ -115,6 +116,7 @@ const haltReason = "Redis has lost the job's data; run flush load or flush resum
 
 func (c Control) halt() haltRecord { return decodeRecord[haltRecord](c.fields[fieldHalt]) }
 
+// beginHalt halts the job, and pauses it for older versions. An earlier halt or pause stays as it is.
 func (c Control) beginHalt(record haltRecord) {
 	record.Reason, record.By, record.Since = haltReason, "lockkeeper", c.ReadAt()
 	c.fields[fieldHalt] = cmp.Or(c.fields[fieldHalt], encodeRecord(record))
@@ -126,6 +128,7 @@ func (c Control) beginHalt(record haltRecord) {
 func (l *Ledger) HaltForRollback(ctx context.Context, seen Control, r *flushstate.Rollback) (Control, error) {
 	return l.update(ctx, func(c Control) {
 		if c.AcceptedAt() == seen.AcceptedAt() && c.Database() != "" {
+			// Lacks is at least 1, because HasGoneBack takes 0 for a Redis without data.
 			c.beginHalt(haltRecord{Lacks: max(1, r.Expected.At), Lost: r.Lost(), LostAt: min(c.now, max(r.Expected.At, r.Server.StartedBy))})
 		}
 	})
@@ -139,7 +142,7 @@ func (c Control) endHalt() {
 		c.beginGeneration() // the staged batches are lost too
 	}
 	c.acceptPositions()
-	if !c.IsPaused() {
+	if !c.IsPaused() { // the field has at most the copy of the halt; an operator's pause stays
 		c.fields[fieldPause] = ""
 	}
 	c.fields[fieldHalt], c.fields[fieldLoaded] = "", ""
@@ -168,7 +171,9 @@ func (c Control) LostWrites() (lost time.Duration, at time.Time) {
 // entries are written twice after a rollback.
 func (l *Ledger) AcceptLoss(ctx context.Context, isByOperator bool) (Control, error) {
 	return l.update(ctx, func(c Control) {
-		mayLackStaged := c.HasCanaries() && c.fields[fieldRestored] == "" // acceptLoss resets the canary keys, so an emptied primary would go unnoticed
+		// A primary may have lost its staged batches without anyone noticing yet. acceptLoss resets the canary keys, which
+		// would have shown that, so this loss is accepted now too.
+		mayLackStaged := c.HasCanaries() && c.fields[fieldRestored] == ""
 		if isByOperator && (c.HasGoneBack() || mayLackStaged) {
 			c.beginGeneration()
 		}
@@ -180,6 +185,6 @@ func (c Control) acceptLoss() {
 	c.endHalt()
 	c.fields[fieldLoad], c.fields[fieldCanaries] = "", "" // the worker sets all canary keys again
 	if c.Database() == "" {
-		c.fields[fieldAccepted] = "1"
+		c.fields[fieldAccepted] = "1" // so that the next worker does not take the missing identity for a new loss
 	}
 }

@@ -125,8 +125,9 @@ type Advance struct {
 func (l *Ledger) AdvancePosition(ctx context.Context, a Advance) (flushstate.Position, Control, error) {
 	required := a.Expected
 	if a.IsForced {
-		required = flushstate.Position{}
+		required = flushstate.Position{} // no position is behind this one
 	}
+	// The script gets the position that the server must have, the new epoch, and a time that the new position must exceed.
 	var args []string
 	for _, n := range []int64{required.Epoch, required.At, a.Epoch, max(a.After, a.Expected.At)} {
 		args = append(args, strconv.FormatInt(n, 10))

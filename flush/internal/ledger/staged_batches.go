@@ -97,6 +97,7 @@ func (l *Ledger) StageBatches(ctx context.Context, takes []*Take, budget *source
 		calls := make([]source.Call, len(shares))
 		for i, share := range shares {
 			t := takes[share.Index]
+			// The generations in a staging log never fall.
 			id := strconv.FormatInt(max(t.Generation, t.After.Generation()), 10) + "-" + rand.Text()[:10]
 			calls[i] = l.takeCall(t, StagedID(flushstate.StampBatch(id, string(t.Written), t.Now)), share)
 		}
@@ -108,11 +109,12 @@ func (l *Ledger) StageBatches(ctx context.Context, takes []*Take, budget *source
 	return results, err
 }
 
+// takeCall builds the request for one take. The head of lua/take.lua describes the arguments, which depend on the kind of key.
 func (l *Ledger) takeCall(t *Take, id StagedID, share source.Share) source.Call {
 	keys, kind := []string{l.stagingLogKey(t.Slot)}, t.Mapper.Kind()
 	args := []string{string(t.After), string(id), kind, strconv.Itoa(t.MaxItems), share.Argument()}
 	if t.Mapper.KeepsKeys {
-		args[2] += " keep"
+		args[2] += " keep" // after the kind, as in "hash keep"
 	}
 	switch kind {
 	case rows.Stream:
@@ -137,7 +139,7 @@ const takeReplyLength = 8
 // parse reads a reply of take.lua.
 func (t *Taken) parse(reply any) (err error) {
 	t.IsOutdated = reply == nil
-	if t.IsOutdated || source.IsOverShare(reply) {
+	if t.IsOutdated || source.IsOverShare(reply) { // the script has taken nothing
 		return nil
 	}
 	v, _ := reply.([]any)
@@ -190,14 +192,15 @@ func (l *Ledger) ReadUntaken(ctx context.Context, key, group, after string) (Unt
 }
 
 // parseStaged parses a staged batch. Its first line has the kind of its keys, and the length of each text that follows. A
-// negative number, -1-length, stands for the name of a key, to which the next texts belong.
+// negative number, -1-length, stands for the name of a key, to which the next texts belong. For example, "list -5 1 2\njobsabb" has
+// the key jobs with the elements a and bb.
 func parseStaged(staged string) ([]rows.Item, error) {
 	head, body, _ := strings.Cut(staged, "\n")
 	kind, sizes, _ := strings.Cut(head, " ")
 	count := strings.Count(sizes, " ")
 	expected := max(count-strings.Count(sizes, " -"), 1) // the texts that are no names of keys
 	if kind == rows.Field || kind == rows.SortedSet {
-		expected /= 2
+		expected /= 2 // such an item has two texts: its name and its value
 	}
 	items, texts, key := make([]rows.Item, 0, min(expected, source.MaxItems)), make([]string, 0, count), ""
 	for word := range strings.SplitSeq(sizes, " ") {
@@ -300,7 +303,7 @@ func (c Control) HasTaken() bool { return c.fields[fieldTakes] != "" }
 
 // RecordTaking sets HasTaken.
 func (l *Ledger) RecordTaking(ctx context.Context, hasTaken bool) error {
-	return l.setControl(ctx, fieldTakes, map[bool]string{true: "1"}[hasTaken])
+	return l.setControl(ctx, fieldTakes, map[bool]string{true: "1"}[hasTaken]) // false gives ""
 }
 
 // HasFit reports whether these patterns of a mapping have matched items before, even if none was taken.

@@ -66,6 +66,7 @@ func (rv *Reviewer) checkFirstPasses(ctx context.Context, c ledger.Control, rec 
 			o = o.join(rv.judgeDeletes(ctx, r, now.OwnsEntries))
 		}
 		if o.reason != "" && !o.isUnsure {
+			// A slow check rests for ten times as long as it took. One of less than a second runs at each review.
 			o.validUntil = time.Now().Add(10 * time.Since(began).Truncate(time.Second))
 		}
 		rv.objections[r] = o
@@ -79,6 +80,7 @@ func (rv *Reviewer) findEdit(c ledger.Control, rec record, r *route.Route, now *
 	recorded := newEdit(r, rec.findErasing(now, rv.job.Routes))
 	afterLoss := edit{added: r.Mapper.Fallbacks(), isAfterLoss: true}
 	inherited, isInherited := rv.registry.findErasing(now)
+	// IsUnchecked is set, for example, if a load has restored the record, without a look at any entry.
 	isStillUnchecked := i >= 0 && rec[i].IsUnchecked && len(recorded.added) == 0
 	isRecorded := i >= 0 || recorded.former != nil
 	isRecordLost := c.Meanings() == "" && (c.IsHalted() || c.Generation() > 0)

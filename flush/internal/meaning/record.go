@@ -69,6 +69,7 @@ func RestoreRecord(ctx context.Context, records *ledger.Ledger, routes route.Rou
 	return err
 }
 
+// newRecord returns a record of just these mappings. Those with take still have to be checked against their entries.
 func newRecord(routes route.Routes) (rec record) {
 	for _, r := range routes {
 		m := Of(r)
@@ -99,11 +100,14 @@ func guessFormer(r *route.Route, routes route.Routes, before ledger.Mappings, pa
 	overlaps := func(r *route.Route, keys string) bool {
 		return findSharedName(r.Mapper.Keys, (&Meaning{Keys: keys}).parseKeys()) != ""
 	}
+	// Such a worker has recorded the patterns that it took (before.Taken), and a hash for each mapping (before.Tables). The
+	// keys of r were taken if r covers such a pattern, and no other mapping still takes that one.
 	wasTaken := pause.IsOfFormerTake() || slices.ContainsFunc(before.Taken, func(keys string) bool {
 		return r.Mapper.Keys.Covers((&Meaning{Keys: keys}).parseKeys()) && !slices.ContainsFunc(routes, func(other *route.Route) bool {
 			return other != r && other.Take && other.Mapper.Keys.Text == keys
 		})
 	})
+	// r may be a former take whose pattern was edited: a taken pattern overlaps its own, or belongs to no mapping any more.
 	hasNewPattern := slices.ContainsFunc(before.Taken, func(keys string) bool {
 		return overlaps(r, keys) || !slices.ContainsFunc(routes, func(r *route.Route) bool { return overlaps(r, keys) })
 	})
@@ -117,7 +121,7 @@ func guessFormer(r *route.Route, routes route.Routes, before ledger.Mappings, pa
 		m.IsTaken = false
 	case sharesRowsNow && hadTableAlone:
 		m.OwnsRows = true
-	default:
+	default: // nothing shows a change
 		return m, false
 	}
 	return m, true
@@ -132,6 +136,7 @@ func (rec record) find(now *Meaning) int {
 // An edit may have replaced them all, and also the keys.
 func (rec record) findErasing(now *Meaning, routes route.Routes) []string {
 	i := rec.find(now)
+	// Without a meaning for these patterns, take the newest one for the same data or table that no present mapping has.
 	for n := len(rec) - 1; i < 0 && n >= 0; n-- {
 		isInUse := slices.ContainsFunc(routes, func(r *route.Route) bool {
 			other := Of(r)
@@ -217,6 +222,7 @@ func (rec record) movePauses(c ledger.Control, routes route.Routes) map[string]*
 		if name == "" || p.Auto || p.Change != "" { // the pause of the whole job, or not an operator's
 			continue
 		}
+		// The heirs are the mappings that have this pause after the edit.
 		heirs := routes.Filter(func(r *route.Route) bool {
 			now := Of(r)
 			i := rec.find(&now)

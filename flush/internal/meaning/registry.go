@@ -96,6 +96,8 @@ func (m *Meaning) sharesSetWith(other Meaning) bool {
 	return m.Changed != "" && m.Changed == other.Changed
 }
 
+// conflictsWith reports whether one mapping would remove what the other needs: the members of a set of changed keys, or
+// the data of a key that at least one of them takes.
 func (m *Meaning) conflictsWith(other Meaning) bool {
 	return m.sharesSetWith(other) || ((m.IsTaken || other.IsTaken) && m.withoutUnopened().findSharedKey(other.withoutUnopened()) != "")
 }
@@ -112,7 +114,8 @@ func isRemoved(s *ledger.Status) bool {
 	return s.Epoch == 0 && s.Control.Database() == "" && len(s.Reports) == 0
 }
 
-// Makers describes the mappings that make rows in a table.
+// Makers describes the mappings that make rows in a table. A worker asks before it drops a row whose parent is
+// missing in that table, because they may still write the parent.
 type Makers struct {
 	AreBehind bool          // one is stopped, paused, halted or late
 	ParkedBy  string        // names one that may have parked such a row, or is ""
@@ -137,6 +140,7 @@ func (g *registry) describeMakers(ctx context.Context, c ledger.Control, table s
 		if err == nil && isRemoved(&s) {
 			continue
 		}
+		// After an error, s shows no active worker, so the job counts as behind.
 		isPaused := s.Control.IsPaused() || slices.ContainsFunc(makers, func(m Meaning) bool { return s.Control.IsTablePaused(m.Mapping) })
 		isHalted := s.Control.IsHalted() || s.Control.RestoredAt() > 0
 		isLate := max(s.Dirty.Oldest, s.Waiting.Oldest) > late
@@ -153,7 +157,8 @@ func (g *registry) describeMakers(ctx context.Context, c ledger.Control, table s
 	return all
 }
 
-// findErasing returns the Erasing of the job that has taken the keys of a new mapping until now, if there is one.
+// findErasing looks for a job that has taken the keys of a new mapping until now. It returns the fields whose absence has
+// erased a value there (Meaning.Erasing), so that the mapping is judged as an edit of that job's.
 func (g *registry) findErasing(now *Meaning) (erasing []string, isInherited bool) {
 	for _, other := range g.others {
 		for _, theirs := range other.Meanings {
@@ -165,6 +170,7 @@ func (g *registry) findErasing(now *Meaning) (erasing []string, isInherited bool
 	return nil, false
 }
 
+// inspect fills in the state of another job.
 func (g *registry) inspect(ctx context.Context, other *otherJob) error {
 	j := g.open(other.name)
 	status, err := j.Ledger.ReadStatus(ctx)
@@ -250,7 +256,7 @@ func (g *registry) findPaused(active []Meaning) []Meaning {
 // write registers the meanings that the job works with, and removes those that they have replaced. A job that has none
 // left gets this one as its successor, so that no monitor misses its workers.
 func (g *registry) write(ctx context.Context, c ledger.Control, active []Meaning) {
-	if g.texts == nil {
+	if g.texts == nil { // the registry could never be read
 		return
 	}
 	err := g.job.Ledger.Register(ctx, g.job.Name, g.texts[g.job.Name], entry{c.Database(), slices.Concat(active, g.findPaused(active))}.encode())

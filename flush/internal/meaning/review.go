@@ -14,6 +14,11 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 )
 
+// A job records on Redis what each mapping makes of its keys: their meaning. A review pauses a mapping for three kinds of
+// reason: it differs from that record, it conflicts with another job in the registry (a rival), or a look at the data has
+// raised an objection (firstpass.go). The pause has a hash of its reasons, Pause.Change. An operator accepts that hash, so
+// other reasons pause the mapping again.
+
 // A Reviewer compares the mappings of one term with the meanings of their keys. Only one goroutine at a time may use it.
 type Reviewer struct {
 	job      *job.Job
@@ -40,6 +45,7 @@ func NewReviewer(j *job.Job, tables Tables, label string, openJob func(name stri
 	}
 }
 
+// describeState returns a text that changes with the recorded meanings, and with the pauses of mappings other than Auto ones.
 func describeState(c ledger.Control) string {
 	pauses, state := c.Pauses(), c.Meanings()
 	for _, name := range slices.Sorted(maps.Keys(pauses)) {
@@ -103,6 +109,8 @@ func (rv *Reviewer) decide(c ledger.Control) (review ledger.Review, active []Mea
 	routes := rv.job.Routes
 	before, pauses := readRecord(c, routes), c.Pauses()
 	review.Pauses = before.movePauses(c, routes)
+	// In review.Pauses, nil ends a pause, and a missing name leaves it as it is. The pauses of earlier reviews end, unless
+	// the second loop finds that they are still needed.
 	for name, p := range pauses {
 		if _, isMoved := review.Pauses[name]; !isMoved && p.Change != "" {
 			review.Pauses[name] = nil
@@ -113,7 +121,7 @@ func (rv *Reviewer) decide(c ledger.Control) (review ledger.Review, active []Mea
 		now, needed := rv.judge(c, before, r)
 		existing, isPaused := pauses[r.Name]
 		switch {
-		case needed == nil:
+		case needed == nil: // the mapping may go on
 			delete(rv.objections, r)
 			delete(rv.evidence, r)
 			if rv.HasQuestion(r) {
@@ -122,7 +130,7 @@ func (rv *Reviewer) decide(c ledger.Control) (review ledger.Review, active []Mea
 			after, active = after.with(now), append(active, now)
 			review.StrandedJobs = append(review.StrandedJobs, rv.registry.findStranded(&now)...)
 		case review.Pauses[r.Name] != nil: // an operator's pause ends first
-		case isPaused && existing.Change == needed.Change:
+		case isPaused && existing.Change == needed.Change: // it has this very pause already
 			delete(review.Pauses, r.Name)
 		default:
 			review.Pauses[r.Name] = needed

@@ -98,9 +98,8 @@ type Refill struct {
 	Example   string // one of them
 }
 
-// EndHaltIfRefilled ends the halt after a loss if every row has its key. All mappings have to be exact: their tables
-// mirror their keys, so that a flush deletes the rows that a key lacks.
-// It stops the workers as a load does, which also notices a second loss.
+// EndHaltIfRefilled ends the halt after a loss if every row has its key. All mappings have to be plain mirrors, whose
+// rows are copies of their keys. It stops the workers as a load does, which also notices a second loss.
 func (rc *Reconciler) EndHaltIfRefilled(ctx context.Context, o LoadOptions) (result Refill, err error) {
 	l := &loader{Reconciler: rc, o: o}
 	defer l.releaseWorkers(ctx)

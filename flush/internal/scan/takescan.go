@@ -58,6 +58,7 @@ func (t *Term) scanToTake(ctx context.Context, r *route.Route, isRequested bool,
 		task.ChecksStagingLogs = true
 		err = cmp.Or(w.submit(ctx, task), w.awaitTasks(ctx, 0))
 	}
+	// Keys without a tasksInShare item suggest a wrong pattern, unless the pattern has matched before and all is taken.
 	hasKeysWithoutItems := w.result.Keys > 0 && w.found+w.idle == 0
 	if err == nil && hasKeysWithoutItems {
 		var c ledger.Control
@@ -76,14 +77,16 @@ func (t *Term) scanToTake(ctx context.Context, r *route.Route, isRequested bool,
 	return w.tableScan
 }
 
+// submit passes a task to the consumer, and waits while the scan is too far ahead. The mappings that take keys by a
+// pattern share maxKeysAhead equally.
 func (w *takeScan) submit(ctx context.Context, task *take.Task) error {
 	task.IsAwaited = w.isRequested
 	w.tasks = append(w.tasks, task)
 	w.term.Consumer.Submit(task)
 	w.term.Wake()
 	patterns := w.Job.Routes.Filter(func(r *route.Route) bool { return r.Take && !r.Mapper.Keys.IsFixed() })
-	fitting := maxKeysAhead / max(1, len(patterns)*task.Keys)
-	return w.awaitTasks(ctx, min(max(1, fitting), maxTasksAhead))
+	tasksInShare := maxKeysAhead / max(1, len(patterns)*task.Keys)
+	return w.awaitTasks(ctx, min(max(1, tasksInShare), maxTasksAhead))
 }
 
 // awaitTasks waits until at most n tasks are left.
@@ -137,7 +140,7 @@ func (w *takeScan) showBacklog(ctx context.Context) {
 func (w *takeScan) lastBacklog(ctx context.Context) Backlog {
 	if time.Since(w.began) >= job.ControlInterval {
 		left := w.countEntries(ctx) - w.result.Ignored
-		hasFilledUp := 2*left > max(w.found, w.Job.Batch)
+		hasFilledUp := 2*left > max(w.found, w.Job.Batch) // more than half of what the scan took, and of a batch
 		if hasFilledUp {
 			return Backlog{Table: w.route.Name, Entries: left, Oldest: time.Since(w.began)}
 		}

@@ -31,7 +31,7 @@ func findFault(ctx context.Context, j *job.Job, db Database, r *route.Route, pat
 	defer cancel()
 	if refusal := db.CheckWrites(first, r); refusal != nil {
 		isSlow := first.Err() != nil || db.IsBusy(refusal)
-		if err := db.Check(ctx); err != nil {
+		if err := db.Check(ctx); err != nil { // the whole database fails, so the mapping is not to blame
 			return nil, err
 		}
 		if isSlow {
@@ -86,7 +86,7 @@ func warnOfEviction(j *job.Job, eviction flushstate.Eviction) {
 }
 
 // sampleSlots returns the job's own slot, those of the fixed keys that are taken, and on a cluster a few that follow
-// after one.
+// the slot after, in the order of ledger.SpreadSlots.
 func sampleSlots(ctx context.Context, j *job.Job, after uint16) ([]int, error) {
 	slots := []int{source.OwnSlot}
 	if isRemote, err := j.Redis.HasRemoteKeys(ctx); !isRemote {

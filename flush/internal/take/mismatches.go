@@ -70,7 +70,7 @@ func (c *Consumer) handleUnlessEmptied(ctx context.Context, b *batchBuilder, slo
 }
 
 // handleMismatches looks at all slots, so that one incident gets one verdict. If the job goes on, it repairs the
-// positions. A new generation would also accept the next loss, as long as no batch is written.
+// positions. It does not begin a new generation instead, because until a batch is written, that would hide a second loss.
 func (c *Consumer) handleMismatches(ctx context.Context, control ledger.Control) error {
 	isSameHalt := c.IsHalted() && control.RestoredAt() > 0 && control.Generation() == c.haltedGeneration
 	if isSameHalt {
@@ -87,7 +87,8 @@ func (c *Consumer) handleMismatches(ctx context.Context, control ledger.Control)
 	}
 	ctx, cancel := context.WithTimeout(ctx, job.WriteTimeout)
 	defer cancel()
-	switch claim, err := c.db.Current(ctx, c.job.Name); { // to a former worker, the staging logs have only moved on
+	// A worker that has been replaced also sees mismatches, because its successor moves the logs on. That is no loss.
+	switch claim, err := c.db.Current(ctx, c.job.Name); {
 	case err != nil:
 		return err
 	case claim.Epoch != c.epoch:

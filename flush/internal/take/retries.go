@@ -12,6 +12,10 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
 )
 
+// A taken entry that can't be written is parked in the database. This file brings such entries into a batch again: those
+// that wait for a pause or a row, and those that an operator has asked for. Operators see only the oldest entries listed
+// one by one, and one summary for the others of each mapping (listing.go).
+
 // A retryList has the parked entries that the consumer has to try again, or to drop.
 type retryList struct {
 	byID    map[int64]*batch.Retry
@@ -66,6 +70,7 @@ func (l *retryList) settle(t *TakenBatch, now time.Time) {
 		delete(l.inBatch, request.ID)
 		l.sweeps = slices.DeleteFunc(l.sweeps, func(s *sweep) bool { return s.Request == request })
 	}
+	// The pace limits how many refused entries a batch tries. It learns whether this batch has had refusals too.
 	l.pace.NoteBatch(t.retried, len(t.Parks) > 0 || slices.ContainsFunc(t.Retries, (*batch.Retry).AwaitsParent), now.Sub(t.retriedAt), now)
 	count := len(l.byID) + len(t.Retries)
 	for _, again := range t.Retries {
@@ -139,7 +144,7 @@ func (c *Consumer) addRetries(ctx context.Context, b *batchBuilder) error {
 		c.addTaken(b, nil, batch.ItemOf(&e), &batch.Taken{ID: e.ID, Retry: c.retries.byID[e.ID]})
 	}
 	convertTaken(b.Rows[len(b.Rows)-len(entries):])
-	for _, id := range ids[:done] {
+	for _, id := range ids[:done] { // the others stay due for the next batch
 		b.Requests = append(b.Requests, c.retries.byID[id].Request)
 		b.HasWork = true
 		c.retries.inBatch[id] = true
@@ -164,7 +169,7 @@ func (c *Consumer) chooseRetries(ctx context.Context, b *batchBuilder) (ids []in
 		}
 		if isReady {
 			ids = append(ids, id)
-			b.retried += min(1, again.Attempts)
+			b.retried += min(1, again.Attempts) // only entries that were refused before count against the quota
 		}
 		if len(ids) == b.Size {
 			break
@@ -199,7 +204,8 @@ func (c *Consumer) advanceSweeps(ctx context.Context, b *batchBuilder) error {
 	return nil
 }
 
-// isSwept leaves out the entries that may be written already, as the request to retry all parked keys does.
+// isSwept reports whether a sweep covers an entry. It covers none that waits, because the worker tries those by itself.
+// A retry also leaves out the entries that may be written already, as the request to retry all parked keys does.
 func (c *Consumer) isSwept(s *sweep, e *dialect.ParkedEntry) bool {
 	return e.ID <= s.until && !e.Waits && c.summaryKey(e.Mapping) == s.Key && (s.IsDrop || e.Reason != ledger.ReasonRestored)
 }

@@ -155,7 +155,8 @@ func (c *Consumer) scanAllSlotsOnce(ctx context.Context) error {
 	return nil
 }
 
-// confirmOpenLogs tells Redis which staged batch of each open slot is wholly written, and returns their staging logs.
+// confirmOpenLogs drops the staged batches of the open slots that are wholly written. It returns their staging logs once no
+// failover can lose the other batches.
 func (c *Consumer) confirmOpenLogs(ctx context.Context) (slots []int, found []ledger.StagingLog, err error) {
 	slots = slices.SortedFunc(maps.Keys(c.open), compareSpread)
 	written := make([]ledger.StagedRef, len(slots))

@@ -76,6 +76,7 @@ func (task *Task) ignore(key string, bad *rows.BadValue) {
 	}
 }
 
+// report notes a key that can't be taken, which the consumer then parks. An ignored one is only counted.
 func (task *Task) report(key string, bad *rows.BadValue) {
 	task.Found++
 	if len(task.misfits) < maxReportedKeys {
@@ -105,7 +106,7 @@ func (task *Task) pickNames(pages []source.ItemPage) {
 				task.Idle++
 			case bad == nil:
 				names = append(names, name)
-			case route.IsSerialized(name):
+			case route.IsSerialized(name): // a serializer has wrapped the name, which an operator should learn of
 				task.report(page.Key, bad)
 			default:
 				task.ignore(page.Key, bad)
@@ -192,6 +193,7 @@ func (task *Task) advance(takes []*ledger.Take, results []ledger.Taken) {
 		}
 		rest = append(rest, picks...)
 	}
+	// The takes had the first picks. The unfinished ones take their place, directly before those that were not sent.
 	task.picks = task.picks[sent-len(rest):]
 	copy(task.picks, rest)
 }
