@@ -18,13 +18,12 @@ const (
 )
 
 // ledgerCases returns the cases for a job's own records.
-func ledgerCases(l *limits) []benchCase {
+func ledgerCases(l *limits) []benchCase { return slices.Concat(jobStateCases(l), digestCases(l)) }
+
+// jobStateCases returns the cases for the control hash, the oldest marks, the end of a stream and a canary key.
+func jobStateCases(l *limits) []benchCase {
 	bulkCount, k := l.of(sourceDir, "MaxBulkKeys"), &flushKeys
-	batchCount := l.of(sourceDir, "MaxKeys")
 	bulkCaption, bulkCountArg := rig.Thousands(bulkCount)+" keys", strconv.Itoa(bulkCount)
-	digestKeys := []string{k.Dirty, k.Versions, k.Clock, k.Digests("player"), k.Epoch}
-	keysWithoutEpoch := digestKeys[:4]
-	scanned := slices.Clip(append(marks(bulkCount), perKey([]string{"HSET", k.Digests("player")}, bulkCount, unsettledDigest)))
 	pauses := gather(nil, mappings, func(i int) []string { return []string{"pause:table_" + strconv.Itoa(i), why} })
 	return []benchCase{
 		{
@@ -65,6 +64,18 @@ func ledgerCases(l *limits) []benchCase {
 			args:       []string{"kept", "lost"},
 			wantPrefix: "lost",
 		},
+	}
+}
+
+// digestCases returns the cases for the digests by which scans notice changes, and for keys that are gone.
+func digestCases(l *limits) []benchCase {
+	bulkCount, k := l.of(sourceDir, "MaxBulkKeys"), &flushKeys
+	batchCount := l.of(sourceDir, "MaxKeys")
+	bulkCaption, bulkCountArg := rig.Thousands(bulkCount)+" keys", strconv.Itoa(bulkCount)
+	digestKeys := []string{k.Dirty, k.Versions, k.Clock, k.Digests("player"), k.Epoch}
+	keysWithoutEpoch := digestKeys[:4]
+	scanned := slices.Clip(append(marks(bulkCount), perKey([]string{"HSET", k.Digests("player")}, bulkCount, unsettledDigest)))
+	return []benchCase{
 		{
 			script:     ledgerDir + "/lua/digest.lua",
 			what:       rig.Thousands(batchCount) + " keys that are new",

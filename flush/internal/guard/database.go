@@ -48,7 +48,7 @@ func (g *Guard) BindDatabase(ctx context.Context, db Database) (ledger.Control, 
 		return c, err
 	}
 	c, err = g.Job.Ledger.BindDatabase(ctx, b)
-	if errors.Is(err, ledger.ErrOutdated) { // the control hash has changed since it was read
+	if errors.Is(err, ledger.ErrOutdated) { // Redis has lost the job's keys since c was read
 		return g.BindDatabase(ctx, db)
 	}
 	if errors.Is(err, ledger.ErrCopy) {

@@ -106,7 +106,7 @@ func (task *Task) pickNames(pages []source.ItemPage) {
 				task.Idle++
 			case bad == nil:
 				names = append(names, name)
-			case route.IsSerialized(name): // a serializer has wrapped the name, which an operator should learn of
+			case route.IsSerialized(name): // a serializer may hide a name that would fit
 				task.report(page.Key, bad)
 			default:
 				task.ignore(page.Key, bad)
