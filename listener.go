@@ -113,7 +113,7 @@ func (c *Client) receive(text string) {
 	}
 	if ln != nil {
 		if move, ours := ln.core.Granted(now, owner, grant); ours {
-			ln.isContended = true
+			ln.isContended = true // a hand-off shows that the lock has had a holder
 			ln.apply(now, move)
 			if sharing.isSharer && grant.Others { // a writer's release serves only the first of the line
 				c.admitSharersLocked(ln.backgroundCtx, key)

@@ -41,7 +41,7 @@ func (l *Lease) Pass(ctx context.Context, ttl time.Duration) (ticket string, err
 		return "", err
 	}
 	if err := l.Err(); err != nil {
-		_ = l.Release(ctx)
+		_ = l.Release(ctx) // frees what a lost lease may still have; err says why there is no ticket
 		return "", err
 	}
 	if err := checkContext(ctx); err != nil {
@@ -63,7 +63,7 @@ func (l *Lease) Pass(ctx context.Context, ttl time.Duration) (ticket string, err
 	})
 	for i, lease := range leases {
 		lease.hold.undoUnanswered(ctx)
-		if h := lease.hold; err != nil {
+		if h := lease.hold; err != nil { // the lock may be with either owner, so release it for both
 			c.mu.Lock()
 			h.startPendingReleaseLocked(ctx, core.Unanswered{})
 			ofTicket := newUndo(ctx, h.lock, owners[i], sent[i], 0)
@@ -110,7 +110,8 @@ func (c *Client) Adopt(ctx context.Context, ticket string, opts ...Option) (*Lea
 // ticketClient stands in a ticket's owner where others have the id of their client.
 const ticketClient = "ticket"
 
-// ticketPart matches what a ticket has for each lock: its key in base64, and the owner that has it meanwhile.
+// ticketPart matches what a ticket has for each lock: its key in base64, and the owner that has it meanwhile. That is
+// KEY.ticket.END_TOKEN~N. END_ is missing if the server's time was unknown, and ~N for a mutex; see newTicketOwner.
 var ticketPart = regexp.MustCompile(`^([\w-]+)\.(` + ticketClient + `\.(?:\d+_)?[^\W_]{26,64}(?:~\d{1,5})?)$`)
 
 // outliveLease returns a context that ends with ctx, unless that ends because its lease was passed on.
@@ -196,6 +197,7 @@ func (l *Lease) passTo(ctx context.Context, owner string, ttl time.Duration, cal
 		if err == nil && lockproto.IsGone(reply) {
 			return unanswered, l.changeEndToLoss()
 		}
+		// A transfer is answered like an acquire.
 		r := acquireRequest{lock: l.lock, Request: core.Request{Sent: now}}
 		result := r.readResponse(response{reply, err})
 		switch result.Answer {

@@ -31,6 +31,7 @@ func (p *pace) untilFree(r Reply, t Terms) time.Duration {
 	if r.Left < 0 { // the holder's key has no TTL
 		return poll
 	}
+	// After an expiry, the waiters ask in their order: each a little later for each of the r.Before that are ahead of it.
 	return min(r.Left+pastExpiry+time.Duration(r.Before)*perPlace, poll)
 }
 

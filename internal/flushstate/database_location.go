@@ -41,6 +41,7 @@ func (p Location) hasNameOf(other Location) bool {
 
 // isRenamed compares the IDs of two databases. A dump or a clone on another server can have the same ID.
 func (p Location) isRenamed(other Location) bool {
+	// path.Dir leaves out the end of the address, where a new name would differ.
 	isSameServer := p.Instance == other.Instance || (p.Server == other.Server && path.Dir(p.Address) == path.Dir(other.Address))
 	return p.ID != "" && p.ID == other.ID && isSameServer
 }
@@ -116,7 +117,7 @@ func (all Locations) WithCurrent(p Location, isAdopted bool, now time.Time) Loca
 	former := all.Current
 	switch {
 	case all.IsEmpty(): // there is no former location to remember
-	case isAdopted && !p.isSame(former):
+	case isAdopted && !p.isSame(former): // the job moves, and leaves the former database behind
 		all = all.WithCopy(former)
 		all.Others = nil
 	default:
@@ -157,5 +158,5 @@ func addLocation(list []Location, p Location) []Location {
 	}
 	p.Ancestors = nil // only those of the current location count
 	list = without(list, func(old Location) bool { return p.isSame(old) && p.Address == old.Address })
-	return append(list[max(0, len(list)+1-maxLocations):], p)
+	return append(list[max(0, len(list)+1-maxLocations):], p) // a full list loses its oldest location
 }

@@ -15,7 +15,8 @@ import (
 // An ID begins with its generation, which grows whenever a loss is accepted. A series is a run of batches whose entries are
 // counted together: if the database is at 70 and Redis has dropped 100 of the same series, up to 30 entries are lost.
 
-// A stamp is the end of a batch's ID. Earlier releases write none, and read an ID as any text.
+// A stamp is the end of a batch's ID. Earlier releases write none, and read an ID as any text. In the ID, a dot comes before
+// each field: 0-RANDOM.SERIE.6b000000.a.3c.100 ends 10 busy seconds after a rest of 60, with 100 entries so far.
 type stamp struct {
 	series  string // stands for the generation, and for the ID before the first batch that the numbers count
 	at      int64  // when the batch was taken, in seconds by the clock of Redis
@@ -35,7 +36,7 @@ func parseStamp(id string) (s stamp, isStamped bool) {
 // busySince returns for how many seconds at most the batches after an earlier one were taken. A rest before the first of
 // them does not count, because the replica of an idle job is not behind.
 func (s stamp) busySince(earlier stamp) int64 {
-	if began := s.at - s.busy; earlier.at >= began-s.rest {
+	if began := s.at - s.busy; earlier.at >= began-s.rest { // the earlier one is the last before the rest, or came after it
 		return s.at - max(began, earlier.at)
 	}
 	if earlier.at == 0 { // it has no stamp, so only the last rest is known
@@ -49,7 +50,8 @@ func generationOf(id string) string {
 	return generation
 }
 
-// countFrom returns the stamp from which the batches of a generation count that come after the batch with an ID.
+// countFrom returns the stamp from which the successors of the batch id go on counting, in a generation. That is its own
+// stamp. If it has none, or is of another generation, a new series begins with 0 entries.
 func countFrom(id, generation string) stamp {
 	s, isStamped := parseStamp(id)
 	if isStamped && generationOf(id) == generation {
@@ -127,7 +129,8 @@ type Gap struct {
 // IsSizeKnown reports whether the numbers of the gap are known.
 func (g Gap) IsSizeKnown() bool { return g.Older != "" }
 
-// compare returns the server that is older in this slot, and the stamps of both.
+// compare returns the server that is older in this slot, and the stamps of both. from is that of the older one. It first
+// tries whether the dropped batch continues the series of the written one, and then the reverse.
 func (m Mismatch) compare() (older string, from, to stamp) {
 	to, isStamped := parseStamp(m.Dropped)
 	from = countFrom(m.Written, generationOf(m.Dropped))
@@ -146,7 +149,7 @@ func (m Mismatch) compare() (older string, from, to stamp) {
 // MeasureGap adds up the mismatches of a job, of which there must be one. failedOverAt is Locations.FailedOverAt.
 func MeasureGap(mismatches []Mismatch, failedOverAt int64) Gap {
 	var g Gap
-	var olderAt, first, last int64
+	var olderAt, first, last int64 // the latest batch of the older server; the earliest and the latest end of a slot's gap
 	for i, m := range mismatches {
 		older, from, to := m.compare()
 		if older == "" || (i > 0 && older != g.Older) {

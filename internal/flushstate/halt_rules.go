@@ -67,13 +67,15 @@ func (e *LossEvidence) judgeRollback() Verdict {
 	switch r := e.Rollback; {
 	case r == nil, r.IsAccepted, r.lacksOnlyAnchorKey():
 		return GoOn
-	case r.Server.HasLostOnlyLastWrites(r.Found, r.Expected), !e.NeedsLoad:
+	case r.Server.HasLostOnlyLastWrites(r.Found, r.Expected), !e.NeedsLoad: // nothing newer can be had, or old keys do no harm
 		return Report
 	}
 	return HaltJob
 }
 
 // lacksOnlyAnchorKey reports whether the anchor was evicted or deleted. The canary keys show whether all keys are gone.
+// The signs are that the anchor is missing and not only old, that the replication ID is the same, and that the server
+// either evicts keys or has not restarted.
 func (r *Rollback) lacksOnlyAnchorKey() bool {
 	return r.IsOfAnchor && r.Found == Position{} && r.Server.Stream == r.Expected.Stream &&
 		(r.Server.MayLoseAnyKey() || !r.Server.MayHaveRestartedSince(r.Expected.At))

@@ -46,6 +46,7 @@ func (g *Gate) TimeToAnswer() time.Duration {
 	if g.Failure() != nil || g.inFlight == 0 {
 		return trip
 	}
+	// Each round trip serves about inFlight requests. With 4 on their way and 8 waiting, a new one takes 3 round trips.
 	return trip + trip*time.Duration(g.waiting.countNew())/time.Duration(g.inFlight)
 }
 
@@ -68,7 +69,7 @@ type RoundTrip struct {
 // Note records an answer.
 func (r *RoundTrip) Note(sent, now time.Time) {
 	r.steady = min(now.Sub(sent), 2*(r.steady+time.Millisecond))
-	if !sent.Before(r.sampledAt) {
+	if !sent.Before(r.sampledAt) { // requests that were on their way together may have met the same stall
 		r.before, r.last, r.sampledAt = r.last, now.Sub(sent), now
 	}
 }
@@ -114,7 +115,7 @@ func (g *Gate) noteAnswerLocked(now time.Time) {
 	if g.Failure() != nil && !wasConnecting {
 		g.reopenedAt = now
 		if now.Sub(g.quietSince) >= g.maxSilence() {
-			g.waiting.moveToBacklog()
+			g.waiting.moveToBacklog() // after a long failure, new requests go before those that have piled up
 		}
 		g.prolongCatchUp(now)
 	}

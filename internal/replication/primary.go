@@ -77,7 +77,9 @@ func parseReplication(info string) (p Primary) {
 		p.LacksOffsets = p.LacksOffsets || !hasOffset
 	case connected < 0:
 		p.HidesReplicas = true
-	case connected > 0 && !(isCluster && hasOffset): // a service can hide the lines; a cluster also counts connections that move a slot
+	case connected > 0 && !(isCluster && hasOffset):
+		// The server counts replicas, but lists none: a hosted service hides them. That does not follow on a cluster that
+		// tells its offset, because there the count includes connections that move a slot.
 		p.LacksOffsets = true
 		p.Replicas = slices.Repeat([]Replica{{Addr: "without an address", Online: true}}, connected)
 	}
@@ -144,9 +146,9 @@ const selectBytes = 32
 // as the script began. A replica applies the writes of a script in one step, so it has all of them if
 // it is past their beginning. same is false if p is another server, or may have other data.
 func (p Primary) After(before Primary) (marked Primary, same bool) {
-	past := min(before.Offset+selectBytes, p.Offset)
-	same = p.RunID == before.RunID && (p.DataID == before.DataID || len(before.Replicas) == 0)
-	if p.LacksOffsets { // the marks are those of a WAIT after a later write
+	past := min(before.Offset+selectBytes, p.Offset)                                           // an offset beyond that beginning, or the end of the stream
+	same = p.RunID == before.RunID && (p.DataID == before.DataID || len(before.Replicas) == 0) // a first replica changes the DataID too
+	if p.LacksOffsets {                                                                        // the marks are those of a WAIT after a later write
 		return p, same
 	}
 	return p.marked(func(r Replica) bool { return r.Online && r.Offset >= past }), same

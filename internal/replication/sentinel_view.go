@@ -105,7 +105,7 @@ func (vs Views) latest() Views {
 // Partial reports whether the answer of a working Sentinel is missing.
 func (vs Views) Partial() bool {
 	return slices.ContainsFunc(vs, func(v View) bool {
-		return v.outdated || CountUp(v.Peers) >= len(vs)
+		return v.outdated || CountUp(v.Peers) >= len(vs) // with the Sentinel itself, more are up than have answered
 	})
 }
 
@@ -139,7 +139,7 @@ func (w Watched) isNew() bool { return w["runid"] == "" && w.time("last-ok-ping-
 // Replace reports whether the Sentinels have put another server in the place of p, or may be doing so.
 // They know a server by its run id, since its address can be another for a client.
 func (vs Views) Replace(p Primary) bool {
-	named, unsure := false, false
+	isNamedPrimary, mayBeReplica := false, false
 	for _, v := range vs.latest() {
 		switch w := v.chosen(p); {
 		case v.mayPromoteHidden(p):
@@ -148,15 +148,15 @@ func (vs Views) Replace(p Primary) bool {
 				return true
 			}
 		case w["runid"] == p.RunID:
-			named = true
+			isNamedPrimary = true
 		case w.hasFlag("s_down") && !w.hasFlag("promoted"): // this Sentinel may have missed a restart
 		case w["runid"] != "", v.lists(p.RunID): // it names another primary, or takes p for a replica
 			return true
-		case slices.ContainsFunc(v.Replicas, Watched.isNew):
-			unsure = true
+		case slices.ContainsFunc(v.Replicas, Watched.isNew): // a replica without a run id yet could be p
+			mayBeReplica = true
 		}
 	}
-	return unsure && !named
+	return mayBeReplica && !isNamedPrimary
 }
 
 // Promoted returns the address of the replica that a Sentinel is promoting in the place of p, or "".
@@ -185,6 +185,7 @@ func (vs Views) AllHaveWrite(p Primary) bool {
 	return len(vs) > 0 && !vs.Replace(p) && len(p.Lacking()) == 0
 }
 
+// find returns what the primary says of the replica that a Sentinel lists as w.
 func (p Primary) find(w Watched) (r Replica, connected bool) {
 	for _, one := range p.Replicas {
 		if one.Addr == w.addr() && (!connected || one.HasWrite) { // a dead connection may still be listed
@@ -219,8 +220,11 @@ func (v View) unknown(p Primary) Primary {
 // lateAnswer is how long a Sentinel's ping must be unanswered for a renewal to take a replica for silent.
 const lateAnswer = 200 * time.Millisecond
 
+// lacking is Views.Lacking for the replicas that one Sentinel lists. partial is Views.Partial.
 func (v View) lacking(p Primary, urgent, partial bool) (addrs []string) {
 	// With host names, a Sentinel can list a replica under another address than the primary does, or twice.
+	// renamed counts the primary's replicas that the Sentinel does not list by their address, and seen has the run ids
+	// that are accounted for.
 	renamed, seen := len(v.unknown(p).Replicas), map[string]bool{p.RunID: true}
 	for _, w := range v.Replicas {
 		if _, connected := p.find(w); connected {
@@ -246,10 +250,13 @@ func (v View) lacking(p Primary, urgent, partial bool) (addrs []string) {
 	return addrs
 }
 
-// misses reports whether a candidate that is not connected to the primary has to be waited for. If the
-// Sentinel thinks that it is connected, another Sentinel may just have promoted it. A server that has yet
-// to follow this primary does not count: the former primary needs 10 s and more for that. But the
-// Sentinel learns 10 s late that it has done so, and one whose answer is missing may have promoted it since.
+// misses reports whether a candidate that is not connected to the primary has to be waited for. That depends on
+// what the Sentinel thinks of it:
+//
+//   - It does not follow this primary yet, for which a former primary needs 10 s and more. It counts only if an answer is
+//     missing: the Sentinel learns 10 s late that it follows, and the missing one may have promoted it since.
+//   - It is connected. It counts, because another Sentinel may just have promoted it.
+//   - Its link has broken. It counts unless the Sentinel would prefer a replica that has the write.
 func (v View) misses(p Primary, w Watched, partial bool) bool {
 	switch {
 	case w["master-host"]+":"+w["master-port"] != v.chosen(p).addr():
@@ -260,7 +267,8 @@ func (v View) misses(p Primary, w Watched, partial bool) bool {
 	return w.time("master-link-down-time") > 0 && !v.prefersAnother(p, w, w.number("slave-repl-offset"))
 }
 
-// prefersAnother reports whether the Sentinel ranks a replica with the write above w, which stays at offset.
+// prefersAnother reports whether the Sentinel ranks a replica with the write above w, which stays at offset. The lower
+// priority number wins, and then the larger offset.
 func (v View) prefersAnother(p Primary, w Watched, offset int64) bool {
 	return slices.ContainsFunc(v.Replicas, func(other Watched) bool {
 		r, _ := p.find(other)

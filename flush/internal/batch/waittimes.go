@@ -48,11 +48,11 @@ func (b *Batch) DateWaitingMarks() map[string]int64 {
 	for i := range b.Pages {
 		page := &b.Pages[i]
 		page.times.NotePart(readAt, b.waitingEntries[page.Mark.Key])
-		if page.Next == "" {
+		if page.Next == "" { // the last page of its key
 			times[page.Mark.Key] = page.times.EndRound(true)
 		}
 	}
-	for i := range b.Tails {
+	for i := range b.Tails { // the new entries of streams
 		tail := &b.Tails[i]
 		tail.times.NotePart(readAt, b.waitingEntries[tail.Mark.Key])
 		if len(tail.times.since) > 0 && !tail.ReadsOn() {

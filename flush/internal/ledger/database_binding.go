@@ -25,7 +25,7 @@ const needsNewVersion = " (the job has mappings that need a newer version of Loc
 // ExcludeOldVersions keeps the workers of released versions from the job, or admits them again. seen is a recent
 // state of the control hash.
 func (l *Ledger) ExcludeOldVersions(ctx context.Context, seen Control, excludes bool) error {
-	if seen.Database() == "" || strings.HasSuffix(seen.fields[fieldDatabase], needsNewVersion) == excludes {
+	if seen.Database() == "" || strings.HasSuffix(seen.fields[fieldDatabase], needsNewVersion) == excludes { // nothing to change
 		return nil
 	}
 	_, err := l.update(ctx, func(c Control) {
@@ -66,7 +66,7 @@ func (l *Ledger) BindDatabase(ctx context.Context, b Binding) (Control, error) {
 	return l.tryUpdate(ctx, func(c Control) error {
 		locations := l.KnownLocations(c, b.Identity)
 		if c.isMissing(b.IsClaimed) {
-			if b.HasSeenKeys {
+			if b.HasSeenKeys { // the caller has to gather the evidence first
 				return ErrOutdated
 			}
 			if err := l.recoverControl(ctx, c, b.Evidence); err != nil {
