@@ -268,6 +268,10 @@ func (w *world) released(q *query, reply any, err error, unsure bool, now oracle
 		w.did(q, op)
 	}
 	if q.again != nil {
+		if unsure { // if no other process waits, the next owner gets the whole TTL, and not that of a hand-off
+			op.Kind, op.Owner, op.TTL = oracle.Renew, q.again.token, q.again.ttl
+			w.did(q, op)
+		}
 		if err != nil && !q.again.leaving {
 			q.p.tells(q.lock, toldUnfreed)
 		}

@@ -50,6 +50,9 @@ func (w *world) runs(kind string, keys, args []string) {
 		r := running{kind, tokenOf(mine)}
 		w.ran[r] = append(w.ran[r], now)
 	}
+	if kind == "release" && len(args) > 2 { // it also asks for the next owner
+		note(args[2])
+	}
 	if kind != "renew" {
 		note(args[0])
 		return
