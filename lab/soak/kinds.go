@@ -15,7 +15,8 @@ import (
 	"github.com/lockkeeper/lockkeeper"
 )
 
-// This file has what workers do only with the locks that sharers use. O4 can't judge those.
+// This file has what workers do only with the locks that sharers use: semaphores, All, reentrant calls and Exec.
+// oracle.Leases, which looks for an order of the server's answers, can't judge those.
 
 // drawSlots chooses the kind of a call: mostly that of the lock, sometimes a writer, and sometimes a
 // semaphore with one slot less, as in a rolling update.

@@ -9,7 +9,8 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/text"
 )
 
-// proposeNewTable names a column after every part and field. The entries of a queue become rows without a key.
+// proposeNewTable names a column after every part of the names, and after every field. The hash user:7 with the field
+// firstName gives the key id and the column first_name. The entries of a queue become rows without a key.
 func proposeNewTable(f facts) (key choice[rowKey], columns []choice[column]) {
 	f.nameParts(f.fields, f.namesInNewTable)
 	taken, named := []string{dialect.VersionColumn}, evidence{isFromName: true}
@@ -19,7 +20,8 @@ func proposeNewTable(f facts) (key choice[rowKey], columns []choice[column]) {
 	}
 	var k rowKey
 	for _, p := range f.parts {
-		if c := newColumn(p.name, p.typeOfNewPart(), p); f.As == Queue && f.isSequence() {
+		c := newColumn(p.name, p.typeOfNewPart(), p)
+		if f.As == Queue && f.isSequence() {
 			columns = append(columns, only(c, named, ""))
 		} else {
 			k.columns = append(k.columns, c)
@@ -49,7 +51,7 @@ func (p *piece) typeOfNewPart() value.Type {
 	return p.inferType(true)
 }
 
-// namesInNewTable returns names for a part: id if it is the only one, or else one from the word before it.
+// namesInNewTable returns names for a part, the best first: id if it is the only one, or else one from the word before it.
 func (d *reading) namesInNewTable(p *piece) (names []string) {
 	kind := p.typeOfNewPart().Kind
 	hasElements := d.names.Pattern == nil && d.source != rows.Hash && d.source != rows.String && d.source != rows.JSON

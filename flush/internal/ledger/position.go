@@ -15,7 +15,8 @@ import (
 )
 
 // A position is a growing timestamp that the worker writes to Redis and commits with its rows. If Redis later has an
-// older position than the database, Redis has lost writes.
+// older position than the database, Redis has lost writes. Beside its time, a position has the epoch, which is the number
+// of the worker's term, and the beginning of the server's replication ID, which is called its stream.
 //
 // The job's control hash in Redis has the position of its own server. On a cluster, each primary also has an anchor: a
 // hash in one of its slots, with that primary's position. The control hash records which position each anchor must have.
@@ -133,6 +134,7 @@ func (l *Ledger) AdvancePosition(ctx context.Context, a Advance) (flushstate.Pos
 		args = append(args, strconv.FormatInt(n, 10))
 	}
 	args = append(args, a.Stream)
+	// It returns the stream, the time of the server, and the fields of the hash.
 	v, err := l.redis.EvalList(ctx, positionScript, 3, []string{l.positionKey(a.Slot)}, append(args, anchorFields(a.Anchors)...)...)
 	if err != nil {
 		return a.Expected, Control{}, err

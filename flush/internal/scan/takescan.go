@@ -58,7 +58,7 @@ func (t *Term) scanToTake(ctx context.Context, r *route.Route, isRequested bool,
 		task.ChecksStagingLogs = true
 		err = cmp.Or(w.submit(ctx, task), w.awaitTasks(ctx, 0))
 	}
-	// Keys without a tasksInShare item suggest a wrong pattern, unless the pattern has matched before and all is taken.
+	// Keys without a fitting item suggest a wrong pattern, unless the pattern has matched before and all is taken.
 	hasKeysWithoutItems := w.result.Keys > 0 && w.found+w.idle == 0
 	if err == nil && hasKeysWithoutItems {
 		var c ledger.Control
