@@ -156,6 +156,9 @@ func (c *call) allowedAtEnd(now oracle.Time) (all []string) {
 	if l.told == toldHeld || l.told == toldGranted || l.told == toldLate || l.told == toldUnfreed || l.holds > 0 || l.until >= c.from || c.waitsBehindGrant() {
 		all = append(all, "held") // by another process, or by another call of this one
 	}
+	if l.failedSent > 0 && l.failedSent <= l.heldAt && l.heldAt <= l.failed { // two requests overlapped, and the process may have given up the one that failed
+		all = append(all, "held")
+	}
 	hasNewestFailed := l.failedSent > l.answeredSent && l.holds == 0 && l.until < l.failed // and no hand-off has brought the lock since
 	lacksAnswer := l.at < c.from || l.asking > 0 || l.failed > 0 && l.failed >= l.at || hasNewestFailed
 	if l.told == toldTrouble || l.told == toldLate || l.told == toldUnfreed || lacksAnswer && w.harmed(p.name, c.from, now) {

@@ -62,6 +62,7 @@ type knowledge struct {
 	// Answers can overtake each other, so these say when the line's last request with each outcome was sent.
 	failedSent, answeredSent oracle.Time
 
+	heldAt  oracle.Time // of the last answer to the line that another has the lock
 	ranLate oracle.Time // of the last answer that the server has run a request too late
 }
 
@@ -79,6 +80,9 @@ func (p *process) on(lock string) *knowledge {
 func (p *process) tells(lock string, t told) {
 	k := p.on(lock)
 	k.told, k.at = t, p.w.now()
+	if t == toldHeld {
+		k.heldAt = k.at
+	}
 }
 
 // hears records whether the subscription works.
