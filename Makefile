@@ -26,6 +26,9 @@ export GOFLAGS += -trimpath
 vet lint test-install test-plain-%: export CGO_ENABLED := 0
 test demo: export GOFLAGS := $(USER_GOFLAGS)
 
+# Most of a first make test is compiling, which is faster with fewer garbage collections.
+test: export GOGC ?= 400
+
 .DEFAULT_GOAL := help
 .PHONY: help deps deps-race deps-all vet lint test test-all test-short test-lab test-install build dist cross demo screenshots bench bench-peers bench-flush bench-scripts soak chaos-flush histories fuzz tidy tidy-check clean
 
