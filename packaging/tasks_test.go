@@ -20,21 +20,21 @@ var taskPages = []string{"docs/operations/flush.md", "docs/operations/maintenanc
 // the situation, does what the section says in words, runs the section's blocks in between, and checks the result. The
 // application keeps writing meanwhile, unless the section stops it, and the rows must have what it has counted.
 var tasks = map[string]func(*task){
-	"Running a flush":              controlJob,
-	"When Redis loses its data":    refillRedis,
-	"When Redis goes back in time": keepRowsAfterRollback,
-	"After a restore":              acceptRestore,
-	"Dropped tables":               replaceDroppedTables,
-	"Parked keys":                  retryParked,
-	"Find out why rows are late":   findLateRows,
-	"Compare keys with rows":       repairRows,
-	"Rename a column":              renameColumn,
-	"Remove a job":                 removeJob,
-	"Change a password":            changePassword,
-	"Back up and restore":          restoreDump,
-	"Upgrade or move PostgreSQL":   movePostgres,
-	"Upgrade or move Redis":        moveRedis,
-	"Remove Lockkeeper":            removeLockkeeper,
+	"Running a flush":                               controlJob,
+	"When Redis loses its data":                     refillRedis,
+	"When Redis is restored from an older snapshot": keepRowsAfterRollback,
+	"After a restore":                               acceptRestore,
+	"Dropped tables":                                replaceDroppedTables,
+	"Parked keys":                                   retryParked,
+	"Troubleshoot flush lag":                        findLateRows,
+	"Compare keys with rows":                        repairRows,
+	"Rename a column":                               renameColumn,
+	"Remove a job":                                  removeJob,
+	"Change a password":                             changePassword,
+	"Back up and restore":                           restoreDump,
+	"Upgrade or move PostgreSQL":                    movePostgres,
+	"Upgrade or move Redis":                         moveRedis,
+	"Remove Lockkeeper":                             removeLockkeeper,
 }
 
 // A task is a reader with the blocks of one section that have not run yet.
