@@ -26,7 +26,7 @@ func documentedRights(t *testing.T) (reads, acts []string) {
 	t.Helper()
 	text := clitest.ReadFile(t, filepath.Join("..", "..", "..", "..", "docs", "operations", "redis.md"))
 	line := regexp.MustCompile(`(?m)^ACL SETUSER page on >password (.*)$`).FindStringSubmatch(text)
-	more := regexp.MustCompile("needs the rights of a lock client as well, and `([^`]*)`.*`(~[^`]*)`").FindStringSubmatch(text)
+	more := regexp.MustCompile("also needs the lock client rule, plus `([^`]*)`.*`(~[^`]*)`").FindStringSubmatch(text)
 	if line == nil || more == nil {
 		t.Fatal("docs/operations/redis.md does not say which rights the page needs")
 	}
