@@ -106,7 +106,7 @@ var (
 	fileName = regexp.MustCompile("`([a-z]+\\.(?:yaml|env))`")
 )
 
-// blocksOf returns the blocks of a page.
+// blocksOf returns a page's fenced blocks, except Mermaid diagrams, which have nothing to run.
 func blocksOf(t *testing.T, page string) (all []block) {
 	t.Helper()
 	data, err := os.ReadFile(filepath.Join("..", page))
@@ -116,6 +116,9 @@ func blocksOf(t *testing.T, page string) (all []block) {
 	text, end, section := string(data), 0, ""
 	for _, at := range fenced.FindAllStringSubmatchIndex(text, -1) {
 		b := block{page: page, language: text[at[2]:at[3]], text: text[at[4]:at[5]]}
+		if b.language == "mermaid" {
+			continue
+		}
 		between := strings.TrimSpace(text[end:at[0]])
 		for _, match := range heading.FindAllStringSubmatch(between, -1) {
 			section = match[1]
